@@ -14,7 +14,7 @@ import (
 const module = "github.com/hawserfs/hawser/"
 
 // base is what everything may import: types, what counts, and what watches over a
-// Pebble store.
+// Pebble store. So are the packages under the top-level internal/.
 var base = []string{"cluster", "cluster/meter", "cluster/background"}
 
 // layers says what each part of the tree may import of the project; the
@@ -23,6 +23,7 @@ var layers = map[string][]string{
 	"cmd":                {"*"},
 	"tools":              {"*"},
 	"conf":               {},
+	"internal":           {},
 	"nfsd":               {"vfs"},
 	"nfsd/client":        {},
 	"nfsd/oncrpc":        {},
@@ -62,7 +63,7 @@ func TestImportsPointDown(t *testing.T) {
 				}
 				continue
 			}
-			if contains(base, inner) || sameRoom(dir, inner) {
+			if contains(base, inner) || strings.HasPrefix(inner, "internal/") || sameRoom(dir, inner) {
 				continue
 			}
 			allowed := longest(layers, dir)

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/nfs4"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
@@ -179,9 +180,7 @@ func TestScaleIdleConnections(t *testing.T) {
 	if each > 16<<10 {
 		t.Errorf("an idle connection takes %d bytes", each)
 	}
-	if among > 20*alone+5*time.Millisecond {
-		t.Errorf("a client takes %v, alone %v", among, alone)
-	}
+	testtier.Limit(t, "a GETATTR and a READ", among, 20*alone+5*time.Millisecond)
 }
 
 // A deafConn stops reading when it is told to.
@@ -245,14 +244,14 @@ func TestScaleDeafClient(t *testing.T) {
 	defer asked.Wait()
 	defer func() { _ = bad.Abort() }()
 	defer cancel()
-	for end := time.Now().Add(10 * time.Second); s.Stats().ReplyMemory < 4<<20; time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(testtier.Guard); s.Stats().ReplyMemory < 4<<20; time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatalf("no replies wait: %+v", s.Stats())
 		}
 	}
 	var held, heap int64
 	var among, longest time.Duration
-	for end := time.Now().Add(2 * time.Second); time.Now().Before(end); {
+	for range 20 {
 		m, l := good.work(t, 100)
 		among, longest = max(among, m), max(longest, l)
 		held = max(held, s.Stats().ReplyMemory)
@@ -265,9 +264,7 @@ func TestScaleDeafClient(t *testing.T) {
 	if held > 136<<20 || heap > 300<<20 {
 		t.Errorf("%d MiB of replies are held for a client that does not read, in %d MiB", held>>20, heap>>20)
 	}
-	if among > 20*alone+20*time.Millisecond {
-		t.Errorf("a client takes %v, alone %v", among, alone)
-	}
+	testtier.Limit(t, "a GETATTR and a READ", among, 20*alone+20*time.Millisecond)
 }
 
 // TestScaleSessions has 1,000 clients, each with a session that used all of its
@@ -316,7 +313,5 @@ func TestScaleSessions(t *testing.T) {
 	if each > 32<<10 {
 		t.Errorf("a client takes %d bytes", each)
 	}
-	if among > 20*alone+5*time.Millisecond {
-		t.Errorf("a client takes %v, alone %v", among, alone)
-	}
+	testtier.Limit(t, "a GETATTR and a READ", among, 20*alone+5*time.Millisecond)
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/nfsd/ids"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/xdr"
@@ -46,7 +47,7 @@ var nullCall = oncrpc.Request{Program: 1, Version: 1, Cred: oncrpc.Cred{Flavor: 
 // ask returns what the program answers.
 func ask(t *testing.T, c *oncrpc.Conn) (uint32, error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testtier.Guard)
 	defer cancel()
 	r, err := c.Call(ctx, &nullCall)
 	if err != nil {
@@ -124,7 +125,7 @@ func TestFloating(t *testing.T) {
 			s.RefuseAddress(second)
 			select {
 			case <-c2.Done():
-			case <-time.After(10 * time.Second):
+			case <-time.After(testtier.Guard):
 				t.Fatal("a connection to an address that is gone is still open")
 			}
 			if got, err := ask(t, silent); err == nil {
@@ -240,7 +241,7 @@ func TestNothingIsKept(t *testing.T) {
 			if _, err := nc.Write([]byte{0x80, 0, 0, 4, 1, 2, 3, 4}); err != nil {
 				t.Fatal(err)
 			}
-			if err := nc.SetReadDeadline(time.Now().Add(10 * time.Second)); err != nil {
+			if err := nc.SetReadDeadline(time.Now().Add(testtier.Guard)); err != nil {
 				t.Fatal(err)
 			}
 			if _, err := nc.Read(make([]byte, 1)); !errors.Is(err, c.want) {
@@ -275,7 +276,7 @@ func TestHold(t *testing.T) {
 			if addrPort(got).Addr() != floating {
 				t.Errorf("%s is a connection to %v", what, got)
 			}
-		case <-time.After(10 * time.Second):
+		case <-time.After(testtier.Guard):
 			t.Errorf("the connection to the floating address is not %s", what)
 		}
 	}

@@ -5,10 +5,10 @@ import (
 	"net"
 	"strings"
 	"testing"
-	"time"
 
 	"go.uber.org/goleak"
 
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/ids"
 	"github.com/hawserfs/hawser/nfsd/nfs4"
@@ -64,7 +64,7 @@ func TestServer(t *testing.T) {
 	if n := s.Stats().Conns; n != 2 {
 		t.Errorf("%d connections", n)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testtier.Guard)
 	defer cancel()
 	if err := s.Shutdown(ctx); err != nil {
 		t.Error(err)
@@ -91,7 +91,7 @@ func TestNFS4(t *testing.T) {
 	}
 	done := make(chan error)
 	go func() { done <- s.Serve() }()
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testtier.Guard)
 	defer cancel()
 	c, err := client.Dial(ctx, s.Addrs()[0].String(), client.Options{Conns: 2})
 	if err != nil {

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 // A lab is two nodes and a client on a bridge, each in a network namespace.
@@ -23,10 +25,10 @@ type lab struct{ name string }
 func newLab(t *testing.T) *lab {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		t.Skip("NOT TESTED: putting addresses on interfaces needs root")
+		testtier.Missing(t, "root")
 	}
 	if _, err := exec.LookPath("ip"); err != nil {
-		t.Skip("NOT TESTED: the package iproute2 is missing")
+		testtier.Missing(t, "the package iproute2")
 	}
 	l := &lab{fmt.Sprintf("hwa%d", os.Getpid())}
 	t.Cleanup(func() {
@@ -190,7 +192,7 @@ func TestTakeover(t *testing.T) {
 			}
 			young.Announce(p)
 			young.Tickle(at, []netip.AddrPort{netip.MustParseAddrPort(c.LocalAddr().String())})
-			if err := c.SetReadDeadline(time.Now().Add(5 * time.Second)); err != nil {
+			if err := c.SetReadDeadline(time.Now().Add(testtier.Guard)); err != nil {
 				t.Fatal(err)
 			}
 			if _, err := c.Read(make([]byte, 1)); !errors.Is(err, unix.ECONNRESET) {
@@ -199,12 +201,12 @@ func TestTakeover(t *testing.T) {
 			// The old node's kernel asks and answers for the address, too: the later
 			// announcements have the last word.
 			for _, who = l.dial(t, at); who != "n2"; _, who = l.dial(t, at) {
-				if time.Since(began) > 3*time.Second {
+				if time.Since(began) > testtier.Guard {
 					t.Fatalf("%s has answered after the take-over", who)
 				}
 				time.Sleep(50 * time.Millisecond)
 			}
-			t.Logf("the client is at the new node after %v", time.Since(began))
+			testtier.Limit(t, "reaching the new node", time.Since(began), 3*time.Second)
 			if !l.has(t, "n1", p) {
 				t.Error("the old node had lost the address meanwhile: nothing was shown")
 			}
@@ -248,12 +250,12 @@ func TestKernelDrops(t *testing.T) {
 			close(valid)
 			began := time.Now()
 			for l.has(t, "n1", p) {
-				if time.Since(began) > 5*time.Second {
+				if time.Since(began) > testtier.Guard {
 					t.Fatalf("%s is still there", p)
 				}
 				time.Sleep(10 * time.Millisecond)
 			}
-			t.Logf("%s has gone after %v", p, time.Since(began))
+			testtier.Limit(t, "expiry of the address", time.Since(began), 5*time.Second)
 			if got := <-lapsed; got != p {
 				t.Errorf("lapsed: %s", got)
 			}

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 // A shrinkingCore sets the value of a key, given as its length and the key, to as many
@@ -88,7 +89,7 @@ func TestWaste(t *testing.T) {
 				return
 			}
 			for began := time.Now(); !small(); time.Sleep(10 * time.Millisecond) {
-				if time.Since(began) > 20*time.Second {
+				if time.Since(began) > testtier.Guard {
 					t.Fatalf("%d bytes are taken for %d", taken(), values*16)
 				}
 			}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 func TestReconnect(t *testing.T) {
@@ -18,7 +19,7 @@ func TestReconnect(t *testing.T) {
 	b.Handle(ServiceMember, echo)
 	addr := b.Addr().String()
 	call := func() error {
-		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), testtier.Guard)
 		defer cancel()
 		r, err := a.Call(ctx, addr, ServiceMember, 0, nil)
 		if err == nil {
@@ -30,7 +31,7 @@ func TestReconnect(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = b.Close()
-	for end := time.Now().Add(5 * time.Second); ; {
+	for end := time.Now().Add(testtier.Guard); ; {
 		err := call()
 		if errors.Is(err, ErrUnreachable) {
 			break
@@ -41,12 +42,13 @@ func TestReconnect(t *testing.T) {
 	}
 	// Failing fast during the pause, not after it.
 	begin := time.Now()
-	if err := call(); err == nil || time.Since(begin) > time.Second {
-		t.Fatalf("%v after %v", err, time.Since(begin))
+	if err := call(); !errors.Is(err, ErrUnreachable) {
+		t.Fatalf("got %v, want %v", err, ErrUnreachable)
 	}
+	testtier.Limit(t, "a call to a closed endpoint", time.Since(begin), time.Second)
 	b = listen(t, "b", func(c *Config) { c.Listen = addr })
 	b.Handle(ServiceMember, echo)
-	for end := time.Now().Add(5 * time.Second); call() != nil; {
+	for end := time.Now().Add(testtier.Guard); call() != nil; {
 		if time.Now().After(end) {
 			t.Fatal("not connected again")
 		}
@@ -116,9 +118,7 @@ func TestSilentPeer(t *testing.T) {
 	if _, err := a.Call(ctx, mute, ServiceBlob, 0, nil, body, body[:0]); err == nil {
 		t.Fatal("a silent peer answered")
 	}
-	if d := time.Since(begin); d > 2*time.Second {
-		t.Fatalf("the call ended after %v", d)
-	}
+	testtier.Limit(t, "a call past its deadline", time.Since(begin), 2*time.Second)
 	clear(body) // ours again: the race detector would see a write still under way
 	r, err := a.Call(t.Context(), good.Addr().String(), ServiceBlob, 0, nil, body)
 	if err != nil {
@@ -147,7 +147,7 @@ func TestSlowReaderHurtsNobody(t *testing.T) {
 		_, _ = conn.Write((&header{typ: frameRequest, service: ServiceBlob, id: uint32(i)}).append(nil))
 	}
 	a := listen(t, "a", nil)
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testtier.Guard)
 	defer cancel()
 	for range 10 {
 		r, err := a.Call(ctx, b.Addr().String(), ServiceBlob, 0, nil)
@@ -193,7 +193,7 @@ func TestBadInput(t *testing.T) {
 			defer conn.Close()
 			_, _ = conn.Write(c.hello)
 			_, _ = conn.Write(c.frames)
-			_ = conn.SetReadDeadline(time.Now().Add(3 * time.Second))
+			_ = conn.SetReadDeadline(time.Now().Add(testtier.Guard))
 			if _, err := io.Copy(io.Discard, conn); err != nil && errors.Is(err, context.DeadlineExceeded) {
 				t.Fatal("the connection stays open")
 			} else if ne, ok := err.(net.Error); ok && ne.Timeout() {

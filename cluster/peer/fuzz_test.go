@@ -10,6 +10,8 @@ import (
 	"net"
 	"testing"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 // signed returns b with its last four bytes made the checksum of those before
@@ -100,7 +102,7 @@ func FuzzConnection(f *testing.F) {
 			defer close(done)
 			e.accept(theirs, true)
 		}()
-		_ = ours.SetDeadline(time.Now().Add(10 * time.Second))
+		_ = ours.SetDeadline(time.Now().Add(testtier.Guard))
 		_, _ = ours.Write((&hello{version: 1, use: useCalls, node: "fuzz"}).append(nil))
 		if _, err := readHello(ours); err != nil {
 			t.Fatal(err)
@@ -112,7 +114,7 @@ func FuzzConnection(f *testing.F) {
 		_ = ours.Close()
 		select {
 		case <-done:
-		case <-time.After(10 * time.Second):
+		case <-time.After(testtier.Guard):
 			t.Fatal("the connection has no end")
 		}
 		e.mu.Lock()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 // TestCallInto: the bytes of an answer of the lengths that are expected are where
@@ -144,9 +145,7 @@ func TestCallIntoEnds(t *testing.T) {
 			if err == nil {
 				r.Release()
 			}
-			if took > 5*time.Second {
-				t.Errorf("it took %v", took)
-			}
+			testtier.Limit(t, "the call", took, 5*time.Second)
 		})
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 func TestRecoveredID(t *testing.T) {
@@ -66,7 +68,7 @@ func TestOldNodeIsRefused(t *testing.T) {
 			if r.Node != "now" || r.At.IsZero() {
 				t.Errorf("%s: %+v", x.what, r)
 			}
-		case <-time.After(5 * time.Second):
+		case <-time.After(testtier.Guard):
 			t.Errorf("%s: it is not told", x.what)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 // runner returns a runner of store 1 with a quick pace.
@@ -41,7 +42,7 @@ func run(t *testing.T, r *Runner, cond func(Status) bool) Status {
 		if cond(s) {
 			return s
 		}
-		if time.Since(begun) > 20*time.Second {
+		if time.Since(begun) > testtier.Guard {
 			t.Fatalf("it does not come to that: %+v", s)
 		}
 	}

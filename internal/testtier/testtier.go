@@ -6,8 +6,11 @@ package testtier
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"os"
+	"strconv"
 	"testing"
+	"time"
 )
 
 // Env names the environment variable that selects the tier: "gate" (the default),
@@ -45,4 +48,47 @@ func Pick[T any](gate, full T) T {
 		return full
 	}
 	return gate
+}
+
+// Guard is how long a test waits for an event before it reports a hang. It is far
+// above any real latency, so that the speed of the machine decides nothing.
+const Guard = 2 * time.Minute
+
+// Limit logs a latency. It fails the test if the latency exceeds limit, but only under
+// `make latency` (HAWSER_LATENCY=1), which is meant for an idle machine.
+func Limit(t testing.TB, what string, took, limit time.Duration) {
+	t.Helper()
+	report := t.Logf
+	if took > limit && os.Getenv("HAWSER_LATENCY") != "" {
+		report = t.Errorf
+	}
+	report("latency: %s took %v (limit %v)", what, took, limit)
+}
+
+// Seed returns HAWSER_SEED if it is set, a random seed in a soak, and 1 otherwise.
+func Seed(t testing.TB) uint64 {
+	t.Helper()
+	if v := os.Getenv("HAWSER_SEED"); v != "" {
+		seed, err := strconv.ParseUint(v, 10, 64)
+		if err != nil {
+			t.Fatalf("HAWSER_SEED: %v", err)
+		}
+		return seed
+	}
+	if !Soak() {
+		return 1
+	}
+	seed := rand.Uint64()
+	t.Logf("HAWSER_SEED=%d", seed)
+	return seed
+}
+
+// Missing skips a test whose prerequisite (root, a program) is missing. With CI=true
+// it fails the test instead.
+func Missing(t testing.TB, what string) {
+	t.Helper()
+	if os.Getenv("CI") == "true" {
+		t.Fatalf("this test needs %s, and CI must run it", what)
+	}
+	t.Skipf("NOT TESTED: this test needs %s", what)
 }

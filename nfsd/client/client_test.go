@@ -13,6 +13,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/nfsd/nfs4"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
@@ -112,14 +113,14 @@ func (s *server) start() {
 
 func (s *server) dial(opt Options) *Client {
 	s.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testtier.Guard)
 	defer cancel()
 	c, err := Dial(ctx, s.addr, opt)
 	if err != nil {
 		s.t.Fatal(err)
 	}
 	s.t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), testtier.Guard)
 		defer cancel()
 		if err := c.Close(ctx); err != nil {
 			s.t.Errorf("Close: %v", err)
@@ -150,7 +151,7 @@ func TestWork(t *testing.T) {
 		t.Run(fmt.Sprintf("4.%d", minor), func(t *testing.T) {
 			s := newServer(t)
 			c := s.dial(Options{Minor: minor, Conns: 2})
-			ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+			ctx, cancel := context.WithTimeout(context.Background(), testtier.Guard)
 			defer cancel()
 			check(t, c.Null(ctx))
 			top := must(c.Walk(ctx, "/main"))(t)
@@ -264,7 +265,7 @@ func extended(ctx context.Context, t *testing.T, c *Client, top FH) {
 
 func TestReaddir(t *testing.T) {
 	c := newServer(t).dial(Options{})
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testtier.Guard)
 	defer cancel()
 	top := must(c.Walk(ctx, "main"))(t)
 	want := map[string]bool{}
@@ -294,7 +295,7 @@ func TestReconnect40(t *testing.T) { reconnect(t, Options{Conns: 3, V40: true}) 
 
 func reconnect(t *testing.T, opt Options) {
 	c := newServer(t).dial(opt)
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testtier.Guard)
 	defer cancel()
 	top := must(c.Walk(ctx, "main"))(t)
 	stop := make(chan struct{})
@@ -342,7 +343,7 @@ func TestRestart(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := newServer(t)
 			c := s.dial(opt)
-			ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+			ctx, cancel := context.WithTimeout(context.Background(), testtier.Guard)
 			defer cancel()
 			top := must(c.Walk(ctx, "main"))(t)
 			f := must(c.CreateFile(ctx, top, "file", 0o644))(t)
@@ -381,7 +382,7 @@ func TestRestart(t *testing.T) {
 // TestGivenUp checks that a slot whose request was given up is of use again.
 func TestGivenUp(t *testing.T) {
 	c := newServer(t).dial(Options{Slots: 1})
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testtier.Guard)
 	defer cancel()
 	top := must(c.Walk(ctx, "main"))(t)
 	for i := range 50 {

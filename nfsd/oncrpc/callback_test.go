@@ -5,8 +5,8 @@ import (
 	"errors"
 	"sync"
 	"testing"
-	"time"
 
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/nfsd/xdr"
 )
 
@@ -43,7 +43,7 @@ func TestCallback(t *testing.T) {
 func TestCallbackPassesCalls(t *testing.T) {
 	_, addr := serve(t, newService(), Config{MaxInFlight: 1})
 	c := dial(t, addr, newService())
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testtier.Guard)
 	defer cancel()
 	for i := range uint32(20) {
 		r, err := c.Call(ctx, &Request{

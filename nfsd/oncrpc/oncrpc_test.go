@@ -11,6 +11,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/nfsd/xdr"
 )
 
@@ -135,7 +136,7 @@ func dialRaw(t testing.TB, addr string) net.Conn {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = nc.Close() })
-	_ = nc.SetDeadline(time.Now().Add(20 * time.Second))
+	_ = nc.SetDeadline(time.Now().Add(testtier.Guard))
 	return nc
 }
 
@@ -202,7 +203,7 @@ func readRecord(t testing.TB, r io.Reader) []byte {
 // wantClosed checks that the server closes the connection without a word.
 func wantClosed(t testing.TB, nc net.Conn) {
 	t.Helper()
-	_ = nc.SetReadDeadline(time.Now().Add(10 * time.Second))
+	_ = nc.SetReadDeadline(time.Now().Add(testtier.Guard))
 	var b [64]byte
 	n, err := nc.Read(b[:])
 	if n > 0 {
@@ -216,7 +217,7 @@ func wantClosed(t testing.TB, nc net.Conn) {
 // echo calls procEcho with v.
 func echo(t testing.TB, c *Conn, v uint32) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testtier.Guard)
 	defer cancel()
 	r, err := c.Call(ctx, &Request{
 		Program: testProg, Version: 1, Procedure: procEcho,

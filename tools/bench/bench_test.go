@@ -16,6 +16,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/nfsd"
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/nfs4"
@@ -60,7 +61,7 @@ func (s *server) server() Server { return Server{Addr: s.addr, Dir: "main"} }
 // left returns what there is in the directory that the benchmark worked in.
 func (s *server) left(t *testing.T) (names []string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testtier.Guard)
 	defer cancel()
 	c, err := client.Dial(ctx, s.addr, client.Options{})
 	if err != nil {

@@ -23,6 +23,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/recode"
 	"github.com/hawserfs/hawser/datastore/repair"
 	"github.com/hawserfs/hawser/datastore/segment"
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/vfs/packing"
 	"github.com/hawserfs/hawser/vfs/recoding"
 	"github.com/hawserfs/hawser/vfs/writer"
@@ -108,7 +109,7 @@ var jobs = []job{
 func TestCuts(t *testing.T) {
 	for _, j := range jobs {
 		t.Run(j.name, func(t *testing.T) {
-			l, begun := &lab{t: t}, time.Now()
+			l, begun := &lab{t: t, seed: testtier.Seed(t)}, time.Now()
 			syncs, cuts := j.cutAll(l)
 			for try := 0; cuts == 0 && try < 20; try++ { // where files are is by chance, and they may be even
 				syncs, cuts = j.cutAll(l)
@@ -143,8 +144,8 @@ func TestBroken(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var found []string
-			for range 20 { // the power goes at other syncs each time, and not all of them tell
-				l := &lab{t: t, fault: c.fault}
+			for seed := range uint64(20) { // the power goes at other syncs each time, and not all of them tell
+				l := &lab{t: t, fault: c.fault, seed: seed}
 				jobs[c.job].cutAll(l)
 				if found = l.found; strings.Contains(strings.Join(found, "\n"), c.want) {
 					return
@@ -177,9 +178,9 @@ func (j *job) cutAll(l *lab) (syncs, cuts int) {
 	r.close()
 	stride := 1
 	if !everyChange {
-		stride = max(1, syncs/24) // other ones each time
+		stride = max(1, syncs/testtier.Pick(8, 24))
 	}
-	for n := 1 + int(time.Now().UnixNano())%stride; n <= syncs && len(l.found) == 0; n += stride {
+	for n := 1 + int(l.seed%uint64(stride)); n <= syncs && len(l.found) == 0; n += stride {
 		if j.cutAt(l, from, n) {
 			cuts++
 		}

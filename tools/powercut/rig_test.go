@@ -128,6 +128,7 @@ const (
 type lab struct {
 	t     *testing.T
 	fault fault
+	seed  uint64   // selects the syncs at which the power is cut
 	found []string // what went wrong
 }
 

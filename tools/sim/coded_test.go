@@ -3,7 +3,6 @@ package sim
 import (
 	"strings"
 	"testing"
-	"time"
 	_ "unsafe" // for linkname
 
 	_ "github.com/hawserfs/hawser/datastore/placement"
@@ -22,7 +21,7 @@ var placementRebuilt = rulebook.Bit("datastore/placement", "ruleRebuilt")
 // code what is there, and die in the middle of that: every shard is where it is to
 // be at all times, and in the end nowhere else.
 func TestCodedRepairs(t *testing.T) {
-	simulate(t, long(t, 12*time.Second)/4, Config{Code: true, Repair: true})
+	simulate(t, Config{Code: true, Repair: true})
 }
 
 // TestCodedRepairsHappen: all of it happens in these worlds.

@@ -3,7 +3,6 @@ package sim
 import (
 	"strings"
 	"testing"
-	"time"
 )
 
 var (
@@ -14,7 +13,7 @@ var (
 // TestPacks has bytes of files moved into blobs of several files, and out of
 // blobs of which little is left, while clients write, truncate and clone.
 func TestPacks(t *testing.T) {
-	simulate(t, long(t, 8*time.Second)/4, Config{Pack: true})
+	simulate(t, Config{Pack: true})
 	moved, leftOut := uint64(0), uint64(0)
 	for seed := uint64(1); seed <= 3; seed++ {
 		n, err := Run(Config{Pack: true, Seed: seed})

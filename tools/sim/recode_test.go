@@ -3,7 +3,6 @@ package sim
 import (
 	"strings"
 	"testing"
-	"time"
 	_ "unsafe" // for linkname
 
 	_ "github.com/hawserfs/hawser/datastore/recode"
@@ -23,7 +22,7 @@ var (
 // TestRecodes has blobs become shards and copies again, while clients write,
 // clone, truncate and read, and nodes die.
 func TestRecodes(t *testing.T) {
-	simulate(t, long(t, 8*time.Second)/4, Config{Code: true})
+	simulate(t, Config{Code: true})
 	recoded := uint64(0)
 	for seed := uint64(1); seed <= 3; seed++ {
 		n, err := Run(Config{Code: true, Seed: seed})

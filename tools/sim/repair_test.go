@@ -3,7 +3,6 @@ package sim
 import (
 	"strings"
 	"testing"
-	"time"
 	_ "unsafe" // for linkname
 
 	_ "github.com/hawserfs/hawser/datastore/collect"
@@ -21,7 +20,7 @@ var collectSettled = rulebook.Bit("datastore/collect", "ruleSettled")
 // that are emptied, while clients write: every copy is where it is to be at all
 // times, and in the end nowhere else.
 func TestRepairs(t *testing.T) {
-	simulate(t, long(t, 8*time.Second)/4, Config{Repair: true})
+	simulate(t, Config{Repair: true})
 }
 
 // TestBrokenRepair switches off each rule of repair in turn.

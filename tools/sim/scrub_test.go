@@ -3,12 +3,11 @@ package sim
 import (
 	"strings"
 	"testing"
-	"time"
 )
 
 // TestDamage has copies damaged and lost all the time, and scrubs that make them
 // whole.
-func TestDamage(t *testing.T) { simulate(t, long(t, 8*time.Second)/4, Config{Damage: true}) }
+func TestDamage(t *testing.T) { simulate(t, Config{Damage: true}) }
 
 // TestDamageHappens: copies are hurt and healed in these worlds.
 func TestDamageHappens(t *testing.T) {

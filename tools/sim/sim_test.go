@@ -3,40 +3,15 @@ package sim
 import (
 	"os"
 	"runtime"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hawserfs/hawser/internal/testtier"
 )
-
-// seedOf returns the seed that HAWSER_SEED asks for.
-func seedOf(t *testing.T) (uint64, bool) {
-	v := os.Getenv("HAWSER_SEED")
-	if v == "" {
-		return 0, false
-	}
-	seed, err := strconv.ParseUint(v, 10, 64)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return seed, true
-}
-
-// long returns how long to simulate: HAWSER_SIM, or short.
-func long(t *testing.T, short time.Duration) time.Duration {
-	v := os.Getenv("HAWSER_SIM")
-	if v == "" {
-		return short
-	}
-	d, err := time.ParseDuration(v)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return d
-}
 
 func trace(t *testing.T) func(string) {
 	if os.Getenv("HAWSER_TRACE") == "" {
@@ -46,40 +21,41 @@ func trace(t *testing.T) func(string) {
 }
 
 // TestWorlds simulates one world after the other, on each core.
-func TestWorlds(t *testing.T) { simulate(t, long(t, 4*time.Second), Config{}) }
+func TestWorlds(t *testing.T) { simulate(t, Config{}) }
 
 // TestWorldsOnSegments does it with the real stores.
 func TestWorldsOnSegments(t *testing.T) {
-	simulate(t, long(t, 8*time.Second)/4, Config{Segments: true})
+	simulate(t, Config{Segments: true})
 }
 
 // TestTakeOvers has clients besides that go on at another front-end in the
 // middle of a request.
 func TestTakeOvers(t *testing.T) {
-	simulate(t, long(t, 8*time.Second)/4, Config{TakeOver: true})
+	simulate(t, Config{TakeOver: true})
 }
 
-// simulate runs the world of the seed that is given, or new ones for a while.
-func simulate(t *testing.T, length time.Duration, c Config) {
-	if seed, ok := seedOf(t); ok {
-		c.Seed, c.Trace = seed, trace(t)
-		n, err := Run(c)
-		t.Log(n)
+// simulate runs a fixed series of worlds. HAWSER_SEED runs the world of that seed alone,
+// and HAWSER_SIM runs worlds for that long.
+func simulate(t *testing.T, c Config) {
+	c.Seed = testtier.Seed(t)
+	count := testtier.Pick[uint64](8, 60)
+	if os.Getenv("HAWSER_SEED") != "" {
+		count, c.Trace = 1, trace(t)
+	}
+	more := func(i uint64) bool { return i < count }
+	if v := os.Getenv("HAWSER_SIM"); v != "" && count > 1 {
+		length, err := time.ParseDuration(v)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return
+		end := time.Now().Add(length)
+		more = func(uint64) bool { return time.Now().Before(end) }
 	}
-	first := uint64(time.Now().UnixNano())
-	t.Logf("seeds from %d on", first)
-	worlds(t, length, func(i uint64) Config {
-		c := c
-		c.Seed = first + i
-		return c
-	})
+	worlds(t, c, more)
 }
 
-func worlds(t *testing.T, length time.Duration, config func(i uint64) Config) {
+// worlds runs the worlds of consecutive seeds on all cores while more returns true.
+func worlds(t *testing.T, first Config, more func(i uint64) bool) {
 	var mu sync.Mutex
 	var total Counts
 	var next atomic.Uint64
@@ -88,8 +64,10 @@ func worlds(t *testing.T, length time.Duration, config func(i uint64) Config) {
 	begun, used := time.Now(), cpuTime()
 	for range cores {
 		wg.Go(func() {
-			for time.Since(begun) < length && !t.Failed() {
-				c, err := Run(config(next.Add(1) - 1))
+			for i := next.Add(1) - 1; more(i) && !t.Failed(); i = next.Add(1) - 1 {
+				config := first
+				config.Seed += i
+				c, err := Run(config)
 				if err != nil {
 					t.Errorf("%v\n(repeat: HAWSER_SEED=%d)", err, err.(*Failure).Config.Seed)
 				}
@@ -100,7 +78,7 @@ func worlds(t *testing.T, length time.Duration, config func(i uint64) Config) {
 		})
 	}
 	wg.Wait()
-	t.Logf("%d worlds, %.0f steps a second, %.0f a second of CPU time: %v", next.Load(),
+	t.Logf("%d worlds, %.0f steps a second, %.0f a second of CPU time: %v", next.Load()-uint64(cores),
 		float64(total.Steps)/time.Since(begun).Seconds(), float64(total.Steps)/(cpuTime()-used).Seconds(), total)
 }
 

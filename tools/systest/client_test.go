@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/tools/kclient"
 )
 
@@ -79,6 +80,21 @@ func (k *client) start(limit time.Duration, script string) (wait func() (string,
 	return func() (string, error) {
 		o := <-done
 		return o.out, o.err
+	}
+}
+
+// keepWorking starts a workload of the work program and returns once each of its loops has
+// completed a round. The workload runs until finish is called, which returns its output.
+func (k *client) keepWorking(command string) (finish func() (string, error)) {
+	k.t.Helper()
+	k.run(testtier.Guard, "rm -f /tmp/work.started; touch /tmp/work.hold")
+	wait := k.start(10*testtier.Guard, "trap 'touch /tmp/work.started' EXIT; "+command)
+	k.run(testtier.Guard, "until test -e /tmp/work.started; do sleep 0.05; done")
+	return func() (string, error) {
+		if _, err := k.try(testtier.Guard, "rm /tmp/work.hold"); err != nil {
+			return "", err
+		}
+		return wait()
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/tools/kclient"
 )
 
@@ -132,7 +133,7 @@ func (c *testCluster) start(i int) {
 	if err := c.launch(i); err != nil {
 		c.t.Fatal(err)
 	}
-	c.wait(30*time.Second, fmt.Sprintf("node %d to answer", i), func() error {
+	c.wait(testtier.Guard, fmt.Sprintf("node %d to answer", i), func() error {
 		_, err := c.admin(i, "status", "-o", "json")
 		return err
 	})
@@ -307,7 +308,7 @@ func (c *testCluster) waitHealthy(limit time.Duration) {
 func (c *testCluster) leader(i int) int {
 	c.t.Helper()
 	leader := 0
-	c.wait(30*time.Second, "a leader", func() error {
+	c.wait(testtier.Guard, "a leader", func() error {
 		s, err := c.status(i)
 		if err != nil {
 			return err

@@ -7,12 +7,15 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 // TestNodeDeath kills and cuts nodes that the client is not on, while it
 // works. No call may fail, and what was closed without error is right on all
 // nodes.
 func TestNodeDeath(t *testing.T) {
+	testtier.FullOnly(t)
 	t.Parallel()
 	c := startCluster(t, 3, 1)
 	_, work := c.workProgram()
@@ -21,15 +24,15 @@ func TestNodeDeath(t *testing.T) {
 	k.run(time.Minute, c.mountCommand(on, "vers=4.2"))
 	ledgers := 0
 	// during runs do while the client works, and then audits what it wrote on every node.
-	during := func(name string, seconds int, do func(t *testing.T)) {
+	during := func(name string, do func(t *testing.T)) {
 		t.Run(name, func(t *testing.T) {
 			k := k.of(t)
 			ledgers++
 			dir := fmt.Sprintf("/mnt/nfs/main/ledger%d", ledgers)
 			k.run(time.Minute, "mkdir "+dir)
-			wait := k.start(4*time.Minute, fmt.Sprintf("%s ledger %s %d 6", work, dir, seconds))
-			time.Sleep(2 * time.Second)
+			wait := k.keepWorking(fmt.Sprintf("%s ledger %s 0 6", work, dir))
 			do(t)
+			time.Sleep(3 * time.Second) // the node catches up under load
 			out, err := wait()
 			if err != nil {
 				t.Fatalf("the client saw an error: %v", err)
@@ -51,12 +54,12 @@ func TestNodeDeath(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		c.start(i)
 	}
-	during("a follower is killed", 15, func(t *testing.T) {
+	during("a follower is killed", func(t *testing.T) {
 		i := other(false)
 		c.kill(i)
 		restart(i)
 	})
-	during("the leader is killed", 18, func(t *testing.T) {
+	during("the leader is killed", func(t *testing.T) {
 		i := other(true)
 		if i == 0 {
 			// The client's own node leads: make it lose the lead first.
@@ -72,13 +75,13 @@ func TestNodeDeath(t *testing.T) {
 		c.kill(i)
 		restart(i)
 	})
-	during("a node is killed in the middle of a snapshot", 25, func(t *testing.T) {
+	during("a node is killed in the middle of a snapshot", func(t *testing.T) {
 		i := other(false)
 		c.awaitSnapshot(i)
 		c.kill(i)
 		restart(i)
 	})
-	during("a node that was away so long that it needs a snapshot is killed while it gets it", 25, func(t *testing.T) {
+	during("a node that was away so long that it needs a snapshot is killed while it gets it", func(t *testing.T) {
 		i := other(false)
 		c.kill(i)
 		time.Sleep(12 * time.Second)
@@ -87,7 +90,7 @@ func TestNodeDeath(t *testing.T) {
 		c.kill(i)
 		restart(i)
 	})
-	during("a follower is cut off", 18, func(t *testing.T) {
+	during("a follower is cut off", func(t *testing.T) {
 		i := other(false)
 		if err := c.lab.Cut(i); err != nil {
 			t.Fatal(err)
@@ -97,7 +100,7 @@ func TestNodeDeath(t *testing.T) {
 			t.Fatal(err)
 		}
 	})
-	during("the leader is cut off", 20, func(t *testing.T) {
+	during("the leader is cut off", func(t *testing.T) {
 		i := other(true)
 		if i == 0 {
 			i = other(false)
@@ -121,16 +124,12 @@ func TestPowerCut(t *testing.T) {
 	_, work := c.workProgram()
 	k := c.client(1, "1G")
 	k.run(time.Minute, c.mountCommand(2, "vers=4.1,nconnect=2")+"; mkdir /mnt/nfs/main/ledger")
-	wait := k.start(5*time.Minute, work+" ledger /mnt/nfs/main/ledger 30 8")
-	lock := k.start(5*time.Minute, "flock /mnt/nfs/main/lock sleep 45")
-	time.Sleep(8 * time.Second)
-	for i := 1; i <= 3; i++ {
-		// All at once: the processes are signalled before any is waited for.
-		_ = c.nodes[i-1].process.Process.Kill()
-	}
-	for i := 1; i <= 3; i++ {
-		c.kill(i)
-	}
+	wait := k.keepWorking(work + " ledger /mnt/nfs/main/ledger 0 8")
+	// The kernel fails I/O under a lock that was lost.
+	lock := k.start(10*time.Minute, `exec 9>/mnt/nfs/main/lock; flock 9; touch /tmp/locked
+		while test -e /tmp/work.hold; do sleep 0.2; done; echo mine | dd conv=fsync status=none >&9`)
+	k.run(5*time.Minute, "until test -e /tmp/locked && test $(ls -f /mnt/nfs/main/ledger | wc -l) -ge 500; do sleep 0.2; done")
+	c.killAll(1, 2, 3)
 	c.checkOffline(t)
 	for i := 1; i <= 3; i++ {
 		c.start(i)

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 // counts are functions of scripts: how many requests of a kind the mount at $2 has made.
@@ -16,6 +18,7 @@ const counts = `
 // change: through the same node and another, while they have it open and locked, and
 // after the node that has granted it has restarted.
 func TestDelegations(t *testing.T) {
+	testtier.FullOnly(t)
 	t.Setenv("HAWSER_NFS_DELEGATIONS", "read")
 	c := startCluster(t, 3, 2)
 	c.must(1, "class", "set", "/main", "consistency=relaxed")

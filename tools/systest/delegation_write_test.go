@@ -5,12 +5,15 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 // TestWriteDelegations has a kernel keep what is delegated to it to write, and give it up
 // when a client of another node opens it: nothing that it has written is missing then, also
 // if its node was killed and has come back meanwhile, and its lock still holds.
 func TestWriteDelegations(t *testing.T) {
+	testtier.FullOnly(t)
 	t.Setenv("HAWSER_NFS_DELEGATIONS", "write")
 	c := startCluster(t, 3, 2)
 	c.must(1, "class", "set", "/main", "consistency=relaxed")

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 // TestErasure loses any two of six nodes for good, at once, under 4+2 and while a
@@ -14,6 +16,7 @@ import (
 // are missing and while they are made anew on the nodes that are left, which have
 // two disks each; and in the end every blob has all its shards.
 func TestErasure(t *testing.T) {
+	testtier.FullOnly(t)
 	t.Setenv("HAWSER_REPAIR_AFTER", "4s")
 	t.Setenv("HAWSER_EC_AFTER", "1s")
 	t.Setenv("HAWSER_EC_EVERY", "200ms")
@@ -50,7 +53,7 @@ func TestErasure(t *testing.T) {
 	wait := k.start(10*time.Minute, work+" ledger /mnt/nfs/main/ec/ledger 20 4")
 	time.Sleep(5 * time.Second)
 	before := c.repaired(t)
-	dead := rand.Perm(5)[:2]
+	dead := rand.New(rand.NewPCG(testtier.Seed(t), 0)).Perm(5)[:2]
 	alive := []int{1}
 	for i := 2; i <= 6; i++ {
 		if i-2 != dead[0] && i-2 != dead[1] {

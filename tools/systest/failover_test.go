@@ -3,11 +3,12 @@ package systest
 import (
 	"encoding/json"
 	"fmt"
-	"os"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 // floating returns the lab's i-th floating address.
@@ -41,7 +42,7 @@ func (c *testCluster) serves(address string) (node int, err error) {
 // server waits until somebody serves the address, and returns who.
 func (c *testCluster) server(address string) (node int) {
 	c.t.Helper()
-	c.wait(30*time.Second, "a server of "+address, func() (err error) {
+	c.wait(testtier.Guard, "a server of "+address, func() (err error) {
 		node, err = c.serves(address)
 		return err
 	})
@@ -72,14 +73,11 @@ type pulse struct {
 type disruption struct {
 	name  string
 	mount string // options
-	// seconds that the work lasts, of which the first 4 are before anything happens.
-	seconds int
-	// stall is the longest that a call may take, in seconds: not what is usual, which
+	// stall is the longest that a call may take under `make latency`: not what is usual, which
 	// TestStalls holds. An election may take a second round, 5 s in all, and a client
 	// that was refused a connection asks again every 3 s.
-	stall  float64
+	stall  time.Duration
 	happen func(c *testCluster, address string)
-	soak   bool // only in `make soak`, or with HAWSER_FAILOVER=all
 }
 
 // returns is when a node that was killed comes back.
@@ -129,29 +127,23 @@ func killTwice(c *testCluster, address string) {
 }
 
 var disruptions = []disruption{
-	{"killed", "vers=4.2,nconnect=4", 25, 12, killServer, false},
-	{"frozen for 30 s", "vers=4.2", 50, 12, freezeServer, false},
-	{"cut off", "vers=4.1", 25, 12, cutServer, false},
-	{"stopped in order", "vers=4.2", 25, 3, stopServer, false},
-	{"address moved", "vers=4.1,nconnect=4", 15, 3, moveAddress, false},
-	{"killed, NFSv4.0", "vers=4.0", 25, 12, killServer, false},
-	{"frozen for 30 s, NFSv4.0", "vers=4.0", 50, 12, freezeServer, true},
-	{"cut off, NFSv4.0", "vers=4.0", 25, 12, cutServer, true},
-	{"stopped in order, NFSv4.0", "vers=4.0", 25, 3, stopServer, true},
-	{"address moved, NFSv4.0", "vers=4.0", 15, 3, moveAddress, true},
-	{"killed twice in a row", "vers=4.2", 60, 12, killTwice, false},
-}
-
-// everything reports whether what takes too long for each time is to be tested.
-func everything() bool {
-	return os.Getenv("HAWSER_SOAK") != "" || os.Getenv("HAWSER_FAILOVER") == "all"
+	{"killed", "vers=4.2,nconnect=4", 12 * time.Second, killServer},
+	{"frozen for 30 s", "vers=4.2", 12 * time.Second, freezeServer},
+	{"cut off", "vers=4.1", 12 * time.Second, cutServer},
+	{"stopped in order", "vers=4.2", 3 * time.Second, stopServer},
+	{"address moved", "vers=4.1,nconnect=4", 3 * time.Second, moveAddress},
+	{"killed, NFSv4.0", "vers=4.0", 12 * time.Second, killServer},
+	{"frozen for 30 s, NFSv4.0", "vers=4.0", 12 * time.Second, freezeServer},
+	{"cut off, NFSv4.0", "vers=4.0", 12 * time.Second, cutServer},
+	{"stopped in order, NFSv4.0", "vers=4.0", 3 * time.Second, stopServer},
+	{"address moved, NFSv4.0", "vers=4.0", 3 * time.Second, moveAddress},
+	{"killed twice in a row", "vers=4.2", 12 * time.Second, killTwice},
 }
 
 // TestFailover disrupts the node that serves a client's floating address while
 // the client does all kinds of work. No call fails, nothing is executed twice
 // or not at all, no lock is held by two, and another client on another
-// address is not disturbed. HAWSER_SOAK has it list a larger directory, and do
-// what takes too long for each time; HAWSER_FAILOVER=all the latter alone.
+// address is not disturbed. The gate runs only the first disruption.
 func TestFailover(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, 2)
@@ -160,15 +152,12 @@ func TestFailover(t *testing.T) {
 		c.must(1, "address", "add", floating(i)+"/24")
 	}
 	a, b := c.client(1, "1G"), c.client(2, "512M")
-	entries := 5_000
-	if os.Getenv("HAWSER_SOAK") != "" {
+	entries := testtier.Pick(1_000, 5_000)
+	if testtier.Soak() {
 		entries = 100_000
 	}
 	b.run(3*time.Minute+time.Duration(entries)*20*time.Millisecond, fmt.Sprintf("%s; %s prepare /mnt/nfs/main %d; umount /mnt/nfs", c.mountCommand(1, "vers=4.2"), work, entries))
-	for n, d := range disruptions {
-		if d.soak && !everything() {
-			continue
-		}
+	for n, d := range testtier.Pick(disruptions[:1], disruptions) {
 		t.Run(d.name, func(t *testing.T) {
 			defer func(outer *testing.T) { c.t = outer }(c.t)
 			c.t = t
@@ -178,19 +167,17 @@ func TestFailover(t *testing.T) {
 			apart := c.apart(floating(0))
 			a.run(time.Minute, fmt.Sprintf("mount -t nfs4 -o %s %s:/ /mnt/nfs; mkdir %s", d.mount, floating(0), dir))
 			b.run(time.Minute, fmt.Sprintf("mount -t nfs4 -o vers=4.2 %s:/ /mnt/nfs", apart))
-			limit := time.Duration(d.seconds+120) * time.Second
-			main := a.start(limit, fmt.Sprintf("%s survive %s %d", work, dir, d.seconds))
-			time.Sleep(3 * time.Second)
-			other := b.start(limit, fmt.Sprintf("%s contend %s %d", work, dir, d.seconds-8))
-			time.Sleep(time.Second)
+			main := a.keepWorking(fmt.Sprintf("%s survive %s 0", work, dir))
+			other := b.keepWorking(fmt.Sprintf("%s contend %s 0", work, dir))
 			d.happen(c, floating(0))
-			out, err := main()
-			if err != nil {
-				t.Errorf("the client saw an error: %v", err)
-			}
+			time.Sleep(3 * time.Second) // the node rejoins under load
 			rounds, err := other()
 			if err != nil {
 				t.Errorf("the client of another address saw an error: %v", err)
+			}
+			out, err := main()
+			if err != nil {
+				t.Errorf("the client saw an error: %v", err)
 			}
 			if t.Failed() {
 				t.FailNow() // the mounts may hang
@@ -205,8 +192,8 @@ func TestFailover(t *testing.T) {
 					t.Errorf("%s did nothing", name)
 				}
 				// An NFSv4.0 client that waits for a lock asks again when it likes.
-				if (name != "count" || d.mount != "vers=4.0") && p.Max > d.stall {
-					t.Errorf("%s stood still for %.1f s; %.0f s are allowed", name, p.Max, d.stall)
+				if name != "count" || d.mount != "vers=4.0" {
+					testtier.Limit(t, "the longest call of "+name, time.Duration(p.Max*float64(time.Second)), d.stall)
 				}
 			}
 			var more int
@@ -228,7 +215,7 @@ func (c *testCluster) apart(address string) string {
 	own, other := c.server(address), floating(1)
 	if c.server(other) == own {
 		c.must(own, "address", "move", other, fmt.Sprintf("n%d", own%len(c.nodes)+1))
-		c.wait(30*time.Second, other+" to move", func() error {
+		c.wait(testtier.Guard, other+" to move", func() error {
 			if c.server(other) == own {
 				return fmt.Errorf("it is still on node %d", own)
 			}

@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 // content makes a file of n random bytes and returns its path and what is in it.
@@ -41,6 +43,7 @@ const fresh = "sync; echo 3 >/proc/sys/vm/drop_caches\n"
 // everything is read from the others, through every node, and the new disk is
 // used.
 func TestDiskLost(t *testing.T) {
+	testtier.FullOnly(t)
 	t.Parallel()
 	c := startCluster(t, 3, 1)
 	k := c.client(1, "1G")
@@ -101,6 +104,7 @@ func TestDiskLost(t *testing.T) {
 // TestDiskFull fills the disks of all nodes: the application is told, whatever
 // needs no room on them goes on, and deleting makes room.
 func TestDiskFull(t *testing.T) {
+	testtier.FullOnly(t)
 	t.Parallel()
 	config := strings.Replace(strings.Replace(nodeConfig, "high_water: 100%%, ", "", 1), "repair: {high_water: 100%%}\n", "", 1)
 	c := startClusterOf(t, 3, 1, config, func(folder string) {
@@ -214,6 +218,7 @@ func (c *testCluster) flip(i int, data []byte, off int) bool {
 // TestFlippedByte changes bytes on the nodes' disks: a reader gets the right
 // data from another copy; where there is none, EIO; never wrong data.
 func TestFlippedByte(t *testing.T) {
+	testtier.FullOnly(t)
 	t.Parallel()
 	c := startCluster(t, 3, 1)
 	k := c.client(1, "1G")

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 // as has scripts run a command as a user: as USER COMMAND...
@@ -16,6 +18,7 @@ const as = `
 // one, and those who have none. The address that they have mounted moves while
 // a file is written.
 func TestKerberos(t *testing.T) {
+	testtier.FullOnly(t)
 	t.Parallel()
 	// Users must be known to nodes and clients: games is one that every Debian has.
 	r := newRealm(t, map[string]string{"nas": floating(0)}, 2, "root", "games")

@@ -6,11 +6,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 // TestPack has a client write many small files, which are packed while some are
 // written over, and read them through another node.
 func TestPack(t *testing.T) {
+	testtier.FullOnly(t)
 	t.Setenv("HAWSER_PACK_AFTER", "2s")
 	t.Setenv("HAWSER_PACK_EVERY", "500ms")
 	c := startCluster(t, 3, 2)

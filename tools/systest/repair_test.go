@@ -8,12 +8,15 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 // TestRepair loses two of five nodes for good while a client writes, one after the
 // other, and both at once where they are a rack: it sees no error, and what they had
 // is copied to others by itself.
 func TestRepair(t *testing.T) {
+	testtier.FullOnly(t)
 	t.Setenv("HAWSER_REPAIR_AFTER", "4s")
 	for _, x := range []struct {
 		name   string

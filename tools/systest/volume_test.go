@@ -5,11 +5,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 // TestDeletedVolume deletes a volume that a client is using, through another node, brings
 // it back, and removes it for good.
 func TestDeletedVolume(t *testing.T) {
+	testtier.FullOnly(t)
 	t.Parallel()
 	c := startCluster(t, 3, 1)
 	c.must(2, "volume", "create", "scratch")

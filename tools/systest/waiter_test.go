@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 // TestWaiters has a client wait for a lock that one of another address holds, while
@@ -11,9 +13,7 @@ import (
 // that is free: at once, or with NFSv4.0 when it asks by itself, as Linux does every 30 s
 // at the latest.
 func TestWaiters(t *testing.T) {
-	if !everything() {
-		t.Skip("waits for minutes: `make soak`, or HAWSER_FAILOVER=all")
-	}
+	testtier.FullOnly(t)
 	t.Parallel()
 	c := startCluster(t, 3, 2)
 	for i := range 2 {
@@ -50,11 +50,7 @@ func TestWaiters(t *testing.T) {
 			if _, err := got(); err != nil {
 				t.Fatal(err)
 			}
-			took := time.Since(released)
-			t.Logf("the lock came %.1f s after it was free", took.Seconds())
-			if took > x.within {
-				t.Errorf("the lock came %.1f s after it was free; %v are allowed", took.Seconds(), x.within)
-			}
+			testtier.Limit(t, "getting the released lock", time.Since(released), x.within)
 			if _, err := held(); err != nil {
 				t.Error(err)
 			}

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 // workProgram builds the program whose work can be verified, and returns its
@@ -61,24 +63,27 @@ func TestMounts(t *testing.T) {
 	}
 }
 
-// An extent of real work: what a guest's one processor does in minutes, and with
-// HAWSER_SOAK in an hour.
+// realWork sizes TestRealWork: under a minute in the gate, minutes in the full tier, and
+// an hour in a soak.
 type realWork struct {
 	tree    string // of Go's own source
 	entries int    // that it has at least
 	program string // of this repository, to be built
 	files   int    // in one directory
+	large   int    // bytes of the large file
 }
 
 func realWorkToDo() realWork {
-	if os.Getenv("HAWSER_SOAK") != "" {
-		return realWork{"src", 8000, "cmd/hawser", 100_000}
+	if testtier.Soak() {
+		return realWork{"src", 8000, "cmd/hawser", 100_000, 2 << 30}
 	}
-	return realWork{"src/crypto", 1000, "tools/systest/work", 15_000}
+	return testtier.Pick(
+		realWork{"src/encoding", 100, "", 1_500, 128 << 20},
+		realWork{"src/crypto", 1000, "tools/systest/work", 15_000, 2 << 30})
 }
 
 // TestRealWork does through one node what people do, and looks at it through
-// another from a second client. HAWSER_SOAK has it do more.
+// another from a second client.
 func TestRealWork(t *testing.T) {
 	t.Parallel()
 	do := realWorkToDo()
@@ -125,18 +130,21 @@ func TestRealWork(t *testing.T) {
 		a.of(t).run(10*time.Minute, fmt.Sprintf(`
 			export GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0=safe.directory GIT_CONFIG_VALUE_0='*'
 			cd /mnt/nfs/main
-			git clone --quiet --no-local /mnt/host%s repo
+			git clone --quiet --no-local %s /mnt/host%s repo
 			cd repo
 			git fsck --full --strict
 			git gc --quiet
 			git fsck --full
-			test -z "$(git status --porcelain)"`, repo))
+			test -z "$(git status --porcelain)"`, testtier.Pick("--depth=1", ""), repo))
 		b.of(t).run(5*time.Minute, `
 			export GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0=safe.directory GIT_CONFIG_VALUE_0='*'
 			cd /mnt/nfs/main/repo; git fsck --full; git log --oneline | wc -l`)
 	})
 
-	t.Run("go build", func(t *testing.T) { testGoBuild(t, a.of(t), b.of(t), do.program) })
+	t.Run("go build", func(t *testing.T) {
+		testtier.FullOnly(t)
+		testGoBuild(t, a.of(t), b.of(t), do.program)
+	})
 
 	t.Run("sqlite", func(t *testing.T) {
 		for _, mode := range []string{"delete", "wal"} {
@@ -158,8 +166,8 @@ func TestRealWork(t *testing.T) {
 
 	t.Run("locks", func(t *testing.T) { testLocks(t, a.of(t), b.of(t), work) })
 
-	t.Run("2 GiB", func(t *testing.T) {
-		const size = 2 << 30
+	t.Run("a large file", func(t *testing.T) {
+		size := do.large
 		t.Log("written at", a.of(t).run(10*time.Minute, fmt.Sprintf("%s write /mnt/nfs/main/large %d 1", work, size)))
 		t.Log("read at", b.of(t).run(10*time.Minute, fmt.Sprintf("%s verify /mnt/nfs/main/large %d 1", work, size)))
 		a.of(t).run(time.Minute, "rm /mnt/nfs/main/large")
@@ -256,16 +264,15 @@ func (k *client) of(t *testing.T) *client { return &client{t: t, c: k.c, guest: 
 // testLocks shows that flock and POSIX locks exclude between clients of two nodes.
 func testLocks(t *testing.T, a, b *client, work string) {
 	// flock, held by a.
-	held := a.start(time.Minute, "flock -n /mnt/nfs/main/lock sh -c 'touch /tmp/held; sleep 4'")
-	a.run(time.Minute, "while test ! -e /tmp/held; do sleep 0.1; done")
+	held := a.keepWorking("flock -n /mnt/nfs/main/lock sh -c 'touch /tmp/work.started; while test -e /tmp/work.hold; do sleep 0.1; done'")
 	b.run(time.Minute, "if flock -n /mnt/nfs/main/lock true; then echo two hold the lock; exit 1; fi")
 	if _, err := held(); err != nil {
 		t.Error(err)
 	}
 	b.run(time.Minute, "flock -n /mnt/nfs/main/lock true")
 	// POSIX, held by b.
-	held = b.start(time.Minute, work+" fcntl /mnt/nfs/main/posix 4")
-	a.run(time.Minute, "sleep 1.5; s=0; "+work+" fcntl /mnt/nfs/main/posix 0 || s=$?; test $s = 3")
+	held = b.keepWorking(work + " fcntl /mnt/nfs/main/posix 0")
+	a.run(time.Minute, "s=0; "+work+" fcntl /mnt/nfs/main/posix 0 || s=$?; test $s = 3")
 	if _, err := held(); err != nil {
 		t.Error(err)
 	}

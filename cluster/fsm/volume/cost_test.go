@@ -11,6 +11,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 // A costRig is a volume on a disk, with the caches of a node by default, that
@@ -225,7 +226,8 @@ func (c *costRig) read(k *cost, path func(i int) (cluster.Ino, string)) {
 // scale is how many files the tests of costs make at most: HAWSER_SCALE.
 func scale(t *testing.T) int {
 	t.Helper()
-	if testing.Short() || raceDetector {
+	testtier.FullOnly(t)
+	if raceDetector {
 		t.Skip("makes many files; the race detector has costs of its own")
 	}
 	text := os.Getenv("HAWSER_SCALE")
@@ -239,7 +241,7 @@ func scale(t *testing.T) int {
 	return n
 }
 
-// grown fails the test if an operation takes many times what it took with few
+// grown checks that no operation takes many times what it took with few
 // files. What grows with the number of files, rather than with its logarithm,
 // takes 20 times as long or more.
 func grown(t *testing.T, few, many cost) {
@@ -250,9 +252,7 @@ func grown(t *testing.T, few, many cost) {
 		"a look-up":         {few.lookup, many.lookup},
 		"a page of READDIR": {few.page, many.page},
 	} {
-		if d[1] > most*d[0] {
-			t.Errorf("%s takes %v with %d files and %v with %d", what, d[0], few.files, d[1], many.files)
-		}
+		testtier.Limit(t, fmt.Sprintf("%s with %d files instead of %d", what, many.files, few.files), d[1], most*d[0])
 	}
 }
 

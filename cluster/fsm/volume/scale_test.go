@@ -11,12 +11,14 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 // TestScaleDirectory makes a directory with a million entries, and lists, finds
 // and removes them, with the memory of its caches and little more.
 func TestScaleDirectory(t *testing.T) {
-	if testing.Short() || raceDetector {
+	testtier.FullOnly(t)
+	if raceDetector {
 		t.Skip("makes a million files; the race detector takes memory of its own")
 	}
 	const files = 1_000_000

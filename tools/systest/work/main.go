@@ -225,7 +225,10 @@ func hold(file string, seconds int) error {
 	if err := lock(f, false); err != nil {
 		return err
 	}
-	time.Sleep(time.Duration(seconds) * time.Second)
+	more := newPacing(seconds, 1).loop()
+	for more() {
+		time.Sleep(50 * time.Millisecond)
+	}
 	return f.Close()
 }
 
@@ -295,10 +298,11 @@ func sizeOf(seed int) int {
 }
 
 func ledger(dir string, seconds, workers int) error {
-	end := time.Now().Add(time.Duration(seconds) * time.Second)
+	pace := newPacing(seconds, workers)
 	var mu sync.Mutex
 	return parallel(workers, func(w int) error {
-		for i := 1; time.Now().Before(end); i++ {
+		more := pace.loop()
+		for i := 1; more(); i++ {
 			seed := w*1_000_003 + i*7919
 			name := fmt.Sprintf("w%d-%06d", w, i)
 			if err := writeWhole(filepath.Join(dir, "tmp-"+name), seed); err != nil {

@@ -41,9 +41,9 @@ func (p *pulse) time(what string, call func() error) error {
 	return nil
 }
 
-// survivors are the workloads of survive, each of which runs until end. Files
+// survivors are the workloads of survive, each of which runs while more is true. Files
 // of theirs are in dir, and in the directory above what prepareSurvival made.
-var survivors = map[string]func(dir string, end time.Time, p *pulse) error{
+var survivors = map[string]func(dir string, more func() bool, p *pulse) error{
 	"stream": streamOn, "names": nameOn, "read": readOn, "unlinked": unlinkedOn, "list": listOn, "mmap": mapOn, "count": countOn, "hold": holdOn,
 }
 
@@ -81,7 +81,7 @@ func writeRead(file string) error {
 // survive runs all workloads side by side. No call of theirs may fail, whatever
 // happens to the server meanwhile; how long the longest took is printed.
 func survive(dir string, seconds int) error {
-	end := time.Now().Add(time.Duration(seconds) * time.Second)
+	pace := newPacing(seconds, len(survivors))
 	pulses := map[string]*pulse{}
 	var names []string
 	for name := range survivors {
@@ -91,7 +91,7 @@ func survive(dir string, seconds int) error {
 	slices.Sort(names)
 	err := parallel(len(names), func(i int) error {
 		name := names[i]
-		if err := survivors[name](dir, end, pulses[name]); err != nil {
+		if err := survivors[name](dir, pace.loop(), pulses[name]); err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
 		return nil
@@ -102,14 +102,14 @@ func survive(dir string, seconds int) error {
 }
 
 // streamOn writes a file, each block of it synced, and reads all of it back.
-func streamOn(dir string, end time.Time, p *pulse) error {
+func streamOn(dir string, more func() bool, p *pulse) error {
 	f, err := os.OpenFile(filepath.Join(dir, "stream"), os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o644)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
 	buf := make([]byte, 256<<10)
-	for seed := 0; time.Now().Before(end); seed++ {
+	for seed := 0; more(); seed++ {
 		_, _ = io.ReadFull(newContent(seed), buf)
 		if err := p.time("write", func() error { _, err := f.Write(buf); return err }); err != nil {
 			return err
@@ -137,12 +137,12 @@ func streamOn(dir string, end time.Time, p *pulse) error {
 
 // nameOn uses each name once: an operation that is executed twice, or not at
 // all, makes it or the next one fail.
-func nameOn(dir string, end time.Time, p *pulse) error {
+func nameOn(dir string, more func() bool, p *pulse) error {
 	dir = filepath.Join(dir, "names")
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return err
 	}
-	for time.Now().Before(end) {
+	for more() {
 		i := p.Rounds
 		d, e := filepath.Join(dir, fmt.Sprintf("d%06d", i)), filepath.Join(dir, fmt.Sprintf("e%06d", i))
 		steps := []struct {
@@ -198,14 +198,14 @@ func nameOn(dir string, end time.Time, p *pulse) error {
 func dropCaches() error { return os.WriteFile("/proc/sys/vm/drop_caches", []byte("3"), 0o644) }
 
 // readOn reads a file that it holds open, over and over.
-func readOn(dir string, end time.Time, p *pulse) error {
+func readOn(dir string, more func() bool, p *pulse) error {
 	f, err := os.Open(filepath.Join(filepath.Dir(dir), "read"))
 	if err != nil {
 		return err
 	}
 	defer f.Close()
 	got, want := make([]byte, readBlock), make([]byte, readBlock)
-	for time.Now().Before(end) {
+	for more() {
 		i := p.Rounds * 37 % readBlocks
 		if i == 0 {
 			if err := dropCaches(); err != nil {
@@ -226,7 +226,7 @@ func readOn(dir string, end time.Time, p *pulse) error {
 }
 
 // unlinkedOn writes and reads a file that has no name any more.
-func unlinkedOn(dir string, end time.Time, p *pulse) error {
+func unlinkedOn(dir string, more func() bool, p *pulse) error {
 	name := filepath.Join(dir, "unlinked")
 	f, err := os.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o644)
 	if err != nil {
@@ -237,7 +237,7 @@ func unlinkedOn(dir string, end time.Time, p *pulse) error {
 		return err
 	}
 	block, got := make([]byte, 4096), make([]byte, 4096)
-	for time.Now().Before(end) {
+	for more() {
 		off := int64(p.Rounds % 64 * len(block))
 		_, _ = io.ReadFull(newContent(p.Rounds), block)
 		if err := p.time("write", func() error { _, err := f.WriteAt(block, off); return err }); err != nil {
@@ -259,14 +259,14 @@ func unlinkedOn(dir string, end time.Time, p *pulse) error {
 }
 
 // listOn lists a large directory: every entry is there once.
-func listOn(dir string, end time.Time, p *pulse) error {
+func listOn(dir string, more func() bool, p *pulse) error {
 	dir = filepath.Dir(dir)
 	text, err := os.ReadFile(filepath.Join(dir, "list.count"))
 	if err != nil {
 		return err
 	}
 	want := number(string(text))
-	for time.Now().Before(end) {
+	for more() {
 		if err := dropCaches(); err != nil {
 			return err
 		}
@@ -308,7 +308,7 @@ func listOn(dir string, end time.Time, p *pulse) error {
 }
 
 // mapOn writes through a shared mapping, and reads back by another open.
-func mapOn(dir string, end time.Time, p *pulse) error {
+func mapOn(dir string, more func() bool, p *pulse) error {
 	const size = 1 << 20
 	name := filepath.Join(dir, "mmap")
 	f, err := os.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o644)
@@ -323,7 +323,7 @@ func mapOn(dir string, end time.Time, p *pulse) error {
 	if err != nil {
 		return err
 	}
-	for time.Now().Before(end) {
+	for more() {
 		off := p.Rounds * 4096 * 13 % size
 		binary.BigEndian.PutUint64(m[off:], uint64(p.Rounds)+1)
 		if err := p.time("fsync", f.Sync); err != nil {
@@ -344,8 +344,8 @@ func mapOn(dir string, end time.Time, p *pulse) error {
 }
 
 // countOn adds to a number under a POSIX lock that it waits for.
-func countOn(dir string, end time.Time, p *pulse) error {
-	for time.Now().Before(end) {
+func countOn(dir string, more func() bool, p *pulse) error {
+	for more() {
 		// The wait for the other's turn is part of it.
 		if err := p.time("locked addition", func() error { return count(filepath.Join(dir, "count"), 1) }); err != nil {
 			return err
@@ -357,7 +357,7 @@ func countOn(dir string, end time.Time, p *pulse) error {
 }
 
 // holdOn holds a flock and a POSIX lock all the time.
-func holdOn(dir string, end time.Time, p *pulse) error {
+func holdOn(dir string, more func() bool, p *pulse) error {
 	var files []*os.File
 	for _, kind := range []string{"flock", "posix"} {
 		f, err := os.OpenFile(filepath.Join(dir, kind), os.O_CREATE|os.O_RDWR, 0o644)
@@ -370,7 +370,7 @@ func holdOn(dir string, end time.Time, p *pulse) error {
 		}
 		files = append(files, f)
 	}
-	for time.Now().Before(end) {
+	for more() {
 		time.Sleep(100 * time.Millisecond)
 	}
 	// A lock that was lost shows here: the kernel fails the I/O under it.
@@ -401,10 +401,11 @@ func tryLock(f *os.File, kind string) error {
 // the locks that are held there, and takes its turns at the number. It must
 // begin after survive has taken its locks, and end before that.
 func contend(dir string, seconds int) error {
-	end := time.Now().Add(time.Duration(seconds) * time.Second)
+	pace := newPacing(seconds, 2)
 	rounds := 0
 	err := parallel(2, func(i int) error {
-		for time.Now().Before(end) {
+		more := pace.loop()
+		for more() {
 			if i == 0 {
 				if err := count(filepath.Join(dir, "count"), 1); err != nil {
 					return err

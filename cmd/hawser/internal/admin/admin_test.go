@@ -18,6 +18,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -269,7 +270,7 @@ func TestCheckCanceled(t *testing.T) {
 	}
 	select {
 	case <-ended:
-	case <-time.After(10 * time.Second):
+	case <-time.After(testtier.Guard):
 		t.Fatal("the check goes on without its client")
 	}
 }
@@ -322,9 +323,7 @@ func TestCloseStuckClient(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Error(err)
 	}
-	if took := time.Since(begin); took > stopTimeout+5*time.Second {
-		t.Errorf("Close took %v", took)
-	}
+	testtier.Limit(t, "Close", time.Since(begin), stopTimeout+5*time.Second)
 }
 
 func TestListen(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
 	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/proto"
 )
@@ -114,9 +115,7 @@ func TestRestart(t *testing.T) {
 			if err := f.Lock(ctx, "other", client.Range{Type: proto.WriteLt, Offset: 1000, Length: 1}); err != nil {
 				t.Error(err)
 			}
-			if took := time.Since(began); took > 5*time.Second {
-				t.Errorf("a new lock took %v", took)
-			}
+			testtier.Limit(t, "a new lock", time.Since(began), 5*time.Second)
 			if err := f.Close(ctx); err != nil {
 				t.Error(err)
 			}
@@ -143,11 +142,11 @@ func inNamespace(t *testing.T) bool {
 		return true
 	}
 	if os.Geteuid() != 0 {
-		t.Skip("NOT TESTED: floating addresses need root")
+		testtier.Missing(t, "root")
 	}
 	for _, program := range []string{"unshare", "ip"} {
 		if _, err := exec.LookPath(program); err != nil {
-			t.Skipf("NOT TESTED: the program %s is missing", program)
+			testtier.Missing(t, "the program "+program)
 		}
 	}
 	cmd := exec.Command("unshare", "--net", os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=3m")
@@ -287,10 +286,7 @@ func TestFloatingAddress(t *testing.T) {
 			default:
 			}
 		}
-		t.Logf("%s: the longest stall is %v, with %d steps", what, longest, w.n)
-		if longest > 10*time.Second {
-			t.Errorf("%s: a stall of %v", what, longest)
-		}
+		testtier.Limit(t, "the longest stall during "+what, longest, 10*time.Second)
 		return holderOf(t, addr, nodes, from)
 	}
 	second := act("move", first, func(*testNode) error { return first.MoveAddress(ctx, admin.AddressRequest{Address: "10.9.0.50"}) })

@@ -16,6 +16,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/offline"
 	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
 )
 
@@ -121,7 +122,7 @@ func TestRecover(t *testing.T) {
 	for _, o := range []*testNode{o2, o3} {
 		select {
 		case <-o.LeftOut():
-		case <-time.After(30 * time.Second):
+		case <-time.After(testtier.Guard):
 			t.Fatal("an old node goes on")
 		}
 		if err := o.LeftOutBy(); err == nil || !strings.Contains(err.Error(), "node n1 at") {

@@ -18,6 +18,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 // TestMain lets the test program stand in for a server and for its sentinel.
@@ -141,7 +142,7 @@ func newRig(t *testing.T) *rig {
 // ask sends a letter, which must come back.
 func (r *rig) ask(letter string) {
 	r.t.Helper()
-	_ = r.conn.SetDeadline(time.Now().Add(20 * time.Second))
+	_ = r.conn.SetDeadline(time.Now().Add(testtier.Guard))
 	if _, err := io.WriteString(r.conn, letter); err != nil {
 		r.t.Fatal(err)
 	}
@@ -168,7 +169,7 @@ func (r *rig) allow() {
 func (r *rig) noted(name, want string) {
 	r.t.Helper()
 	var got []byte
-	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
+	for end := time.Now().Add(testtier.Guard); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
 		if got, _ = os.ReadFile(filepath.Join(r.dir, name)); string(got) == want {
 			return
 		}
@@ -194,7 +195,7 @@ func TestKilled(t *testing.T) {
 				t.Error("the connection has ended with the server")
 			}
 			r.allow()
-			if !r.over(20 * time.Second) {
+			if !r.over(testtier.Guard) {
 				t.Error("the connection stays open")
 			}
 			r.noted("told", "n1")
@@ -206,7 +207,7 @@ func TestKilled(t *testing.T) {
 func TestClosed(t *testing.T) {
 	r := newRig(t)
 	r.ask("c")
-	if !r.over(20 * time.Second) {
+	if !r.over(testtier.Guard) {
 		t.Error("the connection stays open")
 	}
 }

@@ -9,9 +9,9 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"syscall"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/group/internal/disklog"
 )
 
 // A checkpoint travels as an archive of its files:
@@ -272,7 +272,7 @@ func (w *archiveWriter) Close() error {
 		if err != nil || !d.IsDir() {
 			return err
 		}
-		return syncDir(path)
+		return disklog.SyncDir(path)
 	})
 }
 
@@ -282,17 +282,4 @@ func (w *archiveWriter) abort() {
 		_ = w.file.Close()
 		w.file = nil
 	}
-}
-
-// syncDir makes a folder's entries durable.
-func syncDir(path string) error {
-	d, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer d.Close()
-	if err := d.Sync(); err != nil && !errors.Is(err, syscall.EINVAL) {
-		return err
-	}
-	return nil
 }

@@ -15,7 +15,7 @@ type LogStore string
 
 // The log stores.
 const (
-	LogWAL    LogStore = "wal"    // raft-wal: one sync an append
+	LogWAL    LogStore = "wal"    // segment files: one sync an append
 	LogBoltDB LogStore = "boltdb" // raft-boltdb: two syncs an append
 )
 

@@ -26,6 +26,7 @@ type Group struct {
 	cfg     Config
 	lock    *os.File
 	log     *logStore
+	votes   *voteStore
 	layer   *streamLayer
 	trans   *transport
 	raft    *raft.Raft
@@ -74,7 +75,7 @@ func Open(cfg Config) (*Group, error) {
 	}
 	if cfg.openDisk == nil {
 		cfg.openDisk = func() (diskLog, error) {
-			return openDiskLog(cfg.Log, filepath.Join(cfg.Dir, "log"), cfg.SegmentSize, cfg.Logger)
+			return openDiskLog(cfg.Log, logDir(cfg.Dir), cfg.SegmentSize)
 		}
 	}
 	disk, err := cfg.openDisk()
@@ -107,6 +108,13 @@ func (g *Group) start() error {
 	if err := g.log.checkStart(at); err != nil {
 		return err
 	}
+	loss, err := g.log.repair(cfg, at)
+	if err != nil {
+		return err
+	}
+	if g.votes, err = newVoteStore(g.log, loss); err != nil {
+		return err
+	}
 	g.applied.init(at)
 	snaps, err := newSnapshotStore(filepath.Join(cfg.Dir, "tmp"), cfg.Machine, g.log, &g.applied)
 	if err != nil {
@@ -116,7 +124,7 @@ func (g *Group) start() error {
 	g.layer = newStreamLayer(cfg)
 	g.trans = newTransport(raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Logger: logger, Stream: g.layer, MaxPool: maxPool, Timeout: transportTimeout, MsgpackUseNewTimeFormat: true,
-	}), g.log.tail, cfg.HeartbeatTimeout, cfg.CommitTimeout)
+	}), g.log, g.votes, cfg.HeartbeatTimeout, cfg.CommitTimeout)
 	fsm := &machine{sm: cfg.Machine, log: g.log, snaps: snaps, applied: &g.applied, committed: g.trans.announce, last: at}
 	g.raft, err = raft.NewRaft(&raft.Config{
 		ProtocolVersion:          raft.ProtocolVersionMax,
@@ -133,7 +141,7 @@ func (g *Group) start() error {
 		Logger:                   logger,
 		NoSnapshotRestoreOnStart: true, // the state machine is at its index
 		NoLegacyTelemetry:        true,
-	}, fsm, g.log, g.log, snaps, g.trans)
+	}, fsm, g.log, g.votes, snaps, g.trans)
 	if err != nil {
 		_ = g.trans.Close()
 		return err
@@ -157,6 +165,8 @@ func (g *Group) start() error {
 	g.wg.Add(2)
 	go g.watchLeadership()
 	go g.watchLog()
+	g.wg.Go(g.probeLog)
+	g.wg.Go(g.catchUp)
 	for s, h := range g.handlers() {
 		cfg.Peer.HandleGroup(s, cfg.ID, h)
 	}
@@ -261,6 +271,7 @@ func (g *Group) stop() error {
 	}
 	stopped := g.raft.Shutdown()
 	_ = g.trans.Close()
+	g.log.retry.stopped.Store(true)
 	err := stopped.Error()
 	g.wg.Wait()
 	g.local.wait()

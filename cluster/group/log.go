@@ -6,24 +6,21 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/hashicorp/raft"
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
-	wal "github.com/hashicorp/raft-wal"
-	"go.etcd.io/bbolt"
 	"golang.org/x/sys/unix"
+
+	"github.com/hawserfs/hawser/cluster/group/internal/disklog"
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // errLogCorrupt is what reading a damaged log entry returns.
-var errLogCorrupt = errors.New("a Raft log entry's checksum does not match")
+var errLogCorrupt = disklog.ErrCorrupt
 
 // seal returns a copy of cmd and its checksum, which travels as the entry's
 // Extensions. Raft keeps both for as long as it likes.
@@ -40,12 +37,12 @@ func checkSeal(l *raft.Log) error {
 		return nil
 	}
 	if len(l.Extensions) != 4 || binary.BigEndian.Uint32(l.Extensions) != crc32.Checksum(l.Data, castagnoli) {
-		return fmt.Errorf("%w: index %d", errLogCorrupt, l.Index)
+		return fmt.Errorf("%w: wrong checksum of entry %d", errLogCorrupt, l.Index)
 	}
 	return nil
 }
 
-// A diskLog is what a library's log store can do.
+// A diskLog stores entries, term and vote; see package disklog.
 type diskLog interface {
 	raft.LogStore
 	raft.StableStore
@@ -66,11 +63,11 @@ func lockDir(dir string) (*os.File, error) {
 }
 
 // openDiskLog opens the log in dir.
-func openDiskLog(kind LogStore, dir string, segmentSize int, logger *slog.Logger) (diskLog, error) {
+func openDiskLog(kind LogStore, dir string, segmentSize int) (diskLog, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
-	walDir, boltFile := filepath.Join(dir, "wal"), filepath.Join(dir, "raft.db")
+	walDir, boltFile := filepath.Join(dir, disklog.WALDir), filepath.Join(dir, disklog.BoltName)
 	other := boltFile
 	if kind == LogBoltDB {
 		other = walDir
@@ -78,35 +75,26 @@ func openDiskLog(kind LogStore, dir string, segmentSize int, logger *slog.Logger
 	if _, err := os.Stat(other); err == nil {
 		return nil, fmt.Errorf("%s holds a log of another kind: set raft.log back, or remove the node from the cluster, wipe it and join it again", other)
 	}
-	if kind == LogBoltDB {
-		return raftboltdb.New(raftboltdb.Options{
-			Path:                    boltFile,
-			BoltOptions:             &bbolt.Options{NoFreelistSync: true, FreelistType: bbolt.FreelistMapType, Timeout: time.Second},
-			MsgpackUseNewTimeFormat: true,
-		})
-	}
-	if err := os.MkdirAll(walDir, 0o700); err != nil {
+	// The directories of the log and of the group may both be new.
+	group := filepath.Dir(dir)
+	if err := errors.Join(disklog.SyncDir(group), disklog.SyncDir(filepath.Dir(group))); err != nil {
 		return nil, err
 	}
-	l := &walLog{meta: &walMeta{}}
+	var disk diskLog
 	var err error
-	l.WAL, err = wal.Open(walDir, wal.WithSegmentSize(segmentSize), wal.WithLogger(newHCLog(logger)), wal.WithMetaStore(l.meta))
+	if kind == LogBoltDB {
+		disk, err = disklog.OpenBolt(dir)
+	} else {
+		disk, err = disklog.OpenWAL(dir, segmentSize)
+	}
+	if errors.Is(err, errLogCorrupt) {
+		err = fmt.Errorf("%w; remove this node from the cluster, wipe it and join it again", err)
+	}
 	if err != nil {
-		_ = l.meta.Close()
 		return nil, err
 	}
-	return l, nil
+	return disk, nil
 }
-
-// A walLog is a wal that closes all of itself: the library's Close leaves its
-// table of segments open, and locked.
-type walLog struct {
-	*wal.WAL
-	meta *walMeta
-}
-
-// Close closes the log.
-func (l *walLog) Close() error { return errors.Join(l.WAL.Close(), l.meta.Close()) }
 
 // Bounds of the cache of recent entries.
 const (
@@ -123,6 +111,11 @@ type logStore struct {
 	durable atomic.Uint64 // the state machine's durable index
 	first   atomic.Uint64 // of the log; 0 if it is empty
 
+	monitor   *monitoredLog // below the tail
+	pins      retention
+	retry     retrier
+	replacing atomic.Bool // Raft removed conflicting entries and appends their replacements next
+
 	mu    sync.RWMutex
 	ring  [cacheEntries]*raft.Log // by index modulo cacheEntries
 	low   uint64                  // no entry below it is cached
@@ -132,11 +125,12 @@ type logStore struct {
 
 // newLogStore puts a log with a tail over a disk log.
 func newLogStore(disk diskLog) (*logStore, error) {
-	tail, err := newTailLog(disk)
+	monitor := &monitoredLog{diskLog: disk}
+	tail, err := newTailLog(monitor)
 	if err != nil {
 		return nil, err
 	}
-	return &logStore{diskLog: tail, tail: tail}, nil
+	return &logStore{diskLog: tail, tail: tail, monitor: monitor}, nil
 }
 
 // IsMonotonic says that entries have no gaps, so that Raft removes all older
@@ -145,9 +139,18 @@ func newLogStore(disk diskLog) (*logStore, error) {
 // replicate those.
 func (s *logStore) IsMonotonic() bool { return true }
 
-// GetLog reads an entry. The wal would still give some that were cut off, if they
-// share a segment with others.
+// GetLog reads an entry. A corrupt one that the state machine has made durable
+// counts as compacted, so that Raft sends a snapshot in its place.
 func (s *logStore) GetLog(index uint64, l *raft.Log) error {
+	err := s.read(index, l)
+	if errors.Is(err, errLogCorrupt) && index <= s.durable.Load() {
+		return raft.ErrLogNotFound
+	}
+	return err
+}
+
+// read reads and verifies an entry.
+func (s *logStore) read(index uint64, l *raft.Log) error {
 	if index < s.first.Load() {
 		return raft.ErrLogNotFound
 	}
@@ -177,18 +180,50 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 			return err
 		}
 	}
-	if err := s.diskLog.StoreLogs(logs); err != nil {
+	if len(logs) == 0 {
+		return nil
+	}
+	if err := s.append(logs); err != nil {
 		return err
 	}
-	if len(logs) > 0 && s.first.Load() == 0 {
+	if s.first.Load() == 0 {
 		s.first.Store(logs[0].Index)
 	}
 	s.mu.Lock()
 	for _, l := range logs {
 		s.cache(l)
+		s.pins.appended.Add(int64(entryBytes(l)))
 	}
 	s.mu.Unlock()
 	return nil
+}
+
+// append writes entries, and makes up for the failures that Raft does not handle.
+func (s *logStore) append(logs []*raft.Log) error {
+	if s.retry.stopped.Load() {
+		return errTailClosed
+	}
+	if s.replacing.Swap(false) {
+		// After an error Raft would still count the removed entries, and reject every
+		// later request for lack of them.
+		return s.retry.do(func() error { return s.diskLog.StoreLogs(logs) })
+	}
+	if logs[0].Index == s.durable.Load()+1 {
+		// Raft ignores a failure to remove the log after installing a snapshot.
+		if err := s.dropObsolete(); err != nil {
+			return err
+		}
+	}
+	return s.diskLog.StoreLogs(logs)
+}
+
+// dropObsolete removes a log that ends before the durable index.
+func (s *logStore) dropObsolete() error {
+	last, err := s.LastIndex()
+	if err != nil || last == 0 || last >= s.durable.Load() {
+		return err
+	}
+	return s.cut(s.first.Load(), last)
 }
 
 func entryBytes(l *raft.Log) int { return len(l.Data) + 256 }
@@ -225,21 +260,31 @@ func (s *logStore) forget(index uint64) {
 // The head is cut only before the entry at the durable index, whatever Raft
 // asks for: Raft's snapshots may count a barrier that the state machine does
 // not. That entry itself stays, so that a member which has applied as much can
-// be brought on from the log.
+// be brought on from the log. So do the entries that a snapshot has pinned.
 func (s *logStore) DeleteRange(low, high uint64) error {
 	first, err := s.FirstIndex()
 	if err != nil {
 		return err
 	}
-	durable := s.durable.Load()
-	if low <= first {
-		if durable == 0 {
-			return nil
-		}
-		high = min(high, durable-1)
-	} else if low <= durable {
-		return fmt.Errorf("bug: Raft removes log entries from %d on, but those up to %d are applied", low, durable)
+	last, err := s.LastIndex()
+	if err != nil {
+		return err
 	}
+	switch durable := s.durable.Load(); {
+	case low > durable && high >= last: // a conflict with the leader's log
+		s.replacing.Store(true)
+		return s.retry.do(func() error { return s.cut(low, high) })
+	case low > first:
+		return fmt.Errorf("bug: Raft removes log entries from %d on, but those up to %d are applied", low, durable)
+	case last < durable:
+		return s.dropObsolete()
+	default:
+		return s.cut(low, s.pins.limit(min(high, max(durable, 1)-1)))
+	}
+}
+
+// cut deletes entries and sees where the log begins now.
+func (s *logStore) cut(low, high uint64) error {
 	if low > high {
 		return nil
 	}
@@ -248,11 +293,6 @@ func (s *logStore) DeleteRange(low, high uint64) error {
 		s.forget(i)
 	}
 	s.mu.Unlock()
-	return s.cut(low, high)
-}
-
-// cut deletes entries and sees where the log begins now.
-func (s *logStore) cut(low, high uint64) error {
 	if err := s.diskLog.DeleteRange(low, high); err != nil {
 		return err
 	}
@@ -271,12 +311,8 @@ func (s *logStore) checkStart(applied uint64) error {
 	if err != nil {
 		return err
 	}
-	last, err := s.LastIndex()
+	term, err := s.GetUint64([]byte(termKey))
 	if err != nil {
-		return err
-	}
-	term, err := s.GetUint64([]byte("CurrentTerm"))
-	if err != nil && err.Error() != "not found" {
 		return err
 	}
 	if applied > 0 && term == 0 {
@@ -289,8 +325,5 @@ func (s *logStore) checkStart(applied uint64) error {
 	}
 	s.durable.Store(applied)
 	s.first.Store(first)
-	if last > 0 && last < applied {
-		return s.cut(first, last)
-	}
-	return nil
+	return s.dropObsolete()
 }

@@ -3,14 +3,13 @@ package group
 import (
 	"bytes"
 	"errors"
-	"log/slog"
 	"testing"
 
 	"github.com/hashicorp/raft"
 )
 
 func openLog(t *testing.T, kind LogStore) *logStore {
-	disk, err := openDiskLog(kind, t.TempDir(), 1<<20, slog.New(slog.DiscardHandler))
+	disk, err := openDiskLog(kind, t.TempDir(), 1<<20)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -30,7 +29,7 @@ func TestLogWithoutItsTail(t *testing.T) {
 	for _, kind := range []LogStore{LogWAL, LogBoltDB} {
 		dir := t.TempDir()
 		open := func() *logStore {
-			disk, err := openDiskLog(kind, dir, 1<<20, slog.New(slog.DiscardHandler))
+			disk, err := openDiskLog(kind, dir, 1<<20)
 			if err != nil {
 				t.Fatal(err)
 			}

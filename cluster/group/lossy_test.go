@@ -159,11 +159,7 @@ func (l *lossyLog) Set(key, value []byte) error {
 func (l *lossyLog) Get(key []byte) ([]byte, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	v, ok := l.stable[string(key)]
-	if !ok {
-		return nil, errors.New("not found")
-	}
-	return v, nil
+	return l.stable[string(key)], nil
 }
 
 func (l *lossyLog) SetUint64(key []byte, value uint64) error {
@@ -172,7 +168,7 @@ func (l *lossyLog) SetUint64(key []byte, value uint64) error {
 
 func (l *lossyLog) GetUint64(key []byte) (uint64, error) {
 	v, err := l.Get(key)
-	if err != nil {
+	if v == nil {
 		return 0, err
 	}
 	return binary.BigEndian.Uint64(v), nil

@@ -39,7 +39,8 @@ const (
 type pipeline struct {
 	raft.AppendPipeline
 	clamp  func(*raft.AppendEntriesRequest)
-	commit func() uint64 // up to where entries are committed, and on this leader's disk
+	commit func() uint64      // up to where entries are committed, and on this leader's disk
+	acked  func(index uint64) // the follower has the log up to index
 	closed func(*pipeline)
 	quiet  time.Duration // after which a request is sent that has nothing new
 	out    chan raft.AppendFuture
@@ -157,6 +158,9 @@ func (p *pipeline) pump() {
 		}
 		select {
 		case f := <-p.AppendPipeline.Consumer():
+			if f.Error() == nil && f.Response().Success {
+				p.acked(says(f.Request()).index)
+			}
 			queue = append(queue, f)
 			if p.flying.Add(-1) == 0 && p.owed.Load() {
 				p.tell()

@@ -11,12 +11,17 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// A refusal is the answer to a request that failed.
+type refusal struct{ raft.AppendFuture }
+
+func (refusal) Error() error { return errDisk }
+
 // A strictPipeline takes a request only when its last answer was consumed, as
 // the library's does.
 type strictPipeline struct{ done chan raft.AppendFuture }
 
 func (s *strictPipeline) AppendEntries(*raft.AppendEntriesRequest, *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
-	s.done <- nil
+	s.done <- refusal{}
 	return nil, nil
 }
 func (s *strictPipeline) Consumer() <-chan raft.AppendFuture { return s.done }
@@ -157,7 +162,7 @@ func TestPipelineTellsTheCommitIndex(t *testing.T) {
 	if n := len(w.requests()); n != 1 {
 		t.Fatalf("%d requests while one is under way", n)
 	}
-	w.done <- nil
+	w.done <- refusal{}
 	soon(t, "not told", func() bool { return len(w.requests()) > 1 })
 	p.tell()
 	time.Sleep(5 * time.Millisecond)

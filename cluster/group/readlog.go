@@ -3,13 +3,13 @@ package group
 import (
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/group/internal/disklog"
 )
 
 // readBatch is how many entries ReadLog hands over at a time.
@@ -74,7 +74,7 @@ func ReadLog(dir string, kind LogStore, from uint64, fn func([]cluster.Entry) er
 
 // StoppedLogStore returns which log store the folder of a stopped member has.
 func StoppedLogStore(dir string) LogStore {
-	if _, err := os.Stat(filepath.Join(dir, "log", "raft.db")); err == nil {
+	if _, err := os.Stat(filepath.Join(logDir(dir), disklog.BoltName)); err == nil {
 		return LogBoltDB
 	}
 	return LogWAL
@@ -97,7 +97,7 @@ func openStopped(dir string, kind LogStore) (*stoppedLog, error) {
 	if err != nil {
 		return nil, err
 	}
-	disk, err := openDiskLog(kind, filepath.Join(dir, "log"), stoppedSegment, slog.New(slog.DiscardHandler))
+	disk, err := openDiskLog(kind, logDir(dir), stoppedSegment)
 	if err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}

@@ -1,11 +1,13 @@
 package group
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/group/internal/disklog"
 )
 
 // A Position is how far a stopped member has come.
@@ -29,11 +31,11 @@ func StoppedAt(dir string, kind LogStore, m cluster.StateMachine) (p Position, e
 	}
 	defer func() { err = closing(s, err) }()
 	p.Applied, p.LastTerm = m.Applied()
-	if p.Term, err = s.GetUint64([]byte("CurrentTerm")); err != nil && err.Error() != "not found" {
+	if p.Term, err = s.GetUint64([]byte(termKey)); err != nil {
 		return p, err
 	}
 	p.Last = p.Applied
-	last, err := s.LastIndex()
+	last, err := s.lastIntact(m)
 	if err != nil {
 		return p, err
 	}
@@ -43,7 +45,9 @@ func StoppedAt(dir string, kind LogStore, m cluster.StateMachine) (p Position, e
 	}
 	for i := last; i > 0 && i >= first && i+commandWithin > last; i-- {
 		var l raft.Log
-		if err := s.GetLog(i, &l); err != nil {
+		if err := s.GetLog(i, &l); errors.Is(err, errLogCorrupt) {
+			break // the state machine has it
+		} else if err != nil {
 			return p, err
 		}
 		if i == last && last > p.Applied {
@@ -92,7 +96,7 @@ func (r *Recovery) Run() (err error) {
 		return err
 	}
 	defer func() { err = closing(s, err) }()
-	last, err := s.LastIndex()
+	last, err := r.dropCorrupt(s)
 	if err != nil {
 		return err
 	}
@@ -110,6 +114,9 @@ func (r *Recovery) Run() (err error) {
 	if _, _, err := r.Machine.Flush(); err != nil {
 		return err
 	}
+	if err := disklog.ClearLoss(logDir(r.Dir)); err != nil {
+		return err
+	}
 	first, err := s.FirstIndex()
 	if err != nil || first > r.Base {
 		return err
@@ -118,6 +125,26 @@ func (r *Recovery) Run() (err error) {
 		return err
 	}
 	return s.cut(first, r.Base)
+}
+
+// dropCorrupt truncates the log where it is corrupt and returns its last index.
+func (r *Recovery) dropCorrupt(s *stoppedLog) (uint64, error) {
+	applied, _ := r.Machine.Applied()
+	c, err := s.verify(applied)
+	if err != nil || c.intact == c.last {
+		return c.last, err
+	}
+	if err := r.step("the corrupt end of the log"); err != nil {
+		return 0, err
+	}
+	return c.intact, s.discardFrom(r.Dir, c.intact+1, "a recovery removed corrupt entries")
+}
+
+// lastIntact returns the index up to which the log can be applied to m.
+func (s *stoppedLog) lastIntact(m cluster.StateMachine) (uint64, error) {
+	applied, _ := m.Applied()
+	c, err := s.verify(applied)
+	return c.intact, err
 }
 
 func (r *Recovery) step(what string) error {
@@ -148,7 +175,7 @@ func (r *Recovery) begin(s *stoppedLog, last uint64) error {
 	if err := r.step("the term"); err != nil {
 		return err
 	}
-	if err := s.SetUint64([]byte("CurrentTerm"), r.Term); err != nil {
+	if err := s.SetUint64([]byte(termKey), r.Term); err != nil {
 		return err
 	}
 	logs := []*raft.Log{{
@@ -190,7 +217,7 @@ func (s *stoppedLog) replay(m cluster.StateMachine) error {
 	if err != nil {
 		return err
 	}
-	last, err := s.LastIndex()
+	last, err := s.lastIntact(m)
 	if err != nil || last <= applied {
 		return err
 	}

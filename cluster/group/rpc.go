@@ -2,6 +2,7 @@ package group
 
 import (
 	"fmt"
+	"io"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,6 +16,8 @@ import (
 type transport struct {
 	*raft.NetworkTransport
 	tail      *tailLog
+	pins      *retention
+	votes     *voteStore
 	heartbeat time.Duration // after which a follower misses the leader
 	state     atomic.Pointer[func() raft.RaftState]
 	commit    atomic.Pointer[func() uint64]
@@ -39,9 +42,9 @@ type heard struct {
 	head raft.AppendEntriesRequest
 }
 
-func newTransport(n *raft.NetworkTransport, tail *tailLog, heartbeat, delay time.Duration) *transport {
+func newTransport(n *raft.NetworkTransport, log *logStore, votes *voteStore, heartbeat, delay time.Duration) *transport {
 	t := &transport{
-		NetworkTransport: n, tail: tail, heartbeat: heartbeat, delay: delay,
+		NetworkTransport: n, tail: log.tail, pins: &log.pins, votes: votes, heartbeat: heartbeat, delay: delay,
 		rpcs: make(chan raft.RPC), stop: make(chan struct{}), stopped: make(chan struct{}),
 		pipelines: make(map[raft.ServerID]*pipeline), heard: make(map[raft.ServerID]heard),
 	}
@@ -65,6 +68,10 @@ func (t *transport) forward() {
 		case <-t.stop:
 			return
 		}
+		if err := t.votes.admit(rpc); err != nil {
+			reject(rpc, err)
+			continue
+		}
 		if a, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && len(a.Entries) > 0 && t.tail.pending() && on(ruleSettle) {
 			if err := t.tail.settle(nil); err != nil {
 				rpc.Respond(nil, fmt.Errorf("the end of the log cannot be written: %w", err))
@@ -77,6 +84,14 @@ func (t *transport) forward() {
 			return
 		}
 	}
+}
+
+// reject answers a request with an error. A snapshot's data must be consumed first.
+func reject(rpc raft.RPC, err error) {
+	if rpc.Reader != nil {
+		_, _ = io.Copy(io.Discard, rpc.Reader)
+	}
+	rpc.Respond(nil, err)
 }
 
 // SetHeartbeatHandler sets what answers heartbeats aside of Raft's main
@@ -97,6 +112,10 @@ func (t *transport) SetHeartbeatHandler(answer func(raft.RPC)) {
 			case <-patience.C:
 			}
 		}
+		if err := t.votes.tryTerm(rpc.Command.(*raft.AppendEntriesRequest).Term); err != nil {
+			reject(rpc, err)
+			return
+		}
 		answer(rpc)
 	})
 }
@@ -107,6 +126,7 @@ func (t *transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req
 	err := t.NetworkTransport.AppendEntries(id, addr, req, resp)
 	if err == nil && resp.Success {
 		t.took(id, req)
+		t.pins.advance(id, says(req).index)
 	}
 	return err
 }
@@ -152,6 +172,7 @@ func (t *transport) open(id raft.ServerID, inner raft.AppendPipeline) *pipeline 
 	p := (&pipeline{
 		AppendPipeline: inner, clamp: t.clamp, commit: t.committed, quiet: min(maxQuiet, t.heartbeat/40),
 		last: h.said, head: h.head,
+		acked: func(index uint64) { t.pins.advance(id, index) },
 		closed: func(p *pipeline) {
 			t.mu.Lock()
 			defer t.mu.Unlock()

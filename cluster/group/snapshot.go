@@ -116,6 +116,18 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 		meta := in.meta
 		return &meta, io.NopCloser(eof{}), nil
 	}
+	pins := &s.log.pins
+	p := pins.pin(s.applied.index.Load()) // the checkpoint's index is at least this
+	meta, archive, err := s.checkpoint()
+	if err != nil {
+		pins.abandon(p)
+		return nil, nil, err
+	}
+	return meta, &outgoingSnapshot{archive: archive, pins: pins, pin: p}, nil
+}
+
+// checkpoint returns an archive of the current state.
+func (s *snapshotStore) checkpoint() (*raft.SnapshotMeta, *archiveReader, error) {
 	_, dir := s.newDir("out-")
 	cp, err := s.sm.Checkpoint(dir)
 	if err != nil {

@@ -65,7 +65,7 @@ func (g *Group) succeed(leader cluster.NodeID) {
 	}
 	voters := slices.DeleteFunc(members, func(m Member) bool { return !m.Voter || m.ID == leader })
 	turn := slices.IndexFunc(voters, func(m Member) bool { return m.ID == g.cfg.Self })
-	if turn < 0 || !g.refuses(leader) {
+	if turn < 0 || g.votes.mayVote() != nil || !g.refuses(leader) {
 		return
 	}
 	begun := time.Now()

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"log/slog"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -261,7 +260,7 @@ func TestCloseWritesTheTail(t *testing.T) {
 	for _, kind := range []LogStore{LogWAL, LogBoltDB} {
 		dir := t.TempDir()
 		open := func() *tailLog {
-			disk, err := openDiskLog(kind, dir, 1<<20, slog.New(slog.DiscardHandler))
+			disk, err := openDiskLog(kind, dir, 1<<20)
 			if err != nil {
 				t.Fatal(err)
 			}

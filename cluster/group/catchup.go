@@ -1,0 +1,161 @@
+package group
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/hawserfs/hawser/cluster/group/internal/disklog"
+)
+
+// A member that has lost acknowledged entries could help elect a leader that
+// lacks them. It therefore records the loss on disk, and neither votes nor
+// campaigns until a leader has sent it the entries again. A torn last write is no
+// loss: it was never acknowledged.
+
+func logDir(dir string) string { return filepath.Join(dir, "log") }
+
+// CatchingUp reports whether the member abstains from elections because it lost
+// log entries, and how it lost them.
+func (g *Group) CatchingUp() (reason string, ok bool) {
+	if loss := g.votes.loss.Load(); loss != nil {
+		return loss.Reason, true
+	}
+	return "", false
+}
+
+// DiscardLog removes all log entries of the stopped member in dir and keeps its
+// term and vote. The member then abstains from elections, across restarts, until
+// it has caught up, so the other voters must be able to form a quorum. Call it
+// before deleting the state machine. It may be repeated after an interruption.
+func DiscardLog(dir string, kind LogStore, reason string) (err error) {
+	s, err := openStopped(dir, kind)
+	if err != nil {
+		return err
+	}
+	defer func() { err = closing(s, err) }()
+	return s.discardFrom(dir, s.first.Load(), reason)
+}
+
+// discardFrom records a loss and then removes the entries from an index on.
+func (s *logStore) discardFrom(dir string, from uint64, reason string) error {
+	last, err := s.LastIndex()
+	if err != nil {
+		return err
+	}
+	if err := disklog.RecordLoss(logDir(dir), disklog.Loss{Reason: reason, Index: last, Term: s.lastTerm()}); err != nil || last == 0 {
+		return err
+	}
+	return s.cut(from, last)
+}
+
+// lastTerm returns the term of the last entry on disk, or 0 if it is unknown.
+func (s *logStore) lastTerm() uint64 {
+	disk := s.diskLog
+	if s.monitor != nil {
+		disk = s.monitor.diskLog
+	}
+	if w, ok := disk.(*disklog.WAL); ok {
+		return w.LastTerm()
+	}
+	var l raft.Log
+	if last, err := disk.LastIndex(); err != nil || disk.GetLog(last, &l) != nil {
+		return 0
+	}
+	return l.Term
+}
+
+// A logCheck is the result of reading the entries that a state machine lacks.
+type logCheck struct {
+	intact  uint64   // the log is usable up to this index; 0 if not at all
+	last    uint64   // of the log
+	lost    error    // about the first corrupt entry that the state machine lacks
+	members []Member // in the latest readable configuration; nil if there is none
+}
+
+// verify reads the entries after index applied. Corruption of earlier entries
+// loses nothing, but Raft must be able to read the entry that ends the log.
+func (s *logStore) verify(applied uint64) (c logCheck, err error) {
+	if c.last, err = s.LastIndex(); err != nil || c.last == 0 {
+		return c, err
+	}
+	for i := max(min(applied, c.last), s.first.Load()); i <= c.last; i++ {
+		var l raft.Log
+		err := s.read(i, &l)
+		if err == nil && l.Type == raft.LogConfiguration {
+			if c.members, err = DecodeMembers(i, l.Data); err != nil {
+				err = fmt.Errorf("%w: %w", errLogCorrupt, err)
+			}
+		}
+		switch {
+		case err != nil && !errors.Is(err, errLogCorrupt) && !errors.Is(err, raft.ErrLogNotFound):
+			return c, err
+		case c.lost != nil:
+		case err == nil:
+			c.intact = i
+		case i > applied:
+			c.lost = err
+		}
+	}
+	return c, nil
+}
+
+// repair truncates a corrupt log at start and returns the loss that the member
+// has yet to make up for, or nil. An only voter has no peer to catch up from, so
+// its log is left for the operator to decide on.
+func (s *logStore) repair(cfg *Config, applied uint64) (*disklog.Loss, error) {
+	c, err := s.verify(applied)
+	if err != nil {
+		return nil, err
+	}
+	from := max(c.intact+1, s.first.Load())
+	if c.lost != nil {
+		if c.members == nil {
+			if c.members, err = DecodeMembers(cfg.Machine.Configuration()); err != nil {
+				return nil, err
+			}
+		}
+		voters := slices.DeleteFunc(c.members, func(m Member) bool { return !m.Voter })
+		if len(voters) == 1 && voters[0].ID == cfg.Self {
+			return nil, fmt.Errorf("%w; no other voter has entries %d to %d: restore %s from a backup, or run `hawser recover` to continue without them",
+				c.lost, max(from, applied+1), c.last, cfg.Dir)
+		}
+		err = s.discardFrom(cfg.Dir, from, c.lost.Error())
+	} else if c.intact < c.last {
+		err = s.cut(from, c.last)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return disklog.ReadLoss(logDir(cfg.Dir))
+}
+
+// catchUp lets the member vote again once it has made up for a loss.
+func (g *Group) catchUp() {
+	loss := g.votes.loss.Load()
+	if loss == nil {
+		return
+	}
+	g.cfg.Logger.Warn("Raft log entries were lost; this node does not vote until it has caught up from a leader. "+
+		"If the other voters can never form a quorum, run `hawser recover`", "reason", loss.Reason)
+	for attempt := 0; !g.caughtUp(loss) || disklog.ClearLoss(logDir(g.cfg.Dir)) != nil; attempt++ {
+		if g.pause(g.ctx, g.lead.Load(), attempt) != nil {
+			return
+		}
+	}
+	g.votes.loss.Store(nil)
+	g.cfg.Logger.Info("caught up with the leader; this node votes again", "index", g.Applied())
+}
+
+// caughtUp waits until the member has all committed entries. It returns false
+// while a leader may still count lost acknowledgements of uncommitted ones.
+func (g *Group) caughtUp(loss *disklog.Loss) bool {
+	if g.raft.CurrentTerm() <= loss.Term && g.raft.LastIndex() < loss.Index {
+		return false
+	}
+	index, err := g.ReadIndex(g.ctx)
+	return err == nil && g.WaitApplied(g.ctx, index) == nil
+}

@@ -1,0 +1,189 @@
+package disklog
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"github.com/hashicorp/raft-wal/segment"
+	"github.com/hashicorp/raft-wal/types"
+	"golang.org/x/sys/unix"
+)
+
+var zeros [256 << 10]byte
+
+// A segmentFile is an append-only file of consecutive entries. Only the last
+// segment of a log is unsealed.
+type segmentFile struct {
+	types.SegmentInfo
+	file   *os.File   // nil if the file is missing
+	refs   []entryRef // from BaseIndex on
+	end    int64      // of the last batch
+	dirty  int64      // bytes from end up to here may be nonzero
+	frozen bool       // the next append needs a new segment
+}
+
+func (s *segmentFile) next() uint64 { return s.BaseIndex + uint64(len(s.refs)) }
+
+// createSegment durably creates an empty segment.
+func createSegment(dir string, info types.SegmentInfo) (segmentFile, error) {
+	f, err := os.OpenFile(filepath.Join(dir, segment.FileName(info)), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return segmentFile{}, err
+	}
+	// Preallocation only makes syncs cheaper. A nearly full disk works without it.
+	_ = unix.Fallocate(int(f.Fd()), 0, 0, int64(info.SizeLimit))
+	if err := errors.Join(f.Sync(), SyncDir(dir)); err != nil {
+		return segmentFile{}, errors.Join(err, f.Close())
+	}
+	return segmentFile{SegmentInfo: info, file: f}, nil
+}
+
+// load opens and verifies the segment. The entries up to index synced are known
+// to have been durable: those that are missing count as corrupt.
+func (s *segmentFile) load(dir string, synced uint64) (err error) {
+	s.file, err = os.OpenFile(filepath.Join(dir, segment.FileName(s.SegmentInfo)), os.O_RDWR, 0)
+	if errors.Is(err, os.ErrNotExist) {
+		s.frozen = true
+		s.markCorrupt(synced)
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	data, err := readUsed(s.file)
+	if err != nil {
+		return err
+	}
+	lastBatch := s.scan(data)
+	s.markCorrupt(synced)
+	switch {
+	case !s.SealTime.IsZero():
+		s.refs = s.refs[:s.MaxIndex+1-s.BaseIndex]
+	case len(s.refs) > 0 && s.next()-1 > synced:
+		// The last batch may be in the page cache only. After a failed sync its
+		// pages are not even dirty, so it must be written again.
+		return s.write(data[lastBatch:s.end], int64(lastBatch))
+	}
+	return nil
+}
+
+// readUsed reads a file without the zeros at its end.
+func readUsed(f *os.File) ([]byte, error) {
+	size, err := f.Seek(0, io.SeekEnd)
+	if err != nil {
+		return nil, err
+	}
+	for buf := make([]byte, min(size, int64(len(zeros)))); size > 0; {
+		chunk := buf[:min(size, int64(len(buf)))]
+		if _, err := f.ReadAt(chunk, size-int64(len(chunk))); err != nil {
+			return nil, err
+		}
+		size -= int64(len(chunk))
+		if !bytes.Equal(chunk, zeros[:len(chunk)]) {
+			size += int64(len(bytes.TrimRight(chunk, "\x00")))
+			break
+		}
+	}
+	data := make([]byte, padded(int(size)))
+	_, err = f.ReadAt(data[:size], 0)
+	_ = unix.Fadvise(int(f.Fd()), size, 0, unix.FADV_DONTNEED)
+	return data, err
+}
+
+// scan finds the entries in a segment's data and returns the last batch's offset.
+func (s *segmentFile) scan(data []byte) (lastBatch int) {
+	s.dirty = int64(len(data))
+	for term := uint64(0); ; {
+		start := int(s.end)
+		b, ok := parseBatch(data, start)
+		if !ok || len(b.refs) > 0 && b.first != s.next() {
+			if b, start, ok = findBatch(data, start, s.next(), term); !ok {
+				return lastBatch
+			}
+			s.markCorrupt(b.first - 1)
+		}
+		s.refs = append(s.refs, b.refs...)
+		s.frozen = s.frozen || b.sealing
+		s.end, lastBatch, term = int64(b.end), start, b.lastTerm
+	}
+}
+
+// markCorrupt extends the segment up to index last with corrupt entries.
+func (s *segmentFile) markCorrupt(last uint64) {
+	for s.next() <= last {
+		s.refs = append(s.refs, entryRef{})
+		s.frozen = true
+	}
+}
+
+// read reads an entry of the segment.
+func (s *segmentFile) read(index uint64, l *raft.Log) error {
+	if ref := s.refs[index-s.BaseIndex]; ref != (entryRef{}) {
+		payload := make([]byte, ref.length)
+		if _, err := s.file.ReadAt(payload, int64(ref.offset)+frameHeader); err != nil {
+			return err
+		}
+		if checksum(payload) == ref.sum {
+			return codec.Decode(payload, l)
+		}
+	}
+	return fmt.Errorf("%w: entry %d in %s", ErrCorrupt, index, segment.FileName(s.SegmentInfo))
+}
+
+// write writes durably.
+func (s *segmentFile) write(b []byte, offset int64) error {
+	s.dirty = max(s.dirty, offset+int64(len(b)))
+	if _, err := s.file.WriteAt(b, offset); err != nil {
+		return err
+	}
+	for {
+		switch err := unix.Fdatasync(int(s.file.Fd())); {
+		case err == nil:
+			return nil
+		case !errors.Is(err, unix.EINTR):
+			return &os.PathError{Op: "sync", Path: s.file.Name(), Err: err}
+		}
+	}
+}
+
+// erase zeroes what a torn or failed write left after the last batch, so that
+// those bytes cannot be taken for frames after a shorter batch.
+func (s *segmentFile) erase() error {
+	if s.dirty <= s.end {
+		return nil
+	}
+	if err := s.write(make([]byte, s.dirty-s.end), s.end); err != nil {
+		return err
+	}
+	s.dirty = s.end
+	return nil
+}
+
+// sealed returns a sealed copy of the segment that ends with entry last. It takes
+// effect when the segment table has it.
+func (s *segmentFile) sealed(last uint64) (segmentFile, error) {
+	c := *s
+	c.refs, c.MaxIndex = slices.Clip(s.refs[:last+1-s.BaseIndex]), last
+	if !s.SealTime.IsZero() {
+		return c, nil
+	}
+	c.SealTime = time.Now()
+	if s.file == nil {
+		return c, nil
+	}
+	// Only raft-wal reads this index, after a rollback. The empty frame header
+	// before it ends the log if a crash leaves the segment unsealed.
+	index := make([]byte, frameHeader, frameHeader+4*len(c.refs))
+	for _, ref := range c.refs {
+		index = le.AppendUint32(index, ref.offset)
+	}
+	c.IndexStart = uint64(s.end) + frameHeader
+	return c, s.write(index, s.end)
+}

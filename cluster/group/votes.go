@@ -1,0 +1,145 @@
+package group
+
+import (
+	"errors"
+	"sync"
+	"sync/atomic"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/hawserfs/hawser/cluster/group/internal/disklog"
+)
+
+// termKey is where hashicorp/raft stores the current term. Its other keys hold
+// the vote.
+const termKey = "CurrentTerm"
+
+var (
+	errCatchingUp = errors.New("the member lost log entries and takes no part in elections until it has caught up")
+	errLogBlocked = errors.New("the member is waiting for a write to its Raft log")
+)
+
+// A voteStore is Raft's store of term and vote. It keeps a member that has lost
+// entries out of elections, and keeps Raft from panicking when the term cannot be
+// written.
+type voteStore struct {
+	raft.StableStore
+	log  *logStore
+	loss atomic.Pointer[disklog.Loss] // not nil until the member has caught up
+
+	mu   sync.Mutex    // held while the term is written
+	term atomic.Uint64 // durable; never decreases
+}
+
+func newVoteStore(log *logStore, loss *disklog.Loss) (*voteStore, error) {
+	v := &voteStore{StableStore: log, log: log}
+	v.loss.Store(loss)
+	term, err := log.GetUint64([]byte(termKey))
+	if err != nil {
+		return nil, err
+	}
+	v.term.Store(term)
+	if loss != nil {
+		// The term may be part of the loss. A nonzero one also rules out Bootstrap.
+		err = v.raiseTerm(max(1, loss.Term, log.lastTerm()))
+	}
+	return v, err
+}
+
+// GetUint64 reads the current term or the term of the vote.
+func (v *voteStore) GetUint64(key []byte) (uint64, error) {
+	if string(key) != termKey {
+		return v.log.GetUint64(key)
+	}
+	term := v.term.Load()
+	if term == 1 && v.log.first.Load() == 0 && v.loss.Load() == nil {
+		// Bootstrap stored the term but not its entry, and must be able to run again.
+		// Term 1 has neither votes nor a leader.
+		return 0, nil
+	}
+	return term, nil
+}
+
+// SetUint64 stores the current term or the term of a vote.
+func (v *voteStore) SetUint64(key []byte, value uint64) error {
+	if string(key) != termKey {
+		// This also stops a member whose remaining log makes it the only voter.
+		if err := v.mayVote(); err != nil {
+			return err
+		}
+		return v.log.SetUint64(key, value)
+	}
+	if value <= v.term.Load() {
+		return nil
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	// Raft panics on an error. The retries fail only in a stopped member, which
+	// sends nothing and stores neither votes nor entries.
+	_ = v.log.retry.do(func() error { return v.raiseTerm(value) })
+	return nil
+}
+
+func (v *voteStore) raiseTerm(term uint64) error {
+	if term <= v.term.Load() {
+		return nil
+	}
+	err := v.log.SetUint64([]byte(termKey), term)
+	if err == nil {
+		v.term.Store(term)
+	}
+	return err
+}
+
+// tryTerm stores a heartbeat's term before Raft sees it. Heartbeats run on
+// goroutines of their own, which must not queue up behind a failing disk.
+func (v *voteStore) tryTerm(term uint64) error {
+	if term <= v.term.Load() {
+		return nil
+	}
+	if !v.mu.TryLock() {
+		return errLogBlocked
+	}
+	defer v.mu.Unlock()
+	return v.raiseTerm(term)
+}
+
+// rewriteTerm tests the disk by storing the term again. LogHealth has the result.
+func (v *voteStore) rewriteTerm() {
+	if v.mu.TryLock() {
+		defer v.mu.Unlock()
+		_ = v.log.SetUint64([]byte(termKey), v.term.Load())
+	}
+}
+
+// mayVote returns an error if the member must neither vote nor campaign.
+func (v *voteStore) mayVote() error {
+	switch {
+	case v.loss.Load() != nil:
+		return errCatchingUp
+	case v.log.retry.stopped.Load():
+		return ErrClosed
+	}
+	return nil
+}
+
+// admit returns an error if another member's request must not reach Raft.
+func (v *voteStore) admit(rpc raft.RPC) error {
+	if v.log.retry.waiting.Load() > 0 {
+		return errLogBlocked
+	}
+	switch rpc.Command.(type) {
+	case *raft.RequestVoteRequest, *raft.RequestPreVoteRequest, *raft.TimeoutNowRequest:
+		return v.mayVote()
+	}
+	return nil
+}
+
+// RequestPreVote asks a member whether it would vote for this one.
+func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	if t.votes.mayVote() != nil {
+		*resp = raft.RequestPreVoteResponse{Term: args.Term}
+		return nil
+	}
+	return t.NetworkTransport.RequestPreVote(id, target, args, resp)
+}

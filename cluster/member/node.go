@@ -88,6 +88,7 @@ type Node struct {
 	confirmed confirmations
 	confirmer *confirmer
 	valid     validity
+	faults    Faults
 	beatNow   chan struct{} // a heartbeat is wanted before its time
 	hooks     hooks
 	conns     connTable

@@ -38,6 +38,9 @@ type NodeStatus struct {
 	Since    time.Time      `json:"since"`
 	Draining bool           `json:"draining,omitempty"`  // it gets no floating address
 	FrontEnd bool           `json:"front_end,omitempty"` // as far as the leader has heard
+	// Sick is the reason why the node cannot append, apply or serve; empty if it can.
+	// A sick node still sends heartbeats, so its State stays "up".
+	Sick string `json:"sick,omitempty"`
 }
 
 // An IdentityStatus is a floating address, or a node's own addresses.
@@ -133,6 +136,10 @@ func (n *Node) Status() Status {
 			State: node.State.String(), Since: time.Unix(0, int64(node.Since)).UTC(),
 			Draining: node.Draining, FrontEnd: t.FrontEnds[node.ID],
 		})
+		if cause := n.sickness(node.ID); cause != "" {
+			s.Nodes[len(s.Nodes)-1].Sick = cause
+			problem("node %s is sick: %s", node.ID, cause)
+		}
 		if node.State == registry.NodeDown {
 			problem("node %s is down since %s", node.ID, time.Unix(0, int64(node.Since)).UTC().Format(time.RFC3339))
 		}

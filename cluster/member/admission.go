@@ -1,6 +1,7 @@
 package member
 
 import (
+"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -42,6 +43,7 @@ type reply struct {
 	Recovery string                    `json:"recovery,omitempty"`
 	Name     string                    `json:"name,omitempty"`
 	Peers    map[cluster.NodeID]string `json:"peers,omitempty"`
+Level cluster.Level `json:"level,omitempty"`
 
 	Confirm *confirmReply `json:"confirm,omitempty"`
 	Expired bool          `json:"expired,omitempty"`
@@ -67,6 +69,7 @@ func (n *Node) Init(ctx context.Context, name string, class cluster.Class) error
 	}
 	if id.Cluster == "" {
 		id.Cluster, id.Founder = newUUID(), true
+id.Level = cmp.Or(n.cfg.InitialLevel, cluster.NewestLevel)
 		if err := n.become(id); err != nil {
 			return err
 		}
@@ -94,6 +97,11 @@ func (n *Node) Init(ctx context.Context, name string, class cluster.Class) error
 			return err
 		}
 	}
+if id.Level > cluster.Level1 {
+if _, err := n.propose0(ctx, &registry.RaiseLevel{Level: id.Level}); err != nil {
+return err
+}
+}
 	if err := n.admit(ctx, n.beat()); err != nil {
 		return err
 	}
@@ -125,6 +133,7 @@ func (n *Node) Join(ctx context.Context, addr string) error {
 	id := n.id
 	n.mu.RUnlock()
 	id.Cluster, id.Recovery, id.Peers = answer.Cluster, answer.Recovery, answer.Peers
+id.Level = answer.Level
 	if err := n.become(id); err != nil {
 		return err
 	}
@@ -167,6 +176,7 @@ func (n *Node) become(id identity) error {
 	n.mu.Lock()
 	n.id = id
 	n.mu.Unlock()
+n.level.Store(uint32(id.Level))
 	n.cfg.Peer.SetClusterID(id.peerID())
 	return nil
 }
@@ -351,6 +361,7 @@ func (n *Node) serve(ctx context.Context, req *peer.Request) (peer.Reply, error)
 			return peer.Reply{}, err
 		}
 		c, _ := r.Cluster()
+a.Level = r.Level()
 		n.mu.RLock()
 		a.Recovery = n.id.Recovery
 		n.mu.RUnlock()

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+"sync/atomic"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -45,6 +46,8 @@ type Config struct {
 	FenceAfter    time.Duration
 	// Failback gives floating addresses back to their home once that is well.
 	Failback bool
+// InitialLevel is the feature level of a cluster that Init creates; 0: the newest.
+InitialLevel cluster.Level
 	Logger   *slog.Logger
 }
 
@@ -71,6 +74,8 @@ type Node struct {
 	admission sync.Mutex // one Init or Join at a time
 
 	process string // names this one
+
+level atomic.Uint32 // id.Level, for readers that take no lock
 
 	mu       sync.RWMutex
 	id       identity
@@ -126,6 +131,7 @@ func Start(cfg Config) (*Node, error) {
 		watcher: newWatcher(suspectAfter, cfg.DownAfter),
 		beatNow: make(chan struct{}, 1), confirmer: newConfirmer(),
 	}
+n.level.Store(uint32(id.Level))
 	n.conns.wake = make(chan struct{}, 1)
 	n.valid.start = time.Now()
 	n.confirmed.begin(n.valid.start)

@@ -34,13 +34,17 @@ type identity struct {
 	Founder bool `json:"founder,omitempty"`
 	// Peers are addresses to reach other nodes by until group 0 is here.
 	Peers map[cluster.NodeID]string `json:"peers,omitempty"`
+// Level is the highest feature level that the cluster is known to have reached.
+Level cluster.Level `json:"level,omitempty"`
 }
 
 // The formats of node.json: the second has Recovery, which programs that know
-// only the first must not leave out.
+// only the first must not leave out. The third keeps out programs that know no
+// feature levels.
 const (
 	identityPlain  = 1
-	identityFormat = 2
+	identityRecovered = 2
+identityFormat = 3
 )
 
 // peerID is the cluster's id as nodes tell it each other when they connect.
@@ -74,7 +78,10 @@ func loadIdentity(dir string, self cluster.NodeID) (identity, error) {
 func (id *identity) save(dir string) error {
 	id.Format = identityPlain
 	if id.Recovery != "" {
-		id.Format = identityFormat
+id.Format = identityRecovered
+}
+if id.Level > cluster.Level1 {
+id.Format = identityFormat
 	}
 	text, err := json.MarshalIndent(id, "", "  ")
 	if err != nil {

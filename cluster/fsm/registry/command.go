@@ -31,6 +31,7 @@ const (
 	KindDeleteVolume
 	KindUndeleteVolume
 	KindPurgeVolume
+	KindRaiseLevel
 )
 
 // InitCluster makes the cluster. It is the first command of the log; again

@@ -45,6 +45,7 @@ var newCommand = map[fsm.Kind]func() command{
 	KindDeleteVolume:   func() command { return new(DeleteVolume) },
 	KindUndeleteVolume: func() command { return new(UndeleteVolume) },
 	KindPurgeVolume:    func() command { return new(PurgeVolume) },
+KindRaiseLevel: func() command { return new(RaiseLevel) },
 }
 
 // Apply implements fsm.Core.

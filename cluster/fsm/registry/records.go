@@ -25,6 +25,7 @@ type head struct {
 var (
 	keyCluster   = []byte{'C'}
 	keyRebalance = []byte{'B'}
+keyLevel = []byte{'F'}
 )
 
 func nodeKey(dst []byte, id cluster.NodeID) []byte { return append(append(dst, 'N'), id...) }

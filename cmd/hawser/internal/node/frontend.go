@@ -103,7 +103,7 @@ func (f *frontEnd) openFS() (err error) {
 	f.fs, err = vfs.New(vfs.Config{
 		Key: vfs.HandleKey(f.cluster.Key), Node: cluster.NodeID(n.conf.Node.Name),
 		Placer: n.data.placement, Blobs: n.data.placement,
-		Now: now, Nonce: nonce, Space: n.data.space.fit, NoSpace: n.data.noSpace,
+		Level: n.member.Level, Now: now, Nonce: nonce, Space: n.data.space.fit, NoSpace: n.data.noSpace,
 		Fenced: func(vfs.VolumeID) { f.restart("it was fenced while it was away") },
 		Logger: n.log, CacheBytes: int64(n.conf.Cache.Data), HeldTotal: int64(n.conf.Cache.Dirty),
 	})

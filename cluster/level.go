@@ -1,0 +1,19 @@
+package cluster
+
+// A Level is a cluster's feature level: the set of Raft commands, peer messages
+// and on-disk formats that its nodes may use. It only rises, and only after every
+// node supports the new level.
+//
+// Nodes learn of a new level at different moments. The level therefore decides
+// what a node proposes, sends or writes, never what it accepts or how a state
+// machine applies a command.
+type Level uint16
+
+// The feature levels. Their numbers are stored.
+const (
+	Level1 Level = 1 // the first release, which does not record a level
+	Level2 Level = 2
+
+	// NewestLevel is the highest level that this program supports.
+	NewestLevel = Level2
+)

@@ -57,6 +57,7 @@ func (m *Machine) describe(dir string) (c cluster.Checkpoint, err error) {
 	o := &pebble.Options{
 		FS: fs, ReadOnly: true, ErrorIfNotExists: true, DisableWAL: true,
 		Logger: pebbleLogger{m.log}, FormatMajorVersion: pebble.FormatTableFormatV6, MaxOpenFiles: 100,
+		EventListener: &pebble.EventListener{DataCorruption: func(pebble.DataCorruptionInfo) {}}, // the read returns it
 	}
 	db, err := pebble.Open(dir, o)
 	if err != nil {
@@ -68,6 +69,7 @@ func (m *Machine) describe(dir string) (c cluster.Checkpoint, err error) {
 			err = errors.Join(err, e)
 		}
 	}()
+	defer recoverRead(&err)
 	if err := checkFormat(db, dir); err != nil {
 		return c, err
 	}

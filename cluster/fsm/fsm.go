@@ -18,6 +18,7 @@ const (
 	KindOpenWriter   Kind = 1 // makes a writer and fences the node's earlier ones
 	KindFenceWriter  Kind = 2 // fences a writer
 	KindDropSessions Kind = 3 // forgets the results stored for sessions
+	KindMark         Kind = 4 // marks an index at which replicas are compared
 	FirstCoreKind    Kind = 16
 )
 

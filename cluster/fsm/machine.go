@@ -25,6 +25,10 @@ type Options struct {
 	CacheBytes    int64        // block cache; 0: 64 MiB
 	MemTableBytes uint64       // of a memtable, of which there are up to 4; 0: 64 MiB
 	Logger        *slog.Logger // nil: none
+	Cache         *Cache       // shared with other machines; nil: one of CacheBytes
+	// OnCorrupt, if set, is called by any goroutine that finds the state corrupt. If it
+	// returns, a Reader or Apply panics: neither can return an error.
+	OnCorrupt func(error)
 
 	noOrigins  bool   // tests switch the rule off: origins are not looked at
 	leastWaste uint64 // 0: leastWaste
@@ -74,8 +78,7 @@ func (e fatalError) Error() string { return "fsm: the state cannot go on: " + e.
 func (e fatalError) Unwrap() error { return e.error }
 
 func errCorruptRecord(key []byte) error {
-	return fmt.Errorf("record %q is malformed: remove this node's folder of the group and let it join again: %w",
-		key, cluster.ECORRUPT)
+	return fmt.Errorf("record %q is malformed: %w", key, cluster.ECORRUPT)
 }
 
 // Reader returns a reader of what is applied. It is safe for concurrent use
@@ -136,6 +139,7 @@ const maxBatch = 32 << 20
 
 // Apply implements cluster.StateMachine.
 func (m *Machine) Apply(entries []cluster.Entry) [][]byte {
+	defer m.reportCorruption()
 	results := make([][]byte, len(entries))
 	// Results outlive the batch, so they share one new piece of memory.
 	arena := make([]byte, 0, 160*len(entries))
@@ -150,7 +154,7 @@ func (m *Machine) Apply(entries []cluster.Entry) [][]byte {
 		index, term, pending = e.Index, e.Term, true
 		arena = append(arena, result...)
 		results[i] = arena[len(arena)-len(result) : len(arena) : len(arena)]
-		if len(m.tx.overlay.buf) > maxBatch {
+		if len(m.tx.overlay.buf) > maxBatch || m.tx.marked() {
 			m.commit(index, term)
 			pending = false
 		}

@@ -172,7 +172,7 @@ func TestOpenRefuses(t *testing.T) {
 		if err := m.Close(); err != nil {
 			t.Fatal(err)
 		}
-		db, err := m.openPebble(m.newState(1), false)
+		db, err := m.openPebble(m.newState(1), nil, false)
 		if err != nil {
 			t.Fatal(err)
 		}

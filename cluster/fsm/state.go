@@ -77,6 +77,7 @@ func (s *state) release() {
 	defer s.m.states.Done()
 	s.retire()
 	s.closeErr = s.db.Close()
+	s.m.opts.Cache.release()
 	if s.closeErr != nil {
 		s.m.log.Error("state not closed cleanly", "dir", s.path, "error", s.closeErr)
 	}
@@ -88,14 +89,15 @@ func (s *state) release() {
 }
 
 // Open opens the machine in o.Dir, which is made if it is not there. After a
-// crash the state is that of an index at or above the last Flush.
+// crash the state is that of an index at or above the last Flush. The error is
+// ECORRUPT (wrapped) if the stored state is damaged.
 func Open(o Options) (*Machine, error) {
 	if o.FS == nil {
 		o.FS = vfs.Default
 	}
 	o.FS = orderedFS{o.FS}
-	if o.CacheBytes == 0 {
-		o.CacheBytes = 64 << 20
+	if o.Cache == nil {
+		o.Cache = NewCache(o.CacheBytes)
 	}
 	if o.leastWaste == 0 {
 		o.leastWaste = leastWaste
@@ -157,9 +159,13 @@ func (m *Machine) tidy() (uint64, error) {
 	best := uint64(0)
 	for _, n := range slices.Backward(numbers) {
 		if best == 0 {
-			if _, err := fs.Stat(fs.PathJoin(m.statePath(n), readyName)); err == nil {
+			_, err := fs.Stat(fs.PathJoin(m.statePath(n), readyName))
+			if err == nil {
 				best = n
 				continue
+			}
+			if !errors.Is(err, os.ErrNotExist) { // it may be the only state
+				return 0, err
 			}
 		}
 		if err := fs.RemoveAll(m.statePath(n)); err != nil {
@@ -174,10 +180,24 @@ func (m *Machine) newState(number uint64) *state {
 }
 
 // openState opens a state folder; a fresh one is made.
-func (m *Machine) openState(number uint64, fresh bool) (*state, error) {
+func (m *Machine) openState(number uint64, fresh bool) (_ *state, err error) {
 	s := m.newState(number)
-	db, err := m.openPebble(s, fresh)
-	if err != nil {
+	var db *pebble.DB
+	cache := m.opts.Cache.acquire()
+	defer func() {
+		if err == nil {
+			return
+		}
+		if db != nil {
+			err = errors.Join(err, db.Close())
+		}
+		m.opts.Cache.release()
+	}()
+	defer recoverRead(&err)
+	if db, err = m.openPebble(s, cache, fresh); err != nil {
+		if !fresh {
+			err = openError(err)
+		}
 		return nil, fmt.Errorf("fsm: open state %s: %w", s.path, err)
 	}
 	if fresh {
@@ -193,7 +213,7 @@ func (m *Machine) openState(number uint64, fresh bool) (*state, error) {
 		err = checkFormat(db, s.path)
 	}
 	if err != nil {
-		return nil, errors.Join(err, db.Close())
+		return nil, err
 	}
 	s.db = db
 	s.ctx, s.retire = context.WithCancel(context.Background())
@@ -232,15 +252,7 @@ func readConfiguration(db pebble.Reader) (index uint64, configuration []byte) {
 // install makes s the present state and loads what is kept of it in memory. If
 // that fails, nothing has changed.
 func (m *Machine) install(s *state) (err error) {
-	defer func() {
-		switch p := recover().(type) {
-		case nil:
-		case fatalError:
-			err = p // nothing rests on s yet
-		default:
-			panic(p)
-		}
-	}()
+	defer recoverRead(&err)
 	index, term := readApplied(s.db)
 	confIndex, configuration := readConfiguration(s.db)
 	var loaded writerTable
@@ -280,13 +292,13 @@ func (m *Machine) Close() error {
 	return errors.Join(err, s.closeErr)
 }
 
-func (m *Machine) openPebble(s *state, fresh bool) (*pebble.DB, error) {
+func (m *Machine) openPebble(s *state, cache *pebble.Cache, fresh bool) (*pebble.DB, error) {
 	path := s.path
-	cache := pebble.NewCache(m.opts.CacheBytes)
-	defer cache.Unref()
 	logger := pebbleLogger{m.log.With("dir", path)}
 	listener := pebble.EventListener{
 		BackgroundError: s.failed,
+		// Pebble's default panics, also in its own goroutines.
+		DataCorruption: func(i pebble.DataCorruptionInfo) { s.corrupt(i.Details) },
 		WriteStallBegin: func(i pebble.WriteStallBeginInfo) {
 			m.log.Warn("applying waits for the disk", "dir", path, "reason", i.Reason)
 		},
@@ -325,6 +337,10 @@ func (s *state) failed(err error) {
 	log := s.m.log.With("dir", s.path, "error", err)
 	switch {
 	case s.m.current.Load() != s:
+	case pebble.IsCorruptionError(err):
+		if s.flushing.Tell() {
+			log.Error("failed to compact the state: it is corrupt")
+		}
 	case !background.Passes(err):
 		log.Error("the state cannot be written: this node ends. See to the disk of node.data; the other nodes go on")
 		s.m.opts.exit()

@@ -150,6 +150,12 @@ func (m *Machine) applyEngine(kind Kind, body []byte) []byte {
 		return tx.Result(cluster.OK)
 	case KindDropSessions:
 		return m.dropSessions(&d)
+	case KindMark:
+		if d.Done() != nil {
+			return tx.Result(cluster.EINVAL)
+		}
+		tx.Emit(Marked{})
+		return tx.Result(cluster.OK)
 	}
 	return tx.Result(cluster.EINVAL)
 }

@@ -1,0 +1,29 @@
+package fsm
+
+import (
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+func TestSharedCache(t *testing.T) {
+	const size = 8 << 20
+	cache := NewCache(size)
+	var machines []*Machine
+	for i := range 3 {
+		m := openFilled(t, Options{Dir: "group", FS: vfs.NewMem(), Cache: cache}, 500)
+		machines = append(machines, m)
+		StateHash(m.Reader())
+		if got, least := cache.Used(), int64(i+1)*500*100; got < least || got > size {
+			t.Errorf("%d machines: %d bytes cached, want %d to %d", i+1, got, least, size)
+		}
+	}
+	for _, m := range machines {
+		if err := m.Close(); err != nil {
+			t.Error(err)
+		}
+	}
+	if cache.users != 0 {
+		t.Errorf("%d users after Close, want 0", cache.users)
+	}
+}

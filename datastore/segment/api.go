@@ -48,6 +48,9 @@ type Options struct {
 	// Buffered writes through the page cache, also where the file system can do
 	// without.
 	Buffered bool
+	// MustExist makes Open fail with ErrNoStore, and write nothing, if the
+	// directory holds no store.
+	MustExist bool
 	// Manual leaves upkeep to calls of Maintain: no goroutine is started.
 	Manual bool
 	// Damaged is called, if not nil, by each Read that finds its copy damaged

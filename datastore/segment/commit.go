@@ -1,6 +1,7 @@
 package segment
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
@@ -34,6 +35,9 @@ func (s *Store) reserve(e *entry) error {
 	}
 	if Align+n > limit {
 		return fmt.Errorf("segment: %d bytes do not fit in a segment of %d: %w", n, s.segSize, cluster.EFBIG)
+	}
+	if err := s.idx.admit(); err != nil {
+		return err
 	}
 	for {
 		ok, err := s.tryReserve(e, n, limit)
@@ -96,6 +100,7 @@ func (s *Store) behind() bool {
 func (s *Store) roll() {
 	if s.active != nil {
 		s.active.sealed = true
+		s.active.closeFile() // uncommitted entries still hold it
 	}
 	s.active, s.next = s.next, nil
 	s.wakeUp()
@@ -161,10 +166,15 @@ func (s *Store) commitBatch(batch []*entry) error {
 			s.syncs.Observe(time.Since(begun))
 		}
 	}
-	if err := s.apply(batch); err != nil {
+	// A corrupt index may have missed an earlier batch, so its position must not advance.
+	if s.indexing.corrupt.Load() {
+		return errRebuilding
+	}
+	err := s.apply(batch)
+	if err != nil && !errors.Is(err, errRebuilding) {
 		return s.fail("index", err)
 	}
-	return nil
+	return err
 }
 
 // apply brings the index up to the entries, which are the next of the log.
@@ -177,6 +187,7 @@ func (s *Store) apply(batch []*entry) error {
 		if err := b.Set([]byte{keyPosition}, p[:], nil); err != nil {
 			return err
 		}
+		s.idx.unflushed.Add(int64(b.Count()))
 		if err := b.Commit(pebble.NoSync); err != nil {
 			return err
 		}
@@ -186,6 +197,15 @@ func (s *Store) apply(batch []*entry) error {
 	pendingPuts := false
 	for _, e := range batch {
 		r := &e.rec
+		if pendingPuts && (e.replaces || r.kind == kindTombstone) {
+			// This record's lookups must see the earlier ones. Commit those
+			// before the position moves past this record.
+			if err := finish(); err != nil {
+				return err
+			}
+			b.Close()
+			b, pendingPuts = s.idx.db.NewBatch(), false
+		}
 		if s.pos.seg != r.seg {
 			if s.pos.seg != 0 {
 				k, v := sealedKey(s.pos.seg), lenValue(s.pos.off)
@@ -199,14 +219,6 @@ func (s *Store) apply(batch []*entry) error {
 		switch r.kind {
 		case kindBlob:
 			if e.replaces && on(ruleReplaceBooks) {
-				if pendingPuts {
-					// The lookup must see them.
-					if err := finish(); err != nil {
-						return err
-					}
-					b.Close()
-					b, pendingPuts = s.idx.db.NewBatch(), false
-				}
 				switch info, loc, err := s.idx.lookup(r.info.Key); {
 				case err == nil:
 					if err := s.kill(b, info, loc); err != nil {
@@ -226,14 +238,6 @@ func (s *Store) apply(batch []*entry) error {
 			s.written.Add(uint64(r.info.Len))
 			pendingPuts = true
 		case kindTombstone:
-			if pendingPuts {
-				// The lookups must see them.
-				if err := finish(); err != nil {
-					return err
-				}
-				b.Close()
-				b, pendingPuts = s.idx.db.NewBatch(), false
-			}
 			if err := s.applyTombstone(b, e); err != nil {
 				return err
 			}

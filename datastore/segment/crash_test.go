@@ -218,8 +218,8 @@ func step(t *testing.T, s *Store, m *model, r *rand.Rand, callers int, next *int
 		var ns []int
 		var ks []cluster.BlobKey
 		m.mu.Lock()
-		for n, there := range m.have {
-			if there && len(ns) < 1+3*callers {
+		for _, n := range r.Perm(*next) {
+			if m.have[n] && len(ns) < 1+3*callers {
 				ns = append(ns, n)
 				ks = append(ks, key(n))
 			}

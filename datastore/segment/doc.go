@@ -26,6 +26,9 @@
 // log that it goes up to, and Pebble keeps a prefix of the batches through a
 // crash; Open reads the log from there on. Space is given back (holes, free
 // segments) only after the index that no longer refers to it is durable.
+// While the disk is too full for that, dead blobs are punched but their
+// tombstones stay, so that replay deletes them from the older index again.
+// A corrupt index is deleted and rebuilt from the whole log.
 //
 // A sync that fails takes the store out of service: the kernel may have dropped
 // the pages, and a second sync would lie. Its blobs can still be read.

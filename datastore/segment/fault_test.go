@@ -151,7 +151,7 @@ func TestManifestFails(t *testing.T) {
 				})))
 				mustPut(t, s, ints(0, 5)...)
 				broken.Store(true)
-				if err := s.flushIndex(); err == nil && with != syscall.ENOSPC {
+				if err := s.flushIndex(); err == nil {
 					t.Error("the flush went well")
 				}
 				if s.Failed() == nil {
@@ -191,19 +191,15 @@ func TestIndexFails(t *testing.T) {
 			})))
 			mustPut(t, s, ints(0, 5)...)
 			broken.Store(true)
+			begun := time.Now()
 			done, err := s.idx.db.AsyncFlush()
 			if err != nil {
 				t.Fatal(err)
 			}
-			for deadline := time.Now().Add(time.Minute); tries.Load() == 0; time.Sleep(time.Millisecond) {
-				if time.Now().After(deadline) {
-					t.Fatal("it was not tried")
-				}
-			}
-			tries.Store(0)
-			time.Sleep(3 * background.Pause)
-			if n := tries.Load(); n > 5 {
-				t.Errorf("it was tried %d times in %v", n, 3*background.Pause)
+			await(t, "two retries", func() bool { return tries.Load() >= 3 })
+			// A sleep never ends early, so this holds under any load.
+			if took := time.Since(begun); took < 2*background.Pause {
+				t.Errorf("two retries within %v, want a pause of %v before each", took, background.Pause)
 			}
 			if failed := s.Failed(); (failed != nil) != x.failed {
 				t.Errorf("out of service: %v", failed)
@@ -303,7 +299,12 @@ func TestFull(t *testing.T) {
 // flip changes a bit of a segment's file.
 func flip(t *testing.T, fs vfs.FS, seg uint32, off int64) {
 	t.Helper()
-	f, err := openFile(fs, "/disk/"+fileName(segPrefix, seg), false)
+	flipBit(t, fs, "/disk/"+fileName(segPrefix, seg), off)
+}
+
+func flipBit(t *testing.T, fs vfs.FS, path string, off int64) {
+	t.Helper()
+	f, err := openFile(fs, path, false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -393,15 +394,23 @@ func TestMisdirectedWrite(t *testing.T) {
 	fs := vfs.NewMem()
 	s := open(t, fs)
 	mustPut(t, s, ints(0, 30)...)
+	segmentFile := func(no uint32) *file {
+		f, err := s.openSegment(no)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(f.drop)
+		return f
+	}
 	_, from, _ := s.idx.lookup(key(1))
 	for _, n := range []int{4, 25} {
 		_, to, _ := s.idx.lookup(key(n))
 		span := spanLen(len(content(1)))
 		b := make([]byte, span)
-		if err := s.segs[from.seg].f.readFull(b, from.off); err != nil {
+		if err := segmentFile(from.seg).readFull(b, from.off); err != nil {
 			t.Fatal(err)
 		}
-		if err := s.segs[to.seg].f.write(to.off, b); err != nil {
+		if err := segmentFile(to.seg).write(to.off, b); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := s.Get(bg, key(n), 0, 1, nil); !errors.Is(err, cluster.ECORRUPT) {

@@ -34,16 +34,21 @@ func openFile(fs vfs.FS, name string, buffered bool) (*file, error) {
 	if err != nil {
 		return nil, err
 	}
-	fd := -1
-	if d := f.Fd(); d != vfs.InvalidFd {
-		fd = int(d)
+	r := newFile(f)
+	if r.fd >= 0 && !buffered {
+		r.direct = openDirect(r.fd)
 	}
-	r := &file{File: f, fd: fd, direct: -1}
-	if fd >= 0 && !buffered {
-		r.direct = openDirect(fd)
+	return r, nil
+}
+
+// newFile wraps an open file. The caller holds the only reference.
+func newFile(f vfs.File) *file {
+	r := &file{File: f, fd: -1, direct: -1}
+	if d := f.Fd(); d != vfs.InvalidFd {
+		r.fd = int(d)
 	}
 	r.refs.Store(1)
-	return r, nil
+	return r
 }
 
 // openDirect opens an open file again, to be written past the page cache, and
@@ -62,19 +67,6 @@ func openDirect(fd int) int {
 }
 
 func (f *file) hold() { f.refs.Add(1) }
-
-// tryHold is hold for one who does not know that anybody else holds the file.
-func (f *file) tryHold() bool {
-	for {
-		n := f.refs.Load()
-		if n == 0 {
-			return false
-		}
-		if f.refs.CompareAndSwap(n, n+1) {
-			return true
-		}
-	}
-}
 
 func (f *file) drop() {
 	if f.refs.Add(-1) == 0 {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/cockroachdb/errors/oserror"
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -20,7 +21,8 @@ const readThrough = 64 << 10
 // checks them. The caller releases the result.
 //
 // Errors: ENOBLOB, ECORRUPT (the copy is damaged), EIO, EINVAL (the range is
-// empty or not within the blob), EDISK (the store is closed).
+// empty or not within the blob), EDISK (the store is closed or rebuilding its
+// index), EAGAIN (the process is out of file descriptors).
 func (s *Store) Read(ctx context.Context, key cluster.BlobKey, off, n uint32) (Blocks, error) {
 	if err := s.enter(); err != nil {
 		return Blocks{}, err
@@ -61,9 +63,14 @@ func (s *Store) Read(ctx context.Context, key cluster.BlobKey, off, n uint32) (B
 }
 
 func (s *Store) readAt(key cluster.BlobKey, info Info, loc location, off, n uint32) (Blocks, error) {
-	f := s.hold(loc.seg)
-	if f == nil {
+	f, err := s.files.get(loc.seg)
+	switch {
+	case oserror.IsNotExist(err):
 		return Blocks{}, fmt.Errorf("segment: blob %v: segment %d is missing: %w", key.Blob, loc.seg, cluster.ECORRUPT)
+	case outOfDescriptors(err):
+		return Blocks{}, s.ioError("opening a segment", err)
+	case err != nil:
+		return Blocks{}, fmt.Errorf("segment: blob %v: %w: %w", key.Blob, err, cluster.EIO)
 	}
 	defer f.drop()
 	head := headLen(int(info.Len))
@@ -74,7 +81,6 @@ func (s *Store) readAt(key cluster.BlobKey, info Info, loc location, off, n uint
 		skip = start
 	}
 	buf := bufpool.Get(int(head) + skip + end - start)
-	var err error
 	if skip == start {
 		err = f.readFull(buf.B, loc.off)
 	} else if err = f.readFull(buf.B[:head], loc.off); err == nil {
@@ -165,13 +171,13 @@ func (s *Store) ascend(from []byte, group *cluster.GroupID, fn func(Info, locati
 		info, loc, ok := parseBlobValue(parseBlobKey(it.Key()), it.Value())
 		if !ok {
 			it.Close()
-			return fmt.Errorf("segment: index: damaged entry: %w", cluster.ECORRUPT)
+			return s.idx.readError(errBadEntry)
 		}
 		if !fn(info, loc) {
 			break
 		}
 	}
-	return it.Close()
+	return s.idx.readError(it.Close())
 }
 
 // Verify reads every blob and calls fn with the result of each, until fn

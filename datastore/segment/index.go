@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
-	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hawserfs/hawser/cluster"
 )
@@ -43,27 +43,44 @@ type location struct {
 	seq uint64
 }
 
+const (
+	// neverStall disables Pebble's write stalls. On a full disk, or behind a corrupt
+	// table, a stall would never end and would block Close. maxUnflushed bounds
+	// the memory instead.
+	neverStall = 1 << 20
+	// maxUnflushed is how many updates, of about 100 bytes each, the index accepts
+	// while it cannot be flushed.
+	maxUnflushed = 1 << 19
+)
+
 type index struct {
-	db    *pebble.DB
-	cache *pebble.Cache
+	db      *pebble.DB
+	cache   *pebble.Cache
+	corrupt func(error) // reports corruption to the store
+
+	flushErr  atomic.Pointer[error] // set while flushes fail for lack of space or descriptors
+	unflushed atomic.Int64          // updates since the last successful flush
 }
 
-// openIndex opens the index, or starts a new one where it cannot be read. background is told of
-// errors of the disk that Pebble goes on after, fatal of those after which it can't.
-func openIndex(fs vfs.FS, dir string, cacheBytes int64, log *slog.Logger, background, fatal func(error)) (*index, error) {
-	cache := pebble.NewCache(cacheBytes)
+// openIndex opens the index, or starts a new one where it cannot be read.
+func (s *Store) openIndex() (*index, error) {
+	dir := s.indexDir()
+	x := &index{cache: pebble.NewCache(s.opts.IndexCache), corrupt: s.indexCorrupt}
 	open := func() (*pebble.DB, error) {
 		o := &pebble.Options{
-			FS:                          fs,
-			Cache:                       cache,
+			FS:                          s.indexing.Watch,
+			Cache:                       x.cache,
 			DisableWAL:                  true,
 			FormatMajorVersion:          pebble.FormatNewest,
 			MemTableSize:                16 << 20,
-			MemTableStopWritesThreshold: 4,
+			MemTableStopWritesThreshold: neverStall,
+			L0StopWritesThreshold:       neverStall,
 			MaxOpenFiles:                256,
-			Logger:                      pebbleLog{log, fatal},
+			Logger:                      pebbleLog{s.log, s.indexLost},
 			EventListener: &pebble.EventListener{
-				BackgroundError: background,
+				BackgroundError: s.indexFailed,
+				DataCorruption:  func(i pebble.DataCorruptionInfo) { s.indexCorrupt(i.Details) },
+				FlushEnd:        x.flushEnded,
 			},
 		}
 		for i := range o.Levels {
@@ -73,21 +90,58 @@ func openIndex(fs vfs.FS, dir string, cacheBytes int64, log *slog.Logger, backgr
 		return pebble.Open(dir, o)
 	}
 	db, err := open()
-	if err != nil {
-		log.Warn("the index cannot be read and is made anew from the segments", "dir", dir, "err", err)
-		if err = fs.RemoveAll(dir); err == nil {
-			// An index that comes back after a crash would be of another time.
-			err = syncDir(fs, fs.PathDir(dir))
-		}
-		if err == nil {
+	if err != nil && !outOfDescriptors(err) {
+		s.log.Warn("index is unreadable and will be rebuilt from the segments", "dir", dir, "err", err)
+		if err = s.removeIndex(); err == nil {
 			db, err = open()
 		}
 	}
 	if err != nil {
-		cache.Unref()
-		return nil, fmt.Errorf("segment: opening the index %s: %w", dir, err)
+		x.cache.Unref()
+		return nil, fmt.Errorf("opening the index: %w", err)
 	}
-	return &index{db, cache}, nil
+	x.db = db
+	return x, nil
+}
+
+func (x *index) flushEnded(info pebble.FlushInfo) {
+	if outOfSpace(info.Err) || outOfDescriptors(info.Err) {
+		x.flushErr.Store(&info.Err)
+		return
+	}
+	x.flushErr.Store(nil)
+	x.unflushed.Store(0)
+}
+
+// flushError returns the error of the flush that Pebble is retrying, if any.
+func (x *index) flushError() error {
+	if p := x.flushErr.Load(); p != nil {
+		return *p
+	}
+	return nil
+}
+
+// admit returns ENOSPC if the index cannot be flushed and holds too much in memory.
+func (x *index) admit() error {
+	if err := x.flushError(); err != nil && x.unflushed.Load() >= maxUnflushed {
+		return fmt.Errorf("segment: flushing the index: %w: %w", err, cluster.ENOSPC)
+	}
+	return nil
+}
+
+var errBadEntry = errors.New("malformed entry")
+
+// readError classifies a failed read. A corrupt index says nothing about the
+// blob, so callers see an unavailable store, not a missing or corrupt replica.
+func (x *index) readError(err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case pebble.IsCorruptionError(err) || errors.Is(err, errBadEntry):
+		x.corrupt(err)
+		return errRebuilding
+	}
+	return fmt.Errorf("segment: index: %w: %w", err, cluster.EIO)
 }
 
 func (x *index) close() error {
@@ -172,12 +226,12 @@ func (x *index) lookup(k cluster.BlobKey) (Info, location, error) {
 		return Info{}, location{}, cluster.ENOBLOB
 	}
 	if err != nil {
-		return Info{}, location{}, fmt.Errorf("segment: index: %w: %w", err, cluster.EIO)
+		return Info{}, location{}, x.readError(err)
 	}
 	defer closer.Close()
 	i, l, ok := parseBlobValue(k, v)
 	if !ok {
-		return i, l, fmt.Errorf("segment: index: damaged entry: %w", cluster.ECORRUPT)
+		return i, l, x.readError(errBadEntry)
 	}
 	return i, l, nil
 }

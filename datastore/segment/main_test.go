@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"math/rand/v2"
 	"os"
+	"sync"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -55,6 +56,17 @@ func key(n int) cluster.BlobKey {
 
 // content is the only content that key(n) ever has.
 func content(n int) []byte {
+	b, ok := contents.Load(n)
+	if !ok {
+		b, _ = contents.LoadOrStore(n, generate(n))
+	}
+	return bytes.Clone(b.([]byte))
+}
+
+// contents caches the results of generate, which is slow under the race detector.
+var contents sync.Map
+
+func generate(n int) []byte {
 	r := rand.New(rand.NewPCG(uint64(n), 1))
 	b := make([]byte, 1+r.IntN(20<<10))
 	for i := 0; i < len(b); i += 8 {

@@ -40,7 +40,10 @@ func (s *Store) maintain() {
 		case <-timer.C:
 		case <-s.wake:
 		}
-		if s.Failed() == nil {
+		if s.Failed() == nil && (s.indexing.corrupt.Load() || s.rebuilding.Load()) {
+			s.rebuild()
+		}
+		if s.Failed() == nil && !s.rebuilding.Load() {
 			s.upkeep(time.Since(last) >= reclaimEvery)
 			if time.Since(last) >= reclaimEvery {
 				last = time.Now()
@@ -55,7 +58,7 @@ func (s *Store) upkeep(due bool) {
 	if err := s.Prepare(); err != nil {
 		s.log.Warn("no spare segment", "err", err)
 	}
-	if no := s.applied.Load(); no != s.flushed {
+	if no := s.applied.Load(); no != s.flushed && s.idx.flushError() == nil {
 		// So that little of the log is to be read by the next Open.
 		s.flushed = no
 		if _, err := s.idx.db.AsyncFlush(); err != nil {
@@ -94,7 +97,9 @@ func (s *Store) Prepare() error {
 
 // Reclaim gives the space of deleted blobs back: segments without anything that
 // counts become free, the rest get holes. It reports how many bytes it gave
-// back. The index is made durable first, so that nothing refers to them.
+// back. The index is made durable first, so that nothing refers to them. If
+// the disk is too full for that, Reclaim frees what it safely can and returns
+// ENOSPC; a later call completes the work.
 func (s *Store) Reclaim() (int64, error) {
 	if err := s.enter(); err != nil {
 		return 0, err
@@ -109,7 +114,9 @@ func (s *Store) Reclaim() (int64, error) {
 	if err != nil || len(w.segs) == 0 {
 		return 0, err
 	}
-	if err := s.idx.db.Flush(); err != nil {
+	if err := s.flushIndex(); outOfSpace(err) {
+		return 0, errors.Join(s.ioError("flushing the index", err), s.punchDeadBlobs(w))
+	} else if err != nil {
 		return 0, fmt.Errorf("segment: index: %w", err)
 	}
 	var freed int64
@@ -120,6 +127,19 @@ func (s *Store) Reclaim() (int64, error) {
 		freed += g.dead
 	}
 	return freed, s.forget(w)
+}
+
+// punchDeadBlobs frees space for an index that cannot be flushed. The durable
+// index may still list these blobs, so every tombstone and segment stays: replay
+// after a crash deletes the blobs again.
+func (s *Store) punchDeadBlobs(w *reclaim) error {
+	for _, g := range w.order() {
+		g.whole = false
+		if err := s.reclaimSegment(g); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // A reclaim is what one Reclaim gives back.
@@ -218,20 +238,21 @@ func (s *Store) reclaimable() (*reclaim, error) {
 
 // reclaimSegment punches a segment's holes, durably, or marks it as free.
 func (s *Store) reclaimSegment(r *reclaimSeg) error {
-	if r.seg == nil {
+	if r.seg == nil || !r.whole && len(r.holes) == 0 {
 		return nil
 	}
-	f := r.seg.f
-	switch {
-	case r.whole:
+	f, err := s.openSegment(r.no)
+	if err != nil {
+		return s.ioError("opening a segment", err)
+	}
+	defer f.drop()
+	if r.whole {
 		var h [Align]byte
 		encodeSegmentHeader(h[:], freeMagic, r.seg.no, &s.super.uuid)
 		if err := f.write(0, h[:]); err != nil {
 			return s.ioError("freeing a segment", err)
 		}
-	case len(r.holes) == 0:
-		return nil
-	default:
+	} else {
 		for _, h := range r.holes {
 			if err := s.punch(f, h); err != nil {
 				return s.ioError("punching a hole", err)
@@ -294,13 +315,7 @@ func (s *Store) forget(w *reclaim) error {
 	}
 	// Holes of tombstones need not be durable: one that is read again deletes
 	// what is not there.
-	for _, t := range w.tombs {
-		if r := w.segs[t.seg]; r.seg != nil && !r.whole {
-			if err := s.punch(r.seg.f, t); err != nil {
-				return s.ioError("punching a hole", err)
-			}
-		}
-	}
+	err := s.punchTombstones(w)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, r := range w.segs {
@@ -313,19 +328,36 @@ func (s *Store) forget(w *reclaim) error {
 			s.retire(r.seg)
 		}
 	}
+	return err
+}
+
+// punchTombstones frees the obsolete tombstones in segments that stay in the log.
+func (s *Store) punchTombstones(w *reclaim) error {
+	for _, t := range w.tombs {
+		if r := w.segs[t.seg]; r.seg == nil || r.whole {
+			continue
+		}
+		f, err := s.openSegment(t.seg)
+		if err == nil {
+			err = s.punch(f, t)
+			f.drop()
+		}
+		if err != nil {
+			return s.ioError("punching a hole", err)
+		}
+	}
 	return nil
 }
 
 // retire takes a free segment out of the log. The caller holds mu.
 func (s *Store) retire(g *seg) {
 	delete(s.segs, g.no)
-	s.files.Delete(g.no)
-	from := s.fs.PathJoin(s.dir, fileName(segPrefix, g.no))
+	defer s.files.remove(g.no)
+	from := s.segmentPath(g.no)
 	if len(s.free) >= maxFree || s.over(s.segSize) {
 		if err := s.fs.Remove(from); err != nil {
 			s.log.Warn("removing a free segment", "err", err)
 		}
-		g.f.drop()
 		return
 	}
 	name := fileName(freePrefix, g.no)
@@ -333,6 +365,5 @@ func (s *Store) retire(g *seg) {
 		s.log.Warn("renaming a free segment", "err", err)
 		name = fileName(segPrefix, g.no)
 	}
-	s.free = append(s.free, g.f)
-	s.freeNames = append(s.freeNames, name)
+	s.free = append(s.free, name)
 }

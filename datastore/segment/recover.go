@@ -1,28 +1,34 @@
 package segment
 
 import (
+	"bytes"
+	"cmp"
 	"fmt"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/datastore/bufpool"
 	"github.com/hawserfs/hawser/datastore/checksum"
 )
 
+// replayCheckpoint is how many segments a long replay reads between saving and
+// logging its progress.
+const replayCheckpoint = 256
+
 // recover opens the segments and brings the index up to the end of the log.
 func (s *Store) recover() error {
-	if err := s.openSegments(); err != nil {
+	if err := s.listSegments(); err != nil {
 		return err
 	}
-	pos, err := s.idx.position()
-	if err != nil {
-		return err
-	}
-	s.pos = pos
 	if err := s.loadIndex(); err != nil {
+		if !outOfDescriptors(err) {
+			s.indexCorrupt(err)
+		}
 		return err
 	}
+	pos := s.pos
 	nos := make([]uint32, 0, len(s.segs))
 	for no := range s.segs {
 		nos = append(nos, no)
@@ -32,7 +38,7 @@ func (s *Store) recover() error {
 	// refers to it.
 	for _, no := range nos {
 		if no >= pos.seg {
-			if err := s.segs[no].f.Sync(); err != nil {
+			if err := s.syncSegment(no); err != nil {
 				return fmt.Errorf("fsync: %w", err)
 			}
 		}
@@ -47,8 +53,23 @@ func (s *Store) recover() error {
 		if err := s.replay(s.segs[no], unsynced); err != nil {
 			return err
 		}
+		if (i+1)%replayCheckpoint == 0 {
+			s.log.Info("replaying segments into the index", "done", i+1, "total", len(nos))
+			if err := s.flushIndex(); err != nil && !outOfSpace(err) {
+				return err
+			}
+		}
 	}
 	s.arrange(nos)
+	for _, g := range []*seg{s.active, s.next} {
+		if g == nil {
+			continue
+		}
+		var err error
+		if g.f, err = s.openSegment(g.no); err != nil {
+			return err
+		}
+	}
 	s.applied.Store(s.pos.seg)
 	// A record that was written before a crash and not found now, because one
 	// before it is torn, must not turn up in front of one that is written from
@@ -57,8 +78,30 @@ func (s *Store) recover() error {
 	return nil
 }
 
-// openSegments opens the files and tells free segments from those of the log.
-func (s *Store) openSegments() error {
+func (s *Store) syncSegment(no uint32) error {
+	if err := s.interrupted(); err != nil {
+		return err
+	}
+	f, err := s.openSegment(no)
+	if err != nil {
+		return err
+	}
+	defer f.drop()
+	return f.Sync()
+}
+
+// interrupted returns the reason to abandon recovery, if there is one.
+func (s *Store) interrupted() error {
+	select {
+	case <-s.stop:
+		return errClosed
+	default:
+		return cmp.Or(s.Failed(), s.idx.admit())
+	}
+}
+
+// listSegments reads the files' headers and tells free segments from those of the log.
+func (s *Store) listSegments() error {
 	names, err := s.fs.List(s.dir)
 	if err != nil {
 		return err
@@ -71,38 +114,40 @@ func (s *Store) openSegments() error {
 			continue
 		}
 		s.lastNo = max(s.lastNo, no, freeNo)
-		f, err := openFile(s.fs, s.fs.PathJoin(s.dir, name), s.opts.Buffered)
+		if err := s.interrupted(); err != nil {
+			return err
+		}
+		f, err := s.fs.Open(s.fs.PathJoin(s.dir, name))
 		if err != nil {
 			return err
 		}
 		var h [Align]byte
-		if err := f.readFull(h[:], 0); err != nil {
-			f.drop()
+		if err := cmp.Or(readFullAt(f, h[:], 0), f.Close()); err != nil {
 			return fmt.Errorf("reading %s: %w", name, err)
 		}
 		if err := checkSegmentVersion(h[:], &s.super.uuid); err != nil {
-			f.drop()
 			return fmt.Errorf("%s: %w", name, err)
 		}
 		magic, has := decodeSegmentHeader(h[:], &s.super.uuid)
 		if isFree || magic == freeMagic {
-			s.free = append(s.free, f)
-			s.freeNames = append(s.freeNames, name)
+			s.free = append(s.free, name)
 			continue
 		}
 		if magic != segmentMagic || has != no {
 			// The records say themselves whether they are this segment's.
 			s.log.Warn("a segment's header is damaged; its records are looked at one by one", "segment", name)
 		}
-		s.files.Store(no, f)
-		s.segs[no] = &seg{no: no, f: f, end: Align}
+		s.segs[no] = &seg{no: no, end: Align}
 	}
 	return nil
 }
 
 // loadIndex counts what the index has, by segment.
-func (s *Store) loadIndex() error {
-	err := each(s.idx.db, keySealed, func(k, v []byte) error {
+func (s *Store) loadIndex() (err error) {
+	if s.pos, err = s.idx.position(); err != nil {
+		return err
+	}
+	err = each(s.idx.db, keySealed, func(k, v []byte) error {
 		if g := s.segs[parseSpan(append(k, 0, 0, 0, 0), v).seg]; g != nil {
 			g.sealed, g.end = true, parseLen(v)
 		}
@@ -154,6 +199,15 @@ func (s *Store) loadIndex() error {
 
 // replay brings the index up to the end of a segment's records.
 func (s *Store) replay(g *seg, unsynced bool) error {
+	if err := s.interrupted(); err != nil {
+		return err
+	}
+	f, err := s.openSegment(g.no)
+	if err != nil {
+		return err
+	}
+	g.f = f
+	defer g.closeFile()
 	off := int64(Align)
 	if s.pos.seg == g.no {
 		off = s.pos.off
@@ -196,6 +250,9 @@ func (s *Store) applyReplayed(batch []*entry) error {
 	for _, e := range batch {
 		if e.rec.kind == kindBlob {
 			info, loc, err := s.idx.lookup(e.rec.info.Key)
+			if err != nil && err != cluster.ENOBLOB {
+				return err
+			}
 			if err == nil && loc == (location{e.rec.seg, e.rec.off, e.rec.seq}) {
 				continue
 			}
@@ -241,9 +298,7 @@ func (s *Store) arrange(nos []uint32) {
 		default:
 			// Empty, and one is enough.
 			delete(s.segs, no)
-			s.files.Delete(no)
-			s.free = append(s.free, g.f)
-			s.freeNames = append(s.freeNames, fileName(segPrefix, no))
+			s.free = append(s.free, fileName(segPrefix, no))
 		}
 	}
 }
@@ -364,11 +419,4 @@ func (sc *scanner) void(off int64) error {
 	return nil
 }
 
-func isZero(b []byte) bool {
-	for _, c := range b {
-		if c != 0 {
-			return false
-		}
-	}
-	return true
-}
+func isZero(b []byte) bool { return bytes.Equal(b, zeros[:len(b)]) }

@@ -19,15 +19,14 @@ import (
 // writing anything: for the day when nothing else is left. It has everything that
 // is in the segments, also what was deleted since and is not overwritten yet.
 type Salvage struct {
-	fs      vfs.FS
 	uuid    [16]byte
-	files   []vfs.File
+	files   *fileCache                     // by position in the sorted directory
 	records map[cluster.BlobKey][]salvaged // newest first
 	skipped int
 }
 
 type salvaged struct {
-	file int
+	file uint32
 	rec  record
 }
 
@@ -37,12 +36,6 @@ func OpenSalvage(fs vfs.FS, dir string, progress func(segment, of int)) (_ *Salv
 	if fs == nil {
 		fs = vfs.Default
 	}
-	s := &Salvage{fs: fs, records: map[cluster.BlobKey][]salvaged{}}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, s.Close())
-		}
-	}()
 	names, err := fs.List(dir)
 	if err != nil {
 		return nil, fmt.Errorf("segment: %w", err)
@@ -56,6 +49,15 @@ func OpenSalvage(fs vfs.FS, dir string, progress func(segment, of int)) (_ *Salv
 	if len(names) == 0 {
 		return nil, fmt.Errorf("segment: %s has no segments: is it the folder of a store, and is its disk mounted?", dir)
 	}
+	s := &Salvage{
+		files:   newFileCache(fs, func(i uint32) string { return fs.PathJoin(dir, names[i]) }),
+		records: map[cluster.BlobKey][]salvaged{},
+	}
+	defer func() {
+		if err != nil {
+			s.files.clear()
+		}
+	}()
 	known := false
 	sb, ok, err := readSuper(fs, dir)
 	if errors.Is(err, errNewerFormat) {
@@ -64,16 +66,14 @@ func OpenSalvage(fs vfs.FS, dir string, progress func(segment, of int)) (_ *Salv
 	if ok && err == nil {
 		s.uuid, known = sb.uuid, true
 	}
-	for _, n := range names {
-		f, err := fs.Open(fs.PathJoin(dir, n))
+	// If the superblock is lost, each segment says whose it is.
+	for i := 0; !known && i < len(names); i++ {
+		f, err := s.files.get(uint32(i))
 		if err != nil {
 			return nil, fmt.Errorf("segment: %w", err)
 		}
-		s.files = append(s.files, f)
-		if !known {
-			// The superblock is lost: each segment says whose it is.
-			known = s.learn(f)
-		}
+		known = s.learn(f)
+		f.drop()
 	}
 	if !known {
 		return nil, fmt.Errorf("segment: %s has neither a superblock nor a segment with a whole header", dir)
@@ -82,7 +82,7 @@ func OpenSalvage(fs vfs.FS, dir string, progress func(segment, of int)) (_ *Salv
 		if progress != nil {
 			progress(i, len(names))
 		}
-		if err := s.scan(i, n); err != nil {
+		if err := s.scan(uint32(i), n); err != nil {
 			return nil, fmt.Errorf("segment: %s: %w", n, err)
 		}
 	}
@@ -107,21 +107,21 @@ func (s *Salvage) learn(f vfs.File) bool {
 }
 
 // scan notes the records of a segment.
-func (s *Salvage) scan(i int, name string) error {
+func (s *Salvage) scan(i uint32, name string) error {
 	no, ok := parseName(name, segPrefix)
 	if !ok {
 		no, _ = parseName(name, freePrefix)
 	}
-	f := s.files[i]
+	f, err := s.files.get(i)
+	if err != nil {
+		return err
+	}
+	defer f.drop()
 	st, err := f.Stat()
 	if err != nil {
 		return err
 	}
 	size := st.Size()
-	raw := &file{File: f, fd: -1, direct: -1}
-	if d := f.Fd(); d != vfs.InvalidFd {
-		raw.fd = int(d)
-	}
 	var head [Align]byte
 	if err := readFullAt(f, head[:], 0); err == nil {
 		if err := checkSegmentVersion(head[:], &s.uuid); err != nil {
@@ -130,7 +130,7 @@ func (s *Salvage) scan(i int, name string) error {
 	}
 	var long []byte
 	for off := int64(Align); off+Align <= size; off += Align {
-		if to := raw.nextData(off, size); to > off {
+		if to := f.nextData(off, size); to > off {
 			off = to &^ (Align - 1)
 			if off+Align > size {
 				break
@@ -194,8 +194,13 @@ func (s *Salvage) Read(key cluster.BlobKey) (Blocks, error) {
 }
 
 func (s *Salvage) read(c salvaged) (Blocks, error) {
+	f, err := s.files.get(c.file)
+	if err != nil {
+		return Blocks{}, fmt.Errorf("segment: blob %v: %w: %w", c.rec.info.Key.Blob, err, cluster.EIO)
+	}
+	defer f.drop()
 	buf := bufpool.Get(int(c.rec.head) + int(c.rec.info.Len))
-	if err := readFullAt(s.files[c.file], buf.B, c.rec.off); err != nil {
+	if err := readFullAt(f, buf.B, c.rec.off); err != nil {
 		buf.Release()
 		return Blocks{}, fmt.Errorf("segment: blob %v: %w: %w", c.rec.info.Key.Blob, err, cluster.EIO)
 	}
@@ -211,12 +216,8 @@ func (s *Salvage) read(c salvaged) (Blocks, error) {
 
 // Close closes the segments.
 func (s *Salvage) Close() error {
-	var errs []error
-	for _, f := range s.files {
-		errs = append(errs, f.Close())
-	}
-	s.files = nil
-	return errors.Join(errs...)
+	s.files.clear()
+	return nil
 }
 
 // IsStore reports whether a folder looks like that of a store.
@@ -225,5 +226,7 @@ func IsStore(fs vfs.FS, dir string) bool {
 		fs = vfs.Default
 	}
 	names, err := fs.List(dir)
-	return err == nil && slices.ContainsFunc(names, func(n string) bool { return n == "super" || strings.HasPrefix(n, segPrefix) })
+	return err == nil && slices.ContainsFunc(names, isStoreFile)
 }
+
+func isStoreFile(name string) bool { return name == "super" || strings.HasPrefix(name, segPrefix) }

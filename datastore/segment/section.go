@@ -41,8 +41,8 @@ func (s *Store) Section(key cluster.BlobKey, off, n uint32) (Section, bool) {
 	if err != nil || n == 0 || uint64(off)+uint64(n) > uint64(info.Len) {
 		return Section{}, false
 	}
-	f := s.hold(loc.seg)
-	if f == nil {
+	f, err := s.files.get(loc.seg)
+	if err != nil {
 		return Section{}, false
 	}
 	head := headLen(int(info.Len))

@@ -54,7 +54,10 @@ func TestSection(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := s.hold(loc.seg)
+	f, err := s.files.get(loc.seg)
+	if err != nil {
+		t.Fatal(err)
+	}
 	defer f.drop()
 	if err := unix.Fadvise(f.fd, 0, 0, unix.FADV_DONTNEED); err != nil {
 		t.Fatal(err)

@@ -42,12 +42,10 @@ func (s *Store) prepare(force bool) error {
 		s.mu.Unlock()
 		return err
 	}
-	var f *file
 	from := ""
 	forced := false
 	if n := len(s.free); n > 0 {
-		f, from = s.free[n-1], s.freeNames[n-1]
-		s.free, s.freeNames = s.free[:n-1], s.freeNames[:n-1]
+		from, s.free = s.free[n-1], s.free[:n-1]
 	} else if forced = s.room() < uint64(s.segSize); forced && !force {
 		s.mu.Unlock()
 		return s.fullError()
@@ -56,27 +54,26 @@ func (s *Store) prepare(force bool) error {
 	no := s.lastNo
 	s.mu.Unlock()
 
-	f, err := s.newSegment(no, f, from)
+	f, err := s.newSegment(no, from)
 	if err != nil {
 		return err
 	}
 	g := &seg{no: no, f: f, end: Align, forced: forced}
 	s.mu.Lock()
 	s.segs[no], s.next = g, g
-	s.files.Store(no, f)
 	s.mu.Unlock()
 	return nil
 }
 
-// newSegment makes a segment's file durable: a new one, or the free one f.
-func (s *Store) newSegment(no uint32, f *file, from string) (*file, error) {
-	name := s.fs.PathJoin(s.dir, fileName(segPrefix, no))
-	var err error
-	if f == nil {
-		f, err = openFile(s.fs, name, s.opts.Buffered)
-	} else if err = s.fs.Rename(s.fs.PathJoin(s.dir, from), name); err != nil {
-		f.drop()
+// newSegment makes a segment's file durable: a new one, or the free one named from.
+func (s *Store) newSegment(no uint32, from string) (*file, error) {
+	name := s.segmentPath(no)
+	if from != "" {
+		if err := s.fs.Rename(s.fs.PathJoin(s.dir, from), name); err != nil {
+			return nil, s.ioError("making a segment", err)
+		}
 	}
+	f, err := openFile(s.fs, name, s.opts.Buffered)
 	if err != nil {
 		return nil, s.ioError("making a segment", err)
 	}
@@ -110,12 +107,19 @@ func (s *Store) fullError() error {
 }
 
 // ioError makes an error of the file system the store's: out of space is
-// ENOSPC; anything else takes the store out of service.
+// ENOSPC, out of descriptors EAGAIN; anything else takes the store out of service.
 func (s *Store) ioError(what string, err error) error {
 	if outOfSpace(err) {
 		return fmt.Errorf("segment: store %s: %s: %w: %w", s.dir, what, err, cluster.ENOSPC)
 	}
+	if outOfDescriptors(err) {
+		return fmt.Errorf("segment: store %s: %s: %w: %w", s.dir, what, err, cluster.EAGAIN)
+	}
 	return s.fail(what, err)
+}
+
+func outOfDescriptors(err error) bool {
+	return errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE)
 }
 
 func outOfSpace(err error) bool {
@@ -178,7 +182,7 @@ func (s *Store) Usage() Usage {
 	defer s.mu.Unlock()
 	capacity, _ := s.disk()
 	u := Usage{Capacity: capacity, Used: s.used.Load(), Blobs: s.blobs.Load()}
-	if s.Failed() != nil {
+	if s.Failed() != nil || s.idx.admit() != nil {
 		return u
 	}
 	size := uint64(s.segSize)

@@ -1,14 +1,17 @@
 package segment
 
 import (
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 
+	"github.com/cockroachdb/errors/oserror"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -34,7 +37,10 @@ type Store struct {
 
 	failure atomic.Pointer[error]
 
-	files sync.Map // of the segments in segs, by number: *file
+	rebuilding atomic.Bool // operations are refused; set under ops
+	rebuilds   int         // completed since Open
+
+	files *fileCache // segments that are open for reading
 
 	inflightMu sync.Mutex
 	inflight   map[cluster.BlobKey]*entry // puts that are not in the index yet
@@ -42,9 +48,8 @@ type Store struct {
 	mu         sync.Mutex // what follows
 	segs       map[uint32]*seg
 	active     *seg
-	next       *seg    // the one after active, ready
-	free       []*file // to be used again
-	freeNames  []string
+	next       *seg     // the one after active, ready
+	free       []string // names of the files to be used again
 	lastNo     uint32
 	seq        uint64
 	queue      []*entry // records in the order of the log that are not committed
@@ -73,7 +78,7 @@ type Store struct {
 // A seg is a segment of the log. Its numbers are under Store.mu.
 type seg struct {
 	no     uint32
-	f      *file
+	f      *file // open for writing; nil unless active, next or being replayed
 	end    int64 // where the records end
 	sealed bool
 	live   int64 // bytes of blobs
@@ -82,8 +87,18 @@ type seg struct {
 	forced bool  // beyond the store's capacity, for tombstones only
 }
 
+func (g *seg) closeFile() {
+	if g.f != nil {
+		g.f.drop()
+		g.f = nil
+	}
+}
+
+// ErrNoStore reports that a directory holds no store; see Options.MustExist.
+var ErrNoStore = errors.New("no store found")
+
 // Open opens the store in folder dir, making one if there is none. It reads the
-// end of the log into the index, or the whole log if the index is lost.
+// end of the log into the index, or the whole log if the index is lost or corrupt.
 func Open(dir string, opts Options) (_ *Store, err error) {
 	if opts.FS == nil {
 		opts.FS = vfs.Default
@@ -106,11 +121,21 @@ func Open(dir string, opts Options) (_ *Store, err error) {
 	}
 	s.drained = sync.NewCond(&s.mu)
 	s.indexing.Watch = background.New(opts.FS)
+	s.files = newFileCache(s.fs, s.segmentPath)
+	if opts.MustExist {
+		names, err := s.fs.List(dir)
+		if err != nil && !oserror.IsNotExist(err) {
+			return nil, fmt.Errorf("segment: %w", err)
+		}
+		if !slices.ContainsFunc(names, isStoreFile) {
+			return nil, fmt.Errorf("segment: %s: %w", dir, ErrNoStore)
+		}
+	}
 	if err := s.fs.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("segment: %w", err)
 	}
 	if s.lock, err = s.fs.Lock(s.fs.PathJoin(dir, "LOCK")); err != nil {
-		return nil, fmt.Errorf("segment: store %s is in use by another process: %w", dir, err)
+		return nil, fmt.Errorf("segment: store %s is not writable, or is in use by another process: %w", dir, err)
 	}
 	defer func() {
 		if err != nil {
@@ -121,12 +146,7 @@ func Open(dir string, opts Options) (_ *Store, err error) {
 		return nil, fmt.Errorf("segment: %w", err)
 	}
 	s.spare = max(2*Align, min(s.segSize/1024, 256<<10)&^(Align-1))
-	s.idx, err = openIndex(s.indexing.Watch, s.fs.PathJoin(dir, "idx"), opts.IndexCache, s.log, s.indexFailed, s.indexLost)
-	if err != nil {
-		return nil, err
-	}
-	s.indexing.open.Store(true)
-	if err := s.recover(); err != nil {
+	if err := s.load(); err != nil {
 		return nil, fmt.Errorf("segment: store %s: %w", dir, err)
 	}
 	if !opts.Manual {
@@ -236,6 +256,10 @@ func (s *Store) enter() error {
 		s.ops.RUnlock()
 		return errClosed
 	}
+	if s.rebuilding.Load() {
+		s.ops.RUnlock()
+		return cmp.Or(s.Failed(), errRebuilding)
+	}
 	return nil
 }
 
@@ -262,28 +286,28 @@ func (s *Store) Close() error {
 		}
 		return nil
 	}
-	err := s.flushIndex()
+	var err error
+	if s.idx != nil {
+		err = s.flushIndex()
+	}
+	if outOfSpace(err) || s.indexing.corrupt.Load() {
+		err = nil // already logged; the next Open replays more of the log
+	}
 	return errors.Join(err, s.release())
 }
 
 // release closes what is open.
-func (s *Store) release() (err error) {
-	for _, g := range s.segs {
-		g.f.drop()
-	}
-	for _, f := range s.free {
-		f.drop()
-	}
-	if s.idx != nil && !s.indexing.lost.Load() {
-		err = s.idx.close()
-	}
-	return errors.Join(err, s.lock.Close())
-}
+func (s *Store) release() error { return errors.Join(s.unload(), s.lock.Close()) }
 
-// hold returns the file of a segment, held, or nil if there is none.
-func (s *Store) hold(no uint32) *file {
-	if v, ok := s.files.Load(no); ok && v.(*file).tryHold() {
-		return v.(*file)
+func (s *Store) indexDir() string { return s.fs.PathJoin(s.dir, "idx") }
+
+func (s *Store) segmentPath(no uint32) string { return s.fs.PathJoin(s.dir, fileName(segPrefix, no)) }
+
+// openSegment opens an existing segment for writing. The caller drops it.
+func (s *Store) openSegment(no uint32) (*file, error) {
+	path := s.segmentPath(no)
+	if _, err := s.fs.Stat(path); err != nil { // openFile would create it
+		return nil, err
 	}
-	return nil
+	return openFile(s.fs, path, s.opts.Buffered)
 }

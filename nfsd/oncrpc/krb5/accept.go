@@ -103,16 +103,23 @@ func (a *Acceptor) table() (*keytab.Keytab, error) {
 	return keys, nil
 }
 
+var errKeytabFormat = errors.New("the file is truncated, corrupt or not a keytab")
+
 // load reads a keytab that has a key that can be used. The library may panic on a
 // damaged one.
 func load(path string) (keys *keytab.Keytab, err error) {
 	defer func() {
 		if e := recover(); e != nil {
-			err = errors.New("damaged")
+			err = errKeytabFormat
 		}
 	}()
-	if keys, err = keytab.Load(path); err != nil {
+	b, err := os.ReadFile(path)
+	if err != nil {
 		return nil, err
+	}
+	keys = keytab.New()
+	if keys.Unmarshal(b) != nil {
+		return nil, errKeytabFormat // the library's errors quote the file, keys included
 	}
 	for _, e := range keys.Entries {
 		if usable(e.Principal.Components, e.Key) {

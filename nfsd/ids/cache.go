@@ -16,7 +16,7 @@ type Limits struct {
 	TTL     time.Duration // how long an answer is good (default 5 min)
 	Wait    time.Duration // how long a call waits for an answer (default 5 s)
 	Max     int           // answers remembered (default 65536)
-	MaxBusy int           // lookups under way (default 16)
+	MaxBusy int           // lookups in flight; further ones wait (default 16)
 	Logger  *slog.Logger
 }
 
@@ -55,9 +55,10 @@ type cache[K comparable, V any] struct {
 
 // An answer is what is known of a key: whether there is a value, and it.
 type answer[V any] struct {
-	value   V
-	ok      bool
-	expires time.Time
+	value    V
+	ok       bool
+	definite bool // the user database gave this answer; false: it has not answered
+	expires  time.Time
 }
 
 func newCache[K comparable, V any](l Limits, lookup func(K) (V, error), flight func(K) string) *cache[K, V] {
@@ -68,11 +69,17 @@ func newCache[K comparable, V any](l Limits, lookup func(K) (V, error), flight f
 // get returns the value of a key. It reports false if it is not to be had: there
 // is none, or the answer takes too long and none is known from before.
 func (c *cache[K, V]) get(ctx context.Context, k K) (V, bool) {
+	a := c.resolve(ctx, k)
+	return a.value, a.ok
+}
+
+// resolve returns a fresh answer if it can get one in time, else the previous one.
+func (c *cache[K, V]) resolve(ctx context.Context, k K) answer[V] {
 	var old answer[V]
 	if v, ok := c.known.Load(k); ok {
 		old = *v.(*answer[V])
 		if c.now().Before(old.expires) {
-			return old.value, old.ok
+			return old
 		}
 	}
 	ch := c.one.DoChan(c.flight(k), func() (any, error) { return c.ask(k, old), nil })
@@ -85,7 +92,7 @@ func (c *cache[K, V]) get(ctx context.Context, k K) (V, bool) {
 		c.Logger.Warn("a lookup takes too long; using what is known", "of", k, "waited", c.Wait)
 	case <-ctx.Done():
 	}
-	return old.value, old.ok
+	return old
 }
 
 // ask looks k up and remembers the answer. When the lookup fails, what was known
@@ -94,11 +101,18 @@ func (c *cache[K, V]) ask(k K, old answer[V]) answer[V] {
 	select {
 	case c.busy <- struct{}{}:
 	default:
-		return old // too many hang already; not remembered
+		if old.ok {
+			return old // a later call refreshes it
+		}
+		select {
+		case c.busy <- struct{}{}:
+		case <-time.After(c.Wait):
+			return answer[V]{}
+		}
 	}
 	v, err := c.lookup(k)
 	<-c.busy
-	a := answer[V]{value: v, ok: err == nil, expires: c.now().Add(c.TTL)}
+	a := answer[V]{value: v, ok: err == nil, definite: true, expires: c.now().Add(c.TTL)}
 	if err != nil && !errors.Is(err, ErrUnknown) {
 		c.Logger.Warn("a lookup failed; using what is known", "of", k, "err", err)
 		a = old

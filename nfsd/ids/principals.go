@@ -68,13 +68,28 @@ func NewPrincipals(cfg PrincipalsConfig) *Principals {
 // User returns who a principal is: NAME@REALM is the user NAME of this machine. All others
 // are nobody: those of other realms; services, and so the machines that clients
 // run on (nfs/HOST, host/HOST, HOST$), since whoever is root there acts as them;
-// and users that are not known here.
+// and users that are not known here. User also returns nobody while the user
+// database does not answer; Resolve tells that case apart.
 func (p *Principals) User(ctx context.Context, principal string) User {
+	u, _ := p.Resolve(ctx, principal)
+	return u
+}
+
+// ErrUnavailable reports that a lookup failed or timed out and no earlier answer is cached.
+var ErrUnavailable = errors.New("ids: user database is unavailable")
+
+// Resolve is like User, but returns nobody with ErrUnavailable if it cannot tell
+// whether the user exists. The caller should retry later.
+func (p *Principals) Resolve(ctx context.Context, principal string) (User, error) {
+	nobody := User{UID: Nobody, GID: Nobody}
 	name, realm, _ := strings.Cut(principal, "@")
 	if name != "" && slices.Contains(p.realms, realm) && !strings.Contains(name, "/") && !strings.HasSuffix(name, "$") {
-		if u, ok := p.get(ctx, name); ok {
-			return u
+		switch a := p.resolve(ctx, name); {
+		case a.ok:
+			return a.value, nil
+		case !a.definite:
+			return nobody, ErrUnavailable
 		}
 	}
-	return User{UID: Nobody, GID: Nobody}
+	return nobody, nil
 }

@@ -199,6 +199,9 @@ func (c *compound) operation(op proto.Op) proto.Status {
 	if c.weak && st == proto.OK && tooWeak(op) {
 		st = proto.ErrWrongsec
 	}
+	if st == proto.OK && c.delayForUser(op) {
+		st = proto.ErrDelay
+	}
 	if st == proto.OK {
 		st = o.do(c)
 		if st == statusFenced {

@@ -110,3 +110,16 @@ func (c *compound) appendFlavors() {
 		c.e.Uint32(uint32(gssServices[f]))
 	}
 }
+
+// unresolvedUser reports whether the lookup of the caller's principal has no answer yet.
+func (c *compound) unresolvedUser() bool {
+	g := c.call.Cred.GSS
+	return g != nil && g.Unresolved
+}
+
+// delayForUser reports whether op must be retried once the caller is resolved.
+// NFSv4.0 has no SEQUENCE to delay, so the operations that set a file handle are:
+// without one, nothing reaches a file or advances an owner's sequence number.
+func (c *compound) delayForUser(op proto.Op) bool {
+	return c.unresolvedUser() && (op == proto.OpPutfh || op == proto.OpPutrootfh || op == proto.OpPutpubfh)
+}

@@ -14,9 +14,14 @@ import (
 // compoundAs executes operations of NFSv4.0, which need no session, for a credential.
 func compoundAs(t *testing.T, p *Program, cred oncrpc.Cred, ops ...op) *reply {
 	t.Helper()
+	return minorCompoundAs(t, p, 0, cred, ops...)
+}
+
+func minorCompoundAs(t *testing.T, p *Program, minor uint32, cred oncrpc.Cred, ops ...op) *reply {
+	t.Helper()
 	var in, out xdr.Encoder
 	in.String("")
-	in.Uint32(0)
+	in.Uint32(minor)
 	in.Uint32(uint32(len(ops)))
 	for _, o := range ops {
 		o(&in)
@@ -158,4 +163,16 @@ func bump(i int) int {
 		return 1
 	}
 	return 0
+}
+
+func TestUnresolvedUserIsDelayed(t *testing.T) {
+	r := newRig(t, func(c *Config) { c.Flavors = []Flavor{Sys, Krb5} })
+	s := r.newSession("client")
+	resolved, unresolved := withGSS(oncrpc.GSSNone, 1000), withGSS(oncrpc.GSSNone, nobody)
+	unresolved.GSS.Unresolved = true
+	root := bare(proto.OpPutrootfh)
+	minorCompoundAs(t, r.p, 0, unresolved, root, attrs).is(proto.ErrDelay)
+	minorCompoundAs(t, r.p, 1, unresolved, s.sequence(1, 1), root, attrs).is(proto.ErrDelay)
+	minorCompoundAs(t, r.p, 1, resolved, s.sequence(1, 1), root, attrs).is(proto.OK)
+	minorCompoundAs(t, r.p, 1, unresolved, s.sequence(1, 2)).is(proto.OK)
 }

@@ -67,6 +67,10 @@ func (c *compound) begin(id *state.SessionID, slot, seq uint32, cache bool) (pro
 		return proto.ErrTooManyOps, false
 	case c.d.Offset()+c.d.Remaining() > int(s.Fore.MaxRequest):
 		return proto.ErrReqTooBig, false
+	case c.ops > 1 && c.unresolvedUser():
+		// The slot stays unused, so the retry is the same request. A lone
+		// SEQUENCE needs no user and still renews the lease.
+		return proto.ErrDelay, false
 	}
 	// Its own result has to fit, or the slot stays as it is (RFC 8881 §18.46.3).
 	switch size := rpcHeader + c.e.Len() + sequenceResult; {

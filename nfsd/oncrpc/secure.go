@@ -24,6 +24,9 @@ type GSSCred struct {
 	Service   GSSService
 	UID, GID  uint32
 	GIDs      []uint32
+	// Unresolved is set if the user database did not answer. The IDs are then not
+	// the principal's, and the program should ask the client to retry.
+	Unresolved bool
 }
 
 // A Security serves the calls of a Server that have RPCSEC_GSS credentials

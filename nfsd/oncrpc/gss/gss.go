@@ -1,6 +1,7 @@
 package gss
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
@@ -31,10 +32,13 @@ const procNull = 0
 // A Config says what a Server serves. Zero fields mean the defaults, where there are some.
 type Config struct {
 	Mechanism Mechanism // required
-	Users     Users     // required
+	Users     Users     // required unless Resolve is set
 	Max       int       // contexts (default 16384)
 	Now       func() time.Time
 	Logger    *slog.Logger
+	// Resolve replaces Users where a lookup can fail temporarily. With an error it
+	// returns an unprivileged user, and the call's credential is marked Unresolved.
+	Resolve func(ctx context.Context, principal string) (User, error)
 }
 
 // A Server has the contexts of a front-end. It is an oncrpc.Security.
@@ -47,8 +51,11 @@ var _ oncrpc.Security = (*Server)(nil)
 
 // New returns a Server without contexts.
 func New(cfg Config) (*Server, error) {
-	if cfg.Mechanism == nil || cfg.Users == nil {
-		return nil, errors.New("gss: Config.Mechanism and Config.Users must be set")
+	if cfg.Mechanism == nil || cfg.Users == nil && cfg.Resolve == nil {
+		return nil, errors.New("gss: Config.Mechanism and Config.Users or Config.Resolve must be set")
+	}
+	if cfg.Resolve == nil {
+		cfg.Resolve = func(ctx context.Context, principal string) (User, error) { return cfg.Users(ctx, principal), nil }
 	}
 	if cfg.Max == 0 {
 		cfg.Max = 16384
@@ -189,9 +196,9 @@ func (s *Server) data(call *oncrpc.SecuredCall, c *credential) oncrpc.Admission 
 	if !ok {
 		return oncrpc.Admission{Action: oncrpc.Answer, Stat: oncrpc.GarbageArgs, Verf: verf}
 	}
-	u := s.cfg.Users(call.Call.Context(), e.principal)
+	u, err := s.cfg.Resolve(call.Call.Context(), e.principal)
 	a := oncrpc.Admission{Action: oncrpc.Execute, Verf: verf, Args: args, Cred: &oncrpc.GSSCred{
-		Principal: e.principal, ID: e.id, Service: c.service, UID: u.UID, GID: u.GID, GIDs: u.GIDs,
+		Principal: e.principal, ID: e.id, Service: c.service, UID: u.UID, GID: u.GID, GIDs: u.GIDs, Unresolved: err != nil,
 	}}
 	switch c.service {
 	case oncrpc.GSSIntegrity:

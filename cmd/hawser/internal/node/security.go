@@ -33,9 +33,9 @@ func security(nc *conf.NFS, log *slog.Logger) (oncrpc.Security, []string, error)
 	}
 	realms := keys.Realms()
 	who := ids.NewPrincipals(ids.PrincipalsConfig{Realms: realms, Limits: ids.Limits{Logger: log}})
-	s, err := gss.New(gss.Config{Mechanism: keys, Logger: log, Users: func(ctx context.Context, principal string) gss.User {
-		u := who.User(ctx, principal)
-		return gss.User{UID: u.UID, GID: u.GID, GIDs: u.GIDs}
+	s, err := gss.New(gss.Config{Mechanism: keys, Logger: log, Resolve: func(ctx context.Context, principal string) (gss.User, error) {
+		u, err := who.Resolve(ctx, principal)
+		return gss.User(u), err
 	}})
 	return s, realms, err
 }

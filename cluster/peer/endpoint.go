@@ -59,7 +59,7 @@ func Listen(cfg Config) (*Endpoint, error) {
 	if err != nil {
 		return nil, err
 	}
-	ln, err := net.Listen("tcp", cfg.Listen)
+	ln, err := cfg.network().Listen(cfg.Listen)
 	if err != nil {
 		return nil, fmt.Errorf("peer: cannot listen on %s: %w", cfg.Listen, err)
 	}
@@ -322,8 +322,7 @@ func (e *Endpoint) dial(ctx context.Context, addr string, use connUse, g cluster
 	ctx, cancel := context.WithTimeout(ctx, e.cfg.DialTimeout)
 	defer cancel()
 	defer context.AfterFunc(e.ctx, cancel)()
-	var d net.Dialer
-	raw, err := d.DialContext(ctx, "tcp", addr)
+	raw, err := e.cfg.network().Dial(ctx, addr)
 	if err != nil {
 		return nil, hello{}, err
 	}

@@ -142,6 +142,8 @@ type Health struct {
 
 	DownAfter  time.Duration `conf:"down_after" desc:"silence after which a node counts as down" min:"500ms" max:"10m"`
 	FenceAfter time.Duration `conf:"fence_after" desc:"time that a node is down after which its front-end is fenced and the locks of clients of its own addresses are released" min:"5s" max:"24h"`
+
+	DiskTimeout time.Duration `conf:"disk_timeout" desc:"time without any completed write under node.data after which the disk counts as hanging, and the node gives up its floating addresses and Raft leaderships" min:"1s" max:"10m"`
 }
 
 // Log says what the node writes to standard error.
@@ -172,7 +174,7 @@ func Default() Config {
 			Sec: []string{"sys"},
 		},
 		Addresses: Addresses{Failback: "manual"},
-		Health:    Health{TakeoverAfter: 1500 * time.Millisecond, DownAfter: 3 * time.Second, FenceAfter: time.Minute},
+		Health:    Health{TakeoverAfter: 1500 * time.Millisecond, DownAfter: 3 * time.Second, FenceAfter: time.Minute, DiskTimeout: 5 * time.Second},
 		Volumes:   defaultVolumes(),
 		Log:       Log{Level: "info", Format: "text"},
 	}

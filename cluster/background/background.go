@@ -19,6 +19,8 @@ const (
 	Pause = 200 * time.Millisecond
 	// tellEvery is how often an error is worth a line in the log.
 	tellEvery = time.Minute
+	// errorLifetime is how long an error counts as current without a repetition.
+	errorLifetime = 5 * Pause
 )
 
 // A Watch is the file system of one Pebble store. Files are made in it some time
@@ -28,6 +30,12 @@ type Watch struct {
 	failed chan error // the last error, for who waits for a flush
 	again  atomic.Bool
 	told   atomic.Int64 // when, in ns since 1970
+	last   atomic.Pointer[failure]
+}
+
+type failure struct {
+	err error
+	at  time.Time
 }
 
 // New returns a Watch over a store in fs. The store's BackgroundError has to
@@ -48,10 +56,19 @@ func (w *Watch) Unwrap() vfs.FS { return w.FS }
 // Failed takes an error of the background. It does not block.
 func (w *Watch) Failed(err error) {
 	w.again.Store(true)
+	w.last.Store(&failure{err, time.Now()})
 	select {
 	case w.failed <- err:
 	default:
 	}
+}
+
+// Err returns the error with which background work keeps failing, or nil.
+func (w *Watch) Err() error {
+	if f := w.last.Load(); f != nil && time.Since(f.at) < errorLifetime {
+		return f.err
+	}
+	return nil
 }
 
 // Tell reports whether an error is to be logged: the first one, and one a minute
@@ -84,5 +101,5 @@ func (w *Watch) Flush(db *pebble.DB) error {
 // disk that is full may get room again, and of a store that is damaged most can
 // be read. After any other the disk has failed.
 func Passes(err error) bool {
-	return errors.Is(err, syscall.ENOSPC) || pebble.IsCorruptionError(err)
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || pebble.IsCorruptionError(err)
 }

@@ -30,6 +30,8 @@ type streamLayer struct {
 	ended chan struct{}                             // closed by Close
 	gone  atomic.Pointer[func(from cluster.NodeID)] // called when a member's connection has ended
 
+	mute mute
+
 	mu     sync.Mutex
 	conns  map[*trackedConn]struct{}
 	closed bool

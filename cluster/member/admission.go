@@ -1,7 +1,7 @@
 package member
 
 import (
-"cmp"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -36,6 +36,8 @@ type request struct {
 type reply struct {
 	Table *table `json:"table,omitempty"`
 	Ack   *ack   `json:"ack,omitempty"`
+	// Every node answers a heartbeat with its own health.
+	nodeHealth
 	// Leader is where to ask instead, if this node does not lead group 0.
 	Leader string `json:"leader,omitempty"`
 	// Cluster and Peers answer a Join.
@@ -43,7 +45,7 @@ type reply struct {
 	Recovery string                    `json:"recovery,omitempty"`
 	Name     string                    `json:"name,omitempty"`
 	Peers    map[cluster.NodeID]string `json:"peers,omitempty"`
-Level cluster.Level `json:"level,omitempty"`
+	Level    cluster.Level             `json:"level,omitempty"`
 
 	Confirm *confirmReply `json:"confirm,omitempty"`
 	Expired bool          `json:"expired,omitempty"`
@@ -69,7 +71,7 @@ func (n *Node) Init(ctx context.Context, name string, class cluster.Class) error
 	}
 	if id.Cluster == "" {
 		id.Cluster, id.Founder = newUUID(), true
-id.Level = cmp.Or(n.cfg.InitialLevel, cluster.NewestLevel)
+		id.Level = cmp.Or(n.cfg.InitialLevel, cluster.NewestLevel)
 		if err := n.become(id); err != nil {
 			return err
 		}
@@ -97,11 +99,11 @@ id.Level = cmp.Or(n.cfg.InitialLevel, cluster.NewestLevel)
 			return err
 		}
 	}
-if id.Level > cluster.Level1 {
-if _, err := n.propose0(ctx, &registry.RaiseLevel{Level: id.Level}); err != nil {
-return err
-}
-}
+	if id.Level > cluster.Level1 {
+		if _, err := n.propose0(ctx, &registry.RaiseLevel{Level: id.Level}); err != nil {
+			return err
+		}
+	}
 	if err := n.admit(ctx, n.beat()); err != nil {
 		return err
 	}
@@ -133,7 +135,7 @@ func (n *Node) Join(ctx context.Context, addr string) error {
 	id := n.id
 	n.mu.RUnlock()
 	id.Cluster, id.Recovery, id.Peers = answer.Cluster, answer.Recovery, answer.Peers
-id.Level = answer.Level
+	id.Level = answer.Level
 	if err := n.become(id); err != nil {
 		return err
 	}
@@ -176,7 +178,7 @@ func (n *Node) become(id identity) error {
 	n.mu.Lock()
 	n.id = id
 	n.mu.Unlock()
-n.level.Store(uint32(id.Level))
+	n.level.Store(uint32(id.Level))
 	n.cfg.Peer.SetClusterID(id.peerID())
 	return nil
 }
@@ -320,6 +322,9 @@ func (n *Node) serve(ctx context.Context, req *peer.Request) (peer.Reply, error)
 		return peer.Reply{}, fmt.Errorf("a malformed request of %s: %w", req.From, cluster.EINVAL)
 	}
 	var a reply
+	if q.Heartbeat != nil {
+		n.monitor.exchange(q.Heartbeat, &a)
+	}
 	zero, err := n.group0()
 	switch {
 	case err != nil:
@@ -361,7 +366,7 @@ func (n *Node) serve(ctx context.Context, req *peer.Request) (peer.Reply, error)
 			return peer.Reply{}, err
 		}
 		c, _ := r.Cluster()
-a.Level = r.Level()
+		a.Level = r.Level()
 		n.mu.RLock()
 		a.Recovery = n.id.Recovery
 		n.mu.RUnlock()

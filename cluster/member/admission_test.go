@@ -23,7 +23,9 @@ func fails(t *testing.T, what string, err error, text string) {
 	}
 }
 
-func TestJoinRefused(t *testing.T) {
+func TestJoinRefused(t *testing.T) { simulate(t, testJoinRefused) }
+
+func testJoinRefused(t *testing.T) {
 	n := startNode(t, "n1", t.TempDir(), loopback.Any())
 	idle := startNode(t, "n2", t.TempDir(), loopback.Any())
 	ctx := within(t, 20*time.Second)
@@ -92,7 +94,7 @@ func TestInitResumes(t *testing.T) {
 		},
 	}
 	for name, crash := range crashes {
-		t.Run(name, func(t *testing.T) {
+		t.Run(name, simulated(func(t *testing.T) {
 			n := startNode(t, "n1", t.TempDir(), loopback.Any())
 			ctx := within(t, 30*time.Second)
 			n.mu.RLock()
@@ -114,7 +116,7 @@ func TestInitResumes(t *testing.T) {
 			if s := n.Status(); s.Name != "c" || s.UUID == "" || len(s.Nodes) != 1 || len(s.Volumes) != 1 {
 				t.Errorf("got %+v", s)
 			}
-		})
+		}))
 	}
 }
 
@@ -122,7 +124,7 @@ func TestInitResumes(t *testing.T) {
 // whose data folder was emptied in the middle is not taken for the old one.
 func TestJoinResumes(t *testing.T) {
 	for name, saved := range map[string]bool{"taken in": false, "identity saved": true} {
-		t.Run(name, func(t *testing.T) {
+		t.Run(name, simulated(func(t *testing.T) {
 			// A cluster of its own: of two nodes one votes, so that the first
 			// can answer while the other is away; of three all vote.
 			first := startNode(t, "n1", t.TempDir(), loopback.Any())
@@ -165,13 +167,15 @@ func TestJoinResumes(t *testing.T) {
 				t.Errorf("an emptied node: got %v", err)
 			}
 			fails(t, "an emptied node", err, "another name")
-		})
+		}))
 	}
 }
 
 // TestFullStore: a store that says that it is full is a problem until it says
 // that it is not.
-func TestFullStore(t *testing.T) {
+func TestFullStore(t *testing.T) { simulate(t, testFullStore) }
+
+func testFullStore(t *testing.T) {
 	n := startNode(t, "n1", t.TempDir(), loopback.Any())
 	ctx := within(t, 60*time.Second)
 	if err := n.Init(ctx, "c", cluster.Class{Copies: 1}); err != nil {

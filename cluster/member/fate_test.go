@@ -68,7 +68,9 @@ func (n *testNode) hasGroup(id cluster.GroupID) bool {
 
 // TestDeletedVolume: a deleted volume keeps its group and what is in it until it comes
 // back, but for what clients held there.
-func TestDeletedVolume(t *testing.T) {
+func TestDeletedVolume(t *testing.T) { simulate(t, testDeletedVolume) }
+
+func testDeletedVolume(t *testing.T) {
 	n := startNode(t, "n1", t.TempDir(), loopback.Any())
 	ctx := within(t, 60*time.Second)
 	if err := n.Init(ctx, "test", cluster.Class{Copies: 1}); err != nil {
@@ -134,7 +136,9 @@ func TestDeletedVolume(t *testing.T) {
 
 // TestPurgedWhileAway: the group of a purged volume ends on every node, also on one that
 // was away then, and which can't bring it back to life.
-func TestPurgedWhileAway(t *testing.T) {
+func TestPurgedWhileAway(t *testing.T) { simulate(t, testPurgedWhileAway) }
+
+func testPurgedWhileAway(t *testing.T) {
 	nodes := three(t)
 	ctx := within(t, 90*time.Second)
 	info, err := nodes[1].CreateVolume(ctx, "scratch", cluster.Class{Copies: 1})
@@ -187,7 +191,9 @@ func TestPurgedWhileAway(t *testing.T) {
 
 // TestPurgeInterrupted: a node whose folder was removed by half finishes that, and does
 // not take the volume for a new one.
-func TestPurgeInterrupted(t *testing.T) {
+func TestPurgeInterrupted(t *testing.T) { simulate(t, testPurgeInterrupted) }
+
+func testPurgeInterrupted(t *testing.T) {
 	n := startNode(t, "n1", t.TempDir(), loopback.Any())
 	ctx := within(t, 60*time.Second)
 	if err := n.Init(ctx, "test", cluster.Class{Copies: 1}); err != nil {
@@ -236,7 +242,9 @@ func TestPurgeInterrupted(t *testing.T) {
 }
 
 // TestUnaware: nothing is deleted while a node may run a version that does not know of it.
-func TestUnaware(t *testing.T) {
+func TestUnaware(t *testing.T) { simulate(t, testUnaware) }
+
+func testUnaware(t *testing.T) {
 	n := startNode(t, "n1", t.TempDir(), loopback.Any())
 	ctx := within(t, 60*time.Second)
 	if err := n.Init(ctx, "test", cluster.Class{Copies: 1}); err != nil {

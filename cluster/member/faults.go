@@ -5,8 +5,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-
-	"github.com/hawserfs/hawser/cluster"
 )
 
 // Faults holds the reasons why a node cannot append, apply or serve. A node with at
@@ -51,11 +49,3 @@ func (f *Faults) Cause() string {
 
 // Faults returns this node's faults, for components to report and clear theirs.
 func (n *Node) Faults() *Faults { return &n.faults }
-
-// sickness returns why a node is sick, or "" if it is not known to be.
-func (n *Node) sickness(id cluster.NodeID) string {
-	if id == n.cfg.Self {
-		return n.faults.Cause()
-	}
-	return ""
-}

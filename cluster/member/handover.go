@@ -90,6 +90,8 @@ func (n *Node) canServe(r registry.View, to cluster.NodeID) error {
 		return fmt.Errorf("node %s does not serve NFS: give it the role nfs, or name another node: %w", to, cluster.EINVAL)
 	case node.Draining:
 		return fmt.Errorf("node %s is being drained: name another node, or end its draining first: %w", to, cluster.EINVAL)
+	case n.monitor.cause(to) != "":
+		return fmt.Errorf("node %s is sick (%s): %w", to, n.monitor.cause(to), cluster.EAGAIN)
 	case !t.FrontEnds[to]:
 		return fmt.Errorf("node %s is not up, or its front-end is not: %w", to, cluster.EAGAIN)
 	}

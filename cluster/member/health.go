@@ -33,6 +33,10 @@ type heartbeat struct {
 	Applied     map[cluster.GroupID]uint64 `json:"applied"`
 	// FrontEnd says that an NFS front-end runs there, which can be given identities.
 	FrontEnd bool `json:"front_end"`
+	nodeHealth
+	// Stalled says that its disk hangs. Its stores, which may share that disk and would
+	// block writers instead of failing, count as down.
+	Stalled bool `json:"stalled,omitempty"`
 	// Busy says that clients work with files there.
 	Busy  bool     `json:"busy,omitempty"`
 	Knows Features `json:"knows,omitempty"`
@@ -48,6 +52,8 @@ type table struct {
 	Applied map[cluster.NodeID]map[cluster.GroupID]uint64 `json:"applied"`
 	// Busy says that clients work with files, on whichever node.
 	Busy bool `json:"busy,omitempty"`
+	// CatchingUp is each node's nodeHealth.CatchingUp, unless that is empty.
+	CatchingUp map[cluster.NodeID]map[cluster.GroupID]string `json:"catching_up,omitempty"`
 	// Know is what all nodes know of.
 	Know Features `json:"know,omitempty"`
 }
@@ -100,6 +106,9 @@ func (w *watcher) heard(now time.Time, b heartbeat) {
 			n.ready = now
 		}
 		n.front = now
+	}
+	if b.Sick != "" {
+		n.ready = time.Time{} // it may keep addresses, but gets no more
 	}
 	n.last, n.beat, n.seen = now, b, true
 }

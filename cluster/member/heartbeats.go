@@ -41,11 +41,16 @@ func (n *Node) heartbeat(zero *groupMember, led <-chan struct{}) {
 	ctx, cancel := context.WithTimeout(n.ctx, max(n.cfg.TakeoverAfter/3, 200*time.Millisecond))
 	defer cancel()
 	b := n.beat()
+	m := n.monitor
+	m.latest.Store(&heartbeatCopy{beat: b, nodes: registry.View{Reader: zero.machine.Reader()}.Nodes()})
+	// The leader reassigns the addresses of a node that has stepped aside although it
+	// acknowledges its heartbeats. These must therefore not renew the serving lease.
+	aside := m.stamp(&b)
 	sent := time.Now()
 	if zero.group.IsLeader() {
 		if t, known := n.hear(b); known {
 			n.take(t)
-			if a := n.acknowledge(ctx, zero, &b); a != nil {
+			if a := n.acknowledge(ctx, zero, &b); a != nil && !aside {
 				n.acknowledged(zero, sent, a)
 			}
 		}
@@ -63,7 +68,7 @@ func (n *Node) heartbeat(zero *groupMember, led <-chan struct{}) {
 	if a.Table != nil {
 		n.take(a.Table)
 	}
-	if a.Ack != nil {
+	if a.Ack != nil && !aside {
 		// This node may be behind; the next heartbeat does not wait for that.
 		n.wg.Go(func() { n.acknowledged(zero, sent, a.Ack) })
 	}
@@ -103,7 +108,8 @@ func (n *Node) hear(b heartbeat) (t *table, known bool) {
 	defer n.watchMu.Unlock()
 	n.watcher.heard(now, b)
 	t = &table{
-		Up: map[cluster.NodeID]bool{}, FrontEnds: map[cluster.NodeID]bool{}, Stores: map[cluster.StoreID]storeUp{},
+		CatchingUp: map[cluster.NodeID]map[cluster.GroupID]string{},
+		Up:         map[cluster.NodeID]bool{}, FrontEnds: map[cluster.NodeID]bool{}, Stores: map[cluster.StoreID]storeUp{},
 		Applied: map[cluster.NodeID]map[cluster.GroupID]uint64{}, Know: n.watcher.know(r.Nodes()),
 	}
 	reports := map[string]StoreReport{}
@@ -111,10 +117,14 @@ func (n *Node) hear(b heartbeat) (t *table, known bool) {
 		// One that was removed is not watched, and has been heard of never, maybe.
 		t.Up[node.ID] = node.State != registry.NodeRemoved && n.watcher.up(now, node.ID)
 		if w := n.watcher.nodes[node.ID]; w != nil && w.seen {
-			t.FrontEnds[node.ID] = t.Up[node.ID] && w.beat.FrontEnd
+			t.FrontEnds[node.ID] = t.Up[node.ID] && w.beat.FrontEnd && w.beat.Sick == ""
 			t.Busy = t.Busy || t.Up[node.ID] && w.beat.Busy
 			t.Applied[node.ID] = w.beat.Applied
+			if len(w.beat.CatchingUp) > 0 {
+				t.CatchingUp[node.ID] = w.beat.CatchingUp
+			}
 			for _, s := range w.beat.Stores {
+				s.Failed = s.Failed || w.beat.Stalled // in this table only
 				reports[s.UUID] = s
 			}
 		}

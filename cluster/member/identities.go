@@ -22,10 +22,17 @@ type hooks struct {
 	message []*func(context.Context, Message) error
 	handing map[cluster.IdentityID]bool // being released
 
-	tell       sync.Mutex // of onIdentity and told: calls come one at a time
+	tell       chanMutex // of onIdentity and told: calls come one at a time
 	onIdentity []*func(registry.Identity)
 	told       map[cluster.IdentityID]registry.Identity
 }
+
+// A chanMutex is a mutex that lets virtual time advance while goroutines wait for it
+// (see testing/synctest). Its capacity must be 1.
+type chanMutex chan struct{}
+
+func (m chanMutex) Lock()   { m <- struct{}{} }
+func (m chanMutex) Unlock() { <-m }
 
 // frontEnd reports whether there is a front-end that serves identities.
 func (h *hooks) frontEnd() bool {

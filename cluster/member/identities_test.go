@@ -18,7 +18,9 @@ import (
 	"github.com/hawserfs/hawser/tools/loopback"
 )
 
-func TestAddresses(t *testing.T) {
+func TestAddresses(t *testing.T) { simulate(t, testAddresses) }
+
+func testAddresses(t *testing.T) {
 	n := startNode(t, "n1", t.TempDir(), loopback.Any())
 	ctx := within(t, 60*time.Second)
 	if err := n.Init(ctx, "c", cluster.Class{Copies: 1}); err != nil {
@@ -89,7 +91,9 @@ func TestAddresses(t *testing.T) {
 }
 
 // TestIdentitiesMove is the life of floating addresses in a cluster.
-func TestIdentitiesMove(t *testing.T) {
+func TestIdentitiesMove(t *testing.T) { simulate(t, testIdentitiesMove) }
+
+func testIdentitiesMove(t *testing.T) {
 	nodes := cluster3(t)
 	ctx := within(t, 120*time.Second)
 	fronts := map[cluster.NodeID]*fakeFront{}
@@ -119,7 +123,7 @@ func TestIdentitiesMove(t *testing.T) {
 	})
 	eventually(t, "all are valid", func() bool { return nodes[0].Valid() && nodes[1].Valid() && nodes[2].Valid() })
 
-	t.Run("each node knows the client ends of all", func(t *testing.T) {
+	phase(t, "each node knows the client ends of all", func(t *testing.T) {
 		i := nodes[0].identity(t, ids[0])
 		conns := []netip.AddrPort{netip.MustParseAddrPort("10.0.0.7:700"), netip.MustParseAddrPort("[2001:db8::7]:701")}
 		byName(nodes, i.Node).SetConns(i.ID, conns)
@@ -131,7 +135,7 @@ func TestIdentitiesMove(t *testing.T) {
 		}
 	})
 
-	t.Run("a front-end tells another", func(t *testing.T) {
+	phase(t, "a front-end tells another", func(t *testing.T) {
 		var got Message
 		var answer error
 		defer nodes[1].OnMessage(func(_ context.Context, m Message) error {
@@ -162,7 +166,7 @@ func TestIdentitiesMove(t *testing.T) {
 		}
 	})
 
-	t.Run("a front-end tells all others", func(t *testing.T) {
+	phase(t, "a front-end tells all others", func(t *testing.T) {
 		var mu sync.Mutex
 		var got []cluster.NodeID
 		for _, n := range nodes {
@@ -179,7 +183,7 @@ func TestIdentitiesMove(t *testing.T) {
 		}
 	})
 
-	t.Run("handed over in order", func(t *testing.T) {
+	phase(t, "handed over in order", func(t *testing.T) {
 		i := nodes[0].identity(t, ids[0])
 		from := fronts[i.Node]
 		to := nodes[0]
@@ -213,7 +217,7 @@ func TestIdentitiesMove(t *testing.T) {
 		eventually(t, "it is back", func() bool { now = asked.identity(t, i.ID); return now.Node == i.Node && now.Serving })
 	})
 
-	t.Run("a client is asked for on another node", func(t *testing.T) {
+	phase(t, "a client is asked for on another node", func(t *testing.T) {
 		i := nodes[0].identity(t, ids[0])
 		at := byName(nodes, i.Node)
 		client := cluster.MakeClientID(i.ID, i.Epoch, 7)
@@ -241,15 +245,13 @@ func TestIdentitiesMove(t *testing.T) {
 		}
 	})
 
-	t.Run("a node that is drained", func(t *testing.T) {
-		before := spread(nodes[0])
-		even := before["n1"] == 2 && before["n2"] == 2 // else a busy machine has moved some
+	phase(t, "a node that is drained", func(t *testing.T) {
 		if err := nodes[0].DrainFrontEnd(ctx, "n2", true); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, "it has none", func() bool {
 			s := spread(nodes[0])
-			return s["n1"]+s["n3"] == len(ids) && (!even || s["n1"] == 3)
+			return s["n1"]+s["n3"] == len(ids) && s["n1"] == 3
 		})
 		fails(t, "moving one there", nodes[0].MoveAddress(ctx, "10.0.0.50", "n2"), "drained")
 		if err := nodes[0].DrainFrontEnd(ctx, "n2", false); err != nil {
@@ -259,7 +261,7 @@ func TestIdentitiesMove(t *testing.T) {
 		eventually(t, "it has one", func() bool { return spread(nodes[0])["n2"] == 1 })
 	})
 
-	t.Run("the leader of group 0 dies", func(t *testing.T) {
+	phase(t, "the leader of group 0 dies", func(t *testing.T) {
 		dead := leader0(t, nodes)
 		rest := slices.DeleteFunc(slices.Clone(nodes), func(n *testNode) bool { return n == dead })
 		store := dead.ClientStore(0, 0)

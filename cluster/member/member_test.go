@@ -26,6 +26,7 @@ type testNode struct {
 	*Node
 	dir, addr, store string
 	full             atomic.Bool // the store
+	disk             fakeDisk
 	endpoint         *peer.Endpoint
 }
 
@@ -35,7 +36,7 @@ func startNode(t *testing.T, name cluster.NodeID, dir, addr string) *testNode {
 	if os.Getenv("HAWSER_TEST_LOG") != "" {
 		log = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	}
-	ep, err := peer.Listen(peer.Config{Self: name, Listen: addr, Logger: log})
+	ep, err := peer.Listen(peer.Config{Self: name, Listen: addr, Network: testNetwork, Logger: log})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,7 +44,7 @@ func startNode(t *testing.T, name cluster.NodeID, dir, addr string) *testNode {
 	n.Node, err = Start(Config{
 		Self: name, Dir: dir, Peer: ep, PeerAddr: n.addr, Roles: registry.AllRoles,
 		Stores:           func() []StoreReport { return []StoreReport{{UUID: n.store, Capacity: 1 << 30, Full: n.full.Load()}} },
-		HeartbeatTimeout: time.Second, CacheBytes: 8 << 20,
+		HeartbeatTimeout: time.Second, CacheBytes: 8 << 20, ProbeDisk: n.disk.write,
 		TakeoverAfter: 3 * time.Second, DownAfter: 4 * time.Second, FenceAfter: 6 * time.Second, Logger: log,
 	})
 	if err != nil {
@@ -79,7 +80,9 @@ func eventually(t *testing.T, what string, cond func() bool) {
 	}
 }
 
-func TestSingleNode(t *testing.T) {
+func TestSingleNode(t *testing.T) { simulate(t, testSingleNode) }
+
+func testSingleNode(t *testing.T) {
 	n := startNode(t, "n1", t.TempDir(), loopback.Any())
 	if err := n.Ready(within(t, time.Second)); !errors.Is(err, ErrNotMember) {
 		t.Fatalf("a new node is ready: %v", err)
@@ -111,7 +114,9 @@ func TestSingleNode(t *testing.T) {
 	}
 }
 
-func TestThreeNodes(t *testing.T) {
+func TestThreeNodes(t *testing.T) { simulate(t, testThreeNodes) }
+
+func testThreeNodes(t *testing.T) {
 	var nodes []*testNode
 	for i := 1; i <= 3; i++ {
 		nodes = append(nodes, startNode(t, cluster.NodeID(fmt.Sprintf("n%d", i)), t.TempDir(), loopback.Any()))
@@ -153,14 +158,14 @@ func TestThreeNodes(t *testing.T) {
 		return true
 	})
 
-	t.Run("another node of the same name is refused", func(t *testing.T) {
+	phase(t, "another node of the same name is refused", func(t *testing.T) {
 		other := startNode(t, "n2", t.TempDir(), loopback.Any())
 		if err := other.Join(within(t, 10*time.Second), nodes[0].addr); !errors.Is(err, cluster.EEXIST) {
 			t.Errorf("got %v", err)
 		}
 	})
 
-	t.Run("a lost node is noticed, and its front-end is fenced", func(t *testing.T) {
+	phase(t, "a lost node is noticed, and its front-end is fenced", func(t *testing.T) {
 		v, err := nodes[0].Volume(1)
 		if err != nil {
 			t.Fatal(err)

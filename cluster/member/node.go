@@ -9,7 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
-"sync/atomic"
+	"sync/atomic"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -44,11 +44,17 @@ type Config struct {
 	TakeoverAfter time.Duration
 	DownAfter     time.Duration
 	FenceAfter    time.Duration
+	// DiskTimeout is how long writes under Dir may make no progress before the node
+	// counts as sick; default 5 s.
+	DiskTimeout time.Duration
+	// ProbeDisk durably writes size bytes to the disk of Dir, to test it. Nil writes a
+	// temporary file.
+	ProbeDisk func(size int) error
 	// Failback gives floating addresses back to their home once that is well.
 	Failback bool
-// InitialLevel is the feature level of a cluster that Init creates; 0: the newest.
-InitialLevel cluster.Level
-	Logger   *slog.Logger
+	// InitialLevel is the feature level of a cluster that Init creates; 0: the newest.
+	InitialLevel cluster.Level
+	Logger       *slog.Logger
 }
 
 // Timing of the node's own loops.
@@ -75,7 +81,7 @@ type Node struct {
 
 	process string // names this one
 
-level atomic.Uint32 // id.Level, for readers that take no lock
+	level atomic.Uint32 // id.Level, for readers that take no lock
 
 	mu       sync.RWMutex
 	id       identity
@@ -94,6 +100,7 @@ level atomic.Uint32 // id.Level, for readers that take no lock
 	confirmer *confirmer
 	valid     validity
 	faults    Faults
+	monitor   *monitor
 	beatNow   chan struct{} // a heartbeat is wanted before its time
 	hooks     hooks
 	conns     connTable
@@ -131,8 +138,10 @@ func Start(cfg Config) (*Node, error) {
 		watcher: newWatcher(suspectAfter, cfg.DownAfter),
 		beatNow: make(chan struct{}, 1), confirmer: newConfirmer(),
 	}
-n.level.Store(uint32(id.Level))
+	n.level.Store(uint32(id.Level))
 	n.conns.wake = make(chan struct{}, 1)
+	n.monitor = newMonitor(n)
+	n.hooks.tell = make(chanMutex, 1)
 	n.valid.start = time.Now()
 	n.confirmed.begin(n.valid.start)
 	n.ctx, n.cancel = context.WithCancel(context.Background())
@@ -147,6 +156,7 @@ n.level.Store(uint32(id.Level))
 		}
 	}
 	n.wg.Go(n.heartbeats)
+	n.wg.Go(n.monitor.run)
 	n.wg.Go(n.duties)
 	n.wg.Go(n.identities)
 	n.wg.Go(n.keeper)

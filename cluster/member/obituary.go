@@ -63,8 +63,10 @@ var errKnown = errors.New("the leader of group 0 knows")
 const obituaryEvery = 50 * time.Millisecond
 
 // Send tells all nodes until the one that leads group 0 knows, or ctx ends.
-func (o *Obituary) Send(ctx context.Context) error {
-	e, err := peer.Listen(peer.Config{Self: o.Node, ClusterID: o.Cluster, Listen: "127.0.0.1:0"})
+func (o *Obituary) Send(ctx context.Context) error { return o.send(ctx, nil) }
+
+func (o *Obituary) send(ctx context.Context, network peer.Network) error {
+	e, err := peer.Listen(peer.Config{Self: o.Node, ClusterID: o.Cluster, Listen: "127.0.0.1:0", Network: network})
 	if err != nil {
 		return err
 	}

@@ -28,19 +28,10 @@ func (n *testNode) leads() uint64 {
 
 // TestObituary: a node's address is taken over when the leader of group 0 is told
 // that its process has ended, and not when an earlier one has. Here the process
-// lives, so that nothing else takes it. The next leader would hear it, and believe
-// that: if the leader changes, which happens on a busy machine, then once more.
-func TestObituary(t *testing.T) {
-	for range 5 {
-		if obituary(t) {
-			return
-		}
-	}
-	t.Error("no leader stayed for long enough")
-}
+// lives, so that nothing else takes it.
+func TestObituary(t *testing.T) { simulate(t, testObituary) }
 
-// obituary reports whether one node led all the time.
-func obituary(t *testing.T) bool {
+func testObituary(t *testing.T) {
 	nodes := cluster3(t)
 	for _, n := range nodes {
 		defer n.stop(t)
@@ -57,46 +48,39 @@ func obituary(t *testing.T) bool {
 	if n == leader {
 		n = nodes[1]
 	}
-	calm := func() bool { return term != 0 && leader.leads() == term }
 	eventually(t, "a follower serves the address", func() bool {
 		now := leader.identity(t, i.ID)
 		if now.Node != n.Self() {
 			_ = leader.Handover(ctx, i.ID, n.Self()) // it may be on its way elsewhere
-			return !calm()
+			return false
 		}
-		return now.Serving || !calm()
+		return now.Serving
 	})
 	earlier := n.Obituary()
 	earlier.Process = "earlier"
-	if err := earlier.Send(ctx); err != nil {
+	if err := earlier.send(ctx, testNetwork); err != nil {
 		t.Fatal(err)
 	}
 	if got := leader.over(n.Self()); got != "" {
 		t.Errorf("the leader was told of an earlier process, and takes %q for ended", got)
 	}
 	o := n.Obituary()
-	if err := o.Send(ctx); err != nil {
+	if err := o.send(ctx, testNetwork); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "another one serves the address", func() bool {
 		now := leader.identity(t, i.ID)
-		return now.Serving && now.Node != n.Self() || !calm()
+		return now.Serving && now.Node != n.Self()
 	})
-	return calm()
-}
-
-// TestLeadersObituary: the next leader believes it of the last one. If another member
-// has led in between it must not, which happens on a busy machine: then once more.
-func TestLeadersObituary(t *testing.T) {
-	for range 5 {
-		if leadersObituary(t) {
-			return
-		}
+	if got := leader.leads(); got != term {
+		t.Errorf("the leader is in term %d, want %d", got, term)
 	}
-	t.Error("nobody takes the last leader's process for ended")
 }
 
-func leadersObituary(t *testing.T) (known bool) {
+// TestLeadersObituary: the next leader believes it of the last one.
+func TestLeadersObituary(t *testing.T) { simulate(t, testLeadersObituary) }
+
+func testLeadersObituary(t *testing.T) {
 	nodes := cluster3(t)
 	dead := leader0(t, nodes)
 	o := dead.Obituary()
@@ -112,11 +96,14 @@ func leadersObituary(t *testing.T) (known bool) {
 		return true
 	})
 	dead.cut(t)
-	if err := o.Send(within(t, 60*time.Second)); err != nil {
+	if err := o.send(within(t, 60*time.Second), testNetwork); err != nil {
 		t.Fatal(err)
 	}
+	known := false
 	for _, n := range nodes {
 		known = known || n != dead && n.over(dead.Self()) == o.Process
 	}
-	return known
+	if !known {
+		t.Error("no node accepted the process-exit notice of the previous leader")
+	}
 }

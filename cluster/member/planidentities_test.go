@@ -1,6 +1,7 @@
 package member
 
 import (
+	"flag"
 	"fmt"
 	"net/netip"
 	"strings"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 // places reads "n1 n2+ n3- n4! n5d": + for one that is steady, - for one that
@@ -103,6 +105,9 @@ func TestPlanIdentities(t *testing.T) {
 // taken from a lost node leaves nobody with two more than another of a group
 // that got some.
 func TestPlanIdentitiesSettles(t *testing.T) {
+	if err := flag.Set("rapid.seed", fmt.Sprint(testtier.Seed(t))); err != nil {
+		t.Fatal(err)
+	}
 	rapid.Check(t, func(t *rapid.T) {
 		var places []place
 		for n := range rapid.IntRange(0, 5).Draw(t, "nodes") {

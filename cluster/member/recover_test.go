@@ -22,7 +22,7 @@ func TestHeardOfRecovery(t *testing.T) {
 		at   time.Duration // of the recovery, after the node's start
 		ends bool
 	}{{"away", -time.Minute, true}, {"up", time.Minute, false}} {
-		t.Run(x.what, func(t *testing.T) {
+		t.Run(x.what, simulated(func(t *testing.T) {
 			n := startNode(t, "n1", t.TempDir(), loopback.Any())
 			if err := n.Init(within(t, 20*time.Second), "test", cluster.Class{Copies: 1}); err != nil {
 				t.Fatal(err)
@@ -42,13 +42,15 @@ func TestHeardOfRecovery(t *testing.T) {
 			if p := fmt.Sprint(n.Status().Problems); !strings.Contains(p, "join 10.0.0.2:7420") {
 				t.Errorf("problems: %s", p)
 			}
-		})
+		}))
 	}
 }
 
 // TestRemovedNodeJoinsAgain: a removed node is refused with its data folder, and
 // with a new one it may have its name again, once no group counts the old one.
-func TestRemovedNodeJoinsAgain(t *testing.T) {
+func TestRemovedNodeJoinsAgain(t *testing.T) { simulate(t, testRemovedNodeJoinsAgain) }
+
+func testRemovedNodeJoinsAgain(t *testing.T) {
 	nodes := joined(t, 4)
 	eventually(t, "three vote", func() bool { return voters(nodes[0]) == 3 })
 	if err := nodes[1].nowhereMember(within(t, 20*time.Second), "n4"); !errors.Is(err, cluster.EAGAIN) {

@@ -3,6 +3,7 @@ package member
 import (
 	"encoding/hex"
 	"fmt"
+	"maps"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -85,6 +86,8 @@ type MemberStatus struct {
 	Node    cluster.NodeID `json:"node"`
 	Voter   bool           `json:"voter"`
 	Applied uint64         `json:"applied"` // as it said last
+	// CatchingUp is the reason why the member does not vote until it has caught up; usually empty.
+	CatchingUp string `json:"catching_up,omitempty"`
 }
 
 // A VolumeStatus is a volume. Its class is its root's.
@@ -130,13 +133,16 @@ func (n *Node) Status() Status {
 	n.mu.RLock()
 	t := n.table
 	n.mu.RUnlock()
+	// This node knows its own state even without a leader.
+	t.CatchingUp = maps.Collect(maps.All(t.CatchingUp))
+	t.CatchingUp[n.cfg.Self] = n.monitor.health().CatchingUp
 	for _, node := range r.Nodes() {
 		s.Nodes = append(s.Nodes, NodeStatus{
 			ID: node.ID, PeerAddr: node.PeerAddr, NFSAddr: node.NFSAddr, Roles: node.Roles.String(), Rack: node.Rack,
 			State: node.State.String(), Since: time.Unix(0, int64(node.Since)).UTC(),
 			Draining: node.Draining, FrontEnd: t.FrontEnds[node.ID],
 		})
-		if cause := n.sickness(node.ID); cause != "" {
+		if cause := n.monitor.cause(node.ID); cause != "" {
 			s.Nodes[len(s.Nodes)-1].Sick = cause
 			problem("node %s is sick: %s", node.ID, cause)
 		}
@@ -164,6 +170,8 @@ func (n *Node) Status() Status {
 		switch {
 		case store.State == registry.StoreFailed:
 			problem("store %d on node %s has failed: its disk must be replaced", store.ID, store.Node)
+		case !soft.Up && n.monitor.cause(store.Node) != "":
+			problem("store %d is not in use while node %s is sick", store.ID, store.Node)
 		case !soft.Up && t.Up[store.Node]:
 			problem("store %d is down, and its node %s is up: its disk is missing there", store.ID, store.Node)
 		case soft.Full:
@@ -194,6 +202,11 @@ func (n *Node) Status() Status {
 		s.Volumes = append(s.Volumes, n.volumeStatus(v))
 	}
 	for _, g := range s.Groups {
+		for _, m := range g.Members {
+			if m.CatchingUp != "" {
+				problem("node %s does not vote in group %d until it has caught up: %s", m.Node, g.ID, m.CatchingUp)
+			}
+		}
 		if g.Leader == "" {
 			what := "a majority of its voters must be up and reach each other"
 			if g.ID == cluster.ClusterGroup {
@@ -204,7 +217,7 @@ func (n *Node) Status() Status {
 		}
 		for _, m := range g.Members {
 			switch has, runs := t.Applied[m.Node][g.ID]; {
-			case !t.Up[m.Node]:
+			case !t.Up[m.Node], n.monitor.cause(m.Node) != "":
 			case !runs:
 				problem("node %s does not run group %d yet", m.Node, g.ID)
 			case has+caughtUp < g.Applied:
@@ -257,7 +270,7 @@ func groupStatus(g *group.Group, t table) GroupStatus {
 	st := g.Stats()
 	out := GroupStatus{ID: st.ID, Leader: st.Leader, Role: string(st.Role), Term: st.Term, Applied: st.Applied}
 	for _, m := range st.Members {
-		out.Members = append(out.Members, MemberStatus{Node: m.ID, Voter: m.Voter, Applied: t.Applied[m.ID][st.ID]})
+		out.Members = append(out.Members, MemberStatus{Node: m.ID, Voter: m.Voter, Applied: t.Applied[m.ID][st.ID], CatchingUp: t.CatchingUp[m.ID][st.ID]})
 	}
 	return out
 }

@@ -16,7 +16,9 @@ import (
 
 // TestClaim: a front-end that starts anew has its identities in new epochs, and
 // its last one's writers are fenced before it opens one.
-func TestClaim(t *testing.T) {
+func TestClaim(t *testing.T) { simulate(t, testClaim) }
+
+func testClaim(t *testing.T) {
 	n := startNode(t, "n1", t.TempDir(), loopback.Any())
 	ctx := within(t, 60*time.Second)
 	if err := n.Init(ctx, "c", cluster.Class{Copies: 1}); err != nil {
@@ -67,7 +69,9 @@ func TestClaim(t *testing.T) {
 
 // TestTakeoverFencesFirst: an identity is not served while a volume has a writer
 // of the node that had it; a volume whose group can't say is waited for.
-func TestTakeoverFencesFirst(t *testing.T) {
+func TestTakeoverFencesFirst(t *testing.T) { simulate(t, testTakeoverFencesFirst) }
+
+func testTakeoverFencesFirst(t *testing.T) {
 	n := startNode(t, "n1", t.TempDir(), loopback.Any())
 	ctx := within(t, 60*time.Second)
 	if err := n.Init(ctx, "c", cluster.Class{Copies: 1}); err != nil {
@@ -155,7 +159,9 @@ func locked(v *Volume, ino cluster.Ino) (locked bool) {
 
 // TestLostNodesClients: when a node is lost for good, the clients of its own
 // addresses lose what they have, and those of floating addresses keep it.
-func TestLostNodesClients(t *testing.T) {
+func TestLostNodesClients(t *testing.T) { simulate(t, testLostNodesClients) }
+
+func testLostNodesClients(t *testing.T) {
 	n := startNode(t, "n1", t.TempDir(), loopback.Any())
 	ctx := within(t, 60*time.Second)
 	if err := n.Init(ctx, "c", cluster.Class{Copies: 1}); err != nil {
@@ -235,7 +241,9 @@ func TestLostNodesClients(t *testing.T) {
 
 // TestVolumeKnowsIdentities: a node that opens a volume knows first of what was
 // taken from it before the volume was made.
-func TestVolumeKnowsIdentities(t *testing.T) {
+func TestVolumeKnowsIdentities(t *testing.T) { simulate(t, testVolumeKnowsIdentities) }
+
+func testVolumeKnowsIdentities(t *testing.T) {
 	n := startNode(t, "n1", t.TempDir(), loopback.Any())
 	ctx := within(t, 60*time.Second)
 	if err := n.Init(ctx, "c", cluster.Class{Copies: 1}); err != nil {

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	pebblevfs "github.com/cockroachdb/pebble/v2/vfs"
@@ -21,7 +22,7 @@ import (
 // assign anything more.
 func TestValidBeforeAssigned(t *testing.T) {
 	for _, which := range []string{"leader", "follower"} {
-		t.Run(which, func(t *testing.T) {
+		t.Run(which, simulated(func(t *testing.T) {
 			nodes := cluster3(t)
 			ctx := within(t, 60*time.Second)
 			cut := leader0(t, nodes)
@@ -71,13 +72,15 @@ func TestValidBeforeAssigned(t *testing.T) {
 				t.Error("it is told to be valid again")
 			default:
 			}
-		})
+		}))
 	}
 }
 
 // TestOldLeaderDecidesNothing: an assignment by force that a leader has begun
 // does not happen under the next one.
-func TestOldLeaderDecidesNothing(t *testing.T) {
+func TestOldLeaderDecidesNothing(t *testing.T) { simulate(t, testOldLeaderDecidesNothing) }
+
+func testOldLeaderDecidesNothing(t *testing.T) {
 	n := startNode(t, "n1", t.TempDir(), loopback.Any())
 	ctx := within(t, 60*time.Second)
 	if err := n.Init(ctx, "c", cluster.Class{Copies: 1}); err != nil {
@@ -107,7 +110,9 @@ func TestOldLeaderDecidesNothing(t *testing.T) {
 
 // TestWithheld: while an identity is being taken from a node its heartbeats are
 // not acknowledged, nor before the leader's term has begun.
-func TestWithheld(t *testing.T) {
+func TestWithheld(t *testing.T) { simulate(t, testWithheld) }
+
+func testWithheld(t *testing.T) {
 	n := startNode(t, "n1", t.TempDir(), loopback.Any())
 	ctx := within(t, 60*time.Second)
 	if err := n.Init(ctx, "c", cluster.Class{Copies: 1}); err != nil {
@@ -119,6 +124,7 @@ func TestWithheld(t *testing.T) {
 		t.Fatal(err)
 	}
 	b := n.beat()
+	synctest.Wait() // the failover controller must not see the changes below
 	for _, x := range []struct {
 		name   string
 		change func(l *lead)
@@ -145,7 +151,9 @@ func TestWithheld(t *testing.T) {
 
 // TestAcknowledged: an acknowledgement counts once this node knows what the
 // leader knew, and from when the heartbeat was sent.
-func TestAcknowledged(t *testing.T) {
+func TestAcknowledged(t *testing.T) { simulate(t, testAcknowledged) }
+
+func testAcknowledged(t *testing.T) {
 	n := startNode(t, "n1", t.TempDir(), loopback.Any())
 	ctx := within(t, 60*time.Second)
 	if err := n.Init(ctx, "c", cluster.Class{Copies: 1}); err != nil {
@@ -183,7 +191,7 @@ func TestAcknowledged(t *testing.T) {
 		defer close(done)
 		n.acknowledged(zero, time.Now(), &ack{Applied: now})
 	}()
-	sleep(ctx, 50*time.Millisecond)
+	synctest.Wait()
 	if n.Valid() {
 		t.Error("it is valid before it was told of what was assigned")
 	}
@@ -198,7 +206,9 @@ func TestAcknowledged(t *testing.T) {
 
 // TestDecideWithholds: from the moment that it is decided to take an identity
 // from a node that one's heartbeats are not acknowledged, once for each.
-func TestDecideWithholds(t *testing.T) {
+func TestDecideWithholds(t *testing.T) { simulate(t, testDecideWithholds) }
+
+func testDecideWithholds(t *testing.T) {
 	m, err := fsm.Open(fsm.Options{Dir: "g0", FS: pebblevfs.NewMem(), Core: registry.New()})
 	if err != nil {
 		t.Fatal(err)
@@ -240,7 +250,9 @@ func TestDecideWithholds(t *testing.T) {
 
 // TestUnknownOutcome: if it is not known whether an identity was taken from a
 // node, that one is acknowledged again only when it can't be any more.
-func TestUnknownOutcome(t *testing.T) {
+func TestUnknownOutcome(t *testing.T) { simulate(t, testUnknownOutcome) }
+
+func testUnknownOutcome(t *testing.T) {
 	n := startNode(t, "n1", t.TempDir(), loopback.Any())
 	ctx := within(t, 60*time.Second)
 	if err := n.Init(ctx, "c", cluster.Class{Copies: 1}); err != nil {

@@ -26,9 +26,9 @@ func (s *shared) server() *cobra.Command {
 			log := logger(c.Log)
 			// This very program, also where another version is in its place by now.
 			beside := sentinel.New(log, "/proc/self/exe", sentinelVerb, "--config", s.configFile())
-			defer beside.Close()
 			n, err := node.Start(c, s.version, beside, log)
 			if err != nil {
+				beside.Close()
 				return err
 			}
 			n.Configured(s.load)
@@ -39,7 +39,11 @@ func (s *shared) server() *cobra.Command {
 				fault = n.LeftOutBy()
 			}
 			log.Info("stopping")
-			return errors.Join(fault, n.Close())
+			finished, err := shutDown(n.Close, n.Sickness)
+			if finished {
+				beside.Close() // otherwise the watchdog process cleans up, as after a crash
+			}
+			return errors.Join(fault, err)
 		},
 	}
 }

@@ -89,7 +89,7 @@ func Start(c conf.Config, version string, beside *sentinel.Sentinel, log *slog.L
 		LogStore: group.LogStore(c.Raft.Log), HeartbeatTimeout: c.Raft.HeartbeatTimeout,
 		SnapshotThreshold: c.Raft.SnapshotThreshold, TrailingLogs: c.Raft.TrailingLogs,
 		CacheBytes: int64(c.Cache.Metadata), TakeoverAfter: c.Health.TakeoverAfter, DownAfter: c.Health.DownAfter,
-		FenceAfter: c.Health.FenceAfter, Failback: c.Addresses.Failback == "auto", Logger: log,
+		FenceAfter: c.Health.FenceAfter, DiskTimeout: c.Health.DiskTimeout, Failback: c.Addresses.Failback == "auto", Logger: log,
 	})
 	if err != nil {
 		return nil, err
@@ -150,6 +150,9 @@ func (n *Node) LeftOut() <-chan struct{} { return n.member.LeftOut() }
 
 // LeftOutBy says why LeftOut was closed.
 func (n *Node) LeftOutBy() error { return n.member.LeftOutBy() }
+
+// Sickness returns why this node cannot append, apply or serve; "" if it can.
+func (n *Node) Sickness() string { return n.member.Faults().Cause() }
 
 // handoverTimeout bounds how long a node that stops waits for others to take
 // its floating addresses.

@@ -1,0 +1,210 @@
+package member
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/group"
+	"github.com/hawserfs/hawser/cluster/member/internal/diskwatch"
+)
+
+const defaultDiskTimeout = 5 * time.Second
+
+// A monitor watches the disk under Config.Dir and makes a sick node step aside.
+//
+// A sick node sends its heartbeats to every node, not only to the leader of group 0, so
+// that the cause is known even without a quorum. The replies say which nodes are healthy.
+// The node gives up only what those can take over: if it is the only node, or most are
+// sick, it keeps serving as far as it can.
+//
+// The monitor's loop reads only memory, so it keeps running while the disk hangs.
+type monitor struct {
+	n        *Node
+	probe    diskwatch.Probe
+	detector diskwatch.Detector
+	peers    peerHealth
+
+	latest  atomic.Pointer[heartbeatCopy]
+	aside   atomic.Bool // the node has given up serving clients
+	stalled atomic.Bool // its disk hangs
+}
+
+// A heartbeatCopy is the last heartbeat and the cluster's nodes at that time. Building
+// either may block on a disk.
+type heartbeatCopy struct {
+	beat  heartbeat
+	nodes []registry.Node
+}
+
+func newMonitor(n *Node) *monitor {
+	return &monitor{
+		n: n, detector: diskwatch.Detector{Timeout: cmp.Or(n.cfg.DiskTimeout, defaultDiskTimeout)},
+		peers: peerHealth{log: n.log, reports: map[cluster.NodeID]healthReport{}},
+	}
+}
+
+func (m *monitor) run() {
+	n := m.n
+	write := n.cfg.ProbeDisk
+	if write == nil {
+		write = func(size int) error { return diskwatch.Write(n.cfg.Dir, size) }
+	}
+	n.wg.Go(func() { m.probe.Run(n.ctx, write) })
+	for wasSick := false; sleep(n.ctx, diskwatch.Interval); {
+		groups := m.groups()
+		m.checkDisk(groups)
+		cause := n.faults.Cause()
+		sick := cause != ""
+		if sick || wasSick {
+			m.broadcast()
+			m.stepAside(groups, sick)
+		}
+		switch {
+		case sick && !wasSick:
+			n.log.Error("this node is sick; it gives up the addresses and leaderships that healthy nodes can take", "reason", cause)
+		case wasSick && !sick:
+			n.log.Info("this node has recovered")
+		}
+		wasSick = sick
+	}
+}
+
+// groups returns the groups that run on this node.
+func (m *monitor) groups() (all []*groupMember) {
+	if zero, err := m.n.group0(); err == nil {
+		all = append(all, zero)
+	}
+	for _, v := range m.n.Volumes() {
+		all = append(all, &groupMember{group: v.Group, machine: v.Machine})
+	}
+	return all
+}
+
+func (m *monitor) checkDisk(groups []*groupMember) {
+	samples := []diskwatch.Sample{m.probe.Sample()}
+	samples[0].Name = "test write"
+	for _, g := range groups {
+		log := diskwatch.Sample{Name: fmt.Sprintf("Raft log of group %d", g.group.ID()), Err: g.group.LogHealth().Err}
+		log.Progress, log.Pending = g.group.AppendProgress()
+		state := diskwatch.Sample{Name: fmt.Sprintf("state machine of group %d", g.group.ID()), Err: g.machine.WriteError()}
+		state.Progress, state.Pending = g.group.ApplyProgress()
+		samples = append(samples, log, state)
+	}
+	err := m.detector.Observe(samples)
+	m.stalled.Store(errors.Is(err, diskwatch.ErrStalled))
+	m.n.faults.Set("node.data", err)
+}
+
+// stamp adds the node's health to a heartbeat. If the node has stepped aside, the
+// heartbeat denies having a front-end, so that the leader reassigns its addresses.
+func (m *monitor) stamp(b *heartbeat) (aside bool) {
+	aside = m.aside.Load()
+	b.nodeHealth, b.Stalled, b.FrontEnd = m.health(), aside && m.stalled.Load(), b.FrontEnd && !aside
+	return aside
+}
+
+// broadcast sends a heartbeat to every other node without waiting for the replies.
+func (m *monitor) broadcast() {
+	n, latest := m.n, m.latest.Load()
+	if latest == nil {
+		return
+	}
+	b := latest.beat
+	m.stamp(&b)
+	for _, node := range latest.nodes {
+		if node.ID == n.cfg.Self || node.State == registry.NodeRemoved {
+			continue
+		}
+		n.wg.Go(func() {
+			ctx, cancel := context.WithTimeout(n.ctx, reportLifetime)
+			defer cancel()
+			a, err := n.ask(ctx, node.PeerAddr, request{Heartbeat: &b})
+			if err != nil {
+				return
+			}
+			m.peers.record(time.Now(), node.ID, a.nodeHealth)
+			if a.Table != nil {
+				n.take(a.Table) // a member whose disk hangs may not learn of a new leader
+			}
+		})
+	}
+}
+
+// exchange records the health of a heartbeat's sender and adds this node's to the reply.
+func (m *monitor) exchange(b *heartbeat, a *reply) {
+	latest := m.latest.Load()
+	if latest != nil && slices.ContainsFunc(latest.nodes, func(node registry.Node) bool { return node.ID == b.Node }) {
+		m.peers.record(time.Now(), b.Node, b.nodeHealth)
+	}
+	a.nodeHealth = m.health()
+}
+
+func (m *monitor) health() nodeHealth {
+	h := nodeHealth{Sick: m.n.faults.Cause(), CatchingUp: map[cluster.GroupID]string{}}
+	for _, g := range m.groups() {
+		if reason, ok := g.group.CatchingUp(); ok {
+			h.CatchingUp[g.group.ID()] = cmp.Or(reason, "log entries were lost")
+		}
+	}
+	return h
+}
+
+// stepAside gives up what healthy nodes can take over from a sick node, and resumes the rest.
+func (m *monitor) stepAside(groups []*groupMember, sick bool) {
+	now, latest := time.Now(), m.latest.Load()
+	aside := false
+	for _, g := range groups {
+		healthy := func(id cluster.NodeID) bool {
+			h, known := m.peers.get(now, id)
+			return id != m.n.cfg.Self && known && h.Sick == "" && h.CatchingUp[g.group.ID()] == ""
+		}
+		members, err := g.group.Members()
+		quorum := healthyQuorum(members, healthy)
+		if !sick || err != nil || quorum == nil {
+			g.group.Resume()
+			continue
+		}
+		g.group.StepAside(quorum[int(g.group.ID())%len(quorum)])
+		if g.group.ID() == cluster.ClusterGroup && latest != nil {
+			aside = slices.ContainsFunc(latest.nodes, func(node registry.Node) bool {
+				return healthy(node.ID) && node.Roles.Has(registry.RoleNFS) && !node.Draining
+			})
+		}
+	}
+	if m.aside.Swap(aside) != aside {
+		m.n.beatSoon()
+	}
+}
+
+// healthyQuorum returns the healthy voters if they form a quorum, and nil otherwise.
+func healthyQuorum(members []group.Member, healthy func(cluster.NodeID) bool) (quorum []cluster.NodeID) {
+	voters := 0
+	for _, m := range members {
+		if !m.Voter {
+			continue
+		}
+		if voters++; healthy(m.ID) {
+			quorum = append(quorum, m.ID)
+		}
+	}
+	if len(quorum) <= voters/2 {
+		return nil
+	}
+	return quorum
+}
+
+// cause returns why a node is sick, or "" if it is not known to be.
+func (m *monitor) cause(id cluster.NodeID) string {
+	if id == m.n.cfg.Self {
+		return m.n.faults.Cause()
+	}
+	h, _ := m.peers.get(time.Now(), id)
+	return h.Sick
+}

@@ -128,6 +128,8 @@ health:
   down_after: 3s
   # time that a node is down after which its front-end is fenced and the locks of clients of its own addresses are released (5s to 24h)
   fence_after: 1m
+  # time without any completed write under node.data after which the disk counts as hanging, and the node gives up its floating addresses and Raft leaderships (1s to 10m)
+  disk_timeout: 5s
 # what becomes of volumes that are deleted
 volumes:
   # how long a deleted volume can be brought back, by hawser volume undelete, before its data is removed; the node counts on which it is deleted (0s to 8760h)

@@ -5,10 +5,16 @@ BIN     := $(CURDIR)/bin
 VERSION := $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
 LDFLAGS := -X main.version=$(VERSION)
 
+SHELL       := bash
+.SHELLFLAGS := -o pipefail -c
+
+# With -trimpath, all checkouts share one build cache.
+export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
+
 # What the tests need of Debian: kernels that run as processes, hosts in network
 # namespaces, the mount helpers, a Kerberos KDC, the programs that do the work; and
 # a C compiler for the race detector.
-PACKAGES := user-mode-linux kmod iproute2 nfs-common krb5-kdc krb5-admin-server krb5-user e2fsprogs mount sqlite3 git gcc libc6-dev ca-certificates
+PACKAGES := user-mode-linux kmod iproute2 nfs-common krb5-kdc krb5-admin-server krb5-user e2fsprogs mount sqlite3 rsync attr python3 git gcc libc6-dev ca-certificates
 
 .DEFAULT_GOAL := help
 
@@ -24,23 +30,39 @@ build:
 run: build
 	@exec $(BIN)/hawser dev --dir $(BIN)/dev
 
-# How long the simulator runs beside the other tests, on what they leave of a processor.
-SIM ?= 10m
+# Packages that the gate runs without the race detector: they are single-threaded, or
+# they test other processes.
+SEQUENTIAL := conf cluster/fsm/codec cluster/fsm/registry cluster/fsm/volume datastore/checksum nfsd/xdr \
+	tools/sim tools/smallmodel tools/powercut
+UNITS       = $(shell $(GO) list ./... | grep -v /tools/systest)
+CONCURRENT  = $(filter-out $(addprefix %/,$(SEQUENTIAL)),$(UNITS))
+# `make lint` runs vet.
+GOTEST     := $(GO) test -vet=off -count=1
 
-## test: install what the tests need, and run them all, kernel clients included
+# Property tests use a fixed seed everywhere but in the soak.
+test test-full test-short latency: export RAPID_SEED ?= 1
+
+## test: the gate: install what the tests need, then run unit, race, simulator and short kernel-client tests
 test: packages
-	@$(GO) test -c -o $(BIN)/sim.test ./tools/sim
-	@(cd tools/sim && HAWSER_SIM=$(SIM) GOMAXPROCS=1 exec nice -n 19 $(BIN)/sim.test -test.run TestWorlds -test.timeout 2h) >$(BIN)/sim.log 2>&1 & sim=$$!; \
-	trap 'kill $$sim 2>/dev/null' EXIT; set -ex; \
-	$(GO) test -race -timeout 40m $$($(GO) list ./... | grep -v -e /tools/systest -e /tools/sim -e /tools/smallmodel -e /tools/powercut); \
-	$(GO) test -timeout 10m ./tools/sim ./tools/smallmodel ./tools/powercut; \
-	$(GO) test -count=1 -timeout 10m -run '^TestScale' -v ./nfsd ./vfs ./cluster/fsm/volume; \
-	$(GO) test -count=1 -timeout 60m -parallel 2 -v ./tools/systest; \
-	set +e; wait $$sim; status=$$?; cat $(BIN)/sim.log; exit $$status
+	$(GOTEST) -timeout 30m -race $(CONCURRENT)
+	$(GOTEST) -timeout 30m $(addprefix ./,$(SEQUENTIAL))
+	$(GOTEST) -timeout 30m -run '^TestAllocations$$' ./nfsd
+	$(GOTEST) -timeout 30m -parallel 2 ./tools/systest
+
+# The system tests that belong to soak, latency and compare.
+ELSEWHERE := ^(TestSoak|TestStalls|TestAgainstGanesha)$$
+
+## test-full: every test with its matrices and long runs, without the race detector; a skipped test is a failure
+test-full: export HAWSER_TIER = full
+test-full: packages
+	@mkdir -p $(BIN)
+	$(GOTEST) -timeout 1h -v $(UNITS) | tee $(BIN)/test-full.log
+	$(GOTEST) -timeout 2h -v -parallel 2 -skip '$(ELSEWHERE)' ./tools/systest | tee -a $(BIN)/test-full.log
+	@! grep -e '--- SKIP' -e 'TESTS SKIPPED' $(BIN)/test-full.log
 
 ## test-short: the tests that need no root and no kernel client
 test-short:
-	$(GO) test -short ./...
+	$(GO) test -short $(UNITS)
 
 ## lint: formatting, vet, staticcheck, the layer rules, and that generated files are current
 lint: $(BIN)/staticcheck $(BIN)/gofumpt
@@ -59,22 +81,27 @@ fmt: $(BIN)/gofumpt
 generate:
 	$(GO) generate ./...
 
-## soak: the simulator, the exhaustive search of a small model, the crash tests and the linearizability test for SOAK each (default 10m), kernel clients under faults three times, and a cluster to which everything happens for SOAK_CLUSTER (default 1h)
+## soak: all tests with random seeds; each simulation and linearizability test for SOAK (default 10m), and a cluster under random faults for SOAK_CLUSTER (default 1h)
 SOAK ?= 10m
-# How long TestSoak lets things happen.
 SOAK_CLUSTER ?= 1h
-# How often TestStalls does each fault.
-FAULTS ?= 100
+soak: export HAWSER_TIER = soak
 soak: packages
-	HAWSER_SIM=$(SOAK) $(GO) test -count=1 -timeout 24h -run 'TestWorlds|TestRecodes' -v ./tools/sim
-	HAWSER_MODEL=1 $(GO) test -count=1 -timeout 24h -run TestAll -v ./tools/smallmodel
-	HAWSER_LIN=$(SOAK) $(GO) test -count=1 -timeout 24h -v ./tools/lin
-	HAWSER_SEEDS=2000 $(GO) test -count=1 -timeout 24h -run Crash ./datastore/segment
-	HAWSER_CUTS=1 $(GO) test -count=100 -timeout 24h -run Cuts ./tools/powercut
-	HAWSER_SOAK=1 $(GO) test -count=3 -timeout 24h -v -run 'Death|PowerCut|Failover' ./tools/systest
-	HAWSER_SOAK=1 $(GO) test -count=1 -timeout 24h -v -run RealWork ./tools/systest
-	HAWSER_SOAK=$(SOAK_CLUSTER) $(GO) test -count=1 -timeout 24h -v -run '^TestSoak$$' ./tools/systest
-	HAWSER_FAULTS=$(FAULTS) HAWSER_SESSIONS=100 $(GO) test -count=1 -timeout 24h -v -run Stalls ./tools/systest
+	$(GOTEST) -timeout 24h -race $(CONCURRENT)
+	HAWSER_SIM=$(SOAK) HAWSER_MODEL=1 $(GOTEST) -timeout 24h $(addprefix ./,$(SEQUENTIAL))
+	HAWSER_LIN=$(SOAK) $(GOTEST) -timeout 24h -v ./tools/lin
+	HAWSER_SEEDS=2000 $(GOTEST) -timeout 24h -run Crash ./datastore/segment
+	HAWSER_CUTS=1 $(GOTEST) -count=100 -timeout 24h -run Cuts ./tools/powercut
+	$(GOTEST) -count=3 -timeout 24h -v -run 'Death|PowerCut|Failover' ./tools/systest
+	$(GOTEST) -timeout 24h -v -run RealWork ./tools/systest
+	HAWSER_SOAK=$(SOAK_CLUSTER) $(GOTEST) -timeout 24h -v -run '^TestSoak$$' ./tools/systest
+
+## latency: enforce the stall limits that tests only log, and time each kind of failover FAULTS times (default 100); needs an idle machine
+FAULTS ?= 100
+latency: export HAWSER_TIER = full
+latency: export HAWSER_LATENCY = 1
+latency: packages
+	HAWSER_FAULTS=$(FAULTS) HAWSER_SESSIONS=100 $(GOTEST) -timeout 24h -p 1 -parallel 1 -v \
+		$(sort $(dir $(shell grep -rl --include='*_test.go' 'testtier\.Limit' .)))
 
 ## bench: run the benchmarks
 bench:
@@ -114,4 +141,4 @@ $(BIN)/staticcheck: tools/lint/go.mod
 $(BIN)/gofumpt: tools/lint/go.mod
 	cd tools/lint && $(GO) build -o $@ mvdan.cc/gofumpt
 
-.PHONY: help build run test test-short lint fmt generate soak bench compare fuzz clean packages
+.PHONY: help build run test test-full test-short latency lint fmt generate soak bench compare fuzz clean packages

@@ -161,7 +161,8 @@ func TestSlowReaderHurtsNobody(t *testing.T) {
 // TestBadInput sends what no peer sends: the connection is closed, nothing else
 // happens.
 func TestBadInput(t *testing.T) {
-	b := listen(t, "b", func(c *Config) { c.MaxCalls = 2; c.DialTimeout = 200 * time.Millisecond })
+	// Without pings, only the bad input can close an established connection.
+	b := listen(t, "b", func(c *Config) { c.MaxCalls, c.DialTimeout, c.PingInterval = 2, 200*time.Millisecond, time.Hour })
 	hold := make(chan struct{})
 	defer close(hold)
 	b.Handle(ServiceMember, func(context.Context, *Request) (Reply, error) { <-hold; return Reply{}, nil })

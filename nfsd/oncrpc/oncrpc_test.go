@@ -2,6 +2,7 @@ package oncrpc
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"io"
@@ -105,6 +106,8 @@ func (s *service) ref(reply *xdr.Encoder, n int) {
 // serve starts a server of s, of which cfg says the rest, and returns it and its address.
 func serve(t testing.TB, s *service, cfg Config) (*Server, string) {
 	t.Helper()
+	// The default timeouts would close a connection before a test's hang guard expires.
+	cfg.ReadTimeout, cfg.WriteTimeout = cmp.Or(cfg.ReadTimeout, time.Hour), cmp.Or(cfg.WriteTimeout, time.Hour)
 	cfg.Programs = []Program{{Number: testProg, MinVersion: 1, MaxVersion: 2, Handler: s}}
 	srv := NewServer(cfg)
 	ln, err := net.Listen("tcp", "127.0.0.1:0")

@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/nfsd/nfs4"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
+	"github.com/hawserfs/hawser/tools/loopback"
 	"github.com/hawserfs/hawser/vfs"
 	"github.com/hawserfs/hawser/vfs/memfs"
 )
@@ -38,7 +39,7 @@ func serve(t *testing.T) string {
 		Programs:  []oncrpc.Program{{Number: proto.Program, MinVersion: 4, MaxVersion: 4, Handler: p}},
 		MaxRecord: 2 << 20,
 	})
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	ln, err := net.Listen("tcp", loopback.Any())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,7 +55,8 @@ func serve(t *testing.T) string {
 	return ln.Addr().String()
 }
 
-// TestConformance holds this project's server to every rule. CONFORMANCE_RUN selects some.
+// TestConformance holds this project's server to every rule; a skip is a failure.
+// CONFORMANCE_RUN selects some.
 func TestConformance(t *testing.T) {
 	addr := serve(t)
 	for minor := range uint32(3) {
@@ -63,11 +65,8 @@ func TestConformance(t *testing.T) {
 			cfg.Run = regexp.MustCompile(e)
 		}
 		cfg.Report = func(r Result) {
-			switch r.Outcome {
-			case Failed:
+			if r.Outcome != Passed {
 				t.Error(r.String())
-			case Skipped:
-				t.Log(r.String())
 			}
 		}
 		rep, err := Run(context.Background(), cfg)

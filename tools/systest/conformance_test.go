@@ -2,8 +2,13 @@ package systest
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
+	"strings"
 	"testing"
 	"time"
+
+	"github.com/hawserfs/hawser/tools/conformance"
 )
 
 // TestConformance holds a real cluster to the rules of the RFCs, through a
@@ -16,9 +21,17 @@ func TestConformance(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	for _, address := range []string{c.lab.HostAddr(c.leader(1)%3 + 1), floating(0)} {
-		out, err := c.lab.Command(ctx, 0, hawser, "conformance", address+"/main").CombinedOutput()
-		if err != nil {
-			t.Errorf("at %s: %v\n%s", address, err, out)
+		out, err := c.lab.Command(ctx, 0, hawser, "conformance", "-o", "json", address+"/main").Output()
+		var report conformance.Report
+		if err := errors.Join(err, json.Unmarshal(out, &report)); err != nil || report.Passed == 0 {
+			t.Errorf("at %s: %d cases passed: %v", address, report.Passed, err)
+		}
+		for _, r := range report.Results {
+			// Delegations are off by default. No other case may be skipped.
+			expected := r.Outcome == conformance.Skipped && strings.HasPrefix(r.Name, "delegation") && strings.Contains(r.Message, "delegates nothing")
+			if r.Outcome != conformance.Passed && !expected {
+				t.Errorf("at %s: %s", address, &r)
+			}
 		}
 	}
 	c.check()

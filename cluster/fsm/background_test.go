@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"errors"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -13,14 +14,14 @@ import (
 	"github.com/hawserfs/hawser/cluster/background"
 )
 
-// What a machine holds in memory is written in the background. A disk that fails
-// then ends the program; one that is full is tried again, with pauses, and who
+// What a machine holds in memory is written in the background. A missing directory
+// then ends the program; a full or failing disk is retried, with pauses, and who
 // waits for a flush, or closes the machine, is told.
 func TestDiskFailsInTheBackground(t *testing.T) {
 	for _, x := range []struct {
 		with error
 		ends bool
-	}{{syscall.EIO, true}, {syscall.ENOENT, true}, {syscall.ENOSPC, false}} {
+	}{{syscall.EIO, false}, {syscall.EDQUOT, false}, {syscall.ENOENT, true}, {syscall.ENOSPC, false}} {
 		t.Run(x.with.Error(), func(t *testing.T) {
 			var broken, ended atomic.Bool
 			var tries atomic.Int64
@@ -47,6 +48,9 @@ func TestDiskFailsInTheBackground(t *testing.T) {
 			time.Sleep(3 * background.Pause)
 			if n := tries.Load(); n > 6 {
 				t.Errorf("it was tried %d times in %v", n, 3*background.Pause)
+			}
+			for !errors.Is(m.WriteError(), x.with) {
+				time.Sleep(time.Millisecond) // until the next retry fails
 			}
 			if ended.Load() != x.ends {
 				t.Errorf("the program ended: %v", !x.ends)

@@ -329,8 +329,8 @@ func (m *Machine) openPebble(s *state, cache *pebble.Cache, fresh bool) (*pebble
 	return pebble.Open(path, o)
 }
 
-// failed hears of an error in the background of the store. Where the disk of the
-// present state has failed the program ends, as it does when a command can't be
+// failed hears of an error in the background of the store. If the present
+// state cannot retry it, the program ends, as it does when a command can't be
 // applied. Who opens or closes a state is told by its flush.
 func (s *state) failed(err error) {
 	s.flushing.Failed(err)
@@ -341,7 +341,7 @@ func (s *state) failed(err error) {
 		if s.flushing.Tell() {
 			log.Error("failed to compact the state: it is corrupt")
 		}
-	case !background.Passes(err):
+	case !retriable(err):
 		log.Error("the state cannot be written: this node ends. See to the disk of node.data; the other nodes go on")
 		s.m.opts.exit()
 	case s.flushing.Tell():

@@ -47,6 +47,9 @@ func writeStatus(w io.Writer, st admin.Status) {
 	fmt.Fprintln(t, "NODE\tSTATE\tSINCE\tROLES\tRACK\tPEERS\tNFS")
 	for _, n := range c.Nodes {
 		state := n.State
+		if n.Sick != "" {
+			state += ", sick"
+		}
 		if n.Draining {
 			state += ", drained"
 		}

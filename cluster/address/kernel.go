@@ -64,11 +64,11 @@ func netAdmin() error {
 }
 
 func (k *linux) links() ([]link, error) {
-	devices, err := k.netlink.LinkList()
+	devices, err := dump(k.netlink.LinkList)
 	if err != nil {
 		return nil, fmt.Errorf("address: listing interfaces: %w", err)
 	}
-	addrs, err := k.netlink.AddrList(nil, netlink.FAMILY_ALL)
+	addrs, err := dump(func() ([]netlink.Addr, error) { return k.netlink.AddrList(nil, netlink.FAMILY_ALL) })
 	if err != nil {
 		return nil, fmt.Errorf("address: listing addresses: %w", err)
 	}

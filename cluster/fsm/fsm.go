@@ -23,7 +23,7 @@ const (
 )
 
 // CommandVersion is the newest command format that this program knows. A
-// command with a higher version is refused with EVERSION by every replica.
+// command with a higher version is unknown: see Options.OnUnknown.
 // Version 2 has an Origin; commands without one are written as version 1.
 const CommandVersion = 2
 

@@ -29,6 +29,11 @@ type Options struct {
 	// OnCorrupt, if set, is called by any goroutine that finds the state corrupt. If it
 	// returns, a Reader or Apply panics: neither can return an error.
 	OnCorrupt func(error)
+	// OnUnknown makes the machine stop at a command whose version, kind or fields this
+	// program does not know. Apply commits the entries before it, calls OnUnknown once,
+	// and applies nothing more: results are nil. Every replica must set it. If it is nil,
+	// the command only fails, and the state diverges from that of a newer program.
+	OnUnknown func(error)
 
 	noOrigins  bool   // tests switch the rule off: origins are not looked at
 	leastWaste uint64 // 0: leastWaste
@@ -51,6 +56,7 @@ type Machine struct {
 	// Of the apply goroutine.
 	tx      Tx
 	writers writerTable
+	stopped error // at an unknown command
 
 	mu            sync.Mutex
 	index, term   uint64 // applied and readable
@@ -147,10 +153,15 @@ func (m *Machine) Apply(entries []cluster.Entry) [][]byte {
 	pending := false
 	for i := range entries {
 		e := &entries[i]
-		if e.Index <= index {
+		if e.Index <= index || m.stopped != nil {
 			continue
 		}
 		result := m.applyOne(e)
+		if m.mustStop() {
+			m.commit(index, term)
+			m.stop(e.Index)
+			return results
+		}
 		index, term, pending = e.Index, e.Term, true
 		arena = append(arena, result...)
 		results[i] = arena[len(arena)-len(result) : len(arena) : len(arena)]
@@ -169,6 +180,7 @@ func (m *Machine) Apply(entries []cluster.Entry) [][]byte {
 // until the next one.
 func (m *Machine) applyOne(e *cluster.Entry) []byte {
 	tx := &m.tx
+	tx.unknown = ""
 	if len(e.Command) > cluster.MaxCommand {
 		return tx.Result(cluster.EINVAL)
 	}
@@ -176,6 +188,7 @@ func (m *Machine) applyOne(e *cluster.Entry) []byte {
 	if err != nil {
 		m.log.Error("command refused", "index", e.Index, "error", err)
 		if errors.Is(err, cluster.EVERSION) {
+			tx.unknown = fmt.Sprintf("a command of unknown version %d", e.Command[0])
 			return tx.Result(cluster.EVERSION)
 		}
 		return tx.Result(cluster.EINVAL)
@@ -206,6 +219,9 @@ func (m *Machine) applyOne(e *cluster.Entry) []byte {
 		return tx.Result(cluster.EFENCED)
 	}
 	result := m.runOnce(body)
+	if m.mustStop() {
+		return result
+	}
 	w.setSeq(env.Lane, env.Seq)
 	tx.keyBuf = appendLaneKey(tx.keyBuf[:0], env.Writer, env.Lane)
 	tx.valBuf = append(codec.AppendUvarint(tx.valBuf[:0], env.Seq), result...)
@@ -255,7 +271,7 @@ func (m *Machine) runOnce(body []byte) (result []byte) {
 	}
 	result = m.runCore(body)
 	e, _ := splitResult(result)
-	if e == cluster.ERETRY {
+	if e == cluster.ERETRY || m.mustStop() {
 		return result // nothing was done, and the writer tries otherwise
 	}
 	m.storeResult(o, result, same)
@@ -315,7 +331,7 @@ func (m *Machine) runCore(body []byte) (result []byte) {
 
 // StoreConfiguration implements cluster.StateMachine.
 func (m *Machine) StoreConfiguration(index, term uint64, configuration []byte) {
-	if applied, _ := m.Applied(); index <= applied {
+	if applied, _ := m.Applied(); index <= applied || m.stopped != nil {
 		return
 	}
 	m.tx.overlay.put(keyConfiguration, append(codec.AppendUint64(nil, index), configuration...), ovSet)

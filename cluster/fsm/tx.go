@@ -34,6 +34,7 @@ type Tx struct {
 	depth   int                // of them in use: Ascends nest
 	waste   waste              // of the batch
 	kept    uint64             // waste.bytes before the present command
+	unknown string             // describes the present command if this program does not know it
 }
 
 var _ Reader = (*Tx)(nil)

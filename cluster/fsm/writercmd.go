@@ -99,7 +99,7 @@ func (m *Machine) dropSessions(d *codec.Dec) []byte {
 			return true
 		})
 	}
-	if d.Done() != nil {
+	if !tx.Decoded(d) {
 		tx.rollback()
 		return tx.Result(cluster.EINVAL)
 	}
@@ -133,13 +133,13 @@ func (m *Machine) applyEngine(kind Kind, body []byte) []byte {
 	case KindOpenWriter:
 		node := cluster.NodeID(d.String(maxNode))
 		nonce := d.Uint64()
-		if d.Done() != nil || node == "" {
+		if !tx.Decoded(&d) || node == "" {
 			return tx.Result(cluster.EINVAL)
 		}
 		return codec.AppendUint32(tx.Result(cluster.OK), uint32(m.openWriter(node, nonce)))
 	case KindFenceWriter:
 		id := cluster.WriterID(d.Uint32())
-		if d.Done() != nil {
+		if !tx.Decoded(&d) {
 			return tx.Result(cluster.EINVAL)
 		}
 		w := m.writers.byID[id]
@@ -151,13 +151,13 @@ func (m *Machine) applyEngine(kind Kind, body []byte) []byte {
 	case KindDropSessions:
 		return m.dropSessions(&d)
 	case KindMark:
-		if d.Done() != nil {
+		if !tx.Decoded(&d) {
 			return tx.Result(cluster.EINVAL)
 		}
 		tx.Emit(Marked{})
 		return tx.Result(cluster.OK)
 	}
-	return tx.Result(cluster.EINVAL)
+	return tx.UnknownKind()
 }
 
 func (m *Machine) openWriter(node cluster.NodeID, nonce uint64) cluster.WriterID {

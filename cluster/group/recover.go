@@ -232,6 +232,9 @@ func (s *stoppedLog) replay(m cluster.StateMachine) error {
 		switch l.Type {
 		case raft.LogCommand:
 			m.Apply([]cluster.Entry{{Index: l.Index, Term: l.Term, Command: l.Data}})
+			if stoppable, ok := m.(interface{ Err() error }); ok && stoppable.Err() != nil {
+				return stoppable.Err()
+			}
 		case raft.LogConfiguration:
 			m.StoreConfiguration(l.Index, l.Term, l.Data)
 		}

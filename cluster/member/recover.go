@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"time"
@@ -216,7 +215,7 @@ func (r *Recoverer) plan(scratch string, id cluster.GroupID, core func() fsm.Cor
 	if err != nil {
 		return err
 	}
-	m, err := fsm.Open(fsm.Options{Dir: dir, Core: core(), CacheBytes: r.CacheBytes, Logger: slog.New(slog.DiscardHandler)})
+	m, err := r.open(dir, core())
 	if err != nil {
 		return err
 	}
@@ -247,11 +246,14 @@ func (r *Recoverer) groupDir(id cluster.GroupID) string {
 	return filepath.Join(r.Dir, "groups", fmt.Sprint(uint32(id)))
 }
 
+// open opens a state machine. Replaying an unknown command into it fails.
+func (r *Recoverer) open(dir string, core fsm.Core) (*fsm.Machine, error) {
+	return fsm.Open(fsm.Options{Dir: dir, Core: core, CacheBytes: r.CacheBytes, OnUnknown: func(error) {}})
+}
+
 // with opens a group's state for fn.
 func (r *Recoverer) with(id cluster.GroupID, core fsm.Core, fn func(*fsm.Machine) error) error {
-	m, err := fsm.Open(fsm.Options{
-		Dir: filepath.Join(r.groupDir(id), "state"), Core: core, CacheBytes: r.CacheBytes, Logger: slog.New(slog.DiscardHandler),
-	})
+	m, err := r.open(filepath.Join(r.groupDir(id), "state"), core)
 	if err != nil {
 		return err
 	}
@@ -285,6 +287,9 @@ func (r *Recoverer) Run() error {
 			in.Dropped = r.others(v)
 			for _, n := range in.Dropped {
 				commands = append(commands, &registry.RemoveNode{ID: n.ID})
+			}
+			if id.Level > v.Level() { // it joined, and has only a part of the log
+				commands = append(commands, &registry.RaiseLevel{Level: id.Level})
 			}
 			if err := r.step("which nodes are left out"); err != nil {
 				return nil, err

@@ -14,8 +14,9 @@ var ErrMalformed = errors.New("malformed encoding")
 // first one every method returns a zero, so that it is enough to ask Err or
 // Done once at the end. The zero Dec is empty.
 type Dec struct {
-	b   []byte
-	bad bool
+	b       []byte
+	bad     bool
+	unknown bool // the first error was FailUnknown
 }
 
 // NewDec returns a Dec that reads b. It keeps b and does not change it.
@@ -42,6 +43,17 @@ func (d *Dec) Fail() {
 	d.bad = true
 	d.b = nil
 }
+
+// FailUnknown is Fail for a flag or value that a newer release may have defined.
+// Never use it for a value that a user's input can produce.
+func (d *Dec) FailUnknown() {
+	d.unknown = d.unknown || !d.bad
+	d.Fail()
+}
+
+// Unknown reports, after the last field was read, whether the input has more fields
+// or the first error was FailUnknown.
+func (d *Dec) Unknown() bool { return d.unknown || len(d.b) != 0 }
 
 // Len returns how many bytes are left.
 func (d *Dec) Len() int { return len(d.b) }
@@ -112,7 +124,7 @@ func (d *Dec) Uint64() uint64 {
 func (d *Dec) Bool() bool {
 	v := d.Uint8()
 	if v > 1 {
-		d.Fail()
+		d.FailUnknown()
 		return false
 	}
 	return v == 1

@@ -6,6 +6,7 @@
 // Keys:
 //
 //	C                  the cluster, and the next store, volume and identity numbers
+//	F                  the feature level, if it is above 1
 //	N node             node
 //	S store            store
 //	U uuid             the store that has this UUID

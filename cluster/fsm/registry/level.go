@@ -23,7 +23,7 @@ func (c *RaiseLevel) AppendTo(dst []byte) []byte { return codec.AppendUint16(dst
 
 func (c *RaiseLevel) decode(d *codec.Dec) {
 	if c.Level = cluster.Level(d.Uint16()); c.Level > cluster.NewestLevel {
-		d.Fail()
+		d.FailUnknown()
 	}
 }
 

@@ -38,7 +38,7 @@ func command[C any, P decoder[C]](apply func(tx *fsm.Tx, env *fsm.Envelope, c P,
 		c := P(new(C))
 		d := codec.NewDec(body)
 		c.decode(&d)
-		if d.Done() != nil {
+		if !tx.Decoded(&d) {
 			return dst, cluster.EINVAL
 		}
 		return apply(tx, env, c, dst)
@@ -56,8 +56,7 @@ func (core) Apply(tx *fsm.Tx, _ uint64, env *fsm.Envelope, body []byte) []byte {
 	dst := tx.Result(cluster.OK)
 	h := handlers[env.Kind]
 	if h == nil {
-		// The envelope's version is known, so this is no newer command.
-		return tx.Result(cluster.EINVAL)
+		return tx.UnknownKind()
 	}
 	out, errno := h(tx, env, body, dst)
 	binary.BigEndian.PutUint16(out, uint16(errno))

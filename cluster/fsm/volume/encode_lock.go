@@ -46,7 +46,7 @@ func (c *Lock) decode(d *codec.Dec) {
 		c.State = new(State)
 		decodeState(d, c.State)
 	default:
-		d.Fail()
+		d.FailUnknown()
 	}
 }
 

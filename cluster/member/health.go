@@ -40,6 +40,8 @@ type heartbeat struct {
 	// Busy says that clients work with files there.
 	Busy  bool     `json:"busy,omitempty"`
 	Knows Features `json:"knows,omitempty"`
+	// Supported is the highest feature level of its program; the first release omits it.
+	Supported cluster.Level `json:"supported_level,omitempty"`
 }
 
 // A table is what the leader of group 0 answers: who is up, as it sees it now.

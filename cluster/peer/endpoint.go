@@ -25,6 +25,7 @@ type Endpoint struct {
 
 	handlers  atomic.Pointer[handlerTable]
 	recovered atomic.Pointer[func(Recovered)]
+	required  atomic.Uint32 // the cluster.Level that peers must support
 
 	peers sync.Map // addr string -> *remote
 
@@ -263,7 +264,11 @@ func (e *Endpoint) accept(raw net.Conn, ok bool) {
 			if a.status == helloNoGroup { // it is starting, or about to be added
 				level = slog.LevelDebug
 			}
-			e.cfg.Logger.Log(e.ctx, level, "refused a peer", "peer", h.node, "addr", raw.RemoteAddr().String(), "why", a.status.String())
+			reason := a.status.String()
+			if old := e.checkLevel(&h); old != nil && a.status == helloVersionUnknown {
+				reason = old.Error()
+			}
+			e.cfg.Logger.Log(e.ctx, level, "refused a peer", "peer", h.node, "addr", raw.RemoteAddr().String(), "why", reason)
 		}
 		_ = conn.Close()
 		e.released()

@@ -16,11 +16,13 @@ import (
 //
 //	 0 "HAWS"          4 version u8      5 use u8         6 status u16
 //	 8 group u32      12 calls u32      16 bytes u64
-//	24 length of the cluster id u8      25 length of the node id u8      26 zero u16
+//	24 length of the cluster id u8      25 length of the node id u8      26 level u16
 //	28 cluster id, node id
 //	   crc32c u32 of all before it
 //
-// The answer's calls and bytes bound what the dialer may have under way.
+// The answer's calls and bytes bound what the dialer may have under way. level is
+// the highest feature level that the sender supports; the first release sends 0 and
+// ignores the field.
 const (
 	helloMagic   = "HAWS"
 	helloVersion = 1
@@ -76,6 +78,7 @@ type hello struct {
 	bytes   uint64
 	cluster string
 	node    cluster.NodeID
+	level   cluster.Level
 }
 
 // append appends the hello's encoding to dst.
@@ -87,7 +90,8 @@ func (h *hello) append(dst []byte) []byte {
 	dst = binary.BigEndian.AppendUint32(dst, uint32(h.group))
 	dst = binary.BigEndian.AppendUint32(dst, h.calls)
 	dst = binary.BigEndian.AppendUint64(dst, h.bytes)
-	dst = append(dst, byte(len(h.cluster)), byte(len(h.node)), 0, 0)
+	dst = append(dst, byte(len(h.cluster)), byte(len(h.node)))
+	dst = binary.BigEndian.AppendUint16(dst, uint16(h.level))
 	dst = append(dst, h.cluster...)
 	dst = append(dst, h.node...)
 	return binary.BigEndian.AppendUint32(dst, crc32.Checksum(dst[at:], castagnoli))
@@ -122,13 +126,14 @@ func readHello(r io.Reader) (h hello, err error) {
 		bytes:   binary.BigEndian.Uint64(b[16:]),
 		cluster: string(b[helloFixed : helloFixed+nc]),
 		node:    cluster.NodeID(b[helloFixed+nc : end]),
+		level:   cluster.Level(binary.BigEndian.Uint16(b[26:])),
 	}, nil
 }
 
 // greet sends the dialer's hello and reads the answer.
 func (e *Endpoint) greet(conn net.Conn, use connUse, g cluster.GroupID) (hello, error) {
 	_ = conn.SetDeadline(time.Now().Add(e.cfg.DialTimeout))
-	h := hello{version: helloVersion, use: use, group: g, cluster: e.clusterID(), node: e.cfg.Self}
+	h := hello{version: helloVersion, use: use, group: g, cluster: e.clusterID(), node: e.cfg.Self, level: cluster.NewestLevel}
 	if _, err := conn.Write(h.append(nil)); err != nil {
 		return hello{}, err
 	}
@@ -145,6 +150,9 @@ func (e *Endpoint) greet(conn net.Conn, use connUse, g cluster.GroupID) (hello, 
 	case use == useCalls && (a.calls == 0 || a.bytes < MaxBody):
 		return hello{}, fmt.Errorf("%w: limits of %d calls and %d bytes", errProtocol, a.calls, a.bytes)
 	}
+	if err := e.checkLevel(&a); err != nil {
+		return a, err
+	}
 	_ = conn.SetDeadline(time.Time{})
 	return a, nil
 }
@@ -153,7 +161,7 @@ func (e *Endpoint) greet(conn net.Conn, use connUse, g cluster.GroupID) (hello, 
 func (e *Endpoint) answer(h *hello, accept bool) hello {
 	a := hello{
 		version: helloVersion, use: useAnswer, group: h.group, cluster: e.clusterID(), node: e.cfg.Self,
-		calls: uint32(e.cfg.MaxCalls), bytes: uint64(e.cfg.MaxBytes),
+		calls: uint32(e.cfg.MaxCalls), bytes: uint64(e.cfg.MaxBytes), level: cluster.NewestLevel,
 	}
 	switch {
 	case h.version != helloVersion || h.use != useCalls && h.use != useStream:
@@ -163,6 +171,8 @@ func (e *Endpoint) answer(h *hello, accept bool) hello {
 		if _, later := RecoveredSince(h.cluster, a.cluster); later {
 			a.status = helloRecovered
 		}
+	case e.checkLevel(h) != nil:
+		a.status = helloVersionUnknown // a status that the first release can explain
 	case !accept:
 		a.status = helloTooMany
 	case h.use == useStream && !e.hasStreams(h.group):

@@ -127,6 +127,14 @@ func (c *testCluster) path(i int, name string) string {
 	return filepath.Join(c.dir, fmt.Sprintf("n%d", i), name)
 }
 
+// binary returns the program linked into node i's directory, or else the one under test.
+func (c *testCluster) binary(i int) string {
+	if target, err := os.Readlink(c.path(i, "hawser")); err == nil {
+		return target
+	}
+	return hawser
+}
+
 // start starts node i's process and waits until it answers.
 func (c *testCluster) start(i int) {
 	c.t.Helper()
@@ -146,7 +154,7 @@ func (c *testCluster) launch(i int) error {
 		return err
 	}
 	defer log.Close()
-	p := c.lab.Command(context.Background(), i, hawser, "server", "--config", c.path(i, "hawser.yaml"))
+	p := c.lab.Command(context.Background(), i, c.binary(i), "server", "--config", c.path(i, "hawser.yaml"))
 	p.Stdout, p.Stderr = log, log
 	if err := p.Start(); err != nil {
 		return err
@@ -217,7 +225,7 @@ func (c *testCluster) alive() {
 func (c *testCluster) admin(i int, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
 	defer cancel()
-	out, err := c.lab.Command(ctx, i, hawser, append(args, "--config", c.path(i, "hawser.yaml"))...).CombinedOutput()
+	out, err := c.lab.Command(ctx, i, c.binary(i), append(args, "--config", c.path(i, "hawser.yaml"))...).CombinedOutput()
 	if err != nil {
 		err = fmt.Errorf("hawser %s on node %d: %w: %s", strings.Join(args, " "), i, err, out)
 	}

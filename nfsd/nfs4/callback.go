@@ -135,7 +135,7 @@ func (b *backChannel) bind(conn *oncrpc.Conn) {
 	b.mu.Unlock()
 	if !known {
 		conn.OnClose(func() { b.unbind(conn) })
-		b.p.sleepers.poke()
+		b.p.waiters.Reconnected()
 	}
 }
 

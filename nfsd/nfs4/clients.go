@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/lockwait"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
 	"github.com/hawserfs/hawser/vfs"
@@ -59,7 +60,7 @@ type watcher struct{ p *Program }
 func (w watcher) Unlinked(f vfs.File) []vfs.State { return w.p.state.Unrecorded(f) }
 
 // Unlocked tells those who wait for locks.
-func (w watcher) Unlocked(f vfs.File) { w.p.waiters.unlocked(f) }
+func (w watcher) Unlocked(f vfs.File) { w.p.waiters.Released(lockwait.File(f)) }
 
 // Unmounted drops what clients hold in a volume that was deleted.
 func (w watcher) Unmounted(id vfs.VolumeID) { w.p.state.DropVolume(id) }
@@ -72,7 +73,7 @@ const tick = time.Second
 func (p *Program) Run(ctx context.Context) {
 	var waiting sync.WaitGroup
 	defer waiting.Wait()
-	waiting.Go(func() { p.notifyLocks(ctx) })
+	waiting.Go(func() { p.waiters.Run(ctx) })
 	waiting.Go(func() { p.recallAll(ctx) }) // also of what a front-end with other settings has granted
 	p.copies.open(ctx)
 	defer p.copies.close()
@@ -108,8 +109,6 @@ func (p *Program) Tick(ctx context.Context, now cluster.Time) {
 			p.mu.Unlock()
 		}
 	}
-	p.waiters.tick(now)
-	p.sleepers.tick(now)
 	p.adopt(ctx)
 	p.recallSoon()
 	p.release(ctx, again)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/lockwait"
 	"github.com/hawserfs/hawser/nfsd/state"
 	"github.com/hawserfs/hawser/vfs"
 )
@@ -43,6 +44,9 @@ type Config struct {
 	// Program.Waited, and returns when they know, or soon. nil: after this front-end's death
 	// waiters get their locks when they ask by themselves.
 	TellWaiter func(ctx context.Context, who []byte)
+	// Waiters is the node's table of lock waiters, shared by all its servers. nil: the
+	// Program orders only its own clients' waiters.
+	Waiters *lockwait.Table
 	// Names finds the number of a user or group named name@domain. nil: clients have
 	// to send numbers.
 	Names func(ctx context.Context, owner string, group bool) (uint32, bool)
@@ -128,6 +132,9 @@ func (c *Config) defaults() error {
 		start := time.Now()
 		c.Now = func() cluster.Time { return cluster.Time(start.UnixNano() + int64(time.Since(start))) }
 	}
+	if c.Waiters == nil {
+		c.Waiters = lockwait.NewTable(c.Now, nil)
+	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -154,9 +161,8 @@ type Program struct {
 	recalls chan struct{} // there are delegations to recall
 	asked   asked         // other front-ends for delegations
 
-	waiters  waiters // for locks
-	sleepers sleepers
-	copies   copies
+	waiters *lockwait.Queue
+	copies  copies
 
 	// records orders the writing of one client's record, and files what opens and
 	// closes for one client and file.
@@ -187,8 +193,7 @@ func New(cfg Config) (*Program, error) {
 		p.flavors |= f
 	}
 	p.door.init()
-	p.waiters.init()
-	p.sleepers.init()
+	p.waiters = cfg.Waiters.Queue(p.lockServer(), lockBackend{p})
 	p.copies.init()
 	size := uint32(cfg.MaxIO + overhead)
 	sc := state.Config{

@@ -127,7 +127,7 @@ func (p *Program) Quiesce(ctx context.Context) error {
 	p.door.move(doorQuiet)
 	err := p.door.wait(ctx)
 	if err == nil {
-		p.waiters.leaving()
+		p.waiters.WakeAll() // their retries go to the next front-end
 		p.leave()
 	}
 	return err

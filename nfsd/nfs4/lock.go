@@ -26,7 +26,7 @@ func lockRange(off, length uint64) (start, end uint64, st proto.Status) {
 
 // exclusive decodes an nfs_lock_type4. Those of clients that will wait (READW_LT,
 // WRITEW_LT) are as the others: the client asks again, maybe after it was told that
-// it should (see waiters).
+// it should (see lockOrWait).
 func exclusive(t uint32) (bool, proto.Status) {
 	switch t {
 	case proto.ReadLt, proto.ReadwLt:
@@ -150,24 +150,20 @@ func (c *compound) lockState(a *state.LockArgs, fresh bool) (*state.Lock, proto.
 // its owner waits for it.
 func (c *compound) takeLock(l *state.Lock, want vfs.Lock, wait bool) (state.Stateid, proto.Status) {
 	want.State = l.Record()
-	conflict, err := c.fs.Lock(&c.req, c.cur, want)
-	if conflict != nil && c.replay { // that may be what it was answered before the take-over
-		conflict, err = c.fs.Lock(&c.req, c.cur, want)
-	}
-	if conflict != nil && c.yield(conflict.Client) {
-		conflict, err = c.fs.Lock(&c.req, c.cur, want)
+	var conflict *vfs.Lock
+	var err error
+	if wait {
+		conflict, err = c.lockOrWait(want, l.Owner())
+	} else {
+		conflict, err = c.tryLock(want) // POSIX lets it fail only if the lock is held
 	}
 	if err != nil {
 		c.p.state.Refused(l)
 		if conflict != nil && errno(err) == cluster.ELOCKED {
-			if wait {
-				c.await(want, l.Owner())
-			}
 			return state.Stateid{}, c.denied(conflict)
 		}
 		return state.Stateid{}, c.lockStatus(err)
 	}
-	c.p.granted(c.cur, &want)
 	sid, st := c.p.state.Locked(l, want.Start, want.End)
 	if st != proto.OK { // the state went meanwhile, and so must the lock
 		c.plain()
@@ -179,6 +175,21 @@ func (c *compound) takeLock(l *state.Lock, want vfs.Lock, wait bool) (state.Stat
 		}
 	}
 	return sid, st
+}
+
+// tryLock takes a lock on the current file if no live client holds a conflicting one.
+func (c *compound) tryLock(want vfs.Lock) (*vfs.Lock, error) {
+	conflict, err := c.fs.Lock(&c.req, c.cur, want)
+	if conflict != nil && c.replay { // that may be the stored result from before a failover
+		conflict, err = c.fs.Lock(&c.req, c.cur, want)
+	}
+	if conflict != nil && c.yield(conflict.Client) {
+		conflict, err = c.fs.Lock(&c.req, c.cur, want)
+	}
+	if err == nil {
+		c.p.waiters.Granted(c.req.Context(), c.waiter(&want))
+	}
+	return conflict, err
 }
 
 // lockStatus is status, for an operation that changes locks. A file that has as many as it

@@ -2,10 +2,12 @@ package nfs4
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/hawserfs/hawser/nfsd/client"
+	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
@@ -30,7 +32,7 @@ func TestWaiterJustAfterTakeover(t *testing.T) {
 	if _, st := waiter.lock(wanted.fh, lockArgs{kind: proto.WritewLt, len: 10, owner: "w", sid: wanted.sid}); st != proto.ErrDenied {
 		t.Fatal(st)
 	}
-	if n := w.r.p.waiters.n.Load(); n != 1 {
+	if n := w.r.p.cfg.Waiters.Len(); n != 1 {
 		t.Fatalf("%d are listed", n)
 	}
 }
@@ -49,7 +51,7 @@ func TestHandOverTellsWaiters(t *testing.T) {
 	}
 	got := make(chan error, 1)
 	go func() { got <- wanted.LockWait(ctx, "w", whole) }()
-	until(t, "the waiter is listed", func() bool { return r.p.waiters.n.Load() == 1 })
+	until(t, "the waiter is listed", func() bool { return r.p.cfg.Waiters.Len() == 1 })
 	if err := r.p.Quiesce(ctx); err != nil {
 		t.Fatal(err)
 	}
@@ -61,4 +63,66 @@ func TestHandOverTellsWaiters(t *testing.T) {
 	if err := <-got; err != nil {
 		t.Fatal(err)
 	}
+}
+
+// Others are told of a waiter before it is answered; and when they serve its client, that is
+// told to ask again, as soon as it can be called back.
+func TestWaitersAreWokenAfterFailover(t *testing.T) {
+	told := make(chan []byte, 9)
+	w := newWorldWith(t, func(c *Config) {
+		c.TellWaiter = func(_ context.Context, who []byte) { told <- who }
+		c.Lease = time.Minute
+	}, nil)
+	cb := &cbClient{slots: map[uint32]uint32{}}
+	w.r.callbacks = []oncrpc.Program{cb.program()}
+	holder, waiter := w.r.newSession("holder"), w.r.newSession("waiter")
+	wanted := waiter.openLocked(holder)
+	for _, k := range []struct {
+		name  string
+		after time.Duration
+		kind  uint32
+		owner string
+		want  int // times that others were told
+	}{
+		{"who does not wait", 0, proto.WriteLt, "w", 0},
+		{"who waits", 0, proto.WritewLt, "w", 1},
+		{"and asks again at once", time.Second, proto.WritewLt, "w", 1},
+		{"another one", time.Second, proto.ReadwLt, "v", 2},
+		{"and again when a client does by itself", 28 * time.Second, proto.WritewLt, "w", 3},
+	} {
+		w.r.advance(k.after)
+		w.r.p.Tick(t.Context(), w.r.p.cfg.Now())
+		if _, st := waiter.lock(wanted.fh, lockArgs{kind: k.kind, len: 10, owner: k.owner, sid: wanted.sid}); st != proto.ErrDenied {
+			t.Fatalf("%s: %v", k.name, st)
+		}
+		if len(told) != k.want {
+			t.Fatalf("%s: others were told %d times, want %d", k.name, len(told), k.want)
+		}
+	}
+	// As the other node has it: also of clients that are gone, and cut off.
+	list := []byte{7: 9, 15: 0}
+	for len(told) > 0 {
+		list = append(list, <-told...)
+	}
+
+	w.takeover(holder, waiter)
+	w.r.run()
+	if err := w.r.p.Waited(list); err != nil {
+		t.Fatal(err)
+	}
+	if err := w.r.p.Waited(list[:len(list)-1]); err == nil {
+		t.Fatal("a list that is cut off is whole")
+	}
+	waiter.do(putfh(wanted.fh)).is(proto.OK) // it is here, and can't be called
+	if n := cb.executed(); n != 0 {
+		t.Fatalf("%d callbacks before there is a back channel", n)
+	}
+	waiter.compound(bindOp(waiter.id, proto.CDFCForeOrBoth)).is(proto.OK)
+	until(t, "both are told", func() bool { return cb.executed() == 2 })
+	cb.mu.Lock()
+	defer cb.mu.Unlock()
+	if !slices.Equal(cb.ops, []proto.CBOp{proto.CBNotifyLock, proto.CBNotifyLock}) {
+		t.Fatal(cb.ops)
+	}
+	until(t, "no wake-up is pending", func() bool { return w.r.p.cfg.Waiters.Len() == 0 })
 }

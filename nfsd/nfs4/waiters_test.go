@@ -3,13 +3,11 @@ package nfs4
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/vfs"
@@ -82,7 +80,7 @@ func TestNotifyLock(t *testing.T) {
 				}
 				got := make(chan error, 1)
 				go func() { got <- wanted.LockWait(ctx, "w", whole) }()
-				until(t, "the waiter is listed", func() bool { return first.p.waiters.n.Load() == 1 })
+				until(t, "the waiter is listed", func() bool { return first.p.cfg.Waiters.Len() == 1 })
 				began := time.Now()
 				if err := held.Unlock(ctx, "h", whole); err != nil {
 					t.Fatal(err)
@@ -99,7 +97,7 @@ func TestNotifyLock(t *testing.T) {
 				if err := wanted.Unlock(ctx, "w", whole); err != nil {
 					t.Fatal(err)
 				}
-				if n := first.p.waiters.n.Load(); n != 0 {
+				if n := first.p.cfg.Waiters.Len(); n != 0 {
 					t.Fatalf("%d wait still", n)
 				}
 			}
@@ -120,7 +118,7 @@ func TestNotifyLockOfTheDead(t *testing.T) {
 	}
 	got := make(chan error, 1)
 	go func() { got <- wanted.LockWait(ctx, "w", whole) }()
-	until(t, "the waiter is listed", func() bool { return r.p.waiters.n.Load() == 1 })
+	until(t, "the waiter is listed", func() bool { return r.p.cfg.Waiters.Len() == 1 })
 	_ = holder.Abort()
 	r.advance(11 * time.Second) // its lease has ended
 	waiter.Null(ctx)
@@ -159,31 +157,61 @@ func TestMayNotifyLock(t *testing.T) {
 	if f := flags(); f&proto.OpenResultMayNotifyLock != 0 {
 		t.Fatalf("%#x without a back channel", f)
 	}
-	// Nobody is listed who can't be told.
+	// Only blocking requests are queued, with or without a back channel.
 	s.down = true
-	other := r.newSession("b")
-	ob := other.mustOpen(root, openHow{name: "f"})
-	if _, st := other.lock(ob.fh, lockArgs{kind: proto.WriteLt, len: 10, owner: "p", sid: ob.sid}); st != proto.OK {
-		t.Fatal(st)
-	}
-	oa := s.mustOpen(root, openHow{name: "f"})
-	for _, kind := range []uint32{proto.WritewLt, proto.WriteLt} {
-		if _, st := s.lock(oa.fh, lockArgs{kind: kind, len: 10, owner: "q", sid: oa.sid}); st != proto.ErrDenied {
+	o := s.openLocked(r.newSession("b"))
+	denied := func(kind uint32, want int) {
+		t.Helper()
+		if _, st := s.lock(o.fh, lockArgs{kind: kind, len: 10, owner: "q", sid: o.sid}); st != proto.ErrDenied {
 			t.Fatal(st)
 		}
+		if got := r.p.cfg.Waiters.Len(); got != want {
+			t.Fatalf("got %d waiters, want %d", got, want)
+		}
 	}
-	if n := r.p.waiters.n.Load(); n != 0 {
-		t.Fatalf("%d are listed", n)
-	}
-	// Nor who does not wait.
+	denied(proto.WriteLt, 0)
+	denied(proto.WritewLt, 1)
 	s.compound(bindOp(s.id, proto.CDFCForeOrBoth)).is(proto.OK)
-	s.lock(oa.fh, lockArgs{kind: proto.WriteLt, len: 10, owner: "q", sid: oa.sid})
-	if n := r.p.waiters.n.Load(); n != 0 {
-		t.Fatalf("%d are listed", n)
+	denied(proto.ReadLt, 1)
+	denied(proto.ReadwLt, 2)
+}
+
+// Blocking requests at two front-ends are granted in arrival order, whoever retries first.
+// The rig's clock stands still, so no turn times out.
+func TestLockArrivalOrder(t *testing.T) {
+	first := newRig(t, nil)
+	second := newRig(t, func(c *Config) {
+		c.FS, c.Identity, c.Epoch, c.ServerOwner, c.Waiters = first.fs, 2, 1, "other", first.p.cfg.Waiters
+	})
+	var files []*client.File
+	for _, r := range []*rig{first, second, first, second} {
+		files = append(files, file(t, r.mounted(client.Options{Callbacks: true}), "main", "f"))
 	}
-	s.lock(oa.fh, lockArgs{kind: proto.ReadwLt, len: 10, owner: "q", sid: oa.sid})
-	if n := r.p.waiters.n.Load(); n != 1 {
-		t.Fatalf("%d are listed", n)
+	lock := func(i int, kind uint32, want error) {
+		t.Helper()
+		if err := files[i].Lock(t.Context(), "o", client.Range{Type: kind, Length: 10}); !errors.Is(err, want) {
+			t.Fatalf("client %d: got %v, want %v", i, err, want)
+		}
+	}
+	unlock := func(i int) {
+		t.Helper()
+		if err := files[i].Unlock(t.Context(), "o", whole); err != nil {
+			t.Fatal(err)
+		}
+	}
+	lock(0, proto.ReadwLt, nil)
+	for i := 1; i < 4; i++ {
+		lock(i, proto.WritewLt, proto.ErrDenied)
+	}
+	lock(0, proto.WritewLt, nil) // an upgrade does not queue behind its own waiters
+	unlock(0)
+	lock(0, proto.WriteLt, nil) // a non-blocking request gets a free lock
+	for holder := range 8 {
+		unlock(holder % 4)
+		for behind := 4; behind > 1; behind-- {
+			lock((holder+behind)%4, proto.WritewLt, proto.ErrDenied)
+		}
+		lock((holder+1)%4, proto.WritewLt, nil)
 	}
 }
 
@@ -229,84 +257,6 @@ func TestNotifyLockRace(t *testing.T) {
 	}
 }
 
-func aWaiter(owner byte, start, end uint64, excl bool, now cluster.Time) *waiter {
-	return &waiter{file: vfs.File{Volume: 1, Ino: 5}, asked: now, lock: vfs.Lock{
-		Owner: vfs.LockOwner{owner}, Client: uint64(owner), Start: start, End: end, Exclusive: excl,
-	}}
-}
-
-// Those who wait are told in the order in which they came, and one at a time of those
-// who can't have their locks at once; who does not come back makes room for the next.
-func TestWaitersInTurn(t *testing.T) {
-	var l waiters
-	l.init()
-	const sec = cluster.Time(time.Second)
-	now := 100 * sec
-	f := vfs.File{Volume: 1, Ino: 5}
-	for _, w := range []*waiter{
-		aWaiter(1, 0, 9, true, now), aWaiter(2, 0, 9, false, now), aWaiter(3, 5, 20, false, now), aWaiter(4, 30, 40, true, now),
-	} {
-		if !l.add(w) {
-			t.Fatal("not listed")
-		}
-	}
-	told := func(want ...byte) {
-		t.Helper()
-		var got []byte
-		for _, w := range l.list(f) {
-			if l.tell(w, now) {
-				got = append(got, w.lock.Owner[0])
-			}
-		}
-		if !slices.Equal(got, want) {
-			t.Fatalf("%d were told, want %d", got, want)
-		}
-	}
-	told(1, 4)
-	told() // nobody twice
-	now += sec / 2
-	l.tick(now)
-	told()
-	// 1 has not come back: 2 and 3 can both have theirs.
-	now += sec
-	l.tick(now)
-	if got := l.takeFreed(); !slices.Equal(got, []vfs.File{f}) {
-		t.Fatalf("freed: %v", got)
-	}
-	told(2, 3)
-	// 3 asks again, and is denied: it waits on, and has kept its place.
-	l.add(aWaiter(9, 0, 100, true, now))
-	l.add(aWaiter(3, 5, 20, false, now))
-	told(3)
-	l.remove(f, func(w *waiter) bool { return w.lock.Client != 9 })
-	told(9)
-	// Who has not asked for long does not wait.
-	l.add(aWaiter(8, 0, 0, true, now))
-	now += waitAfter + 1
-	l.tick(now)
-	if n := l.n.Load(); n != 0 || len(l.files) != 0 || len(l.clients) != 0 {
-		t.Fatalf("%d wait", n)
-	}
-}
-
-// The list is bounded, for each client and in all.
-func TestWaitersBounded(t *testing.T) {
-	var l waiters
-	l.init()
-	for i := range uint64(maxClientWaiters) {
-		if !l.add(aWaiter(1, i, i, true, 1)) {
-			t.Fatalf("number %d is refused", i)
-		}
-	}
-	if l.add(aWaiter(1, 1<<40, 1<<40, true, 1)) || !l.add(aWaiter(1, 3, 3, true, 2)) || !l.add(aWaiter(2, 0, 0, true, 1)) {
-		t.Fatal("one client is bounded, and it alone")
-	}
-	l.n.Store(maxWaiters)
-	if l.add(aWaiter(3, 0, 0, true, 1)) {
-		t.Fatal("there is no bound")
-	}
-}
-
 // Who can't be told makes room for the next at once.
 func TestNotifyLockNobodyThere(t *testing.T) {
 	r := newRig(t, nil)
@@ -324,7 +274,7 @@ func TestNotifyLockNobodyThere(t *testing.T) {
 	}
 	got := make(chan error, 1)
 	go func() { got <- wanted.LockWait(ctx, "w", whole) }()
-	until(t, "both are listed", func() bool { return r.p.waiters.n.Load() == 2 })
+	until(t, "both are listed", func() bool { return r.p.cfg.Waiters.Len() == 2 })
 	_ = gone.Abort()
 	until(t, "one is gone", func() bool { return r.p.caller(r.p.state.Client(gone.ID())) == nil })
 	if err := held.Unlock(ctx, "h", whole); err != nil {

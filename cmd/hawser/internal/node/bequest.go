@@ -51,11 +51,8 @@ func (b *bequest) whole() bool { return b.next == len(b.parts) }
 // message takes what other front-ends tell.
 func (f *frontEnd) message(_ context.Context, m member.Message) error {
 	switch m.Kind {
-	case tellWaiter:
-		f.waits.hear(m.Identity, m.Epoch, m.Body, time.Now())
-		return nil
-	case tellWaited:
-		return f.waited(&m)
+	case msgWaiterCallback, msgWakeWaiters, msgWaiterUpdates:
+		return f.waiterMessage(&m)
 	}
 	f.mu.Lock()
 	x := f.floaters[m.Identity]

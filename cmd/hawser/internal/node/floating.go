@@ -40,7 +40,7 @@ const (
 // anything; from when it returns nothing is answered in the name of an epoch
 // that has passed.
 func (f *frontEnd) told(id registry.Identity) {
-	f.passOnWaits(&id)
+	f.passOnWaiters(&id)
 	if !id.Floating() {
 		if own := f.own.Load(); own != nil && id.ID == own.id.ID && id.Epoch > own.id.Epoch {
 			own.current.Store(false)

@@ -16,6 +16,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/sentinel"
+	"github.com/hawserfs/hawser/internal/lockwait"
 	"github.com/hawserfs/hawser/nfsd"
 	"github.com/hawserfs/hawser/nfsd/ids"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
@@ -41,11 +42,12 @@ type frontEnd struct {
 
 	showing sync.Mutex // of what show does
 
-	own   atomic.Pointer[served] // the identity of the node's own addresses
-	waits waits
+	own     atomic.Pointer[served] // the identity of the node's own addresses
+	waiters *lockwait.Table
 
 	mu       sync.Mutex
 	closing  bool
+	epochs   identityEpochs
 	floaters map[cluster.IdentityID]*floater
 	leaving  map[leavingKey]*served // handed over, or being so
 
@@ -76,6 +78,7 @@ func (n *Node) startFrontEnd() (_ *frontEnd, err error) {
 		return nil, errors.New("the cluster's record is missing")
 	}
 	f := &frontEnd{n: n, cluster: c, over: make(chan struct{}), floaters: map[cluster.IdentityID]*floater{}}
+	f.waiters = lockwait.NewTable(nil, f.broadcastWaiters)
 	f.ctx, f.cancel = context.WithCancel(n.ctx)
 	defer func() {
 		if err != nil {

@@ -51,7 +51,8 @@ func (f *frontEnd) open(ctx context.Context, id registry.Identity, b *bequest) (
 		Opens:       opens,
 		ServerOwner: fmt.Sprintf("%s/%d", c.ID(), id.ID), Scope: c.ID(),
 		Valid:    func() bool { return s.current.Load() && f.n.member.Valid() },
-		Conflict: f.conflict, TellWaiter: func(ctx context.Context, who []byte) { f.tellWaiter(ctx, &id, who) },
+		Conflict: f.conflict, Waiters: f.waiters,
+		TellWaiter: func(ctx context.Context, callback []byte) { f.announceWaiter(ctx, &id, callback) },
 		Lost: func() {
 			// A floating address follows what the cluster says of it.
 			if !id.Floating() {

@@ -4,139 +4,89 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/internal/lockwait"
 )
 
-// The kinds of messages about those who wait for locks, as nfs4.Config.TellWaiter gives them.
+// The kinds of messages about lock waiters. Nodes compare these values: never change them.
 const (
-	tellWaiter = "who waits for a lock"                // one of them, at who sends it
-	tellWaited = "who waited for locks at another one" // all that the sender has heard of
+	msgWaiterCallback = "who waits for a lock"                // one callback; sent at level 1
+	msgWakeWaiters    = "who waited for locks at another one" // an identity's callbacks, after a failover
+	msgWaiterUpdates  = "lock waiter updates"                 // for lockwait.Table.Receive; from level 2
 )
 
 const (
-	// tellWaiterTimeout bounds how long who waits is not answered because another node does not.
-	tellWaiterTimeout = 100 * time.Millisecond
-	// waitsFor is how long it is remembered who waits. Clients ask again by themselves, Linux
-	// every 30 s, and others are told again then.
-	waitsFor = time.Minute
-	// maxWaits bounds what is remembered of an identity, in bytes: some ten thousand.
-	maxWaits = 1 << 20
-	// passOnFor is how long it is tried to tell the next front-end.
-	passOnFor = 15 * time.Second
+	// waiterBroadcastTimeout limits how long an unresponsive peer can delay the reply to
+	// a contended LOCK.
+	waiterBroadcastTimeout = 100 * time.Millisecond
+	// waiterHandoffTimeout limits the retries of passOnWaiters.
+	waiterHandoffTimeout = 15 * time.Second
 )
 
-// waits are those who wait for locks at other front-ends, as these tell. Whoever serves their
-// identity next is told of them.
-type waits struct {
-	mu sync.Mutex
-	of map[cluster.IdentityID]*waitsOf
+func nfs4Server(id cluster.IdentityID) lockwait.Server {
+	return lockwait.Server{Identity: id, Protocol: lockwait.NFS4}
 }
 
-type waitsOf struct {
-	epoch uint32 // in which it is served, as far as this front-end was told
-	size  int    // of those in at, in bytes
-	at    map[string]time.Time
-}
-
-// hear takes one.
-func (w *waits) hear(id cluster.IdentityID, epoch uint32, who []byte, now time.Time) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.of == nil {
-		w.of = map[cluster.IdentityID]*waitsOf{}
-	}
-	o := w.of[id]
-	if o == nil {
-		o = &waitsOf{epoch: epoch, at: map[string]time.Time{}}
-		w.of[id] = o
-	}
-	if _, ok := o.at[string(who)]; !ok {
-		if o.size+len(who) > maxWaits {
-			o.forget(now)
-		}
-		if o.size+len(who) > maxWaits {
-			return
-		}
-		o.size += len(who)
-	}
-	o.at[string(who)] = now
-}
-
-// forget drops those who have not asked for long.
-func (o *waitsOf) forget(now time.Time) {
-	for who, at := range o.at {
-		if now.Sub(at) > waitsFor {
-			delete(o.at, who)
-			o.size -= len(who)
-		}
+// broadcastWaiters is the lockwait.Broadcast of the node's table.
+func (f *frontEnd) broadcastWaiters(ctx context.Context, updates []byte) {
+	if f.n.member.Level() >= cluster.Level2 {
+		f.broadcast(ctx, member.Message{Kind: msgWaiterUpdates, Body: updates})
 	}
 }
 
-// moved notes that an identity is served in an epoch, or is gone. It reports whether who
-// serves it has to be told.
-func (w *waits) moved(id *registry.Identity) bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	o := w.of[id.ID]
-	if id.Retired {
-		delete(w.of, id.ID)
-		return false
+// announceWaiter replaces broadcastWaiters at level 1, where other nodes learn just
+// enough to wake a waiter after a failover.
+func (f *frontEnd) announceWaiter(ctx context.Context, id *registry.Identity, callback []byte) {
+	if f.n.member.Level() < cluster.Level2 {
+		f.broadcast(ctx, member.Message{Kind: msgWaiterCallback, Identity: id.ID, Epoch: id.Epoch, Body: callback})
 	}
-	if o == nil || id.Epoch <= o.epoch {
-		return false
-	}
-	o.epoch = id.Epoch
-	return true
 }
 
-// list returns what whoever serves an identity in an epoch is to be told, nil for nothing.
-func (w *waits) list(id cluster.IdentityID, epoch uint32, now time.Time) (all []byte) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	o := w.of[id]
-	if o == nil || o.epoch != epoch {
+func (f *frontEnd) broadcast(ctx context.Context, m member.Message) {
+	ctx, cancel := context.WithTimeout(ctx, waiterBroadcastTimeout)
+	defer cancel()
+	f.n.member.TellOthers(ctx, m)
+}
+
+// waiterMessage handles a message about lock waiters.
+func (f *frontEnd) waiterMessage(m *member.Message) error {
+	switch m.Kind {
+	case msgWaiterUpdates:
+		return f.waiters.Receive(m.Body)
+	case msgWaiterCallback:
+		f.waiters.Remember(nfs4Server(m.Identity), string(m.Body))
 		return nil
 	}
-	o.forget(now)
-	for who := range o.at {
-		all = append(all, who...)
+	s := f.serving(m.Identity)
+	if s == nil || s.id.Epoch != m.Epoch {
+		return fmt.Errorf("identity %d is not served here in epoch %d: %w", m.Identity, m.Epoch, cluster.EAGAIN)
 	}
-	return all
+	return s.program.Waited(m.Body)
 }
 
-// tellWaiter tells the other front-ends who waits for a lock here.
-func (f *frontEnd) tellWaiter(ctx context.Context, id *registry.Identity, who []byte) {
-	ctx, cancel := context.WithTimeout(ctx, tellWaiterTimeout)
-	defer cancel()
-	f.n.member.TellOthers(ctx, member.Message{Kind: tellWaiter, Identity: id.ID, Epoch: id.Epoch, Body: who})
-}
-
-// passOnWaits tells whoever serves an identity now who waited for locks at who did before.
-// It does not wait.
-func (f *frontEnd) passOnWaits(id *registry.Identity) {
-	if !f.waits.moved(id) {
-		return
-	}
+// passOnWaiters sends the lock waiters to the node that serves an identity in a new
+// epoch, which may have restarted with an empty table. It does not block.
+func (f *frontEnd) passOnWaiters(id *registry.Identity) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.closing {
+	if !f.epochs.advance(id) || f.closing || f.waiters == nil || f.waiters.Len() == 0 {
 		return
 	}
 	f.wg.Go(func() {
-		ctx, cancel := context.WithTimeout(f.ctx, passOnFor)
+		ctx, cancel := context.WithTimeout(f.ctx, waiterHandoffTimeout)
 		defer cancel()
 		for {
-			// What the one before has sent may arrive after the news of its end.
-			all := f.waits.list(id.ID, id.Epoch, time.Now())
-			if all == nil {
-				return
+			// Rebuilt for each attempt: the old node's last messages may arrive late.
+			var err error
+			for _, m := range waiterHandoff(f.waiters, id, f.n.member.Level()) {
+				if err = f.n.member.Tell(ctx, id.Node, m); err != nil {
+					break
+				}
 			}
-			err := f.n.member.Tell(ctx, id.Node, member.Message{Kind: tellWaited, Identity: id.ID, Epoch: id.Epoch, Body: all})
 			if err == nil || errors.Is(err, cluster.EVERSION) || !pause(ctx, retryFloating) {
 				return
 			}
@@ -144,11 +94,38 @@ func (f *frontEnd) passOnWaits(id *registry.Identity) {
 	})
 }
 
-// waited takes what passOnWaits tells.
-func (f *frontEnd) waited(m *member.Message) error {
-	s := f.serving(m.Identity)
-	if s == nil || s.id.Epoch != m.Epoch {
-		return fmt.Errorf("identity %d is not served here in epoch %d: %w", m.Identity, m.Epoch, cluster.EAGAIN)
+// waiterHandoff returns the messages for an identity's new node. The table comes first,
+// so that the waiters find their old places when they are woken.
+func waiterHandoff(t *lockwait.Table, id *registry.Identity, level cluster.Level) (all []member.Message) {
+	if level >= cluster.Level2 {
+		for _, updates := range t.Snapshot() {
+			all = append(all, member.Message{Kind: msgWaiterUpdates, Body: updates})
+		}
 	}
-	return s.program.Waited(m.Body)
+	for i, callback := range t.Callbacks(nfs4Server(id.ID)) {
+		if i == 0 || len(all[len(all)-1].Body)+len(callback) > lockwait.MaxMessage {
+			all = append(all, member.Message{Kind: msgWakeWaiters, Identity: id.ID, Epoch: id.Epoch})
+		}
+		last := &all[len(all)-1]
+		last.Body = append(last.Body, callback...)
+	}
+	return all
+}
+
+// identityEpochs holds the latest epoch seen of each identity.
+type identityEpochs map[cluster.IdentityID]uint32
+
+// advance records an identity's epoch and reports whether it is new.
+func (e *identityEpochs) advance(id *registry.Identity) bool {
+	switch {
+	case id.Retired:
+		delete(*e, id.ID)
+		return false
+	case id.Epoch <= (*e)[id.ID]:
+		return false
+	case *e == nil:
+		*e = identityEpochs{}
+	}
+	(*e)[id.ID] = id.Epoch
+	return true
 }

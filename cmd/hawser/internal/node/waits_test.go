@@ -1,74 +1,58 @@
 package node
 
 import (
-	"bytes"
 	"errors"
+	"reflect"
 	"testing"
-	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/internal/lockwait"
 )
 
-// Who serves an identity next is told of those who waited at the one before, and nobody else.
-func TestWaits(t *testing.T) {
-	var w waits
-	now := time.Now()
-	hear := func(epoch uint32, who string) { w.hear(2, epoch, []byte(who), now) }
-	moved := func(what string, epoch uint32, want bool) {
-		t.Helper()
-		if got := w.moved(&registry.Identity{ID: 2, Epoch: epoch}); got != want {
-			t.Errorf("%s: somebody is to be told: %v", what, got)
+// The message kinds are spelled out because released nodes compare them.
+func TestWaiterHandoff(t *testing.T) {
+	f := &frontEnd{waiters: lockwait.NewTable(nil, nil)}
+	for _, m := range []member.Message{{Identity: 2, Body: []byte("a")}, {Identity: 2, Body: []byte("a")}, {Identity: 3, Body: []byte("x")}} {
+		m.Kind = "who waits for a lock"
+		if err := f.message(t.Context(), m); err != nil {
+			t.Fatal(err)
 		}
 	}
-	known := func(what string, epoch uint32, want int) {
-		t.Helper()
-		if got := w.list(2, epoch, now); len(got) != want {
-			t.Errorf("%s: it knows %q", what, got)
+	f.waiters.Queue(nfs4Server(2), nil).Wait(t.Context(), lockwait.Waiter{Server: nfs4Server(2), Callback: "b", File: lockwait.File{Ino: 5}})
+	id := &registry.Identity{ID: 2, Epoch: 6}
+	wake := []member.Message{{Kind: "who waited for locks at another one", Identity: 2, Epoch: 6, Body: []byte("ab")}}
+	if got := waiterHandoff(f.waiters, id, cluster.Level1); !reflect.DeepEqual(got, wake) {
+		t.Errorf("level 1: got %+v, want %+v", got, wake)
+	}
+	got := waiterHandoff(f.waiters, id, cluster.Level2)
+	if got[0].Kind != "lock waiter updates" || !reflect.DeepEqual(got[1:], wake) {
+		t.Fatalf("level 2: got %+v, want the table and then %+v", got, wake)
+	}
+	next := &frontEnd{waiters: lockwait.NewTable(nil, nil)}
+	if err := next.message(t.Context(), got[0]); err != nil || next.waiters.Len() != 1 {
+		t.Errorf("the next node has %d waiters (%v), want 1", next.waiters.Len(), err)
+	}
+	next.own.Store(&served{id: registry.Identity{ID: 3, Epoch: 6}})
+	for _, id := range []cluster.IdentityID{2, 3} { // not served here, and not in that epoch
+		if err := next.message(t.Context(), member.Message{Kind: msgWakeWaiters, Identity: id, Epoch: 7}); !errors.Is(err, cluster.EAGAIN) {
+			t.Errorf("identity %d: got %v, want EAGAIN", id, err)
 		}
 	}
-	moved("nobody waits", 5, false)
-	hear(5, "a")
-	moved("served where it was", 5, false)
-	hear(5, "b")
-	hear(5, "a")
-	hear(6, "d") // before this node knows that it is served elsewhere
-	moved("served by the next one", 6, true)
-	hear(5, "c") // was on its way
-	known("what all have told", 6, 4)
-	known("who has served it before", 5, 0)
-	moved("told once", 6, false)
-	moved("and by the one after that", 7, true)
-	known("nobody has asked there yet", 7, 4)
-	known("news that is old", 6, 0)
-	now = now.Add(waitsFor - 1)
-	hear(7, "d")
-	now = now.Add(2)
-	known("who has not asked for long does not wait", 7, 1)
-	if w.moved(&registry.Identity{ID: 2, Epoch: 8, Retired: true}) || len(w.of) != 0 {
-		t.Error("it remembers an identity that is gone")
-	}
-	for i := range 3 {
-		w.hear(2, 9, bytes.Repeat([]byte{byte(i)}, maxWaits/2), now)
-	}
-	known("there is a bound", 9, maxWaits)
 }
 
-// Messages about who waits are taken whether or not this node may have floating addresses.
-func TestWaitsMessages(t *testing.T) {
-	f := &frontEnd{}
-	if err := f.message(t.Context(), member.Message{Kind: tellWaiter, Identity: 2, Epoch: 5, Body: []byte("a")}); err != nil {
-		t.Fatal(err)
-	}
-	if !f.waits.moved(&registry.Identity{ID: 2, Epoch: 6}) {
-		t.Error("who waits was not heard")
-	}
-	own := &served{id: registry.Identity{ID: 3, Epoch: 6}}
-	f.own.Store(own)
-	for _, id := range []cluster.IdentityID{2, 3} { // not served here, and not in that epoch
-		if err := f.message(t.Context(), member.Message{Kind: tellWaited, Identity: id, Epoch: 7}); !errors.Is(err, cluster.EAGAIN) {
-			t.Errorf("identity %d: %v", id, err)
+func TestWaiterHandoffOncePerEpoch(t *testing.T) {
+	var e identityEpochs
+	for i, c := range []struct {
+		epoch uint32
+		want  bool
+	}{{5, true}, {5, false}, {7, true}, {6, false}} {
+		if got := e.advance(&registry.Identity{ID: 2, Epoch: c.epoch}); got != c.want {
+			t.Errorf("step %d: got %v, want %v", i, got, c.want)
 		}
+	}
+	if e.advance(&registry.Identity{ID: 2, Epoch: 8, Retired: true}) || len(e) != 0 {
+		t.Error("a retired identity is remembered")
 	}
 }

@@ -1,0 +1,182 @@
+package lockwait
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+)
+
+const (
+	maxNotifying = 64                     // callbacks in flight
+	rescanAfter  = 100 * time.Millisecond // while a lock is reserved, or after an error
+	sweepEvery   = time.Second
+)
+
+// Run notifies the server's waiters in turn and expires old entries, until ctx ends.
+func (q *Queue) Run(ctx context.Context) {
+	defer q.attach()()
+	var calls errgroup.Group
+	calls.SetLimit(maxNotifying)
+	defer func() { _ = calls.Wait() }() // no call returns an error
+	sweep := time.NewTicker(sweepEvery)
+	defer sweep.Stop()
+	var rescan <-chan time.Time
+	unsettled := map[File]struct{}{}
+	for {
+		var due []update
+		select {
+		case <-ctx.Done():
+			return
+		case <-sweep.C:
+			due = q.sweep()
+		case <-q.wakeDue:
+			due = q.sweep()
+		case <-rescan:
+			for f := range unsettled {
+				q.Released(f)
+			}
+			clear(unsettled)
+			rescan = nil
+		case <-q.scanDue:
+			for _, f := range q.takeDirty() {
+				next, again := q.scan(ctx, f)
+				due = append(due, next...)
+				if again {
+					unsettled[f] = struct{}{}
+				}
+			}
+		}
+		if rescan == nil && len(unsettled) > 0 {
+			rescan = time.After(rescanAfter)
+		}
+		for _, u := range due {
+			calls.Go(func() error {
+				q.notify(ctx, u)
+				return nil
+			})
+		}
+	}
+}
+
+// attach subscribes q to changes, and schedules the waiters that it inherits.
+func (q *Queue) attach() (detach func()) {
+	t := q.table
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.queues[q] = struct{}{}
+	for f := range t.files {
+		q.schedule(f)
+	}
+	return func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		delete(t.queues, q)
+	}
+}
+
+func (q *Queue) takeDirty() []File {
+	q.table.mu.Lock()
+	defer q.table.mu.Unlock()
+	defer clear(q.dirty)
+	return slices.Collect(maps.Keys(q.dirty))
+}
+
+// sweep expires old entries and returns the server's pending wake-ups.
+func (q *Queue) sweep() (due []update) {
+	t := q.table
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	now := t.now()
+	for _, e := range t.entries {
+		switch {
+		case now-e.refreshed > lifetime:
+			t.remove(e)
+		case e.wake && e.Server == q.server:
+			e.wake = false
+			due = append(due, e.update)
+		}
+	}
+	return due
+}
+
+// candidates returns f's active waiters, up to the last one of this server.
+func (q *Queue) candidates(f File) (list []update) {
+	q.table.mu.Lock()
+	defer q.table.mu.Unlock()
+	end := 0
+	for _, e := range q.table.files[f] {
+		if e.status == active {
+			if list = append(list, e.update); e.Server == q.server {
+				end = len(list)
+			}
+		}
+	}
+	return list[:end]
+}
+
+// scan returns the server's waiters on f that are to be notified, and suspends those that
+// missed their turn. again asks for another scan even if nothing changes.
+func (q *Queue) scan(ctx context.Context, f File) (due []update, again bool) {
+	list := q.candidates(f)
+	if len(list) == 0 {
+		return nil, false
+	}
+	if q.observe(ctx, list) != nil {
+		return nil, true
+	}
+	t := q.table
+	t.change(ctx, func() (updates []update) {
+		now := t.now()
+		var reserving []*entry
+		for i := range list {
+			e, ok := t.current(&list[i])
+			if !ok {
+				break // the change has scheduled another scan
+			}
+			if e.Server == q.server && e.freeSince != 0 {
+				again = true
+				blocks := func(o *entry) bool { return o.conflicts(&e.Waiter) }
+				switch {
+				case e.notified && !e.reserves(now):
+					updates = append(updates, t.set(e.Waiter, suspended).update)
+				case e.notified, now-e.freeSince < probeAfter && slices.ContainsFunc(reserving, blocks):
+				case e.parked != nil:
+					e.notified = true
+					signal(e.parked)
+				default:
+					e.notified = true
+					due = append(due, e.update)
+				}
+			}
+			if e.reserves(now) {
+				reserving = append(reserving, e)
+			}
+		}
+		return updates
+	})
+	return due, again
+}
+
+// notify calls a waiter back. If that fails, the next waiter gets the turn at once.
+func (q *Queue) notify(ctx context.Context, u update) {
+	err := q.backend.Notify(ctx, u.Callback)
+	t := q.table
+	t.change(ctx, func() []update {
+		e := t.entries[u.Waiter]
+		if e == nil || e.status == active && e.version != u.version {
+			return nil // the client has retried meanwhile
+		}
+		e.wake = e.wake || errors.Is(err, ErrUnreachable)
+		switch {
+		case e.callbackOnly() && !e.wake:
+			t.remove(e)
+		case err != nil && e.status == active:
+			return []update{t.set(e.Waiter, suspended).update}
+		}
+		return nil
+	})
+}

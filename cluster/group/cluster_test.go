@@ -13,6 +13,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/tools/loopback"
 	"go.uber.org/goleak"
 )
@@ -57,6 +58,41 @@ func newCluster(t testing.TB, n int, change func(*Config)) *testCluster {
 		}
 	}
 	return c
+}
+
+// withoutTimers disables all elections that a test does not start itself.
+func withoutTimers(cfg *Config) {
+	cfg.HeartbeatTimeout, cfg.idlePause = 24*time.Hour, 20*time.Millisecond
+	cfg.turnTimer = func(time.Time, int) <-chan time.Time { return nil }
+}
+
+// patient starts three nodes whose leader stays, however slow the machine is.
+func patient(t *testing.T, change ...func(*Config)) (c *testCluster, leader *testNode) {
+	c = newCluster(t, 3, func(cfg *Config) {
+		withoutTimers(cfg)
+		for _, do := range change {
+			do(cfg)
+		}
+	})
+	leader = c.elect(c.nodes[1])
+	c.propose(leader, "a=1")
+	c.settle()
+	for _, n := range c.nodes {
+		soon(t, "a node does not learn of the leader", func() bool { return n.group.lead.Load().leader == leader.id })
+	}
+	return c, leader
+}
+
+// elect makes n the leader and waits until it serves reads.
+func (c *testCluster) elect(n *testNode) *testNode {
+	c.t.Helper()
+	term := n.group.raft.CurrentTerm()
+	n.group.trans.stand()
+	soon(c.t, string(n.id)+" is not elected", func() bool {
+		s := n.group.serving.Load()
+		return s != nil && s.term > term
+	})
+	return n
 }
 
 // addNode starts a node without state.
@@ -134,7 +170,7 @@ func (c *testCluster) close() {
 // leader waits for a leader.
 func (c *testCluster) leader() *testNode {
 	c.t.Helper()
-	l := c.leaderWithin(10 * time.Second)
+	l := c.leaderWithin(testtier.Guard)
 	if l == nil {
 		c.t.Fatal("no leader")
 	}
@@ -160,7 +196,7 @@ func (c *testCluster) followers() []*testNode {
 }
 
 func (c *testCluster) ctx() context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testtier.Guard)
 	c.t.Cleanup(cancel)
 	return ctx
 }
@@ -178,10 +214,24 @@ func (c *testCluster) propose(n *testNode, cmd string) uint64 {
 	return index
 }
 
+// proposeUntil proposes from a node and cancels the proposal at an event.
+func (c *testCluster) proposeUntil(n *testNode, cmd string, event func() bool) error {
+	c.t.Helper()
+	ctx, cancel := context.WithCancel(c.ctx())
+	result := make(chan error, 1)
+	go func() {
+		_, _, err := n.group.Propose(ctx, []byte(cmd))
+		result <- err
+	}()
+	soon(c.t, "the proposal makes no progress", func() bool { return len(result) > 0 || event() })
+	cancel()
+	return <-result
+}
+
 // eventually calls do until it succeeds.
 func (c *testCluster) eventually(do func() error) {
 	c.t.Helper()
-	late := time.Now().Add(20 * time.Second)
+	late := time.Now().Add(testtier.Guard)
 	for err := do(); err != nil; err = do() {
 		if time.Now().After(late) {
 			c.t.Fatal(err)

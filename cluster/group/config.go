@@ -39,7 +39,9 @@ type Config struct {
 	SegmentSize       int           // bytes in a segment of the wal; default 64 MiB
 	MaxProposalBytes  int64         // bytes of commands under way on a leader; default 64 MiB
 
-	openDisk func() (diskLog, error) // a test's disk; nil: the log is in Dir
+	openDisk  func() (diskLog, error)                          // a test's disk; nil: the log is in Dir
+	idlePause time.Duration                                    // between Raft's requests to a follower that has everything
+	turnTimer func(begun time.Time, turn int) <-chan time.Time // fires at a turn of a fast election
 }
 
 // maxAppendEntries is the most log entries in one append, on disk and to a
@@ -73,6 +75,12 @@ func (c Config) withDefaults() (Config, error) {
 	c.ElectionTimeout = max(c.ElectionTimeout, c.HeartbeatTimeout)
 	if c.CommitTimeout <= 0 {
 		c.CommitTimeout = 2 * time.Millisecond
+	}
+	if c.idlePause == 0 {
+		c.idlePause = max(c.CommitTimeout, c.HeartbeatTimeout/idleRounds)
+	}
+	if c.turnTimer == nil {
+		c.turnTimer = turnTimer
 	}
 	if c.SnapshotInterval <= 0 {
 		c.SnapshotInterval = 30 * time.Second

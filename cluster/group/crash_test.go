@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 // An oracle knows what was applied anywhere and what was acknowledged.
@@ -130,14 +131,14 @@ func (r *crashRun) boot(nodes ...*testNode) {
 	}
 }
 
-// pause lets time go by.
+// pause spaces the faults out. No assertion depends on what happens meanwhile.
 func (r *crashRun) pause(from, to int) {
 	time.Sleep(time.Duration(from+r.rng.IntN(to-from)) * time.Millisecond)
 }
 
 // roles returns the leader and the others in random order.
 func (r *crashRun) roles() (*testNode, []*testNode, error) {
-	for end := time.Now().Add(10 * time.Second); time.Now().Before(end); time.Sleep(2 * time.Millisecond) {
+	for end := time.Now().Add(testtier.Guard); time.Now().Before(end); time.Sleep(2 * time.Millisecond) {
 		for i, n := range r.c.nodes {
 			if n.group != nil && n.group.IsLeader() {
 				others := slices.Delete(slices.Clone(r.c.nodes), i, i+1)
@@ -186,7 +187,7 @@ func (r *crashRun) step() error {
 	case 3: // a leader whose disk fails leads no more
 		r.disks[l.id].set(false, true)
 		defer r.disks[l.id].set(false, false)
-		for end := time.Now().Add(2 * time.Second); l.group.IsLeader(); time.Sleep(time.Millisecond) {
+		for end := time.Now().Add(testtier.Guard); l.group.IsLeader(); time.Sleep(time.Millisecond) {
 			if time.Now().After(end) {
 				return fmt.Errorf("%s goes on leading although its disk fails", l.id)
 			}
@@ -214,7 +215,7 @@ func (r *crashRun) check() error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 15*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testtier.Guard)
 	defer cancel()
 	last, _, err := r.c.nodes[0].group.Propose(ctx, []byte("last=v"))
 	if err != nil {
@@ -279,7 +280,7 @@ func crashSeeds(t *testing.T, n int) int {
 // their followers have. Nothing that any state machine has applied or any caller
 // was told is lost, and state machines never differ.
 func TestNothingIsLostWithTheLeadersTail(t *testing.T) {
-	for seed := range crashSeeds(t, 6) {
+	for seed := range crashSeeds(t, testtier.Pick(2, 6)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			if err := crashSeed(t, uint64(seed), 8); err != nil {
@@ -296,7 +297,7 @@ func TestCrashesShowWhatTheRulesAreFor(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			rulesOff.Store(uint32(r))
 			defer func() { rulesOff.Store(0) }()
-			for seed := range uint64(20) {
+			for seed, end := uint64(0), time.Now().Add(testtier.Guard); time.Now().Before(end); seed++ {
 				if err := crashSeed(t, 100+seed, 4); err != nil {
 					t.Logf("seed %d: %v", 100+seed, err)
 					return

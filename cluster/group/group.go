@@ -132,7 +132,7 @@ func (g *Group) start() error {
 		HeartbeatTimeout:         cfg.HeartbeatTimeout,
 		ElectionTimeout:          cfg.ElectionTimeout,
 		LeaderLeaseTimeout:       cfg.HeartbeatTimeout / 2,
-		CommitTimeout:            max(cfg.CommitTimeout, cfg.HeartbeatTimeout/idleRounds),
+		CommitTimeout:            cfg.idlePause,
 		MaxAppendEntries:         maxAppendEntries,
 		TrailingLogs:             cfg.TrailingLogs,
 		SnapshotInterval:         cfg.SnapshotInterval,

@@ -15,6 +15,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 func forEachLog(t *testing.T, f func(t *testing.T, change func(*Config))) {
@@ -51,7 +52,7 @@ func TestSingleNode(t *testing.T) {
 		}
 		select {
 		case <-n.group.Watch():
-		case <-time.After(time.Second):
+		default:
 			t.Fatal("Watch does not end with the group")
 		}
 	})
@@ -125,11 +126,16 @@ func TestLeaderKilledUnderLoad(t *testing.T) {
 	forEachLog(t, func(t *testing.T, change func(*Config)) {
 		c := newCluster(t, 3, change)
 		c.leader()
-		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), testtier.Guard)
 		defer cancel()
 		var wg sync.WaitGroup
 		var stop atomic.Bool
 		var acked sync.Map
+		var count atomic.Int64
+		progress := func() {
+			want := count.Load() + 30
+			soon(t, "no commands are acknowledged", func() bool { return count.Load() >= want })
+		}
 		groups := []*Group{c.nodes[0].group, c.nodes[1].group, c.nodes[2].group}
 		for i := range 12 {
 			wg.Go(func() {
@@ -145,18 +151,19 @@ func TestLeaderKilledUnderLoad(t *testing.T) {
 						return
 					}
 					acked.Store(id, string(result))
+					count.Add(1)
 				}
 			})
 		}
 		for range 2 {
-			time.Sleep(150 * time.Millisecond)
+			progress()
 			n := c.leader()
 			c.kill(n)
 			c.leader()
-			time.Sleep(100 * time.Millisecond)
+			progress()
 			c.start(n)
 		}
-		time.Sleep(100 * time.Millisecond)
+		progress()
 		stop.Store(true)
 		wg.Wait()
 		c.settle()
@@ -180,8 +187,8 @@ func TestLeaderKilledUnderLoad(t *testing.T) {
 // TestLostReplyIsProposedAgain loses the leader's answers to a follower: the
 // same bytes come again, and get the result of the first time.
 func TestLostReplyIsProposedAgain(t *testing.T) {
-	c := newCluster(t, 3, func(cfg *Config) { cfg.HeartbeatTimeout = time.Second }) // one leader, on a busy machine too
-	l, f := c.leader(), c.followers()[0]
+	c, l := patient(t)
+	f := c.followers()[0]
 	var calls atomic.Int32
 	l.peer.HandleGroup(peer.ServicePropose, 7, func(ctx context.Context, req *peer.Request) (peer.Reply, error) {
 		r, err := l.group.servePropose(ctx, req)
@@ -203,8 +210,10 @@ func TestLostReplyIsProposedAgain(t *testing.T) {
 func TestProposeEndsWithItsContext(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	l := c.leader()
-	for _, f := range c.followers() {
-		c.kill(f)
+	for _, n := range c.nodes {
+		if n != l {
+			c.kill(n)
+		}
 	}
 	for _, f := range []func(context.Context) error{
 		func(ctx context.Context) error { _, _, err := l.group.Propose(ctx, []byte("a=1")); return err },
@@ -225,11 +234,11 @@ func TestProposeEndsWithItsContext(t *testing.T) {
 // TestDeposedLeaderServesNoReads: a leader whose voters have gone to a higher
 // term refuses the read, although it does not know yet.
 func TestDeposedLeaderServesNoReads(t *testing.T) {
-	c := newCluster(t, 3, nil)
-	l := c.leader()
+	c, l := patient(t)
 	if _, err := l.group.ReadIndex(c.ctx()); err != nil {
 		t.Fatal(err)
 	}
+	l.group.voters.wg.Wait() // earlier rounds could use up the calls to a voter
 	term := l.group.serving.Load().term
 	for _, f := range c.followers() {
 		f.peer.HandleGroup(peer.ServiceTerm, 7, func(context.Context, *peer.Request) (peer.Reply, error) {
@@ -281,24 +290,26 @@ func TestReadsAreLinearizable(t *testing.T) {
 			}
 		})
 	}
-	for i, late := 0, time.Now().Add(20*time.Second); i < 3 || acked.Load() < 10 && time.Now().Before(late); i++ {
-		time.Sleep(200 * time.Millisecond)
+	progress := func() {
+		want := acked.Load() + 20
+		soon(t, "no writes are acknowledged", func() bool { return acked.Load() >= want })
+	}
+	for range 3 {
+		progress()
 		if err := c.leader().group.TransferLeadership(c.ctx()); err != nil {
 			t.Log(err)
 		}
 	}
+	progress()
 	stop.Store(true)
 	wg.Wait()
-	if acked.Load() < 10 {
-		t.Fatalf("%d writes only", acked.Load())
-	}
 }
 
 // TestLaggingMemberGetsSnapshot stops a member, cuts the log behind it, and
 // starts it again. Then a new node joins, as a non-voter and as a voter.
 func TestLaggingMemberGetsSnapshot(t *testing.T) {
 	forEachLog(t, func(t *testing.T, change func(*Config)) {
-		c := newCluster(t, 3, func(cfg *Config) { change(cfg); cfg.TrailingLogs = 1 })
+		c, _ := patient(t, change, func(cfg *Config) { cfg.TrailingLogs = 1 })
 		lag := c.followers()[0]
 		c.propose(c.leader(), "before=1")
 		c.settle()
@@ -403,22 +414,15 @@ func TestRestartOfAll(t *testing.T) {
 // TestOrderlyCloseHandsLeadershipOver closes the leader: another leads soon,
 // without waiting for a time-out.
 func TestOrderlyCloseHandsLeadershipOver(t *testing.T) {
-	c := newCluster(t, 3, func(cfg *Config) { cfg.HeartbeatTimeout = 2 * time.Second })
-	l := c.leader()
-	c.propose(l, "a=1")
-	c.settle()
+	c, l := patient(t)
 	f := c.followers()[0]
 	changed := f.group.Watch()
-	begin := time.Now()
 	if err := l.group.Close(); err != nil {
 		t.Fatal(err)
 	}
 	<-changed
 	c.kill(l)
 	c.propose(f, "b=1")
-	if d := time.Since(begin); d > 1500*time.Millisecond {
-		t.Fatalf("it took %v", d)
-	}
 }
 
 // TestRefusesToStart: with the state machine's state lost, or the log's, or the

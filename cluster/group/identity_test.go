@@ -1,18 +1,24 @@
 package group
 
 import (
-	"context"
+	"sync/atomic"
 	"testing"
-	"time"
+
+	"github.com/hawserfs/hawser/cluster"
 )
 
 // TestAddressChangesHands: a new node at a lost voter's address does not vote
 // or acknowledge in its name, as it has not the lost one's log.
 func TestAddressChangesHands(t *testing.T) {
-	c := newCluster(t, 3, nil)
-	c.propose(c.leader(), "before")
-	c.settle()
-	survivor, lost := c.leader(), c.followers()
+	var lookups atomic.Int64
+	c, survivor := patient(t, func(cfg *Config) {
+		resolve := cfg.Resolve
+		cfg.Resolve = func(id cluster.NodeID) (string, bool) {
+			lookups.Add(1)
+			return resolve(id)
+		}
+	})
+	lost := c.followers()
 	for _, n := range lost {
 		c.kill(n)
 	}
@@ -23,10 +29,9 @@ func TestAddressChangesHands(t *testing.T) {
 	}
 	c.mu.Unlock()
 
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
-	defer cancel()
-	if index, _, err := survivor.group.Propose(ctx, []byte("after")); err == nil {
-		t.Errorf("one node of three committed %d", index)
+	lookups.Store(0) // each refused connection leads to another lookup
+	if err := c.proposeUntil(survivor, "after", func() bool { return lookups.Load() >= 10 }); err == nil {
+		t.Error("one node of three committed")
 	}
 	if got := len(heir.machine.commands()); got != 0 {
 		t.Errorf("the heir of the address got %d commands that were meant for another", got)

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/hawserfs/hawser/cluster"
 )
 
 var (
@@ -20,18 +22,20 @@ var (
 type lossyDisk struct {
 	delay time.Duration // a write takes up to so long
 
-	mu      sync.Mutex
-	changed sync.Cond
-	boots   int
-	stalled bool // writes wait
-	fails   bool // writes of entries return errors
-	first   uint64
-	logs    []*raft.Log
-	stable  map[string][]byte
+	mu         sync.Mutex
+	changed    sync.Cond
+	boots      int
+	stalled    bool       // writes wait
+	fails      bool       // writes of entries return errors
+	othersFail bool       // truncations and writes of term and vote return errors
+	rng        *rand.Rand // for delays
+	first      uint64
+	logs       []*raft.Log
+	stable     map[string][]byte
 }
 
 func newLossyDisk() *lossyDisk {
-	d := &lossyDisk{stable: make(map[string][]byte)}
+	d := &lossyDisk{stable: make(map[string][]byte), rng: rand.New(rand.NewPCG(1, 1))}
 	d.changed.L = &d.mu
 	return d
 }
@@ -42,6 +46,23 @@ func (d *lossyDisk) set(stalled, fails bool) {
 	d.stalled, d.fails = stalled, fails
 	d.changed.Broadcast()
 	d.mu.Unlock()
+}
+
+// failOthers changes whether writes other than appends fail.
+func (d *lossyDisk) failOthers(fail bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.othersFail = fail
+}
+
+// lossyDisks gives each node a disk that outlasts its restarts.
+type lossyDisks map[cluster.NodeID]*lossyDisk
+
+func (disks lossyDisks) use(cfg *Config) {
+	if disks[cfg.Self] == nil {
+		disks[cfg.Self] = newLossyDisk()
+	}
+	cfg.openDisk = disks[cfg.Self].open
 }
 
 // powerOff makes what was opened useless.
@@ -104,7 +125,10 @@ func (l *lossyLog) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Lo
 
 func (l *lossyLog) StoreLogs(logs []*raft.Log) error {
 	if l.delay > 0 {
-		time.Sleep(rand.N(l.delay))
+		l.mu.Lock()
+		delay := time.Duration(l.rng.Int64N(int64(l.delay)))
+		l.mu.Unlock()
+		time.Sleep(delay)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -136,6 +160,9 @@ func (l *lossyLog) DeleteRange(low, high uint64) error {
 	if l.boot != l.boots {
 		return errPower
 	}
+	if l.othersFail {
+		return errDisk
+	}
 	for n := high - low + 1; n > 0 && len(l.logs) > 0; n-- {
 		if low <= l.first {
 			l.logs, l.first = l.logs[1:], l.first+1
@@ -146,13 +173,16 @@ func (l *lossyLog) DeleteRange(low, high uint64) error {
 	return nil
 }
 
-// Set stores a value, at once: Raft's library panics when it cannot.
 func (l *lossyLog) Set(key, value []byte) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.boot == l.boots {
-		l.stable[string(key)] = append([]byte(nil), value...)
+	if l.boot != l.boots {
+		return errPower
 	}
+	if l.othersFail {
+		return errDisk
+	}
+	l.stable[string(key)] = append([]byte(nil), value...)
 	return nil
 }
 

@@ -39,24 +39,26 @@ func testPipeline(inner raft.AppendPipeline, quiet time.Duration) *pipeline {
 }
 
 func TestPipelineTakesRequestsWithoutAConsumer(t *testing.T) {
-	p := testPipeline(&strictPipeline{make(chan raft.AppendFuture)}, 0)
-	sent := make(chan struct{})
-	go func() {
-		for range 10 {
-			_, _ = p.AppendEntries(&raft.AppendEntriesRequest{}, nil)
+	synctest.Test(t, func(t *testing.T) {
+		p := testPipeline(&strictPipeline{make(chan raft.AppendFuture)}, 0)
+		sent := make(chan struct{})
+		go func() {
+			for range 10 {
+				_, _ = p.AppendEntries(&raft.AppendEntriesRequest{}, nil)
+			}
+			close(sent)
+		}()
+		select {
+		case <-sent:
+		case <-time.After(5 * time.Second):
+			t.Fatal("the sender is stuck")
 		}
-		close(sent)
-	}()
-	select {
-	case <-sent:
-	case <-time.After(5 * time.Second):
-		t.Fatal("the sender is stuck")
-	}
-	for range 10 {
-		<-p.Consumer()
-	}
-	_ = p.Close()
-	_ = p.Close()
+		for range 10 {
+			<-p.Consumer()
+		}
+		_ = p.Close()
+		_ = p.Close()
+	})
 }
 
 // A wire counts what is sent.
@@ -145,43 +147,45 @@ func testPipelineLeavesOut(t *testing.T) {
 // TestPipelineTellsTheCommitIndex: a follower that waits for it is sent what
 // Raft would send some time later, once.
 func TestPipelineTellsTheCommitIndex(t *testing.T) {
-	w := &wire{strictPipeline: strictPipeline{make(chan raft.AppendFuture)}}
-	p := testPipeline(w, time.Hour)
-	defer p.Close()
-	p.tell() // nothing was sent, so it is not known what the follower has
-	time.Sleep(5 * time.Millisecond)
-	req := &raft.AppendEntriesRequest{
-		RPCHeader: raft.RPCHeader{ID: []byte("n1")}, Term: 3, PrevLogEntry: 10, PrevLogTerm: 2, LeaderCommitIndex: 10,
-		Entries: []*raft.Log{{Index: 11, Term: 3}},
-	}
-	if _, err := p.AppendEntries(req, nil); err != nil {
-		t.Fatal(err)
-	}
-	p.tell()
-	time.Sleep(5 * time.Millisecond)
-	if n := len(w.requests()); n != 1 {
-		t.Fatalf("%d requests while one is under way", n)
-	}
-	w.done <- refusal{}
-	soon(t, "not told", func() bool { return len(w.requests()) > 1 })
-	p.tell()
-	time.Sleep(5 * time.Millisecond)
-	got := w.requests()
-	if len(got) != 2 {
-		t.Fatalf("%d requests", len(got))
-	}
-	r := got[1]
-	if string(r.ID) != "n1" || r.Term != 3 || r.PrevLogEntry != 11 || r.PrevLogTerm != 3 || r.LeaderCommitIndex != 11 || len(r.Entries) > 0 {
-		t.Fatalf("%+v", r)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w := &wire{strictPipeline: strictPipeline{make(chan raft.AppendFuture)}}
+		p := testPipeline(w, time.Hour)
+		defer p.Close()
+		p.tell() // nothing was sent, so it is not known what the follower has
+		synctest.Wait()
+		req := &raft.AppendEntriesRequest{
+			RPCHeader: raft.RPCHeader{ID: []byte("n1")}, Term: 3, PrevLogEntry: 10, PrevLogTerm: 2, LeaderCommitIndex: 10,
+			Entries: []*raft.Log{{Index: 11, Term: 3}},
+		}
+		if _, err := p.AppendEntries(req, nil); err != nil {
+			t.Fatal(err)
+		}
+		p.tell()
+		synctest.Wait()
+		if n := len(w.requests()); n != 1 {
+			t.Fatalf("%d requests while one is under way", n)
+		}
+		w.done <- refusal{}
+		soon(t, "not told", func() bool { return len(w.requests()) > 1 })
+		p.tell()
+		synctest.Wait()
+		got := w.requests()
+		if len(got) != 2 {
+			t.Fatalf("%d requests", len(got))
+		}
+		r := got[1]
+		if string(r.ID) != "n1" || r.Term != 3 || r.PrevLogEntry != 11 || r.PrevLogTerm != 3 || r.LeaderCommitIndex != 11 || len(r.Entries) > 0 {
+			t.Fatalf("%+v", r)
+		}
+	})
 }
 
 // TestFollowerHearsAtOnceWhatItWaitsFor: it does not wait for the time after
 // which an idle leader tells what is committed.
 func TestFollowerHearsAtOnceWhatItWaitsFor(t *testing.T) {
-	c := newCluster(t, 3, func(cfg *Config) { cfg.CommitTimeout = time.Minute; cfg.HeartbeatTimeout = time.Second })
+	c := newCluster(t, 3, func(cfg *Config) { withoutTimers(cfg); cfg.CommitTimeout, cfg.idlePause = time.Hour, time.Hour })
+	c.elect(c.nodes[0])
 	f := c.followers()[0]
-	begin := time.Now()
 	index := c.propose(f, "a=1") // some followers took it before they had a pipeline
 	if err := f.group.WaitApplied(c.ctx(), index); err != nil {
 		t.Fatal(err)
@@ -191,8 +195,8 @@ func TestFollowerHearsAtOnceWhatItWaitsFor(t *testing.T) {
 	if err = errors.Join(err, f.group.WaitApplied(c.ctx(), read)); err != nil {
 		t.Fatal(err)
 	}
-	if d := time.Since(begin); d > 5*time.Second || f.machine.value("b") == "" {
-		t.Fatalf("it took %v", d)
+	if f.machine.value("b") == "" {
+		t.Fatal("the follower lacks a command at its read index")
 	}
 }
 
@@ -216,19 +220,13 @@ func TestPipelineBeginsWithWhatWasCommittedBefore(t *testing.T) {
 // TestFollowersHearBeforeLong: also those that wait for nothing, and long before
 // Raft would send something again by itself.
 func TestFollowersHearBeforeLong(t *testing.T) {
-	const rounds, silence = 20, 2 * time.Second
-	c := newCluster(t, 3, func(cfg *Config) { cfg.HeartbeatTimeout = silence })
-	c.propose(c.leader(), "first=1")
-	begin := time.Now()
-	for range rounds {
+	c, _ := patient(t, func(cfg *Config) { cfg.idlePause = time.Hour })
+	for range 20 {
 		index := c.propose(c.leader(), "a=1")
 		for _, f := range c.followers() {
 			if err := f.group.WaitApplied(c.ctx(), index); err != nil {
 				t.Fatal(err)
 			}
 		}
-	}
-	if d, pause := time.Since(begin), silence/idleRounds; d > rounds*pause/2 {
-		t.Errorf("%d commands took %v to reach the followers; Raft's own pause is at least %v", rounds, d, pause)
 	}
 }

@@ -1,7 +1,6 @@
 package group
 
 import (
-	"context"
 	"errors"
 	"path/filepath"
 	"slices"
@@ -9,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 // TestRecovery: of three members one is left, with a command in its log that was
@@ -19,20 +19,21 @@ func TestRecovery(t *testing.T) {
 		var kind LogStore
 		c := newCluster(t, 3, func(cfg *Config) {
 			change(cfg)
+			withoutTimers(cfg)
 			kind = cfg.Log
 		})
-		n1 := c.leader()
+		n1 := c.elect(c.nodes[0])
 		c.propose(n1, "first")
 		c.settle()
 		lost := c.followers()
 		for _, n := range lost {
 			c.kill(n)
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-		defer cancel()
-		if _, _, err := n1.group.Propose(ctx, []byte("nobody heard of this")); err == nil {
+		before := n1.group.Stats().LastLog
+		if err := c.proposeUntil(n1, "nobody heard of this", func() bool { return n1.group.Stats().LastLog > before }); err == nil {
 			t.Fatal("one of three commits")
 		}
+		n1.group.trans.stand() // gives up the command, which stopping would wait for
 		c.kill(n1)
 		dir := filepath.Join(n1.dir, "raft")
 		m, err := openTestMachine(n1.dir)
@@ -66,9 +67,7 @@ func TestRecovery(t *testing.T) {
 		}
 
 		c.start(n1)
-		if c.leader() != n1 {
-			t.Fatal("another leads")
-		}
+		c.elect(n1)
 		c.propose(n1, "goes on")
 		c.settle()
 		got := n1.machine.commands()
@@ -89,7 +88,7 @@ func TestRecovery(t *testing.T) {
 		for _, old := range lost {
 			n := c.addNode(old.id)
 			add(n, false)
-			for end := time.Now().Add(10 * time.Second); n.group.Applied() < n1.group.Applied(); time.Sleep(time.Millisecond) {
+			for end := time.Now().Add(testtier.Guard); n.group.Applied() < n1.group.Applied(); time.Sleep(time.Millisecond) {
 				members, err := n.group.Members()
 				for _, m := range members {
 					if m.Voter && m.ID != n1.id && !slices.ContainsFunc(lost[:slices.Index(lost, old)], func(x *testNode) bool { return x.id == m.ID }) {

@@ -71,7 +71,7 @@ func (g *Group) succeed(leader cluster.NodeID) {
 	begun := time.Now()
 	for ; turn < successionTurns*len(voters); turn += len(voters) {
 		select {
-		case <-time.After(time.Until(begun.Add(time.Duration(turn) * successionStep))):
+		case <-g.cfg.turnTimer(begun, turn):
 		case <-g.ctx.Done():
 			return
 		}
@@ -84,6 +84,11 @@ func (g *Group) succeed(leader cluster.NodeID) {
 			g.trans.stand()
 		}
 	}
+}
+
+// turnTimer fires when a turn to stand for election has come.
+func turnTimer(begun time.Time, turn int) <-chan time.Time {
+	return time.After(time.Until(begun.Add(time.Duration(turn) * successionStep)))
 }
 
 // refuses reports whether a member's node refuses connections: it is there, and

@@ -5,87 +5,76 @@ import (
 	"maps"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/hawserfs/hawser/cluster"
 )
 
-// patient is a cluster whose timers would take ten seconds to notice anything.
-func patient(t *testing.T, change ...func(*Config)) (c *testCluster, leader *testNode) {
-	c = newCluster(t, 3, func(cfg *Config) {
-		cfg.HeartbeatTimeout = 10 * time.Second
-		for _, do := range change {
-			do(cfg)
+// TestSuccession: the leader's process ends, and another node leads without
+// waiting for a heartbeat timeout.
+func TestSuccession(t *testing.T) {
+	// start returns a cluster in which a turn comes when the test closes its channel.
+	start := func(t *testing.T) (*testCluster, *testNode, lossyDisks, map[int]chan time.Time) {
+		disks, turns := lossyDisks{}, map[int]chan time.Time{0: make(chan time.Time), 1: make(chan time.Time)}
+		c, leader := patient(t, disks.use, func(cfg *Config) {
+			cfg.idlePause = time.Hour // the leader must not learn of a newer term
+			cfg.turnTimer = func(_ time.Time, turn int) <-chan time.Time { return turns[turn] }
+		})
+		return c, leader, disks, turns
+	}
+	expect := func(c *testCluster, want *testNode) {
+		if got := c.leader(); got != want {
+			c.t.Fatalf("%s leads, want %s", got.id, want.id)
 		}
+		c.propose(want, "c=1")
+		c.settle()
+	}
+	t.Run("all have what was committed", func(t *testing.T) {
+		c, leader, _, turns := start(t)
+		f := c.followers() // by name, as the group's members
+		c.kill(leader)
+		close(turns[0])
+		expect(c, f[0])
 	})
-	c.nodes[1].group.trans.stand()
-	leader = c.leader()
-	c.propose(leader, "a=1")
-	c.settle() // each follower has heard of the leader
-	return c, leader
+	t.Run("the member that stands first lacks some of it", func(t *testing.T) {
+		c, leader, disks, turns := start(t)
+		f, term := c.followers(), leader.group.Stats().Term
+		disks[f[0].id].set(false, true)
+		c.propose(leader, "b=1")
+		c.kill(leader)
+		close(turns[0])
+		soon(t, "the first member does not stand", func() bool { return f[1].group.Stats().Term > term })
+		disks[f[0].id].set(false, false)
+		close(turns[1])
+		expect(c, f[1])
+	})
+	t.Run("they were asked for a vote before they noticed", func(t *testing.T) {
+		c, leader, _, turns := start(t)
+		f, term := c.followers(), leader.group.Stats().Term
+		for k, voter := range f {
+			if err := f[1-k].askVote(voter, term+1); err != nil {
+				t.Fatal(err)
+			}
+			if id, ok := voter.group.Leader(); ok {
+				t.Fatalf("%s still takes %s for the leader", voter.id, id)
+			}
+		}
+		c.kill(leader)
+		close(turns[0])
+		expect(c, f[0])
+	})
 }
 
-// TestSuccession: the leader's process ends, and another one leads long before the
-// followers' timers say anything.
-func TestSuccession(t *testing.T) {
-	for _, x := range []struct {
-		name string
-		// end ends the leader's process. lacks is who can't be the next one, and mend what makes it well.
-		end func(t *testing.T) (c *testCluster, lacks cluster.NodeID, mend func())
-	}{
-		{"all have what was committed", func(t *testing.T) (*testCluster, cluster.NodeID, func()) {
-			c, leader := patient(t)
-			c.kill(leader)
-			return c, "", func() {}
-		}},
-		{"the member that stands first lacks some of it", func(t *testing.T) (*testCluster, cluster.NodeID, func()) {
-			disks := map[cluster.NodeID]*lossyDisk{}
-			c, leader := patient(t, func(cfg *Config) {
-				d := newLossyDisk()
-				disks[cfg.Self] = d
-				cfg.openDisk = d.open
-			})
-			first := c.followers()[0].id // by name, as the group's members
-			disks[first].set(false, true)
-			c.propose(leader, "b=1")
-			c.kill(leader)
-			return c, first, func() { disks[first].set(false, false) }
-		}},
-		{"they were asked for a vote before they noticed", func(t *testing.T) (*testCluster, cluster.NodeID, func()) {
-			c, leader := patient(t)
-			f := c.followers()
-			for k, voter := range f {
-				if err := f[1-k].askVote(voter, leader.group.Stats().Term+1); err != nil {
-					t.Fatal(err)
-				}
-				if id, ok := voter.group.Leader(); ok {
-					t.Fatalf("%s still takes %s for the leader", voter.id, id)
-				}
+func TestTurnsAreOneStepApart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		begun := time.Now()
+		for turn := range 3 {
+			if got := (<-turnTimer(begun, turn)).Sub(begun); got != time.Duration(turn)*successionStep {
+				t.Errorf("turn %d came after %v", turn, got)
 			}
-			c.kill(leader)
-			return c, "", func() {}
-		}},
-	} {
-		t.Run(x.name, func(t *testing.T) {
-			// On a busy machine two may stand at once. Then the timers decide.
-			for range 3 {
-				c, lacks, mend := x.end(t)
-				next := c.leaderWithin(5 * time.Second) // the timers take ten at least
-				if next == nil {
-					continue
-				}
-				if next.id == lacks {
-					t.Errorf("%s leads, and lacks what was committed", lacks)
-				}
-				mend()
-				c.propose(next, "c=1")
-				c.settle()
-				return
-			}
-			t.Error("nobody leads before the timers say so")
-		})
-	}
+		}
+	})
 }
 
 // askVote asks another node for its vote, with an empty log, so that it is refused. The
@@ -114,13 +103,15 @@ func (n *testNode) hangUp() {
 
 // TestNoSuccession: a leader that is there stays, whatever happens to connections.
 func TestNoSuccession(t *testing.T) {
-	c, leader := patient(t)
+	c, leader := patient(t, func(cfg *Config) { cfg.turnTimer = turnTimer })
 	term := leader.group.Stats().Term
 	for range 5 {
 		for _, f := range c.followers() {
 			f.hangUp()
+			soon(t, "the leader is still being probed", func() bool { return !f.group.succeeding.Load() })
 		}
-		time.Sleep(100 * time.Millisecond)
+		c.propose(leader, "a=1")
+		c.settle() // over new connections
 	}
 	c.propose(c.followers()[0], "b=1")
 	if now := leader.group.Stats().Term; now != term || !leader.group.IsLeader() {

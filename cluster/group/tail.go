@@ -87,7 +87,9 @@ type tailLog struct {
 	leads  atomic.Pointer[func() bool]   // whether this member leads; nil: it does not
 	down   atomic.Pointer[chan struct{}] // closed while writing fails
 
-	disk sync.Mutex // held while the disk log is changed; before mu
+	// disk is a lock, held while the disk log is changed and taken before mu. It is
+	// a channel because testing/synctest does not see a wait for a mutex.
+	disk chan struct{}
 
 	mu      sync.Mutex
 	changed sync.Cond // synced, room, err or ending have changed
@@ -109,7 +111,7 @@ func newTailLog(disk diskLog) (*tailLog, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &tailLog{diskLog: disk, wake: make(chan struct{}, 1), stop: make(chan struct{}), stopped: make(chan struct{})}
+	t := &tailLog{diskLog: disk, disk: make(chan struct{}, 1), wake: make(chan struct{}, 1), stop: make(chan struct{}), stopped: make(chan struct{})}
 	t.changed.L = &t.mu
 	t.synced.Store(last)
 	up := make(chan struct{})
@@ -196,8 +198,8 @@ func (t *tailLog) pace() {
 
 // settle writes the tail, and more entries behind it.
 func (t *tailLog) settle(more []*raft.Log) error {
-	t.disk.Lock()
-	defer t.disk.Unlock()
+	t.disk <- struct{}{}
+	defer func() { <-t.disk }()
 	return t.settleLocked(more)
 }
 
@@ -354,8 +356,8 @@ func (t *tailLog) GetLog(index uint64, l *raft.Log) error {
 
 // DeleteRange removes entries at the log's head or end.
 func (t *tailLog) DeleteRange(low, high uint64) error {
-	t.disk.Lock()
-	defer t.disk.Unlock()
+	t.disk <- struct{}{}
+	defer func() { <-t.disk }()
 	if first, _ := t.bounds(); first > 0 && high >= first {
 		if err := t.settleLocked(nil); err != nil {
 			return err

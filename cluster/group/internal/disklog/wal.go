@@ -68,7 +68,9 @@ func (w *WAL) load(logDir string) error {
 	}
 	var table types.PersistentState
 	err := w.metaFile.guard(func() (err error) {
-		table, err = w.meta.Load(w.dir)
+		if table, err = w.meta.Load(w.dir); errors.Is(err, types.ErrCorrupt) {
+			err = fmt.Errorf("%w: %s: %w", ErrCorrupt, w.metaFile.path, err)
+		}
 		return err
 	})
 	if err != nil {

@@ -5,11 +5,14 @@ import (
 	"testing"
 )
 
-func BenchmarkPropose(b *testing.B) {
+func BenchmarkPropose(b *testing.B)       { benchmarkPropose(b, LogWAL) }
+func BenchmarkProposeBoltDB(b *testing.B) { benchmarkPropose(b, LogBoltDB) }
+
+func benchmarkPropose(b *testing.B, kind LogStore) {
 	for _, from := range []string{"leader", "follower"} {
 		for _, callers := range []int{1, 16, 256} {
 			b.Run(fmt.Sprintf("%s/callers=%d", from, callers), func(b *testing.B) {
-				c := newCluster(b, 3, func(cfg *Config) { cfg.SegmentSize = 16 << 20 })
+				c := newCluster(b, 3, func(cfg *Config) { cfg.Log, cfg.SegmentSize = kind, 16<<20 })
 				n := c.leader()
 				if from == "follower" {
 					n = c.followers()[0]

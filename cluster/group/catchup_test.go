@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/hawserfs/hawser/cluster"
 )
 
 func noError(t testing.TB, err error) {
@@ -154,7 +156,7 @@ func TestOnlyVoterWithCorruptLog(t *testing.T) {
 		c := newCluster(t, 1, func(cfg *Config) { change(cfg); withoutTimers(cfg) })
 		n := c.elect(c.nodes[0])
 		dir, kind := n.group.cfg.Dir, n.group.cfg.Log
-		c.propose(n, "flushed=1")
+		flushed := c.propose(n, "flushed=1")
 		noError(t, n.group.Snapshot())
 		c.kill(n)
 		n.corruptLog(t, "flushed=1")
@@ -165,6 +167,15 @@ func TestOnlyVoterWithCorruptLog(t *testing.T) {
 		}
 		c.kill(n)
 		n.corruptLog(t, "corrupt=1")
+		n.corruptLog(t, "after=1")
+		var salvaged cluster.Entry
+		err := ReadLog(dir, kind, flushed+1, func(entries []cluster.Entry) error {
+			salvaged = entries[len(entries)-1]
+			return nil
+		})
+		if last, _, _ := LastLog(dir, kind); !errors.Is(err, errLogCorrupt) || string(salvaged.Command) != "before=1" || last != salvaged.Index {
+			t.Fatalf("salvaged up to %q at %d of %d: %v", salvaged.Command, salvaged.Index, last, err)
+		}
 		for range 2 {
 			if err := c.tryStart(n); !errors.Is(err, errLogCorrupt) || !strings.Contains(err.Error(), "hawser recover") {
 				t.Fatalf("start: %v", err)

@@ -42,6 +42,7 @@ type Group struct {
 	voters  voterCalls
 
 	succeeding atomic.Bool // a leader that may have ended is looked at
+	endedAgain atomic.Bool // another of its connections ended meanwhile
 
 	room      *semaphore.Weighted // bytes of commands under way
 	proposals sync.WaitGroup      // futures of Raft's that are waited for

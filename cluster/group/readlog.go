@@ -15,8 +15,8 @@ import (
 // readBatch is how many entries ReadLog hands over at a time.
 const readBatch = 256
 
-// LastLog returns the last entry's index and term in the log of a stopped
-// member whose folder is dir; 0 for an empty log.
+// LastLog returns the index and term of the last intact entry in the log of a
+// stopped member whose folder is dir; 0 for an empty log.
 func LastLog(dir string, kind LogStore) (index, term uint64, err error) {
 	s, err := openStopped(dir, kind)
 	if err != nil {
@@ -27,7 +27,10 @@ func LastLog(dir string, kind LogStore) (index, term uint64, err error) {
 		return 0, 0, err
 	}
 	var l raft.Log
-	if err := s.GetLog(index, &l); err != nil {
+	for err = s.GetLog(index, &l); errors.Is(err, errLogCorrupt) && index > s.first.Load(); err = s.GetLog(index, &l) {
+		index--
+	}
+	if err != nil {
 		return 0, 0, err
 	}
 	return index, l.Term, nil
@@ -57,6 +60,9 @@ func ReadLog(dir string, kind LogStore, from uint64, fn func([]cluster.Entry) er
 	for i := from; i <= last; i++ {
 		var l raft.Log
 		if err := s.GetLog(i, &l); err != nil {
+			if len(batch) > 0 { // salvage the entries before the damage
+				err = errors.Join(err, fn(batch))
+			}
 			return err
 		}
 		if l.Type == raft.LogCommand {

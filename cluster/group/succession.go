@@ -45,38 +45,44 @@ func (g *Group) ended(from cluster.NodeID) {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	g.endedAgain.Store(true)
 	if g.closed || !g.succeeding.CompareAndSwap(false, true) {
 		return
 	}
+	g.endedAgain.Store(false)
 	g.wg.Add(1)
 	go func() {
 		defer g.wg.Done()
-		defer g.succeeding.Store(false)
-		g.succeed(from)
+		gone := g.succeed(from)
+		g.succeeding.Store(false)
+		if !gone && g.endedAgain.Load() { // it may have ended just after it answered
+			g.ended(from)
+		}
 	}()
 }
 
 // succeed stands for election if the leader's process has ended, whenever it is this
-// member's turn, until another leader is there.
-func (g *Group) succeed(leader cluster.NodeID) {
+// member's turn, until another leader is there. It reports whether it found the
+// process ended.
+func (g *Group) succeed(leader cluster.NodeID) bool {
 	members, err := g.Members()
 	if err != nil {
-		return
+		return false
 	}
 	voters := slices.DeleteFunc(members, func(m Member) bool { return !m.Voter || m.ID == leader })
 	turn := slices.IndexFunc(voters, func(m Member) bool { return m.ID == g.cfg.Self })
 	if turn < 0 || g.votes.mayVote() != nil || !g.refuses(leader) {
-		return
+		return false
 	}
 	begun := time.Now()
 	for ; turn < successionTurns*len(voters); turn += len(voters) {
 		select {
 		case <-g.cfg.turnTimer(begun, turn):
 		case <-g.ctx.Done():
-			return
+			return true
 		}
 		if now, ok := g.Leader(); ok && now != leader {
-			return
+			return true
 		}
 		// A candidate's election has a time of its own.
 		if g.raft.State() == raft.Follower {
@@ -84,6 +90,7 @@ func (g *Group) succeed(leader cluster.NodeID) {
 			g.trans.stand()
 		}
 	}
+	return true
 }
 
 // turnTimer fires when a turn to stand for election has come.

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 // TestSuccession: the leader's process ends, and another node leads without
@@ -21,6 +23,10 @@ func TestSuccession(t *testing.T) {
 			cfg.idlePause = time.Hour // the leader must not learn of a newer term
 			cfg.turnTimer = func(_ time.Time, turn int) <-chan time.Time { return turns[turn] }
 		})
+		for _, f := range c.followers() { // in place of the connection for heartbeats
+			_, err := leader.group.layer.Dial(raft.ServerAddress(f.id), testtier.Guard)
+			noError(t, err)
+		}
 		return c, leader, disks, turns
 	}
 	expect := func(c *testCluster, want *testNode) {

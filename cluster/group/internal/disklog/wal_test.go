@@ -1,6 +1,7 @@
 package disklog
 
 import (
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"os"
@@ -74,6 +75,21 @@ func TestMissingSegment(t *testing.T) {
 		t.Fatalf("got %v and term %d, want ErrCorrupt and term 2", err, w.LastTerm())
 	}
 	must(t, errors.Join(w.DeleteRange(1, 3), appending(1, 1, 2).run(w)))
+}
+
+// TestGoldenSideFiles pins the formats of the files that raft-wal does not have.
+func TestGoldenSideFiles(t *testing.T) {
+	dir := memoryDir(t)
+	mark, err := hex.DecodeString("0100000000000000f40100000000000003000000000000002666b997")
+	must(t, err)
+	image{"wal/synced": mark, "incomplete.json": []byte(`{"reason":"r","index":600,"term":3}`)}.restore(t, dir)
+	w, err := OpenWAL(dir, testSegment)
+	must(t, err)
+	defer w.Close()
+	loss, err := ReadLoss(dir)
+	if err != nil || *loss != (Loss{"r", 600, 3}) || w.mark != (watermark{1, 500, 3}) {
+		t.Fatalf("got %+v and %+v, %v", loss, w.mark, err)
+	}
 }
 
 // BenchmarkAppend compares the stores, and the library that WAL replaces.

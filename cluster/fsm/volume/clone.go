@@ -61,7 +61,8 @@ func applyClone(tx *fsm.Tx, _ *fsm.Envelope, c *Clone, dst []byte) ([]byte, clus
 			break
 		}
 	}
-	return written(tx, &to, 0, c.KillPriv, AttrResult{More: done < length, Done: c.Base + done}, dst)
+	mode := ClearSetID(to.Mode, c.KillPriv, c.KillSetGID)
+	return written(tx, &to, 0, mode, AttrResult{More: done < length, Done: c.Base + done}, dst)
 }
 
 // sourceExtents returns the extents of ino in [off, end), cut to it, as many

@@ -75,6 +75,9 @@ type Create struct {
 	// opened only if its mode allows Open.Access and no open conflicts
 	// (ESHARE); then nothing of it is changed.
 	Open *State
+	// Level2 selects the rules of feature level 2: only the creator can repeat an
+	// exclusive create, and a truncation clears set-group-id as in SetAttr.
+	Level2 bool
 }
 
 // A CreateResult is what Create returns.
@@ -137,6 +140,10 @@ type SetAttr struct {
 	// Open says that the change of size comes through a file open for writing,
 	// so that the mode bits are not asked again.
 	Open bool
+	// Level2 selects the rules of feature level 2: a change of size or ownership by a
+	// user outside the file's group always clears set-group-id, and Open also
+	// permits setting the modification time to now together with the size.
+	Level2 bool
 }
 
 // SetClass changes a directory's class (owner or root only). A regular file's
@@ -185,6 +192,9 @@ type CommitExtents struct {
 	KillPriv bool
 	Blobs    []NewBlob
 	Extents  []NewExtent // in order; later ones cover earlier ones
+	// KillSetGID clears set-group-id even without group execute permission, as a
+	// write by a user outside the file's group does. It needs feature level 2.
+	KillSetGID bool
 }
 
 // Relocate moves bytes of files to other places without changing what a reader
@@ -228,10 +238,11 @@ type RelocateResult struct {
 // Extend, makes the file at least Off+Len long (ALLOCATE). It frees at most
 // MaxPunch extents, the last ones of the range, and says whether more remain.
 type Punch struct {
-	Ino      cluster.Ino
-	Off, Len uint64
-	Extend   bool
-	KillPriv bool // as in CommitExtents
+	Ino        cluster.Ino
+	Off, Len   uint64
+	Extend     bool
+	KillPriv   bool // as in CommitExtents
+	KillSetGID bool // as in CommitExtents
 }
 
 // Clone makes [DstOff, DstOff+Len) of Dst share the data of [SrcOff,
@@ -244,7 +255,8 @@ type Clone struct {
 	KillPriv       bool // as in CommitExtents
 	// Base is what earlier steps of the same operation have cloned: the
 	// result's Done counts it, too.
-	Base uint64
+	Base       uint64
+	KillSetGID bool // as in CommitExtents
 }
 
 // A LockOwner names who holds a byte-range lock, across front-ends and their

@@ -52,7 +52,7 @@ func applyCommit(tx *fsm.Tx, env *fsm.Envelope, c *CommitExtents, dst []byte) ([
 			break
 		}
 	}
-	return written(tx, &n, c.Mtime, c.KillPriv, AttrResult{}, dst)
+	return written(tx, &n, c.Mtime, ClearSetID(n.Mode, c.KillPriv, c.KillSetGID), AttrResult{}, dst)
 }
 
 // checkNewBlob says whether a blob may become visible. ERETRY makes the
@@ -136,14 +136,12 @@ func loadFile(tx *fsm.Tx, ino cluster.Ino) (inode, cluster.Errno) {
 
 // written stores n after a change of its data and appends the result r with
 // its attributes.
-func written(tx *fsm.Tx, n *inode, mtime cluster.Time, kill bool, r AttrResult, dst []byte) ([]byte, cluster.Errno) {
+func written(tx *fsm.Tx, n *inode, mtime cluster.Time, mode uint32, r AttrResult, dst []byte) ([]byte, cluster.Errno) {
 	n.modify(tx)
 	if mtime != 0 {
 		n.Mtime = mtime
 	}
-	if kill {
-		n.Mode = KillPriv(n.Mode)
-	}
+	n.Mode = mode
 	storeInode(tx, n)
 	r.Attr = n.Attr
 	return r.AppendTo(dst), cluster.OK

@@ -91,7 +91,7 @@ func createExisting(tx *fsm.Tx, c *Create, dir *inode, e *Dirent, dst []byte) ([
 	n := mustInode(tx, e)
 	res := CreateResult{Dir: cluster.ChangeInfo{Before: dir.Change, After: dir.Change}}
 	if c.How == Exclusive {
-		if n.Type != cluster.TypeRegular || !n.Exclusive || n.Verifier != c.Verifier {
+		if n.Type != cluster.TypeRegular || !n.Exclusive || n.Verifier != c.Verifier || c.Level2 && n.UID != c.Owner() {
 			return dst, cluster.EEXIST
 		}
 		// The same request once more: it gets what it got.
@@ -120,15 +120,21 @@ func createExisting(tx *fsm.Tx, c *Create, dir *inode, e *Dirent, dst []byte) ([
 		if errno := truncate(tx, &n.Attr, 0); errno != cluster.OK {
 			return dst, errno
 		}
-		if !c.Cred.Root() {
-			n.Mode = KillPriv(n.Mode)
-		}
+		n.Mode = ClearSetID(n.Mode, !c.Cred.Root(), c.Level2 && !inGroup(&c.Cred, n.GID))
 		n.modify(tx)
 		storeInode(tx, &n)
 		res.Set = cluster.SetSize
 	}
 	res.Attr = n.Attr
 	return res.AppendTo(dst), cluster.OK
+}
+
+// Owner returns the user who owns what c creates.
+func (c *Create) Owner() uint32 {
+	if c.Cred.Root() && c.Attr.Mask&cluster.SetUID != 0 {
+		return c.Attr.UID
+	}
+	return c.Cred.UID
 }
 
 // open records c's open of a file that exists. made: by c itself, whose user

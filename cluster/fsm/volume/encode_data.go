@@ -14,6 +14,24 @@ const (
 	minBlobID    = 8
 )
 
+// appendFlags appends two flags in one byte. Without the second, that is the
+// encoding of a bool, which feature level 1 has in its place.
+func appendFlags(dst []byte, first, second bool) []byte {
+	dst = codec.AppendBool(dst, first)
+	if second {
+		dst[len(dst)-1] |= 2
+	}
+	return dst
+}
+
+func decodeFlags(d *codec.Dec) (first, second bool) {
+	b := d.Uint8()
+	if b > 3 {
+		d.Fail()
+	}
+	return b&1 != 0, b&2 != 0
+}
+
 func appendNewBlobs(dst []byte, blobs []NewBlob) []byte {
 	dst = codec.AppendUvarint(dst, uint64(len(blobs)))
 	for i := range blobs {
@@ -41,7 +59,7 @@ func (CommitExtents) Kind() fsm.Kind { return KindCommitExtents }
 func (c CommitExtents) AppendTo(dst []byte) []byte {
 	dst = codec.AppendUvarint(dst, uint64(c.Ino))
 	dst = codec.AppendUint64(dst, uint64(c.Mtime))
-	dst = codec.AppendBool(dst, c.KillPriv)
+	dst = appendFlags(dst, c.KillPriv, c.KillSetGID)
 	dst = appendNewBlobs(dst, c.Blobs)
 	dst = codec.AppendUvarint(dst, uint64(len(c.Extents)))
 	for i := range c.Extents {
@@ -62,7 +80,7 @@ func (c CommitExtents) AppendTo(dst []byte) []byte {
 func (c *CommitExtents) decode(d *codec.Dec) {
 	c.Ino = cluster.Ino(d.Uvarint())
 	c.Mtime = cluster.Time(d.Uint64())
-	c.KillPriv = d.Bool()
+	c.KillPriv, c.KillSetGID = decodeFlags(d)
 	c.Blobs = decodeNewBlobs(d)
 	if n := d.Count(minNewExtent); n > 0 {
 		c.Extents = make([]NewExtent, n)
@@ -87,7 +105,7 @@ func (c Punch) AppendTo(dst []byte) []byte {
 	dst = codec.AppendUvarint(dst, c.Off)
 	dst = codec.AppendUvarint(dst, c.Len)
 	dst = codec.AppendBool(dst, c.Extend)
-	return codec.AppendBool(dst, c.KillPriv)
+	return appendFlags(dst, c.KillPriv, c.KillSetGID)
 }
 
 func (c *Punch) decode(d *codec.Dec) {
@@ -95,13 +113,14 @@ func (c *Punch) decode(d *codec.Dec) {
 	c.Off = d.Uvarint()
 	c.Len = d.Uvarint()
 	c.Extend = d.Bool()
-	c.KillPriv = d.Bool()
+	c.KillPriv, c.KillSetGID = decodeFlags(d)
 }
 
 // The flags of an encoded Clone.
 const (
-	cloneKillPriv byte = 1
-	cloneBase     byte = 2 // Base follows
+	cloneKillPriv   byte = 1
+	cloneBase       byte = 2 // Base follows
+	cloneKillSetGID byte = 4
 )
 
 // Kind returns KindClone.
@@ -118,6 +137,9 @@ func (c Clone) AppendTo(dst []byte) []byte {
 	if c.KillPriv {
 		flags |= cloneKillPriv
 	}
+	if c.KillSetGID {
+		flags |= cloneKillSetGID
+	}
 	if c.Base == 0 {
 		return append(dst, flags)
 	}
@@ -132,10 +154,11 @@ func (c *Clone) decode(d *codec.Dec) {
 	c.Len = d.Uvarint()
 	flags := d.Uint8()
 	c.KillPriv = flags&cloneKillPriv != 0
+	c.KillSetGID = flags&cloneKillSetGID != 0
 	if flags&cloneBase != 0 {
 		c.Base = d.Uvarint()
 	}
-	if flags&^(cloneKillPriv|cloneBase) != 0 {
+	if flags&^(cloneKillPriv|cloneBase|cloneKillSetGID) != 0 {
 		d.Fail()
 	}
 }

@@ -25,6 +25,9 @@ func (c *Format) decode(d *codec.Dec) {
 // createOpen in an encoded CreateHow says that Create has an Open, at its end.
 const createOpen byte = 0x80
 
+// createLevel2 in an encoded CreateHow is Create.Level2.
+const createLevel2 byte = 0x40
+
 // Kind returns KindCreate.
 func (Create) Kind() fsm.Kind { return KindCreate }
 
@@ -33,10 +36,13 @@ func (c Create) AppendTo(dst []byte) []byte {
 	dst = appendCred(dst, &c.Cred)
 	dst = codec.AppendUvarint(dst, uint64(c.Dir))
 	dst = codec.AppendString(dst, c.Name)
-	c.How &^= CreateHow(createOpen) // means nothing
+	c.How &^= CreateHow(createOpen | createLevel2) // means nothing
 	how := byte(c.How)
 	if c.Open != nil {
 		how |= createOpen
+	}
+	if c.Level2 {
+		how |= createLevel2
 	}
 	dst = append(dst, byte(c.Type), how)
 	if c.How == Exclusive {
@@ -63,7 +69,8 @@ func (c *Create) decode(d *codec.Dec) {
 	c.Name = d.String(maxString)
 	c.Type = cluster.FileType(d.Uint8())
 	how := d.Uint8()
-	if c.How = CreateHow(how &^ createOpen); c.How == Exclusive {
+	c.Level2 = how&createLevel2 != 0
+	if c.How = CreateHow(how &^ (createOpen | createLevel2)); c.How == Exclusive {
 		c.Verifier = d.Uint64()
 	}
 	decodeSetAttr(d, &c.Attr)
@@ -208,14 +215,14 @@ func (c SetAttr) AppendTo(dst []byte) []byte {
 	dst = appendCred(dst, &c.Cred)
 	dst = codec.AppendUvarint(dst, uint64(c.Ino))
 	dst = appendSetAttr(dst, &c.Attr)
-	return codec.AppendBool(dst, c.Open)
+	return appendFlags(dst, c.Open, c.Level2)
 }
 
 func (c *SetAttr) decode(d *codec.Dec) {
 	decodeCred(d, &c.Cred)
 	c.Ino = cluster.Ino(d.Uvarint())
 	decodeSetAttr(d, &c.Attr)
-	c.Open = d.Bool()
+	c.Open, c.Level2 = decodeFlags(d)
 }
 
 // Kind returns KindSetClass.

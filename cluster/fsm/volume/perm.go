@@ -59,3 +59,14 @@ func KillPriv(mode uint32) uint32 {
 	}
 	return mode
 }
+
+// ClearSetID returns mode as a command with the given KillPriv and KillSetGID leaves it.
+func ClearSetID(mode uint32, killPriv, killSetGID bool) uint32 {
+	if killPriv {
+		mode = KillPriv(mode)
+	}
+	if killSetGID {
+		mode &^= cluster.ModeSetGID
+	}
+	return mode
+}

@@ -26,7 +26,7 @@ func applyPunch(tx *fsm.Tx, _ *fsm.Envelope, c *Punch, dst []byte) ([]byte, clus
 			return AttrResult{Attr: n.Attr}.AppendTo(dst), cluster.OK
 		}
 		n.Size = c.Off + c.Len
-		return written(tx, &n, 0, c.KillPriv, AttrResult{}, dst)
+		return written(tx, &n, 0, ClearSetID(n.Mode, c.KillPriv, c.KillSetGID), AttrResult{}, dst)
 	}
 	end := n.Size
 	if c.Off < end && c.Len < end-c.Off {
@@ -44,7 +44,7 @@ func applyPunch(tx *fsm.Tx, _ *fsm.Envelope, c *Punch, dst []byte) ([]byte, clus
 			return dst, errno
 		}
 	}
-	return written(tx, &n, 0, c.KillPriv, r, dst)
+	return written(tx, &n, 0, ClearSetID(n.Mode, c.KillPriv, c.KillSetGID), r, dst)
 }
 
 // truncate makes the file of a size bytes long: what lies behind is freed, so

@@ -51,6 +51,14 @@ func applySetAttr(tx *fsm.Tx, _ *fsm.Envelope, c *SetAttr, dst []byte) ([]byte, 
 	return AttrResult{Attr: n.Attr}.AppendTo(dst), cluster.OK
 }
 
+// Check returns the error with which c is refused for an object with attributes a, or OK.
+func (c *SetAttr) Check(a *cluster.Attr) cluster.Errno {
+	if errno := checkSetAttr(&c.Attr); errno != cluster.OK {
+		return errno
+	}
+	return c.allowed(a)
+}
+
 // allowed checks types and permissions, in the order of Linux.
 func (c *SetAttr) allowed(a *cluster.Attr) cluster.Errno {
 	set, cred := &c.Attr, &c.Cred
@@ -77,7 +85,11 @@ func (c *SetAttr) allowed(a *cluster.Attr) cluster.Errno {
 	if set.Mask&(cluster.SetMode|cluster.SetAtime|cluster.SetMtime) != 0 && !owner {
 		return cluster.EPERM
 	}
-	if set.Mask&(cluster.SetAtimeNow|cluster.SetMtimeNow) != 0 && !owner && !Allowed(a, cred, MayWrite) {
+	touch := cluster.SetAtimeNow | cluster.SetMtimeNow
+	if c.Level2 && c.Open && set.Mask&cluster.SetSize != 0 {
+		touch = cluster.SetAtimeNow // ftruncate(2) sets the size and the modification time
+	}
+	if set.Mask&touch != 0 && !owner && !Allowed(a, cred, MayWrite) {
 		return cluster.EACCES
 	}
 	return cluster.OK
@@ -87,6 +99,7 @@ func (c *SetAttr) allowed(a *cluster.Attr) cluster.Errno {
 func (c *SetAttr) apply(tx *fsm.Tx, n *inode) cluster.Errno {
 	set, cred := &c.Attr, &c.Cred
 	resized := false
+	outsider := c.Level2 && set.Mask&cluster.SetMode == 0 && !inGroup(cred, n.GID)
 	if set.Mask&cluster.SetSize != 0 {
 		resized = set.Size != n.Size
 		if errno := truncate(tx, &n.Attr, set.Size); errno != cluster.OK {
@@ -105,7 +118,7 @@ func (c *SetAttr) apply(tx *fsm.Tx, n *inode) cluster.Errno {
 			n.Mode &^= cluster.ModeSetGID
 		}
 	}
-	n.Mode = c.killed(n)
+	n.Mode = c.killed(n, outsider)
 	now := tx.Time()
 	if resized || set.Mask&cluster.SetMtimeNow != 0 {
 		n.Mtime = now
@@ -125,16 +138,17 @@ func (c *SetAttr) apply(tx *fsm.Tx, n *inode) cluster.Errno {
 
 // killed returns n's mode without what a change of owner or size takes from an
 // executable. A mode that root gives together with the owner stays.
-func (c *SetAttr) killed(n *inode) uint32 {
+// outsider: the user was not in the file's group before the change.
+func (c *SetAttr) killed(n *inode, outsider bool) uint32 {
 	mask := c.Attr.Mask
 	switch {
 	case n.Type == cluster.TypeDirectory:
 	case mask&(cluster.SetUID|cluster.SetGID) != 0:
 		if mask&cluster.SetMode == 0 || !c.Cred.Root() {
-			return KillPriv(n.Mode)
+			return ClearSetID(n.Mode, true, outsider)
 		}
 	case mask&cluster.SetSize != 0 && mask&cluster.SetMode == 0 && !c.Cred.Root():
-		return KillPriv(n.Mode)
+		return ClearSetID(n.Mode, true, outsider)
 	}
 	return n.Mode
 }

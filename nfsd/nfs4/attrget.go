@@ -19,6 +19,7 @@ type subject struct {
 	mountedOn vfs.Ino
 	fsid      vfs.FSID
 	space     vfs.Statfs
+	rdattrErr proto.Status
 }
 
 // subject makes the current file a subject for the attributes asked.
@@ -152,7 +153,7 @@ func (c *compound) encodeAttr(e *xdr.Encoder, n int, s *subject) {
 	case proto.AttrLeaseTime:
 		e.Uint32(uint32(c.p.cfg.Lease.Seconds()))
 	case proto.AttrRdattrError:
-		e.Uint32(uint32(proto.OK))
+		e.Uint32(uint32(s.rdattrErr))
 	case proto.AttrAclsupport:
 		e.Uint32(0)
 	case proto.AttrFilehandle:

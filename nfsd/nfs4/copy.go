@@ -60,6 +60,9 @@ func (c *compound) checkPair(p *pair) (srcSize uint64, st proto.Status) {
 	if p.n == 0 {
 		p.n = left
 	}
+	if p.n > cluster.MaxFileSize-p.dstOff {
+		return 0, proto.ErrFbig
+	}
 	if c.saved == c.cur && p.srcOff < p.dstOff+p.n && p.dstOff < p.srcOff+p.n {
 		return 0, proto.ErrInval
 	}

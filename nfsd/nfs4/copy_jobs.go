@@ -29,7 +29,8 @@ type copyJob struct {
 	srcOff   uint64
 	dstOff   uint64
 	n        uint64
-	uid, gid uint32 // who copies
+	uid, gid uint32   // who copies
+	gids     []uint32 // supplementary groups, which are not recorded
 
 	done   atomic.Uint64 // bytes
 	cancel context.CancelFunc

@@ -26,7 +26,7 @@ func (c *compound) offload(p *pair) (state.Stateid, proto.Status) {
 	j := &copyJob{
 		id:     c.p.state.NewOther(c.client, kindCopy, 0, nil, c.cur, c.newSalt()),
 		client: c.client.ID, src: c.saved, dst: c.cur, srcOff: p.srcOff, dstOff: p.dstOff, n: p.n,
-		uid: c.req.Cred().UID, gid: c.req.Cred().GID,
+		uid: c.req.Cred().UID, gid: c.req.Cred().GID, gids: slices.Clone(c.req.Cred().GIDs),
 	}
 	sid := state.Stateid{Seq: copySeq, Other: j.id}
 	if !c.p.copies.reserve(j, c.replay) {
@@ -189,7 +189,7 @@ func (p *Program) within(j *copyJob, do func(r *vfs.Request) error) (error, erro
 			if p.state.Client(j.client) == nil {
 				return nil, errNobody
 			}
-			r := vfs.NewRequest(j.ctx, vfs.Cred{UID: j.uid, GID: j.gid})
+			r := vfs.NewRequest(j.ctx, vfs.Cred{UID: j.uid, GID: j.gid, GIDs: j.gids})
 			r.Fresh()
 			return do(r), nil
 		}

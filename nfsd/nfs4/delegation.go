@@ -105,6 +105,8 @@ func (c *compound) mayDelegate(a *openArgs, f vfs.File, attr *vfs.Attr) (why uin
 		return proto.WNDResource, false
 	case a.claim == proto.ClaimDelegateCur, a.claim == proto.ClaimDelegCurFH:
 		return proto.WNDContention, false // the client is about to return one
+	case a.claim == proto.ClaimPrevious && c.mayAccess(f, a.access) != proto.OK:
+		return proto.WNDResource, false // a reclaim itself checks no permission
 	case c.replay, !c.mayNotify():
 		return proto.WNDResource, false
 	}

@@ -50,7 +50,7 @@ func (c *compound) checkRight(sid state.Stateid, f vfs.File, access uint32) prot
 		other, st := c.opened(sid, f, access)
 		switch {
 		case other:
-			return c.permitted(f, want)
+			return c.authorize(sid, f, access)
 		case st != proto.ErrOpenmode || access != proto.ShareAccessRead:
 			return st
 		}
@@ -79,6 +79,27 @@ func (c *compound) opened(sid state.Stateid, f vfs.File, access uint32) (other b
 		other, st = c.p.state.CheckIO(c.client, sid, f, access, uid)
 	}
 	return other, c.settle(st)
+}
+
+// authorize checks the permission of a user who is not known to have opened f for access.
+//
+// After a takeover no opener is known. The file's owner then passes whatever the mode
+// is, because it may have created the file read-only, and a user is checked only once.
+func (c *compound) authorize(sid state.Stateid, f vfs.File, access uint32) proto.Status {
+	st := c.mayAccess(f, access)
+	if !c.client.Loaded() {
+		return st
+	}
+	uid := c.req.Cred().UID
+	if st == proto.ErrAccess {
+		if a, err := c.fs.Getattr(&c.req, f); err != nil || a.UID == uid {
+			st = status(err)
+		}
+	}
+	if st == proto.OK {
+		c.p.state.Authorize(c.client, sid, f, access, uid)
+	}
+	return st
 }
 
 // denyStatus is the status for an error of Denied: denied, if that is what it says.
@@ -216,7 +237,7 @@ func (c *compound) applyAttrs(sid state.Stateid, a *change) (bitmap, proto.Statu
 			if st != proto.OK {
 				return bitmap{}, st
 			}
-			opened = !other
+			opened = !other || c.authorize(sid, c.cur, proto.ShareAccessWrite) == proto.OK
 		default:
 			if err := c.fs.Denied(&c.req, c.cur, vfs.StateID{}, vfs.AccessModify); err != nil {
 				return bitmap{}, denyStatus(err, proto.ErrLocked)

@@ -225,13 +225,9 @@ func (c *compound) findOrCreate(a *openArgs) (f vfs.File, attr vfs.Attr, change 
 		return f, attr, change, set, a.nameSt
 	case a.attrs.status != proto.OK:
 		return f, attr, change, set, a.attrs.status
-	case a.attrs.set.Mask&cluster.SetSize != 0 && !mustRecord(a) && !c.replay:
-		// A file that is there would be truncated although others deny writing: an open
-		// for writing is refused together with that.
-		if old, _, err := c.fs.Lookup(&c.req, c.cur, a.name); err == nil {
-			if err := c.fs.Denied(&c.req, old, vfs.StateID{}, vfs.AccessModify); err != nil {
-				return f, attr, change, set, denyStatus(err, proto.ErrShareDenied)
-			}
+	case !c.replay:
+		if st := c.checkCreate(a); st != proto.OK {
+			return f, attr, change, set, st
 		}
 	}
 	if st := c.undelegateName(c.cur, a.name, a.conflict()); st != proto.OK {
@@ -240,7 +236,7 @@ func (c *compound) findOrCreate(a *openArgs) (f vfs.File, attr vfs.Attr, change 
 	args := vfs.CreateArgs{
 		Type: cluster.TypeRegular, How: createHow[a.mode], Verifier: c.exclusive(a), Attr: a.attrs.set,
 	}
-	if mustRecord(a) {
+	if mustRecord(a) || a.truncates() { // Create then checks the open before it truncates
 		a.other = c.p.state.NewOther(c.client, state.KindCreate, a.access, a.owner, vfs.File{}, c.newSalt())
 		a.recorded = true
 		args.Open = &vfs.State{
@@ -262,13 +258,61 @@ func (c *compound) findOrCreate(a *openArgs) (f vfs.File, attr vfs.Attr, change 
 	if a.recorded && c.replay {
 		a.recorded = c.isRecorded(made.File, a.other)
 	}
-	if st = openable(made.Attr.Type); st == proto.OK && !made.Created {
+	// Create has checked the permission for an open that it recorded, and the creator
+	// needs none. A stored result, however, may be that of another user's request.
+	checked := (made.Created || args.Open != nil) && (!c.replay || made.Attr.UID == c.req.Cred().UID)
+	if st = openable(made.Attr.Type); st == proto.OK && !checked {
 		st = c.mayAccess(made.File, a.access)
 	}
 	if st != proto.OK && a.recorded {
 		c.dropState(made.File, a.other, a.deny != 0)
 	}
 	return made.File, made.Attr, made.Dir, a.attrs.done(made.Set), st
+}
+
+// checkCreate makes the checks that Create cannot, before it creates or truncates the
+// file: those against the client's limit and against opens that are not replicated.
+func (c *compound) checkCreate(a *openArgs) proto.Status {
+	m := c.p.state
+	full := m.Full(c.client)
+	if !full && (!a.truncates() || a.access&proto.ShareAccessWrite != 0 && a.deny == 0) {
+		return proto.OK
+	}
+	f, _, err := c.fs.Lookup(&c.req, c.cur, a.name)
+	switch {
+	case errno(err) == cluster.ENOENT && full:
+		return proto.ErrDelay
+	case errno(err) == cluster.ENOENT:
+		return proto.OK
+	case err != nil:
+		return status(err)
+	case !a.truncates():
+		return proto.OK
+	case a.access&proto.ShareAccessWrite == 0:
+		if err := c.fs.Denied(&c.req, f, vfs.StateID{}, vfs.AccessModify); err != nil {
+			return denyStatus(err, proto.ErrShareDenied)
+		}
+	}
+	args := state.OpenArgs{Owner: a.owner, File: f, Access: a.access, Deny: a.deny}
+	_, _, st := m.PlanOpen(c.client, &args)
+	if st == proto.ErrShareDenied && c.expireHolders(f) {
+		_, _, st = m.PlanOpen(c.client, &args)
+	}
+	return st
+}
+
+// truncates reports whether the open empties a file that exists.
+func (a *openArgs) truncates() bool {
+	return a.mode == proto.Unchecked && a.attrs.set.Mask&cluster.SetSize != 0 && a.attrs.set.Size == 0
+}
+
+// expireHolders expires the clients here that have f open and whose lease has ended.
+// It reports whether there were any.
+func (c *compound) expireHolders(f vfs.File) bool {
+	gone := c.p.state.ExpireHolders(f, c.p.cfg.Now())
+	c.p.expired(gone)
+	c.p.release(c.call.Context(), gone)
+	return len(gone) > 0
 }
 
 // isRecorded reports whether the open is there that was recorded as its file was found or
@@ -371,10 +415,8 @@ func (c *compound) holdAs(a *state.OpenArgs, reclaim bool) (o state.Opened, st p
 		if st != proto.ErrShareDenied || try > 0 {
 			return o, st
 		}
-		gone := m.ExpireHolders(a.File, c.p.cfg.Now())
-		c.p.expired(gone)
-		c.p.release(c.call.Context(), gone)
-		if !c.yieldFile(a.File, a.Access, a.Deny) && len(gone) == 0 {
+		expired := c.expireHolders(a.File)
+		if !c.yieldFile(a.File, a.Access, a.Deny) && !expired {
 			return o, st
 		}
 	}

@@ -33,6 +33,17 @@ func (c *compound) readdir() proto.Status {
 	if room < c.e.Len()-start {
 		return proto.ErrToosmall
 	}
+	// Handles and attributes need search permission, as LOOKUP does.
+	denied := proto.OK
+	if asked.without(ofListing).any() {
+		switch denied = c.permitted(c.cur, vfs.AccessLookup); denied {
+		case proto.OK:
+		case proto.ErrAccess:
+			asked = asked.and(ofListing)
+		default:
+			return denied
+		}
+	}
 	var fsids fsidCache
 	fits, n := true, 0
 	failed := proto.OK
@@ -42,7 +53,7 @@ func (c *compound) readdir() proto.Status {
 		c.e.Bool(true)
 		c.e.Uint64(d.Cookie)
 		c.e.String(d.Name)
-		failed = c.entryAttrs(asked, d, &fsids)
+		failed = c.entryAttrs(asked, d, &fsids, denied)
 		if failed != proto.OK {
 			return false
 		}
@@ -67,9 +78,16 @@ func (c *compound) readdir() proto.Status {
 	return proto.OK
 }
 
-// entryAttrs appends the attributes of an entry.
-func (c *compound) entryAttrs(asked bitmap, d *vfs.Dirent, fsids *fsidCache) proto.Status {
-	s := subject{file: d.File, attr: d.Attr, ftype: d.Type, mountedOn: d.MountedOn}
+// ofListing are the attributes that read permission on the directory alone reveals.
+var ofListing = ofEntry.without(attrSet(proto.AttrFilehandle))
+
+// entryAttrs appends the attributes of an entry. denied says why others were left
+// out; without rdattr_error to report it in, the READDIR fails (RFC 8881 §18.23.3).
+func (c *compound) entryAttrs(asked bitmap, d *vfs.Dirent, fsids *fsidCache, denied proto.Status) proto.Status {
+	if denied != proto.OK && !asked.has(proto.AttrRdattrError) {
+		return denied
+	}
+	s := subject{file: d.File, attr: d.Attr, ftype: d.Type, mountedOn: d.MountedOn, rdattrErr: denied}
 	if asked.has(proto.AttrFsid) {
 		var st proto.Status
 		if s.fsid, st = fsids.get(c, d.File); st != proto.OK {

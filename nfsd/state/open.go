@@ -27,8 +27,7 @@ type Open struct {
 	with, without uint32 // access and deny
 	before        []earlier
 	unconfirmed   bool // NFSv4.0: OPEN_CONFIRM has not come
-	uid           uint32
-	user          userKind
+	users         grants
 	// Its client was taken over, and what it had open only for reading is not
 	// known here before it is used: that may be part of this open.
 	inherits bool
@@ -38,22 +37,11 @@ type Open struct {
 	next, prev *Open // of the same file, under the shard's lock
 }
 
-// A userKind says whether an open's uid is who opened it.
-type userKind uint8
-
-const (
-	userUnknown userKind = iota // it was opened before a take-over: whoever uses it first
-	userOne
-	userMany // several have: who, is not remembered
-)
-
-// uses notes that a user has opened o. c.mu is held.
-func (o *Open) uses(uid uint32) {
-	switch {
-	case o.user == userUnknown:
-		o.uid, o.user = uid, userOne
-	case o.uid != uid:
-		o.user = userMany
+// grant gives the user of an OPEN its access. A reclaim is not checked for
+// permission, so it grants nothing. c.mu is held.
+func (o *Open) grant(a *OpenArgs) {
+	if !a.Reclaim {
+		o.users.add(a.UID, a.Access)
 	}
 }
 
@@ -103,6 +91,13 @@ func (m *Manager) HasOpen(c *Client, owner []byte, f vfs.File) bool {
 	defer c.mu.Unlock()
 	o, _ := m.opener(c, owner, f)
 	return o != nil
+}
+
+// Full reports whether a client has reached its limit of opens and lock-owners.
+func (m *Manager) Full(c *Client) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.opens)+len(c.locks) >= m.cfg.MaxHoldings
 }
 
 // Reclaimable reports whether an owner has a file open with at least that access
@@ -198,7 +193,7 @@ func (m *Manager) Open(c *Client, a *OpenArgs, recorded bool) (r Opened, st prot
 		o = &Open{key: k, owner: string(a.Owner), named: true, access: a.Access, deny: a.Deny, asked: mode(a.Access, a.Deny)}
 		o.holding = holding{other: a.Other, client: c, file: a.File, seq: 1, open: o}
 		o.given = true
-		o.uses(a.UID)
+		o.grant(a)
 		if o.inherits = c.loaded; o.inherits {
 			o.asked |= mode(proto.ShareAccessRead, 0)
 		}
@@ -213,7 +208,7 @@ func (m *Manager) Open(c *Client, a *OpenArgs, recorded bool) (r Opened, st prot
 		return r, proto.ErrShareDenied
 	}
 	o.access, o.deny, o.idle = access, deny, false
-	o.uses(a.UID)
+	o.grant(a)
 	o.asked |= mode(a.Access, a.Deny)
 	switch {
 	case o.unknown:
@@ -367,6 +362,7 @@ func (m *Manager) Downgrade(c *Client, sid Stateid, f vfs.File, access, deny uin
 		return Stateid{}, proto.ErrInval // another one denies what it would regain
 	}
 	o.access, o.deny = access, deny
+	o.users.restrict(access)
 	o.asked = o.asked.within(access, deny)
 	if sid.Other != o.other {
 		o.rename(sid.Other)

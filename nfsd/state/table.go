@@ -136,8 +136,8 @@ func (m *Manager) Test(c *Client, sid Stateid) proto.Status {
 
 // CheckIO checks the stateid of a READ, WRITE or other use of a file's data:
 // access is proto.ShareAccessRead or proto.ShareAccessWrite. OPENMODE: the open
-// does not have that right. Unknown: see Learn. other: it was opened by another
-// user than uid, who must be permitted himself what he does: a stateid is no secret.
+// does not have that right. Unknown: see Learn. other: uid is not known to have opened
+// the file for that access, so the caller must check its permission: a stateid is no secret.
 func (m *Manager) CheckIO(c *Client, sid Stateid, f vfs.File, access, uid uint32) (other bool, st proto.Status) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -152,8 +152,5 @@ func (m *Manager) CheckIO(c *Client, sid Stateid, f vfs.File, access, uid uint32
 	if o.access&access == 0 {
 		return false, proto.ErrOpenmode
 	}
-	if o.user == userUnknown {
-		o.uses(uid)
-	}
-	return o.user == userOne && o.uid != uid, proto.OK
+	return !o.users.allow(uid, access), proto.OK
 }

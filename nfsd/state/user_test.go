@@ -7,7 +7,7 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// Who uses another user's stateid is told from who opened the file, unless several did.
+// CheckIO distinguishes the users who opened a file from all others.
 func TestStateidOfAnotherUser(t *testing.T) {
 	m := newManager()
 	c, _ := confirm(t, m, 0, "a")
@@ -33,7 +33,7 @@ func TestStateidOfAnotherUser(t *testing.T) {
 		{7, 0, true}, // root has no rights of its own here: the file system decides
 		{8, 8, false},
 		{8, 7, false},
-		{8, 9, false}, // of two: not remembered
+		{8, 9, true},
 	} {
 		sid := by(k.opens)
 		if other, st := m.CheckIO(c, sid, f, proto.ShareAccessWrite, k.uses); st != proto.OK || other != k.other {

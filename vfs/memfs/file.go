@@ -223,10 +223,13 @@ func (fs *FS) allocate(r *vfs.Request, f vfs.File, off, count uint64) error {
 	if off > cluster.MaxFileSize || count > cluster.MaxFileSize-off {
 		return cluster.EFBIG
 	}
-	if off+count > n.attr.Size {
-		fs.change++
-		n.attr.Size = off + count
+	mode := n.attr.Mode
+	if count > 0 {
 		killPriv(&n.attr, r.Cred())
+	}
+	if off+count > n.attr.Size || n.attr.Mode != mode {
+		fs.change++
+		n.attr.Size = max(n.attr.Size, off+count)
 		fs.touch(n, true)
 	}
 	return nil

@@ -36,13 +36,13 @@ func sticky(dir, n *node, cred *vfs.Cred) bool {
 // killPriv clears the set-id bits of a file whose data an unprivileged user changed.
 func killPriv(a *vfs.Attr, cred *vfs.Cred) {
 	if !cred.Root() && a.Type == cluster.TypeRegular {
-		clearSetID(a)
+		clearSetID(a, cred)
 	}
 }
 
-func clearSetID(a *vfs.Attr) {
+func clearSetID(a *vfs.Attr, cred *vfs.Cred) {
 	a.Mode &^= cluster.ModeSetUID
-	if a.Mode&0o010 != 0 {
+	if a.Mode&0o010 != 0 || !cred.Root() && !cred.InGroup(a.GID) {
 		a.Mode &^= cluster.ModeSetGID
 	}
 }
@@ -130,6 +130,7 @@ func maySet(a *vfs.Attr, cred *vfs.Cred, set *vfs.SetAttr, opened bool) vfs.Errn
 		m&cluster.SetGID != 0 && !cred.Root() && (!owner || set.GID != a.GID && !cred.InGroup(set.GID)),
 		m&(cluster.SetAtime|cluster.SetMtime) != 0 && !owner:
 		return cluster.EPERM
+	case opened && m == cluster.SetSize|cluster.SetMtimeNow: // ftruncate(2)
 	case m&(cluster.SetAtimeNow|cluster.SetMtimeNow) != 0 && !owner && !writer:
 		return cluster.EACCES
 	}
@@ -140,7 +141,7 @@ func maySet(a *vfs.Attr, cred *vfs.Cred, set *vfs.SetAttr, opened bool) vfs.Errn
 func apply(a *vfs.Attr, cred *vfs.Cred, set *vfs.SetAttr, now cluster.Time) {
 	m := set.Mask
 	if m&(cluster.SetUID|cluster.SetGID) != 0 && a.Type != cluster.TypeDirectory {
-		clearSetID(a)
+		clearSetID(a, cred)
 	}
 	if m&cluster.SetUID != 0 {
 		a.UID = set.UID

@@ -231,7 +231,11 @@ func (fs *FS) existing(r *vfs.Request, v *volume, d, n *node, args *vfs.CreateAr
 	case args.Type != cluster.TypeRegular || args.How == vfs.Guarded:
 		return vfs.Created{}, cluster.EEXIST
 	case args.How == vfs.Exclusive:
-		if n.attr.Type != cluster.TypeRegular || n.verifier != args.Verifier {
+		owner := r.Cred().UID
+		if r.Cred().Root() && args.Attr.Mask&cluster.SetUID != 0 {
+			owner = args.Attr.UID
+		}
+		if n.attr.Type != cluster.TypeRegular || n.verifier != args.Verifier || n.attr.UID != owner {
 			return vfs.Created{}, cluster.EEXIST
 		}
 		c.Created, c.Set = true, args.Attr.Mask

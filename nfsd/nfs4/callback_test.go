@@ -168,7 +168,7 @@ func cbRig(t *testing.T, change func(*Config)) (*rig, *sess, *cbClient) {
 }
 
 func (s *sess) call(ops ...proto.CBOp) (proto.Status, error) {
-	ctx, cancel := context.WithTimeout(s.t.Context(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute)
 	defer cancel()
 	c := s.r.p.caller(s.r.p.state.Client(s.clientID))
 	if c == nil {
@@ -224,12 +224,7 @@ func TestCallbackPath(t *testing.T) {
 	}
 	s.c.Close()
 	s.wire = r.dial()
-	deadline := time.Now().Add(10 * time.Second)
-	for s.flags() != pathDown {
-		if time.Now().After(deadline) {
-			t.Fatal("the client is not told that callbacks can't reach it")
-		}
-	}
+	until(t, "the client is told that callbacks cannot reach it", func() bool { return s.flags() == pathDown })
 	if _, err := s.call(proto.CBRecall); !errors.Is(err, errNoPath) {
 		t.Fatal(err)
 	}

@@ -7,9 +7,11 @@ import (
 	"net"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/bubble"
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/vfs"
@@ -117,7 +119,7 @@ func TestOffloadCancel(t *testing.T) {
 	if r.records(c.ID()) != 0 {
 		t.Fatal("it is recorded still, and goes on after a take-over")
 	}
-	time.Sleep(20 * time.Millisecond)
+	r.p.copies.close() // waits for all copies
 	if gate.writes.Load() != before || c.Executed(proto.CBOffload) != 0 {
 		t.Fatal("it goes on")
 	}
@@ -201,15 +203,16 @@ func (r *rig) successor(reg *memRegistry) *rig {
 
 // following has a client find whichever of two front-ends serves it.
 func following(at *atomic.Pointer[rig]) client.Options {
-	return client.Options{Callbacks: true, Dial: func(ctx context.Context, _ string) (net.Conn, error) {
-		var d net.Dialer
-		return d.DialContext(ctx, "tcp", at.Load().ln.Addr().String())
+	return client.Options{Callbacks: true, Dial: func(context.Context, string) (net.Conn, error) {
+		return connect(at.Load().ln, net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	}}
 }
 
 // A copy goes on at whoever serves the client next, for Linux waits for CB_OFFLOAD and
 // nothing else. Nothing is copied here after the hand-over.
-func TestOffloadTakeover(t *testing.T) {
+func TestOffloadTakeover(t *testing.T) { bubble.Test(t, testOffloadTakeover) }
+
+func testOffloadTakeover(t *testing.T) {
 	reg := newRegistry()
 	r, gate := copyRig(t, reg.with)
 	var at atomic.Pointer[rig]
@@ -223,19 +226,22 @@ func TestOffloadTakeover(t *testing.T) {
 		done, _, _, err := going.Status(soon(t))
 		return err == nil && done == 8<<20
 	})
+	// Progress is reported between steps, where a handoff has nothing to wait for.
+	until(t, "the third step is in progress", func() bool { return gate.blocked.Load() == 1 })
 	quiet := make(chan error, 1)
 	go func() { quiet <- r.p.Quiesce(context.Background()) }()
+	synctest.Wait()
 	select {
 	case <-quiet:
 		t.Fatal("a step is under way, and the hand-over does not wait for it")
-	case <-time.After(20 * time.Millisecond):
+	default:
 	}
 	open()
 	if err := <-quiet; err != nil {
 		t.Fatal(err)
 	}
 	before := gate.writes.Load()
-	time.Sleep(20 * time.Millisecond)
+	synctest.Wait()
 	if gate.writes.Load() != before {
 		t.Fatal("it goes on after the hand-over")
 	}
@@ -245,7 +251,7 @@ func TestOffloadTakeover(t *testing.T) {
 	for i := range 1 {
 		c.Drop(i)
 	}
-	next.run()
+	next.runCopies()
 	if _, _, _, err := going.Status(soon(t)); err != nil && !errors.Is(err, proto.ErrBadStateid) {
 		t.Fatal(err)
 	}
@@ -286,7 +292,7 @@ func TestOffloadEndedBeforeTakeover(t *testing.T) {
 	at.Store(next)
 	r.p.Abandon()
 	c.Drop(0)
-	next.run()
+	next.runCopies()
 	if _, err := c.Walk(soon(t), "main"); err != nil { // it binds its connection
 		t.Fatal(err)
 	}
@@ -301,7 +307,7 @@ func TestOffloadEndedBeforeTakeover(t *testing.T) {
 // told, copies nothing.
 func TestOffloadReplay(t *testing.T) {
 	for name, full := range map[string]bool{"offloaded": false, "no room the first time": true} {
-		t.Run(name, func(t *testing.T) { testOffloadReplay(t, full) })
+		bubble.Run(t, name, func(t *testing.T) { testOffloadReplay(t, full) })
 	}
 }
 
@@ -336,7 +342,7 @@ func testOffloadReplay(t *testing.T, full bool) {
 	next := r.successor(reg)
 	next.callbacks = r.callbacks
 	r.p.Abandon()
-	next.run()
+	next.runCopies()
 	before := gate.writes.Load()
 	s.wire, s.r, s.down = next.dial(), next, true
 	again := s.wait(s.send(append([]op{s.sequence(0, seq)}, ops...)...))
@@ -355,7 +361,7 @@ func testOffloadReplay(t *testing.T, full bool) {
 	if n := again.d.Uint32(); n != ids || !bytes.Equal(again.d.FixedOpaque(again.d.Remaining()), first) {
 		t.Fatalf("the answer is another one, with %d callback ids", n)
 	}
-	time.Sleep(20 * time.Millisecond)
+	synctest.Wait()
 	if n := gate.writes.Load() - before; !full && n != 0 || cb.executed() != told {
 		t.Fatalf("it was copied again: %d writes", n)
 	}

@@ -20,14 +20,16 @@ import (
 // A copyFS counts writes, and has those behind an offset wait while it is shut.
 type copyFS struct {
 	vfs.FS
-	from   atomic.Uint64
-	shut   atomic.Pointer[chan struct{}]
-	writes atomic.Int64
-	fail   atomic.Int64 // an Errno
+	from    atomic.Uint64
+	shut    atomic.Pointer[chan struct{}]
+	writes  atomic.Int64
+	blocked atomic.Int64 // writes that have had to wait
+	fail    atomic.Int64 // an Errno
 }
 
 func (f *copyFS) Write(r *vfs.Request, file vfs.File, off uint64, p []byte, how vfs.Stability) (vfs.Stability, vfs.Verifier, error) {
 	if ch := f.shut.Load(); ch != nil && off >= f.from.Load() {
+		f.blocked.Add(1)
 		select {
 		case <-*ch:
 		case <-r.Context().Done():
@@ -62,8 +64,18 @@ func copyRig(t *testing.T, change func(*Config)) (*rig, *copyFS) {
 		}
 	})
 	r.fs = mem
-	r.run()
+	r.runCopies()
 	return r, gate
+}
+
+// runCopies is run, and waits until the Program accepts asynchronous copies.
+func (r *rig) runCopies() {
+	r.run()
+	until(r.t, "copies are accepted", func() bool {
+		r.p.copies.mu.Lock()
+		defer r.p.copies.mu.Unlock()
+		return r.p.copies.ctx != nil
+	})
 }
 
 func soon(t *testing.T) context.Context {

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/bubble"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
@@ -39,7 +40,9 @@ func (s *sess) ends(want proto.Status, ops ...op) {
 // The front-end that takes over goes on with what was delegated to write: its holder
 // writes back what it has, by the stateid of before, and others wait for that, as if
 // nothing had happened. What was delegated to read has ended.
-func TestWriteDelegationTakeover(t *testing.T) {
+func TestWriteDelegationTakeover(t *testing.T) { bubble.Test(t, testWriteDelegationTakeover) }
+
+func testWriteDelegationTakeover(t *testing.T) {
 	w, s, cb, root, fhs := delegWorld(t, "f", "g", "h")
 	f, g, h := s.mustWrite(root, "f", fhs["f"]), s.mustWrite(root, "g", fhs["g"]), s.mustDelegate(root, "h", fhs["h"])
 	w.takeover(s)
@@ -86,7 +89,9 @@ func TestWriteDelegationTakeover(t *testing.T) {
 }
 
 // Until the new front-end has read which there are, their holders are asked to wait.
-func TestWriteDelegationNotYetAdopted(t *testing.T) {
+func TestWriteDelegationNotYetAdopted(t *testing.T) { bubble.Test(t, testWriteDelegationNotYetAdopted) }
+
+func testWriteDelegationNotYetAdopted(t *testing.T) {
 	w, s, _, root, fhs := delegWorld(t, "f")
 	fh := fhs["f"]
 	sid := s.mustWrite(root, "f", fh)
@@ -118,7 +123,9 @@ func (f *awayFS) ClientStates(r *vfs.Request, client uint64, fn func(vfs.File, v
 
 // An OPEN that was executed, and not answered, before a take-over is answered with the
 // delegation that it was granted.
-func TestWriteDelegationAgain(t *testing.T) {
+func TestWriteDelegationAgain(t *testing.T) { bubble.Test(t, testWriteDelegationAgain) }
+
+func testWriteDelegationAgain(t *testing.T) {
 	w, s, _, root, _ := delegWorld(t, "f")
 	open := openOp(s.clientID, openHow{owner: "o", name: "f", access: proto.ShareAccessBoth})
 	ask := func() delegated {

@@ -2,8 +2,10 @@ package nfs4
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/hawserfs/hawser/internal/bubble"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
 	"github.com/hawserfs/hawser/nfsd/xdr"
@@ -70,7 +72,7 @@ func changingCases() map[string]conflictCase {
 // the delegation is not returned it is put off, and its holder is told; then it is done.
 func TestDelegationConflicts(t *testing.T) {
 	for name, c := range changingCases() {
-		t.Run(name, func(t *testing.T) {
+		bubble.Run(t, name, func(t *testing.T) {
 			r, s, cb, root, fh := delegRig(t, nil)
 			b, _ := r.another("b")
 			e, _ := b.openFor(root, openHow{create: true, name: "e", access: proto.ShareAccessWrite})
@@ -91,7 +93,9 @@ func TestDelegationConflicts(t *testing.T) {
 }
 
 // What another client reads is in nobody's way.
-func TestDelegationsShared(t *testing.T) {
+func TestDelegationsShared(t *testing.T) { bubble.Test(t, testDelegationsShared) }
+
+func testDelegationsShared(t *testing.T) {
 	r, s, cb, root, fh := delegRig(t, nil)
 	b, _ := r.another("b")
 	mine, its := s.mustDelegate(root, "f", fh), b.mustDelegate(root, "f", fh)
@@ -105,7 +109,7 @@ func TestDelegationsShared(t *testing.T) {
 	if st, _ := b.one(fh, proto.OpWrite, writeOp(its, 0, 2, []byte("x"))); st != proto.ErrOpenmode {
 		t.Fatal("writing by a delegation to read:", st)
 	}
-	time.Sleep(50 * time.Millisecond)
+	synctest.Wait()
 	if cb.executed() > 0 {
 		t.Fatal("recalled")
 	}
@@ -118,6 +122,10 @@ func TestDelegationsShared(t *testing.T) {
 // A change through another front-end recalls it when it is applied here: relaxed files
 // are changed without waiting for that.
 func TestDelegationRecalledFromElsewhere(t *testing.T) {
+	bubble.Test(t, testDelegationRecalledFromElsewhere)
+}
+
+func testDelegationRecalledFromElsewhere(t *testing.T) {
 	r, s, cb, root, fh := delegRig(t, nil)
 	elsewhere := newRig(t, func(c *Config) {
 		delegates(c)

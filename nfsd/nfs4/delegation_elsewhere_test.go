@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/bubble"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
@@ -19,7 +20,7 @@ import (
 func TestWriteDelegationRefused(t *testing.T) {
 	for name, access := range map[string]uint32{"read": proto.ShareAccessRead, "write": proto.ShareAccessWrite} {
 		for where, away := range map[string]bool{"here": false, "elsewhere": true} {
-			t.Run(name+" "+where, func(t *testing.T) {
+			bubble.Run(t, name+" "+where, func(t *testing.T) {
 				r, s, cb, root, fh := delegRig(t, writes)
 				var b *sess
 				if away {
@@ -103,7 +104,7 @@ func TestWriteDelegationConflicts(t *testing.T) {
 			cases[name] = c
 		}
 		for name, c := range cases {
-			t.Run(name+" "+where, func(t *testing.T) {
+			bubble.Run(t, name+" "+where, func(t *testing.T) {
 				r, s, cb, root, fh := delegRig(t, writes)
 				b, _ := r.another("b")
 				b.mustOpen(root, openHow{create: true, name: "e"})
@@ -131,7 +132,9 @@ func TestWriteDelegationConflicts(t *testing.T) {
 
 // An open of before, which may not be known where a file was delegated, gets no lock before
 // its holder has said which it has.
-func TestWriteDelegationKeepsLocksOut(t *testing.T) {
+func TestWriteDelegationKeepsLocksOut(t *testing.T) { bubble.Test(t, testWriteDelegationKeepsLocksOut) }
+
+func testWriteDelegationKeepsLocksOut(t *testing.T) {
 	r, s, cb, root, fh := delegRig(t, writes)
 	e := r.elsewhere() // which does not run, and so does not object
 	b := e.newSession("b")
@@ -155,7 +158,9 @@ func TestWriteDelegationKeepsLocksOut(t *testing.T) {
 // A request that may have been executed before a take-over is not put off, but has the
 // delegation that is in its way recalled, so that it, or the next one, need not wait for
 // ever.
-func TestWriteDelegationAskedForAgain(t *testing.T) {
+func TestWriteDelegationAskedForAgain(t *testing.T) { bubble.Test(t, testWriteDelegationAskedForAgain) }
+
+func testWriteDelegationAskedForAgain(t *testing.T) {
 	w := newWorldWith(t, nil, func(c *Config) { delegates(c); c.Delegate = nil })
 	b := w.r.newSession("b")
 	root := b.root()
@@ -182,6 +187,10 @@ func TestWriteDelegationAskedForAgain(t *testing.T) {
 // What was changed after the client was shown it, and before the delegation was recorded, is
 // not delegated: the client would go on to believe what it was shown.
 func TestWriteDelegationOfWhatHasChanged(t *testing.T) {
+	bubble.Test(t, testWriteDelegationOfWhatHasChanged)
+}
+
+func testWriteDelegationOfWhatHasChanged(t *testing.T) {
 	r, s, _, root, fh := delegRig(t, func(c *Config) {
 		writes(c)
 		c.FS = changingFS{c.FS}

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hawserfs/hawser/internal/bubble"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
 	"github.com/hawserfs/hawser/nfsd/xdr"
@@ -11,7 +12,9 @@ import (
 
 // A holder is not shown what others have changed before it has returned the delegation:
 // Linux would take it for its own doing, and keep the data that it has cached.
-func TestDelegationHidesChanges(t *testing.T) {
+func TestDelegationHidesChanges(t *testing.T) { bubble.Test(t, testDelegationHidesChanges) }
+
+func testDelegationHidesChanges(t *testing.T) {
 	r, s, cb, root, fh := delegRig(t, nil)
 	elsewhere := newRig(t, func(c *Config) {
 		delegates(c)

@@ -3,6 +3,7 @@ package nfs4
 import (
 	"testing"
 
+	"github.com/hawserfs/hawser/internal/bubble"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
 	"github.com/hawserfs/hawser/nfsd/xdr"
@@ -13,7 +14,7 @@ import (
 // delegation, also while another client waits for that.
 func TestTrap26HolderNeverWaits(t *testing.T) {
 	for name, contended := range map[string]bool{"quiet": false, "recalled": true} {
-		t.Run(name, func(t *testing.T) {
+		bubble.Run(t, name, func(t *testing.T) {
 			r, s, cb, root, fh := delegRig(t, nil)
 			b, _ := r.another("b")
 			sid := s.mustDelegate(root, "f", fh)
@@ -64,7 +65,9 @@ func TestTrap26HolderNeverWaits(t *testing.T) {
 
 // A holder that is told opens what it has opened by itself, takes its locks, and returns
 // the delegation; whoever waits goes on then, and respects that.
-func TestDelegationReturned(t *testing.T) {
+func TestDelegationReturned(t *testing.T) { bubble.Test(t, testDelegationReturned) }
+
+func testDelegationReturned(t *testing.T) {
 	r, s, cb, root, fh := delegRig(t, nil)
 	b, _ := r.another("b")
 	sid := s.mustDelegate(root, "f", fh)

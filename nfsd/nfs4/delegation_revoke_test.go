@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hawserfs/hawser/internal/bubble"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
 	"github.com/hawserfs/hawser/nfsd/xdr"
@@ -19,7 +20,7 @@ func TestDelegationRevoked(t *testing.T) {
 		"it is busy":          func(_ *sess, cb *cbClient) { cb.mu.Lock(); cb.answer = proto.ErrDelay; cb.mu.Unlock() },
 		"it can't be reached": func(s *sess, _ *cbClient) { s.c.Close(); s.wire, s.down = s.r.dial(), true },
 	} {
-		t.Run(name, func(t *testing.T) {
+		bubble.Run(t, name, func(t *testing.T) {
 			r, s, cb, root, fh := delegRig(t, nil)
 			b, _ := r.another("b")
 			sid := s.mustDelegate(root, "f", fh)
@@ -79,7 +80,9 @@ func freeOp(sid state.Stateid) op { return stateidOp(proto.OpFreeStateid, nil, s
 
 // A client that says, again and again, that it does not have a delegation has none: it is
 // not revoked.
-func TestDelegationUnknownToClient(t *testing.T) {
+func TestDelegationUnknownToClient(t *testing.T) { bubble.Test(t, testDelegationUnknownToClient) }
+
+func testDelegationUnknownToClient(t *testing.T) {
 	r, s, cb, root, fh := delegRig(t, nil)
 	b, _ := r.another("b")
 	s.mustDelegate(root, "f", fh)

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hawserfs/hawser/internal/bubble"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/vfs"
@@ -12,7 +13,9 @@ import (
 // A take-over ends the delegations, and the client hears of it: what it has cached may be
 // old. It can return what it was returning, and gets new ones when it has heard. A client
 // that never had one hears nothing.
-func TestDelegationTakeover(t *testing.T) {
+func TestDelegationTakeover(t *testing.T) { bubble.Test(t, testDelegationTakeover) }
+
+func testDelegationTakeover(t *testing.T) {
 	w := newWorldWith(t, func(c *Config) { c.Delegate = func(vfs.Volume) bool { return true } }, delegates)
 	cb := &cbClient{slots: map[uint32]uint32{}}
 	w.r.callbacks = []oncrpc.Program{cb.program()}

@@ -3,6 +3,7 @@ package nfs4
 import (
 	"testing"
 
+	"github.com/hawserfs/hawser/internal/bubble"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/vfs/memfs"
 )
@@ -37,7 +38,7 @@ func TestDelegationOffer(t *testing.T) {
 		"signal when there is one":   {nil, read | proto.ShareAccessWantReadDeleg | proto.ShareAccessWantSignalDelegWhenResrcAvail, "main", deleg, 0},
 		"push when there is no need": {nil, read | proto.ShareAccessWantWriteDeleg | proto.ShareAccessWantPushDelegWhenUncontended, "main", ext, proto.WNDWriteDelegNotSuppFtype},
 	} {
-		t.Run(name, func(t *testing.T) {
+		bubble.Run(t, name, func(t *testing.T) {
 			_, s, _ := cbRig(t, func(cfg *Config) {
 				delegates(cfg)
 				if c.change != nil {
@@ -63,7 +64,9 @@ func TestDelegationOffer(t *testing.T) {
 }
 
 // A client that can't be called back gets no delegation, and is told why if it wants one.
-func TestDelegationNeedsBackChannel(t *testing.T) {
+func TestDelegationNeedsBackChannel(t *testing.T) { bubble.Test(t, testDelegationNeedsBackChannel) }
+
+func testDelegationNeedsBackChannel(t *testing.T) {
 	r, s, _, root, fh := delegRig(t, nil)
 	s.down = true
 	conn := s.c
@@ -79,7 +82,9 @@ func TestDelegationNeedsBackChannel(t *testing.T) {
 }
 
 // A file whose last name goes lives on while it is delegated: its client may have it open.
-func TestDelegationKeepsUnlinked(t *testing.T) {
+func TestDelegationKeepsUnlinked(t *testing.T) { bubble.Test(t, testDelegationKeepsUnlinked) }
+
+func testDelegationKeepsUnlinked(t *testing.T) {
 	r, s, cb, root, fh := delegRig(t, nil)
 	elsewhere := newRig(t, func(c *Config) {
 		delegates(c)

@@ -2,8 +2,10 @@ package nfs4
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/hawserfs/hawser/internal/bubble"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
 	"github.com/hawserfs/hawser/vfs"
@@ -59,7 +61,7 @@ func TestWriteDelegationOffer(t *testing.T) {
 		"to read, write asked": {read | proto.ShareAccessWantWriteDeleg, ext, proto.WNDWriteDelegNotSuppFtype},
 		"timestamps, too":      {write | proto.ShareAccessWantWriteDeleg | proto.ShareAccessWantDelegTimestamps, deleg, 0},
 	} {
-		t.Run(name, func(t *testing.T) {
+		bubble.Run(t, name, func(t *testing.T) {
 			r, s, _, root, fh := delegRig(t, writes)
 			d, st := s.openFor(root, openHow{name: "f", access: c.access})
 			if st != proto.OK || d.kind != c.kind || d.why != c.why {
@@ -94,7 +96,9 @@ func TestWriteDelegationOffer(t *testing.T) {
 }
 
 // Trap 26, of a delegation to write: all that its holder does goes on while others wait.
-func TestWriteDelegationNeverWaits(t *testing.T) {
+func TestWriteDelegationNeverWaits(t *testing.T) { bubble.Test(t, testWriteDelegationNeverWaits) }
+
+func testWriteDelegationNeverWaits(t *testing.T) {
 	r, s, cb, root, fh := delegRig(t, writes)
 	b, _ := r.another("b")
 	sid := s.mustWrite(root, "f", fh)
@@ -144,7 +148,9 @@ func TestWriteDelegationNeverWaits(t *testing.T) {
 
 // What is delegated to write is for who opened it, with what he may: others are asked for
 // their own rights.
-func TestWriteDelegationIsOneUsers(t *testing.T) {
+func TestWriteDelegationIsOneUsers(t *testing.T) { bubble.Test(t, testWriteDelegationIsOneUsers) }
+
+func testWriteDelegationIsOneUsers(t *testing.T) {
 	_, s, _, root, fh := delegRig(t, writes)
 	s.do(putfh(fh), setMode(0o600)).is(proto.OK)
 	d, _ := s.openFor(root, openHow{name: "f", access: proto.ShareAccessWrite})
@@ -167,7 +173,9 @@ func TestWriteDelegationIsOneUsers(t *testing.T) {
 
 // One that is not returned is revoked, with its record; data that its client writes later is
 // refused. Who goes on writing by it gets more time.
-func TestWriteDelegationRevoked(t *testing.T) {
+func TestWriteDelegationRevoked(t *testing.T) { bubble.Test(t, testWriteDelegationRevoked) }
+
+func testWriteDelegationRevoked(t *testing.T) {
 	r, s, cb, root, fh := delegRig(t, writes)
 	e := r.elsewhere()
 	e.run()
@@ -185,7 +193,7 @@ func TestWriteDelegationRevoked(t *testing.T) {
 	s.do(putfh(fh), writeOp(sid, 0, proto.FileSync, []byte("flushing"))).is(proto.OK)
 	r.advance(2 * time.Second)
 	r.p.wake()
-	time.Sleep(100 * time.Millisecond)
+	synctest.Wait()
 	if st := open(); st != proto.ErrDelay {
 		t.Fatalf("%v while it writes back", st)
 	}
@@ -209,7 +217,9 @@ func TestWriteDelegationRevoked(t *testing.T) {
 }
 
 // A file that a client removes while it has it delegated lives on until it is returned.
-func TestWriteDelegationKeepsUnlinked(t *testing.T) {
+func TestWriteDelegationKeepsUnlinked(t *testing.T) { bubble.Test(t, testWriteDelegationKeepsUnlinked) }
+
+func testWriteDelegationKeepsUnlinked(t *testing.T) {
 	_, s, _, root, fh := delegRig(t, writes)
 	sid := s.mustWrite(root, "f", fh)
 	s.do(putfh(root), named(proto.OpRemove, "f")).is(proto.OK)

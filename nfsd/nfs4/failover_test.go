@@ -214,7 +214,7 @@ func (f *fencedFS) ReleaseClient(ctx context.Context, id uint64) error {
 func (s *sess) lost(ops ...op) []op {
 	s.t.Helper()
 	p := s.start(ops...)
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	if rep, err := p.Wait(ctx); err == nil {
 		rep.Release()

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hawserfs/hawser/internal/bubble"
 	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
@@ -23,7 +24,7 @@ func TestHolderIsAsked(t *testing.T) {
 		"smaller":         {2, proto.OK, false, 2},
 		"it refuses":      {99, proto.ErrBadhandle, false, 7},
 	} {
-		t.Run(name, func(t *testing.T) {
+		bubble.Run(t, name, func(t *testing.T) {
 			r, s, cb, root, fh := delegRig(t, writes)
 			b, _ := r.another("b")
 			see := func(s *sess) (change, size uint64, mtime int64) {
@@ -78,7 +79,9 @@ func TestHolderIsAsked(t *testing.T) {
 }
 
 // A holder that does not answer keeps nobody from looking for long.
-func TestHolderDoesNotAnswer(t *testing.T) {
+func TestHolderDoesNotAnswer(t *testing.T) { bubble.Test(t, testHolderDoesNotAnswer) }
+
+func testHolderDoesNotAnswer(t *testing.T) {
 	r, s, cb, root, fh := delegRig(t, writes)
 	b, _ := r.another("b")
 	s.mustWrite(root, "f", fh)

@@ -53,7 +53,7 @@ func newRig(t testing.TB, change func(*Config)) *rig {
 		Programs:  []oncrpc.Program{{Number: proto.Program, MinVersion: 4, MaxVersion: 4, Handler: r.p}},
 		MaxRecord: 2 << 20,
 	})
-	if r.ln, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
+	if r.ln, err = listen(); err != nil {
 		t.Fatal(err)
 	}
 	done := make(chan error, 1)
@@ -83,12 +83,10 @@ func (r *rig) dial() *wire {
 // dialFrom connects from an address of the loopback.
 func (r *rig) dialFrom(ip string) *wire {
 	r.t.Helper()
-	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(ip)}}
-	nc, err := d.Dial("tcp", r.ln.Addr().String())
+	nc, err := connect(r.ln, net.TCPAddr{IP: net.ParseIP(ip)})
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	_ = nc.(*net.TCPConn).SetLinger(0) // its port is free at once: there are tests that connect a thousand times
 	peer := oncrpc.NewServer(oncrpc.Config{MaxRecord: 2 << 20, Programs: r.callbacks})
 	c, err := peer.Attach(nc)
 	if err != nil {

@@ -3,8 +3,10 @@ package nfs4
 import (
 	"bytes"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/hawserfs/hawser/internal/bubble"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
@@ -191,7 +193,9 @@ func TestUncachedRetry(t *testing.T) {
 
 // Trap 5: a retry of what is being executed is answered by the first execution,
 // on whatever connection it comes.
-func TestRetryInProgress(t *testing.T) {
+func TestRetryInProgress(t *testing.T) { bubble.Test(t, testRetryInProgress) }
+
+func testRetryInProgress(t *testing.T) {
 	gate := newGate()
 	r := newRig(t, func(c *Config) { c.FS = gateFS{c.FS, gate} })
 	s := r.newSession("a")
@@ -205,7 +209,7 @@ func TestRetryInProgress(t *testing.T) {
 	retry := []op{s.sequence(0, s.seq[0]), putfh(o.fh), readOp(o.sid, 0, 5000)}
 	again := []*oncrpc.Pending{second.send(retry...), second.send(retry...)}
 	next := second.send(s.sequence(0, s.seq[0]+1), putfh(fh)) // its caller gave up on the first
-	time.Sleep(20 * time.Millisecond)
+	synctest.Wait()
 	gate.open()
 	want := s.wait(first)
 	want.is(proto.OK)

@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/bubble"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
@@ -400,7 +402,9 @@ func (w *wire) hanging(p *oncrpc.Pending, do func()) (*reply, error) {
 
 // A front-end that may have been taken over holds its replies, and never sends them
 // once it was; so does one that finds its epoch or its commands refused.
-func TestOldFrontEndIsSilent(t *testing.T) {
+func TestOldFrontEndIsSilent(t *testing.T) { bubble.Test(t, testOldFrontEndIsSilent) }
+
+func testOldFrontEndIsSilent(t *testing.T) {
 	reg := newRegistry()
 	var valid atomic.Bool
 	valid.Store(true)
@@ -463,7 +467,9 @@ func TestOldFrontEndIsSilent(t *testing.T) {
 }
 
 // A hand-over lets requests end, has later ones wait, and loses nothing.
-func TestQuiesce(t *testing.T) {
+func TestQuiesce(t *testing.T) { bubble.Test(t, testQuiesce) }
+
+func testQuiesce(t *testing.T) {
 	reg := newRegistry()
 	gate := newGate()
 	r := newRig(t, func(c *Config) { reg.with(c); c.FS = gateFS{c.FS, gate} })
@@ -483,7 +489,7 @@ func TestQuiesce(t *testing.T) {
 	later := s.start(putfh(root), mkdir("d"))
 	quiet := make(chan error, 1)
 	go func() { quiet <- r.p.Quiesce(t.Context()) }()
-	time.Sleep(10 * time.Millisecond)
+	synctest.Wait()
 	gate.open()
 	s.wait(reading).is(proto.OK)
 	if err := <-quiet; err != nil {

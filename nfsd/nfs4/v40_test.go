@@ -7,9 +7,11 @@ import (
 	"net/netip"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/bubble"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
@@ -72,19 +74,12 @@ func mkdirOp(name string) op {
 // own, where nobody else takes it meanwhile.
 func (r *rig) dialPort(port int) (*wire, int) {
 	r.t.Helper()
-	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2), Port: port}}
 	var nc net.Conn
-	var err error
-	for range 100 {
-		if nc, err = d.Dial("tcp", r.ln.Addr().String()); err == nil {
-			break
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	_ = nc.(*net.TCPConn).SetLinger(0) // so that the port can be used again
+	until(r.t, "the port is free", func() bool {
+		var err error
+		nc, err = connect(r.ln, net.TCPAddr{IP: net.IPv4(127, 0, 0, 2), Port: port})
+		return err == nil
+	})
 	peer := oncrpc.NewServer(oncrpc.Config{MaxRecord: 2 << 20})
 	c, err := peer.Attach(nc)
 	if err != nil {
@@ -96,7 +91,9 @@ func (r *rig) dialPort(port int) (*wire, int) {
 
 // TestRetransmissionWaits sends a CREATE again from the same port while the first is
 // being executed: it is executed once, and both are answered by that.
-func TestRetransmissionWaits(t *testing.T) {
+func TestRetransmissionWaits(t *testing.T) { bubble.Test(t, testRetransmissionWaits) }
+
+func testRetransmissionWaits(t *testing.T) {
 	fs := &slowFS{FS: memfs.New(memfs.Options{}), gate: make(chan struct{}), started: make(chan struct{}, 9)}
 	r := newRig(t, func(c *Config) { c.FS = fs })
 	w, port := r.dialPort(0)
@@ -106,7 +103,7 @@ func TestRetransmissionWaits(t *testing.T) {
 	w.c.Close()
 	again, _ := r.dialPort(port)
 	p := again.call40(99, ops...)
-	time.Sleep(20 * time.Millisecond)
+	synctest.Wait()
 	close(fs.gate)
 	again.wait(p).is(proto.OK)
 	again.wait(again.call40(99, ops...)).is(proto.OK) // and now from the cache
@@ -239,16 +236,8 @@ func TestCallbackPath40(t *testing.T) {
 	if got := <-calls; got != proto.ProcNull {
 		t.Fatalf("the first call is procedure %d", got)
 	}
-	var to caller
-	for range 200 {
-		if to = up(id); to != nil {
-			break
-		}
-		time.Sleep(5 * time.Millisecond)
-	}
-	if to == nil {
-		t.Fatal("the path is not up after CB_NULL was answered")
-	}
+	until(t, "the path is up after CB_NULL", func() bool { return up(id) != nil })
+	to := up(id)
 	st, err := to.Call(context.Background(), callbackOp{Op: proto.CBRecall})
 	if err != nil || st != proto.OK {
 		t.Fatal(st, err)
@@ -261,7 +250,12 @@ func TestCallbackPath40(t *testing.T) {
 	other := r.dialFrom("127.0.0.2")
 	id = other.client40("b", 1, fmt.Sprintf("127.0.0.1.%d.%d", port>>8, port&255))
 	r.p.Tick(context.Background(), cluster.Time(r.clock.Load()))
-	time.Sleep(50 * time.Millisecond)
+	until(t, "the probe has ended", func() bool {
+		x := &r.p.v40.(*handler40).probes
+		x.mu.Lock()
+		defer x.mu.Unlock()
+		return x.running == 0
+	})
 	if len(calls) != 0 || up(id) != nil {
 		t.Fatal("a client had another machine connected to")
 	}

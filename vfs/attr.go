@@ -104,38 +104,13 @@ func (s *System) Setattr(r *Request, f File, set SetAttr, opened bool) (Attr, er
 	if err := m.flush(r.ctx, f.Ino); err != nil {
 		return Attr{}, err
 	}
+	cmd := volume.SetAttr{Cred: r.cred, Ino: f.Ino, Attr: set, Open: opened, Level2: s.level2Rules()}
 	if set.Mask&cluster.SetSize != 0 {
-		if err := m.shrink(&c, f, &set, opened); err != nil {
+		if err := m.shrink(&c, f, &cmd); err != nil {
 			return Attr{}, err
 		}
 	}
-	return m.attrCommand(&c, f.Ino, volume.SetAttr{Cred: r.cred, Ino: f.Ino, Attr: set, Open: opened})
-}
-
-// shrink frees what lies behind the new end of a file in bounded commands, if
-// it is more than one command should free, and the credential may.
-func (m *mount) shrink(c *call, f File, set *SetAttr, opened bool) error {
-	r := c.r
-	a, err := m.attr(r, f)
-	if err != nil {
-		return err
-	}
-	if set.Size >= a.Size || a.Type != cluster.TypeRegular ||
-		a.Size-set.Size <= volume.MaxPunch || !opened && !volume.Allowed(&a, &r.cred, volume.MayWrite) {
-		return nil
-	}
-	n := 0
-	m.View.Extents(f.Ino, set.Size, a.Size, func(*volume.Extent) bool {
-		n++
-		return n <= volume.MaxPunch
-	})
-	if n <= volume.MaxPunch {
-		return nil
-	}
-	// The clean way would show a file with a hole at its end, of the old
-	// size, if this front-end died in the middle: the truncation is not
-	// acknowledged then.
-	return m.punch(c, volume.Punch{Ino: f.Ino, Off: set.Size, Len: a.Size - set.Size})
+	return m.attrCommand(&c, f.Ino, cmd)
 }
 
 // Statfs implements FS.

@@ -15,12 +15,18 @@ func (s *System) Create(r *Request, dir File, name string, args CreateArgs) (Cre
 		return Created{}, err
 	}
 	m := c.m
+	gen := uint32(s.cfg.Nonce())
+	cmd := volume.Create{
+		Cred: r.cred, Dir: dir.Ino, Name: name, Type: args.Type, How: volume.CreateHow(args.How),
+		Verifier: args.Verifier, Attr: args.Attr, Gen: max(gen, 1), Target: args.Target, Major: args.Major, Minor: args.Minor,
+		Open: storedState(args.Open), Level2: s.level2Rules(),
+	}
 	body, done, err := c.executed(volume.KindCreate)
 	if err != nil {
 		return Created{}, err
 	}
 	if done {
-		return m.created(&c, body, nil)
+		return m.created(&c, &cmd, body, nil)
 	}
 	var h *heldFile
 	if args.How != Guarded && m.held.any() {
@@ -36,24 +42,29 @@ func (s *System) Create(r *Request, dir File, name string, args CreateArgs) (Cre
 		}
 	}
 	m.beforeShare(r, args.Open)
-	gen := uint32(s.cfg.Nonce())
-	body, err = c.propose(volume.Create{
-		Cred: r.cred, Dir: dir.Ino, Name: name, Type: args.Type, How: volume.CreateHow(args.How),
-		Verifier: args.Verifier, Attr: args.Attr, Gen: max(gen, 1), Target: args.Target, Major: args.Major, Minor: args.Minor,
-		Open: storedState(args.Open),
-	})
+	body, err = c.propose(cmd)
 	if err != nil {
 		return Created{}, err
 	}
-	return m.created(&c, body, h)
+	return m.created(&c, &cmd, body, h)
 }
 
 // created returns what the result of a Create says. h is what is held of a file
 // that may be the one, got before the command.
-func (m *mount) created(c *call, body []byte, h *heldFile) (Created, error) {
+func (m *mount) created(c *call, cmd *volume.Create, body []byte, h *heldFile) (Created, error) {
 	res, err := volume.DecodeCreateResult(body)
 	if err != nil {
 		return Created{}, err
+	}
+	if cmd.How == volume.Exclusive && res.Attr.UID != cmd.Owner() {
+		// At feature level 1 the state machine accepts the verifier from any user.
+		if cmd.Open != nil {
+			drop := volume.DropStates{Refs: []volume.StateRef{{Ino: res.Attr.Ino, Other: cmd.Open.Other}}}
+			if _, err := m.propose(c.r, drop); err != nil {
+				return Created{}, err
+			}
+		}
+		return Created{}, cluster.EEXIST
 	}
 	c.remember(&res.Attr)
 	if h != nil && h.ino != res.Attr.Ino {

@@ -65,12 +65,17 @@ func (s *System) Allocate(r *Request, f File, off, n uint64) error {
 	if err != nil {
 		return err
 	}
+	kill := s.killFor(&r.cred, &a)
+	if n > 0 && off+n <= a.Size && kill.apply(a.Mode) != a.Mode {
+		// The size stays, but set-id bits go. A hole beyond any file's end does just that.
+		return m.punch(&c, volume.Punch{Ino: f.Ino, Off: cluster.MaxFileSize, Len: 1}, kill)
+	}
 	if off+n <= a.Size && c.origin.IsZero() {
 		// With an origin it is asked of the group, which remembers the answer:
 		// made again, it must not come behind the rest of its request.
 		return nil
 	}
-	return m.punch(&c, volume.Punch{Ino: f.Ino, Off: off, Len: n, Extend: true, KillPriv: !r.cred.Root()})
+	return m.punch(&c, volume.Punch{Ino: f.Ino, Off: off, Len: n, Extend: true}, kill)
 }
 
 // Deallocate implements FS.
@@ -83,7 +88,7 @@ func (s *System) Deallocate(r *Request, f File, off, n uint64) error {
 	if done {
 		return err
 	}
-	m, _, err := s.regularMount(r, f)
+	m, a, err := s.regularMount(r, f)
 	if err != nil {
 		return err
 	}
@@ -97,11 +102,12 @@ func (s *System) Deallocate(r *Request, f File, off, n uint64) error {
 	if before.More && before.Done > off {
 		n = min(n, before.Done-off)
 	}
-	return m.punch(&c, volume.Punch{Ino: f.Ino, Off: off, Len: n, KillPriv: !r.cred.Root()})
+	return m.punch(&c, volume.Punch{Ino: f.Ino, Off: off, Len: n}, s.killFor(&r.cred, &a))
 }
 
 // punch repeats a Punch, which is bounded, until all is done.
-func (m *mount) punch(c *call, p volume.Punch) error {
+func (m *mount) punch(c *call, p volume.Punch, kill setIDKill) error {
+	p.KillPriv, p.KillSetGID = kill.priv(), kill.setGID()
 	for {
 		res, err := m.step(c, p)
 		if err != nil || !res.More {
@@ -148,9 +154,11 @@ func (s *System) Clone(r *Request, src File, srcOff uint64, dst File, dstOff, n 
 	if err != nil {
 		return err
 	}
-	if _, err := m.regular(r, dst); err != nil {
+	target, err := m.regular(r, dst)
+	if err != nil {
 		return err
 	}
+	kill := s.killFor(&r.cred, &target)
 	for _, f := range []File{src, dst} {
 		if err := m.flush(r.ctx, f.Ino); err != nil {
 			return err
@@ -166,14 +174,14 @@ func (s *System) Clone(r *Request, src File, srcOff uint64, dst File, dstOff, n 
 		}
 		if n = a.Size - srcOff; n == 0 {
 			return m.cloneNothing(&c, volume.Clone{
-				Src: src.Ino, Dst: dst.Ino, SrcOff: srcOff, DstOff: dstOff, KillPriv: !r.cred.Root(),
+				Src: src.Ino, Dst: dst.Ino, SrcOff: srcOff, DstOff: dstOff, KillPriv: kill.priv(), KillSetGID: kill.setGID(),
 			})
 		}
 	}
 	for base := before.Done; base < n; {
 		res, err := m.step(&c, volume.Clone{
 			Src: src.Ino, Dst: dst.Ino, SrcOff: srcOff + base, DstOff: dstOff + base, Len: n - base,
-			KillPriv: !r.cred.Root(), Base: base,
+			KillPriv: kill.priv(), KillSetGID: kill.setGID(), Base: base,
 		})
 		if err != nil || !res.More {
 			return err

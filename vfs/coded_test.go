@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"log/slog"
-	"math/rand/v2"
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -90,7 +89,7 @@ func TestReadsRecoded(t *testing.T) {
 	e.write(f, 0, data, vfs.FileSync)
 	before, _ := e.view().Inode(f.Ino)
 	w := writer.New(writer.Config{
-		Group: e.group, Node: "b", Nonce: rand.Uint64, Now: now, Logger: slog.New(slog.DiscardHandler), Base: context.Background(),
+		Group: e.group, Node: "b", Nonce: nonce, Now: now, Logger: slog.New(slog.DiscardHandler), Base: context.Background(),
 	})
 	s, err := w.Session(context.Background())
 	if err != nil {

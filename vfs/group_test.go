@@ -68,8 +68,9 @@ func newGroup(t testing.TB, class cluster.Class, lag time.Duration) *group {
 		g.done = make(chan struct{})
 		go func() {
 			defer close(g.done)
+			rng := rand.New(rand.NewPCG(1, 1))
 			for e := range g.log {
-				time.Sleep(time.Duration(rand.Int64N(int64(lag))))
+				time.Sleep(time.Duration(rng.Int64N(int64(lag))))
 				g.machine.Apply([]cluster.Entry{e})
 			}
 		}()

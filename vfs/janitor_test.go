@@ -10,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/bubble"
 	"github.com/hawserfs/hawser/vfs"
 )
 
@@ -53,7 +54,7 @@ func (w *watched) subscribe(fn func(index uint64, events []any)) (cancel func())
 
 func (w *watched) open(t *testing.T, b *blobs) *env {
 	s, err := vfs.New(vfs.Config{
-		Key: vfs.HandleKey{1}, Node: "a", Placer: b, Blobs: b, Now: now, Nonce: func() uint64 { return uint64(now()) },
+		Key: vfs.HandleKey{1}, Node: "a", Placer: b, Blobs: b, Now: now, Nonce: nonce,
 		CacheBytes: 16 << 20, ReleaseEvery: 5 * time.Millisecond,
 	})
 	if err != nil {
@@ -125,10 +126,13 @@ func (w *watched) quiet(t *testing.T) {
 	t.Fatal("the janitor looks for unlinked files each time, though nothing happens")
 }
 
+// soon is simulated time: the janitor's tests run in a bubble.
 const soon = 5 * time.Second
 
 // TestJanitor: what is unlinked is freed soon, and then nobody looks for more.
-func TestJanitor(t *testing.T) {
+func TestJanitor(t *testing.T) { bubble.Test(t, testJanitor) }
+
+func testJanitor(t *testing.T) {
 	w, e := newWatched(t)
 	for _, name := range []string{"f", "g"} {
 		if !w.freed(t, e.unlink(name), soon) {
@@ -160,7 +164,7 @@ func TestJanitorMissesNothing(t *testing.T) {
 			(*w.tell.Load())([]any{fsm.Restored{}})
 		}},
 	} {
-		t.Run(c.name, func(t *testing.T) {
+		bubble.Run(t, c.name, func(t *testing.T) {
 			w, e := newWatched(t)
 			w.quiet(t)
 			w.follows.Store(true)
@@ -179,7 +183,9 @@ func TestJanitorMissesNothing(t *testing.T) {
 }
 
 // TestJanitorRetries: a step that was refused is taken again, without an event.
-func TestJanitorRetries(t *testing.T) {
+func TestJanitorRetries(t *testing.T) { bubble.Test(t, testJanitorRetries) }
+
+func testJanitorRetries(t *testing.T) {
 	w, e := newWatched(t)
 	w.quiet(t)
 	var tried atomic.Int32
@@ -198,7 +204,9 @@ func TestJanitorRetries(t *testing.T) {
 
 // TestJanitorDeadNode: what a writer held that was fenced long ago is freed,
 // though no command says that it is ready.
-func TestJanitorDeadNode(t *testing.T) {
+func TestJanitorDeadNode(t *testing.T) { bubble.Test(t, testJanitorDeadNode) }
+
+func testJanitorDeadNode(t *testing.T) {
 	w, e := newWatched(t)
 	long := fsm.Envelope{Time: now() - 2*volume.HoldTime}
 	cmd := fsm.AppendCommand(nil, long, &fsm.OpenWriter{Node: "b", Nonce: 1})

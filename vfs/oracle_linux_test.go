@@ -18,6 +18,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/vfs"
 	"github.com/hawserfs/hawser/vfs/memfs"
 )
@@ -25,6 +26,10 @@ import (
 // oracleChecks is how many sequences of operations TestOracles tries; more are
 // tried if HAWSER_ORACLE_CHECKS says so. HAWSER_ORACLE_SEED repeats a run.
 const oracleChecks = 60
+
+// oracleSeed is the seed outside a soak. It reaches a set-group-id bit that must be
+// cleared although the group has no execute permission.
+const oracleSeed uint64 = 16907054559846479441
 
 // TestOracles does the same operations on a System, on the naive file system
 // in memory, and, as root, on a local file system. Results, attributes,
@@ -35,7 +40,10 @@ const oracleChecks = 60
 // random sizes, with crashes and snapshots of the first one between them, and
 // must come to the same state.
 func TestOracles(t *testing.T) {
-	checks, seed := oracleChecks, rand.Uint64()
+	checks, seed := oracleChecks, oracleSeed
+	if testtier.Soak() {
+		seed = rand.Uint64()
+	}
 	env := func(name string, set func(string) error) {
 		if s := os.Getenv(name); s != "" {
 			if err := set(s); err != nil {
@@ -596,11 +604,6 @@ func (o *oracle) compareOne(x *object) {
 		o.r.Fatalf("attributes %s,\nin memory %s", show(&s), show(&m))
 	}
 	l, ok := o.local.attr(o.r, x)
-	if program := cluster.ModeSetGID | 0o010; x.typ == cluster.TypeRegular && s.Mode&program == cluster.ModeSetGID {
-		// Since 6.2 Linux also takes this bit, which means nothing without the
-		// other, when who is not in the group changes the file.
-		l.Mode |= cluster.ModeSetGID
-	}
 	if ok && show(&s) != show(&l) {
 		o.r.Fatalf("attributes %s,\nlocally %s", show(&s), show(&l))
 	}

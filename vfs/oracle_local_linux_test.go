@@ -26,9 +26,12 @@ type local struct {
 	root int
 	// protectedLinks: users may make links only to files that they could write.
 	protectedLinks bool
+	// keepsSetGID: the kernel predates Linux 6.2's rule that a change by a user outside
+	// the file's group clears set-group-id even without group execute permission.
+	keepsSetGID bool
 }
 
-func newLocal(r *rapid.T) *local {
+func newLocal(r rapid.TB) *local {
 	dir, err := os.MkdirTemp("", "hawser-oracle-")
 	if err != nil {
 		r.Fatal(err)
@@ -43,7 +46,46 @@ func newLocal(r *rapid.T) *local {
 	}
 	text, err := os.ReadFile("/proc/sys/fs/protected_hardlinks")
 	l.protectedLinks = err != nil || strings.TrimSpace(string(text)) != "0"
+	l.probeSetGID(r)
 	return l
+}
+
+// probeSetGID sets keepsSetGID. The version number does not tell: the rule was backported.
+func (l *local) probeSetGID(r rapid.TB) {
+	fd, err := unix.Openat(l.root, "probe", unix.O_CREAT|unix.O_WRONLY|unix.O_CLOEXEC, 0o2666)
+	if err != nil {
+		r.Fatal(err)
+	}
+	defer l.close(fd)
+	x := &object{fd: fd}
+	if err := errors.Join(l.write(vfs.Cred{UID: 1, GID: 1}, x, 0, []byte{1}), unix.Unlinkat(l.root, "probe", 0)); err != nil {
+		r.Fatal(err)
+	}
+	a, _ := l.attr(r, x)
+	l.keepsSetGID = a.Mode&cluster.ModeSetGID != 0
+}
+
+// change is as for a call that changes the content or ownership of fd. On an older
+// kernel it then clears set-group-id as a current one does.
+func (l *local) change(c vfs.Cred, fd int, fn func() error) error {
+	var old, st unix.Stat_t
+	if err := errors.Join(unix.Fstat(fd, &old), l.as(c, fn), unix.Fstat(fd, &st)); err != nil {
+		return err
+	}
+	if !l.keepsSetGID || c.Root() || c.InGroup(old.Gid) || st.Mode&unix.S_ISGID == 0 || st.Mode&unix.S_IFMT == unix.S_IFDIR {
+		return nil
+	}
+	return unix.Chmod(proc(fd), st.Mode&cluster.ModeMask&^unix.S_ISGID)
+}
+
+// keepMtime calls fn, and restores the modification time of fd if noop says so. Unlike
+// Hawser, ext4 updates it for truncations and allocations that change nothing.
+func keepMtime(fd int, noop func(old, st *unix.Stat_t) bool, fn func() error) error {
+	var old, st unix.Stat_t
+	if err := errors.Join(unix.Fstat(fd, &old), fn(), unix.Fstat(fd, &st)); err != nil || !noop(&old, &st) {
+		return err
+	}
+	return unix.UtimesNano(proc(fd), []unix.Timespec{old.Atim, old.Mtim})
 }
 
 func (l *local) remove() {
@@ -191,7 +233,7 @@ func (l *local) existing(c vfs.Cred, dir *object, name string, args *vfs.CreateA
 		return -1, cluster.ESYMLINK
 	}
 	if args.Attr.Mask&cluster.SetSize != 0 {
-		if err := l.as(c, func() error {
+		if err := l.change(c, fd, func() error {
 			f, err := unix.Openat(dir.fd, name, unix.O_WRONLY|unix.O_TRUNC|unix.O_CLOEXEC, 0)
 			l.close(f)
 			return err
@@ -287,9 +329,9 @@ func (l *local) setattr(c vfs.Cred, x *object, set *vfs.SetAttr, opened bool) er
 	case cluster.SetMode:
 		return l.as(c, func() error { return unix.Chmod(name, set.Mode) })
 	case cluster.SetUID:
-		return l.as(c, func() error { return unix.Fchownat(x.fd, "", int(set.UID), -1, unix.AT_EMPTY_PATH) })
+		return l.change(c, x.fd, func() error { return unix.Fchownat(x.fd, "", int(set.UID), -1, unix.AT_EMPTY_PATH) })
 	case cluster.SetGID:
-		return l.as(c, func() error { return unix.Fchownat(x.fd, "", -1, int(set.GID), unix.AT_EMPTY_PATH) })
+		return l.change(c, x.fd, func() error { return unix.Fchownat(x.fd, "", -1, int(set.GID), unix.AT_EMPTY_PATH) })
 	case cluster.SetMtime:
 		times := []unix.Timespec{{Nsec: unix.UTIME_OMIT}, unix.NsecToTimespec(int64(set.Mtime))}
 		return l.as(c, func() error { return unix.UtimesNanoAt(x.fd, "", times, unix.AT_EMPTY_PATH) })
@@ -297,17 +339,24 @@ func (l *local) setattr(c vfs.Cred, x *object, set *vfs.SetAttr, opened bool) er
 		// Only both times may be set to now by who is not the owner.
 		times := []unix.Timespec{{Nsec: unix.UTIME_NOW}, {Nsec: unix.UTIME_NOW}}
 		return l.as(c, func() error { return unix.UtimesNanoAt(x.fd, "", times, unix.AT_EMPTY_PATH) })
-	case cluster.SetSize:
+	case cluster.SetSize, cluster.SetSize | cluster.SetMtimeNow:
 		if !opened {
-			return l.as(c, func() error { return unix.Truncate(name, int64(set.Size)) })
+			return keepMtime(x.fd, func(old, st *unix.Stat_t) bool { return old.Size == st.Size }, func() error {
+				return l.change(c, x.fd, func() error { return unix.Truncate(name, int64(set.Size)) })
+			})
 		}
-		return l.opened(c, x, func(fd int) error { return unix.Ftruncate(fd, int64(set.Size)) })
+		return l.modify(c, x, func(fd int) error { return unix.Ftruncate(fd, int64(set.Size)) })
 	}
 	return errSkipped
 }
 
-// opened calls fn as a user who has x open.
-func (l *local) opened(c vfs.Cred, x *object, fn func(fd int) error) error {
+// modify calls fn as a user who has x open for writing.
+func (l *local) modify(c vfs.Cred, x *object, fn func(fd int) error) error {
+	return l.opened(x, func(fd int) error { return l.change(c, fd, func() error { return fn(fd) }) })
+}
+
+// opened calls fn with x open for reading and writing.
+func (l *local) opened(x *object, fn func(fd int) error) error {
 	if l == nil {
 		return errSkipped
 	}
@@ -316,17 +365,14 @@ func (l *local) opened(c vfs.Cred, x *object, fn func(fd int) error) error {
 		return err
 	}
 	defer l.close(fd)
-	return l.as(c, func() error { return fn(fd) })
+	return fn(fd)
 }
 
 func (l *local) write(c vfs.Cred, x *object, off uint64, p []byte) error {
-	if l == nil {
+	if l == nil || len(p) == 0 {
 		return nil
 	}
-	return l.opened(c, x, func(fd int) error {
-		if len(p) == 0 {
-			return nil
-		}
+	return l.modify(c, x, func(fd int) error {
 		n, err := unix.Pwrite(fd, p, int64(off))
 		if err == nil && n != len(p) {
 			return fmt.Errorf("%d of %d bytes written", n, len(p))
@@ -340,7 +386,7 @@ func (l *local) read(x *object, off uint64, n int) ([]byte, bool) {
 		return nil, false
 	}
 	p := make([]byte, n)
-	err := l.opened(vfs.Cred{}, x, func(fd int) (err error) {
+	err := l.opened(x, func(fd int) (err error) {
 		n, err = unix.Pread(fd, p, int64(off))
 		return err
 	})
@@ -348,18 +394,21 @@ func (l *local) read(x *object, off uint64, n int) ([]byte, bool) {
 }
 
 func (l *local) punch(c vfs.Cred, x *object, off, n uint64) error {
-	return l.opened(c, x, func(fd int) error {
+	return l.modify(c, x, func(fd int) error {
+		if size, err := unix.Seek(fd, 0, unix.SEEK_END); err == nil && off >= uint64(size) {
+			// Whether ext4 counts a hole beyond the end as a modification depends on its version.
+			return unix.Ftruncate(fd, size)
+		}
 		return unix.Fallocate(fd, unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, int64(off), int64(n))
 	})
 }
 
 func (l *local) allocate(c vfs.Cred, x *object, off, n uint64) error {
-	return l.opened(c, x, func(fd int) error {
-		var st unix.Stat_t
-		if err := unix.Fstat(fd, &st); err != nil || off+n <= uint64(st.Size) {
-			return err // nothing changes: space is not set aside
-		}
-		return unix.Fallocate(fd, 0, int64(off), int64(n))
+	if l == nil {
+		return errSkipped
+	}
+	return keepMtime(x.fd, func(old, st *unix.Stat_t) bool { return old.Size == st.Size && old.Mode == st.Mode }, func() error {
+		return l.modify(c, x, func(fd int) error { return unix.Fallocate(fd, 0, int64(off), int64(n)) })
 	})
 }
 
@@ -396,7 +445,7 @@ func (l *local) readlink(x *object, want string) string {
 	return string(p[:n])
 }
 
-func (l *local) attr(r *rapid.T, x *object) (a vfs.Attr, ok bool) {
+func (l *local) attr(r rapid.TB, x *object) (a vfs.Attr, ok bool) {
 	if l == nil {
 		return a, false
 	}

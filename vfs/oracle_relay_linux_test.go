@@ -73,7 +73,7 @@ func (g *relay) close() {
 // serve starts a front-end on the node.
 func (g *relay) serve(clock func() cluster.Time) *vfs.System {
 	s, err := vfs.New(vfs.Config{
-		Key: vfs.HandleKey{1}, Node: "a", Placer: g.blobs, Blobs: g.blobs, Now: clock, Nonce: rand.Uint64,
+		Key: vfs.HandleKey{1}, Node: "a", Placer: g.blobs, Blobs: g.blobs, Now: clock, Nonce: nonce,
 		CacheBytes: 1 << 20, ReleaseEvery: 5 * time.Millisecond, TouchEvery: 5 * time.Millisecond, HoldFor: 20 * time.Millisecond,
 	})
 	if err != nil {
@@ -88,7 +88,7 @@ func (g *relay) serve(clock func() cluster.Time) *vfs.System {
 }
 
 func (g *relay) stop(s *vfs.System) {
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), hangGuard)
 	defer cancel()
 	if err := s.Shutdown(ctx); err != nil {
 		g.t.Error(err)

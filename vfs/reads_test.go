@@ -9,6 +9,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/bubble"
 	"github.com/hawserfs/hawser/vfs"
 )
 
@@ -18,16 +19,11 @@ func TestReadIsOfOneState(t *testing.T) {
 	for _, size := range []int{5000, 50_000} {
 		e := newEnv(t, strict, nil)
 		f := e.create("f")
-		stop, done := make(chan struct{}), make(chan struct{})
+		done := make(chan struct{})
 		go func() {
 			defer close(done)
 			p := fill('x', size)
-			for {
-				select {
-				case <-stop:
-					return
-				default:
-				}
+			for range 500 {
 				if _, err := e.Setattr(req(), f, vfs.SetAttr{Mask: cluster.SetSize}, true); err != nil {
 					t.Error(err)
 				}
@@ -36,20 +32,26 @@ func TestReadIsOfOneState(t *testing.T) {
 				}
 			}
 		}()
-		for deadline := time.Now().Add(300 * time.Millisecond); time.Now().Before(deadline); {
+		for writing := true; writing; {
+			select {
+			case <-done:
+				writing = false
+			default:
+			}
 			got := e.read(f, 0, 2*size)
 			if len(got) != 0 && !bytes.Equal(got, fill('x', size)) {
 				t.Errorf("%d bytes, beginning with %q", len(got), got[:1])
 				break
 			}
 		}
-		close(stop)
 		<-done
 	}
 }
 
 // TestRelaxedMiss: a name is not said to be missing because this node is behind.
-func TestRelaxedMiss(t *testing.T) {
+func TestRelaxedMiss(t *testing.T) { bubble.Test(t, testRelaxedMiss) }
+
+func testRelaxedMiss(t *testing.T) {
 	g := newGroup(t, relaxed, 50*time.Millisecond)
 	e := open(t, g, &blobs{group: g, data: map[cluster.BlobID][]byte{}}, func(c *vfs.Config) { c.Stale = time.Hour })
 	e.create("first")

@@ -34,17 +34,19 @@ func newCodedEnv(t *testing.T, class cluster.Class, change func(*vfs.Config)) *e
 }
 
 // recodeAll gives all blobs that are to be coded, or are, another form all the
-// time, until it is stopped; what had the old form is gone soon.
-func (e *env) recodeAll() (stop func() recode.Counters) {
+// time, until it is stopped; what had the old form is gone soon. pass waits for one whole pass.
+func (e *env) recodeAll() (pass func(), stop func() recode.Counters) {
 	v := recoded{recoding.View{View: e.view()}, e}
 	r := recode.New(recode.Config{Group: 1, Volume: v, Blobs: e.blobs, After: time.Nanosecond, Parallel: 2})
-	end := make(chan struct{})
+	end, kick := make(chan struct{}), make(chan struct{})
+	rng := rand.New(rand.NewPCG(1, 1))
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for n := 0; ; n++ {
 			select {
 			case <-end:
 				return
+			case <-kick:
 			case <-time.After(20 * time.Millisecond):
 			}
 			ctx := context.Background()
@@ -57,7 +59,7 @@ func (e *env) recodeAll() (stop func() recode.Counters) {
 			}
 			for _, id := range ids {
 				b, ok := e.view().StoredBlob(id)
-				if !ok || rand.IntN(4) > 0 {
+				if !ok || rng.IntN(4) > 0 {
 					continue
 				}
 				if b.Kind == volume.Coded {
@@ -76,7 +78,11 @@ func (e *env) recodeAll() (stop func() recode.Counters) {
 			e.blobs.mu.Unlock()
 		}
 	})
-	return func() recode.Counters {
+	pass = func() {
+		kick <- struct{}{}
+		kick <- struct{}{} // received when the first pass has ended
+	}
+	return pass, func() recode.Counters {
 		close(end)
 		wg.Wait()
 		return r.Counters()
@@ -89,7 +95,7 @@ func TestSuiteCoded(t *testing.T) {
 	for name, class := range map[string]cluster.Class{"strict": strict, "relaxed": relaxed} {
 		t.Run(name, func(t *testing.T) {
 			e := newCodedEnv(t, class, nil)
-			stop := e.recodeAll()
+			_, stop := e.recodeAll()
 			vfstest.Run(t, e)
 			t.Logf("%+v", stop())
 		})
@@ -103,7 +109,7 @@ func TestCodedFiles(t *testing.T) {
 	for name, class := range map[string]cluster.Class{"strict": strict, "relaxed": relaxed} {
 		t.Run(name, func(t *testing.T) {
 			e := newCodedEnv(t, class, func(c *vfs.Config) { c.CacheBytes = 1 })
-			stop := e.recodeAll()
+			pass, stop := e.recodeAll()
 			rnd := rand.New(rand.NewPCG(7, 7))
 			const files, limit, steps = 3, 2 << 20, 200
 			var f [files]vfs.File
@@ -124,7 +130,7 @@ func TestCodedFiles(t *testing.T) {
 			}
 			for step := range steps {
 				if step%20 == 0 {
-					time.Sleep(20 * time.Millisecond) // for what is beside it
+					pass()
 				}
 				i, off := rnd.IntN(files), uint64(rnd.IntN(limit))
 				n := uint64(1 + rnd.IntN(400_000))

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"regexp"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -15,6 +16,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/bubble"
 	"github.com/hawserfs/hawser/vfs"
 )
 
@@ -73,13 +75,9 @@ func (e *env) view() volume.View { return volume.View{Reader: e.group.machine.Re
 // eventually waits until fn is true.
 func (e *env) eventually(what string, fn func() bool) {
 	e.Helper()
-	for range 3000 {
-		if fn() {
-			return
-		}
-		time.Sleep(time.Millisecond)
+	if !wait(fn) {
+		e.Fatal("timed out waiting until " + what)
 	}
-	e.Fatal("not so after 3 s: " + what)
 }
 
 func fill(b byte, n int) []byte { return bytes.Repeat([]byte{b}, n) }
@@ -89,7 +87,7 @@ func fill(b byte, n int) []byte { return bytes.Repeat([]byte{b}, n) }
 // the client hears of it by the verifier.
 func TestFencedDropsHeldData(t *testing.T) {
 	for name, lag := range map[string]time.Duration{"leader": 0, "follower": 30 * time.Millisecond} {
-		t.Run(name, func(t *testing.T) {
+		bubble.Run(t, name, func(t *testing.T) {
 			var told atomic.Int32
 			g := newGroup(t, relaxed, lag)
 			e := open(t, g, &blobs{group: g, data: map[cluster.BlobID][]byte{}}, func(c *vfs.Config) {
@@ -312,6 +310,7 @@ func TestChangeNamesContent(t *testing.T) {
 				case <-stop:
 					return
 				default:
+					runtime.Gosched()
 				}
 				a, err := e.Getattr(req(), f)
 				if err != nil {
@@ -340,28 +339,31 @@ func TestChangeNamesContent(t *testing.T) {
 			}
 		})
 	}
-	deadline := time.Now().Add(time.Second)
 	for i := range writes {
-		if time.Now().After(deadline) {
-			break
-		}
 		e.write(f, uint64(i%3), fmt.Appendf(nil, "%06d", i), vfs.Stability(i%50/49*2))
-		time.Sleep(100 * time.Microsecond)
+		runtime.Gosched()
 		if i%97 == 0 {
 			if _, err := e.Commit(req(), f); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
+	sampled := wait(func() bool {
+		mu.Lock()
+		defer mu.Unlock()
+		return len(seen) > 0 || t.Failed()
+	})
 	close(stop)
 	readers.Wait()
-	if len(seen) == 0 {
+	if !sampled {
 		t.Error("no state was seen")
 	}
 }
 
 // TestUnlinked: a file without a name goes when the last front-end has closed it.
-func TestUnlinked(t *testing.T) {
+func TestUnlinked(t *testing.T) { bubble.Test(t, testUnlinked) }
+
+func testUnlinked(t *testing.T) {
 	e := newEnv(t, strict, nil)
 	gone := func(f vfs.File) bool {
 		_, ok := e.view().Inode(f.Ino)
@@ -479,7 +481,9 @@ func TestRestart(t *testing.T) {
 
 // TestUnlinkedRecorded: the opens of a file that loses its last name are
 // recorded, so that the file outlives the front-end.
-func TestUnlinkedRecorded(t *testing.T) {
+func TestUnlinkedRecorded(t *testing.T) { bubble.Test(t, testUnlinkedRecorded) }
+
+func testUnlinkedRecorded(t *testing.T) {
 	g := newGroup(t, strict, 0)
 	b := &blobs{group: g, data: map[cluster.BlobID][]byte{}}
 	e := open(t, g, b, nil)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"hash/crc32"
 	"log/slog"
-	"math/rand/v2"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -24,6 +23,14 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func now() cluster.Time { return cluster.Time(time.Now().UnixNano()) }
+
+// hangGuard ends a wait for something that never happens.
+const hangGuard = 2 * time.Minute
+
+var nonces atomic.Uint64
+
+// nonce returns another number each time.
+func nonce() uint64 { return nonces.Add(1) }
 
 // blobs keeps blobs in memory.
 type blobs struct {
@@ -128,7 +135,7 @@ func newEnv(t *testing.T, class cluster.Class, change func(*vfs.Config)) *env {
 // open starts a front-end of node a.
 func open(t *testing.T, g *group, b *blobs, change func(*vfs.Config)) *env {
 	cfg := vfs.Config{
-		Key: vfs.HandleKey{1}, Node: "a", Placer: b, Blobs: b, Now: now, Nonce: rand.Uint64,
+		Key: vfs.HandleKey{1}, Node: "a", Placer: b, Blobs: b, Now: now, Nonce: nonce,
 		CacheBytes: 16 << 20, ReleaseEvery: 10 * time.Millisecond, TouchEvery: 20 * time.Millisecond, HoldFor: time.Minute,
 	}
 	if os.Getenv("VFS_LOG") != "" {
@@ -153,7 +160,7 @@ func open(t *testing.T, g *group, b *blobs, change func(*vfs.Config)) *env {
 // stop ends the front-end.
 func (e *env) stop() {
 	e.stopped.Do(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), hangGuard)
 		defer cancel()
 		if err := e.Shutdown(ctx); err != nil {
 			e.Log(err)

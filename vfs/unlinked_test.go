@@ -7,6 +7,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/bubble"
 	"github.com/hawserfs/hawser/vfs"
 )
 
@@ -44,7 +45,7 @@ func TestComesBackUnlinked(t *testing.T) {
 		{"before it is let go", time.Hour, false},
 		{"after it is let go", 5 * time.Millisecond, true},
 	} {
-		t.Run(c.name, func(t *testing.T) {
+		bubble.Run(t, c.name, func(t *testing.T) {
 			e := newEnv(t, strict, func(cfg *vfs.Config) { cfg.ReleaseEvery = c.every })
 			_, result := e.group.apply(fsm.AppendCommand(nil, fsm.Envelope{Time: now()}, &fsm.OpenWriter{Node: "b", Nonce: 1}))
 			body, err := fsm.SplitResult(result)
@@ -99,7 +100,9 @@ func TestComesBackUnlinked(t *testing.T) {
 
 // TestClosesUnlinked: what is closed of a file without names is dropped before the client
 // is told, so that the file is freed even if this front-end dies then.
-func TestClosesUnlinked(t *testing.T) {
+func TestClosesUnlinked(t *testing.T) { bubble.Test(t, testClosesUnlinked) }
+
+func testClosesUnlinked(t *testing.T) {
 	e := newEnv(t, strict, nil)
 	f := e.create("f")
 	open := vfs.State{Other: vfs.StateID{1}, Kind: vfs.StateOpen, Client: 1, Access: vfs.ShareWrite}
@@ -148,7 +151,9 @@ func (c *closer) Unlocked(vfs.File) {}
 
 // TestClosesWhileRecorded: an open of an unlinked file that is closed while it is being
 // recorded does not stay recorded, which would keep the file for ever.
-func TestClosesWhileRecorded(t *testing.T) {
+func TestClosesWhileRecorded(t *testing.T) { bubble.Test(t, testClosesWhileRecorded) }
+
+func testClosesWhileRecorded(t *testing.T) {
 	e := newEnv(t, strict, func(cfg *vfs.Config) { cfg.ReleaseEvery = 5 * time.Millisecond })
 	f := e.create("f")
 	c := &closer{open: vfs.State{Other: vfs.StateID{1}, Kind: vfs.StateOpen, Client: 1, Access: vfs.ShareRead}, err: make(chan error, 1)}
@@ -178,7 +183,7 @@ func TestClosesWhileRecorded(t *testing.T) {
 
 // wait waits until something is so.
 func wait(is func() bool) bool {
-	for end := time.Now().Add(soon); time.Now().Before(end); time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(hangGuard); time.Now().Before(end); time.Sleep(time.Millisecond) {
 		if is() {
 			return true
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/bubble"
 	"github.com/hawserfs/hawser/vfs"
 )
 
@@ -88,7 +89,9 @@ func TestUnmount(t *testing.T) {
 
 // TestShutdownWithoutMajority: a front-end that holds unstable data and can't commit it
 // ends in the time that it is given, and says so.
-func TestShutdownWithoutMajority(t *testing.T) {
+func TestShutdownWithoutMajority(t *testing.T) { bubble.Test(t, testShutdownWithoutMajority) }
+
+func testShutdownWithoutMajority(t *testing.T) {
 	e := newEnv(t, relaxed, nil)
 	e.write(e.create("f"), 0, bytes.Repeat([]byte("held "), 10_000), vfs.Unstable)
 	e.group.faults(func([]byte) fault { return before })

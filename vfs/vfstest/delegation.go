@@ -2,7 +2,6 @@ package vfstest
 
 import (
 	"sync/atomic"
-	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/vfs"
@@ -36,13 +35,9 @@ func testDelegations(t *T) {
 	told := func(what string, n *atomic.Int32, fn func()) {
 		before := n.Load()
 		fn()
-		for range 300 {
-			if n.Load() > before {
-				return
-			}
-			time.Sleep(10 * time.Millisecond)
+		if !eventually(func() bool { return n.Load() > before }) {
+			t.Errorf("%s: nobody is told", what)
 		}
-		t.Errorf("%s: nobody is told", what)
 	}
 	is := func(file vfs.File, client uint64, want bool) {
 		got, err := t.FS.Delegated(req(Root), file, client)

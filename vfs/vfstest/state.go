@@ -4,7 +4,6 @@ import (
 	"context"
 	"reflect"
 	"sync"
-	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/vfs"
@@ -129,7 +128,7 @@ func testStates(t *T) {
 		t.Fatalf("%+v", got)
 	}
 	t.ok(t.FS.PutState(req(Root), f, b)) // not dropped after all
-	time.Sleep(150 * time.Millisecond)
+	t.drain()
 	if got := list(f); !reflect.DeepEqual(got, []vfs.State{a, b, locked}) {
 		t.Fatalf("%+v", got)
 	}
@@ -149,13 +148,10 @@ func testStates(t *T) {
 
 // gone reports whether f is gone within a while.
 func (t *T) gone(f vfs.File) bool {
-	for range 300 {
-		if _, err := t.FS.Getattr(req(Root), f); err != nil {
-			return true
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
-	return false
+	return eventually(func() bool {
+		_, err := t.FS.Getattr(req(Root), f)
+		return err != nil
+	})
 }
 
 // testStateUnlinked: a state keeps a file whose names are gone.
@@ -170,7 +166,7 @@ func testStateUnlinked(t *T) {
 		t.ok(t.FS.PutState(req(Root), f, share(1, 61, vfs.ShareWrite, 0)))
 		_, err := t.FS.Remove(req(Root), t.Dir, name)
 		t.ok(err)
-		time.Sleep(50 * time.Millisecond)
+		t.drain()
 		t.content(f, []byte("data"))
 		t.write(f, 4, []byte("more"), vfs.FileSync)
 		t.content(f, []byte("datamore"))
@@ -232,9 +228,10 @@ func testWatchChanges(t *T) {
 		t.ok(err)
 	}
 	quiet := func(what string, fn func()) {
+		t.drain()
 		_, before := w.told()
 		fn()
-		time.Sleep(100 * time.Millisecond)
+		t.drain()
 		if _, now := w.told(); now != before {
 			t.Errorf("%s: told", what)
 		}
@@ -242,13 +239,9 @@ func testWatchChanges(t *T) {
 	hears := func(what string, fn func()) {
 		_, before := w.told()
 		fn()
-		for range 300 {
-			if _, now := w.told(); now > before {
-				return
-			}
-			time.Sleep(10 * time.Millisecond)
+		if !eventually(func() bool { _, now := w.told(); return now > before }) {
+			t.Errorf("%s: nobody is told", what)
 		}
-		t.Errorf("%s: nobody is told", what)
 	}
 	quiet("change of what is not open", func() { change(0o600) })
 	t.ok(t.FS.Open(req(Root), f))
@@ -283,13 +276,9 @@ func testWatch(t *T) {
 	hears := func(what string, fn func()) {
 		before, _ := w.told()
 		fn()
-		for range 300 {
-			if now, _ := w.told(); now > before {
-				return
-			}
-			time.Sleep(10 * time.Millisecond)
+		if !eventually(func() bool { now, _ := w.told(); return now > before }) {
+			t.Errorf("%s: nobody is told", what)
 		}
-		t.Errorf("%s: nobody is told", what)
 	}
 	l := vfs.Lock{Owner: vfs.LockOwner{1}, Client: 71, End: 9, Exclusive: true}
 	lock := func() {
@@ -312,14 +301,11 @@ func testWatch(t *T) {
 		t.ok(err)
 		return len(s) == 1 && s[0].Other == vfs.StateID{1}
 	}
-	for i := 0; !recorded(); i++ {
-		if i == 300 {
-			t.Fatal("the open is not recorded")
-		}
-		time.Sleep(10 * time.Millisecond)
+	if !eventually(recorded) {
+		t.Fatal("the open is not recorded")
 	}
 	t.FS.Close(f)
-	time.Sleep(50 * time.Millisecond)
+	t.drain()
 	if !recorded() {
 		t.Error("it is not kept")
 	}

@@ -46,15 +46,28 @@ func (c *Client) store(id cluster.StoreID) Store {
 // are referred to any more after Put has returned. A store beyond its server's
 // mark is ENOSPC.
 func (c *Client) Put(ctx context.Context, addr string, id cluster.StoreID, key cluster.BlobKey, meta segment.Meta, sums checksum.Sums, data [][]byte) (segment.Usage, error) {
+	return c.PutWith(ctx, addr, id, key, PutOptions{Meta: meta, Upkeep: IsUpkeep(ctx)}, sums, data)
+}
+
+// PutOptions describes how a blob is stored.
+type PutOptions struct {
+	Meta segment.Meta
+	// Upkeep marks data that was already acknowledged or that a background job
+	// moves. It may fill the store up to Marks.Upkeep instead of Marks.Data.
+	Upkeep bool
+}
+
+// PutWith is Put with options.
+func (c *Client) PutWith(ctx context.Context, addr string, id cluster.StoreID, key cluster.BlobKey, o PutOptions, sums checksum.Sums, data [][]byte) (segment.Usage, error) {
 	if st := c.store(id); st != nil {
-		return c.local.put(ctx, st, key, meta, sums, IsUpkeep(ctx), data...)
+		return c.local.put(ctx, st, key, o.Meta, sums, o.Upkeep, data...)
 	}
 	n := 0
 	for _, p := range data {
 		n += len(p)
 	}
-	h := head{op: opPut, store: id, blob: key.Blob, shard: key.Shard, set: meta.Set, epoch: meta.Epoch, n: uint32(n)}
-	if IsUpkeep(ctx) {
+	h := head{op: opPut, store: id, blob: key.Blob, shard: key.Shard, set: o.Meta.Set, epoch: o.Meta.Epoch, n: uint32(n)}
+	if o.Upkeep {
 		h.flags = putUpkeep
 	}
 	body := make([][]byte, 1, 1+len(data))

@@ -14,7 +14,7 @@ import (
 // Deletes are bound by neither; segment.Options.Reserve is what they live on.
 type Marks struct {
 	Data   uint8 // for what clients write
-	Upkeep uint8 // for upkeep: see Upkeep
+	Upkeep uint8 // for upkeep: see PutOptions
 }
 
 // Kept returns how many bytes of a store's capacity lie beyond the mark.
@@ -52,6 +52,8 @@ type upkeepKey struct{}
 // Upkeep says that the puts of a context are upkeep: data that was acknowledged
 // already, or is moved so that there is more space or safety then. They go
 // beyond the mark of what clients write.
+//
+// Deprecated: Set PutOptions.Upkeep or placement.Options.Upkeep.
 func Upkeep(ctx context.Context) context.Context { return context.WithValue(ctx, upkeepKey{}, true) }
 
 // IsUpkeep reports whether the puts of a context are upkeep.

@@ -3,7 +3,6 @@ package placement
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -75,7 +74,7 @@ func BenchmarkRead(b *testing.B) {
 	alloc := func() (cluster.BlobID, error) { next++; return next, nil }
 	data := make([]byte, cluster.MaxBlob)
 	for i := range data {
-		data[i] = byte(rand.Uint32())
+		data[i] = byte(i * i >> 3)
 	}
 	for _, form := range []string{"copies=3", "ec=4+2"} {
 		var all []Coded

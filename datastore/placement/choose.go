@@ -9,17 +9,21 @@ import (
 // A rank says how much a set is wanted: the lower the better.
 type rank int
 
-// suspectRank is what a store that failed a moment ago adds.
-const suspectRank rank = 1 << 8
+// What each drawback adds to a rank. Each outweighs any number of those before it.
+const (
+	remoteRank  rank = 1       // no member is on this node
+	suspectRank rank = 1 << 1  // a member was slow, or returned an error, a moment ago
+	missingRank rank = 1 << 10 // a copy is missing
+	failedRank  rank = 1 << 20 // a member is unreachable or has failed
+)
 
-// choose returns the best set that is not in tried and shares no member with
-// avoid, or with avoid ignored if there is none. Sets with a member that is
-// down or full are left out; sets with a suspect member are the last resort. A
-// set with fewer members than its class asks for is for when a store is down, not
-// for when one is full.
-// Otherwise full sets are better than smaller ones, sets with a store of this
-// node are better than others, and of two random equals the less loaded wins.
-func (p *Placement) choose(sets []SetInfo, tried []cluster.ReplicaSetID, avoid []cluster.StoreID, upkeep bool) (SetInfo, bool) {
+// suspect reports whether the set has a suspect or failed member.
+func (r rank) suspect() bool { return r >= failedRank || r%missingRank >= suspectRank }
+
+// choose returns the set of the best rank that is not in tried; of two random
+// equals the less loaded wins. Sets with a member that is down or full are left
+// out. A reduced set is for when a store is unavailable, not slow or full.
+func (p *Placement) choose(sets []SetInfo, tried []cluster.ReplicaSetID, upkeep bool) (SetInfo, bool) {
 	const worst = rank(1 << 30)
 	best, n := worst, 0
 	ranks := make([]rank, len(sets))
@@ -28,7 +32,7 @@ func (p *Placement) choose(sets []SetInfo, tried []cluster.ReplicaSetID, avoid [
 		if slices.Contains(tried, sets[i].ID) {
 			continue
 		}
-		if r, ok := p.rank(&sets[i], avoid, upkeep); ok {
+		if r, ok := p.rank(&sets[i], upkeep); ok {
 			ranks[i] = r
 			switch {
 			case r < best:
@@ -58,7 +62,7 @@ func (p *Placement) choose(sets []SetInfo, tried []cluster.ReplicaSetID, avoid [
 			a = b
 		}
 	}
-	if a.reduced() && !p.mayReduce(sets, avoid) {
+	if a.reduced() && !p.mayReduce(sets, len(a.Members), upkeep) {
 		return SetInfo{}, false
 	}
 	return *a, true
@@ -67,22 +71,22 @@ func (p *Placement) choose(sets []SetInfo, tried []cluster.ReplicaSetID, avoid [
 // reduced reports whether the set has fewer members than its class asks for.
 func (s *SetInfo) reduced() bool { return len(s.Members) < int(s.Copies) }
 
-// mayReduce reports whether there is a reason to use a reduced set: there is no
-// other, or a store of one can't be reached, or may not be.
-func (p *Placement) mayReduce(sets []SetInfo, avoid []cluster.StoreID) bool {
-	whole := false
+// mayReduce reports whether a set of only width members may be used: there is no
+// larger set, or none of them is usable and one has an unavailable member.
+func (p *Placement) mayReduce(sets []SetInfo, width int, upkeep bool) bool {
+	larger, outage := false, false
 	for i := range sets {
-		if sets[i].reduced() {
+		if len(sets[i].Members) <= width {
 			continue
 		}
-		whole = true
-		for _, id := range sets[i].Members {
-			if !p.up(id) || p.stores.get(id).suspect(p.cfg.Suspect) || slices.Contains(avoid, id) {
-				return true
-			}
+		larger = true
+		if slices.ContainsFunc(sets[i].Members, p.unavailable) {
+			outage = true
+		} else if _, usable := p.rank(&sets[i], upkeep); usable {
+			return false
 		}
 	}
-	return !whole
+	return outage || !larger
 }
 
 // up reports whether a store is thought to be reachable.
@@ -96,11 +100,11 @@ func (p *Placement) full(id cluster.StoreID, upkeep bool) bool {
 	return p.stores.get(id).isFull(p.cfg.Suspect, upkeep) || !upkeep && p.cfg.Full(id)
 }
 
-func (p *Placement) rank(s *SetInfo, avoid []cluster.StoreID, upkeep bool) (rank, bool) {
+func (p *Placement) rank(s *SetInfo, upkeep bool) (rank, bool) {
 	if len(s.Members) == 0 {
 		return 0, false
 	}
-	r := rank(2 * max(0, int(s.Copies)-len(s.Members)))
+	r := missingRank * rank(max(0, int(s.Copies)-len(s.Members)))
 	local := false
 	for _, id := range s.Members {
 		isLocal := p.cfg.Client.Local(id)
@@ -111,13 +115,15 @@ func (p *Placement) rank(s *SetInfo, avoid []cluster.StoreID, upkeep bool) (rank
 		if p.full(id, upkeep) {
 			return 0, false
 		}
-		if st.suspect(p.cfg.Suspect) || slices.Contains(avoid, id) {
+		if st.failed.within(p.cfg.Suspect) {
+			r += failedRank
+		} else if st.suspect(p.cfg.Suspect) {
 			r += suspectRank
 		}
 		local = local || isLocal
 	}
 	if !local {
-		r++
+		r += remoteRank
 	}
 	return r, true
 }

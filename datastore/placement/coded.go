@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -12,30 +13,18 @@ import (
 	"github.com/hawserfs/hawser/datastore/erasure"
 )
 
-// PutCoded is PutOwned of a blob as the shards of a code, one to each member of
-// a replica set of that code. All of them have to be there. A wide set has often
-// a member that others have, too, so that there is no other set to go to while
-// one store hangs: then it gives up soon (EAGAIN), since copies can be put.
-func (p *Placement) PutCoded(ctx context.Context, g cluster.GroupID, code cluster.Code, alloc func() (cluster.BlobID, error), data [][]byte, release func()) (placed Placed, abandoned []cluster.BlobID, err error) {
-	n := 0
-	for _, d := range data {
-		n += len(d)
+// encode makes the put write the shards of its data.
+func (w *put) encode() error {
+	usable := func(s SetInfo) bool {
+		r, ok := w.p.rank(&s, w.opts.Upkeep)
+		return ok && r < failedRank
 	}
-	if n == 0 || n > cluster.MaxBlob {
-		release()
-		return Placed{}, nil, fmt.Errorf("placement: a blob of %d bytes: %w", n, cluster.EINVAL)
+	if !slices.ContainsFunc(w.sets, usable) { // known without encoding anything
+		return w.noSet()
 	}
-	sets := onDisk(p.cfg.Map.CodedSets(g, code), DiskOf(ctx))
-	upkeep := blob.IsUpkeep(ctx)
-	if !p.writable(sets, upkeep) { // known without encoding anything
-		release()
-		return Placed{}, nil, fmt.Errorf("placement: none of the group's %d replica sets of code %v can be written: %w", len(sets), code, p.why(sets, DiskOf(ctx), upkeep))
-	}
-	w := p.newPut(g, alloc, data, n, release)
-	defer w.drop()
-	coded, err := erasure.Encode(code, data, w.sums)
+	coded, err := erasure.Encode(w.opts.Code, w.data, w.sums)
 	if err != nil {
-		return Placed{}, nil, err
+		return err
 	}
 	w.coded = coded
 	unused := w.release
@@ -43,27 +32,7 @@ func (p *Placement) PutCoded(ctx context.Context, g cluster.GroupID, code cluste
 		coded.Release()
 		unused()
 	}
-	patient, cancel := context.WithTimeout(ctx, max(leastPatience, 2*p.puts.hedge(p.cfg.Hedge)))
-	defer cancel()
-	placed, abandoned, err = w.run(patient, sets)
-	if err != nil && patient.Err() != nil && ctx.Err() == nil {
-		err = &failure{"a store of each replica set of code " + code.String() + " takes too long", cluster.EAGAIN, err}
-	}
-	return placed, abandoned, err
-}
-
-// leastPatience is how long PutCoded tries at least.
-const leastPatience = time.Second
-
-// writable reports whether any of sets may be written to now, and none of its
-// stores has just failed.
-func (p *Placement) writable(sets []SetInfo, upkeep bool) bool {
-	for i := range sets {
-		if r, ok := p.rank(&sets[i], nil, upkeep); ok && r < suspectRank {
-			return true
-		}
-	}
-	return false
+	return nil
 }
 
 // A Coded says where the shards of a blob are.

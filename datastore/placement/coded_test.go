@@ -6,6 +6,7 @@ import (
 	"errors"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"pgregory.net/rapid"
@@ -84,7 +85,7 @@ func TestCodedReads(t *testing.T) {
 		n := rapid.IntRange(1, len(data)-off).Draw(rt, "n")
 		dst := make([]byte, n)
 		g := &gets{world: w, bytes: map[cluster.StoreID]uint32{}}
-		p := New(Config{Map: w, Client: g, Hedge: 10 * time.Second})
+		p := New(Config{Map: w, Client: g, Hedge: time.Hour})
 		if err := p.GetCoded(bg, 1, c, uint32(off), dst); err != nil || !bytes.Equal(dst, data[off:off+n]) {
 			rt.Fatal("wrong bytes", err)
 		}
@@ -107,7 +108,7 @@ func TestCodedReads(t *testing.T) {
 		w.mu.Unlock()
 		clear(dst)
 		g.bytes = map[cluster.StoreID]uint32{}
-		if err := New(Config{Map: w, Client: g, Hedge: 10 * time.Second}).GetCoded(bg, 1, c, uint32(off), dst); err != nil || !bytes.Equal(dst, data[off:off+n]) {
+		if err := New(Config{Map: w, Client: g, Hedge: time.Hour}).GetCoded(bg, 1, c, uint32(off), dst); err != nil || !bytes.Equal(dst, data[off:off+n]) {
 			rt.Fatal("wrong bytes after losses", err)
 		}
 		for id, n := range g.bytes {
@@ -144,7 +145,7 @@ func TestCodedErrors(t *testing.T) {
 		}, cluster.EAGAIN},
 		{"three hang", func(w *world) { w.hang[1], w.hang[2], w.hang[3] = true, true, true }, cluster.EAGAIN},
 	} {
-		t.Run(c.name, func(t *testing.T) {
+		run(t, c.name, func(t *testing.T) {
 			w := newWorld(t, 6, codedSet(1, code42, 1, 2, 3, 4, 5, 6))
 			data := pattern(100_000)
 			b, _ := w.putCoded(t, w.place(), code42, data)
@@ -188,7 +189,7 @@ func TestSlowShards(t *testing.T) {
 	data := pattern(100_000)
 	b, _ := w.putCoded(t, w.place(), code42, data)
 	w.hedge = time.Millisecond
-	rapid.Check(t, func(rt *rapid.T) {
+	check := func(rt *rapid.T) {
 		ids := rapid.Permutation([]cluster.StoreID{1, 2, 3, 4, 5, 6}).Draw(rt, "stores")
 		slow, hang := rapid.IntRange(0, 4).Draw(rt, "slow"), rapid.IntRange(0, 2).Draw(rt, "hang")
 		w.mu.Lock()
@@ -209,7 +210,8 @@ func TestSlowShards(t *testing.T) {
 		if !bytes.Equal(dst, data[off:off+n]) {
 			rt.Fatal("wrong bytes")
 		}
-	})
+	}
+	rapid.Check(t, func(rt *rapid.T) { rapid.SyncTest(rt, check) })
 }
 
 // TestPutCoded: each member gets its shard under its number; where one fails or
@@ -227,7 +229,7 @@ func TestPutCoded(t *testing.T) {
 		{"one fails", func(w *world) { w.local[1], w.putErr[6] = true, cluster.EDISK }, 1},
 		{"one hangs", func(w *world) { w.local[1], w.hang[6], w.hedge = true, true, 20*time.Millisecond }, 1},
 	} {
-		t.Run(c.name, func(t *testing.T) {
+		run(t, c.name, func(t *testing.T) {
 			w := newWorld(t, 12, one, two)
 			c.setup(w)
 			data := pattern(70_000)
@@ -258,15 +260,17 @@ func TestPutCoded(t *testing.T) {
 // TestPutCodedGivesUp: where a store hangs that all sets have, copies can be put
 // a second later, and at once as long as it is suspect.
 func TestPutCodedGivesUp(t *testing.T) {
-	w := newWorld(t, 6, codedSet(1, code42, 1, 2, 3, 4, 5, 6), codedSet(2, code42, 6, 5, 4, 3, 2, 1))
-	w.hang[6], w.hedge = true, 20*time.Millisecond
-	p := w.place()
-	for i, limit := range []time.Duration{10 * time.Second, time.Second} {
-		began, unused := time.Now(), make(chan struct{})
-		_, ids, err := p.PutCoded(bg, 1, code42, w.alloc, [][]byte{pattern(70_000)}, func() { close(unused) })
-		if took := time.Since(began); !errors.Is(err, cluster.EAGAIN) || took > limit || (i == 0) != (len(ids) > 0) {
-			t.Errorf("attempt %d: %v after %v, abandoned %v", i, err, took, ids)
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 6, codedSet(1, code42, 1, 2, 3, 4, 5, 6), codedSet(2, code42, 6, 5, 4, 3, 2, 1))
+		w.hang[6], w.hedge = true, 20*time.Millisecond
+		p := w.place()
+		for i, limit := range []time.Duration{time.Second, 0} {
+			began, unused := time.Now(), make(chan struct{})
+			_, ids, err := p.PutCoded(bg, 1, code42, w.alloc, [][]byte{pattern(70_000)}, func() { close(unused) })
+			if took := time.Since(began); !errors.Is(err, cluster.EAGAIN) || took > limit || (i == 0) != (len(ids) > 0) {
+				t.Errorf("attempt %d: %v after %v, abandoned %v", i, err, took, ids)
+			}
+			<-unused
 		}
-		<-unused
-	}
+	})
 }

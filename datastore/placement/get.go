@@ -146,7 +146,7 @@ func (p *Placement) learn(ctx context.Context, id cluster.StoreID, key cluster.B
 			p.cfg.Report(Problem{Group: key.Group, Blob: key.Blob, Store: id, Err: err})
 		}
 	case ctx.Err() == nil:
-		st.fail()
+		st.suspected.set()
 	}
 	return err
 }

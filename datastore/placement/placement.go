@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"math/rand/v2"
+	"sync/atomic"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -63,8 +64,16 @@ type Config struct {
 	// Suspect is how long a store that failed is only used where there is no
 	// other. 0: 3 s.
 	Suspect time.Duration
-	// Timeout bounds the time that one copy may take. 0: 20 s.
+	// Timeout bounds the time that one copy may take. A store that completes no put
+	// at all for half of it has failed. 0: 20 s.
 	Timeout time.Duration
+	// Ping returns nil if the node at addr responds before ctx ends. It must not
+	// queue behind puts. Without it, a store that completes no put for 500 ms (more
+	// under load) has failed.
+	Ping func(ctx context.Context, addr string) error
+	// Stores returns how many stores of a disk class are neither lost nor draining.
+	// Without it, Options.MinCopies defaults to one.
+	Stores func(cluster.DiskClass) int
 	// Attempts is how many sets one put tries at most. 0: 4.
 	Attempts int
 	// Full, if not nil, says whether a store is to take no more of what clients
@@ -108,6 +117,9 @@ func (c Config) withDefaults() Config {
 	if c.Has == nil {
 		c.Has = func(cluster.DiskClass) bool { return false }
 	}
+	if c.Stores == nil {
+		c.Stores = func(cluster.DiskClass) int { return 1 }
+	}
 	if c.Rand == nil {
 		c.Rand = rand.IntN
 	}
@@ -125,6 +137,20 @@ type Placement struct {
 	stores stores
 	puts   pace
 	gets   pace
+	budget hedgeBudget
+
+	hedges, reduced atomic.Uint64
+}
+
+// Counters count puts since New.
+type Counters struct {
+	Hedged  uint64 // were also sent to a second set because a store was slow
+	Reduced uint64 // succeeded with fewer replicas than Options.Copies
+}
+
+// Counters returns the current counts.
+func (p *Placement) Counters() Counters {
+	return Counters{Hedged: p.hedges.Load(), Reduced: p.reduced.Load()}
 }
 
 // New returns a Placement.

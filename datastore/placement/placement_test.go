@@ -6,17 +6,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/goleak"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/datastore/blob"
 	"github.com/hawserfs/hawser/datastore/checksum"
+	"github.com/hawserfs/hawser/datastore/internal/memstore"
 	"github.com/hawserfs/hawser/datastore/segment"
 )
 
@@ -42,21 +44,31 @@ type world struct {
 	full     map[cluster.StoreID]bool // that Config.Full says
 	next     uint32
 	hedge    time.Duration
+	rand     *rand.Rand
+}
+
+// run runs a subtest on a fake clock.
+func run(t *testing.T, name string, f func(*testing.T)) {
+	t.Helper()
+	t.Run(name, func(t *testing.T) { synctest.Test(t, f) })
+}
+
+func (w *world) intN(n int) int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.rand.IntN(n)
 }
 
 func newWorld(t *testing.T, stores int, sets ...SetInfo) *world {
+	t.Helper()
 	srv := blob.NewServer(nil)
 	for id := 1; id <= stores; id++ {
-		s, err := segment.Open("/d", segment.Options{FS: vfs.NewMem(), SegmentSize: 1 << 20, Manual: true})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { s.Close() })
-		srv.Add(cluster.StoreID(id), s)
+		srv.Add(cluster.StoreID(id), new(memstore.Store))
 	}
 	m := func() map[cluster.StoreID]bool { return map[cluster.StoreID]bool{} }
 	e := func() map[cluster.StoreID]error { return map[cluster.StoreID]error{} }
 	return &world{
+		rand:   rand.New(rand.NewPCG(1, 2)),
 		Client: blob.NewClient(nil, srv), sets: sets, down: m(), local: m(), hang: m(), putErr: e(), getErr: e(),
 		puts: map[cluster.StoreID]int{}, deleted: map[cluster.StoreID]int{}, full: m(), slow: map[cluster.StoreID]time.Duration{},
 	}
@@ -67,7 +79,7 @@ func set(id cluster.ReplicaSetID, copies uint8, members ...cluster.StoreID) SetI
 }
 
 func (w *world) place() *Placement {
-	return New(Config{Map: w, Client: w, Hedge: cmp.Or(w.hedge, 10*time.Second), Suspect: time.Minute, Full: w.isFull, Report: func(p Problem) {
+	return New(Config{Map: w, Client: w, Hedge: cmp.Or(w.hedge, time.Hour), Suspect: time.Hour, Rand: w.intN, Full: w.isFull, Report: func(p Problem) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.problems = append(w.problems, p)
@@ -221,7 +233,7 @@ func TestPutChoosesSets(t *testing.T) {
 		{"smaller ones, if all full sets are hit", func(w *world) { w.down[3] = true }, []cluster.ReplicaSetID{3, 4}},
 		{"even one copy", func(w *world) { w.down[3], w.down[1], w.down[4] = true, true, true }, []cluster.ReplicaSetID{5}},
 	} {
-		t.Run(c.name, func(t *testing.T) {
+		run(t, c.name, func(t *testing.T) {
 			w := newWorld(t, 6, all...)
 			c.setup(w)
 			p := w.place()
@@ -253,7 +265,7 @@ func TestPutHedges(t *testing.T) {
 		"full":  func(w *world, id cluster.StoreID) { w.putErr[id] = cluster.ENOSPC },
 		"hangs": func(w *world, id cluster.StoreID) { w.hang[id], w.hedge = true, 500*time.Millisecond },
 	} {
-		t.Run(name, func(t *testing.T) {
+		run(t, name, func(t *testing.T) {
 			w := newWorld(t, 5, set(1, 3, 1, 2, 3), set(2, 3, 3, 4, 5))
 			w.local[1] = true // so that set 1 comes first
 			breakIt(w, 2)
@@ -293,7 +305,7 @@ func TestPutFails(t *testing.T) {
 		{"all broken", func(w *world) { w.putErr[2], w.putErr[4] = cluster.EDISK, cluster.ENOSPC }, cluster.EAGAIN, 2},
 		{"all hang", func(w *world) { w.hang[2], w.hang[4], w.hedge = true, true, 10*time.Millisecond }, context.DeadlineExceeded, 2},
 	} {
-		t.Run(c.name, func(t *testing.T) {
+		run(t, c.name, func(t *testing.T) {
 			w := newWorld(t, 4, set(1, 2, 1, 2), set(2, 2, 3, 4))
 			c.setup(w)
 			limit := time.Minute
@@ -336,22 +348,25 @@ func (s stubborn) Put(ctx context.Context, addr string, id cluster.StoreID, k cl
 // PutOwned returns while a store still holds on to the data, and releases it
 // only afterwards; Put waits.
 func TestPutOwned(t *testing.T) {
-	w := newWorld(t, 4, set(1, 2, 1, 2), set(2, 2, 3, 4))
-	w.local[1] = true
-	s := stubborn{w, make(chan struct{})}
-	p := New(Config{Map: w, Client: s, Hedge: 300 * time.Millisecond})
-	released := make(chan struct{})
-	pl, abandoned, err := p.PutOwned(bg, 1, 2, w.alloc, data, func() { close(released) })
-	if err != nil || pl.Set != 2 || len(abandoned) != 1 {
-		t.Fatal(pl, abandoned, err)
-	}
-	select {
-	case <-released:
-		t.Fatal("released while a put is under way")
-	case <-time.After(20 * time.Millisecond):
-	}
-	close(s.free)
-	<-released
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 4, set(1, 2, 1, 2), set(2, 2, 3, 4))
+		w.local[1] = true
+		s := stubborn{w, make(chan struct{})}
+		p := New(Config{Map: w, Client: s, Hedge: 300 * time.Millisecond})
+		released := make(chan struct{})
+		pl, abandoned, err := p.PutOwned(bg, 1, 2, w.alloc, data, func() { close(released) })
+		if err != nil || pl.Set != 2 || len(abandoned) != 1 {
+			t.Fatal(pl, abandoned, err)
+		}
+		synctest.Wait()
+		select {
+		case <-released:
+			t.Fatal("released while a put is under way")
+		default:
+		}
+		close(s.free)
+		<-released
+	})
 }
 
 func TestGet(t *testing.T) {
@@ -382,7 +397,7 @@ func TestGet(t *testing.T) {
 		}, cluster.EAGAIN, 2},
 		{"all hang", func(w *world, _ cluster.BlobKey) { w.hang[1], w.hang[2], w.hang[3] = true, true, true }, cluster.EAGAIN, 0},
 	} {
-		t.Run(c.name, func(t *testing.T) {
+		run(t, c.name, func(t *testing.T) {
 			w := newWorld(t, members, set(1, 3, 1, 2, 3))
 			pl, _ := w.mustPut(t, w.place())
 			w.hedge = 20 * time.Millisecond

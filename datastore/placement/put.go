@@ -1,9 +1,11 @@
 package placement
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -18,30 +20,23 @@ import (
 // maxTries bounds the sets that one put is sent to, those that are full, too.
 const maxTries = 32
 
-// Put puts a blob to all members of a replica set and returns where it is. alloc
-// makes a blob id; each attempt needs one. abandoned are the ids of attempts
-// that did not win, also when an error is returned: they will never be used. Copies
-// of them that are known to have arrived are deleted; others may be there, or come.
+// reconnects is the number of attempts of one put in which a lost connection to a
+// responsive node does not count as a failure of the store.
+const reconnects = 2
+
+// Place writes a blob to all members of a replica set and returns where it is.
+// alloc returns a new blob id; each attempt needs one. abandoned lists the ids of
+// the attempts that did not win, also with an error. They will never be used.
 //
-// data is not referred to any more after Put has returned. Where a store hangs,
-// Put has to wait for it to give up; PutOwned has not.
-//
-// It goes to disks of the class that On has put into ctx, never to others, and to the
-// replica set of the stripe unit that In has, if that can take it.
+// release is called once, when nothing refers to data any more, which may be after
+// Place returns. If release is nil, Place waits for that moment.
 //
 // Errors: ENOSPC (every set whose members are up is out of space, or there is no
-// set), EAGAIN (no set's members are all up and could be reached), EINVAL (no data, or too
-// much), the error of alloc, or ctx's.
-func (p *Placement) Put(ctx context.Context, g cluster.GroupID, copies uint8, alloc func() (cluster.BlobID, error), data [][]byte) (placed Placed, abandoned []cluster.BlobID, err error) {
-	unused := make(chan struct{})
-	placed, abandoned, err = p.PutOwned(ctx, g, copies, alloc, data, func() { close(unused) })
-	<-unused
-	return placed, abandoned, err
-}
-
-// PutOwned is Put for data that the caller gives away: release is called once,
-// when nothing refers to data any more, which may be after PutOwned returned.
-func (p *Placement) PutOwned(ctx context.Context, g cluster.GroupID, copies uint8, alloc func() (cluster.BlobID, error), data [][]byte, release func()) (placed Placed, abandoned []cluster.BlobID, err error) {
+// set), EAGAIN (too few stores are available), EINVAL (no data, or too much), the
+// error of alloc, or ctx's.
+func (p *Placement) Place(ctx context.Context, g cluster.GroupID, o Options, alloc func() (cluster.BlobID, error), data [][]byte, release func()) (placed Placed, abandoned []cluster.BlobID, err error) {
+	release, wait := releaseOrWait(release)
+	defer wait()
 	n := 0
 	for _, d := range data {
 		n += len(d)
@@ -52,7 +47,35 @@ func (p *Placement) PutOwned(ctx context.Context, g cluster.GroupID, copies uint
 	}
 	w := p.newPut(g, alloc, data, n, release)
 	defer w.drop()
-	return w.run(ctx, onDisk(p.cfg.Map.Sets(g, copies), DiskOf(ctx)))
+	sets := p.setsFor(g, o)
+	w.opts, w.sets = o, o.eligible(sets, p.cfg.Stores)
+	if len(w.sets) == 0 && len(sets) > 0 {
+		return Placed{}, nil, fmt.Errorf("placement: no writable replica set satisfies min_copies=%d: %w", o.MinCopies, cluster.EAGAIN)
+	}
+	if !o.Code.IsZero() {
+		if err := w.encode(); err != nil {
+			return Placed{}, nil, err
+		}
+	}
+	won, err := w.run(ctx)
+	if err != nil {
+		return Placed{}, w.ids(nil), err
+	}
+	p.puts.observe(won.age())
+	p.budget.earn()
+	if won.set.reduced() {
+		p.reduced.Add(1)
+	}
+	return w.placed(won), w.ids(won), nil
+}
+
+// releaseOrWait replaces a nil release function by one whose call wait blocks for.
+func releaseOrWait(given func()) (release, wait func()) {
+	if given != nil {
+		return given, func() {}
+	}
+	unused := make(chan struct{})
+	return func() { close(unused) }, func() { <-unused }
 }
 
 func (p *Placement) newPut(g cluster.GroupID, alloc func() (cluster.BlobID, error), data [][]byte, n int, release func()) *put {
@@ -70,7 +93,7 @@ func (p *Placement) newPut(g cluster.GroupID, alloc func() (cluster.BlobID, erro
 	return w
 }
 
-// A put is one call of Put.
+// A put is one call of Place.
 type put struct {
 	p       *Placement
 	group   cluster.GroupID
@@ -83,26 +106,30 @@ type put struct {
 	refs    atomic.Int32 // who refers to data and sums: Put itself, and each copy under way
 	release func()
 
+	opts     Options
+	sets     []SetInfo // that opts allows
 	attempts []*attempt
-	refused  int  // attempts that found no room
-	upkeep   bool // see blob.Upkeep
-	stripe   *Stripe
+	running  []*attempt // whose result has not been received
+	refused  int        // attempts that found no room
+	hedged   bool
 	tried    []cluster.ReplicaSetID
-	avoid    []cluster.StoreID
 }
 
 // An attempt puts the blob to one set under one id.
 type attempt struct {
-	id     cluster.BlobID
-	set    SetInfo
-	left   atomic.Int32  // copies that are not there yet
-	failed atomic.Bool   // a copy failed: the attempt is lost
-	full   atomic.Bool   // for want of room
-	done   []atomic.Bool // by member
-	there  []atomic.Bool // by member: its copy has arrived, and nobody takes it back yet
-	begun  int64
-	cancel context.CancelFunc
+	id      cluster.BlobID
+	set     SetInfo
+	left    atomic.Int32  // copies that are not there yet
+	failed  atomic.Bool   // a copy failed: the attempt is lost
+	full    atomic.Bool   // for want of room
+	done    []atomic.Bool // by member
+	there   []atomic.Bool // by member: its copy has arrived, and nobody takes it back yet
+	begun   int64
+	cancel  context.CancelFunc
+	lenient bool // see reconnects
 }
+
+func (a *attempt) age() time.Duration { return time.Duration(now() - a.begun) }
 
 // A result is that of a whole attempt.
 type result struct {
@@ -116,77 +143,66 @@ func (w *put) drop() {
 	}
 }
 
-func (w *put) run(ctx context.Context, sets []SetInfo) (Placed, []cluster.BlobID, error) {
-	w.upkeep = blob.IsUpkeep(ctx)
-	if s, ok := StripeOf(ctx); ok {
-		w.stripe = &s
-	}
-	hedge := w.p.puts.hedge(w.p.cfg.Hedge)
-	timer := time.NewTimer(hedge)
+// run makes attempts until one succeeds, and returns that one.
+func (w *put) run(ctx context.Context) (*attempt, error) {
+	timer := time.NewTimer(w.p.cfg.Hedge)
 	defer timer.Stop()
 	defer w.end()
 	var last error
-	if err := w.begin(ctx, sets); err != nil {
-		return Placed{}, w.ids(nil), err
-	}
-	for running := 1; ; {
+	for {
+		if len(w.running) == 0 {
+			set, ok := w.next(w.sets)
+			if !ok {
+				return nil, cmp.Or(last, w.noSet())
+			}
+			if err := w.begin(ctx, set); err != nil {
+				return nil, err
+			}
+		}
 		select {
 		case r := <-w.results:
 			if r.err == nil {
-				w.p.puts.observe(time.Duration(now() - r.a.begun))
-				return w.placed(r.a), w.ids(r.a), nil
+				return r.a, nil
 			}
-			running--
+			w.running = slices.DeleteFunc(w.running, func(a *attempt) bool { return a == r.a })
 			if errors.Is(r.err, cluster.ENOSPC) {
 				w.refused++ // at once: there may be room elsewhere
 			}
 			last = worse(last, r.err)
 			if ctx.Err() != nil {
-				return Placed{}, w.ids(nil), ctx.Err()
+				return nil, ctx.Err()
 			}
 		case <-timer.C:
-			if running > 1 {
-				continue // two at a time are enough
+			if err := w.review(ctx); err != nil {
+				return nil, err
 			}
-			for _, a := range w.attempts {
-				for i, id := range a.set.Members {
-					if !a.done[i].Load() {
-						w.avoid = append(w.avoid, id)
-						w.p.stores.get(id).fail()
-					}
-				}
-			}
+			timer.Reset(min(reviewInterval, w.p.cfg.Hedge))
 		case <-ctx.Done():
-			return Placed{}, w.ids(nil), ctx.Err()
-		}
-		switch err := w.begin(ctx, sets); {
-		case err == nil:
-			running++
-			timer.Reset(hedge)
-		case running == 0:
-			if last == nil {
-				last = err
-			}
-			return Placed{}, w.ids(nil), last
+			return nil, ctx.Err()
 		}
 	}
 }
 
-// begin starts an attempt with another set.
-func (w *put) begin(ctx context.Context, sets []SetInfo) error {
+// next chooses one of sets for another attempt, if the put has attempts left.
+func (w *put) next(sets []SetInfo) (SetInfo, bool) {
 	if len(w.attempts)-w.refused >= w.p.cfg.Attempts || len(w.attempts) >= maxTries {
-		return cluster.EAGAIN
+		return SetInfo{}, false
 	}
-	set, ok := SetInfo{}, false
-	if w.stripe != nil {
-		set, ok = w.p.home(sets, *w.stripe, w.tried, w.avoid, w.upkeep)
+	if w.opts.Striped {
+		if set, ok := w.p.home(sets, w.opts.Stripe, w.tried, w.opts.Upkeep); ok {
+			return set, true
+		}
 	}
-	if !ok {
-		set, ok = w.p.choose(sets, w.tried, w.avoid, w.upkeep)
-	}
-	if !ok {
-		return fmt.Errorf("placement: none of the group's %d replica sets can be written: %w", len(sets), w.p.why(sets, DiskOf(ctx), w.upkeep))
-	}
+	return w.p.choose(sets, w.tried, w.opts.Upkeep)
+}
+
+// noSet returns the error for a put that has no set to go to.
+func (w *put) noSet() error {
+	return fmt.Errorf("placement: none of the group's %d replica sets can be written: %w", len(w.sets), w.p.why(w.sets, w.opts.Disk, w.opts.Upkeep))
+}
+
+// begin starts an attempt on a set.
+func (w *put) begin(ctx context.Context, set SetInfo) error {
 	id, err := w.alloc()
 	if err != nil {
 		return err
@@ -194,10 +210,10 @@ func (w *put) begin(ctx context.Context, sets []SetInfo) error {
 	w.tried = append(w.tried, set.ID)
 	n := len(set.Members)
 	flags := make([]atomic.Bool, 2*n)
-	a := &attempt{id: id, set: set, begun: now(), done: flags[:n], there: flags[n:]}
+	a := &attempt{id: id, set: set, begun: now(), done: flags[:n], there: flags[n:], lenient: len(w.attempts)-w.refused < reconnects}
 	ctx, a.cancel = context.WithTimeout(context.WithoutCancel(ctx), w.p.cfg.Timeout) // ended by the result, or by end
 	a.left.Store(int32(n))
-	w.attempts = append(w.attempts, a)
+	w.attempts, w.running = append(w.attempts, a), append(w.running, a)
 	w.refs.Add(int32(n))
 	for i := range set.Members {
 		go w.copyTo(ctx, a, i)
@@ -213,7 +229,8 @@ func (w *put) copyTo(ctx context.Context, a *attempt, i int) {
 	u, err := w.send(ctx, a, i)
 	a.done[i].Store(true)
 	if err == nil {
-		st.setUsage(u, w.upkeep)
+		st.succeed()
+		st.setUsage(u, w.opts.Upkeep)
 		a.there[i].Store(true)
 		if a.failed.Load() {
 			w.takeBack(ctx, a, i)
@@ -226,10 +243,14 @@ func (w *put) copyTo(ctx context.Context, a *attempt, i int) {
 	full := errors.Is(err, cluster.ENOSPC)
 	switch {
 	case full:
-		st.fill(w.upkeep)
-	case !errors.Is(err, context.Canceled):
-		st.fail()
-		w.p.cfg.Logger.Debug("put failed", "store", id, "blob", a.id, "err", err)
+		st.fill(w.opts.Upkeep)
+	case ctx.Err() != nil:
+		// Cancelled, or timed out in a long queue. diagnose detects a stalled store.
+	case a.lenient && w.p.transient(ctx, id, err):
+		st.suspected.set()
+		w.p.cfg.Logger.Debug("put lost its connection", "store", id, "blob", a.id, "err", err)
+	default:
+		w.p.markFailed(id, err)
 	}
 	if a.failed.CompareAndSwap(false, true) {
 		if a.full.Store(full); !full {
@@ -255,7 +276,8 @@ func (w *put) send(ctx context.Context, a *attempt, i int) (segment.Usage, error
 	}
 	st.busy.Add(int64(n))
 	defer st.busy.Add(-int64(n))
-	return w.p.cfg.Client.Put(ctx, addr, id, w.key(a, i), segment.Meta{Set: a.set.ID, Epoch: a.set.Epoch}, sums, data)
+	o := blob.PutOptions{Meta: segment.Meta{Set: a.set.ID, Epoch: a.set.Epoch}, Upkeep: w.opts.Upkeep}
+	return putCopy(ctx, w.p.cfg.Client, addr, id, w.key(a, i), o, sums, data)
 }
 
 // key returns the key under which member i gets its copy.

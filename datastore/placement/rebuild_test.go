@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -15,48 +16,50 @@ import (
 // TestRebuild: each shard can be made of the others, where as many are lost as
 // the code makes up for, and its member is not asked.
 func TestRebuild(t *testing.T) {
-	for _, n := range []int{1, 5000, 70_000, 300_000} {
-		w := newWorld(t, 6, codedSet(1, code42, 1, 2, 3, 4, 5, 6))
-		b, _ := w.putCoded(t, w.place(), code42, pattern(n))
-		crc := checksum.Sum(pattern(n))
-		size := code42.ShardLen(uint32(n))
-		for i, id := range b.Members {
-			buf, err := w.Get(bg, "", id, cluster.BlobKey{Group: 1, Blob: b.Blob, Shard: uint8(i + 1)}, 0, size)
-			if err != nil {
-				t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		for _, n := range []int{1, 5000, 70_000, 300_000} {
+			w := newWorld(t, 6, codedSet(1, code42, 1, 2, 3, 4, 5, 6))
+			b, _ := w.putCoded(t, w.place(), code42, pattern(n))
+			crc := checksum.Sum(pattern(n))
+			size := code42.ShardLen(uint32(n))
+			for i, id := range b.Members {
+				buf, err := w.Get(bg, "", id, cluster.BlobKey{Group: 1, Blob: b.Blob, Shard: uint8(i + 1)}, 0, size)
+				if err != nil {
+					t.Fatal(err)
+				}
+				w.getErr = map[cluster.StoreID]error{b.Members[(i+2)%6]: cluster.ECORRUPT}
+				g := &gets{world: w, bytes: map[cluster.StoreID]uint32{}}
+				dst := make([]byte, size)
+				if err := New(Config{Map: w, Client: g, Hedge: time.Minute}).Rebuild(bg, 1, b, crc, i, dst); err != nil || !bytes.Equal(dst, buf.Bytes) {
+					t.Errorf("%d bytes, shard %d: wrong, %v", n, i+1, err)
+				}
+				if g.bytes[id] != 0 {
+					t.Errorf("shard %d was read of its own member", i+1)
+				}
+				buf.Release()
+				w.getErr = map[cluster.StoreID]error{}
 			}
-			w.getErr = map[cluster.StoreID]error{b.Members[(i+2)%6]: cluster.ECORRUPT}
-			g := &gets{world: w, bytes: map[cluster.StoreID]uint32{}}
-			dst := make([]byte, size)
-			if err := New(Config{Map: w, Client: g, Hedge: time.Minute}).Rebuild(bg, 1, b, crc, i, dst); err != nil || !bytes.Equal(dst, buf.Bytes) {
-				t.Errorf("%d bytes, shard %d: wrong, %v", n, i+1, err)
+			p := w.place()
+			w.getErr = map[cluster.StoreID]error{1: cluster.ENOBLOB, 2: cluster.ENOBLOB}
+			if err := p.Rebuild(bg, 1, b, crc, 5, make([]byte, size)); !errors.Is(err, cluster.ENOBLOB) {
+				t.Errorf("two others are missing, too: %v", err)
 			}
-			if g.bytes[id] != 0 {
-				t.Errorf("shard %d was read of its own member", i+1)
-			}
-			buf.Release()
 			w.getErr = map[cluster.StoreID]error{}
-		}
-		p := w.place()
-		w.getErr = map[cluster.StoreID]error{1: cluster.ENOBLOB, 2: cluster.ENOBLOB}
-		if err := p.Rebuild(bg, 1, b, crc, 5, make([]byte, size)); !errors.Is(err, cluster.ENOBLOB) {
-			t.Errorf("two others are missing, too: %v", err)
-		}
-		w.getErr = map[cluster.StoreID]error{}
-		w.hang[1] = true
-		w.hedge = 20 * time.Millisecond
-		if err := w.place().Rebuild(bg, 1, b, crc, 5, make([]byte, size)); err != nil {
-			t.Errorf("one hangs: %v", err)
-		}
-		for _, i := range []int{-1, 6} {
-			if err := p.Rebuild(bg, 1, b, crc, i, make([]byte, size)); !errors.Is(err, cluster.EINVAL) {
-				t.Errorf("shard %d: %v", i+1, err)
+			w.hang[1] = true
+			w.hedge = 20 * time.Millisecond
+			if err := w.place().Rebuild(bg, 1, b, crc, 5, make([]byte, size)); err != nil {
+				t.Errorf("one hangs: %v", err)
+			}
+			for _, i := range []int{-1, 6} {
+				if err := p.Rebuild(bg, 1, b, crc, i, make([]byte, size)); !errors.Is(err, cluster.EINVAL) {
+					t.Errorf("shard %d: %v", i+1, err)
+				}
+			}
+			if err := p.Rebuild(bg, 1, b, crc, 0, make([]byte, size-1)); !errors.Is(err, cluster.EINVAL) {
+				t.Errorf("no room: %v", err)
 			}
 		}
-		if err := p.Rebuild(bg, 1, b, crc, 0, make([]byte, size-1)); !errors.Is(err, cluster.EINVAL) {
-			t.Errorf("no room: %v", err)
-		}
-	}
+	})
 }
 
 // shardAt returns a shard as its member has it.
@@ -140,7 +143,7 @@ func TestShard(t *testing.T) {
 		"nor one of the others":  {func(_ *world, b *Coded) { b.Members[1], b.Members[0] = 0, 0 }, map[cluster.StoreID]uint32{3: uint32(size), 4: uint32(size), 5: uint32(size), 6: uint32(size)}, 4 * size},
 		"it was moved elsewhere": {func(w *world, b *Coded) { w.move(b, 1, 7); b.Members[1] = 7 }, map[cluster.StoreID]uint32{7: uint32(size)}, size},
 	} {
-		t.Run(name, func(t *testing.T) {
+		run(t, name, func(t *testing.T) {
 			w := newWorld(t, 7, codedSet(1, code42, 1, 2, 3, 4, 5, 6))
 			b, _ := w.putCoded(t, w.place(), code42, pattern(n))
 			b.Members = append([]cluster.StoreID(nil), b.Members...)

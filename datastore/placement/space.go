@@ -17,7 +17,7 @@ func (p *Placement) NoSpace(g cluster.GroupID, copies uint8, disk cluster.DiskCl
 			return false // there is room, whether it can be reached now or not
 		}
 	}
-	if _, ok := p.choose(sets, nil, nil, false); ok {
+	if _, ok := p.choose(sets, nil, false); ok {
 		return false
 	}
 	return p.why(sets, disk, false) == cluster.ENOSPC

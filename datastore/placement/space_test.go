@@ -7,7 +7,6 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/datastore/blob"
 )
 
 // Full sets cost attempts only until one is found that has room, however many of
@@ -47,7 +46,7 @@ func TestUpkeepIsNotFull(t *testing.T) {
 	if !p.NoSpace(1, 3, cluster.AnyDisk) {
 		t.Error("NoSpace says that there is")
 	}
-	if _, _, err := p.Put(blob.Upkeep(bg), 1, 3, w.alloc, data); err != nil {
+	if _, _, err := p.Place(bg, 1, Options{Copies: 3, Upkeep: true}, w.alloc, data, nil); err != nil {
 		t.Errorf("upkeep: %v", err)
 	}
 	// A put of upkeep that worked says nothing of clients'; one that didn't, does.
@@ -57,23 +56,23 @@ func TestUpkeepIsNotFull(t *testing.T) {
 		t.Errorf("a client's put: %v", err)
 	}
 	delete(w.putErr, 2)
-	if _, _, err := p.Put(blob.Upkeep(bg), 1, 3, w.alloc, data); err != nil {
+	if _, _, err := p.Place(bg, 1, Options{Copies: 3, Upkeep: true}, w.alloc, data, nil); err != nil {
 		t.Errorf("upkeep after a client's: %v", err)
 	}
 	if !p.NoSpace(1, 3, cluster.AnyDisk) {
 		t.Error("a put of upkeep makes room for clients")
 	}
 	w.putErr[2] = cluster.ENOSPC
-	if _, _, err := p.Put(blob.Upkeep(bg), 1, 3, w.alloc, data); !errors.Is(err, cluster.ENOSPC) {
+	if _, _, err := p.Place(bg, 1, Options{Copies: 3, Upkeep: true}, w.alloc, data, nil); !errors.Is(err, cluster.ENOSPC) {
 		t.Errorf("upkeep on a full store: %v", err)
 	}
 	n := w.puts[2]
-	if _, _, err := p.Put(blob.Upkeep(bg), 1, 3, w.alloc, data); !errors.Is(err, cluster.ENOSPC) || w.puts[2] != n {
+	if _, _, err := p.Place(bg, 1, Options{Copies: 3, Upkeep: true}, w.alloc, data, nil); !errors.Is(err, cluster.ENOSPC) || w.puts[2] != n {
 		t.Errorf("a store that had no room for upkeep was asked again at once (%v)", err)
 	}
 	if q := w.place(); q.NoSpace(1, 3, cluster.AnyDisk) {
 		t.Error("nothing is known, and NoSpace says so")
-	} else if _, _, err := q.Put(blob.Upkeep(bg), 1, 3, w.alloc, data); err == nil || !q.NoSpace(1, 3, cluster.AnyDisk) {
+	} else if _, _, err := q.Place(bg, 1, Options{Copies: 3, Upkeep: true}, w.alloc, data, nil); err == nil || !q.NoSpace(1, 3, cluster.AnyDisk) {
 		t.Error("what upkeep finds no room for, clients do", err)
 	}
 }
@@ -96,7 +95,7 @@ func TestFullIsNoReasonForFewerCopies(t *testing.T) {
 		{"another is full, one is down", func(w *world) { w.down[3], w.full[1] = true, true }, 0},
 		{"there is no set of three", func(w *world) { w.sets = w.sets[1:2] }, 2},
 	} {
-		t.Run(tc.name, func(t *testing.T) {
+		run(t, tc.name, func(t *testing.T) {
 			w := newWorld(t, 3, sets...)
 			tc.setup(w)
 			p := w.place()

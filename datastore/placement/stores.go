@@ -18,11 +18,17 @@ type stores struct {
 // monotonic clock's reading since start.
 type store struct {
 	busy    atomic.Int64  // bytes under way to it
-	failed  atomic.Int64  // when it failed last; 0: never
 	latency atomic.Int64  // of small gets, exponentially averaged, ns
 	free    atomic.Uint64 // per mille of its capacity, plus 1; 0: unknown
 	// When it was last out of space for what clients write and for upkeep; 0: never.
 	full [2]atomic.Int64
+
+	suspected stamp       // it was slow or returned an error: other stores are preferred
+	failed    stamp       // it was found unreachable or broken
+	completed stamp       // it completed a put
+	responded stamp       // its node responded
+	stalled   atomic.Bool // it stopped completing puts and has not resumed
+	probing   atomic.Bool // its node is being pinged
 }
 
 func (s *stores) get(id cluster.StoreID) *store {
@@ -37,11 +43,24 @@ var start = time.Now()
 
 func now() int64 { return int64(time.Since(start)) + 1 }
 
-func (s *store) fail() { s.failed.Store(now()) }
+// A stamp is the time at which something last happened. The zero value is never.
+type stamp struct{ at atomic.Int64 }
 
-func (s *store) suspect(d time.Duration) bool {
-	t := s.failed.Load()
+func (s *stamp) set() { s.at.Store(now()) }
+
+func (s *stamp) within(d time.Duration) bool {
+	t := s.at.Load()
 	return t != 0 && now()-t < int64(d)
+}
+
+func (s *store) suspect(d time.Duration) bool { return s.suspected.within(d) }
+
+// succeed records a completed put.
+func (s *store) succeed() {
+	s.completed.set()
+	s.responded.set()
+	s.failed.at.Store(0)
+	s.stalled.Store(false)
 }
 
 // purpose is the index in store.full.

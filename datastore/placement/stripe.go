@@ -1,7 +1,6 @@
 package placement
 
 import (
-	"context"
 	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -12,17 +11,6 @@ import (
 type Stripe struct {
 	Of   uint64 // whose unit it is: others begin with another set
 	Unit uint64 // its number there
-}
-
-type stripeKey struct{}
-
-// In has what is put with the context that it returns go to the replica set of a unit.
-func In(ctx context.Context, s Stripe) context.Context { return context.WithValue(ctx, stripeKey{}, s) }
-
-// StripeOf returns what In was given, and whether it was.
-func StripeOf(ctx context.Context) (Stripe, bool) {
-	s, ok := ctx.Value(stripeKey{}).(Stripe)
-	return s, ok
 }
 
 // slot is the number of the unit's set, counted on beyond the last one.
@@ -39,7 +27,7 @@ func (s Stripe) slot() uint64 {
 // are written to, so many units in a row are on different ones, and sets with
 // neighbouring numbers are on different disks (datastore/repair). A unit whose set
 // can't be written to now shares that of another one, and no other unit moves for it.
-func (p *Placement) home(sets []SetInfo, s Stripe, tried []cluster.ReplicaSetID, avoid []cluster.StoreID, upkeep bool) (SetInfo, bool) {
+func (p *Placement) home(sets []SetInfo, s Stripe, tried []cluster.ReplicaSetID, upkeep bool) (SetInfo, bool) {
 	slot := s.slot()
 	usable := make([]*SetInfo, 0, len(sets))
 	for i := range sets {
@@ -47,7 +35,7 @@ func (p *Placement) home(sets []SetInfo, s Stripe, tried []cluster.ReplicaSetID,
 		if set.Places == 0 || slices.Contains(tried, set.ID) {
 			continue
 		}
-		if r, ok := p.rank(set, avoid, upkeep); !ok || r >= suspectRank {
+		if r, ok := p.rank(set, upkeep); !ok || r.suspect() {
 			continue
 		}
 		if uint64(set.Place) == slot%uint64(set.Places) {
@@ -61,13 +49,12 @@ func (p *Placement) home(sets []SetInfo, s Stripe, tried []cluster.ReplicaSetID,
 	return *usable[slot%uint64(len(usable))], true
 }
 
-// Home returns the replica set that copies go to which are put with ctx now, by what
-// In and On have put into it, and whether there is one that can be told.
-func (p *Placement) Home(ctx context.Context, g cluster.GroupID, copies uint8) (cluster.ReplicaSetID, bool) {
-	s, ok := StripeOf(ctx)
-	if !ok {
+// HomeSet returns the replica set that a put of o's stripe unit would use now, if
+// o has a stripe unit and such a set is available.
+func (p *Placement) HomeSet(g cluster.GroupID, o Options) (cluster.ReplicaSetID, bool) {
+	if !o.Striped {
 		return 0, false
 	}
-	set, ok := p.home(onDisk(p.cfg.Map.Sets(g, copies), DiskOf(ctx)), s, nil, nil, true)
+	set, ok := p.home(o.eligible(p.setsFor(g, o), p.cfg.Stores), o.Stripe, nil, true)
 	return set.ID, ok
 }

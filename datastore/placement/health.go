@@ -1,0 +1,84 @@
+package placement
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+)
+
+// minSilence is the shortest time without a response after which a node is
+// unreachable. It allows for a TCP retransmission.
+const minSilence = 500 * time.Millisecond
+
+// silence returns how long a node may fail to respond. It grows with put latency.
+func (p *Placement) silence() time.Duration { return max(minSilence, p.puts.hedge(p.cfg.Hedge)) }
+
+// unavailable reports whether a store is down, unreachable or failed. Only that
+// justifies writing fewer copies.
+func (p *Placement) unavailable(id cluster.StoreID) bool {
+	return !p.up(id) || p.stores.get(id).failed.within(p.cfg.Suspect)
+}
+
+// diagnose finds out whether a store that has kept a put waiting is slow or has
+// failed, and marks it in the second case. It does not block.
+func (p *Placement) diagnose(ctx context.Context, id cluster.StoreID, waited time.Duration) {
+	st := p.stores.get(id)
+	limit := p.cfg.Timeout / 2
+	if p.cfg.Ping == nil || st.stalled.Load() {
+		limit = min(limit, p.silence())
+	}
+	if waited >= limit && !st.completed.within(limit) {
+		st.stalled.Store(true)
+		p.markFailed(id, errStalled)
+		return
+	}
+	if p.cfg.Ping == nil || p.cfg.Client.Local(id) || st.responded.within(p.cfg.Hedge) || !st.probing.CompareAndSwap(false, true) {
+		return
+	}
+	go func() {
+		defer st.probing.Store(false)
+		if err := p.probe(context.WithoutCancel(ctx), id); err != nil {
+			p.markFailed(id, err)
+		}
+	}()
+}
+
+var errStalled = errors.New("the store has stopped completing writes")
+
+// probe returns nil if the node of a store responds. It pings twice, so that one
+// pause of this process is not mistaken for silence of the other.
+func (p *Placement) probe(ctx context.Context, id cluster.StoreID) (err error) {
+	const pings = 2
+	addr, _ := p.cfg.Map.Addr(id)
+	for range pings {
+		ctx, cancel := context.WithTimeout(ctx, p.silence()/pings)
+		err = p.cfg.Ping(ctx, addr)
+		cancel()
+		if err == nil {
+			p.stores.get(id).responded.set()
+			break
+		}
+	}
+	return err
+}
+
+// transient reports whether a put only lost its connection to a node that still
+// responds, which happens on a congested link.
+func (p *Placement) transient(ctx context.Context, id cluster.StoreID, err error) bool {
+	if _, refused := errors.AsType[cluster.Errno](err); refused || p.cfg.Ping == nil || p.cfg.Client.Local(id) {
+		return false
+	}
+	return p.probe(context.WithoutCancel(ctx), id) == nil
+}
+
+// markFailed makes a store unavailable until it completes a put, or for Config.Suspect.
+func (p *Placement) markFailed(id cluster.StoreID, err error) {
+	if !p.unavailable(id) {
+		p.cfg.Logger.Info("store unavailable for writes", "store", uint32(id), "err", err)
+	}
+	st := p.stores.get(id)
+	st.failed.set()
+	st.suspected.set()
+}

@@ -1,0 +1,80 @@
+package placement
+
+import (
+	"slices"
+
+	"github.com/hawserfs/hawser/cluster"
+)
+
+// Options is the placement policy for one blob.
+type Options struct {
+	// Copies is the number of replicas to write.
+	Copies uint8
+	// MinCopies is the fewest replicas that a put may succeed with while stores are
+	// unavailable. 0 means two, or one if Copies is 1 or there is only one store.
+	MinCopies uint8
+	// Code, if set, stores the blob as shards, all of which must be written.
+	// Copies and MinCopies are then ignored.
+	Code cluster.Code
+	// Disk restricts the blob to disks of one class.
+	Disk cluster.DiskClass
+	// Stripe, if Striped is set, is the stripe unit whose replica set is preferred.
+	Stripe  Stripe
+	Striped bool
+	// Upkeep lets the blob use the space reserved for acknowledged data and
+	// background jobs; see blob.Marks.
+	Upkeep bool
+}
+
+// eligible returns the sets that have enough members. stores is Config.Stores.
+func (o Options) eligible(sets []SetInfo, stores func(cluster.DiskClass) int) []SetInfo {
+	if !o.Code.IsZero() {
+		return sets
+	}
+	least := int(o.MinCopies)
+	if least == 0 {
+		least = 2
+	}
+	small := func(s SetInfo) bool { return len(s.Members) < least }
+	if !slices.ContainsFunc(sets, small) {
+		return sets
+	}
+	if o.MinCopies == 0 && (!slices.ContainsFunc(sets, func(s SetInfo) bool { return !small(s) }) || stores(o.Disk) < least) {
+		return sets
+	}
+	return slices.DeleteFunc(slices.Clone(sets), small)
+}
+
+// setsFor returns the writable sets of the kind that o asks for.
+func (p *Placement) setsFor(g cluster.GroupID, o Options) []SetInfo {
+	if o.Code.IsZero() {
+		return onDisk(p.cfg.Map.Sets(g, o.Copies), o.Disk)
+	}
+	return onDisk(p.cfg.Map.CodedSets(g, o.Code), o.Disk)
+}
+
+// Width returns the number of stores that a put would write to if the stores
+// that down selects were unavailable too, or 0 if the put could not succeed. It
+// applies the rules of Place to the Map, and ignores recent errors and delays.
+func (p *Placement) Width(g cluster.GroupID, o Options, down func(cluster.StoreID) bool) int {
+	cfg := p.cfg
+	cfg.Map, cfg.Client = mapWithout{cfg.Map, down}, remoteClient{cfg.Client}
+	set, _ := New(cfg).choose(o.eligible(p.setsFor(g, o), cfg.Stores), nil, o.Upkeep)
+	return len(set.Members)
+}
+
+// mapWithout is a Map in which more stores are down.
+type mapWithout struct {
+	Map
+	down func(cluster.StoreID) bool
+}
+
+func (m mapWithout) Addr(id cluster.StoreID) (string, bool) {
+	addr, up := m.Map.Addr(id)
+	return addr, up && !m.down(id)
+}
+
+// remoteClient is a Client without local stores, which would always count as up.
+type remoteClient struct{ Client }
+
+func (remoteClient) Local(cluster.StoreID) bool { return false }

@@ -15,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/datastore/checksum"
+	"github.com/hawserfs/hawser/datastore/internal/memstore"
 	"github.com/hawserfs/hawser/datastore/segment"
 )
 
@@ -251,24 +252,38 @@ func TestUrgentPulls(t *testing.T) {
 		"urgent shards": {shard, true, 0, 1100 * time.Millisecond},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a, b, addrs, c := pullers(t, PullLimits{Rate: 8 * n, Busy: func() bool { return true }})
-			b.Makes(func(_ context.Context, _ *ShardRequest, _ []byte, pay func(int) error) error { return pay(n) })
-			for i := range uint32(3) {
-				if err := put(NewClient(nil, a), "", 1, key(i), data); err != nil {
-					t.Fatal(err)
+			synctest.Test(t, func(t *testing.T) {
+				a, b, addrs := NewServer(nil), NewServer(nil), [2]string{"a", "b"}
+				a.Add(1, new(memstore.Store))
+				b.Add(11, new(memstore.Store))
+				c := NewClient(memTransport{"a": a, "b": b}, nil)
+				b.Pulls(c, PullLimits{Rate: 8 * n, Busy: func() bool { return true }})
+				b.Makes(func(_ context.Context, _ *ShardRequest, _ []byte, pay func(int) error) error { return pay(n) })
+				for i := range uint32(3) {
+					if err := put(NewClient(nil, a), "", 1, key(i), data); err != nil {
+						t.Fatal(err)
+					}
 				}
-			}
-			begin := time.Now()
-			for i := range uint32(3) {
-				if err := x.pull(c, addrs, i, x.urgent); err != nil {
-					t.Fatal(err)
+				begin := time.Now()
+				for i := range uint32(3) {
+					if err := x.pull(c, addrs, i, x.urgent); err != nil {
+						t.Fatal(err)
+					}
 				}
-			}
-			if d := time.Since(begin); d < x.least || d > x.most {
-				t.Errorf("it took %v, not %v to %v", d, x.least, x.most)
-			}
+				if d := time.Since(begin); d < x.least || d > x.most {
+					t.Errorf("it took %v, not %v to %v", d, x.least, x.most)
+				}
+			})
 		})
 	}
+}
+
+// memTransport calls servers by address, without a network.
+type memTransport map[string]*Server
+
+func (m memTransport) Call(ctx context.Context, addr string, g cluster.GroupID, head []byte, body ...[]byte) (Response, error) {
+	r, err := m[addr].Serve(ctx, &Request{Group: g, Head: head, Body: bytes.Join(body, nil)})
+	return Response{Head: r.Head, Body: bytes.Join(r.Body, nil), Free: r.Done}, err
 }
 
 func FuzzPull(f *testing.F) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -62,55 +63,59 @@ func (w *world) lose(ids ...cluster.StoreID) {
 // steps leaves nothing behind that the next one can't go on from, nor repeats what
 // is done.
 func TestCodedMoveTakenUp(t *testing.T) {
-	const blobs = 2
-	total := 0
-	for die := 1; die < 500; die++ {
-		w := newCodedWorld(t, blobs)
-		w.steps(w.runner()) // the sets that writers go to
-		w.lose(2, 5)
-		w.calls, w.dieAt, w.pulled = 0, die, 0
-		w.steps(w.runner())
-		ended := w.calls < die
-		w.dieAt = 0
-		w.steps(w.runner())
-		if err := w.whole(); err != nil {
-			t.Fatalf("died at call %d: %v", die, err)
+	synctest.Test(t, func(t *testing.T) {
+		const blobs = 2
+		total := 0
+		for die := 1; die < 500; die++ {
+			w := newCodedWorld(t, blobs)
+			w.steps(w.runner()) // the sets that writers go to
+			w.lose(2, 5)
+			w.calls, w.dieAt, w.pulled = 0, die, 0
+			w.steps(w.runner())
+			ended := w.calls < die
+			w.dieAt = 0
+			w.steps(w.runner())
+			if err := w.whole(); err != nil {
+				t.Fatalf("died at call %d: %v", die, err)
+			}
+			if w.pulled != 5*blobs || w.moved != 0 {
+				t.Fatalf("died at call %d: %d blobs and shards were made, %d of these copied; want %d made", die, w.pulled, w.moved, 5*blobs)
+			}
+			if total++; ended {
+				break
+			}
 		}
-		if w.pulled != 5*blobs || w.moved != 0 {
-			t.Fatalf("died at call %d: %d blobs and shards were made, %d of these copied; want %d made", die, w.pulled, w.moved, 5*blobs)
+		if total < 35 {
+			t.Errorf("only %d places to die at", total)
 		}
-		if total++; ended {
-			break
-		}
-	}
-	if total < 35 {
-		t.Errorf("only %d places to die at", total)
-	}
+	})
 }
 
 // TestCodedDrain: a member that is emptied is copied, not made anew; where it has a
 // shard not right, that is made of the others.
 func TestCodedDrain(t *testing.T) {
-	w := newCodedWorld(t, 5)
-	w.steps(w.runner())
-	w.store(4).Draining = true
-	broken := cluster.BlobKey{Blob: cluster.MakeBlobID(1, 3), Shard: 4}
-	delete(w.copies[4], broken)
-	w.gone = broken.Blob
-	r := w.runner()
-	w.steps(r)
-	w.gone = 0
-	if err := w.whole(); err != nil {
-		t.Fatal(err)
-	}
-	if w.pulled != 10 || w.moved != 9 {
-		t.Errorf("%d shards were made, %d of these copied", w.pulled, w.moved)
-	}
-	// In the status a shard counts, not the blob.
-	shard := uint64(w.set(1).copyLen(1000))
-	if n := r.Status().Totals; n.Blobs != 10 || n.Bytes != 10*shard {
-		t.Errorf("%+v, of shards of %d bytes", n, shard)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w := newCodedWorld(t, 5)
+		w.steps(w.runner())
+		w.store(4).Draining = true
+		broken := cluster.BlobKey{Blob: cluster.MakeBlobID(1, 3), Shard: 4}
+		delete(w.copies[4], broken)
+		w.gone = broken.Blob
+		r := w.runner()
+		w.steps(r)
+		w.gone = 0
+		if err := w.whole(); err != nil {
+			t.Fatal(err)
+		}
+		if w.pulled != 10 || w.moved != 9 {
+			t.Errorf("%d shards were made, %d of these copied", w.pulled, w.moved)
+		}
+		// In the status a shard counts, not the blob.
+		shard := uint64(w.set(1).copyLen(1000))
+		if n := r.Status().Totals; n.Blobs != 10 || n.Bytes != 10*shard {
+			t.Errorf("%+v, of shards of %d bytes", n, shard)
+		}
+	})
 }
 
 // TestCodedOnce: two leaders that both think they lead exchange different members of
@@ -152,55 +157,59 @@ func TestCodedOnce(t *testing.T) {
 // a blob; a store that was a member before has one still, and another member has
 // one of its former place.
 func TestCodedRescue(t *testing.T) {
-	w := newCodedWorld(t, 5)
-	w.steps(w.runner())
-	w.lose(2)
-	key := func(shard uint8) cluster.BlobKey {
-		return cluster.BlobKey{Blob: cluster.MakeBlobID(1, 3), Shard: shard}
-	}
-	kept := map[uint8]Copy{}
-	for i, m := range []cluster.StoreID{1, 2, 3, 4} {
-		kept[uint8(i+1)] = w.copies[m][key(uint8(i+1))]
-		delete(w.copies[m], key(uint8(i+1)))
-	}
-	w.gone = key(0).Blob
-	r := w.runner()
-	r.cfg.Retry = time.Hour
-	w.lookUntil(r, func(s Status) bool { return s.Totals.Failed > 0 })
-	r.look(bg, true)
-	r.workers.Wait()
-	if w.set(1).State != ReadOnly || w.set(1).Members[1] != 2 {
-		t.Fatalf("%+v, %+v", w.set(1), r.Status())
-	}
-	w.copies[8][key(1)] = kept[1]
-	w.copies[6][key(3)] = kept[3]
-	r.mu.Lock()
-	clear(r.failed)
-	r.mu.Unlock()
-	r.cfg.Retry = time.Millisecond
-	w.steps(r)
-	if m := w.set(1).Members[1]; m == 2 || w.copies[m][key(2)].CRC != kept[2].CRC {
-		t.Errorf("%+v: %+v", w.set(1), r.Status())
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w := newCodedWorld(t, 5)
+		w.steps(w.runner())
+		w.lose(2)
+		key := func(shard uint8) cluster.BlobKey {
+			return cluster.BlobKey{Blob: cluster.MakeBlobID(1, 3), Shard: shard}
+		}
+		kept := map[uint8]Copy{}
+		for i, m := range []cluster.StoreID{1, 2, 3, 4} {
+			kept[uint8(i+1)] = w.copies[m][key(uint8(i+1))]
+			delete(w.copies[m], key(uint8(i+1)))
+		}
+		w.gone = key(0).Blob
+		r := w.runner()
+		r.cfg.Retry = time.Hour
+		w.lookUntil(r, func(s Status) bool { return s.Totals.Failed > 0 })
+		r.look(bg, true)
+		r.workers.Wait()
+		if w.set(1).State != ReadOnly || w.set(1).Members[1] != 2 {
+			t.Fatalf("%+v, %+v", w.set(1), r.Status())
+		}
+		w.copies[8][key(1)] = kept[1]
+		w.copies[6][key(3)] = kept[3]
+		r.mu.Lock()
+		clear(r.failed)
+		r.mu.Unlock()
+		r.cfg.Retry = time.Millisecond
+		w.steps(r)
+		if m := w.set(1).Members[1]; m == 2 || w.copies[m][key(2)].CRC != kept[2].CRC {
+			t.Errorf("%+v: %+v", w.set(1), r.Status())
+		}
+	})
 }
 
 // TestCodedComesBack: a member that comes back while its set is repaired stays a
 // member.
 func TestCodedComesBack(t *testing.T) {
-	w := newCodedWorld(t, 5)
-	w.steps(w.runner())
-	w.lose(3)
-	w.hang = make(chan struct{})
-	r := w.runner()
-	w.lookUntil(r, func(s Status) bool { return len(s.Moves) > 0 })
-	w.store(3).Lost, w.store(3).Up = false, true
-	r.look(bg, true)
-	r.workers.Wait()
-	close(w.hang)
-	w.steps(r)
-	if s := w.set(1); !slices.Equal(s.Members, []cluster.StoreID{1, 2, 3, 4, 5, 6}) || s.State != Writable || w.pulled > 0 {
-		t.Errorf("after the member came back: %+v, %d made", s, w.pulled)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w := newCodedWorld(t, 5)
+		w.steps(w.runner())
+		w.lose(3)
+		w.hang = make(chan struct{})
+		r := w.runner()
+		w.lookUntil(r, func(s Status) bool { return len(s.Moves) > 0 })
+		w.store(3).Lost, w.store(3).Up = false, true
+		r.look(bg, true)
+		r.workers.Wait()
+		close(w.hang)
+		w.steps(r)
+		if s := w.set(1); !slices.Equal(s.Members, []cluster.StoreID{1, 2, 3, 4, 5, 6}) || s.State != Writable || w.pulled > 0 {
+			t.Errorf("after the member came back: %+v, %d made", s, w.pulled)
+		}
+	})
 }
 
 // TestCodedMany: a store with many shards, of several places, is walked to the end.

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -276,7 +277,7 @@ func (w *world) steps(r *Runner) {
 			return
 		}
 		if st := r.Status(); len(st.Moves) == 0 && len(in.Pause) > 0 {
-			time.Sleep(2 * time.Millisecond)
+			time.Sleep(2 * time.Millisecond) // the retry delay, on the fake clock
 		}
 	}
 	w.t.Error("no end of steps")
@@ -292,10 +293,10 @@ func (w *world) lookUntil(r *Runner, cond func(Status) bool) {
 	w.t.Helper()
 	for range 1000 {
 		r.look(bg, true)
+		synctest.Wait()
 		if cond(r.Status()) {
 			return
 		}
-		time.Sleep(time.Millisecond)
 	}
 	w.t.Fatalf("%+v", r.Status())
 }
@@ -323,30 +324,32 @@ func (w *world) whole() error {
 // TestMoveTakenUp: a leader that dies before any of its steps leaves nothing
 // behind that the next one can't go on from, nor repeats what is done.
 func TestMoveTakenUp(t *testing.T) {
-	const blobs = 12
-	total := 0
-	for die := 1; die < 500; die++ {
-		w := newWorld(t, fiveStores, threeSets, blobs)
-		w.steps(w.runner()) // the sets that writers go to
-		w.store(3).Lost, w.store(3).Up = true, false
-		w.calls, w.dieAt, w.pulled = 0, die, 0
-		w.steps(w.runner())
-		ended := w.calls < die
-		w.dieAt = 0
-		w.steps(w.runner())
-		if err := w.whole(); err != nil {
-			t.Fatalf("died at call %d: %v", die, err)
+	synctest.Test(t, func(t *testing.T) {
+		const blobs = 12
+		total := 0
+		for die := 1; die < 500; die++ {
+			w := newWorld(t, fiveStores, threeSets, blobs)
+			w.steps(w.runner()) // the sets that writers go to
+			w.store(3).Lost, w.store(3).Up = true, false
+			w.calls, w.dieAt, w.pulled = 0, die, 0
+			w.steps(w.runner())
+			ended := w.calls < die
+			w.dieAt = 0
+			w.steps(w.runner())
+			if err := w.whole(); err != nil {
+				t.Fatalf("died at call %d: %v", die, err)
+			}
+			if w.pulled != 3*blobs {
+				t.Fatalf("died at call %d: %d blobs were copied, want %d", die, w.pulled, 3*blobs)
+			}
+			if total++; ended {
+				break
+			}
 		}
-		if w.pulled != 3*blobs {
-			t.Fatalf("died at call %d: %d blobs were copied, want %d", die, w.pulled, 3*blobs)
+		if total < 40 {
+			t.Errorf("only %d places to die at", total)
 		}
-		if total++; ended {
-			break
-		}
-	}
-	if total < 40 {
-		t.Errorf("only %d places to die at", total)
-	}
+	})
 }
 
 // TestMoveOnce: two leaders that both think they lead do the same set; one of
@@ -403,145 +406,153 @@ func TestMoveStale(t *testing.T) {
 // TestNoRightCopy: a blob that nobody has keeps its set as it is; what else the
 // set has is copied. What a store has that left the set before helps.
 func TestNoRightCopy(t *testing.T) {
-	w := newWorld(t, fiveStores, "1: 1 2 3", 10)
-	w.steps(w.runner())
-	w.store(3).Lost, w.store(3).Up = true, false
-	gone := cluster.MakeBlobID(1, 4)
-	key := cluster.BlobKey{Blob: gone}
-	kept := w.copies[1][key]
-	w.gone = gone
-	delete(w.copies[1], key)
-	delete(w.copies[2], key)
-	r := w.runner()
-	r.cfg.Retry = time.Hour
-	w.lookUntil(r, func(s Status) bool { return s.Totals.Failed > 0 })
-	r.look(bg, true)
-	s := r.Status()
-	if len(s.Waits) != 1 || s.Waits[0].Why == "" || w.pulled != 9 || w.set(1).State != ReadOnly {
-		t.Fatalf("%+v, %d pulled, %+v", s, w.pulled, w.set(1))
-	}
-	// It turns up on the very store that the set is moved to, from before: that
-	// copy may be about to be deleted, and is left as it is. Another store gets it.
-	for _, id := range []cluster.StoreID{4, 5} {
-		if len(w.copies[id]) > 0 {
-			w.copies[id][key] = kept
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, fiveStores, "1: 1 2 3", 10)
+		w.steps(w.runner())
+		w.store(3).Lost, w.store(3).Up = true, false
+		gone := cluster.MakeBlobID(1, 4)
+		key := cluster.BlobKey{Blob: gone}
+		kept := w.copies[1][key]
+		w.gone = gone
+		delete(w.copies[1], key)
+		delete(w.copies[2], key)
+		r := w.runner()
+		r.cfg.Retry = time.Hour
+		w.lookUntil(r, func(s Status) bool { return s.Totals.Failed > 0 })
+		r.look(bg, true)
+		s := r.Status()
+		if len(s.Waits) != 1 || s.Waits[0].Why == "" || w.pulled != 9 || w.set(1).State != ReadOnly {
+			t.Fatalf("%+v, %d pulled, %+v", s, w.pulled, w.set(1))
 		}
-	}
-	r.mu.Lock()
-	clear(r.failed)
-	r.mu.Unlock()
-	r.cfg.Retry = time.Millisecond
-	w.steps(r)
-	if err := w.whole(); err != nil {
-		t.Fatal(err, w.pulled)
-	}
+		// It turns up on the very store that the set is moved to, from before: that
+		// copy may be about to be deleted, and is left as it is. Another store gets it.
+		for _, id := range []cluster.StoreID{4, 5} {
+			if len(w.copies[id]) > 0 {
+				w.copies[id][key] = kept
+			}
+		}
+		r.mu.Lock()
+		clear(r.failed)
+		r.mu.Unlock()
+		r.cfg.Retry = time.Millisecond
+		w.steps(r)
+		if err := w.whole(); err != nil {
+			t.Fatal(err, w.pulled)
+		}
+	})
 }
 
 // TestComesBack: a member that comes back while its set is being repaired stays
 // a member; a store that was being filled and goes away is not waited for.
 func TestComesBack(t *testing.T) {
-	w := newWorld(t, fiveStores, "1: 1 2 3", 10)
-	w.steps(w.runner())
-	w.store(3).Lost, w.store(3).Up = true, false
-	w.hang = make(chan struct{})
-	r := w.runner()
-	w.lookUntil(r, func(s Status) bool { return len(s.Moves) > 0 })
-	if st := r.Status(); len(st.Moves) != 1 || st.Moves[0].From != 3 || !st.Leads {
-		t.Fatalf("%+v", st)
-	}
-	w.store(3).Lost, w.store(3).Up = false, true
-	r.look(bg, true)
-	r.workers.Wait()
-	close(w.hang)
-	w.steps(r)
-	if s := w.set(1); !slices.Equal(s.Members, []cluster.StoreID{1, 2, 3}) || s.State != Writable {
-		t.Errorf("after the member came back: %+v", s)
-	}
-	if w.pulled != 0 {
-		t.Errorf("%d blobs were copied", w.pulled)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, fiveStores, "1: 1 2 3", 10)
+		w.steps(w.runner())
+		w.store(3).Lost, w.store(3).Up = true, false
+		w.hang = make(chan struct{})
+		r := w.runner()
+		w.lookUntil(r, func(s Status) bool { return len(s.Moves) > 0 })
+		if st := r.Status(); len(st.Moves) != 1 || st.Moves[0].From != 3 || !st.Leads {
+			t.Fatalf("%+v", st)
+		}
+		w.store(3).Lost, w.store(3).Up = false, true
+		r.look(bg, true)
+		r.workers.Wait()
+		close(w.hang)
+		w.steps(r)
+		if s := w.set(1); !slices.Equal(s.Members, []cluster.StoreID{1, 2, 3}) || s.State != Writable {
+			t.Errorf("after the member came back: %+v", s)
+		}
+		if w.pulled != 0 {
+			t.Errorf("%d blobs were copied", w.pulled)
+		}
 
-	w.store(3).Lost, w.store(3).Up = true, false
-	n := 0
-	w.onPull = func(_ cluster.BlobID, to cluster.StoreID) {
-		if n++; n == 5 {
-			w.store(to).Up = false
+		w.store(3).Lost, w.store(3).Up = true, false
+		n := 0
+		w.onPull = func(_ cluster.BlobID, to cluster.StoreID) {
+			if n++; n == 5 {
+				w.store(to).Up = false
+			}
 		}
-	}
-	w.steps(r)
-	if err := w.whole(); err != nil {
-		t.Error(err)
-	}
-	for _, m := range w.set(1).Members {
-		if !w.store(m).Up {
-			t.Errorf("a store that is gone was made a member: %+v", w.set(1))
+		w.steps(r)
+		if err := w.whole(); err != nil {
+			t.Error(err)
 		}
-	}
+		for _, m := range w.set(1).Members {
+			if !w.store(m).Up {
+				t.Errorf("a store that is gone was made a member: %+v", w.set(1))
+			}
+		}
+	})
 }
 
 // TestFlapping: a store that comes and goes costs what was under way, not more.
 func TestFlapping(t *testing.T) {
-	w := newWorld(t, fiveStores, "1: 1 2 3\n2: 1 3 4\n3: 3 4 5\n4: 3 2 5\n5: 3 1 5", 10)
-	w.steps(w.runner())
-	w.hang = make(chan struct{})
-	r := w.runner()
-	for range 10 {
-		w.store(3).Lost, w.store(3).Up = true, false
-		w.lookUntil(r, func(s Status) bool { return len(s.Moves) > 0 })
-		w.store(3).Lost, w.store(3).Up = false, true
-		r.look(bg, true)
-		r.workers.Wait()
-	}
-	close(w.hang)
-	w.steps(r)
-	if w.pulled > 0 || r.Status().Totals.Begun > 10 {
-		t.Errorf("%d copied, %+v", w.pulled, r.Status().Totals)
-	}
-	if err := w.whole(); err != nil {
-		t.Error(err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, fiveStores, "1: 1 2 3\n2: 1 3 4\n3: 3 4 5\n4: 3 2 5\n5: 3 1 5", 10)
+		w.steps(w.runner())
+		w.hang = make(chan struct{})
+		r := w.runner()
+		for range 10 {
+			w.store(3).Lost, w.store(3).Up = true, false
+			w.lookUntil(r, func(s Status) bool { return len(s.Moves) > 0 })
+			w.store(3).Lost, w.store(3).Up = false, true
+			r.look(bg, true)
+			r.workers.Wait()
+		}
+		close(w.hang)
+		w.steps(r)
+		if w.pulled > 0 || r.Status().Totals.Begun > 10 {
+			t.Errorf("%d copied, %+v", w.pulled, r.Status().Totals)
+		}
+		if err := w.whole(); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 // TestLeads: who does not lead any more ends what it does; who leads again
 // begins anew.
 func TestLeads(t *testing.T) {
-	w := newWorld(t, fiveStores, "1: 1 2 3", 10)
-	w.steps(w.runner())
-	w.store(3).Lost, w.store(3).Up = true, false
-	w.hang = make(chan struct{})
-	r := New(Config{Volume: w, Stores: w, Look: w.look})
-	ctx, cancel := context.WithCancel(bg)
-	var mu sync.Mutex
-	leads := true
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		r.Run(ctx, func() bool { mu.Lock(); defer mu.Unlock(); return leads }, time.Millisecond)
-	}()
-	wait := func(what string, cond func(Status) bool) {
-		t.Helper()
-		for end := time.Now().Add(10 * time.Second); !cond(r.Status()); time.Sleep(time.Millisecond) {
-			if time.Now().After(end) {
-				t.Fatalf("%s: %+v", what, r.Status())
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, fiveStores, "1: 1 2 3", 10)
+		w.steps(w.runner())
+		w.store(3).Lost, w.store(3).Up = true, false
+		w.hang = make(chan struct{})
+		r := New(Config{Volume: w, Stores: w, Look: w.look})
+		ctx, cancel := context.WithCancel(bg)
+		var mu sync.Mutex
+		leads := true
+		done := make(chan struct{})
+		go func() {
+			defer close(done)
+			r.Run(ctx, func() bool { mu.Lock(); defer mu.Unlock(); return leads }, time.Millisecond)
+		}()
+		wait := func(what string, cond func(Status) bool) {
+			t.Helper()
+			time.Sleep(10 * time.Millisecond) // ten passes, on the fake clock
+			synctest.Wait()
+			if s := r.Status(); !cond(s) {
+				t.Fatalf("%s: %+v", what, s)
 			}
 		}
-	}
-	lead := func(x bool) {
-		mu.Lock()
-		defer mu.Unlock()
-		leads = x
-	}
-	wait("it begins", func(s Status) bool { return s.Leads && len(s.Moves) == 1 && s.Moves[0].AllBlobs == 10 })
-	lead(false)
-	wait("it ends", func(s Status) bool { return !s.Leads && len(s.Moves) == 0 })
-	r.workers.Wait() // what it still copied would not be counted
-	lead(true)
-	wait("it begins again", func(s Status) bool { return len(s.Moves) == 1 })
-	close(w.hang)
-	wait("it is done", func(s Status) bool { return s.Totals.Done == 1 && s.Totals.Blobs == 10 && len(s.Moves) == 0 })
-	cancel()
-	<-done
-	if err := w.whole(); err != nil {
-		t.Error(err)
-	}
+		lead := func(x bool) {
+			mu.Lock()
+			defer mu.Unlock()
+			leads = x
+		}
+		wait("it begins", func(s Status) bool { return s.Leads && len(s.Moves) == 1 && s.Moves[0].AllBlobs == 10 })
+		lead(false)
+		wait("it ends", func(s Status) bool { return !s.Leads && len(s.Moves) == 0 })
+		r.workers.Wait() // what it still copied would not be counted
+		lead(true)
+		wait("it begins again", func(s Status) bool { return len(s.Moves) == 1 })
+		close(w.hang)
+		wait("it is done", func(s Status) bool { return s.Totals.Done == 1 && s.Totals.Blobs == 10 && len(s.Moves) == 0 })
+		cancel()
+		<-done
+		if err := w.whole(); err != nil {
+			t.Error(err)
+		}
+	})
 }

@@ -13,23 +13,24 @@ import (
 // TestNextMove: when a move is done, the next one begins, without waiting for the
 // next time at which the leader looks.
 func TestNextMove(t *testing.T) {
-	w := newWorld(t, fiveStores, "1: 1 2 3\n2: 1 3 4\n3: 2 3 4", 3)
-	w.store(3).Lost, w.store(3).Up = true, false
-	w.hang = make(chan struct{})
-	r := w.runner()
-	w.lookUntil(r, func(s Status) bool { return s.Totals.Begun > 0 })
-	ctx, cancel := context.WithCancel(bg)
-	var wg sync.WaitGroup
-	wg.Go(func() { r.Run(ctx, func() bool { return true }, time.Hour) })
-	defer wg.Wait()
-	defer cancel()
-	time.Sleep(50 * time.Millisecond) // it has looked, and will in an hour
-	close(w.hang)
-	for end := time.Now().Add(20 * time.Second); r.Status().Totals.Done < 3; time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("%+v", r.Status())
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, fiveStores, "1: 1 2 3\n2: 1 3 4\n3: 2 3 4", 3)
+		w.store(3).Lost, w.store(3).Up = true, false
+		w.hang = make(chan struct{})
+		r := w.runner()
+		w.lookUntil(r, func(s Status) bool { return s.Totals.Begun > 0 })
+		ctx, cancel := context.WithCancel(bg)
+		var wg sync.WaitGroup
+		wg.Go(func() { r.Run(ctx, func() bool { return true }, time.Hour) })
+		defer wg.Wait()
+		defer cancel()
+		synctest.Wait() // it has looked, and will in an hour
+		close(w.hang)
+		synctest.Wait()
+		if s := r.Status(); s.Totals.Done < 3 {
+			t.Fatalf("%+v", s)
 		}
-	}
+	})
 }
 
 // pulling counts pulls, which wait until they may go on.

@@ -76,6 +76,10 @@ type Class struct {
 	// Unit is how many bytes of a file lie on one replica set. NoUnit: blobs are put
 	// wherever it is best just then.
 	Unit StripeUnit
+	// MinCopies is the fewest replicas with which a blob is acknowledged while stores
+	// are unavailable, 1 to Copies; it needs Level2. 0 means two, or one if Copies is
+	// 1 or the cluster has only one store.
+	MinCopies uint8
 }
 
 // A Cred is who asks: the effective user, group and supplementary groups.

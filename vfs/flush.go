@@ -9,7 +9,6 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
-	"github.com/hawserfs/hawser/datastore/blob"
 	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/vfs/dirty"
 	"github.com/hawserfs/hawser/vfs/writer"
@@ -271,8 +270,8 @@ func (m *mount) putUnits(b *batch, units []unit) {
 		}
 		g.Go(func() error {
 			// It was taken when there was room: it goes beyond the mark.
-			ctx := inUnit(blob.Upkeep(m.base), b.class, b.ino, u.runs[0].Off)
-			u.placed, u.err = m.put(ctx, b.session, b.class, data, func() {})
+			o := upkeepOptions(b.class, b.ino, u.runs[0].Off)
+			u.placed, u.err = m.put(m.base, b.session, b.class, o, data, func() {})
 			return nil
 		})
 	}

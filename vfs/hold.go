@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/datastore/blob"
 	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/vfs/writer"
 )
@@ -15,17 +14,11 @@ import (
 // after Finish; the ids of attempts that failed are. If release is not nil the
 // data is given away, and released when nothing refers to it any more.
 //
-// It goes to disks of the class's own, whatever it becomes, and where inUnit has said.
-//
 // A blob of the largest size that the class has is put as shards at once, where the
 // class has a code and there are stores for it; else it is copies, and coded later.
-func (m *mount) put(ctx context.Context, s *writer.Session, class cluster.Class, data [][]byte, release func()) (placement.Placed, error) {
-	var placed placement.Placed
-	var abandoned []cluster.BlobID
-	var err error
-	ctx = placement.On(ctx, class.Disk)
+func (m *mount) put(ctx context.Context, s *writer.Session, class cluster.Class, o placement.Options, data [][]byte, release func()) (placement.Placed, error) {
 	if !class.Code.IsZero() && length(data) == class.Unit.Blob() {
-		placed, err = m.putCoded(ctx, s, class.Code, data, release)
+		placed, err := m.putCoded(ctx, s, class.Code, o, data, release)
 		if err == nil {
 			return placed, nil
 		}
@@ -36,21 +29,17 @@ func (m *mount) put(ctx context.Context, s *writer.Session, class cluster.Class,
 			return placed, err
 		}
 	}
-	copies := class.Copies
-	if release != nil {
-		placed, abandoned, err = m.sys.cfg.Placer.PutOwned(ctx, m.ID, max(1, copies), s.Alloc, data, release)
-	} else {
-		placed, abandoned, err = m.sys.cfg.Placer.Put(ctx, m.ID, max(1, copies), s.Alloc, data)
-	}
+	placed, abandoned, err := placement.Place(ctx, m.sys.cfg.Placer, m.ID, o, s.Alloc, data, release)
 	s.Finish(abandoned...)
 	return placed, err
 }
 
 // putCoded is put of shards. If it fails no store refers to data any more, and
 // it was not released: copies can be made of it.
-func (m *mount) putCoded(ctx context.Context, s *writer.Session, code cluster.Code, data [][]byte, release func()) (placement.Placed, error) {
+func (m *mount) putCoded(ctx context.Context, s *writer.Session, code cluster.Code, o placement.Options, data [][]byte, release func()) (placement.Placed, error) {
 	unused := make(chan struct{})
-	placed, abandoned, err := m.sys.cfg.Placer.PutCoded(ctx, m.ID, code, s.Alloc, data, func() { close(unused) })
+	o.Code = code
+	placed, abandoned, err := placement.Place(ctx, m.sys.cfg.Placer, m.ID, o, s.Alloc, data, func() { close(unused) })
 	s.Finish(abandoned...)
 	if err != nil || release == nil {
 		<-unused
@@ -161,11 +150,11 @@ func (m *mount) stream(h *heldFile, class cluster.Class, off uint64) {
 		p := &piece{session: h.session, done: make(chan struct{})}
 		data := h.active.Mark(lo, lo+size, p)
 		h.pieces = append(h.pieces, p)
-		ctx := inUnit(blob.Upkeep(m.base), class, h.ino, lo)
+		o := upkeepOptions(class, h.ino, lo)
 		m.sys.tasks.Go(func() {
 			defer m.sys.ahead.Release(1)
 			defer close(p.done)
-			p.placed, p.err = m.put(ctx, p.session, class, data, func() {})
+			p.placed, p.err = m.put(m.base, p.session, class, o, data, func() {})
 		})
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
-	"github.com/hawserfs/hawser/datastore/blob"
 	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/vfs/writer"
 )
@@ -33,9 +32,16 @@ func (s *System) Job(ctx context.Context, id VolumeID) (*Job, error) {
 	return &Job{m, session}, nil
 }
 
-// Put puts a blob of a class, as upkeep (see blob.Upkeep). Propose, or Abandon, ends its use.
+// Put puts a blob of a class, as upkeep (see placement.Options). Propose, or Abandon, ends its use.
 func (j *Job) Put(ctx context.Context, class cluster.Class, data [][]byte) (volume.NewBlob, error) {
-	placed, err := j.m.put(blob.Upkeep(ctx), j.s, class, data, nil)
+	return j.PutWith(ctx, class, placement.Replicas(class.Replication()), data)
+}
+
+// PutWith is Put with explicit placement. The class only decides whether the blob
+// is erasure coded at once.
+func (j *Job) PutWith(ctx context.Context, class cluster.Class, o placement.Options, data [][]byte) (volume.NewBlob, error) {
+	o.Upkeep = true
+	placed, err := j.m.put(ctx, j.s, class, o, data, nil)
 	if err != nil {
 		if errors.Is(err, cluster.EFENCED) {
 			j.m.fenced(j.s)

@@ -1,17 +1,22 @@
 package vfs
 
 import (
-	"context"
-
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/datastore/placement"
 )
 
-// inUnit has a blob of a file's bytes from off on go to the replica set of the stripe
-// unit that they are in, if the file's class has any.
-func inUnit(ctx context.Context, class cluster.Class, ino Ino, off uint64) context.Context {
-	if class.Unit == cluster.NoUnit {
-		return ctx
+// writeOptions returns the placement of a blob that holds a file's bytes from off on.
+func writeOptions(class cluster.Class, ino Ino, off uint64) placement.Options {
+	o := placement.Replicas(class.Replication())
+	if class.Unit != cluster.NoUnit {
+		o.Stripe, o.Striped = placement.Stripe{Of: uint64(ino), Unit: off / class.Unit.Bytes()}, true
 	}
-	return placement.In(ctx, placement.Stripe{Of: uint64(ino), Unit: off / class.Unit.Bytes()})
+	return o
+}
+
+// upkeepOptions is writeOptions for data that was already acknowledged.
+func upkeepOptions(class cluster.Class, ino Ino, off uint64) placement.Options {
+	o := writeOptions(class, ino, off)
+	o.Upkeep = true
+	return o
 }

@@ -156,7 +156,7 @@ func (m *mount) writeThrough(k *call, s *writer.Session, a *Attr, off uint64, p 
 				c.Extents = append(c.Extents, volume.NewExtent{Off: at, Len: uint32(n), Bytes: part})
 				continue
 			}
-			placed, err := m.put(inUnit(r.ctx, a.Class, a.Ino, at), s, a.Class, [][]byte{part}, nil)
+			placed, err := m.put(r.ctx, s, a.Class, writeOptions(a.Class, a.Ino, at), [][]byte{part}, nil)
 			if err != nil {
 				s.Finish(ids...)
 				return m.putError(s, err)

@@ -20,6 +20,7 @@ type StoreView struct {
 	Used     uint64
 	Free     uint64 // bytes that it could still take
 	Disk     cluster.DiskClass
+	Removed  bool // it, or its node, was removed from the cluster
 }
 
 // StoreViews returns all stores, as of now. One that is down for longer than
@@ -51,12 +52,13 @@ func storeViews(nodes []registry.Node, stores []registry.Store, t table, now clu
 		v := StoreView{
 			ID: s.ID, Node: s.Node, Rack: node.Rack, Draining: s.Draining, Full: soft.Full, Disk: s.Disk,
 			Capacity: max(soft.Capacity, s.Capacity), Used: max(soft.Used, s.Used), Free: soft.Free,
+			Removed: !known || node.State == registry.NodeRemoved || s.State == registry.StoreRemoved,
 		}
 		if soft.Capacity == 0 { // nothing was heard of it yet
 			v.Free = s.Capacity - min(s.Capacity, s.Used)
 		}
 		switch {
-		case !known || node.State == registry.NodeRemoved, s.State == registry.StoreFailed, s.State == registry.StoreRemoved:
+		case v.Removed, s.State == registry.StoreFailed:
 			v.Lost = true
 		case node.State == registry.NodeDown && long(node.Since), s.State == registry.StoreDown && long(s.Since):
 			v.Lost = true

@@ -211,7 +211,7 @@ func (b *batches) flushMarks(ctx context.Context) error {
 // end puts what is left: with all set, also what is little and may wait for more.
 func (b *batches) end(ctx context.Context, all bool) error {
 	classes := slices.SortedFunc(maps.Keys(b.open), func(a, b Class) int {
-		return cmp.Or(cmp.Compare(a.Copies, b.Copies), cmp.Compare(a.Code.K, b.Code.K), cmp.Compare(a.Code.M, b.Code.M))
+		return cmp.Or(cmp.Compare(a.Copies, b.Copies), cmp.Compare(a.MinCopies, b.MinCopies), cmp.Compare(a.Code.K, b.Code.K), cmp.Compare(a.Code.M, b.Code.M))
 	})
 	for _, class := range classes {
 		x := b.open[class]

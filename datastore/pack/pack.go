@@ -32,6 +32,8 @@ type Class struct {
 	// Stripe is the unit of a file that a blob is of alone. Without one it may be of
 	// many files.
 	Stripe Stripe
+	// MinCopies is cluster.Class.MinCopies.
+	MinCopies uint8
 }
 
 // An Extent is a run of a file's bytes: in a blob, or the bytes themselves.

@@ -26,6 +26,11 @@ type Options struct {
 	Upkeep bool
 }
 
+// Replicas returns the options that store a blob as replicas under a policy.
+func Replicas(r cluster.Replication) Options {
+	return Options{Copies: r.Copies, MinCopies: r.MinCopies, Disk: r.Disk}
+}
+
 // eligible returns the sets that have enough members. stores is Config.Stores.
 func (o Options) eligible(sets []SetInfo, stores func(cluster.DiskClass) int) []SetInfo {
 	if !o.Code.IsZero() {

@@ -21,6 +21,8 @@ type Conversion struct {
 	Disk   cluster.DiskClass
 	Unit   cluster.StripeUnit
 	Begun  cluster.Time // blobs that were listed later are left to be coded when they are cold
+
+	MinCopies uint8 // of the new class
 }
 
 // An Entry is a name in a directory.
@@ -177,10 +179,10 @@ func (x *Converter) walk(fn func(e Entry) error) error {
 // reports whether it had another one.
 func (x *Converter) setClass(ctx context.Context, e Entry) (bool, error) {
 	c, ok := x.tree.Class(e.Ino)
-	if !ok || c.Copies == x.c.Copies && c.Code == x.c.Code && c.Disk == x.c.Disk && c.Unit == x.c.Unit {
+	if !ok || c.Copies == x.c.Copies && c.MinCopies == x.c.MinCopies && c.Code == x.c.Code && c.Disk == x.c.Disk && c.Unit == x.c.Unit {
 		return false, nil
 	}
-	c.Copies, c.Code, c.Disk, c.Unit = x.c.Copies, x.c.Code, x.c.Disk, x.c.Unit
+	c.Copies, c.MinCopies, c.Code, c.Disk, c.Unit = x.c.Copies, x.c.MinCopies, x.c.Code, x.c.Disk, x.c.Unit
 	err := x.tree.SetClass(ctx, e.Ino, c)
 	if errors.Is(err, cluster.ESTALE) {
 		return false, nil // removed meanwhile

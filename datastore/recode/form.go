@@ -38,6 +38,18 @@ func (f *Form) striped() bool {
 	return slices.ContainsFunc(f.Classes, func(c cluster.Class) bool { return c.Unit != cluster.NoUnit })
 }
 
+// minCopies returns the lower bound for rewriting the blob with a number of copies:
+// the strictest of its files. A bound of one is treated as the default, because a
+// background job can wait for a second store.
+func (f *Form) minCopies(copies uint8) (n uint8) {
+	for _, c := range f.Classes {
+		if c.MinCopies > 1 {
+			n = max(n, c.MinCopies)
+		}
+	}
+	return min(n, copies)
+}
+
 // pinned reports whether the blob is on disks of a class for the sake of a file that
 // refers to it: by another file's class it is not to be moved to others, then. Where
 // not all of the files are known, one of them may have it so.

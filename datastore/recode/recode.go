@@ -73,6 +73,8 @@ type Config struct {
 	// unit need it.
 	Stripe func(ctx context.Context, ino cluster.Ino, going func() error) (blobs, bytes, kept uint64, err error)
 	Logger *slog.Logger
+	// Upkeep is placement.Options.Upkeep for the new blobs.
+	Upkeep bool
 }
 
 // Counters count since New.
@@ -256,12 +258,12 @@ func (r *Recoder) recode(ctx context.Context, b cluster.BlobID, code cluster.Cod
 		if err := r.cfg.Wait(ctx, int(form.Len)); err != nil {
 			return 0, err
 		}
-		where := placement.On(ctx, disk)
+		o := placement.Options{Copies: max(1, copies), MinCopies: form.minCopies(copies), Code: code, Disk: disk, Upkeep: r.cfg.Upkeep}
 		if form.striped() {
 			// What was on one set is on one again, and on the next what was on the next.
-			where = placement.In(where, placement.Stripe{Unit: uint64(form.Set)})
+			o.Stripe, o.Striped = placement.Stripe{Unit: uint64(form.Set)}, true
 		}
-		err = r.move(where, w, b, form, code, copies)
+		err = r.move(ctx, w, b, form, o)
 		switch {
 		case err == nil:
 			r.blobs.Add(1)
@@ -285,8 +287,8 @@ func (r *Recoder) settled(err error) error {
 	return err
 }
 
-// move is one attempt to give a blob another form, where ctx says.
-func (r *Recoder) move(ctx context.Context, w Writer, b cluster.BlobID, form Form, code cluster.Code, copies uint8) error {
+// move is one attempt to give a blob the form that o describes.
+func (r *Recoder) move(ctx context.Context, w Writer, b cluster.BlobID, form Form, o placement.Options) error {
 	buf := bufpool.Get(int(form.Len))
 	defer buf.Release()
 	if err := r.read(ctx, form, buf.B); err != nil {
@@ -295,17 +297,7 @@ func (r *Recoder) move(ctx context.Context, w Writer, b cluster.BlobID, form For
 	if on(ruleVerify) && checksum.Sum(buf.B) != form.CRC {
 		return fmt.Errorf("recode: the bytes of blob %v are not those that were written: it is left as it is: %w", b, cluster.EIO)
 	}
-	data := [][]byte{buf.B}
-	var placed placement.Placed
-	var abandoned []cluster.BlobID
-	var err error
-	if code.IsZero() {
-		placed, abandoned, err = r.cfg.Blobs.Put(ctx, r.cfg.Group, max(1, copies), w.Alloc, data)
-	} else {
-		unused := make(chan struct{})
-		placed, abandoned, err = r.cfg.Blobs.PutCoded(ctx, r.cfg.Group, code, w.Alloc, data, func() { close(unused) })
-		<-unused
-	}
+	placed, abandoned, err := placement.Place(ctx, r.cfg.Blobs, r.cfg.Group, o, w.Alloc, [][]byte{buf.B}, nil)
 	w.Finish(abandoned...)
 	if err != nil {
 		return err

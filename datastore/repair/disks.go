@@ -57,3 +57,13 @@ func OfClass(stores []Store, disk cluster.DiskClass) (of []Store) {
 	}
 	return of
 }
+
+// MinCopiesFit returns EINVAL if there are too few stores for a policy's MinCopies.
+// Lost and draining stores do not count; stores that are briefly down do.
+func MinCopiesFit(stores []Store, r cluster.Replication) error {
+	if n := len(newPlanner(&Input{Stores: stores}).pool(r.Disk)); n < int(r.MinCopies) {
+		return fmt.Errorf("min_copies=%d is more than the number of usable stores (%d with disk=%v): add a node or a disk, or lower min_copies: %w",
+			r.MinCopies, n, r.Disk, cluster.EINVAL)
+	}
+	return nil
+}

@@ -33,6 +33,8 @@ type Config struct {
 	// time, up to 30 times as long. 0: 10 s.
 	Retry  time.Duration
 	Logger *slog.Logger
+	// Minimums returns Input.Minimums. nil: none.
+	Minimums func() []cluster.Replication
 }
 
 // A Runner keeps one volume in repair.
@@ -44,7 +46,6 @@ type Runner struct {
 	leads  bool
 	moves  map[cluster.ReplicaSetID]*running
 	failed map[cluster.ReplicaSetID]failure
-	waits  []Wait
 	sizes  map[cluster.ReplicaSetID]size
 	begun  map[cluster.ReplicaSetID]begun
 	total  Totals
@@ -108,7 +109,6 @@ func (r *Runner) forget() {
 	r.failed = map[cluster.ReplicaSetID]failure{}
 	r.sizes = map[cluster.ReplicaSetID]size{}
 	r.begun = map[cluster.ReplicaSetID]begun{}
-	r.waits = nil
 }
 
 // others returns the stores that can be reached, for blobs that no member has.
@@ -181,7 +181,6 @@ func (r *Runner) look(ctx context.Context, leads bool) (put bool) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.waits = plan.Waits
 	if put {
 		return true // the moves go by what is there then
 	}
@@ -193,6 +192,22 @@ func (r *Runner) look(ctx context.Context, leads bool) (put bool) {
 
 // input gathers what a plan goes by.
 func (r *Runner) input(ctx context.Context, stores []Store) Input {
+	in := r.localInput(stores)
+	if r.balancing() {
+		r.weigh(&in)
+	}
+	for i := range in.Sets {
+		if s := &in.Sets[i]; s.Used && s.State == ReadOnly {
+			s.Begun, s.BegunShard = r.whereBegun(ctx, s, stores)
+		}
+	}
+	return in
+}
+
+func (r *Runner) balancing() bool { return r.cfg.Balance != nil && r.cfg.Balance() }
+
+// localInput is the part of input that asks no store and counts no blobs.
+func (r *Runner) localInput(stores []Store) Input {
 	in := Input{Sets: r.cfg.Volume.Sets(), Stores: stores, Parallel: r.cfg.Parallel, Pause: map[cluster.ReplicaSetID]string{}}
 	if r.cfg.Codes != nil {
 		in.Codes = r.cfg.Codes()
@@ -200,13 +215,8 @@ func (r *Runner) input(ctx context.Context, stores []Store) Input {
 	if r.cfg.Disks != nil {
 		in.Disks = r.cfg.Disks()
 	}
-	if r.cfg.Balance != nil && r.cfg.Balance() {
-		r.weigh(&in)
-	}
-	for i := range in.Sets {
-		if s := &in.Sets[i]; s.Used && s.State == ReadOnly {
-			s.Begun, s.BegunShard = r.whereBegun(ctx, s, stores)
-		}
+	if r.cfg.Minimums != nil {
+		in.Minimums = r.cfg.Minimums()
 	}
 	now := time.Now()
 	r.mu.Lock()

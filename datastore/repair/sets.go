@@ -95,12 +95,20 @@ func (p *planner) makeCopies(disk cluster.DiskClass) {
 			continue
 		}
 		add(kind{copies, width}, setsPerStore, width == int(copies) && width > 1)
-		if width == 3 {
-			// Sets of two, so that writing goes on at once while a node is down.
-			add(kind{copies, 2}, reservePerStore, false)
+		for n := width - 1; n >= p.minWidth(copies, disk); n-- {
+			// Reduced sets, so that writing continues at once while a node is down.
+			add(kind{copies, n}, reservePerStore, false)
 		}
 	}
 	p.idle(spare)
+}
+
+// minWidth returns the size of the smallest reduced sets to keep ready.
+func (p *planner) minWidth(copies uint8, disk cluster.DiskClass) int {
+	if slices.Contains(p.in.Minimums, cluster.Replication{Copies: copies, MinCopies: 1, Disk: disk}) {
+		return 1
+	}
+	return 2
 }
 
 // make plans a set, of the first of the spare ones if there is any, and returns the rest of these.
@@ -127,7 +135,7 @@ func (p *planner) idle(spare []*Set) {
 func (p *planner) fits(s *Set) bool {
 	members := p.members(s)
 	width := p.width(s.Copies, s.Disk)
-	reserve := width == 3 && len(s.Members) == 2
+	reserve := len(s.Members) < width && len(s.Members) >= p.minWidth(s.Copies, s.Disk)
 	if len(members) != len(s.Members) || len(members) != width && !reserve {
 		return false
 	}

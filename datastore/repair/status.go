@@ -70,10 +70,12 @@ func (s *Status) ETA() time.Duration {
 	return time.Duration(left / rate * float64(time.Second)).Round(time.Second)
 }
 
-// Status returns how things are. It may be called at any time.
+// Status returns the moves in progress and the work that remains. It plans from
+// the current state, so it includes work that Run has not noticed yet.
 func (r *Runner) Status() Status {
 	r.mu.Lock()
 	s := Status{Leads: r.leads, Totals: r.total}
+	var busy []Move
 	for _, id := range slices.Sorted(maps.Keys(r.moves)) {
 		m := r.moves[id]
 		x := MoveStatus{
@@ -85,15 +87,44 @@ func (r *Runner) Status() Status {
 		x.Rate = float64(copied) / max(time.Since(m.since).Seconds(), 0.001)
 		s.Totals.Blobs += m.progress.CopiedBlobs.Load()
 		s.Totals.Bytes += copied
-		s.Moves = append(s.Moves, x)
+		s.Moves, busy = append(s.Moves, x), append(busy, m.Move)
 	}
-	waits := slices.Clone(r.waits)
 	r.mu.Unlock()
-	for _, w := range waits {
+	stores, known := r.cfg.Look()
+	if s.Leads = s.Leads && known; !s.Leads {
+		return s
+	}
+	in := r.localInput(stores)
+	in.Busy = busy // a move that has begun since is reported as waiting
+	if r.balancing() {
+		r.weigh(&in)
+	}
+	for _, w := range pending(&in) {
 		n := r.sizeOf(w.Set, w.Code, time.Minute)
 		s.Waits = append(s.Waits, WaitStatus{w.Set, w.Reason.String(), w.From, w.Why, n.blobs, n.bytes})
 	}
 	return s
+}
+
+// Blocked returns the sets that need a move that cannot be made now. It works on
+// any node, but only the leader knows about moves that have failed.
+func (r *Runner) Blocked() []Wait {
+	stores, ok := r.cfg.Look()
+	if !ok {
+		return nil
+	}
+	in := r.localInput(stores)
+	return slices.DeleteFunc(pending(&in), func(w Wait) bool { return w.Why == "" })
+}
+
+// pending returns the sets that need a move that has not begun.
+func pending(in *Input) (waits []Wait) {
+	p := newPlanner(in)
+	p.move(p.look())
+	for _, m := range p.plan.Moves {
+		waits = append(waits, Wait{Set: m.Set.ID, Code: m.Set.Code, Reason: m.Reason, From: m.From})
+	}
+	return append(waits, p.plan.Waits...)
 }
 
 // sizeOf counts the blobs of a set, and the bytes that each member has of them,

@@ -146,6 +146,8 @@ type Input struct {
 	Balance bool
 	// Parallel is how many moves there are at a time. 0: 2.
 	Parallel int
+	// Minimums are the policies with an explicit MinCopies that need replica sets.
+	Minimums []cluster.Replication
 }
 
 // A Plan is what is to be done next.

@@ -30,7 +30,7 @@ func (v View) File(ino cluster.Ino) (pack.File, bool) {
 	}
 	return pack.File{
 		Size: a.Size, Changed: time.Unix(0, int64(a.Ctime)), Unit: a.Class.Unit,
-		Class: pack.Class{Copies: max(1, a.Class.Copies), Code: a.Class.Code, Disk: a.Class.Disk},
+		Class: pack.Class{Copies: max(1, a.Class.Copies), MinCopies: a.Class.MinCopies, Code: a.Class.Code, Disk: a.Class.Disk},
 	}, true
 }
 

@@ -45,7 +45,7 @@ var newCommand = map[fsm.Kind]func() command{
 	KindDeleteVolume:   func() command { return new(DeleteVolume) },
 	KindUndeleteVolume: func() command { return new(UndeleteVolume) },
 	KindPurgeVolume:    func() command { return new(PurgeVolume) },
-KindRaiseLevel: func() command { return new(RaiseLevel) },
+	KindRaiseLevel:     func() command { return new(RaiseLevel) },
 }
 
 // Apply implements fsm.Core.
@@ -219,7 +219,7 @@ func (c *CreateVolume) run(tx *fsm.Tx, h *head) (cluster.Errno, []byte) {
 	if e := checkName(c.Name, MaxVolumeName); e != cluster.OK {
 		return e, nil
 	}
-	if c.Class.Consistency > cluster.Relaxed || c.Class.Copies < 1 || c.Class.Copies > 3 ||
+	if c.Class.Consistency > cluster.Relaxed || c.Class.Copies < 1 || c.Class.Copies > 3 || c.Class.MinCopies > c.Class.Copies ||
 		!c.Class.Code.IsZero() && !c.Class.Code.Valid() || !c.Class.Disk.Valid() || !c.Class.Unit.Valid() ||
 		len(c.Voters) == 0 || len(c.Voters) > MaxVoters {
 		return cluster.EINVAL, nil

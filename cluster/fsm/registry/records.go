@@ -25,7 +25,7 @@ type head struct {
 var (
 	keyCluster   = []byte{'C'}
 	keyRebalance = []byte{'B'}
-keyLevel = []byte{'F'}
+	keyLevel     = []byte{'F'}
 )
 
 func nodeKey(dst []byte, id cluster.NodeID) []byte { return append(append(dst, 'N'), id...) }
@@ -200,7 +200,7 @@ func decodeVolume(value []byte) (Volume, bool) {
 }
 
 func appendClass(dst []byte, c cluster.Class) []byte {
-	flags := uint8(c.Consistency) &^ (hasCode | hasDisk | hasUnit)
+	flags := uint8(c.Consistency) &^ classFlags
 	if !c.Code.IsZero() {
 		flags |= hasCode
 	}
@@ -209,6 +209,9 @@ func appendClass(dst []byte, c cluster.Class) []byte {
 	}
 	if c.Unit != cluster.NoUnit {
 		flags |= hasUnit
+	}
+	if c.MinCopies != 0 {
+		flags |= hasMinCopies
 	}
 	dst = append(dst, flags, c.Copies)
 	if !c.Code.IsZero() {
@@ -220,12 +223,15 @@ func appendClass(dst []byte, c cluster.Class) []byte {
 	if c.Unit != cluster.NoUnit {
 		dst = append(dst, uint8(c.Unit))
 	}
+	if c.MinCopies != 0 {
+		dst = append(dst, c.MinCopies)
+	}
 	return dst
 }
 
 func readClass(d *codec.Dec) cluster.Class {
 	flags := d.Uint8()
-	c := cluster.Class{Consistency: cluster.Consistency(flags &^ (hasCode | hasDisk | hasUnit)), Copies: d.Uint8()}
+	c := cluster.Class{Consistency: cluster.Consistency(flags &^ classFlags), Copies: d.Uint8()}
 	if flags&hasCode != 0 {
 		if c.Code = (cluster.Code{K: d.Uint8(), M: d.Uint8()}); c.Code.IsZero() {
 			d.Fail()
@@ -236,6 +242,11 @@ func readClass(d *codec.Dec) cluster.Class {
 	}
 	if flags&hasUnit != 0 {
 		if c.Unit = cluster.StripeUnit(d.Uint8()); c.Unit == cluster.NoUnit {
+			d.Fail()
+		}
+	}
+	if flags&hasMinCopies != 0 {
+		if c.MinCopies = d.Uint8(); c.MinCopies == 0 {
 			d.Fail()
 		}
 	}
@@ -251,12 +262,13 @@ func readDisk(d *codec.Dec) cluster.DiskClass {
 	return c
 }
 
-// What says in the byte of a class's consistency that a code follows, the class of
-// disks, and the stripe unit.
+// Flags, in the byte of a class's consistency, for the optional parts that follow.
 const (
-	hasCode = 0x80
-	hasDisk = 0x40
-	hasUnit = 0x20
+	hasCode      = 0x80
+	hasDisk      = 0x40
+	hasUnit      = 0x20
+	hasMinCopies = 0x10
+	classFlags   = hasCode | hasDisk | hasUnit | hasMinCopies
 )
 
 func appendNodes(dst []byte, ids []cluster.NodeID) []byte {

@@ -50,11 +50,13 @@ type Conversion struct {
 	Bytes  uint64 // of those
 	Kept   uint64 // blobs that stay as they are, as another file needs them so
 	Errors uint64
+
+	MinCopies uint8 // of the new class
 }
 
 // class returns what files and directories get: their consistency stays.
 func (c *Conversion) class() cluster.Class {
-	return cluster.Class{Copies: c.Copies, Code: c.Code, Disk: c.Disk, Unit: c.Unit}
+	return cluster.Class{Copies: c.Copies, MinCopies: c.MinCopies, Code: c.Code, Disk: c.Disk, Unit: c.Unit}
 }
 
 // PutConversion begins a conversion (ID 0), in place of any of the directory,
@@ -107,7 +109,7 @@ func appendConversion(dst []byte, c *Conversion) []byte {
 func decodeConversion(d *codec.Dec) (c Conversion) {
 	c.ID, c.Dir, c.Path = d.Uvarint(), cluster.Ino(d.Uint64()), d.String(maxConversionPath)
 	class := decodeClass(d)
-	c.Copies, c.Code, c.Disk, c.Unit = class.Copies, class.Code, class.Disk, class.Unit
+	c.Copies, c.MinCopies, c.Code, c.Disk, c.Unit = class.Copies, class.MinCopies, class.Code, class.Disk, class.Unit
 	c.State = ConversionState(d.Uint8())
 	c.Begun, c.Ended = cluster.Time(d.Uint64()), cluster.Time(d.Uint64())
 	c.Pass = d.Uvarint32()
@@ -133,7 +135,7 @@ func applyPutConversion(tx *fsm.Tx, _ *fsm.Envelope, c *PutConversion, dst []byt
 		if !ok || was.ID != x.ID || on(ruleConversionEnds) && was.State != Converting {
 			return dst, cluster.ENOENT
 		}
-		x.Path, x.Copies, x.Code, x.Disk, x.Unit, x.Begun, x.Ended = was.Path, was.Copies, was.Code, was.Disk, was.Unit, was.Begun, 0
+		x.Path, x.Copies, x.MinCopies, x.Code, x.Disk, x.Unit, x.Begun, x.Ended = was.Path, was.Copies, was.MinCopies, was.Code, was.Disk, was.Unit, was.Begun, 0
 		if x.State != Converting {
 			x.Ended = tx.Time()
 		}
@@ -180,7 +182,7 @@ func beginConversion(tx *fsm.Tx, x *Conversion) cluster.Errno {
 	if !wantSets(tx, x.class()) {
 		return cluster.ENOSPC
 	}
-	*x = Conversion{ID: tx.Index(), Dir: x.Dir, Path: x.Path, Copies: x.Copies, Code: x.Code, Disk: x.Disk, Unit: x.Unit, Begun: tx.Time()}
+	*x = Conversion{ID: tx.Index(), Dir: x.Dir, Path: x.Path, Copies: x.Copies, MinCopies: x.MinCopies, Code: x.Code, Disk: x.Disk, Unit: x.Unit, Begun: tx.Time()}
 	return cluster.OK
 }
 

@@ -54,22 +54,28 @@ func decodeAttr(d *codec.Dec, a *cluster.Attr) {
 	a.Class = decodeClass(d)
 }
 
-// appendClass appends a class. One without a stripe unit is stored as it was before
-// there were any.
+// appendClass appends a class. Optional parts that are unset take no space.
 func appendClass(dst []byte, c cluster.Class) []byte {
-	flags := byte(c.Consistency)&^(hasCode|hasDisk|hasUnit) | partsOf(c.Code, c.Disk)
-	if c.Unit == cluster.NoUnit {
-		return appendParts(append(dst, flags, c.Copies), c.Code, c.Disk)
+	at := len(dst)
+	dst = appendParts(append(dst, byte(c.Consistency)&^classFlags|partsOf(c.Code, c.Disk), c.Copies), c.Code, c.Disk)
+	if c.Unit != cluster.NoUnit {
+		dst[at] |= hasUnit
+		dst = append(dst, byte(c.Unit))
 	}
-	return append(appendParts(append(dst, flags|hasUnit, c.Copies), c.Code, c.Disk), byte(c.Unit))
+	if c.MinCopies != 0 {
+		dst[at] |= hasMinCopies
+		dst = append(dst, c.MinCopies)
+	}
+	return dst
 }
 
-// What says in a byte of which they are no part that a code follows, the class of
-// disks, and, in classes only, the stripe unit.
+// Flags for the optional parts that follow. A replica set has only the first two.
 const (
-	hasCode = 0x80
-	hasDisk = 0x40
-	hasUnit = 0x20
+	hasCode      = 0x80
+	hasDisk      = 0x40
+	hasUnit      = 0x20
+	hasMinCopies = 0x10
+	classFlags   = hasCode | hasDisk | hasUnit | hasMinCopies
 )
 
 // partsOf returns the flags of what appendParts appends. A class or set of no code
@@ -110,10 +116,15 @@ func decodeParts(d *codec.Dec, flags byte) (c cluster.Code, disk cluster.DiskCla
 
 func decodeClass(d *codec.Dec) cluster.Class {
 	flags := d.Uint8()
-	c := cluster.Class{Consistency: cluster.Consistency(flags &^ (hasCode | hasDisk | hasUnit)), Copies: d.Uint8()}
+	c := cluster.Class{Consistency: cluster.Consistency(flags &^ classFlags), Copies: d.Uint8()}
 	c.Code, c.Disk = decodeParts(d, flags)
 	if flags&hasUnit != 0 {
 		if c.Unit = cluster.StripeUnit(d.Uint8()); c.Unit == cluster.NoUnit {
+			d.Fail()
+		}
+	}
+	if flags&hasMinCopies != 0 {
+		if c.MinCopies = d.Uint8(); c.MinCopies == 0 {
 			d.Fail()
 		}
 	}

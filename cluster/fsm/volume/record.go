@@ -12,9 +12,10 @@ import (
 
 // The first byte of the volume record.
 const (
-	volumeFormat      = 1
-	volumeFormatCodes = 2 // there are codes at the end
-	volumeFormatDisks = 3 // … and classes of disks
+	volumeFormat         = 1
+	volumeFormatCodes    = 2 // there are codes at the end
+	volumeFormatDisks    = 3 // … and classes of disks
+	volumeFormatMinimums = 4 // … and policies with MinCopies
 )
 
 // maxCodes is how many codes the classes of a volume may have had.
@@ -27,11 +28,12 @@ type record struct {
 	NextIno cluster.Ino          // never used so far
 	NextSet cluster.ReplicaSetID // never used so far
 	// What a class has, or had: there are to be replica sets for them.
-	Codes []cluster.Code
-	Disks uint8 // a bit for each cluster.DiskClass but AnyDisk
+	Codes    []cluster.Code
+	Disks    uint8                 // a bit for each cluster.DiskClass but AnyDisk
+	Minimums []cluster.Replication // those with MinCopies; there are at most 18
 }
 
-// addClass adds a class's code and class of disks. It reports whether there was room.
+// addClass adds a class's code, class of disks and MinCopies. It reports whether there was room.
 func (v *record) addClass(c cluster.Class) bool {
 	if !c.Code.IsZero() && !slices.Contains(v.Codes, c.Code) {
 		if len(v.Codes) >= maxCodes {
@@ -42,13 +44,16 @@ func (v *record) addClass(c cluster.Class) bool {
 	if c.Disk != cluster.AnyDisk {
 		v.Disks |= 1 << c.Disk
 	}
+	if r := c.Replication(); r.MinCopies != 0 && !slices.Contains(v.Minimums, r) {
+		v.Minimums = append(v.Minimums, r)
+	}
 	return true
 }
 
 // wantSets has there be replica sets for a class. It reports whether there was
 // room in the volume's record.
 func wantSets(tx *fsm.Tx, c cluster.Class) bool {
-	if c.Code.IsZero() && c.Disk == cluster.AnyDisk {
+	if c.Code.IsZero() && c.Disk == cluster.AnyDisk && c.MinCopies == 0 {
 		return true
 	}
 	v, _ := loadRecord(tx)
@@ -62,6 +67,8 @@ func wantSets(tx *fsm.Tx, c cluster.Class) bool {
 func appendRecord(dst []byte, v *record) []byte {
 	format := byte(volumeFormat)
 	switch {
+	case len(v.Minimums) > 0:
+		format = volumeFormatMinimums
 	case v.Disks != 0:
 		format = volumeFormatDisks
 	case len(v.Codes) > 0:
@@ -81,6 +88,12 @@ func appendRecord(dst []byte, v *record) []byte {
 	if format >= volumeFormatDisks {
 		dst = append(dst, v.Disks)
 	}
+	if format >= volumeFormatMinimums {
+		dst = codec.AppendUvarint(dst, uint64(len(v.Minimums)))
+		for _, r := range v.Minimums {
+			dst = append(dst, r.Copies, r.MinCopies, byte(r.Disk))
+		}
+	}
 	return dst
 }
 
@@ -88,7 +101,7 @@ func decodeRecord(val []byte) (record, error) {
 	d := codec.NewDec(val)
 	var v record
 	f := d.Uint8()
-	if (f < volumeFormat || f > volumeFormatDisks) && d.Err() == nil {
+	if (f < volumeFormat || f > volumeFormatMinimums) && d.Err() == nil {
 		return v, cluster.EVERSION
 	}
 	copy(v.HashKey[:], d.Fixed(len(v.HashKey)))
@@ -105,6 +118,11 @@ func decodeRecord(val []byte) (record, error) {
 	}
 	if f >= volumeFormatDisks {
 		v.Disks = d.Uint8()
+	}
+	if f >= volumeFormatMinimums {
+		for range d.Count(3) {
+			v.Minimums = append(v.Minimums, cluster.Replication{Copies: d.Uint8(), MinCopies: d.Uint8(), Disk: cluster.DiskClass(d.Uint8())})
+		}
 	}
 	return v, d.Done()
 }

@@ -49,6 +49,9 @@ type Class struct {
 	Code        string `json:"ec,omitempty"`          // none, or K+M
 	Disk        string `json:"disk,omitempty"`        // any, ssd or hdd
 	Unit        string `json:"unit,omitempty"`        // stripe unit: none, or 1MiB to 16MiB
+	// MinCopies is 1 to Copies, or nil for the default. In a request, nil keeps the
+	// current value and 0 restores the default.
+	MinCopies *uint8 `json:"min_copies,omitempty"`
 	// Convert asks for what is below the directory to get the class, too.
 	Convert bool `json:"convert,omitempty"`
 	// Conversion is the number of the conversion that was begun.

@@ -19,16 +19,17 @@ type Converting interface {
 // A Conversion gives what is below a directory another number of copies, another
 // erasure code, another class of disks or another stripe unit.
 type Conversion struct {
-	ID     uint64     `json:"id"` // unique in the volume
-	Volume string     `json:"volume"`
-	Path   string     `json:"path"` // when it was begun
-	Copies uint8      `json:"copies"`
-	Code   string     `json:"ec"`
-	Disk   string     `json:"disk"`
-	Unit   string     `json:"unit"`
-	State  string     `json:"state"` // running, done or cancelled
-	Begun  time.Time  `json:"begun"`
-	Ended  *time.Time `json:"ended,omitempty"`
+	ID        uint64     `json:"id"` // unique in the volume
+	Volume    string     `json:"volume"`
+	Path      string     `json:"path"` // when it was begun
+	Copies    uint8      `json:"copies"`
+	MinCopies uint8      `json:"min_copies,omitempty"` // 0: the default
+	Code      string     `json:"ec"`
+	Disk      string     `json:"disk"`
+	Unit      string     `json:"unit"`
+	State     string     `json:"state"` // running, done or cancelled
+	Begun     time.Time  `json:"begun"`
+	Ended     *time.Time `json:"ended,omitempty"`
 	// Progress, as of some seconds ago. Each pass walks over all files; the last
 	// one finds nothing left to do.
 	Pass   uint32 `json:"pass"`

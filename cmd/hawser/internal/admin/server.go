@@ -124,7 +124,7 @@ func routes(b Backend) http.Handler {
 		req, err := read[Volume](w, r)
 		var v Volume
 		if err == nil {
-			v, err = b.CreateVolume(r.Context(), req.Name, Class{Consistency: req.Consistency, Copies: req.Copies})
+			v, err = b.CreateVolume(r.Context(), req.Name, Class{Consistency: req.Consistency, Copies: req.Copies, MinCopies: ExplicitMinCopies(req.MinCopies)})
 		}
 		answer(w, v, err)
 	})

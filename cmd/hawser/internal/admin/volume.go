@@ -12,6 +12,7 @@ type Volume struct {
 	ID          uint32 `json:"id"`
 	Consistency string `json:"consistency"`
 	Copies      uint8  `json:"copies"`
+	MinCopies   uint8  `json:"min_copies,omitempty"` // 0: the default
 	Files       uint64 `json:"files"`
 	Bytes       uint64 `json:"bytes"`
 	State       string `json:"state"` // live, deleted or purged
@@ -47,4 +48,12 @@ func (c *Client) DeleteVolume(ctx context.Context, req VolumeRequest) (v Volume,
 func (c *Client) UndeleteVolume(ctx context.Context, req VolumeRequest) (v Volume, err error) {
 	err = c.do(ctx, http.MethodPost, "/v1/volumes/undelete", req, &v)
 	return v, err
+}
+
+// ExplicitMinCopies returns n as a value for Class.MinCopies: nil if n is 0.
+func ExplicitMinCopies(n uint8) *uint8 {
+	if n == 0 {
+		return nil
+	}
+	return &n
 }

@@ -44,6 +44,9 @@ func (s *shared) class() *cobra.Command {
 			"disk the class of the disks that its data is put to, and to no others: ssd, hdd, or any (`hawser status` shows\n" +
 			"those of the stores), unit how many bytes of a file lie on the same disks before the next ones lie on others:\n" +
 			"1MiB, 2MiB, 4MiB, 8MiB, 16MiB, or none.\n\n" +
+			"min_copies is the fewest copies that a write is acknowledged with while stores are unavailable: 1 to copies,\n" +
+			"or default (2; 1 with copies=1 or a single store). With fewer stores, writes wait. A slow store never reduces\n" +
+			"the number of copies. Writes of up to 16 KiB go to the Raft log first, and need only its quorum.\n\n" +
 			"With a code, whole blobs of long streams become shards at once, and other data does when it has been cold\n" +
 			"for the time ec.after; until then it is kept as so many copies. --convert gives the class, but for its\n" +
 			"consistency, to all files and directories below PATH, and their data its form. That goes on in the\n" +
@@ -54,7 +57,7 @@ func (s *shared) class() *cobra.Command {
 				return err
 			}
 			if class.Convert = convert; !convert && len(args) == 1 {
-				return errors.New("say what to set: consistency=strict|relaxed, copies=1|2|3, ec=none|K+M, disk=any|ssd|hdd or unit=none|1MiB|...|16MiB; or --convert, to give what is there the class of its directory")
+				return errors.New("say what to set: consistency=strict|relaxed, copies=1|2|3, min_copies=default|1|2|3, ec=none|K+M, disk=any|ssd|hdd or unit=none|1MiB|...|16MiB; or --convert, to give what is there the class of its directory")
 			}
 			err = with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *admin.Client) error {
 				if class, err = c.SetClass(ctx, class); err != nil {
@@ -165,7 +168,7 @@ func writeConversions(w io.Writer, list []admin.Conversion) {
 		if x.Ended != nil {
 			since = *x.Ended
 		}
-		fmt.Fprintf(t, "%s\tcopies=%d ec=%s%s\t%s\t%s\t%d\t%d of %d\t%d\t%s\t%d\t%d\n", x.Path, x.Copies, x.Code, where(x.Disk, x.Unit), x.State, humanize.Time(since),
+		fmt.Fprintf(t, "%s\tcopies=%d%s ec=%s%s\t%s\t%s\t%d\t%d of %d\t%d\t%s\t%d\t%d\n", x.Path, x.Copies, minCopies(" ", x.MinCopies), x.Code, where(x.Disk, x.Unit), x.State, humanize.Time(since),
 			x.Pass, x.Walked, x.Files, x.Blobs, humanize.IBytes(x.Bytes), x.Kept, x.Errors)
 	}
 	t.flush()
@@ -178,7 +181,7 @@ func parseClass(path string, words []string) (admin.Class, error) {
 		key, value, ok := strings.Cut(w, "=")
 		switch {
 		case !ok:
-			return class, fmt.Errorf("%q is not KEY=VALUE: write consistency=strict|relaxed, copies=1|2|3, ec=none|K+M, disk=any|ssd|hdd or unit=none|1MiB|...|16MiB", w)
+			return class, fmt.Errorf("%q is not KEY=VALUE: write consistency=strict|relaxed, copies=1|2|3, min_copies=default|1|2|3, ec=none|K+M, disk=any|ssd|hdd or unit=none|1MiB|...|16MiB", w)
 		case key == "consistency":
 			if value != "strict" && value != "relaxed" {
 				return class, fmt.Errorf("consistency is %q: it must be strict or relaxed", value)
@@ -190,6 +193,12 @@ func parseClass(path string, words []string) (admin.Class, error) {
 				return class, fmt.Errorf("copies is %q: it must be 1, 2 or 3", value)
 			}
 			class.Copies = uint8(n)
+		case key == "min_copies":
+			n := slices.Index([]string{"default", "1", "2", "3"}, value)
+			if n < 0 {
+				return class, fmt.Errorf("min_copies is %q: it must be 1, 2, 3 or default", value)
+			}
+			class.MinCopies = new(uint8(n))
 		case key == "ec":
 			code, err := cluster.ParseCode(value)
 			if err != nil {
@@ -209,7 +218,7 @@ func parseClass(path string, words []string) (admin.Class, error) {
 			}
 			class.Unit = unit.String()
 		default:
-			return class, fmt.Errorf("%q is not a part of a class: use consistency, copies, ec, disk or unit", key)
+			return class, fmt.Errorf("%q is not a part of a class: use consistency, copies, min_copies, ec, disk or unit", key)
 		}
 	}
 	return class, nil
@@ -227,8 +236,19 @@ func where(disk, unit string) (s string) {
 	return s
 }
 
+// minCopies formats min_copies after a separator, unless it is the default.
+func minCopies(sep string, n uint8) string {
+	if n == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%smin_copies=%d", sep, n)
+}
+
 func writeClass(w io.Writer, c admin.Class) {
 	fmt.Fprintf(w, "%s: consistency=%s copies=%d", c.Path, c.Consistency, c.Copies)
+	if c.MinCopies != nil {
+		fmt.Fprint(w, minCopies(" ", *c.MinCopies))
+	}
 	if c.Code != "" {
 		fmt.Fprintf(w, " ec=%s", c.Code)
 	}

@@ -20,7 +20,9 @@ func (s *shared) cluster() *cobra.Command {
 		Use: "init", Short: "Make a new cluster with this node as its first, and the volume main", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return with(cmd.Context(), limit, client, func(ctx context.Context, c *admin.Client) error {
-				if err := c.Init(ctx, init); err != nil {
+				req := init
+				req.Class.MinCopies = admin.ExplicitMinCopies(*init.Class.MinCopies)
+				if err := c.Init(ctx, req); err != nil {
 					return err
 				}
 				fmt.Fprintln(cmd.OutOrStdout(), "The cluster is there. On each other node: hawser cluster join ADDRESS, with this node's listen.peer address.")
@@ -61,6 +63,7 @@ func with(ctx context.Context, limit time.Duration, client func() (*admin.Client
 func classFlags(cmd *cobra.Command, c *admin.Class) {
 	cmd.Flags().StringVar(&c.Consistency, "consistency", "strict", "strict (every write is durable before its reply) or relaxed")
 	cmd.Flags().Uint8Var(&c.Copies, "copies", 3, "copies of each byte of file data, 1 to 3")
+	c.MinCopies = cmd.Flags().Uint8("min-copies", 0, "fewest copies to acknowledge a write with while stores are unavailable (default 2; 1 with --copies 1 or a single store)")
 }
 
 // checkClass refuses what classFlags can't mean, before anything is done.
@@ -70,6 +73,9 @@ func checkClass(c admin.Class) error {
 	}
 	if c.Copies < 1 || c.Copies > 3 {
 		return fmt.Errorf("--copies is %d: it must be 1, 2 or 3", c.Copies)
+	}
+	if c.MinCopies != nil && *c.MinCopies > c.Copies {
+		return fmt.Errorf("--min-copies is %d: it must not be more than --copies (%d)", *c.MinCopies, c.Copies)
 	}
 	return nil
 }

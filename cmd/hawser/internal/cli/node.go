@@ -136,8 +136,8 @@ var ErrNotSafe = errors.New("it is not safe to stop it")
 func (s *shared) safeToStop() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "safe-to-stop NODE", Short: "Say whether the cluster goes on if a node stops now", Args: cobra.ExactArgs(1),
-		Long: "The exit status is 0 if all data can be read, every group has a majority and every address is served without\n" +
-			"the node; else it is 1, and says why. It is about this moment: ask again for the next one.",
+		Long: "The exit status is 0 if all data can be read and written, every group has a quorum and every address is served\n" +
+			"without the node; else it is 1, and says why. It is about this moment: ask again for the next one.",
 	}
 	client := s.admin(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

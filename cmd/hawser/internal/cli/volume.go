@@ -23,7 +23,7 @@ func (s *shared) volume() *cobra.Command {
 				return err
 			}
 			return with(cmd.Context(), time.Minute, client, func(ctx context.Context, c *admin.Client) error {
-				v, err := c.CreateVolume(ctx, admin.Volume{Name: args[0], Consistency: class.Consistency, Copies: class.Copies})
+				v, err := c.CreateVolume(ctx, admin.Volume{Name: args[0], Consistency: class.Consistency, Copies: class.Copies, MinCopies: *class.MinCopies})
 				if err != nil {
 					return err
 				}
@@ -73,7 +73,7 @@ func writeVolumes(w io.Writer, list []admin.Volume) {
 		if v.Until != nil {
 			state += ", purged at " + v.Until.Format(time.RFC3339)
 		}
-		fmt.Fprintf(t, "%s\t%d\t%s\t%d\t%d\t%s\t%s\n", v.Name, v.ID, v.Consistency, v.Copies, v.Files, humanize.IBytes(v.Bytes), state)
+		fmt.Fprintf(t, "%s\t%d\t%s\t%d%s\t%d\t%s\t%s\n", v.Name, v.ID, v.Consistency, v.Copies, minCopies(",", v.MinCopies), v.Files, humanize.IBytes(v.Bytes), state)
 	}
 	t.flush()
 }

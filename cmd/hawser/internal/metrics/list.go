@@ -22,6 +22,9 @@ var (
 	VolumeFiles     = gauge("hawser_volume_files", "Files, directories and links of the volume.", "volume")
 	VolumeBytes     = gauge("hawser_volume_bytes", "Bytes of the volume's files, one copy counted.", "volume")
 	VolumeSets      = gauge("hawser_volume_replica_sets", "Replica sets by health: healthy, degraded (a member is down), lost (no member is up), reduced (fewer members than copies are asked for), moving (a member is being exchanged). One can be counted in several of the last three.", "volume", "health")
+	UnderReplicated = gauge("hawser_volume_under_replicated_sets", "Replica sets that hold data with fewer copies than its class asks for, although the cluster has stores for more.", "volume")
+	ReducedPuts     = counter("hawser_placement_reduced_puts_total", "Blobs that this node wrote with fewer copies than their class asks for.")
+	HedgedPuts      = counter("hawser_placement_hedged_puts_total", "Blobs that this node also sent to a second replica set because a store was slow.")
 )
 
 // Of the Raft groups that this node takes part in.

@@ -19,6 +19,7 @@ func (b *backend) Status() admin.Status {
 	s := admin.Status{Version: b.n.version, Serving: []string{}, Cluster: b.n.member.Status()}
 	s.Cluster.Problems = append(s.Cluster.Problems, b.n.faults.list()...)
 	s.Cluster.Problems = append(s.Cluster.Problems, b.n.scrubs.problems()...)
+	s.Cluster.Problems = append(s.Cluster.Problems, b.n.repairs.problems()...)
 	s.Packing = b.n.packers.status()
 	s.Recoding = b.n.recodes.status()
 	b.n.mu.Lock()
@@ -93,7 +94,7 @@ func (b *backend) CreateVolume(ctx context.Context, name string, class admin.Cla
 func describe(v *member.Volume) admin.Volume {
 	record, u, class := v.Record(), v.View().Usage(), v.Class()
 	out := describeRecord(&record)
-	out.Consistency, out.Copies = class.Consistency.String(), class.Copies // as they are now
+	out.Consistency, out.Copies, out.MinCopies = class.Consistency.String(), class.Copies, class.MinCopies // as they are now
 	out.Files, out.Bytes = u.Inodes, u.Bytes
 	return out
 }
@@ -148,6 +149,12 @@ func parseClass(c admin.Class, def cluster.Class) (cluster.Class, error) {
 	}
 	if c.Copies > 0 {
 		out.Copies = c.Copies
+	}
+	if c.MinCopies != nil {
+		out.MinCopies = *c.MinCopies
+	}
+	if out.MinCopies > out.Copies {
+		return out, fmt.Errorf("min_copies=%d is more than copies=%d: lower min_copies or raise copies: %w", out.MinCopies, out.Copies, cluster.EINVAL)
 	}
 	if c.Code != "" {
 		code, err := cluster.ParseCode(c.Code)

@@ -24,7 +24,10 @@ func (b *backend) Class(ctx context.Context, name string) (admin.Class, error) {
 }
 
 func describeClass(name string, c cluster.Class) admin.Class {
-	return admin.Class{Path: name, Consistency: c.Consistency.String(), Copies: c.Copies, Code: c.Code.String(), Disk: c.Disk.String(), Unit: c.Unit.String()}
+	return admin.Class{
+		Path: name, Consistency: c.Consistency.String(), Copies: c.Copies, MinCopies: admin.ExplicitMinCopies(c.MinCopies),
+		Code: c.Code.String(), Disk: c.Disk.String(), Unit: c.Unit.String(),
+	}
 }
 
 // SetClass implements admin.Backend.
@@ -55,7 +58,7 @@ func (b *backend) SetClass(ctx context.Context, class admin.Class) (admin.Class,
 		return class, fmt.Errorf("the class is set, but: %w", err)
 	}
 	if class.Convert {
-		x, err := v.PutConversion(ctx, volume.Conversion{Dir: a.Ino, Path: class.Path, Copies: c.Copies, Code: c.Code, Disk: c.Disk, Unit: c.Unit})
+		x, err := v.PutConversion(ctx, volume.Conversion{Dir: a.Ino, Path: class.Path, Copies: c.Copies, MinCopies: c.MinCopies, Code: c.Code, Disk: c.Disk, Unit: c.Unit})
 		if err != nil {
 			return class, fmt.Errorf("the class is set, but the conversion was not begun: %w", err)
 		}
@@ -69,12 +72,18 @@ func (b *backend) SetClass(ctx context.Context, class admin.Class) (admin.Class,
 // placeable returns why blobs of a class could not be put anywhere, or would be less
 // safe than without its class of disks.
 func (b *backend) placeable(c cluster.Class) error {
-	if c.Code.IsZero() && c.Disk == cluster.AnyDisk {
+	if c.Code.IsZero() && c.Disk == cluster.AnyDisk && c.MinCopies == 0 {
 		return nil
+	}
+	if c.MinCopies != 0 && b.n.member.Level() < cluster.Level2 {
+		return fmt.Errorf("min_copies needs feature level %d: upgrade every node, then run `hawser upgrade finish`: %w", cluster.Level2, cluster.EINVAL)
 	}
 	stores, ok := b.n.repairs.look()
 	if !ok {
 		return fmt.Errorf("it is not known yet which stores there are: %w", cluster.EAGAIN)
+	}
+	if err := repair.MinCopiesFit(stores, c.Replication()); err != nil {
+		return err
 	}
 	if err := repair.DisksFit(stores, c.Disk, c.Copies); err != nil || c.Code.IsZero() {
 		return err
@@ -138,7 +147,7 @@ func (b *backend) Conversions(ctx context.Context) ([]admin.Conversion, error) {
 
 func describeConversion(name string, c *volume.Conversion) admin.Conversion {
 	x := admin.Conversion{
-		ID: c.ID, Volume: name, Path: c.Path, Copies: c.Copies, Code: c.Code.String(), Disk: c.Disk.String(), Unit: c.Unit.String(), State: conversionState(c.State),
+		ID: c.ID, Volume: name, Path: c.Path, Copies: c.Copies, MinCopies: c.MinCopies, Code: c.Code.String(), Disk: c.Disk.String(), Unit: c.Unit.String(), State: conversionState(c.State),
 		Begun: time.Unix(0, int64(c.Begun)), Pass: c.Pass, Walked: c.Walked, Files: c.Files, Blobs: c.Blobs, Bytes: c.Bytes,
 		Kept: c.Kept, Errors: c.Errors,
 	}

@@ -96,7 +96,7 @@ func timeOf(t cluster.Time) time.Time { return time.Unix(0, int64(t)).UTC() }
 
 // describeRecord tells what a volume's record does.
 func describeRecord(v *registry.Volume) admin.Volume {
-	out := admin.Volume{Name: v.Name, ID: uint32(v.ID), Consistency: v.Class.Consistency.String(), Copies: v.Class.Copies, State: v.State.String()}
+	out := admin.Volume{Name: v.Name, ID: uint32(v.ID), Consistency: v.Class.Consistency.String(), Copies: v.Class.Copies, MinCopies: v.Class.MinCopies, State: v.State.String()}
 	if v.State == registry.VolumeDeleted {
 		until := timeOf(v.Until)
 		out.Until = &until

@@ -9,6 +9,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/replication"
 )
 
 // RepairStatus implements admin.Backend.
@@ -102,11 +103,26 @@ func (b *backend) SafeToStop(ctx context.Context, name string) (admin.Consequenc
 	if err != nil {
 		return admin.Consequences{}, err
 	}
-	return admin.Consequences{Reasons: p.without(node.ID)}, nil
+	blocked, err := replication.BlockedByStop(ctx, b.n.repairs.volumes(), replication.OnNode(node.ID))
+	return admin.Consequences{Reasons: append(p.without(node.ID), blocked...)}, err
+}
+
+// mayDrain refuses a drain that would leave too few stores for min_copies.
+func (b *backend) mayDrain(ctx context.Context, drained replication.Selector) error {
+	blocked, err := replication.BlockedByRemoval(ctx, b.n.repairs.volumes(), drained)
+	if err == nil && len(blocked) > 0 {
+		err = fmt.Errorf("refused: %s. Add a node or a disk, or lower min_copies with `hawser class set --convert`: %w", strings.Join(blocked, "; "), cluster.EINVAL)
+	}
+	return err
 }
 
 // DrainNode implements admin.Backend.
 func (b *backend) DrainNode(ctx context.Context, req admin.NodeRequest) error {
+	if !req.Undo {
+		if err := b.mayDrain(ctx, replication.OnNode(cluster.NodeID(req.Node))); err != nil {
+			return err
+		}
+	}
 	return b.n.member.DrainNode(ctx, cluster.NodeID(req.Node), !req.Undo)
 }
 
@@ -121,7 +137,11 @@ func (b *backend) RemoveNode(ctx context.Context, req admin.NodeRequest) (c admi
 		if err != nil {
 			return c, err
 		}
-		c.Reasons = p.without(node.ID)
+		blocked, err := replication.BlockedByRemoval(ctx, b.n.repairs.volumes(), replication.OnNode(node.ID))
+		if err != nil {
+			return c, err
+		}
+		c.Reasons = append(p.without(node.ID), blocked...)
 		if node.State == "up" {
 			// A dead one's copies are made anew sooner if it is removed.
 			c.Reasons = append(c.Reasons, p.copiesOn(func(id cluster.StoreID) bool { return p.stores[id].Node == node.ID })...)
@@ -135,6 +155,11 @@ func (b *backend) RemoveNode(ctx context.Context, req admin.NodeRequest) (c admi
 
 // DrainDisk implements admin.Backend.
 func (b *backend) DrainDisk(ctx context.Context, req admin.DiskRequest) error {
+	if !req.Undo {
+		if err := b.mayDrain(ctx, replication.Store(req.Store)); err != nil {
+			return err
+		}
+	}
 	return b.n.member.DrainStore(ctx, req.Store, !req.Undo)
 }
 
@@ -148,7 +173,11 @@ func (b *backend) DiskNeeded(ctx context.Context, req admin.DiskRequest) (c admi
 		return c, fmt.Errorf("there is no store %d: `hawser status` lists them: %w", req.Store, cluster.ENOENT)
 	}
 	it := func(id cluster.StoreID) bool { return id == req.Store }
-	c.Reasons = p.unreadable(it)
+	blocked, err := replication.BlockedByRemoval(ctx, b.n.repairs.volumes(), replication.Store(req.Store))
+	if err != nil {
+		return c, err
+	}
+	c.Reasons = append(p.unreadable(it), blocked...)
 	if p.stores[req.Store].Up {
 		c.Reasons = append(c.Reasons, p.copiesOn(it)...)
 	}

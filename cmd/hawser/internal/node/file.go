@@ -105,6 +105,9 @@ func (b *backend) File(ctx context.Context, path string, verify bool) (admin.Fil
 // className shows a class; its code, class of disks and stripe unit where it has one.
 func className(c cluster.Class) string {
 	s := fmt.Sprintf("%v, copies=%d", c.Consistency, c.Copies)
+	if c.MinCopies != 0 {
+		s += fmt.Sprintf(", min_copies=%d", c.MinCopies)
+	}
 	if !c.Code.IsZero() {
 		s += fmt.Sprintf(", ec=%v", c.Code)
 	}

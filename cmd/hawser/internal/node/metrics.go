@@ -30,6 +30,16 @@ func (n *Node) fillMetrics(s metrics.Sink) {
 	n.fillFront(s)
 	n.fillDisks(s)
 	n.fillJobs(s)
+	n.fillReplication(s)
+}
+
+func (n *Node) fillReplication(s metrics.Sink) {
+	for _, v := range n.repairs.volumes() {
+		s.Set(metrics.UnderReplicated, float64(v.UnderReplicated()), v.Name())
+	}
+	c := n.data.placement.Counters()
+	s.Set(metrics.HedgedPuts, float64(c.Hedged))
+	s.Set(metrics.ReducedPuts, float64(c.Reduced))
 }
 
 func (n *Node) fillCluster(s metrics.Sink) {

@@ -119,21 +119,26 @@ func (p *packer) Put(ctx context.Context, class pack.Class, data []byte) (pack.P
 		return pack.Placed{}, err
 	}
 	c := cluster.Class{Copies: class.Copies, Code: class.Code, Disk: class.Disk, Unit: class.Stripe.Unit}
-	b, err := job.Put(striped(ctx, class.Stripe), c, [][]byte{data})
+	b, err := job.PutWith(ctx, c, packOptions(class), [][]byte{data})
 	return packing.Placed(b), err
 }
 
 // home implements pack.Config.Home.
-func (p *packer) home(ctx context.Context, class pack.Class) (cluster.ReplicaSetID, bool) {
-	return p.n.data.placement.Home(placement.On(striped(ctx, class.Stripe), class.Disk), p.v.Info.ID, class.Copies)
+func (p *packer) home(_ context.Context, class pack.Class) (cluster.ReplicaSetID, bool) {
+	return p.n.data.placement.HomeSet(p.v.Info.ID, packOptions(class))
 }
 
-// striped has what is put go where a stripe unit is, if s is one.
-func striped(ctx context.Context, s pack.Stripe) context.Context {
-	if s.Unit == cluster.NoUnit {
-		return ctx
+// packOptions returns the placement of a packed blob. min_copies=1 is treated as
+// the default, because packing can wait for a second store.
+func packOptions(c pack.Class) placement.Options {
+	o := placement.Options{
+		Copies: c.Copies, Disk: c.Disk,
+		Stripe: placement.Stripe{Of: uint64(c.Stripe.Ino), Unit: c.Stripe.Number}, Striped: c.Stripe.Unit != cluster.NoUnit,
 	}
-	return placement.In(ctx, placement.Stripe{Of: uint64(s.Ino), Unit: s.Number})
+	if c.MinCopies > 1 {
+		o.MinCopies = c.MinCopies
+	}
+	return o
 }
 
 // Relocate implements pack.Mover. A blob of a front-end before this one is

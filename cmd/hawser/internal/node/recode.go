@@ -13,7 +13,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
-	"github.com/hawserfs/hawser/datastore/blob"
 	"github.com/hawserfs/hawser/datastore/pace"
 	"github.com/hawserfs/hawser/datastore/pack"
 	"github.com/hawserfs/hawser/datastore/recode"
@@ -51,7 +50,7 @@ func (rs *recoders) run(ctx context.Context, v *member.Volume) {
 	n := rs.n
 	x := &recoder{View: recoding.View{View: v.View()}, n: n, v: v, converters: map[cluster.Ino]*converter{}}
 	c := recode.Config{
-		Group: v.Info.ID, Volume: x, Blobs: n.data.placement, After: n.conf.EC.After, Parallel: recodeParallel,
+		Group: v.Info.ID, Volume: x, Blobs: n.data.placement, After: n.conf.EC.After, Parallel: recodeParallel, Upkeep: true,
 		Wait: pace.New(int64(n.conf.EC.Rate)).Wait, Logger: n.log.With("volume", v.Name()),
 	}
 	mover := &packer{n: n, v: v}
@@ -71,7 +70,6 @@ func (rs *recoders) run(ctx context.Context, v *member.Volume) {
 		defer rs.mu.Unlock()
 		delete(rs.of, v.Info.ID)
 	}()
-	ctx = blob.Upkeep(ctx)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() {
@@ -147,7 +145,7 @@ func (x *recoder) convertAll(ctx context.Context) {
 		if k == nil || k.was.ID != c.ID {
 			k = &converter{was: c}
 			k.Converter = x.walks.Convert(
-				recode.Conversion{Dir: c.Dir, Copies: c.Copies, Code: c.Code, Disk: c.Disk, Unit: c.Unit, Begun: c.Begun}, x, func() error { return x.going(&c) })
+				recode.Conversion{Dir: c.Dir, Copies: c.Copies, MinCopies: c.MinCopies, Code: c.Code, Disk: c.Disk, Unit: c.Unit, Begun: c.Begun}, x, func() error { return x.going(&c) })
 		}
 		running[c.Dir] = k
 		x.convert(ctx, k)

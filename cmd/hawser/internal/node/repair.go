@@ -12,6 +12,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/replication"
 	"github.com/hawserfs/hawser/datastore/blob"
 	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/datastore/repair"
@@ -40,6 +41,7 @@ func (r *repairs) run(ctx context.Context, v *member.Volume) {
 		Volume: repaired{v}, Stores: pulled{n.data, v.Info.ID}, Look: r.look, Balance: r.balance,
 		Codes:    func() []cluster.Code { return v.View().Codes() },
 		Disks:    func() []cluster.DiskClass { return v.View().Disks() },
+		Minimums: func() []cluster.Replication { return v.View().Minimums() },
 		Parallel: n.conf.Repair.Parallel, Logger: n.log.With("volume", v.Name()),
 	})
 	r.mu.Lock()
@@ -49,6 +51,35 @@ func (r *repairs) run(ctx context.Context, v *member.Volume) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.runners, v.Info.ID)
+}
+
+// runner returns the runner of a volume, or nil if the volume is not open.
+func (r *repairs) runner(id cluster.VolumeID) *repair.Runner {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.runners[id]
+}
+
+// volumes returns the volumes for replication checks; none while the stores are unknown.
+func (r *repairs) volumes() (list []replication.Volume) {
+	stores, ok := r.n.member.StoreViews(r.n.conf.Repair.After)
+	if !ok {
+		return nil
+	}
+	for _, v := range r.n.member.Volumes() {
+		if v.View().Formatted() {
+			list = append(list, replication.Volume{Volume: v, Stores: stores, Placement: r.n.data.placement, Repair: r.runner(v.Info.ID)})
+		}
+	}
+	return list
+}
+
+// problems returns the replication problems of all volumes.
+func (r *repairs) problems() (list []string) {
+	for _, v := range r.volumes() {
+		list = append(list, v.Problems()...)
+	}
+	return list
 }
 
 // look returns the stores as planning wants them.
@@ -225,11 +256,15 @@ type repairAnswer struct {
 }
 
 func (r *repairs) answer(ctx context.Context, id cluster.VolumeID, what byte) (a repairAnswer, err error) {
-	r.mu.Lock()
-	x := r.runners[id]
-	r.mu.Unlock()
+	x := r.runner(id)
 	if x == nil {
 		return a, fmt.Errorf("volume %d is not open here: %w", id, cluster.EAGAIN)
+	}
+	// The answer must reflect a drain that another node has just acknowledged.
+	read, cancel := context.WithTimeout(ctx, leaderWait)
+	defer cancel()
+	if _, err := r.n.member.RegistryAt(read); err != nil {
+		return a, fmt.Errorf("reading the state of the stores: %w", err)
 	}
 	if a.Status = x.Status(); what == askPreview {
 		a.Preview = x.Preview(ctx)
@@ -248,6 +283,9 @@ func (r *repairs) ask(ctx context.Context, v *member.Volume, what byte) (a repai
 	defer cancel()
 	for {
 		a, err = r.askOnce(ctx, v, what)
+		if err == nil && !a.Status.Leads {
+			err = fmt.Errorf("the leader of volume %s has not started repair yet: %w", v.Name(), cluster.EAGAIN)
+		}
 		if !errors.Is(err, cluster.EAGAIN) && !errors.Is(err, peer.ErrUnreachable) && !errors.Is(err, peer.ErrConnection) {
 			return a, err
 		}

@@ -28,7 +28,7 @@ func (p *picture) without(node cluster.NodeID) (reasons []string) {
 	reasons = p.unreadable(func(id cluster.StoreID) bool { return p.stores[id].Node == node })
 	up := map[cluster.NodeID]bool{}
 	for _, x := range p.status.Nodes {
-		up[x.ID] = x.State == "up" && x.ID != node
+		up[x.ID] = x.State == "up" && x.Sick == "" && x.ID != node
 	}
 	for _, g := range p.status.Groups {
 		voters, left := 0, 0
@@ -38,7 +38,7 @@ func (p *picture) without(node cluster.NodeID) (reasons []string) {
 				continue
 			}
 			voters++
-			if up[m.Node] {
+			if up[m.Node] && m.CatchingUp == "" {
 				left++
 			} else if m.Node != node {
 				others = append(others, m.Node)
@@ -47,7 +47,7 @@ func (p *picture) without(node cluster.NodeID) (reasons []string) {
 		if left < voters/2+1 {
 			why := fmt.Sprintf("group %d would lose its majority: %d of its %d voters would be left", g.ID, left, voters)
 			if len(others) > 0 {
-				why += fmt.Sprintf(" (%v are down already)", others)
+				why += fmt.Sprintf(" (%v are down already, or cannot vote)", others)
 			}
 			reasons = append(reasons, why)
 		}
@@ -57,7 +57,7 @@ func (p *picture) without(node cluster.NodeID) (reasons []string) {
 			continue
 		}
 		if !slices.ContainsFunc(p.status.Nodes, func(x member.NodeStatus) bool {
-			return x.ID != node && x.State == "up" && x.FrontEnd && !x.Draining
+			return up[x.ID] && x.FrontEnd && !x.Draining
 		}) {
 			reasons = append(reasons, fmt.Sprintf("address %s would be served by nobody: no other front-end is up and not drained", i.Address))
 		}

@@ -40,3 +40,24 @@ func TestSafeCoded(t *testing.T) {
 		}
 	}
 }
+
+func TestSafeCountsOnlyWorkingNodes(t *testing.T) {
+	for _, c := range []struct {
+		sick, catchingUp string // of node b
+		reasons          int    // against stopping a: the quorum, and the address
+	}{{"", "", 0}, {"disk full", "", 2}, {"", "lost log entries", 1}} {
+		p := &picture{status: member.Status{
+			Nodes: []member.NodeStatus{{ID: "a", State: "up"}, {ID: "b", State: "up", FrontEnd: true, Sick: c.sick}, {ID: "c", State: "up"}},
+			Groups: []member.GroupStatus{{Members: []member.MemberStatus{
+				{Node: "a", Voter: true}, {Node: "b", Voter: true, CatchingUp: c.catchingUp}, {Node: "c", Voter: true},
+			}}},
+			Identities: []member.IdentityStatus{{Address: "192.0.2.1/24", Node: "a"}},
+		}}
+		if got := p.without("a"); len(got) != c.reasons {
+			t.Errorf("%+v: got %q", c, got)
+		}
+		if got := p.without("b"); len(got) != 0 {
+			t.Errorf("%+v: stopping b: got %q, want no reason", c, got)
+		}
+	}
+}

@@ -1,13 +1,14 @@
 package node
 
 import (
-	"slices"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/replication"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/datastore/blob"
 	"github.com/hawserfs/hawser/datastore/placement"
@@ -29,7 +30,7 @@ type space struct {
 	at     time.Time                   // of what follows; zero: there is nothing
 	places [numPlaces][]placement.Disk // see below
 
-	full atomic.Pointer[fullStores]
+	cached atomic.Pointer[storeSummary]
 }
 
 // What is summed up.
@@ -78,30 +79,41 @@ func (s *space) forRepair(v *member.StoreView) bool {
 // has implements placement.Config.Has.
 func (s *space) has(disk cluster.DiskClass) bool {
 	views, ok := s.views()
-	return !ok || slices.ContainsFunc(views, func(v member.StoreView) bool { return !v.Lost && !v.Draining && disk.Suits(v.Disk) })
+	return !ok || replication.Usable(views, disk) > 0
 }
 
-// fullStores are the stores that take no more of what clients write.
-type fullStores struct {
-	at  time.Time
-	ids map[cluster.StoreID]bool
+// A storeSummary caches what placement asks about the stores for each blob.
+type storeSummary struct {
+	at     time.Time
+	full   map[cluster.StoreID]bool // take no more client writes
+	usable [cluster.DiskClasses]int // are neither lost nor draining
 }
 
-// isFull implements placement.Config.Full. What it says is a moment old.
-func (s *space) isFull(id cluster.StoreID) bool {
-	f := s.full.Load()
-	if f == nil || time.Since(f.at) > addrAge {
-		f = &fullStores{time.Now(), map[cluster.StoreID]bool{}}
-		views, _ := s.views()
-		for _, v := range views {
-			if v.Full {
-				f.ids[v.ID] = true
-			}
-		}
-		s.full.Store(f)
+func (s *space) summary() *storeSummary {
+	f := s.cached.Load()
+	if f != nil && time.Since(f.at) <= addrAge {
+		return f
 	}
-	return f.ids[id]
+	f = &storeSummary{at: time.Now(), full: map[cluster.StoreID]bool{}}
+	views, known := s.views()
+	for _, v := range views {
+		f.full[v.ID] = v.Full
+	}
+	for disk := range f.usable {
+		f.usable[disk] = math.MaxInt // an unknown count is no reason for fewer copies
+		if known {
+			f.usable[disk] = replication.Usable(views, cluster.DiskClass(disk))
+		}
+	}
+	s.cached.Store(f)
+	return f
 }
+
+// isFull implements placement.Config.Full.
+func (s *space) isFull(id cluster.StoreID) bool { return s.summary().full[id] }
+
+// stores implements placement.Config.Stores.
+func (s *space) stores(disk cluster.DiskClass) int { return s.summary().usable[disk] }
 
 // noSpace implements vfs.Config.NoSpace.
 func (p *dataPath) noSpace(id cluster.VolumeID, class cluster.Class) bool {

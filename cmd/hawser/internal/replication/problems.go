@@ -1,0 +1,107 @@
+// Package replication reports whether volumes have the copies that their classes
+// ask for, and whether writes would continue without some stores. It asks
+// placement and the repair planner, so its answers follow their rules.
+package replication
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/datastore/placement"
+	"github.com/hawserfs/hawser/datastore/repair"
+)
+
+// A Volume is a volume and the stores of its cluster, as this node sees them.
+type Volume struct {
+	*member.Volume
+	Stores    []member.StoreView
+	Placement *placement.Placement
+	Repair    *repair.Runner // nil until it runs
+}
+
+// Problems describes under-replicated data, degraded writes and blocked moves.
+// It asks no other node and reads no per-file state.
+func (v Volume) Problems() (list []string) {
+	problem := func(format string, args ...any) {
+		list = append(list, "volume "+v.Name()+": "+fmt.Sprintf(format, args...))
+	}
+	if n := v.UnderReplicated(); n > 0 {
+		problem("data in %s is under-replicated: see `hawser repair status`", sets(n))
+	}
+	if v.live() {
+		root := v.Class().Replication()
+		switch n := v.width(root, noStore); {
+		case n == 0:
+			problem("writes with %s are blocked: too few stores are available", describe(root))
+		case n < v.target(root.Copies, root.Disk):
+			problem("new data gets only %d of %d copies: stores are down, draining or joining", n, root.Copies)
+		}
+		// These classes may no longer be in use, so only an outage makes them a problem.
+		outage := slices.ContainsFunc(v.Stores, func(s member.StoreView) bool { return !s.Up && !s.Removed })
+		for _, r := range v.View().Minimums() {
+			if outage && r != root && v.width(r, noStore) == 0 {
+				problem("any writes with %s are blocked: too few stores are available", describe(r))
+			}
+		}
+	}
+	if v.Repair == nil {
+		return list
+	}
+	for waits := v.Repair.Blocked(); len(waits) > 0; {
+		first, before := waits[0], len(waits)
+		waits = slices.DeleteFunc(waits, func(w repair.Wait) bool { return w.Reason == first.Reason && w.From == first.From })
+		problem("%s is blocked for %s: %s", job(first), sets(before-len(waits)), first.Why)
+	}
+	return list
+}
+
+// UnderReplicated counts the replica sets that hold data with too few members.
+func (v Volume) UnderReplicated() (n int) {
+	view := v.View()
+	for _, s := range view.ReplicaSets() {
+		if len(s.Members) < v.target(s.Copies, s.Disk) && view.HasBlobs(s.ID) {
+			n++
+		}
+	}
+	return n
+}
+
+// target returns the copies that data should have. A cluster with fewer stores
+// than copies, such as a single node, is healthy with a copy on each.
+func (v Volume) target(copies uint8, disk cluster.DiskClass) int {
+	return min(int(copies), count(v.Stores, disk, func(s member.StoreView) bool { return !s.Removed }))
+}
+
+func (v Volume) live() bool { return v.Record().State == registry.VolumeLive }
+
+func job(w repair.Wait) string {
+	switch w.Reason {
+	case repair.Widen:
+		return "re-replication"
+	case repair.Lost, repair.Drain:
+		return fmt.Sprintf("%v of store %d", w.Reason, w.From)
+	default:
+		return fmt.Sprintf("moving data off store %d (%v)", w.From, w.Reason)
+	}
+}
+
+func sets(n int) string {
+	if n == 1 {
+		return "1 replica set"
+	}
+	return fmt.Sprintf("%d replica sets", n)
+}
+
+func describe(r cluster.Replication) string {
+	s := fmt.Sprintf("copies=%d", r.Copies)
+	if r.MinCopies != 0 {
+		s += fmt.Sprintf(" min_copies=%d", r.MinCopies)
+	}
+	if r.Disk != cluster.AnyDisk {
+		s += fmt.Sprintf(" disk=%v", r.Disk)
+	}
+	return s
+}

@@ -1,0 +1,96 @@
+package replication
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/datastore/placement"
+)
+
+// A Selector picks stores.
+type Selector func(member.StoreView) bool
+
+// OnNode selects the stores of a node.
+func OnNode(id cluster.NodeID) Selector { return func(s member.StoreView) bool { return s.Node == id } }
+
+// Store selects one store.
+func Store(id cluster.StoreID) Selector { return func(s member.StoreView) bool { return s.ID == id } }
+
+func noStore(member.StoreView) bool { return false }
+
+func count(stores []member.StoreView, disk cluster.DiskClass, selected Selector) (n int) {
+	for _, s := range stores {
+		if disk.Suits(s.Disk) && selected(s) {
+			n++
+		}
+	}
+	return n
+}
+
+// Usable counts the stores of a disk class that are neither lost nor draining.
+func Usable(stores []member.StoreView, disk cluster.DiskClass) int {
+	return count(stores, disk, func(s member.StoreView) bool { return !s.Lost && !s.Draining })
+}
+
+// width returns the copies that a write would get without some stores, whether
+// or not the others have free space.
+func (v Volume) width(r cluster.Replication, gone Selector) int {
+	down := map[cluster.StoreID]bool{}
+	for _, s := range v.Stores {
+		down[s.ID] = !s.Up || gone(s)
+	}
+	o := placement.Replicas(r)
+	o.Upkeep = true
+	return v.Placement.Width(v.Info.ID, o, func(id cluster.StoreID) bool { return down[id] })
+}
+
+// BlockedByStop describes the writes that would block while some stores are down.
+func BlockedByStop(ctx context.Context, volumes []Volume, gone Selector) ([]string, error) {
+	return blocked(ctx, volumes, func(v Volume, r cluster.Replication) bool {
+		return count(v.Stores, r.Disk, func(s member.StoreView) bool { return s.Up && gone(s) }) > 0 && v.width(r, gone) == 0
+	})
+}
+
+// BlockedByRemoval describes the writes that would stay blocked after some running
+// stores are drained or removed and the replica sets are rebuilt from the others.
+func BlockedByRemoval(ctx context.Context, volumes []Volume, gone Selector) ([]string, error) {
+	return blocked(ctx, volumes, func(v Volume, r cluster.Replication) bool {
+		lost := count(v.Stores, r.Disk, func(s member.StoreView) bool { return s.Up && !s.Draining && gone(s) })
+		return lost > 0 && Usable(v.Stores, r.Disk)-lost < int(r.MinCopies)
+	})
+}
+
+// blocked names, for each volume, one policy that is in use and would block. It
+// scans the inodes only of volumes that may have such a policy.
+func blocked(ctx context.Context, volumes []Volume, blocks func(Volume, cluster.Replication) bool) (reasons []string, err error) {
+	for _, v := range volumes {
+		bad := slices.DeleteFunc(v.policies(), func(r cluster.Replication) bool { return !blocks(v, r) })
+		if len(bad) == 0 || !v.live() {
+			continue
+		}
+		for a := range v.View().Inodes {
+			if ctx.Err() != nil {
+				return nil, fmt.Errorf("volume %s: searching for files with %s, whose writes would block: %w", v.Name(), describe(bad[0]), ctx.Err())
+			}
+			if r := a.Class.Replication(); slices.Contains(bad, r) && (a.Type == cluster.TypeDirectory || a.Type == cluster.TypeRegular) {
+				reasons = append(reasons, fmt.Sprintf("volume %s: writes with %s would block: too few stores would remain for min_copies", v.Name(), describe(r)))
+				break
+			}
+		}
+	}
+	return reasons, nil
+}
+
+// policies returns every policy that a file of the volume can have.
+func (v Volume) policies() []cluster.Replication {
+	list := v.View().Minimums()
+	for _, disk := range append(v.View().Disks(), cluster.AnyDisk) {
+		for _, copies := range []uint8{1, 2, 3} {
+			list = append(list, cluster.Replication{Copies: copies, Disk: disk})
+		}
+	}
+	return list
+}

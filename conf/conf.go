@@ -60,6 +60,7 @@ type Raft struct {
 	HeartbeatTimeout  time.Duration `conf:"heartbeat_timeout" desc:"how long a leader may be silent before an election" min:"100ms" max:"1m"`
 	SnapshotThreshold uint64        `conf:"snapshot_threshold" desc:"log entries after which the state is flushed and the log cut" min:"64" max:"100000000"`
 	TrailingLogs      uint64        `conf:"trailing_logs" desc:"log entries kept behind a snapshot, so that a node that was away need not be sent a whole state" min:"16" max:"100000000"`
+	CompareEvery      time.Duration `conf:"compare_every" desc:"how often the replicas of each group are compared; every node reads all its metadata for that" min:"1s" max:"8760h"`
 }
 
 // Cache says how much memory the caches take.
@@ -159,7 +160,7 @@ func Default() Config {
 		Listen: Listen{Peer: "127.0.0.1:7420", NFS: []string{"127.0.0.1:2049"}},
 		Raft: Raft{
 			Log: "wal", HeartbeatTimeout: time.Second,
-			SnapshotThreshold: 65536, TrailingLogs: 51200,
+			SnapshotThreshold: 65536, TrailingLogs: 51200, CompareEvery: time.Hour,
 		},
 		Store:  Store{SegmentSize: 256 << 20, Reserve: 1 << 30, HighWater: 92, FreeDelay: time.Minute},
 		Repair: defaultRepair(),

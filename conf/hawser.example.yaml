@@ -32,6 +32,8 @@ raft:
   snapshot_threshold: 65536
   # log entries kept behind a snapshot, so that a node that was away need not be sent a whole state (16 to 100000000)
   trailing_logs: 51200
+  # how often the replicas of each group are compared; every node reads all its metadata for that (1s to 8760h)
+  compare_every: 1h
 # the segment stores, one on each disk
 store:
   # size of a segment file (16MiB to 4GiB)

@@ -31,7 +31,7 @@ func readError(err error) error {
 // file as corruption.
 func openError(err error) error {
 	var errno syscall.Errno
-	if errors.As(err, &errno) && errno != syscall.ENOENT {
+	if errors.Is(err, errLock) || errors.As(err, &errno) && errno != syscall.ENOENT {
 		return err
 	}
 	return corruptError{err}

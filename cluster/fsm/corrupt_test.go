@@ -108,3 +108,11 @@ func TestIOErrorAtOpenKeepsState(t *testing.T) {
 		t.Errorf("applied %d, want 5", index)
 	}
 }
+
+func TestStateInUseIsNotCorrupt(t *testing.T) {
+	o := Options{Dir: t.TempDir(), Core: scriptCore{}}
+	openFilled(t, o, 1)
+	if _, err := Open(o); err == nil || errors.Is(err, cluster.ECORRUPT) {
+		t.Errorf("got %v, want an error other than ECORRUPT", err)
+	}
+}

@@ -2,6 +2,8 @@ package fsm
 
 import (
 	"errors"
+	"fmt"
+	"io"
 	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -21,6 +23,18 @@ func (o orderedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File
 		}
 	}
 	return o.FS.Create(name, category)
+}
+
+var errLock = errors.New("failed to lock the state")
+
+// Lock implements vfs.FS. Its error is errLock, so that a state in use is never taken
+// for a corrupt one.
+func (o orderedFS) Lock(name string) (io.Closer, error) {
+	lock, err := o.FS.Lock(name)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", errLock, err)
+	}
+	return lock, nil
 }
 
 // Unwrap implements vfs.FS.

@@ -40,6 +40,20 @@ func DiscardLog(dir string, kind LogStore, reason string) (err error) {
 	return s.discardFrom(dir, s.first.Load(), reason)
 }
 
+// AbstainIfEmpty makes the stopped member in dir abstain from elections until it has
+// caught up, unless its log has entries.
+func AbstainIfEmpty(dir string, kind LogStore, reason string) (err error) {
+	s, err := openStopped(dir, kind)
+	if err != nil {
+		return err
+	}
+	defer func() { err = closing(s, err) }()
+	if s.first.Load() > 0 {
+		return nil
+	}
+	return s.discardFrom(dir, 0, reason)
+}
+
 // discardFrom records a loss and then removes the entries from an index on.
 func (s *logStore) discardFrom(dir string, from uint64, reason string) error {
 	last, err := s.LastIndex()
@@ -139,8 +153,12 @@ func (g *Group) catchUp() {
 	if loss == nil {
 		return
 	}
-	g.cfg.Logger.Warn("Raft log entries were lost; this node does not vote until it has caught up from a leader. "+
-		"If the other voters can never form a quorum, run `hawser recover`", "reason", loss.Reason)
+	if loss.Index == 0 {
+		g.cfg.Logger.Info("the Raft log is empty; this node does not vote until it has caught up from a leader", "reason", loss.Reason)
+	} else {
+		g.cfg.Logger.Warn("Raft log entries were lost; this node does not vote until it has caught up from a leader. "+
+			"If the other voters can never form a quorum, run `hawser recover`", "reason", loss.Reason)
+	}
 	for attempt := 0; !g.caughtUp(loss) || disklog.ClearLoss(logDir(g.cfg.Dir)) != nil; attempt++ {
 		if g.pause(g.ctx, g.lead.Load(), attempt) != nil {
 			return

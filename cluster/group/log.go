@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 	"golang.org/x/sys/unix"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/group/internal/disklog"
 )
 
@@ -316,12 +317,10 @@ func (s *logStore) checkStart(applied uint64) error {
 		return err
 	}
 	if applied > 0 && term == 0 {
-		return fmt.Errorf("the state machine is at index %d but the Raft log is empty: it was lost; "+
-			"remove this node from the cluster, wipe it and join it again", applied)
+		return fmt.Errorf("the state machine is at index %d but the Raft log is empty: it was lost: %w", applied, cluster.ECORRUPT)
 	}
 	if first > applied+1 {
-		return fmt.Errorf("the Raft log begins at index %d but the state machine is at %d: part of its state was lost; "+
-			"remove this node from the cluster, wipe it and join it again", first, applied)
+		return fmt.Errorf("the Raft log begins at index %d but the state machine is at %d: part of its state was lost: %w", first, applied, cluster.ECORRUPT)
 	}
 	s.durable.Store(applied)
 	s.first.Store(first)

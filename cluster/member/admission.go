@@ -446,7 +446,7 @@ func (n *Node) nowhereMember(ctx context.Context, id cluster.NodeID) error {
 		if err := v.Sync(ctx); err != nil {
 			return err
 		}
-		return counted(&groupMember{v.Group, v.Machine})
+		return counted(&groupMember{group: v.Group, machine: v.Machine})
 	})
 }
 
@@ -482,11 +482,13 @@ func (n *Node) beat() heartbeat {
 		Roles: n.cfg.Roles, Rack: n.cfg.Rack, Stores: n.cfg.Stores(), Applied: map[cluster.GroupID]uint64{},
 		FrontEnd: n.hooks.frontEnd(), Busy: n.cfg.Busy != nil && n.cfg.Busy(), Knows: allFeatures,
 	}
-	if zero, err := n.group0(); err == nil {
+	if zero, err := n.group0(); err == nil && n.replicas.promotable(zero.group) {
 		b.Applied[cluster.ClusterGroup] = zero.group.Applied()
 	}
 	for _, v := range n.Volumes() {
-		b.Applied[v.Info.ID] = v.Group.Applied()
+		if n.replicas.promotable(v.Group) {
+			b.Applied[v.Info.ID] = v.Group.Applied()
+		}
 	}
 	return b
 }

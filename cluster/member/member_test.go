@@ -30,7 +30,7 @@ type testNode struct {
 	endpoint         *peer.Endpoint
 }
 
-func startNode(t *testing.T, name cluster.NodeID, dir, addr string) *testNode {
+func startNode(t *testing.T, name cluster.NodeID, dir, addr string, options ...func(*Config)) *testNode {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)
 	if os.Getenv("HAWSER_TEST_LOG") != "" {
@@ -41,12 +41,16 @@ func startNode(t *testing.T, name cluster.NodeID, dir, addr string) *testNode {
 		t.Fatal(err)
 	}
 	n := &testNode{dir: dir, addr: ep.Addr().String(), endpoint: ep, store: fmt.Sprintf("%032x", name)}
-	n.Node, err = Start(Config{
+	cfg := Config{
 		Self: name, Dir: dir, Peer: ep, PeerAddr: n.addr, Roles: registry.AllRoles,
 		Stores:           func() []StoreReport { return []StoreReport{{UUID: n.store, Capacity: 1 << 30, Full: n.full.Load()}} },
 		HeartbeatTimeout: time.Second, CacheBytes: 8 << 20, ProbeDisk: n.disk.write,
 		TakeoverAfter: 3 * time.Second, DownAfter: 4 * time.Second, FenceAfter: 6 * time.Second, Logger: log,
-	})
+	}
+	for _, option := range options {
+		option(&cfg)
+	}
+	n.Node, err = Start(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}

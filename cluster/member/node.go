@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -16,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/group"
+	"github.com/hawserfs/hawser/cluster/member/internal/replica"
 	"github.com/hawserfs/hawser/cluster/peer"
 )
 
@@ -38,7 +38,12 @@ type Config struct {
 	HeartbeatTimeout  time.Duration // of the Raft groups
 	SnapshotThreshold uint64
 	TrailingLogs      uint64
-	CacheBytes        int64 // for the state machine of each group
+	CacheBytes        int64 // shared by the state machines of all groups
+	// CompareEvery is how often the replicas of each group are compared; default 1 h.
+	CompareEvery time.Duration
+	// Restart restarts the process, without returning, so that Start rebuilds a damaged
+	// replica. If it is nil, the node stops serving until its owner restarts it.
+	Restart func()
 	// TakeoverAfter is the silence after which the floating addresses of a node
 	// are given to others; default 1.5 s, and less than DownAfter.
 	TakeoverAfter time.Duration
@@ -107,12 +112,14 @@ type Node struct {
 	releasing releasing
 	outdated  outdated
 	records   volumeRecords
+	replicas  replicas
 }
 
 // groupMember is a group that runs here.
 type groupMember struct {
 	group   *group.Group
 	machine *fsm.Machine
+	replica *Replica
 }
 
 // Start opens what is on disk. A node that is not a member is idle until Init
@@ -122,6 +129,10 @@ func Start(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	id, err := loadIdentity(cfg.Dir, cfg.Self)
+	if err != nil {
+		return nil, err
+	}
+	ledger, err := replica.LoadLedger(cfg.Dir, id.Incarnation)
 	if err != nil {
 		return nil, err
 	}
@@ -137,6 +148,7 @@ func Start(cfg Config) (*Node, error) {
 		volumes: map[cluster.VolumeID]*Volume{}, removed: map[cluster.VolumeID]bool{},
 		watcher: newWatcher(suspectAfter, cfg.DownAfter),
 		beatNow: make(chan struct{}, 1), confirmer: newConfirmer(),
+		replicas: replicas{ledger: ledger, cache: fsm.NewCache(cfg.CacheBytes), failed: map[cluster.VolumeID]string{}},
 	}
 	n.level.Store(uint32(id.Level))
 	n.conns.wake = make(chan struct{}, 1)
@@ -208,62 +220,23 @@ func (n *Node) groupDir(id cluster.GroupID) string {
 	return filepath.Join(n.cfg.Dir, "groups", fmt.Sprint(uint32(id)))
 }
 
-// openGroup opens group id's state machine and its member of the group.
-func (n *Node) openGroup(id cluster.GroupID, core fsm.Core) (*groupMember, error) {
-	dir := n.groupDir(id)
-	if err := os.MkdirAll(dir, 0o750); err != nil {
-		return nil, err
-	}
-	log := n.log.With("group", uint32(id))
-	machine, err := fsm.Open(fsm.Options{
-		Dir: filepath.Join(dir, "state"), Core: core, CacheBytes: n.cfg.CacheBytes, Logger: log,
-		// Up to four memtables may be full at a time, in each group.
-		MemTableBytes: uint64(min(max(n.cfg.CacheBytes/4, 4<<20), 64<<20)),
-	})
-	if err != nil {
-		return nil, err
-	}
-	if id == cluster.ClusterGroup {
-		if err := n.checkRecovered(registry.View{Reader: machine.Reader()}); err != nil {
-			return nil, errors.Join(err, machine.Close())
-		}
-	}
-	machine.Subscribe(func(uint64, []any) { n.poke() })
-	silence := n.cfg.HeartbeatTimeout
-	if id == cluster.ClusterGroup && n.cfg.TakeoverAfter/2 < silence {
-		// Its followers wait once or twice as long for another leader. That one
-		// is to be there when the addresses of the last one are due.
-		silence = n.cfg.TakeoverAfter / 2
-	}
-	g, err := group.Open(group.Config{
-		ID: id, Self: n.cfg.Self, Dir: dir, Log: n.cfg.LogStore, Peer: n.cfg.Peer,
-		Resolve: n.resolve, Machine: machine, Logger: log,
-		HeartbeatTimeout: silence, SnapshotInterval: snapshotEvery, SnapshotThreshold: n.cfg.SnapshotThreshold, TrailingLogs: n.cfg.TrailingLogs,
-	})
-	if err != nil {
-		return nil, errors.Join(err, machine.Close())
-	}
-	return &groupMember{group: g, machine: machine}, nil
-}
-
 // openZero opens group 0 here, unless it is open, and bootstraps it on the
 // founder.
 func (n *Node) openZero() error {
 	if _, err := n.group0(); err == nil {
 		return nil
 	}
-	m, err := n.openGroup(cluster.ClusterGroup, registry.New())
+	var founders []group.Member
+	n.mu.RLock()
+	if n.id.Founder {
+		founders = []group.Member{{ID: n.cfg.Self, Voter: true}}
+	}
+	n.mu.RUnlock()
+	m, err := n.openGroup(cluster.ClusterGroup, registry.New(), founders)
 	if err != nil {
 		return err
 	}
-	n.mu.RLock()
-	founder := n.id.Founder
-	n.mu.RUnlock()
-	if founder {
-		if err := m.group.Bootstrap([]group.Member{{ID: n.cfg.Self, Voter: true}}); err != nil {
-			return errors.Join(err, m.close())
-		}
-	}
+	m.replica.Start(n.ctx, &n.wg)
 	n.mu.Lock()
 	n.zero = m
 	n.announceLocked()

@@ -90,6 +90,9 @@ func (n *Node) removeGroup(id cluster.VolumeID, v *Volume) error {
 			n.log.Warn("the group of a purged volume did not end in order", "id", uint32(id), "err", err)
 		}
 	}
+	if err := os.RemoveAll(asideDir(n.cfg.Dir, id)); err != nil {
+		return err
+	}
 	dir := n.groupDir(id)
 	if _, err := os.Stat(dir); errors.Is(err, os.ErrNotExist) {
 		return nil

@@ -207,6 +207,11 @@ func (n *Node) Status() Status {
 				problem("node %s does not vote in group %d until it has caught up: %s", m.Node, g.ID, m.CatchingUp)
 			}
 		}
+		if own, err := n.Replica(g.ID); err == nil {
+			for _, p := range own.Problems() {
+				problem("group %d: %s", g.ID, p)
+			}
+		}
 		if g.Leader == "" {
 			what := "a majority of its voters must be up and reach each other"
 			if g.ID == cluster.ClusterGroup {

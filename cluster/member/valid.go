@@ -19,6 +19,7 @@ type validity struct {
 
 	mu      sync.Mutex
 	waiting chan struct{} // closed at the next acknowledgement; nil if nobody waits
+	revoked bool
 }
 
 // validPart is how much of TakeoverAfter an acknowledgement holds: the rest is
@@ -59,13 +60,21 @@ func (v *validity) acknowledged(sent time.Time, hold time.Duration) {
 	until := int64(sent.Sub(v.start) + hold)
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if until > v.until.Load() {
+	if until > v.until.Load() && !v.revoked {
 		v.until.Store(until)
 	}
 	if v.waiting != nil && int64(time.Since(v.start)) < v.until.Load() {
 		close(v.waiting)
 		v.waiting = nil
 	}
+}
+
+// revoke ends the serving lease for the rest of the process's life.
+func (v *validity) revoke() {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.revoked = true
+	v.until.Store(0)
 }
 
 // An ack acknowledges a heartbeat. Applied is what the leader had applied of

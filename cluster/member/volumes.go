@@ -13,6 +13,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/group"
+	"github.com/hawserfs/hawser/cluster/member/internal/replica"
 	"github.com/hawserfs/hawser/cluster/meter"
 )
 
@@ -24,6 +25,7 @@ type Volume struct {
 	Group   *group.Group
 	Machine *fsm.Machine
 
+	replica *Replica
 	cluster registry.View   // where the record is
 	open    context.Context // ends when the volume is purged, before its group does
 	end     context.CancelFunc
@@ -127,12 +129,24 @@ type volumeHook struct{ fn func(*Volume) }
 // openVolumes opens the groups of volumes that the registry has and this node
 // doesn't run yet.
 func (n *Node) openVolumes() {
-	r, err := n.Registry()
+	zero, err := n.group0()
 	if err != nil {
+		return
+	}
+	if _, behind := zero.group.CatchingUp(); behind {
+		return // its records may show volumes that were purged since
+	}
+	r := registry.View{Reader: zero.machine.Reader()}
+	n.mu.RLock()
+	id := n.id
+	n.mu.RUnlock()
+	n.faults.Set("replica ledger", errors.Join(n.replicas.recordPeers(r, n.cfg.Self), n.replicas.recordJoin(r, id)))
+	if !n.replicas.ledger.Joined() {
 		return
 	}
 	for _, info := range r.Volumes() {
 		if info.State == registry.VolumePurged {
+			n.reportOpen(info, nil)
 			n.removePurged(info)
 			continue
 		}
@@ -142,36 +156,37 @@ func (n *Node) openVolumes() {
 		// Who was taken an identity from before the volume was made must know
 		// before it opens a writer there: Takeover does not look for one.
 		n.tellIdentities()
-		if err := n.openVolume(info); err != nil {
-			n.log.Error("a volume can't be opened here", "volume", info.Name, "err", err)
-		}
+		n.reportOpen(info, n.openVolume(r, info))
 	}
 }
 
-func (n *Node) openVolume(info registry.Volume) error {
-	m, err := n.openGroup(info.ID, volume.New())
+// reportOpen makes the node sick while a volume waits for a rebuild, and logs each new error.
+func (n *Node) reportOpen(info registry.Volume, err error) {
+	if err == nil || errors.Is(err, replica.ErrDamaged) {
+		n.faults.Set(fmt.Sprintf("opening group %d", info.ID), err)
+	}
+	if err != nil && n.replicas.failed[info.ID] != err.Error() {
+		n.replicas.failed[info.ID] = err.Error()
+		n.log.Error("failed to open a volume; will retry", "volume", info.Name, "err", err)
+	}
+}
+
+func (n *Node) openVolume(r registry.View, info registry.Volume) error {
+	// Every first voter bootstraps with the same list, which Raft allows; the
+	// others are added by the leader.
+	var founders []group.Member
+	if slices.Contains(info.Voters, n.cfg.Self) && n.replicas.ledger.CreatedSinceJoin(info.ID) {
+		for _, id := range info.Voters {
+			founders = append(founders, group.Member{ID: id, Voter: true})
+		}
+	}
+	m, err := n.openGroup(info.ID, volume.New(), founders)
 	if err != nil {
 		return err
 	}
-	// Every first voter bootstraps with the same list, which Raft allows; the
-	// others are added by the leader.
-	first := false
-	voters := make([]group.Member, len(info.Voters))
-	for i, id := range info.Voters {
-		voters[i] = group.Member{ID: id, Voter: true}
-		first = first || id == n.cfg.Self
-	}
-	if first {
-		if err := m.group.Bootstrap(voters); err != nil {
-			return errors.Join(err, m.close())
-		}
-	}
-	r, err := n.Registry()
-	if err != nil {
-		return errors.Join(err, m.close())
-	}
-	v := &Volume{Info: info, Group: m.group, Machine: m.machine, cluster: r}
+	v := &Volume{Info: info, Group: m.group, Machine: m.machine, replica: m.replica, cluster: r}
 	v.open, v.end = context.WithCancel(n.ctx)
+	m.replica.Start(v.open, &n.wg)
 	n.mu.Lock()
 	n.volumes[info.ID] = v
 	hooks := n.onVolume

@@ -31,6 +31,7 @@ import (
 type Node struct {
 	conf    conf.Config
 	version string
+	restart func() // may be nil
 	log     *slog.Logger
 
 	ctx    context.Context
@@ -58,10 +59,19 @@ type Node struct {
 	load    func() (conf.Config, error) // reads the configuration again; nil: it can't be
 }
 
+// An Option changes how Start starts a node.
+type Option func(*Node)
+
+// WithRestart sets member.Config.Restart, for a node that has a process of its own.
+func WithRestart(restart func()) Option { return func(n *Node) { n.restart = restart } }
+
 // Start starts a node. A node that is not a member of a cluster waits for
 // `hawser cluster init` or join. beside may be nil; it is the caller's.
-func Start(c conf.Config, version string, beside *sentinel.Sentinel, log *slog.Logger) (_ *Node, err error) {
+func Start(c conf.Config, version string, beside *sentinel.Sentinel, log *slog.Logger, options ...Option) (_ *Node, err error) {
 	n := &Node{conf: c, version: version, beside: beside, log: log}
+	for _, option := range options {
+		option(n)
+	}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	defer func() {
 		if err != nil {
@@ -87,7 +97,7 @@ func Start(c conf.Config, version string, beside *sentinel.Sentinel, log *slog.L
 		Self: cluster.NodeID(c.Node.Name), Dir: c.Node.Data, Peer: n.peer, PeerAddr: c.Listen.Advertise, NFSAddr: nfsAddr,
 		Roles: roles(c.Node.Roles), Rack: c.Node.Rack, Stores: n.disks.reports, Busy: (&activity{files: n.nfs.OnFiles}).busy,
 		LogStore: group.LogStore(c.Raft.Log), HeartbeatTimeout: c.Raft.HeartbeatTimeout,
-		SnapshotThreshold: c.Raft.SnapshotThreshold, TrailingLogs: c.Raft.TrailingLogs,
+		SnapshotThreshold: c.Raft.SnapshotThreshold, TrailingLogs: c.Raft.TrailingLogs, CompareEvery: c.Raft.CompareEvery, Restart: n.restart,
 		CacheBytes: int64(c.Cache.Metadata), TakeoverAfter: c.Health.TakeoverAfter, DownAfter: c.Health.DownAfter,
 		FenceAfter: c.Health.FenceAfter, DiskTimeout: c.Health.DiskTimeout, Failback: c.Addresses.Failback == "auto", Logger: log,
 	})

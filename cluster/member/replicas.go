@@ -1,0 +1,106 @@
+package member
+
+import (
+	"fmt"
+	"path/filepath"
+	"sync"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/group"
+	"github.com/hawserfs/hawser/cluster/member/internal/replica"
+)
+
+// A Replica is this node's copy of a group. Compare collects the state hashes of all
+// members at a common index, and Publish makes those that are outvoted rebuild.
+type Replica = replica.Replica
+
+// A Comparison is the result of Replica.Compare.
+type Comparison = replica.Report
+
+// replicas is what the groups on this node share.
+type replicas struct {
+	ledger *replica.Ledger
+	cache  *fsm.Cache
+	tried  sync.Map                    // group ids that this process has tried to open
+	failed map[cluster.VolumeID]string // the last error of opening; for the reconcile loop only
+}
+
+// Replica returns this node's copy of group 0 or of a volume's group.
+func (n *Node) Replica(id cluster.GroupID) (*Replica, error) {
+	if id == cluster.ClusterGroup {
+		zero, err := n.group0()
+		if err != nil {
+			return nil, err
+		}
+		return zero.replica, nil
+	}
+	v, err := n.Volume(id)
+	if err != nil {
+		return nil, err
+	}
+	return v.replica, nil
+}
+
+// asideDir is where a damaged replica is kept while it is rebuilt.
+func asideDir(data string, id cluster.GroupID) string {
+	return filepath.Join(data, "damaged", fmt.Sprint(uint32(id)))
+}
+
+// replicaFault names a replica among the node's Faults.
+func replicaFault(id cluster.GroupID) string { return fmt.Sprintf("group %d replica", id) }
+
+// quorumTimeouts is how many heartbeat timeouts a damaged replica gives the others to
+// elect a leader.
+const quorumTimeouts = 10
+
+// memTableBytes sizes a group's memtables. A busy group keeps two, which Pebble charges
+// to the shared cache, so all volumes together get about a quarter of it.
+func memTableBytes(cache int64, id cluster.GroupID, volumes int) uint64 {
+	const least, most = 1 << 20, 64 << 20
+	if id == cluster.ClusterGroup {
+		return least
+	}
+	return uint64(min(max(cache/8/int64(max(volumes, 1)), least), most))
+}
+
+// recordJoin stores which volumes are older than this node's membership, as soon as r
+// has the node's own record. The node opens no volume and is made no voter before.
+func (s *replicas) recordJoin(r registry.View, id identity) error {
+	if s.ledger.Joined() {
+		return nil
+	}
+	incarnation, err := parseUUID(id.Incarnation)
+	if err != nil {
+		return err
+	}
+	if own, ok := r.Node(id.Node); !ok || own.Incarnation != incarnation {
+		return nil
+	}
+	var last cluster.GroupID
+	if !id.Founder {
+		for _, v := range r.Volumes() {
+			last = max(last, v.ID)
+		}
+	}
+	return s.ledger.SetJoined(last)
+}
+
+// recordPeers stores the other nodes' addresses, for when group 0 cannot be read.
+func (s *replicas) recordPeers(r registry.View, self cluster.NodeID) error {
+	var addrs []string
+	for _, node := range r.Nodes() {
+		if node.ID != self && node.State != registry.NodeRemoved {
+			addrs = append(addrs, node.PeerAddr)
+		}
+	}
+	return s.ledger.SetPeers(addrs)
+}
+
+// promotable reports whether g's leader may make this node a voter. A voter that
+// abstains could cost the group its quorum.
+func (s *replicas) promotable(g *group.Group) bool {
+	_, abstains := g.CatchingUp()
+	return !abstains && s.ledger.Joined()
+}

@@ -31,7 +31,7 @@ type batch struct {
 	data    *dirty.Map
 	pieces  []*piece
 	mtime   cluster.Time
-	kill    bool
+	kill    setIDKill
 	writes  int
 	class   cluster.Class
 }
@@ -61,7 +61,7 @@ func (m *mount) flushFile(ctx context.Context, h *heldFile, behind bool) error {
 		mtime: h.mtime, kill: h.kill, writes: h.writes,
 	}
 	h.flushing, h.active, h.pieces = h.active, &dirty.Map{}, nil
-	h.taken, h.writes, h.kill, h.killing = h.charged, 0, false, h.kill
+	h.taken, h.writes, h.kill, h.killing = h.charged, 0, killNone, h.kill
 	h.mu.Unlock()
 
 	index, err := m.commit(&b)
@@ -72,12 +72,12 @@ func (m *mount) flushFile(ctx context.Context, h *heldFile, behind bool) error {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.killing = false
+	h.killing = killNone
 	if transient(err, behind) && !b.session.Fenced() {
 		// Nothing is lost: it is tried again later.
 		h.flushing.Cover(h.active)
 		h.active, h.flushing, h.taken = h.flushing, nil, 0
-		h.kill, h.writes = h.kill || b.kill, h.writes+b.writes
+		h.kill, h.writes = max(h.kill, b.kill), h.writes+b.writes
 		for i := range h.active.Runs() {
 			if r := &h.active.Runs()[i]; r.Piece != nil && !holds(h.pieces, r.Piece) {
 				r.Piece = nil // put again
@@ -295,7 +295,7 @@ func bounded(units []unit) int {
 
 // commitUnits commits units in one command. again is what has to be put anew.
 func (m *mount) commitUnits(b *batch, units []unit, unused map[*piece]struct{}) (index uint64, again []dirty.Run, err error) {
-	c := volume.CommitExtents{Ino: b.ino, Mtime: b.mtime, KillPriv: b.kill}
+	c := volume.CommitExtents{Ino: b.ino, Mtime: b.mtime, KillPriv: b.kill.priv(), KillSetGID: b.kill.setGID()}
 	var ids []cluster.BlobID
 	for i := range units {
 		u := &units[i]

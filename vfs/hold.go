@@ -106,7 +106,7 @@ func (m *mount) hold(r *Request, s *writer.Session, a *Attr, off uint64, p []byt
 	// it has committed: the new value is above all that was shown without p.
 	h.change = max(h.change, m.storedChange(a)) + 1
 	h.mtime = max(h.mtime, now)
-	h.kill = h.kill || !r.cred.Root()
+	h.kill = max(h.kill, m.sys.killFor(&r.cred, a))
 	m.stream(h, a.Class, off)
 	return nil
 }

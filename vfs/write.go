@@ -143,7 +143,8 @@ func (c *call) written(err error) (Stability, Verifier, error) {
 // the same call, the blobs made here are given up.
 func (m *mount) writeThrough(k *call, s *writer.Session, a *Attr, off uint64, p []byte) error {
 	r := k.r
-	c := volume.CommitExtents{Ino: a.Ino, KillPriv: !r.cred.Root()}
+	kill := m.sys.killFor(&r.cred, a)
+	c := volume.CommitExtents{Ino: a.Ino, KillPriv: kill.priv(), KillSetGID: kill.setGID()}
 	var last error
 	for range retries {
 		var ids []cluster.BlobID

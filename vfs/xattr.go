@@ -21,7 +21,7 @@ func (s *System) attributed(r *Request, f File) (*mount, error) {
 	case err != nil:
 		return nil, err
 	case a.Type != cluster.TypeRegular && a.Type != cluster.TypeDirectory:
-		return nil, cluster.EPERM
+		return m, nil // it has none, and as on Linux anyone may learn that
 	case !volume.Allowed(&a, &r.cred, volume.MayRead):
 		return nil, cluster.EACCES
 	}

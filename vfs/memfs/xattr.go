@@ -17,6 +17,9 @@ func (fs *FS) attributed(r *vfs.Request, f vfs.File, want uint32) (*node, vfs.Er
 	case errno != cluster.OK:
 		return nil, errno
 	case n.attr.Type != cluster.TypeRegular && n.attr.Type != cluster.TypeDirectory:
+		if want == mayRead {
+			return n, cluster.OK // it has none
+		}
 		return nil, cluster.EPERM
 	case want == mayWrite && n.attr.Type == cluster.TypeDirectory && n.attr.Mode&cluster.ModeSticky != 0 &&
 		!r.Cred().Root() && r.Cred().UID != n.attr.UID:

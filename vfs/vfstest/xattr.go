@@ -73,7 +73,14 @@ func testXattrs(t *T) {
 	if _, err := t.FS.Setxattr(req(Root), t.Dir, "on-dir", []byte("v"), vfs.Unchecked); err != nil {
 		t.Error(err)
 	}
-	p := t.make(Root, t.Dir, "p", cluster.TypeFIFO, 0o666).File
-	_, err = t.FS.Setxattr(req(Root), p, "x", nil, vfs.Unchecked)
-	t.fails(err, cluster.EPERM)
+	for _, typ := range []cluster.FileType{cluster.TypeFIFO, cluster.TypeSocket, cluster.TypeChar, cluster.TypeBlock, cluster.TypeSymlink} {
+		p := t.make(Root, t.Dir, fmt.Sprint("special", typ), typ, 0o600).File
+		_, err = t.FS.Setxattr(req(Root), p, "x", nil, vfs.Unchecked)
+		t.fails(err, cluster.EPERM)
+		_, err = t.FS.Getxattr(req(Carol), p, "x")
+		t.fails(err, cluster.ENODATA)
+		if names, err := t.FS.Listxattr(req(Carol), p); err != nil || len(names) != 0 {
+			t.Errorf("listxattr of type %v: got %q, %v; want an empty list", typ, names, err)
+		}
+	}
 }

@@ -18,6 +18,8 @@ type StoreReport struct {
 	Full     bool   `json:"full,omitempty"` // it takes no more of what clients write
 	// Disk is the class of its disk; AnyDisk: it is not known.
 	Disk cluster.DiskClass `json:"disk,omitempty"`
+	// Path is its directory, for display only. Earlier releases omit and ignore it.
+	Path string `json:"path,omitempty"`
 }
 
 // A heartbeat is what a node tells the leader of group 0 several times a second.
@@ -67,6 +69,7 @@ type storeUp struct {
 	Used     uint64 `json:"used"`
 	Free     uint64 `json:"free"`
 	Full     bool   `json:"full,omitempty"`
+	Path     string `json:"path,omitempty"`
 }
 
 // watcher is the leader's view of the nodes' health. It has no clock: now is

@@ -21,7 +21,7 @@ func (s *System) Create(r *Request, dir File, name string, args CreateArgs) (Cre
 		Verifier: args.Verifier, Attr: args.Attr, Gen: max(gen, 1), Target: args.Target, Major: args.Major, Minor: args.Minor,
 		Open: storedState(args.Open), Level2: s.level2Rules(),
 	}
-	body, done, err := c.executed(volume.KindCreate)
+	body, done, err := c.executed(cmd.Kind())
 	if err != nil {
 		return Created{}, err
 	}

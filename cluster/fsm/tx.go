@@ -42,6 +42,9 @@ var _ Reader = (*Tx)(nil)
 // Index returns the Raft index of the command's entry.
 func (tx *Tx) Index() uint64 { return tx.index }
 
+// Kind returns the kind of the command.
+func (tx *Tx) Kind() Kind { return tx.env.Kind }
+
 // Time returns when the proposer made the command.
 func (tx *Tx) Time() cluster.Time { return tx.env.Time }
 

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"io"
 	"text/tabwriter"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/bytename"
 )
 
 // A table lines up tab-separated cells.
@@ -17,6 +19,12 @@ func newTable(w io.Writer) *table {
 	t := &table{to: w}
 	t.Writer = tabwriter.NewWriter(&t.text, 0, 0, 2, ' ', 0)
 	return t
+}
+
+// Write escapes bytes that are not UTF-8: 0xff is tabwriter's own escape character.
+func (t *table) Write(p []byte) (int, error) {
+	_, err := io.WriteString(t.Writer, bytename.Escape(string(p)))
+	return len(p), err
 }
 
 // flush writes the table, without the spaces that empty cells leave at the

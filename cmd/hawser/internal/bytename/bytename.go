@@ -1,0 +1,38 @@
+// Package bytename displays file names, which are bytes in any encoding, in
+// output that must be UTF-8. JSON encoders would replace every invalid byte with
+// U+FFFD, which makes different names look the same.
+package bytename
+
+import (
+	"fmt"
+	"log/slog"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+)
+
+// Escape writes each byte of a message that is not valid UTF-8 as \xNN.
+func Escape(s string) string {
+	var b strings.Builder
+	for s != "" {
+		r, n := utf8.DecodeRuneInString(s)
+		if r == utf8.RuneError && n == 1 {
+			fmt.Fprintf(&b, `\x%02x`, s[0])
+		} else {
+			b.WriteString(s[:n])
+		}
+		s = s[n:]
+	}
+	return b.String()
+}
+
+// QuoteAttr is a ReplaceAttr function for slog's JSON handler. It turns a string
+// or error that is not UTF-8 into a Go string literal, as the text handler does.
+func QuoteAttr(_ []string, a slog.Attr) slog.Attr {
+	if _, isError := a.Value.Any().(error); isError || a.Value.Kind() == slog.KindString {
+		if s := a.Value.String(); !utf8.ValidString(s) {
+			a.Value = slog.StringValue(strconv.Quote(s))
+		}
+	}
+	return a
+}

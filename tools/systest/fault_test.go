@@ -41,7 +41,7 @@ const fresh = "sync; echo 3 >/proc/sys/vm/drop_caches\n"
 
 // TestDiskLost takes a node's disk away for good and gives it an empty one:
 // everything is read from the others, through every node, and the new disk is
-// used.
+// used after `disk replace`.
 func TestDiskLost(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()
@@ -59,7 +59,8 @@ func TestDiskLost(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.start(lost)
-	// A new store beside the one that is gone.
+	var gone uint32 // the lost store
+	replaced := false
 	stores := func(i int, used uint64) error {
 		s, err := c.status(i)
 		if err != nil {
@@ -70,11 +71,15 @@ func TestDiskLost(t *testing.T) {
 			switch here := st.Node == fmt.Sprintf("n%d", lost); {
 			case here && st.ID < 4 && st.State == "down":
 				old++
+				gone = st.ID
 			case here && st.ID == 4 && st.State == "up" && st.Used >= used:
 				new++
 			}
 		}
-		if old != 1 || new != 1 {
+		if replaced && old == 0 && new == 1 {
+			return nil
+		}
+		if replaced || old != 1 || new != 0 {
 			return fmt.Errorf("stores: %+v", s.Cluster.Stores)
 		}
 		if !strings.Contains(strings.Join(s.Cluster.Problems, "\n"), "its disk is missing") {
@@ -83,7 +88,7 @@ func TestDiskLost(t *testing.T) {
 		return nil
 	}
 	for i := range c.nodes {
-		c.wait(30*time.Second, "the new store", func() error { return stores(i+1, 0) })
+		c.wait(30*time.Second, "the missing disk", func() error { return stores(i+1, 0) })
 	}
 	k.run(time.Minute, fresh+fmt.Sprintf(`
 		for n in 1 2 3; do
@@ -91,6 +96,11 @@ func TestDiskLost(t *testing.T) {
 			cat /mnt/n$n/main/many/* | cmp -n 4194304 - /mnt/host%[1]s
 			test $(cat /mnt/n$n/main/many/* | wc -c) = 4194304
 		done`, path))
+	c.must(lost, "disk", "replace", fmt.Sprint(gone), c.path(lost, "disk"))
+	replaced = true
+	for i := range c.nodes {
+		c.wait(30*time.Second, "the new store", func() error { return stores(i+1, 0) })
+	}
 	// What is written now has all its copies, on the new disk too.
 	k.run(time.Minute, fmt.Sprintf("cp /mnt/host%s /mnt/n%d/main/again; sync", path, lost))
 	c.wait(30*time.Second, "the copies on the new disk", func() error { return stores(1, 24<<20) })

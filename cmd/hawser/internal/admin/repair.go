@@ -56,6 +56,9 @@ type DiskRequest struct {
 // A FolderRequest is about a folder of the node that is asked.
 type FolderRequest struct {
 	Folder string `json:"folder"`
+	// Replaces names the store that the disk replaces. It is required to create a
+	// store in a directory whose previous store is missing.
+	Replaces cluster.StoreID `json:"replaces,omitempty"`
 }
 
 // A Disk is a disk of the node that is asked.

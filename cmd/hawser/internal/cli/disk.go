@@ -51,9 +51,9 @@ func (s *shared) disk() *cobra.Command {
 	cmd.AddCommand(
 		adminVerb("add FOLDER", "Use a disk of this node that was added to node.disks, without a restart",
 			"Run it on the node, whose server reads its configuration file again for it. The folder becomes a store of its\n"+
-				"own, or is the store that it was before.", one, client,
+				"own, or is the store that it was before. Use it also for a disk that was mounted after the node started.", one, client,
 			func(ctx context.Context, c *admin.Client, w io.Writer, args []string) error {
-				return addDisk(ctx, c, w, args[0])
+				return addDisk(ctx, c, w, args[0], 0)
 			}),
 		s.replaceDisk(client),
 		drain("drain STORE", "Empty a disk: its data goes to others", "Store %d is being emptied. `hawser repair status` shows how far that is.\n", false),
@@ -72,12 +72,12 @@ func storeNumber(arg string) (cluster.StoreID, error) {
 }
 
 // addDisk makes the node use a folder, and says so.
-func addDisk(ctx context.Context, c *admin.Client, w io.Writer, folder string) error {
+func addDisk(ctx context.Context, c *admin.Client, w io.Writer, folder string, replaces cluster.StoreID) error {
 	folder, err := filepath.Abs(folder)
 	if err != nil {
 		return err
 	}
-	d, err := c.AddDisk(ctx, admin.FolderRequest{Folder: folder})
+	d, err := c.AddDisk(ctx, admin.FolderRequest{Folder: folder, Replaces: replaces})
 	switch {
 	case err != nil:
 		return err
@@ -96,7 +96,9 @@ func (s *shared) replaceDisk(client func() (*admin.Client, error)) *cobra.Comman
 		Use: "replace STORE FOLDER", Short: "Put a new disk of this node in the place of another one", Args: cobra.ExactArgs(2),
 		Long: "The folder is added as by `hawser disk add`, the store is emptied as by `hawser disk drain`, and removed when\n" +
 			"nothing is left there; one that has failed is removed at once. It says how far it is. Interrupted, the store\n" +
-			"goes on being emptied; the same command again waits for the rest.",
+			"goes on being emptied; the same command again waits for the rest.\n\n" +
+			"FOLDER may be the path of the old disk. A node never creates a store by itself in a path that has held one,\n" +
+			"because an unmounted disk looks like an empty one: check that the new disk is mounted first.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := storeNumber(args[0])
 			if err != nil {
@@ -118,7 +120,7 @@ func replaceDisk(ctx context.Context, c *admin.Client, w io.Writer, id cluster.S
 	if _, err := c.DiskNeeded(ctx, req); err != nil {
 		return err // nothing is begun for a number that is wrong
 	}
-	if err := addDisk(ctx, c, w, folder); err != nil {
+	if err := addDisk(ctx, c, w, folder, id); err != nil {
 		return err
 	}
 	if err := c.DrainDisk(ctx, req); err != nil {
@@ -145,6 +147,6 @@ func replaceDisk(ctx context.Context, c *admin.Client, w io.Writer, id cluster.S
 	if _, err := c.RemoveDisk(ctx, req); err != nil {
 		return err
 	}
-	fmt.Fprintf(w, "Store %d is removed. Take its folder out of node.disks; the disk must be emptied before it is used again.\n", id)
+	fmt.Fprintf(w, "Store %d is removed. If it had another path, remove that from node.disks. Erase the old disk before you reuse it.\n", id)
 	return nil
 }

@@ -4,7 +4,6 @@ package disk
 
 import (
 	"errors"
-	"fmt"
 	"log/slog"
 	"slices"
 
@@ -23,37 +22,20 @@ type Disk struct {
 	wear *wear
 }
 
-// Open opens the store in a folder, and makes one where there is none.
-func Open(c conf.Config, dir string, log *slog.Logger) (Disk, error) {
+// Open opens the store in a directory. It returns segment.ErrNoStore if there is none.
+func Open(c conf.Config, dir string, log *slog.Logger) (Disk, error) { return open(c, dir, log, false) }
+
+func open(c conf.Config, dir string, log *slog.Logger, create bool) (Disk, error) {
 	w := newWear(c.Scrub, log)
 	s, err := segment.Open(dir, segment.Options{
 		SegmentSize: int64(c.Store.SegmentSize), Reserve: uint64(c.Store.Reserve), Logger: log.With("disk", dir),
-		Damaged: w.damaged,
+		Damaged: w.damaged, MustExist: !create,
 	})
 	if err != nil {
 		return Disk{}, err
 	}
 	w.store.Store(s)
 	return Disk{Store: s, Class: ClassOf(c, dir), wear: w}, nil
-}
-
-// OpenAll opens the disks that a node has by its configuration: none if data is not among
-// its roles.
-func OpenAll(c conf.Config, log *slog.Logger) (all []Disk, err error) {
-	if !slices.Contains(c.Node.Roles, "data") {
-		return nil, nil
-	}
-	for _, dir := range c.Node.Disks {
-		if Find(all, dir) >= 0 {
-			continue
-		}
-		d, err := Open(c, dir, log)
-		if err != nil {
-			return nil, errors.Join(fmt.Errorf("disk %s: %w", dir, err), CloseAll(all))
-		}
-		all = append(all, d)
-	}
-	return all, nil
 }
 
 // Find returns which of the disks has its store in a folder, -1 if none does.

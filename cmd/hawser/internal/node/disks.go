@@ -8,10 +8,10 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/disk"
@@ -22,47 +22,31 @@ import (
 
 // disks are the node's stores, one on each disk.
 type disks struct {
+	*disk.Set
 	log    *slog.Logger
 	server *blob.Server
 	marks  blob.Marks
-	added  chan struct{} // there is one more
-
-	mu     sync.Mutex
-	closed bool
-	list   []disk.Disk
 }
 
 func openDisks(c conf.Config, log *slog.Logger) (*disks, error) {
-	list, err := disk.OpenAll(c, log)
+	set, err := disk.OpenSet(c, log)
 	if err != nil {
 		return nil, err
 	}
-	d := &disks{log: log, server: blob.NewServer(log), marks: marksOf(c), added: make(chan struct{}, 1), list: list}
+	d := &disks{log: log, server: blob.NewServer(log), marks: marksOf(c), Set: set}
 	d.server.Marks(d.marks)
 	return d, nil
 }
 
-// open opens the store in a folder, unless it is open, and takes its class from c.
-func (d *disks) open(c conf.Config, dir string) (disk.Disk, error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if i := disk.Find(d.list, dir); i >= 0 {
-		d.list[i].Class = disk.ClassOf(c, dir)
-		return d.list[i], nil
+// registered returns the stores that the cluster expects on a node.
+func registered(r registry.View, node cluster.NodeID) disk.Registered {
+	stores := disk.Registered{}
+	for _, s := range r.Stores() {
+		if s.Node == node && s.State != registry.StoreRemoved {
+			stores[hex.EncodeToString(s.UUID[:])] = s.ID
+		}
 	}
-	if d.closed {
-		return disk.Disk{}, errors.New("the node is stopping")
-	}
-	x, err := disk.Open(c, dir, d.log)
-	if err != nil {
-		return disk.Disk{}, err
-	}
-	d.list = append(d.list, x)
-	select {
-	case d.added <- struct{}{}:
-	default:
-	}
-	return x, nil
+	return stores
 }
 
 // AddDisk implements admin.Backend.
@@ -90,18 +74,21 @@ func (b *backend) AddDisk(ctx context.Context, req admin.FolderRequest) (admin.D
 			c.Node.Name, strings.Join(c.Node.Disks, ", "), req.Folder, cluster.EINVAL)
 	}
 	dir := c.Node.Disks[at]
-	if err := c.CheckFolders(); err != nil {
+	n.disks.Retain(c.Node.Disks)
+	current, err := n.member.RegistryAt(ctx)
+	if err != nil {
 		return admin.Disk{}, err
 	}
-	before := disk.Find(n.disks.all(), dir) >= 0
+	own := registered(current, cluster.NodeID(n.conf.Node.Name))
 	as := n.conf
 	as.Node.Classes = c.Node.Classes
-	d, err := n.disks.open(as, dir)
+	d, err := n.disks.Add(as, dir, req.Replaces, own)
 	if err != nil {
-		return admin.Disk{}, fmt.Errorf("disk %s: %w", dir, err)
+		return admin.Disk{}, err
 	}
+	_, before := own[d.HexUUID()]
 	if err := d.Failed(); err != nil {
-		return admin.Disk{}, fmt.Errorf("the disk in %s has failed (%w): name another folder, or restart the node with an empty disk there", dir, err)
+		return admin.Disk{}, fmt.Errorf("the disk in %s has failed (%w): name another folder, or restart the node with an empty disk there and run `hawser disk replace`", dir, err)
 	}
 	for ctx.Err() == nil { // the cluster numbers it within a heartbeat or two
 		if r, err := n.member.Registry(); err == nil {
@@ -117,21 +104,18 @@ func (b *backend) AddDisk(ctx context.Context, req admin.FolderRequest) (admin.D
 }
 
 // all returns the disks that there are now.
-func (d *disks) all() []disk.Disk {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return slices.Clone(d.list)
-}
+func (d *disks) all() []disk.Disk { return d.All() }
 
 // reports is what the node says of its stores in heartbeats.
 func (d *disks) reports() []member.StoreReport {
-	stores := d.all()
+	// An unreported store counts as down, which ends; a failed one never returns.
+	stores := slices.DeleteFunc(d.all(), disk.Disk.Rebuilding)
 	out := make([]member.StoreReport, len(stores))
 	for i, s := range stores {
-		uuid, u := s.UUID(), s.Usage()
+		u := s.Usage()
 		out[i] = member.StoreReport{
-			UUID: hex.EncodeToString(uuid[:]), Capacity: u.Capacity, Used: u.Used, Failed: s.Failed() != nil,
-			Free: u.Free, Full: d.marks.Full(u, false), Disk: s.Class,
+			UUID: s.HexUUID(), Capacity: u.Capacity, Used: u.Used, Failed: s.Failed() != nil,
+			Free: u.Free, Full: d.marks.Full(u, false), Disk: s.Class, Path: d.Path(s.HexUUID()),
 		}
 	}
 	return out
@@ -146,15 +130,33 @@ func (d *disks) follow(ctx context.Context, self cluster.NodeID, m *member.Node,
 		for _, s := range d.all() {
 			all = d.serve(s, self, m, f, begun) && all
 		}
-		if !all {
+		if !d.decide(ctx, self, m) || !all {
 			pause(ctx, 50*time.Millisecond)
 			continue
 		}
 		select {
-		case <-d.added:
+		case <-d.Changed():
 		case <-ctx.Done():
 		}
 	}
+}
+
+// decide settles whether the empty directories are new disks, and reports whether
+// that is done. It needs a quorum: the local registry may lack a recent store.
+func (d *disks) decide(ctx context.Context, self cluster.NodeID, m *member.Node) bool {
+	if len(d.Undecided()) == 0 {
+		return true
+	}
+	if !m.Member() {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	r, err := m.RegistryAt(ctx)
+	if err == nil {
+		d.Decide(registered(r, self))
+	}
+	return err == nil
 }
 
 // serve serves a store, and reports whether it is served.
@@ -192,9 +194,4 @@ func (d *disks) serve(s disk.Disk, self cluster.NodeID, m *member.Node, f *fault
 	return true
 }
 
-func (d *disks) close() error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.closed = true
-	return disk.CloseAll(d.list)
-}
+func (d *disks) close() error { return d.Close() }

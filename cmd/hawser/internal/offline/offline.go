@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"maps"
 	"os"
@@ -51,21 +50,19 @@ func Check(ctx context.Context, configs []conf.Config, req admin.CheckRequest, r
 	}
 	r := registry.View{Reader: zero.Reader()}
 	for _, c := range configs {
-		// To open an empty folder would make a store in it.
-		c.Node.Disks = slices.DeleteFunc(slices.Clone(c.Node.Disks), func(dir string) bool {
-			files, err := os.ReadDir(dir)
-			if empty := err == nil && len(files) == 0 || errors.Is(err, fs.ErrNotExist); empty {
-				report(admin.CheckEvent{Progress: fmt.Sprintf("node %s: there is no store in %s: is the disk mounted?", c.Node.Name, dir)})
-				return true
+		for _, dir := range c.Node.Disks {
+			if !slices.Contains(c.Node.Roles, "data") || disk.Find(o.disks, dir) >= 0 {
+				continue
 			}
-			return false
-		})
-		disks, err := disk.OpenAll(c, o.log)
-		if err != nil {
-			return sum, err
-		}
-		o.disks = append(o.disks, disks...)
-		for _, s := range disks {
+			s, err := disk.Open(c, dir, o.log)
+			if errors.Is(err, segment.ErrNoStore) {
+				report(admin.CheckEvent{Progress: fmt.Sprintf("node %s: there is no store in %s: is the disk mounted?", c.Node.Name, dir)})
+				continue
+			}
+			if err != nil {
+				return sum, fmt.Errorf("disk %s: %w", dir, err)
+			}
+			o.disks = append(o.disks, s)
 			if record, ok := r.StoreByUUID(s.UUID()); ok {
 				o.stores[record.ID] = s.Store
 			}

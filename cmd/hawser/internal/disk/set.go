@@ -1,0 +1,338 @@
+package disk
+
+import (
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/datastore/segment"
+)
+
+// startupWait limits how long a disk that hangs, or rebuilds its index, delays
+// the node's start. The disk continues to open in the background.
+const startupWait = 10 * time.Second
+
+var (
+	errOpening   = errors.New("it is still being opened; the log shows the progress of an index rebuild")
+	errUndecided = errors.New("it is empty; waiting for a quorum to confirm that it is a new disk")
+	errStopping  = errors.New("the node is stopping")
+)
+
+// Registered maps the hex UUIDs of the stores that the cluster expects on this
+// node to their numbers. Removed stores are not included.
+type Registered map[string]cluster.StoreID
+
+// A Set holds the disks of a running node. A disk that is missing or cannot be
+// opened is reported by Problems and does not affect the others. A Set never
+// creates a store by itself in a path that may have held one. It is safe for
+// concurrent use.
+type Set struct {
+	conf    conf.Config
+	log     *slog.Logger
+	changed chan struct{}
+	saving  sync.Mutex // orders the writes of the inventory; before mu
+
+	mu          sync.Mutex // not held during I/O, since heartbeats need it
+	closed      bool
+	open        []Disk
+	unavailable map[string]error // by absolute path
+	inventory   inventory
+}
+
+// OpenSet opens the configured disks in parallel. It fails only if a node that
+// has not joined a cluster yet cannot use any of them.
+func OpenSet(c conf.Config, log *slog.Logger) (*Set, error) {
+	s := &Set{conf: c, log: log, changed: make(chan struct{}, 1), unavailable: map[string]error{}}
+	if !slices.Contains(c.Node.Roles, "data") {
+		s.inventory = inventory{}
+		return s, nil
+	}
+	var err error
+	if s.inventory, err = readInventory(c.Node.Data); err != nil {
+		log.Warn("failed to read the disk inventory; rebuilding it", "file", inventoryFile, "err", err)
+	}
+	_, err = os.Stat(filepath.Join(c.Node.Data, "groups"))
+	fresh := errors.Is(err, fs.ErrNotExist)
+
+	results, started := make(chan error, len(c.Node.Disks)), 0
+	for i, dir := range c.Node.Disks {
+		if s.position(dir) != i {
+			continue // listed twice
+		}
+		started++
+		go func() {
+			_, err := s.openDisk(c, dir, func(path string) error {
+				switch {
+				case s.inventory[path] != "":
+					return segment.ErrNoStore
+				case !fresh:
+					return errUndecided
+				}
+				return nil
+			})
+			results <- err
+		}()
+	}
+	var failures []error
+	timeout := time.After(startupWait)
+	for range started {
+		select {
+		case err := <-results:
+			if err != nil && !errors.Is(err, segment.ErrNoStore) {
+				failures = append(failures, err)
+			}
+		case <-timeout:
+			return s, nil
+		}
+	}
+	if fresh && started > 0 && len(failures) == started {
+		return nil, fmt.Errorf("no directory in node.disks is usable: create one, and make it writable for the user that hawser runs as:\n%w", errors.Join(failures...))
+	}
+	return s, nil
+}
+
+// openDisk opens the store in dir unless it is open. If there is none, it calls
+// mayCreate with s.mu held, and creates one if that returns nil.
+func (s *Set) openDisk(c conf.Config, dir string, mayCreate func(path string) error) (Disk, error) {
+	path := absolute(dir)
+	d, err := s.claim(path)
+	if err != nil || d.Store != nil {
+		return d, err
+	}
+	d, err = Open(c, dir, s.log)
+	if errors.Is(err, segment.ErrNoStore) {
+		s.mu.Lock()
+		err = mayCreate(path)
+		s.mu.Unlock()
+		if err == nil {
+			s.log.Info("creating a store", "disk", path)
+			d, err = open(c, dir, s.log, true)
+		}
+	}
+	if err == nil {
+		if err = s.publish(path, d); err != nil {
+			err = errors.Join(err, d.Close())
+		}
+	}
+	if !errors.Is(err, errStopping) {
+		s.saveInventory()
+	}
+	if err != nil {
+		s.mu.Lock()
+		s.unavailable[path] = err
+		s.mu.Unlock()
+		if !errors.Is(err, errUndecided) {
+			s.log.Error("disk is unavailable; continuing without it (see `hawser status`)", "disk", path, "err", err)
+		}
+	}
+	select {
+	case s.changed <- struct{}{}:
+	default:
+	}
+	return d, err
+}
+
+// claim returns the open disk at path, or else reserves the path for the caller.
+func (s *Set) claim(path string) (Disk, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch i := Find(s.open, path); {
+	case s.closed:
+		return Disk{}, errStopping
+	case i >= 0:
+		return s.open[i], nil
+	case errors.Is(s.unavailable[path], errOpening):
+		return Disk{}, errOpening
+	}
+	s.unavailable[path] = errOpening
+	return Disk{}, nil
+}
+
+// publish adds an opened disk to the set.
+func (s *Set) publish(path string, d Disk) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed {
+		return errStopping
+	}
+	delete(s.unavailable, path)
+	s.inventory.record(path, d.HexUUID())
+	s.open = append(s.open, d)
+	slices.SortStableFunc(s.open, func(a, b Disk) int { return s.position(a.Dir()) - s.position(b.Dir()) })
+	return nil
+}
+
+// position returns the index of dir in node.disks. Disks added later come last.
+func (s *Set) position(dir string) int {
+	for i, configured := range s.conf.Node.Disks {
+		if absolute(configured) == absolute(dir) {
+			return i
+		}
+	}
+	return len(s.conf.Node.Disks)
+}
+
+// saveInventory only logs a failure: Decide also protects a path without a record.
+func (s *Set) saveInventory() {
+	s.saving.Lock()
+	defer s.saving.Unlock()
+	s.mu.Lock()
+	v := maps.Clone(s.inventory)
+	s.mu.Unlock()
+	if err := v.write(s.conf.Node.Data); err != nil {
+		s.log.Warn("failed to save the disk inventory", "file", inventoryFile, "err", err)
+	}
+}
+
+// missing returns the registered stores that are not open and may belong at
+// path. The caller holds mu.
+func (s *Set) missing(path string, r Registered) (ids []cluster.StoreID) {
+	if id, ok := r[s.inventory[path]]; ok {
+		return []cluster.StoreID{id}
+	}
+	for uuid, id := range r {
+		if s.inventory.pathOf(uuid) == "" {
+			ids = append(ids, id)
+		}
+	}
+	slices.Sort(ids)
+	return ids
+}
+
+// Undecided returns the empty directories that wait for Decide.
+func (s *Set) Undecided() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(s.conf.Node.Disks), func(dir string) bool {
+		return !errors.Is(s.unavailable[absolute(dir)], errUndecided)
+	})
+}
+
+// Decide creates stores in the empty directories that the inventory does not
+// list, provided that it lists every registered store. Otherwise, as on the first
+// start after an upgrade with a disk unmounted, they need Add. r must be current.
+func (s *Set) Decide(r Registered) {
+	for _, dir := range s.Undecided() {
+		_, _ = s.openDisk(s.conf, dir, func(path string) error { // Problems reports a failure
+			if len(s.missing(path, r)) == 0 {
+				return nil
+			}
+			s.inventory.record(path, unknownStore)
+			return segment.ErrNoStore
+		})
+	}
+}
+
+// Add opens or creates the store in dir at an operator's request, and takes its
+// class from c. Where a registered store is missing from dir, replaces must name
+// that store. r must be current.
+func (s *Set) Add(c conf.Config, dir string, replaces cluster.StoreID, r Registered) (Disk, error) {
+	d, err := s.openDisk(c, dir, func(path string) error {
+		if ids := s.missing(path, r); s.inventory[path] != "" && len(ids) > 0 && !slices.Contains(ids, replaces) {
+			return segment.ErrNoStore
+		}
+		return nil
+	})
+	d.Class = ClassOf(c, dir)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err != nil {
+		return Disk{}, s.explain(absolute(dir), err, r)
+	}
+	if replaces != 0 && r[d.HexUUID()] == replaces && d.Failed() == nil {
+		return Disk{}, fmt.Errorf("%s holds store %d itself, which stays in use: name the directory of the new disk: %w", dir, replaces, cluster.EINVAL)
+	}
+	s.open[Find(s.open, dir)] = d
+	return d, nil
+}
+
+// explain adds the remedy to the reason why a disk is unavailable. The caller holds mu.
+func (s *Set) explain(path string, err error, r Registered) error {
+	ids := s.missing(path, r)
+	switch {
+	case errors.Is(err, errOpening), errors.Is(err, errUndecided), errors.Is(err, errStopping):
+		return fmt.Errorf("disk %s is not in use: %w", path, err)
+	case !errors.Is(err, segment.ErrNoStore):
+		return fmt.Errorf("failed to open disk %s: %w; fix the cause, then run `hawser disk add %[1]s`", path, err)
+	case len(ids) == 0:
+		return fmt.Errorf("disk %s held a store and is now empty: check that a disk is mounted there, then run `hawser disk add %[1]s`", path)
+	}
+	what, arg := fmt.Sprintf("store %d is", ids[0]), fmt.Sprint(uint32(ids[0]))
+	if len(ids) > 1 {
+		what, arg = fmt.Sprintf("stores %d are", ids), "STORE"
+	}
+	return fmt.Errorf("disk %[1]s is empty and %[2]s missing: mount the disk and run `hawser disk add %[1]s`, or, if this is a new disk, run `hawser disk replace %[3]s %[1]s`", path, what, arg)
+}
+
+// Problems describes each disk that is unavailable.
+func (s *Set) Problems(r Registered) (problems []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, path := range slices.Sorted(maps.Keys(s.unavailable)) {
+		problems = append(problems, s.explain(path, s.unavailable[path], r).Error())
+	}
+	for _, d := range s.open {
+		if d.Rebuilding() {
+			problems = append(problems, fmt.Sprintf("disk %s is rebuilding its corrupt index and will return to service by itself", d.Dir()))
+		}
+	}
+	return problems
+}
+
+// Retain stops reporting unavailable disks that are not among dirs.
+func (s *Set) Retain(dirs []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.unavailable, func(path string, err error) bool {
+		return !errors.Is(err, errOpening) && !slices.ContainsFunc(dirs, func(dir string) bool { return absolute(dir) == path })
+	})
+}
+
+// Path returns where the store with a hex UUID was last seen on this node, or "".
+func (s *Set) Path(uuid string) string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.inventory.pathOf(uuid)
+}
+
+// All returns the open disks, in the order of the configuration.
+func (s *Set) All() []Disk {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.open)
+}
+
+// Changed signals its one receiver that All or Undecided may have changed.
+func (s *Set) Changed() <-chan struct{} { return s.changed }
+
+// Close closes the disks. It does not wait for a disk that is still opening,
+// which is closed as soon as it is open.
+func (s *Set) Close() error {
+	s.mu.Lock()
+	s.closed = true
+	s.mu.Unlock()
+	return CloseAll(s.All())
+}
+
+// HexUUID returns the store's UUID as heartbeats and status show it.
+func (d Disk) HexUUID() string {
+	uuid := d.UUID()
+	return hex.EncodeToString(uuid[:])
+}
+
+func absolute(dir string) string {
+	if path, err := filepath.Abs(dir); err == nil {
+		return path
+	}
+	return dir
+}

@@ -97,6 +97,10 @@ type CheckSummary struct {
 	Misplaced uint64 `json:"misplaced,omitempty"`
 	// Skipped are the stores that could not be looked at.
 	Skipped []cluster.StoreID `json:"skipped,omitempty"`
+	// Replicas counts the metadata replicas that were compared, over all groups.
+	Replicas int `json:"replicas,omitempty"`
+	// NotCompared names the replicas that were not compared, each with the reason.
+	NotCompared []string `json:"not_compared,omitempty"`
 }
 
 // A Backend is the node that is administered. Errors are sentences for the

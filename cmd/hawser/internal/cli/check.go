@@ -21,6 +21,7 @@ func (s *shared) check() *cobra.Command {
 		Use:   "check [CONFIG...]",
 		Short: "Verify the cluster: trees, references, replica sets, extents, copies and checksums",
 		Long: "Without --offline, asks the running server, which looks at all nodes that are up.\n" +
+			"It also compares the metadata replicas: a node that differs from the majority restarts and rebuilds its replica.\n" +
 			"With --offline, looks at the data folders of stopped nodes on this machine, each named by its configuration file.",
 	}
 	client := s.admin(cmd)
@@ -79,6 +80,12 @@ func (s *shared) checkOffline(ctx context.Context, files []string, req admin.Che
 
 func writeSummary(w io.Writer, s admin.CheckSummary) {
 	fmt.Fprintf(w, "%d volumes, %d inodes, %d blobs, %d copies looked at: %d problems\n", s.Volumes, s.Inodes, s.Blobs, s.Copies, s.Problems)
+	if s.Replicas > 0 {
+		fmt.Fprintf(w, "%d metadata replicas compared\n", s.Replicas)
+	}
+	for _, what := range s.NotCompared {
+		fmt.Fprintln(w, "NOT COMPARED:", what)
+	}
 	if s.Unused > 0 {
 		fmt.Fprintf(w, "%d copies are of blobs that no file uses; the cluster frees them in time\n", s.Unused)
 	}

@@ -21,7 +21,25 @@ func (b *backend) Check(ctx context.Context, req admin.CheckRequest, report func
 		return admin.CheckSummary{}, member.ErrNotMember
 	}
 	c := check.New(req, liveStores{b.n}, report)
+	compare := func(name string, id cluster.GroupID) (usable bool, err error) {
+		r, err := b.n.member.Replica(id)
+		if err == nil {
+			usable, err = c.Replicas(ctx, name, b.n.member.Self(), r)
+		}
+		if b.n.member.Purged(id) {
+			return false, nil
+		}
+		return usable, err
+	}
+	if usable, err := compare("group 0", cluster.ClusterGroup); !usable {
+		return c.Summary(), err
+	}
 	for _, v := range b.n.member.Volumes() {
+		if usable, err := compare("volume "+v.Name(), v.Info.ID); err != nil {
+			return c.Summary(), err
+		} else if !usable {
+			continue
+		}
 		if err := v.Sync(ctx); err != nil {
 			return c.Summary(), err
 		}

@@ -71,9 +71,9 @@ type Config struct {
 	// Fenced is called when this front-end's writer of a volume was fenced:
 	// the locks of its clients there are gone. It must not block. nil: not told.
 	Fenced func(VolumeID)
-// Level returns the cluster's feature level, which limits the commands that this
-// front-end may propose. It must not block. nil: cluster.NewestLevel.
-Level func() cluster.Level
+	// Level returns the cluster's feature level, which limits the commands that this
+	// front-end may propose. It must not block. nil: cluster.NewestLevel.
+	Level  func() cluster.Level
 	Logger *slog.Logger
 
 	CacheBytes int64 // blob cache; 0: 256 MiB
@@ -106,9 +106,9 @@ func (c Config) withDefaults() Config {
 	dur(&c.TouchEvery, 10*time.Second)
 	dur(&c.ReleaseEvery, time.Second)
 	dur(&c.Stale, 2*time.Second)
-if c.Level == nil {
-c.Level = func() cluster.Level { return cluster.NewestLevel }
-}
+	if c.Level == nil {
+		c.Level = func() cluster.Level { return cluster.NewestLevel }
+	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}

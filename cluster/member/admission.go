@@ -26,6 +26,8 @@ type request struct {
 	Release *releaseRequest `json:"release,omitempty"`
 	Expire  *expireRequest  `json:"expire,omitempty"`
 	Conns   *connsRequest   `json:"conns,omitempty"`
+	Levels  *levelRequest   `json:"levels,omitempty"`
+	Locate  *locateRequest  `json:"locate,omitempty"`
 	// Fate is for the leader of group 0.
 	Fate *fateRequest `json:"fate,omitempty"`
 	// So is Ended.
@@ -46,6 +48,10 @@ type reply struct {
 	Name     string                    `json:"name,omitempty"`
 	Peers    map[cluster.NodeID]string `json:"peers,omitempty"`
 	Level    cluster.Level             `json:"level,omitempty"`
+	Required cluster.Level             `json:"required_level,omitempty"`
+
+	Levels   *NodeLevel `json:"levels,omitempty"`
+	Location *location  `json:"location,omitempty"` // with Peers
 
 	Confirm *confirmReply `json:"confirm,omitempty"`
 	Expired bool          `json:"expired,omitempty"`
@@ -115,6 +121,7 @@ func (n *Node) Init(ctx context.Context, name string, class cluster.Class) error
 
 // Join makes this node a member of the cluster that the node at addr belongs
 // to. It may be called again, after a crash in the middle and when it is done.
+// A member whose peer address has changed uses it to find the cluster again.
 func (n *Node) Join(ctx context.Context, addr string) error {
 	n.admission.Lock()
 	defer n.admission.Unlock()
@@ -135,7 +142,7 @@ func (n *Node) Join(ctx context.Context, addr string) error {
 	id := n.id
 	n.mu.RUnlock()
 	id.Cluster, id.Recovery, id.Peers = answer.Cluster, answer.Recovery, answer.Peers
-	id.Level = answer.Level
+	id.Level, id.Required = answer.Level, answer.Required
 	if err := n.become(id); err != nil {
 		return err
 	}
@@ -150,6 +157,9 @@ func (n *Node) Join(ctx context.Context, addr string) error {
 func (n *Node) joinAgain(ctx context.Context, addr string) error {
 	if r, err := n.Registry(); err == nil {
 		if c, ok := r.Cluster(); ok {
+			if done, err := n.locator.introduce(ctx, r, addr); done || err != nil {
+				return err
+			}
 			// A node that is in another cluster, or in none, does not take in this one.
 			if _, err := n.applyFor(ctx, addr); err != nil {
 				return fmt.Errorf("this node is a member of cluster %q already, and %s can't be asked whether it is, too: %w", c.Name, addr, err)
@@ -172,15 +182,7 @@ func (n *Node) joinAgain(ctx context.Context, addr string) error {
 // become makes this node a member: on disk first, so that a crash at any step
 // leaves a node that goes on from there.
 func (n *Node) become(id identity) error {
-	if err := id.save(n.cfg.Dir); err != nil {
-		return err
-	}
-	n.mu.Lock()
-	n.id = id
-	n.mu.Unlock()
-	n.level.Store(uint32(id.Level))
-	n.cfg.Peer.SetClusterID(id.peerID())
-	return nil
+	return n.updateIdentity(func(current *identity) { *current = id })
 }
 
 // askTimeout is how long a node may take to answer a node that joins.
@@ -340,6 +342,14 @@ func (n *Node) serve(ctx context.Context, req *peer.Request) (peer.Reply, error)
 		if a.Expired, err = n.serveExpire(ctx, *q.Expire); err != nil {
 			return peer.Reply{}, err
 		}
+	case q.Levels != nil:
+		if a.Levels, err = n.Upgrade().serve(ctx, *q.Levels); err != nil {
+			return peer.Reply{}, err
+		}
+	case q.Locate != nil:
+		if a, err = n.locator.serve(ctx, *q.Locate); err != nil {
+			return peer.Reply{}, err
+		}
 	case q.Conns != nil:
 		n.conns.hear(*q.Conns)
 	case !zero.group.IsLeader():
@@ -366,7 +376,7 @@ func (n *Node) serve(ctx context.Context, req *peer.Request) (peer.Reply, error)
 			return peer.Reply{}, err
 		}
 		c, _ := r.Cluster()
-		a.Level = r.Level()
+		a.Level, a.Required = r.Level(), n.Upgrade().required()
 		n.mu.RLock()
 		a.Recovery = n.id.Recovery
 		n.mu.RUnlock()
@@ -406,6 +416,9 @@ func (n *Node) admit(ctx context.Context, b heartbeat) error {
 	}
 	if b.Knows&DeletedVolumes == 0 && everDeleted(r) {
 		return fmt.Errorf("node %q runs a version of hawser that does not know of deleted volumes, of which this cluster has some: install the others' version there: %w", b.Node, cluster.EVERSION)
+	}
+	if supported, required := max(b.Supported, cluster.Level1), max(r.Level(), n.Upgrade().required()); supported < required {
+		return fmt.Errorf("node %q supports feature level %d and the cluster requires %d; upgrade that node: %w", b.Node, supported, required, cluster.EVERSION)
 	}
 	if _, err := n.propose0(ctx, record); err != nil {
 		return err
@@ -480,7 +493,7 @@ func (n *Node) beat() heartbeat {
 	b := heartbeat{
 		Node: n.cfg.Self, Process: n.process, Incarnation: incarnation, PeerAddr: n.cfg.PeerAddr, NFSAddr: n.cfg.NFSAddr,
 		Roles: n.cfg.Roles, Rack: n.cfg.Rack, Stores: n.cfg.Stores(), Applied: map[cluster.GroupID]uint64{},
-		FrontEnd: n.hooks.frontEnd(), Busy: n.cfg.Busy != nil && n.cfg.Busy(), Knows: allFeatures,
+		FrontEnd: n.hooks.frontEnd(), Busy: n.cfg.Busy != nil && n.cfg.Busy(), Knows: allFeatures, Supported: cluster.NewestLevel,
 	}
 	if zero, err := n.group0(); err == nil && n.replicas.promotable(zero.group) {
 		b.Applied[cluster.ClusterGroup] = zero.group.Applied()

@@ -36,7 +36,7 @@ func (n *Node) openGroup(id cluster.GroupID, core fsm.Core, founders []group.Mem
 	}
 	cfg.OpenMachine = func(onCorrupt func(error)) (*fsm.Machine, error) {
 		return fsm.Open(fsm.Options{
-			Dir: filepath.Join(dir, "state"), Core: core, Logger: log, OnCorrupt: onCorrupt,
+			Dir: filepath.Join(dir, "state"), Core: core, Logger: log, OnCorrupt: onCorrupt, OnUnknown: exitOnUnknown(log),
 			Cache: n.replicas.cache, MemTableBytes: memTableBytes(n.cfg.CacheBytes, id, volumes),
 		})
 	}

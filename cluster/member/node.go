@@ -83,6 +83,7 @@ type Node struct {
 	wake   chan struct{} // the duties have something to do
 
 	admission sync.Mutex // one Init or Join at a time
+	saving    sync.Mutex // one updateIdentity at a time
 
 	process string // names this one
 
@@ -110,6 +111,7 @@ type Node struct {
 	hooks     hooks
 	conns     connTable
 	releasing releasing
+	locator   locator
 	outdated  outdated
 	records   volumeRecords
 	replicas  replicas
@@ -151,6 +153,7 @@ func Start(cfg Config) (*Node, error) {
 		replicas: replicas{ledger: ledger, cache: fsm.NewCache(cfg.CacheBytes), failed: map[cluster.VolumeID]string{}},
 	}
 	n.level.Store(uint32(id.Level))
+	n.locator = locator{n: n, moved: map[cluster.NodeID]announced{}}
 	n.conns.wake = make(chan struct{}, 1)
 	n.monitor = newMonitor(n)
 	n.hooks.tell = make(chanMutex, 1)
@@ -158,6 +161,7 @@ func Start(cfg Config) (*Node, error) {
 	n.confirmed.begin(n.valid.start)
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.outdated.left = make(chan struct{})
+	cfg.Peer.RequireLevel(id.required())
 	cfg.Peer.SetClusterID(id.peerID())
 	cfg.Peer.OnRecovered(n.heardOfRecovery)
 	cfg.Peer.Handle(peer.ServiceMember, n.serve)
@@ -173,6 +177,8 @@ func Start(cfg Config) (*Node, error) {
 	n.wg.Go(n.identities)
 	n.wg.Go(n.keeper)
 	n.wg.Go(n.tellConns)
+	n.wg.Go(n.locator.run)
+	n.wg.Go(n.Upgrade().follow)
 	return n, nil
 }
 
@@ -263,6 +269,9 @@ func (n *Node) poke() {
 func (n *Node) resolve(id cluster.NodeID) (string, bool) {
 	if id == n.cfg.Self {
 		return n.cfg.PeerAddr, true
+	}
+	if addr, ok := n.locator.lookup(id); ok {
+		return addr, true
 	}
 	n.mu.RLock()
 	zero, addr := n.zero, n.id.Peers[id]

@@ -32,23 +32,75 @@ type identity struct {
 	Recovery string `json:"recovery,omitempty"`
 	// Founder says that this node bootstraps group 0.
 	Founder bool `json:"founder,omitempty"`
-	// Peers are addresses to reach other nodes by until group 0 is here.
+	// Peers are addresses to reach other nodes by until group 0 is here, and when its
+	// records are outdated. The map is replaced, never changed.
 	Peers map[cluster.NodeID]string `json:"peers,omitempty"`
-// Level is the highest feature level that the cluster is known to have reached.
-Level cluster.Level `json:"level,omitempty"`
+	// Level is the highest feature level that the cluster is known to have reached.
+	Level cluster.Level `json:"level,omitempty"`
+	// Required is the level that an upgrade is raising the cluster to.
+	Required cluster.Level `json:"required_level,omitempty"`
 }
 
 // The formats of node.json: the second has Recovery, which programs that know
 // only the first must not leave out. The third keeps out programs that know no
 // feature levels.
 const (
-	identityPlain  = 1
+	identityPlain     = 1
 	identityRecovered = 2
-identityFormat = 3
+	identityFormat    = 3
 )
 
 // peerID is the cluster's id as nodes tell it each other when they connect.
 func (id *identity) peerID() string { return id.Cluster + id.Recovery }
+
+// required returns the feature level that this node's program and peers must support.
+func (id *identity) required() cluster.Level { return max(id.Level, id.Required, cluster.Level1) }
+
+// supported returns EVERSION (wrapped) if the data directory needs a newer program.
+func (id *identity) supported(dir string) error {
+	if id.Format > identityFormat {
+		return fmt.Errorf("%s has format %d, and this program knows up to %d: use a newer hawser: %w",
+			filepath.Join(dir, "node.json"), id.Format, identityFormat, cluster.EVERSION)
+	}
+	if id.required() > cluster.NewestLevel {
+		return fmt.Errorf("%s requires feature level %d, and this program supports up to %d: use a newer hawser: %w",
+			dir, id.required(), cluster.NewestLevel, cluster.EVERSION)
+	}
+	return nil
+}
+
+// CheckLevel returns EVERSION (wrapped) if a data directory needs a newer program. It
+// accepts a missing or damaged node.json, so that data can still be exported.
+func CheckLevel(dir string) error {
+	var id identity
+	if text, err := os.ReadFile(filepath.Join(dir, "node.json")); err == nil && json.Unmarshal(text, &id) == nil {
+		return id.supported(dir)
+	}
+	return nil
+}
+
+// updateIdentity changes the node's identity, on disk first.
+func (n *Node) updateIdentity(change func(*identity)) error {
+	n.saving.Lock()
+	defer n.saving.Unlock()
+	n.mu.RLock()
+	id := n.id
+	n.mu.RUnlock()
+	change(&id)
+	if err := id.supported(n.cfg.Dir); err != nil {
+		return err
+	}
+	if err := id.save(n.cfg.Dir); err != nil {
+		return err
+	}
+	n.cfg.Peer.RequireLevel(id.required())
+	n.cfg.Peer.SetClusterID(id.peerID())
+	n.level.Store(uint32(id.Level))
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.id = id
+	return nil
+}
 
 // loadIdentity reads the node's identity in dir, or makes a new one.
 func loadIdentity(dir string, self cluster.NodeID) (identity, error) {
@@ -65,8 +117,8 @@ func loadIdentity(dir string, self cluster.NodeID) (identity, error) {
 	if err := json.Unmarshal(text, &id); err != nil {
 		return identity{}, fmt.Errorf("%s is damaged (%w): restore it from a backup, or empty the data folder and join the cluster under a new name", file, err)
 	}
-	if id.Format > identityFormat {
-		return identity{}, fmt.Errorf("%s has format %d, and this program knows up to %d: use a newer hawser", file, id.Format, identityFormat)
+	if err := id.supported(dir); err != nil {
+		return identity{}, err
 	}
 	if id.Node != self {
 		return identity{}, fmt.Errorf("%s belongs to node %q, and this node is called %q: a node keeps its name; set node.name, or use another data folder", dir, id.Node, self)
@@ -78,16 +130,19 @@ func loadIdentity(dir string, self cluster.NodeID) (identity, error) {
 func (id *identity) save(dir string) error {
 	id.Format = identityPlain
 	if id.Recovery != "" {
-id.Format = identityRecovered
-}
-if id.Level > cluster.Level1 {
-id.Format = identityFormat
+		id.Format = identityRecovered
+	}
+	if id.required() > cluster.Level1 {
+		id.Format = identityFormat
 	}
 	text, err := json.MarshalIndent(id, "", "  ")
 	if err != nil {
 		return err
 	}
-	return renameio.WriteFile(filepath.Join(dir, "node.json"), append(text, '\n'), 0o600)
+	if err := renameio.WriteFile(filepath.Join(dir, "node.json"), append(text, '\n'), 0o600); err != nil {
+		return err
+	}
+	return syncDir(dir)
 }
 
 // newUUID returns 128 random bits in hexadecimal.

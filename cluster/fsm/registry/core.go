@@ -52,11 +52,11 @@ var newCommand = map[fsm.Kind]func() command{
 func (core) Apply(tx *fsm.Tx, _ uint64, env *fsm.Envelope, body []byte) []byte {
 	create := newCommand[env.Kind]
 	if create == nil {
-		return tx.Result(cluster.EINVAL)
+		return tx.UnknownKind()
 	}
 	c := create()
 	d := codec.NewDec(body)
-	if c.decode(&d); d.Done() != nil {
+	if c.decode(&d); !tx.Decoded(&d) {
 		return tx.Result(cluster.EINVAL)
 	}
 	h, there := loadHead(tx)

@@ -27,7 +27,7 @@ func appendFlags(dst []byte, first, second bool) []byte {
 func decodeFlags(d *codec.Dec) (first, second bool) {
 	b := d.Uint8()
 	if b > 3 {
-		d.Fail()
+		d.FailUnknown()
 	}
 	return b&1 != 0, b&2 != 0
 }
@@ -159,7 +159,7 @@ func (c *Clone) decode(d *codec.Dec) {
 		c.Base = d.Uvarint()
 	}
 	if flags&^(cloneKillPriv|cloneBase|cloneKillSetGID) != 0 {
-		d.Fail()
+		d.FailUnknown()
 	}
 }
 

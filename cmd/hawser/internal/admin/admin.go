@@ -125,4 +125,5 @@ type Backend interface {
 	Repairing
 	Converting
 	Deleting
+	Upgrading
 }

@@ -27,6 +27,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 type fake struct {
 	Repairing
 	Converting
+	Upgrading
 	asked string
 	err   error // of every call
 	check func(ctx context.Context, report func(CheckEvent)) (CheckSummary, error)

@@ -151,6 +151,7 @@ func routes(b Backend) http.Handler {
 	repairRoutes(mux, b)
 	convertRoutes(mux, b)
 	deleteRoutes(mux, b)
+	upgradeRoutes(mux, b)
 	// Profiles, for `go tool pprof` and curl on the socket.
 	mux.HandleFunc("GET /debug/pprof/", pprof.Index)
 	mux.HandleFunc("GET /debug/pprof/profile", pprof.Profile)

@@ -35,6 +35,9 @@ func (s *shared) cluster() *cobra.Command {
 	classFlags(initCmd, &init.Class)
 	cmd.AddCommand(initCmd, &cobra.Command{
 		Use: "join ADDRESS", Short: "Make this node a member of the cluster that the node at ADDRESS (HOST:PORT) belongs to", Args: cobra.ExactArgs(1),
+		Long: "Join the cluster of the node at ADDRESS (HOST:PORT).\n\n" +
+			"After all nodes have changed their peer addresses, run it on every node but one, with the\n" +
+			"new address of that one. The nodes keep their data and resume when they have a quorum.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return with(cmd.Context(), limit, client, func(ctx context.Context, c *admin.Client) error {
 				if err := c.Join(ctx, admin.JoinRequest{Address: args[0]}); err != nil {

@@ -81,6 +81,9 @@ func Start(c conf.Config, version string, beside *sentinel.Sentinel, log *slog.L
 	if n.lock, err = folder.Lock(c.Node.Data); err != nil {
 		return nil, err
 	}
+	if err := member.CheckLevel(c.Node.Data); err != nil { // before the stores are touched
+		return nil, err
+	}
 	if n.disks, err = openDisks(c, log); err != nil {
 		return nil, err
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/group"
+	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/folder"
 	"github.com/hawserfs/hawser/datastore/segment"
 )
@@ -55,6 +56,9 @@ func Export(ctx context.Context, req ExportRequest, report, progress func(string
 			return sum, err
 		}
 		defer lock.Close()
+		if err := member.CheckLevel(dir); err != nil {
+			return sum, err
+		}
 	}
 	if err := os.MkdirAll(req.To, 0o700); err != nil {
 		return sum, err
@@ -171,7 +175,7 @@ func (o *opened) salvaged(ctx context.Context, data []string, id cluster.GroupID
 		applied, _ := m.Applied()
 		err = group.ReadLog(c.dir, c.kind, applied+1, func(entries []cluster.Entry) error {
 			m.Apply(entries)
-			return ctx.Err()
+			return errors.Join(m.Err(), ctx.Err())
 		})
 		if ctx.Err() != nil {
 			return nil, ctx.Err()

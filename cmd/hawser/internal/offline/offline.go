@@ -17,6 +17,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/group"
+	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/check"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/disk"
@@ -35,6 +36,9 @@ func Check(ctx context.Context, configs []conf.Config, req admin.CheckRequest, r
 			return sum, fmt.Errorf("node %s: %w", c.Node.Name, err)
 		}
 		defer lock.Close()
+		if err := member.CheckLevel(c.Node.Data); err != nil {
+			return sum, err
+		}
 	}
 	scratch := filepath.Join(configs[0].Node.Data, "check.tmp")
 	// One of an earlier check that was killed may be there.
@@ -122,7 +126,7 @@ func (o *opened) latest(ctx context.Context, configs []conf.Config, id cluster.G
 	applied, _ := m.Applied()
 	return m, group.ReadLog(dir, kind, applied+1, func(entries []cluster.Entry) error {
 		m.Apply(entries)
-		return ctx.Err()
+		return errors.Join(m.Err(), ctx.Err())
 	})
 }
 
@@ -136,7 +140,7 @@ func (o *opened) copyState(from, to string, core func() fsm.Core) (*fsm.Machine,
 	if err = errors.Join(err, original.Close()); err != nil {
 		return nil, err
 	}
-	m, err := fsm.Open(fsm.Options{Dir: to, Core: core(), Logger: o.log})
+	m, err := fsm.Open(fsm.Options{Dir: to, Core: core(), Logger: o.log, OnUnknown: func(error) {}}) // callers check Err
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,260 @@
+package member
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+)
+
+// A locator finds nodes whose peer address has changed. It needs no quorum, since
+// group 0 may have none until the nodes find each other.
+//
+// A node announces its address to all others while it has no leader or group 0
+// records another address. Receivers prefer the announced address to the recorded
+// one. Raft then reconnects, and the node's heartbeats update the record.
+type locator struct {
+	n *Node
+
+	mu    sync.Mutex
+	moved map[cluster.NodeID]announced // addresses that group 0 does not have yet
+}
+
+type announced struct {
+	addr string
+	at   time.Time
+}
+
+// A location is a node's own statement of its address. The first release ignores it.
+type location struct {
+	Cluster     string         `json:"cluster"`
+	Node        cluster.NodeID `json:"node"`
+	Incarnation string         `json:"incarnation"`
+	Process     string         `json:"process"`
+	Addr        string         `json:"addr"`
+}
+
+// A locateRequest asks for the receiver's location and the addresses that it uses.
+type locateRequest struct {
+	From *location `json:"from,omitempty"`
+}
+
+const (
+	announceEvery   = time.Second
+	announceTimeout = 3 * time.Second
+	// oldAddressTimeout bounds the check that a node has left its previous address.
+	oldAddressTimeout = time.Second
+	// announcedFor is how long an announcement overrides a working group 0.
+	announcedFor    = 15 * time.Second
+	locateWarnEvery = 30 * time.Second
+)
+
+// lookup returns a node's announced address.
+func (l *locator) lookup(id cluster.NodeID) (string, bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	a, ok := l.moved[id]
+	return a.addr, ok
+}
+
+func (l *locator) self() *location {
+	n := l.n
+	n.mu.RLock()
+	defer n.mu.RUnlock()
+	return &location{Cluster: n.id.peerID(), Node: n.cfg.Self, Incarnation: n.id.Incarnation, Process: n.process, Addr: n.cfg.PeerAddr}
+}
+
+// saved returns the addresses in node.json. The caller must not change the map.
+func (l *locator) saved() map[cluster.NodeID]string {
+	l.n.mu.RLock()
+	defer l.n.mu.RUnlock()
+	return l.n.id.Peers
+}
+
+// previous returns this node's address in group 0, and whether that is outdated.
+func (l *locator) previous(r registry.View) (addr string, moved bool) {
+	node, ok := r.Node(l.n.cfg.Self)
+	return node.PeerAddr, ok && node.State != registry.NodeRemoved && node.PeerAddr != l.n.cfg.PeerAddr
+}
+
+func (l *locator) run() {
+	n := l.n
+	var moving, failing bool
+	var warned time.Time
+	for wait := time.Duration(0); sleep(n.ctx, wait); wait = announceEvery {
+		zero, err := n.group0()
+		if err != nil {
+			continue
+		}
+		r := registry.View{Reader: zero.machine.Reader()}
+		old, moved := l.previous(r)
+		switch {
+		case moved && !moving:
+			n.log.Info("peer address changed; announcing it to the cluster", "old", old, "new", n.cfg.PeerAddr)
+			warned = time.Now().Add(announceTimeout - locateWarnEvery)
+		case moving && !moved:
+			n.log.Info("rejoined the cluster at the new peer address", "addr", n.cfg.PeerAddr)
+		}
+		moving = moved
+		_, led := zero.group.Leader()
+		if moved || !led {
+			if err := l.announce(r); moved && time.Since(warned) >= locateWarnEvery && n.ctx.Err() == nil {
+				warned = time.Now()
+				n.log.Warn("the cluster has not recorded the new peer address; a quorum must be able to reach it. "+
+					"If the other nodes moved too, run `hawser cluster join ADDRESS` here with the new address of one of them",
+					"addr", n.cfg.PeerAddr, "err", err)
+			}
+		}
+		if err = l.save(r, led); err != nil && !failing {
+			n.log.Warn("failed to save the peer addresses; will retry", "err", err)
+		}
+		failing = err != nil
+	}
+}
+
+// addresses returns the address in use for each member.
+func (l *locator) addresses(r registry.View) map[cluster.NodeID]string {
+	addrs := map[cluster.NodeID]string{}
+	for _, node := range currentNodes(r) {
+		addrs[node.ID], _ = l.n.resolve(node.ID)
+	}
+	return addrs
+}
+
+// save keeps the addresses in node.json current. Without a leader, group 0's
+// records may be older than that file, and only fill its gaps.
+func (l *locator) save(r registry.View, led bool) error {
+	peers := map[cluster.NodeID]string{}
+	maps.Copy(peers, l.saved())
+	for _, node := range r.Nodes() {
+		if node.State == registry.NodeRemoved {
+			delete(peers, node.ID)
+		} else if led || peers[node.ID] == "" {
+			peers[node.ID] = node.PeerAddr
+		}
+	}
+	l.mu.Lock()
+	for id, a := range l.moved {
+		if led && (a.addr == peers[id] || time.Since(a.at) > announcedFor) {
+			delete(l.moved, id)
+		} else {
+			peers[id] = a.addr
+		}
+	}
+	l.mu.Unlock()
+	if maps.Equal(peers, l.saved()) {
+		return nil
+	}
+	return l.n.updateIdentity(func(id *identity) { id.Peers = peers })
+}
+
+// announce exchanges locations with every known address, and then with the
+// addresses that those nodes use.
+func (l *locator) announce(r registry.View) error {
+	var faults []error
+	tried := map[string]bool{l.n.cfg.PeerAddr: true}
+	lists := []map[cluster.NodeID]string{l.addresses(r), l.saved()}
+	for range 2 {
+		var addrs []string
+		for _, list := range lists {
+			for id, addr := range list {
+				if id != l.n.cfg.Self && !tried[addr] {
+					tried[addr], addrs = true, append(addrs, addr)
+				}
+			}
+		}
+		slices.Sort(addrs)
+		lists = make([]map[cluster.NodeID]string, len(addrs))
+		errs := make([]error, len(addrs))
+		var wg sync.WaitGroup
+		for i, addr := range addrs {
+			wg.Go(func() {
+				ctx, cancel := context.WithTimeout(l.n.ctx, announceTimeout)
+				defer cancel()
+				lists[i], errs[i] = l.exchange(ctx, r, addr)
+			})
+		}
+		wg.Wait()
+		faults = append(faults, errs...)
+	}
+	return errors.Join(faults...)
+}
+
+// exchange trades locations with the node at addr, and returns the addresses that it uses.
+func (l *locator) exchange(ctx context.Context, r registry.View, addr string) (map[cluster.NodeID]string, error) {
+	a, err := l.n.ask(ctx, addr, request{Locate: &locateRequest{From: l.self()}})
+	if err != nil {
+		return nil, err
+	}
+	if a.Location == nil {
+		return nil, fmt.Errorf("the node at %s runs a release that ignores address changes: %w", addr, cluster.EVERSION)
+	}
+	return a.Peers, l.accept(ctx, r, a.Location)
+}
+
+func (l *locator) serve(ctx context.Context, q locateRequest) (reply, error) {
+	r, err := l.n.Registry()
+	if err == nil && q.From != nil {
+		err = l.accept(ctx, r, q.From)
+	}
+	if err != nil {
+		return reply{}, err
+	}
+	return reply{Location: l.self(), Peers: l.addresses(r)}, nil
+}
+
+// accept starts using a member's announced address.
+func (l *locator) accept(ctx context.Context, r registry.View, from *location) error {
+	n := l.n
+	node, recorded := r.Node(from.Node)
+	old, known := n.resolve(from.Node)
+	incarnation, err := parseUUID(from.Incarnation)
+	switch {
+	case err != nil || from.Addr == "" || len(from.Addr) > registry.MaxAddr:
+		return fmt.Errorf("malformed address announcement from node %q: %w", from.Node, cluster.EINVAL)
+	case !known || from.Cluster != l.self().Cluster || recorded && (node.State == registry.NodeRemoved || node.Incarnation != incarnation):
+		return fmt.Errorf("node %s does not know node %q at %s as a member: %w", n.cfg.Self, from.Node, from.Addr, cluster.EPERM)
+	}
+	if old != from.Addr {
+		// A copy of a running node must not replace it: the copy lacks log entries
+		// that the original has acknowledged.
+		probe, cancel := context.WithTimeout(ctx, oldAddressTimeout)
+		a, _ := n.ask(probe, old, request{Locate: &locateRequest{}})
+		cancel()
+		if at := a.Location; at != nil && at.Node == from.Node && at.Process != from.Process {
+			return fmt.Errorf("node %s is still running at %s; stop the copy at %s: %w", from.Node, old, from.Addr, cluster.EEXIST)
+		}
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		n.log.Info("node announced a new peer address", "peer", from.Node, "old", old, "new", from.Addr)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if from.Addr == node.PeerAddr {
+		delete(l.moved, from.Node)
+	} else {
+		l.moved[from.Node] = announced{from.Addr, time.Now()}
+	}
+	return nil
+}
+
+// introduce connects this member to the one at addr. It reports whether this node
+// has moved and addr now knows: Join then does not wait for a quorum, which may
+// need other nodes to be introduced first.
+func (l *locator) introduce(ctx context.Context, r registry.View, addr string) (done bool, err error) {
+	_, moved := l.previous(r)
+	switch _, err := l.exchange(ctx, r, addr); {
+	case errors.Is(err, cluster.EEXIST):
+		return false, err
+	case err != nil:
+		return false, nil // the ordinary join that follows gives the reason
+	}
+	return moved, l.save(r, false)
+}

@@ -1,0 +1,91 @@
+package member
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/tools/loopback"
+)
+
+// restartAt stops the nodes and starts them at the given addresses, or at new ones.
+func restartAt(t *testing.T, nodes []*testNode, addrs ...string) {
+	t.Helper()
+	var names []cluster.NodeID
+	for _, n := range nodes {
+		names, addrs = append(names, n.Self()), append(addrs, loopback.Any())
+		n.stop(t)
+	}
+	for i, n := range nodes {
+		nodes[i] = startNode(t, names[i], n.dir, addrs[i])
+	}
+}
+
+func awaitRejoined(t *testing.T, nodes []*testNode) {
+	t.Helper()
+	for _, n := range nodes {
+		eventually(t, string(n.Self())+" has recorded every address", func() bool {
+			r, err := n.Registry()
+			if err != nil {
+				return false
+			}
+			for _, other := range nodes {
+				if record, _ := r.Node(other.Self()); record.PeerAddr != other.addr {
+					return false
+				}
+			}
+			return true
+		})
+		if err := n.Ready(within(t, time.Minute)); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestPeerAddressChanges(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		nodes := clusterAtLevel(t, 3, 0)
+		t.Log("one node")
+		restartAt(t, nodes[2:])
+		awaitRejoined(t, nodes)
+		t.Log("a majority")
+		restartAt(t, nodes[:2])
+		awaitRejoined(t, nodes)
+		t.Log("the nodes take each other's addresses")
+		restartAt(t, nodes, nodes[1].addr, nodes[2].addr, nodes[0].addr)
+		awaitRejoined(t, nodes)
+
+		r, _ := nodes[0].Registry()
+		for want, change := range map[cluster.Errno]func(*location){
+			cluster.EEXIST: func(l *location) { l.Process = "a copy of the running node" },
+			cluster.EPERM:  func(l *location) { l.Incarnation = newUUID() },
+			cluster.EINVAL: func(l *location) { l.Addr = "" },
+		} {
+			from := nodes[1].locator.self()
+			from.Addr = loopback.Any()
+			change(from)
+			err := nodes[0].locator.accept(within(t, time.Minute), r, from)
+			if addr, _ := nodes[0].resolve("n2"); !errors.Is(err, want) || addr != nodes[1].addr {
+				t.Errorf("got %v and address %s, want %v and %s", err, addr, want, nodes[1].addr)
+			}
+		}
+	})
+}
+
+// With five nodes, the first join gives no quorum, and must survive a restart.
+func TestRenumberCluster(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		nodes := clusterAtLevel(t, 5, 0)
+		restartAt(t, nodes)
+		for i := 1; i < len(nodes); i++ {
+			if err := nodes[i].Join(within(t, time.Minute), nodes[0].addr); err != nil {
+				t.Fatal(err)
+			}
+			if i == 1 {
+				restartAt(t, nodes[:2], nodes[0].addr, nodes[1].addr)
+			}
+		}
+		awaitRejoined(t, nodes)
+	})
+}

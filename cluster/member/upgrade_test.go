@@ -1,0 +1,157 @@
+package member
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/tools/loopback"
+)
+
+// clusterAtLevel starts a cluster and waits until all its nodes vote in every group.
+func clusterAtLevel(t *testing.T, size int, level cluster.Level) (nodes []*testNode) {
+	t.Helper()
+	for i := range size {
+		n := startNode(t, cluster.NodeID(fmt.Sprint("n", i+1)), t.TempDir(), loopback.Any())
+		var err error
+		if nodes = append(nodes, n); i == 0 {
+			n.cfg.InitialLevel = level
+			err = n.Init(within(t, time.Minute), "test", cluster.Class{Copies: 3})
+		} else {
+			err = n.Join(within(t, time.Minute), nodes[0].addr)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	eventually(t, "all nodes vote", func() bool {
+		votes := 0
+		for _, n := range nodes {
+			for _, g := range n.Status().Groups {
+				for _, m := range g.Members {
+					if m.Voter {
+						votes++
+					}
+				}
+			}
+		}
+		return votes == 2*size*size
+	})
+	return nodes
+}
+
+// wantLevel checks the level in use, and whether the first release would accept node.json.
+func wantLevel(t *testing.T, level cluster.Level, rollback bool, nodes ...*testNode) {
+	t.Helper()
+	for _, n := range nodes {
+		id, err := loadIdentity(n.dir, n.Self())
+		if err != nil || n.Level() != level || (id.Format <= 2) != rollback {
+			t.Fatalf("%s: got level %d, format %d, %v; want level %d, rollback %v", n.Self(), n.Level(), id.Format, err, level, rollback)
+		}
+	}
+}
+
+// interceptLevels lets hook answer a node's level requests with an empty reply or an error.
+func interceptLevels(n *testNode, hook func(levelRequest) (handled bool, err error)) {
+	serve := n.serve
+	n.endpoint.Handle(peer.ServiceMember, func(ctx context.Context, req *peer.Request) (peer.Reply, error) {
+		var q request
+		if json.Unmarshal(req.Body, &q) == nil && q.Levels != nil {
+			if handled, err := hook(*q.Levels); handled {
+				return peer.Reply{Body: [][]byte{[]byte("{}")}}, err
+			}
+		}
+		return serve(ctx, req)
+	})
+}
+
+func TestUpgradeFinish(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		nodes := clusterAtLevel(t, 3, cluster.Level1)
+		ctx, u := within(t, time.Hour), nodes[1].Upgrade()
+
+		nodes[2].stop(t)
+		_, err := u.Finish(ctx)
+		fails(t, "a node is down", err, "node n3 is unavailable")
+		nodes[2] = startNode(t, "n3", nodes[2].dir, nodes[2].addr)
+		eventually(t, "n3 answers", func() bool { s, _ := u.Status(ctx); return len(s.Blockers) == 0 })
+		interceptLevels(nodes[2], func(levelRequest) (bool, error) { return true, nil })
+		_, err = u.Finish(ctx)
+		fails(t, "a node is old", err, "node n3 supports only feature level 1")
+		wantLevel(t, cluster.Level1, true, nodes...)
+
+		interceptLevels(nodes[2], func(q levelRequest) (bool, error) { return q.Require != 0, cluster.ENOSPC })
+		_, err = u.Finish(ctx)
+		fails(t, "a node cannot write", err, "upgrade interrupted")
+		wantLevel(t, cluster.Level1, false, nodes[:2]...)
+		if s, err := u.Status(ctx); err != nil || !s.Finishing || s.Level != cluster.Level1 {
+			t.Fatalf("got %+v, %v; want finishing at level 1", s, err)
+		}
+		late := startNode(t, "n4", t.TempDir(), loopback.Any())
+		if err := late.Join(ctx, nodes[0].addr); err != nil {
+			t.Fatal(err)
+		}
+		wantLevel(t, cluster.Level1, false, late)
+
+		interceptLevels(nodes[2], func(q levelRequest) (bool, error) { return q.Sync, cluster.EAGAIN })
+		for range 2 {
+			if s, err := u.Finish(ctx); err != nil || s.Finishing || s.Level != cluster.NewestLevel {
+				t.Fatalf("got %+v, %v; want the newest level", s, err)
+			}
+		}
+		eventually(t, "n3 adopts the level by itself", func() bool { return nodes[2].Level() == cluster.NewestLevel })
+		nodes[2].stop(t)
+		nodes[2] = startNode(t, "n3", nodes[2].dir, nodes[2].addr)
+		wantLevel(t, cluster.NewestLevel, false, append(nodes, late)...)
+	})
+}
+
+func TestLevelOfNewCluster(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		n := clusterAtLevel(t, 1, 0)[0]
+		wantLevel(t, cluster.NewestLevel, false, n)
+		old := heartbeat{Node: "old", Incarnation: newUUID(), PeerAddr: loopback.Any(), Roles: registry.AllRoles}
+		if err := n.admit(within(t, time.Minute), old); !errors.Is(err, cluster.EVERSION) {
+			t.Errorf("admitting the first release: got %v, want EVERSION", err)
+		}
+	})
+}
+
+func TestLevelSurvivesRecovery(t *testing.T) {
+	for _, c := range []struct{ group, node cluster.Level }{{1, 1}, {2, 2}, {1, 2}} {
+		simulate(t, func(t *testing.T) {
+			n := clusterAtLevel(t, 1, c.group)[0]
+			err := n.updateIdentity(func(id *identity) { id.Level = c.node })
+			n.stop(t)
+			if err := errors.Join(err, (&Recoverer{Self: "n1", Dir: n.dir, Now: time.Now}).Run()); err != nil {
+				t.Fatal(err)
+			}
+			n = startNode(t, "n1", n.dir, n.addr)
+			wantLevel(t, c.node, c.node == cluster.Level1, n)
+			if r, err := n.Registry(); err != nil || r.Level() != c.node {
+				t.Errorf("%+v: group 0 has another level (%v)", c, err)
+			}
+		})
+	}
+}
+
+func TestLevelOfNewerRelease(t *testing.T) {
+	for _, field := range []string{"level", "required_level"} {
+		dir := t.TempDir()
+		text := fmt.Appendf(nil, `{"format": 3, "node": "n1", %q: %d}`, field, cluster.NewestLevel+1)
+		if err := os.WriteFile(filepath.Join(dir, "node.json"), text, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := Start(Config{Self: "n1", Dir: dir}); !errors.Is(err, cluster.EVERSION) || !errors.Is(CheckLevel(dir), cluster.EVERSION) {
+			t.Errorf("%s: got %v and %v, want EVERSION", field, err, CheckLevel(dir))
+		}
+	}
+}

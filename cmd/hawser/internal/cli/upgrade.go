@@ -1,0 +1,76 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+)
+
+func (s *shared) upgrade() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "upgrade", Short: "Show and raise the cluster's feature level",
+		Long: "The feature level decides which commands and storage formats the cluster uses. To upgrade,\n" +
+			"restart one node at a time with the new release, then run `hawser upgrade finish`.\n" +
+			"Until then, every node can be rolled back to the previous release.",
+	}
+	client := s.admin(cmd)
+	limit := time.Minute
+	cmd.PersistentFlags().DurationVar(&limit, "timeout", limit, "how long to wait")
+	run := func(call func(*admin.Client, context.Context) (member.UpgradeStatus, error)) func(*cobra.Command, []string) error {
+		return func(cmd *cobra.Command, _ []string) error {
+			return with(cmd.Context(), limit, client, func(ctx context.Context, c *admin.Client) error {
+				status, err := call(c, ctx)
+				if err != nil {
+					return err
+				}
+				return s.print(cmd.OutOrStdout(), status, func(w io.Writer) { printUpgrade(w, status) })
+			})
+		}
+	}
+	cmd.AddCommand(s.outputFlag(&cobra.Command{
+		Use: "status", Short: "Show the feature level of the cluster and of each node", Args: cobra.NoArgs,
+		Example: "  hawser upgrade status -o json",
+		RunE:    run((*admin.Client).UpgradeStatus),
+	}), s.outputFlag(&cobra.Command{
+		Use: "finish", Short: "Raise the cluster to the newest feature level; this cannot be undone", Args: cobra.NoArgs,
+		Long: "Raise the cluster to the newest feature level. Every node must be up and run the new release.\n" +
+			"Afterwards, older releases can neither start on a node's data nor connect to the cluster.\n" +
+			"If the command is interrupted, run it again on any node.",
+		Example: "  hawser upgrade finish",
+		RunE:    run((*admin.Client).FinishUpgrade),
+	}))
+	return cmd
+}
+
+func printUpgrade(w io.Writer, s member.UpgradeStatus) {
+	fmt.Fprintf(w, "Cluster feature level: %d (this node supports %d)\n\n", s.Level, s.Target)
+	t := newTable(w)
+	fmt.Fprintln(t, "NODE\tUSES\tSUPPORTS\t")
+	for _, n := range s.Nodes {
+		if n.Error != "" {
+			fmt.Fprintf(t, "%s\t?\t?\t%s\n", n.Node, n.Error)
+		} else {
+			fmt.Fprintf(t, "%s\t%d\t%d\t\n", n.Node, n.Level, n.Supported)
+		}
+	}
+	t.flush()
+	switch {
+	case s.Finishing:
+		fmt.Fprintln(w, "\nThe upgrade is partly finished and cannot be rolled back. Run `hawser upgrade finish` again.")
+	case s.Level >= s.Target:
+		fmt.Fprintf(w, "\nNo upgrade is pending. Releases that do not support level %d are refused.\n", s.Level)
+	case len(s.Blockers) == 0:
+		fmt.Fprintf(w, "\nAll nodes support level %d. Run `hawser upgrade finish` to enable it; until then you can roll back.\n", s.Target)
+	default:
+		fmt.Fprintln(w, "\nThe upgrade cannot be finished yet:")
+	}
+	for _, reason := range s.Blockers {
+		fmt.Fprintln(w, " ", reason)
+	}
+}

@@ -1,0 +1,146 @@
+package systest
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/hawserfs/hawser/internal/testtier"
+)
+
+// firstRelease is the commit of the release with feature level 1.
+const firstRelease = "74141295ad98524e9a09b0a98e0c1467268c3826"
+
+// buildFirstRelease builds that release from the repository's history.
+func buildFirstRelease(t *testing.T) string {
+	t.Helper()
+	dir := t.TempDir()
+	if out, err := exec.Command("git", "-C", "../..", "archive", "-o", filepath.Join(dir, "source.tar"), firstRelease).CombinedOutput(); err != nil {
+		testtier.Missing(t, fmt.Sprintf("commit %s in the git history (%v: %s)", firstRelease, err, out))
+	}
+	build := exec.Command("sh", "-c", "tar xf source.tar && go build -buildvcs=false -o hawser ./cmd/hawser")
+	build.Dir = dir
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("building the first release: %v\n%s", err, out)
+	}
+	return filepath.Join(dir, "hawser")
+}
+
+// install stops node i and replaces its binary.
+func (c *testCluster) install(i int, binary string) {
+	c.t.Helper()
+	c.stop(i)
+	if err := errors.Join(os.Remove(c.path(i, "hawser")), os.Symlink(binary, c.path(i, "hawser"))); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// roll restarts the nodes with a binary, one at a time.
+func (c *testCluster) roll(binary string, nodes ...int) {
+	c.t.Helper()
+	for _, i := range nodes {
+		c.install(i, binary)
+		c.start(i)
+		c.waitHealthy(testtier.Guard)
+	}
+}
+
+// wantRefusal runs a command on node i that must fail with the message.
+func (c *testCluster) wantRefusal(i int, message string, args ...string) {
+	c.t.Helper()
+	out, err := c.admin(i, args...)
+	if err == nil || !strings.Contains(out, message) {
+		c.t.Fatalf("hawser %v: got %v, %q; want a failure with %q", args, err, out, message)
+	}
+	c.t.Log(out)
+}
+
+func (c *testCluster) wantFeatureLevel(i, want int) {
+	c.t.Helper()
+	var got struct{ Level int }
+	if out := c.must(i, "upgrade", "status", "-o", "json"); json.Unmarshal([]byte(out), &got) != nil || got.Level != want {
+		c.t.Fatalf("node %d: got %s, want level %d", i, out, want)
+	}
+}
+
+// TestRollingUpgrade upgrades a cluster of the first release, rolls it back,
+// upgrades it again and finishes, while clients of two nodes keep working.
+func TestRollingUpgrade(t *testing.T) {
+	testtier.FullOnly(t)
+	old := buildFirstRelease(t)
+	c := startCluster(t, 3, 2, func(dir string) {
+		if err := os.Symlink(old, filepath.Join(dir, "hawser")); err != nil {
+			t.Fatal(err)
+		}
+	})
+	c.must(1, "address", "add", floating(0)+"/24")
+	c.server(floating(0))
+	_, work := c.workProgram()
+	const ledger, mixed = "/mnt/nfs/main/ledger", "/mnt/nfs/main/mixed"
+	a, b := c.client(1, "512M"), c.client(2, "512M")
+	a.run(testtier.Guard, c.mountCommand(2, "vers=4.2")+"; mkdir "+ledger+" "+mixed)
+	b.run(testtier.Guard, fmt.Sprintf("mount -t nfs4 -o vers=4.2 %s:/ /mnt/nfs; %s prepare /mnt/nfs/main 100", floating(0), work))
+	finishLedger := a.keepWorking(work + " ledger " + ledger + " 0 1")
+	finishMixed := b.keepWorking(work + " survive " + mixed + " 0")
+
+	c.roll(hawser, 1, 2)
+	c.wantRefusal(1, "node n3 supports only feature level 1", "upgrade", "finish")
+	c.roll(hawser, 3)
+	c.must(1, "volume", "create", "second")
+	c.wantFeatureLevel(3, 1)
+	c.roll(old, 3, 2, 1)
+	c.roll(hawser, 1, 2, 3)
+	t.Log(c.must(2, "upgrade", "status"))
+	identity := c.path(3, "data/node.json")
+	before, err := os.ReadFile(identity)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Log(c.must(2, "upgrade", "finish"))
+	c.roll(hawser, 1)
+	c.wantFeatureLevel(1, 2)
+
+	written, err := finishLedger()
+	if _, other := finishMixed(); err != nil || other != nil {
+		t.Fatalf("a client saw an error: %v", errors.Join(err, other))
+	}
+	b.run(testtier.Guard, "umount /mnt/nfs")
+	c.auditOn(a, written, ledger, work, 3)
+	t.Log(c.must(1, "check"))
+	for i := 1; i <= 3; i++ {
+		c.wantFeatureLevel(i, 2)
+	}
+
+	t.Log("the first release cannot start on an upgraded data directory")
+	c.install(3, old)
+	c.wantRefusal(3, "use a newer hawser", "server")
+
+	t.Log("it cannot connect as a member that missed the upgrade")
+	if err := os.WriteFile(identity, before, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	c.start(3)
+	c.wantRefusal(3, "upgrade the older node", "cluster", "join", c.lab.HostAddr(1)+":7420")
+	c.wait(testtier.Guard, "node 1 to refuse to connect to node 3", func() error {
+		if out := c.must(1, "upgrade", "status"); !strings.Contains(out, "node n3 supports feature level 1") {
+			return errors.New(out)
+		}
+		return nil
+	})
+
+	t.Log("it cannot join")
+	c.kill(3)
+	if err := os.RemoveAll(c.path(3, "data")); err != nil {
+		t.Fatal(err)
+	}
+	c.start(3)
+	c.wantRefusal(3, "upgrade the older node", "cluster", "join", c.lab.HostAddr(1)+":7420")
+
+	c.killAll(1, 2, 3)
+	c.must(1, "check", "--offline")
+}

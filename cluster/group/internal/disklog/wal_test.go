@@ -1,6 +1,7 @@
 package disklog
 
 import (
+	"bytes"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 	wal "github.com/hashicorp/raft-wal"
 	"github.com/hashicorp/raft-wal/metadb"
+	"golang.org/x/sys/unix"
 )
 
 // TestUpgradeAndRollback changes between raft-wal and WAL after each step of the
@@ -75,6 +77,36 @@ func TestMissingSegment(t *testing.T) {
 		t.Fatalf("got %v and term %d, want ErrCorrupt and term 2", err, w.LastTerm())
 	}
 	must(t, errors.Join(w.DeleteRange(1, 3), appending(1, 1, 2).run(w)))
+}
+
+// TestFailedWriteLeavesNoTrace: the last sync of a write fails although its data
+// has reached the file. The next append must undo that write.
+func TestFailedWriteLeavesNoTrace(t *testing.T) {
+	for syncs, failing := range map[int]step{1: appending(2, 5, 1), 2: deleting(1, 1)} {
+		dir := memoryDir(t)
+		before := write(t, openWAL, dir, appending(1, 1, 1))
+		s, err := openWAL(dir)
+		must(t, err)
+		intercept(t, func(c call) unix.Errno {
+			if c.name == "sync" {
+				if syncs--; syncs == 0 {
+					return unix.EIO
+				}
+			}
+			return 0
+		}, func() { err = failing.run(s) })
+		if !errors.Is(err, unix.EIO) {
+			t.Fatalf("got %v, want EIO", err)
+		}
+		next := appending(2, 2, 2)
+		must(t, errors.Join(next.run(s), s.Close()))
+		for name, data := range readImage(t, dir) {
+			if bytes.Contains(data, entry{5, 1}.log().Data) {
+				t.Errorf("%s keeps an entry of the failed append", name)
+			}
+		}
+		must(t, checkRestart(openWAL, dir, next.effect(before)))
+	}
 }
 
 // TestGoldenSideFiles pins the formats of the files that raft-wal does not have.

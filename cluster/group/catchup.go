@@ -134,7 +134,7 @@ func (s *logStore) repair(cfg *Config, applied uint64) (*disklog.Loss, error) {
 		}
 		voters := slices.DeleteFunc(c.members, func(m Member) bool { return !m.Voter })
 		if len(voters) == 1 && voters[0].ID == cfg.Self {
-			return nil, fmt.Errorf("%w; no other voter has entries %d to %d: restore %s from a backup, or run `hawser recover` to continue without them",
+			return nil, fmt.Errorf("%w; no other voter has entries %d to %d: restore %s from a backup, or run `hawser cluster recover` to continue without them",
 				c.lost, max(from, applied+1), c.last, cfg.Dir)
 		}
 		err = s.discardFrom(cfg.Dir, from, c.lost.Error())
@@ -157,7 +157,7 @@ func (g *Group) catchUp() {
 		g.cfg.Logger.Info("the Raft log is empty; this node does not vote until it has caught up from a leader", "reason", loss.Reason)
 	} else {
 		g.cfg.Logger.Warn("Raft log entries were lost; this node does not vote until it has caught up from a leader. "+
-			"If the other voters can never form a quorum, run `hawser recover`", "reason", loss.Reason)
+			"If the other voters can never form a quorum, run `hawser cluster recover`", "reason", loss.Reason)
 	}
 	for attempt := 0; !g.caughtUp(loss) || disklog.ClearLoss(logDir(g.cfg.Dir)) != nil; attempt++ {
 		if g.pause(g.ctx, g.lead.Load(), attempt) != nil {

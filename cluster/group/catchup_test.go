@@ -177,7 +177,7 @@ func TestOnlyVoterWithCorruptLog(t *testing.T) {
 			t.Fatalf("salvaged up to %q at %d of %d: %v", salvaged.Command, salvaged.Index, last, err)
 		}
 		for range 2 {
-			if err := c.tryStart(n); !errors.Is(err, errLogCorrupt) || !strings.Contains(err.Error(), "hawser recover") {
+			if err := c.tryStart(n); !errors.Is(err, errLogCorrupt) || !strings.Contains(err.Error(), "hawser cluster recover") {
 				t.Fatalf("start: %v", err)
 			}
 		}

@@ -41,6 +41,7 @@ type Alert struct{ Name, Expr, For, Summary string }
 var Alerts = []Alert{
 	{"HawserNodeSilent", `up{job="hawser"} == 0`, "1m", "A node does not answer: docs/recovery.md, a node died"},
 	{"HawserNodeDown", "min by (node) (hawser_cluster_node_up) == 0", "1m", "The cluster counts a node as down"},
+	{"HawserNodeSick", "max by (node, reason) (hawser_cluster_node_sick) == 1", "0m", "A node cannot append, apply or serve: hawser status names the cause"},
 	{"HawserAddressUnserved", "min by (identity, address) (hawser_cluster_identity_served{address!=\"\"}) == 0", "30s", "Nobody serves a floating address"},
 	{"HawserNoLeader", "max by (group) (hawser_raft_leader_known) == 0", "30s", "A Raft group has no leader: a majority of its voters must be up"},
 	{"HawserDataUnreadable", "max by (volume) (hawser_volume_replica_sets{health=\"lost\"}) > 0", "1m", "All stores of some data are down"},

@@ -11,6 +11,7 @@ var (
 // Of the cluster, as this node sees it.
 var (
 	NodeUp          = gauge("hawser_cluster_node_up", "1 if the node is up.", "node")
+	NodeSick        = gauge("hawser_cluster_node_sick", "1 if the node cannot append, apply or serve. The reason is no_space, quota, io_error, read_only, hang or other; empty for a healthy node.", "node", "reason")
 	NodeDraining    = gauge("hawser_cluster_node_draining", "1 if the node is drained.", "node")
 	IdentityServed  = gauge("hawser_cluster_identity_served", "1 if the identity, a floating address or a node's own addresses, is served by some node.", "identity", "address", "node")
 	IdentityClients = gauge("hawser_cluster_identity_clients", "Client records of the identity.", "identity", "address", "node")

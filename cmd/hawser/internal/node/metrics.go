@@ -51,6 +51,7 @@ func (n *Node) fillCluster(s metrics.Sink) {
 	for _, x := range st.Cluster.Nodes {
 		if x.State != "removed" {
 			s.Flag(metrics.NodeUp, x.State == "up", string(x.ID))
+			s.Flag(metrics.NodeSick, x.Sick != "", string(x.ID), metrics.SickReason(x.Sick))
 			s.Flag(metrics.NodeDraining, x.Draining, string(x.ID))
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"regexp"
 	"strconv"
+	"syscall"
 	"testing"
 	"time"
 
@@ -98,6 +99,10 @@ func TestMetrics(t *testing.T) {
 			}
 		}
 	})
+	n.member.Faults().Set("test", syscall.EDQUOT)
+	if got := value(scrape(), `hawser_cluster_node_sick{node="n1",reason="quota"}`); got != 1 {
+		t.Errorf("hawser_cluster_node_sick is %v, want 1", got)
+	}
 	problems, err := testutil.GatherAndLint(metrics.Registry(n.fillMetrics))
 	for _, p := range problems {
 		t.Errorf("%s: %s", p.Metric, p.Text)

@@ -10,6 +10,7 @@ import (
 	"reflect"
 	"regexp"
 	"strings"
+	"syscall"
 
 	"github.com/spf13/viper"
 	"go.yaml.in/yaml/v3"
@@ -315,7 +316,9 @@ func (c *Config) check(where func(path string) string) (faults []error) {
 func (c *Config) CheckFolders() error {
 	var faults []error
 	for _, dir := range append([]string{c.Node.Data}, c.Node.Disks...) {
-		if err := tryFolder(dir); err != nil {
+		if err := tryFolder(dir); errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+			faults = append(faults, fmt.Errorf("directory %s is full (%w): free some space or raise the quota", dir, err))
+		} else if err != nil {
 			faults = append(faults, fmt.Errorf("folder %s can't be written (%w): make it, or give it to the user that hawser runs as", dir, err))
 		}
 	}

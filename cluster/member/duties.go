@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/hex"
+	"maps"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -173,6 +174,9 @@ func (n *Node) reconcile(g *group.Group, r registry.View) {
 	n.mu.RLock()
 	t := n.table
 	n.mu.RUnlock()
+	// A sick node must not become a voter.
+	t.Up = maps.Clone(t.Up)
+	maps.DeleteFunc(t.Up, func(id cluster.NodeID, _ bool) bool { return n.monitor.cause(id) != "" })
 	step := planMembers(r.Nodes(), members, t, g.ID(), g.Applied())
 	if step.what == "" {
 		return

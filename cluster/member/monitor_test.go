@@ -12,6 +12,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/tools/loopback"
 )
 
 // A fakeDisk answers a test node's probes.
@@ -108,6 +109,8 @@ func TestSickNodeStepsAside(t *testing.T) {
 				eventually(t, "no problem is left", func() bool { return len(n.Status().Problems) == 0 && n.Valid() })
 			}
 			eventually(t, "the address can move back", func() bool { return other.Handover(t.Context(), id, sick.Self()) == nil })
+			leader0(t, nodes).zero.group.StepAside(sick.Self())
+			eventually(t, "the node can lead again", func() bool { return leader0(t, nodes) == sick })
 		}))
 	}
 }
@@ -143,6 +146,25 @@ func TestStepAsideWithoutTransfer(t *testing.T) {
 		old := leader0(t, nodes)
 		old.zero.group.StepAside("unknown")
 		eventually(t, "another node leads", func() bool { return leader0(t, nodes) != old })
+	})
+}
+
+func TestSickNodeIsNotPromoted(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		nodes := joined(t, 2)
+		nodes[1].disk.fail(syscall.EIO)
+		eventually(t, "n2 is sick", func() bool { return allReport(nodes, "n2", syscall.EIO.Error()) })
+		if err := startNode(t, "n3", t.TempDir(), loopback.Any()).Join(t.Context(), nodes[0].addr); err != nil {
+			t.Fatal(err)
+		}
+		votes := func() bool {
+			return slices.ContainsFunc(nodes[0].Status().Groups[0].Members, func(m MemberStatus) bool { return m.Node == "n2" && m.Voter })
+		}
+		if time.Sleep(5 * time.Second); votes() {
+			t.Error("the sick node became a voter")
+		}
+		nodes[1].disk.repair()
+		eventually(t, "n2 votes", votes)
 	})
 }
 

@@ -75,33 +75,33 @@ func (m *mount) peek(f File) (Attr, bool) {
 	return a, ok && a.Gen == f.Gen
 }
 
-// inode returns the attributes of f as r must see them, as they are stored:
-// those of a relaxed file may be a little old. ESTALE if it is gone.
+// inode returns the stored attributes of f, with every change that completed before r
+// began, in both consistency classes. It fails with ESTALE if f is gone.
 func (m *mount) inode(r *Request, f File) (Attr, error) {
+	if err := m.strict(r); err != nil {
+		return Attr{}, err
+	}
 	a, ok := m.peek(f)
-	// What is not here may have been made a moment ago.
-	wait := m.strict
-	if ok && a.Class.Consistency == cluster.Relaxed {
-		wait = m.relaxed
-	}
-	if g := r.on(m.ID); g.here && (g.strict || ok && a.Class.Consistency == cluster.Relaxed && !r.fresh) {
-		wait = nil
-	}
-	if wait != nil {
-		if err := wait(r); err != nil {
-			return Attr{}, err
-		}
-		if a, ok = m.peek(f); !ok {
-			if err := m.strict(r); err != nil {
-				return Attr{}, err
-			}
-			a, ok = m.peek(f)
-		}
-	}
 	if !ok || a.Nlink == 0 && !m.open(&a) {
 		return Attr{}, cluster.ESTALE
 	}
 	return a, nil
+}
+
+// inodeForRead is inode for reading the data of an open file. For a relaxed file the
+// result may lag by up to Config.Stale, so it must not be returned to a client.
+func (m *mount) inodeForRead(r *Request, f File) (Attr, error) {
+	if !r.on(m.ID).strict {
+		if a, ok := m.peek(f); ok && a.Class.Consistency == cluster.Relaxed {
+			if err := m.relaxed(r); err != nil {
+				return Attr{}, err
+			}
+			if a, ok = m.peek(f); ok && (a.Nlink > 0 || m.open(&a)) {
+				return a, nil
+			}
+		}
+	}
+	return m.inode(r, f)
 }
 
 // open reports whether a file without a name is there for its clients still: it

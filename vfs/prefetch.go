@@ -8,7 +8,7 @@ func (s *System) Prefetch(r *Request, f File, off, n uint64) error {
 	if err != nil || s.cfg.ReadAhead < 0 {
 		return err
 	}
-	a, err := m.inode(r, f)
+	a, err := m.inodeForRead(r, f)
 	if err != nil {
 		return err
 	}

@@ -114,7 +114,7 @@ func (m *mount) read(r *Request, rd *reading, f File, off uint64, n int) (Data, 
 		rd.over, heldEnd = h.snapshot(rd.over, off, end)
 		m.held.put(h)
 	}
-	a, err := m.inode(r, f)
+	a, err := m.inodeForRead(r, f)
 	if err != nil {
 		return Data{}, err
 	}

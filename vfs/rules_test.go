@@ -571,12 +571,12 @@ func TestOldMap(t *testing.T) {
 	}
 }
 
-// TestRounds: a request pays for one agreement, a relaxed one for none.
+// TestRounds: a request that looks up a name takes one read index, in both classes.
 func TestRounds(t *testing.T) {
 	for name, c := range map[string]struct {
 		class cluster.Class
 		want  int64
-	}{"strict": {strict, 1}, "relaxed": {relaxed, 0}} {
+	}{"strict": {strict, 1}, "relaxed": {relaxed, 1}} {
 		t.Run(name, func(t *testing.T) {
 			e := newEnv(t, c.class, func(c *vfs.Config) { c.Stale = time.Hour })
 			f := e.create("f")

@@ -53,14 +53,7 @@ func (m *mount) lookup(r *Request, dir Ino, name string) (File, Attr, error) {
 	for range lookups {
 		e, ok := m.View.Lookup(dir, name)
 		if !ok {
-			// That there is no such name is said only when it is certain: a
-			// relaxed read may be too old to know a new one.
-			if err := m.strict(r); err != nil {
-				return File{}, Attr{}, err
-			}
-			if e, ok = m.View.Lookup(dir, name); !ok {
-				return File{}, Attr{}, cluster.ENOENT
-			}
+			return File{}, Attr{}, cluster.ENOENT
 		}
 		f := File{Volume: m.ID, Ino: e.Ino, Gen: e.Gen}
 		a, err := m.shown(r, f)

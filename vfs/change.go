@@ -116,6 +116,9 @@ func (s *System) Remove(r *Request, dir File, name string) (ChangeInfo, error) {
 		return ChangeInfo{}, err
 	}
 	res, err := volume.DecodeRemoveResult(body)
+	if err == nil && res.Attr.Nlink == 0 {
+		r.SetUnlinked(c.m.file(&res.Attr))
+	}
 	return showInfo(res.Dir), err
 }
 

@@ -8,6 +8,8 @@ type Request struct {
 	cred  Cred
 	fresh bool // nothing older than the request may be read
 
+	unlinked File
+
 	origin Origin
 	replay bool
 	op     uint16
@@ -38,10 +40,16 @@ func (r *Request) Context() context.Context { return r.ctx }
 // Cred returns who asks.
 func (r *Request) Cred() *Cred { return &r.cred }
 
-// Fresh says that what r reads from now on must not be older than r, also in
-// relaxed directories: what was committed before is seen. For opening files
-// (close-to-open consistency).
+// Fresh makes r's later reads of file data see everything that was committed before r
+// began, also in relaxed directories. Names and attributes are always read that way.
 func (r *Request) Fresh() { r.fresh = true }
+
+// SetUnlinked is for implementations of FS.Remove, which call it with the file that lost
+// its last name.
+func (r *Request) SetUnlinked(f File) { r.unlinked = f }
+
+// Unlinked returns the latest file whose last name r removed with FS.Remove, if any.
+func (r *Request) Unlinked() (File, bool) { return r.unlinked, r.unlinked != File{} }
 
 // Reset makes r a new request, keeping its memory.
 func (r *Request) Reset(ctx context.Context, cred Cred) {

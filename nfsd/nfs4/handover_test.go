@@ -103,9 +103,11 @@ func TestOpensHandedOver(t *testing.T) {
 					s.t.Errorf("CLOSE: %v", st)
 				}
 			}},
-			{"opened again and closed", func(s *sess, _ *rig, o opened) {
-				again := s.mustOpen(o.fh, openHow{owner: "reader", access: proto.ShareAccessRead, claim: proto.ClaimFH})
-				if st, _ := s.one(o.fh, proto.OpClose, closeOp(again.sid)); st != proto.OK {
+			{"refused a new open and closed", func(s *sess, _ *rig, o opened) {
+				if _, st := s.tryOpen(o.fh, openHow{owner: "reader", access: proto.ShareAccessRead, claim: proto.ClaimFH}); st != proto.ErrStale {
+					s.t.Errorf("OPEN: got %v, want STALE", st)
+				}
+				if st, _ := s.one(o.fh, proto.OpClose, closeOp(o.sid)); st != proto.OK {
 					s.t.Errorf("CLOSE: %v", st)
 				}
 			}},

@@ -102,27 +102,22 @@ func (c *compound) open() proto.Status {
 	if a.claim == proto.ClaimPrevious && !c.p.state.MayReclaim(c.client, c.p.cfg.Now()) {
 		return proto.ErrNoGrace
 	}
-	c.req.Fresh() // who opens a file sees what was there when another closed it
-	file, attr, change, set, st := c.find(&a)
+	found, sid, st := c.findAndHold(&a)
 	if st != proto.OK {
 		return st
 	}
-	sid, st := c.hold(&a, file)
-	if st != proto.OK {
-		return st
-	}
-	c.reopened(file)
-	c.setCurAttr(file, &attr)
+	c.reopened(found.file)
+	c.setCurAttr(found.file, &found.attr)
 	c.setStateid(sid)
 	sid.Encode(c.e)
-	c.changeInfo(change)
+	c.changeInfo(found.change)
 	flags := uint32(proto.OpenResultLocktypePosix | proto.OpenResultPreserveUnlinked)
 	if c.mayNotify() {
 		flags |= proto.OpenResultMayNotifyLock
 	}
 	c.e.Uint32(flags)
-	encodeBitmap(c.e, set)
-	c.delegate(&a, file, &attr)
+	encodeBitmap(c.e, found.set)
+	c.delegate(&a, found.file, &found.attr)
 	return proto.OK
 }
 
@@ -551,6 +546,14 @@ func (c *compound) close() proto.Status {
 	switch {
 	case st == proto.OK && ch.Outdated:
 	case st == proto.OK:
+		// Other nodes must see a closed file's data even if the client sent no COMMIT.
+		// Every open for writing is recorded. A permanent failure does not keep the
+		// file open: the write verifier reports the loss.
+		if len(ch.Drop) > 0 {
+			if _, err := c.fs.Commit(&c.req, c.cur); err != nil && status(err) == proto.ErrDelay {
+				return proto.ErrDelay
+			}
+		}
 		if st := c.apply(&ch); st != proto.OK {
 			return st
 		}

@@ -33,6 +33,8 @@ type Open struct {
 	inherits bool
 	// given: an OPEN here was answered with this name, so that those before are older.
 	given bool
+	// unlinkedByClient: the open's own client removed the file's last name. Under client.mu.
+	unlinkedByClient bool
 
 	next, prev *Open // of the same file, under the shard's lock
 }

@@ -320,6 +320,9 @@ func (fs *FS) remove(r *vfs.Request, dir vfs.File, name string) (vfs.ChangeInfo,
 	fs.change++
 	fs.leave(d, name, n)
 	fs.unlinked(v, n)
+	if n.attr.Nlink == 0 {
+		r.SetUnlinked(v.file(n))
+	}
 	return vfs.ChangeInfo{Before: before, After: d.attr.Change}, nil
 }
 

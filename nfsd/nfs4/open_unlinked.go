@@ -1,0 +1,56 @@
+package nfs4
+
+import (
+	"github.com/hawserfs/hawser/nfsd/proto"
+	"github.com/hawserfs/hawser/nfsd/state"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+// openAttempts limits the lookups of an OPEN whose file keeps being replaced.
+const openAttempts = 8
+
+// findAndHold resolves the file of an OPEN and opens it. It looks the name up again if
+// the file was replaced between the two steps.
+func (c *compound) findAndHold(a *openArgs) (o foundFile, sid state.Stateid, st proto.Status) {
+	for range openAttempts {
+		o.file, o.attr, o.change, o.set, st = c.find(a)
+		switch {
+		case st != proto.OK:
+		case a.claim == proto.ClaimFH && o.attr.Nlink == 0:
+			sid, st = c.holdUnlinked(a, o.file)
+		default:
+			sid, st = c.hold(a, o.file)
+		}
+		if st != proto.ErrStale || a.claim != proto.ClaimNull || a.create {
+			break
+		}
+	}
+	return o, sid, st
+}
+
+// A foundFile is the file that an OPEN has found or created.
+type foundFile struct {
+	file   vfs.File
+	attr   vfs.Attr
+	change vfs.ChangeInfo // of its directory
+	set    bitmap         // attributes set at creation
+}
+
+// holdUnlinked answers an OPEN by handle of a file that has no name left.
+//
+// Linux opens a cached name by handle without revalidating it, and looks it up again
+// only if that fails. So the answer is STALE even while other opens keep the file alive.
+// There are two exceptions. The client that removed the last name has no such cache
+// entry: it is reopening a descriptor through /proc/self/fd. And a retransmitted OPEN
+// that took effect before a failover keeps its result.
+func (c *compound) holdUnlinked(a *openArgs, f vfs.File) (state.Stateid, proto.Status) {
+	m := c.p.state
+	if m.UnlinkedBy(c.client, f) {
+		defer m.MarkUnlinkedBy(c.client, f) // the new open, too
+		return c.hold(a, f)
+	}
+	if c.replay && c.isRecorded(f, m.NewOther(c.client, state.KindOpen, a.access, a.owner, f, c.newSalt())) {
+		return c.hold(a, f)
+	}
+	return state.Stateid{}, proto.ErrStale
+}

@@ -1,0 +1,105 @@
+package nfs4
+
+import (
+	"sync/atomic"
+	"testing"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/nfsd/proto"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+// A replaced file cannot be opened by its handle, whichever client keeps it alive.
+func TestOpenReplacedFileByHandle(t *testing.T) {
+	r := newRig(t, nil)
+	writer, reader, idle := r.newSession("writer"), r.newSession("reader"), r.newSession("idle")
+	root := writer.root()
+	writer.mustOpen(root, openHow{create: true, name: "f"})
+	old := reader.mustOpen(root, openHow{name: "f", access: proto.ShareAccessRead})
+	writer.mustOpen(root, openHow{create: true, name: "new"})
+	writer.do(putfh(root), simple(proto.OpSavefh), named(proto.OpRename, "new", "f")).is(proto.OK)
+	for name, s := range map[string]*sess{"reader": reader, "idle": idle} {
+		for _, access := range []uint32{proto.ShareAccessRead, proto.ShareAccessWrite} {
+			if _, st := s.tryOpen(old.fh, openHow{claim: proto.ClaimFH, access: access}); st != proto.ErrStale {
+				t.Errorf("%s client, access %d: got %v, want STALE", name, access, st)
+			}
+		}
+	}
+	reader.do(putfh(old.fh), readOp(old.sid, 0, 1)).is(proto.OK)
+}
+
+// Only the client that removed an open file may reopen it, as through /proc/self/fd.
+func TestReopenRemovedFile(t *testing.T) {
+	r := newRig(t, nil)
+	remover, other := r.newSession("remover"), r.newSession("other")
+	root := remover.root()
+	o := remover.mustOpen(root, openHow{create: true, name: "f"})
+	other.mustOpen(root, openHow{name: "f"})
+	remover.do(putfh(root), named(proto.OpRemove, "f")).is(proto.OK)
+	for _, owner := range []string{"second", "third"} {
+		next := remover.mustOpen(o.fh, openHow{claim: proto.ClaimFH, owner: owner})
+		remover.do(putfh(o.fh), closeOp(o.sid)).is(proto.OK)
+		o = next
+	}
+	remover.do(putfh(o.fh), closeOp(o.sid)).is(proto.OK)
+	for name, s := range map[string]*sess{"remover after its last close": remover, "other client": other} {
+		if _, st := s.tryOpen(o.fh, openHow{claim: proto.ClaimFH}); st != proto.ErrStale {
+			t.Errorf("%s: got %v, want STALE", name, st)
+		}
+	}
+}
+
+// An OPEN that was recorded before a failover still succeeds when it is retransmitted:
+// otherwise its record would keep the file alive, and the client would never close it.
+func TestOpenByHandleReplayedAfterRemove(t *testing.T) {
+	w := newWorld(t)
+	s, remover := w.r.newSession("a"), w.r.newSession("b")
+	root := s.root()
+	o := remover.mustOpen(root, openHow{create: true, name: "f"})
+	open := openOp(s.clientID, openHow{owner: "o", access: proto.ShareAccessWrite, claim: proto.ClaimFH})
+	s.lost(putfh(o.fh), open)
+	remover.do(putfh(root), named(proto.OpRemove, "f")).is(proto.OK)
+	w.takeover(s)
+	s.again(putfh(o.fh), open).is(proto.OK)
+	s.slot++ // the first request on any slot might be a retransmission
+	s.do(putfh(o.fh), open).is(proto.ErrStale)
+}
+
+// publishFS counts commits, and can fail one Open as if the file had just been replaced.
+type publishFS struct {
+	vfs.FS
+	replaced atomic.Bool
+	commits  atomic.Int64
+}
+
+func (f *publishFS) Open(r *vfs.Request, file vfs.File) error {
+	if f.replaced.Swap(false) {
+		return cluster.ESTALE
+	}
+	return f.FS.Open(r, file)
+}
+
+func (f *publishFS) Commit(r *vfs.Request, file vfs.File) (vfs.Verifier, error) {
+	f.commits.Add(1)
+	return f.FS.Commit(r, file)
+}
+
+func TestOpenByNameRacesWithRename(t *testing.T) {
+	fs := &publishFS{}
+	s := newRig(t, func(c *Config) { fs.FS, c.FS = c.FS, fs }).newSession("a")
+	s.mustOpen(s.root(), openHow{create: true, name: "f"})
+	fs.replaced.Store(true)
+	s.mustOpen(s.root(), openHow{name: "f"})
+}
+
+func TestCloseCommitsUnstableWrites(t *testing.T) {
+	fs := &publishFS{}
+	s := newRig(t, func(c *Config) { fs.FS, c.FS = c.FS, fs }).newSession("a")
+	o := s.mustOpen(s.root(), openHow{create: true, name: "f"})
+	s.do(putfh(o.fh), writeOp(o.sid, 0, proto.Unstable, []byte("x")), closeOp(o.sid)).is(proto.OK)
+	o = s.mustOpen(s.root(), openHow{name: "f", access: proto.ShareAccessRead})
+	s.do(putfh(o.fh), closeOp(o.sid)).is(proto.OK)
+	if got := fs.commits.Load(); got != 1 {
+		t.Errorf("got %d commits, want 1 for the writer and none for the reader", got)
+	}
+}

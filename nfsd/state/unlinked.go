@@ -1,0 +1,35 @@
+package state
+
+import (
+	"slices"
+
+	"github.com/hawserfs/hawser/vfs"
+)
+
+// MarkUnlinkedBy notes on c's opens of f that c itself removed the last name of f.
+// The mark does not survive a failover.
+func (m *Manager) MarkUnlinkedBy(c *Client, f vfs.File) {
+	opens := m.clientOpens(c, f)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, o := range opens {
+		o.unlinkedByClient = true
+	}
+}
+
+// UnlinkedBy reports whether c has an open of f that MarkUnlinkedBy has marked.
+func (m *Manager) UnlinkedBy(c *Client, f vfs.File) bool {
+	opens := m.clientOpens(c, f)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.ContainsFunc(opens, func(o *Open) bool { return o.unlinkedByClient })
+}
+
+func (m *Manager) clientOpens(c *Client, f vfs.File) (opens []*Open) {
+	m.shares.each(f, func(o *Open) {
+		if o.client == c {
+			opens = append(opens, o)
+		}
+	})
+	return opens
+}

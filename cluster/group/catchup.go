@@ -134,8 +134,8 @@ func (s *logStore) repair(cfg *Config, applied uint64) (*disklog.Loss, error) {
 		}
 		voters := slices.DeleteFunc(c.members, func(m Member) bool { return !m.Voter })
 		if len(voters) == 1 && voters[0].ID == cfg.Self {
-			return nil, fmt.Errorf("%w; no other voter has entries %d to %d: restore %s from a backup, or run `hawser cluster recover` to continue without them",
-				c.lost, max(from, applied+1), c.last, cfg.Dir)
+			return nil, fmt.Errorf("%w; no other voter has entries %d to %d: restore node.data and the disks from a backup, or run `hawser cluster recover` to continue without them",
+				c.lost, max(from, applied+1), c.last)
 		}
 		err = s.discardFrom(cfg.Dir, from, c.lost.Error())
 	} else if c.intact < c.last {
@@ -153,7 +153,7 @@ func (g *Group) catchUp() {
 	if loss == nil {
 		return
 	}
-	if loss.Index == 0 {
+	if loss.Index == 0 && g.raft.LastIndex() == 0 {
 		g.cfg.Logger.Info("the Raft log is empty; this node does not vote until it has caught up from a leader", "reason", loss.Reason)
 	} else {
 		g.cfg.Logger.Warn("Raft log entries were lost; this node does not vote until it has caught up from a leader. "+

@@ -182,7 +182,9 @@ func TestOnlyVoterWithCorruptLog(t *testing.T) {
 			}
 		}
 		at, err := StoppedAt(dir, kind, n.machine)
-		noError(t, err)
+		if err != nil || at.Damage == "" {
+			t.Fatalf("no damage is reported: %+v, %v", at, err)
+		}
 		noError(t, (&Recovery{
 			Dir: dir, Log: kind, Self: n.id, Machine: n.machine, Base: at.Last, Term: at.RecoveredTerm(),
 			Commands: func() ([][]byte, error) { return nil, nil },

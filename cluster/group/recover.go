@@ -17,6 +17,7 @@ type Position struct {
 	LastTerm uint64
 	Term     uint64 // the member's present one
 	Command  []byte // the newest one in the log; nil if it has none
+	Damage   string // why the log may lack entries that the member acknowledged; "" if it has all
 }
 
 // commandWithin is how many entries from the log's end Command is looked for.
@@ -35,9 +36,18 @@ func StoppedAt(dir string, kind LogStore, m cluster.StateMachine) (p Position, e
 		return p, err
 	}
 	p.Last = p.Applied
-	last, err := s.lastIntact(m)
+	c, err := s.verify(p.Applied)
 	if err != nil {
 		return p, err
+	}
+	last := c.intact
+	switch loss, err := disklog.ReadLoss(logDir(dir)); {
+	case err != nil:
+		return p, err
+	case c.lost != nil:
+		p.Damage = fmt.Sprintf("%v; entries %d to %d are lost", c.lost, max(last, p.Applied)+1, c.last)
+	case loss != nil:
+		p.Damage = loss.Reason
 	}
 	first, err := s.FirstIndex()
 	if err != nil {
@@ -140,13 +150,6 @@ func (r *Recovery) dropCorrupt(s *stoppedLog) (uint64, error) {
 	return c.intact, s.discardFrom(r.Dir, c.intact+1, "a recovery removed corrupt entries")
 }
 
-// lastIntact returns the index up to which the log can be applied to m.
-func (s *stoppedLog) lastIntact(m cluster.StateMachine) (uint64, error) {
-	applied, _ := m.Applied()
-	c, err := s.verify(applied)
-	return c.intact, err
-}
-
 func (r *Recovery) step(what string) error {
 	if r.Step == nil {
 		return nil
@@ -217,7 +220,8 @@ func (s *stoppedLog) replay(m cluster.StateMachine) error {
 	if err != nil {
 		return err
 	}
-	last, err := s.lastIntact(m)
+	c, err := s.verify(applied)
+	last := c.intact
 	if err != nil || last <= applied {
 		return err
 	}

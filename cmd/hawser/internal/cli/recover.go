@@ -109,10 +109,15 @@ func writeRecovery(w io.Writer, p member.RecoveryPlan) {
 	for i, n := range p.Dropped {
 		dropped[i] = string(n.ID)
 	}
-	fmt.Fprintf(w, "Node %s becomes the only member of each group. For good left out: %s.\n", p.Self, strings.Join(dropped, ", "))
-	fmt.Fprintln(w, "Lost: what was agreed on without this node, which may be the newest changes before the others went away.")
+	if len(dropped) > 0 {
+		fmt.Fprintf(w, "Node %s becomes the only member of each group. For good left out: %s.\n", p.Self, strings.Join(dropped, ", "))
+		fmt.Fprintln(w, "Lost: what was agreed on without this node, which may be the newest changes before the others went away.")
+	}
 	fmt.Fprintln(w, "Kept: this node's log to its end. What is in it beyond what others had confirmed happens, though nobody may have been told.")
 	for _, g := range p.Groups {
+		if g.Damage != "" {
+			fmt.Fprintf(w, "WARNING: group %d continues from index %d without any later changes: %s.\n", g.ID, g.Last, g.Damage)
+		}
 		switch {
 		case g.Empty:
 			fmt.Fprintf(w, "WARNING: this node has nothing of volume %s. It will be EMPTY.\n", g.Volume)

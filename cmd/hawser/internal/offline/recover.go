@@ -52,7 +52,8 @@ func Recover(ctx context.Context, c conf.Config, confirm func(member.RecoveryPla
 	if err != nil {
 		return err
 	}
-	if len(p.Dropped) == 0 && !p.Begun {
+	damaged := slices.ContainsFunc(p.Groups, func(g member.GroupPlan) bool { return g.Damage != "" })
+	if len(p.Dropped) == 0 && !p.Begun && !damaged {
 		return fmt.Errorf("node %s is the only node of the cluster: there is nothing to recover, start its server", p.Self)
 	}
 	if err := refuseIfAlive(ctx, p); err != nil {

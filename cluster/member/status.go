@@ -69,6 +69,7 @@ type StoreStatus struct {
 	Up       bool            `json:"-"`
 	Full     bool            `json:"full,omitempty"` // it takes no more of what clients write
 	Disk     string          `json:"disk,omitempty"` // class of its disk: ssd or hdd; empty: not known
+	Path     string          `json:"path,omitempty"` // directory on its node; empty: not known
 }
 
 // A GroupStatus is a Raft group as its member on this node sees it.
@@ -164,7 +165,7 @@ func (n *Node) Status() Status {
 		}
 		s.Stores = append(s.Stores, StoreStatus{
 			Disk: diskName(store.Disk), ID: store.ID, Node: store.Node, UUID: hex.EncodeToString(store.UUID[:]), State: state,
-			Capacity: max(soft.Capacity, store.Capacity), Used: soft.Used, Free: soft.Free, Full: soft.Full,
+			Capacity: max(soft.Capacity, store.Capacity), Used: soft.Used, Free: soft.Free, Full: soft.Full, Path: soft.Path,
 			Up: soft.Up && store.State != registry.StoreFailed,
 		})
 		switch {
@@ -173,7 +174,7 @@ func (n *Node) Status() Status {
 		case !soft.Up && n.monitor.cause(store.Node) != "":
 			problem("store %d is not in use while node %s is sick", store.ID, store.Node)
 		case !soft.Up && t.Up[store.Node]:
-			problem("store %d is down, and its node %s is up: its disk is missing there", store.ID, store.Node)
+			problem("store %d is down, and its node %s is up: its disk is missing there; `hawser status` on that node shows why", store.ID, store.Node)
 		case soft.Full:
 			problem("store %d on node %s is full: delete files, or give the cluster more disks", store.ID, store.Node)
 		}

@@ -20,7 +20,10 @@ func (s *shared) server() *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("the configuration is refused:\n%w", err)
 			}
-			if err := c.CheckFolders(); err != nil {
+			// The node starts without a disk that it cannot use, and reports it.
+			required := c
+			required.Node.Disks = nil
+			if err := required.CheckFolders(); err != nil {
 				return err
 			}
 			log := logger(c.Log)

@@ -55,9 +55,9 @@ func writeStatus(w io.Writer, st admin.Status) {
 		}
 		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", n.ID, state, humanize.Time(n.Since), n.Roles, n.Rack, n.PeerAddr, n.NFSAddr)
 	}
-	fmt.Fprintln(t, "\nSTORE\tNODE\tSTATE\tUSED\tCAPACITY\tDISK\t")
+	fmt.Fprintln(t, "\nSTORE\tNODE\tSTATE\tUSED\tCAPACITY\tDISK\tPATH")
 	for _, x := range c.Stores {
-		fmt.Fprintf(t, "%d\t%s\t%s\t%s\t%s\t%s\t\n", x.ID, x.Node, x.State, humanize.IBytes(x.Used), humanize.IBytes(x.Capacity), cmp.Or(x.Disk, "-"))
+		fmt.Fprintf(t, "%d\t%s\t%s\t%s\t%s\t%s\t%s\n", x.ID, x.Node, x.State, humanize.IBytes(x.Used), humanize.IBytes(x.Capacity), cmp.Or(x.Disk, "-"), cmp.Or(x.Path, "-"))
 	}
 	fmt.Fprintln(t, "\nGROUP\tLEADER\tTERM\tAPPLIED\tMEMBERS (* VOTES)\t\t")
 	for _, g := range c.Groups {

@@ -20,6 +20,7 @@ func (b *backend) Status() admin.Status {
 	s.Cluster.Problems = append(s.Cluster.Problems, b.n.faults.list()...)
 	s.Cluster.Problems = append(s.Cluster.Problems, b.n.scrubs.problems()...)
 	s.Cluster.Problems = append(s.Cluster.Problems, b.n.repairs.problems()...)
+	b.n.disks.annotate(&s.Cluster)
 	s.Packing = b.n.packers.status()
 	s.Recoding = b.n.recodes.status()
 	b.n.mu.Lock()

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -47,6 +48,19 @@ func registered(r registry.View, node cluster.NodeID) disk.Registered {
 		}
 	}
 	return stores
+}
+
+// annotate adds what only this node knows to a status: the paths of its
+// unavailable disks, and why they are unavailable.
+func (d *disks) annotate(st *member.Status) {
+	own := disk.Registered{}
+	for i, s := range st.Stores {
+		if s.Node == st.Self {
+			own[s.UUID] = s.ID
+			st.Stores[i].Path = cmp.Or(s.Path, d.Path(s.UUID))
+		}
+	}
+	st.Problems = append(st.Problems, d.Problems(own)...)
 }
 
 // AddDisk implements admin.Backend.

@@ -33,7 +33,7 @@ const (
 	ELOOP              // a directory would become its own ancestor's child
 	ENXIO              // no data or hole beyond the offset (SEEK)
 	ENODATA            // no such extended attribute
-	EBADNAME           // a name that is not UTF-8, or has '/' or NUL
+	EBADNAME           // a name that is "." or "..", or has '/' or NUL
 	ESYMLINK           // is a symbolic link where that is not allowed
 	EFENCED            // the writer is fenced: open a new one
 	ERETRY             // a replica set changed: write again under a new blob id

@@ -64,7 +64,7 @@ type BlobKey struct {
 const (
 	MaxBlob       = 4 << 20  // bytes in a blob
 	MaxInline     = 16 << 10 // bytes that a CommitExtents extent may carry itself
-	MaxName       = 255      // bytes in a file name (UTF-8)
+	MaxName       = 255      // bytes in a file name
 	MaxSymlink    = 4096     // bytes in a symbolic link's target
 	MaxCommand    = 1 << 20  // bytes in a command
 	MaxFileSize   = 1<<63 - 1

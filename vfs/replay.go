@@ -89,6 +89,9 @@ func (c *call) resume(kind fsm.Kind) (res volume.AttrResult, done bool, err erro
 // this front-end was fenced: whoever asked may have gone elsewhere and have
 // changed the same there meanwhile, so it is for him to ask again.
 func (c *call) propose(b fsm.Body) ([]byte, error) {
+	if volume.HasByteNames(b.Kind()) && c.m.sys.cfg.Level() < cluster.Level2 {
+		return nil, cluster.EINVAL // RFC 8881 §14.5
+	}
 	s, err := c.m.writer.Session(c.r.ctx)
 	if err != nil {
 		return nil, err

@@ -417,7 +417,7 @@ func TestSpace(t *testing.T) {
 	if f, a := num(proto.AttrFilesFree), num(proto.AttrFilesAvail); f == 0 || f != a || num(proto.AttrFilesTotal) < f {
 		t.Errorf("files: %d free, %d available", f, a)
 	}
-	if got := attrValue(t, s, f.fh, proto.AttrFSCharsetCap).Uint32(); got != proto.FSCharsetCapAllowsOnlyUTF8 {
+	if got := attrValue(t, s, f.fh, proto.AttrFSCharsetCap).Uint32(); got != proto.FSCharsetCapContainsNonUTF8 {
 		t.Errorf("fs_charset_cap %#x", got)
 	}
 }

@@ -214,7 +214,7 @@ func (c *compound) encodeAttr(e *xdr.Encoder, n int, s *subject) {
 	case proto.AttrSuppattrExclcreat:
 		encodeBitmap(e, settable(c.minor))
 	case proto.AttrFSCharsetCap:
-		e.Uint32(proto.FSCharsetCapAllowsOnlyUTF8)
+		e.Uint32(proto.FSCharsetCapContainsNonUTF8)
 	case proto.AttrCloneBlksize:
 		e.Uint32(cloneBlock)
 	case proto.AttrChangeAttrType:

@@ -3,7 +3,6 @@ package nfs4
 import (
 	"context"
 	"encoding/binary"
-	"unicode/utf8"
 
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
@@ -366,8 +365,6 @@ func (c *compound) name() (string, proto.Status) {
 		return "", proto.ErrNametoolong
 	case len(b) == 1 && b[0] == '.', len(b) == 2 && b[0] == '.' && b[1] == '.':
 		return "", proto.ErrBadname
-	case !utf8.Valid(b):
-		return "", proto.ErrInval // RFC 8881 §14.5; upon BADCHAR Linux says that there is an I/O error
 	}
 	return string(b), proto.OK
 }

@@ -173,7 +173,7 @@ func TestNames(t *testing.T) {
 	s.do(putfh(root), simple(proto.OpSavefh), named(proto.OpLookup, "d"), named(proto.OpRename, "d", "x")).is(proto.ErrInval)
 	s.do(putfh(root), named(proto.OpLookup, "")).is(proto.ErrInval)
 	s.do(putfh(root), named(proto.OpLookup, ".")).is(proto.ErrBadname)
-	s.do(putfh(root), named(proto.OpRemove, "\xff")).is(proto.ErrInval)
+	s.do(putfh(root), named(proto.OpRemove, "\xff")).is(proto.ErrNoent)
 	s.do(putfh(root), named(proto.OpRename, "a", "..")).is(proto.ErrNofilehandle)
 	top := r.p.fs.AppendHandle(nil, vfsFile{Ino: 1})
 	s.do(putfh(root), simple(proto.OpSavefh), putfh(top), named(proto.OpRename, "d", "d")).is(proto.ErrXdev)

@@ -2,7 +2,6 @@ package nfs4
 
 import (
 	"sort"
-	"unicode/utf8"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/nfsd/proto"
@@ -19,8 +18,6 @@ func (c *compound) xattrKey() (string, proto.Status) {
 		return "", proto.ErrInval
 	case len(b) > cluster.MaxName:
 		return "", proto.ErrNametoolong
-	case !utf8.Valid(b):
-		return "", proto.ErrInval
 	}
 	return string(b), proto.OK
 }

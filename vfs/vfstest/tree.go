@@ -225,7 +225,7 @@ func testNames(t *T) {
 		{"..", cluster.EBADNAME},
 		{"a/b", cluster.EBADNAME},
 		{"a\x00", cluster.EBADNAME},
-		{"\xff\xfe", cluster.EBADNAME},
+		{"\xff\xfe", cluster.OK},
 	} {
 		_, err := t.FS.Create(req(Root), t.Dir, c.name, vfs.CreateArgs{Type: cluster.TypeFIFO, How: vfs.Guarded})
 		t.result(fmt.Sprintf("create %.20q", c.name), err, c.want)

@@ -28,8 +28,8 @@ const createOpen byte = 0x80
 // createLevel2 in an encoded CreateHow is Create.Level2.
 const createLevel2 byte = 0x40
 
-// Kind returns KindCreate.
-func (Create) Kind() fsm.Kind { return KindCreate }
+// Kind returns KindCreate, or its variant for names that are not UTF-8.
+func (c Create) Kind() fsm.Kind { return kindFor(KindCreate, c.Name) }
 
 // AppendTo appends the command's encoding to dst.
 func (c Create) AppendTo(dst []byte) []byte {
@@ -107,8 +107,8 @@ func DecodeCreateResult(body []byte) (CreateResult, error) {
 	return r, d.Done()
 }
 
-// Kind returns KindLink.
-func (Link) Kind() fsm.Kind { return KindLink }
+// Kind returns KindLink, or its variant for names that are not UTF-8.
+func (c Link) Kind() fsm.Kind { return kindFor(KindLink, c.Name) }
 
 // AppendTo appends the command's encoding to dst.
 func (c Link) AppendTo(dst []byte) []byte {
@@ -139,8 +139,8 @@ func DecodeLinkResult(body []byte) (LinkResult, error) {
 	return r, d.Done()
 }
 
-// Kind returns KindRemove.
-func (Remove) Kind() fsm.Kind { return KindRemove }
+// Kind returns KindRemove, or its variant for names that are not UTF-8.
+func (c Remove) Kind() fsm.Kind { return kindFor(KindRemove, c.Name) }
 
 // AppendTo appends the command's encoding to dst.
 func (c Remove) AppendTo(dst []byte) []byte {
@@ -169,8 +169,8 @@ func DecodeRemoveResult(body []byte) (RemoveResult, error) {
 	return r, d.Done()
 }
 
-// Kind returns KindRename.
-func (Rename) Kind() fsm.Kind { return KindRename }
+// Kind returns KindRename, or its variant for names that are not UTF-8.
+func (c Rename) Kind() fsm.Kind { return kindFor(kindFor(KindRename, c.FromName), c.ToName) }
 
 // AppendTo appends the command's encoding to dst.
 func (c Rename) AppendTo(dst []byte) []byte {
@@ -271,8 +271,8 @@ func (c *Touch) decode(d *codec.Dec) {
 	c.Atime = cluster.Time(d.Uint64())
 }
 
-// Kind returns KindSetXattr.
-func (SetXattr) Kind() fsm.Kind { return KindSetXattr }
+// Kind returns KindSetXattr, or its variant for names that are not UTF-8.
+func (c SetXattr) Kind() fsm.Kind { return kindFor(KindSetXattr, c.Name) }
 
 // AppendTo appends the command's encoding to dst.
 func (c SetXattr) AppendTo(dst []byte) []byte {
@@ -291,8 +291,8 @@ func (c *SetXattr) decode(d *codec.Dec) {
 	c.How = CreateHow(d.Uint8())
 }
 
-// Kind returns KindRemoveXattr.
-func (RemoveXattr) Kind() fsm.Kind { return KindRemoveXattr }
+// Kind returns KindRemoveXattr, or its variant for names that are not UTF-8.
+func (c RemoveXattr) Kind() fsm.Kind { return kindFor(KindRemoveXattr, c.Name) }
 
 // AppendTo appends the command's encoding to dst.
 func (c RemoveXattr) AppendTo(dst []byte) []byte {

@@ -82,8 +82,8 @@ func appendXattrBound(dst []byte, ino cluster.Ino) []byte {
 	return codec.AppendUint64(append(dst, prefixXattr), uint64(ino))
 }
 
-// appendXattrKey appends the key of an extended attribute. Names are UTF-8,
-// which has no byte 0xff, so that the generation cannot be taken for a name.
+// appendXattrKey appends the key of an extended attribute. A name may end
+// in any byte; the generation's fixed length separates the two.
 func appendXattrKey(dst []byte, ino cluster.Ino, name string) []byte {
 	return appendGen(append(appendXattrBound(dst, ino), name...))
 }

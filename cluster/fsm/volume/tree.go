@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -17,10 +18,10 @@ const (
 
 func init() {
 	register(KindFormat, command(applyFormat))
-	register(KindCreate, command(applyCreate))
-	register(KindLink, command(applyLink))
-	register(KindRemove, command(applyRemove))
-	register(KindRename, command(applyRename))
+	registerNamed(KindCreate, command(applyCreate))
+	registerNamed(KindLink, command(applyLink))
+	registerNamed(KindRemove, command(applyRemove))
+	registerNamed(KindRename, command(applyRename))
 }
 
 // validClass reports whether c can be a directory's class.
@@ -69,7 +70,7 @@ func searchDir(tx *fsm.Tx, ino cluster.Ino, cred *cluster.Cred, name string) (in
 	case dir.Type != cluster.TypeDirectory:
 		return inode{}, cluster.ENOTDIR
 	}
-	if errno := CheckName(name); errno != cluster.OK {
+	if errno := cmp.Or(CheckName(name), checkEncoding(tx, name)); errno != cluster.OK {
 		return inode{}, errno
 	}
 	if !Allowed(&dir.Attr, cred, MayExec) {

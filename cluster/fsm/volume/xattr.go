@@ -1,8 +1,8 @@
 package volume
 
 import (
+	"cmp"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
@@ -17,8 +17,8 @@ const (
 )
 
 func init() {
-	register(KindSetXattr, command(applySetXattr))
-	register(KindRemoveXattr, command(applyRemoveXattr))
+	registerNamed(KindSetXattr, command(applySetXattr))
+	registerNamed(KindRemoveXattr, command(applyRemoveXattr))
 }
 
 // checkXattrName returns why name cannot be an extended attribute's, or OK.
@@ -28,7 +28,7 @@ func checkXattrName(name string) cluster.Errno {
 		return cluster.EINVAL
 	case len(name) > cluster.MaxName:
 		return cluster.ENAMETOOLONG
-	case strings.IndexByte(name, 0) >= 0 || !utf8.ValidString(name):
+	case strings.IndexByte(name, 0) >= 0:
 		return cluster.EBADNAME
 	}
 	return cluster.OK
@@ -42,7 +42,7 @@ func xattrInode(tx *fsm.Tx, ino cluster.Ino, cred *cluster.Cred, name string) (i
 	if !ok {
 		return inode{}, cluster.ESTALE
 	}
-	if errno := checkXattrName(name); errno != cluster.OK {
+	if errno := cmp.Or(checkXattrName(name), checkEncoding(tx, name)); errno != cluster.OK {
 		return inode{}, errno
 	}
 	switch {

@@ -133,7 +133,7 @@ func (c *Client) do(ctx context.Context, method, path string, in, out any) error
 	if out == nil {
 		return nil
 	}
-	return json.NewDecoder(body).Decode(out)
+	return decode(json.NewDecoder(body), out)
 }
 
 // send makes a request and returns the answer's body, or the answer's error.

@@ -10,6 +10,7 @@ import (
 	"strconv"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/bytename"
 	"github.com/hawserfs/hawser/datastore/scrub"
 )
 
@@ -128,6 +129,7 @@ func scrubRoutes(mux *http.ServeMux, b Scrubbing) {
 		w.Header().Set("Content-Type", "application/x-ndjson")
 		out, flush := json.NewEncoder(w), http.NewResponseController(w)
 		send := func(e ScrubEvent) {
+			e.Problem, e.Progress, e.Error = bytename.Escape(e.Problem), bytename.Escape(e.Progress), bytename.Escape(e.Error)
 			// A client that went away ends the request's context, which ends the scrub.
 			_ = out.Encode(e)
 			_ = flush.Flush()

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/bytename"
 )
 
 // A Server answers administration requests on a Unix socket.
@@ -165,6 +166,7 @@ func routes(b Backend) http.Handler {
 		w.Header().Set("Content-Type", "application/x-ndjson")
 		out, flush := json.NewEncoder(w), http.NewResponseController(w)
 		send := func(e CheckEvent) {
+			e.Problem, e.Progress, e.Error = bytename.Escape(e.Problem), bytename.Escape(e.Progress), bytename.Escape(e.Error)
 			// A client that went away ends the request's context, which ends the check.
 			_ = out.Encode(e)
 			_ = flush.Flush()
@@ -198,7 +200,7 @@ type failure struct {
 func read[T any](w http.ResponseWriter, r *http.Request) (v T, err error) {
 	d := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRequest))
 	d.DisallowUnknownFields()
-	if err := d.Decode(&v); err != nil {
+	if err := decode(d, &v); err != nil {
 		return v, fmt.Errorf("malformed request: %w: %w", err, cluster.EINVAL)
 	}
 	return v, nil
@@ -208,7 +210,7 @@ func answer(w http.ResponseWriter, v any, err error) {
 	w.Header().Set("Content-Type", "application/json")
 	if err != nil {
 		w.WriteHeader(statusOf(err))
-		v = failure{err.Error()}
+		v = failure{bytename.Escape(err.Error())}
 	}
 	// The client may have gone; there is nobody to tell.
 	_ = json.NewEncoder(w).Encode(v)

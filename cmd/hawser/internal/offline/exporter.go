@@ -2,6 +2,7 @@ package offline
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -124,17 +125,29 @@ func (x *exporter) entry(a cluster.Attr, path string) error {
 	if err == nil && a.Nlink > 1 {
 		if _, e := os.Lstat(path); e == nil {
 			x.links[a.Ino] = path
-		} else if _, e := os.Lstat(path + exportIncomplete); e == nil {
-			x.links[a.Ino] = path + exportIncomplete
+		} else if _, e := os.Lstat(incomplete(path)); e == nil {
+			x.links[a.Ino] = incomplete(path)
 		}
 	}
 	return err
 }
 
+// incomplete returns the path for a file with missing data. A name too long for
+// the suffix is shortened, and kept unique by a hash.
+func incomplete(path string) string {
+	dir, name := filepath.Split(path)
+	if len(name)+len(exportIncomplete) <= cluster.MaxName {
+		return path + exportIncomplete
+	}
+	sum := sha256.Sum256([]byte(name))
+	suffix := fmt.Sprintf("-%x%s", sum[:8], exportIncomplete)
+	return dir + name[:cluster.MaxName-len(suffix)] + suffix
+}
+
 // link makes path another name of first.
 func (x *exporter) link(first, path string) error {
 	if strings.HasSuffix(first, exportIncomplete) {
-		path += exportIncomplete
+		path = incomplete(path)
 	}
 	x.sum.Others++
 	a, e1 := os.Lstat(first)
@@ -213,14 +226,14 @@ func (x *exporter) file(a cluster.Attr, path string) error {
 	}
 	if lost > 0 {
 		x.sum.Damaged++
-		return os.Rename(part, path+exportIncomplete)
+		return os.Rename(part, incomplete(path))
 	}
 	x.sum.Files++
 	if err := os.Rename(part, path); err != nil {
 		return err
 	}
 	// Of an earlier run with fewer disks.
-	if err := os.Remove(path + exportIncomplete); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Remove(incomplete(path)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil

@@ -51,7 +51,8 @@ const missing = `
 | security labels | all files of a mount have one SELinux context |
 | quotas, snapshots | none |
 | copies between clusters | ` + "`cp`" + ` reads and writes; within the cluster, COPY and CLONE work |
-| names that are not UTF-8, or of more than 255 bytes | invalid argument, name too long |
+| names of more than 255 bytes | name too long |
+| new names that are not UTF-8, at feature level 1 | invalid argument |
 | users with more than 16 groups | AUTH_SYS carries 16. With ` + "`nfs.group_lookup`" + `, the node asks its own user database |
 | users and groups by name | numbers, which is what Linux sends and expects with ` + "`sec=sys`" + `; the same user must have the same number on all clients. A client may set an owner by name, as Linux does with Kerberos, if ` + "`nfs.domain`" + ` (by default the Kerberos realm) is its domain and the nodes' user databases know the name |
 

@@ -10,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/bubble"
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/vfs"
 )
 
@@ -23,7 +24,7 @@ func TestReadIsOfOneState(t *testing.T) {
 		go func() {
 			defer close(done)
 			p := fill('x', size)
-			for range 500 {
+			for range testtier.Pick(50, 500) {
 				if _, err := e.Setattr(req(), f, vfs.SetAttr{Mask: cluster.SetSize}, true); err != nil {
 					t.Error(err)
 				}

@@ -17,6 +17,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/bubble"
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/vfs"
 )
 
@@ -297,7 +298,7 @@ func (w lockedWriter) Write(p []byte) (int, error) {
 func TestChangeNamesContent(t *testing.T) {
 	e := newEnv(t, relaxed, func(c *vfs.Config) { c.HoldFor = 4 * time.Millisecond })
 	f := e.create("f")
-	const writes = 2000
+	writes := testtier.Pick(600, 2000)
 	stop := make(chan struct{})
 	var mu sync.Mutex
 	seen := map[uint64]string{}

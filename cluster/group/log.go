@@ -89,7 +89,7 @@ func openDiskLog(kind LogStore, dir string, segmentSize int) (diskLog, error) {
 		disk, err = disklog.OpenWAL(dir, segmentSize)
 	}
 	if errors.Is(err, errLogCorrupt) {
-		err = fmt.Errorf("%w; remove this node from the cluster, wipe it and join it again", err)
+		err = fmt.Errorf("%w: %w", err, cluster.ECORRUPT)
 	}
 	if err != nil {
 		return nil, err

@@ -262,6 +262,9 @@ func (r *Recoverer) with(id cluster.GroupID, core fsm.Core, fn func(*fsm.Machine
 
 // Run recovers the cluster. After an interruption it is run again, and goes on.
 func (r *Recoverer) Run() error {
+	if err := checkIntact(r.Dir); err != nil {
+		return err
+	}
 	id, err := r.identity()
 	if err != nil {
 		return err

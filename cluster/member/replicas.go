@@ -2,6 +2,8 @@ package member
 
 import (
 	"fmt"
+	"io/fs"
+	"os"
 	"path/filepath"
 	"sync"
 
@@ -46,6 +48,19 @@ func (n *Node) Replica(id cluster.GroupID) (*Replica, error) {
 // asideDir is where a damaged replica is kept while it is rebuilt.
 func asideDir(data string, id cluster.GroupID) string {
 	return filepath.Join(data, "damaged", fmt.Sprint(uint32(id)))
+}
+
+// checkIntact refuses a data directory with a damaged or partly rebuilt replica as the
+// source of a recovery, which would make that replica the only one.
+func checkIntact(data string) error {
+	for _, pattern := range []string{"damaged/*", "groups/*/" + replica.DamageFile} {
+		// Glob fails only for a malformed pattern.
+		if found, _ := fs.Glob(os.DirFS(data), pattern); len(found) > 0 {
+			return fmt.Errorf("a replica on this node is damaged, or was rebuilt and not verified: recover on another node, "+
+				"or move %s elsewhere to use this node's replicas as they are", filepath.Join(data, found[0]))
+		}
+	}
+	return nil
 }
 
 // replicaFault names a replica among the node's Faults.

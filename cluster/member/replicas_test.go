@@ -143,19 +143,21 @@ func TestNoMajorityRebuildsNothing(t *testing.T) {
 	})
 }
 
-func TestCorruptReplicaIsRebuilt(t *testing.T) {
-	remove := func(name string) func(*testing.T, string) {
-		return func(t *testing.T, dir string) {
-			if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
-				t.Fatal(err)
-			}
+func removeEntry(name string) func(*testing.T, string) {
+	return func(t *testing.T, dir string) {
+		if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
+			t.Fatal(err)
 		}
 	}
+}
+
+func TestCorruptReplicaIsRebuilt(t *testing.T) {
+	testtier.FullOnly(t)
 	simulate(t, func(t *testing.T) {
 		nodes := three(t)
 		for id := range cluster.GroupID(2) {
 			// A missing directory is also what a crash in the middle of a rebuild leaves.
-			for _, damage := range []func(*testing.T, string){statetest.Truncate, remove(""), remove("log")} {
+			for _, damage := range []func(*testing.T, string){statetest.Truncate, removeEntry(""), removeEntry("log")} {
 				nodes[0] = restartWith(t, nodes[0], id, damage)
 				replicaOf(t, nodes[0], id)
 				nodes[0] = restartWith(t, nodes[0], id, nil) // interrupts the rebuild
@@ -169,6 +171,23 @@ func TestCorruptReplicaIsRebuilt(t *testing.T) {
 			nodes[0] = restartWith(t, nodes[0], id, nil)
 			wantEqualReplicas(t, nodes, id)
 		}
+	})
+}
+
+func TestRebuildFromSnapshot(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		nodes := three(t)
+		for i, n := range nodes {
+			nodes[i] = restartWith(t, n, 1, nil, func(c *Config) { c.TrailingLogs = 1 })
+		}
+		wantEqualReplicas(t, nodes, 1)
+		for _, n := range nodes {
+			if g := replicaOf(t, n, 1).Group; g.Snapshot() != nil || g.Stats().FirstLog <= 1 {
+				t.Fatalf("the log was not compacted: %+v", g.Stats())
+			}
+		}
+		nodes[0] = restartWith(t, nodes[0], 1, removeEntry("state"))
+		wantEqualReplicas(t, nodes, 1)
 	})
 }
 
@@ -219,6 +238,10 @@ func TestLevel1RebuildsWithoutComparing(t *testing.T) {
 		}
 		if _, err := replicaOf(t, n1, 1).Compare(ctx, nil); !errors.Is(err, cluster.EVERSION) {
 			t.Errorf("got %v, want EVERSION", err)
+		}
+		n2.stop(t)
+		if err := (&Recoverer{Dir: n2.dir, Self: "n2", Now: time.Now}).Run(); err == nil || !strings.Contains(err.Error(), "not verified") {
+			t.Errorf("recovery from an unverified replica: got %v, want a refusal", err)
 		}
 	})
 }

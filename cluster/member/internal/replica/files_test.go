@@ -16,7 +16,7 @@ func TestStoredFormats(t *testing.T) {
 	if l, err = LoadLedger(dir, "4567"); err != nil || l.CreatedSinceJoin(3) || l.Opened(1) {
 		t.Errorf("another incarnation's ledger is used, or error %v", err)
 	}
-	if d, err := readDamage(filepath.Join(dir, damageFile)); err != nil || *d != (damage{Reason: "bad checksum"}) {
+	if d, err := readDamage(filepath.Join(dir, DamageFile)); err != nil || *d != (damage{Reason: "bad checksum"}) {
 		t.Errorf("got %+v, %v", d, err)
 	}
 }

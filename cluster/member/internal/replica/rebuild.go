@@ -16,8 +16,9 @@ import (
 	"github.com/hawserfs/hawser/cluster/group"
 )
 
-// damageFile is in the replica's directory, so that one rename removes both.
-const damageFile = "DAMAGED"
+// DamageFile marks a replica for a rebuild. It is in the replica's directory, so that
+// one rename removes both.
+const DamageFile = "DAMAGED"
 
 // damage is the reason why a replica must be rebuilt.
 type damage struct {
@@ -200,7 +201,7 @@ func (r *Replica) verifiedLocked() {
 	r.cfg.Logger.Info("verified the replica against the majority")
 }
 
-func (r *Replica) damagePath() string { return filepath.Join(r.cfg.Dir, damageFile) }
+func (r *Replica) damagePath() string { return filepath.Join(r.cfg.Dir, DamageFile) }
 
 // readDamage returns nil if no damage is recorded.
 func readDamage(path string) (*damage, error) {

@@ -26,7 +26,10 @@ import (
 // -golden makes the golden files anew: see testdata/golden/README.md.
 var golden = flag.Bool("golden", false, "make the golden files anew")
 
-const goldenDir = "../../testdata/golden/v1"
+const goldenDir = "../../testdata/golden"
+
+// unreleasedGolden is the only set that -golden may write.
+const unreleasedGolden = "v2/"
 
 // A goldenState is a state machine with what has led to its golden state.
 type goldenState struct {
@@ -37,8 +40,10 @@ type goldenState struct {
 }
 
 var goldenStates = []goldenState{
-	{"volume", volume.New, volumeCommands, describeVolume},
-	{"registry", registry.New, registryCommands, describeRegistry},
+	{"v1/volume", volume.New, volumeCommands, describeVolume},
+	{"v1/registry", registry.New, registryCommands, describeRegistry},
+	{"v2/volume", volume.New, volumeCommandsV2, describeVolumeV2},
+	{"v2/registry", registry.New, registryCommandsV2, describeRegistryV2},
 }
 
 const goldenTime = cluster.Time(1_700_000_000_000_000_000)
@@ -256,11 +261,11 @@ func (g goldenState) unpack(t *testing.T) string {
 	return dir
 }
 
-// TestGolden replays the log that version 1 has written and restores its
+// TestGolden replays the log that each release has written and restores its
 // snapshot: both lead to the state that is described beside them.
 func TestGolden(t *testing.T) {
 	for _, g := range goldenStates {
-		if *golden {
+		if *golden && strings.HasPrefix(g.name, unreleasedGolden) {
 			g.make(t)
 		}
 		want, err := os.ReadFile(g.path(".txt"))

@@ -116,7 +116,7 @@ func currentNodes(r registry.View) []registry.Node {
 // survey sends q to every node in parallel.
 func (u Upgrade) survey(ctx context.Context, r registry.View, q levelRequest) UpgradeStatus {
 	nodes := currentNodes(r)
-	s := UpgradeStatus{Level: r.Level(), Target: cluster.NewestLevel, Blockers: []string{}, Nodes: make([]NodeLevel, len(nodes))}
+	s := UpgradeStatus{Level: max(r.Level(), u.n.Level()), Target: cluster.NewestLevel, Blockers: []string{}, Nodes: make([]NodeLevel, len(nodes))}
 	var wg sync.WaitGroup
 	for i, node := range nodes {
 		wg.Go(func() { s.Nodes[i] = u.ask(ctx, node.ID, q) })

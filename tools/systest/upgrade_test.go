@@ -114,6 +114,10 @@ func TestRollingUpgrade(t *testing.T) {
 	t.Log(c.must(1, "check"))
 	for i := 1; i <= 3; i++ {
 		c.wantFeatureLevel(i, 2)
+		// A rebuild would hide from the check that the two releases computed different states.
+		if log, err := os.ReadFile(c.path(i, "log")); err != nil || strings.Contains(string(log), "rebuilding the replica") {
+			t.Errorf("node %d rebuilt a replica, or its log is unreadable (%v)", i, err)
+		}
 	}
 
 	t.Log("the first release cannot start on an upgraded data directory")

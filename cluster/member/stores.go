@@ -21,6 +21,8 @@ type StoreView struct {
 	Free     uint64 // bytes that it could still take
 	Disk     cluster.DiskClass
 	Removed  bool // it, or its node, was removed from the cluster
+	// Late says that Up is false only because a heartbeat is overdue: the node has not been declared down.
+	Late bool
 }
 
 // StoreViews returns all stores, as of now. One that is down for longer than
@@ -65,6 +67,7 @@ func storeViews(nodes []registry.Node, stores []registry.Store, t table, now clu
 		}
 		// What is heard now does not make up for what was agreed on.
 		v.Up = !v.Lost && (!heard || soft.Up)
+		v.Late = !v.Up && !v.Lost && node.State == registry.NodeUp && !t.Up[s.Node]
 		views = append(views, v)
 	}
 	return views

@@ -89,10 +89,12 @@ func (p *Placement) mayReduce(sets []SetInfo, width int, upkeep bool) bool {
 	return outage || !larger
 }
 
-// up reports whether a store is thought to be reachable.
+// up reports whether a put may try a store.
 func (p *Placement) up(id cluster.StoreID) bool {
-	_, up := p.cfg.Map.Addr(id)
-	return up || p.cfg.Client.Local(id)
+	if _, up := p.cfg.Map.Addr(id); up || p.cfg.Client.Local(id) {
+		return true
+	}
+	return p.cfg.Down != nil && !p.cfg.Down(id) && !p.stores.get(id).failed.isSet()
 }
 
 // full reports whether a store is to take no more.
@@ -108,7 +110,9 @@ func (p *Placement) rank(s *SetInfo, upkeep bool) (rank, bool) {
 	local := false
 	for _, id := range s.Members {
 		isLocal := p.cfg.Client.Local(id)
-		if _, up := p.cfg.Map.Addr(id); !up && !isLocal {
+		_, heard := p.cfg.Map.Addr(id)
+		late := !heard && !isLocal
+		if late && !p.up(id) {
 			return 0, false
 		}
 		st := p.stores.get(id)
@@ -117,7 +121,7 @@ func (p *Placement) rank(s *SetInfo, upkeep bool) (rank, bool) {
 		}
 		if st.failed.within(p.cfg.Suspect) {
 			r += failedRank
-		} else if st.suspect(p.cfg.Suspect) {
+		} else if late || st.suspect(p.cfg.Suspect) {
 			r += suspectRank
 		}
 		local = local || isLocal

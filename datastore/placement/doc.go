@@ -8,8 +8,8 @@
 // A slow store makes the put wait. After 200 ms, or four times the usual latency,
 // the put may hedge once, within a budget, to a set of the same size.
 //
-// An unavailable store makes the put fail over. A store is unavailable if the Map
-// says it is down, it returns an error, its node does not respond to pings, or it
+// An unavailable store makes the put fail over. A store is unavailable if it is
+// confirmed down, it returns an error, its node does not respond to pings, or it
 // has stopped completing puts. Only then may a put use a reduced set, which has
 // fewer members than Options.Copies but never fewer than Options.MinCopies.
 //

@@ -187,3 +187,27 @@ func TestMinCopies(t *testing.T) {
 		}
 	})
 }
+
+// Heartbeats are late during an election, which load can cause.
+func TestLateHeartbeatKeepsCopies(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, p := threeNodes(t, "3")
+		confirmed := false
+		p.cfg.Down = func(cluster.StoreID) bool { return confirmed }
+		put := func(state string, want, tries int) {
+			t.Helper()
+			clear(w.puts)
+			if got := w.copies(t, p, 0); got != want || w.puts[3] != tries {
+				t.Errorf("%s: got %d copies and %d puts to the store, want %d and %d", state, got, w.puts[3], want, tries)
+			}
+		}
+		w.down[3] = true
+		put("late", 3, 1)
+		confirmed = true
+		put("confirmed down", 2, 0)
+		confirmed, w.hang[3] = false, true
+		put("late and frozen", 2, 1)
+		time.Sleep(time.Minute)
+		put("still late", 2, 0)
+	})
+}

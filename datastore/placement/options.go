@@ -63,7 +63,7 @@ func (p *Placement) setsFor(g cluster.GroupID, o Options) []SetInfo {
 // applies the rules of Place to the Map, and ignores recent errors and delays.
 func (p *Placement) Width(g cluster.GroupID, o Options, down func(cluster.StoreID) bool) int {
 	cfg := p.cfg
-	cfg.Map, cfg.Client = mapWithout{cfg.Map, down}, remoteClient{cfg.Client}
+	cfg.Map, cfg.Client, cfg.Down = mapWithout{cfg.Map, down}, remoteClient{cfg.Client}, nil
 	set, _ := New(cfg).choose(o.eligible(p.setsFor(g, o), cfg.Stores), nil, o.Upkeep)
 	return len(set.Members)
 }

@@ -71,6 +71,10 @@ type Config struct {
 	// queue behind puts. Without it, a store that completes no put for 500 ms (more
 	// under load) has failed.
 	Ping func(ctx context.Context, addr string) error
+	// Down reports whether the cluster has confirmed that a store is down. A store
+	// that only the Map says is down may just have sent a heartbeat late: puts avoid
+	// it, but try it before they write fewer copies. nil: the Map is always right.
+	Down func(cluster.StoreID) bool
 	// Stores returns how many stores of a disk class are neither lost nor draining.
 	// Without it, Options.MinCopies defaults to one.
 	Stores func(cluster.DiskClass) int

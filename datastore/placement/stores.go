@@ -48,6 +48,8 @@ type stamp struct{ at atomic.Int64 }
 
 func (s *stamp) set() { s.at.Store(now()) }
 
+func (s *stamp) isSet() bool { return s.at.Load() != 0 }
+
 func (s *stamp) within(d time.Duration) bool {
 	t := s.at.Load()
 	return t != 0 && now()-t < int64(d)

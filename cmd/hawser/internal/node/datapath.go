@@ -43,7 +43,7 @@ func newDataPath(m *member.Node, d *disks, ep *peer.Endpoint, lostAfter time.Dur
 	p.space.views = func() ([]member.StoreView, bool) { return m.StoreViews(lostAfter) }
 	p.placement = placement.New(placement.Config{
 		Map: p, Client: p.client, Logger: log,
-		Report: report, Full: p.space.isFull, Has: p.space.has, Stores: p.space.stores, Ping: ep.Ping, Hedge: hedgeAfter,
+		Report: report, Full: p.space.isFull, Has: p.space.has, Stores: p.space.stores, Down: p.space.isDown, Ping: ep.Ping, Hedge: hedgeAfter,
 	})
 	// For as long as the volumes are open.
 	m.OnVolume(func(v *member.Volume) {

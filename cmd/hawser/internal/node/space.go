@@ -86,6 +86,7 @@ func (s *space) has(disk cluster.DiskClass) bool {
 type storeSummary struct {
 	at     time.Time
 	full   map[cluster.StoreID]bool // take no more client writes
+	down   map[cluster.StoreID]bool // are confirmed down
 	usable [cluster.DiskClasses]int // are neither lost nor draining
 }
 
@@ -94,10 +95,10 @@ func (s *space) summary() *storeSummary {
 	if f != nil && time.Since(f.at) <= addrAge {
 		return f
 	}
-	f = &storeSummary{at: time.Now(), full: map[cluster.StoreID]bool{}}
+	f = &storeSummary{at: time.Now(), full: map[cluster.StoreID]bool{}, down: map[cluster.StoreID]bool{}}
 	views, known := s.views()
 	for _, v := range views {
-		f.full[v.ID] = v.Full
+		f.full[v.ID], f.down[v.ID] = v.Full, !v.Up && !v.Late
 	}
 	for disk := range f.usable {
 		f.usable[disk] = math.MaxInt // an unknown count is no reason for fewer copies
@@ -111,6 +112,9 @@ func (s *space) summary() *storeSummary {
 
 // isFull implements placement.Config.Full.
 func (s *space) isFull(id cluster.StoreID) bool { return s.summary().full[id] }
+
+// isDown implements placement.Config.Down.
+func (s *space) isDown(id cluster.StoreID) bool { return s.summary().down[id] }
 
 // stores implements placement.Config.Stores.
 func (s *space) stores(disk cluster.DiskClass) int { return s.summary().usable[disk] }

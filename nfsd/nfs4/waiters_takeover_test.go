@@ -126,3 +126,13 @@ func TestWaitersAreWokenAfterFailover(t *testing.T) {
 	}
 	until(t, "no wake-up is pending", func() bool { return w.r.p.cfg.Waiters.Len() == 0 })
 }
+
+// A front-end that has lost its identity still sees the identity's waiters in the table.
+// If it gave them turns, it would fail to notify them and suspend them on every node.
+func TestAbandonedProgramGivesNoTurns(t *testing.T) {
+	r := newRig(t, nil)
+	r.p.Abandon()
+	if _, err := (lockBackend{r.p}).Free(t.Context(), nil); status(err) != proto.ErrDelay {
+		t.Errorf("got %v, want an error to retry", err)
+	}
+}

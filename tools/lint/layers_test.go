@@ -73,7 +73,7 @@ func TestImportsPointDown(t *testing.T) {
 				allowed = append([]string{"vfs", "nfsd", "cluster", "datastore", "tools/kclient", "tools/loopback"}, allowed...)
 			}
 			if !covers(allowed, inner) {
-				t.Errorf("%s imports %s: %s may import %v of the project (see docs/architecture.md)", path, inner, dir, allowed)
+				t.Errorf("%s imports %s: %s may import %v of the project (see docs/contributing.md)", path, inner, dir, allowed)
 			}
 		}
 	})

@@ -12,7 +12,7 @@ import (
 func TestCurrent(t *testing.T) {
 	const file = "../../../../docs/nfs.md"
 	text, err := os.ReadFile(file)
-	if err != nil || string(text) != reference() {
+	if err != nil || !strings.HasSuffix(string(text), reference()) {
 		t.Errorf("docs/nfs.md is not current (%v): run go generate ./nfsd/nfs4", err)
 	}
 }

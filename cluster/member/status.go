@@ -213,6 +213,10 @@ func (n *Node) Status() Status {
 				problem("group %d: %s", g.ID, p)
 			}
 		}
+		if g.Leader == "" && n.monitor.aside.Load() {
+			problem("this sick node knows no leader of group %d: run `hawser status` on a healthy node", g.ID)
+			continue
+		}
 		if g.Leader == "" {
 			what := "a majority of its voters must be up and reach each other"
 			if g.ID == cluster.ClusterGroup {

@@ -12,6 +12,10 @@ import (
 // unreachable. It allows for a TCP retransmission.
 const minSilence = 500 * time.Millisecond
 
+// busySilence replaces minSilence for a store with a backlog whose heartbeats are on
+// time: a burst can starve a node before any completed put has raised the latency.
+const busySilence = 2 * time.Second
+
 // silence returns how long a node may fail to respond. It grows with put latency.
 func (p *Placement) silence() time.Duration { return max(minSilence, p.puts.hedge(p.cfg.Hedge)) }
 
@@ -47,18 +51,23 @@ func (p *Placement) diagnose(ctx context.Context, id cluster.StoreID, waited tim
 
 var errStalled = errors.New("the store has stopped completing writes")
 
-// probe returns nil if the node of a store responds. It pings twice, so that one
-// pause of this process is not mistaken for silence of the other.
+// probe returns nil if the node of a store responds. It pings at least twice, so
+// that one pause of this process is not mistaken for silence of the other.
 func (p *Placement) probe(ctx context.Context, id cluster.StoreID) (err error) {
 	const pings = 2
 	addr, _ := p.cfg.Map.Addr(id)
-	for range pings {
+	st, begun := p.stores.get(id), time.Now()
+	overloaded := func() bool {
+		_, heard := p.cfg.Map.Addr(id)
+		return heard && st.busy.Load() > cluster.MaxBlob && errors.Is(err, context.DeadlineExceeded) && time.Since(begun) < busySilence
+	}
+	for i := 0; i < pings || overloaded(); i++ {
 		ctx, cancel := context.WithTimeout(ctx, p.silence()/pings)
 		err = p.cfg.Ping(ctx, addr)
 		cancel()
-		if err == nil {
-			p.stores.get(id).responded.set()
-			break
+		if err == nil || st.completed.within(time.Since(begun)) {
+			st.responded.set()
+			return nil
 		}
 	}
 	return err

@@ -211,3 +211,23 @@ func TestLateHeartbeatKeepsCopies(t *testing.T) {
 		put("still late", 2, 0)
 	})
 }
+
+// A burst can keep a node from answering pings for a moment.
+func TestBurstKeepsCopies(t *testing.T) {
+	for pause, want := range map[time.Duration]int{1500 * time.Millisecond: 3, 3 * time.Second: 2} {
+		run(t, pause.String(), func(t *testing.T) {
+			w, p := threeNodes(t, "3")
+			w.slow[3] = pause
+			var wg sync.WaitGroup
+			for range 64 {
+				wg.Go(func() {
+					if got := w.copies(t, p, 0); got != want {
+						t.Errorf("got %d copies, want %d", got, want)
+					}
+				})
+			}
+			wg.Wait()
+			time.Sleep(busySilence) // the last probe ends
+		})
+	}
+}

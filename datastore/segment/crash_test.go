@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 // A model is what the store was told, and what it said.
@@ -139,8 +140,11 @@ func seeds(t *testing.T, n int) []uint64 {
 // what was acknowledged is there, what was deleted is not, whether the index
 // survived or not; and so on for several crashes.
 func TestCrash(t *testing.T) {
-	for _, seed := range seeds(t, 24) {
+	for i, seed := range seeds(t, 24) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			if i >= 8 && os.Getenv("HAWSER_SEEDS") == "" {
+				testtier.FullOnly(t)
+			}
 			t.Parallel()
 			r := rand.New(rand.NewPCG(seed, 99))
 			mem := vfs.NewCrashableMem()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/datastore/checksum"
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 func replace(s *Store, n int) (bool, error) {
@@ -242,6 +243,10 @@ func TestReplaceCrash(t *testing.T) {
 	for _, survives := range []int{0, 50, 100} {
 		for _, index := range []bool{true, false} {
 			t.Run(fmt.Sprintf("survives %d, index %v", survives, index), func(t *testing.T) {
+				if survives != 50 {
+					testtier.FullOnly(t)
+				}
+				t.Parallel()
 				for at := int64(1); ; at++ {
 					mem := vfs.NewCrashableMem()
 					s := open(t, mem)

@@ -1,0 +1,87 @@
+package systest
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/hawserfs/hawser/internal/testtier"
+)
+
+// In these Python programs, a and b are one directory mounted through two nodes. A shell
+// would be too slow between the steps to catch a stale answer.
+const coherencePrelude = `
+import fcntl, os, sys, time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+a, b = map(Path, sys.argv[1:])
+a.mkdir()
+def expect(what, got, want):
+    assert got == want, f"{what}: got {got!r}, want {want!r}"
+`
+
+var coherenceCases = []struct{ name, program string }{
+	{"rename publishes a file", `
+def publish(text):
+    fd = os.open(a/"tmp", os.O_CREAT | os.O_WRONLY)
+    os.write(fd, text.encode())
+    os.fsync(fd)
+    os.close(fd)
+    (a/"tmp").rename(a/"f")
+for i in range(40):
+    publish(str(i))
+    expect("content", (b/"f").read_text(), str(i))
+with open(b/"f") as old:
+    publish("next")
+    expect("content while the old file is open", (b/"f").read_text(), "next")
+    expect("content of the old file", old.read(), "39")`},
+	{"a removed file can be reopened by descriptor", `
+(a/"f").write_text("kept")
+with open(a/"f") as f:
+    (a/"f").unlink()
+    expect("content", Path(f"/proc/self/fd/{f.fileno()}").read_text(), "kept")`},
+	{"close publishes content and size", `
+for size in range(1, 41):
+    (a/"f").write_text("x" * size)
+    expect("content", (b/"f").read_text(), "x" * size)
+    if size == 20:
+        kept_open = open(b/"f")
+    (a/str(size)).write_text("x" * size)
+    expect("size", (b/str(size)).stat().st_size, size)`},
+	{"a lock waiter on another node gets its turns", `
+(a/"lock").touch()
+turns = []
+def worker(i):
+    while len(turns) < 100:
+        with open((a, a, a, b)[i]/"lock", "r+") as f:
+            fcntl.flock(f, fcntl.LOCK_EX)
+            turns.append(i)
+            time.sleep(0.02)
+with ThreadPoolExecutor(4) as pool:
+    list(pool.map(worker, range(4)))
+shares = [turns.count(i) for i in range(4)]
+print("turns:", shares)
+assert min(shares) >= 15, "want about 25 turns each"`},
+}
+
+// TestCoherence checks what a kernel client of one node sees of another node's client.
+func TestCoherence(t *testing.T) {
+	testtier.FullOnly(t)
+	t.Parallel()
+	c := startCluster(t, 3, 1)
+	k := c.client(1, "512M")
+	leader := c.leader(1) // the reader uses a follower, which can lag
+	k.run(testtier.Guard, fmt.Sprintf("%s; mkdir /tmp/other; mount -t nfs4 -o vers=4.2 %s:/ /tmp/other",
+		c.mountCommand(leader, "vers=4.2"), c.lab.HostAddr(leader%3+1)))
+	for _, class := range []string{"strict", "relaxed"} {
+		k.run(testtier.Guard, "mkdir /mnt/nfs/main/"+class)
+		c.must(1, "class", "set", "/main/"+class, "consistency="+class)
+		for i, x := range coherenceCases {
+			t.Run(class+"/"+x.name, func(t *testing.T) {
+				t.Log(k.of(t).run(testtier.Guard, fmt.Sprintf("/usr/bin/python3 - /mnt/nfs/main/%[1]s/%[2]d /tmp/other/main/%[1]s/%[2]d <<'END'%[3]s\nEND",
+					class, i, coherencePrelude+x.program)))
+			})
+		}
+	}
+	k.run(testtier.Guard, "umount /mnt/nfs /tmp/other")
+	c.check()
+}

@@ -3,11 +3,13 @@ package nfs4
 import (
 	"context"
 	"errors"
+	"net"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/hawserfs/hawser/internal/bubble"
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/vfs"
@@ -26,6 +28,9 @@ func (r *rig) mounted(opt client.Options) *client.Client {
 	r.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
+	opt.Dial = func(context.Context, string) (net.Conn, error) {
+		return connect(r.ln, net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	}
 	c, err := client.Dial(ctx, r.ln.Addr().String(), opt)
 	if err != nil {
 		r.t.Fatal(err)
@@ -64,12 +69,13 @@ var whole = client.Range{Type: proto.WriteLt, Length: ^uint64(0)}
 // Who waits for a lock is told at once when it is free, through whichever front-end it
 // was released (RFC 8881 §20.11). The clients here ask by themselves every 10 s.
 func TestNotifyLock(t *testing.T) {
-	first := newRig(t, nil)
-	second := newRig(t, func(c *Config) { c.FS, c.Identity, c.Epoch, c.ServerOwner = first.fs, 2, 1, "other" })
-	first.run()
-	second.run()
-	for name, at := range map[string]*rig{"same": first, "another": second} {
-		t.Run(name, func(t *testing.T) {
+	for _, name := range []string{"same", "another"} {
+		bubble.Run(t, name, func(t *testing.T) {
+			first := newRig(t, nil)
+			second := newRig(t, func(c *Config) { c.FS, c.Identity, c.Epoch, c.ServerOwner = first.fs, 2, 1, "other" })
+			first.run()
+			second.run()
+			at := map[string]*rig{"same": first, "another": second}[name]
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 			defer cancel()
 			holder, waiter := at.mounted(client.Options{}), first.mounted(client.Options{Callbacks: true})
@@ -231,7 +237,9 @@ func (f *lateFS) Lock(r *vfs.Request, file vfs.File, l vfs.Lock) (*vfs.Lock, err
 }
 
 // A lock that is released while its waiter is being listed does not go unnoticed.
-func TestNotifyLockRace(t *testing.T) {
+func TestNotifyLockRace(t *testing.T) { bubble.Test(t, testNotifyLockRace) }
+
+func testNotifyLockRace(t *testing.T) {
 	late := &lateFS{}
 	r := newRig(t, func(c *Config) { late.FS, c.FS = c.FS, late })
 	r.run()
@@ -258,7 +266,9 @@ func TestNotifyLockRace(t *testing.T) {
 }
 
 // Who can't be told makes room for the next at once.
-func TestNotifyLockNobodyThere(t *testing.T) {
+func TestNotifyLockNobodyThere(t *testing.T) { bubble.Test(t, testNotifyLockNobodyThere) }
+
+func testNotifyLockNobodyThere(t *testing.T) {
 	r := newRig(t, nil)
 	r.run()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)

@@ -27,19 +27,6 @@ func (g *Group) CatchingUp() (reason string, ok bool) {
 	return "", false
 }
 
-// DiscardLog removes all log entries of the stopped member in dir and keeps its
-// term and vote. The member then abstains from elections, across restarts, until
-// it has caught up, so the other voters must be able to form a quorum. Call it
-// before deleting the state machine. It may be repeated after an interruption.
-func DiscardLog(dir string, kind LogStore, reason string) (err error) {
-	s, err := openStopped(dir, kind)
-	if err != nil {
-		return err
-	}
-	defer func() { err = closing(s, err) }()
-	return s.discardFrom(dir, s.first.Load(), reason)
-}
-
 // AbstainIfEmpty makes the stopped member in dir abstain from elections until it has
 // caught up, unless its log has entries.
 func AbstainIfEmpty(dir string, kind LogStore, reason string) (err error) {

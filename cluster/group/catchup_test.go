@@ -92,13 +92,16 @@ func (n *testNode) header() raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(n.id), Addr: []byte(n.id)}
 }
 
-func TestDiscardLogKeepsTermAndVote(t *testing.T) {
+func TestDiscardedLogKeepsTermAndVote(t *testing.T) {
 	c, leader := patient(t)
 	n, term := leader, leader.group.Stats().Term
 	others := c.followers()
 	c.close()
 	for range 2 {
-		noError(t, DiscardLog(filepath.Join(n.dir, "raft"), LogWAL, "rebuild"))
+		dir := filepath.Join(n.dir, "raft")
+		s, err := openStopped(dir, LogWAL)
+		noError(t, err)
+		noError(t, closing(s, s.discardFrom(dir, s.first.Load(), "rebuild")))
 	}
 	c.start(n)
 	noError(t, n.group.Bootstrap([]Member{{ID: n.id, Voter: true}}))

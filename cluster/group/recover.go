@@ -48,6 +48,8 @@ func StoppedAt(dir string, kind LogStore, m cluster.StateMachine) (p Position, e
 		p.Damage = fmt.Sprintf("%v; entries %d to %d are lost", c.lost, max(last, p.Applied)+1, c.last)
 	case loss != nil:
 		p.Damage = loss.Reason
+	case p.Applied > 0 && p.Term == 0:
+		p.Damage = "the Raft log is missing"
 	}
 	first, err := s.FirstIndex()
 	if err != nil {

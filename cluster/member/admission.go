@@ -113,6 +113,10 @@ func (n *Node) Init(ctx context.Context, name string, class cluster.Class) error
 	if err := n.admit(ctx, n.beat()); err != nil {
 		return err
 	}
+	// Before main exists, in case another node joins at this moment.
+	if err := n.replicas.ledger.SetJoined(0); err != nil {
+		return err
+	}
 	if _, err := n.CreateVolume(ctx, VolumeMain, class); err != nil {
 		return err
 	}

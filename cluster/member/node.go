@@ -233,8 +233,9 @@ func (n *Node) openZero() error {
 		return nil
 	}
 	var founders []group.Member
+	first := !hasVolumeReplicas(n.cfg.Dir)
 	n.mu.RLock()
-	if n.id.Founder {
+	if n.id.Founder && first {
 		founders = []group.Member{{ID: n.cfg.Self, Voter: true}}
 	}
 	n.mu.RUnlock()

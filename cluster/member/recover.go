@@ -56,6 +56,8 @@ type GroupPlan struct {
 	// Sets counts the replica sets with data, Unreadable those of which the
 	// node's own stores have too little to read it.
 	Sets, Unreadable int
+	// RecordLost means that group 0 has lost the volume, which gets the new name Volume.
+	RecordLost bool
 }
 
 // A recoveryIntent is kept while a recovery is under way: what it has decided,
@@ -143,14 +145,18 @@ func (r *Recoverer) Plan() (p RecoveryPlan, err error) {
 	defer func() { err = errors.Join(err, os.RemoveAll(scratch)) }()
 	p = RecoveryPlan{Self: r.Self, ClusterID: id.peerID(), Begun: in != nil}
 	own := map[cluster.StoreID]bool{}
-	var volumes []registry.Volume
+	var volumes, lost []registry.Volume
 	err = r.plan(scratch, cluster.ClusterGroup, registry.New, func(m *fsm.Machine, g GroupPlan) error {
 		v := registry.View{Reader: m.Reader()}
 		c, ok := v.Cluster()
 		if !ok {
 			return fmt.Errorf("node %s has no records of the cluster: it had only begun to join, and can't be what it is recovered from", r.Self)
 		}
-		p.Name, volumes, p.Dropped = c.Name, v.Kept(), r.others(v)
+		var err error
+		if lost, err = r.lostVolumes(v); err != nil {
+			return err
+		}
+		p.Name, volumes, p.Dropped = c.Name, append(v.Kept(), lost...), r.others(v)
 		for _, s := range v.Stores() {
 			own[s.ID] = s.Node == r.Self
 		}
@@ -165,11 +171,12 @@ func (r *Recoverer) Plan() (p RecoveryPlan, err error) {
 			return p, err
 		}
 		if _, missing := os.Stat(r.groupDir(info.ID)); errors.Is(missing, fs.ErrNotExist) {
-			p.Groups = append(p.Groups, GroupPlan{ID: info.ID, Volume: info.Title(), Voters: info.Voters, Empty: true})
+			at := group.Position{Damage: r.groupDir(info.ID) + " is missing"}
+			p.Groups = append(p.Groups, GroupPlan{ID: info.ID, Volume: info.Title(), Voters: info.Voters, Position: at, Empty: true})
 			continue
 		}
 		err = r.plan(scratch, info.ID, volume.New, func(m *fsm.Machine, g GroupPlan) error {
-			g.Volume = info.Title()
+			g.Volume, g.RecordLost = info.Title(), len(lost) > 0 && info.ID >= lost[0].ID
 			v := volume.View{Reader: m.Reader()}
 			for _, s := range v.ReplicaSets() {
 				if !v.HasBlobs(s.ID) {
@@ -190,6 +197,25 @@ func (r *Recoverer) Plan() (p RecoveryPlan, err error) {
 		})
 	}
 	return p, err
+}
+
+// lostVolumes returns new records for the replicas whose creation group 0 has lost.
+// Without them, the next new volumes would get their numbers, state and blobs.
+func (r *Recoverer) lostVolumes(v registry.View) (lost []registry.Volume, err error) {
+	// Volumes are numbered from 1, and purged ones keep their records.
+	for id := cluster.VolumeID(len(v.Volumes()) + 1); ; id++ {
+		if _, err := os.Stat(r.groupDir(id)); errors.Is(err, fs.ErrNotExist) {
+			return lost, nil
+		} else if err != nil {
+			return nil, err
+		}
+		name := fmt.Sprintf("recovered-%d", id)
+		for _, taken := v.VolumeByName(name); taken; _, taken = v.VolumeByName(name) {
+			name += "-1"
+		}
+		// The class applies only if the volume was never formatted.
+		lost = append(lost, registry.Volume{ID: id, Name: name, Class: cluster.Class{Copies: 3}, Voters: []cluster.NodeID{r.Self}})
+	}
 }
 
 // others returns the nodes that a recovery leaves out.
@@ -293,6 +319,13 @@ func (r *Recoverer) Run() error {
 			}
 			if id.Level > v.Level() { // it joined, and has only a part of the log
 				commands = append(commands, &registry.RaiseLevel{Level: id.Level})
+			}
+			lost, err := r.lostVolumes(v)
+			if err != nil {
+				return nil, err
+			}
+			for _, info := range lost {
+				commands = append(commands, &registry.CreateVolume{Name: info.Name, Class: info.Class, Voters: info.Voters})
 			}
 			if err := r.step("which nodes are left out"); err != nil {
 				return nil, err

@@ -63,6 +63,14 @@ func checkIntact(data string) error {
 	return nil
 }
 
+// hasVolumeReplicas reports whether a data directory holds a volume. If so, group 0
+// exists already, even if there is no ledger to say so.
+func hasVolumeReplicas(data string) bool {
+	// Glob fails only for a malformed pattern.
+	found, _ := fs.Glob(os.DirFS(data), "groups/[1-9]*")
+	return len(found) > 0
+}
+
 // replicaFault names a replica among the node's Faults.
 func replicaFault(id cluster.GroupID) string { return fmt.Sprintf("group %d replica", id) }
 
@@ -94,7 +102,8 @@ func (s *replicas) recordJoin(r registry.View, id identity) error {
 		return nil
 	}
 	var last cluster.GroupID
-	if !id.Founder {
+	// A founder that has peers but no ledger comes from the first release, or has lost it.
+	if !id.Founder || len(r.Nodes()) > 1 {
 		for _, v := range r.Volumes() {
 			last = max(last, v.ID)
 		}

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -56,8 +57,9 @@ func LoadLedger(dir, incarnation string) (*Ledger, error) {
 func (l *Ledger) Joined() bool { return l.record.Load().FirstNew != 0 }
 
 // SetJoined records the highest volume number that existed when the node joined.
+// Only the first call counts.
 func (l *Ledger) SetJoined(last cluster.GroupID) error {
-	return l.update(func(r *ledgerRecord) { r.FirstNew = last + 1 })
+	return l.update(func(r *ledgerRecord) { r.FirstNew = cmp.Or(r.FirstNew, last+1) })
 }
 
 // CreatedSinceJoin reports whether a volume is known to be newer than the membership.

@@ -118,6 +118,9 @@ func writeRecovery(w io.Writer, p member.RecoveryPlan) {
 		if g.Damage != "" {
 			fmt.Fprintf(w, "WARNING: group %d continues from index %d without any later changes: %s.\n", g.ID, g.Last, g.Damage)
 		}
+		if g.RecordLost {
+			fmt.Fprintf(w, "WARNING: the name of volume %d is lost. It continues as %s.\n", g.ID, g.Volume)
+		}
 		switch {
 		case g.Empty:
 			fmt.Fprintf(w, "WARNING: this node has nothing of volume %s. It will be EMPTY.\n", g.Volume)

@@ -160,10 +160,10 @@ func (n *Node) Join(ctx context.Context, addr string) error {
 // left to be done, or an earlier Join got this far.
 func (n *Node) joinAgain(ctx context.Context, addr string) error {
 	if r, err := n.Registry(); err == nil {
+		if done, err := n.locator.introduce(ctx, r, addr); done || err != nil {
+			return err
+		}
 		if c, ok := r.Cluster(); ok {
-			if done, err := n.locator.introduce(ctx, r, addr); done || err != nil {
-				return err
-			}
 			// A node that is in another cluster, or in none, does not take in this one.
 			if _, err := n.applyFor(ctx, addr); err != nil {
 				return fmt.Errorf("this node is a member of cluster %q already, and %s can't be asked whether it is, too: %w", c.Name, addr, err)

@@ -80,6 +80,9 @@ func (l *locator) saved() map[cluster.NodeID]string {
 // previous returns this node's address in group 0, and whether that is outdated.
 func (l *locator) previous(r registry.View) (addr string, moved bool) {
 	node, ok := r.Node(l.n.cfg.Self)
+	if !ok { // after a crash, the record may be only in the log until there is a quorum
+		node.PeerAddr, ok = l.saved()[l.n.cfg.Self]
+	}
 	return node.PeerAddr, ok && node.State != registry.NodeRemoved && node.PeerAddr != l.n.cfg.PeerAddr
 }
 

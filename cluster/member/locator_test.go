@@ -2,7 +2,9 @@ package member
 
 import (
 	"errors"
+	"os"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -70,6 +72,33 @@ func TestPeerAddressChanges(t *testing.T) {
 				t.Errorf("got %v and address %s, want %v and %s", err, addr, want, nodes[1].addr)
 			}
 		}
+	})
+}
+
+// A crash loses the unflushed state of group 0, which only a quorum can replay.
+func TestRenumberAfterCrash(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		nodes := clusterAtLevel(t, 3, 0)
+		for _, n := range nodes {
+			eventually(t, "the addresses are saved", func() bool { return len(n.locator.saved()) == 3 })
+		}
+		synctest.Wait()
+		for _, n := range nodes {
+			n.dir = t.TempDir()
+			if err := os.CopyFS(n.dir, os.DirFS(n.cfg.Dir)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		restartAt(t, nodes)
+		if r, err := nodes[1].Registry(); err != nil || len(r.Nodes()) > 0 {
+			t.Fatalf("the state of group 0 survived the crash (%v)", err)
+		}
+		for _, n := range nodes[1:] {
+			if err := n.Join(within(t, time.Minute), nodes[0].addr); err != nil {
+				t.Fatal(err)
+			}
+		}
+		awaitRejoined(t, nodes)
 	})
 }
 

@@ -103,6 +103,7 @@ type VolumeStatus struct {
 	Files       uint64           `json:"files"`
 	Bytes       uint64           `json:"bytes"` // of data, one copy counted
 	Sets        SetsStatus       `json:"replica_sets"`
+	MinCopies   uint8            `json:"min_copies,omitempty"` // 0: the default
 }
 
 // SetsStatus counts a volume's replica sets by health. Those that hold no data
@@ -289,7 +290,7 @@ func (n *Node) volumeStatus(v *Volume) VolumeStatus {
 	view := v.View()
 	usage, class := view.Usage(), v.Class()
 	out := VolumeStatus{
-		ID: v.Info.ID, Name: v.Name(), Consistency: class.Consistency.String(), Copies: class.Copies,
+		ID: v.Info.ID, Name: v.Name(), Consistency: class.Consistency.String(), Copies: class.Copies, MinCopies: class.MinCopies,
 		Files: usage.Inodes, Bytes: usage.Bytes,
 	}
 	if !class.Code.IsZero() {

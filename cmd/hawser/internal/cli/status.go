@@ -77,7 +77,7 @@ func writeStatus(w io.Writer, st admin.Status) {
 	}
 	fmt.Fprintln(t, "\nVOLUME\tCLASS\tFILES\tDATA\tREPLICA SETS\t\t")
 	for _, v := range c.Volumes {
-		class, moving := fmt.Sprintf("%s, copies=%d", v.Consistency, v.Copies), ""
+		class, moving := fmt.Sprintf("%s, copies=%d", v.Consistency, v.Copies)+minCopies(", ", v.MinCopies), ""
 		if v.Code != "" {
 			class += ", ec=" + v.Code
 		}

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/proto"
 )
@@ -222,7 +223,7 @@ func (w *worker) work(op func(), stop <-chan struct{}) {
 // makePlace makes a directory of a volume with files and directories in it.
 func makePlace(t *testing.T, addr, volume, name string, stable uint32) *place {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testtier.Guard)
 	defer cancel()
 	c, err := client.Dial(ctx, addr, client.Options{})
 	if err != nil {

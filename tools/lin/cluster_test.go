@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/tools/kclient"
 	"github.com/hawserfs/hawser/tools/loopback"
 )
@@ -51,7 +52,7 @@ log: {level: info}
 // looks at it tells go test so, which would take an old result for good otherwise.
 func madeOf(t *testing.T) {
 	t.Helper()
-	for _, dir := range []string{"cmd", "conf", "nfsd", "vfs", "cluster", "datastore"} {
+	for _, dir := range []string{"cmd", "conf", "nfsd", "vfs", "cluster", "datastore", "internal"} {
 		if err := filepath.WalkDir(filepath.Join("..", "..", dir), func(string, os.DirEntry, error) error { return nil }); err != nil {
 			t.Fatal(err)
 		}
@@ -105,7 +106,7 @@ func startCluster(t *testing.T, lab *kclient.Lab) *testCluster {
 		c.must(i, "cluster", "join", c.net.addr(0))
 	}
 	c.must(0, "volume", "create", "relaxed", "--consistency", "relaxed")
-	c.healthy(time.Minute)
+	c.healthy(testtier.Guard)
 	return c
 }
 
@@ -162,7 +163,7 @@ func (c *testCluster) admin(i int, args ...string) (string, error) {
 
 func (c *testCluster) must(i int, args ...string) {
 	c.t.Helper()
-	c.wait(30*time.Second, args[0], func() error {
+	c.wait(testtier.Guard, args[0], func() error {
 		_, err := c.admin(i, args...)
 		return err
 	})

@@ -19,6 +19,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/tools/kclient"
@@ -41,10 +42,10 @@ func atBridge(t *testing.T) *kclient.Lab {
 		return kclient.OpenLab(name, 3, 0)
 	}
 	if os.Geteuid() != 0 {
-		t.Skip("NOT TESTED: floating addresses need root")
+		testtier.Missing(t, "root, for floating addresses")
 	}
 	if _, err := exec.LookPath("ip"); err != nil {
-		t.Skip("NOT TESTED: the package iproute2 is missing")
+		testtier.Missing(t, "the package iproute2")
 	}
 	name := fmt.Sprintf("lin%d", os.Getpid())
 	lab, err := kclient.NewLab(name, 3, 0)
@@ -165,9 +166,7 @@ func play(t *testing.T, sc scene, seed uint64, forgetful bool, stop <-chan struc
 // and all of them together must be what could have happened one after the other.
 // The environment is TestCluster's.
 func TestFailover(t *testing.T) {
-	if testing.Short() || os.Getenv("HAWSER_LIN") == "" {
-		t.Skip("runs a cluster of processes for a while: `make soak`, or HAWSER_LIN=1m")
-	}
+	testtier.FullOnly(t)
 	lab := atBridge(t)
 	if lab == nil {
 		return
@@ -181,15 +180,10 @@ func TestFailover(t *testing.T) {
 
 	t.Run("the check finds out clients that send new requests instead of repeating old ones", func(t *testing.T) {
 		// Whether a lost answer matters in a history is a matter of luck.
-		for try := range uint64(5) {
-			stop := make(chan struct{})
-			time.AfterFunc(2*time.Second, func() { close(stop) })
-			names, _, _ := play(t, makeScene(t, fmt.Sprint("forgetful-", try)), seed+try, true, stop)
-			if !check(t, "names", Trees, names) {
-				return
-			}
-		}
-		t.Error("operations that are executed twice pass for linearizable")
+		findViolation(t, "names", Trees, func(try uint64) *Recorder {
+			names, _, _ := play(t, makeScene(t, fmt.Sprint("forgetful-", try)), seed+try, true, closedAfter(2*time.Second))
+			return names
+		})
 	})
 
 	for left := length; left > 0 && !t.Failed(); left -= 15 * time.Second {
@@ -214,7 +208,7 @@ func TestFailover(t *testing.T) {
 				show(t, x.model, x.rec)
 			}
 		}
-		c.healthy(time.Minute)
+		c.healthy(testtier.Guard)
 	}
 }
 
@@ -242,7 +236,7 @@ func (c *testCluster) holder(at int, address string) (int, error) {
 func (c *testCluster) served() {
 	c.t.Helper()
 	for i := range identities {
-		c.wait(30*time.Second, floating(i), func() error {
+		c.wait(testtier.Guard, floating(i), func() error {
 			_, err := c.holder(0, floating(i))
 			return err
 		})

@@ -14,6 +14,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
@@ -42,7 +43,7 @@ func run(t *testing.T, c *testCluster, at *place, each int, seed uint64, op func
 func check(t *testing.T, what string, m porcupine.Model, r *Recorder) bool {
 	t.Helper()
 	begin := time.Now()
-	result := porcupine.CheckOperationsTimeout(m, r.History(), time.Minute)
+	result := porcupine.CheckOperationsTimeout(m, r.History(), testtier.Guard)
 	t.Logf("%s: %s after %v", what, result, time.Since(begin).Round(time.Millisecond))
 	if result == porcupine.Unknown {
 		t.Errorf("%s: too hard to check", what)
@@ -81,10 +82,53 @@ func show(t *testing.T, m porcupine.Model, r *Recorder) {
 	}
 }
 
+// findViolation records histories until one is not linearizable, which shows that the
+// check can fail.
+func findViolation(t *testing.T, what string, m porcupine.Model, record func(try uint64) *Recorder) {
+	t.Helper()
+	guard := time.Now().Add(testtier.Guard)
+	for try := uint64(0); check(t, what, m, record(try)) && !t.Failed(); try++ {
+		if time.Now().After(guard) {
+			t.Fatalf("all %d histories of %s passed as linearizable", try+1, what)
+		}
+	}
+}
+
+func closedAfter(d time.Duration) <-chan struct{} {
+	stop := make(chan struct{})
+	time.AfterFunc(d, func() { close(stop) })
+	return stop
+}
+
+// checkTree checks a fixed number of operations on one tree, by a client of each node.
+func checkTree(t *testing.T, c *testCluster, volume string, seed uint64) {
+	const operations = 600
+	at := makePlace(t, c.nodes[0].nfs, volume, "tree", proto.FileSync)
+	rec, stop := NewRecorder(), make(chan struct{})
+	var wg sync.WaitGroup
+	var done, longest atomic.Int64
+	for i, n := range c.nodes {
+		s := &survivor{
+			t: t, id: i, addr: n.nfs, rng: rand.New(rand.NewPCG(seed, uint64(i))), rec: rec,
+			work: &treeWorker{dirs: at.dirs}, done: &done, longest: &longest,
+		}
+		wg.Go(func() { s.run(stop) })
+	}
+	for done.Load() < operations && !t.Failed() {
+		time.Sleep(10 * time.Millisecond)
+	}
+	close(stop)
+	wg.Wait()
+	if !check(t, "tree", Trees, rec) {
+		t.Error("operations on names and handles are not linearizable")
+		show(t, Trees, rec)
+	}
+}
+
 // drawn returns for how long a test is to run, and what it draws from.
 func drawn(t *testing.T) (length time.Duration, seed uint64) {
 	t.Helper()
-	length, seed = 12*time.Second, rand.Uint64()
+	length, seed = testtier.Pick(6*time.Second, 15*time.Second), testtier.Seed(t)
 	if s := os.Getenv("HAWSER_LIN"); s != "" {
 		d, err := time.ParseDuration(s)
 		if err != nil {
@@ -105,7 +149,7 @@ func drawn(t *testing.T) (length time.Duration, seed uint64) {
 
 // TestCluster kills, freezes and cuts off nodes of a cluster while clients of all of
 // them work, and checks that what they saw could be. HAWSER_LIN is for how
-// long (12s), HAWSER_LIN_SEED what the clients and the trouble draw from,
+// long (6s in the gate, else 15s), HAWSER_LIN_SEED what the clients and the trouble draw from,
 // HAWSER_LIN_SHOW a folder for a history that can't be.
 func TestCluster(t *testing.T) {
 	if testing.Short() {
@@ -117,13 +161,14 @@ func TestCluster(t *testing.T) {
 	// The relaxed class breaks the rule on purpose: readers use no read index,
 	// and what is written UNSTABLE is seen elsewhere later.
 	t.Run("the check finds out the relaxed class", func(t *testing.T) {
-		at := makePlace(t, c.nodes[0].nfs, "relaxed", "unstable", proto.Unstable)
-		stop := make(chan struct{})
-		time.AfterFunc(time.Second, func() { close(stop) })
-		if check(t, "blocks", Blocks, run(t, c, at, 1, seed, (*worker).block, stop)) {
-			t.Error("relaxed reads pass for linearizable")
-		}
+		findViolation(t, "blocks", Blocks, func(try uint64) *Recorder {
+			at := makePlace(t, c.nodes[0].nfs, "relaxed", fmt.Sprint("unstable-", try), proto.Unstable)
+			return run(t, c, at, 1, seed+try, (*worker).block, closedAfter(time.Second/2))
+		})
 	})
+	for _, volume := range []string{"main", "relaxed"} {
+		t.Run("names and opens by handle in "+volume, func(t *testing.T) { checkTree(t, c, volume, seed) })
+	}
 
 	for left := length; left > 0 && !t.Failed(); left -= 15 * time.Second {
 		// Long histories are checked in parts: nothing is remembered of the
@@ -133,10 +178,11 @@ func TestCluster(t *testing.T) {
 		now := min(left, 15*time.Second)
 		stop, calm := make(chan struct{}), make(chan struct{})
 		var wg sync.WaitGroup
-		var blockRec, nameRec *Recorder
+		var blockRec, nameRec, relaxedRec *Recorder
 		wg.Go(func() { c.trouble(rand.New(rand.NewPCG(seed, uint64(left))), calm) })
 		wg.Go(func() { blockRec = run(t, c, at, 2, seed, (*worker).block, stop) })
 		wg.Go(func() { nameRec = run(t, c, at, 2, seed+1, (*worker).name, stop) })
+		wg.Go(func() { relaxedRec = run(t, c, relaxed, 1, seed+2, (*worker).name, stop) })
 		var closed, lost atomic.Int64
 		for i, n := range c.nodes {
 			k := &courier{
@@ -155,10 +201,12 @@ func TestCluster(t *testing.T) {
 			t.Error("reads and writes of blocks are not linearizable")
 			show(t, Blocks, blockRec)
 		}
-		if !check(t, "names", Directories, nameRec) {
-			t.Error("operations on names are not linearizable")
-			show(t, Directories, nameRec)
+		for what, rec := range map[string]*Recorder{"strict names": nameRec, "relaxed names": relaxedRec} {
+			if !check(t, what, Directories, rec) {
+				t.Errorf("operations on %s are not linearizable", what)
+				show(t, Directories, rec)
+			}
 		}
-		c.healthy(time.Minute)
+		c.healthy(testtier.Guard)
 	}
 }

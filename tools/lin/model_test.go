@@ -205,6 +205,11 @@ func TestModelsOfState(t *testing.T) {
 		{"but it must be without", Trees, []porcupine.Operation{create(0, 1, 0, 7), link(4, 5, 7, 1, Gone{})}, false},
 		{"nor does one come back", Trees, []porcupine.Operation{create(0, 1, 0, 7), remove(2, 3, 0, true), link(4, 5, 7, 1, yes)}, false},
 		{"a link that was executed again", Trees, []porcupine.Operation{create(0, 1, 0, 7), link(2, 3, 7, 1, no)}, false},
+		{"a named file opens by handle", Trees, []porcupine.Operation{create(0, 1, 0, 7), op(2, 3, Step{Op: Open, File: 7}, yes)}, true},
+		{"a named file is stale", Trees, []porcupine.Operation{create(0, 1, 0, 7), op(2, 3, Step{Op: Open, File: 7}, Found{})}, false},
+		{"a replaced file opens by handle", Trees, []porcupine.Operation{
+			create(0, 1, 0, 7), create(2, 3, 1, 8), move(4, 5, Spot{0, 1}, Spot{0, 0}, true), op(6, 7, Step{Op: Open, File: 7}, yes),
+		}, false},
 		{"a file is made twice", Trees, []porcupine.Operation{create(0, 1, 0, 7), create(2, 3, 1, 7)}, false},
 
 		{"who denies writing keeps a writer out", Shares, []porcupine.Operation{share(0, 1, Open, 0, Read, Write, true), share(2, 3, Open, 1, Write, 0, false)}, true},

@@ -20,12 +20,13 @@ type Spot struct{ Dir, Name int }
 
 // A Step is an operation on a tree of directories of files, which can have
 // several names. Its output is a Found; Token is the file that was created or
-// looked up.
+// looked up. Op may also be Open, which opens File by its handle and succeeds
+// only while the file has a name.
 type Step struct {
 	Tree   int
 	Op     string
 	At, To Spot  // To: Rename's and Link's
-	File   Token // Link's
+	File   Token // Link's and Open's
 }
 
 // Gone is the output of a Link whose file has no name any more.
@@ -58,6 +59,8 @@ var Trees = porcupine.Model{
 		switch s.Op {
 		case Create:
 			ok = !ok
+		case Open:
+			ok = t.has(s.File)
 		case Link:
 			ok = *to == 0 && t.has(s.File)
 			if !f.OK {

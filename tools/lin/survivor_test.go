@@ -12,12 +12,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
 // answerWithin is how long a survivor waits for an answer, which must come.
-const answerWithin = time.Minute
+const answerWithin = testtier.Guard
 
 // A survivor is a client of a floating address. It repeats each request, in the
 // same slot with the same number, at whoever has the address, until it is
@@ -139,6 +140,19 @@ func (s *survivor) do(input any, op func(ctx context.Context) (any, error)) (out
 	return output, true
 }
 
+func (s *survivor) close(f *client.File) {
+	ctx, cancel := context.WithTimeout(context.Background(), answerWithin)
+	defer cancel()
+	err := f.Close(ctx)
+	for errors.Is(err, proto.ErrDelay) {
+		time.Sleep(5 * time.Millisecond)
+		err = f.Close(ctx)
+	}
+	if err != nil {
+		s.t.Errorf("client %d of %s: close: %v", s.id, s.addr, err)
+	}
+}
+
 // outcome makes the output of an operation that may be refused with a status.
 func outcome(err error, refused ...proto.Status) (bool, error) {
 	for _, r := range refused {
@@ -172,7 +186,7 @@ func (w *treeWorker) know(t Token, fh client.FH) {
 func (w *treeWorker) step(s *survivor) {
 	spot := func() Spot { return Spot{s.rng.IntN(TreeDirs), s.rng.IntN(TreeNames)} }
 	text := func(p Spot) string { return fmt.Sprint("name", p.Name) }
-	op := Step{Tree: w.tree, Op: []string{Create, Create, Lookup, Lookup, Remove, Rename, Link}[s.rng.IntN(7)], At: spot(), To: spot()}
+	op := Step{Tree: w.tree, Op: []string{Create, Create, Lookup, Lookup, Remove, Rename, Link, Open, Open}[s.rng.IntN(9)], At: spot(), To: spot()}
 	if op.Op != Rename && op.Op != Link {
 		op.To = Spot{}
 	}
@@ -194,16 +208,22 @@ func (w *treeWorker) step(s *survivor) {
 			return Found{ok, Token(a.Fileid)}, err
 		})
 		if ok && f != nil {
-			ctx, cancel := context.WithTimeout(context.Background(), answerWithin)
-			defer cancel()
-			err := f.Close(ctx)
-			for errors.Is(err, proto.ErrDelay) {
-				time.Sleep(5 * time.Millisecond)
-				err = f.Close(ctx)
-			}
-			if err != nil {
-				s.t.Errorf("client %d of %s: close: %v", s.id, s.addr, err)
-			}
+			s.close(f)
+		}
+	case Open:
+		if len(w.known) == 0 {
+			return
+		}
+		known, access := w.known[s.rng.IntN(len(w.known))], 1+s.rng.Uint32N(proto.ShareAccessBoth)
+		op.File, op.At = known.token, Spot{}
+		var f *client.File
+		_, ok := s.do(op, func(ctx context.Context) (_ any, err error) {
+			f, _, err = s.c.OpenFH(ctx, known.fh, access)
+			ok, err := outcome(err, proto.ErrStale)
+			return Found{OK: ok}, err
+		})
+		if ok && f != nil {
+			s.close(f)
 		}
 	case Lookup:
 		s.do(op, func(ctx context.Context) (any, error) {

@@ -31,6 +31,9 @@ type Config struct {
 	Health    Health    `conf:"health" desc:"how the nodes watch each other"`
 	Volumes   Volumes   `conf:"volumes" desc:"what becomes of volumes that are deleted"`
 	Log       Log       `conf:"log" desc:"what the node writes to standard error"`
+
+	// Warnings describes values that Load accepted but that may not mean what was intended.
+	Warnings []string `conf:"-"`
 }
 
 // Node says what this node is.
@@ -38,8 +41,8 @@ type Node struct {
 	Name  string   `conf:"name" desc:"the node's name, unique in the cluster, kept for ever; empty: the host's name"`
 	Rack  string   `conf:"rack" desc:"failure domain above the node: copies are spread over racks first"`
 	Roles []string `conf:"roles" desc:"meta (may vote in Raft groups), data (stores blobs), nfs (serves clients)" oneof:"meta,data,nfs"`
-	Data  string   `conf:"data" desc:"folder for the node's state: Raft logs, state machines, the admin socket"`
-	Disks []string `conf:"disks" desc:"folders for file data, one on each disk, each FOLDER, FOLDER@ssd or FOLDER@hdd: the class of its disk, for directories that ask for one (hawser class set PATH disk=ssd); without it, what the kernel says of the disk counts; empty: DATA/disk"`
+	Data  string   `conf:"data" kind:"path" desc:"folder for the node's state: Raft logs, state machines, the admin socket"`
+	Disks []string `conf:"disks" kind:"path" desc:"folders for file data, one on each disk, each FOLDER, FOLDER@ssd or FOLDER@hdd: the class of its disk, for directories that ask for one (hawser class set PATH disk=ssd); without it, what the kernel says of the disk counts; empty: DATA/disk"`
 	// Classes are those of the folders in Disks that have one there, which Load takes off them.
 	Classes map[string]string `conf:"-"`
 }
@@ -47,11 +50,11 @@ type Node struct {
 // Listen says where the node listens. Who reaches the peer address can join
 // the cluster, who reaches an NFS address has access to every file.
 type Listen struct {
-	Peer      string   `conf:"peer" desc:"HOST:PORT for the other nodes; HOST is what they connect to, unless advertise says otherwise"`
-	Advertise string   `conf:"advertise" desc:"HOST:PORT that the other nodes connect to; empty: listen.peer"`
-	NFS       []string `conf:"nfs" desc:"HOST:PORT of each address that NFS clients mount"`
-	Metrics   string   `conf:"metrics" desc:"HOST:PORT that answers http://HOST:PORT/metrics for Prometheus, without a password, such as 10.0.0.1:9742; empty: nothing does (docs/metrics.md)"`
-	Admin     string   `conf:"admin" desc:"Unix socket of the admin API; empty: DATA/admin.sock"`
+	Peer      string   `conf:"peer" kind:"address" desc:"HOST:PORT for the other nodes; HOST is what they connect to, unless advertise says otherwise"`
+	Advertise string   `conf:"advertise" kind:"address" desc:"HOST:PORT that the other nodes connect to; empty: listen.peer"`
+	NFS       []string `conf:"nfs" kind:"address" desc:"HOST:PORT of each address that NFS clients mount"`
+	Metrics   string   `conf:"metrics" kind:"address" desc:"HOST:PORT that answers http://HOST:PORT/metrics for Prometheus, without a password, such as 10.0.0.1:9742; empty: nothing does (docs/metrics.md)"`
+	Admin     string   `conf:"admin" kind:"path" desc:"Unix socket of the admin API; empty: DATA/admin.sock"`
 }
 
 // Raft says how the node takes part in agreement.
@@ -82,7 +85,7 @@ type NFS struct {
 	Delegations    string        `conf:"delegations" desc:"read: clients of NFSv4.1 and 4.2 that open a file of a relaxed directory to read it may cache it without asking again, until it is changed; write: the same, and those that open one to write it may keep on, until others open it (docs/nfs.md); off: they ask at each open. Not to be set to write before all nodes run a version that knows it" oneof:"off,read,write"`
 	DelegationVols []string      `conf:"delegation_volumes" desc:"names of the volumes that delegations are for; empty: all"`
 	Sec            []string      `conf:"sec" desc:"how clients may say who asks, the preferred one first: sys (the client is believed), krb5 (Kerberos), krb5i (whose requests and replies nobody can change on the way), krb5p (nor read); all but sys need keytab. The same on all nodes (docs/operations.md, Kerberos)" oneof:"sys,krb5,krb5i,krb5p"`
-	Keytab         string        `conf:"keytab" desc:"file with the keys of nfs/NAME for each NAME that clients mount, floating addresses' included; it is read anew when it changes"`
+	Keytab         string        `conf:"keytab" kind:"path" desc:"file with the keys of nfs/NAME for each NAME that clients mount, floating addresses' included; it is read anew when it changes"`
 	Domain         string        `conf:"domain" desc:"the domain of owners that clients give by name (NAME@DOMAIN), which this node's user database has; all nodes must know the same. Empty: the keytab's realm, with Kerberos; else numbers only, as Linux sends them"`
 }
 

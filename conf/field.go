@@ -3,9 +3,12 @@ package conf
 import (
 	"fmt"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/parse"
 )
 
 // A Field is one setting.
@@ -84,7 +87,7 @@ func yamlString(s string) string {
 	plain := s != "" && strings.IndexFunc(s, func(r rune) bool {
 		return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("/._-", r))
 	}) < 0
-	if _, err := strconv.ParseFloat(s, 64); err == nil || !plain {
+	if _, err := strconv.ParseFloat(s, 64); err == nil || !plain || s[0] <= '9' && s[0] != '/' {
 		return strconv.Quote(s)
 	}
 	switch strings.ToLower(s) {
@@ -112,8 +115,8 @@ func (f *Field) checkRange() error {
 			values = []string{f.value.String()}
 		}
 		for _, v := range values {
-			if !contains(strings.Split(one, ","), v) {
-				return fmt.Errorf("%s is %q: it must be of %s", f.Path, v, f.Allowed)
+			if !slices.Contains(strings.Split(one, ","), v) {
+				return fmt.Errorf("%s is %q: must be one of %s", f.Path, v, f.Allowed)
 			}
 		}
 	}
@@ -122,7 +125,7 @@ func (f *Field) checkRange() error {
 	}
 	n := number(f.value.Interface())
 	if n < bound(f, "min") || n > bound(f, "max") {
-		return fmt.Errorf("%s is %s: it must be %s", f.Path, f.text(), f.Allowed)
+		return fmt.Errorf("%s is %s: must be %s", f.Path, f.text(), f.Allowed)
 	}
 	return nil
 }
@@ -146,65 +149,56 @@ func bound(f *Field, tag string) float64 {
 	return number(v)
 }
 
-// parse reads text as a value of the field's type.
+func (f *Field) isList() bool { return f.value.Kind() == reflect.Slice }
+
+func (f *Field) invalid(text string, cause error) error {
+	return fmt.Errorf("%s is %.200q: %w", f.Path, text, cause)
+}
+
+// parse reads text as the value of a numeric or boolean field.
 func (f *Field) parse(text string) (any, error) {
-	wrong := func(want string) error { return fmt.Errorf("%s is %q: it must be %s", f.Path, text, want) }
 	switch f.value.Interface().(type) {
-	case string:
-		return text, nil
-	case []string:
-		var list []string
-		for _, s := range strings.Split(text, ",") {
-			if s = strings.TrimSpace(s); s != "" {
-				list = append(list, s)
-			}
-		}
-		return list, nil
 	case bool:
-		b, err := strconv.ParseBool(text)
-		if err != nil {
-			return nil, wrong("true or false")
-		}
-		return b, nil
+		return parse.Bool(text)
 	case int:
-		n, err := strconv.Atoi(text)
-		if err != nil {
-			return nil, wrong("a whole number")
+		n, err := parse.Int(text)
+		if int64(int(n)) != n {
+			err = fmt.Errorf("must be %s", f.Allowed)
 		}
-		return n, nil
+		return int(n), err
 	case uint64:
-		n, err := strconv.ParseUint(text, 10, 64)
-		if err != nil {
-			return nil, wrong("a whole number")
+		n, err := parse.Int(text)
+		if n < 0 {
+			err = fmt.Errorf("must be %s", f.Allowed)
 		}
-		return n, nil
+		return uint64(n), err
 	case Size:
-		n, err := ParseSize(text)
-		if err != nil {
-			return nil, wrong("a size like 512MiB or 10GB")
+		read := parse.Size
+		if f.tag.Get("kind") == "rate" {
+			read = parse.Rate
 		}
-		return n, nil
+		n, err := read(text)
+		return Size(n), err
 	case Percent:
-		n, err := ParsePercent(text)
-		if err != nil {
-			return nil, wrong("a percentage like 92%")
-		}
-		return n, nil
+		n, err := parse.Percent(text)
+		return Percent(n), err
 	case time.Duration:
-		d, err := time.ParseDuration(text)
-		if err != nil {
-			return nil, wrong("a duration like 500ms, 30s or 1h")
-		}
-		return d, nil
+		return parse.Duration(text)
 	}
 	panic("conf: no parser for the type of " + f.Path)
 }
 
-func contains(list []string, s string) bool {
-	for _, v := range list {
-		if v == s {
-			return true
+// choice returns the allowed value that text stands for, or text if there is none.
+func (f *Field) choice(text string) string {
+	for c := range strings.SplitSeq(f.tag.Get("oneof"), ",") {
+		if strings.EqualFold(text, c) || c == "off" && isOff(text) || c == "warn" && strings.EqualFold(text, "warning") {
+			return c
 		}
 	}
-	return false
+	return text
+}
+
+func isOff(text string) bool {
+	on, err := parse.Bool(text)
+	return err == nil && !on || strings.EqualFold(text, "none")
 }

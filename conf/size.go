@@ -2,9 +2,8 @@ package conf
 
 import (
 	"fmt"
-	"strings"
 
-	"github.com/dustin/go-humanize"
+	"github.com/hawserfs/hawser/internal/parse"
 )
 
 // A Size is a number of bytes, written with a unit: 512MiB, 1.5GiB, 10GB.
@@ -12,9 +11,9 @@ type Size uint64
 
 // ParseSize reads a size. A bare number is bytes.
 func ParseSize(s string) (Size, error) {
-	n, err := humanize.ParseBytes(strings.TrimSpace(s))
+	n, err := parse.Size(s)
 	if err != nil {
-		return 0, fmt.Errorf("%q is not a size: write it like 512MiB or 10GB", s)
+		return 0, fmt.Errorf("invalid size %q: %w", s, err)
 	}
 	return Size(n), nil
 }

@@ -3,8 +3,9 @@ package conf
 import (
 	"fmt"
 	"strconv"
-	"strings"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/parse"
 )
 
 // A Percent is a part of a whole, written with its sign: 92%.
@@ -12,9 +13,9 @@ type Percent uint64
 
 // ParsePercent reads a percentage of 0 to 100. The sign may be left out.
 func ParsePercent(s string) (Percent, error) {
-	n, err := strconv.ParseUint(strings.TrimSpace(strings.TrimSuffix(strings.TrimSpace(s), "%")), 10, 8)
-	if err != nil || n > 100 {
-		return 0, fmt.Errorf("%q is not a percentage: write it like 92%%", s)
+	n, err := parse.Percent(s)
+	if err != nil {
+		return 0, fmt.Errorf("invalid percentage %q: %w", s, err)
 	}
 	return Percent(n), nil
 }

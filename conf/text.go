@@ -14,7 +14,7 @@ func YAML(c Config) string {
 			continue
 		}
 		fmt.Fprintf(&b, "  # %s%s\n", f.Desc, parenthesis(f.Allowed))
-		fmt.Fprintf(&b, "  %s: %s\n", f.Path[strings.LastIndexByte(f.Path, '.')+1:], f.text())
+		fmt.Fprintf(&b, "  %s: %s\n", lastKey(f.Path), f.text())
 	}
 	return b.String()
 }

@@ -1,0 +1,199 @@
+package conf
+
+import (
+	"fmt"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// removed lists obsolete settings. They are ignored, because generated files contain them.
+var removed = map[string]bool{"nfs.grace": true}
+
+// maxScanErrors limits the report on a file that is not a Hawser configuration.
+const maxScanErrors = 20
+
+// An input is the unparsed value of a setting.
+type input struct {
+	source string // FILE:LINE, or the environment variable
+	node   *yaml.Node
+}
+
+// A scanner maps a YAML document to settings. It reports unknown and duplicate
+// keys, and values of the wrong shape.
+type scanner struct {
+	file    string
+	known   map[string]*Field
+	aliased map[*yaml.Node]bool
+	inputs  map[string]input
+	errs    []error
+}
+
+func scan(file string, root *yaml.Node, all []*Field) (map[string]input, []error) {
+	s := scanner{file: file, known: map[string]*Field{}, aliased: map[*yaml.Node]bool{}, inputs: map[string]input{}}
+	for _, f := range all {
+		s.known[f.Path] = f
+	}
+	switch {
+	case root == nil:
+	case root.Kind != yaml.MappingNode:
+		s.fail(root, "expected sections such as node: and listen:")
+	default:
+		s.findAliases(root)
+		s.section(root, "")
+	}
+	return s.inputs, s.errs
+}
+
+func (s *scanner) fail(n *yaml.Node, format string, args ...any) {
+	if len(s.errs) < maxScanErrors {
+		s.errs = append(s.errs, fmt.Errorf("%s:%d: %s", s.file, n.Line, fmt.Sprintf(format, args...)))
+	}
+}
+
+// findAliases marks the target of every alias below n.
+func (s *scanner) findAliases(n *yaml.Node) {
+	if n.Kind == yaml.AliasNode {
+		s.aliased[n.Alias] = true
+	}
+	for _, child := range n.Content {
+		s.findAliases(child)
+	}
+}
+
+// section scans a mapping, then the mappings merged into it. The first value of a
+// key wins, so one visit per mapping is enough, even with cyclic merges.
+func (s *scanner) section(n *yaml.Node, prefix string) {
+	visited := map[*yaml.Node]bool{}
+	owner := map[string]*yaml.Node{}
+	var visit func(m *yaml.Node)
+	visit = func(m *yaml.Node) {
+		if m = resolveAlias(m); visited[m] {
+			return
+		}
+		visited[m] = true
+		var merged []*yaml.Node
+		switch m.Kind {
+		case yaml.SequenceNode:
+			merged = m.Content
+		case yaml.MappingNode:
+			for i := 0; i+1 < len(m.Content) && len(s.errs) < maxScanErrors; i += 2 {
+				key, value := resolveAlias(m.Content[i]), resolveAlias(m.Content[i+1])
+				if key.Tag == "!!merge" {
+					merged = append(merged, value)
+				} else if first := owner[key.Value]; first == nil || first == m {
+					owner[key.Value] = m
+					s.setting(prefix, key, value)
+				}
+			}
+		default:
+			s.fail(m, "<< must refer to a mapping, as in <<: *defaults")
+		}
+		for _, next := range merged {
+			visit(next)
+		}
+	}
+	visit(n)
+}
+
+func (s *scanner) setting(prefix string, key, value *yaml.Node) {
+	path := prefix + key.Value
+	f := s.known[path]
+	if f == nil {
+		switch {
+		case removed[path], prefix == "" && s.isTemplate(path, value):
+		case strings.ContainsRune(path, '\u00a0'):
+			s.fail(key, "non-breaking space in %.80q: use plain spaces", key.Value)
+		case prefix != "" && isNull(value) && strings.IndexAny(key.Value, "0123456789") == 0:
+			s.fail(key, "ambiguous comma before %.80s: use a decimal point, as in 1.5", key.Value)
+		default:
+			s.fail(key, "unknown setting %.80s: did you mean %s? `hawser config defaults` lists all settings", path, s.nearest(path))
+		}
+		return
+	}
+	if first, twice := s.inputs[path]; twice {
+		s.fail(key, "%s is set twice: keep one (the first is at %s)", path, first.source)
+		return
+	}
+	s.inputs[path] = input{fmt.Sprintf("%s:%d", s.file, key.Line), value}
+	switch {
+	case isNull(value):
+	case f.section && value.Kind == yaml.MappingNode:
+		s.section(value, path+".")
+	case f.section:
+		s.fail(value, "%s is a section: indent its settings below it, each as KEY: VALUE", path)
+	case f.isList() && value.Kind == yaml.SequenceNode:
+		for _, item := range value.Content {
+			if v := resolveAlias(item); v.Kind != yaml.ScalarNode || strings.Contains(v.Value, ",") {
+				s.fail(item, "%s: each item must be a single value without commas", path)
+			}
+		}
+	case value.Kind == yaml.ScalarNode:
+	case f.isList():
+		s.fail(value, "%s is a list: write it as [a, b]", path)
+	default:
+		s.fail(value, "%s is a single value, not a list or section: quote it if it contains brackets", path)
+	}
+}
+
+// isTemplate reports whether an unknown top-level key exists only to define anchors.
+// A key that resembles a section is a typo: ignoring it would drop its settings.
+func (s *scanner) isTemplate(key string, value *yaml.Node) bool {
+	if strings.HasPrefix(key, "x-") || strings.HasPrefix(key, ".") {
+		return true
+	}
+	return s.onlyAnchors(value) && distance(strings.ToLower(key), s.nearest(key)) > 2
+}
+
+// onlyAnchors reports whether an alias uses n, or each of the values in n.
+func (s *scanner) onlyAnchors(n *yaml.Node) bool {
+	if s.aliased[n] {
+		return true
+	}
+	for i := 1; i < len(n.Content); i += 2 {
+		if !s.onlyAnchors(n.Content[i]) {
+			return false
+		}
+	}
+	return n.Kind == yaml.MappingNode && len(n.Content) > 0
+}
+
+// nearest returns the known path most similar to path. A correct key in the wrong
+// section, the usual result of wrong indentation, counts as two edits.
+func (s *scanner) nearest(path string) string {
+	path = strings.ToLower(path[:min(len(path), 80)])
+	best, least := "", 1<<30
+	for k := range s.known {
+		d := distance(path, k)
+		if lastKey(k) == lastKey(path) {
+			d = min(d, 2)
+		}
+		if d < least || d == least && k < best {
+			best, least = k, d
+		}
+	}
+	return best
+}
+
+func lastKey(path string) string { return path[strings.LastIndexByte(path, '.')+1:] }
+
+// distance is the Levenshtein distance of a and b.
+func distance(a, b string) int {
+	row := make([]int, len(b)+1)
+	for j := range row {
+		row[j] = j
+	}
+	for i := range len(a) {
+		diagonal := row[0]
+		row[0] = i + 1
+		for j := range len(b) {
+			cost := diagonal
+			if a[i] != b[j] {
+				cost++
+			}
+			diagonal = row[j+1]
+			row[j+1] = min(cost, row[j]+1, row[j+1]+1)
+		}
+	}
+	return row[len(b)]
+}

@@ -33,11 +33,10 @@ func (c *Config) derive() {
 	}
 }
 
-// diskClasses are what may follow a folder in node.disks.
+// diskClasses are the suffixes allowed after @ in node.disks.
 var diskClasses = []string{"ssd", "hdd"}
 
-// splitDisks takes the classes off the items of node.disks. A folder whose own name
-// ends like one is written with one behind it.
+// splitDisks separates the items of node.disks into directories and disk classes.
 func splitDisks(items []string) (folders []string, classes map[string]string) {
 	classes = map[string]string{}
 	for _, d := range items {
@@ -49,14 +48,13 @@ func splitDisks(items []string) (folders []string, classes map[string]string) {
 	return folders, classes
 }
 
-// DiskClass returns what node.disks says of the disk that a folder is on: ssd, hdd,
-// or nothing.
+// DiskClass returns the class configured for a directory in node.disks: ssd, hdd or "".
 func (n *Node) DiskClass(folder string) string { return n.Classes[filepath.Clean(folder)] }
 
 // MaxSocketPath is how long listen.admin may be, in bytes: what sun_path holds on Linux, less its final NUL.
 const MaxSocketPath = 107
 
-// check finds what is wrong between settings.
+// check validates the constraints between settings.
 func (c *Config) check(where func(path string) string) (faults []error) {
 	fault := func(path, format string, args ...any) {
 		faults = append(faults, fmt.Errorf("%s%s %w", where(path), path, fmt.Errorf(format, args...)))
@@ -72,10 +70,10 @@ func (c *Config) check(where func(path string) string) (faults []error) {
 		faults = append(faults, fmt.Errorf("%slisten.advertise is %q, which other nodes cannot connect to: set it to this node's own address", source, c.Listen.Advertise))
 	}
 	if slices.Contains(c.Node.Roles, "nfs") && len(c.Listen.NFS) == 0 {
-		fault("listen.nfs", "is empty: name the addresses that clients mount, or leave nfs out of node.roles")
+		fault("listen.nfs", "is empty: list the addresses that clients mount, or remove nfs from node.roles")
 	}
 	if n := len(c.Listen.Admin); n > MaxSocketPath {
-		fault("listen.admin", "is a path of %d bytes, and a Unix socket's may have %d: choose a shorter one", n, MaxSocketPath)
+		fault("listen.admin", "is %d bytes long, over the Unix socket limit of %d: use a shorter path", n, MaxSocketPath)
 	}
 	at := map[netip.Addr]bool{}
 	for _, text := range c.Addresses.Floating {
@@ -84,23 +82,23 @@ func (c *Config) check(where func(path string) string) (faults []error) {
 		case err != nil:
 			fault("addresses.floating", "item %w", err)
 		case at[a.Prefix.Addr()]:
-			fault("addresses.floating", "names %s twice", a.Prefix.Addr())
+			fault("addresses.floating", "lists %s twice", a.Prefix.Addr())
 		}
 		at[a.Prefix.Addr()] = true
 	}
 	for _, own := range append([]string{c.Listen.Advertise, c.Listen.Peer}, c.Listen.NFS...) {
 		if p, err := netip.ParseAddrPort(own); err == nil && at[p.Addr()] {
-			fault("addresses.floating", "names %s, which is this node's own address (%s): a floating address must be one that no machine has", p.Addr(), own)
+			fault("addresses.floating", "lists %s, which is this node's own address (%s): use an unassigned address", p.Addr(), own)
 		}
 	}
 	if c.Health.TakeoverAfter >= c.Health.DownAfter {
-		fault("health.takeover_after", "is not less than health.down_after (%s): addresses move before a node counts as down", shortDuration(c.Health.DownAfter))
+		fault("health.takeover_after", "must be less than health.down_after (%s): addresses fail over before a node is marked down", shortDuration(c.Health.DownAfter))
 	}
 	if c.Health.FenceAfter < c.Health.DownAfter {
-		fault("health.fence_after", "is less than health.down_after (%s): a node is fenced only after it is down", shortDuration(c.Health.DownAfter))
+		fault("health.fence_after", "must be at least health.down_after (%s): a node is fenced only after it is down", shortDuration(c.Health.DownAfter))
 	}
 	if c.Repair.HighWater < c.Store.HighWater {
-		fault("repair.high_water", "is less than store.high_water (%s): clients could then take the room that repair needs", c.Store.HighWater)
+		fault("repair.high_water", "must be at least store.high_water (%s): otherwise client writes can use the space that repair needs", c.Store.HighWater)
 	}
 	if err := c.NFS.checkSec(); err != nil {
 		fault("nfs.sec", "%w", err)
@@ -108,10 +106,10 @@ func (c *Config) check(where func(path string) string) (faults []error) {
 	seen := map[string]bool{}
 	for _, d := range c.Node.Disks {
 		if i := strings.LastIndexByte(d, '@'); i >= 0 && !strings.ContainsRune(d[i:], filepath.Separator) && c.Node.DiskClass(d) == "" {
-			fault("node.disks", "names %s: behind @ there may be ssd or hdd; a folder that has a @ in its name itself needs one of them behind it", d)
+			fault("node.disks", "lists %s: the disk class after @ must be ssd or hdd; if the directory name contains @, append @ssd or @hdd", d)
 		}
 		if clean := filepath.Clean(d); seen[clean] {
-			fault("node.disks", "names %s twice: each disk has one store", d)
+			fault("node.disks", "lists %s twice: list each disk once", d)
 		} else {
 			seen[clean] = true
 		}
@@ -119,15 +117,14 @@ func (c *Config) check(where func(path string) string) (faults []error) {
 	return faults
 }
 
-// CheckFolders makes the folders that the node writes to and tries to write
-// in each, so that a wrong one is found at start and not at the first file.
+// CheckFolders creates the node's directories and verifies that each is writable.
 func (c *Config) CheckFolders() error {
 	var faults []error
 	for _, dir := range append([]string{c.Node.Data}, c.Node.Disks...) {
 		if err := tryFolder(dir); errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 			faults = append(faults, fmt.Errorf("directory %s is full (%w): free some space or raise the quota", dir, err))
 		} else if err != nil {
-			faults = append(faults, fmt.Errorf("folder %s can't be written (%w): make it, or give it to the user that hawser runs as", dir, err))
+			faults = append(faults, fmt.Errorf("directory %s is not writable (%w): create it and give the user running hawser write access", dir, err))
 		}
 	}
 	return errors.Join(faults...)

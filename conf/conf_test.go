@@ -84,24 +84,24 @@ func TestLoadRefuses(t *testing.T) {
 		{"wildcard peer", "listen:\n  peer: 0.0.0.0:7420\n", "listen.advertise is \"0.0.0.0:7420\", which other nodes cannot connect to"},
 		{"empty port for metrics", "listen:\n  metrics: 'localhost:'\n", ":2: listen.metrics is \"localhost:\": must be a host name"},
 		{"no NFS address", "listen:\n  nfs: []\n", ":2: listen.nfs is empty"},
-		{"disk twice", "node:\n  disks: [/a, /a/]\n", ":2: node.disks names /a/ twice"},
-		{"disk twice, of a class", "node:\n  disks: [\"/a@ssd\", /a]\n", ":2: node.disks names /a twice"},
-		{"class of a disk", "node:\n  disks: [\"/a@sdd\"]\n", ":2: node.disks names /a@sdd: behind @ there may be ssd or hdd"},
-		{"no prefix", "addresses:\n  floating: [10.0.0.50]\n", `:2: addresses.floating item "10.0.0.50" lacks the length of its subnet's prefix: write it like 10.0.0.50/24`},
-		{"no address", "addresses:\n  floating: [fileserver/24]\n", `:2: addresses.floating item "fileserver/24" is no address`},
-		{"bad group", "addresses:\n  floating: [\"10.0.0.50/24@a b\"]\n", "a group's name is"},
-		{"loopback", "addresses:\n  floating: [127.0.0.5/8]\n", "can't move between machines"},
+		{"disk twice", "node:\n  disks: [/a, /a/]\n", ":2: node.disks lists /a/ twice"},
+		{"disk twice, of a class", "node:\n  disks: [\"/a@ssd\", /a]\n", ":2: node.disks lists /a twice"},
+		{"class of a disk", "node:\n  disks: [\"/a@sdd\"]\n", ":2: node.disks lists /a@sdd: the disk class after @ must be ssd or hdd"},
+		{"no prefix", "addresses:\n  floating: [10.0.0.50]\n", `:2: addresses.floating item "10.0.0.50" has no prefix length: add one, as in 10.0.0.50/24`},
+		{"no address", "addresses:\n  floating: [fileserver/24]\n", `:2: addresses.floating item "fileserver/24" is not an IP address`},
+		{"bad group", "addresses:\n  floating: [\"10.0.0.50/24@a b\"]\n", "a group name must be"},
+		{"loopback", "addresses:\n  floating: [127.0.0.5/8]\n", "cannot be a floating address"},
 		{"link-local", "addresses:\n  floating: [\"fe80::5/64\"]\n", "is link-local"},
-		{"a subnet", "addresses:\n  floating: [10.0.0.0/24]\n", "is the address of a whole subnet"},
-		{"a broadcast", "addresses:\n  floating: [10.0.1.255/23]\n", "is the address of a whole subnet"},
-		{"an address twice", "addresses:\n  floating: [10.0.0.5/24, 10.0.0.5/16]\n", ":2: addresses.floating names 10.0.0.5 twice"},
-		{"own address", "listen:\n  nfs: [\"10.0.0.5:2049\"]\naddresses:\n  floating: [10.0.0.5/24]\n", ":4: addresses.floating names 10.0.0.5, which is this node's own address"},
+		{"a subnet", "addresses:\n  floating: [10.0.0.0/24]\n", "is a network or broadcast address"},
+		{"a broadcast", "addresses:\n  floating: [10.0.1.255/23]\n", "is a network or broadcast address"},
+		{"an address twice", "addresses:\n  floating: [10.0.0.5/24, 10.0.0.5/16]\n", ":2: addresses.floating lists 10.0.0.5 twice"},
+		{"own address", "listen:\n  nfs: [\"10.0.0.5:2049\"]\naddresses:\n  floating: [10.0.0.5/24]\n", ":4: addresses.floating lists 10.0.0.5, which is this node's own address"},
 		{"failback", "addresses:\n  failback: never\n", ":2: addresses.failback is \"never\": must be one of auto, manual"},
-		{"take-over after down", "health:\n  takeover_after: 3s\n", ":2: health.takeover_after is not less than health.down_after (3s)"},
-		{"fence before down", "health:\n  down_after: 1m\n  fence_after: 10s\n", ":3: health.fence_after is less than"},
+		{"take-over after down", "health:\n  takeover_after: 3s\n", ":2: health.takeover_after must be less than health.down_after (3s)"},
+		{"fence before down", "health:\n  down_after: 1m\n  fence_after: 10s\n", ":3: health.fence_after must be at least"},
 		{"wrong percentage", "store:\n  high_water: most\n", ":2: store.high_water is \"most\": must be a whole percentage"},
 		{"more than all", "store:\n  high_water: 101%\n", ":2: store.high_water is \"101%\": must be a whole percentage"},
-		{"nothing kept for repair", "store:\n  high_water: 97%\n", "repair.high_water is less than store.high_water (97%)"},
+		{"nothing kept for repair", "store:\n  high_water: 97%\n", "repair.high_water must be at least store.high_water (97%)"},
 		{"not YAML", "node: [\n", ":1: invalid YAML"},
 	} {
 		t.Run(x.name, func(t *testing.T) {
@@ -134,7 +134,7 @@ func TestCheckFolders(t *testing.T) {
 	file := write(t, "")
 	c.Node.Disks = []string{file}
 	err := c.CheckFolders()
-	if err == nil || !strings.Contains(err.Error(), "folder "+file+" can't be written") || strings.Contains(err.Error(), c.Node.Data) {
+	if err == nil || !strings.Contains(err.Error(), "directory "+file+" is not writable") || strings.Contains(err.Error(), c.Node.Data) {
 		t.Fatalf("got %v", err)
 	}
 }
@@ -183,7 +183,7 @@ func TestSecurity(t *testing.T) {
 		{"sec: [krb5p, sys]\n  keytab: /k", ""},
 		{"sec: [krb5]", "set nfs.keytab"},
 		{"sec: []", "is empty"},
-		{"sec: [sys, sys]", "names sys twice"},
+		{"sec: [sys, sys]", "lists sys twice"},
 		{"sec: [ntlm]", "ntlm"},
 	} {
 		c, err := Load(write(t, "nfs:\n  "+x.yaml+"\n"))

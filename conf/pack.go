@@ -4,9 +4,9 @@ import "time"
 
 // Pack says how bytes of small files are put together.
 type Pack struct {
-	After time.Duration `conf:"after" desc:"how long a small file stays as it is before its bytes are moved from the state machine into a blob with others'" min:"1s" max:"24h"`
-	Every time.Duration `conf:"every" desc:"how often it is looked what there is to be packed, compacted and joined" min:"100ms" max:"1h"`
-	Rate  Size          `conf:"rate" kind:"rate" desc:"bytes a second that packing writes at most, in each volume, copies not counted" min:"1MiB" max:"100GiB"`
+	After time.Duration `conf:"after" desc:"time a small file must be unchanged before its data moves from the state machine to a shared blob" min:"1s" max:"24h"`
+	Every time.Duration `conf:"every" desc:"interval between scans for data to pack, compact and merge" min:"100ms" max:"1h"`
+	Rate  Size          `conf:"rate" kind:"rate" desc:"write limit per volume, in bytes per second, before replication" min:"1MiB" max:"100GiB"`
 }
 
 // defaultPack keeps up with ten thousand files of 4 KiB a second.

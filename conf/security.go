@@ -17,7 +17,7 @@ func (n *NFS) checkSec() error {
 	seen := map[string]bool{}
 	for _, s := range n.Sec {
 		if seen[s] {
-			return errors.New("names " + s + " twice")
+			return errors.New("lists " + s + " twice")
 		}
 		seen[s] = true
 	}
@@ -25,7 +25,7 @@ func (n *NFS) checkSec() error {
 	case len(n.Sec) == 0:
 		return errors.New("is empty: give at least one of sys, krb5, krb5i, krb5p")
 	case n.UsesKerberos() && n.Keytab == "":
-		return errors.New("has Kerberos, which needs keys: set nfs.keytab to a file with those of nfs/NAME")
+		return errors.New("enables Kerberos: set nfs.keytab to a keytab with the nfs/NAME principals")
 	}
 	return nil
 }

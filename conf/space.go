@@ -26,7 +26,7 @@ func (p Percent) String() string { return strconv.Itoa(int(p)) + "%" }
 // Store says how blobs are kept on the node's disks.
 type Store struct {
 	SegmentSize Size          `conf:"segment_size" desc:"size of a segment file" min:"16MiB" max:"4GiB"`
-	Reserve     Size          `conf:"reserve" desc:"space on each disk that hawser leaves free, so that deleting always works; a disk's capacity is what is left" min:"16MiB" max:"1TiB"`
-	HighWater   Percent       `conf:"high_water" desc:"how full a disk may become, of its capacity, by what clients write: beyond it, writing is answered with ENOSPC, and everything else goes on" min:"10%" max:"100%"`
-	FreeDelay   time.Duration `conf:"free_delay" desc:"how long blobs that no file uses any more are kept for readers under way" min:"0s" max:"24h"`
+	Reserve     Size          `conf:"reserve" desc:"space kept free on each disk so that deletion always works; not counted as capacity" min:"16MiB" max:"1TiB"`
+	HighWater   Percent       `conf:"high_water" desc:"disk usage above which client writes fail with ENOSPC" min:"10%" max:"100%"`
+	FreeDelay   time.Duration `conf:"free_delay" desc:"time that unreferenced blobs are kept for in-flight reads" min:"0s" max:"24h"`
 }

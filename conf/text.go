@@ -1,6 +1,7 @@
 package conf
 
 import (
+	_ "embed"
 	"fmt"
 	"strings"
 )
@@ -19,19 +20,17 @@ func YAML(c Config) string {
 	return b.String()
 }
 
+//go:embed reference_intro.txt
+var referenceIntro string
+
 // Reference writes docs/configuration.md.
 func Reference() string {
 	var b strings.Builder
-	b.WriteString("# Configuration reference\n\n" +
-		"Made from package conf by `go generate ./conf`; don't edit.\n\n" +
-		"A node reads one YAML file (`hawser server --config FILE`). Each setting can be overridden by the environment\n" +
-		"variable beside it. `hawser config check FILE` says what is wrong with a file, `hawser config show` what a node\n" +
-		"would run with, `hawser config defaults` prints a commented file. Sizes take units (512MiB, 10GB), durations too\n" +
-		"(500ms, 30s, 1h). An unknown setting, a wrong type or a value out of range stops the node at start.\n")
+	b.WriteString(referenceIntro)
 	c := Default()
 	for _, f := range fields(&c) {
 		if f.section {
-			fmt.Fprintf(&b, "\n## %s: %s\n\n| setting | default | allowed | meaning | environment |\n|---|---|---|---|---|\n", f.Path, f.Desc)
+			fmt.Fprintf(&b, "\n## %s: %s\n\n| Setting | Default | Allowed | Description | Environment |\n|---|---|---|---|---|\n", f.Path, f.Desc)
 			continue
 		}
 		fmt.Fprintf(&b, "| `%s` | `%s` | %s | %s | `%s` |\n", f.Path, f.Default, f.Allowed, f.Desc, f.Env())

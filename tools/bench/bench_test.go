@@ -273,7 +273,7 @@ func TestErrorsSayWhereAndWhat(t *testing.T) {
 	}{
 		{Server{gone.Addr().String(), ""}, nil, []string{gone.Addr().String(), "no NFS server listens"}},
 		{Server{s.addr, "main/none"}, nil, []string{s.addr, "NOENT", "--dir"}},
-		{Server{s.addr, ""}, nil, []string{s.addr, "ROFS", "there are: main"}},
+		{Server{s.addr, ""}, nil, []string{s.addr, "ROFS", "available directories: main"}},
 		{f.server(), nil, []string{f.addr, "NOSPC", "--size"}},
 		{closed.server(), func(cfg *Config) { cfg.UID = 1000 }, []string{closed.addr, "ACCESS", "--uid"}},
 		{s.server(), func(cfg *Config) { cfg.Block, cfg.FileSize = 4<<20, 4<<20 }, []string{s.addr, "--block"}},

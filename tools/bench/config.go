@@ -99,14 +99,14 @@ const (
 // check says what is wrong with cfg, in the words of the command line's flags.
 func (cfg *Config) check() error {
 	if n := len(cfg.Servers); n < 1 || n > 2 {
-		return fmt.Errorf("bench: %d servers: one is measured, or two are compared", n)
+		return fmt.Errorf("bench: got %d servers, need one or two", n)
 	}
 	if len(cfg.Servers) == 2 && cfg.Servers[0] == cfg.Servers[1] {
 		return fmt.Errorf("both servers are %s: compare two servers, or two directories of one", cfg.Servers[0])
 	}
 	for _, name := range cfg.Workloads {
 		if !slices.ContainsFunc(workloads, func(w *workload) bool { return w.name == name }) {
-			return fmt.Errorf("there is no workload %q: use some of %s", name, strings.Join(Workloads(), ","))
+			return fmt.Errorf("unknown workload %q: choose from %s", name, strings.Join(Workloads(), ","))
 		}
 	}
 	for _, l := range []struct {

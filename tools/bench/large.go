@@ -137,10 +137,10 @@ func (j *job) writeAll(ctx context.Context, f *client.File, off int64, p []byte)
 			return unstable, err
 		}
 		if got.Count < 1 || got.Count > len(p) {
-			return unstable, fmt.Errorf("the server says that it wrote %d bytes of %d", got.Count, len(p))
+			return unstable, fmt.Errorf("the server reported writing %d of %d bytes", got.Count, len(p))
 		}
 		if j.t.cfg.Sync && got.Committed == proto.Unstable {
-			return unstable, errors.New("the server answers UNSTABLE to a WRITE that asks for FILE_SYNC: it can't be measured with --sync")
+			return unstable, errors.New("the server replied UNSTABLE to a FILE_SYNC WRITE: run without --sync")
 		}
 		j.wrote(got)
 		unstable = unstable || got.Committed == proto.Unstable
@@ -161,7 +161,7 @@ func commit(ctx context.Context, j *job) error {
 func (j *job) commit(ctx context.Context, f *client.File) error {
 	v, err := f.Commit(ctx)
 	if err == nil && (j.changed.Load() || v != j.verifier.Load()) {
-		return errors.New("the server restarted meanwhile, so that what was measured was not made durable: measure again")
+		return errors.New("the server restarted during the run and may have lost unstable writes: rerun the benchmark")
 	}
 	return err
 }
@@ -184,7 +184,7 @@ func (w *worker) readAll(ctx context.Context, f *client.File, file uint64, off i
 			}
 			got, _, err = f.Read(ctx, uint64(off), w.buf[:n])
 			if err == nil && !bytes.Equal(w.buf[:got], w.t.content.at(file, off, got)) {
-				return fmt.Errorf("WRONG DATA: %d bytes at %d of a file are not what was written there", got, off)
+				return fmt.Errorf("WRONG DATA: %d bytes at offset %d differ from the data written", got, off)
 			}
 		} else {
 			got, err = f.ReadDiscard(ctx, uint64(off), n)
@@ -193,7 +193,7 @@ func (w *worker) readAll(ctx context.Context, f *client.File, file uint64, off i
 		case err != nil:
 			return err
 		case got == 0:
-			return fmt.Errorf("the file ends at %d, where %d bytes more were written: %w", off, n, io.ErrUnexpectedEOF)
+			return fmt.Errorf("the file ends at offset %d, %d bytes too early: %w", off, n, io.ErrUnexpectedEOF)
 		}
 		off, n = off+int64(got), n-got
 	}

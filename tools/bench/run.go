@@ -46,7 +46,7 @@ func Run(ctx context.Context, cfg Config) (*Report, error) {
 	b := &bench{cfg: cfg, ctx: ctx, list: cfg.chosen()}
 	err := b.all(hard)
 	giveUp()
-	b.progress(1, "removing what was made")
+	b.progress(1, "removing benchmark files")
 	end, cancel := context.WithTimeout(context.WithoutCancel(ctx), endTimeout)
 	defer cancel()
 	err = errors.Join(err, b.end(end))
@@ -168,13 +168,13 @@ func (b *bench) watched(ctx context.Context, t *target, tick func(), do func(con
 		if n := t.answered.Load(); n != last {
 			last, since = n, time.Now()
 		} else if time.Since(since) > b.cfg.Timeout {
-			cancel(fmt.Errorf("%w for %v: see whether it is well, or give it longer with --timeout", errSilent, b.cfg.Timeout))
+			cancel(fmt.Errorf("%w for %v: check the server, or increase --timeout", errSilent, b.cfg.Timeout))
 		}
 	}
 }
 
 // errSilent: the server does not answer.
-var errSilent = errors.New("the server has answered nothing")
+var errSilent = errors.New("no response from the server")
 
 func (b *bench) progress(done float64, what string) {
 	if b.cfg.Progress != nil {

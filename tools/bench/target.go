@@ -64,7 +64,7 @@ func connect(ctx context.Context, cfg *Config, s Server, data *content, stopped 
 		MaxIO: max(cfg.Block, cfg.RandomBlock, cfg.SmallSize, 1<<20), UID: cfg.UID, GID: cfg.GID,
 	})
 	if err != nil {
-		return nil, t.explain("making a session", err)
+		return nil, t.explain("creating a session", err)
 	}
 	if err := t.begin(ctx); err != nil {
 		return nil, errors.Join(err, t.c.Close(ctx))
@@ -79,23 +79,23 @@ func (t *target) begin(ctx context.Context) (err error) {
 	}
 	a, err := t.c.Getattr(ctx, t.parent, proto.AttrType, proto.AttrMaxread, proto.AttrMaxwrite)
 	if err != nil {
-		return t.explain("looking at /"+t.server.Dir, err)
+		return t.explain("reading the attributes of /"+t.server.Dir, err)
 	}
 	if a.Type != proto.TypeDir {
-		return t.explain("looking at /"+t.server.Dir, proto.ErrNotdir)
+		return t.explain("reading the attributes of /"+t.server.Dir, proto.ErrNotdir)
 	}
 	for _, l := range []struct {
 		attr int
 		most uint64
 	}{{proto.AttrMaxread, a.MaxRead}, {proto.AttrMaxwrite, a.MaxWrite}} {
 		if n := max(t.cfg.Block, t.cfg.RandomBlock); a.Has(l.attr) && uint64(n) > l.most {
-			return fmt.Errorf("%s takes READs of %d bytes and WRITEs of %d at most: give a smaller --block", t.server, a.MaxRead, a.MaxWrite)
+			return fmt.Errorf("%s limits READs to %d bytes and WRITEs to %d: use a smaller --block", t.server, a.MaxRead, a.MaxWrite)
 		}
 	}
 	name := fmt.Sprintf("hawser-bench-%016x", rand.Uint64())
 	t.home, err = t.c.Mkdir(ctx, t.parent, name, 0o755)
 	if err != nil {
-		return t.suggest(ctx, t.explain("making a directory in /"+t.server.Dir, err))
+		return t.suggest(ctx, t.explain("creating a directory in /"+t.server.Dir, err))
 	}
 	t.name = name
 	return nil
@@ -119,7 +119,7 @@ func (t *target) suggest(ctx context.Context, err error) error {
 	if len(names) == 0 {
 		return err
 	}
-	return fmt.Errorf("%w; there are: %s", err, strings.Join(names, ", "))
+	return fmt.Errorf("%w; available directories: %s", err, strings.Join(names, ", "))
 }
 
 // parallel calls fn for 0 to n-1, several at a time, until one fails or the
@@ -158,7 +158,7 @@ func (t *target) end(ctx context.Context) error {
 		err = errors.Join(err, t.removeAll(ctx, t.parent, t.name, t.home))
 	}
 	if err != nil {
-		err = fmt.Errorf("%w; remove /%s on %s by hand", t.explain("removing what was made", err), strings.TrimPrefix(t.server.Dir+"/"+t.name, "/"), t.server.Addr)
+		err = fmt.Errorf("%w; remove /%s on %s by hand", t.explain("removing benchmark files", err), strings.TrimPrefix(t.server.Dir+"/"+t.name, "/"), t.server.Addr)
 	}
 	return errors.Join(err, t.c.Close(ctx))
 }
@@ -227,15 +227,15 @@ var advice = []struct {
 }{
 	{syscall.ECONNREFUSED, "no NFS server listens there: start it, or give its port as HOST:PORT"},
 	{syscall.EHOSTUNREACH, "check the address and the network"},
-	{proto.ErrMinorVersMismatch, "the server does not speak this minor version: try --minor 1"},
+	{proto.ErrMinorVersMismatch, "the server does not support this minor version: try --minor 1"},
 	{proto.ErrNoent, "there is no such directory: name one that exists as HOST:PORT/DIR or with --dir"},
 	{proto.ErrNotdir, "name a directory as HOST:PORT/DIR or with --dir"},
 	{proto.ErrAccess, "choose another directory with --dir, or another user with --uid and --gid"},
 	{proto.ErrPerm, "choose another directory with --dir, or another user with --uid and --gid"},
-	{proto.ErrRofs, "nothing can be made there: name a directory as HOST:PORT/DIR or with --dir"},
-	{proto.ErrNospc, "the server is full: make room, or use smaller --size and --files"},
+	{proto.ErrRofs, "the directory is read-only: name a writable one as HOST:PORT/DIR or with --dir"},
+	{proto.ErrNospc, "the server is full: free some space, or use smaller --size and --files"},
 	{proto.ErrDquot, "the user's quota is reached: raise it, or use smaller --size and --files"},
-	{context.DeadlineExceeded, "the server does not answer: see whether it is well"},
+	{context.DeadlineExceeded, "the server is not responding: check that it is healthy"},
 }
 
 // explain says which server an error is about, and what to do.

@@ -39,21 +39,21 @@ func (r *Report) head(b *bytes.Buffer) {
 	}
 	fmt.Fprintf(b, "Client: no cache, %d CPUs (%s), %d job%s", r.Client.CPUs, r.Client.Arch, c.Jobs, plural(c.Jobs))
 	if c.Depth > 1 {
-		fmt.Fprintf(b, ", each with %d READs or WRITEs of its large file under way, or one operation of another kind", c.Depth)
+		fmt.Fprintf(b, ", each with %d large-file READs or WRITEs, or one other operation, in flight", c.Depth)
 	}
 	fmt.Fprintf(b, "\nServer caches: %s\n", r.Caches)
 	fmt.Fprintf(b, "Runs: %d of up to %v each, after %d for warm-up", c.Runs, c.Duration, c.Warmup)
 	if len(r.Servers) == 2 {
-		fmt.Fprint(b, ", A and B in turns")
+		fmt.Fprint(b, ", alternating between A and B")
 	}
-	how := "WRITEs ask for UNSTABLE, and COMMIT ends each file or run (within what is measured)"
+	how := "WRITEs ask for UNSTABLE, and COMMIT ends each file or run (included in the time)"
 	if c.Sync {
 		how = "WRITEs ask for FILE_SYNC"
 	}
 	fmt.Fprintf(b, "; %s\n", how)
 	fmt.Fprintf(b, "Data: files of %s in blocks of %s, or of %s at random; %d small files of %s; seed %d\n",
 		size(c.FileSize), size(int64(c.Block)), size(int64(c.RandomBlock)), c.Files, size(int64(c.SmallSize)), c.Seed)
-	fmt.Fprintf(b, "Figures: medians over the runs, ± half of the range that they lie in; MB are 10^6 bytes\n\n")
+	fmt.Fprintf(b, "Figures: median of the runs ± half their range; 1 MB is 10^6 bytes\n\n")
 }
 
 // table writes a line for each workload and server.
@@ -83,7 +83,7 @@ func (r *Report) table(b *bytes.Buffer) {
 
 // ratios compares the servers.
 func (r *Report) ratios(b *bytes.Buffer) {
-	fmt.Fprint(b, "\nA divided by B, run by run: median (least to most)\n\n")
+	fmt.Fprint(b, "\nA divided by B, run by run: median (min to max)\n\n")
 	t := tabwriter.NewWriter(b, 0, 0, 2, ' ', 0)
 	fmt.Fprint(t, "WORKLOAD\tRATE\tP50\tP99\n")
 	for _, w := range r.Workloads {
@@ -94,7 +94,7 @@ func (r *Report) ratios(b *bytes.Buffer) {
 
 // legend says what an operation is.
 func (r *Report) legend(b *bytes.Buffer) {
-	fmt.Fprint(b, "\nWhat an operation is, and so what the latencies are of:\n\n")
+	fmt.Fprint(b, "\nThe operation that each latency refers to:\n\n")
 	t := tabwriter.NewWriter(b, 0, 0, 2, ' ', 0)
 	written := false
 	for _, w := range r.Workloads {
@@ -105,9 +105,8 @@ func (r *Report) legend(b *bytes.Buffer) {
 	}
 	flush(b, t)
 	if written {
-		fmt.Fprint(b, "\nDURABLE is when the server says that data is on stable storage: as it acknowledges each WRITE, or at COMMIT.\n"+
-			"By the protocol, names that are made and removed are so when that is acknowledged. Whether any of it is true,\n"+
-			"this benchmark can't tell.\n")
+		fmt.Fprint(b, "\nDURABLE shows when the server reports data as stable: in each WRITE reply, or at COMMIT.\n"+
+			"NFS requires creates and removes to be durable before the reply. The benchmark does not verify durability.\n")
 	}
 }
 

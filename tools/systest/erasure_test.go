@@ -90,7 +90,7 @@ func TestErasure(t *testing.T) {
 	}
 	c.auditOn(k, out, "/mnt/nfs/main/ec/ledger", work, alive[1])
 	c.wait(2*time.Minute, "every blob to be whole", func() error {
-		if s := c.must(1, "repair", "status"); !strings.Contains(s, "nothing is to be repaired") {
+		if s := c.must(1, "repair", "status"); !strings.Contains(s, "nothing to repair") {
 			return fmt.Errorf("%s", s)
 		}
 		return c.threefold(t)

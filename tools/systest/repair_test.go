@@ -75,7 +75,7 @@ func (c *testCluster) replaced(t *testing.T, nodes ...int) {
 func (c *testCluster) threefold(t *testing.T) error {
 	t.Helper()
 	report := c.must(1, "check", "--data")
-	m := regexp.MustCompile(`(\d+) blobs, (\d+) copies looked at: 0 problems`).FindStringSubmatch(report)
+	m := regexp.MustCompile(`(\d+) blobs, (\d+) copies checked: 0 problems`).FindStringSubmatch(report)
 	if m == nil {
 		t.Fatal(report)
 	}

@@ -86,7 +86,7 @@ func (s *soak) settle() {
 		{"the cluster to be well", s.well},
 		{"nothing to be left to repair", func() error {
 			out, err := s.ask("repair", "status")
-			if err == nil && !strings.Contains(out, "nothing is to be repaired or moved") {
+			if err == nil && !strings.Contains(out, "nothing to repair or move") {
 				err = errors.New(out)
 			}
 			return err
@@ -143,7 +143,7 @@ func (s *soak) audit() {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	if m := regexp.MustCompile(`NOT LOOKED AT.*stores ([\d ]+)`).FindStringSubmatch(out); m != nil {
+	if m := regexp.MustCompile(`NOT CHECKED.*stores ([\d ]+)`).FindStringSubmatch(out); m != nil {
 		for _, store := range st.Cluster.Stores {
 			if slices.Contains(strings.Fields(m[1]), fmt.Sprint(store.ID)) {
 				s.t.Errorf("store %d was not looked at", store.ID)

@@ -346,7 +346,7 @@ func TestListen(t *testing.T) {
 	if st, err := os.Stat(path); err != nil || st.Mode().Perm() != 0o600 {
 		t.Errorf("the socket's mode is %v, %v: want 0600", st.Mode(), err)
 	}
-	if _, err := Listen(path, &fake{}, log); err == nil || !strings.Contains(err.Error(), "runs already") {
+	if _, err := Listen(path, &fake{}, log); err == nil || !strings.Contains(err.Error(), "another hawser server") {
 		t.Errorf("a socket in use: %v", err)
 	}
 	if err := s.Close(); err != nil {
@@ -374,7 +374,7 @@ func TestNobodyAnswers(t *testing.T) {
 	c, _ := serve(t, f)
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	if err := c.Join(ctx, JoinRequest{}); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "did not answer in time") {
+	if err := c.Join(ctx, JoinRequest{}); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "timed out") {
 		t.Errorf("got %v", err)
 	}
 }

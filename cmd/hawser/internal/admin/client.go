@@ -112,9 +112,9 @@ func (c *Client) Check(ctx context.Context, req CheckRequest, report func(CheckE
 		var e CheckEvent
 		switch err := lines.Decode(&e); {
 		case ctx.Err() != nil:
-			return CheckSummary{}, fmt.Errorf("the check was stopped before its end: %w", ctx.Err())
+			return CheckSummary{}, fmt.Errorf("check interrupted: %w", ctx.Err())
 		case err != nil:
-			return CheckSummary{}, fmt.Errorf("the check was cut short (%w): the server has stopped; run it again when it is back", err)
+			return CheckSummary{}, fmt.Errorf("lost the connection to the server during the check (%w): retry when the server is running", err)
 		case e.Error != "":
 			return CheckSummary{}, errors.New(e.Error)
 		case e.Done != nil:
@@ -160,7 +160,7 @@ func (c *Client) send(ctx context.Context, method, path string, in any) (io.Read
 	defer response.Body.Close()
 	var f failure
 	if err := json.NewDecoder(response.Body).Decode(&f); err != nil || f.Error == "" {
-		return nil, fmt.Errorf("the server answered %s", response.Status)
+		return nil, fmt.Errorf("unexpected response from the server: %s; check that it runs the same version as this command", response.Status)
 	}
 	return nil, errors.New(f.Error)
 }
@@ -170,13 +170,13 @@ func (c *Client) explain(ctx context.Context, err error) error {
 	var op *net.OpError
 	switch dial := errors.As(err, &op) && op.Op == "dial"; {
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
-		return fmt.Errorf("the server at %s did not answer in time (%w): `hawser status` shows what it waits for, often a majority of the nodes", c.socket, ctx.Err())
+		return fmt.Errorf("request to the server at %s timed out (%w): check `hawser status` for a lost quorum", c.socket, ctx.Err())
 	case ctx.Err() != nil:
-		return fmt.Errorf("stopped before the server answered: %w", ctx.Err())
+		return fmt.Errorf("interrupted before the server replied: %w", ctx.Err())
 	case dial && errors.Is(err, os.ErrPermission):
 		return fmt.Errorf("admin socket %s: %w: run this as the user that the server runs as", c.socket, op.Err)
 	case dial:
-		return fmt.Errorf("no hawser server answers at %s (%w): start it with `hawser server`, or name its configuration with --config", c.socket, op.Err)
+		return fmt.Errorf("cannot connect to the server at %s (%w): start it with `hawser server`, or select a node with --config", c.socket, op.Err)
 	}
-	return fmt.Errorf("the server at %s broke off (%w): see its log, and ask again", c.socket, err)
+	return fmt.Errorf("lost the connection to the server at %s (%w): check its log, then retry", c.socket, err)
 }

@@ -155,9 +155,9 @@ func (c *Client) Scrub(ctx context.Context, req ScrubRequest, report func(ScrubE
 		var e ScrubEvent
 		switch err := lines.Decode(&e); {
 		case ctx.Err() != nil:
-			return ScrubSummary{}, fmt.Errorf("the scrub was stopped before its end; what it repaired stays so: %w", ctx.Err())
+			return ScrubSummary{}, fmt.Errorf("scrub interrupted; completed repairs are kept: %w", ctx.Err())
 		case err != nil:
-			return ScrubSummary{}, fmt.Errorf("the scrub was cut short (%w): the server has stopped; run it again when it is back", err)
+			return ScrubSummary{}, fmt.Errorf("lost the connection to the server during the scrub (%w): retry when the server is running", err)
 		case e.Error != "":
 			return ScrubSummary{}, errors.New(e.Error)
 		case e.Done != nil:

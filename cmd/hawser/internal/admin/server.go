@@ -37,13 +37,13 @@ const maxRequest = 64 << 10
 // that is in use is not.
 func Listen(path string, backend Backend, log *slog.Logger) (*Server, error) {
 	if c, err := net.Dial("unix", path); err == nil {
-		return nil, errors.Join(fmt.Errorf("a hawser server runs already with the admin socket %s: stop it first", path), c.Close())
+		return nil, errors.Join(fmt.Errorf("another hawser server is using admin socket %s: stop it first", path), c.Close())
 	}
 	if st, err := os.Lstat(path); err == nil && st.Mode().Type() != fs.ModeSocket {
-		return nil, fmt.Errorf("admin socket: %s is there and is no socket: set listen.admin to another path", path)
+		return nil, fmt.Errorf("cannot create admin socket: %s exists and is not a socket: set listen.admin to another path", path)
 	}
 	if err := os.Remove(path); err != nil && !os.IsNotExist(err) {
-		return nil, fmt.Errorf("admin socket: a stale one is in the way: %w: remove it, or set listen.admin to another path", err)
+		return nil, fmt.Errorf("failed to remove the stale admin socket: %w: remove it, or set listen.admin to another path", err)
 	}
 	ln, err := net.Listen("unix", path)
 	if err != nil {
@@ -66,7 +66,7 @@ func Listen(path string, backend Backend, log *slog.Logger) (*Server, error) {
 	go func() {
 		defer close(s.done)
 		if err := s.http.Serve(ln); !errors.Is(err, http.ErrServerClosed) {
-			log.Error("the admin API ended", "err", err)
+			log.Error("admin API server failed", "err", err)
 		}
 	}()
 	return s, nil

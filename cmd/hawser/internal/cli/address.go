@@ -16,9 +16,10 @@ import (
 
 func (s *shared) address() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "address", Short: "Floating addresses: add, list, move and remove them, and drain a node of them",
-		Long: "A floating address is on one node at a time and moves, with its clients, their open files and locks, to\n" +
-			"another one when its node dies, stops or is drained. Clients should mount floating addresses.",
+		Use: "address", Short: "Manage floating IP addresses",
+		Long: "One node at a time serves a floating address. When that node fails, stops or is drained, the address\n" +
+			"fails over to another node, with its clients' open files and locks. Clients should mount floating\n" +
+			"addresses.",
 	}
 	client := s.admin(cmd)
 	// verb makes a verb that does something and says so.
@@ -34,10 +35,10 @@ func (s *shared) address() *cobra.Command {
 		}}
 	}
 	var added admin.AddressRequest
-	add := verb("add ADDRESS/PREFIX", "Add a floating address, like 10.0.0.50/24: one of the clients' subnet that no machine has", cobra.ExactArgs(1),
+	add := verb("add ADDRESS/PREFIX", "Add a floating address: an unused IP address in the clients' subnet", cobra.ExactArgs(1),
 		func(ctx context.Context, c *admin.Client, args []string) (string, error) {
 			added.Address = args[0]
-			return "The cluster has the address " + args[0] + " now. `hawser address list` says which node serves it.", c.AddAddress(ctx, added)
+			return "Added address " + args[0] + ". `hawser address list` shows which node serves it.", c.AddAddress(ctx, added)
 		})
 	add.PreRunE = func(_ *cobra.Command, args []string) error {
 		text := args[0]
@@ -47,8 +48,8 @@ func (s *shared) address() *cobra.Command {
 		_, err := conf.ParseFloating(text)
 		return err
 	}
-	add.Flags().StringVar(&added.Group, "group", "", "addresses of a group are spread over the nodes together")
-	add.Flags().StringVar(&added.Home, "home", "", "the node that the address belongs on, and returns to if addresses.failback is auto")
+	add.Flags().StringVar(&added.Group, "group", "", "address group; each group is balanced across the nodes")
+	add.Flags().StringVar(&added.Home, "home", "", "preferred node; the address returns to it if addresses.failback is auto")
 	list := &cobra.Command{
 		Use: "list", Short: "List the floating addresses", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -62,7 +63,7 @@ func (s *shared) address() *cobra.Command {
 		},
 	}
 	cmd.AddCommand(add, s.outputFlag(list),
-		verb("move ADDRESS [NODE]", "Give an address to a node, or to the one that has the fewest", cobra.RangeArgs(1, 2),
+		verb("move ADDRESS [NODE]", "Move an address to NODE, or to the node with the fewest addresses", cobra.RangeArgs(1, 2),
 			func(ctx context.Context, c *admin.Client, args []string) (string, error) {
 				req := admin.AddressRequest{Address: args[0]}
 				if len(args) > 1 {
@@ -70,18 +71,18 @@ func (s *shared) address() *cobra.Command {
 				}
 				return "The address " + args[0] + " has moved.", c.MoveAddress(ctx, req)
 			}),
-		verb("remove ADDRESS", "Remove an address from the cluster; clients that have it mounted wait for ever", cobra.ExactArgs(1),
+		verb("remove ADDRESS", "Remove an address; clients that still mount it will hang", cobra.ExactArgs(1),
 			func(ctx context.Context, c *admin.Client, args []string) (string, error) {
-				return "The cluster does not have the address " + args[0] + " any more.", c.RemoveAddress(ctx, admin.AddressRequest{Address: args[0]})
+				return "Removed address " + args[0] + ".", c.RemoveAddress(ctx, admin.AddressRequest{Address: args[0]})
 			}),
-		verb("drain NODE", "Move all addresses away from a node, and give it none until undrain", cobra.ExactArgs(1),
+		verb("drain NODE", "Move all addresses off a node until it is undrained", cobra.ExactArgs(1),
 			func(ctx context.Context, c *admin.Client, args []string) (string, error) {
-				return "Node " + args[0] + " gives its addresses away, and gets none until `hawser address undrain " + args[0] + "`.",
+				return "Node " + args[0] + " is handing off its addresses and gets none until `hawser address undrain " + args[0] + "`.",
 					c.Drain(ctx, admin.DrainRequest{Node: args[0], Drain: true})
 			}),
-		verb("undrain NODE", "Let a node have addresses again; none moves back by itself unless addresses.failback is auto", cobra.ExactArgs(1),
+		verb("undrain NODE", "Allow addresses on a node again; they move back only if addresses.failback is auto", cobra.ExactArgs(1),
 			func(ctx context.Context, c *admin.Client, args []string) (string, error) {
-				return "Node " + args[0] + " may have addresses again.", c.Drain(ctx, admin.DrainRequest{Node: args[0]})
+				return "Node " + args[0] + " can serve addresses again.", c.Drain(ctx, admin.DrainRequest{Node: args[0]})
 			}),
 	)
 	return cmd

@@ -18,7 +18,7 @@ import (
 )
 
 func (s *shared) bench() *cobra.Command {
-	cmd := &cobra.Command{Use: "bench", Short: "Measure servers"}
+	cmd := &cobra.Command{Use: "bench", Short: "Run benchmarks"}
 	cmd.AddCommand(s.benchNFS())
 	return cmd
 }
@@ -27,38 +27,38 @@ func (s *shared) benchNFS() *cobra.Command {
 	cfg := bench.Default()
 	var dir, compare, drop string
 	cmd := &cobra.Command{
-		Use: "nfs SERVER", Short: "Measure an NFSv4.1 or 4.2 server with our own client", Args: cobra.ExactArgs(1),
-		Long: "Measures any NFSv4.1 or 4.2 server, over the network alone: nothing is mounted, and the client has no cache.\n" +
-			"SERVER is HOST, HOST:PORT or HOST:PORT/DIR. What is made is in one new directory in DIR, and is removed at the\n" +
-			"end, also after Ctrl-C. With --compare the runs on two servers alternate, with the same bytes in the same order;\n" +
-			"SERVER2 can also be another directory of the same server.\n\n" +
+		Use: "nfs SERVER", Short: "Measure the throughput and latency of an NFSv4.1 or 4.2 server", Args: cobra.ExactArgs(1),
+		Long: "Benchmark any NFSv4.1 or 4.2 server with the built-in client, which has no cache; nothing is\n" +
+			"mounted. SERVER is HOST, HOST:PORT or HOST:PORT/DIR. The benchmark works in a temporary directory\n" +
+			"under DIR, and removes it at the end or on Ctrl-C.\n\n" +
+			"With --compare, identical runs alternate between two servers, or two directories of one server.\n\n" +
 			"Workloads: " + strings.Join(bench.Workloads(), ", ") + ".",
 		Example: "  hawser bench nfs 10.0.0.1/main/scratch\n" +
 			"  hawser bench nfs 10.0.0.1/main --compare 10.0.0.9/export --workloads create,stat,unlink --jobs 16",
 	}
 	f := cmd.Flags()
-	f.StringVar(&dir, "dir", "", "directory to work in, for a server that names none")
-	f.StringVar(&compare, "compare", "", "a second server: both are measured in turns, and the ratios printed")
-	f.StringSliceVar(&cfg.Workloads, "workloads", nil, "what to measure (default: all)")
+	f.StringVar(&dir, "dir", "", "directory to use if SERVER includes none")
+	f.StringVar(&compare, "compare", "", "second server to benchmark and compare with")
+	f.StringSliceVar(&cfg.Workloads, "workloads", nil, "workloads to run (default: all)")
 	f.Var(newBytes(&cfg.Block), "block", "size of sequential READs and WRITEs")
 	f.Var(newBytes(&cfg.RandomBlock), "random-block", "size of random READs and WRITEs")
 	f.Var(newBytes(&cfg.FileSize), "size", "size of each job's large file")
 	f.Var(newBytes(&cfg.SmallSize), "small-size", "size of a small file")
 	f.IntVar(&cfg.Files, "files", cfg.Files, "files in the large directory, and small files in the tree")
-	f.IntVarP(&cfg.Jobs, "jobs", "j", cfg.Jobs, "workers, each like a thread of an application")
-	f.IntVar(&cfg.Rate, "rate", cfg.Rate, "operations a second, for latencies of a server that is not busy; one that is late counts from when it was due (0: as many as it can)")
-	f.IntVar(&cfg.Depth, "depth", cfg.Depth, "READs or WRITEs of its large file that each has under way")
+	f.IntVarP(&cfg.Jobs, "jobs", "j", cfg.Jobs, "number of concurrent workers")
+	f.IntVar(&cfg.Rate, "rate", cfg.Rate, "operations per second; latency counts from each operation's scheduled start (0: unlimited)")
+	f.IntVar(&cfg.Depth, "depth", cfg.Depth, "large-file READs or WRITEs in flight per job")
 	f.BoolVar(&cfg.Sync, "sync", false, "ask for FILE_SYNC in each WRITE, instead of a COMMIT at the end")
-	f.DurationVar(&cfg.Duration, "duration", cfg.Duration, "time of a run; runs that make or remove files end before if all is done")
+	f.DurationVar(&cfg.Duration, "duration", cfg.Duration, "duration of each run; runs that create or remove files may finish earlier")
 	f.IntVar(&cfg.Runs, "runs", cfg.Runs, "runs of each workload")
-	f.IntVar(&cfg.Warmup, "warmup", cfg.Warmup, "runs before that don't count; what they read is compared with what was written")
-	f.Uint64Var(&cfg.Seed, "seed", cfg.Seed, "the bytes written and the order of operations are made from")
+	f.IntVar(&cfg.Warmup, "warmup", cfg.Warmup, "unmeasured warm-up runs, which also verify the data they read")
+	f.Uint64Var(&cfg.Seed, "seed", cfg.Seed, "random seed for the data and the order of operations")
 	f.Uint32Var(&cfg.Minor, "minor", cfg.Minor, "NFSv4 minor version: 1 or 2")
 	f.IntVar(&cfg.Conns, "connections", cfg.Conns, "TCP connections of the session")
-	f.Uint32Var(&cfg.UID, "uid", uint32(os.Getuid()), "user that the server is told")
-	f.Uint32Var(&cfg.GID, "gid", uint32(os.Getgid()), "group that the server is told")
-	f.DurationVar(&cfg.Timeout, "timeout", cfg.Timeout, "time in which a server must answer something")
-	f.StringVar(&drop, "drop-caches", "", "shell command that makes the caches of the server $SERVER cold, before each run that reads")
+	f.Uint32Var(&cfg.UID, "uid", uint32(os.Getuid()), "user ID to send to the server")
+	f.Uint32Var(&cfg.GID, "gid", uint32(os.Getgid()), "group ID to send to the server")
+	f.DurationVar(&cfg.Timeout, "timeout", cfg.Timeout, "fail if a server is unresponsive for this long")
+	f.StringVar(&drop, "drop-caches", "", "shell command that drops the caches of $SERVER before each read run")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		for _, text := range append(args, compare) {
 			if text == "" {
@@ -79,7 +79,7 @@ func (s *shared) benchNFS() *cobra.Command {
 		stop()
 		switch {
 		case cmd.Context().Err() != nil && err == cmd.Context().Err():
-			return fmt.Errorf("stopped before the end; what was made on %s is removed", args[0])
+			return fmt.Errorf("benchmark interrupted; its files on %s were removed", args[0])
 		case err != nil:
 			return err
 		case s.output == "json":

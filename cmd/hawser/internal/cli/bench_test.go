@@ -73,14 +73,14 @@ func TestBenchNFSErrors(t *testing.T) {
 	gone := ln.Addr().String()
 	_ = ln.Close()
 	for want, args := range map[string][]string{
-		"no NFS server listens":       {gone},
-		"HOST:PORT/DIR":               {"host:port"},
-		"write a size such as":        {gone, "--block", "much"},
-		`no workload "sleep"`:         {gone, "--workloads", "sleep"},
-		"--depth is 0":                {gone, "--depth", "0"},
-		`"false": exit status 1`:      {memoryServer(t) + "/main", "--drop-caches", "false", "--files", "20", "--workloads", "stat", "--duration", "1ms"},
-		"accepts 1 arg":               {},
-		"output \"xml\" is not known": {gone, "-o", "xml"},
+		"no NFS server listens":         {gone},
+		"HOST:PORT/DIR":                 {"host:port"},
+		"write a size such as":          {gone, "--block", "much"},
+		`unknown workload "sleep"`:      {gone, "--workloads", "sleep"},
+		"--depth is 0":                  {gone, "--depth", "0"},
+		`"false": exit status 1`:        {memoryServer(t) + "/main", "--drop-caches", "false", "--files", "20", "--workloads", "stat", "--duration", "1ms"},
+		"accepts 1 arg":                 {},
+		"unknown output format \"xml\"": {gone, "-o", "xml"},
 	} {
 		if _, _, err := run(append([]string{"bench", "nfs"}, args...)...); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v: %v, want %q", args, err, want)

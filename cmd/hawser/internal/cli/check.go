@@ -19,20 +19,22 @@ func (s *shared) check() *cobra.Command {
 	stopped := false
 	cmd := &cobra.Command{
 		Use:   "check [CONFIG...]",
-		Short: "Verify the cluster: trees, references, replica sets, extents, copies and checksums",
-		Long: "Without --offline, asks the running server, which looks at all nodes that are up.\n" +
-			"It also compares the metadata replicas: a node that differs from the majority restarts and rebuilds its replica.\n" +
-			"With --offline, looks at the data folders of stopped nodes on this machine, each named by its configuration file.",
+		Short: "Check the consistency of metadata and stored data",
+		Long: "Check directory trees, reference counts, replica sets, extents and copies on all nodes that are up.\n" +
+			"The check also compares the metadata replicas: a node that differs from the majority restarts and\n" +
+			"rebuilds its replica.\n\n" +
+			"With --offline, check the data directories of stopped nodes on this machine, named by their\n" +
+			"configuration files. The exit status is 1 if problems are found.",
 	}
 	client := s.admin(cmd)
 	cmd.Flags().BoolVar(&req.Data, "data", false, "read every copy of the data and verify its checksums")
-	cmd.Flags().BoolVar(&stopped, "offline", false, "look at the data folders of stopped nodes")
+	cmd.Flags().BoolVar(&stopped, "offline", false, "check the data directories of stopped nodes")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
 		case !stopped && len(args) > 0:
-			return fmt.Errorf("%s: only a check of stopped nodes takes configuration files: add --offline, or name the running node's with --config", args[0])
+			return fmt.Errorf("unexpected argument %s: add --offline to check stopped nodes, or select a running node with --config", args[0])
 		case stopped && s.socket != "":
-			return errors.New("--socket asks a running server, and --offline looks at stopped ones: choose one")
+			return errors.New("--socket and --offline cannot be combined: choose one")
 		}
 		report := func(e admin.CheckEvent) {
 			if e.Problem != "" {
@@ -79,7 +81,7 @@ func (s *shared) checkOffline(ctx context.Context, files []string, req admin.Che
 }
 
 func writeSummary(w io.Writer, s admin.CheckSummary) {
-	fmt.Fprintf(w, "%d volumes, %d inodes, %d blobs, %d copies looked at: %d problems\n", s.Volumes, s.Inodes, s.Blobs, s.Copies, s.Problems)
+	fmt.Fprintf(w, "%d volumes, %d inodes, %d blobs, %d copies checked: %d problems\n", s.Volumes, s.Inodes, s.Blobs, s.Copies, s.Problems)
 	if s.Replicas > 0 {
 		fmt.Fprintf(w, "%d metadata replicas compared\n", s.Replicas)
 	}
@@ -87,12 +89,12 @@ func writeSummary(w io.Writer, s admin.CheckSummary) {
 		fmt.Fprintln(w, "NOT COMPARED:", what)
 	}
 	if s.Unused > 0 {
-		fmt.Fprintf(w, "%d copies are of blobs that no file uses; the cluster frees them in time\n", s.Unused)
+		fmt.Fprintf(w, "%d copies are unreferenced and await garbage collection\n", s.Unused)
 	}
 	if s.Misplaced > 0 {
-		fmt.Fprintf(w, "%d copies are on stores that their blobs have moved away from; the cluster deletes them in time\n", s.Misplaced)
+		fmt.Fprintf(w, "%d copies are left over from moves and await garbage collection\n", s.Misplaced)
 	}
 	if len(s.Skipped) > 0 {
-		fmt.Fprintf(w, "NOT LOOKED AT, since they can't be reached: stores %s\n", strings.Trim(fmt.Sprint(s.Skipped), "[]"))
+		fmt.Fprintf(w, "NOT CHECKED (unreachable): stores %s\n", strings.Trim(fmt.Sprint(s.Skipped), "[]"))
 	}
 }

@@ -19,13 +19,13 @@ import (
 
 func (s *shared) class() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "class", Short: "Show and set a directory's class: consistency, copies, erasure code, class of disks and stripe unit",
-		Long: "A class is inherited by what is made in the directory from then on; --convert gives it to what is there, too.\n" +
-			"PATH begins with the volume's name: /main/datasets.",
+		Use: "class", Short: "Manage storage classes: consistency, replication, erasure coding and placement",
+		Long: "A class is a directory's storage policy. New files and subdirectories inherit it;\n" +
+			"`hawser class set --convert` also applies it to existing ones. PATH starts with the volume name.",
 	}
 	client := s.admin(cmd)
 	get := &cobra.Command{
-		Use: "get PATH", Short: "Show the class of what is at PATH", Args: cobra.ExactArgs(1),
+		Use: "get PATH", Short: "Show the class of a file or directory", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *admin.Client) error {
 				class, err := c.Class(ctx, args[0])
@@ -39,25 +39,28 @@ func (s *shared) class() *cobra.Command {
 	convert, noWait := false, false
 	set := &cobra.Command{
 		Use: "set PATH KEY=VALUE...", Args: cobra.MinimumNArgs(1),
-		Short: "Set the class of the directory PATH, e.g. consistency=relaxed copies=2 ec=4+2 disk=hdd",
-		Long: "consistency is strict or relaxed, copies 1, 2 or 3, ec an erasure code like 4+2, or none,\n" +
-			"disk the class of the disks that its data is put to, and to no others: ssd, hdd, or any (`hawser status` shows\n" +
-			"those of the stores), unit how many bytes of a file lie on the same disks before the next ones lie on others:\n" +
-			"1MiB, 2MiB, 4MiB, 8MiB, 16MiB, or none.\n\n" +
-			"min_copies is the fewest copies that a write is acknowledged with while stores are unavailable: 1 to copies,\n" +
-			"or default (2; 1 with copies=1 or a single store). With fewer stores, writes wait. A slow store never reduces\n" +
-			"the number of copies. Writes of up to 16 KiB go to the Raft log first, and need only its quorum.\n\n" +
-			"With a code, whole blobs of long streams become shards at once, and other data does when it has been cold\n" +
-			"for the time ec.after; until then it is kept as so many copies. --convert gives the class, but for its\n" +
-			"consistency, to all files and directories below PATH, and their data its form. That goes on in the\n" +
-			"background, also when this command is interrupted: `hawser class conversions` shows it.",
+		Short: "Set the class of a directory",
+		Long: "Set the class that new files and subdirectories of PATH inherit.\n\n" +
+			"  consistency  strict or relaxed\n" +
+			"  copies       number of replicas: 1, 2 or 3\n" +
+			"  min_copies   fewest replicas to acknowledge a write with while stores are unavailable:\n" +
+			"               1 to copies, or default (2; 1 with copies=1 or a single store)\n" +
+			"  ec           erasure code, such as 4+2, or none\n" +
+			"  disk         the only disk type to use: ssd, hdd or any (see `hawser disk list`)\n" +
+			"  unit         stripe unit: 1MiB, 2MiB, 4MiB, 8MiB, 16MiB or none\n\n" +
+			"With fewer stores than min_copies, writes wait. A slow store never reduces the number of copies.\n" +
+			"Writes of up to 16 KiB go to the Raft log first, and need only its quorum.\n\n" +
+			"With ec, long sequential writes are erasure-coded immediately. Other data stays replicated until\n" +
+			"it has been cold for ec.after.\n\n" +
+			"--convert applies the class, except consistency, to existing files and their data. The conversion\n" +
+			"continues in the background if you interrupt the command: see `hawser class conversions`.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			class, err := parseClass(args[0], args[1:])
 			if err != nil {
 				return err
 			}
 			if class.Convert = convert; !convert && len(args) == 1 {
-				return errors.New("say what to set: consistency=strict|relaxed, copies=1|2|3, min_copies=default|1|2|3, ec=none|K+M, disk=any|ssd|hdd or unit=none|1MiB|...|16MiB; or --convert, to give what is there the class of its directory")
+				return errors.New("nothing to set: pass consistency=strict|relaxed, copies=1|2|3, min_copies=default|1|2|3, ec=none|K+M, disk=any|ssd|hdd or unit=none|1MiB|...|16MiB; or --convert, to apply the current class to existing files")
 			}
 			err = with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *admin.Client) error {
 				if class, err = c.SetClass(ctx, class); err != nil {
@@ -75,10 +78,10 @@ func (s *shared) class() *cobra.Command {
 			return awaitConversion(cmd.Context(), c, class, cmd.ErrOrStderr())
 		},
 	}
-	set.Flags().BoolVar(&convert, "convert", false, "convert what is below PATH, too")
+	set.Flags().BoolVar(&convert, "convert", false, "also convert existing files under PATH")
 	set.Flags().BoolVar(&noWait, "no-wait", false, "do not wait until the conversion is done")
 	conversions := &cobra.Command{
-		Use: "conversions", Short: "Show the conversions that run, and the last ones that ran", Args: cobra.NoArgs,
+		Use: "conversions", Short: "List running and recent conversions", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *admin.Client) error {
 				list, err := c.Conversions(ctx)
@@ -90,7 +93,7 @@ func (s *shared) class() *cobra.Command {
 		},
 	}
 	cancel := &cobra.Command{
-		Use: "cancel PATH", Short: "End the conversion of PATH; what it has done stays", Args: cobra.ExactArgs(1),
+		Use: "cancel PATH", Short: "Cancel the conversion of PATH; converted files stay converted", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *admin.Client) error {
 				return c.CancelConversion(ctx, admin.ConversionRequest{Path: args[0]})
@@ -107,7 +110,7 @@ func awaitConversion(ctx context.Context, c *admin.Client, class admin.Class, w 
 	for {
 		select {
 		case <-ctx.Done():
-			fmt.Fprintln(w, "the conversion goes on: `hawser class conversions` shows it, `hawser class cancel` ends it")
+			fmt.Fprintln(w, "the conversion continues in the background: see `hawser class conversions`, or stop it with `hawser class cancel`")
 			return nil
 		case <-time.After(500 * time.Millisecond):
 		}
@@ -116,9 +119,9 @@ func awaitConversion(ctx context.Context, c *admin.Client, class admin.Class, w 
 		case ctx.Err() != nil:
 			continue
 		case err != nil:
-			return fmt.Errorf("the conversion goes on, but it can't be seen from here: %w", err)
+			return fmt.Errorf("failed to read the progress of the conversion, which continues in the background: %w", err)
 		case !ok:
-			return errors.New("another conversion has taken the place of this one")
+			return errors.New("the conversion was superseded by another: see `hawser class conversions`")
 		}
 		if line := progressOf(&x); line != last {
 			fmt.Fprintln(w, line)
@@ -148,7 +151,7 @@ func conversionOf(ctx context.Context, c *admin.Client, class admin.Class) (admi
 func progressOf(x *admin.Conversion) string {
 	s := fmt.Sprintf("%s: pass %d, %d of %d files; %d blobs, %s converted", x.State, x.Pass, x.Walked, x.Files, x.Blobs, humanize.IBytes(x.Bytes))
 	if x.Kept > 0 {
-		s += fmt.Sprintf("; %d blobs stay as they are, since files elsewhere share them and need more", x.Kept)
+		s += fmt.Sprintf("; %d blobs skipped because they are shared with files that need more redundancy", x.Kept)
 	}
 	if x.Errors > 0 {
 		s += fmt.Sprintf("; %d attempts failed", x.Errors)
@@ -158,7 +161,7 @@ func progressOf(x *admin.Conversion) string {
 
 func writeConversions(w io.Writer, list []admin.Conversion) {
 	if len(list) == 0 {
-		fmt.Fprintln(w, "nothing is being converted, and nothing was")
+		fmt.Fprintln(w, "no conversions")
 		return
 	}
 	t := newTable(w)
@@ -218,7 +221,7 @@ func parseClass(path string, words []string) (admin.Class, error) {
 			}
 			class.Unit = unit.String()
 		default:
-			return class, fmt.Errorf("%q is not a part of a class: use consistency, copies, min_copies, ec, disk or unit", key)
+			return class, fmt.Errorf("unknown class key %q: use consistency, copies, min_copies, ec, disk or unit", key)
 		}
 	}
 	return class, nil

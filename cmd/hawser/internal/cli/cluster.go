@@ -11,13 +11,13 @@ import (
 )
 
 func (s *shared) cluster() *cobra.Command {
-	cmd := &cobra.Command{Use: "cluster", Short: "Make a cluster, join one, and recover one from its last node"}
+	cmd := &cobra.Command{Use: "cluster", Short: "Create, join, inspect or recover a cluster"}
 	client := s.admin(cmd)
 	limit := 2 * time.Minute
 	cmd.PersistentFlags().DurationVar(&limit, "timeout", limit, "how long to wait")
 	var init admin.InitRequest
 	initCmd := &cobra.Command{
-		Use: "init", Short: "Make a new cluster with this node as its first, and the volume main", Args: cobra.NoArgs,
+		Use: "init", Short: "Create a cluster on this node, with a volume named main", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return with(cmd.Context(), limit, client, func(ctx context.Context, c *admin.Client) error {
 				req := init
@@ -25,7 +25,7 @@ func (s *shared) cluster() *cobra.Command {
 				if err := c.Init(ctx, req); err != nil {
 					return err
 				}
-				fmt.Fprintln(cmd.OutOrStdout(), "The cluster is there. On each other node: hawser cluster join ADDRESS, with this node's listen.peer address.")
+				fmt.Fprintln(cmd.OutOrStdout(), "Cluster created. On each other node, run `hawser cluster join ADDRESS` with this node's listen.peer address.")
 				return nil
 			})
 		},
@@ -34,7 +34,7 @@ func (s *shared) cluster() *cobra.Command {
 	initCmd.Flags().StringVar(&init.Name, "name", "hawser", "the cluster's name")
 	classFlags(initCmd, &init.Class)
 	cmd.AddCommand(initCmd, &cobra.Command{
-		Use: "join ADDRESS", Short: "Make this node a member of the cluster that the node at ADDRESS (HOST:PORT) belongs to", Args: cobra.ExactArgs(1),
+		Use: "join ADDRESS", Short: "Join this node to an existing cluster", Args: cobra.ExactArgs(1),
 		Long: "Join the cluster of the node at ADDRESS (HOST:PORT).\n\n" +
 			"After all nodes have changed their peer addresses, run it on every node but one, with the\n" +
 			"new address of that one. The nodes keep their data and resume when they have a quorum.",
@@ -65,7 +65,7 @@ func with(ctx context.Context, limit time.Duration, client func() (*admin.Client
 
 func classFlags(cmd *cobra.Command, c *admin.Class) {
 	cmd.Flags().StringVar(&c.Consistency, "consistency", "strict", "strict (every write is durable before its reply) or relaxed")
-	cmd.Flags().Uint8Var(&c.Copies, "copies", 3, "copies of each byte of file data, 1 to 3")
+	cmd.Flags().Uint8Var(&c.Copies, "copies", 3, "number of replicas of file data, 1 to 3")
 	c.MinCopies = cmd.Flags().Uint8("min-copies", 0, "fewest copies to acknowledge a write with while stores are unavailable (default 2; 1 with --copies 1 or a single store)")
 }
 

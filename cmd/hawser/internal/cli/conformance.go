@@ -18,11 +18,11 @@ func (s *shared) conformance() *cobra.Command {
 	var run string
 	var list bool
 	cmd := &cobra.Command{
-		Use: "conformance SERVER", Short: "Hold an NFSv4 server to what the RFCs demand", Args: cobra.MaximumNArgs(1),
-		Long: "Checks any NFSv4 server, rule by rule, over the network alone: nothing is mounted. SERVER is HOST/DIR or\n" +
-			"HOST:PORT/DIR; what is made is in one new directory in DIR, and is removed at the end. Each rule is named with the\n" +
-			"section of the RFC that it is from. The user should be root, and not squashed: some rules are about who may what.\n" +
-			"Exit status 1 says that a rule does not hold.",
+		Use: "conformance SERVER", Short: "Test an NFSv4 server for conformance to the RFCs", Args: cobra.MaximumNArgs(1),
+		Long: "Test any NFSv4 server with the built-in client; nothing is mounted. SERVER is HOST/DIR or\n" +
+			"HOST:PORT/DIR. The tests work in a temporary directory under DIR. Each rule cites its RFC section.\n" +
+			"The permission rules need UID 0 and an export without root squashing.\n\n" +
+			"The exit status is 1 if a rule fails.",
 		Example: "  hawser conformance 10.0.0.1/main/scratch\n" +
 			"  hawser conformance 10.0.0.9/export --minor 0 --run '^lock/'",
 	}
@@ -30,10 +30,10 @@ func (s *shared) conformance() *cobra.Command {
 	f.IntSliceVar(&minors, "minor", []int{0, 1, 2}, "minor versions to check")
 	f.StringVar(&run, "run", "", "only the rules whose names match this regular expression")
 	f.BoolVar(&list, "list", false, "list the rules")
-	f.Uint32Var(&cfg.UID, "uid", uint32(os.Getuid()), "user that the server is told")
-	f.Uint32Var(&cfg.GID, "gid", uint32(os.Getgid()), "group that the server is told")
-	f.Uint32Var(&cfg.Other, "other-uid", 65533, "another user, who is not root")
-	f.DurationVar(&cfg.Timeout, "timeout", 0, "time for a rule (default 1m)")
+	f.Uint32Var(&cfg.UID, "uid", uint32(os.Getuid()), "user ID to send to the server")
+	f.Uint32Var(&cfg.GID, "gid", uint32(os.Getgid()), "group ID to send to the server")
+	f.Uint32Var(&cfg.Other, "other-uid", 65533, "a second, unprivileged user ID for the permission rules")
+	f.DurationVar(&cfg.Timeout, "timeout", 0, "timeout per rule (default 1m)")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if run != "" {
 			var err error
@@ -45,7 +45,7 @@ func (s *shared) conformance() *cobra.Command {
 			return s.listRules(cmd.OutOrStdout(), cfg.Run)
 		}
 		if len(args) == 0 {
-			return fmt.Errorf("name the server: HOST/DIR or HOST:PORT/DIR")
+			return fmt.Errorf("missing argument SERVER: use HOST/DIR or HOST:PORT/DIR")
 		}
 		server, err := bench.ParseServer(args[0], "")
 		if err != nil {
@@ -54,7 +54,7 @@ func (s *shared) conformance() *cobra.Command {
 		cfg.Addr, cfg.Dir = server.Addr, server.Dir
 		for _, m := range minors {
 			if m < 0 || m > 2 {
-				return fmt.Errorf("--minor %d: there are 0, 1 and 2", m)
+				return fmt.Errorf("--minor is %d: it must be 0, 1 or 2", m)
 			}
 			cfg.Minors = append(cfg.Minors, uint32(m))
 		}

@@ -13,7 +13,7 @@ import (
 )
 
 func (s *shared) data() *cobra.Command {
-	cmd := &cobra.Command{Use: "data", Short: "Work on the data of stopped nodes"}
+	cmd := &cobra.Command{Use: "data", Short: "Access the data of stopped nodes"}
 	cmd.AddCommand(s.export())
 	return cmd
 }
@@ -21,18 +21,19 @@ func (s *shared) data() *cobra.Command {
 func (s *shared) export() *cobra.Command {
 	var req offline.ExportRequest
 	cmd := &cobra.Command{
-		Use: "export --to FOLDER [CONFIG...]", Short: "Write the files of stopped nodes to a local folder, without a cluster",
-		Long: "For the day when the cluster can't be brought back: reads the state machines and the segment files of stopped\n" +
-			"nodes, named by their configuration files or by their folders (--data, --disk), as many as are left. One node's data\n" +
-			"folder is enough for the names; the disks must have one copy of each blob. Modes, owners, times, extended\n" +
-			"attributes and links are kept (owners need root). A file of which a part is missing gets the suffix\n" +
-			".hawser-incomplete. Interrupted, it goes on when it is run again. The exit status is 0 if nothing is missing.",
+		Use: "export --to DIR [CONFIG...]", Short: "Export files from stopped nodes to a local directory",
+		Long: "Extract files when the cluster cannot be recovered. Name the surviving, stopped nodes by their\n" +
+			"configuration files or with --data and --disk. One data directory is enough for the metadata; the\n" +
+			"disks must hold one copy of each blob.\n\n" +
+			"Modes, times, extended attributes and links are preserved, and so are owners if you are root.\n" +
+			"Incomplete files get the suffix .hawser-incomplete. If the export is interrupted, run it again to\n" +
+			"resume. The exit status is 0 if nothing is missing.",
 	}
-	cmd.Flags().StringVar(&req.To, "to", "", "the folder to write to")
-	cmd.Flags().StringVar(&req.Volume, "volume", "", "the volume, by name or number (default: all, each in a folder of its own)")
-	cmd.Flags().StringVar(&req.Path, "path", "", "only this part of the volume")
-	cmd.Flags().StringSliceVar(&req.Data, "data", nil, "a stopped node's data folder; may be repeated")
-	cmd.Flags().StringSliceVar(&req.Disks, "disk", nil, "a folder with segment files; may be repeated")
+	cmd.Flags().StringVar(&req.To, "to", "", "destination directory")
+	cmd.Flags().StringVar(&req.Volume, "volume", "", "volume name or ID (default: all, each in its own subdirectory)")
+	cmd.Flags().StringVar(&req.Path, "path", "", "export only this path within the volume")
+	cmd.Flags().StringSliceVar(&req.Data, "data", nil, "data directory of a stopped node; may be repeated")
+	cmd.Flags().StringSliceVar(&req.Disks, "disk", nil, "disk directory of a stopped node; may be repeated")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		for _, f := range args {
 			c, err := conf.Load(f)
@@ -43,11 +44,11 @@ func (s *shared) export() *cobra.Command {
 		}
 		switch {
 		case req.To == "":
-			return errors.New("--to is missing: name the folder that the files are to be written to")
+			return errors.New("--to is missing: specify the destination directory")
 		case len(req.Data) == 0:
-			return errors.New("no data folder is named: give the configuration of a stopped node, or --data FOLDER")
+			return errors.New("no data directory given: pass the configuration file of a stopped node, or --data DIR")
 		case req.Path != "" && req.Volume == "":
-			return errors.New("--path is of a volume: name it with --volume")
+			return errors.New("--path requires --volume")
 		}
 		if len(req.Disks) == 0 {
 			req.Disks = []string{filepath.Join(req.Data[0], "disk")}
@@ -57,13 +58,13 @@ func (s *shared) export() *cobra.Command {
 		}, func(line string) {
 			fmt.Fprintln(cmd.ErrOrStderr(), line)
 		})
-		fmt.Fprintf(cmd.OutOrStdout(), "%d files are whole, %d have parts missing, %d directories, links and others; %s written by this run\n",
+		fmt.Fprintf(cmd.OutOrStdout(), "%d files complete, %d incomplete, %d directories, links and others; %s written by this run\n",
 			sum.Files, sum.Damaged, sum.Others, humanize.IBytes(sum.Bytes))
 		if err != nil {
-			return fmt.Errorf("%w: run it again to go on", err)
+			return fmt.Errorf("export failed: %w; run it again to resume", err)
 		}
 		if sum.Damaged+sum.Failed > 0 {
-			return fmt.Errorf("%d files have parts missing, %d things could not be written as they were: see the lines above", sum.Damaged, sum.Failed)
+			return fmt.Errorf("export incomplete: %d files have missing data, %d entries or attributes could not be restored; see the output above", sum.Damaged, sum.Failed)
 		}
 		return nil
 	}

@@ -16,11 +16,11 @@ import (
 func deleteVolume(client func() (*admin.Client, error)) *cobra.Command {
 	var now, yes bool
 	cmd := &cobra.Command{
-		Use: "delete NAME", Short: "Delete a volume; it can be brought back for a time", Args: cobra.ExactArgs(1),
-		Long: "The volume disappears from server:/ at once. Clients that have it mounted get \"stale file handle\"; what they do in\n" +
-			"other volumes goes on. Its data is kept for volumes.keep_deleted, in which `hawser volume undelete` brings it back.\n" +
-			"With --now the data is removed at once, for good, also that of a volume that was deleted before.\n" +
-			"It asks for the volume's name first; --yes does not ask.",
+		Use: "delete NAME", Short: "Delete a volume; it can be restored until it is purged", Args: cobra.ExactArgs(1),
+		Long: "The volume is unexported immediately, and clients that use it get \"stale file handle\". Other\n" +
+			"volumes are unaffected. Until volumes.keep_deleted has passed, `hawser volume undelete` restores it.\n\n" +
+			"--now purges the data immediately and permanently, even if the volume is already deleted. The\n" +
+			"command asks for confirmation unless you pass --yes.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			w := cmd.OutOrStdout()
 			// The time that it takes somebody to type does not count.
@@ -40,16 +40,16 @@ func deleteVolume(client func() (*admin.Client, error)) *cobra.Command {
 					return err
 				}
 				if v.Until == nil {
-					fmt.Fprintf(w, "Volume %s is deleted for good. Its space is given back as the nodes remove its data.\n", v.Name)
+					fmt.Fprintf(w, "Volume %s is permanently deleted. Its space is reclaimed in the background.\n", v.Name)
 					return nil
 				}
-				fmt.Fprintf(w, "Volume %s is deleted. Until %s, `hawser volume undelete %d` brings it back.\n", v.Name, v.Until.Format(time.RFC3339), v.ID)
+				fmt.Fprintf(w, "Volume %s is deleted. Until %s, `hawser volume undelete %d` restores it.\n", v.Name, v.Until.Format(time.RFC3339), v.ID)
 				return nil
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&now, "now", false, "remove the data at once: it can't be brought back")
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.Flags().BoolVar(&now, "now", false, "purge the data immediately; this cannot be undone")
+	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	return cmd
 }
 
@@ -73,23 +73,23 @@ func describeLoss(ctx context.Context, c *admin.Client, w io.Writer, name string
 	case !some("live") && !(now && some("deleted")):
 		return fmt.Errorf("there is no volume %q: `hawser volume list` lists them", name)
 	case now:
-		fmt.Fprintln(w, "With --now they are gone for good.")
+		fmt.Fprintln(w, "--now deletes them permanently.")
 	}
 	return nil
 }
 
 func undeleteVolume(client func() (*admin.Client, error)) *cobra.Command {
 	var as string
-	cmd := adminVerb("undelete NAME", "Bring a deleted volume back, with all that was in it",
-		"NAME may be the volume's number, as `hawser volume list` shows it: several deleted volumes may have had one name.",
+	cmd := adminVerb("undelete NAME", "Restore a deleted volume",
+		"If several deleted volumes have the same name, pass the ID from `hawser volume list` as NAME.",
 		cobra.ExactArgs(1), client, func(ctx context.Context, c *admin.Client, w io.Writer, args []string) error {
 			v, err := c.UndeleteVolume(ctx, admin.VolumeRequest{Volume: args[0], As: as})
 			if err != nil {
 				return err
 			}
-			fmt.Fprintf(w, "Volume %s is there again.\n", v.Name)
+			fmt.Fprintf(w, "Volume %s is restored.\n", v.Name)
 			return nil
 		})
-	cmd.Flags().StringVar(&as, "as", "", "the name that it gets, where another volume has its old one")
+	cmd.Flags().StringVar(&as, "as", "", "restore the volume under this name")
 	return cmd
 }

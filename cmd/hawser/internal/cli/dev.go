@@ -42,9 +42,9 @@ func (s *shared) dev() *cobra.Command {
 	clean := false
 	limit := 90 * time.Second
 	cmd := &cobra.Command{
-		Use: "dev", Short: "Run a cluster on this machine, to try it; stop with Ctrl-C", Args: cobra.NoArgs,
-		Long: "Starts a process for each node, and makes them a cluster the first time. Their configuration, data and\n" +
-			"logs are in one folder; run again, it finds them. Kill a node and see what happens: the others go on.",
+		Use: "dev", Short: "Run a local test cluster until Ctrl-C", Args: cobra.NoArgs,
+		Long: "Start one process per node on loopback and form a cluster. Configuration, data and logs are kept in\n" +
+			"--dir and reused by the next run. Kill a node's process to see how the cluster handles a failure.",
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			d.out = cmd.OutOrStdout()
 			if d.exe, err = os.Executable(); err != nil {
@@ -57,11 +57,11 @@ func (s *shared) dev() *cobra.Command {
 			return errors.Join(d.run(cmd.Context(), limit), d.lock.Close())
 		},
 	}
-	cmd.Flags().StringVar(&d.dir, "dir", "hawser-dev", "folder for the cluster's data and logs")
+	cmd.Flags().StringVar(&d.dir, "dir", "hawser-dev", "directory for the cluster's data and logs")
 	cmd.Flags().IntVar(&d.nodes, "nodes", 3, "number of nodes, 1 to 9")
 	cmd.Flags().IntVar(&d.port, "port", 12049, "NFS port of the first node; the others follow")
-	cmd.Flags().BoolVar(&clean, "clean", false, "start with an empty cluster: the nodes in the folder are removed")
-	cmd.Flags().DurationVar(&limit, "timeout", limit, "how long the cluster may take until it is healthy")
+	cmd.Flags().BoolVar(&clean, "clean", false, "delete the existing cluster in --dir first")
+	cmd.Flags().DurationVar(&limit, "timeout", limit, "how long to wait for the cluster to become healthy")
 	return cmd
 }
 
@@ -127,18 +127,18 @@ func (d *devCluster) run(ctx context.Context, limit time.Duration) error {
 			formed = true
 			d.announce()
 			if o.problem != "" {
-				fmt.Fprintln(d.out, "\nNot all is well:", o.problem)
+				fmt.Fprintln(d.out, "\nWarning:", o.problem)
 			}
 		case e := <-ended:
 			running--
 			switch {
 			case ctx.Err() != nil:
 			case !formed:
-				return fmt.Errorf("node n%d ended before the cluster was healthy (%w)%s", e.node, exitError(e.err), d.lastLog(e.node))
+				return fmt.Errorf("node n%d exited before the cluster was healthy (%w)%s", e.node, exitError(e.err), d.lastLog(e.node))
 			case running == 0:
-				return fmt.Errorf("node n%d ended too (%w), and no node is left%s", e.node, exitError(e.err), d.lastLog(e.node))
+				return fmt.Errorf("node n%d exited too (%w), and no node is left%s", e.node, exitError(e.err), d.lastLog(e.node))
 			default:
-				fmt.Fprintf(d.out, "\nNode n%d ended (%v); the others go on. Its log is %s. To start it again:\n\n    %s server --config %s\n",
+				fmt.Fprintf(d.out, "\nNode n%d exited (%v); the others keep running. Its log is %s. To restart it:\n\n    %s server --config %s\n",
 					e.node, exitError(e.err), d.file(e.node, "log"), d.exe, d.file(e.node, "hawser.yaml"))
 			}
 		}
@@ -166,7 +166,7 @@ func (d *devCluster) form(ctx context.Context) (problem string, err error) {
 				break
 			}
 			if !pause(ctx) {
-				return "", fmt.Errorf("node n%d does not answer: %w%s", i, err, d.lastLog(i))
+				return "", fmt.Errorf("node n%d is not responding: %w%s", i, err, d.lastLog(i))
 			}
 		}
 		switch {
@@ -200,7 +200,7 @@ func (d *devCluster) healthy(ctx context.Context) (problem string, err error) {
 			case err != nil:
 				all, last = false, err.Error()
 			case len(st.Serving) == 0 && len(st.Cluster.Problems) == 0:
-				all, last = false, fmt.Sprintf("node n%d does not serve yet", i)
+				all, last = false, fmt.Sprintf("node n%d is not serving NFS yet", i)
 			case len(st.Cluster.Problems) > 0:
 				all, last = all && len(st.Serving) > 0, fmt.Sprintf("node n%d: %s", i, st.Cluster.Problems[0])
 			}

@@ -130,7 +130,7 @@ func TestDev(t *testing.T) {
 
 	t.Run("in a folder that is in use", func(t *testing.T) {
 		for _, args := range [][]string{{"--dir", dir}, {"--dir", dir, "--clean"}, {"--dir", dir, "--port", "30000"}} {
-			if _, _, err := run(append([]string{"dev"}, args...)...); err == nil || !strings.Contains(err.Error(), "another `hawser dev` runs") {
+			if _, _, err := run(append([]string{"dev"}, args...)...); err == nil || !strings.Contains(err.Error(), "another `hawser dev` is running") {
 				t.Errorf("%v: got %v", args, err)
 			}
 		}
@@ -145,7 +145,7 @@ func TestDev(t *testing.T) {
 	if err := syscall.Kill(processOf(t, filepath.Join(dir, "n2", "hawser.yaml")), syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	r.wait(t, "Node n2 ended (signal: killed); the others go on")
+	r.wait(t, "Node n2 exited (signal: killed); the others keep running")
 	if out, _, err := run("volume", "list", "--config", config); err != nil || !strings.Contains(out, "scratch") {
 		t.Errorf("with a node killed: %v, %s", err, out)
 	}
@@ -165,7 +165,7 @@ func TestDev(t *testing.T) {
 	for i := 1; i <= 3; i++ {
 		all = append(all, filepath.Join(dir, fmt.Sprintf("n%d", i), "hawser.yaml"))
 	}
-	if out, _, err := run(all...); err != nil || !strings.Contains(out, "2 volumes") || strings.Contains(out, "NOT LOOKED AT") {
+	if out, _, err := run(all...); err != nil || !strings.Contains(out, "2 volumes") || strings.Contains(out, "NOT CHECKED") {
 		t.Errorf("an offline check of all: %v, %s", err, out)
 	}
 }
@@ -205,7 +205,7 @@ func TestDevNodeFails(t *testing.T) {
 	if err := os.WriteFile(d.file(1, "data/node.json"), []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := run("dev", "--dir", dir); err == nil || !strings.Contains(err.Error(), "node n1 ended before") || !strings.Contains(err.Error(), "node.json is damaged") {
+	if _, _, err := run("dev", "--dir", dir); err == nil || !strings.Contains(err.Error(), "node n1 exited before") || !strings.Contains(err.Error(), "node.json is damaged") {
 		t.Errorf("a damaged node: got %v", err)
 	}
 }
@@ -232,7 +232,7 @@ func TestDevFolder(t *testing.T) {
 		{name: "taken over", nodes: 3, port: 12049, want: 2},
 		{name: "more nodes", nodes: 3, nodesGiven: true, want: 3},
 		{name: "fewer nodes", nodes: 1, nodesGiven: true, err: "has 2 nodes"},
-		{name: "another port", nodes: 3, port: 20000, portGiven: true, err: "was made with --port"},
+		{name: "another port", nodes: 3, port: 20000, portGiven: true, err: "was created with --port"},
 		{name: "clean", nodes: 1, nodesGiven: true, clean: true, want: 1},
 	} {
 		t.Run(x.name, func(t *testing.T) {
@@ -286,7 +286,7 @@ func TestDevFolder(t *testing.T) {
 		if err := d.lock.Close(); err != nil {
 			t.Error(err)
 		}
-		if _, set := os.LookupEnv("HAWSER_REPAIR_AFTER"); set || !strings.Contains(said.String(), "HAWSER_REPAIR_AFTER is not used") {
+		if _, set := os.LookupEnv("HAWSER_REPAIR_AFTER"); set || !strings.Contains(said.String(), "HAWSER_REPAIR_AFTER is ignored") {
 			t.Errorf("the nodes get it: %v; said %q", set, said)
 		}
 	})

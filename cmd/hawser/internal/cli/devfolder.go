@@ -47,7 +47,7 @@ func (d *devCluster) prepare(clean, nodesGiven, portGiven bool) (err error) {
 				return err
 			}
 			if name != "HAWSER_CONFIG" {
-				fmt.Fprintf(d.out, "%s is not used: set it in each node's hawser.yaml in %s, and start the cluster again.\n", name, d.dir)
+				fmt.Fprintf(d.out, "%s is ignored: set it in each node's hawser.yaml in %s, and restart the cluster.\n", name, d.dir)
 			}
 		}
 	}
@@ -55,10 +55,10 @@ func (d *devCluster) prepare(clean, nodesGiven, portGiven bool) (err error) {
 		return err
 	}
 	if err := os.MkdirAll(d.dir, 0o750); err != nil {
-		return fmt.Errorf("--dir: %w: choose a folder that you may write to", err)
+		return fmt.Errorf("--dir: %w: choose a writable directory", err)
 	}
 	if d.lock, err = os.OpenFile(filepath.Join(d.dir, "dev.lock"), os.O_CREATE|os.O_RDWR, 0o600); err != nil {
-		return fmt.Errorf("--dir: %w: choose a folder that you may write to", err)
+		return fmt.Errorf("--dir: %w: choose a writable directory", err)
 	}
 	defer func() {
 		if err != nil {
@@ -66,7 +66,7 @@ func (d *devCluster) prepare(clean, nodesGiven, portGiven bool) (err error) {
 		}
 	}()
 	if err := unix.Flock(int(d.lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
-		return fmt.Errorf("another `hawser dev` runs in %s (%w): stop it, or choose another folder with --dir and other ports with --port", d.dir, err)
+		return fmt.Errorf("another `hawser dev` is running in %s (%w): stop it, or use a different --dir and --port", d.dir, err)
 	}
 	for i := 1; clean && i <= maxDevNodes; i++ {
 		if err := os.RemoveAll(d.file(i, "")); err != nil {
@@ -92,14 +92,14 @@ func (d *devCluster) adopt(nodesGiven, portGiven bool) error {
 		return nil
 	}
 	if nodesGiven && d.nodes < there {
-		return fmt.Errorf("the cluster in %s has %d nodes: start it with as many, or an empty one with --clean", d.dir, there)
+		return fmt.Errorf("the cluster in %s has %d nodes: omit --nodes, or delete it with --clean", d.dir, there)
 	}
 	c, err := conf.Load(d.file(1, "hawser.yaml"))
 	if err != nil {
 		return fmt.Errorf("the cluster in %s: %w", d.dir, err)
 	}
 	if c.Node.Data != d.file(1, "data") {
-		return fmt.Errorf("the cluster in %s was made in %s: move it back, or start an empty one with --clean", d.dir, filepath.Dir(filepath.Dir(c.Node.Data)))
+		return fmt.Errorf("the cluster in %s was created in %s: move it back, or delete it with --clean", d.dir, filepath.Dir(filepath.Dir(c.Node.Data)))
 	}
 	port := 0
 	for _, a := range c.Listen.NFS {
@@ -108,7 +108,7 @@ func (d *devCluster) adopt(nodesGiven, portGiven bool) error {
 		_, _ = fmt.Sscan(text, &port)
 	}
 	if portGiven && d.port != port {
-		return fmt.Errorf("the cluster in %s was made with --port %d, which its nodes know each other by: start it with that one, or an empty one with --clean", d.dir, port)
+		return fmt.Errorf("the cluster in %s was created with --port %d: use that port, or delete it with --clean", d.dir, port)
 	}
 	d.port, d.nodes = port, max(there, d.nodes)
 	if !nodesGiven {
@@ -126,7 +126,7 @@ func (d *devCluster) tryPorts() error {
 				err = ln.Close()
 			}
 			if err != nil {
-				return fmt.Errorf("node n%d can't listen (%w): stop what uses the port, or start another cluster on other ports with --dir and --port", i, err)
+				return fmt.Errorf("node n%d cannot listen (%w): free the port, or use a different --dir and --port", i, err)
 			}
 		}
 	}

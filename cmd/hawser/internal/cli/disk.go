@@ -16,7 +16,7 @@ import (
 )
 
 func (s *shared) disk() *cobra.Command {
-	cmd := &cobra.Command{Use: "disk", Short: "Add, replace, drain and remove disks; they go by the number of their store in `hawser status`"}
+	cmd := &cobra.Command{Use: "disk", Short: "List, add, replace, drain and remove disks"}
 	client := s.admin(cmd)
 	one := cobra.ExactArgs(1)
 	drain := func(use, short, done string, undo bool) *cobra.Command {
@@ -33,7 +33,7 @@ func (s *shared) disk() *cobra.Command {
 		})
 	}
 	var force bool
-	remove := adminVerb("remove STORE", "Take a disk out of the cluster, for good", "It is refused while data would be lost, or have a copy less, by it; --force accepts that, and says what it was.", one, client,
+	remove := adminVerb("remove STORE", "Permanently remove a disk from the cluster", "The command refuses if data or a replica would be lost; --force overrides that and reports the loss.", one, client,
 		func(ctx context.Context, c *admin.Client, w io.Writer, args []string) error {
 			id, err := storeNumber(args[0])
 			if err != nil {
@@ -44,20 +44,21 @@ func (s *shared) disk() *cobra.Command {
 				return err
 			}
 			writeLost(w, lost)
-			fmt.Fprintf(w, "Store %d is removed. Take its folder out of node.disks; the disk must be emptied before it is used again.\n", id)
+			fmt.Fprintf(w, "Store %d is removed. Remove its directory from node.disks. Erase the disk before you reuse it.\n", id)
 			return nil
 		})
-	remove.Flags().BoolVar(&force, "force", false, "remove it, whatever is lost by it")
+	remove.Flags().BoolVar(&force, "force", false, "remove the disk even if data is lost")
 	cmd.AddCommand(
-		adminVerb("add FOLDER", "Use a disk of this node that was added to node.disks, without a restart",
-			"Run it on the node, whose server reads its configuration file again for it. The folder becomes a store of its\n"+
-				"own, or is the store that it was before. Use it also for a disk that was mounted after the node started.", one, client,
+		adminVerb("add DIR", "Add a disk to this node without a restart",
+			"Add DIR to node.disks, then run this command on that node. The server rereads its configuration and\n"+
+				"opens the store in DIR, or creates one. Use it also for a disk that was mounted after the node\n"+
+				"started.", one, client,
 			func(ctx context.Context, c *admin.Client, w io.Writer, args []string) error {
 				return addDisk(ctx, c, w, args[0], 0)
 			}),
 		s.replaceDisk(client),
-		drain("drain STORE", "Empty a disk: its data goes to others", "Store %d is being emptied. `hawser repair status` shows how far that is.\n", false),
-		drain("undrain STORE", "End a disk's draining", "Store %d may have data again.\n", true),
+		drain("drain STORE", "Move all data off a disk", "Store %d is draining. `hawser repair status` shows the progress.\n", false),
+		drain("undrain STORE", "Allow data on a drained disk again", "Store %d accepts data again.\n", true),
 		remove,
 	)
 	return cmd
@@ -66,7 +67,7 @@ func (s *shared) disk() *cobra.Command {
 func storeNumber(arg string) (cluster.StoreID, error) {
 	id, err := strconv.ParseUint(arg, 10, 32)
 	if err != nil || id == 0 {
-		return 0, fmt.Errorf("%q is no store's number: `hawser status` lists them", arg)
+		return 0, fmt.Errorf("invalid store ID %q: use a number from `hawser disk list`", arg)
 	}
 	return cluster.StoreID(id), nil
 }
@@ -84,7 +85,7 @@ func addDisk(ctx context.Context, c *admin.Client, w io.Writer, folder string, r
 	case d.Before:
 		fmt.Fprintf(w, "%s is in use as store %d.\n", d.Folder, d.Store)
 	default:
-		fmt.Fprintf(w, "%s is store %d. New data goes there; `hawser rebalance` gives it its share of what is there.\n", d.Folder, d.Store)
+		fmt.Fprintf(w, "%s is store %d. It accepts new data; run `hawser rebalance` to move existing data to it.\n", d.Folder, d.Store)
 	}
 	return nil
 }
@@ -93,12 +94,12 @@ func addDisk(ctx context.Context, c *admin.Client, w io.Writer, folder string, r
 func (s *shared) replaceDisk(client func() (*admin.Client, error)) *cobra.Command {
 	var every time.Duration
 	cmd := &cobra.Command{
-		Use: "replace STORE FOLDER", Short: "Put a new disk of this node in the place of another one", Args: cobra.ExactArgs(2),
-		Long: "The folder is added as by `hawser disk add`, the store is emptied as by `hawser disk drain`, and removed when\n" +
-			"nothing is left there; one that has failed is removed at once. It says how far it is. Interrupted, the store\n" +
-			"goes on being emptied; the same command again waits for the rest.\n\n" +
-			"FOLDER may be the path of the old disk. A node never creates a store by itself in a path that has held one,\n" +
-			"because an unmounted disk looks like an empty one: check that the new disk is mounted first.",
+		Use: "replace STORE DIR", Short: "Replace a disk with a new disk of this node", Args: cobra.ExactArgs(2),
+		Long: "Add DIR, drain STORE, and remove STORE when it is empty. A failed store is removed immediately. If\n" +
+			"you interrupt the command, the drain continues; run it again to finish.\n\n" +
+			"DIR may be the path of the old disk. A node never creates a store automatically in a path that has\n" +
+			"held one, because an unmounted disk looks like an empty one: check that the new disk is mounted\n" +
+			"first.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := storeNumber(args[0])
 			if err != nil {
@@ -111,7 +112,7 @@ func (s *shared) replaceDisk(client func() (*admin.Client, error)) *cobra.Comman
 			return replaceDisk(cmd.Context(), c, cmd.OutOrStdout(), id, args[1], every)
 		},
 	}
-	cmd.Flags().DurationVar(&every, "every", 2*time.Second, "how often it is looked what is left")
+	cmd.Flags().DurationVar(&every, "every", 2*time.Second, "interval between progress checks")
 	return cmd
 }
 
@@ -135,13 +136,13 @@ func replaceDisk(ctx context.Context, c *admin.Client, w io.Writer, id cluster.S
 			break
 		}
 		if now := strings.Join(needed.Reasons, "; "); now != said {
-			fmt.Fprintf(w, "Store %d is being emptied: %s.\n", id, now)
+			fmt.Fprintf(w, "Store %d is draining: %s.\n", id, now)
 			said = now
 		}
 		select {
 		case <-time.After(every):
 		case <-ctx.Done():
-			return fmt.Errorf("store %d goes on being emptied (`hawser disk undrain %d` ends that); the same command again waits for it: %w", id, id, ctx.Err())
+			return fmt.Errorf("store %d is still draining; rerun this command to finish, or cancel with `hawser disk undrain %d`: %w", id, id, ctx.Err())
 		}
 	}
 	if _, err := c.RemoveDisk(ctx, req); err != nil {

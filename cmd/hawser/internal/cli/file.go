@@ -15,8 +15,8 @@ import (
 func (s *shared) file() *cobra.Command {
 	verify := false
 	cmd := &cobra.Command{
-		Use: "file PATH", Short: "Show where a file's data is: extents, blobs, copies and how they are", Args: cobra.ExactArgs(1),
-		Long: "PATH begins with the volume's name: /main/a/file. The exit status is 0 if every copy is there.",
+		Use: "file PATH", Short: "Show a file's extents and the location and health of its replicas", Args: cobra.ExactArgs(1),
+		Long: "PATH starts with the volume name. The exit status is 0 if all replicas are present.",
 	}
 	client := s.admin(cmd)
 	cmd.Flags().BoolVar(&verify, "verify", false, "read every copy and verify its checksums")
@@ -34,7 +34,7 @@ func (s *shared) file() *cobra.Command {
 				return err
 			}
 			if h := f.Health; h.Degraded+h.Lost > 0 {
-				return fmt.Errorf("%d of the file's blobs lack a copy, %d have none that can be used", h.Degraded, h.Lost)
+				return fmt.Errorf("%d of the file's blobs lack a copy, %d are unreadable: check `hawser status`, then run `hawser scrub` on the file", h.Degraded, h.Lost)
 			}
 			return nil
 		})
@@ -51,7 +51,7 @@ func writeFile(w io.Writer, f admin.File) {
 	fmt.Fprintln(t, "\nOFFSET\tLENGTH\tBLOB\tAT")
 	for _, e := range f.Extents {
 		if e.Inline {
-			fmt.Fprintf(t, "%d\t%d\tin the volume's state\t\n", e.Off, e.Len)
+			fmt.Fprintf(t, "%d\t%d\tinline\t\n", e.Off, e.Len)
 		} else {
 			fmt.Fprintf(t, "%d\t%d\t%s\t%d\n", e.Off, e.Len, e.Blob, e.At)
 		}

@@ -27,47 +27,48 @@ func adminVerb(use, short, long string, args cobra.PositionalArgs, client func()
 }
 
 func (s *shared) node() *cobra.Command {
-	cmd := &cobra.Command{Use: "node", Short: "Add, drain and remove nodes"}
+	cmd := &cobra.Command{Use: "node", Short: "List, add, drain and remove nodes"}
 	client := s.admin(cmd)
 	one := cobra.ExactArgs(1)
 	var force bool
-	remove := adminVerb("remove NODE", "Take a node out of the cluster, for good",
-		"The node's copies are made anew on others, and another node votes in its stead where there is one. A running\n"+
-			"node should be drained first. It is refused while data or votes would be lost by it; --force accepts that, and\n"+
-			"says what it was.", one, client,
+	remove := adminVerb("remove NODE", "Permanently remove a node from the cluster",
+		"The node's data is re-replicated, and another node replaces it as a voter if one is available. Drain\n"+
+			"a running node first. The command refuses if data or votes would be lost; --force overrides that and\n"+
+			"reports the loss.", one, client,
 		func(ctx context.Context, c *admin.Client, w io.Writer, args []string) error {
 			lost, err := c.RemoveNode(ctx, admin.NodeRequest{Node: args[0], Force: force})
 			if err != nil {
 				return err
 			}
 			writeLost(w, lost)
-			fmt.Fprintf(w, "Node %s is removed. Stop it, if it runs; its data folder and disks must be emptied before they are used again.\n", args[0])
+			fmt.Fprintf(w, "Node %s is removed. Stop its server. Erase its data directory and disks before you reuse them.\n", args[0])
 			return nil
 		})
-	remove.Flags().BoolVar(&force, "force", false, "remove it, whatever is lost by it")
+	remove.Flags().BoolVar(&force, "force", false, "remove the node even if data or votes are lost")
 	cmd.AddCommand(
-		adminVerb("add ADDRESS", "Make this node a member of the cluster that ADDRESS belongs to", "The same as `hawser cluster join`: run it on the new node. Then `hawser rebalance` gives it its share of the data.", one, client,
+		adminVerb("add ADDRESS", "Join this node to an existing cluster", "Same as `hawser cluster join`: run it on the new node, with the peer address of a member. Then run\n"+
+			"`hawser rebalance` to move existing data to it.", one, client,
 			func(ctx context.Context, c *admin.Client, w io.Writer, args []string) error {
 				if err := c.Join(ctx, admin.JoinRequest{Address: args[0]}); err != nil {
 					return err
 				}
-				fmt.Fprintln(w, "This node is a member now. `hawser rebalance` gives it its share of the data.")
+				fmt.Fprintln(w, "This node is a member now. Run `hawser rebalance` to move existing data to it.")
 				return nil
 			}),
-		adminVerb("drain NODE", "Empty a node: its addresses and its data go to others", "Every copy that it has is made elsewhere before it is given up. `hawser repair status` shows how far that is.", one, client,
+		adminVerb("drain NODE", "Move all addresses and data off a node", "Each replica is copied elsewhere before it is deleted. `hawser repair status` shows the progress.", one, client,
 			func(ctx context.Context, c *admin.Client, w io.Writer, args []string) error {
 				if err := c.DrainNode(ctx, admin.NodeRequest{Node: args[0]}); err != nil {
 					return err
 				}
-				fmt.Fprintf(w, "Node %s is being emptied. `hawser repair status` shows how far that is.\n", args[0])
+				fmt.Fprintf(w, "Node %s is draining. `hawser repair status` shows the progress.\n", args[0])
 				return nil
 			}),
-		adminVerb("undrain NODE", "End a node's draining: it may have addresses and data again", "", one, client,
+		adminVerb("undrain NODE", "Allow addresses and data on a drained node again", "", one, client,
 			func(ctx context.Context, c *admin.Client, w io.Writer, args []string) error {
 				if err := c.DrainNode(ctx, admin.NodeRequest{Node: args[0], Undo: true}); err != nil {
 					return err
 				}
-				fmt.Fprintf(w, "Node %s may have addresses and data again. `hawser rebalance` gives it its share.\n", args[0])
+				fmt.Fprintf(w, "Node %s accepts addresses and data again. Run `hawser rebalance` to move existing data to it.\n", args[0])
 				return nil
 			}),
 		remove,
@@ -84,13 +85,13 @@ func writeLost(w io.Writer, lost admin.Consequences) {
 func (s *shared) rebalance() *cobra.Command {
 	var req admin.RebalanceRequest
 	cmd := &cobra.Command{
-		Use: "rebalance", Short: "Even out how full the disks are", Args: cobra.NoArgs,
-		Long: "Data is moved from the fullest disks to the emptiest ones, while it is in use, until they differ little. New\n" +
-			"disks get data by themselves as files are written; this moves what is there.",
+		Use: "rebalance", Short: "Balance disk usage across the cluster", Args: cobra.NoArgs,
+		Long: "Move existing data, online, from the fullest disks to the emptiest until their usage is similar. New\n" +
+			"disks receive new data without a rebalance.",
 	}
 	client := s.admin(cmd)
 	cmd.Flags().BoolVar(&req.DryRun, "dry-run", false, "only show what would be moved")
-	cmd.Flags().BoolVar(&req.Stop, "stop", false, "begin no more moves")
+	cmd.Flags().BoolVar(&req.Stop, "stop", false, "stop rebalancing after the moves in progress")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return with(cmd.Context(), time.Minute, client, func(ctx context.Context, c *admin.Client) error {
 			list, err := c.Rebalance(ctx, req)
@@ -105,7 +106,7 @@ func (s *shared) rebalance() *cobra.Command {
 
 func writeMoves(w io.Writer, list []admin.VolumeMoves, req admin.RebalanceRequest) {
 	if req.Stop {
-		fmt.Fprintln(w, "No more moves are begun; those under way go on to their end.")
+		fmt.Fprintln(w, "Rebalance stopped. Moves in progress will finish.")
 		return
 	}
 	n, bytes := 0, uint64(0)
@@ -113,7 +114,7 @@ func writeMoves(w io.Writer, list []admin.VolumeMoves, req admin.RebalanceReques
 	for _, v := range list {
 		for _, m := range v.Moves {
 			if n++; n == 1 {
-				fmt.Fprintln(t, "VOLUME\tSET\tWHY\tFROM\tTO\tDATA")
+				fmt.Fprintln(t, "VOLUME\tSET\tREASON\tFROM\tTO\tDATA")
 			}
 			bytes += m.Set.Bytes
 			fmt.Fprintf(t, "%s\t%d\t%s\t%d\t%d\t%s\n", v.Volume, m.Set.ID, m.Reason, m.From, m.To, humanize.IBytes(m.Set.Bytes))
@@ -122,7 +123,7 @@ func writeMoves(w io.Writer, list []admin.VolumeMoves, req admin.RebalanceReques
 	t.flush()
 	switch {
 	case n == 0:
-		fmt.Fprintln(w, "Nothing is to be moved: the disks differ little.")
+		fmt.Fprintln(w, "Nothing to move: disk usage is balanced.")
 	case req.DryRun:
 		fmt.Fprintf(w, "%d replica sets with %s would be moved.\n", n, humanize.IBytes(bytes))
 	default:
@@ -131,13 +132,14 @@ func writeMoves(w io.Writer, list []admin.VolumeMoves, req admin.RebalanceReques
 }
 
 // ErrNotSafe is the error of safe-to-stop for a node that is needed.
-var ErrNotSafe = errors.New("it is not safe to stop it")
+var ErrNotSafe = errors.New("not safe to stop the node")
 
 func (s *shared) safeToStop() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "safe-to-stop NODE", Short: "Say whether the cluster goes on if a node stops now", Args: cobra.ExactArgs(1),
-		Long: "The exit status is 0 if all data can be read and written, every group has a quorum and every address is served\n" +
-			"without the node; else it is 1, and says why. It is about this moment: ask again for the next one.",
+		Use: "safe-to-stop NODE", Short: "Check whether a node can be stopped without an outage", Args: cobra.ExactArgs(1),
+		Long: "The exit status is 0 if, without the node, all data stays readable and writable, every group keeps\n" +
+			"its quorum and every address is served. Otherwise it is 1, and the reasons are printed. The result\n" +
+			"reflects the current state only: check again before you stop each node.",
 	}
 	client := s.admin(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -148,7 +150,7 @@ func (s *shared) safeToStop() *cobra.Command {
 			}
 			err = s.print(cmd.OutOrStdout(), broken, func(w io.Writer) {
 				if len(broken.Reasons) == 0 {
-					fmt.Fprintf(w, "Node %s can be stopped: everything goes on without it.\n", args[0])
+					fmt.Fprintf(w, "Node %s can be stopped safely.\n", args[0])
 				}
 			})
 			if err == nil && len(broken.Reasons) > 0 {

@@ -20,16 +20,17 @@ import (
 func (s *shared) recover() *cobra.Command {
 	dryRun, yes := false, false
 	cmd := &cobra.Command{
-		Use: "recover [CONFIG]", Short: "Make a cluster of the last node, when a majority of the voters is lost for good",
-		Long: "Run on the node that is left, named by its configuration file, with its server stopped, when the data folders of a\n" +
-			"majority of the voters are gone for good. The node becomes the only member of every group; all other nodes are\n" +
-			"removed, and are refused if they come back with their data folders. What they agreed on without this node is lost.\n" +
-			"It shows what it will do and asks first. Interrupted, it goes on when it is run again.\n" +
-			"If several nodes are left, --dry-run on each of them shows which one must be used; with the configurations of\n" +
-			"several stopped nodes on this machine it says so itself.",
+		Use: "recover [CONFIG]", Short: "Recover a cluster from one node after permanent loss of quorum",
+		Long: "Use this only when the data directories of a majority of the voters are permanently lost. Run it on\n" +
+			"a surviving node, with its server stopped. That node becomes the only member of every Raft group.\n" +
+			"All other nodes are removed, and are rejected if they return with their old data directories.\n" +
+			"Changes committed without this node are lost.\n\n" +
+			"The command shows its plan and asks for confirmation. If it is interrupted, run it again.\n\n" +
+			"If several nodes survive, run --dry-run on each and use the one with the most recent logs. Given\n" +
+			"several configuration files, --dry-run compares the nodes for you.",
 	}
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only show what the node has")
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show the recovery plan and change nothing")
+	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) == 0 {
 			args = []string{s.configFile()}
@@ -71,8 +72,7 @@ func (s *shared) recover() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(w, "Done. Start the server of node %s. Then, one after the other: new nodes, and the nodes whose disks are left, with an\n"+
-			"empty node.data but with their disks, join with `hawser cluster join %s`. At the end: `hawser check --data`.\n",
+		fmt.Fprintf(w, "Recovery complete. Start the server of node %s. Then add nodes one at a time with `hawser cluster join %s`.\nFormer members need an empty node.data, but must keep their disks. Finally, run `hawser check --data`.\n",
 			configs[0].Node.Name, configs[0].Listen.Advertise)
 		return nil
 	}
@@ -81,11 +81,11 @@ func (s *shared) recover() *cobra.Command {
 
 // confirm asks for the name of what is at stake.
 func confirm(w io.Writer, r io.Reader, what, name string) error {
-	fmt.Fprintf(w, "To go on, type the name of %s: ", what)
+	fmt.Fprintf(w, "To continue, type the name of %s: ", what)
 	line, _ := bufio.NewReader(r).ReadString('\n') // what ends early is no name
 	fmt.Fprintln(w)
 	if strings.TrimSpace(line) != name {
-		return errors.New("not confirmed, nothing was changed (--yes does not ask)")
+		return errors.New("not confirmed, nothing was changed (--yes skips the prompt)")
 	}
 	return nil
 }
@@ -93,7 +93,7 @@ func confirm(w io.Writer, r io.Reader, what, name string) error {
 func writeRecovery(w io.Writer, p member.RecoveryPlan) {
 	fmt.Fprintf(w, "Recovery of cluster %s from node %s\n", p.Name, p.Self)
 	if p.Begun {
-		fmt.Fprintln(w, "An earlier recovery was interrupted: this goes on with it.")
+		fmt.Fprintln(w, "Resuming an interrupted recovery.")
 	}
 	t := newTable(w)
 	fmt.Fprintln(t, "GROUP\tVOLUME\tLAST TERM\tLAST INDEX\tNEWEST COMMAND\tVOTERS")
@@ -110,10 +110,10 @@ func writeRecovery(w io.Writer, p member.RecoveryPlan) {
 		dropped[i] = string(n.ID)
 	}
 	if len(dropped) > 0 {
-		fmt.Fprintf(w, "Node %s becomes the only member of each group. For good left out: %s.\n", p.Self, strings.Join(dropped, ", "))
-		fmt.Fprintln(w, "Lost: what was agreed on without this node, which may be the newest changes before the others went away.")
+		fmt.Fprintf(w, "Node %s becomes the only member of each group. Permanently excluded: %s.\n", p.Self, strings.Join(dropped, ", "))
+		fmt.Fprintln(w, "Lost: changes committed without this node, typically the last ones before the failure.")
 	}
-	fmt.Fprintln(w, "Kept: this node's log to its end. What is in it beyond what others had confirmed happens, though nobody may have been told.")
+	fmt.Fprintln(w, "Kept: this node's entire log. Uncommitted entries are applied, even if no client received a reply.")
 	for _, g := range p.Groups {
 		if g.Damage != "" {
 			fmt.Fprintf(w, "WARNING: group %d continues from index %d without any later changes: %s.\n", g.ID, g.Last, g.Damage)
@@ -123,10 +123,9 @@ func writeRecovery(w io.Writer, p member.RecoveryPlan) {
 		}
 		switch {
 		case g.Empty:
-			fmt.Fprintf(w, "WARNING: this node has nothing of volume %s. It will be EMPTY.\n", g.Volume)
+			fmt.Fprintf(w, "WARNING: this node has no replica of volume %s. It will be EMPTY.\n", g.Volume)
 		case g.Unreadable > 0:
-			fmt.Fprintf(w, "Volume %s: %d of %d replica sets with data have no copy that can be read on this node's disks. Their data can be read when the disks\n"+
-				"of the others are back: let them join with those, and do not empty a disk.\n", g.Volume, g.Unreadable, g.Sets)
+			fmt.Fprintf(w, "Volume %s: %d of %d replica sets with data have no readable copy on this node.\nTo restore that data, rejoin the other nodes with their disks. Do not erase any disk.\n", g.Volume, g.Unreadable, g.Sets)
 		}
 	}
 }
@@ -154,11 +153,11 @@ func writeBest(w io.Writer, plans []member.RecoveryPlan) {
 			}
 		}
 		if len(ids) == len(most) {
-			fmt.Fprintf(w, "Use node %s: no other one has a longer log of any group.\n", p.Self)
+			fmt.Fprintf(w, "Use node %s: no other node has a more recent log in any group.\n", p.Self)
 			return
 		}
-		longest = append(longest, fmt.Sprintf("Node %s has the longest log of the groups %s.", p.Self, strings.Join(ids, ", ")))
+		longest = append(longest, fmt.Sprintf("Node %s has the most recent log in groups %s.", p.Self, strings.Join(ids, ", ")))
 	}
 	fmt.Fprintln(w, strings.Join(longest, "\n"))
-	fmt.Fprintln(w, "None has all: use the one with the longest log of the volume that matters most.")
+	fmt.Fprintln(w, "No node is ahead in every group: use the one with the most recent log of the most important volume.")
 }

@@ -32,13 +32,13 @@ func Root(version string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "hawser",
 		Short: "A clustered NFS server that stock Linux clients mount",
-		Long: "Hawser is a clustered NFS server: a few equal nodes, any of which serves any file to the NFS client\n" +
-			"that every Linux kernel has. `hawser dev` tries it on this machine.",
+		Long: "Hawser is a clustered NFS server. Every node serves every file to the standard Linux NFS client. Run\n" +
+			"`hawser dev` to try it on this machine.",
 		Version:       version,
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}
-	cmd.PersistentFlags().StringVar(&s.config, "config", "", "the node's configuration file (default "+defaultConfig+" if it is there; or $HAWSER_CONFIG)")
+	cmd.PersistentFlags().StringVar(&s.config, "config", "", "the node's configuration file (default "+defaultConfig+" if it exists; or $HAWSER_CONFIG)")
 	cmd.AddCommand(s.server(), s.dev(), s.cluster(), s.status(), s.volume(), s.class(), s.address(), s.check(), s.scrub(), s.file(), s.data(), s.node(), s.disk(), s.rebalance(), s.repair(), s.safeToStop(), s.upgrade(), s.bench(), s.conformance(), s.configVerb(), s.sentinel())
 	return cmd
 }
@@ -61,7 +61,7 @@ func (s *shared) load() (conf.Config, error) { return conf.Load(s.configFile()) 
 
 // admin adds the flags of a verb that asks the server, and returns what finds it.
 func (s *shared) admin(cmd *cobra.Command) func() (*admin.Client, error) {
-	cmd.PersistentFlags().StringVar(&s.socket, "socket", "", "the server's admin socket (default: as its configuration says)")
+	cmd.PersistentFlags().StringVar(&s.socket, "socket", "", "admin socket of the server (default: listen.admin from the configuration)")
 	return func() (*admin.Client, error) {
 		if s.socket != "" {
 			return admin.Dial(s.socket), nil
@@ -79,7 +79,7 @@ func (s *shared) outputFlag(cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().StringVarP(&s.output, "output", "o", "text", "text or json")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if s.output != "text" && s.output != "json" {
-			return fmt.Errorf("output %q is not known: use text or json", s.output)
+			return fmt.Errorf("unknown output format %q: use text or json", s.output)
 		}
 		return nil
 	}

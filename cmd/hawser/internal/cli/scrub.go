@@ -18,14 +18,15 @@ func (s *shared) scrub() *cobra.Command {
 	var req admin.ScrubRequest
 	var store uint32
 	cmd := &cobra.Command{
-		Use: "scrub [PATH]", Short: "Verify copies of the data now, and make whole what is damaged or missing", Args: cobra.MaximumNArgs(1),
-		Long: "Every copy is read and verified by itself every " + "scrub.every; this does it now: for the files at PATH and below, for the\n" +
-			"stores of a node, for one store, or for all. Interrupting it (Ctrl-C) ends it; what it repaired stays so.\n" +
-			"PATH begins with the volume's name: /main/datasets. The exit status is 0 if everything is whole then.",
+		Use: "scrub [PATH]", Short: "Verify stored data and repair corrupt or missing replicas", Args: cobra.MaximumNArgs(1),
+		Long: "Scrub the files under PATH, the stores of a node, one store, or everything, without waiting for the\n" +
+			"background scrub (scrub.every). PATH starts with the volume name. Ctrl-C stops the scrub; completed\n" +
+			"repairs are kept.\n\n" +
+			"The exit status is 0 if the scrub finished and repaired all damage.",
 	}
 	client := s.admin(cmd)
-	cmd.Flags().StringVar((*string)(&req.Node), "node", "", "the stores of this node")
-	cmd.Flags().Uint32Var(&store, "store", 0, "this store, by its number in `hawser status`")
+	cmd.Flags().StringVar((*string)(&req.Node), "node", "", "scrub only the stores of this node")
+	cmd.Flags().Uint32Var(&store, "store", 0, "scrub only the store with this ID (see 'hawser disk list')")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		req.Store = cluster.StoreID(store)
 		if len(args) > 0 {
@@ -47,12 +48,12 @@ func (s *shared) scrub() *cobra.Command {
 		}
 		writeScrub(cmd.OutOrStdout(), sum)
 		if sum.Failed > 0 || len(sum.Skipped) > 0 {
-			return fmt.Errorf("not everything is whole: %d copies could not be repaired, %d stores were not scrubbed to their end", sum.Failed, len(sum.Skipped))
+			return fmt.Errorf("scrub incomplete: %d copies could not be repaired, %d stores were not fully scrubbed; see `hawser scrub status`", sum.Failed, len(sum.Skipped))
 		}
 		return nil
 	}
 	status := &cobra.Command{
-		Use: "status", Short: "Show how the scrubs stand, and which copies could not be repaired", Args: cobra.NoArgs,
+		Use: "status", Short: "Show scrub progress and the replicas that could not be repaired", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *admin.Client) error {
 				list, err := c.ScrubStatus(ctx)
@@ -68,10 +69,10 @@ func (s *shared) scrub() *cobra.Command {
 }
 
 func writeScrub(w io.Writer, s admin.ScrubSummary) {
-	fmt.Fprintf(w, "%d copies on %d stores read (%s): %d were damaged, %d missing; %d are whole again, %d could not be repaired\n",
+	fmt.Fprintf(w, "%d copies on %d stores read (%s): %d corrupt, %d missing; %d repaired, %d could not be repaired\n",
 		s.Copies, len(s.Stores), humanize.IBytes(s.Bytes), s.Bad, s.Missing, s.Repaired, s.Failed)
 	if len(s.Skipped) > 0 {
-		fmt.Fprintf(w, "NOT SCRUBBED to the end: stores %s\n", strings.Trim(fmt.Sprint(s.Skipped), "[]"))
+		fmt.Fprintf(w, "NOT FULLY SCRUBBED: stores %s\n", strings.Trim(fmt.Sprint(s.Skipped), "[]"))
 	}
 }
 
@@ -83,7 +84,7 @@ func writeScrubStatus(w io.Writer, list []admin.NodeScrubs) {
 			fmt.Fprintf(t, "?\t%s\t%s\t\t\t\t\t\t\t\n", n.Node, n.Error)
 		}
 		for _, x := range n.Stores {
-			pass, rate, done := "not begun", "", ""
+			pass, rate, done := "not started", "", ""
 			switch st := x.State; {
 			case x.Running:
 				pass, done = "began "+humanize.Time(st.Began), fmt.Sprintf("%.0f %%", 100*x.Done)
@@ -100,7 +101,7 @@ func writeScrubStatus(w io.Writer, list []admin.NodeScrubs) {
 	for _, n := range list {
 		for _, x := range n.Stores {
 			if x.Fault != "" {
-				fmt.Fprintf(w, "store %d: the scrub can't go on now: %s\n", x.Store, x.Fault)
+				fmt.Fprintf(w, "store %d: scrub is blocked: %s\n", x.Store, x.Fault)
 			}
 			for _, p := range x.State.Problems {
 				fmt.Fprintf(w, "problem: store %d: volume %d, blob %v %s\n", x.Store, p.Key.Group, p.Key.Blob, p.Text)

@@ -22,7 +22,7 @@ const obituaryTimeout = 2 * time.Second
 func (s *shared) sentinel() *cobra.Command {
 	return &cobra.Command{
 		Use:    sentinelVerb,
-		Short:  "Wait for the end of the server that has started this",
+		Short:  "Run the watchdog process of a server (internal)",
 		Hidden: true,
 		Args:   cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {

@@ -13,12 +13,12 @@ import (
 func (s *shared) server() *cobra.Command {
 	return &cobra.Command{
 		Use:   "server",
-		Short: "Run this machine's node until it is told to stop",
+		Short: "Run a node in the foreground until SIGTERM or Ctrl-C",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			c, err := s.load()
 			if err != nil {
-				return fmt.Errorf("the configuration is refused:\n%w", err)
+				return fmt.Errorf("invalid configuration:\n%w", err)
 			}
 			// The node starts without a disk that it cannot use, and reports it.
 			required := c

@@ -90,7 +90,7 @@ func writeStatus(w io.Writer, st admin.Status) {
 		if v.Sets.Moving > 0 {
 			moving = fmt.Sprintf(", %d being moved: see hawser repair status", v.Sets.Moving)
 		}
-		fmt.Fprintf(t, "%s\t%s\t%d\t%s\t%d healthy, %d degraded, %d lost, %d with fewer members than copies%s\t\t\n",
+		fmt.Fprintf(t, "%s\t%s\t%d\t%s\t%d healthy, %d degraded, %d lost, %d under-replicated%s\t\t\n",
 			v.Name, class, v.Files, humanize.IBytes(v.Bytes), v.Sets.Healthy, v.Sets.Degraded, v.Sets.Lost, v.Sets.Reduced, moving)
 	}
 	if len(st.Packing) > 0 {

@@ -13,11 +13,11 @@ import (
 )
 
 func (s *shared) volume() *cobra.Command {
-	cmd := &cobra.Command{Use: "volume", Short: "Make, list and delete volumes: file systems, each a folder of server:/"}
+	cmd := &cobra.Command{Use: "volume", Short: "Manage volumes, the file systems exported under server:/"}
 	client := s.admin(cmd)
 	var class admin.Class
 	create := &cobra.Command{
-		Use: "create NAME", Short: "Make a volume", Args: cobra.ExactArgs(1),
+		Use: "create NAME", Short: "Create a volume", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := checkClass(class); err != nil {
 				return err
@@ -33,7 +33,7 @@ func (s *shared) volume() *cobra.Command {
 	}
 	classFlags(create, &class)
 	list := &cobra.Command{
-		Use: "list", Short: "List the volumes, with the deleted ones that can come back", Args: cobra.NoArgs,
+		Use: "list", Short: "List volumes, including deleted ones that can be restored", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *admin.Client) error {
 				all, err := c.Volumes(ctx)

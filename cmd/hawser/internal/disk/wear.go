@@ -38,7 +38,7 @@ func (w *wear) damaged(key cluster.BlobKey, _ error) {
 	n, window := w.tally.Max, w.tally.Window
 	w.mu.Unlock()
 	if s := w.store.Load(); tooMany && s != nil && s.Failed() == nil {
-		w.log.Error("a disk has too many damaged copies and is taken out of service; what is on it can still be read", "disk", s.Dir(), "copies", n, "within", window)
+		w.log.Error("disk taken out of service after too many corrupt copies; it remains readable", "disk", s.Dir(), "copies", n, "within", window)
 		s.Retire(fmt.Sprintf("%d damaged copies were found on it within %v", n, window))
 	}
 }

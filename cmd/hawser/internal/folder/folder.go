@@ -15,15 +15,15 @@ import (
 // the other's locks would wait for ever.
 func Lock(dir string) (*os.File, error) {
 	if _, err := os.Stat(dir); err != nil {
-		return nil, fmt.Errorf("data folder: %w: is node.data right?", err)
+		return nil, fmt.Errorf("cannot open data directory: %w: check node.data", err)
 	}
 	f, err := os.OpenFile(filepath.Join(dir, "lock"), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
-		return nil, fmt.Errorf("data folder: %w", err)
+		return nil, fmt.Errorf("cannot lock data directory: %w", err)
 	}
 	err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 	if errors.Is(err, unix.EWOULDBLOCK) {
-		err = fmt.Errorf("data folder %s is in use by another hawser process, a server or an offline check: stop it first", dir)
+		err = fmt.Errorf("data directory %s is in use by another hawser process (a server or an offline command): stop it first", dir)
 	}
 	if err != nil {
 		return nil, errors.Join(err, f.Close())

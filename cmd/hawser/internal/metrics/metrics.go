@@ -131,7 +131,7 @@ func Listen(addr string, fill func(Sink), log *slog.Logger) (*Server, error) {
 	go func() {
 		defer close(s.done)
 		if err := s.http.Serve(l); !errors.Is(err, http.ErrServerClosed) {
-			log.Error("metrics are served no more", "err", err)
+			log.Error("metrics server failed", "err", err)
 		}
 	}()
 	return s, nil

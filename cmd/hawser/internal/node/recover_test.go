@@ -61,7 +61,7 @@ func TestRecover(t *testing.T) {
 		t.Errorf("recovered under a running server: %v", err)
 	}
 	n1.stop()
-	if err := offline.Recover(within(t), confs[0], goOn); err == nil || !strings.Contains(err.Error(), "Recover nothing") {
+	if err := offline.Recover(within(t), confs[0], goOn); err == nil || !strings.Contains(err.Error(), "do not run recovery") {
 		t.Errorf("recovered while the others are up: %v", err)
 	}
 	x.nodes[1].stop()

@@ -78,11 +78,11 @@ func Export(ctx context.Context, req ExportRequest, report, progress func(string
 	for _, dir := range req.Disks {
 		s, err := segment.OpenSalvage(nil, dir, func(i, of int) {
 			if i%16 == 0 {
-				progress(fmt.Sprintf("%s: reading what is in segment %d of %d", dir, i+1, of))
+				progress(fmt.Sprintf("%s: scanning segment %d of %d", dir, i+1, of))
 			}
 		})
 		if err != nil {
-			report(fmt.Sprintf("disk %s can't be used: %v", dir, err))
+			report(fmt.Sprintf("failed to open disk %s: %v", dir, err))
 			continue
 		}
 		progress(fmt.Sprintf("%s: %d blobs", dir, s.Blobs()))
@@ -119,7 +119,7 @@ func (o *opened) exported(ctx context.Context, req ExportRequest, report func(st
 	}
 	zero, err := o.salvaged(ctx, req.Data, cluster.ClusterGroup, registry.New, report)
 	if err != nil {
-		return nil, fmt.Errorf("%w: without the registry, name the volume by its number: the number of its folder under DATA/groups", err)
+		return nil, fmt.Errorf("%w: the registry is unavailable, so pass the volume's ID (its directory name under DATA/groups) to --volume", err)
 	}
 	all := registry.View{Reader: zero.Reader()}.Kept()
 	if req.Volume == "" {
@@ -155,7 +155,7 @@ func (o *opened) salvaged(ctx context.Context, data []string, id cluster.GroupID
 		if c.index, c.term, err = group.LastLog(dir, c.kind); err == nil {
 			c.log = true
 		} else {
-			report(fmt.Sprintf("the log in %s can't be read (%v): the state is taken as it was at its last flush", dir, err))
+			report(fmt.Sprintf("failed to read the Raft log in %s (%v): using the last flushed state", dir, err))
 		}
 		all = append(all, c)
 	}
@@ -165,7 +165,7 @@ func (o *opened) salvaged(ctx context.Context, data []string, id cluster.GroupID
 	for n, c := range all {
 		m, err := o.copyState(filepath.Join(c.dir, "state"), filepath.Join(o.scratch, fmt.Sprintf("%d-%d", uint32(id), n)), core)
 		if err != nil {
-			report(fmt.Sprintf("the state in %s can't be read: %v", c.dir, err))
+			report(fmt.Sprintf("failed to read the metadata in %s: %v", c.dir, err))
 			continue
 		}
 		o.machines = append(o.machines, m)
@@ -182,9 +182,9 @@ func (o *opened) salvaged(ctx context.Context, data []string, id cluster.GroupID
 		}
 		if err != nil {
 			at, _ := m.Applied()
-			report(fmt.Sprintf("the log in %s can be read up to entry %d of %d only: %v", c.dir, at, c.index, err))
+			report(fmt.Sprintf("the Raft log in %s is readable only up to entry %d of %d: %v", c.dir, at, c.index, err))
 		}
 		return m, nil
 	}
-	return nil, fmt.Errorf("group %d is in none of the data folders that can be read", uint32(id))
+	return nil, fmt.Errorf("group %d not found in any readable data directory", uint32(id))
 }

@@ -60,7 +60,7 @@ func (x *exporter) run(path string) error {
 	}
 	a, ok := x.view.Inode(ino)
 	if !ok {
-		return fmt.Errorf("the volume has no inode %d: its state is damaged or empty: %w", ino, cluster.ENOENT)
+		return fmt.Errorf("inode %d not found: the volume's metadata is corrupt or empty: %w", ino, cluster.ENOENT)
 	}
 	if a.Type == cluster.TypeDirectory {
 		return x.directory(a, x.to)
@@ -91,13 +91,13 @@ func (x *exporter) directory(a cluster.Attr, path string) error {
 		name := string(e.Name)
 		if name == "" || name == "." || name == ".." || strings.ContainsAny(name, "/\x00") {
 			x.sum.Failed++
-			x.lack("%s: an entry has the name %q, which no file can have", path, name)
+			x.lack("%s: invalid entry name %q", path, name)
 			return true
 		}
 		child, ok := x.view.Inode(e.Ino)
 		if !ok {
 			x.sum.Failed++
-			x.lack("%s: its inode %d is not there", filepath.Join(path, name), e.Ino)
+			x.lack("%s: inode %d not found", filepath.Join(path, name), e.Ino)
 			return true
 		}
 		fault = x.entry(child, filepath.Join(path, name))
@@ -190,14 +190,14 @@ func (x *exporter) leaf(a cluster.Attr, path string) error {
 	case cluster.TypeBlock:
 		err = unix.Mknod(part, unix.S_IFBLK|0o600, int(unix.Mkdev(a.Major, a.Minor)))
 	default:
-		err = fmt.Errorf("type %d is not known", a.Type)
+		err = fmt.Errorf("unknown file type %d", a.Type)
 	}
 	if err != nil {
 		if full(err) {
 			return err
 		}
 		x.sum.Failed++
-		x.lack("%s could not be made: %v", path, err)
+		x.lack("failed to create %s: %v", path, err)
 		return nil
 	}
 	if err := x.attributes(a, part); err != nil {
@@ -289,7 +289,7 @@ func (x *exporter) read(id cluster.BlobID) (segment.Blocks, error) {
 	case volume.Coded:
 		return x.decode(b)
 	default:
-		return segment.Blocks{}, fmt.Errorf("is of kind %d, which this program can't export", b.Kind)
+		return segment.Blocks{}, fmt.Errorf("has unsupported kind %d", b.Kind)
 	}
 	key := cluster.BlobKey{Group: x.group, Blob: b.Stored}
 	why := errors.New("is on none of the disks")
@@ -300,9 +300,9 @@ func (x *exporter) read(id cluster.BlobID) (segment.Blocks, error) {
 		blocks, err := s.Read(key)
 		switch {
 		case err != nil:
-			why = fmt.Errorf("can't be read: %w", err)
+			why = fmt.Errorf("is unreadable: %w", err)
 		case blocks.Len != b.Len || blocks.Sums.Whole(len(blocks.Data)) != b.CRC:
-			why = fmt.Errorf("has another content than the volume says: %d bytes", blocks.Len)
+			why = fmt.Errorf("does not match the volume's metadata: %d bytes", blocks.Len)
 			blocks.Release()
 		default:
 			return blocks, nil
@@ -315,7 +315,7 @@ func (x *exporter) read(id cluster.BlobID) (segment.Blocks, error) {
 func (x *exporter) decode(b volume.Blob) (segment.Blocks, error) {
 	set, ok := x.view.ReplicaSet(b.Set)
 	if !ok || !set.Code.Valid() {
-		return segment.Blocks{}, fmt.Errorf("is on replica set %d, which is not there", b.Set)
+		return segment.Blocks{}, fmt.Errorf("refers to missing replica set %d", b.Set)
 	}
 	size := int(set.Code.ShardLen(b.Len))
 	shards, made := make([][]byte, set.Code.Shards()), make([][]byte, set.Code.Shards())
@@ -350,7 +350,7 @@ func (x *exporter) decode(b volume.Blob) (segment.Blocks, error) {
 	}
 	data = data[:b.Len]
 	if checksum.Sum(data) != b.CRC {
-		return segment.Blocks{}, errors.New("has another content than the volume says, made of its shards")
+		return segment.Blocks{}, errors.New("does not match the volume's metadata after reconstruction from shards")
 	}
 	return segment.NewBlocks(0, b.Len, data, nil, nil), nil
 }

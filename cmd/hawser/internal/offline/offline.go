@@ -107,14 +107,14 @@ func (o *opened) latest(ctx context.Context, configs []conf.Config, id cluster.G
 		}
 		index, term, err := group.LastLog(d, group.LogStore(c.Raft.Log))
 		if err != nil {
-			return nil, fmt.Errorf("the log of group %d in %s: %w", id, d, err)
+			return nil, fmt.Errorf("failed to read the Raft log of group %d in %s: %w", id, d, err)
 		}
 		if dir == "" || term > lastTerm || term == lastTerm && index > lastIndex {
 			dir, kind, lastTerm, lastIndex = d, group.LogStore(c.Raft.Log), term, index
 		}
 	}
 	if dir == "" {
-		return nil, fmt.Errorf("group %d is in none of the data folders: name the configuration of a node that is a member", id)
+		return nil, fmt.Errorf("group %d not found in any data directory: pass the configuration file of a cluster member", id)
 	}
 	// The node's own state stays as it is: entries that were never committed
 	// must not get into it.
@@ -176,7 +176,7 @@ func (o *opened) Fetch(ctx context.Context, id cluster.StoreID, key cluster.Blob
 	b, err := o.stores[id].Read(ctx, key, 0, uint32(len(dst)))
 	defer b.Release()
 	if err == nil && copy(dst, b.Data) != len(dst) {
-		err = fmt.Errorf("it has fewer bytes: %w", cluster.ECORRUPT)
+		err = fmt.Errorf("the copy is truncated: %w", cluster.ECORRUPT)
 	}
 	return err
 }

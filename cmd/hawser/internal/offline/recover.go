@@ -90,7 +90,7 @@ func refuseIfAlive(ctx context.Context, p member.RecoveryPlan) error {
 			switch {
 			case !at.Connected:
 			case err != nil:
-				found[i] = fmt.Errorf("at the address %s of node %s a program accepts connections and says nothing: the node may be frozen. Make sure that it is dead, and end that program", n.PeerAddr, n.ID)
+				found[i] = fmt.Errorf("address %s of node %s accepts connections but does not respond: the node may be frozen; make sure that its process is stopped", n.PeerAddr, n.ID)
 			case at.Cluster != "" && peer.SameOrigin(at.Cluster, p.ClusterID):
 				found[i], alive[i] = fmt.Errorf("node %s answers at %s", at.Node, n.PeerAddr), true
 			}
@@ -106,9 +106,9 @@ func refuseIfAlive(ctx context.Context, p member.RecoveryPlan) error {
 			why = append(why, err.Error())
 		}
 	}
-	advice := "stop the server of every node that is to be left out first"
+	advice := "first stop the server of every node that recovery will exclude"
 	if g, ok := majority(p, alive); ok {
-		advice = fmt.Sprintf("with this node they are a majority in %s: start this node's server, the cluster goes on by itself. Recover nothing", g)
+		advice = fmt.Sprintf("these nodes and this one form a quorum in %s: start the server of this node and the cluster will resume; do not run recovery", g)
 	}
 	return fmt.Errorf("refused, nothing was changed: %s: %s", strings.Join(why, "; "), advice)
 }

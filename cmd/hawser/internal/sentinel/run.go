@@ -68,7 +68,7 @@ func Run(d Duties, log *slog.Logger) error {
 	for _, fd := range held {
 		_ = unix.Close(fd)
 	}
-	log.Warn("the server has ended without a word", "connections", len(held), "addresses", orders.Addresses)
+	log.Warn("server exited unexpectedly", "connections", len(held), "addresses", orders.Addresses)
 	return errors.Join(append(faults, d.Tell(orders.Obituary))...)
 }
 

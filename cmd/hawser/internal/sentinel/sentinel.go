@@ -79,7 +79,7 @@ func (s *Sentinel) start() error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if s.socket == pair[0] {
-			s.giveUp(errors.New("it has ended"))
+			s.giveUp(errors.New("watchdog process exited"))
 		}
 		// Not before it is dead: this would tell it that the server is.
 		_ = unix.Close(pair[0])
@@ -94,7 +94,7 @@ func (s *Sentinel) giveUp(why error) {
 		return
 	}
 	if why != nil {
-		s.log.Warn("the process that outlives this one is given up; another one follows", "err", why)
+		s.log.Warn("watchdog process failed; restarting it", "err", why)
 	}
 	s.socket = -1
 	_ = s.process.Kill()
@@ -156,7 +156,7 @@ func (s *Sentinel) Instruct(o Orders) {
 	defer s.mu.Unlock()
 	if s.socket < 0 && len(o.Addresses) > 0 && !s.closed {
 		if err := s.start(); err != nil {
-			s.log.Warn("no process can be started that outlives this one: if this one is killed, its clients wait for some seconds", "err", err)
+			s.log.Warn("failed to start the watchdog process; failover after a crash will take several seconds longer", "err", err)
 		}
 	}
 	if !bytes.Equal(b, s.orders) && s.send(message{Orders: &o}) {
@@ -183,7 +183,7 @@ func (s *Sentinel) send(m message, files ...int) bool {
 			continue
 		}
 		if err != nil {
-			s.giveUp(fmt.Errorf("it does not read: %w", err))
+			s.giveUp(fmt.Errorf("failed to write to the watchdog process: %w", err))
 		}
 		return err == nil
 	}

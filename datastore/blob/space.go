@@ -26,9 +26,10 @@ func (m Marks) Kept(capacity uint64, upkeep bool) uint64 {
 	return (100 - min(mark, 100)) * (capacity / 100)
 }
 
-// Full reports whether a store that is so full is to take no more.
+// Full reports whether a store that is so full is to take no more. The zero Usage
+// is that of an unavailable store, which is not full.
 func (m Marks) Full(u segment.Usage, upkeep bool) bool {
-	return u.Free < max(m.Kept(u.Capacity, upkeep), cluster.MaxBlob)
+	return u != segment.Usage{} && u.Free < max(m.Kept(u.Capacity, upkeep), cluster.MaxBlob)
 }
 
 // Marks bounds what the server's stores take from now on. Before, a store's own

@@ -36,6 +36,24 @@ func TestMarks(t *testing.T) {
 	}
 }
 
+// A store that is closed or rebuilding its index reports no usage. ENOSPC would reach
+// the application, whereas EDISK makes placement use the other stores.
+func TestUnavailableStoreIsNotFull(t *testing.T) {
+	s, err := segment.Open("/disk", segment.Options{FS: vfs.NewMem(), SegmentSize: 8 << 20, Manual: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := s.Close(); err != nil {
+		t.Fatal(err)
+	}
+	srv, data := NewServer(nil), []byte("data")
+	srv.Marks(Marks{Data: 90, Upkeep: 95})
+	_, err = srv.put(t.Context(), s, cluster.BlobKey{Group: 1, Blob: 1}, segment.Meta{}, checksum.Sums(nil).Append(data), false, data)
+	if !errors.Is(err, cluster.EDISK) {
+		t.Errorf("got %v, want EDISK", err)
+	}
+}
+
 // TestFullStore fills a store up to its marks, here and over the network: what
 // clients write ends at the first, upkeep and pulls at the second, and deletes
 // at neither.

@@ -39,6 +39,9 @@ type heartbeat struct {
 	// Stalled says that its disk hangs. Its stores, which may share that disk and would
 	// block writers instead of failing, count as down.
 	Stalled bool `json:"stalled,omitempty"`
+	// Aside says that it is sick and has stepped aside. Its full stores count as down,
+	// so that writers use fewer copies instead of failing with ENOSPC.
+	Aside bool `json:"aside,omitempty"`
 	// Busy says that clients work with files there.
 	Busy  bool     `json:"busy,omitempty"`
 	Knows Features `json:"knows,omitempty"`
@@ -70,6 +73,7 @@ type storeUp struct {
 	Free     uint64 `json:"free"`
 	Full     bool   `json:"full,omitempty"`
 	Path     string `json:"path,omitempty"`
+	Bypassed bool   `json:"bypassed,omitempty"` // see StoreView
 }
 
 // watcher is the leader's view of the nodes' health. It has no clock: now is

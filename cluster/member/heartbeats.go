@@ -131,8 +131,11 @@ func (n *Node) hear(b heartbeat) (t *table, known bool) {
 	}
 	for _, s := range r.Stores() {
 		report, reported := reports[hex.EncodeToString(s.UUID[:])]
+		w := n.watcher.nodes[s.Node]
+		up := t.Up[s.Node] && !report.Failed && (reported || w == nil || !w.seen)
+		bypassed := up && report.Full && w != nil && w.beat.Aside
 		t.Stores[s.ID] = storeUp{
-			Up:       t.Up[s.Node] && !report.Failed && (reported || n.watcher.nodes[s.Node] == nil || !n.watcher.nodes[s.Node].seen),
+			Up: up && !bypassed, Bypassed: bypassed,
 			Capacity: report.Capacity, Used: report.Used, Free: report.Free, Full: report.Full, Path: report.Path,
 		}
 	}

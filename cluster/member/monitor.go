@@ -107,6 +107,7 @@ func (m *monitor) checkDisk(groups []*groupMember) {
 func (m *monitor) stamp(b *heartbeat) (aside bool) {
 	aside = m.aside.Load()
 	b.nodeHealth, b.Stalled, b.FrontEnd = m.health(), aside && m.stalled.Load(), b.FrontEnd && !aside
+	b.Aside = aside
 	return aside
 }
 

@@ -115,6 +115,26 @@ func TestSickNodeStepsAside(t *testing.T) {
 	}
 }
 
+func TestFullStoreOfSickNodeIsBypassed(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		nodes := cluster3(t)
+		check := func(when string, bypassed bool) {
+			t.Helper()
+			time.Sleep(10 * time.Second)
+			views, _ := nodes[2].StoreViews(time.Nanosecond)
+			v := views[slices.IndexFunc(views, func(v StoreView) bool { return v.Node == "n2" })]
+			if _, up := nodes[2].Addr(v.ID); up == bypassed || v.Up == bypassed || v.Bypassed != bypassed || v.Late || v.Lost {
+				t.Errorf("%s: got up=%v and %+v, want bypassed=%v", when, up, v, bypassed)
+			}
+		}
+		nodes[1].full.Store(true)
+		nodes[1].disk.fail(syscall.ENOSPC)
+		check("full and sick", true)
+		nodes[1].disk.repair()
+		check("only full", false)
+	})
+}
+
 func TestSickNodesKeepWhatNoneCanTake(t *testing.T) {
 	for name, start := range map[string]func(*testing.T) []*testNode{
 		"only node": func(t *testing.T) []*testNode { return joined(t, 1) },

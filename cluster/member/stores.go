@@ -23,6 +23,9 @@ type StoreView struct {
 	Removed  bool // it, or its node, was removed from the cluster
 	// Late says that Up is false only because a heartbeat is overdue: the node has not been declared down.
 	Late bool
+	// Bypassed says that Up is false only because the store is full and its sick node has
+	// stepped aside. It still serves reads and deletes.
+	Bypassed bool
 }
 
 // StoreViews returns all stores, as of now. One that is down for longer than
@@ -68,6 +71,7 @@ func storeViews(nodes []registry.Node, stores []registry.Store, t table, now clu
 		// What is heard now does not make up for what was agreed on.
 		v.Up = !v.Lost && (!heard || soft.Up)
 		v.Late = !v.Up && !v.Lost && node.State == registry.NodeUp && !t.Up[s.Node]
+		v.Bypassed = !v.Lost && soft.Bypassed
 		views = append(views, v)
 	}
 	return views

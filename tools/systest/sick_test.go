@@ -83,7 +83,7 @@ func TestSickNode(t *testing.T) {
 		cause           string
 		fault           func(dataDisk) func()
 		leader, sigterm bool
-		bytes           int // a full store refuses blobs, so those rounds write inline data
+		bytes           int // a full store refuses blobs until its node has stepped aside
 	}{
 		{"hangs", dataDisk.freeze, true, false, 1 << 20},
 		{"no space left on device", dataDisk.fill, true, false, 8 << 10},
@@ -113,6 +113,9 @@ func TestSickNode(t *testing.T) {
 				t.Fatal(err)
 			}
 			writer.run(time.Minute, write("after"))
+			large, _ := c.content(fmt.Sprint("large", round), 4<<20)
+			writer.run(time.Minute, fmt.Sprintf("dd if=/mnt/host%s of=/mnt/nfs/main/large bs=1M conv=fsync", large))
+			reader.run(time.Minute, fmt.Sprintf("%s; cmp /mnt/host%s /mnt/nfs/main/large && umount /mnt/nfs", c.mountCommand(other, "vers=4.2"), large))
 			reader.run(time.Minute, fmt.Sprintf("%s; for f in before during after; do cmp /mnt/host%s /mnt/nfs/main/${f}%d; done; umount /mnt/nfs",
 				c.mountCommand(other, "vers=4.2"), source, round))
 			if out, err := c.admin(other, "safe-to-stop", fmt.Sprint("n", other)); err == nil || !strings.Contains(out, "group 0") {

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -101,8 +102,12 @@ func (p *dataPath) All() []cluster.StoreID {
 
 // Up implements collect.Stores.
 func (p *dataPath) Up(id cluster.StoreID) bool {
-	_, up := p.member.Addr(id)
-	return up
+	if _, up := p.member.Addr(id); up {
+		return true
+	}
+	// Deleting files must free space on a node that is sick for lack of it.
+	views, _ := p.space.views()
+	return slices.ContainsFunc(views, func(v member.StoreView) bool { return v.ID == id && v.Bypassed })
 }
 
 // List implements collect.Stores.

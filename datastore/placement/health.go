@@ -22,6 +22,9 @@ func (p *Placement) silence() time.Duration { return max(minSilence, p.puts.hedg
 // unavailable reports whether a store is down, unreachable or failed. Only that
 // justifies writing fewer copies.
 func (p *Placement) unavailable(id cluster.StoreID) bool {
+	if p.cfg.Down != nil && p.cfg.Down(id) && p.cfg.Full(id) {
+		return true // even a local store, which no put would try and find failed
+	}
 	return !p.up(id) || p.stores.get(id).failed.within(p.cfg.Suspect)
 }
 

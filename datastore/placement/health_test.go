@@ -231,3 +231,18 @@ func TestBurstKeepsCopies(t *testing.T) {
 		})
 	}
 }
+
+// A failed store reports no free space. Its own node must not take that for ENOSPC.
+func TestLocalStoreDownAndFull(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, p := threeNodes(t)
+		local := func(id cluster.StoreID) bool { return id == 1 }
+		w.down[1], p.cfg.Down, p.cfg.Full = true, local, local
+		if p.NoSpace(1, 3, cluster.AnyDisk) {
+			t.Error("NoSpace is true although two stores have space")
+		}
+		if got := w.copies(t, p, 0); got != 2 {
+			t.Errorf("got %d copies, want 2", got)
+		}
+	})
+}

@@ -21,7 +21,7 @@ const maxFileSize = 1 << 20
 func readDocument(file string) (root *yaml.Node, err error) {
 	f, err := os.Open(file)
 	if err != nil {
-		return nil, fmt.Errorf("read configuration: %w", err)
+		return nil, fmt.Errorf("read configuration: %w: pass a readable file with --config", err)
 	}
 	defer f.Close()
 	text, err := io.ReadAll(io.LimitReader(f, maxFileSize+1))

@@ -13,6 +13,14 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 )
 
+// connSharer sends the addresses of connected clients to the other front-ends.
+type connSharer struct {
+	*env
+	groups *groupSet
+
+	conns connTable
+}
+
 // MaxConns is the most client ends that are remembered of an identity; of more,
 // those that come first.
 const MaxConns = 16384
@@ -81,20 +89,18 @@ func (c *connTable) set(id cluster.IdentityID, l connList) {
 	c.lists[id] = l
 }
 
-// SetConns says which client ends the connections of an identity have that this
-// node serves. The other nodes are told, so that whoever takes the identity
-// over can wake its clients. Beyond MaxConns they are cut off.
-func (n *Node) SetConns(id cluster.IdentityID, conns []netip.AddrPort) {
-	r, err := n.Registry()
+// SetConns implements [Node.SetConns].
+func (cs *connSharer) SetConns(id cluster.IdentityID, conns []netip.AddrPort) {
+	r, err := cs.groups.Registry()
 	if err != nil {
 		return
 	}
 	i, ok := r.Identity(id)
-	if !ok || i.Node != n.cfg.Self {
+	if !ok || i.Node != cs.cfg.Self {
 		return
 	}
 	packed := packConns(conns)
-	c := &n.conns
+	c := &cs.conns
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	old := c.lists[id]
@@ -112,44 +118,43 @@ func (n *Node) SetConns(id cluster.IdentityID, conns []netip.AddrPort) {
 	}
 }
 
-// Conns returns the client ends of an identity's connections, as this node has
-// heard last from the node that serves it, or has set itself. It may be old, or empty.
-func (n *Node) Conns(id cluster.IdentityID) []netip.AddrPort {
-	n.conns.mu.Lock()
-	defer n.conns.mu.Unlock()
-	conns, _ := unpackConns(n.conns.lists[id].packed)
+// Conns implements [Node.Conns].
+func (cs *connSharer) Conns(id cluster.IdentityID) []netip.AddrPort {
+	cs.conns.mu.Lock()
+	defer cs.conns.mu.Unlock()
+	conns, _ := unpackConns(cs.conns.lists[id].packed)
 	return conns
 }
 
-// tellConns tells the other front-ends the client ends of what this node serves.
-func (n *Node) tellConns() {
+// run tells the other front-ends the client ends of what this node serves.
+func (cs *connSharer) run() {
 	for {
-		n.tellConnsOnce()
+		cs.broadcast()
 		select {
-		case <-n.conns.wake:
+		case <-cs.conns.wake:
 		case <-time.After(connsAgain / 2):
-		case <-n.ctx.Done():
+		case <-cs.ctx.Done():
 			return
 		}
-		if !sleep(n.ctx, connsEvery) {
+		if !sleep(cs.ctx, connsEvery) {
 			return
 		}
 	}
 }
 
-func (n *Node) tellConnsOnce() {
-	r, err := n.Registry()
+func (cs *connSharer) broadcast() {
+	r, err := cs.groups.Registry()
 	if err != nil {
 		return
 	}
-	n.conns.drop(r)
+	cs.conns.drop(r)
 	var wg sync.WaitGroup
-	room := make(chan struct{}, sideBySide)
+	room := make(chan struct{}, maxParallel)
 	for _, node := range r.Nodes() {
-		if node.ID == n.cfg.Self || node.State == registry.NodeRemoved || !node.Roles.Has(registry.RoleNFS) {
+		if node.ID == cs.cfg.Self || node.State == registry.NodeRemoved || !node.Roles.Has(registry.RoleNFS) {
 			continue
 		}
-		due := n.conns.due(time.Now(), node.ID)
+		due := cs.conns.due(time.Now(), node.ID)
 		if len(due) == 0 {
 			continue
 		}
@@ -157,13 +162,13 @@ func (n *Node) tellConnsOnce() {
 		wg.Go(func() {
 			defer func() { <-room }()
 			for _, q := range due {
-				ctx, cancel := context.WithTimeout(n.ctx, connsTimeout)
-				_, err := n.ask(ctx, node.PeerAddr, request{Conns: &q})
+				ctx, cancel := context.WithTimeout(cs.ctx, connsTimeout)
+				_, err := cs.ask(ctx, node.PeerAddr, request{Conns: &q})
 				cancel()
 				if err != nil {
 					return
 				}
-				n.conns.tell(time.Now(), node.ID, q)
+				cs.conns.tell(time.Now(), node.ID, q)
 			}
 		})
 	}

@@ -48,4 +48,4 @@ func (f *Faults) Cause() string {
 }
 
 // Faults returns this node's faults, for components to report and clear theirs.
-func (n *Node) Faults() *Faults { return &n.faults }
+func (n *Node) Faults() *Faults { return n.faults }

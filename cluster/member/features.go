@@ -18,13 +18,6 @@ const (
 	allFeatures Features = 1<<iota - 1
 )
 
-// Know reports whether all nodes know of the features, as the leader of group 0 has told.
-func (n *Node) Know(f Features) bool {
-	n.mu.RLock()
-	defer n.mu.RUnlock()
-	return n.table.Know&f == f
-}
-
 // know returns the features that all nodes know of, as far as was heard of each since
 // this node leads.
 func (w *watcher) know(nodes []registry.Node) Features {

@@ -45,9 +45,7 @@ func attach(t *testing.T, n *testNode) *fakeFront {
 	f.undo = append(f.undo, n.OnRelease(f.release), n.OnIdentity(f.told), cancel)
 	t.Cleanup(f.detach)
 	eventually(t, "it can be given addresses", func() bool {
-		n.mu.RLock()
-		defer n.mu.RUnlock()
-		return n.table.FrontEnds[n.Self()]
+		return n.health.view().FrontEnds[n.Self()]
 	})
 	return f
 }
@@ -152,7 +150,7 @@ func leader0(t *testing.T, nodes []*testNode) (leader *testNode) {
 			if n.Node == nil {
 				continue
 			}
-			zero, err := n.group0()
+			zero, err := n.groups.group0()
 			if err != nil {
 				return false
 			}

@@ -29,7 +29,7 @@ func testAddresses(t *testing.T) {
 	other := &registry.PutNode{
 		ID: "n9", Incarnation: registry.UUID{1}, PeerAddr: "10.0.0.9:1", NFSAddr: "10.0.1.9:2049,[2001:db8::9]:2049", Roles: registry.RoleData,
 	}
-	if _, err := n.propose0(ctx, other); err != nil {
+	if _, err := n.groups.propose0(ctx, other); err != nil {
 		t.Fatal(err)
 	}
 	refused := func(what, addr, group string, home cluster.NodeID, text string, kind error) {
@@ -299,13 +299,13 @@ func testIdentitiesMove(t *testing.T) {
 		})
 		t.Logf("assigned and served after %v", time.Since(begin))
 		l := leader0(t, rest)
-		l.watchMu.Lock()
-		heard := l.watcher.nodes[dead.Self()].front
-		l.watchMu.Unlock()
+		l.leader.mu.Lock()
+		heard := l.leader.watcher.nodes[dead.Self()].front
+		l.leader.mu.Unlock()
 		t.Logf("it was confirmed last %v before it was cut off", begin.Sub(heard))
-		l.confirmed.mu.Lock()
-		next := l.confirmed.before.leader == dead.Self() // on a busy machine another may have led in between
-		l.confirmed.mu.Unlock()
+		l.leader.confirmed.mu.Lock()
+		next := l.leader.confirmed.before.leader == dead.Self() // on a busy machine another may have led in between
+		l.leader.confirmed.mu.Unlock()
 		const underWay = 50 * time.Millisecond // what was sent before may be heard after; an election takes longer
 		if next && heard.After(gone.Add(underWay)) {
 			t.Errorf("the new leader gives the last one time from %v after its death on", heard.Sub(gone))
@@ -320,7 +320,7 @@ func testIdentitiesMove(t *testing.T) {
 			t.Errorf("the new server finds the clients %+v, %v", records, err)
 		}
 		// What the old one would commit, when it is back.
-		old := &ClientStore{node: rest[0].Node, id: lost.ID, epoch: lost.Epoch}
+		old := &ClientStore{groups: rest[0].groups, id: lost.ID, epoch: lost.Epoch}
 		if err := old.Put(ctx, client, []byte("late"), 0); !errors.Is(err, cluster.EFENCED) {
 			t.Errorf("the old server's PutClient: %v", err)
 		}

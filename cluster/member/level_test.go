@@ -20,7 +20,7 @@ func TestUnknownCommandStopsNode(t *testing.T) {
 			n, ctx := startNode(t, "n1", dir, loopback.Any()), within(t, time.Minute)
 			if !n.Member() {
 				t.Log(n.Init(ctx, "test", cluster.Class{Copies: 1}))
-				t.Log(n.propose0(ctx, &registry.RaiseLevel{Level: cluster.NewestLevel + 1}))
+				t.Log(n.groups.propose0(ctx, &registry.RaiseLevel{Level: cluster.NewestLevel + 1}))
 			}
 			t.Log(n.Ready(ctx))
 		})

@@ -20,7 +20,9 @@ import (
 // records another address. Receivers prefer the announced address to the recorded
 // one. Raft then reconnects, and the node's heartbeats update the record.
 type locator struct {
-	n *Node
+	*env
+	local  *nodeFile
+	groups *groupSet
 
 	mu    sync.Mutex
 	moved map[cluster.NodeID]announced // addresses that group 0 does not have yet
@@ -64,34 +66,29 @@ func (l *locator) lookup(id cluster.NodeID) (string, bool) {
 }
 
 func (l *locator) self() *location {
-	n := l.n
-	n.mu.RLock()
-	defer n.mu.RUnlock()
-	return &location{Cluster: n.id.peerID(), Node: n.cfg.Self, Incarnation: n.id.Incarnation, Process: n.process, Addr: n.cfg.PeerAddr}
+	id := l.local.get()
+	return &location{Cluster: id.peerID(), Node: l.cfg.Self, Incarnation: id.Incarnation, Process: l.process, Addr: l.cfg.PeerAddr}
 }
 
 // saved returns the addresses in node.json. The caller must not change the map.
 func (l *locator) saved() map[cluster.NodeID]string {
-	l.n.mu.RLock()
-	defer l.n.mu.RUnlock()
-	return l.n.id.Peers
+	return l.local.get().Peers
 }
 
 // previous returns this node's address in group 0, and whether that is outdated.
 func (l *locator) previous(r registry.View) (addr string, moved bool) {
-	node, ok := r.Node(l.n.cfg.Self)
+	node, ok := r.Node(l.cfg.Self)
 	if !ok { // after a crash, the record may be only in the log until there is a quorum
-		node.PeerAddr, ok = l.saved()[l.n.cfg.Self]
+		node.PeerAddr, ok = l.saved()[l.cfg.Self]
 	}
-	return node.PeerAddr, ok && node.State != registry.NodeRemoved && node.PeerAddr != l.n.cfg.PeerAddr
+	return node.PeerAddr, ok && node.State != registry.NodeRemoved && node.PeerAddr != l.cfg.PeerAddr
 }
 
 func (l *locator) run() {
-	n := l.n
 	var moving, failing bool
 	var warned time.Time
-	for wait := time.Duration(0); sleep(n.ctx, wait); wait = announceEvery {
-		zero, err := n.group0()
+	for wait := time.Duration(0); sleep(l.ctx, wait); wait = announceEvery {
+		zero, err := l.groups.group0()
 		if err != nil {
 			continue
 		}
@@ -99,23 +96,23 @@ func (l *locator) run() {
 		old, moved := l.previous(r)
 		switch {
 		case moved && !moving:
-			n.log.Info("peer address changed; announcing it to the cluster", "old", old, "new", n.cfg.PeerAddr)
+			l.log.Info("peer address changed; announcing it to the cluster", "old", old, "new", l.cfg.PeerAddr)
 			warned = time.Now().Add(announceTimeout - locateWarnEvery)
 		case moving && !moved:
-			n.log.Info("rejoined the cluster at the new peer address", "addr", n.cfg.PeerAddr)
+			l.log.Info("rejoined the cluster at the new peer address", "addr", l.cfg.PeerAddr)
 		}
 		moving = moved
 		_, led := zero.group.Leader()
 		if moved || !led {
-			if err := l.announce(r); moved && time.Since(warned) >= locateWarnEvery && n.ctx.Err() == nil {
+			if err := l.announce(r); moved && time.Since(warned) >= locateWarnEvery && l.ctx.Err() == nil {
 				warned = time.Now()
-				n.log.Warn("the cluster has not recorded the new peer address; a quorum must be able to reach it. "+
+				l.log.Warn("the cluster has not recorded the new peer address; a quorum must be able to reach it. "+
 					"If the other nodes moved too, run `hawser cluster join ADDRESS` here with the new address of one of them",
-					"addr", n.cfg.PeerAddr, "err", err)
+					"addr", l.cfg.PeerAddr, "err", err)
 			}
 		}
 		if err = l.save(r, led); err != nil && !failing {
-			n.log.Warn("failed to save the peer addresses; will retry", "err", err)
+			l.log.Warn("failed to save the peer addresses; will retry", "err", err)
 		}
 		failing = err != nil
 	}
@@ -125,7 +122,7 @@ func (l *locator) run() {
 func (l *locator) addresses(r registry.View) map[cluster.NodeID]string {
 	addrs := map[cluster.NodeID]string{}
 	for _, node := range currentNodes(r) {
-		addrs[node.ID], _ = l.n.resolve(node.ID)
+		addrs[node.ID], _ = l.resolve(node.ID)
 	}
 	return addrs
 }
@@ -154,20 +151,20 @@ func (l *locator) save(r registry.View, led bool) error {
 	if maps.Equal(peers, l.saved()) {
 		return nil
 	}
-	return l.n.updateIdentity(func(id *identity) { id.Peers = peers })
+	return l.local.update(func(id *identity) { id.Peers = peers })
 }
 
 // announce exchanges locations with every known address, and then with the
 // addresses that those nodes use.
 func (l *locator) announce(r registry.View) error {
 	var faults []error
-	tried := map[string]bool{l.n.cfg.PeerAddr: true}
+	tried := map[string]bool{l.cfg.PeerAddr: true}
 	lists := []map[cluster.NodeID]string{l.addresses(r), l.saved()}
 	for range 2 {
 		var addrs []string
 		for _, list := range lists {
 			for id, addr := range list {
-				if id != l.n.cfg.Self && !tried[addr] {
+				if id != l.cfg.Self && !tried[addr] {
 					tried[addr], addrs = true, append(addrs, addr)
 				}
 			}
@@ -178,7 +175,7 @@ func (l *locator) announce(r registry.View) error {
 		var wg sync.WaitGroup
 		for i, addr := range addrs {
 			wg.Go(func() {
-				ctx, cancel := context.WithTimeout(l.n.ctx, announceTimeout)
+				ctx, cancel := context.WithTimeout(l.ctx, announceTimeout)
 				defer cancel()
 				lists[i], errs[i] = l.exchange(ctx, r, addr)
 			})
@@ -191,7 +188,7 @@ func (l *locator) announce(r registry.View) error {
 
 // exchange trades locations with the node at addr, and returns the addresses that it uses.
 func (l *locator) exchange(ctx context.Context, r registry.View, addr string) (map[cluster.NodeID]string, error) {
-	a, err := l.n.ask(ctx, addr, request{Locate: &locateRequest{From: l.self()}})
+	a, err := l.ask(ctx, addr, request{Locate: &locateRequest{From: l.self()}})
 	if err != nil {
 		return nil, err
 	}
@@ -202,7 +199,7 @@ func (l *locator) exchange(ctx context.Context, r registry.View, addr string) (m
 }
 
 func (l *locator) serve(ctx context.Context, q locateRequest) (reply, error) {
-	r, err := l.n.Registry()
+	r, err := l.groups.Registry()
 	if err == nil && q.From != nil {
 		err = l.accept(ctx, r, q.From)
 	}
@@ -214,21 +211,20 @@ func (l *locator) serve(ctx context.Context, q locateRequest) (reply, error) {
 
 // accept starts using a member's announced address.
 func (l *locator) accept(ctx context.Context, r registry.View, from *location) error {
-	n := l.n
 	node, recorded := r.Node(from.Node)
-	old, known := n.resolve(from.Node)
+	old, known := l.resolve(from.Node)
 	incarnation, err := parseUUID(from.Incarnation)
 	switch {
 	case err != nil || from.Addr == "" || len(from.Addr) > registry.MaxAddr:
 		return fmt.Errorf("malformed address announcement from node %q: %w", from.Node, cluster.EINVAL)
 	case !known || from.Cluster != l.self().Cluster || recorded && (node.State == registry.NodeRemoved || node.Incarnation != incarnation):
-		return fmt.Errorf("node %s does not know node %q at %s as a member: %w", n.cfg.Self, from.Node, from.Addr, cluster.EPERM)
+		return fmt.Errorf("node %s does not know node %q at %s as a member: %w", l.cfg.Self, from.Node, from.Addr, cluster.EPERM)
 	}
 	if old != from.Addr {
 		// A copy of a running node must not replace it: the copy lacks log entries
 		// that the original has acknowledged.
 		probe, cancel := context.WithTimeout(ctx, oldAddressTimeout)
-		a, _ := n.ask(probe, old, request{Locate: &locateRequest{}})
+		a, _ := l.ask(probe, old, request{Locate: &locateRequest{}})
 		cancel()
 		if at := a.Location; at != nil && at.Node == from.Node && at.Process != from.Process {
 			return fmt.Errorf("node %s is still running at %s; stop the copy at %s: %w", from.Node, old, from.Addr, cluster.EEXIST)
@@ -236,7 +232,7 @@ func (l *locator) accept(ctx context.Context, r registry.View, from *location) e
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		n.log.Info("node announced a new peer address", "peer", from.Node, "old", old, "new", from.Addr)
+		l.log.Info("node announced a new peer address", "peer", from.Node, "old", old, "new", from.Addr)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -260,4 +256,46 @@ func (l *locator) introduce(ctx context.Context, r registry.View, addr string) (
 		return false, nil // the ordinary join that follows gives the reason
 	}
 	return moved, l.save(r, false)
+}
+
+// resolve returns where a node's peer endpoint is.
+func (l *locator) resolve(id cluster.NodeID) (string, bool) {
+	if id == l.cfg.Self {
+		return l.cfg.PeerAddr, true
+	}
+	if addr, ok := l.lookup(id); ok {
+		return addr, true
+	}
+	addr := l.local.get().Peers[id]
+	if zero, err := l.groups.group0(); err == nil {
+		if node, ok := (registry.View{Reader: zero.machine.Reader()}).Node(id); ok {
+			addr = node.PeerAddr
+		}
+	}
+	return addr, addr != ""
+}
+
+// askLeader sends a request to the leader of group 0, or does it here if that is this
+// node. While there is no leader it waits for one.
+func (l *locator) askLeader(ctx context.Context, q request, here func() error) error {
+	for {
+		zero, err := l.groups.group0()
+		if err != nil {
+			return err
+		}
+		if zero.group.IsLeader() {
+			return here()
+		}
+		if id, ok := zero.group.Leader(); ok {
+			if addr, ok := l.resolve(id); ok {
+				a, err := l.ask(ctx, addr, q)
+				if err != nil || a.Done {
+					return err
+				}
+			}
+		}
+		if !sleep(ctx, 50*time.Millisecond) {
+			return fmt.Errorf("the cluster has no leader: a majority of its nodes must be up and reach each other: %w", ctx.Err())
+		}
+	}
 }

@@ -68,7 +68,7 @@ func TestPeerAddressChanges(t *testing.T) {
 			from.Addr = loopback.Any()
 			change(from)
 			err := nodes[0].locator.accept(within(t, time.Minute), r, from)
-			if addr, _ := nodes[0].resolve("n2"); !errors.Is(err, want) || addr != nodes[1].addr {
+			if addr, _ := nodes[0].locator.resolve("n2"); !errors.Is(err, want) || addr != nodes[1].addr {
 				t.Errorf("got %v and address %s, want %v and %s", err, addr, want, nodes[1].addr)
 			}
 		}

@@ -29,22 +29,6 @@ type replicas struct {
 	failed map[cluster.VolumeID]string // the last error of opening; for the reconcile loop only
 }
 
-// Replica returns this node's copy of group 0 or of a volume's group.
-func (n *Node) Replica(id cluster.GroupID) (*Replica, error) {
-	if id == cluster.ClusterGroup {
-		zero, err := n.group0()
-		if err != nil {
-			return nil, err
-		}
-		return zero.replica, nil
-	}
-	v, err := n.Volume(id)
-	if err != nil {
-		return nil, err
-	}
-	return v.replica, nil
-}
-
 // asideDir is where a damaged replica is kept while it is rebuilt.
 func asideDir(data string, id cluster.GroupID) string {
 	return filepath.Join(data, "damaged", fmt.Sprint(uint32(id)))

@@ -120,7 +120,7 @@ type SetsStatus struct {
 // that it answers also when there is no majority.
 func (n *Node) Status() Status {
 	s := Status{Self: n.cfg.Self, Member: n.Member(), Problems: []string{}}
-	zero, err := n.group0()
+	zero, err := n.groups.group0()
 	if err != nil {
 		s.Problems = append(s.Problems, err.Error())
 		return s
@@ -132,9 +132,7 @@ func (n *Node) Status() Status {
 	r := registry.View{Reader: zero.machine.Reader()}
 	c, _ := r.Cluster()
 	s.UUID, s.Name = c.ID(), c.Name
-	n.mu.RLock()
-	t := n.table
-	n.mu.RUnlock()
+	t := n.health.view()
 	// This node knows its own state even without a leader.
 	t.CatchingUp = maps.Collect(maps.All(t.CatchingUp))
 	t.CatchingUp[n.cfg.Self] = n.monitor.health().CatchingUp

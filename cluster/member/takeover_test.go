@@ -80,7 +80,7 @@ func testTakeoverFencesFirst(t *testing.T) {
 	if _, err := n.CreateVolume(ctx, "more", cluster.Class{Copies: 1}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := n.propose0(ctx, &registry.PutNode{ID: "n9", Incarnation: registry.UUID{1}, PeerAddr: "127.0.0.1:1", Roles: registry.RoleNFS}); err != nil {
+	if _, err := n.groups.propose0(ctx, &registry.PutNode{ID: "n9", Incarnation: registry.UUID{1}, PeerAddr: "127.0.0.1:1", Roles: registry.RoleNFS}); err != nil {
 		t.Fatal(err)
 	}
 	attach(t, n)
@@ -95,11 +95,11 @@ func testTakeoverFencesFirst(t *testing.T) {
 		}
 	}
 	// The last volume is not open here: as if its group was not to be had.
-	n.mu.Lock()
-	hidden := n.volumes[2]
-	delete(n.volumes, 2)
-	n.mu.Unlock()
-	if err := n.serveRelease(ctx, releaseRequest{ID: i.ID, To: "n9"}); err != nil {
+	n.groups.mu.Lock()
+	hidden := n.groups.volumes[2]
+	delete(n.groups.volumes, 2)
+	n.groups.mu.Unlock()
+	if err := n.failover.serveRelease(ctx, releaseRequest{ID: i.ID, To: "n9"}); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "the lost node's address is assigned", func() bool { return n.identity(t, i.ID).Node == "n1" })
@@ -112,9 +112,9 @@ func testTakeoverFencesFirst(t *testing.T) {
 	if now := n.identity(t, i.ID); now.Serving || !slices.Contains(now.Fence, "n9") {
 		t.Errorf("it is served before all writers are fenced: %+v", now)
 	}
-	n.mu.Lock()
-	n.volumes[2] = hidden
-	n.mu.Unlock()
+	n.groups.mu.Lock()
+	n.groups.volumes[2] = hidden
+	n.groups.mu.Unlock()
 	eventually(t, "it is served", func() bool { return n.identity(t, i.ID).Serving })
 	if w, _ := hidden.Machine.Writer(1); !w.Fenced {
 		t.Error("and in the other volume the writer is not fenced")
@@ -172,10 +172,10 @@ func testLostNodesClients(t *testing.T) {
 		t.Fatal(err)
 	}
 	// n9 says nothing, ever.
-	if _, err := n.propose0(ctx, &registry.PutNode{ID: "n9", Incarnation: registry.UUID{1}, PeerAddr: "127.0.0.1:1", Roles: registry.RoleNFS}); err != nil {
+	if _, err := n.groups.propose0(ctx, &registry.PutNode{ID: "n9", Incarnation: registry.UUID{1}, PeerAddr: "127.0.0.1:1", Roles: registry.RoleNFS}); err != nil {
 		t.Fatal(err)
 	}
-	body, err := n.propose0(ctx, &registry.AssignIdentity{Node: "n9"})
+	body, err := n.groups.propose0(ctx, &registry.AssignIdentity{Node: "n9"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -187,7 +187,7 @@ func testLostNodesClients(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := n.give(ctx, floating, "n9"); err != nil {
+	if err := n.failover.handOff(ctx, floating, "n9"); err != nil {
 		t.Fatal(err)
 	}
 	ownClient, floatingClient := cluster.MakeClientID(own.ID, 1, 1), cluster.MakeClientID(floating.ID, 1, 1)
@@ -250,8 +250,8 @@ func testVolumeKnowsIdentities(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer n.OnIdentity(func(registry.Identity) {})()
-	n.hooks.tell.Lock() // telling takes long
-	zero, err := n.group0()
+	n.front.tell.Lock() // telling takes long
+	zero, err := n.groups.group0()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -265,7 +265,7 @@ func testVolumeKnowsIdentities(t *testing.T) {
 	}
 	sleep(ctx, 500*time.Millisecond)
 	_, early := n.Volume(2)
-	n.hooks.tell.Unlock()
+	n.front.tell.Unlock()
 	if early == nil {
 		t.Error("the volume was opened before the node knew")
 	}

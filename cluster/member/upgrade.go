@@ -18,10 +18,15 @@ import (
 // Raising has two phases. First every node durably requires the new level: older
 // programs then refuse its data directory, and it refuses their connections. Only
 // then does group 0 record the level, which lets nodes use it.
-type Upgrade struct{ n *Node }
+type Upgrade struct {
+	*env
+	local   *nodeFile
+	groups  *groupSet
+	locator *locator
+}
 
 // Upgrade returns the controls of the cluster's feature level.
-func (n *Node) Upgrade() Upgrade { return Upgrade{n} }
+func (n *Node) Upgrade() Upgrade { return n.upgrade }
 
 // UpgradeStatus describes the progress of an upgrade.
 type UpgradeStatus struct {
@@ -52,7 +57,7 @@ type levelRequest struct {
 
 // Status asks every node for its levels. It needs no quorum.
 func (u Upgrade) Status(ctx context.Context) (UpgradeStatus, error) {
-	r, err := u.n.Registry()
+	r, err := u.groups.Registry()
 	if err != nil {
 		return UpgradeStatus{}, err
 	}
@@ -68,7 +73,7 @@ func (u Upgrade) Finish(ctx context.Context) (UpgradeStatus, error) {
 	}
 	if len(s.Blockers) == 0 {
 		// Ask again with a quorum: this node may not have known of every member.
-		r, err := u.n.RegistryAt(ctx)
+		r, err := u.groups.RegistryAt(ctx)
 		if err != nil {
 			return s, fmt.Errorf("cannot finish the upgrade without a quorum: %w", err)
 		}
@@ -87,7 +92,7 @@ func (u Upgrade) raise(ctx context.Context, level cluster.Level) (s UpgradeStatu
 	// Repeat if a node joined meanwhile. One that joins after the last round is
 	// checked, and given the requirement, by the node that admits it.
 	for prepared := []registry.UUID(nil); ; {
-		r, err := u.n.RegistryAt(ctx)
+		r, err := u.groups.RegistryAt(ctx)
 		if err != nil {
 			return s, err
 		}
@@ -96,7 +101,7 @@ func (u Upgrade) raise(ctx context.Context, level cluster.Level) (s UpgradeStatu
 			members = append(members, node.Incarnation)
 		}
 		if slices.Equal(members, prepared) {
-			if _, err := u.n.propose0(ctx, &registry.RaiseLevel{Level: level}); err != nil {
+			if _, err := u.groups.propose0(ctx, &registry.RaiseLevel{Level: level}); err != nil {
 				return s, err
 			}
 			return u.survey(ctx, r, levelRequest{Sync: true}), nil
@@ -116,10 +121,10 @@ func currentNodes(r registry.View) []registry.Node {
 // survey sends q to every node in parallel.
 func (u Upgrade) survey(ctx context.Context, r registry.View, q levelRequest) UpgradeStatus {
 	nodes := currentNodes(r)
-	s := UpgradeStatus{Level: max(r.Level(), u.n.Level()), Target: cluster.NewestLevel, Blockers: []string{}, Nodes: make([]NodeLevel, len(nodes))}
+	s := UpgradeStatus{Level: max(r.Level(), u.local.Level()), Target: cluster.NewestLevel, Blockers: []string{}, Nodes: make([]NodeLevel, len(nodes))}
 	var wg sync.WaitGroup
 	for i, node := range nodes {
-		wg.Go(func() { s.Nodes[i] = u.ask(ctx, node.ID, q) })
+		wg.Go(func() { s.Nodes[i] = u.query(ctx, node.ID, q) })
 	}
 	wg.Wait()
 	for _, l := range s.Nodes {
@@ -138,12 +143,12 @@ func (u Upgrade) survey(ctx context.Context, r registry.View, q levelRequest) Up
 	return s
 }
 
-func (u Upgrade) ask(ctx context.Context, id cluster.NodeID, q levelRequest) NodeLevel {
+func (u Upgrade) query(ctx context.Context, id cluster.NodeID, q levelRequest) NodeLevel {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	q.Node = id
-	addr, _ := u.n.resolve(id)
-	a, err := u.n.ask(ctx, addr, request{Levels: &q})
+	addr, _ := u.locator.resolve(id)
+	a, err := u.ask(ctx, addr, request{Levels: &q})
 	switch {
 	case err != nil:
 		return NodeLevel{Node: id, Error: err.Error()}
@@ -154,17 +159,16 @@ func (u Upgrade) ask(ctx context.Context, id cluster.NodeID, q levelRequest) Nod
 }
 
 func (u Upgrade) serve(ctx context.Context, q levelRequest) (*NodeLevel, error) {
-	n := u.n
-	if q.Node != n.cfg.Self {
-		return nil, fmt.Errorf("node %s answers at the address of node %s: %w", n.cfg.Self, q.Node, cluster.EAGAIN)
+	if q.Node != u.cfg.Self {
+		return nil, fmt.Errorf("node %s answers at the address of node %s: %w", u.cfg.Self, q.Node, cluster.EAGAIN)
 	}
 	if q.Require != 0 {
-		if err := n.updateIdentity(func(id *identity) { id.Required = max(id.Required, q.Require) }); err != nil {
+		if err := u.local.update(func(id *identity) { id.Required = max(id.Required, q.Require) }); err != nil {
 			return nil, err
 		}
 	}
 	if q.Sync {
-		r, err := n.RegistryAt(ctx)
+		r, err := u.groups.RegistryAt(ctx)
 		if err == nil {
 			err = u.adopt(r)
 		}
@@ -172,38 +176,31 @@ func (u Upgrade) serve(ctx context.Context, q levelRequest) (*NodeLevel, error) 
 			return nil, err
 		}
 	}
-	return &NodeLevel{Node: q.Node, Level: n.Level(), Supported: cluster.NewestLevel, Required: u.required()}, nil
-}
-
-// required returns the level that this node's peers must support.
-func (u Upgrade) required() cluster.Level {
-	u.n.mu.RLock()
-	defer u.n.mu.RUnlock()
-	return u.n.id.required()
+	return &NodeLevel{Node: q.Node, Level: u.local.Level(), Supported: cluster.NewestLevel, Required: u.local.required()}, nil
 }
 
 // adopt records group 0's level on disk and starts using it.
 func (u Upgrade) adopt(r registry.View) error {
 	level := r.Level()
-	if level <= u.n.Level() {
+	if level <= u.local.Level() {
 		return nil
 	}
-	err := u.n.updateIdentity(func(id *identity) { id.Level = max(id.Level, level) })
+	err := u.local.update(func(id *identity) { id.Level = max(id.Level, level) })
 	if err == nil {
-		u.n.log.Info("raised the feature level", "feature_level", level)
+		u.log.Info("raised the feature level", "feature_level", level)
 	}
 	return err
 }
 
 // follow adopts group 0's level on a node that missed the end of Finish.
 func (u Upgrade) follow() {
-	for failing := false; sleep(u.n.ctx, time.Second); {
-		r, err := u.n.Registry()
+	for failing := false; sleep(u.ctx, time.Second); {
+		r, err := u.groups.Registry()
 		if err != nil {
 			continue
 		}
 		if err = u.adopt(r); err != nil && !failing {
-			u.n.log.Error("failed to record the feature level; will retry", "err", err)
+			u.log.Error("failed to record the feature level; will retry", "err", err)
 		}
 		failing = err != nil
 	}

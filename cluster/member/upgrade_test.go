@@ -119,7 +119,7 @@ func TestLevelOfNewCluster(t *testing.T) {
 		n := clusterAtLevel(t, 1, 0)[0]
 		wantLevel(t, cluster.NewestLevel, false, n)
 		old := heartbeat{Node: "old", Incarnation: newUUID(), PeerAddr: loopback.Any(), Roles: registry.AllRoles}
-		if err := n.admit(within(t, time.Minute), old); !errors.Is(err, cluster.EVERSION) {
+		if err := n.membership.admit(within(t, time.Minute), old); !errors.Is(err, cluster.EVERSION) {
 			t.Errorf("admitting the first release: got %v, want EVERSION", err)
 		}
 	})
@@ -129,7 +129,7 @@ func TestLevelSurvivesRecovery(t *testing.T) {
 	for _, c := range []struct{ group, node cluster.Level }{{1, 1}, {2, 2}, {1, 2}} {
 		simulate(t, func(t *testing.T) {
 			n := clusterAtLevel(t, 1, c.group)[0]
-			err := n.updateIdentity(func(id *identity) { id.Level = c.node })
+			err := n.local.update(func(id *identity) { id.Level = c.node })
 			n.stop(t)
 			if err := errors.Join(err, (&Recoverer{Self: "n1", Dir: n.dir, Now: time.Now}).Run()); err != nil {
 				t.Fatal(err)

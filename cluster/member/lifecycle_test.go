@@ -178,7 +178,7 @@ func testPurgedWhileAway(t *testing.T) {
 			t.Errorf("node %s has the group again", n.Self())
 		}
 		// What asks every volume does not wait for it.
-		if err := n.fenceNodes(ctx, "nobody"); err != nil {
+		if err := n.failover.fenceNodes(ctx, "nobody"); err != nil {
 			t.Errorf("node %s: %v", n.Self(), err)
 		}
 	}
@@ -250,9 +250,9 @@ func testUnaware(t *testing.T) {
 	if err := n.Init(ctx, "test", cluster.Class{Copies: 1}); err != nil {
 		t.Fatal(err)
 	}
-	old := n.beat()
+	old := n.health.beat()
 	old.Node, old.Incarnation, old.Stores, old.Knows = "old", newUUID(), nil, 0
-	if err := n.admit(ctx, old); err != nil {
+	if err := n.membership.admit(ctx, old); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := n.DeleteVolume(ctx, 1, time.Hour); !errors.Is(err, cluster.EAGAIN) {
@@ -265,7 +265,7 @@ func testUnaware(t *testing.T) {
 		t.Fatal(err)
 	}
 	old.Node, old.Incarnation = "older", newUUID()
-	if err := n.admit(context.WithoutCancel(ctx), old); !errors.Is(err, cluster.EVERSION) {
+	if err := n.membership.admit(context.WithoutCancel(ctx), old); !errors.Is(err, cluster.EVERSION) {
 		t.Errorf("a node that does not know of deleted volumes joins: %v", err)
 	}
 }

@@ -61,9 +61,9 @@ type confirmReply struct {
 }
 
 // serveConfirm answers a leader.
-func (n *Node) serveConfirm(zero *groupMember, q confirmRequest) confirmReply {
+func (ld *leadership) serveConfirm(zero *groupMember, q confirmRequest) confirmReply {
 	now := time.Now()
-	before, ok := n.confirmed.confirm(now, q, func() uint64 { return zero.group.Stats().Term })
+	before, ok := ld.confirmed.confirm(now, q, func() uint64 { return zero.group.Stats().Term })
 	if !ok {
 		return confirmReply{}
 	}
@@ -93,9 +93,9 @@ func newConfirmer() *confirmer { return &confirmer{turn: make(chan struct{}, 1)}
 
 // confirm returns a round that began after the call and in which a majority of
 // the voters said that this node leads group 0.
-func (n *Node) confirm(ctx context.Context, zero *groupMember) (confirmRound, error) {
+func (ld *leadership) confirm(ctx context.Context, zero *groupMember) (confirmRound, error) {
 	asked := time.Now()
-	c := n.confirmer
+	c := ld.confirmer
 	select {
 	case c.turn <- struct{}{}:
 		defer func() { <-c.turn }()
@@ -105,7 +105,7 @@ func (n *Node) confirm(ctx context.Context, zero *groupMember) (confirmRound, er
 	if c.last.begun.After(asked) && zero.group.IsLeader() && zero.group.Stats().Term == c.last.term {
 		return c.last, nil
 	}
-	round, err := n.runConfirm(ctx, zero)
+	round, err := ld.runConfirm(ctx, zero)
 	if err == nil {
 		c.last = round
 	}
@@ -115,7 +115,7 @@ func (n *Node) confirm(ctx context.Context, zero *groupMember) (confirmRound, er
 // confirmTimeout bounds a round.
 const confirmTimeout = 500 * time.Millisecond
 
-func (n *Node) runConfirm(ctx context.Context, zero *groupMember) (confirmRound, error) {
+func (ld *leadership) runConfirm(ctx context.Context, zero *groupMember) (confirmRound, error) {
 	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()
 	members, err := zero.group.Members()
@@ -123,7 +123,7 @@ func (n *Node) runConfirm(ctx context.Context, zero *groupMember) (confirmRound,
 		return confirmRound{}, err
 	}
 	round := confirmRound{term: zero.group.Stats().Term, begun: time.Now()}
-	q := confirmRequest{Term: round.term, Leader: n.cfg.Self, Process: n.process}
+	q := confirmRequest{Term: round.term, Leader: ld.cfg.Self, Process: ld.process}
 	voters, yes := 0, 0
 	answers := make(chan confirmReply, len(members))
 	take := func(a confirmReply) {
@@ -146,15 +146,15 @@ func (n *Node) runConfirm(ctx context.Context, zero *groupMember) (confirmRound,
 			continue
 		}
 		voters++
-		if m.ID == n.cfg.Self {
-			take(n.serveConfirm(zero, q))
+		if m.ID == ld.cfg.Self {
+			take(ld.serveConfirm(zero, q))
 			continue
 		}
 		asked++
-		n.wg.Go(func() {
+		ld.wg.Go(func() {
 			var a confirmReply
-			if addr, ok := n.resolve(m.ID); ok {
-				if r, err := n.ask(ctx, addr, request{Confirm: &q}); err == nil && r.Confirm != nil {
+			if addr, ok := ld.locator.resolve(m.ID); ok {
+				if r, err := ld.ask(ctx, addr, request{Confirm: &q}); err == nil && r.Confirm != nil {
 					a = *r.Confirm
 				}
 			}
@@ -165,7 +165,7 @@ func (n *Node) runConfirm(ctx context.Context, zero *groupMember) (confirmRound,
 		take(<-answers)
 	}
 	if yes <= voters/2 || !zero.group.IsLeader() || zero.group.Stats().Term != round.term {
-		return confirmRound{}, fmt.Errorf("no majority of group 0 confirms that node %s leads it: %w", n.cfg.Self, cluster.EAGAIN)
+		return confirmRound{}, fmt.Errorf("no majority of group 0 confirms that node %s leads it: %w", ld.cfg.Self, cluster.EAGAIN)
 	}
 	return round, nil
 }

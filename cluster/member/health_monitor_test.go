@@ -109,7 +109,7 @@ func TestSickNodeStepsAside(t *testing.T) {
 				eventually(t, "no problem is left", func() bool { return len(n.Status().Problems) == 0 && n.Valid() })
 			}
 			eventually(t, "the address can move back", func() bool { return other.Handover(t.Context(), id, sick.Self()) == nil })
-			leader0(t, nodes).zero.group.StepAside(sick.Self())
+			leader0(t, nodes).groups.zero.group.StepAside(sick.Self())
 			eventually(t, "the node can lead again", func() bool { return leader0(t, nodes) == sick })
 		}))
 	}
@@ -164,7 +164,7 @@ func TestStepAsideWithoutTransfer(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		nodes := cluster3(t)
 		old := leader0(t, nodes)
-		old.zero.group.StepAside("unknown")
+		old.groups.zero.group.StepAside("unknown")
 		eventually(t, "another node leads", func() bool { return leader0(t, nodes) != old })
 	})
 }

@@ -28,7 +28,7 @@ func TestHeardOfRecovery(t *testing.T) {
 				t.Fatal(err)
 			}
 			for range 2 {
-				n.heardOfRecovery(peer.Recovered{Node: "n2", Addr: "10.0.0.2:7420", At: time.Now().Add(x.at)})
+				n.recovery.onRecovered(peer.Recovered{Node: "n2", Addr: "10.0.0.2:7420", At: time.Now().Add(x.at)})
 			}
 			ends := false
 			select {
@@ -53,7 +53,7 @@ func TestRemovedNodeJoinsAgain(t *testing.T) { simulate(t, testRemovedNodeJoinsA
 func testRemovedNodeJoinsAgain(t *testing.T) {
 	nodes := joined(t, 4)
 	eventually(t, "three vote", func() bool { return voters(nodes[0]) == 3 })
-	if err := nodes[1].nowhereMember(within(t, 20*time.Second), "n4"); !errors.Is(err, cluster.EAGAIN) {
+	if err := nodes[1].membership.checkRemoved(within(t, 20*time.Second), "n4"); !errors.Is(err, cluster.EAGAIN) {
 		t.Errorf("a member is none: %v", err)
 	}
 	addr := nodes[3].addr
@@ -61,7 +61,7 @@ func testRemovedNodeJoinsAgain(t *testing.T) {
 	if err := nodes[0].RemoveNode(within(t, 20*time.Second), "n4"); err != nil {
 		t.Fatal(err)
 	}
-	err := nodes[0].admit(within(t, 20*time.Second), heartbeat{Node: "n4", Incarnation: incarnation(t, nodes[3].dir), PeerAddr: addr, Roles: 7})
+	err := nodes[0].membership.admit(within(t, 20*time.Second), heartbeat{Node: "n4", Incarnation: incarnation(t, nodes[3].dir), PeerAddr: addr, Roles: 7})
 	if !errors.Is(err, cluster.EPERM) && !errors.Is(err, cluster.EAGAIN) { // another leads
 		t.Errorf("with its data folder: %v", err)
 	}

@@ -73,35 +73,33 @@ func testJoinRefused(t *testing.T) {
 func TestInitResumes(t *testing.T) {
 	crashes := map[string]func(ctx context.Context, n *testNode) error{
 		"identity saved": func(context.Context, *testNode) error { return nil },
-		"group 0 there":  func(_ context.Context, n *testNode) error { return n.openZero() },
+		"group 0 there":  func(_ context.Context, n *testNode) error { return n.opener.openZero() },
 		"cluster recorded": func(ctx context.Context, n *testNode) error {
-			if err := n.openZero(); err != nil {
+			if err := n.opener.openZero(); err != nil {
 				return err
 			}
-			uuid, _ := parseUUID(n.id.Cluster)
-			_, err := n.propose0(ctx, &registry.InitCluster{UUID: uuid, Name: "c", Key: [32]byte{1}})
+			uuid, _ := parseUUID(n.local.id.Cluster)
+			_, err := n.groups.propose0(ctx, &registry.InitCluster{UUID: uuid, Name: "c", Key: [32]byte{1}})
 			return err
 		},
 		"node recorded": func(ctx context.Context, n *testNode) error {
-			if err := n.openZero(); err != nil {
+			if err := n.opener.openZero(); err != nil {
 				return err
 			}
-			uuid, _ := parseUUID(n.id.Cluster)
-			if _, err := n.propose0(ctx, &registry.InitCluster{UUID: uuid, Name: "c", Key: [32]byte{1}}); err != nil {
+			uuid, _ := parseUUID(n.local.id.Cluster)
+			if _, err := n.groups.propose0(ctx, &registry.InitCluster{UUID: uuid, Name: "c", Key: [32]byte{1}}); err != nil {
 				return err
 			}
-			return n.admit(ctx, n.beat())
+			return n.membership.admit(ctx, n.health.beat())
 		},
 	}
 	for name, crash := range crashes {
 		t.Run(name, simulated(func(t *testing.T) {
 			n := startNode(t, "n1", t.TempDir(), loopback.Any())
 			ctx := within(t, 30*time.Second)
-			n.mu.RLock()
-			id := n.id
-			n.mu.RUnlock()
+			id := n.local.get()
 			id.Cluster, id.Founder = newUUID(), true
-			if err := errors.Join(n.become(id), crash(ctx, n)); err != nil {
+			if err := errors.Join(n.membership.become(id), crash(ctx, n)); err != nil {
 				t.Fatal(err)
 			}
 			dir, addr := n.dir, n.addr
@@ -134,16 +132,14 @@ func TestJoinResumes(t *testing.T) {
 			}
 			self := cluster.NodeID("n-" + name[:5])
 			n := startNode(t, self, t.TempDir(), loopback.Any())
-			answer, err := n.applyFor(ctx, first.addr)
+			answer, err := n.membership.requestJoin(ctx, first.addr)
 			if err != nil {
 				t.Fatal(err)
 			}
 			if saved {
-				n.mu.RLock()
-				id := n.id
-				n.mu.RUnlock()
+				id := n.local.get()
 				id.Cluster, id.Peers = answer.Cluster, answer.Peers
-				if err := n.become(id); err != nil {
+				if err := n.membership.become(id); err != nil {
 					t.Fatal(err)
 				}
 			}

@@ -28,17 +28,13 @@ type StoreView struct {
 	Bypassed bool
 }
 
-// StoreViews returns all stores, as of now. One that is down for longer than
-// lostAfter is lost. ok is false while this node has not heard from the leader
-// of group 0 how the nodes are.
-func (n *Node) StoreViews(lostAfter time.Duration) (views []StoreView, ok bool) {
-	r, err := n.Registry()
+// StoreViews implements [Node.StoreViews].
+func (hc *health) StoreViews(lostAfter time.Duration) (views []StoreView, ok bool) {
+	r, err := hc.groups.Registry()
 	if err != nil {
 		return nil, false
 	}
-	n.mu.RLock()
-	t := n.table
-	n.mu.RUnlock()
+	t := hc.view()
 	if t.Stores == nil {
 		return nil, false
 	}

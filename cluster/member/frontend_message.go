@@ -25,19 +25,17 @@ type Message struct {
 	Body     []byte             `json:"-"`               // at most peer.MaxBody bytes; valid while OnMessage's fn runs
 }
 
-// OnMessage has fn take the messages of other front-ends until cancel is called.
-func (n *Node) OnMessage(fn func(context.Context, Message) error) (cancel func()) {
-	return add(&n.hooks.mu, &n.hooks.message, fn)
+// OnMessage implements [Node.OnMessage].
+func (fe *frontEnd) OnMessage(fn func(context.Context, Message) error) (cancel func()) {
+	return add(&fe.mu, &fe.message, fn)
 }
 
-// Tell gives a message to the front-end of a node, which may be this one, and returns
-// its error. EVERSION if that node knows no such messages yet; EAGAIN if it has no
-// front-end, or its address is not known.
-func (n *Node) Tell(ctx context.Context, to cluster.NodeID, m Message) error {
-	if to == n.cfg.Self {
-		return n.told(ctx, m)
+// Tell implements [Node.Tell].
+func (fe *frontEnd) Tell(ctx context.Context, to cluster.NodeID, m Message) error {
+	if to == fe.cfg.Self {
+		return fe.deliver(ctx, m)
 	}
-	addr, ok := n.resolve(to)
+	addr, ok := fe.locator.resolve(to)
 	if !ok {
 		return fmt.Errorf("the address of node %s is not known: %w", to, cluster.EAGAIN)
 	}
@@ -45,7 +43,7 @@ func (n *Node) Tell(ctx context.Context, to cluster.NodeID, m Message) error {
 	if err != nil {
 		return err
 	}
-	response, err := n.cfg.Peer.Call(ctx, addr, peer.ServiceMember, cluster.ClusterGroup, head, m.Body)
+	response, err := fe.cfg.Peer.Call(ctx, addr, peer.ServiceMember, cluster.ClusterGroup, head, m.Body)
 	if errors.Is(err, cluster.EINVAL) { // to nodes of before, a request without JSON in its body is malformed
 		return fmt.Errorf("node %s takes no messages about %s: %w", to, m.Kind, cluster.EVERSION)
 	}
@@ -56,36 +54,35 @@ func (n *Node) Tell(ctx context.Context, to cluster.NodeID, m Message) error {
 	return nil
 }
 
-// TellOthers gives a message to the front-ends of all other nodes that are up, side by
-// side, and returns when each has answered or ctx ends. Who can't be told misses it.
-func (n *Node) TellOthers(ctx context.Context, m Message) {
-	r, err := n.Registry()
+// TellOthers implements [Node.TellOthers].
+func (fe *frontEnd) TellOthers(ctx context.Context, m Message) {
+	r, err := fe.groups.Registry()
 	if err != nil {
 		return
 	}
 	var wg sync.WaitGroup
 	for _, node := range r.Nodes() {
-		if node.ID != n.cfg.Self && node.State == registry.NodeUp && node.Roles.Has(registry.RoleNFS) {
-			wg.Go(func() { _ = n.Tell(ctx, node.ID, m) })
+		if node.ID != fe.cfg.Self && node.State == registry.NodeUp && node.Roles.Has(registry.RoleNFS) {
+			wg.Go(func() { _ = fe.Tell(ctx, node.ID, m) })
 		}
 	}
 	wg.Wait()
 }
 
 // serveMessage takes a message of another node. Other requests have no head.
-func (n *Node) serveMessage(ctx context.Context, req *peer.Request) error {
+func (fe *frontEnd) serveMessage(ctx context.Context, req *peer.Request) error {
 	var m Message
 	if err := json.Unmarshal(req.Head, &m); err != nil {
 		return fmt.Errorf("a malformed message of %s: %w", req.From, cluster.EINVAL)
 	}
 	m.Body = req.Body
-	return n.told(ctx, m)
+	return fe.deliver(ctx, m)
 }
 
-func (n *Node) told(ctx context.Context, m Message) error {
-	fn := latest(&n.hooks.mu, &n.hooks.message)
+func (fe *frontEnd) deliver(ctx context.Context, m Message) error {
+	fn := latest(&fe.mu, &fe.message)
 	if fn == nil {
-		return fmt.Errorf("node %s has no front-end now: %w", n.cfg.Self, cluster.EAGAIN)
+		return fmt.Errorf("node %s has no front-end now: %w", fe.cfg.Self, cluster.EAGAIN)
 	}
 	return (*fn)(ctx, m)
 }

@@ -18,40 +18,19 @@ type releaseRequest struct {
 // A releaseFunc makes an identity fit to be handed over to a node.
 type releaseFunc = func(ctx context.Context, id registry.Identity, to cluster.NodeID) (resume func(), err error)
 
-// OnRelease says that this node has a front-end from now on, so that it may be
-// given identities, until cancel is called, when it serves none any more. fn
-// makes one that it serves fit to be handed over to another node ("": to nobody):
-// requests under way have ended, what was held is committed, no new one begins (new
-// ones wait without an answer), and the other node knows what it has to. If handing
-// over fails after that, resume goes on serving; if it succeeds, OnIdentity tells of
-// the new epoch.
-func (n *Node) OnRelease(fn releaseFunc) (cancel func()) {
-	remove := add(&n.hooks.mu, &n.hooks.release, fn)
-	n.beatSoon()
+// OnRelease implements [Node.OnRelease].
+func (fo *failover) OnRelease(fn releaseFunc) (cancel func()) {
+	remove := fo.front.addRelease(fn)
+	fo.health.beatSoon()
 	return func() {
 		remove()
-		n.beatSoon()
+		fo.health.beatSoon()
 	}
 }
 
-// beatSoon makes the next heartbeat come at once.
-func (n *Node) beatSoon() {
-	select {
-	case n.beatNow <- struct{}{}:
-	default:
-	}
-}
-
-// Handover moves a floating address in order: the node that serves it stops
-// first, with everything done that it began, so that nothing of it needs
-// fencing. to is the node that serves it then; "" is the one that has the
-// fewest addresses. It returns when it is assigned; that node takes it over by
-// itself. ENOENT if there is no such identity or node; EINVAL for a node's own
-// identity, or a node that can't serve; EAGAIN if there is no other node that
-// can, or the one that serves it does not answer: if it is lost, the address
-// moves without it soon.
-func (n *Node) Handover(ctx context.Context, id cluster.IdentityID, to cluster.NodeID) error {
-	r, err := n.RegistryAt(ctx)
+// Handover implements [Node.Handover].
+func (fo *failover) Handover(ctx context.Context, id cluster.IdentityID, to cluster.NodeID) error {
+	r, err := fo.groups.RegistryAt(ctx)
 	if err != nil {
 		return err
 	}
@@ -65,24 +44,22 @@ func (n *Node) Handover(ctx context.Context, id cluster.IdentityID, to cluster.N
 		return fmt.Errorf("address %s is being removed: %w", i.Addr, cluster.EINVAL)
 	}
 	if to == "" {
-		if to, err = n.bestPlace(r, i); err != nil {
+		if to, err = fo.bestPlace(r, i); err != nil {
 			return err
 		}
-	} else if err := n.canServe(r, to); err != nil {
+	} else if err := fo.canServe(r, to); err != nil {
 		return err
 	}
 	if to == i.Node {
 		return nil
 	}
-	return n.give(ctx, i, to)
+	return fo.handOff(ctx, i, to)
 }
 
 // canServe returns why a node can't be given an address, if so.
-func (n *Node) canServe(r registry.View, to cluster.NodeID) error {
+func (fo *failover) canServe(r registry.View, to cluster.NodeID) error {
 	node, ok := r.Node(to)
-	n.mu.RLock()
-	t := n.table
-	n.mu.RUnlock()
+	t := fo.health.view()
 	switch {
 	case !ok || node.State == registry.NodeRemoved:
 		return fmt.Errorf("there is no node %q: `hawser status` lists them: %w", to, cluster.ENOENT)
@@ -90,8 +67,8 @@ func (n *Node) canServe(r registry.View, to cluster.NodeID) error {
 		return fmt.Errorf("node %s does not serve NFS: give it the role nfs, or name another node: %w", to, cluster.EINVAL)
 	case node.Draining:
 		return fmt.Errorf("node %s is being drained: name another node, or end its draining first: %w", to, cluster.EINVAL)
-	case n.monitor.cause(to) != "":
-		return fmt.Errorf("node %s is sick (%s): %w", to, n.monitor.cause(to), cluster.EAGAIN)
+	case fo.monitor.cause(to) != "":
+		return fmt.Errorf("node %s is sick (%s): %w", to, fo.monitor.cause(to), cluster.EAGAIN)
 	case !t.FrontEnds[to]:
 		return fmt.Errorf("node %s is not up, or its front-end is not: %w", to, cluster.EAGAIN)
 	}
@@ -100,10 +77,8 @@ func (n *Node) canServe(r registry.View, to cluster.NodeID) error {
 
 // bestPlace returns the node, other than the one that has it, that an identity
 // should be given to.
-func (n *Node) bestPlace(r registry.View, i registry.Identity) (cluster.NodeID, error) {
-	n.mu.RLock()
-	t := n.table
-	n.mu.RUnlock()
+func (fo *failover) bestPlace(r registry.View, i registry.Identity) (cluster.NodeID, error) {
+	t := fo.health.view()
 	var places []place
 	for _, node := range r.Nodes() { // by name
 		if node.State != registry.NodeRemoved && node.Roles.Has(registry.RoleNFS) {
@@ -122,48 +97,48 @@ func (n *Node) bestPlace(r registry.View, i registry.Identity) (cluster.NodeID, 
 	return to, nil
 }
 
-// give has an identity handed over by the node that serves it.
-func (n *Node) give(ctx context.Context, i registry.Identity, to cluster.NodeID) error {
+// handOff has an identity handed over by the node that serves it.
+func (fo *failover) handOff(ctx context.Context, i registry.Identity, to cluster.NodeID) error {
 	switch i.Node {
 	case "":
-		_, err := n.propose0(ctx, &registry.AssignIdentity{ID: i.ID, Node: to, Epoch: i.Epoch, Clean: true})
+		_, err := fo.groups.propose0(ctx, &registry.AssignIdentity{ID: i.ID, Node: to, Epoch: i.Epoch, Clean: true})
 		return err
-	case n.cfg.Self:
-		return n.serveRelease(ctx, releaseRequest{ID: i.ID, To: to})
+	case fo.cfg.Self:
+		return fo.serveRelease(ctx, releaseRequest{ID: i.ID, To: to})
 	}
-	addr, ok := n.resolve(i.Node)
+	addr, ok := fo.locator.resolve(i.Node)
 	if !ok {
 		return fmt.Errorf("the address of node %s is not known: %w", i.Node, cluster.EAGAIN)
 	}
-	if _, err := n.ask(ctx, addr, request{Release: &releaseRequest{ID: i.ID, To: to}}); err != nil {
+	if _, err := fo.ask(ctx, addr, request{Release: &releaseRequest{ID: i.ID, To: to}}); err != nil {
 		return fmt.Errorf("node %s was asked to hand over address %s: %w", i.Node, i.Addr, err)
 	}
 	return nil
 }
 
 // serveRelease hands over an identity that this node serves.
-func (n *Node) serveRelease(ctx context.Context, q releaseRequest) error {
-	r, err := n.RegistryAt(ctx)
+func (fo *failover) serveRelease(ctx context.Context, q releaseRequest) error {
+	r, err := fo.groups.RegistryAt(ctx)
 	if err != nil {
 		return err
 	}
 	i, ok := r.Identity(q.ID)
-	if !ok || i.Node != n.cfg.Self {
-		return fmt.Errorf("identity %d is not served by node %s: %w", q.ID, n.cfg.Self, cluster.EAGAIN)
+	if !ok || i.Node != fo.cfg.Self {
+		return fmt.Errorf("identity %d is not served by node %s: %w", q.ID, fo.cfg.Self, cluster.EAGAIN)
 	}
-	if !n.hooks.beginRelease(i.ID) {
-		return fmt.Errorf("node %s is handing over identity %d already: %w", n.cfg.Self, q.ID, cluster.EAGAIN)
+	if !fo.front.beginRelease(i.ID) {
+		return fmt.Errorf("node %s is handing over identity %d already: %w", fo.cfg.Self, q.ID, cluster.EAGAIN)
 	}
-	defer n.hooks.endRelease(i.ID)
+	defer fo.front.endRelease(i.ID)
 	resume := func() {}
-	if fn := latest(&n.hooks.mu, &n.hooks.release); fn != nil {
+	if fn := fo.front.releaseHook(); fn != nil {
 		var err error
 		if resume, err = (*fn)(ctx, i, q.To); err != nil {
-			return fmt.Errorf("node %s can't hand over identity %d now: %w", n.cfg.Self, q.ID, err)
+			return fmt.Errorf("node %s can't hand over identity %d now: %w", fo.cfg.Self, q.ID, err)
 		}
 	}
 	// What an earlier epoch left to be fenced still is: Clean is of this epoch.
-	body, err := n.propose0(ctx, &registry.AssignIdentity{ID: i.ID, Node: q.To, Epoch: i.Epoch, Clean: true})
+	body, err := fo.groups.propose0(ctx, &registry.AssignIdentity{ID: i.ID, Node: q.To, Epoch: i.Epoch, Clean: true})
 	if err == nil {
 		return nil
 	}

@@ -9,9 +9,9 @@ import (
 
 // over returns the process of a node that a node knows to have ended.
 func (n *testNode) over(of cluster.NodeID) string {
-	n.watchMu.Lock()
-	defer n.watchMu.Unlock()
-	if w := n.watcher.nodes[of]; w != nil {
+	n.leader.mu.Lock()
+	defer n.leader.mu.Unlock()
+	if w := n.leader.watcher.nodes[of]; w != nil {
 		return w.over
 	}
 	return ""
@@ -19,7 +19,7 @@ func (n *testNode) over(of cluster.NodeID) string {
 
 // leads returns the term in which a node leads group 0, 0 if it does not.
 func (n *testNode) leads() uint64 {
-	zero, err := n.group0()
+	zero, err := n.groups.group0()
 	if err != nil || !zero.group.IsLeader() {
 		return 0
 	}
@@ -86,9 +86,9 @@ func testLeadersObituary(t *testing.T) {
 	o := dead.Obituary()
 	eventually(t, "both followers have confirmed the leader", func() bool {
 		for _, n := range nodes {
-			n.confirmed.mu.Lock()
-			last := n.confirmed.last.process
-			n.confirmed.mu.Unlock()
+			n.leader.confirmed.mu.Lock()
+			last := n.leader.confirmed.last.process
+			n.leader.confirmed.mu.Unlock()
 			if last != o.Process {
 				return false
 			}

@@ -53,12 +53,8 @@ func isBroadcast(p netip.Prefix) bool {
 	return true
 }
 
-// AddAddress adds a floating address, which is served by a node of the
-// cluster's choice soon after. group spreads it with others of that name; home
-// is where it belongs, "" for anywhere. The error says what is wrong: EINVAL
-// for no address, or one that is some node's own; EEXIST if it is there; ENOENT
-// for a home that is none.
-func (n *Node) AddAddress(ctx context.Context, address, group string, home cluster.NodeID) (registry.Identity, error) {
+// AddAddress implements [Node.AddAddress].
+func (fo *failover) AddAddress(ctx context.Context, address, group string, home cluster.NodeID) (registry.Identity, error) {
 	p, err := ParseAddress(address)
 	if err != nil {
 		return registry.Identity{}, err
@@ -68,7 +64,7 @@ func (n *Node) AddAddress(ctx context.Context, address, group string, home clust
 			return registry.Identity{}, fmt.Errorf("group %q: letters, digits, '.', '_' and '-' make a group's name: %w", group, err)
 		}
 	}
-	r, err := n.RegistryAt(ctx)
+	r, err := fo.groups.RegistryAt(ctx)
 	if err != nil {
 		return registry.Identity{}, err
 	}
@@ -87,7 +83,7 @@ func (n *Node) AddAddress(ctx context.Context, address, group string, home clust
 	if i, ok := findAddress(r, p.Addr()); ok {
 		return i, exists(i)
 	}
-	body, err := n.propose0(ctx, &registry.PutIdentity{Addr: p, Group: group, Home: home})
+	body, err := fo.groups.propose0(ctx, &registry.PutIdentity{Addr: p, Group: group, Home: home})
 	i, malformed := registry.DecodeIdentity(body)
 	switch {
 	case errors.Is(err, cluster.EEXIST) && malformed == nil:
@@ -135,8 +131,8 @@ func findAddress(r registry.View, a netip.Addr) (registry.Identity, bool) {
 
 // address returns the identity of a floating address that is written with or
 // without its prefix length, as of now.
-func (n *Node) address(ctx context.Context, s string) (registry.Identity, error) {
-	r, err := n.RegistryAt(ctx)
+func (fo *failover) address(ctx context.Context, s string) (registry.Identity, error) {
+	r, err := fo.groups.RegistryAt(ctx)
 	if err != nil {
 		return registry.Identity{}, err
 	}
@@ -155,20 +151,17 @@ func (n *Node) address(ctx context.Context, s string) (registry.Identity, error)
 	return i, nil
 }
 
-// RemoveAddress removes a floating address, written with or without its prefix
-// length, and waits until it is gone: the node that serves it stops, the locks
-// and opens of its clients are released, and its clients find no server. If ctx
-// ends before that, it goes on by itself.
-func (n *Node) RemoveAddress(ctx context.Context, s string) error {
-	i, err := n.address(ctx, s)
+// RemoveAddress implements [Node.RemoveAddress].
+func (fo *failover) RemoveAddress(ctx context.Context, s string) error {
+	i, err := fo.address(ctx, s)
 	if err != nil {
 		return err
 	}
-	if _, err := n.propose0(ctx, &registry.RemoveIdentity{ID: i.ID}); err != nil && !errors.Is(err, cluster.ENOENT) {
+	if _, err := fo.groups.propose0(ctx, &registry.RemoveIdentity{ID: i.ID}); err != nil && !errors.Is(err, cluster.ENOENT) {
 		return err
 	}
-	return n.until(ctx, fmt.Sprintf("address %s to be removed, which goes on by itself", i.Addr), func() bool {
-		r, err := n.Registry()
+	return fo.groups.until(ctx, fmt.Sprintf("address %s to be removed, which goes on by itself", i.Addr), func() bool {
+		r, err := fo.groups.Registry()
 		if err != nil {
 			return false
 		}
@@ -177,19 +170,18 @@ func (n *Node) RemoveAddress(ctx context.Context, s string) error {
 	})
 }
 
-// MoveAddress has a floating address, written with or without its prefix
-// length, served by another node; "" is one of the cluster's choice. See Handover.
-func (n *Node) MoveAddress(ctx context.Context, s string, to cluster.NodeID) error {
-	i, err := n.address(ctx, s)
+// MoveAddress implements [Node.MoveAddress].
+func (fo *failover) MoveAddress(ctx context.Context, s string, to cluster.NodeID) error {
+	i, err := fo.address(ctx, s)
 	if err != nil {
 		return err
 	}
-	return n.Handover(ctx, i.ID, to)
+	return fo.Handover(ctx, i.ID, to)
 }
 
-// Addresses returns the floating addresses, by number.
-func (n *Node) Addresses(ctx context.Context) ([]registry.Identity, error) {
-	r, err := n.RegistryAt(ctx)
+// Addresses implements [Node.Addresses].
+func (fo *failover) Addresses(ctx context.Context) ([]registry.Identity, error) {
+	r, err := fo.groups.RegistryAt(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -200,15 +192,4 @@ func (n *Node) Addresses(ctx context.Context) ([]registry.Identity, error) {
 		}
 	}
 	return out, nil
-}
-
-// DrainFrontEnd says that a node is to be given no floating address any more,
-// or that it may again. What it has is handed over in order, if there is
-// another node that can serve it. ENOENT if there is no such node.
-func (n *Node) DrainFrontEnd(ctx context.Context, node cluster.NodeID, drain bool) error {
-	_, err := n.propose0(ctx, &registry.DrainNode{ID: node, Drain: drain})
-	if errors.Is(err, cluster.ENOENT) || errors.Is(err, cluster.EPERM) {
-		return fmt.Errorf("there is no node %q: `hawser status` lists them: %w", node, cluster.ENOENT)
-	}
-	return err
 }

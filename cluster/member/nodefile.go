@@ -9,12 +9,25 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"sync"
+	"sync/atomic"
 
 	"github.com/google/renameio/v2"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 )
+
+// nodeFile holds the contents of node.json.
+type nodeFile struct {
+	*env
+
+	saving sync.Mutex    // serializes update
+	level  atomic.Uint32 // id.Level, for readers that take no lock
+
+	mu sync.RWMutex
+	id identity
+}
 
 // identity is what a node must know before it has a state machine to read: it
 // is kept in one small file that is replaced whole.
@@ -79,26 +92,24 @@ func CheckLevel(dir string) error {
 	return nil
 }
 
-// updateIdentity changes the node's identity, on disk first.
-func (n *Node) updateIdentity(change func(*identity)) error {
-	n.saving.Lock()
-	defer n.saving.Unlock()
-	n.mu.RLock()
-	id := n.id
-	n.mu.RUnlock()
+// update changes the node's identity, on disk first.
+func (nf *nodeFile) update(change func(*identity)) error {
+	nf.saving.Lock()
+	defer nf.saving.Unlock()
+	id := nf.get()
 	change(&id)
-	if err := id.supported(n.cfg.Dir); err != nil {
+	if err := id.supported(nf.cfg.Dir); err != nil {
 		return err
 	}
-	if err := id.save(n.cfg.Dir); err != nil {
+	if err := id.save(nf.cfg.Dir); err != nil {
 		return err
 	}
-	n.cfg.Peer.RequireLevel(id.required())
-	n.cfg.Peer.SetClusterID(id.peerID())
-	n.level.Store(uint32(id.Level))
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.id = id
+	nf.cfg.Peer.RequireLevel(id.required())
+	nf.cfg.Peer.SetClusterID(id.peerID())
+	nf.level.Store(uint32(id.Level))
+	nf.mu.Lock()
+	defer nf.mu.Unlock()
+	nf.id = id
 	return nil
 }
 
@@ -162,4 +173,23 @@ func parseUUID(s string) (u registry.UUID, err error) {
 		return u, fmt.Errorf("%q is not a UUID: %w", s, cluster.EINVAL)
 	}
 	return u, nil
+}
+
+// get returns the current contents. The caller must not modify Peers.
+func (nf *nodeFile) get() identity {
+	nf.mu.RLock()
+	defer nf.mu.RUnlock()
+	return nf.id
+}
+
+// required returns the feature level that this node's peers must support.
+func (nf *nodeFile) required() cluster.Level {
+	nf.mu.RLock()
+	defer nf.mu.RUnlock()
+	return nf.id.required()
+}
+
+// Member implements [Node.Member].
+func (nf *nodeFile) Member() bool {
+	return nf.get().Cluster != ""
 }

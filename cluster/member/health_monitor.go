@@ -26,7 +26,12 @@ const defaultDiskTimeout = 5 * time.Second
 //
 // The monitor's loop reads only memory, so it keeps running while the disk hangs.
 type monitor struct {
-	n        *Node
+	*env
+	faults   *Faults
+	groups   *groupSet
+	takeView func(*table) // adopts the cluster view in a reply
+	changed  func()       // called when the node steps aside or resumes
+
 	probe    diskwatch.Probe
 	detector diskwatch.Detector
 	peers    peerHealth
@@ -43,24 +48,16 @@ type heartbeatCopy struct {
 	nodes []registry.Node
 }
 
-func newMonitor(n *Node) *monitor {
-	return &monitor{
-		n: n, detector: diskwatch.Detector{Timeout: cmp.Or(n.cfg.DiskTimeout, defaultDiskTimeout)},
-		peers: peerHealth{log: n.log, reports: map[cluster.NodeID]healthReport{}},
-	}
-}
-
 func (m *monitor) run() {
-	n := m.n
-	write := n.cfg.ProbeDisk
+	write := m.cfg.ProbeDisk
 	if write == nil {
-		write = func(size int) error { return diskwatch.Write(n.cfg.Dir, size) }
+		write = func(size int) error { return diskwatch.Write(m.cfg.Dir, size) }
 	}
-	n.wg.Go(func() { m.probe.Run(n.ctx, write) })
-	for wasSick := false; sleep(n.ctx, diskwatch.Interval); {
-		groups := m.groups()
+	m.wg.Go(func() { m.probe.Run(m.ctx, write) })
+	for wasSick := false; sleep(m.ctx, diskwatch.Interval); {
+		groups := m.groups.all()
 		m.checkDisk(groups)
-		cause := n.faults.Cause()
+		cause := m.faults.Cause()
 		sick := cause != ""
 		if sick || wasSick {
 			m.broadcast()
@@ -68,23 +65,12 @@ func (m *monitor) run() {
 		}
 		switch {
 		case sick && !wasSick:
-			n.log.Error("this node is sick; it gives up the addresses and leaderships that healthy nodes can take", "reason", cause)
+			m.log.Error("this node is sick; it gives up the addresses and leaderships that healthy nodes can take", "reason", cause)
 		case wasSick && !sick:
-			n.log.Info("this node has recovered")
+			m.log.Info("this node has recovered")
 		}
 		wasSick = sick
 	}
-}
-
-// groups returns the groups that run on this node.
-func (m *monitor) groups() (all []*groupMember) {
-	if zero, err := m.n.group0(); err == nil {
-		all = append(all, zero)
-	}
-	for _, v := range m.n.Volumes() {
-		all = append(all, &groupMember{group: v.Group, machine: v.Machine})
-	}
-	return all
 }
 
 func (m *monitor) checkDisk(groups []*groupMember) {
@@ -99,7 +85,7 @@ func (m *monitor) checkDisk(groups []*groupMember) {
 	}
 	err := m.detector.Observe(samples)
 	m.stalled.Store(errors.Is(err, diskwatch.ErrStalled))
-	m.n.faults.Set("node.data", err)
+	m.faults.Set("node.data", err)
 }
 
 // stamp adds the node's health to a heartbeat. If the node has stepped aside, the
@@ -113,26 +99,26 @@ func (m *monitor) stamp(b *heartbeat) (aside bool) {
 
 // broadcast sends a heartbeat to every other node without waiting for the replies.
 func (m *monitor) broadcast() {
-	n, latest := m.n, m.latest.Load()
+	latest := m.latest.Load()
 	if latest == nil {
 		return
 	}
 	b := latest.beat
 	m.stamp(&b)
 	for _, node := range latest.nodes {
-		if node.ID == n.cfg.Self || node.State == registry.NodeRemoved {
+		if node.ID == m.cfg.Self || node.State == registry.NodeRemoved {
 			continue
 		}
-		n.wg.Go(func() {
-			ctx, cancel := context.WithTimeout(n.ctx, reportLifetime)
+		m.wg.Go(func() {
+			ctx, cancel := context.WithTimeout(m.ctx, reportLifetime)
 			defer cancel()
-			a, err := n.ask(ctx, node.PeerAddr, request{Heartbeat: &b})
+			a, err := m.ask(ctx, node.PeerAddr, request{Heartbeat: &b})
 			if err != nil {
 				return
 			}
 			m.peers.record(time.Now(), node.ID, a.nodeHealth)
 			if a.Table != nil {
-				n.take(a.Table) // a member whose disk hangs may not learn of a new leader
+				m.takeView(a.Table) // a member whose disk hangs may not learn of a new leader
 			}
 		})
 	}
@@ -148,8 +134,8 @@ func (m *monitor) exchange(b *heartbeat, a *reply) {
 }
 
 func (m *monitor) health() nodeHealth {
-	h := nodeHealth{Sick: m.n.faults.Cause(), CatchingUp: map[cluster.GroupID]string{}}
-	for _, g := range m.groups() {
+	h := nodeHealth{Sick: m.faults.Cause(), CatchingUp: map[cluster.GroupID]string{}}
+	for _, g := range m.groups.all() {
 		if reason, ok := g.group.CatchingUp(); ok {
 			h.CatchingUp[g.group.ID()] = cmp.Or(reason, "log entries were lost")
 		}
@@ -164,7 +150,7 @@ func (m *monitor) stepAside(groups []*groupMember, sick bool) {
 	for _, g := range groups {
 		healthy := func(id cluster.NodeID) bool {
 			h, known := m.peers.get(now, id)
-			return id != m.n.cfg.Self && known && h.Sick == "" && h.CatchingUp[g.group.ID()] == ""
+			return id != m.cfg.Self && known && h.Sick == "" && h.CatchingUp[g.group.ID()] == ""
 		}
 		members, err := g.group.Members()
 		quorum := healthyQuorum(members, healthy)
@@ -180,7 +166,7 @@ func (m *monitor) stepAside(groups []*groupMember, sick bool) {
 		}
 	}
 	if m.aside.Swap(aside) != aside {
-		m.n.beatSoon()
+		m.changed()
 	}
 }
 
@@ -203,8 +189,8 @@ func healthyQuorum(members []group.Member, healthy func(cluster.NodeID) bool) (q
 
 // cause returns why a node is sick, or "" if it is not known to be.
 func (m *monitor) cause(id cluster.NodeID) string {
-	if id == m.n.cfg.Self {
-		return m.n.faults.Cause()
+	if id == m.cfg.Self {
+		return m.faults.Cause()
 	}
 	h, _ := m.peers.get(time.Now(), id)
 	return h.Sick

@@ -54,9 +54,9 @@ func TestValidBeforeAssigned(t *testing.T) {
 			}()
 			begin := time.Now()
 			cut.cut(t)
-			if zero, err := cut.group0(); err != nil {
+			if zero, err := cut.groups.group0(); err != nil {
 				t.Fatal(err)
-			} else if _, err := cut.confirm(ctx, zero); err == nil {
+			} else if _, err := cut.leader.confirm(ctx, zero); err == nil {
 				t.Error("a node that is cut off is confirmed as the leader")
 			}
 			eventually(t, "it is assigned to another", func() bool { return rest[0].identity(t, i.ID).Node != cut.Self() })
@@ -92,17 +92,17 @@ func testOldLeaderDecidesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "it is served", func() bool { return n.identity(t, i.ID).Serving })
-	if _, err := n.propose0(ctx, &registry.PutNode{ID: "n9", Incarnation: registry.UUID{1}, PeerAddr: "127.0.0.1:1", Roles: registry.RoleNFS}); err != nil {
+	if _, err := n.groups.propose0(ctx, &registry.PutNode{ID: "n9", Incarnation: registry.UUID{1}, PeerAddr: "127.0.0.1:1", Roles: registry.RoleNFS}); err != nil {
 		t.Fatal(err)
 	}
-	n.watchMu.Lock()
-	old := n.lead
-	n.watchMu.Unlock()
-	n.watchMu.Lock()
-	n.lead = lead{} // as if another had led meanwhile
-	n.watchMu.Unlock()
-	eventually(t, "it leads anew", func() bool { n.watchMu.Lock(); defer n.watchMu.Unlock(); return n.lead.term != 0 })
-	_, err = n.propose0(ctx, &registry.AssignIdentity{ID: i.ID, Node: "n9", Epoch: n.identity(t, i.ID).Epoch, Lead: old.nonce})
+	n.leader.mu.Lock()
+	old := n.leader.lead
+	n.leader.mu.Unlock()
+	n.leader.mu.Lock()
+	n.leader.lead = lead{} // as if another had led meanwhile
+	n.leader.mu.Unlock()
+	eventually(t, "it leads anew", func() bool { n.leader.mu.Lock(); defer n.leader.mu.Unlock(); return n.leader.lead.term != 0 })
+	_, err = n.groups.propose0(ctx, &registry.AssignIdentity{ID: i.ID, Node: "n9", Epoch: n.identity(t, i.ID).Epoch, Lead: old.nonce})
 	if !errors.Is(err, cluster.ECONFLICT) {
 		t.Errorf("got %v", err)
 	}
@@ -119,11 +119,11 @@ func testWithheld(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "it is valid", n.Valid)
-	zero, err := n.group0()
+	zero, err := n.groups.group0()
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := n.beat()
+	b := n.health.beat()
 	synctest.Wait() // the failover controller must not see the changes below
 	for _, x := range []struct {
 		name   string
@@ -134,15 +134,15 @@ func testWithheld(t *testing.T) {
 		{"withheld", func(l *lead) { l.withheld[n.Self()]++ }, false},
 		{"another term's", func(l *lead) { l.term++ }, false},
 	} {
-		n.watchMu.Lock()
-		old := n.lead
-		n.lead.withheld = map[cluster.NodeID]int{}
-		x.change(&n.lead)
-		n.watchMu.Unlock()
-		a := n.acknowledge(ctx, zero, &b)
-		n.watchMu.Lock()
-		n.lead = old
-		n.watchMu.Unlock()
+		n.leader.mu.Lock()
+		old := n.leader.lead
+		n.leader.lead.withheld = map[cluster.NodeID]int{}
+		x.change(&n.leader.lead)
+		n.leader.mu.Unlock()
+		a := n.leader.acknowledge(ctx, zero, &b)
+		n.leader.mu.Lock()
+		n.leader.lead = old
+		n.leader.mu.Unlock()
 		if (a != nil) != x.acked {
 			t.Errorf("%s: got %+v", x.name, a)
 		}
@@ -160,21 +160,21 @@ func testAcknowledged(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "it is valid", n.Valid)
-	zero, err := n.group0()
+	zero, err := n.groups.group0()
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.watchMu.Lock()
-	n.lead.withheld[n.Self()]++ // no more of its own
-	n.watchMu.Unlock()
+	n.leader.mu.Lock()
+	n.leader.lead.withheld[n.Self()]++ // no more of its own
+	n.leader.mu.Unlock()
 	eventually(t, "it is not valid", func() bool { return !n.Valid() })
 	again := n.Revalidated()
 	now := zero.group.Applied()
-	n.acknowledged(zero, time.Now(), &ack{Applied: now + 1000})
+	n.health.renewLease(zero, time.Now(), &ack{Applied: now + 1000})
 	if n.Valid() {
 		t.Error("it is valid, and does not know what the leader knew")
 	}
-	n.acknowledged(zero, time.Now().Add(-n.cfg.TakeoverAfter), &ack{Applied: now})
+	n.health.renewLease(zero, time.Now().Add(-n.cfg.TakeoverAfter), &ack{Applied: now})
 	if n.Valid() {
 		t.Error("it is valid by an answer that took long")
 	}
@@ -185,17 +185,17 @@ func testAcknowledged(t *testing.T) {
 	}
 	told := registry.Identity{}
 	defer n.OnIdentity(func(i registry.Identity) { told = i })()
-	n.hooks.tell.Lock() // what is told is told before
+	n.front.tell.Lock() // what is told is told before
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		n.acknowledged(zero, time.Now(), &ack{Applied: now})
+		n.health.renewLease(zero, time.Now(), &ack{Applied: now})
 	}()
 	synctest.Wait()
 	if n.Valid() {
 		t.Error("it is valid before it was told of what was assigned")
 	}
-	n.hooks.tell.Unlock()
+	n.front.tell.Unlock()
 	<-done
 	if !n.Valid() {
 		t.Errorf("it is not valid; told %+v", told)
@@ -229,22 +229,23 @@ func testDecideWithholds(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	n := &Node{cfg: Config{TakeoverAfter: time.Second}, watcher: newWatcher(time.Second, 3*time.Second)}
-	n.lead.withheld = map[cluster.NodeID]int{}
-	n.watcher.heard(time.Now(), heartbeat{Node: "n1", FrontEnd: true})
-	n.watcher.missed(time.Now(), "n9", "", time.Now().Add(-time.Minute))
+	n := &Node{}
+	n.leader = &leadership{env: &env{cfg: Config{TakeoverAfter: time.Second}}, watcher: newWatcher(time.Second, 3*time.Second)}
+	n.leader.lead.withheld = map[cluster.NodeID]int{}
+	n.leader.watcher.heard(time.Now(), heartbeat{Node: "n1", FrontEnd: true})
+	n.leader.watcher.missed(time.Now(), "n9", "", time.Now().Add(-time.Minute))
 	r := registry.View{Reader: m.Reader()}
-	if !n.pending(r) {
+	if !n.leader.pending(r) {
 		t.Error("nothing is to be taken from anyone")
 	}
-	if len(n.lead.withheld) != 0 {
-		t.Errorf("before it is decided there are withheld %v", n.lead.withheld)
+	if len(n.leader.lead.withheld) != 0 {
+		t.Errorf("before it is decided there are withheld %v", n.leader.lead.withheld)
 	}
-	if moves := n.decide(r); showMoves(moves) != "1>n1! 2>n1! 3>n1!" {
+	if moves := n.leader.decide(r); showMoves(moves) != "1>n1! 2>n1! 3>n1!" {
 		t.Errorf("got %s", showMoves(moves))
 	}
-	if len(n.lead.withheld) != 1 || n.lead.withheld["n9"] != 2 {
-		t.Errorf("withheld are %v", n.lead.withheld)
+	if len(n.leader.lead.withheld) != 1 || n.leader.lead.withheld["n9"] != 2 {
+		t.Errorf("withheld are %v", n.leader.lead.withheld)
 	}
 }
 
@@ -258,26 +259,26 @@ func testUnknownOutcome(t *testing.T) {
 	if err := n.Init(ctx, "c", cluster.Class{Copies: 1}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "it leads", func() bool { n.watchMu.Lock(); defer n.watchMu.Unlock(); return n.lead.term != 0 })
+	eventually(t, "it leads", func() bool { n.leader.mu.Lock(); defer n.leader.mu.Unlock(); return n.leader.lead.term != 0 })
 	state := func() (uint64, int) {
-		n.watchMu.Lock()
-		defer n.watchMu.Unlock()
-		return n.lead.nonce, n.lead.withheld["n9"]
+		n.leader.mu.Lock()
+		defer n.leader.mu.Unlock()
+		return n.leader.lead.nonce, n.leader.lead.withheld["n9"]
 	}
 	for _, x := range []struct {
 		err   error
 		voids bool
 	}{{nil, false}, {cluster.EFENCED, false}, {context.DeadlineExceeded, true}} {
-		n.watchMu.Lock()
-		n.lead.withheld["n9"]++
-		n.watchMu.Unlock()
+		n.leader.mu.Lock()
+		n.leader.lead.withheld["n9"]++
+		n.leader.mu.Unlock()
 		before, _ := state()
-		n.decided("n9", before, x.err)
+		n.leader.decided("n9", before, x.err)
 		after, withheld := state()
 		if (after != before) != x.voids || withheld != 0 {
 			t.Errorf("%v: nonce %x and then %x, withheld %d", x.err, before, after, withheld)
 		}
-		_, err := n.propose0(ctx, &registry.AssignIdentity{Node: "n1", Lead: before})
+		_, err := n.groups.propose0(ctx, &registry.AssignIdentity{Node: "n1", Lead: before})
 		if err != nil && !errors.Is(err, cluster.EFENCED) {
 			t.Fatal(err)
 		}

@@ -23,11 +23,11 @@ type Obituary struct {
 	Peers   []string       `json:"peers"`   // where the other nodes are reached
 }
 
-// Obituary returns this process's own.
+// Obituary returns the process-exit notice for a watchdog to send when this process has
+// ended.
 func (n *Node) Obituary() Obituary {
-	n.mu.RLock()
-	o := Obituary{Node: n.cfg.Self, Process: n.process, Cluster: n.id.peerID()}
-	n.mu.RUnlock()
+	id := n.local.get()
+	o := Obituary{Node: n.cfg.Self, Process: n.process, Cluster: id.peerID()}
 	if r, err := n.Registry(); err == nil {
 		for _, node := range r.Nodes() {
 			if node.ID != n.cfg.Self && node.State != registry.NodeRemoved {
@@ -42,19 +42,6 @@ func (n *Node) Obituary() Obituary {
 type endedRequest struct {
 	Node    cluster.NodeID `json:"node"`
 	Process string         `json:"process"`
-}
-
-// serveEnded reports whether this node leads group 0 and knows now.
-func (n *Node) serveEnded(zero *groupMember, q endedRequest) bool {
-	n.watchMu.Lock()
-	defer n.watchMu.Unlock()
-	if n.lead.term != zero.group.Stats().Term {
-		return false // what it knows of others is of an earlier term
-	}
-	if n.watcher.ended(q) {
-		n.log.Warn("a node's process has ended", "of", q.Node)
-	}
-	return true
 }
 
 var errKnown = errors.New("the leader of group 0 knows")

@@ -1,0 +1,75 @@
+package member
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+)
+
+// env is what every component needs: configuration, logging and the node's lifetime.
+type env struct {
+	cfg     Config
+	log     *slog.Logger
+	ctx     context.Context // ends when the node stops
+	wg      sync.WaitGroup  // Close waits for it before it closes the groups
+	process string          // random ID of this process
+}
+
+// groupDir returns the directory of this node's replica of a group.
+func (e *env) groupDir(id cluster.GroupID) string {
+	return filepath.Join(e.cfg.Dir, "groups", fmt.Sprint(uint32(id)))
+}
+
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// ask sends a request to the member service of the node at addr.
+func (e *env) ask(ctx context.Context, addr string, q request) (reply, error) {
+	return e.askUntil(ctx, nil, addr, q)
+}
+
+// askUntil is ask, and gives up when until is closed.
+func (e *env) askUntil(ctx context.Context, until <-chan struct{}, addr string, q request) (reply, error) {
+	return askFrom(ctx, until, e.cfg.Peer, addr, q)
+}
+
+// step runs one reconcile step with a timeout and logs a failure. The next pass retries
+// it.
+func (e *env) step(what string, do func(context.Context) error) {
+	ctx, cancel := context.WithTimeout(e.ctx, proposeTimeout)
+	defer cancel()
+	if err := do(ctx); err != nil && e.ctx.Err() == nil {
+		e.log.Warn("a duty will be tried again", "what", what, "err", err)
+	}
+}
+
+// retry does something until it succeeds, ctx ends, or it fails with EFENCED.
+func (e *env) retry(ctx context.Context, what string, do func() error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(e.ctx, cancel)()
+	for {
+		err := do()
+		if err == nil || errors.Is(err, cluster.EFENCED) {
+			return err
+		}
+		if ctx.Err() == nil {
+			e.log.Warn("it will be tried again", "what", what, "err", err)
+		}
+		if !sleep(ctx, 100*time.Millisecond) {
+			return err
+		}
+	}
+}

@@ -1,0 +1,154 @@
+package member
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+)
+
+// failover keeps every identity served. It assigns and hands off floating addresses,
+// fences their previous servers, and releases the clients of lost nodes.
+type failover struct {
+	*env
+	groups  *groupSet
+	locator *locator
+	front   *frontEnd
+	leader  *leadership
+	monitor *monitor
+	health  *health
+
+	releasing releasing
+}
+
+// run keeps every floating address served while this node leads group 0. It is separate
+// from the reconcile loop, which may block on a group without a leader.
+func (fo *failover) run() {
+	tick := time.NewTicker(max(fo.cfg.TakeoverAfter/20, 10*time.Millisecond))
+	defer tick.Stop()
+	for {
+		var led <-chan struct{}
+		if zero, err := fo.groups.group0(); err == nil {
+			led = zero.group.Watch()
+			fo.reconcile(zero)
+		}
+		select {
+		case <-tick.C:
+		case <-led:
+		case <-fo.ctx.Done():
+			return
+		}
+	}
+}
+
+// reconcile starts the failovers and handoffs that are due, on the leader of group 0.
+func (fo *failover) reconcile(zero *groupMember) {
+	if !zero.group.IsLeader() {
+		return
+	}
+	r := registry.View{Reader: zero.machine.Reader()}
+	if _, founded := r.Cluster(); !founded {
+		return
+	}
+	term := zero.group.Stats().Term
+	if !fo.leader.begun(term) {
+		ctx, cancel := context.WithTimeout(fo.ctx, proposeTimeout)
+		defer cancel()
+		if err := fo.leader.beginLead(ctx, zero); err != nil {
+			fo.log.Debug("this node does not lead group 0 yet", "err", err)
+		}
+		fo.health.beatSoon()
+		return
+	}
+	if fo.leader.pending(r) {
+		// Before anything is taken from anyone: if nobody is heard it may be this
+		// node that can't hear.
+		if _, err := fo.leader.confirm(fo.ctx, zero); err != nil {
+			return
+		}
+	}
+	for _, m := range fo.leader.decide(r) {
+		i, ok := r.Identity(m.identity)
+		if !ok {
+			continue
+		}
+		if m.force {
+			fo.force(i, m.to)
+		} else {
+			fo.startHandoff(i, m.to)
+		}
+	}
+	fo.retire(r)
+}
+
+// force assigns an identity, which nobody serves or a lost node does, to a node.
+// decide has withheld the old one.
+func (fo *failover) force(i registry.Identity, to cluster.NodeID) {
+	nonce := fo.leader.nonce()
+	fo.log.Warn("an address is taken over", "address", i.Addr, "identity", uint16(i.ID), "from", i.Node, "to", to)
+	ctx, cancel := context.WithTimeout(fo.ctx, proposeTimeout)
+	defer cancel()
+	_, err := fo.groups.propose0(ctx, &registry.AssignIdentity{ID: i.ID, Node: to, Epoch: i.Epoch, Lead: nonce})
+	fo.leader.decided(i.Node, nonce, err)
+}
+
+// releasing are the identities that something slow is done for in the
+// background: handed over, or the state of their clients released.
+type releasing struct {
+	mu   sync.Mutex
+	busy map[cluster.IdentityID]time.Time // until when: the zero Time is until it is done
+}
+
+// pauseAfter is how long a background step that failed is not tried again.
+const pauseAfter = 2 * time.Second
+
+// begin reports whether something is to be done now for an identity.
+func (b *releasing) begin(id cluster.IdentityID) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	until, busy := b.busy[id]
+	if busy && (until.IsZero() || time.Now().Before(until)) {
+		return false
+	}
+	if b.busy == nil {
+		b.busy = map[cluster.IdentityID]time.Time{}
+	}
+	b.busy[id] = time.Time{}
+	return true
+}
+
+// background runs do in a goroutine, unless a task for the identity is running or failed
+// recently.
+func (fo *failover) background(id cluster.IdentityID, what string, do func(context.Context) error) {
+	b := &fo.releasing
+	if !b.begin(id) {
+		return
+	}
+	fo.wg.Go(func() {
+		err := do(fo.ctx)
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		delete(b.busy, id)
+		if err != nil {
+			b.busy[id] = time.Now().Add(pauseAfter)
+			if fo.ctx.Err() == nil {
+				fo.log.Warn("a duty will be tried again", "what", what, "identity", uint16(id), "err", err)
+			}
+		}
+	})
+}
+
+// handoverTimeout bounds how long a node may take to stop serving an identity.
+const handoverTimeout = 15 * time.Second
+
+// startHandoff asks an identity's server, in the background, to hand it off.
+func (fo *failover) startHandoff(i registry.Identity, to cluster.NodeID) {
+	fo.background(i.ID, "handing over an address", func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
+		defer cancel()
+		fo.log.Info("an address is handed over", "address", i.Addr, "from", i.Node, "to", to)
+		return fo.handOff(ctx, i, to)
+	})
+}

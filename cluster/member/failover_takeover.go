@@ -1,0 +1,131 @@
+package member
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+)
+
+// fence fences the writers of lost nodes in a volume. Their clients keep their state;
+// retire releases those that cannot fail over.
+func (fo *failover) fence(v *Volume, r registry.View) {
+	now := cluster.Time(time.Now().UnixNano())
+	for _, w := range v.Machine.Writers() {
+		if node, ok := r.Node(w.Node); w.Fenced || !ok || !lost(node, now, fo.cfg.FenceAfter) {
+			continue
+		}
+		fo.log.Warn("a lost node's front-end is fenced", "which", w.Node, "volume", v.Name())
+		fo.step("fencing a writer", func(ctx context.Context) error {
+			_, err := propose(ctx, v.Group, &fsm.FenceWriter{Writer: w.ID})
+			return err
+		})
+	}
+}
+
+// ClaimOwnIdentity implements [Node.ClaimOwnIdentity].
+func (fo *failover) ClaimOwnIdentity(ctx context.Context) (registry.Identity, error) {
+	own, err := fo.claim(ctx)
+	if err != nil {
+		return own, fmt.Errorf("claiming the identity of node %s: %w", fo.cfg.Self, err)
+	}
+	if err := fo.retry(ctx, "fencing the writers of this node's last front-end", func() error { return fo.fenceNodes(ctx, fo.cfg.Self) }); err != nil {
+		return own, fmt.Errorf("fencing the writers of the last front-end of node %s: %w", fo.cfg.Self, err)
+	}
+	return own, nil
+}
+
+// claim assigns to this node what is its own.
+func (fo *failover) claim(ctx context.Context) (own registry.Identity, err error) {
+	// The first one is 0: made if it is missing.
+	mine := []registry.Identity{{}}
+	r, err := fo.groups.RegistryAt(ctx)
+	if err != nil {
+		return own, err
+	}
+	if i, ok := r.OwnIdentity(fo.cfg.Self); ok {
+		mine[0] = i
+	}
+	for _, i := range r.Identities() {
+		if i.Floating() && i.Node == fo.cfg.Self && !i.Retired {
+			mine = append(mine, i)
+		}
+	}
+	for k, i := range mine {
+		for {
+			body, err := fo.groups.propose0(ctx, &registry.AssignIdentity{ID: i.ID, Node: fo.cfg.Self, Epoch: i.Epoch})
+			now, malformed := registry.DecodeIdentity(body)
+			if errors.Is(err, cluster.EFENCED) && malformed == nil && (k == 0 || now.Node == fo.cfg.Self) {
+				i = now // a repetition of ours, or a change just now: once more
+				continue
+			}
+			switch {
+			case k > 0 && errors.Is(err, cluster.EFENCED), k > 0 && errors.Is(err, cluster.ENOENT), k > 0 && errors.Is(err, cluster.ECONFLICT):
+			case err != nil:
+				return own, err
+			case malformed != nil:
+				return own, malformed
+			case k == 0:
+				own = now
+			}
+			break
+		}
+	}
+	return own, nil
+}
+
+// Takeover implements [Node.Takeover].
+func (fo *failover) Takeover(ctx context.Context, id registry.Identity) error {
+	if id.Node != fo.cfg.Self {
+		return fmt.Errorf("identity %d is assigned to %q and not to node %s: %w", id.ID, id.Node, fo.cfg.Self, cluster.EFENCED)
+	}
+	fence := slices.DeleteFunc(slices.Clone(id.Fence), func(node cluster.NodeID) bool { return node == fo.cfg.Self })
+	return fo.retry(ctx, "taking over an identity", func() error {
+		r, err := fo.groups.RegistryAt(ctx)
+		if err != nil {
+			return err
+		}
+		if now, ok := r.Identity(id.ID); !ok || now.Epoch != id.Epoch {
+			return fmt.Errorf("identity %d was assigned to another node meanwhile: %w", id.ID, cluster.EFENCED)
+		}
+		if err := fo.fenceNodes(ctx, fence...); err != nil {
+			return err
+		}
+		_, err = fo.groups.propose0(ctx, &registry.ServeIdentity{ID: id.ID, Epoch: id.Epoch})
+		return err
+	})
+}
+
+// fenceNodes fences the writers that the nodes have in the volumes that there
+// are, side by side.
+func (fo *failover) fenceNodes(ctx context.Context, nodes ...cluster.NodeID) error {
+	if len(nodes) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
+	defer cancel()
+	r, err := fo.groups.RegistryAt(ctx)
+	if err != nil {
+		return err
+	}
+	return fo.groups.eachVolume(ctx, r, func(ctx context.Context, v *Volume) error {
+		if err := v.Sync(ctx); err != nil {
+			return err
+		}
+		for _, w := range v.Machine.Writers() {
+			if w.Fenced || !slices.Contains(nodes, w.Node) {
+				continue
+			}
+			fo.log.Warn("a front-end is fenced, for another takes its place", "of", w.Node, "volume", v.Name())
+			if _, err := propose(ctx, v.Group, &fsm.FenceWriter{Writer: w.ID}); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}

@@ -1,0 +1,127 @@
+package member
+
+import (
+	"cmp"
+	"errors"
+	"path/filepath"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/group"
+	"github.com/hawserfs/hawser/cluster/member/internal/replica"
+)
+
+// groupOpener opens, bootstraps and rebuilds the replicas on this node.
+type groupOpener struct {
+	*env
+	faults   *Faults
+	replicas *replicas
+	lease    *servingLease
+	local    *nodeFile
+	groups   *groupSet
+	locator  *locator
+	recovery *recoveryGuard
+}
+
+// openGroup opens this node's replica of a group, and rebuilds it if it is damaged.
+// founders are the group's first voters if this data directory is one of them, or nil.
+func (op *groupOpener) openGroup(id cluster.GroupID, core fsm.Core, founders []group.Member) (*groupMember, error) {
+	dir, log, ledger := op.groupDir(id), op.log.With("group", uint32(id)), op.replicas.ledger
+	cfg := replica.Config{
+		ID: id, Self: op.cfg.Self, Dir: dir, AsideDir: asideDir(op.cfg.Dir, id), Existed: ledger.Opened(id),
+		Peer: op.cfg.Peer, Resolve: op.locator.resolve, Others: ledger.Peers(), Level: op.local.Level,
+		CompareEvery: cmp.Or(op.cfg.CompareEvery, time.Hour), Restart: op.cfg.Restart, Logger: log,
+		Fault: func(err error) {
+			op.lease.revoke()
+			op.faults.Set(replicaFault(id), err)
+		},
+	}
+	// Retries do not wait again: they would hold up the reconcile loop.
+	if _, retry := op.replicas.tried.LoadOrStore(id, true); !retry {
+		cfg.QuorumWait = quorumTimeouts * max(op.cfg.HeartbeatTimeout, time.Second)
+	}
+	volumes := 0
+	if r, err := op.groups.Registry(); err == nil {
+		volumes = len(r.Kept())
+	}
+	cfg.OpenMachine = func(onCorrupt func(error)) (*fsm.Machine, error) {
+		return fsm.Open(fsm.Options{
+			Dir: filepath.Join(dir, "state"), Core: core, Logger: log, OnCorrupt: onCorrupt, OnUnknown: exitOnUnknown(log),
+			Cache: op.replicas.cache, MemTableBytes: memTableBytes(op.cfg.CacheBytes, id, volumes),
+		})
+	}
+	cfg.OpenGroup = func(machine *fsm.Machine, rebuilt bool) (*group.Group, error) {
+		if rebuilt || cfg.Existed {
+			return op.startRaft(id, machine, nil, "the replica is being rebuilt")
+		}
+		return op.startRaft(id, machine, founders, "the replica is new")
+	}
+	r, err := replica.Open(op.ctx, cfg)
+	if err != nil {
+		return nil, err
+	}
+	m := &groupMember{group: r.Group, machine: r.Machine, replica: r}
+	if err := ledger.SetOpened(id); err != nil {
+		return nil, errors.Join(err, m.close())
+	}
+	return m, nil
+}
+
+// startRaft starts the Raft member over machine. An empty member bootstraps with
+// founders. If there are none, it abstains from elections for the given reason.
+func (op *groupOpener) startRaft(id cluster.GroupID, machine *fsm.Machine, founders []group.Member, reason string) (*group.Group, error) {
+	dir, log := op.groupDir(id), op.log.With("group", uint32(id))
+	// An empty member may have acknowledged entries before, and the start of the log
+	// that it receives may name an earlier node of the same name as the only voter.
+	if applied, _ := machine.Applied(); applied == 0 && founders == nil {
+		if err := group.AbstainIfEmpty(dir, op.cfg.LogStore, reason); err != nil {
+			return nil, err
+		}
+	}
+	if id == cluster.ClusterGroup {
+		if err := op.recovery.checkRecovered(registry.View{Reader: machine.Reader()}); err != nil {
+			return nil, err
+		}
+	}
+	machine.Subscribe(func(uint64, []any) { op.groups.wakeReconciler() })
+	silence := op.cfg.HeartbeatTimeout
+	if id == cluster.ClusterGroup && op.cfg.TakeoverAfter/2 < silence {
+		// Its followers wait once or twice as long for another leader. That one
+		// is to be there when the addresses of the last one are due.
+		silence = op.cfg.TakeoverAfter / 2
+	}
+	g, err := group.Open(group.Config{
+		ID: id, Self: op.cfg.Self, Dir: dir, Log: op.cfg.LogStore, Peer: op.cfg.Peer,
+		Resolve: op.locator.resolve, Machine: machine, Logger: log,
+		HeartbeatTimeout: silence, SnapshotInterval: snapshotEvery, SnapshotThreshold: op.cfg.SnapshotThreshold, TrailingLogs: op.cfg.TrailingLogs,
+	})
+	if err != nil || founders == nil {
+		return g, err
+	}
+	if err := g.Bootstrap(founders); err != nil {
+		return nil, errors.Join(err, g.Close())
+	}
+	return g, nil
+}
+
+// openZero opens group 0 here, unless it is open, and bootstraps it on the
+// founder.
+func (op *groupOpener) openZero() error {
+	if _, err := op.groups.group0(); err == nil {
+		return nil
+	}
+	var founders []group.Member
+	first := !hasVolumeReplicas(op.cfg.Dir)
+	if op.local.get().Founder && first {
+		founders = []group.Member{{ID: op.cfg.Self, Voter: true}}
+	}
+	m, err := op.openGroup(cluster.ClusterGroup, registry.New(), founders)
+	if err != nil {
+		return err
+	}
+	m.replica.Start(op.ctx, &op.wg)
+	op.groups.addZero(m)
+	return nil
+}

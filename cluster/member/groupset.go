@@ -1,0 +1,343 @@
+package member
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sort"
+	"sync"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/group"
+	"github.com/hawserfs/hawser/cluster/meter"
+)
+
+// groupSet holds the Raft groups that are open on this node, and gives access to the
+// registry in group 0.
+type groupSet struct {
+	*env
+
+	wake chan struct{} // wakes the reconcile loop
+
+	mu       sync.RWMutex
+	zero     *groupMember
+	volumes  map[cluster.VolumeID]*Volume
+	onVolume []*volumeHook
+	opened   chan struct{} // closed and replaced when a group opens
+}
+
+// groupMember is a group that runs here.
+type groupMember struct {
+	group   *group.Group
+	machine *fsm.Machine
+	replica *Replica
+}
+
+func (g *groupMember) close() error { return errors.Join(g.group.Close(), g.machine.Close()) }
+
+// announceLocked wakes those who wait for a group to open.
+func (gs *groupSet) announceLocked() {
+	close(gs.opened)
+	gs.opened = make(chan struct{})
+}
+
+// wakeReconciler makes the reconcile loop run soon.
+func (gs *groupSet) wakeReconciler() {
+	select {
+	case gs.wake <- struct{}{}:
+	default:
+	}
+}
+
+// group0 returns group 0 here.
+func (gs *groupSet) group0() (*groupMember, error) {
+	gs.mu.RLock()
+	defer gs.mu.RUnlock()
+	if gs.zero == nil {
+		return nil, ErrNotMember
+	}
+	return gs.zero, nil
+}
+
+// Registry implements [Node.Registry].
+func (gs *groupSet) Registry() (registry.View, error) {
+	zero, err := gs.group0()
+	if err != nil {
+		return registry.View{}, err
+	}
+	return registry.View{Reader: zero.machine.Reader()}, nil
+}
+
+// RegistryAt implements [Node.RegistryAt].
+func (gs *groupSet) RegistryAt(ctx context.Context) (registry.View, error) {
+	zero, err := gs.group0()
+	if err != nil {
+		return registry.View{}, err
+	}
+	index, err := zero.group.ReadIndex(ctx)
+	if err != nil {
+		return registry.View{}, err
+	}
+	if err := zero.group.WaitApplied(ctx, index); err != nil {
+		return registry.View{}, err
+	}
+	return registry.View{Reader: zero.machine.Reader()}, nil
+}
+
+// propose commits a command that may be repeated, and returns its result's body.
+func propose(ctx context.Context, g *group.Group, body fsm.Body) ([]byte, error) {
+	return proposeAt(ctx, cluster.Time(time.Now().UnixNano()), g, body)
+}
+
+func proposeAt(ctx context.Context, now cluster.Time, g *group.Group, body fsm.Body) ([]byte, error) {
+	cmd := fsm.AppendCommand(nil, fsm.Envelope{Kind: body.Kind(), Time: now}, body)
+	index, result, err := g.Propose(ctx, cmd)
+	if err != nil {
+		return nil, err
+	}
+	if err := g.WaitApplied(ctx, index); err != nil {
+		return nil, err
+	}
+	return fsm.SplitResult(result)
+}
+
+// propose0 commits a command that may be repeated in group 0.
+func (gs *groupSet) propose0(ctx context.Context, body fsm.Body) ([]byte, error) {
+	zero, err := gs.group0()
+	if err != nil {
+		return nil, err
+	}
+	return propose(ctx, zero.group, body)
+}
+
+// watch returns group 0, or nil, and a channel that is closed when another group opens.
+func (gs *groupSet) watch() (*groupMember, <-chan struct{}) {
+	gs.mu.RLock()
+	defer gs.mu.RUnlock()
+	return gs.zero, gs.opened
+}
+
+// addZero publishes group 0.
+func (gs *groupSet) addZero(m *groupMember) {
+	gs.mu.Lock()
+	gs.zero = m
+	gs.announceLocked()
+	gs.mu.Unlock()
+	gs.wakeReconciler()
+}
+
+// closeAll closes the volumes' groups, then group 0.
+func (gs *groupSet) closeAll() error {
+	gs.mu.Lock()
+	volumes, zero := gs.volumes, gs.zero
+	gs.volumes, gs.zero = map[cluster.VolumeID]*Volume{}, nil
+	gs.mu.Unlock()
+	// Handing over takes a moment each, so the groups do it side by side.
+	var wg sync.WaitGroup
+	faults := make([]error, len(volumes)+1)
+	next := 1
+	for _, v := range volumes {
+		i := next
+		next++
+		wg.Go(func() { faults[i] = (&groupMember{group: v.Group, machine: v.Machine}).close() })
+	}
+	wg.Wait()
+	if zero != nil {
+		faults[0] = zero.close()
+	}
+	return errors.Join(faults...)
+}
+
+// until waits for cond to hold.
+func (gs *groupSet) until(ctx context.Context, what string, cond func() bool) error {
+	for !cond() {
+		gs.mu.RLock()
+		opened := gs.opened
+		gs.mu.RUnlock()
+		select {
+		case <-opened:
+		case <-time.After(20 * time.Millisecond):
+		case <-ctx.Done():
+			return fmt.Errorf("waiting for %s: %w", what, ctx.Err())
+		case <-gs.ctx.Done():
+			return fmt.Errorf("waiting for %s: the node stops", what)
+		}
+	}
+	return nil
+}
+
+// maxParallel is how many volumes are worked on at a time.
+const maxParallel = 16
+
+// eachVolume calls do for every volume that r has and that is not purged, some at a
+// time; one that is not open here yet is waited for.
+func (gs *groupSet) eachVolume(ctx context.Context, r registry.View, do func(context.Context, *Volume) error) error {
+	var wg sync.WaitGroup
+	room := make(chan struct{}, maxParallel)
+	infos := r.Kept()
+	faults := make([]error, len(infos))
+	for k, info := range infos {
+		room <- struct{}{}
+		wg.Go(func() {
+			defer func() { <-room }()
+			err := gs.until(ctx, fmt.Sprintf("volume %s to be open here", info.Name), func() bool {
+				_, err := gs.Volume(info.ID)
+				return err == nil || gs.Purged(info.ID)
+			})
+			if err == nil {
+				var v *Volume
+				if v, err = gs.Volume(info.ID); err == nil {
+					err = do(ctx, v)
+				}
+			}
+			if err != nil && !gs.Purged(info.ID) {
+				faults[k] = fmt.Errorf("volume %s: %w", info.Name, err)
+			}
+		})
+	}
+	wg.Wait()
+	return errors.Join(faults...)
+}
+
+// all returns the groups that run on this node.
+func (gs *groupSet) all() (all []*groupMember) {
+	if zero, err := gs.group0(); err == nil {
+		all = append(all, zero)
+	}
+	for _, v := range gs.Volumes() {
+		all = append(all, &groupMember{group: v.Group, machine: v.Machine})
+	}
+	return all
+}
+
+// Purged implements [Node.Purged].
+func (gs *groupSet) Purged(id cluster.VolumeID) bool {
+	r, err := gs.Registry()
+	if err != nil {
+		return false
+	}
+	v, ok := r.Volume(id)
+	return ok && v.State == registry.VolumePurged
+}
+
+// Replica implements [Node.Replica].
+func (gs *groupSet) Replica(id cluster.GroupID) (*Replica, error) {
+	if id == cluster.ClusterGroup {
+		zero, err := gs.group0()
+		if err != nil {
+			return nil, err
+		}
+		return zero.replica, nil
+	}
+	v, err := gs.Volume(id)
+	if err != nil {
+		return nil, err
+	}
+	return v.replica, nil
+}
+
+// A Volume is a volume's group as it runs on this node.
+type Volume struct {
+	// Info is the volume's record as it was when it opened here: what has
+	// changed since is told by Record.
+	Info    registry.Volume
+	Group   *group.Group
+	Machine *fsm.Machine
+
+	replica *Replica
+	cluster registry.View   // where the record is
+	open    context.Context // ends when the volume is purged, before its group does
+	end     context.CancelFunc
+}
+
+// Volume implements [Node.Volume].
+func (gs *groupSet) Volume(id cluster.VolumeID) (*Volume, error) {
+	gs.mu.RLock()
+	defer gs.mu.RUnlock()
+	if v := gs.volumes[id]; v != nil {
+		return v, nil
+	}
+	return nil, fmt.Errorf("volume %d: %w", id, cluster.ENOENT)
+}
+
+// EachCommits implements [Node.EachCommits].
+func (gs *groupSet) EachCommits(fn func(cluster.GroupID, meter.Snapshot)) {
+	if zero, err := gs.group0(); err == nil {
+		fn(cluster.ClusterGroup, zero.group.Commits())
+	}
+	for _, v := range gs.Volumes() {
+		fn(v.Info.ID, v.Group.Commits())
+	}
+}
+
+// Volumes implements [Node.Volumes].
+func (gs *groupSet) Volumes() []*Volume {
+	gs.mu.RLock()
+	defer gs.mu.RUnlock()
+	out := make([]*Volume, 0, len(gs.volumes))
+	for _, v := range gs.volumes {
+		out = append(out, v)
+	}
+	sort.Slice(out, func(i, j int) bool { return out[i].Info.ID < out[j].Info.ID })
+	return out
+}
+
+// OnVolume implements [Node.OnVolume].
+func (gs *groupSet) OnVolume(fn func(*Volume)) (cancel func()) {
+	hook := &volumeHook{fn}
+	gs.mu.Lock()
+	gs.onVolume = append(slices.Clone(gs.onVolume), hook)
+	open := make([]*Volume, 0, len(gs.volumes))
+	for _, v := range gs.volumes {
+		open = append(open, v)
+	}
+	gs.mu.Unlock()
+	for _, v := range open {
+		fn(v)
+	}
+	return func() {
+		gs.mu.Lock()
+		defer gs.mu.Unlock()
+		gs.onVolume = slices.DeleteFunc(slices.Clone(gs.onVolume), func(h *volumeHook) bool { return h == hook })
+	}
+}
+
+// A volumeHook is what OnVolume was given.
+type volumeHook struct{ fn func(*Volume) }
+
+// waitVolume waits until a volume is open here, formatted, and has a leader.
+func (gs *groupSet) waitVolume(ctx context.Context, id cluster.VolumeID) error {
+	return gs.until(ctx, fmt.Sprintf("volume %d to be ready", id), func() bool {
+		v, err := gs.Volume(id)
+		if err != nil {
+			return false
+		}
+		_, led := v.Group.Leader()
+		return led && v.View().Formatted()
+	})
+}
+
+// addVolume publishes an open volume and calls the OnVolume hooks.
+func (gs *groupSet) addVolume(v *Volume) {
+	gs.mu.Lock()
+	gs.volumes[v.Info.ID] = v
+	hooks := gs.onVolume
+	gs.announceLocked()
+	gs.mu.Unlock()
+	for _, h := range hooks {
+		h.fn(v)
+	}
+}
+
+// dropVolume unpublishes a volume and returns it, or nil if it is not open.
+func (gs *groupSet) dropVolume(id cluster.VolumeID) *Volume {
+	gs.mu.Lock()
+	defer gs.mu.Unlock()
+	v := gs.volumes[id]
+	delete(gs.volumes, id)
+	return v
+}

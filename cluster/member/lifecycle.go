@@ -1,0 +1,189 @@
+package member
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cluster/group"
+	"github.com/hawserfs/hawser/cluster/member/internal/replica"
+)
+
+// volumeLifecycle creates, opens, deletes, restores and purges volumes.
+type volumeLifecycle struct {
+	*env
+	faults   *Faults
+	replicas *replicas
+	local    *nodeFile
+	groups   *groupSet
+	locator  *locator
+	opener   *groupOpener
+	front    *frontEnd
+	leader   *leadership
+	health   *health
+
+	records volumeRecords
+
+	mu      sync.Mutex
+	removed map[cluster.VolumeID]bool // purged volumes whose local removal has begun
+}
+
+// format creates the root directory of a new volume.
+func (vl *volumeLifecycle) format(v *Volume) {
+	var key [16]byte
+	// crypto/rand.Read never fails.
+	_, _ = rand.Read(key[:])
+	vl.step("formatting a volume", func(ctx context.Context) error {
+		_, err := propose(ctx, v.Group, &volume.Format{HashKey: key, Class: v.Info.Class, Mode: 0o755})
+		return err
+	})
+}
+
+// OnVolumeRecord implements [Node.OnVolumeRecord].
+func (vl *volumeLifecycle) OnVolumeRecord(fn func(cluster.VolumeID)) (cancel func()) {
+	vl.notifyVolumes()
+	h := &vl.records
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for id := range h.told {
+		fn(id)
+	}
+	return add(&h.hooks, &h.list, fn)
+}
+
+// volumeRecords are who is told of the volumes' records.
+type volumeRecords struct {
+	hooks sync.Mutex // of list
+	list  []*func(cluster.VolumeID)
+
+	mu   sync.Mutex                  // calls come one at a time
+	told map[cluster.VolumeID]uint64 // what was told last of each
+}
+
+// notifyVolumes calls the hooks for what has changed since they were called last. When it
+// returns they know all that this node's registry had when it was called.
+func (vl *volumeLifecycle) notifyVolumes() {
+	r, err := vl.groups.Registry()
+	if err != nil {
+		return
+	}
+	h := &vl.records
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.hooks.Lock()
+	list := h.list
+	h.hooks.Unlock()
+	if h.told == nil {
+		h.told = map[cluster.VolumeID]uint64{}
+	}
+	for _, v := range r.Volumes() {
+		now := uint64(v.Changes)<<8 | uint64(v.State)
+		if last, known := h.told[v.ID]; known && last == now {
+			continue
+		}
+		h.told[v.ID] = now
+		for _, fn := range list {
+			(*fn)(v.ID)
+		}
+	}
+}
+
+// openVolumes opens the groups of volumes that the registry has and this node
+// doesn't run yet.
+func (vl *volumeLifecycle) openVolumes() {
+	zero, err := vl.groups.group0()
+	if err != nil {
+		return
+	}
+	if _, behind := zero.group.CatchingUp(); behind {
+		return // its records may show volumes that were purged since
+	}
+	r := registry.View{Reader: zero.machine.Reader()}
+	id := vl.local.get()
+	vl.faults.Set("replica ledger", errors.Join(vl.replicas.recordPeers(r, vl.cfg.Self), vl.replicas.recordJoin(r, id)))
+	if !vl.replicas.ledger.Joined() {
+		return
+	}
+	for _, info := range r.Volumes() {
+		if info.State == registry.VolumePurged {
+			vl.reportOpen(info, nil)
+			vl.removePurged(info)
+			continue
+		}
+		if _, err := vl.groups.Volume(info.ID); err == nil {
+			continue
+		}
+		// Who was taken an identity from before the volume was made must know
+		// before it opens a writer there: Takeover does not look for one.
+		vl.front.notifyIdentities()
+		vl.reportOpen(info, vl.openVolume(r, info))
+	}
+}
+
+// reportOpen makes the node sick while a volume waits for a rebuild, and logs each new error.
+func (vl *volumeLifecycle) reportOpen(info registry.Volume, err error) {
+	if err == nil || errors.Is(err, replica.ErrDamaged) {
+		vl.faults.Set(fmt.Sprintf("opening group %d", info.ID), err)
+	}
+	if err != nil && vl.replicas.failed[info.ID] != err.Error() {
+		vl.replicas.failed[info.ID] = err.Error()
+		vl.log.Error("failed to open a volume; will retry", "volume", info.Name, "err", err)
+	}
+}
+
+func (vl *volumeLifecycle) openVolume(r registry.View, info registry.Volume) error {
+	// Every first voter bootstraps with the same list, which Raft allows; the
+	// others are added by the leader.
+	var founders []group.Member
+	if slices.Contains(info.Voters, vl.cfg.Self) && vl.replicas.ledger.CreatedSinceJoin(info.ID) {
+		for _, id := range info.Voters {
+			founders = append(founders, group.Member{ID: id, Voter: true})
+		}
+	}
+	m, err := vl.opener.openGroup(info.ID, volume.New(), founders)
+	if err != nil {
+		return err
+	}
+	v := &Volume{Info: info, Group: m.group, Machine: m.machine, replica: m.replica, cluster: r}
+	v.open, v.end = context.WithCancel(vl.ctx)
+	m.replica.Start(v.open, &vl.wg)
+	vl.groups.addVolume(v)
+	vl.log.Info("volume opened", "volume", info.Name, "id", uint32(info.ID))
+	return nil
+}
+
+// CreateVolume implements [Node.CreateVolume].
+func (vl *volumeLifecycle) CreateVolume(ctx context.Context, name string, class cluster.Class) (registry.Volume, error) {
+	zero, err := vl.groups.group0()
+	if err != nil {
+		return registry.Volume{}, err
+	}
+	members, err := zero.group.Members()
+	if err != nil {
+		return registry.Volume{}, err
+	}
+	var voters []cluster.NodeID
+	for _, m := range members {
+		if m.Voter {
+			voters = append(voters, m.ID)
+		}
+	}
+	now := cluster.Time(time.Now().UnixNano())
+	body, err := proposeAt(ctx, now, zero.group, &registry.CreateVolume{Name: name, Class: class, Voters: voters})
+	info, malformed := registry.DecodeVolume(body)
+	// A command whose answer was lost is repeated, and then finds its own volume.
+	if err != nil && !(errors.Is(err, cluster.EEXIST) && malformed == nil && info.Created == now) {
+		return registry.Volume{}, fmt.Errorf("volume %q: %w", name, err)
+	}
+	if malformed != nil {
+		return info, malformed
+	}
+	return info, vl.groups.waitVolume(ctx, info.ID)
+}

@@ -1,0 +1,164 @@
+package member
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+)
+
+// A lifecycleRequest asks the leader of group 0 to delete a volume, to bring it back, or to
+// purge it. The leader's clock says until when a volume can come back, and when that is over.
+type lifecycleRequest struct {
+	Do     string           `json:"do"`
+	Volume cluster.VolumeID `json:"volume"`
+	Keep   time.Duration    `json:"keep,omitempty"`
+	Name   string           `json:"name,omitempty"`
+}
+
+// What can be asked for.
+const (
+	opDelete   = "delete"
+	opUndelete = "undelete"
+	opPurge    = "purge"
+)
+
+// DeleteVolume implements [Node.DeleteVolume].
+func (vl *volumeLifecycle) DeleteVolume(ctx context.Context, id cluster.VolumeID, keep time.Duration) (registry.Volume, error) {
+	return vl.submit(ctx, lifecycleRequest{Do: opDelete, Volume: id, Keep: keep})
+}
+
+// UndeleteVolume implements [Node.UndeleteVolume].
+func (vl *volumeLifecycle) UndeleteVolume(ctx context.Context, id cluster.VolumeID, name string) (registry.Volume, error) {
+	return vl.submit(ctx, lifecycleRequest{Do: opUndelete, Volume: id, Name: name})
+}
+
+// PurgeVolume implements [Node.PurgeVolume].
+func (vl *volumeLifecycle) PurgeVolume(ctx context.Context, id cluster.VolumeID) (registry.Volume, error) {
+	return vl.submit(ctx, lifecycleRequest{Do: opPurge, Volume: id})
+}
+
+// submit runs the operation on the leader and returns the updated volume record.
+func (vl *volumeLifecycle) submit(ctx context.Context, q lifecycleRequest) (v registry.Volume, err error) {
+	if err := vl.locator.askLeader(ctx, request{Lifecycle: &q}, func() error { return vl.serve(ctx, q) }); err != nil {
+		return v, err
+	}
+	r, err := vl.groups.RegistryAt(ctx)
+	if err != nil {
+		return v, err
+	}
+	v, _ = r.Volume(q.Volume)
+	vl.notifyVolumes()
+	vl.waitPropagated(ctx)
+	return v, nil
+}
+
+// propagationTimeout is how long it is waited for nodes that are up to hear of a change.
+const propagationTimeout = 3 * time.Second
+
+// waitPropagated waits briefly until every node that is up has applied group 0 as far as
+// this one. A node that lags longer loses its serving lease until it catches up.
+func (vl *volumeLifecycle) waitPropagated(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, propagationTimeout)
+	defer cancel()
+	zero, err := vl.groups.group0()
+	if err != nil {
+		return
+	}
+	index := zero.group.Applied()
+	_ = vl.groups.until(ctx, "all nodes to hear of it", func() bool {
+		t := vl.health.view()
+		for id, up := range t.Up {
+			if up && t.Applied[id][cluster.ClusterGroup] < index {
+				return false
+			}
+		}
+		return true
+	})
+}
+
+// everDeleted reports whether a volume was ever deleted, so that all nodes know of it.
+func everDeleted(r registry.View) bool {
+	for _, v := range r.Volumes() {
+		if v.Changes > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// serve is what the leader of group 0 does for a lifecycleRequest.
+func (vl *volumeLifecycle) serve(ctx context.Context, q lifecycleRequest) error {
+	r, err := vl.groups.RegistryAt(ctx)
+	if err != nil {
+		return err
+	}
+	if !everDeleted(r) {
+		var unaware []cluster.NodeID
+		soon, cancel := context.WithTimeout(ctx, propagationTimeout)
+		defer cancel()
+		err := vl.groups.until(soon, "all nodes to say what they know", func() bool {
+			unaware = vl.leader.lacking(r.Nodes(), DeletedVolumes)
+			return len(unaware) == 0
+		})
+		if err != nil {
+			return fmt.Errorf("nodes %v have not said yet that their version of hawser knows of deleted volumes: before the first one is deleted, every node must be up and be of this version, or be removed: %w", unaware, cluster.EAGAIN)
+		}
+	}
+	var body fsm.Body
+	switch q.Do {
+	case opDelete:
+		body = &registry.DeleteVolume{ID: q.Volume, Keep: uint64(max(q.Keep, 0))}
+	case opUndelete:
+		if err := vl.waitClientsReleased(ctx, r, q.Volume); err != nil {
+			return err
+		}
+		body = &registry.UndeleteVolume{ID: q.Volume, Name: q.Name}
+	case opPurge:
+		body = &registry.PurgeVolume{ID: q.Volume, Now: true}
+	default:
+		return fmt.Errorf("%q is nothing that can be done to a volume: %w", q.Do, cluster.EINVAL)
+	}
+	_, err = vl.groups.propose0(ctx, body)
+	return lifecycleError(r, &q, err)
+}
+
+// waitClientsReleased waits until no client holds anything in a deleted volume: nobody would ever
+// release that, once the volume is there again.
+func (vl *volumeLifecycle) waitClientsReleased(ctx context.Context, r registry.View, id cluster.VolumeID) error {
+	if v, ok := r.Volume(id); !ok || v.State != registry.VolumeDeleted {
+		return nil
+	}
+	return vl.groups.until(ctx, fmt.Sprintf("the leader of volume %d to release what clients had open and locked", id), func() bool {
+		v, err := vl.groups.Volume(id)
+		if err != nil {
+			return vl.groups.Purged(id)
+		}
+		_, some := v.View().AnyClient()
+		return !some
+	})
+}
+
+// lifecycleError says what to do about a refusal.
+func lifecycleError(r registry.View, q *lifecycleRequest, err error) error {
+	v, _ := r.Volume(q.Volume)
+	name := v.Name
+	if q.Name != "" {
+		name = q.Name
+	}
+	switch {
+	case errors.Is(err, cluster.ENOENT):
+		return fmt.Errorf("there is no volume %d: %w", q.Volume, err)
+	case errors.Is(err, cluster.ESTALE):
+		return fmt.Errorf("volume %s (%d) is purged, and can't come back: %w", v.Name, q.Volume, err)
+	case errors.Is(err, cluster.EEXIST):
+		return fmt.Errorf("another volume is called %s now: bring this one back under a name of its own, with `hawser volume undelete %d --as NAME`: %w", name, q.Volume, err)
+	case errors.Is(err, cluster.EPERM):
+		return fmt.Errorf("volume %s is not deleted: %w", v.Name, err)
+	}
+	return err
+}

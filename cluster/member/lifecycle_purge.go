@@ -1,0 +1,101 @@
+package member
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+)
+
+// purgeDue decides, as the leader of group 0, that the deleted volumes whose time is
+// over don't come back.
+func (vl *volumeLifecycle) purgeDue(r registry.View) {
+	now := cluster.Time(time.Now().UnixNano())
+	for _, v := range r.Volumes() {
+		if v.State != registry.VolumeDeleted || now < v.Until {
+			continue
+		}
+		vl.log.Warn("a deleted volume is purged, for its time is over", "volume", v.Name, "id", uint32(v.ID))
+		vl.step("purging a volume", func(ctx context.Context) error {
+			_, err := vl.groups.propose0(ctx, &registry.PurgeVolume{ID: v.ID})
+			return err
+		})
+	}
+}
+
+// releaseDeleted drops the locks and opens that clients have in a deleted volume, as its
+// leader: nobody can give them back there.
+func (vl *volumeLifecycle) releaseDeleted(v *Volume) {
+	if v.Record().State != registry.VolumeDeleted {
+		return
+	}
+	vl.step("releasing the clients of a deleted volume", func(ctx context.Context) error {
+		for {
+			client, ok := v.View().AnyClient()
+			if !ok {
+				return nil
+			}
+			if err := v.releaseClients(ctx, []uint64{client}); err != nil {
+				return err
+			}
+		}
+	})
+}
+
+// removePurged ends the group of a purged volume here, and removes what this node has of
+// it. That the volume is purged is made durable first: otherwise a node that crashed now
+// could take it for one that it has yet to open, and begin its group anew.
+func (vl *volumeLifecycle) removePurged(info registry.Volume) {
+	vl.mu.Lock()
+	begun := vl.removed[info.ID]
+	vl.removed[info.ID] = true
+	vl.mu.Unlock()
+	v := vl.groups.dropVolume(info.ID)
+	if begun {
+		return
+	}
+	// Closing waits for the volume's readers, which must not block the reconcile loop.
+	vl.wg.Go(func() {
+		err := vl.removeGroup(info.ID, v)
+		if err == nil {
+			return
+		}
+		vl.log.Error("what is left of a purged volume can't be removed; it will be tried again", "volume", info.Name, "err", err)
+		sleep(vl.ctx, pauseAfter)
+		vl.mu.Lock()
+		defer vl.mu.Unlock()
+		delete(vl.removed, info.ID)
+	})
+}
+
+func (vl *volumeLifecycle) removeGroup(id cluster.VolumeID, v *Volume) error {
+	if v != nil {
+		v.end()
+		if err := (&groupMember{group: v.Group, machine: v.Machine}).close(); err != nil {
+			vl.log.Warn("the group of a purged volume did not end in order", "id", uint32(id), "err", err)
+		}
+	}
+	if err := os.RemoveAll(asideDir(vl.cfg.Dir, id)); err != nil {
+		return err
+	}
+	dir := vl.groupDir(id)
+	if _, err := os.Stat(dir); errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	zero, err := vl.groups.group0()
+	if err != nil {
+		return err
+	}
+	if _, _, err := zero.machine.Flush(); err != nil {
+		return err
+	}
+	if err := os.RemoveAll(dir); err != nil {
+		return err
+	}
+	vl.log.Info("what was here of a purged volume's group is removed", "id", uint32(id))
+	return syncDir(filepath.Dir(dir))
+}

@@ -1,0 +1,337 @@
+package member
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/group"
+	"github.com/hawserfs/hawser/cluster/peer"
+)
+
+// membership creates and joins clusters, admits and removes nodes and stores, and keeps
+// their records and the groups' voters current.
+type membership struct {
+	*env
+	replicas  *replicas
+	local     *nodeFile
+	groups    *groupSet
+	locator   *locator
+	opener    *groupOpener
+	leader    *leadership
+	monitor   *monitor
+	health    *health
+	lifecycle *volumeLifecycle
+
+	admission sync.Mutex // serializes Init and Join
+}
+
+// VolumeMain is the volume that Init makes.
+const VolumeMain = "main"
+
+// Init implements [Node.Init].
+func (ms *membership) Init(ctx context.Context, name string, class cluster.Class) error {
+	ms.admission.Lock()
+	defer ms.admission.Unlock()
+	id := ms.local.get()
+	if id.Cluster != "" && !id.Founder {
+		return errors.New("this node has joined a cluster already, or has begun to: `hawser status` shows it; to finish, run `hawser cluster join ADDRESS` again")
+	}
+	if name == "" {
+		return fmt.Errorf("the cluster needs a name: %w", cluster.EINVAL)
+	}
+	if id.Cluster == "" {
+		id.Cluster, id.Founder = newUUID(), true
+		id.Level = cmp.Or(ms.cfg.InitialLevel, cluster.NewestLevel)
+		if err := ms.become(id); err != nil {
+			return err
+		}
+	}
+	if err := ms.opener.openZero(); err != nil {
+		return err
+	}
+	r, err := ms.groups.RegistryAt(ctx)
+	if err != nil {
+		return err
+	}
+	if c, ok := r.Cluster(); ok {
+		if len(r.Volumes()) > 0 { // main was made, whatever has become of it
+			return fmt.Errorf("this node is a member of cluster %q already", c.Name)
+		}
+	} else {
+		var key [32]byte
+		// crypto/rand.Read never fails.
+		_, _ = rand.Read(key[:])
+		uuid, err := parseUUID(id.Cluster)
+		if err != nil {
+			return err
+		}
+		if _, err := ms.groups.propose0(ctx, &registry.InitCluster{UUID: uuid, Name: name, Key: key}); err != nil {
+			return err
+		}
+	}
+	if id.Level > cluster.Level1 {
+		if _, err := ms.groups.propose0(ctx, &registry.RaiseLevel{Level: id.Level}); err != nil {
+			return err
+		}
+	}
+	if err := ms.admit(ctx, ms.health.beat()); err != nil {
+		return err
+	}
+	// Before main exists, in case another node joins at this moment.
+	if err := ms.replicas.ledger.SetJoined(0); err != nil {
+		return err
+	}
+	if _, err := ms.lifecycle.CreateVolume(ctx, VolumeMain, class); err != nil {
+		return err
+	}
+	return ms.Ready(ctx)
+}
+
+// Join implements [Node.Join].
+func (ms *membership) Join(ctx context.Context, addr string) error {
+	ms.admission.Lock()
+	defer ms.admission.Unlock()
+	if host, port, err := net.SplitHostPort(addr); err != nil || host == "" || port == "" {
+		return fmt.Errorf("%q is no address: write HOST:PORT, the listen.peer of a member: %w", addr, cluster.EINVAL)
+	}
+	if addr == ms.cfg.PeerAddr {
+		return fmt.Errorf("%s is this node itself: name a member of the cluster, or make a new one with `hawser cluster init`: %w", addr, cluster.EINVAL)
+	}
+	if ms.local.Member() {
+		return ms.joinAgain(ctx, addr)
+	}
+	answer, err := ms.requestJoin(ctx, addr)
+	if err != nil {
+		return fmt.Errorf("joining through %s: %w", addr, err)
+	}
+	id := ms.local.get()
+	id.Cluster, id.Recovery, id.Peers = answer.Cluster, answer.Recovery, answer.Peers
+	id.Level, id.Required = answer.Level, answer.Required
+	if err := ms.become(id); err != nil {
+		return err
+	}
+	if err := ms.opener.openZero(); err != nil {
+		return err
+	}
+	return ms.Ready(ctx)
+}
+
+// joinAgain is Join of a node that has an identity of a cluster already: nothing is
+// left to be done, or an earlier Join got this far.
+func (ms *membership) joinAgain(ctx context.Context, addr string) error {
+	if r, err := ms.groups.Registry(); err == nil {
+		if done, err := ms.locator.introduce(ctx, r, addr); done || err != nil {
+			return err
+		}
+		if c, ok := r.Cluster(); ok {
+			// A node that is in another cluster, or in none, does not take in this one.
+			if _, err := ms.requestJoin(ctx, addr); err != nil {
+				return fmt.Errorf("this node is a member of cluster %q already, and %s can't be asked whether it is, too: %w", c.Name, addr, err)
+			}
+			return ms.Ready(ctx)
+		}
+	}
+	founder := ms.local.get().Founder
+	if founder {
+		return errors.New("this node has begun a cluster of its own: finish it with `hawser cluster init`, or stop the node and empty its data folder and disks first")
+	}
+	if err := ms.opener.openZero(); err != nil {
+		return err
+	}
+	return ms.Ready(ctx)
+}
+
+// become makes this node a member: on disk first, so that a crash at any step
+// leaves a node that goes on from there.
+func (ms *membership) become(id identity) error {
+	return ms.local.update(func(current *identity) { *current = id })
+}
+
+// askTimeout is how long a node may take to answer a node that joins.
+const askTimeout = 15 * time.Second
+
+// requestJoin asks the node at addr, and then the leader that it names, to take
+// this node in. If the leader is not there it asks addr again: there may be
+// another one soon.
+func (ms *membership) requestJoin(ctx context.Context, addr string) (reply, error) {
+	b := ms.health.beat()
+	at := addr
+	for {
+		askCtx, cancel := context.WithTimeout(ctx, askTimeout)
+		answer, err := ms.ask(askCtx, at, request{Join: &b})
+		cancel()
+		var remote *peer.RemoteError
+		switch {
+		case err == nil && answer.Cluster != "":
+			return answer, nil
+		case ctx.Err() != nil:
+			return reply{}, fmt.Errorf("the cluster has no leader that answers (%w): a majority of its nodes must be up and reach each other", ctx.Err())
+		case err == nil && answer.Leader != "" && at == addr:
+			at = answer.Leader
+			continue
+		case errors.As(err, &remote) && (at == addr || !errors.Is(err, cluster.EAGAIN)):
+			return reply{}, err // it was heard and refused
+		case err != nil && at == addr:
+			return reply{}, fmt.Errorf("%w: ADDRESS must be the listen.peer of a running member", err)
+		}
+		at = addr
+		sleep(ctx, 200*time.Millisecond)
+	}
+}
+
+// Ready implements [Node.Ready].
+func (ms *membership) Ready(ctx context.Context) error {
+	if !ms.local.Member() {
+		return ErrNotMember
+	}
+	err := ms.groups.until(ctx, "the cluster's records to arrive", func() bool {
+		zero, err := ms.groups.group0()
+		if err != nil {
+			return false
+		}
+		r, err := ms.groups.Registry()
+		if err != nil {
+			return false
+		}
+		_, led := zero.group.Leader()
+		_, known := r.Node(ms.cfg.Self)
+		return led && known && len(r.Volumes()) > 0
+	})
+	if err != nil {
+		return err
+	}
+	r, err := ms.groups.RegistryAt(ctx)
+	if err != nil {
+		return err
+	}
+	for _, v := range r.Kept() {
+		if err := ms.groups.waitVolume(ctx, v.ID); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// admit records a node, and its stores. A node of that name with another
+// incarnation is refused: it would vote with a log that it does not have. It may
+// take the name of one that was removed, once no group counts that any more.
+func (ms *membership) admit(ctx context.Context, b heartbeat) error {
+	r, err := ms.groups.RegistryAt(ctx)
+	if err != nil {
+		return err
+	}
+	record, err := nodeRecord(b)
+	if err != nil {
+		return err
+	}
+	known, ok := r.Node(b.Node)
+	switch {
+	case !ok || known.Incarnation == record.Incarnation && known.State != registry.NodeRemoved:
+	case known.Incarnation == record.Incarnation:
+		return fmt.Errorf("node %q was removed from the cluster: stop it, empty its data folder, and join again: %w", b.Node, cluster.EPERM)
+	case known.State == registry.NodeRemoved:
+		if err := ms.checkRemoved(ctx, b.Node); err != nil {
+			return err
+		}
+		record.Rejoin = true
+	default:
+		return fmt.Errorf("the cluster has a node %q with another data folder: give the new node another name: %w", b.Node, cluster.EEXIST)
+	}
+	if b.Knows&DeletedVolumes == 0 && everDeleted(r) {
+		return fmt.Errorf("node %q runs a version of hawser that does not know of deleted volumes, of which this cluster has some: install the others' version there: %w", b.Node, cluster.EVERSION)
+	}
+	if supported, required := max(b.Supported, cluster.Level1), max(r.Level(), ms.local.required()); supported < required {
+		return fmt.Errorf("node %q supports feature level %d and the cluster requires %d; upgrade that node: %w", b.Node, supported, required, cluster.EVERSION)
+	}
+	if _, err := ms.groups.propose0(ctx, record); err != nil {
+		return err
+	}
+	for _, s := range b.Stores {
+		s.Disk = cluster.AnyDisk // updateRecords sets it once all nodes support disk classes
+		if err := ms.putStore(ctx, b.Node, s); err != nil {
+			return err
+		}
+	}
+	ms.groups.wakeReconciler()
+	return nil
+}
+
+// checkRemoved makes sure that no group has a removed node among its members any
+// more. As long as it is removed it is made none again, and what a group has
+// applied of its members is not taken back.
+func (ms *membership) checkRemoved(ctx context.Context, id cluster.NodeID) error {
+	r, err := ms.groups.RegistryAt(ctx)
+	if err != nil {
+		return err
+	}
+	zero, err := ms.groups.group0()
+	if err != nil {
+		return err
+	}
+	counted := func(g *groupMember) error {
+		members, err := group.DecodeMembers(g.machine.Configuration())
+		if err == nil && slices.ContainsFunc(members, func(m group.Member) bool { return m.ID == id }) {
+			err = fmt.Errorf("group %d has the removed node %q as a member still: wait a moment, and see that the group has a leader: %w", g.group.ID(), id, cluster.EAGAIN)
+		}
+		return err
+	}
+	if err := counted(zero); err != nil {
+		return err
+	}
+	return ms.groups.eachVolume(ctx, r, func(ctx context.Context, v *Volume) error {
+		if err := v.Sync(ctx); err != nil {
+			return err
+		}
+		return counted(&groupMember{group: v.Group, machine: v.Machine})
+	})
+}
+
+// nodeRecord is a node's record as it says itself.
+func nodeRecord(b heartbeat) (*registry.PutNode, error) {
+	incarnation, err := parseUUID(b.Incarnation)
+	return &registry.PutNode{
+		ID: b.Node, Incarnation: incarnation, PeerAddr: b.PeerAddr, NFSAddr: b.NFSAddr, Roles: b.Roles, Rack: b.Rack,
+	}, err
+}
+
+// putStore records a store of a node.
+func (ms *membership) putStore(ctx context.Context, node cluster.NodeID, s StoreReport) error {
+	uuid, err := parseUUID(s.UUID)
+	if err != nil {
+		return err
+	}
+	state := registry.StoreUp
+	if s.Failed {
+		state = registry.StoreFailed
+	}
+	_, err = ms.groups.propose0(ctx, &registry.PutStore{UUID: uuid, Node: node, Capacity: s.Capacity, Used: s.Used, State: state, Disk: s.Disk})
+	return err
+}
+
+// serveJoin admits a node and fills in the reply.
+func (ms *membership) serveJoin(ctx context.Context, b heartbeat, a *reply) error {
+	if err := ms.admit(ctx, b); err != nil {
+		return err
+	}
+	r, err := ms.groups.Registry()
+	if err != nil {
+		return err
+	}
+	c, _ := r.Cluster()
+	a.Level, a.Required = r.Level(), ms.local.required()
+	a.Recovery = ms.local.get().Recovery
+	a.Cluster, a.Name, a.Peers = c.ID(), c.Name, map[cluster.NodeID]string{}
+	for _, node := range r.Nodes() {
+		a.Peers[node.ID] = node.PeerAddr
+	}
+	return nil
+}

@@ -1,0 +1,78 @@
+package member
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+)
+
+// DrainNode implements [Node.DrainNode].
+func (ms *membership) DrainNode(ctx context.Context, id cluster.NodeID, drain bool) error {
+	if err := ms.DrainFrontEnd(ctx, id, drain); err != nil {
+		return err
+	}
+	r, err := ms.groups.RegistryAt(ctx)
+	if err != nil {
+		return err
+	}
+	for _, s := range r.Stores() {
+		if s.Node == id && s.State != registry.StoreRemoved {
+			if err := ms.DrainStore(ctx, s.ID, drain); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// DrainStore implements [Node.DrainStore].
+func (ms *membership) DrainStore(ctx context.Context, id cluster.StoreID, drain bool) error {
+	_, err := ms.groups.propose0(ctx, &registry.DrainStore{ID: id, Drain: drain})
+	return noStore(id, err)
+}
+
+// RemoveStore implements [Node.RemoveStore].
+func (ms *membership) RemoveStore(ctx context.Context, id cluster.StoreID) error {
+	_, err := ms.groups.propose0(ctx, &registry.SetStoreState{ID: id, State: registry.StoreRemoved})
+	return noStore(id, err)
+}
+
+func noStore(id cluster.StoreID, err error) error {
+	if errors.Is(err, cluster.ENOENT) || errors.Is(err, cluster.EPERM) {
+		return fmt.Errorf("there is no store %d, or it was removed: `hawser status` lists them: %w", id, cluster.ENOENT)
+	}
+	return err
+}
+
+// RemoveNode implements [Node.RemoveNode].
+func (ms *membership) RemoveNode(ctx context.Context, id cluster.NodeID) error {
+	_, err := ms.groups.propose0(ctx, &registry.RemoveNode{ID: id})
+	if errors.Is(err, cluster.ENOENT) {
+		return fmt.Errorf("there is no node %q: `hawser status` lists them: %w", id, err)
+	}
+	ms.groups.wakeReconciler()
+	return err
+}
+
+// Rebalance implements [Node.Rebalance].
+func (ms *membership) Rebalance(ctx context.Context, d time.Duration) error {
+	until := cluster.Time(0)
+	if d > 0 {
+		until = cluster.Time(time.Now().Add(d).UnixNano())
+	}
+	_, err := ms.groups.propose0(ctx, &registry.Rebalance{Until: until})
+	return err
+}
+
+// DrainFrontEnd implements [Node.DrainFrontEnd].
+func (ms *membership) DrainFrontEnd(ctx context.Context, node cluster.NodeID, drain bool) error {
+	_, err := ms.groups.propose0(ctx, &registry.DrainNode{ID: node, Drain: drain})
+	if errors.Is(err, cluster.ENOENT) || errors.Is(err, cluster.EPERM) {
+		return fmt.Errorf("there is no node %q: `hawser status` lists them: %w", node, cluster.ENOENT)
+	}
+	return err
+}

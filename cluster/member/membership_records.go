@@ -1,0 +1,118 @@
+package member
+
+import (
+	"context"
+	"encoding/hex"
+	"maps"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/group"
+)
+
+// updateNodeStates commits which nodes are up and which are down.
+func (ms *membership) updateNodeStates(r registry.View) {
+	agreed := map[cluster.NodeID]bool{}
+	for _, node := range r.Nodes() {
+		if node.State != registry.NodeRemoved {
+			agreed[node.ID] = node.State == registry.NodeUp
+		}
+	}
+	for _, v := range ms.leader.verdicts(agreed) {
+		state := registry.NodeDown
+		if v.up {
+			state = registry.NodeUp
+		}
+		ms.log.Info("node changes state", "which", v.node, "up", v.up)
+		ms.step("a node's state", func(ctx context.Context) error {
+			_, err := ms.groups.propose0(ctx, &registry.SetNodeState{ID: v.node, State: state})
+			return err
+		})
+	}
+}
+
+// updateRecords commits changes reported in heartbeats, such as a new address or disk.
+func (ms *membership) updateRecords(r registry.View) {
+	stores := map[string]registry.Store{}
+	for _, s := range r.Stores() {
+		stores[hex.EncodeToString(s.UUID[:])] = s
+	}
+	beats, there, knowDisks := ms.leader.reports(r, stores)
+	for _, b := range beats {
+		node, ok := r.Node(b.Node)
+		record, err := nodeRecord(b)
+		if !ok || err != nil || node.Incarnation != record.Incarnation {
+			continue
+		}
+		if node.PeerAddr != b.PeerAddr || node.NFSAddr != b.NFSAddr || node.Rack != b.Rack || node.Roles != b.Roles {
+			ms.step("a node's record", func(ctx context.Context) error {
+				_, err := ms.groups.propose0(ctx, record)
+				return err
+			})
+		}
+		reported := map[string]bool{}
+		for _, s := range b.Stores {
+			reported[s.UUID] = true
+			if !knowDisks {
+				s.Disk = cluster.AnyDisk
+			}
+			known, ok := stores[s.UUID]
+			switch {
+			case !ok:
+				ms.step("a new store", func(ctx context.Context) error { return ms.putStore(ctx, b.Node, s) })
+			case known.State == registry.StoreRemoved:
+			case known.Node != b.Node && there[s.UUID]:
+				// A copy of its folder, which its node does not serve.
+			case known.Node != b.Node && !s.Failed:
+				ms.log.Info("a store is on another node now", "store", uint32(known.ID), "was on", known.Node, "is on", b.Node)
+				ms.step("a store that moved", func(ctx context.Context) error { return ms.putStore(ctx, b.Node, s) })
+			case !s.Failed && known.State == registry.StoreDown:
+				ms.setStore(known.ID, registry.StoreUp)
+			case s.Failed && known.State != registry.StoreFailed:
+				ms.log.Error("a store's disk has failed", "store", uint32(known.ID), "of", b.Node)
+				ms.setStore(known.ID, registry.StoreFailed)
+			case !s.Failed && known.State == registry.StoreUp && s.Disk != cluster.AnyDisk && s.Disk != known.Disk:
+				ms.log.Info("a store's disk is of another class now", "store", uint32(known.ID), "was", known.Disk.String(), "is", s.Disk.String())
+				ms.step("the class of a store's disk", func(ctx context.Context) error { return ms.putStore(ctx, b.Node, s) })
+			}
+		}
+		for uuid, s := range stores {
+			if s.Node == b.Node && s.State == registry.StoreUp && !reported[uuid] {
+				ms.log.Warn("a node is up without one of its stores", "store", uint32(s.ID), "of", b.Node)
+				ms.setStore(s.ID, registry.StoreDown)
+			}
+		}
+	}
+}
+
+// setStore agrees on the state of a store.
+func (ms *membership) setStore(id cluster.StoreID, state registry.StoreState) {
+	ms.step("a store's state", func(ctx context.Context) error {
+		_, err := ms.groups.propose0(ctx, &registry.SetStoreState{ID: id, State: state})
+		return err
+	})
+}
+
+// reconcile takes the next step towards the membership that a group that this
+// node leads should have.
+func (ms *membership) reconcile(g *group.Group, r registry.View) {
+	members, err := g.Members()
+	if err != nil {
+		return
+	}
+	t := ms.health.view()
+	// A sick node must not become a voter.
+	t.Up = maps.Clone(t.Up)
+	maps.DeleteFunc(t.Up, func(id cluster.NodeID, _ bool) bool { return ms.monitor.cause(id) != "" })
+	step := planMembers(r.Nodes(), members, t, g.ID(), g.Applied())
+	if step.what == "" {
+		return
+	}
+	ms.log.Info("membership changes", "group", uint32(g.ID()), "what", step.what, "which", step.node)
+	ms.step("membership", func(ctx context.Context) error {
+		if step.what == removeMember {
+			return g.RemoveMember(ctx, step.node)
+		}
+		return g.AddMember(ctx, step.node, step.what == promoteMember)
+	})
+}

@@ -1,0 +1,94 @@
+package member
+
+import (
+	"time"
+
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+)
+
+// reconcileLoop opens volumes and does the work of the groups' leaders. Each step compares
+// the actual with the desired state, so another leader can resume at any point.
+func (n *Node) reconcileLoop() {
+	tick := time.NewTicker(reconcileEvery)
+	defer tick.Stop()
+	for {
+		n.lifecycle.openVolumes()
+		n.leadCluster()
+		for _, v := range n.Volumes() {
+			if v.Group.IsLeader() {
+				n.leadVolume(v)
+			}
+		}
+		select {
+		case <-tick.C:
+		case <-n.groups.wake:
+			// Coalesce a burst of wake-ups into one pass.
+			if !sleep(n.ctx, 10*time.Millisecond) {
+				return
+			}
+		case <-n.ctx.Done():
+			return
+		}
+	}
+}
+
+// leadCluster is what the leader of group 0 does.
+func (n *Node) leadCluster() {
+	zero, err := n.groups.group0()
+	if err != nil {
+		return
+	}
+	if !zero.group.IsLeader() {
+		return
+	}
+	term := zero.group.Stats().Term
+	if !n.leader.begun(term) {
+		return
+	}
+	r := registry.View{Reader: zero.machine.Reader()}
+	n.membership.updateNodeStates(r)
+	n.membership.updateRecords(r)
+	n.lifecycle.purgeDue(r)
+	n.membership.reconcile(zero.group, r)
+}
+
+// leadVolume is what the leader of a volume's group does.
+func (n *Node) leadVolume(v *Volume) {
+	r, err := n.Registry()
+	if err != nil {
+		return
+	}
+	if !v.View().Formatted() {
+		n.lifecycle.format(v)
+		return
+	}
+	n.membership.reconcile(v.Group, r)
+	n.failover.fence(v, r)
+	n.lifecycle.releaseDeleted(v)
+}
+
+// notifyLoop notifies the front-end of changes to identities and volume records.
+func (n *Node) notifyLoop() {
+	changed := make(chan struct{}, 1)
+	subscribed := false
+	for {
+		zero, opened := n.groups.watch()
+		if zero != nil && !subscribed {
+			subscribed = true
+			defer zero.machine.Subscribe(func(uint64, []any) {
+				select {
+				case changed <- struct{}{}:
+				default:
+				}
+			})()
+		}
+		n.front.notifyIdentities()
+		n.lifecycle.notifyVolumes()
+		select {
+		case <-changed:
+		case <-opened:
+		case <-n.ctx.Done():
+			return
+		}
+	}
+}

@@ -1,0 +1,140 @@
+package member
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/peer"
+)
+
+// A request to another node's member service. One of its fields is set.
+type request struct {
+	Heartbeat *heartbeat `json:"heartbeat,omitempty"`
+	Join      *heartbeat `json:"join,omitempty"` // a node says the same of itself when it joins
+	// These are for any node, not only for the leader of group 0.
+	Confirm *confirmRequest `json:"confirm,omitempty"`
+	Release *releaseRequest `json:"release,omitempty"`
+	Expire  *expireRequest  `json:"expire,omitempty"`
+	Conns   *connsRequest   `json:"conns,omitempty"`
+	Levels  *levelRequest   `json:"levels,omitempty"`
+	Locate  *locateRequest  `json:"locate,omitempty"`
+	// Lifecycle is for the leader of group 0.
+	Lifecycle *lifecycleRequest `json:"fate,omitempty"`
+	// So is Ended.
+	Ended *endedRequest `json:"ended,omitempty"`
+}
+
+// A reply to a request.
+type reply struct {
+	Table *table `json:"table,omitempty"`
+	Ack   *ack   `json:"ack,omitempty"`
+	// Every node answers a heartbeat with its own health.
+	nodeHealth
+	// Leader is where to ask instead, if this node does not lead group 0.
+	Leader string `json:"leader,omitempty"`
+	// Cluster and Peers answer a Join.
+	Cluster  string                    `json:"cluster,omitempty"`
+	Recovery string                    `json:"recovery,omitempty"`
+	Name     string                    `json:"name,omitempty"`
+	Peers    map[cluster.NodeID]string `json:"peers,omitempty"`
+	Level    cluster.Level             `json:"level,omitempty"`
+	Required cluster.Level             `json:"required_level,omitempty"`
+
+	Levels   *NodeLevel `json:"levels,omitempty"`
+	Location *location  `json:"location,omitempty"` // with Peers
+
+	Confirm *confirmReply `json:"confirm,omitempty"`
+	Expired bool          `json:"expired,omitempty"`
+	Done    bool          `json:"done,omitempty"` // a Lifecycle or Ended request was carried out
+}
+
+// askFrom is askUntil, from an endpoint.
+func askFrom(ctx context.Context, until <-chan struct{}, e *peer.Endpoint, addr string, q request) (reply, error) {
+	body, err := json.Marshal(q)
+	if err != nil {
+		return reply{}, err
+	}
+	response, err := e.CallUntil(ctx, until, addr, peer.ServiceMember, cluster.ClusterGroup, nil, body)
+	if err != nil {
+		return reply{}, err
+	}
+	defer response.Release()
+	var a reply
+	err = json.Unmarshal(response.Body, &a)
+	return a, err
+}
+
+// serve answers another node's request.
+func (n *Node) serve(ctx context.Context, req *peer.Request) (peer.Reply, error) {
+	n.stopping.Lock()
+	if n.ctx.Err() != nil {
+		n.stopping.Unlock()
+		return peer.Reply{}, fmt.Errorf("node %s is stopping: %w", n.cfg.Self, cluster.EAGAIN)
+	}
+	n.wg.Add(1) // the groups are closed after this
+	n.stopping.Unlock()
+	defer n.wg.Done()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(n.ctx, cancel)()
+	if len(req.Head) > 0 {
+		return peer.Reply{}, n.front.serveMessage(ctx, req)
+	}
+	var q request
+	if err := json.Unmarshal(req.Body, &q); err != nil {
+		return peer.Reply{}, fmt.Errorf("a malformed request of %s: %w", req.From, cluster.EINVAL)
+	}
+	var a reply
+	if q.Heartbeat != nil {
+		n.monitor.exchange(q.Heartbeat, &a)
+	}
+	zero, err := n.groups.group0()
+	switch {
+	case err != nil:
+		return peer.Reply{}, fmt.Errorf("node %s is not a member of a cluster itself: name one that is, or run `hawser cluster init` there: %w", n.cfg.Self, cluster.EAGAIN)
+	case q.Confirm != nil:
+		c := n.leader.serveConfirm(zero, *q.Confirm)
+		a.Confirm = &c
+	case q.Release != nil:
+		if err := n.failover.serveRelease(ctx, *q.Release); err != nil {
+			return peer.Reply{}, err
+		}
+	case q.Expire != nil:
+		if a.Expired, err = n.front.serveExpire(ctx, *q.Expire); err != nil {
+			return peer.Reply{}, err
+		}
+	case q.Levels != nil:
+		if a.Levels, err = n.upgrade.serve(ctx, *q.Levels); err != nil {
+			return peer.Reply{}, err
+		}
+	case q.Locate != nil:
+		if a, err = n.locator.serve(ctx, *q.Locate); err != nil {
+			return peer.Reply{}, err
+		}
+	case q.Conns != nil:
+		n.sharer.conns.hear(*q.Conns)
+	case !zero.group.IsLeader():
+		if id, ok := zero.group.Leader(); ok {
+			a.Leader, _ = n.locator.resolve(id)
+		}
+	case q.Ended != nil:
+		a.Done = n.leader.serveEnded(zero, *q.Ended)
+	case q.Lifecycle != nil:
+		if err := n.lifecycle.serve(ctx, *q.Lifecycle); err != nil {
+			return peer.Reply{}, err
+		}
+		a.Done = true
+	case q.Heartbeat != nil:
+		if t, known := n.leader.receive(*q.Heartbeat); known {
+			a.Table, a.Ack = t, n.leader.acknowledge(ctx, zero, q.Heartbeat)
+		}
+	case q.Join != nil:
+		if err := n.membership.serveJoin(ctx, *q.Join, &a); err != nil {
+			return peer.Reply{}, err
+		}
+	}
+	body, err := json.Marshal(a)
+	return peer.Reply{Body: [][]byte{body}}, err
+}

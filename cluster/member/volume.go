@@ -1,0 +1,112 @@
+package member
+
+import (
+	"context"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+)
+
+// Record returns the volume's record as this node has it.
+func (v *Volume) Record() registry.Volume {
+	if r, ok := v.cluster.Volume(v.Info.ID); ok {
+		return r
+	}
+	return v.Info // the node stops
+}
+
+// Name returns what the volume is called now, as registry.Volume.Title.
+func (v *Volume) Name() string {
+	r := v.Record()
+	return r.Title()
+}
+
+// While returns a context that ends with ctx, and when the volume is purged: for what
+// works on the volume in the background.
+func (v *Volume) While(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	stop := context.AfterFunc(v.open, cancel)
+	return ctx, func() {
+		stop()
+		cancel()
+	}
+}
+
+// View returns the volume's state as this node has it.
+func (v *Volume) View() volume.View { return volume.View{Reader: v.Machine.Reader()} }
+
+// Class returns the class of the volume's root: the one that it was made with,
+// unless that was changed.
+func (v *Volume) Class() cluster.Class {
+	if a, ok := v.View().Inode(cluster.RootIno); ok {
+		return a.Class
+	}
+	return v.Info.Class // not formatted yet
+}
+
+// PutSet makes or changes a replica set, and returns it as it is then, applied
+// here: ECONFLICT if it is not at its epoch any more.
+func (v *Volume) PutSet(ctx context.Context, s volume.ReplicaSet) (volume.ReplicaSet, error) {
+	body, err := propose(ctx, v.Group, &volume.PutReplicaSet{Set: s})
+	if err != nil {
+		return s, err
+	}
+	r, err := volume.DecodePutReplicaSetResult(body)
+	return r.Set, err
+}
+
+// Collected takes blobs off a replica set's delete queue: its members have
+// deleted them.
+func (v *Volume) Collected(ctx context.Context, set cluster.ReplicaSetID, blobs []cluster.BlobID) error {
+	_, err := propose(ctx, v.Group, &volume.Collected{Set: set, Blobs: blobs})
+	return err
+}
+
+// SetClass changes a directory's class, as the administrator.
+func (v *Volume) SetClass(ctx context.Context, ino cluster.Ino, class cluster.Class) error {
+	_, err := propose(ctx, v.Group, &volume.SetClass{Ino: ino, Class: class})
+	return err
+}
+
+// PutConversion begins a conversion, or reports of one, and returns it as it is
+// stored.
+func (v *Volume) PutConversion(ctx context.Context, c volume.Conversion) (volume.Conversion, error) {
+	body, err := propose(ctx, v.Group, &volume.PutConversion{Conversion: c})
+	if err != nil {
+		return c, err
+	}
+	r, err := volume.DecodePutConversionResult(body)
+	return r.Conversion, err
+}
+
+// Sync waits until this node has applied all that was committed before the call. Of a
+// volume that is purged meanwhile there is nothing to wait for: it is empty then.
+func (v *Volume) Sync(ctx context.Context) error {
+	index, err := v.Group.ReadIndex(ctx)
+	if err == nil {
+		err = v.Group.WaitApplied(ctx, index)
+	}
+	if err != nil && ctx.Err() == nil && v.Record().State == registry.VolumePurged {
+		return nil
+	}
+	return err
+}
+
+// releaseClients drops the locks and opens of clients, in steps.
+func (v *Volume) releaseClients(ctx context.Context, ids []uint64) error {
+	for _, id := range ids {
+		for more := true; more; {
+			body, err := propose(ctx, v.Group, &volume.ReleaseClient{Client: id})
+			if err != nil {
+				return err
+			}
+			result, err := volume.DecodeReleaseClientResult(body)
+			if err != nil {
+				return err
+			}
+			more = result.More
+		}
+	}
+	return nil
+}

@@ -3,25 +3,41 @@ package main
 
 import (
 	"context"
-	"fmt"
+	"errors"
 	"os"
 	"os/signal"
+	"runtime/debug"
 	"syscall"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/logging"
 )
 
-// version is set by the build.
-var version = "devel"
+// version is set by the Makefile.
+var version string
+
+// buildVersion falls back to the module version that `go install` and `go build` record.
+func buildVersion() string {
+	if version != "" {
+		return version
+	}
+	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "" && info.Main.Version != "(devel)" {
+		return info.Main.Version
+	}
+	return "devel"
+}
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	// The first signal asks for an orderly end, a second one ends the program.
 	context.AfterFunc(ctx, stop)
-	err := cli.Root(version).ExecuteContext(ctx)
+	err := cli.Root(buildVersion()).ExecuteContext(ctx)
 	stop()
+	if status, ok := errors.AsType[cli.ExitStatus](err); ok {
+		os.Exit(int(status))
+	}
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "hawser:", err)
+		logging.PrintError(os.Stderr, err)
 		os.Exit(1)
 	}
 }

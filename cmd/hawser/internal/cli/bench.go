@@ -33,8 +33,6 @@ func (s *shared) benchNFS() *cobra.Command {
 			"under DIR, and removes it at the end or on Ctrl-C.\n\n" +
 			"With --compare, identical runs alternate between two servers, or two directories of one server.\n\n" +
 			"Workloads: " + strings.Join(bench.Workloads(), ", ") + ".",
-		Example: "  hawser bench nfs 10.0.0.1/main/scratch\n" +
-			"  hawser bench nfs 10.0.0.1/main --compare 10.0.0.9/export --workloads create,stat,unlink --jobs 16",
 	}
 	f := cmd.Flags()
 	f.StringVar(&dir, "dir", "", "directory to use if SERVER includes none")

@@ -79,7 +79,7 @@ func TestBenchNFSErrors(t *testing.T) {
 		`unknown workload "sleep"`:      {gone, "--workloads", "sleep"},
 		"--depth is 0":                  {gone, "--depth", "0"},
 		`"false": exit status 1`:        {memoryServer(t) + "/main", "--drop-caches", "false", "--files", "20", "--workloads", "stat", "--duration", "1ms"},
-		"accepts 1 arg":                 {},
+		"missing argument SERVER":       {},
 		"unknown output format \"xml\"": {gone, "-o", "xml"},
 	} {
 		if _, _, err := run(append([]string{"bench", "nfs"}, args...)...); err == nil || !strings.Contains(err.Error(), want) {

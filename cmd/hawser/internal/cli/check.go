@@ -36,9 +36,10 @@ func (s *shared) check() *cobra.Command {
 		case stopped && s.socket != "":
 			return errors.New("--socket and --offline cannot be combined: choose one")
 		}
+		found := s.newFindings(cmd, "problem:")
 		report := func(e admin.CheckEvent) {
 			if e.Problem != "" {
-				fmt.Fprintln(cmd.OutOrStdout(), "problem:", e.Problem)
+				found.add(e.Problem)
 			} else {
 				fmt.Fprintln(cmd.ErrOrStderr(), e.Progress)
 			}
@@ -54,15 +55,21 @@ func (s *shared) check() *cobra.Command {
 			}
 		}
 		if err != nil {
+			return found.abort(err)
+		}
+		result := struct {
+			admin.CheckSummary
+			*findings
+		}{sum, found}
+		if err := s.print(cmd.OutOrStdout(), result, func(w io.Writer) { writeSummary(w, sum) }); err != nil {
 			return err
 		}
-		writeSummary(cmd.OutOrStdout(), sum)
 		if sum.Problems > 0 {
 			return fmt.Errorf("%d problems found", sum.Problems)
 		}
 		return nil
 	}
-	return cmd
+	return s.outputFlag(cmd)
 }
 
 func (s *shared) checkOffline(ctx context.Context, files []string, req admin.CheckRequest, report func(admin.CheckEvent)) (admin.CheckSummary, error) {

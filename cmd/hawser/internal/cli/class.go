@@ -38,7 +38,7 @@ func (s *shared) class() *cobra.Command {
 	}
 	convert, noWait := false, false
 	set := &cobra.Command{
-		Use: "set PATH KEY=VALUE...", Args: cobra.MinimumNArgs(1),
+		Use: "set PATH [KEY=VALUE...]", Args: cobra.MinimumNArgs(1),
 		Short: "Set the class of a directory",
 		Long: "Set the class that new files and subdirectories of PATH inherit.\n\n" +
 			"  consistency  strict or relaxed\n" +

@@ -48,7 +48,7 @@ func (s *shared) cluster() *cobra.Command {
 			})
 		},
 	})
-	cmd.AddCommand(s.recover())
+	cmd.AddCommand(s.status(), s.recover())
 	return cmd
 }
 

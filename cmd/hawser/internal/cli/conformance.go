@@ -18,13 +18,11 @@ func (s *shared) conformance() *cobra.Command {
 	var run string
 	var list bool
 	cmd := &cobra.Command{
-		Use: "conformance SERVER", Short: "Test an NFSv4 server for conformance to the RFCs", Args: cobra.MaximumNArgs(1),
+		Use: "conformance [SERVER]", Short: "Test an NFSv4 server for conformance to the RFCs", Args: cobra.MaximumNArgs(1),
 		Long: "Test any NFSv4 server with the built-in client; nothing is mounted. SERVER is HOST/DIR or\n" +
 			"HOST:PORT/DIR. The tests work in a temporary directory under DIR. Each rule cites its RFC section.\n" +
 			"The permission rules need UID 0 and an export without root squashing.\n\n" +
 			"The exit status is 1 if a rule fails.",
-		Example: "  hawser conformance 10.0.0.1/main/scratch\n" +
-			"  hawser conformance 10.0.0.9/export --minor 0 --run '^lock/'",
 	}
 	f := cmd.Flags()
 	f.IntSliceVar(&minors, "minor", []int{0, 1, 2}, "minor versions to check")

@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"io"
 	"path/filepath"
 
 	"github.com/dustin/go-humanize"
@@ -53,13 +54,18 @@ func (s *shared) export() *cobra.Command {
 		if len(req.Disks) == 0 {
 			req.Disks = []string{filepath.Join(req.Data[0], "disk")}
 		}
-		sum, err := offline.Export(cmd.Context(), req, func(line string) {
-			fmt.Fprintln(cmd.OutOrStdout(), "missing:", line)
-		}, func(line string) {
+		found := s.newFindings(cmd, "missing:")
+		sum, err := offline.Export(cmd.Context(), req, found.add, func(line string) {
 			fmt.Fprintln(cmd.ErrOrStderr(), line)
 		})
-		fmt.Fprintf(cmd.OutOrStdout(), "%d files complete, %d incomplete, %d directories, links and others; %s written by this run\n",
-			sum.Files, sum.Damaged, sum.Others, humanize.IBytes(sum.Bytes))
+		result := struct {
+			offline.ExportSummary
+			*findings
+		}{sum, found}
+		err = errors.Join(err, s.print(cmd.OutOrStdout(), result, func(w io.Writer) {
+			fmt.Fprintf(w, "%d files complete, %d incomplete, %d directories, links and others; %s written by this run\n",
+				sum.Files, sum.Damaged, sum.Others, humanize.IBytes(sum.Bytes))
+		}))
 		if err != nil {
 			return fmt.Errorf("export failed: %w; run it again to resume", err)
 		}
@@ -68,5 +74,5 @@ func (s *shared) export() *cobra.Command {
 		}
 		return nil
 	}
-	return cmd
+	return s.outputFlag(cmd)
 }

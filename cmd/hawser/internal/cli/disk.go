@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
 )
 
@@ -49,6 +50,7 @@ func (s *shared) disk() *cobra.Command {
 		})
 	remove.Flags().BoolVar(&force, "force", false, "remove the disk even if data is lost")
 	cmd.AddCommand(
+		listCommand(s, "List the disks, with the STORE number that identifies each", client, func(c member.Status) []member.StoreStatus { return c.Stores }, storeRows),
 		adminVerb("add DIR", "Add a disk to this node without a restart",
 			"Add DIR to node.disks, then run this command on that node. The server rereads its configuration and\n"+
 				"opens the store in DIR, or creates one. Use it also for a disk that was mounted after the node\n"+

@@ -11,6 +11,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
+	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
 )
 
@@ -46,6 +47,7 @@ func (s *shared) node() *cobra.Command {
 		})
 	remove.Flags().BoolVar(&force, "force", false, "remove the node even if data or votes are lost")
 	cmd.AddCommand(
+		listCommand(s, "List the nodes", client, func(c member.Status) []member.NodeStatus { return c.Nodes }, nodeRows),
 		adminVerb("add ADDRESS", "Join this node to an existing cluster", "Same as `hawser cluster join`: run it on the new node, with the peer address of a member. Then run\n"+
 			"`hawser rebalance` to move existing data to it.", one, client,
 			func(ctx context.Context, c *admin.Client, w io.Writer, args []string) error {

@@ -52,12 +52,18 @@ func (s *shared) recover() *cobra.Command {
 					return fmt.Errorf("node %s: %w", c.Node.Name, err)
 				}
 				plans = append(plans, p)
-				writeRecovery(w, p)
 			}
-			if len(plans) > 1 {
-				writeBest(w, plans)
-			}
-			return nil
+			return s.print(w, recoveryReports(plans), func(w io.Writer) {
+				for _, p := range plans {
+					writeRecovery(w, p)
+				}
+				if len(plans) > 1 {
+					writeBest(w, plans)
+				}
+			})
+		}
+		if s.output == "json" {
+			return errors.New("-o json requires --dry-run")
 		}
 		if len(configs) > 1 {
 			return errors.New("a cluster is recovered from one node: name one configuration, or use --dry-run to compare several")
@@ -76,7 +82,7 @@ func (s *shared) recover() *cobra.Command {
 			configs[0].Node.Name, configs[0].Listen.Advertise)
 		return nil
 	}
-	return cmd
+	return s.outputFlag(cmd)
 }
 
 // confirm asks for the name of what is at stake.

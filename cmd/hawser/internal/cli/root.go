@@ -1,17 +1,15 @@
-// Package cli is the verbs of the hawser program, one file each.
+// Package cli implements the subcommands of the hawser program.
 package cli
 
 import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"log/slog"
 	"os"
 
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/bytename"
 	"github.com/hawserfs/hawser/conf"
 )
 
@@ -34,12 +32,16 @@ func Root(version string) *cobra.Command {
 		Short: "A clustered NFS server that stock Linux clients mount",
 		Long: "Hawser is a clustered NFS server. Every node serves every file to the standard Linux NFS client. Run\n" +
 			"`hawser dev` to try it on this machine.",
+		Example:       "  hawser dev\n  hawser status\n  hawser volume create scratch",
 		Version:       version,
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}
 	cmd.PersistentFlags().StringVar(&s.config, "config", "", "the node's configuration file (default "+defaultConfig+" if it exists; or $HAWSER_CONFIG)")
-	cmd.AddCommand(s.server(), s.dev(), s.cluster(), s.status(), s.volume(), s.class(), s.address(), s.check(), s.scrub(), s.file(), s.data(), s.node(), s.disk(), s.rebalance(), s.repair(), s.safeToStop(), s.upgrade(), s.bench(), s.conformance(), s.configVerb(), s.sentinel())
+	cmd.AddCommand(s.server(), s.dev(), s.cluster(), s.status(), s.volume(), s.class(), s.address(), s.check(), s.scrub(), s.file(), s.data(), s.node(), s.disk(), s.rebalance(), s.repair(), s.safeToStop(), s.upgrade(), s.bench(), s.conformance(), s.configVerb(), s.sentinel(), s.health(), s.versionCommand())
+	cmd.InitDefaultCompletionCmd()
+	cmd.SetFlagErrorFunc(flagError)
+	applyConventions(cmd)
 	return cmd
 }
 
@@ -76,7 +78,7 @@ func (s *shared) admin(cmd *cobra.Command) func() (*admin.Client, error) {
 
 // outputFlag adds -o to a verb that can answer in JSON.
 func (s *shared) outputFlag(cmd *cobra.Command) *cobra.Command {
-	cmd.Flags().StringVarP(&s.output, "output", "o", "text", "text or json")
+	cmd.Flags().StringVarP(&s.output, "output", "o", "text", "output format: text or json")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if s.output != "text" && s.output != "json" {
 			return fmt.Errorf("unknown output format %q: use text or json", s.output)
@@ -95,17 +97,4 @@ func (s *shared) print(w io.Writer, v any, text func(io.Writer)) error {
 	e := json.NewEncoder(w)
 	e.SetIndent("", "  ")
 	return e.Encode(v)
-}
-
-// logger makes the logger that the configuration asks for.
-func logger(c conf.Log) *slog.Logger {
-	var level slog.Level
-	// The configuration was checked.
-	_ = level.UnmarshalText([]byte(c.Level))
-	o := &slog.HandlerOptions{Level: level}
-	if c.Format == "json" {
-		o.ReplaceAttr = bytename.QuoteAttr
-		return slog.New(slog.NewJSONHandler(os.Stderr, o))
-	}
-	return slog.New(slog.NewTextHandler(os.Stderr, o))
 }

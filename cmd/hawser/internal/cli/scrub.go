@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -36,17 +37,28 @@ func (s *shared) scrub() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		found := s.newFindings(cmd, "problem:")
 		sum, err := c.Scrub(cmd.Context(), req, func(e admin.ScrubEvent) {
 			if e.Problem != "" {
-				fmt.Fprintln(cmd.OutOrStdout(), "problem:", e.Problem)
+				found.add(e.Problem)
 			} else {
 				fmt.Fprintln(cmd.ErrOrStderr(), e.Progress)
 			}
 		})
+		// A mistyped subcommand is indistinguishable from a volume name until the server rejects it.
+		if err != nil && req.Path != "" && len(cmd.SuggestionsFor(req.Path)) > 0 {
+			err = errors.Join(err, unknownCommand(cmd, req.Path))
+		}
 		if err != nil {
+			return found.abort(err)
+		}
+		result := struct {
+			admin.ScrubSummary
+			*findings
+		}{sum, found}
+		if err := s.print(cmd.OutOrStdout(), result, func(w io.Writer) { writeScrub(w, sum) }); err != nil {
 			return err
 		}
-		writeScrub(cmd.OutOrStdout(), sum)
 		if sum.Failed > 0 || len(sum.Skipped) > 0 {
 			return fmt.Errorf("scrub incomplete: %d copies could not be repaired, %d stores were not fully scrubbed; see `hawser scrub status`", sum.Failed, len(sum.Skipped))
 		}
@@ -65,7 +77,7 @@ func (s *shared) scrub() *cobra.Command {
 		},
 	}
 	cmd.AddCommand(s.outputFlag(status))
-	return cmd
+	return s.outputFlag(cmd)
 }
 
 func writeScrub(w io.Writer, s admin.ScrubSummary) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster/address"
 	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/logging"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/sentinel"
 )
 
@@ -32,7 +33,7 @@ func (s *shared) sentinel() *cobra.Command {
 			}
 			// Who kills all processes of the name hawser means the servers.
 			_ = os.WriteFile("/proc/self/comm", []byte(sentinelVerb), 0)
-			log := logger(c.Log)
+			log := logging.New(c.Log, os.Stderr)
 			holder, err := address.New(address.Config{Interface: c.Addresses.Interface, Logger: log})
 			if err != nil {
 				return err

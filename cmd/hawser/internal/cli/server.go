@@ -3,9 +3,11 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"os"
 
 	"github.com/spf13/cobra"
 
+	"github.com/hawserfs/hawser/cmd/hawser/internal/logging"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/node"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/sentinel"
 )
@@ -26,7 +28,7 @@ func (s *shared) server() *cobra.Command {
 			if err := required.CheckFolders(); err != nil {
 				return err
 			}
-			log := logger(c.Log)
+			log := logging.New(c.Log, os.Stderr)
 			// This very program, also where another version is in its place by now.
 			beside := sentinel.New(log, "/proc/self/exe", sentinelVerb, "--config", s.configFile())
 			n, err := node.Start(c, s.version, beside, log, node.WithRestart(func() { restartProcess(log) }))

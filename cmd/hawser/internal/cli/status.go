@@ -19,8 +19,10 @@ import (
 func (s *shared) status() *cobra.Command {
 	cmd := &cobra.Command{Use: "status", Short: "Show nodes, groups, capacity and health", Args: cobra.NoArgs}
 	client := s.admin(cmd)
+	limit := 30 * time.Second
+	cmd.Flags().DurationVar(&limit, "timeout", limit, "how long to wait for the server")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *admin.Client) error {
+		return with(cmd.Context(), limit, client, func(ctx context.Context, c *admin.Client) error {
 			st, err := c.Status(ctx)
 			if err != nil {
 				return err
@@ -44,21 +46,9 @@ func writeStatus(w io.Writer, st admin.Status) {
 		fmt.Fprint(w, "no NFS now\n\n")
 	}
 	t := newTable(w)
-	fmt.Fprintln(t, "NODE\tSTATE\tSINCE\tROLES\tRACK\tPEERS\tNFS")
-	for _, n := range c.Nodes {
-		state := n.State
-		if n.Sick != "" {
-			state += ", sick"
-		}
-		if n.Draining {
-			state += ", drained"
-		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", n.ID, state, humanize.Time(n.Since), n.Roles, n.Rack, n.PeerAddr, n.NFSAddr)
-	}
-	fmt.Fprintln(t, "\nSTORE\tNODE\tSTATE\tUSED\tCAPACITY\tDISK\tPATH")
-	for _, x := range c.Stores {
-		fmt.Fprintf(t, "%d\t%s\t%s\t%s\t%s\t%s\t%s\n", x.ID, x.Node, x.State, humanize.IBytes(x.Used), humanize.IBytes(x.Capacity), cmp.Or(x.Disk, "-"), cmp.Or(x.Path, "-"))
-	}
+	nodeRows(t, c.Nodes)
+	fmt.Fprintln(t)
+	storeRows(t, c.Stores)
 	fmt.Fprintln(t, "\nGROUP\tLEADER\tTERM\tAPPLIED\tMEMBERS (* VOTES)\t\t")
 	for _, g := range c.Groups {
 		var members []string
@@ -120,4 +110,44 @@ func writeStatus(w io.Writer, st admin.Status) {
 		}
 		fmt.Fprintln(w, "problem:", p)
 	}
+}
+
+func nodeRows(t *table, nodes []member.NodeStatus) {
+	fmt.Fprintln(t, "NODE\tSTATE\tSINCE\tROLES\tRACK\tPEERS\tNFS")
+	for _, n := range nodes {
+		state := n.State
+		if n.Sick != "" {
+			state += ", sick"
+		}
+		if n.Draining {
+			state += ", drained"
+		}
+		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", n.ID, state, humanize.Time(n.Since), n.Roles, n.Rack, n.PeerAddr, n.NFSAddr)
+	}
+}
+
+func storeRows(t *table, stores []member.StoreStatus) {
+	fmt.Fprintln(t, "STORE\tNODE\tSTATE\tUSED\tCAPACITY\tDISK\tPATH")
+	for _, x := range stores {
+		fmt.Fprintf(t, "%d\t%s\t%s\t%s\t%s\t%s\t%s\n", x.ID, x.Node, x.State, humanize.IBytes(x.Used), humanize.IBytes(x.Capacity), cmp.Or(x.Disk, "-"), cmp.Or(x.Path, "-"))
+	}
+}
+
+// listCommand returns a list subcommand that prints one table of the status.
+func listCommand[T any](s *shared, short string, client func() (*admin.Client, error), items func(member.Status) []T, rows func(*table, []T)) *cobra.Command {
+	return s.outputFlag(adminVerb("list", short, "", cobra.NoArgs, client, func(ctx context.Context, c *admin.Client, w io.Writer, _ []string) error {
+		st, err := c.Status(ctx)
+		if err != nil {
+			return err
+		}
+		if !st.Cluster.Member {
+			return fmt.Errorf("node %s is not a member of a cluster: run `hawser cluster init` or `hawser cluster join ADDRESS`", st.Cluster.Self)
+		}
+		list := append([]T{}, items(st.Cluster)...) // never null in JSON
+		return s.print(w, list, func(w io.Writer) {
+			t := newTable(w)
+			rows(t, list)
+			t.flush()
+		})
+	}))
 }

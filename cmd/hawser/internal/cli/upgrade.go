@@ -35,15 +35,13 @@ func (s *shared) upgrade() *cobra.Command {
 	}
 	cmd.AddCommand(s.outputFlag(&cobra.Command{
 		Use: "status", Short: "Show the feature level of the cluster and of each node", Args: cobra.NoArgs,
-		Example: "  hawser upgrade status -o json",
-		RunE:    run((*admin.Client).UpgradeStatus),
+		RunE: run((*admin.Client).UpgradeStatus),
 	}), s.outputFlag(&cobra.Command{
 		Use: "finish", Short: "Raise the cluster to the newest feature level; this cannot be undone", Args: cobra.NoArgs,
 		Long: "Raise the cluster to the newest feature level. Every node must be up and run the new release.\n" +
 			"Afterwards, older releases can neither start on a node's data nor connect to the cluster.\n" +
 			"If the command is interrupted, run it again on any node.",
-		Example: "  hawser upgrade finish",
-		RunE:    run((*admin.Client).FinishUpgrade),
+		RunE: run((*admin.Client).FinishUpgrade),
 	}))
 	return cmd
 }

@@ -182,7 +182,7 @@ func TestKeepingVerbs(t *testing.T) {
 		{args: "node remove n2", asked: "remove node {Node:n2 Undo:false Force:false}"},
 		{args: "node remove n2", lost: "a vote", asked: "remove node {Node:n2 Undo:false Force:false}", fails: "a vote"},
 		{args: "node remove n2 --force", lost: "a vote", asked: "remove node {Node:n2 Undo:false Force:true}"},
-		{args: "node remove", fails: "accepts 1 arg"},
+		{args: "node remove", fails: "missing argument NODE"},
 		{args: "disk drain 4", asked: "drain disk {Store:4 Undo:false Force:false}"},
 		{args: "disk undrain 4", asked: "drain disk {Store:4 Undo:true Force:false}"},
 		{args: "disk remove 4", asked: "remove disk {Store:4 Undo:false Force:false}"},

@@ -38,11 +38,11 @@ type ExportRequest struct {
 
 // An ExportSummary ends an export.
 type ExportSummary struct {
-	Files   uint64 // regular files that are whole, with those of an earlier run
-	Others  uint64 // directories, links and the like
-	Bytes   uint64 // written by this run
-	Damaged uint64 // files of which a part is missing
-	Failed  uint64 // of what could not be written as it was: problems of the target
+	Files   uint64 `json:"files"`      // regular files that are whole, with those of an earlier run
+	Others  uint64 `json:"others"`     // directories, links and the like
+	Bytes   uint64 `json:"bytes"`      // written by this run
+	Damaged uint64 `json:"incomplete"` // files of which a part is missing
+	Failed  uint64 `json:"failed"`     // of what could not be written as it was: problems of the target
 }
 
 // Export writes a volume's files to a local folder, from the state machine and

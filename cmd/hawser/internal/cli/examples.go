@@ -1,0 +1,84 @@
+package cli
+
+import (
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+// examplesFor returns the examples of cmd and its subcommands.
+func examplesFor(cmd *cobra.Command) string {
+	var lines []string
+	for _, e := range examples {
+		if strings.HasPrefix(e+" ", cmd.CommandPath()+" ") {
+			lines = append(lines, "  "+e)
+		}
+	}
+	return strings.Join(lines, "\n")
+}
+
+var examples = []string{
+	"hawser address add 10.0.0.50/24 --home n1",
+	"hawser address list",
+	"hawser address move 10.0.0.50 n2",
+	"hawser address drain n2",
+	"hawser address undrain n2",
+	"hawser address remove 10.0.0.50",
+	"hawser bench nfs 10.0.0.1/main/scratch",
+	"hawser bench nfs 10.0.0.1/main --compare 10.0.0.9/export --workloads create,stat,unlink --jobs 16",
+	"hawser check --data",
+	"hawser check --offline n1.yaml n2.yaml n3.yaml",
+	"hawser class get /main/datasets",
+	"hawser class set /main/scratch consistency=relaxed copies=2",
+	"hawser class set /main/archive ec=4+2 disk=hdd --convert",
+	"hawser class conversions",
+	"hawser class cancel /main/archive",
+	"hawser cluster init --name lab",
+	"hawser cluster join 10.0.0.1:7420",
+	"hawser cluster status",
+	"hawser cluster recover --dry-run /etc/hawser/hawser.yaml",
+	"hawser completion bash",
+	"hawser completion fish",
+	"hawser completion powershell",
+	"hawser completion zsh",
+	"hawser config check hawser.yaml",
+	"hawser config show",
+	"hawser config defaults",
+	"hawser conformance 10.0.0.1/main/scratch",
+	"hawser conformance 10.0.0.9/export --minor 0 --run '^lock/'",
+	"hawser data export --to /mnt/rescue /etc/hawser/hawser.yaml",
+	"hawser data export --to /mnt/rescue --data /var/lib/hawser --disk /disk1 --volume main",
+	"hawser dev",
+	"hawser dev --nodes 5 --dir five-nodes --port 13049",
+	"hawser disk list",
+	"hawser disk add /disk3",
+	"hawser disk replace 4 /disk3",
+	"hawser disk drain 4",
+	"hawser disk undrain 4",
+	"hawser disk remove 4",
+	"hawser file /main/datasets/train.bin --verify",
+	"hawser health",
+	"hawser health -o json",
+	"hawser node list",
+	"hawser node add 10.0.0.1:7420",
+	"hawser node drain n2",
+	"hawser node undrain n2",
+	"hawser node remove n2",
+	"hawser rebalance --dry-run",
+	"hawser repair status",
+	"hawser safe-to-stop n2",
+	"hawser scrub /main/datasets",
+	"hawser scrub --node n2",
+	"hawser scrub status",
+	"hawser server --config /etc/hawser/hawser.yaml",
+	"hawser status",
+	"hawser status -o json",
+	"hawser upgrade status",
+	"hawser upgrade finish",
+	"hawser version",
+	"hawser volume create scratch --consistency relaxed --copies 2",
+	"hawser volume list",
+	"hawser volume show main",
+	"hawser volume delete scratch",
+	"hawser volume undelete scratch --as scratch-old",
+}

@@ -1,0 +1,72 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/health"
+)
+
+// An ExitStatus is returned by a command that has printed its result and only
+// needs the process to exit with this status.
+type ExitStatus int
+
+// Error implements error.
+func (e ExitStatus) Error() string { return fmt.Sprintf("exit status %d", int(e)) }
+
+func (s *shared) health() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "health", Short: "Check health for monitoring: exit 0 (OK), 1 (warning) or 2 (critical)", Args: cobra.NoArgs,
+		Long: "Check this node and its view of the cluster. The exit status is:\n\n" +
+			"  0  OK        `hawser status` lists no problem\n" +
+			"  1  WARNING   it lists a problem that is not critical, such as reduced redundancy\n" +
+			"  2  CRITICAL  this node is unreachable, sick, not a member or not serving NFS; a group has no\n" +
+			"               leader; data is unreadable; a volume's writes are blocked; all stores are full;\n" +
+			"               or a floating address is unserved",
+	}
+	client := s.admin(cmd)
+	limit := 8 * time.Second
+	cmd.Flags().DurationVar(&limit, "timeout", limit, "how long to wait for the server")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		var report health.Report
+		if err := with(cmd.Context(), limit, client, func(ctx context.Context, c *admin.Client) error {
+			st, err := c.Status(ctx)
+			report = health.Assess(st)
+			return err
+		}); err != nil {
+			report = health.Unknown(err)
+		}
+		err := s.print(cmd.OutOrStdout(), report, func(w io.Writer) { writeHealth(w, report) })
+		switch report.Status {
+		case health.Critical:
+			return ExitStatus(2)
+		case health.Warning:
+			return ExitStatus(1)
+		}
+		return err
+	}
+	return s.outputFlag(cmd)
+}
+
+// writeHealth puts the summary on the first line, which monitoring systems display.
+func writeHealth(w io.Writer, r health.Report) {
+	details := r.Problems
+	switch r.Status {
+	case health.OK:
+		fmt.Fprintln(w, "OK: all is well")
+	case health.Warning:
+		fmt.Fprintln(w, "WARNING:", details[0])
+		details = details[1:]
+	case health.Critical:
+		fmt.Fprintln(w, "CRITICAL:", strings.Join(r.Critical, "; "))
+	}
+	for _, p := range details {
+		fmt.Fprintln(w, "problem:", p)
+	}
+}

@@ -1,0 +1,144 @@
+package cli
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+)
+
+func walk(cmd *cobra.Command, visit func(*cobra.Command)) {
+	visit(cmd)
+	for _, sub := range cmd.Commands() {
+		walk(sub, visit)
+	}
+}
+
+// parse validates a command line without running the command.
+func parse(line string) error {
+	root := Root("test")
+	walk(root, func(c *cobra.Command) { c.RunE = func(*cobra.Command, []string) error { return nil } })
+	root.SetArgs(strings.Fields(line)[1:])
+	return root.Execute()
+}
+
+func wantUsageError(t *testing.T, line, want string) {
+	t.Helper()
+	if err := parse(line); err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("%s: got %v, want an error with %q", line, err, want)
+	}
+}
+
+func TestCommandTree(t *testing.T) {
+	// These subcommands act, or print a file. All others report, and need -o json.
+	noReport := strings.Fields("add cancel defaults delete dev drain init join move remove replace server undelete undrain bash fish powershell zsh")
+	walk(Root("test"), func(cmd *cobra.Command) {
+		if cmd.Hidden {
+			return
+		}
+		path, params := cmd.CommandPath(), parameters(cmd)
+		if cmd.Short == "" || !strings.Contains(cmd.Example, path) {
+			t.Errorf("%s lacks a description or an example", path)
+		}
+		for line := range strings.Lines(cmd.Example) {
+			if err := parse(line); err != nil {
+				t.Errorf("example %q: %v", line, err)
+			}
+		}
+		wantUsageError(t, path+" --bogus", path+" --help")
+		if cmd.HasSubCommands() && len(params) == 0 {
+			for _, sub := range cmd.Commands() {
+				if !sub.Hidden {
+					wantUsageError(t, path+" "+sub.Name()+"x n2", "`"+sub.Name()+"`")
+					wantUsageError(t, path+" "+sub.Name()+"x -o json", "`"+sub.Name()+"`")
+				}
+			}
+			return
+		}
+		if cmd.Flags().ShorthandLookup("o") == nil && !slices.Contains(noReport, cmd.Name()) {
+			t.Errorf("%s lacks -o json", path)
+		}
+		if cmd.Args == nil {
+			return
+		}
+		if len(params) > 0 && params[0][0] != '[' {
+			wantUsageError(t, path, "missing argument "+params[0])
+		}
+		if !strings.Contains(cmd.Use, "...") {
+			wantUsageError(t, path+strings.Repeat(" a", len(params))+" extra", `unexpected argument "extra"`)
+		}
+	})
+	wantUsageError(t, "hawser node drian n2", "did you mean `drain`?")
+	wantUsageError(t, "hawser volume remove main", "did you mean `delete`?")
+	wantUsageError(t, "hawser volume rm", "hawser volume delete NAME")
+	wantUsageError(t, "hawser disk rm", "hawser disk remove STORE")
+	wantUsageError(t, "hawser dev --nodes many", "wrong type or out of range")
+}
+
+func serveAdmin(t *testing.T, backend admin.Backend) (socket string) {
+	socket = filepath.Join(t.TempDir(), "s")
+	s, err := admin.Listen(socket, backend, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = s.Close() })
+	return socket
+}
+
+func TestJSONReports(t *testing.T) {
+	status := " --socket " + serveAdmin(t, &fake{})
+	damaged := " --socket " + serveAdmin(t, &keeper{lost: []string{"a copy"}})
+	for _, x := range []struct {
+		args, want string
+		fails      bool
+	}{
+		{"version", `"version":"v1.2"`, false},
+		{"node ls" + status, `[{"id":"n1",`, false},
+		{"disk ls" + status, `[{"id":1,`, false},
+		{"cluster status" + status, `"name":"lab"`, false},
+		{"health" + status, `"status":"critical"`, true},
+		{"check" + status, `"findings":["a hole"]`, true},
+		{"scrub" + damaged, `"findings":["a copy"]`, true},
+	} {
+		out, _, err := run(strings.Fields(x.args + " -o json")...)
+		var compact bytes.Buffer
+		if json.Compact(&compact, []byte(out)) != nil || !strings.Contains(compact.String(), x.want) || (err != nil) != x.fails {
+			t.Errorf("%s: got %s, %v, want JSON with %s", x.args, out, err, x.want)
+		}
+	}
+}
+
+type fixedStatus struct {
+	*fake
+	status admin.Status
+}
+
+func (f fixedStatus) Status() admin.Status { return f.status }
+
+func TestHealthExit(t *testing.T) {
+	degraded := sample()
+	degraded.Cluster.Groups, degraded.Cluster.Identities = nil, nil
+	healthy := degraded
+	healthy.Cluster.Problems = nil
+	for _, x := range []struct {
+		socket, prefix string
+		want           error
+	}{
+		{serveAdmin(t, fixedStatus{&fake{}, healthy}), "OK", nil},
+		{serveAdmin(t, fixedStatus{&fake{}, degraded}), "WARNING: node n2", ExitStatus(1)},
+		{serveAdmin(t, &fake{}), "CRITICAL: group 1", ExitStatus(2)},
+		{filepath.Join(t.TempDir(), "none"), "CRITICAL: cannot connect", ExitStatus(2)},
+	} {
+		if out, _, err := run("health", "--socket", x.socket); !errors.Is(err, x.want) || !strings.HasPrefix(out, x.prefix) {
+			t.Errorf("got %q, %v, want %q, %v", out, err, x.prefix, x.want)
+		}
+	}
+}

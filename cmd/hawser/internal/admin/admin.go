@@ -6,9 +6,9 @@ package admin
 import (
 	"context"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member"
-	"github.com/hawserfs/hawser/datastore/pack"
+	"github.com/hawserfs/hawser/internal/vfs/check"
+	"github.com/hawserfs/hawser/internal/vfs/jobs"
 )
 
 // A Status is what a node says of itself and of the cluster.
@@ -24,10 +24,7 @@ type Status struct {
 }
 
 // Packing is what a node has packed of a volume since it was started.
-type Packing struct {
-	Volume string `json:"volume"`
-	pack.Counters
-}
+type Packing = jobs.PackStatus
 
 // AddressRequest adds, moves or removes a floating address.
 type AddressRequest struct {
@@ -71,39 +68,14 @@ type JoinRequest struct {
 	Address string `json:"address"`
 }
 
-// CheckRequest says how much a check looks at.
-type CheckRequest struct {
-	Data bool `json:"data"` // read every copy and verify its checksums
-}
+// CheckRequest selects what a check reads.
+type CheckRequest = check.Request
 
-// A CheckEvent is a line of a check's answer. One of its members is set.
-type CheckEvent struct {
-	Problem  string        `json:"problem,omitempty"`
-	Progress string        `json:"progress,omitempty"`
-	Done     *CheckSummary `json:"done,omitempty"`
-	Error    string        `json:"error,omitempty"`
-}
+// A CheckEvent is one line of a check's response.
+type CheckEvent = check.Event
 
-// A CheckSummary ends a check.
-type CheckSummary struct {
-	Volumes  int    `json:"volumes"`
-	Inodes   uint64 `json:"inodes"`
-	Blobs    uint64 `json:"blobs"`
-	Copies   uint64 `json:"copies"`
-	Problems uint64 `json:"problems"`
-	// Unused counts copies of blobs that no file uses. They are no problem: the
-	// leader of the volume's group deletes them in time.
-	Unused uint64 `json:"unused"`
-	// Misplaced counts copies on stores that the blob has moved away from. They
-	// are no problem either, and go in time.
-	Misplaced uint64 `json:"misplaced,omitempty"`
-	// Skipped are the stores that could not be looked at.
-	Skipped []cluster.StoreID `json:"skipped,omitempty"`
-	// Replicas counts the metadata replicas that were compared, over all groups.
-	Replicas int `json:"replicas,omitempty"`
-	// NotCompared names the replicas that were not compared, each with the reason.
-	NotCompared []string `json:"not_compared,omitempty"`
-}
+// A CheckSummary is the result of a check.
+type CheckSummary = check.Summary
 
 // A Backend is the node that is administered. Errors are sentences for the
 // person who asked.

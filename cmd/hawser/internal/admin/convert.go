@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/hawserfs/hawser/datastore/recode"
+	"github.com/hawserfs/hawser/internal/vfs/jobs"
 )
 
 // A Converting backend gives what is below directories another class.
@@ -51,10 +51,7 @@ type ConversionRequest struct {
 
 // Recoding is what a node has given another form, of a volume, since it was
 // started.
-type Recoding struct {
-	Volume string `json:"volume"`
-	recode.Counters
-}
+type Recoding = jobs.RecodeStatus
 
 func convertRoutes(mux *http.ServeMux, b Converting) {
 	mux.HandleFunc("GET /v1/conversions", func(w http.ResponseWriter, r *http.Request) {

@@ -15,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/datastore/collect"
+	"github.com/hawserfs/hawser/internal/vfs/jobs"
 	"github.com/hawserfs/hawser/nfsd/client"
 )
 
@@ -136,7 +137,7 @@ func TestRepairCoded(t *testing.T) {
 		t.Fatal(err)
 	}
 	// What it has of them goes, once its sets are settled.
-	o := collect.New(collect.Config{Group: 1, Volume: collected{v}, Stores: n.data})
+	o := collect.New(collect.Config{Group: 1, Volume: jobs.CollectVolume(v), Stores: n.data})
 	eventually(t, "its shards go", func() bool {
 		for done := false; !done; {
 			if done, err = o.StepOrphans(t.Context(), last); err != nil {
@@ -206,7 +207,7 @@ func TestScrubCoded(t *testing.T) {
 			i := lost % len(s.Members)
 			for _, m := range x.nodes {
 				if m.storeOf() == s.Members[i] {
-					if err := m.disks.all()[0].Delete(within(t), []cluster.BlobKey{{Group: 1, Blob: b, Shard: uint8(i + 1)}}); err != nil {
+					if err := m.disks.All()[0].Delete(within(t), []cluster.BlobKey{{Group: 1, Blob: b, Shard: uint8(i + 1)}}); err != nil {
 						t.Fatal(err)
 					}
 					lost++
@@ -250,7 +251,7 @@ func TestScrubCoded(t *testing.T) {
 			if m.storeOf() != sets[0].Members[i] {
 				continue
 			}
-			buf, err := m.data.client.Get(within(t), "", sets[0].Members[i], key, 5000, 64)
+			buf, err := m.data.Client.Get(within(t), "", sets[0].Members[i], key, 5000, 64)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/segment"
@@ -18,7 +17,7 @@ import (
 // blobsOf counts what a node's stores have of a group.
 func (n *testNode) blobsOf(g cluster.GroupID) (blobs int) {
 	n.t.Helper()
-	for _, s := range n.disks.all() {
+	for _, s := range n.disks.All() {
 		infos, err := s.List(g, cluster.BlobKey{Group: g}, 100000)
 		if err != nil {
 			n.t.Fatal(err)
@@ -120,10 +119,10 @@ func TestDeleteVolume(t *testing.T) {
 	late := cluster.BlobKey{Group: id, Blob: cluster.MakeBlobID(1, 1<<20)}
 	data := []byte("late")
 	sums := checksum.Sums(nil).Append(data)
-	if _, err := n1.data.client.Put(within(t), "", n1.disks.server.Stores()[0], late, segment.Meta{Set: 1, Epoch: 1}, sums, [][]byte{data}); !errors.Is(err, cluster.ESTALE) {
+	if _, err := n1.data.Client.Put(within(t), "", n1.disks.Server.Stores()[0], late, segment.Meta{Set: 1, Epoch: 1}, sums, [][]byte{data}); !errors.Is(err, cluster.ESTALE) {
 		t.Errorf("a put of a purged volume: %v", err)
 	}
-	if err := n1.disks.all()[0].Put(within(t), late, segment.Meta{Set: 1, Epoch: 1}, sums, data); err != nil {
+	if err := n1.disks.All()[0].Put(within(t), late, segment.Meta{Set: 1, Epoch: 1}, sums, data); err != nil {
 		t.Fatal(err)
 	}
 	x.nodes[2] = start(t, x.confs[2])
@@ -155,36 +154,4 @@ func TestDeleteVolume(t *testing.T) {
 			t.Errorf("server:/ has %v, %v", all, err)
 		}
 	})
-}
-
-// TestPickVolume: a name that several deleted volumes had does not say which.
-func TestPickVolume(t *testing.T) {
-	all := []registry.Volume{
-		{ID: 1, Name: "main", State: registry.VolumeDeleted},
-		{ID: 2, Name: "main"},
-		{ID: 3, Name: "a", State: registry.VolumeDeleted, Since: 1e9},
-		{ID: 4, Name: "a", State: registry.VolumeDeleted, Since: 2e9},
-		{ID: 5, Name: "3"},
-		{ID: 6, Name: "a", State: registry.VolumePurged},
-	}
-	for _, x := range []struct {
-		word  string
-		state registry.VolumeState
-		want  cluster.VolumeID
-		fails string
-	}{
-		{"main", registry.VolumeLive, 2, ""},
-		{"main", registry.VolumeDeleted, 1, ""},
-		{"a", registry.VolumeDeleted, 0, "3 (deleted since 1970-01-01T00:00:01Z), 4 (deleted since"},
-		{"4", registry.VolumeDeleted, 4, ""},
-		{"3", registry.VolumeLive, 5, ""},
-		{"3", registry.VolumeDeleted, 3, ""},
-		{"a", registry.VolumeLive, 0, "no live volume a"},
-		{"6", registry.VolumeDeleted, 0, "no deleted volume 6"},
-	} {
-		v, err := pickVolume(all, x.word, x.state)
-		if v.ID != x.want || (err == nil) != (x.fails == "") || err != nil && !strings.Contains(err.Error(), x.fails) {
-			t.Errorf("%s, %v: %d, %v", x.word, x.state, v.ID, err)
-		}
-	}
 }

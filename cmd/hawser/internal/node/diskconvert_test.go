@@ -21,7 +21,7 @@ import (
 // which classes their members' are: "ssd on ssd".
 func (n *testNode) disksOf(t *testing.T, path string) string {
 	t.Helper()
-	v, a, err := (&backend{n.Node}).find(within(t), path)
+	v, a, err := n.backend.Lookup(within(t), path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -125,7 +125,7 @@ func TestDiskClasses(t *testing.T) {
 		t.Fatal(err)
 	}
 	fit := func(disk cluster.DiskClass) uint64 {
-		total, _, _ := n.data.space.fit(1, cluster.Class{Copies: 2, Disk: disk})
+		total, _, _ := n.data.Space.Fit(1, cluster.Class{Copies: 2, Disk: disk})
 		return total
 	}
 	if ssd, hdd, all := fit(cluster.SSD), fit(cluster.HDD), fit(cluster.AnyDisk); ssd == 0 || hdd == 0 || all < ssd+hdd-ssd/8 {

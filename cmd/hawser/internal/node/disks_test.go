@@ -40,20 +40,20 @@ func TestCopiedDisk(t *testing.T) {
 	if x.storeOf("n3") != id || !refused() {
 		t.Error("the copy has become the store")
 	}
-	if _, there := twin.disks.server.Local(id); there {
+	if _, there := twin.disks.Server.Local(id); there {
 		t.Error("the copy is served")
 	}
 
 	x.nodes[2].stop()
 	x.nodes[2] = nil
-	eventually(t, "the copy takes its place", func() bool { _, there := twin.disks.server.Local(id); return there && !refused() })
+	eventually(t, "the copy takes its place", func() bool { _, there := twin.disks.Server.Local(id); return there && !refused() })
 }
 
 // TestDiskAdded: a disk is used without a restart once it is in the configuration, and
 // only then; one that is emptied can go when nothing is left there.
 func TestDiskAdded(t *testing.T) {
 	x := startCluster(t, 3, nil)
-	n, b := x.nodes[1], &backend{x.nodes[1].Node}
+	n, b := x.nodes[1], x.nodes[1].backend
 	c := x.confs[1]
 	folder := filepath.Join(t.TempDir(), "second")
 	refuses := func(dir, want string) {
@@ -90,7 +90,7 @@ func TestDiskAdded(t *testing.T) {
 		why, err := b.DiskNeeded(within(t), need)
 		return err == nil && len(why.Reasons) == 0
 	})
-	if u := n.disks.all()[1].Usage(); u.Blobs == 0 {
+	if u := n.disks.All()[1].Usage(); u.Blobs == 0 {
 		t.Error("the second has nothing")
 	}
 	if _, err := b.RemoveDisk(within(t), need); err != nil {

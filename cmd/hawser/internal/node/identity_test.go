@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
 	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/nfsd/failover"
 	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/proto"
@@ -215,7 +215,7 @@ func holderOf(t *testing.T, addr netip.Addr, nodes []*testNode, not *testNode) (
 			if front == nil {
 				continue
 			}
-			if x := front.floaterOf(addr); x != nil && x.current() != nil && len(front.holder.Held()) > 0 {
+			if _, ok := servedAt(front, addr); ok && len(front.Held()) > 0 {
 				holder = n
 			}
 		}
@@ -310,48 +310,12 @@ func TestFloatingAddress(t *testing.T) {
 	}
 }
 
-// TestTold: what a front-end does about an identity that goes elsewhere.
-func TestTold(t *testing.T) {
-	addr := netip.MustParsePrefix("10.9.0.50/24")
-	for _, x := range []struct {
-		what                  string
-		id                    registry.Identity
-		released              bool
-		wantCurrent, wantAnew bool
-	}{
-		{"it is told what it knows", registry.Identity{ID: 2, Addr: addr, Node: "n1", Epoch: 5, Serving: true}, false, true, false},
-		{"handed over", registry.Identity{ID: 2, Addr: addr, Node: "n2", Epoch: 6}, true, false, false},
-		{"taken by force", registry.Identity{ID: 2, Addr: addr, Node: "n2", Epoch: 6}, false, false, true},
-		{"taken, and given back", registry.Identity{ID: 2, Addr: addr, Node: "n1", Epoch: 7}, false, false, true},
-		{"its own identity is as it was", registry.Identity{ID: 1, Node: "n1", Epoch: 3, Serving: true}, false, true, false},
-		{"its own identity is late", registry.Identity{ID: 1, Node: "n1", Epoch: 2}, false, true, false},
-		{"its own identity was taken", registry.Identity{ID: 1, Epoch: 4}, false, false, true},
-	} {
-		t.Run(x.what, func(t *testing.T) {
-			own := &served{id: registry.Identity{ID: 1, Node: "n1", Epoch: 3}}
-			now := &served{id: registry.Identity{ID: 2, Addr: addr, Node: "n1", Epoch: 5}}
-			own.current.Store(true)
-			now.current.Store(true)
-			now.released.Store(x.released)
-			f := &frontEnd{over: make(chan struct{}), floaters: map[cluster.IdentityID]*floater{}}
-			f.floaters[2] = &floater{f: f, prefix: addr, wake: make(chan struct{}, 1), now: now}
-			f.own.Store(own)
-			f.told(x.id)
-			if got := own.current.Load() && now.current.Load(); got != x.wantCurrent {
-				t.Errorf("it may answer: %v", got)
-			}
-			anew := false
-			select {
-			case <-f.over:
-				anew = f.why != ""
-			default:
-			}
-			if anew != x.wantAnew {
-				t.Errorf("it starts anew: %v", anew)
-			}
-			if woken := len(f.floaters[2].wake) == 1; woken != (x.id.ID == 2) {
-				t.Errorf("woken: %v", woken)
-			}
-		})
+// servedAt returns the identity that f serves on a floating address.
+func servedAt(f *failover.FrontEnd, addr netip.Addr) (registry.Identity, bool) {
+	for _, s := range f.Served() {
+		if s.Addr.Addr() == addr {
+			return s.Identity, true
+		}
 	}
+	return registry.Identity{}, false
 }

@@ -103,7 +103,7 @@ func TestMetrics(t *testing.T) {
 	if got := value(scrape(), `hawser_cluster_node_sick{node="n1",reason="quota"}`); got != 1 {
 		t.Errorf("hawser_cluster_node_sick is %v, want 1", got)
 	}
-	problems, err := testutil.GatherAndLint(metrics.Registry(n.fillMetrics))
+	problems, err := testutil.GatherAndLint(metrics.Registry(n.exporter().Fill))
 	for _, p := range problems {
 		t.Errorf("%s: %s", p.Metric, p.Text)
 	}
@@ -113,4 +113,4 @@ func TestMetrics(t *testing.T) {
 }
 
 // c0 is the folder of the node's first store.
-func c0(n *testNode) string { return n.disks.all()[0].Dir() }
+func c0(n *testNode) string { return n.disks.All()[0].Dir() }

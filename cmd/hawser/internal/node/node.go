@@ -1,6 +1,5 @@
-// Package node puts a node together from its parts: the peer endpoint, the
-// stores, the node's part in the cluster, the file system and the NFS
-// front-end, and the administration of them all.
+// Package node wires a server together: it creates the components from the configuration,
+// starts them, and stops them in the right order.
 package node
 
 import (
@@ -19,11 +18,18 @@ import (
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/backend"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/disk"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/exporter"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/folder"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/metrics"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/sentinel"
 	"github.com/hawserfs/hawser/conf"
-	"github.com/hawserfs/hawser/datastore/blob"
+	"github.com/hawserfs/hawser/internal/fault"
+	"github.com/hawserfs/hawser/internal/nfsd/failover"
+	"github.com/hawserfs/hawser/internal/vfs/datapath"
+	"github.com/hawserfs/hawser/internal/vfs/jobs"
+	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/nfsd/nfs4"
 )
 
@@ -40,21 +46,19 @@ type Node struct {
 
 	lock    *os.File           // of the data folder
 	beside  *sentinel.Sentinel // nil: none
-	faults  faults
+	faults  fault.Table
 	peer    *peer.Endpoint
-	disks   *disks
+	disks   *disk.Service
 	member  *member.Node
-	data    *dataPath
-	scrubs  *scrubs
-	packers *packers
-	recodes *recoders
-	repairs *repairs
+	data    *datapath.Path
+	jobs    *jobs.Jobs
+	backend *backend.Backend
 	admin   *admin.Server
 	metrics *metrics.Server // nil: none
 	nfs     nfs4.Meter      // of all front-ends that this process had
 
 	mu      sync.Mutex
-	front   *frontEnd // nil while this node does not serve
+	front   *failover.FrontEnd // nil while this node does not serve
 	closing bool
 	load    func() (conf.Config, error) // reads the configuration again; nil: it can't be
 }
@@ -84,21 +88,21 @@ func Start(c conf.Config, version string, beside *sentinel.Sentinel, log *slog.L
 	if err := member.CheckLevel(c.Node.Data); err != nil { // before the stores are touched
 		return nil, err
 	}
-	if n.disks, err = openDisks(c, log); err != nil {
+	if n.disks, err = disk.OpenService(c, log); err != nil {
 		return nil, err
 	}
 	n.peer, err = peer.Listen(peer.Config{Self: cluster.NodeID(c.Node.Name), Listen: c.Listen.Peer, Logger: log})
 	if err != nil {
 		return nil, fmt.Errorf("listen.peer %s: %w: it must be an address of this machine that no other program listens on", c.Listen.Peer, err)
 	}
-	n.peer.Handle(peer.ServiceBlob, n.disks.server.Handle)
+	n.peer.Handle(peer.ServiceBlob, n.disks.Server.Handle)
 	nfsAddr := ""
 	if n.role("nfs") {
 		nfsAddr = strings.Join(c.Listen.NFS, ",")
 	}
 	n.member, err = member.Start(member.Config{
 		Self: cluster.NodeID(c.Node.Name), Dir: c.Node.Data, Peer: n.peer, PeerAddr: c.Listen.Advertise, NFSAddr: nfsAddr,
-		Roles: roles(c.Node.Roles), Rack: c.Node.Rack, Stores: n.disks.reports, Busy: (&activity{files: n.nfs.OnFiles}).busy,
+		Roles: roles(c.Node.Roles), Rack: c.Node.Rack, Stores: n.disks.Reports, Busy: (&jobs.Activity{FileOps: n.nfs.OnFiles}).Busy,
 		LogStore: group.LogStore(c.Raft.Log), HeartbeatTimeout: c.Raft.HeartbeatTimeout,
 		SnapshotThreshold: c.Raft.SnapshotThreshold, TrailingLogs: c.Raft.TrailingLogs, CompareEvery: c.Raft.CompareEvery, Restart: n.restart,
 		CacheBytes: int64(c.Cache.Metadata), TakeoverAfter: c.Health.TakeoverAfter, DownAfter: c.Health.DownAfter,
@@ -107,30 +111,13 @@ func Start(c conf.Config, version string, beside *sentinel.Sentinel, log *slog.L
 	if err != nil {
 		return nil, err
 	}
-	n.repairs = newRepairs(n)
-	n.peer.Handle(peer.ServiceRepair, n.repairs.handle)
-	n.scrubs = newScrubs(n)
-	n.data = newDataPath(n.member, n.disks, n.peer, c.Repair.After, n.scrubs.report, log)
-	n.disks.server.Makes(n.data.makeShard)
-	n.disks.server.Pulls(n.data.client, blob.PullLimits{Concurrent: 8, Rate: int64(c.Repair.Rate), Busy: n.member.Busy})
-	n.peer.Handle(peer.ServiceScrub, n.scrubs.handle)
-	n.wg.Go(func() { n.scrubs.tell(n.ctx) })
-	n.packers = &packers{n: n, of: map[cluster.VolumeID]*packer{}}
-	n.recodes = &recoders{n: n, of: map[cluster.VolumeID]*recoder{}}
-	n.member.OnVolume(func(v *member.Volume) {
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		if !n.closing {
-			n.work(v, func(ctx context.Context) { n.data.collect(ctx, v, c.Store.FreeDelay) })
-			n.work(v, func(ctx context.Context) { n.repairs.run(ctx, v) })
-			n.work(v, func(ctx context.Context) { n.packers.run(ctx, v) })
-			n.work(v, func(ctx context.Context) { n.recodes.run(ctx, v) })
-		}
+	n.startStorage()
+	n.backend = backend.New(backend.Config{
+		Conf: c, Version: version, Member: n.member, Disks: n.disks, Data: n.data, Jobs: n.jobs,
+		Faults: &n.faults, FrontEnd: n.frontEnd, Reload: n.reload, Logger: log,
 	})
-	n.disks.server.Refuses(n.member.Purged)
-	n.wg.Go(func() { newPurger(n.member, n.disks.server, log).run(n.ctx) })
 	n.wg.Go(n.run)
-	if n.admin, err = admin.Listen(c.Listen.Admin, &backend{n}, log); err != nil {
+	if n.admin, err = admin.Listen(c.Listen.Admin, n.backend, log); err != nil {
 		return nil, err
 	}
 	if err := n.listenMetrics(); err != nil {
@@ -140,14 +127,39 @@ func Start(c conf.Config, version string, beside *sentinel.Sentinel, log *slog.L
 	return n, nil
 }
 
-// work does a job for a volume in the background, until the node stops or the volume is
-// purged.
-func (n *Node) work(v *member.Volume, job func(context.Context)) {
-	n.wg.Go(func() {
-		ctx, end := v.While(n.ctx)
-		defer end()
-		job(ctx)
-	})
+// listenMetrics serves the node's metrics, if it is to.
+func (n *Node) listenMetrics() (err error) {
+	addr := n.conf.Listen.Metrics
+	if addr == "" {
+		return nil
+	}
+	if n.metrics, err = metrics.Listen(addr, n.exporter().Fill, n.log); err != nil {
+		return fmt.Errorf("listen.metrics %s: %w: it must be an address of this machine that no other program listens on", addr, err)
+	}
+	n.log.Info("serving metrics", "addr", n.metrics.Addr())
+	return nil
+}
+
+func (n *Node) exporter() *exporter.Exporter {
+	return &exporter.Exporter{
+		Version: n.version, Status: n.backend.Status, Member: n.member, Disks: n.disks, Data: n.data, Jobs: n.jobs,
+		NFS: &n.nfs, FrontEnd: n.frontEnd,
+	}
+}
+
+// reload implements backend.Config.Reload.
+func (n *Node) reload() (conf.Config, error) {
+	n.mu.Lock()
+	load := n.load
+	n.mu.Unlock()
+	if load == nil {
+		return conf.Config{}, errors.New("this node has no configuration file to read again: restart it")
+	}
+	c, err := load()
+	if err != nil {
+		return c, fmt.Errorf("the configuration is refused:\n%w", err)
+	}
+	return c, nil
 }
 
 // Configured says how the configuration is read again, for a disk that was added to it.
@@ -181,7 +193,7 @@ func (n *Node) Close() error {
 	if front != nil {
 		ctx, cancel := context.WithTimeout(n.ctx, handoverTimeout)
 		// Without it the others take them by force, a second later.
-		if err := front.handOver(ctx); err != nil {
+		if err := front.HandOff(ctx); err != nil {
 			n.log.Warn("not all floating addresses were handed over", "err", err)
 		}
 		cancel()
@@ -202,7 +214,7 @@ func (n *Node) Close() error {
 		faults = append(faults, n.peer.Close())
 	}
 	if n.disks != nil {
-		faults = append(faults, n.disks.close())
+		faults = append(faults, n.disks.Close())
 	}
 	if n.lock != nil {
 		faults = append(faults, n.lock.Close())
@@ -237,8 +249,8 @@ func roles(names []string) (r registry.Roles) {
 // ids. A front-end that was fenced is replaced by a new one, which takes over
 // what the old one's clients had.
 func (n *Node) run() {
-	n.wg.Go(func() { n.disks.follow(n.ctx, cluster.NodeID(n.conf.Node.Name), n.member, &n.faults, n.scrubs.begin) })
-	n.wg.Go(n.addConfigured)
+	n.wg.Go(func() { n.disks.Run(n.ctx, cluster.NodeID(n.conf.Node.Name), n.member, &n.faults, n.startScrub) })
+	n.wg.Go(func() { n.backend.AddConfiguredAddresses(n.ctx) })
 	if !n.role("nfs") {
 		return
 	}
@@ -247,40 +259,38 @@ func (n *Node) run() {
 			if !errors.Is(err, member.ErrNotMember) && n.ctx.Err() == nil {
 				n.log.Warn("this node is not ready to serve", "err", err)
 			}
-			pause(n.ctx, 100*time.Millisecond)
+			wait.Sleep(n.ctx, 100*time.Millisecond)
 			continue
 		}
-		if n.placeable(n.ctx) != nil {
+		if n.data.WaitWritable(n.ctx) != nil {
 			continue
 		}
 		f, err := n.startFrontEnd()
 		if err != nil {
-			if n.ctx.Err() == nil && n.faults.set(partNFS, err.Error()) {
+			if n.ctx.Err() == nil && n.faults.Set(partNFS, err.Error()) {
 				n.log.Error("the NFS front-end can't start; it will be tried again", "err", err)
 			}
-			pause(n.ctx, time.Second)
+			wait.Sleep(n.ctx, time.Second)
 			continue
 		}
-		n.faults.set(partNFS, "")
+		n.faults.Set(partNFS, "")
 		n.mu.Lock()
 		n.front = f
 		n.mu.Unlock()
-		select {
-		case <-n.ctx.Done():
-		case <-f.over:
-			n.log.Warn("this front-end starts anew", "why", f.why)
+		if reason, replace := f.Wait(n.ctx); replace {
+			n.log.Warn("this front-end starts anew", "why", reason)
 		}
 		n.mu.Lock()
 		n.front = nil
 		n.mu.Unlock()
-		if err := f.close(); err != nil {
+		if err := f.Close(); err != nil {
 			n.log.Error("the front-end did not stop in order", "err", err)
 		}
 	}
 }
 
 // frontEnd returns the front-end that serves now, nil if none does.
-func (n *Node) frontEnd() *frontEnd {
+func (n *Node) frontEnd() *failover.FrontEnd {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.front
@@ -288,13 +298,3 @@ func (n *Node) frontEnd() *frontEnd {
 
 // partNFS names the front-end among a node's faults.
 const partNFS = "this node does not serve NFS"
-
-// pause waits for d, and reports false if ctx ends before.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
-}

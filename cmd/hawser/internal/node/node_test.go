@@ -522,7 +522,7 @@ func TestThreeNodes(t *testing.T) {
 		ctx, cancel := context.WithCancel(within(t))
 		defer cancel()
 		var f found
-		_, err := (&backend{nodes[0].Node}).Check(ctx, admin.CheckRequest{Data: true}, func(e admin.CheckEvent) {
+		_, err := nodes[0].backend.Check(ctx, admin.CheckRequest{Data: true}, func(e admin.CheckEvent) {
 			cancel()
 			f.report(e)
 		})

@@ -139,24 +139,27 @@ func TestOpensHandedOver(t *testing.T) {
 
 	// A node that is to serve the address, and does not come to that, passes on what it
 	// was told.
-	var others []*frontEnd
+	var others []*testNode
 	for _, n := range nodes {
 		if n != at {
-			others = append(others, n.front)
+			others = append(others, n)
 		}
 	}
-	id := at.front.floaterOf(addr).current().id
-	told := member.Message{Kind: tellOpens, Identity: id.ID, Epoch: id.Epoch + 1, From: id.Node, Of: id.Epoch, Parts: 1, Body: []byte("opens")}
-	if err := at.member.Tell(ctx, others[0].self(), told); err != nil {
+	id, ok := servedAt(at.front, addr)
+	if !ok {
+		t.Fatalf("%v is not served", addr)
+	}
+	told := member.Message{Kind: "open files", Identity: id.ID, Epoch: id.Epoch + 1, From: id.Node, Of: id.Epoch, Parts: 1, Body: []byte("opens")}
+	if err := at.member.Tell(ctx, others[0].member.Self(), told); err != nil {
 		t.Fatal(err)
 	}
 	next := id
 	next.Epoch++
-	if _, err := others[0].release(ctx, next, others[1].self()); err != nil {
+	if _, err := others[0].front.Release(ctx, next, others[1].member.Self()); err != nil {
 		t.Fatal(err)
 	}
-	b := others[1].floaterOf(addr).inherited(id.Epoch + 2)
-	if b == nil || b.from != id.Node || b.of != id.Epoch || string(b.parts[0]) != "opens" {
-		t.Errorf("the next one knows %+v", b)
+	from, epoch, parts := others[1].front.ReceivedOpens(addr, id.Epoch+2)
+	if parts == nil || from != id.Node || epoch != id.Epoch || string(parts[0]) != "opens" {
+		t.Errorf("the next node received %q from node %q, epoch %d", parts, from, epoch)
 	}
 }

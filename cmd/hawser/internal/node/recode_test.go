@@ -17,7 +17,7 @@ import (
 // formOf returns in which forms the blobs of a file are.
 func (n *testNode) formOf(t *testing.T, path string) string {
 	t.Helper()
-	v, a, err := (&backend{n.Node}).find(within(t), path)
+	v, a, err := n.backend.Lookup(within(t), path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -236,7 +236,7 @@ func TestCompactCoded(t *testing.T) {
 		put(t, nc, root, "f", want)
 	})
 	n.becomes(t, "/main/f", "2+1")
-	v, a, err := (&backend{n.Node}).find(within(t), "/main/f")
+	v, a, err := n.backend.Lookup(within(t), "/main/f")
 	if err != nil {
 		t.Fatal(err)
 	}

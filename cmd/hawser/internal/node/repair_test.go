@@ -12,6 +12,8 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/datastore/collect"
+	"github.com/hawserfs/hawser/internal/vfs/adapter"
+	"github.com/hawserfs/hawser/internal/vfs/jobs"
 	"github.com/hawserfs/hawser/nfsd/client"
 )
 
@@ -144,7 +146,7 @@ func (x *testCluster) lacks(n *testNode, not ...cluster.StoreID) string {
 	if err != nil {
 		return err.Error()
 	}
-	for _, s := range (repaired{v}).Sets() {
+	for _, s := range adapter.RepairView(v.View).Sets() {
 		if !s.Used {
 			continue
 		}
@@ -247,7 +249,7 @@ func TestRepairNode(t *testing.T) {
 	}
 	back.serving()
 	// The search for such copies begins after a minute; this one does now.
-	o := collect.New(collect.Config{Group: 1, Volume: collected{v}, Stores: n.data})
+	o := collect.New(collect.Config{Group: 1, Volume: jobs.CollectVolume(v), Stores: n.data})
 	eventually(t, "what it has too much goes", func() bool { // once its sets are settled
 		for done := false; !done; {
 			if done, err = o.StepOrphans(t.Context(), gone[0]); err != nil {
@@ -262,7 +264,7 @@ func TestRepairNode(t *testing.T) {
 			return false
 		}
 		for _, c := range infos {
-			if h, ok := (collected{v}).Home(c.Key.Blob); ok {
+			if h, ok := jobs.CollectVolume(v).Home(c.Key.Blob); ok {
 				member := false
 				for _, id := range h.Members {
 					member = member || id == gone[0]

@@ -72,7 +72,7 @@ func TestSafeToStopFollowsMinCopies(t *testing.T) {
 	n.awaitProblem("data in 1 replica set is under-replicated")
 
 	// The sets of one store are not for other classes.
-	job, err := n.frontEnd().fs.Job(within(t), 1)
+	job, err := n.frontEnd().FS().Job(within(t), 1)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -117,7 +117,7 @@ func TestMinCopiesOfVolume(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := (&packer{n: n.Node, v: v}).Put(within(t), pack.Class{Copies: 3, MinCopies: 3}, []byte{1}); !errors.Is(err, cluster.EAGAIN) {
+	if _, err := n.jobs.Packers.Mover(v).Put(within(t), pack.Class{Copies: 3, MinCopies: 3}, []byte{1}); !errors.Is(err, cluster.EAGAIN) {
 		t.Errorf("packing with min_copies=3 on two stores: got %v, want EAGAIN", err)
 	}
 	set := func(c admin.Class) error {

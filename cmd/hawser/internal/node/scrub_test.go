@@ -12,6 +12,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/datastore/placement"
+	"github.com/hawserfs/hawser/internal/vfs/adapter"
 	"github.com/hawserfs/hawser/nfsd/client"
 )
 
@@ -42,7 +43,7 @@ func three(t *testing.T, change func(*conf.Config)) (nodes []*testNode) {
 // storeOf returns the number of a node's store.
 func (n *testNode) storeOf() cluster.StoreID {
 	n.t.Helper()
-	ids := n.disks.server.Stores()
+	ids := n.disks.Server.Stores()
 	if len(ids) != 1 {
 		n.t.Fatalf("the node has the stores %v", ids)
 	}
@@ -72,7 +73,7 @@ func (n *testNode) lose(path string) (lost int) {
 	}
 	v := n.member.Volumes()[0]
 	for _, id := range blobIDs(n, path) {
-		if err := n.disks.all()[0].Delete(within(n.t), []cluster.BlobKey{{Group: v.Info.ID, Blob: id}}); err != nil {
+		if err := n.disks.All()[0].Delete(within(n.t), []cluster.BlobKey{{Group: v.Info.ID, Blob: id}}); err != nil {
 			n.t.Fatal(err)
 		}
 		lost++
@@ -85,11 +86,11 @@ func (n *testNode) lose(path string) (lost int) {
 
 func blobIDs(n *testNode, path string) []cluster.BlobID {
 	n.t.Helper()
-	v, a, err := (&backend{n.Node}).find(within(n.t), path)
+	v, a, err := n.backend.Lookup(within(n.t), path)
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	return blobsOf(v.View(), a.Ino)
+	return adapter.FileBlobs(v.View(), a.Ino)
 }
 
 // TestScrub damages and loses copies of a cluster of three, and has them made
@@ -147,7 +148,7 @@ func TestScrub(t *testing.T) {
 	t.Run("another node's missing copy, met by a read", func(t *testing.T) {
 		lost := nodes[1].lose("/main/large")
 		for _, b := range blobIDs(nodes[0], "/main/large") {
-			nodes[0].scrubs.report(problem(b, nodes[1].storeOf()))
+			nodes[0].jobs.Scrubs.Report(problem(b, nodes[1].storeOf()))
 		}
 		eventually(t, "the copies are there", func() bool {
 			f, err := nodes[0].File(within(t), "/main/large", true)
@@ -179,7 +180,7 @@ func TestScrub(t *testing.T) {
 		}
 		// Where nobody reads: on the store that has not lost anything yet. A put that
 		// was slow may have gone to the two others.
-		if _, err := nodes[2].disks.all()[0].Stat(cluster.BlobKey{Group: 1, Blob: blobIDs(nodes[2], "/main/large")[1]}); err == nil {
+		if _, err := nodes[2].disks.All()[0].Stat(cluster.BlobKey{Group: 1, Blob: blobIDs(nodes[2], "/main/large")[1]}); err == nil {
 			flip(t, nodes[2].conf)
 			if sum, problems := nodes[1].scrubNow(admin.ScrubRequest{}); sum.Bad != 1 || sum.Repaired != 1 || len(problems) > 0 {
 				t.Errorf("%+v, %q", sum, problems)
@@ -196,7 +197,7 @@ func TestScrub(t *testing.T) {
 	t.Run("stopped", func(t *testing.T) {
 		ctx, cancel := context.WithCancel(within(t))
 		cancel()
-		if _, err := (&backend{nodes[0].Node}).Scrub(ctx, admin.ScrubRequest{}, func(admin.ScrubEvent) {}); !errors.Is(err, context.Canceled) {
+		if _, err := nodes[0].backend.Scrub(ctx, admin.ScrubRequest{}, func(admin.ScrubEvent) {}); !errors.Is(err, context.Canceled) {
 			t.Errorf("%v", err)
 		}
 	})
@@ -243,7 +244,7 @@ func TestScrub(t *testing.T) {
 	})
 
 	t.Run("a disk with too many damaged copies is retired", func(t *testing.T) {
-		d := nodes[2].disks.all()[0]
+		d := nodes[2].disks.All()[0]
 		if d.Failed() != nil {
 			t.Fatal("it is retired already")
 		}
@@ -265,10 +266,10 @@ func TestScrub(t *testing.T) {
 func TestScrubOfStoppedNodes(t *testing.T) {
 	nodes := three(t, func(c *conf.Config) {})
 	eventually(t, "the first pass is over", func() bool {
-		st := nodes[2].scrubs.status()
+		st := nodes[2].jobs.Scrubs.Status()
 		return len(st) == 1 && !st[0].State.Ended.IsZero()
 	})
-	began := nodes[2].scrubs.status()[0].State.Began
+	began := nodes[2].jobs.Scrubs.Status()[0].State.Began
 	c := nodes[2].conf
 	nodes[2].stop()
 	eventually(t, "the node is down", func() bool {
@@ -284,8 +285,8 @@ func TestScrubOfStoppedNodes(t *testing.T) {
 		t.Errorf("%+v, %v", list, err)
 	}
 	n := start(t, c)
-	eventually(t, "its scrub is known again", func() bool { return len(n.scrubs.status()) == 1 })
-	if st := n.scrubs.status()[0]; !st.State.Began.Equal(began) || st.Running {
+	eventually(t, "its scrub is known again", func() bool { return len(n.jobs.Scrubs.Status()) == 1 })
+	if st := n.jobs.Scrubs.Status()[0]; !st.State.Began.Equal(began) || st.Running {
 		t.Errorf("after a restart the pass begins anew: %+v, it began at %v", st, began.Format(time.RFC3339Nano))
 	}
 }

@@ -32,12 +32,12 @@ func TestStopWithoutMajority(t *testing.T) {
 
 	ctx, cancel := context.WithCancel(t.Context())
 	answer := make(chan error, 1)
-	calls := last.front.server.Stats().Calls
+	calls := last.front.Stats().Calls
 	go func() {
 		_, err := c.Mkdir(ctx, dir, "after", 0o755)
 		answer <- err
 	}()
-	eventually(t, "the call is there", func() bool { return last.front.server.Stats().Calls > calls })
+	eventually(t, "the call is there", func() bool { return last.front.Stats().Calls > calls })
 	time.Sleep(time.Second)
 
 	last.stop() // or the test times out, and shows what it waits for

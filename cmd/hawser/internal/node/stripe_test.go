@@ -18,7 +18,7 @@ import (
 // on one set alone and the next one on another.
 func (n *testNode) setsOf(t *testing.T, path string, unit cluster.StripeUnit) (sets []cluster.ReplicaSetID, striped bool) {
 	t.Helper()
-	v, a, err := (&backend{n.Node}).find(within(t), path)
+	v, a, err := n.backend.Lookup(within(t), path)
 	if err != nil {
 		t.Fatal(err)
 	}

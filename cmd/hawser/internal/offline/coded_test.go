@@ -8,8 +8,8 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/check/checktest"
 	"github.com/hawserfs/hawser/datastore/segment"
+	"github.com/hawserfs/hawser/internal/vfs/check/checktest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

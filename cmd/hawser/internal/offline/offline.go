@@ -19,11 +19,11 @@ import (
 	"github.com/hawserfs/hawser/cluster/group"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/check"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/disk"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/folder"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/datastore/segment"
+	"github.com/hawserfs/hawser/internal/vfs/check"
 )
 
 // Check verifies the data folders of stopped nodes. Each volume is taken

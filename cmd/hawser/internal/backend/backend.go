@@ -1,0 +1,214 @@
+// Package backend executes the requests of the admin API on a running node.
+package backend
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"path"
+	"strings"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/disk"
+	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/fault"
+	"github.com/hawserfs/hawser/internal/nfsd/failover"
+	"github.com/hawserfs/hawser/internal/vfs/check"
+	"github.com/hawserfs/hawser/internal/vfs/datapath"
+	"github.com/hawserfs/hawser/internal/vfs/jobs"
+)
+
+// Config holds the components of the node that a Backend administers.
+type Config struct {
+	Conf    conf.Config // the configuration at startup
+	Version string
+	Member  *member.Node
+	Disks   *disk.Service
+	Data    *datapath.Path
+	Jobs    *jobs.Jobs
+	Faults  *fault.Table
+	// FrontEnd returns the running front-end, or nil if there is none.
+	FrontEnd func() *failover.FrontEnd
+	// Reload reads the configuration file again.
+	Reload func() (conf.Config, error)
+	Logger *slog.Logger
+}
+
+// Backend implements admin.Backend.
+type Backend struct{ cfg Config }
+
+// New returns the backend of a node.
+func New(c Config) *Backend { return &Backend{c} }
+
+// Check implements admin.Backend.
+func (b *Backend) Check(ctx context.Context, req admin.CheckRequest, report func(admin.CheckEvent)) (admin.CheckSummary, error) {
+	return check.Live(ctx, b.cfg.Member, b.cfg.Data, req, report)
+}
+
+// Status implements admin.Backend.
+func (b *Backend) Status() admin.Status {
+	s := admin.Status{Version: b.cfg.Version, Serving: []string{}, Cluster: b.cfg.Member.Status()}
+	s.Cluster.Problems = append(s.Cluster.Problems, b.cfg.Faults.List()...)
+	s.Cluster.Problems = append(s.Cluster.Problems, b.cfg.Jobs.Scrubs.Problems()...)
+	s.Cluster.Problems = append(s.Cluster.Problems, b.cfg.Jobs.Repairs.Problems()...)
+	b.cfg.Disks.Annotate(&s.Cluster)
+	s.Packing = b.cfg.Jobs.Packers.Status()
+	s.Recoding = b.cfg.Jobs.Recoders.Status()
+	if f := b.cfg.FrontEnd(); f != nil {
+		s.Serving = f.Addrs()
+	}
+	return s
+}
+
+// Init implements admin.Backend.
+func (b *Backend) Init(ctx context.Context, req admin.InitRequest) error {
+	class, err := parseClass(req.Class, cluster.Class{Copies: 3})
+	if err != nil {
+		return err
+	}
+	if class.Disk != cluster.AnyDisk {
+		return fmt.Errorf("there is no store yet: make the cluster, and set disk=%v then: %w", class.Disk, cluster.EINVAL)
+	}
+	if err := b.cfg.Member.Init(ctx, req.Name, class); err != nil {
+		return err
+	}
+	return b.cfg.Data.WaitWritable(ctx)
+}
+
+// Join implements admin.Backend.
+func (b *Backend) Join(ctx context.Context, req admin.JoinRequest) error {
+	return b.cfg.Member.Join(ctx, req.Address)
+}
+
+// Volumes implements admin.Backend.
+func (b *Backend) Volumes(context.Context) ([]admin.Volume, error) {
+	if !b.cfg.Member.Member() {
+		return nil, member.ErrNotMember
+	}
+	list := []admin.Volume{}
+	for _, v := range b.cfg.Member.Volumes() {
+		list = append(list, describe(v))
+	}
+	return list, nil
+}
+
+// CreateVolume implements admin.Backend.
+func (b *Backend) CreateVolume(ctx context.Context, name string, class admin.Class) (admin.Volume, error) {
+	c, err := parseClass(class, cluster.Class{Copies: 3})
+	if err != nil {
+		return admin.Volume{}, err
+	}
+	if err := b.checkPlacement(c); err != nil {
+		return admin.Volume{}, err
+	}
+	if err := b.waitForStripeSupport(ctx, c); err != nil {
+		return admin.Volume{}, err
+	}
+	info, err := b.cfg.Member.CreateVolume(ctx, name, c)
+	if err != nil {
+		return admin.Volume{}, err
+	}
+	v, err := b.cfg.Member.Volume(info.ID)
+	if err == nil {
+		err = b.cfg.Data.WaitWritable(ctx)
+	}
+	if err == nil {
+		err = waitForSets(ctx, v, c)
+	}
+	if err != nil {
+		return admin.Volume{}, err
+	}
+	return describe(v), nil
+}
+
+func describe(v *member.Volume) admin.Volume {
+	record, u, class := v.Record(), v.View().Usage(), v.Class()
+	out := describeRecord(&record)
+	out.Consistency, out.Copies, out.MinCopies = class.Consistency.String(), class.Copies, class.MinCopies // as they are now
+	out.Files, out.Bytes = u.Inodes, u.Bytes
+	return out
+}
+
+// Lookup resolves a path as clients see it, starting with the volume's name.
+// Lookup resolves a path as clients see it, starting with the volume's name.
+func (b *Backend) Lookup(ctx context.Context, name string) (*member.Volume, cluster.Attr, error) {
+	parts := strings.Split(strings.Trim(path.Clean("/"+name), "/"), "/")
+	r, err := b.cfg.Member.RegistryAt(ctx)
+	if err != nil {
+		return nil, cluster.Attr{}, err
+	}
+	info, ok := r.VolumeByName(parts[0])
+	if !ok {
+		return nil, cluster.Attr{}, fmt.Errorf("%s: there is no volume %q: a path begins with a volume's name, like /main/data: %w", name, parts[0], cluster.ENOENT)
+	}
+	v, err := b.cfg.Member.Volume(info.ID)
+	if err != nil {
+		return nil, cluster.Attr{}, err
+	}
+	if err := v.Sync(ctx); err != nil {
+		return nil, cluster.Attr{}, err
+	}
+	ino := cluster.RootIno
+	for i, part := range parts[1:] {
+		e, ok := v.View().Lookup(ino, part)
+		if !ok {
+			return nil, cluster.Attr{}, fmt.Errorf("%s: there is no /%s: %w", name, strings.Join(parts[:i+2], "/"), cluster.ENOENT)
+		}
+		ino = e.Ino
+	}
+	a, ok := v.View().Inode(ino)
+	if !ok {
+		return nil, a, fmt.Errorf("%s was removed meanwhile: %w", name, cluster.ENOENT)
+	}
+	return v, a, nil
+}
+
+// parseClass reads a class; what it leaves out is as in def.
+func parseClass(c admin.Class, def cluster.Class) (cluster.Class, error) {
+	out := def
+	switch c.Consistency {
+	case "":
+	case "strict":
+		out.Consistency = cluster.Strict
+	case "relaxed":
+		out.Consistency = cluster.Relaxed
+	default:
+		return out, fmt.Errorf("consistency %q is not known: use strict or relaxed: %w", c.Consistency, cluster.EINVAL)
+	}
+	if c.Copies > 3 {
+		return out, fmt.Errorf("copies is %d: it must be 1, 2 or 3: %w", c.Copies, cluster.EINVAL)
+	}
+	if c.Copies > 0 {
+		out.Copies = c.Copies
+	}
+	if c.MinCopies != nil {
+		out.MinCopies = *c.MinCopies
+	}
+	if out.MinCopies > out.Copies {
+		return out, fmt.Errorf("min_copies=%d is more than copies=%d: lower min_copies or raise copies: %w", out.MinCopies, out.Copies, cluster.EINVAL)
+	}
+	if c.Code != "" {
+		code, err := cluster.ParseCode(c.Code)
+		if err != nil {
+			return out, err
+		}
+		out.Code = code
+	}
+	if c.Disk != "" {
+		class, err := cluster.ParseDiskClass(c.Disk)
+		if err != nil {
+			return out, err
+		}
+		out.Disk = class
+	}
+	if c.Unit != "" {
+		unit, err := cluster.ParseStripeUnit(c.Unit)
+		if err != nil {
+			return out, err
+		}
+		out.Unit = unit
+	}
+	return out, nil
+}

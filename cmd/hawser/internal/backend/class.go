@@ -1,0 +1,198 @@
+package backend
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/datastore/repair"
+	"github.com/hawserfs/hawser/internal/wait"
+)
+
+// Class implements admin.Backend.
+func (b *Backend) Class(ctx context.Context, name string) (admin.Class, error) {
+	_, a, err := b.Lookup(ctx, name)
+	if err != nil {
+		return admin.Class{Path: name}, err
+	}
+	return describeClass(name, a.Class), nil
+}
+
+func describeClass(name string, c cluster.Class) admin.Class {
+	return admin.Class{
+		Path: name, Consistency: c.Consistency.String(), Copies: c.Copies, MinCopies: admin.ExplicitMinCopies(c.MinCopies),
+		Code: c.Code.String(), Disk: c.Disk.String(), Unit: c.Unit.String(),
+	}
+}
+
+// SetClass implements admin.Backend.
+func (b *Backend) SetClass(ctx context.Context, class admin.Class) (admin.Class, error) {
+	v, a, err := b.Lookup(ctx, class.Path)
+	if err != nil {
+		return class, err
+	}
+	if a.Type != cluster.TypeDirectory {
+		return class, fmt.Errorf("%s is not a directory; a file keeps the class that it was made with, until its directory is converted: %w", class.Path, cluster.ENOTDIR)
+	}
+	c, err := parseClass(class, a.Class)
+	if err != nil {
+		return class, err
+	}
+	if err := b.checkPlacement(c); err != nil {
+		return class, err
+	}
+	if c.Unit != a.Class.Unit {
+		if err := b.waitForStripeSupport(ctx, c); err != nil {
+			return class, err
+		}
+	}
+	if err := v.SetClass(ctx, a.Ino, c); err != nil {
+		return class, err
+	}
+	if err := waitForSets(ctx, v, c); err != nil {
+		return class, fmt.Errorf("the class is set, but: %w", err)
+	}
+	if class.Convert {
+		x, err := v.PutConversion(ctx, volume.Conversion{Dir: a.Ino, Path: class.Path, Copies: c.Copies, MinCopies: c.MinCopies, Code: c.Code, Disk: c.Disk, Unit: c.Unit})
+		if err != nil {
+			return class, fmt.Errorf("the class is set, but the conversion was not begun: %w", err)
+		}
+		set := describeClass(class.Path, c)
+		set.Conversion = x.ID
+		return set, nil
+	}
+	return b.Class(ctx, class.Path)
+}
+
+// checkPlacement returns an error if blobs of a class cannot be placed, or if its disk
+// class would reduce their redundancy.
+// checkPlacement returns an error if blobs of a class cannot be placed, or if its disk
+// class would reduce their redundancy.
+func (b *Backend) checkPlacement(c cluster.Class) error {
+	if c.Code.IsZero() && c.Disk == cluster.AnyDisk && c.MinCopies == 0 {
+		return nil
+	}
+	if c.MinCopies != 0 && b.cfg.Member.Level() < cluster.Level2 {
+		return fmt.Errorf("min_copies needs feature level %d: upgrade every node, then run `hawser upgrade finish`: %w", cluster.Level2, cluster.EINVAL)
+	}
+	stores, ok := b.cfg.Jobs.Repairs.Stores()
+	if !ok {
+		return fmt.Errorf("it is not known yet which stores there are: %w", cluster.EAGAIN)
+	}
+	if err := repair.MinCopiesFit(stores, c.Replication()); err != nil {
+		return err
+	}
+	if err := repair.DisksFit(stores, c.Disk, c.Copies); err != nil || c.Code.IsZero() {
+		return err
+	}
+	err := repair.CodeFits(repair.OfClass(stores, c.Disk), c.Code)
+	if err != nil && c.Disk != cluster.AnyDisk {
+		err = fmt.Errorf("on disks of class %v: %w", c.Disk, err)
+	}
+	return err
+}
+
+// waitForStripeSupport waits a moment until all nodes are known to understand a class with a
+// stripe unit.
+func (b *Backend) waitForStripeSupport(ctx context.Context, c cluster.Class) error {
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+	defer cancel()
+	for c.Unit != cluster.NoUnit && !b.cfg.Member.Know(member.StripeUnits) {
+		if !wait.Sleep(ctx, 20*time.Millisecond) {
+			return fmt.Errorf("unit=%v needs a version that knows stripe units on every node, and not every one has said that it runs such: "+
+				"start or upgrade the others, or remove them (`hawser status` shows them): %w", c.Unit, cluster.EAGAIN)
+		}
+	}
+	return nil
+}
+
+// waitForSets waits until there are replica sets for a class of disks: they are made
+// when it is first asked for.
+func waitForSets(ctx context.Context, v *member.Volume, c cluster.Class) error {
+	for c.Disk != cluster.AnyDisk {
+		for _, s := range v.View().ReplicaSets() {
+			if s.Disk == c.Disk && s.Copies == max(1, c.Copies) && s.Code.IsZero() && s.State == volume.Writable {
+				return nil
+			}
+		}
+		if !wait.Sleep(ctx, 10*time.Millisecond) {
+			return fmt.Errorf("waiting for replica sets on disks of class %v: the leader of volume %s must be up, and stores of that class: %w", c.Disk, v.Name(), ctx.Err())
+		}
+	}
+	return nil
+}
+
+// Conversions implements admin.Converting.
+func (b *Backend) Conversions(ctx context.Context) ([]admin.Conversion, error) {
+	if !b.cfg.Member.Member() {
+		return nil, member.ErrNotMember
+	}
+	list := []admin.Conversion{}
+	for _, v := range b.cfg.Member.Volumes() {
+		if err := v.Sync(ctx); err != nil {
+			return nil, fmt.Errorf("volume %s: %w", v.Name(), err)
+		}
+		for _, c := range v.View().Conversions() {
+			list = append(list, describeConversion(v.Name(), &c))
+		}
+	}
+	slices.SortFunc(list, func(a, b admin.Conversion) int {
+		return cmp.Or(cmp.Compare(a.Volume, b.Volume), cmp.Compare(a.ID, b.ID))
+	})
+	return list, nil
+}
+
+func describeConversion(name string, c *volume.Conversion) admin.Conversion {
+	x := admin.Conversion{
+		ID: c.ID, Volume: name, Path: c.Path, Copies: c.Copies, MinCopies: c.MinCopies, Code: c.Code.String(), Disk: c.Disk.String(), Unit: c.Unit.String(), State: conversionState(c.State),
+		Begun: time.Unix(0, int64(c.Begun)), Pass: c.Pass, Walked: c.Walked, Files: c.Files, Blobs: c.Blobs, Bytes: c.Bytes,
+		Kept: c.Kept, Errors: c.Errors,
+	}
+	if c.Ended != 0 {
+		at := time.Unix(0, int64(c.Ended))
+		x.Ended = &at
+	}
+	return x
+}
+
+func conversionState(s volume.ConversionState) string {
+	switch s {
+	case volume.Converting:
+		return "running"
+	case volume.Converted:
+		return "done"
+	}
+	return "cancelled"
+}
+
+// CancelConversion implements admin.Converting. The directory is looked up as it
+// is called now; one that was renamed, or is gone, is found by the path that the
+// conversion was begun with.
+func (b *Backend) CancelConversion(ctx context.Context, req admin.ConversionRequest) error {
+	var v *member.Volume
+	var c volume.Conversion
+	found := false
+	if at, a, err := b.Lookup(ctx, req.Path); err == nil {
+		v = at
+		c, found = v.View().Conversion(a.Ino)
+	}
+	for _, at := range b.cfg.Member.Volumes() {
+		for _, x := range at.View().Conversions() {
+			if !found && x.Path == req.Path {
+				v, c, found = at, x, true
+			}
+		}
+	}
+	if !found || c.State != volume.Converting {
+		return fmt.Errorf("%s is not being converted: `hawser class conversions` shows what is: %w", req.Path, cluster.ENOENT)
+	}
+	c.State = volume.ConversionCancelled
+	_, err := v.PutConversion(ctx, c)
+	return err
+}

@@ -1,0 +1,63 @@
+package backend
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/disk"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/folder"
+	"github.com/hawserfs/hawser/internal/wait"
+)
+
+// AddDisk implements admin.Backend.
+func (b *Backend) AddDisk(ctx context.Context, req admin.FolderRequest) (admin.Disk, error) {
+	if !b.cfg.Member.Member() {
+		return admin.Disk{}, member.ErrNotMember
+	}
+	c, err := b.cfg.Reload()
+	if err != nil {
+		return admin.Disk{}, err
+	}
+	at := slices.IndexFunc(c.Node.Disks, func(dir string) bool { return folder.Same(dir, req.Folder) })
+	switch {
+	case !slices.Contains(c.Node.Roles, "data"):
+		return admin.Disk{}, fmt.Errorf("node.roles of node %s is without data, so it has no disks: %w", c.Node.Name, cluster.EINVAL)
+	case at < 0:
+		return admin.Disk{}, fmt.Errorf("node.disks in the configuration of node %s is %s: add %s to it, so that it is there after a restart, and try again: %w",
+			c.Node.Name, strings.Join(c.Node.Disks, ", "), req.Folder, cluster.EINVAL)
+	}
+	dir := c.Node.Disks[at]
+	b.cfg.Disks.Retain(c.Node.Disks)
+	current, err := b.cfg.Member.RegistryAt(ctx)
+	if err != nil {
+		return admin.Disk{}, err
+	}
+	own := disk.RegisteredOn(current, cluster.NodeID(b.cfg.Conf.Node.Name))
+	as := b.cfg.Conf
+	as.Node.Classes = c.Node.Classes
+	d, err := b.cfg.Disks.Add(as, dir, req.Replaces, own)
+	if err != nil {
+		return admin.Disk{}, err
+	}
+	_, before := own[d.HexUUID()]
+	if err := d.Failed(); err != nil {
+		return admin.Disk{}, fmt.Errorf("the disk in %s has failed (%w): name another folder, or restart the node with an empty disk there and run `hawser disk replace`", dir, err)
+	}
+	for ctx.Err() == nil { // the cluster numbers it within a heartbeat or two
+		if r, err := b.cfg.Member.Registry(); err == nil {
+			if record, ok := r.StoreByUUID(d.UUID()); ok {
+				if _, served := b.cfg.Disks.Server.Local(record.ID); served {
+					return admin.Disk{Folder: dir, Store: record.ID, Before: before}, nil
+				}
+			}
+		}
+		wait.Sleep(ctx, 50*time.Millisecond)
+	}
+	return admin.Disk{}, fmt.Errorf("the disk is open, and the cluster has not given it a number yet: look at `hawser status`: %w", cluster.EAGAIN)
+}

@@ -1,0 +1,63 @@
+package backend
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/member"
+)
+
+// TestSafeCoded: a node may stop as long as every set of a code keeps as many
+// shards as it takes, and every other set a copy.
+func TestSafeCoded(t *testing.T) {
+	for _, c := range []struct {
+		name  string
+		nodes string // of stores 1, 2, …; in capitals: it is down
+		sets  []usedSet
+		stop  string
+		want  string // empty: it may
+	}{
+		{"all are up", "abcdef", []usedSet{{"v", 1, []cluster.StoreID{1, 2, 3, 4, 5, 6}, 4}}, "a", ""},
+		{"one is down", "aBcdef", []usedSet{{"v", 1, []cluster.StoreID{1, 2, 3, 4, 5, 6}, 4}}, "a", ""},
+		{"two are down", "aBCdef", []usedSet{{"v", 1, []cluster.StoreID{1, 2, 3, 4, 5, 6}, 4}}, "a", "1 replica sets, such as 1, would have no copy, or too few shards"},
+		{"two are down, and it has none", "aBCdefg", []usedSet{{"v", 1, []cluster.StoreID{1, 2, 3, 4, 5, 6}, 4}}, "g", ""},
+		{"three are down: it can't be read as it is", "aBCDefg", []usedSet{{"v", 1, []cluster.StoreID{1, 2, 3, 4, 5, 6}, 4}}, "g", ""},
+		{"two of its stores", "aabbcc", []usedSet{{"v", 1, []cluster.StoreID{1, 2, 3, 4, 5, 6}, 4}}, "a", ""},
+		{"two of its stores, and one is down", "aabbcC", []usedSet{{"v", 1, []cluster.StoreID{1, 2, 3, 4, 5, 6}, 4}}, "a", "too few shards"},
+		{"copies", "aBC", []usedSet{{"v", 1, []cluster.StoreID{1, 2, 3}, 1}}, "a", "would have no copy"},
+	} {
+		p := &clusterState{stores: map[cluster.StoreID]member.StoreView{}, sets: c.sets}
+		for i, r := range c.nodes {
+			name := strings.ToLower(string(r))
+			v := member.StoreView{Node: cluster.NodeID(name), Up: name == string(r)}
+			v.ID = cluster.StoreID(i + 1)
+			p.stores[v.ID] = v
+		}
+		got := strings.Join(p.unreadable(func(id cluster.StoreID) bool { return p.stores[id].Node == cluster.NodeID(c.stop) }), "; ")
+		if c.want == "" && got != "" || !strings.Contains(got, c.want) {
+			t.Errorf("%s: %q, want %q", c.name, got, c.want)
+		}
+	}
+}
+
+func TestSafeCountsOnlyWorkingNodes(t *testing.T) {
+	for _, c := range []struct {
+		sick, catchingUp string // of node b
+		reasons          int    // against stopping a: the quorum, and the address
+	}{{"", "", 0}, {"disk full", "", 2}, {"", "lost log entries", 1}} {
+		p := &clusterState{status: member.Status{
+			Nodes: []member.NodeStatus{{ID: "a", State: "up"}, {ID: "b", State: "up", FrontEnd: true, Sick: c.sick}, {ID: "c", State: "up"}},
+			Groups: []member.GroupStatus{{Members: []member.MemberStatus{
+				{Node: "a", Voter: true}, {Node: "b", Voter: true, CatchingUp: c.catchingUp}, {Node: "c", Voter: true},
+			}}},
+			Identities: []member.IdentityStatus{{Address: "192.0.2.1/24", Node: "a"}},
+		}}
+		if got := p.without("a"); len(got) != c.reasons {
+			t.Errorf("%+v: got %q", c, got)
+		}
+		if got := p.without("b"); len(got) != 0 {
+			t.Errorf("%+v: stopping b: got %q, want no reason", c, got)
+		}
+	}
+}

@@ -1,0 +1,156 @@
+package disk
+
+import (
+	"cmp"
+	"context"
+	"encoding/hex"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/datastore/blob"
+	"github.com/hawserfs/hawser/internal/fault"
+	"github.com/hawserfs/hawser/internal/wait"
+)
+
+// Service serves the stores of a Set to the cluster.
+// Service serves the stores of a Set to the cluster.
+type Service struct {
+	*Set
+	log    *slog.Logger
+	Server *blob.Server
+	Marks  blob.Marks
+}
+
+// OpenService opens the configured disks. Run starts serving them.
+func OpenService(c conf.Config, log *slog.Logger) (*Service, error) {
+	set, err := OpenSet(c, log)
+	if err != nil {
+		return nil, err
+	}
+	marks := blob.Marks{Data: uint8(c.Store.HighWater), Upkeep: uint8(c.Repair.HighWater)}
+	d := &Service{log: log, Server: blob.NewServer(log), Marks: marks, Set: set}
+	d.Server.Marks(d.Marks)
+	return d, nil
+}
+
+// RegisteredOn returns the stores that the cluster expects on a node.
+func RegisteredOn(r registry.View, node cluster.NodeID) Registered {
+	stores := Registered{}
+	for _, s := range r.Stores() {
+		if s.Node == node && s.State != registry.StoreRemoved {
+			stores[hex.EncodeToString(s.UUID[:])] = s.ID
+		}
+	}
+	return stores
+}
+
+// Annotate adds what only this node knows to a status: the paths of its
+// unavailable disks, and why they are unavailable.
+func (d *Service) Annotate(st *member.Status) {
+	own := Registered{}
+	for i, s := range st.Stores {
+		if s.Node == st.Self {
+			own[s.UUID] = s.ID
+			st.Stores[i].Path = cmp.Or(s.Path, d.Path(s.UUID))
+		}
+	}
+	st.Problems = append(st.Problems, d.Problems(own)...)
+}
+
+// Reports returns the state of the stores for heartbeats.
+// Reports returns the state of the stores for heartbeats.
+func (d *Service) Reports() []member.StoreReport {
+	// An unreported store counts as down, which ends; a failed one never returns.
+	stores := slices.DeleteFunc(d.All(), Disk.Rebuilding)
+	out := make([]member.StoreReport, len(stores))
+	for i, s := range stores {
+		u := s.Usage()
+		out[i] = member.StoreReport{
+			UUID: s.HexUUID(), Capacity: u.Capacity, Used: u.Used, Failed: s.Failed() != nil,
+			Free: u.Free, Full: d.Marks.Full(u, false), Disk: s.Class, Path: d.Path(s.HexUUID()),
+		}
+	}
+	return out
+}
+
+// Run serves each store once the cluster has assigned its id, marks it with the cluster's
+// id, and calls onServe. A store that another node also has is a copied directory and is
+// not served.
+// Run serves each store once the cluster has assigned its id, marks it with the cluster's
+// id, and calls onServe. A store that another node also has is a copied directory and is
+// not served.
+func (d *Service) Run(ctx context.Context, self cluster.NodeID, m *member.Node, f *fault.Table, onServe func(cluster.StoreID, Disk)) {
+	for ctx.Err() == nil {
+		all := true
+		for _, s := range d.All() {
+			all = d.serve(s, self, m, f, onServe) && all
+		}
+		if !d.decide(ctx, self, m) || !all {
+			wait.Sleep(ctx, 50*time.Millisecond)
+			continue
+		}
+		select {
+		case <-d.Changed():
+		case <-ctx.Done():
+		}
+	}
+}
+
+// decide settles whether the empty directories are new disks, and reports whether
+// that is done. It needs a quorum: the local registry may lack a recent store.
+func (d *Service) decide(ctx context.Context, self cluster.NodeID, m *member.Node) bool {
+	if len(d.Undecided()) == 0 {
+		return true
+	}
+	if !m.Member() {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	r, err := m.RegistryAt(ctx)
+	if err == nil {
+		d.Decide(RegisteredOn(r, self))
+	}
+	return err == nil
+}
+
+// serve serves a store, and reports whether it is served.
+func (d *Service) serve(s Disk, self cluster.NodeID, m *member.Node, f *fault.Table, onServe func(cluster.StoreID, Disk)) bool {
+	r, err := m.Registry()
+	if err != nil {
+		return false
+	}
+	c, ok := r.Cluster()
+	if !ok {
+		return false
+	}
+	record, ok := r.StoreByUUID(s.UUID())
+	if !ok {
+		return false
+	}
+	if _, there := d.Server.Local(record.ID); there {
+		return true
+	}
+	part := fmt.Sprintf("store %d of this node is not served", record.ID)
+	if record.Node != self {
+		// It becomes this node's in a moment, if it was moved here.
+		f.Set(part, fmt.Sprintf("node %s has it: if the disk's folder was copied from there, give this node an empty one", record.Node))
+		return false
+	}
+	if err := s.SetClusterID(c.ID()); err != nil {
+		if f.Set(part, err.Error()+": give this node an empty folder") {
+			d.log.Error("a disk is not served: give this node an empty folder", "store", uint32(record.ID), "err", err)
+		}
+		return false
+	}
+	f.Set(part, "")
+	d.Server.Add(record.ID, s.Store)
+	onServe(record.ID, s)
+	return true
+}

@@ -1,0 +1,59 @@
+package node
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/sentinel"
+	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/nfsd/failover"
+	"github.com/hawserfs/hawser/nfsd"
+	"github.com/hawserfs/hawser/nfsd/ids"
+	"github.com/hawserfs/hawser/nfsd/nfs4"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+func (n *Node) startFrontEnd() (*failover.FrontEnd, error) {
+	return failover.Start(n.ctx, failover.Config{
+		Self: n.member.Self(), Member: n.member, Protocol: n.protocol, Interface: n.conf.Addresses.Interface,
+		FS: vfs.Config{
+			Placer: n.data.Placement, Blobs: n.data.Placement, Space: n.data.Space.Fit, NoSpace: n.data.NoSpace,
+			Logger: n.log, CacheBytes: int64(n.conf.Cache.Data), HeldTotal: int64(n.conf.Cache.Dirty),
+		},
+		Watchdog: func(held []netip.Prefix) {
+			n.beside.Instruct(sentinel.Orders{Addresses: held, Obituary: n.member.Obituary()})
+		},
+		Faults: &n.faults, Logger: n.log,
+	})
+}
+
+// protocol implements failover.Config.Protocol.
+func (n *Node) protocol() (server nfsd.Config, program nfs4.Config, err error) {
+	nc := &n.conf.NFS
+	sec, realms, err := security(nc, n.log)
+	if err != nil {
+		return server, program, err
+	}
+	server = nfsd.Config{
+		Listen: n.conf.Listen.NFS, Security: sec, Hold: n.beside.Hold,
+		MaxConns: nc.MaxConnections, MaxInFlight: nc.MaxRequests, RequestMemory: int(nc.MaxRequestMem), Logger: n.log,
+	}
+	if nc.GroupLookup {
+		server.Groups = ids.New(ids.Config{})
+	}
+	program = nfs4.Config{
+		Names: names(nc, realms, n.log), Flavors: flavors(nc), Delegate: delegate(nc), DelegateWrite: nc.Delegations == "write",
+		Lease: nc.Lease, MaxSlots: nc.MaxSlots, MaxClients: nc.MaxClients, Meter: &n.nfs, Logger: n.log,
+	}
+	return server, program, nil
+}
+
+// delegate returns what says of which volumes files may be delegated; nil: of none.
+func delegate(c *conf.NFS) func(vfs.Volume) bool {
+	if c.Delegations != "read" && c.Delegations != "write" {
+		return nil
+	}
+	return func(v vfs.Volume) bool {
+		return len(c.DelegationVols) == 0 || slices.Contains(c.DelegationVols, v.Name)
+	}
+}

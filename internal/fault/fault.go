@@ -1,0 +1,49 @@
+// Package fault records the current failures of a node's components for its status.
+package fault
+
+import (
+	"slices"
+	"strings"
+	"sync"
+)
+
+// Table holds at most one fault per component. The zero value is ready for concurrent use.
+// Table holds at most one fault per component. The zero value is ready for concurrent use.
+type Table struct {
+	mu      sync.Mutex
+	reasons map[string]string // by component
+}
+
+// Set records a component's fault, or clears it if reason is empty. It reports whether
+// that changed the table.
+// Set records a component's fault, or clears it if reason is empty. It reports whether
+// that changed the table.
+func (f *Table) Set(component, reason string) (changed bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.reasons[component] == reason {
+		return false
+	}
+	if reason == "" {
+		delete(f.reasons, component)
+		return true
+	}
+	if f.reasons == nil {
+		f.reasons = map[string]string{}
+	}
+	f.reasons[component] = reason
+	return true
+}
+
+// List returns the faults as sorted "component: reason" lines.
+// List returns the faults as sorted "component: reason" lines.
+func (f *Table) List() []string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	var out []string
+	for component, reason := range f.reasons {
+		out = append(out, component+": "+reason)
+	}
+	slices.SortFunc(out, strings.Compare)
+	return out
+}

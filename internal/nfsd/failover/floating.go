@@ -1,0 +1,405 @@
+package failover
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/internal/wait"
+)
+
+// floatingIP tracks one floating address and serves it while it is assigned to this node.
+// floatingIP tracks one floating address and serves it while it is assigned to this node.
+type floatingIP struct {
+	f      *FrontEnd
+	prefix netip.Prefix
+	wake   chan struct{}
+
+	mu       sync.Mutex
+	latest   registry.Identity  // the latest registry record
+	lapsed   bool               // the kernel has dropped the address
+	now      *servedIdentity    // nil: not served here
+	taking   uint32             // the epoch that is being taken over
+	abort    context.CancelFunc // cancels that takeover
+	received *openState         // nil: there is none
+}
+
+// Timing.
+const (
+	retryFloating    = 100 * time.Millisecond // after a take-over that failed
+	passOnAfter      = 3 * time.Second        // fromEpoch failing, the address is offered to another node
+	reportConnsEvery = 250 * time.Millisecond
+)
+
+// identityChanged handles a new registry record. It does not block. After it returns, no
+// reply is sent for an earlier epoch.
+// identityChanged handles a new registry record. It does not block. After it returns, no
+// reply is sent for an earlier epoch.
+func (f *FrontEnd) identityChanged(id registry.Identity) {
+	f.passOnWaiters(&id)
+	if !id.Floating() {
+		if own := f.own.Load(); own != nil && id.ID == own.id.ID && id.Epoch > own.id.Epoch {
+			own.current.Store(false)
+			f.restart("its own identity was given up in its absence")
+		}
+		return
+	}
+	f.mu.Lock()
+	x := f.floatingIPs[id.ID]
+	if x == nil && !f.closing {
+		x = &floatingIP{f: f, prefix: id.Addr, wake: make(chan struct{}, 1)}
+		f.floatingIPs[id.ID] = x
+		f.addressFault(true)
+		f.wg.Go(x.run)
+	}
+	f.mu.Unlock()
+	if x != nil {
+		x.update(id)
+	}
+}
+
+func (x *floatingIP) update(id registry.Identity) {
+	x.mu.Lock()
+	x.latest = id
+	x.dropStaleOpens()
+	if now := x.now; now != nil && now.id.Epoch != id.Epoch && now.current.CompareAndSwap(true, false) && !now.released.Load() {
+		// Forced takeover: the new node has fenced this front-end's writers, or will.
+		x.f.restart("address " + x.prefix.Addr().String() + " was taken over by node " + string(id.Node) + " in its absence")
+	}
+	if x.abort != nil && x.taking != id.Epoch {
+		x.abort()
+	}
+	x.mu.Unlock()
+	x.notify()
+}
+
+func (x *floatingIP) notify() {
+	select {
+	case x.wake <- struct{}{}:
+	default:
+	}
+}
+
+// part names the address among a node's faults.
+func (x *floatingIP) part() string { return "floating address " + x.prefix.Addr().String() }
+
+// run follows the identity until the front-end ends or the address is removed.
+func (x *floatingIP) run() {
+	f := x.f
+	conns := time.NewTicker(reportConnsEvery)
+	defer conns.Stop()
+	defer f.cfg.Faults.Set(x.part(), "")
+	defer x.stopServing()
+	f.server.RefuseAddress(x.prefix.Addr())
+	var retry <-chan time.Time
+	var failing time.Time
+	for {
+		select {
+		case <-f.ctx.Done():
+			return
+		case <-conns.C:
+			x.mu.Lock()
+			x.dropStaleOpens()
+			x.mu.Unlock()
+			if now := x.current(); now != nil {
+				f.cfg.Member.SetConns(now.id.ID, f.server.Clients(x.prefix.Addr()))
+			}
+			continue
+		case <-x.wake:
+		case <-retry:
+		}
+		retry = nil
+		x.mu.Lock()
+		id, now, lapsed := x.latest, x.now, x.lapsed
+		x.lapsed = false
+		x.mu.Unlock()
+		mine := id.Node == f.cfg.Self
+		if now != nil && (!mine || now.id.Epoch != id.Epoch) {
+			x.stopServing()
+			now = nil
+		}
+		var err error
+		switch {
+		case id.Retired && id.Node == "":
+			f.forget(id.ID, x)
+			return
+		case mine && now == nil:
+			err = x.takeOver(id)
+		case mine && lapsed:
+			err = x.restoreAddress(id)
+		}
+		if err == nil || f.ctx.Err() != nil || errors.Is(err, cluster.EFENCED) {
+			failing = time.Time{}
+			f.cfg.Faults.Set(x.part(), "")
+			continue
+		}
+		if failing.IsZero() {
+			failing = time.Now()
+		}
+		if f.cfg.Faults.Set(x.part(), err.Error()) {
+			f.cfg.Logger.Error("a floating address can't be served now; it will be tried again", "addr", x.prefix, "err", err)
+		}
+		var unable *localError
+		if errors.As(err, &unable) && time.Since(failing) > passOnAfter {
+			failing = time.Time{}
+			x.passOn(id)
+		}
+		if lapsed {
+			x.mu.Lock()
+			x.lapsed = true
+			x.mu.Unlock()
+		}
+		retry = time.After(retryFloating)
+	}
+}
+
+// current returns the served identity, or nil.
+// current returns the served identity, or nil.
+func (x *floatingIP) current() *servedIdentity {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return x.now
+}
+
+// takeOver starts serving the identity and only then adds the address, so that clients
+// never reach an address without a server.
+// takeOver starts serving the identity and only then adds the address, so that clients
+// never reach an address without a server.
+func (x *floatingIP) takeOver(id registry.Identity) error {
+	f := x.f
+	if f.holder == nil {
+		return &localError{f.holderErr}
+	}
+	began := time.Now()
+	ctx, cancel := context.WithCancel(f.ctx)
+	defer cancel()
+	x.mu.Lock()
+	if x.latest.Epoch != id.Epoch {
+		x.mu.Unlock()
+		return nil // the epoch changed; run has been notified
+	}
+	x.taking, x.abort = id.Epoch, cancel
+	x.mu.Unlock()
+	b := x.inherited(id.Epoch)
+	s, err := f.open(ctx, id, b)
+	x.mu.Lock()
+	x.abort = nil
+	passed := x.latest.Epoch != id.Epoch
+	if err == nil {
+		x.now = s
+		if passed {
+			s.current.Store(false)
+		}
+	}
+	x.mu.Unlock()
+	switch {
+	case passed:
+		x.stopServing()
+		return nil // the epoch changed; run has been notified
+	case err != nil:
+		return err
+	}
+	if err := f.server.ServeAddress(x.prefix.Addr(), s.program); err != nil {
+		x.stopServing()
+		return &localError{err}
+	}
+	if err := x.addAddress(id.ID); err != nil {
+		x.stopServing()
+		return err
+	}
+	s.ready.Store(true)
+	if b != nil {
+		from, fromEpoch := b.from, b.fromEpoch
+		f.wg.Go(func() { f.confirmHandoff(s, from, fromEpoch) })
+		x.mu.Lock()
+		x.received = nil
+		x.mu.Unlock()
+	}
+	f.cfg.Logger.Info("serving NFS on a floating address", "addr", x.prefix, "epoch", id.Epoch, "took", time.Since(began))
+	return nil
+}
+
+// addAddress configures the address, announces it, and makes its clients reconnect.
+// addAddress configures the address, announces it, and makes its clients reconnect.
+func (x *floatingIP) addAddress(id cluster.IdentityID) error {
+	f := x.f
+	if err := f.holder.Add(x.prefix); err != nil {
+		return &localError{err}
+	}
+	f.configureWatchdog()
+	f.holder.Announce(x.prefix)
+	f.holder.Tickle(netip.AddrPortFrom(x.prefix.Addr(), f.server.Port()), f.cfg.Member.Conns(id))
+	return nil
+}
+
+// restoreAddress adds the address again after its lifetime expired, once a quorum confirms
+// that it still belongs to this node.
+// restoreAddress adds the address again after its lifetime expired, once a quorum confirms
+// that it still belongs to this node.
+func (x *floatingIP) restoreAddress(id registry.Identity) error {
+	f := x.f
+	ctx, cancel := context.WithTimeout(f.ctx, time.Second)
+	defer cancel()
+	r, err := f.cfg.Member.RegistryAt(ctx)
+	if err != nil {
+		return fmt.Errorf("the kernel has dropped it, and whether it is this node's still is not to be known now: %w", err)
+	}
+	if now, ok := r.Identity(id.ID); !ok || now.Epoch != id.Epoch {
+		return nil // identityChanged will be called
+	}
+	return x.addAddress(id.ID)
+}
+
+// stopServing removes the address, closes its connections and drops its state. This order
+// keeps the resulting TCP segments from clients that another node now serves.
+// stopServing removes the address, closes its connections and drops its state. This order
+// keeps the resulting TCP segments from clients that another node now serves.
+func (x *floatingIP) stopServing() {
+	x.mu.Lock()
+	s := x.now
+	x.now = nil
+	x.mu.Unlock()
+	if s == nil {
+		return
+	}
+	s.current.Store(false)
+	if err := x.f.holder.Remove(x.prefix); err != nil {
+		x.f.cfg.Logger.Error("a floating address could not be taken off; the kernel drops it", "addr", x.prefix, "err", err)
+	}
+	x.f.server.RefuseAddress(x.prefix.Addr())
+	s.abandon()
+	x.f.configureWatchdog()
+	switch {
+	case s.released.Load():
+		x.f.wg.Go(func() { x.f.retainOpens(s) })
+	case !s.ready.Load(): // the previous node still keeps the files open
+		s.program.LetGo()
+	}
+	x.f.cfg.Logger.Info("a floating address is not served here any more", "addr", x.prefix, "epoch", s.id.Epoch)
+}
+
+// localError is a failure specific to this machine: another node may succeed.
+// localError is a failure specific to this machine: another node may succeed.
+type localError struct{ error }
+
+// passOn offers the address, which this node can't serve, to another one, if it
+// is this node's still.
+func (x *floatingIP) passOn(id registry.Identity) {
+	ctx, cancel := context.WithTimeout(x.f.ctx, 5*time.Second)
+	defer cancel()
+	r, err := x.f.cfg.Member.RegistryAt(ctx)
+	if err != nil {
+		return
+	}
+	if now, ok := r.Identity(id.ID); !ok || now.Epoch != id.Epoch {
+		return
+	}
+	if err := x.f.cfg.Member.Handover(ctx, id.ID, ""); err != nil {
+		x.f.cfg.Logger.Warn("no other node takes a floating address that this one can't serve", "addr", x.prefix, "err", err)
+	}
+}
+
+// forget ends a floater whose address was removed from the cluster.
+func (f *FrontEnd) forget(id cluster.IdentityID, x *floatingIP) {
+	f.server.ForgetAddress(x.prefix.Addr())
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.floatingIPs[id] == x {
+		delete(f.floatingIPs, id)
+	}
+}
+
+// serving returns an identity that this front-end serves, nil if it does not.
+func (f *FrontEnd) serving(id cluster.IdentityID) *servedIdentity {
+	if own := f.own.Load(); own != nil && own.id.ID == id {
+		return own
+	}
+	f.mu.Lock()
+	x := f.floatingIPs[id]
+	f.mu.Unlock()
+	if x == nil {
+		return nil
+	}
+	return x.current()
+}
+
+// mayHold reports whether this node may keep a floating address on its
+// interface.
+func (f *FrontEnd) mayHold(addr netip.Addr) bool {
+	if !f.cfg.Member.Valid() {
+		return false
+	}
+	x := f.floatingIPOf(addr)
+	if x == nil {
+		return false
+	}
+	now := x.current()
+	return now != nil && now.current.Load()
+}
+
+// hasLapsed is called when the kernel has dropped an address.
+func (f *FrontEnd) hasLapsed(p netip.Prefix) {
+	if x := f.floatingIPOf(p.Addr()); x != nil {
+		x.mu.Lock()
+		x.lapsed = true
+		x.mu.Unlock()
+		x.notify()
+	}
+}
+
+func (f *FrontEnd) floatingIPOf(addr netip.Addr) *floatingIP {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, x := range f.floatingIPs {
+		if x.prefix.Addr() == addr {
+			return x
+		}
+	}
+	return nil
+}
+
+// floating returns the floating addresses that are served here.
+func (f *FrontEnd) floating() (all []*floatingIP) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, x := range f.floatingIPs {
+		if x.current() != nil {
+			all = append(all, x)
+		}
+	}
+	slices.SortFunc(all, func(a, b *floatingIP) int { return a.prefix.Addr().Compare(b.prefix.Addr()) })
+	return all
+}
+
+// HandOff moves all floating addresses to other nodes and waits until they are removed
+// here or ctx ends. It moves one at a time, so that each goes to the node that then has
+// the fewest.
+// HandOff moves all floating addresses to other nodes and waits until they are removed
+// here or ctx ends. It moves one at a time, so that each goes to the node that then has
+// the fewest.
+func (f *FrontEnd) HandOff(ctx context.Context) error {
+	var faults []error
+	given := map[*floatingIP]*servedIdentity{}
+	for _, x := range f.floating() {
+		now := x.current()
+		if now == nil {
+			continue
+		}
+		if err := f.cfg.Member.Handover(ctx, now.id.ID, ""); err != nil {
+			faults = append(faults, err)
+			continue
+		}
+		given[x] = now
+	}
+	for x, was := range given {
+		for x.current() == was && wait.Sleep(ctx, 5*time.Millisecond) {
+		}
+	}
+	return errors.Join(faults...)
+}

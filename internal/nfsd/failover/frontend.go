@@ -1,0 +1,313 @@
+package failover
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/address"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/internal/lockwait"
+	"github.com/hawserfs/hawser/internal/wait"
+	"github.com/hawserfs/hawser/nfsd"
+	"github.com/hawserfs/hawser/nfsd/nfs4"
+	"github.com/hawserfs/hawser/nfsd/oncrpc"
+	"github.com/hawserfs/hawser/nfsd/proto"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+// FrontEnd is one incarnation of a node's NFS server: a file system with its own writers,
+// the identities that it serves, and the listeners.
+// FrontEnd is one incarnation of a node's NFS server: a file system with its own writers,
+// the identities that it serves, and the listeners.
+type FrontEnd struct {
+	cfg     Config
+	cluster registry.Cluster
+	fs      *vfs.System
+	server  *nfsd.Server
+	holder  *address.Holder // nil if holderErr is set
+	nfs4    nfs4.Config     // settings shared by all identities
+	// holderErr says why this process can't have floating addresses.
+	holderErr error
+	ctx       context.Context
+	cancel    context.CancelFunc
+	unhook    []func() // in the order in which they were hooked
+	wg        sync.WaitGroup
+
+	mountMu sync.Mutex // serializes syncMount
+
+	own     atomic.Pointer[servedIdentity] // the identity of the node's own addresses
+	waiters *lockwait.Table
+
+	mu          sync.Mutex
+	closing     bool
+	epochs      identityEpochs
+	floatingIPs map[cluster.IdentityID]*floatingIP
+	leaving     map[leavingKey]*servedIdentity // handed over, or being so
+
+	once     sync.Once
+	reason   string
+	obsolete chan struct{} // closed by restart, after reason is set
+}
+
+// restart requests that the front-end be replaced. It does not block.
+// restart requests that the front-end be replaced. It does not block.
+func (f *FrontEnd) restart(reason string) {
+	f.once.Do(func() {
+		f.reason = reason
+		close(f.obsolete)
+	})
+}
+
+// Wait blocks until ctx ends or the front-end must be replaced. In the second case it
+// returns the reason.
+func (f *FrontEnd) Wait(ctx context.Context) (reason string, replace bool) {
+	select {
+	case <-ctx.Done():
+		return "", false
+	case <-f.obsolete:
+		return f.reason, true
+	}
+}
+
+// closeTimeout limits how long Close waits for requests and flushes dirty data.
+// closeTimeout limits how long Close waits for requests and flushes dirty data.
+const closeTimeout = 10 * time.Second
+
+// Start claims the node's own identity and starts serving clients. The caller must call
+// Close, also after ctx has ended.
+func Start(ctx context.Context, cfg Config) (_ *FrontEnd, err error) {
+	r, err := cfg.Member.RegistryAt(ctx)
+	if err != nil {
+		return nil, err
+	}
+	c, ok := r.Cluster()
+	if !ok {
+		return nil, errors.New("the cluster's record is missing")
+	}
+	f := &FrontEnd{cfg: cfg, cluster: c, obsolete: make(chan struct{}), floatingIPs: map[cluster.IdentityID]*floatingIP{}}
+	f.waiters = lockwait.NewTable(nil, f.broadcastWaiters)
+	f.ctx, f.cancel = context.WithCancel(ctx)
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, f.Close())
+		}
+	}()
+	// What an earlier front-end of this node has begun must have ended before
+	// this one begins anything.
+	own, err := cfg.Member.ClaimOwnIdentity(f.ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := f.openFS(); err != nil {
+		return nil, err
+	}
+	if err := f.listen(own); err != nil {
+		return nil, err
+	}
+	f.follow()
+	return f, nil
+}
+
+func (f *FrontEnd) openFS() (err error) {
+	c := f.cfg.FS
+	c.Key, c.Node, c.Level = vfs.HandleKey(f.cluster.Key), f.cfg.Self, f.cfg.Member.Level
+	c.Now, c.Nonce = now, nonce
+	c.Fenced = func(vfs.VolumeID) { f.restart("it was fenced while it was away") }
+	f.fs, err = vfs.New(c)
+	if err != nil {
+		return err
+	}
+	f.hook(f.cfg.Member.OnVolumeRecord(f.syncMount))
+	f.hook(f.cfg.Member.OnVolume(func(v *member.Volume) { f.syncMount(v.Info.ID) }))
+	return nil
+}
+
+// syncMount mounts or unmounts a volume to match its registry record. It is called when
+// the volume opens and when the record changes.
+// syncMount mounts or unmounts a volume to match its registry record. It is called when
+// the volume opens and when the record changes.
+func (f *FrontEnd) syncMount(id cluster.VolumeID) {
+	f.mountMu.Lock()
+	defer f.mountMu.Unlock()
+	r, err := f.cfg.Member.Registry()
+	if err != nil {
+		return
+	}
+	info, ok := r.Volume(id)
+	if !ok {
+		return // the node stops
+	}
+	if info.State != registry.VolumeLive {
+		f.fs.Unmount(id, uint64(info.Changes))
+		return
+	}
+	v, err := f.cfg.Member.Volume(id)
+	if err != nil {
+		return // it opens later
+	}
+	f.fs.Mount(vfs.Mount{
+		Volume:    vfs.Volume{ID: id, Name: info.Name, FSID: vfs.FSID(info.FSID)},
+		Group:     v.Group,
+		View:      v.View(),
+		Subscribe: v.Machine.Subscribe,
+		Snapshot:  v.Machine.Snapshot,
+		Changes:   uint64(info.Changes),
+	})
+}
+
+// listen takes the node's own identity over and serves it.
+func (f *FrontEnd) listen(id registry.Identity) error {
+	server, program, err := f.cfg.Protocol()
+	if err != nil {
+		return err
+	}
+	f.nfs4 = program
+	own, err := f.open(f.ctx, id, nil)
+	if err != nil {
+		return err
+	}
+	f.own.Store(own)
+	server.Programs = []oncrpc.Program{{Number: proto.Program, MinVersion: proto.Version, MaxVersion: proto.Version, Handler: own.program}}
+	f.server, err = nfsd.Listen(server)
+	return err
+}
+
+// partAddresses names floating addresses as a whole among a node's faults.
+const partAddresses = "this node can't have floating addresses"
+
+// follow serves clients, and floating addresses as the cluster assigns them.
+func (f *FrontEnd) follow() {
+	m := f.cfg.Member
+	var addrs []netip.Prefix
+	if r, err := m.Registry(); err == nil {
+		for _, i := range r.Identities() {
+			if i.Floating() {
+				// The node's own identity must not answer on a floating address.
+				f.server.RefuseAddress(i.Addr.Addr())
+				addrs = append(addrs, i.Addr)
+			}
+		}
+	}
+	f.holder, f.holderErr = address.New(address.Config{
+		Interface: f.cfg.Interface, Valid: f.mayHold, Lapsed: f.hasLapsed, Logger: f.cfg.Logger,
+	})
+	f.addressFault(len(addrs) > 0)
+	f.hook(m.OnExpire(f.expire))
+	f.hook(m.OnMessage(f.message))
+	if f.holder != nil {
+		if err := f.holder.Clean(addrs); err != nil {
+			f.cfg.Logger.Warn("addresses of an earlier process are still there; the kernel drops them", "err", err)
+		}
+		f.hook(m.OnRelease(f.Release))
+	}
+	f.hook(m.OnIdentity(f.identityChanged))
+	if f.holder != nil {
+		f.wg.Go(func() {
+			for f.configureWatchdog(); wait.Sleep(f.ctx, watchdogEvery); f.configureWatchdog() {
+			}
+		})
+	}
+	f.wg.Go(func() { _ = f.server.Serve() }) // it logs an error of a listener
+}
+
+// watchdogEvery is how often the watchdog's configuration is refreshed, because the list
+// of peers changes.
+// watchdogEvery is how often the watchdog's configuration is refreshed, because the list
+// of peers changes.
+const watchdogEvery = 5 * time.Second
+
+// configureWatchdog sends the current floating addresses to the watchdog process.
+// configureWatchdog sends the current floating addresses to the watchdog process.
+func (f *FrontEnd) configureWatchdog() {
+	f.cfg.Watchdog(f.Held())
+}
+
+// addressFault records holderErr as a fault if the cluster has floating addresses.
+// addressFault records holderErr as a fault if the cluster has floating addresses.
+func (f *FrontEnd) addressFault(some bool) {
+	what := ""
+	if f.holderErr != nil && some {
+		what = f.holderErr.Error()
+	}
+	if f.cfg.Faults.Set(partAddresses, what) && what != "" {
+		f.cfg.Logger.Error(partAddresses, "err", f.holderErr)
+	}
+}
+
+func (f *FrontEnd) hook(cancel func()) { f.unhook = append(f.unhook, cancel) }
+
+// Close stops serving and flushes dirty data. A front-end that must be replaced sends no
+// more replies; any other finishes its requests first.
+// Close stops serving and flushes dirty data. A front-end that must be replaced sends no
+// more replies; any other finishes its requests first.
+func (f *FrontEnd) Close() error {
+	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
+	defer cancel()
+	f.mu.Lock()
+	f.closing = true
+	f.mu.Unlock()
+	// Calls wait for the outcome of their commands, and the server for its calls. The
+	// connections go first: a client that was answered would not ask again elsewhere.
+	defer context.AfterFunc(ctx, func() {
+		if f.server != nil {
+			f.server.Abort()
+		}
+		if f.fs != nil {
+			f.fs.Abort()
+		}
+	})()
+	var faults []error
+	own := f.own.Load()
+	select {
+	case <-f.obsolete:
+		if own != nil {
+			own.abandon()
+		}
+		if f.server != nil {
+			f.server.Close()
+		}
+	default:
+		if f.server != nil {
+			faults = append(faults, f.server.Shutdown(ctx))
+		}
+	}
+	f.cancel()
+	for i := len(f.unhook) - 1; i >= 0; i-- {
+		f.unhook[i]()
+	}
+	f.wg.Wait()
+	if own != nil {
+		own.abandon()
+	}
+	if f.holder != nil {
+		faults = append(faults, f.holder.Close())
+	}
+	if f.fs != nil {
+		faults = append(faults, f.fs.Shutdown(ctx))
+	}
+	return errors.Join(faults...)
+}
+
+// stateKey is the key of the MACs in stateids, which every front-end of the
+// cluster checks.
+func stateKey(clusterKey [32]byte) [32]byte {
+	return sha256.Sum256(append([]byte("hawser stateid\x00"), clusterKey[:]...))
+}
+
+func now() cluster.Time { return cluster.Time(time.Now().UnixNano()) }
+
+func nonce() uint64 {
+	var b [8]byte
+	// crypto/rand.Read never fails.
+	_, _ = rand.Read(b[:])
+	return binary.BigEndian.Uint64(b[:])
+}

@@ -1,0 +1,168 @@
+package failover
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/internal/wait"
+	"github.com/hawserfs/hawser/nfsd/nfs4"
+)
+
+// A servedIdentity is an identity that this front-end serves in one epoch: its program,
+// with its clients' state.
+type servedIdentity struct {
+	id      registry.Identity
+	program *nfs4.Program
+	// current ends with the epoch: from then on nothing is answered.
+	current atomic.Bool
+	// released: this node has agreed to hand it over.
+	released atomic.Bool
+	// ready: clients have been served, or may have been.
+	ready atomic.Bool
+	// complete: the next node received all the open state. Set before released.
+	complete    bool
+	confirmed   chan struct{} // closed when the next node confirms the handoff
+	confirmOnce sync.Once
+	stop        context.CancelFunc
+	wg          sync.WaitGroup
+}
+
+// open takes over an identity and loads its clients' state. b is the open state that the
+// previous node sent, or nil.
+// open takes over an identity and loads its clients' state. b is the open state that the
+// previous node sent, or nil.
+func (f *FrontEnd) open(ctx context.Context, id registry.Identity, b *openState) (_ *servedIdentity, err error) {
+	if err := f.cfg.Member.Takeover(ctx, id); err != nil {
+		return nil, err
+	}
+	s := &servedIdentity{id: id, confirmed: make(chan struct{})}
+	var opens [][]byte
+	if b != nil {
+		opens = b.parts
+	}
+	s.current.Store(true)
+	c := f.nfs4
+	c.FS, c.Identity, c.Epoch, c.Opens = f.fs, id.ID, id.Epoch, opens
+	c.StateKey, c.Clients = stateKey(f.cluster.Key), f.cfg.Member.ClientStore(id.ID, id.Epoch)
+	c.ServerOwner, c.Scope = fmt.Sprintf("%s/%d", f.cluster.ID(), id.ID), f.cluster.ID()
+	c.Valid = func() bool { return s.current.Load() && f.cfg.Member.Valid() }
+	c.Conflict, c.Waiters = f.conflict, f.waiters
+	c.TellWaiter = func(ctx context.Context, callback []byte) { f.announceWaiter(ctx, &id, callback) }
+	c.Lost = func() {
+		// A floating address follows its registry record instead.
+		if !id.Floating() {
+			f.restart("its own identity is served elsewhere")
+		}
+	}
+	s.program, err = nfs4.New(c)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.program.Start(ctx); err != nil {
+		s.program.Abandon()
+		s.program.LetGo()
+		return nil, fmt.Errorf("reading the state of its clients: %w", err)
+	}
+	run, stop := context.WithCancel(f.ctx)
+	s.stop = stop
+	s.wg.Go(func() { s.program.Run(run) })
+	return s, nil
+}
+
+// abandon stops executing and answering the identity's requests.
+// abandon stops executing and answering the identity's requests.
+func (s *servedIdentity) abandon() {
+	s.current.Store(false)
+	s.program.Abandon()
+	s.stop()
+	s.wg.Wait()
+}
+
+// conflict expires a conflicting client of any identity if its lease has lapsed, and
+// reports whether the client is gone.
+// conflict expires a conflicting client of any identity if its lease has lapsed, and
+// reports whether the client is gone.
+func (f *FrontEnd) conflict(ctx context.Context, client uint64) bool {
+	gone, err := f.cfg.Member.ExpireClient(ctx, client)
+	if err != nil {
+		f.cfg.Logger.Debug("a client that is in the way of another could not be asked for", "client", client, "err", err)
+	}
+	return gone
+}
+
+// Release prepares the handoff of an identity: it quiesces requests, flushes dirty data
+// and sends the open state to the next node. Call resume if the handoff then fails.
+// Release prepares the handoff of an identity: it quiesces requests, flushes dirty data
+// and sends the open state to the next node. Call resume if the handoff then fails.
+func (f *FrontEnd) Release(ctx context.Context, id registry.Identity, to cluster.NodeID) (resume func(), err error) {
+	s, b := f.awaitTakeover(ctx, id)
+	if s == nil {
+		if b != nil { // never served here: forward the received state
+			_, err = f.sendOpens(ctx, to, id, b)
+		}
+		return func() {}, err
+	}
+	if err := f.probe(ctx, to, id.ID); err != nil {
+		return nil, err
+	}
+	if err := s.program.Quiesce(ctx); err != nil {
+		s.program.Resume()
+		return nil, err
+	}
+	// Dirty data must be committed before the next node serves.
+	err = f.fs.Flush(ctx)
+	if err == nil {
+		b := openState{from: f.cfg.Self, fromEpoch: id.Epoch, parts: s.program.Opens()}
+		s.complete, err = f.sendOpens(ctx, to, id, &b)
+		if to == "" { // no node will confirm
+			s.confirmOnce.Do(func() { close(s.confirmed) })
+		}
+	}
+	if err != nil {
+		s.program.Resume()
+		return nil, err
+	}
+	f.addLeaving(s)
+	s.released.Store(true)
+	return func() {
+		s.released.Store(false)
+		f.removeLeaving(s)
+		s.program.Resume()
+	}, nil
+}
+
+// awaitTakeover waits for a takeover in progress. It returns the identity if this node
+// serves it in id's epoch, and otherwise any open state received for that epoch.
+// awaitTakeover waits for a takeover in progress. It returns the identity if this node
+// serves it in id's epoch, and otherwise any open state received for that epoch.
+func (f *FrontEnd) awaitTakeover(ctx context.Context, id registry.Identity) (*servedIdentity, *openState) {
+	f.mu.Lock()
+	x := f.floatingIPs[id.ID]
+	f.mu.Unlock()
+	if x == nil {
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, takeoverWait)
+	defer cancel()
+	for {
+		x.mu.Lock()
+		now, taking := x.now, x.abort != nil
+		x.mu.Unlock()
+		switch {
+		case now != nil && now.id.Epoch == id.Epoch:
+			return now, nil
+		case now != nil || !taking || !wait.Sleep(ctx, retryFloating/20):
+			return nil, x.inherited(id.Epoch)
+		}
+	}
+}
+
+// expire expires a client that is served here and whose lease has lapsed.
+func (f *FrontEnd) expire(ctx context.Context, client uint64) bool {
+	s := f.serving(cluster.ClientIdentity(client))
+	return s != nil && s.program.ExpireClient(ctx, client)
+}

@@ -1,0 +1,66 @@
+package failover
+
+import (
+	"net/netip"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/nfsd/nfs4"
+	"github.com/hawserfs/hawser/nfsd/oncrpc"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+// Addrs returns the addresses on which clients are served.
+// Addrs returns the addresses on which clients are served.
+func (f *FrontEnd) Addrs() (out []string) {
+	for _, a := range f.server.Addrs() {
+		out = append(out, a.String())
+	}
+	for _, x := range f.floating() {
+		out = append(out, netip.AddrPortFrom(x.prefix.Addr(), f.server.Port()).String())
+	}
+	return out
+}
+
+// FS returns the front-end's file system.
+func (f *FrontEnd) FS() *vfs.System { return f.fs }
+
+// Stats returns the counters of the RPC server.
+func (f *FrontEnd) Stats() oncrpc.Stats { return f.server.Stats() }
+
+// An Identity is an identity that a front-end serves, with its NFSv4 program.
+type Identity struct {
+	registry.Identity
+	Program *nfs4.Program
+}
+
+// Served returns the node's own identity, then the floating ones in address order.
+func (f *FrontEnd) Served() []Identity {
+	own := f.own.Load()
+	all := []Identity{{own.id, own.program}}
+	for _, x := range f.floating() {
+		if s := x.current(); s != nil {
+			all = append(all, Identity{s.id, s.program})
+		}
+	}
+	return all
+}
+
+// Held returns the floating addresses that are configured on an interface.
+func (f *FrontEnd) Held() []netip.Prefix {
+	if f.holder == nil {
+		return nil
+	}
+	return f.holder.Held()
+}
+
+// ReceivedOpens returns the open state received for an epoch of a floating address, and
+// the node and epoch it came from. parts is nil unless all of it has arrived.
+func (f *FrontEnd) ReceivedOpens(addr netip.Addr, epoch uint32) (from cluster.NodeID, fromEpoch uint32, parts [][]byte) {
+	if x := f.floatingIPOf(addr); x != nil {
+		if b := x.inherited(epoch); b != nil {
+			return b.from, b.fromEpoch, b.parts
+		}
+	}
+	return "", 0, nil
+}

@@ -1,0 +1,132 @@
+package failover
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/internal/lockwait"
+	"github.com/hawserfs/hawser/internal/wait"
+)
+
+// The kinds of messages about lock waiters. Nodes compare these values: never change them.
+const (
+	msgWaiterCallback = "who waits for a lock"                // one callback; sent at level 1
+	msgWakeWaiters    = "who waited for locks at another one" // an identity's callbacks, after a failover
+	msgWaiterUpdates  = "lock waiter updates"                 // for lockwait.Table.Receive; from level 2
+)
+
+const (
+	// waiterBroadcastTimeout limits how long an unresponsive peer can delay the reply to
+	// a contended LOCK.
+	waiterBroadcastTimeout = 100 * time.Millisecond
+	// waiterHandoffTimeout limits the retries of passOnWaiters.
+	waiterHandoffTimeout = 15 * time.Second
+)
+
+func nfs4Server(id cluster.IdentityID) lockwait.Server {
+	return lockwait.Server{Identity: id, Protocol: lockwait.NFS4}
+}
+
+// broadcastWaiters is the lockwait.Broadcast of the node's table.
+func (f *FrontEnd) broadcastWaiters(ctx context.Context, updates []byte) {
+	if f.cfg.Member.Level() >= cluster.Level2 {
+		f.broadcast(ctx, member.Message{Kind: msgWaiterUpdates, Body: updates})
+	}
+}
+
+// announceWaiter replaces broadcastWaiters at level 1, where other nodes learn just
+// enough to wake a waiter after a failover.
+func (f *FrontEnd) announceWaiter(ctx context.Context, id *registry.Identity, callback []byte) {
+	if f.cfg.Member.Level() < cluster.Level2 {
+		f.broadcast(ctx, member.Message{Kind: msgWaiterCallback, Identity: id.ID, Epoch: id.Epoch, Body: callback})
+	}
+}
+
+func (f *FrontEnd) broadcast(ctx context.Context, m member.Message) {
+	ctx, cancel := context.WithTimeout(ctx, waiterBroadcastTimeout)
+	defer cancel()
+	f.cfg.Member.TellOthers(ctx, m)
+}
+
+// waiterMessage handles a message about lock waiters.
+func (f *FrontEnd) waiterMessage(m *member.Message) error {
+	switch m.Kind {
+	case msgWaiterUpdates:
+		return f.waiters.Receive(m.Body)
+	case msgWaiterCallback:
+		f.waiters.Remember(nfs4Server(m.Identity), string(m.Body))
+		return nil
+	}
+	s := f.serving(m.Identity)
+	if s == nil || s.id.Epoch != m.Epoch {
+		return fmt.Errorf("identity %d is not served here in epoch %d: %w", m.Identity, m.Epoch, cluster.EAGAIN)
+	}
+	return s.program.Waited(m.Body)
+}
+
+// passOnWaiters sends the lock waiters to the node that serves an identity in a new
+// epoch, which may have restarted with an empty table. It does not block.
+func (f *FrontEnd) passOnWaiters(id *registry.Identity) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !f.epochs.advance(id) || f.closing || f.waiters == nil || f.waiters.Len() == 0 {
+		return
+	}
+	f.wg.Go(func() {
+		ctx, cancel := context.WithTimeout(f.ctx, waiterHandoffTimeout)
+		defer cancel()
+		for {
+			// Rebuilt for each attempt: the old node's last messages may arrive late.
+			var err error
+			for _, m := range waiterHandoff(f.waiters, id, f.cfg.Member.Level()) {
+				if err = f.cfg.Member.Tell(ctx, id.Node, m); err != nil {
+					break
+				}
+			}
+			if err == nil || errors.Is(err, cluster.EVERSION) || !wait.Sleep(ctx, retryFloating) {
+				return
+			}
+		}
+	})
+}
+
+// waiterHandoff returns the messages for an identity's new node. The table comes first,
+// so that the waiters find their old places when they are woken.
+func waiterHandoff(t *lockwait.Table, id *registry.Identity, level cluster.Level) (all []member.Message) {
+	if level >= cluster.Level2 {
+		for _, updates := range t.Snapshot() {
+			all = append(all, member.Message{Kind: msgWaiterUpdates, Body: updates})
+		}
+	}
+	for i, callback := range t.Callbacks(nfs4Server(id.ID)) {
+		if i == 0 || len(all[len(all)-1].Body)+len(callback) > lockwait.MaxMessage {
+			all = append(all, member.Message{Kind: msgWakeWaiters, Identity: id.ID, Epoch: id.Epoch})
+		}
+		last := &all[len(all)-1]
+		last.Body = append(last.Body, callback...)
+	}
+	return all
+}
+
+// identityEpochs holds the latest epoch seen of each identity.
+type identityEpochs map[cluster.IdentityID]uint32
+
+// advance records an identity's epoch and reports whether it is new.
+func (e *identityEpochs) advance(id *registry.Identity) bool {
+	switch {
+	case id.Retired:
+		delete(*e, id.ID)
+		return false
+	case id.Epoch <= (*e)[id.ID]:
+		return false
+	case *e == nil:
+		*e = identityEpochs{}
+	}
+	(*e)[id.ID] = id.Epoch
+	return true
+}

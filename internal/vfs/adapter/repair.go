@@ -1,0 +1,110 @@
+package adapter
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/datastore/blob"
+	"github.com/hawserfs/hawser/datastore/repair"
+	"github.com/hawserfs/hawser/datastore/segment"
+)
+
+// RepairView implements the queries of repair.Volume on the view that it returns.
+type RepairView func() volume.View
+
+// Sets implements repair.Volume.
+func (v RepairView) Sets() (sets []repair.Set) {
+	view := v()
+	for _, s := range view.ReplicaSets() {
+		sets = append(sets, RepairSet(s, view.HasBlobs(s.ID)))
+	}
+	return sets
+}
+
+// Blobs implements repair.Volume.
+func (v RepairView) Blobs(set cluster.ReplicaSetID, after cluster.BlobID, n int) (blobs []repair.Blob) {
+	view := v()
+	view.SetBlobs(set, after, func(id cluster.BlobID) bool {
+		if b, ok := view.StoredBlob(id); ok {
+			blobs = append(blobs, repair.Blob{ID: id, Len: b.Len, CRC: b.CRC})
+		}
+		return len(blobs) < n
+	})
+	return blobs
+}
+
+// RepairSet converts a metadata record for repair. used says whether the set has blobs.
+func RepairSet(s volume.ReplicaSet, used bool) repair.Set {
+	return repair.Set{
+		ID: s.ID, Members: s.Members, Copies: s.Copies, Code: s.Code, Disk: s.Disk, Epoch: s.Epoch, State: repair.SetState(s.State), Used: used,
+	}
+}
+
+// SetRecord converts a set that repair has planned to its metadata record.
+func SetRecord(s repair.Set) volume.ReplicaSet {
+	return volume.ReplicaSet{
+		ID: s.ID, Members: s.Members, Copies: s.Copies, Code: s.Code, Disk: s.Disk, Epoch: s.Epoch, State: volume.SetState(s.State),
+	}
+}
+
+// RepairStores implements repair.Stores for one volume.
+type RepairStores struct {
+	Blobs Blobs
+	Group cluster.GroupID
+	// Up reports whether a store's shards count as available.
+	Up func(cluster.StoreID) bool
+}
+
+// List implements repair.Stores.
+func (p RepairStores) List(ctx context.Context, id cluster.StoreID, after cluster.BlobKey, n int) ([]repair.Copy, error) {
+	addr, _ := p.Blobs.Locate(id)
+	after.Group = p.Group
+	infos, err := p.Blobs.Client.List(ctx, addr, id, p.Group, after, n)
+	copies := make([]repair.Copy, len(infos))
+	for i, x := range infos {
+		copies[i] = repair.Copy{
+			Blob: repair.Blob{ID: x.Key.Blob, Len: x.Len, CRC: x.CRC}, Shard: x.Key.Shard, Set: x.Meta.Set, Epoch: x.Meta.Epoch,
+		}
+	}
+	return copies, err
+}
+
+// Pull implements repair.Stores. It skips sources that are down. The pull is urgent if one
+// more failure would lose data.
+// Pull implements repair.Stores. It skips sources that are down. The pull is urgent if one
+// more failure would lose data.
+func (p RepairStores) Pull(ctx context.Context, to cluster.StoreID, b repair.Blob, set repair.Set, from []cluster.StoreID) (bool, error) {
+	q := &blob.PullRequest{
+		Key: cluster.BlobKey{Group: p.Group, Blob: b.ID}, Meta: segment.Meta{Set: set.ID, Epoch: set.Epoch}, Len: b.Len, CRC: b.CRC, Renew: true,
+	}
+	for _, id := range from {
+		if addr, up := p.Blobs.Locate(id); up && len(q.Sources) < blob.MaxSources {
+			q.Sources = append(q.Sources, blob.Source{Store: id, Addr: addr})
+		}
+	}
+	if len(q.Sources) == 0 {
+		return false, fmt.Errorf("no store that has blob %v can be reached: %w", b.ID, cluster.EAGAIN)
+	}
+	q.Urgent = set.Copies > 1 && len(q.Sources) == 1
+	addr, _ := p.Blobs.Locate(to)
+	r, err := p.Blobs.Client.Pull(ctx, addr, to, q)
+	return r.Copied, err
+}
+
+// PullShard implements repair.Stores. It is urgent like Pull.
+func (p RepairStores) PullShard(ctx context.Context, to cluster.StoreID, b repair.Blob, set repair.Set, n uint8, from []cluster.StoreID) (bool, error) {
+	there := 0
+	for _, id := range from {
+		if p.Up(id) {
+			there++
+		}
+	}
+	addr, _ := p.Blobs.Locate(to)
+	r, err := p.Blobs.Client.PullShard(ctx, addr, to, &blob.ShardRequest{
+		Key:  cluster.BlobKey{Group: p.Group, Blob: b.ID, Shard: n},
+		Meta: segment.Meta{Set: set.ID, Epoch: set.Epoch}, Code: set.Code, Len: b.Len, CRC: b.CRC, From: from, Urgent: there <= int(set.Code.K),
+	})
+	return r.Copied, err
+}

@@ -1,0 +1,60 @@
+package datapath
+
+import (
+	"testing"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/datastore/blob"
+)
+
+// What statfs says: the node with the least room decides, what is kept for repair
+// is free but not available, and stores that come back count.
+func TestSpace(t *testing.T) {
+	const gib = 1 << 30
+	view := func(id cluster.StoreID, node cluster.NodeID, free uint64) member.StoreView {
+		return member.StoreView{ID: id, Node: node, Up: true, Capacity: 100 * gib, Used: 100*gib - free, Free: free}
+	}
+	three, two := cluster.Class{Copies: 3}, cluster.Class{Copies: 2}
+	for _, x := range []struct {
+		what               string
+		change             func(v []member.StoreView)
+		class              cluster.Class
+		total, free, avail uint64 // GiB
+	}{
+		{"three copies", func([]member.StoreView) {}, three, 100, 50, 40},
+		{"two copies", func([]member.StoreView) {}, two, 150, 75, 60},
+		{"one is fuller", func(v []member.StoreView) { v[1].Free = 15 * gib }, three, 100, 15, 5},
+		{"one is full", func(v []member.StoreView) { v[1].Free = 8 * gib }, three, 100, 8, 0},
+		{"two copies do without it", func(v []member.StoreView) { v[1].Free = 8 * gib }, two, 150, 54, 40},
+		{"one is away", func(v []member.StoreView) { v[2].Up = false }, three, 100, 50, 40},
+		{"one is lost", func(v []member.StoreView) { v[2].Lost = true }, three, 100, 50, 40},
+		{"one is lost: two copies", func(v []member.StoreView) { v[2].Lost = true }, two, 100, 50, 40},
+		{"one is drained: two copies", func(v []member.StoreView) { v[2].Draining = true }, two, 100, 50, 40},
+	} {
+		views := []member.StoreView{view(1, "a", 50*gib), view(2, "b", 50*gib), view(3, "c", 50*gib)}
+		x.change(views)
+		s := &Space{marks: blob.Marks{Data: 90, Upkeep: 95}, views: func() ([]member.StoreView, bool) { return views, true }}
+		total, free, avail := s.Fit(1, x.class)
+		if total != x.total*gib || free != x.free*gib || avail != x.avail*gib {
+			t.Errorf("%s: %d GiB in all, %d free, %d available; want %d, %d, %d", x.what,
+				total/gib, free/gib, avail/gib, x.total, x.free, x.avail)
+		}
+	}
+}
+
+// What is full for clients is not for repair, until it is.
+func TestFullFor(t *testing.T) {
+	views := []member.StoreView{
+		{ID: 1, Capacity: 100 << 30, Free: 50 << 30},
+		{ID: 2, Capacity: 100 << 30, Free: 8 << 30, Full: true},
+		{ID: 3, Capacity: 100 << 30, Free: 4 << 30, Full: true},
+		{ID: 4}, // not heard of yet
+	}
+	s := &Space{marks: blob.Marks{Data: 90, Upkeep: 95}, views: func() ([]member.StoreView, bool) { return views, true }}
+	for i, want := range []struct{ data, repair bool }{{false, false}, {true, false}, {true, true}, {false, false}} {
+		if d, r := s.isFull(views[i].ID), s.FullForRepair(&views[i]); d != want.data || r != want.repair {
+			t.Errorf("store %d is full for clients: %v, for repair: %v", views[i].ID, d, r)
+		}
+	}
+}

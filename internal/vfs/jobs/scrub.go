@@ -1,0 +1,268 @@
+package jobs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/datastore/bufpool"
+	"github.com/hawserfs/hawser/datastore/checksum"
+	"github.com/hawserfs/hawser/datastore/placement"
+	"github.com/hawserfs/hawser/datastore/scrub"
+	"github.com/hawserfs/hawser/datastore/segment"
+	"github.com/hawserfs/hawser/internal/vfs/adapter"
+	"github.com/hawserfs/hawser/internal/wait"
+)
+
+// Scrubs runs scrub on the local stores, and reports bad copies that reads find to the
+// nodes that hold them.
+// Scrubs runs scrub on the local stores, and reports bad copies that reads find to the
+// nodes that hold them.
+type Scrubs struct {
+	cfg *Config
+
+	mu      sync.Mutex
+	runners map[cluster.StoreID]*scrub.Runner
+
+	doubts chan placement.Problem
+}
+
+// maxDoubts bounds the reports of reads that wait to be sent to other nodes.
+const maxDoubts = 1024
+
+// Add registers a local store. The caller runs the returned Runner.
+func (s *Scrubs) Add(id cluster.StoreID, st *segment.Store) *scrub.Runner {
+	r := s.newRunner(id, st)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.runners[id] = r
+	return r
+}
+
+func (s *Scrubs) newRunner(id cluster.StoreID, st *segment.Store) *scrub.Runner {
+	return scrub.NewRunner(scrub.RunConfig{
+		Scrubber: scrub.New(scrub.Config{ID: id, Store: scrub.OnStore(st), Map: scrubMap{s.cfg}, Source: scrubSource{s.cfg}, Logger: s.cfg.Logger}),
+		Pace:     s.cfg.Scrub,
+		FS:       vfs.Default, Dir: st.Dir(),
+		Used:   func() uint64 { return st.Usage().Used },
+		Failed: func() bool { return st.Failed() != nil },
+		Logger: s.cfg.Logger,
+	})
+}
+
+func (s *Scrubs) runner(id cluster.StoreID) *scrub.Runner {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.runners[id]
+}
+
+// Status returns the scrub status of each local store.
+// Status returns the scrub status of each local store.
+func (s *Scrubs) Status() []scrub.Status {
+	s.mu.Lock()
+	runners := maps.Clone(s.runners)
+	s.mu.Unlock()
+	out := []scrub.Status{}
+	for _, id := range slices.Sorted(maps.Keys(runners)) {
+		out = append(out, runners[id].Status())
+	}
+	return out
+}
+
+// Problems describes the first few unrepaired copies of each local store.
+// Problems describes the first few unrepaired copies of each local store.
+func (s *Scrubs) Problems() (out []string) {
+	const few = 5
+	for _, st := range s.Status() {
+		p := st.State.Problems
+		for i := range min(few, len(p)) {
+			out = append(out, fmt.Sprintf("store %d: volume %d, blob %v %s", st.Store, p[i].Key.Group, p[i].Key.Blob, p[i].Text))
+		}
+		if n := uint64(len(p)) + st.State.Lost; n > few {
+			out = append(out, fmt.Sprintf("store %d: %d more copies could not be repaired: `hawser scrub status` lists them", st.Store, n-few))
+		}
+	}
+	return out
+}
+
+// Report implements placement.Config.Report. It does not block: if the queue is full, the
+// report is dropped and the next scrub pass finds the copy.
+// Report implements placement.Config.Report. It does not block: if the queue is full, the
+// report is dropped and the next scrub pass finds the copy.
+func (s *Scrubs) Report(p placement.Problem) {
+	s.cfg.Logger.Warn("a copy could not be read; another one was", "volume", uint32(p.Group), "blob", p.Blob, "store", uint32(p.Store), "err", p.Err)
+	if r := s.runner(p.Store); r != nil {
+		r.Doubt(keyOf(p))
+		return
+	}
+	select {
+	case s.doubts <- p:
+	default:
+	}
+}
+
+func keyOf(p placement.Problem) cluster.BlobKey {
+	return cluster.BlobKey{Group: p.Group, Blob: p.Blob}
+}
+
+// tellPause is how long reports are gathered, so that those of one store travel
+// together.
+const tellPause = 200 * time.Millisecond
+
+// ForwardReports sends queued reports to the stores' nodes until ctx ends.
+// ForwardReports sends queued reports to the stores' nodes until ctx ends.
+func (s *Scrubs) ForwardReports(ctx context.Context) {
+	for {
+		var first placement.Problem
+		select {
+		case <-ctx.Done():
+			return
+		case first = <-s.doubts:
+		}
+		wait.Sleep(ctx, tellPause)
+		by := map[cluster.StoreID]map[cluster.BlobKey]bool{first.Store: {keyOf(first): true}}
+		for range len(s.doubts) {
+			p := <-s.doubts
+			if by[p.Store] == nil {
+				by[p.Store] = map[cluster.BlobKey]bool{}
+			}
+			by[p.Store][keyOf(p)] = true
+		}
+		for id, keys := range by {
+			q := ScrubRequest{Op: scrubDoubt, Store: id, Keys: slices.Collect(maps.Keys(keys))}
+			if _, err := s.Ask(ctx, id, q, 5*time.Second); err != nil && ctx.Err() == nil {
+				s.cfg.Logger.Debug("a store's node could not be told of doubtful copies", "store", uint32(id), "err", err)
+			}
+		}
+	}
+}
+
+// scrubMap is the volumes as they are on this node.
+type scrubMap struct{ cfg *Config }
+
+// Groups implements scrub.Map.
+func (m scrubMap) Groups() (ids []cluster.GroupID) {
+	for _, v := range m.cfg.Member.Volumes() {
+		ids = append(ids, v.Info.ID)
+	}
+	return ids
+}
+
+// Sync implements scrub.Map.
+func (m scrubMap) Sync(ctx context.Context, g cluster.GroupID) error {
+	v, err := m.cfg.Member.Volume(g)
+	if err != nil {
+		return nil // nothing of it can be wanted
+	}
+	return v.Sync(ctx)
+}
+
+// Want implements scrub.Map.
+func (m scrubMap) Want(id cluster.StoreID, key cluster.BlobKey) (scrub.Want, bool) {
+	v, err := m.cfg.Member.Volume(key.Group)
+	if err != nil {
+		return scrub.Want{}, false
+	}
+	return adapter.WantKey(v.View(), id, key)
+}
+
+// Wanted implements scrub.Map.
+func (m scrubMap) Wanted(id cluster.StoreID, g cluster.GroupID, after cluster.BlobKey, n int) (wants []scrub.Want) {
+	v, err := m.cfg.Member.Volume(g)
+	if err != nil || n <= 0 {
+		return nil
+	}
+	return adapter.Wanted(v.View(), g, id, after, n)
+}
+
+// scrubSource gets copies from other stores.
+type scrubSource struct{ cfg *Config }
+
+// FetchTimeout bounds how long a copy from one store may take.
+const FetchTimeout = 20 * time.Second
+
+// Fetch implements scrub.Source: from the other members, and where none has it,
+// from any store that does, such as one that was a member before.
+func (s scrubSource) Fetch(ctx context.Context, self cluster.StoreID, w scrub.Want) (scrub.Fetched, error) {
+	if w.Coded {
+		return s.shard(ctx, w)
+	}
+	ids := w.Others(self)
+	for _, id := range s.cfg.Data.All() {
+		if id != self && !slices.Contains(ids, id) {
+			ids = append(ids, id)
+		}
+	}
+	var errs []error
+	for _, id := range ids {
+		f, err := s.from(ctx, id, w)
+		if err == nil {
+			return f, nil
+		}
+		if ctx.Err() != nil {
+			return f, ctx.Err()
+		}
+		// What a store that is no member does not have is not worth a word.
+		if slices.Contains(w.Members, id) || !errors.Is(err, cluster.ENOBLOB) {
+			errs = append(errs, fmt.Errorf("store %d: %w", id, err))
+		}
+	}
+	if len(errs) == 0 {
+		return scrub.Fetched{}, fmt.Errorf("there is no other copy: %w", cluster.ENOBLOB)
+	}
+	return scrub.Fetched{}, errors.Join(errs...)
+}
+
+func (s scrubSource) from(ctx context.Context, id cluster.StoreID, w scrub.Want) (scrub.Fetched, error) {
+	addr, up := s.cfg.Member.Addr(id)
+	if !up {
+		return scrub.Fetched{}, fmt.Errorf("it is down: %w", cluster.EAGAIN)
+	}
+	ctx, cancel := context.WithTimeout(ctx, FetchTimeout)
+	defer cancel()
+	buf, err := s.cfg.Data.Client.Get(ctx, addr, id, w.Key, 0, w.Len)
+	if err != nil {
+		return scrub.Fetched{}, err
+	}
+	memory := bufpool.Get(checksum.Size(len(buf.Bytes)))
+	sums := checksum.Sums(memory.B[:0]).Append(buf.Bytes)
+	if sums.Whole(len(buf.Bytes)) != w.CRC {
+		memory.Release()
+		buf.Release()
+		return scrub.Fetched{}, fmt.Errorf("it has a copy of another content: %w", cluster.ECORRUPT)
+	}
+	return scrub.Fetched{Data: buf.Bytes, Sums: sums, Release: func() {
+		memory.Release()
+		buf.Release()
+	}}, nil
+}
+
+// shard rebuilds a shard from the others and verifies them against the blob's record.
+// shard rebuilds a shard from the others and verifies them against the blob's record.
+func (s scrubSource) shard(ctx context.Context, w scrub.Want) (scrub.Fetched, error) {
+	v, err := s.cfg.Member.Volume(w.Key.Group)
+	if err != nil {
+		return scrub.Fetched{}, err
+	}
+	c, crc, ok := adapter.ShardSource(v.View(), w)
+	if !ok {
+		return scrub.Fetched{}, fmt.Errorf("it has moved meanwhile: %w", cluster.EAGAIN)
+	}
+	ctx, cancel := context.WithTimeout(ctx, FetchTimeout)
+	defer cancel()
+	n := int(c.Code.ShardLen(c.Len))
+	memory := bufpool.Get(n + checksum.Size(n))
+	if err := s.cfg.Data.Placement.Rebuild(ctx, w.Key.Group, c, crc, int(w.Key.Shard)-1, memory.B[:n]); err != nil {
+		memory.Release()
+		return scrub.Fetched{}, err
+	}
+	data := memory.B[:n:n]
+	return scrub.Fetched{Data: data, Sums: checksum.Sums(memory.B[n:n]).Append(data), Release: memory.Release}, nil
+}

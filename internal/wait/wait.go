@@ -1,0 +1,20 @@
+// Package wait provides a sleep that a context can interrupt.
+package wait
+
+import (
+	"context"
+	"time"
+)
+
+// Sleep waits for d. It returns false if ctx ends first.
+func Sleep(ctx context.Context, d time.Duration) bool {
+	if d <= 0 {
+		return ctx.Err() == nil
+	}
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

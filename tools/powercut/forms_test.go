@@ -11,6 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/datastore/pack"
 	"github.com/hawserfs/hawser/datastore/recode"
+	"github.com/hawserfs/hawser/internal/vfs/adapter"
 	"github.com/hawserfs/hawser/vfs/packing"
 	"github.com/hawserfs/hawser/vfs/recoding"
 )
@@ -26,11 +27,7 @@ func (r *rig) toCopies() error { return r.convert(cluster.Class{Copies: copies})
 func (r *rig) convert(c cluster.Class) error {
 	v := recoded{recoding.View{View: r.view()}, r}
 	p := pack.New(pack.Config{Volume: packing.View{View: r.view()}, Mover: mover{r}})
-	stripe := func(ctx context.Context, ino cluster.Ino, going func() error) (blobs, bytes, kept uint64, err error) {
-		did, err := p.Stripe(ctx, ino, going)
-		return did.Blobs, did.Bytes, did.Kept, err
-	}
-	x := recode.New(recode.Config{Group: theGroup, Volume: v, Blobs: r.place, Stripe: stripe}).Convert(
+	x := recode.New(recode.Config{Group: theGroup, Volume: v, Blobs: r.place, Stripe: adapter.Stripe(p)}).Convert(
 		recode.Conversion{Dir: cluster.RootIno, Copies: c.Copies, Code: c.Code, Unit: c.Unit, Begun: now()}, v, r.ctx.Err)
 	for {
 		done, err := x.Pass(r.ctx)

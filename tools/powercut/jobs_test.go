@@ -16,14 +16,13 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
-	"github.com/hawserfs/hawser/datastore/blob"
 	"github.com/hawserfs/hawser/datastore/collect"
 	"github.com/hawserfs/hawser/datastore/pack"
 	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/datastore/recode"
 	"github.com/hawserfs/hawser/datastore/repair"
-	"github.com/hawserfs/hawser/datastore/segment"
 	"github.com/hawserfs/hawser/internal/testtier"
+	"github.com/hawserfs/hawser/internal/vfs/adapter"
 	"github.com/hawserfs/hawser/vfs/packing"
 	"github.com/hawserfs/hawser/vfs/recoding"
 	"github.com/hawserfs/hawser/vfs/writer"
@@ -260,11 +259,11 @@ func (r *rig) rebalance() error { return r.move(true) }
 
 // plan says what is to be done next.
 func (r *rig) plan(balance bool) repair.Plan {
-	return repair.NewPlan(&repair.Input{Sets: repaired{r}.Sets(), Stores: r.seen(), Parallel: 1, Balance: balance, Codes: []cluster.Code{theCode}})
+	return repair.NewPlan(&repair.Input{Sets: repaired{r, r.view}.Sets(), Stores: r.seen(), Parallel: 1, Balance: balance, Codes: []cluster.Code{theCode}})
 }
 
 func (r *rig) move(balance bool) error {
-	v := repaired{r}
+	v := repaired{r, r.view}
 	for {
 		plan := r.plan(balance)
 		for _, s := range plan.Put {
@@ -278,7 +277,7 @@ func (r *rig) move(balance bool) error {
 		if len(plan.Moves) == 0 {
 			return nil
 		}
-		if err := repair.Carry(r.ctx, v, v, nil, plan.Moves[0]); err != nil {
+		if err := repair.Carry(r.ctx, v, r.repairStores(), nil, plan.Moves[0]); err != nil {
 			return err
 		}
 	}
@@ -304,20 +303,42 @@ func (r *rig) unbalanced() []string {
 	return left
 }
 
-// repaired is the volume and its stores as repair has them.
-type repaired struct{ *rig }
+// repaired runs the server's repair adapter on the rig.
+type repaired struct {
+	*rig
+	adapter.RepairView
+}
 
-func (v repaired) Sync(ctx context.Context) error { return v.ctx.Err() }
-
-func (v repaired) Sets() (sets []repair.Set) {
-	for _, s := range v.view().ReplicaSets() {
-		sets = append(sets, repair.Set{
-			ID: s.ID, Members: s.Members, Copies: s.Copies, Code: s.Code, Epoch: s.Epoch, State: repair.SetState(s.State),
-			Used: v.view().HasBlobs(s.ID), Bytes: v.bytes(s.ID),
-		})
+// Sets adds the sizes that rebalancing needs.
+func (v repaired) Sets() []repair.Set {
+	sets := v.RepairView.Sets()
+	for i := range sets {
+		sets[i].Bytes = v.bytes(sets[i].ID)
 	}
 	return sets
 }
+
+func (r *rig) repairStores() repair.Stores {
+	k := r.kept()
+	s := adapter.RepairStores{Blobs: k.Blobs, Group: theGroup, Up: k.Up}
+	if r.fault == fillsNothing {
+		return noPulls{s}
+	}
+	return s
+}
+
+// noPulls reports pulls as successful without copying anything.
+type noPulls struct{ repair.Stores }
+
+func (noPulls) Pull(context.Context, cluster.StoreID, repair.Blob, repair.Set, []cluster.StoreID) (bool, error) {
+	return true, nil
+}
+
+func (noPulls) PullShard(context.Context, cluster.StoreID, repair.Blob, repair.Set, uint8, []cluster.StoreID) (bool, error) {
+	return true, nil
+}
+
+func (v repaired) Sync(ctx context.Context) error { return v.ctx.Err() }
 
 // bytes returns how much is on a set.
 func (r *rig) bytes(set cluster.ReplicaSetID) (n uint64) {
@@ -329,19 +350,8 @@ func (r *rig) bytes(set cluster.ReplicaSetID) (n uint64) {
 	return n
 }
 
-func (v repaired) Blobs(set cluster.ReplicaSetID, after cluster.BlobID, n int) (blobs []repair.Blob) {
-	v.view().SetBlobs(set, after, func(id cluster.BlobID) bool {
-		b, _ := v.view().StoredBlob(id)
-		blobs = append(blobs, repair.Blob{ID: id, Len: b.Len, CRC: b.CRC})
-		return len(blobs) < n
-	})
-	return blobs
-}
-
 func (v repaired) PutSet(_ context.Context, s repair.Set) (repair.Set, error) {
-	body, err := v.propose(volume.PutReplicaSet{Set: volume.ReplicaSet{
-		ID: s.ID, Members: s.Members, Copies: s.Copies, Code: s.Code, Epoch: s.Epoch, State: volume.SetState(s.State),
-	}})
+	body, err := v.propose(volume.PutReplicaSet{Set: adapter.SetRecord(s)})
 	if err != nil {
 		return s, err
 	}
@@ -350,44 +360,9 @@ func (v repaired) PutSet(_ context.Context, s repair.Set) (repair.Set, error) {
 	return s, err
 }
 
-func (v repaired) List(ctx context.Context, id cluster.StoreID, after cluster.BlobKey, n int) (all []repair.Copy, err error) {
-	infos, err := v.client.List(ctx, "", id, theGroup, cluster.BlobKey{Group: theGroup, Blob: after.Blob, Shard: after.Shard}, n)
-	for _, x := range infos {
-		all = append(all, repair.Copy{Blob: repair.Blob{ID: x.Key.Blob, Len: x.Len, CRC: x.CRC}, Shard: x.Key.Shard, Set: x.Meta.Set, Epoch: x.Meta.Epoch})
-	}
-	return all, err
-}
-
-func (v repaired) Pull(ctx context.Context, to cluster.StoreID, b repair.Blob, set repair.Set, from []cluster.StoreID) (bool, error) {
-	if v.fault == fillsNothing {
-		return true, nil
-	}
-	q := &blob.PullRequest{
-		Key: cluster.BlobKey{Group: theGroup, Blob: b.ID}, Meta: segment.Meta{Set: set.ID, Epoch: set.Epoch}, Len: b.Len, CRC: b.CRC, Renew: true,
-	}
-	for _, id := range from {
-		if id != v.lost {
-			q.Sources = append(q.Sources, blob.Source{Store: id})
-		}
-	}
-	x, err := v.client.Pull(ctx, "", to, q)
-	return x.Copied, err
-}
-
-func (v repaired) PullShard(ctx context.Context, to cluster.StoreID, b repair.Blob, set repair.Set, n uint8, from []cluster.StoreID) (bool, error) {
-	if v.fault == fillsNothing {
-		return true, nil
-	}
-	x, err := v.client.PullShard(ctx, "", to, &blob.ShardRequest{
-		Key: cluster.BlobKey{Group: theGroup, Blob: b.ID, Shard: n}, Meta: segment.Meta{Set: set.ID, Epoch: set.Epoch},
-		Code: set.Code, Len: b.Len, CRC: b.CRC, From: from,
-	})
-	return x.Copied, err
-}
-
 // collect collects all that there is.
 func (r *rig) collect() error {
-	c := collect.New(collect.Config{Group: theGroup, Volume: collected{r}, Stores: kept{r}, Delay: 1, Batch: 3})
+	c := collect.New(collect.Config{Group: theGroup, Volume: collected{r, r.view}, Stores: r.kept(), Delay: 1, Batch: 3})
 	for at, more := time.Unix(1, 0), true; more || at.Unix() < 4; at = at.Add(time.Second) {
 		var err error
 		if more, err = c.StepGarbage(r.ctx, at); err != nil {
@@ -417,8 +392,11 @@ func (r *rig) uncollected() []string {
 	return left
 }
 
-// collected is the volume as the collector has it.
-type collected struct{ *rig }
+// collected runs the server's garbage collection adapter on the rig.
+type collected struct {
+	*rig
+	adapter.CollectView
+}
 
 func (v collected) Sync(context.Context) error { return v.ctx.Err() }
 
@@ -427,70 +405,25 @@ func (v collected) Applied() uint64 {
 	return index
 }
 
-func (v collected) Sets() (sets []collect.Set) {
-	for _, s := range v.view().ReplicaSets() {
-		sets = append(sets, collect.Set{ID: s.ID, Epoch: s.Epoch, Members: s.Members, Code: s.Code})
-	}
-	return sets
-}
-
-func (v collected) Garbage(set cluster.ReplicaSetID, from cluster.BlobID, n int) (freed []collect.Freed) {
-	v.view().Garbage(set, from, func(g volume.Garbage) bool {
-		freed = append(freed, collect.Freed{Blob: g.Blob, Index: g.Index})
-		return len(freed) < n
-	})
-	return freed
-}
-
-func (v collected) Deletable(b cluster.BlobID) bool { return v.view().Deletable(b) }
-
-func (v collected) Home(b cluster.BlobID) (h collect.Home, ok bool) {
-	x, ok := v.view().StoredBlob(b)
-	if !ok {
-		return h, false
-	}
-	set, ok := v.view().ReplicaSet(x.Set)
-	return collect.Home{Members: set.Members, Code: set.Code, Len: x.Len, CRC: x.CRC, Settled: set.State == volume.Writable}, ok
-}
-
 func (v collected) Collected(_ context.Context, set cluster.ReplicaSetID, blobs []cluster.BlobID) error {
 	_, err := v.propose(volume.Collected{Set: set, Blobs: blobs})
 	return err
 }
 
-// kept is the stores as the collector has them.
-type kept struct{ *rig }
+// kept implements collect.Stores with the server's adapter.
+type kept struct {
+	*rig
+	adapter.Blobs
+}
+
+func (r *rig) kept() kept {
+	locate := func(id cluster.StoreID) (string, bool) { return "", id != r.lost }
+	return kept{r, adapter.Blobs{Client: r.client, Locate: locate}}
+}
 
 func (kept) All() []cluster.StoreID { return []cluster.StoreID{1, 2, 3, 4, 5} }
 
 func (k kept) Up(id cluster.StoreID) bool { return id != k.lost }
-
-func (k kept) List(ctx context.Context, id cluster.StoreID, g cluster.GroupID, after cluster.BlobKey, n int) (all []collect.Copy, err error) {
-	after.Group = g
-	infos, err := k.client.List(ctx, "", id, g, after, n)
-	for _, x := range infos {
-		all = append(all, collect.Copy{Key: x.Key, Set: x.Meta.Set, Epoch: x.Meta.Epoch, Len: x.Len, CRC: x.CRC})
-	}
-	return all, err
-}
-
-func (k kept) Has(ctx context.Context, id cluster.StoreID, key cluster.BlobKey, length, crc uint32) bool {
-	x, err := k.client.Stat(ctx, "", id, key)
-	return err == nil && x.Len == length && (key.Shard != 0 || x.CRC == crc)
-}
-
-func (k kept) DeleteMoved(ctx context.Context, id cluster.StoreID, g cluster.GroupID, all []collect.Copy) error {
-	var infos []segment.Info
-	for _, x := range all {
-		infos = append(infos, segment.Info{Key: x.Key, Meta: segment.Meta{Set: x.Set, Epoch: x.Epoch}, Len: x.Len, CRC: x.CRC})
-	}
-	_, err := k.client.DeleteMoved(ctx, "", id, g, infos)
-	return err
-}
-
-func (k kept) Delete(ctx context.Context, id cluster.StoreID, g cluster.GroupID, keys []cluster.BlobKey) error {
-	return k.client.Delete(ctx, "", id, g, keys)
-}
 
 // recode codes all that is to be coded.
 func (r *rig) recode() error {

@@ -24,6 +24,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/erasure"
 	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/datastore/segment"
+	"github.com/hawserfs/hawser/internal/vfs/adapter"
 	"github.com/hawserfs/hawser/vfs/writer"
 )
 
@@ -483,15 +484,10 @@ func (r *rig) makeShard(ctx context.Context, q *blob.ShardRequest, dst []byte, p
 
 // fill reads a part of a blob.
 func (r *rig) fill(id cluster.BlobID, off uint32, dst []byte) error {
-	b, ok := r.view().Blob(id)
-	if !ok {
-		return cluster.ENOBLOB
+	c, err := adapter.Location(r.view(), id)
+	if err != nil {
+		return err
 	}
-	set, ok := r.view().ReplicaSet(b.Set)
-	if !ok {
-		return cluster.ENOBLOB
-	}
-	c := placement.Coded{Blob: b.Stored, Len: b.Len, Code: set.Code, Members: set.Members}
 	return placement.Fill(context.Background(), r.place, theGroup, c, off, dst)
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/datastore/collect"
+	"github.com/hawserfs/hawser/internal/vfs/adapter"
 )
 
 // Paces of a node's duties.
@@ -55,7 +56,7 @@ func (n *node) keep() {
 	}
 
 	c := collect.New(collect.Config{
-		Group: theGroup, Volume: collected{n}, Stores: reached{n}, Delay: garbageDelay, Batch: 16,
+		Group: theGroup, Volume: n.collected(), Stores: reached{n}, Delay: garbageDelay, Batch: 16,
 	})
 	every(300*time.Millisecond, 2*time.Second, leads(func(*task) {
 		_, _ = c.StepGarbage(context.Background(), time.Unix(0, int64(w.now)))
@@ -63,7 +64,7 @@ func (n *node) keep() {
 	}))
 	turn := 0
 	// The collector's steps are one at a time; orphans has one of its own.
-	o := collect.New(collect.Config{Group: theGroup, Volume: collected{n}, Stores: reached{n}, Delay: garbageDelay, Batch: 24})
+	o := collect.New(collect.Config{Group: theGroup, Volume: n.collected(), Stores: reached{n}, Delay: garbageDelay, Batch: 24})
 	every(50*time.Millisecond, 500*time.Millisecond, leads(func(*task) {
 		s := w.stores[turn%len(w.stores)]
 		if done, err := o.StepOrphans(context.Background(), s.id); done || err != nil {
@@ -251,8 +252,15 @@ func (fe *frontEnd) move(t *task, set *volume.ReplicaSet, bad int) bool {
 	return true
 }
 
-// collected is the volume as the collector sees it.
-type collected struct{ n *node }
+// collected runs the server's adapter on a simulated replica.
+type collected struct {
+	adapter.CollectView
+	n *node
+}
+
+func (n *node) collected() collected { return collected{n.view, n} }
+
+func (n *node) view() volume.View { return n.replica.view }
 
 func (v collected) Sync(context.Context) error {
 	w := v.n.w
@@ -262,27 +270,12 @@ func (v collected) Sync(context.Context) error {
 
 func (v collected) Applied() uint64 { return v.n.replica.applied }
 
-func (v collected) Sets() (sets []collect.Set) {
-	for _, s := range v.n.replica.view.ReplicaSets() {
-		sets = append(sets, collect.Set{ID: s.ID, Epoch: s.Epoch, Members: s.Members, Code: s.Code})
-	}
-	return sets
-}
-
-func (v collected) Garbage(set cluster.ReplicaSetID, from cluster.BlobID, n int) (freed []collect.Freed) {
-	v.n.replica.view.Garbage(set, from, func(g volume.Garbage) bool {
-		freed = append(freed, collect.Freed{Blob: g.Blob, Index: g.Index})
-		return len(freed) < n
-	})
-	return freed
-}
-
 func (v collected) Deletable(b cluster.BlobID) bool {
 	if v.n.w.broken(BreakCollect) {
 		_, used := v.n.replica.view.Blob(b)
 		return !used
 	}
-	return v.n.replica.view.Deletable(b)
+	return v.CollectView.Deletable(b)
 }
 
 func (v collected) Collected(_ context.Context, set cluster.ReplicaSetID, blobs []cluster.BlobID) error {

@@ -8,6 +8,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/datastore/pack"
+	"github.com/hawserfs/hawser/internal/vfs/adapter"
 	"github.com/hawserfs/hawser/vfs/packing"
 )
 
@@ -64,17 +65,12 @@ type packMover struct{ n *node }
 
 // Read implements pack.Mover.
 func (m packMover) Read(_ context.Context, id cluster.BlobID, off uint32, dst []byte) error {
-	view := m.n.replica.view
-	b, ok := view.Blob(id)
-	if !ok {
-		return cluster.ENOBLOB
-	}
-	set, ok := view.ReplicaSet(b.Set)
-	if !ok {
-		return cluster.ENOBLOB
+	c, err := adapter.Location(m.n.view(), id)
+	if err != nil {
+		return err
 	}
 	p, err := m.n.fe.fetch(m.n.w.cur, found{
-		blob: id, stored: b.Stored, blobOff: off, n: len(dst), members: set.Members, code: set.Code, size: b.Len,
+		blob: id, stored: c.Blob, blobOff: off, n: len(dst), members: c.Members, code: c.Code, size: c.Len,
 	})
 	if err != nil {
 		return err

@@ -12,6 +12,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/datastore/recode"
+	"github.com/hawserfs/hawser/vfs/recoding"
 	"github.com/hawserfs/hawser/vfs/writer"
 )
 
@@ -55,15 +56,12 @@ type recoded struct{ n *node }
 // ToCode implements recode.Volume. The list is not used here.
 func (recoded) ToCode(cluster.BlobID, int) []recode.Listed { return nil }
 
-// Form implements recode.Volume.
-func (v recoded) Form(id cluster.BlobID) (f recode.Form, ok bool) {
-	view := v.n.replica.view
-	b, ok := view.Blob(id)
-	if !ok {
-		return f, false
-	}
-	set, ok := view.ReplicaSet(b.Set)
-	return recode.Form{Stored: b.Stored, Len: b.Len, CRC: b.CRC, Code: set.Code, Copies: set.Copies, Members: set.Members, Queued: b.Queued, Known: true}, ok
+// Form implements recode.Volume. It hides the files' classes, so that any blob can be
+// recoded to any form.
+func (v recoded) Form(id cluster.BlobID) (recode.Form, bool) {
+	f, ok := recoding.View{View: v.n.view()}.Form(id)
+	f.Classes, f.Known = nil, true
+	return f, ok
 }
 
 // Writer implements recode.Volume.

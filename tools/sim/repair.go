@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/collect"
 	"github.com/hawserfs/hawser/datastore/repair"
 	"github.com/hawserfs/hawser/datastore/segment"
+	"github.com/hawserfs/hawser/internal/vfs/adapter"
 )
 
 // maxCopies is how many copies all data is to have.
@@ -20,37 +20,17 @@ const maxCopies = 3
 // awayFor is how long a node may be away before its copies are made anew.
 const awayFor = 1200 * time.Millisecond
 
-// repaired is the volume as repair sees it, from a node.
-type repaired struct{ n *node }
-
-func (v repaired) Sync(ctx context.Context) error { return collected(v).Sync(ctx) }
-
-func (v repaired) Sets() (sets []repair.Set) {
-	view := v.n.replica.view
-	for _, s := range view.ReplicaSets() {
-		sets = append(sets, repair.Set{
-			ID: s.ID, Members: s.Members, Copies: s.Copies, Code: s.Code, Epoch: s.Epoch, State: repair.SetState(s.State), Used: view.HasBlobs(s.ID),
-		})
-	}
-	return sets
+// repaired runs the server's adapter on a simulated replica.
+type repaired struct {
+	adapter.RepairView
+	n *node
 }
 
-func (v repaired) Blobs(set cluster.ReplicaSetID, after cluster.BlobID, n int) (blobs []repair.Blob) {
-	view := v.n.replica.view
-	view.SetBlobs(set, after, func(id cluster.BlobID) bool {
-		if b, ok := view.StoredBlob(id); ok {
-			blobs = append(blobs, repair.Blob{ID: id, Len: b.Len, CRC: b.CRC})
-		}
-		return len(blobs) < n
-	})
-	return blobs
-}
+func (v repaired) Sync(ctx context.Context) error { return v.n.collected().Sync(ctx) }
 
 func (v repaired) PutSet(_ context.Context, s repair.Set) (repair.Set, error) {
 	w := v.n.w
-	put, ok := v.n.fe.putSet(w.cur, volume.ReplicaSet{
-		ID: s.ID, Members: s.Members, Copies: s.Copies, Code: s.Code, Epoch: s.Epoch, State: volume.SetState(s.State),
-	})
+	put, ok := v.n.fe.putSet(w.cur, adapter.SetRecord(s))
 	if !ok {
 		return s, cluster.ECONFLICT
 	}
@@ -177,7 +157,7 @@ func (n *node) seen() (stores []repair.Store) {
 
 // repairer is what a leader does for the sets, one move at a time.
 func (n *node) repairer(*task) {
-	w, v := n.w, repaired{n}
+	w, v := n.w, repaired{n.view, n}
 	if v.Sync(context.Background()) != nil {
 		return
 	}
@@ -228,7 +208,7 @@ func (w *World) whole() bool {
 	if l == nil || l.replica.applied != w.group.last() {
 		return false
 	}
-	for _, s := range (repaired{l}).Sets() {
+	for _, s := range adapter.RepairView(l.view).Sets() {
 		if !s.Used {
 			continue
 		}
@@ -246,7 +226,7 @@ func (w *World) whole() bool {
 			continue
 		}
 		for _, x := range s.copies(cluster.BlobKey{}, 1<<20) {
-			h, ok := (collected{l}).Home(x.Key.Blob)
+			h, ok := l.collected().Home(x.Key.Blob)
 			if i := slices.Index(h.Members, s.id); ok && (i < 0 || keyAt(h.Code, x.Key.Blob, i) != x.Key) {
 				return false
 			}
@@ -276,13 +256,7 @@ func (v collected) Home(b cluster.BlobID) (h collect.Home, ok bool) {
 	if !v.n.w.cfg.Repair {
 		return h, false
 	}
-	view := v.n.replica.view
-	x, ok := view.StoredBlob(b)
-	if !ok {
-		return h, false
-	}
-	set, ok := view.ReplicaSet(x.Set)
-	return collect.Home{Members: set.Members, Code: set.Code, Len: x.Len, CRC: x.CRC, Settled: set.State == volume.Writable}, ok
+	return v.CollectView.Home(b)
 }
 
 // Has implements collect.Stores.

@@ -9,9 +9,9 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/datastore/checksum"
-	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/datastore/scrub"
 	"github.com/hawserfs/hawser/datastore/segment"
+	"github.com/hawserfs/hawser/internal/vfs/adapter"
 )
 
 // A hurtDisk is a disk some of whose copies are damaged, or gone without anybody
@@ -202,49 +202,29 @@ func (x scrubbed) Replace(_ context.Context, key cluster.BlobKey, meta segment.M
 func (x scrubbed) Groups() []cluster.GroupID { return []cluster.GroupID{theGroup} }
 
 // Sync implements scrub.Map.
-func (x scrubbed) Sync(ctx context.Context, _ cluster.GroupID) error { return collected{x.n}.Sync(ctx) }
+func (x scrubbed) Sync(ctx context.Context, _ cluster.GroupID) error {
+	return x.n.collected().Sync(ctx)
+}
 
 // Want implements scrub.Map.
-func (x scrubbed) Want(_ cluster.StoreID, key cluster.BlobKey) (scrub.Want, bool) {
-	view := x.n.replica.view
-	b, ok := view.StoredBlob(key.Blob)
-	set, there := view.ReplicaSet(b.Set)
-	i := slices.Index(set.Members, x.s.id)
-	if !ok || !there || i < 0 {
-		return scrub.Want{}, false
-	}
-	want := scrub.Want{
-		Key: keyAt(set.Code, key.Blob, i), Set: set.ID, Epoch: set.Epoch, Len: b.Len, CRC: b.CRC, Members: set.Members,
-		Coded: x.n.w.broken(BreakScrubVerify), // then nothing is compared
-	}
-	if !set.Code.IsZero() {
-		want.Coded, want.Len, want.CRC = true, set.Code.ShardLen(b.Len), 0
-	}
-	return want, want.Key == key || key.Shard == 0
+func (x scrubbed) Want(id cluster.StoreID, key cluster.BlobKey) (scrub.Want, bool) {
+	want, ok := adapter.WantKey(x.n.view(), id, key)
+	x.breakVerify(&want)
+	return want, ok
 }
 
 // Wanted implements scrub.Map.
-func (x scrubbed) Wanted(id cluster.StoreID, _ cluster.GroupID, after cluster.BlobKey, n int) (all []scrub.Want) {
-	view := x.n.replica.view
-	var ids []cluster.BlobID
-	for _, set := range view.ReplicaSets() {
-		if slices.Contains(set.Members, id) {
-			// With the blob of after itself: that may be another shard of it.
-			view.SetBlobs(set.ID, max(after.Blob, 1)-1, func(b cluster.BlobID) bool {
-				ids = append(ids, b)
-				return true
-			})
-		}
-	}
-	slices.Sort(ids)
-	for _, b := range ids {
-		if w, ok := x.Want(id, keyOf(b)); ok && compareKeys(w.Key, after) > 0 {
-			if all = append(all, w); len(all) == n {
-				break
-			}
-		}
+func (x scrubbed) Wanted(id cluster.StoreID, g cluster.GroupID, after cluster.BlobKey, n int) []scrub.Want {
+	all := adapter.Wanted(x.n.view(), g, id, after, n)
+	for i := range all {
+		x.breakVerify(&all[i])
 	}
 	return all
+}
+
+// breakVerify injects BreakScrubVerify: scrub compares no checksum of a coded blob.
+func (x scrubbed) breakVerify(want *scrub.Want) {
+	want.Coded = want.Coded || x.n.w.broken(BreakScrubVerify)
 }
 
 // Fetch implements scrub.Source.
@@ -287,15 +267,11 @@ func (x scrubbed) Fetch(_ context.Context, self cluster.StoreID, want scrub.Want
 
 // fetchShard makes a shard anew of those that others have.
 func (x scrubbed) fetchShard(want scrub.Want) (scrub.Fetched, error) {
-	view := x.n.replica.view
-	b, ok := view.StoredBlob(want.Key.Blob)
-	set, there := view.ReplicaSet(want.Set)
-	i := int(want.Key.Shard) - 1
-	if !ok || !there || b.Set != want.Set || i >= set.Code.Shards() {
+	c, crc, ok := adapter.ShardSource(x.n.view(), want)
+	if !ok {
 		return scrub.Fetched{}, cluster.EAGAIN
 	}
-	c := placement.Coded{Blob: want.Key.Blob, Len: b.Len, Code: set.Code, Members: set.Members}
-	p, err := x.n.rebuild(x.n.w.cur, c, b.CRC, i)
+	p, err := x.n.rebuild(x.n.w.cur, c, crc, int(want.Key.Shard)-1)
 	return scrub.Fetched{Data: p, Sums: checksum.Sums(nil).Append(p)}, err
 }
 

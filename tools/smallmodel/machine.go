@@ -3,6 +3,7 @@ package smallmodel
 import (
 	"bytes"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -13,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/collect"
 	"github.com/hawserfs/hawser/datastore/repair"
+	"github.com/hawserfs/hawser/internal/vfs/adapter"
 )
 
 const theGroup cluster.GroupID = 1
@@ -69,6 +71,11 @@ type fsmState struct {
 	file     cluster.BlobID
 	lowWater [fronts]uint32
 	fenced   [fronts]bool
+
+	// Like garbage, onSet and delete, these are the answers of the server's adapters.
+	collectSets []collect.Set
+	repairSets  []repair.Set
+	homes       []collect.Home // by number of blob; no members: none
 }
 
 // fronts is how many front-ends there are.
@@ -219,18 +226,16 @@ func (m *machine) read(r *replica, s *fsmState) string {
 	})
 	s.sets = view.ReplicaSets()
 	s.used, s.garbage, s.onSet = map[cluster.ReplicaSetID]bool{}, map[cluster.ReplicaSetID][]collect.Freed{}, map[cluster.ReplicaSetID][]repair.Blob{}
-	for _, set := range s.sets {
-		s.used[set.ID] = view.HasBlobs(set.ID)
-		view.Garbage(set.ID, 0, func(g volume.Garbage) bool {
-			s.garbage[set.ID] = append(s.garbage[set.ID], collect.Freed{Blob: g.Blob})
-			return true
-		})
-		view.SetBlobs(set.ID, 0, func(id cluster.BlobID) bool {
-			if b, ok := view.StoredBlob(id); ok {
-				s.onSet[set.ID] = append(s.onSet[set.ID], repair.Blob{ID: id, Len: b.Len, CRC: b.CRC})
-			}
-			return true
-		})
+	current := func() volume.View { return view }
+	collectView, repairView := adapter.CollectView(current), adapter.RepairView(current)
+	s.collectSets, s.repairSets = collectView.Sets(), repairView.Sets()
+	for _, set := range s.repairSets {
+		s.used[set.ID] = set.Used
+		s.onSet[set.ID] = repairView.Blobs(set.ID, 0, math.MaxInt)
+		for _, g := range collectView.Garbage(set.ID, 0, math.MaxInt) {
+			g.Index = 0 // indexes are not part of the state
+			s.garbage[set.ID] = append(s.garbage[set.ID], g)
+		}
 	}
 	for _, id := range m.blobs {
 		b, ok := view.StoredBlob(id)
@@ -238,7 +243,9 @@ func (m *machine) read(r *replica, s *fsmState) string {
 			b = volume.Blob{}
 		}
 		s.records = append(s.records, b)
-		s.delete = append(s.delete, view.Deletable(id))
+		s.delete = append(s.delete, collectView.Deletable(id))
+		home, _ := collectView.Home(id)
+		s.homes = append(s.homes, home)
 	}
 	view.Extents(theFile, 0, 1<<20, func(e *volume.Extent) bool {
 		s.file = e.Blob

@@ -15,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/collect"
 	"github.com/hawserfs/hawser/datastore/repair"
 	"github.com/hawserfs/hawser/datastore/segment"
+	"github.com/hawserfs/hawser/internal/vfs/adapter"
 )
 
 // A task is real code that runs in the model: a step of the collector or of
@@ -245,14 +246,7 @@ func (v repaired) Sync(context.Context) error {
 }
 
 func (v repaired) Sets() []repair.Set {
-	return slices.Clone(local(v.run, func() (sets []repair.Set) {
-		for _, s := range v.view().sets {
-			sets = append(sets, repair.Set{
-				ID: s.ID, Members: s.Members, Copies: s.Copies, Epoch: s.Epoch, State: repair.SetState(s.State), Used: v.view().used[s.ID],
-			})
-		}
-		return sets
-	}))
+	return slices.Clone(local(v.run, func() []repair.Set { return v.view().repairSets }))
 }
 
 func (v repaired) Blobs(set cluster.ReplicaSetID, after cluster.BlobID, n int) []repair.Blob {
@@ -267,7 +261,7 @@ func (v repaired) Blobs(set cluster.ReplicaSetID, after cluster.BlobID, n int) [
 }
 
 func (v repaired) PutSet(_ context.Context, s repair.Set) (repair.Set, error) {
-	c := v.m.putSet(volume.ReplicaSet{ID: s.ID, Members: s.Members, Copies: s.Copies, Epoch: s.Epoch, State: volume.SetState(s.State)})
+	c := v.m.putSet(adapter.SetRecord(s))
 	body, err := split(v.ask(message{kind: sendCommand, cmd: c}))
 	if err != nil {
 		return s, err
@@ -336,12 +330,7 @@ func (v collected) Sync(ctx context.Context) error { return repaired(v).Sync(ctx
 func (collected) Applied() uint64 { return 1 }
 
 func (v collected) Sets() []collect.Set {
-	return local(v.run, func() (sets []collect.Set) {
-		for _, s := range v.view().sets {
-			sets = append(sets, collect.Set{ID: s.ID, Epoch: s.Epoch, Members: s.Members})
-		}
-		return sets
-	})
+	return local(v.run, func() []collect.Set { return slices.Clone(v.view().collectSets) })
 }
 
 func (v collected) Garbage(set cluster.ReplicaSetID, from cluster.BlobID, n int) []collect.Freed {
@@ -366,13 +355,7 @@ func (v collected) Deletable(b cluster.BlobID) bool {
 }
 
 func (v collected) Home(b cluster.BlobID) (collect.Home, bool) {
-	h := local(v.run, func() (h collect.Home) {
-		if x := v.view().records[v.m.number(b)-1]; x.ID != 0 {
-			set, _ := v.view().set(x.Set)
-			h = collect.Home{Members: set.Members, Len: x.Len, CRC: x.CRC, Settled: set.State == volume.Writable}
-		}
-		return h
-	})
+	h := local(v.run, func() collect.Home { return v.view().homes[v.m.number(b)-1] })
 	return h, h.Members != nil
 }
 

@@ -33,7 +33,7 @@ type floatingIP struct {
 // Timing.
 const (
 	retryFloating    = 100 * time.Millisecond // after a take-over that failed
-	passOnAfter      = 3 * time.Second        // fromEpoch failing, the address is offered to another node
+	passOnAfter      = 3 * time.Second        // of failures, before the address is offered to another node
 	reportConnsEvery = 250 * time.Millisecond
 )
 
@@ -46,7 +46,7 @@ func (f *FrontEnd) identityChanged(id registry.Identity) {
 	if !id.Floating() {
 		if own := f.own.Load(); own != nil && id.ID == own.id.ID && id.Epoch > own.id.Epoch {
 			own.current.Store(false)
-			f.restart("its own identity was given up in its absence")
+			f.restart("the node's identity was revoked while it was unresponsive")
 		}
 		return
 	}
@@ -70,7 +70,7 @@ func (x *floatingIP) update(id registry.Identity) {
 	x.dropStaleOpens()
 	if now := x.now; now != nil && now.id.Epoch != id.Epoch && now.current.CompareAndSwap(true, false) && !now.released.Load() {
 		// Forced takeover: the new node has fenced this front-end's writers, or will.
-		x.f.restart("address " + x.prefix.Addr().String() + " was taken over by node " + string(id.Node) + " in its absence")
+		x.f.restart("address " + x.prefix.Addr().String() + " was taken over by node " + string(id.Node) + " while this node was unresponsive")
 	}
 	if x.abort != nil && x.taking != id.Epoch {
 		x.abort()
@@ -143,7 +143,7 @@ func (x *floatingIP) run() {
 			failing = time.Now()
 		}
 		if f.cfg.Faults.Set(x.part(), err.Error()) {
-			f.cfg.Logger.Error("a floating address can't be served now; it will be tried again", "addr", x.prefix, "err", err)
+			f.cfg.Logger.Error("failed to serve floating address; will retry", "addr", x.prefix, "err", err)
 		}
 		var unable *localError
 		if errors.As(err, &unable) && time.Since(failing) > passOnAfter {
@@ -248,7 +248,7 @@ func (x *floatingIP) restoreAddress(id registry.Identity) error {
 	defer cancel()
 	r, err := f.cfg.Member.RegistryAt(ctx)
 	if err != nil {
-		return fmt.Errorf("the kernel has dropped it, and whether it is this node's still is not to be known now: %w", err)
+		return fmt.Errorf("the address expired, and this node cannot confirm that it still owns it: %w", err)
 	}
 	if now, ok := r.Identity(id.ID); !ok || now.Epoch != id.Epoch {
 		return nil // identityChanged will be called
@@ -270,7 +270,7 @@ func (x *floatingIP) stopServing() {
 	}
 	s.current.Store(false)
 	if err := x.f.holder.Remove(x.prefix); err != nil {
-		x.f.cfg.Logger.Error("a floating address could not be taken off; the kernel drops it", "addr", x.prefix, "err", err)
+		x.f.cfg.Logger.Error("failed to remove floating address; it will expire", "addr", x.prefix, "err", err)
 	}
 	x.f.server.RefuseAddress(x.prefix.Addr())
 	s.abandon()
@@ -281,7 +281,7 @@ func (x *floatingIP) stopServing() {
 	case !s.ready.Load(): // the previous node still keeps the files open
 		s.program.LetGo()
 	}
-	x.f.cfg.Logger.Info("a floating address is not served here any more", "addr", x.prefix, "epoch", s.id.Epoch)
+	x.f.cfg.Logger.Info("stopped serving floating address", "addr", x.prefix, "epoch", s.id.Epoch)
 }
 
 // localError is a failure specific to this machine: another node may succeed.
@@ -301,7 +301,7 @@ func (x *floatingIP) passOn(id registry.Identity) {
 		return
 	}
 	if err := x.f.cfg.Member.Handover(ctx, id.ID, ""); err != nil {
-		x.f.cfg.Logger.Warn("no other node takes a floating address that this one can't serve", "addr", x.prefix, "err", err)
+		x.f.cfg.Logger.Warn("failed to hand off a floating address that this node cannot serve", "addr", x.prefix, "err", err)
 	}
 }
 

@@ -121,7 +121,7 @@ func (f *FrontEnd) openFS() (err error) {
 	c := f.cfg.FS
 	c.Key, c.Node, c.Level = vfs.HandleKey(f.cluster.Key), f.cfg.Self, f.cfg.Member.Level
 	c.Now, c.Nonce = now, nonce
-	c.Fenced = func(vfs.VolumeID) { f.restart("it was fenced while it was away") }
+	c.Fenced = func(vfs.VolumeID) { f.restart("the node's writer was fenced") }
 	f.fs, err = vfs.New(c)
 	if err != nil {
 		return err
@@ -182,7 +182,7 @@ func (f *FrontEnd) listen(id registry.Identity) error {
 }
 
 // partAddresses names floating addresses as a whole among a node's faults.
-const partAddresses = "this node can't have floating addresses"
+const partAddresses = "this node cannot serve floating addresses"
 
 // follow serves clients, and floating addresses as the cluster assigns them.
 func (f *FrontEnd) follow() {
@@ -205,7 +205,7 @@ func (f *FrontEnd) follow() {
 	f.hook(m.OnMessage(f.message))
 	if f.holder != nil {
 		if err := f.holder.Clean(addrs); err != nil {
-			f.cfg.Logger.Warn("addresses of an earlier process are still there; the kernel drops them", "err", err)
+			f.cfg.Logger.Warn("failed to remove floating addresses of the previous process; they will expire", "err", err)
 		}
 		f.hook(m.OnRelease(f.Release))
 	}

@@ -68,21 +68,21 @@ func (f *FrontEnd) message(_ context.Context, m member.Message) error {
 		return nil
 	case msgProbe, msgOpens:
 		if x == nil {
-			return fmt.Errorf("identity %d is not known here yet: %w", m.Identity, cluster.EAGAIN)
+			return fmt.Errorf("identity %d is not known to this node yet: %w", m.Identity, cluster.EAGAIN)
 		}
 		if m.Kind == msgOpens {
 			return x.receiveOpens(&m)
 		}
 		return nil
 	}
-	return fmt.Errorf("a message about %s, which is not known here: %w", m.Kind, cluster.EINVAL)
+	return fmt.Errorf("unknown message kind %q: %w", m.Kind, cluster.EINVAL)
 }
 
 // receiveOpens stores one part of the open state. Parts must arrive in order.
 // receiveOpens stores one part of the open state. Parts must arrive in order.
 func (x *floatingIP) receiveOpens(m *member.Message) error {
 	if m.Parts < 1 || m.Parts > maxParts {
-		return fmt.Errorf("what clients have open in %d parts: %w", m.Parts, cluster.EINVAL)
+		return fmt.Errorf("invalid part count %d in open-state handoff: %w", m.Parts, cluster.EINVAL)
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -91,7 +91,7 @@ func (x *floatingIP) receiveOpens(m *member.Message) error {
 	}
 	b := x.received
 	if b == nil || b.epoch != m.Epoch || b.from != m.From || b.fromEpoch != m.Of || len(b.parts) != m.Parts || b.next != m.Part || x.latest.Epoch >= m.Epoch {
-		return fmt.Errorf("part %d of what clients have open is not the next one: %w", m.Part, cluster.EAGAIN)
+		return fmt.Errorf("part %d of the open-state handoff is stale or out of order: %w", m.Part, cluster.EAGAIN)
 	}
 	b.parts[b.next] = append([]byte(nil), m.Body...)
 	b.next++
@@ -140,7 +140,7 @@ func (f *FrontEnd) confirmHandoff(s *servedIdentity, from cluster.NodeID, fromEp
 		if err == nil || !wait.Sleep(ctx, delay) {
 			return
 		}
-		f.cfg.Logger.Debug("files that were handed over are kept open; trying again", "by", from, "err", err)
+		f.cfg.Logger.Debug("failed to confirm open-state handoff; will retry", "from", from, "err", err)
 	}
 }
 
@@ -177,8 +177,8 @@ func (f *FrontEnd) sendOpens(ctx context.Context, to cluster.NodeID, id registry
 			Kind: msgOpens, Identity: id.ID, Epoch: id.Epoch + 1, From: b.from, Of: b.fromEpoch, Part: i, Parts: len(parts), Body: part,
 		})
 		if errors.Is(err, cluster.EVERSION) {
-			f.cfg.Logger.Info("the next node is not told what clients have open to read: what is removed of that is kept for ten minutes",
-				"addr", id.Addr, "because", err)
+			f.cfg.Logger.Info("the next node does not support open-state handoff; unlinked open files are kept for ten minutes",
+				"addr", id.Addr, "err", err)
 			return false, nil
 		}
 		if err != nil {
@@ -186,7 +186,7 @@ func (f *FrontEnd) sendOpens(ctx context.Context, to cluster.NodeID, id registry
 		}
 	}
 	if len(parts) < len(b.parts) {
-		f.cfg.Logger.Warn("clients have more files open to read than the next node can be told: what is removed of them is kept for ten minutes", "addr", id.Addr)
+		f.cfg.Logger.Warn("too many read-only opens to hand off; unlinked open files are kept for ten minutes", "addr", id.Addr)
 	}
 	return len(parts) == len(b.parts), nil
 }

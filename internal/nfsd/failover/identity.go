@@ -55,7 +55,7 @@ func (f *FrontEnd) open(ctx context.Context, id registry.Identity, b *openState)
 	c.Lost = func() {
 		// A floating address follows its registry record instead.
 		if !id.Floating() {
-			f.restart("its own identity is served elsewhere")
+			f.restart("another front-end took over the node's identity")
 		}
 	}
 	s.program, err = nfs4.New(c)
@@ -65,7 +65,7 @@ func (f *FrontEnd) open(ctx context.Context, id registry.Identity, b *openState)
 	if err := s.program.Start(ctx); err != nil {
 		s.program.Abandon()
 		s.program.LetGo()
-		return nil, fmt.Errorf("reading the state of its clients: %w", err)
+		return nil, fmt.Errorf("loading client state: %w", err)
 	}
 	run, stop := context.WithCancel(f.ctx)
 	s.stop = stop
@@ -89,7 +89,7 @@ func (s *servedIdentity) abandon() {
 func (f *FrontEnd) conflict(ctx context.Context, client uint64) bool {
 	gone, err := f.cfg.Member.ExpireClient(ctx, client)
 	if err != nil {
-		f.cfg.Logger.Debug("a client that is in the way of another could not be asked for", "client", client, "err", err)
+		f.cfg.Logger.Debug("failed to check the lease of a conflicting client", "client", client, "err", err)
 	}
 	return gone
 }

@@ -85,7 +85,7 @@ func (p RepairStores) Pull(ctx context.Context, to cluster.StoreID, b repair.Blo
 		}
 	}
 	if len(q.Sources) == 0 {
-		return false, fmt.Errorf("no store that has blob %v can be reached: %w", b.ID, cluster.EAGAIN)
+		return false, fmt.Errorf("no store with a copy of blob %v is reachable: %w", b.ID, cluster.EAGAIN)
 	}
 	q.Urgent = set.Copies > 1 && len(q.Sources) == 1
 	addr, _ := p.Blobs.Locate(to)

@@ -127,7 +127,7 @@ func (c *Checker) Volume(ctx context.Context, v Volume) error {
 	g, ctx := errgroup.WithContext(ctx)
 	for id, sets := range sets {
 		if !c.stores.Reachable(id) {
-			c.skip(v.Name, id, "is not reachable, so its copies are not looked at")
+			c.skip(v.Name, id, "is not reachable; skipping its copies")
 			continue
 		}
 		g.Go(func() error {
@@ -136,9 +136,9 @@ func (c *Checker) Volume(ctx context.Context, v Volume) error {
 			case err == nil:
 				c.progress("volume %s: store %d is verified", v.Name, id)
 			case ctx.Err() == nil && c.stores.Lost(err):
-				c.skip(v.Name, id, fmt.Sprintf("stopped answering (%v), so the rest of its copies is not looked at", err))
+				c.skip(v.Name, id, fmt.Sprintf("stopped responding (%v); skipping its remaining copies", err))
 			case ctx.Err() == nil:
-				c.problem("volume %s: store %d can't be read to its end: %v", v.Name, id, err)
+				c.problem("volume %s: failed to finish checking store %d: %v", v.Name, id, err)
 			default:
 				return ctx.Err()
 			}
@@ -220,7 +220,7 @@ func (c *Checker) store(ctx context.Context, v Volume, id cluster.StoreID, sets 
 		case !there:
 			complain("has no copy")
 		case info.Len != want.Len || !want.Coded && info.CRC != want.CRC:
-			complain("has a copy of %d bytes with checksum %08x, and the volume says %d bytes with %08x", info.Len, info.CRC, want.Len, want.CRC)
+			complain("has a copy of %d bytes with checksum %08x, but the metadata records %d bytes with %08x", info.Len, info.CRC, want.Len, want.CRC)
 		case c.req.Data && !want.Coded: // shards are read later, all of a blob
 			reads.Go(func() error {
 				err := c.stores.Read(readCtx, id, info.Key, want.Len)
@@ -229,7 +229,7 @@ func (c *Checker) store(ctx context.Context, v Volume, id cluster.StoreID, sets 
 				case readCtx.Err() != nil || c.stores.Lost(err):
 					return err
 				default:
-					complain("has a copy that can't be read: %v", err)
+					complain("has an unreadable copy: %v", err)
 				}
 				return nil
 			})

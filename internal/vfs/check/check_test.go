@@ -42,7 +42,7 @@ func TestCheckAnotherShard(t *testing.T) {
 		t.Run(x.name, func(t *testing.T) {
 			sum, said := checked(t, f, holding(f, x.has))
 			// That the shard which belongs there can't be read is said as well.
-			said = slices.DeleteFunc(said, func(s string) bool { return strings.Contains(s, "shard that can't be read") })
+			said = slices.DeleteFunc(said, func(s string) bool { return strings.Contains(s, "unreadable shard") })
 			if len(said) != len(x.problems) {
 				t.Errorf("problems: %q", said)
 			}
@@ -71,11 +71,11 @@ func TestCoded(t *testing.T) {
 		{"all is well", alteredStores{held, nil, nil, nil}, ""},
 		{"one away", alteredStores{held, m[:1], nil, nil}, ""},
 		{"two away", alteredStores{held, m[:2], nil, nil}, ""},
-		{"one damaged", alteredStores{held, nil, m[:1], nil}, "can't be read"},
+		{"one damaged", alteredStores{held, nil, m[:1], nil}, "unreadable shard"},
 		{"two damaged", alteredStores{held, nil, m[:2], nil}, "only 1 of the 2"},
-		{"one of another content", alteredStores{held, nil, nil, m[1:2]}, "do not fit together"},
-		{"a parity shard of another content", alteredStores{held, nil, nil, m[2:]}, "do not fit together"},
-		{"one away, one of another content", alteredStores{held, m[:1], nil, m[1:2]}, "make up bytes with checksum"},
+		{"one of another content", alteredStores{held, nil, nil, m[1:2]}, "shards are inconsistent"},
+		{"a parity shard of another content", alteredStores{held, nil, nil, m[2:]}, "shards are inconsistent"},
+		{"one away, one of another content", alteredStores{held, m[:1], nil, m[1:2]}, "decode to data with checksum"},
 	} {
 		_, problems := checked(t, f, k.stores)
 		said := strings.Join(problems, "; ")

@@ -66,10 +66,10 @@ func (c *Checker) codedBlob(ctx context.Context, v Volume, set *volume.ReplicaSe
 			return ctx.Err()
 		case c.stores.Lost(err):
 			away++
-			c.skip(v.Name, m, fmt.Sprintf("stopped answering (%v), so the rest of its shards is not looked at", err))
+			c.skip(v.Name, m, fmt.Sprintf("stopped responding (%v); skipping its remaining shards", err))
 		default:
 			if w, ok := adapter.Want(v.now(), v.ID, m, b.Stored); ok && w.Set == set.ID && w.Epoch == set.Epoch {
-				c.problem("volume %s: blob %v in replica set %d: store %d has a shard that can't be read: %v", v.Name, b.Stored, set.ID, m, err)
+				c.problem("volume %s: blob %v in replica set %d: store %d has an unreadable shard: %v", v.Name, b.Stored, set.ID, m, err)
 			}
 		}
 		missing[i] = buf.B
@@ -86,7 +86,7 @@ func (c *Checker) codedBlob(ctx context.Context, v Volume, set *volume.ReplicaSe
 	}
 	switch k := int(code.K); {
 	case have+away < k:
-		complain("only %d of the %d shards that it takes to make it up can be read", have, k)
+		complain("only %d of the %d shards needed to decode it are readable", have, k)
 		return nil
 	case have < k:
 		return nil // it depends on stores that are not looked at
@@ -95,7 +95,7 @@ func (c *Checker) codedBlob(ctx context.Context, v Volume, set *volume.ReplicaSe
 	copy(all, shards)
 	if have < len(shards) {
 		if err := erasure.Reconstruct(code, shards, missing); err != nil {
-			complain("can't be made up of its shards: %v", err)
+			complain("failed to decode its shards: %v", err)
 			return nil
 		}
 		for i := range all {
@@ -105,10 +105,10 @@ func (c *Checker) codedBlob(ctx context.Context, v Volume, set *volume.ReplicaSe
 		}
 	}
 	if on, err := erasure.Consistent(code, all); err != nil || !on {
-		complain("its shards do not fit together: one of them is of another content (%v)", err)
+		complain("its shards are inconsistent: at least one is corrupt (%v)", err)
 	}
 	if crc, _ := erasure.Sum(all[:code.K], int(b.Len)); crc != b.CRC {
-		complain("its shards make up bytes with checksum %08x, and the volume says %08x", crc, b.CRC)
+		complain("its shards decode to data with checksum %08x, but the metadata records %08x", crc, b.CRC)
 	}
 	return nil
 }

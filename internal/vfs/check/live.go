@@ -104,7 +104,7 @@ func (s liveStores) Fetch(ctx context.Context, id cluster.StoreID, key cluster.B
 	}
 	defer buf.Release()
 	if copy(dst, buf.Bytes) != len(dst) {
-		return fmt.Errorf("it has fewer bytes: %w", cluster.ECORRUPT)
+		return fmt.Errorf("short read: %w", cluster.ECORRUPT)
 	}
 	return nil
 }

@@ -138,7 +138,7 @@ func (p *Path) WaitWritable(ctx context.Context) error {
 			return nil
 		}
 		if !wait.Sleep(ctx, 10*time.Millisecond) {
-			return fmt.Errorf("waiting for replica sets: a node with the role data must be up: %w", ctx.Err())
+			return fmt.Errorf("waiting for replica sets: a node with the data role must be up: %w", ctx.Err())
 		}
 	}
 }

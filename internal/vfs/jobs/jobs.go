@@ -113,7 +113,7 @@ func (cfg *Config) maintains(v *member.Volume) bool {
 func (cfg *Config) writer(ctx context.Context, id cluster.VolumeID) (*vfs.Job, error) {
 	fs := cfg.FS()
 	if fs == nil {
-		return nil, fmt.Errorf("this node does not serve now: %w", cluster.EAGAIN)
+		return nil, fmt.Errorf("the NFS front-end is not running on this node: %w", cluster.EAGAIN)
 	}
 	return fs.Job(ctx, id)
 }

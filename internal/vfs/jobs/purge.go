@@ -74,9 +74,9 @@ func (p *purger) pass(ctx context.Context) {
 			n, err := p.purge(ctx, k)
 			switch {
 			case err != nil && ctx.Err() == nil:
-				p.log.Warn("a purged volume can't be deleted from a store; it will be tried again", "volume", v.Name, "id", uint32(v.ID), "store", uint32(id), "err", err)
+				p.log.Warn("failed to delete the blobs of a purged volume; will retry", "volume", v.Name, "id", uint32(v.ID), "store", uint32(id), "err", err)
 			case n > 0:
-				p.log.Info("a purged volume is deleted from a store", "volume", v.Name, "id", uint32(v.ID), "store", uint32(id), "blobs", n)
+				p.log.Info("deleted the blobs of a purged volume", "volume", v.Name, "id", uint32(v.ID), "store", uint32(id), "blobs", n)
 			}
 			if _, ok := p.clean[k]; err == nil && (n > 0 || !ok) {
 				p.clean[k] = time.Now()

@@ -109,7 +109,7 @@ func (x *recoder) codeCold(ctx context.Context) {
 	for done := false; !done && ctx.Err() == nil && x.leads() && !x.cold.Idle(now()); {
 		var err error
 		if _, done, err = x.cold.Step(ctx, now()); err != nil && ctx.Err() == nil {
-			x.cfg.Logger.Debug("coding cold blobs", "volume", x.v.Name(), "err", err)
+			x.cfg.Logger.Debug("failed to erasure-code cold blobs", "volume", x.v.Name(), "err", err)
 		}
 	}
 }
@@ -132,7 +132,7 @@ type converter struct {
 
 // errStopped ends a conversion on this node.
 // errStopped ends a conversion on this node.
-var errStopped = errors.New("the conversion was ended, or another node goes on with it")
+var errStopped = errors.New("the conversion has ended or moved to another node")
 
 // convertAll makes a pass of each conversion that runs.
 func (x *recoder) convertAll(ctx context.Context) {
@@ -180,14 +180,14 @@ func (x *recoder) convert(ctx context.Context, k *converter) {
 	switch {
 	case errors.Is(err, errStopped):
 	case err != nil:
-		x.cfg.Logger.Info("a conversion is interrupted; it will be gone on with", "volume", x.v.Name(), "path", k.initial.Path, "err", err)
+		x.cfg.Logger.Info("class conversion interrupted; will resume", "volume", x.v.Name(), "path", k.initial.Path, "err", err)
 	default:
 		state := volume.Converting
 		if done {
 			state = volume.Converted
 		}
 		x.report(x.ctx, k, state)
-		x.cfg.Logger.Info("a conversion", "volume", x.v.Name(), "path", k.initial.Path, "done", done, "progress", k.Progress())
+		x.cfg.Logger.Info("finished class conversion pass", "volume", x.v.Name(), "path", k.initial.Path, "done", done, "progress", k.Progress())
 	}
 }
 
@@ -203,7 +203,7 @@ func (x *recoder) report(ctx context.Context, k *converter, state volume.Convers
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	if _, err := x.v.PutConversion(ctx, c); err != nil && !errors.Is(err, cluster.ENOENT) && ctx.Err() == nil {
-		x.cfg.Logger.Debug("a conversion's progress was not written down", "volume", x.v.Name(), "err", err)
+		x.cfg.Logger.Debug("failed to record class conversion progress", "volume", x.v.Name(), "err", err)
 	}
 }
 

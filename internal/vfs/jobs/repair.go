@@ -148,7 +148,7 @@ type RepairReply struct {
 func (r *Repairs) answer(ctx context.Context, id cluster.VolumeID, what byte) (a RepairReply, err error) {
 	x := r.Runner(id)
 	if x == nil {
-		return a, fmt.Errorf("volume %d is not open here: %w", id, cluster.EAGAIN)
+		return a, fmt.Errorf("volume %d is not open on this node: %w", id, cluster.EAGAIN)
 	}
 	// The answer must reflect a drain that another node has just acknowledged.
 	read, cancel := context.WithTimeout(ctx, leaderWait)
@@ -199,7 +199,7 @@ func (r *Repairs) askOnce(ctx context.Context, v *member.Volume, what byte) (a R
 	node, _ := reg.Node(id)
 	resp, err := r.cfg.Peer.Call(ctx, node.PeerAddr, peer.ServiceRepair, v.Info.ID, []byte{what})
 	if err != nil {
-		return a, fmt.Errorf("asking node %s, which leads volume %s: %w", id, v.Name(), err)
+		return a, fmt.Errorf("querying node %s, the leader of volume %s: %w", id, v.Name(), err)
 	}
 	defer resp.Release()
 	return a, json.Unmarshal(resp.Body, &a)

@@ -97,7 +97,7 @@ func (s *Scrubs) Problems() (out []string) {
 // Report implements placement.Config.Report. It does not block: if the queue is full, the
 // report is dropped and the next scrub pass finds the copy.
 func (s *Scrubs) Report(p placement.Problem) {
-	s.cfg.Logger.Warn("a copy could not be read; another one was", "volume", uint32(p.Group), "blob", p.Blob, "store", uint32(p.Store), "err", p.Err)
+	s.cfg.Logger.Warn("failed to read a copy; used another", "volume", uint32(p.Group), "blob", p.Blob, "store", uint32(p.Store), "err", p.Err)
 	if r := s.runner(p.Store); r != nil {
 		r.Doubt(keyOf(p))
 		return
@@ -138,7 +138,7 @@ func (s *Scrubs) ForwardReports(ctx context.Context) {
 		for id, keys := range by {
 			q := ScrubRequest{Op: scrubDoubt, Store: id, Keys: slices.Collect(maps.Keys(keys))}
 			if _, err := s.Ask(ctx, id, q, 5*time.Second); err != nil && ctx.Err() == nil {
-				s.cfg.Logger.Debug("a store's node could not be told of doubtful copies", "store", uint32(id), "err", err)
+				s.cfg.Logger.Debug("failed to report suspect copies to the store's node", "store", uint32(id), "err", err)
 			}
 		}
 	}
@@ -223,7 +223,7 @@ func (s scrubSource) Fetch(ctx context.Context, self cluster.StoreID, w scrub.Wa
 func (s scrubSource) from(ctx context.Context, id cluster.StoreID, w scrub.Want) (scrub.Fetched, error) {
 	addr, up := s.cfg.Member.Addr(id)
 	if !up {
-		return scrub.Fetched{}, fmt.Errorf("it is down: %w", cluster.EAGAIN)
+		return scrub.Fetched{}, fmt.Errorf("the store is down: %w", cluster.EAGAIN)
 	}
 	ctx, cancel := context.WithTimeout(ctx, FetchTimeout)
 	defer cancel()
@@ -236,7 +236,7 @@ func (s scrubSource) from(ctx context.Context, id cluster.StoreID, w scrub.Want)
 	if sums.Whole(len(buf.Bytes)) != w.CRC {
 		memory.Release()
 		buf.Release()
-		return scrub.Fetched{}, fmt.Errorf("it has a copy of another content: %w", cluster.ECORRUPT)
+		return scrub.Fetched{}, fmt.Errorf("its copy does not match the recorded checksum: %w", cluster.ECORRUPT)
 	}
 	return scrub.Fetched{Data: buf.Bytes, Sums: sums, Release: func() {
 		memory.Release()
@@ -253,7 +253,7 @@ func (s scrubSource) shard(ctx context.Context, w scrub.Want) (scrub.Fetched, er
 	}
 	c, crc, ok := adapter.ShardSource(v.View(), w)
 	if !ok {
-		return scrub.Fetched{}, fmt.Errorf("it has moved meanwhile: %w", cluster.EAGAIN)
+		return scrub.Fetched{}, fmt.Errorf("the blob was moved or freed during the repair: %w", cluster.EAGAIN)
 	}
 	ctx, cancel := context.WithTimeout(ctx, FetchTimeout)
 	defer cancel()

@@ -109,7 +109,7 @@ func (s *Scrubs) Call(ctx context.Context, addr string, q ScrubRequest, timeout 
 	}
 	r, err := s.cfg.Peer.Call(ctx, addr, peer.ServiceScrub, cluster.ClusterGroup, nil, body)
 	if errors.Is(err, cluster.EDISK) {
-		err = fmt.Errorf("its node does not serve it: %w", err)
+		err = fmt.Errorf("the store is not served by its node: %w", err)
 	}
 	if err != nil {
 		return a, err

@@ -72,8 +72,8 @@ func (b *Backend) AddConfiguredAddresses(ctx context.Context) {
 			}
 		}
 		if err != nil && !errors.Is(err, cluster.EEXIST) {
-			b.cfg.Logger.Error("a configured floating address can't be added", "addr", text, "err", err)
-			b.cfg.Faults.Set(partConfigured, fmt.Sprintf("%s can't be added: %v", text, err))
+			b.cfg.Logger.Error("failed to add a floating address from addresses.floating", "addr", text, "err", err)
+			b.cfg.Faults.Set(partConfigured, fmt.Sprintf("failed to add %s: %v", text, err))
 		}
 	}
 }

@@ -69,7 +69,7 @@ func (b *Backend) Init(ctx context.Context, req admin.InitRequest) error {
 		return err
 	}
 	if class.Disk != cluster.AnyDisk {
-		return fmt.Errorf("there is no store yet: make the cluster, and set disk=%v then: %w", class.Disk, cluster.EINVAL)
+		return fmt.Errorf("cannot use disk=%v before any store exists: create the cluster, then run `hawser class set`: %w", class.Disk, cluster.EINVAL)
 	}
 	if err := b.cfg.Member.Init(ctx, req.Name, class); err != nil {
 		return err
@@ -141,7 +141,7 @@ func (b *Backend) Lookup(ctx context.Context, name string) (*member.Volume, clus
 	}
 	info, ok := r.VolumeByName(parts[0])
 	if !ok {
-		return nil, cluster.Attr{}, fmt.Errorf("%s: there is no volume %q: a path begins with a volume's name, like /main/data: %w", name, parts[0], cluster.ENOENT)
+		return nil, cluster.Attr{}, fmt.Errorf("%s: there is no volume %q: a path starts with a volume name, such as /main/data: %w", name, parts[0], cluster.ENOENT)
 	}
 	v, err := b.cfg.Member.Volume(info.ID)
 	if err != nil {
@@ -160,7 +160,7 @@ func (b *Backend) Lookup(ctx context.Context, name string) (*member.Volume, clus
 	}
 	a, ok := v.View().Inode(ino)
 	if !ok {
-		return nil, a, fmt.Errorf("%s was removed meanwhile: %w", name, cluster.ENOENT)
+		return nil, a, fmt.Errorf("%s was removed during the lookup: %w", name, cluster.ENOENT)
 	}
 	return v, a, nil
 }
@@ -175,7 +175,7 @@ func parseClass(c admin.Class, def cluster.Class) (cluster.Class, error) {
 	case "relaxed":
 		out.Consistency = cluster.Relaxed
 	default:
-		return out, fmt.Errorf("consistency %q is not known: use strict or relaxed: %w", c.Consistency, cluster.EINVAL)
+		return out, fmt.Errorf("unknown consistency %q: use strict or relaxed: %w", c.Consistency, cluster.EINVAL)
 	}
 	if c.Copies > 3 {
 		return out, fmt.Errorf("copies is %d: it must be 1, 2 or 3: %w", c.Copies, cluster.EINVAL)

@@ -38,7 +38,7 @@ func (b *Backend) SetClass(ctx context.Context, class admin.Class) (admin.Class,
 		return class, err
 	}
 	if a.Type != cluster.TypeDirectory {
-		return class, fmt.Errorf("%s is not a directory; a file keeps the class that it was made with, until its directory is converted: %w", class.Path, cluster.ENOTDIR)
+		return class, fmt.Errorf("%s is not a directory; to change a file's class, run `hawser class set --convert` on its directory: %w", class.Path, cluster.ENOTDIR)
 	}
 	c, err := parseClass(class, a.Class)
 	if err != nil {
@@ -56,12 +56,12 @@ func (b *Backend) SetClass(ctx context.Context, class admin.Class) (admin.Class,
 		return class, err
 	}
 	if err := waitForSets(ctx, v, c); err != nil {
-		return class, fmt.Errorf("the class is set, but: %w", err)
+		return class, fmt.Errorf("the class is set but not usable yet: %w", err)
 	}
 	if class.Convert {
 		x, err := v.PutConversion(ctx, volume.Conversion{Dir: a.Ino, Path: class.Path, Copies: c.Copies, MinCopies: c.MinCopies, Code: c.Code, Disk: c.Disk, Unit: c.Unit})
 		if err != nil {
-			return class, fmt.Errorf("the class is set, but the conversion was not begun: %w", err)
+			return class, fmt.Errorf("the class is set, but the conversion failed to start: %w", err)
 		}
 		set := describeClass(class.Path, c)
 		set.Conversion = x.ID
@@ -83,7 +83,7 @@ func (b *Backend) checkPlacement(c cluster.Class) error {
 	}
 	stores, ok := b.cfg.Jobs.Repairs.Stores()
 	if !ok {
-		return fmt.Errorf("it is not known yet which stores there are: %w", cluster.EAGAIN)
+		return fmt.Errorf("the state of the stores is not known yet; retry shortly: %w", cluster.EAGAIN)
 	}
 	if err := repair.MinCopiesFit(stores, c.Replication()); err != nil {
 		return err
@@ -105,8 +105,8 @@ func (b *Backend) waitForStripeSupport(ctx context.Context, c cluster.Class) err
 	defer cancel()
 	for c.Unit != cluster.NoUnit && !b.cfg.Member.Know(member.StripeUnits) {
 		if !wait.Sleep(ctx, 20*time.Millisecond) {
-			return fmt.Errorf("unit=%v needs a version that knows stripe units on every node, and not every one has said that it runs such: "+
-				"start or upgrade the others, or remove them (`hawser status` shows them): %w", c.Unit, cluster.EAGAIN)
+			return fmt.Errorf("unit=%v needs stripe unit support, which some nodes have not reported: "+
+				"start, upgrade or remove them (see `hawser status`): %w", c.Unit, cluster.EAGAIN)
 		}
 	}
 	return nil
@@ -122,7 +122,7 @@ func waitForSets(ctx context.Context, v *member.Volume, c cluster.Class) error {
 			}
 		}
 		if !wait.Sleep(ctx, 10*time.Millisecond) {
-			return fmt.Errorf("waiting for replica sets on disks of class %v: the leader of volume %s must be up, and stores of that class: %w", c.Disk, v.Name(), ctx.Err())
+			return fmt.Errorf("waiting for replica sets on disks of class %v: the leader of volume %s and stores of that class must be up: %w", c.Disk, v.Name(), ctx.Err())
 		}
 	}
 	return nil
@@ -190,7 +190,7 @@ func (b *Backend) CancelConversion(ctx context.Context, req admin.ConversionRequ
 		}
 	}
 	if !found || c.State != volume.Converting {
-		return fmt.Errorf("%s is not being converted: `hawser class conversions` shows what is: %w", req.Path, cluster.ENOENT)
+		return fmt.Errorf("%s is not being converted: see `hawser class conversions`: %w", req.Path, cluster.ENOENT)
 	}
 	c.State = volume.ConversionCancelled
 	_, err := v.PutConversion(ctx, c)

@@ -26,7 +26,7 @@ func (b *Backend) DeleteVolume(ctx context.Context, req admin.VolumeRequest) (ad
 		case req.Now && !errors.Is(err2, cluster.ENOENT):
 			v, err = deleted, err2
 		case err2 == nil:
-			err = fmt.Errorf("volume %s is deleted already; --now removes its data at once: %w", req.Volume, cluster.ENOENT)
+			err = fmt.Errorf("volume %s is already deleted; use --now to purge its data: %w", req.Volume, cluster.ENOENT)
 		}
 	}
 	if err != nil {
@@ -54,7 +54,7 @@ func (b *Backend) UndeleteVolume(ctx context.Context, req admin.VolumeRequest) (
 	v, err := pickVolume(r.Volumes(), req.Volume, registry.VolumeDeleted)
 	if err != nil {
 		if _, purged := pickVolume(r.Volumes(), req.Volume, registry.VolumePurged); !errors.Is(purged, cluster.ENOENT) {
-			err = fmt.Errorf("volume %s is purged, and can't come back: %w", req.Volume, cluster.ENOENT)
+			err = fmt.Errorf("volume %s is purged and cannot be restored: %w", req.Volume, cluster.ENOENT)
 		}
 		return admin.Volume{}, err
 	}
@@ -89,7 +89,7 @@ func pickVolume(all []registry.Volume, word string, state registry.VolumeState) 
 	for _, v := range named {
 		which = append(which, fmt.Sprintf("%d (%s since %s)", v.ID, state, timeOf(v.Since).Format(time.RFC3339)))
 	}
-	return v, fmt.Errorf("%d %s volumes were called %s: say which one by its number: %s: %w", len(named), state, word, strings.Join(which, ", "), cluster.EINVAL)
+	return v, fmt.Errorf("%d %s volumes are named %s: select one by its id: %s: %w", len(named), state, word, strings.Join(which, ", "), cluster.EINVAL)
 }
 
 func timeOf(t cluster.Time) time.Time { return time.Unix(0, int64(t)).UTC() }

@@ -27,9 +27,9 @@ func (b *Backend) AddDisk(ctx context.Context, req admin.FolderRequest) (admin.D
 	at := slices.IndexFunc(c.Node.Disks, func(dir string) bool { return folder.Same(dir, req.Folder) })
 	switch {
 	case !slices.Contains(c.Node.Roles, "data"):
-		return admin.Disk{}, fmt.Errorf("node.roles of node %s is without data, so it has no disks: %w", c.Node.Name, cluster.EINVAL)
+		return admin.Disk{}, fmt.Errorf("cannot add a disk: node.roles of node %s does not include data: %w", c.Node.Name, cluster.EINVAL)
 	case at < 0:
-		return admin.Disk{}, fmt.Errorf("node.disks in the configuration of node %s is %s: add %s to it, so that it is there after a restart, and try again: %w",
+		return admin.Disk{}, fmt.Errorf("node.disks in the configuration of node %s is %s: add %s to it, so that the disk is opened after a restart, and retry: %w",
 			c.Node.Name, strings.Join(c.Node.Disks, ", "), req.Folder, cluster.EINVAL)
 	}
 	dir := c.Node.Disks[at]
@@ -47,7 +47,7 @@ func (b *Backend) AddDisk(ctx context.Context, req admin.FolderRequest) (admin.D
 	}
 	_, before := own[d.HexUUID()]
 	if err := d.Failed(); err != nil {
-		return admin.Disk{}, fmt.Errorf("the disk in %s has failed (%w): name another folder, or restart the node with an empty disk there and run `hawser disk replace`", dir, err)
+		return admin.Disk{}, fmt.Errorf("the disk in %s has failed (%w): use another directory, or restart the node with an empty disk there and run `hawser disk replace`", dir, err)
 	}
 	for ctx.Err() == nil { // the cluster numbers it within a heartbeat or two
 		if r, err := b.cfg.Member.Registry(); err == nil {
@@ -59,5 +59,5 @@ func (b *Backend) AddDisk(ctx context.Context, req admin.FolderRequest) (admin.D
 		}
 		wait.Sleep(ctx, 50*time.Millisecond)
 	}
-	return admin.Disk{}, fmt.Errorf("the disk is open, and the cluster has not given it a number yet: look at `hawser status`: %w", cluster.EAGAIN)
+	return admin.Disk{}, fmt.Errorf("the disk is open, but the cluster has not assigned its store id yet: see `hawser status`: %w", cluster.EAGAIN)
 }

@@ -65,7 +65,7 @@ func (b *Backend) clusterState(ctx context.Context) (*clusterState, error) {
 	}
 	views, ok := b.cfg.Member.StoreViews(b.cfg.Conf.Repair.After)
 	if !ok {
-		return nil, fmt.Errorf("this node has not heard yet how the others are: %w", cluster.EAGAIN)
+		return nil, fmt.Errorf("the health of the other nodes is not known yet; retry shortly: %w", cluster.EAGAIN)
 	}
 	p := &clusterState{stores: map[cluster.StoreID]member.StoreView{}}
 	for _, v := range views {
@@ -204,6 +204,6 @@ func refused(c admin.Consequences, force bool, first string) error {
 	if len(c.Reasons) == 0 || force {
 		return nil
 	}
-	return fmt.Errorf("refused: %s. Empty it first (`%s`, then `hawser repair status` until it is done), or accept that with --force: %w",
+	return fmt.Errorf("refused: %s. Drain it first (`%s`, then `hawser repair status` until it is done), or override with --force: %w",
 		strings.Join(c.Reasons, "; "), first, cluster.ENOTEMPTY)
 }

@@ -47,9 +47,9 @@ func (p *clusterState) without(node cluster.NodeID) (reasons []string) {
 			}
 		}
 		if left < voters/2+1 {
-			why := fmt.Sprintf("group %d would lose its majority: %d of its %d voters would be left", g.ID, left, voters)
+			why := fmt.Sprintf("group %d would lose quorum: %d of its %d voters would be left", g.ID, left, voters)
 			if len(others) > 0 {
-				why += fmt.Sprintf(" (%v are down already, or cannot vote)", others)
+				why += fmt.Sprintf(" (%v are already down or cannot vote)", others)
 			}
 			reasons = append(reasons, why)
 		}
@@ -61,7 +61,7 @@ func (p *clusterState) without(node cluster.NodeID) (reasons []string) {
 		if !slices.ContainsFunc(p.status.Nodes, func(x member.NodeStatus) bool {
 			return up[x.ID] && x.FrontEnd && !x.Draining
 		}) {
-			reasons = append(reasons, fmt.Sprintf("address %s would be served by nobody: no other front-end is up and not drained", i.Address))
+			reasons = append(reasons, fmt.Sprintf("address %s would be unavailable: every other front-end is down or drained", i.Address))
 		}
 	}
 	return reasons
@@ -95,7 +95,7 @@ func (p *clusterState) unreadable(gone func(cluster.StoreID) bool) (reasons []st
 		losses[s.volume] = loss{l.sets + 1, s.id}
 	}
 	for _, v := range volumes {
-		reasons = append(reasons, fmt.Sprintf("volume %s: %d replica sets, such as %d, would have no copy, or too few shards, that can be read", v, losses[v].sets, losses[v].one))
+		reasons = append(reasons, fmt.Sprintf("volume %s: %d replica sets, such as %d, would be unreadable (no copy, or too few shards)", v, losses[v].sets, losses[v].one))
 	}
 	return reasons
 }
@@ -112,7 +112,7 @@ func (p *clusterState) copiesOn(on func(cluster.StoreID) bool) (reasons []string
 		}
 	}
 	for _, v := range volumes {
-		reasons = append(reasons, fmt.Sprintf("volume %s: %d replica sets have a copy there, and would have one copy or shard less until that is made anew", v, sets[v]))
+		reasons = append(reasons, fmt.Sprintf("volume %s: %d replica sets have a copy there and would be degraded until repair finishes", v, sets[v]))
 	}
 	return reasons
 }

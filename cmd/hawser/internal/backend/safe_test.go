@@ -20,12 +20,12 @@ func TestSafeCoded(t *testing.T) {
 	}{
 		{"all are up", "abcdef", []usedSet{{"v", 1, []cluster.StoreID{1, 2, 3, 4, 5, 6}, 4}}, "a", ""},
 		{"one is down", "aBcdef", []usedSet{{"v", 1, []cluster.StoreID{1, 2, 3, 4, 5, 6}, 4}}, "a", ""},
-		{"two are down", "aBCdef", []usedSet{{"v", 1, []cluster.StoreID{1, 2, 3, 4, 5, 6}, 4}}, "a", "1 replica sets, such as 1, would have no copy, or too few shards"},
+		{"two are down", "aBCdef", []usedSet{{"v", 1, []cluster.StoreID{1, 2, 3, 4, 5, 6}, 4}}, "a", "1 replica sets, such as 1, would be unreadable (no copy, or too few shards"},
 		{"two are down, and it has none", "aBCdefg", []usedSet{{"v", 1, []cluster.StoreID{1, 2, 3, 4, 5, 6}, 4}}, "g", ""},
 		{"three are down: it can't be read as it is", "aBCDefg", []usedSet{{"v", 1, []cluster.StoreID{1, 2, 3, 4, 5, 6}, 4}}, "g", ""},
 		{"two of its stores", "aabbcc", []usedSet{{"v", 1, []cluster.StoreID{1, 2, 3, 4, 5, 6}, 4}}, "a", ""},
 		{"two of its stores, and one is down", "aabbcC", []usedSet{{"v", 1, []cluster.StoreID{1, 2, 3, 4, 5, 6}, 4}}, "a", "too few shards"},
-		{"copies", "aBC", []usedSet{{"v", 1, []cluster.StoreID{1, 2, 3}, 1}}, "a", "would have no copy"},
+		{"copies", "aBC", []usedSet{{"v", 1, []cluster.StoreID{1, 2, 3}, 1}}, "a", "would be unreadable (no copy"},
 	} {
 		p := &clusterState{stores: map[cluster.StoreID]member.StoreView{}, sets: c.sets}
 		for i, r := range c.nodes {

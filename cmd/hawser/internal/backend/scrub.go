@@ -77,7 +77,7 @@ func (b *Backend) Scrub(ctx context.Context, req admin.ScrubRequest, report func
 	d := &scrubRun{b: b, report: report, sum: admin.ScrubSummary{Stores: []cluster.StoreID{}}}
 	if req.Path != "" {
 		if req.Node != "" || req.Store != 0 {
-			return d.sum, fmt.Errorf("a path lies on many stores: name a path, a node or a store: %w", cluster.EINVAL)
+			return d.sum, fmt.Errorf("cannot combine a path with a node or store: specify only one: %w", cluster.EINVAL)
 		}
 		return d.sum, d.path(ctx, req.Path)
 	}
@@ -126,7 +126,7 @@ func (d *scrubRun) take(id cluster.StoreID, r *scrub.Result) {
 func (d *scrubRun) skip(id cluster.StoreID, why error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.report(admin.ScrubEvent{Progress: fmt.Sprintf("store %d is not scrubbed to its end: %v", id, why)})
+	d.report(admin.ScrubEvent{Progress: fmt.Sprintf("store %d: scrub incomplete: %v", id, why)})
 	if i, there := slices.BinarySearch(d.sum.Skipped, id); !there {
 		d.sum.Skipped = slices.Insert(d.sum.Skipped, i, id)
 	}

@@ -140,12 +140,12 @@ func (d *Service) serve(s Disk, self cluster.NodeID, m *member.Node, f *fault.Ta
 	part := fmt.Sprintf("store %d of this node is not served", record.ID)
 	if record.Node != self {
 		// It becomes this node's in a moment, if it was moved here.
-		f.Set(part, fmt.Sprintf("node %s has it: if the disk's folder was copied from there, give this node an empty one", record.Node))
+		f.Set(part, fmt.Sprintf("it belongs to node %s: if the disk's directory was copied from there, give this node an empty one", record.Node))
 		return false
 	}
 	if err := s.SetClusterID(c.ID()); err != nil {
-		if f.Set(part, err.Error()+": give this node an empty folder") {
-			d.log.Error("a disk is not served: give this node an empty folder", "store", uint32(record.ID), "err", err)
+		if f.Set(part, err.Error()+": give this node an empty directory") {
+			d.log.Error("failed to serve a disk: give this node an empty directory", "store", uint32(record.ID), "err", err)
 		}
 		return false
 	}

@@ -33,7 +33,7 @@ func TestCopiedDisk(t *testing.T) {
 	twin := x.nodes[1]
 	refused := func() bool {
 		st, err := twin.Status(within(t))
-		return err == nil && strings.Contains(strings.Join(st.Cluster.Problems, "\n"), "node n3 has it")
+		return err == nil && strings.Contains(strings.Join(st.Cluster.Problems, "\n"), "belongs to node n3")
 	}
 	eventually(t, "the copy is refused", refused)
 	time.Sleep(300 * time.Millisecond) // some heartbeats and duties

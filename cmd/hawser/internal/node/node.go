@@ -153,11 +153,11 @@ func (n *Node) reload() (conf.Config, error) {
 	load := n.load
 	n.mu.Unlock()
 	if load == nil {
-		return conf.Config{}, errors.New("this node has no configuration file to read again: restart it")
+		return conf.Config{}, errors.New("this node has no configuration file to reload: restart it")
 	}
 	c, err := load()
 	if err != nil {
-		return c, fmt.Errorf("the configuration is refused:\n%w", err)
+		return c, fmt.Errorf("failed to reload the configuration:\n%w", err)
 	}
 	return c, nil
 }
@@ -194,7 +194,7 @@ func (n *Node) Close() error {
 		ctx, cancel := context.WithTimeout(n.ctx, handoverTimeout)
 		// Without it the others take them by force, a second later.
 		if err := front.HandOff(ctx); err != nil {
-			n.log.Warn("not all floating addresses were handed over", "err", err)
+			n.log.Warn("failed to hand off some floating addresses", "err", err)
 		}
 		cancel()
 	}
@@ -268,7 +268,7 @@ func (n *Node) run() {
 		f, err := n.startFrontEnd()
 		if err != nil {
 			if n.ctx.Err() == nil && n.faults.Set(partNFS, err.Error()) {
-				n.log.Error("the NFS front-end can't start; it will be tried again", "err", err)
+				n.log.Error("failed to start the NFS front-end; will retry", "err", err)
 			}
 			wait.Sleep(n.ctx, time.Second)
 			continue
@@ -278,13 +278,13 @@ func (n *Node) run() {
 		n.front = f
 		n.mu.Unlock()
 		if reason, replace := f.Wait(n.ctx); replace {
-			n.log.Warn("this front-end starts anew", "why", reason)
+			n.log.Warn("restarting the NFS front-end", "reason", reason)
 		}
 		n.mu.Lock()
 		n.front = nil
 		n.mu.Unlock()
 		if err := f.Close(); err != nil {
-			n.log.Error("the front-end did not stop in order", "err", err)
+			n.log.Error("failed to stop the NFS front-end gracefully", "err", err)
 		}
 	}
 }

@@ -268,7 +268,7 @@ func TestOneNode(t *testing.T) {
 		{admin.Class{Path: "/main", Consistency: "strict", Copies: 1}, "/main strict 1"},
 		{admin.Class{Path: "/none", Copies: 1}, `there is no volume "none"`},
 		{admin.Class{Path: "/main/a/b", Copies: 1}, "there is no /main/a"},
-		{admin.Class{Path: "/", Copies: 1}, "begins with a volume's name"},
+		{admin.Class{Path: "/", Copies: 1}, "starts with a volume name"},
 		{admin.Class{Path: "/main", Consistency: "loose"}, "strict or relaxed"},
 	} {
 		got, err := n.SetClass(ctx, x.class)
@@ -327,7 +327,7 @@ func TestOneNode(t *testing.T) {
 			t.Errorf("without --data: %q", f)
 		}
 		sum, f := offlineCheck(t, true, conf)
-		if len(f) != 1 || !strings.Contains(f[0], "volume main: blob ") || !strings.Contains(f[0], "store 1 has a copy that can't be read: ") {
+		if len(f) != 1 || !strings.Contains(f[0], "volume main: blob ") || !strings.Contains(f[0], "store 1 has an unreadable copy: ") {
 			t.Errorf("got %+v, %q", sum, f)
 		}
 		n := start(t, conf)

@@ -362,7 +362,7 @@ func TestDrainNode(t *testing.T) {
 	x.nodes[1] = nil
 	eventually(t, "a second one is needed", func() bool {
 		c, err := n.SafeToStop(within(t), "n3")
-		return err == nil && strings.Contains(strings.Join(c.Reasons, ";"), "lose its majority")
+		return err == nil && strings.Contains(strings.Join(c.Reasons, ";"), "lose quorum")
 	})
 	if _, err := n.SafeToStop(within(t), "n9"); err == nil {
 		t.Error("a node that there is not")

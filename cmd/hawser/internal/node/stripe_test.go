@@ -110,7 +110,7 @@ func TestStripeUnits(t *testing.T) {
 	}
 	n = x.nodes[0]
 	n.serving()
-	if _, err := n.SetClass(within(t), admin.Class{Path: "/main/a", Unit: "8MiB"}); err == nil || !strings.Contains(err.Error(), "on every node") {
+	if _, err := n.SetClass(within(t), admin.Class{Path: "/main/a", Unit: "8MiB"}); err == nil || !strings.Contains(err.Error(), "needs stripe unit support") {
 		t.Errorf("a node is not known to understand: %v", err)
 	}
 	if _, err := n.SetClass(within(t), admin.Class{Path: "/main/a", Unit: "none"}); err != nil {

@@ -58,6 +58,11 @@ func (v Volume) Problems() (list []string) {
 	return list
 }
 
+// WritesBlocked reports whether too few stores are available for the class of the volume's root.
+func (v Volume) WritesBlocked() bool {
+	return v.live() && v.width(v.Class().Replication(), noStore) == 0
+}
+
 // UnderReplicated counts the replica sets that hold data with too few members.
 func (v Volume) UnderReplicated() (n int) {
 	view := v.View()

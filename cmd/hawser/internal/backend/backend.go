@@ -53,6 +53,11 @@ func (b *Backend) Status() admin.Status {
 	s.Cluster.Problems = append(s.Cluster.Problems, b.cfg.Faults.List()...)
 	s.Cluster.Problems = append(s.Cluster.Problems, b.cfg.Jobs.Scrubs.Problems()...)
 	s.Cluster.Problems = append(s.Cluster.Problems, b.cfg.Jobs.Repairs.Problems()...)
+	for _, v := range b.cfg.Jobs.Repairs.Volumes() {
+		if v.WritesBlocked() {
+			s.WritesBlocked = append(s.WritesBlocked, v.Name())
+		}
+	}
 	b.cfg.Disks.Annotate(&s.Cluster)
 	s.Packing = b.cfg.Jobs.Packers.Status()
 	s.Recoding = b.cfg.Jobs.Recoders.Status()

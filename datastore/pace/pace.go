@@ -7,7 +7,10 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // A Limit bounds a rate. What is taken may exceed what is there: the next one
@@ -15,8 +18,8 @@ import (
 type Limit struct {
 	rate int64 // bytes per second; 0: unbounded
 
-	mu   sync.Mutex
-	next time.Time // when all that was taken is paid for
+	mu     sync.Mutex
+	bucket *rate.Limiter
 }
 
 // New returns a limit of so many bytes a second; 0 or less: none.
@@ -26,34 +29,35 @@ func New(rate int64) *Limit { return &Limit{rate: rate} }
 // meanwhile: with 100 ms, repair made the slowest of their reads a third slower still.
 const burst = 10 * time.Millisecond
 
-// Wait takes n bytes, and returns when what was taken before is paid for.
-// EAGAIN: that is not before ctx ends, and nothing was taken.
+// Wait takes n bytes and blocks until the bytes taken earlier are paid for. It returns
+// EAGAIN, and takes nothing, if that would be after ctx's deadline.
 func (l *Limit) Wait(ctx context.Context, n int) error {
+	delay, err := l.reserve(ctx, n)
+	if err != nil {
+		return err
+	}
+	wait.Sleep(ctx, delay)
+	return ctx.Err()
+}
+
+func (l *Limit) reserve(ctx context.Context, n int) (delay time.Duration, err error) {
 	l.mu.Lock()
+	defer l.mu.Unlock()
 	if l.rate <= 0 {
-		l.mu.Unlock()
-		return ctx.Err()
+		return 0, nil
 	}
-	now := time.Now()
-	if first := now.Add(-burst); l.next.Before(first) {
-		l.next = first
+	now, size := time.Now(), int(float64(l.rate)*burst.Seconds())
+	if l.bucket == nil {
+		l.bucket = rate.NewLimiter(rate.Limit(l.rate), size)
 	}
-	wait := l.next.Sub(now)
-	if deadline, ok := ctx.Deadline(); ok && now.Add(wait).After(deadline) {
-		l.mu.Unlock()
-		return fmt.Errorf("the rate that is set does not let this begin in time: %w", cluster.EAGAIN)
+	l.bucket.SetLimitAt(now, rate.Limit(l.rate))
+	delay = l.bucket.ReserveN(now, 0).DelayFrom(now)
+	if deadline, ok := ctx.Deadline(); ok && delay > 0 && now.Add(delay).After(deadline) {
+		return 0, fmt.Errorf("deadline too close for the configured rate limit: %w", cluster.EAGAIN)
 	}
-	l.next = l.next.Add(time.Duration(float64(n) / float64(l.rate) * float64(time.Second)))
-	l.mu.Unlock()
-	if wait <= 0 {
-		return ctx.Err()
-	}
-	t := time.NewTimer(wait)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	// A Limiter refuses more than its burst at once, and a blob is usually larger.
+	l.bucket.SetBurstAt(now, max(size, n))
+	l.bucket.ReserveN(now, n)
+	l.bucket.SetBurstAt(now, size)
+	return delay, nil
 }

@@ -1,96 +1,64 @@
 package bench
 
 import (
-	"math/bits"
+	"math"
 	"time"
+
+	hdr "github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// The buckets of a Histogram: each power of two is divided in 2^subBits, so
-// that a value is known to better than 1/2^subBits of itself. Values below
-// 2^subBits ns have a bucket of their own, those above maxLatency share one.
 const (
-	subBits    = 6
-	subBuckets = 1 << subBits
 	maxBits    = 42
-	buckets    = (maxBits-subBits)*subBuckets + subBuckets
+	maxLatency = time.Duration(1)<<maxBits - 1 // 73 minutes; longer latencies count as this
+	digits     = 2                             // significant decimal digits
 )
 
-// maxLatency is the longest latency that is told apart: 73 minutes.
-const maxLatency = time.Duration(1)<<maxBits - 1
-
-// A Histogram counts latencies in log-linear buckets. Its memory is the same
-// however many it counts. The zero Histogram is ready for use, by one goroutine
-// at a time.
+// A Histogram counts latencies to within 1 %, in constant memory. The zero
+// Histogram is ready for use, by one goroutine at a time. Use Merge to copy one.
 type Histogram struct {
-	counts   [buckets]uint64
-	n        uint64
+	counts   *hdr.Histogram // nil while empty
 	min, max time.Duration
 }
 
-// bucketOf returns the bucket of a latency.
-func bucketOf(d time.Duration) int {
-	v := uint64(d)
-	e := max(bits.Len64(v)-1-subBits, 0)
-	return e<<subBits + int(v>>e)
-}
-
-// bounds returns the least latency of a bucket, and how many latencies it has.
-func bounds(i int) (low, width time.Duration) {
-	if i < 2*subBuckets {
-		return time.Duration(i), 1
+// extend prepares h for latencies from low to high.
+func (h *Histogram) extend(low, high time.Duration) {
+	if h.counts == nil {
+		h.counts, h.min = hdr.New(1, int64(maxLatency), digits), low
 	}
-	e := i>>subBits - 1
-	return time.Duration(subBuckets+i&(subBuckets-1)) << e, 1 << e
+	h.min, h.max = min(h.min, low), max(h.max, high)
 }
 
 // Record counts a latency.
 func (h *Histogram) Record(d time.Duration) {
 	d = min(max(d, 0), maxLatency)
-	if h.n == 0 || d < h.min {
-		h.min = d
-	}
-	h.max = max(h.max, d)
-	h.n++
-	h.counts[bucketOf(d)]++
+	h.extend(d, d)
+	_ = h.counts.RecordValue(int64(d)) // d is in range
 }
 
 // Merge adds what o has counted.
 func (h *Histogram) Merge(o *Histogram) {
-	if o.n == 0 {
-		return
-	}
-	if h.n == 0 || o.min < h.min {
-		h.min = o.min
-	}
-	h.max = max(h.max, o.max)
-	h.n += o.n
-	for i, c := range o.counts {
-		h.counts[i] += c
+	if o.counts != nil {
+		h.extend(o.min, o.max)
+		h.counts.Merge(o.counts)
 	}
 }
 
 // Count returns how many latencies were counted.
-func (h *Histogram) Count() uint64 { return h.n }
-
-// Quantile returns the least latency that at least q of all (0 to 1) are not
-// above, to within a bucket's width; 0 if nothing was counted.
-func (h *Histogram) Quantile(q float64) time.Duration {
-	if h.n == 0 {
+func (h *Histogram) Count() uint64 {
+	if h.counts == nil {
 		return 0
 	}
-	rank := uint64(q * float64(h.n))
-	if float64(rank) < q*float64(h.n) || rank == 0 {
-		rank++
+	return uint64(h.counts.TotalCount())
+}
+
+// Quantile returns the lowest latency that a share of at least q (0 to 1) of all
+// latencies does not exceed, or 0 if nothing was counted.
+func (h *Histogram) Quantile(q float64) time.Duration {
+	if h.counts == nil {
+		return 0
 	}
-	if rank >= h.n {
-		return h.max
-	}
-	var seen uint64
-	for i, c := range h.counts {
-		if seen += c; seen >= rank {
-			low, width := bounds(i)
-			return min(max(low+width/2, h.min), h.max)
-		}
-	}
-	return h.max
+	// The library rounds to the nearest rank; a quantile rounds up.
+	n := float64(h.Count())
+	rank := max(math.Ceil(q*n), 1)
+	return min(max(time.Duration(h.counts.ValueAtPercentile(100*rank/n)), h.min), h.max)
 }

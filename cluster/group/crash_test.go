@@ -293,6 +293,7 @@ func TestNothingIsLostWithTheLeadersTail(t *testing.T) {
 // TestCrashesShowWhatTheRulesAreFor: without either of the rules that keep the
 // library's commit index from being seen, something is lost.
 func TestCrashesShowWhatTheRulesAreFor(t *testing.T) {
+	testtier.Mutation(t)
 	for name, r := range map[string]rule{"clamp": ruleClamp, "gate": ruleGate} {
 		t.Run(name, func(t *testing.T) {
 			rulesOff.Store(uint32(r))

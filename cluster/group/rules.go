@@ -1,6 +1,10 @@
 package group
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+
+	"github.com/hawserfs/hawser/internal/mutation"
+)
 
 // A rule is one of those that make it safe to send an entry to the followers
 // while the leader's own disk still writes it (see tail.go). Tests switch rules
@@ -19,5 +23,5 @@ const (
 // rulesOff has the rules that a test has switched off.
 var rulesOff atomic.Uint32
 
-// on reports whether a rule is in force: always, but in tests.
-func on(r rule) bool { return rulesOff.Load()&uint32(r) == 0 }
+// on reports whether a rule is in force. Only mutation tests switch rules off.
+func on(r rule) bool { return !mutation.Enabled || rulesOff.Load()&uint32(r) == 0 }

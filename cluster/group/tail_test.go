@@ -102,6 +102,7 @@ func TestLeaderDoesNotWaitForItsDisk(t *testing.T) {
 // TestOnlyCommandsStayInMemory: members change by configurations that are on the
 // leader's disk, and with them all that comes before.
 func TestOnlyCommandsStayInMemory(t *testing.T) {
+	testtier.Mutation(t)
 	synctest.Test(t, func(t *testing.T) {
 		for _, kind := range []raft.LogType{raft.LogConfiguration, raft.LogBarrier, raft.LogNoop} {
 			for _, off := range []rule{0, ruleWait} {
@@ -194,6 +195,7 @@ func TestTailIsBounded(t *testing.T) {
 // new entry, what is in memory stays, and nobody takes it for durable. It is
 // written when the disk has recovered.
 func TestFailingDiskIsNotLedOn(t *testing.T) {
+	testtier.Mutation(t)
 	synctest.Test(t, func(t *testing.T) {
 		for _, off := range []rule{0, ruleStop} {
 			rulesOff.Store(uint32(off))
@@ -311,6 +313,7 @@ func TestCloseWritesTheTail(t *testing.T) {
 // TestDeposedLeaderAcknowledgesWhatIsOnItsDisk sends the entries of a leader's
 // tail back to it, as another leader that has them does.
 func TestDeposedLeaderAcknowledgesWhatIsOnItsDisk(t *testing.T) {
+	testtier.Mutation(t)
 	for _, off := range []rule{0, ruleSettle} {
 		disks := lossyDisks{}
 		c, l := patient(t, disks.use)

@@ -1,5 +1,7 @@
 package blob
 
+import "github.com/hawserfs/hawser/internal/mutation"
+
 // A rule is one of the checks that the safety of data rests on. Tests switch
 // rules off, one at a time, to show that they would notice.
 type rule uint32
@@ -12,5 +14,5 @@ const (
 // rulesOff has the rules that a test has switched off.
 var rulesOff rule
 
-// on reports whether a rule is in force: always, but in tests.
-func on(r rule) bool { return rulesOff&r == 0 }
+// on reports whether a rule is in force. Only mutation tests switch rules off.
+func on(r rule) bool { return !mutation.Enabled || rulesOff&r == 0 }

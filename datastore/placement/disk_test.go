@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 func classed(s SetInfo, disk cluster.DiskClass) SetInfo {
@@ -42,6 +43,7 @@ func seeDisks(t *testing.T, w *world) (wrong []cluster.DiskClass) {
 // What is put for a class of disks goes to sets of that class, and what is for all
 // disks leaves those alone.
 func TestPutOnDisks(t *testing.T) {
+	testtier.Mutation(t)
 	w := diskWorld(t)
 	w.sets = w.sets[:3] // Sets returns those of codes, too, here
 	if wrong := seeDisks(t, w); wrong != nil {

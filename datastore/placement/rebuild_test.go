@@ -11,6 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/segment"
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 // TestRebuild: each shard can be made of the others, where as many are lost as
@@ -92,6 +93,7 @@ func (w *world) spoil(t *testing.T, b Coded, i, at int) {
 // another one wrong: others take its place, and where there are none the shard is not
 // made at all.
 func TestRebuildVerified(t *testing.T) {
+	testtier.Mutation(t)
 	const n = 100_000 // the last data shard is filled up
 	size := int(code42.ShardLen(n))
 	for _, bad := range []int{0, 3, 5} { // a data shard, the last one, parity

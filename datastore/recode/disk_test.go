@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 // place says which disks a blob is on.
@@ -71,6 +72,7 @@ func TestConvertDisks(t *testing.T) {
 
 // TestPinned: without the rule, what another file has on ssd goes to hdd.
 func TestPinned(t *testing.T) {
+	testtier.Mutation(t)
 	for _, off := range []rule{0, rulePinned} {
 		rulesOff = off
 		w := newTree()

@@ -16,6 +16,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/blob"
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/placement"
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -389,6 +390,7 @@ func TestBack(t *testing.T) {
 
 // TestRules: with a rule switched off, harm is done.
 func TestRules(t *testing.T) {
+	testtier.Mutation(t)
 	f := newFake()
 	b := f.add(1, 0)
 	f.lost = true

@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 func writeClasses(out *strings.Builder, m *model) {
@@ -168,6 +169,7 @@ func checkDiskClasses(t *rapid.T) {
 
 // TestDiskRule: without the rule a set gets members of other classes.
 func TestDiskRule(t *testing.T) {
+	testtier.Mutation(t)
 	m := &model{next: 1}
 	m.in.Disks = []cluster.DiskClass{cluster.SSD}
 	m.in.Stores = readStores("1 n1 ssd\n2 n2 ssd\n3 n3 hdd\n4 n4 hdd")

@@ -1,6 +1,10 @@
 package scrub
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+
+	"github.com/hawserfs/hawser/internal/mutation"
+)
 
 // A rule is one of those that the safety of a repair rests on. Tests switch rules
 // off, one at a time, to show that they would notice.
@@ -16,5 +20,5 @@ const (
 // rulesOff has the rules that a test has switched off.
 var rulesOff atomic.Uint32
 
-// on reports whether a rule is in force: always, but in tests.
-func on(r rule) bool { return rulesOff.Load()&uint32(r) == 0 }
+// on reports whether a rule is in force. Only mutation tests switch rules off.
+func on(r rule) bool { return !mutation.Enabled || rulesOff.Load()&uint32(r) == 0 }

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 // fill puts n blobs of two groups to the stores 1 and 2, and some to 2 and 3.
@@ -203,6 +204,7 @@ func TestPassWithoutLeader(t *testing.T) {
 
 // Each rule is missed where it is off.
 func TestRules(t *testing.T) {
+	testtier.Mutation(t)
 	for _, c := range []struct {
 		rule rule
 		run  func(w *world) (shown bool)

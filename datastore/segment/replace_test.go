@@ -144,6 +144,7 @@ func TestReplaceKeepsGood(t *testing.T) {
 
 // Each rule that copies are made whole by is missed where it is off.
 func TestReplaceRules(t *testing.T) {
+	testtier.Mutation(t)
 	for _, r := range []rule{ruleReplaceBad, ruleReplaceBooks} {
 		rulesOff.Store(uint32(r))
 		mem := vfs.NewMem()

@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"testing"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // Env names the environment variable that selects the tier: "gate" (the default),
@@ -39,6 +41,14 @@ func FullOnly(t testing.TB) {
 	t.Helper()
 	if !Full() {
 		t.Skip("runs in `make test-full`")
+	}
+}
+
+// Mutation skips a test that switches safety checks off, unless the build allows that.
+func Mutation(t testing.TB) {
+	t.Helper()
+	if !mutation.Enabled {
+		t.Skip("needs -tags mutation, which the make targets set")
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	_ "unsafe" // for linkname
 
 	_ "github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/tools/rulebook"
 )
 
@@ -35,6 +36,7 @@ func patient() bool { return os.Getenv("HAWSER_SIM") != "" }
 // find runs worlds until one fails, and says after how many steps. It begins
 // with c.Seed, or with 1 where there is time.
 func find(t *testing.T, c Config, core uint32, most uint64) (err error) {
+	testtier.Mutation(t)
 	coreRulesOff = core
 	defer func() { coreRulesOff = 0 }()
 	if patient() || c.Seed == 0 {

@@ -6,6 +6,7 @@ import (
 	_ "unsafe" // for linkname
 
 	_ "github.com/hawserfs/hawser/datastore/placement"
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/tools/rulebook"
 )
 
@@ -46,6 +47,7 @@ func TestCodedRepairsHappen(t *testing.T) {
 
 // TestBrokenCodedRepair switches off each rule that shards rest on, in turn.
 func TestBrokenCodedRepair(t *testing.T) {
+	testtier.Mutation(t)
 	for _, c := range []struct {
 		name      string
 		off       Break

@@ -6,6 +6,7 @@ import (
 	_ "unsafe" // for linkname
 
 	_ "github.com/hawserfs/hawser/datastore/recode"
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/tools/rulebook"
 )
 
@@ -38,6 +39,7 @@ func TestRecodes(t *testing.T) {
 
 // TestBrokenRecode switches off what a new form is held against.
 func TestBrokenRecode(t *testing.T) {
+	testtier.Mutation(t)
 	for _, c := range []struct {
 		name     string
 		off      Break

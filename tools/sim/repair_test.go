@@ -6,6 +6,7 @@ import (
 	_ "unsafe" // for linkname
 
 	_ "github.com/hawserfs/hawser/datastore/collect"
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/tools/rulebook"
 )
 
@@ -25,6 +26,7 @@ func TestRepairs(t *testing.T) {
 
 // TestBrokenRepair switches off each rule of repair in turn.
 func TestBrokenRepair(t *testing.T) {
+	testtier.Mutation(t)
 	for _, c := range []struct {
 		name    string
 		off     Break

@@ -12,6 +12,7 @@ import (
 	_ "github.com/hawserfs/hawser/cluster/fsm/volume"
 	_ "github.com/hawserfs/hawser/datastore/blob"
 	_ "github.com/hawserfs/hawser/datastore/collect"
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/tools/rulebook"
 )
 
@@ -101,6 +102,7 @@ func TestAll(t *testing.T) {
 // TestBroken switches off each rule in turn: it is missed, and the shortest way
 // to that is told.
 func TestBroken(t *testing.T) {
+	testtier.Mutation(t)
 	type off struct {
 		here                Break
 		core, collect, blob uint32

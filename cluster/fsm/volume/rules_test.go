@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 // commitOf is a commit of one blob, all of it at the start of ino.
@@ -18,6 +19,7 @@ func errOf(_ []byte, err error) error { return err }
 // TestRules has a violation of each rule. It is refused; and with the rule
 // switched off, the test notices.
 func TestRules(t *testing.T) {
+	testtier.Mutation(t)
 	var set ReplicaSet
 	var ino cluster.Ino
 	lock := func(owner byte, start, end uint64, excl bool) Lock {

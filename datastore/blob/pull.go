@@ -170,7 +170,7 @@ func (p *puller) begin(ctx context.Context, n uint32) (end func(), err error) {
 	select {
 	case p.turns <- struct{}{}:
 	default:
-		return nil, fmt.Errorf("blob: %d pulls wait already: %w", cap(p.turns), cluster.EAGAIN)
+		return nil, fmt.Errorf("blob: %d pulls are already queued: %w", cap(p.turns), cluster.EAGAIN)
 	}
 	room := max(int64(n), cluster.MaxBlob/smallPulls)
 	if err := p.running.Acquire(ctx, room); err != nil {
@@ -194,7 +194,7 @@ func present(ctx context.Context, st Store, q *PullRequest) (there, replace bool
 		return false, false, err
 	case info.Len != q.Len || info.CRC != q.CRC:
 		if !q.Verify {
-			return true, false, fmt.Errorf("blob: %v is stored with another content: %w", q.Key.Blob, cluster.ECONFLICT)
+			return true, false, fmt.Errorf("blob: %v is already stored with different content: %w", q.Key.Blob, cluster.ECONFLICT)
 		}
 		return true, true, nil
 	case q.Renew && (info.Meta.Set != q.Meta.Set || info.Meta.Epoch < q.Meta.Epoch):
@@ -250,7 +250,7 @@ func (p *puller) fetch(ctx context.Context, q *PullRequest) (*Buf, error) {
 		e = cluster.ENOBLOB
 	}
 	// The sources' own errors are text: their EDISK is not this store's.
-	return nil, fmt.Errorf("blob: no source has a right copy of %v (%v): %w", q.Key.Blob, errors.Join(errs...), e)
+	return nil, fmt.Errorf("blob: no source has an intact replica of %v (%v): %w", q.Key.Blob, errors.Join(errs...), e)
 }
 
 // Pull makes a store fetch a blob from others, verified, and returns when it is
@@ -305,7 +305,7 @@ const (
 
 func appendPull(dst []byte, q *PullRequest) ([]byte, error) {
 	if len(q.Sources) == 0 || len(q.Sources) > MaxSources {
-		return nil, fmt.Errorf("blob: a pull from %d sources: %w", len(q.Sources), cluster.EINVAL)
+		return nil, fmt.Errorf("blob: invalid number of pull sources: %d: %w", len(q.Sources), cluster.EINVAL)
 	}
 	flags := byte(0)
 	if q.Verify {
@@ -317,7 +317,7 @@ func appendPull(dst []byte, q *PullRequest) ([]byte, error) {
 	dst = append(dst, flags, byte(len(q.Sources)))
 	for _, s := range q.Sources {
 		if len(s.Addr) > MaxAddr {
-			return nil, fmt.Errorf("blob: an address of %d bytes: %w", len(s.Addr), cluster.EINVAL)
+			return nil, fmt.Errorf("blob: invalid address length %d: %w", len(s.Addr), cluster.EINVAL)
 		}
 		dst = binary.BigEndian.AppendUint32(dst, uint32(s.Store))
 		dst = append(append(dst, byte(len(s.Addr))), s.Addr...)

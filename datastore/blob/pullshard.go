@@ -78,7 +78,7 @@ func presentShard(st Store, q *ShardRequest) (there, replace bool, err error) {
 	case err != nil:
 		return false, false, err
 	case info.Len != q.Code.ShardLen(q.Len):
-		return true, false, fmt.Errorf("blob: shard %d of %v is stored with another length: %w", q.Key.Shard, q.Key.Blob, cluster.ECONFLICT)
+		return true, false, fmt.Errorf("blob: shard %d of %v is already stored with a different length: %w", q.Key.Shard, q.Key.Blob, cluster.ECONFLICT)
 	}
 	return true, info.Meta.Set != q.Meta.Set || info.Meta.Epoch < q.Meta.Epoch, nil
 }
@@ -97,7 +97,7 @@ func (c *Client) PullShard(ctx context.Context, addr string, id cluster.StoreID,
 		return c.local.pullShard(ctx, st, q)
 	}
 	if !q.valid() {
-		return PullResult{}, fmt.Errorf("blob: a pull of shard %d of code %v: %w", q.Key.Shard, q.Code, cluster.EINVAL)
+		return PullResult{}, fmt.Errorf("blob: cannot pull shard %d of code %v: %w", q.Key.Shard, q.Code, cluster.EINVAL)
 	}
 	h := head{
 		op: opPullShard, store: id, blob: q.Key.Blob, shard: q.Key.Shard, set: q.Meta.Set, epoch: q.Meta.Epoch,

@@ -55,7 +55,7 @@ func (s *Server) renew(ctx context.Context, st Store, f *fetched, replace bool, 
 		}
 		replace = there
 	}
-	return PullResult{}, fmt.Errorf("blob: %v is put and deleted all the time: %w", f.key.Blob, cluster.EAGAIN)
+	return PullResult{}, fmt.Errorf("blob: %v changed during every attempt to store it: %w", f.key.Blob, cluster.EAGAIN)
 }
 
 // replace puts a copy in the place of another one, unless one that is right is

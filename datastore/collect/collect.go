@@ -236,7 +236,7 @@ func (c *Collector) stepSet(ctx context.Context, set Set, upTo uint64) (more boo
 		}
 		if err := c.cfg.Stores.Delete(ctx, id, c.cfg.Group, keys); err != nil {
 			// Not up, as it turns out: its copies are orphans from now on.
-			c.cfg.Logger.Debug("deleting garbage", "store", id, "blobs", len(keys), "err", err)
+			c.cfg.Logger.Debug("failed to delete garbage", "store", id, "blobs", len(keys), "err", err)
 			c.errors.Add(1)
 			if ctx.Err() != nil {
 				return false, ctx.Err()
@@ -305,7 +305,7 @@ func (c *Collector) stepOrphans(ctx context.Context, id cluster.StoreID) (done b
 			return false, err
 		}
 		c.moved.Add(uint64(len(moved)))
-		c.cfg.Logger.Debug("deleted copies that were moved", "store", id, "blobs", len(moved))
+		c.cfg.Logger.Debug("deleted moved replicas", "store", id, "blobs", len(moved))
 	}
 	return done, nil
 }

@@ -43,7 +43,7 @@ func (c *Collector) Run(ctx context.Context, lead func() bool, pace Pace) {
 			for lead() {
 				more, err := c.StepGarbage(ctx, now)
 				if err != nil {
-					c.cfg.Logger.Debug("collecting garbage", "group", c.cfg.Group, "err", err)
+					c.cfg.Logger.Debug("failed to collect garbage", "group", c.cfg.Group, "err", err)
 				}
 				if !more || err != nil {
 					break
@@ -110,7 +110,7 @@ func (s *search) step(ctx context.Context, c *Collector, lead bool) {
 	} else if done, err := c.StepOrphans(ctx, id); done || err != nil {
 		s.turn++
 		if err != nil {
-			c.cfg.Logger.Debug("collecting orphans", "group", c.cfg.Group, "store", id, "err", err)
+			c.cfg.Logger.Debug("failed to collect orphaned blobs", "group", c.cfg.Group, "store", id, "err", err)
 		}
 	}
 	s.timer.Reset(s.pace.Orphans)

@@ -42,7 +42,7 @@ func encoder(c cluster.Code) (reedsolomon.Encoder, error) {
 		return e.(reedsolomon.Encoder), nil
 	}
 	if !c.Valid() {
-		return nil, fmt.Errorf("erasure: there is no code %v: %w", c, cluster.EINVAL)
+		return nil, fmt.Errorf("erasure: unsupported erasure code %v: %w", c, cluster.EINVAL)
 	}
 	// One goroutine: many blobs are under way at a time, and a core encodes
 	// faster than disks write.
@@ -68,7 +68,7 @@ func Encode(code cluster.Code, data [][]byte, sums checksum.Sums) (*Coded, error
 		n += len(p)
 	}
 	if n == 0 || n > cluster.MaxBlob || sums.Len() != checksum.Count(n) {
-		return nil, fmt.Errorf("erasure: a blob of %d bytes with %d checksums: %w", n, sums.Len(), cluster.EINVAL)
+		return nil, fmt.Errorf("erasure: invalid blob of %d bytes with %d checksums: %w", n, sums.Len(), cluster.EINVAL)
 	}
 	size := int(code.ShardLen(uint32(n)))
 	c := &Coded{Code: code, Shards: make([]Shard, code.Shards())}
@@ -158,7 +158,7 @@ func Reconstruct(code cluster.Code, shards, dst [][]byte) error {
 		return err
 	}
 	if len(shards) != code.Shards() || len(dst) != len(shards) {
-		return fmt.Errorf("erasure: %d shards of code %v: %w", len(shards), code, cluster.EINVAL)
+		return fmt.Errorf("erasure: wrong number of shards (%d) for code %v: %w", len(shards), code, cluster.EINVAL)
 	}
 	all := make([][]byte, len(shards))
 	want := make([]bool, len(shards))
@@ -175,7 +175,7 @@ func Reconstruct(code cluster.Code, shards, dst [][]byte) error {
 	}
 	for i := range dst {
 		if want[i] && &all[i][0] != &dst[i][0] {
-			return fmt.Errorf("erasure: there is no room for shard %d: %w", i, cluster.EINVAL)
+			return fmt.Errorf("erasure: no buffer for shard %d: %w", i, cluster.EINVAL)
 		}
 	}
 	return nil

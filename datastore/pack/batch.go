@@ -26,7 +26,7 @@ type batches struct {
 }
 
 // errNotLeading ends a pass.
-var errNotLeading = errors.New("another node packs this volume now")
+var errNotLeading = errors.New("another node has taken over packing this volume")
 
 // A batch is a blob that is being filled.
 type batch struct {
@@ -88,7 +88,7 @@ func (b *batches) add(ctx context.Context, f *File, pieces []piece, m Mark, last
 			if !errors.Is(err, cluster.ENOBLOB) {
 				b.err = err
 				b.p.errors.Add(1)
-				b.p.cfg.Logger.Debug("reading what is to be moved", "inode", uint64(m.Ino), "err", err)
+				b.p.cfg.Logger.Debug("failed to read data for packing", "inode", uint64(m.Ino), "err", err)
 			}
 			return nil
 		}
@@ -189,7 +189,7 @@ func (b *batches) failed(ctx context.Context, class Class, err error) error {
 	}
 	b.bad[class.common()], b.err = true, err
 	b.p.errors.Add(1)
-	b.p.cfg.Logger.Debug("making a blob of what is to be moved", "copies", class.Copies, "err", err)
+	b.p.cfg.Logger.Debug("failed to write a packed blob", "copies", class.Copies, "err", err)
 	return nil
 }
 

@@ -17,10 +17,10 @@ func (p *Packer) Run(ctx context.Context, every time.Duration) {
 		case now := <-t.C:
 			if p.cfg.Lead() {
 				if err := p.Pack(ctx, now); err != nil {
-					p.cfg.Logger.Debug("packing", "err", err)
+					p.cfg.Logger.Debug("failed to pack small files", "err", err)
 				}
 				if err := p.Compact(ctx, now); err != nil {
-					p.cfg.Logger.Debug("compacting", "err", err)
+					p.cfg.Logger.Debug("failed to compact blobs", "err", err)
 				}
 				p.pass.Store(int64(time.Since(now)))
 			}

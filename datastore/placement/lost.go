@@ -40,6 +40,6 @@ func (w *put) takeBack(ctx context.Context, a *attempt, i int) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), w.p.cfg.Timeout)
 	defer cancel()
 	if err := w.p.cfg.Client.Delete(ctx, addr, id, w.group, []cluster.BlobKey{w.key(a, i)}); err != nil {
-		w.p.cfg.Logger.Debug("a copy that is not needed was left behind", "store", id, "blob", a.id, "err", err)
+		w.p.cfg.Logger.Debug("failed to delete an unused replica; garbage collection will remove it", "store", id, "blob", a.id, "err", err)
 	}
 }

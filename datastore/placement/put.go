@@ -43,7 +43,7 @@ func (p *Placement) Place(ctx context.Context, g cluster.GroupID, o Options, all
 	}
 	if n == 0 || n > cluster.MaxBlob {
 		release()
-		return Placed{}, nil, fmt.Errorf("placement: a blob of %d bytes: %w", n, cluster.EINVAL)
+		return Placed{}, nil, fmt.Errorf("placement: invalid blob size %d: %w", n, cluster.EINVAL)
 	}
 	w := p.newPut(g, alloc, data, n, release)
 	defer w.drop()

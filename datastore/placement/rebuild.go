@@ -94,7 +94,7 @@ func (p *Placement) Rebuild(ctx context.Context, g cluster.GroupID, c Coded, crc
 		}
 	}
 	if len(b.tried) > 0 {
-		return fmt.Errorf("placement: what the shards of blob %v make up is another content: %w", c.Blob, cluster.ECORRUPT)
+		return fmt.Errorf("placement: the shards of blob %v do not match its checksum: %w", c.Blob, cluster.ECORRUPT)
 	}
 	return r.verdict()
 }
@@ -103,7 +103,7 @@ func (p *Placement) Rebuild(ctx context.Context, g cluster.GroupID, c Coded, crc
 func (c *Coded) check(i int, dst []byte) error {
 	if !c.Code.Valid() || len(c.Members) != c.Code.Shards() || i < 0 || i >= len(c.Members) ||
 		c.Len == 0 || len(dst) != int(c.Code.ShardLen(c.Len)) {
-		return fmt.Errorf("placement: making shard %d of blob %v of %d bytes, code %v, in %d bytes: %w",
+		return fmt.Errorf("placement: cannot rebuild shard %d of blob %v of %d bytes, code %v, in %d bytes: %w",
 			i+1, c.Blob, c.Len, c.Code, len(dst), cluster.EINVAL)
 	}
 	return nil

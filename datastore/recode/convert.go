@@ -235,7 +235,7 @@ func (x *Converter) stripe(ctx context.Context, ino cluster.Ino) {
 	x.kept.Add(kept)
 	if err != nil && ctx.Err() == nil && x.going() == nil {
 		x.failures.Add(1)
-		x.r.cfg.Logger.Debug("a file is not striped", "group", x.r.cfg.Group, "inode", uint64(ino), "err", err)
+		x.r.cfg.Logger.Debug("failed to restripe a file", "group", x.r.cfg.Group, "inode", uint64(ino), "err", err)
 	}
 }
 
@@ -292,7 +292,7 @@ func (x *Converter) blob(ctx context.Context, b cluster.BlobID) {
 	switch {
 	case err != nil:
 		x.failures.Add(1)
-		x.r.cfg.Logger.Debug("a blob is not converted", "group", x.r.cfg.Group, "blob", b, "err", err)
+		x.r.cfg.Logger.Debug("failed to convert a blob", "group", x.r.cfg.Group, "blob", b, "err", err)
 	case n > 0:
 		x.blobs.Add(1)
 		x.bytes.Add(n)

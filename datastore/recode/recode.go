@@ -157,7 +157,7 @@ func (r *Recoder) Step(ctx context.Context, now cluster.Time) (n uint64, done bo
 			defer mu.Unlock()
 			n += moved
 			if err != nil {
-				r.cfg.Logger.Debug("a blob stays copies", "group", r.cfg.Group, "blob", x.Blob, "err", err)
+				r.cfg.Logger.Debug("failed to erasure-code a blob; it stays replicated", "group", r.cfg.Group, "blob", x.Blob, "err", err)
 				errs = append(errs, err)
 			}
 			return nil
@@ -275,7 +275,7 @@ func (r *Recoder) recode(ctx context.Context, b cluster.BlobID, code cluster.Cod
 			return 0, err
 		}
 	}
-	return 0, fmt.Errorf("recode: blob %v: its replica sets change all the time: %w", b, cluster.EAGAIN)
+	return 0, fmt.Errorf("recode: blob %v: its replica set changed during every attempt: %w", b, cluster.EAGAIN)
 }
 
 // settled is err without what says that others were there first.
@@ -295,7 +295,7 @@ func (r *Recoder) move(ctx context.Context, w Writer, b cluster.BlobID, form For
 		return err
 	}
 	if on(ruleVerify) && checksum.Sum(buf.B) != form.CRC {
-		return fmt.Errorf("recode: the bytes of blob %v are not those that were written: it is left as it is: %w", b, cluster.EIO)
+		return fmt.Errorf("recode: blob %v does not match its checksum and was not converted: %w", b, cluster.EIO)
 	}
 	placed, abandoned, err := placement.Place(ctx, r.cfg.Blobs, r.cfg.Group, o, w.Alloc, [][]byte{buf.B}, nil)
 	w.Finish(abandoned...)

@@ -15,7 +15,7 @@ import (
 // missing.
 func CodeFits(stores []Store, code cluster.Code) error {
 	if !code.Valid() {
-		return fmt.Errorf("there is no code %v: %w", code, cluster.EINVAL)
+		return fmt.Errorf("unsupported erasure code %v: %w", code, cluster.EINVAL)
 	}
 	disks := make([]disk, 0, len(stores))
 	nodes := map[cluster.NodeID]int{}
@@ -32,8 +32,8 @@ func CodeFits(stores []Store, code cluster.Code) error {
 	for _, n := range nodes {
 		can += min(n, int(code.M))
 	}
-	return fmt.Errorf("code %v puts %d shards of each blob on as many stores, at most %d of them on one node, so that the loss of a node can be made up for: "+
-		"the %d stores on %d nodes that are neither lost nor drained have room for %d; add nodes, or choose a code with fewer shards: %w",
+	return fmt.Errorf("code %v puts %d shards of each blob on as many stores, at most %d of them on one node, to survive the loss of a node: "+
+		"the %d stores on %d nodes that are neither lost nor drained can hold %d; add nodes, or choose a code with fewer shards: %w",
 		code, code.Shards(), code.M, len(disks), len(nodes), can, cluster.EINVAL)
 }
 

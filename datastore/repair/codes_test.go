@@ -21,14 +21,14 @@ func TestCodeFits(t *testing.T) {
 	}{
 		{"a node for each shard", "1 n1\n2 n2\n3 n3\n4 n4\n5 n5\n6 n6", four, ""},
 		{"one node is down", "1 n1\n2 n2\n3 n3 down\n4 n4\n5 n5\n6 n6", four, ""},
-		{"one is lost", "1 n1\n2 n2\n3 n3 lost\n4 n4\n5 n5\n6 n6", four, "the 5 stores on 5 nodes that are neither lost nor drained have room for 5"},
+		{"one is lost", "1 n1\n2 n2\n3 n3 lost\n4 n4\n5 n5\n6 n6", four, "the 5 stores on 5 nodes that are neither lost nor drained can hold 5"},
 		{"one is drained", "1 n1\n2 n2\n3 n3 draining\n4 n4\n5 n5\n6 n6", four, "on 5 nodes"},
 		{"two disks on each of three nodes", "1 n1\n2 n1\n3 n2\n4 n2\n5 n3\n6 n3", four, ""},
-		{"three disks on each of two nodes", "1 n1\n2 n1\n3 n1\n4 n2\n5 n2\n6 n2", four, "have room for 4"},
-		{"a node with many disks, and few others", "1 n1\n2 n1\n3 n1\n4 n1\n5 n1\n6 n2\n7 n3\n8 n4", four, "have room for 5"},
+		{"three disks on each of two nodes", "1 n1\n2 n1\n3 n1\n4 n2\n5 n2\n6 n2", four, "can hold 4"},
+		{"a node with many disks, and few others", "1 n1\n2 n1\n3 n1\n4 n1\n5 n1\n6 n2\n7 n3\n8 n4", four, "can hold 5"},
 		{"a node with many disks, and enough others", "1 n1\n2 n1\n3 n1\n4 n1\n5 n1\n6 n2\n7 n3\n8 n4\n9 n5", four, ""},
-		{"all on one node", "1 n1\n2 n1\n3 n1", cluster.Code{K: 2, M: 1}, "have room for 1"},
-		{"no code", "1 n1", cluster.Code{K: 1, M: 1}, "there is no code 1+1"},
+		{"all on one node", "1 n1\n2 n1\n3 n1", cluster.Code{K: 2, M: 1}, "can hold 1"},
+		{"no code", "1 n1", cluster.Code{K: 1, M: 1}, "unsupported erasure code 1+1"},
 	} {
 		switch err := CodeFits(readStores(c.stores), c.code); {
 		case err == nil && c.err != "":

@@ -99,7 +99,7 @@ type lostError struct {
 }
 
 func (e *lostError) Error() string {
-	return fmt.Sprintf("%d blobs of set %d have no right copy that can be reached, the first ones %v: %v", e.count, e.set, e.blobs, e.err)
+	return fmt.Sprintf("%d blobs of set %d have no reachable intact replica, among them %v: %v", e.count, e.set, e.blobs, e.err)
 }
 
 func (e *lostError) Unwrap() error { return e.err }
@@ -128,7 +128,7 @@ func (m *mover) move(ctx context.Context, x Move, p *Progress) error {
 		return err
 	}
 	if !set.Code.IsZero() && !set.has(x.From) {
-		return fmt.Errorf("store %d is no member of set %d any more: %w", x.From, set.ID, cluster.ECONFLICT)
+		return fmt.Errorf("store %d is no longer a member of set %d: %w", x.From, set.ID, cluster.ECONFLICT)
 	}
 	if err := m.fill(ctx, set, set.shard(x.From), x.To, p); err != nil {
 		return err

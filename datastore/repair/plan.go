@@ -267,7 +267,7 @@ func (p *planner) unreachable(n *need) string {
 	case n.set.Code.IsZero() && n.up == 0:
 		return "no member can be reached"
 	case !n.set.Code.IsZero() && n.spare < 0 && (n.reason == Lost || from == nil || !from.Up):
-		return fmt.Sprintf("only %d members can be reached of the %d whose shards it takes", n.up, n.set.Code.Takes())
+		return fmt.Sprintf("only %d members are reachable, and decoding needs %d", n.up, n.set.Code.Takes())
 	}
 	return ""
 }

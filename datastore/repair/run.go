@@ -173,7 +173,7 @@ func (r *Runner) look(ctx context.Context, leads bool) (put bool) {
 	for _, s := range plan.Put {
 		if _, err := r.cfg.Volume.PutSet(ctx, s); err != nil {
 			if ctx.Err() == nil {
-				r.cfg.Logger.Debug("a replica set will be put again", "set", uint32(s.ID), "err", err)
+				r.cfg.Logger.Debug("failed to update a replica set; will retry", "set", uint32(s.ID), "err", err)
 			}
 			break
 		}
@@ -297,7 +297,7 @@ func (r *Runner) begin(ctx context.Context, m Move) {
 	x := &running{Move: m, cancel: cancel, since: time.Now()}
 	r.moves[m.Set.ID] = x
 	r.total.Begun++
-	r.cfg.Logger.Info("a replica set is moved", "set", uint32(m.Set.ID), "why", m.Reason.String(), "from", uint32(m.From), "to", uint32(m.To))
+	r.cfg.Logger.Info("moving replica set", "set", uint32(m.Set.ID), "reason", m.Reason.String(), "from", uint32(m.From), "to", uint32(m.To))
 	r.workers.Go(func() {
 		defer cancel()
 		r.count(&m.Set, &x.progress)
@@ -320,15 +320,15 @@ func (r *Runner) begin(ctx context.Context, m Move) {
 			case r.ended <- struct{}{}:
 			default:
 			}
-			r.cfg.Logger.Info("a replica set was moved", "set", uint32(m.Set.ID), "why", m.Reason.String(),
+			r.cfg.Logger.Info("moved replica set", "set", uint32(m.Set.ID), "reason", m.Reason.String(),
 				"from", uint32(m.From), "to", uint32(m.To), "blobs", x.progress.Blobs.Load(), "bytes", x.progress.Bytes.Load(), "took", time.Since(x.since))
 		case errors.Is(err, cluster.ECONFLICT) || ctx.Err() != nil:
-			r.cfg.Logger.Debug("a replica set was changed meanwhile", "set", uint32(m.Set.ID), "err", err)
+			r.cfg.Logger.Debug("replica set changed during its move", "set", uint32(m.Set.ID), "err", err)
 		default:
 			r.total.Failed++
 			rest := min(max(2*r.failed[m.Set.ID].rest, r.cfg.Retry), 30*r.cfg.Retry)
 			r.failed[m.Set.ID] = failure{why: err.Error(), to: m.To, rest: rest, until: time.Now().Add(rest)}
-			r.cfg.Logger.Warn("a replica set could not be moved; it will be tried again", "set", uint32(m.Set.ID), "why", m.Reason.String(), "err", err)
+			r.cfg.Logger.Warn("failed to move replica set; will retry", "set", uint32(m.Set.ID), "reason", m.Reason.String(), "err", err)
 		}
 	})
 }

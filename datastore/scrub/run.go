@@ -68,7 +68,7 @@ func NewRunner(c RunConfig) *Runner {
 	var err error
 	if r.state, err = load(c.FS, c.Dir); err != nil {
 		// It costs a pass that begins sooner.
-		c.Logger.Warn("the scrub of a store begins anew", "store", uint32(r.cfg.ID), "err", err)
+		c.Logger.Warn("failed to load the scrub position; restarting the scrub", "store", uint32(r.cfg.ID), "err", err)
 	}
 	return r
 }
@@ -233,7 +233,7 @@ func (r *Runner) check(ctx context.Context, keys []cluster.BlobKey) bool {
 		if _, err := r.Check(ctx, []cluster.BlobKey{k}); err != nil {
 			r.stuck(err)
 			if ctx.Err() == nil {
-				r.cfg.Logger.Debug("a doubtful copy can't be judged now", "store", uint32(r.cfg.ID), "blob", k.Blob, "err", err)
+				r.cfg.Logger.Debug("failed to verify a suspect replica", "store", uint32(r.cfg.ID), "blob", k.Blob, "err", err)
 			}
 			// The group has no leader, or the disk does not answer: the next one
 			// would fare no better. The next pass comes by it.
@@ -289,10 +289,10 @@ func (r *Runner) passOn(ctx context.Context, now time.Time) {
 	switch {
 	case ctx.Err() != nil:
 	case err != nil:
-		r.cfg.Logger.Debug("the scrub can't go on now", "store", uint32(r.cfg.ID), "err", err)
+		r.cfg.Logger.Debug("scrub interrupted; will resume", "store", uint32(r.cfg.ID), "err", err)
 		r.next = time.Now().Add(faultPause)
 	case res.Done:
-		r.cfg.Logger.Info("a store is scrubbed", "store", uint32(r.cfg.ID), "copies", counts.Copies, "bytes", counts.Bytes,
+		r.cfg.Logger.Info("scrubbed store", "store", uint32(r.cfg.ID), "copies", counts.Copies, "bytes", counts.Bytes,
 			"bad", counts.Bad, "missing", counts.Missing, "repaired", counts.Repaired, "failed", counts.Failed)
 	default:
 		r.next = time.Now().Add(Wait(res.Bytes, r.Pace.RateAt(began, now, left(r.Used(), done)), took))
@@ -311,7 +311,7 @@ func (r *Runner) keep(now bool) {
 	r.dirty, r.savedAt = false, time.Now()
 	r.mu.Unlock()
 	if err := save(r.FS, r.Dir, &s); err != nil {
-		r.cfg.Logger.Warn("the scrub's position can't be kept", "store", uint32(r.cfg.ID), "err", err)
+		r.cfg.Logger.Warn("failed to save the scrub position", "store", uint32(r.cfg.ID), "err", err)
 	}
 }
 

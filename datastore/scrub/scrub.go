@@ -299,7 +299,7 @@ func (s *Scrubber) heal(ctx context.Context, r *Result, key cluster.BlobKey) err
 		r.Repaired++
 		r.Bytes += uint64(w.Len)
 		r.Well = append(r.Well, key)
-		s.cfg.Logger.Warn("a copy was made whole from another member", "store", uint32(s.cfg.ID),
+		s.cfg.Logger.Warn("repaired a replica from another store", "store", uint32(s.cfg.ID),
 			"volume", uint32(key.Group), "blob", key.Blob, "shard", key.Shard, "was", describe(why))
 	case ctx.Err() != nil:
 		return ctx.Err()
@@ -313,7 +313,7 @@ func (s *Scrubber) heal(ctx context.Context, r *Result, key cluster.BlobKey) err
 func describe(why error) string {
 	switch {
 	case why == nil:
-		return "has another content than the volume says"
+		return "does not match the volume's checksum"
 	case errors.Is(why, cluster.ENOBLOB):
 		return "is missing"
 	}
@@ -342,7 +342,7 @@ func (s *Scrubber) repair(ctx context.Context, w Want) error {
 	}
 	info, err := s.cfg.Store.Verify(ctx, w.Key)
 	if err == nil && !w.matches(info) {
-		err = fmt.Errorf("what was stored has %d bytes with checksum %08x: %w", info.Len, info.CRC, cluster.ECORRUPT)
+		err = fmt.Errorf("the repaired replica has %d bytes with checksum %08x: %w", info.Len, info.CRC, cluster.ECORRUPT)
 	}
 	return err
 }
@@ -352,9 +352,9 @@ func (w *Want) verify(f Fetched) error {
 	n := len(f.Data)
 	switch {
 	case n == 0 || len(f.Sums) != checksum.Size(n) || f.Sums.Verify(f.Data) >= 0:
-		return fmt.Errorf("the copy of another member was damaged on the way: %w", cluster.ECORRUPT)
+		return fmt.Errorf("the source replica was corrupted in transit: %w", cluster.ECORRUPT)
 	case !w.Coded && (uint32(n) != w.Len || f.Sums.Whole(n) != w.CRC):
-		return fmt.Errorf("the copy of another member has %d bytes with checksum %08x, and the volume says %d with %08x: %w",
+		return fmt.Errorf("the source replica has %d bytes with checksum %08x, expected %d with %08x: %w",
 			n, f.Sums.Whole(n), w.Len, w.CRC, cluster.ECORRUPT)
 	}
 	return nil

@@ -111,13 +111,13 @@ func load(fs vfs.FS, dir string) (s State, err error) {
 	}
 	var in file
 	if err := json.Unmarshal(b, &in); err != nil {
-		return State{}, fmt.Errorf("the scrub's position is damaged: %w", err)
+		return State{}, fmt.Errorf("the saved scrub position is corrupt: %w", err)
 	}
 	if in.Version != fileVersion {
 		return State{}, fmt.Errorf("the scrub's position has format %d, this program knows %d", in.Version, fileVersion)
 	}
 	if checksum.Sum(in.State) != in.CRC {
-		return State{}, errors.New("the scrub's position is damaged")
+		return State{}, errors.New("the saved scrub position is corrupt")
 	}
 	return s, json.Unmarshal(in.State, &s)
 }

@@ -26,7 +26,7 @@ func (s onStore) Verify(ctx context.Context, key cluster.BlobKey) (segment.Info,
 	}
 	defer b.Release()
 	if crc := b.Sums.Whole(int(info.Len)); crc != info.CRC {
-		return info, fmt.Errorf("scrub: blob %v: its checksums amount to %08x, and its header says %08x: %w", key.Blob, crc, info.CRC, cluster.ECORRUPT)
+		return info, fmt.Errorf("scrub: blob %v: its checksum is %08x, but its header records %08x: %w", key.Blob, crc, info.CRC, cluster.ECORRUPT)
 	}
 	return info, nil
 }

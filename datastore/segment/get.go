@@ -37,7 +37,7 @@ func (s *Store) Read(ctx context.Context, key cluster.BlobKey, off, n uint32) (B
 	}
 	for {
 		if n == 0 || uint64(off)+uint64(n) > uint64(info.Len) {
-			return Blocks{}, fmt.Errorf("segment: bytes %d+%d of blob %v, which has %d: %w", off, n, key.Blob, info.Len, cluster.EINVAL)
+			return Blocks{}, fmt.Errorf("segment: range %d+%d is outside blob %v of %d bytes: %w", off, n, key.Blob, info.Len, cluster.EINVAL)
 		}
 		b, err := s.readAt(key, info, loc, off, n)
 		if err == nil {
@@ -99,7 +99,7 @@ func (s *Store) readAt(key cluster.BlobKey, info Info, loc location, off, n uint
 	data := buf.B[int(head)+skip:]
 	if i := sums.Verify(data); i >= 0 {
 		buf.Release()
-		return Blocks{}, fmt.Errorf("segment: blob %v: block %d in segment %d at %d is damaged: %w", key.Blob, first+i, loc.seg, loc.off, cluster.ECORRUPT)
+		return Blocks{}, fmt.Errorf("segment: blob %v: block %d in segment %d at %d is corrupt: %w", key.Blob, first+i, loc.seg, loc.off, cluster.ECORRUPT)
 	}
 	return NewBlocks(uint32(start), info.Len, data, sums, buf), nil
 }

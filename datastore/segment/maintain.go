@@ -56,18 +56,18 @@ func (s *Store) maintain() {
 // upkeep does what there is to do, and reclaims what is little only if due.
 func (s *Store) upkeep(due bool) {
 	if err := s.Prepare(); err != nil {
-		s.log.Warn("no spare segment", "err", err)
+		s.log.Warn("failed to prepare a spare segment", "err", err)
 	}
 	if no := s.applied.Load(); no != s.flushed && s.idx.flushError() == nil {
 		// So that little of the log is to be read by the next Open.
 		s.flushed = no
 		if _, err := s.idx.db.AsyncFlush(); err != nil {
-			s.log.Warn("flushing the index", "err", err)
+			s.log.Warn("failed to flush the index", "err", err)
 		}
 	}
 	if due || s.dead.Load() >= reclaimBytes || s.short() {
 		if _, err := s.Reclaim(); err != nil {
-			s.log.Warn("reclaiming space", "err", err)
+			s.log.Warn("failed to reclaim space", "err", err)
 		}
 	}
 }
@@ -273,7 +273,7 @@ func (s *Store) punch(f *file, h span) error {
 			return err
 		}
 		s.noHoles.Store(true)
-		s.log.Warn("the file system cannot punch holes: space is given back by whole segments only")
+		s.log.Warn("the file system cannot punch holes: only whole segments are reclaimed")
 	}
 	// The lowest number of all: the log's order of numbers is for those that
 	// come after it.
@@ -356,13 +356,13 @@ func (s *Store) retire(g *seg) {
 	from := s.segmentPath(g.no)
 	if len(s.free) >= maxFree || s.over(s.segSize) {
 		if err := s.fs.Remove(from); err != nil {
-			s.log.Warn("removing a free segment", "err", err)
+			s.log.Warn("failed to remove a free segment", "err", err)
 		}
 		return
 	}
 	name := fileName(freePrefix, g.no)
 	if err := s.fs.Rename(from, s.fs.PathJoin(s.dir, name)); err != nil {
-		s.log.Warn("renaming a free segment", "err", err)
+		s.log.Warn("failed to rename a free segment", "err", err)
 		name = fileName(segPrefix, g.no)
 	}
 	s.free = append(s.free, name)

@@ -26,13 +26,13 @@ func (s *Store) Put(ctx context.Context, key cluster.BlobKey, meta Meta, sums ch
 		n += len(p)
 	}
 	if n == 0 || n > MaxPayload || len(sums) != checksum.Size(n) {
-		return fmt.Errorf("segment: a blob of %d bytes with %d of checksums: %w", n, len(sums), cluster.EINVAL)
+		return fmt.Errorf("segment: invalid blob of %d bytes with %d bytes of checksums: %w", n, len(sums), cluster.EINVAL)
 	}
 	r := record{kind: kindBlob, head: headLen(n), info: Info{Key: key, Meta: meta, Len: uint32(n), CRC: sums.Whole(n)}}
 	buf := bufpool.Get(int(r.span()))
 	defer buf.Release()
 	if i := gather(buf.B[r.head:], sums, data); i >= 0 {
-		return fmt.Errorf("segment: blob %v: block %d was damaged before it was stored: %w", key.Blob, i, cluster.ECORRUPT)
+		return fmt.Errorf("segment: blob %v: block %d was corrupted before it was stored: %w", key.Blob, i, cluster.ECORRUPT)
 	}
 	if err := s.enter(); err != nil {
 		return err
@@ -106,14 +106,14 @@ func (s *Store) claim(ctx context.Context, key cluster.BlobKey, e *entry) (found
 func (s *Store) same(info Info) error {
 	have, _, err := s.idx.lookup(info.Key)
 	if err == cluster.ENOBLOB {
-		return fmt.Errorf("segment: blob %v was deleted meanwhile: %w", info.Key.Blob, cluster.EAGAIN)
+		return fmt.Errorf("segment: blob %v was deleted concurrently: %w", info.Key.Blob, cluster.EAGAIN)
 	}
 	if err != nil {
 		return err
 	}
 	if have.Len != info.Len || have.CRC != info.CRC {
 		s.log.Error("a blob id was used twice", "group", info.Key.Group, "blob", info.Key.Blob, "len", info.Len, "have", have.Len)
-		return fmt.Errorf("segment: blob %v is stored with another content: %w", info.Key.Blob, cluster.ECONFLICT)
+		return fmt.Errorf("segment: blob %v is already stored with different content: %w", info.Key.Blob, cluster.ECONFLICT)
 	}
 	return nil
 }

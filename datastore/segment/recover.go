@@ -135,7 +135,7 @@ func (s *Store) listSegments() error {
 		}
 		if magic != segmentMagic || has != no {
 			// The records say themselves whether they are this segment's.
-			s.log.Warn("a segment's header is damaged; its records are looked at one by one", "segment", name)
+			s.log.Warn("segment header is corrupt; scanning its records", "segment", name)
 		}
 		s.segs[no] = &seg{no: no, end: Align}
 	}
@@ -175,7 +175,7 @@ func (s *Store) loadIndex() (err error) {
 		return err
 	}
 	if lost > 0 {
-		s.log.Error("segments are missing: copies are lost", "blobs", lost)
+		s.log.Error("segments are missing; their replicas are lost", "blobs", lost)
 	}
 	err = each(s.idx.db, keyHole, func(k, v []byte) error {
 		h := parseSpan(k, v)
@@ -373,7 +373,7 @@ func (sc *scanner) next(off int64) (*entry, error) {
 			return nil, err
 		}
 		if !good {
-			sc.s.log.Warn("a record's payload is damaged, or was not written before a crash: it is dropped", "segment", sc.g.no, "offset", off)
+			sc.s.log.Warn("dropped a corrupt or incompletely written record", "segment", sc.g.no, "offset", off)
 			if err := sc.void(off); err != nil {
 				return nil, err
 			}

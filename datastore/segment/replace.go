@@ -20,13 +20,13 @@ import (
 func (s *Store) Replace(ctx context.Context, key cluster.BlobKey, meta Meta, sums checksum.Sums, data []byte) (written bool, err error) {
 	n := len(data)
 	if n == 0 || n > MaxPayload || len(sums) != checksum.Size(n) {
-		return false, fmt.Errorf("segment: a blob of %d bytes with %d of checksums: %w", n, len(sums), cluster.EINVAL)
+		return false, fmt.Errorf("segment: invalid blob of %d bytes with %d bytes of checksums: %w", n, len(sums), cluster.EINVAL)
 	}
 	r := record{kind: kindBlob, head: headLen(n), info: Info{Key: key, Meta: meta, Len: uint32(n), CRC: sums.Whole(n)}}
 	buf := bufpool.Get(int(r.span()))
 	defer buf.Release()
 	if i := gather(buf.B[r.head:], sums, [][]byte{data}); i >= 0 {
-		return false, fmt.Errorf("segment: blob %v: block %d was damaged before it was stored: %w", key.Blob, i, cluster.ECORRUPT)
+		return false, fmt.Errorf("segment: blob %v: block %d was corrupted before it was stored: %w", key.Blob, i, cluster.ECORRUPT)
 	}
 	if err := s.enter(); err != nil {
 		return false, err
@@ -56,7 +56,7 @@ func (s *Store) Replace(ctx context.Context, key cluster.BlobKey, meta Meta, sum
 		case err != nil:
 			return false, err
 		case good && (have.Len != r.info.Len || have.CRC != r.info.CRC):
-			return false, fmt.Errorf("segment: blob %v is stored with another content: %w", key.Blob, cluster.ECONFLICT)
+			return false, fmt.Errorf("segment: blob %v is already stored with different content: %w", key.Blob, cluster.ECONFLICT)
 		case good && on(ruleReplaceBad):
 			return false, nil
 		}

@@ -47,7 +47,7 @@ func OpenSalvage(fs vfs.FS, dir string, progress func(segment, of int)) (_ *Salv
 	})
 	slices.Sort(names)
 	if len(names) == 0 {
-		return nil, fmt.Errorf("segment: %s has no segments: is it the folder of a store, and is its disk mounted?", dir)
+		return nil, fmt.Errorf("segment: %s has no segments: is it a store's directory, and is its disk mounted?", dir)
 	}
 	s := &Salvage{
 		files:   newFileCache(fs, func(i uint32) string { return fs.PathJoin(dir, names[i]) }),
@@ -76,7 +76,7 @@ func OpenSalvage(fs vfs.FS, dir string, progress func(segment, of int)) (_ *Salv
 		f.drop()
 	}
 	if !known {
-		return nil, fmt.Errorf("segment: %s has neither a superblock nor a segment with a whole header", dir)
+		return nil, fmt.Errorf("segment: %s has neither a superblock nor a segment with an intact header", dir)
 	}
 	for i, n := range names {
 		if progress != nil {
@@ -209,7 +209,7 @@ func (s *Salvage) read(c salvaged) (Blocks, error) {
 	data := buf.B[c.rec.head:]
 	if !ok || sums.Verify(data) >= 0 || checksum.Sums(sums).Whole(len(data)) != r.info.CRC {
 		buf.Release()
-		return Blocks{}, fmt.Errorf("segment: blob %v is damaged: %w", c.rec.info.Key.Blob, cluster.ECORRUPT)
+		return Blocks{}, fmt.Errorf("segment: blob %v is corrupt: %w", c.rec.info.Key.Blob, cluster.ECORRUPT)
 	}
 	return NewBlocks(0, r.info.Len, data, sums, buf), nil
 }

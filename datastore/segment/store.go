@@ -169,7 +169,7 @@ func (s *Store) openSuper() error {
 		}
 		for _, n := range names {
 			if _, ok := parseName(n, segPrefix); ok {
-				return fmt.Errorf("%s has segments but no superblock: restore the file %q, or empty the folder", s.dir, "super")
+				return fmt.Errorf("%s has segments but no superblock: restore the file %q, or empty the directory", s.dir, "super")
 			}
 		}
 		if o := s.opts.SegmentSize; !validSegmentSize(o) {
@@ -182,7 +182,7 @@ func (s *Store) openSuper() error {
 	}
 	if id := s.opts.ClusterID; id != "" && sb.clusterID != id {
 		if sb.clusterID != "" {
-			return fmt.Errorf("%s belongs to cluster %q, not %q: empty it, or use another folder", s.dir, sb.clusterID, id)
+			return fmt.Errorf("%s belongs to cluster %q, not %q: empty it, or use another directory", s.dir, sb.clusterID, id)
 		}
 		if len(id) > maxClusterIDLen {
 			return fmt.Errorf("a cluster's id has at most %d bytes", maxClusterIDLen)
@@ -282,7 +282,7 @@ func (s *Store) Close() error {
 	defer s.maintainMu.Unlock()
 	if s.Failed() != nil {
 		if err := s.release(); err != nil {
-			s.log.Warn("a store that is out of service could not be closed in order", "err", err)
+			s.log.Warn("failed to close an out-of-service store cleanly", "err", err)
 		}
 		return nil
 	}

@@ -50,12 +50,12 @@ func (s *super) decode(b []byte) error {
 	}
 	n := int(le.Uint16(b[36:]))
 	if len(b) != fixed+n+4 || le.Uint32(b[fixed+n:]) != checksum.Sum(b[:fixed+n]) {
-		return errors.New("superblock is damaged")
+		return errors.New("superblock is corrupt")
 	}
 	copy(s.uuid[:], b[12:])
 	s.segmentSize = int64(le.Uint64(b[28:]))
 	if !validSegmentSize(s.segmentSize) {
-		return fmt.Errorf("superblock names segments of %d bytes: it is damaged", s.segmentSize)
+		return fmt.Errorf("superblock is corrupt: invalid segment size %d", s.segmentSize)
 	}
 	s.clusterID = string(b[fixed : fixed+n])
 	return nil

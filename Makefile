@@ -14,7 +14,7 @@ export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
 # What the tests need of Debian: kernels that run as processes, hosts in network
 # namespaces, the mount helpers, a Kerberos KDC, the programs that do the work; and
 # a C compiler for the race detector.
-PACKAGES := user-mode-linux kmod iproute2 nfs-common krb5-kdc krb5-admin-server krb5-user e2fsprogs mount sqlite3 rsync attr python3 git gcc libc6-dev ca-certificates
+PACKAGES := user-mode-linux kmod iproute2 nfs-common krb5-kdc krb5-admin-server krb5-user e2fsprogs mount sqlite3 rsync attr python3 xz-utils git gcc libc6-dev ca-certificates
 
 .DEFAULT_GOAL := help
 
@@ -36,8 +36,8 @@ SEQUENTIAL := conf cluster/fsm/codec cluster/fsm/registry cluster/fsm/volume dat
 	tools/sim tools/smallmodel tools/powercut
 UNITS       = $(shell $(GO) list ./... | grep -v /tools/systest)
 CONCURRENT  = $(filter-out $(addprefix %/,$(SEQUENTIAL)),$(UNITS))
-# `make lint` runs vet.
-GOTEST     := $(GO) test -vet=off -count=1
+# `make lint` runs vet. The tag lets tests switch safety checks off (internal/mutation).
+GOTEST     := $(GO) test -vet=off -count=1 -tags mutation
 
 # Property tests use a fixed seed everywhere but in the soak.
 test test-full test-short latency: export RAPID_SEED ?= 1
@@ -62,10 +62,10 @@ test-full: packages
 
 ## test-short: the tests that need no root and no kernel client
 test-short:
-	$(GO) test -short $(UNITS)
+	$(GO) test -tags mutation -short $(UNITS)
 
-## lint: formatting, vet, staticcheck, the layer rules, and that generated files are current
-lint: $(BIN)/staticcheck $(BIN)/gofumpt
+## lint: formatting, vet, staticcheck, the layer rules, and compatibility with the release
+lint: compat $(BIN)/staticcheck $(BIN)/gofumpt
 	@test -z "$$($(BIN)/gofumpt -l . | tee /dev/stderr)" || { echo 'run make fmt'; exit 1; }
 	$(GO) vet ./...
 	$(BIN)/staticcheck ./...
@@ -73,11 +73,20 @@ lint: $(BIN)/staticcheck $(BIN)/gofumpt
 	$(GO) mod verify >/dev/null
 	$(GO) mod tidy -diff
 
+# compat fails if a name of the released baseline is gone or has changed, or if the
+# binary contains a switch for a safety check.
+BASELINE := testdata/api/v1
+compat: packages build $(BIN)/apidiff
+	xz -dc $(BASELINE)/go.apidiff.xz >$(BIN)/v1.apidiff
+	$(BIN)/apidiff -m -incompatible $(BIN)/v1.apidiff $$($(GO) list -m) 2> >(grep -v '^Ignoring internal' >&2) | { ! grep .; }
+	$(GO) run ./cmd/hawser/internal/surface | LC_ALL=C comm -13 - $(BASELINE)/names.txt | sed 's/^/removed: /' | { ! grep .; }
+	$(GO) tool nm $(BIN)/hawser | { ! grep rulesOff; }
+
 ## fmt: format the code
 fmt: $(BIN)/gofumpt
 	$(BIN)/gofumpt -w .
 
-## generate: make the generated files anew
+## generate: regenerate the generated files
 generate:
 	$(GO) generate ./...
 
@@ -138,7 +147,10 @@ packages:
 $(BIN)/staticcheck: tools/lint/go.mod
 	cd tools/lint && $(GO) build -o $@ honnef.co/go/tools/cmd/staticcheck
 
+$(BIN)/apidiff: tools/lint/go.mod
+	cd tools/lint && $(GO) build -o $@ golang.org/x/exp/cmd/apidiff
+
 $(BIN)/gofumpt: tools/lint/go.mod
 	cd tools/lint && $(GO) build -o $@ mvdan.cc/gofumpt
 
-.PHONY: help build run test test-full test-short latency lint fmt generate soak bench compare fuzz clean packages
+.PHONY: help build run test test-full test-short latency lint compat fmt generate soak bench compare fuzz clean packages

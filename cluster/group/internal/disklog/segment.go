@@ -80,6 +80,12 @@ func readUsed(f *os.File) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	// Skip the preallocated space if the file system knows that it was never written.
+	if hole, err := f.Seek(0, unix.SEEK_HOLE); err == nil {
+		if _, err := f.Seek(hole, unix.SEEK_DATA); errors.Is(err, unix.ENXIO) {
+			size = hole
+		}
+	}
 	for buf := make([]byte, min(size, int64(len(zeros)))); size > 0; {
 		chunk := buf[:min(size, int64(len(buf)))]
 		if _, err := f.ReadAt(chunk, size-int64(len(chunk))); err != nil {

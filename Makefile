@@ -36,6 +36,10 @@ SEQUENTIAL := conf cluster/fsm/codec cluster/fsm/registry cluster/fsm/volume dat
 	tools/sim tools/smallmodel tools/powercut
 UNITS       = $(shell $(GO) list ./... | grep -v /tools/systest)
 CONCURRENT  = $(filter-out $(addprefix %/,$(SEQUENTIAL)),$(UNITS))
+# Single-threaded tests of concurrent packages that are too slow under the race detector,
+# which also turns on Pebble's invariant checks, or that count allocations.
+NORACE_IN  := ./cluster/fsm ./nfsd
+NORACE     := ^Test(Allocations|CrashLeavesPrefix|LargeBatch|Once|OpenCrash|RestoreCrash|TxModel|Waste)$$
 # `make lint` runs vet. The tag lets tests switch safety checks off (internal/mutation).
 GOTEST     := $(GO) test -vet=off -count=1 -tags mutation
 
@@ -44,9 +48,10 @@ test test-full test-short latency: export RAPID_SEED ?= 1
 
 ## test: the gate: install what the tests need, then run unit, race, simulator and short kernel-client tests
 test: packages
-	$(GOTEST) -timeout 30m -race $(CONCURRENT)
+	$(GOTEST) -timeout 30m -race $(filter-out $(subst ./,%/,$(NORACE_IN)),$(CONCURRENT))
+	$(GOTEST) -timeout 30m -race -skip '$(NORACE)' $(NORACE_IN)
 	$(GOTEST) -timeout 30m $(addprefix ./,$(SEQUENTIAL))
-	$(GOTEST) -timeout 30m -run '^TestAllocations$$' ./nfsd
+	$(GOTEST) -timeout 30m -run '$(NORACE)' $(NORACE_IN)
 	$(GOTEST) -timeout 30m -parallel 2 ./tools/systest
 
 # The system tests that belong to soak, latency and compare.

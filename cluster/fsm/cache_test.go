@@ -11,7 +11,7 @@ func TestSharedCache(t *testing.T) {
 	cache := NewCache(size)
 	var machines []*Machine
 	for i := range 3 {
-		m := openFilled(t, Options{Dir: "group", FS: vfs.NewMem(), Cache: cache}, 500)
+		m := openFilled(t, Options{Dir: "group", FS: vfs.NewMem(), Cache: cache, MemTableBytes: 256 << 10}, 500)
 		machines = append(machines, m)
 		StateHash(m.Reader())
 		if got, least := cache.Used(), int64(i+1)*500*100; got < least || got > size {

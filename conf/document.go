@@ -66,7 +66,8 @@ var (
 		cause string
 	}{
 		{regexp.MustCompile(`^ *\t`), "tab in indentation: use spaces"},
-		{regexp.MustCompile(`^ *\x{a0}`), "non-breaking space in indentation: use plain spaces"},
+		{regexp.MustCompile(`^[ \w:-]*\x{a0}`), "non-breaking space: use plain spaces"},
+		{regexp.MustCompile("^ *```"), "Markdown code fence: remove the ``` lines"},
 		{regexp.MustCompile(`[\x00-\x08\x0b\x0c\x0e-\x1f]`), "control character: save the file as UTF-8 text"},
 		{regexp.MustCompile(`^[^"'#]*\[[[:xdigit:]]*:[^\]\s]*\]:\d`), `an IPv6 address needs quotes, as in "[fd00::1]:2049"`},
 		{regexp.MustCompile(`^ *[a-z_]+(:\S| *=)`), "write a setting as KEY: VALUE, with a space after the colon"},

@@ -25,6 +25,9 @@ func Load(file string) (Config, error) {
 		if root, err = readDocument(file); err != nil {
 			return c, err
 		}
+		if root == nil {
+			c.Warnings = append(c.Warnings, file+": the file contains no settings")
+		}
 	}
 	all := fields(&c)
 	inputs, errs := scan(file, root, all)

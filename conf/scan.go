@@ -120,6 +120,8 @@ func (s *scanner) setting(prefix string, key, value *yaml.Node) {
 	case isNull(value):
 	case f.section && value.Kind == yaml.MappingNode:
 		s.section(value, path+".")
+	case f.section && strings.ContainsRune(value.Value, '\u00a0'):
+		s.fail(value, "non-breaking space in section %s: use plain spaces", path)
 	case f.section:
 		s.fail(value, "%s is a section: indent its settings below it, each as KEY: VALUE", path)
 	case f.isList() && value.Kind == yaml.SequenceNode:

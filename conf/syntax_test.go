@@ -113,6 +113,9 @@ func TestErrorsNameLineAndCause(t *testing.T) {
 		"node:\n\u00a0 name: a":             "non-breaking space",
 		"node:\n  name:a\n  rack: b":        "space after the colon",
 		"node:\n  rack: caf\xe9 1":          "UTF-8",
+		"node:\n  name:\u00a0a\n  rack: b":  "non-breaking space",
+		"node:\n  name:\u00a0a":             "non-breaking space",
+		"\n```yaml\nnode:\n```":             "code fence",
 		"node:\n  name: *a":                 "unknown anchor",
 		"node:\n---\nlog:":                  "second YAML document",
 		"\npakc: &p {rate: 7MiB}\nec: *p":   "did you mean pack?",
@@ -136,6 +139,12 @@ func TestThousandsSeparatorWarns(t *testing.T) {
 	c := mustLoad(t, "cache.data: 1,500GiB")
 	if len(c.Warnings) != 1 || !strings.Contains(c.Warnings[0], `:1: cache.data is "1,500GiB", read as 1500GiB`) {
 		t.Fatalf("got warnings %q", c.Warnings)
+	}
+}
+
+func TestEmptyFileWarns(t *testing.T) {
+	if c := mustLoad(t, "# comment"); len(c.Warnings) != 1 {
+		t.Fatalf("got warnings %q, want one", c.Warnings)
 	}
 }
 

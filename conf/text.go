@@ -3,11 +3,18 @@ package conf
 import (
 	_ "embed"
 	"fmt"
+	"slices"
 	"strings"
 )
 
 // YAML writes c as a configuration file with a comment above each setting.
 func YAML(c Config) string {
+	c.Node.Disks = slices.Clone(c.Node.Disks)
+	for i, dir := range c.Node.Disks {
+		if class := c.Node.DiskClass(dir); class != "" {
+			c.Node.Disks[i] += "@" + class
+		}
+	}
 	var b strings.Builder
 	for _, f := range fields(&c) {
 		if f.section {

@@ -14,6 +14,7 @@ import (
 	"github.com/vbauerster/mpb/v8/decor"
 	"golang.org/x/sys/unix"
 
+	"github.com/hawserfs/hawser/internal/parse"
 	"github.com/hawserfs/hawser/tools/bench"
 )
 
@@ -156,9 +157,12 @@ func (v bytesValue[T]) String() string {
 }
 
 func (v bytesValue[T]) Set(text string) error {
-	n, err := humanize.ParseBytes(text)
-	if err != nil || n > 1<<50 {
-		return fmt.Errorf("write a size such as 4KiB, 1MiB or 2GiB")
+	n, err := parse.Size(text)
+	if err != nil {
+		return err
+	}
+	if n > 1<<50 {
+		return fmt.Errorf("must be at most 1PiB")
 	}
 	*v.n = T(n)
 	return nil

@@ -75,7 +75,7 @@ func TestBenchNFSErrors(t *testing.T) {
 	for want, args := range map[string][]string{
 		"no NFS server listens":         {gone},
 		"HOST:PORT/DIR":                 {"host:port"},
-		"write a size such as":          {gone, "--block", "much"},
+		"must be a size such as":        {gone, "--block", "much"},
 		`unknown workload "sleep"`:      {gone, "--workloads", "sleep"},
 		"--depth is 0":                  {gone, "--depth", "0"},
 		`"false": exit status 1`:        {memoryServer(t) + "/main", "--drop-caches", "false", "--files", "20", "--workloads", "stat", "--duration", "1ms"},

@@ -15,6 +15,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/conf"
 )
 
 func (s *shared) class() *cobra.Command {
@@ -181,7 +182,7 @@ func writeConversions(w io.Writer, list []admin.Conversion) {
 func parseClass(path string, words []string) (admin.Class, error) {
 	class := admin.Class{Path: path}
 	for _, w := range words {
-		key, value, ok := strings.Cut(w, "=")
+		key, value, ok := strings.Cut(strings.ToLower(w), "=")
 		switch {
 		case !ok:
 			return class, fmt.Errorf("%q is not KEY=VALUE: write consistency=strict|relaxed, copies=1|2|3, min_copies=default|1|2|3, ec=none|K+M, disk=any|ssd|hdd or unit=none|1MiB|...|16MiB", w)
@@ -215,6 +216,11 @@ func parseClass(path string, words []string) (admin.Class, error) {
 			}
 			class.Disk = disk.String()
 		case key == "unit":
+			if size, err := conf.ParseSize(value); err == nil {
+				value = size.String()
+			} else if value != "none" {
+				return class, fmt.Errorf("unit: %w", err)
+			}
 			unit, err := cluster.ParseStripeUnit(value)
 			if err != nil {
 				return class, err

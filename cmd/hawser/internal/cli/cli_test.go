@@ -263,7 +263,7 @@ func TestVerbs(t *testing.T) {
 		{"status --socket /nonexistent", "hawser server"},
 		{"status --config /nonexistent/h.yaml", "--config"},
 		{"address add 10.0.0.50 --socket x", "10.0.0.50/24"},
-		{"address add 10.0.0.50/24 --group a,b --socket x", "a group's name"},
+		{"address add 10.0.0.50/24 --group a,b --socket x", "a group name"},
 		{"dev --nodes 0", "1 to 9"},
 		{"dev --port 65535", "--port"},
 	} {

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/internal/parse"
 )
 
 func (s *shared) cluster() *cobra.Command {
@@ -35,12 +36,12 @@ func (s *shared) cluster() *cobra.Command {
 	classFlags(initCmd, &init.Class)
 	cmd.AddCommand(initCmd, &cobra.Command{
 		Use: "join ADDRESS", Short: "Join this node to an existing cluster", Args: cobra.ExactArgs(1),
-		Long: "Join the cluster of the node at ADDRESS (HOST:PORT).\n\n" +
+		Long: "Join the cluster of the node at ADDRESS (HOST[:PORT]).\n\n" +
 			"After all nodes have changed their peer addresses, run it on every node but one, with the\n" +
 			"new address of that one. The nodes keep their data and resume when they have a quorum.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return with(cmd.Context(), limit, client, func(ctx context.Context, c *admin.Client) error {
-				if err := c.Join(ctx, admin.JoinRequest{Address: args[0]}); err != nil {
+				if err := joinCluster(ctx, c, args[0]); err != nil {
 					return err
 				}
 				fmt.Fprintln(cmd.OutOrStdout(), "This node is a member now. `hawser status` shows the cluster.")
@@ -50,6 +51,15 @@ func (s *shared) cluster() *cobra.Command {
 	})
 	cmd.AddCommand(s.status(), s.recover())
 	return cmd
+}
+
+// joinCluster joins the node to the cluster of the member at HOST or HOST:PORT.
+func joinCluster(ctx context.Context, c *admin.Client, text string) error {
+	address, err := parse.Address(text, parse.PeerPort)
+	if err != nil {
+		return fmt.Errorf("invalid peer address %q: %w", text, err)
+	}
+	return c.Join(ctx, admin.JoinRequest{Address: address})
 }
 
 // with calls fn with a client and a limit of time.

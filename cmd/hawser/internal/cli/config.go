@@ -2,44 +2,83 @@ package cli
 
 import (
 	"fmt"
+	"io"
+	"strings"
 
 	"github.com/spf13/cobra"
+	"go.yaml.in/yaml/v3"
 
 	"github.com/hawserfs/hawser/conf"
 )
 
+// A configReport is the JSON output of `hawser config check`.
+type configReport struct {
+	Valid    bool     `json:"valid"`
+	Errors   []string `json:"errors,omitempty"`
+	Warnings []string `json:"warnings,omitempty"`
+}
+
 func (s *shared) configVerb() *cobra.Command {
 	cmd := &cobra.Command{Use: "config", Short: "Check and show configuration files"}
 	cmd.AddCommand(
-		&cobra.Command{
-			Use: "check [FILE]", Short: "Say what is wrong with a configuration", Args: cobra.MaximumNArgs(1),
+		s.outputFlag(&cobra.Command{
+			Use: "check [FILE]", Short: "Validate a configuration", Args: cobra.MaximumNArgs(1),
+			RunE: s.checkConfig,
+		}),
+		s.outputFlag(&cobra.Command{
+			Use: "show [FILE]", Short: "Show the effective configuration: defaults, file and environment", Args: cobra.MaximumNArgs(1),
 			RunE: func(cmd *cobra.Command, args []string) error {
-				file := s.configFile()
-				if len(args) > 0 {
-					file = args[0]
-				}
-				if _, err := conf.Load(file); err != nil {
-					return fmt.Errorf("the configuration is refused:\n%w", err)
-				}
-				fmt.Fprintln(cmd.OutOrStdout(), "the configuration is good")
-				return nil
-			},
-		},
-		&cobra.Command{
-			Use: "show", Short: "Show what a node would run with: file, environment and defaults together", Args: cobra.NoArgs,
-			RunE: func(cmd *cobra.Command, _ []string) error {
-				c, err := s.load()
+				c, err := s.loadConfigArg(cmd, args)
 				if err != nil {
-					return fmt.Errorf("the configuration is refused:\n%w", err)
+					return fmt.Errorf("invalid configuration:\n%w", err)
 				}
-				fmt.Fprint(cmd.OutOrStdout(), conf.YAML(c))
-				return nil
+				return s.printConfig(cmd.OutOrStdout(), c)
 			},
-		},
-		&cobra.Command{
+		}),
+		s.outputFlag(&cobra.Command{
 			Use: "defaults", Short: "Print a commented configuration file with every default", Args: cobra.NoArgs,
-			Run: func(cmd *cobra.Command, _ []string) { fmt.Fprint(cmd.OutOrStdout(), conf.YAML(conf.Default())) },
-		},
+			RunE: func(cmd *cobra.Command, _ []string) error { return s.printConfig(cmd.OutOrStdout(), conf.Default()) },
+		}),
 	)
 	return cmd
+}
+
+// loadConfigArg loads the optional FILE argument and prints its warnings.
+func (s *shared) loadConfigArg(cmd *cobra.Command, args []string) (conf.Config, error) {
+	file := s.configFile()
+	if len(args) > 0 {
+		file = args[0]
+	}
+	c, err := conf.Load(file)
+	for _, warning := range c.Warnings {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
+	}
+	return c, err
+}
+
+func (s *shared) checkConfig(cmd *cobra.Command, args []string) error {
+	c, invalid := s.loadConfigArg(cmd, args)
+	report := configReport{Valid: invalid == nil, Warnings: c.Warnings}
+	if invalid != nil {
+		report.Errors = strings.Split(invalid.Error(), "\n")
+	}
+	err := s.print(cmd.OutOrStdout(), report, func(w io.Writer) {
+		if report.Valid {
+			fmt.Fprintln(w, "the configuration is valid")
+		}
+	})
+	if invalid != nil {
+		return fmt.Errorf("invalid configuration:\n%w", invalid)
+	}
+	return err
+}
+
+// printConfig writes c as YAML or JSON. Both forms load as a configuration file.
+func (s *shared) printConfig(w io.Writer, c conf.Config) error {
+	text := conf.YAML(c)
+	var sections map[string]map[string]any
+	if err := yaml.Unmarshal([]byte(text), &sections); err != nil {
+		return fmt.Errorf("encode configuration: %w", err)
+	}
+	return s.print(w, sections, func(w io.Writer) { fmt.Fprint(w, text) })
 }

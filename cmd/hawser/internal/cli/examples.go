@@ -42,7 +42,7 @@ var examples = []string{
 	"hawser completion powershell",
 	"hawser completion zsh",
 	"hawser config check hawser.yaml",
-	"hawser config show",
+	"hawser config show hawser.yaml",
 	"hawser config defaults",
 	"hawser conformance 10.0.0.1/main/scratch",
 	"hawser conformance 10.0.0.9/export --minor 0 --run '^lock/'",

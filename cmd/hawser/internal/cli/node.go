@@ -51,7 +51,7 @@ func (s *shared) node() *cobra.Command {
 		adminVerb("add ADDRESS", "Join this node to an existing cluster", "Same as `hawser cluster join`: run it on the new node, with the peer address of a member. Then run\n"+
 			"`hawser rebalance` to move existing data to it.", one, client,
 			func(ctx context.Context, c *admin.Client, w io.Writer, args []string) error {
-				if err := c.Join(ctx, admin.JoinRequest{Address: args[0]}); err != nil {
+				if err := joinCluster(ctx, c, args[0]); err != nil {
 					return err
 				}
 				fmt.Fprintln(w, "This node is a member now. Run `hawser rebalance` to move existing data to it.")

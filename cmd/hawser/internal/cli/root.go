@@ -42,6 +42,7 @@ func Root(version string) *cobra.Command {
 	cmd.InitDefaultCompletionCmd()
 	cmd.SetFlagErrorFunc(flagError)
 	applyConventions(cmd)
+	useConfigSyntax(cmd)
 	return cmd
 }
 

@@ -29,6 +29,9 @@ func (s *shared) server() *cobra.Command {
 				return err
 			}
 			log := logging.New(c.Log, os.Stderr)
+			for _, warning := range c.Warnings {
+				log.Warn("check the configuration", "reason", warning)
+			}
 			// This very program, also where another version is in its place by now.
 			beside := sentinel.New(log, "/proc/self/exe", sentinelVerb, "--config", s.configFile())
 			n, err := node.Start(c, s.version, beside, log, node.WithRestart(func() { restartProcess(log) }))

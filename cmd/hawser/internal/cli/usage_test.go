@@ -22,8 +22,8 @@ func walk(cmd *cobra.Command, visit func(*cobra.Command)) {
 	}
 }
 
-// parse validates a command line without running the command.
-func parse(line string) error {
+// parseCommandLine validates a command line without running the command.
+func parseCommandLine(line string) error {
 	root := Root("test")
 	walk(root, func(c *cobra.Command) { c.RunE = func(*cobra.Command, []string) error { return nil } })
 	root.SetArgs(strings.Fields(line)[1:])
@@ -32,7 +32,7 @@ func parse(line string) error {
 
 func wantUsageError(t *testing.T, line, want string) {
 	t.Helper()
-	if err := parse(line); err == nil || !strings.Contains(err.Error(), want) {
+	if err := parseCommandLine(line); err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("%s: got %v, want an error with %q", line, err, want)
 	}
 }
@@ -49,7 +49,7 @@ func TestCommandTree(t *testing.T) {
 			t.Errorf("%s lacks a description or an example", path)
 		}
 		for line := range strings.Lines(cmd.Example) {
-			if err := parse(line); err != nil {
+			if err := parseCommandLine(line); err != nil {
 				t.Errorf("example %q: %v", line, err)
 			}
 		}
@@ -80,7 +80,7 @@ func TestCommandTree(t *testing.T) {
 	wantUsageError(t, "hawser volume remove main", "did you mean `delete`?")
 	wantUsageError(t, "hawser volume rm", "hawser volume delete NAME")
 	wantUsageError(t, "hawser disk rm", "hawser disk remove STORE")
-	wantUsageError(t, "hawser dev --nodes many", "wrong type or out of range")
+	wantUsageError(t, "hawser dev --nodes many", "must be a whole number")
 }
 
 func serveAdmin(t *testing.T, backend admin.Backend) (socket string) {

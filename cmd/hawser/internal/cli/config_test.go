@@ -1,0 +1,76 @@
+package cli
+
+import (
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func writeConfigFile(t *testing.T, text string) string {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), "hawser.yaml")
+	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return file
+}
+
+func TestConfigShowLoadsBack(t *testing.T) {
+	file := writeConfigFile(t, "node: {name: 010, disks: [/a@ssd, /b@x@hdd, /c]}")
+	for _, format := range []string{"text", "json"} {
+		shown, _, err := run("config", "show", file, "-o", format)
+		if err != nil {
+			t.Fatal(err)
+		}
+		got, _, err := run("config", "show", writeConfigFile(t, shown))
+		for _, want := range []string{`name: "010"`, `disks: ["/a@ssd", "/b@x@hdd", /c]`} {
+			if err != nil || !strings.Contains(got, want) {
+				t.Errorf("%s: got %q, %v; want %s", format, got, err, want)
+			}
+		}
+	}
+}
+
+func TestConfigCheckJSON(t *testing.T) {
+	out, _, invalid := run("config", "check", "-o", "json", writeConfigFile(t, "cache:\n  data: 1,5GiB\n  dirty: 1,024MiB"))
+	var got configReport
+	if err := json.Unmarshal([]byte(out), &got); err != nil {
+		t.Fatal(err)
+	}
+	if invalid == nil || got.Valid || len(got.Errors) != 1 || len(got.Warnings) != 1 {
+		t.Errorf("got %+v, %v; want one error and one warning", got, invalid)
+	}
+}
+
+func TestConfigSyntaxInFlags(t *testing.T) {
+	for _, x := range []struct{ command, flag, text, want string }{
+		{"cluster init", "timeout", "10min", "10m0s"},
+		{"dev", "clean", "yes", "true"},
+		{"bench nfs", "jobs", "010", "10"},
+		{"bench nfs", "size", "1,5GiB", "ambiguous comma: use a decimal point, as in 1.5"},
+		{"volume create", "copies", "257", "out of range"},
+	} {
+		cmd, _, err := Root("test").Find(strings.Fields(x.command))
+		if err != nil {
+			t.Fatal(err)
+		}
+		value := cmd.Flag(x.flag).Value
+		err = value.Set(x.text)
+		got := value.String()
+		if err != nil {
+			got = err.Error()
+		}
+		if got != x.want {
+			t.Errorf("%s --%s=%s: got %q, want %q", x.command, x.flag, x.text, got, x.want)
+		}
+	}
+}
+
+func TestConfigSyntaxInClass(t *testing.T) {
+	c, err := parseClass("/main", []string{"unit=4096 KiB", "disk=SSD", "consistency=Relaxed"})
+	if err != nil || c.Unit != "4MiB" || c.Disk != "ssd" || c.Consistency != "relaxed" {
+		t.Errorf("got %+v, %v", c, err)
+	}
+}

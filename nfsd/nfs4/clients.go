@@ -94,7 +94,7 @@ func (p *Program) Run(ctx context.Context) {
 
 // Tick does what is due at the time now; Run calls it.
 func (p *Program) Tick(ctx context.Context, now cluster.Time) {
-	if p.door.state.Load() != doorOpen {
+	if !p.gate.IsOpen() {
 		return // what is due is the next front-end's business
 	}
 	p.mu.Lock()
@@ -136,7 +136,7 @@ func (p *Program) expired(gone []state.Gone) {
 // ExpireClient expires a client of this identity if its lease has ended, because
 // what it holds is needed. It reports whether the client holds nothing any more.
 func (p *Program) ExpireClient(ctx context.Context, clientID uint64) bool {
-	if p.door.state.Load() != doorOpen {
+	if !p.gate.IsOpen() {
 		return false // it is the next front-end's business
 	}
 	gone := p.state.ExpireClient(clientID, p.cfg.Now())

@@ -20,10 +20,10 @@ func (p *Program) ServeRPC(call *oncrpc.Call, reply *xdr.Encoder) oncrpc.AcceptS
 		}
 		return oncrpc.Success
 	case proto.ProcCompound:
-		if !p.door.enter(call.Context()) {
+		if !p.gate.Enter(call.Context()) {
 			return p.drop(call)
 		}
-		defer p.door.leave()
+		defer p.gate.Leave()
 		c := p.pool.Get().(*compound)
 		stat, fenced := c.serve(call, reply)
 		if fenced {
@@ -32,7 +32,7 @@ func (p *Program) ServeRPC(call *oncrpc.Call, reply *xdr.Encoder) oncrpc.AcceptS
 		// A request that the server's end has cut short is not answered: what its
 		// result says need not be what comes of it, and the client asks whoever is
 		// next, as the same request.
-		if call.Context().Err() != nil || !p.door.out(call.Context(), p.cfg.Valid) {
+		if call.Context().Err() != nil || !p.gate.AwaitLease(call.Context(), p.cfg.Valid) {
 			return p.drop(call)
 		}
 		return stat

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/lockwait"
+	"github.com/hawserfs/hawser/nfsd/internal/fence"
 	"github.com/hawserfs/hawser/nfsd/state"
 	"github.com/hawserfs/hawser/vfs"
 )
@@ -156,7 +157,7 @@ type Program struct {
 	v40     v40Handler // nil: there is no NFSv4.0
 	pool    sync.Pool  // *compound
 	kick    chan struct{}
-	door    door
+	gate    fence.Gate
 
 	recalls chan struct{} // there are delegations to recall
 	asked   asked         // other front-ends for delegations
@@ -192,7 +193,7 @@ func New(cfg Config) (*Program, error) {
 	for _, f := range cfg.Flavors {
 		p.flavors |= f
 	}
-	p.door.init()
+	p.gate.Init()
 	p.waiters = cfg.Waiters.Queue(p.lockServer(), lockBackend{p})
 	p.copies.init()
 	size := uint32(cfg.MaxIO + overhead)

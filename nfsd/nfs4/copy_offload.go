@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/nfsd/internal/fence"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
 	"github.com/hawserfs/hawser/nfsd/xdr"
@@ -179,13 +180,13 @@ var (
 func (p *Program) within(j *copyJob, do func(r *vfs.Request) error) (error, error) {
 	for {
 		switch {
-		case !p.door.enter(j.ctx):
+		case !p.gate.Enter(j.ctx):
 			if err := j.ctx.Err(); err != nil {
 				return nil, err
 			}
 			return nil, errLost
 		case p.cfg.Valid == nil || p.cfg.Valid():
-			defer p.door.leave()
+			defer p.gate.Leave()
 			if p.state.Client(j.client) == nil {
 				return nil, errNobody
 			}
@@ -193,8 +194,8 @@ func (p *Program) within(j *copyJob, do func(r *vfs.Request) error) (error, erro
 			r.Fresh()
 			return do(r), nil
 		}
-		p.door.leave()
-		if err := pause(j.ctx, recheck); err != nil {
+		p.gate.Leave()
+		if err := pause(j.ctx, fence.PollInterval); err != nil {
 			return nil, err
 		}
 	}

@@ -226,7 +226,7 @@ func (p *Program) recallAll(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		if p.door.state.Load() != doorOpen {
+		if !p.gate.IsOpen() {
 			continue // whoever serves the identity next ends them all
 		}
 		p.object(ctx)

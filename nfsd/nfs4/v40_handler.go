@@ -1,15 +1,11 @@
 package nfs4
 
 import (
-	"crypto/sha256"
-	"math/bits"
-	"net/netip"
 	"sync/atomic"
 
-	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/nfsd/internal/replay"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
-	"github.com/hawserfs/hawser/vfs"
 )
 
 func init() { newV40 = func(p *Program) v40Handler { return newHandler40(p) } }
@@ -17,83 +13,47 @@ func init() { newV40 = func(p *Program) v40Handler { return newHandler40(p) } }
 // A handler40 serves NFSv4.0 in a Program.
 type handler40 struct {
 	p       *Program
-	started cluster.Time
 	swept   atomic.Int64
-	replays replayCache
+	replays replay.Cache
 	probes  probes
-	peers   peers
+	origins *replay.Origins
 }
 
 func newHandler40(p *Program) *handler40 {
-	h := &handler40{p: p, started: p.cfg.Now()}
-	h.swept.Store(int64(h.started))
+	now := p.cfg.Now()
+	h := &handler40{p: p, origins: replay.NewOrigins("v4.0 "+p.cfg.ServerOwner, p.cfg.Epoch > 1, now)}
+	h.swept.Store(int64(now))
 	h.probes.init(p)
 	return h
 }
 
 // A request40 is what NFSv4.0 keeps with a COMPOUND.
 type request40 struct {
-	replay  *replay // taken up, and not ended
-	changed bool    // an operation that changes something was executed
+	replay  *replay.Entry // taken up, and not ended
+	changed bool          // an operation that changes something was executed
 }
 
 // maxOps40 bounds the operations of a COMPOUND.
 const maxOps40 = 1024
 
-// mayReplay is how long after a take-over a request may be one that was executed by
-// the front-end before: until a client has given it up.
-const mayReplay = replayAge
-
 // begin is as in v40Handler. A request that is being executed already is parked, and
 // answered by that.
 func (h *handler40) begin(c *compound) bool {
-	peer := peerOf(c.call)
-	k := replayKey{peer: peer, xid: c.call.XID, sum: checksum(c.call, peer)}
-	for {
-		reply, wait, fresh := h.replays.begin(k, h.p.cfg.Now())
-		if fresh != nil {
-			c.four = request40{replay: fresh}
-			break
-		}
-		if wait != nil {
-			select {
-			case reply = <-wait:
-			case <-c.call.Context().Done():
-				c.call.Conn.Close() // the server is closing
-			}
-			if reply == nil && c.call.Context().Err() == nil {
-				continue
-			}
-		}
+	k := replay.KeyOf(c.call)
+	reply, entry, err := h.replays.Begin(c.call.Context(), k, h.p.cfg.Now)
+	if err != nil {
+		c.call.Conn.Close() // the server is closing
+	}
+	if entry == nil {
 		c.e.Truncate(0)
 		c.e.Raw(reply)
 		return true
 	}
+	c.four = request40{replay: entry}
 	c.limit = h.p.cfg.MaxIO + overhead
-	// The session is the machine: its ports, and with them the connections, are told
-	// apart by the checksum, so that what is kept for a machine has a limit.
-	c.origin = vfs.Origin{
-		Session: h.machine(peer.Addr()), Slot: replaySlot(k.xid), Seq: k.xid, Sum: k.sum,
-	}
-	h.peers.seen(peer.Addr(), h.p.cfg.Now())
-	c.replay = h.p.cfg.Epoch > 1 && h.p.cfg.Now()-h.started < mayReplay
+	c.origin, c.replay = h.origins.Assign(k, h.p.cfg.Now())
 	return false
 }
-
-// machine returns what stands for a machine's session.
-func (h *handler40) machine(a netip.Addr) (id [16]byte) {
-	sum := sha256.Sum256(append([]byte("v4.0 "+h.p.cfg.ServerOwner+"\x00"), a.AsSlice()...))
-	copy(id[:], sum[:])
-	return id
-}
-
-// replaySlots is among how many slots the requests of a machine are divided.
-const replaySlots = 1024
-
-// replaySlot returns the slot of a request. What is kept of a request is there until
-// another one has the same slot, so as many as can be under way must have others. Machines
-// count in their own byte order: with Linux on x86 the first byte counts.
-func replaySlot(xid uint32) uint32 { return (xid ^ bits.ReverseBytes32(xid)) % replaySlots }
 
 // end is as in v40Handler.
 func (h *handler40) end(c *compound) {
@@ -104,25 +64,25 @@ func (h *handler40) end(c *compound) {
 	c.four.replay = nil
 	var keep, whole []byte
 	if c.four.changed && !c.e.HasRefs() {
-		if b := c.e.Bytes(); len(b) <= maxReplay {
+		if b := c.e.Bytes(); len(b) <= replay.MaxReply {
 			keep = b
 		}
 	}
-	if h.replays.awaited(x) {
+	if h.replays.HasWaiters(x) {
 		if whole = keep; whole == nil {
 			whole = c.flatten()
 		} else {
 			whole = append([]byte(nil), whole...)
 		}
 	}
-	h.replays.end(x, h.p.cfg.Now(), keep, whole)
+	h.replays.End(x, h.p.cfg.Now(), keep, whole)
 }
 
 // giveUp ends a request that was not answered: a retransmission is executed.
 func (c *compound) giveUp() {
 	if x := c.four.replay; x != nil {
 		c.four.replay = nil
-		c.p.v40.(*handler40).replays.end(x, 0, nil, nil)
+		c.p.v40.(*handler40).replays.Abort(x)
 	}
 }
 

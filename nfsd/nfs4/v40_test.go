@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"net/netip"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -136,38 +135,6 @@ func TestRetransmissionAfterTakeover(t *testing.T) {
 	again.wait(again.call40(99, ops("y")...)).is(proto.OK)       // and another request another request
 	next.advance(time.Hour)
 	again.wait(again.call40(98, ops("x")...)).is(proto.ErrExist)
-}
-
-// TestReplayCacheIsBounded fills a cache: the oldest replies go, and those under way stay.
-func TestReplayCacheIsBounded(t *testing.T) {
-	var c replayCache
-	key := func(i int) replayKey { return replayKey{netip.AddrPort{}, uint32(i) * replayShards, 0} } // all of one shard
-	_, _, busy := c.begin(key(0), 0)
-	for i := 1; i <= 3*maxReplays; i++ {
-		_, _, x := c.begin(key(i), 0)
-		c.end(x, 0, []byte("reply"), nil)
-	}
-	if n := len(c.shard(key(0)).m); n != maxReplays+1 {
-		t.Fatalf("%d replies are kept", n)
-	}
-	if _, wait, _ := c.begin(key(0), 0); wait == nil {
-		t.Fatal("a request under way is forgotten")
-	}
-	c.end(busy, 0, nil, nil)
-	if b, _, _ := c.begin(key(3*maxReplays), 0); string(b) != "reply" {
-		t.Fatalf("the last reply is %q", b)
-	}
-	if _, _, x := c.begin(key(3*maxReplays), replayAge+1); x == nil {
-		t.Fatal("a reply is kept for ever")
-	}
-	big := make([]byte, maxReplay)
-	for i := 1; i <= 2*maxReplayBytes/maxReplay; i++ {
-		_, _, x := c.begin(key(-i), 0)
-		c.end(x, 0, big, nil)
-	}
-	if n := c.shard(key(0)).bytes; n > maxReplayBytes {
-		t.Fatalf("%d bytes are kept", n)
-	}
 }
 
 func setclientidOp(id string, verifier uint64, addr string) op {

@@ -125,7 +125,7 @@ type lockBackend struct{ p *Program }
 // Free tests all locks under one read index. The waiters of a deleted file count as free,
 // so that they retry and get the error.
 func (b lockBackend) Free(ctx context.Context, waiters []lockwait.Waiter) ([]bool, error) {
-	if b.p.door.state.Load() != doorOpen {
+	if !b.p.gate.IsOpen() {
 		return nil, cluster.EAGAIN // the next front-end gives out the turns
 	}
 	r := vfs.NewRequest(ctx, vfs.Cred{})

@@ -1,0 +1,146 @@
+// Package fence stops a front-end from executing or answering requests for an identity
+// (a virtual NFS server) that another node may have taken over.
+//
+// A handler calls Enter, executes the request, calls AwaitLease, and then calls Leave.
+// If Enter or AwaitLease returns false, it closes the connection without a reply.
+package fence
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// A Gate admits the requests of one identity and holds their replies while the serving
+// lease is not valid. It is safe for concurrent use. While the gate is open and the
+// lease is valid, requests pass without locking or allocating.
+type Gate struct {
+	inFlight atomic.Int64 // requests
+	state    atomic.Int32
+	mu       sync.Mutex
+	changed  chan struct{} // closed when state changes; under mu
+	idle     chan struct{} // capacity 1; signaled when the last request leaves a gate that is not open
+}
+
+// States of a Gate.
+const (
+	open   = iota
+	paused // requests Drain
+	closed // final: no request is executed or answered
+)
+
+// Init prepares an open gate. Call it once, before any other method.
+func (g *Gate) Init() {
+	g.changed = make(chan struct{})
+	g.idle = make(chan struct{}, 1)
+}
+
+// Enter admits a request, blocking while the gate is paused. It returns false if the
+// gate is closed or ctx ends during the wait. Otherwise the caller must call Leave.
+func (g *Gate) Enter(ctx context.Context) bool {
+	for {
+		g.inFlight.Add(1)
+		if g.state.Load() == open {
+			return true
+		}
+		g.Leave()
+		g.mu.Lock()
+		changed, now := g.changed, g.state.Load()
+		g.mu.Unlock()
+		switch now {
+		case closed:
+			return false
+		case open:
+			continue
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return false
+		}
+	}
+}
+
+// Leave ends a request that Enter admitted.
+func (g *Gate) Leave() {
+	if g.inFlight.Add(-1) == 0 && g.state.Load() != open {
+		select {
+		case g.idle <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// Pause makes new requests wait for Resume or Close. Requests in flight complete.
+func (g *Gate) Pause() { g.transition(paused) }
+
+// Resume reopens a paused gate.
+func (g *Gate) Resume() { g.transition(open) }
+
+// Close permanently rejects requests and replies. It reports whether this call closed the gate.
+func (g *Gate) Close() bool { return g.transition(closed) }
+
+// IsOpen reports whether the gate admits requests.
+func (g *Gate) IsOpen() bool { return g.state.Load() == open }
+
+// IsPaused reports whether new requests wait.
+func (g *Gate) IsPaused() bool { return g.state.Load() == paused }
+
+// IsClosed reports whether Close has been called.
+func (g *Gate) IsClosed() bool { return g.state.Load() == closed }
+
+// transition sets the state unless the gate is closed, and reports whether it changed.
+func (g *Gate) transition(to int32) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if now := g.state.Load(); now == to || now == closed {
+		return false
+	}
+	g.state.Store(to)
+	close(g.changed)
+	g.changed = make(chan struct{})
+	return true
+}
+
+// Drain waits until no request is in flight, or returns the error of ctx. Call it
+// after Pause or Close, from one goroutine at a time.
+func (g *Gate) Drain(ctx context.Context) error {
+	for g.inFlight.Load() != 0 {
+		select {
+		case <-g.idle:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return nil
+}
+
+// PollInterval is how often blocked work rechecks the serving lease.
+const PollInterval = 5 * time.Millisecond
+
+// AwaitLease holds a reply until valid reports that this node has the serving lease;
+// without it, another node may already have answered. A nil valid is a permanent lease.
+// It returns false if the gate is closed or ctx ends first: the reply must be dropped.
+func (g *Gate) AwaitLease(ctx context.Context, valid func() bool) bool {
+	if g.state.Load() != closed && (valid == nil || valid()) {
+		return true
+	}
+	t := time.NewTicker(PollInterval)
+	defer t.Stop()
+	for g.state.Load() != closed {
+		if valid() {
+			return g.state.Load() != closed
+		}
+		g.mu.Lock()
+		changed := g.changed
+		g.mu.Unlock()
+		select {
+		case <-t.C:
+		case <-changed:
+		case <-ctx.Done():
+			return false
+		}
+	}
+	return false
+}

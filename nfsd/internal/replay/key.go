@@ -1,0 +1,59 @@
+package replay
+
+import (
+	"hash/crc32"
+	"net"
+	"net/netip"
+
+	"github.com/hawserfs/hawser/nfsd/oncrpc"
+	"github.com/hawserfs/hawser/nfsd/xdr"
+)
+
+// A Key identifies a request and its retransmissions. It includes the source port,
+// because two connections of one host may use the same XIDs, and Linux reconnects from
+// the same port before it retransmits.
+type Key struct {
+	peer     netip.AddrPort
+	xid, sum uint32
+}
+
+// KeyOf returns the key of a call.
+func KeyOf(call *oncrpc.Call) Key {
+	peer := peerOf(call)
+	return Key{peer: peer, xid: call.XID, sum: checksum(call, peer)}
+}
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// checksum covers the size, source port, credential and first bytes of a call.
+func checksum(call *oncrpc.Call, peer netip.AddrPort) uint32 {
+	size := call.Args.Offset() + call.Args.Remaining()
+	var e xdr.Encoder
+	var buf [64]byte
+	e.Init(buf[:0])
+	e.Uint32(uint32(size))
+	e.Uint32(uint32(peer.Port()))
+	e.Uint32(uint32(call.Cred.Flavor))
+	if a := call.Cred.Sys; a != nil {
+		e.Uint32(a.UID)
+		e.Uint32(a.GID)
+	}
+	if g := call.Cred.GSS; g != nil {
+		e.FixedOpaque(g.ID[:])
+	}
+	sum := crc32.Update(0, castagnoli, e.Bytes())
+	return crc32.Update(sum, castagnoli, call.Args.Between(0, min(size, checksumBytes)))
+}
+
+// peerOf returns the remote TCP address of a call, or the zero value if it has none.
+func peerOf(call *oncrpc.Call) netip.AddrPort {
+	if call.Conn == nil {
+		return netip.AddrPort{}
+	}
+	a, ok := call.Conn.RemoteAddr().(*net.TCPAddr)
+	if !ok {
+		return netip.AddrPort{}
+	}
+	p := a.AddrPort()
+	return netip.AddrPortFrom(p.Addr().Unmap(), p.Port())
+}

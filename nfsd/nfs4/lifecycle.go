@@ -1,0 +1,54 @@
+package nfs4
+
+import (
+	"context"
+
+	"github.com/hawserfs/hawser/nfsd/state"
+)
+
+// Quiesce is the first step of a handoff. It waits for requests in flight to be
+// answered; new requests block until Resume or Abandon. If ctx ends while requests
+// are still in flight, it returns the error of ctx.
+func (p *Program) Quiesce(ctx context.Context) error {
+	p.gate.Pause()
+	err := p.gate.Drain(ctx)
+	if err == nil {
+		p.waiters.WakeAll() // their retries go to the next front-end
+		p.leave()
+	}
+	return err
+}
+
+// Resume undoes Quiesce after a failed handoff.
+func (p *Program) Resume() {
+	if p.gate.IsPaused() {
+		p.stay()
+		p.gate.Resume()
+	}
+}
+
+// Abandon permanently stops executing and answering requests for the identity. It closes
+// back channels and connections on which requests wait or arrive. The caller closes
+// the other connections.
+func (p *Program) Abandon() {
+	if !p.gate.Close() {
+		return
+	}
+	p.stopWatching()
+	p.state.EachSession(func(s *state.Session) { channelOf(s).close() })
+}
+
+// lose abandons the identity after its epoch or a fenced command shows a takeover.
+func (p *Program) lose() {
+	if p.gate.IsClosed() {
+		return
+	}
+	p.log.Warn("this identity is served elsewhere now: its clients' connections are closed", "identity", p.cfg.Identity)
+	p.Abandon()
+	if p.cfg.Lost != nil {
+		p.lostOnce.Do(func() { go p.cfg.Lost() })
+	}
+}
+
+// Lost reports whether this Program has permanently stopped serving the identity.
+func (p *Program) Lost() bool { return p.gate.IsClosed() }

@@ -110,7 +110,7 @@ func (p *Program) Tick(ctx context.Context, now cluster.Time) {
 		}
 	}
 	p.adopt(ctx)
-	p.recallSoon()
+	p.recalls.Wake()
 	p.release(ctx, again)
 	if gone := p.state.Expire(now); len(gone) > 0 {
 		p.expired(gone)

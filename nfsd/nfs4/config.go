@@ -13,6 +13,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/lockwait"
 	"github.com/hawserfs/hawser/nfsd/internal/fence"
+	"github.com/hawserfs/hawser/nfsd/internal/recall"
 	"github.com/hawserfs/hawser/nfsd/state"
 	"github.com/hawserfs/hawser/vfs"
 )
@@ -159,9 +160,7 @@ type Program struct {
 	kick    chan struct{}
 	gate    fence.Gate
 
-	recalls chan struct{} // there are delegations to recall
-	asked   asked         // other front-ends for delegations
-
+	recalls *recall.Coordinator
 	waiters *lockwait.Queue
 	copies  copies
 
@@ -179,8 +178,7 @@ type Program struct {
 
 	settled func(context.Context) error // of FS.Inherit; set by Start
 
-	objections []vfs.File     // that were delegated, and may be open here
-	undropped  []droppedState // of delegations that have ended
+	undropped []droppedState // of delegations that have ended
 }
 
 // New returns a Program. Start must have returned before it is served, and Run
@@ -189,7 +187,7 @@ func New(cfg Config) (*Program, error) {
 	if err := cfg.defaults(); err != nil {
 		return nil, err
 	}
-	p := &Program{cfg: cfg, fs: cfg.FS, log: cfg.Logger, kick: make(chan struct{}, 1), recalls: make(chan struct{}, 1)}
+	p := &Program{cfg: cfg, fs: cfg.FS, log: cfg.Logger, kick: make(chan struct{}, 1)}
 	for _, f := range cfg.Flavors {
 		p.flavors |= f
 	}
@@ -218,6 +216,7 @@ func New(cfg Config) (*Program, error) {
 		sc.Extend = p.v40.extend
 	}
 	p.state = state.New(sc)
+	p.recalls = recall.New(p.fs, p.state, cfg.Now, p.log)
 	p.pool.New = func() any { return newCompound(p) }
 	return p, nil
 }

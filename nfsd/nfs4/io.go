@@ -2,6 +2,7 @@ package nfs4
 
 import (
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/nfsd/internal/recall"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
 	"github.com/hawserfs/hawser/vfs"
@@ -31,11 +32,11 @@ func (c *compound) checkIO(sid state.Stateid, f vfs.File, access uint32) proto.S
 	switch {
 	case st != proto.OK:
 	case access == proto.ShareAccessWrite && c.resolve(sid).Special():
-		return c.undelegate(f, changing)
+		return c.undelegate(f, recall.Modify)
 	case access == proto.ShareAccessWrite:
-		return c.undelegate(f, holding)
+		return c.undelegate(f, recall.ModifyOpen)
 	case c.resolve(sid).Special():
-		return c.undelegate(f, reading)
+		return c.undelegate(f, recall.Read)
 	}
 	return st
 }
@@ -244,7 +245,7 @@ func (c *compound) applyAttrs(sid state.Stateid, a *change) (bitmap, proto.Statu
 			}
 		}
 	}
-	if st := c.undelegate(c.cur, changing); st != proto.OK {
+	if st := c.undelegate(c.cur, recall.Modify); st != proto.OK {
 		return bitmap{}, st
 	}
 	now, err := c.fs.Setattr(&c.req, c.cur, a.set, opened)

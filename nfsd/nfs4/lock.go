@@ -5,6 +5,7 @@ import (
 	"math"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/nfsd/internal/recall"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
 	"github.com/hawserfs/hawser/vfs"
@@ -93,7 +94,7 @@ func (c *compound) lock() proto.Status {
 		return st
 	}
 	// The holder of a delegation to write may have locks that nobody else knows of.
-	if st := c.undelegate(c.cur, reading); st != proto.OK {
+	if st := c.undelegate(c.cur, recall.Read); st != proto.OK {
 		return st
 	}
 	la := state.LockArgs{
@@ -240,7 +241,7 @@ func (c *compound) lockt() proto.Status {
 		Owner: c.p.digest(c.client.LockName(), string(owner)), Client: c.client.ID,
 		Start: start, End: end, Exclusive: excl,
 	}
-	if st := c.undelegate(c.cur, reading); st != proto.OK {
+	if st := c.undelegate(c.cur, recall.Read); st != proto.OK {
 		return st
 	}
 	conflict, err := c.fs.TestLock(&c.req, c.cur, l)

@@ -2,6 +2,7 @@ package nfs4
 
 import (
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/nfsd/internal/recall"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/vfs"
 )
@@ -65,7 +66,7 @@ func (c *compound) link() proto.Status {
 	if st != proto.OK {
 		return st
 	}
-	if st := c.undelegate(c.saved, changing); st != proto.OK {
+	if st := c.undelegate(c.saved, recall.Modify); st != proto.OK {
 		return st
 	}
 	_, change, err := c.fs.Link(&c.req, c.saved, c.cur, name)
@@ -81,7 +82,7 @@ func (c *compound) remove() proto.Status {
 	if st != proto.OK {
 		return st
 	}
-	if st := c.undelegateName(c.cur, name, changing); st != proto.OK {
+	if st := c.undelegateName(c.cur, name, recall.Modify); st != proto.OK {
 		return st
 	}
 	change, err := c.fs.Remove(&c.req, c.cur, name)
@@ -106,10 +107,10 @@ func (c *compound) rename() proto.Status {
 	case st2 != proto.OK:
 		return st2
 	}
-	if st := c.undelegateName(c.saved, from, changing); st != proto.OK {
+	if st := c.undelegateName(c.saved, from, recall.Modify); st != proto.OK {
 		return st
 	}
-	if st := c.undelegateName(c.cur, to, changing); st != proto.OK {
+	if st := c.undelegateName(c.cur, to, recall.Modify); st != proto.OK {
 		return st
 	}
 	source, target, err := c.fs.Rename(&c.req, c.saved, from, c.cur, to)

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/nfsd/internal/recall"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
 	"github.com/hawserfs/hawser/vfs"
@@ -168,11 +169,11 @@ func (a *openArgs) disturbs() bool {
 }
 
 // conflict says which delegations are in the way of the open.
-func (a *openArgs) conflict() conflict {
+func (a *openArgs) conflict() recall.Access {
 	if a.disturbs() {
-		return changing
+		return recall.Modify
 	}
-	return reading
+	return recall.Read
 }
 
 // openable says whether files of a type can be opened. SYMLINK, for anything that

@@ -3,216 +3,51 @@ package nfs4
 import (
 	"context"
 	"sync"
-	"time"
 
-	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/nfsd/internal/recall"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
 	"github.com/hawserfs/hawser/nfsd/xdr"
 	"github.com/hawserfs/hawser/vfs"
 )
 
-const (
-	// returnWait is how long an operation waits for delegations that are in its way
-	// before its client is asked to try again.
-	returnWait = 100 * time.Millisecond
-	// maxRecalling is how many CB_RECALLs are under way.
-	maxRecalling = 64
-)
+// maxRecalling limits the CB_RECALLs in flight.
+const maxRecalling = 64
 
-// A conflict is what an operation does that delegations are in the way of.
-type conflict int
-
-const (
-	changing conflict = state.All     // it changes the file, or keeps others from reading it
-	reading  conflict = state.ToWrite // it only reads, or locks
-	// It changes the file by a recorded open, or a delegation: nobody has another one to write.
-	holding conflict = state.ToRead
-)
-
-// undelegate has the delegations of f recalled that others than this request's client
-// have, through whatever front-end, and that this is in conflict with, and waits a little
-// for them: nothing that a holder needs to return one is held meanwhile. DELAY: they have
-// not been returned yet. A request that may have been executed before is not put off: it
-// would come back as another one.
-func (c *compound) undelegate(f vfs.File, what conflict) proto.Status {
-	here := c.p.state.Delegated()
-	if !here && (what == holding || !c.fs.Delegating(f)) {
-		return proto.OK
-	}
-	var client uint64
-	if c.client != nil {
-		client = c.client.ID
-	}
-	var over <-chan time.Time
-	var look *time.Ticker
-	for {
-		var ended <-chan struct{}
-		var again <-chan time.Time
-		if here {
-			var fresh bool
-			if fresh, ended = c.p.state.Recall(f, c.client, int(what), c.p.cfg.Now()); fresh {
-				c.p.recallSoon()
-			}
-		}
-		if ended == nil {
-			if what == holding {
-				return proto.OK
-			}
-			is, err := c.fs.Delegated(&c.req, f, client)
-			switch {
-			case errno(err) == cluster.ESTALE, err == nil && !is, err != nil && c.replay:
-				return proto.OK // whoever wants what is gone is told so
-			case err != nil:
-				return status(err)
-			}
-			c.p.askRecall(c.call.Context(), f)
-			if look == nil {
-				look = time.NewTicker(lookEvery)
-				defer look.Stop()
-			}
-			again = look.C
-		}
-		if c.replay {
-			return proto.OK
-		}
-		if over == nil {
-			over = time.After(returnWait)
-		}
-		select {
-		case <-ended:
-		case <-again:
-		case <-over:
-			return proto.ErrDelay
-		case <-c.call.Context().Done():
-			return proto.ErrDelay
-		}
-	}
+// undelegate recalls other clients' delegations of f that conflict with access. It
+// returns NFS4ERR_DELAY if they are not returned promptly.
+func (c *compound) undelegate(f vfs.File, access recall.Access) proto.Status {
+	return status(c.p.recalls.Resolve(c.call.Context(), c.recallCaller(), f, access))
 }
 
-// undelegateName is undelegate of dir/name, if there is one.
-func (c *compound) undelegateName(dir vfs.File, name string, what conflict) proto.Status {
-	if !c.p.state.Delegated() && !c.fs.Delegating(dir) {
-		return proto.OK
-	}
-	f, _, err := c.fs.Lookup(&c.req, dir, name)
-	if err != nil {
-		return proto.OK // whoever wants it is told
-	}
-	return c.undelegate(f, what)
+// undelegateName is undelegate for dir/name, if it exists.
+func (c *compound) undelegateName(dir vfs.File, name string, access recall.Access) proto.Status {
+	return status(c.p.recalls.ResolveName(c.call.Context(), c.recallCaller(), dir, name, access))
 }
 
-// reopened has a delegation to write recalled that was granted while this request's
-// client has opened f: neither saw the other begin. It is not waited for.
+func (c *compound) recallCaller() recall.Caller {
+	return recall.Caller{Request: &c.req, Client: c.client, Replay: c.replay}
+}
+
+// reopened recalls a write delegation whose grant raced with this request's OPEN of f.
+// It does not wait.
 func (c *compound) reopened(f vfs.File) {
-	if !c.p.state.Delegated() {
-		return
-	}
-	if fresh, _ := c.p.state.Recall(f, c.client, state.ToWrite, c.p.cfg.Now()); fresh {
-		c.p.recallSoon()
+	if c.p.state.Delegated() {
+		c.p.recalls.Start(f, c.client, recall.Read)
 	}
 }
 
-// asked has the files whose delegations were asked for a moment ago.
-type asked struct {
-	mu sync.Mutex
-	at map[vfs.File]cluster.Time
-}
-
-const (
-	lookEvery = 10 * time.Millisecond // how often it is looked for a delegation to be returned elsewhere
-	askEvery  = cluster.Time(200e6)   // how often it is asked for
-	maxAsked  = 1024
-)
-
-// due reports whether a file's delegations are to be asked for now.
-func (a *asked) due(f vfs.File, now cluster.Time) bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if at, ok := a.at[f]; ok && now-at < askEvery {
-		return false
-	}
-	if a.at == nil || len(a.at) >= maxAsked {
-		a.at = make(map[vfs.File]cluster.Time)
-	}
-	a.at[f] = now
-	return true
-}
-
-// askRecall has the front-ends told that the delegations of f to write are in the way.
-func (p *Program) askRecall(ctx context.Context, f vfs.File) {
-	if !p.asked.due(f, p.cfg.Now()) {
-		return
-	}
-	if err := p.fs.RecallDelegations(vfs.NewRequest(ctx, vfs.Cred{}), f); err != nil {
-		p.log.Debug("can't have a delegation recalled; it is tried again", "file", f.Ino, "err", err)
-	}
-}
-
-// A changeWatcher is a watcher that has delegations to read recalled.
+// A changeWatcher is a watcher that also recalls read delegations.
 type changeWatcher struct{ watcher }
 
-// Changed has the delegations of a file to read recalled: its holders have to look again.
-func (w changeWatcher) Changed(f vfs.File) {
-	if fresh, _ := w.p.state.Recall(f, nil, state.ToRead, w.p.cfg.Now()); fresh {
-		w.p.recallSoon()
-	}
-}
+// Changed recalls the read delegations of f, so that their holders revalidate.
+func (w changeWatcher) Changed(f vfs.File) { w.p.recalls.Start(f, nil, recall.ModifyOpen) }
 
-// Recalled has a delegation to write recalled, which somebody waits for.
-func (w watcher) Recalled(f vfs.File) {
-	if fresh, _ := w.p.state.Recall(f, nil, state.ToWrite, w.p.cfg.Now()); fresh {
-		w.p.recallSoon()
-	}
-}
+// Recalled recalls the write delegation of f at the request of a front-end.
+func (w watcher) Recalled(f vfs.File) { w.p.recalls.Start(f, nil, recall.Read) }
 
-// Delegated looks whether a file that was delegated to write is open here for others.
-func (w watcher) Delegated(f vfs.File) {
-	var holder uint64
-	if d := w.p.state.Writer(f, nil); d != nil {
-		holder = d.Client().ID
-	}
-	if !w.p.state.OpenBesides(f, holder) {
-		return
-	}
-	w.p.mu.Lock()
-	if len(w.p.objections) < maxObjections {
-		w.p.objections = append(w.p.objections, f)
-	}
-	w.p.mu.Unlock()
-	w.p.recallSoon()
-}
-
-// maxObjections bounds the files of which it is to be looked whether they may be
-// delegated.
-const maxObjections = 4096
-
-// object has delegations recalled of files that others have open here.
-func (p *Program) object(ctx context.Context) {
-	p.mu.Lock()
-	files := p.objections
-	p.objections = nil
-	p.mu.Unlock()
-	for _, f := range files {
-		states, err := p.fs.States(vfs.NewRequest(ctx, vfs.Cred{}), f)
-		if err != nil {
-			continue
-		}
-		for i := range states {
-			if s := &states[i]; s.Kind == vfs.StateDelegation && p.state.OpenBesides(f, s.Client) {
-				p.askRecall(ctx, f)
-			}
-		}
-	}
-}
-
-// recallSoon makes recallAll look.
-func (p *Program) recallSoon() {
-	select {
-	case p.recalls <- struct{}{}:
-	default:
-	}
-}
+// Delegated checks a new write delegation of f against this identity's opens.
+func (w watcher) Delegated(f vfs.File) { w.p.recalls.Granted(f) }
 
 // recallAll tells clients of delegations that are recalled, and revokes those that are
 // not returned, until ctx ends.
@@ -222,14 +57,14 @@ func (p *Program) recallAll(ctx context.Context) {
 	room := make(chan struct{}, maxRecalling)
 	for {
 		select {
-		case <-p.recalls:
+		case <-p.recalls.Pending():
 		case <-ctx.Done():
 			return
 		}
 		if !p.gate.IsOpen() {
 			continue // whoever serves the identity next ends them all
 		}
-		p.object(ctx)
+		p.recalls.CheckGrants(ctx)
 		p.dropLater(ctx)
 		tell, revoked := p.state.Recalls(p.cfg.Now())
 		for _, d := range revoked {
@@ -243,7 +78,7 @@ func (p *Program) recallAll(ctx context.Context) {
 			calls.Go(func() {
 				p.recall(ctx, d)
 				<-room
-				p.recallSoon() // there may be more to tell the client
+				p.recalls.Wake() // there may be more to tell the client
 			})
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"sort"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/nfsd/internal/recall"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/vfs"
 )
@@ -58,7 +59,7 @@ func (c *compound) setxattr() proto.Status {
 	case st != proto.OK:
 		return st
 	}
-	if st := c.undelegate(c.cur, changing); st != proto.OK {
+	if st := c.undelegate(c.cur, recall.Modify); st != proto.OK {
 		return st
 	}
 	change, err := c.fs.Setxattr(&c.req, c.cur, name, value, xattrHow[how])
@@ -74,7 +75,7 @@ func (c *compound) removexattr() proto.Status {
 	if st != proto.OK {
 		return st
 	}
-	if st := c.undelegate(c.cur, changing); st != proto.OK {
+	if st := c.undelegate(c.cur, recall.Modify); st != proto.OK {
 		return st
 	}
 	change, err := c.fs.Removexattr(&c.req, c.cur, name)

@@ -30,7 +30,7 @@ func (s *Server) handlers(programs []oncrpc.Program) []oncrpc.Handler {
 // interface yet. What served it before is dropped, as by RefuseAddress.
 func (s *Server) ServeAddress(addr netip.Addr, handlers ...oncrpc.Handler) error {
 	if len(handlers) != len(s.routes.own.handlers) {
-		return fmt.Errorf("nfsd: %d handlers for %d programs", len(handlers), len(s.routes.own.handlers))
+		return fmt.Errorf("nfsd: got %d handlers for %d programs, want one per program", len(handlers), len(s.routes.own.handlers))
 	}
 	programs := make([]oncrpc.Program, len(handlers))
 	for i, h := range handlers {
@@ -50,7 +50,7 @@ func (s *Server) ServeAddress(addr netip.Addr, handlers ...oncrpc.Handler) error
 	if x.ln != nil {
 		s.wg.Go(func() {
 			if err := s.rpc.Serve(x.ln); err != nil && !errors.Is(err, net.ErrClosed) && !errors.Is(err, oncrpc.ErrClosed) {
-				s.logger.Error("no longer serving NFS on a floating address", "addr", x.ln.Addr(), "err", err)
+				s.logger.Error("NFS listener on floating address failed", "addr", x.ln.Addr(), "err", err)
 			}
 		})
 	}

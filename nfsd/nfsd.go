@@ -62,7 +62,7 @@ var keepAlive = net.KeepAliveConfig{Enable: true, Idle: time.Minute, Interval: 2
 // clients that connect meanwhile wait.
 func Listen(cfg Config) (*Server, error) {
 	if len(cfg.Listen) == 0 {
-		return nil, errors.New("nfsd: no address to listen on: name at least one host:port")
+		return nil, errors.New("nfsd: no address to listen on: specify at least one host:port")
 	}
 	if len(cfg.Programs) == 0 {
 		return nil, errors.New("nfsd: no program to serve")
@@ -128,7 +128,7 @@ func (s *Server) Serve() error {
 		wg.Go(func() {
 			errs[i] = s.rpc.Serve(ln)
 			if errs[i] != nil {
-				s.logger.Error("no longer serving NFS on this address", "addr", ln.Addr(), "err", errs[i])
+				s.logger.Error("NFS listener failed", "addr", ln.Addr(), "err", errs[i])
 			}
 		})
 	}

@@ -25,7 +25,7 @@ func (m *mount) strict(r *Request) error {
 		begin := int64(m.sys.cfg.Now())
 		index, err := m.Group.ReadIndex(r.ctx)
 		if err != nil {
-			return again("agreeing on a read", err)
+			return again("obtaining a read index", err)
 		}
 		m.contact.Store(begin)
 		a.index, a.strict, a.here = max(a.index, index), true, false
@@ -62,7 +62,7 @@ func (m *mount) wait(ctx context.Context, a *agreed) error {
 	}
 	if m.Group.Applied() < a.index {
 		if err := m.Group.WaitApplied(ctx, a.index); err != nil {
-			return again("waiting for an index", err)
+			return again("waiting for the local replica to catch up", err)
 		}
 	}
 	a.here = true

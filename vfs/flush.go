@@ -132,10 +132,10 @@ func (m *mount) moveOn(h *heldFile) error {
 	r := NewRequest(m.base, Cred{})
 	_, index, err := m.proposeBy(s, r, volume.SetAttr{Ino: h.ino, Attr: SetAttr{Mask: cluster.SetMtimeNow}})
 	if err != nil && !errors.Is(err, cluster.ESTALE) {
-		return again("changing a file after a loss", err)
+		return again("updating a file after discarding unstable writes", err)
 	}
 	if err := m.Group.WaitApplied(m.base, index); err != nil {
-		return again("waiting for an index", err)
+		return again("waiting for the local replica to catch up", err)
 	}
 	h.mu.Lock()
 	h.lost = false
@@ -193,7 +193,7 @@ func (m *mount) commit(b *batch) (index uint64, err error) {
 			return index, nil
 		}
 	}
-	return index, fmt.Errorf("vfs: replica sets change all the time: %w", cluster.ERETRY)
+	return index, fmt.Errorf("vfs: committing unstable data: replica sets changed on every retry: %w", cluster.ERETRY)
 }
 
 // plan divides runs into units, none of which is in two stripe units. Pieces that were
@@ -383,7 +383,7 @@ func (m *mount) flushOld() {
 		g.Go(func() error {
 			defer m.held.put(h)
 			if err := m.flushFile(m.base, h, true); err != nil {
-				m.sys.cfg.Logger.Debug("unstable data not committed", "volume", m.Name, "inode", h.ino, "error", err)
+				m.sys.cfg.Logger.Debug("failed to commit unstable data", "volume", m.Name, "inode", h.ino, "err", err)
 			}
 			return nil
 		})

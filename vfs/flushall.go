@@ -24,7 +24,7 @@ func (s *System) flush(ctx context.Context) error {
 	var first error
 	for _, m := range s.list() {
 		if err := m.flushAll(ctx); err != nil && first == nil {
-			first = fmt.Errorf("vfs: unstable data of volume %s was not committed: %w", m.Name, err)
+			first = fmt.Errorf("vfs: committing unstable data of volume %s: %w", m.Name, err)
 		}
 		m.dropAll(ctx)
 	}

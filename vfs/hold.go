@@ -122,7 +122,7 @@ func (m *mount) storedChange(a *Attr) uint64 {
 // reserve waits until n more bytes may be held.
 func (m *mount) reserve(ctx context.Context, n int64) error {
 	if n > m.sys.cfg.HeldTotal {
-		return fmt.Errorf("vfs: a write of %d bytes: HeldTotal must be larger: %w", n, cluster.EINVAL)
+		return fmt.Errorf("vfs: write of %d bytes exceeds the write buffer; increase Config.HeldTotal: %w", n, cluster.EINVAL)
 	}
 	if m.sys.held.TryAcquire(n) {
 		return nil
@@ -132,7 +132,7 @@ func (m *mount) reserve(ctx context.Context, n int64) error {
 	default:
 	}
 	if err := m.sys.held.Acquire(ctx, n); err != nil {
-		return again("waiting for room for unstable data", err)
+		return again("waiting for write buffer space", err)
 	}
 	return nil
 }

@@ -30,7 +30,7 @@ func (s *System) Inherit(files []File) (settled func(context.Context) error) {
 				continue // nobody reads its files any more
 			}
 			if m == nil {
-				faults = append(faults, fmt.Errorf("vfs: volume %d was not open on this node when its files were handed over: %w", id, cluster.EAGAIN))
+				faults = append(faults, fmt.Errorf("vfs: inheriting open files: volume %d was not open on this node at handoff: %w", id, cluster.EAGAIN))
 				continue
 			}
 			faults = append(faults, m.settleInherited(ctx, list))
@@ -71,7 +71,7 @@ func (m *mount) settleInherited(ctx context.Context, inos []Ino) error {
 	})
 	left, err := m.recordOpens(ctx, session, gone)
 	if err == nil && left > 0 {
-		err = fmt.Errorf("vfs: volume %s: %d files are handed over once more: %w", m.Name, left, cluster.EAGAIN)
+		err = fmt.Errorf("vfs: inheriting open files of volume %s: %d unlinked files are not recorded yet: %w", m.Name, left, cluster.EAGAIN)
 	}
 	return err
 }

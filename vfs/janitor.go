@@ -64,7 +64,7 @@ func (m *mount) reap() {
 		}
 		body, err := m.propose(NewRequest(m.base, Cred{}), volume.Reap{Max: step})
 		if err != nil {
-			m.sys.cfg.Logger.Warn("unlinked files not freed", "volume", m.Name, "error", err)
+			m.sys.cfg.Logger.Warn("failed to free unlinked files", "volume", m.Name, "err", err)
 			return
 		}
 		res, err := volume.DecodeReapResult(body)
@@ -113,6 +113,6 @@ func (m *mount) touchAll() {
 	}
 	_, err := m.propose(NewRequest(m.base, Cred{}), volume.Touch{Inos: inos, Atime: m.sys.cfg.Now()})
 	if err != nil {
-		m.sys.cfg.Logger.Debug("access times not set", "volume", m.Name, "error", err)
+		m.sys.cfg.Logger.Debug("failed to update access times", "volume", m.Name, "err", err)
 	}
 }

@@ -44,7 +44,7 @@ func (l *losses) add(log *slog.Logger, now cluster.Time, volume string, ino Ino,
 		line.more++
 		return
 	}
-	log.Log(context.Background(), level, "unstable data can't be committed: its clients are told to write it again",
-		"volume", volume, "inode", ino, "more before", line.more, "error", err)
+	log.Log(context.Background(), level, "failed to commit unstable data; discarding it and changing the write verifier so that clients resend it",
+		"volume", volume, "inode", ino, "suppressed", line.more, "err", err)
 	*line = lossLine{next: now + tellLosses}
 }

@@ -91,7 +91,7 @@ func (s *System) Read(r *Request, f File, off uint64, n int) (Data, error) {
 		// was written again and the blob deleted since.
 		if try == remaps {
 			rd.free()
-			s.cfg.Logger.Error("data is gone", "volume", m.Name, "inode", f.Ino, "offset", off, "error", err)
+			s.cfg.Logger.Error("failed to read file: data is missing or corrupt; run hawser check --data", "volume", m.Name, "inode", f.Ino, "offset", off, "err", err)
 			return Data{}, fmt.Errorf("vfs: reading inode %d: %v: %w", f.Ino, err, cluster.EIO)
 		}
 		r.on(m.ID).strict = false

@@ -272,10 +272,10 @@ func TestLossesLogged(t *testing.T) {
 	at += cluster.Time(11 * time.Second)
 	mu.Unlock()
 	lose("e", cluster.ENOSPC)
-	const what = ` msg="unstable data can't be committed: its clients are told to write it again" volume=main inode=`
-	want := "level=WARN" + what + "2 \"more before\"=0 error=\"no space left\"\n" +
-		"level=ERROR" + what + "5 \"more before\"=0 error=\"input/output error\"\n" +
-		"level=WARN" + what + "6 \"more before\"=2 error=\"no space left\"\n"
+	const what = ` msg="failed to commit unstable data; discarding it and changing the write verifier so that clients resend it" volume=main inode=`
+	want := "level=WARN" + what + "2 suppressed=0 err=\"no space left\"\n" +
+		"level=ERROR" + what + "5 suppressed=0 err=\"input/output error\"\n" +
+		"level=WARN" + what + "6 suppressed=2 err=\"no space left\"\n"
 	if got := lines(); got != want {
 		t.Errorf("it is logged\n%swant\n%s", got, want)
 	}

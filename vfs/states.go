@@ -246,7 +246,7 @@ func (m *mount) dropAll(ctx context.Context) {
 		}
 		r := NewRequest(ctx, Cred{})
 		if _, err := m.propose(r, volume.DropStates{Refs: refs}); err != nil {
-			m.sys.cfg.Logger.Debug("states not dropped yet", "volume", m.Name, "error", err)
+			m.sys.cfg.Logger.Debug("failed to delete state records; will retry", "volume", m.Name, "err", err)
 			return
 		}
 		// They are queued until this node has applied it, so that they are

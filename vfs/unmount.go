@@ -99,7 +99,7 @@ func (m *mount) finish() {
 	ctx, cancel := context.WithTimeout(m.base, unmountWait)
 	defer cancel()
 	if err := m.flushAll(ctx); err != nil {
-		m.sys.cfg.Logger.Warn("not all that clients had written to a deleted volume, and not committed, was kept", "volume", m.Name, "err", err)
+		m.sys.cfg.Logger.Warn("failed to commit unstable data of a deleted volume; restoring the volume will not recover those writes", "volume", m.Name, "err", err)
 	}
 	m.end()
 	m.cancel()

@@ -74,7 +74,7 @@ func (s *System) Write(r *Request, f File, off uint64, p []byte, how Stability) 
 	if len(p) > 0 && off+uint64(len(p)) > volume.InlineLimit && s.cfg.NoSpace != nil && s.cfg.NoSpace(m.ID, a.Class) {
 		// Before anything is held, or goes into the state machine, where there would
 		// be room for a while. What stays there for good is like a name.
-		return 0, 0, fmt.Errorf("vfs: the disks are full: delete files, or add disks: %w", cluster.ENOSPC)
+		return 0, 0, fmt.Errorf("vfs: disks are full; delete files or add disks: %w", cluster.ENOSPC)
 	}
 	session, err := m.writer.Session(r.ctx)
 	if err != nil {

@@ -138,13 +138,13 @@ func getAttrs(d *xdr.Decoder, a *Attrs) error {
 			n := i*32 + bits.TrailingZeros32(w)
 			get := attrGetters[n]
 			if get == nil {
-				return fmt.Errorf("nfs: the server returned attribute %d (%s), which was not asked for", n, proto.AttrName(n))
+				return fmt.Errorf("nfs: server returned unrequested attribute %d (%s)", n, proto.AttrName(n))
 			}
 			get(a, d)
 		}
 	}
 	if d.Err() == nil && d.Offset()-start != size {
-		return fmt.Errorf("nfs: attributes of %d bytes in %d", d.Offset()-start, size)
+		return fmt.Errorf("nfs: malformed attributes: decoded %d bytes, declared length is %d", d.Offset()-start, size)
 	}
 	return d.Err()
 }

@@ -130,7 +130,7 @@ func (r *Results) Next(op proto.Op) (*xdr.Decoder, proto.Status, error) {
 		return nil, 0, fmt.Errorf("nfs: malformed reply at %v: %w", op, d.Err())
 	}
 	if got != op {
-		return nil, 0, fmt.Errorf("nfs: the result of %v where that of %v belongs", got, op)
+		return nil, 0, fmt.Errorf("nfs: malformed reply: got a result for %v, want %v", got, op)
 	}
 	return d, status, nil
 }

@@ -38,7 +38,7 @@ func getDelegation(d *xdr.Decoder) (g Delegation, err error) {
 		d.Skip(3 * 4) // nfsace4
 		d.Opaque(proto.OpaqueLimit)
 	default:
-		return g, fmt.Errorf("nfs: a delegation of type %d, which was not asked for", g.Type)
+		return g, fmt.Errorf("nfs: server granted an unrequested delegation of type %d", g.Type)
 	}
 	return g, d.Err()
 }

@@ -143,7 +143,7 @@ func getOpenFlags(d *xdr.Decoder) (s Stateid, flags uint32, err error) {
 	s, flags = getOpenHead(d)
 	g, err := getDelegation(d)
 	if err == nil && g.Held() {
-		err = fmt.Errorf("nfs: the server granted a delegation of type %d, which was not asked for", g.Type)
+		err = fmt.Errorf("nfs: server granted an unrequested delegation of type %d", g.Type)
 	}
 	return s, flags, err
 }
@@ -248,7 +248,7 @@ func (f *File) WriteAll(ctx context.Context, off uint64, p []byte) error {
 			return err
 		}
 		if w.Count == 0 || w.Committed != proto.FileSync {
-			return fmt.Errorf("nfs: WRITE of %d bytes as FILE_SYNC did %+v", len(p), w)
+			return fmt.Errorf("nfs: FILE_SYNC WRITE of %d bytes returned unexpected result %+v", len(p), w)
 		}
 		off += uint64(w.Count)
 		p = p[w.Count:]
@@ -328,7 +328,7 @@ func (f *File) Clone(ctx context.Context, off uint64, src *File, srcOff, n uint6
 func (f *File) Copy(ctx context.Context, off uint64, src *File, srcOff, n uint64) (copied uint64, err error) {
 	c, err := f.CopyRange(ctx, off, src, srcOff, n, true)
 	if err == nil && c.Copy != nil {
-		err = fmt.Errorf("nfs: a synchronous COPY was answered as an asynchronous one")
+		err = fmt.Errorf("nfs: server returned an asynchronous result for a synchronous COPY")
 	}
 	return c.Count, err
 }

@@ -27,7 +27,7 @@ type Denied struct {
 
 // Error describes the lock that is in the way.
 func (d *Denied) Error() string {
-	return fmt.Sprintf("nfs: locked by %q: type %d at %d for %d", d.Owner, d.Type, d.Offset, d.Length)
+	return fmt.Sprintf("nfs: locked by %q: type %d, offset %d, length %d", d.Owner, d.Type, d.Offset, d.Length)
 }
 
 // Unwrap returns NFS4ERR_DENIED.
@@ -148,7 +148,7 @@ func (f *File) Unlock(ctx context.Context, owner string, l Range) error {
 	return f.with(func(Stateid) error {
 		lock := f.lockStateid(owner)
 		if lock == nil {
-			return fmt.Errorf("nfs: %q has locked nothing", owner)
+			return fmt.Errorf("nfs: lock-owner %q holds no locks", owner)
 		}
 		if f.c.opt.V40 {
 			s, err := f.unlock40(ctx, owner, l, *lock)

@@ -242,7 +242,7 @@ func (c *Client) ReadAllDir(ctx context.Context, dir FH, attrs ...int) ([]Dirent
 			return all, nil
 		}
 		if len(part) == 0 {
-			return nil, fmt.Errorf("nfs: READDIR returns neither an entry nor the end")
+			return nil, fmt.Errorf("nfs: READDIR returned no entries and no EOF")
 		}
 		cookie, verifier = part[len(part)-1].Cookie, next
 	}

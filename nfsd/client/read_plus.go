@@ -36,7 +36,7 @@ func (f *File) ReadPlus(ctx context.Context, off uint64, n int) (list []Content,
 				case proto.ContentHole:
 					list = append(list, Content{Off: d.Uint64(), Len: d.Uint64()})
 				default:
-					return fmt.Errorf("nfs: READ_PLUS answers with content of type %d", what)
+					return fmt.Errorf("nfs: READ_PLUS returned unknown content type %d", what)
 				}
 			}
 			return nil

@@ -116,7 +116,7 @@ func (c *Client) createSession(ctx context.Context, id clientID) (*session, erro
 		return nil, err
 	}
 	if s.n < 1 || s.n > c.opt.Slots {
-		return nil, fmt.Errorf("nfs: the server grants %d slots of the %d asked for", s.n, c.opt.Slots)
+		return nil, fmt.Errorf("nfs: server granted %d session slots, requested %d", s.n, c.opt.Slots)
 	}
 	c.cb.open(s.id[:])
 	s.slots = make(chan *slot, s.n)
@@ -344,7 +344,7 @@ func (c *Client) checkSequence(d *xdr.Decoder, s *session, sl *slot) (flags uint
 		return 0, err
 	}
 	if string(id) != string(s.id[:]) || seq != sl.seq || slot != sl.id {
-		return 0, fmt.Errorf("nfs: the reply on slot %d, sequence %d, is for slot %d, sequence %d", sl.id, sl.seq, slot, seq)
+		return 0, fmt.Errorf("nfs: request on slot %d, sequence %d got a reply for slot %d, sequence %d", sl.id, sl.seq, slot, seq)
 	}
 	return flags, nil
 }

@@ -89,7 +89,7 @@ func (c *cache[K, V]) resolve(ctx context.Context, k K) answer[V] {
 	case r := <-ch:
 		old = r.Val.(answer[V])
 	case <-t.C:
-		c.Logger.Warn("a lookup takes too long; using what is known", "of", k, "waited", c.Wait)
+		c.Logger.Warn("user database lookup timed out; using the cached result, if any", "key", k, "waited", c.Wait)
 	case <-ctx.Done():
 	}
 	return old
@@ -114,7 +114,7 @@ func (c *cache[K, V]) ask(k K, old answer[V]) answer[V] {
 	<-c.busy
 	a := answer[V]{value: v, ok: err == nil, definite: true, expires: c.now().Add(c.TTL)}
 	if err != nil && !errors.Is(err, ErrUnknown) {
-		c.Logger.Warn("a lookup failed; using what is known", "of", k, "err", err)
+		c.Logger.Warn("user database lookup failed; using the cached result, if any", "key", k, "err", err)
 		a = old
 		a.expires = c.now().Add(failTTL)
 	}

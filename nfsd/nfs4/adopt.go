@@ -42,7 +42,7 @@ func (p *Program) adopt(ctx context.Context) {
 			}
 		}
 		if err != nil {
-			p.log.Warn("can't read which files are delegated to a client; trying again", "client", c.Owner, "err", err)
+			p.log.Warn("failed to load a client's delegations; will retry", "client", c.Owner, "err", err)
 			return
 		}
 		c.Adopted()
@@ -72,7 +72,7 @@ func (p *Program) dropOne(ctx context.Context, s droppedState) {
 	if err == nil || errno(err) == cluster.ESTALE {
 		return
 	}
-	p.log.Debug("can't delete the record of a delegation; trying again", "file", s.file.Ino, "err", err)
+	p.log.Debug("failed to delete delegation record; will retry", "inode", s.file.Ino, "err", err)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !slices.Contains(p.undropped, s) {

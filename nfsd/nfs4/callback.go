@@ -31,8 +31,8 @@ type caller interface {
 }
 
 var (
-	errNoPath   = errors.New("nfs4: there is no connection for callbacks to the client")
-	errCallback = errors.New("nfs4: the client answers a callback with nonsense")
+	errNoPath   = errors.New("nfs4: no callback connection to the client")
+	errCallback = errors.New("nfs4: invalid callback reply from the client")
 )
 
 // caller returns what calls a client back, or nil if there is no path to it: then
@@ -213,7 +213,7 @@ func (b *backChannel) Call(ctx context.Context, ops ...callbackOp) (proto.Status
 }
 
 // errBadSlot says that the client and we do not agree on a slot.
-var errBadSlot = errors.New("nfs4: a slot of the back channel is out of step")
+var errBadSlot = errors.New("nfs4: back channel slot is out of sequence")
 
 // callOn calls on a slot until the client has answered.
 func (b *backChannel) callOn(ctx context.Context, slot *backSlot, ops []callbackOp) (proto.Status, error) {

@@ -23,11 +23,11 @@ func (p *Program) Start(ctx context.Context) error {
 			return fmt.Errorf("nfs4: reading the client records of the identity: %w", err)
 		}
 		if err := p.state.Load(p.cfg.Now(), records); err != nil {
-			p.log.Error("some clients can't be taken over; they have to mount again", "err", err)
+			p.log.Error("failed to restore some clients after failover; remount on the affected clients", "err", err)
 		}
 		clients, sessions, _ := p.state.Counts()
-		p.log.Info("serving an identity", "identity", p.cfg.Identity, "epoch", p.cfg.Epoch,
-			"clients taken over", clients, "sessions", sessions)
+		p.log.Info("serving identity", "identity", p.cfg.Identity, "epoch", p.cfg.Epoch,
+			"restored_clients", clients, "sessions", sessions)
 	}
 	p.inherit()
 	p.adopt(ctx)
@@ -103,7 +103,7 @@ func (p *Program) Tick(ctx context.Context, now cluster.Time) {
 	p.mu.Unlock()
 	if len(ended) > 0 {
 		if err := p.fs.DropSessions(ctx, ended); err != nil {
-			p.log.Debug("can't forget the results of sessions that are gone; trying again", "err", err)
+			p.log.Debug("failed to delete stored results of ended sessions; will retry", "err", err)
 			p.mu.Lock()
 			p.ended = append(p.ended, ended[:min(len(ended), maxEnded)]...)
 			p.mu.Unlock()
@@ -168,7 +168,7 @@ func (p *Program) release(ctx context.Context, gone []state.Gone) bool {
 		g.Files = nil
 		if err := p.releaseOne(ctx, &g); err != nil {
 			all = false
-			p.log.Warn("can't release a client's locks or record; trying again", "client", g.Owner, "err", err)
+			p.log.Warn("failed to release a client's locks or record; will retry", "client", g.Owner, "err", err)
 			p.mu.Lock()
 			p.pending = append(p.pending, g)
 			p.mu.Unlock()
@@ -232,7 +232,7 @@ func (p *Program) store(ctx context.Context, r state.Record) proto.Status {
 	}
 	if err := p.cfg.Clients.Put(ctx, r.ID, r.Bytes, r.Replaces); err != nil {
 		if errno(err) != cluster.EFENCED {
-			p.log.Warn("can't record a client; it tries again", "client", r.ID, "err", err)
+			p.log.Warn("failed to store client record; the client will retry", "client", r.ID, "err", err)
 			return proto.ErrDelay
 		}
 		return statusFenced

@@ -89,7 +89,7 @@ func (c *Config) defaults() error {
 		return errors.New("nfs4: Config.FS is missing")
 	}
 	if c.ServerOwner == "" || c.Scope == "" {
-		return errors.New("nfs4: Config.ServerOwner and Config.Scope must be set: clients tell servers apart by them")
+		return errors.New("nfs4: Config.ServerOwner and Config.Scope must be set: clients use them to identify the server")
 	}
 	dur := func(p *time.Duration, v time.Duration) {
 		if *p == 0 {
@@ -117,14 +117,14 @@ func (c *Config) defaults() error {
 		c.Flavors = []Flavor{Sys}
 	}
 	if c.Lease < time.Second {
-		return errors.New("nfs4: Config.Lease is less than a second: a Linux client can't mount with that")
+		return errors.New("nfs4: Config.Lease must be at least 1s: Linux clients cannot mount with a shorter lease")
 	}
 	if c.Identity == 0 {
 		c.Identity, c.Epoch = 1, max(c.Epoch, 1)
 	}
 	if c.StateKey == ([32]byte{}) {
 		if c.Clients != nil {
-			return errors.New("nfs4: Config.StateKey is missing: without it the next front-end refuses the stateids of this one")
+			return errors.New("nfs4: Config.StateKey is missing: stateids would be rejected after a failover")
 		}
 		if _, err := rand.Read(c.StateKey[:]); err != nil {
 			return err

@@ -116,7 +116,7 @@ func (p *Program) resumeCopies(ctx context.Context) {
 			return true
 		})
 		if err != nil {
-			p.log.Warn("can't look for copies that a client has asked an earlier front-end for", "client", id, "err", err)
+			p.log.Warn("failed to load a client's asynchronous COPY operations after failover", "client", id, "err", err)
 			continue
 		}
 		for _, j := range jobs {
@@ -165,13 +165,13 @@ func (p *Program) dropCopy(j *copyJob, err error) {
 		return // it is recorded for whoever serves the client, or who cancels it drops it
 	}
 	if err := p.fs.DropState(vfs.NewRequest(j.ctx, vfs.Cred{}), j.dst, j.id, false); err != nil {
-		p.log.Warn("can't forget the copy of a client that is gone", "client", j.client, "err", err)
+		p.log.Warn("failed to delete the COPY record of a removed client", "client", j.client, "err", err)
 	}
 }
 
 var (
-	errLost   = errors.New("nfs4: the identity is served elsewhere")
-	errNobody = errors.New("nfs4: the client is gone")
+	errLost   = errors.New("nfs4: this node no longer serves the identity")
+	errNobody = errors.New("nfs4: client no longer exists")
 )
 
 // within does one step of a job as if it were a request of the client: a hand-over of

@@ -246,12 +246,12 @@ func TestSameNameIsLogged(t *testing.T) {
 	}
 	w.cred = user(0)
 	r.mount(w, "twin", 2)
-	if l := log.take(); strings.Contains(l, "nfs4_unique_id") || !strings.Contains(l, "client has restarted") {
+	if l := log.take(); strings.Contains(l, "nfs4_unique_id") || !strings.Contains(l, "client restarted") {
 		t.Errorf("a restart: %s", l)
 	}
 	other := r.dialFrom("127.0.0.2")
 	r.mount(other, "twin", 3)
-	if l := log.take(); !strings.Contains(l, "nfs4_unique_id") || !strings.Contains(l, "from=127.0.0.2 before=127.0.0.1") {
+	if l := log.take(); !strings.Contains(l, "nfs4_unique_id") || !strings.Contains(l, "from=127.0.0.2 previous=127.0.0.1") {
 		t.Errorf("from another address: %s", l)
 	}
 }

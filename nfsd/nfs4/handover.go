@@ -32,8 +32,8 @@ func (p *Program) inherit() {
 	for _, part := range p.cfg.Opens {
 		more, err := p.state.Inherit(part)
 		if err != nil {
-			fault = fmt.Errorf("nfs4: reading what clients have open: %w", err)
-			p.log.Error("not all files that clients have open to read are known", "identity", p.cfg.Identity, "err", err)
+			fault = fmt.Errorf("nfs4: reading the open-state handoff: %w", err)
+			p.log.Error("failed to restore some read-only opens from the handoff", "identity", p.cfg.Identity, "err", err)
 		}
 		files = append(files, more...)
 	}

@@ -53,7 +53,7 @@ func (c *compound) lesson(f vfs.File, sid state.Stateid) proto.Status {
 	n := c.p.state.Learn(c.client, &l, sid)
 	for ; n > 1; n-- {
 		if err := c.fs.Open(&c.req, f); err != nil {
-			c.p.log.Warn("can't hold a file that a client has open", "client", c.client.Owner, "err", err)
+			c.p.log.Warn("failed to restore a client's open file", "client", c.client.Owner, "err", err)
 		}
 	}
 	if n == 0 {

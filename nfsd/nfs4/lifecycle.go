@@ -43,7 +43,7 @@ func (p *Program) lose() {
 	if p.gate.IsClosed() {
 		return
 	}
-	p.log.Warn("this identity is served elsewhere now: its clients' connections are closed", "identity", p.cfg.Identity)
+	p.log.Warn("identity taken over by another node; closing its client connections", "identity", p.cfg.Identity)
 	p.Abandon()
 	if p.cfg.Lost != nil {
 		p.lostOnce.Do(func() { go p.cfg.Lost() })

@@ -169,7 +169,7 @@ func (c *compound) takeLock(l *state.Lock, want vfs.Lock, wait bool) (state.Stat
 	if st != proto.OK { // the state went meanwhile, and so must the lock
 		c.plain()
 		if err := c.fs.Unlock(&c.req, c.cur, want); err != nil {
-			c.p.log.Warn("can't release a lock of a client that is gone", "client", c.client.Owner, "err", err)
+			c.p.log.Warn("failed to release a lock of a removed client", "client", c.client.Owner, "err", err)
 		}
 		if want.State != nil {
 			c.dropState(c.cur, want.State.Other, false)

@@ -351,7 +351,7 @@ func (c *compound) yieldFile(f vfs.File, access, deny uint32) bool {
 func (c *compound) dropState(f vfs.File, other vfs.StateID, wait bool) {
 	c.plain()
 	if err := c.fs.DropState(&c.req, f, other, wait); err != nil {
-		c.p.log.Warn("can't delete an open that was refused or closed", "client", c.client.Owner, "err", err)
+		c.p.log.Warn("failed to delete the record of a rejected or closed open", "client", c.client.Owner, "err", err)
 	}
 }
 
@@ -459,7 +459,7 @@ func (c *compound) undo(a *state.OpenArgs, record vfs.State) {
 	}
 	c.plain()
 	if err := c.fs.PutState(&c.req, a.File, had); err != nil {
-		c.p.log.Warn("an open has more recorded than it was granted, until it is closed", "client", c.client.Owner, "err", err)
+		c.p.log.Warn("failed to roll back open record; it keeps extra share modes until the file is closed", "client", c.client.Owner, "err", err)
 	}
 }
 

@@ -68,8 +68,8 @@ func (p *Program) recallAll(ctx context.Context) {
 		p.dropLater(ctx)
 		tell, revoked := p.state.Recalls(p.cfg.Now())
 		for _, d := range revoked {
-			p.log.Warn("a client has not returned a delegation within the lease time; it was revoked",
-				"client", d.Client().Owner, "file", d.File().Ino)
+			p.log.Warn("delegation revoked: client did not return it within the lease time",
+				"client", d.Client().Owner, "inode", d.File().Ino)
 			p.dropRecord(ctx, d)
 			p.fs.Close(d.File())
 		}
@@ -92,7 +92,7 @@ func (p *Program) recall(ctx context.Context, d *state.Delegation) {
 		st, err = to.Call(ctx, recallOp(d.Stateid(), p.fs.AppendHandle(nil, d.File())))
 	}
 	if err != nil || st != proto.OK {
-		p.log.Debug("can't recall a delegation; trying again", "client", d.Client().Owner, "status", st, "err", err)
+		p.log.Debug("failed to recall delegation; will retry", "client", d.Client().Owner, "status", st, "err", err)
 	}
 	if p.state.Told(d, err == nil, st, p.cfg.Now()) {
 		p.dropRecord(ctx, d)

@@ -70,7 +70,7 @@ func (c *compound) exchangeID() proto.Status {
 	c.p.release(c.call.Context(), gone)
 	if st != proto.OK {
 		if st == proto.ErrClidInuse {
-			c.p.log.Warn("two clients have one name, or one has two users: give each its own nfs4_unique_id",
+			c.p.log.Warn("client name is in use by another principal; give each client a distinct nfs4_unique_id",
 				"client", string(a.Owner), "from", c.peer())
 		}
 		return st
@@ -238,11 +238,11 @@ func (p *Program) restarted(gone []state.Gone, from string) {
 	for i := range gone {
 		g := &gone[i]
 		if g.Peer == from {
-			p.log.Info("client has restarted", "client", g.Owner, "from", from, "opens dropped", len(g.Files))
+			p.log.Info("client restarted", "client", g.Owner, "from", from, "dropped_opens", len(g.Files))
 			continue
 		}
-		p.log.Warn("a client came back from another address; if these are two machines, give each its own nfs4_unique_id",
-			"client", g.Owner, "from", from, "before", g.Peer, "opens dropped", len(g.Files))
+		p.log.Warn("client restarted with a different address; if these are two machines, give each a distinct nfs4_unique_id",
+			"client", g.Owner, "from", from, "previous", g.Peer, "dropped_opens", len(g.Files))
 	}
 }
 

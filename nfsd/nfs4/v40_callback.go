@@ -65,7 +65,7 @@ func (x *probes) probe(ctx context.Context, id uint64) {
 	if c := x.p.state.Client(id); c != nil {
 		err := callback40(ctx, x.p.state.Callback40(c), c.Peer, nil, nil)
 		up = err == nil
-		x.p.log.Debug("path for callbacks probed", "client", c.Owner, "err", err)
+		x.p.log.Debug("probed callback path", "client", c.Owner, "err", err)
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -98,7 +98,7 @@ func (x *probes) keep(there func(id uint64) bool) {
 
 // callbackAddr reads a universal address (RFC 5665 §5.2.3.3).
 func callbackAddr(cb state.Callback) (netip.AddrPort, error) {
-	bad := fmt.Errorf("nfs4: no callback address: %q %q", cb.Netid, cb.Addr)
+	bad := fmt.Errorf("nfs4: invalid callback address: netid %q, address %q", cb.Netid, cb.Addr)
 	if cb.Netid != "tcp" && cb.Netid != "tcp6" {
 		return netip.AddrPort{}, bad
 	}
@@ -130,7 +130,7 @@ func callback40(ctx context.Context, cb state.Callback, peer string, encode func
 		return err
 	}
 	if from, err := netip.ParseAddr(peer); err != nil || from.Unmap() != to.Addr() {
-		return fmt.Errorf("nfs4: the client at %s wants callbacks to %s, another machine", peer, to)
+		return fmt.Errorf("nfs4: client %s requested callbacks to a different host, %s", peer, to)
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()

@@ -38,7 +38,7 @@ func (c *compound) setclientid() proto.Status {
 		c.e.Uint64(id)
 		c.e.Uint64(a.Confirm)
 	case proto.ErrClidInuse:
-		c.p.log.Warn("two clients have one name, or one has two users: give each its own nfs4_unique_id",
+		c.p.log.Warn("client name is in use by another principal; give each client a distinct nfs4_unique_id",
 			"client", string(a.ID), "from", a.Peer)
 		c.keepBody = true
 		c.e.String(using.Netid)
@@ -109,7 +109,7 @@ func (c *compound) releaseLockowner() proto.Status {
 	for f, all := range drop {
 		for _, other := range all {
 			if err := c.fs.DropState(&c.req, f, other, false); err != nil {
-				c.p.log.Warn("can't delete the record of a lock-owner's state", "client", c.client.Owner, "err", err)
+				c.p.log.Warn("failed to delete lock state record", "client", c.client.Owner, "err", err)
 			}
 		}
 	}

@@ -332,6 +332,6 @@ func (c *compound) cancel(sid state.Stateid, f vfs.File) {
 		}
 	}
 	if st != proto.OK {
-		c.p.log.Warn("can't close a file whose OPEN was not confirmed", "client", c.client.Owner, "status", st)
+		c.p.log.Warn("failed to close an unconfirmed open", "client", c.client.Owner, "status", st)
 	}
 }

@@ -124,7 +124,7 @@ func (c *Conn) close(err error) {
 	switch err {
 	case errBadRecord, errBigRecord, errBadHeader, errSlowRead, errSlowWrite, errOverloaded:
 		c.s.stats.closed.Add(1)
-		c.s.cfg.Logger.Warn("connection closed for what its peer did", "peer", c.nc.RemoteAddr(), "err", err)
+		c.s.cfg.Logger.Warn("closed connection to misbehaving peer", "peer", c.nc.RemoteAddr(), "err", err)
 	default:
 		c.s.cfg.Logger.Debug("connection closed", "peer", c.nc.RemoteAddr(), "err", err)
 	}

@@ -78,18 +78,18 @@ var (
 	// under way may have been executed.
 	ErrClosed = errors.New("oncrpc: the connection is closed")
 	// ErrTooManyCalls: as many calls as a connection may have wait for a reply.
-	ErrTooManyCalls = errors.New("oncrpc: too many calls wait for a reply on this connection")
+	ErrTooManyCalls = errors.New("oncrpc: too many calls in flight on this connection")
 
-	errSameXID    = errors.New("oncrpc: a call with this number waits for its reply already: give it another Request.XID")
+	errSameXID    = errors.New("oncrpc: a call with this XID is already in flight; use a different Request.XID")
 	errBadRecord  = errors.New("oncrpc: bad record mark")
-	errBigRecord  = errors.New("oncrpc: record over the size limit")
+	errBigRecord  = errors.New("oncrpc: record exceeds the size limit")
 	errBadHeader  = errors.New("oncrpc: malformed message header")
-	errSlowWrite  = errors.New("oncrpc: the peer does not read")
-	errSlowRead   = errors.New("oncrpc: the peer sends a record too slowly")
-	errIdle       = errors.New("oncrpc: idle")
+	errSlowWrite  = errors.New("oncrpc: write timed out: peer is not reading")
+	errSlowRead   = errors.New("oncrpc: timed out reading a record from the peer")
+	errIdle       = errors.New("oncrpc: idle timeout")
 	errDrained    = errors.New("oncrpc: shutting down")
-	errUnsealed   = errors.New("oncrpc: a reply could not be protected")
-	errOverloaded = errors.New("oncrpc: replies that the peer does not read fill the memory kept for them")
+	errUnsealed   = errors.New("oncrpc: failed to sign or encrypt reply")
+	errOverloaded = errors.New("oncrpc: reply buffer limit reached: peer is not reading")
 )
 
 // A CallError is a reply other than SUCCESS.

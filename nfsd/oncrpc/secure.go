@@ -134,7 +134,7 @@ func (x *exchange) serveSecured() {
 	default:
 		if err := a.Seal.Seal(&x.enc); err != nil {
 			// RFC 2203 §5.3.3.4: no reply. The client would wait for ever on this connection.
-			c.s.cfg.Logger.Error("a reply could not be protected; its connection is closed", "peer", c.RemoteAddr(), "err", err)
+			c.s.cfg.Logger.Error("failed to sign or encrypt reply; closing the connection", "peer", c.RemoteAddr(), "err", err)
 			c.close(errUnsealed)
 			x.drop()
 			return

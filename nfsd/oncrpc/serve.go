@@ -141,7 +141,7 @@ func (s *Server) handle(h Handler, call *Call, reply *xdr.Encoder) (stat AcceptS
 	defer func() {
 		if e := recover(); e != nil {
 			s.stats.panics.Add(1)
-			s.cfg.Logger.Error("a handler panicked; the call is answered SYSTEM_ERR",
+			s.cfg.Logger.Error("RPC handler panicked; replying SYSTEM_ERR",
 				"peer", call.Conn.RemoteAddr(), "program", call.Program, "procedure", call.Procedure,
 				"panic", fmt.Sprint(e), "stack", string(debug.Stack()))
 			stat = SystemErr

@@ -140,7 +140,7 @@ func (s *Server) Serve(ln net.Listener) error {
 			// Out of file descriptors, or a connection gone before it was
 			// taken: it will pass.
 			delay = min(max(2*delay, 5*time.Millisecond), time.Second)
-			s.cfg.Logger.Warn("accept failed; trying again", "addr", ln.Addr(), "err", err, "delay", delay)
+			s.cfg.Logger.Warn("failed to accept connection; will retry", "addr", ln.Addr(), "err", err, "delay", delay)
 			select {
 			case <-time.After(delay):
 			case <-s.ctx.Done():

@@ -84,7 +84,7 @@ func (m *Manager) Inherit(part []byte) (files []vfs.File, err error) {
 	}
 	d := xdr.NewDecoder(part)
 	if v := d.Uint32(); d.Err() == nil && v != openFormat {
-		return nil, fmt.Errorf("state: opens in format %d: %w", v, cluster.EVERSION)
+		return nil, fmt.Errorf("state: open-state handoff has format %d: %w", v, cluster.EVERSION)
 	}
 	var opens []open
 	for d.Err() == nil && d.Remaining() > 0 {
@@ -106,7 +106,7 @@ func (m *Manager) Inherit(part []byte) (files []vfs.File, err error) {
 	return files, nil
 }
 
-var errOpens = errors.New("state: a damaged list of opens")
+var errOpens = errors.New("state: corrupt open-state handoff")
 
 // inherit reports whether it has made an open, and not given a name to one that is there.
 func (m *Manager) inherit(c *Client, f vfs.File, other vfs.StateID, owner []byte) bool {

@@ -151,14 +151,14 @@ func decodeChannel(d *xdr.Decoder) ChannelAttrs {
 	return ChannelAttrs{d.Uint32(), d.Uint32(), d.Uint32(), d.Uint32(), d.Uint32()}
 }
 
-var errRecord = errors.New("state: damaged client record")
+var errRecord = errors.New("state: corrupt client record")
 
 // decode makes a client of its record.
 func decode(id uint64, record []byte) (c *Client, sessions []*Session, ext []byte, err error) {
 	d := xdr.NewDecoder(record)
 	v := d.Uint32()
 	if d.Err() == nil && (v < recordPlain || v > recordVersion) {
-		return nil, nil, nil, fmt.Errorf("state: client record of version %d: %w", v, cluster.EVERSION)
+		return nil, nil, nil, fmt.Errorf("state: client record has version %d: %w", v, cluster.EVERSION)
 	}
 	c = &Client{ID: id, confirmedRec: true, loaded: true}
 	if v > recordPlain {
@@ -224,7 +224,7 @@ func (m *Manager) load(now cluster.Time, r vfs.ClientRecord) error {
 	case err != nil:
 		return err
 	case m.clients[c.ID] != nil, m.slots[c.Slot] != nil:
-		return fmt.Errorf("state: two clients have number %d", c.Slot)
+		return fmt.Errorf("state: duplicate client number %d", c.Slot)
 	case len(m.clients) >= 1<<16-1:
 		return errors.New("state: too many clients")
 	case m.cfg.Extend == nil:
@@ -236,7 +236,7 @@ func (m *Manager) load(now cluster.Time, r vfs.ClientRecord) error {
 		return errRecord // whoever serves NFSv4.0 relies on what is kept with its clients
 	}
 	if m.confirmed[c.name()] != nil {
-		return fmt.Errorf("state: two clients have the name %q", c.Owner)
+		return fmt.Errorf("state: duplicate client name %q", c.Owner)
 	}
 	c.loadedAt = now
 	c.Renew(now)

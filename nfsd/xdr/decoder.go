@@ -7,8 +7,8 @@ import (
 
 // The errors of a Decoder.
 var (
-	ErrShort = errors.New("xdr: the data ends within a value")
-	ErrLong  = errors.New("xdr: a length is over its limit")
+	ErrShort = errors.New("xdr: unexpected end of data")
+	ErrLong  = errors.New("xdr: length exceeds the limit")
 	ErrBool  = errors.New("xdr: a bool is neither 0 nor 1")
 )
 

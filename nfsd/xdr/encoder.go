@@ -159,7 +159,7 @@ func (e *Encoder) HasRefs() bool { return len(e.refs) > 0 }
 // payload by reference. The bytes are the Encoder's, until the next append.
 func (e *Encoder) Bytes() []byte {
 	if len(e.refs) > 0 {
-		panic("xdr: Bytes of an Encoder with payload by reference")
+		panic("xdr: Bytes called on an Encoder that holds payload by reference")
 	}
 	return e.buf[e.base:]
 }

@@ -55,7 +55,7 @@ func (s *Session) ProposeFrom(ctx context.Context, o *fsm.Origin, b fsm.Body) (i
 	case s.slots <- struct{}{}:
 		defer func() { <-s.slots }()
 	case <-ctx.Done():
-		return 0, nil, fmt.Errorf("writer: too many commands under way: %w", cluster.EAGAIN)
+		return 0, nil, fmt.Errorf("writer: too many commands in flight: %w", cluster.EAGAIN)
 	}
 	if s.Fenced() {
 		return 0, nil, cluster.EFENCED
@@ -69,7 +69,7 @@ func (s *Session) ProposeFrom(ctx context.Context, o *fsm.Origin, b fsm.Body) (i
 	cmd := fsm.AppendCommand(nil, env, b)
 	if len(cmd) > cluster.MaxCommand {
 		s.release(env.Lane)
-		return 0, nil, fmt.Errorf("writer: a command of %d bytes: %w", len(cmd), cluster.EINVAL)
+		return 0, nil, fmt.Errorf("writer: command of %d bytes exceeds the size limit: %w", len(cmd), cluster.EINVAL)
 	}
 	index, result, err := s.cfg.propose(cmd)
 	if err != nil {

@@ -87,11 +87,11 @@ func (w *Writer) Session(ctx context.Context) (*Session, error) {
 	}
 	body, err := fsm.SplitResult(result)
 	if err != nil {
-		return nil, fmt.Errorf("writer: opening one for node %s: %w", w.cfg.Node, err)
+		return nil, fmt.Errorf("writer: opening a session for node %s: %w", w.cfg.Node, err)
 	}
 	id, err := fsm.DecodeOpenWriter(body)
 	if err != nil {
-		return nil, fmt.Errorf("writer: opening one for node %s: %w", w.cfg.Node, err)
+		return nil, fmt.Errorf("writer: opening a session for node %s: %w", w.cfg.Node, err)
 	}
 	s := newSession(&w.cfg, id)
 	w.mu.Lock()
@@ -111,7 +111,7 @@ func (c *Config) propose(cmd []byte) (uint64, []byte, error) {
 		if c.Base.Err() != nil {
 			return 0, nil, fmt.Errorf("writer: stopping: %w", cluster.EAGAIN)
 		}
-		c.Logger.Debug("command repeated", "error", err)
+		c.Logger.Debug("retrying metadata command", "err", err)
 		t := time.NewTimer(wait)
 		select {
 		case <-t.C:

@@ -20,7 +20,7 @@ func (c *Coordinator) requestRemote(ctx context.Context, f vfs.File) {
 		return
 	}
 	if err := c.fs.RecallDelegations(vfs.NewRequest(ctx, vfs.Cred{}), f); err != nil {
-		c.log.Debug("can't have a delegation recalled; it is tried again", "file", f.Ino, "err", err)
+		c.log.Debug("failed to request delegation recall; will retry", "inode", f.Ino, "err", err)
 	}
 }
 

@@ -141,7 +141,7 @@ func (s *Server) create(call *oncrpc.SecuredCall, c *credential) oncrpc.Admissio
 	if err != nil {
 		fault := &Error{Major: StatusFailure, Err: err}
 		errors.As(err, &fault)
-		s.cfg.Logger.Warn("a client's RPCSEC_GSS context is refused", "peer", call.Peer, "err", err)
+		s.cfg.Logger.Warn("rejected RPCSEC_GSS context", "peer", call.Peer, "err", err)
 		out.Opaque(nil)
 		out.Uint32(fault.Major)
 		out.Uint32(fault.Minor)
@@ -149,7 +149,7 @@ func (s *Server) create(call *oncrpc.SecuredCall, c *credential) oncrpc.Admissio
 		out.Opaque(nil)
 		return oncrpc.Admission{Action: oncrpc.Answer, Results: out.Bytes()}
 	}
-	s.cfg.Logger.Debug("an RPCSEC_GSS context", "peer", call.Peer, "principal", e.principal, "expires", e.expires)
+	s.cfg.Logger.Debug("established RPCSEC_GSS context", "peer", call.Peer, "principal", e.principal, "expires", e.expires)
 	out.Opaque(e.handle[:])
 	out.Uint32(StatusComplete)
 	out.Uint32(0)

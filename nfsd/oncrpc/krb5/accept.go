@@ -97,7 +97,7 @@ func (a *Acceptor) table() (*keytab.Keytab, error) {
 		if a.keys != nil {
 			return a.keys, nil
 		}
-		return nil, fmt.Errorf("krb5: keytab %s: %w: make one with ktadd, with a key of %s/HOST of AES", a.path, err, Service)
+		return nil, fmt.Errorf("krb5: loading keytab %s: %w; use ktadd to create one with an AES key for %s/HOST", a.path, err, Service)
 	}
 	a.keys, a.loaded, a.size = keys, info.ModTime(), info.Size()
 	return keys, nil
@@ -166,7 +166,7 @@ func (a *Acceptor) verify(req *messages.APReq, peer net.Addr) error {
 	t := &req.Ticket
 	switch {
 	case len(t.SName.NameString) != 2 || t.SName.NameString[0] != Service:
-		return failure(gss.StatusNoCred, errorcode.KRB_AP_ERR_NOT_US, fmt.Errorf("krb5: a ticket for %s@%s", t.SName.PrincipalNameString(), t.Realm))
+		return failure(gss.StatusNoCred, errorcode.KRB_AP_ERR_NOT_US, fmt.Errorf("krb5: ticket is for a different service, %s@%s", t.SName.PrincipalNameString(), t.Realm))
 	case types.IsFlagSet(&req.APOptions, flags.APOptionUseSessionKey):
 		return failure(gss.StatusFailure, errorcode.KRB_AP_ERR_NOKEY, errors.New("krb5: user-to-user authentication is not supported"))
 	case keySize(t.EncPart.EType) == 0 || keySize(req.EncryptedAuthenticator.EType) == 0:
@@ -177,7 +177,7 @@ func (a *Acceptor) verify(req *messages.APReq, peer net.Addr) error {
 		err = errDamaged
 	}
 	if err == nil && t.DecryptedEncPart.CRealm != req.Authenticator.CRealm {
-		err = messages.NewKRBError(t.SName, t.Realm, errorcode.KRB_AP_ERR_BADMATCH, "the authenticator's realm is not the ticket's")
+		err = messages.NewKRBError(t.SName, t.Realm, errorcode.KRB_AP_ERR_BADMATCH, "authenticator realm does not match ticket realm")
 	}
 	if err == nil {
 		err = checkKey(t.DecryptedEncPart.Key)
@@ -197,7 +197,7 @@ func (a *Acceptor) verify(req *messages.APReq, peer net.Addr) error {
 		return failure(major, minor, err)
 	}
 	if !a.replay.use(req.EncryptedAuthenticator.Cipher, now, req.Authenticator.CTime.Add(skew+time.Second)) {
-		return failure(gss.StatusDuplicateToken, errorcode.KRB_AP_ERR_REPEAT, errors.New("krb5: the authenticator was used before"))
+		return failure(gss.StatusDuplicateToken, errorcode.KRB_AP_ERR_REPEAT, errors.New("krb5: replayed authenticator"))
 	}
 	return nil
 }
@@ -216,7 +216,7 @@ func accept(req *messages.APReq) (made gss.Established, err error) {
 	auth, ticket := &req.Authenticator, &req.Ticket.DecryptedEncPart
 	sum := auth.Cksum
 	if sum.CksumType != checksumGSS || len(sum.Checksum) < 24 || binary.LittleEndian.Uint32(sum.Checksum) != 16 {
-		return made, failure(gss.StatusBadBindings, errorcode.KRB_AP_ERR_INAPP_CKSUM, errors.New("krb5: the authenticator has no checksum of GSS-API"))
+		return made, failure(gss.StatusBadBindings, errorcode.KRB_AP_ERR_INAPP_CKSUM, errors.New("krb5: authenticator has no GSS-API checksum"))
 	}
 	want := binary.LittleEndian.Uint32(sum.Checksum[20:])
 	if want&wantDCEStyle != 0 {

@@ -37,10 +37,10 @@ const (
 // The errors of tokens.
 var (
 	errToken    = errors.New("krb5: malformed token")
-	errDamaged  = errors.New("krb5: the token does not fit the message")
+	errDamaged  = errors.New("krb5: token failed the integrity check")
 	errInClear  = errors.New("krb5: the token's message is not encrypted")
-	errEncType  = errors.New("krb5: encryption type is not supported: have the KDC issue keys of AES")
-	errKeyTable = errors.New("krb5: no key")
+	errEncType  = errors.New("krb5: unsupported encryption type; configure the KDC to issue AES keys")
+	errKeyTable = errors.New("krb5: no usable service key")
 )
 
 // keySize returns the length of an encryption type's keys, in bytes; 0 if it is not supported.

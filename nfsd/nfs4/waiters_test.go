@@ -28,8 +28,10 @@ func (r *rig) mounted(opt client.Options) *client.Client {
 	r.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	opt.Dial = func(context.Context, string) (net.Conn, error) {
-		return connect(r.ln, net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	if opt.Dial == nil {
+		opt.Dial = func(context.Context, string) (net.Conn, error) {
+			return connect(r.ln, net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+		}
 	}
 	c, err := client.Dial(ctx, r.ln.Addr().String(), opt)
 	if err != nil {

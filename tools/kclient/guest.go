@@ -61,6 +61,10 @@ func (l *Lab) StartGuest(ctx context.Context, i int, o Options) (*Guest, error) 
 	if modules, err = filepath.EvalSymlinks(found[0]); err != nil {
 		return nil, err
 	}
+	cpu, err := nextCPU()
+	if err != nil {
+		return nil, err
+	}
 	scratch, err := os.MkdirTemp("", "kclient-")
 	if err != nil {
 		return nil, err
@@ -77,12 +81,12 @@ func (l *Lab) StartGuest(ctx context.Context, i int, o Options) (*Guest, error) 
 		lab: l, tap: i, scratch: scratch,
 		exited: make(chan struct{}), ready: make(chan struct{}), waiting: map[int]chan int{},
 	}
-	g.process = l.Command(context.WithoutCancel(ctx), 0, linux,
+	g.process = l.Command(context.WithoutCancel(ctx), 0, "taskset", "-c", cpu, linux,
 		"mem="+memory, "root=/dev/root", "rootfstype=hostfs", "rootflags=/", "ro", "quiet", "init="+init,
 		"k_scratch="+scratch, "k_modules="+modules, "k_ip="+GuestAddr(i)+"/24", fmt.Sprintf("k_name=client%d", i), "k_end=1",
 		fmt.Sprintf("vec0:transport=tap,ifname=tap%d,depth=128,gro=1,mtu=%s", i, mtu), "con=null", "con0=fd:0,fd:1")
 	g.process.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	g.process.Env = append(os.Environ(), "TMPDIR="+scratch)
+	g.process.Env = append(os.Environ(), "TMPDIR="+memoryDir(scratch))
 	if g.console, err = g.process.StdinPipe(); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(scratch))
 	}

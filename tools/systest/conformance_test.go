@@ -8,12 +8,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/tools/conformance"
 )
 
 // TestConformance holds a real cluster to the rules of the RFCs, through a
 // node that follows and through a floating address.
 func TestConformance(t *testing.T) {
+	testtier.FullOnly(t)
 	t.Parallel()
 	c := startCluster(t, 3, 0)
 	c.must(1, "address", "add", floating(0)+"/24")

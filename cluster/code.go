@@ -59,8 +59,8 @@ func ParseCode(s string) (Code, error) {
 		return Code{}, nil
 	}
 	bad := func() (Code, error) {
-		return Code{}, fmt.Errorf("ec is %q: it must be none, or K+M with %d to %d data and 1 to %d parity shards, like 4+2: %w",
-			s, MinData, MaxData, MaxParity, EINVAL)
+		return Code{}, EINVAL.Errorf("ec is %q: it must be none, or K+M with %d to %d data and 1 to %d parity shards, like 4+2",
+			s, MinData, MaxData, MaxParity)
 	}
 	data, parity, ok := strings.Cut(s, "+")
 	if !ok {

@@ -1,7 +1,5 @@
 package cluster
 
-import "fmt"
-
 // A DiskClass is a kind of disk. Numbers are stored and are never changed.
 type DiskClass uint8
 
@@ -37,5 +35,5 @@ func ParseDiskClass(s string) (DiskClass, error) {
 			return c, nil
 		}
 	}
-	return AnyDisk, fmt.Errorf("disk is %q: it must be any, ssd or hdd: %w", s, EINVAL)
+	return AnyDisk, EINVAL.Errorf("disk is %q: it must be any, ssd or hdd", s)
 }

@@ -61,5 +61,5 @@ func ParseStripeUnit(s string) (StripeUnit, error) {
 			return u, nil
 		}
 	}
-	return NoUnit, fmt.Errorf("unit is %q: it must be 1MiB, 2MiB, 4MiB, 8MiB, 16MiB or none: %w", s, EINVAL)
+	return NoUnit, EINVAL.Errorf("unit is %q: it must be 1MiB, 2MiB, 4MiB, 8MiB, 16MiB or none", s)
 }

@@ -124,7 +124,7 @@ func (h *Holder) Add(p netip.Prefix) error {
 	}
 	for _, f := range find(links, p.Addr()) {
 		if !f.ours(h.cfg.Lifetime) {
-			return fmt.Errorf("address: %s is on %s already, for good: take it out of the machine's network configuration, since a floating address is on one node at a time", p.Addr(), f.link.name)
+			return fmt.Errorf("address: %s is statically configured on %s: remove it from the host's network configuration, because only one node may hold a floating address", p.Addr(), f.link.name)
 		}
 		if err := h.kernel.remove(f.link, f.addr.prefix); err != nil {
 			return err
@@ -135,10 +135,10 @@ func (h *Holder) Add(p netip.Prefix) error {
 		return err
 	}
 	if err := h.kernel.put(l, as, h.cfg.Lifetime); err != nil {
-		return fmt.Errorf("address: putting %s on %s: %w", as, l.name, err)
+		return fmt.Errorf("address: failed to add %s to %s: %w", as, l.name, err)
 	}
 	h.held[p.Addr()] = &holding{prefix: p, link: l, as: as, renewed: time.Now()}
-	h.cfg.Logger.Info("this node has the floating address now", "addr", p, "interface", l.name)
+	h.cfg.Logger.Info("acquired floating address", "addr", p, "interface", l.name)
 	return nil
 }
 
@@ -164,10 +164,10 @@ func (h *Holder) removeLocked(addr netip.Addr) error {
 			continue
 		}
 		if err := h.kernel.remove(f.link, f.addr.prefix); err != nil {
-			return fmt.Errorf("address: taking %s off %s: %w", x.as, x.link.name, err)
+			return fmt.Errorf("address: failed to remove %s from %s: %w", x.as, x.link.name, err)
 		}
 	}
-	h.cfg.Logger.Info("this node does not have the floating address any more", "addr", x.prefix, "interface", x.link.name)
+	h.cfg.Logger.Info("released floating address", "addr", x.prefix, "interface", x.link.name)
 	return nil
 }
 
@@ -277,7 +277,7 @@ func (h *Holder) repeat(x *holding, at []time.Duration, do func() error) {
 			return
 		}
 		if err := do(); err != nil {
-			h.cfg.Logger.Warn("telling others that an address has moved here failed", "addr", x.prefix, "err", err)
+			h.cfg.Logger.Warn("failed to announce floating address", "addr", x.prefix, "err", err)
 		}
 	}
 }
@@ -311,7 +311,7 @@ func (h *Holder) keep() {
 		case <-t.C:
 		}
 		for _, p := range h.renew(time.Now()) {
-			h.cfg.Logger.Warn("the kernel has dropped a floating address: this node could not make sure in time that it still has it", "addr", p)
+			h.cfg.Logger.Warn("floating address expired in the kernel: it was not renewed in time", "addr", p)
 			h.cfg.Lapsed(p)
 		}
 	}
@@ -327,7 +327,7 @@ func (h *Holder) renew(now time.Time) (lapsed []netip.Prefix) {
 	}
 	links, err := h.kernel.links()
 	if err != nil {
-		h.cfg.Logger.Error("the kernel does not say which addresses there are", "err", err)
+		h.cfg.Logger.Error("failed to list interface addresses", "err", err)
 		return nil
 	}
 	for addr, x := range h.held {
@@ -350,7 +350,7 @@ func (h *Holder) renew(now time.Time) (lapsed []netip.Prefix) {
 			continue
 		}
 		if err := h.kernel.put(x.link, x.as, h.cfg.Lifetime); err != nil {
-			h.cfg.Logger.Error("a floating address could not be renewed", "addr", x.prefix, "err", err)
+			h.cfg.Logger.Error("failed to renew floating address", "addr", x.prefix, "err", err)
 			continue
 		}
 		x.renewed = now

@@ -206,7 +206,7 @@ func TestLate(t *testing.T) {
 func TestAddRefuses(t *testing.T) {
 	k := newFake("10.0.0.11/24", "10.0.0.50/24")
 	hold(t, k, Config{}, func(h *Holder) {
-		if err := h.Add(floating); err == nil || !strings.Contains(err.Error(), "10.0.0.50 is on eth0 already, for good") {
+		if err := h.Add(floating); err == nil || !strings.Contains(err.Error(), "10.0.0.50 is statically configured on eth0") {
 			t.Errorf("an address that the machine has: %v", err)
 		}
 		if err := h.Clean([]netip.Prefix{floating}); err != nil {

@@ -26,7 +26,7 @@ func openKernel() (_ *linux, err error) {
 	k := &linux{packet: -1, raw4: -1, raw6: -1}
 	defer func() {
 		if err != nil {
-			err = errors.Join(fmt.Errorf("address: floating addresses need CAP_NET_ADMIN and CAP_NET_RAW, as conf/hawser.service gives them: %w", err), k.close())
+			err = errors.Join(fmt.Errorf("address: floating addresses need CAP_NET_ADMIN and CAP_NET_RAW (see conf/hawser.service): %w", err), k.close())
 		}
 	}()
 	if k.netlink, err = netlink.NewHandle(unix.NETLINK_ROUTE); err != nil {

@@ -55,11 +55,11 @@ func place(links []link, name string, p netip.Prefix, lifetime time.Duration) (l
 	}
 	switch {
 	case bits < 0 && name != "":
-		return l, as, fmt.Errorf("address: there is no interface %q here (%s): set addresses.interface to the one that clients reach", name, names(links))
+		return l, as, fmt.Errorf("address: interface %q not found (%s): set addresses.interface to the client-facing interface", name, names(links))
 	case bits < 0:
-		return l, as, fmt.Errorf("address: no interface that is up has an address in the subnet of %s (%s): give this node an address of its own there, or set addresses.interface", p, names(links))
+		return l, as, fmt.Errorf("address: no active interface is in the subnet of %s (%s): give this node a static address in that subnet, or set addresses.interface", p, names(links))
 	case !l.up:
-		return l, as, fmt.Errorf("address: interface %s is down: clients can't reach %s through it", l.name, p.Addr())
+		return l, as, fmt.Errorf("address: interface %s is down: clients cannot reach %s", l.name, p.Addr())
 	}
 	return l, as, nil
 }

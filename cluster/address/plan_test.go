@@ -35,15 +35,15 @@ func TestPlace(t *testing.T) {
 		{"", "10.0.0.50/16", "eth0", "10.0.0.50/32", ""},
 		{"", "10.9.0.50/24", "eth1", "10.9.0.50/32", ""}, // the short one there says nothing
 		{"", "fd00::50/64", "eth0", "fd00::50/128", ""},
-		{"", "192.168.0.1/24", "", "", "no interface that is up has an address in the subnet of 192.168.0.1/24"},
-		{"", "127.0.0.9/8", "", "", "no interface that is up"},
+		{"", "192.168.0.1/24", "", "", "no active interface is in the subnet of 192.168.0.1/24"},
+		{"", "127.0.0.9/8", "", "", "no active interface"},
 		{"", "10.0.0.60/24", "eth0", "10.0.0.60/32", ""},
 		{"", "10.3.0.50/24", "eth1", "10.3.0.50/32", ""}, // eth3 is down
 		{"eth1", "10.0.0.50/24", "eth1", "10.0.0.50/32", ""},
 		{"eth2", "192.168.0.1/24", "eth2", "192.168.0.1/24", ""},
 		{"lo", "127.0.0.9/8", "lo", "127.0.0.9/32", ""},
 		{"eth3", "10.3.0.50/24", "", "", "interface eth3 is down"},
-		{"eth9", "10.3.0.50/24", "", "", `no interface "eth9" here (lo, eth0, eth1, eth2, eth3)`},
+		{"eth9", "10.3.0.50/24", "", "", `interface "eth9" not found (lo, eth0, eth1, eth2, eth3)`},
 	} {
 		l, as, err := place(links, x.name, netip.MustParsePrefix(x.addr), 3*time.Second)
 		switch {

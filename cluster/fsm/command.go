@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"encoding/binary"
-	"fmt"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
@@ -43,8 +42,8 @@ func ParseCommand(cmd []byte) (Envelope, []byte, error) {
 	d := codec.NewDec(cmd)
 	env := Envelope{Version: d.Uint8()}
 	if d.Err() == nil && env.Version > CommandVersion {
-		return Envelope{}, nil, fmt.Errorf("fsm: command of version %d, this program knows up to %d: upgrade it: %w",
-			env.Version, CommandVersion, cluster.EVERSION)
+		return Envelope{}, nil, cluster.EVERSION.Errorf("fsm: command has version %d, but this release supports up to %d: upgrade hawser",
+			env.Version, CommandVersion)
 	}
 	env.Kind = Kind(d.Uint8())
 	env.Writer = cluster.WriterID(d.Uvarint32())
@@ -56,7 +55,7 @@ func ParseCommand(cmd []byte) (Envelope, []byte, error) {
 		decodeOrigin(&d, &env.Origin)
 	}
 	if d.Err() != nil || env.Version == 0 {
-		return Envelope{}, nil, fmt.Errorf("fsm: malformed command of %d bytes: %w", len(cmd), cluster.EINVAL)
+		return Envelope{}, nil, cluster.EINVAL.Errorf("fsm: malformed command of %d bytes", len(cmd))
 	}
 	return env, d.Rest(), nil
 }

@@ -80,11 +80,11 @@ type Restored struct{}
 // A fatalError is a panic's value that must stop the program.
 type fatalError struct{ error }
 
-func (e fatalError) Error() string { return "fsm: the state cannot go on: " + e.error.Error() }
+func (e fatalError) Error() string { return "fsm: fatal state machine error: " + e.error.Error() }
 func (e fatalError) Unwrap() error { return e.error }
 
 func errCorruptRecord(key []byte) error {
-	return fmt.Errorf("record %q is malformed: %w", key, cluster.ECORRUPT)
+	return cluster.ECORRUPT.Errorf("record %q is corrupt", key)
 }
 
 // Reader returns a reader of what is applied. It is safe for concurrent use
@@ -186,7 +186,7 @@ func (m *Machine) applyOne(e *cluster.Entry) []byte {
 	}
 	env, body, err := ParseCommand(e.Command)
 	if err != nil {
-		m.log.Error("command refused", "index", e.Index, "error", err)
+		m.log.Error("command refused", "index", e.Index, "err", err)
 		if errors.Is(err, cluster.EVERSION) {
 			tx.unknown = fmt.Sprintf("a command of unknown version %d", e.Command[0])
 			return tx.Result(cluster.EVERSION)
@@ -314,7 +314,7 @@ func (m *Machine) runCore(body []byte) (result []byte) {
 			if f, ok := p.(fatalError); ok {
 				panic(f)
 			}
-			m.log.Error("command failed by a bug", "index", tx.index, "kind", tx.env.Kind, "panic", p, "stack", string(debug.Stack()))
+			m.log.Error("internal error while applying a command", "index", tx.index, "kind", tx.env.Kind, "panic", p, "stack", string(debug.Stack()))
 			tx.rollback()
 			result = tx.Result(cluster.EINTERNAL)
 		}

@@ -79,11 +79,11 @@ func (s *state) release() {
 	s.closeErr = s.db.Close()
 	s.m.opts.Cache.release()
 	if s.closeErr != nil {
-		s.m.log.Error("state not closed cleanly", "dir", s.path, "error", s.closeErr)
+		s.m.log.Error("failed to close the state database", "dir", s.path, "err", s.closeErr)
 	}
 	if s.obsolete.Load() {
 		if err := s.m.opts.FS.RemoveAll(s.path); err != nil {
-			s.m.log.Warn("replaced state not removed; the next start removes it", "dir", s.path, "error", err)
+			s.m.log.Warn("failed to remove the replaced state database; will retry at the next start", "dir", s.path, "err", err)
 		}
 	}
 }
@@ -114,11 +114,11 @@ func Open(o Options) (*Machine, error) {
 	m := &Machine{opts: o, log: o.Logger}
 	m.subscribers.Store(new([]*subscriber))
 	if err := mkdirSynced(o.FS, o.Dir); err != nil {
-		return nil, fmt.Errorf("fsm: make folder %s: %w", o.Dir, err)
+		return nil, fmt.Errorf("fsm: create directory %s: %w", o.Dir, err)
 	}
 	number, err := m.tidy()
 	if err != nil {
-		return nil, fmt.Errorf("fsm: look through %s: %w", o.Dir, err)
+		return nil, fmt.Errorf("fsm: list %s: %w", o.Dir, err)
 	}
 	fresh := number == 0
 	if fresh {
@@ -226,11 +226,11 @@ func (m *Machine) openState(number uint64, fresh bool) (_ *state, err error) {
 func checkFormat(db pebble.Reader, path string) error {
 	v, ok := dbGet(db, nil, keyFormat)
 	if !ok || len(v) != 4 {
-		return fmt.Errorf("fsm: %s is not the state of a group: %w", path, cluster.ECORRUPT)
+		return cluster.ECORRUPT.Errorf("fsm: %s is not a valid state database", path)
 	}
 	if f := binary.BigEndian.Uint32(v); f > formatVersion {
-		return fmt.Errorf("fsm: state %s has format %d, this program knows up to %d: upgrade it: %w",
-			path, f, formatVersion, cluster.EVERSION)
+		return cluster.EVERSION.Errorf("fsm: state %s has format %d, but this release supports up to %d: upgrade hawser",
+			path, f, formatVersion)
 	}
 	return nil
 }
@@ -300,9 +300,9 @@ func (m *Machine) openPebble(s *state, cache *pebble.Cache, fresh bool) (*pebble
 		// Pebble's default panics, also in its own goroutines.
 		DataCorruption: func(i pebble.DataCorruptionInfo) { s.corrupt(i.Details) },
 		WriteStallBegin: func(i pebble.WriteStallBeginInfo) {
-			m.log.Warn("applying waits for the disk", "dir", path, "reason", i.Reason)
+			m.log.Warn("state database writes stalled", "dir", path, "reason", i.Reason)
 		},
-		WriteStallEnd: func() { m.log.Info("applying goes on", "dir", path) },
+		WriteStallEnd: func() { m.log.Info("state database writes resumed", "dir", path) },
 	}
 	o := &pebble.Options{
 		FS:           s.flushing,
@@ -334,7 +334,7 @@ func (m *Machine) openPebble(s *state, cache *pebble.Cache, fresh bool) (*pebble
 // applied. Who opens or closes a state is told by its flush.
 func (s *state) failed(err error) {
 	s.flushing.Failed(err)
-	log := s.m.log.With("dir", s.path, "error", err)
+	log := s.m.log.With("dir", s.path, "err", err)
 	switch {
 	case s.m.current.Load() != s:
 	case pebble.IsCorruptionError(err):
@@ -342,10 +342,10 @@ func (s *state) failed(err error) {
 			log.Error("failed to compact the state: it is corrupt")
 		}
 	case !retriable(err):
-		log.Error("the state cannot be written: this node ends. See to the disk of node.data; the other nodes go on")
+		log.Error("stopping: failed to write the state database; check the disk that holds node.data")
 		s.m.opts.exit()
 	case s.flushing.Tell():
-		log.Error("the state cannot be written, and is tried again. If the disk is full, make room")
+		log.Error("failed to write the state database; will retry. If the disk is full, free some space")
 	}
 }
 

@@ -33,7 +33,7 @@ func (m *Machine) Err() error { return m.stopped }
 func (m *Machine) mustStop() bool { return m.tx.unknown != "" && m.opts.OnUnknown != nil }
 
 func (m *Machine) stop(index uint64) {
-	m.stopped = fmt.Errorf("log entry %d is %s, written by a newer release; "+
-		"install the release that the other nodes run: %w", index, m.tx.unknown, cluster.EVERSION)
+	m.stopped = cluster.EVERSION.Errorf("log entry %d is %s, written by a newer release; "+
+		"install the release that the other nodes run", index, m.tx.unknown)
 	m.opts.OnUnknown(m.stopped)
 }

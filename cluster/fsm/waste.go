@@ -120,7 +120,7 @@ func (m *Machine) reclaim(s *state) {
 		defer close(ended)
 		err := s.db.Compact(s.ctx, low, high, true)
 		if err != nil && s.ctx.Err() == nil {
-			m.log.Warn("space of the state is not given back now", "dir", s.path, "error", err)
+			m.log.Warn("failed to reclaim space in the state database", "dir", s.path, "err", err)
 		}
 	}()
 }

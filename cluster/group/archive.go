@@ -28,7 +28,7 @@ const (
 	maxFileName  = 1024
 )
 
-var errArchive = errors.New("a received snapshot is damaged")
+var errArchive = errors.New("received a corrupt snapshot")
 
 // An archiveReader makes the archive of a folder, which it removes on Close.
 type archiveReader struct {
@@ -161,7 +161,7 @@ func (w *archiveWriter) Write(p []byte) (int, error) {
 	n := len(p)
 	for len(p) > 0 {
 		if w.end {
-			return 0, fmt.Errorf("%w: bytes after its end", errArchive)
+			return 0, fmt.Errorf("%w: trailing bytes", errArchive)
 		}
 		if w.left > 0 {
 			k := int(min(int64(len(p)), w.left))
@@ -192,10 +192,10 @@ func (w *archiveWriter) expect(n int, step func(*archiveWriter) error) {
 
 func (w *archiveWriter) magic() error {
 	if n := len(archiveMagic) - 2; string(w.buf[:n]) == archiveMagic[:n] && string(w.buf[n:]) > archiveMagic[n:] {
-		return fmt.Errorf("the snapshot has format %s, this program knows up to %s: upgrade it: %w", w.buf[n:], archiveMagic[n:], cluster.EVERSION)
+		return cluster.EVERSION.Errorf("snapshot has format %s, but this release supports up to %s: upgrade hawser", w.buf[n:], archiveMagic[n:])
 	}
 	if string(w.buf) != archiveMagic {
-		return fmt.Errorf("%w: it has another format", errArchive)
+		return fmt.Errorf("%w: unknown format", errArchive)
 	}
 	w.expect(1, (*archiveWriter).kind)
 	return nil
@@ -208,7 +208,7 @@ func (w *archiveWriter) kind() error {
 	case 'E':
 		w.need, w.step = endFixed, (*archiveWriter).finish
 	default:
-		return fmt.Errorf("%w: a part of kind %d", errArchive, w.buf[0])
+		return fmt.Errorf("%w: unknown section type %d", errArchive, w.buf[0])
 	}
 	return nil
 }
@@ -216,7 +216,7 @@ func (w *archiveWriter) kind() error {
 func (w *archiveWriter) lengths() error {
 	n := int(binary.BigEndian.Uint16(w.buf[1:]))
 	if n == 0 || n > maxFileName || int64(binary.BigEndian.Uint64(w.buf[3:])) < 0 {
-		return fmt.Errorf("%w: bad lengths of a file", errArchive)
+		return fmt.Errorf("%w: invalid file lengths", errArchive)
 	}
 	w.need, w.step = fileFixed+n, (*archiveWriter).open
 	return nil
@@ -225,7 +225,7 @@ func (w *archiveWriter) lengths() error {
 func (w *archiveWriter) open() error {
 	name := filepath.FromSlash(string(w.buf[fileFixed:]))
 	if !filepath.IsLocal(name) {
-		return fmt.Errorf("%w: a file named %q", errArchive, name)
+		return fmt.Errorf("%w: invalid file name %q", errArchive, name)
 	}
 	path := filepath.Join(w.dir, name)
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
@@ -244,7 +244,7 @@ func (w *archiveWriter) open() error {
 
 func (w *archiveWriter) closeFile() error {
 	if binary.BigEndian.Uint32(w.buf) != w.sum {
-		return fmt.Errorf("%w: bad checksum of %s", errArchive, w.file.Name())
+		return fmt.Errorf("%w: checksum mismatch in %s", errArchive, w.file.Name())
 	}
 	f := w.file
 	w.file = nil
@@ -256,7 +256,7 @@ func (w *archiveWriter) closeFile() error {
 func (w *archiveWriter) finish() error {
 	if crc32.Checksum(w.buf[:5], castagnoli) != binary.BigEndian.Uint32(w.buf[5:]) ||
 		binary.BigEndian.Uint32(w.buf[1:]) != w.files {
-		return fmt.Errorf("%w: bad end", errArchive)
+		return fmt.Errorf("%w: invalid trailer", errArchive)
 	}
 	w.end = true
 	return nil
@@ -266,7 +266,7 @@ func (w *archiveWriter) finish() error {
 func (w *archiveWriter) Close() error {
 	if !w.end {
 		w.abort()
-		return fmt.Errorf("%w: it has no end", errArchive)
+		return fmt.Errorf("%w: missing trailer", errArchive)
 	}
 	return filepath.WalkDir(w.dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !d.IsDir() {

@@ -54,7 +54,7 @@ func (c Config) withDefaults() (Config, error) {
 	case c.Self == "":
 		return c, errors.New("group: set Config.Self to the node's name")
 	case c.Dir == "":
-		return c, errors.New("group: set Config.Dir to a folder for the log")
+		return c, errors.New("group: set Config.Dir to a directory for the log")
 	case c.Peer == nil || c.Machine == nil || c.Resolve == nil:
 		return c, errors.New("group: set Config.Peer, Config.Machine and Config.Resolve")
 	}
@@ -63,7 +63,7 @@ func (c Config) withDefaults() (Config, error) {
 		c.Log = LogWAL
 	case LogWAL, LogBoltDB:
 	default:
-		return c, fmt.Errorf("group: no log store %q: use %q or %q", c.Log, LogWAL, LogBoltDB)
+		return c, fmt.Errorf("group: unknown log store %q: use %q or %q", c.Log, LogWAL, LogBoltDB)
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

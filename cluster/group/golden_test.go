@@ -305,7 +305,7 @@ func TestGoldenNewer(t *testing.T) {
 	}
 	_, err = w.Write(archive)
 	w.abort()
-	if !errors.Is(err, cluster.EVERSION) || !strings.Contains(err.Error(), "upgrade it") {
+	if !errors.Is(err, cluster.EVERSION) || !strings.Contains(err.Error(), "upgrade hawser") {
 		t.Errorf("archive: %v", err)
 	}
 

@@ -243,7 +243,7 @@ func (g *Group) Close() error {
 	if g.IsLeader() {
 		ctx, cancel := context.WithTimeout(g.ctx, closeTimeout)
 		if err := g.TransferLeadership(ctx); err != nil {
-			g.cfg.Logger.Debug("leadership was not handed over", "err", err)
+			g.cfg.Logger.Debug("failed to transfer leadership", "err", err)
 		}
 		cancel()
 	}
@@ -268,7 +268,7 @@ func (g *Group) stop() error {
 	select {
 	case <-drained:
 	case <-time.After(closeTimeout):
-		g.cfg.Logger.Warn("raft group closed with commands under way")
+		g.cfg.Logger.Warn("raft group closed with commands in flight")
 	}
 	stopped := g.raft.Shutdown()
 	_ = g.trans.Close()

@@ -451,7 +451,7 @@ func TestRefusesToStart(t *testing.T) {
 	}
 
 	kind = LogBoltDB
-	if err := c.tryStart(n); err == nil || !strings.Contains(err.Error(), "another kind") {
+	if err := c.tryStart(n); err == nil || !strings.Contains(err.Error(), "different type") {
 		t.Fatalf("with another kind of log: %v", err)
 	}
 	kind = LogWAL

@@ -70,7 +70,7 @@ func (g *Group) watchLog() {
 		}
 		err := g.log.tail.failure()
 		if err != nil && !reported {
-			g.cfg.Logger.Error("cannot write the Raft log: this node leads the group no more until it can", "err", err)
+			g.cfg.Logger.Error("cannot write the Raft log; giving up leadership until writes succeed", "err", err)
 		}
 		if reported = err != nil; reported && g.IsLeader() {
 			_ = g.raft.Barrier(0).Error() // fails, and so ends leadership

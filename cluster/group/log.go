@@ -38,7 +38,7 @@ func checkSeal(l *raft.Log) error {
 		return nil
 	}
 	if len(l.Extensions) != 4 || binary.BigEndian.Uint32(l.Extensions) != crc32.Checksum(l.Data, castagnoli) {
-		return fmt.Errorf("%w: wrong checksum of entry %d", errLogCorrupt, l.Index)
+		return fmt.Errorf("%w: checksum mismatch in entry %d", errLogCorrupt, l.Index)
 	}
 	return nil
 }
@@ -58,7 +58,7 @@ func lockDir(dir string) (*os.File, error) {
 	}
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		_ = f.Close()
-		return nil, fmt.Errorf("%s is in use by another process: stop that first: %w", dir, err)
+		return nil, fmt.Errorf("%s is in use by another process: stop that process first: %w", dir, err)
 	}
 	return f, nil
 }
@@ -74,7 +74,7 @@ func openDiskLog(kind LogStore, dir string, segmentSize int) (diskLog, error) {
 		other = walDir
 	}
 	if _, err := os.Stat(other); err == nil {
-		return nil, fmt.Errorf("%s holds a log of another kind: set raft.log back, or remove the node from the cluster, wipe it and join it again", other)
+		return nil, fmt.Errorf("%s holds a different type of Raft log: restore the previous raft.log setting, or remove the node from the cluster, wipe it and join it again", other)
 	}
 	// The directories of the log and of the group may both be new.
 	group := filepath.Dir(dir)
@@ -89,7 +89,7 @@ func openDiskLog(kind LogStore, dir string, segmentSize int) (diskLog, error) {
 		disk, err = disklog.OpenWAL(dir, segmentSize)
 	}
 	if errors.Is(err, errLogCorrupt) {
-		err = fmt.Errorf("%w: %w", err, cluster.ECORRUPT)
+		err = cluster.ECORRUPT.Errorf("%w", err)
 	}
 	if err != nil {
 		return nil, err
@@ -166,7 +166,7 @@ func (s *logStore) read(index uint64, l *raft.Log) error {
 		return err
 	}
 	if l.Index != index {
-		return fmt.Errorf("%w: index %d says it is %d", errLogCorrupt, index, l.Index)
+		return fmt.Errorf("%w: the entry at index %d is labeled %d", errLogCorrupt, index, l.Index)
 	}
 	return checkSeal(l)
 }
@@ -317,10 +317,10 @@ func (s *logStore) checkStart(applied uint64) error {
 		return err
 	}
 	if applied > 0 && term == 0 {
-		return fmt.Errorf("the state machine is at index %d but the Raft log is empty: it was lost: %w", applied, cluster.ECORRUPT)
+		return cluster.ECORRUPT.Errorf("the state machine is at index %d but the Raft log is empty: it was lost", applied)
 	}
 	if first > applied+1 {
-		return fmt.Errorf("the Raft log begins at index %d but the state machine is at %d: part of its state was lost: %w", first, applied, cluster.ECORRUPT)
+		return cluster.ECORRUPT.Errorf("the Raft log begins at index %d but the state machine is at %d: part of its state was lost", first, applied)
 	}
 	s.durable.Store(applied)
 	s.first.Store(first)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"sync"
 	"time"
 
@@ -57,7 +56,7 @@ func (g *Group) pause(ctx context.Context, l *leadership, attempt int) error {
 // ctx ends first, the command may still be committed.
 func (g *Group) Propose(ctx context.Context, cmd []byte) (index uint64, result []byte, err error) {
 	if len(cmd) > cluster.MaxCommand {
-		return 0, nil, fmt.Errorf("a command of %d bytes: %w", len(cmd), cluster.EINVAL)
+		return 0, nil, cluster.EINVAL.Errorf("invalid command size of %d bytes", len(cmd))
 	}
 	begun := time.Now()
 	for attempt := 0; ; attempt++ {
@@ -80,7 +79,7 @@ func (g *Group) Propose(ctx context.Context, cmd []byte) (index uint64, result [
 			return 0, nil, ctx.Err()
 		}
 		if attempt > 0 {
-			g.cfg.Logger.Debug("proposing a command again", "attempt", attempt, "leader", l.leader, "err", err)
+			g.cfg.Logger.Debug("retrying proposal", "attempt", attempt, "leader", l.leader, "err", err)
 		}
 		if err := g.pause(ctx, l, attempt); err != nil {
 			return 0, nil, err
@@ -92,7 +91,7 @@ func (g *Group) Propose(ctx context.Context, cmd []byte) (index uint64, result [
 func (g *Group) proposeThere(ctx context.Context, l *leadership, cmd []byte) (uint64, []byte, error) {
 	addr, ok := g.cfg.Resolve(l.leader)
 	if !ok {
-		return 0, nil, fmt.Errorf("the address of node %s is not known: %w", l.leader, cluster.EAGAIN)
+		return 0, nil, cluster.EAGAIN.Errorf("no known address for node %s", l.leader)
 	}
 	r, err := g.cfg.Peer.CallUntil(ctx, l.changed, addr, peer.ServicePropose, g.cfg.ID, nil, cmd)
 	if err != nil {
@@ -103,7 +102,7 @@ func (g *Group) proposeThere(ctx context.Context, l *leadership, cmd []byte) (ui
 	}
 	defer r.Release()
 	if len(r.Head) != 8 {
-		return 0, nil, fmt.Errorf("an answer with a head of %d bytes: %w", len(r.Head), cluster.EINTERNAL)
+		return 0, nil, cluster.EINTERNAL.Errorf("malformed reply: header of %d bytes", len(r.Head))
 	}
 	return binary.BigEndian.Uint64(r.Head), append([]byte(nil), r.Body...), nil
 }
@@ -177,7 +176,7 @@ func (g *Group) proposeHere(ctx context.Context, cmd []byte) (uint64, []byte, er
 	case <-g.log.tail.failing():
 		// The command may be committed by others, and is applied here when it is
 		// on this disk, which may be never.
-		return 0, nil, fmt.Errorf("the leader cannot write its log: %w", cluster.EAGAIN)
+		return 0, nil, cluster.EAGAIN.Errorf("the leader cannot write its log")
 	case <-ctx.Done():
 		return 0, nil, ctx.Err()
 	}

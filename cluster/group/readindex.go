@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"sync"
 	"time"
 
@@ -79,7 +78,7 @@ func (g *Group) askLeader() (uint64, error) {
 	}
 	addr, ok := g.cfg.Resolve(l.leader)
 	if !ok {
-		return 0, fmt.Errorf("the address of node %s is not known: %w", l.leader, cluster.EAGAIN)
+		return 0, cluster.EAGAIN.Errorf("no known address for node %s", l.leader)
 	}
 	ctx, cancel := context.WithTimeout(g.ctx, 2*g.roundTimeout())
 	defer cancel()
@@ -89,7 +88,7 @@ func (g *Group) askLeader() (uint64, error) {
 	}
 	defer r.Release()
 	if len(r.Head) != 8 {
-		return 0, fmt.Errorf("an answer with a head of %d bytes: %w", len(r.Head), cluster.EINTERNAL)
+		return 0, cluster.EINTERNAL.Errorf("malformed reply: header of %d bytes", len(r.Head))
 	}
 	return binary.BigEndian.Uint64(r.Head), nil
 }
@@ -178,7 +177,7 @@ func (g *Group) confirm(term uint64) error {
 		}
 		for need > 0 {
 			if asked < need {
-				return fmt.Errorf("no majority confirms the term: %w", cluster.EAGAIN)
+				return cluster.EAGAIN.Errorf("failed to confirm leadership with a quorum")
 			}
 			if <-answers {
 				need--

@@ -74,7 +74,7 @@ func (t *transport) forward() {
 		}
 		if a, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && len(a.Entries) > 0 && t.tail.pending() && on(ruleSettle) {
 			if err := t.tail.settle(nil); err != nil {
-				rpc.Respond(nil, fmt.Errorf("the end of the log cannot be written: %w", err))
+				rpc.Respond(nil, fmt.Errorf("failed to write the tail of the Raft log: %w", err))
 				continue
 			}
 		}

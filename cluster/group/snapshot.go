@@ -72,7 +72,7 @@ func (s *snapshotStore) acceptable(index uint64) error {
 		return err
 	}
 	if at := max(last, s.applied.index.Load()); index <= at {
-		return fmt.Errorf("the snapshot at index %d is not newer than this member, which has %d", index, at)
+		return fmt.Errorf("the snapshot at index %d is not newer than this replica at index %d", index, at)
 	}
 	return nil
 }
@@ -109,7 +109,7 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 		defer s.mu.Unlock()
 		in := s.received[id]
 		if in == nil {
-			return nil, nil, fmt.Errorf("no snapshot %s", id)
+			return nil, nil, fmt.Errorf("snapshot %s not found", id)
 		}
 		delete(s.received, id)
 		s.opened = in
@@ -132,7 +132,7 @@ func (s *snapshotStore) checkpoint() (*raft.SnapshotMeta, *archiveReader, error)
 	cp, err := s.sm.Checkpoint(dir)
 	if err != nil {
 		_ = os.RemoveAll(dir)
-		return nil, nil, fmt.Errorf("cannot make a checkpoint: %w", err)
+		return nil, nil, fmt.Errorf("failed to create a checkpoint: %w", err)
 	}
 	meta, err := snapshotMeta(liveID, cp.Index, cp.Term, cp.ConfigurationIndex, cp.Configuration)
 	if err != nil {

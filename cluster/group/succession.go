@@ -86,7 +86,7 @@ func (g *Group) succeed(leader cluster.NodeID) bool {
 		}
 		// A candidate's election has a time of its own.
 		if g.raft.State() == raft.Follower {
-			g.cfg.Logger.Info("the leader's process has ended: this node stands for election", "leader", string(leader), "term", g.raft.CurrentTerm())
+			g.cfg.Logger.Info("the leader's process exited; starting an election", "leader", string(leader), "term", g.raft.CurrentTerm())
 			g.trans.stand()
 		}
 	}

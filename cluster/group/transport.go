@@ -113,7 +113,7 @@ const redialEvery = 100 * time.Millisecond
 func (l *streamLayer) dial(ctx context.Context, to cluster.NodeID) (net.Conn, error) {
 	addr, ok := l.resolve(to)
 	if !ok {
-		return nil, fmt.Errorf("the address of node %s is not known", to)
+		return nil, fmt.Errorf("no known address for node %s", to)
 	}
 	conn, err := l.peer.DialStream(ctx, addr, l.group)
 	if err != nil {
@@ -123,7 +123,7 @@ func (l *streamLayer) dial(ctx context.Context, to cluster.NodeID) (net.Conn, er
 	// the other's name: it has not the other's log.
 	if node := peer.StreamNode(conn); node != to {
 		_ = conn.Close()
-		return nil, fmt.Errorf("node %s is not at its address %s: node %s is", to, addr, node)
+		return nil, fmt.Errorf("expected node %s at %s, but found node %s", to, addr, node)
 	}
 	return conn, nil
 }

@@ -2,7 +2,6 @@ package member
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
@@ -29,7 +28,7 @@ func (s *ClientStore) Load(ctx context.Context) ([]cluster.ClientRecord, error) 
 		return nil, err
 	}
 	if i, ok := r.Identity(s.id); !ok || i.Epoch != s.epoch {
-		return nil, fmt.Errorf("identity %d is served elsewhere: %w", s.id, cluster.EFENCED)
+		return nil, cluster.EFENCED.Errorf("identity %d has been reassigned", s.id)
 	}
 	// Nobody else writes them in this epoch.
 	return r.Clients(s.id), nil
@@ -41,7 +40,7 @@ func (s *ClientStore) Load(ctx context.Context) ([]cluster.ClientRecord, error) 
 // many.
 func (s *ClientStore) Put(ctx context.Context, id uint64, record []byte, replaces uint64) error {
 	if len(record) > registry.MaxClientRecord {
-		return fmt.Errorf("a client record of %d bytes, of at most %d: %w", len(record), registry.MaxClientRecord, cluster.EINVAL)
+		return cluster.EINVAL.Errorf("client record of %d bytes exceeds the limit of %d", len(record), registry.MaxClientRecord)
 	}
 	_, err := s.groups.propose0(ctx, &registry.PutClient{Identity: s.id, Epoch: s.epoch, ID: id, Record: record, Replaces: replaces})
 	return err

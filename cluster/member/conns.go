@@ -232,7 +232,7 @@ func packConns(conns []netip.AddrPort) []byte {
 	return packed
 }
 
-var errConns = errors.New("a malformed list of connections")
+var errConns = errors.New("malformed connection list")
 
 // unpackConns reads what packConns wrote.
 func unpackConns(b []byte) ([]netip.AddrPort, error) {

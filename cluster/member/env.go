@@ -51,7 +51,7 @@ func (e *env) step(what string, do func(context.Context) error) {
 	ctx, cancel := context.WithTimeout(e.ctx, proposeTimeout)
 	defer cancel()
 	if err := do(ctx); err != nil && e.ctx.Err() == nil {
-		e.log.Warn("a duty will be tried again", "what", what, "err", err)
+		e.log.Warn("reconcile step failed; will retry", "action", what, "err", err)
 	}
 }
 
@@ -66,7 +66,7 @@ func (e *env) retry(ctx context.Context, what string, do func() error) error {
 			return err
 		}
 		if ctx.Err() == nil {
-			e.log.Warn("it will be tried again", "what", what, "err", err)
+			e.log.Warn("operation failed; will retry", "action", what, "err", err)
 		}
 		if !sleep(ctx, 100*time.Millisecond) {
 			return err

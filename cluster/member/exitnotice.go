@@ -44,7 +44,7 @@ type endedRequest struct {
 	Process string         `json:"process"`
 }
 
-var errKnown = errors.New("the leader of group 0 knows")
+var errKnown = errors.New("exit notice delivered")
 
 // obituaryEvery is how often a node is told that does not lead group 0, yet.
 const obituaryEvery = 50 * time.Millisecond
@@ -72,7 +72,7 @@ func (o *Obituary) send(ctx context.Context, network peer.Network) error {
 	wg.Wait()
 	known(nil)
 	if why := context.Cause(ctx); len(o.Peers) > 0 && why != errKnown {
-		err = fmt.Errorf("no leader was told that node %s has ended: %w", o.Node, why)
+		err = fmt.Errorf("failed to notify the leader that node %s exited: %w", o.Node, why)
 	}
 	return errors.Join(err, e.Close())
 }

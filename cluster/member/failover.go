@@ -57,7 +57,7 @@ func (fo *failover) reconcile(zero *groupMember) {
 		ctx, cancel := context.WithTimeout(fo.ctx, proposeTimeout)
 		defer cancel()
 		if err := fo.leader.beginLead(ctx, zero); err != nil {
-			fo.log.Debug("this node does not lead group 0 yet", "err", err)
+			fo.log.Debug("failed to establish leadership of group 0; will retry", "err", err)
 		}
 		fo.health.beatSoon()
 		return
@@ -87,7 +87,7 @@ func (fo *failover) reconcile(zero *groupMember) {
 // decide has withheld the old one.
 func (fo *failover) force(i registry.Identity, to cluster.NodeID) {
 	nonce := fo.leader.nonce()
-	fo.log.Warn("an address is taken over", "address", i.Addr, "identity", uint16(i.ID), "from", i.Node, "to", to)
+	fo.log.Warn("failing over address", "address", i.Addr, "identity", uint16(i.ID), "from", i.Node, "to", to)
 	ctx, cancel := context.WithTimeout(fo.ctx, proposeTimeout)
 	defer cancel()
 	_, err := fo.groups.propose0(ctx, &registry.AssignIdentity{ID: i.ID, Node: to, Epoch: i.Epoch, Lead: nonce})
@@ -134,7 +134,7 @@ func (fo *failover) background(id cluster.IdentityID, what string, do func(conte
 		if err != nil {
 			b.busy[id] = time.Now().Add(pauseAfter)
 			if fo.ctx.Err() == nil {
-				fo.log.Warn("a duty will be tried again", "what", what, "identity", uint16(id), "err", err)
+				fo.log.Warn("reconcile step failed; will retry", "action", what, "identity", uint16(id), "err", err)
 			}
 		}
 	})
@@ -145,10 +145,10 @@ const handoverTimeout = 15 * time.Second
 
 // startHandoff asks an identity's server, in the background, to hand it off.
 func (fo *failover) startHandoff(i registry.Identity, to cluster.NodeID) {
-	fo.background(i.ID, "handing over an address", func(ctx context.Context) error {
+	fo.background(i.ID, "handing off an address", func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
 		defer cancel()
-		fo.log.Info("an address is handed over", "address", i.Addr, "from", i.Node, "to", to)
+		fo.log.Info("handing off address", "address", i.Addr, "from", i.Node, "to", to)
 		return fo.handOff(ctx, i, to)
 	})
 }

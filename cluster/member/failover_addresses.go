@@ -16,27 +16,27 @@ import (
 // anything that can't be a server's address.
 func ParseAddress(s string) (netip.Prefix, error) {
 	bad := func(why string) (netip.Prefix, error) {
-		return netip.Prefix{}, fmt.Errorf("%q %s: %w", s, why, cluster.EINVAL)
+		return netip.Prefix{}, cluster.EINVAL.Errorf("%q %s", s, why)
 	}
 	if _, err := netip.ParseAddr(s); err == nil {
-		return bad("has no prefix length: write ADDRESS/PREFIX with the subnet's, like 10.0.0.50/24 or 2001:db8::50/64")
+		return bad("has no prefix length: use ADDRESS/PREFIX, such as 10.0.0.50/24 or 2001:db8::50/64")
 	}
 	p, err := netip.ParsePrefix(s)
 	if err != nil {
-		return bad("is no address: write ADDRESS/PREFIX, like 10.0.0.50/24 or 2001:db8::50/64")
+		return bad("is not a valid address: use ADDRESS/PREFIX, such as 10.0.0.50/24 or 2001:db8::50/64")
 	}
 	a := p.Addr()
 	switch {
 	case a.Is4In6():
 		return bad("is an IPv4 address written as IPv6: write it as " + a.Unmap().String())
 	case a.IsUnspecified(), a.IsMulticast(), a.IsLoopback():
-		return bad("can't be the address of one server")
+		return bad("is an unspecified, multicast or loopback address")
 	case a.IsLinkLocalUnicast():
-		return bad("is link-local: clients can't mount it without naming an interface")
+		return bad("is link-local: clients cannot mount it without naming an interface")
 	case p.Bits() == 0:
-		return bad("has prefix length 0, which is no subnet")
+		return bad("has prefix length 0: use the prefix length of its subnet")
 	case a == p.Masked().Addr() && p.Bits() < a.BitLen()-1:
-		return bad("is the subnet itself, and not an address in it")
+		return bad("is the subnet's network address: use a host address")
 	case a.Is4() && p.Bits() < 31 && isBroadcast(p):
 		return bad("is the subnet's broadcast address")
 	}
@@ -61,7 +61,7 @@ func (fo *failover) AddAddress(ctx context.Context, address, group string, home 
 	}
 	if group != "" {
 		if err := registry.CheckName(group, registry.MaxNodeName); err != nil {
-			return registry.Identity{}, fmt.Errorf("group %q: letters, digits, '.', '_' and '-' make a group's name: %w", group, err)
+			return registry.Identity{}, nameError("group", group, registry.MaxNodeName, err)
 		}
 	}
 	r, err := fo.groups.RegistryAt(ctx)
@@ -72,13 +72,13 @@ func (fo *failover) AddAddress(ctx context.Context, address, group string, home 
 		node, ok := r.Node(home)
 		switch {
 		case !ok || node.State == registry.NodeRemoved:
-			return registry.Identity{}, fmt.Errorf("there is no node %q to be home of %s: %w", home, p, cluster.ENOENT)
+			return registry.Identity{}, cluster.ENOENT.Errorf("home node %q for %s not found", home, p)
 		case !node.Roles.Has(registry.RoleNFS):
-			return registry.Identity{}, fmt.Errorf("node %s can't be home of %s: it does not serve NFS: %w", home, p, cluster.EINVAL)
+			return registry.Identity{}, cluster.EINVAL.Errorf("node %s cannot be the home of %s: it does not serve NFS", home, p)
 		}
 	}
 	if node, ok := ownedBy(r, p.Addr()); ok {
-		return registry.Identity{}, fmt.Errorf("%s is an address of node %s: a floating address must be one that no machine has: %w", p.Addr(), node, cluster.EINVAL)
+		return registry.Identity{}, cluster.EINVAL.Errorf("%s is an address of node %s: choose an address that no host uses", p.Addr(), node)
 	}
 	if i, ok := findAddress(r, p.Addr()); ok {
 		return i, exists(i)
@@ -89,7 +89,7 @@ func (fo *failover) AddAddress(ctx context.Context, address, group string, home 
 	case errors.Is(err, cluster.EEXIST) && malformed == nil:
 		return i, exists(i)
 	case errors.Is(err, cluster.ENOSPC):
-		return i, fmt.Errorf("the cluster has had %d addresses, and can have no more: %w", cluster.MaxIdentity, err)
+		return i, cluster.ENOSPC.Errorf("cannot add an address: the cluster has used all %d identity numbers", cluster.MaxIdentity)
 	case err != nil:
 		return i, err
 	}
@@ -99,9 +99,9 @@ func (fo *failover) AddAddress(ctx context.Context, address, group string, home 
 // exists says that an address is there.
 func exists(i registry.Identity) error {
 	if i.Retired {
-		return fmt.Errorf("address %s is still being removed: try again in a moment: %w", i.Addr, cluster.EEXIST)
+		return cluster.EEXIST.Errorf("address %s is still being removed: try again in a moment", i.Addr)
 	}
-	return fmt.Errorf("there is a floating address %s already: %w", i.Addr, cluster.EEXIST)
+	return cluster.EEXIST.Errorf("floating address %s already exists", i.Addr)
 }
 
 // ownedBy returns the node that has an address as its own.
@@ -140,13 +140,13 @@ func (fo *failover) address(ctx context.Context, s string) (registry.Identity, e
 	if err != nil {
 		p, err := netip.ParsePrefix(s)
 		if err != nil {
-			return registry.Identity{}, fmt.Errorf("%q is no address: write it like 10.0.0.50: %w", s, cluster.EINVAL)
+			return registry.Identity{}, cluster.EINVAL.Errorf("%q is not a valid address: use an IP address such as 10.0.0.50", s)
 		}
 		a = p.Addr()
 	}
 	i, ok := findAddress(r, a)
 	if !ok {
-		return i, fmt.Errorf("there is no floating address %s: `hawser address list` lists them: %w", a, cluster.ENOENT)
+		return i, cluster.ENOENT.Errorf("floating address %s not found: see `hawser address list`", a)
 	}
 	return i, nil
 }
@@ -160,7 +160,7 @@ func (fo *failover) RemoveAddress(ctx context.Context, s string) error {
 	if _, err := fo.groups.propose0(ctx, &registry.RemoveIdentity{ID: i.ID}); err != nil && !errors.Is(err, cluster.ENOENT) {
 		return err
 	}
-	return fo.groups.until(ctx, fmt.Sprintf("address %s to be removed, which goes on by itself", i.Addr), func() bool {
+	return fo.groups.until(ctx, fmt.Sprintf("the removal of address %s, which continues in the background", i.Addr), func() bool {
 		r, err := fo.groups.Registry()
 		if err != nil {
 			return false

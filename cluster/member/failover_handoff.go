@@ -37,11 +37,11 @@ func (fo *failover) Handover(ctx context.Context, id cluster.IdentityID, to clus
 	i, ok := r.Identity(id)
 	switch {
 	case !ok:
-		return fmt.Errorf("there is no identity %d: %w", id, cluster.ENOENT)
+		return cluster.ENOENT.Errorf("identity %d not found", id)
 	case !i.Floating():
-		return fmt.Errorf("identity %d is that of node %s's own addresses, which don't move: %w", id, i.Home, cluster.EINVAL)
+		return cluster.EINVAL.Errorf("cannot move identity %d: it belongs to the static addresses of node %s", id, i.Home)
 	case i.Retired:
-		return fmt.Errorf("address %s is being removed: %w", i.Addr, cluster.EINVAL)
+		return cluster.EINVAL.Errorf("address %s is being removed", i.Addr)
 	}
 	if to == "" {
 		if to, err = fo.bestPlace(r, i); err != nil {
@@ -62,15 +62,15 @@ func (fo *failover) canServe(r registry.View, to cluster.NodeID) error {
 	t := fo.health.view()
 	switch {
 	case !ok || node.State == registry.NodeRemoved:
-		return fmt.Errorf("there is no node %q: `hawser status` lists them: %w", to, cluster.ENOENT)
+		return cluster.ENOENT.Errorf("node %q not found: see `hawser status`", to)
 	case !node.Roles.Has(registry.RoleNFS):
-		return fmt.Errorf("node %s does not serve NFS: give it the role nfs, or name another node: %w", to, cluster.EINVAL)
+		return cluster.EINVAL.Errorf("node %s does not serve NFS: give it the nfs role, or choose another node", to)
 	case node.Draining:
-		return fmt.Errorf("node %s is being drained: name another node, or end its draining first: %w", to, cluster.EINVAL)
+		return cluster.EINVAL.Errorf("node %s is being drained: choose another node, or cancel the drain", to)
 	case fo.monitor.cause(to) != "":
-		return fmt.Errorf("node %s is sick (%s): %w", to, fo.monitor.cause(to), cluster.EAGAIN)
+		return cluster.EAGAIN.Errorf("node %s is sick (%s)", to, fo.monitor.cause(to))
 	case !t.FrontEnds[to]:
-		return fmt.Errorf("node %s is not up, or its front-end is not: %w", to, cluster.EAGAIN)
+		return cluster.EAGAIN.Errorf("node %s or its NFS front-end is down", to)
 	}
 	return nil
 }
@@ -92,7 +92,7 @@ func (fo *failover) bestPlace(r registry.View, i registry.Identity) (cluster.Nod
 	}
 	to := newLoad(r.Identities()).best(i.Group, places, i.Node)
 	if to == "" {
-		return "", fmt.Errorf("no other node can serve address %s now: another node with the role nfs must be up and not be drained: %w", i.Addr, cluster.EAGAIN)
+		return "", cluster.EAGAIN.Errorf("no other node can serve address %s: another node with the nfs role must be up and not draining", i.Addr)
 	}
 	return to, nil
 }
@@ -108,10 +108,10 @@ func (fo *failover) handOff(ctx context.Context, i registry.Identity, to cluster
 	}
 	addr, ok := fo.locator.resolve(i.Node)
 	if !ok {
-		return fmt.Errorf("the address of node %s is not known: %w", i.Node, cluster.EAGAIN)
+		return cluster.EAGAIN.Errorf("no known address for node %s", i.Node)
 	}
 	if _, err := fo.ask(ctx, addr, request{Release: &releaseRequest{ID: i.ID, To: to}}); err != nil {
-		return fmt.Errorf("node %s was asked to hand over address %s: %w", i.Node, i.Addr, err)
+		return fmt.Errorf("node %s did not confirm the handoff of address %s: %w", i.Node, i.Addr, err)
 	}
 	return nil
 }
@@ -124,17 +124,17 @@ func (fo *failover) serveRelease(ctx context.Context, q releaseRequest) error {
 	}
 	i, ok := r.Identity(q.ID)
 	if !ok || i.Node != fo.cfg.Self {
-		return fmt.Errorf("identity %d is not served by node %s: %w", q.ID, fo.cfg.Self, cluster.EAGAIN)
+		return cluster.EAGAIN.Errorf("identity %d is not served by node %s", q.ID, fo.cfg.Self)
 	}
 	if !fo.front.beginRelease(i.ID) {
-		return fmt.Errorf("node %s is handing over identity %d already: %w", fo.cfg.Self, q.ID, cluster.EAGAIN)
+		return cluster.EAGAIN.Errorf("node %s is already handing off identity %d", fo.cfg.Self, q.ID)
 	}
 	defer fo.front.endRelease(i.ID)
 	resume := func() {}
 	if fn := fo.front.releaseHook(); fn != nil {
 		var err error
 		if resume, err = (*fn)(ctx, i, q.To); err != nil {
-			return fmt.Errorf("node %s can't hand over identity %d now: %w", fo.cfg.Self, q.ID, err)
+			return fmt.Errorf("node %s cannot hand off identity %d: %w", fo.cfg.Self, q.ID, err)
 		}
 	}
 	// What an earlier epoch left to be fenced still is: Clean is of this epoch.

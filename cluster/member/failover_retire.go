@@ -2,7 +2,6 @@ package member
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -52,7 +51,7 @@ func (fo *failover) purge(ctx context.Context, i registry.Identity) error {
 			return nil
 		}
 		if i.Node != "" {
-			return fmt.Errorf("node %s serves it still: %w", i.Node, cluster.EAGAIN)
+			return cluster.EAGAIN.Errorf("node %s still serves the identity", i.Node)
 		}
 	}
 	if err := fo.fenceNodes(ctx, i.Fence...); err != nil {
@@ -85,7 +84,7 @@ func (fo *failover) releaseLost(ctx context.Context, i registry.Identity) error 
 		if !fo.leader.withholdIfLost(i.Node) {
 			return nil // it is heard again
 		}
-		fo.log.Warn("the clients of a lost node's own addresses are released", "which", i.Home)
+		fo.log.Warn("releasing the clients of a lost node's static addresses", "peer", i.Home)
 		fo.force(i, "")
 		r, err := fo.groups.RegistryAt(ctx)
 		if err != nil {

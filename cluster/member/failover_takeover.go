@@ -20,7 +20,7 @@ func (fo *failover) fence(v *Volume, r registry.View) {
 		if node, ok := r.Node(w.Node); w.Fenced || !ok || !lost(node, now, fo.cfg.FenceAfter) {
 			continue
 		}
-		fo.log.Warn("a lost node's front-end is fenced", "which", w.Node, "volume", v.Name())
+		fo.log.Warn("fencing the front-end of a lost node", "peer", w.Node, "volume", v.Name())
 		fo.step("fencing a writer", func(ctx context.Context) error {
 			_, err := propose(ctx, v.Group, &fsm.FenceWriter{Writer: w.ID})
 			return err
@@ -34,8 +34,8 @@ func (fo *failover) ClaimOwnIdentity(ctx context.Context) (registry.Identity, er
 	if err != nil {
 		return own, fmt.Errorf("claiming the identity of node %s: %w", fo.cfg.Self, err)
 	}
-	if err := fo.retry(ctx, "fencing the writers of this node's last front-end", func() error { return fo.fenceNodes(ctx, fo.cfg.Self) }); err != nil {
-		return own, fmt.Errorf("fencing the writers of the last front-end of node %s: %w", fo.cfg.Self, err)
+	if err := fo.retry(ctx, "fencing this node's previous front-end", func() error { return fo.fenceNodes(ctx, fo.cfg.Self) }); err != nil {
+		return own, fmt.Errorf("failed to fence the previous front-end of node %s: %w", fo.cfg.Self, err)
 	}
 	return own, nil
 }
@@ -82,7 +82,7 @@ func (fo *failover) claim(ctx context.Context) (own registry.Identity, err error
 // Takeover implements [Node.Takeover].
 func (fo *failover) Takeover(ctx context.Context, id registry.Identity) error {
 	if id.Node != fo.cfg.Self {
-		return fmt.Errorf("identity %d is assigned to %q and not to node %s: %w", id.ID, id.Node, fo.cfg.Self, cluster.EFENCED)
+		return cluster.EFENCED.Errorf("identity %d is assigned to %q, not to node %s", id.ID, id.Node, fo.cfg.Self)
 	}
 	fence := slices.DeleteFunc(slices.Clone(id.Fence), func(node cluster.NodeID) bool { return node == fo.cfg.Self })
 	return fo.retry(ctx, "taking over an identity", func() error {
@@ -91,7 +91,7 @@ func (fo *failover) Takeover(ctx context.Context, id registry.Identity) error {
 			return err
 		}
 		if now, ok := r.Identity(id.ID); !ok || now.Epoch != id.Epoch {
-			return fmt.Errorf("identity %d was assigned to another node meanwhile: %w", id.ID, cluster.EFENCED)
+			return cluster.EFENCED.Errorf("identity %d was reassigned during the takeover", id.ID)
 		}
 		if err := fo.fenceNodes(ctx, fence...); err != nil {
 			return err
@@ -121,7 +121,7 @@ func (fo *failover) fenceNodes(ctx context.Context, nodes ...cluster.NodeID) err
 			if w.Fenced || !slices.Contains(nodes, w.Node) {
 				continue
 			}
-			fo.log.Warn("a front-end is fenced, for another takes its place", "of", w.Node, "volume", v.Name())
+			fo.log.Warn("fencing a replaced front-end", "peer", w.Node, "volume", v.Name())
 			if _, err := propose(ctx, v.Group, &fsm.FenceWriter{Writer: w.ID}); err != nil {
 				return err
 			}

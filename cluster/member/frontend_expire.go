@@ -2,7 +2,6 @@ package member
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/hawserfs/hawser/cluster"
 )
@@ -33,18 +32,18 @@ func (fe *frontEnd) ExpireClient(ctx context.Context, clientID uint64) (bool, er
 		}
 	}
 	if i.Node == "" || !i.Serving {
-		return false, fmt.Errorf("identity %d is served by nobody at the moment: %w", i.ID, cluster.EAGAIN)
+		return false, cluster.EAGAIN.Errorf("no node is serving identity %d", i.ID)
 	}
 	if i.Node == fe.cfg.Self {
 		return fe.serveExpire(ctx, expireRequest{Client: clientID})
 	}
 	addr, ok := fe.locator.resolve(i.Node)
 	if !ok {
-		return false, fmt.Errorf("the address of node %s is not known: %w", i.Node, cluster.EAGAIN)
+		return false, cluster.EAGAIN.Errorf("no known address for node %s", i.Node)
 	}
 	a, err := fe.ask(ctx, addr, request{Expire: &expireRequest{Client: clientID}})
 	if err != nil {
-		return false, fmt.Errorf("node %s, which serves client %x, does not answer (%w): %w", i.Node, clientID, err, cluster.EAGAIN)
+		return false, cluster.EAGAIN.Errorf("failed to ask node %s to expire client %x: %w", i.Node, clientID, err)
 	}
 	return a.Expired, nil
 }
@@ -56,11 +55,11 @@ func (fe *frontEnd) serveExpire(ctx context.Context, q expireRequest) (bool, err
 		return false, err
 	}
 	if i, ok := r.Identity(cluster.ClientIdentity(q.Client)); !ok || i.Node != fe.cfg.Self {
-		return false, fmt.Errorf("identity %d is not served by node %s: %w", cluster.ClientIdentity(q.Client), fe.cfg.Self, cluster.EAGAIN)
+		return false, cluster.EAGAIN.Errorf("identity %d is not served by node %s", cluster.ClientIdentity(q.Client), fe.cfg.Self)
 	}
 	fn := latest(&fe.mu, &fe.expire)
 	if fn == nil || !fe.lease.Valid() {
-		return false, fmt.Errorf("node %s has no front-end at the moment: %w", fe.cfg.Self, cluster.EAGAIN)
+		return false, cluster.EAGAIN.Errorf("node %s is not serving clients", fe.cfg.Self)
 	}
 	return (*fn)(ctx, q.Client), nil
 }

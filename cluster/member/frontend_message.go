@@ -37,7 +37,7 @@ func (fe *frontEnd) Tell(ctx context.Context, to cluster.NodeID, m Message) erro
 	}
 	addr, ok := fe.locator.resolve(to)
 	if !ok {
-		return fmt.Errorf("the address of node %s is not known: %w", to, cluster.EAGAIN)
+		return cluster.EAGAIN.Errorf("no known address for node %s", to)
 	}
 	head, err := json.Marshal(m)
 	if err != nil {
@@ -45,10 +45,10 @@ func (fe *frontEnd) Tell(ctx context.Context, to cluster.NodeID, m Message) erro
 	}
 	response, err := fe.cfg.Peer.Call(ctx, addr, peer.ServiceMember, cluster.ClusterGroup, head, m.Body)
 	if errors.Is(err, cluster.EINVAL) { // to nodes of before, a request without JSON in its body is malformed
-		return fmt.Errorf("node %s takes no messages about %s: %w", to, m.Kind, cluster.EVERSION)
+		return cluster.EVERSION.Errorf("node %s does not support %q messages: upgrade it", to, m.Kind)
 	}
 	if err != nil {
-		return fmt.Errorf("telling node %s about %s: %w", to, m.Kind, err)
+		return fmt.Errorf("failed to send node %s a %q message: %w", to, m.Kind, err)
 	}
 	response.Release()
 	return nil
@@ -73,7 +73,7 @@ func (fe *frontEnd) TellOthers(ctx context.Context, m Message) {
 func (fe *frontEnd) serveMessage(ctx context.Context, req *peer.Request) error {
 	var m Message
 	if err := json.Unmarshal(req.Head, &m); err != nil {
-		return fmt.Errorf("a malformed message of %s: %w", req.From, cluster.EINVAL)
+		return cluster.EINVAL.Errorf("malformed message from %s", req.From)
 	}
 	m.Body = req.Body
 	return fe.deliver(ctx, m)
@@ -82,7 +82,7 @@ func (fe *frontEnd) serveMessage(ctx context.Context, req *peer.Request) error {
 func (fe *frontEnd) deliver(ctx context.Context, m Message) error {
 	fn := latest(&fe.mu, &fe.message)
 	if fn == nil {
-		return fmt.Errorf("node %s has no front-end now: %w", fe.cfg.Self, cluster.EAGAIN)
+		return cluster.EAGAIN.Errorf("node %s has no running front-end", fe.cfg.Self)
 	}
 	return (*fn)(ctx, m)
 }

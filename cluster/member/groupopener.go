@@ -72,7 +72,7 @@ func (op *groupOpener) openGroup(id cluster.GroupID, core fsm.Core, founders []g
 // startRaft starts the Raft member over machine. An empty member bootstraps with
 // founders. If there are none, it abstains from elections for the given reason.
 func (op *groupOpener) startRaft(id cluster.GroupID, machine *fsm.Machine, founders []group.Member, reason string) (*group.Group, error) {
-	dir, log := op.groupDir(id), op.log.With("group", uint32(id))
+	dir := op.groupDir(id)
 	// An empty member may have acknowledged entries before, and the start of the log
 	// that it receives may name an earlier node of the same name as the only voter.
 	if applied, _ := machine.Applied(); applied == 0 && founders == nil {
@@ -94,7 +94,7 @@ func (op *groupOpener) startRaft(id cluster.GroupID, machine *fsm.Machine, found
 	}
 	g, err := group.Open(group.Config{
 		ID: id, Self: op.cfg.Self, Dir: dir, Log: op.cfg.LogStore, Peer: op.cfg.Peer,
-		Resolve: op.locator.resolve, Machine: machine, Logger: log,
+		Resolve: op.locator.resolve, Machine: machine, Logger: op.log, // Open adds the group key
 		HeartbeatTimeout: silence, SnapshotInterval: snapshotEvery, SnapshotThreshold: op.cfg.SnapshotThreshold, TrailingLogs: op.cfg.TrailingLogs,
 	})
 	if err != nil || founders == nil {

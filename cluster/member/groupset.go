@@ -164,7 +164,7 @@ func (gs *groupSet) until(ctx context.Context, what string, cond func() bool) er
 		case <-ctx.Done():
 			return fmt.Errorf("waiting for %s: %w", what, ctx.Err())
 		case <-gs.ctx.Done():
-			return fmt.Errorf("waiting for %s: the node stops", what)
+			return fmt.Errorf("waiting for %s: the node is stopping", what)
 		}
 	}
 	return nil
@@ -184,7 +184,7 @@ func (gs *groupSet) eachVolume(ctx context.Context, r registry.View, do func(con
 		room <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-room }()
-			err := gs.until(ctx, fmt.Sprintf("volume %s to be open here", info.Name), func() bool {
+			err := gs.until(ctx, fmt.Sprintf("volume %s to open on this node", info.Name), func() bool {
 				_, err := gs.Volume(info.ID)
 				return err == nil || gs.Purged(info.ID)
 			})
@@ -261,7 +261,7 @@ func (gs *groupSet) Volume(id cluster.VolumeID) (*Volume, error) {
 	if v := gs.volumes[id]; v != nil {
 		return v, nil
 	}
-	return nil, fmt.Errorf("volume %d: %w", id, cluster.ENOENT)
+	return nil, cluster.ENOENT.Errorf("volume %d is not open on this node", id)
 }
 
 // EachCommits implements [Node.EachCommits].

@@ -45,7 +45,7 @@ func testAddresses(t *testing.T) {
 	refused("its NFS address", "10.0.1.9/24", "", "", "an address of node n9", cluster.EINVAL)
 	refused("its other one", "2001:db8::9/64", "", "", "an address of node n9", cluster.EINVAL)
 	refused("a group", "10.0.0.50/24", "a b", "", "group", cluster.EBADNAME)
-	refused("no home", "10.0.0.50/24", "", "n7", `no node "n7"`, cluster.ENOENT)
+	refused("no home", "10.0.0.50/24", "", "n7", `node "n7" for 10.0.0.50/24 not found`, cluster.ENOENT)
 	refused("a home that can't", "10.0.0.50/24", "", "n9", "does not serve NFS", cluster.EINVAL)
 	i, err := n.AddAddress(ctx, "10.0.0.50/24", "g", "n1")
 	if err != nil || i.ID == 0 || i.Addr.String() != "10.0.0.50/24" || i.Group != "g" || i.Home != "n1" {
@@ -56,19 +56,19 @@ func testAddresses(t *testing.T) {
 	if _, err := n.AddAddress(ctx, "2001:db8::50/64", "", ""); err != nil {
 		t.Fatal(err)
 	}
-	fails(t, "moving none", n.MoveAddress(ctx, "10.0.0.51", ""), "no floating address 10.0.0.51")
-	fails(t, "moving nonsense", n.MoveAddress(ctx, "x", ""), "no address")
+	fails(t, "moving none", n.MoveAddress(ctx, "10.0.0.51", ""), "floating address 10.0.0.51 not found")
+	fails(t, "moving nonsense", n.MoveAddress(ctx, "x", ""), "not a valid address")
 	fails(t, "moving to nobody", n.MoveAddress(ctx, "10.0.0.50", ""), "no other node can serve")
-	fails(t, "moving to a node that is none", n.MoveAddress(ctx, "10.0.0.50/24", "n7"), `no node "n7"`)
+	fails(t, "moving to a node that is none", n.MoveAddress(ctx, "10.0.0.50/24", "n7"), `node "n7" not found`)
 	fails(t, "moving to a node that can't", n.MoveAddress(ctx, "10.0.0.50", "n9"), "does not serve NFS")
-	fails(t, "moving to a node that is not up", n.MoveAddress(ctx, "10.0.0.50", "n1"), "not up")
-	fails(t, "draining none", n.DrainFrontEnd(ctx, "n7", true), `no node "n7"`)
+	fails(t, "moving to a node that is not up", n.MoveAddress(ctx, "10.0.0.50", "n1"), "is down")
+	fails(t, "draining none", n.DrainFrontEnd(ctx, "n7", true), `node "n7" not found`)
 
 	// Without a front-end nobody serves them.
 	sleep(ctx, 400*time.Millisecond)
 	s := n.Status()
 	if !slices.ContainsFunc(s.Problems, func(p string) bool {
-		return p == "address 10.0.0.50/24 is served by nobody: a node with the role nfs must be up and not be drained"
+		return p == "no node serves address 10.0.0.50/24: a node with the nfs role must be up and not draining"
 	}) {
 		t.Errorf("it is no problem that nobody serves an address: %q", s.Problems)
 	}
@@ -209,7 +209,7 @@ func testIdentitiesMove(t *testing.T) {
 		from.mu.Unlock()
 		own, _ := asked.Registry()
 		mine, _ := own.OwnIdentity("n1")
-		fails(t, "a node's own", asked.Handover(ctx, mine.ID, "n2"), "don't move")
+		fails(t, "a node's own", asked.Handover(ctx, mine.ID, "n2"), "cannot move")
 		// Back, so that each has two again.
 		if err := asked.Handover(ctx, i.ID, i.Node); err != nil {
 			t.Fatal(err)

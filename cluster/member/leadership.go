@@ -239,7 +239,7 @@ func (ld *leadership) decided(node cluster.NodeID, nonce uint64, err error) {
 		delete(ld.lead.withheld, node)
 	}
 	if err != nil && ld.ctx.Err() == nil {
-		ld.log.Warn("an identity was not assigned; it will be tried again", "from", node, "err", err)
+		ld.log.Warn("failed to assign an identity; will retry", "from", node, "err", err)
 	}
 }
 
@@ -279,7 +279,7 @@ func (ld *leadership) serveEnded(zero *groupMember, q endedRequest) bool {
 		return false // what it knows of others is of an earlier term
 	}
 	if ld.watcher.ended(q) {
-		ld.log.Warn("a node's process has ended", "of", q.Node)
+		ld.log.Warn("another node's process exited", "peer", q.Node)
 	}
 	return true
 }

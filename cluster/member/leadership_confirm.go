@@ -2,7 +2,6 @@ package member
 
 import (
 	"context"
-	"fmt"
 	"sync"
 	"time"
 
@@ -165,7 +164,7 @@ func (ld *leadership) runConfirm(ctx context.Context, zero *groupMember) (confir
 		take(<-answers)
 	}
 	if yes <= voters/2 || !zero.group.IsLeader() || zero.group.Stats().Term != round.term {
-		return confirmRound{}, fmt.Errorf("no majority of group 0 confirms that node %s leads it: %w", ld.cfg.Self, cluster.EAGAIN)
+		return confirmRound{}, cluster.EAGAIN.Errorf("node %s failed to confirm its leadership of group 0 with a quorum", ld.cfg.Self)
 	}
 	return round, nil
 }

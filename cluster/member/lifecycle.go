@@ -180,10 +180,30 @@ func (vl *volumeLifecycle) CreateVolume(ctx context.Context, name string, class 
 	info, malformed := registry.DecodeVolume(body)
 	// A command whose answer was lost is repeated, and then finds its own volume.
 	if err != nil && !(errors.Is(err, cluster.EEXIST) && malformed == nil && info.Created == now) {
-		return registry.Volume{}, fmt.Errorf("volume %q: %w", name, err)
+		return registry.Volume{}, createError(name, err)
 	}
 	if malformed != nil {
 		return info, malformed
 	}
 	return info, vl.groups.waitVolume(ctx, info.ID)
+}
+
+// createError explains why a volume was not created.
+func createError(name string, err error) error {
+	switch {
+	case errors.Is(err, cluster.EEXIST):
+		return cluster.EEXIST.Errorf("volume %q already exists", name)
+	case errors.Is(err, cluster.EINVAL):
+		return cluster.EINVAL.Errorf("failed to create volume %q: its class is invalid, or a voter was just removed", name)
+	}
+	return nameError("volume", name, registry.MaxVolumeName, fmt.Errorf("failed to create volume %q: %w", name, err))
+}
+
+// nameError explains an error of registry.CheckName, and returns any other unchanged.
+func nameError(kind, name string, limit int, err error) error {
+	var errno cluster.Errno
+	if !errors.As(err, &errno) || errno != cluster.EBADNAME && errno != cluster.ENAMETOOLONG {
+		return err
+	}
+	return errno.Errorf("invalid %s name %q: use at most %d letters, digits, '.', '_' and '-', starting with a letter or digit", kind, name, limit)
 }

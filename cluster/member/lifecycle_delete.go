@@ -70,7 +70,7 @@ func (vl *volumeLifecycle) waitPropagated(ctx context.Context) {
 		return
 	}
 	index := zero.group.Applied()
-	_ = vl.groups.until(ctx, "all nodes to hear of it", func() bool {
+	_ = vl.groups.until(ctx, "all nodes to apply the change", func() bool {
 		t := vl.health.view()
 		for id, up := range t.Up {
 			if up && t.Applied[id][cluster.ClusterGroup] < index {
@@ -101,12 +101,12 @@ func (vl *volumeLifecycle) serve(ctx context.Context, q lifecycleRequest) error 
 		var unaware []cluster.NodeID
 		soon, cancel := context.WithTimeout(ctx, propagationTimeout)
 		defer cancel()
-		err := vl.groups.until(soon, "all nodes to say what they know", func() bool {
+		err := vl.groups.until(soon, "all nodes to report their features", func() bool {
 			unaware = vl.leader.lacking(r.Nodes(), DeletedVolumes)
 			return len(unaware) == 0
 		})
 		if err != nil {
-			return fmt.Errorf("nodes %v have not said yet that their version of hawser knows of deleted volumes: before the first one is deleted, every node must be up and be of this version, or be removed: %w", unaware, cluster.EAGAIN)
+			return cluster.EAGAIN.Errorf("nodes %v have not reported support for volume deletion: before the first deletion, every node must be up and upgraded, or removed", unaware)
 		}
 	}
 	var body fsm.Body
@@ -121,7 +121,7 @@ func (vl *volumeLifecycle) serve(ctx context.Context, q lifecycleRequest) error 
 	case opPurge:
 		body = &registry.PurgeVolume{ID: q.Volume, Now: true}
 	default:
-		return fmt.Errorf("%q is nothing that can be done to a volume: %w", q.Do, cluster.EINVAL)
+		return cluster.EINVAL.Errorf("unknown volume operation %q", q.Do)
 	}
 	_, err = vl.groups.propose0(ctx, body)
 	return lifecycleError(r, &q, err)
@@ -133,7 +133,7 @@ func (vl *volumeLifecycle) waitClientsReleased(ctx context.Context, r registry.V
 	if v, ok := r.Volume(id); !ok || v.State != registry.VolumeDeleted {
 		return nil
 	}
-	return vl.groups.until(ctx, fmt.Sprintf("the leader of volume %d to release what clients had open and locked", id), func() bool {
+	return vl.groups.until(ctx, fmt.Sprintf("the leader of volume %d to release client opens and locks", id), func() bool {
 		v, err := vl.groups.Volume(id)
 		if err != nil {
 			return vl.groups.Purged(id)
@@ -152,13 +152,13 @@ func lifecycleError(r registry.View, q *lifecycleRequest, err error) error {
 	}
 	switch {
 	case errors.Is(err, cluster.ENOENT):
-		return fmt.Errorf("there is no volume %d: %w", q.Volume, err)
+		return cluster.ENOENT.Errorf("volume %d not found", q.Volume)
 	case errors.Is(err, cluster.ESTALE):
-		return fmt.Errorf("volume %s (%d) is purged, and can't come back: %w", v.Name, q.Volume, err)
+		return cluster.ESTALE.Errorf("volume %s (%d) is purged and cannot be restored", v.Name, q.Volume)
 	case errors.Is(err, cluster.EEXIST):
-		return fmt.Errorf("another volume is called %s now: bring this one back under a name of its own, with `hawser volume undelete %d --as NAME`: %w", name, q.Volume, err)
+		return cluster.EEXIST.Errorf("another volume is now named %s: restore this one with `hawser volume undelete %d --as NAME`", name, q.Volume)
 	case errors.Is(err, cluster.EPERM):
-		return fmt.Errorf("volume %s is not deleted: %w", v.Name, err)
+		return cluster.EPERM.Errorf("volume %s is not deleted", v.Name)
 	}
-	return err
+	return nameError("volume", name, registry.MaxVolumeName, err)
 }

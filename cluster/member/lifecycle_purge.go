@@ -19,7 +19,7 @@ func (vl *volumeLifecycle) purgeDue(r registry.View) {
 		if v.State != registry.VolumeDeleted || now < v.Until {
 			continue
 		}
-		vl.log.Warn("a deleted volume is purged, for its time is over", "volume", v.Name, "id", uint32(v.ID))
+		vl.log.Warn("purging a deleted volume: its retention period has ended", "volume", v.Name, "id", uint32(v.ID))
 		vl.step("purging a volume", func(ctx context.Context) error {
 			_, err := vl.groups.propose0(ctx, &registry.PurgeVolume{ID: v.ID})
 			return err
@@ -64,7 +64,7 @@ func (vl *volumeLifecycle) removePurged(info registry.Volume) {
 		if err == nil {
 			return
 		}
-		vl.log.Error("what is left of a purged volume can't be removed; it will be tried again", "volume", info.Name, "err", err)
+		vl.log.Error("failed to remove the replica of a purged volume; will retry", "volume", info.Name, "err", err)
 		sleep(vl.ctx, pauseAfter)
 		vl.mu.Lock()
 		defer vl.mu.Unlock()
@@ -76,7 +76,7 @@ func (vl *volumeLifecycle) removeGroup(id cluster.VolumeID, v *Volume) error {
 	if v != nil {
 		v.end()
 		if err := (&groupMember{group: v.Group, machine: v.Machine}).close(); err != nil {
-			vl.log.Warn("the group of a purged volume did not end in order", "id", uint32(id), "err", err)
+			vl.log.Warn("failed to close the group of a purged volume", "id", uint32(id), "err", err)
 		}
 	}
 	if err := os.RemoveAll(asideDir(vl.cfg.Dir, id)); err != nil {
@@ -96,6 +96,6 @@ func (vl *volumeLifecycle) removeGroup(id cluster.VolumeID, v *Volume) error {
 	if err := os.RemoveAll(dir); err != nil {
 		return err
 	}
-	vl.log.Info("what was here of a purged volume's group is removed", "id", uint32(id))
+	vl.log.Info("removed the replica of a purged volume", "id", uint32(id))
 	return syncDir(filepath.Dir(dir))
 }

@@ -193,7 +193,7 @@ func (l *locator) exchange(ctx context.Context, r registry.View, addr string) (m
 		return nil, err
 	}
 	if a.Location == nil {
-		return nil, fmt.Errorf("the node at %s runs a release that ignores address changes: %w", addr, cluster.EVERSION)
+		return nil, cluster.EVERSION.Errorf("the node at %s runs a release that ignores address changes", addr)
 	}
 	return a.Peers, l.accept(ctx, r, a.Location)
 }
@@ -216,9 +216,9 @@ func (l *locator) accept(ctx context.Context, r registry.View, from *location) e
 	incarnation, err := parseUUID(from.Incarnation)
 	switch {
 	case err != nil || from.Addr == "" || len(from.Addr) > registry.MaxAddr:
-		return fmt.Errorf("malformed address announcement from node %q: %w", from.Node, cluster.EINVAL)
+		return cluster.EINVAL.Errorf("malformed address announcement from node %q", from.Node)
 	case !known || from.Cluster != l.self().Cluster || recorded && (node.State == registry.NodeRemoved || node.Incarnation != incarnation):
-		return fmt.Errorf("node %s does not know node %q at %s as a member: %w", l.cfg.Self, from.Node, from.Addr, cluster.EPERM)
+		return cluster.EPERM.Errorf("node %s does not know node %q at %s as a member", l.cfg.Self, from.Node, from.Addr)
 	}
 	if old != from.Addr {
 		// A copy of a running node must not replace it: the copy lacks log entries
@@ -227,7 +227,7 @@ func (l *locator) accept(ctx context.Context, r registry.View, from *location) e
 		a, _ := l.ask(probe, old, request{Locate: &locateRequest{}})
 		cancel()
 		if at := a.Location; at != nil && at.Node == from.Node && at.Process != from.Process {
-			return fmt.Errorf("node %s is still running at %s; stop the copy at %s: %w", from.Node, old, from.Addr, cluster.EEXIST)
+			return cluster.EEXIST.Errorf("node %s is still running at %s; stop the copy at %s", from.Node, old, from.Addr)
 		}
 		if ctx.Err() != nil {
 			return ctx.Err()
@@ -295,7 +295,7 @@ func (l *locator) askLeader(ctx context.Context, q request, here func() error) e
 			}
 		}
 		if !sleep(ctx, 50*time.Millisecond) {
-			return fmt.Errorf("the cluster has no leader: a majority of its nodes must be up and reach each other: %w", ctx.Err())
+			return fmt.Errorf("the cluster has no leader: a quorum of its nodes must be up and connected: %w", ctx.Err())
 		}
 	}
 }

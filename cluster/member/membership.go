@@ -43,10 +43,10 @@ func (ms *membership) Init(ctx context.Context, name string, class cluster.Class
 	defer ms.admission.Unlock()
 	id := ms.local.get()
 	if id.Cluster != "" && !id.Founder {
-		return errors.New("this node has joined a cluster already, or has begun to: `hawser status` shows it; to finish, run `hawser cluster join ADDRESS` again")
+		return errors.New("this node has already joined or started to join a cluster: see `hawser status`; to finish joining, run `hawser cluster join ADDRESS` again")
 	}
 	if name == "" {
-		return fmt.Errorf("the cluster needs a name: %w", cluster.EINVAL)
+		return cluster.EINVAL.Errorf("the cluster needs a name")
 	}
 	if id.Cluster == "" {
 		id.Cluster, id.Founder = newUUID(), true
@@ -64,7 +64,7 @@ func (ms *membership) Init(ctx context.Context, name string, class cluster.Class
 	}
 	if c, ok := r.Cluster(); ok {
 		if len(r.Volumes()) > 0 { // main was made, whatever has become of it
-			return fmt.Errorf("this node is a member of cluster %q already", c.Name)
+			return fmt.Errorf("this node is already a member of cluster %q", c.Name)
 		}
 	} else {
 		var key [32]byte
@@ -101,17 +101,17 @@ func (ms *membership) Join(ctx context.Context, addr string) error {
 	ms.admission.Lock()
 	defer ms.admission.Unlock()
 	if host, port, err := net.SplitHostPort(addr); err != nil || host == "" || port == "" {
-		return fmt.Errorf("%q is no address: write HOST:PORT, the listen.peer of a member: %w", addr, cluster.EINVAL)
+		return cluster.EINVAL.Errorf("%q is not a valid address: use HOST:PORT, the listen.peer of a member", addr)
 	}
 	if addr == ms.cfg.PeerAddr {
-		return fmt.Errorf("%s is this node itself: name a member of the cluster, or make a new one with `hawser cluster init`: %w", addr, cluster.EINVAL)
+		return cluster.EINVAL.Errorf("%s is this node itself: give the address of a member, or create a cluster with `hawser cluster init`", addr)
 	}
 	if ms.local.Member() {
 		return ms.joinAgain(ctx, addr)
 	}
 	answer, err := ms.requestJoin(ctx, addr)
 	if err != nil {
-		return fmt.Errorf("joining through %s: %w", addr, err)
+		return fmt.Errorf("failed to join through %s: %w", addr, err)
 	}
 	id := ms.local.get()
 	id.Cluster, id.Recovery, id.Peers = answer.Cluster, answer.Recovery, answer.Peers
@@ -135,14 +135,14 @@ func (ms *membership) joinAgain(ctx context.Context, addr string) error {
 		if c, ok := r.Cluster(); ok {
 			// A node that is in another cluster, or in none, does not take in this one.
 			if _, err := ms.requestJoin(ctx, addr); err != nil {
-				return fmt.Errorf("this node is a member of cluster %q already, and %s can't be asked whether it is, too: %w", c.Name, addr, err)
+				return fmt.Errorf("this node is already a member of cluster %q; failed to verify that %s belongs to it: %w", c.Name, addr, err)
 			}
 			return ms.Ready(ctx)
 		}
 	}
 	founder := ms.local.get().Founder
 	if founder {
-		return errors.New("this node has begun a cluster of its own: finish it with `hawser cluster init`, or stop the node and empty its data folder and disks first")
+		return errors.New("this node has started to create its own cluster: finish with `hawser cluster init`, or stop the node and empty its data directory and disks first")
 	}
 	if err := ms.opener.openZero(); err != nil {
 		return err
@@ -174,7 +174,7 @@ func (ms *membership) requestJoin(ctx context.Context, addr string) (reply, erro
 		case err == nil && answer.Cluster != "":
 			return answer, nil
 		case ctx.Err() != nil:
-			return reply{}, fmt.Errorf("the cluster has no leader that answers (%w): a majority of its nodes must be up and reach each other", ctx.Err())
+			return reply{}, fmt.Errorf("the cluster has no reachable leader (%w): a quorum of its nodes must be up and connected", ctx.Err())
 		case err == nil && answer.Leader != "" && at == addr:
 			at = answer.Leader
 			continue
@@ -237,20 +237,20 @@ func (ms *membership) admit(ctx context.Context, b heartbeat) error {
 	switch {
 	case !ok || known.Incarnation == record.Incarnation && known.State != registry.NodeRemoved:
 	case known.Incarnation == record.Incarnation:
-		return fmt.Errorf("node %q was removed from the cluster: stop it, empty its data folder, and join again: %w", b.Node, cluster.EPERM)
+		return cluster.EPERM.Errorf("node %q was removed from the cluster: stop it, empty its data directory, and join again", b.Node)
 	case known.State == registry.NodeRemoved:
 		if err := ms.checkRemoved(ctx, b.Node); err != nil {
 			return err
 		}
 		record.Rejoin = true
 	default:
-		return fmt.Errorf("the cluster has a node %q with another data folder: give the new node another name: %w", b.Node, cluster.EEXIST)
+		return cluster.EEXIST.Errorf("node %q already exists with a different data directory: give the new node another name", b.Node)
 	}
 	if b.Knows&DeletedVolumes == 0 && everDeleted(r) {
-		return fmt.Errorf("node %q runs a version of hawser that does not know of deleted volumes, of which this cluster has some: install the others' version there: %w", b.Node, cluster.EVERSION)
+		return cluster.EVERSION.Errorf("node %q runs a release without volume deletion, which this cluster has used: upgrade that node", b.Node)
 	}
 	if supported, required := max(b.Supported, cluster.Level1), max(r.Level(), ms.local.required()); supported < required {
-		return fmt.Errorf("node %q supports feature level %d and the cluster requires %d; upgrade that node: %w", b.Node, supported, required, cluster.EVERSION)
+		return cluster.EVERSION.Errorf("node %q supports feature level %d and the cluster requires %d; upgrade that node", b.Node, supported, required)
 	}
 	if _, err := ms.groups.propose0(ctx, record); err != nil {
 		return err
@@ -280,7 +280,7 @@ func (ms *membership) checkRemoved(ctx context.Context, id cluster.NodeID) error
 	counted := func(g *groupMember) error {
 		members, err := group.DecodeMembers(g.machine.Configuration())
 		if err == nil && slices.ContainsFunc(members, func(m group.Member) bool { return m.ID == id }) {
-			err = fmt.Errorf("group %d has the removed node %q as a member still: wait a moment, and see that the group has a leader: %w", g.group.ID(), id, cluster.EAGAIN)
+			err = cluster.EAGAIN.Errorf("group %d still lists the removed node %q as a member: check that the group has a leader, then retry", g.group.ID(), id)
 		}
 		return err
 	}

@@ -3,7 +3,6 @@ package member
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -43,7 +42,7 @@ func (ms *membership) RemoveStore(ctx context.Context, id cluster.StoreID) error
 
 func noStore(id cluster.StoreID, err error) error {
 	if errors.Is(err, cluster.ENOENT) || errors.Is(err, cluster.EPERM) {
-		return fmt.Errorf("there is no store %d, or it was removed: `hawser status` lists them: %w", id, cluster.ENOENT)
+		return cluster.ENOENT.Errorf("store %d not found or already removed: see `hawser status`", id)
 	}
 	return err
 }
@@ -52,7 +51,7 @@ func noStore(id cluster.StoreID, err error) error {
 func (ms *membership) RemoveNode(ctx context.Context, id cluster.NodeID) error {
 	_, err := ms.groups.propose0(ctx, &registry.RemoveNode{ID: id})
 	if errors.Is(err, cluster.ENOENT) {
-		return fmt.Errorf("there is no node %q: `hawser status` lists them: %w", id, err)
+		return cluster.ENOENT.Errorf("node %q not found: see `hawser status`", id)
 	}
 	ms.groups.wakeReconciler()
 	return err
@@ -72,7 +71,7 @@ func (ms *membership) Rebalance(ctx context.Context, d time.Duration) error {
 func (ms *membership) DrainFrontEnd(ctx context.Context, node cluster.NodeID, drain bool) error {
 	_, err := ms.groups.propose0(ctx, &registry.DrainNode{ID: node, Drain: drain})
 	if errors.Is(err, cluster.ENOENT) || errors.Is(err, cluster.EPERM) {
-		return fmt.Errorf("there is no node %q: `hawser status` lists them: %w", node, cluster.ENOENT)
+		return cluster.ENOENT.Errorf("node %q not found: see `hawser status`", node)
 	}
 	return err
 }

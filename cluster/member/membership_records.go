@@ -23,8 +23,8 @@ func (ms *membership) updateNodeStates(r registry.View) {
 		if v.up {
 			state = registry.NodeUp
 		}
-		ms.log.Info("node changes state", "which", v.node, "up", v.up)
-		ms.step("a node's state", func(ctx context.Context) error {
+		ms.log.Info("node state changed", "peer", v.node, "up", v.up)
+		ms.step("updating a node's state", func(ctx context.Context) error {
 			_, err := ms.groups.propose0(ctx, &registry.SetNodeState{ID: v.node, State: state})
 			return err
 		})
@@ -45,7 +45,7 @@ func (ms *membership) updateRecords(r registry.View) {
 			continue
 		}
 		if node.PeerAddr != b.PeerAddr || node.NFSAddr != b.NFSAddr || node.Rack != b.Rack || node.Roles != b.Roles {
-			ms.step("a node's record", func(ctx context.Context) error {
+			ms.step("updating a node's record", func(ctx context.Context) error {
 				_, err := ms.groups.propose0(ctx, record)
 				return err
 			})
@@ -59,26 +59,26 @@ func (ms *membership) updateRecords(r registry.View) {
 			known, ok := stores[s.UUID]
 			switch {
 			case !ok:
-				ms.step("a new store", func(ctx context.Context) error { return ms.putStore(ctx, b.Node, s) })
+				ms.step("registering a store", func(ctx context.Context) error { return ms.putStore(ctx, b.Node, s) })
 			case known.State == registry.StoreRemoved:
 			case known.Node != b.Node && there[s.UUID]:
 				// A copy of its folder, which its node does not serve.
 			case known.Node != b.Node && !s.Failed:
-				ms.log.Info("a store is on another node now", "store", uint32(known.ID), "was on", known.Node, "is on", b.Node)
-				ms.step("a store that moved", func(ctx context.Context) error { return ms.putStore(ctx, b.Node, s) })
+				ms.log.Info("store moved to another node", "store", uint32(known.ID), "from", known.Node, "to", b.Node)
+				ms.step("recording a store's new node", func(ctx context.Context) error { return ms.putStore(ctx, b.Node, s) })
 			case !s.Failed && known.State == registry.StoreDown:
 				ms.setStore(known.ID, registry.StoreUp)
 			case s.Failed && known.State != registry.StoreFailed:
-				ms.log.Error("a store's disk has failed", "store", uint32(known.ID), "of", b.Node)
+				ms.log.Error("store failed", "store", uint32(known.ID), "peer", b.Node)
 				ms.setStore(known.ID, registry.StoreFailed)
 			case !s.Failed && known.State == registry.StoreUp && s.Disk != cluster.AnyDisk && s.Disk != known.Disk:
-				ms.log.Info("a store's disk is of another class now", "store", uint32(known.ID), "was", known.Disk.String(), "is", s.Disk.String())
-				ms.step("the class of a store's disk", func(ctx context.Context) error { return ms.putStore(ctx, b.Node, s) })
+				ms.log.Info("store's disk class changed", "store", uint32(known.ID), "from", known.Disk.String(), "to", s.Disk.String())
+				ms.step("updating a store's disk class", func(ctx context.Context) error { return ms.putStore(ctx, b.Node, s) })
 			}
 		}
 		for uuid, s := range stores {
 			if s.Node == b.Node && s.State == registry.StoreUp && !reported[uuid] {
-				ms.log.Warn("a node is up without one of its stores", "store", uint32(s.ID), "of", b.Node)
+				ms.log.Warn("store is missing from its node", "store", uint32(s.ID), "peer", b.Node)
 				ms.setStore(s.ID, registry.StoreDown)
 			}
 		}
@@ -87,7 +87,7 @@ func (ms *membership) updateRecords(r registry.View) {
 
 // setStore agrees on the state of a store.
 func (ms *membership) setStore(id cluster.StoreID, state registry.StoreState) {
-	ms.step("a store's state", func(ctx context.Context) error {
+	ms.step("updating a store's state", func(ctx context.Context) error {
 		_, err := ms.groups.propose0(ctx, &registry.SetStoreState{ID: id, State: state})
 		return err
 	})
@@ -108,8 +108,8 @@ func (ms *membership) reconcile(g *group.Group, r registry.View) {
 	if step.what == "" {
 		return
 	}
-	ms.log.Info("membership changes", "group", uint32(g.ID()), "what", step.what, "which", step.node)
-	ms.step("membership", func(ctx context.Context) error {
+	ms.log.Info("changing group membership", "group", uint32(g.ID()), "action", step.what, "peer", step.node)
+	ms.step("changing group membership", func(ctx context.Context) error {
 		if step.what == removeMember {
 			return g.RemoveMember(ctx, step.node)
 		}

@@ -33,7 +33,7 @@ func testJoinRefused(t *testing.T) {
 	fails(t, "no address", n.Join(ctx, "n2"), "HOST:PORT")
 	fails(t, "itself", n.Join(ctx, n.addr), "this node itself")
 	fails(t, "nobody there", n.Join(ctx, "127.0.0.1:1"), "listen.peer of a running member")
-	fails(t, "no member", n.Join(ctx, idle.addr), "not a member of a cluster itself")
+	fails(t, "no member", n.Join(ctx, idle.addr), "not a member of a cluster: use a node")
 	fails(t, "no name", n.Init(ctx, "", cluster.Class{Copies: 3}), "needs a name")
 	if took := time.Since(begin); took > 5*time.Second {
 		t.Errorf("that took %v: a wrong address must be told at once", took)
@@ -44,7 +44,7 @@ func testJoinRefused(t *testing.T) {
 	if err := n.Init(ctx, "c", cluster.Class{Copies: 3}); err != nil {
 		t.Fatal(err)
 	}
-	fails(t, "a member", n.Join(ctx, idle.addr), `member of cluster "c" already`)
+	fails(t, "a member", n.Join(ctx, idle.addr), `already a member of cluster "c"`)
 	if err := idle.Join(ctx, n.addr); err != nil {
 		t.Fatal(err)
 	}
@@ -61,12 +61,12 @@ func testJoinRefused(t *testing.T) {
 	if err := other.Init(ctx, "e", cluster.Class{Copies: 3}); err != nil {
 		t.Fatal(err)
 	}
-	fails(t, "another cluster", idle.Join(ctx, other.addr), `member of cluster "c" already`)
-	fails(t, "nobody there, again", idle.Join(ctx, "127.0.0.1:1"), `member of cluster "c" already`)
+	fails(t, "another cluster", idle.Join(ctx, other.addr), `already a member of cluster "c"`)
+	fails(t, "nobody there, again", idle.Join(ctx, "127.0.0.1:1"), `already a member of cluster "c"`)
 	if s := other.Status(); len(s.Nodes) != 1 {
 		t.Errorf("the other cluster has %d nodes", len(s.Nodes))
 	}
-	fails(t, "init of a member", idle.Init(ctx, "d", cluster.Class{Copies: 3}), "has joined a cluster already")
+	fails(t, "init of a member", idle.Init(ctx, "d", cluster.Class{Copies: 3}), "has already joined")
 }
 
 // TestInitResumes: Init goes on after a crash at each of its steps.
@@ -106,7 +106,7 @@ func TestInitResumes(t *testing.T) {
 			n.stop(t)
 			n = startNode(t, "n1", dir, addr)
 			if name == "identity saved" {
-				fails(t, "joining instead", n.Join(ctx, "127.0.0.1:1"), "begun a cluster of its own")
+				fails(t, "joining instead", n.Join(ctx, "127.0.0.1:1"), "started to create its own cluster")
 			}
 			if err := n.Init(ctx, "c", cluster.Class{Copies: 3}); err != nil {
 				t.Fatal(err)

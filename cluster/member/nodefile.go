@@ -72,12 +72,12 @@ func (id *identity) required() cluster.Level { return max(id.Level, id.Required,
 // supported returns EVERSION (wrapped) if the data directory needs a newer program.
 func (id *identity) supported(dir string) error {
 	if id.Format > identityFormat {
-		return fmt.Errorf("%s has format %d, and this program knows up to %d: use a newer hawser: %w",
-			filepath.Join(dir, "node.json"), id.Format, identityFormat, cluster.EVERSION)
+		return cluster.EVERSION.Errorf("%s has format %d, and this program supports up to %d: use a newer hawser",
+			filepath.Join(dir, "node.json"), id.Format, identityFormat)
 	}
 	if id.required() > cluster.NewestLevel {
-		return fmt.Errorf("%s requires feature level %d, and this program supports up to %d: use a newer hawser: %w",
-			dir, id.required(), cluster.NewestLevel, cluster.EVERSION)
+		return cluster.EVERSION.Errorf("%s requires feature level %d, and this program supports up to %d: use a newer hawser",
+			dir, id.required(), cluster.NewestLevel)
 	}
 	return nil
 }
@@ -126,13 +126,13 @@ func loadIdentity(dir string, self cluster.NodeID) (identity, error) {
 	}
 	var id identity
 	if err := json.Unmarshal(text, &id); err != nil {
-		return identity{}, fmt.Errorf("%s is damaged (%w): restore it from a backup, or empty the data folder and join the cluster under a new name", file, err)
+		return identity{}, fmt.Errorf("%s is corrupt (%w): restore it from a backup, or empty the data directory and join the cluster under a new name", file, err)
 	}
 	if err := id.supported(dir); err != nil {
 		return identity{}, err
 	}
 	if id.Node != self {
-		return identity{}, fmt.Errorf("%s belongs to node %q, and this node is called %q: a node keeps its name; set node.name, or use another data folder", dir, id.Node, self)
+		return identity{}, fmt.Errorf("%s belongs to node %q, but this node is named %q: nodes cannot be renamed; correct node.name, or use another data directory", dir, id.Node, self)
 	}
 	return id, nil
 }
@@ -167,10 +167,10 @@ func newUUID() string {
 // parseUUID reads what newUUID wrote.
 func parseUUID(s string) (u registry.UUID, err error) {
 	if len(s) != 2*len(u) {
-		return u, fmt.Errorf("%q is not a UUID: %w", s, cluster.EINVAL)
+		return u, cluster.EINVAL.Errorf("%q is not a UUID", s)
 	}
 	if _, err := hex.Decode(u[:], []byte(s)); err != nil {
-		return u, fmt.Errorf("%q is not a UUID: %w", s, cluster.EINVAL)
+		return u, cluster.EINVAL.Errorf("%q is not a UUID", s)
 	}
 	return u, nil
 }

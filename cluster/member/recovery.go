@@ -86,7 +86,7 @@ func loadIntent(dir string) (in *recoveryIntent, err error) {
 	}
 	in = new(recoveryIntent)
 	if err := json.Unmarshal(text, in); err != nil {
-		return nil, fmt.Errorf("%s is damaged: %w", filepath.Join(dir, recoveryFile), err)
+		return nil, fmt.Errorf("%s is corrupt: %w", filepath.Join(dir, recoveryFile), err)
 	}
 	return in, nil
 }
@@ -105,7 +105,7 @@ func recovering(dir string) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	return errors.Join(err, fmt.Errorf("a recovery of the cluster from %s was begun and not finished: run `hawser cluster recover` again", dir))
+	return errors.Join(err, fmt.Errorf("cluster recovery from %s was interrupted: run `hawser cluster recover` again", dir))
 }
 
 func (r *Recoverer) step(what string) error {
@@ -118,11 +118,11 @@ func (r *Recoverer) step(what string) error {
 // identity returns who the node is: it must be a member.
 func (r *Recoverer) identity() (identity, error) {
 	if _, err := os.Stat(filepath.Join(r.Dir, "node.json")); err != nil {
-		return identity{}, fmt.Errorf("%s is not the data folder of a node: %w", r.Dir, err)
+		return identity{}, fmt.Errorf("%s is not a node's data directory: %w", r.Dir, err)
 	}
 	id, err := loadIdentity(r.Dir, r.Self)
 	if err == nil && id.Cluster == "" {
-		err = fmt.Errorf("node %s is no member of a cluster", r.Self)
+		err = fmt.Errorf("node %s is not a member of a cluster", r.Self)
 	}
 	return id, err
 }
@@ -150,7 +150,7 @@ func (r *Recoverer) Plan() (p RecoveryPlan, err error) {
 		v := registry.View{Reader: m.Reader()}
 		c, ok := v.Cluster()
 		if !ok {
-			return fmt.Errorf("node %s has no records of the cluster: it had only begun to join, and can't be what it is recovered from", r.Self)
+			return fmt.Errorf("cannot recover from node %s: it never finished joining and has no cluster records; use another node", r.Self)
 		}
 		var err error
 		if lost, err = r.lostVolumes(v); err != nil {

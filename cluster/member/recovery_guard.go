@@ -32,9 +32,9 @@ type recoveryGuard struct {
 const probeTimeout = 300 * time.Millisecond
 
 func errRecovered(by peer.Recovered) error {
-	return fmt.Errorf("the cluster was recovered on %s without this node, as node %s at %s says: what this data folder has is not part of it any more. "+
-		"Stop this node, empty node.data, leave the disks of file data as they are, and join again with `hawser cluster join %s`. "+
-		"If that recovery was the mistake, stop node %s and empty its data folder instead",
+	return fmt.Errorf("the cluster was recovered on %s without this node (reported by node %s at %s), so this data directory is obsolete. "+
+		"Stop this node, empty node.data, keep the data disks as they are, and rejoin with `hawser cluster join %s`. "+
+		"If the recovery was a mistake, stop node %s and empty its data directory instead",
 		by.At.UTC().Format(time.RFC3339), by.Node, by.Addr, by.Addr, by.Node)
 }
 
@@ -82,7 +82,7 @@ func (rg *recoveryGuard) onRecovered(by peer.Recovered) {
 	rg.mu.Lock()
 	defer rg.mu.Unlock()
 	if rg.err == nil {
-		rg.log.Error("this node is of before the cluster's recovery", "err", errRecovered(by))
+		rg.log.Error("this node was excluded by a cluster recovery", "err", errRecovered(by))
 	}
 	rg.err = errRecovered(by)
 	if rg.started.After(by.At) && !rg.closed {

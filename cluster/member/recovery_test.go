@@ -68,7 +68,7 @@ func testRemovedNodeJoinsAgain(t *testing.T) {
 	again := startNode(t, "n4", t.TempDir(), addr)
 	eventually(t, "it may join", func() bool {
 		err := again.Join(within(t, 20*time.Second), nodes[0].addr)
-		if err != nil && !strings.Contains(err.Error(), "as a member still") {
+		if err != nil && !strings.Contains(err.Error(), "still lists the removed node") {
 			t.Fatal(err)
 		}
 		return err == nil

@@ -3,7 +3,6 @@ package member
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/peer"
@@ -71,7 +70,7 @@ func (n *Node) serve(ctx context.Context, req *peer.Request) (peer.Reply, error)
 	n.stopping.Lock()
 	if n.ctx.Err() != nil {
 		n.stopping.Unlock()
-		return peer.Reply{}, fmt.Errorf("node %s is stopping: %w", n.cfg.Self, cluster.EAGAIN)
+		return peer.Reply{}, cluster.EAGAIN.Errorf("node %s is stopping", n.cfg.Self)
 	}
 	n.wg.Add(1) // the groups are closed after this
 	n.stopping.Unlock()
@@ -84,7 +83,7 @@ func (n *Node) serve(ctx context.Context, req *peer.Request) (peer.Reply, error)
 	}
 	var q request
 	if err := json.Unmarshal(req.Body, &q); err != nil {
-		return peer.Reply{}, fmt.Errorf("a malformed request of %s: %w", req.From, cluster.EINVAL)
+		return peer.Reply{}, cluster.EINVAL.Errorf("malformed request from %s", req.From)
 	}
 	var a reply
 	if q.Heartbeat != nil {
@@ -93,7 +92,7 @@ func (n *Node) serve(ctx context.Context, req *peer.Request) (peer.Reply, error)
 	zero, err := n.groups.group0()
 	switch {
 	case err != nil:
-		return peer.Reply{}, fmt.Errorf("node %s is not a member of a cluster itself: name one that is, or run `hawser cluster init` there: %w", n.cfg.Self, cluster.EAGAIN)
+		return peer.Reply{}, cluster.EAGAIN.Errorf("node %s is not a member of a cluster: use a node that is, or run `hawser cluster init` there", n.cfg.Self)
 	case q.Confirm != nil:
 		c := n.leader.serveConfirm(zero, *q.Confirm)
 		a.Confirm = &c

@@ -147,7 +147,7 @@ func (n *Node) Status() Status {
 			problem("node %s is sick: %s", node.ID, cause)
 		}
 		if node.State == registry.NodeDown {
-			problem("node %s is down since %s", node.ID, time.Unix(0, int64(node.Since)).UTC().Format(time.RFC3339))
+			problem("node %s is down (since %s)", node.ID, time.Unix(0, int64(node.Since)).UTC().Format(time.RFC3339))
 		}
 	}
 	for _, store := range r.Stores() {
@@ -169,13 +169,13 @@ func (n *Node) Status() Status {
 		})
 		switch {
 		case store.State == registry.StoreFailed:
-			problem("store %d on node %s has failed: its disk must be replaced", store.ID, store.Node)
+			problem("store %d on node %s has failed: replace its disk", store.ID, store.Node)
 		case !soft.Up && n.monitor.cause(store.Node) != "":
 			problem("store %d is not in use while node %s is sick", store.ID, store.Node)
 		case !soft.Up && t.Up[store.Node]:
-			problem("store %d is down, and its node %s is up: its disk is missing there; `hawser status` on that node shows why", store.ID, store.Node)
+			problem("store %d is down: its disk is missing on node %s; run `hawser status` there for the cause", store.ID, store.Node)
 		case soft.Full:
-			problem("store %d on node %s is full: delete files, or give the cluster more disks", store.ID, store.Node)
+			problem("store %d on node %s is full: delete files or add disks", store.ID, store.Node)
 		}
 	}
 	for _, i := range r.Identities() {
@@ -185,14 +185,14 @@ func (n *Node) Status() Status {
 			continue
 		}
 		if owner, ok := ownedBy(r, i.Addr.Addr()); ok {
-			problem("floating address %s is also node %s's own: remove it, or give the node another", i.Addr, owner)
+			problem("floating address %s is also a static address of node %s: remove it, or change the node's address", i.Addr, owner)
 		}
 		switch is.State {
 		case stateUnserved:
-			problem("address %s is served by nobody: a node with the role nfs must be up and not be drained", i.Addr)
+			problem("no node serves address %s: a node with the nfs role must be up and not draining", i.Addr)
 		case stateTaking:
 			if taking := time.Since(is.Since); taking > slowTakeover {
-				problem("node %s takes address %s over since %s: every volume's group must have a leader", i.Node, i.Addr, is.Since.Format(time.RFC3339))
+				problem("node %s has been taking over address %s since %s: check that every volume's group has a leader", i.Node, i.Addr, is.Since.Format(time.RFC3339))
 			}
 		}
 	}
@@ -217,9 +217,9 @@ func (n *Node) Status() Status {
 			continue
 		}
 		if g.Leader == "" {
-			what := "a majority of its voters must be up and reach each other"
+			what := "a quorum of its voters must be up and connected"
 			if g.ID == cluster.ClusterGroup {
-				what += "; what is said here of nodes and stores is as it was before"
+				what += "; the node and store states shown may be stale"
 			}
 			problem("group %d has no leader: %s", g.ID, what)
 			continue
@@ -228,15 +228,15 @@ func (n *Node) Status() Status {
 			switch has, runs := t.Applied[m.Node][g.ID]; {
 			case !t.Up[m.Node], n.monitor.cause(m.Node) != "":
 			case !runs:
-				problem("node %s does not run group %d yet", m.Node, g.ID)
+				problem("node %s has not started group %d yet", m.Node, g.ID)
 			case has+caughtUp < g.Applied:
-				problem("node %s is %d entries behind in group %d, and catches up", m.Node, g.Applied-has, g.ID)
+				problem("node %s is %d entries behind in group %d and is catching up", m.Node, g.Applied-has, g.ID)
 			}
 		}
 	}
 	for _, v := range s.Volumes {
 		if v.Sets.Lost > 0 {
-			problem("volume %s: %d replica sets have no member up: their data can't be read now", v.Name, v.Sets.Lost)
+			problem("volume %s: %d replica sets have too few members up: their data is unavailable", v.Name, v.Sets.Lost)
 		}
 		if v.Sets.Degraded > 0 {
 			problem("volume %s: %d replica sets have a member down", v.Name, v.Sets.Degraded)

@@ -160,7 +160,7 @@ func (u Upgrade) query(ctx context.Context, id cluster.NodeID, q levelRequest) N
 
 func (u Upgrade) serve(ctx context.Context, q levelRequest) (*NodeLevel, error) {
 	if q.Node != u.cfg.Self {
-		return nil, fmt.Errorf("node %s answers at the address of node %s: %w", u.cfg.Self, q.Node, cluster.EAGAIN)
+		return nil, cluster.EAGAIN.Errorf("node %s answers at the address of node %s", u.cfg.Self, q.Node)
 	}
 	if q.Require != 0 {
 		if err := u.local.update(func(id *identity) { id.Required = max(id.Required, q.Require) }); err != nil {

@@ -113,7 +113,7 @@ func (e *Endpoint) connection(ctx context.Context, stop <-chan struct{}, addr st
 	err := slot.err
 	slot.mu.Unlock()
 	if err == nil {
-		err = fmt.Errorf("%w: %s: connection lost at once", ErrUnreachable, addr)
+		err = fmt.Errorf("%w: %s: connection closed immediately", ErrUnreachable, addr)
 	}
 	return nil, err
 }

@@ -226,7 +226,7 @@ func (c *clientConn) readLoop() {
 			k, ok := c.take(h.id)
 			if !ok {
 				buf.Release()
-				c.fail(fmt.Errorf("%w: an answer to no call", errProtocol))
+				c.fail(fmt.Errorf("%w: reply to an unknown call", errProtocol))
 				return
 			}
 			if k == nil {
@@ -238,7 +238,7 @@ func (c *clientConn) readLoop() {
 			k.done <- struct{}{}
 		default:
 			buf.Release()
-			c.fail(fmt.Errorf("%w: a frame of type %d", errProtocol, h.typ))
+			c.fail(fmt.Errorf("%w: unexpected frame type %d", errProtocol, h.typ))
 			return
 		}
 	}

@@ -212,7 +212,7 @@ func (e *Endpoint) acceptLoop() {
 				return
 			}
 			// Out of file descriptors, most likely: it passes.
-			e.cfg.Logger.Warn("cannot accept a peer's connection", "err", err)
+			e.cfg.Logger.Warn("failed to accept a peer connection", "err", err)
 			select {
 			case <-time.After(50 * time.Millisecond):
 			case <-e.ctx.Done():
@@ -268,7 +268,7 @@ func (e *Endpoint) accept(raw net.Conn, ok bool) {
 			if old := e.checkLevel(&h); old != nil && a.status == helloVersionUnknown {
 				reason = old.Error()
 			}
-			e.cfg.Logger.Log(e.ctx, level, "refused a peer", "peer", h.node, "addr", raw.RemoteAddr().String(), "why", reason)
+			e.cfg.Logger.Log(e.ctx, level, "refused a peer", "peer", h.node, "addr", raw.RemoteAddr().String(), "reason", reason)
 		}
 		_ = conn.Close()
 		e.released()

@@ -15,9 +15,9 @@ var (
 	ErrUnreachable = errors.New("peer cannot be reached")  // the call was not sent
 	ErrConnection  = errors.New("connection to peer lost") // the call may have been executed
 	ErrStopped     = errors.New("call was stopped")        // by CallUntil's stop channel; it may have been executed
-	ErrTooLarge    = errors.New("call is larger than a frame may be")
-	errProtocol    = errors.New("peer breaks the protocol")
-	errSilent      = errors.New("peer is silent")
+	ErrTooLarge    = errors.New("call exceeds the maximum frame size")
+	errProtocol    = errors.New("peer protocol violation")
+	errSilent      = errors.New("peer is unresponsive")
 )
 
 // A RemoteError is an error of a handler with more to say than a number.

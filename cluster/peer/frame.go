@@ -84,10 +84,10 @@ func (h *header) append(dst []byte) []byte {
 // parse decodes a header and checks that its lengths are within the limits.
 func (h *header) parse(b *[headerSize]byte) error {
 	if binary.BigEndian.Uint16(b[0:]) != frameMagic {
-		return fmt.Errorf("%w: bad magic of a frame", errProtocol)
+		return fmt.Errorf("%w: invalid frame magic", errProtocol)
 	}
 	if crc32.Checksum(b[:28], castagnoli) != binary.BigEndian.Uint32(b[28:]) {
-		return fmt.Errorf("%w: bad checksum of a frame's header", errProtocol)
+		return fmt.Errorf("%w: frame header checksum mismatch", errProtocol)
 	}
 	h.typ, h.flags, h.service = frameType(b[2]), b[3], Service(b[4])
 	h.status = binary.BigEndian.Uint16(b[6:])
@@ -97,7 +97,7 @@ func (h *header) parse(b *[headerSize]byte) error {
 	h.bodyLen = binary.BigEndian.Uint32(b[20:])
 	h.timeout = binary.BigEndian.Uint32(b[24:])
 	if h.headLen > MaxHead || h.bodyLen > MaxBody {
-		return fmt.Errorf("%w: a frame of %d + %d bytes", errProtocol, h.headLen, h.bodyLen)
+		return fmt.Errorf("%w: invalid frame size of %d + %d bytes", errProtocol, h.headLen, h.bodyLen)
 	}
 	return nil
 }
@@ -114,7 +114,7 @@ func (h *header) verify(payload []byte) (head, body []byte, err error) {
 		sum = crc32.Update(sum, castagnoli, body)
 	}
 	if sum != binary.BigEndian.Uint32(payload[h.headLen:]) {
-		return nil, nil, fmt.Errorf("%w: bad checksum of a frame", errProtocol)
+		return nil, nil, fmt.Errorf("%w: frame checksum mismatch", errProtocol)
 	}
 	return head, body, nil
 }

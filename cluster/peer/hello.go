@@ -55,15 +55,15 @@ func (s helloStatus) String() string {
 	case helloOK:
 		return "accepted"
 	case helloVersionUnknown:
-		return "it does not know this version of the protocol: upgrade the older node"
+		return "unsupported protocol version: upgrade the older node"
 	case helloOtherCluster:
 		return "it belongs to another cluster"
 	case helloNoGroup:
-		return "it is no member of the group"
+		return "it is not a member of the group"
 	case helloTooMany:
 		return "it has too many connections"
 	case helloRecovered:
-		return "the cluster was recovered without this node's data folder (`hawser cluster recover`): stop the node, empty node.data but not the disks, and join again"
+		return "the cluster was recovered without this node's data directory (`hawser cluster recover`): stop the node, empty node.data but not the disks, and join again"
 	}
 	return fmt.Sprintf("status %d", uint16(s))
 }
@@ -108,14 +108,14 @@ func readHello(r io.Reader) (h hello, err error) {
 	}
 	nc, nn := int(b[24]), int(b[25])
 	if nc > maxClusterID || nn > maxNodeID || nn == 0 {
-		return h, fmt.Errorf("%w: a hello with names of %d and %d bytes", errProtocol, nc, nn)
+		return h, fmt.Errorf("%w: invalid name lengths %d and %d in the handshake", errProtocol, nc, nn)
 	}
 	end := helloFixed + nc + nn
 	if _, err := io.ReadFull(r, b[helloFixed:end+sumSize]); err != nil {
 		return h, err
 	}
 	if crc32.Checksum(b[:end], castagnoli) != binary.BigEndian.Uint32(b[end:]) {
-		return h, fmt.Errorf("%w: bad checksum of a hello", errProtocol)
+		return h, fmt.Errorf("%w: handshake checksum mismatch", errProtocol)
 	}
 	return hello{
 		version: b[4],
@@ -143,12 +143,12 @@ func (e *Endpoint) greet(conn net.Conn, use connUse, g cluster.GroupID) (hello, 
 	}
 	switch {
 	case a.use != useAnswer:
-		return hello{}, fmt.Errorf("%w: no answer to the hello", errProtocol)
+		return hello{}, fmt.Errorf("%w: no handshake reply", errProtocol)
 	case a.status != helloOK:
 		e.compare(&a, conn.RemoteAddr().String())
-		return a, fmt.Errorf("node %s refuses: %v", a.node, a.status)
+		return a, fmt.Errorf("node %s refused the connection: %v", a.node, a.status)
 	case use == useCalls && (a.calls == 0 || a.bytes < MaxBody):
-		return hello{}, fmt.Errorf("%w: limits of %d calls and %d bytes", errProtocol, a.calls, a.bytes)
+		return hello{}, fmt.Errorf("%w: invalid limits of %d calls and %d bytes", errProtocol, a.calls, a.bytes)
 	}
 	if err := e.checkLevel(&a); err != nil {
 		return a, err

@@ -1,8 +1,6 @@
 package peer
 
 import (
-	"fmt"
-
 	"github.com/hawserfs/hawser/cluster"
 )
 
@@ -16,6 +14,6 @@ func (e *Endpoint) checkLevel(h *hello) error {
 	if supported >= required {
 		return nil
 	}
-	return fmt.Errorf("node %s supports feature level %d and the cluster requires %d; upgrade that node: %w",
-		h.node, supported, required, cluster.EVERSION)
+	return cluster.EVERSION.Errorf("node %s supports feature level %d and the cluster requires %d; upgrade that node",
+		h.node, supported, required)
 }

@@ -89,7 +89,7 @@ func (e *Endpoint) serve(conn net.Conn, from cluster.NodeID) {
 	err := s.readLoop()
 	s.fail(err)
 	s.wg.Wait()
-	e.cfg.Logger.Debug("connection from a peer ended", "peer", from, "why", err)
+	e.cfg.Logger.Debug("peer connection closed", "peer", from, "reason", err)
 }
 
 // fail ends the connection. Handlers that still run see their context end.
@@ -145,7 +145,7 @@ func (s *serverConn) readLoop() error {
 			}
 		default:
 			buf.Release()
-			return fmt.Errorf("%w: a frame of type %d", errProtocol, h.typ)
+			return fmt.Errorf("%w: unexpected frame type %d", errProtocol, h.typ)
 		}
 	}
 }
@@ -154,7 +154,7 @@ func (s *serverConn) readLoop() error {
 func (s *serverConn) start(h *header, req *Request) error {
 	calls, bytes := s.calls.Add(1), s.bytes.Add(int64(h.bodyLen))
 	if int(calls) > s.e.cfg.MaxCalls || bytes > s.e.cfg.MaxBytes+int64(s.e.cfg.MaxCalls)*windowed {
-		return fmt.Errorf("%w: more calls under way than allowed", errProtocol)
+		return fmt.Errorf("%w: too many calls in flight", errProtocol)
 	}
 	handler := s.e.handler(h.service, req.Group)
 	if handler == nil {
@@ -172,7 +172,7 @@ func (s *serverConn) start(h *header, req *Request) error {
 	if s.cancels[id] != nil {
 		s.mu.Unlock()
 		cancel()
-		return fmt.Errorf("%w: a call's id is in use", errProtocol)
+		return fmt.Errorf("%w: duplicate call ID", errProtocol)
 	}
 	s.cancels[id] = cancel
 	s.mu.Unlock()
@@ -201,7 +201,7 @@ func (s *serverConn) reply(id uint32, service Service, req *Request, reply Reply
 		size += len(b)
 	}
 	if err == nil && (len(reply.Head) > MaxHead || size > MaxBody) {
-		err = fmt.Errorf("%w: an answer of %d + %d bytes", ErrTooLarge, len(reply.Head), size)
+		err = fmt.Errorf("%w: reply of %d + %d bytes", ErrTooLarge, len(reply.Head), size)
 	}
 	head, body, file, done := reply.Head, reply.Body, reply.File, reply.Done
 	if err != nil {

@@ -215,7 +215,7 @@ func (s *soak) diskDrained(*soakNode) *act {
 		undo: func() error {
 			return s.until(time.Minute, "a disk's draining to end", func() error {
 				_, err := s.ask("disk", "undrain", fmt.Sprint(id))
-				if err != nil && strings.Contains(err.Error(), "there is no store") {
+				if err != nil && strings.Contains(err.Error(), "not found or already removed") {
 					return nil
 				}
 				return err

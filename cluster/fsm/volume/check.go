@@ -144,7 +144,7 @@ func (c *checker) checkKeys() {
 			continue
 		}
 		c.Ascend([]byte{p}, []byte{p + 1}, func(key, _ []byte) bool {
-			c.problem(Problem{Text: fmt.Sprintf("keys like %q belong to nothing", key)})
+			c.problem(Problem{Text: fmt.Sprintf("keys like %q have an unknown prefix", key)})
 			return false
 		})
 	}
@@ -175,7 +175,7 @@ func (c *checker) checkUsage() {
 		d := codec.NewDec(val)
 		u = Usage{Bytes: d.Uvarint(), Inodes: d.Uvarint()}
 		if d.Done() != nil || string(key) != string(appendUsageKey(nil, usageVolume, 0)) {
-			c.problem(Problem{Text: fmt.Sprintf("usage record %x is of nothing, or damaged", key)})
+			c.problem(Problem{Text: fmt.Sprintf("usage record %x is unknown or damaged", key)})
 		}
 	})
 	if u != c.usage {

@@ -25,7 +25,7 @@ func (c *checker) checkSets() {
 		case !validSet(&set) || set.Epoch == 0:
 			c.setf(id, "has members %v, copies %d, epoch %d, state %d", set.Members, set.Copies, set.Epoch, set.State)
 		case id == 0 || id >= c.rec.NextSet:
-			c.setf(id, "is not below the next one, %d", c.rec.NextSet)
+			c.setf(id, "is not below the next free ID, %d", c.rec.NextSet)
 		}
 		c.sets[id] = set
 	})
@@ -43,13 +43,13 @@ func (c *checker) checkExtents() {
 		n, ok := c.inode(ino)
 		switch {
 		case !ok || n.Type != cluster.TypeRegular:
-			c.inodef(ino, "has extents, but is no file")
+			c.inodef(ino, "has extents, but is not a file")
 		case last > n.Size:
-			c.inodef(ino, "has an extent up to %d, behind its end at %d", last, n.Size)
+			c.inodef(ino, "has an extent up to %d, beyond its end at %d", last, n.Size)
 		case n.Used != used:
-			c.inodef(ino, "says it uses %d bytes, its extents have %d", n.Used, used)
+			c.inodef(ino, "records a usage of %d bytes, its extents have %d", n.Used, used)
 		case inline > InlineLimit && !hasMark(c.Reader, ino):
-			c.inodef(ino, "has %d bytes in its extents that nobody would move: it is not marked", inline)
+			c.inodef(ino, "has %d bytes of inline data, but is not marked for packing", inline)
 		}
 	}
 	c.each(prefixExtent, func(key, val []byte) {
@@ -68,7 +68,7 @@ func (c *checker) checkExtents() {
 			c.inodef(ino, "the extent [%d, %d) overlaps the one that ends at %d", e.Off, end, last)
 		}
 		if e.inline() && e.Len > cluster.MaxInline {
-			c.inodef(ino, "the extent [%d, %d) has %d bytes itself", e.Off, end, e.Len)
+			c.inodef(ino, "the extent [%d, %d) has %d inline bytes", e.Off, end, e.Len)
 		}
 		last = end
 		used += uint64(e.Len)
@@ -88,7 +88,7 @@ func (c *checker) checkExtents() {
 			return false
 		})
 		if !has {
-			c.inodef(n.Ino, "says it uses %d bytes, but has no extent", n.Used)
+			c.inodef(n.Ino, "records a usage of %d bytes, but has no extent", n.Used)
 		}
 	})
 }
@@ -118,7 +118,7 @@ func (c *checker) checkBlobs() {
 		case b.Refs == 0:
 			c.blobf(id, "has no references, but is not in the delete queue")
 		case !there:
-			c.blobf(id, "its replica set %d is not there", b.Set)
+			c.blobf(id, "its replica set %d is missing", b.Set)
 		case set.State == Retired:
 			c.blobf(id, "its replica set %d is retired", b.Set)
 		case !hasSetBlob(c.Reader, prefixSetBlob, b.Set, b.Stored):
@@ -157,7 +157,7 @@ func (c *checker) checkRefs() {
 				return
 			}
 			if uint64(b.Refs) != refs[id] {
-				c.blobf(id, "says it has %d references, it has %d", b.Refs, refs[id])
+				c.blobf(id, "records %d references, but has %d", b.Refs, refs[id])
 			}
 			if b.Counted && b.Bytes != bytes[id] {
 				c.blobf(id, "says that %d bytes of files are in it, there are %d", b.Bytes, bytes[id])
@@ -168,7 +168,7 @@ func (c *checker) checkRefs() {
 			delete(refs, id)
 		})
 		for id, count := range refs {
-			c.blobf(id, "is not there, but %d extents refer to it", count)
+			c.blobf(id, "is missing, but %d extents refer to it", count)
 		}
 	}
 }
@@ -218,7 +218,7 @@ func (c *checker) checkGarbage() {
 			return
 		}
 		if _, there := c.sets[set]; !there {
-			c.problem(Problem{Blob: id, Set: set, Text: "is in the delete queue of a set that is not there"})
+			c.problem(Problem{Blob: id, Set: set, Text: "is in the delete queue of a set that is missing"})
 		}
 		if b, used := c.storedBlob(id); used {
 			c.problem(Problem{Blob: id, Set: set, Text: fmt.Sprintf("is in the delete queue, but has %d references", b.Refs)})
@@ -245,9 +245,9 @@ func (c *checker) checkUnlinked() {
 			return
 		}
 		if n, ok := c.inode(ino); !ok {
-			c.inodef(ino, "is among the unlinked, but is not there")
+			c.inodef(ino, "is on the unlinked list, but is missing")
 		} else if n.Type != cluster.TypeRegular {
-			c.inodef(ino, "is among the unlinked, but is no regular file")
+			c.inodef(ino, "is on the unlinked list, but is not a regular file")
 		}
 		_, ready := c.Get(nil, appendUnlinkedKey(nil, unlinkedReady, ino))
 		if list == unlinkedHeld && ready {
@@ -261,7 +261,7 @@ func (c *checker) checkUnlinked() {
 		for d.Len() > 0 && d.Err() == nil {
 			w := cluster.WriterID(d.Uint32())
 			if _, known := c.writers[w]; !known || seen[w] {
-				c.inodef(ino, "is held by writer %d, which is not there or twice", w)
+				c.inodef(ino, "is held by writer %d, which is missing or listed twice", w)
 			}
 			seen[w] = true
 		}

@@ -21,7 +21,7 @@ func (c *checker) checkLocks() {
 		if l.Ino != ino {
 			ino, active = l.Ino, active[:0]
 			if n, ok := c.inode(ino); !ok || n.Type != cluster.TypeRegular {
-				c.inodef(ino, "has locks, but is no file")
+				c.inodef(ino, "has locks, but is not a file")
 			}
 		}
 		active = slices.DeleteFunc(active, func(o LockInfo) bool { return o.End < l.Start })
@@ -34,7 +34,7 @@ func (c *checker) checkLocks() {
 			c.inodef(ino, "the lock [%d, %d] of %x is not in the index", l.Start, l.End, l.Owner)
 		}
 		if _, known := c.writers[l.Writer]; !known {
-			c.inodef(ino, "the lock [%d, %d] of %x is held through writer %d, which is not there", l.Start, l.End, l.Owner, l.Writer)
+			c.inodef(ino, "the lock [%d, %d] of %x is held through writer %d, which is missing", l.Start, l.End, l.Owner, l.Writer)
 		}
 		l.Wire = nil
 		active = append(active, l)
@@ -53,7 +53,7 @@ func (c *checker) checkLockIndex() {
 		val, ok := c.Get(nil, k)
 		l, whole := decodeLock(k, val)
 		if !ok || !whole || l.Client != i.Client {
-			c.inodef(i.Ino, "the index has a lock at %d of %x that is not there", i.Start, i.Owner)
+			c.inodef(i.Ino, "the index has a lock at %d of %x that is missing", i.Start, i.Owner)
 		}
 		return true
 	})

@@ -96,7 +96,7 @@ func (c *checker) checkThin() {
 		d := codec.NewDec(key[1:])
 		id := cluster.BlobID(d.Uint64())
 		if b, ok := c.blob(id); d.Done() != nil || !ok || !b.Thin() {
-			c.blobf(id, "is listed as thin, but is not")
+			c.blobf(id, "is listed as underused, but is not")
 		}
 	})
 	c.each(prefixBlob, func(key, val []byte) {
@@ -104,7 +104,7 @@ func (c *checker) checkThin() {
 		id := cluster.BlobID(d.Uint64())
 		if b, ok := decodeBlob(id, val); ok && b.Thin() {
 			if _, listed := c.Get(nil, appendThinKey(nil, id)); !listed {
-				c.blobf(id, "is thin: %d of its %d bytes are referred to; but it is not listed", b.Bytes, b.Len)
+				c.blobf(id, "is underused: %d of its %d bytes are referred to; but it is not listed", b.Bytes, b.Len)
 			}
 		}
 	})

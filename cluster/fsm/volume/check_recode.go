@@ -22,13 +22,13 @@ func (c *checker) checkForm(b *Blob, set *ReplicaSet) {
 		}
 	}
 	if _, queued := c.Get(nil, appendToCodeKey(nil, b.ID)); queued != b.Queued {
-		c.blobf(b.ID, "says of being in the list of those to be coded: %v", b.Queued)
+		c.blobf(b.ID, "has an encoding queue flag (%v) that disagrees with the queue", b.Queued)
 	}
 }
 
 func (c *checker) checkMaker(id cluster.BlobID) {
 	if _, known := c.writers[id.Writer()]; !known {
-		c.blobf(id, "no writer has made it")
+		c.blobf(id, "belongs to an unknown writer")
 	}
 }
 
@@ -37,11 +37,11 @@ func (c *checker) checkToCode() {
 	c.each(prefixToCode, func(key, val []byte) {
 		x, ok := decodeToCode(key, val)
 		if !ok {
-			c.blobf(x.Blob, "its record among those to be coded is damaged")
+			c.blobf(x.Blob, "its encoding queue record is damaged")
 			return
 		}
 		if _, there := c.blob(x.Blob); !there {
-			c.blobf(x.Blob, "is to be coded, but is not there")
+			c.blobf(x.Blob, "is queued for encoding, but is missing")
 		}
 	})
 }

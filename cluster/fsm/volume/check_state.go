@@ -25,7 +25,7 @@ func (c *checker) checkStates() {
 			ino, opens = of, opens[:0]
 			switch n, ok := c.inode(ino); {
 			case !ok || n.Type != cluster.TypeRegular:
-				c.inodef(ino, "has states, but is no file")
+				c.inodef(ino, "has states, but is not a file")
 			case n.Nlink == 0 && !isHeld(c.Reader, ino):
 				c.inodef(ino, "has states, but is not kept for them")
 			}
@@ -33,12 +33,12 @@ func (c *checker) checkStates() {
 		if s.Deny != 0 {
 			denying++
 			if s.Kind != StateOpen && s.Kind != StateDelegation {
-				c.inodef(ino, "the lock state %x denies something", s.Other)
+				c.inodef(ino, "the lock state %x has deny bits", s.Other)
 			}
 		}
 		for i := range opens {
 			if o := &opens[i]; o.conflicts(&s) || o.delegates(&s) || s.delegates(o) {
-				c.inodef(ino, "the opens or delegations %x and %x exclude each other", o.Other, s.Other)
+				c.inodef(ino, "the opens or delegations %x and %x conflict", o.Other, s.Other)
 			}
 		}
 		if _, ok := c.Get(nil, appendClientStateKey(nil, s.Client, ino, &s.Other)); !ok {
@@ -51,7 +51,7 @@ func (c *checker) checkStates() {
 		return true
 	})
 	if n := c.denying(); n != denying {
-		c.problem(Problem{Text: "the number of states that deny something is counted wrong"})
+		c.problem(Problem{Text: "the share reservation count is wrong"})
 	}
 }
 
@@ -66,7 +66,7 @@ func (c *checker) denying() uint64 {
 	d := codec.NewDec(val)
 	n := d.Uvarint()
 	if d.Done() != nil || n == 0 {
-		c.problem(Problem{Text: "the number of states that deny something is damaged"})
+		c.problem(Problem{Text: "the share reservation count is damaged"})
 	}
 	return n
 }
@@ -81,7 +81,7 @@ func (c *checker) checkStateIndex() {
 		k := appendStateKey(nil, ino, &other)
 		val, there := c.Get(nil, k)
 		if _, s, ok := decodeStored(k, val); !there || !ok || s.Client != client {
-			c.inodef(ino, "the index of client %x has a state %x that is not there", client, other)
+			c.inodef(ino, "the index of client %x has a state %x that is missing", client, other)
 		}
 		return true
 	})

@@ -88,19 +88,19 @@ func TestCheckFinds(t *testing.T) {
 		want string
 	}{
 		{"nothing", func(*dataEnv) raw { return nil }, ""},
-		{"unknown key", func(*dataEnv) raw { return raw{"Zoo": {1}} }, "belong to nothing"},
+		{"unknown key", func(*dataEnv) raw { return raw{"Zoo": {1}} }, "have an unknown prefix"},
 		{"no volume record", func(*dataEnv) raw { return raw{"V": nil} }, "no volume record"},
 		{"volume record", func(*dataEnv) raw { return raw{"V": {1}} }, "volume record is damaged"},
 		{"ino counter", func(e *dataEnv) raw {
 			v, _ := loadRecord(e.view.Reader)
 			v.NextIno = 3
 			return raw{"V": appendRecord(nil, &v)}
-		}, "not below the next one"},
+		}, "not below the next free ID"},
 		{"inode record", func(*dataEnv) raw { return raw{key(appendInodeKey(nil, file)): {1, 2}} }, "record is damaged"},
-		{"inode gone", func(*dataEnv) raw { return raw{key(appendInodeKey(nil, other)): nil} }, "is not there, but has the name"},
+		{"inode gone", func(*dataEnv) raw { return raw{key(appendInodeKey(nil, other)): nil} }, "is missing, but has the name"},
 		{"name gone", func(*dataEnv) raw { return raw{key(appendDirentKey(nil, 1, cookie)): nil} }, "1 links, but 0 names"},
 		{"entry count", func(e *dataEnv) raw { return edit(e, 1, func(n *inode) { n.Entries++ }) }, "entries"},
-		{"entry count of an empty directory", func(e *dataEnv) raw { return edit(e, dir, func(n *inode) { n.Entries++ }) }, "it has none"},
+		{"entry count of an empty directory", func(e *dataEnv) raw { return edit(e, dir, func(n *inode) { n.Entries++ }) }, "but has none"},
 		{"link count", func(e *dataEnv) raw { return edit(e, linked, func(n *inode) { n.Nlink = 3 }) }, "3 links, but 2 names"},
 		{"link count of a directory", func(e *dataEnv) raw { return edit(e, 1, func(n *inode) { n.Nlink = 2 }) }, "directories in it"},
 		{"parent", func(e *dataEnv) raw { return edit(e, dir, func(n *inode) { n.Parent = file }) }, "do not lead to the root"},
@@ -119,27 +119,27 @@ func TestCheckFinds(t *testing.T) {
 		{"entry of an empty directory", func(*dataEnv) raw { return raw{key(appendDirentKey(nil, dir, 8)): {0}} }, "is damaged"},
 		{"usage record", func(*dataEnv) raw { return raw{key(appendUsageKey(nil, usageVolume, 0)): {1}} }, "or damaged"},
 		{"xattr", func(*dataEnv) raw { return raw{key(appendXattrKey(nil, other, "a")): {1}} }, "extended attributes"},
-		{"xattr of nothing", func(*dataEnv) raw { return raw{key(appendXattrKey(nil, 88, "a")): {1}} }, "is not there, but has extended"},
+		{"xattr of nothing", func(*dataEnv) raw { return raw{key(appendXattrKey(nil, 88, "a")): {1}} }, "is missing, but has extended"},
 		{"usage", func(*dataEnv) raw { return raw{key(appendUsageKey(nil, usageVolume, 0)): {1, 1}} }, "usage says"},
 
-		{"size", func(e *dataEnv) raw { return edit(e, file, func(n *inode) { n.Size = 50 }) }, "behind its end"},
+		{"size", func(e *dataEnv) raw { return edit(e, file, func(n *inode) { n.Size = 50 }) }, "beyond its end"},
 		{"used", func(e *dataEnv) raw { return edit(e, file, func(n *inode) { n.Used++ }) }, "its extents have"},
 		{"used without extents", func(e *dataEnv) raw { return edit(e, linked, func(n *inode) { n.Used++ }) }, "has no extent"},
-		{"extent gone", func(*dataEnv) raw { return raw{key(appendExtentKey(nil, file, 100)): nil} }, "says it has 2 references, it has 1"},
+		{"extent gone", func(*dataEnv) raw { return raw{key(appendExtentKey(nil, file, 100)): nil} }, "records 2 references, but has 1"},
 		{"extents overlap", func(*dataEnv) raw {
 			return raw{key(appendExtentKey(nil, file, 99)): appendExtent(nil, &Extent{Len: 9, Bytes: []byte("overlaps!")})}
 		}, "overlaps"},
 		{"extent of nothing", func(*dataEnv) raw {
 			return raw{key(appendExtentKey(nil, 88, 5)): appendExtent(nil, &Extent{Len: 1, Bytes: []byte("x")})}
-		}, "has extents, but is no file"},
+		}, "has extents, but is not a file"},
 		{"extent record", func(*dataEnv) raw { return raw{key(appendExtentKey(nil, file, 100)): {9}} }, "is damaged"},
 		{"extent beyond its blob", func(*dataEnv) raw {
 			return raw{key(appendExtentKey(nil, file, 100)): appendExtent(nil, &Extent{Len: 100, Blob: blob, BlobOff: 1})}
 		}, "an extent reaches to 101"},
-		{"references", func(e *dataEnv) raw { return record(e, func(b *Blob) { b.Refs++ }) }, "says it has 3 references"},
+		{"references", func(e *dataEnv) raw { return record(e, func(b *Blob) { b.Refs++ }) }, "records 3 references"},
 		{"no references", func(e *dataEnv) raw { return record(e, func(b *Blob) { b.Refs = 0 }) }, "has no references"},
 		{"blob gone", func(*dataEnv) raw { return raw{key(appendBlobKey(nil, blob)): nil} }, "2 extents refer to it"},
-		{"blob's set", func(e *dataEnv) raw { return record(e, func(b *Blob) { b.Set = 9 }) }, "set 9 is not there"},
+		{"blob's set", func(e *dataEnv) raw { return record(e, func(b *Blob) { b.Set = 9 }) }, "set 9 is missing"},
 		{"blob not in its set", func(*dataEnv) raw { return raw{key(appendSetBlobKey(nil, prefixSetBlob, 1, blob)): nil} }, "not among the blobs"},
 		{"set's blob of nothing", func(*dataEnv) raw { return raw{key(appendSetBlobKey(nil, prefixSetBlob, 1, 7)): {}} }, "is not on it"},
 		{"blob in use is garbage", func(*dataEnv) raw {
@@ -147,7 +147,7 @@ func TestCheckFinds(t *testing.T) {
 		}, "in use and in the delete queue"},
 		{"garbage of no set", func(*dataEnv) raw {
 			return raw{key(appendSetBlobKey(nil, prefixGarbage, 9, 7)): appendGarbage(nil, garbage{1, 1})}
-		}, "a set that is not there"},
+		}, "a set that is missing"},
 		{"retired set", func(e *dataEnv) raw {
 			s, _ := e.view.ReplicaSet(1)
 			s.State = Retired
@@ -165,20 +165,20 @@ func TestCheckFinds(t *testing.T) {
 		{"owner record of nothing", func(*dataEnv) raw { return raw{key(appendOwnerKey(nil, 7, 9)): {}} }, "has 1 owner records, and counts -1"},
 		{"owner record", func(*dataEnv) raw { return raw{key(appendOwnerKey(nil, blob, other)): {0}} }, "owner record is damaged"},
 		{"thin but not listed", func(e *dataEnv) raw { return record(e, func(b *Blob) { b.Bytes = 1 }) }, "but it is not listed"},
-		{"listed but not thin", func(*dataEnv) raw { return raw{key(appendThinKey(nil, blob)): {}} }, "listed as thin, but is not"},
+		{"listed but not thin", func(*dataEnv) raw { return raw{key(appendThinKey(nil, blob)): {}} }, "listed as underused, but is not"},
 		{"mark", func(*dataEnv) raw { return raw{key(appendMarkKey(nil, file)): {}} }, "mark is damaged"},
 		{"inline bytes without a mark", func(e *dataEnv) raw {
 			e.must("a", CommitExtents{Ino: other, Extents: []NewExtent{inline(0, page(1, InlineLimit+1))}})
 			return raw{key(appendMarkKey(nil, other)): nil}
-		}, "it is not marked"},
+		}, "is not marked"},
 		{"own locks overlap", func(*dataEnv) raw { return lock(1, 5, 6, false, true) }, "overlap"},
 		{"locks conflict", func(*dataEnv) raw { return lock(2, 5, math.MaxUint64, false, true) }, "overlap"},
 		{"lock not in the index", func(*dataEnv) raw { return lock(2, 50, 51, true, false) }, "not in the index"},
 		{"lock in the index only", func(*dataEnv) raw {
 			return raw{key(appendLockKey(nil, file, 0, &LockOwner{1})): nil}
-		}, "that is not there"},
-		{"unlinked list", func(*dataEnv) raw { return raw{key(appendUnlinkedKey(nil, unlinkedHeld, gone)): nil} }, "among the unlinked: false"},
-		{"named file unlinked", func(*dataEnv) raw { return raw{key(appendUnlinkedKey(nil, unlinkedReady, file)): {}} }, "among the unlinked: true"},
+		}, "that is missing"},
+		{"unlinked list", func(*dataEnv) raw { return raw{key(appendUnlinkedKey(nil, unlinkedHeld, gone)): nil} }, "on the unlinked list: false"},
+		{"named file unlinked", func(*dataEnv) raw { return raw{key(appendUnlinkedKey(nil, unlinkedReady, file)): {}} }, "on the unlinked list: true"},
 		{"unlinked twice", func(*dataEnv) raw { return raw{key(appendUnlinkedKey(nil, unlinkedReady, gone)): {}} }, "held and ready"},
 		{"held by none", func(*dataEnv) raw { return raw{key(appendUnlinkedKey(nil, unlinkedHeld, gone)): {}} }, "or by none"},
 	} {

@@ -24,7 +24,7 @@ func (c *checker) checkInodes() {
 		case n.Ino != ino:
 			c.inodef(ino, "the record says %d", n.Ino)
 		case ino == 0 || ino >= c.rec.NextIno:
-			c.inodef(ino, "is not below the next one, %d", c.rec.NextIno)
+			c.inodef(ino, "is not below the next free ID, %d", c.rec.NextIno)
 		case n.Type < cluster.TypeRegular || n.Type > cluster.TypeSocket:
 			c.inodef(ino, "has the unknown type %d", n.Type)
 		case n.Mode&^cluster.ModeMask != 0:
@@ -33,26 +33,26 @@ func (c *checker) checkInodes() {
 			c.inodef(ino, "has no generation")
 		}
 		if n.Type != cluster.TypeDirectory && (n.Entries != 0 || n.Parent != 0) {
-			c.inodef(ino, "is no directory, but has %d entries and the parent %d", n.Entries, n.Parent)
+			c.inodef(ino, "is not a directory, but has %d entries and the parent %d", n.Entries, n.Parent)
 		}
 		if n.Type != cluster.TypeRegular && n.Used != 0 {
-			c.inodef(ino, "is no regular file, but has %d bytes", n.Used)
+			c.inodef(ino, "is not a regular file, but has %d bytes", n.Used)
 		}
 		if n.Type == cluster.TypeSymlink && (n.Target == "" || n.Size != uint64(len(n.Target))) {
 			c.inodef(ino, "has a target of %d bytes and the size %d", len(n.Target), n.Size)
 		}
 		if n.Nlink == 0 && n.Type != cluster.TypeRegular {
-			c.inodef(ino, "has no link and is no regular file: it should be gone")
+			c.inodef(ino, "has no link and is not a regular file: it should be gone")
 		}
 		if n.Size > cluster.MaxFileSize {
 			c.inodef(ino, "has the size %d", n.Size)
 		}
 		if n.Nlink == 0 != c.isUnlinked(ino) {
-			c.inodef(ino, "has %d links, and is among the unlinked: %v", n.Nlink, c.isUnlinked(ino))
+			c.inodef(ino, "has %d links, and is on the unlinked list: %v", n.Nlink, c.isUnlinked(ino))
 		}
 	})
 	if _, ok := c.inode(cluster.RootIno); !ok {
-		c.inodef(cluster.RootIno, "the root directory is not there")
+		c.inodef(cluster.RootIno, "the root directory is missing")
 	}
 }
 
@@ -66,7 +66,7 @@ func (c *checker) checkDirents() {
 			return
 		}
 		if n, ok := c.inode(dir); ok && n.Entries != entries {
-			c.inodef(dir, "says it has %d entries, it has %d", n.Entries, entries)
+			c.inodef(dir, "records %d entries, but has %d", n.Entries, entries)
 		}
 	}
 	var head slotHead // of the present hash
@@ -92,7 +92,7 @@ func (c *checker) checkDirents() {
 			finish()
 			dir, entries = parent, 0
 			if n, ok := c.inode(dir); !ok || n.Type != cluster.TypeDirectory {
-				c.inodef(dir, "has entries, but is no directory")
+				c.inodef(dir, "has entries, but is not a directory")
 			}
 		}
 		h, err := decodeSlot(val)
@@ -122,7 +122,7 @@ func (c *checker) checkDirents() {
 		n, ok := c.inode(h.ino)
 		switch {
 		case !ok:
-			c.inodef(h.ino, "is not there, but has the name %q in directory %d", name, dir)
+			c.inodef(h.ino, "is missing, but has the name %q in directory %d", name, dir)
 		case n.Gen != h.gen || n.Type != h.typ:
 			c.inodef(h.ino, "is of generation %d and type %d, its name %q in directory %d says %d and %d",
 				n.Gen, n.Type, name, dir, h.gen, h.typ)
@@ -144,7 +144,7 @@ func (c *checker) checkDirents() {
 			return false
 		})
 		if !has {
-			c.inodef(n.Ino, "says it has %d entries, it has none", n.Entries)
+			c.inodef(n.Ino, "records %d entries, but has none", n.Entries)
 		}
 	})
 }
@@ -238,7 +238,7 @@ func (c *checker) checkXattrs() {
 			return
 		}
 		if n, ok := c.inode(ino); !ok {
-			c.inodef(ino, "is not there, but has extended attributes")
+			c.inodef(ino, "is missing, but has extended attributes")
 		} else if uint64(n.XattrNames) != names || uint64(n.XattrBytes) != bytes {
 			c.inodef(ino, "says %d and %d bytes of extended attributes' names and values, there are %d and %d",
 				n.XattrNames, n.XattrBytes, names, bytes)

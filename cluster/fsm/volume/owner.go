@@ -148,7 +148,7 @@ func (v View) Thin(from cluster.BlobID, fn func(id cluster.BlobID) bool) {
 		d := codec.NewDec(key[1:])
 		id := cluster.BlobID(d.Uint64())
 		if d.Done() != nil {
-			damaged("the list of thin blobs at", uint64(id))
+			damaged("the list of underused blobs at", uint64(id))
 		}
 		return fn(id)
 	})

@@ -260,7 +260,7 @@ func (v View) ToCode(after cluster.BlobID, fn func(x ToCode) bool) {
 	v.Ascend(appendToCodeKey(nil, after+1), []byte{prefixToCode + 1}, func(key, val []byte) bool {
 		x, ok := decodeToCode(key, val)
 		if !ok {
-			damaged("a blob to be coded", uint64(x.Blob))
+			damaged("a blob queued for erasure coding", uint64(x.Blob))
 		}
 		return fn(x)
 	})

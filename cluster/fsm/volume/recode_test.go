@@ -256,10 +256,10 @@ func TestCheckFindsRecoded(t *testing.T) {
 		{"its form is garbage", func(*dataEnv) raw {
 			return raw{string(appendSetBlobKey(nil, prefixGarbage, 2, to.ID)): appendGarbage(nil, garbage{1, 1})}
 		}, "in use and in the delete queue"},
-		{"not in the list", func(*dataEnv) raw { return raw{string(appendToCodeKey(nil, queued.ID)): nil} }, "list of those to be coded: true"},
-		{"in the list", func(*dataEnv) raw { return raw{string(appendToCodeKey(nil, b.ID)): []byte("\x02\x02\x01")} }, "list of those to be coded: false"},
-		{"list of nothing", func(*dataEnv) raw { return raw{string(appendToCodeKey(nil, 77)): []byte("\x02\x02\x01")} }, "but is not there"},
-		{"list damaged", func(*dataEnv) raw { return raw{string(appendToCodeKey(nil, queued.ID)): []byte("\x02")} }, "among those to be coded is damaged"},
+		{"not in the list", func(*dataEnv) raw { return raw{string(appendToCodeKey(nil, queued.ID)): nil} }, "queue flag (true)"},
+		{"in the list", func(*dataEnv) raw { return raw{string(appendToCodeKey(nil, b.ID)): []byte("\x02\x02\x01")} }, "queue flag (false)"},
+		{"list of nothing", func(*dataEnv) raw { return raw{string(appendToCodeKey(nil, 77)): []byte("\x02\x02\x01")} }, "but is missing"},
+		{"list damaged", func(*dataEnv) raw { return raw{string(appendToCodeKey(nil, queued.ID)): []byte("\x02")} }, "encoding queue record is damaged"},
 	} {
 		e, do := newRaw(t)
 		e.must("", Format{HashKey: [16]byte{1, 2, 3}, Mode: 0o777, Class: cluster.Class{Copies: 2, Code: code21}})

@@ -127,7 +127,7 @@ func loadDenying(r fsm.Reader) uint64 {
 	d := codec.NewDec(val)
 	n := d.Uvarint()
 	if d.Done() != nil {
-		damaged("the number of states that deny something, near", n)
+		damaged("the share reservation count near", n)
 	}
 	return n
 }

@@ -83,7 +83,7 @@ func searchDir(tx *fsm.Tx, ino cluster.Ino, cred *cluster.Cred, name string) (in
 func mustInode(tx *fsm.Tx, e *Dirent) inode {
 	n, ok := loadInode(tx, e.Ino)
 	if !ok {
-		panic(fmt.Sprintf("volume: the name %q leads to inode %d, which is not there: restore this replica from another", e.Name, e.Ino))
+		panic(fmt.Sprintf("volume: the name %q refers to missing inode %d: restore this replica from another", e.Name, e.Ino))
 	}
 	return n
 }

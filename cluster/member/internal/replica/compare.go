@@ -36,7 +36,7 @@ type reply struct {
 // EVERSION if the cluster's feature level is too low.
 func (r *Replica) Compare(ctx context.Context, progress func(node cluster.NodeID, bytes uint64)) (Report, error) {
 	if r.cfg.Level() < cluster.Level2 {
-		return Report{}, fmt.Errorf("comparing replicas needs feature level %d: %w", cluster.Level2, cluster.EVERSION)
+		return Report{}, cluster.EVERSION.Errorf("comparing replicas needs feature level %d", cluster.Level2)
 	}
 	select {
 	case r.comparing <- struct{}{}:
@@ -174,7 +174,7 @@ func (r *Replica) call(ctx context.Context, node cluster.NodeID, q request) (rep
 	}
 	addr, ok := r.cfg.Resolve(node)
 	if !ok {
-		return reply{}, fmt.Errorf("the address of node %s is not known", node)
+		return reply{}, fmt.Errorf("no known address for node %s", node)
 	}
 	body, err := json.Marshal(q)
 	if err != nil {
@@ -198,7 +198,7 @@ func (r *Replica) call(ctx context.Context, node cluster.NodeID, q request) (rep
 func (r *Replica) serve(ctx context.Context, req *peer.Request) (peer.Reply, error) {
 	var q request
 	if err := json.Unmarshal(req.Body, &q); err != nil {
-		return peer.Reply{}, fmt.Errorf("malformed request from %s: %w", req.From, cluster.EINVAL)
+		return peer.Reply{}, cluster.EINVAL.Errorf("malformed request from %s", req.From)
 	}
 	a, err := r.handle(ctx, q)
 	if err != nil {
@@ -223,7 +223,7 @@ func (r *Replica) handle(ctx context.Context, q request) (reply, error) {
 	}
 	j := r.digests.find(q.Index)
 	if j == nil {
-		return reply{}, fmt.Errorf("no snapshot at index %d; the replica was catching up: %w", q.Index, cluster.EAGAIN)
+		return reply{}, cluster.EAGAIN.Errorf("no snapshot at index %d; the replica was catching up", q.Index)
 	}
 	digest, err := j.poll(wait)
 	if err != nil {

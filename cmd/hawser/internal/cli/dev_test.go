@@ -205,7 +205,7 @@ func TestDevNodeFails(t *testing.T) {
 	if err := os.WriteFile(d.file(1, "data/node.json"), []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := run("dev", "--dir", dir); err == nil || !strings.Contains(err.Error(), "node n1 exited before") || !strings.Contains(err.Error(), "node.json is damaged") {
+	if _, _, err := run("dev", "--dir", dir); err == nil || !strings.Contains(err.Error(), "node n1 exited before") || !strings.Contains(err.Error(), "node.json is corrupt") {
 		t.Errorf("a damaged node: got %v", err)
 	}
 }

@@ -497,7 +497,7 @@ func TestThreeNodes(t *testing.T) {
 	if err := nodes[0].Init(within(t), admin.InitRequest{Name: "c"}); err != nil {
 		t.Fatal(err)
 	}
-	if err := nodes[2].Join(within(t), admin.JoinRequest{Address: configs[1].Listen.Peer}); err == nil || !strings.Contains(err.Error(), "not a member of a cluster itself") {
+	if err := nodes[2].Join(within(t), admin.JoinRequest{Address: configs[1].Listen.Peer}); err == nil || !strings.Contains(err.Error(), "not a member of a cluster: use a node") {
 		t.Errorf("joining through a node that is no member: %v", err)
 	}
 	for i := 1; i < 3; i++ {

@@ -211,7 +211,7 @@ func interruptions(t *testing.T, c conf.Config, before string) {
 	again := func(what, dir string, begun bool) {
 		t.Helper()
 		if begun {
-			if n, err := Start(in(dir), "test", nil, testLog()); err == nil || !strings.Contains(err.Error(), "not finished") {
+			if n, err := Start(in(dir), "test", nil, testLog()); err == nil || !strings.Contains(err.Error(), "was interrupted") {
 				t.Fatalf("%s: the server starts: %v", what, errors.Join(err, n.Close()))
 			}
 		}

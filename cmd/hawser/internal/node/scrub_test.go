@@ -256,7 +256,7 @@ func TestScrub(t *testing.T) {
 		}
 		eventually(t, "the cluster knows", func() bool {
 			st, err := nodes[0].Status(within(t))
-			return err == nil && strings.Contains(strings.Join(st.Cluster.Problems, "\n"), "has failed: its disk must be replaced")
+			return err == nil && strings.Contains(strings.Join(st.Cluster.Problems, "\n"), "has failed: replace its disk")
 		})
 	})
 }

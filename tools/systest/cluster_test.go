@@ -123,6 +123,16 @@ func startClusterOf(t *testing.T, n, clients int, config string, prepare ...func
 	return c
 }
 
+// withEnv prepares nodes to run with more environment variables. Unlike t.Setenv, it
+// works in parallel tests.
+func withEnv(t *testing.T, vars ...string) func(dir string) {
+	return func(dir string) {
+		if err := os.WriteFile(filepath.Join(dir, "env"), []byte(strings.Join(vars, "\n")), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 func (c *testCluster) path(i int, name string) string {
 	return filepath.Join(c.dir, fmt.Sprintf("n%d", i), name)
 }
@@ -156,6 +166,9 @@ func (c *testCluster) launch(i int) error {
 	defer log.Close()
 	p := c.lab.Command(context.Background(), i, c.binary(i), "server", "--config", c.path(i, "hawser.yaml"))
 	p.Stdout, p.Stderr = log, log
+	if env, err := os.ReadFile(c.path(i, "env")); err == nil {
+		p.Env = append(p.Environ(), strings.Fields(string(env))...)
+	}
 	if err := p.Start(); err != nil {
 		return err
 	}

@@ -45,6 +45,7 @@ func TestSaturatedLinksKeepCopies(t *testing.T) {
 // min_copies=3 waits for the node.
 func TestMinCopiesWithFrozenNode(t *testing.T) {
 	testtier.FullOnly(t)
+	t.Parallel()
 	c := startCluster(t, 3, 2)
 	a, b := c.client(1, "512M"), c.client(2, "512M")
 	a.run(time.Minute, c.mountCommand(1, "vers=4.2")+"; mkdir /mnt/nfs/main/three")

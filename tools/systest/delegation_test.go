@@ -19,8 +19,8 @@ const counts = `
 // after the node that has granted it has restarted.
 func TestDelegations(t *testing.T) {
 	testtier.FullOnly(t)
-	t.Setenv("HAWSER_NFS_DELEGATIONS", "read")
-	c := startCluster(t, 3, 2)
+	t.Parallel()
+	c := startCluster(t, 3, 2, withEnv(t, "HAWSER_NFS_DELEGATIONS=read"))
 	c.must(1, "class", "set", "/main", "consistency=relaxed")
 	a, b := c.client(1, "512M"), c.client(2, "512M")
 	b.run(time.Minute, c.mountCommand(1, "vers=4.2")+"; mkdir /tmp/other; mount -t nfs4 -o vers=4.2 "+c.lab.HostAddr(2)+":/ /tmp/other")

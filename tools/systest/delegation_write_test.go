@@ -14,8 +14,8 @@ import (
 // if its node was killed and has come back meanwhile, and its lock still holds.
 func TestWriteDelegations(t *testing.T) {
 	testtier.FullOnly(t)
-	t.Setenv("HAWSER_NFS_DELEGATIONS", "write")
-	c := startCluster(t, 3, 2)
+	t.Parallel()
+	c := startCluster(t, 3, 2, withEnv(t, "HAWSER_NFS_DELEGATIONS=write"))
 	c.must(1, "class", "set", "/main", "consistency=relaxed")
 	a, b := c.client(1, "512M"), c.client(2, "512M")
 	a.run(time.Minute, c.mountCommand(1, "vers=4.2"))

@@ -17,11 +17,9 @@ import (
 // two disks each; and in the end every blob has all its shards.
 func TestErasure(t *testing.T) {
 	testtier.FullOnly(t)
-	t.Setenv("HAWSER_REPAIR_AFTER", "4s")
-	t.Setenv("HAWSER_EC_AFTER", "1s")
-	t.Setenv("HAWSER_EC_EVERY", "200ms")
+	t.Parallel()
 	config := strings.Replace(nodeConfig, "disks: [%[2]s/disk]", "disks: [%[2]s/disk1, %[2]s/disk2]", 1)
-	c := startClusterOf(t, 6, 1, config)
+	c := startClusterOf(t, 6, 1, config, withEnv(t, "HAWSER_REPAIR_AFTER=4s", "HAWSER_EC_AFTER=1s", "HAWSER_EC_EVERY=200ms"))
 	if _, err := c.admin(1, "class", "set", "/main", "ec=10+4"); err == nil || !strings.Contains(err.Error(), "14 shards") {
 		t.Errorf("10+4 on twelve disks: %v", err)
 	}

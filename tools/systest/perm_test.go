@@ -12,6 +12,7 @@ import (
 // results on another kernel through another node.
 func TestPermissions(t *testing.T) {
 	testtier.FullOnly(t)
+	t.Parallel()
 	c := startCluster(t, 3, 2)
 	a, b := c.client(1, "512M"), c.client(2, "512M")
 	a.run(time.Minute, c.mountCommand(1, "vers=4.2,noac"))

@@ -22,6 +22,7 @@ func (c *testCluster) renumber(i int, from, to string) {
 // TestRenumber changes the IP address of one node, and then those of all nodes at once.
 func TestRenumber(t *testing.T) {
 	testtier.FullOnly(t)
+	t.Parallel()
 	c := startCluster(t, 3, 1)
 	k := c.client(1, "512M")
 	k.run(testtier.Guard, c.mountCommand(1, "vers=4.2")+"; seq 500000 >/mnt/nfs/main/before; umount /mnt/nfs")

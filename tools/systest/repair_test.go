@@ -17,7 +17,7 @@ import (
 // is copied to others by itself.
 func TestRepair(t *testing.T) {
 	testtier.FullOnly(t)
-	t.Setenv("HAWSER_REPAIR_AFTER", "4s")
+	t.Parallel()
 	for _, x := range []struct {
 		name   string
 		config string
@@ -27,7 +27,7 @@ func TestRepair(t *testing.T) {
 		{"a rack", strings.Replace(nodeConfig, "node: {", "node: {rack: %[4]s, ", 1), [][]int{{4, 5}}},
 	} {
 		t.Run(x.name, func(t *testing.T) {
-			c := startClusterOf(t, 5, 1, x.config)
+			c := startClusterOf(t, 5, 1, x.config, withEnv(t, "HAWSER_REPAIR_AFTER=4s"))
 			_, work := c.workProgram()
 			k := c.client(1, "1G")
 			k.run(time.Minute, c.mountCommand(1, "vers=4.2")+"; mkdir /mnt/nfs/main/ledger")

@@ -72,6 +72,7 @@ func (c *testCluster) wantFeatureLevel(i, want int) {
 // upgrades it again and finishes, while clients of two nodes keep working.
 func TestRollingUpgrade(t *testing.T) {
 	testtier.FullOnly(t)
+	t.Parallel()
 	old := buildFirstRelease(t)
 	c := startCluster(t, 3, 2, func(dir string) {
 		if err := os.Symlink(old, filepath.Join(dir, "hawser")); err != nil {

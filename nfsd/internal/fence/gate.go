@@ -26,7 +26,7 @@ type Gate struct {
 // States of a Gate.
 const (
 	open   = iota
-	paused // requests Drain
+	paused // new requests wait
 	closed // final: no request is executed or answered
 )
 

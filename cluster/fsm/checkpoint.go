@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/fsync"
 )
 
 var errClosed = errors.New("fsm: the machine is closed")
@@ -105,7 +106,7 @@ func (m *Machine) Restore(dir string) error {
 	if err := fs.Rename(dir, path); err != nil {
 		return fmt.Errorf("fsm: rename checkpoint %s to %s (it must be on the same file system): %w", dir, path, err)
 	}
-	if err := syncDir(fs, m.opts.Dir); err != nil {
+	if err := fsync.DirOn(fs, m.opts.Dir); err != nil {
 		return errors.Join(fmt.Errorf("fsm: sync %s: %w", m.opts.Dir, err), fs.RemoveAll(path))
 	}
 	s, err := m.openState(number, false)

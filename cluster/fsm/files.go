@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/hawserfs/hawser/internal/fsync"
 )
 
 // orderedFS makes Pebble's markers outlive a crash only with what they name.
@@ -18,7 +20,7 @@ type orderedFS struct{ vfs.FS }
 // Create implements vfs.FS.
 func (o orderedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	if strings.HasPrefix(o.PathBase(name), "marker.") {
-		if err := syncDir(o.FS, o.PathDir(name)); err != nil {
+		if err := fsync.DirOn(o.FS, o.PathDir(name)); err != nil {
 			return nil, err
 		}
 	}
@@ -48,15 +50,7 @@ func markReady(fs vfs.FS, dir string) error {
 	if err := errors.Join(f.Sync(), f.Close()); err != nil {
 		return err
 	}
-	return syncDir(fs, dir)
-}
-
-func syncDir(fs vfs.FS, dir string) error {
-	f, err := fs.OpenDir(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
+	return fsync.DirOn(fs, dir)
 }
 
 // syncAll makes the files of a folder durable, and their names.
@@ -74,7 +68,7 @@ func syncAll(fs vfs.FS, dir string) error {
 			return err
 		}
 	}
-	return syncDir(fs, dir)
+	return fsync.DirOn(fs, dir)
 }
 
 // mkdirSynced makes a folder and its parents, durably.
@@ -90,7 +84,7 @@ func mkdirSynced(fs vfs.FS, dir string) error {
 		return err
 	}
 	for _, p := range made {
-		if err := syncDir(fs, fs.PathDir(p)); err != nil {
+		if err := fsync.DirOn(fs, fs.PathDir(p)); err != nil {
 			return err
 		}
 	}

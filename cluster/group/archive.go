@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/group/internal/disklog"
+	"github.com/hawserfs/hawser/internal/fsync"
 )
 
 // A checkpoint travels as an archive of its files:
@@ -272,7 +272,7 @@ func (w *archiveWriter) Close() error {
 		if err != nil || !d.IsDir() {
 			return err
 		}
-		return disklog.SyncDir(path)
+		return fsync.Dir(path)
 	})
 }
 

@@ -16,6 +16,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/group/internal/disklog"
+	"github.com/hawserfs/hawser/internal/fsync"
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -78,7 +79,7 @@ func openDiskLog(kind LogStore, dir string, segmentSize int) (diskLog, error) {
 	}
 	// The directories of the log and of the group may both be new.
 	group := filepath.Dir(dir)
-	if err := errors.Join(disklog.SyncDir(group), disklog.SyncDir(filepath.Dir(group))); err != nil {
+	if err := errors.Join(fsync.Dir(group), fsync.Dir(filepath.Dir(group))); err != nil {
 		return nil, err
 	}
 	var disk diskLog

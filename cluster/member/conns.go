@@ -11,6 +11,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // connSharer sends the addresses of connected clients to the other front-ends.
@@ -136,7 +137,7 @@ func (cs *connSharer) run() {
 		case <-cs.ctx.Done():
 			return
 		}
-		if !sleep(cs.ctx, connsEvery) {
+		if !wait.Sleep(cs.ctx, connsEvery) {
 			return
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // env is what every component needs: configuration, logging and the node's lifetime.
@@ -24,15 +25,6 @@ type env struct {
 // groupDir returns the directory of this node's replica of a group.
 func (e *env) groupDir(id cluster.GroupID) string {
 	return filepath.Join(e.cfg.Dir, "groups", fmt.Sprint(uint32(id)))
-}
-
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // ask sends a request to the member service of the node at addr.
@@ -68,7 +60,7 @@ func (e *env) retry(ctx context.Context, what string, do func() error) error {
 		if ctx.Err() == nil {
 			e.log.Warn("operation failed; will retry", "action", what, "err", err)
 		}
-		if !sleep(ctx, 100*time.Millisecond) {
+		if !wait.Sleep(ctx, 100*time.Millisecond) {
 			return err
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // An Obituary says that a node's process has ended, so that its floating addresses
@@ -62,7 +63,7 @@ func (o *Obituary) send(ctx context.Context, network peer.Network) error {
 	var wg sync.WaitGroup
 	for _, addr := range o.Peers {
 		wg.Go(func() {
-			for again := true; again; again = sleep(ctx, obituaryEvery) {
+			for again := true; again; again = wait.Sleep(ctx, obituaryEvery) {
 				if a, err := askFrom(ctx, nil, e, addr, q); err == nil && a.Done {
 					known(errKnown)
 				}

@@ -13,6 +13,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/group"
 	"github.com/hawserfs/hawser/cluster/member/internal/diskwatch"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 const defaultDiskTimeout = 5 * time.Second
@@ -54,7 +55,7 @@ func (m *monitor) run() {
 		write = func(size int) error { return diskwatch.Write(m.cfg.Dir, size) }
 	}
 	m.wg.Go(func() { m.probe.Run(m.ctx, write) })
-	for wasSick := false; sleep(m.ctx, diskwatch.Interval); {
+	for wasSick := false; wait.Sleep(m.ctx, diskwatch.Interval); {
 		groups := m.groups.all()
 		m.checkDisk(groups)
 		cause := m.faults.Cause()

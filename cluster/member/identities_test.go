@@ -15,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/tools/loopback"
 )
 
@@ -65,7 +66,7 @@ func testAddresses(t *testing.T) {
 	fails(t, "draining none", n.DrainFrontEnd(ctx, "n7", true), `node "n7" not found`)
 
 	// Without a front-end nobody serves them.
-	sleep(ctx, 400*time.Millisecond)
+	wait.Sleep(ctx, 400*time.Millisecond)
 	s := n.Status()
 	if !slices.ContainsFunc(s.Problems, func(p string) bool {
 		return p == "no node serves address 10.0.0.50/24: a node with the nfs role must be up and not draining"

@@ -9,6 +9,8 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/internal/fsync"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // purgeDue decides, as the leader of group 0, that the deleted volumes whose time is
@@ -65,7 +67,7 @@ func (vl *volumeLifecycle) removePurged(info registry.Volume) {
 			return
 		}
 		vl.log.Error("failed to remove the replica of a purged volume; will retry", "volume", info.Name, "err", err)
-		sleep(vl.ctx, pauseAfter)
+		wait.Sleep(vl.ctx, pauseAfter)
 		vl.mu.Lock()
 		defer vl.mu.Unlock()
 		delete(vl.removed, info.ID)
@@ -97,5 +99,5 @@ func (vl *volumeLifecycle) removeGroup(id cluster.VolumeID, v *Volume) error {
 		return err
 	}
 	vl.log.Info("removed the replica of a purged volume", "id", uint32(id))
-	return syncDir(filepath.Dir(dir))
+	return fsync.Dir(filepath.Dir(dir))
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // A locator finds nodes whose peer address has changed. It needs no quorum, since
@@ -87,7 +88,7 @@ func (l *locator) previous(r registry.View) (addr string, moved bool) {
 func (l *locator) run() {
 	var moving, failing bool
 	var warned time.Time
-	for wait := time.Duration(0); sleep(l.ctx, wait); wait = announceEvery {
+	for delay := time.Duration(0); wait.Sleep(l.ctx, delay); delay = announceEvery {
 		zero, err := l.groups.group0()
 		if err != nil {
 			continue
@@ -294,7 +295,7 @@ func (l *locator) askLeader(ctx context.Context, q request, here func() error) e
 				}
 			}
 		}
-		if !sleep(ctx, 50*time.Millisecond) {
+		if !wait.Sleep(ctx, 50*time.Millisecond) {
 			return fmt.Errorf("the cluster has no leader: a quorum of its nodes must be up and connected: %w", ctx.Err())
 		}
 	}

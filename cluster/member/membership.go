@@ -15,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/group"
 	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // membership creates and joins clusters, admits and removes nodes and stores, and keeps
@@ -184,7 +185,7 @@ func (ms *membership) requestJoin(ctx context.Context, addr string) (reply, erro
 			return reply{}, fmt.Errorf("%w: ADDRESS must be the listen.peer of a running member", err)
 		}
 		at = addr
-		sleep(ctx, 200*time.Millisecond)
+		wait.Sleep(ctx, 200*time.Millisecond)
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/internal/fsync"
 )
 
 // nodeFile holds the contents of node.json.
@@ -153,7 +154,7 @@ func (id *identity) save(dir string) error {
 	if err := renameio.WriteFile(filepath.Join(dir, "node.json"), append(text, '\n'), 0o600); err != nil {
 		return err
 	}
-	return syncDir(dir)
+	return fsync.Dir(dir)
 }
 
 // newUUID returns 128 random bits in hexadecimal.

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // reconcileLoop opens volumes and does the work of the groups' leaders. Each step compares
@@ -23,7 +24,7 @@ func (n *Node) reconcileLoop() {
 		case <-tick.C:
 		case <-n.groups.wake:
 			// Coalesce a burst of wake-ups into one pass.
-			if !sleep(n.ctx, 10*time.Millisecond) {
+			if !wait.Sleep(n.ctx, 10*time.Millisecond) {
 				return
 			}
 		case <-n.ctx.Done():

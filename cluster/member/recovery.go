@@ -18,6 +18,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/group"
 	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/internal/fsync"
 )
 
 // A Recoverer makes a cluster of what one stopped node has, for the day when a
@@ -369,15 +370,7 @@ func (r *Recoverer) Run() error {
 	if err := os.Remove(filepath.Join(r.Dir, recoveryFile)); err != nil {
 		return err
 	}
-	return syncDir(r.Dir)
-}
-
-func syncDir(path string) error {
-	d, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
+	return fsync.Dir(r.Dir)
 }
 
 // group recovers one group.

@@ -11,6 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/tools/loopback"
 )
 
@@ -108,7 +109,7 @@ func testTakeoverFencesFirst(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "its writer is fenced in the first volume", func() bool { w, _ := v.Machine.Writer(1); return w.Fenced })
-	sleep(ctx, 300*time.Millisecond)
+	wait.Sleep(ctx, 300*time.Millisecond)
 	if now := n.identity(t, i.ID); now.Serving || !slices.Contains(now.Fence, "n9") {
 		t.Errorf("it is served before all writers are fenced: %+v", now)
 	}
@@ -263,7 +264,7 @@ func testVolumeKnowsIdentities(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	sleep(ctx, 500*time.Millisecond)
+	wait.Sleep(ctx, 500*time.Millisecond)
 	_, early := n.Volume(2)
 	n.front.tell.Unlock()
 	if early == nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // An Upgrade shows and raises the cluster's feature level, from any member.
@@ -194,7 +195,7 @@ func (u Upgrade) adopt(r registry.View) error {
 
 // follow adopts group 0's level on a node that missed the end of Finish.
 func (u Upgrade) follow() {
-	for failing := false; sleep(u.ctx, time.Second); {
+	for failing := false; wait.Sleep(u.ctx, time.Second); {
 		r, err := u.groups.Registry()
 		if err != nil {
 			continue

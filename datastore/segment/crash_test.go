@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/fsync"
 	"github.com/hawserfs/hawser/internal/testtier"
 )
 
@@ -255,7 +256,7 @@ func removeIndex(t *testing.T, fs vfs.FS) {
 	if err := fs.RemoveAll("/disk/idx"); err != nil {
 		t.Fatal(err)
 	}
-	if err := syncDir(fs, "/disk"); err != nil {
+	if err := fsync.DirOn(fs, "/disk"); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/fsync"
 )
 
 // maxRebuilds is how often an open store rebuilds its index. A disk that
@@ -76,7 +77,7 @@ func (s *Store) removeIndex() error {
 	if err := s.fs.RemoveAll(s.indexDir()); err != nil {
 		return err
 	}
-	if err := syncDir(s.fs, s.dir); err != nil {
+	if err := fsync.DirOn(s.fs, s.dir); err != nil {
 		return err
 	}
 	s.indexing.corrupt.Store(false)

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/fsync"
 )
 
 const (
@@ -79,7 +80,7 @@ func (s *Store) newSegment(no uint32, from string) (*file, error) {
 	}
 	// The old name must be gone for good before the mark that the segment is
 	// free is: under that name, its old records would be the log's again.
-	if err = syncDir(s.fs, s.dir); err != nil {
+	if err = fsync.DirOn(s.fs, s.dir); err != nil {
 		f.drop()
 		return nil, s.fail("syncing the folder", err)
 	}

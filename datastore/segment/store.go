@@ -17,6 +17,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/background"
 	"github.com/hawserfs/hawser/cluster/meter"
+	"github.com/hawserfs/hawser/internal/fsync"
 )
 
 // A Store is one disk's store of blobs. Its methods may be called concurrently.
@@ -196,7 +197,7 @@ func (s *Store) openSuper() error {
 	}
 	if !ok {
 		// The folder may be new, too.
-		if err := syncDir(s.fs, s.fs.PathDir(s.dir)); err != nil {
+		if err := fsync.DirOn(s.fs, s.fs.PathDir(s.dir)); err != nil {
 			return err
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hawserfs/hawser/datastore/checksum"
+	"github.com/hawserfs/hawser/internal/fsync"
 )
 
 const (
@@ -103,19 +104,7 @@ func writeSuper(fs vfs.FS, dir string, s *super) error {
 		err = fs.Rename(tmp, fs.PathJoin(dir, "super"))
 	}
 	if err == nil {
-		err = syncDir(fs, dir)
-	}
-	return err
-}
-
-func syncDir(fs vfs.FS, dir string) error {
-	d, err := fs.OpenDir(dir)
-	if err != nil {
-		return err
-	}
-	err = d.Sync()
-	if e := d.Close(); err == nil {
-		err = e
+		err = fsync.DirOn(fs, dir)
 	}
 	return err
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/nfsd/internal/fence"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
@@ -195,20 +196,9 @@ func (p *Program) within(j *copyJob, do func(r *vfs.Request) error) (error, erro
 			return do(r), nil
 		}
 		p.gate.Leave()
-		if err := pause(j.ctx, fence.PollInterval); err != nil {
-			return nil, err
+		if !wait.Sleep(j.ctx, fence.PollInterval) {
+			return nil, j.ctx.Err()
 		}
-	}
-}
-
-func pause(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
 	}
 }
 
@@ -250,8 +240,8 @@ func (p *Program) copyAll(j *copyJob) (st proto.Status, v vfs.Verifier, err erro
 				j.done.Store(kept) // the rest may be lost
 				k.wrote = false
 			}
-			if err := pause(j.ctx, copyPause); err != nil {
-				return 0, 0, err
+			if !wait.Sleep(j.ctx, copyPause) {
+				return 0, 0, j.ctx.Err()
 			}
 		}
 	}
@@ -299,8 +289,8 @@ func (p *Program) settleCopy(j *copyJob, record vfs.State) {
 			p.dropCopy(j, p.tellCopied(j))
 			return
 		}
-		if err := pause(j.ctx, copyPause); err != nil {
-			p.dropCopy(j, err)
+		if !wait.Sleep(j.ctx, copyPause) {
+			p.dropCopy(j, j.ctx.Err())
 			return
 		}
 	}
@@ -322,8 +312,8 @@ func (p *Program) tellCopied(j *copyJob) error {
 				return errNobody
 			}
 		}
-		if err := pause(j.ctx, tellPause); err != nil {
-			return err
+		if !wait.Sleep(j.ctx, tellPause) {
+			return j.ctx.Err()
 		}
 	}
 }

@@ -1,7 +1,6 @@
 package bench
 
 import (
-	"context"
 	"time"
 )
 
@@ -24,19 +23,4 @@ func (c *clock) next() time.Time {
 	due := c.due
 	c.due = due.Add(c.every)
 	return due
-}
-
-// sleep waits for d, or until ctx ends, and returns its error then.
-func sleep(ctx context.Context, d time.Duration) error {
-	if d <= 0 {
-		return nil
-	}
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // stopGrace is how long operations under way may take to end when the benchmark
@@ -237,10 +239,11 @@ func (j *job) work(ctx context.Context, w *workload, workers []worker, amount in
 			for begin := time.Now(); begin.Before(end); {
 				if wk.clock != nil {
 					if begin = wk.clock.next(); !begin.Before(end) {
-						return sleep(ctx, time.Until(end)) // a run takes its time
+						wait.Sleep(ctx, time.Until(end)) // a run takes its time
+						return ctx.Err()
 					}
-					if err := sleep(ctx, time.Until(begin)); err != nil {
-						return err
+					if !wait.Sleep(ctx, time.Until(begin)) {
+						return ctx.Err()
 					}
 				}
 				if j.t.stopped() {

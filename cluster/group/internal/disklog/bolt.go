@@ -13,6 +13,8 @@ import (
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
+
+	"github.com/hawserfs/hawser/internal/fsync"
 )
 
 // BoltName is the file in a log directory that holds a Bolt log.
@@ -38,7 +40,7 @@ func OpenBolt(dir string) (*Bolt, error) {
 			return nil, err
 		}
 	}
-	if err := errors.Join(SyncDir(dir), b.file.checkHeaders(dir)); err != nil {
+	if err := errors.Join(fsync.Dir(dir), b.file.checkHeaders(dir)); err != nil {
 		return nil, err
 	}
 	b.file.unsynced = true // the previous process may have ended during a commit

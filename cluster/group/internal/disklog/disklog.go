@@ -13,22 +13,7 @@ package disklog
 
 import (
 	"errors"
-	"os"
-	"syscall"
 )
 
 // ErrCorrupt is returned for stored data that fails verification.
 var ErrCorrupt = errors.New("the Raft log is corrupt")
-
-// SyncDir makes a directory's entries durable.
-func SyncDir(path string) error {
-	d, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer d.Close()
-	if err := d.Sync(); err != nil && !errors.Is(err, syscall.EINVAL) {
-		return err
-	}
-	return nil
-}

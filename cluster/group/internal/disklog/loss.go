@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 
 	"github.com/google/renameio/v2"
+
+	"github.com/hawserfs/hawser/internal/fsync"
 )
 
 const lossFile = "incomplete.json"
@@ -43,7 +45,7 @@ func RecordLoss(dir string, l Loss) error {
 		return err
 	}
 	if old != nil && (old.Term > l.Term || old.Term == l.Term && old.Index >= l.Index) {
-		return SyncDir(dir)
+		return fsync.Dir(dir)
 	}
 	b, err := json.Marshal(l)
 	if err != nil {
@@ -52,7 +54,7 @@ func RecordLoss(dir string, l Loss) error {
 	if err := renameio.WriteFile(filepath.Join(dir, lossFile), b, 0o600, renameio.WithTempDir(dir)); err != nil {
 		return err
 	}
-	return SyncDir(dir)
+	return fsync.Dir(dir)
 }
 
 // ClearLoss durably removes the record of a loss, if there is one.
@@ -64,5 +66,5 @@ func ClearLoss(dir string) error {
 	if err != nil {
 		return err
 	}
-	return SyncDir(dir)
+	return fsync.Dir(dir)
 }

@@ -14,6 +14,8 @@ import (
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
 	"golang.org/x/sys/unix"
+
+	"github.com/hawserfs/hawser/internal/fsync"
 )
 
 var zeros [256 << 10]byte
@@ -39,7 +41,7 @@ func createSegment(dir string, info types.SegmentInfo) (segmentFile, error) {
 	}
 	// Preallocation only makes syncs cheaper. A nearly full disk works without it.
 	_ = unix.Fallocate(int(f.Fd()), 0, 0, int64(info.SizeLimit))
-	if err := errors.Join(f.Sync(), SyncDir(dir)); err != nil {
+	if err := errors.Join(f.Sync(), fsync.Dir(dir)); err != nil {
 		return segmentFile{}, errors.Join(err, f.Close())
 	}
 	return segmentFile{SegmentInfo: info, file: f}, nil

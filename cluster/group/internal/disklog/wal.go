@@ -14,6 +14,8 @@ import (
 	"github.com/hashicorp/raft-wal/metadb"
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
+
+	"github.com/hawserfs/hawser/internal/fsync"
 )
 
 // WALDir is the subdirectory of a log directory that holds a WAL.
@@ -108,7 +110,7 @@ func (w *WAL) load(logDir string) error {
 			return err
 		}
 	}
-	return errors.Join(w.metaFile.syncHeaders(), SyncDir(w.dir), SyncDir(logDir))
+	return errors.Join(w.metaFile.syncHeaders(), fsync.Dir(w.dir), fsync.Dir(logDir))
 }
 
 // tail returns the unsealed segment, or nil if there are no segments.

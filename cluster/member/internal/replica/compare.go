@@ -10,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 const (
@@ -144,7 +145,7 @@ func (r *Replica) accept(report Report) {
 func (r *Replica) comparePeriodically(ctx context.Context) {
 	retry := firstRetry
 	var attempted time.Time
-	for sleep(ctx, min(firstRetry, r.cfg.CompareEvery)) {
+	for wait.Sleep(ctx, min(firstRetry, r.cfg.CompareEvery)) {
 		r.mu.Lock()
 		suspect, unresolved := r.unverified || r.damage != nil, len(r.report.Problems()) > 0
 		age := time.Since(r.compared)

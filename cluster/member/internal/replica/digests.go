@@ -11,6 +11,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 const (
@@ -117,7 +118,7 @@ func (j *job) hash(ctx context.Context, s *fsm.Snapshot) (Digest, error) {
 	resumed := time.Now()
 	sum, err := s.Hash(func(bytes uint64) error {
 		j.bytes.Store(bytes)
-		sleep(ctx, min(time.Since(resumed), maxPause))
+		wait.Sleep(ctx, min(time.Since(resumed), maxPause))
 		resumed = time.Now()
 		return ctx.Err()
 	})
@@ -142,15 +143,5 @@ func (j *job) poll(ctx context.Context) (Digest, error) {
 		return j.digest, j.err
 	case <-ctx.Done():
 		return Digest{}, nil
-	}
-}
-
-// sleep waits for d and reports false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 
 	"github.com/google/renameio/v2"
+
+	"github.com/hawserfs/hawser/internal/fsync"
 )
 
 // writeJSON replaces a file atomically and durably.
@@ -20,20 +22,7 @@ func writeJSON[T damage | ledgerRecord](path string, v T) error {
 	if err := renameio.WriteFile(path, append(text, '\n'), 0o600, renameio.WithTempDir(dir)); err != nil {
 		return err
 	}
-	return syncDirs(dir)
-}
-
-func syncDirs(paths ...string) error {
-	for _, path := range paths {
-		d, err := os.Open(path)
-		if err != nil {
-			return err
-		}
-		if err := errors.Join(d.Sync(), d.Close()); err != nil {
-			return err
-		}
-	}
-	return nil
+	return fsync.Dir(dir)
 }
 
 func missing(path string) bool {

@@ -14,6 +14,8 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/group"
+	"github.com/hawserfs/hawser/internal/fsync"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // DamageFile marks a replica for a rebuild. It is in the replica's directory, so that
@@ -85,7 +87,7 @@ func (r *Replica) open(known *damage) error {
 	}
 	// The Ledger must not list a directory that a power cut can take away.
 	parent := filepath.Dir(r.cfg.Dir)
-	if err := syncDirs(parent, filepath.Dir(parent)); err != nil {
+	if err := fsync.Dir(parent, filepath.Dir(parent)); err != nil {
 		return err
 	}
 	rebuilt := !missing(r.cfg.AsideDir)
@@ -111,7 +113,7 @@ func (r *Replica) othersHaveQuorum(ctx context.Context) bool {
 		round, cancel := context.WithTimeout(ctx, probeTimeout)
 		found := group.HasLeader(round, r.cfg.Peer, r.cfg.ID, r.cfg.Others)
 		cancel()
-		if found || time.Since(begun) >= r.cfg.QuorumWait || !sleep(ctx, probePause) {
+		if found || time.Since(begun) >= r.cfg.QuorumWait || !wait.Sleep(ctx, probePause) {
 			return found
 		}
 	}
@@ -125,7 +127,7 @@ func setAside(dir, aside string) error {
 		return err
 	}
 	parent := filepath.Dir(aside)
-	if err := syncDirs(parent, filepath.Dir(parent)); err != nil || missing(dir) {
+	if err := fsync.Dir(parent, filepath.Dir(parent)); err != nil || missing(dir) {
 		return err
 	}
 	to := filepath.Join(aside, "original")
@@ -138,7 +140,7 @@ func setAside(dir, aside string) error {
 	if err := os.Rename(dir, to); err != nil {
 		return err
 	}
-	return syncDirs(aside, filepath.Dir(dir))
+	return fsync.Dir(aside, filepath.Dir(dir))
 }
 
 // corrupt is called by a read that found corruption, before the read panics. Other

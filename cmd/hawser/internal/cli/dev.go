@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // A devCluster is a cluster on this machine: a process for each node, their
@@ -165,7 +166,7 @@ func (d *devCluster) form(ctx context.Context) (problem string, err error) {
 			if st, err = c.Status(ctx); err == nil {
 				break
 			}
-			if !pause(ctx) {
+			if !wait.Sleep(ctx, 50*time.Millisecond) {
 				return "", fmt.Errorf("node n%d is not responding: %w%s", i, err, d.lastLog(i))
 			}
 		}
@@ -215,7 +216,7 @@ func (d *devCluster) healthy(ctx context.Context) (problem string, err error) {
 		case time.Since(serving) > devPatience:
 			return last, nil
 		}
-		if !pause(ctx) {
+		if !wait.Sleep(ctx, 50*time.Millisecond) {
 			return "", fmt.Errorf("the cluster did not become healthy in time: %s; the nodes' logs are %s", last, d.file(0, "log"))
 		}
 	}
@@ -223,16 +224,6 @@ func (d *devCluster) healthy(ctx context.Context) (problem string, err error) {
 
 // devPatience is how long a problem of nodes that all serve may take to pass.
 const devPatience = 15 * time.Second
-
-// pause waits a moment, unless ctx ends.
-func pause(ctx context.Context) bool {
-	select {
-	case <-time.After(50 * time.Millisecond):
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
 
 func (d *devCluster) announce() {
 	fmt.Fprintf(d.out, "A cluster of %d nodes is running; its data is in %s. As root, mount any node:\n\n", d.nodes, d.dir)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 // echo answers with the request's head and body.
@@ -226,7 +227,7 @@ func TestReplyDoneIsCalledOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 		r.Release()
-		for end := time.Now().Add(2 * time.Second); done.Load() == 0 && time.Now().Before(end); {
+		for end := time.Now().Add(testtier.Guard); done.Load() == 0 && time.Now().Before(end); {
 			time.Sleep(time.Millisecond)
 		}
 		if done.Load() != 1 {

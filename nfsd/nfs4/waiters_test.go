@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/internal/bubble"
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/vfs"
@@ -26,7 +27,7 @@ func (r *rig) run() {
 // mounted is a client that answers callbacks.
 func (r *rig) mounted(opt client.Options) *client.Client {
 	r.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testtier.Guard)
 	defer cancel()
 	if opt.Dial == nil {
 		opt.Dial = func(context.Context, string) (net.Conn, error) {
@@ -44,7 +45,7 @@ func (r *rig) mounted(opt client.Options) *client.Client {
 // file opens a file of the volume, and makes it if need be.
 func file(t testing.TB, c *client.Client, path ...string) *client.File {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testtier.Guard)
 	defer cancel()
 	dir, err := c.Walk(ctx, path[0])
 	if err != nil {

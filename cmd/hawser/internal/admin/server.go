@@ -83,7 +83,7 @@ func (s *Server) tracked(h http.Handler) http.Handler {
 		}
 		s.mu.Unlock()
 		if closed {
-			answer(w, nil, fmt.Errorf("the server is stopping: %w", cluster.EAGAIN))
+			answer(w, nil, cluster.EAGAIN.Errorf("the server is stopping"))
 			return
 		}
 		defer s.active.Done()
@@ -201,7 +201,7 @@ func read[T any](w http.ResponseWriter, r *http.Request) (v T, err error) {
 	d := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRequest))
 	d.DisallowUnknownFields()
 	if err := decode(d, &v); err != nil {
-		return v, fmt.Errorf("malformed request: %w: %w", err, cluster.EINVAL)
+		return v, cluster.EINVAL.Errorf("malformed request: %w", err)
 	}
 	return v, nil
 }

@@ -250,7 +250,7 @@ func (s *Set) Add(c conf.Config, dir string, replaces cluster.StoreID, r Registe
 		return Disk{}, s.explain(absolute(dir), err, r)
 	}
 	if replaces != 0 && r[d.HexUUID()] == replaces && d.Failed() == nil {
-		return Disk{}, fmt.Errorf("%s holds store %d itself, which stays in use: name the directory of the new disk: %w", dir, replaces, cluster.EINVAL)
+		return Disk{}, cluster.EINVAL.Errorf("%s holds store %d itself, which stays in use: name the directory of the new disk", dir, replaces)
 	}
 	s.open[Find(s.open, dir)] = d
 	return d, nil

@@ -129,7 +129,7 @@ func (o *opened) exported(ctx context.Context, req ExportRequest, report func(st
 	slices.SortStableFunc(all, func(a, b registry.Volume) int { return cmp.Compare(a.State, b.State) })
 	i := slices.IndexFunc(all, func(v registry.Volume) bool { return v.Name == req.Volume })
 	if i < 0 {
-		return nil, fmt.Errorf("there is no volume %q: %w", req.Volume, cluster.ENOENT)
+		return nil, cluster.ENOENT.Errorf("there is no volume %q", req.Volume)
 	}
 	return all[i : i+1], nil
 }

@@ -54,13 +54,13 @@ func (x *exporter) run(path string) error {
 	for _, part := range strings.FieldsFunc(path, func(r rune) bool { return r == '/' }) {
 		e, ok := x.view.Lookup(ino, part)
 		if !ok {
-			return fmt.Errorf("there is no %q in %s: %w", part, path, cluster.ENOENT)
+			return cluster.ENOENT.Errorf("there is no %q in %s", part, path)
 		}
 		ino = e.Ino
 	}
 	a, ok := x.view.Inode(ino)
 	if !ok {
-		return fmt.Errorf("inode %d not found: the volume's metadata is corrupt or empty: %w", ino, cluster.ENOENT)
+		return cluster.ENOENT.Errorf("inode %d not found: the volume's metadata is corrupt or empty", ino)
 	}
 	if a.Type == cluster.TypeDirectory {
 		return x.directory(a, x.to)

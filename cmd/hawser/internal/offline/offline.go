@@ -176,7 +176,7 @@ func (o *opened) Fetch(ctx context.Context, id cluster.StoreID, key cluster.Blob
 	b, err := o.stores[id].Read(ctx, key, 0, uint32(len(dst)))
 	defer b.Release()
 	if err == nil && copy(dst, b.Data) != len(dst) {
-		err = fmt.Errorf("the copy is truncated: %w", cluster.ECORRUPT)
+		err = cluster.ECORRUPT.Errorf("the copy is truncated")
 	}
 	return err
 }

@@ -3,7 +3,6 @@ package failover
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -68,21 +67,21 @@ func (f *FrontEnd) message(_ context.Context, m member.Message) error {
 		return nil
 	case msgProbe, msgOpens:
 		if x == nil {
-			return fmt.Errorf("identity %d is not known to this node yet: %w", m.Identity, cluster.EAGAIN)
+			return cluster.EAGAIN.Errorf("identity %d is not known to this node yet", m.Identity)
 		}
 		if m.Kind == msgOpens {
 			return x.receiveOpens(&m)
 		}
 		return nil
 	}
-	return fmt.Errorf("unknown message kind %q: %w", m.Kind, cluster.EINVAL)
+	return cluster.EINVAL.Errorf("unknown message kind %q", m.Kind)
 }
 
 // receiveOpens stores one part of the open state. Parts must arrive in order.
 // receiveOpens stores one part of the open state. Parts must arrive in order.
 func (x *floatingIP) receiveOpens(m *member.Message) error {
 	if m.Parts < 1 || m.Parts > maxParts {
-		return fmt.Errorf("invalid part count %d in open-state handoff: %w", m.Parts, cluster.EINVAL)
+		return cluster.EINVAL.Errorf("invalid part count %d in open-state handoff", m.Parts)
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -91,7 +90,7 @@ func (x *floatingIP) receiveOpens(m *member.Message) error {
 	}
 	b := x.received
 	if b == nil || b.epoch != m.Epoch || b.from != m.From || b.fromEpoch != m.Of || len(b.parts) != m.Parts || b.next != m.Part || x.latest.Epoch >= m.Epoch {
-		return fmt.Errorf("part %d of the open-state handoff is stale or out of order: %w", m.Part, cluster.EAGAIN)
+		return cluster.EAGAIN.Errorf("part %d of the open-state handoff is stale or out of order", m.Part)
 	}
 	b.parts[b.next] = append([]byte(nil), m.Body...)
 	b.next++

@@ -3,7 +3,6 @@ package failover
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -64,7 +63,7 @@ func (f *FrontEnd) waiterMessage(m *member.Message) error {
 	}
 	s := f.serving(m.Identity)
 	if s == nil || s.id.Epoch != m.Epoch {
-		return fmt.Errorf("identity %d is not served here in epoch %d: %w", m.Identity, m.Epoch, cluster.EAGAIN)
+		return cluster.EAGAIN.Errorf("identity %d is not served here in epoch %d", m.Identity, m.Epoch)
 	}
 	return s.program.Waited(m.Body)
 }

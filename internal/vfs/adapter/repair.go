@@ -2,7 +2,6 @@ package adapter
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
@@ -85,7 +84,7 @@ func (p RepairStores) Pull(ctx context.Context, to cluster.StoreID, b repair.Blo
 		}
 	}
 	if len(q.Sources) == 0 {
-		return false, fmt.Errorf("no store with a copy of blob %v is reachable: %w", b.ID, cluster.EAGAIN)
+		return false, cluster.EAGAIN.Errorf("no store with a copy of blob %v is reachable", b.ID)
 	}
 	q.Urgent = set.Copies > 1 && len(q.Sources) == 1
 	addr, _ := p.Blobs.Locate(to)

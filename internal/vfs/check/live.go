@@ -3,7 +3,6 @@ package check
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -47,7 +46,7 @@ func Live(ctx context.Context, m *member.Node, data *datapath.Path, req Request,
 			continue
 		}
 		if snapshot == nil {
-			return c.Summary(), fmt.Errorf("the server is stopping: %w", cluster.EAGAIN)
+			return c.Summary(), cluster.EAGAIN.Errorf("the server is stopping")
 		}
 		err := c.Volume(ctx, Volume{ID: v.Info.ID, Name: v.Name(), At: volume.View{Reader: snapshot}, Fresh: func() (volume.View, error) {
 			return v.View(), v.Sync(ctx)
@@ -104,7 +103,7 @@ func (s liveStores) Fetch(ctx context.Context, id cluster.StoreID, key cluster.B
 	}
 	defer buf.Release()
 	if copy(dst, buf.Bytes) != len(dst) {
-		return fmt.Errorf("short read: %w", cluster.ECORRUPT)
+		return cluster.ECORRUPT.Errorf("short read")
 	}
 	return nil
 }

@@ -4,7 +4,6 @@ package jobs
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"sync"
 	"time"
@@ -113,7 +112,7 @@ func (cfg *Config) maintains(v *member.Volume) bool {
 func (cfg *Config) writer(ctx context.Context, id cluster.VolumeID) (*vfs.Job, error) {
 	fs := cfg.FS()
 	if fs == nil {
-		return nil, fmt.Errorf("the NFS front-end is not running on this node: %w", cluster.EAGAIN)
+		return nil, cluster.EAGAIN.Errorf("the NFS front-end is not running on this node")
 	}
 	return fs.Job(ctx, id)
 }

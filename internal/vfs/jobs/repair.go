@@ -148,7 +148,7 @@ type RepairReply struct {
 func (r *Repairs) answer(ctx context.Context, id cluster.VolumeID, what byte) (a RepairReply, err error) {
 	x := r.Runner(id)
 	if x == nil {
-		return a, fmt.Errorf("volume %d is not open on this node: %w", id, cluster.EAGAIN)
+		return a, cluster.EAGAIN.Errorf("volume %d is not open on this node", id)
 	}
 	// The answer must reflect a drain that another node has just acknowledged.
 	read, cancel := context.WithTimeout(ctx, leaderWait)
@@ -174,7 +174,7 @@ func (r *Repairs) Ask(ctx context.Context, v *member.Volume, what byte) (a Repai
 	for {
 		a, err = r.askOnce(ctx, v, what)
 		if err == nil && !a.Status.Leads {
-			err = fmt.Errorf("the leader of volume %s has not started repair yet: %w", v.Name(), cluster.EAGAIN)
+			err = cluster.EAGAIN.Errorf("the leader of volume %s has not started repair yet", v.Name())
 		}
 		if !errors.Is(err, cluster.EAGAIN) && !errors.Is(err, peer.ErrUnreachable) && !errors.Is(err, peer.ErrConnection) {
 			return a, err
@@ -194,7 +194,7 @@ func (r *Repairs) askOnce(ctx context.Context, v *member.Volume, what byte) (a R
 	id, ok := v.Group.Leader()
 	reg, err := r.cfg.Member.Registry()
 	if err != nil || !ok {
-		return a, fmt.Errorf("volume %s has no leader: a majority of its voters must be up: %w", v.Name(), cluster.EAGAIN)
+		return a, cluster.EAGAIN.Errorf("volume %s has no leader: a majority of its voters must be up", v.Name())
 	}
 	node, _ := reg.Node(id)
 	resp, err := r.cfg.Peer.Call(ctx, node.PeerAddr, peer.ServiceRepair, v.Info.ID, []byte{what})

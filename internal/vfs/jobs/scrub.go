@@ -215,7 +215,7 @@ func (s scrubSource) Fetch(ctx context.Context, self cluster.StoreID, w scrub.Wa
 		}
 	}
 	if len(errs) == 0 {
-		return scrub.Fetched{}, fmt.Errorf("there is no other copy: %w", cluster.ENOBLOB)
+		return scrub.Fetched{}, cluster.ENOBLOB.Errorf("there is no other copy")
 	}
 	return scrub.Fetched{}, errors.Join(errs...)
 }
@@ -223,7 +223,7 @@ func (s scrubSource) Fetch(ctx context.Context, self cluster.StoreID, w scrub.Wa
 func (s scrubSource) from(ctx context.Context, id cluster.StoreID, w scrub.Want) (scrub.Fetched, error) {
 	addr, up := s.cfg.Member.Addr(id)
 	if !up {
-		return scrub.Fetched{}, fmt.Errorf("the store is down: %w", cluster.EAGAIN)
+		return scrub.Fetched{}, cluster.EAGAIN.Errorf("the store is down")
 	}
 	ctx, cancel := context.WithTimeout(ctx, FetchTimeout)
 	defer cancel()
@@ -236,7 +236,7 @@ func (s scrubSource) from(ctx context.Context, id cluster.StoreID, w scrub.Want)
 	if sums.Whole(len(buf.Bytes)) != w.CRC {
 		memory.Release()
 		buf.Release()
-		return scrub.Fetched{}, fmt.Errorf("its copy does not match the recorded checksum: %w", cluster.ECORRUPT)
+		return scrub.Fetched{}, cluster.ECORRUPT.Errorf("its copy does not match the recorded checksum")
 	}
 	return scrub.Fetched{Data: buf.Bytes, Sums: sums, Release: func() {
 		memory.Release()
@@ -253,7 +253,7 @@ func (s scrubSource) shard(ctx context.Context, w scrub.Want) (scrub.Fetched, er
 	}
 	c, crc, ok := adapter.ShardSource(v.View(), w)
 	if !ok {
-		return scrub.Fetched{}, fmt.Errorf("the blob was moved or freed during the repair: %w", cluster.EAGAIN)
+		return scrub.Fetched{}, cluster.EAGAIN.Errorf("the blob was moved or freed during the repair")
 	}
 	ctx, cancel := context.WithTimeout(ctx, FetchTimeout)
 	defer cancel()

@@ -94,7 +94,7 @@ func (s *Scrubs) Ask(ctx context.Context, id cluster.StoreID, q ScrubRequest, ti
 	}
 	addr, up := s.cfg.Member.Addr(id)
 	if !up {
-		return ScrubReply{}, fmt.Errorf("store %d is down: %w", id, cluster.EAGAIN)
+		return ScrubReply{}, cluster.EAGAIN.Errorf("store %d is down", id)
 	}
 	return s.Call(ctx, addr, q, timeout)
 }

@@ -3,7 +3,6 @@ package backend
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"path"
 	"strings"
@@ -74,7 +73,7 @@ func (b *Backend) Init(ctx context.Context, req admin.InitRequest) error {
 		return err
 	}
 	if class.Disk != cluster.AnyDisk {
-		return fmt.Errorf("cannot use disk=%v before any store exists: create the cluster, then run `hawser class set`: %w", class.Disk, cluster.EINVAL)
+		return cluster.EINVAL.Errorf("cannot use disk=%v before any store exists: create the cluster, then run `hawser class set`", class.Disk)
 	}
 	if err := b.cfg.Member.Init(ctx, req.Name, class); err != nil {
 		return err
@@ -146,7 +145,7 @@ func (b *Backend) Lookup(ctx context.Context, name string) (*member.Volume, clus
 	}
 	info, ok := r.VolumeByName(parts[0])
 	if !ok {
-		return nil, cluster.Attr{}, fmt.Errorf("%s: there is no volume %q: a path starts with a volume name, such as /main/data: %w", name, parts[0], cluster.ENOENT)
+		return nil, cluster.Attr{}, cluster.ENOENT.Errorf("%s: there is no volume %q: a path starts with a volume name, such as /main/data", name, parts[0])
 	}
 	v, err := b.cfg.Member.Volume(info.ID)
 	if err != nil {
@@ -159,13 +158,13 @@ func (b *Backend) Lookup(ctx context.Context, name string) (*member.Volume, clus
 	for i, part := range parts[1:] {
 		e, ok := v.View().Lookup(ino, part)
 		if !ok {
-			return nil, cluster.Attr{}, fmt.Errorf("%s: there is no /%s: %w", name, strings.Join(parts[:i+2], "/"), cluster.ENOENT)
+			return nil, cluster.Attr{}, cluster.ENOENT.Errorf("%s: there is no /%s", name, strings.Join(parts[:i+2], "/"))
 		}
 		ino = e.Ino
 	}
 	a, ok := v.View().Inode(ino)
 	if !ok {
-		return nil, a, fmt.Errorf("%s was removed during the lookup: %w", name, cluster.ENOENT)
+		return nil, a, cluster.ENOENT.Errorf("%s was removed during the lookup", name)
 	}
 	return v, a, nil
 }
@@ -180,10 +179,10 @@ func parseClass(c admin.Class, def cluster.Class) (cluster.Class, error) {
 	case "relaxed":
 		out.Consistency = cluster.Relaxed
 	default:
-		return out, fmt.Errorf("unknown consistency %q: use strict or relaxed: %w", c.Consistency, cluster.EINVAL)
+		return out, cluster.EINVAL.Errorf("unknown consistency %q: use strict or relaxed", c.Consistency)
 	}
 	if c.Copies > 3 {
-		return out, fmt.Errorf("copies is %d: it must be 1, 2 or 3: %w", c.Copies, cluster.EINVAL)
+		return out, cluster.EINVAL.Errorf("copies is %d: it must be 1, 2 or 3", c.Copies)
 	}
 	if c.Copies > 0 {
 		out.Copies = c.Copies
@@ -192,7 +191,7 @@ func parseClass(c admin.Class, def cluster.Class) (cluster.Class, error) {
 		out.MinCopies = *c.MinCopies
 	}
 	if out.MinCopies > out.Copies {
-		return out, fmt.Errorf("min_copies=%d is more than copies=%d: lower min_copies or raise copies: %w", out.MinCopies, out.Copies, cluster.EINVAL)
+		return out, cluster.EINVAL.Errorf("min_copies=%d is more than copies=%d: lower min_copies or raise copies", out.MinCopies, out.Copies)
 	}
 	if c.Code != "" {
 		code, err := cluster.ParseCode(c.Code)

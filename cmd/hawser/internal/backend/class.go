@@ -38,7 +38,7 @@ func (b *Backend) SetClass(ctx context.Context, class admin.Class) (admin.Class,
 		return class, err
 	}
 	if a.Type != cluster.TypeDirectory {
-		return class, fmt.Errorf("%s is not a directory; to change a file's class, run `hawser class set --convert` on its directory: %w", class.Path, cluster.ENOTDIR)
+		return class, cluster.ENOTDIR.Errorf("%s is not a directory; to change a file's class, run `hawser class set --convert` on its directory", class.Path)
 	}
 	c, err := parseClass(class, a.Class)
 	if err != nil {
@@ -79,11 +79,11 @@ func (b *Backend) checkPlacement(c cluster.Class) error {
 		return nil
 	}
 	if c.MinCopies != 0 && b.cfg.Member.Level() < cluster.Level2 {
-		return fmt.Errorf("min_copies needs feature level %d: upgrade every node, then run `hawser upgrade finish`: %w", cluster.Level2, cluster.EINVAL)
+		return cluster.EINVAL.Errorf("min_copies needs feature level %d: upgrade every node, then run `hawser upgrade finish`", cluster.Level2)
 	}
 	stores, ok := b.cfg.Jobs.Repairs.Stores()
 	if !ok {
-		return fmt.Errorf("the state of the stores is not known yet; retry shortly: %w", cluster.EAGAIN)
+		return cluster.EAGAIN.Errorf("the state of the stores is not known yet; retry shortly")
 	}
 	if err := repair.MinCopiesFit(stores, c.Replication()); err != nil {
 		return err
@@ -105,8 +105,8 @@ func (b *Backend) waitForStripeSupport(ctx context.Context, c cluster.Class) err
 	defer cancel()
 	for c.Unit != cluster.NoUnit && !b.cfg.Member.Know(member.StripeUnits) {
 		if !wait.Sleep(ctx, 20*time.Millisecond) {
-			return fmt.Errorf("unit=%v needs stripe unit support, which some nodes have not reported: "+
-				"start, upgrade or remove them (see `hawser status`): %w", c.Unit, cluster.EAGAIN)
+			return cluster.EAGAIN.Errorf("unit=%v needs stripe unit support, which some nodes have not reported: "+
+				"start, upgrade or remove them (see `hawser status`)", c.Unit)
 		}
 	}
 	return nil
@@ -190,7 +190,7 @@ func (b *Backend) CancelConversion(ctx context.Context, req admin.ConversionRequ
 		}
 	}
 	if !found || c.State != volume.Converting {
-		return fmt.Errorf("%s is not being converted: see `hawser class conversions`: %w", req.Path, cluster.ENOENT)
+		return cluster.ENOENT.Errorf("%s is not being converted: see `hawser class conversions`", req.Path)
 	}
 	c.State = volume.ConversionCancelled
 	_, err := v.PutConversion(ctx, c)

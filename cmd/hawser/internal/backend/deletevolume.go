@@ -26,7 +26,7 @@ func (b *Backend) DeleteVolume(ctx context.Context, req admin.VolumeRequest) (ad
 		case req.Now && !errors.Is(err2, cluster.ENOENT):
 			v, err = deleted, err2
 		case err2 == nil:
-			err = fmt.Errorf("volume %s is already deleted; use --now to purge its data: %w", req.Volume, cluster.ENOENT)
+			err = cluster.ENOENT.Errorf("volume %s is already deleted; use --now to purge its data", req.Volume)
 		}
 	}
 	if err != nil {
@@ -54,7 +54,7 @@ func (b *Backend) UndeleteVolume(ctx context.Context, req admin.VolumeRequest) (
 	v, err := pickVolume(r.Volumes(), req.Volume, registry.VolumeDeleted)
 	if err != nil {
 		if _, purged := pickVolume(r.Volumes(), req.Volume, registry.VolumePurged); !errors.Is(purged, cluster.ENOENT) {
-			err = fmt.Errorf("volume %s is purged and cannot be restored: %w", req.Volume, cluster.ENOENT)
+			err = cluster.ENOENT.Errorf("volume %s is purged and cannot be restored", req.Volume)
 		}
 		return admin.Volume{}, err
 	}
@@ -81,7 +81,7 @@ func pickVolume(all []registry.Volume, word string, state registry.VolumeState) 
 	}
 	switch len(named) {
 	case 0:
-		return v, fmt.Errorf("there is no %s volume %s: `hawser volume list` lists them: %w", state, word, cluster.ENOENT)
+		return v, cluster.ENOENT.Errorf("there is no %s volume %s: `hawser volume list` lists them", state, word)
 	case 1:
 		return named[0], nil
 	}
@@ -89,7 +89,7 @@ func pickVolume(all []registry.Volume, word string, state registry.VolumeState) 
 	for _, v := range named {
 		which = append(which, fmt.Sprintf("%d (%s since %s)", v.ID, state, timeOf(v.Since).Format(time.RFC3339)))
 	}
-	return v, fmt.Errorf("%d %s volumes are named %s: select one by its id: %s: %w", len(named), state, word, strings.Join(which, ", "), cluster.EINVAL)
+	return v, cluster.EINVAL.Errorf("%d %s volumes are named %s: select one by its id: %s", len(named), state, word, strings.Join(which, ", "))
 }
 
 func timeOf(t cluster.Time) time.Time { return time.Unix(0, int64(t)).UTC() }

@@ -27,10 +27,10 @@ func (b *Backend) AddDisk(ctx context.Context, req admin.FolderRequest) (admin.D
 	at := slices.IndexFunc(c.Node.Disks, func(dir string) bool { return folder.Same(dir, req.Folder) })
 	switch {
 	case !slices.Contains(c.Node.Roles, "data"):
-		return admin.Disk{}, fmt.Errorf("cannot add a disk: node.roles of node %s does not include data: %w", c.Node.Name, cluster.EINVAL)
+		return admin.Disk{}, cluster.EINVAL.Errorf("cannot add a disk: node.roles of node %s does not include data", c.Node.Name)
 	case at < 0:
-		return admin.Disk{}, fmt.Errorf("node.disks in the configuration of node %s is %s: add %s to it, so that the disk is opened after a restart, and retry: %w",
-			c.Node.Name, strings.Join(c.Node.Disks, ", "), req.Folder, cluster.EINVAL)
+		return admin.Disk{}, cluster.EINVAL.Errorf("node.disks in the configuration of node %s is %s: add %s to it, so that the disk is opened after a restart, and retry",
+			c.Node.Name, strings.Join(c.Node.Disks, ", "), req.Folder)
 	}
 	dir := c.Node.Disks[at]
 	b.cfg.Disks.Retain(c.Node.Disks)
@@ -59,5 +59,5 @@ func (b *Backend) AddDisk(ctx context.Context, req admin.FolderRequest) (admin.D
 		}
 		wait.Sleep(ctx, 50*time.Millisecond)
 	}
-	return admin.Disk{}, fmt.Errorf("the disk is open, but the cluster has not assigned its store id yet: see `hawser status`: %w", cluster.EAGAIN)
+	return admin.Disk{}, cluster.EAGAIN.Errorf("the disk is open, but the cluster has not assigned its store id yet: see `hawser status`")
 }

@@ -65,7 +65,7 @@ func (b *Backend) clusterState(ctx context.Context) (*clusterState, error) {
 	}
 	views, ok := b.cfg.Member.StoreViews(b.cfg.Conf.Repair.After)
 	if !ok {
-		return nil, fmt.Errorf("the health of the other nodes is not known yet; retry shortly: %w", cluster.EAGAIN)
+		return nil, cluster.EAGAIN.Errorf("the health of the other nodes is not known yet; retry shortly")
 	}
 	p := &clusterState{stores: map[cluster.StoreID]member.StoreView{}}
 	for _, v := range views {
@@ -92,7 +92,7 @@ func (p *clusterState) node(name string) (member.NodeStatus, error) {
 			return x, nil
 		}
 	}
-	return member.NodeStatus{}, fmt.Errorf("there is no node %q: `hawser status` lists them: %w", name, cluster.ENOENT)
+	return member.NodeStatus{}, cluster.ENOENT.Errorf("there is no node %q: `hawser status` lists them", name)
 }
 
 // SafeToStop implements admin.Backend.
@@ -113,7 +113,7 @@ func (b *Backend) SafeToStop(ctx context.Context, name string) (admin.Consequenc
 func (b *Backend) mayDrain(ctx context.Context, drained replication.Selector) error {
 	blocked, err := replication.BlockedByRemoval(ctx, b.cfg.Jobs.Repairs.Volumes(), drained)
 	if err == nil && len(blocked) > 0 {
-		err = fmt.Errorf("refused: %s. Add a node or a disk, or lower min_copies with `hawser class set --convert`: %w", strings.Join(blocked, "; "), cluster.EINVAL)
+		err = cluster.EINVAL.Errorf("refused: %s. Add a node or a disk, or lower min_copies with `hawser class set --convert`", strings.Join(blocked, "; "))
 	}
 	return err
 }
@@ -172,7 +172,7 @@ func (b *Backend) DiskNeeded(ctx context.Context, req admin.DiskRequest) (c admi
 		return c, err
 	}
 	if _, known := p.stores[req.Store]; !known {
-		return c, fmt.Errorf("there is no store %d: `hawser status` lists them: %w", req.Store, cluster.ENOENT)
+		return c, cluster.ENOENT.Errorf("there is no store %d: `hawser status` lists them", req.Store)
 	}
 	it := func(id cluster.StoreID) bool { return id == req.Store }
 	blocked, err := replication.BlockedByRemoval(ctx, b.cfg.Jobs.Repairs.Volumes(), replication.Store(req.Store))
@@ -204,6 +204,6 @@ func refused(c admin.Consequences, force bool, first string) error {
 	if len(c.Reasons) == 0 || force {
 		return nil
 	}
-	return fmt.Errorf("refused: %s. Drain it first (`%s`, then `hawser repair status` until it is done), or override with --force: %w",
-		strings.Join(c.Reasons, "; "), first, cluster.ENOTEMPTY)
+	return cluster.ENOTEMPTY.Errorf("refused: %s. Drain it first (`%s`, then `hawser repair status` until it is done), or override with --force",
+		strings.Join(c.Reasons, "; "), first)
 }

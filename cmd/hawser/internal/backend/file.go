@@ -43,7 +43,7 @@ func (b *Backend) File(ctx context.Context, path string, verify bool) (admin.Fil
 		return len(f.Extents) < maxFileExtents
 	})
 	if len(f.Extents) == maxFileExtents {
-		return f, fmt.Errorf("%s has more than %d extents: %w", path, maxFileExtents, cluster.EFBIG)
+		return f, cluster.EFBIG.Errorf("%s has more than %d extents", path, maxFileExtents)
 	}
 	r, err := b.cfg.Member.Registry()
 	if err != nil {

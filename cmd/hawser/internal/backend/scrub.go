@@ -77,7 +77,7 @@ func (b *Backend) Scrub(ctx context.Context, req admin.ScrubRequest, report func
 	d := &scrubRun{b: b, report: report, sum: admin.ScrubSummary{Stores: []cluster.StoreID{}}}
 	if req.Path != "" {
 		if req.Node != "" || req.Store != 0 {
-			return d.sum, fmt.Errorf("cannot combine a path with a node or store: specify only one: %w", cluster.EINVAL)
+			return d.sum, cluster.EINVAL.Errorf("cannot combine a path with a node or store: specify only one")
 		}
 		return d.sum, d.path(ctx, req.Path)
 	}
@@ -86,7 +86,7 @@ func (b *Backend) Scrub(ctx context.Context, req admin.ScrubRequest, report func
 		return d.sum, err
 	}
 	if _, ok := r.Node(req.Node); req.Node != "" && !ok {
-		return d.sum, fmt.Errorf("there is no node %q: %w", req.Node, cluster.ENOENT)
+		return d.sum, cluster.ENOENT.Errorf("there is no node %q", req.Node)
 	}
 	var ids []cluster.StoreID
 	for _, s := range r.Stores() {
@@ -95,7 +95,7 @@ func (b *Backend) Scrub(ctx context.Context, req admin.ScrubRequest, report func
 		}
 	}
 	if req.Store != 0 && len(ids) == 0 {
-		return d.sum, fmt.Errorf("there is no such store: %w", cluster.ENOENT)
+		return d.sum, cluster.ENOENT.Errorf("there is no such store")
 	}
 	var g errgroup.Group
 	for _, id := range ids {

@@ -27,7 +27,7 @@ var layers = map[string][]string{
 	"internal":           {},
 	"nfsd":               {"vfs"},
 	"nfsd/client":        {},
-	"nfsd/failover":      {"vfs", "cluster/address", "cluster/fsm/registry", "cluster/member"},
+	"nfsd/failover":      {"vfs", "cluster/address", "cluster/fsm", "cluster/member"},
 	"nfsd/oncrpc":        {},
 	"nfsd/xdr":           {},
 	"nfsd/proto":         {},

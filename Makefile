@@ -31,15 +31,15 @@ run: build
 	@exec $(BIN)/hawser dev --dir $(BIN)/dev
 
 # Packages that the gate runs without the race detector: they are single-threaded, or
-# they test other processes.
-SEQUENTIAL := conf cluster/fsm/codec cluster/fsm/registry cluster/fsm/volume datastore/checksum nfsd/xdr \
-	tools/sim tools/smallmodel tools/powercut
+# they drive servers that their own packages test with it.
+SEQUENTIAL := conf cluster/fsm/codec cluster/fsm/registry cluster/fsm/volume datastore/checksum datastore/erasure \
+	datastore/pack nfsd/xdr tools/conformance tools/lin tools/sim tools/smallmodel tools/powercut
 UNITS       = $(shell $(GO) list ./... | grep -v /tools/systest)
 CONCURRENT  = $(filter-out $(addprefix %/,$(SEQUENTIAL)),$(UNITS))
-# Single-threaded tests of concurrent packages that are too slow under the race detector,
+# Tests of concurrent packages that are too slow under the race detector,
 # which also turns on Pebble's invariant checks, or that count allocations.
-NORACE_IN  := ./cluster/fsm ./nfsd
-NORACE     := ^Test(Allocations|CrashLeavesPrefix|LargeBatch|Once|OpenCrash|RestoreCrash|TxModel|Waste)$$
+NORACE_IN  := ./cluster/fsm ./datastore/blob ./nfsd ./vfs
+NORACE     := ^Test(Allocations|CrashLeavesPrefix|FullStore|LargeBatch|Once|OpenCrash|Oracles|RestoreCrash|Stripes|Suite(|Coded|SmallBounds|UnknownOutcomes)|TxModel|Waste)$$
 # `make lint` runs vet. The tag lets tests switch safety checks off (internal/mutation).
 GOTEST     := $(GO) test -vet=off -count=1 -tags mutation
 
@@ -47,8 +47,10 @@ GOTEST     := $(GO) test -vet=off -count=1 -tags mutation
 test test-full test-short latency: export RAPID_SEED ?= 1
 
 ## test: the gate: install what the tests need, then run unit, race, simulator and short kernel-client tests
+test: export GORACE ?= atexit_sleep_ms=0
+test: export GOGC ?= 300
 test: packages
-	$(GOTEST) -timeout 30m -race $(filter-out $(subst ./,%/,$(NORACE_IN)),$(CONCURRENT))
+	$(GOTEST) -timeout 30m -race $(filter-out $(shell $(GO) list $(NORACE_IN)),$(CONCURRENT))
 	$(GOTEST) -timeout 30m -race -skip '$(NORACE)' $(NORACE_IN)
 	$(GOTEST) -timeout 30m $(addprefix ./,$(SEQUENTIAL))
 	$(GOTEST) -timeout 30m -run '$(NORACE)' $(NORACE_IN)

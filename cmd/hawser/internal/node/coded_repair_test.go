@@ -15,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/datastore/collect"
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/internal/vfs/jobs"
 	"github.com/hawserfs/hawser/nfsd/client"
 )
@@ -119,6 +120,7 @@ func (x *testCluster) victims(n *testNode) (nodes []int, stores []cluster.StoreI
 // TestRepairCoded: a node is emptied, and two are lost for good at once, as many as
 // the code makes up for; what is coded is read right all the time, and all shards come back.
 func TestRepairCoded(t *testing.T) {
+	testtier.FullOnly(t)
 	const files = 6
 	x := startCoded(t, 6, "2+2", files, nil)
 	n := x.nodes[0]

@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
 	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
 )
 
@@ -50,6 +51,7 @@ func (n *testNode) disksOf(t *testing.T, path string) string {
 // moves to others by a conversion, and when a disk's own class changes; clients
 // see none of it.
 func TestDiskClasses(t *testing.T) {
+	testtier.FullOnly(t)
 	x := startCluster(t, 3, func(i int, c *conf.Config) {
 		// Each node has one of each.
 		ssd, hdd := c.Node.Disks[0], filepath.Join(filepath.Dir(c.Node.Disks[0]), "slow")

@@ -10,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
 	"github.com/hawserfs/hawser/datastore/pack"
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
 )
 
@@ -37,6 +38,7 @@ func (n *testNode) inlineBytes(t *testing.T) (sum int) {
 // while it is overwritten, and is read as it was written, also after a restart;
 // the stores have what the state machine says.
 func TestPacking(t *testing.T) {
+	testtier.FullOnly(t)
 	c := config(t, "n1")
 	c.Pack.After, c.Pack.Every = 300*time.Millisecond, 100*time.Millisecond
 	n := start(t, c)

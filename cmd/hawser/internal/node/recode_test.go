@@ -11,6 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
 	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
 )
 
@@ -190,6 +191,7 @@ func TestRecoding(t *testing.T) {
 // TestCheckCoded: a check of the data reads the shards of a blob, of running and of
 // stopped nodes.
 func TestCheckCoded(t *testing.T) {
+	testtier.FullOnly(t)
 	x := startCluster(t, 3, func(_ int, c *conf.Config) {
 		c.EC.After, c.EC.Every = time.Second, 100*time.Millisecond
 		c.Scrub.Every = 24 * time.Hour
@@ -218,6 +220,7 @@ func TestCheckCoded(t *testing.T) {
 // TestCompactCoded: what little is left of a blob of shards goes elsewhere, and is
 // read as it was.
 func TestCompactCoded(t *testing.T) {
+	testtier.FullOnly(t)
 	x := startCluster(t, 3, func(_ int, c *conf.Config) {
 		c.EC.After, c.EC.Every = time.Second, 100*time.Millisecond
 		c.Pack.After, c.Pack.Every = time.Second, 100*time.Millisecond

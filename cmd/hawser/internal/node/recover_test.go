@@ -53,6 +53,7 @@ func emptied(t *testing.T, c conf.Config, name string) conf.Config {
 // third. The lost ones are refused if they come back, and their disks serve their
 // copies again as those of new nodes.
 func TestRecover(t *testing.T) {
+	testtier.FullOnly(t)
 	x := startCluster(t, 3, nil)
 	n1, confs := x.nodes[0], x.confs
 	n1.use(func(c *client.Client) { writeFiles(t, c, "main") })

@@ -12,6 +12,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/datastore/collect"
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/internal/vfs/adapter"
 	"github.com/hawserfs/hawser/internal/vfs/jobs"
 	"github.com/hawserfs/hawser/nfsd/client"
@@ -293,6 +294,7 @@ func seldomDown(c *conf.Config) { c.Health.DownAfter = 6 * time.Second }
 // TestDrainNode: a node is emptied while it works, is not needed any more then,
 // and is taken out; before, that is refused.
 func TestDrainNode(t *testing.T) {
+	testtier.FullOnly(t)
 	x := startCluster(t, 4, func(_ int, c *conf.Config) { seldomDown(c) })
 	n := x.nodes[0]
 	id := x.storeOf("n4")
@@ -375,6 +377,7 @@ func TestDrainNode(t *testing.T) {
 // TestMoveDisk: a disk of two is emptied and taken out; new ones get their
 // share; a rack that is set moves what must move.
 func TestMoveDisks(t *testing.T) {
+	testtier.FullOnly(t)
 	x := startCluster(t, 4, func(i int, c *conf.Config) {
 		seldomDown(c)
 		if i == 3 {

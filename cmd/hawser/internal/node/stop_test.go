@@ -6,12 +6,14 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
 )
 
 // TestStopWithoutMajority: a node that is left alone stops, although clients wait for what it
 // can't commit. They are not answered: what they asked for may still be executed.
 func TestStopWithoutMajority(t *testing.T) {
+	testtier.FullOnly(t)
 	x := startCluster(t, 3, nil)
 	last := x.nodes[2]
 	if _, err := x.nodes[0].CreateVolume(within(t), admin.Volume{Name: "scratch", Consistency: "relaxed", Copies: 1}); err != nil {

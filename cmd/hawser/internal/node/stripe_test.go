@@ -11,6 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
 	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
 )
 
@@ -44,6 +45,7 @@ func (n *testNode) setsOf(t *testing.T, path string, unit cluster.StripeUnit) (s
 // replica set after the other, those of what was there once it is converted; clients
 // see none of it.
 func TestStripeUnits(t *testing.T) {
+	testtier.FullOnly(t)
 	x := startCluster(t, 3, func(_ int, c *conf.Config) {
 		c.EC.After, c.EC.Every = time.Second, 100*time.Millisecond
 		c.Pack.After, c.Pack.Every = time.Second, 100*time.Millisecond

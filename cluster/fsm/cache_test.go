@@ -13,6 +13,10 @@ func TestSharedCache(t *testing.T) {
 	for i := range 3 {
 		m := openFilled(t, Options{Dir: "group", FS: vfs.NewMem(), Cache: cache, MemTableBytes: 256 << 10}, 500)
 		machines = append(machines, m)
+		// A later compaction would drop the cached blocks of the tables that it replaces.
+		if err := m.current.Load().db.Compact(t.Context(), []byte{0}, []byte{0xff}, false); err != nil {
+			t.Fatal(err)
+		}
 		StateHash(m.Reader())
 		if got, least := cache.Used(), int64(i+1)*500*100; got < least || got > size {
 			t.Errorf("%d machines: %d bytes cached, want %d to %d", i+1, got, least, size)

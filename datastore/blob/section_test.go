@@ -3,6 +3,7 @@ package blob
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -87,7 +88,12 @@ func TestSection(t *testing.T) {
 	if !ok {
 		t.Fatal("no section")
 	}
-	if _, err := unix.Pwrite(b.FD, []byte{^data[8192]}, b.At); err != nil {
+	fd, err := unix.Open(fmt.Sprint("/proc/self/fd/", b.FD), unix.O_WRONLY, 0) // b.FD is read-only
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer unix.Close(fd)
+	if _, err := unix.Pwrite(fd, []byte{^data[8192]}, b.At); err != nil {
 		t.Fatal(err)
 	}
 	b.Release()

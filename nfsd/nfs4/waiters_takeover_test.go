@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
@@ -42,7 +43,7 @@ func TestWaiterJustAfterTakeover(t *testing.T) {
 func TestHandOverTellsWaiters(t *testing.T) {
 	r := newRig(t, nil)
 	r.run()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testtier.Guard)
 	defer cancel()
 	holder, waiter := r.mounted(client.Options{}), r.mounted(client.Options{Callbacks: true})
 	held, wanted := file(t, holder, "main", "f"), file(t, waiter, "main", "f")

@@ -60,7 +60,7 @@ func file(t testing.TB, c *client.Client, path ...string) *client.File {
 
 func until(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	for end := time.Now().Add(20 * time.Second); !ok(); time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(testtier.Guard); !ok(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatal("not in time: " + what)
 		}
@@ -79,7 +79,7 @@ func TestNotifyLock(t *testing.T) {
 			first.run()
 			second.run()
 			at := map[string]*rig{"same": first, "another": second}[name]
-			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+			ctx, cancel := context.WithTimeout(t.Context(), testtier.Guard)
 			defer cancel()
 			holder, waiter := at.mounted(client.Options{}), first.mounted(client.Options{Callbacks: true})
 			held, wanted := file(t, holder, "main", name), file(t, waiter, "main", name)
@@ -118,7 +118,7 @@ func TestNotifyLock(t *testing.T) {
 func TestNotifyLockOfTheDead(t *testing.T) {
 	r := newRig(t, nil)
 	r.run()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testtier.Guard)
 	defer cancel()
 	holder, waiter := r.mounted(client.Options{}), r.mounted(client.Options{Callbacks: true})
 	held, wanted := file(t, holder, "main", "f"), file(t, waiter, "main", "f")
@@ -246,7 +246,7 @@ func testNotifyLockRace(t *testing.T) {
 	late := &lateFS{}
 	r := newRig(t, func(c *Config) { late.FS, c.FS = c.FS, late })
 	r.run()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testtier.Guard)
 	defer cancel()
 	holder, waiter := r.mounted(client.Options{}), r.mounted(client.Options{Callbacks: true})
 	held, wanted := file(t, holder, "main", "f"), file(t, waiter, "main", "f")
@@ -274,7 +274,7 @@ func TestNotifyLockNobodyThere(t *testing.T) { bubble.Test(t, testNotifyLockNobo
 func testNotifyLockNobodyThere(t *testing.T) {
 	r := newRig(t, nil)
 	r.run()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testtier.Guard)
 	defer cancel()
 	holder := r.mounted(client.Options{})
 	gone, waiter := r.mounted(client.Options{Callbacks: true}), r.mounted(client.Options{Callbacks: true})

@@ -28,7 +28,7 @@ func main() {
 	var n names
 	n.command(cli.Root(""))
 	n.matches("setting", "(?m)^\\| `([a-z0-9_.]+)` \\|", conf.Reference())
-	n.matches("metric", "(?m)^\\| `(hawser_[^`]+)`", metrics.Docs())
+	n.matches("metric", "(?m)^\\| `(hawser_\\w+)", metrics.Docs())
 	if err := n.routes("cmd/hawser/internal/admin"); err != nil {
 		log.Fatal(err)
 	}

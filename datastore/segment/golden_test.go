@@ -3,8 +3,6 @@ package segment
 import (
 	"bytes"
 	"encoding/binary"
-	"errors"
-	"flag"
 	"os"
 	"path/filepath"
 	"strings"
@@ -15,64 +13,8 @@ import (
 	"github.com/hawserfs/hawser/datastore/checksum"
 )
 
-// -golden makes the golden files anew: see testdata/golden/README.md.
-var golden = flag.Bool("golden", false, "make the golden files anew")
-
+// goldenDir holds a store with the blobs 0 to 7, of which 3 was deleted and 5 repaired.
 const goldenDir = "../../testdata/golden/v1/segment"
-
-// makeGolden writes a store with 0 to 7, of which 3 is deleted, and 5 was
-// damaged and made whole.
-func makeGolden(t *testing.T) {
-	t.Helper()
-	mem := vfs.NewMem()
-	s := open(t, mem)
-	mustPut(t, s, ints(0, 8)...)
-	damage(t, s, mem, 5, false)
-	mustReplace(t, s, true, 5)
-	mustDelete(t, s, 3)
-	mustClose(t, s)
-	if err := errors.Join(os.RemoveAll(goldenDir), os.MkdirAll(goldenDir, 0o755)); err != nil {
-		t.Fatal(err)
-	}
-	for _, name := range goldenFiles(t, mem) {
-		if err := os.WriteFile(filepath.Join(goldenDir, name), readAll(t, mem, "/disk/"+name), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-}
-
-// goldenFiles are the superblock and the segments with records.
-func goldenFiles(t *testing.T, fs vfs.FS) (names []string) {
-	t.Helper()
-	all, err := fs.List("/disk")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, n := range all {
-		if n == "super" || strings.HasPrefix(n, segPrefix) && len(bytes.TrimRight(readAll(t, fs, "/disk/"+n)[Align:], "\x00")) > 0 {
-			names = append(names, n)
-		}
-	}
-	return names
-}
-
-func readAll(t *testing.T, fs vfs.FS, name string) []byte {
-	t.Helper()
-	f, err := fs.Open(name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	st, err := f.Stat()
-	if err != nil {
-		t.Fatal(err)
-	}
-	b := make([]byte, max(st.Size(), Align))
-	n, _ := f.ReadAt(b, 0)
-	if err := f.Close(); err != nil {
-		t.Fatal(err)
-	}
-	return b[:n]
-}
 
 // goldenStore is the golden store in memory, with change made to each file.
 func goldenStore(t *testing.T, change func(name string, b []byte)) *vfs.MemFS {
@@ -109,9 +51,6 @@ func goldenStore(t *testing.T, change func(name string, b []byte)) *vfs.MemFS {
 
 // TestGolden opens a store that version 1 has written.
 func TestGolden(t *testing.T) {
-	if *golden {
-		makeGolden(t)
-	}
 	mem := goldenStore(t, nil)
 	a := salvage(t, mem)
 	s := open(t, mem)

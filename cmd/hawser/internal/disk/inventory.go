@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 
 	"github.com/google/renameio/v2"
+
+	"github.com/hawserfs/hawser/internal/fsync"
 )
 
 // inventoryFile is the name of the inventory in node.data. Earlier releases ignore it.
@@ -46,11 +48,7 @@ func (v inventory) write(data string) error {
 	if err := renameio.WriteFile(filepath.Join(data, inventoryFile), append(b, '\n'), 0o600, renameio.WithTempDir(data)); err != nil {
 		return err
 	}
-	dir, err := os.Open(data)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
+	return fsync.Dir(data)
 }
 
 // pathOf returns where a store was last seen, or "".

@@ -36,7 +36,7 @@ func (o Options) merge(ctx context.Context) Options {
 // attach returns a context that carries o.
 func (o Options) attach(ctx context.Context) context.Context {
 	if o.Upkeep {
-		ctx = blob.Upkeep(ctx) //nolint:staticcheck // adapter for the deprecated API
+		ctx = blob.Upkeep(ctx) //lint:ignore SA1019 adapter for the deprecated API
 	}
 	return context.WithValue(ctx, optionsKey{}, o.merge(ctx))
 }

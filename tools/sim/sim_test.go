@@ -38,7 +38,7 @@ func TestTakeOvers(t *testing.T) {
 // and HAWSER_SIM runs worlds for that long.
 func simulate(t *testing.T, c Config) {
 	c.Seed = testtier.Seed(t)
-	count := testtier.Pick[uint64](8, 60)
+	count := testtier.Pick[uint64](4, 60)
 	if os.Getenv("HAWSER_SEED") != "" {
 		count, c.Trace = 1, trace(t)
 	}

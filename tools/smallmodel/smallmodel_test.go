@@ -65,7 +65,7 @@ func one(writes, ids uint8, b Budget, tasks ...string) Config {
 // TestAll goes through all that can be reached in some worlds, and brings every
 // so manieth state to rest. HAWSER_MODEL=1 has one thing more go wrong.
 func TestAll(t *testing.T) {
-	for _, c := range []struct {
+	for i, c := range []struct {
 		name string
 		cfg  Config
 	}{
@@ -76,8 +76,8 @@ func TestAll(t *testing.T) {
 		{"move twice at a time", written(Budget{Faults: 2, Away: 1, Destroy: 1, Stray: 1}, "repair", "repair")},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if testing.Short() {
-				t.Skip("it takes seconds")
+			if i > 0 { // the gate searches only the first world
+				testtier.FullOnly(t)
 			}
 			c.cfg.Rest = 16
 			most := 3_000_000

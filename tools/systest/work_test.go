@@ -34,7 +34,10 @@ func TestMounts(t *testing.T) {
 	c := startCluster(t, 3, 1)
 	k := c.client(1, "512M")
 	for node := 1; node <= 3; node++ {
-		for _, options := range []string{"vers=4.1", "vers=4.2", "vers=4.1,nconnect=4", "vers=4.2,nconnect=4"} {
+		for i, options := range []string{"vers=4.1", "vers=4.2", "vers=4.1,nconnect=4", "vers=4.2,nconnect=4"} {
+			if !testtier.Full() && i%3+1 != node {
+				continue // the gate tries each option on one node
+			}
 			t.Run(fmt.Sprintf("node %d %s", node, options), func(t *testing.T) {
 				k := &client{t: t, c: c, guest: k.guest}
 				dir := fmt.Sprintf("/mnt/nfs/main/%d-%s", node, options)

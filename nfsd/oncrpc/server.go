@@ -250,7 +250,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 // calls. When it returns, none of them is answered any more.
 func (s *Server) Abort() {
 	s.stop()
-	s.cancel()
+	defer s.cancel() // last, so that a canceled call cannot send its error as a reply
 	for _, c := range s.snapshot() {
 		c.close(ErrClosed)
 	}

@@ -240,6 +240,18 @@ func TestRepairNode(t *testing.T) {
 		t.Errorf("%+v, %v", list, err)
 	}
 
+	// The leader's own collector may delete the surplus copies before this test's does.
+	movedByNodes := func() (sum uint64) {
+		for _, m := range x.nodes {
+			if m != nil {
+				counters, _ := m.jobs.Collectors.Counters(1)
+				sum += counters.Moved
+			}
+		}
+		return sum
+	}
+	movedBefore := movedByNodes()
+
 	// One comes back: what it has of sets that it is no member of any more goes.
 	x.nodes[4] = start(t, x.confs[4])
 	back := x.nodes[4]
@@ -249,7 +261,7 @@ func TestRepairNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	back.serving()
-	// The search for such copies begins after a minute; this one does now.
+	// Search now instead of waiting for the next periodic search.
 	o := collect.New(collect.Config{Group: 1, Volume: jobs.CollectVolume(v), Stores: n.data})
 	eventually(t, "what it has too much goes", func() bool { // once its sets are settled
 		for done := false; !done; {
@@ -257,7 +269,7 @@ func TestRepairNode(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		return o.Counters().Moved > 0
+		return o.Counters().Moved > 0 || movedByNodes() > movedBefore
 	})
 	eventually(t, "what it has is what it is to have", func() bool {
 		infos, err := n.data.List(t.Context(), gone[0], 1, cluster.BlobKey{Group: 1}, 4000)

@@ -13,7 +13,8 @@ type Level uint16
 const (
 	Level1 Level = 1 // the first release, which does not record a level
 	Level2 Level = 2
+	Level3 Level = 3
 
 	// NewestLevel is the highest level that this program supports.
-	NewestLevel = Level2
+	NewestLevel = Level3
 )

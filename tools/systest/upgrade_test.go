@@ -104,7 +104,7 @@ func TestRollingUpgrade(t *testing.T) {
 	}
 	t.Log(c.must(2, "upgrade", "finish"))
 	c.roll(hawser, 1)
-	c.wantFeatureLevel(1, 2)
+	c.wantFeatureLevel(1, 3)
 
 	written, err := finishLedger()
 	if _, other := finishMixed(); err != nil || other != nil {
@@ -114,7 +114,7 @@ func TestRollingUpgrade(t *testing.T) {
 	c.auditOn(a, written, ledger, work, 3)
 	t.Log(c.must(1, "check"))
 	for i := 1; i <= 3; i++ {
-		c.wantFeatureLevel(i, 2)
+		c.wantFeatureLevel(i, 3)
 		// A rebuild would hide from the check that the two releases computed different states.
 		if log, err := os.ReadFile(c.path(i, "log")); err != nil || strings.Contains(string(log), "rebuilding the replica") {
 			t.Errorf("node %d rebuilt a replica, or its log is unreadable (%v)", i, err)

@@ -253,7 +253,7 @@ type tableCell struct {
 // error and the resulting attributes with those on the host's file system.
 func TestPermissionTable(t *testing.T) {
 	if os.Getuid() != 0 {
-		t.Skip("acting as other users needs root")
+		testtier.Missing(t, "root, to act as other users")
 	}
 	runtime.LockOSThread() // credentials are per thread
 	defer runtime.UnlockOSThread()

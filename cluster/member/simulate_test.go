@@ -1,12 +1,11 @@
 package member
 
 import (
-	"runtime"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/internal/bubble"
 	"github.com/hawserfs/hawser/internal/memnet"
 )
 
@@ -20,18 +19,10 @@ func simulate(t *testing.T, test func(*testing.T)) {
 	t.Helper()
 	testNetwork = new(memnet.Network)
 	defer func() { testNetwork = nil }()
-	emptyPools()
-	defer emptyPools()
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(time.Minute) }) // lets the timers of stopped nodes expire
 		test(t)
 	})
-}
-
-// emptyPools clears every sync.Pool: pooled channels must not enter or leave a bubble.
-func emptyPools() {
-	runtime.GC()
-	runtime.GC()
 }
 
 // phase replaces t.Run, which synctest forbids.

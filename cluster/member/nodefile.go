@@ -12,8 +12,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/google/renameio/v2"
-
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/internal/fsync"
@@ -151,10 +149,7 @@ func (id *identity) save(dir string) error {
 	if err != nil {
 		return err
 	}
-	if err := renameio.WriteFile(filepath.Join(dir, "node.json"), append(text, '\n'), 0o600); err != nil {
-		return err
-	}
-	return fsync.Dir(dir)
+	return fsync.WriteFile(filepath.Join(dir, "node.json"), append(text, '\n'))
 }
 
 // newUUID returns 128 random bits in hexadecimal.

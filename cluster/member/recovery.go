@@ -10,8 +10,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/google/renameio/v2"
-
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
@@ -97,7 +95,7 @@ func (in *recoveryIntent) save(dir string) error {
 	if err != nil {
 		return err
 	}
-	return renameio.WriteFile(filepath.Join(dir, recoveryFile), append(text, '\n'), 0o600)
+	return fsync.WriteFile(filepath.Join(dir, recoveryFile), append(text, '\n'))
 }
 
 // recovering refuses a data folder whose recovery was interrupted.

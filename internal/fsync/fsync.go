@@ -1,12 +1,23 @@
-// Package fsync makes directory entries durable.
+// Package fsync makes small files and directory entries durable.
 package fsync
 
 import (
 	"errors"
+	"path/filepath"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/google/renameio/v2"
 )
+
+// WriteFile replaces a file atomically and durably. Only its owner can read a new file.
+func WriteFile(path string, data []byte) error {
+	dir := filepath.Dir(path)
+	if err := renameio.WriteFile(path, data, 0o600, renameio.WithTempDir(dir)); err != nil {
+		return err
+	}
+	return Dir(dir)
+}
 
 // Dir syncs directories of the operating system, in order. It accepts a file
 // system that cannot sync directories.

@@ -6,8 +6,6 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/google/renameio/v2"
-
 	"github.com/hawserfs/hawser/internal/fsync"
 )
 
@@ -51,10 +49,7 @@ func RecordLoss(dir string, l Loss) error {
 	if err != nil {
 		return err
 	}
-	if err := renameio.WriteFile(filepath.Join(dir, lossFile), b, 0o600, renameio.WithTempDir(dir)); err != nil {
-		return err
-	}
-	return fsync.Dir(dir)
+	return fsync.WriteFile(filepath.Join(dir, lossFile), b)
 }
 
 // ClearLoss durably removes the record of a loss, if there is one.

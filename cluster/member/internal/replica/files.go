@@ -5,9 +5,6 @@ import (
 	"errors"
 	"io/fs"
 	"os"
-	"path/filepath"
-
-	"github.com/google/renameio/v2"
 
 	"github.com/hawserfs/hawser/internal/fsync"
 )
@@ -18,11 +15,7 @@ func writeJSON[T damage | ledgerRecord](path string, v T) error {
 	if err != nil {
 		return err
 	}
-	dir := filepath.Dir(path)
-	if err := renameio.WriteFile(path, append(text, '\n'), 0o600, renameio.WithTempDir(dir)); err != nil {
-		return err
-	}
-	return fsync.Dir(dir)
+	return fsync.WriteFile(path, append(text, '\n'))
 }
 
 func missing(path string) bool {

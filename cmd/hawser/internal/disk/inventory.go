@@ -7,8 +7,6 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/google/renameio/v2"
-
 	"github.com/hawserfs/hawser/internal/fsync"
 )
 
@@ -45,10 +43,7 @@ func (v inventory) write(data string) error {
 	if err != nil {
 		return err
 	}
-	if err := renameio.WriteFile(filepath.Join(data, inventoryFile), append(b, '\n'), 0o600, renameio.WithTempDir(data)); err != nil {
-		return err
-	}
-	return fsync.Dir(data)
+	return fsync.WriteFile(filepath.Join(data, inventoryFile), append(b, '\n'))
 }
 
 // pathOf returns where a store was last seen, or "".

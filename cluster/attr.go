@@ -80,6 +80,8 @@ type Class struct {
 	// are unavailable, 1 to Copies; it needs Level2. 0 means two, or one if Copies is
 	// 1 or the cluster has only one store.
 	MinCopies uint8
+	// ReadAhead needs Level3 unless it is AdaptiveReadAhead.
+	ReadAhead ReadAhead
 }
 
 // A Cred is who asks: the effective user, group and supplementary groups.

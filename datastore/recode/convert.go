@@ -22,7 +22,8 @@ type Conversion struct {
 	Unit   cluster.StripeUnit
 	Begun  cluster.Time // blobs that were listed later are left to be coded when they are cold
 
-	MinCopies uint8 // of the new class
+	MinCopies uint8             // of the new class
+	ReadAhead cluster.ReadAhead // of the new class
 }
 
 // An Entry is a name in a directory.
@@ -178,11 +179,12 @@ func (x *Converter) walk(fn func(e Entry) error) error {
 // setClass gives a file or directory the class, but for its consistency, and
 // reports whether it had another one.
 func (x *Converter) setClass(ctx context.Context, e Entry) (bool, error) {
-	c, ok := x.tree.Class(e.Ino)
-	if !ok || c.Copies == x.c.Copies && c.MinCopies == x.c.MinCopies && c.Code == x.c.Code && c.Disk == x.c.Disk && c.Unit == x.c.Unit {
+	old, ok := x.tree.Class(e.Ino)
+	c := old
+	c.Copies, c.MinCopies, c.Code, c.Disk, c.Unit, c.ReadAhead = x.c.Copies, x.c.MinCopies, x.c.Code, x.c.Disk, x.c.Unit, x.c.ReadAhead
+	if !ok || c == old {
 		return false, nil
 	}
-	c.Copies, c.MinCopies, c.Code, c.Disk, c.Unit = x.c.Copies, x.c.MinCopies, x.c.Code, x.c.Disk, x.c.Unit
 	err := x.tree.SetClass(ctx, e.Ino, c)
 	if errors.Is(err, cluster.ESTALE) {
 		return false, nil // removed meanwhile

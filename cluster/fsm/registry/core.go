@@ -220,7 +220,7 @@ func (c *CreateVolume) run(tx *fsm.Tx, h *head) (cluster.Errno, []byte) {
 		return e, nil
 	}
 	if c.Class.Consistency > cluster.Relaxed || c.Class.Copies < 1 || c.Class.Copies > 3 || c.Class.MinCopies > c.Class.Copies ||
-		!c.Class.Code.IsZero() && !c.Class.Code.Valid() || !c.Class.Disk.Valid() || !c.Class.Unit.Valid() ||
+		!c.Class.Code.IsZero() && !c.Class.Code.Valid() || !c.Class.Disk.Valid() || !c.Class.Unit.Valid() || !c.Class.ReadAhead.Valid() ||
 		len(c.Voters) == 0 || len(c.Voters) > MaxVoters {
 		return cluster.EINVAL, nil
 	}

@@ -213,6 +213,9 @@ func appendClass(dst []byte, c cluster.Class) []byte {
 	if c.MinCopies != 0 {
 		flags |= hasMinCopies
 	}
+	if c.ReadAhead != cluster.AdaptiveReadAhead {
+		flags |= hasReadAhead
+	}
 	dst = append(dst, flags, c.Copies)
 	if !c.Code.IsZero() {
 		dst = append(dst, c.Code.K, c.Code.M)
@@ -225,6 +228,9 @@ func appendClass(dst []byte, c cluster.Class) []byte {
 	}
 	if c.MinCopies != 0 {
 		dst = append(dst, c.MinCopies)
+	}
+	if c.ReadAhead != cluster.AdaptiveReadAhead {
+		dst = append(dst, byte(c.ReadAhead))
 	}
 	return dst
 }
@@ -250,6 +256,11 @@ func readClass(d *codec.Dec) cluster.Class {
 			d.Fail()
 		}
 	}
+	if flags&hasReadAhead != 0 {
+		if c.ReadAhead = cluster.ReadAhead(d.Uint8()); c.ReadAhead == cluster.AdaptiveReadAhead {
+			d.Fail()
+		}
+	}
 	return c
 }
 
@@ -268,7 +279,8 @@ const (
 	hasDisk      = 0x40
 	hasUnit      = 0x20
 	hasMinCopies = 0x10
-	classFlags   = hasCode | hasDisk | hasUnit | hasMinCopies
+	hasReadAhead = 0x08
+	classFlags   = hasCode | hasDisk | hasUnit | hasMinCopies | hasReadAhead
 )
 
 func appendNodes(dst []byte, ids []cluster.NodeID) []byte {

@@ -51,12 +51,13 @@ type Conversion struct {
 	Kept   uint64 // blobs that stay as they are, as another file needs them so
 	Errors uint64
 
-	MinCopies uint8 // of the new class
+	MinCopies uint8             // of the new class
+	ReadAhead cluster.ReadAhead // of the new class
 }
 
 // class returns what files and directories get: their consistency stays.
 func (c *Conversion) class() cluster.Class {
-	return cluster.Class{Copies: c.Copies, MinCopies: c.MinCopies, Code: c.Code, Disk: c.Disk, Unit: c.Unit}
+	return cluster.Class{Copies: c.Copies, MinCopies: c.MinCopies, Code: c.Code, Disk: c.Disk, Unit: c.Unit, ReadAhead: c.ReadAhead}
 }
 
 // PutConversion begins a conversion (ID 0), in place of any of the directory,
@@ -110,6 +111,7 @@ func decodeConversion(d *codec.Dec) (c Conversion) {
 	c.ID, c.Dir, c.Path = d.Uvarint(), cluster.Ino(d.Uint64()), d.String(maxConversionPath)
 	class := decodeClass(d)
 	c.Copies, c.MinCopies, c.Code, c.Disk, c.Unit = class.Copies, class.MinCopies, class.Code, class.Disk, class.Unit
+	c.ReadAhead = class.ReadAhead
 	c.State = ConversionState(d.Uint8())
 	c.Begun, c.Ended = cluster.Time(d.Uint64()), cluster.Time(d.Uint64())
 	c.Pass = d.Uvarint32()
@@ -136,6 +138,7 @@ func applyPutConversion(tx *fsm.Tx, _ *fsm.Envelope, c *PutConversion, dst []byt
 			return dst, cluster.ENOENT
 		}
 		x.Path, x.Copies, x.MinCopies, x.Code, x.Disk, x.Unit, x.Begun, x.Ended = was.Path, was.Copies, was.MinCopies, was.Code, was.Disk, was.Unit, was.Begun, 0
+		x.ReadAhead = was.ReadAhead
 		if x.State != Converting {
 			x.Ended = tx.Time()
 		}
@@ -182,7 +185,7 @@ func beginConversion(tx *fsm.Tx, x *Conversion) cluster.Errno {
 	if !wantSets(tx, x.class()) {
 		return cluster.ENOSPC
 	}
-	*x = Conversion{ID: tx.Index(), Dir: x.Dir, Path: x.Path, Copies: x.Copies, MinCopies: x.MinCopies, Code: x.Code, Disk: x.Disk, Unit: x.Unit, Begun: tx.Time()}
+	*x = Conversion{ID: tx.Index(), Dir: x.Dir, Path: x.Path, Copies: x.Copies, MinCopies: x.MinCopies, Code: x.Code, Disk: x.Disk, Unit: x.Unit, ReadAhead: x.ReadAhead, Begun: tx.Time()}
 	return cluster.OK
 }
 

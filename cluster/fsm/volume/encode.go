@@ -66,6 +66,10 @@ func appendClass(dst []byte, c cluster.Class) []byte {
 		dst[at] |= hasMinCopies
 		dst = append(dst, c.MinCopies)
 	}
+	if c.ReadAhead != cluster.AdaptiveReadAhead {
+		dst[at] |= hasReadAhead
+		dst = append(dst, byte(c.ReadAhead))
+	}
 	return dst
 }
 
@@ -75,7 +79,8 @@ const (
 	hasDisk      = 0x40
 	hasUnit      = 0x20
 	hasMinCopies = 0x10
-	classFlags   = hasCode | hasDisk | hasUnit | hasMinCopies
+	hasReadAhead = 0x08
+	classFlags   = hasCode | hasDisk | hasUnit | hasMinCopies | hasReadAhead
 )
 
 // partsOf returns the flags of what appendParts appends. A class or set of no code
@@ -125,6 +130,11 @@ func decodeClass(d *codec.Dec) cluster.Class {
 	}
 	if flags&hasMinCopies != 0 {
 		if c.MinCopies = d.Uint8(); c.MinCopies == 0 {
+			d.Fail()
+		}
+	}
+	if flags&hasReadAhead != 0 {
+		if c.ReadAhead = cluster.ReadAhead(d.Uint8()); c.ReadAhead == cluster.AdaptiveReadAhead {
 			d.Fail()
 		}
 	}

@@ -27,7 +27,7 @@ func init() {
 // validClass reports whether c can be a directory's class.
 func validClass(c cluster.Class) bool {
 	return c.Consistency <= cluster.Relaxed && c.Copies >= 1 && c.Copies <= 3 && c.MinCopies <= c.Copies &&
-		(c.Code.IsZero() || c.Code.Valid()) && c.Disk.Valid() && c.Unit.Valid()
+		(c.Code.IsZero() || c.Code.Valid()) && c.Disk.Valid() && c.Unit.Valid() && c.ReadAhead.Valid()
 }
 
 func applyFormat(tx *fsm.Tx, _ *fsm.Envelope, c *Format, dst []byte) ([]byte, cluster.Errno) {

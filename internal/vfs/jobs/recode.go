@@ -147,7 +147,7 @@ func (x *recoder) convertAll(ctx context.Context) {
 		if k == nil || k.initial.ID != c.ID {
 			k = &converter{initial: c}
 			k.Converter = x.walks.Convert(
-				recode.Conversion{Dir: c.Dir, Copies: c.Copies, MinCopies: c.MinCopies, Code: c.Code, Disk: c.Disk, Unit: c.Unit, Begun: c.Begun}, x, func() error { return x.proceed(&c) })
+				recode.Conversion{Dir: c.Dir, Copies: c.Copies, MinCopies: c.MinCopies, Code: c.Code, Disk: c.Disk, Unit: c.Unit, ReadAhead: c.ReadAhead, Begun: c.Begun}, x, func() error { return x.proceed(&c) })
 		}
 		running[c.Dir] = k
 		x.convert(ctx, k)

@@ -51,6 +51,8 @@ type Class struct {
 	// MinCopies is 1 to Copies, or nil for the default. In a request, nil keeps the
 	// current value and 0 restores the default.
 	MinCopies *uint8 `json:"min_copies,omitempty"`
+	// ReadAhead is adaptive, none, or 1MiB to 64MiB. Replies omit adaptive, the default.
+	ReadAhead string `json:"readahead,omitempty"`
 	// Convert asks for what is below the directory to get the class, too.
 	Convert bool `json:"convert,omitempty"`
 	// Conversion is the number of the conversion that was begun.

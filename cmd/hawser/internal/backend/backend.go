@@ -75,6 +75,9 @@ func (b *Backend) Init(ctx context.Context, req admin.InitRequest) error {
 	if class.Disk != cluster.AnyDisk {
 		return cluster.EINVAL.Errorf("cannot use disk=%v before any store exists: create the cluster, then run `hawser class set`", class.Disk)
 	}
+	if class.ReadAhead != cluster.AdaptiveReadAhead {
+		return cluster.EINVAL.Errorf("cannot use readahead=%v yet: create the cluster, then run `hawser class set`", class.ReadAhead)
+	}
 	if err := b.cfg.Member.Init(ctx, req.Name, class); err != nil {
 		return err
 	}
@@ -213,6 +216,13 @@ func parseClass(c admin.Class, def cluster.Class) (cluster.Class, error) {
 			return out, err
 		}
 		out.Unit = unit
+	}
+	if c.ReadAhead != "" {
+		ahead, err := cluster.ParseReadAhead(c.ReadAhead)
+		if err != nil {
+			return out, err
+		}
+		out.ReadAhead = ahead
 	}
 	return out, nil
 }

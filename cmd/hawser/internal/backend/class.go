@@ -27,8 +27,16 @@ func (b *Backend) Class(ctx context.Context, name string) (admin.Class, error) {
 func describeClass(name string, c cluster.Class) admin.Class {
 	return admin.Class{
 		Path: name, Consistency: c.Consistency.String(), Copies: c.Copies, MinCopies: admin.ExplicitMinCopies(c.MinCopies),
-		Code: c.Code.String(), Disk: c.Disk.String(), Unit: c.Unit.String(),
+		Code: c.Code.String(), Disk: c.Disk.String(), Unit: c.Unit.String(), ReadAhead: explicitReadAhead(c.ReadAhead),
 	}
+}
+
+// explicitReadAhead formats r, or returns "" for the default.
+func explicitReadAhead(r cluster.ReadAhead) string {
+	if r == cluster.AdaptiveReadAhead {
+		return ""
+	}
+	return r.String()
 }
 
 // SetClass implements admin.Backend.
@@ -59,7 +67,7 @@ func (b *Backend) SetClass(ctx context.Context, class admin.Class) (admin.Class,
 		return class, fmt.Errorf("the class is set but not usable yet: %w", err)
 	}
 	if class.Convert {
-		x, err := v.PutConversion(ctx, volume.Conversion{Dir: a.Ino, Path: class.Path, Copies: c.Copies, MinCopies: c.MinCopies, Code: c.Code, Disk: c.Disk, Unit: c.Unit})
+		x, err := v.PutConversion(ctx, volume.Conversion{Dir: a.Ino, Path: class.Path, Copies: c.Copies, MinCopies: c.MinCopies, Code: c.Code, Disk: c.Disk, Unit: c.Unit, ReadAhead: c.ReadAhead})
 		if err != nil {
 			return class, fmt.Errorf("the class is set, but the conversion failed to start: %w", err)
 		}
@@ -72,9 +80,11 @@ func (b *Backend) SetClass(ctx context.Context, class admin.Class) (admin.Class,
 
 // checkPlacement returns an error if blobs of a class cannot be placed, or if its disk
 // class would reduce their redundancy.
-// checkPlacement returns an error if blobs of a class cannot be placed, or if its disk
-// class would reduce their redundancy.
+// It also checks the feature level.
 func (b *Backend) checkPlacement(c cluster.Class) error {
+	if c.ReadAhead != cluster.AdaptiveReadAhead && b.cfg.Member.Level() < cluster.Level3 {
+		return cluster.EINVAL.Errorf("readahead needs feature level %d: upgrade every node, then run `hawser upgrade finish`", cluster.Level3)
+	}
 	if c.Code.IsZero() && c.Disk == cluster.AnyDisk && c.MinCopies == 0 {
 		return nil
 	}

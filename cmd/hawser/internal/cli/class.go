@@ -48,7 +48,8 @@ func (s *shared) class() *cobra.Command {
 			"               1 to copies, or default (2; 1 with copies=1 or a single store)\n" +
 			"  ec           erasure code, such as 4+2, or none\n" +
 			"  disk         the only disk type to use: ssd, hdd or any (see `hawser disk list`)\n" +
-			"  unit         stripe unit: 1MiB, 2MiB, 4MiB, 8MiB, 16MiB or none\n\n" +
+			"  unit         stripe unit: 1MiB, 2MiB, 4MiB, 8MiB, 16MiB or none\n" +
+			"  readahead    adaptive, none, or a fixed window: a power of two from 1MiB to 64MiB\n\n" +
 			"With fewer stores than min_copies, writes wait. A slow store never reduces the number of copies.\n" +
 			"Writes of up to 16 KiB go to the Raft log first, and need only its quorum.\n\n" +
 			"With ec, long sequential writes are erasure-coded immediately. Other data stays replicated until\n" +
@@ -61,7 +62,7 @@ func (s *shared) class() *cobra.Command {
 				return err
 			}
 			if class.Convert = convert; !convert && len(args) == 1 {
-				return errors.New("nothing to set: pass consistency=strict|relaxed, copies=1|2|3, min_copies=default|1|2|3, ec=none|K+M, disk=any|ssd|hdd or unit=none|1MiB|...|16MiB; or --convert, to apply the current class to existing files")
+				return errors.New("nothing to set: pass consistency=strict|relaxed, copies=1|2|3, min_copies=default|1|2|3, ec=none|K+M, disk=any|ssd|hdd, unit=none|1MiB|...|16MiB or readahead=adaptive|none|1MiB|...|64MiB; or --convert, to apply the current class to existing files")
 			}
 			err = with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *admin.Client) error {
 				if class, err = c.SetClass(ctx, class); err != nil {
@@ -185,7 +186,7 @@ func parseClass(path string, words []string) (admin.Class, error) {
 		key, value, ok := strings.Cut(strings.ToLower(w), "=")
 		switch {
 		case !ok:
-			return class, fmt.Errorf("%q is not KEY=VALUE: write consistency=strict|relaxed, copies=1|2|3, min_copies=default|1|2|3, ec=none|K+M, disk=any|ssd|hdd or unit=none|1MiB|...|16MiB", w)
+			return class, fmt.Errorf("%q is not KEY=VALUE: write consistency=strict|relaxed, copies=1|2|3, min_copies=default|1|2|3, ec=none|K+M, disk=any|ssd|hdd, unit=none|1MiB|...|16MiB or readahead=adaptive|none|1MiB|...|64MiB", w)
 		case key == "consistency":
 			if value != "strict" && value != "relaxed" {
 				return class, fmt.Errorf("consistency is %q: it must be strict or relaxed", value)
@@ -226,8 +227,17 @@ func parseClass(path string, words []string) (admin.Class, error) {
 				return class, err
 			}
 			class.Unit = unit.String()
+		case key == "readahead":
+			if size, err := conf.ParseSize(value); err == nil {
+				value = size.String()
+			}
+			ahead, err := cluster.ParseReadAhead(value)
+			if err != nil {
+				return class, err
+			}
+			class.ReadAhead = ahead.String()
 		default:
-			return class, fmt.Errorf("unknown class key %q: use consistency, copies, min_copies, ec, disk or unit", key)
+			return class, fmt.Errorf("unknown class key %q: use consistency, copies, min_copies, ec, disk, unit or readahead", key)
 		}
 	}
 	return class, nil
@@ -262,5 +272,8 @@ func writeClass(w io.Writer, c admin.Class) {
 		fmt.Fprintf(w, " ec=%s", c.Code)
 	}
 	fmt.Fprint(w, where(c.Disk, c.Unit))
+	if c.ReadAhead != "" {
+		fmt.Fprintf(w, " readahead=%s", c.ReadAhead)
+	}
 	fmt.Fprintln(w)
 }

@@ -1,0 +1,11 @@
+package cli
+
+import "github.com/spf13/cobra"
+
+func (s *shared) dataset() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "dataset", Short: "Prepare directory trees for training jobs",
+		Example: "  hawser dataset seal /main/imagenet\n  hawser dataset status /main/imagenet",
+	}
+	return cmd
+}

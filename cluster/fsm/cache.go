@@ -1,15 +1,22 @@
 package fsm
 
 import (
+	"hash/maphash"
 	"sync"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// A Cache is a block cache that several machines can share. Their memtables count
+// recordShare divides a Cache: 1/recordShare holds records, the rest Pebble's blocks.
+const recordShare = 8
+
+// A Cache holds blocks and records for several machines. Their memtables count
 // against its size. It holds memory only while a machine is open.
 type Cache struct {
-	bytes int64
+	bytes   int64 // for blocks
+	records recordTable
+	spaces  atomic.Uint64 // allocates key spaces in records
 
 	mu     sync.Mutex
 	users  int
@@ -21,17 +28,20 @@ func NewCache(bytes int64) *Cache {
 	if bytes == 0 {
 		bytes = 64 << 20
 	}
-	return &Cache{bytes: bytes}
+	return &Cache{
+		bytes:   bytes - bytes/recordShare,
+		records: recordTable{seed: maphash.MakeSeed(), shardBytes: int(bytes / recordShare / recordShards)},
+	}
 }
 
-// Used returns the bytes of cached blocks.
+// Used returns the bytes of cached blocks and records.
 func (c *Cache) Used() int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.users == 0 {
 		return 0
 	}
-	return c.blocks.Size()
+	return c.blocks.Size() + c.records.used()
 }
 
 func (c *Cache) acquire() *pebble.Cache {
@@ -48,5 +58,6 @@ func (c *Cache) release() {
 	defer c.mu.Unlock()
 	if c.users--; c.users == 0 {
 		c.blocks.Unref()
+		c.records.clear()
 	}
 }

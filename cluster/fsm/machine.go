@@ -372,9 +372,11 @@ func (m *Machine) commit(index, term uint64) {
 	if err := s.wasted(b, &tx.waste); err != nil {
 		panic(fatalError{err})
 	}
+	s.cache.beginCommit(o)
 	if err := b.Commit(pebble.NoSync); err != nil {
 		panic(fatalError{err})
 	}
+	s.cache.endCommit(o)
 	if err := b.Close(); err != nil {
 		panic(fatalError{err})
 	}

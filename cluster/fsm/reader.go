@@ -14,12 +14,17 @@ type reader Machine
 
 // Get implements Reader.
 func (r *reader) Get(dst, key []byte) (value []byte, ok bool) {
+	if s := r.current.Load(); s != nil {
+		if e, ok := s.cache.lookup(key); ok {
+			return append(dst, e.value()...), e.found
+		}
+	}
 	s := (*Machine)(r).acquire()
 	if s == nil {
 		return dst, false
 	}
 	defer s.release()
-	return dbGet(s.db, dst, key)
+	return s.cache.load(s.db, dst, key)
 }
 
 // Ascend implements Reader.
@@ -29,6 +34,10 @@ func (r *reader) Ascend(lower, upper []byte, fn func(key, value []byte) bool) {
 		return
 	}
 	defer s.release()
+	if cached := s.cache.covering(s.db, lower, upper); cached != nil {
+		cached.ascend(lower, upper, fn)
+		return
+	}
 	dbAscend(s.db, lower, upper, fn)
 }
 
@@ -99,9 +108,10 @@ func dbGet(db pebble.Reader, dst, key []byte) (value []byte, ok bool) {
 	return dst, true
 }
 
-func dbAscend(db pebble.Reader, lower, upper []byte, fn func(key, value []byte) bool) {
+// dbAscend returns the number of keys that it visited, including deleted and overwritten ones.
+func dbAscend(db pebble.Reader, lower, upper []byte, fn func(key, value []byte) bool) int {
 	if upper != nil && bytes.Compare(lower, upper) >= 0 {
-		return
+		return 0
 	}
 	it, err := db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
 	if err != nil {
@@ -118,9 +128,10 @@ func dbAscend(db pebble.Reader, lower, upper []byte, fn func(key, value []byte) 
 			panic(fatalError{err})
 		}
 		if !fn(it.Key(), v) {
-			return
+			break
 		}
 	}
+	return it.Stats().ForwardStepCount[pebble.InternalIterCall]
 }
 
 // StateHash digests all keys and values that r has. Replicas that applied the

@@ -37,6 +37,7 @@ const (
 type state struct {
 	m        *Machine
 	db       *pebble.DB
+	cache    *recordCache
 	flushing *background.Watch
 	number   uint64
 	path     string
@@ -215,7 +216,7 @@ func (m *Machine) openState(number uint64, fresh bool) (_ *state, err error) {
 	if err != nil {
 		return nil, err
 	}
-	s.db = db
+	s.db, s.cache = db, newRecordCache(m.opts.Cache, m.opts.Core)
 	s.ctx, s.retire = context.WithCancel(context.Background())
 	s.waste = readWaste(db)
 	s.refs.Store(1)
@@ -261,7 +262,7 @@ func (m *Machine) install(s *state) (err error) {
 	}
 
 	m.writers.replace(&loaded)
-	m.tx.db = s.db
+	m.tx.db, m.tx.cache = s.db, s.cache
 	m.tx.writers = &m.writers
 	m.tx.overlay.reset()
 	if m.tx.result == nil {

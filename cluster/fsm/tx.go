@@ -17,6 +17,7 @@ import (
 // the engine's. A key or value given to a Tx is copied.
 type Tx struct {
 	db      *pebble.DB
+	cache   *recordCache
 	overlay overlay
 	writers *writerTable
 	index   uint64
@@ -102,7 +103,10 @@ func (tx *Tx) Get(dst, key []byte) (value []byte, ok bool) {
 	case ovDeleted:
 		return dst, false
 	}
-	return dbGet(tx.db, dst, key)
+	if e, ok := tx.cache.lookup(key); ok {
+		return append(dst, e.value()...), e.found
+	}
+	return tx.cache.load(tx.db, dst, key)
 }
 
 // Set writes value under key.

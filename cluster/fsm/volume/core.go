@@ -51,6 +51,9 @@ type core struct{}
 // New returns the core of a volume's state machine.
 func New() fsm.Core { return core{} }
 
+// CachedRanges implements fsm.RangeCacher: an inode's entries, extents and states.
+func (core) CachedRanges() []byte { return []byte{prefixDirent, prefixExtent, prefixState} }
+
 // Apply runs one command.
 func (core) Apply(tx *fsm.Tx, _ uint64, env *fsm.Envelope, body []byte) []byte {
 	dst := tx.Result(cluster.OK)

@@ -1,0 +1,97 @@
+package fsm
+
+import (
+	"bytes"
+	"sync/atomic"
+
+	"github.com/cockroachdb/pebble/v2"
+)
+
+// maxCachedValue is the size of the largest value that is cached under its own key.
+const maxCachedValue = 1 << 10
+
+// A recordCache caches the records of one state, their absence, and ranges of them.
+//
+// Whatever it contains equals the database at that instant, so readers can mix cached
+// reads, uncached reads and snapshots. A commit removes its keys before it changes the
+// database, and a read that overlapped a commit is not cached.
+type recordCache struct {
+	table           *recordTable
+	records, ranges uint64        // key spaces in table; never reused
+	ranged          [256]bool     // by a key's first byte: see RangeCacher
+	version         atomic.Uint64 // odd during a commit
+	removed         []uint32      // overlay nodes to cache again after the commit
+}
+
+func newRecordCache(c *Cache, core Core) *recordCache {
+	space := c.spaces.Add(2)
+	r := &recordCache{table: &c.records, records: space, ranges: space + 1}
+	if core, ok := core.(RangeCacher); ok {
+		for _, b := range core.CachedRanges() {
+			r.ranged[b] = true
+		}
+	}
+	return r
+}
+
+// unchanged reports whether no commit has run since version was read. The caller holds
+// the lock of the slot that it fills, so a commit that starts later finds the entry.
+func (c *recordCache) unchanged(version uint64) bool {
+	return version%2 == 0 && c.version.Load() == version
+}
+
+func (c *recordCache) lookup(key []byte) (cacheEntry, bool) {
+	slot := c.table.lock(c.records, key)
+	e, ok := slot.get()
+	slot.Unlock()
+	return e, ok
+}
+
+// load reads a record from db like Reader.Get, and caches it.
+func (c *recordCache) load(db pebble.Reader, dst, key []byte) ([]byte, bool) {
+	version := c.version.Load()
+	out, found := dbGet(db, dst, key)
+	value := out[len(dst):]
+	// These two keys do not pass through the overlay.
+	if bytes.Equal(key, keyApplied) || bytes.Equal(key, keyWaste) || len(key) > maxKey || len(value) > maxCachedValue {
+		return out, found
+	}
+	slot := c.table.lock(c.records, key)
+	if c.unchanged(version) {
+		slot.put(cacheEntry{found: found}, value)
+	}
+	slot.Unlock()
+	return out, found
+}
+
+// beginCommit must be called before the changes in o become visible in the database.
+func (c *recordCache) beginCommit(o *overlay) {
+	c.version.Add(1)
+	var prefix []byte
+	for n := o.nodes[0].next[0]; n != 0; n = o.nodes[n].next[0] {
+		if o.nodes[n].state == ovAbsent {
+			continue
+		}
+		key := o.key(n)
+		slot := c.table.lock(c.records, key)
+		if slot.remove(slot.hash) && o.nodes[n].state == ovSet && len(o.value(n)) <= maxCachedValue {
+			c.removed = append(c.removed, n)
+		}
+		slot.Unlock()
+		if p := c.rangeOf(key); p != nil && !bytes.Equal(p, prefix) {
+			prefix = p
+			c.dropRange(p)
+		}
+	}
+}
+
+// endCommit must be called once the changes in o are visible in the database.
+func (c *recordCache) endCommit(o *overlay) {
+	c.version.Add(1)
+	for _, n := range c.removed {
+		slot := c.table.lock(c.records, o.key(n))
+		slot.put(cacheEntry{found: true}, o.value(n))
+		slot.Unlock()
+	}
+	c.removed = c.removed[:0]
+}

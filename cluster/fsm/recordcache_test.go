@@ -1,0 +1,175 @@
+package fsm
+
+import (
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/hawserfs/hawser/cluster"
+)
+
+func (scriptCore) CachedRanges() []byte { return []byte("R") }
+
+func applyScript(m *Machine, format string, args ...any) string {
+	index, _ := m.Applied()
+	return showResult(m.Apply([]cluster.Entry{{Index: index + 1, Term: 1, Command: command(Envelope{}, fmt.Sprintf(format, args...))}})[0])
+}
+
+func scanText(r Reader, lower, upper string) (text string) {
+	r.Ascend([]byte(lower), []byte(upper), func(key, value []byte) bool {
+		text += string(key) + "=" + string(value) + " "
+		return true
+	})
+	return text
+}
+
+func getText(r Reader, key string) string {
+	if value, ok := r.Get([]byte("="), []byte(key)); ok {
+		return string(value)
+	}
+	return "?"
+}
+
+// Two machines share a cache that evicts, through changes, rollbacks and a restore.
+func TestRecordCacheEqualsDatabase(t *testing.T) {
+	const size = 1 << 20
+	cache := NewCache(size)
+	var machines [2]*Machine
+	for i := range machines {
+		machines[i] = openFilled(t, Options{Dir: "group", FS: vfs.NewMem(), Cache: cache}, 1)
+		if _, err := machines[i].Checkpoint("saved"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	rnd := rand.New(rand.NewPCG(1, 2))
+	key := func() string { return fmt.Sprintf("R%08d%s", rnd.IntN(3), []string{"", "a", "b", "c"}[rnd.IntN(4)]) }
+	for step := range 4000 {
+		m := machines[step%2]
+		if step == 3900 {
+			if err := m.Restore("saved"); err != nil {
+				t.Fatal(err)
+			}
+		}
+		db := dbReader{m.current.Load().db}
+		switch k := key(); rnd.IntN(40) {
+		case 0, 1:
+			applyScript(m, "set %s %d; set %s %d", k, step, key(), step)
+		case 2:
+			applyScript(m, "del %s", k)
+		case 3:
+			applyScript(m, "set %s x; get %[1]s; fail EINVAL", k)
+		case 4:
+			applyScript(m, "set %s %s", k, strings.Repeat("x", 1+rnd.IntN(maxCachedValue+200)))
+		case 5:
+			if got, want := applyScript(m, "get %s", k), "ok "+k+getText(db, k); len(want) < 200 && got != want {
+				t.Fatalf("step %d: command got %q, want %q", step, got, want)
+			}
+		}
+		for _, k := range []string{key(), string(keyApplied), "A" + strconv.Itoa(step)} {
+			if got, want := getText(m.Reader(), k), getText(db, k); got != want {
+				t.Fatalf("step %d: %q: got %q, want %q", step, k, got, want)
+			}
+		}
+		lower, upper := key(), key()
+		if got, want := scanText(m.Reader(), lower, upper), scanText(db, lower, upper); got != want {
+			t.Fatalf("step %d: [%s, %s): got %q, want %q", step, lower, upper, got, want)
+		}
+	}
+	if got := cache.records.used(); got > size/recordShare || got < size/recordShare/2 {
+		t.Errorf("%d bytes cached, want nearly %d", got, size/recordShare)
+	}
+}
+
+func TestRecordCacheHits(t *testing.T) {
+	m := openTest(t, vfs.NewMem())
+	c := m.current.Load().cache
+	getText(m.Reader(), "R00000001a")
+	applyScript(m, "set R00000001a 1")
+	if e, ok := c.lookup([]byte("R00000001a")); !ok || string(e.value()) != "1" {
+		t.Errorf("got %q, cached %v; want the committed value", e.value(), ok)
+	}
+	for range 2 {
+		scanText(m.Reader(), "R00000001", "R00000002")
+	}
+	applyScript(m, "set R00000002a 1")
+	if c.covering(nil, []byte("R00000001"), []byte("R00000001z")) == nil {
+		t.Error("a range is not cached after two scans and a change to another")
+	}
+}
+
+// A slowReader calls after between reading the database and returning the result.
+type slowReader struct {
+	pebble.Reader
+	after func()
+}
+
+func (r slowReader) Get(key []byte) ([]byte, io.Closer, error) {
+	defer r.after()
+	return r.Reader.Get(key)
+}
+
+func (r slowReader) NewIter(o *pebble.IterOptions) (*pebble.Iterator, error) {
+	defer r.after()
+	return r.Reader.NewIter(o)
+}
+
+func TestRecordCacheSkipsReadsThatOverlapCommit(t *testing.T) {
+	const key, end = "R00000001", "R00000002"
+	m := openTest(t, vfs.NewMem())
+	s := m.current.Load()
+
+	s.cache.beginCommit(&m.tx.overlay)
+	getText(m.Reader(), key)
+	s.cache.endCommit(&m.tx.overlay)
+	if _, ok := s.cache.lookup([]byte(key)); ok {
+		t.Error("a read during a commit was cached")
+	}
+
+	db := slowReader{s.db, func() { applyScript(m, "add %s 1", key) }}
+	s.cache.load(db, nil, []byte(key))
+	if got := getText(m.Reader(), key); got != "=1" {
+		t.Errorf("got %q, want =1", got)
+	}
+	for range 2 {
+		s.cache.covering(db, []byte(key), []byte(end))
+	}
+	if got, want := scanText(m.Reader(), key, end), key+"=2 "; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// Keys that change together never go back, however they are read.
+func TestRecordCacheReadsAreMonotonic(t *testing.T) {
+	m := openTest(t, vfs.NewMem())
+	db := dbReader{m.current.Load().db}
+	var done atomic.Bool
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for last := ""; !done.Load(); {
+			for i, text := range []string{
+				getText(m.Reader(), "A"), getText(db, "A"), getText(m.Reader(), "Z"),
+				scanText(m.Reader(), "R00000001", "R00000002"),
+			} {
+				_, value, _ := strings.Cut(strings.TrimSpace(text), "=")
+				if value < last {
+					t.Errorf("read %d got %q after %q", i, value, last)
+					return
+				}
+				last = value
+			}
+		}
+	})
+	for i := range 2000 {
+		applyScript(m, "set A %05d; set R00000001 %05d; set Z %05d", i, i, i)
+	}
+	done.Store(true)
+	wg.Wait()
+}

@@ -118,6 +118,9 @@ func className(c cluster.Class) string {
 	if c.Unit != cluster.NoUnit {
 		s += fmt.Sprintf(", unit=%v", c.Unit)
 	}
+	if c.ReadAhead != cluster.AdaptiveReadAhead {
+		s += fmt.Sprintf(", readahead=%v", c.ReadAhead)
+	}
 	return s
 }
 

@@ -135,9 +135,9 @@ func TestOtherText(t *testing.T) {
 
 func TestParseClass(t *testing.T) {
 	for _, x := range []struct{ words, want, err string }{
-		{words: "consistency=relaxed", want: "{/p relaxed 0    <nil> false 0}"},
-		{words: "copies=2", want: "{/p  2    <nil> false 0}"},
-		{words: "consistency=strict copies=1", want: "{/p strict 1    <nil> false 0}"},
+		{words: "consistency=relaxed", want: "{/p relaxed 0    <nil>  false 0}"},
+		{words: "copies=2", want: "{/p  2    <nil>  false 0}"},
+		{words: "consistency=strict copies=1", want: "{/p strict 1    <nil>  false 0}"},
 		{words: "copies", err: "KEY=VALUE"},
 		{words: "copies=0", err: "1, 2 or 3"},
 		{words: "copies=4", err: "1, 2 or 3"},
@@ -145,16 +145,18 @@ func TestParseClass(t *testing.T) {
 		{words: "consistency=loose", err: "strict or relaxed"},
 		{words: "colour=red", err: "consistency, copies, min_copies, ec, disk, unit or readahead"},
 		{words: "readahead=3MiB", err: "a power of two from 1MiB to 64MiB"},
+		{words: "readahead=16MiB", want: "{/p  0    <nil> 16MiB false 0}"},
+		{words: "readahead=None", want: "{/p  0    <nil> none false 0}"},
 		{words: "readahead=", err: "adaptive, none"},
-		{words: "disk=ssd copies=2", want: "{/p  2  ssd  <nil> false 0}"},
-		{words: "disk=any", want: "{/p  0  any  <nil> false 0}"},
+		{words: "disk=ssd copies=2", want: "{/p  2  ssd  <nil>  false 0}"},
+		{words: "disk=any", want: "{/p  0  any  <nil>  false 0}"},
 		{words: "disk=nvme", err: "any, ssd or hdd"},
-		{words: "unit=8MiB", want: "{/p  0   8MiB <nil> false 0}"},
-		{words: "unit=none", want: "{/p  0   none <nil> false 0}"},
+		{words: "unit=8MiB", want: "{/p  0   8MiB <nil>  false 0}"},
+		{words: "unit=none", want: "{/p  0   none <nil>  false 0}"},
 		{words: "unit=3MiB", err: "1MiB, 2MiB, 4MiB, 8MiB, 16MiB or none"},
-		{words: "copies=2 ec=none", want: "{/p  2 none   <nil> false 0}"},
+		{words: "copies=2 ec=none", want: "{/p  2 none   <nil>  false 0}"},
 		{words: "ec=4", err: "like 4+2"},
-		{words: "ec=4+2", want: "{/p  0 4+2   <nil> false 0}"},
+		{words: "ec=4+2", want: "{/p  0 4+2   <nil>  false 0}"},
 		{words: "ec=17+2", err: "2 to 16 data"},
 	} {
 		got, err := parseClass("/p", strings.Fields(x.words))

@@ -142,13 +142,16 @@ func damagedOnTheWay(addr string, id cluster.StoreID, key cluster.BlobKey) error
 }
 
 // GetInto is Get into dst. Where the bytes that were asked for are whole blocks,
-// or end with the blob, they are read from the connection to there. If an error is
+// or end with the blob, they are read from the connection or disk to there. If an error is
 // returned, dst may have any bytes. It is not written to after GetInto has returned,
 // so that a cancelled GetInto may have to wait for a moment, and for a store of this
 // node as long as that hangs.
 //
 // Errors: as Get.
 func (c *Client) GetInto(ctx context.Context, addr string, id cluster.StoreID, key cluster.BlobKey, off uint32, dst []byte) error {
+	if st, ok := c.store(id).(directReader); ok {
+		return st.ReadInto(ctx, key, off, dst)
+	}
 	f, ok := c.transport.(Filler)
 	if !ok || off%checksum.Block != 0 || addr == "" || c.store(id) != nil {
 		b, err := c.Get(ctx, addr, id, key, off, uint32(len(dst)))

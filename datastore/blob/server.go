@@ -26,6 +26,11 @@ type Store interface {
 	Failed() error
 }
 
+// A directReader is a Store that can read into the caller's memory.
+type directReader interface {
+	ReadInto(ctx context.Context, key cluster.BlobKey, off uint32, dst []byte) error
+}
+
 // A sectioned Store can have its blobs sent from where they lie.
 type sectioned interface {
 	Section(key cluster.BlobKey, off, n uint32) (segment.Section, bool)

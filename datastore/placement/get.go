@@ -53,13 +53,45 @@ func Fill(ctx context.Context, r Reader, g cluster.GroupID, c Coded, off uint32,
 	if !c.Code.IsZero() {
 		return r.GetCoded(ctx, g, c, off, dst)
 	}
+	if p, ok := r.(*Placement); ok {
+		if i := slices.IndexFunc(c.Members, p.cfg.Client.Local); i >= 0 {
+			// With several local copies, use the fastest.
+			if slices.ContainsFunc(c.Members[i+1:], p.cfg.Client.Local) {
+				c.Members, i = p.nearest(c.Members), 0
+			}
+			return p.fillLocal(ctx, cluster.BlobKey{Group: g, Blob: c.Blob}, c.Members, i, off, dst)
+		}
+	}
 	buf, err := r.Get(ctx, g, c.Blob, c.Members, off, uint32(len(dst)))
 	if err != nil {
 		return err
 	}
+	return drain(dst, buf, c.Blob)
+}
+
+// fillLocal reads from members[i], a store of this node, straight into dst. It falls
+// back to the other members.
+func (p *Placement) fillLocal(ctx context.Context, key cluster.BlobKey, members []cluster.StoreID, i int, off uint32, dst []byte) error {
+	err := p.getInto(ctx, members[i], key, off, dst)
+	if err == nil {
+		return nil
+	}
+	if len(members) == 1 || ctx.Err() != nil {
+		return verdict(key.Blob, []error{err})
+	}
+	others := p.nearest(slices.Concat(members[:i], members[i+1:]))
+	buf, err := p.race(ctx, key, others, []error{err}, off, uint32(len(dst)))
+	if err != nil {
+		return err
+	}
+	return drain(dst, buf, key.Blob)
+}
+
+// drain fills dst from buf and releases buf.
+func drain(dst []byte, buf *blob.Buf, id cluster.BlobID) error {
 	defer buf.Release()
 	if copy(dst, buf.Bytes) != len(dst) {
-		return fmt.Errorf("placement: blob %v: a short read: %w", c.Blob, cluster.EIO)
+		return fmt.Errorf("placement: blob %v: a short read: %w", id, cluster.EIO)
 	}
 	return nil
 }

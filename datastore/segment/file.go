@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -27,6 +28,9 @@ type file struct {
 	direct   int         // descriptor that writes past the page cache, -1: none
 	buffered atomic.Bool // direct does not work
 	refs     atomic.Int32
+
+	advising sync.Mutex  // serializes changes of random
+	random   atomic.Bool // the kernel's read-ahead is off
 }
 
 func openFile(fs vfs.FS, name string, buffered bool) (*file, error) {
@@ -135,6 +139,37 @@ func (f *file) readFull(p []byte, off int64) error {
 		return nil
 	}
 	return err
+}
+
+// readPair is readFull into a and then b, normally with one system call.
+func (f *file) readPair(a, b []byte, off int64) error {
+	if f.fd >= 0 {
+		n, err := unix.Preadv(f.fd, [][]byte{a, b}, off)
+		if n == len(a)+len(b) || err != nil && err != unix.EINTR {
+			return err
+		}
+	}
+	if err := f.readFull(a, off); err != nil {
+		return err
+	}
+	return f.readFull(b, off+int64(len(a)))
+}
+
+// adviseRandom turns the kernel's read-ahead off or on. The kernel would take a random
+// read that follows a cached page for a sequential one. Concurrent readers share the
+// setting, which affects only how much is read.
+func (f *file) adviseRandom(random bool) {
+	if f.fd < 0 || f.random.Load() == random {
+		return
+	}
+	advice := unix.FADV_NORMAL
+	if random {
+		advice = unix.FADV_RANDOM
+	}
+	f.advising.Lock()
+	defer f.advising.Unlock()
+	_ = unix.Fadvise(f.fd, 0, 0, advice) // only a hint
+	f.random.Store(random)
 }
 
 // allocate makes the file size bytes long, with the space for them reserved

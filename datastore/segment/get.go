@@ -13,9 +13,9 @@ import (
 	"github.com/hawserfs/hawser/datastore/checksum"
 )
 
-// readThrough is how many bytes of payload are read along with the header where
-// only later ones are asked for, instead of reading twice.
-const readThrough = 64 << 10
+// smallRead is the length, in bytes, below which a read of part of a blob bypasses the
+// kernel's read-ahead.
+const smallRead = 64 << 10
 
 // Read reads the checksum blocks that hold n bytes from off on of a blob, and
 // checks them. The caller releases the result.
@@ -24,6 +24,25 @@ const readThrough = 64 << 10
 // empty or not within the blob), EDISK (the store is closed or rebuilding its
 // index), EAGAIN (the process is out of file descriptors).
 func (s *Store) Read(ctx context.Context, key cluster.BlobKey, off, n uint32) (Blocks, error) {
+	return s.readBlocks(ctx, key, off, n, nil)
+}
+
+// ReadInto is Read into dst. It makes no copy if the range consists of whole checksum
+// blocks. After an error, dst may contain any bytes.
+func (s *Store) ReadInto(ctx context.Context, key cluster.BlobKey, off uint32, dst []byte) error {
+	b, err := s.readBlocks(ctx, key, off, uint32(len(dst)), dst)
+	if err != nil {
+		return err
+	}
+	if len(b.Data) != len(dst) {
+		copy(dst, b.Data[off-b.Off:])
+	}
+	b.Release()
+	return nil
+}
+
+// readBlocks implements Read. The result's Data is dst if their lengths are equal.
+func (s *Store) readBlocks(ctx context.Context, key cluster.BlobKey, off, n uint32, dst []byte) (Blocks, error) {
 	if err := s.enter(); err != nil {
 		return Blocks{}, err
 	}
@@ -39,7 +58,7 @@ func (s *Store) Read(ctx context.Context, key cluster.BlobKey, off, n uint32) (B
 		if n == 0 || uint64(off)+uint64(n) > uint64(info.Len) {
 			return Blocks{}, fmt.Errorf("segment: range %d+%d is outside blob %v of %d bytes: %w", off, n, key.Blob, info.Len, cluster.EINVAL)
 		}
-		b, err := s.readAt(key, info, loc, off, n)
+		b, err := s.readAt(key, info, loc, off, n, dst)
 		if err == nil {
 			s.read.Add(uint64(len(b.Data)))
 			return b, nil
@@ -62,7 +81,7 @@ func (s *Store) Read(ctx context.Context, key cluster.BlobKey, off, n uint32) (B
 	}
 }
 
-func (s *Store) readAt(key cluster.BlobKey, info Info, loc location, off, n uint32) (Blocks, error) {
+func (s *Store) readAt(key cluster.BlobKey, info Info, loc location, off, n uint32, dst []byte) (Blocks, error) {
 	f, err := s.files.get(loc.seg)
 	switch {
 	case oserror.IsNotExist(err):
@@ -76,15 +95,19 @@ func (s *Store) readAt(key cluster.BlobKey, info Info, loc location, off, n uint
 	head := headLen(int(info.Len))
 	first, last := blocksOf(off, n)
 	start, end := first*checksum.Block, min((last+1)*checksum.Block, int(info.Len))
-	skip := 0 // bytes between the head and start that are read as well
-	if start <= readThrough {
-		skip = start
+	var buf *bufpool.Buffer
+	data := dst
+	if len(dst) == end-start {
+		buf = bufpool.Get(int(head))
+	} else {
+		buf = bufpool.Get(int(head) + end - start)
+		data = buf.B[head:]
 	}
-	buf := bufpool.Get(int(head) + skip + end - start)
-	if skip == start {
-		err = f.readFull(buf.B, loc.off)
+	f.adviseRandom(n < smallRead && n < info.Len)
+	if start == 0 {
+		err = f.readPair(buf.B[:head], data, loc.off)
 	} else if err = f.readFull(buf.B[:head], loc.off); err == nil {
-		err = f.readFull(buf.B[head:], loc.off+head+int64(start))
+		err = f.readFull(data, loc.off+head+int64(start))
 	}
 	if err != nil {
 		buf.Release()
@@ -96,7 +119,6 @@ func (s *Store) readAt(key cluster.BlobKey, info Info, loc location, off, n uint
 		return Blocks{}, fmt.Errorf("segment: blob %v: no such record in segment %d at %d: %w", key.Blob, loc.seg, loc.off, cluster.ECORRUPT)
 	}
 	sums = sums[4*first : 4*(last+1)]
-	data := buf.B[int(head)+skip:]
 	if i := sums.Verify(data); i >= 0 {
 		buf.Release()
 		return Blocks{}, fmt.Errorf("segment: blob %v: block %d in segment %d at %d is corrupt: %w", key.Blob, first+i, loc.seg, loc.off, cluster.ECORRUPT)

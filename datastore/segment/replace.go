@@ -73,7 +73,7 @@ func (s *Store) Replace(ctx context.Context, key cluster.BlobKey, meta Meta, sum
 // whole reports whether the copy at a place can be read from end to end, and is
 // what its header says.
 func (s *Store) whole(key cluster.BlobKey, info Info, loc location) (bool, error) {
-	b, err := s.readAt(key, info, loc, 0, info.Len)
+	b, err := s.readAt(key, info, loc, 0, info.Len, nil)
 	if err == nil {
 		good := b.Sums.Whole(int(info.Len)) == info.CRC
 		b.Release()

@@ -20,7 +20,7 @@ import (
 
 func (s *shared) bench() *cobra.Command {
 	cmd := &cobra.Command{Use: "bench", Short: "Run benchmarks"}
-	cmd.AddCommand(s.benchNFS())
+	cmd.AddCommand(s.benchNFS(), s.benchTrain())
 	return cmd
 }
 

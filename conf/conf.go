@@ -63,6 +63,7 @@ type Raft struct {
 	HeartbeatTimeout  time.Duration `conf:"heartbeat_timeout" desc:"time without contact from the leader before an election" min:"100ms" max:"1m"`
 	SnapshotThreshold uint64        `conf:"snapshot_threshold" desc:"log entries between snapshots, which flush the state and truncate the log" min:"64" max:"100000000"`
 	TrailingLogs      uint64        `conf:"trailing_logs" desc:"log entries retained after a snapshot, so that a lagging node can catch up without a full state transfer" min:"16" max:"100000000"`
+	ReadLeases        bool          `conf:"read_leases" desc:"serve linearizable reads from the local replica under a lease, which assumes that clock rates differ by less than 20%; if false on every node, each read asks a quorum; needs feature level 3"`
 	CompareEvery      time.Duration `conf:"compare_every" desc:"interval between comparisons of each group's replicas; every node reads all its metadata" min:"1s" max:"8760h"`
 }
 
@@ -162,7 +163,7 @@ func Default() Config {
 		Node:   Node{Roles: []string{"meta", "data", "nfs"}, Data: "/var/lib/hawser"},
 		Listen: Listen{Peer: "127.0.0.1:7420", NFS: []string{"127.0.0.1:2049"}},
 		Raft: Raft{
-			Log: "wal", HeartbeatTimeout: time.Second,
+			Log: "wal", HeartbeatTimeout: time.Second, ReadLeases: true,
 			SnapshotThreshold: 65536, TrailingLogs: 51200, CompareEvery: time.Hour,
 		},
 		Store:  Store{SegmentSize: 256 << 20, Reserve: 1 << 30, HighWater: 92, FreeDelay: time.Minute},

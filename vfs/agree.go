@@ -23,7 +23,7 @@ func (m *mount) strict(r *Request) error {
 	a := r.on(m.ID)
 	if !a.strict {
 		begin := int64(m.sys.cfg.Now())
-		index, err := m.Group.ReadIndex(r.ctx)
+		index, err := m.readIndex(r.ctx)
 		if err != nil {
 			return again("obtaining a read index", err)
 		}
@@ -77,8 +77,9 @@ func (m *mount) peek(f File) (Attr, bool) {
 
 // inode returns the stored attributes of f, with every change that completed before r
 // began, in both consistency classes. It fails with ESTALE if f is gone.
+// The attributes and data of other files may still lag; see strictFor.
 func (m *mount) inode(r *Request, f File) (Attr, error) {
-	if err := m.strict(r); err != nil {
+	if err := m.strictFor(r, f.Ino); err != nil {
 		return Attr{}, err
 	}
 	a, ok := m.peek(f)

@@ -126,6 +126,9 @@ func (s *System) Statfs(r *Request, f File) (Statfs, error) {
 		if err != nil {
 			return Statfs{}, err
 		}
+		if err := m.strict(r); err != nil { // every write changes the usage
+			return Statfs{}, err
+		}
 		u := m.View.Usage()
 		inodes, used = min(maxFiles, u.Inodes), u.Bytes
 		if s.cfg.Space != nil {

@@ -30,6 +30,7 @@ type Group interface {
 type Mount struct {
 	Volume
 	Group Group
+	Lease ReadLease   // nil: every linearizable read takes a read index from Group
 	View  volume.View // of what this node has applied
 	// Snapshot returns the present state, which the caller closes, or nil if
 	// the state is closed; *fsm.Machine has it. Without it, reads of a file

@@ -55,7 +55,7 @@ func (m *mount) settleInherited(ctx context.Context, inos []Ino) error {
 	if err != nil {
 		return err
 	}
-	if err := m.strict(NewRequest(ctx, Cred{})); err != nil {
+	if err := m.syncWithQuorum(ctx); err != nil {
 		return err
 	}
 	mine := make(map[Ino]struct{}, len(inos))

@@ -160,6 +160,11 @@ func (s *System) ReadDir(r *Request, dir File, cookie uint64, attrs bool, fn fun
 	if _, err := m.dir(r, dir, volume.MayRead); err != nil {
 		return false, err
 	}
+	if attrs { // any entry may have a write in flight
+		if err := m.strict(r); err != nil {
+			return false, err
+		}
+	}
 	if err := m.settle(r); err != nil {
 		return false, err
 	}

@@ -29,6 +29,7 @@ type Config struct {
 	Resolve func(cluster.NodeID) (addr string, ok bool) // where a node's peer endpoint is
 	Machine cluster.StateMachine                        // stays the caller's: Close does not close it
 	Logger  *slog.Logger
+	Leases  *LeaseConfig // nil: no read leases
 
 	HeartbeatTimeout  time.Duration // silence after which a follower stands for election; default 1 s
 	ElectionTimeout   time.Duration // default HeartbeatTimeout
@@ -40,6 +41,7 @@ type Config struct {
 	MaxProposalBytes  int64         // bytes of commands under way on a leader; default 64 MiB
 
 	openDisk  func() (diskLog, error)                          // a test's disk; nil: the log is in Dir
+	clock     func() time.Duration                             // monotonic; times read leases
 	idlePause time.Duration                                    // between Raft's requests to a follower that has everything
 	turnTimer func(begun time.Time, turn int) <-chan time.Time // fires at a turn of a fast election
 }
@@ -78,6 +80,10 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	if c.idlePause == 0 {
 		c.idlePause = max(c.CommitTimeout, c.HeartbeatTimeout/idleRounds)
+	}
+	if c.clock == nil {
+		start := time.Now()
+		c.clock = func() time.Duration { return time.Since(start) }
 	}
 	if c.turnTimer == nil {
 		c.turnTimer = turnTimer

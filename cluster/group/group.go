@@ -40,6 +40,8 @@ type Group struct {
 	local   coalescer             // read indexes as the leader
 	remote  coalescer             // read indexes asked of the leader
 	voters  voterCalls
+	reads   LeasedReads
+	gate    *leaseGate // nil without Config.Leases
 
 	succeeding atomic.Bool // a leader that may have ended is looked at
 	endedAgain atomic.Bool // another of its connections ended meanwhile
@@ -126,7 +128,11 @@ func (g *Group) start() error {
 	g.trans = newTransport(raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Logger: logger, Stream: g.layer, MaxPool: maxPool, Timeout: transportTimeout, MsgpackUseNewTimeFormat: true,
 	}), g.log, g.votes, cfg.HeartbeatTimeout, cfg.CommitTimeout)
-	fsm := &machine{sm: cfg.Machine, log: g.log, snaps: snaps, applied: &g.applied, committed: g.trans.announce, last: at}
+	g.initLeases()
+	fsm := &machine{
+		sm: cfg.Machine, log: g.log, snaps: snaps, applied: &g.applied, committed: g.trans.announce, last: at,
+		gate: g.gate, holder: &g.reads.holder,
+	}
 	g.raft, err = raft.NewRaft(&raft.Config{
 		ProtocolVersion:          raft.ProtocolVersionMax,
 		LocalID:                  raft.ServerID(cfg.Self),
@@ -158,7 +164,7 @@ func (g *Group) start() error {
 		return ok
 	}))
 	g.ctx, g.cancel = context.WithCancel(context.Background())
-	g.local.run, g.remote.run = g.readAsLeader, g.askLeader
+	g.local.run, g.remote.run = g.readAsLeader, func() (uint64, error) { return g.askLeader(nil) }
 	g.lead.Store(&leadership{changed: make(chan struct{})})
 	g.updateLeadership()
 	ended := g.ended
@@ -168,6 +174,7 @@ func (g *Group) start() error {
 	go g.watchLog()
 	g.wg.Go(g.probeLog)
 	g.wg.Go(g.catchUp)
+	g.wg.Go(g.reads.renewLoop)
 	for s, h := range g.handlers() {
 		cfg.Peer.HandleGroup(s, cfg.ID, h)
 	}
@@ -180,6 +187,7 @@ func (g *Group) handlers() map[peer.Service]peer.Handler {
 		peer.ServicePropose:   g.servePropose,
 		peer.ServiceReadIndex: g.serveReadIndex,
 		peer.ServiceTerm:      g.serveTerm,
+		peer.ServiceReadLease: g.serveLease,
 	}
 }
 
@@ -252,6 +260,7 @@ func (g *Group) Close() error {
 
 // stop ends the member at once.
 func (g *Group) stop() error {
+	g.reads.stopped.Store(true)
 	for s := range g.handlers() {
 		g.cfg.Peer.HandleGroup(s, g.cfg.ID, nil)
 	}
@@ -277,6 +286,7 @@ func (g *Group) stop() error {
 	g.wg.Wait()
 	g.local.wait()
 	g.remote.wait()
+	g.reads.remote.wait()
 	g.voters.wg.Wait()
 	return errors.Join(err, g.log.Close(), g.lock.Close())
 }

@@ -24,6 +24,16 @@ type service struct {
 	floor   uint64 // applied index after the barrier
 }
 
+// readIndex returns the applied index that covers the log up to index. Entries of
+// earlier terms and the barrier itself may be ones that no state machine sees and so no
+// Applied reaches; what they cover is in the floor.
+func (s *service) readIndex(index uint64) uint64 {
+	if index <= s.barrier {
+		return s.floor
+	}
+	return index
+}
+
 // Leader returns the leader as far as this node knows.
 func (g *Group) Leader() (cluster.NodeID, bool) {
 	_, id := g.raft.LeaderWithID()
@@ -84,9 +94,9 @@ func (g *Group) watchLog() {
 }
 
 // commitIndex returns the index up to which entries are known to be committed:
-// on a leader, Raft's own may be of entries that its disk does not have yet.
+// on a leader, Raft's own may be of entries that its disk or a lease holder lacks.
 func (g *Group) commitIndex() uint64 {
-	return min(g.raft.CommitIndex(), g.log.tail.synced.Load())
+	return g.gate.limit(min(g.raft.CommitIndex(), g.log.tail.synced.Load()))
 }
 
 // updateLeadership records a change of the leader.

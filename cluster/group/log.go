@@ -115,6 +115,7 @@ type logStore struct {
 
 	monitor   *monitoredLog // below the tail
 	pins      retention
+	received  func([]*raft.Log) // sees entries before StoreLogs returns; may be nil
 	retry     retrier
 	replacing atomic.Bool // Raft removed conflicting entries and appends their replacements next
 
@@ -187,6 +188,9 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	}
 	if err := s.append(logs); err != nil {
 		return err
+	}
+	if s.received != nil {
+		s.received(logs)
 	}
 	if s.first.Load() == 0 {
 		s.first.Store(logs[0].Index)

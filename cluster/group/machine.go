@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/readlease"
 )
 
 // A machine puts the state machine under Raft. Raft calls it from one
@@ -15,6 +16,8 @@ type machine struct {
 	log       *logStore
 	snaps     *snapshotStore
 	applied   *applied
+	gate      *leaseGate
+	holder    *readlease.Holder
 	committed func()          // there are new entries
 	last      uint64          // index of the last entry that was seen
 	entries   []cluster.Entry // reused
@@ -43,6 +46,7 @@ func (m *machine) ApplyBatch(logs []*raft.Log) []any {
 		}
 		return results
 	}
+	m.gate.wait(logs[len(logs)-1].Index)
 	m.committed()
 	begin := 0
 	for i, l := range logs {
@@ -123,6 +127,7 @@ func (m *machine) Restore(r io.ReadCloser) error {
 	if err := m.snaps.acceptable(in.meta.Index); err != nil {
 		return err
 	}
+	m.holder.Reconfigured(in.meta.Index) // Raft appends nothing during a restore
 	if err := m.sm.Restore(in.dir); err != nil {
 		return fmt.Errorf("cannot restore the snapshot at index %d: %w", in.meta.Index, err)
 	}

@@ -39,8 +39,8 @@ const (
 type pipeline struct {
 	raft.AppendPipeline
 	clamp  func(*raft.AppendEntriesRequest)
-	commit func() uint64      // up to where entries are committed, and on this leader's disk
-	acked  func(index uint64) // the follower has the log up to index
+	commit func() uint64                    // up to where entries are committed, and on this leader's disk
+	acked  func(*raft.AppendEntriesRequest) // the follower accepted the request
 	closed func(*pipeline)
 	quiet  time.Duration // after which a request is sent that has nothing new
 	out    chan raft.AppendFuture
@@ -159,7 +159,7 @@ func (p *pipeline) pump() {
 		select {
 		case f := <-p.AppendPipeline.Consumer():
 			if f.Error() == nil && f.Response().Success {
-				p.acked(says(f.Request()).index)
+				p.acked(f.Request())
 			}
 			queue = append(queue, f)
 			if p.flying.Add(-1) == 0 && p.owed.Load() {

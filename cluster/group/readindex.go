@@ -24,9 +24,14 @@ import (
 // ReadIndex returns an index such that a read of a state machine that has
 // applied it is linearizable. Concurrent calls share rounds.
 func (g *Group) ReadIndex(ctx context.Context) (uint64, error) {
+	return g.readIndex(ctx, &g.remote)
+}
+
+// readIndex retries rounds until one succeeds. A follower joins those of remote.
+func (g *Group) readIndex(ctx context.Context, remote *coalescer) (uint64, error) {
 	for attempt := 0; ; attempt++ {
 		l := g.lead.Load()
-		c := &g.remote
+		c := remote
 		if g.IsLeader() {
 			c = &g.local
 		}
@@ -59,38 +64,46 @@ func (g *Group) readAsLeader() (uint64, error) {
 	if err := g.confirm(s.term); err != nil {
 		return 0, err
 	}
-	// Entries of earlier terms and the barrier itself may be ones that no state
-	// machine sees and so no Applied reaches; what they cover is in the floor.
-	if index <= s.barrier {
-		index = s.floor
-	}
-	return index, nil
+	return s.readIndex(index), nil
 }
 
+// allowLease, as the header of a request for a read index, lets the leader rely on its
+// read lease instead of a quorum.
+const allowLease = 1
+
 // askLeader runs one round on another member.
-func (g *Group) askLeader() (uint64, error) {
+func (g *Group) askLeader(head []byte) (index uint64, err error) {
 	if g.ctx.Err() != nil {
 		return 0, ErrClosed
 	}
+	err = g.callLeader(g.ctx, peer.ServiceReadIndex, head, &index)
+	return index, err
+}
+
+// callLeader calls a service of the leader whose reply is a list of indexes.
+func (g *Group) callLeader(ctx context.Context, service peer.Service, head []byte, indexes ...*uint64) error {
 	l := g.lead.Load()
 	if l.leader == "" || l.leader == g.cfg.Self {
-		return 0, cluster.EAGAIN
+		return cluster.EAGAIN
 	}
 	addr, ok := g.cfg.Resolve(l.leader)
 	if !ok {
-		return 0, cluster.EAGAIN.Errorf("no known address for node %s", l.leader)
+		return cluster.EAGAIN.Errorf("no known address for node %s", l.leader)
 	}
-	ctx, cancel := context.WithTimeout(g.ctx, 2*g.roundTimeout())
+	ctx, cancel := context.WithTimeout(ctx, 2*g.roundTimeout())
 	defer cancel()
-	r, err := g.cfg.Peer.CallUntil(ctx, l.changed, addr, peer.ServiceReadIndex, g.cfg.ID, nil)
+	r, err := g.cfg.Peer.CallUntil(ctx, l.changed, addr, service, g.cfg.ID, head)
 	if err != nil {
-		return 0, err
+		return err
 	}
 	defer r.Release()
-	if len(r.Head) != 8 {
-		return 0, cluster.EINTERNAL.Errorf("malformed reply: header of %d bytes", len(r.Head))
+	if len(r.Head) != 8*len(indexes) {
+		return cluster.EINTERNAL.Errorf("malformed reply: header of %d bytes", len(r.Head))
 	}
-	return binary.BigEndian.Uint64(r.Head), nil
+	for i, index := range indexes {
+		*index = binary.BigEndian.Uint64(r.Head[8*i:])
+	}
+	return nil
 }
 
 // serveReadIndex answers another member's askLeader.
@@ -98,7 +111,15 @@ func (g *Group) serveReadIndex(ctx context.Context, req *peer.Request) (peer.Rep
 	if !g.IsLeader() {
 		return peer.Reply{}, cluster.EAGAIN
 	}
-	index, err := g.local.join(ctx)
+	var index uint64
+	var leased bool
+	var err error
+	if len(req.Head) == 1 && req.Head[0] == allowLease {
+		index, leased = g.reads.leaderIndex()
+	}
+	if !leased {
+		index, err = g.local.join(ctx)
+	}
 	if err != nil {
 		if errors.Is(err, ErrClosed) {
 			err = cluster.EAGAIN

@@ -18,6 +18,7 @@ type transport struct {
 	tail      *tailLog
 	pins      *retention
 	votes     *voteStore
+	gate      *leaseGate
 	heartbeat time.Duration // after which a follower misses the leader
 	state     atomic.Pointer[func() raft.RaftState]
 	commit    atomic.Pointer[func() uint64]
@@ -126,9 +127,15 @@ func (t *transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req
 	err := t.NetworkTransport.AppendEntries(id, addr, req, resp)
 	if err == nil && resp.Success {
 		t.took(id, req)
-		t.pins.advance(id, says(req).index)
+		t.acked(id, req)
 	}
 	return err
+}
+
+// acked records that a follower accepted a request.
+func (t *transport) acked(id raft.ServerID, req *raft.AppendEntriesRequest) {
+	t.gate.acknowledge(id, req)
+	t.pins.advance(id, says(req).index)
 }
 
 // took notes what a follower has taken outside of a pipeline.
@@ -143,14 +150,15 @@ func (t *transport) took(id raft.ServerID, req *raft.AppendEntriesRequest) {
 }
 
 // clamp takes back the commit index of a request to what is on this leader's
-// disk, and to what the follower has with this request: what its log has behind
+// disk, to what lease holders have, and to what the follower has with this request:
+// what its log has behind
 // that may be of a dead term. Requests have one goroutine each that may change
 // them.
 func (t *transport) clamp(req *raft.AppendEntriesRequest) {
 	if synced := t.tail.synced.Load(); req.LeaderCommitIndex > synced && on(ruleClamp) {
 		req.LeaderCommitIndex = synced
 	}
-	req.LeaderCommitIndex = min(req.LeaderCommitIndex, says(req).index)
+	req.LeaderCommitIndex = t.gate.limit(min(req.LeaderCommitIndex, says(req).index))
 }
 
 // AppendEntriesPipeline opens a pipeline to a member. Raft does so when a request
@@ -172,7 +180,7 @@ func (t *transport) open(id raft.ServerID, inner raft.AppendPipeline) *pipeline 
 	p := (&pipeline{
 		AppendPipeline: inner, clamp: t.clamp, commit: t.committed, quiet: min(maxQuiet, t.heartbeat/40),
 		last: h.said, head: h.head,
-		acked: func(index uint64) { t.pins.advance(id, index) },
+		acked: func(req *raft.AppendEntriesRequest) { t.acked(id, req) },
 		closed: func(p *pipeline) {
 			t.mu.Lock()
 			defer t.mu.Unlock()

@@ -7,8 +7,8 @@ import (
 )
 
 // A rule is one of those that make it safe to send an entry to the followers
-// while the leader's own disk still writes it (see tail.go). Tests switch rules
-// off, one at a time, to show that they would notice.
+// while the leader's own disk still writes it (see tail.go), or to read under a lease.
+// Tests switch rules off, one at a time, to show that they would notice.
 type rule uint32
 
 // The rules.
@@ -18,6 +18,9 @@ const (
 	ruleSettle                  // a former leader acknowledges nothing that is not on its disk
 	ruleWait                    // only commands return before they are on disk
 	ruleStop                    // a leader whose log cannot be written takes no more entries
+
+	ruleLeaseGate    // no entry is exposed before the holders of read leases have it
+	ruleLeaseInherit // a new leader honors the read leases of earlier terms
 )
 
 // rulesOff has the rules that a test has switched off.

@@ -52,7 +52,7 @@ func TestOldSnapshotIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.propose(n, "b=1") // the state and the log reach the snapshot's index
-	m := &machine{sm: n.machine, log: n.group.log, snaps: snaps, applied: &n.group.applied, committed: func() {}}
+	m := &machine{sm: n.machine, log: n.group.log, snaps: snaps, applied: &n.group.applied, holder: &n.group.reads.holder, committed: func() {}}
 	_, r, err = snaps.Open(id)
 	if err != nil {
 		t.Fatal(err)

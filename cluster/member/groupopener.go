@@ -9,6 +9,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/group"
 	"github.com/hawserfs/hawser/cluster/member/internal/replica"
 )
@@ -93,7 +94,7 @@ func (op *groupOpener) startRaft(id cluster.GroupID, machine *fsm.Machine, found
 		silence = op.cfg.TakeoverAfter / 2
 	}
 	g, err := group.Open(group.Config{
-		ID: id, Self: op.cfg.Self, Dir: dir, Log: op.cfg.LogStore, Peer: op.cfg.Peer,
+		ID: id, Self: op.cfg.Self, Dir: dir, Log: op.cfg.LogStore, Peer: op.cfg.Peer, Leases: op.leaseConfig(id),
 		Resolve: op.locator.resolve, Machine: machine, Logger: op.log, // Open adds the group key
 		HeartbeatTimeout: silence, SnapshotInterval: snapshotEvery, SnapshotThreshold: op.cfg.SnapshotThreshold, TrailingLogs: op.cfg.TrailingLogs,
 	})
@@ -104,6 +105,17 @@ func (op *groupOpener) startRaft(id cluster.GroupID, machine *fsm.Machine, found
 		return nil, errors.Join(err, g.Close())
 	}
 	return g, nil
+}
+
+// leaseConfig returns the read lease settings of a group. Group 0 has no read leases.
+func (op *groupOpener) leaseConfig(id cluster.GroupID) *group.LeaseConfig {
+	if id == cluster.ClusterGroup {
+		return nil
+	}
+	return &group.LeaseConfig{
+		Enabled: func() bool { return op.cfg.ReadLeases && op.local.Level() >= cluster.Level3 },
+		Scope:   volume.Scope,
+	}
 }
 
 // openZero opens group 0 here, unless it is open, and bootstraps it on the

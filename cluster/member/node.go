@@ -35,6 +35,7 @@ type Config struct {
 
 	LogStore          group.LogStore
 	HeartbeatTimeout  time.Duration // of the Raft groups
+	ReadLeases        bool          // request read leases on volumes, from feature level 3 on
 	SnapshotThreshold uint64
 	TrailingLogs      uint64
 	CacheBytes        int64 // shared by the state machines of all groups

@@ -157,6 +157,7 @@ func (f *FrontEnd) syncMount(id cluster.VolumeID) {
 	f.fs.Mount(vfs.Mount{
 		Volume:    vfs.Volume{ID: id, Name: info.Name, FSID: vfs.FSID(info.FSID)},
 		Group:     v.Group,
+		Lease:     v.Group.LeasedReads(),
 		View:      v.View(),
 		Subscribe: v.Machine.Subscribe,
 		Snapshot:  v.Machine.Snapshot,

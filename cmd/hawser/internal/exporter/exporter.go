@@ -91,6 +91,12 @@ func (e *Exporter) fillCluster(s metrics.Sink) {
 		s.Flag(metrics.RaftKnown, x.Leader != "", id)
 	}
 	e.Member.EachCommits(func(g cluster.GroupID, took meter.Snapshot) { s.Histogram(metrics.RaftCommit, took, number(g)) })
+	for _, v := range e.Member.Volumes() {
+		id, leases := number(v.Info.ID), v.Group.LeasedReads().Stats()
+		s.Set(metrics.RaftLocalReads, float64(leases.Local), id)
+		s.Set(metrics.RaftRemoteReads, float64(leases.Fallback), id)
+		s.Set(metrics.RaftLeaseWait, leases.Delay.Seconds(), id)
+	}
 }
 
 func (e *Exporter) fillFront(s metrics.Sink) {

@@ -35,6 +35,10 @@ var (
 	RaftLeader  = gauge("hawser_raft_leader", "1 on the leader.", "group")
 	RaftKnown   = gauge("hawser_raft_leader_known", "1 if a leader is known.", "group")
 	RaftCommit  = histogram("hawser_raft_commit_duration_seconds", "Latency from propose to apply.", "group")
+
+	RaftLocalReads  = counter("hawser_raft_local_reads_total", "Consistency checks that the read lease answered.", "group")
+	RaftRemoteReads = counter("hawser_raft_remote_reads_total", "Consistency checks that needed the leader or a quorum.", "group")
+	RaftLeaseWait   = counter("hawser_raft_lease_wait_seconds_total", "Time that commits waited for holders of read leases.", "group")
 )
 
 // Of the NFS front-end. Counters begin with the process.

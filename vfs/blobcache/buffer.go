@@ -2,20 +2,25 @@ package blobcache
 
 import "sync"
 
-// buffers has the memory of frames that are gone, by their number of chunks.
-var buffers [Frame/Chunk + 1]sync.Pool
+// buffers has the memory of evicted frames, by their number of blocks.
+var buffers [Frame/Block + 1]sync.Pool
 
-func getBuffer(n int) []byte {
-	c := (n + Chunk - 1) / Chunk
-	if b, ok := buffers[c].Get().(*[]byte); ok {
+// bufferSize returns the memory that a buffer of n bytes occupies.
+func bufferSize(n uint32) uint32 {
+	if n > 32<<10 { // the Go allocator uses whole 8 KiB pages from here on
+		return roundUp(n, 8<<10)
+	}
+	return roundUp(n, Block)
+}
+
+func roundUp(n, unit uint32) uint32 { return (n + unit - 1) / unit * unit }
+
+func getBuffer(n uint32) []byte {
+	size := bufferSize(n)
+	if b, ok := buffers[size/Block].Get().(*[]byte); ok {
 		return (*b)[:n]
 	}
-	return make([]byte, n, c*Chunk)
+	return make([]byte, n, size)
 }
 
-func putBuffer(b []byte) {
-	if c := cap(b) / Chunk; c > 0 && c < len(buffers) {
-		b = b[:0]
-		buffers[c].Put(&b)
-	}
-}
+func putBuffer(b []byte) { buffers[cap(b)/Block].Put(&b) }

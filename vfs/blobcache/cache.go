@@ -1,22 +1,29 @@
-// Package blobcache keeps parts of blobs in memory. A blob never changes, so
-// what is kept never needs invalidating.
+// Package blobcache caches parts of blobs in memory, above an optional second tier.
+// A blob never changes, so the cache needs no invalidation.
 package blobcache
 
 import (
 	"context"
 	"sync"
-	"sync/atomic"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/vfs/cacheindex"
 )
 
 const (
-	// Chunk is the unit in which parts of a blob are kept, in bytes.
+	// Block is the unit in which parts of a blob are loaded and kept, in bytes.
+	Block = 4 << 10
+	// Chunk is a multiple of Block that divides Frame, in bytes.
 	Chunk = 64 << 10
 	// Frame is the most that is loaded at once, in bytes.
 	Frame = 1 << 20
 
-	shards = 16
+	// A cache has a shard per shardSize bytes, up to shards. Smaller shards would hold
+	// too few frames for the admission policy.
+	shards    = 16
+	shardSize = 128 << 20
+	// frameOverhead is the memory of a frame's entry, channel and share of the index and history.
+	frameOverhead = 576
 )
 
 // A Key names a blob.
@@ -28,60 +35,38 @@ type Key struct {
 // A Load fills dst with the bytes of a blob from off on.
 type Load func(ctx context.Context, dst []byte, off uint32) error
 
-// A Cache keeps parts of blobs up to a number of bytes. Parts in use count, and
-// may exceed it.
+// A Cache keeps parts of blobs up to a number of bytes, bookkeeping included.
+// An evicted part occupies additional memory until it is released.
 type Cache struct {
-	shards [shards]shard
-	hits   atomic.Uint64
-	misses atomic.Uint64
-}
-
-type chunkKey struct {
-	Key
-	chunk uint32
+	shards []shard
+	limit  int64
+	lower  Tier // may be nil
 }
 
 type shard struct {
-	mu     sync.Mutex
-	chunks map[chunkKey]*frame
-	lru    frame // head of the list of frames; the newest follows it
-	used   int64
-	limit  int64
-}
-
-// A frame is some chunks of a blob, loaded together. It never crosses a
-// multiple of Frame.
-type frame struct {
-	key        Key
-	off        uint32 // of its first byte in the blob: a multiple of Chunk
-	buf        []byte
-	refs       atomic.Int32  // one of the cache, one for each use
-	done       chan struct{} // closed when buf is filled or err is set
-	err        error
-	prev, next *frame
-	evicted    bool
+	mu                       sync.Mutex
+	index                    *cacheindex.Index[frameData]
+	hits, misses, prefetches uint64
+	_                        [24]byte // fills the CPU cache line
 }
 
 // New returns a cache of limit bytes.
-func New(limit int64) *Cache {
-	c := &Cache{}
+func New(limit int64) *Cache { return NewTiered(limit, nil) }
+
+// NewTiered returns a cache of limit bytes above lower, which may be nil.
+func NewTiered(limit int64, lower Tier) *Cache {
+	n := min(max(limit/shardSize, 1), shards)
+	c := &Cache{shards: make([]shard, n), limit: limit, lower: lower}
 	for i := range c.shards {
-		s := &c.shards[i]
-		s.chunks = make(map[chunkKey]*frame)
-		s.limit = limit / shards
-		s.lru.prev, s.lru.next = &s.lru, &s.lru
+		c.shards[i].index = cacheindex.New(limit/n, release)
 	}
 	return c
 }
 
-// Stats returns how many chunks were found and not found, and the bytes kept.
+// Stats returns how many parts were found and not found in memory, and the bytes kept.
 func (c *Cache) Stats() (hits, misses uint64, bytes int64) {
-	for i := range c.shards {
-		c.shards[i].mu.Lock()
-		bytes += c.shards[i].used
-		c.shards[i].mu.Unlock()
-	}
-	return c.hits.Load(), c.misses.Load(), bytes
+	u, _ := c.Usage()
+	return u.Hits, u.Misses, u.Bytes
 }
 
 func (c *Cache) shard(k Key, off uint32) *shard {
@@ -90,164 +75,110 @@ func (c *Cache) shard(k Key, off uint32) *shard {
 	h := uint64(k.Blob) + uint64(k.Group)<<48 + uint64(off/Frame)*0x9e3779b97f4a7c15
 	h = (h ^ h>>30) * 0xbf58476d1ce4e5b9
 	h = (h ^ h>>27) * 0x94d049bb133111eb
-	return &c.shards[(h^h>>31)%shards]
+	return &c.shards[(h^h>>31)%uint64(len(c.shards))]
 }
-
-// A Ref is a part of a blob in the cache.
-type Ref struct{ f *frame }
-
-// Release gives the part's memory back.
-func (r Ref) Release() { r.f.release() }
-
-func (f *frame) release() {
-	if f.refs.Add(-1) == 0 {
-		putBuffer(f.buf)
-		f.buf = nil
-	}
-}
-
-// A Part is a pending part of a read: Wait for it before using it.
-type Part struct {
-	f      *frame
-	lo, hi uint32 // in the blob
-}
-
-// Wait waits until the part is there and returns its bytes. The reference is
-// kept either way.
-func (p *Part) Wait(ctx context.Context) ([]byte, error) {
-	select {
-	case <-p.f.done:
-	default:
-		select {
-		case <-p.f.done:
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
-	}
-	if p.f.err != nil {
-		return nil, p.f.err
-	}
-	return p.f.buf[p.lo-p.f.off : p.hi-p.f.off], nil
-}
-
-// Ref returns the part's reference, for Release.
-func (p *Part) Ref() Ref { return Ref{p.f} }
 
 // Acquire appends the parts that make up [off, off+n) of a blob of size bytes
-// to dst, each with a reference. What is not there is loaded; wide: with what
-// is near it. start runs what Acquire gives it, at once or in a goroutine.
+// to dst, each with a reference. It loads the missing blocks and, if wide, the
+// rest of their frame. start runs a load, at once or in a goroutine.
 func (c *Cache) Acquire(dst []Part, k Key, size, off, n uint32, wide bool, load Load, start func(func())) []Part {
-	for end := off + n; off < end; {
-		stop := min(end, off/Frame*Frame+Frame, size)
-		if stop <= off {
-			return dst
-		}
-		dst = c.acquire(dst, k, size, off, stop, wide, load, start)
-		off = stop
-	}
-	return dst
-}
-
-// acquire is Acquire within one frame's range.
-func (c *Cache) acquire(dst []Part, k Key, size, off, end uint32, wide bool, load Load, start func(func())) []Part {
-	s := c.shard(k, off)
-	var fresh [Frame / Chunk]*frame
-	count := 0
-	s.mu.Lock()
-	for off < end {
-		f := s.chunks[chunkKey{k, off / Chunk}]
-		if f == nil {
-			c.misses.Add(1)
-			lo := off / Chunk * Chunk
-			hi := min(size, (end+Chunk-1)/Chunk*Chunk)
-			if wide {
-				hi = min(size, off/Frame*Frame+Frame)
+	for end := min(off+n, size); off < end; {
+		s := c.shard(k, off)
+		s.mu.Lock()
+		f, missed := s.frameAt(cacheindex.Key(k), size, off, end, wide)
+		stop := min(end, f.End)
+		if missed {
+			s.misses++
+			if f.End-stop >= Block {
+				s.index.Reserve(f, f.End-off)
 			}
-			f = s.add(k, lo, hi)
-			fresh[count] = f
-			count++
 		} else {
-			c.hits.Add(1)
-			s.front(f)
+			s.hits++
 		}
-		f.refs.Add(1)
-		stop := min(end, f.off+uint32(len(f.buf)))
+		f.Value.refs.Add(1)
+		s.index.Read(f, stop-off)
+		s.index.Trim()
+		s.mu.Unlock()
+		if missed {
+			start(func() { c.fill(s, f, load) })
+		}
 		dst = append(dst, Part{f: f, lo: off, hi: stop})
 		off = stop
 	}
-	s.evict()
-	s.mu.Unlock()
-	for _, f := range fresh[:count] {
-		f.refs.Add(1) // of the loading
-		start(func() { s.load(f, load) })
-	}
 	return dst
 }
 
-// add makes a frame of the chunks in [lo, hi) up to the first that is there.
-func (s *shard) add(k Key, lo, hi uint32) *frame {
-	f := &frame{key: k, off: lo, done: make(chan struct{})}
-	f.refs.Store(1)
-	stop := lo
-	for stop < hi {
-		ck := chunkKey{k, stop / Chunk}
-		if s.chunks[ck] != nil {
-			break
+// Prefetch loads what Acquire would, and protects it from eviction until it is read.
+// At most half of the cache is protected in this way.
+func (c *Cache) Prefetch(k Key, size, off, n uint32, wide bool, load Load, start func(func())) {
+	for end := min(off+n, size); off < end; {
+		s := c.shard(k, off)
+		s.mu.Lock()
+		f, missed := s.frameAt(cacheindex.Key(k), size, off, end, wide)
+		expected := min(end, f.End) - off
+		if missed {
+			s.prefetches++
+			if wide {
+				expected = f.End - off
+			}
 		}
-		s.chunks[ck] = f
-		stop = min(hi, stop+Chunk)
+		s.index.Reserve(f, expected)
+		s.index.Trim()
+		s.mu.Unlock()
+		if missed {
+			start(func() { c.fill(s, f, load) })
+		}
+		off = f.End
 	}
-	f.buf = getBuffer(int(stop - lo))
-	s.used += int64(len(f.buf))
-	s.link(f)
+}
+
+// frameAt returns the frame for the start of [off, end). If missed, the frame is new
+// and the caller must fill it.
+//
+// Files that are packed together share their boundary blocks. Each file's frame gets its
+// own copy of those, so that a hit does not depend on the neighbours being cached.
+func (s *shard) frameAt(k cacheindex.Key, size, off, end uint32, wide bool) (f *frame, missed bool) {
+	frameEnd := min(size, off/Frame*Frame+Frame)
+	end = min(end, frameEnd)
+	f = s.index.Find(k, off)
+	if f != nil && (f.End >= end || f.End-off >= Block || s.index.Find(k, f.End) != nil) {
+		return f, false
+	}
+	r := cacheindex.Range{Key: k, Off: off / Block * Block, End: frameEnd}
+	if !wide {
+		r.End = min(frameEnd, roundUp(end, Block))
+	}
+	for next := s.index.Find(k, r.End-1); next != nil && next.Off > off && r.End-next.Off > Block; next = s.index.Find(k, r.End-1) {
+		r.End = next.Off
+	}
+	f = newFrame(r)
+	s.index.Admit(f)
+	s.index.Add(f)
+	return f, true
+}
+
+// newFrame returns a frame with references for the cache and for fill.
+func newFrame(r cacheindex.Range) *frame {
+	f := &frame{Range: r, Cost: int64(bufferSize(r.Len())) + frameOverhead}
+	f.Value.done = make(chan struct{})
+	f.Value.refs.Store(2)
 	return f
 }
 
-func (s *shard) link(f *frame) {
-	f.prev, f.next = &s.lru, s.lru.next
-	f.prev.next, f.next.prev = f, f
-}
-
-func (s *shard) front(f *frame) {
-	if s.lru.next != f {
-		f.prev.next, f.next.prev = f.next, f.prev
-		s.link(f)
+// fill loads a frame. The first reader cannot cancel it, because others may be waiting.
+func (c *Cache) fill(s *shard, f *frame, load Load) {
+	d, k := &f.Value, Key(f.Key)
+	d.buf = getBuffer(f.Len())
+	if c.lower == nil || !c.lower.Get(k, f.Off, d.buf) {
+		if d.err = load(context.Background(), d.buf, f.Off); d.err != nil {
+			s.mu.Lock()
+			s.index.Remove(f)
+			s.mu.Unlock()
+		} else if c.lower != nil {
+			c.lower.Offer(k, f.Off, d.buf)
+		}
 	}
-}
-
-// evict drops the frames used longest ago until the rest is within the limit.
-func (s *shard) evict() {
-	for f := s.lru.prev; s.used > s.limit && f != &s.lru; {
-		older := f
-		f = f.prev
-		s.remove(older)
-	}
-}
-
-// remove takes a frame out of the cache. Those who use it go on.
-func (s *shard) remove(f *frame) {
-	if f.evicted {
-		return
-	}
-	f.evicted = true
-	f.prev.next, f.next.prev = f.next, f.prev
-	n := uint32(len(f.buf))
-	for c := f.off / Chunk; c*Chunk < f.off+n; c++ {
-		delete(s.chunks, chunkKey{f.key, c})
-	}
-	s.used -= int64(n)
-	f.release()
-}
-
-// load fills a frame. It does not end with the one who asked first: others may
-// wait for it.
-func (s *shard) load(f *frame, load Load) {
-	f.err = load(context.Background(), f.buf, f.off)
-	close(f.done)
-	if f.err != nil {
-		s.mu.Lock()
-		s.remove(f)
-		s.mu.Unlock()
-	}
-	f.release()
+	d.ready.Store(true)
+	close(d.done)
+	release(f)
 }

@@ -119,7 +119,7 @@ func TestOneLoad(t *testing.T) {
 // The frames of blobs that were made one after the other, as those of a large
 // file are, spread over all shards: else the cache holds less than its limit.
 func TestShardsAreEven(t *testing.T) {
-	c := New(1 << 20)
+	c := New(shards * shardSize)
 	for _, frames := range []uint32{1, 4} {
 		const mean = 64
 		count := map[*shard]int{}

@@ -1,0 +1,33 @@
+package cacheindex
+
+// uses holds Index.clock at a range's latest access, and at its last access before it
+// was loaded again. Zero means never.
+type uses struct{ last, before uint64 }
+
+// history remembers the uses of ranges that are not cached, in two generations.
+type history struct{ young, old map[uint64]uses }
+
+// fingerprint identifies a range by its start. A collision only affects admission.
+func fingerprint(r Range) uint64 {
+	return uint64(r.Blob)*0x9e3779b97f4a7c15 + uint64(r.Group)<<32 + uint64(r.Off)
+}
+
+// put remembers r. A generation holds two ranges per cached entry.
+func (h *history) put(r Range, u uses, cached int) {
+	if h.young == nil || len(h.young) >= max(2*cached, 64) {
+		h.young, h.old = map[uint64]uses{}, h.young
+	}
+	h.young[fingerprint(r)] = u
+}
+
+// take returns the uses of r and forgets them.
+func (h *history) take(r Range) (uses, bool) {
+	f := fingerprint(r)
+	u, ok := h.young[f]
+	if !ok {
+		u, ok = h.old[f]
+	}
+	delete(h.young, f)
+	delete(h.old, f)
+	return u, ok
+}

@@ -1,0 +1,59 @@
+package cacheindex
+
+import (
+	"errors"
+	"math"
+	"time"
+)
+
+// ErrPinLimit means that a tier has no space for another pinned entry.
+var ErrPinLimit = errors.New("pinned data would exceed 80% of the cache")
+
+// Pin protects e from eviction until a time, which replaces that of an earlier pin.
+// A time in the past unpins e.
+func (x *Index[V]) Pin(e *Entry[V], until time.Time) error {
+	x.expirePins()
+	if until.Unix() <= time.Now().Unix() {
+		if e.queue == pinned {
+			x.enqueue(e, e.home)
+		}
+		return nil
+	}
+	if e.queue != pinned && x.queues[pinned].cost+e.Cost > x.limit/5*4 {
+		return ErrPinLimit
+	}
+	e.pinnedTo = until.Unix()
+	x.nextExpiry = min(x.nextExpiry, e.pinnedTo)
+	x.enqueue(e, pinned)
+	return nil
+}
+
+// UnpinAll removes all pins and returns the ranges that had one.
+func (x *Index[V]) UnpinAll() (ranges []Range) {
+	for e := x.oldest(pinned); e != nil; e = x.oldest(pinned) {
+		x.enqueue(e, e.home)
+		ranges = append(ranges, e.Range)
+	}
+	return ranges
+}
+
+func (x *Index[V]) expirePins() {
+	e := x.oldest(pinned)
+	if e == nil {
+		return
+	}
+	now := time.Now().Unix()
+	if now < x.nextExpiry {
+		return
+	}
+	x.nextExpiry = math.MaxInt64
+	for e != &x.queues[pinned].head {
+		newer := e.prev
+		if e.pinnedTo <= now {
+			x.enqueue(e, e.home)
+		} else {
+			x.nextExpiry = min(x.nextExpiry, e.pinnedTo)
+		}
+		e = newer
+	}
+}

@@ -1,0 +1,116 @@
+package cacheindex
+
+const (
+	// The rejected and once queues each keep 1/minShare of the limit.
+	minShare = 48
+	// Reservations cover at most 1/reservedShare of the limit.
+	reservedShare = 2
+)
+
+// Admit records a miss of e and reports whether e is worth keeping. If it is not, the
+// caller may still Add it, to be evicted first, and must otherwise call Skip.
+//
+// A shuffled epoch reads every range once, so replacing an entry that the epoch has yet
+// to read loses a hit and gains none. Therefore:
+//
+//   - A new range replaces only entries that were read once. This resists scans.
+//   - A known range replaces an entry if this is its third read since that entry's last,
+//     which cannot happen between two ranges of one shuffled dataset.
+//   - Two reads suffice while the cache has no hits, as after a change of dataset.
+func (x *Index[V]) Admit(e *Entry[V]) bool {
+	x.expirePins()
+	past, known := x.history.take(e.Range)
+	x.clock++
+	e.uses, e.home = uses{x.clock, past.last}, once
+	if !known {
+		return true
+	}
+	since := past.before
+	if x.missed += e.Cost; x.missed > x.limit/2 {
+		since = past.last
+	}
+	for x.used+e.Cost > x.limit {
+		victim := x.oldest(reused)
+		if o := x.oldest(once); victim == nil || o != nil && o.uses.last < victim.uses.last {
+			victim = o
+		}
+		if victim == nil || victim.uses.last >= since {
+			e.home = rejected
+			return false
+		}
+		x.evict(victim)
+	}
+	e.home = reused
+	return true
+}
+
+// Skip remembers the miss of an entry that is not added.
+func (x *Index[V]) Skip(e *Entry[V]) { x.history.put(e.Range, e.uses, x.count) }
+
+// Favor treats e as repeatedly read. For a new entry it takes the place of Admit.
+func (x *Index[V]) Favor(e *Entry[V]) {
+	x.clock++
+	e.uses.last, e.home = x.clock, reused
+	if e.Cached() && e.queue != pinned {
+		x.enqueue(e, reused)
+	}
+}
+
+// Read records a read of n bytes of e. Reading an entry piece by piece is one use.
+func (x *Index[V]) Read(e *Entry[V], n uint32) {
+	x.clock++
+	e.uses.last = x.clock
+	if n > e.unread {
+		e.home, x.missed = reused, 0
+	}
+	e.unread -= min(n, e.unread)
+	e.expected -= min(n, e.expected)
+	if e.queue != pinned && (e.queue != reserved || e.expected == 0) {
+		x.enqueue(e, e.home)
+	}
+}
+
+// Reserve protects e until n bytes of it have been read. A reservation lapses once a
+// cache's worth of other entries has been added, or if there are too many.
+func (x *Index[V]) Reserve(e *Entry[V], n uint32) {
+	if e.queue != pinned {
+		e.expected, e.reservedAt = max(e.expected, n), x.added
+		x.enqueue(e, reserved)
+	}
+}
+
+// Trim evicts entries until the rest is within the limit.
+func (x *Index[V]) Trim() {
+	for x.used > x.limit && x.EvictOne() {
+	}
+}
+
+// EvictOne evicts the least valuable entry that is not pinned, and reports whether there was one.
+func (x *Index[V]) EvictOne() bool {
+	x.expirePins()
+	for e := x.oldest(reserved); e != nil; e = x.oldest(reserved) {
+		if x.queues[reserved].cost <= x.limit/reservedShare && x.added-e.reservedAt <= x.limit {
+			break
+		}
+		e.expected = 0
+		x.enqueue(e, e.home)
+	}
+	for _, id := range [...]queueID{rejected, once} {
+		if x.queues[id].cost > x.limit/minShare {
+			x.evict(x.oldest(id))
+			return true
+		}
+	}
+	for _, id := range [...]queueID{reused, rejected, once, reserved} {
+		if e := x.oldest(id); e != nil {
+			x.evict(e)
+			return true
+		}
+	}
+	return false
+}
+
+func (x *Index[V]) evict(e *Entry[V]) {
+	x.Skip(e)
+	x.Remove(e)
+}

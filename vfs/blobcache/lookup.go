@@ -1,0 +1,59 @@
+package blobcache
+
+import "github.com/hawserfs/hawser/internal/vfs/cacheindex"
+
+// Contains reports whether all of [off, off+n) is in memory or being loaded.
+// It does not count as a use.
+func (c *Cache) Contains(k Key, off, n uint32) bool {
+	for end := off + n; off < end; {
+		s := c.shard(k, off)
+		s.mu.Lock()
+		f := s.index.Find(cacheindex.Key(k), off)
+		s.mu.Unlock()
+		if f == nil {
+			return false
+		}
+		off = f.End
+	}
+	return true
+}
+
+// Lookup is Acquire without loading. If any byte is missing, it returns dst and false,
+// and counts nothing.
+func (c *Cache) Lookup(dst []Part, k Key, off, n uint32) ([]Part, bool) {
+	first := len(dst)
+	for end := off + n; off < end; {
+		s := c.shard(k, off)
+		s.mu.Lock()
+		f := s.index.Find(cacheindex.Key(k), off)
+		if f == nil {
+			s.mu.Unlock()
+			for _, p := range dst[first:] {
+				release(p.f)
+			}
+			clear(dst[first:])
+			return dst[:first], false
+		}
+		f.Value.refs.Add(1)
+		p := Part{f: f, lo: off, hi: min(end, f.End)}
+		if p.hi == end {
+			s.hit(p)
+		}
+		s.mu.Unlock()
+		dst, off = append(dst, p), p.hi
+	}
+	for i := first; i < len(dst)-1; i++ { // the last part is counted already
+		s := c.shard(k, dst[i].lo)
+		s.mu.Lock()
+		s.hit(dst[i])
+		s.mu.Unlock()
+	}
+	return dst, true
+}
+
+func (s *shard) hit(p Part) {
+	s.hits++
+	if p.f.Cached() {
+		s.index.Read(p.f, p.hi-p.lo)
+	}
+}

@@ -1,0 +1,58 @@
+package blobcache
+
+import (
+	"context"
+	"sync/atomic"
+
+	"github.com/hawserfs/hawser/internal/vfs/cacheindex"
+)
+
+// A frame is a range of a blob that was loaded in one piece.
+type frame = cacheindex.Entry[frameData]
+
+type frameData struct {
+	buf   []byte        // set by the load
+	err   error         // set by the load
+	done  chan struct{} // closed after the load
+	ready atomic.Bool   // set after the load; spares a hit the channel
+	refs  atomic.Int32  // one for the cache, one for each use
+}
+
+func release(f *frame) {
+	if d := &f.Value; d.refs.Add(-1) == 0 {
+		putBuffer(d.buf)
+		d.buf = nil
+	}
+}
+
+// A Ref is a part of a blob in the cache.
+type Ref struct{ f *frame }
+
+// Release gives the part's memory back.
+func (r Ref) Release() { release(r.f) }
+
+// A Part is a pending part of a read: Wait for it before using it.
+type Part struct {
+	f      *frame
+	lo, hi uint32 // in the blob
+}
+
+// Wait waits until the part is there and returns its bytes. The reference is
+// kept either way.
+func (p *Part) Wait(ctx context.Context) ([]byte, error) {
+	d := &p.f.Value
+	if !d.ready.Load() {
+		select {
+		case <-d.done:
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+	if d.err != nil {
+		return nil, d.err
+	}
+	return d.buf[p.lo-p.f.Off : p.hi-p.f.Off], nil
+}
+
+// Ref returns the part's reference, for Release.
+func (p *Part) Ref() Ref { return Ref{p.f} }

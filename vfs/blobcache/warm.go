@@ -1,0 +1,73 @@
+package blobcache
+
+import (
+	"context"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/vfs/cacheindex"
+)
+
+// Warm loads the frame at off, of n bytes, into the lowest tier, bypassing admission.
+// Unless pinUntil is zero, it also protects the frame from eviction until then.
+func (c *Cache) Warm(ctx context.Context, k Key, off, n uint32, pinUntil time.Time, load Load) (err error) {
+	if off%Frame != 0 || n == 0 || n > Frame {
+		return cluster.EINVAL.Errorf("%d bytes at offset %d are not a frame", n, off)
+	}
+	if c.lower != nil {
+		return c.lower.Warm(ctx, k, off, n, pinUntil, load)
+	}
+	s := c.shard(k, off)
+	s.mu.Lock()
+	f := s.index.Find(cacheindex.Key(k), off)
+	missed := f == nil || f.End < off+n
+	if missed {
+		f = newFrame(cacheindex.Range{Key: cacheindex.Key(k), Off: off, End: off + n})
+	}
+	s.index.Favor(f)
+	if missed {
+		s.index.Add(f)
+	}
+	if !pinUntil.IsZero() {
+		err = s.index.Pin(f, pinUntil)
+	}
+	f.Value.refs.Add(1)
+	s.index.Trim()
+	s.mu.Unlock()
+	defer release(f)
+	if missed {
+		c.fill(s, f, load)
+	}
+	if err == nil {
+		_, err = (&Part{f: f, lo: off, hi: off}).Wait(ctx)
+	}
+	return err
+}
+
+// Unpin makes the frame at off evictable again.
+func (c *Cache) Unpin(ctx context.Context, k Key, off uint32) error {
+	if c.lower != nil {
+		return c.lower.Unpin(ctx, k, off)
+	}
+	s := c.shard(k, off)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if f := s.index.Find(cacheindex.Key(k), off); f != nil {
+		return s.index.Pin(f, time.Time{})
+	}
+	return nil
+}
+
+// UnpinAll makes all frames evictable again.
+func (c *Cache) UnpinAll(ctx context.Context) error {
+	if c.lower != nil {
+		return c.lower.UnpinAll(ctx)
+	}
+	for i := range c.shards {
+		s := &c.shards[i]
+		s.mu.Lock()
+		s.index.UnpinAll()
+		s.mu.Unlock()
+	}
+	return nil
+}

@@ -7,5 +7,6 @@ func (s *shared) dataset() *cobra.Command {
 		Use: "dataset", Short: "Prepare directory trees for training jobs",
 		Example: "  hawser dataset seal /main/imagenet\n  hawser dataset status /main/imagenet",
 	}
+	cmd.AddCommand(s.datasetPack())
 	return cmd
 }

@@ -51,6 +51,7 @@ var examples = []string{
 	"hawser conformance 10.0.0.9/export --minor 0 --run '^lock/'",
 	"hawser data export --to /mnt/rescue /etc/hawser/hawser.yaml",
 	"hawser data export --to /mnt/rescue --data /var/lib/hawser --disk /disk1 --volume main",
+	"hawser dataset pack ./images /mnt/main/datasets/images --shard-size 512MiB",
 	"hawser dev",
 	"hawser dev --nodes 5 --dir five-nodes --port 13049",
 	"hawser disk list",

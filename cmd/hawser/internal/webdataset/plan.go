@@ -1,0 +1,109 @@
+package webdataset
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"hash"
+)
+
+const (
+	maxShards      = 1_000_000 // names have six digits
+	maxSampleFiles = 10_000
+)
+
+// A plan assigns every file to a shard.
+type plan struct {
+	Index
+	lists       []list // the files of each shard
+	fingerprint string // covers each file's shard, position, name, size and mtime
+}
+
+// A planner cuts sorted entries into shards. Each cut is at the sample boundary
+// nearest to an equal share of what remains, so the last shard is not a small remainder.
+type planner struct {
+	plan
+	spool      *spool
+	hash       hash.Hash
+	shardSize  int64
+	bytesLeft  int64 // including the current shard
+	shardsLeft int64 // likewise
+	shard      Shard
+	sample     []entry
+}
+
+// makePlan divides the sorter's entries, whose tar sizes add up to total.
+func makePlan(ctx context.Context, s *sorter, total, shardSize int64) (*plan, error) {
+	p := planner{spool: s.spool, hash: sha256.New(), shardSize: shardSize, bytesLeft: total}
+	if p.shardsLeft = p.shardsNeeded(); p.shardsLeft > maxShards {
+		return nil, fmt.Errorf("%d shards exceed the limit of %d; increase --shard-size", p.shardsLeft, maxShards)
+	}
+	err := s.merge(func(e entry) error {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		return p.add(e)
+	})
+	if err != nil {
+		return nil, err
+	}
+	if err := p.endSample(); err != nil {
+		return nil, err
+	}
+	p.fingerprint = fmt.Sprintf("v1 %x\n", p.hash.Sum(nil))
+	return &p.plan, p.endShard()
+}
+
+func (p *planner) shardsNeeded() int64 { return (p.bytesLeft + p.shardSize - 1) / p.shardSize }
+
+func (p *planner) add(e entry) error {
+	if n := len(p.sample); n > 0 {
+		switch last := p.sample[n-1]; {
+		case last.Key != e.Key:
+			if err := p.endSample(); err != nil {
+				return err
+			}
+		case last.field() == e.field():
+			return fmt.Errorf("%q and %q conflict because WebDataset ignores the case of extensions; rename one", last.path(), e.path())
+		case n == maxSampleFiles:
+			return fmt.Errorf("sample %q has over %d files, such as %q; rename them so that samples differ before the first dot", e.Key, n, e.path())
+		}
+	}
+	p.sample = append(p.sample, e)
+	return nil
+}
+
+func (p *planner) endSample() error {
+	var size int64
+	for _, e := range p.sample {
+		size += tarSize(e)
+	}
+	if p.shard.Samples > 0 && p.shard.Bytes+size/2 > p.bytesLeft/p.shardsLeft {
+		if err := p.endShard(); err != nil {
+			return err
+		}
+	}
+	for _, e := range p.sample {
+		fmt.Fprintf(p.hash, "%d %d %d %s\x00", len(p.Shards), e.Size, e.ModTime, e.path())
+		if err := p.spool.add(e); err != nil {
+			return err
+		}
+	}
+	p.shard.Samples++
+	p.shard.Bytes += size
+	p.Files += int64(len(p.sample))
+	p.sample = p.sample[:0]
+	return nil
+}
+
+func (p *planner) endShard() error {
+	p.bytesLeft -= p.shard.Bytes
+	p.shardsLeft = min(p.shardsLeft-1, p.shardsNeeded()) // fewer after an oversized sample
+	p.shard.Name = fmt.Sprintf("shard-%06d.tar", len(p.Shards))
+	p.shard.Bytes += tarTrailer
+	p.Samples += p.shard.Samples
+	p.Bytes += p.shard.Bytes
+	files, err := p.spool.finish()
+	p.Shards, p.lists, p.shard = append(p.Shards, p.shard), append(p.lists, files), Shard{}
+	return err
+}

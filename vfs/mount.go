@@ -28,12 +28,13 @@ type mount struct {
 
 	fencedID atomic.Uint32 // the last session known to be fenced
 
-	held    heldTable
-	opens   openTable
-	touches touchSet
-	reaper  reaper
-	streams streamTable
-	near    neighbours
+	held     heldTable
+	opens    openTable
+	touches  touchSet
+	reaper   reaper
+	streams  streamTable
+	near     neighbours
+	preloads preloadBudget
 
 	drops   dropQueue
 	woken   fileSet // locks or states of theirs were released
@@ -57,7 +58,6 @@ func newMount(s *System, v Mount) *mount {
 	m.recalls.init(math.MaxInt)
 	m.grants.wake = m.recalls.wake // one tells both
 	m.touches.inos = make(map[Ino]struct{})
-	m.streams.streams = make(map[Ino]*stream)
 	return m
 }
 

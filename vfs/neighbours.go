@@ -11,7 +11,8 @@ import (
 // when the files of a dataset, which were packed together, are read one by one:
 // then what lies there is loaded as a whole. It forgets what was not read lately.
 type neighbours struct {
-	slots [256]atomic.Uint64 // of a frame: what tells it from others, and reads of it in the low byte
+	// Few slots, so that a shuffled read of a dataset larger than the cache rarely counts.
+	slots [32]atomic.Uint64 // of a frame: what tells it from others, and reads of it in the low byte
 }
 
 const (

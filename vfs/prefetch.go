@@ -1,8 +1,12 @@
 package vfs
 
-import "math"
+import (
+	"cmp"
+	"math"
+)
 
-// Prefetch implements FS. It loads no more than is read ahead at a time.
+// Prefetch implements FS. It loads no more than is read ahead at a time. As the client
+// asked for it, it also applies where the class turns read-ahead off.
 func (s *System) Prefetch(r *Request, f File, off, n uint64) error {
 	m, _, err := s.regularMount(r, f)
 	if err != nil || s.cfg.ReadAhead < 0 {
@@ -15,9 +19,9 @@ func (s *System) Prefetch(r *Request, f File, off, n uint64) error {
 	if n == 0 {
 		n = math.MaxUint64
 	}
-	n = min(n, uint64(s.cfg.ReadAhead))
+	n = min(n, cmp.Or(s.cfg.window(a.Class.ReadAhead).bytes, uint64(s.cfg.ReadAhead)))
 	if off < a.Size {
-		m.readAhead(f, off, off+min(n, a.Size-off))
+		m.readAhead(f.Ino, off, off+min(n, a.Size-off), exact)
 	}
 	return nil
 }

@@ -21,8 +21,6 @@ const (
 	settles = 2
 	// remaps is how often a map is agreed on again because a blob is gone.
 	remaps = 3
-	// wideBlob is up to which length a blob is always loaded whole.
-	wideBlob = 256 << 10
 	// loadTimeout bounds the loading of a part of a blob.
 	loadTimeout = time.Minute
 )
@@ -38,6 +36,10 @@ type reading struct {
 	holes []Hole
 	// release is Data.Release, made once for each reading.
 	release func()
+
+	loads  sync.WaitGroup
+	last   func()                   // the latest load, which has not started
+	inline [volume.InlineLimit]byte // for the bytes of inline extents
 }
 
 var readings sync.Pool
@@ -55,6 +57,14 @@ func newReading() *reading {
 func (rd *reading) free() {
 	rd.reset()
 	readings.Put(rd)
+}
+
+// start schedules a load. The last one is left for the reader's own goroutine.
+func (rd *reading) start(load func()) {
+	if rd.last != nil {
+		rd.loads.Go(rd.last)
+	}
+	rd.last = load
 }
 
 func (rd *reading) reset() {
@@ -129,8 +139,7 @@ func (m *mount) read(r *Request, rd *reading, f File, off uint64, n int) (Data, 
 	}
 	end = min(end, size)
 	segs := compose(rd.segs, rd.over)
-	seq := m.streams.advance(m, f, off, end, size)
-	if err := m.fetch(r.ctx, rd, segs, off, end, seq); err != nil {
+	if err := m.fetch(r.ctx, rd, segs, off, end, m.noteRead(&a, off, end, size)); err != nil {
 		return Data{}, err
 	}
 	m.touch(&a)
@@ -143,8 +152,8 @@ func (m *mount) read(r *Request, rd *reading, f File, off uint64, n int) (Data, 
 func (m *mount) mapOf(rd *reading, f File, a Attr, off, end uint64) (Attr, error) {
 	// If the file did not change meanwhile, all was read of one state.
 	for range settles {
-		rd.segs = stored(m.View, rd.segs[:0], f.Ino, off, min(end, a.Size))
-		located := locate(m.View, rd.segs)
+		rd.segs = storedIn(rd.inline[:], m.View, rd.segs[:0], f.Ino, off, min(end, a.Size))
+		located := m.acquireCached(rd) || locate(m.View, rd.segs)
 		now, ok := m.peek(f)
 		if !ok {
 			return Attr{}, cluster.ESTALE
@@ -183,30 +192,35 @@ func (m *mount) mapOf(rd *reading, f File, a Attr, off, end uint64) (Attr, error
 	return a, nil
 }
 
+// acquireCached reports whether the read is of one extent that the cache has, and if so
+// acquires its parts. Its blob then need not be located.
+func (m *mount) acquireCached(rd *reading) bool {
+	if len(rd.segs) != 1 || len(rd.over) > 0 || rd.segs[0].blob == 0 {
+		return false
+	}
+	s, first := &rd.segs[0], len(rd.parts)
+	parts, ok := m.sys.cache.Lookup(rd.parts, blobcache.Key{Group: m.ID, Blob: s.blob}, s.blobOff, s.n)
+	if ok {
+		rd.parts, s.parts = parts, parts[first:]
+	}
+	return ok
+}
+
 // fetch fills rd.bufs with the bytes of [off, end), which segs describe.
-func (m *mount) fetch(ctx context.Context, rd *reading, segs []segment, off, end uint64, wide bool) error {
+func (m *mount) fetch(ctx context.Context, rd *reading, segs []segment, off, end uint64, b breadth) error {
 	// All that is missing is loaded at once, the last of it in this goroutine.
-	var wg sync.WaitGroup
-	var last func()
-	start := func(f func()) {
-		if last != nil {
-			wg.Go(last)
-		}
-		last = f
-	}
-	type span struct{ first, end int } // of rd.parts
-	spans := make([]span, len(segs))
+	defer rd.loads.Wait()
 	for i := range segs {
-		s := &segs[i]
-		spans[i].first = len(rd.parts)
-		if s.blob != 0 {
+		if s := &segs[i]; s.blob != 0 && s.parts == nil {
+			first := len(rd.parts)
 			rd.parts = m.sys.cache.Acquire(rd.parts, blobcache.Key{Group: m.ID, Blob: s.blob}, s.blobLen, s.blobOff, s.n,
-				wide || s.blobLen <= wideBlob || m.near.read(m.ID, s.blob, s.blobOff, s.n), m.loader(s), start)
+				m.widen(s, b), m.loader(s), rd.start)
+			s.parts = rd.parts[first:]
 		}
-		spans[i].end = len(rd.parts)
 	}
-	if last != nil {
-		last()
+	if load := rd.last; load != nil {
+		rd.last = nil
+		load()
 	}
 	at := off
 	for i := range segs {
@@ -218,22 +232,19 @@ func (m *mount) fetch(ctx context.Context, rd *reading, segs []segment, off, end
 			continue
 		}
 		got := 0
-		for j := spans[i].first; j < spans[i].end; j++ {
-			b, err := rd.parts[j].Wait(ctx)
+		for j := range s.parts {
+			b, err := s.parts[j].Wait(ctx)
 			if err != nil {
-				wg.Wait()
 				return m.readError(s, err)
 			}
 			got += len(b)
 			rd.bufs = append(rd.bufs, b)
 		}
 		if got != int(s.n) {
-			wg.Wait()
 			return m.readError(s, cluster.EIO)
 		}
 	}
 	rd.zero(at, end-at)
-	wg.Wait()
 	return nil
 }
 
@@ -260,8 +271,12 @@ func (m *mount) readError(s *segment, err error) error {
 func (m *mount) loader(s *segment) blobcache.Load {
 	c := placement.Coded{Blob: s.stored, Len: s.blobLen, Code: s.code, Members: s.members}
 	return func(ctx context.Context, dst []byte, off uint32) error {
-		ctx, cancel := context.WithTimeout(ctx, loadTimeout)
-		defer cancel()
+		// A Placement has its own timeouts, and a local read is cheaper without a timer.
+		if _, ok := m.sys.cfg.Blobs.(*placement.Placement); !ok {
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithTimeout(ctx, loadTimeout)
+			defer cancel()
+		}
 		return placement.Fill(ctx, m.sys.cfg.Blobs, m.ID, c, off, dst)
 	}
 }

@@ -1,102 +1,102 @@
 package vfs
 
 import (
-	"sync"
-
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/vfs/blobcache"
 )
 
-// A stream is how a file is being read here.
-type stream struct {
-	next  uint64 // where a sequential reader goes on
-	ahead uint64 // up to where it was read ahead
-	run   int    // reads that went on where others had ended
+// smallFile is the size, in bytes, up to which adaptive read-ahead loads a file whole.
+const smallFile = 256 << 10
+
+// A window is the read-ahead setting of a file.
+type window struct {
+	bytes uint64 // the most that is read ahead; 0: nothing
+	fixed bool   // it applies in full from the start
 }
 
-// streamTable has the streams of a volume's files: one each, for all readers.
-type streamTable struct {
-	mu      sync.Mutex
-	streams map[Ino]*stream
+// window returns the window of files whose class says r.
+func (c *Config) window(r cluster.ReadAhead) window {
+	switch {
+	case c.ReadAhead < 0 || r == cluster.NoReadAhead:
+		return window{}
+	case r == cluster.AdaptiveReadAhead:
+		return window{bytes: uint64(c.ReadAhead)}
+	}
+	// More would be evicted before it is read.
+	return window{bytes: min(r.Bytes(), uint64(max(0, c.CacheBytes/4))), fixed: true}
 }
+
+// small reports whether a file of size bytes is loaded whole.
+func (w window) small(size uint64) bool { return size <= w.bytes && (w.fixed || size <= smallFile) }
+
+// A breadth says how much a cache miss loads.
+type breadth uint8
 
 const (
-	maxStreams = 4096
-	// near is how far from where a stream is a read may be to belong to it:
-	// clients have several under way, which arrive in any order.
-	near = 8 << 20
-	// minAhead is the least that is read ahead at a time.
-	minAhead = 1 << 20
+	exact  breadth = iota // the missing blocks
+	packed                // also the files packed after them, if their neighbours were read
+	wide                  // to the end of the frame
 )
 
-// advance notes a read of [off, end), and reads ahead if it goes on from
-// earlier ones. It reports whether it is sequential.
-func (t *streamTable) advance(m *mount, f File, off, end, size uint64) bool {
-	window := m.sys.cfg.ReadAhead
-	if window < 0 {
-		return false
-	}
-	t.mu.Lock()
-	st := t.streams[f.Ino]
-	if st == nil {
-		if len(t.streams) >= maxStreams {
-			for ino := range t.streams { // any: the map's order is random
-				delete(t.streams, ino)
-				break
-			}
-		}
-		st = &stream{}
-		t.streams[f.Ino] = st
-	}
-	if off > st.next+near || end+near < st.next {
-		*st = stream{next: end}
-		t.mu.Unlock()
-		return false
-	}
-	if end > st.next {
-		st.next = end
-		st.run++
-	}
-	seq := st.run > 1
-	from, to := max(st.ahead, end), min(size, st.next+min(uint64(window), minAhead<<min(st.run, 16)))
-	if !seq || to <= from || to-from < minAhead && to < size {
-		t.mu.Unlock()
-		return seq
-	}
-	st.ahead = to
-	t.mu.Unlock()
-	m.readAhead(f, from, to)
-	return true
+// widen reports whether a miss in s loads the rest of its frame.
+func (m *mount) widen(s *segment, b breadth) bool {
+	return b == wide || b == packed && m.near.read(m.ID, s.blob, s.blobOff, s.n)
 }
 
-// readAhead loads [from, to) of a file into the cache, in the background. What
-// does not fit into the bounds on that is left out.
-func (m *mount) readAhead(f File, from, to uint64) {
-	segs := stored(m.View, nil, f.Ino, from, to)
-	if !locate(m.View, segs) {
+// noteRead records a read of [off, end) of a file of size bytes, and starts the
+// read-ahead that it calls for. It returns how the read itself is to be loaded.
+func (m *mount) noteRead(a *Attr, off, end, size uint64) breadth {
+	w := m.sys.cfg.window(a.Class.ReadAhead)
+	switch {
+	case w.bytes == 0 || off == end:
+		return exact
+	case off == 0 && w.small(size):
+		m.preloads.earn()
+		m.readAhead(a.Ino, end, size, exact)
+		return packed
+	case off == 0 && end == size:
+		return exact
+	}
+	p, b := m.streams.advance(a.Ino, w, off, end, size), exact
+	if p.wide {
+		b = wide
+	}
+	m.readAhead(a.Ino, p.from, p.to, b)
+	return b
+}
+
+// readAhead loads [from, to) of a file into the cache, in the background. It stops
+// early if maxBackground loads are in flight.
+func (m *mount) readAhead(ino Ino, from, to uint64, b breadth) {
+	if from >= to {
 		return
 	}
-	start := func(fn func()) {
-		if !m.sys.ahead.TryAcquire(1) {
-			// The frame is announced already, and others may wait for it.
-			m.sys.tasks.Go(fn)
+	var missing []segment
+	m.View.Extents(ino, from, to, func(e *volume.Extent) bool {
+		if e.Blob != 0 && !m.sys.cache.Contains(blobcache.Key{Group: m.ID, Blob: e.Blob}, e.BlobOff, e.Len) {
+			missing = append(missing, segment{off: e.Off, n: e.Len, blob: e.Blob, blobOff: e.BlobOff})
+		}
+		return true
+	})
+	for i := range missing {
+		if !locate(m.View, missing[i:i+1]) || !m.sys.ahead.TryAcquire(1) {
 			return
 		}
-		m.sys.tasks.Go(func() {
-			defer m.sys.ahead.Release(1)
-			fn()
-		})
-	}
-	var parts []blobcache.Part
-	for i := range segs {
-		s := &segs[i]
-		if s.blob == 0 || !m.sys.ahead.TryAcquire(1) {
-			continue
-		}
 		m.sys.ahead.Release(1)
-		parts = m.sys.cache.Acquire(parts[:0], blobcache.Key{Group: m.ID, Blob: s.blob}, s.blobLen, s.blobOff, s.n,
-			true, m.loader(s), start)
-		for j := range parts {
-			parts[j].Ref().Release()
-		}
+		s := &missing[i]
+		m.sys.cache.Prefetch(blobcache.Key{Group: m.ID, Blob: s.blob}, s.blobLen, s.blobOff, s.n, m.widen(s, b), m.loader(s), m.sys.loadAhead)
 	}
+}
+
+// loadAhead runs a load in the background. It does so even beyond maxBackground, because
+// readers may already be waiting for it.
+func (s *System) loadAhead(load func()) {
+	counted := s.ahead.TryAcquire(1)
+	s.tasks.Go(func() {
+		load()
+		if counted {
+			s.ahead.Release(1)
+		}
+	})
 }

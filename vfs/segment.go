@@ -5,6 +5,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/vfs/blobcache"
 	"github.com/hawserfs/hawser/vfs/dirty"
 )
 
@@ -16,6 +17,7 @@ type segment struct {
 	bytes   []byte         // in memory, if not nil
 	blob    cluster.BlobID // in a blob, if not 0
 	blobOff uint32
+	parts   []blobcache.Part // its bytes in the cache, once a read has acquired them
 	// Of the blob:
 	blobLen uint32
 	stored  cluster.BlobID // what stores know it by
@@ -40,12 +42,22 @@ func (s segment) cut(off, end uint64) segment {
 // stored appends what is stored in [off, end) to dst: no holes, just gaps. The
 // bytes of extents that carry them are copied.
 func stored(view volume.View, dst []segment, ino Ino, off, end uint64) []segment {
+	return storedIn(nil, view, dst, ino, off, end)
+}
+
+// storedIn is stored, but copies inline bytes to scratch while they fit.
+func storedIn(scratch []byte, view volume.View, dst []segment, ino Ino, off, end uint64) []segment {
 	if off >= end {
 		return dst
 	}
 	view.Extents(ino, off, end, func(e *volume.Extent) bool {
 		s := segment{off: e.Off, n: e.Len, blob: e.Blob, blobOff: e.BlobOff}
-		if e.Blob == 0 {
+		switch n := len(e.Bytes); {
+		case e.Blob != 0:
+		case n <= len(scratch):
+			copy(scratch, e.Bytes)
+			s.bytes, scratch = scratch[:n:n], scratch[n:]
+		default:
 			s.bytes = slices.Clone(e.Bytes)
 		}
 		dst = append(dst, s)

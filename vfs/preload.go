@@ -1,0 +1,45 @@
+package vfs
+
+import "sync/atomic"
+
+// A Preloader is an FS that can start loading a file when a client opens it.
+type Preloader interface {
+	// Preload reports that f, whose attributes are a, is being opened for reading.
+	// It is a hint and does not wait for data.
+	Preload(f File, a Attr)
+}
+
+// Preload implements Preloader. It loads small files only.
+func (s *System) Preload(f File, a Attr) {
+	w := s.cfg.window(a.Class.ReadAhead)
+	if a.Size == 0 || !w.small(a.Size) {
+		return
+	}
+	if m, err := s.mount(f); err == nil && (w.fixed || m.preloads.spend()) {
+		m.readAhead(f.Ino, 0, a.Size, packed)
+	}
+}
+
+// maxUnreadOpens is how many files in a row are preloaded without any being read.
+const maxUnreadOpens = 64
+
+// A preloadBudget pauses preloading while clients open files without reading them, as
+// they do when their own cache has the data. Concurrent calls may overshoot its bounds
+// slightly.
+type preloadBudget struct{ spent atomic.Int32 }
+
+// spend reports whether another file may be preloaded.
+func (b *preloadBudget) spend() bool {
+	if b.spent.Load() >= maxUnreadOpens {
+		return false
+	}
+	b.spent.Add(1)
+	return true
+}
+
+// earn records that a small file was read, which pays for two preloads.
+func (b *preloadBudget) earn() {
+	if b.spent.Load() > 0 {
+		b.spent.Add(-2)
+	}
+}

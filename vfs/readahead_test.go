@@ -1,0 +1,114 @@
+package vfs_test
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"sync/atomic"
+	"testing"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/datastore/blob"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+// A meteredReader counts the bytes that are loaded from stores.
+type meteredReader struct {
+	vfs.BlobReader
+	bytes atomic.Int64
+}
+
+func (m *meteredReader) Get(ctx context.Context, g cluster.GroupID, id cluster.BlobID, members []cluster.StoreID, off, n uint32) (*blob.Buf, error) {
+	m.bytes.Add(int64(n))
+	return m.BlobReader.Get(ctx, g, id, members, off, n)
+}
+
+// meteredEnv returns an env, and a function that stops it and returns the bytes it loaded.
+func meteredEnv(t *testing.T, r cluster.ReadAhead) (e *env, loaded func() int) {
+	m := new(meteredReader)
+	e = newEnv(t, cluster.Class{Copies: 1, ReadAhead: r}, func(c *vfs.Config) {
+		m.BlobReader, c.Blobs, c.CacheBytes = c.Blobs, m, 256<<20
+	})
+	return e, func() int {
+		e.stop()
+		return int(m.bytes.Load())
+	}
+}
+
+// randomFile creates a file with one blob for every blobSize bytes.
+func (e *env) randomFile(name string, size, blobSize int) (vfs.File, []byte) {
+	f, data := e.create(name), make([]byte, size)
+	_, _ = rand.NewChaCha8([32]byte{1}).Read(data)
+	for off := 0; off < size; off += blobSize {
+		e.write(f, uint64(off), data[off:min(size, off+blobSize)], vfs.FileSync)
+	}
+	return f, data
+}
+
+func (e *env) preload(f vfs.File) {
+	a, err := e.Getattr(req(), f)
+	if err != nil {
+		e.Fatal(err)
+	}
+	e.Preload(f, a)
+}
+
+func TestReadAheadByClass(t *testing.T) {
+	const k = 1 << 10
+	for _, c := range []struct {
+		name, class string
+		size        int
+		open        bool
+		reads       []int // offsets of 4 KiB reads
+		want        int   // bytes loaded
+	}{
+		{"open small", "adaptive", 100 * k, true, nil, 100 * k},
+		{"open and read small", "adaptive", 100 * k, true, []int{0, 40 * k}, 100 * k},
+		{"read small", "adaptive", 100 * k, false, []int{0}, 100 * k},
+		{"read inside small", "adaptive", 100 * k, false, []int{40 * k}, 4 * k},
+		{"open large", "adaptive", 300 * k, true, nil, 0},
+		{"sequential", "adaptive", 300 * k, false, []int{0, 4 * k}, 24 * k},
+		{"sequential", "none", 100 * k, true, []int{0, 4 * k, 8 * k}, 12 * k},
+		{"open", "1MiB", 300 * k, true, nil, 300 * k},
+		{"first read", "1MiB", 3072 * k, true, []int{0}, 2048 * k},
+		{"random", "1MiB", 3072 * k, true, []int{2000 * k, 400 * k}, 8 * k},
+	} {
+		t.Run(c.class+" "+c.name, func(t *testing.T) {
+			class, err := cluster.ParseReadAhead(c.class)
+			if err != nil {
+				t.Fatal(err)
+			}
+			e, loaded := meteredEnv(t, class)
+			f, data := e.randomFile("f", c.size, 1<<20)
+			if c.open {
+				e.preload(f)
+			}
+			for _, off := range c.reads {
+				if !bytes.Equal(e.read(f, uint64(off), 4*k), data[off:off+4*k]) {
+					t.Errorf("wrong data at %d", off)
+				}
+			}
+			if got := loaded(); got != c.want {
+				t.Errorf("loaded %d bytes, want %d", got, c.want)
+			}
+		})
+	}
+}
+
+func TestPreloadPausesWithoutReads(t *testing.T) {
+	e, loaded := meteredEnv(t, cluster.AdaptiveReadAhead)
+	var files [3]vfs.File
+	for i := range files {
+		files[i], _ = e.randomFile(fmt.Sprint(i), 20<<10<<i, 1<<20)
+	}
+	for range 100 {
+		e.preload(files[0])
+	}
+	e.preload(files[1])
+	e.read(files[0], 0, 20<<10)
+	e.preload(files[2])
+	if got, want := loaded(), (20+80)<<10; got != want {
+		t.Errorf("loaded %d bytes, want %d: the first and last file", got, want)
+	}
+}

@@ -56,6 +56,9 @@ type Config struct {
 	// read, and with DelegateWrite to write, too. nil: of none.
 	Delegate      func(vfs.Volume) bool
 	DelegateWrite bool
+	// DelegateSealed grants read and directory delegations in sealed trees, if FS
+	// implements vfs.SealFS and vfs.InodeFS.
+	DelegateSealed bool
 	// Flavors are those that clients may use, the preferred one first; default Sys.
 	// Where there is Sys alone, oncrpc.Config.Security is nil.
 	Flavors []Flavor
@@ -74,7 +77,7 @@ type Config struct {
 	MaxClients  int // client records; default 16384
 	MaxSessions int // of a client; default 64
 	MaxHoldings int // opens and lock owners of a client; default 1 Mi
-	// MaxDelegations is of a client; default 16384, with Delegate.
+	// MaxDelegations is of a client; default 16384, with Delegate or DelegateSealed.
 	MaxDelegations int
 
 	// Meter counts the operations. nil: they are not.
@@ -110,7 +113,7 @@ func (c *Config) defaults() error {
 	num(&c.MaxSessions, 64)
 	num(&c.MaxHoldings, 1<<20)
 	num(&c.MaxDelegations, 16384)
-	if c.Delegate == nil {
+	if c.Delegate == nil && !c.DelegateSealed {
 		c.MaxDelegations = 0
 	}
 	if len(c.Flavors) == 0 {
@@ -160,6 +163,7 @@ type Program struct {
 	kick    chan struct{}
 	gate    fence.Gate
 
+	seals   sealFS // nil: sealed trees are not delegated
 	recalls *recall.Coordinator
 	waiters *lockwait.Queue
 	copies  copies
@@ -190,6 +194,9 @@ func New(cfg Config) (*Program, error) {
 	p := &Program{cfg: cfg, fs: cfg.FS, log: cfg.Logger, kick: make(chan struct{}, 1)}
 	for _, f := range cfg.Flavors {
 		p.flavors |= f
+	}
+	if cfg.DelegateSealed {
+		p.seals, _ = cfg.FS.(sealFS)
 	}
 	p.gate.Init()
 	p.waiters = cfg.Waiters.Queue(p.lockServer(), lockBackend{p})

@@ -8,7 +8,7 @@ import (
 )
 
 // Delegations are of files in relaxed directories, and of volumes for which they are
-// switched on.
+// switched on. Those in sealed trees follow other rules: see delegation_sealed.go.
 //
 // Those to read a front-end grants by itself: it hears of every change that it applies
 // (vfs.ChangeWatcher), whoever made it, and has them recalled then. Before it changes
@@ -25,10 +25,24 @@ import (
 // or reads it without having it recalled, sees what was closed; and what is lost with a
 // client is what would be without. They go on after a take-over: see adopt.
 
-// delegate answers what OPEN says of delegations (RFC 8881 §18.16.3). attr is what
-// the client is shown of the file.
-func (c *compound) delegate(a *openArgs, f vfs.File, attr *vfs.Attr) {
+// delegate answers what OPEN says of delegations (RFC 8881 §18.16.3).
+func (c *compound) delegate(a *openArgs, o *foundFile) {
 	c.fresh = true
+	if o.delegation != nil {
+		c.encodeDelegation(o.delegation)
+		return
+	}
+	f, attr := o.file, &o.attr
+	if c.minor > 0 && a.sealable() {
+		if seal, ok := c.p.sealOf(f); ok {
+			if d := c.offerSealed(f, attr, seal); d != nil {
+				c.encodeDelegation(d)
+			} else {
+				c.noDelegation(a.wants, proto.WNDResource)
+			}
+			return
+		}
+	}
 	if c.p.cfg.Delegate == nil || c.minor == 0 {
 		c.noDelegation(a.wants, proto.WNDNotSuppFtype)
 		return
@@ -121,13 +135,8 @@ func (c *compound) mayDelegate(a *openArgs, f vfs.File, attr *vfs.Attr) (why uin
 func (c *compound) offer(f vfs.File, attr *vfs.Attr, access uint32) (*state.Delegation, uint32) {
 	m := c.p.state
 	write := access&proto.ShareAccessWrite != 0
-	if !c.client.Delegating(write) {
-		// Whoever takes the client over has to know that it may have delegations.
-		m.SetDelegating(c.client, write)
-		if c.p.record(c.call.Context(), c.client.ID) != proto.OK {
-			return nil, proto.WNDResource
-		}
-		c.client.DelegatingRecorded(write)
+	if !c.recordDelegating(write) {
+		return nil, proto.WNDResource
 	}
 	// The file stays while it is delegated, and its changes are told of.
 	if c.fs.Open(&c.req, f) != nil {
@@ -146,6 +155,20 @@ func (c *compound) offer(f vfs.File, attr *vfs.Attr, access uint32) (*state.Dele
 	return d, why
 }
 
+// recordDelegating stores in the client's record, for the next front-end, that it may have
+// delegations. It reports whether that succeeded.
+func (c *compound) recordDelegating(write bool) bool {
+	if c.client.Delegating(write) {
+		return true
+	}
+	c.p.state.SetDelegating(c.client, write)
+	if c.p.record(c.call.Context(), c.client.ID) != proto.OK {
+		return false
+	}
+	c.client.DelegatingRecorded(write)
+	return true
+}
+
 // recordDelegation records a delegation to write with the file, unless something that is
 // recorded of others speaks against it.
 func (c *compound) recordDelegation(d *state.Delegation) bool {
@@ -157,21 +180,28 @@ func (c *compound) recordDelegation(d *state.Delegation) bool {
 // whether it still is what the client is shown. What changes from now on recalls the offer,
 // or is refused until it has been returned.
 func (c *compound) quiet(d *state.Delegation) bool {
-	f := d.File()
-	if !d.Write() {
-		states, err := c.fs.States(&c.req, f)
-		if err != nil {
+	return (d.Write() || c.noWriters(d.File())) && c.unchanged(d.File(), d.Change())
+}
+
+// noWriters reports whether no replicated state writes f or denies reading it.
+func (c *compound) noWriters(f vfs.File) bool {
+	states, err := c.fs.States(&c.req, f)
+	if err != nil {
+		return false
+	}
+	for i := range states {
+		if s := &states[i]; s.Kind == vfs.StateCopy || s.Kind == vfs.StateDelegation || s.Disturbs() {
 			return false
 		}
-		for i := range states {
-			if s := &states[i]; s.Kind == vfs.StateCopy || s.Kind == vfs.StateDelegation || s.Disturbs() {
-				return false
-			}
-		}
 	}
+	return true
+}
+
+// unchanged reports whether f still has the change attribute.
+func (c *compound) unchanged(f vfs.File, change uint64) bool {
 	// Not as this request has agreed to see it, but as it is, the record included.
 	now, err := c.fs.Getattr(vfs.NewRequest(c.call.Context(), *c.req.Cred()), f)
-	return err == nil && now.Change == d.Change()
+	return err == nil && now.Change == change
 }
 
 // withhold leaves out of what is asked of s what the client must not see yet, since it has,
@@ -220,7 +250,11 @@ func (c *compound) delegreturn() proto.Status {
 		return proto.ErrBadStateid // there are none
 	}
 	sid = c.resolve(sid)
-	if d := c.p.state.Returning(c.client, sid, c.cur); d != nil && d.Write() {
+	d := c.p.state.Returning(c.client, sid, c.cur)
+	if d != nil && d.Sealed() && d.Recalled() {
+		defer c.p.recalls.Wake() // the next one can be recalled
+	}
+	if d != nil && d.Write() {
 		// If nobody waits for it, it goes with others, within 100 ms.
 		c.plain()
 		if err := c.fs.DropState(&c.req, c.cur, sid.Other, d.Recalled()); err != nil && errno(err) != cluster.ESTALE {

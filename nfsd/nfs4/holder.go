@@ -120,7 +120,7 @@ func encodeOpenArguments(e *xdr.Encoder) {
 var openArguments = [...]uint32{
 	1<<proto.ShareAccessRead | 1<<proto.ShareAccessWrite | 1<<proto.ShareAccessBoth,
 	1<<proto.ShareDenyNone | 1<<proto.ShareDenyRead | 1<<proto.ShareDenyWrite | 1<<proto.ShareDenyBoth,
-	1<<3 | 1<<4 | 1<<5, // want any delegation, none, to cancel
+	1<<3 | 1<<4 | 1<<5 | 1<<21, // want any delegation, none, to cancel; OPEN_XOR_DELEGATION
 	1<<proto.ClaimNull | 1<<proto.ClaimPrevious | 1<<proto.ClaimDelegateCur | 1<<proto.ClaimFH | 1<<proto.ClaimDelegCurFH,
 	1<<proto.Unchecked | 1<<proto.Guarded | 1<<proto.Exclusive | 1<<proto.Exclusive41,
 }

@@ -116,9 +116,13 @@ func (c *compound) open() proto.Status {
 	if c.mayNotify() {
 		flags |= proto.OpenResultMayNotifyLock
 	}
+	if found.delegation != nil {
+		flags |= proto.OpenResultNoOpenStateid
+		c.setStateid(found.delegation.Stateid())
+	}
 	c.e.Uint32(flags)
 	encodeBitmap(c.e, found.set)
-	c.delegate(&a, found.file, &found.attr)
+	c.delegate(&a, &found)
 	return proto.OK
 }
 

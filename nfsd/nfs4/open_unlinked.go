@@ -18,6 +18,8 @@ func (c *compound) findAndHold(a *openArgs) (o foundFile, sid state.Stateid, st 
 		case st != proto.OK:
 		case a.claim == proto.ClaimFH && o.attr.Nlink == 0:
 			sid, st = c.holdUnlinked(a, o.file)
+		case c.delegateOnly(a, &o):
+			sid = state.Anonymous
 		default:
 			sid, st = c.hold(a, o.file)
 		}
@@ -34,6 +36,8 @@ type foundFile struct {
 	attr   vfs.Attr
 	change vfs.ChangeInfo // of its directory
 	set    bitmap         // attributes set at creation
+
+	delegation *state.Delegation // granted instead of an open, or nil
 }
 
 // holdUnlinked answers an OPEN by handle of a file that has no name left.

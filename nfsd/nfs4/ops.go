@@ -57,6 +57,7 @@ var operations = [proto.MaxOp42 + 1]operation{
 	proto.OpCreateSession:     {(*compound).createSession, sessionless},
 	proto.OpDestroySession:    {(*compound).destroySession, sessionless},
 	proto.OpFreeStateid:       {(*compound).freeStateid, 0},
+	proto.OpGetDirDelegation:  {(*compound).getDirDelegation, needCur | changes},
 	proto.OpSecinfoNoName:     {(*compound).secinfoNoName, needCur},
 	proto.OpSequence:          {(*compound).sequenceLate, first},
 	proto.OpTestStateid:       {(*compound).testStateid, 0},

@@ -67,12 +67,7 @@ func (p *Program) recallAll(ctx context.Context) {
 		p.recalls.CheckGrants(ctx)
 		p.dropLater(ctx)
 		tell, revoked := p.state.Recalls(p.cfg.Now())
-		for _, d := range revoked {
-			p.log.Warn("delegation revoked: client did not return it within the lease time",
-				"client", d.Client().Owner, "inode", d.File().Ino)
-			p.dropRecord(ctx, d)
-			p.fs.Close(d.File())
-		}
+		p.releaseRevoked(ctx, revoked)
 		for _, d := range tell {
 			room <- struct{}{} // each call ends
 			calls.Go(func() {
@@ -81,6 +76,24 @@ func (p *Program) recallAll(ctx context.Context) {
 				p.recalls.Wake() // there may be more to tell the client
 			})
 		}
+	}
+}
+
+// releaseRevoked logs revoked delegations and releases their files.
+func (p *Program) releaseRevoked(ctx context.Context, revoked []*state.Delegation) {
+	sealed := make(map[*state.Client]int)
+	for _, d := range revoked {
+		if d.Sealed() {
+			sealed[d.Client()]++
+			continue
+		}
+		p.log.Warn("delegation revoked: client did not return it within the lease time",
+			"client", d.Client().Owner, "inode", d.File().Ino)
+		p.dropRecord(ctx, d)
+		p.fs.Close(d.File())
+	}
+	for c, n := range sealed {
+		p.log.Warn("delegations revoked for unseal: client did not return them within the lease time", "client", c.Owner, "count", n)
 	}
 }
 
@@ -94,7 +107,7 @@ func (p *Program) recall(ctx context.Context, d *state.Delegation) {
 	if err != nil || st != proto.OK {
 		p.log.Debug("failed to recall delegation; will retry", "client", d.Client().Owner, "status", st, "err", err)
 	}
-	if p.state.Told(d, err == nil, st, p.cfg.Now()) {
+	if p.state.Told(d, err == nil, st, p.cfg.Now()) && !d.Sealed() {
 		p.dropRecord(ctx, d)
 		p.fs.Close(d.File())
 	}

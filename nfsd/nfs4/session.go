@@ -348,13 +348,18 @@ func (c *compound) reclaimComplete() proto.Status {
 
 // testStateid is TEST_STATEID (RFC 8881 §18.48).
 func (c *compound) testStateid() proto.Status {
+	c.p.state.Recovering(c.session, c.slot)
 	n := c.d.Count(maxTest, 16)
 	if c.d.Err() != nil {
 		return proto.ErrBadxdr
 	}
 	c.e.Uint32(uint32(n))
 	for range n {
-		st := c.p.state.Test(c.client, state.DecodeStateid(c.d))
+		sid := state.DecodeStateid(c.d)
+		if st := c.restoreSealed(sid); st != proto.OK {
+			return st
+		}
+		st := c.p.state.Test(c.client, sid)
 		if st == proto.ErrDelay {
 			return st // it is not known yet
 		}

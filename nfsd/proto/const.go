@@ -185,6 +185,7 @@ const (
 	OpenResultConfirm          = 0x00000002
 	OpenResultLocktypePosix    = 0x00000004
 	OpenResultPreserveUnlinked = 0x00000008
+	OpenResultNoOpenStateid    = 0x00000010 // RFC 9754
 	OpenResultMayNotifyLock    = 0x00000020
 )
 

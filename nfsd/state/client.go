@@ -58,6 +58,7 @@ type Client struct {
 	locks   map[lockKey]*Lock
 
 	delegations map[vfs.StateID]*Delegation
+	sealed      map[vfs.File]bool // files of the sealed delegations
 }
 
 // A clientName is what a client calls itself. Clients of NFSv4.0 and of later minor
@@ -158,6 +159,7 @@ func (m *Manager) insert(c *Client) {
 	c.opens = make(map[openKey]*Open)
 	c.locks = make(map[lockKey]*Lock)
 	c.delegations = make(map[vfs.StateID]*Delegation)
+	c.sealed = make(map[vfs.File]bool)
 	m.clients[c.ID] = c
 	m.slots[c.Slot] = c
 	if c.confirmedRec {
@@ -228,7 +230,7 @@ func (m *Manager) remove(c *Client) Gone {
 		g.Files = append(g.Files, o.file)
 	}
 	for _, d := range c.delegations {
-		if d.phase != revoked {
+		if d.phase != revoked && !d.Sealed() {
 			g.Files = append(g.Files, d.file)
 		}
 		m.forgetDelegation(d)

@@ -4,6 +4,7 @@ import (
 	"sync"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/vfs"
 )
 
 // Config says how a Manager behaves. All members must be set but those that may be nil.
@@ -49,6 +50,7 @@ type Manager struct {
 	sessions sessionTable
 
 	delegations delegations
+	unseals     unseals
 
 	mu          sync.Mutex // the members below, and the members of Client that say so
 	clients     map[uint64]*Client
@@ -65,6 +67,7 @@ func New(cfg Config) *Manager {
 	cfg.MaxClients = min(cfg.MaxClients, 1<<16-1)
 	return &Manager{
 		cfg:         cfg,
+		unseals:     unseals{m: make(map[vfs.SealID][]*bulkRecall)},
 		clients:     make(map[uint64]*Client),
 		slots:       make(map[uint16]*Client),
 		confirmed:   make(map[clientName]*Client),

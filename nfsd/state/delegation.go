@@ -12,7 +12,7 @@ import (
 
 // KindDelegation is a delegation. Those to write are recorded with the file, and go on
 // after a take-over: see Adopt. Those to read that an earlier front-end has granted are not
-// known here, and have ended with it: see Client.lost.
+// known here, and have ended with it: see Client.lost. For sealed trees, see sealedTag.
 const KindDelegation Kind = 5
 
 // A Delegation is a promise to a client that it hears of it before it has to when
@@ -25,7 +25,8 @@ type Delegation struct {
 	file   vfs.File
 	access uint32      // proto.ShareAccess…, with which the file was opened
 	uid    uint32      // who opened the file
-	attr   vfs.Attr    // what the client was shown of it
+	attr   *vfs.Attr   // what the client was shown of it; nil if Sealed
+	seal   vfs.SealID  // if Sealed
 	phase  phase       // under client.mu
 	own    bool        // the client itself has changed the file, or may; under client.mu
 	idle   bool        // taken over, and not named since; under client.mu
@@ -59,7 +60,7 @@ func (d *Delegation) File() vfs.File { return d.file }
 // Write reports whether it is to write.
 func (d *Delegation) Write() bool { return d.access&proto.ShareAccessWrite != 0 }
 
-// Change returns the change attribute that the client was shown with it.
+// Change returns the change attribute that the client was shown with it. d must not be Sealed.
 func (d *Delegation) Change() uint64 { return d.attr.Change }
 
 // Recalled reports whether its client has been asked to return it.
@@ -203,7 +204,7 @@ func (t *delegations) contend(f vfs.File, now cluster.Time) {
 	sh.recalled[f] = now
 }
 
-// Delegated reports whether any file is delegated.
+// Delegated reports whether any file is delegated, other than under a seal.
 func (m *Manager) Delegated() bool { return m.delegations.n.Load() > 0 }
 
 // Offer begins to delegate f, which c has opened with the access; attr is what c is shown
@@ -214,12 +215,12 @@ func (m *Manager) Offer(c *Client, f vfs.File, attr *vfs.Attr, access, uid uint3
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
-	case c.dead, c.lost.Load(), len(c.delegations) >= m.cfg.MaxDelegations, c.delegations[other] != nil:
+	case c.dead, c.lost.Load(), len(c.delegations) >= m.cfg.MaxDelegations, c.delegations[other] != nil, c.sealed[f]:
 		return nil, proto.WNDResource
 	case access&proto.ShareAccessWrite == 0 && !m.shares.quiet(f):
 		return nil, proto.WNDContention
 	}
-	d = &Delegation{other: other, client: c, file: f, access: access, attr: *attr, uid: uid, ended: make(chan struct{})}
+	d = &Delegation{other: other, client: c, file: f, access: access, attr: new(*attr), uid: uid, ended: make(chan struct{})}
 	d.own = d.Write()
 	if !m.delegations.enter(d, now) {
 		return nil, proto.WNDContention
@@ -284,7 +285,7 @@ func (m *Manager) Adopt(c *Client, f vfs.File, s *vfs.State) bool {
 	}
 	d := &Delegation{
 		other: s.Other, client: c, file: f, access: uint32(s.Access), uid: binary.BigEndian.Uint32(s.Owner),
-		attr: vfs.Attr{Change: binary.BigEndian.Uint64(s.Owner[4:])}, phase: granted, own: true, idle: true, ended: make(chan struct{}),
+		attr: &vfs.Attr{Change: binary.BigEndian.Uint64(s.Owner[4:])}, phase: granted, own: true, idle: true, ended: make(chan struct{}),
 	}
 	c.delegations[s.Other] = d
 	m.delegations.adopt(d)
@@ -346,7 +347,7 @@ func (m *Manager) Shown(c *Client, f vfs.File) *vfs.Attr {
 		if d.own || d.phase != granted && d.phase != recalled {
 			return nil
 		}
-		return &d.attr
+		return d.attr
 	}
 	return nil
 }
@@ -364,6 +365,9 @@ func (m *Manager) Withdraw(d *Delegation) {
 // forgetDelegation takes d out of all tables. c.mu is held.
 func (m *Manager) forgetDelegation(d *Delegation) {
 	delete(d.client.delegations, d.other)
+	if d.Sealed() {
+		delete(d.client.sealed, d.file)
+	}
 	if d.phase == revoked {
 		d.client.revoked.Add(-1)
 		return
@@ -382,7 +386,7 @@ func (m *Manager) delegation(c *Client, sid Stateid) (*Delegation, proto.Status)
 		return nil, proto.ErrExpired
 	case d == nil && c.unadopted.Load() && otherAccess(sid.Other)&proto.ShareAccessWrite != 0:
 		return nil, proto.ErrDelay
-	case d == nil && c.loaded && otherSlot(sid.Other) == c.Slot:
+	case d == nil && c.loaded && (sid.Other[0] == sealedTag || otherSlot(sid.Other) == c.Slot):
 		return nil, Unknown
 	case d == nil || sid.Seq > 1:
 		return nil, proto.ErrBadStateid
@@ -398,7 +402,7 @@ func (m *Manager) delegation(c *Client, sid Stateid) (*Delegation, proto.Status)
 func (m *Manager) delegationOf(c *Client, sid Stateid, f vfs.File) (*Delegation, proto.Status) {
 	d, st := m.delegation(c, sid)
 	switch {
-	case st == Unknown && m.genuine(c, sid.Other, f):
+	case st == Unknown && (sid.sealedFor(f) || m.genuine(c, sid.Other, f)):
 		return nil, proto.ErrDelegRevoked
 	case st == Unknown, d != nil && d.file != f:
 		return nil, proto.ErrBadStateid
@@ -430,7 +434,7 @@ func (m *Manager) Return(c *Client, sid Stateid, f vfs.File) (held bool, st prot
 	switch {
 	case st == proto.OK:
 		m.forgetDelegation(d)
-		return true, proto.OK
+		return !d.Sealed(), proto.OK
 	case d == nil && st == proto.ErrDelegRevoked:
 		return false, proto.OK // it has ended with the front-end that granted it
 	}

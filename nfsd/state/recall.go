@@ -90,6 +90,7 @@ func (m *Manager) Recall(f vfs.File, except *Client, which int, now cluster.Time
 // by now, and returns these; their clients are told by SEQUENCE. The lease time is what
 // RFC 8881 §10.4.6 grants at least; who writes by a delegation all the time gets more.
 func (m *Manager) Recalls(now cluster.Time) (tell, revoked []*Delegation) {
+	revoked = m.advanceUnseals(now)
 	var late []*Delegation
 	telling := make(map[*Client]int)
 	m.recalls.mu.Lock()
@@ -122,9 +123,14 @@ func (m *Manager) Recalls(now cluster.Time) (tell, revoked []*Delegation) {
 
 // revoke ends a delegation without its client.
 func (m *Manager) revoke(d *Delegation) bool {
+	d.client.mu.Lock()
+	defer d.client.mu.Unlock()
+	return m.revokeLocked(d)
+}
+
+// revokeLocked is revoke with the client's mu held.
+func (m *Manager) revokeLocked(d *Delegation) bool {
 	c := d.client
-	c.mu.Lock()
-	defer c.mu.Unlock()
 	if c.delegations[d.other] != d || d.phase == revoked {
 		return false
 	}
@@ -175,11 +181,24 @@ func (m *Manager) SetDelegating(c *Client, write bool) {
 	}
 }
 
-// A told is the request whose reply says that delegations have ended.
+// A told lists the requests whose replies say that delegations have ended.
 type told struct {
-	session   *Session
-	slot, seq uint32
-	at        cluster.Time
+	seqs map[sessionSlot]uint32
+	at   cluster.Time // of the first
+}
+
+type sessionSlot struct {
+	session SessionID
+	slot    uint32
+}
+
+// Recovering notes that the request on a slot is part of the client's state recovery.
+// Linux ignores the SEQUENCE flags in such a reply, so Revoked must repeat them.
+// Otherwise a second failover would lose the delegations that were already tested.
+func (m *Manager) Recovering(s *Session, slot uint32) {
+	s.Client.mu.Lock()
+	defer s.Client.mu.Unlock()
+	delete(s.Client.told.seqs, sessionSlot{s.ID, slot})
 }
 
 // Revoked returns what SEQUENCE says of c's delegations (RFC 8881 §18.46.3):
@@ -196,15 +215,17 @@ func (m *Manager) Revoked(s *Session, slot, seq uint32, now cluster.Time) uint32
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	switch t := &c.told; {
-	case t.session == nil:
-		*t = told{s, slot, seq, now}
-	case t.session == s && t.slot == slot && t.seq != seq, // it has had the reply
-		now-t.at > m.cfg.Lease:
-		c.lost.Store(false)
+	t, key := &c.told, sessionSlot{s.ID, slot}
+	if t.seqs == nil {
+		*t = told{make(map[sessionSlot]uint32), now}
+	}
+	// A slot's next request acknowledges its previous reply.
+	if last, ok := t.seqs[key]; ok && last != seq || now-t.at > m.cfg.Lease {
 		c.hidden.Store(int64(now + hideFor))
+		c.lost.Store(false)
 		return 0
 	}
+	t.seqs[key] = seq
 	return proto.Seq4StatusRecallableStateRevoked
 }
 

@@ -26,7 +26,7 @@ var remarks = map[proto.Op]string{
 	proto.OpSetclientid:        "replaced in 4.1",
 	proto.OpSetclientidConfirm: "replaced in 4.1",
 	proto.OpReleaseLockowner:   "replaced in 4.1",
-	proto.OpGetDirDelegation:   "Linux 6.19 and later ask, then continue without",
+	proto.OpGetDirDelegation:   "sealed directories only; no notifications",
 	proto.OpGetdeviceinfo:      "no pNFS",
 	proto.OpGetdevicelist:      "no pNFS",
 	proto.OpLayoutcommit:       "no pNFS",

@@ -1,0 +1,149 @@
+package nfs4
+
+import (
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/nfsd/proto"
+	"github.com/hawserfs/hawser/nfsd/state"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+// A sealFS is a file system whose sealed trees can be delegated.
+type sealFS interface {
+	vfs.SealFS
+	vfs.InodeFS
+}
+
+// Unsealing implements vfs.SealWatcher.
+func (w watcher) Unsealing(id vfs.SealID) int {
+	defer w.p.recalls.Wake()
+	return w.p.state.Unseal(id, w.p.cfg.Now())
+}
+
+// sealOf returns the seal under which f may be delegated.
+func (p *Program) sealOf(f vfs.File) (vfs.SealID, bool) {
+	if p.seals == nil || f == vfs.Root {
+		return vfs.SealID{}, false
+	}
+	return p.seals.Sealed(f)
+}
+
+// sealable reports whether the OPEN may get a delegation if its file is sealed.
+func (a *openArgs) sealable() bool {
+	switch a.wants & proto.ShareAccessWantDelegMask {
+	case proto.ShareAccessWantNoPreference, proto.ShareAccessWantReadDeleg, proto.ShareAccessWantAnyDeleg:
+		return !a.create && !mustRecord(a) && (a.claim == proto.ClaimNull || a.claim == proto.ClaimFH)
+	}
+	return false
+}
+
+// delegateOnly tries to answer an OPEN with a delegation and no open, which saves the
+// client a CLOSE (OPEN_XOR_DELEGATION, RFC 9754). Outside sealed trees the flag is
+// ignored: a recall is likely there, and would cost another OPEN.
+func (c *compound) delegateOnly(a *openArgs, o *foundFile) bool {
+	if a.wants&proto.ShareAccessWantOpenXorDelegation == 0 || !a.sealable() {
+		return false
+	}
+	if seal, ok := c.p.sealOf(o.file); ok && !c.p.state.HasOpen(c.client, a.owner, o.file) {
+		o.delegation = c.offerSealed(o.file, &o.attr, seal)
+	}
+	return o.delegation != nil
+}
+
+// offerSealed delegates a sealed file or directory, or returns nil. attr is what the
+// client is shown, and may have been read before the seal.
+func (c *compound) offerSealed(f vfs.File, attr *vfs.Attr, seal vfs.SealID) *state.Delegation {
+	// Just after a failover, the client's delegations have not all been counted.
+	if c.replay || c.client.Hides(c.p.cfg.Now) {
+		return nil
+	}
+	d := c.p.state.OfferSealed(c.client, f, seal, c.req.Cred().UID, c.newSalt())
+	if d == nil {
+		return nil
+	}
+	ok := c.mayNotify() && c.recordDelegating(false) &&
+		(attr.Type == cluster.TypeDirectory || c.noWriters(f)) && c.unchanged(f, attr.Change)
+	if !ok {
+		c.p.state.Withdraw(d)
+		return nil
+	}
+	if !c.p.grantSealed(d, seal) {
+		return nil
+	}
+	return d
+}
+
+// grantSealed grants an offer if its seal is still in force, and otherwise withdraws it.
+// An unseal that starts after this check finds the offer.
+func (p *Program) grantSealed(d *state.Delegation, seal vfs.SealID) bool {
+	if now, ok := p.sealOf(d.File()); !ok || now != seal {
+		p.state.Withdraw(d)
+		return false
+	}
+	return p.state.Grant(d)
+}
+
+// restoreSealed restores the delegation sid if a previous front-end granted it under a
+// seal that is still in force. Otherwise sid stays unknown, and counts as revoked.
+func (c *compound) restoreSealed(sid state.Stateid) proto.Status {
+	volume, ino, ok := sid.SealedInode()
+	if !ok || c.p.seals == nil || c.minor == 0 || !c.p.state.Restorable(c.client, sid) {
+		return proto.OK
+	}
+	f, err := c.p.seals.FileOf(&c.req, volume, ino)
+	if err != nil {
+		// Linux holds back all requests while it tests stateids, so an unavailable
+		// volume must not delay it indefinitely.
+		if errno(err) != cluster.ESTALE && c.p.cfg.Now()-c.client.LoadedAt() < cluster.Time(c.p.cfg.Lease) {
+			return proto.ErrDelay
+		}
+		return proto.OK
+	}
+	// A concurrent request must not see an offer that is about to be withdrawn.
+	mu := c.p.fileLock(c.client.ID, f)
+	mu.Lock()
+	defer mu.Unlock()
+	if seal, ok := c.p.sealOf(f); ok {
+		if d := c.p.state.RestoreSealed(c.client, sid, f, seal); d != nil {
+			c.p.grantSealed(d, seal)
+		}
+	}
+	return proto.OK
+}
+
+// getDirDelegation is GET_DIR_DELEGATION (RFC 8881 §18.39). Only sealed directories are
+// delegated, so there are no notifications. A refusal is GDD4_UNAVAIL: an error would
+// fail the GETATTR that follows, and NFS4ERR_NOTSUPP stops Linux from asking again.
+func (c *compound) getDirDelegation() proto.Status {
+	c.d.Bool()        // gdda_signal_deleg_avail
+	decodeBitmap(c.d) // gdda_notification_types
+	c.d.Skip(2 * 12)  // gdda_child_attr_delay, gdda_dir_attr_delay
+	decodeBitmap(c.d) // gdda_child_attributes
+	decodeBitmap(c.d) // gdda_dir_attributes
+	if c.d.Err() != nil {
+		return proto.ErrBadxdr
+	}
+	attr, st := c.getattr()
+	switch {
+	case st != proto.OK:
+		return st
+	case attr.Type != cluster.TypeDirectory:
+		return proto.ErrNotdir
+	}
+	var d *state.Delegation
+	if seal, ok := c.p.sealOf(c.cur); ok && c.permitted(c.cur, vfs.AccessRead) == proto.OK {
+		d = c.offerSealed(c.cur, attr, seal)
+	}
+	if d == nil {
+		c.e.Uint32(proto.GDDUnavail)
+		c.e.Bool(false) // gddrnf_will_signal_deleg_avail
+		return proto.OK
+	}
+	c.setStateid(d.Stateid())
+	c.e.Uint32(proto.GDDOK)
+	c.e.Uint64(0) // the cookie verifier, as in READDIR
+	d.Stateid().Encode(c.e)
+	for range 3 { // notifications, child attributes, directory attributes
+		encodeBitmap(c.e, bitmap{})
+	}
+	return proto.OK
+}

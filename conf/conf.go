@@ -84,10 +84,14 @@ type NFS struct {
 	MaxSlots       int           `conf:"max_slots" desc:"maximum slots (in-flight requests) per session" min:"8" max:"1024"`
 	GroupLookup    bool          `conf:"group_lookup" desc:"look up groups in this node's user database, avoiding the 16-group limit of AUTH_SYS"`
 	Delegations    string        `conf:"delegations" desc:"delegations granted to NFSv4.1 and 4.2 clients in relaxed directories (docs/nfs.md); write includes read, and every node must run a version that supports it" oneof:"off,read,write"`
-	DelegationVols []string      `conf:"delegation_volumes" desc:"volumes that grant delegations; empty: all"`
-	Sec            []string      `conf:"sec" desc:"security flavors in order of preference, the same on all nodes: sys trusts the client, krb5 authenticates, krb5i adds integrity, krb5p adds encryption; Kerberos requires nfs.keytab" oneof:"sys,krb5,krb5i,krb5p"`
-	Keytab         string        `conf:"keytab" kind:"path" desc:"keytab with nfs/NAME for every name that clients mount, including floating addresses; reloaded when it changes"`
-	Domain         string        `conf:"domain" desc:"domain of NAME@DOMAIN owners, resolved in the user database, which must match on all nodes; empty: the keytab's realm with Kerberos, otherwise numeric IDs only"`
+	DelegationVols []string      `conf:"delegation_volumes" desc:"volumes to which nfs.delegations applies; empty: all"`
+
+	SealedDelegations   bool `conf:"sealed_delegations" desc:"grant read and directory delegations in sealed trees"`
+	DelegationWatermark int  `conf:"delegation_watermark" desc:"the clients' delegation_watermark (a parameter of the nfsv4 module); each client gets fewer delegations than this" min:"2" max:"1000000"`
+
+	Sec    []string `conf:"sec" desc:"security flavors in order of preference, the same on all nodes: sys trusts the client, krb5 authenticates, krb5i adds integrity, krb5p adds encryption; Kerberos requires nfs.keytab" oneof:"sys,krb5,krb5i,krb5p"`
+	Keytab string   `conf:"keytab" kind:"path" desc:"keytab with nfs/NAME for every name that clients mount, including floating addresses; reloaded when it changes"`
+	Domain string   `conf:"domain" desc:"domain of NAME@DOMAIN owners, resolved in the user database, which must match on all nodes; empty: the keytab's realm with Kerberos, otherwise numeric IDs only"`
 }
 
 // Addresses says which floating addresses the cluster is to have, and how this
@@ -175,7 +179,7 @@ func Default() Config {
 		NFS: NFS{
 			Lease:          time.Minute,
 			MaxConnections: 16384, MaxRequests: 128, MaxRequestMem: 1 << 30,
-			MaxClients: 65536, MaxSlots: 128, Delegations: "off",
+			MaxClients: 65536, MaxSlots: 128, Delegations: "off", SealedDelegations: true, DelegationWatermark: 5000,
 			Sec: []string{"sys"},
 		},
 		Addresses: Addresses{Failback: "manual"},

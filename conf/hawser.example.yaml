@@ -106,8 +106,12 @@ nfs:
   group_lookup: false
   # delegations granted to NFSv4.1 and 4.2 clients in relaxed directories (docs/nfs.md); write includes read, and every node must run a version that supports it (off, read, write)
   delegations: "off"
-  # volumes that grant delegations; empty: all
+  # volumes to which nfs.delegations applies; empty: all
   delegation_volumes: []
+  # grant read and directory delegations in sealed trees
+  sealed_delegations: true
+  # the clients' delegation_watermark (a parameter of the nfsv4 module); each client gets fewer delegations than this (2 to 1000000)
+  delegation_watermark: 5000
   # security flavors in order of preference, the same on all nodes: sys trusts the client, krb5 authenticates, krb5i adds integrity, krb5p adds encryption; Kerberos requires nfs.keytab (sys, krb5, krb5i, krb5p)
   sec: [sys]
   # keytab with nfs/NAME for every name that clients mount, including floating addresses; reloaded when it changes

@@ -21,6 +21,7 @@ func (c *compound) findAndHold(a *openArgs) (o foundFile, sid state.Stateid, st 
 		case c.delegateOnly(a, &o):
 			sid = state.Anonymous
 		default:
+			c.preload(a, &o)
 			sid, st = c.hold(a, o.file)
 		}
 		if st != proto.ErrStale || a.claim != proto.ClaimNull || a.create {

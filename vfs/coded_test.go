@@ -5,6 +5,7 @@ import (
 	"context"
 	"log/slog"
 	"testing"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
@@ -82,7 +83,7 @@ func TestEncodeOnWrite(t *testing.T) {
 // TestReadsRecoded: a read finds a blob in the form that it has, also when what
 // it was is gone.
 func TestReadsRecoded(t *testing.T) {
-	e := newEnv(t, strict, func(c *vfs.Config) { c.CacheBytes = 1 })
+	e := newEnv(t, strict, func(c *vfs.Config) { c.CacheBytes, c.TouchEvery = 1, time.Hour })
 	e.group.do(t, volume.PutReplicaSet{Set: volume.ReplicaSet{Members: []cluster.StoreID{1, 2, 3}, Copies: 1, Code: code21}})
 	f := e.create("f")
 	data := fill('d', 100_000)

@@ -57,7 +57,7 @@ test: packages
 	$(GOTEST) -timeout 30m -parallel 2 ./tools/systest
 
 # The system tests that belong to soak, latency and compare.
-ELSEWHERE := ^(TestSoak|TestStalls|TestAgainstGanesha)$$
+ELSEWHERE := ^(TestSoak|TestStalls|TestAgainst.*)$$
 
 ## test-full: every test with its matrices and long runs, without the race detector; a skipped test is a failure
 test-full: export HAWSER_TIER = full
@@ -123,10 +123,10 @@ latency: packages
 bench:
 	$(GO) test -run '^$$' -bench . -benchmem ./...
 
-## compare: measure `ls -l` and `find` through a kernel client beside nfs-ganesha, which is installed
-compare: PACKAGES += nfs-ganesha nfs-ganesha-vfs
+## compare: install nfs-ganesha and Ceph, and benchmark Hawser in turns with them; needs an idle machine and 40 GB of disk
+compare: PACKAGES += nfs-ganesha nfs-ganesha-vfs nfs-ganesha-ceph ceph-mon ceph-osd ceph-mds ceph-common
 compare: packages
-	HAWSER_COMPARE=1 $(GO) test -count=1 -timeout 1h -run TestAgainstGanesha -v ./tools/systest
+	HAWSER_COMPARE=1 $(GO) test -count=1 -timeout 2h -run TestAgainst -v ./tools/systest
 
 ## fuzz: fuzz each decoder for FUZZTIME (default 10s)
 FUZZTIME ?= 10s

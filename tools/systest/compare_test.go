@@ -2,36 +2,18 @@ package systest
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 )
-
-// ganeshaConfig is all that nfs-ganesha is told: what to export, and that no
-// client is waited for after its start, and nothing that needs a portmapper. The
-// rest is as the package has it.
-const ganeshaConfig = `
-NFS_CORE_PARAM { Protocols = 4; Enable_UDP = None; Enable_RQUOTA = false; }
-NFSv4 { Graceless = true; RecoveryBackend = fs; RecoveryRoot = %[1]s/recovery; }
-EXPORT {
-	Export_Id = 1;
-	Path = %[1]s/export;
-	Pseudo = /main;
-	Access_Type = RW;
-	Squash = No_Root_Squash;
-	SecType = sys;
-	FSAL { Name = VFS; }
-}
-`
 
 // compareFiles is how many files are in the directory that is listed.
 const compareFiles = 50_000
@@ -40,30 +22,20 @@ const compareFiles = 50_000
 // through a kernel client, of a Hawser cluster of three nodes and of nfs-ganesha on
 // one, in turns. It judges the counts, and prints the times.
 func TestAgainstGanesha(t *testing.T) {
-	if os.Getenv("HAWSER_COMPARE") != "1" {
-		t.Skip("a measurement, of ten minutes: run `make compare`, or set HAWSER_COMPARE=1 with nfs-ganesha and nfs-ganesha-vfs installed")
-	}
-	runs := 7
-	if text := os.Getenv("HAWSER_COMPARE_RUNS"); text != "" {
-		n, err := strconv.Atoi(text)
-		if err != nil || n < 1 {
-			t.Fatalf("HAWSER_COMPARE_RUNS=%s: want a number of runs", text)
-		}
-		runs = n
-	}
+	runs := compareRuns(t)
 	c := startCluster(t, 3, 1)
 	c.asConfiguredByDefault()
 	here, _ := c.workProgram()
 	tree := goroot(t)
 
-	export := filepath.Join(c.dir, "ganesha", "export")
-	ganesha, address := c.startGanesha(func() {
-		fill := exec.Command("sh", "-eu", "-c", `mkdir "$1/many"; "$2" many "$1/many" "$3"; cp -a "$4" "$1/tree"`,
-			"fill", export, here, strconv.Itoa(compareFiles), tree)
-		if out, err := fill.CombinedOutput(); err != nil {
-			t.Fatalf("filling nfs-ganesha's folder: %v\n%s", err, out)
-		}
-	})
+	export := t.TempDir()
+	fill := exec.Command("sh", "-eu", "-c", `mkdir "$1/many"; "$2" many "$1/many" "$3"; cp -a "$4" "$1/tree"`,
+		"fill", export, here, strconv.Itoa(compareFiles), tree)
+	if out, err := fill.CombinedOutput(); err != nil {
+		t.Fatalf("filling nfs-ganesha's directory: %v\n%s", err, out)
+	}
+	peer := c.addPeerHost()
+	ganesha, address := peer.startGanesha("VFS", export), peer.addr
 	leader := c.leader(1)
 	// The same to Hawser, from the bridge, to a strict and to a relaxed volume.
 	c.must(1, "volume", "create", "relaxed", "--consistency", "relaxed")
@@ -148,6 +120,20 @@ func TestAgainstGanesha(t *testing.T) {
 	}
 }
 
+// compareRuns skips the test outside `make compare`, and returns how often to repeat a measurement.
+func compareRuns(t *testing.T) int {
+	t.Helper()
+	if os.Getenv("HAWSER_COMPARE") != "1" {
+		t.Skip("a benchmark that needs the peers and an idle machine: run `make compare`")
+	}
+	text := cmp.Or(os.Getenv("HAWSER_COMPARE_RUNS"), "5")
+	runs, err := strconv.Atoi(text)
+	if err != nil || runs < 1 {
+		t.Fatalf("HAWSER_COMPARE_RUNS=%s: want a number of runs", text)
+	}
+	return runs
+}
+
 // A figure is what was measured of a server.
 type figure struct {
 	took       seconds // with empty client caches
@@ -158,7 +144,9 @@ type figure struct {
 
 type seconds []float64
 
-func (s seconds) median() float64 {
+func (s seconds) median() float64 { return median(s) }
+
+func median(s []float64) float64 {
 	sorted := slices.Sorted(slices.Values(s))
 	return sorted[len(sorted)/2]
 }
@@ -285,59 +273,4 @@ func (c *testCluster) asConfiguredByDefault() {
 		c.start(n.i)
 	}
 	c.waitHealthy(time.Minute)
-}
-
-// startGanesha starts nfs-ganesha on a host of its own, after fill has filled
-// the folder ganesha/export, and returns its process and address.
-func (c *testCluster) startGanesha(fill func()) (p *exec.Cmd, addr string) {
-	c.t.Helper()
-	const program = "ganesha.nfsd"
-	if _, err := exec.LookPath(program); err != nil {
-		c.t.Fatalf("%v: install nfs-ganesha and nfs-ganesha-vfs, or run `make compare`, which does", err)
-	}
-	host, err := c.lab.AddHost()
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	dir := filepath.Join(c.dir, "ganesha")
-	for _, sub := range []string{"export", "recovery"} {
-		if err := os.MkdirAll(filepath.Join(dir, sub), 0o755); err != nil {
-			c.t.Fatal(err)
-		}
-	}
-	fill()
-	conf := filepath.Join(dir, "ganesha.conf")
-	if err := os.WriteFile(conf, fmt.Appendf(nil, ganeshaConfig, dir), 0o644); err != nil {
-		c.t.Fatal(err)
-	}
-	log := filepath.Join(dir, "log")
-	p = c.lab.Command(context.Background(), host, program, "-F", "-L", log, "-N", "NIV_EVENT", "-f", conf, "-p", filepath.Join(dir, "pid"))
-	var console bytes.Buffer
-	p.Stdout, p.Stderr = &console, &console
-	if err := p.Start(); err != nil {
-		c.t.Fatal(err)
-	}
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
-		_ = p.Wait() // it is killed in the end
-	}()
-	c.t.Cleanup(func() {
-		_ = p.Process.Signal(syscall.SIGKILL) // ESRCH: it has ended
-		<-ended
-		if c.t.Failed() {
-			text, err := os.ReadFile(log)
-			c.t.Logf("nfs-ganesha's log (%v):\n%.4000s\n%s", err, text, console.String())
-		}
-	})
-	addr = c.lab.HostAddr(host)
-	c.wait(time.Minute, "nfs-ganesha to answer", func() error {
-		select {
-		case <-ended:
-			return fmt.Errorf("it has ended")
-		default:
-		}
-		return c.lab.Command(context.Background(), 0, "bash", "-c", "exec 3<>/dev/tcp/"+addr+"/2049").Run()
-	})
-	return p, addr
 }

@@ -1,0 +1,176 @@
+package systest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+
+	"github.com/hawserfs/hawser/internal/testtier"
+)
+
+// A peerHost runs a server that the cluster is compared with. Each one exports /main.
+type peerHost struct {
+	c         *testCluster
+	host      int
+	addr, dir string
+}
+
+func (c *testCluster) addPeerHost() *peerHost {
+	c.t.Helper()
+	host, err := c.lab.AddHost()
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return &peerHost{c: c, host: host, addr: c.lab.HostAddr(host), dir: c.t.TempDir()}
+}
+
+func (p *peerHost) command(ctx context.Context, program string, args ...string) *exec.Cmd {
+	cmd := p.c.lab.Command(ctx, p.host, program, args...)
+	cmd.Dir = p.dir
+	cmd.Env = append(cmd.Environ(), "CEPH_CONF="+filepath.Join(p.dir, "ceph.conf"), "HAWSER_CONFIG="+filepath.Join(p.dir, "hawser.yaml"))
+	return cmd
+}
+
+// run runs a command that must succeed, and returns its output.
+func (p *peerHost) run(program string, args ...string) string {
+	p.c.t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), testtier.Guard)
+	defer cancel()
+	out, err := p.command(ctx, program, args...).CombinedOutput()
+	if err != nil {
+		p.c.t.Fatalf("%s %q: %v\n%s", program, args, err, out)
+	}
+	return string(out)
+}
+
+// daemon starts a process that runs until the test ends.
+func (p *peerHost) daemon(program string, args ...string) *exec.Cmd {
+	t := p.c.t
+	t.Helper()
+	cmd := p.command(t.Context(), program, args...)
+	var console strings.Builder
+	cmd.Stdout, cmd.Stderr = &console, &console
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := cmd.Wait(); t.Failed() {
+			t.Logf("%s: %v\n%.2000s", program, err, console.String())
+		}
+	})
+	return cmd
+}
+
+// configure writes a file from a template, in which %[1]s is the host's directory and %[2]s its address.
+func (p *peerHost) configure(name, template string) string {
+	p.c.t.Helper()
+	path := filepath.Join(p.dir, name)
+	if err := os.WriteFile(path, fmt.Appendf(nil, template, p.dir, p.addr), 0o644); err != nil {
+		p.c.t.Fatal(err)
+	}
+	return path
+}
+
+func (p *peerHost) waitForNFS() {
+	p.c.t.Helper()
+	p.c.wait(testtier.Guard, "an NFS server on "+p.addr, func() error {
+		return p.command(context.Background(), "bash", "-c", "exec 3<>/dev/tcp/"+p.addr+"/2049").Run()
+	})
+}
+
+// startGanesha exports path through an nfs-ganesha back-end, with no grace period and
+// no portmapper. All other settings are the package's defaults.
+func (p *peerHost) startGanesha(backend, path string) *exec.Cmd {
+	p.c.t.Helper()
+	conf := p.configure("ganesha.conf", `
+NFS_CORE_PARAM { Protocols = 4; Enable_UDP = None; Enable_RQUOTA = false; }
+NFSv4 { Graceless = true; Only_Numeric_Owners = true; RecoveryBackend = fs; RecoveryRoot = %[1]s; }
+EXPORT {
+	Export_Id = 1;
+	Path = `+path+`;
+	Pseudo = /main;
+	Access_Type = RW;
+	Squash = No_Root_Squash;
+	SecType = sys;
+	FSAL { Name = `+backend+`; }
+}
+`)
+	cmd := p.daemon("sh", "-c", `ulimit -n "$(ulimit -Hn)"; exec ganesha.nfsd -F -L STDERR -p "$PWD/pid" -f "$0"`, conf)
+	p.waitForNFS()
+	return cmd
+}
+
+const cephID = "00000000-0000-4000-8000-000000000001"
+
+// cephConfig puts all three replicas on one host and turns authentication off.
+const cephConfig = `
+[global]
+fsid = ` + cephID + `
+mon_host = v2:%[2]s:3300
+public_addr = %[2]s
+run_dir = %[1]s
+log_file = %[1]s/$name.log
+auth_client_required = none
+auth_cluster_required = none
+auth_service_required = none
+osd_crush_chooseleaf_type = 0
+osd_pool_default_pg_autoscale_mode = off
+[mon]
+mon_data = %[1]s/mon
+mon_cluster_log_to_file = false
+[osd]
+osd_data = %[1]s/osd$id
+bluestore_block_size = 8G
+`
+
+// ceph runs Ceph's admin tool, whose modules are installed for Debian's Python only.
+func (p *peerHost) ceph(args string) string {
+	p.c.t.Helper()
+	return p.run("/usr/bin/python3", strings.Fields("/usr/bin/ceph "+args)...)
+}
+
+// startCephFS starts nfs-ganesha on a CephFS with three replicas.
+func (p *peerHost) startCephFS() {
+	p.c.t.Helper()
+	p.configure("ceph.conf", cephConfig)
+	p.run("mkdir", "mon", "osd0", "osd1", "osd2")
+	p.run("monmaptool", "monmap", "--create", "--fsid", cephID, "--addv", "a", "[v2:"+p.addr+":3300]")
+	p.run("ceph-mon", "--id", "a", "--mkfs", "--monmap", "monmap")
+	p.daemon("ceph-mon", "--id", "a", "--foreground")
+	for _, id := range []string{"0", "1", "2"} {
+		uuid := "00000000-0000-4000-8000-00000000001" + id
+		p.ceph("osd new " + uuid + " " + id)
+		p.run("ceph-osd", "--id", id, "--mkfs", "--osd-uuid", uuid)
+		p.daemon("ceph-osd", "--id", id, "--foreground")
+	}
+	p.ceph("osd pool create metadata 16")
+	p.ceph("osd pool create data 32")
+	p.ceph("fs new main metadata data")
+	p.daemon("ceph-mds", "--id", "a", "--foreground")
+	p.c.wait(testtier.Guard, "an active MDS", func() error {
+		if state := p.ceph("mds stat"); !strings.Contains(state, "up:active") {
+			return errors.New(state)
+		}
+		return nil
+	})
+	p.startGanesha("CEPH", "/")
+}
+
+// startSingleNode starts a Hawser cluster of one node with one copy.
+func (p *peerHost) startSingleNode() {
+	p.c.t.Helper()
+	p.configure("hawser.yaml", `
+node: {name: single, data: %[1]s/data, disks: [%[1]s/disk]}
+listen: {peer: "%[2]s:7420", nfs: ["%[2]s:2049"], admin: %[1]s/admin.sock}
+store: {high_water: 100%%}
+`)
+	p.daemon(hawser, "server")
+	p.c.wait(testtier.Guard, "the single node", func() error {
+		return p.command(context.Background(), hawser, "cluster", "init", "--copies", "1").Run()
+	})
+	p.waitForNFS()
+}

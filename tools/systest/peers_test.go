@@ -1,0 +1,180 @@
+package systest
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"text/tabwriter"
+	"time"
+
+	"github.com/hawserfs/hawser/tools/bench"
+)
+
+// TestAgainstPeers benchmarks a three-node cluster, on its leader and on a follower, in
+// turns with nfs-ganesha on CephFS and on a local disk. It prints ratios and judges none.
+func TestAgainstPeers(t *testing.T) {
+	runs := compareRuns(t)
+	c := startCluster(t, 3, 1)
+	c.asConfiguredByDefault()
+	ceph, local, single := c.addPeerHost(), c.addPeerHost(), c.addPeerHost()
+	ceph.startCephFS()
+	export := t.TempDir()
+	local.startGanesha("VFS", export)
+	single.startSingleNode()
+	leader := c.leader(1)
+	m := comparison{
+		runs:   runs,
+		hawser: []contender{{"leader", c.lab.HostAddr(leader)}, {"follower", c.lab.HostAddr(leader%3 + 1)}},
+		peers:  []contender{{"CephFS", ceph.addr}, {"local", local.addr}},
+	}
+	t.Run("cluster", func(t *testing.T) {
+		m.run(t, c.benchNFS(t, "getattr,stat,tree,small-read,rand-read,seq-read,create,unlink,small-write,rand-write"))
+	})
+	t.Run("single", func(t *testing.T) {
+		comparison{runs, []contender{{"one node", single.addr}}, m.peers[1:]}.run(t, c.benchNFS(t, ""))
+	})
+
+	_, work := c.workProgram()
+	guest := c.client(1, "1G").guest
+	// mounted runs a script in a fresh mount, so that the client's caches start empty.
+	mounted := func(t *testing.T, s contender, script string) string {
+		return (&client{t: t, c: c, guest: guest}).run(20*time.Minute,
+			fmt.Sprintf("mount -t nfs4 -o vers=4.2 %s:/main /mnt/nfs\n(cd /mnt/nfs; %s)\numount /mnt/nfs", s.addr, script))
+	}
+	prepare := func(t *testing.T, script string) {
+		for _, s := range slices.Concat(m.hawser[:1], m.peers) {
+			mounted(t, s, script)
+		}
+	}
+	train := "/mnt/host" + hawser + " bench train "
+	epochs := func(t *testing.T, args string) func(contender) rates {
+		return func(s contender) rates {
+			return epochRates(t, mounted(t, s, train+args+" --compute 0 -o json 2>/tmp/err || cat /tmp/err"))
+		}
+	}
+	t.Run("small", func(t *testing.T) {
+		prepare(t, train+"small --prepare --workloads files --files 2000 --sample-size 4KiB")
+		m.run(t, epochs(t, "small --jobs 1 --epochs 2"))
+	})
+	t.Run("random", func(t *testing.T) {
+		prepare(t, work+" write random 67108864 1")
+		m.run(t, func(s contender) rates {
+			return rates{"4 KiB reads": decodeJSON[float64](t, mounted(t, s, work+" randread random 5000"))}
+		})
+	})
+	t.Run("sealed", func(t *testing.T) {
+		prepare(t, train+"sealed --prepare --workloads files --files 2000 --sample-size 112KiB")
+		c.must(1, "dataset", "seal", "/main/sealed")
+		m.run(t, epochs(t, "sealed --jobs 8 --epochs 3"))
+	})
+	t.Run("cold", func(t *testing.T) {
+		// Five times the default cache.data.
+		prepare(t, train+"cold --prepare --workloads files --files 2560 --sample-size 1MiB")
+		c.must(1, "dataset", "seal", "/main/cold")
+		c.asConfiguredByDefault() // the restart empties the nodes' caches
+		ceph.ceph("tell osd.* cache drop")
+		local.run("find", c.dir, export, "-ignore_readdir_race", "-type", "f", "-size", "+512k",
+			"-exec", "dd", "if={}", "iflag=nocache", "count=0", "status=none", ";")
+		follower := contender{"follower", c.lab.HostAddr(c.leader(1)%3 + 1)}
+		comparison{1, []contender{follower}, m.peers}.run(t, epochs(t, "cold --jobs 8 --epochs 1"))
+	})
+}
+
+// A contender is a server that exports /main.
+type contender struct{ name, addr string }
+
+// rates are the results of one run, per second, by workload.
+type rates map[string]float64
+
+// A comparison measures servers in turns, so that a drift in the machine's speed affects all of them.
+type comparison struct {
+	runs          int
+	hawser, peers []contender
+}
+
+// run logs each server's median rates, and the median and range of the ratios within a turn.
+func (m comparison) run(t *testing.T, measure func(contender) rates) {
+	all := slices.Concat(m.hawser, m.peers)
+	results := map[string]map[contender][]float64{}
+	for range m.runs {
+		for _, s := range all {
+			for name, rate := range measure(s) {
+				if rate <= 0 {
+					t.Fatalf("%s on %s: rate %v", name, s.name, rate)
+				}
+				if results[name] == nil {
+					results[name] = map[contender][]float64{}
+				}
+				results[name][s] = append(results[name][s], rate)
+			}
+		}
+	}
+	if len(results) == 0 {
+		t.Fatal("no results")
+	}
+	w := tabwriter.NewWriter(t.Output(), 0, 0, 2, ' ', 0)
+	for _, name := range slices.Sorted(maps.Keys(results)) {
+		row := results[name]
+		for _, h := range m.hawser {
+			fmt.Fprintf(w, "%s\t%s\t%.0f/s", name, h.name, median(row[h]))
+			for _, p := range m.peers {
+				ratios := make([]float64, m.runs)
+				for i := range ratios {
+					ratios[i] = row[h][i] / row[p][i]
+				}
+				fmt.Fprintf(w, "\t%.2f× %s (%.2f to %.2f)", median(ratios), p.name, slices.Min(ratios), slices.Max(ratios))
+			}
+			fmt.Fprintln(w)
+		}
+	}
+	if err := w.Flush(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// benchNFS measures workloads ("" for all) with the cacheless client. Every write is durable before its reply.
+func (c *testCluster) benchNFS(t *testing.T, workloads string) func(contender) rates {
+	return func(s contender) rates {
+		cmd := c.lab.Command(t.Context(), 0, hawser, strings.Fields("bench nfs "+s.addr+"/main -o json --sync "+
+			"--jobs 16 --depth 1 --size 4MiB --files 1000 --runs 1 --duration 500ms --workloads="+workloads)...)
+		var stderr strings.Builder
+		cmd.Stderr = &stderr
+		out, err := cmd.Output()
+		if err != nil {
+			t.Fatalf("bench nfs on %s: %v\n%s", s.name, err, stderr.String())
+		}
+		r := rates{}
+		for _, w := range decodeJSON[struct{ Workloads []bench.WorkloadReport }](t, string(out)).Workloads {
+			// Servers list different numbers of entries per call.
+			if r[w.Name] = w.Results[0].EntryRate.Median; r[w.Name] == 0 {
+				r[w.Name] = w.Results[0].OpsRate.Median
+			}
+		}
+		return r
+	}
+}
+
+// epochRates parses the report of `hawser bench train`.
+func epochRates(t *testing.T, text string) rates {
+	type epoch struct {
+		Rate float64 `json:"samples_per_second"`
+	}
+	r := rates{}
+	for _, w := range decodeJSON[struct{ Workloads []struct{ Epochs []epoch } }](t, text).Workloads {
+		for i, e := range w.Epochs {
+			r[fmt.Sprint("epoch ", i+1)] = e.Rate
+		}
+	}
+	return r
+}
+
+func decodeJSON[T any](t *testing.T, text string) (v T) {
+	t.Helper()
+	if err := json.Unmarshal([]byte(text), &v); err != nil {
+		t.Fatalf("%v in:\n%s", err, text)
+	}
+	return v
+}

@@ -76,8 +76,8 @@ func wantFailure(t *testing.T, o Options, want string) {
 }
 
 func whenWriting(do func()) func(float64, string) {
-	return func(done float64, _ string) {
-		if done > 0 {
+	return func(_ float64, status string) {
+		if strings.HasPrefix(status, "writing") {
 			do()
 		}
 	}

@@ -1,0 +1,39 @@
+package systest
+
+import (
+	"encoding/json"
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/internal/testtier"
+)
+
+// TestTrainingTools prepares and packs a dataset through one node and reads it through another.
+func TestTrainingTools(t *testing.T) {
+	testtier.FullOnly(t)
+	t.Parallel()
+	c := startCluster(t, 3, 2)
+	writer, reader := c.client(1, "512M"), c.client(2, "512M")
+	setup := "; cd /mnt/nfs/main; hawser=/mnt/host" + hawser
+	writer.run(3*time.Minute, c.mountCommand(1, "vers=4.2")+setup+`
+		$hawser bench train data --prepare --workloads files --files 20 --sample-size 8KiB
+		$hawser dataset pack data/files shards --shard-size 64KiB`)
+	out := reader.run(3*time.Minute, c.mountCommand(2, "vers=4.2,ro")+setup+`
+		$hawser bench train data --epochs 2 --direct -o json
+		mkdir /tmp/unpacked
+		for shard in shards/*.tar; do tar -xmf $shard -C /tmp/unpacked; done
+		diff -r data/files /tmp/unpacked`)
+	var report struct {
+		Workloads [1]struct {
+			Epochs [2]struct{ Calls map[string]int }
+		}
+	}
+	if err := json.Unmarshal([]byte(out), &report); err != nil {
+		t.Fatalf("%v:\n%s", err, out)
+	}
+	for i, e := range report.Workloads[0].Epochs {
+		if e.Calls["READ"]+e.Calls["READ_PLUS"] != 20 {
+			t.Errorf("epoch %d: got calls %v, want one read for each of 20 files", i+1, e.Calls)
+		}
+	}
+}

@@ -100,6 +100,9 @@ func (c *Config) check(where func(path string) string) (faults []error) {
 	if c.Repair.HighWater < c.Store.HighWater {
 		fault("repair.high_water", "must be at least store.high_water (%s): otherwise client writes can use the space that repair needs", c.Store.HighWater)
 	}
+	if c.Cache.Disk != "" && !filepath.IsAbs(c.Cache.Disk) {
+		fault("cache.disk", "is %q: must be an absolute directory path, or empty to disable the cache; cache.disk_size sets the size", c.Cache.Disk)
+	}
 	if err := c.NFS.checkSec(); err != nil {
 		fault("nfs.sec", "%w", err)
 	}

@@ -24,7 +24,7 @@ type Config struct {
 	Pack   Pack   `conf:"pack" desc:"small-file packing"`
 	EC     EC     `conf:"ec" desc:"erasure coding and class conversion"`
 	Scrub  Scrub  `conf:"scrub" desc:"background data verification"`
-	Cache  Cache  `conf:"cache" desc:"memory caches"`
+	Cache  Cache  `conf:"cache" desc:"memory and disk caches"`
 	NFS    NFS    `conf:"nfs" desc:"NFS front-end"`
 	// Addresses comes before Health, whose takeover_after says when they move.
 	Addresses Addresses `conf:"addresses" desc:"floating IP addresses"`
@@ -67,11 +67,15 @@ type Raft struct {
 	CompareEvery      time.Duration `conf:"compare_every" desc:"interval between comparisons of each group's replicas; every node reads all its metadata" min:"1s" max:"8760h"`
 }
 
-// Cache says how much memory the caches take.
+// Cache sizes the caches.
 type Cache struct {
 	Data     Size `conf:"data" desc:"read cache for file data" min:"16MiB" max:"4TiB"`
 	Metadata Size `conf:"metadata" desc:"state machine cache, shared by all volumes on this node" min:"16MiB" max:"1TiB"`
 	Dirty    Size `conf:"dirty" desc:"limit on uncommitted writes in relaxed directories" min:"16MiB" max:"64GiB"`
+
+	Disk      string `conf:"disk" kind:"path" desc:"existing directory on a local SSD, for a read cache below cache.data; empty: disabled"`
+	DiskSize  Size   `conf:"disk_size" desc:"space that cache.disk may use" min:"16MiB" max:"64TiB"`
+	DiskIndex Size   `conf:"disk_index" desc:"memory limit for the index of cache.disk; a cached range of up to 1 MiB takes 400 bytes" min:"1MiB" max:"64GiB"`
 }
 
 // NFS says how the front-end serves its clients.
@@ -175,7 +179,7 @@ func Default() Config {
 		Pack:   defaultPack(),
 		EC:     defaultEC(),
 		Scrub:  defaultScrub(),
-		Cache:  Cache{Data: 512 << 20, Metadata: 256 << 20, Dirty: 256 << 20},
+		Cache:  Cache{Data: 512 << 20, Metadata: 256 << 20, Dirty: 256 << 20, DiskSize: 10 << 30, DiskIndex: 512 << 20},
 		NFS: NFS{
 			Lease:          time.Minute,
 			MaxConnections: 16384, MaxRequests: 128, MaxRequestMem: 1 << 30,

@@ -73,6 +73,7 @@ func TestLoadRefuses(t *testing.T) {
 		{"set twice", "node:\n  name: a\nlisten:\n  peer: h:1\nnode:\n  name: b\n", ":5: node is set twice: keep one"},
 		{"wrong type", "nfs:\n\n  lease: soon\n", ":3: nfs.lease is \"soon\": must be a duration"},
 		{"wrong size", "cache:\n  data: lots\n", ":2: cache.data is \"lots\": must be a size"},
+		{"size for a directory", "cache:\n  disk: 100GiB\n", ":2: cache.disk is \"100GiB\": must be an absolute"},
 		{"wrong number", "nfs:\n  max_slots: 1.5\n", ":2: nfs.max_slots is \"1.5\": must be a whole number"},
 		{"out of range", "nfs:\n  lease: 1s\n", ":2: nfs.lease is 1s: must be 10s to 10m"},
 		{"not one of", "raft:\n  log: bolt\n", ":2: raft.log is \"bolt\": must be one of wal, boltdb"},

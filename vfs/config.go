@@ -9,6 +9,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/datastore/placement"
+	"github.com/hawserfs/hawser/vfs/blobcache"
 )
 
 // A Group is a volume's Raft group as System uses it; *group.Group is one.
@@ -77,10 +78,11 @@ type Config struct {
 	Level  func() cluster.Level
 	Logger *slog.Logger
 
-	CacheBytes int64 // blob cache; 0: 256 MiB
-	HeldFile   int64 // unstable bytes held of one file; 0: 64 MiB
-	HeldTotal  int64 // unstable bytes held in all; 0: 1 GiB
-	ReadAhead  int64 // bytes read ahead of a sequential reader; 0: 8 MiB, below 0: none
+	CacheBytes int64          // blob cache; 0: 256 MiB
+	DiskCache  blobcache.Tier // below the blob cache; nil: none
+	HeldFile   int64          // unstable bytes held of one file; 0: 64 MiB
+	HeldTotal  int64          // unstable bytes held in all; 0: 1 GiB
+	ReadAhead  int64          // bytes read ahead of a sequential reader; 0: 8 MiB, below 0: none
 
 	HoldFor      time.Duration // how long unstable data is held at most; 0: 5 s
 	TouchEvery   time.Duration // how often access times are committed; 0: 10 s

@@ -53,7 +53,7 @@ func New(cfg Config) (*System, error) {
 	cfg = cfg.withDefaults()
 	s := &System{
 		cfg:   cfg,
-		cache: blobcache.New(cfg.CacheBytes),
+		cache: blobcache.NewTiered(cfg.CacheBytes, cfg.DiskCache),
 		held:  semaphore.NewWeighted(cfg.HeldTotal),
 		kick:  make(chan struct{}, 1),
 		ahead: semaphore.NewWeighted(maxBackground),
@@ -137,5 +137,5 @@ func (s *System) ParseHandle(handle []byte) (File, error) {
 	return f, err
 }
 
-// CacheStats returns the blob cache's hits and misses (of 64 KiB each) and bytes.
+// CacheStats returns the memory cache's hits, misses and bytes.
 func (s *System) CacheStats() (hits, misses uint64, bytes int64) { return s.cache.Stats() }

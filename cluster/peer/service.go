@@ -15,6 +15,7 @@ const (
 	ServiceScrub     Service = 7  // the scrub of another node's stores
 	ServiceRepair    Service = 8  // how the repair of a volume that another node leads stands
 	ServiceReplica   Service = 12 // cluster/member: compare the replicas of a group
+	ServiceCache     Service = 14 // preload or inspect another node's data caches
 	ServiceReadLease Service = 16 // cluster/group: request a read lease from the leader
 )
 

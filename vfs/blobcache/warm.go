@@ -66,7 +66,9 @@ func (c *Cache) UnpinAll(ctx context.Context) error {
 	for i := range c.shards {
 		s := &c.shards[i]
 		s.mu.Lock()
-		s.index.UnpinAll()
+		for f := s.index.AnyPinned(); f != nil; f = s.index.AnyPinned() {
+			_ = s.index.Pin(f, time.Time{}) // unpinning cannot fail
+		}
 		s.mu.Unlock()
 	}
 	return nil

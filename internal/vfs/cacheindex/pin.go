@@ -28,13 +28,15 @@ func (x *Index[V]) Pin(e *Entry[V], until time.Time) error {
 	return nil
 }
 
-// UnpinAll removes all pins and returns the ranges that had one.
-func (x *Index[V]) UnpinAll() (ranges []Range) {
-	for e := x.oldest(pinned); e != nil; e = x.oldest(pinned) {
-		x.enqueue(e, e.home)
-		ranges = append(ranges, e.Range)
+// AnyPinned returns a pinned entry, or nil if there is none.
+func (x *Index[V]) AnyPinned() *Entry[V] { return x.oldest(pinned) }
+
+// PinnedUntil returns the end of the entry's pin, or zero if it has none.
+func (e *Entry[V]) PinnedUntil() time.Time {
+	if e.queue != pinned {
+		return time.Time{}
 	}
-	return ranges
+	return time.Unix(e.pinnedTo, 0)
 }
 
 func (x *Index[V]) expirePins() {

@@ -25,6 +25,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // A fake is a Backend that records what it was asked.
 type fake struct {
+	Caching
 	Repairing
 	Converting
 	Upgrading

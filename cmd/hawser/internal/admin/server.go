@@ -148,6 +148,7 @@ func routes(b Backend) http.Handler {
 	mux.HandleFunc("POST /v1/addresses/move", done(b.MoveAddress))
 	mux.HandleFunc("POST /v1/addresses/remove", done(b.RemoveAddress))
 	mux.HandleFunc("POST /v1/addresses/drain", done(b.Drain))
+	cacheRoutes(mux, b)
 	scrubRoutes(mux, b)
 	repairRoutes(mux, b)
 	convertRoutes(mux, b)

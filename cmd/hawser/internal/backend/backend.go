@@ -17,6 +17,7 @@ import (
 	"github.com/hawserfs/hawser/internal/vfs/check"
 	"github.com/hawserfs/hawser/internal/vfs/datapath"
 	"github.com/hawserfs/hawser/internal/vfs/jobs"
+	"github.com/hawserfs/hawser/internal/vfs/warm"
 )
 
 // Config holds the components of the node that a Backend administers.
@@ -27,6 +28,7 @@ type Config struct {
 	Disks   *disk.Service
 	Data    *datapath.Path
 	Jobs    *jobs.Jobs
+	Caches  *warm.Service
 	Faults  *fault.Table
 	// FrontEnd returns the running front-end, or nil if there is none.
 	FrontEnd func() *failover.FrontEnd

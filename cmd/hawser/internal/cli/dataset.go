@@ -8,5 +8,6 @@ func (s *shared) dataset() *cobra.Command {
 		Example: "  hawser dataset seal /main/imagenet\n  hawser dataset status /main/imagenet",
 	}
 	cmd.AddCommand(s.datasetPack())
+	cmd.AddCommand(s.datasetWarm(), s.datasetUnpin())
 	return cmd
 }

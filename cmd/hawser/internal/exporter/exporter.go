@@ -121,10 +121,17 @@ func (e *Exporter) fillFront(s metrics.Sink) {
 		s.Set(metrics.NFSSessions, float64(sessions), id)
 		s.Set(metrics.NFSOpens, float64(opens), id)
 	}
-	hits, misses, bytes := f.FS().CacheStats()
-	s.Set(metrics.CacheHits, float64(hits))
-	s.Set(metrics.CacheMisses, float64(misses))
-	s.Set(metrics.CacheBytes, float64(bytes))
+	memory, ssd := f.FS().Cache().Usage()
+	s.Set(metrics.CacheHits, float64(memory.Hits))
+	s.Set(metrics.CacheMisses, float64(memory.Misses))
+	s.Set(metrics.CacheBytes, float64(memory.Bytes))
+	s.Set(metrics.CachePinned, float64(memory.Pinned))
+	s.Set(metrics.CachePrefetches, float64(memory.Prefetches))
+	s.Set(metrics.DiskCacheHits, float64(ssd.Hits))
+	s.Set(metrics.DiskCacheMisses, float64(ssd.Misses))
+	s.Set(metrics.DiskCacheErrors, float64(ssd.Errors))
+	s.Set(metrics.DiskCacheBytes, float64(ssd.Bytes))
+	s.Set(metrics.DiskCachePinned, float64(ssd.Pinned))
 }
 
 func (e *Exporter) fillDisks(s metrics.Sink) {

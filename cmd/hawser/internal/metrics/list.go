@@ -57,9 +57,17 @@ var (
 
 // Of caches.
 var (
-	CacheHits   = counter("hawser_cache_hits_total", "Data cache hits, in 64 KiB chunks.")
-	CacheMisses = counter("hawser_cache_misses_total", "Data cache misses.")
-	CacheBytes  = gauge("hawser_cache_bytes", "Data cache size.")
+	CacheHits   = counter("hawser_cache_hits_total", "Memory cache hits, in ranges of up to 1 MiB.")
+	CacheMisses = counter("hawser_cache_misses_total", "Memory cache misses.")
+	CacheBytes  = gauge("hawser_cache_bytes", "Memory cache size.")
+
+	CachePinned     = gauge("hawser_cache_pinned_bytes", "Pinned data in the memory cache.")
+	CachePrefetches = counter("hawser_cache_prefetches_total", "Ranges loaded by read-ahead. Reading them counts as a hit.")
+	DiskCacheHits   = counter("hawser_cache_disk_hits_total", "Loads served by the disk cache.")
+	DiskCacheMisses = counter("hawser_cache_disk_misses_total", "Loads that the disk cache passed to the stores.")
+	DiskCacheErrors = counter("hawser_cache_disk_errors_total", "Failed, slow or corrupt disk cache operations.")
+	DiskCacheBytes  = gauge("hawser_cache_disk_bytes", "Disk cache size.")
+	DiskCachePinned = gauge("hawser_cache_disk_pinned_bytes", "Pinned data in the disk cache.")
 )
 
 // Of this node's own stores, by number; "" before the cluster has given one.

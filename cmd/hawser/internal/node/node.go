@@ -28,6 +28,7 @@ import (
 	"github.com/hawserfs/hawser/internal/fault"
 	"github.com/hawserfs/hawser/internal/nfsd/failover"
 	"github.com/hawserfs/hawser/internal/vfs/datapath"
+	"github.com/hawserfs/hawser/internal/vfs/diskcache"
 	"github.com/hawserfs/hawser/internal/vfs/jobs"
 	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/nfsd/nfs4"
@@ -51,6 +52,7 @@ type Node struct {
 	disks   *disk.Service
 	member  *member.Node
 	data    *datapath.Path
+	ssd     *diskcache.Cache // nil: none
 	jobs    *jobs.Jobs
 	backend *backend.Backend
 	admin   *admin.Server
@@ -114,7 +116,7 @@ func Start(c conf.Config, version string, beside *sentinel.Sentinel, log *slog.L
 	n.startStorage()
 	n.backend = backend.New(backend.Config{
 		Conf: c, Version: version, Member: n.member, Disks: n.disks, Data: n.data, Jobs: n.jobs,
-		Faults: &n.faults, FrontEnd: n.frontEnd, Reload: n.reload, Logger: log,
+		Caches: n.startCaches(), Faults: &n.faults, FrontEnd: n.frontEnd, Reload: n.reload, Logger: log,
 	})
 	n.wg.Go(n.run)
 	if n.admin, err = admin.Listen(c.Listen.Admin, n.backend, log); err != nil {
@@ -207,6 +209,9 @@ func (n *Node) Close() error {
 		faults = append(faults, n.admin.Close())
 	}
 	n.wg.Wait()
+	if n.ssd != nil {
+		n.ssd.Close()
+	}
 	if n.member != nil {
 		faults = append(faults, n.member.Close())
 	}

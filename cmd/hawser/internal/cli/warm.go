@@ -1,0 +1,129 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/dustin/go-humanize"
+	"github.com/spf13/cobra"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/vfs/blobcache"
+)
+
+func (s *shared) datasetWarm() *cobra.Command {
+	var req admin.WarmRequest
+	cmd := &cobra.Command{
+		Use: "warm PATH", Short: "Preload a dataset into the nodes' caches", Args: cobra.ExactArgs(1),
+		Long: "Load the files under PATH into each node's disk cache, or into memory if the node has no cache.disk.\n" +
+			"PATH starts with the volume name. Repeat the command to resume it or to add files that have changed.\n\n" +
+			"Pinned data may fill 80% of a cache. Pins survive a restart only in the disk cache.",
+	}
+	cmd.Flags().BoolVar(&req.Pin, "pin", false, "protect the data from eviction until 'hawser dataset unpin'")
+	cmd.Flags().DurationVar(&req.TTL, "ttl", 0, "pin the data for this long, such as 12h or 7d")
+	return s.cacheCommand(cmd, &req, func() error {
+		if cmd.Flags().Changed("ttl") && req.TTL < time.Second {
+			return fmt.Errorf("--ttl is %v: must be at least 1s", req.TTL)
+		}
+		return nil
+	})
+}
+
+func (s *shared) datasetUnpin() *cobra.Command {
+	req := admin.WarmRequest{Unpin: true}
+	cmd := &cobra.Command{Use: "unpin [PATH]", Short: "Allow the caches to evict a pinned dataset", Args: cobra.MaximumNArgs(1)}
+	all := cmd.Flags().Bool("all", false, "remove every pin, including those of deleted or rewritten files")
+	return s.cacheCommand(cmd, &req, func() error {
+		if *all == (req.Path != "") {
+			return errors.New("specify either PATH or --all")
+		}
+		return nil
+	})
+}
+
+// cacheCommand makes cmd validate and send req.
+func (s *shared) cacheCommand(cmd *cobra.Command, req *admin.WarmRequest, validate func() error) *cobra.Command {
+	client := s.admin(cmd)
+	cmd.Flags().StringSliceVar(&req.Nodes, "node", nil, "use only these nodes, separated by commas (default: all that serve NFS)")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if len(args) > 0 {
+			req.Path = args[0]
+		}
+		if err := validate(); err != nil {
+			return err
+		}
+		c, err := client()
+		if err != nil {
+			return err
+		}
+		results, err := c.Warm(cmd.Context(), *req, func(r admin.WarmResult) {
+			fmt.Fprintf(cmd.ErrOrStderr(), "%s: %s\n", r.Node, cmp.Or(r.Error, fmt.Sprintf("%d files, %s so far", r.Files, humanize.IBytes(r.Bytes))))
+		})
+		if err != nil {
+			return err
+		}
+		err = s.print(cmd.OutOrStdout(), results, func(w io.Writer) { writeWarmResults(w, results, req.Unpin) })
+		for _, r := range results {
+			if r.Error != "" {
+				err = errors.Join(err, fmt.Errorf("%s incomplete on node %s: %s", cmd.Name(), r.Node, r.Error))
+			}
+		}
+		return err
+	}
+	return s.outputFlag(cmd)
+}
+
+func writeWarmResults(w io.Writer, results []admin.WarmResult, unpin bool) {
+	for _, r := range results {
+		tier, u := "memory", r.Memory
+		if r.Disk.Limit > 0 {
+			tier, u = "disk", r.Disk
+		}
+		if u.Limit == 0 { // the node did not respond
+			continue
+		}
+		pinned, limit := humanize.IBytes(uint64(u.Pinned)), humanize.IBytes(uint64(u.Limit))
+		if unpin || r.Error != "" {
+			fmt.Fprintf(w, "%s: %s of the %s %s cache remain pinned\n", r.Node, pinned, limit, tier)
+			continue
+		}
+		fmt.Fprintf(w, "%s: loaded %d files (%s) into the %s %s cache; %s pinned\n", r.Node, r.Files, humanize.IBytes(r.Bytes), limit, tier, pinned)
+		if r.Bytes > uint64(u.Limit) {
+			fmt.Fprintln(w, "  warning: the dataset is larger than this cache, so only a part stays cached")
+		}
+		if r.InlineBytes > 0 {
+			fmt.Fprintf(w, "  skipped %s of small writes, which are in the node's metadata until they are packed\n", humanize.IBytes(r.InlineBytes))
+		}
+	}
+}
+
+// writeCaches prints the usage and hit rate of each node's tiers.
+func writeCaches(w io.Writer, nodes []admin.NodeCache) {
+	fmt.Fprintln(w, "\nCaches, for all data since each node started:")
+	t := newTable(w)
+	fmt.Fprintln(t, "NODE\tTIER\tUSED\tPINNED\tSIZE\tHITS\tMISSES\tHIT RATE\tREAD-AHEADS")
+	for _, n := range nodes {
+		row := func(tier string, u blobcache.Usage) {
+			if u.Limit == 0 {
+				return
+			}
+			rate := "-"
+			if reads := u.Hits + u.Misses; reads > 0 {
+				rate = fmt.Sprintf("%.1f%%", 100*float64(u.Hits)/float64(reads))
+			}
+			fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%d\t%d\t%s\t%d\n", n.Node, tier, humanize.IBytes(uint64(u.Bytes)),
+				humanize.IBytes(uint64(u.Pinned)), humanize.IBytes(uint64(u.Limit)), u.Hits, u.Misses, rate, u.Prefetches)
+		}
+		row("memory", n.Memory)
+		row("disk", n.Disk)
+	}
+	t.flush()
+	for _, n := range nodes {
+		if n.Error != "" {
+			fmt.Fprintf(w, "%s: cache usage unavailable: %s\n", n.Node, n.Error)
+		}
+	}
+}

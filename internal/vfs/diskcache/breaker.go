@@ -1,0 +1,42 @@
+package diskcache
+
+import (
+	"sync"
+	"time"
+)
+
+const (
+	maxFailures = 3
+	retryAfter  = 30 * time.Second
+)
+
+// A breaker suspends an activity for retryAfter once it has failed maxFailures times in a row.
+type breaker struct {
+	report func(error) // called with the cause of a suspension, and with nil on recovery
+
+	mu       sync.Mutex
+	failures int
+	until    time.Time
+}
+
+func (b *breaker) suspended() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.failures >= maxFailures && time.Now().Before(b.until)
+}
+
+func (b *breaker) record(err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if err == nil {
+		if b.failures >= maxFailures {
+			b.report(nil)
+		}
+		b.failures = 0
+		return
+	}
+	b.until = time.Now().Add(retryAfter)
+	if b.failures++; b.failures == maxFailures {
+		b.report(err)
+	}
+}

@@ -1,0 +1,120 @@
+package warm
+
+import (
+	"context"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/vfs/blobcache"
+)
+
+const (
+	// page is how many records are read at a time, so that no iterator stays open during a call.
+	page = 256
+	// maxSeen bounds the frames that a walk remembers. Repeating one is harmless.
+	maxSeen = 1 << 18
+)
+
+// Counts describes the files that a walk has covered.
+type Counts struct {
+	Files uint64 `json:"files"`
+	Bytes uint64 `json:"bytes"` // in blobs
+	// InlineBytes are stored in the metadata, which every node has. The data caches do not hold them.
+	InlineBytes uint64 `json:"inline_bytes"`
+}
+
+// Walk passes the frames of the files at or below root to send, in batches that fit a
+// Request, with the counts so far. The last batch may be empty.
+func Walk(ctx context.Context, view func() volume.View, root cluster.Attr, send func([]Frame, Counts) error) error {
+	w := walker{view: view, send: send, seen: map[Frame]bool{}}
+	if err := w.visit(ctx, root.Ino, root.Type); err != nil {
+		return err
+	}
+	return w.flush()
+}
+
+type walker struct {
+	view   func() volume.View
+	send   func([]Frame, Counts) error
+	seen   map[Frame]bool // packed files share frames
+	batch  []Frame
+	counts Counts
+}
+
+func (w *walker) visit(ctx context.Context, ino cluster.Ino, typ cluster.FileType) error {
+	switch {
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case typ == cluster.TypeDirectory:
+		return w.directory(ctx, ino)
+	case typ == cluster.TypeRegular:
+		return w.file(ino)
+	}
+	return nil
+}
+
+func (w *walker) directory(ctx context.Context, ino cluster.Ino) error {
+	for cookie := uint64(0); ; {
+		var entries []volume.Dirent
+		w.view().ReadDir(ino, cookie, func(e *volume.Dirent) bool {
+			entries, cookie = append(entries, *e), e.Cookie
+			return len(entries) < page
+		})
+		for _, e := range entries {
+			if err := w.visit(ctx, e.Ino, e.Type); err != nil {
+				return err
+			}
+		}
+		if len(entries) < page {
+			return nil
+		}
+	}
+}
+
+func (w *walker) file(ino cluster.Ino) error {
+	for off := uint64(0); ; {
+		var extents []volume.Extent
+		w.view().Extents(ino, off, ^uint64(0), func(e *volume.Extent) bool {
+			extents, off = append(extents, *e), e.Off+uint64(e.Len)
+			return len(extents) < page
+		})
+		for i := range extents {
+			if err := w.extent(&extents[i]); err != nil {
+				return err
+			}
+		}
+		if len(extents) < page {
+			w.counts.Files++
+			return nil
+		}
+	}
+}
+
+func (w *walker) extent(e *volume.Extent) error {
+	if e.Blob == 0 {
+		w.counts.InlineBytes += uint64(e.Len)
+		return nil
+	}
+	for f := (Frame{e.Blob, e.BlobOff / blobcache.Frame * blobcache.Frame}); f.Off < e.BlobOff+e.Len; f.Off += blobcache.Frame {
+		if w.seen[f] {
+			continue
+		}
+		if len(w.batch) == maxFrames {
+			if err := w.flush(); err != nil {
+				return err
+			}
+		}
+		if len(w.seen) == maxSeen {
+			clear(w.seen)
+		}
+		w.seen[f], w.batch = true, append(w.batch, f)
+	}
+	w.counts.Bytes += uint64(e.Len)
+	return nil
+}
+
+func (w *walker) flush() error {
+	batch := w.batch
+	w.batch = nil
+	return w.send(batch, w.counts)
+}

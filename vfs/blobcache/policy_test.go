@@ -1,0 +1,175 @@
+package blobcache
+
+import (
+	"context"
+	"math/rand/v2"
+	"runtime"
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+)
+
+// A dataset is equal files, packed perBlob to a blob.
+type dataset struct {
+	group          cluster.GroupID
+	files, perBlob int
+	fileSize       uint32
+	ahead          int // files prefetched ahead of the reader
+}
+
+// epoch reads every file in shuffled order and returns the share that needed no load.
+func (d dataset) epoch(c *Cache, seed int) float64 {
+	order := rand.New(rand.NewPCG(uint64(seed), 1)).Perm(d.files)
+	loaded := map[int]bool{}
+	locate := func(file int) (Key, uint32, Load) {
+		return Key{d.group, cluster.BlobID(file / d.perBlob)}, uint32(file%d.perBlob) * d.fileSize,
+			func(context.Context, []byte, uint32) error { loaded[file] = true; return nil }
+	}
+	blobSize := uint32(d.perBlob) * d.fileSize
+	for i, file := range order {
+		if d.ahead > 0 && i+d.ahead < d.files {
+			k, off, load := locate(order[i+d.ahead])
+			c.Prefetch(k, blobSize, off, d.fileSize, false, load, inline)
+		}
+		k, off, load := locate(file)
+		for at := uint32(0); at < d.fileSize; at += 128 << 10 {
+			for _, p := range c.Acquire(nil, k, blobSize, off+at, min(128<<10, d.fileSize-at), d.perBlob == 1, load, inline) {
+				p.Ref().Release()
+			}
+		}
+	}
+	return 1 - float64(len(loaded))/float64(d.files)
+}
+
+func noLoad(context.Context, []byte, uint32) error { return nil }
+
+func TestShuffledEpochs(t *testing.T) {
+	for name, d := range map[string]dataset{
+		"16 KiB":     {files: 1000, perBlob: 1, fileSize: 16 << 10},
+		"100 KiB":    {files: 1000, perBlob: 1, fileSize: 100 << 10},
+		"prefetched": {files: 1000, perBlob: 1, fileSize: 100 << 10, ahead: 8},
+		"packed":     {files: 1000, perBlob: 8, fileSize: 110_000},
+		"in pieces":  {files: 256, perBlob: 1, fileSize: 512 << 10},
+	} {
+		c := New(int64(d.files) * int64(d.fileSize) / 2)
+		d.epoch(c, 1)
+		for epoch := 2; epoch <= 6; epoch++ {
+			got := d.epoch(c, epoch)
+			if t.Logf("%s, epoch %d: %.3f", name, epoch, got); got < 0.45 {
+				t.Errorf("%s, epoch %d: got a hit rate of %.3f, want at least 0.45", name, epoch, got)
+			}
+		}
+	}
+}
+
+func TestScanKeepsHotSet(t *testing.T) {
+	c := New(500 * 32 << 10)
+	hot := dataset{group: 1, files: 400, perBlob: 1, fileSize: 32 << 10}
+	hot.epoch(c, 1)
+	hot.epoch(c, 2)
+	dataset{group: 2, files: 600, perBlob: 1, fileSize: 256 << 10, ahead: 4}.epoch(c, 1)
+	if got := hot.epoch(c, 3); got != 1 {
+		t.Errorf("got a hit rate of %.3f after a scan, want 1", got)
+	}
+}
+
+func TestAdaptsToNewDataset(t *testing.T) {
+	for _, tc := range []struct {
+		oldEpochs, files, byEpoch int
+		want                      float64
+	}{{1, 1000, 2, 0.45}, {4, 1000, 3, 0.45}, {4, 400, 4, 1}, {4, 50, 4, 1}} {
+		c := New(500 * 32 << 10)
+		d := dataset{group: 1, files: 1000, perBlob: 1, fileSize: 32 << 10}
+		for epoch := range tc.oldEpochs {
+			d.epoch(c, epoch)
+		}
+		d.group, d.files = 2, tc.files
+		var rates []float64
+		for epoch := range tc.byEpoch + 2 {
+			rates = append(rates, d.epoch(c, epoch))
+		}
+		if t.Logf("%+v: %.3f", tc, rates); rates[tc.byEpoch-1] < tc.want {
+			t.Errorf("%+v: got hit rates %.3f", tc, rates)
+		}
+	}
+}
+
+func TestPrefetchSurvivesUntilRead(t *testing.T) {
+	c := New(500 * 32 << 10)
+	d := dataset{group: 1, files: 1000, perBlob: 1, fileSize: 32 << 10}
+	d.epoch(c, 1)
+	d.epoch(c, 2)
+	k := Key{9, 1}
+	c.Prefetch(k, size, 0, size, true, noLoad, inline)
+	d.group, d.files = 2, 300
+	if d.epoch(c, 1); !c.Contains(k, 0, size) {
+		t.Error("prefetched data was evicted before it was read")
+	}
+	d.group, d.files = 3, 1000
+	if d.epoch(c, 1); c.Contains(k, 0, 1) {
+		t.Error("abandoned data is still cached")
+	}
+}
+
+func TestPinInMemory(t *testing.T) {
+	c := New(10 * Block)
+	k := Key{9, 1}
+	if err := c.Warm(t.Context(), k, 0, Block, time.Now().Add(1000*time.Hour), noLoad); err != nil {
+		t.Fatal(err)
+	}
+	for _, pinned := range []bool{true, false} {
+		for blob := range cluster.BlobID(20) {
+			if err := c.Warm(t.Context(), Key{1, blob}, 0, Block, time.Time{}, noLoad); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got := c.Contains(k, 0, Block); got != pinned {
+			t.Errorf("pinned is %v, cached is %v", pinned, got)
+		}
+		if err := c.Unpin(t.Context(), k, 0); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestHeapStaysWithinLimit(t *testing.T) {
+	heap := func() int64 {
+		runtime.GC()
+		runtime.GC() // empties the pools
+		var m runtime.MemStats
+		runtime.ReadMemStats(&m)
+		return int64(m.HeapAlloc)
+	}
+	const limit = 16 << 20
+	before := heap()
+	c := New(limit)
+	dataset{files: 17_500, perBlob: 1, fileSize: 100}.epoch(c, 1)
+	got := heap() - before
+	if t.Logf("%d bytes", got); got > limit {
+		t.Errorf("the cache takes %d bytes, want at most %d", got, limit)
+	}
+	runtime.KeepAlive(c)
+}
+
+func TestLookup(t *testing.T) {
+	c, k := New(16<<20), Key{1, 1}
+	c.Prefetch(k, size, Frame-1, 2, false, noLoad, inline)
+	if parts, ok := c.Lookup(nil, k, Frame-Block, 2*Block+1); ok || len(parts) > 0 {
+		t.Error("found more than the two blocks that were loaded")
+	}
+	parts, ok := c.Lookup(nil, k, Frame-Block, 2*Block)
+	if hits, misses, _ := c.Stats(); !ok || len(parts) != 2 || hits != 2 || misses != 0 {
+		t.Errorf("got %d parts, %d hits, %d misses, want 2, 2, 0", len(parts), hits, misses)
+	}
+}
+
+func BenchmarkHit(b *testing.B) {
+	c, k := New(512<<20), Key{1, 1}
+	parts := c.Acquire(nil, k, size, 0, Block, false, noLoad, inline)
+	b.ReportAllocs()
+	for b.Loop() {
+		parts, _ = c.Lookup(parts[:0], k, 0, Block)
+		parts[0].Ref().Release()
+	}
+}

@@ -1,0 +1,33 @@
+package vfs
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/vfs/blobcache"
+)
+
+// Cache returns the cache of file data.
+func (s *System) Cache() *blobcache.Cache { return s.cache }
+
+// Warm preloads the frame of a blob at off, as blobcache.Cache.Warm does.
+// It skips a blob that no file uses any more.
+func (s *System) Warm(ctx context.Context, k blobcache.Key, off uint32, pinUntil time.Time) error {
+	m, err := s.mount(File{Volume: k.Group})
+	if err != nil {
+		return err
+	}
+	for range remaps {
+		segs := []segment{{blob: k.Blob}}
+		if !locate(m.View, segs) || off >= segs[0].blobLen {
+			return nil
+		}
+		err = s.cache.Warm(ctx, k, off, min(segs[0].blobLen-off, blobcache.Frame), pinUntil, m.loader(&segs[0]))
+		if !errors.Is(err, cluster.ENOBLOB) { // else it was moved or deleted meanwhile
+			break
+		}
+	}
+	return err
+}

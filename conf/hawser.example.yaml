@@ -32,6 +32,8 @@ raft:
   snapshot_threshold: 65536
   # log entries retained after a snapshot, so that a lagging node can catch up without a full state transfer (16 to 100000000)
   trailing_logs: 51200
+  # serve linearizable reads from the local replica under a lease, which assumes that clock rates differ by less than 20%; if false on every node, each read asks a quorum; needs feature level 3
+  read_leases: true
   # interval between comparisons of each group's replicas; every node reads all its metadata (1s to 8760h)
   compare_every: 1h
 # segment stores, one per disk
@@ -80,7 +82,7 @@ scrub:
   max_errors: 50
   # time window for scrub.max_errors (1m to 8760h)
   error_window: 24h
-# memory caches
+# memory and disk caches
 cache:
   # read cache for file data (16MiB to 4TiB)
   data: 512MiB
@@ -88,6 +90,12 @@ cache:
   metadata: 256MiB
   # limit on uncommitted writes in relaxed directories (16MiB to 64GiB)
   dirty: 256MiB
+  # existing directory on a local SSD, for a read cache below cache.data; empty: disabled
+  disk: ""
+  # space that cache.disk may use (16MiB to 64TiB)
+  disk_size: 10GiB
+  # memory limit for the index of cache.disk; a cached range of up to 1 MiB takes 400 bytes (1MiB to 64GiB)
+  disk_index: 512MiB
 # NFS front-end
 nfs:
   # time without renewal after which a client's state may be revoked (10s to 10m)

@@ -64,7 +64,7 @@ type Index[V any] struct {
 	count       int
 	clock       uint64 // counts accesses
 	added       int64  // cost of all entries ever added
-	missed      int64  // cost of the repeated misses since the last reuse
+	missed      int64  // cost of recent repeated misses, less the weighted hits
 	nextExpiry  int64  // no pin ends earlier
 }
 

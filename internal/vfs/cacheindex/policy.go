@@ -5,6 +5,8 @@ const (
 	minShare = 48
 	// Reservations cover at most 1/reservedShare of the limit.
 	reservedShare = 2
+	// The cached data counts as stale once there are over hitWeight repeated misses per hit.
+	hitWeight = 8
 )
 
 // Admit records a miss of e and reports whether e is worth keeping. If it is not, the
@@ -16,7 +18,7 @@ const (
 //   - A new range replaces only entries that were read once. This resists scans.
 //   - A known range replaces an entry if this is its third read since that entry's last,
 //     which cannot happen between two ranges of one shuffled dataset.
-//   - Two reads suffice while the cache has no hits, as after a change of dataset.
+//   - Two reads suffice while the cache has few hits, as after a change of dataset.
 func (x *Index[V]) Admit(e *Entry[V]) bool {
 	x.expirePins()
 	past, known := x.history.take(e.Range)
@@ -26,7 +28,7 @@ func (x *Index[V]) Admit(e *Entry[V]) bool {
 		return true
 	}
 	since := past.before
-	if x.missed += e.Cost; x.missed > x.limit/2 {
+	if x.missed = min(x.missed+e.Cost, x.limit); x.missed > x.limit/2 {
 		since = past.last
 	}
 	for x.used+e.Cost > x.limit {
@@ -61,7 +63,7 @@ func (x *Index[V]) Read(e *Entry[V], n uint32) {
 	x.clock++
 	e.uses.last = x.clock
 	if n > e.unread {
-		e.home, x.missed = reused, 0
+		e.home, x.missed = reused, max(0, x.missed-hitWeight*int64(n))
 	}
 	e.unread -= min(n, e.unread)
 	e.expected -= min(n, e.expected)

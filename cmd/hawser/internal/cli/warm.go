@@ -112,7 +112,8 @@ func writeCaches(w io.Writer, nodes []admin.NodeCache) {
 			}
 			rate := "-"
 			if reads := u.Hits + u.Misses; reads > 0 {
-				rate = fmt.Sprintf("%.1f%%", 100*float64(u.Hits)/float64(reads))
+				// A hit that read-ahead had to load saved no I/O.
+				rate = fmt.Sprintf("%.1f%%", 100*float64(u.Hits-min(u.Hits, u.Prefetches))/float64(reads))
 			}
 			fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%d\t%d\t%s\t%d\n", n.Node, tier, humanize.IBytes(uint64(u.Bytes)),
 				humanize.IBytes(uint64(u.Pinned)), humanize.IBytes(uint64(u.Limit)), u.Hits, u.Misses, rate, u.Prefetches)

@@ -31,9 +31,10 @@ type testNode struct {
 
 // A testCluster is nodes in this process.
 type testCluster struct {
-	t      testing.TB
-	change func(*Config)
-	logger *slog.Logger
+	t       testing.TB
+	change  func(*Config)
+	logger  *slog.Logger
+	network func(cluster.NodeID) peer.Network // nil: TCP
 
 	mu    sync.Mutex
 	addrs map[cluster.NodeID]string
@@ -127,7 +128,11 @@ func (c *testCluster) tryStart(n *testNode) error {
 		return err
 	}
 	logger := c.logger.With("node", string(n.id))
-	if n.peer, err = peer.Listen(peer.Config{Self: n.id, ClusterID: "test", Listen: loopback.Any(), Logger: logger}); err != nil {
+	var network peer.Network
+	if c.network != nil {
+		network = c.network(n.id)
+	}
+	if n.peer, err = peer.Listen(peer.Config{Self: n.id, ClusterID: "test", Listen: loopback.Any(), Logger: logger, Network: network}); err != nil {
 		return err
 	}
 	c.mu.Lock()

@@ -19,6 +19,8 @@
 // front-end in the middle of their requests, while those before may still be at
 // it: each request is executed once, and what is recorded as open stays.
 //
+// TestReadLeases runs internal/readlease on a finer model of Raft, with a clock per node.
+//
 // Nothing runs at the same time as anything else: a task is a coroutine that
 // runs until it waits. So a seed says all that happens, and a failure is
 // repeated by its seed.

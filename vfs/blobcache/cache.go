@@ -23,7 +23,7 @@ const (
 	shards    = 16
 	shardSize = 128 << 20
 	// frameOverhead is the memory of a frame's entry, channel and share of the index and history.
-	frameOverhead = 576
+	frameOverhead = 608
 )
 
 // A Key names a blob.

@@ -63,6 +63,19 @@ func TestShuffledEpochs(t *testing.T) {
 	}
 }
 
+func TestMuchLargerDataset(t *testing.T) {
+	for _, times := range []int{5, 10} {
+		c := New(300 * 32 << 10)
+		d := dataset{files: 300 * times, perBlob: 1, fileSize: 32 << 10}
+		d.epoch(c, 1)
+		for epoch := 2; epoch <= 4; epoch++ {
+			if got, want := d.epoch(c, epoch), 0.9/float64(times); got < want {
+				t.Errorf("%d times the cache, epoch %d: got a hit rate of %.3f, want at least %.3f", times, epoch, got, want)
+			}
+		}
+	}
+}
+
 func TestScanKeepsHotSet(t *testing.T) {
 	c := New(500 * 32 << 10)
 	hot := dataset{group: 1, files: 400, perBlob: 1, fileSize: 32 << 10}

@@ -28,7 +28,10 @@ func (x *Index[V]) Admit(e *Entry[V]) bool {
 		return true
 	}
 	since := past.before
-	if x.missed = min(x.missed+e.Cost, x.limit); x.missed > x.limit/2 {
+	if past.last != 0 {
+		x.missed = min(x.missed+e.Cost, x.limit)
+	}
+	if x.missed > x.limit/2 {
 		since = past.last
 	}
 	for x.used+e.Cost > x.limit {

@@ -45,6 +45,7 @@ type Attr struct {
 	Change uint64 // Raft index of the last command that touched the inode
 	Parent Ino    // of a directory; 0 for others
 	Class  Class  // own class of a directory, or the one that a file was created with
+	Seal   uint64 // the seal that marked it, which may have ended; 0 in the results of commands
 }
 
 // A Consistency says when a write is visible and durable.

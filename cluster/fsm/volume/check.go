@@ -73,6 +73,7 @@ func Check(v View, report func(Problem)) CheckResult {
 	c.checkGarbage()
 	c.checkToCode()
 	c.checkConversions()
+	c.checkSeals()
 	c.checkLocks()
 	c.checkLockIndex()
 	c.checkStates()
@@ -140,7 +141,7 @@ func (c *checker) checkKeys() {
 		switch p {
 		case prefixVolume, prefixInode, prefixDirent, prefixXattr, prefixExtent, prefixBlob, prefixSetBlob,
 			prefixGarbage, prefixSet, prefixLock, prefixState, prefixUnlinked, prefixUsage, prefixMark, prefixOwner,
-			prefixThin, prefixToCode, prefixConversion, 'W':
+			prefixThin, prefixToCode, prefixConversion, prefixSeal, 'W':
 			continue
 		}
 		c.Ascend([]byte{p}, []byte{p + 1}, func(key, _ []byte) bool {

@@ -35,6 +35,11 @@ const (
 	KindRecode
 	KindPutConversion
 	KindRecallDelegations
+	KindBeginSeal
+	KindAdvanceSeal
+	KindConfirmSeal
+	KindBeginUnseal
+	KindFinishUnseal
 )
 
 // Format makes the volume's root directory. It is the first command of a

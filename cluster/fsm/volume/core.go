@@ -62,6 +62,9 @@ func (core) Apply(tx *fsm.Tx, _ uint64, env *fsm.Envelope, body []byte) []byte {
 		return tx.UnknownKind()
 	}
 	out, errno := h(tx, env, body, dst)
+	if refusal := tx.Refusal(); refusal != cluster.OK {
+		out, errno = dst, refusal
+	}
 	binary.BigEndian.PutUint16(out, uint16(errno))
 	return out
 }

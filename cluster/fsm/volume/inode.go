@@ -42,7 +42,8 @@ func appendInode(dst []byte, n *inode) []byte {
 	}
 	dst = codec.AppendUvarint(dst, n.Entries)
 	dst = codec.AppendUvarint(dst, uint64(n.XattrNames))
-	return codec.AppendUvarint(dst, uint64(n.XattrBytes))
+	dst = codec.AppendUvarint(dst, uint64(n.XattrBytes))
+	return appendInodeOptions(dst, n)
 }
 
 // decodeInode decodes what appendInode made.
@@ -60,6 +61,7 @@ func decodeInode(val []byte) (inode, error) {
 	n.Entries = d.Uvarint()
 	n.XattrNames = d.Uvarint32()
 	n.XattrBytes = d.Uvarint32()
+	decodeInodeOptions(&d, &n)
 	return n, d.Done()
 }
 
@@ -88,8 +90,9 @@ func storeInode(tx *fsm.Tx, n *inode) {
 	tx.Set(appendInodeKey(s.key[:0], n.Ino), s.val)
 }
 
-// touch marks n changed by the command under way.
+// touch marks n changed by the current command, which fails if n is sealed.
 func (n *inode) touch(tx *fsm.Tx) {
+	n.checkSeal(tx)
 	n.Ctime = tx.Time()
 	n.Change = tx.Index()
 	n.tellChanged(tx)

@@ -28,6 +28,7 @@ const (
 	prefixThin       = 'T' // blob: less than half of it is referred to
 	prefixToCode     = 'C' // blob: to be coded when it is cold
 	prefixConversion = 'J' // ino: of a directory whose contents get another class
+	prefixSeal       = 'S' // id
 )
 
 // genSuffix is generation 0, inverted: there are no snapshots so far.

@@ -67,6 +67,9 @@ func recordState(tx *fsm.Tx, ino cluster.Ino, s *State) cluster.Errno {
 	if !s.valid() {
 		return cluster.EINVAL
 	}
+	if s.excludesSeal() && (View{Reader: tx}).Immutable(ino) {
+		return cluster.EROFS
+	}
 	if errno := shared(tx, ino, s); errno != cluster.OK {
 		return errno
 	}

@@ -1,0 +1,210 @@
+package volume
+
+import (
+	"slices"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+)
+
+func init() {
+	register(KindBeginSeal, command(applyBeginSeal))
+	register(KindAdvanceSeal, command(applyAdvanceSeal))
+	register(KindConfirmSeal, command(applyConfirmSeal))
+	register(KindBeginUnseal, command(applyBeginUnseal))
+	register(KindFinishUnseal, command(applyFinishUnseal))
+}
+
+// A SealState is the stage of a Seal. The numbers are stored.
+type SealState uint8
+
+// The stages of a seal.
+const (
+	SealMarking  SealState = iota + 1 // AdvanceSeal is walking the tree
+	SealFlushing                      // front-ends are committing their dirty data
+	Sealed                            // the tree is immutable
+	Unsealing                         // still immutable; front-ends are recalling delegations
+	SealOverlaps                      // failed: Obstacle belongs to another seal
+	SealTooDeep                       // failed: the tree is deeper than MaxSealDepth
+)
+
+// Active reports whether a seal in this state protects its inodes.
+func (s SealState) Active() bool { return s >= SealMarking && s <= Unsealing }
+
+// The limits of seals.
+const (
+	MaxSeals     = 1024 // per volume
+	MaxSealDepth = 2048 // levels of directories
+	MaxSealPath  = 4096 // bytes in Seal.Path and Seal.Obstacle
+)
+
+// A Seal makes a directory tree immutable. Each inode of the tree has the seal's ID in
+// Attr.Seal. That mark counts only while the seal is active, so unsealing needs no walk.
+// All commands for seals need cluster.Level3.
+type Seal struct {
+	ID    uint64 // the index of its BeginSeal
+	State SealState
+	Since cluster.Time // when it entered State
+	Dir   cluster.Ino
+	Path  string // of Dir at BeginSeal, for display
+
+	Files, Dirs, Bytes uint64 // marked so far
+
+	// Obstacle is the path below Dir at which the walk stopped, for display. In
+	// SealMarking it is a file that is open for writing.
+	Obstacle string
+	// Confirmed lists the writers that have sent ConfirmSeal for State.
+	Confirmed []cluster.WriterID
+	// Fenced is View.FencedWriters at the time the tree became Sealed.
+	Fenced uint32
+
+	walk []walkLevel
+}
+
+// EventSeal reports that a seal was created, made progress or was removed.
+type EventSeal struct{}
+
+// BeginSeal starts to seal the tree at Dir. It does nothing if that has happened. It
+// fails with ECONFLICT if View.OverlappingSeal finds another seal or the tree is being
+// unsealed, and with ENOSPC beyond MaxSeals.
+type BeginSeal struct {
+	Dir  cluster.Ino
+	Path string
+}
+
+// AdvanceSeal takes one bounded step towards Sealed, if it can.
+type AdvanceSeal struct {
+	ID uint64
+}
+
+// ConfirmSeal reports that the envelope's writer has done its part of State, which is
+// SealFlushing or Unsealing. It fails with ECONFLICT if the seal is in another state.
+type ConfirmSeal struct {
+	ID    uint64
+	State SealState
+}
+
+// BeginUnseal starts to unseal a tree. It removes at once a seal that is not Sealed yet.
+type BeginUnseal struct {
+	ID uint64
+}
+
+// FinishUnseal makes a tree writable. The proposer must have waited for the leases of
+// all front-ends, and of the clients of fenced writers. It fails with ECONFLICT unless
+// every live writer has confirmed and Fenced equals View.FencedWriters.
+type FinishUnseal struct {
+	ID     uint64
+	Fenced uint32
+}
+
+// checkSeal fails the current command with EROFS if it may not change n. Until the tree
+// is Sealed, front-ends may still commit the writes that they have acknowledged.
+func (n *inode) checkSeal(tx *fsm.Tx) {
+	switch state := sealState(tx, n.Seal); {
+	case !state.Active():
+		n.Seal = 0
+	case state >= Sealed || tx.Kind() != KindCommitExtents:
+		tx.Refuse(cluster.EROFS)
+	}
+}
+
+// excludesSeal reports whether s cannot exist on a sealed file. Opens that deny reading
+// cannot, because readers of a sealed file would not see them in time.
+func (s *State) excludesSeal() bool {
+	return s.Kind == StateDelegation || s.Kind == StateOpen && (s.Access&ShareWrite != 0 || s.Deny&ShareRead != 0)
+}
+
+func (s *Seal) enter(tx *fsm.Tx, state SealState) {
+	s.State, s.Since, s.Confirmed, s.walk = state, tx.Time(), nil, nil
+}
+
+func applyBeginSeal(tx *fsm.Tx, _ *fsm.Envelope, c *BeginSeal, dst []byte) ([]byte, cluster.Errno) {
+	dir, ok := loadInode(tx, c.Dir)
+	switch {
+	case !ok:
+		return dst, cluster.ESTALE
+	case dir.Type != cluster.TypeDirectory:
+		return dst, cluster.ENOTDIR
+	}
+	v := View{Reader: tx}
+	if s, ok := v.OverlappingSeal(c.Dir); ok {
+		if s.Dir == c.Dir && s.State != Unsealing {
+			return dst, cluster.OK
+		}
+		return dst, cluster.ECONFLICT
+	}
+	seals := v.Seals()
+	count := len(seals)
+	for _, s := range seals {
+		if !s.State.Active() && (s.Dir == c.Dir || count >= MaxSeals) {
+			deleteSeal(tx, s.ID)
+			count--
+		}
+	}
+	if count >= MaxSeals {
+		return dst, cluster.ENOSPC
+	}
+	s := Seal{ID: tx.Index(), Dir: c.Dir, Path: c.Path}
+	s.enter(tx, SealMarking)
+	s.mark(tx, &dir, "")
+	storeSeal(tx, &s)
+	return dst, cluster.OK
+}
+
+func applyAdvanceSeal(tx *fsm.Tx, _ *fsm.Envelope, c *AdvanceSeal, dst []byte) ([]byte, cluster.Errno) {
+	v := View{Reader: tx}
+	s, ok := v.Seal(c.ID)
+	switch {
+	case !ok:
+		return dst, cluster.ENOENT
+	case s.State == SealMarking:
+		if s.step(tx) {
+			storeSeal(tx, &s)
+		}
+	case s.State == SealFlushing && len(v.Unconfirmed(&s)) == 0:
+		s.enter(tx, Sealed)
+		s.Fenced = v.FencedWriters()
+		storeSeal(tx, &s)
+	}
+	return dst, cluster.OK
+}
+
+func applyConfirmSeal(tx *fsm.Tx, env *fsm.Envelope, c *ConfirmSeal, dst []byte) ([]byte, cluster.Errno) {
+	s, ok := View{Reader: tx}.Seal(c.ID)
+	switch {
+	case env.Writer == 0 || c.State != SealFlushing && c.State != Unsealing:
+		return dst, cluster.EINVAL
+	case !ok:
+		return dst, cluster.ENOENT
+	case s.State != c.State:
+		return dst, cluster.ECONFLICT
+	case !slices.Contains(s.Confirmed, env.Writer):
+		s.Confirmed = append(s.Confirmed, env.Writer)
+		storeSeal(tx, &s)
+	}
+	return dst, cluster.OK
+}
+
+func applyBeginUnseal(tx *fsm.Tx, _ *fsm.Envelope, c *BeginUnseal, dst []byte) ([]byte, cluster.Errno) {
+	switch s, ok := (View{Reader: tx}).Seal(c.ID); {
+	case !ok || s.State == Unsealing:
+	case s.State == Sealed:
+		s.enter(tx, Unsealing)
+		storeSeal(tx, &s)
+	default:
+		deleteSeal(tx, s.ID)
+	}
+	return dst, cluster.OK
+}
+
+func applyFinishUnseal(tx *fsm.Tx, _ *fsm.Envelope, c *FinishUnseal, dst []byte) ([]byte, cluster.Errno) {
+	v := View{Reader: tx}
+	switch s, ok := v.Seal(c.ID); {
+	case !ok:
+		return dst, cluster.ENOENT
+	case s.State != Unsealing || len(v.Unconfirmed(&s)) > 0 || c.Fenced != v.FencedWriters():
+		return dst, cluster.ECONFLICT
+	}
+	deleteSeal(tx, c.ID)
+	return dst, cluster.OK
+}

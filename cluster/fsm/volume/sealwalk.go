@@ -1,0 +1,101 @@
+package volume
+
+import (
+	"path"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+)
+
+// sealStep is how many entries one AdvanceSeal visits. It must not change: logs replay
+// with it.
+const sealStep = 256
+
+// A walkLevel is a directory on the stack of a seal's depth-first walk. It is marked, so
+// its entries cannot change and none can escape the walk.
+type walkLevel struct {
+	dir    cluster.Ino
+	name   string
+	cookie uint64 // of the last entry that was marked
+}
+
+// step continues the walk and reports whether it changed s.
+func (s *Seal) step(tx *fsm.Tx) (changed bool) {
+	previous := s.Obstacle
+	s.Obstacle = ""
+	for i := range sealStep {
+		top := len(s.walk) - 1
+		if top < 0 {
+			s.enter(tx, SealFlushing)
+			break
+		}
+		var next Dirent
+		if eof := ascendDirents(tx, s.walk[top].dir, s.walk[top].cookie, func(e *Dirent) bool {
+			next = *e
+			return false
+		}); eof {
+			s.walk = s.walk[:top]
+			continue
+		}
+		if !s.visit(tx, &next) {
+			return i > 0 || s.Obstacle != previous || s.State != SealMarking
+		}
+		s.walk[top].cookie = next.Cookie
+	}
+	return true
+}
+
+// visit marks the inode of e, or sets Obstacle and returns false.
+func (s *Seal) visit(tx *fsm.Tx, e *Dirent) bool {
+	switch n := mustInode(tx, e); {
+	case n.Seal == s.ID: // another hard link
+		return true
+	case sealState(tx, n.Seal).Active():
+		s.Obstacle = s.pathTo(e.Name)
+		s.enter(tx, SealOverlaps)
+	case n.Type == cluster.TypeDirectory && len(s.walk) == MaxSealDepth:
+		s.enter(tx, SealTooDeep)
+	case n.Type == cluster.TypeRegular && awaitWriters(tx, n.Ino):
+		s.Obstacle = s.pathTo(e.Name)
+	default:
+		s.mark(tx, &n, e.Name)
+		return true
+	}
+	return false
+}
+
+// awaitWriters reports whether a client may still have writes to a file in its cache. It
+// recalls a write delegation.
+func awaitWriters(tx *fsm.Tx, ino cluster.Ino) (busy bool) {
+	ascendStates(tx, ino, func(s *State) bool {
+		if s.Kind == StateDelegation {
+			tx.Emit(EventRecall{Ino: ino})
+		}
+		busy = s.excludesSeal()
+		return !busy
+	})
+	return busy
+}
+
+// mark adds n to the seal. Its change attribute stays, so clients keep their caches.
+func (s *Seal) mark(tx *fsm.Tx, n *inode, name string) {
+	n.Seal = s.ID
+	storeInode(tx, n)
+	if n.Type == cluster.TypeDirectory {
+		s.Dirs++
+		s.walk = append(s.walk, walkLevel{dir: n.Ino, name: name})
+		return
+	}
+	s.Files++
+	s.Bytes += n.Size
+}
+
+// pathTo returns the path of an entry of the current directory, or its end if it is too long.
+func (s *Seal) pathTo(name string) string {
+	var names []string
+	for _, l := range s.walk {
+		names = append(names, l.name)
+	}
+	p := path.Join(append(names, name)...)
+	return p[max(0, len(p)-MaxSealPath):]
+}

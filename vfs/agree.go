@@ -79,6 +79,9 @@ func (m *mount) peek(f File) (Attr, bool) {
 // began, in both consistency classes. It fails with ESTALE if f is gone.
 // The attributes and data of other files may still lag; see strictFor.
 func (m *mount) inode(r *Request, f File) (Attr, error) {
+	if a, ok := m.sealed.inode(f); ok {
+		return a, nil
+	}
 	if err := m.strictFor(r, f.Ino); err != nil {
 		return Attr{}, err
 	}
@@ -92,6 +95,9 @@ func (m *mount) inode(r *Request, f File) (Attr, error) {
 // inodeForRead is inode for reading the data of an open file. For a relaxed file the
 // result may lag by up to Config.Stale, so it must not be returned to a client.
 func (m *mount) inodeForRead(r *Request, f File) (Attr, error) {
+	if a, ok := m.sealed.inode(f); ok {
+		return a, nil
+	}
 	if !r.on(m.ID).strict {
 		if a, ok := m.peek(f); ok && a.Class.Consistency == cluster.Relaxed {
 			if err := m.relaxed(r); err != nil {

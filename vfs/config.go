@@ -88,6 +88,13 @@ type Config struct {
 	TouchEvery   time.Duration // how often access times are committed; 0: 10 s
 	ReleaseEvery time.Duration // how often unlinked files are let go, and the janitor looks; 0: 1 s
 	Stale        time.Duration // how old a relaxed read may be at most; 0: 2 s
+
+	// SealLease is how long sealed trees are read without contact to a quorum. It must
+	// be the same on all nodes. 0: 3 s.
+	SealLease time.Duration
+	// ClientLease is how long a client may use a delegation without contact to its
+	// server. 0: 1 min.
+	ClientLease time.Duration
 }
 
 func (c Config) withDefaults() Config {
@@ -109,6 +116,8 @@ func (c Config) withDefaults() Config {
 	dur(&c.TouchEvery, 10*time.Second)
 	dur(&c.ReleaseEvery, time.Second)
 	dur(&c.Stale, 2*time.Second)
+	dur(&c.SealLease, 3*time.Second)
+	dur(&c.ClientLease, time.Minute)
 	if c.Level == nil {
 		c.Level = func() cluster.Level { return cluster.NewestLevel }
 	}

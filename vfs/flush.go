@@ -131,7 +131,7 @@ func (m *mount) moveOn(h *heldFile) error {
 	}
 	r := NewRequest(m.base, Cred{})
 	_, index, err := m.proposeBy(s, r, volume.SetAttr{Ino: h.ino, Attr: SetAttr{Mask: cluster.SetMtimeNow}})
-	if err != nil && !errors.Is(err, cluster.ESTALE) {
+	if err != nil && !errors.Is(err, cluster.ESTALE) && !errors.Is(err, cluster.EROFS) {
 		return again("updating a file after discarding unstable writes", err)
 	}
 	if err := m.Group.WaitApplied(m.base, index); err != nil {

@@ -66,6 +66,9 @@ func length(data [][]byte) (n int) {
 
 // hold keeps a copy of p as unstable data of the file.
 func (m *mount) hold(r *Request, s *writer.Session, a *Attr, off uint64, p []byte) error {
+	if err := m.mayBuffer(r, s, a); err != nil {
+		return err
+	}
 	h := m.held.get(a.Ino, true)
 	defer m.held.put(h)
 	for {
@@ -91,7 +94,8 @@ func (m *mount) hold(r *Request, s *writer.Session, a *Attr, off uint64, p []byt
 		// The old session is fenced, though nobody has noticed yet.
 		h.abandon(m)
 	}
-	if s.Fenced() {
+	// A seal may have marked the file, and flushed it, since mayBuffer.
+	if s.Fenced() || m.View.Immutable(a.Ino) {
 		m.sys.held.Release(int64(len(p)))
 		return cluster.EAGAIN
 	}

@@ -86,6 +86,9 @@ const (
 // touch notes that a file was read, if its access time should show it: as
 // relatime has it, when it is not after the last change, or is a day old.
 func (m *mount) touch(a *Attr) {
+	if m.sealed.covers(a) {
+		return
+	}
 	now := m.sys.cfg.Now()
 	if a.Atime > a.Mtime && a.Atime > a.Ctime && now-a.Atime < atimeOlder {
 		return

@@ -36,6 +36,9 @@ type mount struct {
 	near     neighbours
 	preloads preloadBudget
 
+	sealer sealer
+	sealed sealLease
+
 	drops   dropQueue
 	woken   fileSet // locks or states of theirs were released
 	changes fileSet // they are open here and were changed: no more than are open
@@ -52,6 +55,8 @@ func newMount(s *System, v Mount) *mount {
 	m.held.files = make(map[Ino]*heldFile)
 	m.opens.init()
 	m.drops.init()
+	m.sealer = sealer{m: m, wake: make(chan struct{}, 1)}
+	m.sealed = sealLease{m: m, wake: make(chan struct{}, 1)}
 	m.woken.init(maxWoken)
 	m.changes.init(math.MaxInt)
 	m.grants.init(math.MaxInt)
@@ -74,6 +79,8 @@ func (m *mount) start() {
 	m.every(time.Minute, m.woken.wake, m.tellUnlocked)
 	m.every(time.Minute, m.changes.wake, m.tellChanged)
 	m.every(time.Minute, m.recalls.wake, m.tellDelegations)
+	m.every(s.cfg.SealLease/3+1, m.sealer.wake, m.sealer.run)
+	m.every(s.cfg.SealLease/3+1, m.sealed.wake, m.sealed.renew)
 }
 
 // propose executes a command for r. EAGAIN if it had no effect because this
@@ -158,6 +165,8 @@ func (m *mount) event(_ uint64, events []any) {
 			m.delegation(&m.grants, e.Ino)
 		case volume.EventRecall:
 			m.delegation(&m.recalls, e.Ino)
+		case volume.EventSeal:
+			m.sealsChanged()
 		case fsm.WriterFenced:
 			m.reaper.anew.Store(true)
 			m.reaper.wake() // it may have had unlinked files open

@@ -160,7 +160,7 @@ func (s *System) ReadDir(r *Request, dir File, cookie uint64, attrs bool, fn fun
 	if _, err := m.dir(r, dir, volume.MayRead); err != nil {
 		return false, err
 	}
-	if attrs { // any entry may have a write in flight
+	if _, sealed := m.sealed.inode(dir); attrs && !sealed { // any entry may have a write in flight
 		if err := m.strict(r); err != nil {
 			return false, err
 		}

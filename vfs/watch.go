@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
 // watchList has the watchers of a System.
@@ -12,6 +13,8 @@ type watchList struct {
 
 	mu   sync.RWMutex // held while watchers are called, for reading
 	list []*Watcher
+
+	sealWatcherLeft time.Time // when a SealWatcher was last cancelled
 }
 
 // Watch implements FS.
@@ -28,6 +31,9 @@ func (s *System) Watch(w Watcher) (cancel func()) {
 		s.watchers.mu.Lock()
 		defer s.watchers.mu.Unlock()
 		s.watchers.list = slices.DeleteFunc(s.watchers.list, func(o *Watcher) bool { return o == p })
+		if _, ok := w.(SealWatcher); ok {
+			s.watchers.sealWatcherLeft = time.Now()
+		}
 		if changes {
 			s.watchers.changes.Add(-1)
 		}

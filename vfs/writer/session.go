@@ -17,6 +17,7 @@ import (
 type Session struct {
 	cfg    *Config
 	id     cluster.WriterID
+	opened uint64
 	fenced atomic.Bool
 	slots  chan struct{} // one for each command under way
 
@@ -136,3 +137,6 @@ func (s *Session) LowWater() uint32 {
 	defer s.mu.Unlock()
 	return s.blobs.low
 }
+
+// Opened returns the index of the command that opened the session.
+func (s *Session) Opened() uint64 { return s.opened }

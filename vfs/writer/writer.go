@@ -81,7 +81,7 @@ func (w *Writer) Session(ctx context.Context) (*Session, error) {
 	// One nonce for all attempts, so that a repeated one opens no second session.
 	open := &fsm.OpenWriter{Node: w.cfg.Node, Nonce: w.cfg.Nonce()}
 	cmd := fsm.AppendCommand(nil, fsm.Envelope{Time: w.cfg.Now()}, open)
-	_, result, err := w.cfg.propose(cmd)
+	index, result, err := w.cfg.propose(cmd)
 	if err != nil {
 		return nil, err
 	}
@@ -94,6 +94,7 @@ func (w *Writer) Session(ctx context.Context) (*Session, error) {
 		return nil, fmt.Errorf("writer: opening a session for node %s: %w", w.cfg.Node, err)
 	}
 	s := newSession(&w.cfg, id)
+	s.opened = index
 	w.mu.Lock()
 	w.session = s
 	w.mu.Unlock()

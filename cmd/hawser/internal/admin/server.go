@@ -152,6 +152,9 @@ func routes(b Backend) http.Handler {
 	scrubRoutes(mux, b)
 	repairRoutes(mux, b)
 	convertRoutes(mux, b)
+	if b, ok := b.(Sealing); ok {
+		sealRoutes(mux, b)
+	}
 	deleteRoutes(mux, b)
 	upgradeRoutes(mux, b)
 	// Profiles, for `go tool pprof` and curl on the socket.

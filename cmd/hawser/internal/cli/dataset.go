@@ -9,5 +9,6 @@ func (s *shared) dataset() *cobra.Command {
 	}
 	cmd.AddCommand(s.datasetPack())
 	cmd.AddCommand(s.datasetWarm(), s.datasetUnpin())
+	cmd.AddCommand(s.datasetSeal(), s.datasetUnseal(), s.datasetStatus())
 	return cmd
 }

@@ -1,0 +1,230 @@
+package vfs_test
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/bubble"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+// A stallingFollower is a second node's replica, which the test can stop.
+type stallingFollower struct {
+	*group
+	replica *fsm.Machine
+	stalled atomic.Bool
+}
+
+func (g *stallingFollower) IsLeader() bool { return false }
+
+func (g *stallingFollower) Applied() uint64 {
+	index, _ := g.replica.Applied()
+	return index
+}
+
+func (g *stallingFollower) WaitApplied(_ context.Context, index uint64) error {
+	for g.Applied() < index {
+		if g.stalled.Load() {
+			return context.DeadlineExceeded
+		}
+		time.Sleep(time.Millisecond)
+	}
+	return nil
+}
+
+// A sealEnv has front-end a on the leader and b on a follower, and one relaxed file. Its
+// time is simulated.
+type sealEnv struct {
+	a, b     *env
+	follower *stallingFollower
+	file     vfs.File
+	id       uint64
+}
+
+func testSeal(t *testing.T, clientLease time.Duration, test func(*testing.T, *sealEnv)) {
+	bubble.Test(t, func(t *testing.T) {
+		leader := newMachine(t)
+		g := &group{leader: leader, machine: leader, log: make(chan cluster.Entry, 1024), done: make(chan struct{})}
+		f := &stallingFollower{group: g, replica: newMachine(t)}
+		go func() {
+			defer close(g.done)
+			for e := range g.log {
+				for f.stalled.Load() {
+					time.Sleep(100 * time.Millisecond)
+				}
+				f.replica.Apply([]cluster.Entry{e})
+			}
+		}()
+		t.Cleanup(func() { close(g.log); <-g.done })
+		defer f.stalled.Store(false)
+		g.do(t, volume.Format{Class: relaxed, Mode: 0o755})
+		g.do(t, volume.PutReplicaSet{Set: volume.ReplicaSet{Members: []cluster.StoreID{1}, Copies: 1}})
+		var cfg vfs.Config
+		a := open(t, g, &blobs{group: g, data: map[cluster.BlobID][]byte{}}, func(c *vfs.Config) {
+			c.ClientLease, c.HoldFor, c.ReleaseEvery, c.TouchEvery = clientLease, time.Hour, time.Hour, time.Second
+			cfg = *c
+		})
+		cfg.Node = "b"
+		s, err := vfs.New(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.Mount(vfs.Mount{Volume: vfs.Volume{ID: 1, Name: "main"}, Group: f, View: volume.View{Reader: f.replica.Reader()}, Subscribe: f.replica.Subscribe})
+		e := &sealEnv{a: a, b: &env{T: t, System: s, group: g}, follower: f, file: a.create("f")}
+		t.Cleanup(e.b.stop)
+		a.write(e.file, 0, []byte("old"), vfs.FileSync)
+		time.Sleep(time.Second)
+		test(t, e)
+	})
+}
+
+func (e *sealEnv) seal() {
+	e.a.group.do(e.a, volume.BeginSeal{Dir: cluster.RootIno})
+	e.id = e.a.view().Seals()[0].ID
+}
+
+func (e *sealEnv) unseal() { e.a.group.do(e.a, volume.BeginUnseal{ID: e.id}) }
+
+// after checks the state of the seal after d. A removed seal has state 0.
+func (e *sealEnv) after(d time.Duration, want volume.SealState) {
+	e.a.Helper()
+	time.Sleep(d)
+	if s, _ := e.a.view().Seal(e.id); s.State != want {
+		e.a.Fatalf("seal = %+v, want state %d", s, want)
+	}
+}
+
+// loseFollower stalls b's replica and fences b.
+func (e *sealEnv) loseFollower() {
+	e.follower.stalled.Store(true)
+	for _, w := range e.a.group.leader.Writers() {
+		if w.Node == "b" {
+			e.a.group.do(e.a, &fsm.FenceWriter{Writer: w.ID})
+		}
+	}
+}
+
+func (e *sealEnv) followerWrite(want error) {
+	e.a.Helper()
+	if _, _, err := e.b.Write(req(), e.file, 0, []byte("new"), vfs.Unstable); !errors.Is(err, want) {
+		e.a.Fatalf("write: got %v, want %v", err, want)
+	}
+}
+
+func TestSealKeepsAcknowledgedWrites(t *testing.T) {
+	testSeal(t, time.Minute, func(t *testing.T, e *sealEnv) {
+		var full atomic.Bool
+		full.Store(true)
+		e.a.blobs.fail = func() error {
+			if full.Load() {
+				return cluster.ENOSPC
+			}
+			return nil
+		}
+		e.b.write(e.file, 0, fill('x', 64<<10), vfs.Unstable)
+		e.follower.stalled.Store(true)
+		e.seal()
+		e.after(5*time.Second, volume.SealFlushing)
+		e.followerWrite(nil) // b does not know of the seal yet
+		e.follower.stalled.Store(false)
+		e.after(5*time.Second, volume.SealFlushing)
+		e.followerWrite(cluster.EROFS)
+		full.Store(false)
+		e.after(5*time.Second, volume.Sealed)
+		if got := e.a.read(e.file, 0, 4); string(got) != "newx" {
+			t.Errorf("read %q, want newx", got)
+		}
+	})
+}
+
+func TestSealBeforeFirstSession(t *testing.T) {
+	testSeal(t, time.Minute, func(_ *testing.T, e *sealEnv) {
+		e.follower.stalled.Store(true)
+		e.seal()
+		e.after(time.Second, volume.Sealed)
+		e.followerWrite(cluster.EAGAIN)
+		e.follower.stalled.Store(false)
+		e.followerWrite(cluster.EROFS)
+	})
+}
+
+func TestSealedReadsAreLocal(t *testing.T) {
+	testSeal(t, time.Minute, func(t *testing.T, e *sealEnv) {
+		e.seal()
+		e.after(10500*time.Millisecond, volume.Sealed) // between two renewals
+		g := e.a.group
+		reads, index := g.reads.Load(), g.Applied()
+		f, _, lookupErr := e.b.Lookup(req(), e.b.root(), "f")
+		_, listErr := e.b.ReadDir(req(), e.b.root(), 0, true, func(*vfs.Dirent) bool { return true })
+		if err := errors.Join(lookupErr, listErr, e.b.Open(req(), f), e.b.Denied(req(), f, vfs.StateID{}, 1)); err != nil {
+			t.Fatal(err)
+		}
+		if got := e.b.read(f, 0, 9); string(got) != "old" || g.reads.Load() != reads {
+			t.Errorf("read %q with %d read indexes, want old with none", got, g.reads.Load()-reads)
+		}
+		time.Sleep(5 * time.Second)
+		if n := g.Applied() - index; n != 0 {
+			t.Errorf("reading committed %d commands, want none", n)
+		}
+	})
+}
+
+func TestUnsealOutlastsStaleReader(t *testing.T) {
+	testSeal(t, time.Nanosecond, func(t *testing.T, e *sealEnv) {
+		e.seal()
+		e.after(5500*time.Millisecond, volume.Sealed)
+		e.loseFollower()
+		e.unseal()
+		if _, ok := e.b.Sealed(e.file); !ok {
+			t.Fatal("b has no lease")
+		}
+		e.a.eventually("the tree is writable", func() bool { return !e.a.view().Immutable(e.file.Ino) })
+		if _, err := e.b.Getattr(req(), e.file); !errors.Is(err, cluster.EAGAIN) {
+			t.Errorf("getattr from a stale replica: got %v, want EAGAIN", err)
+		}
+	})
+}
+
+type sealWatcher struct {
+	vfs.Watcher
+	outstanding atomic.Int32
+}
+
+func (w *sealWatcher) Unsealing(vfs.SealID) int { return int(w.outstanding.Load()) }
+
+func TestUnsealWaitsForDelegations(t *testing.T) {
+	for _, end := range []string{"return", "handoff", "failover"} {
+		t.Run(end, func(t *testing.T) {
+			testSeal(t, 20*time.Second, func(t *testing.T, e *sealEnv) {
+				w := &sealWatcher{}
+				w.outstanding.Store(1)
+				cancel := e.b.Watch(w)
+				e.seal()
+				e.after(2*time.Second, volume.Sealed)
+				e.unseal()
+				e.after(30*time.Second, volume.Unsealing)
+				if _, ok := e.b.Sealed(e.file); ok {
+					t.Error("b still grants delegations")
+				}
+				switch end {
+				case "return":
+					w.outstanding.Store(0)
+				case "handoff":
+					cancel()
+					e.after(19*time.Second, volume.Unsealing)
+				case "failover":
+					e.loseFollower()
+					e.after(23*time.Second, volume.Unsealing)
+				}
+				e.after(4*time.Second, 0)
+				e.a.write(e.file, 0, []byte("new"), vfs.FileSync)
+			})
+		})
+	}
+}

@@ -37,7 +37,7 @@ func (s *shared) datasetUnseal() *cobra.Command {
 
 func (s *shared) datasetStatus() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "status PATH", Short: "Show the state of a dataset", Args: cobra.ExactArgs(1),
+		Use: "status PATH", Short: "Show the state of a dataset and the nodes' cache hit rates", Args: cobra.ExactArgs(1),
 		Example: "  hawser dataset status /main/imagenet",
 	}
 	client := s.admin(cmd)
@@ -47,7 +47,13 @@ func (s *shared) datasetStatus() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return s.print(cmd.OutOrStdout(), d, func(w io.Writer) { fmt.Fprintln(w, datasetLine(&d)) })
+			if d.Caches, err = c.Caches(ctx); err != nil {
+				return err
+			}
+			return s.print(cmd.OutOrStdout(), d, func(w io.Writer) {
+				fmt.Fprintln(w, datasetLine(&d))
+				writeCaches(w, d.Caches)
+			})
 		})
 	}
 	return s.outputFlag(cmd)

@@ -15,8 +15,8 @@ type reader Machine
 // Get implements Reader.
 func (r *reader) Get(dst, key []byte) (value []byte, ok bool) {
 	if s := r.current.Load(); s != nil {
-		if e, ok := s.cache.lookup(key); ok {
-			return append(dst, e.value()...), e.found
+		if value, found, hit := s.cache.lookup(dst, key); hit {
+			return value, found
 		}
 	}
 	s := (*Machine)(r).acquire()

@@ -13,14 +13,14 @@ const maxCachedValue = 1 << 10
 // A recordCache caches the records of one state, their absence, and ranges of them.
 //
 // Whatever it contains equals the database at that instant, so readers can mix cached
-// reads, uncached reads and snapshots. A commit removes its keys before it changes the
+// reads, uncached reads and snapshots. A commit invalidates its keys before it changes the
 // database, and a read that overlapped a commit is not cached.
 type recordCache struct {
 	table           *recordTable
 	records, ranges uint64        // key spaces in table; never reused
 	ranged          [256]bool     // by a key's first byte: see RangeCacher
 	version         atomic.Uint64 // odd during a commit
-	removed         []uint32      // overlay nodes to cache again after the commit
+	stale           []uint32      // overlay nodes whose entries endCommit updates
 }
 
 func newRecordCache(c *Cache, core Core) *recordCache {
@@ -40,11 +40,15 @@ func (c *recordCache) unchanged(version uint64) bool {
 	return version%2 == 0 && c.version.Load() == version
 }
 
-func (c *recordCache) lookup(key []byte) (cacheEntry, bool) {
+// lookup is like Reader.Get if hit is true.
+func (c *recordCache) lookup(dst, key []byte) (value []byte, found, hit bool) {
 	slot := c.table.lock(c.records, key)
 	e, ok := slot.get()
+	if hit = ok && !e.stale; hit {
+		dst = append(dst, e.value()...)
+	}
 	slot.Unlock()
-	return e, ok
+	return dst, e.found, hit
 }
 
 // load reads a record from db like Reader.Get, and caches it.
@@ -74,8 +78,12 @@ func (c *recordCache) beginCommit(o *overlay) {
 		}
 		key := o.key(n)
 		slot := c.table.lock(c.records, key)
-		if slot.remove(slot.hash) && o.nodes[n].state == ovSet && len(o.value(n)) <= maxCachedValue {
-			c.removed = append(c.removed, n)
+		if e, ok := slot.get(); ok && o.nodes[n].state == ovSet && len(o.value(n)) <= maxCachedValue {
+			e.stale = true
+			slot.entries[slot.hash] = e
+			c.stale = append(c.stale, n)
+		} else if ok {
+			slot.remove(slot.hash)
 		}
 		slot.Unlock()
 		if p := c.rangeOf(key); p != nil && !bytes.Equal(p, prefix) {
@@ -88,10 +96,15 @@ func (c *recordCache) beginCommit(o *overlay) {
 // endCommit must be called once the changes in o are visible in the database.
 func (c *recordCache) endCommit(o *overlay) {
 	c.version.Add(1)
-	for _, n := range c.removed {
+	for _, n := range c.stale {
 		slot := c.table.lock(c.records, o.key(n))
-		slot.put(cacheEntry{found: true}, o.value(n))
+		if e, ok := slot.get(); ok && len(o.value(n)) <= cap(e.value()) {
+			e.data, e.found, e.stale = append(e.data[:e.keyLen], o.value(n)...), true, false
+			slot.entries[slot.hash] = e
+		} else {
+			slot.put(cacheEntry{found: true}, o.value(n))
+		}
 		slot.Unlock()
 	}
-	c.removed = c.removed[:0]
+	c.stale = c.stale[:0]
 }

@@ -93,8 +93,8 @@ func TestRecordCacheHits(t *testing.T) {
 	c := m.current.Load().cache
 	getText(m.Reader(), "R00000001a")
 	applyScript(m, "set R00000001a 1")
-	if e, ok := c.lookup([]byte("R00000001a")); !ok || string(e.value()) != "1" {
-		t.Errorf("got %q, cached %v; want the committed value", e.value(), ok)
+	if value, _, ok := c.lookup(nil, []byte("R00000001a")); !ok || string(value) != "1" {
+		t.Errorf("got %q, cached %v; want the committed value", value, ok)
 	}
 	for range 2 {
 		scanText(m.Reader(), "R00000001", "R00000002")
@@ -126,10 +126,17 @@ func TestRecordCacheSkipsReadsThatOverlapCommit(t *testing.T) {
 	m := openTest(t, vfs.NewMem())
 	s := m.current.Load()
 
-	s.cache.beginCommit(&m.tx.overlay)
+	var o overlay
+	o.reset()
+	o.put([]byte("A"), []byte("new"), ovSet)
+	getText(m.Reader(), "A")
+	s.cache.beginCommit(&o)
+	if _, _, ok := s.cache.lookup(nil, []byte("A")); ok {
+		t.Error("a record is served from the cache while a commit changes it")
+	}
 	getText(m.Reader(), key)
-	s.cache.endCommit(&m.tx.overlay)
-	if _, ok := s.cache.lookup([]byte(key)); ok {
+	s.cache.endCommit(&o)
+	if _, _, ok := s.cache.lookup(nil, []byte(key)); ok {
 		t.Error("a read during a commit was cached")
 	}
 

@@ -32,10 +32,11 @@ type recordShard struct {
 
 // A cacheEntry is a cached record or range.
 type cacheEntry struct {
-	data   []byte // the key, then the value; immutable, so it can be read without the lock
+	data   []byte // the key, then the value; a range's is immutable and is read without the lock
 	space  uint64
 	keyLen uint16
 	found  bool // the record exists, or the range is loaded
+	stale  bool // a commit is changing the record
 	// A range is loaded after cost scans without a change to it.
 	scans, cost uint16
 }
@@ -87,13 +88,11 @@ func (s *cacheSlot) put(e cacheEntry, value []byte) {
 	s.entries[s.hash] = e
 }
 
-func (s *recordShard) remove(hash uint64) bool {
-	e, ok := s.entries[hash]
-	if ok {
+func (s *recordShard) remove(hash uint64) {
+	if e, ok := s.entries[hash]; ok {
 		s.bytes -= e.size()
 		delete(s.entries, hash)
 	}
-	return ok
 }
 
 func (t *recordTable) used() (bytes int64) {

@@ -103,8 +103,8 @@ func (tx *Tx) Get(dst, key []byte) (value []byte, ok bool) {
 	case ovDeleted:
 		return dst, false
 	}
-	if e, ok := tx.cache.lookup(key); ok {
-		return append(dst, e.value()...), e.found
+	if value, found, hit := tx.cache.lookup(dst, key); hit {
+		return value, found
 	}
 	return tx.cache.load(tx.db, dst, key)
 }

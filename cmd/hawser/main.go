@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/gctune"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/logging"
 )
 
@@ -28,6 +29,7 @@ func buildVersion() string {
 }
 
 func main() {
+	gctune.Start()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	// The first signal asks for an orderly end, a second one ends the program.
 	context.AfterFunc(ctx, stop)

@@ -17,6 +17,7 @@ type Conn struct {
 	s      *Server
 	nc     net.Conn
 	src    source // the read loop's
+	out    sink   // the writer's
 	closed chan struct{}
 	done   chan struct{} // closed when nothing of the connection runs any more
 
@@ -60,6 +61,7 @@ func newConn(s *Server, nc net.Conn) *Conn {
 	}
 	c.room.L = &c.mu
 	c.src.init(nc)
+	c.out.init(nc)
 	c.active.Store(s.tick.Load())
 	return c
 }

@@ -88,7 +88,7 @@ func (s *source) first() error {
 func (s *source) tryRead(fd uintptr) bool {
 	b := getReadBuffer()
 	for {
-		n, err := syscall.Read(int(fd), b.b)
+		n, err := quickRead(fd, b.b)
 		switch {
 		case err == syscall.EINTR:
 			continue

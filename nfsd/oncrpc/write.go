@@ -85,13 +85,11 @@ func (c *Conn) flush() {
 		for i := range c.batch {
 			segs = c.batch[i].enc.AppendSegments(segs)
 		}
-		whole := segs
-		c.segs = segs
 		c.writeSince.Store(c.s.tick.Load())
-		_, err := c.segs.WriteTo(c.nc)
+		err := c.out.write(segs, size)
 		c.writeSince.Store(0)
-		clear(whole)
-		c.segs = whole[:0]
+		clear(segs)
+		c.segs = segs[:0]
 		calls := 0
 		for i := range c.batch {
 			if c.batch[i].x != nil {

@@ -71,58 +71,93 @@ func getTime(d *xdr.Decoder) time.Time {
 	return time.Unix(s, int64(d.Uint32()))
 }
 
-// attrGetters decode each attribute. One without is an error: its length is not known.
-var attrGetters = map[int]func(*Attrs, *xdr.Decoder){
-	proto.AttrSupportedAttrs:    func(a *Attrs, d *xdr.Decoder) { a.Supported = getBitmap(d) },
-	proto.AttrType:              func(a *Attrs, d *xdr.Decoder) { a.Type = d.Uint32() },
-	proto.AttrFHExpireType:      func(_ *Attrs, d *xdr.Decoder) { d.Uint32() },
-	proto.AttrChange:            func(a *Attrs, d *xdr.Decoder) { a.Change = d.Uint64() },
-	proto.AttrSize:              func(a *Attrs, d *xdr.Decoder) { a.Size = d.Uint64() },
-	proto.AttrLinkSupport:       func(_ *Attrs, d *xdr.Decoder) { d.Bool() },
-	proto.AttrSymlinkSupport:    func(_ *Attrs, d *xdr.Decoder) { d.Bool() },
-	proto.AttrNamedAttr:         func(_ *Attrs, d *xdr.Decoder) { d.Bool() },
-	proto.AttrFsid:              func(a *Attrs, d *xdr.Decoder) { a.FSIDMajor, a.FSIDMinor = d.Uint64(), d.Uint64() },
-	proto.AttrUniqueHandles:     func(_ *Attrs, d *xdr.Decoder) { d.Bool() },
-	proto.AttrLeaseTime:         func(a *Attrs, d *xdr.Decoder) { a.LeaseTime = time.Duration(d.Uint32()) * time.Second },
-	proto.AttrRdattrError:       func(a *Attrs, d *xdr.Decoder) { a.RdattrError = proto.Status(d.Uint32()) },
-	proto.AttrAclsupport:        func(_ *Attrs, d *xdr.Decoder) { d.Uint32() },
-	proto.AttrCansettime:        func(_ *Attrs, d *xdr.Decoder) { d.Bool() },
-	proto.AttrCaseInsensitive:   func(_ *Attrs, d *xdr.Decoder) { d.Bool() },
-	proto.AttrCasePreserving:    func(_ *Attrs, d *xdr.Decoder) { d.Bool() },
-	proto.AttrChownRestricted:   func(_ *Attrs, d *xdr.Decoder) { d.Bool() },
-	proto.AttrFilehandle:        func(a *Attrs, d *xdr.Decoder) { a.Handle = getFH(d) },
-	proto.AttrFileid:            func(a *Attrs, d *xdr.Decoder) { a.Fileid = d.Uint64() },
-	proto.AttrFilesAvail:        func(a *Attrs, d *xdr.Decoder) { a.FilesAvail = d.Uint64() },
-	proto.AttrFilesFree:         func(a *Attrs, d *xdr.Decoder) { a.FilesFree = d.Uint64() },
-	proto.AttrFilesTotal:        func(a *Attrs, d *xdr.Decoder) { a.FilesTotal = d.Uint64() },
-	proto.AttrHomogeneous:       func(_ *Attrs, d *xdr.Decoder) { d.Bool() },
-	proto.AttrMaxfilesize:       func(a *Attrs, d *xdr.Decoder) { a.MaxFileSize = d.Uint64() },
-	proto.AttrMaxlink:           func(a *Attrs, d *xdr.Decoder) { a.MaxLink = d.Uint32() },
-	proto.AttrMaxname:           func(a *Attrs, d *xdr.Decoder) { a.MaxName = d.Uint32() },
-	proto.AttrMaxread:           func(a *Attrs, d *xdr.Decoder) { a.MaxRead = d.Uint64() },
-	proto.AttrMaxwrite:          func(a *Attrs, d *xdr.Decoder) { a.MaxWrite = d.Uint64() },
-	proto.AttrMode:              func(a *Attrs, d *xdr.Decoder) { a.Mode = d.Uint32() },
-	proto.AttrNoTrunc:           func(_ *Attrs, d *xdr.Decoder) { d.Bool() },
-	proto.AttrNumlinks:          func(a *Attrs, d *xdr.Decoder) { a.Numlinks = d.Uint32() },
-	proto.AttrOwner:             func(a *Attrs, d *xdr.Decoder) { a.Owner = d.String(proto.OpaqueLimit) },
-	proto.AttrOwnerGroup:        func(a *Attrs, d *xdr.Decoder) { a.OwnerGroup = d.String(proto.OpaqueLimit) },
-	proto.AttrRawdev:            func(a *Attrs, d *xdr.Decoder) { a.RawMajor, a.RawMinor = d.Uint32(), d.Uint32() },
-	proto.AttrSpaceAvail:        func(a *Attrs, d *xdr.Decoder) { a.SpaceAvail = d.Uint64() },
-	proto.AttrSpaceFree:         func(a *Attrs, d *xdr.Decoder) { a.SpaceFree = d.Uint64() },
-	proto.AttrSpaceTotal:        func(a *Attrs, d *xdr.Decoder) { a.SpaceTotal = d.Uint64() },
-	proto.AttrSpaceUsed:         func(a *Attrs, d *xdr.Decoder) { a.SpaceUsed = d.Uint64() },
-	proto.AttrTimeAccess:        func(a *Attrs, d *xdr.Decoder) { a.Atime = getTime(d) },
-	proto.AttrTimeCreate:        func(a *Attrs, d *xdr.Decoder) { a.Btime = getTime(d) },
-	proto.AttrTimeDelta:         func(_ *Attrs, d *xdr.Decoder) { getTime(d) },
-	proto.AttrTimeMetadata:      func(a *Attrs, d *xdr.Decoder) { a.Ctime = getTime(d) },
-	proto.AttrTimeModify:        func(a *Attrs, d *xdr.Decoder) { a.Mtime = getTime(d) },
-	proto.AttrMountedOnFileid:   func(a *Attrs, d *xdr.Decoder) { a.MountedOnFileid = d.Uint64() },
-	proto.AttrFSLayoutTypes:     func(_ *Attrs, d *xdr.Decoder) { d.Skip(4 * d.Count(64, 4)) },
-	proto.AttrLayoutBlksize:     func(_ *Attrs, d *xdr.Decoder) { d.Uint32() },
-	proto.AttrSuppattrExclcreat: func(_ *Attrs, d *xdr.Decoder) { getBitmap(d) },
-	proto.AttrCloneBlksize:      func(a *Attrs, d *xdr.Decoder) { a.CloneBlksize = d.Uint32() },
-	proto.AttrChangeAttrType:    func(a *Attrs, d *xdr.Decoder) { a.ChangeAttrType = d.Uint32() },
-	proto.AttrXattrSupport:      func(a *Attrs, d *xdr.Decoder) { a.XattrSupport = d.Bool() },
+// decode takes attribute n. It returns false if n, and so its length, is unknown.
+func (a *Attrs) decode(d *xdr.Decoder, n int) bool {
+	switch n {
+	case proto.AttrSupportedAttrs:
+		a.Supported = getBitmap(d)
+	case proto.AttrType:
+		a.Type = d.Uint32()
+	case proto.AttrFHExpireType, proto.AttrAclsupport, proto.AttrLayoutBlksize:
+		d.Uint32()
+	case proto.AttrChange:
+		a.Change = d.Uint64()
+	case proto.AttrSize:
+		a.Size = d.Uint64()
+	case proto.AttrLinkSupport, proto.AttrSymlinkSupport, proto.AttrNamedAttr, proto.AttrUniqueHandles,
+		proto.AttrCansettime, proto.AttrCaseInsensitive, proto.AttrCasePreserving, proto.AttrChownRestricted,
+		proto.AttrHomogeneous, proto.AttrNoTrunc:
+		d.Bool()
+	case proto.AttrFsid:
+		a.FSIDMajor, a.FSIDMinor = d.Uint64(), d.Uint64()
+	case proto.AttrLeaseTime:
+		a.LeaseTime = time.Duration(d.Uint32()) * time.Second
+	case proto.AttrRdattrError:
+		a.RdattrError = proto.Status(d.Uint32())
+	case proto.AttrFilehandle:
+		a.Handle = getFH(d)
+	case proto.AttrFileid:
+		a.Fileid = d.Uint64()
+	case proto.AttrFilesAvail:
+		a.FilesAvail = d.Uint64()
+	case proto.AttrFilesFree:
+		a.FilesFree = d.Uint64()
+	case proto.AttrFilesTotal:
+		a.FilesTotal = d.Uint64()
+	case proto.AttrMaxfilesize:
+		a.MaxFileSize = d.Uint64()
+	case proto.AttrMaxlink:
+		a.MaxLink = d.Uint32()
+	case proto.AttrMaxname:
+		a.MaxName = d.Uint32()
+	case proto.AttrMaxread:
+		a.MaxRead = d.Uint64()
+	case proto.AttrMaxwrite:
+		a.MaxWrite = d.Uint64()
+	case proto.AttrMode:
+		a.Mode = d.Uint32()
+	case proto.AttrNumlinks:
+		a.Numlinks = d.Uint32()
+	case proto.AttrOwner:
+		a.Owner = d.String(proto.OpaqueLimit)
+	case proto.AttrOwnerGroup:
+		a.OwnerGroup = d.String(proto.OpaqueLimit)
+	case proto.AttrRawdev:
+		a.RawMajor, a.RawMinor = d.Uint32(), d.Uint32()
+	case proto.AttrSpaceAvail:
+		a.SpaceAvail = d.Uint64()
+	case proto.AttrSpaceFree:
+		a.SpaceFree = d.Uint64()
+	case proto.AttrSpaceTotal:
+		a.SpaceTotal = d.Uint64()
+	case proto.AttrSpaceUsed:
+		a.SpaceUsed = d.Uint64()
+	case proto.AttrTimeAccess:
+		a.Atime = getTime(d)
+	case proto.AttrTimeCreate:
+		a.Btime = getTime(d)
+	case proto.AttrTimeDelta:
+		getTime(d)
+	case proto.AttrTimeMetadata:
+		a.Ctime = getTime(d)
+	case proto.AttrTimeModify:
+		a.Mtime = getTime(d)
+	case proto.AttrMountedOnFileid:
+		a.MountedOnFileid = d.Uint64()
+	case proto.AttrFSLayoutTypes:
+		d.Skip(4 * d.Count(64, 4))
+	case proto.AttrSuppattrExclcreat:
+		getBitmap(d)
+	case proto.AttrCloneBlksize:
+		a.CloneBlksize = d.Uint32()
+	case proto.AttrChangeAttrType:
+		a.ChangeAttrType = d.Uint32()
+	case proto.AttrXattrSupport:
+		a.XattrSupport = d.Bool()
+	default:
+		return false
+	}
+	return true
 }
 
 // getAttrs takes an fattr4.
@@ -136,11 +171,9 @@ func getAttrs(d *xdr.Decoder, a *Attrs) error {
 	for i, w := range a.mask {
 		for ; w != 0; w &= w - 1 {
 			n := i*32 + bits.TrailingZeros32(w)
-			get := attrGetters[n]
-			if get == nil {
+			if !a.decode(d, n) {
 				return fmt.Errorf("nfs: server returned unrequested attribute %d (%s)", n, proto.AttrName(n))
 			}
-			get(a, d)
 		}
 	}
 	if d.Err() == nil && d.Offset()-start != size {

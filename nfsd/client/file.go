@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strconv"
 	"sync"
 
 	"github.com/hawserfs/hawser/nfsd/proto"
@@ -122,7 +123,7 @@ func (c *Client) open(ctx context.Context, at FH, name string, how OpenHow) (*Fi
 
 // newOwner returns a name for an open or lock owner that no other has.
 func (c *Client) newOwner(kind string) []byte {
-	return fmt.Appendf(nil, "%s %d", kind, c.names.Add(1))
+	return strconv.AppendUint(append(append(make([]byte, 0, 16), kind...), ' '), c.names.Add(1), 10)
 }
 
 // getOpen takes OPEN's result, of which a delegation, that was not asked for, is left out.

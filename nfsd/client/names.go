@@ -212,6 +212,12 @@ type Dirent struct {
 // Readdir returns the entries after a cookie that go into one reply of at most
 // maxCount bytes, the verifier to go on with, and whether there are no more.
 func (c *Client) Readdir(ctx context.Context, dir FH, cookie, verifier uint64, maxCount int, attrs ...int) (all []Dirent, next uint64, eof bool, err error) {
+	return c.AppendReaddir(ctx, nil, dir, cookie, verifier, maxCount, attrs...)
+}
+
+// AppendReaddir is like Readdir, but appends the entries to dst.
+func (c *Client) AppendReaddir(ctx context.Context, dst []Dirent, dir FH, cookie, verifier uint64, maxCount int, attrs ...int) (all []Dirent, next uint64, eof bool, err error) {
+	all = dst
 	ops := NewCompound().PutFH(dir).Readdir(cookie, verifier, maxCount, attrs...)
 	err = c.one(ctx, ops, func(d *xdr.Decoder) error {
 		next = d.Uint64()

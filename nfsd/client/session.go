@@ -27,6 +27,14 @@ type slot struct {
 
 // acquire takes a slot. It reports false if the session has ended meanwhile.
 func (s *session) acquire(ctx context.Context) (*slot, bool, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, false, err
+	}
+	select { // much cheaper than the select below
+	case sl := <-s.slots:
+		return sl, true, nil
+	default:
+	}
 	select {
 	case sl := <-s.slots:
 		return sl, true, nil

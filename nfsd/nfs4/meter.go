@@ -18,14 +18,17 @@ type Meter struct {
 // A lap is when the operation before ended.
 type lap struct {
 	m    *Meter
-	last time.Time
+	last time.Duration // since lapEpoch
 }
+
+// lapEpoch lets laps read only the monotonic clock; time.Now reads the wall clock too.
+var lapEpoch = time.Now()
 
 func (m *Meter) begin() lap {
 	if m == nil {
 		return lap{}
 	}
-	return lap{m, time.Now()}
+	return lap{m, time.Since(lapEpoch)}
 }
 
 // end counts an operation that began when the one before it ended.
@@ -33,11 +36,11 @@ func (l *lap) end(op proto.Op, st proto.Status) {
 	if l.m == nil {
 		return
 	}
-	now := time.Now()
+	now := time.Since(lapEpoch)
 	if op > proto.MaxOp42 {
 		op = 0
 	}
-	l.m.ops[op].Observe(now.Sub(l.last))
+	l.m.ops[op].Observe(now - l.last)
 	if st != proto.OK {
 		l.m.failed[op].Add(1)
 	}

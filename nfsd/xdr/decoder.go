@@ -64,18 +64,22 @@ func (d *Decoder) take(n int) []byte {
 
 // Uint32 takes an unsigned int, an enum or a length.
 func (d *Decoder) Uint32() uint32 {
-	if p := d.take(4); p != nil {
-		return binary.BigEndian.Uint32(p)
+	if d.err != nil || len(d.b)-d.off < 4 { // without take, so that it is inlined
+		d.Fail(ErrShort)
+		return 0
 	}
-	return 0
+	d.off += 4
+	return binary.BigEndian.Uint32(d.b[d.off-4:])
 }
 
 // Uint64 takes an unsigned hyper.
 func (d *Decoder) Uint64() uint64 {
-	if p := d.take(8); p != nil {
-		return binary.BigEndian.Uint64(p)
+	if d.err != nil || len(d.b)-d.off < 8 {
+		d.Fail(ErrShort)
+		return 0
 	}
-	return 0
+	d.off += 8
+	return binary.BigEndian.Uint64(d.b[d.off-8:])
 }
 
 // Int32 takes an int.

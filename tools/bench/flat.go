@@ -159,7 +159,8 @@ type page struct {
 // A walk is where a job is in a directory or a tree.
 type walk struct {
 	page
-	todo []client.FH // directories not yet listed
+	todo   []client.FH     // directories not yet listed
+	listed []client.Dirent // the last page; the next one reuses its memory
 }
 
 // listAttrs are asked of READDIR: what a Linux client asks so that it needs no
@@ -169,10 +170,11 @@ var listAttrs = append([]int{proto.AttrFilehandle}, client.StatAttrs...)
 // list lists the next page of the directory that the job is in.
 func (w *worker) list(ctx context.Context) ([]client.Dirent, error) {
 	p := &w.walk.page
-	all, verifier, eof, err := w.t.c.Readdir(ctx, p.dir, p.cookie, p.verifier, pageSize, listAttrs...)
+	all, verifier, eof, err := w.t.c.AppendReaddir(ctx, w.walk.listed[:0], p.dir, p.cookie, p.verifier, pageSize, listAttrs...)
 	if err != nil {
 		return nil, err
 	}
+	w.walk.listed = all
 	w.entries += int64(len(all))
 	if eof || len(all) == 0 {
 		*p = page{}

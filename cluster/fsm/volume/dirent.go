@@ -37,8 +37,9 @@ var hashName = func(k0, k1 uint64, name []byte) uint64 { return siphash.Hash(k0,
 // firstSlot returns the first cookie that name may have in dir.
 func (v *record) firstSlot(dir cluster.Ino, name string) uint64 {
 	k0, k1 := v.hashKeys(dir)
-	var buf [cluster.MaxName]byte
-	h := hashName(k0, k1, append(buf[:0], name...))
+	s := scratches.Get().(*scratch)
+	h := hashName(k0, k1, append(s.val[:0], name...))
+	scratches.Put(s)
 	h = h >> 1 &^ (cookieSlots - 1)
 	return max(h, firstCookie)
 }

@@ -13,8 +13,8 @@ func (v View) Extents(ino cluster.Ino, off, end uint64, fn func(e *Extent) bool)
 		if e.Off >= end {
 			return false
 		}
-		c := e.cut(off, end)
-		return fn(&c)
+		*e = e.cut(off, end)
+		return fn(e)
 	})
 }
 

@@ -57,7 +57,7 @@ type Config struct {
 	Delegate      func(vfs.Volume) bool
 	DelegateWrite bool
 	// DelegateSealed grants read and directory delegations in sealed trees, if FS
-	// implements vfs.SealFS and vfs.InodeFS.
+	// implements vfs.SealFinder.
 	DelegateSealed bool
 	// Flavors are those that clients may use, the preferred one first; default Sys.
 	// Where there is Sys alone, oncrpc.Config.Security is nil.
@@ -163,7 +163,7 @@ type Program struct {
 	kick    chan struct{}
 	gate    fence.Gate
 
-	seals   sealFS // nil: sealed trees are not delegated
+	seals   vfs.SealFinder // nil: sealed trees are not delegated
 	recalls *recall.Coordinator
 	waiters *lockwait.Queue
 	copies  copies
@@ -196,7 +196,7 @@ func New(cfg Config) (*Program, error) {
 		p.flavors |= f
 	}
 	if cfg.DelegateSealed {
-		p.seals, _ = cfg.FS.(sealFS)
+		p.seals, _ = cfg.FS.(vfs.SealFinder)
 	}
 	p.gate.Init()
 	p.waiters = cfg.Waiters.Queue(p.lockServer(), lockBackend{p})

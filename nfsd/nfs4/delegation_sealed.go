@@ -7,12 +7,6 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// A sealFS is a file system whose sealed trees can be delegated.
-type sealFS interface {
-	vfs.SealFS
-	vfs.InodeFS
-}
-
 // Unsealing implements vfs.SealWatcher.
 func (w watcher) Unsealing(id vfs.SealID) int {
 	defer w.p.recalls.Wake()
@@ -89,7 +83,7 @@ func (c *compound) restoreSealed(sid state.Stateid) proto.Status {
 	if !ok || c.p.seals == nil || c.minor == 0 || !c.p.state.Restorable(c.client, sid) {
 		return proto.OK
 	}
-	f, err := c.p.seals.FileOf(&c.req, volume, ino)
+	f, seal, err := c.p.seals.FindSealed(&c.req, volume, ino)
 	if err != nil {
 		// Linux holds back all requests while it tests stateids, so an unavailable
 		// volume must not delay it indefinitely.
@@ -102,10 +96,8 @@ func (c *compound) restoreSealed(sid state.Stateid) proto.Status {
 	mu := c.p.fileLock(c.client.ID, f)
 	mu.Lock()
 	defer mu.Unlock()
-	if seal, ok := c.p.sealOf(f); ok {
-		if d := c.p.state.RestoreSealed(c.client, sid, f, seal); d != nil {
-			c.p.grantSealed(d, seal)
-		}
+	if d := c.p.state.RestoreSealed(c.client, sid, f, seal); d != nil && !c.p.grantSealed(d, seal) {
+		return proto.ErrDelay // the retry finds out whether the seal has ended
 	}
 	return proto.OK
 }

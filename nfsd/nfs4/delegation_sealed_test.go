@@ -35,14 +35,14 @@ func (s *sealedFS) Sealed(f vfs.File) (vfs.SealID, bool) {
 	return vfs.SealID{Index: index}, index != 0
 }
 
-func (s *sealedFS) FileOf(_ *vfs.Request, _ vfs.VolumeID, ino vfs.Ino) (vfs.File, error) {
+func (s *sealedFS) FindSealed(_ *vfs.Request, _ vfs.VolumeID, ino vfs.Ino) (vfs.File, vfs.SealID, error) {
 	if s.unavailable.Load() {
-		return vfs.File{}, cluster.EAGAIN
+		return vfs.File{}, vfs.SealID{}, cluster.EAGAIN
 	}
-	if f, ok := s.files.Load(ino); ok {
-		return f.(vfs.File), nil
+	if f, ok := s.files.Load(ino); ok && s.index.Load() != 0 {
+		return f.(vfs.File), vfs.SealID{Index: s.index.Load()}, nil
 	}
-	return vfs.File{}, cluster.ESTALE
+	return vfs.File{}, vfs.SealID{}, cluster.ESTALE
 }
 
 // A sealedRig is a client of a sealed directory whose files are named by their index.

@@ -1,0 +1,41 @@
+package vfs
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+)
+
+// A SealFinder is a SealFS that finds sealed files by inode number, for identifiers that
+// are too short to contain a file handle.
+type SealFinder interface {
+	SealFS
+	// FindSealed returns a sealed file and its seal. Unlike Sealed, it distinguishes a file
+	// that is not sealed (ESTALE) from doubt (any other error). It checks no permission.
+	FindSealed(r *Request, volume VolumeID, ino Ino) (File, SealID, error)
+}
+
+var _ SealFinder = (*System)(nil)
+
+// FindSealed implements SealFinder.
+func (s *System) FindSealed(r *Request, volume VolumeID, ino Ino) (File, SealID, error) {
+	m, err := s.mount(File{Volume: volume, Ino: ino})
+	if err != nil {
+		return File{}, SealID{}, err
+	}
+	if a, ok := m.View.Inode(ino); ok {
+		if id, ok := s.Sealed(m.file(&a)); ok {
+			return m.file(&a), id, nil
+		}
+	}
+	if err := m.strict(r); err != nil {
+		return File{}, SealID{}, err
+	}
+	m.sealed.refresh(time.Time{})
+	if a, ok := m.View.Inode(ino); !ok || !m.sealed.covers(&a) {
+		return File{}, SealID{}, cluster.ESTALE
+	}
+	m.sealsChanged() // renews the lease
+	return File{}, SealID{}, fmt.Errorf("vfs: the lease on sealed trees has expired: %w", cluster.EAGAIN)
+}

@@ -29,7 +29,7 @@ var golden = flag.Bool("golden", false, "make the golden files anew")
 const goldenDir = "../../testdata/golden"
 
 // unreleasedGolden is the only set that -golden may write.
-const unreleasedGolden = "v2/"
+const unreleasedGolden = "v3/"
 
 // A goldenState is a state machine with what has led to its golden state.
 type goldenState struct {
@@ -44,6 +44,8 @@ var goldenStates = []goldenState{
 	{"v1/registry", registry.New, registryCommands, describeRegistry},
 	{"v2/volume", volume.New, volumeCommandsV2, describeVolumeV2},
 	{"v2/registry", registry.New, registryCommandsV2, describeRegistryV2},
+	{"v3/volume", volume.New, volumeCommandsV3, describeVolumeV3},
+	{"v3/registry", registry.New, registryCommandsV3, describeRegistryV3},
 }
 
 const goldenTime = cluster.Time(1_700_000_000_000_000_000)

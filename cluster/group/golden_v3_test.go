@@ -1,0 +1,90 @@
+package group
+
+import (
+	"fmt"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+)
+
+// The logs of the third golden set continue those of the second. To cover another feature
+// of level 3, add a function like goldenSeals to the end of volumeCommandsV3.
+
+// A goldenLog builds a volume's log.
+type goldenLog struct {
+	commands [][]byte
+	seq      uint64
+	lastIno  cluster.Ino
+}
+
+// add appends a command of writer 1 and returns its index.
+func (l *goldenLog) add(b fsm.Body) uint64 {
+	l.seq++
+	env := fsm.Envelope{Time: goldenTime + cluster.Time(len(l.commands)), Writer: 1, Lane: 2, Seq: l.seq, LowWater: 1}
+	l.commands = append(l.commands, fsm.AppendCommand(nil, env, b))
+	return uint64(len(l.commands) + 1)
+}
+
+func (l *goldenLog) create(dir cluster.Ino, name string, kind cluster.FileType) cluster.Ino {
+	l.add(volume.Create{Dir: dir, Name: name, Type: kind, Gen: 9, Level2: true})
+	l.lastIno++
+	return l.lastIno
+}
+
+var goldenReadAhead = cluster.Class{Copies: 3, ReadAhead: 5} // 8 MiB
+
+func volumeCommandsV3() [][]byte {
+	l := &goldenLog{commands: volumeCommandsV2(), lastIno: 12}
+	goldenSeals(l)
+	l.add(volume.SetClass{Ino: cluster.RootIno, Class: goldenReadAhead})
+	return l.commands
+}
+
+// goldenSeals leaves one tree at each step of sealing and unsealing.
+func goldenSeals(l *goldenLog) {
+	for i, name := range []string{"blocked", "flushed", "sealed", "unsealing", "recalled", "unsealed"} {
+		dir := l.create(1, name, cluster.TypeDirectory)
+		file := l.create(dir, "sample", cluster.TypeRegular)
+		if name == "blocked" {
+			l.add(volume.PutState{Ino: file, State: volume.State{Other: volume.StateID{1}, Client: 77, Access: volume.ShareWrite}})
+		}
+		id := l.add(volume.BeginSeal{Dir: dir, Path: "/main/" + name})
+		for _, b := range []fsm.Body{
+			volume.AdvanceSeal{ID: id},
+			volume.ConfirmSeal{ID: id, State: volume.SealFlushing},
+			volume.AdvanceSeal{ID: id},
+			volume.BeginUnseal{ID: id},
+			volume.ConfirmSeal{ID: id, State: volume.Unsealing},
+			volume.FinishUnseal{ID: id},
+		}[:i+1] {
+			l.add(b)
+		}
+	}
+}
+
+func registryCommandsV3() [][]byte {
+	all := registryCommandsV2()
+	for _, b := range []fsm.Body{
+		&registry.RaiseLevel{Level: cluster.Level3},
+		&registry.CreateVolume{Name: "shards", Class: goldenReadAhead, Voters: []cluster.NodeID{"n1"}},
+	} {
+		all = append(all, fsm.AppendCommand(nil, fsm.Envelope{Time: goldenTime + cluster.Time(len(all))}, b))
+	}
+	return all
+}
+
+func describeRegistryV3(m *fsm.Machine) string {
+	v, _ := registry.View{Reader: m.Reader()}.VolumeByName("shards")
+	return fmt.Sprintf("%sshards: readahead %v\n", describeRegistryV2(m), v.Class.ReadAhead)
+}
+
+func describeVolumeV3(m *fsm.Machine) string {
+	root, _ := volume.View{Reader: m.Reader()}.Inode(cluster.RootIno)
+	text := fmt.Sprintf("%s/: readahead %v\n", describeVolumeV2(m), root.Class.ReadAhead)
+	for _, s := range (volume.View{Reader: m.Reader()}).Seals() {
+		text += fmt.Sprintf("seal %d of %s: state %d files %d directories %d obstacle %q confirmed %v\n", s.ID, s.Path, s.State, s.Files, s.Dirs, s.Obstacle, s.Confirmed)
+	}
+	return text
+}

@@ -94,6 +94,7 @@ func TestRollingUpgrade(t *testing.T) {
 	c.roll(hawser, 3)
 	c.must(1, "volume", "create", "second")
 	c.wantFeatureLevel(3, 1)
+	c.wantRefusal(1, "readahead needs feature level 3", "class", "set", "/main", "readahead=none")
 	c.roll(old, 3, 2, 1)
 	c.roll(hawser, 1, 2, 3)
 	t.Log(c.must(2, "upgrade", "status"))

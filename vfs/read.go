@@ -1,6 +1,7 @@
 package vfs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -81,7 +82,11 @@ func (rd *reading) reset() {
 
 // Read implements FS. It returns at most MaxRead bytes.
 func (s *System) Read(r *Request, f File, off uint64, n int) (Data, error) {
-	m, _, err := s.regularMount(r, f)
+	if f == Root || n < 0 || off > cluster.MaxFileSize {
+		_, _, err := s.regularMount(r, f) // its errors take precedence
+		return Data{}, cmp.Or[error](err, cluster.EINVAL)
+	}
+	m, err := s.mount(f)
 	if err != nil {
 		return Data{}, err
 	}
@@ -114,9 +119,6 @@ func (s *System) Read(r *Request, f File, off uint64, n int) (Data, error) {
 
 // read is one attempt of Read.
 func (m *mount) read(r *Request, rd *reading, f File, off uint64, n int) (Data, error) {
-	if n < 0 || off > cluster.MaxFileSize {
-		return Data{}, cluster.EINVAL
-	}
 	end := off + uint64(n)
 	// What is held comes first: it is dropped only after it is in the state.
 	heldEnd := uint64(0)
@@ -125,6 +127,9 @@ func (m *mount) read(r *Request, rd *reading, f File, off uint64, n int) (Data, 
 		m.held.put(h)
 	}
 	a, err := m.inodeForRead(r, f)
+	if err == nil {
+		err = isRegular(&a)
+	}
 	if err != nil {
 		return Data{}, err
 	}

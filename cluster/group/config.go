@@ -29,7 +29,8 @@ type Config struct {
 	Resolve func(cluster.NodeID) (addr string, ok bool) // where a node's peer endpoint is
 	Machine cluster.StateMachine                        // stays the caller's: Close does not close it
 	Logger  *slog.Logger
-	Leases  *LeaseConfig // nil: no read leases
+	Level   func() cluster.Level // the cluster's feature level; nil: cluster.Level1
+	Leases  *LeaseConfig         // nil: no read leases
 
 	HeartbeatTimeout  time.Duration // silence after which a follower stands for election; default 1 s
 	ElectionTimeout   time.Duration // default HeartbeatTimeout
@@ -80,6 +81,9 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	if c.idlePause == 0 {
 		c.idlePause = max(c.CommitTimeout, c.HeartbeatTimeout/idleRounds)
+	}
+	if c.Level == nil {
+		c.Level = func() cluster.Level { return cluster.Level1 }
 	}
 	if c.clock == nil {
 		start := time.Now()

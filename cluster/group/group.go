@@ -47,6 +47,8 @@ type Group struct {
 	endedAgain atomic.Bool // another of its connections ended meanwhile
 
 	room      *semaphore.Weighted // bytes of commands under way
+	appends   batcher             // proposals as the leader
+	forwards  batcher             // proposals sent to the leader
 	proposals sync.WaitGroup      // futures of Raft's that are waited for
 
 	ctx    context.Context // ends with Close
@@ -141,6 +143,7 @@ func (g *Group) start() error {
 		LeaderLeaseTimeout:       cfg.HeartbeatTimeout / 2,
 		CommitTimeout:            cfg.idlePause,
 		MaxAppendEntries:         maxAppendEntries,
+		BatchApplyCh:             true, // appendBatch queues without waiting
 		TrailingLogs:             cfg.TrailingLogs,
 		SnapshotInterval:         cfg.SnapshotInterval,
 		SnapshotThreshold:        cfg.SnapshotThreshold,
@@ -165,6 +168,7 @@ func (g *Group) start() error {
 	}))
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.local.run, g.remote.run = g.readAsLeader, func() (uint64, error) { return g.askLeader(nil) }
+	g.appends.run, g.forwards.run = g.appendBatch, g.forwardBatch
 	g.lead.Store(&leadership{changed: make(chan struct{})})
 	g.updateLeadership()
 	ended := g.ended
@@ -184,10 +188,11 @@ func (g *Group) start() error {
 // handlers are the remote services that members call.
 func (g *Group) handlers() map[peer.Service]peer.Handler {
 	return map[peer.Service]peer.Handler{
-		peer.ServicePropose:   g.servePropose,
-		peer.ServiceReadIndex: g.serveReadIndex,
-		peer.ServiceTerm:      g.serveTerm,
-		peer.ServiceReadLease: g.serveLease,
+		peer.ServicePropose:      g.servePropose,
+		peer.ServiceProposeBatch: g.serveProposeBatch,
+		peer.ServiceReadIndex:    g.serveReadIndex,
+		peer.ServiceTerm:         g.serveTerm,
+		peer.ServiceReadLease:    g.serveLease,
 	}
 }
 

@@ -83,7 +83,7 @@ func (g *Group) watchLog() {
 			g.cfg.Logger.Error("cannot write the Raft log; giving up leadership until writes succeed", "err", err)
 		}
 		if reported = err != nil; reported && g.IsLeader() {
-			_ = g.raft.Barrier(0).Error() // fails, and so ends leadership
+			_, _ = g.barrier() // fails, and so ends leadership
 		}
 		select {
 		case <-time.After(stepDownEvery):
@@ -134,18 +134,12 @@ func (g *Group) serve(term uint64) {
 	}
 	g.served = term
 	g.wg.Add(1)
-	g.proposals.Add(1)
 	go func() {
 		defer g.wg.Done()
-		defer g.proposals.Done()
 		defer g.serveAgain(term)
 		for g.leads(term) && g.ctx.Err() == nil {
-			f := g.raft.Barrier(0)
-			if err := f.Error(); err == nil {
-				s := &service{term: term, floor: g.Applied()}
-				if i, ok := f.(raft.IndexFuture); ok {
-					s.barrier = i.Index()
-				}
+			if index, err := g.barrier(); err == nil {
+				s := &service{term: term, barrier: index, floor: g.Applied()}
 				if g.leads(term) {
 					g.serving.Store(s)
 				}

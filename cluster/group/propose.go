@@ -1,9 +1,10 @@
 package group
 
 import (
+	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -65,7 +66,10 @@ func (g *Group) Propose(ctx context.Context, cmd []byte) (index uint64, result [
 		case g.IsLeader():
 			index, result, err = g.proposeHere(ctx, cmd)
 		case l.leader != "" && l.leader != g.cfg.Self:
-			index, result, err = g.proposeThere(ctx, l, cmd)
+			index, result, err = g.proposeThere(ctx, cmd)
+			if errors.Is(err, peer.ErrClosed) {
+				err = ErrClosed
+			}
 		default:
 			err = cluster.EAGAIN
 		}
@@ -87,99 +91,107 @@ func (g *Group) Propose(ctx context.Context, cmd []byte) (index uint64, result [
 	}
 }
 
-// proposeThere asks the leader to propose.
-func (g *Group) proposeThere(ctx context.Context, l *leadership, cmd []byte) (uint64, []byte, error) {
-	addr, ok := g.cfg.Resolve(l.leader)
-	if !ok {
-		return 0, nil, cluster.EAGAIN.Errorf("no known address for node %s", l.leader)
-	}
-	r, err := g.cfg.Peer.CallUntil(ctx, l.changed, addr, peer.ServicePropose, g.cfg.ID, nil, cmd)
+// proposeHere proposes a command as the leader.
+func (g *Group) proposeHere(ctx context.Context, cmd []byte) (uint64, []byte, error) {
+	done, err := g.commit(ctx, cmd)
 	if err != nil {
-		if errors.Is(err, peer.ErrClosed) {
-			return 0, nil, ErrClosed
-		}
 		return 0, nil, err
 	}
-	defer r.Release()
-	if len(r.Head) != 8 {
-		return 0, nil, cluster.EINTERNAL.Errorf("malformed reply: header of %d bytes", len(r.Head))
-	}
-	return binary.BigEndian.Uint64(r.Head), append([]byte(nil), r.Body...), nil
+	return done[0].index, done[0].result, nil
 }
 
-// servePropose proposes for another member.
-func (g *Group) servePropose(ctx context.Context, req *peer.Request) (peer.Reply, error) {
-	index, result, err := g.proposeHere(ctx, req.Body)
-	if err != nil {
-		if errors.Is(err, ErrClosed) {
-			err = cluster.EAGAIN
-		}
-		return peer.Reply{}, err
-	}
-	g.trans.tell(raft.ServerID(req.From)) // which will wait until it has applied it
-	return peer.Reply{Head: binary.BigEndian.AppendUint64(nil, index), Body: [][]byte{result}}, nil
-}
+// proposalWeight is what a command counts against Config.MaxProposalBytes.
+func proposalWeight(cmd []byte) int64 { return int64(len(cmd)) + 512 }
 
-// An outcome is the end of a proposal.
-type outcome struct {
-	index  uint64
-	result []byte
-	err    error
-}
-
-var outcomePool = sync.Pool{New: func() any { return make(chan outcome, 1) }}
-
-// proposeHere proposes as the leader. The command is copied: Raft keeps it for
-// followers, and a caller that gives up may use its memory again.
-func (g *Group) proposeHere(ctx context.Context, cmd []byte) (uint64, []byte, error) {
+// commit proposes commands as the leader, and fails if any of them does. They are
+// copied: Raft keeps them for followers, and a caller that gives up may reuse its memory.
+func (g *Group) commit(ctx context.Context, cmds ...[]byte) ([]proposal, error) {
 	if !g.IsLeader() {
-		return 0, nil, cluster.EAGAIN
+		return nil, cluster.EAGAIN
 	}
-	weight := int64(len(cmd)) + 512
+	var weight int64
+	for _, cmd := range cmds {
+		weight += proposalWeight(cmd)
+	}
 	if !g.room.TryAcquire(weight) {
 		if err := g.room.Acquire(ctx, weight); err != nil {
-			return 0, nil, err
+			return nil, err
 		}
 	}
+	if !g.track(len(cmds)) {
+		g.room.Release(weight)
+		return nil, ErrClosed
+	}
+	proposals := make([]proposal, len(cmds))
+	for i, cmd := range cmds {
+		proposals[i].data, proposals[i].sum = seal(cmd)
+	}
+	// If the log fails, others may still commit the commands, but this member applies
+	// them only once they are on its own disk, which may be never.
+	done := g.appends.do(ctx, g.log.tail.failing(), proposals...)
+	if done == nil {
+		return nil, cmp.Or(ctx.Err(), cluster.EAGAIN.Errorf("the leader cannot write its log"))
+	}
+	for i := range done {
+		if err := done[i].err; err != nil {
+			return nil, err
+		}
+	}
+	return done, nil
+}
+
+// track adds n futures to g.proposals, unless the group is closed.
+func (g *Group) track(n int) bool {
 	g.mu.Lock()
-	if g.closed {
-		g.mu.Unlock()
-		g.room.Release(weight)
-		return 0, nil, ErrClosed
+	defer g.mu.Unlock()
+	if !g.closed {
+		g.proposals.Add(n)
 	}
-	g.proposals.Add(1)
-	g.mu.Unlock()
-	data, sum := seal(cmd)
-	done := outcomePool.Get().(chan outcome)
-	// Raft's future does not know of contexts, so it is waited for aside. The
-	// main loop gathers what many goroutines offer it into one append.
-	go func() {
-		f := g.raft.ApplyLog(raft.Log{Data: data, Extensions: sum}, 0)
-		o := outcome{err: raftError(f.Error())}
-		if o.err == nil {
-			o.index = f.Index()
-			switch r := f.Response().(type) {
-			case []byte:
-				o.result = r
-			case error: // the member was stopped before it could apply
-				o.err = ErrClosed
-			}
+	return !g.closed
+}
+
+// appendBatch queues proposals for Raft, whose main loop gathers them into one append,
+// and waits until they are applied.
+func (g *Group) appendBatch(_ context.Context, proposals []proposal) {
+	futures := make([]raft.ApplyFuture, len(proposals))
+	for i := range proposals {
+		futures[i] = g.raft.ApplyLog(raft.Log{Data: proposals[i].data, Extensions: proposals[i].sum}, 0)
+	}
+	var weight int64
+	for i, f := range slices.Backward(futures) { // the last one first: one wake-up
+		p := &proposals[i]
+		weight += proposalWeight(p.data)
+		if p.err = raftError(f.Error()); p.err != nil {
+			continue
 		}
-		g.proposals.Done()
-		g.room.Release(weight)
-		done <- o
-	}()
-	select {
-	case o := <-done:
-		outcomePool.Put(done)
-		return o.index, o.result, o.err
-	case <-g.log.tail.failing():
-		// The command may be committed by others, and is applied here when it is
-		// on this disk, which may be never.
-		return 0, nil, cluster.EAGAIN.Errorf("the leader cannot write its log")
-	case <-ctx.Done():
-		return 0, nil, ctx.Err()
+		p.index = f.Index()
+		switch r := f.Response().(type) {
+		case []byte:
+			p.result = r
+		case error: // the member was stopped before it could apply
+			p.err = ErrClosed
+		}
 	}
+	g.proposals.Add(-len(proposals))
+	g.room.Release(weight)
+}
+
+// barrier commits a barrier and returns its index. It gives up when the group stops,
+// because Raft never answers what is still queued at its shutdown.
+func (g *Group) barrier() (uint64, error) {
+	if !g.track(1) {
+		return 0, ErrClosed
+	}
+	var f raft.Future
+	err := await(g.ctx, &g.proposals, func() error {
+		defer g.proposals.Done()
+		f = g.raft.Barrier(0)
+		return f.Error()
+	})
+	if err != nil {
+		return 0, err
+	}
+	return f.(raft.IndexFuture).Index(), nil
 }
 
 // await runs a step of Raft's that knows nothing of contexts.

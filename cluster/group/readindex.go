@@ -82,17 +82,9 @@ func (g *Group) askLeader(head []byte) (index uint64, err error) {
 
 // callLeader calls a service of the leader whose reply is a list of indexes.
 func (g *Group) callLeader(ctx context.Context, service peer.Service, head []byte, indexes ...*uint64) error {
-	l := g.lead.Load()
-	if l.leader == "" || l.leader == g.cfg.Self {
-		return cluster.EAGAIN
-	}
-	addr, ok := g.cfg.Resolve(l.leader)
-	if !ok {
-		return cluster.EAGAIN.Errorf("no known address for node %s", l.leader)
-	}
 	ctx, cancel := context.WithTimeout(ctx, 2*g.roundTimeout())
 	defer cancel()
-	r, err := g.cfg.Peer.CallUntil(ctx, l.changed, addr, service, g.cfg.ID, head)
+	r, err := g.sendToLeader(ctx, service, head, nil)
 	if err != nil {
 		return err
 	}

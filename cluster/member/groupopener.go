@@ -95,7 +95,7 @@ func (op *groupOpener) startRaft(id cluster.GroupID, machine *fsm.Machine, found
 	}
 	g, err := group.Open(group.Config{
 		ID: id, Self: op.cfg.Self, Dir: dir, Log: op.cfg.LogStore, Peer: op.cfg.Peer, Leases: op.leaseConfig(id),
-		Resolve: op.locator.resolve, Machine: machine, Logger: op.log, // Open adds the group key
+		Resolve: op.locator.resolve, Machine: machine, Level: op.local.Level, Logger: op.log, // Open adds the group key
 		HeartbeatTimeout: silence, SnapshotInterval: snapshotEvery, SnapshotThreshold: op.cfg.SnapshotThreshold, TrailingLogs: op.cfg.TrailingLogs,
 	})
 	if err != nil || founders == nil {

@@ -17,6 +17,8 @@ const (
 	ServiceReplica   Service = 12 // cluster/member: compare the replicas of a group
 	ServiceCache     Service = 14 // preload or inspect another node's data caches
 	ServiceReadLease Service = 16 // cluster/group: request a read lease from the leader
+
+	ServiceProposeBatch Service = 20 // cluster/group: propose several commands to the leader
 )
 
 // bulk reports whether the service's calls carry bulk data. They have

@@ -1,0 +1,111 @@
+package group
+
+import (
+	"context"
+	"runtime"
+	"sync"
+	"time"
+)
+
+// A batch starts without waiting for its predecessor at any of these limits.
+const (
+	maxBatchCommands = 64
+	maxBatchBytes    = 512 << 10
+	maxBatchDelay    = 2 * time.Millisecond
+)
+
+// A proposal is a sealed command and, once its batch is done, its outcome.
+type proposal struct {
+	data, sum []byte
+
+	index  uint64
+	result []byte
+	err    error
+}
+
+// A batcher gathers proposals while the previous batch is in flight, so that they
+// share messages, syncs and wake-ups. An idle batcher adds no delay.
+type batcher struct {
+	// run sets the outcome of each proposal. ctx ends when no caller waits any more.
+	run func(ctx context.Context, proposals []proposal)
+
+	mu   sync.Mutex
+	open *batch        // accepts proposals; may be nil
+	last chan struct{} // done of the newest batch
+}
+
+type batch struct {
+	proposals []proposal
+	bytes     int
+	waiters   int
+	cancel    context.CancelFunc
+	full      chan struct{}
+	done      chan struct{}
+}
+
+// do runs proposals in one batch and returns them with their outcomes. It returns
+// nil if ctx ends or abort is closed first; they are passed to run all the same.
+func (b *batcher) do(ctx context.Context, abort <-chan struct{}, proposals ...proposal) []proposal {
+	t, first := b.add(proposals)
+	select {
+	case <-t.done:
+		return t.proposals[first:][:len(proposals)]
+	case <-ctx.Done():
+	case <-abort:
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if t.waiters--; t.waiters == 0 {
+		t.cancel()
+		b.closeBatch(t)
+	}
+	return nil
+}
+
+// add appends proposals to the open batch and returns their position in it.
+func (b *batcher) add(proposals []proposal) (t *batch, first int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.open == nil {
+		ctx, cancel := context.WithCancel(context.Background())
+		b.open = &batch{proposals: make([]proposal, 0, 8), cancel: cancel, full: make(chan struct{}), done: make(chan struct{})}
+		go b.start(ctx, b.open, b.last)
+		b.last = b.open.done
+	}
+	t, first = b.open, len(b.open.proposals)
+	t.waiters++
+	t.proposals = append(t.proposals, proposals...)
+	for i := range proposals {
+		t.bytes += len(proposals[i].data)
+	}
+	if len(t.proposals) >= maxBatchCommands || t.bytes >= maxBatchBytes {
+		b.closeBatch(t)
+	}
+	return t, first
+}
+
+// closeBatch admits no more proposals to t. The caller holds mu.
+func (b *batcher) closeBatch(t *batch) {
+	if b.open == t {
+		b.open = nil
+		close(t.full)
+	}
+}
+
+// start runs t when its turn has come.
+func (b *batcher) start(ctx context.Context, t *batch, previous <-chan struct{}) {
+	defer t.cancel()
+	if previous != nil {
+		select {
+		case <-previous:
+		case <-t.full:
+		case <-time.After(maxBatchDelay):
+		}
+	}
+	runtime.Gosched() // callers that are already runnable join this batch
+	b.mu.Lock()
+	b.closeBatch(t)
+	b.mu.Unlock()
+	b.run(ctx, t.proposals)
+	close(t.done)
+}

@@ -1,0 +1,166 @@
+package group
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/peer"
+)
+
+// A follower forwards commands to the leader with one of two services:
+//
+//	ServicePropose       command          -> head: index u64, body: result
+//	ServiceProposeBatch  (len command)... -> (index len result)...
+//
+// The second uses uvarints and needs feature level 3. If it fails, the outcome of all
+// its commands is unknown.
+
+// proposeThere asks the leader to propose.
+func (g *Group) proposeThere(ctx context.Context, cmd []byte) (uint64, []byte, error) {
+	if g.cfg.Level() < cluster.Level3 {
+		return g.forwardOne(ctx, cmd)
+	}
+	done := g.forwards.do(ctx, nil, proposal{data: bytes.Clone(cmd)})
+	if done == nil {
+		return 0, nil, ctx.Err()
+	}
+	return done[0].index, done[0].result, done[0].err
+}
+
+// sendToLeader calls another node that leads, and gives up when the leader changes.
+func (g *Group) sendToLeader(ctx context.Context, s peer.Service, head, body []byte) (*peer.Response, error) {
+	l := g.lead.Load()
+	if l.leader == "" || l.leader == g.cfg.Self {
+		return nil, cluster.EAGAIN
+	}
+	addr, ok := g.cfg.Resolve(l.leader)
+	if !ok {
+		return nil, cluster.EAGAIN.Errorf("no known address for node %s", l.leader)
+	}
+	return g.cfg.Peer.CallUntil(ctx, l.changed, addr, s, g.cfg.ID, head, body)
+}
+
+func (g *Group) forwardOne(ctx context.Context, cmd []byte) (uint64, []byte, error) {
+	r, err := g.sendToLeader(ctx, peer.ServicePropose, nil, cmd)
+	if err != nil {
+		return 0, nil, err
+	}
+	defer r.Release()
+	if len(r.Head) != 8 {
+		return 0, nil, cluster.EINTERNAL.Errorf("malformed reply: header of %d bytes", len(r.Head))
+	}
+	return binary.BigEndian.Uint64(r.Head), append([]byte(nil), r.Body...), nil
+}
+
+// forwardBatch sends proposals to the leader in one call.
+func (g *Group) forwardBatch(ctx context.Context, proposals []proposal) {
+	if p := &proposals[0]; len(proposals) == 1 {
+		p.index, p.result, p.err = g.forwardOne(ctx, p.data)
+		return
+	}
+	r, err := g.sendToLeader(ctx, peer.ServiceProposeBatch, nil, encodeCommands(proposals))
+	if err == nil {
+		err = decodeOutcomes(bytes.Clone(r.Body), proposals)
+		r.Release()
+	}
+	for i := range proposals {
+		proposals[i].err = err
+	}
+}
+
+// servePropose proposes a command for another member.
+func (g *Group) servePropose(ctx context.Context, req *peer.Request) (peer.Reply, error) {
+	done, err := g.proposeFor(ctx, req.From, req.Body)
+	if err != nil {
+		return peer.Reply{}, err
+	}
+	return peer.Reply{Head: binary.BigEndian.AppendUint64(nil, done[0].index), Body: [][]byte{done[0].result}}, nil
+}
+
+// serveProposeBatch proposes several commands for another member.
+func (g *Group) serveProposeBatch(ctx context.Context, req *peer.Request) (peer.Reply, error) {
+	cmds, err := decodeCommands(req.Body)
+	if err != nil {
+		return peer.Reply{}, err
+	}
+	done, err := g.proposeFor(ctx, req.From, cmds...)
+	if err != nil {
+		return peer.Reply{}, err
+	}
+	return peer.Reply{Body: [][]byte{encodeOutcomes(done)}}, nil
+}
+
+func (g *Group) proposeFor(ctx context.Context, from cluster.NodeID, cmds ...[]byte) ([]proposal, error) {
+	done, err := g.commit(ctx, cmds...)
+	if errors.Is(err, ErrClosed) {
+		err = cluster.EAGAIN
+	}
+	if err == nil {
+		g.trans.tell(raft.ServerID(from)) // it may wait until it has applied them
+	}
+	return done, err
+}
+
+func encodeCommands(proposals []proposal) []byte {
+	size := 0
+	for i := range proposals {
+		size += binary.MaxVarintLen32 + len(proposals[i].data)
+	}
+	b := make([]byte, 0, size)
+	for i := range proposals {
+		b = appendField(b, proposals[i].data)
+	}
+	return b
+}
+
+// decodeCommands returns commands that alias b.
+func decodeCommands(b []byte) ([][]byte, error) {
+	cmds := make([][]byte, 0, 16)
+	for {
+		cmd, rest, ok := cutField(b)
+		if !ok || len(cmd) > cluster.MaxCommand || len(cmds) == maxBatchCommands {
+			return nil, cluster.EINVAL.Errorf("malformed batch at command %d", len(cmds))
+		}
+		if cmds, b = append(cmds, cmd), rest; len(b) == 0 {
+			return cmds, nil
+		}
+	}
+}
+
+func encodeOutcomes(proposals []proposal) []byte {
+	b := make([]byte, 0, 128*len(proposals))
+	for i := range proposals {
+		b = appendField(binary.AppendUvarint(b, proposals[i].index), proposals[i].result)
+	}
+	return b
+}
+
+// decodeOutcomes sets the index and the result, which aliases b, of each proposal.
+func decodeOutcomes(b []byte, proposals []proposal) error {
+	for i := range proposals {
+		index, n := binary.Uvarint(b)
+		result, rest, ok := cutField(b[max(n, 0):])
+		if n <= 0 || !ok || i == len(proposals)-1 && len(rest) > 0 {
+			return cluster.EINTERNAL.Errorf("malformed reply at result %d of %d", i, len(proposals))
+		}
+		proposals[i].index, proposals[i].result, b = index, result, rest
+	}
+	return nil
+}
+
+func appendField(b, field []byte) []byte {
+	return append(binary.AppendUvarint(b, uint64(len(field))), field...)
+}
+
+func cutField(b []byte) (field, rest []byte, ok bool) {
+	size, n := binary.Uvarint(b)
+	if n <= 0 || size > uint64(len(b)-n) {
+		return nil, nil, false
+	}
+	return b[n:][:size:size], b[n:][size:], true
+}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -86,7 +87,11 @@ func (op *groupOpener) startRaft(id cluster.GroupID, machine *fsm.Machine, found
 			return nil, err
 		}
 	}
-	machine.Subscribe(func(uint64, []any) { op.groups.wakeReconciler() })
+	machine.Subscribe(func(_ uint64, events []any) {
+		if slices.ContainsFunc(events, needsReconcile) {
+			op.groups.wakeReconciler()
+		}
+	})
 	silence := op.cfg.HeartbeatTimeout
 	if id == cluster.ClusterGroup && op.cfg.TakeoverAfter/2 < silence {
 		// Its followers wait once or twice as long for another leader. That one
@@ -105,6 +110,15 @@ func (op *groupOpener) startRaft(id cluster.GroupID, machine *fsm.Machine, found
 		return nil, errors.Join(err, g.Close())
 	}
 	return g, nil
+}
+
+// needsReconcile is false for the events that ordinary file operations emit.
+func needsReconcile(event any) bool {
+	switch event.(type) {
+	case volume.EventChanged, volume.EventUnlinked, volume.EventUnlocked, volume.EventReapable:
+		return false
+	}
+	return true
 }
 
 // leaseConfig returns the read lease settings of a group. Group 0 has no read leases.

@@ -18,6 +18,13 @@ const retries = 6
 // never change, so that those that this node has will do.
 func (m *mount) regular(r *Request, f File) (Attr, error) {
 	a, ok := m.peek(f)
+	if !ok && m.opens.has(f.Ino) {
+		// This front-end probably just created it: no read index is needed.
+		if err := m.settleOwn(r); err != nil {
+			return Attr{}, err
+		}
+		a, ok = m.peek(f)
+	}
 	if !ok {
 		var err error
 		if a, err = m.inode(r, f); err != nil {
@@ -111,7 +118,12 @@ func (s *System) Write(r *Request, f File, off uint64, p []byte, how Stability) 
 
 // Commit implements FS.
 func (s *System) Commit(r *Request, f File) (Verifier, error) {
-	m, _, err := s.regularMount(r, f)
+	// An open file whose creation is not applied here yet has no dirty data, so its
+	// CLOSE need not wait for the local replica.
+	m, err := s.mount(f)
+	if err != nil || !m.opens.has(f.Ino) || m.View.Allocated(f.Ino) {
+		m, _, err = s.regularMount(r, f)
+	}
 	if err != nil {
 		return 0, err
 	}

@@ -67,7 +67,7 @@ func (s *Session) ProposeFrom(ctx context.Context, o *fsm.Origin, b fsm.Body) (i
 	env.LowWater = s.blobs.low
 	s.mu.Unlock()
 
-	cmd := fsm.AppendCommand(nil, env, b)
+	cmd := fsm.AppendCommand(make([]byte, 0, 192), env, b)
 	if len(cmd) > cluster.MaxCommand {
 		s.release(env.Lane)
 		return 0, nil, fmt.Errorf("writer: command of %d bytes exceeds the size limit: %w", len(cmd), cluster.EINVAL)

@@ -207,6 +207,7 @@ func (c *compound) unchanged(f vfs.File, change uint64) bool {
 // withhold leaves out of what is asked of s what the client must not see yet, since it has,
 // or may believe to have, the file delegated. What it opens, it has not.
 func (c *compound) withhold(asked bitmap, s *subject) bitmap {
+	c.noteDirectory(asked, s)
 	if c.client == nil || s.attr == nil || s.ftype != cluster.TypeRegular {
 		return asked
 	}

@@ -102,6 +102,13 @@ func (c *compound) restoreSealed(sid state.Stateid) proto.Status {
 	return proto.OK
 }
 
+// noteDirectory records, for getDirDelegation, which version of a directory the client is sent.
+func (c *compound) noteDirectory(asked bitmap, s *subject) {
+	if s.ftype == cluster.TypeDirectory && s.attr != nil && c.p.seals != nil && c.session != nil && asked.has(proto.AttrChange) {
+		c.client.SawDirectory(s.file, s.attr.Change)
+	}
+}
+
 // getDirDelegation is GET_DIR_DELEGATION (RFC 8881 §18.39). Only sealed directories are
 // delegated, so there are no notifications. A refusal is GDD4_UNAVAIL: an error would
 // fail the GETATTR that follows, and NFS4ERR_NOTSUPP stops Linux from asking again.
@@ -121,8 +128,11 @@ func (c *compound) getDirDelegation() proto.Status {
 	case attr.Type != cluster.TypeDirectory:
 		return proto.ErrNotdir
 	}
+	// Linux installs the delegation before it reads the attributes in the same reply. It
+	// would take a newer change attribute for its own and keep a stale listing.
+	current := c.client.SawOnly(c.cur, attr.Change)
 	var d *state.Delegation
-	if seal, ok := c.p.sealOf(c.cur); ok && c.permitted(c.cur, vfs.AccessRead) == proto.OK {
+	if seal, ok := c.p.sealOf(c.cur); ok && current && c.permitted(c.cur, vfs.AccessRead) == proto.OK {
 		d = c.offerSealed(c.cur, attr, seal)
 	}
 	if d == nil {

@@ -71,6 +71,7 @@ func newSealedRig(t *testing.T, files, limit int) *sealedRig {
 		x.fhs = append(x.fhs, x.existing(x.dir, fmt.Sprint(i)))
 	}
 	x.seals.index.Store(1)
+	x.ends(proto.OK, putfh(x.dir), getattr(proto.AttrChange))
 	return x
 }
 
@@ -168,6 +169,16 @@ func TestSealedGrants(t *testing.T) {
 			t.Errorf("after a return: %+v, want a new delegation", d)
 		}
 		x.r.p.LetGo() // memfs panics if this closes a file that is not open
+	})
+}
+
+func TestSealedDirectoryCachedBeforeLastChange(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		x := newSealedRig(t, 1, 3)
+		x.seals.index.Store(0)
+		x.r.newSession("b").existing(x.dir, "new")
+		x.seals.index.Store(2)
+		x.delegateDir(proto.GDDUnavail)
 	})
 }
 

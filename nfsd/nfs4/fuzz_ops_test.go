@@ -324,6 +324,7 @@ func fuzzSeeds(minor uint32) (list []fuzzSeed) {
 	add(proto.OpCreateSession, createSession(markClient, 2, linuxFore))
 	add(proto.OpDestroySession, func(e *xdr.Encoder) { e.Uint32(uint32(proto.OpDestroySession)); e.FixedOpaque(markSession[:]) })
 	of(proto.OpFreeStateid, stateidOp(proto.OpLocku, u32(proto.WriteLt, 0), markLock, range0), stateidOp(proto.OpFreeStateid, nil, markLock, nil))
+	in(proto.OpGetDirDelegation, getDirDelegationOp)
 	in(proto.OpSecinfoNoName, numbers(proto.OpSecinfoNoName, 0))
 	add(proto.OpSequence, s.sequence(0, 99))
 	refused(proto.ErrSeqMisordered)

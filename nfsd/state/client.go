@@ -59,6 +59,8 @@ type Client struct {
 
 	delegations map[vfs.StateID]*Delegation
 	sealed      map[vfs.File]bool // files of the sealed delegations
+
+	dirs dirVersions
 }
 
 // A clientName is what a client calls itself. Clients of NFSv4.0 and of later minor

@@ -128,6 +128,9 @@ func (p *Pending) Wait(ctx context.Context) (*Reply, error) {
 		}
 		r = <-p.reply
 	}
+	if r.err == nil {
+		p.c.answered.Add(-1)
+	}
 	p.free()
 	if r.err != nil {
 		return nil, r.err
@@ -179,6 +182,7 @@ func (c *Conn) readReply(xid uint32, n int, last bool) error {
 		p.reply <- result{err: ErrClosed}
 		return err
 	}
+	c.answered.Add(1)
 	p.reply <- result{buf: buf, size: size}
 	return nil
 }

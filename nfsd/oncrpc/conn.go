@@ -27,6 +27,8 @@ type Conn struct {
 	active     atomic.Int64 // the last call
 	draining   atomic.Bool
 
+	answered atomic.Int32 // our calls whose reply has arrived and that Wait has not returned yet
+
 	mu       sync.Mutex
 	room     sync.Cond // inflight, unsent or isClosed has changed
 	isClosed bool

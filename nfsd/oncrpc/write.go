@@ -23,8 +23,9 @@ func (c *Conn) send(x *exchange, enc *xdr.Encoder) bool {
 	c.s.unsent.Add(int64(o.size))
 	if !c.writing {
 		c.writing = true
-		if c.inflight > 1 {
-			// Replies that are about to be ready go out with this one, in one system call.
+		if c.inflight > 1 || c.answered.Load() > 0 {
+			// Replies that are about to be ready, and the next calls of callers that were
+			// just answered, go out with this message in one system call.
 			c.mu.Unlock()
 			runtime.Gosched()
 			c.mu.Lock()

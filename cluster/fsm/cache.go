@@ -8,15 +8,17 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// recordShare divides a Cache: 1/recordShare holds records, the rest Pebble's blocks.
-const recordShare = 8
+// recordShare divides a Cache: 1/recordShare holds records, as much holds ranges, and the
+// rest Pebble's blocks. Ranges contain inline file data, which must not evict inodes.
+const recordShare = 16
 
 // A Cache holds blocks and records for several machines. Their memtables count
 // against its size. It holds memory only while a machine is open.
 type Cache struct {
 	bytes   int64 // for blocks
 	records recordTable
-	spaces  atomic.Uint64 // allocates key spaces in records
+	ranges  recordTable
+	spaces  atomic.Uint64 // allocates key spaces in both tables
 
 	mu     sync.Mutex
 	users  int
@@ -28,9 +30,11 @@ func NewCache(bytes int64) *Cache {
 	if bytes == 0 {
 		bytes = 64 << 20
 	}
+	shardBytes := int(bytes / recordShare / recordShards)
 	return &Cache{
-		bytes:   bytes - bytes/recordShare,
-		records: recordTable{seed: maphash.MakeSeed(), shardBytes: int(bytes / recordShare / recordShards)},
+		bytes:   bytes - 2*bytes/recordShare,
+		records: recordTable{seed: maphash.MakeSeed(), shardBytes: shardBytes},
+		ranges:  recordTable{seed: maphash.MakeSeed(), shardBytes: shardBytes},
 	}
 }
 
@@ -41,7 +45,7 @@ func (c *Cache) Used() int64 {
 	if c.users == 0 {
 		return 0
 	}
-	return c.blocks.Size() + c.records.used()
+	return c.blocks.Size() + c.records.used() + c.ranges.used()
 }
 
 func (c *Cache) acquire() *pebble.Cache {
@@ -59,5 +63,6 @@ func (c *Cache) release() {
 	if c.users--; c.users == 0 {
 		c.blocks.Unref()
 		c.records.clear()
+		c.ranges.clear()
 	}
 }

@@ -23,6 +23,7 @@ type RangeCacher interface {
 const (
 	rangePrefixLen = 1 + 8
 	maxCachedRange = 256 << 10 // bytes
+	smallRange     = 20 << 10  // bytes; holds the inline data of a small file
 	// An uncached scan costs about as much as loading this many keys, or bytes.
 	keysPerScan, bytesPerScan = 32, 8 << 10
 )
@@ -47,35 +48,39 @@ func withinRange(prefix, upper []byte) bool {
 
 // covering returns the range that contains [lower, upper), or nil if it is not cached.
 //
-// A range is loaded only once the scans since its last change have cost as much as the
-// previous load, so ranges that change often or are read once do not get slower.
+// A small range is loaded at its first scan. Any later load waits until the scans since
+// the last change have cost as much as the previous load, which bounds the work wasted on
+// ranges that change often.
 func (c *recordCache) covering(db pebble.Reader, lower, upper []byte) packedRange {
 	prefix := c.rangeOf(lower)
 	if prefix == nil || !withinRange(prefix, upper) {
 		return nil
 	}
-	slot := c.table.lock(c.ranges, prefix)
+	slot := c.ranges.lock(c.space, prefix)
 	e, ok := slot.get()
-	load := ok && !e.found && e.scans >= e.cost
+	limit := maxCachedRange
 	switch {
 	case e.found:
 		slot.Unlock()
 		return e.value()
 	case !ok:
-		slot.put(cacheEntry{scans: 1, cost: 1}, nil)
+		limit = smallRange
+	case e.scans < e.cost:
+		e.scans++
+		slot.entries[slot.hash] = e
+		slot.Unlock()
+		return nil
 	default:
-		if e.scans++; load {
-			e.scans = 0
-		}
+		e.scans = 0 // so that concurrent scans do not load it too
 		slot.entries[slot.hash] = e
 	}
 	slot.Unlock()
-	if !load {
-		return nil
-	}
 
 	version := c.version.Load()
-	r, cost := loadRange(db, prefix, min(maxCachedRange, c.table.shardBytes/4))
+	r, cost := loadRange(db, prefix, min(limit, slot.limit/2))
+	if r == nil && ok {
+		cost = uint16(min(64*int(cost), math.MaxUint16)) // it will probably stay too large
+	}
 	slot.Lock()
 	defer slot.Unlock()
 	if r != nil && c.unchanged(version) {
@@ -88,7 +93,7 @@ func (c *recordCache) covering(db pebble.Reader, lower, upper []byte) packedRang
 
 // dropRange removes a range's records and keeps its cost.
 func (c *recordCache) dropRange(prefix []byte) {
-	slot := c.table.lock(c.ranges, prefix)
+	slot := c.ranges.lock(c.space, prefix)
 	if e, _ := slot.get(); e.found || e.scans > 0 {
 		slot.put(cacheEntry{cost: e.cost}, nil)
 	}
@@ -96,7 +101,7 @@ func (c *recordCache) dropRange(prefix []byte) {
 }
 
 // loadRange reads a range, or returns nil if it exceeds limit bytes. It also returns the
-// number of scans after which another load is worthwhile.
+// cost of the attempt, in scans.
 func loadRange(db pebble.Reader, prefix []byte, limit int) (packedRange, uint16) {
 	s := rangeBuffers.Get().(*rangeBuffer)
 	defer rangeBuffers.Put(s)
@@ -109,11 +114,11 @@ func loadRange(db pebble.Reader, prefix []byte, limit int) (packedRange, uint16)
 		}
 		return fits
 	})
-	cost := 1 + visited/keysPerScan + len(s.data)/bytesPerScan
+	cost := uint16(min(1+visited/keysPerScan+len(s.data)/bytesPerScan, math.MaxUint16))
 	if !fits {
-		return nil, uint16(min(64*cost, math.MaxUint16))
+		return nil, cost
 	}
-	return slices.Concat(s.data, s.offsets), uint16(min(cost, math.MaxUint16))
+	return slices.Concat(s.data, s.offsets), cost
 }
 
 // A rangeBuffer builds a packedRange.

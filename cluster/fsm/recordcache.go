@@ -16,16 +16,15 @@ const maxCachedValue = 1 << 10
 // reads, uncached reads and snapshots. A commit invalidates its keys before it changes the
 // database, and a read that overlapped a commit is not cached.
 type recordCache struct {
-	table           *recordTable
-	records, ranges uint64        // key spaces in table; never reused
+	records, ranges *recordTable
+	space           uint64        // key space in the tables; never reused
 	ranged          [256]bool     // by a key's first byte: see RangeCacher
 	version         atomic.Uint64 // odd during a commit
 	stale           []uint32      // overlay nodes whose entries endCommit updates
 }
 
 func newRecordCache(c *Cache, core Core) *recordCache {
-	space := c.spaces.Add(2)
-	r := &recordCache{table: &c.records, records: space, ranges: space + 1}
+	r := &recordCache{records: &c.records, ranges: &c.ranges, space: c.spaces.Add(1)}
 	if core, ok := core.(RangeCacher); ok {
 		for _, b := range core.CachedRanges() {
 			r.ranged[b] = true
@@ -42,7 +41,7 @@ func (c *recordCache) unchanged(version uint64) bool {
 
 // lookup is like Reader.Get if hit is true.
 func (c *recordCache) lookup(dst, key []byte) (value []byte, found, hit bool) {
-	slot := c.table.lock(c.records, key)
+	slot := c.records.lock(c.space, key)
 	e, ok := slot.get()
 	if hit = ok && !e.stale; hit {
 		dst = append(dst, e.value()...)
@@ -60,7 +59,7 @@ func (c *recordCache) load(db pebble.Reader, dst, key []byte) ([]byte, bool) {
 	if bytes.Equal(key, keyApplied) || bytes.Equal(key, keyWaste) || len(key) > maxKey || len(value) > maxCachedValue {
 		return out, found
 	}
-	slot := c.table.lock(c.records, key)
+	slot := c.records.lock(c.space, key)
 	if c.unchanged(version) {
 		slot.put(cacheEntry{found: found}, value)
 	}
@@ -77,7 +76,7 @@ func (c *recordCache) beginCommit(o *overlay) {
 			continue
 		}
 		key := o.key(n)
-		slot := c.table.lock(c.records, key)
+		slot := c.records.lock(c.space, key)
 		if e, ok := slot.get(); ok && o.nodes[n].state == ovSet && len(o.value(n)) <= maxCachedValue {
 			e.stale = true
 			slot.entries[slot.hash] = e
@@ -97,7 +96,7 @@ func (c *recordCache) beginCommit(o *overlay) {
 func (c *recordCache) endCommit(o *overlay) {
 	c.version.Add(1)
 	for _, n := range c.stale {
-		slot := c.table.lock(c.records, o.key(n))
+		slot := c.records.lock(c.space, o.key(n))
 		if e, ok := slot.get(); ok && len(o.value(n)) <= cap(e.value()) {
 			e.data, e.found, e.stale = append(e.data[:e.keyLen], o.value(n)...), true, false
 			slot.entries[slot.hash] = e

@@ -96,12 +96,10 @@ func TestRecordCacheHits(t *testing.T) {
 	if value, _, ok := c.lookup(nil, []byte("R00000001a")); !ok || string(value) != "1" {
 		t.Errorf("got %q, cached %v; want the committed value", value, ok)
 	}
-	for range 2 {
-		scanText(m.Reader(), "R00000001", "R00000002")
-	}
+	scanText(m.Reader(), "R00000001", "R00000002")
 	applyScript(m, "set R00000002a 1")
 	if c.covering(nil, []byte("R00000001"), []byte("R00000001z")) == nil {
-		t.Error("a range is not cached after two scans and a change to another")
+		t.Error("a range is not cached after a scan and a change to another")
 	}
 }
 
@@ -145,11 +143,38 @@ func TestRecordCacheSkipsReadsThatOverlapCommit(t *testing.T) {
 	if got := getText(m.Reader(), key); got != "=1" {
 		t.Errorf("got %q, want =1", got)
 	}
-	for range 2 {
-		s.cache.covering(db, []byte(key), []byte(end))
-	}
+	s.cache.covering(db, []byte(key), []byte(end))
 	if got, want := scanText(m.Reader(), key, end), key+"=2 "; got != want {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestRangeLoadsAreAmortized(t *testing.T) {
+	for _, c := range []struct {
+		name                         string
+		keys, changeEvery, wantLoads int
+		wantCached                   bool
+	}{
+		{"small", 10, 100, 1, true},
+		{"large", 100, 100, 2, true},
+		{"too large", 300, 100, 2, false},
+		{"changing", 100, 2, 1, false},
+	} {
+		m := openFilled(t, Options{Dir: "group", FS: vfs.NewMem(), CacheBytes: 256 << 20}, 0)
+		for i := range c.keys {
+			applyScript(m, "set R00000001%d %01000d", i, i)
+		}
+		s := m.current.Load()
+		loads, cached := 0, false
+		for i := range 100 {
+			if i%c.changeEvery == 0 {
+				applyScript(m, "add R00000001 1")
+			}
+			cached = s.cache.covering(slowReader{s.db, func() { loads++ }}, []byte("R00000001"), []byte("R00000002")) != nil
+		}
+		if loads != c.wantLoads || cached != c.wantCached {
+			t.Errorf("%+v: got %d loads, cached %v", c, loads, cached)
+		}
 	}
 }
 

@@ -19,7 +19,6 @@ import (
 type costRig struct {
 	t       *testing.T
 	m       *fsm.Machine
-	view    View
 	dir     string
 	index   uint64
 	writer  cluster.WriterID
@@ -51,7 +50,7 @@ func (c *costRig) open(cache int64) {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	c.m, c.view = m, View{m.Reader()}
+	c.m = m
 }
 
 func (c *costRig) close() {
@@ -184,7 +183,11 @@ func (c *costRig) measure(files int, path func(i int) (cluster.Ino, string)) cos
 // read measures reading, with as much in the cache as it holds.
 func (c *costRig) read(k *cost, path func(i int) (cluster.Ino, string)) {
 	c.t.Helper()
-	c.view.Ascend(nil, nil, func(_, _ []byte) bool { return true })
+	// A snapshot bypasses the record cache, which would favor the smallest volume.
+	snapshot := c.m.Snapshot()
+	defer func() { _ = snapshot.Close() }()
+	view := View{snapshot}
+	view.Ascend(nil, nil, func(_, _ []byte) bool { return true })
 	const group = 10
 	var looked, pages []time.Duration
 	for range 2000 {
@@ -195,11 +198,11 @@ func (c *costRig) read(k *cost, path func(i int) (cluster.Ino, string)) {
 		}
 		began := time.Now()
 		for i, name := range names {
-			e, ok := c.view.Lookup(dirs[i], name)
+			e, ok := view.Lookup(dirs[i], name)
 			if !ok {
 				c.t.Fatalf("%s is gone", name)
 			}
-			if _, ok := c.view.Inode(e.Ino); !ok {
+			if _, ok := view.Inode(e.Ino); !ok {
 				c.t.Fatalf("%s has no inode", name)
 			}
 		}
@@ -209,8 +212,8 @@ func (c *costRig) read(k *cost, path func(i int) (cluster.Ino, string)) {
 		dir, _ := path(c.rnd.IntN(k.files))
 		n, cookie := 0, c.rnd.Uint64()>>2
 		began := time.Now()
-		c.view.ReadDir(dir, cookie, func(e *Dirent) bool {
-			if _, ok := c.view.Inode(e.Ino); !ok {
+		view.ReadDir(dir, cookie, func(e *Dirent) bool {
+			if _, ok := view.Inode(e.Ino); !ok {
 				c.t.Fatalf("%s has no inode", e.Name)
 			}
 			n++

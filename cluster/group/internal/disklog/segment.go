@@ -28,6 +28,7 @@ type segmentFile struct {
 	refs   []entryRef // from BaseIndex on
 	end    int64      // of the last batch
 	dirty  int64      // bytes from end up to here may be nonzero
+	zeroed int64      // zeroAhead has written up to here
 	frozen bool       // the next append needs a new segment
 }
 
@@ -159,6 +160,18 @@ func (s *segmentFile) write(b []byte, offset int64) error {
 			return &os.PathError{Op: "sync", Path: s.file.Name(), Err: err}
 		}
 	}
+}
+
+// zeroAhead writes zeros after the next batch, which has n bytes, unless they are
+// there. The first write to a preallocated block changes the file's metadata, which
+// costs its sync another disk write; this way many small batches share that one.
+func (s *segmentFile) zeroAhead(n int) {
+	from := s.end + int64(n)
+	if from <= s.zeroed || from >= int64(s.SizeLimit) || n > len(zeros)/4 {
+		return
+	}
+	s.zeroed = min(from+int64(len(zeros)), int64(s.SizeLimit))
+	_, _ = s.file.WriteAt(zeros[:s.zeroed-from], from) // the log works without them
 }
 
 // erase zeroes what a torn or failed write left after the last batch, so that

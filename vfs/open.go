@@ -213,6 +213,7 @@ func (m *mount) releaseUnlinked() {
 		if len(inos) == 0 {
 			return
 		}
+		slices.Sort(inos) // key order is cheaper to apply
 		index, _, err := session.Propose(m.base, volume.ReleaseUnlinked{Inos: inos})
 		if err != nil {
 			if session.Fenced() {

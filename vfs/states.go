@@ -1,6 +1,7 @@
 package vfs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -244,6 +245,8 @@ func (m *mount) dropAll(ctx context.Context) {
 		if len(refs) == 0 || m.opens.recorded(ctx) != nil {
 			return
 		}
+		// Key order is cheaper to apply.
+		slices.SortFunc(refs, func(a, b volume.StateRef) int { return cmp.Compare(a.Ino, b.Ino) })
 		r := NewRequest(ctx, Cred{})
 		if _, err := m.propose(r, volume.DropStates{Refs: refs}); err != nil {
 			m.sys.cfg.Logger.Debug("failed to delete state records; will retry", "volume", m.Name, "err", err)

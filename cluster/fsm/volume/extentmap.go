@@ -90,7 +90,7 @@ func (m *mapper) collect(off, end uint64, near bool) (whole bool) {
 			c.Bytes = m.buf[start:len(m.buf):len(m.buf)]
 		}
 		m.exts = append(m.exts, c)
-		return e.End() <= end
+		return e.End() < end || near && e.End() == end
 	})
 	return whole
 }

@@ -106,6 +106,10 @@ func (s *System) Setattr(r *Request, f File, set SetAttr, opened bool) (Attr, er
 	}
 	cmd := volume.SetAttr{Cred: r.cred, Ino: f.Ino, Attr: set, Open: opened, Level2: s.level2Rules()}
 	if set.Mask&cluster.SetSize != 0 {
+		if err := m.beginSteps(r, f.Ino); err != nil {
+			return Attr{}, err
+		}
+		defer m.endSteps(f.Ino)
 		if err := m.shrink(&c, f, &cmd); err != nil {
 			return Attr{}, err
 		}

@@ -92,6 +92,8 @@ type Config struct {
 	// SealLease is how long sealed trees are read without contact to a quorum. It must
 	// be the same on all nodes. 0: 3 s.
 	SealLease time.Duration
+	// NoSealLeaseReads makes reads of sealed trees take a read index like other reads.
+	NoSealLeaseReads bool
 	// ClientLease is how long a client may use a delegation without contact to its
 	// server. 0: 1 min.
 	ClientLease time.Duration

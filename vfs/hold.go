@@ -66,7 +66,7 @@ func length(data [][]byte) (n int) {
 
 // hold keeps a copy of p as unstable data of the file.
 func (m *mount) hold(r *Request, s *writer.Session, a *Attr, off uint64, p []byte) error {
-	if err := m.mayBuffer(r, s, a); err != nil {
+	if err := m.checkUnsealed(r, s, a.Ino); err != nil {
 		return err
 	}
 	h := m.held.get(a.Ino, true)
@@ -94,7 +94,7 @@ func (m *mount) hold(r *Request, s *writer.Session, a *Attr, off uint64, p []byt
 		// The old session is fenced, though nobody has noticed yet.
 		h.abandon(m)
 	}
-	// A seal may have marked the file, and flushed it, since mayBuffer.
+	// A seal may have marked the file, and flushed it, since checkUnsealed.
 	if s.Fenced() || m.View.Immutable(a.Ino) {
 		m.sys.held.Release(int64(len(p)))
 		return cluster.EAGAIN

@@ -38,6 +38,7 @@ type mount struct {
 
 	sealer sealer
 	sealed sealLease
+	steps  stepTable
 
 	drops   dropQueue
 	woken   fileSet // locks or states of theirs were released

@@ -102,6 +102,10 @@ func (s *System) Deallocate(r *Request, f File, off, n uint64) error {
 	if before.More && before.Done > off {
 		n = min(n, before.Done-off)
 	}
+	if err := m.beginSteps(r, f.Ino); err != nil {
+		return err
+	}
+	defer m.endSteps(f.Ino)
 	return m.punch(&c, volume.Punch{Ino: f.Ino, Off: off, Len: n}, s.killFor(&r.cred, &a))
 }
 
@@ -178,6 +182,10 @@ func (s *System) Clone(r *Request, src File, srcOff uint64, dst File, dstOff, n 
 			})
 		}
 	}
+	if err := m.beginSteps(r, dst.Ino); err != nil {
+		return err
+	}
+	defer m.endSteps(dst.Ino)
 	for base := before.Done; base < n; {
 		res, err := m.step(&c, volume.Clone{
 			Src: src.Ino, Dst: dst.Ino, SrcOff: srcOff + base, DstOff: dstOff + base, Len: n - base,

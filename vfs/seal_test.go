@@ -175,6 +175,27 @@ func TestSealedReadsAreLocal(t *testing.T) {
 	})
 }
 
+func TestSealedReadsWithoutLease(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		e := &sealEnv{a: newEnv(t, relaxed, func(c *vfs.Config) { c.NoSealLeaseReads, c.ReleaseEvery = true, time.Hour })}
+		f := e.a.create("f")
+		e.seal()
+		e.after(2500*time.Millisecond, volume.Sealed) // between two renewals
+		before := e.a.group.reads.Load()
+		_, err := e.a.Getattr(req(), f)
+		if n := e.a.group.reads.Load() - before; err != nil || n != 1 {
+			t.Errorf("getattr: got %v with %d read indexes, want success with 1", err, n)
+		}
+		if _, ok := e.a.Sealed(f); !ok {
+			t.Error("a sealed file cannot be delegated")
+		}
+		e.unseal()
+		if _, ok := e.a.Sealed(f); ok {
+			t.Error("a file can be delegated while it is being unsealed")
+		}
+	})
+}
+
 func TestUnsealOutlastsStaleReader(t *testing.T) {
 	testSeal(t, time.Nanosecond, func(t *testing.T, e *sealEnv) {
 		e.seal()
@@ -187,6 +208,39 @@ func TestUnsealOutlastsStaleReader(t *testing.T) {
 		e.a.eventually("the tree is writable", func() bool { return !e.a.view().Immutable(e.file.Ino) })
 		if _, err := e.b.Getattr(req(), e.file); !errors.Is(err, cluster.EAGAIN) {
 			t.Errorf("getattr from a stale replica: got %v, want EAGAIN", err)
+		}
+	})
+}
+
+// The lease from one tree must not let a fenced front-end delegate a tree sealed later.
+func TestFencedWriterDelegatesNoNewSeal(t *testing.T) {
+	testSeal(t, time.Minute, func(t *testing.T, e *sealEnv) {
+		sealDir := func(name string) vfs.File {
+			c, err := e.a.Create(req(), e.a.root(), name, vfs.CreateArgs{Type: cluster.TypeDirectory, How: vfs.Guarded})
+			if err != nil {
+				t.Fatal(err)
+			}
+			e.a.group.do(t, volume.BeginSeal{Dir: c.File.Ino})
+			time.Sleep(200 * time.Millisecond)
+			return c.File
+		}
+		if _, ok := e.b.Sealed(sealDir("first")); !ok {
+			t.Fatal("b has no lease")
+		}
+		e.a.group.faults(func(cmd []byte) fault {
+			if env, _, _ := fsm.ParseCommand(cmd); env.Kind == fsm.KindOpenWriter {
+				return before
+			}
+			return none
+		})
+		defer e.a.group.fault.Store(nil)
+		e.loseFollower()
+		second := sealDir("second")
+		e.follower.stalled.Store(false)
+		for range 2 { // the first call refreshes the lease
+			if _, _, err := e.b.FindSealed(req(), second.Volume, second.Ino); !errors.Is(err, cluster.EAGAIN) {
+				t.Errorf("got %v, want EAGAIN", err)
+			}
 		}
 	})
 }

@@ -78,7 +78,7 @@ func (x *sealer) run() {
 // flushStep returns the next command for a seal in SealFlushing, or nil.
 func (x *sealer) flushStep(s *volume.Seal, confirmed bool) fsm.Body {
 	switch {
-	case !confirmed && x.flush(s):
+	case !confirmed && !x.m.stepsPending(s.ID) && x.flush(s):
 		return volume.ConfirmSeal{ID: s.ID, State: s.State}
 	case len(x.m.View.Unconfirmed(s)) == 0:
 		return volume.AdvanceSeal{ID: s.ID}
@@ -107,7 +107,7 @@ func (x *sealer) flush(s *volume.Seal) bool {
 func (x *sealer) unsealStep(s *volume.Seal, confirmed bool, since time.Time) fsm.Body {
 	m, cfg := x.m, &x.m.sys.cfg
 	if !confirmed {
-		m.sealed.refresh(time.Time{}) // stops new grants
+		m.sealed.refresh() // stops new grants
 		if m.sys.watchers.recalled(SealID{Volume: m.ID, Index: s.ID}, cfg.ClientLease) {
 			return volume.ConfirmSeal{ID: s.ID, State: s.State}
 		}
@@ -136,21 +136,22 @@ func (l *watchList) recalled(id SealID, clientLease time.Duration) bool {
 	return outstanding == 0 && time.Since(l.sealWatcherLeft) >= clientLease
 }
 
-// mayBuffer returns EROFS if a write to a sealed file would be acknowledged from memory.
-func (m *mount) mayBuffer(r *Request, s *writer.Session, a *Attr) error {
+// checkUnsealed returns EROFS if a seal has marked a file. Otherwise any seal of the file
+// still needs the confirmation of s.
+func (m *mount) checkUnsealed(r *Request, s *writer.Session, ino Ino) error {
 	// A seal that completed before s was opened did not wait for s.
 	if m.Group.Applied() < s.Opened() {
 		if err := m.Group.WaitApplied(r.ctx, s.Opened()); err != nil {
 			return again("waiting for the local replica to catch up", err)
 		}
 	}
-	if !m.View.Immutable(a.Ino) {
+	if !m.View.Immutable(ino) {
 		return nil
 	}
 	if err := m.strict(r); err != nil { // it may have been unsealed
 		return err
 	}
-	if m.View.Immutable(a.Ino) {
+	if m.View.Immutable(ino) {
 		return cluster.EROFS
 	}
 	return nil

@@ -2,7 +2,6 @@ package vfs
 
 import (
 	"fmt"
-	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 )
@@ -32,7 +31,7 @@ func (s *System) FindSealed(r *Request, volume VolumeID, ino Ino) (File, SealID,
 	if err := m.strict(r); err != nil {
 		return File{}, SealID{}, err
 	}
-	m.sealed.refresh(time.Time{})
+	m.sealed.refresh()
 	if a, ok := m.View.Inode(ino); !ok || !m.sealed.covers(&a) {
 		return File{}, SealID{}, cluster.ESTALE
 	}

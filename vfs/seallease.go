@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
@@ -25,6 +26,7 @@ type sealLease struct {
 // A sealTerm is one immutable version of a sealLease.
 type sealTerm struct {
 	expires time.Time
+	writer  cluster.WriterID // the session that renewed the lease
 	seals   map[uint64]bool
 }
 
@@ -33,15 +35,29 @@ var _ SealFS = (*System)(nil)
 // Sealed implements SealFS.
 func (s *System) Sealed(f File) (SealID, bool) {
 	if m := (*s.mounts.Load())[f.Volume]; m != nil {
-		if a, ok := m.sealed.inode(f); ok {
+		if a, ok := m.sealed.leased(f); ok && (!s.cfg.NoSealLeaseReads || m.sealInForce(a.Seal)) {
 			return SealID{Volume: m.ID, Index: a.Seal}, true
 		}
 	}
 	return SealID{}, false
 }
 
-// inode returns the attributes of f if the lease covers it.
+// sealInForce consults the local replica, which is as recent as the last read index.
+func (m *mount) sealInForce(id uint64) bool {
+	s, _ := m.View.Seal(id)
+	return s.State == volume.Sealed
+}
+
+// inode returns the attributes of f if it may be read without a read index.
 func (l *sealLease) inode(f File) (Attr, bool) {
+	if l.m.sys.cfg.NoSealLeaseReads {
+		return Attr{}, false
+	}
+	return l.leased(f)
+}
+
+// leased returns the attributes of f if the lease covers it.
+func (l *sealLease) leased(f File) (Attr, bool) {
 	// The term comes first: an inode read before it might lack the last flush.
 	t := l.term.Load()
 	if t == nil {
@@ -59,7 +75,7 @@ func (l *sealLease) covers(a *Attr) bool {
 
 // renew extends the lease if the volume has sealed trees.
 func (l *sealLease) renew() {
-	if !l.refresh(time.Time{}) {
+	if !l.refresh() {
 		return
 	}
 	m := l.m
@@ -74,26 +90,31 @@ func (l *sealLease) renew() {
 	if err != nil || m.Group.WaitApplied(ctx, index) != nil {
 		return
 	}
-	// Only live writers are asked to recall their delegations.
-	if w, ok := fsm.LoadWriter(m.View.Reader, session.ID()); ok && !w.Fenced {
-		l.refresh(expires)
-	}
+	l.extend(expires, session.ID())
 }
 
-// refresh makes the lease cover the trees that are sealed in the local replica, at least
-// until expires, and reports whether there are any. A tree that was sealed after the read
+// refresh makes the lease cover the trees that are sealed in the local replica,
+// and reports whether there are any. A tree that was sealed after the read
 // index can only be unsealed after it, too, so the same expiry holds.
-func (l *sealLease) refresh(expires time.Time) bool {
+func (l *sealLease) refresh() bool { return l.extend(time.Time{}, 0) }
+
+// extend is like refresh, and makes the lease last until expires unless writer is fenced.
+func (l *sealLease) extend(expires time.Time, writer cluster.WriterID) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if old := l.term.Load(); old != nil && old.expires.After(expires) {
-		expires = old.expires
+		expires, writer = old.expires, old.writer
 	}
-	t := &sealTerm{expires: expires, seals: map[uint64]bool{}}
+	t := &sealTerm{expires: expires, writer: writer, seals: map[uint64]bool{}}
 	for _, s := range l.m.View.Seals() {
 		if s.State == volume.Sealed {
 			t.seals[s.ID] = true
 		}
+	}
+	// Unsealing does not wait for the delegations of a writer that was fenced before the
+	// tree was sealed. Reading the writer after the seals finds every such fence.
+	if w, ok := fsm.LoadWriter(l.m.View.Reader, writer); !ok || w.Fenced {
+		t.expires = time.Time{}
 	}
 	if len(t.seals) == 0 {
 		t = nil

@@ -98,14 +98,19 @@ type FinishUnseal struct {
 }
 
 // checkSeal fails the current command with EROFS if it may not change n. Until the tree
-// is Sealed, front-ends may still commit the writes that they have acknowledged.
+// is Sealed, front-ends may still commit the writes that they have acknowledged, and
+// finish a truncation, deallocation or clone of several commands.
 func (n *inode) checkSeal(tx *fsm.Tx) {
 	switch state := sealState(tx, n.Seal); {
 	case !state.Active():
 		n.Seal = 0
-	case state >= Sealed || tx.Kind() != KindCommitExtents:
+	case state >= Sealed || n.Type != cluster.TypeRegular || !changesData(tx.Kind()):
 		tx.Refuse(cluster.EROFS)
 	}
+}
+
+func changesData(k fsm.Kind) bool {
+	return k == KindCommitExtents || k == KindPunch || k == KindClone || k == KindSetAttr
 }
 
 // excludesSeal reports whether s cannot exist on a sealed file. Opens that deny reading

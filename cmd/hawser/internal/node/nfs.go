@@ -17,8 +17,8 @@ func (n *Node) startFrontEnd() (*failover.FrontEnd, error) {
 	return failover.Start(n.ctx, failover.Config{
 		Self: n.member.Self(), Member: n.member, Protocol: n.protocol, Interface: n.conf.Addresses.Interface,
 		FS: vfs.Config{
-			ClientLease: n.conf.NFS.Lease,
-			Placer:      n.data.Placement, Blobs: n.data.Placement, Space: n.data.Space.Fit, NoSpace: n.data.NoSpace,
+			ClientLease: n.conf.NFS.Lease, NoSealLeaseReads: !n.conf.Raft.ReadLeases,
+			Placer: n.data.Placement, Blobs: n.data.Placement, Space: n.data.Space.Fit, NoSpace: n.data.NoSpace,
 			Logger: n.log, CacheBytes: int64(n.conf.Cache.Data), DiskCache: n.diskTier(), HeldTotal: int64(n.conf.Cache.Dirty),
 		},
 		Watchdog: func(held []netip.Prefix) {

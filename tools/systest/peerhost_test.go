@@ -87,7 +87,7 @@ func (p *peerHost) waitForNFS() {
 func (p *peerHost) startGanesha(backend, path string) *exec.Cmd {
 	p.c.t.Helper()
 	conf := p.configure("ganesha.conf", `
-NFS_CORE_PARAM { Protocols = 4; Enable_UDP = None; Enable_RQUOTA = false; }
+NFS_CORE_PARAM { Protocols = 4; Enable_RQUOTA = false; }
 NFSv4 { Graceless = true; Only_Numeric_Owners = true; RecoveryBackend = fs; RecoveryRoot = %[1]s; }
 EXPORT {
 	Export_Id = 1;
@@ -167,6 +167,7 @@ func (p *peerHost) startSingleNode() {
 node: {name: single, data: %[1]s/data, disks: [%[1]s/disk]}
 listen: {peer: "%[2]s:7420", nfs: ["%[2]s:2049"], admin: %[1]s/admin.sock}
 store: {high_water: 100%%}
+repair: {high_water: 100%%}
 `)
 	p.daemon(hawser, "server")
 	p.c.wait(testtier.Guard, "the single node", func() error {

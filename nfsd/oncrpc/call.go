@@ -41,6 +41,7 @@ type Call struct {
 	Cred      Cred
 	Args      *xdr.Decoder
 	Conn      *Conn
+	Transport TransportSecurity // protects this call and its reply
 
 	ctx context.Context
 }

@@ -32,6 +32,7 @@ const (
 	KindUndeleteVolume
 	KindPurgeVolume
 	KindRaiseLevel
+	KindSetTrust
 )
 
 // InitCluster makes the cluster. It is the first command of the log; again

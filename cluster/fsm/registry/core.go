@@ -46,6 +46,7 @@ var newCommand = map[fsm.Kind]func() command{
 	KindUndeleteVolume: func() command { return new(UndeleteVolume) },
 	KindPurgeVolume:    func() command { return new(PurgeVolume) },
 	KindRaiseLevel:     func() command { return new(RaiseLevel) },
+	KindSetTrust:       func() command { return new(SetTrust) },
 }
 
 // Apply implements fsm.Core.

@@ -46,7 +46,12 @@ type Attr struct {
 	Parent Ino    // of a directory; 0 for others
 	Class  Class  // own class of a directory, or the one that a file was created with
 	Seal   uint64 // the seal that marked it, which may have ended; 0 in the results of commands
+	ACL    ACL
 }
+
+// An ACL is an NFSv4 access control list in an opaque encoding. The zero value means
+// that the mode alone decides access. Any other value needs Level3.
+type ACL string
 
 // A Consistency says when a write is visible and durable.
 type Consistency uint8
@@ -121,6 +126,7 @@ const (
 	SetMtime
 	SetAtimeNow
 	SetMtimeNow
+	SetACL
 )
 
 // A SetAttr changes the attributes that Mask names.
@@ -132,6 +138,10 @@ type SetAttr struct {
 	Size  uint64
 	Atime Time
 	Mtime Time
+	ACL   ACL
+	// Umasked are the permission bits that the umask removed from the Mode of a new
+	// object. An inherited ACL can still grant them (RFC 8275 §5).
+	Umasked uint32
 }
 
 // A ChangeInfo is a directory's change attribute before and after an

@@ -4,6 +4,7 @@ package nfsd
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -30,6 +31,7 @@ type Config struct {
 	Programs []oncrpc.Program
 	Groups   *ids.Groups     // looks users' groups up; nil: as clients send them
 	Security oncrpc.Security // serves RPCSEC_GSS; nil: it is refused
+	TLS      *tls.Config     // offers RPC-with-TLS; nil: it is refused
 	// Hold, if not nil, is called with each connection to a floating address. What
 	// it returns, if not nil, is called once that is closed.
 	Hold func(net.Conn) (release func())
@@ -98,6 +100,7 @@ func Listen(cfg Config) (*Server, error) {
 		MaxConns:      cfg.MaxConns,
 		IdleTimeout:   cfg.IdleTimeout,
 		Security:      cfg.Security,
+		TLS:           cfg.TLS,
 		Accepted:      s.routes.accepted,
 		Logger:        cfg.Logger,
 	})

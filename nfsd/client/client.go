@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"crypto/rand"
+	"crypto/tls"
 	"encoding/binary"
 	"fmt"
 	"maps"
@@ -39,6 +40,9 @@ type Options struct {
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// NoRetry has DELAY and GRACE returned instead of waited out.
 	NoRetry bool
+	// TLS requires RPC-with-TLS (RFC 9289) on every connection. Its ServerName
+	// defaults to the host of the server's address.
+	TLS *tls.Config
 }
 
 func (o *Options) defaults() {
@@ -229,6 +233,12 @@ func (l *link) get(ctx context.Context) (*oncrpc.Conn, error) {
 	if l.cn != nil && l.cn.Err() == nil {
 		return l.cn, nil
 	}
+	if l.cn != nil {
+		if err := tlsAlert(l.cn.Err()); err != nil {
+			l.cn = nil
+			return nil, err
+		}
+	}
 	var nc net.Conn
 	var err error
 	if l.c.opt.Dial != nil {
@@ -241,6 +251,9 @@ func (l *link) get(ctx context.Context) (*oncrpc.Conn, error) {
 	}
 	if tc, ok := nc.(*net.TCPConn); ok && l.c.opt.V40 {
 		_ = tc.SetLinger(0) // so that the port can be used again at once
+	}
+	if nc, err = l.c.startTLS(ctx, nc); err != nil {
+		return nil, err
 	}
 	cn, err := l.c.rpc.Attach(nc)
 	if err != nil {

@@ -21,6 +21,8 @@ type Conn struct {
 	closed chan struct{}
 	done   chan struct{} // closed when nothing of the connection runs any more
 
+	transport TransportSecurity // set by the read loop while no call is in flight
+
 	// Coarse times, for Server.expire. 0: not so.
 	readSince  atomic.Int64 // a record has begun to arrive
 	writeSince atomic.Int64 // a write has begun
@@ -274,6 +276,9 @@ func (c *Conn) readRecord() error {
 	x := getExchange()
 	x.conn, x.buf, x.cost = c, buf, cost
 	x.args.Init(buf.b[:size])
+	if c.s.cfg.TLS != nil && c.transport == TransportNone && isProbe(buf.b[:size]) {
+		return c.acceptTLS(x)
+	}
 	c.s.workers.serve(x)
 	return nil
 }

@@ -71,7 +71,7 @@ func decodeCall(c *Call, sys *AuthSys) (verdict, AuthStat) {
 	case RPCSecGSS:
 		return secured, AuthBadCred // which is what it gets where there is no Security
 	}
-	// AUTH_TLS and what is unknown: refused at once, so that the client falls back.
+	// An unknown flavor, or AUTH_TLS that acceptTLS did not take: refused at once, so that the client falls back.
 	return badCred, AuthBadCred
 }
 

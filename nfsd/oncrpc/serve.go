@@ -78,6 +78,7 @@ func (x *exchange) serve() {
 	c := x.conn
 	call := &x.call
 	call.Args, call.Conn, call.ctx = &x.args, c, c.s.ctx
+	call.Transport = c.transport
 	v, auth := decodeCall(call, &x.sys)
 	xid := call.XID
 	switch v {

@@ -2,6 +2,7 @@ package oncrpc
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"log/slog"
 	"net"
@@ -27,6 +28,11 @@ type Config struct {
 	// Security serves calls with RPCSEC_GSS credentials; nil: they are refused,
 	// at once, so that clients fall back.
 	Security Security
+
+	// TLS lets clients upgrade their connections (RFC 9289); nil: AUTH_TLS is refused.
+	// The server sets the protocol version and ALPN. Cleartext calls are still served:
+	// handlers decide by Call.Transport.
+	TLS *tls.Config
 
 	// Accepted is called, if it is not nil, with each connection that Serve takes.
 	// What it returns, if not nil, is called once the connection is closed.
@@ -91,6 +97,7 @@ type Server struct {
 // NewServer returns a Server.
 func NewServer(cfg Config) *Server {
 	cfg.defaults()
+	cfg.TLS = restrictTLS(cfg.TLS)
 	s := &Server{
 		cfg:       cfg,
 		programs:  make(map[uint32]*Program, len(cfg.Programs)),

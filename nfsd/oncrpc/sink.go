@@ -1,6 +1,7 @@
 package oncrpc
 
 import (
+	"crypto/tls"
 	"net"
 	"syscall"
 )
@@ -26,6 +27,9 @@ func (s *sink) init(nc net.Conn) {
 
 // write writes segs, which have size bytes. It modifies the elements of segs.
 func (s *sink) write(segs net.Buffers, size int) (err error) {
+	if tc, ok := s.nc.(*tls.Conn); ok {
+		return writeTLS(tc, segs)
+	}
 	s.rest = segs
 	if s.raw != nil && size <= maxQuickWrite {
 		err = s.raw.Write(s.attempt)

@@ -1,0 +1,128 @@
+// Package tlsfiles loads the NFS server's TLS credentials and reloads them when their files change.
+package tlsfiles
+
+import (
+	"bytes"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+)
+
+// Paths names PEM files.
+type Paths struct {
+	Cert, Key string
+	ClientCA  string // empty: client certificates are ignored
+}
+
+// Open returns a server configuration that checks the files for changes at every handshake,
+// or nil if p.Cert is empty. While a file is invalid, its last valid contents stay in use.
+// The key pair and the CAs reload independently.
+func Open(p Paths, log *slog.Logger) (*tls.Config, error) {
+	if p.Cert == "" {
+		return nil, nil
+	}
+	pair := &watched[tls.Certificate]{
+		setting: "nfs.tls_cert and nfs.tls_key", paths: []string{p.Cert, p.Key}, log: log,
+		parse: func(files [][]byte) (tls.Certificate, error) { return parsePair(files[0], files[1]) },
+	}
+	cas := &watched[*x509.CertPool]{
+		setting: "nfs.tls_client_ca", paths: []string{p.ClientCA}, log: log,
+		parse: func(files [][]byte) (*x509.CertPool, error) { return parseCerts(files[0]) },
+	}
+	err := pair.load()
+	if p.ClientCA != "" {
+		err = errors.Join(err, cas.load())
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		cfg := &tls.Config{Certificates: []tls.Certificate{pair.current()}}
+		if p.ClientCA != "" {
+			cfg.ClientAuth, cfg.ClientCAs = tls.VerifyClientCertIfGiven, cas.current()
+		}
+		return cfg, nil
+	}}, nil
+}
+
+// A watched is a value parsed from files. Contents are compared because a
+// replacement can have the same size and modification time.
+type watched[T any] struct {
+	setting string
+	paths   []string
+	parse   func(files [][]byte) (T, error)
+	log     *slog.Logger
+
+	mu      sync.Mutex
+	files   [][]byte // the source of value
+	value   T
+	failure string // the error that was logged last
+}
+
+func (w *watched[T]) load() (err error) {
+	files := make([][]byte, len(w.paths))
+	for i, path := range w.paths {
+		if files[i], err = os.ReadFile(path); err != nil {
+			return fmt.Errorf("failed to load %s: %w", w.setting, err)
+		}
+	}
+	if slices.EqualFunc(files, w.files, bytes.Equal) {
+		return nil
+	}
+	value, err := w.parse(files)
+	if err != nil {
+		return fmt.Errorf("failed to load %s from %s: %w", w.setting, strings.Join(w.paths, " and "), err)
+	}
+	w.files, w.value = files, value
+	w.log.Info("loaded TLS certificates", "path", w.paths[0])
+	return nil
+}
+
+func (w *watched[T]) current() T {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if err := w.load(); err == nil {
+		w.failure = ""
+	} else if err.Error() != w.failure {
+		w.failure = err.Error()
+		w.log.Error("failed to reload TLS certificates; using the previous ones", "err", err)
+	}
+	return w.value
+}
+
+func parsePair(chain, key []byte) (tls.Certificate, error) {
+	if _, err := parseCerts(chain); err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(chain, key)
+}
+
+// parseCerts rejects a damaged or partly written certificate, which the standard library skips.
+func parseCerts(file []byte) (*x509.CertPool, error) {
+	pool, n := x509.NewCertPool(), 0
+	for block, rest := pem.Decode(file); block != nil; block, rest = pem.Decode(rest) {
+		if block.Type != "CERTIFICATE" {
+			continue
+		}
+		n++
+		cert, err := x509.ParseCertificate(block.Bytes)
+		if err != nil {
+			return nil, fmt.Errorf("certificate %d: %w", n, err)
+		}
+		pool.AddCert(cert)
+	}
+	switch {
+	case n < bytes.Count(file, []byte("-----BEGIN CERTIFICATE-----")):
+		return nil, errors.New("a certificate is truncated or corrupt")
+	case n == 0:
+		return nil, errors.New("no certificate in PEM format found")
+	}
+	return pool, nil
+}

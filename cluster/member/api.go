@@ -22,7 +22,12 @@ func (n *Node) Init(ctx context.Context, name string, class cluster.Class) error
 func (n *Node) Join(ctx context.Context, addr string) error { return n.membership.Join(ctx, addr) }
 
 // Ready waits until this node has the cluster's records and runs its volumes.
-func (n *Node) Ready(ctx context.Context) error { return n.membership.Ready(ctx) }
+func (n *Node) Ready(ctx context.Context) error {
+	if err := n.membership.Ready(ctx); err != nil {
+		return err
+	}
+	return n.exports.Refresh() // a copy from before Init finished may be the wrong default
+}
 
 // DrainNode empties a node: its floating addresses go to others, and its stores'
 // data does. With drain false it may have them again; what was moved stays where

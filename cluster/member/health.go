@@ -21,6 +21,7 @@ type health struct {
 	front    *frontEnd
 	leader   *leadership
 	monitor  *monitor
+	exports  *Exports
 
 	beatNow chan struct{} // requests an early heartbeat
 
@@ -164,7 +165,7 @@ func (hc *health) renewLease(zero *groupMember, sent time.Time, a *ack) {
 	hold := time.Duration(float64(hc.cfg.TakeoverAfter) * leaseFraction)
 	ctx, cancel := context.WithDeadline(hc.ctx, sent.Add(hold))
 	defer cancel()
-	if zero.group.WaitApplied(ctx, a.Applied) != nil {
+	if zero.group.WaitApplied(ctx, a.Applied) != nil || hc.exports.Refresh() != nil {
 		return
 	}
 	hc.front.notifyIdentities()

@@ -91,6 +91,7 @@ type Node struct {
 	front      *frontEnd
 	leader     *leadership
 	monitor    *monitor
+	exports    *Exports
 	health     *health
 	failover   *failover
 	lifecycle  *volumeLifecycle
@@ -171,9 +172,10 @@ func newNode(cfg Config, id identity, ledger *replica.Ledger) *Node {
 		detector: diskwatch.Detector{Timeout: cmp.Or(cfg.DiskTimeout, defaultDiskTimeout)},
 		peers:    peerHealth{log: e.log, reports: map[cluster.NodeID]healthReport{}},
 	}
+	n.exports = &Exports{env: e, local: n.local, groups: n.groups, locator: n.locator}
 	n.health = &health{
 		env: e, replicas: n.replicas, lease: n.lease, local: n.local, groups: n.groups, locator: n.locator, front: n.front, leader: n.leader, monitor: n.monitor,
-		beatNow: make(chan struct{}, 1),
+		exports: n.exports, beatNow: make(chan struct{}, 1),
 	}
 	n.monitor.takeView, n.monitor.changed = n.health.setView, n.health.beatSoon
 	n.failover = &failover{

@@ -19,6 +19,7 @@ type request struct {
 	Conns   *connsRequest   `json:"conns,omitempty"`
 	Levels  *levelRequest   `json:"levels,omitempty"`
 	Locate  *locateRequest  `json:"locate,omitempty"`
+	Exports *exportsRequest `json:"exports,omitempty"`
 	// Lifecycle is for the leader of group 0.
 	Lifecycle *lifecycleRequest `json:"fate,omitempty"`
 	// So is Ended.
@@ -46,7 +47,7 @@ type reply struct {
 
 	Confirm *confirmReply `json:"confirm,omitempty"`
 	Expired bool          `json:"expired,omitempty"`
-	Done    bool          `json:"done,omitempty"` // a Lifecycle or Ended request was carried out
+	Done    bool          `json:"done,omitempty"` // a Lifecycle, Ended or Exports request was carried out
 }
 
 // askFrom is askUntil, from an endpoint.
@@ -112,6 +113,8 @@ func (n *Node) serve(ctx context.Context, req *peer.Request) (peer.Reply, error)
 		if a, err = n.locator.serve(ctx, *q.Locate); err != nil {
 			return peer.Reply{}, err
 		}
+	case q.Exports != nil:
+		a.Done = n.exports.serve(ctx, *q.Exports)
 	case q.Conns != nil:
 		n.sharer.conns.hear(*q.Conns)
 	case !zero.group.IsLeader():

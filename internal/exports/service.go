@@ -1,8 +1,22 @@
 package exports
 
 import (
+	"cmp"
+	"context"
+	"log/slog"
+	"net"
 	"net/netip"
+	"runtime"
+	"slices"
+	"sync"
 	"sync/atomic"
+	"time"
+	"weak"
+)
+
+const (
+	requestWait  = 100 * time.Millisecond // how long requests wait for a new lookup
+	recheckEvery = 2 * time.Second        // for decisions that depend on lookups
 )
 
 // A Grant is an export's decision for a client.
@@ -23,54 +37,156 @@ type Access struct {
 // Config configures a Service.
 type Config struct {
 	// Table returns the current table. It is called for every request.
-	Table func() *Table
+	Table    func() *Table
+	Resolver Resolver     // nil: the node's name services
+	Logger   *slog.Logger // nil: none
 }
 
 // A Service decides the access of clients. It is safe for concurrent use.
-type Service struct{ cfg Config }
+type Service struct {
+	table     func() *Table
+	resolver  Resolver
+	hosts     *lookupCache[string, []netip.Addr]
+	names     *lookupCache[netip.Addr, []string]
+	netgroups *lookupCache[string, map[string]bool]
+
+	mu      sync.Mutex
+	clients map[netip.Addr]weak.Pointer[Client]
+}
 
 // NewService returns a Service.
-func NewService(cfg Config) *Service { return &Service{cfg} }
+func NewService(cfg Config) *Service {
+	r, log := cfg.Resolver, cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	if r == nil {
+		// Without StrictErrors, a lost A query beside an answered AAAA query looks like a full answer.
+		r = systemResolver{&net.Resolver{StrictErrors: true}}
+	}
+	return &Service{
+		table: cfg.Table, resolver: r, clients: map[netip.Addr]weak.Pointer[Client]{},
+		hosts: newLookupCache("host", 256, log, r.Addrs),
+		names: newLookupCache("the name of", 1024, log, func(ctx context.Context, addr netip.Addr) ([]string, error) {
+			return confirmedNames(ctx, r, addr)
+		}),
+		netgroups: newLookupCache("netgroup", 32, log, func(ctx context.Context, name string) (map[string]bool, error) {
+			return netgroupMembers(ctx, r, name)
+		}),
+	}
+}
+
+// Close cancels the lookups in progress and waits for them.
+func (s *Service) Close() {
+	s.hosts.close()
+	s.names.close()
+	s.netgroups.close()
+}
 
 // A Client caches the Access of one address. It is safe for concurrent use.
 type Client struct {
 	service *Service
 	addr    netip.Addr
-	access  atomic.Pointer[Access]
+	mu      sync.Mutex // serializes updates
+	current atomic.Pointer[decision]
 }
 
-// Client returns the Client for addr, which a connection keeps. It does not block.
+type decision struct {
+	access  *Access
+	recheck time.Time // zero if no lookup was involved
+}
+
+func (d *decision) validFor(t *Table) bool {
+	return d.access.Table == t && (d.recheck.IsZero() || time.Until(d.recheck) > 0)
+}
+
+// Client returns the Client for addr without blocking. A connection must keep it: the
+// connections of an address share their limiters as long as one of them does.
 func (s *Service) Client(addr netip.Addr) *Client {
-	return &Client{service: s, addr: addr.Unmap().WithZone("")}
+	addr = canonicalAddr(addr)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	c := s.clients[addr].Value()
+	if c == nil {
+		c = &Client{service: s, addr: addr}
+		c.current.Store(&decision{access: &Access{}})
+		s.clients[addr] = weak.Make(c)
+		runtime.AddCleanup(c, forgetClient, clientKey{weak.Make(s), addr})
+	}
+	return c
+}
+
+// A clientKey must not keep the Service alive, whose owner may reference the Client.
+type clientKey struct {
+	service weak.Pointer[Service]
+	addr    netip.Addr
+}
+
+func forgetClient(k clientKey) {
+	s := k.service.Value()
+	if s == nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.clients[k.addr].Value() == nil {
+		delete(s.clients, k.addr)
+	}
 }
 
 // Access returns the client's current access: the same pointer until a decision changes.
+// It waits up to 100 ms for lookups that have just started.
 func (c *Client) Access() *Access {
-	t := c.service.cfg.Table()
-	if a := c.access.Load(); a != nil && a.Table == t {
-		return a
+	if d := c.current.Load(); d.validFor(c.service.table()) {
+		return d.access
 	}
-	a := &Access{Table: t}
+	ctx, cancel := context.WithTimeout(context.Background(), requestWait)
+	defer cancel()
+	for {
+		access, pending := c.update()
+		if !pending.wait(ctx, requestWait) && access.Table == c.service.table() {
+			return access
+		}
+	}
+}
+
+// update evaluates the table. It also returns a lookup that an export is waiting for.
+func (c *Client) update() (*Access, *attempt) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	t, old := c.service.table(), c.current.Load()
+	if old.validFor(t) {
+		return old.access, nil
+	}
+	m := matcher{service: c.service, addr: c.addr, now: time.Now()}
+	d := &decision{access: &Access{Table: t}}
 	for i := range t.Exports {
 		e := &t.Exports[i]
-		var best *Rule
-		for j, r := range e.Rules {
-			if (!r.network.IsValid() || r.network.Contains(c.addr)) && (best == nil || r.kind < best.kind) {
-				best = &e.Rules[j]
-			}
+		if rule, applies := m.decide(e); applies {
+			d.access.Grants = append(d.access.Grants, Grant{e, rule, old.access.limiter(e, rule)})
 		}
-		if best == nil {
-			continue
-		}
-		g := Grant{Export: e}
-		if best.network.IsValid() || best.kind == kindAnyone {
-			g.Rule = best
-			if best.Options.Limits != (Limits{}) {
-				g.Limiter = &Limiter{limits: best.Options.Limits}
-			}
-		}
-		a.Grants = append(a.Grants, g)
 	}
-	c.access.Store(a)
-	return a
+	if old.access.Table == t && slices.Equal(old.access.Grants, d.access.Grants) {
+		d.access = old.access
+	}
+	switch {
+	case m.pending != nil && m.now.Sub(m.pending.started) < requestWait:
+		d.recheck = m.now // other requests wait for it too
+	case m.pending != nil:
+		d.recheck = m.now.Add(requestWait)
+	case m.usedNames:
+		d.recheck = m.now.Add(recheckEvery)
+	}
+	c.current.Store(d)
+	return d.access, m.pending
+}
+
+// limiter returns the limiter for a rule of e. It reuses a's if the limits are unchanged.
+func (a *Access) limiter(e *Export, r *Rule) *Limiter {
+	if r == nil || r.Options.Limits == (Limits{}) {
+		return nil
+	}
+	for _, g := range a.Grants {
+		if g.Limiter != nil && g.Export.Dir == e.Dir && g.Limiter.limits == r.Options.Limits {
+			return g.Limiter
+		}
+	}
+	return &Limiter{limits: r.Options.Limits}
 }

@@ -33,6 +33,7 @@ const (
 	KindPurgeVolume
 	KindRaiseLevel
 	KindSetTrust
+	KindSetExports
 )
 
 // InitCluster makes the cluster. It is the first command of the log; again

@@ -47,6 +47,7 @@ var newCommand = map[fsm.Kind]func() command{
 	KindPurgeVolume:    func() command { return new(PurgeVolume) },
 	KindRaiseLevel:     func() command { return new(RaiseLevel) },
 	KindSetTrust:       func() command { return new(SetTrust) },
+	KindSetExports:     func() command { return new(SetExports) },
 }
 
 // Apply implements fsm.Core.

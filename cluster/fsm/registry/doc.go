@@ -16,4 +16,5 @@
 //	O node             the identity of the node's own addresses
 //	T identity client  client record
 //	Q identity         how many client records there are, and their size
+//	X, XV              the exports and their version, if they were ever set
 package registry

@@ -31,6 +31,7 @@ var examples = []fsm.Body{
 	&PurgeIdentity{ID: 1, Epoch: 1},
 	&DrainStore{ID: 1, Drain: true},
 	&Rebalance{Until: 5},
+	&SetExports{Version: 1, Exports: []Export{{Path: "/v", Volume: 1, Ino: 1, Gen: 7, Rules: []string{"*(ro)"}}}},
 }
 
 // FuzzApply gives the registry any body of any kind: it is refused, or leaves

@@ -29,8 +29,8 @@ type Server struct {
 	active sync.WaitGroup // requests
 }
 
-// maxRequest bounds a request's body, in bytes.
-const maxRequest = 64 << 10
+// maxRequest bounds a request's body, in bytes. The largest export table must fit.
+const maxRequest = 2 << 20
 
 // Listen serves backend on the Unix socket at path, which only the node's own
 // user may open. A socket that an earlier process left behind is replaced; one
@@ -154,6 +154,9 @@ func routes(b Backend) http.Handler {
 	convertRoutes(mux, b)
 	if b, ok := b.(Sealing); ok {
 		sealRoutes(mux, b)
+	}
+	if b, ok := b.(Exporting); ok {
+		exportRoutes(mux, b)
 	}
 	deleteRoutes(mux, b)
 	upgradeRoutes(mux, b)

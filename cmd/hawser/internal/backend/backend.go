@@ -12,6 +12,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/disk"
 	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/internal/fault"
 	"github.com/hawserfs/hawser/internal/nfsd/failover"
 	"github.com/hawserfs/hawser/internal/vfs/check"
@@ -29,6 +30,7 @@ type Config struct {
 	Data    *datapath.Path
 	Jobs    *jobs.Jobs
 	Caches  *warm.Service
+	Exports *exports.Service
 	Faults  *fault.Table
 	// FrontEnd returns the running front-end, or nil if there is none.
 	FrontEnd func() *failover.FrontEnd
@@ -62,6 +64,7 @@ func (b *Backend) Status() admin.Status {
 	b.cfg.Disks.Annotate(&s.Cluster)
 	s.Packing = b.cfg.Jobs.Packers.Status()
 	s.Recoding = b.cfg.Jobs.Recoders.Status()
+	b.addExportStatus(&s)
 	if f := b.cfg.FrontEnd(); f != nil {
 		s.Serving = f.Addrs()
 	}

@@ -101,6 +101,9 @@ func writeStatus(w io.Writer, st admin.Status) {
 		tabulate(t, c.Identities)
 	}
 	t.flush()
+	for _, notice := range st.Notices {
+		fmt.Fprintln(w, "\nnotice:", notice)
+	}
 	if len(c.Problems) == 0 {
 		fmt.Fprintln(w, "\nall is well")
 	}

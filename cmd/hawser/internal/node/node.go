@@ -25,6 +25,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/metrics"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/sentinel"
 	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/internal/fault"
 	"github.com/hawserfs/hawser/internal/nfsd/failover"
 	"github.com/hawserfs/hawser/internal/vfs/datapath"
@@ -54,6 +55,7 @@ type Node struct {
 	data    *datapath.Path
 	ssd     *diskcache.Cache // nil: none
 	jobs    *jobs.Jobs
+	exports *exports.Service
 	backend *backend.Backend
 	admin   *admin.Server
 	metrics *metrics.Server // nil: none
@@ -114,9 +116,10 @@ func Start(c conf.Config, version string, beside *sentinel.Sentinel, log *slog.L
 		return nil, err
 	}
 	n.startStorage()
+	n.exports = exports.NewService(exports.Config{Table: n.member.Exports().Table, Logger: log})
 	n.backend = backend.New(backend.Config{
 		Conf: c, Version: version, Member: n.member, Disks: n.disks, Data: n.data, Jobs: n.jobs,
-		Caches: n.startCaches(), Faults: &n.faults, FrontEnd: n.frontEnd, Reload: n.reload, Logger: log,
+		Caches: n.startCaches(), Exports: n.exports, Faults: &n.faults, FrontEnd: n.frontEnd, Reload: n.reload, Logger: log,
 	})
 	n.wg.Go(n.run)
 	if n.admin, err = admin.Listen(c.Listen.Admin, n.backend, log); err != nil {
@@ -209,6 +212,9 @@ func (n *Node) Close() error {
 		faults = append(faults, n.admin.Close())
 	}
 	n.wg.Wait()
+	if n.exports != nil {
+		n.exports.Close()
+	}
 	if n.ssd != nil {
 		n.ssd.Close()
 	}

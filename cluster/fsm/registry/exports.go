@@ -1,0 +1,104 @@
+package registry
+
+import (
+	"bytes"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/codec"
+)
+
+// MaxExportBytes limits the encoded size of SetExports.
+const MaxExportBytes = 512 << 10
+
+var (
+	keyExports        = []byte{'X'}      // the last SetExports
+	keyExportsVersion = []byte{'X', 'V'} // separate, because every heartbeat reads it
+)
+
+// An Export is an exported directory. The state machine does not interpret it.
+type Export struct {
+	Path   string
+	Volume cluster.VolumeID
+	Ino    cluster.Ino
+	Gen    uint32
+	Rules  []string // CLIENT(OPTIONS)
+}
+
+// SetExports replaces all exports. It fails with ECONFLICT unless Version follows the
+// current version or the command repeats the last one. It needs cluster.Level3.
+type SetExports struct {
+	Version uint64
+	Exports []Export
+}
+
+// Kind implements fsm.Body.
+func (*SetExports) Kind() fsm.Kind { return KindSetExports }
+
+// AppendTo implements fsm.Body.
+func (c *SetExports) AppendTo(dst []byte) []byte {
+	dst = codec.AppendUvarint(dst, c.Version)
+	dst = codec.AppendUvarint(dst, uint64(len(c.Exports)))
+	for _, e := range c.Exports {
+		dst = codec.AppendString(dst, e.Path)
+		dst = codec.AppendUvarint(dst, uint64(e.Volume))
+		dst = codec.AppendUvarint(dst, uint64(e.Ino))
+		dst = codec.AppendUint32(dst, e.Gen)
+		dst = codec.AppendUvarint(dst, uint64(len(e.Rules)))
+		for _, r := range e.Rules {
+			dst = codec.AppendString(dst, r)
+		}
+	}
+	return dst
+}
+
+func (c *SetExports) decode(d *codec.Dec) {
+	c.Version = d.Uvarint()
+	for range d.Count(8) {
+		e := Export{Path: d.String(MaxExportBytes), Volume: cluster.VolumeID(d.Uvarint32()), Ino: cluster.Ino(d.Uvarint()), Gen: d.Uint32()}
+		for range d.Count(1) {
+			e.Rules = append(e.Rules, d.String(MaxExportBytes))
+		}
+		c.Exports = append(c.Exports, e)
+	}
+}
+
+func (c *SetExports) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
+	record := c.AppendTo([]byte{recordFormat})
+	switch old, _ := tx.Get(nil, keyExports); {
+	case bytes.Equal(old, record):
+	case len(record)-1 > MaxExportBytes:
+		return cluster.EINVAL, nil
+	case c.Version != (View{tx}).ExportsVersion()+1:
+		return cluster.ECONFLICT, nil
+	default:
+		tx.Set(keyExports, record)
+		tx.Set(keyExportsVersion, codec.AppendUint64(nil, c.Version))
+	}
+	return cluster.OK, nil
+}
+
+// ExportsVersion returns the version of the exports, or 0 if they were never set.
+func (v View) ExportsVersion() uint64 {
+	value, ok := v.Get(nil, keyExportsVersion)
+	if !ok {
+		return 0
+	}
+	d := codec.NewDec(value)
+	return d.Uint64()
+}
+
+// Exports returns the exports and their version.
+func (v View) Exports() (list []Export, version uint64, err error) {
+	value, ok := v.Get(nil, keyExports)
+	if !ok {
+		return nil, 0, nil
+	}
+	d := codec.NewDec(value)
+	if d.Uint8() != recordFormat {
+		d.Fail()
+	}
+	var c SetExports
+	c.decode(&d)
+	return c.Exports, c.Version, d.Done()
+}

@@ -1,0 +1,174 @@
+package member
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/internal/exports"
+	"github.com/hawserfs/hawser/internal/wait"
+)
+
+// Exports keeps this node's copy of the export table, and changes the table in group 0.
+//
+// A node refreshes its copy before it renews its serving lease. One lease after a commit,
+// every node therefore has the new table or has stopped serving.
+type Exports struct {
+	*env
+	local   *nodeFile
+	groups  *groupSet
+	locator *locator
+
+	mu      sync.Mutex // serializes Refresh
+	current atomic.Pointer[exports.Table]
+}
+
+// The tables of clusters that have stored none.
+var noExports, openExports = &exports.Table{}, exports.Open()
+
+// Exports returns the node's export table.
+func (n *Node) Exports() *Exports { return n.exports }
+
+// Table returns the table that this node enforces. It is empty before the first Refresh.
+func (x *Exports) Table() *exports.Table {
+	if t := x.current.Load(); t != nil {
+		return t
+	}
+	return noExports
+}
+
+// Refresh loads the table from the local replica.
+func (x *Exports) Refresh() error {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	r, err := x.groups.Registry()
+	if err != nil {
+		return err
+	}
+	switch version := r.ExportsVersion(); {
+	case version > x.Table().Version:
+		t, err := loadExports(r)
+		if err != nil {
+			return fmt.Errorf("failed to load the exports: %w", err)
+		}
+		x.current.Store(t)
+	case x.Table().Version > 0:
+	case r.Trust().CreatedSecure:
+		x.current.Store(noExports)
+	default:
+		x.current.Store(openExports)
+	}
+	return nil
+}
+
+func loadExports(r registry.View) (*exports.Table, error) {
+	records, version, err := r.Exports()
+	if err != nil {
+		return nil, err
+	}
+	t := &exports.Table{Version: version}
+	for _, record := range records {
+		e := exports.Export{Path: record.Path, Dir: exports.Dir{Volume: record.Volume, Ino: record.Ino, Gen: record.Gen}}
+		for _, text := range record.Rules {
+			rule, err := exports.ParseRule(text)
+			if err != nil {
+				return nil, err
+			}
+			e.Rules = append(e.Rules, rule)
+		}
+		t.Exports = append(t.Exports, e)
+	}
+	return t, nil
+}
+
+// Latest returns the cluster's current table. It needs a quorum.
+func (x *Exports) Latest(ctx context.Context) (*exports.Table, error) {
+	_, err := x.groups.RegistryAt(ctx)
+	if err == nil {
+		err = x.Refresh()
+	}
+	return x.Table(), err
+}
+
+// Validate reports whether the cluster can store t.
+func (x *Exports) Validate(t *exports.Table) error {
+	if x.local.Level() < cluster.Level3 {
+		return cluster.EINVAL.Errorf("changing exports needs feature level %d: upgrade every node, then run `hawser upgrade finish`", cluster.Level3)
+	}
+	if size := len(exportsCommand(t).AppendTo(nil)); size > registry.MaxExportBytes {
+		return cluster.EINVAL.Errorf("the exports take %d bytes, and the limit is %d: use networks or netgroups", size, registry.MaxExportBytes)
+	}
+	return nil
+}
+
+func exportsCommand(t *exports.Table) *registry.SetExports {
+	c := &registry.SetExports{Version: t.Version}
+	for _, e := range t.Exports {
+		c.Exports = append(c.Exports, registry.Export{Path: e.Path, Volume: e.Dir.Volume, Ino: e.Dir.Ino, Gen: e.Dir.Gen, Rules: exports.Texts(e.Rules)})
+	}
+	return c
+}
+
+// Commit stores t, and returns when no node serves by an earlier table. It lists the nodes
+// that did not confirm. It fails with ECONFLICT unless t.Version follows the current one.
+func (x *Exports) Commit(ctx context.Context, t *exports.Table) (unconfirmed []cluster.NodeID, _ error) {
+	if err := x.Validate(t); err != nil {
+		return nil, err
+	}
+	if _, err := x.groups.propose0(ctx, exportsCommand(t)); err != nil {
+		return nil, fmt.Errorf("the change may not have been stored; see `hawser export list`: %w", err)
+	}
+	r, err := x.groups.Registry()
+	if err != nil {
+		return nil, err
+	}
+	// By this deadline every lease from before the commit has expired.
+	lease, cancel := context.WithTimeout(ctx, x.cfg.TakeoverAfter)
+	defer cancel()
+	nodes := currentNodes(r)
+	unconfirmed = make([]cluster.NodeID, len(nodes))
+	var wg sync.WaitGroup
+	for i, node := range nodes {
+		wg.Go(func() {
+			if !x.confirm(lease, exportsRequest{Node: node.ID, Version: t.Version}) {
+				unconfirmed[i] = node.ID
+			}
+		})
+	}
+	wg.Wait()
+	if err := ctx.Err(); err != nil {
+		return nil, fmt.Errorf("the change is stored, but may not apply on every node yet: %w", err)
+	}
+	return slices.DeleteFunc(unconfirmed, func(id cluster.NodeID) bool { return id == "" }), nil
+}
+
+// An exportsRequest asks a node to enforce at least the given version.
+type exportsRequest struct {
+	Node    cluster.NodeID `json:"node"` // the intended receiver
+	Version uint64         `json:"version"`
+}
+
+// confirm repeats q until the node confirms it or ctx ends.
+func (x *Exports) confirm(ctx context.Context, q exportsRequest) bool {
+	for {
+		addr, _ := x.locator.resolve(q.Node)
+		if a, err := x.ask(ctx, addr, request{Exports: &q}); err == nil && a.Done {
+			return true
+		}
+		if !wait.Sleep(ctx, 100*time.Millisecond) {
+			return false
+		}
+	}
+}
+
+func (x *Exports) serve(ctx context.Context, q exportsRequest) bool {
+	ctx, cancel := context.WithTimeout(ctx, x.cfg.TakeoverAfter)
+	defer cancel()
+	t, err := x.Latest(ctx)
+	return err == nil && q.Node == x.cfg.Self && t.Version >= q.Version
+}

@@ -1,0 +1,220 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/internal/exports"
+)
+
+const exportHelp = `Control which clients may use which directories. PATH is /, /VOLUME or /VOLUME/DIRECTORY.
+A rule is CLIENT(OPTIONS), as in exports(5). A change applies on every node when the command returns.
+
+Clients, in order of precedence:
+  192.0.2.7, 2001:db8::7, gpu1.example.com    one host
+  192.0.2.0/24, 192.0.2.0/255.255.255.0       a network
+  *.example.com, gpu[0-9]?.example.com        host names
+  @trainers                                   a netgroup
+  *                                           every host
+
+Options, with the default first:
+  ro, rw                             refuse or allow changes
+  root_squash, no_root_squash        map root to the anonymous user, or not
+  no_all_squash, all_squash          keep other users' ids, or map them too
+  anonuid=65534, anongid=65534       the anonymous user
+  secure, insecure                   require a source port below 1024, or not
+  sec=sys:krb5:krb5i:krb5p:none      allowed security flavors
+  xprtsec=none:tls:mtls              allowed transport security
+  max_bandwidth=SIZE, max_ops=N      limits per second, client and node; unlimited by default
+
+Other options of exports(5), such as sync and fsid=, are accepted and have no effect.`
+
+func (s *shared) exportCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "export", Short: "Control which clients may use which directories", Long: exportHelp,
+		Example: "  hawser export add /main '192.0.2.0/24(rw)'\n  hawser export list",
+	}
+	cmd.AddCommand(s.exportList(), s.exportApply(), s.exportCheck())
+	cmd.AddCommand(s.exportChange(admin.ExportAdd, exportArgs, &cobra.Command{
+		Use: "add PATH CLIENT(OPTIONS)...", Short: "Export a directory, or add clients to its export", Args: cobra.MinimumNArgs(2),
+		Example: "  hawser export add /main '192.0.2.0/24(rw)' '*.example.com(ro)'",
+	}))
+	cmd.AddCommand(s.exportChange(admin.ExportSet, exportArgs, &cobra.Command{
+		Use: "set PATH CLIENT(OPTIONS)...", Short: "Export a directory to exactly these clients", Args: cobra.MinimumNArgs(2),
+		Example: "  hawser export set /main/data '@trainers(ro,max_bandwidth=500MiB)'",
+	}))
+	cmd.AddCommand(s.exportChange(admin.ExportRemove, exportArgs, &cobra.Command{
+		Use: "remove PATH [CLIENT...]", Short: "Remove an export, or some of its clients", Args: cobra.MinimumNArgs(1),
+		Example: "  hawser export remove /main/data\n  hawser export remove /main 192.0.2.0/24",
+	}))
+	return cmd
+}
+
+func exportArgs(args []string) ([]admin.Export, error) {
+	return []admin.Export{{Path: args[0], Clients: args[1:]}}, nil
+}
+
+func (s *shared) exportApply() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "apply", Short: "Replace all exports with those in a file", Args: cobra.NoArgs,
+		Long: "Replace all exports with those in a file. If the file has an error, nothing changes.\n" +
+			"It has the format of /etc/exports, or is YAML:\n\n" +
+			"  exports:\n    - path: /main\n      clients: [\"192.0.2.0/24(rw)\", \"*(ro)\"]",
+		Example: "  hawser export apply -f /etc/exports --dry-run\n  hawser export apply -f exports.yaml",
+	}
+	file := cmd.Flags().StringP("file", "f", "", "the exports file, or - for standard input (required)")
+	return s.exportChange(admin.ExportApply, func([]string) ([]admin.Export, error) {
+		switch *file {
+		case "":
+			return nil, usageError(cmd, errors.New("missing flag -f FILE"))
+		case "-":
+			return readExports("standard input", cmd.InOrStdin())
+		}
+		f, err := os.Open(*file)
+		if err != nil {
+			return nil, err
+		}
+		defer f.Close()
+		return readExports(*file, f)
+	}, cmd)
+}
+
+func readExports(name string, r io.Reader) ([]admin.Export, error) {
+	data, err := io.ReadAll(io.LimitReader(r, exports.MaxFile+1))
+	if err != nil {
+		return nil, err
+	}
+	entries, err := exports.ParseFile(data)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", name, err)
+	}
+	list := make([]admin.Export, len(entries))
+	for i, e := range entries {
+		list[i] = admin.Export{Path: e.Path, Clients: exports.Texts(e.Rules), Line: e.Line}
+	}
+	return list, nil
+}
+
+// exportChange makes cmd request an action on the exports that input returns.
+func (s *shared) exportChange(action admin.ExportAction, input func(args []string) ([]admin.Export, error), cmd *cobra.Command) *cobra.Command {
+	client := s.admin(cmd)
+	dryRun := cmd.Flags().Bool("dry-run", false, "show the changes without making them")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		list, err := input(args)
+		if err != nil {
+			return err
+		}
+		// An unreachable node costs health.takeover_after, which is at most a minute.
+		return with(cmd.Context(), 90*time.Second, client, func(ctx context.Context, c *admin.Client) error {
+			change, err := c.ChangeExports(ctx, admin.ExportRequest{Action: action, Exports: list, DryRun: *dryRun})
+			if err != nil {
+				return err
+			}
+			return s.print(cmd.OutOrStdout(), change, func(w io.Writer) { writeExportChange(w, &change) })
+		})
+	}
+	return s.outputFlag(cmd)
+}
+
+func exportLine(e admin.Export) string {
+	return exports.QuotePath(e.Path) + " " + strings.Join(e.Clients, " ")
+}
+
+func writeExportChange(w io.Writer, c *admin.ExportChange) {
+	for _, e := range c.Removed {
+		fmt.Fprintln(w, "-", exportLine(e))
+	}
+	for _, e := range c.Added {
+		fmt.Fprintln(w, "+", exportLine(e))
+	}
+	for _, notice := range c.Notices {
+		fmt.Fprintln(w, "notice:", notice)
+	}
+	for _, node := range c.Unconfirmed {
+		fmt.Fprintf(w, "notice: node %s did not respond; it serves no client until it has the change\n", node)
+	}
+	if len(c.Removed)+len(c.Added) == 0 {
+		fmt.Fprintln(w, "no changes")
+	} else if c.DryRun {
+		fmt.Fprintln(w, "dry run: nothing was changed")
+	}
+}
+
+func (s *shared) exportList() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "list", Short: "List the exports in the format of /etc/exports", Args: cobra.NoArgs,
+		Example: "  hawser export list",
+	}
+	client := s.admin(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		return with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *admin.Client) error {
+			list, err := c.Exports(ctx)
+			if err != nil {
+				return err
+			}
+			return s.print(cmd.OutOrStdout(), list, func(w io.Writer) { writeExports(w, list) })
+		})
+	}
+	return s.outputFlag(cmd)
+}
+
+func writeExports(w io.Writer, list []admin.Export) {
+	if len(list) == 0 {
+		fmt.Fprintln(w, "# nothing is exported")
+	}
+	for _, e := range list {
+		line := exportLine(e)
+		if e.Problem != "" {
+			line += " # " + strings.Join(strings.Fields(e.Problem), " ")
+		}
+		fmt.Fprintln(w, line)
+	}
+}
+
+func (s *shared) exportCheck() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "check CLIENT PATH", Short: "Explain whether a client may use a path", Args: cobra.ExactArgs(2),
+		Long: "Show which export and rule apply to a client, given by address or host name. This node looks\n" +
+			"up the names. The exit status is 0 only if every address of the client is allowed.",
+		Example: "  hawser export check 192.0.2.7 /main/data",
+	}
+	client := s.admin(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		return with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *admin.Client) error {
+			list, err := c.CheckExport(ctx, args[0], args[1])
+			if err == nil {
+				err = s.print(cmd.OutOrStdout(), list, func(w io.Writer) { writeExportDecisions(w, list) })
+			}
+			if i := slices.IndexFunc(list, func(d admin.ExportDecision) bool { return !d.Allowed }); err == nil && i >= 0 {
+				return fmt.Errorf("%s has no access to %s", list[i].Address, args[1])
+			}
+			return err
+		})
+	}
+	return s.outputFlag(cmd)
+}
+
+func writeExportDecisions(w io.Writer, list []admin.ExportDecision) {
+	for _, d := range list {
+		switch {
+		case d.Allowed:
+			fmt.Fprintf(w, "%s: allowed with %s\n", d.Address, d.Options)
+		case d.Undecided:
+			fmt.Fprintf(w, "%s: undecided; its requests wait until the name lookup succeeds\n", d.Address)
+		default:
+			fmt.Fprintf(w, "%s: denied\n", d.Address)
+		}
+		for _, step := range d.Steps {
+			fmt.Fprintln(w, " ", step)
+		}
+	}
+}

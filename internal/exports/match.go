@@ -1,0 +1,158 @@
+package exports
+
+import (
+	"cmp"
+	"context"
+	"net/netip"
+	"path"
+	"slices"
+	"strings"
+	"time"
+)
+
+// slowAfter is how long a lookup can delay the use of a later, more restrictive rule.
+const slowAfter = time.Second
+
+// A matcher evaluates rules for one address, from cached lookups. It never blocks.
+type matcher struct {
+	service *Service
+	addr    netip.Addr
+	now     time.Time
+
+	usedNames bool
+	pending   *attempt // a lookup in progress that left an export undecided
+	// trace, if set, receives each evaluated rule and the results of match.
+	trace func(r *Rule, matched bool, unknown *attempt)
+}
+
+// A doubt is a rule whose lookup has no current answer.
+type doubt struct {
+	rule          *Rule
+	matchedBefore bool
+	attempt       *attempt
+}
+
+// decide returns whether e applies, or may apply, and its rule if that is certain enough.
+func (m *matcher) decide(e *Export) (_ *Rule, applies bool) {
+	rule, doubts := m.firstMatch(e)
+	if rule != nil {
+		doubts = slices.DeleteFunc(doubts, func(d doubt) bool { return m.canSkip(d, rule) })
+	}
+	if len(doubts) == 0 {
+		return rule, rule != nil
+	}
+	for _, d := range doubts {
+		if d.attempt.err == nil && (m.pending == nil || d.attempt.started.After(m.pending.started)) {
+			m.pending = d.attempt
+		}
+	}
+	return nil, true
+}
+
+// firstMatch returns the first certain match by precedence, and the doubts before it.
+func (m *matcher) firstMatch(e *Export) (_ *Rule, doubts []doubt) {
+	for k := range kindAnyone + 1 {
+		for i := range e.Rules {
+			r := &e.Rules[i]
+			if r.kind != k {
+				continue
+			}
+			matched, unknown := m.match(r)
+			if m.trace != nil {
+				m.trace(r, matched, unknown)
+			}
+			if unknown != nil {
+				doubts = append(doubts, doubt{r, matched, unknown})
+			} else if matched {
+				return r, doubts
+			}
+		}
+	}
+	return nil, doubts
+}
+
+// canSkip reports whether a later rule may stand in for d's, so that one unresolvable name
+// does not stall a whole network. It must grant nothing more. If it grants less, a client
+// that matched before keeps waiting, because its buffered writes could fail.
+func (m *matcher) canSkip(d doubt, later *Rule) bool {
+	overdue := d.attempt.err != nil || m.now.Sub(d.attempt.started) >= slowAfter
+	return later.Options.within(&d.rule.Options) && (overdue && !d.matchedBefore || d.rule.Options.within(&later.Options))
+}
+
+// match reports whether r matches. If unknown is set, matched rests on expired answers.
+func (m *matcher) match(r *Rule) (matched bool, unknown *attempt) {
+	if r.kind == kindAnyone || r.network.IsValid() {
+		return r.kind == kindAnyone || r.network.Contains(m.addr), nil
+	}
+	if !m.addr.IsValid() {
+		return false, nil
+	}
+	m.usedNames = true
+	switch r.kind {
+	case kindHost:
+		return m.isHost(r.Client)
+	case kindNetgroup:
+		return m.inNetgroup(r.Client[1:])
+	}
+	names, unknown := m.service.names.get(m.addr, m.now)
+	return slices.ContainsFunc(names, func(name string) bool {
+		ok, _ := path.Match(r.Client, name) // ParseRule checked the pattern
+		return ok
+	}), unknown
+}
+
+func (m *matcher) isHost(name string) (bool, *attempt) {
+	addrs, unknown := m.service.hosts.get(name, m.now)
+	return hasAddr(addrs, m.addr), unknown
+}
+
+func (m *matcher) inNetgroup(group string) (bool, *attempt) {
+	members, unknownGroup := m.service.netgroups.get(group, m.now)
+	if members[m.addr.String()] {
+		return true, unknownGroup
+	}
+	names, unknownNames := m.service.names.get(m.addr, m.now)
+	unknown := cmp.Or(unknownGroup, unknownNames)
+	if slices.ContainsFunc(names, func(name string) bool { return members[name] }) {
+		return true, unknown
+	}
+	var unknownShort *attempt
+	for _, name := range names {
+		// A member without a domain must resolve to the client, or any domain could claim it.
+		if short, _, _ := strings.Cut(name, "."); members[short] {
+			matched, a := m.isHost(short)
+			if matched {
+				return true, cmp.Or(unknown, a)
+			}
+			unknownShort = cmp.Or(unknownShort, a)
+		}
+	}
+	return false, cmp.Or(unknown, unknownShort)
+}
+
+// wait reports whether the lookup finished before ctx ended and within limit of its start.
+func (a *attempt) wait(ctx context.Context, limit time.Duration) bool {
+	if a == nil || a.done == nil {
+		return false
+	}
+	ctx, cancel := context.WithDeadline(ctx, a.started.Add(limit))
+	defer cancel()
+	select {
+	case <-a.done:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// within reports whether o grants no access that other does not. Limits do not count.
+func (o *Options) within(other *Options) bool {
+	for _, f := range []Flavor{None, Sys, Krb5, Krb5i, Krb5p} {
+		p, allowed := o.For(f)
+		q, ok := other.For(f)
+		if allowed && (!ok || q.ReadOnly && !p.ReadOnly || q.RootSquash && !p.RootSquash || q.AllSquash != p.AllSquash) {
+			return false
+		}
+	}
+	return o.Transports&^other.Transports == 0 && (o.Secure || !other.Secure) && o.AnonUID == other.AnonUID && o.AnonGID == other.AnonGID
+}

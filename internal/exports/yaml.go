@@ -1,0 +1,126 @@
+package exports
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// parseYAML parses a file of this form, in which options is optional:
+//
+//	exports:
+//	  - path: /main
+//	    options: rw
+//	    clients: ["192.0.2.0/24", "*(ro)"]
+func parseYAML(text string) ([]Entry, error) {
+	root, err := yamlDocument(text)
+	if err != nil {
+		return nil, err
+	}
+	top, err := yamlFields(root, "exports")
+	if err != nil {
+		return nil, err
+	}
+	if top[0].Kind != yaml.SequenceNode {
+		return nil, atLine(top[0].Line, errors.New("exports must be a list; write [] for none"))
+	}
+	var list entryList
+	for _, n := range top[0].Content {
+		words, err := yamlEntry(n)
+		if err == nil {
+			err = list.add(words)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return list.entries, nil
+}
+
+func yamlDocument(text string) (*yaml.Node, error) {
+	lines := strings.Split(text, "\n")
+	for i, line := range lines { // the library reports these without a line
+		if !utf8.ValidString(line) || strings.ContainsFunc(line, func(c rune) bool { return c != '\t' && unicode.IsControl(c) }) {
+			return nil, atLine(i+1, errors.New("invalid character: save the file as UTF-8"))
+		}
+	}
+	var doc, extra yaml.Node
+	d := yaml.NewDecoder(strings.NewReader(text))
+	if err := d.Decode(&doc); err != nil {
+		return nil, fmt.Errorf("%w (check the indentation, and quote clients that start with * or @)", err)
+	}
+	if err := d.Decode(&extra); err == nil {
+		return nil, atLine(extra.Line, errors.New("more than one YAML document"))
+	} else if !errors.Is(err, io.EOF) {
+		return nil, err
+	}
+	return doc.Content[0], nil
+}
+
+func resolveAlias(n *yaml.Node) *yaml.Node {
+	if n.Kind == yaml.AliasNode {
+		return n.Alias
+	}
+	return n
+}
+
+// yamlFields returns the values of a mapping in the order of keys. Only the first is required.
+func yamlFields(n *yaml.Node, keys ...string) ([]*yaml.Node, error) {
+	values := make([]*yaml.Node, len(keys))
+	for i := 0; n.Kind == yaml.MappingNode && i < len(n.Content); i += 2 {
+		key := n.Content[i]
+		k := slices.Index(keys, key.Value)
+		if k < 0 || values[k] != nil {
+			return nil, atLine(key.Line, fmt.Errorf("unknown or repeated key %q: expected %s", key.Value, strings.Join(keys, ", ")))
+		}
+		values[k] = resolveAlias(n.Content[i+1])
+	}
+	if values[0] == nil {
+		return nil, atLine(n.Line, fmt.Errorf("missing key %q", keys[0]))
+	}
+	return values, nil
+}
+
+// yamlEntry converts an entry to the words of a line of /etc/exports.
+func yamlEntry(n *yaml.Node) ([]word, error) {
+	fields, err := yamlFields(n, "path", "options", "clients")
+	if err != nil {
+		return nil, err
+	}
+	words, err := appendWords([]word{{fields[0].Value, fields[0].Line}}, "-", fields[1])
+	if err != nil {
+		return nil, err
+	}
+	return appendWords(words, "", fields[2])
+}
+
+// appendWords appends the words in a string or a list of strings, each with a prefix.
+func appendWords(words []word, prefix string, n *yaml.Node) ([]word, error) {
+	if n == nil {
+		return words, nil
+	}
+	items := n.Content
+	if n.Kind != yaml.SequenceNode {
+		items = []*yaml.Node{n}
+	}
+	size := 0
+	for _, item := range items {
+		item = resolveAlias(item)
+		if item.Kind != yaml.ScalarNode || item.Tag != "!!str" {
+			return nil, atLine(item.Line, errors.New("expected a string or a list of strings"))
+		}
+		if size += len(item.Value); size > MaxFile {
+			return nil, atLine(n.Line, errors.New("the list is too long after expanding its aliases"))
+		}
+		for _, text := range strings.Fields(item.Value) {
+			words = append(words, word{prefix + text, item.Line})
+		}
+	}
+	return words, nil
+}

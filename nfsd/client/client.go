@@ -36,7 +36,7 @@ type Options struct {
 	Callbacks bool
 	// CallbackAddr is where an NFSv4.0 server reaches the client (default: nowhere).
 	CallbackAddr CallbackAddr
-	// Dial connects (default: TCP; with NFSv4.0, from the same port again).
+	// Dial connects (default: TCP, from a privileged port if possible; with NFSv4.0, from the same port again).
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// NoRetry has DELAY and GRACE returned instead of waited out.
 	NoRetry bool
@@ -68,10 +68,7 @@ func (o *Options) defaults() {
 		o.Owner = fmt.Appendf(nil, "hawser client %d %x", os.Getpid(), random64())
 	}
 	if o.Dial == nil && !o.V40 {
-		o.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
-			var d net.Dialer
-			return d.DialContext(ctx, "tcp", addr)
-		}
+		o.Dial = dialTCP
 	}
 }
 

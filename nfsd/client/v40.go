@@ -140,6 +140,11 @@ func (c *Client) SendXID(ctx context.Context, i int, xid uint32, ops *Compound) 
 // still free: servers tell retransmissions by it, as they do for Linux. The first
 // connection takes one that the kernel gives to nobody by itself.
 func samePort(ctx context.Context, addr string, before net.Addr) (net.Conn, error) {
+	if before == nil {
+		if nc, ok, err := dialReserved(ctx, addr); ok {
+			return nc, err
+		}
+	}
 	for range ownTries {
 		if before != nil {
 			break
@@ -158,7 +163,7 @@ func samePort(ctx context.Context, addr string, before net.Addr) (net.Conn, erro
 		case time.Now().Before(end) && taken(err):
 			continue
 		}
-		return dialFrom(ctx, addr, nil)
+		return dialTCP(ctx, addr)
 	}
 }
 

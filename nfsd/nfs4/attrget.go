@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/nfsd/internal/guard"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/xdr"
 	"github.com/hawserfs/hawser/vfs"
@@ -14,6 +15,7 @@ import (
 // A subject is what attributes are encoded of.
 type subject struct {
 	file      vfs.File
+	scope     vfs.File  // in its handle
 	attr      *vfs.Attr // nil: only attributes of ofEntry are asked for
 	ftype     vfs.FileType
 	mountedOn vfs.Ino
@@ -28,7 +30,7 @@ func (c *compound) subject(asked bitmap) (s subject, st proto.Status) {
 	if st != proto.OK {
 		return s, st
 	}
-	s = subject{file: c.cur, attr: a, ftype: a.Type}
+	s = subject{file: c.cur, scope: c.at.Scope, attr: a, ftype: a.Type}
 	if asked.has(proto.AttrMountedOnFileid) {
 		s.mountedOn = c.fs.MountedOn(c.cur)
 	}
@@ -141,7 +143,9 @@ func (c *compound) encodeAttr(e *xdr.Encoder, n int, s *subject) {
 		e.Uint64(a.Change)
 	case proto.AttrSize:
 		e.Uint64(a.Size)
-	case proto.AttrLinkSupport, proto.AttrSymlinkSupport, proto.AttrUniqueHandles,
+	case proto.AttrUniqueHandles:
+		e.Bool(len(c.view.Scopes(s.file.Volume)) == 0)
+	case proto.AttrLinkSupport, proto.AttrSymlinkSupport,
 		proto.AttrCansettime, proto.AttrCasePreserving, proto.AttrChownRestricted,
 		proto.AttrHomogeneous, proto.AttrNoTrunc:
 		e.Bool(true)
@@ -157,7 +161,7 @@ func (c *compound) encodeAttr(e *xdr.Encoder, n int, s *subject) {
 	case proto.AttrAclsupport:
 		e.Uint32(0)
 	case proto.AttrFilehandle:
-		e.Opaque(c.fs.AppendHandle(c.handle[:0], s.file))
+		e.Opaque(c.p.guard.AppendHandle(c.handle[:0], guard.Handle{File: s.file, Scope: s.scope}))
 	case proto.AttrFileid:
 		e.Uint64(uint64(s.file.Ino))
 	case proto.AttrFilesAvail:

@@ -3,6 +3,7 @@ package nfs4
 import (
 	"context"
 	"encoding/binary"
+	"time"
 
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
@@ -20,24 +21,40 @@ func (p *Program) ServeRPC(call *oncrpc.Call, reply *xdr.Encoder) oncrpc.AcceptS
 		}
 		return oncrpc.Success
 	case proto.ProcCompound:
-		if !p.gate.Enter(call.Context()) {
-			return p.drop(call)
-		}
-		defer p.gate.Leave()
-		c := p.pool.Get().(*compound)
-		stat, fenced := c.serve(call, reply)
-		if fenced {
-			p.lose()
-		}
-		// A request that the server's end has cut short is not answered: what its
-		// result says need not be what comes of it, and the client asks whoever is
-		// next, as the same request.
-		if call.Context().Err() != nil || !p.gate.AwaitLease(call.Context(), p.cfg.Valid) {
-			return p.drop(call)
+		stat, pause := p.execute(call, reply)
+		if pause > 0 { // outside the gate, so that it does not delay a handoff
+			call.Throttle(pause)
+			if !p.gate.AwaitLease(call.Context(), p.cfg.Valid) {
+				return p.drop(call)
+			}
 		}
 		return stat
 	}
 	return oncrpc.ProcUnavail
+}
+
+// execute runs a COMPOUND, and returns how long the client's limits delay the reply.
+func (p *Program) execute(call *oncrpc.Call, reply *xdr.Encoder) (oncrpc.AcceptStat, time.Duration) {
+	if !p.gate.Enter(call.Context()) {
+		return p.drop(call), 0
+	}
+	defer p.gate.Leave()
+	// Without the lease, this node may have missed a change of the exports.
+	if p.cfg.Exports != nil && !p.gate.AwaitLease(call.Context(), p.cfg.Valid) {
+		return p.drop(call), 0
+	}
+	c := p.pool.Get().(*compound)
+	stat, pause, fenced := c.serve(call, reply)
+	if fenced {
+		p.lose()
+	}
+	// A request that the server's end has cut short is not answered: what its
+	// result says need not be what comes of it, and the client asks whoever is
+	// next, as the same request.
+	if call.Context().Err() != nil || !p.gate.AwaitLease(call.Context(), p.cfg.Valid) {
+		return p.drop(call), 0
+	}
+	return stat, pause
 }
 
 // drop leaves a call unanswered: the client sends it again on another connection.
@@ -69,6 +86,8 @@ type compound struct {
 	hasSid, hasSavedSid bool
 	attr                vfs.Attr // of cur, if attrOK: what an operation has just returned
 	attrOK              bool
+
+	exportState
 
 	keepBody bool // the operation's result has a body although it failed
 	fenced   bool // an operation was refused since another front-end serves the identity
@@ -110,26 +129,26 @@ func (c *compound) flatten() []byte {
 const maxTag = 1024
 
 // serve executes a COMPOUND. fenced: another front-end serves the identity.
-func (c *compound) serve(call *oncrpc.Call, reply *xdr.Encoder) (stat oncrpc.AcceptStat, fenced bool) {
+func (c *compound) serve(call *oncrpc.Call, reply *xdr.Encoder) (stat oncrpc.AcceptStat, pause time.Duration, fenced bool) {
 	defer c.done()
 	c.call, c.d, c.e = call, call.Args, reply
 	tag := c.d.Opaque(maxTag)
 	c.minor = c.d.Uint32()
 	c.ops = c.d.Uint32()
 	if c.d.Err() != nil {
-		return oncrpc.GarbageArgs, false
+		return oncrpc.GarbageArgs, 0, false
 	}
 	final := c.e.Reserve32()
 	c.e.Opaque(tag)
 	count := c.e.Reserve32()
 	if c.minor > 2 || c.minor == 0 && c.p.v40 == nil {
 		c.e.PutUint32At(final, uint32(proto.ErrMinorVersMismatch))
-		return oncrpc.Success, false
+		return oncrpc.Success, 0, false
 	}
 	c.credential()
 	c.limit = minReply
 	if c.minor == 0 && c.p.v40.begin(c) {
-		return oncrpc.Success, false
+		return oncrpc.Success, 0, false
 	}
 	st := proto.OK
 	lap := c.p.cfg.Meter.begin()
@@ -139,18 +158,18 @@ func (c *compound) serve(call *oncrpc.Call, reply *xdr.Encoder) (stat oncrpc.Acc
 			var again bool
 			if st, again = c.sequence(); again {
 				lap.end(op, st)
-				return oncrpc.Success, false // the reply is there already, whole
+				return oncrpc.Success, 0, false // the reply is there already, whole
 			}
 			lap.end(op, st)
 			continue
 		}
-		c.req.SetOrigin(c.origin, c.replay)
+		c.req.SetOrigin(c.at.Origin(c.origin), c.replay)
 		c.req.SetOp(c.index)
 		st = c.operation(op)
 		lap.end(op, st)
 	}
 	if c.fenced {
-		return oncrpc.SystemErr, true
+		return oncrpc.SystemErr, 0, true
 	}
 	c.e.PutUint32At(final, uint32(st))
 	c.e.PutUint32At(count, c.index)
@@ -158,7 +177,7 @@ func (c *compound) serve(call *oncrpc.Call, reply *xdr.Encoder) (stat oncrpc.Acc
 		c.p.v40.end(c)
 	}
 	c.end()
-	return oncrpc.Success, false
+	return oncrpc.Success, c.pause, false
 }
 
 // minReply is how much a reply outside of a session may have, in bytes.
@@ -172,7 +191,7 @@ func (c *compound) credential() {
 	} else if g := c.call.Cred.GSS; g != nil {
 		cred = vfs.Cred{UID: g.UID, GID: g.GID, GIDs: g.GIDs}
 	}
-	c.weak = c.p.flavors&flavorOf(&c.call.Cred) == 0
+	c.view, c.user = c.p.guard.View(c.call), cred
 	c.req.Reset(c.call.Context(), cred)
 }
 
@@ -195,14 +214,21 @@ func (c *compound) operation(op proto.Op) proto.Status {
 	body := c.e.Len()
 	c.keepBody, c.learned = false, false
 	st := c.allowed(o)
-	if c.weak && st == proto.OK && tooWeak(op) {
+	if c.weak && st == proto.OK && c.tooWeak(op) {
 		st = proto.ErrWrongsec
 	}
 	if st == proto.OK && c.delayForUser(op) {
 		st = proto.ErrDelay
 	}
 	if st == proto.OK {
+		st = c.checkExport(op, o.flags)
+	}
+	if st == proto.OK {
+		args := c.d.Offset()
 		st = o.do(c)
+		if l := c.at.Limiter(); l != nil {
+			c.charge(l, op, c.d.Offset()-args+c.e.Len()-body)
+		}
 		if st == statusFenced {
 			st, c.fenced = proto.ErrDelay, c.p.cfg.Clients != nil
 		}
@@ -328,8 +354,10 @@ func (c *compound) end() {
 
 const smallReply = 1024
 
-// setCur makes f the current file handle, and leaves no current stateid.
+// setCur makes f the current file handle, and leaves no current stateid. f stays in the
+// current export, so it must have been created or opened there; otherwise use enter.
 func (c *compound) setCur(f vfs.File) {
+	c.at = c.at.Child(f)
 	c.cur, c.hasCur = f, true
 	c.hasSid = false
 	c.attrOK = false
@@ -349,6 +377,7 @@ func (c *compound) getattr() (*vfs.Attr, proto.Status) {
 			return nil, status(err)
 		}
 		c.attr, c.attrOK = a, true
+		c.view.Adjust(&c.at, &c.attr)
 	}
 	return &c.attr, proto.OK
 }

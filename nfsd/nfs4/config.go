@@ -11,8 +11,10 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/internal/lockwait"
 	"github.com/hawserfs/hawser/nfsd/internal/fence"
+	"github.com/hawserfs/hawser/nfsd/internal/guard"
 	"github.com/hawserfs/hawser/nfsd/internal/recall"
 	"github.com/hawserfs/hawser/nfsd/state"
 	"github.com/hawserfs/hawser/vfs"
@@ -62,6 +64,9 @@ type Config struct {
 	// Flavors are those that clients may use, the preferred one first; default Sys.
 	// Where there is Sys alone, oncrpc.Config.Security is nil.
 	Flavors []Flavor
+	// Exports decides what each client may reach; nil: everything. StateKey also
+	// authenticates the handles of subdirectory exports, so it must never change.
+	Exports *exports.Service
 	// ServerOwner is so_major_id: the same wherever the identity is served, and
 	// different from those of other identities.
 	ServerOwner string
@@ -154,6 +159,7 @@ const overhead = 16 << 10
 type Program struct {
 	cfg   Config
 	fs    vfs.FS
+	guard *guard.Guard
 	log   *slog.Logger
 	state *state.Manager
 	// flavors are cfg.Flavors.
@@ -198,6 +204,7 @@ func New(cfg Config) (*Program, error) {
 	if cfg.DelegateSealed {
 		p.seals, _ = cfg.FS.(vfs.SealFinder)
 	}
+	p.guard = guard.New(cfg.FS, cfg.Exports, cfg.StateKey)
 	p.gate.Init()
 	p.waiters = cfg.Waiters.Queue(p.lockServer(), lockBackend{p})
 	p.copies.init()

@@ -41,7 +41,7 @@ func (c *compound) checkPair(p *pair) (srcSize uint64, st proto.Status) {
 	case src.Type != cluster.TypeRegular || dst.Type != cluster.TypeRegular:
 		return 0, proto.ErrWrongType
 	}
-	if st := c.checkIO(p.src, c.saved, proto.ShareAccessRead); st != proto.OK {
+	if st := c.checkSource(p); st != proto.OK {
 		return 0, st
 	}
 	c.learned = false // of the other file

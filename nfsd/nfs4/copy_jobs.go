@@ -26,6 +26,7 @@ type copyJob struct {
 	id       vfs.StateID // of its stateid
 	client   uint64
 	src, dst vfs.File
+	scope    vfs.File // in the client's handle of dst
 	srcOff   uint64
 	dstOff   uint64
 	n        uint64
@@ -64,6 +65,10 @@ func (j *copyJob) record() vfs.State {
 	e.Uint32(uint32(j.status))
 	e.Uint64(j.done.Load())
 	e.Uint64(uint64(j.verifier))
+	if j.scope.Ino != 0 { // only with exports, which older releases lack
+		e.Uint64(uint64(j.scope.Ino))
+		e.Uint32(j.scope.Gen)
+	}
 	return vfs.State{Other: j.id, Kind: vfs.StateCopy, Client: j.client, Owner: e.Bytes()}
 }
 
@@ -82,6 +87,9 @@ func recordedJob(dst vfs.File, s *vfs.State) (*copyJob, bool) {
 		j.done.Store(done) // one under way begins anew: how far it had come, nobody knows
 	}
 	j.verifier = vfs.Verifier(d.Uint64())
+	if d.Remaining() > 0 {
+		j.scope = vfs.File{Volume: dst.Volume, Ino: vfs.Ino(d.Uint64()), Gen: d.Uint32()}
+	}
 	return j, d.Err() == nil
 }
 

@@ -27,7 +27,7 @@ const (
 func (c *compound) offload(p *pair) (state.Stateid, proto.Status) {
 	j := &copyJob{
 		id:     c.p.state.NewOther(c.client, kindCopy, 0, nil, c.cur, c.newSalt()),
-		client: c.client.ID, src: c.saved, dst: c.cur, srcOff: p.srcOff, dstOff: p.dstOff, n: p.n,
+		client: c.client.ID, src: c.saved, dst: c.cur, scope: c.at.Scope, srcOff: p.srcOff, dstOff: p.dstOff, n: p.n,
 		uid: c.req.Cred().UID, gid: c.req.Cred().GID, gids: slices.Clone(c.req.Cred().GIDs),
 	}
 	sid := state.Stateid{Seq: copySeq, Other: j.id}
@@ -308,7 +308,7 @@ func (p *Program) tellCopied(j *copyJob) error {
 			return errNobody
 		}
 		if to := p.caller(c); to != nil {
-			if _, err := to.Call(j.ctx, cbOffload(p.fs.AppendHandle(nil, j.dst), j)); err == nil {
+			if _, err := to.Call(j.ctx, cbOffload(p.handleOf(j.dst, j.scope), j)); err == nil {
 				return errNobody
 			}
 		}

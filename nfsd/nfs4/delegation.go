@@ -144,6 +144,9 @@ func (c *compound) offer(f vfs.File, attr *vfs.Attr, access uint32) (*state.Dele
 	}
 	other := m.NewOther(c.client, state.KindDelegation, access, nil, f, c.newSalt())
 	d, why := m.Offer(c.client, f, attr, access, c.req.Cred().UID, other, c.p.cfg.Now())
+	if d != nil {
+		d.SetScope(c.scopeOf(f))
+	}
 	if d != nil && (write && !c.recordDelegation(d) || !c.quiet(d) || !m.Grant(d)) {
 		m.Withdraw(d)
 		c.p.dropRecord(c.call.Context(), d)

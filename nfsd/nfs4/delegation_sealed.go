@@ -50,7 +50,7 @@ func (c *compound) offerSealed(f vfs.File, attr *vfs.Attr, seal vfs.SealID) *sta
 	if c.replay || c.client.Hides(c.p.cfg.Now) {
 		return nil
 	}
-	d := c.p.state.OfferSealed(c.client, f, seal, c.req.Cred().UID, c.newSalt())
+	d := c.p.state.OfferSealed(c.client, f, c.scopeOf(f), seal, c.req.Cred().UID, c.newSalt())
 	if d == nil {
 		return nil
 	}
@@ -96,7 +96,7 @@ func (c *compound) restoreSealed(sid state.Stateid) proto.Status {
 	mu := c.p.fileLock(c.client.ID, f)
 	mu.Lock()
 	defer mu.Unlock()
-	if d := c.p.state.RestoreSealed(c.client, sid, f, seal); d != nil && !c.p.grantSealed(d, seal) {
+	if d := c.p.state.RestoreSealed(c.client, sid, f, c.view.Scopes(volume), seal); d != nil && !c.p.grantSealed(d, seal) {
 		return proto.ErrDelay // the retry finds out whether the seal has ended
 	}
 	return proto.OK
@@ -132,7 +132,7 @@ func (c *compound) getDirDelegation() proto.Status {
 	// would take a newer change attribute for its own and keep a stale listing.
 	current := c.client.SawOnly(c.cur, attr.Change)
 	var d *state.Delegation
-	if seal, ok := c.p.sealOf(c.cur); ok && current && c.permitted(c.cur, vfs.AccessRead) == proto.OK {
+	if seal, ok := c.p.sealOf(c.cur); ok && current && !c.at.Pseudo() && c.permitted(c.cur, vfs.AccessRead) == proto.OK {
 		d = c.offerSealed(c.cur, attr, seal)
 	}
 	if d == nil {

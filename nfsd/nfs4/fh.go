@@ -11,26 +11,24 @@ func (c *compound) putfh() proto.Status {
 	if c.d.Err() != nil {
 		return proto.ErrBadxdr
 	}
-	f, err := c.fs.ParseHandle(h)
+	handle, err := c.p.guard.ParseHandle(h)
 	if err != nil {
 		return status(err)
 	}
-	c.setCur(f)
-	return proto.OK
+	return c.enterHandle(handle)
 }
 
 func (c *compound) putrootfh() proto.Status {
-	c.setCur(vfs.Root)
-	return proto.OK
+	return c.enter(c.view.Root())
 }
 
 func (c *compound) getfh() proto.Status {
-	c.e.Opaque(c.fs.AppendHandle(c.handle[:0], c.cur))
+	c.e.Opaque(c.p.guard.AppendHandle(c.handle[:0], c.at.Handle))
 	return proto.OK
 }
 
 func (c *compound) savefh() proto.Status {
-	c.saved, c.hasSaved = c.cur, true
+	c.saved, c.savedAt, c.hasSaved = c.cur, c.at, true
 	c.savedSid, c.hasSavedSid = c.sid, c.hasSid
 	return proto.OK
 }
@@ -39,9 +37,9 @@ func (c *compound) restorefh() proto.Status {
 	if !c.hasSaved {
 		return proto.ErrNofilehandle
 	}
-	c.setCur(c.saved)
+	st := c.enter(c.savedAt, c.savedAt.Refusal())
 	c.sid, c.hasSid = c.savedSid, c.hasSavedSid
-	return proto.OK
+	return st
 }
 
 func (c *compound) lookup() proto.Status {
@@ -49,21 +47,11 @@ func (c *compound) lookup() proto.Status {
 	if st != proto.OK {
 		return st
 	}
-	f, a, err := c.fs.Lookup(&c.req, c.cur, name)
-	if err != nil {
-		return status(err)
-	}
-	c.setCurAttr(f, &a)
-	return proto.OK
+	return c.enterFound(c.view.Lookup(&c.req, &c.at, name))
 }
 
 func (c *compound) lookupp() proto.Status {
-	f, a, err := c.fs.LookupParent(&c.req, c.cur)
-	if err != nil {
-		return status(err)
-	}
-	c.setCurAttr(f, &a)
-	return proto.OK
+	return c.enterFound(c.view.Parent(&c.req, &c.at))
 }
 
 // xattrRights are the rights of RFC 8276 §8.5, and what they amount to.
@@ -100,7 +88,7 @@ func (c *compound) access() proto.Status {
 			}
 		}
 	}
-	got, err := c.fs.Access(&c.req, c.cur, want)
+	got, err := c.fs.Access(&c.req, c.cur, c.at.Access(want))
 	if err != nil {
 		return status(err)
 	}

@@ -49,7 +49,7 @@ func (c *compound) asHolder(d *state.Delegation, a *vfs.Attr) *vfs.Attr {
 	defer cancel()
 	var got holderAttrs
 	st, err := to.Call(ctx, callbackOp{Op: proto.CBGetattr, Args: func(e *xdr.Encoder) {
-		e.Opaque(c.fs.AppendHandle(nil, d.File()))
+		e.Opaque(c.p.handleOf(d.File(), d.Scope()))
 		encodeBitmap(e, attrSet(proto.AttrChange, proto.AttrSize))
 	}, Result: got.decode})
 	if err != nil || st != proto.OK || !got.ok || got.change == d.Change() {

@@ -103,6 +103,11 @@ func (c *compound) open() proto.Status {
 	if a.claim == proto.ClaimPrevious && !c.p.state.MayReclaim(c.client, c.p.cfg.Now()) {
 		return proto.ErrNoGrace
 	}
+	if c.at.ReadOnly() {
+		if st := c.checkReadOnlyOpen(&a); st != proto.OK {
+			return st
+		}
+	}
 	found, sid, st := c.findAndHold(&a)
 	if st != proto.OK {
 		return st

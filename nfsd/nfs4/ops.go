@@ -7,6 +7,7 @@ const (
 	needCur     = 1 << iota // the current file handle
 	needSaved               // the saved file handle
 	changes                 // changes the file system or state
+	modifies                // changes the file system, whatever its arguments
 	sessionless             // may be the only operation of a request without SEQUENCE
 	first                   // must be first
 	alone                   // must be the only one
@@ -24,11 +25,11 @@ var operations = [proto.MaxOp42 + 1]operation{
 	proto.OpAccess:            {(*compound).access, needCur},
 	proto.OpClose:             {(*compound).close, needCur | changes},
 	proto.OpCommit:            {(*compound).commit, needCur | changes},
-	proto.OpCreate:            {(*compound).create, needCur | changes},
+	proto.OpCreate:            {(*compound).create, needCur | changes | modifies},
 	proto.OpDelegreturn:       {(*compound).delegreturn, needCur},
 	proto.OpGetattr:           {(*compound).getattrOp, needCur},
 	proto.OpGetfh:             {(*compound).getfh, needCur},
-	proto.OpLink:              {(*compound).link, needCur | needSaved | changes},
+	proto.OpLink:              {(*compound).link, needCur | needSaved | changes | modifies},
 	proto.OpLock:              {(*compound).lock, needCur | changes},
 	proto.OpLockt:             {(*compound).lockt, needCur},
 	proto.OpLocku:             {(*compound).locku, needCur | changes},
@@ -43,14 +44,14 @@ var operations = [proto.MaxOp42 + 1]operation{
 	proto.OpRead:              {(*compound).read, needCur},
 	proto.OpReaddir:           {(*compound).readdir, needCur},
 	proto.OpReadlink:          {(*compound).readlink, needCur},
-	proto.OpRemove:            {(*compound).remove, needCur | changes},
-	proto.OpRename:            {(*compound).rename, needCur | needSaved | changes},
+	proto.OpRemove:            {(*compound).remove, needCur | changes | modifies},
+	proto.OpRename:            {(*compound).rename, needCur | needSaved | changes | modifies},
 	proto.OpRestorefh:         {(*compound).restorefh, 0},
 	proto.OpSavefh:            {(*compound).savefh, needCur},
 	proto.OpSecinfo:           {(*compound).secinfo, needCur},
-	proto.OpSetattr:           {(*compound).setattr, needCur | changes},
+	proto.OpSetattr:           {(*compound).setattr, needCur | changes | modifies},
 	proto.OpVerify:            {(*compound).verify, needCur},
-	proto.OpWrite:             {(*compound).write, needCur | changes},
+	proto.OpWrite:             {(*compound).write, needCur | changes | modifies},
 	proto.OpBackchannelCtl:    {(*compound).backchannelCtl, 0},
 	proto.OpBindConnToSession: {(*compound).bindConnToSession, sessionless | alone},
 	proto.OpExchangeID:        {(*compound).exchangeID, sessionless},
@@ -63,19 +64,19 @@ var operations = [proto.MaxOp42 + 1]operation{
 	proto.OpTestStateid:       {(*compound).testStateid, 0},
 	proto.OpDestroyClientid:   {(*compound).destroyClientid, sessionless},
 	proto.OpReclaimComplete:   {(*compound).reclaimComplete, 0},
-	proto.OpAllocate:          {(*compound).allocate, needCur | changes},
-	proto.OpCopy:              {(*compound).copyRange, needCur | needSaved | changes},
-	proto.OpDeallocate:        {(*compound).deallocate, needCur | changes},
+	proto.OpAllocate:          {(*compound).allocate, needCur | changes | modifies},
+	proto.OpCopy:              {(*compound).copyRange, needCur | needSaved | changes | modifies},
+	proto.OpDeallocate:        {(*compound).deallocate, needCur | changes | modifies},
 	proto.OpIOAdvise:          {(*compound).ioAdvise, needCur},
 	proto.OpOffloadCancel:     {(*compound).offloadCancel, needCur | changes},
 	proto.OpOffloadStatus:     {(*compound).offloadStatus, needCur},
 	proto.OpReadPlus:          {(*compound).readPlus, needCur},
 	proto.OpSeek:              {(*compound).seek, needCur},
-	proto.OpClone:             {(*compound).clone, needCur | needSaved | changes},
+	proto.OpClone:             {(*compound).clone, needCur | needSaved | changes | modifies},
 	proto.OpGetxattr:          {(*compound).getxattr, needCur},
-	proto.OpSetxattr:          {(*compound).setxattr, needCur | changes},
+	proto.OpSetxattr:          {(*compound).setxattr, needCur | changes | modifies},
 	proto.OpListxattrs:        {(*compound).listxattrs, needCur},
-	proto.OpRemovexattr:       {(*compound).removexattr, needCur | changes},
+	proto.OpRemovexattr:       {(*compound).removexattr, needCur | changes | modifies},
 }
 
 // lookupOp returns the operation of a number, or nil if the minor version has none.

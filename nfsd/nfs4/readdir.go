@@ -1,6 +1,7 @@
 package nfs4
 
 import (
+	"github.com/hawserfs/hawser/nfsd/internal/guard"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/vfs"
 )
@@ -48,12 +49,12 @@ func (c *compound) readdir() proto.Status {
 	fits, n := true, 0
 	failed := proto.OK
 	attrs := asked.without(ofEntry).any()
-	eof, err := c.fs.ReadDir(&c.req, c.cur, cookie, attrs, func(d *vfs.Dirent) bool {
+	eof, err := c.view.ReadDir(&c.req, &c.at, cookie, attrs, func(d *vfs.Dirent, o guard.Object) bool {
 		before := c.e.Len()
 		c.e.Bool(true)
 		c.e.Uint64(d.Cookie)
 		c.e.String(d.Name)
-		failed = c.entryAttrs(asked, d, &fsids, denied)
+		failed = c.entryAttrs(asked, d, &o, &fsids, denied)
 		if failed != proto.OK {
 			return false
 		}
@@ -83,11 +84,14 @@ var ofListing = ofEntry.without(attrSet(proto.AttrFilehandle))
 
 // entryAttrs appends the attributes of an entry. denied says why others were left
 // out; without rdattr_error to report it in, the READDIR fails (RFC 8881 §18.23.3).
-func (c *compound) entryAttrs(asked bitmap, d *vfs.Dirent, fsids *fsidCache, denied proto.Status) proto.Status {
+func (c *compound) entryAttrs(asked bitmap, d *vfs.Dirent, o *guard.Object, fsids *fsidCache, denied proto.Status) proto.Status {
+	if err := o.Refusal(); err != nil && asked.without(ofListing).any() {
+		asked, denied = asked.and(ofListing), status(err)
+	}
 	if denied != proto.OK && !asked.has(proto.AttrRdattrError) {
 		return denied
 	}
-	s := subject{file: d.File, attr: d.Attr, ftype: d.Type, mountedOn: d.MountedOn, rdattrErr: denied}
+	s := subject{file: d.File, scope: o.Scope, attr: d.Attr, ftype: d.Type, mountedOn: d.MountedOn, rdattrErr: denied}
 	if asked.has(proto.AttrFsid) {
 		var st proto.Status
 		if s.fsid, st = fsids.get(c, d.File); st != proto.OK {

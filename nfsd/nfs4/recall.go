@@ -102,7 +102,7 @@ func (p *Program) recall(ctx context.Context, d *state.Delegation) {
 	var st proto.Status
 	err := errNoPath
 	if to := p.caller(d.Client()); to != nil {
-		st, err = to.Call(ctx, recallOp(d.Stateid(), p.fs.AppendHandle(nil, d.File())))
+		st, err = to.Call(ctx, recallOp(d.Stateid(), p.handleOf(d.File(), d.Scope())))
 	}
 	if err != nil || st != proto.OK {
 		p.log.Debug("failed to recall delegation; will retry", "client", d.Client().Owner, "status", st, "err", err)

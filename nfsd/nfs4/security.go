@@ -2,11 +2,16 @@ package nfs4
 
 import (
 	"encoding/binary"
+	"errors"
+	"slices"
 
+	"github.com/hawserfs/hawser/internal/exports"
+	"github.com/hawserfs/hawser/nfsd/internal/guard"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/oncrpc/gss"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
+	"github.com/hawserfs/hawser/vfs"
 )
 
 // A Flavor is a way for clients to say who asks, and to protect what they say.
@@ -59,10 +64,13 @@ func (c *compound) principal() state.Principal {
 // tooWeak reports whether an operation must not be executed for one whose
 // credential is not of a flavor that is allowed (RFC 8881 §2.6.3.1). OPEN counts as one by
 // name whatever it claims, so that the operation that puts the file handle in
-// front of it succeeds.
-func tooWeak(op proto.Op) bool {
-	return op == proto.OpLookup || op == proto.OpLookupp || op == proto.OpOpen
+// front of it succeeds. A lookup may lead to an export that allows the flavor.
+func (c *compound) tooWeak(op proto.Op) bool {
+	return op == proto.OpOpen || (op == proto.OpLookup || op == proto.OpLookupp) && !c.flavorEnabled()
 }
+
+// flavorEnabled reports whether the server accepts the call's flavor at all.
+func (c *compound) flavorEnabled() bool { return c.p.flavors&flavorOf(&c.call.Cred) != 0 }
 
 // wrongSec says whether an operation that has gone well may have, by one whose
 // credential is not of a flavor that is allowed: what follows must not use the
@@ -96,19 +104,50 @@ func (c *compound) following() proto.Op {
 	return 0
 }
 
+var exportFlavors = map[exports.Flavor]Flavor{
+	exports.None: Sys, exports.Sys: Sys, exports.Krb5: Krb5, exports.Krb5i: Krb5i, exports.Krb5p: Krb5p,
+}
+
+// secinfoOf answers SECINFO for the result of a lookup: the flavors of its export that the server enables.
+func (c *compound) secinfoOf(o guard.Object, _ vfs.Attr, err error) proto.Status {
+	if err != nil && !errors.Is(err, guard.ErrFlavor) {
+		return status(err)
+	}
+	if len(o.Flavors()) == 0 {
+		c.appendFlavors()
+		return proto.OK
+	}
+	list := slices.DeleteFunc(slices.Clone(o.Flavors()), func(s exports.Security) bool {
+		return c.p.flavors&exportFlavors[s.Flavor] == 0
+	})
+	c.e.Uint32(uint32(len(list)))
+	for _, s := range list {
+		if s.Flavor == exports.None {
+			c.e.Uint32(uint32(oncrpc.AuthNone))
+		} else {
+			c.appendFlavor(exportFlavors[s.Flavor])
+		}
+	}
+	return proto.OK
+}
+
 // appendFlavors appends what SECINFO and SECINFO_NO_NAME answer (RFC 8881 §18.29).
 func (c *compound) appendFlavors() {
 	c.e.Uint32(uint32(len(c.p.cfg.Flavors)))
 	for _, f := range c.p.cfg.Flavors {
-		if f == Sys {
-			c.e.Uint32(uint32(oncrpc.AuthSysF))
-			continue
-		}
-		c.e.Uint32(uint32(oncrpc.RPCSecGSS))
-		c.e.String(gss.OIDKerberos)
-		c.e.Uint32(0) // the default quality of protection
-		c.e.Uint32(uint32(gssServices[f]))
+		c.appendFlavor(f)
 	}
+}
+
+func (c *compound) appendFlavor(f Flavor) {
+	if f == Sys {
+		c.e.Uint32(uint32(oncrpc.AuthSysF))
+		return
+	}
+	c.e.Uint32(uint32(oncrpc.RPCSecGSS))
+	c.e.String(gss.OIDKerberos)
+	c.e.Uint32(0) // the default quality of protection
+	c.e.Uint32(uint32(gssServices[f]))
 }
 
 // unresolvedUser reports whether the lookup of the caller's principal has no answer yet.

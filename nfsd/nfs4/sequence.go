@@ -72,6 +72,9 @@ func (c *compound) begin(id *state.SessionID, slot, seq uint32, cache bool) (pro
 		// SEQUENCE needs no user and still renews the lease.
 		return proto.ErrDelay, false
 	}
+	if err := c.view.ActFor(s.Client.Peer); err != nil {
+		return status(err), false
+	}
 	// Its own result has to fit, or the slot stays as it is (RFC 8881 §18.46.3).
 	switch size := rpcHeader + c.e.Len() + sequenceResult; {
 	case size > int(s.Fore.MaxResponse):
@@ -79,7 +82,7 @@ func (c *compound) begin(id *state.SessionID, slot, seq uint32, cache bool) (pro
 	case cache && size > int(s.Fore.MaxCached):
 		return proto.ErrRepTooBigToCache, false
 	}
-	print := state.Fingerprint{UID: c.req.Cred().UID, Ops: c.ops}
+	print := state.Fingerprint{UID: c.req.Cred().UID, Ops: c.ops, Security: c.view.Security()}
 	if c.call.Cred.GSS != nil {
 		print.UID = c.principal().UID // nobody is told what another principal was answered
 	}

@@ -3,6 +3,7 @@ package nfs4
 import (
 	"net"
 
+	"github.com/hawserfs/hawser/nfsd/internal/guard"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
@@ -422,10 +423,7 @@ func (c *compound) secinfo() proto.Status {
 	if st != proto.OK {
 		return st
 	}
-	if _, _, err := c.fs.Lookup(&c.req, c.cur, name); err != nil {
-		return status(err)
-	}
-	return c.flavors()
+	return c.flavors(c.view.Lookup(&c.req, &c.at, name))
 }
 
 // secinfoNoName is SECINFO_NO_NAME (RFC 8881 §18.45).
@@ -435,18 +433,15 @@ func (c *compound) secinfoNoName() proto.Status {
 	case c.d.Err() != nil:
 		return proto.ErrBadxdr
 	case style == proto.SecinfoStyleParent:
-		if _, _, err := c.fs.LookupParent(&c.req, c.cur); err != nil {
-			return status(err)
-		}
+		return c.flavors(c.view.Parent(&c.req, &c.at))
 	case style != proto.SecinfoStyleCurrentFH:
 		return proto.ErrBadxdr
 	}
-	return c.flavors()
+	return c.flavors(c.at, vfs.Attr{}, nil)
 }
 
 // flavors appends what credentials are accepted, and consumes the current file handle.
-func (c *compound) flavors() proto.Status {
-	c.appendFlavors()
+func (c *compound) flavors(o guard.Object, attr vfs.Attr, err error) proto.Status {
 	c.hasCur, c.hasSid, c.attrOK = false, false, false
-	return proto.OK
+	return c.secinfoOf(o, attr, err)
 }

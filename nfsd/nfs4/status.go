@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/nfsd/internal/guard"
 	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
@@ -56,6 +57,9 @@ var statusOf = map[cluster.Errno]proto.Status{
 func status(err error) proto.Status {
 	if err == nil {
 		return proto.OK
+	}
+	if errors.Is(err, guard.ErrFlavor) {
+		return proto.ErrWrongsec
 	}
 	var errno cluster.Errno
 	if !errors.As(err, &errno) {

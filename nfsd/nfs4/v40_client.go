@@ -164,9 +164,5 @@ func (c *compound) secinfo40() proto.Status {
 	if st != proto.OK {
 		return st
 	}
-	if _, _, err := c.fs.Lookup(&c.req, c.cur, name); err != nil {
-		return status(err)
-	}
-	c.appendFlavors()
-	return proto.OK
+	return c.secinfoOf(c.view.Lookup(&c.req, &c.at, name))
 }

@@ -89,13 +89,13 @@ func (c *compound) giveUp() {
 // holder is as in v40Handler.
 func (h *handler40) holder(c *compound, sid state.Stateid) (st proto.Status) {
 	c.client, st = h.p.state.Holder40(sid, h.p.cfg.Now())
-	return st
+	return c.checkClient40(st)
 }
 
 // client sets c.client to whom an id belongs.
 func (c *compound) client40(id uint64) (st proto.Status) {
 	c.client, st = c.p.state.Client40(id, c.p.cfg.Now())
-	return st
+	return c.checkClient40(st)
 }
 
 func (h *handler40) extend(c *state.Client, record []byte) (state.Extension, error) {

@@ -61,7 +61,7 @@ func (c *compound) ordered(op proto.Op, do func() proto.Status, owners ...sequen
 		r.Body = append([]byte(nil), c.e.Buffer()[at:]...)
 	}
 	if op == proto.OpOpen && st == proto.OK {
-		r.File = c.cur
+		r.File, r.Export = c.cur, c.at.Subdirectory()
 	}
 	for _, s := range owners {
 		s.o.Record(op, s.seq, r)
@@ -71,11 +71,14 @@ func (c *compound) ordered(op proto.Op, do func() proto.Status, owners ...sequen
 
 // replayed answers as the first time.
 func (c *compound) replayed(op proto.Op, r state.Reply) proto.Status {
-	c.keepBody = true
-	c.e.Raw(r.Body)
 	if op == proto.OpOpen && r.Status == proto.OK {
+		if c.at.Pseudo() || r.File.Volume != c.cur.Volume || r.Export != c.at.Subdirectory() {
+			return proto.ErrBadSeqid // not a retransmission: the file is in another export
+		}
 		c.setCur(r.File)
 	}
+	c.keepBody = true
+	c.e.Raw(r.Body)
 	return r.Status
 }
 

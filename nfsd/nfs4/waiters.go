@@ -28,7 +28,7 @@ func (c *compound) willNotify() bool {
 // owner's turn, and queues the owner otherwise. Its results are those of FS.Lock.
 func (c *compound) lockOrWait(want vfs.Lock, owner string) (*vfs.Lock, error) {
 	ctx, w := c.req.Context(), c.waiter(&want)
-	w.Callback = notifyLockArgs{c.fs.AppendHandle(nil, c.cur), want.Client, owner}.encode()
+	w.Callback = notifyLockArgs{c.p.handleOf(c.cur, c.at.Scope), want.Client, owner}.encode()
 	conflict, err := c.lockInTurn(want, w)
 	switch {
 	case conflict == nil:
@@ -111,7 +111,7 @@ func (p *Program) Waited(list []byte) error {
 	d := xdr.NewDecoder(list)
 	for d.Remaining() > 0 && d.Err() == nil {
 		a := decodeNotifyLock(d)
-		if _, err := p.fs.ParseHandle(a.handle); err == nil && d.Err() == nil && p.state.Client(a.client) != nil {
+		if _, err := p.guard.ParseHandle(a.handle); err == nil && d.Err() == nil && p.state.Client(a.client) != nil {
 			callbacks = append(callbacks, a.encode())
 		}
 	}

@@ -28,6 +28,7 @@ type Conn struct {
 	writeSince atomic.Int64 // a write has begun
 	active     atomic.Int64 // the last call
 	draining   atomic.Bool
+	throttled  atomic.Int32 // calls in Throttle
 
 	answered atomic.Int32 // our calls whose reply has arrived and that Wait has not returned yet
 
@@ -203,7 +204,7 @@ func (c *Conn) waitForRoom() bool {
 	s := c.s
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for !c.isClosed && (c.inflight >= s.cfg.MaxInFlight || c.unsent > maxBatch ||
+	for !c.isClosed && (c.inflight >= c.maxInFlight() || c.unsent > maxBatch ||
 		c.unsent > 0 && s.unsent.Load() > int64(s.cfg.ReplyMemory)) {
 		c.room.Wait()
 	}

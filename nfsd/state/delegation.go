@@ -27,6 +27,7 @@ type Delegation struct {
 	uid    uint32      // who opened the file
 	attr   *vfs.Attr   // what the client was shown of it; nil if Sealed
 	seal   vfs.SealID  // if Sealed
+	scope  vfs.File    // see Scope; under client.mu
 	phase  phase       // under client.mu
 	own    bool        // the client itself has changed the file, or may; under client.mu
 	idle   bool        // taken over, and not named since; under client.mu
@@ -56,6 +57,20 @@ const (
 
 // File returns the file.
 func (d *Delegation) File() vfs.File { return d.file }
+
+// Scope returns the exported subdirectory in the client's handle of the file, or the zero File.
+func (d *Delegation) Scope() vfs.File {
+	d.client.mu.Lock()
+	defer d.client.mu.Unlock()
+	return d.scope
+}
+
+// SetScope sets the Scope of an offer, before Record and Grant.
+func (d *Delegation) SetScope(scope vfs.File) {
+	d.client.mu.Lock()
+	defer d.client.mu.Unlock()
+	d.scope = scope
+}
 
 // Write reports whether it is to write.
 func (d *Delegation) Write() bool { return d.access&proto.ShareAccessWrite != 0 }
@@ -269,9 +284,13 @@ func (m *Manager) Grant(d *Delegation) bool {
 // Record returns a delegation to write as it is to be recorded with the file.
 func (d *Delegation) Record() vfs.State {
 	owner := binary.BigEndian.AppendUint32(nil, d.uid)
+	owner = binary.BigEndian.AppendUint64(owner, d.attr.Change)
+	if scope := d.Scope(); scope.Ino != 0 { // only with exports, which older releases lack
+		owner = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(owner, uint64(scope.Ino)), scope.Gen)
+	}
 	return vfs.State{
 		Other: d.other, Kind: vfs.StateDelegation, Client: d.client.ID, Access: uint8(d.access),
-		Deny: vfs.ShareRead | vfs.ShareWrite, Owner: binary.BigEndian.AppendUint64(owner, d.attr.Change),
+		Deny: vfs.ShareRead | vfs.ShareWrite, Owner: owner,
 	}
 }
 
@@ -280,12 +299,15 @@ func (d *Delegation) Record() vfs.State {
 func (m *Manager) Adopt(c *Client, f vfs.File, s *vfs.State) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.dead || c.delegations[s.Other] != nil || len(s.Owner) != 4+8 {
+	if c.dead || c.delegations[s.Other] != nil || len(s.Owner) != 4+8 && len(s.Owner) != 4+8+8+4 {
 		return false
 	}
 	d := &Delegation{
 		other: s.Other, client: c, file: f, access: uint32(s.Access), uid: binary.BigEndian.Uint32(s.Owner),
 		attr: &vfs.Attr{Change: binary.BigEndian.Uint64(s.Owner[4:])}, phase: granted, own: true, idle: true, ended: make(chan struct{}),
+	}
+	if b := s.Owner[4+8:]; len(b) > 0 {
+		d.scope = vfs.File{Volume: f.Volume, Ino: vfs.Ino(binary.BigEndian.Uint64(b)), Gen: binary.BigEndian.Uint32(b[8:])}
 	}
 	c.delegations[s.Other] = d
 	m.delegations.adopt(d)

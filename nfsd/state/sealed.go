@@ -3,6 +3,7 @@ package state
 import (
 	"encoding/binary"
 	"math"
+	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/nfsd/proto"
@@ -17,7 +18,7 @@ import (
 //
 //	sealedTag 1 byte | volume and inode as uvarints, padded with a nonce, 8 | MAC 3
 //
-// The MAC covers the client, the file and the seal. The next front-end makes the client
+// The MAC covers the client, the file, its Scope and the seal. The next front-end makes the client
 // test all its delegations (see Revoked) and restores those whose seal is still in force.
 const sealedTag = byte(KindDelegation)<<4 | 0x08 | proto.ShareAccessRead
 
@@ -47,7 +48,7 @@ func (s Stateid) sealedFor(f vfs.File) bool {
 
 // sealedOther returns a new stateid, or false if the numbers of f leave no space for a
 // nonce. Linux ignores a delegation with the stateid of one that it has returned.
-func (m *Manager) sealedOther(c *Client, f vfs.File, seal vfs.SealID, salt []byte) (o vfs.StateID, ok bool) {
+func (m *Manager) sealedOther(c *Client, f, scope vfs.File, seal vfs.SealID, salt []byte) (o vfs.StateID, ok bool) {
 	b := append(o[:0], sealedTag)
 	b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(f.Volume)), uint64(f.Ino))
 	if len(b) >= macAt {
@@ -55,32 +56,33 @@ func (m *Manager) sealedOther(c *Client, f vfs.File, seal vfs.SealID, salt []byt
 	}
 	nonce := m.keyed('n', c.ID, salt)
 	copy(o[len(b):macAt], nonce[:])
-	mac := m.sealedMAC(c, o, f, seal)
+	mac := m.sealedMAC(c, o, f, scope, seal)
 	copy(o[macAt:], mac[:])
 	return o, true
 }
 
-func (m *Manager) sealedMAC(c *Client, o vfs.StateID, f vfs.File, seal vfs.SealID) [3]byte {
-	var b [12]byte
+func (m *Manager) sealedMAC(c *Client, o vfs.StateID, f, scope vfs.File, seal vfs.SealID) [3]byte {
+	var b [20]byte
 	binary.BigEndian.PutUint32(b[:], f.Gen)
 	binary.BigEndian.PutUint64(b[4:], seal.Index)
+	binary.BigEndian.PutUint64(b[12:], uint64(scope.Ino))
 	return m.keyed('s', c.ID, b[:], o[:macAt])
 }
 
 // OfferSealed is Offer for a file or directory under a seal. uid has read permission, and
 // salt names the request. It returns nil if c has reached its limit or has f delegated.
 // The caller must check the seal again before Grant.
-func (m *Manager) OfferSealed(c *Client, f vfs.File, seal vfs.SealID, uid uint32, salt []byte) *Delegation {
+func (m *Manager) OfferSealed(c *Client, f, scope vfs.File, seal vfs.SealID, uid uint32, salt []byte) *Delegation {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.delegations) >= m.cfg.MaxDelegations {
 		return nil
 	}
-	other, ok := m.sealedOther(c, f, seal, salt)
+	other, ok := m.sealedOther(c, f, scope, seal, salt)
 	if !ok {
 		return nil
 	}
-	return m.enterSealed(&Delegation{other: other, client: c, file: f, seal: seal, access: proto.ShareAccessRead, uid: uid})
+	return m.enterSealed(&Delegation{other: other, client: c, file: f, scope: scope, seal: seal, access: proto.ShareAccessRead, uid: uid})
 }
 
 // Restorable reports whether sid may be a sealed delegation from a previous front-end
@@ -96,9 +98,13 @@ func (m *Manager) Restorable(c *Client, sid Stateid) bool {
 }
 
 // RestoreSealed is OfferSealed for a delegation that a previous front-end granted. It
-// returns nil unless sid was granted to c for f under the same seal.
-func (m *Manager) RestoreSealed(c *Client, sid Stateid, f vfs.File, seal vfs.SealID) *Delegation {
-	if !sid.sealedFor(f) || m.sealedMAC(c, sid.Other, f, seal) != [3]byte(sid.Other[macAt:]) {
+// returns nil unless sid was granted to c for f under the same seal, with no Scope or one of scopes.
+func (m *Manager) RestoreSealed(c *Client, sid Stateid, f vfs.File, scopes []vfs.File, seal vfs.SealID) *Delegation {
+	scopes = append([]vfs.File{{}}, scopes...)
+	i := slices.IndexFunc(scopes, func(scope vfs.File) bool {
+		return m.sealedMAC(c, sid.Other, f, scope, seal) == [3]byte(sid.Other[macAt:])
+	})
+	if !sid.sealedFor(f) || i < 0 {
 		return nil
 	}
 	c.mu.Lock()
@@ -108,7 +114,7 @@ func (m *Manager) RestoreSealed(c *Client, sid Stateid, f vfs.File, seal vfs.Sea
 		return nil
 	}
 	// The opener is unknown. Without access, every user's permission is checked.
-	return m.enterSealed(&Delegation{other: sid.Other, client: c, file: f, seal: seal})
+	return m.enterSealed(&Delegation{other: sid.Other, client: c, file: f, scope: scopes[i], seal: seal})
 }
 
 // LoadedAt returns when a client that is Loaded was taken over.

@@ -10,6 +10,7 @@ import (
 // who asks, and the number of operations. More would refuse true retries.
 type Fingerprint struct {
 	UID, Ops uint32
+	Security uint8 // how the caller is authenticated
 }
 
 // maxParked bounds the requests that wait for the one that a slot is busy with.

@@ -40,6 +40,7 @@ type Reply struct {
 	Status proto.Status
 	Body   []byte   // the result after its status
 	File   vfs.File // OPEN: the current file afterwards
+	Export vfs.File // OPEN: the exported subdirectory, if any
 }
 
 func newOwner(c *Client, name string) *Owner {

@@ -1,0 +1,69 @@
+package guard
+
+import (
+	"crypto/subtle"
+	"encoding/binary"
+
+	"github.com/dchest/siphash"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+// A Handle is a decoded file handle.
+type Handle struct {
+	File vfs.File
+	// Scope is the exported subdirectory below which File was found: the handle must prove
+	// that, because only directories know their parent. With the zero Scope, the encoding
+	// is the file system's own.
+	Scope vfs.File
+}
+
+// A scoped handle, big-endian: version (1 byte), volume (4), inode (8), generation (4),
+// snapshot (4, always 0), the scope's inode (8) and generation (4), MAC of all that (16).
+const (
+	scopedVersion = 2
+	scopedBody    = 1 + 4 + 8 + 4 + 4 + 8 + 4
+	scopedSize    = scopedBody + 16
+)
+
+// AppendHandle appends the encoding of h, at most vfs.MaxHandle bytes, to dst.
+func (g *Guard) AppendHandle(dst []byte, h Handle) []byte {
+	if h.Scope == (vfs.File{}) {
+		return g.fs.AppendHandle(dst, h.File)
+	}
+	be, start := binary.BigEndian, len(dst)
+	dst = be.AppendUint32(append(dst, scopedVersion), uint32(h.File.Volume))
+	dst = be.AppendUint32(be.AppendUint64(dst, uint64(h.File.Ino)), h.File.Gen)
+	dst = be.AppendUint32(dst, 0)
+	dst = be.AppendUint32(be.AppendUint64(dst, uint64(h.Scope.Ino)), h.Scope.Gen)
+	mac := g.mac(dst[start:])
+	return append(dst, mac[:]...)
+}
+
+// ParseHandle decodes a handle that this cluster issued. It grants nothing: see View.Enter.
+func (g *Guard) ParseHandle(b []byte) (Handle, error) {
+	if len(b) != scopedSize || b[0] != scopedVersion {
+		f, err := g.fs.ParseHandle(b)
+		return Handle{File: f}, err
+	}
+	be := binary.BigEndian
+	if mac := g.mac(b[:scopedBody]); subtle.ConstantTimeCompare(mac[:], b[scopedBody:]) != 1 {
+		return Handle{}, cluster.EBADHANDLE
+	}
+	if be.Uint32(b[17:]) != 0 {
+		return Handle{}, cluster.ESTALE
+	}
+	volume := vfs.VolumeID(be.Uint32(b[1:]))
+	return Handle{
+		File:  vfs.File{Volume: volume, Ino: vfs.Ino(be.Uint64(b[5:])), Gen: be.Uint32(b[13:])},
+		Scope: vfs.File{Volume: volume, Ino: vfs.Ino(be.Uint64(b[21:])), Gen: be.Uint32(b[29:])},
+	}, nil
+}
+
+func (g *Guard) mac(p []byte) (mac [16]byte) {
+	hi, lo := siphash.Hash128(binary.LittleEndian.Uint64(g.key[:]), binary.LittleEndian.Uint64(g.key[8:]), p)
+	binary.BigEndian.PutUint64(mac[:], hi)
+	binary.BigEndian.PutUint64(mac[8:], lo)
+	return mac
+}

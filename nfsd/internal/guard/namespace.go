@@ -1,0 +1,213 @@
+package guard
+
+import (
+	"errors"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+// Root returns the directory that lists the volumes.
+func (v *View) Root() (Object, error) {
+	o := Object{Handle: Handle{File: vfs.Root}}
+	if v.all != nil && (v.all.refusal == nil || len(v.volumes) == 0) {
+		o.grant = v.all
+		return o, o.Refusal()
+	}
+	return o, v.admission
+}
+
+// Enter returns the object of a handle that the caller has presented.
+func (v *View) Enter(r *vfs.Request, h Handle) (Object, error) {
+	if h.File == vfs.Root {
+		return v.Root()
+	}
+	in := v.grantsIn(h.File.Volume)
+	g := in.whole
+	if len(in.subdirs) > 0 {
+		if own := in.subdirs[h.File]; own != nil {
+			g = own
+		} else if h.Scope != (vfs.File{}) {
+			return v.locate(r, h, h.Scope, in)
+		}
+	}
+	if g == nil {
+		return v.locate(r, h, h.File, in)
+	}
+	return Object{h, g}, g.refusal
+}
+
+// locate gives h the nearest export at or above dir. Without one, h can still be a pseudo-directory.
+func (v *View) locate(r *vfs.Request, h Handle, dir vfs.File, in volumeGrants) (Object, error) {
+	g := in.subdirs[dir]
+	if g == nil && len(in.subdirs) > 0 {
+		err := v.ascend(r, dir, func(parent vfs.File) bool {
+			g = in.subdirs[parent]
+			return g == nil
+		})
+		if err != nil {
+			return Object{}, err
+		}
+	}
+	if g == nil {
+		g = in.whole
+	}
+	if g == nil {
+		return Object{Handle: h}, v.leadsToExport(r, h.File)
+	}
+	return Object{h, g}, g.refusal
+}
+
+// maxDepth bounds ascend, which concurrent renames could keep going.
+const maxDepth = 4096
+
+// ascend visits the ancestors of dir in its volume, until visit returns false. It returns
+// ESTALE if dir is gone or not a directory.
+func (v *View) ascend(r *vfs.Request, dir vfs.File, visit func(vfs.File) bool) error {
+	user := *r.Cred()
+	*r.Cred() = vfs.Cred{}
+	defer func() { *r.Cred() = user }()
+	for range maxDepth {
+		if dir.Ino == cluster.RootIno {
+			return nil
+		}
+		parent, _, err := v.guard.fs.LookupParent(r, dir)
+		switch {
+		case errors.Is(err, cluster.ENOTDIR), errors.Is(err, cluster.ESYMLINK), errors.Is(err, cluster.ENOENT):
+			return cluster.ESTALE
+		case err != nil || !visit(parent):
+			return err
+		}
+		dir = parent
+	}
+	return cluster.ESTALE
+}
+
+// leadsToExport returns nil if dir is an ancestor of a reachable export. Ancestors are not
+// cached, because a rename on any node changes them.
+func (v *View) leadsToExport(r *vfs.Request, dir vfs.File) error {
+	result := cluster.ESTALE
+	for export, g := range v.volumes[dir.Volume].subdirs {
+		found := dir.Ino == cluster.RootIno
+		if !found {
+			err := v.ascend(r, export, func(parent vfs.File) bool {
+				found = parent == dir
+				return !found
+			})
+			if err != nil && !errors.Is(err, cluster.ESTALE) {
+				return err
+			}
+		}
+		if found && g.reachable {
+			return nil
+		}
+		if found && g.pending() {
+			result = cluster.EAGAIN
+		}
+	}
+	return result
+}
+
+// entry returns the object of an entry of dir. If that is Pseudo, it may be hidden.
+func (v *View) entry(dir *Object, f vfs.File) Object {
+	if dir.File == vfs.Root {
+		return Object{Handle{File: f}, v.grantsIn(f.Volume).whole}
+	}
+	if g := v.volumes[f.Volume].subdirs[f]; g != nil {
+		return Object{Handle{File: f}, g}
+	}
+	return dir.Child(f)
+}
+
+// Lookup is vfs.FS.Lookup. r has the credential for dir; the result may need another.
+func (v *View) Lookup(r *vfs.Request, dir *Object, name string) (Object, vfs.Attr, error) {
+	f, attr, err := v.guard.fs.Lookup(r, dir.File, name)
+	if err != nil {
+		return Object{}, attr, err
+	}
+	o := v.entry(dir, f)
+	if !o.Pseudo() {
+		return o, attr, o.Refusal()
+	}
+	if err = v.leadsToExport(r, f); errors.Is(err, cluster.ESTALE) {
+		err = cluster.ENOENT
+	}
+	v.Adjust(&o, &attr)
+	return o, attr, err
+}
+
+// Parent is vfs.FS.LookupParent, with credentials as for Lookup. It locates the parent
+// from scratch, because dir may have been moved out of its export.
+func (v *View) Parent(r *vfs.Request, dir *Object) (o Object, attr vfs.Attr, err error) {
+	f, attr, err := v.guard.fs.LookupParent(r, dir.File)
+	switch {
+	case err != nil:
+		return o, attr, err
+	case f == vfs.Root:
+		o, err = v.Root()
+	default:
+		o, err = v.locate(r, Handle{File: f}, f, v.grantsIn(f.Volume))
+	}
+	if scope := o.Subdirectory(); scope != f {
+		o.Scope = scope
+	}
+	v.Adjust(&o, &attr)
+	return o, attr, err
+}
+
+// Adjust makes the change attribute of a pseudo-directory follow the exports, so that
+// clients drop cached listings. The View's methods return adjusted attributes.
+func (v *View) Adjust(o *Object, attr *vfs.Attr) {
+	if o.Pseudo() || o.File == vfs.Root {
+		attr.Change += v.version
+	}
+}
+
+// ReadDir is vfs.FS.ReadDir without hidden entries. fn must reveal neither the handle nor
+// the attributes of an entry that has a Refusal.
+func (v *View) ReadDir(r *vfs.Request, dir *Object, cookie uint64, attrs bool, fn func(*vfs.Dirent, Object) bool) (eof bool, err error) {
+	filter := dir.Pseudo() || dir.File == vfs.Root
+	var ancestors map[vfs.File]bool
+	if filter {
+		if ancestors, err = v.ancestors(r, dir.File.Volume); err != nil {
+			return false, err
+		}
+	}
+	return v.guard.fs.ReadDir(r, dir.File, cookie, attrs, func(d *vfs.Dirent) bool {
+		o := v.entry(dir, d.File)
+		switch {
+		case !filter:
+			return fn(d, o)
+		case !o.Pseudo():
+			return !o.grant.reachable || fn(d, o)
+		case !ancestors[d.File] && (dir.File != vfs.Root || v.leadsToExport(r, d.File) != nil):
+			return true
+		}
+		shown := *d
+		if d.Attr != nil {
+			attr := *d.Attr
+			v.Adjust(&o, &attr)
+			shown.Attr = &attr
+		}
+		return fn(&shown, o)
+	})
+}
+
+// ancestors returns the ancestors of the reachable exports in a volume.
+func (v *View) ancestors(r *vfs.Request, id vfs.VolumeID) (map[vfs.File]bool, error) {
+	all := map[vfs.File]bool{}
+	for export, g := range v.volumes[id].subdirs {
+		if !g.reachable {
+			continue
+		}
+		err := v.ascend(r, export, func(parent vfs.File) bool {
+			seen := all[parent]
+			all[parent] = true
+			return !seen
+		})
+		if err != nil && !errors.Is(err, cluster.ESTALE) {
+			return nil, err
+		}
+	}
+	return all, nil
+}

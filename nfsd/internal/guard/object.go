@@ -1,0 +1,115 @@
+package guard
+
+import (
+	"slices"
+
+	"github.com/hawserfs/hawser/internal/exports"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+// An Object is a file as one caller has reached it.
+type Object struct {
+	Handle
+	grant *grant // nil: a pseudo-directory
+}
+
+// Pseudo reports whether o is an unexported directory that leads to an export. A server
+// may return its attributes and pass it to the View, and must refuse everything else.
+func (o *Object) Pseudo() bool { return o.grant == nil }
+
+// ReadOnly reports whether changes to o must fail with EROFS.
+func (o *Object) ReadOnly() bool { return o.grant == nil || o.grant.ReadOnly || o.grant.refusal != nil }
+
+// Refusal returns the error with which the View refused o, or nil.
+func (o *Object) Refusal() error {
+	if o.grant == nil {
+		return nil
+	}
+	return o.grant.refusal
+}
+
+// SameExport reports whether one export governs both objects, which must come from one
+// View. If not, RENAME and LINK must fail with EXDEV.
+func (o *Object) SameExport(other *Object) bool { return o.grant == other.grant }
+
+// Subdirectory returns the exported subdirectory that governs o, or the zero File.
+func (o *Object) Subdirectory() vfs.File {
+	if o.grant == nil {
+		return vfs.File{}
+	}
+	return o.grant.scope
+}
+
+// Child returns o if f is o's file. Otherwise f must be an entry of o that cannot be an
+// export of its own: it is new, or not a directory.
+func (o *Object) Child(f vfs.File) Object {
+	if f == o.File {
+		return *o
+	}
+	return Object{Handle{f, o.Subdirectory()}, o.grant}
+}
+
+// Access removes the rights that the export denies from a mask of vfs.Access bits.
+func (o *Object) Access(rights uint32) uint32 {
+	if o.ReadOnly() {
+		return rights &^ (vfs.AccessModify | vfs.AccessExtend | vfs.AccessDelete)
+	}
+	return rights
+}
+
+// Cred returns the credential with which user acts on o. In a pseudo-directory that is
+// root, so that the modes of its ancestors do not make an export unreachable.
+func (o *Object) Cred(user vfs.Cred) vfs.Cred {
+	g := o.grant
+	switch {
+	case g == nil:
+		return vfs.Cred{}
+	case g.AllSquash:
+		return vfs.Cred{UID: g.options.AnonUID, GID: g.options.AnonGID}
+	case !g.RootSquash:
+		return user
+	}
+	if user.UID == 0 {
+		user.UID = g.options.AnonUID
+	}
+	if user.GID == 0 {
+		user.GID = g.options.AnonGID
+	}
+	if slices.Contains(user.GIDs, 0) {
+		user.GIDs = slices.Clone(user.GIDs)
+		for i, gid := range user.GIDs {
+			if gid == 0 {
+				user.GIDs[i] = g.options.AnonGID
+			}
+		}
+	}
+	return user
+}
+
+// Flavors returns the export's sec= list, or nothing if it allows all the server's flavors.
+func (o *Object) Flavors() []exports.Security {
+	if o.grant == nil || o.grant.pending() {
+		return nil
+	}
+	return o.grant.options.Security
+}
+
+// Limiter returns the client's limiter in o's export, or nil.
+func (o *Object) Limiter() *exports.Limiter {
+	if o.grant == nil {
+		return nil
+	}
+	return o.grant.limiter
+}
+
+// slotBits is the number of low bits of an origin's slot that protocols use.
+const slotBits = 12
+
+// Origin returns the idempotency key for changing o. Each exported subdirectory has its own
+// slots, so that a false retransmission cannot fetch a file created in another export.
+func (o *Object) Origin(origin vfs.Origin) vfs.Origin {
+	if dir := o.Subdirectory(); dir.Ino != 0 {
+		origin.Slot += uint32(dir.Ino%(1<<(32-slotBits)-1)+1) << slotBits
+	}
+	return origin
+}

@@ -1,0 +1,190 @@
+package guard
+
+import (
+	"errors"
+	"net/netip"
+	"reflect"
+	"sync/atomic"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/exports"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+// ErrFlavor means that sec= excludes the caller's flavor. The Object that accompanies it
+// serves only to negotiate another one.
+var ErrFlavor = errors.New("the export does not allow this security flavor")
+
+// A caller is how a call was authenticated and transported.
+type caller struct {
+	flavor      exports.Flavor
+	transport   exports.Transports
+	trustedPort bool // privileged, or irrelevant because of Kerberos
+}
+
+// A grant is one export's decision for a caller.
+type grant struct {
+	exports.Permissions
+	scope     vfs.File         // the exported directory, if it is a subdirectory
+	options   *exports.Options // nil while a name lookup is pending
+	limiter   *exports.Limiter
+	refusal   error
+	reachable bool // usable, possibly with another flavor
+}
+
+func newGrant(from exports.Grant, who caller) *grant {
+	g := &grant{limiter: from.Limiter}
+	if dir := vfs.File(from.Export.Dir); dir.Ino != cluster.RootIno {
+		g.scope = dir
+	}
+	if from.Rule == nil {
+		g.refusal = cluster.EAGAIN
+		return g
+	}
+	g.options = &from.Rule.Options
+	permissions, allowed := g.options.For(who.flavor)
+	g.Permissions = permissions
+	// Flavor negotiation looks names up, and must not trust ids that sec= excludes.
+	g.AllSquash = g.AllSquash || who.flavor == exports.None || who.flavor == exports.Sys && !allowed
+	switch {
+	case !g.options.Transports.Allows(who.transport):
+		g.refusal = cluster.EACCES
+	case g.options.Secure && !who.trustedPort:
+		g.refusal = cluster.EPERM
+	case !allowed:
+		g.refusal, g.reachable = ErrFlavor, true
+	default:
+		g.reachable = true
+	}
+	return g
+}
+
+func (g *grant) pending() bool { return g.options == nil }
+
+// volumeGrants are a caller's exports in one volume.
+type volumeGrants struct {
+	whole   *grant // of the volume's root, or nil
+	subdirs map[vfs.File]*grant
+}
+
+// A View is the namespace of one caller under one version of the exports. It is safe for
+// concurrent use. Its methods refuse with ESTALE (a handle outside the caller's exports),
+// ENOENT (a hidden name), EPERM (secure), EACCES (xprtsec=, or no export at all), EAGAIN
+// (a pending name lookup) or ErrFlavor.
+type View struct {
+	guard    *Guard
+	access   *exports.Access
+	host     string
+	security uint8
+
+	all       *grant // of "/", or nil
+	volumes   map[vfs.VolumeID]volumeGrants
+	admission error
+	version   uint64 // changes with the set of visible exports
+
+	lastPeer atomic.Pointer[peerCheck]
+}
+
+func newView(guard *Guard, access *exports.Access, who caller) *View {
+	v := &View{guard: guard, access: access, admission: cluster.EACCES, volumes: map[vfs.VolumeID]volumeGrants{}}
+	v.version = access.Table.Version << 32
+	for i, from := range access.Grants {
+		g, dir := newGrant(from, who), vfs.File(from.Export.Dir)
+		if g.reachable {
+			v.admission = nil
+		} else if g.pending() && v.admission != nil {
+			v.admission = cluster.EAGAIN
+		}
+		if dir == vfs.Root {
+			v.all = g
+			continue
+		}
+		if g.reachable {
+			v.version += uint64(i + 1)
+		}
+		in := v.volumes[dir.Volume]
+		switch {
+		case dir.Ino == cluster.RootIno:
+			in.whole = g
+		case in.subdirs == nil:
+			in.subdirs = map[vfs.File]*grant{dir: g}
+		default:
+			in.subdirs[dir] = g
+		}
+		v.volumes[dir.Volume] = in
+	}
+	return v
+}
+
+// grantsIn returns the exports that apply in a volume, that of "/" included.
+func (v *View) grantsIn(id vfs.VolumeID) volumeGrants {
+	in := v.volumes[id]
+	if in.whole == nil {
+		in.whole = v.all
+	}
+	return in
+}
+
+// Admit returns nil if the caller can reach an export, and so may create client state.
+func (v *View) Admit() error { return v.admission }
+
+// Security identifies the caller's flavor, transport and kind of port. A cached reply may
+// be replayed only to a caller with the same value.
+func (v *View) Security() uint8 { return v.security }
+
+// Scopes returns the caller's exported subdirectories in a volume.
+func (v *View) Scopes(id vfs.VolumeID) (dirs []vfs.File) {
+	for dir := range v.volumes[id].subdirs {
+		dirs = append(dirs, dir)
+	}
+	return dirs
+}
+
+// A peerCheck caches a result of ActFor.
+type peerCheck struct {
+	host   string
+	client *exports.Client
+	access *exports.Access
+	result error
+}
+
+// ActFor returns nil if the caller may use client state that was created from the address
+// host. Client and session ids are guessable, but one client can have several addresses.
+// So another address qualifies if it has every export of host, with the same options.
+func (v *View) ActFor(host string) error {
+	if host == v.host || v.access == nil {
+		return nil
+	}
+	if v.admission != nil {
+		return v.admission
+	}
+	last := v.lastPeer.Load()
+	if last == nil || last.host != host {
+		addr, _ := netip.ParseAddr(host) // an invalid address matches only "*"
+		last = &peerCheck{client: v.guard.exports.Client(addr)}
+	}
+	if access := last.client.Access(); access != last.access {
+		last = &peerCheck{host, last.client, access, v.includes(access)}
+		v.lastPeer.Store(last)
+	}
+	return last.result
+}
+
+func (v *View) includes(other *exports.Access) error {
+	if other.Table != v.access.Table {
+		return cluster.EAGAIN
+	}
+	rules := make(map[exports.Dir]*exports.Rule, len(v.access.Grants))
+	for _, g := range v.access.Grants {
+		rules[g.Export.Dir] = g.Rule
+	}
+	for _, g := range other.Grants {
+		switch own, ok := rules[g.Export.Dir]; {
+		case g.Rule == nil, ok && own == nil:
+			return cluster.EAGAIN
+		case !ok, !reflect.DeepEqual(&own.Options, &g.Rule.Options):
+			return cluster.EACCES
+		}
+	}
+	return nil
+}

@@ -1,0 +1,168 @@
+package nfs4
+
+import (
+	"errors"
+	"time"
+
+	"github.com/hawserfs/hawser/internal/exports"
+	"github.com/hawserfs/hawser/nfsd/internal/guard"
+	"github.com/hawserfs/hawser/nfsd/proto"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+// exportState is the part of a compound that tracks exports.
+type exportState struct {
+	view        *guard.View
+	user        vfs.Cred     // before squashing
+	at, savedAt guard.Object // of the current and saved file handles
+	revoked     bool         // at is not exported, and serves only to release state
+
+	charged *exports.Limiter // the last one that counted this request
+	pause   time.Duration    // by which the reply is delayed
+}
+
+// enter makes a result of the view the current file handle. A wrong flavor only sets
+// c.weak, because the operation that reports it depends on what follows.
+func (c *compound) enter(o guard.Object, err error) proto.Status {
+	if err != nil && !errors.Is(err, guard.ErrFlavor) {
+		return status(err)
+	}
+	c.at, c.revoked = o, false
+	c.setCur(o.File)
+	c.weak = err != nil || !c.flavorEnabled()
+	*c.req.Cred() = o.Cred(c.user)
+	return proto.OK
+}
+
+// enterFound is enter for LOOKUP and LOOKUPP.
+func (c *compound) enterFound(o guard.Object, attr vfs.Attr, err error) proto.Status {
+	if st := status(err); st != proto.OK {
+		if c.weak && st != proto.ErrDelay {
+			return proto.ErrWrongsec
+		}
+		return st
+	}
+	st := c.enter(o, nil)
+	c.attr, c.attrOK = attr, true
+	return st
+}
+
+// enterHandle is enter for PUTFH. A client that has lost an export can still release its
+// state there, which would otherwise block others for as long as it renews its lease.
+func (c *compound) enterHandle(h guard.Handle) proto.Status {
+	st := c.enter(c.view.Enter(&c.req, h))
+	if st == proto.ErrStale && releases(c.following()) {
+		st = c.enter(guard.Object{Handle: h}, nil)
+		c.revoked = true
+	}
+	return st
+}
+
+func releases(op proto.Op) bool {
+	return op == proto.OpClose || op == proto.OpLocku || op == proto.OpDelegreturn
+}
+
+// checkExport says whether the exports allow an operation. OPEN checks for itself, so that
+// a refusal advances an NFSv4.0 owner's sequence number.
+func (c *compound) checkExport(op proto.Op, flags int) proto.Status {
+	if flags&needCur == 0 {
+		return c.checkHost(op)
+	}
+	if c.revoked && !releases(op) {
+		return proto.ErrStale
+	}
+	if flags&modifies != 0 && c.at.ReadOnly() {
+		return proto.ErrRofs
+	}
+	if c.at.Pseudo() && (op == proto.OpGetxattr || op == proto.OpListxattrs) && c.cur != vfs.Root {
+		return proto.ErrAccess
+	}
+	switch {
+	case flags&needSaved == 0:
+	case (op == proto.OpRename || op == proto.OpLink) && !c.at.SameExport(&c.savedAt):
+		return proto.ErrXdev
+	case c.savedAt.Refusal() != nil: // COPY and CLONE cannot return WRONGSEC
+		return proto.ErrAccess
+	}
+	return proto.OK
+}
+
+// checkHost guards the operations that create or change client records.
+func (c *compound) checkHost(op proto.Op) proto.Status {
+	switch op {
+	case proto.OpExchangeID, proto.OpSetclientid, proto.OpBackchannelCtl:
+		return status(c.view.Admit())
+	case proto.OpCreateSession, proto.OpSetclientidConfirm:
+		if err := c.view.Admit(); err != nil {
+			return status(err)
+		}
+		fallthrough
+	case proto.OpBindConnToSession, proto.OpDestroySession, proto.OpDestroyClientid:
+		args := *c.d // they start with a client id, as does a session id
+		if client := c.p.state.Client(args.Uint64()); client != nil {
+			return status(c.view.ActFor(client.Peer))
+		}
+	}
+	return proto.OK
+}
+
+// checkClient40 takes the status of finding c.client, and refuses another host's client.
+func (c *compound) checkClient40(st proto.Status) proto.Status {
+	if st == proto.OK {
+		if st = status(c.view.ActFor(c.client.Peer)); st != proto.OK {
+			c.client = nil
+		}
+	}
+	return st
+}
+
+// checkReadOnlyOpen checks an OPEN in a read-only export or a pseudo-directory.
+func (c *compound) checkReadOnlyOpen(a *openArgs) proto.Status {
+	switch {
+	case a.access&proto.ShareAccessWrite != 0, a.create && (a.mode != proto.Unchecked || a.truncates()):
+		return proto.ErrRofs
+	case a.name == "", !a.create && !c.at.Pseudo():
+		return a.nameSt
+	}
+	_, _, err := c.view.Lookup(&c.req, &c.at, a.name)
+	switch st := status(err); {
+	case st == proto.ErrNoent && a.create:
+		return proto.ErrRofs
+	case st != proto.OK && st != proto.ErrWrongsec:
+		return st
+	case c.at.Pseudo():
+		return proto.ErrIsdir
+	}
+	a.create = false // O_RDONLY|O_CREAT of an existing file
+	return proto.OK
+}
+
+// checkSource checks the source of a COPY or CLONE with the credential of its own export.
+func (c *compound) checkSource(p *pair) proto.Status {
+	*c.req.Cred() = c.savedAt.Cred(c.user)
+	st := c.checkIO(p.src, c.saved, proto.ShareAccessRead)
+	*c.req.Cred() = c.at.Cred(c.user)
+	return st
+}
+
+// charge counts an operation, with size bytes of arguments and results, against the client's limits.
+func (c *compound) charge(l *exports.Limiter, op proto.Op, size int) {
+	requests := 0
+	if l != c.charged {
+		c.charged, requests = l, 1
+	}
+	if op != proto.OpRead && op != proto.OpReadPlus && op != proto.OpWrite {
+		size = 0
+	}
+	if requests+size > 0 {
+		c.pause = max(c.pause, l.Charge(requests, size))
+	}
+}
+
+// scopeOf returns the scope in the client's handle of f: the current file, or one being opened in it.
+func (c *compound) scopeOf(f vfs.File) vfs.File { return c.at.Child(f).Scope }
+
+// handleOf encodes a handle for a callback.
+func (p *Program) handleOf(f, scope vfs.File) []byte {
+	return p.guard.AppendHandle(nil, guard.Handle{File: f, Scope: scope})
+}

@@ -54,9 +54,11 @@ func ParseFile(data []byte) ([]Entry, error) {
 			return parseClassic(text)
 		}
 	}
-	// A truncated file or a failed generator must not lock every client out.
-	return nil, errors.New("the file has no exports: to remove them all, apply a file with the line `exports: []`")
+	return nil, errEmptyFile
 }
+
+// A truncated file or a failed generator must not lock every client out.
+var errEmptyFile = errors.New("the file has no exports: to remove them all, apply a file with the line `exports: []`")
 
 type word struct {
 	text string
@@ -149,6 +151,9 @@ func parseClassic(text string) ([]Entry, error) {
 			}
 			words = nil
 		}
+	}
+	if len(list.entries) == 0 {
+		return nil, errEmptyFile
 	}
 	return list.entries, nil
 }

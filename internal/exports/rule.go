@@ -53,6 +53,9 @@ func parseRule(s, defaults string) (r Rule, err error) {
 	if opened != closed || strings.ContainsFunc(client+defaults+options, reserved) {
 		return r, fmt.Errorf("invalid rule %q: expected CLIENT(OPTION,OPTION) without spaces", s)
 	}
+	if client == "" {
+		return r, fmt.Errorf("missing client in %q: remove the space before the parenthesis, or write * for every host", s)
+	}
 	if err := r.parseClient(client); err != nil {
 		return r, fmt.Errorf("client %q: %w", client, err)
 	}
@@ -77,8 +80,6 @@ func only(s, allowed string) bool { return strings.Trim(s, allowed) == "" }
 func (r *Rule) parseClient(s string) error {
 	name := canonicalName(s)
 	switch {
-	case s == "":
-		return errors.New("missing before the options: remove the space before the parenthesis, or write * for every host")
 	case s == "*":
 		r.kind, r.Client = kindAnyone, s
 	case s[0] == '@' && isName(strings.ToLower(s[1:]), nameBytes):

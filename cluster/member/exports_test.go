@@ -1,0 +1,74 @@
+package member
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/internal/exports"
+)
+
+func TestExportsApplyOnEveryNode(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		nodes := clusterAtLevel(t, 3, cluster.Level2)
+		ctx, leader := t.Context(), leader0(t, nodes)
+		follower := nodes[slices.IndexFunc(nodes, func(n *testNode) bool { return n != leader })]
+		commit := func(version uint64, wantUnconfirmed ...cluster.NodeID) {
+			t.Helper()
+			got, err := leader.Exports().Commit(ctx, &exports.Table{Version: version})
+			if err != nil || !slices.Equal(got, wantUnconfirmed) {
+				t.Fatalf("version %d: got %v, %v; want %v unconfirmed", version, got, err, wantUnconfirmed)
+			}
+			for _, n := range nodes {
+				if n.Valid() && n.Exports().Table().Version != version {
+					t.Errorf("%s serves by version %d, want %d", n.Self(), n.Exports().Table().Version, version)
+				}
+			}
+		}
+
+		_, err := leader.Exports().Commit(ctx, &exports.Table{Version: 1})
+		fails(t, "before the upgrade", err, "upgrade finish")
+		if _, err := leader.Upgrade().Finish(ctx); err != nil {
+			t.Fatal(err)
+		}
+		if table, err := follower.Exports().Latest(ctx); err != nil || !table.IsOpen() {
+			t.Fatalf("after the upgrade: got %v, %v; want the open export", table, err)
+		}
+		commit(1)
+		commit(1) // as after a lost reply
+		if _, err := follower.Exports().Commit(ctx, &exports.Table{Version: 1, Exports: exports.Open().Exports}); !errors.Is(err, cluster.ECONFLICT) {
+			t.Errorf("concurrent change: got %v, want ECONFLICT", err)
+		}
+		_, err = leader.Exports().Commit(ctx, &exports.Table{Version: 2, Exports: []exports.Export{{Path: strings.Repeat("x", registry.MaxExportBytes)}}})
+		fails(t, "a large table", err, "the limit is")
+
+		// The follower keeps its lease but receives no request to confirm.
+		serve := follower.serve
+		follower.endpoint.Handle(peer.ServiceMember, func(ctx context.Context, req *peer.Request) (peer.Reply, error) {
+			var q request
+			if json.Unmarshal(req.Body, &q) == nil && q.Exports != nil {
+				return peer.Reply{}, cluster.EAGAIN
+			}
+			return serve(ctx, req)
+		})
+		commit(2, follower.Self())
+
+		eventually(t, "the follower has its lease", follower.Valid)
+		follower.cut(t)
+		commit(3, follower.Self())
+
+		id := follower.Self()
+		follower.stop(t)
+		follower = startNode(t, id, follower.dir, follower.addr)
+		eventually(t, "the follower serves again", follower.Valid)
+		if got := follower.Exports().Table(); got.Version != 3 || got.IsOpen() {
+			t.Errorf("after a restart: got %+v, want the empty version 3", got)
+		}
+	})
+}

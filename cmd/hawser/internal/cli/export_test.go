@@ -1,0 +1,135 @@
+package cli
+
+import (
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/node"
+	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/nfsd/client"
+	"github.com/hawserfs/hawser/tools/loopback"
+)
+
+// An exportServer is a one-node cluster in this process.
+type exportServer struct {
+	t    *testing.T
+	conf conf.Config
+}
+
+func startExportServer(t *testing.T, initFlags string) exportServer {
+	c, dir := conf.Default(), t.TempDir()
+	c.Node.Name, c.Node.Data, c.Node.Disks = "n1", filepath.Join(dir, "data"), []string{filepath.Join(dir, "disk")}
+	c.Listen.Peer, c.Listen.NFS, c.Listen.Admin = loopback.Addr(t), []string{loopback.Addr(t)}, filepath.Join(dir, "s")
+	c.Listen.Advertise, c.Raft.HeartbeatTimeout = c.Listen.Peer, 200*time.Millisecond
+	c.Store.SegmentSize, c.Store.Reserve, c.Store.HighWater = 16<<20, 16<<20, 100
+	c.Cache.Data, c.Cache.Metadata, c.Cache.Dirty = 16<<20, 16<<20, 16<<20
+	if err := c.CheckFolders(); err != nil {
+		t.Fatal(err)
+	}
+	n, err := node.Start(c, "test", nil, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := n.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	s := exportServer{t, c}
+	s.want("cluster init "+initFlags, "")
+	for deadline := time.Now().Add(2 * time.Minute); !strings.Contains(s.want("status", ""), "NFS on"); time.Sleep(10 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatal("the node does not serve")
+		}
+	}
+	return s
+}
+
+// want runs a command, which must print text. It must fail if, and only if, text has "error: ".
+func (s exportServer) want(line, text string) string {
+	s.t.Helper()
+	out, _, err := run(append(strings.Fields(line), "--socket", s.conf.Listen.Admin)...)
+	if err != nil {
+		out += "error: " + err.Error()
+	}
+	if !strings.Contains(out, text) || (err != nil) != strings.Contains(text, "error: ") {
+		s.t.Errorf("%s: got %q, want %q", line, out, text)
+	}
+	return out
+}
+
+func TestExportCommands(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	s, ctx := startExportServer(t, ""), t.Context()
+	c, err := client.Dial(ctx, s.conf.Listen.NFS[0], client.Options{Minor: 2})
+	must(err)
+	defer c.Abort()
+	main, err := c.Walk(ctx, "main")
+	must(err)
+	for _, name := range []string{"a", "b", "caf\xe9"} {
+		_, err = c.Mkdir(ctx, main, name, 0o755)
+		must(err)
+	}
+	_, err = c.Symlink(ctx, main, "link", "a")
+	must(err)
+
+	const open = "/ *(rw,no_root_squash,insecure)\n"
+	s.want("status", "notice: the export / is open")
+	const text = "/main 127.0.0.0/8(rw,no_root_squash,insecure,sync)\n/main/caf\\351 192.0.2.1\n"
+	s.want("export apply --dry-run -f "+writeConfigFile(t, text), "- "+open)
+	s.want("export apply -f "+writeConfigFile(t, text+"/main/none *"), "error: line 3: /main/none")
+	s.want("export list", open)
+	s.want("export apply -f "+writeConfigFile(t, text), "line 1: /main: these options have no effect: sync")
+	s.want("export apply -f "+writeConfigFile(t, s.want("export list", text)), "no changes")
+	if out := s.want("status", ""); strings.Contains(out, "export / is open") {
+		t.Errorf("status still has the notice:\n%s", out)
+	}
+
+	s.want("export add /main/link *", "error: /main/link is not a directory")
+	s.want("export add /main 192.0.2.0/24(rw)", "sync) 192.0.2.0/24(rw)\n")
+	s.want("export add /main 192.0.2.0/24(ro)", "error: /main is already exported")
+	var wg sync.WaitGroup
+	for i := range 4 {
+		wg.Go(func() {
+			req := admin.ExportRequest{Action: admin.ExportAdd, Exports: []admin.Export{{Path: "/main/a/", Clients: []string{fmt.Sprint("192.0.2.", i)}}}}
+			if _, err := admin.Dial(s.conf.Listen.Admin).ChangeExports(ctx, req); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	wg.Wait()
+	s.want("export remove /main/a 192.0.2.0 192.0.2.2 192.0.2.3", "+ /main/a 192.0.2.1\n")
+	s.want("export check 192.0.2.1 /main/a", "allowed with ro,root_squash")
+	s.want("export check 192.0.2.2 /main/a", "/main 192.0.2.0/24(rw): matches")
+	s.want("export remove /main 192.0.2.0/255.255.255.0", "")
+	s.want("export check 192.0.2.2 /main/a", "does not match\nerror: 192.0.2.2 has no access")
+
+	// Moving another directory to an exported path does not export it.
+	for _, move := range [][2]string{{"a", "moved"}, {"b", "a"}} {
+		_, _, err = c.Rename(ctx, main, move[0], main, move[1])
+		must(err)
+	}
+	s.want("export check 192.0.2.1 /main/a", "error: 192.0.2.1 has no access")
+	s.want("export check 192.0.2.1 /main/moved", "allowed")
+	s.want("export list", "/main/a 192.0.2.1 # the exported directory was moved")
+	s.want("export add /main/a 192.0.2.2", "error: /main/a is no longer")
+	s.want("export add /main/moved 192.0.2.2", "error: /main/moved is still exported")
+	s.want("export set /main/a 192.0.2.1", "a different directory")
+	s.want("export check 192.0.2.1 /main/a", "allowed")
+	s.want("export remove /main/a", "- /main/a")
+	s.want("export remove /main/a", "error: /main/a is not exported")
+
+	s.want("export apply -f "+writeConfigFile(t, "exports: []"), "nothing is exported")
+	s.want("export list -o json", "[]")
+}

@@ -1,0 +1,252 @@
+package exports
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// directory is a Resolver. The record "hang" never answers, and "fail" is an error.
+type directory struct {
+	down, empty atomic.Bool
+	calls       atomic.Int64
+}
+
+var records = map[string]string{
+	"192.0.2.1": "GPU1.lab.example.", "gpu1.lab.example": "::ffff:192.0.2.1", "gpu1": "192.0.2.1",
+	"192.0.2.2": "gpu1.lab.example.", // not confirmed
+	"192.0.2.3": "gpu1.other.example.", "gpu1.other.example": "192.0.2.3",
+	"192.0.2.4": "fail", "192.0.2.5": "hang", "192.0.2.6": "broken",
+	"@full": "GPU1.lab.example 192.0.2.4", "@short": "gpu1", "@broken": "fail",
+	"broken": "fail", "slow": "hang",
+}
+
+func (d *directory) find(ctx context.Context, key string) ([]string, error) {
+	d.calls.Add(1)
+	switch {
+	case d.down.Load() || records[key] == "fail":
+		return nil, errors.New("server failure")
+	case records[key] == "hang" || strings.HasPrefix(key, "2001:"):
+		<-ctx.Done()
+		return nil, ctx.Err()
+	case d.empty.Load():
+		return nil, nil
+	}
+	return strings.Fields(records[key]), nil
+}
+
+func (d *directory) Addrs(ctx context.Context, host string) (addrs []netip.Addr, _ error) {
+	list, err := d.find(ctx, host)
+	for _, s := range list {
+		addrs = append(addrs, netip.MustParseAddr(s))
+	}
+	return addrs, err
+}
+
+func (d *directory) Names(ctx context.Context, addr netip.Addr) ([]string, error) {
+	return d.find(ctx, addr.String())
+}
+
+func (d *directory) Netgroup(ctx context.Context, name string) ([]string, error) {
+	return d.find(ctx, "@"+name)
+}
+
+type fixture struct {
+	*Service
+	dns     directory
+	current atomic.Pointer[Table]
+}
+
+func newFixture(t testing.TB, rules string) *fixture {
+	f := new(fixture)
+	f.Service = NewService(Config{Table: f.current.Load, Resolver: &f.dns})
+	t.Cleanup(f.Close)
+	f.set(t, rules)
+	return f
+}
+
+func (f *fixture) set(t testing.TB, rules string) {
+	e, err := ParseEntry("/", []string{rules})
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.current.Store(&Table{Exports: []Export{{"/", Root, e.Rules}}})
+}
+
+func (f *fixture) client(addr string) *Client { return f.Client(netip.MustParseAddr(addr)) }
+
+func wantRule(t *testing.T, c *Client, want string) {
+	t.Helper()
+	got := "denied"
+	for _, g := range c.Access().Grants {
+		if got = "undecided"; g.Rule != nil {
+			got = g.Rule.Client
+		}
+	}
+	if got != want {
+		t.Errorf("%s under %v: got %s, want %s", c.addr, c.service.table().Exports[0].Rules, got, want)
+	}
+}
+
+func TestDecisions(t *testing.T) {
+	for _, x := range [][3]string{
+		{"* @full *.example 192.0.2.0/24 gpu1(rw)", "192.0.2.1", "gpu1"},
+		{"* @full *.example 192.0.0.0/16 192.0.2.1/32", "192.0.2.1", "192.0.0.0/16"},
+		{"* @full *.example(rw)", "192.0.2.1", "*.example"},
+		{"* @full(rw)", "192.0.2.1", "@full"},
+		{"* @full(rw) missing(rw)", "192.0.2.9", "*"},
+		{"192.0.2.0/24 192.0.2.1", "::ffff:192.0.2.1", "192.0.2.1"},
+		{"::ffff:192.0.2.0/120", "192.0.2.1", "192.0.2.0/24"},
+		{"::/0 192.0.2.128/25", "192.0.2.1", "denied"},
+		{"0.0.0.0/0 fe80::/ffff::", "fe80::1%eth0", "fe80::/16"},
+		{"gpu[!1].* g?u[0-9].*", "192.0.2.1", "g?u[0-9].*"},
+		{"*.example @full @short gpu1", "192.0.2.2", "denied"},
+		{"@short", "192.0.2.1", "@short"},
+		{"@short", "192.0.2.3", "denied"},
+		{"@full", "192.0.2.4", "@full"},
+		// A lookup without an answer never leads to more access.
+		{"slow", "192.0.2.1", "undecided"},
+		{"slow *(rw)", "192.0.2.1", "undecided"},
+		{"broken *(no_root_squash)", "192.0.2.1", "undecided"},
+		{"broken *(insecure)", "192.0.2.1", "undecided"},
+		{"broken *(anonuid=0)", "192.0.2.1", "undecided"},
+		{"broken(all_squash) *", "192.0.2.1", "undecided"},
+		{"broken(sec=krb5) *", "192.0.2.1", "undecided"},
+		{"broken(xprtsec=tls) *", "192.0.2.1", "undecided"},
+		{"@broken *(rw)", "192.0.2.1", "undecided"},
+		{"*.example *(rw)", "192.0.2.4", "undecided"},
+		{"@full *(rw)", "192.0.2.5", "undecided"},
+		{"*.example *(rw)", "192.0.2.6", "undecided"},
+		// Otherwise it does not stall the clients of other rules.
+		{"slow(rw) 192.0.2.0/24(rw)", "192.0.2.1", "192.0.2.0/24"},
+		{"broken(rw) *", "192.0.2.1", "*"},
+		{"*.example 192.0.2.0/24(rw)", "192.0.2.5", "192.0.2.0/24"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newFixture(t, x[0]).client(x[1])
+			for range 3 {
+				wantRule(t, c, x[2])
+				time.Sleep(lookupTimeout)
+			}
+		})
+	}
+}
+
+func TestSlowLookupFallsBackToLessAccess(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newFixture(t, "slow(rw) *(ro)").client("192.0.2.1")
+		wantRule(t, c, "undecided")
+		time.Sleep(slowAfter)
+		wantRule(t, c, "*")
+	})
+}
+
+func TestNameServiceOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, "gpu1(rw) *(ro)")
+		gpu, other := f.client("192.0.2.1"), f.client("192.0.2.9")
+		run := func(d time.Duration) {
+			for range d / time.Second {
+				gpu.Access()
+				time.Sleep(time.Second)
+			}
+		}
+		first := gpu.Access()
+		run(refreshAfter / 2)
+		if n := f.dns.calls.Load(); n != 1 || gpu.Access() != first {
+			t.Errorf("got %d lookups, want 1 and an unchanged Access", n)
+		}
+		f.dns.down.Store(true)
+		run(2 * refreshAfter)
+		wantRule(t, gpu, "gpu1")
+		run(expireAfter)
+		wantRule(t, gpu, "undecided")
+		wantRule(t, other, "*")
+		f.dns.down.Store(false)
+		run(2 * retryAfter)
+		wantRule(t, gpu, "gpu1")
+		f.dns.empty.Store(true)
+		run(2 * refreshAfter)
+		wantRule(t, gpu, "*")
+	})
+}
+
+func TestHungLookupsAreBoundedAndIsolated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, "*.example 192.0.2.9")
+		wantRule(t, f.client("192.0.2.1"), "*.example")
+		f.dns.calls.Store(0)
+		for i := range f.names.maxRunning + 10 {
+			go f.client(fmt.Sprint("2001:db8::", i)).Access()
+		}
+		synctest.Wait()
+		start := time.Now()
+		f.set(t, "*.lab.example 192.0.2.9")
+		wantRule(t, f.client("192.0.2.1"), "*.lab.example")
+		wantRule(t, f.client("192.0.2.9"), "192.0.2.9")
+		if n := int(f.dns.calls.Load()); n != f.names.maxRunning || time.Since(start) != 0 {
+			t.Errorf("got %d lookups and a stall of %v, want %d and none", n, time.Since(start), f.names.maxRunning)
+		}
+		time.Sleep(time.Second)
+	})
+}
+
+func TestExplainStopsAtUndecidedExport(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, sub := newFixture(t, "slow"), Dir{Volume: 1, Ino: 1}
+		table := Open()
+		table.Exports = append(table.Exports, Export{"/main", sub, f.table().Exports[0].Rules})
+		x := f.Explain(t.Context(), table, netip.MustParseAddr("192.0.2.1"), []Dir{sub, Root})
+		want := []string{"/main slow: failed to look up host slow: context deadline exceeded"}
+		if x.Export != &table.Exports[1] || x.Rule != nil || !slices.Equal(x.Steps, want) {
+			t.Errorf("got %+v, want undecided with %q", x, want)
+		}
+	})
+}
+
+func TestLimits(t *testing.T) {
+	const rules = "*(max_bandwidth=1MB,max_ops=100)"
+	for size, want := range map[int]time.Duration{1: time.Second, 5e6: 500 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFixture(t, rules)
+			conns := []*Client{f.client("192.0.2.1"), f.client("::ffff:192.0.2.1")}
+			start := time.Now()
+			for i := range 100 {
+				f.set(t, rules) // a new table keeps the debt
+				pause := conns[i%2].Access().Grants[0].Limiter.Charge(1, size)
+				if d := f.client("192.0.2.2").Access().Grants[0].Limiter.Charge(0, 0); d != 0 {
+					t.Fatalf("another client must pause for %v", d)
+				}
+				time.Sleep(pause)
+			}
+			if got := time.Since(start); got != want-burst {
+				t.Errorf("100 requests of %d bytes took %v, want %v", size, got, want-burst)
+			}
+		})
+	}
+}
+
+func TestNetgroupHosts(t *testing.T) {
+	got := netgroupHosts("lab     (a.example,-,) ( ,user,) (-,user,domain) (2001:db8::1,,)\n")
+	if want := []string{"a.example", "2001:db8::1"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func BenchmarkAccess(b *testing.B) {
+	for name, rules := range map[string]string{"address": "192.0.2.0/24", "name": "*.example"} {
+		b.Run(name, func(b *testing.B) {
+			c := newFixture(b, rules).client("192.0.2.1")
+			for b.Loop() {
+				c.Access()
+			}
+		})
+	}
+}

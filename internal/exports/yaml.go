@@ -53,7 +53,7 @@ func yamlDocument(text string) (*yaml.Node, error) {
 	var doc, extra yaml.Node
 	d := yaml.NewDecoder(strings.NewReader(text))
 	if err := d.Decode(&doc); err != nil {
-		return nil, fmt.Errorf("%w (check the indentation, and quote clients that start with * or @)", err)
+		return nil, fmt.Errorf("%w (use plain spaces, check the indentation, and quote clients that start with * or @)", err)
 	}
 	if err := d.Decode(&extra); err == nil {
 		return nil, atLine(extra.Line, errors.New("more than one YAML document"))

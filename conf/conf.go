@@ -90,6 +90,8 @@ type NFS struct {
 	Delegations    string        `conf:"delegations" desc:"delegations granted to NFSv4.1 and 4.2 clients in relaxed directories (docs/nfs.md); write includes read, and every node must run a version that supports it" oneof:"off,read,write"`
 	DelegationVols []string      `conf:"delegation_volumes" desc:"volumes to which nfs.delegations applies; empty: all"`
 
+	ACLs bool `conf:"acls" desc:"let clients read and set ACLs, the same on all nodes; stored ACLs are enforced either way"`
+
 	SealedDelegations   bool `conf:"sealed_delegations" desc:"grant read and directory delegations in sealed trees"`
 	DelegationWatermark int  `conf:"delegation_watermark" desc:"the clients' delegation_watermark (a parameter of the nfsv4 module); each client gets fewer delegations than this" min:"2" max:"1000000"`
 
@@ -181,7 +183,7 @@ func Default() Config {
 		Scrub:  defaultScrub(),
 		Cache:  Cache{Data: 512 << 20, Metadata: 256 << 20, Dirty: 256 << 20, DiskSize: 10 << 30, DiskIndex: 512 << 20},
 		NFS: NFS{
-			Lease:          time.Minute,
+			Lease: time.Minute, ACLs: true,
 			MaxConnections: 16384, MaxRequests: 128, MaxRequestMem: 1 << 30,
 			MaxClients: 65536, MaxSlots: 128, Delegations: "off", SealedDelegations: true, DelegationWatermark: 5000,
 			Sec: []string{"sys"},

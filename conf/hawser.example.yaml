@@ -116,6 +116,8 @@ nfs:
   delegations: "off"
   # volumes to which nfs.delegations applies; empty: all
   delegation_volumes: []
+  # let clients read and set ACLs, the same on all nodes; stored ACLs are enforced either way
+  acls: true
   # grant read and directory delegations in sealed trees
   sealed_delegations: true
   # the clients' delegation_watermark (a parameter of the nfsv4 module); each client gets fewer delegations than this (2 to 1000000)

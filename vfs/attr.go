@@ -66,6 +66,9 @@ func (s *System) Access(r *Request, f File, want uint32) (uint32, error) {
 	if err != nil {
 		return 0, err
 	}
+	if a.ACL != "" && a.Type == cluster.TypeDirectory {
+		return want & directoryAccess(&a, r.Cred()), nil
+	}
 	var have uint32
 	for _, n := range rights {
 		bits := n.file
@@ -98,6 +101,9 @@ func (s *System) Setattr(r *Request, f File, set SetAttr, opened bool) (Attr, er
 		return Attr{}, err
 	case done:
 		return m.attrResult(&c, nil, body)
+	}
+	if err := s.admitACL(&set); err != nil {
+		return Attr{}, err
 	}
 	// What was written before must not come after: neither its bytes behind
 	// the new end, nor its time.

@@ -28,6 +28,9 @@ func (s *System) Create(r *Request, dir File, name string, args CreateArgs) (Cre
 	if done {
 		return m.created(&c, &cmd, body, nil)
 	}
+	if err := s.admitACL(&cmd.Attr); err != nil {
+		return Created{}, err
+	}
 	var h *heldFile
 	if args.How != Guarded && m.held.any() {
 		if e, ok := m.View.Lookup(dir.Ino, name); ok {

@@ -13,8 +13,8 @@ import (
 // until the client retries.
 func (m *mount) shrink(c *call, f File, cmd *volume.SetAttr) error {
 	set := &cmd.Attr
-	if set.Mask&(cluster.SetMode|cluster.SetUID|cluster.SetGID) != 0 && !cmd.Cred.Root() {
-		// Only the user who owns the file when cmd is applied may set these.
+	if set.Mask&(cluster.SetMode|cluster.SetACL|cluster.SetUID|cluster.SetGID) != 0 && !cmd.Cred.Root() {
+		// The file's owner and ACL when cmd is applied decide who may set these.
 		// So cmd can always be refused, and must be the only command.
 		return nil
 	}

@@ -39,6 +39,7 @@ func volumeCommandsV3() [][]byte {
 	l := &goldenLog{commands: volumeCommandsV2(), lastIno: 12}
 	goldenSeals(l)
 	l.add(volume.SetClass{Ino: cluster.RootIno, Class: goldenReadAhead})
+	goldenACLs(l)
 	return l.commands
 }
 
@@ -86,5 +87,5 @@ func describeVolumeV3(m *fsm.Machine) string {
 	for _, s := range (volume.View{Reader: m.Reader()}).Seals() {
 		text += fmt.Sprintf("seal %d of %s: state %d files %d directories %d obstacle %q confirmed %v\n", s.ID, s.Path, s.State, s.Files, s.Dirs, s.Obstacle, s.Confirmed)
 	}
-	return text
+	return text + describeACLs(volume.View{Reader: m.Reader()})
 }

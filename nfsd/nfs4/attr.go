@@ -67,7 +67,7 @@ var (
 		proto.AttrSupportedAttrs, proto.AttrType, proto.AttrFHExpireType, proto.AttrChange,
 		proto.AttrSize, proto.AttrLinkSupport, proto.AttrSymlinkSupport, proto.AttrNamedAttr,
 		proto.AttrFsid, proto.AttrUniqueHandles, proto.AttrLeaseTime, proto.AttrRdattrError,
-		proto.AttrAclsupport, proto.AttrCansettime, proto.AttrCaseInsensitive,
+		proto.AttrACL, proto.AttrAclsupport, proto.AttrCansettime, proto.AttrCaseInsensitive,
 		proto.AttrCasePreserving, proto.AttrChownRestricted, proto.AttrFilehandle,
 		proto.AttrFileid, proto.AttrFilesAvail, proto.AttrFilesFree, proto.AttrFilesTotal,
 		proto.AttrFSLocations, proto.AttrHomogeneous, proto.AttrMaxfilesize, proto.AttrMaxlink,
@@ -87,7 +87,7 @@ var (
 	// settable can be set, at creation too: EXCLUSIVE4_1 needs no attribute
 	// for its verifier.
 	settable41 = attrSet(
-		proto.AttrSize, proto.AttrMode, proto.AttrOwner, proto.AttrOwnerGroup,
+		proto.AttrSize, proto.AttrACL, proto.AttrMode, proto.AttrOwner, proto.AttrOwnerGroup,
 		proto.AttrTimeAccessSet, proto.AttrTimeModifySet,
 	)
 	settable42 = attrSet(proto.AttrModeUmask)

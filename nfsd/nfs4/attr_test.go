@@ -19,6 +19,11 @@ func skipAttr(d *xdr.Decoder, n int) bool {
 	switch n {
 	case proto.AttrSupportedAttrs, proto.AttrSuppattrExclcreat:
 		decodeBitmap(d)
+	case proto.AttrACL:
+		for range d.Uint32() {
+			d.Skip(12)
+			d.Opaque(128)
+		}
 	case proto.AttrOpenArguments:
 		for range 5 {
 			decodeBitmap(d)
@@ -77,7 +82,7 @@ func TestEveryAttribute(t *testing.T) {
 					t.Errorf("4.%d: %s: %d bytes left", minor, proto.AttrName(n), d.Remaining())
 				}
 			}
-			st, d := s.one(fh, proto.OpGetattr, getattr(append(want, proto.AttrACL, proto.AttrSecLabel, proto.AttrOpenArguments)...))
+			st, d := s.one(fh, proto.OpGetattr, getattr(append(want, proto.AttrDacl, proto.AttrSecLabel, proto.AttrOpenArguments)...))
 			if got, _ := decodeBitmap(d); st != proto.OK || got != readable {
 				t.Fatal(st, got)
 			}
@@ -190,7 +195,7 @@ func TestSetattr(t *testing.T) {
 		{"nanoseconds", state.Anonymous, proto.AttrTimeAccessSet, at(1, second), proto.ErrInval, nil},
 		{"now", state.Anonymous, proto.AttrTimeAccessSet, u32(proto.SetToServerTime), 0, func(a vfs.Attr) bool { return a.Atime > 0 }},
 		{"read only", state.Anonymous, proto.AttrFileid, u64(1), proto.ErrInval, nil},
-		{"not supported", state.Anonymous, proto.AttrACL, u32(0), proto.ErrAttrnotsupp, nil},
+		{"not supported", state.Anonymous, proto.AttrHidden, u32(0), proto.ErrAttrnotsupp, nil},
 		{"mode_umask", state.Anonymous, proto.AttrModeUmask, func(e *xdr.Encoder) { e.Uint32(0o666); e.Uint32(0o22) }, proto.ErrInval, nil},
 		{"too short", state.Anonymous, proto.AttrSize, u32(1), proto.ErrBadxdr, nil},
 		{"too long", state.Anonymous, proto.AttrMode, u64(1), proto.ErrBadxdr, nil},
@@ -375,7 +380,7 @@ func TestAttributesOfVersions(t *testing.T) {
 	}
 	// Neither of them has a meaning without what it is about.
 	never := attrSet(
-		proto.AttrACL, proto.AttrDacl, proto.AttrSacl, proto.AttrArchive, proto.AttrHidden, proto.AttrSystem, proto.AttrMimetype,
+		proto.AttrDacl, proto.AttrSacl, proto.AttrArchive, proto.AttrHidden, proto.AttrSystem, proto.AttrMimetype,
 		proto.AttrFSLayoutTypes, proto.AttrLayoutHint, proto.AttrLayoutTypes, proto.AttrLayoutBlksize, proto.AttrMdsthreshold,
 		proto.AttrRetentionGet, proto.AttrSecLabel, proto.AttrTimeDelegAccess, proto.AttrTimeDelegModify,
 	)

@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/acl"
 	"github.com/hawserfs/hawser/nfsd/internal/guard"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/xdr"
@@ -60,7 +61,7 @@ func (c *compound) getattrOp() proto.Status {
 	if asked.and(writeOnly).any() {
 		return proto.ErrInval
 	}
-	asked = asked.and(supported(c.minor))
+	asked = c.offered(asked)
 	s, st := c.subject(asked)
 	if st != proto.OK {
 		return st
@@ -93,7 +94,7 @@ func (c *compound) compare() (same bool, st proto.Status) {
 	switch {
 	case c.d.Err() != nil:
 		return false, proto.ErrBadxdr
-	case extra || asked.without(supported(c.minor)).any():
+	case extra || c.offered(asked) != asked:
 		return false, proto.ErrAttrnotsupp
 	case asked.and(writeOnly).any() || asked.has(proto.AttrRdattrError):
 		return false, proto.ErrInval
@@ -134,7 +135,7 @@ func (c *compound) encodeAttr(e *xdr.Encoder, n int, s *subject) {
 	a := s.attr
 	switch n {
 	case proto.AttrSupportedAttrs:
-		encodeBitmap(e, supported(c.minor))
+		encodeBitmap(e, c.offered(supported(c.minor)))
 	case proto.AttrType:
 		e.Uint32(wireType[s.ftype])
 	case proto.AttrFHExpireType:
@@ -158,8 +159,10 @@ func (c *compound) encodeAttr(e *xdr.Encoder, n int, s *subject) {
 		e.Uint32(uint32(c.p.cfg.Lease.Seconds()))
 	case proto.AttrRdattrError:
 		e.Uint32(uint32(s.rdattrErr))
+	case proto.AttrACL:
+		e.Raw(acl.XDR(a))
 	case proto.AttrAclsupport:
-		e.Uint32(0)
+		e.Uint32(c.p.aclSupport())
 	case proto.AttrFilehandle:
 		e.Opaque(c.p.guard.AppendHandle(c.handle[:0], guard.Handle{File: s.file, Scope: s.scope}))
 	case proto.AttrFileid:
@@ -216,7 +219,7 @@ func (c *compound) encodeAttr(e *xdr.Encoder, n int, s *subject) {
 	case proto.AttrMountedOnFileid:
 		e.Uint64(uint64(s.mountedOn))
 	case proto.AttrSuppattrExclcreat:
-		encodeBitmap(e, settable(c.minor))
+		encodeBitmap(e, c.offered(settable(c.minor)))
 	case proto.AttrFSCharsetCap:
 		e.Uint32(proto.FSCharsetCapContainsNonUTF8)
 	case proto.AttrCloneBlksize:

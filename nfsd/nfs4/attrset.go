@@ -27,7 +27,7 @@ func (c *compound) decodeAttrs(create bool) (a change) {
 	case c.d.Err() != nil:
 		a.status = proto.ErrBadxdr
 		return a
-	case extra || asked.without(supported(c.minor)).any():
+	case extra || c.offered(asked) != asked:
 		a.status = proto.ErrAttrnotsupp
 		return a
 	case asked.without(settable(c.minor)).any(),
@@ -59,14 +59,20 @@ func (a *change) decode(d *xdr.Decoder, n int) proto.Status {
 		if s.Size = d.Uint64(); s.Size > cluster.MaxFileSize {
 			return proto.ErrFbig
 		}
+	case proto.AttrACL:
+		s.Mask |= cluster.SetACL
+		return a.names.decodeACL(d, &s.ACL)
 	case proto.AttrMode:
 		s.Mask |= cluster.SetMode
 		s.Mode = d.Uint32()
 	case proto.AttrModeUmask: // RFC 8275 §5
 		s.Mask |= cluster.SetMode
 		a.umask = true
-		s.Mode = d.Uint32()
-		s.Mode &^= d.Uint32() & 0o777
+		mode, umask := d.Uint32(), d.Uint32()
+		if umask&^0o777 != 0 {
+			return proto.ErrInval
+		}
+		s.Mode, s.Umasked = mode&^umask, mode&umask
 	case proto.AttrOwner:
 		s.Mask |= cluster.SetUID
 		return a.names.decode(d, &s.UID, false)
@@ -119,6 +125,7 @@ func (a *change) done(set vfs.SetMask) (b bitmap) {
 		attr int
 	}{
 		{cluster.SetSize, proto.AttrSize},
+		{cluster.SetACL, proto.AttrACL},
 		{cluster.SetUID, proto.AttrOwner},
 		{cluster.SetGID, proto.AttrOwnerGroup},
 		{cluster.SetAtime | cluster.SetAtimeNow, proto.AttrTimeAccessSet},

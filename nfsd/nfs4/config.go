@@ -61,6 +61,8 @@ type Config struct {
 	// DelegateSealed grants read and directory delegations in sealed trees, if FS
 	// implements vfs.SealFinder.
 	DelegateSealed bool
+	// HideACLs withholds the acl attribute from clients. Stored ACLs are still enforced.
+	HideACLs bool
 	// Flavors are those that clients may use, the preferred one first; default Sys.
 	// Where there is Sys alone, oncrpc.Config.Security is nil.
 	Flavors []Flavor

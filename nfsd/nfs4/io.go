@@ -253,7 +253,7 @@ func (c *compound) applyAttrs(sid state.Stateid, a *change) (bitmap, proto.Statu
 	}
 	now, err := c.fs.Setattr(&c.req, c.cur, a.set, opened)
 	if err != nil {
-		return bitmap{}, status(err)
+		return bitmap{}, a.failure(err)
 	}
 	c.attr, c.attrOK = now, true
 	return a.done(a.set.Mask), proto.OK

@@ -53,7 +53,7 @@ func (c *compound) create() proto.Status {
 	args.Attr = attrs.set
 	made, err := c.fs.Create(&c.req, c.cur, name, args)
 	if err != nil {
-		return status(err)
+		return attrs.failure(err)
 	}
 	c.changeInfo(made.Dir)
 	encodeBitmap(c.e, attrs.done(made.Set))

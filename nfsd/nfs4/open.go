@@ -258,7 +258,7 @@ func (c *compound) findOrCreate(a *openArgs) (f vfs.File, attr vfs.Attr, change 
 		}
 	}
 	if err != nil {
-		return f, attr, change, set, status(err)
+		return f, attr, change, set, a.attrs.failure(err)
 	}
 	if a.recorded && c.replay {
 		a.recorded = c.isRecorded(made.File, a.other)

@@ -18,9 +18,14 @@ type naming struct {
 // leading zeros, "nobody", or name@domain.
 func (n *naming) decode(d *xdr.Decoder, id *uint32, group bool) proto.Status {
 	b := d.Opaque(proto.OpaqueLimit)
-	switch {
-	case d.Err() != nil:
+	if d.Err() != nil {
 		return proto.ErrBadxdr
+	}
+	return n.resolve(b, id, group)
+}
+
+func (n *naming) resolve(b []byte, id *uint32, group bool) proto.Status {
+	switch {
 	case len(b) == 0:
 		return proto.ErrInval
 	case string(b) == "nobody":

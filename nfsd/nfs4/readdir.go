@@ -25,7 +25,7 @@ func (c *compound) readdir() proto.Status {
 	case asked.and(writeOnly).any():
 		return proto.ErrInval
 	}
-	asked = asked.and(supported(c.minor))
+	asked = c.offered(asked)
 	// The result counts from the verifier on, with the end of the list.
 	const listEnd = 8
 	room := min(maxcount, c.limit-c.e.Len()) - listEnd

@@ -2,6 +2,7 @@ package memfs
 
 import (
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/acl"
 	"github.com/hawserfs/hawser/vfs"
 )
 
@@ -19,6 +20,8 @@ func allowed(a *vfs.Attr, cred *vfs.Cred, want uint32) bool {
 	}
 	mode := a.Mode
 	switch {
+	case a.ACL != "":
+		mode = acl.Bits(a, cred)
 	case cred.UID == a.UID:
 		mode >>= 6
 	case cred.InGroup(a.GID):
@@ -71,8 +74,20 @@ func (fs *FS) Access(r *vfs.Request, f vfs.File, want uint32) (uint32, error) {
 			have |= n.right
 		}
 	}
+	if a.ACL != "" && a.Type == cluster.TypeDirectory {
+		have &^= vfs.AccessDelete
+		if acl.MayRemove(&a, nil, r.Cred()) {
+			have |= vfs.AccessDelete
+		}
+		if acl.MayAdd(&a, r.Cred(), cluster.TypeDirectory) {
+			have |= vfs.AccessExtend
+		}
+	}
 	return have & want, nil
 }
+
+// SupportsACLs implements vfs.ACLFS.
+func (*FS) SupportsACLs() bool { return true }
 
 // Getattr implements vfs.FS.
 func (fs *FS) Getattr(_ *vfs.Request, f vfs.File) (vfs.Attr, error) {
@@ -125,16 +140,15 @@ func maySet(a *vfs.Attr, cred *vfs.Cred, set *vfs.SetAttr, opened bool) vfs.Errn
 		return cluster.EFBIG
 	case m&cluster.SetSize != 0 && !opened && !writer:
 		return cluster.EACCES
-	case m&cluster.SetMode != 0 && !owner,
+	case !acl.MaySet(a, cred, set),
 		m&cluster.SetUID != 0 && !cred.Root() && (!owner || set.UID != a.UID),
-		m&cluster.SetGID != 0 && !cred.Root() && (!owner || set.GID != a.GID && !cred.InGroup(set.GID)),
-		m&(cluster.SetAtime|cluster.SetMtime) != 0 && !owner:
+		m&cluster.SetGID != 0 && !cred.Root() && (!owner || set.GID != a.GID && !cred.InGroup(set.GID)):
 		return cluster.EPERM
 	case opened && m == cluster.SetSize|cluster.SetMtimeNow: // ftruncate(2)
-	case m&(cluster.SetAtimeNow|cluster.SetMtimeNow) != 0 && !owner && !writer:
+	case m&(cluster.SetAtimeNow|cluster.SetMtimeNow) != 0 && !acl.Allows(a, cred, acl.WriteAttributes) && !writer:
 		return cluster.EACCES
 	}
-	return cluster.OK
+	return acl.CheckSet(set, a.Type)
 }
 
 // apply sets all of set but the size.
@@ -155,6 +169,7 @@ func apply(a *vfs.Attr, cred *vfs.Cred, set *vfs.SetAttr, now cluster.Time) {
 			a.Mode &^= cluster.ModeSetGID
 		}
 	}
+	acl.Update(a, cred, set)
 	if m&cluster.SetAtime != 0 {
 		a.Atime = set.Atime
 	}

@@ -5,6 +5,7 @@ import (
 	"sort"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/acl"
 	"github.com/hawserfs/hawser/vfs"
 )
 
@@ -160,7 +161,7 @@ func (fs *FS) create(r *vfs.Request, dir vfs.File, name string, args vfs.CreateA
 	}
 	cred, set := r.Cred(), args.Attr
 	switch {
-	case !allowed(&d.attr, cred, mayExec|mayWrite):
+	case !acl.MayAdd(&d.attr, cred, args.Type):
 		return vfs.Created{}, cluster.EACCES
 	case args.Type < cluster.TypeRegular || args.Type > cluster.TypeSocket,
 		args.Type == cluster.TypeSymlink && args.Target == "":
@@ -191,10 +192,11 @@ func (fs *FS) create(r *vfs.Request, dir vfs.File, name string, args vfs.CreateA
 	n.target, n.attr.Size = args.Target, uint64(len(args.Target))
 	n.verifier = args.Verifier
 	apply(&n.attr, cred, &set, fs.now())
-	if set.Mask&cluster.SetMode != 0 && set.Mode&0o010 == 0 {
+	if set.Mask&(cluster.SetMode|cluster.SetACL) == cluster.SetMode && set.Mode&0o010 == 0 {
 		// The bit that apply may have taken says nothing of rights.
 		n.attr.Mode = set.Mode & cluster.ModeMask
 	}
+	acl.Inherit(&n.attr, &d.attr, &set, args.How == vfs.Exclusive)
 	if inherit && args.Type == cluster.TypeDirectory {
 		n.attr.Mode |= cluster.ModeSetGID
 	}
@@ -285,7 +287,7 @@ func (fs *FS) link(r *vfs.Request, f, dir vfs.File, name string) (vfs.Attr, vfs.
 		return vfs.Attr{}, vfs.ChangeInfo{}, errno
 	}
 	switch {
-	case !allowed(&d.attr, r.Cred(), mayWrite):
+	case !acl.MayAdd(&d.attr, r.Cred(), n.attr.Type):
 		return vfs.Attr{}, vfs.ChangeInfo{}, cluster.EACCES
 	case n.attr.Type == cluster.TypeDirectory:
 		return vfs.Attr{}, vfs.ChangeInfo{}, cluster.EISDIR
@@ -309,7 +311,7 @@ func (fs *FS) remove(r *vfs.Request, dir vfs.File, name string) (vfs.ChangeInfo,
 	switch {
 	case errno != cluster.OK:
 		return vfs.ChangeInfo{}, errno
-	case !allowed(&d.attr, r.Cred(), mayWrite):
+	case !acl.MayRemove(&d.attr, &n.attr, r.Cred()):
 		return vfs.ChangeInfo{}, cluster.EACCES
 	case sticky(d, n, r.Cred()):
 		return vfs.ChangeInfo{}, cluster.EPERM
@@ -391,11 +393,11 @@ func (v *volume) mayRename(cred *vfs.Cred, fd, td, n, old *node) vfs.Errno {
 		return cluster.ENOTEMPTY
 	case old == n:
 		return cluster.OK
-	case !allowed(&fd.attr, cred, mayWrite):
+	case !acl.MayRemove(&fd.attr, &n.attr, cred):
 		return cluster.EACCES
 	case sticky(fd, n, cred):
 		return cluster.EPERM
-	case !allowed(&td.attr, cred, mayWrite):
+	case !acl.MayAdd(&td.attr, cred, n.attr.Type), old != nil && !acl.MayRemove(&td.attr, &old.attr, cred):
 		return cluster.EACCES
 	case old != nil && sticky(td, old, cred):
 		return cluster.EPERM

@@ -2,6 +2,7 @@ package volume
 
 import (
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/acl"
 )
 
 // checkInodes looks at each inode by itself, and counts usage.
@@ -29,6 +30,8 @@ func (c *checker) checkInodes() {
 			c.inodef(ino, "has the unknown type %d", n.Type)
 		case n.Mode&^cluster.ModeMask != 0:
 			c.inodef(ino, "has the mode %o", n.Mode)
+		case !acl.Consistent(&n.Attr):
+			c.inodef(ino, "has an ACL that is corrupt or contradicts its mode %o", n.Mode)
 		case n.Gen == 0:
 			c.inodef(ino, "has no generation")
 		}

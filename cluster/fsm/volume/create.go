@@ -1,10 +1,12 @@
 package volume
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/internal/acl"
 )
 
 // The modes of what is created without one.
@@ -28,7 +30,7 @@ func (c *Create) check() cluster.Errno {
 	if c.Open != nil && (!c.Open.valid() || c.Open.Kind != StateOpen || c.Type != cluster.TypeRegular) {
 		return cluster.EINVAL
 	}
-	return checkSetAttr(&c.Attr)
+	return cmp.Or(checkSetAttr(&c.Attr), acl.CheckSet(&c.Attr, c.Type))
 }
 
 func applyCreate(tx *fsm.Tx, _ *fsm.Envelope, c *Create, dst []byte) ([]byte, cluster.Errno) {
@@ -46,7 +48,7 @@ func applyCreate(tx *fsm.Tx, _ *fsm.Envelope, c *Create, dst []byte) ([]byte, cl
 	if e, ok := findDirent(tx, &rec, dir.Ino, c.Name); ok {
 		return createExisting(tx, c, &dir, &e.Dirent, dst)
 	}
-	if !Allowed(&dir.Attr, &c.Cred, MayWrite) {
+	if !acl.MayAdd(&dir.Attr, &c.Cred, c.Type) {
 		return dst, cluster.EACCES
 	}
 	n, set, errno := c.newInode(tx, &dir)
@@ -219,6 +221,8 @@ func (c *Create) newInode(tx *fsm.Tx, dir *inode) (inode, cluster.SetMask, clust
 	if set&cluster.SetMode != 0 {
 		n.Mode = c.Attr.Mode & cluster.ModeMask
 	}
+	acl.Update(&n.Attr, &c.Cred, &c.Attr)
+	acl.Inherit(&n.Attr, &dir.Attr, &c.Attr, n.Exclusive)
 	n.Mode = c.setGID(&n, inherited)
 	if set&cluster.SetAtime != 0 {
 		n.Atime = c.Attr.Atime

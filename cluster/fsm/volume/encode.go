@@ -3,6 +3,7 @@ package volume
 import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
+	"github.com/hawserfs/hawser/internal/acl"
 )
 
 // maxString bounds strings and byte strings in commands. What they may really
@@ -12,10 +13,18 @@ const maxString = cluster.MaxCommand
 // maxGroups bounds the supplementary groups of a credential.
 const maxGroups = 1 << 16
 
+// hasACL in an encoded file type says that an ACL follows. Results carry it as inodes do,
+// because front-ends check permissions against the attributes that a command returns.
+const hasACL = 0x80
+
 func appendAttr(dst []byte, a *cluster.Attr) []byte {
 	dst = codec.AppendUvarint(dst, uint64(a.Ino))
 	dst = codec.AppendUint32(dst, a.Gen)
-	dst = append(dst, byte(a.Type))
+	if a.ACL == "" {
+		dst = append(dst, byte(a.Type)&^hasACL)
+	} else {
+		dst = codec.AppendString(append(dst, byte(a.Type)|hasACL), string(a.ACL))
+	}
 	dst = codec.AppendUvarint(dst, uint64(a.Mode))
 	dst = codec.AppendUvarint(dst, uint64(a.Nlink))
 	dst = codec.AppendUvarint(dst, uint64(a.UID))
@@ -36,7 +45,13 @@ func appendAttr(dst []byte, a *cluster.Attr) []byte {
 func decodeAttr(d *codec.Dec, a *cluster.Attr) {
 	a.Ino = cluster.Ino(d.Uvarint())
 	a.Gen = d.Uint32()
-	a.Type = cluster.FileType(d.Uint8())
+	kind := d.Uint8()
+	a.Type, a.ACL = cluster.FileType(kind&^hasACL), ""
+	if kind&hasACL != 0 {
+		if a.ACL = cluster.ACL(d.String(acl.MaxSize)); a.ACL == "" {
+			d.Fail()
+		}
+	}
 	a.Mode = d.Uvarint32()
 	a.Nlink = d.Uvarint32()
 	a.UID = d.Uvarint32()
@@ -198,6 +213,9 @@ func appendSetAttr(dst []byte, a *cluster.SetAttr) []byte {
 	if a.Mask&cluster.SetMtime != 0 {
 		dst = codec.AppendUint64(dst, uint64(a.Mtime))
 	}
+	if a.Mask&cluster.SetACL != 0 {
+		dst = codec.AppendString(dst, string(a.ACL))
+	}
 	return dst
 }
 
@@ -220,6 +238,9 @@ func decodeSetAttr(d *codec.Dec, a *cluster.SetAttr) {
 	}
 	if a.Mask&cluster.SetMtime != 0 {
 		a.Mtime = cluster.Time(d.Uint64())
+	}
+	if a.Mask&cluster.SetACL != 0 {
+		a.ACL = cluster.ACL(d.String(maxString))
 	}
 }
 

@@ -28,6 +28,9 @@ const createOpen byte = 0x80
 // createLevel2 in an encoded CreateHow is Create.Level2.
 const createLevel2 byte = 0x40
 
+// createUmasked in an encoded CreateHow says that Attr.Umasked ends the command. It needs Level3.
+const createUmasked byte = 0x20
+
 // Kind returns KindCreate, or its variant for names that are not UTF-8.
 func (c Create) Kind() fsm.Kind { return kindFor(KindCreate, c.Name) }
 
@@ -36,13 +39,16 @@ func (c Create) AppendTo(dst []byte) []byte {
 	dst = appendCred(dst, &c.Cred)
 	dst = codec.AppendUvarint(dst, uint64(c.Dir))
 	dst = codec.AppendString(dst, c.Name)
-	c.How &^= CreateHow(createOpen | createLevel2) // means nothing
+	c.How &^= CreateHow(createOpen | createLevel2 | createUmasked) // means nothing
 	how := byte(c.How)
 	if c.Open != nil {
 		how |= createOpen
 	}
 	if c.Level2 {
 		how |= createLevel2
+	}
+	if c.Attr.Umasked != 0 {
+		how |= createUmasked
 	}
 	dst = append(dst, byte(c.Type), how)
 	if c.How == Exclusive {
@@ -60,6 +66,9 @@ func (c Create) AppendTo(dst []byte) []byte {
 	if c.Open != nil {
 		dst = appendState(dst, c.Open)
 	}
+	if c.Attr.Umasked != 0 {
+		dst = codec.AppendUvarint(dst, uint64(c.Attr.Umasked))
+	}
 	return dst
 }
 
@@ -70,7 +79,7 @@ func (c *Create) decode(d *codec.Dec) {
 	c.Type = cluster.FileType(d.Uint8())
 	how := d.Uint8()
 	c.Level2 = how&createLevel2 != 0
-	if c.How = CreateHow(how &^ (createOpen | createLevel2)); c.How == Exclusive {
+	if c.How = CreateHow(how &^ (createOpen | createLevel2 | createUmasked)); c.How == Exclusive {
 		c.Verifier = d.Uint64()
 	}
 	decodeSetAttr(d, &c.Attr)
@@ -85,6 +94,11 @@ func (c *Create) decode(d *codec.Dec) {
 	if how&createOpen != 0 {
 		c.Open = new(State)
 		decodeState(d, c.Open)
+	}
+	if how&createUmasked != 0 {
+		if c.Attr.Umasked = d.Uvarint32(); c.Attr.Umasked == 0 {
+			d.Fail()
+		}
 	}
 }
 

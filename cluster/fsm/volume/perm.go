@@ -1,6 +1,9 @@
 package volume
 
-import "github.com/hawserfs/hawser/cluster"
+import (
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/acl"
+)
 
 // What Allowed may be asked for: the bits of a class in the mode.
 const (
@@ -9,7 +12,7 @@ const (
 	MayRead  uint32 = 4
 )
 
-// Allowed reports whether cred may do all of want with an object, by its mode
+// Allowed reports whether cred may do all of want with an object, by its ACL or else its mode
 // bits. The owner is judged by the owner's bits alone, a member of the group
 // by the group's alone. Root may do everything but execute a file that nobody
 // may execute.
@@ -19,6 +22,8 @@ func Allowed(a *cluster.Attr, cred *cluster.Cred, want uint32) bool {
 	}
 	bits := a.Mode
 	switch {
+	case a.ACL != "":
+		bits = acl.Bits(a, cred)
 	case cred.UID == a.UID:
 		bits >>= 6
 	case cred.InGroup(a.GID):
@@ -33,10 +38,10 @@ func Owner(a *cluster.Attr, cred *cluster.Cred) bool {
 }
 
 // Removable returns why cred may not take the name of victim out of dir, or
-// OK: EACCES without write and search permission for dir, EPERM if dir is
+// OK: EACCES if the modes or ACLs forbid it, EPERM if dir is
 // sticky and neither dir nor victim is cred's.
 func Removable(dir, victim *cluster.Attr, cred *cluster.Cred) cluster.Errno {
-	if !Allowed(dir, cred, MayWrite|MayExec) {
+	if !acl.MayRemove(dir, victim, cred) {
 		return cluster.EACCES
 	}
 	if dir.Mode&cluster.ModeSticky != 0 && !Owner(victim, cred) && !Owner(dir, cred) {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/internal/acl"
 )
 
 // within reports whether directory dir is below top, or is top itself.
@@ -105,11 +106,10 @@ func (r *rename) allowed() cluster.Errno {
 	if errno := Removable(&r.from.Attr, &r.moved.Attr, &r.Cred); errno != cluster.OK {
 		return errno
 	}
-	if !r.replaces {
-		if !Allowed(&r.to.Attr, &r.Cred, MayWrite) {
-			return cluster.EACCES
-		}
-	} else {
+	if !acl.MayAdd(&r.to.Attr, &r.Cred, r.moved.Type) {
+		return cluster.EACCES
+	}
+	if r.replaces {
 		if errno := Removable(&r.to.Attr, &r.replaced.Attr, &r.Cred); errno != cluster.OK {
 			return errno
 		}

@@ -3,6 +3,7 @@ package volume
 import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/internal/acl"
 )
 
 func init() {
@@ -13,7 +14,7 @@ func init() {
 
 // allSet is every bit of a SetMask that means something.
 const allSet = cluster.SetMode | cluster.SetUID | cluster.SetGID | cluster.SetSize |
-	cluster.SetAtime | cluster.SetMtime | cluster.SetAtimeNow | cluster.SetMtimeNow
+	cluster.SetAtime | cluster.SetMtime | cluster.SetAtimeNow | cluster.SetMtimeNow | cluster.SetACL
 
 // checkSetAttr returns why s makes no sense for any object.
 func checkSetAttr(s *cluster.SetAttr) cluster.Errno {
@@ -72,6 +73,9 @@ func (c *SetAttr) allowed(a *cluster.Attr) cluster.Errno {
 			return cluster.EACCES
 		}
 	}
+	if errno := acl.CheckSet(set, a.Type); errno != cluster.OK {
+		return errno
+	}
 	if cred.Root() {
 		return cluster.OK
 	}
@@ -82,14 +86,14 @@ func (c *SetAttr) allowed(a *cluster.Attr) cluster.Errno {
 	if set.Mask&cluster.SetGID != 0 && !(owner && (set.GID == a.GID || cred.InGroup(set.GID))) {
 		return cluster.EPERM
 	}
-	if set.Mask&(cluster.SetMode|cluster.SetAtime|cluster.SetMtime) != 0 && !owner {
+	if !acl.MaySet(a, cred, set) {
 		return cluster.EPERM
 	}
 	touch := cluster.SetAtimeNow | cluster.SetMtimeNow
 	if c.Level2 && c.Open && set.Mask&cluster.SetSize != 0 {
 		touch = cluster.SetAtimeNow // ftruncate(2) sets the size and the modification time
 	}
-	if set.Mask&touch != 0 && !owner && !Allowed(a, cred, MayWrite) {
+	if set.Mask&touch != 0 && !acl.Allows(a, cred, acl.WriteAttributes) && !Allowed(a, cred, MayWrite) {
 		return cluster.EACCES
 	}
 	return cluster.OK
@@ -118,6 +122,7 @@ func (c *SetAttr) apply(tx *fsm.Tx, n *inode) cluster.Errno {
 			n.Mode &^= cluster.ModeSetGID
 		}
 	}
+	acl.Update(&n.Attr, cred, set)
 	n.Mode = c.killed(n, outsider)
 	now := tx.Time()
 	if resized || set.Mask&cluster.SetMtimeNow != 0 {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/internal/acl"
 )
 
 // Limits and constants of the tree.
@@ -105,7 +106,7 @@ func applyLink(tx *fsm.Tx, _ *fsm.Envelope, c *Link, dst []byte) ([]byte, cluste
 		return dst, cluster.EEXIST
 	}
 	switch {
-	case !Allowed(&dir.Attr, &c.Cred, MayWrite):
+	case !acl.MayAdd(&dir.Attr, &c.Cred, n.Type):
 		return dst, cluster.EACCES
 	case n.Type == cluster.TypeDirectory:
 		return dst, cluster.EISDIR

@@ -26,7 +26,7 @@ func (s *shared) export() *cobra.Command {
 		Long: "Extract files when the cluster cannot be recovered. Name the surviving, stopped nodes by their\n" +
 			"configuration files or with --data and --disk. One data directory is enough for the metadata; the\n" +
 			"disks must hold one copy of each blob.\n\n" +
-			"Modes, times, extended attributes and links are preserved, and so are owners if you are root.\n" +
+			"Modes, times, extended attributes and links are preserved, and so are owners and ACLs if you are root.\n" +
 			"Incomplete files get the suffix .hawser-incomplete. If the export is interrupted, run it again to\n" +
 			"resume. The exit status is 0 if nothing is missing.",
 	}

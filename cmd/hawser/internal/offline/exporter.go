@@ -19,6 +19,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/erasure"
 	"github.com/hawserfs/hawser/datastore/segment"
+	"github.com/hawserfs/hawser/internal/acl"
 )
 
 const (
@@ -46,6 +47,7 @@ type exporter struct {
 	report   func(string)
 	progress func(string)
 	ownerOff bool // owners can't be set: told once
+	savedACL bool // the destination refused an ACL, which was reported
 }
 
 // run exports what is at a path of the volume, and below.
@@ -355,7 +357,7 @@ func (x *exporter) decode(b volume.Blob) (segment.Blocks, error) {
 	return segment.NewBlocks(0, b.Len, data, nil, nil), nil
 }
 
-// attributes sets owner, mode, extended attributes and times, in this order.
+// attributes sets owner, mode, extended attributes, ACL and times, in this order.
 func (x *exporter) attributes(a cluster.Attr, path string) error {
 	fault := func(what string, err error) error {
 		if full(err) {
@@ -378,7 +380,7 @@ func (x *exporter) attributes(a cluster.Attr, path string) error {
 		}
 	}
 	if a.Type != cluster.TypeSymlink {
-		if err := unix.Chmod(path, a.Mode); err != nil { // with the bits that os.Chmod spells differently
+		if err := unix.Chmod(path, acl.SafeMode(&a)); err != nil { // with the bits that os.Chmod spells differently
 			if err := fault("its mode", err); err != nil {
 				return err
 			}
@@ -399,6 +401,7 @@ func (x *exporter) attributes(a cluster.Attr, path string) error {
 			}
 		}
 	}
+	x.exportACL(&a, path)
 	times := []unix.Timespec{unix.NsecToTimespec(int64(a.Atime)), unix.NsecToTimespec(int64(a.Mtime))}
 	if err := unix.UtimesNanoAt(unix.AT_FDCWD, path, times, unix.AT_SYMLINK_NOFOLLOW); err != nil {
 		return fault("its times", err)

@@ -1,0 +1,49 @@
+package vfs
+
+import (
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/acl"
+)
+
+// An ACLFS is an FS that stores NFSv4 ACLs, and applies them wherever FS checks the mode.
+type ACLFS interface {
+	// SupportsACLs reports whether Setattr and Create accept cluster.SetACL now.
+	// They fail with ENOTSUP otherwise.
+	SupportsACLs() bool
+}
+
+// SupportsACLs implements ACLFS.
+func (s *System) SupportsACLs() bool { return s.cfg.Level() >= cluster.Level3 }
+
+// admitACL keeps what the feature level does not allow out of a command's attributes.
+func (s *System) admitACL(set *SetAttr) error {
+	supported := s.SupportsACLs()
+	if !supported {
+		set.Umasked = 0
+	}
+	if !supported && set.Mask&cluster.SetACL != 0 {
+		return cluster.ENOTSUP
+	}
+	return nil
+}
+
+// directoryAccess returns cred's access rights on a directory with an ACL, which can
+// separate adding entries from removing them.
+func directoryAccess(a *Attr, cred *Cred) (have uint32) {
+	if acl.Allows(a, cred, acl.Read) {
+		have |= AccessRead
+	}
+	if acl.Allows(a, cred, acl.Execute) {
+		have |= AccessLookup
+	}
+	if acl.MayAdd(a, cred, cluster.TypeRegular) {
+		have |= AccessModify | AccessExtend
+	}
+	if acl.MayAdd(a, cred, cluster.TypeDirectory) {
+		have |= AccessExtend
+	}
+	if acl.MayRemove(a, nil, cred) {
+		have |= AccessDelete
+	}
+	return have
+}

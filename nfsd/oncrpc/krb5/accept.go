@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -77,7 +78,30 @@ func (a *Acceptor) Realms() (realms []string) {
 }
 
 func usable(principal []string, key types.EncryptionKey) bool {
-	return len(principal) == 2 && principal[0] == Service && checkKey(key) == nil
+	return isService(principal) && checkKey(key) == nil
+}
+
+func isService(principal []string) bool {
+	return len(principal) == 2 && strings.EqualFold(principal[0], Service)
+}
+
+// keytabName returns the keytab's spelling of a ticket's service name. Active Directory ignores
+// case and repeats the client's spelling. An exact match wins, because other KDCs give
+// each spelling its own key.
+func keytabName(keys *keytab.Keytab, t *messages.Ticket) *types.PrincipalName {
+	hasKey := func(name types.PrincipalName) bool {
+		_, _, err := keys.GetEncryptionKey(name, t.Realm, t.EncPart.KVNO, t.EncPart.EType)
+		return err == nil
+	}
+	if !hasKey(t.SName) {
+		for _, e := range keys.Entries {
+			name := types.PrincipalName{NameString: e.Principal.Components}
+			if slices.EqualFunc(name.NameString, t.SName.NameString, strings.EqualFold) && hasKey(name) {
+				return &name
+			}
+		}
+	}
+	return &t.SName
 }
 
 // table returns the keys, those of now: a keytab gets new ones while the server runs.
@@ -165,14 +189,14 @@ func (a *Acceptor) verify(req *messages.APReq, peer net.Addr) error {
 	}
 	t := &req.Ticket
 	switch {
-	case len(t.SName.NameString) != 2 || t.SName.NameString[0] != Service:
+	case !isService(t.SName.NameString):
 		return failure(gss.StatusNoCred, errorcode.KRB_AP_ERR_NOT_US, fmt.Errorf("krb5: ticket is for a different service, %s@%s", t.SName.PrincipalNameString(), t.Realm))
 	case types.IsFlagSet(&req.APOptions, flags.APOptionUseSessionKey):
 		return failure(gss.StatusFailure, errorcode.KRB_AP_ERR_NOKEY, errors.New("krb5: user-to-user authentication is not supported"))
 	case keySize(t.EncPart.EType) == 0 || keySize(req.EncryptedAuthenticator.EType) == 0:
 		return failure(gss.StatusFailure, errorcode.KDC_ERR_ETYPE_NOSUPP, errEncType)
 	}
-	ok, err := req.Verify(keys, skew, hostAddress(peer), nil)
+	ok, err := req.Verify(keys, skew, hostAddress(peer), keytabName(keys, t))
 	if err == nil && !ok {
 		err = errDamaged
 	}

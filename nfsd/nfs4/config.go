@@ -32,6 +32,8 @@ type Config struct {
 	// Clients keeps the client records, for whoever serves the identity next; nil:
 	// they are lost with this Program.
 	Clients vfs.ClientStore
+	// Level returns the feature level of the cluster that stores them; nil: the newest.
+	Level func() cluster.Level
 	// Opens is what Program.Opens has returned at whoever served the identity before and
 	// has handed it over in order. nil: nothing is known of them.
 	Opens [][]byte

@@ -13,7 +13,7 @@ import (
 )
 
 // The arguments of EXCHANGE_ID (RFC 8881 §18.35.1 and §18.35.3): what is refused,
-// and that nothing but SP4_NONE is ever answered.
+// and that AUTH_SYS callers always get SP4_NONE.
 func TestExchangeIDArguments(t *testing.T) {
 	none := func(e *xdr.Encoder) { e.Uint32(proto.SP4None) }
 	mach := func(e *xdr.Encoder) { // a Linux client with a Kerberos ticket asks for that

@@ -33,18 +33,18 @@ func exchangeFlags(minor uint32) uint32 {
 	return all | proto.ExchgIDFlagSuppFenceOps
 }
 
-// exchangeID is EXCHANGE_ID (RFC 8881 §18.35). Whatever state protection the
-// client asks for, it gets SP4_NONE, as it may.
+// exchangeID is EXCHANGE_ID (RFC 8881 §18.35). A request for SP4_MACH_CRED gets SP4_NONE
+// if the call has no integrity protection or the feature level is too low.
 func (c *compound) exchangeID() proto.Status {
 	var a state.ExchangeArgs
 	a.Verifier = c.d.Uint64()
 	a.Owner = c.d.Opaque(proto.OpaqueLimit)
 	flags := c.d.Uint32()
+	var enforce uint32
 	switch c.d.Uint32() {
 	case proto.SP4None:
 	case proto.SP4MachCred:
-		skipBitmap(c.d)
-		skipBitmap(c.d)
+		enforce, a.Protect = decodeProtectOps(c.d), c.p.canProtect()
 	case proto.SP4SSV:
 		return c.refuseSSV()
 	default:
@@ -63,6 +63,7 @@ func (c *compound) exchangeID() proto.Status {
 		return proto.ErrInval
 	}
 	a.Principal = c.principal()
+	a.Machine = c.machineCred()
 	a.Peer = c.peer()
 	a.Minor = c.minor
 	a.Update = flags&proto.ExchgIDFlagUpdConfirmedRecA != 0
@@ -83,7 +84,7 @@ func (c *compound) exchangeID() proto.Status {
 	c.e.Uint64(r.ClientID)
 	c.e.Uint32(r.Sequence)
 	c.e.Uint32(out)
-	c.e.Uint32(proto.SP4None)
+	encodeProtection(c.e, r.Protected, enforce)
 	c.e.Uint64(0) // so_minor_id
 	c.e.String(c.p.cfg.ServerOwner)
 	c.e.String(c.p.cfg.Scope)
@@ -197,6 +198,9 @@ func (c *compound) createSession() proto.Status {
 	case sec.gss && !sec.plain:
 		return proto.ErrNoent // there are no RPCSEC_GSS contexts here, and nothing else to use
 	}
+	if st := c.p.state.MayManage(a.ClientID, c.machineCred()); st != proto.OK {
+		return st
+	}
 	a.CBCred = sec.cred
 	a.Principal = c.principal()
 	ctx := c.call.Context()
@@ -261,6 +265,9 @@ func (c *compound) bindConnToSession() proto.Status {
 	if s == nil {
 		return proto.ErrBadsession
 	}
+	if !s.Client.ManagedBy(c.machineCred()) {
+		return proto.ErrWrongCred
+	}
 	switch dir {
 	case proto.CDFCFore, proto.CDFCBack:
 	case proto.CDFCForeOrBoth, proto.CDFCBackOrBoth:
@@ -306,6 +313,9 @@ func (c *compound) destroySession() proto.Status {
 	if s == nil {
 		return proto.ErrBadsession
 	}
+	if !s.Client.ManagedBy(c.machineCred()) {
+		return proto.ErrWrongCred
+	}
 	mu := c.p.recordLock(s.Client.ID)
 	mu.Lock()
 	defer mu.Unlock()
@@ -324,6 +334,9 @@ func (c *compound) destroyClientid() proto.Status {
 	id := c.d.Uint64()
 	if c.d.Err() != nil {
 		return proto.ErrBadxdr
+	}
+	if st := c.p.state.MayManage(id, c.machineCred()); st != proto.OK {
+		return st
 	}
 	gone, st := c.p.state.DestroyClientid(id)
 	c.p.release(c.call.Context(), gone)

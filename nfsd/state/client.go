@@ -24,6 +24,8 @@ type Client struct {
 	Principal Principal
 	Peer      string // where it came from, for the log
 
+	machine MachineCred // set at creation; zero without SP4_MACH_CRED
+
 	// Under Manager.mu.
 	confirmedRec bool
 	seq          uint32 // the last csa_sequence

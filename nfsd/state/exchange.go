@@ -13,6 +13,9 @@ type ExchangeArgs struct {
 	Minor     uint32
 	Update    bool   // EXCHGID4_FLAG_UPD_CONFIRMED_REC_A
 	Peer      string // where it comes from, for the log
+
+	Machine MachineCred // the caller
+	Protect bool        // a new client gets SP4_MACH_CRED, unless Machine is zero
 }
 
 // ExchangeResult is the client id, and the sequence that CREATE_SESSION shall have.
@@ -20,6 +23,7 @@ type ExchangeResult struct {
 	ClientID  uint64
 	Sequence  uint32
 	Confirmed bool
+	Protected bool // by SP4_MACH_CRED
 }
 
 // ExchangeID makes or finds a client record: the cases of RFC 8881 §18.35.4.
@@ -35,15 +39,15 @@ func (m *Manager) ExchangeID(now cluster.Time, a ExchangeArgs) (ExchangeResult, 
 			return ExchangeResult{}, nil, proto.ErrNoent
 		case conf.Verifier != a.Verifier:
 			return ExchangeResult{}, nil, proto.ErrNotSame
-		case conf.Principal != a.Principal:
+		case conf.Principal != a.Principal, !conf.ManagedBy(a.Machine):
 			return ExchangeResult{}, nil, proto.ErrPerm
 		}
 		return conf.exchanged(), nil, proto.OK
 	}
 	switch {
 	case conf == nil:
-	case conf.Principal != a.Principal: // two clients with one name, or another principal
-		if (conf.loaded || conf.busy()) && !m.lapsed(conf, now) {
+	case conf.Principal != a.Principal, !conf.ManagedBy(a.Machine): // two clients with one name, or another principal
+		if (conf.loaded || conf.protected() || conf.busy()) && !m.lapsed(conf, now) {
 			return ExchangeResult{}, nil, proto.ErrClidInuse
 		}
 		gone = append(gone, m.remove(conf))
@@ -63,6 +67,9 @@ func (m *Manager) ExchangeID(now cluster.Time, a ExchangeArgs) (ExchangeResult, 
 	}
 	c := m.newClient(name.owner, a.Verifier, a.Principal, a.Peer, nil)
 	c.Minor = a.Minor
+	if a.Protect {
+		c.machine = a.Machine
+	}
 	c.Renew(now)
 	return c.exchanged(), gone, proto.OK
 }
@@ -77,5 +84,5 @@ func (m *Manager) room(now cluster.Time) ([]Gone, bool) {
 }
 
 func (c *Client) exchanged() ExchangeResult {
-	return ExchangeResult{ClientID: c.ID, Sequence: c.seq + 1, Confirmed: c.confirmedRec}
+	return ExchangeResult{ClientID: c.ID, Sequence: c.seq + 1, Confirmed: c.confirmedRec, Protected: c.protected()}
 }

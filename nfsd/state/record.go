@@ -22,6 +22,9 @@ const (
 	recordVersion = 3
 )
 
+// recordProtected is a flag in the version: a MachineCred follows. It needs cluster.Level3.
+const recordProtected = 1 << 8
+
 // delegatingVersion is the version of the record of a client that may have delegations.
 func delegatingVersion(write bool) uint32 {
 	if write {
@@ -94,7 +97,12 @@ func (m *Manager) SetExtension(c *Client, x Extension) {
 // encode returns c's record, without a session. Manager.mu is held.
 func (c *Client) encode(without *Session) []byte {
 	e := xdr.NewEncoder(make([]byte, 0, 512))
-	e.Uint32(max(c.delegating, recordPlain))
+	if v := max(c.delegating, recordPlain); c.protected() {
+		e.Uint32(v | recordProtected)
+		e.FixedOpaque(c.machine[:])
+	} else {
+		e.Uint32(v)
+	}
 	e.Uint32(uint32(c.Slot))
 	e.Uint32(c.Minor)
 	e.String(c.Owner)
@@ -157,10 +165,15 @@ var errRecord = errors.New("state: corrupt client record")
 func decode(id uint64, record []byte) (c *Client, sessions []*Session, ext []byte, err error) {
 	d := xdr.NewDecoder(record)
 	v := d.Uint32()
+	var machine MachineCred
+	if v&recordProtected != 0 {
+		v &^= recordProtected
+		copy(machine[:], d.FixedOpaque(len(machine)))
+	}
 	if d.Err() == nil && (v < recordPlain || v > recordVersion) {
 		return nil, nil, nil, fmt.Errorf("state: client record has version %d: %w", v, cluster.EVERSION)
 	}
-	c = &Client{ID: id, confirmedRec: true, loaded: true}
+	c = &Client{ID: id, confirmedRec: true, loaded: true, machine: machine}
 	if v > recordPlain {
 		c.delegating = v
 		c.lost.Store(true)

@@ -141,6 +141,7 @@ func FuzzRecord(f *testing.F) {
 	m.CreateSession(0, CreateSessionArgs{ClientID: x.ClientID, Sequence: 1, Fore: asks, Back: asks})
 	r, _ := m.Record(x.ClientID)
 	f.Add(r.Bytes)
+	f.Add(goldenProtectedRecord(f))
 	f.Add([]byte{0, 0, 0, 1})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		c, sessions, ext, err := decode(1, b)
@@ -157,7 +158,7 @@ func FuzzRecord(f *testing.F) {
 		c.ext = rawExt(ext)
 		again := c.encode(nil)
 		d, _, _, err := decode(1, again)
-		if err != nil || d.Owner != c.Owner || d.seq != c.seq || d.complete != c.complete {
+		if err != nil || d.Owner != c.Owner || d.seq != c.seq || d.machine != c.machine || d.complete != c.complete {
 			t.Fatal(err)
 		}
 	})

@@ -96,6 +96,9 @@ func (m *Manager) CreateSession(now cluster.Time, a CreateSessionArgs) (CreateSe
 	binary.BigEndian.PutUint64(r.ID[:], c.ID)
 	binary.BigEndian.PutUint32(r.ID[8:], m.cfg.Epoch)
 	binary.BigEndian.PutUint32(r.ID[12:], m.nextSession)
+	if c.protected() {
+		m.makeUnguessable(&r.ID)
+	}
 	m.addSession(c, &Session{
 		ID: r.ID, Fore: r.Fore, Back: r.Back, CBProgram: a.CBProgram, CBCred: a.CBCred,
 		BackAsked: r.Flags&proto.CreateSessionFlagConnBackChan != 0,

@@ -49,6 +49,7 @@ func (f *FrontEnd) open(ctx context.Context, id registry.Identity, b *openState)
 	c.FS, c.Identity, c.Epoch, c.Opens = f.fs, id.ID, id.Epoch, opens
 	c.StateKey, c.Clients = stateKey(f.cluster.Key), f.cfg.Member.ClientStore(id.ID, id.Epoch)
 	c.ServerOwner, c.Scope = fmt.Sprintf("%s/%d", f.cluster.ID(), id.ID), f.cluster.ID()
+	c.Level = f.cfg.Member.Level
 	c.Valid = func() bool { return s.current.Load() && f.cfg.Member.Valid() }
 	c.Conflict, c.Waiters = f.conflict, f.waiters
 	c.TellWaiter = func(ctx context.Context, callback []byte) { f.announceWaiter(ctx, &id, callback) }

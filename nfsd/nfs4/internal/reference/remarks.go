@@ -9,7 +9,7 @@ var remarks = map[proto.Op]string{
 	proto.OpCommit:             "covers the whole file",
 	proto.OpCopy:               "shares data within a volume, at any alignment. Between volumes: asynchronous from 8 MiB if the client allows it and has a back channel, otherwise 32 MiB per call",
 	proto.OpCreateSession:      "no SESSION4_PERSIST; sessions survive without it",
-	proto.OpExchangeID:         "always SP4_NONE; one server owner per identity, one scope per cluster",
+	proto.OpExchangeID:         "SP4_MACH_CRED with krb5i or krb5p, otherwise SP4_NONE; one server owner per identity, one scope per cluster",
 	proto.OpIOAdvise:           "WILLNEED and SEQUENTIAL start read-ahead",
 	proto.OpOffloadCancel:      "nothing is copied after the reply",
 	proto.OpOffloadStatus:      "valid until the client answers CB_OFFLOAD",

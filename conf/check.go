@@ -103,6 +103,14 @@ func (c *Config) check(where func(path string) string) (faults []error) {
 	if c.Cache.Disk != "" && !filepath.IsAbs(c.Cache.Disk) {
 		fault("cache.disk", "is %q: must be an absolute directory path, or empty to disable the cache; cache.disk_size sets the size", c.Cache.Disk)
 	}
+	switch n := &c.NFS; {
+	case n.TLSCert != "" && n.TLSKey == "":
+		fault("nfs.tls_cert", "requires nfs.tls_key")
+	case n.TLSCert == "" && n.TLSKey != "":
+		fault("nfs.tls_key", "requires nfs.tls_cert")
+	case n.TLSCert == "" && n.TLSClientCA != "":
+		fault("nfs.tls_client_ca", "requires nfs.tls_cert and nfs.tls_key")
+	}
 	if err := c.NFS.checkSec(); err != nil {
 		fault("nfs.sec", "%w", err)
 	}

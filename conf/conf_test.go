@@ -186,6 +186,11 @@ func TestSecurity(t *testing.T) {
 		{"sec: []", "is empty"},
 		{"sec: [sys, sys]", "lists sys twice"},
 		{"sec: [ntlm]", "ntlm"},
+		{"tls_cert: /c\n  tls_key: /k\n  tls_client_ca: /a", ""},
+		{"tls_cert: /c", "requires nfs.tls_key"},
+		{"tls_key: /k", "requires nfs.tls_cert"},
+		{"tls_client_ca: /a", "requires nfs.tls_cert"},
+		{"tls_key: '-----BEGIN PRIVATE KEY----- x'", "nfs.tls_key contains PEM data"},
 	} {
 		c, err := Load(write(t, "nfs:\n  "+x.yaml+"\n"))
 		if x.want == "" && err != nil || x.want != "" && (err == nil || !strings.Contains(err.Error(), x.want)) {

@@ -128,6 +128,12 @@ nfs:
   keytab: ""
   # domain of NAME@DOMAIN owners, resolved in the user database, which must match on all nodes; empty: the keytab's realm with Kerberos, otherwise numeric IDs only
   domain: ""
+  # PEM certificate chain for RPC-with-TLS, valid for every name and address that clients mount; reloaded when it changes; empty: no TLS
+  tls_cert: ""
+  # PEM file with the private key of nfs.tls_cert; reloaded when it changes
+  tls_key: ""
+  # PEM file with the CAs that sign client certificates, for xprtsec=mtls; reloaded when it changes; empty: client certificates are ignored
+  tls_client_ca: ""
 # floating IP addresses
 addresses:
   # addresses to add to the cluster if missing, as ADDRESS/PREFIX or ADDRESS/PREFIX@GROUP; a group is spread across nodes; remove one with hawser address remove

@@ -95,6 +95,8 @@ func (l *loader) set(f *Field) error {
 	switch {
 	case n == nil:
 		return nil
+	case strings.Contains(n.Value, "-----BEGIN "): // possibly a private key, so it is not quoted
+		return fmt.Errorf("%s contains PEM data: give the path of a file instead", f.Path)
 	case f.isList():
 		var list []string
 		for _, item := range listItems(n) {

@@ -7,6 +7,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/sentinel"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/nfsd/failover"
+	"github.com/hawserfs/hawser/internal/nfsd/tlsfiles"
 	"github.com/hawserfs/hawser/nfsd"
 	"github.com/hawserfs/hawser/nfsd/ids"
 	"github.com/hawserfs/hawser/nfsd/nfs4"
@@ -38,6 +39,9 @@ func (n *Node) protocol() (server nfsd.Config, program nfs4.Config, err error) {
 	server = nfsd.Config{
 		Listen: n.conf.Listen.NFS, Security: sec, Hold: n.beside.Hold,
 		MaxConns: nc.MaxConnections, MaxInFlight: nc.MaxRequests, RequestMemory: int(nc.MaxRequestMem), Logger: n.log,
+	}
+	if server.TLS, err = tlsfiles.Open(tlsfiles.Paths{Cert: nc.TLSCert, Key: nc.TLSKey, ClientCA: nc.TLSClientCA}, n.log); err != nil {
+		return server, program, err
 	}
 	if nc.GroupLookup {
 		server.Groups = ids.New(ids.Config{})

@@ -2,6 +2,7 @@ package offline
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -14,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/group"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/audit"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/folder"
 	"github.com/hawserfs/hawser/conf"
 )
@@ -66,7 +68,15 @@ func Recover(ctx context.Context, c conf.Config, confirm func(member.RecoveryPla
 	if err := refuseIfAlive(ctx, p); err != nil {
 		return err
 	}
-	return r.Run()
+	excluded := make([]cluster.NodeID, len(p.Dropped))
+	for i, n := range p.Dropped {
+		excluded[i] = n.ID
+	}
+	request, err := json.Marshal(map[string][]cluster.NodeID{"excluded": excluded})
+	if err != nil {
+		return err
+	}
+	return audit.New(c.Node.Data, slog.Default()).Record(audit.Self(), "cluster recover", request, r.Run)
 }
 
 // aliveTimeout bounds how long a node may take to answer.

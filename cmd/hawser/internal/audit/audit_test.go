@@ -1,0 +1,90 @@
+package audit
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"strings"
+	"testing"
+	"unicode"
+)
+
+func succeed() error { return nil }
+
+func TestRecordPrecedesChange(t *testing.T) {
+	l := New(t.TempDir(), slog.Default())
+	if err := os.WriteFile(fileName(l.dir, 0), []byte(`{"time":"torn`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	const text = "a\n\x1b[2J\u009b\u202e"
+	want := func(outcome Outcome, message string) {
+		t.Helper()
+		got, corrupt, err := Read(l.dir)
+		if err != nil || corrupt != 1 || len(got) != 1 || got[0].Outcome != outcome || got[0].Error != message {
+			t.Fatalf("got %+v, %d corrupt lines, %v; want one change that %s and one corrupt line", got, corrupt, err, outcome)
+		}
+	}
+	failure := errors.New(text)
+	if err := l.Record(Self(), "change", nil, func() error { want(Started, ""); return failure }); err != failure {
+		t.Errorf("got %v, want the change's error", err)
+	}
+	want(Failed, text)
+	if raw, _ := os.ReadFile(fileName(l.dir, 0)); bytes.ContainsAny(raw, "\x1b\u009b\u202e") {
+		t.Errorf("unescaped text in %q", raw)
+	}
+}
+
+func TestRotation(t *testing.T) {
+	l := New(t.TempDir(), slog.Default())
+	l.maxSize = 280 // two lines
+	for i := range keepFiles + 2 {
+		_ = l.Record(nil, fmt.Sprint(i), nil, succeed)
+	}
+	files, _ := os.ReadDir(l.dir)
+	got, _, err := Read(l.dir)
+	if err != nil || len(files) != keepFiles || len(got) != keepFiles || got[0].Action != "2" {
+		t.Fatalf("got %d files with %+v, %v; want the last %d changes", len(files), got, err, keepFiles)
+	}
+}
+
+func TestUnwritableLogFallsBack(t *testing.T) {
+	var out bytes.Buffer
+	l := New(t.TempDir()+"/missing", slog.New(slog.NewTextHandler(&out, nil)))
+	if err := l.Record(nil, "drain", nil, succeed); err != nil || !strings.Contains(out.String(), string(Succeeded)) {
+		t.Fatalf("got %v and log %q, want success in the fallback log", err, &out)
+	}
+}
+
+func TestRedaction(t *testing.T) {
+	for _, c := range []struct{ body, message string }{
+		{`{"Token":" hidden\n"}`, `bad token "hidden"`},
+		{`{"a":[{"private_key":{"pem":["hidden"]}}]}`, "hidden"},
+		{`{"token":"hidden"`, ""},
+		{`{"address":"hawser1_AAAAAAAAAAAAAAAAAAAAhidden"}`, "lookup hawser1_AAAAAAAAAAAAAAAAAAAAhidden"},
+		{`{"name":"-----BEGIN EC PRIVATE KEY-----\nhidden"}`, ""},
+		{`{"token":"hidden","z":"` + strings.Repeat("x", 2*maxRequest) + `"}`, ""},
+	} {
+		var r redactor
+		if got := string(r.request([]byte(c.body))) + r.text(c.message); strings.Contains(got, "hidden") || len(got) > maxRequest+100 {
+			t.Errorf("%.80s became %.80s (%d bytes)", c.body, got, len(got))
+		}
+	}
+}
+
+func FuzzRequest(f *testing.F) {
+	f.Add(`{"key":[1e999,"\udb40\udc01"],"b":"\u007f"}`)
+	f.Add("\"\xff\"")
+	f.Fuzz(func(t *testing.T, value string) {
+		if strings.Contains(value, "hidden") {
+			return
+		}
+		var r redactor
+		got := Printable(string(r.request([]byte(`{"token":"hidden","value":` + value + `}`))))
+		if !json.Valid([]byte(got)) || strings.Contains(got, "hidden") || strings.ContainsFunc(got, unicode.IsControl) {
+			t.Fatalf("got %q", got)
+		}
+	})
+}

@@ -3,9 +3,12 @@ package nfs4
 import (
 	"bytes"
 	"fmt"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/hawserfs/hawser/internal/bubble"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
@@ -352,6 +355,38 @@ func TestExportLimits(t *testing.T) {
 				}
 			}
 		})
+	})
+}
+
+// Calls beyond the first few stay with a throttled client, and other clients are served.
+func TestExportLimitBacklog(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		x := newExportTree(t)
+		x.export("/main 127.0.0.1(rw,max_ops=1) *(rw)")
+		r := newRig(t, x.configure)
+		slow, other := r.dial(), r.dialFrom("127.0.0.2")
+		for i := range 9 {
+			go slow.call40(0, x.unscoped("/main"), mkdirOp(fmt.Sprint(i))) // the last send blocks
+			synctest.Wait()
+		}
+		other.do40(lookupPath("/main/7")...).is(proto.OK)
+		other.do40(lookupPath("/main/8")...).is(proto.ErrNoent)
+		time.Sleep(2 * time.Second)
+		other.do40(lookupPath("/main/8")...).is(proto.OK)
+	})
+}
+
+// A node that was cut off must not act on the exports that it had then.
+func TestExportNeedsLease(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		x := newExportTree(t)
+		var valid atomic.Bool
+		w := newRig(t, func(c *Config) { x.configure(c); c.Valid = valid.Load }).dial()
+		call := w.call40(0, x.unscoped("/main/f"), writeByte)
+		synctest.Wait()
+		x.export("/main *(ro)")
+		valid.Store(true)
+		w.wait(call).is(proto.ErrRofs)
 	})
 }
 

@@ -70,6 +70,11 @@ func registryCommandsV3() [][]byte {
 	for _, b := range []fsm.Body{
 		&registry.RaiseLevel{Level: cluster.Level3},
 		&registry.CreateVolume{Name: "shards", Class: goldenReadAhead, Voters: []cluster.NodeID{"n1"}},
+		&registry.SetExports{Version: 1},
+		&registry.SetExports{Version: 2, Exports: []registry.Export{
+			{Path: "/", Ino: cluster.RootIno, Rules: []string{"192.0.2.7(rw,no_root_squash)"}},
+			{Path: "/main/caf\xe9", Volume: 1, Ino: 13, Gen: 9, Rules: []string{"2001:db8::/32(sec=krb5p,rw)", "@lab"}},
+		}},
 	} {
 		all = append(all, fsm.AppendCommand(nil, fsm.Envelope{Time: goldenTime + cluster.Time(len(all))}, b))
 	}
@@ -78,7 +83,17 @@ func registryCommandsV3() [][]byte {
 
 func describeRegistryV3(m *fsm.Machine) string {
 	v, _ := registry.View{Reader: m.Reader()}.VolumeByName("shards")
-	return fmt.Sprintf("%sshards: readahead %v\n", describeRegistryV2(m), v.Class.ReadAhead)
+	return fmt.Sprintf("%sshards: readahead %v\n", describeRegistryV2(m), v.Class.ReadAhead) + describeExports(m)
+}
+
+func describeExports(m *fsm.Machine) string {
+	v := registry.View{Reader: m.Reader()}
+	list, version, err := v.Exports()
+	text := fmt.Sprintf("exports: version %d and %d, error %v\n", version, v.ExportsVersion(), err)
+	for _, e := range list {
+		text += fmt.Sprintf("export %q: volume %d inode %d generation %d %v\n", e.Path, e.Volume, e.Ino, e.Gen, e.Rules)
+	}
+	return text
 }
 
 func describeVolumeV3(m *fsm.Machine) string {

@@ -71,6 +71,10 @@ func loadExports(r registry.View) (*exports.Table, error) {
 	if err != nil {
 		return nil, err
 	}
+	return parseExports(records, version)
+}
+
+func parseExports(records []registry.Export, version uint64) (*exports.Table, error) {
 	t := &exports.Table{Version: version}
 	for _, record := range records {
 		e := exports.Export{Path: record.Path, Dir: exports.Dir{Volume: record.Volume, Ino: record.Ino, Gen: record.Gen}}
@@ -100,10 +104,12 @@ func (x *Exports) Validate(t *exports.Table) error {
 	if x.local.Level() < cluster.Level3 {
 		return cluster.EINVAL.Errorf("changing exports needs feature level %d: upgrade every node, then run `hawser upgrade finish`", cluster.Level3)
 	}
-	if size := len(exportsCommand(t).AppendTo(nil)); size > registry.MaxExportBytes {
+	c := exportsCommand(t)
+	if size := len(c.AppendTo(nil)); size > registry.MaxExportBytes {
 		return cluster.EINVAL.Errorf("the exports take %d bytes, and the limit is %d: use networks or netgroups", size, registry.MaxExportBytes)
 	}
-	return nil
+	_, err := parseExports(c.Exports, c.Version) // a table that does not load would stop every node
+	return err
 }
 
 func exportsCommand(t *exports.Table) *registry.SetExports {

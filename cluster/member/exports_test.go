@@ -47,6 +47,8 @@ func TestExportsApplyOnEveryNode(t *testing.T) {
 		}
 		_, err = leader.Exports().Commit(ctx, &exports.Table{Version: 2, Exports: []exports.Export{{Path: strings.Repeat("x", registry.MaxExportBytes)}}})
 		fails(t, "a large table", err, "the limit is")
+		_, err = leader.Exports().Commit(ctx, &exports.Table{Version: 2, Exports: []exports.Export{{Rules: []exports.Rule{{}}}}})
+		fails(t, "a rule that would not load", err, "missing client")
 
 		// The follower keeps its lease but receives no request to confirm.
 		serve := follower.serve

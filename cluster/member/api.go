@@ -13,7 +13,7 @@ import (
 // Init makes a new cluster with this node as its first, and the volume main of
 // the given class. After a crash in the middle it may be called again.
 func (n *Node) Init(ctx context.Context, name string, class cluster.Class) error {
-	return n.membership.Init(ctx, name, class)
+	return n.membership.Init(ctx, name, class, false)
 }
 
 // Join makes this node a member of the cluster that the node at addr belongs
@@ -47,7 +47,7 @@ func (n *Node) RemoveStore(ctx context.Context, id cluster.StoreID) error {
 }
 
 // RemoveNode removes a node from the cluster and its groups permanently. It returns ENOENT
-// for an unknown node.
+// for an unknown node. In a secure cluster it also waits until the node's key is revoked.
 func (n *Node) RemoveNode(ctx context.Context, id cluster.NodeID) error {
 	return n.membership.RemoveNode(ctx, id)
 }

@@ -22,13 +22,16 @@ type Obituary struct {
 	Process string         `json:"process"` // as in its heartbeats
 	Cluster string         `json:"cluster"` // as its endpoint says it
 	Peers   []string       `json:"peers"`   // where the other nodes are reached
+	// Dir is the node's data directory. The sender reads its credentials there, since
+	// the cluster may have been secured after the notice was written.
+	Dir string `json:"dir,omitempty"`
 }
 
 // Obituary returns the process-exit notice for a watchdog to send when this process has
 // ended.
 func (n *Node) Obituary() Obituary {
 	id := n.local.get()
-	o := Obituary{Node: n.cfg.Self, Process: n.process, Cluster: id.peerID()}
+	o := Obituary{Node: n.cfg.Self, Process: n.process, Cluster: id.peerID(), Dir: n.cfg.Dir}
 	if r, err := n.Registry(); err == nil {
 		for _, node := range r.Nodes() {
 			if node.ID != n.cfg.Self && node.State != registry.NodeRemoved {
@@ -53,8 +56,32 @@ const obituaryEvery = 50 * time.Millisecond
 // Send tells all nodes until the one that leads group 0 knows, or ctx ends.
 func (o *Obituary) Send(ctx context.Context) error { return o.send(ctx, nil) }
 
+// credentialsTimeout bounds the wait for a disk that may be the reason for the exit.
+const credentialsTimeout = time.Second
+
+func (o *Obituary) credentials() (peer.Security, error) {
+	if o.Dir == "" {
+		return nil, nil
+	}
+	var security peer.Security
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		security, err = PeerSecurity(o.Dir, o.Node)
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return security, err
+	case <-time.After(credentialsTimeout):
+		return nil, fmt.Errorf("timed out reading %s", o.Dir)
+	}
+}
+
 func (o *Obituary) send(ctx context.Context, network peer.Network) error {
-	e, err := peer.Listen(peer.Config{Self: o.Node, ClusterID: o.Cluster, Listen: "127.0.0.1:0", Network: network})
+	// Without credentials, an open cluster still takes the notice; a secure one refuses the connection.
+	security, unreadable := o.credentials()
+	e, err := peer.Listen(peer.Config{Self: o.Node, ClusterID: o.Cluster, Listen: "127.0.0.1:0", Network: network, Security: security})
 	if err != nil {
 		return err
 	}
@@ -73,7 +100,7 @@ func (o *Obituary) send(ctx context.Context, network peer.Network) error {
 	wg.Wait()
 	known(nil)
 	if why := context.Cause(ctx); len(o.Peers) > 0 && why != errKnown {
-		err = fmt.Errorf("failed to notify the leader that node %s exited: %w", o.Node, why)
+		err = fmt.Errorf("failed to notify the leader that node %s exited: %w", o.Node, errors.Join(why, unreadable))
 	}
 	return errors.Join(err, e.Close())
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/group"
 	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/internal/pki"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -26,6 +27,8 @@ type membership struct {
 	local     *nodeFile
 	groups    *groupSet
 	locator   *locator
+	keys      *keyring
+	trust     *trustSync
 	opener    *groupOpener
 	leader    *leadership
 	monitor   *monitor
@@ -38,8 +41,8 @@ type membership struct {
 // VolumeMain is the volume that Init makes.
 const VolumeMain = "main"
 
-// Init implements [Node.Init].
-func (ms *membership) Init(ctx context.Context, name string, class cluster.Class) error {
+// Init implements [Node.Init] and [Security.Init].
+func (ms *membership) Init(ctx context.Context, name string, class cluster.Class, secure bool) error {
 	ms.admission.Lock()
 	defer ms.admission.Unlock()
 	id := ms.local.get()
@@ -52,9 +55,20 @@ func (ms *membership) Init(ctx context.Context, name string, class cluster.Class
 	if id.Cluster == "" {
 		id.Cluster, id.Founder = newUUID(), true
 		id.Level = cmp.Or(ms.cfg.InitialLevel, cluster.NewestLevel)
+		if secure {
+			if err := ms.foundTrust(&id); err != nil {
+				return err
+			}
+		}
 		if err := ms.become(id); err != nil {
 			return err
 		}
+	}
+	if secure && id.Trust.Version == 0 {
+		return errors.New("this node has already created an open cluster: convert it with `hawser cluster secure`")
+	}
+	if err := ms.keys.adopt(id.Trust); err != nil {
+		return err
 	}
 	if err := ms.opener.openZero(); err != nil {
 		return err
@@ -84,6 +98,12 @@ func (ms *membership) Init(ctx context.Context, name string, class cluster.Class
 			return err
 		}
 	}
+	if id.Trust.Version > 0 {
+		// ESTALE means that an earlier attempt committed it.
+		if _, err := ms.groups.propose0(ctx, &registry.SetTrust{Trust: id.Trust}); err != nil && !errors.Is(err, cluster.ESTALE) {
+			return err
+		}
+	}
 	if err := ms.admit(ctx, ms.health.beat()); err != nil {
 		return err
 	}
@@ -97,15 +117,36 @@ func (ms *membership) Init(ctx context.Context, name string, class cluster.Class
 	return ms.Ready(ctx)
 }
 
-// Join implements [Node.Join].
-func (ms *membership) Join(ctx context.Context, addr string) error {
-	ms.admission.Lock()
-	defer ms.admission.Unlock()
+// foundTrust gives the founder of a secure cluster its first trust record.
+func (ms *membership) foundTrust(id *identity) error {
+	if id.Level < cluster.Level3 {
+		return cluster.EVERSION.Errorf("a secure cluster needs feature level %d", cluster.Level3)
+	}
+	_, own, err := ms.keys.own()
+	if err != nil {
+		return err
+	}
+	id.Trust, err = pki.NewTrust(cluster.TLSRequired, own)
+	id.Trust.CreatedSecure = true
+	return err
+}
+
+func (ms *membership) checkJoinAddress(addr string) error {
 	if host, port, err := net.SplitHostPort(addr); err != nil || host == "" || port == "" {
 		return cluster.EINVAL.Errorf("%q is not a valid address: use HOST:PORT, the listen.peer of a member", addr)
 	}
 	if addr == ms.cfg.PeerAddr {
 		return cluster.EINVAL.Errorf("%s is this node itself: give the address of a member, or create a cluster with `hawser cluster init`", addr)
+	}
+	return nil
+}
+
+// Join implements [Node.Join].
+func (ms *membership) Join(ctx context.Context, addr string) error {
+	ms.admission.Lock()
+	defer ms.admission.Unlock()
+	if err := ms.checkJoinAddress(addr); err != nil {
+		return err
 	}
 	if ms.local.Member() {
 		return ms.joinAgain(ctx, addr)
@@ -114,10 +155,18 @@ func (ms *membership) Join(ctx context.Context, addr string) error {
 	if err != nil {
 		return fmt.Errorf("failed to join through %s: %w", addr, err)
 	}
+	return ms.finishJoin(ctx, answer, cluster.Trust{})
+}
+
+// finishJoin records that the cluster has admitted this node, and starts its groups.
+func (ms *membership) finishJoin(ctx context.Context, answer reply, trust cluster.Trust) error {
 	id := ms.local.get()
 	id.Cluster, id.Recovery, id.Peers = answer.Cluster, answer.Recovery, answer.Peers
-	id.Level, id.Required = answer.Level, answer.Required
+	id.Level, id.Required, id.Trust = answer.Level, answer.Required, trust
 	if err := ms.become(id); err != nil {
+		return err
+	}
+	if err := ms.keys.adopt(trust); err != nil {
 		return err
 	}
 	if err := ms.opener.openZero(); err != nil {
@@ -320,9 +369,22 @@ func (ms *membership) putStore(ctx context.Context, node cluster.NodeID, s Store
 
 // serveJoin admits a node and fills in the reply.
 func (ms *membership) serveJoin(ctx context.Context, b heartbeat, a *reply) error {
+	r, err := ms.groups.RegistryAt(ctx)
+	if err != nil {
+		return err
+	}
+	t := r.Trust()
+	if key, _ := t.Node(b.Node); t.Mode != cluster.TLSOff && key.Incarnation != b.Incarnation {
+		return cluster.EPERM.Errorf("the cluster is being secured: finish `hawser cluster secure`, then join with --token")
+	}
 	if err := ms.admit(ctx, b); err != nil {
 		return err
 	}
+	return ms.describeCluster(a)
+}
+
+// describeCluster fills in the reply to an admitted node.
+func (ms *membership) describeCluster(a *reply) error {
 	r, err := ms.groups.Registry()
 	if err != nil {
 		return err

@@ -54,7 +54,10 @@ func (ms *membership) RemoveNode(ctx context.Context, id cluster.NodeID) error {
 		return cluster.ENOENT.Errorf("node %q not found: see `hawser status`", id)
 	}
 	ms.groups.wakeReconciler()
-	return err
+	if err != nil {
+		return err
+	}
+	return ms.awaitRevocation(ctx, id)
 }
 
 // Rebalance implements [Node.Rebalance].

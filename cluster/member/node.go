@@ -86,6 +86,8 @@ type Node struct {
 	local      *nodeFile
 	groups     *groupSet
 	locator    *locator
+	keys       *keyring
+	trust      *trustSync
 	recovery   *recoveryGuard
 	opener     *groupOpener
 	front      *frontEnd
@@ -121,10 +123,15 @@ func Start(cfg Config) (*Node, error) {
 		cfg.TakeoverAfter = 1500 * time.Millisecond
 	}
 	n := newNode(cfg, id, ledger)
+	if err := n.keys.adopt(id.Trust); err != nil {
+		n.cancel()
+		return nil, err
+	}
 	cfg.Peer.RequireLevel(id.required())
 	cfg.Peer.SetClusterID(id.peerID())
 	cfg.Peer.OnRecovered(n.recovery.onRecovered)
 	cfg.Peer.Handle(peer.ServiceMember, n.serve)
+	cfg.Peer.HandleEnrollment(n.serveEnrollment)
 	if id.Cluster != "" {
 		if err := n.opener.openZero(); err != nil {
 			n.cancel()
@@ -139,6 +146,8 @@ func Start(cfg Config) (*Node, error) {
 	n.wg.Go(n.sharer.run)
 	n.wg.Go(n.locator.run)
 	n.wg.Go(n.upgrade.follow)
+	n.wg.Go(n.trust.follow)
+	n.wg.Go(n.membership.revokeLoop)
 	return n, nil
 }
 
@@ -157,6 +166,8 @@ func newNode(cfg Config, id identity, ledger *replica.Ledger) *Node {
 		wake: make(chan struct{}, 1), opened: make(chan struct{}), volumes: map[cluster.VolumeID]*Volume{},
 	}
 	n.locator = &locator{env: e, local: n.local, groups: n.groups, moved: map[cluster.NodeID]announced{}}
+	n.keys = &keyring{env: e, local: n.local}
+	n.trust = &trustSync{env: e, keys: n.keys, groups: n.groups, locator: n.locator}
 	n.recovery = &recoveryGuard{env: e, local: n.local, started: started, left: make(chan struct{})}
 	n.opener = &groupOpener{
 		env: e, faults: n.faults, replicas: n.replicas, lease: n.lease, local: n.local, groups: n.groups, locator: n.locator, recovery: n.recovery,
@@ -187,6 +198,7 @@ func newNode(cfg Config, id identity, ledger *replica.Ledger) *Node {
 	}
 	n.membership = &membership{
 		env: e, replicas: n.replicas, local: n.local, groups: n.groups, locator: n.locator, opener: n.opener, leader: n.leader, monitor: n.monitor, health: n.health, lifecycle: n.lifecycle,
+		keys: n.keys, trust: n.trust,
 	}
 	n.sharer = &connSharer{env: e, groups: n.groups, conns: connTable{wake: make(chan struct{}, 1)}}
 	n.upgrade = Upgrade{env: e, local: n.local, groups: n.groups, locator: n.locator}

@@ -51,15 +51,18 @@ type identity struct {
 	Level cluster.Level `json:"level,omitempty"`
 	// Required is the level that an upgrade is raising the cluster to.
 	Required cluster.Level `json:"required_level,omitempty"`
+	// Trust is the newest known trust record. It is replaced, never changed.
+	Trust cluster.Trust `json:"trust,omitzero"`
 }
 
 // The formats of node.json: the second has Recovery, which programs that know
 // only the first must not leave out. The third keeps out programs that know no
-// feature levels.
+// feature levels, and the fourth those that would ignore Trust.
 const (
 	identityPlain     = 1
 	identityRecovered = 2
-	identityFormat    = 3
+	identityLeveled   = 3
+	identityFormat    = 4
 )
 
 // peerID is the cluster's id as nodes tell it each other when they connect.
@@ -114,12 +117,17 @@ func (nf *nodeFile) update(change func(*identity)) error {
 
 // loadIdentity reads the node's identity in dir, or makes a new one.
 func loadIdentity(dir string, self cluster.NodeID) (identity, error) {
-	file := filepath.Join(dir, "node.json")
-	text, err := os.ReadFile(file)
+	id, err := readIdentity(dir, self)
 	if errors.Is(err, fs.ErrNotExist) {
 		id := identity{Incarnation: newUUID(), Node: self}
 		return id, id.save(dir)
 	}
+	return id, err
+}
+
+func readIdentity(dir string, self cluster.NodeID) (identity, error) {
+	file := filepath.Join(dir, "node.json")
+	text, err := os.ReadFile(file)
 	if err != nil {
 		return identity{}, err
 	}
@@ -143,6 +151,9 @@ func (id *identity) save(dir string) error {
 		id.Format = identityRecovered
 	}
 	if id.required() > cluster.Level1 {
+		id.Format = identityLeveled
+	}
+	if id.Trust.Version > 0 {
 		id.Format = identityFormat
 	}
 	text, err := json.MarshalIndent(id, "", "  ")

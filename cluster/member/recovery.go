@@ -319,6 +319,9 @@ func (r *Recoverer) Run() error {
 			if id.Level > v.Level() { // it joined, and has only a part of the log
 				commands = append(commands, &registry.RaiseLevel{Level: id.Level})
 			}
+			if t := v.Trust(); t.Version > 0 || id.Trust.Version > 0 {
+				commands = append(commands, r.revokeOthers(t, id.Trust))
+			}
 			lost, err := r.lostVolumes(v)
 			if err != nil {
 				return nil, err
@@ -331,7 +334,7 @@ func (r *Recoverer) Run() error {
 			}
 			return commands, in.save(r.Dir)
 		})
-		volumes = v.Kept()
+		volumes, id.Trust = v.Kept(), v.Trust()
 		return err
 	})
 	if err != nil {
@@ -369,6 +372,18 @@ func (r *Recoverer) Run() error {
 		return err
 	}
 	return fsync.Dir(r.Dir)
+}
+
+// revokeOthers returns the command that leaves only this node's key trusted. The record
+// saved in node.json can be ahead of the one in the log.
+func (r *Recoverer) revokeOthers(logged, saved cluster.Trust) *registry.SetTrust {
+	t := logged
+	if saved.Version > t.Version {
+		t = saved
+	}
+	revoke(&t, func(n cluster.TrustedNode) bool { return n.ID != r.Self })
+	t.Version++
+	return &registry.SetTrust{Previous: logged.Version, Trust: t}
 }
 
 // group recovers one group.

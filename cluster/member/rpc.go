@@ -2,6 +2,7 @@ package member
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -20,6 +21,7 @@ type request struct {
 	Levels  *levelRequest   `json:"levels,omitempty"`
 	Locate  *locateRequest  `json:"locate,omitempty"`
 	Exports *exportsRequest `json:"exports,omitempty"`
+	Trust   *trustRequest   `json:"trust,omitempty"`
 	// Lifecycle is for the leader of group 0.
 	Lifecycle *lifecycleRequest `json:"fate,omitempty"`
 	// So is Ended.
@@ -42,8 +44,9 @@ type reply struct {
 	Level    cluster.Level             `json:"level,omitempty"`
 	Required cluster.Level             `json:"required_level,omitempty"`
 
-	Levels   *NodeLevel `json:"levels,omitempty"`
-	Location *location  `json:"location,omitempty"` // with Peers
+	Levels   *NodeLevel  `json:"levels,omitempty"`
+	Trust    *trustReply `json:"trust,omitempty"`
+	Location *location   `json:"location,omitempty"` // with Peers
 
 	Confirm *confirmReply `json:"confirm,omitempty"`
 	Expired bool          `json:"expired,omitempty"`
@@ -66,19 +69,36 @@ func askFrom(ctx context.Context, until <-chan struct{}, e *peer.Endpoint, addr 
 	return a, err
 }
 
+// beginRequest keeps the groups open until end is called. The context that it returns
+// also ends when the node stops.
+func (n *Node) beginRequest(ctx context.Context) (_ context.Context, end func(), err error) {
+	n.stopping.Lock()
+	defer n.stopping.Unlock()
+	if n.ctx.Err() != nil {
+		return nil, nil, cluster.EAGAIN.Errorf("node %s is stopping", n.cfg.Self)
+	}
+	n.wg.Add(1)
+	ctx, cancel := context.WithCancel(ctx)
+	stop := context.AfterFunc(n.ctx, cancel)
+	return ctx, func() { stop(); cancel(); n.wg.Done() }, nil
+}
+
+func (n *Node) serveEnrollment(ctx context.Context, conn *tls.Conn) error {
+	ctx, end, err := n.beginRequest(ctx)
+	if err != nil {
+		return err
+	}
+	defer end()
+	return n.membership.serveEnrollment(ctx, conn)
+}
+
 // serve answers another node's request.
 func (n *Node) serve(ctx context.Context, req *peer.Request) (peer.Reply, error) {
-	n.stopping.Lock()
-	if n.ctx.Err() != nil {
-		n.stopping.Unlock()
-		return peer.Reply{}, cluster.EAGAIN.Errorf("node %s is stopping", n.cfg.Self)
+	ctx, end, err := n.beginRequest(ctx)
+	if err != nil {
+		return peer.Reply{}, err
 	}
-	n.wg.Add(1) // the groups are closed after this
-	n.stopping.Unlock()
-	defer n.wg.Done()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(n.ctx, cancel)()
+	defer end()
 	if len(req.Head) > 0 {
 		return peer.Reply{}, n.front.serveMessage(ctx, req)
 	}
@@ -115,6 +135,10 @@ func (n *Node) serve(ctx context.Context, req *peer.Request) (peer.Reply, error)
 		}
 	case q.Exports != nil:
 		a.Done = n.exports.serve(ctx, *q.Exports)
+	case q.Trust != nil:
+		if a.Trust, err = n.trust.serve(ctx, *q.Trust); err != nil {
+			return peer.Reply{}, err
+		}
 	case q.Conns != nil:
 		n.sharer.conns.hear(*q.Conns)
 	case !zero.group.IsLeader():

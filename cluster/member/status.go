@@ -24,6 +24,8 @@ type Status struct {
 	Volumes []VolumeStatus `json:"volumes,omitempty"`
 	// Identities are the floating addresses and the nodes' own.
 	Identities []IdentityStatus `json:"identities,omitempty"`
+	// PeerTLS is this node's cluster.TLSMode: "off" in an open cluster, "required" in a secure one.
+	PeerTLS string `json:"peer_tls,omitempty"`
 	// Problems says in a sentence each what is not as it should be.
 	Problems []string `json:"problems"`
 }
@@ -132,6 +134,14 @@ func (n *Node) Status() Status {
 	r := registry.View{Reader: zero.machine.Reader()}
 	c, _ := r.Cluster()
 	s.UUID, s.Name = c.ID(), c.Name
+	mode := n.keys.trust().Mode
+	s.PeerTLS = mode.String()
+	if mode != cluster.TLSOff && mode != cluster.TLSRequired {
+		problem("the conversion to TLS is not finished: unless `hawser cluster secure` is running, run it again")
+	}
+	for _, key := range obsoleteKeys(r) {
+		problem("the key of removed node %s stays valid until that node has left every group", key.ID)
+	}
 	t := n.health.view()
 	// This node knows its own state even without a leader.
 	t.CatchingUp = maps.Collect(maps.All(t.CatchingUp))

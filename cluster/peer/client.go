@@ -77,6 +77,7 @@ type clientConn struct {
 	// Of the keeper.
 	lastRead, lastSent int64
 	missed             int
+	draining           int // ticks
 
 	mu      sync.Mutex
 	calls   []*call
@@ -133,8 +134,13 @@ func (c *clientConn) fail(err error) {
 	})
 }
 
+func (c *clientConn) transport() net.Conn { return c.conn }
+
 // tick is called each PingInterval.
 func (c *clientConn) tick() {
+	if c.e.needsTLS(c.conn) {
+		c.drain()
+	}
 	read, sent := c.read.Load(), c.w.sent.Load()
 	idle := read == c.lastRead || sent == c.lastSent
 	if read == c.lastRead {

@@ -17,6 +17,7 @@ type Config struct {
 	Listen    string // host:port; port 0 takes a free one
 	Logger    *slog.Logger
 	TLS       *tls.Config // nil: no TLS
+	Security  Security    // mutual TLS among members; nil: an open cluster
 	Network   Network     // nil: TCP
 
 	MaxCalls       int           // calls under way on a connection; default 256, at most 65536

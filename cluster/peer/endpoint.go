@@ -5,7 +5,9 @@ import (
 	"crypto/tls"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -27,6 +29,9 @@ type Endpoint struct {
 	recovered atomic.Pointer[func(Recovered)]
 	required  atomic.Uint32 // the cluster.Level that peers must support
 
+	security   atomic.Pointer[Security]
+	enrollment atomic.Pointer[Enrollment]
+
 	peers sync.Map // addr string -> *remote
 
 	mu       sync.Mutex
@@ -41,6 +46,7 @@ type Endpoint struct {
 type liveConn interface {
 	fail(err error)
 	tick()
+	transport() net.Conn
 }
 
 type handlerKey struct {
@@ -71,6 +77,7 @@ func Listen(cfg Config) (*Endpoint, error) {
 	}
 	e.ctx, e.cancel = context.WithCancel(context.Background())
 	e.cluster.Store(&cfg.ClusterID)
+	e.security.Store(&cfg.Security)
 	e.handlers.Store(&handlerTable{})
 	e.wg.Add(2)
 	go e.acceptLoop()
@@ -147,12 +154,20 @@ func (e *Endpoint) handler(s Service, g cluster.GroupID) Handler {
 // closed.
 func (e *Endpoint) register(c liveConn) bool {
 	e.mu.Lock()
-	defer e.mu.Unlock()
 	if e.closed {
+		e.mu.Unlock()
 		return false
 	}
 	e.conns[c] = struct{}{}
+	e.mu.Unlock()
+	e.enforce(c)
 	return true
+}
+
+func (e *Endpoint) liveConns() []liveConn {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return slices.Collect(maps.Keys(e.conns))
 }
 
 func (e *Endpoint) unregister(c liveConn) {
@@ -249,11 +264,22 @@ func (e *Endpoint) accept(raw net.Conn, ok bool) {
 	// A connection that says nothing is closed with the endpoint, too.
 	stop := context.AfterFunc(e.ctx, func() { _ = raw.Close() })
 	_ = conn.SetDeadline(time.Now().Add(e.cfg.DialTimeout))
-	h, err := readHello(conn)
-	var a hello
+	conn, r, err := e.acceptTLS(e.ctx, conn)
+	if err == nil && e.serveEnrollment(conn) {
+		err = net.ErrClosed // no hello follows
+	}
+	var h, a hello
+	var denied error
+	if err == nil {
+		h, err = readHello(r)
+	}
 	if err == nil {
 		a = e.answer(&h, ok)
-		e.compare(&h, raw.RemoteAddr().String())
+		if denied = e.authenticate(conn, h.node); denied != nil {
+			a.deny(denied)
+		} else {
+			e.compare(&h, raw.RemoteAddr().String())
+		}
 		_, err = conn.Write(a.append(nil))
 	}
 	_ = conn.SetDeadline(time.Time{})
@@ -267,6 +293,9 @@ func (e *Endpoint) accept(raw net.Conn, ok bool) {
 			reason := a.status.String()
 			if old := e.checkLevel(&h); old != nil && a.status == helloVersionUnknown {
 				reason = old.Error()
+			}
+			if denied != nil {
+				reason = denied.Error()
 			}
 			e.cfg.Logger.Log(e.ctx, level, "refused a peer", "peer", h.node, "addr", raw.RemoteAddr().String(), "reason", reason)
 		}
@@ -342,6 +371,12 @@ func (e *Endpoint) dial(ctx context.Context, addr string, use connUse, g cluster
 		conn = tls.Client(raw, conf)
 	}
 	defer context.AfterFunc(ctx, func() { _ = raw.SetDeadline(time.Unix(1, 0)) })()
+	if e.tlsMode() >= cluster.TLSPreferred {
+		if conn, err = handshake(ctx, conn, conn, tls.Client, e.tlsConfig()); err != nil {
+			_ = raw.Close()
+			return nil, hello{}, err
+		}
+	}
 	a, err := e.greet(conn, use, g)
 	if err == nil {
 		err = ctx.Err()

@@ -2,6 +2,7 @@ package peer
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
@@ -48,6 +49,8 @@ const (
 	helloNoGroup
 	helloTooMany
 	helloRecovered
+	helloNeedsTLS
+	helloUntrusted
 )
 
 func (s helloStatus) String() string {
@@ -64,6 +67,10 @@ func (s helloStatus) String() string {
 		return "it has too many connections"
 	case helloRecovered:
 		return "the cluster was recovered without this node's data directory (`hawser cluster recover`): stop the node, empty node.data but not the disks, and join again"
+	case helloNeedsTLS:
+		return "the cluster is secure: run `hawser cluster token` on a member, and join with --token or --token-file"
+	case helloUntrusted:
+		return "it does not accept this node's certificate: this node was removed, or the clocks differ by more than a day"
 	}
 	return fmt.Sprintf("status %d", uint16(s))
 }
@@ -95,6 +102,17 @@ func (h *hello) append(dst []byte) []byte {
 	dst = append(dst, h.cluster...)
 	dst = append(dst, h.node...)
 	return binary.BigEndian.AppendUint32(dst, crc32.Checksum(dst[at:], castagnoli))
+}
+
+// deny turns an answer into the refusal of a dialer that failed authentication.
+func (h *hello) deny(reason error) {
+	switch {
+	case h.status == helloRecovered, h.status == helloOtherCluster: // the more useful reason
+	case errors.Is(reason, errPlaintext):
+		h.status = helloNeedsTLS
+	default:
+		h.status = helloUntrusted
+	}
 }
 
 // readHello reads a hello and not a byte more.
@@ -140,6 +158,9 @@ func (e *Endpoint) greet(conn net.Conn, use connUse, g cluster.GroupID) (hello, 
 	a, err := readHello(conn)
 	if err != nil {
 		return hello{}, err
+	}
+	if err := e.authenticate(conn, a.node); err != nil {
+		return hello{}, fmt.Errorf("failed to authenticate the peer: %w", err)
 	}
 	switch {
 	case a.use != useAnswer:

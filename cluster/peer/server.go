@@ -102,6 +102,8 @@ func (s *serverConn) fail(err error) {
 	})
 }
 
+func (s *serverConn) transport() net.Conn { return s.conn }
+
 // tick is called each PingInterval. The dialer pings when it is idle, so that
 // silence means that it, or the network, is gone.
 func (s *serverConn) tick() {
@@ -123,6 +125,10 @@ func (s *serverConn) readLoop() error {
 		var h header
 		head, body, buf, err := readFrame(r, &h)
 		if err != nil {
+			return err
+		}
+		if err := s.ctx.Err(); err != nil { // a closed connection can still have buffered requests
+			buf.Release()
 			return err
 		}
 		switch h.typ {

@@ -48,8 +48,15 @@ func (c *streamConn) Close() (err error) {
 
 func (c *streamConn) fail(error) { _ = c.Close() }
 
-// tick does nothing: streams' users have deadlines and heartbeats of their own.
-func (c *streamConn) tick() {}
+func (c *streamConn) transport() net.Conn { return c.Conn }
+
+// tick closes a plaintext stream once its user can redial with TLS. It ignores silence:
+// streams' users have deadlines and heartbeats of their own.
+func (c *streamConn) tick() {
+	if !c.accepted && c.e.needsTLS(c.Conn) {
+		_ = c.Close()
+	}
+}
 
 // DialStream opens a raw stream to group g at addr.
 func (e *Endpoint) DialStream(ctx context.Context, addr string, g cluster.GroupID) (net.Conn, error) {
@@ -102,7 +109,7 @@ func (e *Endpoint) hasStreams(g cluster.GroupID) bool {
 func (e *Endpoint) deliver(c *streamConn, g cluster.GroupID) {
 	e.mu.Lock()
 	s := e.streams[g]
-	ok := s != nil && !e.closed
+	ok := s != nil && !e.closed && e.authorize(c.Conn) == nil
 	if ok {
 		e.conns[c] = struct{}{}
 		select {

@@ -302,7 +302,9 @@ func (w *frameWriter) writeOut(size *int) error {
 		return nil
 	}
 	var err error
-	if len(w.segs) == 1 {
+	if secure, ok := w.conn.(*tlsConn); ok {
+		err = secure.writeAll(w.segs...)
+	} else if len(w.segs) == 1 {
 		_, err = w.conn.Write(w.segs[0])
 	} else {
 		w.iov = net.Buffers(w.segs)

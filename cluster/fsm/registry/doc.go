@@ -7,6 +7,7 @@
 //
 //	C                  the cluster, and the next store, volume and identity numbers
 //	F                  the feature level, if it is above 1
+//	K                  the trusted node keys, unless the cluster is open
 //	N node             node
 //	S store            store
 //	U uuid             the store that has this UUID

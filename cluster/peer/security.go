@@ -1,0 +1,156 @@
+package peer
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+
+	"github.com/hawserfs/hawser/cluster"
+)
+
+// Security authenticates an endpoint and its peers with mutual TLS 1.3. A certificate's
+// common name is the node's name. The methods must be safe for concurrent use.
+type Security interface {
+	Mode() cluster.TLSMode
+	// Certificate returns the endpoint's own certificate.
+	Certificate() (*tls.Certificate, error)
+	// Verify checks the issuer and validity period of a peer's certificate, once per connection.
+	Verify(*x509.Certificate) error
+	// Authorize checks that a verified certificate belongs to a current member. It is
+	// called repeatedly for open connections and must be fast.
+	Authorize(*x509.Certificate) error
+}
+
+var errPlaintext = errors.New("the cluster requires TLS")
+
+const (
+	tlsHandshakeRecord = 22 // the first byte from a TLS client; a hello starts with 'H'
+	// drainTicks of PingInterval bound the calls in flight on a replaced plaintext connection.
+	drainTicks = 15
+)
+
+// SetSecurity replaces Config.Security and closes the connections that s refuses.
+func (e *Endpoint) SetSecurity(s Security) {
+	e.security.Store(&s)
+	for _, c := range e.liveConns() {
+		e.enforce(c)
+	}
+}
+
+// Plaintext returns the number of open connections that Security does not protect.
+func (e *Endpoint) Plaintext() (n int) {
+	for _, c := range e.liveConns() {
+		if peerCertificate(c.transport()) == nil {
+			n++
+		}
+	}
+	return n
+}
+
+func (e *Endpoint) currentSecurity() Security { return *e.security.Load() }
+
+func (e *Endpoint) tlsMode() cluster.TLSMode {
+	if s := e.currentSecurity(); s != nil {
+		return s.Mode()
+	}
+	return cluster.TLSOff
+}
+
+// peerCertificate returns nil for a plaintext connection.
+func peerCertificate(conn net.Conn) *x509.Certificate {
+	if c, ok := conn.(*tlsConn); ok {
+		return c.peer
+	}
+	return nil
+}
+
+// authorize checks that a connection may stay open.
+func (e *Endpoint) authorize(conn net.Conn) error {
+	if cert := peerCertificate(conn); cert != nil {
+		return e.currentSecurity().Authorize(cert)
+	}
+	if e.tlsMode() == cluster.TLSRequired {
+		return errPlaintext
+	}
+	return nil
+}
+
+// enforce closes a connection that is no longer authorized. It also runs after a
+// connection is registered, since SetSecurity misses those in their handshake.
+func (e *Endpoint) enforce(c liveConn) {
+	if err := e.authorize(c.transport()); err != nil {
+		c.fail(err)
+	}
+}
+
+// authenticate checks a new connection whose hello names node.
+func (e *Endpoint) authenticate(conn net.Conn, node cluster.NodeID) error {
+	if cert := peerCertificate(conn); cert != nil {
+		if err := e.currentSecurity().Verify(cert); err != nil {
+			return err
+		}
+		if cert.Subject.CommonName != string(node) {
+			return fmt.Errorf("node %q presented the certificate of %q", node, cert.Subject.CommonName)
+		}
+	}
+	return e.authorize(conn)
+}
+
+// needsTLS reports whether a dialed connection is to be replaced with an encrypted one.
+func (e *Endpoint) needsTLS(conn net.Conn) bool {
+	return e.tlsMode() >= cluster.TLSPreferred && peerCertificate(conn) == nil
+}
+
+// drain runs at each tick. It sends new calls to another connection, and closes this one
+// when it is idle. It waits one tick for callers that have already chosen it.
+func (c *clientConn) drain() {
+	c.slot.cur.CompareAndSwap(c, nil)
+	if c.draining++; c.draining > drainTicks || c.draining > 1 && len(c.free) == cap(c.free) {
+		c.fail(errPlaintext)
+	}
+}
+
+// tlsConfig proves only that the peer owns the key of its certificate. The endpoint calls
+// authenticate on the peer's hello, so that a refusal can give its reason.
+func (e *Endpoint) tlsConfig() *tls.Config {
+	s := e.currentSecurity()
+	return &tls.Config{
+		MinVersion:           tls.VersionTLS13,
+		GetCertificate:       func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return s.Certificate() },
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return s.Certificate() },
+		ClientAuth:           tls.RequireAnyClientCert,
+		InsecureSkipVerify:   true,
+
+		SessionTicketsDisabled:      true,
+		DynamicRecordSizingDisabled: true,
+	}
+}
+
+// acceptTLS completes the TLS handshake if the dialer starts one. It returns the
+// connection to use and the reader for the hello. A plaintext connection is not wrapped,
+// which would disable writev and sendfile.
+func (e *Endpoint) acceptTLS(ctx context.Context, conn net.Conn) (net.Conn, io.Reader, error) {
+	if e.tlsMode() == cluster.TLSOff {
+		return conn, conn, nil
+	}
+	first := make([]byte, 1)
+	if _, err := io.ReadFull(conn, first); err != nil {
+		return conn, nil, err
+	}
+	r := io.MultiReader(bytes.NewReader(first), conn)
+	if first[0] != tlsHandshakeRecord {
+		return conn, r, nil
+	}
+	conf := e.tlsConfig()
+	conf.NextProtos = []string{enrollProtocol}
+	secure, err := handshake(ctx, conn, r, tls.Server, conf)
+	if err != nil {
+		return conn, nil, err
+	}
+	return secure, secure, nil
+}

@@ -334,7 +334,10 @@ func (r *Recoverer) Run() error {
 			}
 			return commands, in.save(r.Dir)
 		})
-		volumes, id.Trust = v.Kept(), v.Trust()
+		if t := v.Trust(); t.Version > id.Trust.Version {
+			id.Trust = t
+		}
+		volumes = v.Kept()
 		return err
 	})
 	if err != nil {

@@ -84,6 +84,24 @@ func startCluster(t *testing.T, n, clients int, prepare ...func(folder string)) 
 // startClusterOf is startCluster of nodes that are told something else.
 func startClusterOf(t *testing.T, n, clients int, config string, prepare ...func(folder string)) *testCluster {
 	t.Helper()
+	c := startNodes(t, n, clients, config, prepare...)
+	c.must(1, "cluster", "init", "--name", t.Name())
+	c.joinAll()
+	return c
+}
+
+// startSecureCluster is startCluster with `cluster init --secure`. It exports nothing.
+func startSecureCluster(t *testing.T, n, clients int, prepare ...func(folder string)) *testCluster {
+	t.Helper()
+	c := startNodes(t, n, clients, nodeConfig, prepare...)
+	c.must(1, "cluster", "init", "--secure", "--name", t.Name())
+	c.joinAll("--token", c.must(1, "cluster", "token"))
+	return c
+}
+
+// startNodes starts n nodes that belong to no cluster.
+func startNodes(t *testing.T, n, clients int, config string, prepare ...func(folder string)) *testCluster {
+	t.Helper()
 	lab, err := kclient.NewLab(fmt.Sprintf("hs%05d", rand.IntN(100_000)), n, clients)
 	if err != nil {
 		t.Fatal(err)
@@ -115,12 +133,16 @@ func startClusterOf(t *testing.T, n, clients int, config string, prepare ...func
 		}
 		c.start(i)
 	}
-	c.must(1, "cluster", "init", "--name", t.Name())
-	for i := 2; i <= n; i++ {
-		c.must(i, "cluster", "join", lab.HostAddr(1)+":7420")
+	return c
+}
+
+// joinAll joins the other nodes to node 1 and waits until the cluster is healthy.
+func (c *testCluster) joinAll(flags ...string) {
+	c.t.Helper()
+	for i := 2; i <= len(c.nodes); i++ {
+		c.must(i, append([]string{"cluster", "join", c.lab.HostAddr(1) + ":7420"}, flags...)...)
 	}
 	c.waitHealthy(time.Minute)
-	return c
 }
 
 // withEnv prepares nodes to run with more environment variables. Unlike t.Setenv, it

@@ -65,11 +65,14 @@ type Class struct {
 type InitRequest struct {
 	Name  string `json:"name"`
 	Class Class  `json:"class"` // of the volume main
+	// Secure requires mutual TLS between nodes, and exports nothing.
+	Secure bool `json:"secure,omitempty"`
 }
 
 // JoinRequest makes the node a member of the cluster that Address belongs to.
 type JoinRequest struct {
 	Address string `json:"address"`
+	Token   string `json:"token,omitempty"` // for a secure cluster; must not be logged
 }
 
 // CheckRequest selects what a check reads.

@@ -160,6 +160,9 @@ func routes(b Backend) http.Handler {
 	}
 	deleteRoutes(mux, b)
 	upgradeRoutes(mux, b)
+	if b, ok := b.(Securing); ok {
+		secureRoutes(mux, b)
+	}
 	// Profiles, for `go tool pprof` and curl on the socket.
 	mux.HandleFunc("GET /debug/pprof/", pprof.Index)
 	mux.HandleFunc("GET /debug/pprof/profile", pprof.Profile)

@@ -83,7 +83,11 @@ func (b *Backend) Init(ctx context.Context, req admin.InitRequest) error {
 	if class.ReadAhead != cluster.AdaptiveReadAhead {
 		return cluster.EINVAL.Errorf("cannot use readahead=%v yet: create the cluster, then run `hawser class set`", class.ReadAhead)
 	}
-	if err := b.cfg.Member.Init(ctx, req.Name, class); err != nil {
+	create := b.cfg.Member.Init
+	if req.Secure {
+		create = b.cfg.Member.Security().Init
+	}
+	if err := create(ctx, req.Name, class); err != nil {
 		return err
 	}
 	return b.cfg.Data.WaitWritable(ctx)
@@ -91,6 +95,9 @@ func (b *Backend) Init(ctx context.Context, req admin.InitRequest) error {
 
 // Join implements admin.Backend.
 func (b *Backend) Join(ctx context.Context, req admin.JoinRequest) error {
+	if req.Token != "" {
+		return b.cfg.Member.Security().Join(ctx, req.Address, req.Token)
+	}
 	return b.cfg.Member.Join(ctx, req.Address)
 }
 

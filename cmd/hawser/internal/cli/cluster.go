@@ -8,11 +8,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
-	"github.com/hawserfs/hawser/internal/parse"
 )
 
 func (s *shared) cluster() *cobra.Command {
-	cmd := &cobra.Command{Use: "cluster", Short: "Create, join, inspect or recover a cluster"}
+	cmd := &cobra.Command{Use: "cluster", Short: "Create, join, secure, inspect or recover a cluster"}
 	client := s.admin(cmd)
 	limit := 2 * time.Minute
 	cmd.PersistentFlags().DurationVar(&limit, "timeout", limit, "how long to wait")
@@ -26,40 +25,41 @@ func (s *shared) cluster() *cobra.Command {
 				if err := c.Init(ctx, req); err != nil {
 					return err
 				}
+				if req.Secure {
+					fmt.Fprintln(cmd.OutOrStdout(), "Secure cluster created. Run `hawser cluster token` here. On each other node, run\n"+
+						"`hawser cluster join ADDRESS --token-file FILE` with this node's listen.peer address.\n"+
+						"Nothing is exported yet: give clients access with `hawser export add`.")
+					return nil
+				}
 				fmt.Fprintln(cmd.OutOrStdout(), "Cluster created. On each other node, run `hawser cluster join ADDRESS` with this node's listen.peer address.")
+				fmt.Fprintln(cmd.OutOrStdout(), openClusterNotice)
+				fmt.Fprintln(cmd.OutOrStdout(), "notice: any host that reaches the NFS port is root on every file; restrict that with `hawser export set`")
 				return nil
 			})
 		},
 	}
 	initCmd.PreRunE = func(*cobra.Command, []string) error { return checkClass(init.Class) }
 	initCmd.Flags().StringVar(&init.Name, "name", "hawser", "the cluster's name")
+	initCmd.Flags().BoolVar(&init.Secure, "secure", false, "require mutual TLS between nodes and a token to join, and export nothing")
 	classFlags(initCmd, &init.Class)
-	cmd.AddCommand(initCmd, &cobra.Command{
+	var j joiner
+	cmd.AddCommand(initCmd, j.flags(&cobra.Command{
 		Use: "join ADDRESS", Short: "Join this node to an existing cluster", Args: cobra.ExactArgs(1),
-		Long: "Join the cluster of the node at ADDRESS (HOST[:PORT]).\n\n" +
+		Long: "Join the cluster of the node at ADDRESS (HOST[:PORT]). A secure cluster needs a token from\n`hawser cluster token`.\n\n" +
 			"After all nodes have changed their peer addresses, run it on every node but one, with the\n" +
 			"new address of that one. The nodes keep their data and resume when they have a quorum.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return with(cmd.Context(), limit, client, func(ctx context.Context, c *admin.Client) error {
-				if err := joinCluster(ctx, c, args[0]); err != nil {
+				if err := j.join(ctx, c, args[0]); err != nil {
 					return err
 				}
 				fmt.Fprintln(cmd.OutOrStdout(), "This node is a member now. `hawser status` shows the cluster.")
 				return nil
 			})
 		},
-	})
-	cmd.AddCommand(s.status(), s.recover())
+	}))
+	cmd.AddCommand(s.clusterToken(client, &limit), s.clusterSecure(client, &limit), s.status(), s.recover())
 	return cmd
-}
-
-// joinCluster joins the node to the cluster of the member at HOST or HOST:PORT.
-func joinCluster(ctx context.Context, c *admin.Client, text string) error {
-	address, err := parse.Address(text, parse.PeerPort)
-	if err != nil {
-		return fmt.Errorf("invalid peer address %q: %w", text, err)
-	}
-	return c.Join(ctx, admin.JoinRequest{Address: address})
 }
 
 // with calls fn with a client and a limit of time.

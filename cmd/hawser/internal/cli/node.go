@@ -32,6 +32,7 @@ func (s *shared) node() *cobra.Command {
 	client := s.admin(cmd)
 	one := cobra.ExactArgs(1)
 	var force bool
+	var j joiner
 	remove := adminVerb("remove NODE", "Permanently remove a node from the cluster",
 		"The node's data is re-replicated, and another node replaces it as a voter if one is available. Drain\n"+
 			"a running node first. The command refuses if data or votes would be lost; --force overrides that and\n"+
@@ -48,15 +49,15 @@ func (s *shared) node() *cobra.Command {
 	remove.Flags().BoolVar(&force, "force", false, "remove the node even if data or votes are lost")
 	cmd.AddCommand(
 		listCommand(s, "List the nodes", client, func(c member.Status) []member.NodeStatus { return c.Nodes }, nodeRows),
-		adminVerb("add ADDRESS", "Join this node to an existing cluster", "Same as `hawser cluster join`: run it on the new node, with the peer address of a member. Then run\n"+
+		j.flags(adminVerb("add ADDRESS", "Join this node to an existing cluster", "Same as `hawser cluster join`: run it on the new node, with the peer address of a member. Then run\n"+
 			"`hawser rebalance` to move existing data to it.", one, client,
 			func(ctx context.Context, c *admin.Client, w io.Writer, args []string) error {
-				if err := joinCluster(ctx, c, args[0]); err != nil {
+				if err := j.join(ctx, c, args[0]); err != nil {
 					return err
 				}
 				fmt.Fprintln(w, "This node is a member now. Run `hawser rebalance` to move existing data to it.")
 				return nil
-			}),
+			})),
 		adminVerb("drain NODE", "Move all addresses and data off a node", "Each replica is copied elsewhere before it is deleted. `hawser repair status` shows the progress.", one, client,
 			func(ctx context.Context, c *admin.Client, w io.Writer, args []string) error {
 				if err := c.DrainNode(ctx, admin.NodeRequest{Node: args[0]}); err != nil {

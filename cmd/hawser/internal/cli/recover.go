@@ -78,7 +78,7 @@ func (s *shared) recover() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(w, "Recovery complete. Start the server of node %s. Then add nodes one at a time with `hawser cluster join %s`.\nFormer members need an empty node.data, but must keep their disks. Finally, run `hawser check --data`.\n",
+		fmt.Fprintf(w, "Recovery complete. Start the server of node %s. Then add nodes one at a time with `hawser cluster join %s`\n(in a secure cluster, with a new token). Former members need an empty node.data, but must keep their disks. Finally, run `hawser check --data`.\n",
 			configs[0].Node.Name, configs[0].Listen.Advertise)
 		return nil
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
 )
@@ -36,7 +37,7 @@ func (s *shared) status() *cobra.Command {
 func writeStatus(w io.Writer, st admin.Status) {
 	c := st.Cluster
 	if !c.Member {
-		fmt.Fprintf(w, "node %s (hawser %s) is not a member of a cluster yet: run `hawser cluster init` on the first node, `hawser cluster join ADDRESS` on the others\n", c.Self, st.Version)
+		fmt.Fprintf(w, "node %s (hawser %s) is not a member of a cluster yet: run `hawser cluster init --secure` on the first node, `hawser cluster join ADDRESS` on the others\n", c.Self, st.Version)
 		return
 	}
 	fmt.Fprintf(w, "cluster %s, seen from node %s (hawser %s), which serves ", c.Name, c.Self, st.Version)
@@ -103,6 +104,9 @@ func writeStatus(w io.Writer, st admin.Status) {
 	t.flush()
 	for _, notice := range st.Notices {
 		fmt.Fprintln(w, "\nnotice:", notice)
+	}
+	if c.PeerTLS == cluster.TLSOff.String() {
+		fmt.Fprintln(w, "\n"+openClusterNotice)
 	}
 	if len(c.Problems) == 0 {
 		fmt.Fprintln(w, "\nall is well")

@@ -69,7 +69,7 @@ func flagError(cmd *cobra.Command, err error) error {
 }
 
 func usageError(cmd *cobra.Command, err error) error {
-	return fmt.Errorf("%w\nUsage: %s\nSee `%s --help`", err, cmd.UseLine(), cmd.CommandPath())
+	return fmt.Errorf("%w\nUsage: %s\nSee `%s --help`", hideTokens(err), cmd.UseLine(), cmd.CommandPath())
 }
 
 func unknownCommand(cmd *cobra.Command, name string) error {
@@ -77,5 +77,5 @@ func unknownCommand(cmd *cobra.Command, name string) error {
 	if similar := slices.Compact(cmd.SuggestionsFor(name)); len(similar) > 0 {
 		hint = "did you mean `" + strings.Join(similar, "` or `") + "`?"
 	}
-	return fmt.Errorf("unknown command %q for `%s`: %s", name, cmd.CommandPath(), hint)
+	return hideTokens(fmt.Errorf("unknown command %q for `%s`: %s", name, cmd.CommandPath(), hint))
 }

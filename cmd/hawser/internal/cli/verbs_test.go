@@ -176,8 +176,8 @@ func TestKeepingVerbs(t *testing.T) {
 		asked string
 		fails string
 	}{
-		{args: "node add 10.0.0.1", asked: "join {Address:10.0.0.1:7420}"},
-		{args: "node add 10.0.0.1:7420", asked: "join {Address:10.0.0.1:7420}"},
+		{args: "node add 10.0.0.1", asked: "join {Address:10.0.0.1:7420 Token:}"},
+		{args: "node add 10.0.0.1:7420", asked: "join {Address:10.0.0.1:7420 Token:}"},
 		{args: "node drain n2", asked: "drain node {Node:n2 Undo:false Force:false}"},
 		{args: "node undrain n2", asked: "drain node {Node:n2 Undo:true Force:false}"},
 		{args: "node remove n2", asked: "remove node {Node:n2 Undo:false Force:false}"},

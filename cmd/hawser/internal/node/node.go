@@ -95,7 +95,12 @@ func Start(c conf.Config, version string, beside *sentinel.Sentinel, log *slog.L
 	if n.disks, err = disk.OpenService(c, log); err != nil {
 		return nil, err
 	}
-	n.peer, err = peer.Listen(peer.Config{Self: cluster.NodeID(c.Node.Name), Listen: c.Listen.Peer, Logger: log})
+	// The peer port must be protected from its first connection.
+	peerSecurity, err := member.PeerSecurity(c.Node.Data, cluster.NodeID(c.Node.Name))
+	if err != nil {
+		return nil, err
+	}
+	n.peer, err = peer.Listen(peer.Config{Self: cluster.NodeID(c.Node.Name), Listen: c.Listen.Peer, Security: peerSecurity, Logger: log})
 	if err != nil {
 		return nil, fmt.Errorf("listen.peer %s: %w: it must be an address of this machine that no other program listens on", c.Listen.Peer, err)
 	}

@@ -58,14 +58,18 @@ func Recover(ctx context.Context, c conf.Config, confirm func(member.RecoveryPla
 	if len(p.Dropped) == 0 && !p.Begun && !damaged {
 		return fmt.Errorf("node %s is the only node of the cluster: there is nothing to recover, start its server", p.Self)
 	}
-	if err := refuseIfAlive(ctx, p); err != nil {
+	security, err := member.PeerSecurity(r.Dir, r.Self)
+	if err != nil {
+		return err
+	}
+	if err := refuseIfAlive(ctx, p, security); err != nil {
 		return err
 	}
 	if err := confirm(p); err != nil {
 		return err
 	}
 	// Somebody may have been started while the question was on the screen.
-	if err := refuseIfAlive(ctx, p); err != nil {
+	if err := refuseIfAlive(ctx, p, security); err != nil {
 		return err
 	}
 	excluded := make([]cluster.NodeID, len(p.Dropped))
@@ -84,9 +88,10 @@ const aliveTimeout = 3 * time.Second
 
 // refuseIfAlive refuses a recovery while one of the nodes that it would leave out
 // answers.
-func refuseIfAlive(ctx context.Context, p member.RecoveryPlan) error {
+func refuseIfAlive(ctx context.Context, p member.RecoveryPlan, security peer.Security) error {
 	e, err := peer.Listen(peer.Config{
 		Self: p.Self, ClusterID: p.ClusterID, Listen: "127.0.0.1:0", Logger: slog.New(slog.DiscardHandler), DialTimeout: aliveTimeout,
+		Security: security,
 	})
 	if err != nil {
 		return err

@@ -1,0 +1,42 @@
+package cli
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/internal/pki"
+)
+
+func TestJoinErrorsHideToken(t *testing.T) {
+	token := pki.Token{}.Encode()
+	for args, want := range map[string]string{
+		"TOKEN":                                  "ADDRESS is a token",
+		"127.0.0.1 TOKEN":                        "unexpected argument",
+		"127.0.0.1 --token TOKENx":               "malformed",
+		"127.0.0.1 --token=":                     "malformed",
+		"127.0.0.1 --token-file /dev/null":       "malformed",
+		"127.0.0.1 --token-file TOKEN":           "no such file",
+		"127.0.0.1 --token TOKEN --token-file x": "token-file",
+	} {
+		for _, command := range []string{"cluster join ", "node add "} {
+			root := Root("test")
+			root.SetArgs(append(strings.Fields(command+strings.ReplaceAll(args, "TOKEN", token)), "--socket", filepath.Join(t.TempDir(), "none")))
+			if err := root.Execute(); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), token) {
+				t.Errorf("%s%s: got %v, want %q and no token", command, args, err, want)
+			}
+		}
+	}
+}
+
+func TestOpenClusterNotice(t *testing.T) {
+	for mode, want := range map[string]bool{"off": true, "required": false} {
+		var out strings.Builder
+		writeStatus(&out, admin.Status{Cluster: member.Status{Member: true, PeerTLS: mode}})
+		if got := out.String(); strings.Contains(got, openClusterNotice) != want || !strings.Contains(got, "all is well") {
+			t.Errorf("TLS %s: got\n%s", mode, got)
+		}
+	}
+}

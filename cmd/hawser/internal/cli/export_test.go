@@ -12,6 +12,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/node"
 	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/tools/loopback"
 )
@@ -65,6 +66,7 @@ func (s exportServer) want(line, text string) string {
 }
 
 func TestExportCommands(t *testing.T) {
+	testtier.FullOnly(t)
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -132,4 +134,30 @@ func TestExportCommands(t *testing.T) {
 
 	s.want("export apply -f "+writeConfigFile(t, "exports: []"), "nothing is exported")
 	s.want("export list -o json", "[]")
+}
+
+func TestSecureClusterExportsNothing(t *testing.T) {
+	s, ctx := startExportServer(t, "--secure"), t.Context()
+	mount := func() error {
+		c, err := client.Dial(ctx, s.conf.Listen.NFS[0], client.Options{Minor: 2})
+		if err != nil {
+			return err
+		}
+		defer c.Abort()
+		_, err = c.Walk(ctx, "main")
+		return err
+	}
+	for _, step := range []struct {
+		command, output string
+		allowed         bool
+	}{
+		{"status", "notice: nothing is exported", false},
+		{"export add /main 127.0.0.0/8(insecure)", "+ /main", true},
+		{"export remove /main", "- /main", false},
+	} {
+		s.want(step.command, step.output)
+		if err := mount(); (err == nil) != step.allowed {
+			t.Errorf("after %s: got %v, want allowed=%v", step.command, err, step.allowed)
+		}
+	}
 }

@@ -35,7 +35,7 @@ const maxRequest = 2 << 20
 // Listen serves backend on the Unix socket at path, which only the node's own
 // user may open. A socket that an earlier process left behind is replaced; one
 // that is in use is not.
-func Listen(path string, backend Backend, log *slog.Logger) (*Server, error) {
+func Listen(path string, backend Backend, log *slog.Logger, options ...Option) (*Server, error) {
 	if c, err := net.Dial("unix", path); err == nil {
 		return nil, errors.Join(fmt.Errorf("another hawser server is using admin socket %s: stop it first", path), c.Close())
 	}
@@ -45,7 +45,7 @@ func Listen(path string, backend Backend, log *slog.Logger) (*Server, error) {
 	if err := os.Remove(path); err != nil && !os.IsNotExist(err) {
 		return nil, fmt.Errorf("failed to remove the stale admin socket: %w: remove it, or set listen.admin to another path", err)
 	}
-	ln, err := net.Listen("unix", path)
+	ln, err := net.ListenUnix("unix", &net.UnixAddr{Name: path})
 	if err != nil {
 		return nil, fmt.Errorf("admin socket: %w", err)
 	}
@@ -62,10 +62,14 @@ func Listen(path string, backend Backend, log *slog.Logger) (*Server, error) {
 		},
 		done: make(chan struct{}),
 	}
-	s.http.Handler = s.tracked(routes(backend))
+	handler := routes(backend)
+	for _, wrap := range options {
+		handler = wrap(handler)
+	}
+	s.http.Handler = s.tracked(handler)
 	go func() {
 		defer close(s.done)
-		if err := s.http.Serve(ln); !errors.Is(err, http.ErrServerClosed) {
+		if err := s.http.Serve(callerListener{ln}); !errors.Is(err, http.ErrServerClosed) {
 			log.Error("admin API server failed", "err", err)
 		}
 	}()

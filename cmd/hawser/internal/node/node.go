@@ -18,6 +18,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/audit"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/backend"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/disk"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/exporter"
@@ -127,7 +128,7 @@ func Start(c conf.Config, version string, beside *sentinel.Sentinel, log *slog.L
 		Caches: n.startCaches(), Exports: n.exports, Faults: &n.faults, FrontEnd: n.frontEnd, Reload: n.reload, Logger: log,
 	})
 	n.wg.Go(n.run)
-	if n.admin, err = admin.Listen(c.Listen.Admin, n.backend, log); err != nil {
+	if n.admin, err = admin.Listen(c.Listen.Admin, n.backend, log, admin.WithAudit(audit.New(c.Node.Data, log))); err != nil {
 		return nil, err
 	}
 	if err := n.listenMetrics(); err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/audit"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/offline"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/testtier"
@@ -87,6 +88,10 @@ func TestRecover(t *testing.T) {
 	old2.Node.Data, old3.Node.Data = folderCopy(t, old2.Node.Data), folderCopy(t, old3.Node.Data)
 	if err := offline.Recover(within(t), confs[0], goOn); err != nil {
 		t.Fatal(err)
+	}
+	changes, _, auditErr := audit.Read(confs[0].Node.Data)
+	if n := len(changes); n < 2 || changes[0].Action != "POST /v1/cluster/init" || changes[n-1].Action != "cluster recover" || changes[n-1].Outcome != audit.Succeeded {
+		t.Errorf("audit log has %+v, %v; want init first and a successful recovery last", changes, auditErr)
 	}
 	n1 = start(t, confs[0])
 	n1.use(func(c *client.Client) {

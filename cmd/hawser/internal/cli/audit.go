@@ -1,0 +1,54 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/audit"
+)
+
+func (s *shared) audit() *cobra.Command {
+	return s.outputFlag(&cobra.Command{
+		Use: "audit", Short: "List the administrative changes requested on this node", Args: cobra.NoArgs,
+		Long: "List the changes in this node's audit log, oldest first. The server need not be running. A change\n" +
+			"shown as started is still running or was interrupted.",
+		Example: "  hawser audit\n  hawser audit -o json",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			c, err := s.load()
+			if err != nil {
+				return err
+			}
+			changes, corrupt, err := audit.Read(c.Node.Data)
+			if err != nil {
+				return fmt.Errorf("failed to read the audit log in node.data: %w", err)
+			}
+			if corrupt > 0 {
+				fmt.Fprintf(cmd.ErrOrStderr(), "warning: corrupt lines skipped: %d\n", corrupt)
+			}
+			return s.print(cmd.OutOrStdout(), changes, func(w io.Writer) { writeAudit(w, changes) })
+		},
+	})
+}
+
+func writeAudit(w io.Writer, changes []audit.Entry) {
+	t := newTable(w)
+	fmt.Fprintln(t, "TIME\tUID\tOUTCOME\tCHANGE")
+	for _, e := range changes {
+		uid := "unknown"
+		if c := e.Caller; c != nil {
+			uid = fmt.Sprint(c.UID)
+			if c.LoginUID != nil && *c.LoginUID != c.UID {
+				uid += fmt.Sprintf(" (login %d)", *c.LoginUID)
+			}
+		}
+		change := e.Action + " " + string(e.Request)
+		if e.Error != "" {
+			change += ": " + e.Error
+		}
+		fmt.Fprintf(t, "%s\t%s\t%s\t%s\n", e.Time.Format(time.RFC3339), uid, e.Outcome, audit.Printable(change))
+	}
+	t.flush()
+}

@@ -77,6 +77,9 @@ func (c *compound) exchangeID() proto.Status {
 		}
 		return st
 	}
+	if r.Protected {
+		c.p.log.Debug("negotiated SP4_MACH_CRED", "client", string(a.Owner), "from", a.Peer)
+	}
 	out := uint32(proto.ExchgIDFlagUseNonPNFS)
 	if r.Confirmed {
 		out |= proto.ExchgIDFlagConfirmedR

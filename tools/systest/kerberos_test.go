@@ -2,6 +2,8 @@ package systest
 
 import (
 	"fmt"
+	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -34,6 +36,12 @@ func TestKerberos(t *testing.T) {
 	admin.run(time.Minute, `echo root | kinit root
 		mount -t nfs4 -o sec=krb5p nas.lab.test:/main /mnt/nfs
 		mkdir /mnt/nfs/relaxed`)
+	if !slices.ContainsFunc([]int{1, 2, 3}, func(i int) bool {
+		log, err := os.ReadFile(c.path(i, "log"))
+		return err == nil && strings.Contains(string(log), "negotiated SP4_MACH_CRED")
+	}) {
+		t.Error("the client did not negotiate SP4_MACH_CRED")
+	}
 	c.must(1, "class", "set", "/main/relaxed", "consistency=relaxed")
 
 	for _, sec := range []string{"krb5", "krb5i", "krb5p"} {

@@ -5,8 +5,10 @@ import (
 	"crypto/tls"
 	"encoding/binary"
 	"errors"
+	"io"
 	"net"
 	"sync"
+	"time"
 
 	"github.com/hawserfs/hawser/nfsd/xdr"
 )
@@ -17,6 +19,9 @@ const (
 	alpnProtocol  = "sunrpc"
 	probeSize     = 10 * 4 // a NULL call with an empty credential and verifier
 )
+
+// alertLinger is how long a connection stays open after a failed handshake.
+const alertLinger = 2 * time.Second
 
 var errAfterProbe = errors.New("oncrpc: cleartext data follows the AUTH_TLS probe")
 
@@ -102,6 +107,10 @@ func (c *Conn) handshake(xid uint32) error {
 	c.s.stats.replies.Add(1)
 	tc := tls.Server(c.nc, c.s.cfg.TLS)
 	if err := tc.Handshake(); err != nil {
+		// A TLS 1.3 client considers the handshake complete before its certificate is verified.
+		// An immediate reset can discard the alert and leave a Linux mount hanging.
+		_ = c.nc.SetReadDeadline(time.Now().Add(alertLinger))
+		_, _ = io.Copy(io.Discard, c.nc)
 		return err
 	}
 	c.src, c.out = source{}, sink{}

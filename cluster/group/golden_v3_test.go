@@ -75,6 +75,10 @@ func registryCommandsV3() [][]byte {
 			{Path: "/", Ino: cluster.RootIno, Rules: []string{"192.0.2.7(rw,no_root_squash)"}},
 			{Path: "/main/caf\xe9", Volume: 1, Ino: 13, Gen: 9, Rules: []string{"2001:db8::/32(sec=krb5p,rw)", "@lab"}},
 		}},
+		&registry.SetTrust{Trust: cluster.Trust{
+			Version: 2, Mode: cluster.TLSRequired, CreatedSecure: true, CA: []byte{1, 2}, TokenSalt: "salt",
+			Nodes: []cluster.TrustedNode{{ID: "n1", Incarnation: "0a", Key: []byte{3}, WrappedCA: []byte{4, 5}}},
+		}},
 	} {
 		all = append(all, fsm.AppendCommand(nil, fsm.Envelope{Time: goldenTime + cluster.Time(len(all))}, b))
 	}
@@ -83,7 +87,8 @@ func registryCommandsV3() [][]byte {
 
 func describeRegistryV3(m *fsm.Machine) string {
 	v, _ := registry.View{Reader: m.Reader()}.VolumeByName("shards")
-	return fmt.Sprintf("%sshards: readahead %v\n", describeRegistryV2(m), v.Class.ReadAhead) + describeExports(m)
+	return fmt.Sprintf("%sshards: readahead %v\n", describeRegistryV2(m), v.Class.ReadAhead) + describeExports(m) +
+		fmt.Sprintf("trust: %v\n", registry.View{Reader: m.Reader()}.Trust())
 }
 
 func describeExports(m *fsm.Machine) string {

@@ -149,7 +149,7 @@ func touchEntries(n int, from uint64) []cluster.Entry {
 	for i := range entries {
 		index := from + uint64(i)
 		entries[i] = cluster.Entry{Index: index, Term: 1, Command: command(
-			Envelope{Writer: 1, Lane: uint16(i), Seq: index, LowWater: uint32(index), Time: cluster.Time(index)}, fmt.Sprintf("%08d", index*7919%99999989))}
+			Envelope{Writer: 1, Lane: uint16(i % 256), Seq: index, LowWater: uint32(index), Time: cluster.Time(index)}, fmt.Sprintf("%08d", index*7919%99999989))}
 	}
 	return entries
 }
@@ -169,7 +169,8 @@ func openTouch(t testing.TB) *Machine {
 	return m
 }
 
-// TestApplyAllocations holds the hot path to a few allocations a batch.
+// TestApplyAllocations holds the hot path to a few allocations a batch, besides the
+// record cache's three copies per command: two new records and a failed lookup.
 func TestApplyAllocations(t *testing.T) {
 	m := openTouch(t)
 	const batch = 64
@@ -180,10 +181,14 @@ func TestApplyAllocations(t *testing.T) {
 		next += batch
 	}
 	n := testing.AllocsPerRun(10, func() {
-		m.Apply(entries[next-2 : next-2+batch])
+		for _, result := range m.Apply(entries[next-2 : next-2+batch]) {
+			if _, err := SplitResult(result); err != nil {
+				t.Fatal(err)
+			}
+		}
 		next += batch
 	})
-	if n > batch/2 {
+	if n > 3*batch+batch/2 {
 		t.Errorf("%v allocations for %d commands", n, batch)
 	}
 }
@@ -193,10 +198,6 @@ func BenchmarkApply(b *testing.B) {
 		b.Run(fmt.Sprint(batch), func(b *testing.B) {
 			m := openTouch(b)
 			entries := touchEntries(b.N, 2)
-			// Lanes are reused: 0 to 255.
-			for i := range entries {
-				entries[i].Command = command(Envelope{Writer: 1, Lane: uint16(i % 256), Seq: uint64(i + 1), LowWater: uint32(i)}, fmt.Sprintf("%08d", i*7919%99999989))
-			}
 			b.ReportAllocs()
 			b.ResetTimer()
 			for at := 0; at < b.N; at += batch {

@@ -56,13 +56,13 @@ func TestAgainstPeers(t *testing.T) {
 		}
 	}
 	t.Run("small", func(t *testing.T) {
-		prepare(t, train+"small --prepare --workloads files --files 2000 --sample-size 4KiB")
+		prepare(t, train+"small --prepare --workloads files --files 1000 --sample-size 4KiB")
 		m.run(t, epochs(t, "small --jobs 1 --epochs 2"))
 	})
 	t.Run("random", func(t *testing.T) {
 		prepare(t, work+" write random 67108864 1")
 		m.run(t, func(s contender) rates {
-			return rates{"4 KiB reads": decodeJSON[float64](t, mounted(t, s, work+" randread random 5000"))}
+			return rates{"4 KiB reads": decodeJSON[float64](t, mounted(t, s, work+" randread random 3000"))}
 		})
 	})
 	t.Run("sealed", func(t *testing.T) {

@@ -53,12 +53,12 @@ func TestACLs(t *testing.T) {
 		c.waitHealthy(testtier.Guard)
 	}
 	v40.run(testtier.Guard, aclShell+"chmod 600 shared")
-	v42.run(testtier.Guard, aclShell+"refused 2002 cat shared; chmod 640 shared; cp -p shared copy")
+	v42.run(testtier.Guard, aclShell+"refused 2002 cat shared; chmod 640 shared; cp shared copy; nfs4_getfacl shared | nfs4_setfacl -S - copy")
 	t.Log(v40.run(testtier.Guard, aclShell+"as 2002 cat shared copy; nfs4_getfacl shared team/sub team/sub/f"))
 
 	c.stop(1)
 	to := t.TempDir()
-	c.must(1, "data", "export", "--volume", "main", "--to", to)
+	c.must(1, "data", "export", c.path(1, "hawser.yaml"), "--volume", "main", "--to", to)
 	path, value := filepath.Join(to, "denied"), make([]byte, 256)
 	if _, err := unix.Getxattr(path, "trusted.nfs4_acl", value); err != nil || !bytes.Contains(value, []byte("2003")) {
 		t.Errorf("exported ACL: got %q, %v; want an entry for 2003", value, err)

@@ -42,7 +42,7 @@ var attrRemarks = map[int]string{
 	proto.AttrCaseInsensitive: "false",
 	proto.AttrNamedAttr:       "false",
 	proto.AttrChange:          "derived from the volume's log index; monotonic",
-	proto.AttrAclsupport:      "empty",
+	proto.AttrAclsupport:      "ALLOW and DENY; see [ACLs](security.md#users-and-acls)",
 	proto.AttrFSLocations:     "empty",
 	proto.AttrFileid:          "never reused",
 	proto.AttrMaxread:         "1 MiB",

@@ -38,14 +38,33 @@ func TestUnknownCommandStopsNode(t *testing.T) {
 }
 
 func TestGoldenIdentity(t *testing.T) {
-	const golden = "../../testdata/golden/v2"
+	checkGoldenIdentity(t, "../../testdata/golden/v2", cluster.Level2)
+	checkGoldenIdentity(t, goldenV3, cluster.Level3)
+}
+
+const goldenV3 = "../../testdata/golden/v3"
+
+// The stored key must still decrypt the CA's key and match the trust record.
+func TestGoldenCredentials(t *testing.T) {
+	s, err := PeerSecurity(goldenV3, "n1")
+	if err != nil || s == nil || s.Mode() != cluster.TLSRequired {
+		t.Fatalf("got %v, %v; want the credentials of a secure cluster", s, err)
+	}
+	cert, err := s.Certificate()
+	succeed(t, err)
+	succeed(t, s.Verify(cert.Leaf))
+	succeed(t, s.Authorize(cert.Leaf))
+}
+
+func checkGoldenIdentity(t *testing.T, golden string, level cluster.Level) {
+	t.Helper()
 	want, err := os.ReadFile(filepath.Join(golden, "node.json"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	id, err := loadIdentity(golden, "n1")
-	if err != nil || id.Level != cluster.Level2 || id.Required != cluster.Level2 {
-		t.Fatalf("got %+v, %v; want level 2", id, err)
+	if err != nil || id.Level != level || id.Required != level {
+		t.Fatalf("got %+v, %v; want level %d", id, err, level)
 	}
 	dir := t.TempDir()
 	if err := id.save(dir); err != nil {

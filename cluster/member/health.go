@@ -67,8 +67,11 @@ func (hc *health) heartbeat(zero *groupMember, led <-chan struct{}) {
 	aside := m.stamp(&b)
 	sent := time.Now()
 	if zero.group.IsLeader() {
-		if t, known := hc.leader.receive(b); known {
+		t, known := hc.leader.receive(b)
+		if t != nil {
 			hc.setView(t)
+		}
+		if known {
 			if a := hc.leader.acknowledge(ctx, zero, &b); a != nil && !aside {
 				hc.renewLease(zero, sent, a)
 			}

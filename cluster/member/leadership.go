@@ -51,7 +51,8 @@ func (ld *leadership) reports(r registry.View, stores map[string]registry.Store)
 }
 
 // receive takes a heartbeat on the leader and returns the view of all nodes.
-// known is false for a node that is no member.
+// known is false for a node that is no member. A removed node still gets the view, which
+// it needs to promote its successor in the groups that it leads.
 func (ld *leadership) receive(b heartbeat) (t *table, known bool) {
 	r, err := ld.groups.Registry()
 	if err != nil {
@@ -62,13 +63,15 @@ func (ld *leadership) receive(b heartbeat) (t *table, known bool) {
 		return nil, false
 	}
 	node, known := r.Node(b.Node)
-	if !known || node.Incarnation != record.Incarnation || node.State == registry.NodeRemoved {
+	if !known || node.Incarnation != record.Incarnation {
 		return nil, false
 	}
 	now := time.Now()
 	ld.mu.Lock()
 	defer ld.mu.Unlock()
-	ld.watcher.heard(now, b)
+	if known = node.State != registry.NodeRemoved; known {
+		ld.watcher.heard(now, b)
+	}
 	t = &table{
 		CatchingUp: map[cluster.NodeID]map[cluster.GroupID]string{},
 		Up:         map[cluster.NodeID]bool{}, FrontEnds: map[cluster.NodeID]bool{}, Stores: map[cluster.StoreID]storeUp{},
@@ -101,7 +104,7 @@ func (ld *leadership) receive(b heartbeat) (t *table, known bool) {
 			Capacity: report.Capacity, Used: report.Used, Free: report.Free, Full: report.Full, Path: report.Path,
 		}
 	}
-	return t, true
+	return t, known
 }
 
 // lead is the state of one term as the leader of group 0, guarded by leadership.mu.

@@ -3,9 +3,12 @@ package member
 import (
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/group"
 )
@@ -29,6 +32,10 @@ func TestPlanMembers(t *testing.T) {
 		{"a down voter stays", "n1:5000 n2:! n3:5000 n4:5000", "n1* n2* n3* n4", ""},
 		{"a removed node goes", "n1:5000 n2:x n3:5000", "n1* n2* n3*", "remove n2"},
 		{"after its place is taken", "n1:5000 n2:x n3:5000 n4:5000", "n1* n2* n3* n4", "promote n4"},
+		{"a removed voter stays while the quorum needs it", "n1:x n2:5000 n3:! n4:-", "n1* n2* n3* n4", ""},
+		{"and goes once its successor votes", "n1:x n2:5000 n3:! n4:5000", "n1* n2* n3* n4*", "remove n1"},
+		{"the only voter stays", "n1:x n2:-", "n1* n2", ""},
+		{"the latest removal goes first", "n1:x n2:5000 n3:x", "n1* n2* n3*", "remove n3"},
 		{"a removed node is not added", "n1:5000 n2:x", "n1*", ""},
 	} {
 		t.Run(x.name, func(t *testing.T) {
@@ -45,7 +52,7 @@ func TestPlanMembers(t *testing.T) {
 				case "!":
 					tab.Up[n.ID] = false
 				case "x":
-					n.State = registry.NodeRemoved
+					n.State, n.Since, tab.Up[n.ID] = registry.NodeRemoved, cluster.Time(len(nodes)), false
 				default:
 					var at uint64
 					fmt.Sscan(state, &at)
@@ -70,4 +77,34 @@ func TestPlanMembers(t *testing.T) {
 	if got := planMembers(nodes, []group.Member{{ID: "n1", Voter: true}, {ID: "n2"}, {ID: "n3"}}, tab, 7, 10); got.what != "" {
 		t.Errorf("a node that was never heard is made a voter: %+v", got)
 	}
+}
+
+// The only voter is removed while its successor runs group 0 but not the volume.
+func TestRemovedLeaderHandsOff(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		nodes, ctx := joined(t, 2), within(t, 5*time.Minute)
+		n1, n2 := nodes[0], nodes[1]
+		succeed(t, replicaOf(t, n2, 1).Group.Close())
+		v, err := n1.Volume(1)
+		succeed(t, err)
+		var wg sync.WaitGroup
+		for i := range caughtUp + 1 {
+			wg.Go(func() {
+				if _, err := propose(ctx, v.Group, &fsm.OpenWriter{Node: "n1", Nonce: 1}); err != nil {
+					t.Errorf("command %d: %v", i, err)
+				}
+			})
+		}
+		wg.Wait()
+		succeed(t, n1.RemoveNode(ctx, "n1"))
+		time.Sleep(5 * time.Second)
+		if n1.Valid() {
+			t.Error("the removed node still has a serving lease")
+		}
+		n2.stop(t)
+		n2 = startNode(t, "n2", n2.dir, n2.addr)
+		eventually(t, "n1 has left every group", func() bool { return n2.membership.checkRemoved(ctx, "n1") == nil })
+		n1.stop(t)
+		succeed(t, n2.Ready(ctx))
+	})
 }

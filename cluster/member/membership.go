@@ -330,7 +330,7 @@ func (ms *membership) checkRemoved(ctx context.Context, id cluster.NodeID) error
 	counted := func(g *groupMember) error {
 		members, err := group.DecodeMembers(g.machine.Configuration())
 		if err == nil && slices.ContainsFunc(members, func(m group.Member) bool { return m.ID == id }) {
-			err = cluster.EAGAIN.Errorf("group %d still lists the removed node %q as a member: check that the group has a leader, then retry", g.group.ID(), id)
+			err = cluster.EAGAIN.Errorf("group %d still lists the removed node %q as a member: check that a quorum of its other voters is up, then retry", g.group.ID(), id)
 		}
 		return err
 	}

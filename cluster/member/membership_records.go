@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/hex"
 	"maps"
+	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
@@ -108,11 +109,24 @@ func (ms *membership) reconcile(g *group.Group, r registry.View) {
 	if step.what == "" {
 		return
 	}
+	// A node leaves group 0 last: without it, it could not hand off a volume that it leads.
+	if step.what == removeMember && g.ID() == cluster.ClusterGroup && ms.votesInVolume(step.node) {
+		return
+	}
 	ms.log.Info("changing group membership", "group", uint32(g.ID()), "action", step.what, "peer", step.node)
 	ms.step("changing group membership", func(ctx context.Context) error {
 		if step.what == removeMember {
 			return g.RemoveMember(ctx, step.node)
 		}
 		return g.AddMember(ctx, step.node, step.what == promoteMember)
+	})
+}
+
+// votesInVolume reports whether a node is a voter of a volume that has a leader.
+func (ms *membership) votesInVolume(id cluster.NodeID) bool {
+	return slices.ContainsFunc(ms.groups.Volumes(), func(v *Volume) bool {
+		_, led := v.Group.Leader()
+		members, err := v.Group.Members()
+		return led && err == nil && slices.Contains(members, group.Member{ID: id, Voter: true})
 	})
 }

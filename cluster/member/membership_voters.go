@@ -1,6 +1,7 @@
 package member
 
 import (
+	"cmp"
 	"slices"
 	"sort"
 
@@ -107,10 +108,8 @@ func planMembers(nodes []registry.Node, members []group.Member, t table, id clus
 		}
 	}
 	var candidates []candidate
-	removed := map[cluster.NodeID]bool{}
 	for _, node := range nodes {
 		if node.State == registry.NodeRemoved {
-			removed[node.ID] = true
 			continue
 		}
 		has, runs := t.Applied[node.ID][id]
@@ -129,9 +128,24 @@ func planMembers(nodes []registry.Node, members []group.Member, t table, id clus
 			return memberStep{promoteMember, c.id}
 		}
 	}
-	for _, m := range members {
-		if removed[m.ID] {
-			return memberStep{removeMember, m.ID}
+	return planRemoval(nodes, members, t, id)
+}
+
+// planRemoval returns the step that drops a removed node from a group. A voter stays
+// until the other voters have a quorum without it.
+func planRemoval(nodes []registry.Node, members []group.Member, t table, id cluster.GroupID) memberStep {
+	removed := slices.DeleteFunc(slices.Clone(nodes), func(n registry.Node) bool { return n.State != registry.NodeRemoved })
+	// Removed nodes are not watched, so they count as up. The latest goes first, since
+	// one that is left from an earlier removal was needed for the quorum.
+	slices.SortStableFunc(removed, func(a, b registry.Node) int { return cmp.Compare(b.Since, a.Since) })
+	up := func(node cluster.NodeID) bool {
+		_, runs := t.Applied[node][id]
+		return t.Up[node] && runs || slices.ContainsFunc(removed, func(n registry.Node) bool { return n.ID == node })
+	}
+	for _, node := range removed {
+		i := slices.IndexFunc(members, func(m group.Member) bool { return m.ID == node.ID })
+		if i >= 0 && (!members[i].Voter || healthyQuorum(slices.Concat(members[:i], members[i+1:]), up) != nil) {
+			return memberStep{removeMember, node.ID}
 		}
 	}
 	return memberStep{}

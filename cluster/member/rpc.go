@@ -153,8 +153,9 @@ func (n *Node) serve(ctx context.Context, req *peer.Request) (peer.Reply, error)
 		}
 		a.Done = true
 	case q.Heartbeat != nil:
-		if t, known := n.leader.receive(*q.Heartbeat); known {
-			a.Table, a.Ack = t, n.leader.acknowledge(ctx, zero, q.Heartbeat)
+		var known bool
+		if a.Table, known = n.leader.receive(*q.Heartbeat); known {
+			a.Ack = n.leader.acknowledge(ctx, zero, q.Heartbeat)
 		}
 	case q.Join != nil:
 		if err := n.membership.serveJoin(ctx, *q.Join, &a); err != nil {

@@ -43,7 +43,7 @@ func (s *shared) node() *cobra.Command {
 				return err
 			}
 			writeLost(w, lost)
-			fmt.Fprintf(w, "Node %s is removed. Stop its server. Erase its data directory and disks before you reuse them.\n", args[0])
+			fmt.Fprintf(w, "Node %s is removed. Stop its server once `hawser status` on another node shows it in no group.\nErase its data directory and disks before you reuse them.\n", args[0])
 			return nil
 		})
 	remove.Flags().BoolVar(&force, "force", false, "remove the node even if data or votes are lost")

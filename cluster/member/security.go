@@ -114,6 +114,9 @@ func (s Security) createCA(ctx context.Context) error {
 		if err != nil || t.Version > 0 {
 			return false, err
 		}
+		if len(r.Volumes()) == 0 { // the founder's record or CA may not be committed yet
+			return false, cluster.EINVAL.Errorf("its creation was interrupted: run `hawser cluster init` again first")
+		}
 		if r.Level() < cluster.Level3 {
 			return false, cluster.EVERSION.Errorf("TLS needs feature level %d: run `hawser upgrade finish` first", cluster.Level3)
 		}

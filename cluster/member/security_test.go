@@ -125,7 +125,6 @@ func TestSecureJoin(t *testing.T) {
 		}
 
 		// The only voter must stay connected until its successor votes.
-		eventually(t, "the successor has reported its groups", func() bool { return len(n1.health.view().Applied["n2"]) == 2 })
 		succeed(t, n2.RemoveNode(ctx, "n1"))
 		if n1.endpoint.Ping(ctx, n2.addr) == nil {
 			t.Error("the removed node is still accepted")
@@ -223,8 +222,8 @@ func TestSecureUnknownLeader(t *testing.T) {
 		ctx := within(t, 5*time.Minute)
 		n1, n2, n3 := secureCluster3(t)
 		n3.stop(t)
+		eventually(t, "n3 is missed", func() bool { return !n1.health.view().Up["n3"] })
 		n4 := n1.enrollNew(t, "n4")
-		eventually(t, "the successor has reported its groups", func() bool { return len(n1.health.view().Applied["n4"]) == 2 })
 		succeed(t, n1.RemoveNode(ctx, "n1"))
 		eventually(t, "the leader revokes n1", func() bool { _, ok := n2.keys.trust().Node("n1"); return !ok })
 		n1.stop(t)
@@ -234,5 +233,36 @@ func TestSecureUnknownLeader(t *testing.T) {
 			n2 = startNode(t, "n2", n2.dir, n2.addr)
 		}
 		succeed(t, startNode(t, "n3", n3.dir, n3.addr).Ready(within(t, time.Minute)))
+	})
+}
+
+// A conversion at this point would commit a CA that no node can use.
+func TestSecureAfterInterruptedInit(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		for _, secure := range []bool{false, true} {
+			ctx := within(t, 5*time.Minute)
+			n := startNode(t, "n1", t.TempDir(), loopback.Any())
+			id := n.local.get()
+			id.Cluster, id.Founder, id.Level = newUUID(), true, cluster.Level3
+			if secure {
+				succeed(t, n.membership.foundTrust(&id))
+			}
+			uuid, err := parseUUID(id.Cluster)
+			succeed(t, errors.Join(err, n.membership.become(id)))
+			n.stop(t)
+			n = startNode(t, "n1", n.dir, n.addr)
+			_, err = n.groups.propose0(ctx, &registry.InitCluster{UUID: uuid, Name: "test", Key: [32]byte{1}})
+			succeed(t, err)
+			_, err = n.groups.propose0(ctx, &registry.RaiseLevel{Level: id.Level})
+			succeed(t, err)
+
+			wantRefusal(t, n.Security().Convert(ctx), "cluster init")
+			succeed(t, n.Init(ctx, "test", cluster.Class{Copies: 1}))
+			succeed(t, n.Security().Convert(ctx))
+			n.stop(t)
+			if _, err := PeerSecurity(n.dir, "n1"); err != nil {
+				t.Errorf("secure=%v: the node cannot restart: %v", secure, err)
+			}
+		}
 	})
 }

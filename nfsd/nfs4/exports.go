@@ -98,6 +98,9 @@ func (c *compound) checkHost(op proto.Op) proto.Status {
 		}
 		fallthrough
 	case proto.OpBindConnToSession, proto.OpDestroySession, proto.OpDestroyClientid:
+		if c.view.Untrusted() {
+			return proto.ErrAccess
+		}
 		args := *c.d // they start with a client id, as does a session id
 		if client := c.p.state.Client(args.Uint64()); client != nil {
 			return status(c.view.ActFor(client.Peer))

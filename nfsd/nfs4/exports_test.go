@@ -77,6 +77,7 @@ func TestExportHandles(t *testing.T) {
 				a.want(proto.ErrStale, put, attrs)
 			}
 			a.want(proto.ErrStale, moved, lookupParent)
+			a.want(proto.ErrStale, moved, named(proto.OpLookup, "f"))
 			for i := range own {
 				altered := bytes.Clone(own)
 				altered[i] ^= 1
@@ -90,6 +91,55 @@ func TestExportHandles(t *testing.T) {
 			a.want(proto.OK, putfh(own), writeByte)
 			a.want(proto.OK, x.unscoped("/main/p/a"), named(proto.OpLookup, "f"), writeByte)
 		}
+	})
+}
+
+// An inner export binds directory handles that were issued through an outer one.
+func TestExportNesting(t *testing.T) {
+	exportTest(t, func(t *testing.T, x *exportRig) {
+		a := x.a
+		x.holds(func() {
+			for _, outer := range []string{"/", "/main", "/main/p"} {
+				outer += " *(rw,no_root_squash)"
+				x.export(outer)
+				earlier, outside, file := a.at("/main/p/a/sub"), a.at("/main/p/b"), a.at("/main/p/b/f")
+				x.export(outer, "/main/p/a 127.0.0.1(ro)")
+				for _, dir := range []op{earlier, x.b.at("/main/p/a/sub/deep")} {
+					a.want(proto.ErrRofs, dir, mkdirOp("new"))
+					a.want(proto.ErrRofs, dir, a.openOp("f", proto.ShareAccessWrite))
+					a.want(proto.ErrRofs, putfh(a.handle(dir, named(proto.OpLookup, "f"))), writeByte)
+					a.want(proto.ErrAccess, dir, named(proto.OpLookup, "secret"), readByte)
+					a.want(proto.ErrXdev, dir, saveFH, outside, named(proto.OpRename, "f", "new"))
+					x.b.want(proto.OK, dir, setMode(0o777))
+				}
+				a.want(proto.OK, outside, setMode(0o777))
+				a.want(proto.OK, file, writeByte)
+				x.export(outer, "/main/p/a *(sec=krb5p)")
+				a.want(proto.ErrWrongsec, earlier, attrs)
+			}
+		})
+	})
+}
+
+// A user of a client host must not take over or destroy the session of the host's kernel.
+func TestExportStateFromRefusedConnection(t *testing.T) {
+	exportTest(t, func(t *testing.T, x *exportRig) {
+		if x.minor == 0 {
+			return
+		}
+		a, high := x.a, x.client(1, 1024)
+		a.transport = oncrpc.TransportMTLS
+		destroy := func(e *xdr.Encoder) { e.Uint32(uint32(proto.OpDestroySession)); e.FixedOpaque(a.s.id[:]) }
+		x.holds(func() {
+			for _, options := range []string{"secure", "insecure,xprtsec=mtls"} {
+				x.export("/main *(" + options + ")")
+				high.raw(bindOp(a.s.id, proto.CDFCBackOrBoth)).is(proto.ErrAccess)
+				high.raw(destroy).is(proto.ErrAccess)
+				a.want(proto.OK, putRoot)
+			}
+		})
+		x.export() // a client without exports can still unmount
+		a.raw(destroy).is(proto.OK)
 	})
 }
 

@@ -108,6 +108,16 @@ func (fs *FS) Lookup(r *vfs.Request, dir vfs.File, name string) (vfs.File, vfs.A
 	return v.file(n), n.attr, nil
 }
 
+// Peek implements vfs.PeekFS.
+func (fs *FS) Peek(id vfs.VolumeID, ino vfs.Ino) (vfs.Attr, bool) {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	if v := fs.volumes[id]; v != nil && v.nodes[ino] != nil {
+		return v.nodes[ino].attr, true
+	}
+	return vfs.Attr{}, false
+}
+
 // LookupParent implements vfs.FS.
 func (fs *FS) LookupParent(r *vfs.Request, dir vfs.File) (vfs.File, vfs.Attr, error) {
 	fs.mu.Lock()

@@ -43,9 +43,45 @@ func TestPendingLookupGrantsNothing(t *testing.T) {
 	pending := exports.Grant{Export: &exports.Export{Dir: exports.Dir(sample.Scope)}}
 	outer := exports.Grant{Export: &table.Exports[0], Rule: &table.Exports[0].Rules[0]}
 	for admission, grants := range map[error][]exports.Grant{cluster.EAGAIN: {pending}, nil: {outer, pending}} {
-		v := newView(nil, &exports.Access{Table: table, Grants: grants}, caller{exports.Sys, exports.Plain, true})
+		v := newView(New(memfs.New(memfs.Options{}), nil, [32]byte{}), &exports.Access{Table: table, Grants: grants}, caller{exports.Sys, exports.Plain, true})
 		if _, err := v.Enter(nil, sample); !errors.Is(err, cluster.EAGAIN) || !errors.Is(v.Admit(), admission) {
 			t.Errorf("Enter: %v, Admit: %v; want EAGAIN and %v", err, v.Admit(), admission)
+		}
+	}
+}
+
+// laggingFS has applied no inode locally, and fails Getattr with err.
+type laggingFS struct {
+	vfs.FS
+	err error
+}
+
+func (fs laggingFS) Getattr(r *vfs.Request, f vfs.File) (vfs.Attr, error) {
+	if fs.err != nil {
+		return vfs.Attr{}, fs.err
+	}
+	return fs.FS.Getattr(r, f)
+}
+
+func TestExportNestingOnLaggingNode(t *testing.T) {
+	mem, r := memfs.New(memfs.Options{Volumes: []string{"main"}}), new(vfs.Request)
+	r.Reset(t.Context(), vfs.Cred{})
+	root, _, err := mem.Lookup(r, vfs.Root, "main")
+	inner, err1 := mem.Create(r, root, "inner", vfs.CreateArgs{Type: cluster.TypeDirectory})
+	below, err2 := mem.Create(r, inner.File, "below", vfs.CreateArgs{Type: cluster.TypeDirectory})
+	readOnly, err3 := exports.ParseRule("*(ro)")
+	if err := errors.Join(err, err1, err2, err3); err != nil {
+		t.Fatal(err)
+	}
+	table := exports.Open()
+	access := &exports.Access{Table: table, Grants: []exports.Grant{
+		{Export: &table.Exports[0], Rule: &table.Exports[0].Rules[0]},
+		{Export: &exports.Export{Dir: exports.Dir(inner.File)}, Rule: &readOnly},
+	}}
+	for _, want := range []error{nil, cluster.EAGAIN} {
+		v := newView(New(laggingFS{mem, want}, nil, [32]byte{}), access, caller{exports.Sys, exports.Plain, true})
+		if o, err := v.Enter(r, Handle{File: below.File}); !errors.Is(err, want) || !o.ReadOnly() {
+			t.Errorf("got read-only %v, %v; want true, %v", o.ReadOnly(), err, want)
 		}
 	}
 }

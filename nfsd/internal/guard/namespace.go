@@ -25,10 +25,12 @@ func (v *View) Enter(r *vfs.Request, h Handle) (Object, error) {
 	in := v.grantsIn(h.File.Volume)
 	g := in.whole
 	if len(in.subdirs) > 0 {
-		if own := in.subdirs[h.File]; own != nil {
-			g = own
-		} else if h.Scope != (vfs.File{}) {
-			return v.locate(r, h, h.Scope, in)
+		dir, err := v.anchor(r, h, in)
+		if err != nil {
+			return Object{}, err
+		}
+		if dir != (vfs.File{}) {
+			return v.locate(r, h, dir, in)
 		}
 	}
 	if g == nil {
@@ -58,8 +60,8 @@ func (v *View) locate(r *vfs.Request, h Handle, dir vfs.File, in volumeGrants) (
 	return Object{h, g}, g.refusal
 }
 
-// maxDepth bounds ascend, which concurrent renames could keep going.
-const maxDepth = 4096
+// maxDepth bounds a walk to the root, which concurrent renames could keep going.
+const maxDepth = 1 << 16
 
 // ascend visits the ancestors of dir in its volume, until visit returns false. It returns
 // ESTALE if dir is gone or not a directory.

@@ -128,6 +128,12 @@ func (v *View) grantsIn(id vfs.VolumeID) volumeGrants {
 // Admit returns nil if the caller can reach an export, and so may create client state.
 func (v *View) Admit() error { return v.admission }
 
+// Untrusted reports whether the caller's address has exports, but all of them refuse its port
+// or transport. It may then be any user of that host, and must not manage the host's state.
+func (v *View) Untrusted() bool {
+	return errors.Is(v.admission, cluster.EACCES) && len(v.access.Grants) > 0
+}
+
 // Security identifies the caller's flavor, transport and kind of port. A cached reply may
 // be replayed only to a caller with the same value.
 func (v *View) Security() uint8 { return v.security }

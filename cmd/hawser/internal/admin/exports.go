@@ -26,6 +26,7 @@ type Export struct {
 	Clients []string `json:"clients"`           // CLIENT(OPTIONS)
 	Line    int      `json:"line,omitempty"`    // in a request: its line in a file, for errors
 	Problem string   `json:"problem,omitempty"` // in a list
+	Notice  string   `json:"notice,omitempty"`  // in a list: a rule that is not fully enforced
 }
 
 func (e *Export) extend() (extended, *string) {
@@ -84,6 +85,7 @@ type ExportDecision struct {
 	Rule      string     `json:"rule,omitempty"`
 	Options   string     `json:"options,omitempty"` // with defaults
 	Steps     []string   `json:"steps"`
+	Notice    string     `json:"notice,omitempty"` // if the rule is not fully enforced
 }
 
 func exportRoutes(mux *http.ServeMux, b Exporting) {

@@ -70,6 +70,7 @@ func (b *Backend) Exports(ctx context.Context) ([]admin.Export, error) {
 	list := make([]admin.Export, len(t.Exports))
 	for i, e := range t.Exports {
 		list[i] = describeExport(e)
+		list[i].Notice = t.NestingNotice(e)
 		if dir, err := b.exportDir(ctx, e.Path); err != nil && !errors.Is(err, cluster.ENOENT) && !errors.Is(err, cluster.ENOTDIR) {
 			list[i].Problem = "failed to check the path: " + bytename.Escape(err.Error())
 		} else if dir != e.Dir {
@@ -116,7 +117,7 @@ func (b *Backend) changeExports(ctx context.Context, req admin.ExportRequest) (c
 		}
 	}
 	change.Removed, change.Added, change.DryRun = exportsOnlyIn(old, next), exportsOnlyIn(next, old), req.DryRun
-	change.Notices = slices.Concat(change.Notices, reboundNotices(old, next), exportNotices(next))
+	change.Notices = slices.Concat(change.Notices, reboundNotices(old, next), nestingNotices(next), exportNotices(next))
 	if req.DryRun {
 		return change, store.Validate(next)
 	}
@@ -170,6 +171,15 @@ func reboundNotices(old, next *exports.Table) (notices []string) {
 	return notices
 }
 
+func nestingNotices(t *exports.Table) (notices []string) {
+	for _, e := range t.Exports {
+		if notice := t.NestingNotice(e); notice != "" {
+			notices = append(notices, exports.QuotePath(e.Path)+": "+notice)
+		}
+	}
+	return notices
+}
+
 // exportsOnlyIn returns the exports of t that other lacks or has in a different form.
 func exportsOnlyIn(t, other *exports.Table) []admin.Export {
 	list := []admin.Export{}
@@ -205,6 +215,7 @@ func (b *Backend) CheckExport(ctx context.Context, client, name string) (list []
 		}
 		if x.Rule != nil {
 			d.Allowed, d.Rule, d.Options = true, x.Rule.String(), x.Rule.Options.String()
+			d.Notice = t.NestingNotice(exports.Export{Path: x.Export.Path, Dir: x.Export.Dir, Rules: []exports.Rule{*x.Rule}})
 		}
 		list = append(list, d)
 	}

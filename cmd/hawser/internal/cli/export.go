@@ -18,6 +18,7 @@ import (
 
 const exportHelp = `Control which clients may use which directories. PATH is /, /VOLUME or /VOLUME/DIRECTORY.
 A rule is CLIENT(OPTIONS), as in exports(5). A change applies on every node when the command returns.
+The innermost export that matches a client applies: an inner export does not exclude an outer one's clients.
 
 Clients, in order of precedence:
   192.0.2.7, 2001:db8::7, gpu1.example.com    one host
@@ -177,6 +178,9 @@ func writeExports(w io.Writer, list []admin.Export) {
 			line += " # " + strings.Join(strings.Fields(e.Problem), " ")
 		}
 		fmt.Fprintln(w, line)
+		if e.Notice != "" {
+			fmt.Fprintln(w, "  # notice:", e.Notice)
+		}
 	}
 }
 
@@ -215,6 +219,9 @@ func writeExportDecisions(w io.Writer, list []admin.ExportDecision) {
 		}
 		for _, step := range d.Steps {
 			fmt.Fprintln(w, " ", step)
+		}
+		if d.Notice != "" {
+			fmt.Fprintln(w, "notice:", d.Notice)
 		}
 	}
 }

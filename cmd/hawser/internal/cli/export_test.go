@@ -113,6 +113,10 @@ func TestExportCommands(t *testing.T) {
 	wg.Wait()
 	s.want("export remove /main/a 192.0.2.0 192.0.2.2 192.0.2.3", "+ /main/a 192.0.2.1\n")
 	s.want("export check 192.0.2.1 /main/a", "allowed with ro,root_squash")
+	for _, command := range []string{"set /main/a 192.0.2.1", "list", "check 192.0.2.1 /main/a"} {
+		s.want("export "+command, "192.0.2.1 is not fully enforced for clients that also match /main 192.0.2.0/24(rw)")
+	}
+	s.want("export apply -f "+writeConfigFile(t, s.want("export list", "# notice")), "no changes")
 	s.want("export check 192.0.2.2 /main/a", "/main 192.0.2.0/24(rw): matches")
 	s.want("export remove /main 192.0.2.0/255.255.255.0", "")
 	s.want("export check 192.0.2.2 /main/a", "does not match\nerror: 192.0.2.2 has no access")

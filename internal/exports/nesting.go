@@ -1,0 +1,50 @@
+package exports
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/hawserfs/hawser/cluster"
+)
+
+// NestingNotice warns if a client of e may have more rights in an enclosing export, and
+// otherwise returns "". Only directories record their parent, so a handle of any other
+// file keeps the rights of the export through which it was issued.
+func (t *Table) NestingNotice(e Export) string {
+	if e.Dir.Ino == cluster.RootIno { // every handle names its volume
+		return ""
+	}
+	for _, outer := range t.Exports {
+		if rest, ok := strings.CutPrefix(e.Path, strings.TrimSuffix(outer.Path, "/")); !ok || !strings.HasPrefix(rest, "/") {
+			continue
+		}
+		for i := range e.Rules {
+			if wider := outer.widerThan(&e.Rules[i]); wider != nil {
+				return fmt.Sprintf("%s is not fully enforced for clients that also match %s %s: a file handle issued through that export, "+
+					"earlier or to another client, keeps its rights; remove the overlap or use a separate volume",
+					e.Rules[i], QuotePath(outer.Path), wider)
+			}
+		}
+	}
+	return ""
+}
+
+// widerThan returns a rule of e that may grant a client of inner more than inner does, or nil.
+func (e *Export) widerThan(inner *Rule) *Rule {
+	for i := range e.Rules {
+		r := &e.Rules[i]
+		if r.network.IsValid() && inner.network.IsValid() && !r.network.Overlaps(inner.network) {
+			continue // a name, in contrast, can resolve to any address
+		}
+		if !r.Options.within(&inner.Options) || !r.Options.Limits.within(inner.Options.Limits) {
+			return r
+		}
+	}
+	return nil
+}
+
+// within reports whether l is at least as tight as other.
+func (l Limits) within(other Limits) bool {
+	tight := func(a, b uint64) bool { return b == 0 || a != 0 && a <= b }
+	return tight(l.Bandwidth, other.Bandwidth) && tight(l.Operations, other.Operations)
+}

@@ -24,6 +24,8 @@ type Config struct {
 	// Protocol returns the settings of the listeners and of NFSv4. Start calls it once,
 	// and adds the programs and the fields that depend on an identity.
 	Protocol func() (nfsd.Config, nfs4.Config, error)
+	// Programs selects what each identity serves.
+	Programs nfsd.IdentityConfig
 	// Interface is address.Config.Interface.
 	Interface string
 	// Watchdog receives the addresses to remove if the process dies.

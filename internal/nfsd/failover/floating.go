@@ -205,7 +205,7 @@ func (x *floatingIP) takeOver(id registry.Identity) error {
 	case err != nil:
 		return err
 	}
-	if err := f.server.ServeAddress(x.prefix.Addr(), s.program); err != nil {
+	if err := f.server.ServeAddress(x.prefix.Addr(), s.rpc.Handlers()...); err != nil {
 		x.stopServing()
 		return &localError{err}
 	}

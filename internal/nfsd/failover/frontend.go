@@ -19,8 +19,6 @@ import (
 	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/nfsd"
 	"github.com/hawserfs/hawser/nfsd/nfs4"
-	"github.com/hawserfs/hawser/nfsd/oncrpc"
-	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/vfs"
 )
 
@@ -177,7 +175,7 @@ func (f *FrontEnd) listen(id registry.Identity) error {
 		return err
 	}
 	f.own.Store(own)
-	server.Programs = []oncrpc.Program{{Number: proto.Program, MinVersion: proto.Version, MaxVersion: proto.Version, Handler: own.program}}
+	server.Programs = own.rpc.Programs()
 	f.server, err = nfsd.Listen(server)
 	return err
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/internal/wait"
+	"github.com/hawserfs/hawser/nfsd"
 	"github.com/hawserfs/hawser/nfsd/nfs4"
 )
 
@@ -17,6 +18,7 @@ import (
 type servedIdentity struct {
 	id      registry.Identity
 	program *nfs4.Program
+	rpc     *nfsd.Identity // all programs
 	// current ends with the epoch: from then on nothing is answered.
 	current atomic.Bool
 	// released: this node has agreed to hand it over.
@@ -63,14 +65,17 @@ func (f *FrontEnd) open(ctx context.Context, id registry.Identity, b *openState)
 	if err != nil {
 		return nil, err
 	}
-	if err := s.program.Start(ctx); err != nil {
+	if err = s.program.Start(ctx); err == nil {
+		s.rpc, err = nfsd.NewIdentity(s.program, f.cfg.Programs)
+	}
+	if err != nil {
 		s.program.Abandon()
 		s.program.LetGo()
 		return nil, fmt.Errorf("loading client state: %w", err)
 	}
 	run, stop := context.WithCancel(f.ctx)
 	s.stop = stop
-	s.wg.Go(func() { s.program.Run(run) })
+	s.wg.Go(func() { s.rpc.Run(run) })
 	return s, nil
 }
 

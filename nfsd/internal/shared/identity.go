@@ -1,0 +1,110 @@
+// Package shared holds what all RPC programs of one identity (a virtual NFS server) have
+// in common, so that they pause, fail over and enforce exports together.
+package shared
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/exports"
+	"github.com/hawserfs/hawser/internal/lockwait"
+	"github.com/hawserfs/hawser/nfsd/internal/fence"
+	"github.com/hawserfs/hawser/nfsd/internal/guard"
+	"github.com/hawserfs/hawser/nfsd/internal/recall"
+	"github.com/hawserfs/hawser/nfsd/oncrpc"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+// An Identity is one epoch of an identity on this node. Its fields never change.
+type Identity struct {
+	ID    cluster.IdentityID
+	Epoch uint32
+	Name  string // unique to the identity, and equal on all nodes
+
+	FS      vfs.FS
+	Guard   *guard.Guard
+	Exports *exports.Service // nil: everything is exported
+	Flavors []exports.Flavor // enabled, the preferred one first; Sys includes None
+	MaxIO   int              // bytes in a READ or WRITE
+
+	Gate  *fence.Gate
+	Valid func() bool // reports the serving lease; nil: permanent
+	Lose  func()      // closes the gate after EFENCED has shown a takeover
+
+	Recalls *recall.Coordinator
+	Waiters *lockwait.Table
+	// Expire releases the state of an NFSv4 client of any identity if its lease has
+	// lapsed, and reports whether the client is gone.
+	Expire func(ctx context.Context, client uint64) bool
+
+	Now    func() cluster.Time
+	Logger *slog.Logger
+}
+
+// Serve runs execute inside the request gate, and releases its reply only under the serving
+// lease; otherwise it closes the connection. execute also returns how long the client's
+// limits delay the reply.
+func (id *Identity) Serve(call *oncrpc.Call, execute func() (oncrpc.AcceptStat, time.Duration)) oncrpc.AcceptStat {
+	stat, pause, ok := id.admit(call.Context(), execute)
+	if ok && pause > 0 { // outside the gate, so that it does not delay a handoff
+		call.Throttle(pause)
+		ok = id.Gate.AwaitLease(call.Context(), id.Valid)
+	}
+	if !ok {
+		return Drop(call)
+	}
+	return stat
+}
+
+func (id *Identity) admit(ctx context.Context, execute func() (oncrpc.AcceptStat, time.Duration)) (oncrpc.AcceptStat, time.Duration, bool) {
+	if !id.Gate.Enter(ctx) {
+		return 0, 0, false
+	}
+	defer id.Gate.Leave()
+	// Without the lease, this node may have missed a change of the exports.
+	if id.Exports != nil && !id.Gate.AwaitLease(ctx, id.Valid) {
+		return 0, 0, false
+	}
+	stat, pause := execute()
+	// A request that a shutdown interrupted may still take effect, so the client must
+	// retransmit it to the next front-end.
+	return stat, pause, ctx.Err() == nil && id.Gate.AwaitLease(ctx, id.Valid)
+}
+
+// Drop leaves a call unanswered, so that the client retransmits it on a new connection.
+func Drop(call *oncrpc.Call) oncrpc.AcceptStat {
+	if call.Conn != nil {
+		call.Conn.Close()
+	}
+	return oncrpc.SystemErr
+}
+
+// nobody is the user and group of AUTH_NONE.
+const nobody = 65534
+
+// User returns the caller's credential before squashing. The error is guard.ErrFlavor if
+// its flavor is disabled, and EAGAIN while its Kerberos principal is being looked up.
+func (id *Identity) User(call *oncrpc.Call) (vfs.Cred, error) {
+	user, flavor := vfs.Cred{UID: nobody, GID: nobody}, exports.Sys
+	if a := call.Cred.Sys; a != nil {
+		user = vfs.Cred{UID: a.UID, GID: a.GID, GIDs: a.GIDs}
+	} else if g := call.Cred.GSS; g != nil {
+		if g.Unresolved {
+			return user, cluster.EAGAIN
+		}
+		user, flavor = vfs.Cred{UID: g.UID, GID: g.GID, GIDs: g.GIDs}, exports.Krb5
+		switch g.Service {
+		case oncrpc.GSSIntegrity:
+			flavor = exports.Krb5i
+		case oncrpc.GSSPrivacy:
+			flavor = exports.Krb5p
+		}
+	}
+	if !slices.Contains(id.Flavors, flavor) {
+		return vfs.Cred{UID: nobody, GID: nobody}, guard.ErrFlavor
+	}
+	return user, nil
+}

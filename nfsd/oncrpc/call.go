@@ -30,6 +30,8 @@ type Program struct {
 	Number                 uint32
 	MinVersion, MaxVersion uint32 // others get PROG_MISMATCH
 	Handler                Handler
+	// UDP makes the program available to Server.ServeDatagram too.
+	UDP bool
 }
 
 // A Call is a call being served.

@@ -184,6 +184,11 @@ func (c *Conn) readLoop() {
 		err = errDrained
 	}
 	c.mu.Unlock()
+	c.endReading(err)
+}
+
+// endReading closes the connection after its last call was read, and runs the OnClose functions.
+func (c *Conn) endReading(err error) {
 	c.close(err)
 	c.mu.Lock()
 	c.readDone = true

@@ -1,0 +1,123 @@
+package mount
+
+import (
+	"cmp"
+	"errors"
+	"strings"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/nfsd/internal/guard"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+// maxSymlinks limits the symbolic links in one path.
+const maxSymlinks = 8
+
+// A walker resolves paths for one caller.
+type walker struct {
+	fs   vfs.FS
+	view *guard.View
+	r    *vfs.Request
+	user vfs.Cred
+}
+
+// A step is a file on the path.
+type step struct {
+	guard.Object
+	// denied is why the caller may not be here. The walk continues, because a nested export
+	// is mountable regardless of its ancestors, but it reveals nothing except this error.
+	denied error
+}
+
+// enter starts a step in o's export. A wrong flavor is no obstacle: MNT returns the right ones.
+func enter(o guard.Object) step {
+	if errors.Is(o.Refusal(), guard.ErrFlavor) {
+		return step{o, nil}
+	}
+	return step{o, o.Refusal()}
+}
+
+// resolve returns the exported directory at path.
+func (w walker) resolve(path string) (guard.Object, error) {
+	root, err := w.view.Root()
+	if err != nil && root.Refusal() == nil {
+		return root, err
+	}
+	trail := []step{enter(root)}
+	for links := 0; path != ""; {
+		var name string
+		name, path, _ = strings.Cut(path, "/")
+		dir := &trail[len(trail)-1]
+		switch name {
+		case "", ".":
+			continue
+		case "..":
+			if dir.denied != nil {
+				return root, dir.denied
+			}
+			trail = trail[:max(1, len(trail)-1)]
+			continue
+		}
+		next, kind, err := w.lookup(dir, name)
+		switch {
+		case err != nil:
+			return root, err
+		case kind == cluster.TypeDirectory:
+			trail = append(trail, next)
+			continue
+		case next.denied != nil:
+			return root, next.denied
+		case kind != cluster.TypeSymlink:
+			return root, cluster.ENOTDIR
+		case links == maxSymlinks:
+			return root, cluster.EINVAL
+		}
+		target, err := w.fs.Readlink(w.r, next.File)
+		if err != nil {
+			return root, err
+		}
+		if strings.HasPrefix(target, "/") {
+			trail = trail[:1]
+		}
+		path, links = target+"/"+path, links+1
+	}
+	last := trail[len(trail)-1]
+	if last.Pseudo() {
+		return root, cluster.EACCES
+	}
+	return last.Object, last.denied
+}
+
+func (w walker) lookup(dir *step, name string) (step, vfs.FileType, error) {
+	var (
+		o    guard.Object
+		attr vfs.Attr
+		err  error
+	)
+	lookupAs := func(cred vfs.Cred) {
+		*w.r.Cred() = cred
+		if o, attr, err = w.view.Lookup(w.r, &dir.Object, name); o.Refusal() != nil {
+			err = nil // enter handles it
+		}
+	}
+	denied := dir.denied
+	if denied == nil {
+		if lookupAs(dir.Cred(w.user)); errors.Is(err, cluster.EACCES) {
+			denied = err
+		}
+	}
+	if denied != nil {
+		lookupAs(vfs.Cred{})
+	}
+	switch {
+	case errors.Is(err, cluster.ENOENT) && dir.Pseudo():
+		return step{}, 0, cluster.EACCES
+	case errors.Is(err, cluster.EAGAIN):
+		return step{}, 0, err
+	case err != nil:
+		return step{}, 0, cmp.Or(denied, err)
+	case o.SameExport(&dir.Object):
+		return step{o, denied}, attr.Type, nil
+	}
+	return enter(o), attr.Type, nil
+}

@@ -48,6 +48,7 @@ func (s *Server) ServeAddress(addr netip.Addr, handlers ...oncrpc.Handler) error
 		s.end(old) // another call has been faster
 	}
 	if x.ln != nil {
+		s.side.Add(addr)
 		s.wg.Go(func() {
 			if err := s.rpc.Serve(x.ln); err != nil && !errors.Is(err, net.ErrClosed) && !errors.Is(err, oncrpc.ErrClosed) {
 				s.logger.Error("NFS listener on floating address failed", "addr", x.ln.Addr(), "err", err)
@@ -61,6 +62,7 @@ func (s *Server) ServeAddress(addr netip.Addr, handlers ...oncrpc.Handler) error
 // its connections are closed at once, no reply is sent on them any more, and a
 // connection that is made to it is not taken for one of another address.
 func (s *Server) RefuseAddress(addr netip.Addr) {
+	s.side.Remove(addr)
 	if old := s.routes.set(addr, nil); old != nil {
 		s.end(old)
 	}
@@ -93,7 +95,9 @@ func (s *Server) Clients(addr netip.Addr) (all []netip.AddrPort) {
 		}
 	}
 	for c := range x.conns {
-		all = append(all, addrPort(c.RemoteAddr()))
+		if !c.Datagram() {
+			all = append(all, addrPort(c.RemoteAddr()))
+		}
 	}
 	return all
 }

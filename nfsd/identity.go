@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 
+	"github.com/hawserfs/hawser/nfsd/internal/mount"
 	"github.com/hawserfs/hawser/nfsd/nfs4"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
@@ -30,6 +31,7 @@ func NewIdentity(v4 *nfs4.Program, cfg IdentityConfig) (*Identity, error) {
 	if !cfg.V3 {
 		return id, nil
 	}
+	id.programs = append(id.programs, mount.New(v4.Shared()))
 	return id, nil
 }
 

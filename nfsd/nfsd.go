@@ -12,7 +12,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hawserfs/hawser/internal/nfsd/portmap"
 	"github.com/hawserfs/hawser/nfsd/ids"
+	"github.com/hawserfs/hawser/nfsd/internal/sideports"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 )
 
@@ -35,6 +37,9 @@ type Config struct {
 	// Hold, if not nil, is called with each connection to a floating address. What
 	// it returns, if not nil, is called once that is closed.
 	Hold func(net.Conn) (release func())
+	// Portmapper advertises Programs: on port 111 if that can be bound, and otherwise
+	// through the system's rpcbind.
+	Portmapper bool
 
 	MaxIO         int           // bytes of data in a READ or WRITE (default 1 MiB)
 	MaxConns      int           // connections
@@ -53,6 +58,7 @@ type Server struct {
 	logger *slog.Logger
 	groups *ids.Groups
 	routes routes
+	side   *sideports.Ports
 
 	wg sync.WaitGroup // listeners of floating addresses
 }
@@ -104,6 +110,14 @@ func Listen(cfg Config) (*Server, error) {
 		Accepted:      s.routes.accepted,
 		Logger:        cfg.Logger,
 	})
+	side := sideports.Config{RPC: s.rpc, Programs: programs, Logger: cfg.Logger}
+	for _, ln := range s.lns {
+		side.Addrs = append(side.Addrs, addrPort(ln.Addr()))
+	}
+	if cfg.Portmapper {
+		side.MapperPort, side.RPCBind = portmap.Port, portmap.Socket
+	}
+	s.side = sideports.Listen(side)
 	return s, nil
 }
 
@@ -124,6 +138,7 @@ func (s *Server) Addrs() []net.Addr {
 
 // Serve serves clients until Shutdown or Close, and then returns nil.
 func (s *Server) Serve() error {
+	s.side.Start()
 	errs := make([]error, len(s.lns))
 	var wg sync.WaitGroup
 	for i, ln := range s.lns {
@@ -143,6 +158,7 @@ func (s *Server) Serve() error {
 // closes everything; at once when ctx ends, whose error it then returns.
 func (s *Server) Shutdown(ctx context.Context) error {
 	defer s.wg.Wait()
+	defer s.side.Close()
 	defer s.closeListeners() // those that were never served
 	return s.rpc.Shutdown(ctx)
 }
@@ -154,8 +170,12 @@ func (s *Server) Abort() { s.rpc.Abort() }
 func (s *Server) Close() {
 	s.rpc.Close()
 	s.closeListeners()
+	s.side.Close()
 	s.wg.Wait()
 }
+
+// Notices describes failures of UDP and the portmapper, which do not stop the server.
+func (s *Server) Notices() []string { return s.side.Notices() }
 
 // Stats returns the numbers of the RPC layer.
 func (s *Server) Stats() oncrpc.Stats { return s.rpc.Stats() }

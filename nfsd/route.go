@@ -135,9 +135,9 @@ func (r *routes) drop(x *service) {
 	}
 }
 
-// addrPort is a TCP address as netip has it.
+// addrPort is a TCP or UDP address as netip has it.
 func addrPort(a net.Addr) netip.AddrPort {
-	t, ok := a.(*net.TCPAddr)
+	t, ok := a.(interface{ AddrPort() netip.AddrPort })
 	if !ok {
 		return netip.AddrPort{}
 	}

@@ -15,10 +15,10 @@ import (
 // export lists the caller's exports, each with the rule that matches. "/" is listed as its
 // volumes, which automounters then mount separately. An export that awaits a name lookup
 // is omitted if partial is set, and otherwise causes EAGAIN.
-func (s *Server) export(r *vfs.Request, call *oncrpc.Call, partial bool, reply *xdr.Encoder) error {
+func (s *server) export(r *vfs.Request, call *oncrpc.Call, partial bool, reply *xdr.Encoder) error {
 	peer, _ := netip.ParseAddrPort(call.Conn.RemoteAddr().String()) // an invalid address matches only "*"
 	rules := map[string]*exports.Rule{}
-	for _, g := range s.cfg.Exports.Client(peer.Addr()).Access().Grants {
+	for _, g := range s.exports.Client(peer.Addr()).Access().Grants {
 		if g.Rule == nil && !partial {
 			return cluster.EAGAIN
 		}
@@ -26,7 +26,7 @@ func (s *Server) export(r *vfs.Request, call *oncrpc.Call, partial bool, reply *
 	}
 	if all := rules["/"]; all != nil {
 		delete(rules, "/")
-		_, err := s.cfg.FS.ReadDir(r, vfs.Root, 0, false, func(d *vfs.Dirent) bool {
+		_, err := s.FS.ReadDir(r, vfs.Root, 0, false, func(d *vfs.Dirent) bool {
 			if _, own := rules["/"+d.Name]; !own {
 				rules["/"+d.Name] = all
 			}

@@ -37,16 +37,18 @@ var flavorNumbers = map[exports.Flavor]uint32{
 var nobody = vfs.Cred{UID: 65534, GID: 65534}
 
 // mnt answers MNT. It returns an error, and appends nothing, if the client should retry.
-func (s *Server) mnt(r *vfs.Request, call *oncrpc.Call, path string, reply *xdr.Encoder) error {
-	if g := call.Cred.GSS; g != nil && g.Unresolved {
-		return cluster.EAGAIN
+func (s *server) mnt(r *vfs.Request, call *oncrpc.Call, path string, reply *xdr.Encoder) error {
+	// Kerberos clients send MNT with AUTH_SYS. If that flavor is disabled, they are nobody.
+	user, err := s.User(call)
+	if err != nil && !errors.Is(err, guard.ErrFlavor) {
+		return err
 	}
-	dir, err := walker{s.cfg.FS, s.cfg.Guard.View(call), r, s.user(&call.Cred)}.resolve(path)
+	dir, err := walker{s.FS, s.Guard.View(call), r, user}.resolve(path)
 	if errors.Is(err, cluster.EACCES) && call.Transport == oncrpc.TransportNone {
 		// Clients send MNT in cleartext even if they then use TLS. The handle grants nothing.
 		secured := *call
 		secured.Transport = oncrpc.TransportMTLS
-		if o, e := (walker{s.cfg.FS, s.cfg.Guard.View(&secured), r, nobody}).resolve(path); e == nil {
+		if o, e := (walker{s.FS, s.Guard.View(&secured), r, nobody}).resolve(path); e == nil {
 			dir, err = o, nil
 		}
 	}
@@ -63,7 +65,7 @@ func (s *Server) mnt(r *vfs.Request, call *oncrpc.Call, path string, reply *xdr.
 		return nil
 	}
 	reply.Uint32(statusOK)
-	reply.Opaque(s.cfg.Guard.AppendHandle(nil, dir.Handle))
+	reply.Opaque(s.Guard.AppendHandle(nil, dir.Handle))
 	reply.Uint32(uint32(len(flavors)))
 	for _, f := range flavors {
 		reply.Uint32(flavorNumbers[f])
@@ -71,29 +73,17 @@ func (s *Server) mnt(r *vfs.Request, call *oncrpc.Call, path string, reply *xdr.
 	return nil
 }
 
-// user returns the caller before squashing. Kerberos clients send MNT with AUTH_SYS, so a
-// server that does not trust that flavor still serves them, as nobody.
-func (s *Server) user(cred *oncrpc.Cred) vfs.Cred {
-	switch {
-	case cred.GSS != nil:
-		return vfs.Cred{UID: cred.GSS.UID, GID: cred.GSS.GID, GIDs: cred.GSS.GIDs}
-	case cred.Sys != nil && s.enabled(exports.Sys):
-		return vfs.Cred{UID: cred.Sys.UID, GID: cred.Sys.GID, GIDs: cred.Sys.GIDs}
-	}
-	return nobody
-}
-
-func (s *Server) enabled(f exports.Flavor) bool {
+func (s *server) enabled(f exports.Flavor) bool {
 	if f == exports.None {
 		f = exports.Sys
 	}
-	return slices.Contains(s.cfg.Flavors, f)
+	return slices.Contains(s.Flavors, f)
 }
 
 // flavors returns the flavors with which NFS serves dir, in order of preference.
-func (s *Server) flavors(dir *guard.Object) (list []exports.Flavor) {
+func (s *server) flavors(dir *guard.Object) (list []exports.Flavor) {
 	if len(dir.Flavors()) == 0 {
-		return s.cfg.Flavors
+		return s.Flavors
 	}
 	for _, sec := range dir.Flavors() {
 		if s.enabled(sec.Flavor) {

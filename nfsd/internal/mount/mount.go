@@ -10,7 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/internal/wait"
-	"github.com/hawserfs/hawser/nfsd/internal/guard"
+	"github.com/hawserfs/hawser/nfsd/internal/shared"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/xdr"
 	"github.com/hawserfs/hawser/vfs"
@@ -32,45 +32,29 @@ const (
 
 const (
 	callTimeout = 20 * time.Second
-	// A TCP call waits retries × retryDelay for the serving lease and for name lookups.
+	// A TCP call waits retries × retryDelay for name lookups.
 	retries    = 50
 	retryDelay = 100 * time.Millisecond
 )
 
-// Config configures a Server.
-type Config struct {
-	FS      vfs.FS
-	Guard   *guard.Guard
-	Exports *exports.Service // the Guard's; nil: everything is exported
-	Flavors []exports.Flavor // that NFS accepts, in order of preference; empty: sys
-	Valid   func() bool      // reports the serving lease; nil: always held
+type server struct {
+	*shared.Identity
+	exports *exports.Service // never nil
 }
 
-// A Server serves MOUNT. It is safe for concurrent use.
-type Server struct{ cfg Config }
-
-// New returns a Server.
-func New(cfg Config) *Server {
-	if len(cfg.Flavors) == 0 {
-		cfg.Flavors = []exports.Flavor{exports.Sys}
-	}
-	if cfg.Exports == nil {
+// New returns the MOUNT program of an identity. Versions 1 and 2 lack MNT; older tools list
+// exports with them.
+func New(id *shared.Identity) oncrpc.Program {
+	s := &server{id, id.Exports}
+	if s.exports == nil {
 		open := exports.Open()
-		cfg.Exports = exports.NewService(exports.Config{Table: func() *exports.Table { return open }})
+		s.exports = exports.NewService(exports.Config{Table: func() *exports.Table { return open }})
 	}
-	if cfg.Valid == nil {
-		cfg.Valid = func() bool { return true }
-	}
-	return &Server{cfg}
-}
-
-// Program describes MOUNT. Versions 1 and 2 lack MNT; older tools list exports with them.
-func Program(h oncrpc.Handler) oncrpc.Program {
-	return oncrpc.Program{Number: program, MinVersion: 1, MaxVersion: 3, Handler: h, UDP: true}
+	return oncrpc.Program{Number: program, MinVersion: 1, MaxVersion: 3, Handler: s, UDP: true}
 }
 
 // ServeRPC implements oncrpc.Handler.
-func (s *Server) ServeRPC(call *oncrpc.Call, reply *xdr.Encoder) oncrpc.AcceptStat {
+func (s *server) ServeRPC(call *oncrpc.Call, reply *xdr.Encoder) oncrpc.AcceptStat {
 	var path string
 	if call.Procedure == procMnt || call.Procedure == procUmnt {
 		if path = call.Args.String(maxPath); call.Args.Err() != nil {
@@ -94,22 +78,21 @@ func (s *Server) ServeRPC(call *oncrpc.Call, reply *xdr.Encoder) oncrpc.AcceptSt
 	return oncrpc.Success
 }
 
-// run executes a procedure under the serving lease, without which the exports may be out of
-// date. MOUNT has no status for "try again", so if the procedure fails, run sends no reply.
-func (s *Server) run(call *oncrpc.Call, procedure func(r *vfs.Request, lastTry bool) error) oncrpc.AcceptStat {
+// run executes a procedure. MOUNT has no status for "try again", so a failure gets no reply.
+func (s *server) run(call *oncrpc.Call, procedure func(r *vfs.Request, lastTry bool) error) oncrpc.AcceptStat {
 	ctx, cancel := context.WithTimeout(call.Context(), callTimeout)
 	defer cancel()
 	for try := 0; ; try++ {
-		var err error = cluster.EAGAIN
-		if s.cfg.Valid() {
+		var err error
+		stat := s.Serve(call, func() (oncrpc.AcceptStat, time.Duration) {
 			err = procedure(vfs.NewRequest(ctx, vfs.Cred{}), try == retries)
-		}
-		if err == nil && s.cfg.Valid() {
-			return oncrpc.Success
+			return oncrpc.Success, 0
+		})
+		if err == nil || stat != oncrpc.Success {
+			return stat
 		}
 		if !errors.Is(err, cluster.EAGAIN) || try == retries || call.Conn.Datagram() || !wait.Sleep(ctx, retryDelay) {
-			call.Conn.Close()
-			return oncrpc.SystemErr
+			return shared.Drop(call)
 		}
 	}
 }

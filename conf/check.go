@@ -72,6 +72,9 @@ func (c *Config) check(where func(path string) string) (faults []error) {
 	if slices.Contains(c.Node.Roles, "nfs") && len(c.Listen.NFS) == 0 {
 		fault("listen.nfs", "is empty: list the addresses that clients mount, or remove nfs from node.roles")
 	}
+	if len(c.NFS.Versions) == 0 {
+		fault("nfs.versions", "is empty: list 3, 4 or both")
+	}
 	if n := len(c.Listen.Admin); n > MaxSocketPath {
 		fault("listen.admin", "is %d bytes long, over the Unix socket limit of %d: use a shorter path", n, MaxSocketPath)
 	}

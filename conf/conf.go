@@ -80,6 +80,9 @@ type Cache struct {
 
 // NFS says how the front-end serves its clients.
 type NFS struct {
+	Versions   []string `conf:"versions" desc:"NFS versions to serve, the same on all nodes; 3 includes MOUNT, NLM and NSM; 4 is 4.0, 4.1 and 4.2" oneof:"3,4"`
+	Portmapper bool     `conf:"portmapper" desc:"with version 3, answer on port 111, or register with the system's rpcbind if that has the port"`
+
 	Lease          time.Duration `conf:"lease" desc:"time without renewal after which a client's state may be revoked" min:"10s" max:"10m"`
 	MaxConnections int           `conf:"max_connections" desc:"maximum concurrent TCP connections" min:"1" max:"1000000"`
 	MaxRequests    int           `conf:"max_requests" desc:"maximum in-flight requests per connection" min:"1" max:"4096"`
@@ -187,6 +190,7 @@ func Default() Config {
 		Scrub:  defaultScrub(),
 		Cache:  Cache{Data: 512 << 20, Metadata: 256 << 20, Dirty: 256 << 20, DiskSize: 10 << 30, DiskIndex: 512 << 20},
 		NFS: NFS{
+			Versions: []string{"3", "4"}, Portmapper: true,
 			Lease: time.Minute, ACLs: true,
 			MaxConnections: 16384, MaxRequests: 128, MaxRequestMem: 1 << 30,
 			MaxClients: 65536, MaxSlots: 128, Delegations: "off", SealedDelegations: true, DelegationWatermark: 5000,

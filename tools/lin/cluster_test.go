@@ -126,6 +126,7 @@ func (c *testCluster) start(i int) {
 		p = c.lab.Command(context.Background(), i+1, c.hawser, "server", "--config", c.nodes[i].config)
 	}
 	p.Stdout, p.Stderr = log, log
+	p.Env = append(p.Environ(), "HAWSER_NFS_PORTMAPPER=false")
 	p.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := p.Start(); err != nil {
 		c.t.Error(err)

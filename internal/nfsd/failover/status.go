@@ -22,6 +22,9 @@ func (f *FrontEnd) Addrs() (out []string) {
 	return out
 }
 
+// Notices describes failures of UDP and the portmapper.
+func (f *FrontEnd) Notices() []string { return f.server.Notices() }
+
 // FS returns the front-end's file system.
 func (f *FrontEnd) FS() *vfs.System { return f.fs }
 

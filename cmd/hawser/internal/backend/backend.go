@@ -67,6 +67,7 @@ func (b *Backend) Status() admin.Status {
 	b.addExportStatus(&s)
 	if f := b.cfg.FrontEnd(); f != nil {
 		s.Serving = f.Addrs()
+		s.Notices = append(s.Notices, f.Notices()...)
 	}
 	return s
 }

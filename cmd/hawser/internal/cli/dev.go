@@ -230,5 +230,7 @@ func (d *devCluster) announce() {
 	for i := 1; i <= d.nodes; i++ {
 		fmt.Fprintf(d.out, "    mount -t nfs4 -o port=%d 127.0.0.1:/ /mnt\n", d.port+i-1)
 	}
-	fmt.Fprintf(d.out, "\nThe first volume is /mnt/main. To see the cluster:\n\n    %s status --config %s\n\nCtrl-C stops it.\n", d.exe, d.file(1, "hawser.yaml"))
+	fmt.Fprintf(d.out, "\nThe first volume is /mnt/main. To mount only that volume, with NFSv3 and client-local locks:\n\n"+
+		"    mount -t nfs -o vers=3,proto=tcp,port=%[1]d,mountport=%[1]d,nolock 127.0.0.1:/main /mnt\n", d.port)
+	fmt.Fprintf(d.out, "\nTo see the cluster:\n\n    %s status --config %s\n\nCtrl-C stops it.\n", d.exe, d.file(1, "hawser.yaml"))
 }

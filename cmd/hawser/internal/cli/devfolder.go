@@ -144,6 +144,7 @@ func (d *devCluster) configure(i int) error {
 	c.Node.Data = d.file(i, "data")
 	c.Listen.Peer = d.peerAddr(i)
 	c.Listen.NFS = []string{d.nfsAddr(i)}
+	c.NFS.Portmapper = false
 	c.Listen.Admin = d.file(i, "admin.sock")
 	if len(c.Listen.Admin) > conf.MaxSocketPath {
 		c.Listen.Admin = filepath.Join(os.TempDir(), fmt.Sprintf("hawser-dev-%d-n%d.sock", d.port, i))
@@ -170,6 +171,7 @@ func (d *devCluster) start(i int) (*exec.Cmd, error) {
 	defer log.Close()
 	p := exec.Command(d.exe, "server", "--config", d.file(i, "hawser.yaml"))
 	p.Stdout, p.Stderr = log, log
+	p.Env = append(p.Environ(), "HAWSER_NFS_PORTMAPPER=false") // also for a file from an older release
 	// Ctrl-C reaches the whole group of processes; the nodes are stopped in order by us.
 	p.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM}
 	return p, p.Start()

@@ -34,7 +34,7 @@ func (s *shared) server() *cobra.Command {
 			}
 			// This very program, also where another version is in its place by now.
 			beside := sentinel.New(log, "/proc/self/exe", sentinelVerb, "--config", s.configFile())
-			n, err := node.Start(c, s.version, beside, log, node.WithRestart(func() { restartProcess(log) }))
+			n, err := node.Start(c, s.version, beside, log, node.WithPortmapper(), node.WithRestart(func() { restartProcess(log) }))
 			if err != nil {
 				beside.Close()
 				return err

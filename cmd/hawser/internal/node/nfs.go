@@ -17,6 +17,7 @@ import (
 func (n *Node) startFrontEnd() (*failover.FrontEnd, error) {
 	return failover.Start(n.ctx, failover.Config{
 		Self: n.member.Self(), Member: n.member, Protocol: n.protocol, Interface: n.conf.Addresses.Interface,
+		Programs: nfsd.IdentityConfig{V3: n.servesVersion("3"), NoV4: !n.servesVersion("4")},
 		FS: vfs.Config{
 			ClientLease: n.conf.NFS.Lease, NoSealLeaseReads: !n.conf.Raft.ReadLeases,
 			Placer: n.data.Placement, Blobs: n.data.Placement, Space: n.data.Space.Fit, NoSpace: n.data.NoSpace,
@@ -29,6 +30,8 @@ func (n *Node) startFrontEnd() (*failover.FrontEnd, error) {
 	})
 }
 
+func (n *Node) servesVersion(v string) bool { return slices.Contains(n.conf.NFS.Versions, v) }
+
 // protocol implements failover.Config.Protocol.
 func (n *Node) protocol() (server nfsd.Config, program nfs4.Config, err error) {
 	nc := &n.conf.NFS
@@ -37,7 +40,7 @@ func (n *Node) protocol() (server nfsd.Config, program nfs4.Config, err error) {
 		return server, program, err
 	}
 	server = nfsd.Config{
-		Listen: n.conf.Listen.NFS, Security: sec, Hold: n.beside.Hold,
+		Listen: n.conf.Listen.NFS, Security: sec, Hold: n.beside.Hold, Portmapper: n.portmapper && nc.Portmapper && n.servesVersion("3"),
 		MaxConns: nc.MaxConnections, MaxInFlight: nc.MaxRequests, RequestMemory: int(nc.MaxRequestMem), Logger: n.log,
 	}
 	if server.TLS, err = tlsfiles.Open(tlsfiles.Paths{Cert: nc.TLSCert, Key: nc.TLSKey, ClientCA: nc.TLSClientCA}, n.log); err != nil {

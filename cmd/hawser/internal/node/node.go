@@ -43,6 +43,8 @@ type Node struct {
 	restart func() // may be nil
 	log     *slog.Logger
 
+	portmapper bool // nfs.portmapper applies
+
 	ctx    context.Context
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
@@ -73,6 +75,10 @@ type Option func(*Node)
 
 // WithRestart sets member.Config.Restart, for a node that has a process of its own.
 func WithRestart(restart func()) Option { return func(n *Node) { n.restart = restart } }
+
+// WithPortmapper lets nfs.portmapper use the host's port 111 or rpcbind, for a node that has
+// a process of its own.
+func WithPortmapper() Option { return func(n *Node) { n.portmapper = true } }
 
 // Start starts a node. A node that is not a member of a cluster waits for
 // `hawser cluster init` or join. beside may be nil; it is the caller's.

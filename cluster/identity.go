@@ -31,3 +31,13 @@ type ClientRecord struct {
 	ID     uint64 // clientid4
 	Record []byte
 }
+
+// The client ids of NLM (NFSv3) lock holders. They belong to no identity, and have neither
+// a ClientRecord nor a lease. They are used from Level3 on.
+const (
+	FirstNLMClient uint64 = 1 << 51
+	LastNLMClient  uint64 = 1<<52 - 1
+)
+
+// IsNLMClient reports whether a client id is that of an NLM lock holder.
+func IsNLMClient(id uint64) bool { return FirstNLMClient <= id && id <= LastNLMClient }

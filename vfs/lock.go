@@ -99,6 +99,10 @@ func (s *System) TestLock(r *Request, f File, l Lock) (*Lock, error) {
 
 // Locks implements FS.
 func (s *System) Locks(r *Request, f File, client uint64) ([]Lock, error) {
+	return s.locks(r, f, func(l *volume.LockInfo) bool { return l.Client == client })
+}
+
+func (s *System) locks(r *Request, f File, match func(*volume.LockInfo) bool) ([]Lock, error) {
 	m, _, err := s.regularMount(r, f)
 	if err != nil {
 		return nil, err
@@ -108,7 +112,7 @@ func (s *System) Locks(r *Request, f File, client uint64) ([]Lock, error) {
 	}
 	var list []Lock
 	m.View.Locks(f.Ino, func(l *volume.LockInfo) bool {
-		if l.Client == client {
+		if match(l) {
 			list = append(list, showLock(l))
 		}
 		return true

@@ -142,8 +142,8 @@ func (s *System) Denied(r *Request, f File, self StateID, access uint32) error {
 	}
 	denied := false
 	m.View.States(f.Ino, func(st *volume.State) bool {
-		o := State{Deny: st.Deny}
-		denied = st.Kind == volume.StateOpen && st.Other != self && o.Denies(access)
+		o := State{Other: st.Other, Kind: StateKind(st.Kind), Client: st.Client, Deny: st.Deny}
+		denied = o.Restricts(self) && o.Denies(access)
 		return !denied
 	})
 	if denied {

@@ -18,6 +18,9 @@ func (fe *frontEnd) OnExpire(fn func(ctx context.Context, clientID uint64) bool)
 
 // ExpireClient implements [Node.ExpireClient].
 func (fe *frontEnd) ExpireClient(ctx context.Context, clientID uint64) (bool, error) {
+	if cluster.IsNLMClient(clientID) {
+		return false, nil // it has no lease
+	}
 	r, err := fe.groups.Registry()
 	if err != nil {
 		return false, err

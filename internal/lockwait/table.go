@@ -51,6 +51,9 @@ type Protocol uint8
 // NFS4 waiters are notified with CB_NOTIFY_LOCK.
 const NFS4 Protocol = 1
 
+// NLM waiters are given the lock and then sent NLM_GRANTED.
+const NLM Protocol = 2
+
 // A Server is the protocol server that a waiter's client talks to. It is the same after
 // a failover.
 type Server struct {
@@ -93,7 +96,7 @@ type status uint8
 const (
 	active    status = iota + 1 // can claim the lock at once
 	suspended                   // keeps its place, but is skipped until it asks again
-	granted                     // has got the lock; only in updates
+	granted                     // has got the lock or was cancelled; only in updates
 )
 
 type entry struct {

@@ -136,7 +136,7 @@ func (fs *FS) Denied(_ *vfs.Request, f vfs.File, self vfs.StateID, access uint32
 		return errno
 	}
 	for i := range n.states {
-		if s := &n.states[i]; s.Kind == vfs.StateOpen && s.Other != self && s.Denies(access) {
+		if s := &n.states[i]; s.Restricts(self) && s.Denies(access) {
 			return cluster.ELOCKED
 		}
 	}
@@ -145,6 +145,10 @@ func (fs *FS) Denied(_ *vfs.Request, f vfs.File, self vfs.StateID, access uint32
 
 // Locks implements vfs.FS.
 func (fs *FS) Locks(_ *vfs.Request, f vfs.File, client uint64) ([]vfs.Lock, error) {
+	return fs.locks(f, func(l *vfs.Lock) bool { return l.Client == client })
+}
+
+func (fs *FS) locks(f vfs.File, match func(*vfs.Lock) bool) ([]vfs.Lock, error) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
 	_, n, errno := fs.regular(f)
@@ -153,7 +157,7 @@ func (fs *FS) Locks(_ *vfs.Request, f vfs.File, client uint64) ([]vfs.Lock, erro
 	}
 	var list []vfs.Lock
 	for _, l := range n.locks {
-		if l.Client == client {
+		if match(&l) {
 			list = append(list, l)
 		}
 	}

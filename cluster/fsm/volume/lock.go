@@ -119,6 +119,9 @@ func applyLock(tx *fsm.Tx, env *fsm.Envelope, c *Lock, dst []byte) ([]byte, clus
 		}
 	}
 	putLock(tx, &l)
+	if l.Exclusive && cluster.IsNLMClient(l.Client) {
+		tx.Emit(EventChanged{Ino: c.Ino}) // no write open has recalled the read delegations
+	}
 	if freed {
 		tx.Emit(EventUnlocked{Ino: c.Ino})
 	}

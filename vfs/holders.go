@@ -1,0 +1,41 @@
+package vfs
+
+import (
+	"maps"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+)
+
+// A HolderFS is an FS that can find the locks of clients that have no client record.
+type HolderFS interface {
+	// OwnerLocks returns an owner's locks on f, ordered by offset.
+	OwnerLocks(r *Request, f File, owner LockOwner) ([]Lock, error)
+	// Holders returns the clients with ids in [first, last] that have a lock or a state
+	// in any volume, each with the Wire of one of its locks or the Owner of one of its
+	// states. last must be less than the largest uint64.
+	Holders(r *Request, first, last uint64) (map[uint64][]byte, error)
+}
+
+// OwnerLocks implements HolderFS.
+func (s *System) OwnerLocks(r *Request, f File, owner LockOwner) ([]Lock, error) {
+	return s.locks(r, f, func(l *volume.LockInfo) bool { return LockOwner(l.Owner) == owner })
+}
+
+// Holders implements HolderFS.
+func (s *System) Holders(r *Request, first, last uint64) (map[uint64][]byte, error) {
+	all := map[uint64][]byte{}
+	return all, s.everywhere(func(m *mount) error {
+		err := m.strict(r)
+		if err == nil {
+			maps.Copy(all, m.View.Holders(first, last))
+		}
+		return err
+	})
+}
+
+// Restricts reports whether the deny mode of s applies to access under the open self. An
+// NLM share does not restrict I/O without an open, because its holder has no other kind.
+func (s *State) Restricts(self StateID) bool {
+	return s.Kind == StateOpen && s.Other != self && (self != StateID{} || !cluster.IsNLMClient(s.Client))
+}

@@ -4,7 +4,9 @@ import (
 	"context"
 	"sync"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/nfsd/internal/mount"
+	"github.com/hawserfs/hawser/nfsd/internal/nlm"
 	"github.com/hawserfs/hawser/nfsd/nfs4"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
@@ -14,6 +16,8 @@ import (
 type IdentityConfig struct {
 	V3   bool // serve NFSv3 and its side protocols
 	NoV4 bool // refuse NFSv4; needs V3
+	// Level returns the feature level; nil: the newest. NFSv3 locks need cluster.Level3.
+	Level func() cluster.Level
 }
 
 // An Identity is the set of RPC programs of one virtual NFS server. They share the file
@@ -32,6 +36,11 @@ func NewIdentity(v4 *nfs4.Program, cfg IdentityConfig) (*Identity, error) {
 		return id, nil
 	}
 	id.programs = append(id.programs, mount.New(v4.Shared()))
+	locks, err := nlm.New(nlm.Config{Identity: v4.Shared(), Dial: nlm.Dial, Level: cfg.Level})
+	if err != nil {
+		return nil, err
+	}
+	id.programs, id.tasks = append(id.programs, locks.Programs()...), append(id.tasks, locks.Run)
 	return id, nil
 }
 

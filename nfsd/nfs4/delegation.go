@@ -197,7 +197,9 @@ func (c *compound) noWriters(f vfs.File) bool {
 			return false
 		}
 	}
-	return true
+	// An NFSv3 client can hold an exclusive lock without an open.
+	locked, err := c.fs.TestLock(&c.req, f, vfs.Lock{End: ^uint64(0)})
+	return err == nil && locked == nil
 }
 
 // unchanged reports whether f still has the change attribute.

@@ -2,7 +2,6 @@ package replay
 
 import (
 	"hash/crc32"
-	"net"
 	"net/netip"
 
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
@@ -45,12 +44,12 @@ func checksum(call *oncrpc.Call, peer netip.AddrPort) uint32 {
 	return crc32.Update(sum, castagnoli, call.Args.Between(0, min(size, checksumBytes)))
 }
 
-// peerOf returns the remote TCP address of a call, or the zero value if it has none.
+// peerOf returns the remote address of a call, or the zero value if it has none.
 func peerOf(call *oncrpc.Call) netip.AddrPort {
 	if call.Conn == nil {
 		return netip.AddrPort{}
 	}
-	a, ok := call.Conn.RemoteAddr().(*net.TCPAddr)
+	a, ok := call.Conn.RemoteAddr().(interface{ AddrPort() netip.AddrPort })
 	if !ok {
 		return netip.AddrPort{}
 	}

@@ -22,7 +22,8 @@ import (
 type Identity struct {
 	ID    cluster.IdentityID
 	Epoch uint32
-	Name  string // unique to the identity, and equal on all nodes
+	Name  string   // unique to the identity, and equal on all nodes
+	Key   [32]byte // secret, permanent, and equal for all identities
 
 	FS      vfs.FS
 	Guard   *guard.Guard

@@ -1,0 +1,172 @@
+package nlm
+
+import (
+	"context"
+	"errors"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/exports"
+	"github.com/hawserfs/hawser/internal/lockwait"
+	"github.com/hawserfs/hawser/internal/nfsd/nlmhost"
+	"github.com/hawserfs/hawser/nfsd/internal/guard"
+	"github.com/hawserfs/hawser/nfsd/internal/recall"
+	"github.com/hawserfs/hawser/nfsd/internal/replay"
+	"github.com/hawserfs/hawser/nfsd/oncrpc"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+// A request is a call, or an attempt to grant a lock to a waiter.
+type request struct {
+	*Server
+	args
+	call    *oncrpc.Call     // nil in a grant
+	limiter *exports.Limiter // set by authorize
+
+	// Set by resolve.
+	ctx         context.Context
+	req         *vfs.Request
+	file, scope vfs.File
+	want        vfs.Lock
+}
+
+// resolve derives the file and the lock from the claim. It does no I/O.
+func (r *request) resolve(ctx context.Context) error {
+	r.ctx, r.req = ctx, vfs.NewRequest(ctx, vfs.Cred{})
+	h, err := r.cfg.Guard.ParseHandle([]byte(r.fileHandle))
+	if err != nil {
+		return err
+	}
+	r.file, r.scope = h.File, h.Scope
+	r.want = vfs.Lock{
+		Owner: r.key.Digest(r.Owner, r.ownerHandle, r.server), Client: r.key.Client(r.Host), Wire: r.Encode(),
+		Start: r.offset, Exclusive: r.exclusive,
+	}
+	r.want.End, err = r.end()
+	return err
+}
+
+func (r *request) waiter() lockwait.Waiter {
+	return lockwait.Waiter{
+		Server: r.waitServer(), Callback: r.callback(), File: lockwait.File(r.file),
+		Client: r.want.Client, Owner: r.want.Owner, Start: r.want.Start, End: r.want.End, Exclusive: r.exclusive,
+	}
+}
+
+// executeOnce returns the encoded results, or an error if the call must be dropped. The
+// reply cache keeps a delayed duplicate from undoing the owner's later requests.
+func (r *request) executeOnce() ([]byte, error) {
+	if err := r.resolve(r.call.Context()); err != nil && r.proc != procFreeAll {
+		return r.encodeResult(statusOf(err), nil), nil
+	}
+	result, entry, err := r.replies.Begin(r.ctx, replay.KeyOf(r.call), r.cfg.Now)
+	if entry == nil {
+		return result, err
+	}
+	if r.proc != procFreeAll {
+		result = r.encodeResult(r.execute())
+	} else if err = r.release(r.ctx, r.Host, func(nlmhost.Host) bool { return true }); err == nil {
+		result = []byte{}
+	}
+	r.replies.End(entry, r.cfg.Now(), result, result)
+	return result, err
+}
+
+func (r *request) execute() (status, *vfs.Lock) {
+	defer r.owners.lock(r.file, r.want.Owner)()
+	switch r.proc {
+	case procTest:
+		return r.test()
+	case procLock, procNMLock:
+		return r.lock(), nil
+	case procCancel:
+		return r.cancel(), nil
+	case procUnlock:
+		return statusOf(r.unlock()), nil
+	case procShare:
+		return statusOf(r.share()), nil
+	case procUnshare:
+		return statusOf(r.unshare()), nil
+	}
+	return denied, nil // GRANTED: this server never waits for a lock
+}
+
+// enter applies the exports to the file and switches to the caller's credential.
+func (r *request) enter() (guard.Object, error) {
+	user, err := r.cfg.User(r.call)
+	if err != nil {
+		return guard.Object{}, err
+	}
+	o, err := r.cfg.Guard.View(r.call).Enter(r.req, guard.Handle{File: r.file, Scope: r.scope})
+	if err == nil && o.Pseudo() {
+		err = cluster.ESTALE
+	}
+	if err == nil {
+		*r.req.Cred(), r.limiter = o.Cred(user), o.Limiter()
+	}
+	return o, err
+}
+
+// anyAccess suffices for a lock of either kind: flock(2) needs no particular open mode.
+const anyAccess = vfs.AccessRead | vfs.AccessModify | vfs.AccessExtend | vfs.AccessExecute
+
+// authorize checks that the caller owns the file or has one of the rights. If exclusive
+// is set, the file must also be writable through its export and not sealed.
+func (r *request) authorize(rights uint32, exclusive bool) error {
+	o, err := r.enter()
+	if err != nil {
+		return err
+	}
+	if r.cfg.Level != nil && r.cfg.Level() < cluster.Level3 {
+		r.warnLevel.Do(func() {
+			r.cfg.Logger.Warn("NFSv3 locks need feature level 3: upgrade every node, then run `hawser upgrade finish`", "client", r.Addr)
+		})
+		return cluster.EVERSION
+	}
+	attr, err := r.cfg.FS.Getattr(r.req, r.file)
+	switch {
+	case err != nil:
+		return err
+	case exclusive && (o.ReadOnly() || r.sealed()):
+		return cluster.EROFS
+	case attr.UID == r.req.Cred().UID:
+		return nil
+	}
+	if rights, err = r.cfg.FS.Access(r.req, r.file, rights); err == nil && rights == 0 {
+		err = cluster.EACCES
+	}
+	return err
+}
+
+func (r *request) sealed() (is bool) {
+	if fs, ok := r.cfg.FS.(vfs.SealFS); ok {
+		_, is = fs.Sealed(r.file)
+	}
+	return is
+}
+
+// recallRounds extends the wait for a delegation to about a second, because Linux pauses
+// for five after retryLater.
+const recallRounds = 10
+
+// undelegate recalls the delegations whose holders may have conflicting local locks.
+func (r *request) undelegate(exclusive bool) (err error) {
+	access := recall.Read
+	if exclusive && !r.sealed() {
+		access = recall.Modify
+	}
+	for range recallRounds {
+		if err = r.cfg.Recalls.Resolve(r.ctx, recall.Caller{Request: r.req}, r.file, access); !errors.Is(err, cluster.EDELEG) {
+			break
+		}
+	}
+	return err
+}
+
+// expire reports whether client is an NFSv4 client whose lapsed state is now released.
+func (r *request) expire(client uint64) bool {
+	if cluster.IsNLMClient(client) || !r.cfg.Expire(r.ctx, client) {
+		return false
+	}
+	r.req.Reset(r.ctx, *r.req.Cred()) // later reads must see the release
+	return true
+}

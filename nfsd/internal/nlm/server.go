@@ -1,0 +1,155 @@
+// Package nlm serves the Network Lock Manager, version 4 (RFC 1813 §6), and the part of
+// the Network Status Monitor that reports client reboots.
+//
+// Locks are stored in the volume's lock table and waiters in the lockwait table, both
+// shared with NFSv4. A Server has no state that a failover needs, so there is no grace
+// period and clients are never asked to reclaim. Every procedure is idempotent: the next
+// node executes an unanswered request again.
+package nlm
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"sync"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/lockwait"
+	"github.com/hawserfs/hawser/internal/nfsd/nlmhost"
+	"github.com/hawserfs/hawser/internal/wait"
+	"github.com/hawserfs/hawser/nfsd/internal/replay"
+	"github.com/hawserfs/hawser/nfsd/internal/shared"
+	"github.com/hawserfs/hawser/nfsd/oncrpc"
+	"github.com/hawserfs/hawser/nfsd/xdr"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+// Config connects a Server to an identity.
+type Config struct {
+	*shared.Identity
+	Dial  Dialer
+	Level func() cluster.Level // nil: the newest
+}
+
+// A Server is the lock manager of one identity.
+type Server struct {
+	cfg       Config
+	holders   vfs.HolderFS
+	key       nlmhost.Key
+	queue     *lockwait.Queue
+	callbacks *callbacks
+	replies   replay.Cache
+	owners    ownerMutex
+	cancels   recent[cancelKey, uint32]      // the XID of the latest CANCEL
+	boots     recent[nlmhost.Host, struct{}] // whose earlier boots hold nothing
+	warnLevel sync.Once
+}
+
+// New returns a Server. It grants locks to waiters only while Run runs.
+func New(cfg Config) (*Server, error) {
+	holders, ok := cfg.FS.(vfs.HolderFS)
+	if !ok {
+		return nil, errors.New("NFSv3 locks need a file system that implements vfs.HolderFS")
+	}
+	s := &Server{cfg: cfg, holders: holders, key: cfg.Key, callbacks: newCallbacks(cfg.Dial)}
+	s.queue = cfg.Waiters.Queue(s.waitServer(), granter{s})
+	return s, nil
+}
+
+func (s *Server) waitServer() lockwait.Server {
+	return lockwait.Server{Identity: s.cfg.ID, Protocol: lockwait.NLM}
+}
+
+// Programs returns the RPC programs NLM and NSM.
+func (s *Server) Programs() []oncrpc.Program {
+	return []oncrpc.Program{
+		{Number: program, MinVersion: version, MaxVersion: version, UDP: true, Handler: oncrpc.HandlerFunc(s.serveNLM)},
+		{Number: nsmProgram, MinVersion: nsmVersion, MaxVersion: nsmVersion, UDP: true, Handler: oncrpc.HandlerFunc(s.serveNSM)},
+	}
+}
+
+const maintainEvery = 20 * time.Second
+
+// Run serves the identity's waiters, inherited ones included, until ctx ends.
+func (s *Server) Run(ctx context.Context) {
+	defer s.callbacks.close()
+	defer s.cfg.FS.Watch(granter{s})()
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	s.queue.WakeAll() // the previous node may have failed in the middle of a grant
+	wg.Go(func() { s.queue.Run(ctx) })
+	for wait.Sleep(ctx, maintainEvery) {
+		s.callbacks.closeIdle()
+		if s.cfg.Gate.IsOpen() {
+			s.queue.Renew(ctx)
+		}
+	}
+}
+
+func (s *Server) serveNLM(call *oncrpc.Call, reply *xdr.Encoder) oncrpc.AcceptStat {
+	if call.Procedure == procNull {
+		return oncrpc.Success
+	}
+	r := &request{Server: s, call: call}
+	r.Host, r.server, r.datagram = caller(call), addrPort(call.Conn.LocalAddr()).Addr(), call.Conn.Datagram()
+	switch {
+	case !r.decode(call.Procedure, call.Args):
+		return oncrpc.ProcUnavail
+	case call.Args.Err() != nil:
+		return oncrpc.GarbageArgs
+	case procTestRes <= r.proc && r.proc <= procGrantedRes:
+		if r.proc == procGrantedRes {
+			s.callbacks.answered(r.Addr, r.cookie, r.result)
+		}
+		return oneWay(call)
+	}
+	var result []byte
+	stat := s.cfg.Serve(call, func() (_ oncrpc.AcceptStat, pause time.Duration) {
+		var err error
+		if result, err = r.executeOnce(); err != nil {
+			return shared.Drop(call), 0
+		}
+		if r.limiter != nil {
+			pause = r.limiter.Charge(1, 0)
+		}
+		return oncrpc.Success, pause
+	})
+	if stat != oncrpc.Success {
+		return stat
+	}
+	if !r.async {
+		reply.Raw(result)
+		return oncrpc.Success
+	}
+	// Without a genuine handle, a forged source address must not cause a callback.
+	if r.file != (vfs.File{}) {
+		if err := s.callbacks.send(call.Context(), r.route(), r.proc+toRes, result); err != nil {
+			s.cfg.Logger.Debug("failed to send an NLM result; the client will retry", "client", r.Addr, "err", err)
+		}
+	}
+	return oneWay(call)
+}
+
+// oneWay ends a call that has no results. Over UDP it is not answered.
+func oneWay(call *oncrpc.Call) oncrpc.AcceptStat {
+	if call.Conn.Datagram() {
+		call.Conn.Close()
+	}
+	return oncrpc.Success
+}
+
+const firstUnprivilegedPort = 1024
+
+// caller returns what the transport says about the sender of a call.
+func caller(call *oncrpc.Call) nlmhost.Host {
+	peer := addrPort(call.Conn.RemoteAddr())
+	return nlmhost.Host{Addr: peer.Addr(), Privileged: peer.Port() < firstUnprivilegedPort}
+}
+
+// addrPort drops the zone, because interface names differ between nodes.
+func addrPort(a net.Addr) netip.AddrPort {
+	p, _ := netip.ParseAddrPort(a.String()) // TCP and UDP addresses always parse
+	return netip.AddrPortFrom(p.Addr().Unmap().WithZone(""), p.Port())
+}

@@ -50,10 +50,12 @@ func (b *openState) complete() bool { return b.next == len(b.parts) }
 
 // message handles a message from another front-end.
 // message handles a message from another front-end.
-func (f *FrontEnd) message(_ context.Context, m member.Message) error {
+func (f *FrontEnd) message(ctx context.Context, m member.Message) error {
 	switch m.Kind {
 	case msgWaiterCallback, msgWakeWaiters, msgWaiterUpdates:
 		return f.waiterMessage(&m)
+	case msgEvictClient:
+		return f.evictClient(ctx, &m)
 	}
 	f.mu.Lock()
 	x := f.floatingIPs[m.Identity]

@@ -156,6 +156,9 @@ func routes(b Backend) http.Handler {
 	scrubRoutes(mux, b)
 	repairRoutes(mux, b)
 	convertRoutes(mux, b)
+	if b, ok := b.(Locking); ok {
+		lockRoutes(mux, b)
+	}
 	if b, ok := b.(Sealing); ok {
 		sealRoutes(mux, b)
 	}

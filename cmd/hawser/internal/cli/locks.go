@@ -1,0 +1,97 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+)
+
+func (s *shared) locks() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "locks", Short: "List and break clients' file locks",
+		Example: "  hawser locks list\n  hawser locks break 000c41d27be0a913",
+	}
+	cmd.AddCommand(s.locksList(), s.locksBreak())
+	return cmd
+}
+
+func (s *shared) locksList() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "list [PATH]", Short: "List the locks of a file, a volume or the cluster", Args: cobra.MaximumNArgs(1),
+		Long: "List the locks that NFSv3 and NFSv4 clients hold. PATH is a file or a volume. In a large\n" +
+			"volume, some files are shown by inode number; `find -inum` on a client finds their names.",
+		Example: "  hawser locks list\n  hawser locks list /main/results.db",
+	}
+	client := s.admin(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		return with(cmd.Context(), time.Minute, client, func(ctx context.Context, c *admin.Client) error {
+			list, err := c.Locks(ctx, strings.Join(args, ""))
+			if err != nil {
+				return err
+			}
+			return s.print(cmd.OutOrStdout(), list, func(w io.Writer) { writeLocks(w, list) })
+		})
+	}
+	return s.outputFlag(cmd)
+}
+
+func writeLocks(w io.Writer, list admin.LockList) {
+	if len(list.Locks) == 0 {
+		fmt.Fprintln(w, "no locks")
+		return
+	}
+	t := newTable(w)
+	fmt.Fprintln(t, "CLIENT\tPROTOCOL\tADDRESS\tNAME\tTYPE\tBYTES\tFILE")
+	for _, l := range list.Locks {
+		file, end := l.Path, "end"
+		if file == "" {
+			file = fmt.Sprintf("inode %d in /%s", l.Inode, l.Volume)
+		}
+		if l.Length != 0 {
+			end = strconv.FormatUint(l.Start+l.Length-1, 10)
+		}
+		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%d-%s\t%s\n", l.Client, l.Protocol, l.Address, quoteUnprintable(l.Name), l.Type, l.Start, end, quoteUnprintable(file))
+	}
+	t.flush()
+	if list.Truncated {
+		fmt.Fprintf(w, "only the first %d locks are shown: specify a file or volume\n", len(list.Locks))
+	}
+}
+
+// quoteUnprintable keeps text that a client chose from controlling the terminal.
+func quoteUnprintable(s string) string {
+	if strings.ContainsFunc(s, func(r rune) bool { return !strconv.IsPrint(r) }) {
+		return strconv.Quote(s)
+	}
+	return s
+}
+
+func (s *shared) locksBreak() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "break CLIENT", Short: "Release all locks of a client that will not return", Args: cobra.ExactArgs(1),
+		Long: "Release all locks of a client. CLIENT is an id from `hawser locks list`.\n\n" +
+			"Make sure that an NFSv3 client is down: it is not notified, and would keep writing as if it\n" +
+			"held its locks. An NFSv4 client is expired, so its I/O under a lost lock fails.",
+		Example: "  hawser locks break 000c41d27be0a913",
+	}
+	client := s.admin(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		return with(cmd.Context(), time.Minute, client, func(ctx context.Context, c *admin.Client) error {
+			h, err := c.BreakLocks(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			return s.print(cmd.OutOrStdout(), h, func(w io.Writer) {
+				fmt.Fprintf(w, "released the locks of %s client %q at %s\n", h.Protocol, h.Name, h.Address)
+			})
+		})
+	}
+	return s.outputFlag(cmd)
+}

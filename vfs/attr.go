@@ -105,12 +105,18 @@ func (s *System) Setattr(r *Request, f File, set SetAttr, opened bool) (Attr, er
 	if err := s.admitACL(&set); err != nil {
 		return Attr{}, err
 	}
+	opt := s.atomicOptions(r)
+	if h := m.held.get(f.Ino, false); h != nil {
+		opt.checkCtime = false // the flush changes the ctime
+		m.held.put(h)
+	}
 	// What was written before must not come after: neither its bytes behind
 	// the new end, nor its time.
 	if err := m.flush(r.ctx, f.Ino); err != nil {
 		return Attr{}, err
 	}
 	cmd := volume.SetAttr{Cred: r.cred, Ino: f.Ino, Attr: set, Open: opened, Level2: s.level2Rules()}
+	cmd.ReportBefore, cmd.CheckCtime, cmd.Ctime = opt.track, opt.checkCtime, opt.ctime
 	if set.Mask&cluster.SetSize != 0 {
 		if err := m.beginSteps(r, f.Ino); err != nil {
 			return Attr{}, err
@@ -172,5 +178,8 @@ func (m *mount) attrResult(c *call, h *heldFile, body []byte) (Attr, error) {
 		return Attr{}, err
 	}
 	c.remember(&res.Attr)
+	if h == nil {
+		c.recordTransition(&res)
+	}
 	return m.show(res.Attr, h), nil
 }

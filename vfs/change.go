@@ -114,7 +114,8 @@ func (s *System) Remove(r *Request, dir File, name string) (ChangeInfo, error) {
 	if err != nil {
 		return ChangeInfo{}, err
 	}
-	body, err := c.once(volume.Remove{Cred: r.cred, Dir: dir.Ino, Name: name})
+	opt := s.atomicOptions(r)
+	body, err := c.once(volume.Remove{Cred: r.cred, Dir: dir.Ino, Name: name, OnlyDirectory: opt.directory, NoDirectory: opt.nonDirectory})
 	if err != nil {
 		return ChangeInfo{}, err
 	}

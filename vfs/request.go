@@ -8,7 +8,9 @@ type Request struct {
 	cred  Cred
 	fresh bool // nothing older than the request may be read
 
-	unlinked File
+	unlinked   File
+	atomic     atomicOptions
+	transition transition
 
 	origin Origin
 	replay bool

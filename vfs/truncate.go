@@ -12,6 +12,9 @@ import (
 // If the front-end dies between the steps, the file keeps its size and ends in a hole
 // until the client retries.
 func (m *mount) shrink(c *call, f File, cmd *volume.SetAttr) error {
+	if cmd.CheckCtime {
+		return nil // any step would change the ctime
+	}
 	set := &cmd.Attr
 	if set.Mask&(cluster.SetMode|cluster.SetACL|cluster.SetUID|cluster.SetGID) != 0 && !cmd.Cred.Root() {
 		// The file's owner and ACL when cmd is applied decide who may set these.
@@ -32,7 +35,7 @@ func (m *mount) shrink(c *call, f File, cmd *volume.SetAttr) error {
 		return nil // the state machine decides, and stores the result for a retry
 	}
 	kill := m.sys.killFor(&cmd.Cred, &a)
-	cmd.Cred = Cred{}
+	cmd.Cred, cmd.ReportBefore = Cred{}, false
 	return m.punch(c, volume.Punch{Ino: f.Ino, Off: set.Size, Len: a.Size - set.Size}, kill)
 }
 

@@ -156,7 +156,7 @@ func (c *call) written(err error) (Stability, Verifier, error) {
 func (m *mount) writeThrough(k *call, s *writer.Session, a *Attr, off uint64, p []byte) error {
 	r := k.r
 	kill := m.sys.killFor(&r.cred, a)
-	c := volume.CommitExtents{Ino: a.Ino, KillPriv: kill.priv(), KillSetGID: kill.setGID()}
+	c := volume.CommitExtents{Ino: a.Ino, KillPriv: kill.priv(), KillSetGID: kill.setGID(), ReportBefore: m.sys.atomicOptions(r).track}
 	var last error
 	for range retries {
 		var ids []cluster.BlobID
@@ -197,6 +197,7 @@ func (m *mount) writeThrough(k *call, s *writer.Session, a *Attr, off uint64, p 
 			return err
 		}
 		k.remember(&res.Attr)
+		k.recordTransition(&res)
 		return nil
 	}
 	return fmt.Errorf("vfs: writing %d bytes of inode %d: %v: %w", len(p), a.Ino, last, cluster.EAGAIN)

@@ -112,6 +112,9 @@ type Remove struct {
 	Cred cluster.Cred
 	Dir  cluster.Ino
 	Name string
+	// OnlyDirectory refuses other types with ENOTDIR, and NoDirectory a directory with
+	// EISDIR. They need feature level 3.
+	OnlyDirectory, NoDirectory bool
 }
 
 // A RemoveResult is what Remove returns.
@@ -149,6 +152,10 @@ type SetAttr struct {
 	// user outside the file's group always clears set-group-id, and Open also
 	// permits setting the modification time to now together with the size.
 	Level2 bool
+	// ReportBefore requests AttrResult.Before. CheckCtime fails with ECONFLICT unless
+	// the inode has Ctime. Both need feature level 3.
+	ReportBefore, CheckCtime bool
+	Ctime                    cluster.Time
 }
 
 // SetClass changes a directory's class (owner or root only). A regular file's
@@ -168,6 +175,9 @@ type AttrResult struct {
 	// first Done bytes.
 	More bool
 	Done uint64
+	// Before is the state that the command found, if HasBefore is set.
+	Before    cluster.Stamp
+	HasBefore bool
 }
 
 // A NewBlob is a blob that all members of its replica set hold durably.
@@ -200,6 +210,8 @@ type CommitExtents struct {
 	// KillSetGID clears set-group-id even without group execute permission, as a
 	// write by a user outside the file's group does. It needs feature level 2.
 	KillSetGID bool
+	// ReportBefore requests AttrResult.Before. It needs feature level 3.
+	ReportBefore bool
 }
 
 // Relocate moves bytes of files to other places without changing what a reader

@@ -28,6 +28,7 @@ func applyCommit(tx *fsm.Tx, env *fsm.Envelope, c *CommitExtents, dst []byte) ([
 			return dst, errno
 		}
 	}
+	res := AttrResult{Before: n.Stamp(), HasBefore: c.ReportBefore}
 	m := beginMap(tx, &n.Attr)
 	if !m.led.enter(c.Blobs) {
 		m.abandon()
@@ -52,7 +53,7 @@ func applyCommit(tx *fsm.Tx, env *fsm.Envelope, c *CommitExtents, dst []byte) ([
 			break
 		}
 	}
-	return written(tx, &n, c.Mtime, ClearSetID(n.Mode, c.KillPriv, c.KillSetGID), AttrResult{}, dst)
+	return written(tx, &n, c.Mtime, ClearSetID(n.Mode, c.KillPriv, c.KillSetGID), res, dst)
 }
 
 // checkNewBlob says whether a blob may become visible. ERETRY makes the

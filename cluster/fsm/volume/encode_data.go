@@ -73,7 +73,7 @@ func (c CommitExtents) AppendTo(dst []byte) []byte {
 			dst = codec.AppendBytes(dst, e.Bytes)
 		}
 	}
-	return dst
+	return optionBefore.appendIf(dst, c.ReportBefore)
 }
 
 // decode leaves the bytes of extents aliasing the command.
@@ -94,6 +94,7 @@ func (c *CommitExtents) decode(d *codec.Dec) {
 		}
 		c.Extents[i] = e
 	}
+	c.ReportBefore = optionBefore.take(d)
 }
 
 // Kind returns KindPunch.

@@ -160,13 +160,17 @@ func (c Remove) Kind() fsm.Kind { return kindFor(KindRemove, c.Name) }
 func (c Remove) AppendTo(dst []byte) []byte {
 	dst = appendCred(dst, &c.Cred)
 	dst = codec.AppendUvarint(dst, uint64(c.Dir))
-	return codec.AppendString(dst, c.Name)
+	dst = codec.AppendString(dst, c.Name)
+	dst = optionDirectory.appendIf(dst, c.OnlyDirectory)
+	return optionNonDirectory.appendIf(dst, c.NoDirectory)
 }
 
 func (c *Remove) decode(d *codec.Dec) {
 	decodeCred(d, &c.Cred)
 	c.Dir = cluster.Ino(d.Uvarint())
 	c.Name = d.String(maxString)
+	c.OnlyDirectory = optionDirectory.take(d)
+	c.NoDirectory = optionNonDirectory.take(d)
 }
 
 // AppendTo appends the result's encoding to dst.
@@ -229,7 +233,12 @@ func (c SetAttr) AppendTo(dst []byte) []byte {
 	dst = appendCred(dst, &c.Cred)
 	dst = codec.AppendUvarint(dst, uint64(c.Ino))
 	dst = appendSetAttr(dst, &c.Attr)
-	return appendFlags(dst, c.Open, c.Level2)
+	dst = appendFlags(dst, c.Open, c.Level2)
+	dst = optionBefore.appendIf(dst, c.ReportBefore)
+	if c.CheckCtime {
+		dst = codec.AppendUint64(append(dst, byte(optionCtime)), uint64(c.Ctime))
+	}
+	return dst
 }
 
 func (c *SetAttr) decode(d *codec.Dec) {
@@ -237,6 +246,10 @@ func (c *SetAttr) decode(d *codec.Dec) {
 	c.Ino = cluster.Ino(d.Uvarint())
 	decodeSetAttr(d, &c.Attr)
 	c.Open, c.Level2 = decodeFlags(d)
+	c.ReportBefore = optionBefore.take(d)
+	if c.CheckCtime = optionCtime.take(d); c.CheckCtime {
+		c.Ctime = cluster.Time(d.Uint64())
+	}
 }
 
 // Kind returns KindSetClass.
@@ -258,7 +271,13 @@ func (c *SetClass) decode(d *codec.Dec) {
 // AppendTo appends the result's encoding to dst.
 func (r AttrResult) AppendTo(dst []byte) []byte {
 	dst = codec.AppendBool(appendAttr(dst, &r.Attr), r.More)
-	return codec.AppendUvarint(dst, r.Done)
+	dst = codec.AppendUvarint(dst, r.Done)
+	if r.HasBefore {
+		dst = codec.AppendUvarint(append(dst, byte(optionBefore)), r.Before.Size)
+		dst = codec.AppendUint64(dst, uint64(r.Before.Mtime))
+		dst = codec.AppendUint64(dst, uint64(r.Before.Ctime))
+	}
+	return dst
 }
 
 // DecodeAttrResult decodes the result of a SetAttr, SetClass, CommitExtents,
@@ -269,6 +288,9 @@ func DecodeAttrResult(body []byte) (AttrResult, error) {
 	decodeAttr(&d, &r.Attr)
 	r.More = d.Bool()
 	r.Done = d.Uvarint()
+	if r.HasBefore = optionBefore.take(&d); r.HasBefore {
+		r.Before = cluster.Stamp{Size: d.Uvarint(), Mtime: cluster.Time(d.Uint64()), Ctime: cluster.Time(d.Uint64())}
+	}
 	return r, d.Done()
 }
 

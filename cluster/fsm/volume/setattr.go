@@ -39,8 +39,12 @@ func applySetAttr(tx *fsm.Tx, _ *fsm.Envelope, c *SetAttr, dst []byte) ([]byte, 
 	if !ok {
 		return dst, cluster.ESTALE
 	}
+	if c.CheckCtime && n.Ctime != c.Ctime {
+		return dst, cluster.ECONFLICT
+	}
+	res := AttrResult{Attr: n.Attr, Before: n.Stamp(), HasBefore: c.ReportBefore}
 	if c.Attr.Mask == 0 {
-		return AttrResult{Attr: n.Attr}.AppendTo(dst), cluster.OK
+		return res.AppendTo(dst), cluster.OK
 	}
 	if errno := c.allowed(&n.Attr); errno != cluster.OK {
 		return dst, errno
@@ -49,7 +53,8 @@ func applySetAttr(tx *fsm.Tx, _ *fsm.Envelope, c *SetAttr, dst []byte) ([]byte, 
 		return dst, errno
 	}
 	storeInode(tx, &n)
-	return AttrResult{Attr: n.Attr}.AppendTo(dst), cluster.OK
+	res.Attr = n.Attr
+	return res.AppendTo(dst), cluster.OK
 }
 
 // Check returns the error with which c is refused for an object with attributes a, or OK.

@@ -147,7 +147,12 @@ func applyRemove(tx *fsm.Tx, _ *fsm.Envelope, c *Remove, dst []byte) ([]byte, cl
 	if errno := Removable(&dir.Attr, &n.Attr, &c.Cred); errno != cluster.OK {
 		return dst, errno
 	}
-	if n.Entries > 0 {
+	switch isDir := n.Type == cluster.TypeDirectory; {
+	case c.OnlyDirectory && !isDir:
+		return dst, cluster.ENOTDIR
+	case c.NoDirectory && isDir:
+		return dst, cluster.EISDIR
+	case n.Entries > 0:
 		return dst, cluster.ENOTEMPTY
 	}
 	deleteDirent(tx, dir.Ino, &e)

@@ -1,0 +1,30 @@
+package volume
+
+import "github.com/hawserfs/hawser/cluster/fsm/codec"
+
+// An option is a tag that may follow a command or result, from feature level 3. Options
+// have a fixed order, and Dec.Done reports any that are left.
+type option byte
+
+const (
+	optionBefore       option = 'B'
+	optionCtime        option = 'C'
+	optionDirectory    option = 'D'
+	optionNonDirectory option = 'N'
+)
+
+func (o option) appendIf(dst []byte, present bool) []byte {
+	if present {
+		return append(dst, byte(o))
+	}
+	return dst
+}
+
+// take consumes o if it comes next.
+func (o option) take(d *codec.Dec) bool {
+	if next := *d; next.Len() == 0 || option(next.Uint8()) != o {
+		return false
+	}
+	d.Uint8()
+	return true
+}

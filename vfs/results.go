@@ -1,0 +1,48 @@
+package vfs
+
+import (
+	"errors"
+	"iter"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+)
+
+// A ResultFS is an FS that can be asked which results it stores for retransmitted requests.
+type ResultFS interface {
+	// Executed reports whether f's volume has a result of the first mutating call of
+	// the request with origin o.
+	Executed(r *Request, f File, o Origin) (bool, error)
+	// Sessions yields the sessions with results whose ids start with prefix, once per
+	// volume, according to this node's applied state.
+	Sessions(prefix []byte) iter.Seq[[16]byte]
+}
+
+// Executed implements ResultFS.
+func (s *System) Executed(r *Request, f File, o Origin) (bool, error) {
+	// A new request needs a new read index, which covers all that r has seen.
+	probe := NewRequest(r.ctx, r.cred)
+	probe.SetOrigin(o, true)
+	c, err := s.begin(probe, f)
+	if f == Root || errors.Is(err, cluster.ESTALE) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	_, ok, err := c.stored()
+	return ok, err
+}
+
+// Sessions implements ResultFS.
+func (s *System) Sessions(prefix []byte) iter.Seq[[16]byte] {
+	return func(yield func([16]byte) bool) {
+		for _, m := range s.list() {
+			for id := range fsm.Sessions(m.View.Reader, prefix) {
+				if !yield(id) {
+					return
+				}
+			}
+		}
+	}
+}

@@ -6,19 +6,25 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/nfsd/internal/mount"
+	"github.com/hawserfs/hawser/nfsd/internal/nfs3"
 	"github.com/hawserfs/hawser/nfsd/internal/nlm"
 	"github.com/hawserfs/hawser/nfsd/nfs4"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
+	"github.com/hawserfs/hawser/nfsd/xdr"
 )
 
 // IdentityConfig selects the programs of an Identity.
 type IdentityConfig struct {
-	V3   bool // serve NFSv3 and its side protocols
-	NoV4 bool // refuse NFSv4; needs V3
+	V3      bool     // serve NFSv3 and its side protocols
+	NoV4    bool     // refuse NFSv4; needs V3
+	V3Meter *V3Meter // nil: NFSv3 calls are not counted
 	// Level returns the feature level; nil: the newest. NFSv3 locks need cluster.Level3.
 	Level func() cluster.Level
 }
+
+// A V3Meter counts NFSv3 calls, like nfs4.Meter. The zero value is ready for use.
+type V3Meter = nfs3.Meter
 
 // An Identity is the set of RPC programs of one virtual NFS server. They share the file
 // system, exports, serving lease and request gate of its NFSv4 program.
@@ -35,6 +41,13 @@ func NewIdentity(v4 *nfs4.Program, cfg IdentityConfig) (*Identity, error) {
 	if !cfg.V3 {
 		return id, nil
 	}
+	v3 := nfs3.New(v4.Shared(), cfg.V3Meter)
+	id.tasks = append(id.tasks, v3.Run)
+	nfs := &id.programs[0]
+	nfs.MinVersion, nfs.Handler = nfs3.Version, nfsVersions{v3, v4}
+	if cfg.NoV4 {
+		nfs.MaxVersion = nfs3.Version
+	}
 	id.programs = append(id.programs, mount.New(v4.Shared()))
 	locks, err := nlm.New(nlm.Config{Identity: v4.Shared(), Dial: nlm.Dial, Level: cfg.Level})
 	if err != nil {
@@ -42,6 +55,16 @@ func NewIdentity(v4 *nfs4.Program, cfg IdentityConfig) (*Identity, error) {
 	}
 	id.programs, id.tasks = append(id.programs, locks.Programs()...), append(id.tasks, locks.Run)
 	return id, nil
+}
+
+// nfsVersions dispatches the calls of the NFS program by version.
+type nfsVersions struct{ v3, v4 oncrpc.Handler }
+
+func (h nfsVersions) ServeRPC(call *oncrpc.Call, reply *xdr.Encoder) oncrpc.AcceptStat {
+	if call.Version == nfs3.Version {
+		return h.v3.ServeRPC(call, reply)
+	}
+	return h.v4.ServeRPC(call, reply)
 }
 
 // Programs returns the value for Config.Programs.

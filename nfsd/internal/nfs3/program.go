@@ -1,0 +1,95 @@
+// Package nfs3 serves NFS version 3 (RFC 1813) for one identity.
+//
+// A call is decoded in full (args.go), admitted by the identity's gate and the exports
+// (request.go), and executed by its procedure (procedures.go). Retransmitted changes are
+// answered from a reply cache, or after a failover from the results that the volume stores.
+package nfs3
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/hawserfs/hawser/nfsd/internal/replay"
+	"github.com/hawserfs/hawser/nfsd/internal/shared"
+	"github.com/hawserfs/hawser/nfsd/oncrpc"
+	"github.com/hawserfs/hawser/nfsd/xdr"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+// Version is the RPC version of the NFS program that this package serves.
+const Version = 3
+
+// sweepInterval is how often the stored results of idle connections are deleted.
+const sweepInterval = 5 * time.Minute
+
+// A Program is an oncrpc.Handler for NFSv3. It is safe for concurrent use.
+type Program struct {
+	id       *shared.Identity
+	results  vfs.ResultFS // nil: the file system cannot be asked for stored results
+	meter    *Meter
+	replies  replay.Cache
+	sessions *replay.Sessions
+	requests sync.Pool // *request
+}
+
+// New returns the NFSv3 program of an identity. meter may be nil.
+func New(id *shared.Identity, meter *Meter) *Program {
+	p := &Program{id: id, meter: meter, sessions: replay.NewSessions("v3 "+id.Name, id.Epoch > 1, id.Now())}
+	p.results, _ = id.FS.(vfs.ResultFS)
+	p.requests.New = func() any { return new(request) }
+	return p
+}
+
+// ServeRPC implements oncrpc.Handler.
+func (p *Program) ServeRPC(call *oncrpc.Call, reply *xdr.Encoder) oncrpc.AcceptStat {
+	switch {
+	case call.Procedure >= numProcs:
+		return oncrpc.ProcUnavail
+	case p.id.Gate.IsClosed():
+		return shared.Drop(call)
+	case call.Procedure == procNull:
+		return oncrpc.Success
+	}
+	r := p.requests.Get().(*request)
+	defer p.recycle(r)
+	r.p, r.fs, r.call, r.e, r.proc = p, p.id.FS, call, reply, &procedures[call.Procedure]
+	if r.args.decode(call.Procedure, call.Args) != nil {
+		return oncrpc.GarbageArgs
+	}
+	return p.id.Serve(call, r.serve)
+}
+
+func (p *Program) recycle(r *request) {
+	r.req.Reset(context.Background(), vfs.Cred{})
+	*r = request{req: r.req}
+	p.requests.Put(r)
+}
+
+// Run deletes the stored results of idle connections until ctx ends.
+func (p *Program) Run(ctx context.Context) {
+	ticker := time.NewTicker(sweepInterval)
+	defer ticker.Stop()
+	for p.results != nil {
+		select {
+		case <-ticker.C:
+			p.sweep(ctx)
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (p *Program) sweep(ctx context.Context) {
+	// Without the lease, a connection that looks idle may be active on another node.
+	if !p.id.Gate.AwaitLease(ctx, p.id.Valid) || !p.id.Gate.IsOpen() {
+		return
+	}
+	idle := p.sessions.Idle(p.results.Sessions(p.sessions.Prefix()), p.id.Now())
+	if len(idle) == 0 {
+		return
+	}
+	if err := p.id.FS.DropSessions(ctx, idle); err != nil {
+		p.id.Logger.Debug("failed to delete stored NFSv3 results; will retry", "err", err)
+	}
+}

@@ -1,0 +1,224 @@
+package nfs3
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/wait"
+	"github.com/hawserfs/hawser/nfsd/internal/guard"
+	"github.com/hawserfs/hawser/nfsd/internal/replay"
+	"github.com/hawserfs/hawser/nfsd/internal/shared"
+	"github.com/hawserfs/hawser/nfsd/oncrpc"
+	"github.com/hawserfs/hawser/nfsd/xdr"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+// Linux sleeps for 5 s after NFS3ERR_JUKEBOX, so the server first retries by itself.
+const (
+	retryFor      = 2 * time.Second
+	retryInterval = 20 * time.Millisecond
+)
+
+// An operand is the file of a handle in the arguments.
+type operand struct {
+	guard.Object
+	attr  vfs.Attr // from before the procedure
+	known bool     // the caller may see the file, and attr is set
+}
+
+// A request is a call being executed.
+type request struct {
+	p    *Program
+	fs   vfs.FS
+	call *oncrpc.Call
+	e    *xdr.Encoder
+	proc *procedure
+	args args
+
+	req       vfs.Request
+	view      *guard.View
+	obj, obj2 operand
+
+	key       replay.Key
+	origin    vfs.Origin // zero until the exports have admitted a change
+	submitted bool       // the change has been passed to the file system
+	bytes     int        // of file data transferred
+
+	handle [vfs.MaxHandle]byte
+}
+
+// serve answers the call from the reply cache or executes it. It also returns how long
+// the client's limits delay the reply.
+func (r *request) serve() (oncrpc.AcceptStat, time.Duration) {
+	id, began := r.p.id, monotonic()
+	r.view = id.Guard.View(r.call)
+	var keep []byte
+	if r.proc.flags&modifies != 0 {
+		r.key = replay.KeyOf(r.call).With(r.call.Procedure<<8 | uint32(r.view.Security()))
+		cached, entry, err := r.p.replies.Begin(r.call.Context(), r.key, id.Now)
+		if err != nil {
+			return shared.Drop(r.call), 0
+		}
+		if entry == nil {
+			r.e.Raw(cached)
+			return oncrpc.Success, 0
+		}
+		defer func() { r.p.replies.End(entry, id.Now(), keep, slices.Clone(keep)) }()
+	}
+	st := r.execute(began)
+	r.p.meter.observe(r.call.Procedure, monotonic()-began, st)
+	if st == errJukebox && !r.mayRetryAsNew() {
+		return shared.Drop(r.call), 0
+	}
+	if r.submitted && st != errJukebox {
+		keep = r.e.Bytes()
+	}
+	return oncrpc.Success, r.obj.Limiter().Charge(1, r.bytes)
+}
+
+// execute appends the status and the result.
+func (r *request) execute(began time.Duration) status {
+	id, ctx := r.p.id, r.call.Context()
+	for {
+		r.e.Uint32(uint32(statusOK))
+		err := r.prepare()
+		if err == nil {
+			err = r.proc.run(r)
+		}
+		if err == nil {
+			return statusOK
+		}
+		if errors.Is(err, cluster.EFENCED) {
+			id.Lose()
+		}
+		r.e.Truncate(0)
+		// Only the client may repeat a change: if this node was fenced, the client may
+		// have made it, and later ones, elsewhere.
+		st := statusOf(err)
+		if st != errJukebox || r.submitted || monotonic()-began >= retryFor || !id.Gate.IsOpen() ||
+			!wait.Sleep(ctx, retryInterval) || !id.Gate.AwaitLease(ctx, id.Valid) {
+			r.e.Uint32(uint32(st))
+			r.putFailure(&r.obj, r.proc.first, st)
+			r.putFailure(&r.obj2, r.proc.second, st)
+			return st
+		}
+		r.view = id.Guard.View(r.call)
+	}
+}
+
+// prepare applies the exports, and loads the attributes of the operands.
+func (r *request) prepare() error {
+	r.obj, r.obj2 = operand{}, operand{}
+	user, userErr := r.p.id.User(r.call)
+	r.req.Reset(r.call.Context(), user)
+	err := r.enter(&r.obj, r.args.handle)
+	if err == nil {
+		err = userErr
+	}
+	if errors.Is(err, guard.ErrFlavor) && r.proc.flags&anyFlavor != 0 {
+		if err = r.load(&r.obj); err == nil && r.obj.attr.Type != cluster.TypeDirectory {
+			r.obj.known, err = false, guard.ErrFlavor
+		}
+		return err
+	}
+	if err != nil {
+		return err
+	}
+	*r.req.Cred() = r.obj.Cred(user)
+	if r.args.invalid != statusOK {
+		return r.args.invalid
+	}
+	if r.proc.flags&modifies == 0 {
+		return r.load(&r.obj)
+	}
+	return r.prepareChange()
+}
+
+func (r *request) prepareChange() error {
+	two := r.proc.second != noAttr
+	if two {
+		if err := r.enter(&r.obj2, r.args.handle2); err != nil {
+			return err
+		}
+		if !r.obj.SameExport(&r.obj2.Object) {
+			return errXdev
+		}
+	}
+	if r.obj.ReadOnly() {
+		return errRofs
+	}
+	origin, tookOver := r.p.sessions.Assign(r.key, r.p.id.Now())
+	r.origin = r.obj.Origin(origin)
+	// A truncation has several steps, so it must always look for its stored result first.
+	r.req.SetOrigin(r.origin, tookOver || r.call.Procedure == procSetattr)
+	err := r.load(&r.obj)
+	if err == nil && two {
+		err = r.load(&r.obj2)
+	}
+	return r.unlessExecuted(err)
+}
+
+// enter resolves a handle. Only MOUNT passes through directories that are not exported.
+func (r *request) enter(o *operand, handle []byte) error {
+	h, err := r.p.id.Guard.ParseHandle(handle)
+	if err != nil {
+		return err
+	}
+	if o.Object, err = r.view.Enter(&r.req, h); err == nil && o.Pseudo() {
+		return errStale
+	}
+	return err
+}
+
+func (r *request) load(o *operand) (err error) {
+	o.attr, err = r.fs.Getattr(&r.req, o.File)
+	o.known = err == nil
+	r.view.Adjust(&o.Object, &o.attr)
+	return err
+}
+
+// submit must precede the procedure's one change of the file system. It takes the result
+// of the procedure's own checks, and returns nil if the change is to be made.
+func (r *request) submit(check error) error {
+	err := r.unlessExecuted(check)
+	r.submitted = err == nil
+	return err
+}
+
+// unlessExecuted discards the error of a check if an earlier transmission of the call
+// was executed. The file system then returns the stored result.
+func (r *request) unlessExecuted(check error) error {
+	if check == nil {
+		return nil
+	}
+	switch executed, err := r.executed(); {
+	case err != nil:
+		return err
+	case !executed:
+		return check
+	}
+	r.req.SetOrigin(r.origin, true)
+	return nil
+}
+
+func (r *request) executed() (bool, error) {
+	if r.p.results == nil {
+		return false, nil
+	}
+	return r.p.results.Executed(&r.req, r.obj.File, r.origin)
+}
+
+// mayRetryAsNew reports whether NFS3ERR_JUKEBOX is safe. The client then uses a new XID,
+// so a change that may have been executed must go unanswered instead. A WRITE can be repeated.
+func (r *request) mayRetryAsNew() bool {
+	if r.proc.flags&modifies == 0 || r.call.Procedure == procWrite {
+		return true
+	}
+	if r.origin == (vfs.Origin{}) {
+		return false
+	}
+	executed, err := r.executed()
+	return err == nil && !executed
+}

@@ -1,0 +1,86 @@
+package replay
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"iter"
+	"sync"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+// maxGeneration bounds the sessions of one generation, and those that Idle returns.
+const maxGeneration = 1 << 15
+
+// Sessions is like Origins, but gives each client address and port its own slots, so that
+// a host's other connections cannot overwrite a result. Its session ids share a prefix, by
+// which a front-end finds those that its predecessors left. Every node and release must
+// derive the same origins. It is safe for concurrent use.
+type Sessions struct {
+	prefix   [8]byte
+	tookOver bool
+	started  cluster.Time
+
+	// A session is idle once it has been unused for a whole generation, which ends
+	// after hostTimeout or when it is full.
+	mu                sync.Mutex
+	current, previous map[[16]byte]bool // previous is nil in the first generation
+	rotated           cluster.Time
+}
+
+// NewSessions takes the same arguments as NewOrigins.
+func NewSessions(namespace string, tookOver bool, now cluster.Time) *Sessions {
+	sum := sha256.Sum256([]byte(namespace))
+	return &Sessions{prefix: [8]byte(sum[:]), tookOver: tookOver, started: now, rotated: now, current: map[[16]byte]bool{}}
+}
+
+// Prefix returns the first bytes of all session ids.
+func (s *Sessions) Prefix() []byte { return s.prefix[:] }
+
+// Assign is like Origins.Assign.
+func (s *Sessions) Assign(k Key, now cluster.Time) (origin vfs.Origin, replay bool) {
+	origin = vfs.Origin{Slot: slot(k.xid), Seq: k.xid, Sum: k.sum}
+	copy(origin.Session[:], s.prefix[:])
+	binary.BigEndian.PutUint64(origin.Session[len(s.prefix):], k.HostHash()^uint64(k.peer.Port()))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.rotate(now)
+	s.current[origin.Session] = true
+	return origin, s.tookOver && now-s.started < maxAge
+}
+
+func (s *Sessions) rotate(now cluster.Time) {
+	if now-s.rotated >= hostTimeout || len(s.current) >= maxGeneration {
+		s.previous, s.current, s.rotated = s.current, map[[16]byte]bool{}, now
+	}
+}
+
+// Idle returns the stored sessions whose results can be deleted.
+func (s *Sessions) Idle(stored iter.Seq[[16]byte], now cluster.Time) (idle [][16]byte) {
+	for id := range stored {
+		s.mu.Lock()
+		s.rotate(now)
+		if s.previous != nil && !s.previous[id] && !s.current[id] {
+			idle = append(idle, id)
+		}
+		s.mu.Unlock()
+		if len(idle) == maxGeneration {
+			break
+		}
+	}
+	return idle
+}
+
+// With returns a key that also depends on v, such as a procedure number.
+func (k Key) With(v uint32) Key {
+	k.sum ^= v
+	return k
+}
+
+// HostHash returns a permanent hash of the client's address.
+func (k Key) HostHash() uint64 {
+	addr := k.peer.Addr().As16()
+	sum := sha256.Sum256(addr[:])
+	return binary.BigEndian.Uint64(sum[:])
+}

@@ -20,6 +20,8 @@ var errEnum = errors.New("nfs3: undefined enum value")
 
 // args holds the arguments of any procedure. Its slices alias the call.
 type args struct {
+	start int // offset in the call
+
 	handle, handle2 []byte
 	name, name2     string
 
@@ -39,6 +41,7 @@ type args struct {
 
 // decode reads the arguments of a procedure. An error means GARBAGE_ARGS.
 func (a *args) decode(proc uint32, d *xdr.Decoder) error {
+	a.start = d.Offset()
 	a.handle = d.Opaque(maxHandle)
 	switch proc {
 	case procSetattr:

@@ -56,7 +56,7 @@ func (r *request) serve() (oncrpc.AcceptStat, time.Duration) {
 	r.view = id.Guard.View(r.call)
 	var keep []byte
 	if r.proc.flags&modifies != 0 {
-		r.key = replay.KeyOf(r.call).With(r.call.Procedure<<8 | uint32(r.view.Security()))
+		r.key = replay.KeyOfArgs(r.call, r.args.start, r.view.Security())
 		cached, entry, err := r.p.replies.Begin(r.call.Context(), r.key, id.Now)
 		if err != nil {
 			return shared.Drop(r.call), 0

@@ -19,14 +19,22 @@ type Key struct {
 // KeyOf returns the key of a call.
 func KeyOf(call *oncrpc.Call) Key {
 	peer := peerOf(call)
-	return Key{peer: peer, xid: call.XID, sum: checksum(call, peer)}
+	return Key{peer: peer, xid: call.XID, sum: checksum(call, peer, 0)}
+}
+
+// KeyOfArgs is like KeyOf, but covers only the arguments, which start at offset args, and
+// not the RPC header: some clients change the AUTH_SYS stamp when they retransmit. Calls
+// with different values of security have different keys.
+func KeyOfArgs(call *oncrpc.Call, args int, security uint8) Key {
+	peer := peerOf(call)
+	return Key{peer: peer, xid: call.XID, sum: checksum(call, peer, args) ^ call.Procedure<<8 ^ uint32(security)}
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// checksum covers the size, source port, credential and first bytes of a call.
-func checksum(call *oncrpc.Call, peer netip.AddrPort) uint32 {
-	size := call.Args.Offset() + call.Args.Remaining()
+// checksum covers the size, source port, credential and first bytes of a call, from an offset on.
+func checksum(call *oncrpc.Call, peer netip.AddrPort, from int) uint32 {
+	size := call.Args.Offset() + call.Args.Remaining() - from
 	var e xdr.Encoder
 	var buf [64]byte
 	e.Init(buf[:0])
@@ -41,7 +49,7 @@ func checksum(call *oncrpc.Call, peer netip.AddrPort) uint32 {
 		e.FixedOpaque(g.ID[:])
 	}
 	sum := crc32.Update(0, castagnoli, e.Bytes())
-	return crc32.Update(sum, castagnoli, call.Args.Between(0, min(size, checksumBytes)))
+	return crc32.Update(sum, castagnoli, call.Args.Between(from, from+min(size, checksumBytes)))
 }
 
 // peerOf returns the remote address of a call, or the zero value if it has none.

@@ -72,12 +72,6 @@ func (s *Sessions) Idle(stored iter.Seq[[16]byte], now cluster.Time) (idle [][16
 	return idle
 }
 
-// With returns a key that also depends on v, such as a procedure number.
-func (k Key) With(v uint32) Key {
-	k.sum ^= v
-	return k
-}
-
 // HostHash returns a permanent hash of the client's address.
 func (k Key) HostHash() uint64 {
 	addr := k.peer.Addr().As16()

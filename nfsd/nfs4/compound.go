@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"time"
 
+	"github.com/hawserfs/hawser/nfsd/internal/shared"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
@@ -17,52 +18,19 @@ func (p *Program) ServeRPC(call *oncrpc.Call, reply *xdr.Encoder) oncrpc.AcceptS
 	switch call.Procedure {
 	case proto.ProcNull:
 		if p.Lost() {
-			return p.drop(call)
+			return shared.Drop(call)
 		}
 		return oncrpc.Success
 	case proto.ProcCompound:
-		stat, pause := p.execute(call, reply)
-		if pause > 0 { // outside the gate, so that it does not delay a handoff
-			call.Throttle(pause)
-			if !p.gate.AwaitLease(call.Context(), p.cfg.Valid) {
-				return p.drop(call)
+		return p.shared.Serve(call, func() (oncrpc.AcceptStat, time.Duration) {
+			stat, pause, fenced := p.pool.Get().(*compound).serve(call, reply)
+			if fenced {
+				p.lose()
 			}
-		}
-		return stat
+			return stat, pause
+		})
 	}
 	return oncrpc.ProcUnavail
-}
-
-// execute runs a COMPOUND, and returns how long the client's limits delay the reply.
-func (p *Program) execute(call *oncrpc.Call, reply *xdr.Encoder) (oncrpc.AcceptStat, time.Duration) {
-	if !p.gate.Enter(call.Context()) {
-		return p.drop(call), 0
-	}
-	defer p.gate.Leave()
-	// Without the lease, this node may have missed a change of the exports.
-	if p.cfg.Exports != nil && !p.gate.AwaitLease(call.Context(), p.cfg.Valid) {
-		return p.drop(call), 0
-	}
-	c := p.pool.Get().(*compound)
-	stat, pause, fenced := c.serve(call, reply)
-	if fenced {
-		p.lose()
-	}
-	// A request that the server's end has cut short is not answered: what its
-	// result says need not be what comes of it, and the client asks whoever is
-	// next, as the same request.
-	if call.Context().Err() != nil || !p.gate.AwaitLease(call.Context(), p.cfg.Valid) {
-		return p.drop(call), 0
-	}
-	return stat, pause
-}
-
-// drop leaves a call unanswered: the client sends it again on another connection.
-func (p *Program) drop(call *oncrpc.Call) oncrpc.AcceptStat {
-	if call.Conn != nil {
-		call.Conn.Close()
-	}
-	return oncrpc.SystemErr
 }
 
 // nobody is the user and group of those who do not say who they are.

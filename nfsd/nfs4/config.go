@@ -16,6 +16,7 @@ import (
 	"github.com/hawserfs/hawser/nfsd/internal/fence"
 	"github.com/hawserfs/hawser/nfsd/internal/guard"
 	"github.com/hawserfs/hawser/nfsd/internal/recall"
+	"github.com/hawserfs/hawser/nfsd/internal/shared"
 	"github.com/hawserfs/hawser/nfsd/state"
 	"github.com/hawserfs/hawser/vfs"
 )
@@ -172,6 +173,7 @@ type Program struct {
 	pool    sync.Pool  // *compound
 	kick    chan struct{}
 	gate    fence.Gate
+	shared  *shared.Identity
 
 	seals   vfs.SealFinder // nil: sealed trees are not delegated
 	recalls *recall.Coordinator
@@ -235,6 +237,7 @@ func New(cfg Config) (*Program, error) {
 	}
 	p.state = state.New(sc)
 	p.recalls = recall.New(p.fs, p.state, cfg.Now, p.log)
+	p.shared = p.newShared()
 	p.pool.New = func() any { return newCompound(p) }
 	return p, nil
 }

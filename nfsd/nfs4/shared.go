@@ -1,22 +1,21 @@
 package nfs4
 
 import (
-	"context"
-
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/nfsd/internal/shared"
 )
 
 // Shared returns what the identity's other programs share with p; see nfsd.NewIdentity.
 // Quiesce, Resume and Abandon apply to those programs too.
-func (p *Program) Shared() *shared.Identity {
+func (p *Program) Shared() *shared.Identity { return p.shared }
+
+func (p *Program) newShared() *shared.Identity {
 	c := &p.cfg
 	id := &shared.Identity{
 		ID: c.Identity, Epoch: c.Epoch, Name: c.ServerOwner, Key: c.StateKey,
 		FS: p.fs, Guard: p.guard, Exports: c.Exports, MaxIO: c.MaxIO,
 		Gate: &p.gate, Valid: c.Valid, Lose: p.lose,
-		Recalls: p.recalls, Waiters: c.Waiters, Expire: p.expireAnywhere,
+		Recalls: p.recalls, Waiters: c.Waiters, Expire: p.yield,
 		Now: c.Now, Logger: p.log,
 	}
 	names := map[Flavor]exports.Flavor{Sys: exports.Sys, Krb5: exports.Krb5, Krb5i: exports.Krb5i, Krb5p: exports.Krb5p}
@@ -24,12 +23,4 @@ func (p *Program) Shared() *shared.Identity {
 		id.Flavors = append(id.Flavors, names[f])
 	}
 	return id
-}
-
-// expireAnywhere is ExpireClient for a client of any identity.
-func (p *Program) expireAnywhere(ctx context.Context, client uint64) bool {
-	if cluster.ClientIdentity(client) == p.cfg.Identity {
-		return p.ExpireClient(ctx, client)
-	}
-	return p.cfg.Conflict != nil && p.cfg.Conflict(ctx, client)
 }

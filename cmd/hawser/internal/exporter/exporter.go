@@ -13,6 +13,7 @@ import (
 	"github.com/hawserfs/hawser/internal/nfsd/failover"
 	"github.com/hawserfs/hawser/internal/vfs/datapath"
 	"github.com/hawserfs/hawser/internal/vfs/jobs"
+	"github.com/hawserfs/hawser/nfsd"
 	"github.com/hawserfs/hawser/nfsd/nfs4"
 )
 
@@ -25,6 +26,7 @@ type Exporter struct {
 	Data    *datapath.Path
 	Jobs    *jobs.Jobs
 	NFS     *nfs4.Meter
+	NFS3    *nfsd.V3Meter
 	// FrontEnd returns the running front-end, or nil if there is none.
 	FrontEnd func() *failover.FrontEnd
 }
@@ -100,10 +102,12 @@ func (e *Exporter) fillCluster(s metrics.Sink) {
 }
 
 func (e *Exporter) fillFront(s metrics.Sink) {
-	e.NFS.Each(func(op string, took meter.Snapshot, failed uint64) {
+	record := func(op string, took meter.Snapshot, failed uint64) {
 		s.Histogram(metrics.NFSOps, took, op)
 		s.Set(metrics.NFSErrors, float64(failed), op)
-	})
+	}
+	e.NFS.Each(record)
+	e.NFS3.Each(func(op string, took meter.Snapshot, failed uint64) { record("V3_"+op, took, failed) })
 	f := e.FrontEnd()
 	if f == nil {
 		return

@@ -17,7 +17,7 @@ import (
 func (n *Node) startFrontEnd() (*failover.FrontEnd, error) {
 	return failover.Start(n.ctx, failover.Config{
 		Self: n.member.Self(), Member: n.member, Protocol: n.protocol, Interface: n.conf.Addresses.Interface,
-		Programs: nfsd.IdentityConfig{V3: n.servesVersion("3"), NoV4: !n.servesVersion("4")},
+		Programs: nfsd.IdentityConfig{V3: n.servesVersion("3"), NoV4: !n.servesVersion("4"), V3Meter: &n.nfs3},
 		FS: vfs.Config{
 			ClientLease: n.conf.NFS.Lease, NoSealLeaseReads: !n.conf.Raft.ReadLeases,
 			Placer: n.data.Placement, Blobs: n.data.Placement, Space: n.data.Space.Fit, NoSpace: n.data.NoSpace,
@@ -31,6 +31,9 @@ func (n *Node) startFrontEnd() (*failover.FrontEnd, error) {
 }
 
 func (n *Node) servesVersion(v string) bool { return slices.Contains(n.conf.NFS.Versions, v) }
+
+// fileOps counts the requests of clients that have used a file.
+func (n *Node) fileOps() uint64 { return n.nfs.OnFiles() + n.nfs3.Calls() }
 
 // protocol implements failover.Config.Protocol.
 func (n *Node) protocol() (server nfsd.Config, program nfs4.Config, err error) {

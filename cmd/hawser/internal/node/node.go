@@ -33,6 +33,7 @@ import (
 	"github.com/hawserfs/hawser/internal/vfs/diskcache"
 	"github.com/hawserfs/hawser/internal/vfs/jobs"
 	"github.com/hawserfs/hawser/internal/wait"
+	"github.com/hawserfs/hawser/nfsd"
 	"github.com/hawserfs/hawser/nfsd/nfs4"
 )
 
@@ -63,6 +64,7 @@ type Node struct {
 	admin   *admin.Server
 	metrics *metrics.Server // nil: none
 	nfs     nfs4.Meter      // of all front-ends that this process had
+	nfs3    nfsd.V3Meter
 
 	mu      sync.Mutex
 	front   *failover.FrontEnd // nil while this node does not serve
@@ -118,7 +120,7 @@ func Start(c conf.Config, version string, beside *sentinel.Sentinel, log *slog.L
 	}
 	n.member, err = member.Start(member.Config{
 		Self: cluster.NodeID(c.Node.Name), Dir: c.Node.Data, Peer: n.peer, PeerAddr: c.Listen.Advertise, NFSAddr: nfsAddr,
-		Roles: roles(c.Node.Roles), Rack: c.Node.Rack, Stores: n.disks.Reports, Busy: (&jobs.Activity{FileOps: n.nfs.OnFiles}).Busy,
+		Roles: roles(c.Node.Roles), Rack: c.Node.Rack, Stores: n.disks.Reports, Busy: (&jobs.Activity{FileOps: n.fileOps}).Busy,
 		LogStore: group.LogStore(c.Raft.Log), HeartbeatTimeout: c.Raft.HeartbeatTimeout, ReadLeases: c.Raft.ReadLeases,
 		SnapshotThreshold: c.Raft.SnapshotThreshold, TrailingLogs: c.Raft.TrailingLogs, CompareEvery: c.Raft.CompareEvery, Restart: n.restart,
 		CacheBytes: int64(c.Cache.Metadata), TakeoverAfter: c.Health.TakeoverAfter, DownAfter: c.Health.DownAfter,
@@ -160,7 +162,7 @@ func (n *Node) listenMetrics() (err error) {
 func (n *Node) exporter() *exporter.Exporter {
 	return &exporter.Exporter{
 		Version: n.version, Status: n.backend.Status, Member: n.member, Disks: n.disks, Data: n.data, Jobs: n.jobs,
-		NFS: &n.nfs, FrontEnd: n.frontEnd,
+		NFS: &n.nfs, NFS3: &n.nfs3, FrontEnd: n.frontEnd,
 	}
 }
 

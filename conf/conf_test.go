@@ -85,6 +85,8 @@ func TestLoadRefuses(t *testing.T) {
 		{"wildcard peer", "listen:\n  peer: 0.0.0.0:7420\n", "listen.advertise is \"0.0.0.0:7420\", which other nodes cannot connect to"},
 		{"empty port for metrics", "listen:\n  metrics: 'localhost:'\n", ":2: listen.metrics is \"localhost:\": must be a host name"},
 		{"no NFS address", "listen:\n  nfs: []\n", ":2: listen.nfs is empty"},
+		{"no NFS version", "nfs:\n  versions: []\n", ":2: nfs.versions is empty"},
+		{"minor version", "nfs:\n  versions: [3, 4.1]\n", `:2: nfs.versions is "4.1": must be one of 3, 4`},
 		{"disk twice", "node:\n  disks: [/a, /a/]\n", ":2: node.disks lists /a/ twice"},
 		{"disk twice, of a class", "node:\n  disks: [\"/a@ssd\", /a]\n", ":2: node.disks lists /a twice"},
 		{"class of a disk", "node:\n  disks: [\"/a@sdd\"]\n", ":2: node.disks lists /a@sdd: the disk class after @ must be ssd or hdd"},

@@ -98,6 +98,10 @@ cache:
   disk_index: 512MiB
 # NFS front-end
 nfs:
+  # NFS versions to serve, the same on all nodes; 3 includes MOUNT, NLM and NSM; 4 is 4.0, 4.1 and 4.2 (3, 4)
+  versions: ["3", "4"]
+  # with version 3, answer on port 111, or register with the system's rpcbind if that has the port
+  portmapper: true
   # time without renewal after which a client's state may be revoked (10s to 10m)
   lease: 1m
   # maximum concurrent TCP connections (1 to 1000000)

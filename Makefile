@@ -61,6 +61,7 @@ ELSEWHERE := ^(TestSoak|TestStalls|TestAgainst.*)$$
 
 ## test-full: every test with its matrices and long runs, without the race detector; a skipped test is a failure
 test-full: export HAWSER_TIER = full
+test-full: PACKAGES += autofs
 test-full: packages
 	@mkdir -p $(BIN)
 	$(GOTEST) -timeout 1h -v $(UNITS) | tee $(BIN)/test-full.log

@@ -1,0 +1,102 @@
+package sideports
+
+import (
+	"log/slog"
+	"net"
+	"net/netip"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/hawserfs/hawser/internal/nfsd/portmap"
+	"github.com/hawserfs/hawser/internal/testtier"
+	"github.com/hawserfs/hawser/nfsd/oncrpc"
+	"github.com/hawserfs/hawser/nfsd/xdr"
+)
+
+// listen serves program 1, whose procedure n returns the local address n times.
+func listen(t *testing.T, addr string, mapperPort uint16) *Ports {
+	programs := []oncrpc.Program{{Number: 1, UDP: true, Handler: oncrpc.HandlerFunc(func(call *oncrpc.Call, reply *xdr.Encoder) oncrpc.AcceptStat {
+		for range call.Procedure {
+			reply.String(call.Conn.LocalAddr().String())
+		}
+		return oncrpc.Success
+	})}}
+	rpc := oncrpc.NewServer(oncrpc.Config{Programs: programs})
+	p := Listen(Config{
+		RPC: rpc, Programs: programs, Addrs: []netip.AddrPort{netip.MustParseAddrPort(addr)},
+		MapperPort: mapperPort, RPCBind: filepath.Join(t.TempDir(), "absent"), Logger: slog.New(slog.DiscardHandler),
+	})
+	t.Cleanup(p.Close)
+	t.Cleanup(rpc.Close)
+	return p
+}
+
+func udpAddr(s socket) *net.UDPAddr { return s.Closer.(*net.UDPConn).LocalAddr().(*net.UDPAddr) }
+
+func TestReplyComesFromTheAddressAsked(t *testing.T) {
+	floating := netip.MustParseAddr("127.0.0.9")
+	wildcard, specific := listen(t, "0.0.0.0:0", 0), listen(t, "127.0.0.1:0", 0)
+	wildcard.Start()
+	specific.Add(floating)
+	for _, s := range []socket{wildcard.own[0], specific.floating[floating][0]} {
+		asked := netip.AddrPortFrom(floating, udpAddr(s).AddrPort().Port())
+		// A connected socket ignores datagrams from other addresses.
+		c, err := portmap.DialPort(t.Context(), "udp", netip.MustParseAddr("127.0.0.1"), asked, 1, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		d, err := c.Call(t.Context(), 1, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := d.String(99); got != asked.String() {
+			t.Errorf("the handler saw %s, want %s", got, asked)
+		}
+	}
+}
+
+func TestGrowthBudget(t *testing.T) {
+	p := listen(t, "127.0.0.1:0", 0)
+	p.growth = rate.NewLimiter(0, 0)
+	p.Start()
+	conn, err := net.DialUDP("udp", nil, udpAddr(p.own[0]))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	_ = conn.SetDeadline(time.Now().Add(testtier.Guard))
+	buf := make([]byte, maxDatagram)
+	for range 20 {
+		for _, proc := range []uint32{2, 0} {
+			if _, err := conn.Write((&oncrpc.Request{Program: 1, Procedure: proc}).Marshal()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if n, err := conn.Read(buf); n != 24 || err != nil {
+			t.Fatalf("got %d bytes, %v; want only the reply without results", n, err)
+		}
+	}
+}
+
+func TestTakenPortsAreNotices(t *testing.T) {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ln.Close()
+	taken := udpAddr(listen(t, "127.0.0.1:0", 0).own[0])
+	p := listen(t, taken.String(), ln.Addr().(*net.TCPAddr).AddrPort().Port())
+	p.Start()
+	p.Close() // waits for the attempt to register
+	if got := strings.Join(p.Notices(), "\n"); !strings.Contains(got, "only over TCP") || !strings.Contains(got, "mountport=") {
+		t.Errorf("got notices %q", got)
+	}
+	if got := p.registration().Mappings; len(got) != 1 || got[0].NetID != "tcp" {
+		t.Errorf("advertised %v, want only TCP", got)
+	}
+}

@@ -15,7 +15,7 @@ import (
 
 func (s *shared) data() *cobra.Command {
 	cmd := &cobra.Command{Use: "data", Short: "Access the data of stopped nodes"}
-	cmd.AddCommand(s.export())
+	cmd.AddCommand(s.export(), s.serveData())
 	return cmd
 }
 
@@ -33,26 +33,16 @@ func (s *shared) export() *cobra.Command {
 	cmd.Flags().StringVar(&req.To, "to", "", "destination directory")
 	cmd.Flags().StringVar(&req.Volume, "volume", "", "volume name or ID (default: all, each in its own subdirectory)")
 	cmd.Flags().StringVar(&req.Path, "path", "", "export only this path within the volume")
-	cmd.Flags().StringSliceVar(&req.Data, "data", nil, "data directory of a stopped node; may be repeated")
-	cmd.Flags().StringSliceVar(&req.Disks, "disk", nil, "disk directory of a stopped node; may be repeated")
+	addConfigs := stoppedNodeFlags(cmd, &req.Data, &req.Disks)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		for _, f := range args {
-			c, err := conf.Load(f)
-			if err != nil {
-				return err
-			}
-			req.Data, req.Disks = append(req.Data, c.Node.Data), append(req.Disks, c.Node.Disks...)
-		}
-		switch {
-		case req.To == "":
+		if req.To == "" {
 			return errors.New("--to is missing: specify the destination directory")
-		case len(req.Data) == 0:
-			return errors.New("no data directory given: pass the configuration file of a stopped node, or --data DIR")
-		case req.Path != "" && req.Volume == "":
-			return errors.New("--path requires --volume")
 		}
-		if len(req.Disks) == 0 {
-			req.Disks = []string{filepath.Join(req.Data[0], "disk")}
+		if err := addConfigs(args); err != nil {
+			return err
+		}
+		if req.Path != "" && req.Volume == "" {
+			return errors.New("--path requires --volume")
 		}
 		found := s.newFindings(cmd, "missing:")
 		sum, err := offline.Export(cmd.Context(), req, found.add, func(line string) {
@@ -75,4 +65,27 @@ func (s *shared) export() *cobra.Command {
 		return nil
 	}
 	return s.outputFlag(cmd)
+}
+
+// stoppedNodeFlags defines --data and --disk. The returned function adds the directories
+// from configuration files and applies the default disk.
+func stoppedNodeFlags(cmd *cobra.Command, data, disks *[]string) (addConfigs func(files []string) error) {
+	cmd.Flags().StringSliceVar(data, "data", nil, "data directory of a stopped node; may be repeated")
+	cmd.Flags().StringSliceVar(disks, "disk", nil, "disk directory of a stopped node; may be repeated")
+	return func(files []string) error {
+		for _, f := range files {
+			c, err := conf.Load(f)
+			if err != nil {
+				return err
+			}
+			*data, *disks = append(*data, c.Node.Data), append(*disks, c.Node.Disks...)
+		}
+		if len(*data) == 0 {
+			return errors.New("no data directory given: pass the configuration file of a stopped node, or --data DIR")
+		}
+		if len(*disks) == 0 {
+			*disks = []string{filepath.Join((*data)[0], "disk")}
+		}
+		return nil
+	}
 }

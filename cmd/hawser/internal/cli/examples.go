@@ -51,6 +51,8 @@ var examples = []string{
 	"hawser conformance 10.0.0.9/export --minor 0 --run '^lock/'",
 	"hawser data export --to /mnt/rescue /etc/hawser/hawser.yaml",
 	"hawser data export --to /mnt/rescue --data /var/lib/hawser --disk /disk1 --volume main",
+	"hawser data serve n1.yaml n2.yaml n3.yaml",
+	"hawser data serve --data /var/lib/hawser --disk /disk1 --volume main",
 	"hawser dataset pack ./images /mnt/main/datasets/images --shard-size 512MiB",
 	"hawser dataset warm /main/imagenet --pin",
 	"hawser dataset warm /main/imagenet --node n1,n2 --ttl 12h",

@@ -35,7 +35,7 @@ func TestExportCoded(t *testing.T) {
 		disks []int
 		ok    bool
 	}{{[]int{0, 1, 2}, true}, {[]int{0, 2}, true}, {[]int{1, 2}, true}, {[]int{0, 1}, true}, {[]int{2}, false}, {nil, false}} {
-		x := &exporter{ctx: t.Context(), view: f.View, group: 1}
+		x := &blobReader{view: f.View, group: 1}
 		for _, i := range c.disks {
 			s, err := segment.OpenSalvage(nil, disks[i], nil)
 			if err != nil {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -16,9 +15,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/group"
-	"github.com/hawserfs/hawser/cluster/member"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/folder"
-	"github.com/hawserfs/hawser/datastore/segment"
 )
 
 // An ExportRequest says what is exported, from where and to where.
@@ -50,45 +46,12 @@ type ExportSummary struct {
 // progress of how far it is. What is in the nodes' folders stays as it is, but
 // that their state machines are opened.
 func Export(ctx context.Context, req ExportRequest, report, progress func(string)) (sum ExportSummary, err error) {
-	for _, dir := range req.Data {
-		lock, err := folder.Lock(dir)
-		if err != nil {
-			return sum, err
-		}
-		defer lock.Close()
-		if err := member.CheckLevel(dir); err != nil {
-			return sum, err
-		}
-	}
-	if err := os.MkdirAll(req.To, 0o700); err != nil {
+	o, err := openSalvage(ctx, req.Data, req.Disks, filepath.Join(req.To, exportScratch), report, progress)
+	if err != nil {
 		return sum, err
 	}
-	scratch := filepath.Join(req.To, exportScratch)
-	if err := errors.Join(os.RemoveAll(scratch), os.Mkdir(scratch, 0o700)); err != nil {
-		return sum, err
-	}
-	o := &opened{log: slog.New(slog.DiscardHandler), scratch: scratch}
-	var stores []*segment.Salvage
-	defer func() {
-		for _, s := range stores {
-			err = errors.Join(err, s.Close())
-		}
-		err = errors.Join(err, o.close(), os.RemoveAll(scratch))
-	}()
-	for _, dir := range req.Disks {
-		s, err := segment.OpenSalvage(nil, dir, func(i, of int) {
-			if i%16 == 0 {
-				progress(fmt.Sprintf("%s: scanning segment %d of %d", dir, i+1, of))
-			}
-		})
-		if err != nil {
-			report(fmt.Sprintf("failed to open disk %s: %v", dir, err))
-			continue
-		}
-		progress(fmt.Sprintf("%s: %d blobs", dir, s.Blobs()))
-		stores = append(stores, s)
-	}
-	volumes, err := o.exported(ctx, req, report)
+	defer func() { err = errors.Join(err, o.close()) }()
+	volumes, err := o.exported(ctx, req.Data, req.Volume, report)
 	if err != nil {
 		return sum, err
 	}
@@ -102,7 +65,7 @@ func Export(ctx context.Context, req ExportRequest, report, progress func(string
 			to = filepath.Join(to, info.Title())
 		}
 		x := &exporter{
-			ctx: ctx, view: volume.View{Reader: m.Reader()}, group: info.ID, stores: stores, to: to, sum: &sum,
+			ctx: ctx, blobReader: blobReader{volume.View{Reader: m.Reader()}, info.ID, o.scanned}, to: to, sum: &sum,
 			report: report, progress: progress, links: map[cluster.Ino]string{},
 		}
 		if err := x.run(req.Path); err != nil {
@@ -113,23 +76,23 @@ func Export(ctx context.Context, req ExportRequest, report, progress func(string
 }
 
 // exported returns the volumes that were asked for.
-func (o *opened) exported(ctx context.Context, req ExportRequest, report func(string)) ([]registry.Volume, error) {
-	if n, err := strconv.ParseUint(req.Volume, 10, 32); err == nil {
-		return []registry.Volume{{ID: cluster.VolumeID(n), Name: req.Volume}}, nil
+func (o *opened) exported(ctx context.Context, data []string, name string, report func(string)) ([]registry.Volume, error) {
+	if n, err := strconv.ParseUint(name, 10, 32); err == nil {
+		return []registry.Volume{{ID: cluster.VolumeID(n), Name: name}}, nil
 	}
-	zero, err := o.salvaged(ctx, req.Data, cluster.ClusterGroup, registry.New, report)
+	zero, err := o.salvaged(ctx, data, cluster.ClusterGroup, registry.New, report)
 	if err != nil {
 		return nil, fmt.Errorf("%w: the registry is unavailable, so pass the volume's ID (its directory name under DATA/groups) to --volume", err)
 	}
 	all := registry.View{Reader: zero.Reader()}.Kept()
-	if req.Volume == "" {
+	if name == "" {
 		return all, nil
 	}
 	// A live one before a deleted one.
 	slices.SortStableFunc(all, func(a, b registry.Volume) int { return cmp.Compare(a.State, b.State) })
-	i := slices.IndexFunc(all, func(v registry.Volume) bool { return v.Name == req.Volume })
+	i := slices.IndexFunc(all, func(v registry.Volume) bool { return v.Name == name })
 	if i < 0 {
-		return nil, cluster.ENOENT.Errorf("there is no volume %q", req.Volume)
+		return nil, cluster.ENOENT.Errorf("there is no volume %q", name)
 	}
 	return all[i : i+1], nil
 }

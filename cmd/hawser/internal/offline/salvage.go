@@ -1,0 +1,73 @@
+package offline
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/folder"
+	"github.com/hawserfs/hawser/datastore/segment"
+)
+
+// A salvage holds the locked data directories and scanned disks of stopped nodes.
+type salvage struct {
+	opened
+	locks   []*os.File
+	scanned []*segment.Salvage
+}
+
+// openSalvage locks the data directories, recreates scratch, and scans the disks.
+// It reports and skips unreadable disks.
+func openSalvage(ctx context.Context, data, disks []string, scratch string, report, progress func(string)) (_ *salvage, err error) {
+	s := &salvage{opened: opened{log: slog.New(slog.DiscardHandler)}}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, s.close())
+		}
+	}()
+	for _, dir := range data {
+		lock, err := folder.Lock(dir)
+		if err != nil {
+			return nil, err
+		}
+		s.locks = append(s.locks, lock)
+		if err := member.CheckLevel(dir); err != nil {
+			return nil, err
+		}
+	}
+	s.scratch = scratch // without the locks, it may belong to another process
+	if err := errors.Join(os.RemoveAll(scratch), os.MkdirAll(scratch, 0o700)); err != nil {
+		return nil, err
+	}
+	for _, dir := range disks {
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+		disk, err := segment.OpenSalvage(nil, dir, func(i, of int) {
+			if i%16 == 0 {
+				progress(fmt.Sprintf("%s: scanning segment %d of %d", dir, i+1, of))
+			}
+		})
+		if err != nil {
+			report(fmt.Sprintf("failed to open disk %s: %v", dir, err))
+			continue
+		}
+		progress(fmt.Sprintf("%s: %d blobs", dir, disk.Blobs()))
+		s.scanned = append(s.scanned, disk)
+	}
+	return s, nil
+}
+
+func (s *salvage) close() error {
+	err := errors.Join(s.opened.close(), os.RemoveAll(s.scratch))
+	for _, disk := range s.scanned {
+		err = errors.Join(err, disk.Close())
+	}
+	for _, lock := range s.locks {
+		err = errors.Join(err, lock.Close())
+	}
+	return err
+}

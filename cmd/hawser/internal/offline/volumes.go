@@ -1,0 +1,125 @@
+package offline
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"sync"
+
+	lru "github.com/hashicorp/golang-lru/v2"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+)
+
+// cachedBlobs is the number of blobs kept in memory. A blob is verified as a whole, but read in parts.
+const cachedBlobs = 16
+
+// An OpenRequest selects volumes of stopped nodes.
+type OpenRequest struct {
+	// Volume is a name or an ID. Empty means all volumes.
+	Volume string
+	// Data and Disks are the nodes' data directories (at least one) and stores.
+	Data, Disks []string
+	// Scratch holds the temporary copy of the metadata. Empty means the first data directory.
+	Scratch string
+}
+
+// A Volume gives concurrent read access to a volume of stopped nodes.
+type Volume struct {
+	ID   cluster.VolumeID
+	Name string
+	View volume.View
+
+	blobs blobReader
+	cache *lru.Cache[cluster.BlobKey, func() ([]byte, error)]
+}
+
+// WithVolumes opens volumes as Export does, and calls use. It reports and skips unreadable
+// volumes. All reads must end before use returns: a closed volume appears to be empty.
+func WithVolumes(ctx context.Context, req OpenRequest, report, progress func(string), use func([]*Volume) error) (err error) {
+	scratch := filepath.Join(req.Data[0], "serve.tmp")
+	if req.Scratch != "" { // no lock protects it
+		scratch = filepath.Join(req.Scratch, "hawser-serve-"+rand.Text())
+	}
+	s, err := openSalvage(ctx, req.Data, req.Disks, scratch, report, progress)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, s.close()) }()
+	infos, err := s.exported(ctx, req.Data, req.Volume, report)
+	if err != nil {
+		return err
+	}
+	cache, err := lru.New[cluster.BlobKey, func() ([]byte, error)](cachedBlobs)
+	if err != nil {
+		return err
+	}
+	var volumes []*Volume
+	for _, info := range infos {
+		if info.ID == cluster.ClusterGroup {
+			return errors.New("group 0 is not a volume: volume IDs start at 1")
+		}
+		progress(fmt.Sprintf("volume %s: loading metadata", info.Title()))
+		m, err := s.salvaged(ctx, req.Data, info.ID, volume.New, report)
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if err != nil {
+			report(fmt.Sprintf("volume %s: %v", info.Title(), err))
+			continue
+		}
+		view := volume.View{Reader: m.Reader()}
+		volumes = append(volumes, &Volume{info.ID, info.Title(), view, blobReader{view, info.ID, s.scanned}, cache})
+	}
+	if len(volumes) == 0 {
+		return errors.New("no readable volume: add the data directory of another node")
+	}
+	return use(volumes)
+}
+
+// ReadFull fills p with a file's bytes at off. Holes and bytes past the end are zeros.
+// Missing or corrupt data is an error.
+func (v *Volume) ReadFull(ino cluster.Ino, p []byte, off uint64) (err error) {
+	if len(p) == 0 {
+		return nil
+	}
+	clear(p)
+	v.View.Extents(ino, off, off+uint64(len(p)), func(e *volume.Extent) bool {
+		var data []byte
+		if data, err = v.extent(e); err != nil {
+			err = fmt.Errorf("volume %s, inode %d: bytes %d to %d are missing: blob %v %w", v.Name, ino, e.Off, e.End(), e.Blob, err)
+			return false
+		}
+		copy(p[e.Off-off:], data)
+		return true
+	})
+	return err
+}
+
+func (v *Volume) extent(e *volume.Extent) ([]byte, error) {
+	if e.Blob == 0 {
+		return e.Bytes, nil
+	}
+	key := cluster.BlobKey{Group: v.ID, Blob: e.Blob}
+	load := sync.OnceValues(func() ([]byte, error) {
+		b, err := v.blobs.read(key.Blob)
+		defer b.Release()
+		return bytes.Clone(b.Data), err
+	})
+	if earlier, ok, _ := v.cache.PeekOrAdd(key, load); ok {
+		load = earlier
+	}
+	data, err := load()
+	if err != nil {
+		v.cache.Remove(key) // a failing disk may succeed on retry
+		return nil, err
+	}
+	if uint64(e.BlobOff)+uint64(e.Len) > uint64(len(data)) {
+		return nil, fmt.Errorf("has %d bytes, and the file refers to %d+%d", len(data), e.BlobOff, e.Len)
+	}
+	return data[e.BlobOff:][:e.Len], nil
+}

@@ -62,6 +62,9 @@ func (fs *FS) lock(_ *vfs.Request, f vfs.File, l vfs.Lock) (*vfs.Lock, error) {
 	}
 	l.Wire, l.State = append([]byte(nil), l.Wire...), nil
 	n.locks = append(n.locks, l)
+	if l.Exclusive && cluster.IsNLMClient(l.Client) {
+		fs.changed = append(fs.changed, f)
+	}
 	fs.free = append(fs.free, f) // an exclusive one may have become a shared one
 	return nil, nil
 }

@@ -11,6 +11,7 @@ import (
 var lockTests = map[string]func(*T){
 	"locks":      testLocks,
 	"lock-types": testLockRefused,
+	"holders":    testHolders,
 }
 
 func testLocks(t *T) {

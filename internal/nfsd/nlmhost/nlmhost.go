@@ -26,15 +26,12 @@ type Host struct {
 	State      uint32     // the NSM state number, which grows with each boot; 0 if unknown
 }
 
-// SpeaksFor reports whether h may declare that holder has rebooted. statd and lockd need
-// not agree on whether the name includes the domain.
+// SpeaksFor reports whether h may declare that holder has rebooted. statd may add a
+// domain to the name that lockd uses.
 func (h Host) SpeaksFor(holder Host) bool {
-	short := func(name string) string {
-		label, _, _ := strings.Cut(name, ".")
-		return label
-	}
+	short, _, _ := strings.Cut(h.Name, ".")
 	return h.Addr == holder.Addr && (h.Privileged || !holder.Privileged) &&
-		(strings.EqualFold(h.Name, holder.Name) || strings.EqualFold(short(h.Name), holder.Name) || strings.EqualFold(h.Name, short(holder.Name)))
+		(strings.EqualFold(h.Name, holder.Name) || strings.EqualFold(short, holder.Name))
 }
 
 // An Owner is a process on a Host.

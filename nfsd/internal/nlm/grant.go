@@ -48,8 +48,8 @@ func (g granter) Notify(ctx context.Context, callback string) error {
 	return nil
 }
 
-// grant takes the lock and offers it to the client. The waiter stays queued until the
-// client has answered, so that this node or the next repeats an interrupted grant.
+// grant takes the lock and offers it to the client. The waiter normally stays queued
+// until the client answers, so that this node or the next repeats an interrupted grant.
 //
 // A client that has accepted a grant refuses its repetition. A refusal therefore undoes
 // only what this attempt changed, and the owner's own calls wait until it is settled.
@@ -77,6 +77,11 @@ func (r *request) grant(conn Conn) error {
 	default:
 		r.dequeue() // the client gets the error when it next polls
 		return nil
+	}
+	if !r.exclusive && !r.async {
+		// Linux ignores the mode of a grant, so it could take a repeated shared one for the
+		// upgrade that it has requested since. If this offer is lost, the client polls.
+		r.dequeue()
 	}
 	if !r.cfg.Gate.AwaitLease(r.ctx, r.cfg.Valid) {
 		return cluster.EFENCED

@@ -40,10 +40,20 @@ func (r *request) lock() status {
 	case st == granted:
 		r.queue.Granted(r.ctx, w)
 	case st == denied && r.block:
+		r.dropSharedWaiter()
 		r.queue.Wait(r.ctx, w)
 		return blocked
 	}
 	return st
+}
+
+// dropSharedWaiter removes the owner's shared request for the range that it now wants
+// exclusively, because Linux would accept one grant for both.
+func (r *request) dropSharedWaiter() {
+	twin := *r
+	if twin.exclusive = false; r.exclusive && !r.async && r.queue.Waiting(twin.waiter()) {
+		twin.dequeue()
+	}
 }
 
 // acquire takes the lock. It returns ELOCKED if the lock is held, or if the request is

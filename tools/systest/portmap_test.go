@@ -56,7 +56,7 @@ func TestPortmapper(t *testing.T) {
 	c.waitHealthy(testtier.Guard)
 	run(`discover $vip
 		modprobe -q -d /run/kmod autofs4 || grep autofs /proc/filesystems
-		echo "/mnt/net -hosts vers=3" >/tmp/auto.master; automount /tmp/auto.master
+		echo "/mnt/net -hosts vers=3" >/tmp/auto.master; setsid -w automount /tmp/auto.master # needs a process group
 		grep hello /mnt/net/$vip/main/d/f; touch /mnt/net/$vip/second/x; grep 'second.*vers=3' /proc/mounts`)
 
 	restart := func(env ...string) {

@@ -15,12 +15,14 @@ import (
 	"github.com/go-git/go-git/v5/storage/filesystem"
 
 	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/client/billyfs"
 )
 
 // go-git, as an ordinary user, clones through one node and commits through another.
 func TestGitCloneIntoCluster(t *testing.T) {
+	testtier.FullOnly(t)
 	must := func(err error) {
 		t.Helper()
 		if err != nil {

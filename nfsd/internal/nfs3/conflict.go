@@ -34,7 +34,7 @@ func (r *request) expireHolders(f vfs.File, right uint32) error {
 		return err
 	}
 	for i := range states {
-		if s := &states[i]; s.Kind == vfs.StateOpen && s.Denies(right) && !r.p.id.Expire(r.call.Context(), s.Client) {
+		if s := &states[i]; s.Restricts(vfs.StateID{}) && s.Denies(right) && !r.p.id.Expire(r.call.Context(), s.Client) {
 			return cluster.ELOCKED
 		}
 	}

@@ -183,6 +183,10 @@ func (r *request) load(o *operand) (err error) {
 // of the procedure's own checks, and returns nil if the change is to be made.
 func (r *request) submit(check error) error {
 	err := r.unlessExecuted(check)
+	// The checks can outlast a takeover, after which this change could overwrite a later one.
+	if id := r.p.id; err == nil && !id.Gate.AwaitLease(r.call.Context(), id.Valid) {
+		err = cluster.EAGAIN
+	}
 	r.submitted = err == nil
 	return err
 }

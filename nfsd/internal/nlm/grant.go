@@ -106,14 +106,14 @@ func (r *request) restore(before []vfs.Lock) error {
 			continue
 		}
 		if rest.Start < l.Start {
-			if err := r.cfg.FS.Unlock(r.req, r.file, vfs.Lock{Owner: l.Owner, Start: rest.Start, End: l.Start - 1}); err != nil {
+			if err := r.fenced.Unlock(r.req, r.file, vfs.Lock{Owner: l.Owner, Start: rest.Start, End: l.Start - 1}); err != nil {
 				return err
 			}
 		}
-		if _, err := r.cfg.FS.Lock(r.req, r.file, l); err != nil || l.End == rest.End {
+		if _, err := r.fenced.Lock(r.req, r.file, l); err != nil || l.End == rest.End {
 			return err
 		}
 		rest.Start = l.End + 1
 	}
-	return r.cfg.FS.Unlock(r.req, r.file, rest)
+	return r.fenced.Unlock(r.req, r.file, rest)
 }

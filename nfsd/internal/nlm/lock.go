@@ -69,7 +69,7 @@ func (r *request) acquire(w lockwait.Waiter) error {
 			return cluster.ELOCKED
 		}
 	}
-	_, err := r.attempt(r.cfg.FS.Lock)
+	_, err := r.attempt(r.fenced.Lock)
 	return err
 }
 
@@ -113,7 +113,7 @@ func (r *request) unlock() error {
 			return refusal
 		}
 	}
-	if err := r.cfg.FS.Unlock(r.req, r.file, r.want); !errors.Is(err, cluster.ESTALE) {
+	if err := r.fenced.Unlock(r.req, r.file, r.want); !errors.Is(err, cluster.ESTALE) {
 		return err
 	}
 	return nil // the locks went with the file

@@ -85,7 +85,7 @@ func (s *Server) release(ctx context.Context, h nlmhost.Host, ended func(nlmhost
 	holders, err := s.holders.Holders(vfs.NewRequest(ctx, vfs.Cred{}), first, last)
 	for client, encoded := range holders {
 		if o, ok := nlmhost.Decode(encoded); ok && h.SpeaksFor(o.Host) && ended(o.Host) {
-			if err := s.cfg.FS.ReleaseClient(ctx, client); err != nil {
+			if err := s.fenced.ReleaseClient(ctx, client); err != nil {
 				return err
 			}
 			s.cfg.Logger.Info("released the locks of a rebooted NFSv3 client", "client", o.Name, "addr", o.Addr)

@@ -36,6 +36,7 @@ type Config struct {
 // A Server is the lock manager of one identity.
 type Server struct {
 	cfg       Config
+	fenced    fencedFS // for all changes
 	holders   vfs.HolderFS
 	key       nlmhost.Key
 	queue     *lockwait.Queue
@@ -53,7 +54,7 @@ func New(cfg Config) (*Server, error) {
 	if !ok {
 		return nil, errors.New("NFSv3 locks need a file system that implements vfs.HolderFS")
 	}
-	s := &Server{cfg: cfg, holders: holders, key: cfg.Key, callbacks: newCallbacks(cfg.Dial)}
+	s := &Server{cfg: cfg, fenced: fencedFS{cfg.Identity}, holders: holders, key: cfg.Key, callbacks: newCallbacks(cfg.Dial)}
 	s.queue = cfg.Waiters.Queue(s.waitServer(), granter{s})
 	return s, nil
 }

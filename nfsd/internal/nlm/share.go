@@ -51,14 +51,14 @@ func (r *request) share() error {
 			break
 		}
 	}
-	return r.cfg.FS.PutState(r.req, r.file, share)
+	return r.fenced.PutState(r.req, r.file, share)
 }
 
 // unshare needs no permission: only the holder can name its share.
 func (r *request) unshare() error {
 	states, err := r.cfg.FS.States(r.req, r.file)
 	if r.hasShare(states) {
-		err = r.cfg.FS.DropState(r.req, r.file, r.shareID(), true)
+		err = r.fenced.DropState(r.req, r.file, r.shareID(), true)
 	}
 	if errors.Is(err, cluster.ESTALE) {
 		return nil

@@ -40,6 +40,7 @@ func volumeCommandsV3() [][]byte {
 	goldenSeals(l)
 	l.add(volume.SetClass{Ino: cluster.RootIno, Class: goldenReadAhead})
 	goldenACLs(l)
+	goldenOptions(l)
 	return l.commands
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/internal/acl"
 	"github.com/hawserfs/hawser/internal/bubble"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
+	"github.com/hawserfs/hawser/nfsd/xdr"
 	"github.com/hawserfs/hawser/vfs"
 )
 
@@ -54,6 +55,22 @@ func TestProcedures(t *testing.T) {
 	r.want(errFbig, r.write(f, ^uint64(0), vfs.FileSync, "x"))
 }
 
+func FuzzArgs(f *testing.F) {
+	r, handle := &rig{TB: f}, []byte("handle")
+	for _, m := range append(r.changes(handle, handle), r.queries(handle, handle)...) {
+		f.Add(m.proc, m.args)
+	}
+	f.Fuzz(func(t *testing.T, proc uint32, data []byte) {
+		var a args
+		err := a.decode(proc%numProcs, xdr.NewDecoder(data))
+		if max(len(a.name), len(a.name2)) > cluster.MaxName || len(a.create.Target) > cluster.MaxSymlink ||
+			err == nil && (a.stable > vfs.FileSync || a.create.How > vfs.Exclusive) {
+			t.Errorf("decoded arguments out of range: %+v", a)
+		}
+	})
+}
+
+// FuzzCall also executes the call, and checks the syntax of its reply.
 func FuzzCall(f *testing.F) {
 	setup := func(t testing.TB) (*rig, []byte) {
 		r := newRig(t)

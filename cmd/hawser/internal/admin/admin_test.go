@@ -129,10 +129,10 @@ func TestCalls(t *testing.T) {
 		call  func() (any, error)
 		want  string
 	}{
-		{"init {Name:c Class:{Path: Consistency:relaxed Copies:2 Code: Disk: Unit: MinCopies:<nil> ReadAhead: Convert:false Conversion:0}}", func() (any, error) {
+		{"init {Name:c Class:{Path: Consistency:relaxed Copies:2 Code: Disk: Unit: MinCopies:<nil> ReadAhead: Convert:false Conversion:0} Secure:false}", func() (any, error) {
 			return nil, c.Init(ctx, InitRequest{Name: "c", Class: Class{Consistency: "relaxed", Copies: 2}})
 		}, "<nil>"},
-		{"join {Address:a:1}", func() (any, error) { return nil, c.Join(ctx, JoinRequest{Address: "a:1"}) }, "<nil>"},
+		{"join {Address:a:1 Token:}", func() (any, error) { return nil, c.Join(ctx, JoinRequest{Address: "a:1"}) }, "<nil>"},
 		{"volumes", func() (any, error) { return c.Volumes(ctx) }, "[{Name:main ID:1 Consistency: Copies:0 MinCopies:0 Files:0 Bytes:0 State: Until:<nil>}]"},
 		{"create v {Path: Consistency: Copies:2 Code: Disk: Unit: MinCopies:<nil> ReadAhead: Convert:false Conversion:0}", func() (any, error) { return c.CreateVolume(ctx, Volume{Name: "v", Copies: 2}) }, "{Name:v ID:2 Consistency: Copies:2 MinCopies:0 Files:0 Bytes:0 State: Until:<nil>}"},
 		{

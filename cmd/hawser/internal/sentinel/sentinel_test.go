@@ -114,7 +114,7 @@ func newRig(t *testing.T) *rig {
 	r := &rig{t: t, dir: t.TempDir()}
 	r.server = exec.Command(os.Args[0])
 	r.server.Env = append(os.Environ(), "HAWSER_SENTINEL_TEST="+r.dir)
-	r.server.Stderr = os.Stderr
+	r.server.Stderr = t.Output() // a pipe, so Wait also waits for the watchdog, which inherits it
 	out, err := r.server.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"sync"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/nfsd/internal/mount"
 	"github.com/hawserfs/hawser/nfsd/internal/nfs3"
 	"github.com/hawserfs/hawser/nfsd/internal/nlm"
@@ -19,8 +18,6 @@ type IdentityConfig struct {
 	V3      bool     // serve NFSv3 and its side protocols
 	NoV4    bool     // refuse NFSv4; needs V3
 	V3Meter *V3Meter // nil: NFSv3 calls are not counted
-	// Level returns the feature level; nil: the newest. NFSv3 locks need cluster.Level3.
-	Level func() cluster.Level
 }
 
 // A V3Meter counts NFSv3 calls, like nfs4.Meter. The zero value is ready for use.
@@ -49,7 +46,7 @@ func NewIdentity(v4 *nfs4.Program, cfg IdentityConfig) (*Identity, error) {
 		nfs.MaxVersion = nfs3.Version
 	}
 	id.programs = append(id.programs, mount.New(v4.Shared()))
-	locks, err := nlm.New(nlm.Config{Identity: v4.Shared(), Dial: nlm.Dial, Level: cfg.Level})
+	locks, err := nlm.New(v4.Shared(), nlm.Dial)
 	if err != nil {
 		return nil, err
 	}

@@ -16,7 +16,7 @@ func (p *Program) newShared() *shared.Identity {
 		FS: p.fs, Guard: p.guard, Exports: c.Exports, MaxIO: c.MaxIO,
 		Gate: &p.gate, Valid: c.Valid, Lose: p.lose,
 		Recalls: p.recalls, Waiters: c.Waiters, Expire: p.yield,
-		Now: c.Now, Logger: p.log,
+		Level: c.Level, Now: c.Now, Logger: p.log,
 	}
 	names := map[Flavor]exports.Flavor{Sys: exports.Sys, Krb5: exports.Krb5, Krb5i: exports.Krb5i, Krb5p: exports.Krb5p}
 	for _, f := range c.Flavors {

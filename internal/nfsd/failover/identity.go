@@ -66,9 +66,7 @@ func (f *FrontEnd) open(ctx context.Context, id registry.Identity, b *openState)
 		return nil, err
 	}
 	if err = s.program.Start(ctx); err == nil {
-		programs := f.cfg.Programs
-		programs.Level = f.cfg.Member.Level
-		s.rpc, err = nfsd.NewIdentity(s.program, programs)
+		s.rpc, err = nfsd.NewIdentity(s.program, f.cfg.Programs)
 	}
 	if err != nil {
 		s.program.Abandon()

@@ -77,12 +77,13 @@ func (r *rig) start(id cluster.IdentityID) {
 	v4, err := nfs4.New(nfs4.Config{
 		FS: r.fs, Identity: id, ServerOwner: "test", Scope: "test", StateKey: [32]byte{1}, Waiters: r.waiters,
 		Exports: exports.NewService(exports.Config{Table: r.exports.Load}),
+		Level:   func() cluster.Level { return r.level },
 		Conflict: func(ctx context.Context, client uint64) bool {
 			return client == r.lapsed && r.fs.ReleaseClient(ctx, client) == nil
 		},
 	})
 	r.ok(err)
-	s, err := New(Config{Identity: v4.Shared(), Dial: r.dial, Level: func() cluster.Level { return r.level }})
+	s, err := New(v4.Shared(), r.dial)
 	r.ok(err)
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup

@@ -15,7 +15,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/lockwait"
 	"github.com/hawserfs/hawser/internal/nfsd/nlmhost"
 	"github.com/hawserfs/hawser/internal/wait"
@@ -26,16 +25,9 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// Config connects a Server to an identity.
-type Config struct {
-	*shared.Identity
-	Dial  Dialer
-	Level func() cluster.Level // nil: the newest
-}
-
 // A Server is the lock manager of one identity.
 type Server struct {
-	cfg       Config
+	cfg       *shared.Identity
 	fenced    fencedFS // for all changes
 	holders   vfs.HolderFS
 	key       nlmhost.Key
@@ -49,12 +41,12 @@ type Server struct {
 }
 
 // New returns a Server. It grants locks to waiters only while Run runs.
-func New(cfg Config) (*Server, error) {
+func New(cfg *shared.Identity, dial Dialer) (*Server, error) {
 	holders, ok := cfg.FS.(vfs.HolderFS)
 	if !ok {
 		return nil, errors.New("NFSv3 locks need a file system that implements vfs.HolderFS")
 	}
-	s := &Server{cfg: cfg, fenced: fencedFS{cfg.Identity}, holders: holders, key: cfg.Key, callbacks: newCallbacks(cfg.Dial)}
+	s := &Server{cfg: cfg, fenced: fencedFS{cfg}, holders: holders, key: cfg.Key, callbacks: newCallbacks(dial)}
 	s.queue = cfg.Waiters.Queue(s.waitServer(), granter{s})
 	return s, nil
 }

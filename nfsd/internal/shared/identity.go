@@ -41,6 +41,7 @@ type Identity struct {
 	// lapsed, and reports whether the client is gone.
 	Expire func(ctx context.Context, client uint64) bool
 
+	Level  func() cluster.Level // the feature level; nil: the newest
 	Now    func() cluster.Time
 	Logger *slog.Logger
 }

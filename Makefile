@@ -39,7 +39,7 @@ CONCURRENT  = $(filter-out $(addprefix %/,$(SEQUENTIAL)),$(UNITS))
 # Tests of concurrent packages that are too slow under the race detector,
 # which also turns on Pebble's invariant checks, or that count allocations.
 NORACE_IN  := ./cluster/fsm ./datastore/blob ./nfsd ./vfs
-NORACE     := ^Test(Allocations|CrashLeavesPrefix|FullStore|LargeBatch|Once|OpenCrash|Oracles|RestoreCrash|Stripes|Suite(|Coded|SmallBounds|UnknownOutcomes)|TxModel|Waste)$$
+NORACE     := ^Test((|Apply)Allocations|CrashLeavesPrefix|FullStore|LargeBatch|Once|OpenCrash|Oracles|RestoreCrash|Stripes|Suite(|Coded|SmallBounds|UnknownOutcomes)|TxModel|Waste)$$
 # `make lint` runs vet. The tag lets tests switch safety checks off (internal/mutation).
 GOTEST     := $(GO) test -vet=off -count=1 -tags mutation
 

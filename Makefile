@@ -68,6 +68,10 @@ test-full: packages
 	$(GOTEST) -timeout 2h -v -parallel 2 -skip '$(ELSEWHERE)' ./tools/systest | tee -a $(BIN)/test-full.log
 	@! grep -e '--- SKIP' -e 'TESTS SKIPPED' $(BIN)/test-full.log
 
+## test-tls: mount with RPC-with-TLS; needs tlshd and, in HAWSER_TEST_KERNEL, Linux 6.5 or later, which Debian 12 lacks
+test-tls: packages
+	HAWSER_TIER=full $(GO) test -count=1 -tags tlshd -v -run '^TestKernelTLS$$' ./tools/systest
+
 ## test-short: the tests that need no root and no kernel client
 test-short:
 	$(GO) test -tags mutation -short $(UNITS)
@@ -161,4 +165,4 @@ $(BIN)/apidiff: tools/lint/go.mod
 $(BIN)/gofumpt: tools/lint/go.mod
 	cd tools/lint && $(GO) build -o $@ mvdan.cc/gofumpt
 
-.PHONY: help build run test test-full test-short latency lint compat fmt generate soak bench compare fuzz clean packages
+.PHONY: help build run test test-full test-tls test-short latency lint compat fmt generate soak bench compare fuzz clean packages

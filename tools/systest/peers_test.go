@@ -39,10 +39,8 @@ func TestAgainstPeers(t *testing.T) {
 
 	_, work := c.workProgram()
 	guest := c.client(1, "1G").guest
-	// mounted runs a script in a fresh mount, so that the client's caches start empty.
 	mounted := func(t *testing.T, s contender, script string) string {
-		return (&client{t: t, c: c, guest: guest}).run(20*time.Minute,
-			fmt.Sprintf("mount -t nfs4 -o vers=4.2 %s:/main /mnt/nfs\n(cd /mnt/nfs; %s)\numount /mnt/nfs", s.addr, script))
+		return (&client{t: t, c: c, guest: guest}).inFreshMount(s.addr, "vers=4.2", script)
 	}
 	prepare := func(t *testing.T, script string) {
 		for _, s := range slices.Concat(m.hawser[:1], m.peers) {
@@ -52,7 +50,7 @@ func TestAgainstPeers(t *testing.T) {
 	train := "/mnt/host" + hawser + " bench train "
 	epochs := func(t *testing.T, args string) func(contender) rates {
 		return func(s contender) rates {
-			return epochRates(t, mounted(t, s, train+args+" --compute 0 -o json 2>/tmp/err || cat /tmp/err"))
+			return epochRates(t, mounted(t, s, train+args+trainReport))
 		}
 	}
 	t.Run("small", func(t *testing.T) {
@@ -81,6 +79,27 @@ func TestAgainstPeers(t *testing.T) {
 		follower := contender{"follower", c.lab.HostAddr(c.leader(1)%3 + 1)}
 		comparison{1, []contender{follower}, m.peers}.run(t, epochs(t, "cold --jobs 8 --epochs 1"))
 	})
+}
+
+// TestAgainstNFSv4 benchmarks NFSv3 in turns with NFSv4.2, on a follower.
+func TestAgainstNFSv4(t *testing.T) {
+	runs := compareRuns(t)
+	c := startCluster(t, 3, 1)
+	addr, k := c.lab.HostAddr(c.leader(1)%3+1), c.client(1, "1G")
+	train := "/mnt/host" + hawser + " bench train data "
+	k.inFreshMount(addr, "vers=4.2", train+"--prepare --workloads files,shards --files 1000 --shards 8 --shard-size 8MiB")
+	comparison{runs, []contender{{"vers=3,nolock", addr}}, []contender{{"vers=4.2", addr}}}.run(t, func(s contender) rates {
+		return epochRates(t, k.inFreshMount(s.addr, s.name, train+"--epochs 1 --checkpoint-dir . --checkpoint-size 32MiB"+trainReport))
+	})
+}
+
+// trainReport ends a `hawser bench train` command, so that it prints only its report or its error.
+const trainReport = " --compute 0 -o json 2>/tmp/err || cat /tmp/err"
+
+// inFreshMount runs a script in a new mount of /main, so that the client's caches start empty.
+func (k *client) inFreshMount(addr, options, script string) string {
+	k.t.Helper()
+	return k.run(20*time.Minute, fmt.Sprintf("mount -t nfs -o %s %s:/main /mnt/nfs\n(cd /mnt/nfs; %s)\numount /mnt/nfs", options, addr, script))
 }
 
 // A contender is a server that exports /main.
@@ -162,10 +181,14 @@ func epochRates(t *testing.T, text string) rates {
 	type epoch struct {
 		Rate float64 `json:"samples_per_second"`
 	}
+	type workload struct {
+		Name   string
+		Epochs []epoch
+	}
 	r := rates{}
-	for _, w := range decodeJSON[struct{ Workloads []struct{ Epochs []epoch } }](t, text).Workloads {
+	for _, w := range decodeJSON[struct{ Workloads []workload }](t, text).Workloads {
 		for i, e := range w.Epochs {
-			r[fmt.Sprint("epoch ", i+1)] = e.Rate
+			r[fmt.Sprint(w.Name, ", epoch ", i+1)] = e.Rate
 		}
 	}
 	return r

@@ -14,7 +14,8 @@ const (
 	Level1 Level = 1 // the first release, which does not record a level
 	Level2 Level = 2
 	Level3 Level = 3
+	Level4 Level = 4
 
 	// NewestLevel is the highest level that this program supports.
-	NewestLevel = Level3
+	NewestLevel = Level4
 )

@@ -159,6 +159,17 @@ func (g *Guest) Console() string {
 	return strings.Join(g.tail, "\n")
 }
 
+// pollDevices makes the guest check its devices every 2 ms, until ctx ends. User-mode Linux
+// misses the interrupt for about 1% of replies, more often the faster the server is, and
+// would otherwise wait 200 ms for TCP to retransmit.
+func (g *Guest) pollDevices(ctx context.Context) {
+	for range time.Tick(2 * time.Millisecond) {
+		if ctx.Err() != nil || g.process.Process.Signal(syscall.SIGIO) != nil {
+			return
+		}
+	}
+}
+
 // A Result is what a command in a guest did.
 type Result struct {
 	Output string // standard output and error
@@ -181,6 +192,9 @@ func (g *Guest) Run(ctx context.Context, script string) (Result, error) {
 	if _, err := fmt.Fprintf(g.console, "%d\n", id); err != nil {
 		return Result{}, fmt.Errorf("guest %d takes no commands: %w; its console:\n%s", g.tap, err, g.Console())
 	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go g.pollDevices(ctx)
 	r := Result{Status: -1}
 	var err error
 	select {

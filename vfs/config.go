@@ -73,6 +73,10 @@ type Config struct {
 	// Fenced is called when this front-end's writer of a volume was fenced:
 	// the locks of its clients there are gone. It must not block. nil: not told.
 	Fenced func(VolumeID)
+	// AwaitLease waits until it is certain that no other node has taken over any of this
+	// front-end's clients, and returns false if it cannot be. It is called before a new
+	// writer makes its first change for a client. nil: there are no takeovers.
+	AwaitLease func(context.Context) bool
 	// Level returns the cluster's feature level, which limits the commands that this
 	// front-end may propose. It must not block. nil: cluster.NewestLevel.
 	Level  func() cluster.Level

@@ -27,6 +27,7 @@ type mount struct {
 	losses  losses        // how often unstable data was lost: part of the verifier
 
 	fencedID atomic.Uint32 // the last session known to be fenced
+	leasedID atomic.Uint32 // the last session that Config.AwaitLease has confirmed
 
 	held     heldTable
 	opens    openTable
@@ -88,7 +89,7 @@ func (m *mount) start() {
 // front-end was fenced: whoever asked may have gone elsewhere and have changed
 // the same there meanwhile, so it is for him to ask again.
 func (m *mount) propose(r *Request, b fsm.Body) ([]byte, error) {
-	s, err := m.writer.Session(r.ctx)
+	s, err := m.leasedSession(r.ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -83,7 +83,7 @@ func (s *System) Write(r *Request, f File, off uint64, p []byte, how Stability) 
 		// be room for a while. What stays there for good is like a name.
 		return 0, 0, fmt.Errorf("vfs: disks are full; delete files or add disks: %w", cluster.ENOSPC)
 	}
-	session, err := m.writer.Session(r.ctx)
+	session, err := m.leasedSession(r.ctx)
 	if err != nil {
 		return 0, 0, err
 	}

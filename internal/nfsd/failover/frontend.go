@@ -120,6 +120,7 @@ func (f *FrontEnd) openFS() (err error) {
 	c.Key, c.Node, c.Level = vfs.HandleKey(f.cluster.Key), f.cfg.Self, f.cfg.Member.Level
 	c.Now, c.Nonce = now, nonce
 	c.Fenced = func(vfs.VolumeID) { f.restart("the node's writer was fenced") }
+	c.AwaitLease = func(ctx context.Context) bool { return f.awaitLease(ctx, f.cfg.Member.Revalidated()) }
 	f.fs, err = vfs.New(c)
 	if err != nil {
 		return err

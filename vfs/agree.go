@@ -36,6 +36,9 @@ func (m *mount) strict(r *Request) error {
 // settleOwn makes what this node has applied good for a read that sees what
 // this front-end and r itself have done.
 func (m *mount) settleOwn(r *Request) error {
+	if r.rightsOnly {
+		return m.strictFor(r, noInode)
+	}
 	a := r.on(m.ID)
 	if own := m.own.Load(); own > a.index {
 		a.index, a.here = own, false

@@ -20,8 +20,14 @@ func (m *mount) readIndex(ctx context.Context) (uint64, error) {
 	return m.Group.ReadIndex(ctx)
 }
 
+// noInode is an inode number that no write affects.
+const noInode Ino = 0
+
 // strictFor is like strict, but does not wait for writes to files other than ino.
 func (m *mount) strictFor(r *Request, ino Ino) error {
+	if r.rightsOnly {
+		ino = noInode
+	}
 	if a := r.on(m.ID); !a.strict && m.Lease != nil {
 		if forInode, forAll := m.Lease.Current(uint64(ino)); forInode {
 			a.strict = forAll

@@ -78,11 +78,22 @@ func TestLeaseSkipsOnlyUnrelatedWrites(t *testing.T) {
 		l.commit(t, volume.Punch{Ino: checkpoint.Ino, Len: want, Extend: true})
 		r, rounds := req(), g.reads.Load()
 		e.read(lookup(r, dir, "sample"), 0, 1)
+		r.SetRightsOnly(true)
+		if err := e.Denied(r, checkpoint, vfs.StateID{}, vfs.AccessModify); err != nil {
+			t.Error(err)
+		}
+		r.SetRightsOnly(false)
 		if got := g.reads.Load() - rounds; got != 0 {
-			t.Errorf("reading another file took %d read indexes, want 0", got)
+			t.Errorf("reading another file and checking rights took %d read indexes, want 0", got)
 		}
 		if got, err := size(r); got != want || err != nil {
 			t.Errorf("%s: got size %d, %v; want %d", name, got, err, want)
 		}
+	}
+	l.commit(t, volume.SetAttr{Ino: checkpoint.Ino, Attr: vfs.SetAttr{Mask: cluster.SetMode, Mode: 0o400}})
+	r := req()
+	r.SetRightsOnly(true)
+	if a, err := e.Getattr(r, checkpoint); a.Mode != 0o400 {
+		t.Errorf("got mode %o, %v; want the pending 400", a.Mode, err)
 	}
 }

@@ -8,6 +8,7 @@ type Request struct {
 	cred  Cred
 	fresh bool // nothing older than the request may be read
 
+	rightsOnly bool
 	unlinked   File
 	atomic     atomicOptions
 	transition transition
@@ -45,6 +46,11 @@ func (r *Request) Cred() *Cred { return &r.cred }
 // Fresh makes r's later reads of file data see everything that was committed before r
 // began, also in relaxed directories. Names and attributes are always read that way.
 func (r *Request) Fresh() { r.fresh = true }
+
+// SetRightsOnly lets Getattr, Access, Denied and Delegated run without waiting for writes.
+// Owners, permissions and client state are still current. Sizes, times and set-id bits
+// may not be, so the attributes must not reach a client. Turn it off before other calls.
+func (r *Request) SetRightsOnly(on bool) { r.rightsOnly = on }
 
 // SetUnlinked is for implementations of FS.Remove, which call it with the file that lost
 // its last name.

@@ -88,6 +88,8 @@ func TestAgainstNFSv4(t *testing.T) {
 	addr, k := c.lab.HostAddr(c.leader(1)%3+1), c.client(1, "1G")
 	train := "/mnt/host" + hawser + " bench train data "
 	k.inFreshMount(addr, "vers=4.2", train+"--prepare --workloads files,shards --files 1000 --shards 8 --shard-size 8MiB")
+	// Otherwise the first contender alone would fill the server's cache and update the access times.
+	k.inFreshMount(addr, "vers=4.2", train+"--epochs 1"+trainReport)
 	comparison{runs, []contender{{"vers=3,nolock", addr}}, []contender{{"vers=4.2", addr}}}.run(t, func(s contender) rates {
 		return epochRates(t, k.inFreshMount(s.addr, s.name, train+"--epochs 1 --checkpoint-dir . --checkpoint-size 32MiB"+trainReport))
 	})
@@ -179,7 +181,8 @@ func (c *testCluster) benchNFS(t *testing.T, workloads string) func(contender) r
 // epochRates parses the report of `hawser bench train`.
 func epochRates(t *testing.T, text string) rates {
 	type epoch struct {
-		Rate float64 `json:"samples_per_second"`
+		Rate  float64 `json:"samples_per_second"`
+		Calls map[string]uint64
 	}
 	type workload struct {
 		Name   string
@@ -189,6 +192,7 @@ func epochRates(t *testing.T, text string) rates {
 	for _, w := range decodeJSON[struct{ Workloads []workload }](t, text).Workloads {
 		for i, e := range w.Epochs {
 			r[fmt.Sprint(w.Name, ", epoch ", i+1)] = e.Rate
+			t.Logf("%s: %.1f/s with calls %v", w.Name, e.Rate, e.Calls)
 		}
 	}
 	return r

@@ -79,6 +79,7 @@ func (r *request) write() error {
 		return err
 	}
 	r.bytes = r.limitedCount()
+	r.req.SetRightsOnly(false)
 	r.req.TrackTransition()
 	stable, verifier, err := r.fs.Write(&r.req, r.obj.File, r.args.offset, r.args.data[:r.bytes], r.args.stable)
 	if err != nil {

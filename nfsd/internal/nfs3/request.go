@@ -94,6 +94,7 @@ func (r *request) execute(began time.Duration) status {
 			id.Lose()
 		}
 		r.e.Truncate(0)
+		r.req.SetRightsOnly(false)
 		// Only the client may repeat a change: if this node was fenced, the client may
 		// have made it, and later ones, elsewhere.
 		st := statusOf(err)
@@ -153,6 +154,8 @@ func (r *request) prepareChange() error {
 	r.origin = r.obj.Origin(origin)
 	// A truncation has several steps, so it must always look for its stored result first.
 	r.req.SetOrigin(r.origin, tookOver || r.call.Procedure == procSetattr)
+	// The checks of a WRITE need not wait for the client's other WRITEs to the file.
+	r.req.SetRightsOnly(r.call.Procedure == procWrite)
 	err := r.load(&r.obj)
 	if err == nil && two {
 		err = r.load(&r.obj2)

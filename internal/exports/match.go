@@ -154,5 +154,6 @@ func (o *Options) within(other *Options) bool {
 			return false
 		}
 	}
-	return o.Transports&^other.Transports == 0 && (o.Secure || !other.Secure) && o.AnonUID == other.AnonUID && o.AnonGID == other.AnonGID
+	return o.Transports&^other.Transports == 0 && (o.Secure || !other.Secure) && (!o.InsecureLocks || other.InsecureLocks) &&
+		o.AnonUID == other.AnonUID && o.AnonGID == other.AnonGID
 }

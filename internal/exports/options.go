@@ -57,6 +57,7 @@ type Options struct {
 	// enables is allowed.
 	Security         []Security
 	Secure           bool // without Kerberos, the source port must be below 1024
+	InsecureLocks    bool // NFSv3 lock requests are exempt from Security and Transports
 	Transports       Transports
 	AnonUID, AnonGID uint32
 	Limits           Limits
@@ -112,8 +113,12 @@ func (p *optionParser) flag(name string) error {
 		p.permit(func(m *Permissions) { m.AllSquash = name == "all_squash" })
 	case "secure", "insecure":
 		p.Secure = name == "secure"
+	case "secure_locks", "auth_nlm":
+		p.InsecureLocks = false
+	case "insecure_locks", "no_auth_nlm":
+		p.InsecureLocks = true
 	case "sync", "async", "wdelay", "no_wdelay", "hide", "nohide", "crossmnt", "nocrossmnt",
-		"subtree_check", "no_subtree_check", "secure_locks", "insecure_locks", "auth_nlm", "no_auth_nlm",
+		"subtree_check", "no_subtree_check",
 		"acl", "no_acl", "pnfs", "no_pnfs", "nordirplus", "security_label", "mountpoint", "mp":
 		p.ignored = append(p.ignored, name)
 	default:
@@ -223,6 +228,9 @@ func (o *Options) String() string {
 	}
 	list = append(list, choose(o.Secure, "secure", "insecure"),
 		fmt.Sprintf("anonuid=%d,anongid=%d,xprtsec=%s", o.AnonUID, o.AnonGID, strings.Join(transports, ":")))
+	if o.InsecureLocks {
+		list = append(list, "insecure_locks")
+	}
 	if n := o.Limits.Bandwidth; n > 0 {
 		list = append(list, fmt.Sprint("max_bandwidth=", n))
 	}

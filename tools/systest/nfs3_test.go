@@ -92,4 +92,10 @@ func TestNFSv3Kerberos(t *testing.T) {
 			test $(stat -c %u /mnt/nfs/$sec) = 0; ls /mnt/nfs; umount /mnt/nfs
 		done
 		if mount -t nfs -o vers=3,nolock,sec=sys nas.lab.test:/main /mnt/nfs && ls /mnt/nfs; then exit 1; fi`)
+
+	k.run(testtier.Guard, "umount /mnt/nfs || true\n"+startStatd+`mount -t nfs -o vers=3,sec=krb5 nas.lab.test:/main /mnt/nfs
+		flock /mnt/nfs/krb5 true 2>&1 | grep 'No locks'`)
+	c.must(1, "export", "set", "/", "*(sec=krb5,rw,no_root_squash,insecure_locks)")
+	k.hold("krb5")
+	c.lockHolder(1, "krb5", "NFSv3")
 }

@@ -10,12 +10,12 @@ import (
 	"github.com/hawserfs/hawser/internal/testtier"
 )
 
+const startStatd = "mkdir -p /run/rpcbind /var/lib/nfs/sm /var/lib/nfs/sm.bak; rpcbind; sm-notify -d -m 1; rpc.statd --no-notify\n"
+
 // mountWithStatd starts what an NFSv3 client needs for locks, and mounts the main volume.
 func (k *client) mountWithStatd(address string) {
 	k.t.Helper()
-	k.run(testtier.Guard, `mkdir -p /run/rpcbind /var/lib/nfs/sm /var/lib/nfs/sm.bak
-		rpcbind; sm-notify -d -m 1; rpc.statd --no-notify
-		mount -t nfs -o vers=3 `+address+`:/main /mnt/nfs`)
+	k.run(testtier.Guard, startStatd+`mount -t nfs -o vers=3 `+address+`:/main /mnt/nfs`)
 }
 
 // hold locks a file until /tmp/NAME.held is removed. Its holder then writes to the file,

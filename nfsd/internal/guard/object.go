@@ -28,6 +28,15 @@ func (o *Object) Refusal() error {
 	return o.grant.refusal
 }
 
+// InsecureLocks returns o as a lock request sees it, if its export exempts the caller's
+// lock requests from sec= and xprtsec=. The caller's flavor is then AUTH_SYS.
+func (o *Object) InsecureLocks() (_ Object, exempt bool) {
+	if o.grant == nil || o.grant.locks == nil {
+		return Object{}, false
+	}
+	return Object{o.Handle, o.grant.locks}, true
+}
+
 // SameExport reports whether one export governs both objects, which must come from one
 // View. If not, RENAME and LINK must fail with EXDEV.
 func (o *Object) SameExport(other *Object) bool { return o.grant == other.grant }

@@ -29,7 +29,8 @@ type grant struct {
 	options   *exports.Options // nil while a name lookup is pending
 	limiter   *exports.Limiter
 	refusal   error
-	reachable bool // usable, possibly with another flavor
+	reachable bool   // usable, possibly with another flavor
+	locks     *grant // replaces this grant in NLM, under insecure_locks
 }
 
 func newGrant(from exports.Grant, who caller) *grant {
@@ -44,6 +45,12 @@ func newGrant(from exports.Grant, who caller) *grant {
 	g.options = &from.Rule.Options
 	permissions, allowed := g.options.For(who.flavor)
 	g.Permissions = permissions
+	if g.options.InsecureLocks && who.flavor == exports.Sys && (who.trustedPort || !g.options.Secure) {
+		g.locks = new(*g)
+		if !allowed {
+			g.locks.Permissions = g.options.Security[0].Permissions
+		}
+	}
 	// Flavor negotiation looks names up, and must not trust ids that sec= excludes.
 	g.AllSquash = g.AllSquash || who.flavor == exports.None || who.flavor == exports.Sys && !allowed
 	switch {

@@ -317,6 +317,28 @@ func TestExports(t *testing.T) {
 	})
 }
 
+func TestInsecureLocks(t *testing.T) {
+	rigTest(t, func(r *rig) {
+		const exempt = "*(sec=krb5,rw,no_root_squash,insecure_locks)"
+		r.export(exempt)
+		r.a.do(procLock, failed)
+		r.level = cluster.Level4
+		r.b.addr = netip.AddrPortFrom(r.b.addr.Addr(), firstUnprivilegedPort)
+		r.b.do(procLock, failed)
+		for rule, want := range map[string]status{
+			exempt: granted,
+			"*(xprtsec=mtls,rw,no_root_squash,no_auth_nlm)":             granted,
+			"*(sec=krb5,rw,no_root_squash)":                             failed,
+			"*(sec=krb5,rw,root_squash,insecure_locks)":                 failed,
+			"*(sec=krb5p,ro,no_root_squash,sec=krb5,rw,insecure_locks)": readOnly,
+			"127.0.0.2(sec=krb5,rw,no_root_squash,insecure_locks)":      staleHandle,
+		} {
+			r.export(rule)
+			r.a.do(procLock, want)
+		}
+	})
+}
+
 func TestNeedsLevel3(t *testing.T) {
 	rigTest(t, func(r *rig) {
 		r.level = cluster.Level2

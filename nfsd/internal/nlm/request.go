@@ -1,6 +1,7 @@
 package nlm
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -92,11 +93,19 @@ func (r *request) execute() (status, *vfs.Lock) {
 
 // enter applies the exports to the file and switches to the caller's credential.
 func (r *request) enter() (guard.Object, error) {
-	user, err := r.cfg.User(r.call)
-	if err != nil {
-		return guard.Object{}, err
-	}
+	user, userErr := r.cfg.User(r.call)
 	o, err := r.cfg.Guard.View(r.call).Enter(r.req, guard.Handle{File: r.file, Scope: r.scope})
+	err = cmp.Or(userErr, err)
+	if exempt, ok := o.InsecureLocks(); ok && r.cfg.HasLevel(cluster.Level4) {
+		sys := r.call.Cred.Sys
+		o, user, err = exempt, vfs.Cred{UID: sys.UID, GID: sys.GID, GIDs: sys.GIDs}, nil
+	}
+	if !o.Pseudo() && (errors.Is(err, guard.ErrFlavor) || errors.Is(err, cluster.EACCES)) {
+		r.warnSecurity.Do(func() {
+			r.cfg.Logger.Warn("refused an NFSv3 lock request without Kerberos or TLS: mount with NFSv4, "+
+				"or set the export option insecure_locks (feature level 4)", "client", r.Addr)
+		})
+	}
 	if err == nil && o.Pseudo() {
 		err = cluster.ESTALE
 	}
@@ -116,7 +125,7 @@ func (r *request) authorize(rights uint32, exclusive bool) error {
 	if err != nil {
 		return err
 	}
-	if r.cfg.Level != nil && r.cfg.Level() < cluster.Level3 {
+	if !r.cfg.HasLevel(cluster.Level3) {
 		r.warnLevel.Do(func() {
 			r.cfg.Logger.Warn("NFSv3 locks need feature level 3: upgrade every node, then run `hawser upgrade finish`", "client", r.Addr)
 		})

@@ -15,6 +15,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/hawserfs/hawser/internal/lockwait"
 	"github.com/hawserfs/hawser/internal/nfsd/nlmhost"
 	"github.com/hawserfs/hawser/internal/wait"
@@ -37,7 +39,9 @@ type Server struct {
 	owners    ownerMutex
 	cancels   recent[cancelKey, uint32]      // the XID of the latest CANCEL
 	boots     recent[nlmhost.Host, struct{}] // whose earlier boots hold nothing
-	warnLevel sync.Once
+
+	warnLevel    sync.Once
+	warnSecurity rate.Sometimes
 }
 
 // New returns a Server. It grants locks to waiters only while Run runs.
@@ -47,6 +51,7 @@ func New(cfg *shared.Identity, dial Dialer) (*Server, error) {
 		return nil, errors.New("NFSv3 locks need a file system that implements vfs.HolderFS")
 	}
 	s := &Server{cfg: cfg, fenced: fencedFS{cfg}, holders: holders, key: cfg.Key, callbacks: newCallbacks(dial)}
+	s.warnSecurity.Interval = time.Minute
 	s.queue = cfg.Waiters.Queue(s.waitServer(), granter{s})
 	return s, nil
 }

@@ -76,6 +76,9 @@ func (id *Identity) admit(ctx context.Context, execute func() (oncrpc.AcceptStat
 	return stat, pause, ctx.Err() == nil && id.Gate.AwaitLease(ctx, id.Valid)
 }
 
+// HasLevel reports whether the cluster has reached a feature level.
+func (id *Identity) HasLevel(l cluster.Level) bool { return id.Level == nil || id.Level() >= l }
+
 // Drop leaves a call unanswered, so that the client retransmits it on a new connection.
 func Drop(call *oncrpc.Call) oncrpc.AcceptStat {
 	if call.Conn != nil {

@@ -35,6 +35,7 @@ Options, with the default first:
   secure, insecure                   require a source port below 1024, or not
   sec=sys:krb5:krb5i:krb5p:none      allowed security flavors
   xprtsec=none:tls:mtls              allowed transport security
+  secure_locks, insecure_locks       apply sec= and xprtsec= to NFSv3 locks, or not
   max_bandwidth=SIZE, max_ops=N      limits per second, client and node; unlimited by default
 
 Other options of exports(5), such as sync and fsid=, are accepted and have no effect.`

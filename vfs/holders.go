@@ -15,6 +15,8 @@ type HolderFS interface {
 	// in any volume, each with the Wire of one of its locks or the Owner of one of its
 	// states. last must be less than the largest uint64.
 	Holders(r *Request, first, last uint64) (map[uint64][]byte, error)
+	// CountHoldings returns the number of locks and states of those clients.
+	CountHoldings(r *Request, first, last uint64) (int, error)
 }
 
 // OwnerLocks implements HolderFS.
@@ -32,6 +34,17 @@ func (s *System) Holders(r *Request, first, last uint64) (map[uint64][]byte, err
 		}
 		return err
 	})
+}
+
+// CountHoldings implements HolderFS. It may miss other front-ends' latest changes.
+func (s *System) CountHoldings(r *Request, first, last uint64) (n int, _ error) {
+	for _, m := range s.list() {
+		if err := m.settleOwn(r); err != nil {
+			return 0, err
+		}
+		n += m.View.CountHoldings(first, last)
+	}
+	return n, nil
 }
 
 // Restricts reports whether the deny mode of s applies to access under the open self. An

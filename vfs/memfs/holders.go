@@ -1,8 +1,6 @@
 package memfs
 
 import (
-	"maps"
-
 	"github.com/hawserfs/hawser/vfs"
 )
 
@@ -13,19 +11,32 @@ func (fs *FS) OwnerLocks(_ *vfs.Request, f vfs.File, owner vfs.LockOwner) ([]vfs
 
 // Holders implements vfs.HolderFS.
 func (fs *FS) Holders(_ *vfs.Request, first, last uint64) (map[uint64][]byte, error) {
+	all := map[uint64][]byte{}
+	fs.eachHolding(first, last, func(client uint64, owner []byte) { all[client] = owner })
+	return all, nil
+}
+
+// CountHoldings implements vfs.HolderFS.
+func (fs *FS) CountHoldings(_ *vfs.Request, first, last uint64) (n int, _ error) {
+	fs.eachHolding(first, last, func(uint64, []byte) { n++ })
+	return n, nil
+}
+
+func (fs *FS) eachHolding(first, last uint64, visit func(client uint64, owner []byte)) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	all := map[uint64][]byte{}
 	for _, v := range fs.volumes {
 		for _, n := range v.nodes {
 			for _, s := range n.states {
-				all[s.Client] = s.Owner
+				if first <= s.Client && s.Client <= last {
+					visit(s.Client, s.Owner)
+				}
 			}
 			for _, l := range n.locks {
-				all[l.Client] = l.Wire
+				if first <= l.Client && l.Client <= last {
+					visit(l.Client, l.Wire)
+				}
 			}
 		}
 	}
-	maps.DeleteFunc(all, func(client uint64, _ []byte) bool { return client < first || client > last })
-	return all, nil
 }

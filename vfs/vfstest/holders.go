@@ -23,6 +23,9 @@ func testHolders(t *T) {
 	if want := map[uint64][]byte{base + 1: {1}, base + 2: {2}, base + 3: {3}}; err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("Holders: got %v, %v; want %v", got, err, want)
 	}
+	if n, err := fs.CountHoldings(req(Root), base+1, base+3); n != 3 {
+		t.Errorf("CountHoldings: got %d, %v; want 3", n, err)
+	}
 	if own, err := fs.OwnerLocks(req(Root), f, vfs.LockOwner{3}); err != nil || len(own) != 1 || own[0].Client != base+3 {
 		t.Errorf("OwnerLocks: got %v, %v; want the lock of owner 3", own, err)
 	}

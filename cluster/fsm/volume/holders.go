@@ -64,3 +64,11 @@ func (v View) AllLocks(yield func(*LockInfo) bool) {
 		return yield(&l)
 	})
 }
+
+// CountHoldings returns the number of locks and states of the clients that Holders would return.
+func (v View) CountHoldings(first, last uint64) (n int) {
+	count := func(_, _ []byte) bool { n++; return true }
+	v.Ascend(appendClientLocks(nil, first), appendClientLocks(nil, last+1), count)
+	v.Ascend(appendClientStates(nil, first), appendClientStates(nil, last+1), count)
+	return n
+}

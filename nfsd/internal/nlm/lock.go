@@ -34,6 +34,9 @@ func (r *request) lock() status {
 		}
 		return statusOf(err)
 	}
+	if err := r.checkLockLimit(); err != nil {
+		return statusOf(err)
+	}
 	w := r.waiter()
 	st := statusOf(r.acquire(w))
 	switch {
@@ -113,7 +116,11 @@ func (r *request) unlock() error {
 			return refusal
 		}
 	}
-	if err := r.fenced.Unlock(r.req, r.file, r.want); !errors.Is(err, cluster.ESTALE) {
+	err := r.checkUnlockLimit()
+	if err == nil {
+		err = r.fenced.Unlock(r.req, r.file, r.want)
+	}
+	if !errors.Is(err, cluster.ESTALE) {
 		return err
 	}
 	return nil // the locks went with the file

@@ -339,6 +339,29 @@ func TestInsecureLocks(t *testing.T) {
 	})
 }
 
+func TestHostLimit(t *testing.T) {
+	rigTest(t, func(r *rig) {
+		do := func(h *host, proc uint32, offset, length uint64, want status) {
+			r.t.Helper()
+			h.offset, h.length = offset, length
+			h.do(proc, want)
+		}
+		r.limit = 2
+		r.failover(2)
+		do(r.b, procLock, 10, 5, granted)
+		do(r.b, procLock, 20, 5, granted)
+		do(r.b, procLock, 30, 5, noLocks)
+		r.failover(2)
+		do(r.b, procLock, 20, 5, granted)
+		do(r.b, procUnlock, 22, 1, noLocks)
+		r.b.expect(r.b.share(procShare, vfs.ShareRead, 0), noLocks)
+		do(r.c, procLock, 40, 5, granted)
+		do(r.b, procUnlock, 20, 5, granted)
+		do(r.b, procLock, 30, 5, granted)
+		r.b.holds("w10:14 w30:34")
+	})
+}
+
 func TestNeedsLevel3(t *testing.T) {
 	rigTest(t, func(r *rig) {
 		r.level = cluster.Level2

@@ -34,6 +34,7 @@ type rig struct {
 	waiters *lockwait.Table
 	exports atomic.Pointer[exports.Table]
 	level   cluster.Level
+	limit   int    // of the next Server
 	lapsed  uint64 // an NFSv4 client whose lease has ended
 	xid     atomic.Uint32
 	nodes   [3]atomic.Pointer[node]
@@ -50,7 +51,7 @@ func rigTest(t *testing.T, test func(*rig)) {
 }
 
 func newRig(t testing.TB) *rig {
-	r := &rig{t: t, fs: memfs.New(memfs.Options{}), waiters: lockwait.NewTable(nil, nil), level: cluster.Level3}
+	r := &rig{t: t, fs: memfs.New(memfs.Options{}), waiters: lockwait.NewTable(nil, nil), level: cluster.Level3, limit: maxHoldings}
 	r.exports.Store(exports.Open())
 	dir, _, err := r.fs.Lookup(r.root(), vfs.Root, "main")
 	r.ok(err)
@@ -85,6 +86,7 @@ func (r *rig) start(id cluster.IdentityID) {
 	r.ok(err)
 	s, err := New(v4.Shared(), r.dial)
 	r.ok(err)
+	s.limit = r.limit
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	n := &node{rpc: oncrpc.NewServer(oncrpc.Config{Programs: s.Programs()})}

@@ -13,6 +13,7 @@ import (
 	"net"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -37,11 +38,14 @@ type Server struct {
 	callbacks *callbacks
 	replies   replay.Cache
 	owners    ownerMutex
-	cancels   recent[cancelKey, uint32]      // the XID of the latest CANCEL
-	boots     recent[nlmhost.Host, struct{}] // whose earlier boots hold nothing
+	cancels   recent[cancelKey, uint32]         // the XID of the latest CANCEL
+	boots     recent[nlmhost.Host, struct{}]    // whose earlier boots hold nothing
+	limit     int                               // see maxHoldings
+	credits   recent[netip.Addr, *atomic.Int32] // requests until the next count
 
 	warnLevel    sync.Once
 	warnSecurity rate.Sometimes
+	warnLimit    rate.Sometimes
 }
 
 // New returns a Server. It grants locks to waiters only while Run runs.
@@ -50,8 +54,8 @@ func New(cfg *shared.Identity, dial Dialer) (*Server, error) {
 	if !ok {
 		return nil, errors.New("NFSv3 locks need a file system that implements vfs.HolderFS")
 	}
-	s := &Server{cfg: cfg, fenced: fencedFS{cfg}, holders: holders, key: cfg.Key, callbacks: newCallbacks(dial)}
-	s.warnSecurity.Interval = time.Minute
+	s := &Server{cfg: cfg, fenced: fencedFS{cfg}, holders: holders, key: cfg.Key, callbacks: newCallbacks(dial), limit: maxHoldings}
+	s.warnSecurity.Interval, s.warnLimit.Interval = time.Minute, time.Minute
 	s.queue = cfg.Waiters.Queue(s.waitServer(), granter{s})
 	return s, nil
 }

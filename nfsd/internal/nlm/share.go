@@ -45,6 +45,10 @@ func (r *request) share() error {
 		return cluster.ESHARE
 	case len(states) >= maxFileStates:
 		return cluster.ENOSPC
+	default:
+		if err := r.checkLimit(); err != nil {
+			return err
+		}
 	}
 	for _, s := range states {
 		if s.Access&share.Deny|s.Deny&share.Access != 0 && s.Other != share.Other && !r.expire(s.Client) {

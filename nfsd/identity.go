@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 
+	"github.com/hawserfs/hawser/cluster/meter"
 	"github.com/hawserfs/hawser/nfsd/internal/mount"
 	"github.com/hawserfs/hawser/nfsd/internal/nfs3"
 	"github.com/hawserfs/hawser/nfsd/internal/nlm"
@@ -20,8 +21,20 @@ type IdentityConfig struct {
 	V3Meter *V3Meter // nil: NFSv3 calls are not counted
 }
 
-// A V3Meter counts NFSv3 calls, like nfs4.Meter. The zero value is ready for use.
-type V3Meter = nfs3.Meter
+// A V3Meter counts NFSv3 and NLM calls, like nfs4.Meter. The zero value is ready for use.
+type V3Meter struct {
+	nfs   nfs3.Meter
+	locks nlm.Meter
+}
+
+// Each calls fn for each procedure that has been executed. Those of NLM have the prefix NLM_.
+func (m *V3Meter) Each(fn func(procedure string, took meter.Snapshot, failed uint64)) {
+	m.nfs.Each(fn)
+	m.locks.Each(fn)
+}
+
+// Calls returns the number of calls executed.
+func (m *V3Meter) Calls() uint64 { return m.nfs.Calls() + m.locks.Calls() }
 
 // An Identity is the set of RPC programs of one virtual NFS server. They share the file
 // system, exports, serving lease and request gate of its NFSv4 program.
@@ -38,7 +51,10 @@ func NewIdentity(v4 *nfs4.Program, cfg IdentityConfig) (*Identity, error) {
 	if !cfg.V3 {
 		return id, nil
 	}
-	v3 := nfs3.New(v4.Shared(), cfg.V3Meter)
+	if cfg.V3Meter == nil {
+		cfg.V3Meter = new(V3Meter)
+	}
+	v3 := nfs3.New(v4.Shared(), &cfg.V3Meter.nfs)
 	id.tasks = append(id.tasks, v3.Run)
 	nfs := &id.programs[0]
 	nfs.MinVersion, nfs.Handler = nfs3.Version, nfsVersions{v3, v4}
@@ -46,7 +62,7 @@ func NewIdentity(v4 *nfs4.Program, cfg IdentityConfig) (*Identity, error) {
 		nfs.MaxVersion = nfs3.Version
 	}
 	id.programs = append(id.programs, mount.New(v4.Shared()))
-	locks, err := nlm.New(v4.Shared(), nlm.Dial)
+	locks, err := nlm.New(v4.Shared(), nlm.Dial, &cfg.V3Meter.locks)
 	if err != nil {
 		return nil, err
 	}

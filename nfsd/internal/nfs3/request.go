@@ -68,7 +68,7 @@ func (r *request) serve() (oncrpc.AcceptStat, time.Duration) {
 		defer func() { r.p.replies.End(entry, id.Now(), keep, slices.Clone(keep)) }()
 	}
 	st := r.execute(began)
-	r.p.meter.observe(r.call.Procedure, monotonic()-began, st)
+	r.p.meter.Observe(procNumber(r.call.Procedure), monotonic()-began, st != statusOK)
 	if st == errJukebox && !r.mayRetryAsNew() {
 		return shared.Drop(r.call), 0
 	}

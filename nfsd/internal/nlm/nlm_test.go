@@ -2,6 +2,7 @@ package nlm
 
 import (
 	"errors"
+	"fmt"
 	"math"
 	"net/netip"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/meter"
 	"github.com/hawserfs/hawser/internal/lockwait"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/xdr"
@@ -359,6 +361,18 @@ func TestHostLimit(t *testing.T) {
 		do(r.b, procUnlock, 20, 5, granted)
 		do(r.b, procLock, 30, 5, granted)
 		r.b.holds("w10:14 w30:34")
+	})
+}
+
+func TestMeter(t *testing.T) {
+	rigTest(t, func(r *rig) {
+		r.a.do(procLock, granted)
+		r.b.do(procTest, denied)
+		var got string
+		r.meter.Each(func(name string, took meter.Snapshot, failed uint64) { got += fmt.Sprintln(name, took.Count(), failed) })
+		if want := "NLM_TEST 1 1\nNLM_LOCK 1 0\n"; got != want {
+			r.t.Errorf("got %q, want %q", got, want)
+		}
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/exports"
@@ -56,18 +57,25 @@ func (r *request) waiter() lockwait.Waiter {
 // executeOnce returns the encoded results, or an error if the call must be dropped. The
 // reply cache keeps a delayed duplicate from undoing the owner's later requests.
 func (r *request) executeOnce() ([]byte, error) {
+	began := time.Now()
+	observe := func(failed bool) { r.meter.Observe(procNumber(r.proc), time.Since(began), failed) }
 	if err := r.resolve(r.call.Context()); err != nil && r.proc != procFreeAll {
+		observe(true)
 		return r.encodeResult(statusOf(err), nil), nil
 	}
 	result, entry, err := r.replies.Begin(r.ctx, replay.KeyOf(r.call), r.cfg.Now)
 	if entry == nil {
 		return result, err
 	}
+	st := granted
 	if r.proc != procFreeAll {
-		result = r.encodeResult(r.execute())
+		var holder *vfs.Lock
+		st, holder = r.execute()
+		result = r.encodeResult(st, holder)
 	} else if err = r.release(r.ctx, r.Host, func(nlmhost.Host) bool { return true }); err == nil {
 		result = []byte{}
 	}
+	observe(st != granted || err != nil)
 	r.replies.End(entry, r.cfg.Now(), result, result)
 	return result, err
 }

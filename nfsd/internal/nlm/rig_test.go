@@ -34,7 +34,8 @@ type rig struct {
 	waiters *lockwait.Table
 	exports atomic.Pointer[exports.Table]
 	level   cluster.Level
-	limit   int    // of the next Server
+	limit   int // of the next Server
+	meter   Meter
 	lapsed  uint64 // an NFSv4 client whose lease has ended
 	xid     atomic.Uint32
 	nodes   [3]atomic.Pointer[node]
@@ -84,7 +85,7 @@ func (r *rig) start(id cluster.IdentityID) {
 		},
 	})
 	r.ok(err)
-	s, err := New(v4.Shared(), r.dial)
+	s, err := New(v4.Shared(), r.dial, &r.meter)
 	r.ok(err)
 	s.limit = r.limit
 	ctx, cancel := context.WithCancel(context.Background())

@@ -31,6 +31,7 @@ import (
 // A Server is the lock manager of one identity.
 type Server struct {
 	cfg       *shared.Identity
+	meter     *Meter
 	fenced    fencedFS // for all changes
 	holders   vfs.HolderFS
 	key       nlmhost.Key
@@ -48,13 +49,13 @@ type Server struct {
 	warnLimit    rate.Sometimes
 }
 
-// New returns a Server. It grants locks to waiters only while Run runs.
-func New(cfg *shared.Identity, dial Dialer) (*Server, error) {
+// New returns a Server. It grants locks to waiters only while Run runs. meter may be nil.
+func New(cfg *shared.Identity, dial Dialer, meter *Meter) (*Server, error) {
 	holders, ok := cfg.FS.(vfs.HolderFS)
 	if !ok {
 		return nil, errors.New("NFSv3 locks need a file system that implements vfs.HolderFS")
 	}
-	s := &Server{cfg: cfg, fenced: fencedFS{cfg}, holders: holders, key: cfg.Key, callbacks: newCallbacks(dial), limit: maxHoldings}
+	s := &Server{cfg: cfg, meter: meter, fenced: fencedFS{cfg}, holders: holders, key: cfg.Key, callbacks: newCallbacks(dial), limit: maxHoldings}
 	s.warnSecurity.Interval, s.warnLimit.Interval = time.Minute, time.Minute
 	s.queue = cfg.Waiters.Queue(s.waitServer(), granter{s})
 	return s, nil

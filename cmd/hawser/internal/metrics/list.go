@@ -43,8 +43,8 @@ var (
 
 // Of the NFS front-end. Counters begin with the process.
 var (
-	NFSOps       = histogram("hawser_nfs_operation_duration_seconds", "Operation latency. NFSv3 procedures have the prefix V3_.", "operation")
-	NFSErrors    = counter("hawser_nfs_operation_errors_total", "Results other than NFS4_OK or NFS3_OK.", "operation")
+	NFSOps       = histogram("hawser_nfs_operation_duration_seconds", "Operation latency. NFSv3 procedures have the prefix V3_, and lock requests V3_NLM_.", "operation")
+	NFSErrors    = counter("hawser_nfs_operation_errors_total", "Results other than NFS4_OK, NFS3_OK or NLM4_GRANTED.", "operation")
 	NFSConns     = gauge("hawser_nfs_connections", "Client connections.")
 	NFSCalls     = counter("hawser_nfs_calls_total", "RPC calls received.")
 	NFSRejected  = counter("hawser_nfs_calls_rejected_total", "Calls with a bad version, credential or program.")

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 )
 
@@ -60,8 +61,40 @@ func (fo *failover) purge(ctx context.Context, i registry.Identity) error {
 	if err := fo.releaseClients(ctx, i); err != nil {
 		return err
 	}
+	if err := fo.dropV3Results(ctx, i.ID); err != nil {
+		return err
+	}
 	_, err := fo.groups.propose0(ctx, &registry.PurgeIdentity{ID: i.ID, Epoch: i.Epoch})
 	return err
+}
+
+// dropV3Results deletes an identity's stored NFSv3 results, which no front-end will expire.
+func (fo *failover) dropV3Results(ctx context.Context, id cluster.IdentityID) error {
+	r, err := fo.groups.RegistryAt(ctx)
+	if err != nil {
+		return err
+	}
+	c, _ := r.Cluster() // it is older than any identity
+	prefix := cluster.V3SessionPrefix(id.ServerOwner(c.ID()))
+	return fo.groups.eachVolume(ctx, r, func(ctx context.Context, v *Volume) error {
+		for {
+			if err := v.Sync(ctx); err != nil {
+				return err
+			}
+			var drop fsm.DropSessions
+			for s := range fsm.Sessions(v.Machine.Reader(), prefix[:]) {
+				if drop.Sessions = append(drop.Sessions, s); len(drop.Sessions) == fsm.MaxDropSessions {
+					break
+				}
+			}
+			if len(drop.Sessions) == 0 {
+				return nil
+			}
+			if _, err := propose(ctx, v.Group, &drop); err != nil {
+				return err
+			}
+		}
+	})
 }
 
 // stopServing makes a retired identity nobody's: in order if its node answers,

@@ -229,8 +229,23 @@ func testLostNodesClients(t *testing.T) {
 		gone, err := n.ExpireClient(ctx, floatingClient)
 		return err == nil && gone && expired
 	})
+	storeResult := func(id cluster.IdentityID) (session [16]byte) {
+		c, _ := r.Cluster()
+		prefix := cluster.V3SessionPrefix(id.ServerOwner(c.ID()))
+		copy(session[:], prefix[:])
+		cmd := fsm.AppendCommand(nil, fsm.Envelope{Origin: fsm.Origin{Session: session}}, volume.SetAttr{Ino: cluster.RootIno})
+		if _, _, err := v.Group.Propose(ctx, cmd); err != nil {
+			t.Fatal(err)
+		}
+		return session
+	}
+	kept := storeResult(own.ID)
+	storeResult(floating.ID)
 	if err := n.RemoveAddress(ctx, "10.0.0.50"); err != nil {
 		t.Fatal(err)
+	}
+	if got := slices.Collect(fsm.Sessions(v.Machine.Reader(), nil)); len(got) != 1 || got[0] != kept {
+		t.Errorf("got results of sessions %x, want only %x", got, kept)
 	}
 	if locked(v, second) {
 		t.Error("the address is gone, and the lock of its client is not")

@@ -50,7 +50,7 @@ func (f *FrontEnd) open(ctx context.Context, id registry.Identity, b *openState)
 	c := f.nfs4
 	c.FS, c.Identity, c.Epoch, c.Opens = f.fs, id.ID, id.Epoch, opens
 	c.StateKey, c.Clients = stateKey(f.cluster.Key), f.cfg.Member.ClientStore(id.ID, id.Epoch)
-	c.ServerOwner, c.Scope = fmt.Sprintf("%s/%d", f.cluster.ID(), id.ID), f.cluster.ID()
+	c.ServerOwner, c.Scope = id.ID.ServerOwner(f.cluster.ID()), f.cluster.ID()
 	c.Level = f.cfg.Member.Level
 	c.Valid = func() bool { return s.current.Load() && f.cfg.Member.Valid() }
 	c.Conflict, c.Waiters = f.conflict, f.waiters

@@ -35,7 +35,7 @@ type Program struct {
 
 // New returns the NFSv3 program of an identity. meter may be nil.
 func New(id *shared.Identity, meter *Meter) *Program {
-	p := &Program{id: id, meter: meter, sessions: replay.NewSessions("v3 "+id.Name, id.Epoch > 1, id.Now())}
+	p := &Program{id: id, meter: meter, sessions: replay.NewSessions(id.Name, id.Epoch > 1, id.Now())}
 	p.results, _ = id.FS.(vfs.ResultFS)
 	p.requests.New = func() any { return new(request) }
 	return p

@@ -29,10 +29,9 @@ type Sessions struct {
 	rotated           cluster.Time
 }
 
-// NewSessions takes the same arguments as NewOrigins.
-func NewSessions(namespace string, tookOver bool, now cluster.Time) *Sessions {
-	sum := sha256.Sum256([]byte(namespace))
-	return &Sessions{prefix: [8]byte(sum[:]), tookOver: tookOver, started: now, rotated: now, current: map[[16]byte]bool{}}
+// NewSessions is like NewOrigins, for the NFSv3 calls of the identity with this server owner.
+func NewSessions(serverOwner string, tookOver bool, now cluster.Time) *Sessions {
+	return &Sessions{prefix: cluster.V3SessionPrefix(serverOwner), tookOver: tookOver, started: now, rotated: now, current: map[[16]byte]bool{}}
 }
 
 // Prefix returns the first bytes of all session ids.

@@ -3,6 +3,7 @@ package nfs4
 import (
 	"sync/atomic"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/nfsd/internal/replay"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
@@ -39,7 +40,7 @@ const maxOps40 = 1024
 // begin is as in v40Handler. A request that is being executed already is parked, and
 // answered by that.
 func (h *handler40) begin(c *compound) bool {
-	k := replay.KeyOf(c.call)
+	k := replay.KeyOf(c.call, h.p.shared.HasLevel(cluster.Level4)) // all nodes must derive the same key
 	reply, entry, err := h.replays.Begin(c.call.Context(), k, h.p.cfg.Now)
 	if err != nil {
 		c.call.Conn.Close() // the server is closing

@@ -63,7 +63,7 @@ func (r *request) executeOnce() ([]byte, error) {
 		observe(true)
 		return r.encodeResult(statusOf(err), nil), nil
 	}
-	result, entry, err := r.replies.Begin(r.ctx, replay.KeyOf(r.call), r.cfg.Now)
+	result, entry, err := r.replies.Begin(r.ctx, replay.KeyOf(r.call, true), r.cfg.Now)
 	if entry == nil {
 		return result, err
 	}

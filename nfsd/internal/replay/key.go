@@ -3,6 +3,7 @@ package replay
 import (
 	"hash/crc32"
 	"net/netip"
+	"slices"
 
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/xdr"
@@ -16,24 +17,27 @@ type Key struct {
 	xid, sum uint32
 }
 
-// KeyOf returns the key of a call.
-func KeyOf(call *oncrpc.Call) Key {
+// KeyOf returns the key of a call. Some clients change the AUTH_SYS stamp when they
+// retransmit; with ignoreStamp, the key is that of the call with a stamp of zero.
+func KeyOf(call *oncrpc.Call, ignoreStamp bool) Key {
 	peer := peerOf(call)
-	return Key{peer: peer, xid: call.XID, sum: checksum(call, peer, 0)}
+	return Key{peer: peer, xid: call.XID, sum: checksum(call, peer, 0, ignoreStamp)}
 }
 
 // KeyOfArgs is like KeyOf, but covers only the arguments, which start at offset args, and
-// not the RPC header: some clients change the AUTH_SYS stamp when they retransmit. Calls
-// with different values of security have different keys.
+// not the RPC header. Calls with different values of security have different keys.
 func KeyOfArgs(call *oncrpc.Call, args int, security uint8) Key {
 	peer := peerOf(call)
-	return Key{peer: peer, xid: call.XID, sum: checksum(call, peer, args) ^ call.Procedure<<8 ^ uint32(security)}
+	return Key{peer: peer, xid: call.XID, sum: checksum(call, peer, args, false) ^ call.Procedure<<8 ^ uint32(security)}
 }
+
+// The position of the AUTH_SYS stamp in a call (RFC 5531 §9 and Appendix A).
+const stampStart, stampEnd = 32, 36
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // checksum covers the size, source port, credential and first bytes of a call, from an offset on.
-func checksum(call *oncrpc.Call, peer netip.AddrPort, from int) uint32 {
+func checksum(call *oncrpc.Call, peer netip.AddrPort, from int, ignoreStamp bool) uint32 {
 	size := call.Args.Offset() + call.Args.Remaining() - from
 	var e xdr.Encoder
 	var buf [64]byte
@@ -49,7 +53,12 @@ func checksum(call *oncrpc.Call, peer netip.AddrPort, from int) uint32 {
 		e.FixedOpaque(g.ID[:])
 	}
 	sum := crc32.Update(0, castagnoli, e.Bytes())
-	return crc32.Update(sum, castagnoli, call.Args.Between(from, from+min(size, checksumBytes)))
+	data := call.Args.Between(from, from+min(size, checksumBytes))
+	if a := call.Cred.Sys; ignoreStamp && a != nil && a.Stamp != 0 && len(data) >= stampEnd {
+		data = slices.Clone(data)
+		clear(data[stampStart:stampEnd])
+	}
+	return crc32.Update(sum, castagnoli, data)
 }
 
 // peerOf returns the remote address of a call, or the zero value if it has none.

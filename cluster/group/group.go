@@ -50,6 +50,8 @@ type Group struct {
 	appends   batcher             // proposals as the leader
 	forwards  batcher             // proposals sent to the leader
 	proposals sync.WaitGroup      // futures of Raft's that are waited for
+	halted    chan struct{}       // closed once Raft has shut down
+	haltOnce  sync.Once
 
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
@@ -96,7 +98,7 @@ func Open(cfg Config) (*Group, error) {
 	g := &Group{
 		cfg: cfg, lock: lock, log: log,
 		notify: make(chan bool, 16), observe: make(chan raft.Observation, 16),
-		room: semaphore.NewWeighted(cfg.MaxProposalBytes),
+		room: semaphore.NewWeighted(cfg.MaxProposalBytes), halted: make(chan struct{}),
 	}
 	if err := g.start(); err != nil {
 		_ = log.Close()
@@ -288,6 +290,7 @@ func (g *Group) stop() error {
 	_ = g.trans.Close()
 	g.log.retry.stopped.Store(true)
 	err := stopped.Error()
+	g.haltOnce.Do(func() { close(g.halted) })
 	g.wg.Wait()
 	g.local.wait()
 	g.remote.wait()

@@ -106,6 +106,6 @@ func (g *Group) change(ctx context.Context, request func(time.Duration) raft.Ind
 	timeout := changeTimeout(ctx)
 	return await(ctx, &g.proposals, func() error {
 		defer g.proposals.Done()
-		return raftError(request(timeout).Error())
+		return raftError(g.outcome(request(timeout)))
 	})
 }

@@ -161,7 +161,7 @@ func (g *Group) appendBatch(_ context.Context, proposals []proposal) {
 	for i, f := range slices.Backward(futures) { // the last one first: one wake-up
 		p := &proposals[i]
 		weight += proposalWeight(p.data)
-		if p.err = raftError(f.Error()); p.err != nil {
+		if p.err = raftError(g.outcome(f)); p.err != nil {
 			continue
 		}
 		p.index = f.Index()
@@ -186,7 +186,7 @@ func (g *Group) barrier() (uint64, error) {
 	err := await(g.ctx, &g.proposals, func() error {
 		defer g.proposals.Done()
 		f = g.raft.Barrier(0)
-		return f.Error()
+		return g.outcome(f)
 	})
 	if err != nil {
 		return 0, err

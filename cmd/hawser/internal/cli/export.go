@@ -192,20 +192,16 @@ func (s *shared) exportCheck() *cobra.Command {
 			"up the names. The exit status is 0 only if every address of the client is allowed.",
 		Example: "  hawser export check 192.0.2.7 /main/data",
 	}
-	client := s.admin(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *admin.Client) error {
-			list, err := c.CheckExport(ctx, args[0], args[1])
-			if err == nil {
-				err = s.print(cmd.OutOrStdout(), list, func(w io.Writer) { writeExportDecisions(w, list) })
-			}
-			if i := slices.IndexFunc(list, func(d admin.ExportDecision) bool { return !d.Allowed }); err == nil && i >= 0 {
-				return fmt.Errorf("%s has no access to %s", list[i].Address, args[1])
-			}
-			return err
-		})
-	}
-	return s.outputFlag(cmd)
+	return s.reportCommand(cmd, func(ctx context.Context, c *admin.Client, w io.Writer, args []string) error {
+		list, err := c.CheckExport(ctx, args[0], args[1])
+		if err == nil {
+			err = s.print(w, list, func(w io.Writer) { writeExportDecisions(w, list) })
+		}
+		if i := slices.IndexFunc(list, func(d admin.ExportDecision) bool { return !d.Allowed }); err == nil && i >= 0 {
+			return fmt.Errorf("%s has no access to %s", list[i].Address, args[1])
+		}
+		return err
+	})
 }
 
 func writeExportDecisions(w io.Writer, list []admin.ExportDecision) {

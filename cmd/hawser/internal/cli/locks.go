@@ -29,17 +29,13 @@ func (s *shared) locksList() *cobra.Command {
 			"volume, some files are shown by inode number; `find -inum` on a client finds their names.",
 		Example: "  hawser locks list\n  hawser locks list /main/results.db",
 	}
-	client := s.admin(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return with(cmd.Context(), time.Minute, client, func(ctx context.Context, c *admin.Client) error {
-			list, err := c.Locks(ctx, strings.Join(args, ""))
-			if err != nil {
-				return err
-			}
-			return s.print(cmd.OutOrStdout(), list, func(w io.Writer) { writeLocks(w, list) })
-		})
-	}
-	return s.outputFlag(cmd)
+	return s.reportCommand(cmd, func(ctx context.Context, c *admin.Client, w io.Writer, args []string) error {
+		list, err := c.Locks(ctx, strings.Join(args, ""))
+		if err != nil {
+			return err
+		}
+		return s.print(w, list, func(w io.Writer) { writeLocks(w, list) })
+	})
 }
 
 func writeLocks(w io.Writer, list admin.LockList) {

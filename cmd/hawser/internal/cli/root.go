@@ -43,6 +43,7 @@ func Root(version string) *cobra.Command {
 	cmd.SetFlagErrorFunc(flagError)
 	applyConventions(cmd)
 	useConfigSyntax(cmd)
+	checkHelpTopics(cmd)
 	return cmd
 }
 

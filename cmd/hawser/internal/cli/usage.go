@@ -41,6 +41,20 @@ func applyConventions(cmd *cobra.Command) {
 	}
 }
 
+// checkHelpTopics makes the help command fail for a command that does not exist.
+func checkHelpTopics(root *cobra.Command) {
+	root.InitDefaultHelpCmd()
+	help, _, _ := root.Find([]string{"help"})
+	help.Args = func(_ *cobra.Command, args []string) error {
+		topic, rest, err := root.Find(args)
+		if len(rest) > 0 && topic.HasSubCommands() {
+			return unknownCommand(topic, rest[0])
+		}
+		return err
+	}
+	root.RemoveCommand(help) // Execute adds it again
+}
+
 // parameters returns the names of the positional arguments in cmd.Use.
 func parameters(cmd *cobra.Command) []string { return strings.Fields(cmd.Use)[1:] }
 

@@ -76,6 +76,8 @@ func TestCommandTree(t *testing.T) {
 			wantUsageError(t, path+strings.Repeat(" a", len(params))+" extra", `unexpected argument "extra"`)
 		}
 	})
+	wantUsageError(t, "hawser help stauts", "`status`")
+	wantUsageError(t, "hawser help node drian", "did you mean `drain`?")
 	wantUsageError(t, "hawser node drian n2", "did you mean `drain`?")
 	wantUsageError(t, "hawser volume remove main", "did you mean `delete`?")
 	wantUsageError(t, "hawser volume rm", "hawser volume delete NAME")

@@ -44,6 +44,7 @@ var verbs = map[string]struct {
 	"fill":     {"HOST:PORT DIR FILES: make that many empty files with Hawser's own client, a thousand in a directory", 3, func(a []string) error { return fill(a[0], a[1], number(a[2])) }},
 	"soak":     {"DIR NAME SEED END: work of which each byte is known until there is a file END; print what was done and all files' sums", 4, func(a []string) error { return soak(a[0], a[1], number(a[2]), a[3]) }},
 	"audit":    {"DIR LEDGER: verify what a ledger says", 2, func(a []string) error { return audit(a[0], a[1]) }},
+	"billy":    {"HOST:PORT CAFILE: as nobody, work through billyfs over TLS until standard input ends; print each round", 2, func(a []string) error { return billyRounds(a[0], a[1]) }},
 	"push":     {"HOST:PORT DIR FOLDER: copy a folder of this machine to a server's directory with Hawser's own client", 3, func(a []string) error { return push(a[0], a[1], a[2]) }},
 }
 

@@ -334,7 +334,7 @@ func (c *testCluster) waitHealthy(limit time.Duration) {
 						voters++
 					}
 				}
-				if voters != min(len(c.nodes), mostVoters) {
+				if voters != min((len(c.nodes)-1)|1, mostVoters) { // an odd number
 					return fmt.Errorf("group %d has %d voters", g.ID, voters)
 				}
 				if a, ok := applied[g.ID]; ok && g.Applied+64 < a {

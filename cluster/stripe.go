@@ -7,7 +7,7 @@ import "fmt"
 // never changed.
 type StripeUnit uint8
 
-// NoUnit is that of a directory which does not mind: each blob is for itself. The
+// NoUnit leaves striping to the server, which keeps a copy on the writing node. The
 // others are 1 MiB, 2 MiB and so on, to 16 MiB.
 const (
 	NoUnit StripeUnit = 0
@@ -17,6 +17,15 @@ const (
 
 // Valid reports whether u is one of the stripe units.
 func (u StripeUnit) Valid() bool { return u < StripeUnits }
+
+// OrDefault returns u, or for NoUnit the 4 MiB by which large files are striped.
+func (u StripeUnit) OrDefault() StripeUnit {
+	const fourMiB = 3
+	if u == NoUnit {
+		return fourMiB
+	}
+	return u
+}
 
 // Bytes returns the length of a unit; 0 if there is none.
 func (u StripeUnit) Bytes() uint64 {

@@ -70,6 +70,8 @@ type Config struct {
 	// NoSpace reports whether there is no room for what clients write to files of a
 	// class. It is called for each WRITE. nil: there always is.
 	NoSpace func(VolumeID, cluster.Class) bool
+	// Locator lets Striping find the nodes of a file. nil: every Striping is empty.
+	Locator Locator
 	// Fenced is called when this front-end's writer of a volume was fenced:
 	// the locks of its clients there are gone. It must not block. nil: not told.
 	Fenced func(VolumeID)

@@ -173,7 +173,7 @@ func (m *mount) commit(b *batch) (index uint64, err error) {
 	}()
 	runs := b.data.Runs()
 	for range retries {
-		units := plan(runs, b.session, b.class.Unit)
+		units := plan(runs, b.session, b.class.Unit.OrDefault())
 		m.putUnits(b, units)
 		runs = nil
 		for len(units) > 0 {
@@ -270,7 +270,7 @@ func (m *mount) putUnits(b *batch, units []unit) {
 		}
 		g.Go(func() error {
 			// It was taken when there was room: it goes beyond the mark.
-			o := upkeepOptions(b.class, b.ino, u.runs[0].Off)
+			o := upkeepOptions(b.class, b.ino, u.runs[0].Off, u.n)
 			u.placed, u.err = m.put(m.base, b.session, b.class, o, data, func() {})
 			return nil
 		})

@@ -147,14 +147,12 @@ func (m *mount) reserve(ctx context.Context, n int64) error {
 func (m *mount) stream(h *heldFile, class cluster.Class, off uint64) {
 	lo, hi := h.active.Around(off)
 	size := uint64(class.Unit.Blob())
-	if class.Unit != cluster.NoUnit {
-		lo = (lo + size - 1) / size * size // a unit is whole blobs
-	}
+	lo = (lo + size - 1) / size * size // a stripe is whole blobs
 	for ; lo+size <= hi && m.sys.ahead.TryAcquire(1); lo += size {
 		p := &piece{session: h.session, done: make(chan struct{})}
 		data := h.active.Mark(lo, lo+size, p)
 		h.pieces = append(h.pieces, p)
-		o := upkeepOptions(class, h.ino, lo)
+		o := upkeepOptions(class, h.ino, lo, int(size))
 		m.sys.tasks.Go(func() {
 			defer m.sys.ahead.Release(1)
 			defer close(p.done)

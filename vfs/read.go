@@ -144,7 +144,11 @@ func (m *mount) read(r *Request, rd *reading, f File, off uint64, n int) (Data, 
 	}
 	end = min(end, size)
 	segs := compose(rd.segs, rd.over)
-	if err := m.fetch(r.ctx, rd, segs, off, end, m.noteRead(&a, off, end, size)); err != nil {
+	b := exact
+	if !r.striped {
+		b = m.noteRead(&a, off, end, size)
+	}
+	if err := m.fetch(r.ctx, rd, segs, off, end, b); err != nil {
 		return Data{}, err
 	}
 	m.touch(&a)

@@ -8,6 +8,7 @@ type Request struct {
 	cred  Cred
 	fresh bool // nothing older than the request may be read
 
+	striped    bool
 	unlinked   File
 	atomic     atomicOptions
 	transition transition
@@ -45,6 +46,10 @@ func (r *Request) Cred() *Cred { return &r.cred }
 // Fresh makes r's later reads of file data see everything that was committed before r
 // began, also in relaxed directories. Names and attributes are always read that way.
 func (r *Request) Fresh() { r.fresh = true }
+
+// Striped says that r follows a Striping, so other nodes serve the neighbouring ranges.
+// Its reads start no read-ahead, and its stable writes are not buffered.
+func (r *Request) Striped() { r.striped = true }
 
 // SetUnlinked is for implementations of FS.Remove, which call it with the file that lost
 // its last name.

@@ -5,18 +5,22 @@ import (
 	"github.com/hawserfs/hawser/datastore/placement"
 )
 
-// writeOptions returns the placement of a blob that holds a file's bytes from off on.
-func writeOptions(class cluster.Class, ino Ino, off uint64) placement.Options {
+// writeOptions returns the placement of a blob that holds n bytes of a file from off on.
+func writeOptions(class cluster.Class, ino Ino, off uint64, n int) placement.Options {
 	o := placement.Replicas(class.Replication())
-	if class.Unit != cluster.NoUnit {
-		o.Stripe, o.Striped = placement.Stripe{Of: uint64(ino), Unit: off / class.Unit.Bytes()}, true
+	stripe := placement.Stripe{Of: uint64(ino), Unit: off / class.Unit.OrDefault().Bytes()}
+	switch {
+	case class.Unit != cluster.NoUnit:
+		o.Stripe, o.Striped = stripe, true
+	case off+uint64(n) >= stripingUnit: // smaller files go to the least loaded set
+		o.Cycle = stripe
 	}
 	return o
 }
 
 // upkeepOptions is writeOptions for data that was already acknowledged.
-func upkeepOptions(class cluster.Class, ino Ino, off uint64) placement.Options {
-	o := writeOptions(class, ino, off)
+func upkeepOptions(class cluster.Class, ino Ino, off uint64, n int) placement.Options {
+	o := writeOptions(class, ino, off, n)
 	o.Upkeep = true
 	return o
 }

@@ -95,6 +95,15 @@ func (s *System) Write(r *Request, f File, off uint64, p []byte, how Stability) 
 		if relaxed {
 			return how, v, nil
 		}
+	case relaxed && r.striped && how != Unstable:
+		// Flushes of a file run one at a time, so parallel writes bypass the buffer.
+		// Older dirty data goes first, or it would be committed on top of p.
+		if err := m.flush(r.ctx, f.Ino); err != nil {
+			return 0, 0, err
+		}
+		if err := m.writeThrough(&c, session, &a, off, p); err != nil {
+			return 0, 0, err
+		}
 	case relaxed:
 		r.forget(m.ID)
 		if err := m.hold(r, session, &a, off, p); err != nil {
@@ -163,13 +172,13 @@ func (m *mount) writeThrough(k *call, s *writer.Session, a *Attr, off uint64, p 
 		c.Blobs, c.Extents = c.Blobs[:0], c.Extents[:0]
 		for done, n := 0, 0; done < len(p); done += n {
 			at := off + uint64(done)
-			n = a.Class.Unit.Cut(at, len(p)-done)
+			n = a.Class.Unit.OrDefault().Cut(at, len(p)-done)
 			part := p[done : done+n]
 			if n <= cluster.MaxInline {
 				c.Extents = append(c.Extents, volume.NewExtent{Off: at, Len: uint32(n), Bytes: part})
 				continue
 			}
-			placed, err := m.put(r.ctx, s, a.Class, writeOptions(a.Class, a.Ino, at), [][]byte{part}, nil)
+			placed, err := m.put(r.ctx, s, a.Class, writeOptions(a.Class, a.Ino, at, n), [][]byte{part}, nil)
 			if err != nil {
 				s.Finish(ids...)
 				return m.putError(s, err)

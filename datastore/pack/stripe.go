@@ -11,6 +11,16 @@ type Stripe struct {
 	Unit   cluster.StripeUnit
 	Ino    cluster.Ino
 	Number uint64
+	// Default says that the file has no stripe unit, and is striped because it is large.
+	Default bool
+	// Near, if Default is set, is the replica set that the stripe is to stay on; 0: none.
+	Near cluster.ReplicaSetID
+}
+
+// stripeAt returns the stripe that has the byte at off.
+func (f *File) stripeAt(ino cluster.Ino, off uint64) Stripe {
+	unit := f.Unit.OrDefault()
+	return Stripe{Unit: unit, Ino: ino, Number: off / unit.Bytes(), Default: f.Unit == cluster.NoUnit}
 }
 
 // common returns the class of blobs that may be of many files.
@@ -24,11 +34,14 @@ func (c Class) common() Class {
 // faster for being spread, and there would be a blob for each.
 const leastOwn = 256 << 10
 
-// stripe moves what is to have blobs of its own, as its file has a stripe unit: so
+// largeFile is the size, in bytes, from which a file without a stripe unit keeps its stripes apart.
+const largeFile = 16 << 20
+
+// stripe moves what is to have blobs of its own, as its file is striped: so
 // that no blob of a unit is joined with another unit's. own says that there was any;
 // rest is what has not.
 func (b *batches) stripe(ctx context.Context, ino cluster.Ino, f *File, pieces []piece) (rest []piece, own bool, err error) {
-	if f.Unit == cluster.NoUnit {
+	if f.Unit == cluster.NoUnit && f.Size < largeFile {
 		return pieces, false, nil
 	}
 	pieces = cut(pieces, f.Unit)
@@ -72,7 +85,15 @@ func (b *batches) sole(ino cluster.Ino, id cluster.BlobID) bool {
 // put moves pieces of one unit into a blob of their own.
 func (b *batches) put(ctx context.Context, ino cluster.Ino, f *File, pieces []piece) error {
 	own := *f
-	own.Class.Stripe = Stripe{f.Unit, ino, pieces[0].Off / f.Unit.Bytes()}
+	own.Class.Stripe = f.stripeAt(ino, pieces[0].Off)
+	if s := &own.Class.Stripe; s.Default {
+		for i := 0; i < len(pieces) && s.Near == 0; i++ {
+			if id := pieces[i].Blob; id != 0 {
+				x, _ := b.p.cfg.Volume.Blob(id)
+				s.Near = x.Set
+			}
+		}
+	}
 	if err := b.add(ctx, &own, pieces, Mark{Ino: ino}, false); err != nil {
 		return err
 	}
@@ -171,7 +192,7 @@ func (b *batches) astray(ctx context.Context, ino cluster.Ino, f *File, pieces [
 		here[pieces[i].Blob] += uint64(pieces[i].Len)
 	}
 	class := f.Class
-	class.Stripe = Stripe{f.Unit, ino, pieces[0].Off / f.Unit.Bytes()}
+	class.Stripe = f.stripeAt(ino, pieces[0].Off)
 	var home [2]cluster.ReplicaSetID // of copies and of shards
 	if f.Class.Code.IsZero() {
 		home[0], _ = b.p.cfg.Home(ctx, class)

@@ -225,3 +225,32 @@ func TestStripeJobs(t *testing.T) {
 		s.seeOwn()
 	})
 }
+
+// TestPackKeepsStripes: short extents of a large file without a stripe unit are joined within
+// each stripe, on the set that had them.
+func TestPackKeepsStripes(t *testing.T) {
+	s := newStriped(t)
+	defer s.close()
+	ino := s.create("f")
+	const border, n = 16 << 20, 20_000
+	for off := border - 20*n; off < border+20*n; off += n {
+		s.write(ino, off, data(off, n))
+	}
+	blobAt := func(off uint64) (b volume.Blob) {
+		s.view.Extents(ino, off, off+1, func(e *volume.Extent) bool {
+			b, _ = s.view.Blob(e.Blob)
+			return false
+		})
+		return b
+	}
+	set := blobAt(border).Set
+	if err := s.packer().Pack(t.Context(), time.Now().AddDate(100, 0, 0)); err != nil {
+		t.Fatal(err)
+	}
+	for _, off := range []uint64{border - 1, border} {
+		want := pack.Stripe{Unit: cluster.NoUnit.OrDefault(), Ino: ino, Number: off >> 22, Default: true, Near: set}
+		if got := s.own[blobAt(off).ID]; got != want {
+			t.Errorf("offset %d was packed as %+v, want %+v", off, got, want)
+		}
+	}
+}

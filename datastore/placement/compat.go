@@ -26,6 +26,7 @@ func contextOptions(ctx context.Context) Options {
 func (o Options) merge(ctx context.Context) Options {
 	c := contextOptions(ctx)
 	o.Disk, o.MinCopies = cmp.Or(o.Disk, c.Disk), cmp.Or(o.MinCopies, c.MinCopies)
+	o.Cycle, o.Near = cmp.Or(o.Cycle, c.Cycle), cmp.Or(o.Near, c.Near)
 	if !o.Striped {
 		o.Stripe, o.Striped = c.Stripe, c.Striped
 	}

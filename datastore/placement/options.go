@@ -24,6 +24,11 @@ type Options struct {
 	// Upkeep lets the blob use the space reserved for acknowledged data and
 	// background jobs; see blob.Marks.
 	Upkeep bool
+	// Cycle, if not zero, is a stripe of a file without a stripe unit. Its stripes prefer a
+	// repeating sequence of replica sets that have a member on this node.
+	Cycle Stripe
+	// Near, if not 0, is the set that has the stripe Cycle already. It is preferred.
+	Near cluster.ReplicaSetID
 }
 
 // Replicas returns the options that store a blob as replicas under a policy.
@@ -52,10 +57,14 @@ func (o Options) eligible(sets []SetInfo, stores func(cluster.DiskClass) int) []
 
 // setsFor returns the writable sets of the kind that o asks for.
 func (p *Placement) setsFor(g cluster.GroupID, o Options) []SetInfo {
+	return onDisk(p.setsOnAnyDisk(g, o), o.Disk)
+}
+
+func (p *Placement) setsOnAnyDisk(g cluster.GroupID, o Options) []SetInfo {
 	if o.Code.IsZero() {
-		return onDisk(p.cfg.Map.Sets(g, o.Copies), o.Disk)
+		return p.cfg.Map.Sets(g, o.Copies)
 	}
-	return onDisk(p.cfg.Map.CodedSets(g, o.Code), o.Disk)
+	return p.cfg.Map.CodedSets(g, o.Code)
 }
 
 // Width returns the number of stores that a put would write to if the stores

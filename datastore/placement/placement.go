@@ -139,6 +139,7 @@ func (c Config) withDefaults() Config {
 type Placement struct {
 	cfg    Config
 	stores stores
+	cycles cycleCache
 	puts   pace
 	gets   pace
 	budget hedgeBudget

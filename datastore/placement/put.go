@@ -193,6 +193,9 @@ func (w *put) next(sets []SetInfo) (SetInfo, bool) {
 			return set, true
 		}
 	}
+	if set, ok := w.p.preferred(w.group, w.opts, sets, w.tried); ok {
+		return set, true
+	}
 	return w.p.choose(sets, w.tried, w.opts.Upkeep)
 }
 

@@ -33,9 +33,11 @@ func (f *Form) wanted(code cluster.Code) bool {
 	return slices.ContainsFunc(f.Classes, func(c cluster.Class) bool { return c.Code == code })
 }
 
-// striped reports whether a file that refers to the blob has a stripe unit.
+// striped reports whether the blob's place in a striping is to be kept: one of its files has a
+// stripe unit, or it is a large write that waits to be encoded.
 func (f *Form) striped() bool {
-	return slices.ContainsFunc(f.Classes, func(c cluster.Class) bool { return c.Unit != cluster.NoUnit })
+	const largeWrite = 256 << 10
+	return f.Queued && f.Len >= largeWrite || slices.ContainsFunc(f.Classes, func(c cluster.Class) bool { return c.Unit != cluster.NoUnit })
 }
 
 // minCopies returns the lower bound for rewriting the blob with a number of copies:

@@ -83,6 +83,7 @@ func (s *Space) has(disk cluster.DiskClass) bool {
 // A storeSummary caches what placement asks about the stores for each blob.
 type storeSummary struct {
 	at     time.Time
+	nodes  map[cluster.StoreID]cluster.NodeID
 	full   map[cluster.StoreID]bool // take no more client writes
 	down   map[cluster.StoreID]bool // are confirmed down
 	usable [cluster.DiskClasses]int // are neither lost nor draining
@@ -95,7 +96,9 @@ func (s *Space) summary() *storeSummary {
 	}
 	f = &storeSummary{at: time.Now(), full: map[cluster.StoreID]bool{}, down: map[cluster.StoreID]bool{}}
 	views, known := s.views()
+	f.nodes = make(map[cluster.StoreID]cluster.NodeID, len(views))
 	for _, v := range views {
+		f.nodes[v.ID] = v.Node
 		f.full[v.ID], f.down[v.ID] = v.Full, !v.Up && !v.Late
 	}
 	for disk := range f.usable {
@@ -116,6 +119,14 @@ func (s *Space) isDown(id cluster.StoreID) bool { return s.summary().down[id] }
 
 // stores implements placement.Config.Stores.
 func (s *Space) stores(disk cluster.DiskClass) int { return s.summary().usable[disk] }
+
+// NodeOf implements vfs.Locator.
+func (p *Path) NodeOf(id cluster.StoreID) cluster.NodeID { return p.Space.summary().nodes[id] }
+
+// Pattern implements vfs.Locator.
+func (p *Path) Pattern(g cluster.GroupID, o placement.Options) placement.Pattern {
+	return p.Placement.Pattern(g, o)
+}
 
 // NoSpace implements vfs.Config.NoSpace.
 func (p *Path) NoSpace(id cluster.VolumeID, class cluster.Class) bool {

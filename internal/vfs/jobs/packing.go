@@ -95,9 +95,11 @@ func (p *packer) home(_ context.Context, class pack.Class) (cluster.ReplicaSetID
 // packOptions returns the placement of a packed blob. min_copies=1 is treated as
 // the default, because packing can wait for a second store.
 func packOptions(c pack.Class) placement.Options {
-	o := placement.Options{
-		Copies: c.Copies, Disk: c.Disk,
-		Stripe: placement.Stripe{Of: uint64(c.Stripe.Ino), Unit: c.Stripe.Number}, Striped: c.Stripe.Unit != cluster.NoUnit,
+	o := placement.Options{Copies: c.Copies, Disk: c.Disk}
+	if stripe := (placement.Stripe{Of: uint64(c.Stripe.Ino), Unit: c.Stripe.Number}); c.Stripe.Default {
+		o.Cycle, o.Near = stripe, c.Stripe.Near
+	} else {
+		o.Stripe, o.Striped = stripe, c.Stripe.Unit != cluster.NoUnit
 	}
 	if c.MinCopies > 1 {
 		o.MinCopies = c.MinCopies

@@ -17,11 +17,23 @@ const (
 	maxBackoff = time.Second
 )
 
-// A remote is a peer's address and the connections to it: slot 0 for small
-// calls, the others for bulk.
+// A remote is a peer's address and the connections to it.
 type remote struct {
-	slots []connSlot
+	small connSlot
+	relay connSlot // its calls must overtake bulk data, but last as long as bulk calls
+	bulk  []connSlot
 	next  atomic.Uint32
+}
+
+// slot returns the connection for the next call of a service.
+func (r *remote) slot(s Service) *connSlot {
+	switch {
+	case s.bulk():
+		return &r.bulk[r.next.Add(1)%uint32(len(r.bulk))]
+	case s == ServiceRelay:
+		return &r.relay
+	}
+	return &r.small
 }
 
 // A connSlot holds a connection, which it makes again when it was lost.
@@ -57,7 +69,7 @@ func (e *Endpoint) CallUntil(ctx context.Context, stop <-chan struct{}, addr str
 	if deadline, ok := ctx.Deadline(); ok {
 		h.timeout = timeoutMillis(deadline)
 	}
-	c, err := e.connection(ctx, stop, addr, s.bulk())
+	c, err := e.connection(ctx, stop, addr, s)
 	if err != nil {
 		return nil, err
 	}
@@ -65,16 +77,12 @@ func (e *Endpoint) CallUntil(ctx context.Context, stop <-chan struct{}, addr str
 }
 
 // connection returns a live connection to addr, and makes one if need be.
-func (e *Endpoint) connection(ctx context.Context, stop <-chan struct{}, addr string, bulk bool) (*clientConn, error) {
+func (e *Endpoint) connection(ctx context.Context, stop <-chan struct{}, addr string, s Service) (*clientConn, error) {
 	v, ok := e.peers.Load(addr)
 	if !ok {
-		v, _ = e.peers.LoadOrStore(addr, &remote{slots: make([]connSlot, 1+e.cfg.BulkConns)})
+		v, _ = e.peers.LoadOrStore(addr, &remote{bulk: make([]connSlot, e.cfg.BulkConns)})
 	}
-	r := v.(*remote)
-	slot := &r.slots[0]
-	if bulk {
-		slot = &r.slots[1+int(r.next.Add(1)%uint32(e.cfg.BulkConns))]
-	}
+	slot := v.(*remote).slot(s)
 	if c := slot.cur.Load(); c != nil {
 		return c, nil
 	}

@@ -35,7 +35,7 @@ func (e *Endpoint) CallInto(ctx context.Context, addr string, s Service, g clust
 	if deadline, ok := ctx.Deadline(); ok {
 		h.timeout = timeoutMillis(deadline)
 	}
-	c, err := e.connection(ctx, nil, addr, s.bulk())
+	c, err := e.connection(ctx, nil, addr, s)
 	if err != nil {
 		return nil, err
 	}

@@ -19,6 +19,7 @@ const (
 	ServiceReadLease Service = 16 // cluster/group: request a read lease from the leader
 
 	ServiceProposeBatch Service = 20 // cluster/group: propose several commands to the leader
+	ServiceRelay        Service = 30 // datastore/blob: forward a blob to another store
 )
 
 // bulk reports whether the service's calls carry bulk data. They have

@@ -66,10 +66,7 @@ func (c *Client) PutWith(ctx context.Context, addr string, id cluster.StoreID, k
 	for _, p := range data {
 		n += len(p)
 	}
-	h := head{op: opPut, store: id, blob: key.Blob, shard: key.Shard, set: o.Meta.Set, epoch: o.Meta.Epoch, n: uint32(n)}
-	if o.Upkeep {
-		h.flags = putUpkeep
-	}
+	h := putHead(id, key, o, uint32(n))
 	body := make([][]byte, 1, 1+len(data))
 	body[0] = sums
 	r, err := c.call(ctx, addr, key.Group, &h, append(body, data...)...)

@@ -33,9 +33,24 @@ func (t overPeer) CallInto(ctx context.Context, addr string, g cluster.GroupID, 
 
 // Handle is the server's peer.Handler for peer.ServiceBlob.
 func (s *Server) Handle(ctx context.Context, req *peer.Request) (peer.Reply, error) {
+	if key, ok := s.forwardable(req); ok {
+		s.arrivals.publish(key, req)
+		defer s.arrivals.release(key)
+	}
 	r, err := s.Serve(ctx, &Request{Group: req.Group, Head: req.Head, Body: req.Body})
 	if err != nil {
 		return peer.Reply{}, err
 	}
 	return peer.Reply{Head: r.Head, Body: r.Body, File: r.File, Done: r.Done}, nil
+}
+
+// forwardable returns the key of a put, unless its store is full: forwarding it would
+// then leave an unused replica on another store, when space is scarce.
+func (s *Server) forwardable(req *peer.Request) (cluster.BlobKey, bool) {
+	h, err := parseHead(req.Head)
+	if err != nil || h.op != opPut {
+		return cluster.BlobKey{}, false
+	}
+	st, ok := s.Local(h.store)
+	return h.key(req.Group), ok && s.admit(st, h.flags&putUpkeep != 0) == nil
 }

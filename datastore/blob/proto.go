@@ -38,7 +38,7 @@ type head struct {
 	set    cluster.ReplicaSetID // put, pull
 	epoch  uint32               // put, pull
 	flags  byte                 // put, get, pull
-	off, n uint32               // get: the range; put: n is the length; list, delete: n is the count; pull: crc32c and length
+	off, n uint32               // get: the range; put: n is the length; list, delete: n is the count; pull, forward: crc32c and length
 }
 
 const headLen = 35
@@ -49,6 +49,18 @@ const (
 	pullUrgent   = 1 // a pull that gives clients no way
 	getUnchecked = 1 // a get of which the client checks the bytes, and comes again without the flag if they are wrong
 )
+
+func putHead(id cluster.StoreID, key cluster.BlobKey, o PutOptions, n uint32) head {
+	h := head{op: opPut, store: id, blob: key.Blob, shard: key.Shard, set: o.Meta.Set, epoch: o.Meta.Epoch, n: n}
+	if o.Upkeep {
+		h.flags = putUpkeep
+	}
+	return h
+}
+
+func (h *head) key(g cluster.GroupID) cluster.BlobKey {
+	return cluster.BlobKey{Group: g, Blob: h.blob, Shard: h.shard}
+}
 
 func (h *head) append(dst []byte) []byte {
 	dst = append(dst, protoVersion, h.op)

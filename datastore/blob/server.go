@@ -49,6 +49,8 @@ type Server struct {
 	marks  atomic.Pointer[Marks]                      // nil: none
 	gone   atomic.Pointer[func(cluster.GroupID) bool] // nil: nothing is
 	moved  sync.Mutex                                 // of looking at a copy and deleting or replacing it
+
+	arrivals *arrivals
 }
 
 // NewServer returns a server without stores.
@@ -56,7 +58,7 @@ func NewServer(log *slog.Logger) *Server {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
-	s := &Server{log: log}
+	s := &Server{log: log, arrivals: new(arrivals)}
 	s.stores.Store(&map[cluster.StoreID]Store{})
 	return s
 }
@@ -128,7 +130,7 @@ func (s *Server) Serve(ctx context.Context, req *Request) (Reply, error) {
 }
 
 func (s *Server) serve(ctx context.Context, st Store, h *head, req *Request) (Reply, error) {
-	key := cluster.BlobKey{Group: req.Group, Blob: h.blob, Shard: h.shard}
+	key := h.key(req.Group)
 	switch h.op {
 	case opPut:
 		if h.n == 0 || h.n > segment.MaxPayload {

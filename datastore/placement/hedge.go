@@ -59,8 +59,11 @@ func (w *put) viable() (list []*attempt) {
 // unavailable store, and may hedge otherwise. An error ends the put.
 func (w *put) review(ctx context.Context) error {
 	for _, a := range w.running {
-		for _, id := range a.pending() {
-			w.p.diagnose(ctx, id, a.age())
+		a.bypassStalled(w.p.silence())
+		for i, id := range a.set.Members {
+			if !a.done[i].Load() {
+				w.p.diagnose(ctx, id, a.directWait(i))
+			}
 		}
 	}
 	switch viable := w.viable(); {
@@ -80,7 +83,7 @@ func (w *put) review(ctx context.Context) error {
 // hedge starts a second attempt beside a slow one, if the budget allows it and a
 // set of the same size has none of the slow stores.
 func (w *put) hedge(ctx context.Context, a *attempt) error {
-	slow := a.pending()
+	slow := a.slow()
 	avoid := func(id cluster.StoreID) bool { return slices.Contains(slow, id) || w.p.unavailable(id) }
 	set, ok := w.next(slices.DeleteFunc(slices.Clone(w.sets), func(s SetInfo) bool {
 		return len(s.Members) < len(a.set.Members) || slices.ContainsFunc(s.Members, avoid)

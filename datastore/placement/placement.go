@@ -57,6 +57,9 @@ type Client interface {
 type Config struct {
 	Map    Map
 	Client Client
+	// Relay lets the members of a set forward large blobs to each other. nil: this
+	// node sends every replica.
+	Relay Relay
 	// Hedge is how long a put or a get may take at least before a second one
 	// is started: it is longer where most take long, so that slow disks do
 	// not get more to do. 0: 200 ms.

@@ -124,6 +124,7 @@ type attempt struct {
 	full    atomic.Bool   // for want of room
 	done    []atomic.Bool // by member
 	there   []atomic.Bool // by member: its copy has arrived, and nobody takes it back yet
+	hops    []*hop        // by member; nil: a direct put
 	begun   int64
 	cancel  context.CancelFunc
 	lenient bool // see reconnects
@@ -215,6 +216,7 @@ func (w *put) begin(ctx context.Context, set SetInfo) error {
 	flags := make([]atomic.Bool, 2*n)
 	a := &attempt{id: id, set: set, begun: now(), done: flags[:n], there: flags[n:], lenient: len(w.attempts)-w.refused < reconnects}
 	ctx, a.cancel = context.WithTimeout(context.WithoutCancel(ctx), w.p.cfg.Timeout) // ended by the result, or by end
+	a.hops = w.chain(ctx, set.Members)
 	a.left.Store(int32(n))
 	w.attempts, w.running = append(w.attempts, a), append(w.running, a)
 	w.refs.Add(int32(n))
@@ -232,7 +234,9 @@ func (w *put) copyTo(ctx context.Context, a *attempt, i int) {
 	u, err := w.send(ctx, a, i)
 	a.done[i].Store(true)
 	if err == nil {
-		st.succeed()
+		if !a.hops[i].active() { // a forwarded copy does not show that this node can reach the store
+			st.succeed()
+		}
 		st.setUsage(u, w.opts.Upkeep)
 		a.there[i].Store(true)
 		if a.failed.Load() {
@@ -245,6 +249,8 @@ func (w *put) copyTo(ctx context.Context, a *attempt, i int) {
 	}
 	full := errors.Is(err, cluster.ENOSPC)
 	switch {
+	case a.hops[i].active():
+		// The attempt is over, and the error need not be this member's.
 	case full:
 		st.fill(w.opts.Upkeep)
 	case ctx.Err() != nil:
@@ -255,7 +261,9 @@ func (w *put) copyTo(ctx context.Context, a *attempt, i int) {
 	default:
 		w.p.markFailed(id, err)
 	}
-	if a.failed.CompareAndSwap(false, true) {
+	first := a.failed.CompareAndSwap(false, true)
+	a.cancelHopsFrom(i)
+	if first {
 		if a.full.Store(full); !full {
 			a.cancel()
 		}
@@ -280,6 +288,11 @@ func (w *put) send(ctx context.Context, a *attempt, i int) (segment.Usage, error
 	st.busy.Add(int64(n))
 	defer st.busy.Add(-int64(n))
 	o := blob.PutOptions{Meta: segment.Meta{Set: a.set.ID, Epoch: a.set.Epoch}, Upkeep: w.opts.Upkeep}
+	if h := a.hops[i]; h != nil {
+		if u, err := w.forward(ctx, a, i, o); h.active() {
+			return u, err
+		}
+	}
 	return putCopy(ctx, w.p.cfg.Client, addr, id, w.key(a, i), o, sums, data)
 }
 

@@ -11,7 +11,8 @@ import (
 
 // stores is what this node has seen of each store.
 type stores struct {
-	m sync.Map // cluster.StoreID -> *store
+	m      sync.Map // cluster.StoreID -> *store
+	routes sync.Map // [2]cluster.StoreID -> *route
 }
 
 // A store is what is known of one store. All times are nanoseconds of the

@@ -54,7 +54,7 @@ func New(cfg Config) *Path {
 	p.Space.marks = cfg.Marks
 	p.Space.views = func() ([]member.StoreView, bool) { return m.StoreViews(cfg.LostAfter) }
 	p.Placement = placement.New(placement.Config{
-		Map: p, Client: p.Client, Logger: cfg.Logger,
+		Map: p, Client: p.Client, Relay: blob.NewRelay(ep, cfg.Local, m.Level), Logger: cfg.Logger,
 		Report: cfg.Report, Full: p.Space.isFull, Has: p.Space.has, Stores: p.Space.stores, Down: p.Space.isDown, Ping: ep.Ping, Hedge: cfg.Hedge,
 	})
 	// For as long as the volumes are open.

@@ -20,16 +20,23 @@ import (
 
 var zeros [256 << 10]byte
 
+// A segment preallocates as many bytes as it has used, within these bounds.
+const (
+	minReserve = 1 << 20
+	maxReserve = 4 << 20
+)
+
 // A segmentFile is an append-only file of consecutive entries. Only the last
 // segment of a log is unsealed.
 type segmentFile struct {
 	types.SegmentInfo
-	file   *os.File   // nil if the file is missing
-	refs   []entryRef // from BaseIndex on
-	end    int64      // of the last batch
-	dirty  int64      // bytes from end up to here may be nonzero
-	zeroed int64      // zeroAhead has written up to here
-	frozen bool       // the next append needs a new segment
+	file     *os.File   // nil if the file is missing
+	refs     []entryRef // from BaseIndex on
+	end      int64      // of the last batch
+	dirty    int64      // bytes from end up to here may be nonzero
+	zeroed   int64      // zeroAhead has written up to here
+	reserved int64      // reserve has preallocated up to here
+	frozen   bool       // the next append needs a new segment
 }
 
 func (s *segmentFile) next() uint64 { return s.BaseIndex + uint64(len(s.refs)) }
@@ -40,8 +47,6 @@ func createSegment(dir string, info types.SegmentInfo) (segmentFile, error) {
 	if err != nil {
 		return segmentFile{}, err
 	}
-	// Preallocation only makes syncs cheaper. A nearly full disk works without it.
-	_ = unix.Fallocate(int(f.Fd()), 0, 0, int64(info.SizeLimit))
 	if err := errors.Join(f.Sync(), fsync.Dir(dir)); err != nil {
 		return segmentFile{}, errors.Join(err, f.Close())
 	}
@@ -64,6 +69,7 @@ func (s *segmentFile) load(dir string, synced uint64) (err error) {
 	if err != nil {
 		return err
 	}
+	s.trim(int64(len(data)))
 	lastBatch := s.scan(data)
 	s.markCorrupt(synced)
 	switch {
@@ -159,6 +165,28 @@ func (s *segmentFile) write(b []byte, offset int64) error {
 		case !errors.Is(err, unix.EINTR):
 			return &os.PathError{Op: "sync", Path: s.file.Name(), Err: err}
 		}
+	}
+}
+
+// withReserve returns the size of a file that has used bytes in use.
+func withReserve(used int64) int64 { return used + min(max(used, minReserve), maxReserve) }
+
+// reserve preallocates space for the next batch, which has n bytes, and for those after it.
+func (s *segmentFile) reserve(n int) {
+	used, limit := s.end+int64(n), int64(s.SizeLimit)
+	if min(used+int64(len(zeros)), limit) <= s.reserved {
+		return
+	}
+	s.reserved = min(withReserve(used), limit)
+	// Preallocation only makes syncs cheaper. A nearly full disk works without it.
+	_ = unix.Fallocate(int(s.file.Fd()), 0, s.end, s.reserved-s.end)
+}
+
+// trim frees the excess space of a file that has only zeros after used bytes. Earlier
+// releases preallocate whole segments. The log works the same if trim fails or is lost.
+func (s *segmentFile) trim(used int64) {
+	if info, err := s.file.Stat(); err == nil && info.Size() > withReserve(used) {
+		_ = s.file.Truncate(withReserve(used))
 	}
 }
 

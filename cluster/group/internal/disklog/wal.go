@@ -201,6 +201,7 @@ func (w *WAL) StoreLogs(logs []*raft.Log) error {
 	if w.buf.Cap() > maxIdleBuffer {
 		w.buf = bytes.Buffer{}
 	}
+	t.reserve(len(data))
 	t.zeroAhead(len(data))
 	if err := t.write(data, t.end); err != nil {
 		return err

@@ -76,7 +76,7 @@ func (m *mount) start() {
 	m.every(s.cfg.TouchEvery, nil, m.touchAll)
 	m.every(s.cfg.ReleaseEvery, m.opens.wake, m.releaseUnlinked)
 	m.every(s.cfg.ReleaseEvery, nil, m.reap)
-	m.every(dropEvery, m.drops.wake, func() { m.dropAll(m.base) })
+	s.tasks.Go(m.dropLoop)
 	m.every(time.Minute, m.woken.wake, m.tellUnlocked)
 	m.every(time.Minute, m.changes.wake, m.tellChanged)
 	m.every(time.Minute, m.recalls.wake, m.tellDelegations)

@@ -188,7 +188,7 @@ const (
 
 // A dropQueue has the states that are to be dropped, but not at once.
 type dropQueue struct {
-	wake chan struct{}
+	wake chan struct{} // the queue has its first state, or a full batch
 
 	mu   sync.Mutex
 	refs map[volume.StateRef]struct{}
@@ -207,7 +207,7 @@ func (q *dropQueue) add(ref volume.StateRef) bool {
 		return false
 	}
 	q.refs[ref] = struct{}{}
-	if len(q.refs) == dropBatch {
+	if len(q.refs) == 1 || len(q.refs) == dropBatch {
 		select {
 		case q.wake <- struct{}{}:
 		default:
@@ -227,6 +227,33 @@ func (q *dropQueue) remove(ino Ino, other StateID) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	delete(q.refs, volume.StateRef{Ino: ino, Other: other})
+}
+
+func (q *dropQueue) size() int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return len(q.refs)
+}
+
+// dropLoop drops queued states in batches. It runs no timer while the queue is empty.
+func (m *mount) dropLoop() {
+	var due <-chan time.Time
+	for {
+		if due == nil && m.drops.size() > 0 {
+			due = time.After(dropEvery)
+		}
+		select {
+		case <-due:
+			due = nil
+		case <-m.drops.wake:
+			if m.drops.size() < dropBatch {
+				continue
+			}
+		case <-m.base.Done():
+			return
+		}
+		m.dropAll(m.base)
+	}
 }
 
 // dropAll drops the states that are queued, until ctx ends.

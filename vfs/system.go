@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/vfs/blobcache"
 )
 
@@ -111,11 +112,10 @@ func (s *System) mount(f File) (*mount, error) {
 // comes through wake, which may be nil.
 func (m *mount) every(d time.Duration, wake <-chan struct{}, fn func()) {
 	m.sys.tasks.Go(func() {
-		t := time.NewTicker(d)
-		defer t.Stop()
-		for {
+		for tick := wait.Tick(d); ; {
 			select {
-			case <-t.C:
+			case <-tick:
+				tick = wait.Tick(d)
 			case <-wake:
 			case <-m.base.Done():
 				return

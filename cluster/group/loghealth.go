@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // LogHealth describes whether a member can write its Raft log, term and vote.
@@ -97,16 +99,9 @@ func (m *monitoredLog) SetUint64(key []byte, value uint64) error {
 // probeLog retries a write while the log reports an error, so that the error
 // clears in an idle group too.
 func (g *Group) probeLog() {
-	tick := time.NewTicker(g.cfg.HeartbeatTimeout)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-			if g.log.monitor.needsProbe() {
-				g.votes.rewriteTerm()
-			}
-		case <-g.ctx.Done():
-			return
+	for wait.NextTick(g.ctx, g.cfg.HeartbeatTimeout) {
+		if g.log.monitor.needsProbe() {
+			g.votes.rewriteTerm()
 		}
 	}
 }

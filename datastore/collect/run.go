@@ -3,6 +3,8 @@ package collect
 import (
 	"context"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // Pace says how often Run takes its steps.
@@ -30,8 +32,7 @@ func (p *Pace) defaults() {
 // until ctx ends.
 func (c *Collector) Run(ctx context.Context, lead func() bool, pace Pace) {
 	pace.defaults()
-	garbage := time.NewTimer(pace.Garbage)
-	defer garbage.Stop()
+	garbage := wait.Tick(pace.Garbage)
 	s := search{timer: time.NewTimer(pace.Rest / 10), pace: pace}
 	defer s.timer.Stop()
 	epochs := c.epochs()
@@ -39,7 +40,7 @@ func (c *Collector) Run(ctx context.Context, lead func() bool, pace Pace) {
 		select {
 		case <-ctx.Done():
 			return
-		case now := <-garbage.C:
+		case now := <-garbage:
 			for lead() {
 				more, err := c.StepGarbage(ctx, now)
 				if err != nil {
@@ -54,7 +55,7 @@ func (c *Collector) Run(ctx context.Context, lead func() bool, pace Pace) {
 				epochs = e
 				s.hurry()
 			}
-			garbage.Reset(pace.Garbage)
+			garbage = wait.Tick(pace.Garbage)
 		case <-s.timer.C:
 			s.step(ctx, c, lead())
 		}

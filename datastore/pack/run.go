@@ -3,18 +3,18 @@ package pack
 import (
 	"context"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // Run packs while the configuration's Lead reports that this node is to, until
 // ctx ends: a pass every `every`.
 func (p *Packer) Run(ctx context.Context, every time.Duration) {
-	t := time.NewTimer(every)
-	defer t.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case now := <-t.C:
+		case now := <-wait.Tick(every):
 			if p.cfg.Lead() {
 				if err := p.Pack(ctx, now); err != nil {
 					p.cfg.Logger.Debug("failed to pack small files", "err", err)
@@ -24,7 +24,6 @@ func (p *Packer) Run(ctx context.Context, every time.Duration) {
 				}
 				p.pass.Store(int64(time.Since(now)))
 			}
-			t.Reset(every)
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // Config says what is kept in repair.
@@ -126,14 +127,12 @@ func (r *Runner) others(Set) (ids []cluster.StoreID) {
 // lead reports that this node leads the volume's group, until ctx ends.
 func (r *Runner) Run(ctx context.Context, lead func() bool, every time.Duration) {
 	defer r.workers.Wait()
-	t := time.NewTicker(every)
-	defer t.Stop()
 	for {
 		if r.look(ctx, lead()) {
 			r.look(ctx, lead()) // what was put may make moves possible
 		}
 		select {
-		case <-t.C:
+		case <-wait.Tick(every):
 		case <-r.ended:
 		case <-ctx.Done():
 			return

@@ -1,4 +1,4 @@
-// Package wait provides a sleep that a context can interrupt.
+// Package wait provides interruptible sleeps, and timers for pollers.
 package wait
 
 import (
@@ -14,6 +14,27 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-time.After(d):
 		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// tickGrid is the spacing of the instants at which pollers wake.
+const tickGrid = 250 * time.Millisecond
+
+// Tick is time.After for pollers of which a process has many. It rounds the deadline to
+// a multiple of d or of 250 ms, whichever is less, so that they all wake together:
+// waking an idle process costs far more than a typical poll.
+func Tick(d time.Duration) <-chan time.Time {
+	now := time.Now()
+	return time.After(now.Add(d).Round(min(d, tickGrid)).Sub(now))
+}
+
+// NextTick waits for Tick(d). It returns false if ctx ends first.
+func NextTick(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-Tick(d):
+		return ctx.Err() == nil
 	case <-ctx.Done():
 		return false
 	}

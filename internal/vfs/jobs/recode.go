@@ -78,11 +78,11 @@ func (rs *Recoders) run(ctx context.Context, v *member.Volume) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() {
-		for wait.Sleep(ctx, cfg.Recode.Every) {
+		for wait.NextTick(ctx, cfg.Recode.Every) {
 			x.codeCold(ctx)
 		}
 	})
-	for wait.Sleep(ctx, cfg.Recode.Every) {
+	for wait.NextTick(ctx, cfg.Recode.Every) {
 		x.convertAll(ctx)
 	}
 }

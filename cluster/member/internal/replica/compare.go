@@ -145,7 +145,7 @@ func (r *Replica) accept(report Report) {
 func (r *Replica) comparePeriodically(ctx context.Context) {
 	retry := firstRetry
 	var attempted time.Time
-	for wait.Sleep(ctx, min(firstRetry, r.cfg.CompareEvery)) {
+	for wait.NextTick(ctx, min(firstRetry, r.cfg.CompareEvery)) {
 		r.mu.Lock()
 		suspect, unresolved := r.unverified || r.damage != nil, len(r.report.Problems()) > 0
 		age := time.Since(r.compared)

@@ -32,6 +32,8 @@ type Config struct {
 	Level   func() cluster.Level // the cluster's feature level; nil: cluster.Level1
 	Leases  *LeaseConfig         // nil: no read leases
 
+	Heartbeats *Heartbeats // shared by the groups on Peer; nil: an idle group sends its own
+
 	HeartbeatTimeout  time.Duration // silence after which a follower stands for election; default 1 s
 	ElectionTimeout   time.Duration // default HeartbeatTimeout
 	CommitTimeout     time.Duration // a leader tells followers what is committed after so long; default 2 ms

@@ -131,6 +131,10 @@ func (g *Group) start() error {
 		Logger: logger, Stream: g.layer, MaxPool: maxPool, Timeout: transportTimeout, MsgpackUseNewTimeFormat: true,
 	}), g.log, g.votes, cfg.HeartbeatTimeout, cfg.CommitTimeout)
 	g.initLeases()
+	if cfg.Heartbeats != nil {
+		g.trans.idle = &quiescer{g: g, links: map[raft.ServerID]*idleLink{}}
+		g.log.appending = g.trans.idle.appending
+	}
 	fsm := &machine{
 		sm: cfg.Machine, log: g.log, snaps: snaps, applied: &g.applied, committed: g.trans.announce, last: at,
 		gate: g.gate, holder: &g.reads.holder,
@@ -179,6 +183,9 @@ func (g *Group) start() error {
 	g.wg.Go(g.probeLog)
 	g.wg.Go(g.catchUp)
 	g.wg.Go(g.reads.renewLoop)
+	if cfg.Heartbeats != nil {
+		g.wg.Go(func() { cfg.Heartbeats.receiveFor(g) })
+	}
 	for s, h := range g.handlers() {
 		cfg.Peer.HandleGroup(s, cfg.ID, h)
 	}

@@ -115,6 +115,7 @@ type logStore struct {
 
 	monitor   *monitoredLog // below the tail
 	pins      retention
+	appending func(last uint64) // runs before each append; may be nil
 	received  func([]*raft.Log) // sees entries before StoreLogs returns; may be nil
 	retry     retrier
 	replacing atomic.Bool // Raft removed conflicting entries and appends their replacements next
@@ -185,6 +186,9 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	}
 	if len(logs) == 0 {
 		return nil
+	}
+	if s.appending != nil {
+		s.appending(logs[len(logs)-1].Index)
 	}
 	if err := s.append(logs); err != nil {
 		return err

@@ -48,6 +48,11 @@ type pipeline struct {
 	stop   chan struct{}
 	once   sync.Once
 
+	// quiesce may block while the follower needs nothing, and reports whether it did.
+	quiesce   func(said, chan<- raft.AppendFuture) bool
+	idleAfter time.Duration // 0: never
+	idleSince time.Time     // zero while busy; for Raft's replication goroutine only
+
 	flying atomic.Int32 // requests without an answer
 	owed   atomic.Bool  // it is to hear it, but requests are under way
 
@@ -77,6 +82,10 @@ func (p *pipeline) open() *pipeline {
 // sent.
 func (p *pipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	p.clamp(req)
+	if p.idle(req) && p.quiesce(says(req), p.out) {
+		p.idleSince = time.Time{}
+		return nil, nil
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
@@ -89,6 +98,20 @@ func (p *pipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.Appe
 	p.head = head(req)
 	p.flying.Add(1)
 	return p.AppendPipeline.AppendEntries(req, resp)
+}
+
+// idle reports whether the follower has had all that req says for idleAfter.
+func (p *pipeline) idle(req *raft.AppendEntriesRequest) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if s := says(req); len(req.Entries) > 0 || s != p.last || s.commit != s.index || p.flying.Load() > 0 {
+		p.idleSince = time.Time{}
+		return false
+	}
+	if p.idleSince.IsZero() {
+		p.idleSince = time.Now()
+	}
+	return p.idleAfter > 0 && time.Since(p.idleSince) >= p.idleAfter
 }
 
 // head returns what all requests of a leader's term have in common.

@@ -214,15 +214,19 @@ func (g *Group) askTerm(id cluster.NodeID, term uint64, answers chan<- bool) boo
 		defer g.voters.end(id)
 		ctx, cancel := context.WithTimeout(g.ctx, g.roundTimeout())
 		defer cancel()
-		r, err := g.cfg.Peer.Call(ctx, addr, peer.ServiceTerm, g.cfg.ID, nil)
-		if err != nil {
-			answers <- false
-			return
-		}
-		answers <- r.From == id && len(r.Head) == 8 && binary.BigEndian.Uint64(r.Head) == term
-		r.Release()
+		answers <- g.inTerm(ctx, id, addr, term)
 	}()
 	return true
+}
+
+// inTerm reports whether the member id at addr replies that it is in the term.
+func (g *Group) inTerm(ctx context.Context, id cluster.NodeID, addr string, term uint64) bool {
+	r, err := g.cfg.Peer.Call(ctx, addr, peer.ServiceTerm, g.cfg.ID, nil)
+	if err != nil {
+		return false
+	}
+	defer r.Release()
+	return r.From == id && len(r.Head) == 8 && binary.BigEndian.Uint64(r.Head) == term
 }
 
 // A coalescer lets concurrent callers share a round. A caller takes part in a

@@ -19,9 +19,12 @@ type transport struct {
 	pins      *retention
 	votes     *voteStore
 	gate      *leaseGate
+	idle      *quiescer     // nil without Config.Heartbeats
 	heartbeat time.Duration // after which a follower misses the leader
 	state     atomic.Pointer[func() raft.RaftState]
 	commit    atomic.Pointer[func() uint64]
+
+	answerHeartbeat func(raft.RPC) // Raft's handler
 
 	rpcs    chan raft.RPC // to Raft's main goroutine
 	stop    chan struct{}
@@ -101,6 +104,7 @@ func reject(rpc raft.RPC, err error) {
 // of another leader's term, so a member that does not follow answers in the
 // main goroutine, unless that is stuck.
 func (t *transport) SetHeartbeatHandler(answer func(raft.RPC)) {
+	t.answerHeartbeat = answer
 	t.NetworkTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
 		if state := t.state.Load(); state != nil && (*state)() != raft.Follower {
 			patience := time.NewTimer(t.heartbeat / 2)
@@ -123,6 +127,11 @@ func (t *transport) SetHeartbeatHandler(answer func(raft.RPC)) {
 
 // AppendEntries sends a request to a member and waits for the answer.
 func (t *transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if t.idle != nil && says(req).index == 0 && t.idle.holdHeartbeat(id, req.Term) {
+		// Raft no longer uses the result, but would log an error.
+		*resp = raft.AppendEntriesResponse{}
+		return nil
+	}
 	t.clamp(req)
 	err := t.NetworkTransport.AppendEntries(id, addr, req, resp)
 	if err == nil && resp.Success {
@@ -179,7 +188,10 @@ func (t *transport) open(id raft.ServerID, inner raft.AppendPipeline) *pipeline 
 	delete(t.heard, id)
 	p := (&pipeline{
 		AppendPipeline: inner, clamp: t.clamp, commit: t.committed, quiet: min(maxQuiet, t.heartbeat/40),
-		last: h.said, head: h.head,
+		last: h.said, head: h.head, idleAfter: t.heartbeat,
+		quiesce: func(s said, replies chan<- raft.AppendFuture) bool {
+			return t.idle != nil && t.idle.holdReplication(id, s, replies)
+		},
 		acked: func(req *raft.AppendEntriesRequest) { t.acked(id, req) },
 		closed: func(p *pipeline) {
 			t.mu.Lock()

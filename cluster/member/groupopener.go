@@ -25,6 +25,8 @@ type groupOpener struct {
 	groups   *groupSet
 	locator  *locator
 	recovery *recoveryGuard
+
+	heartbeats *group.Heartbeats
 }
 
 // openGroup opens this node's replica of a group, and rebuilds it if it is damaged.
@@ -98,10 +100,15 @@ func (op *groupOpener) startRaft(id cluster.GroupID, machine *fsm.Machine, found
 		// is to be there when the addresses of the last one are due.
 		silence = op.cfg.TakeoverAfter / 2
 	}
+	heartbeats := op.heartbeats
+	if id == cluster.ClusterGroup {
+		heartbeats = nil // its timeout differs, so it would share no call
+	}
 	g, err := group.Open(group.Config{
 		ID: id, Self: op.cfg.Self, Dir: dir, Log: op.cfg.LogStore, Peer: op.cfg.Peer, Leases: op.leaseConfig(id),
 		Resolve: op.locator.resolve, Machine: machine, Level: op.local.Level, Logger: op.log, // Open adds the group key
 		HeartbeatTimeout: silence, SnapshotInterval: snapshotEvery, SnapshotThreshold: op.cfg.SnapshotThreshold, TrailingLogs: op.cfg.TrailingLogs,
+		Heartbeats: heartbeats,
 	})
 	if err != nil || founders == nil {
 		return g, err

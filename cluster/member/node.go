@@ -171,6 +171,7 @@ func newNode(cfg Config, id identity, ledger *replica.Ledger) *Node {
 	n.recovery = &recoveryGuard{env: e, local: n.local, started: started, left: make(chan struct{})}
 	n.opener = &groupOpener{
 		env: e, faults: n.faults, replicas: n.replicas, lease: n.lease, local: n.local, groups: n.groups, locator: n.locator, recovery: n.recovery,
+		heartbeats: group.NewHeartbeats(cfg.Peer),
 	}
 	n.front = &frontEnd{env: e, lease: n.lease, groups: n.groups, locator: n.locator, tell: make(chanMutex, 1)}
 	n.leader = &leadership{

@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/repair"
 	"github.com/hawserfs/hawser/internal/vfs/adapter"
 	"github.com/hawserfs/hawser/internal/vfs/replication"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // Repairs runs repair for the volumes that this node leads, and queries the leaders of the
@@ -44,6 +45,12 @@ func (r *Repairs) run(ctx context.Context, v *member.Volume) {
 	r.mu.Lock()
 	r.runners[v.Info.ID] = x
 	r.mu.Unlock()
+	// Creating a volume waits for the first plan, so start it right after the format.
+	for range 100 {
+		if v.View().Formatted() || !wait.Sleep(ctx, 10*time.Millisecond) {
+			break
+		}
+	}
 	x.Run(ctx, func() bool { return v.Group.IsLeader() && v.View().Formatted() }, repairEvery)
 	r.mu.Lock()
 	defer r.mu.Unlock()

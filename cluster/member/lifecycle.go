@@ -155,7 +155,7 @@ func (vl *volumeLifecycle) openVolume(r registry.View, info registry.Volume) err
 	v.open, v.end = context.WithCancel(vl.ctx)
 	m.replica.Start(v.open, &vl.wg)
 	vl.groups.addVolume(v)
-	if founders != nil && founders[int(info.ID)%len(founders)].ID == vl.cfg.Self {
+	if founders != nil && founders[0].ID == vl.cfg.Self {
 		vl.wg.Go(func() {
 			v.Group.Campaign(v.open)
 			vl.groups.wakeReconciler() // the leader formats the volume

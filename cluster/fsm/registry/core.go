@@ -36,6 +36,8 @@ var newCommand = map[fsm.Kind]func() command{
 	KindPurgeIdentity:  func() command { return new(PurgeIdentity) },
 	KindAssignIdentity: func() command { return new(AssignIdentity) },
 	KindServeIdentity:  func() command { return new(ServeIdentity) },
+	KindDeferFence:     func() command { return new(DeferFence) },
+	KindCompleteFence:  func() command { return new(CompleteFence) },
 	KindTakeLead:       func() command { return new(TakeLead) },
 	KindDrainNode:      func() command { return new(DrainNode) },
 	KindPutClient:      func() command { return new(PutClient) },

@@ -13,6 +13,7 @@
 //	U uuid             the store that has this UUID
 //	V volume           volume
 //	M name             the volume that has this name
+//	G volume           the nodes whose writers are yet to be fenced there
 //	I identity         identity
 //	O node             the identity of the node's own addresses
 //	T identity client  client record

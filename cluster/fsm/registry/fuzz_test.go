@@ -21,6 +21,8 @@ var examples = []fsm.Body{
 	&CreateVolume{Name: "v", Class: cluster.Class{Copies: 1}, Voters: []cluster.NodeID{"n1"}},
 	&PutIdentity{Addr: netip.MustParsePrefix("10.0.0.50/24"), Group: "g", Home: "n1"},
 	&TakeLead{Nonce: 9},
+	&DeferFence{Volume: 1, Node: "n1"},
+	&CompleteFence{Volume: 1, Version: 1},
 	&AssignIdentity{ID: 1, Node: "n1"},
 	&ServeIdentity{ID: 1, Epoch: 1},
 	&AssignIdentity{Node: "n1"},

@@ -77,6 +77,8 @@ type Config struct {
 	// Bytes is how many bytes one Step reads, about. 0: 16 MiB.
 	Bytes  int64
 	Logger *slog.Logger
+	// Catalog, if set, is used instead of Map.
+	Catalog Catalog
 }
 
 // A Problem is a copy that could not be made whole.
@@ -130,6 +132,9 @@ func New(cfg Config) *Scrubber {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
+	if cfg.Catalog == nil {
+		cfg.Catalog = mapCatalog{cfg.Map}
+	}
 	return &Scrubber{cfg}
 }
 
@@ -148,7 +153,10 @@ func (s *Scrubber) Step(ctx context.Context, after cluster.BlobKey) (Result, err
 	r := Result{After: after}
 	// What should be there is looked up first: what is put meanwhile is found
 	// there then, and what is deleted is judged again.
-	want, upto := s.wanted(after)
+	want, upto, err := s.wanted(ctx, after)
+	if err != nil {
+		return r, err
+	}
 	held, err := s.cfg.Store.ListAll(after, s.cfg.Page)
 	if err != nil {
 		return r, err
@@ -192,16 +200,16 @@ func (s *Scrubber) Step(ctx context.Context, after cluster.BlobKey) (Result, err
 func (s *Scrubber) Check(ctx context.Context, keys []cluster.BlobKey) (Result, error) {
 	r := Result{}
 	for _, key := range keys {
-		w, ok := s.cfg.Map.Want(s.cfg.ID, key)
+		w, ok, err := s.cfg.Catalog.Lookup(ctx, s.cfg.ID, key, false)
+		if err == nil && !ok { // the replica may be behind
+			w, ok, err = s.cfg.Catalog.Lookup(ctx, s.cfg.ID, key, true)
+		}
+		if err != nil {
+			return r, err
+		}
 		if !ok {
-			// This node may not have heard of it yet.
-			if err := s.cfg.Map.Sync(ctx, key.Group); err != nil {
-				return r, err
-			}
-			if w, ok = s.cfg.Map.Want(s.cfg.ID, key); !ok {
-				r.Well = append(r.Well, key)
-				continue
-			}
+			r.Well = append(r.Well, key)
+			continue
 		}
 		if err := s.look(ctx, &r, w.Key, &w); err != nil {
 			return r, err
@@ -213,8 +221,8 @@ func (s *Scrubber) Check(ctx context.Context, keys []cluster.BlobKey) (Result, e
 
 // wanted returns the next copies that should be there, and up to which key they
 // are all that should.
-func (s *Scrubber) wanted(after cluster.BlobKey) (all []Want, upto cluster.BlobKey) {
-	for _, g := range s.cfg.Map.Groups() {
+func (s *Scrubber) wanted(ctx context.Context, after cluster.BlobKey) (all []Want, upto cluster.BlobKey, err error) {
+	for _, g := range s.cfg.Catalog.Groups() {
 		if g < after.Group {
 			continue
 		}
@@ -223,13 +231,16 @@ func (s *Scrubber) wanted(after cluster.BlobKey) (all []Want, upto cluster.BlobK
 			from = after
 		}
 		n := s.cfg.Page - len(all)
-		some := s.cfg.Map.Wanted(s.cfg.ID, g, from, n)
+		some, err := s.cfg.Catalog.List(ctx, s.cfg.ID, from, n)
+		if err != nil {
+			return nil, upto, err
+		}
 		all = append(all, some...)
 		if len(some) == n {
-			return all, all[len(all)-1].Key
+			return all, all[len(all)-1].Key, nil
 		}
 	}
-	return all, maxKey
+	return all, maxKey, nil
 }
 
 // look verifies a copy, and makes it whole if it must be. w is what should be
@@ -268,12 +279,10 @@ func damaged(err error) bool {
 // heal makes a copy whole that looks damaged or missing, or seems to be of
 // another content.
 func (s *Scrubber) heal(ctx context.Context, r *Result, key cluster.BlobKey) error {
-	if on(ruleFresh) {
-		if err := s.cfg.Map.Sync(ctx, key.Group); err != nil {
-			return err
-		}
+	w, ok, err := s.cfg.Catalog.Lookup(ctx, s.cfg.ID, key, on(ruleFresh))
+	if err != nil {
+		return err
 	}
-	w, ok := s.cfg.Map.Want(s.cfg.ID, key)
 	if !ok {
 		// No file uses it, or it has moved: it is collected in time.
 		r.Well = append(r.Well, key)
@@ -293,7 +302,7 @@ func (s *Scrubber) heal(ctx context.Context, r *Result, key cluster.BlobKey) err
 	} else {
 		r.Bad++
 	}
-	err := s.repair(ctx, w)
+	err = s.repair(ctx, w)
 	switch {
 	case err == nil:
 		r.Repaired++

@@ -1,0 +1,36 @@
+package scrub
+
+import (
+	"context"
+
+	"github.com/hawserfs/hawser/cluster"
+)
+
+// A Catalog is like a Map, but may be on another node. An error interrupts the scrub; it
+// never means that a copy is not wanted.
+type Catalog interface {
+	// Groups returns the groups of the volumes, in order.
+	Groups() []cluster.GroupID
+	// List returns up to n copies of after's group that the store should have after that
+	// key, in order. The result may be stale.
+	List(ctx context.Context, store cluster.StoreID, after cluster.BlobKey, n int) ([]Want, error)
+	// Lookup is like Map.Want. If fresh is set, the result reflects every earlier commit.
+	Lookup(ctx context.Context, store cluster.StoreID, key cluster.BlobKey, fresh bool) (Want, bool, error)
+}
+
+// mapCatalog adapts a Map.
+type mapCatalog struct{ Map }
+
+func (m mapCatalog) List(_ context.Context, store cluster.StoreID, after cluster.BlobKey, n int) ([]Want, error) {
+	return m.Wanted(store, after.Group, after, n), nil
+}
+
+func (m mapCatalog) Lookup(ctx context.Context, store cluster.StoreID, key cluster.BlobKey, fresh bool) (Want, bool, error) {
+	if fresh {
+		if err := m.Sync(ctx, key.Group); err != nil {
+			return Want{}, false, err
+		}
+	}
+	w, ok := m.Want(store, key)
+	return w, ok, nil
+}

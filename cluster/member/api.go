@@ -21,7 +21,8 @@ func (n *Node) Init(ctx context.Context, name string, class cluster.Class) error
 // A member whose peer address has changed uses it to find the cluster again.
 func (n *Node) Join(ctx context.Context, addr string) error { return n.membership.Join(ctx, addr) }
 
-// Ready waits until this node has the cluster's records and runs its volumes.
+// Ready waits until this node has the cluster's records and runs its volumes. With
+// Config.DeferFences, it waits only a few seconds for a volume without a leader.
 func (n *Node) Ready(ctx context.Context) error {
 	if err := n.membership.Ready(ctx); err != nil {
 		return err

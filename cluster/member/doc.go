@@ -2,6 +2,7 @@
 // each own their state, in files named for them:
 //
 //   - membership: joining, node and store records, and the choice of voters
+//   - balancer and [Metadata]: which nodes lead, vote in and replicate the volumes
 //   - health: heartbeats, the serving lease and the detection of a sick node
 //   - failover: assignment, handoff and fencing of identities
 //   - volumeLifecycle: creating, opening, deleting and purging volumes

@@ -19,6 +19,7 @@ type failover struct {
 	leader  *leadership
 	monitor *monitor
 	health  *health
+	gate    *fenceGate
 
 	releasing releasing
 }

@@ -119,7 +119,13 @@ func (fo *failover) releaseClients(ctx context.Context, i registry.Identity) err
 		for _, c := range clients[:min(len(clients), releaseAtOnce)] {
 			ids = append(ids, c.ID)
 		}
-		err = fo.groups.eachVolume(ctx, r, func(ctx context.Context, v *Volume) error { return v.releaseClients(ctx, ids) })
+		err = fo.groups.eachVolume(ctx, r, func(ctx context.Context, v *Volume) error {
+			// An unfenced writer could still commit a lock of these clients.
+			if err := fo.gate.wait(ctx, v.Info.ID); err != nil {
+				return err
+			}
+			return v.releaseClients(ctx, ids)
+		})
 		if err != nil {
 			return err
 		}

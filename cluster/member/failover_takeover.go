@@ -100,32 +100,3 @@ func (fo *failover) Takeover(ctx context.Context, id registry.Identity) error {
 		return err
 	})
 }
-
-// fenceNodes fences the writers that the nodes have in the volumes that there
-// are, side by side.
-func (fo *failover) fenceNodes(ctx context.Context, nodes ...cluster.NodeID) error {
-	if len(nodes) == 0 {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
-	defer cancel()
-	r, err := fo.groups.RegistryAt(ctx)
-	if err != nil {
-		return err
-	}
-	return fo.groups.eachVolume(ctx, r, func(ctx context.Context, v *Volume) error {
-		if err := v.Sync(ctx); err != nil {
-			return err
-		}
-		for _, w := range v.Machine.Writers() {
-			if w.Fenced || !slices.Contains(nodes, w.Node) {
-				continue
-			}
-			fo.log.Warn("fencing a replaced front-end", "peer", w.Node, "volume", v.Name())
-			if _, err := propose(ctx, v.Group, &fsm.FenceWriter{Writer: w.ID}); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-}

@@ -249,6 +249,7 @@ type Volume struct {
 	Machine *fsm.Machine
 
 	replica *Replica
+	gate    *fenceGate
 	cluster registry.View   // where the record is
 	open    context.Context // ends when the volume is purged, before its group does
 	end     context.CancelFunc
@@ -308,18 +309,6 @@ func (gs *groupSet) OnVolume(fn func(*Volume)) (cancel func()) {
 
 // A volumeHook is what OnVolume was given.
 type volumeHook struct{ fn func(*Volume) }
-
-// waitVolume waits until a volume is open here, formatted, and has a leader.
-func (gs *groupSet) waitVolume(ctx context.Context, id cluster.VolumeID) error {
-	return gs.until(ctx, fmt.Sprintf("volume %d to be ready", id), func() bool {
-		v, err := gs.Volume(id)
-		if err != nil {
-			return false
-		}
-		_, led := v.Group.Leader()
-		return led && v.View().Formatted()
-	})
-}
 
 // addVolume publishes an open volume and calls the OnVolume hooks.
 func (gs *groupSet) addVolume(v *Volume) {

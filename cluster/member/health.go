@@ -2,6 +2,7 @@ package member
 
 import (
 	"context"
+	"maps"
 	"sync"
 	"time"
 
@@ -24,6 +25,7 @@ type health struct {
 	exports  *Exports
 
 	beatNow chan struct{} // requests an early heartbeat
+	turn    uint32        // counts replies; for run only
 
 	mu    sync.RWMutex
 	table table // from the latest reply of the leader of group 0
@@ -83,12 +85,17 @@ func (hc *health) heartbeat(zero *groupMember, led <-chan struct{}) {
 	if !ok || !known {
 		return
 	}
+	base := hc.view()
+	if base.Digest != 0 {
+		b.View = &viewRequest{Digest: base.Digest, Turn: hc.turn}
+	}
 	a, err := hc.askUntil(ctx, led, addr, request{Heartbeat: &b})
 	if err != nil {
 		return
 	}
 	if a.Table != nil {
-		hc.setView(a.Table)
+		hc.turn++
+		hc.setView(base.merged(*a.Table, b.Applied))
 	}
 	if a.Ack != nil && !aside {
 		// This node may be behind; the next heartbeat does not wait for that.
@@ -113,6 +120,14 @@ func (hc *health) view() table {
 	hc.mu.RLock()
 	defer hc.mu.RUnlock()
 	return hc.table
+}
+
+// healthyView returns the view in which sick nodes are not up. The caller may modify Up.
+func (hc *health) healthyView() table {
+	t := hc.view()
+	t.Up = maps.Clone(t.Up)
+	maps.DeleteFunc(t.Up, func(id cluster.NodeID, _ bool) bool { return hc.monitor.cause(id) != "" })
+	return t
 }
 
 // Addr implements [Node.Addr].

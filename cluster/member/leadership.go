@@ -27,6 +27,8 @@ type leadership struct {
 	mu      sync.Mutex
 	watcher *watcher
 	lead    lead
+	table   *table // the latest; never modified
+	built   time.Time
 }
 
 // reports returns each node's latest heartbeat, the UUIDs of the stores that are up on
@@ -72,7 +74,19 @@ func (ld *leadership) receive(b heartbeat) (t *table, known bool) {
 	if known = node.State != registry.NodeRemoved; known {
 		ld.watcher.heard(now, b)
 	}
-	t = &table{
+	if ld.table == nil || len(ld.table.Up) <= viewWindow || now.Sub(ld.built) >= tableLifetime {
+		ld.table, ld.built = ld.buildTable(now, r), now
+	}
+	return ld.table, known
+}
+
+// tableLifetime is how long the heartbeats of a large cluster share one table.
+const tableLifetime = 50 * time.Millisecond
+
+// buildTable returns the view of all nodes. The caller holds mu.
+func (ld *leadership) buildTable(now time.Time, r registry.View) *table {
+	t := &table{
+		storesOf:   map[cluster.NodeID][]cluster.StoreID{},
 		CatchingUp: map[cluster.NodeID]map[cluster.GroupID]string{},
 		Up:         map[cluster.NodeID]bool{}, FrontEnds: map[cluster.NodeID]bool{}, Stores: map[cluster.StoreID]storeUp{},
 		Applied: map[cluster.NodeID]map[cluster.GroupID]uint64{}, Know: ld.watcher.know(r.Nodes()),
@@ -99,12 +113,16 @@ func (ld *leadership) receive(b heartbeat) (t *table, known bool) {
 		w := ld.watcher.nodes[s.Node]
 		up := t.Up[s.Node] && !report.Failed && (reported || w == nil || !w.seen)
 		bypassed := up && report.Full && w != nil && w.beat.Aside
+		t.storesOf[s.Node] = append(t.storesOf[s.Node], s.ID)
 		t.Stores[s.ID] = storeUp{
 			Up: up && !bypassed, Bypassed: bypassed,
 			Capacity: report.Capacity, Used: report.Used, Free: report.Free, Full: report.Full, Path: report.Path,
 		}
 	}
-	return t, known
+	if r.Level() >= cluster.Level4 {
+		t.Digest = t.digest()
+	}
+	return t
 }
 
 // lead is the state of one term as the leader of group 0, guarded by leadership.mu.

@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
@@ -28,6 +27,8 @@ type volumeLifecycle struct {
 	front    *frontEnd
 	leader   *leadership
 	health   *health
+	metadata *Metadata
+	gate     *fenceGate
 
 	records volumeRecords
 
@@ -111,13 +112,14 @@ func (vl *volumeLifecycle) openVolumes() {
 	if !vl.replicas.ledger.Joined() {
 		return
 	}
+	remote := vl.metadata.Remote()
 	for _, info := range r.Volumes() {
 		if info.State == registry.VolumePurged {
 			vl.reportOpen(info, nil)
 			vl.removePurged(info)
 			continue
 		}
-		if _, err := vl.groups.Volume(info.ID); err == nil {
+		if _, err := vl.groups.Volume(info.ID); err == nil || remote && !vl.mayBeMember(info) {
 			continue
 		}
 		// Who was taken an identity from before the volume was made must know
@@ -142,7 +144,7 @@ func (vl *volumeLifecycle) openVolume(r registry.View, info registry.Volume) err
 	// Every first voter bootstraps with the same list, which Raft allows; the
 	// others are added by the leader.
 	var founders []group.Member
-	if slices.Contains(info.Voters, vl.cfg.Self) && vl.replicas.ledger.CreatedSinceJoin(info.ID) {
+	if vl.founds(info) {
 		for _, id := range info.Voters {
 			founders = append(founders, group.Member{ID: id, Voter: true})
 		}
@@ -151,7 +153,7 @@ func (vl *volumeLifecycle) openVolume(r registry.View, info registry.Volume) err
 	if err != nil {
 		return err
 	}
-	v := &Volume{Info: info, Group: m.group, Machine: m.machine, replica: m.replica, cluster: r}
+	v := &Volume{Info: info, Group: m.group, Machine: m.machine, replica: m.replica, gate: vl.gate, cluster: r}
 	v.open, v.end = context.WithCancel(vl.ctx)
 	m.replica.Start(v.open, &vl.wg)
 	vl.groups.addVolume(v)
@@ -171,15 +173,9 @@ func (vl *volumeLifecycle) CreateVolume(ctx context.Context, name string, class 
 	if err != nil {
 		return registry.Volume{}, err
 	}
-	members, err := zero.group.Members()
+	voters, err := vl.firstVoters(zero)
 	if err != nil {
 		return registry.Volume{}, err
-	}
-	var voters []cluster.NodeID
-	for _, m := range members {
-		if m.Voter {
-			voters = append(voters, m.ID)
-		}
 	}
 	now := cluster.Time(time.Now().UnixNano())
 	body, err := proposeAt(ctx, now, zero.group, &registry.CreateVolume{Name: name, Class: class, Voters: voters})
@@ -191,7 +187,22 @@ func (vl *volumeLifecycle) CreateVolume(ctx context.Context, name string, class 
 	if malformed != nil {
 		return info, malformed
 	}
-	return info, vl.groups.waitVolume(ctx, info.ID)
+	return info, vl.waitVolume(ctx, info.ID, time.Time{})
+}
+
+// waitVolume waits until a volume is open here, formatted, and has a leader, unless this
+// node does not replicate it. After giveUp, if that is set, it accepts one without a leader.
+func (vl *volumeLifecycle) waitVolume(ctx context.Context, id cluster.VolumeID, giveUp time.Time) error {
+	return vl.groups.until(ctx, fmt.Sprintf("volume %d to be ready", id), func() bool {
+		v, err := vl.groups.Volume(id)
+		if err != nil {
+			return vl.metadata.Remote()
+		}
+		if _, led := v.Group.Leader(); led {
+			return v.View().Formatted()
+		}
+		return !giveUp.IsZero() && time.Now().After(giveUp)
+	})
 }
 
 // createError explains why a volume was not created.

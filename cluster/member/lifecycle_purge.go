@@ -74,12 +74,17 @@ func (vl *volumeLifecycle) removePurged(info registry.Volume) {
 	})
 }
 
+// closeVolume stops a replica that is about to be deleted.
+func (vl *volumeLifecycle) closeVolume(v *Volume) {
+	v.end()
+	if err := (&groupMember{group: v.Group, machine: v.Machine}).close(); err != nil {
+		vl.log.Warn("failed to close a volume's group", "id", uint32(v.Info.ID), "err", err)
+	}
+}
+
 func (vl *volumeLifecycle) removeGroup(id cluster.VolumeID, v *Volume) error {
 	if v != nil {
-		v.end()
-		if err := (&groupMember{group: v.Group, machine: v.Machine}).close(); err != nil {
-			vl.log.Warn("failed to close the group of a purged volume", "id", uint32(id), "err", err)
-		}
+		vl.closeVolume(v)
 	}
 	if err := os.RemoveAll(asideDir(vl.cfg.Dir, id)); err != nil {
 		return err

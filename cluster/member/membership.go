@@ -34,6 +34,7 @@ type membership struct {
 	monitor   *monitor
 	health    *health
 	lifecycle *volumeLifecycle
+	metadata  *Metadata
 
 	admission sync.Mutex // serializes Init and Join
 }
@@ -238,6 +239,9 @@ func (ms *membership) requestJoin(ctx context.Context, addr string) (reply, erro
 	}
 }
 
+// leaderlessAfter is how many heartbeat timeouts Ready gives the volumes to elect leaders.
+const leaderlessAfter = 5
+
 // Ready implements [Node.Ready].
 func (ms *membership) Ready(ctx context.Context) error {
 	if !ms.local.Member() {
@@ -263,8 +267,12 @@ func (ms *membership) Ready(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	var giveUp time.Time
+	if ms.defersFences(r) {
+		giveUp = time.Now().Add(leaderlessAfter * max(ms.cfg.HeartbeatTimeout, time.Second))
+	}
 	for _, v := range r.Kept() {
-		if err := ms.groups.waitVolume(ctx, v.ID); err != nil {
+		if err := ms.lifecycle.waitVolume(ctx, v.ID, giveUp); err != nil {
 			return err
 		}
 	}

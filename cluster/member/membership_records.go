@@ -3,7 +3,6 @@ package member
 import (
 	"context"
 	"encoding/hex"
-	"maps"
 	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -101,11 +100,23 @@ func (ms *membership) reconcile(g *group.Group, r registry.View) {
 	if err != nil {
 		return
 	}
-	t := ms.health.view()
-	// A sick node must not become a voter.
-	t.Up = maps.Clone(t.Up)
-	maps.DeleteFunc(t.Up, func(id cluster.NodeID, _ bool) bool { return ms.monitor.cause(id) != "" })
-	step := planMembers(r.Nodes(), members, t, g.ID(), g.Applied())
+	t, nodes := ms.health.healthyView(), r.Nodes()
+	t.unreachable = ms.probeRemoved(nodes, members)
+	holders, err := ms.metadata.holders(nodes)
+	if err != nil {
+		return
+	}
+	wanted := slices.DeleteFunc(slices.Clone(nodes), func(n registry.Node) bool {
+		return g.ID() != cluster.ClusterGroup && n.State != registry.NodeRemoved && !holders[n.ID]
+	})
+	step := planMembers(wanted, members, t, g.ID(), g.Applied())
+	if step.what == "" && ms.local.Level() >= cluster.Level4 {
+		s := seating{id: g.ID(), leader: ms.cfg.Self, nodes: candidates(nodes, t, g.ID(), g.Applied())}
+		step = planShrink(s, members, holders, func() map[cluster.NodeID]int {
+			votes, _ := countSeats(ms.groups.seatings(nil, t))
+			return votes
+		})
+	}
 	if step.what == "" {
 		return
 	}
@@ -113,13 +124,43 @@ func (ms *membership) reconcile(g *group.Group, r registry.View) {
 	if step.what == removeMember && g.ID() == cluster.ClusterGroup && ms.votesInVolume(step.node) {
 		return
 	}
+	ms.apply(g, step)
+}
+
+// apply takes a step in a group that this node leads.
+func (ms *membership) apply(g *group.Group, step memberStep) {
 	ms.log.Info("changing group membership", "group", uint32(g.ID()), "action", step.what, "peer", step.node)
 	ms.step("changing group membership", func(ctx context.Context) error {
-		if step.what == removeMember {
+		switch step.what {
+		case transferLead:
+			return g.TransferLeadershipTo(ctx, step.node)
+		case removeMember:
 			return g.RemoveMember(ctx, step.node)
 		}
 		return g.AddMember(ctx, step.node, step.what == promoteMember)
 	})
+}
+
+// probeRemoved returns the removed voters that do not respond. It probes only if there are
+// several: dropping one may then leave a quorum that depends on another.
+func (ms *membership) probeRemoved(nodes []registry.Node, members []group.Member) map[cluster.NodeID]bool {
+	var removed []registry.Node
+	for _, n := range nodes {
+		if n.State == registry.NodeRemoved && slices.Contains(members, group.Member{ID: n.ID, Voter: true}) {
+			removed = append(removed, n)
+		}
+	}
+	if len(removed) < 2 {
+		return nil
+	}
+	unreachable := map[cluster.NodeID]bool{}
+	for _, n := range removed {
+		replaced := slices.ContainsFunc(nodes, func(o registry.Node) bool { return o.State != registry.NodeRemoved && o.PeerAddr == n.PeerAddr })
+		ctx, cancel := context.WithTimeout(ms.ctx, suspectAfter)
+		unreachable[n.ID] = n.ID != ms.cfg.Self && (replaced || ms.cfg.Peer.Ping(ctx, n.PeerAddr) != nil)
+		cancel()
+	}
+	return unreachable
 }
 
 // votesInVolume reports whether a node is a voter of a volume that has a leader.

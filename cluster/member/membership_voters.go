@@ -3,7 +3,6 @@ package member
 import (
 	"cmp"
 	"slices"
-	"sort"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
@@ -16,6 +15,25 @@ type candidate struct {
 	rack string
 	meta bool // may vote
 	up   bool // may become a voter now
+}
+
+// candidates returns the nodes that are not removed, for a group that is at applied here.
+func candidates(nodes []registry.Node, t table, id cluster.GroupID, applied uint64) (all []candidate) {
+	for _, n := range nodes {
+		if n.State != registry.NodeRemoved {
+			all = append(all, candidate{id: n.ID, rack: n.Rack, meta: n.Roles.Has(registry.RoleMeta), up: t.current(n.ID, id, applied)})
+		}
+	}
+	return all
+}
+
+func votersOf(members []group.Member) (voters []cluster.NodeID) {
+	for _, m := range members {
+		if m.Voter {
+			voters = append(voters, m.ID)
+		}
+	}
+	return voters
 }
 
 // quorumSize is how many voters a group has with n nodes that may vote: an
@@ -34,7 +52,7 @@ func quorumSize(n int) int {
 
 // planVoters returns which nodes should vote, sorted. Present voters stay as
 // long as they are candidates; new ones are up, and in racks that have the
-// fewest voters.
+// fewest voters. Among equals, the earlier in nodes wins.
 func planVoters(nodes []candidate, present []cluster.NodeID) []cluster.NodeID {
 	var metas []candidate
 	for _, n := range nodes {
@@ -42,7 +60,6 @@ func planVoters(nodes []candidate, present []cluster.NodeID) []cluster.NodeID {
 			metas = append(metas, n)
 		}
 	}
-	sort.Slice(metas, func(i, j int) bool { return metas[i].id < metas[j].id })
 	want := quorumSize(len(metas))
 	var voters []cluster.NodeID
 	inRack := map[string]int{}
@@ -86,6 +103,8 @@ const (
 	addMember     = "add"
 	promoteMember = "promote"
 	removeMember  = "remove"
+	demoteMember  = "demote"
+	transferLead  = "transfer leadership"
 )
 
 // A memberStep is one change of a group's membership; none if what is empty.
@@ -95,31 +114,17 @@ type memberStep struct {
 }
 
 // planMembers returns the next step towards the membership that a group should
-// have. Every node gets a copy; a node becomes a voter only if it runs the
+// have. Each of nodes gets a copy; a node becomes a voter only if it runs the
 // group, has nearly all of its log, and is up: until then a majority that
 // counted it would be harder to reach, not easier.
 func planMembers(nodes []registry.Node, members []group.Member, t table, id cluster.GroupID, applied uint64) memberStep {
-	var present []cluster.NodeID
 	voter := map[cluster.NodeID]bool{}
 	for _, m := range members {
 		voter[m.ID] = m.Voter
-		if m.Voter {
-			present = append(present, m.ID)
-		}
 	}
-	var candidates []candidate
-	for _, node := range nodes {
-		if node.State == registry.NodeRemoved {
-			continue
-		}
-		has, runs := t.Applied[node.ID][id]
-		candidates = append(candidates, candidate{
-			id: node.ID, rack: node.Rack, meta: node.Roles.Has(registry.RoleMeta),
-			up: t.Up[node.ID] && runs && has+caughtUp >= applied,
-		})
-	}
-	want := planVoters(candidates, present)
-	for _, c := range candidates {
+	all := candidates(nodes, t, id, applied)
+	want := planVoters(all, votersOf(members))
+	for _, c := range all {
 		isVoter, member := voter[c.id]
 		if !member {
 			return memberStep{addMember, c.id}
@@ -135,10 +140,13 @@ func planMembers(nodes []registry.Node, members []group.Member, t table, id clus
 // until the other voters have a quorum without it.
 func planRemoval(nodes []registry.Node, members []group.Member, t table, id cluster.GroupID) memberStep {
 	removed := slices.DeleteFunc(slices.Clone(nodes), func(n registry.Node) bool { return n.State != registry.NodeRemoved })
-	// Removed nodes are not watched, so they count as up. The latest goes first, since
-	// one that is left from an earlier removal was needed for the quorum.
+	// Removed nodes are not watched, so they count as up unless a probe failed. The latest
+	// goes first, since one that is left from an earlier removal was needed for the quorum.
 	slices.SortStableFunc(removed, func(a, b registry.Node) int { return cmp.Compare(b.Since, a.Since) })
 	up := func(node cluster.NodeID) bool {
+		if t.unreachable[node] {
+			return false
+		}
 		_, runs := t.Applied[node][id]
 		return t.Up[node] && runs || slices.ContainsFunc(removed, func(n registry.Node) bool { return n.ID == node })
 	}

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"log/slog"
+	"os"
 	"sync"
 	"time"
 
@@ -57,6 +58,9 @@ type Config struct {
 	ProbeDisk func(size int) error
 	// Failback gives floating addresses back to their home once that is well.
 	Failback bool
+	// DeferFences lets Takeover and ClaimOwnIdentity finish although a volume has no
+	// quorum, from feature level 4 on. Every front-end must then use Volume.Gated.
+	DeferFences bool
 	// InitialLevel is the feature level of a cluster that Init creates; 0: the newest.
 	InitialLevel cluster.Level
 	Logger       *slog.Logger
@@ -95,9 +99,12 @@ type Node struct {
 	monitor    *monitor
 	exports    *Exports
 	health     *health
+	metadata   *Metadata
+	gate       *fenceGate
 	failover   *failover
 	lifecycle  *volumeLifecycle
 	membership *membership
+	balancer   *balancer
 	sharer     *connSharer
 	upgrade    Upgrade
 }
@@ -114,6 +121,9 @@ func Start(cfg Config) (*Node, error) {
 	}
 	ledger, err := replica.LoadLedger(cfg.Dir, id.Incarnation)
 	if err != nil {
+		return nil, err
+	}
+	if err := os.RemoveAll(trashDir(cfg.Dir)); err != nil {
 		return nil, err
 	}
 	if cfg.Logger == nil {
@@ -190,17 +200,20 @@ func newNode(cfg Config, id identity, ledger *replica.Ledger) *Node {
 		exports: n.exports, beatNow: make(chan struct{}, 1),
 	}
 	n.monitor.takeView, n.monitor.changed = n.health.setView, n.health.beatSoon
+	n.metadata = &Metadata{env: e, local: n.local, groups: n.groups, locator: n.locator, health: n.health}
+	n.gate = &fenceGate{groups: n.groups}
 	n.failover = &failover{
-		env: e, groups: n.groups, locator: n.locator, front: n.front, leader: n.leader, monitor: n.monitor, health: n.health,
+		env: e, gate: n.gate, groups: n.groups, locator: n.locator, front: n.front, leader: n.leader, monitor: n.monitor, health: n.health,
 	}
 	n.lifecycle = &volumeLifecycle{
 		env: e, faults: n.faults, replicas: n.replicas, local: n.local, groups: n.groups, locator: n.locator, opener: n.opener, front: n.front, leader: n.leader, health: n.health,
-		removed: map[cluster.VolumeID]bool{},
+		metadata: n.metadata, gate: n.gate, removed: map[cluster.VolumeID]bool{},
 	}
 	n.membership = &membership{
 		env: e, replicas: n.replicas, local: n.local, groups: n.groups, locator: n.locator, opener: n.opener, leader: n.leader, monitor: n.monitor, health: n.health, lifecycle: n.lifecycle,
-		keys: n.keys, trust: n.trust,
+		keys: n.keys, trust: n.trust, metadata: n.metadata,
 	}
+	n.balancer = &balancer{env: e, groups: n.groups, health: n.health, membership: n.membership}
 	n.sharer = &connSharer{env: e, groups: n.groups, conns: connTable{wake: make(chan struct{}, 1)}}
 	n.upgrade = Upgrade{env: e, local: n.local, groups: n.groups, locator: n.locator}
 	return n

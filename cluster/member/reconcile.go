@@ -20,6 +20,8 @@ func (n *Node) reconcileLoop() {
 				n.leadVolume(v)
 			}
 		}
+		n.balancer.balance()
+		n.lifecycle.dropReplicas()
 		select {
 		case <-tick.C:
 		case <-n.groups.wake:
@@ -63,6 +65,7 @@ func (n *Node) leadVolume(v *Volume) {
 		n.lifecycle.format(v)
 		return
 	}
+	n.failover.completeFence(v, r)
 	n.membership.reconcile(v.Group, r)
 	n.failover.fence(v, r)
 	n.lifecycle.releaseDeleted(v)
@@ -83,6 +86,7 @@ func (n *Node) notifyLoop() {
 				}
 			})()
 		}
+		n.gate.refresh()
 		n.front.notifyIdentities()
 		n.lifecycle.notifyVolumes()
 		select {

@@ -151,6 +151,9 @@ func (r *Recoverer) Plan() (p RecoveryPlan, err error) {
 		if !ok {
 			return fmt.Errorf("cannot recover from node %s: it never finished joining and has no cluster records; use another node", r.Self)
 		}
+		if err := r.checkHasVolumes(v); err != nil {
+			return err
+		}
 		var err error
 		if lost, err = r.lostVolumes(v); err != nil {
 			return err
@@ -196,6 +199,22 @@ func (r *Recoverer) Plan() (p RecoveryPlan, err error) {
 		})
 	}
 	return p, err
+}
+
+var errDataOnly = errors.New("cannot recover from a data-only node")
+
+// checkHasVolumes refuses a data-only node that lacks a volume. The recovered volume
+// would be empty, and garbage collection would delete its data.
+func (r *Recoverer) checkHasVolumes(v registry.View) error {
+	if self, _ := v.Node(r.Self); self.Roles != registry.RoleData || v.Level() < cluster.Level4 {
+		return nil
+	}
+	for _, info := range v.Kept() {
+		if _, err := os.Stat(r.groupDir(info.ID)); err != nil {
+			return fmt.Errorf("%w: %s has no metadata of volume %s; use a node with the meta or nfs role", errDataOnly, r.Self, info.Title())
+		}
+	}
+	return nil
 }
 
 // lostVolumes returns new records for the replicas whose creation group 0 has lost.
@@ -297,6 +316,11 @@ func (r *Recoverer) Run() error {
 	in, err := loadIntent(r.Dir)
 	if err != nil {
 		return err
+	}
+	if in == nil && id.Level >= cluster.Level4 {
+		if _, err := r.Plan(); errors.Is(err, errDataOnly) {
+			return err
+		}
 	}
 	if in == nil {
 		now := r.Now()

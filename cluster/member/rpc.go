@@ -22,6 +22,7 @@ type request struct {
 	Locate  *locateRequest  `json:"locate,omitempty"`
 	Exports *exportsRequest `json:"exports,omitempty"`
 	Trust   *trustRequest   `json:"trust,omitempty"`
+	Left    *leftRequest    `json:"left,omitempty"`
 	// Lifecycle is for the leader of group 0.
 	Lifecycle *lifecycleRequest `json:"fate,omitempty"`
 	// So is Ended.
@@ -50,7 +51,7 @@ type reply struct {
 
 	Confirm *confirmReply `json:"confirm,omitempty"`
 	Expired bool          `json:"expired,omitempty"`
-	Done    bool          `json:"done,omitempty"` // a Lifecycle, Ended or Exports request was carried out
+	Done    bool          `json:"done,omitempty"` // a Lifecycle, Ended or Exports request was carried out; yes to Left
 }
 
 // askFrom is askUntil, from an endpoint.
@@ -139,6 +140,10 @@ func (n *Node) serve(ctx context.Context, req *peer.Request) (peer.Reply, error)
 		if a.Trust, err = n.trust.serve(ctx, *q.Trust); err != nil {
 			return peer.Reply{}, err
 		}
+	case q.Left != nil:
+		if a.Done, err = n.lifecycle.serveLeft(ctx, *q.Left); err != nil {
+			return peer.Reply{}, err
+		}
 	case q.Conns != nil:
 		n.sharer.conns.hear(*q.Conns)
 	case !zero.group.IsLeader():
@@ -157,6 +162,7 @@ func (n *Node) serve(ctx context.Context, req *peer.Request) (peer.Reply, error)
 		if a.Table, known = n.leader.receive(*q.Heartbeat); known {
 			a.Ack = n.leader.acknowledge(ctx, zero, q.Heartbeat)
 		}
+		a.Table = a.Table.partial(q.Heartbeat.View)
 	case q.Join != nil:
 		if err := n.membership.serveJoin(ctx, *q.Join, &a); err != nil {
 			return peer.Reply{}, err

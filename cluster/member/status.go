@@ -206,6 +206,10 @@ func (n *Node) Status() Status {
 			}
 		}
 	}
+	for _, f := range r.DeferredFences() {
+		info, _ := r.Volume(f.Volume)
+		problem("clients of volume %s wait until group %d has a quorum and has fenced the previous front-ends of %v", info.Title(), f.Volume, f.Nodes)
+	}
 	s.Groups = append(s.Groups, groupStatus(zero.group, t))
 	for _, v := range n.Volumes() {
 		s.Groups = append(s.Groups, groupStatus(v.Group, t))
@@ -235,12 +239,12 @@ func (n *Node) Status() Status {
 			continue
 		}
 		for _, m := range g.Members {
-			switch has, runs := t.Applied[m.Node][g.ID]; {
+			switch lag, runs := t.lag(m.Node, g.ID, g.Applied); {
 			case !t.Up[m.Node], n.monitor.cause(m.Node) != "":
 			case !runs:
 				problem("node %s has not started group %d yet", m.Node, g.ID)
-			case has+caughtUp < g.Applied:
-				problem("node %s is %d entries behind in group %d and is catching up", m.Node, g.Applied-has, g.ID)
+			case lag > caughtUp:
+				problem("node %s is %d entries behind in group %d and is catching up", m.Node, lag, g.ID)
 			}
 		}
 	}

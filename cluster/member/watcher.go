@@ -47,6 +47,8 @@ type heartbeat struct {
 	Knows Features `json:"knows,omitempty"`
 	// Supported is the highest feature level of its program; the first release omits it.
 	Supported cluster.Level `json:"supported_level,omitempty"`
+	// View asks for a partial table; nil asks for all of it.
+	View *viewRequest `json:"view,omitempty"`
 }
 
 // A table is what the leader of group 0 answers: who is up, as it sees it now.
@@ -63,6 +65,17 @@ type table struct {
 	CatchingUp map[cluster.NodeID]map[cluster.GroupID]string `json:"catching_up,omitempty"`
 	// Know is what all nodes know of.
 	Know Features `json:"know,omitempty"`
+
+	// Digest is set if the leader can send partial tables. Window lists the nodes whose
+	// counters a partial table has.
+	Digest uint64           `json:"digest,omitempty"`
+	Window []cluster.NodeID `json:"window,omitempty"`
+
+	storesOf map[cluster.NodeID][]cluster.StoreID // on the leader only
+	// ownThen holds this node's applied indexes as of each row of Applied, if rows can be old.
+	ownThen map[cluster.NodeID]map[cluster.GroupID]uint64
+	// unreachable holds the removed nodes that failed a probe.
+	unreachable map[cluster.NodeID]bool
 }
 
 // storeUp is the soft state of a store.

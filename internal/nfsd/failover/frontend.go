@@ -154,8 +154,8 @@ func (f *FrontEnd) syncMount(id cluster.VolumeID) {
 	}
 	f.fs.Mount(vfs.Mount{
 		Volume:    vfs.Volume{ID: id, Name: info.Name, FSID: vfs.FSID(info.FSID)},
-		Group:     v.Group,
-		Lease:     v.Group.LeasedReads(),
+		Group:     v.Gated(),
+		Lease:     v.Gated().LeasedReads(),
 		View:      v.View(),
 		Subscribe: v.Machine.Subscribe,
 		Snapshot:  v.Machine.Snapshot,

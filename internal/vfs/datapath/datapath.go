@@ -123,7 +123,7 @@ func (p *Path) MakeShard(ctx context.Context, q *blob.ShardRequest, dst []byte, 
 // Forget drops the cached replica sets of a volume that has closed.
 func (p *Path) Forget(id cluster.VolumeID) { p.sets.Delete(id) }
 
-// WaitWritable waits until every volume has replica sets to write to.
+// WaitWritable waits until every volume with a leader has replica sets to write to.
 func (p *Path) WaitWritable(ctx context.Context) error {
 	for {
 		ready := true
@@ -132,7 +132,8 @@ func (p *Path) WaitWritable(ctx context.Context) error {
 			for _, s := range v.View().ReplicaSets() {
 				has = has || s.State == volume.Writable
 			}
-			ready = ready && has
+			_, led := v.Group.Leader()
+			ready = ready && (has || !led)
 		}
 		if ready {
 			return nil

@@ -17,7 +17,6 @@ import (
 	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/datastore/scrub"
 	"github.com/hawserfs/hawser/datastore/segment"
-	"github.com/hawserfs/hawser/internal/vfs/adapter"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -48,7 +47,7 @@ func (s *Scrubs) Add(id cluster.StoreID, st *segment.Store) *scrub.Runner {
 
 func (s *Scrubs) newRunner(id cluster.StoreID, st *segment.Store) *scrub.Runner {
 	return scrub.NewRunner(scrub.RunConfig{
-		Scrubber: scrub.New(scrub.Config{ID: id, Store: scrub.OnStore(st), Map: scrubMap{s.cfg}, Source: scrubSource{s.cfg}, Logger: s.cfg.Logger}),
+		Scrubber: scrub.New(scrub.Config{ID: id, Store: scrub.OnStore(st), Catalog: catalog{s}, Source: scrubSource{s.cfg, catalog{s}}, Logger: s.cfg.Logger}),
 		Pace:     s.cfg.Scrub,
 		FS:       vfs.Default, Dir: st.Dir(),
 		Used:   func() uint64 { return st.Usage().Used },
@@ -144,46 +143,11 @@ func (s *Scrubs) ForwardReports(ctx context.Context) {
 	}
 }
 
-// scrubMap is the volumes as they are on this node.
-type scrubMap struct{ cfg *Config }
-
-// Groups implements scrub.Map.
-func (m scrubMap) Groups() (ids []cluster.GroupID) {
-	for _, v := range m.cfg.Member.Volumes() {
-		ids = append(ids, v.Info.ID)
-	}
-	return ids
-}
-
-// Sync implements scrub.Map.
-func (m scrubMap) Sync(ctx context.Context, g cluster.GroupID) error {
-	v, err := m.cfg.Member.Volume(g)
-	if err != nil {
-		return nil // nothing of it can be wanted
-	}
-	return v.Sync(ctx)
-}
-
-// Want implements scrub.Map.
-func (m scrubMap) Want(id cluster.StoreID, key cluster.BlobKey) (scrub.Want, bool) {
-	v, err := m.cfg.Member.Volume(key.Group)
-	if err != nil {
-		return scrub.Want{}, false
-	}
-	return adapter.WantKey(v.View(), id, key)
-}
-
-// Wanted implements scrub.Map.
-func (m scrubMap) Wanted(id cluster.StoreID, g cluster.GroupID, after cluster.BlobKey, n int) (wants []scrub.Want) {
-	v, err := m.cfg.Member.Volume(g)
-	if err != nil || n <= 0 {
-		return nil
-	}
-	return adapter.Wanted(v.View(), g, id, after, n)
-}
-
 // scrubSource gets copies from other stores.
-type scrubSource struct{ cfg *Config }
+type scrubSource struct {
+	cfg     *Config
+	catalog catalog
+}
 
 // FetchTimeout bounds how long a copy from one store may take.
 const FetchTimeout = 20 * time.Second
@@ -192,7 +156,7 @@ const FetchTimeout = 20 * time.Second
 // from any store that does, such as one that was a member before.
 func (s scrubSource) Fetch(ctx context.Context, self cluster.StoreID, w scrub.Want) (scrub.Fetched, error) {
 	if w.Coded {
-		return s.shard(ctx, w)
+		return s.shard(ctx, self, w)
 	}
 	ids := w.Others(self)
 	for _, id := range s.cfg.Data.All() {
@@ -246,17 +210,17 @@ func (s scrubSource) from(ctx context.Context, id cluster.StoreID, w scrub.Want)
 
 // shard rebuilds a shard from the others and verifies them against the blob's record.
 // shard rebuilds a shard from the others and verifies them against the blob's record.
-func (s scrubSource) shard(ctx context.Context, w scrub.Want) (scrub.Fetched, error) {
-	v, err := s.cfg.Member.Volume(w.Key.Group)
+func (s scrubSource) shard(ctx context.Context, self cluster.StoreID, w scrub.Want) (scrub.Fetched, error) {
+	a, err := s.catalog.query(ctx, catalogQuery{Store: self, Key: w.Key, Fresh: true})
 	if err != nil {
 		return scrub.Fetched{}, err
 	}
-	c, crc, ok := adapter.ShardSource(v.View(), w)
-	if !ok {
+	if a.Source == nil || len(a.Wants) != 1 || a.Wants[0].Set != w.Set {
 		return scrub.Fetched{}, cluster.EAGAIN.Errorf("the blob was moved or freed during the repair")
 	}
 	ctx, cancel := context.WithTimeout(ctx, FetchTimeout)
 	defer cancel()
+	c, crc := *a.Source, a.CRC
 	n := int(c.Code.ShardLen(c.Len))
 	memory := bufpool.Get(n + checksum.Size(n))
 	if err := s.cfg.Data.Placement.Rebuild(ctx, w.Key.Group, c, crc, int(w.Key.Shard)-1, memory.B[:n]); err != nil {

@@ -14,10 +14,11 @@ import (
 
 // What another node's scrub can be asked for.
 const (
-	scrubDoubt  = "doubt"  // look at some copies soon
-	ScrubCheck  = "check"  // look at some copies now
-	ScrubStep   = "step"   // look at the next copies of a store
-	ScrubStatus = "status" // how the scrubs of the node's stores stand
+	scrubDoubt   = "doubt"   // look at some copies soon
+	ScrubCheck   = "check"   // look at some copies now
+	ScrubStep    = "step"    // look at the next copies of a store
+	ScrubStatus  = "status"  // how the scrubs of the node's stores stand
+	scrubCatalog = "catalog" // what a store should hold; from feature level 4 on
 )
 
 // maxScrubKeys bounds the copies of one request.
@@ -29,6 +30,7 @@ type ScrubRequest struct {
 	Store cluster.StoreID   `json:"store,omitempty"`
 	After cluster.BlobKey   `json:"after,omitzero"`
 	Keys  []cluster.BlobKey `json:"keys,omitempty"`
+	Query catalogQuery      `json:"query,omitzero"`
 }
 
 // ScrubReply is the response to a ScrubRequest.
@@ -38,7 +40,8 @@ type ScrubReply struct {
 	Used   uint64         `json:"used,omitempty"` // bytes that the store has
 	Status []scrub.Status `json:"status,omitempty"`
 	// Stopped says why the step or the check ended before its end.
-	Stopped string `json:"stopped,omitempty"`
+	Stopped string       `json:"stopped,omitempty"`
+	Catalog catalogReply `json:"catalog,omitzero"`
 }
 
 // Handle serves peer.ServiceScrub.
@@ -63,6 +66,10 @@ func (s *Scrubs) Handle(ctx context.Context, req *peer.Request) (peer.Reply, err
 func (s *Scrubs) do(ctx context.Context, q ScrubRequest) (a ScrubReply, err error) {
 	if q.Op == ScrubStatus {
 		return ScrubReply{Status: s.Status()}, nil
+	}
+	if q.Op == scrubCatalog {
+		a.Catalog, err = catalog{s}.answer(ctx, q.Query)
+		return a, err
 	}
 	r := s.runner(q.Store)
 	if r == nil {

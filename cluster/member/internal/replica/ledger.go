@@ -78,6 +78,15 @@ func (l *Ledger) SetOpened(id cluster.GroupID) error {
 	return l.update(func(r *ledgerRecord) { r.Opened = append(slices.Clone(r.Opened), id) })
 }
 
+// Forget records that the replica of a volume is deleted on purpose. Its absence is then
+// no loss, and the volume counts as older than the membership, so it is never bootstrapped.
+func (l *Ledger) Forget(id cluster.GroupID) error {
+	return l.update(func(r *ledgerRecord) {
+		r.FirstNew = max(r.FirstNew, id+1)
+		r.Opened = slices.DeleteFunc(slices.Clone(r.Opened), func(g cluster.GroupID) bool { return g == id })
+	})
+}
+
 // Peers returns the last known addresses of the other nodes.
 func (l *Ledger) Peers() []string { return l.record.Load().Peers }
 

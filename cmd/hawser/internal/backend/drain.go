@@ -57,10 +57,19 @@ func (b *Backend) Rebalance(ctx context.Context, req admin.RebalanceRequest) ([]
 // rebalanceFor is how long the stores are evened out, at most.
 const rebalanceFor = 7 * 24 * time.Hour
 
+// openWait is how long a safety check waits for this node to open every volume.
+const openWait = 15 * time.Second
+
 // clusterState takes a current snapshot.
 // clusterState takes a current snapshot.
 func (b *Backend) clusterState(ctx context.Context) (*clusterState, error) {
 	if _, err := b.cfg.Member.RegistryAt(ctx); err != nil {
+		return nil, err
+	}
+	// A volume that is not open yet would seem to need no store.
+	opening, cancel := context.WithTimeout(ctx, openWait)
+	defer cancel()
+	if err := b.cfg.Member.Ready(opening); err != nil {
 		return nil, err
 	}
 	views, ok := b.cfg.Member.StoreViews(b.cfg.Conf.Repair.After)

@@ -124,7 +124,7 @@ func Start(c conf.Config, version string, beside *sentinel.Sentinel, log *slog.L
 		LogStore: group.LogStore(c.Raft.Log), HeartbeatTimeout: c.Raft.HeartbeatTimeout, ReadLeases: c.Raft.ReadLeases,
 		SnapshotThreshold: c.Raft.SnapshotThreshold, TrailingLogs: c.Raft.TrailingLogs, CompareEvery: c.Raft.CompareEvery, Restart: n.restart,
 		CacheBytes: int64(c.Cache.Metadata), TakeoverAfter: c.Health.TakeoverAfter, DownAfter: c.Health.DownAfter,
-		FenceAfter: c.Health.FenceAfter, DiskTimeout: c.Health.DiskTimeout, Failback: c.Addresses.Failback == "auto", Logger: log,
+		FenceAfter: c.Health.FenceAfter, DiskTimeout: c.Health.DiskTimeout, Failback: c.Addresses.Failback == "auto", DeferFences: true, Logger: log,
 	})
 	if err != nil {
 		return nil, err
@@ -136,9 +136,11 @@ func Start(c conf.Config, version string, beside *sentinel.Sentinel, log *slog.L
 		Caches: n.startCaches(), Exports: n.exports, Faults: &n.faults, FrontEnd: n.frontEnd, Reload: n.reload, Logger: log,
 	})
 	n.wg.Go(n.run)
-	if n.admin, err = admin.Listen(c.Listen.Admin, n.backend, log, admin.WithAudit(audit.New(c.Node.Data, log))); err != nil {
+	relay := admin.WithRelay(n.member.Metadata(), n.peer, n.backend, log)
+	if n.admin, err = admin.Listen(c.Listen.Admin, n.backend, log, relay, admin.WithAudit(audit.New(c.Node.Data, log))); err != nil {
 		return nil, err
 	}
+	n.admin.ServePeers(n.peer)
 	if err := n.listenMetrics(); err != nil {
 		return nil, err
 	}

@@ -149,5 +149,5 @@ func (o *opened) salvaged(ctx context.Context, data []string, id cluster.GroupID
 		}
 		return m, nil
 	}
-	return nil, fmt.Errorf("group %d not found in any readable data directory", uint32(id))
+	return nil, fmt.Errorf("group %d not found in any readable data directory: add that of a node with the meta or nfs role", uint32(id))
 }

@@ -114,7 +114,7 @@ func (o *opened) latest(ctx context.Context, configs []conf.Config, id cluster.G
 		}
 	}
 	if dir == "" {
-		return nil, fmt.Errorf("group %d not found in any data directory: pass the configuration file of a cluster member", id)
+		return nil, fmt.Errorf("group %d not found in any data directory: pass the configuration file of a cluster member with the meta or nfs role", id)
 	}
 	// The node's own state stays as it is: entries that were never committed
 	// must not get into it.

@@ -1,0 +1,112 @@
+package member
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+)
+
+const (
+	balanceEvery = 2 * time.Second
+	// settleAfter is how long a node must be healthy, and a group keep its leader, before
+	// they take part in balancing.
+	settleAfter = time.Minute
+)
+
+// balancer spreads the volumes' votes and leaderships over the meta nodes. Each of those
+// replicates every volume, so all plan the same step, and that group's leader takes it.
+// Only the reconcile loop uses it.
+type balancer struct {
+	*env
+	groups     *groupSet
+	health     *health
+	membership *membership
+
+	last    time.Time
+	healthy map[cluster.NodeID]time.Time // since when
+	tenures map[cluster.GroupID]tenure
+}
+
+// A tenure is a group's leader, and since when this node has known it.
+type tenure struct {
+	leader cluster.NodeID
+	since  time.Time
+}
+
+// balance takes the next step if it is due and falls to this node.
+func (b *balancer) balance() {
+	now := time.Now()
+	if now.Sub(b.last) < balanceEvery || !b.cfg.Roles.Has(registry.RoleMeta) {
+		return
+	}
+	b.last = now
+	r, err := b.groups.Registry()
+	if err != nil || r.Level() < cluster.Level4 {
+		return
+	}
+	nodes := r.Nodes()
+	groups := b.groups.seatings(nodes, b.settledView(now, nodes))
+	tenures := make(map[cluster.GroupID]tenure, len(groups))
+	for i, g := range groups {
+		t := b.tenures[g.id]
+		if t.leader != g.leader {
+			t = tenure{g.leader, now}
+		}
+		tenures[g.id], groups[i].settled = t, now.Sub(t.since) >= settleAfter
+	}
+	b.tenures = tenures
+	id, step := planBalance(groups)
+	if v, err := b.groups.Volume(id); err == nil && v.Group.IsLeader() {
+		if step.what == transferLead {
+			delete(b.tenures, id) // a failed transfer stalls writes, so it is not retried soon
+		}
+		b.membership.apply(v.Group, step)
+	}
+}
+
+// settledView returns the cluster view in which only settled nodes are up.
+func (b *balancer) settledView(now time.Time, nodes []registry.Node) table {
+	t, healthy := b.health.healthyView(), map[cluster.NodeID]time.Time{}
+	for _, n := range nodes {
+		if t.Up[n.ID] {
+			healthy[n.ID] = cmp.Or(b.healthy[n.ID], now)
+			t.Up[n.ID] = !n.Draining && now.Sub(healthy[n.ID]) >= settleAfter
+		}
+	}
+	b.healthy = healthy
+	return t
+}
+
+// seatings describes the open volumes, with nodes as the candidates.
+func (gs *groupSet) seatings(nodes []registry.Node, t table) (groups []seating) {
+	for _, v := range gs.Volumes() {
+		s := v.Group.Stats()
+		groups = append(groups, seating{id: s.ID, leader: s.Leader, voters: votersOf(s.Members), nodes: candidates(nodes, t, s.ID, s.Applied)})
+	}
+	return groups
+}
+
+// firstVoters returns the voters of a new volume, starting with the one that should
+// lead. They are those of group 0, unless as many meta nodes with fewer votes are up.
+func (vl *volumeLifecycle) firstVoters(zero *groupMember) ([]cluster.NodeID, error) {
+	members, err := zero.group.Members()
+	voters := votersOf(members)
+	if err != nil || vl.local.Level() < cluster.Level4 {
+		return voters, err
+	}
+	votes, leads := countSeats(vl.groups.seatings(nil, table{}))
+	t := vl.health.healthyView()
+	nodes := candidates(registry.View{Reader: zero.machine.Reader()}.Nodes(), t, cluster.ClusterGroup, zero.group.Applied())
+	slices.SortStableFunc(nodes, fewest(votes))
+	if spread := planVoters(nodes, nil); len(spread) == len(voters) && len(spread) >= 3 {
+		voters = spread
+	}
+	slices.SortStableFunc(voters, func(a, b cluster.NodeID) int { return cmp.Compare(leads[a], leads[b]) })
+	if i := slices.IndexFunc(voters, func(id cluster.NodeID) bool { return t.Up[id] }); i > 0 {
+		voters[0], voters[i] = voters[i], voters[0]
+	}
+	return voters, nil
+}

@@ -1,0 +1,110 @@
+package member
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/group"
+	"github.com/hawserfs/hawser/internal/testtier"
+	"github.com/hawserfs/hawser/tools/loopback"
+)
+
+// Nodes that start with d hold no replica. The first member leads.
+func TestPlanShrink(t *testing.T) {
+	for _, x := range []struct{ name, nodes, members, want string }{
+		{"a data-only node leaves", "n1 n2 n3 d-", "n1* n2* n3* d", "remove d"},
+		{"not with two other copies", "n1 n2 n3! d-", "n1* n2* n3* d", ""},
+		{"a former meta node awaits its successor", "n1 n2 n3! d-", "n1* n2* n3 d*", ""},
+		{"and is then demoted", "n1 n2 n3 d-", "n1* n2* n3* d*", "demote d"},
+		{"unless the quorum needs it", "n1 n2! n3! d-", "n1* n2* n3* d*", ""},
+		{"a leader hands off first", "n1 d-", "d* n1*", "transfer leadership n1"},
+		{"without meta nodes the voters stay", "n1- d-", "n1* d*", ""},
+		{"a surplus voter that is down goes", "n1 n2! n3 n4", "n1* n2* n3* n4*", "demote n2"},
+		{"racks stay spread", "n1/a n2/a n3/b n4/c", "n1* n2* n3* n4*", "demote n2"},
+		{"two voters stay", "n1 n2", "n1* n2*", ""},
+	} {
+		var members []group.Member
+		holders := map[cluster.NodeID]bool{}
+		for w := range strings.FieldsSeq(x.members) {
+			id, voter := strings.CutSuffix(w, "*")
+			members, holders[cluster.NodeID(id)] = append(members, group.Member{ID: cluster.NodeID(id), Voter: voter}), id[0] != 'd'
+		}
+		step := planShrink(seating{id: 1, leader: members[0].ID, nodes: nodes(x.nodes)}, members, holders, func() map[cluster.NodeID]int { return nil })
+		if got := strings.TrimSpace(step.what + " " + string(step.node)); got != x.want {
+			t.Errorf("%s: got %q, want %q", x.name, got, x.want)
+		}
+	}
+}
+
+// even reports whether n nodes have counts that differ by at most two. Racks and
+// voter sets can rule out the moves that would close that gap.
+func even(counts map[cluster.NodeID]int, n int) bool {
+	all := slices.Sorted(maps.Values(counts))
+	return len(all) == n && all[n-1]-all[0] <= 2
+}
+
+func TestPlanBalanceConverges(t *testing.T) {
+	all := nodes("a/1 b/2 c/3 d/1 e/2 f/3 g/1 h/2 i/3 down/4! data/4-")
+	groups := make([]seating, 27)
+	for i := range groups {
+		groups[i] = seating{id: cluster.GroupID(i + 1), leader: "a", voters: []cluster.NodeID{"a", "b", "c", "d", "e"}, nodes: all}
+	}
+	if _, step := planBalance(groups); step.what != "" {
+		t.Errorf("groups with new leaders are changed: %v", step)
+	}
+	for i := range groups {
+		groups[i].settled = true
+	}
+	for range 500 {
+		id, step := planBalance(groups)
+		for step.what != "" {
+			g := &groups[id-1]
+			switch step.what {
+			case transferLead:
+				g.leader = step.node
+			case promoteMember:
+				g.voters = append(g.voters, step.node)
+			case demoteMember:
+				g.voters = slices.DeleteFunc(g.voters, func(v cluster.NodeID) bool { return v == step.node })
+			}
+			var members []group.Member
+			for _, v := range g.voters {
+				members = append(members, group.Member{ID: v, Voter: true})
+			}
+			step = planShrink(*g, members, nil, func() map[cluster.NodeID]int { votes, _ := countSeats(groups); return votes })
+		}
+		if id == 0 {
+			if votes, leads := countSeats(groups); !even(votes, 9) || !even(leads, 9) {
+				t.Errorf("votes %v, leaderships %v", votes, leads)
+			}
+			return
+		}
+	}
+	t.Error("the moves do not end")
+}
+
+func TestBalance(t *testing.T) {
+	testtier.FullOnly(t)
+	simulate(t, func(t *testing.T) {
+		n1, ctx := three(t)[0], within(t, time.Hour)
+		for i := range 3 {
+			_, err := n1.CreateVolume(ctx, fmt.Sprint("v", i), cluster.Class{Copies: 1})
+			succeed(t, err)
+		}
+		succeed(t, startNode(t, "n4", t.TempDir(), loopback.Any()).Join(ctx, n1.addr))
+		time.Sleep(settleAfter * 3 / 2)
+		before := n1.groups.seatings(nil, table{})
+		if votes, leads := countSeats(before); !even(votes, 4) || votes["n4"] != 3 || len(leads) < 3 {
+			t.Errorf("votes %v, leaderships %v", votes, leads)
+		}
+		time.Sleep(5 * balanceEvery)
+		if after := n1.groups.seatings(nil, table{}); fmt.Sprint(after) != fmt.Sprint(before) {
+			t.Errorf("a balanced cluster changed from %v to %v", before, after)
+		}
+	})
+}

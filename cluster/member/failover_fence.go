@@ -1,0 +1,107 @@
+package member
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+)
+
+// deferAfter is how long a failover waits for a volume's quorum. It must be at least
+// vfs.Config.Stale: relaxed reads bypass the fence gate for that long after the last
+// contact with a quorum.
+const deferAfter = 2 * time.Second
+
+// defersFences reports whether a volume without a quorum may be fenced later.
+func (e *env) defersFences(r registry.View) bool {
+	return e.cfg.DeferFences && r.Level() >= cluster.Level4
+}
+
+// fenceNodes fences the nodes' writers in every volume, or defers that where the volume
+// does not respond. On success the fence gate reflects every deferred fence.
+func (fo *failover) fenceNodes(ctx context.Context, nodes ...cluster.NodeID) error {
+	defer fo.gate.refresh()
+	if len(nodes) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
+	defer cancel()
+	r, err := fo.groups.RegistryAt(ctx)
+	if err != nil {
+		return err
+	}
+	attempt, defers := ctx, fo.defersFences(r)
+	if defers {
+		attempt, cancel = context.WithTimeout(ctx, deferAfter)
+		defer cancel()
+	}
+	return fo.groups.eachVolume(ctx, r, func(ctx context.Context, v *Volume) error {
+		writers, err := liveWriters(attempt, v, nodes)
+		if err == nil {
+			err = fo.fenceWriters(attempt, v, writers)
+		}
+		if err == nil || !defers || attempt.Err() == nil || ctx.Err() != nil {
+			return err
+		}
+		fo.log.Warn("a volume does not respond; its clients wait until its leader has fenced the replaced front-ends", "volume", v.Name(), "peers", nodes)
+		for _, node := range nodes {
+			if _, err := fo.groups.propose0(ctx, &registry.DeferFence{Volume: v.Info.ID, Node: node}); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// completeFence carries out the deferred fence of a volume that this node leads.
+func (fo *failover) completeFence(v *Volume, r registry.View) {
+	if fo.gate.pending(v.Info.ID) == nil {
+		return
+	}
+	fo.step("completing a deferred fence", func(ctx context.Context) error {
+		f := r.DeferredFence(v.Info.ID)
+		writers, err := liveWriters(ctx, v, f.Nodes)
+		if err != nil {
+			return err
+		}
+		// If an earlier leader has completed it, these may be the writers of new front-ends.
+		current, err := fo.groups.RegistryAt(ctx)
+		if err != nil {
+			return err
+		}
+		if now := current.DeferredFence(f.Volume); now.Version != f.Version || len(now.Nodes) == 0 {
+			return nil
+		}
+		if err := fo.fenceWriters(ctx, v, writers); err != nil {
+			return err
+		}
+		_, err = fo.groups.propose0(ctx, &registry.CompleteFence{Volume: f.Volume, Version: f.Version})
+		return err
+	})
+}
+
+// liveWriters returns the nodes' unfenced writers as of a read index.
+func liveWriters(ctx context.Context, v *Volume, nodes []cluster.NodeID) (live []fsm.Writer, err error) {
+	if err := v.Sync(ctx); err != nil {
+		return nil, err
+	}
+	for _, w := range v.Machine.Writers() {
+		if !w.Fenced && slices.Contains(nodes, w.Node) {
+			live = append(live, w)
+		}
+	}
+	return live, nil
+}
+
+func (fo *failover) fenceWriters(ctx context.Context, v *Volume, writers []fsm.Writer) error {
+	for _, w := range writers {
+		fo.log.Warn("fencing a replaced front-end", "peer", w.Node, "volume", v.Name())
+		if _, err := propose(ctx, v.Group, &fsm.FenceWriter{Writer: w.ID}); err != nil {
+			return err
+		}
+	}
+	return nil
+}

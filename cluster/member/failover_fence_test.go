@@ -1,0 +1,64 @@
+package member
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/tools/loopback"
+)
+
+func TestFenceIsDeferred(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		ctx, defers := within(t, 5*time.Minute), func(c *Config) { c.DeferFences = true }
+		n1, n2 := startNode(t, "n1", t.TempDir(), loopback.Any(), defers), startNode(t, "n2", t.TempDir(), loopback.Any())
+		succeed(t, n1.Init(ctx, "c", cluster.Class{Copies: 1}))
+		succeed(t, n2.Join(ctx, n1.addr))
+		_, err := n1.groups.propose0(ctx, &registry.CreateVolume{Name: "other", Class: cluster.Class{Copies: 1}, Voters: []cluster.NodeID{"n2"}})
+		succeed(t, err)
+		succeed(t, n1.lifecycle.waitVolume(ctx, 2, time.Time{}))
+		for _, v := range n1.Volumes() {
+			_, err := propose(ctx, v.Group, &fsm.OpenWriter{Node: "n1", Nonce: 7})
+			succeed(t, err)
+		}
+		fenced := func(v *Volume) bool { w, _ := v.Machine.Writer(1); return w.Fenced }
+
+		n2.stop(t)
+		_, err = n1.ClaimOwnIdentity(ctx)
+		succeed(t, err)
+		if !fenced(n1.Volumes()[0]) || !statusSays(n1, "clients of volume other wait") {
+			t.Fatalf("main must be fenced and the other volume reported: %q", n1.Status().Problems)
+		}
+
+		// The fence outlives the process, and binds a takeover with nothing to fence.
+		n1.stop(t)
+		n1 = startNode(t, "n1", n1.dir, n1.addr, defers)
+		succeed(t, n1.Ready(ctx))
+		succeed(t, n1.failover.fenceNodes(ctx))
+		_, err = n1.Volumes()[0].Gated().ReadIndex(ctx)
+		succeed(t, err)
+		v := n1.Volumes()[1]
+		var wg sync.WaitGroup
+		for name, use := range map[string]func(context.Context) (uint64, error){
+			"read": v.Gated().ReadIndex, "leased read": v.Gated().LeasedReads().ReadIndex,
+			"command": func(ctx context.Context) (uint64, error) {
+				body := &fsm.DropSessions{}
+				index, _, err := v.Gated().Propose(ctx, fsm.AppendCommand(nil, fsm.Envelope{Kind: body.Kind()}, body))
+				return index, err
+			},
+		} {
+			wg.Go(func() {
+				index, err := use(ctx)
+				if err != nil || v.Group.WaitApplied(ctx, index) != nil || !fenced(v) {
+					t.Errorf("a %s ended before the old writer was fenced: %v", name, err)
+				}
+			})
+		}
+		startNode(t, "n2", n2.dir, n2.addr)
+		wg.Wait()
+	})
+}

@@ -1,0 +1,75 @@
+package member
+
+import (
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"testing"
+
+	"github.com/hawserfs/hawser/cluster"
+)
+
+// leaderTable returns a table with four stores per node and every counter at count.
+func leaderTable(nodes, volumes int, count uint64, change func(*table)) *table {
+	t := &table{
+		Up: map[cluster.NodeID]bool{}, FrontEnds: map[cluster.NodeID]bool{}, Stores: map[cluster.StoreID]storeUp{},
+		Applied: map[cluster.NodeID]map[cluster.GroupID]uint64{}, storesOf: map[cluster.NodeID][]cluster.StoreID{},
+	}
+	for i := range nodes {
+		id := cluster.NodeID(fmt.Sprintf("n%02d", i))
+		t.Up[id], t.FrontEnds[id], t.Applied[id] = true, true, map[cluster.GroupID]uint64{}
+		for g := range volumes + 1 {
+			t.Applied[id][cluster.GroupID(g)] = count
+		}
+		for s := cluster.StoreID(4 * i); len(t.storesOf[id]) < 4; s++ {
+			t.Stores[s], t.storesOf[id] = storeUp{Up: true, Used: count}, append(t.storesOf[id], s)
+		}
+	}
+	if change != nil {
+		change(t)
+	}
+	t.Digest = t.digest()
+	return t
+}
+
+func TestPartialTables(t *testing.T) {
+	exchange := func(view, leader *table, turn uint32, own uint64) (*table, int) {
+		var q *viewRequest
+		if view.Digest != 0 {
+			q = &viewRequest{Digest: view.Digest, Turn: turn}
+		}
+		wire, err := json.Marshal(leader.partial(q))
+		succeed(t, err)
+		var p table
+		succeed(t, json.Unmarshal(wire, &p))
+		return view.merged(p, map[cluster.GroupID]uint64{1: own}), len(wire)
+	}
+	small := leaderTable(12, 10, 9000, nil)
+	_, limit := exchange(small, small, 0, 9000)
+	view, _ := exchange(&table{}, leaderTable(100, 10, 1000, nil), 0, 1000)
+	later := leaderTable(100, 10, 9000, func(t *table) { t.Applied["n98"][1] = 1000; delete(t.Applied, "n97") })
+	for turn := range uint32(13) {
+		var size int
+		if view, size = exchange(view, later, turn, 9000); size > limit*11/10 {
+			t.Errorf("a reply has %d bytes with 100 nodes and %d with 12", size, limit)
+		}
+		if !view.current("n99", 1, 9000) {
+			t.Errorf("turn %d: an old row makes its node seem behind", turn)
+		}
+	}
+	if !reflect.DeepEqual(view.Applied, later.Applied) || !reflect.DeepEqual(view.Stores, later.Stores) || view.current("n98", 1, 9000) {
+		t.Error("a full rotation did not deliver all counters")
+	}
+	for name, change := range map[string]func(*table){
+		"node down":      func(t *table) { t.Up["n99"] = false },
+		"front-end down": func(t *table) { t.FrontEnds["n99"] = false },
+		"store down":     func(t *table) { t.Stores[399] = storeUp{} },
+		"store full":     func(t *table) { t.Stores[399] = storeUp{Up: true, Full: true} },
+	} {
+		want := leaderTable(100, 10, 9000, change)
+		got, _ := exchange(view, want, 0, 9000)
+		if got.Up["n99"] != want.Up["n99"] || got.FrontEnds["n99"] != want.FrontEnds["n99"] || got.Stores[399] != want.Stores[399] {
+			t.Errorf("%s: not delivered by the next reply", name)
+		}
+	}
+}

@@ -1,0 +1,116 @@
+package member
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/group"
+	"github.com/hawserfs/hawser/internal/fsync"
+)
+
+// A leftRequest asks whether a volume's group has committed a node's removal.
+type leftRequest struct {
+	Volume cluster.VolumeID `json:"volume"`
+	Node   cluster.NodeID   `json:"node"`
+}
+
+// leftTimeout bounds one leftRequest.
+const leftTimeout = time.Second
+
+// serveLeft answers a leftRequest as of a read index.
+func (vl *volumeLifecycle) serveLeft(ctx context.Context, q leftRequest) (bool, error) {
+	v, err := vl.groups.Volume(q.Volume)
+	if err != nil {
+		return false, err
+	}
+	if err := v.Sync(ctx); err != nil {
+		return false, err
+	}
+	applied, err := group.DecodeMembers(v.Machine.Configuration())
+	if err != nil || len(applied) == 0 {
+		return false, err
+	}
+	latest, err := v.Group.Members()
+	return err == nil && !slices.ContainsFunc(append(applied, latest...), func(m group.Member) bool { return m.ID == q.Node }), err
+}
+
+// mayBeMember reports whether a volume's group may count on this node whatever its roles:
+// it has a replica, or has yet to bootstrap one.
+func (vl *volumeLifecycle) mayBeMember(info registry.Volume) bool {
+	_, err := os.Stat(vl.groupDir(info.ID))
+	return !errors.Is(err, fs.ErrNotExist) || vl.founds(info)
+}
+
+// founds reports whether this data directory is one of a volume's first voters.
+func (vl *volumeLifecycle) founds(info registry.Volume) bool {
+	return slices.Contains(info.Voters, vl.cfg.Self) && vl.replicas.ledger.CreatedSinceJoin(info.ID)
+}
+
+// dropReplicas deletes a data-only node's replicas of the groups that it has left. A
+// removed node keeps them, since they may be the operator's last resort.
+func (vl *volumeLifecycle) dropReplicas() {
+	r, err := vl.groups.Registry()
+	if err != nil || !vl.metadata.Remote() {
+		return
+	}
+	if self, ok := r.Node(vl.cfg.Self); !ok || self.State == registry.NodeRemoved {
+		return
+	}
+	for _, v := range vl.groups.Volumes() {
+		if !v.Group.IsLeader() && vl.hasLeft(v.Info.ID) {
+			vl.step("dropping a replica", func(context.Context) error { return vl.drop(v) })
+		}
+	}
+}
+
+func (vl *volumeLifecycle) hasLeft(id cluster.VolumeID) (left bool) {
+	ctx, cancel := context.WithTimeout(vl.ctx, leftTimeout)
+	defer cancel()
+	err := vl.metadata.Try(ctx, func(addr string) error {
+		a, err := vl.ask(ctx, addr, request{Left: &leftRequest{Volume: id, Node: vl.cfg.Self}})
+		left = a.Done
+		return err
+	})
+	return err == nil && left
+}
+
+// drop deletes a replica. After a crash at any step it is either whole or absent, and
+// its absence does not count as a loss.
+func (vl *volumeLifecycle) drop(v *Volume) error {
+	id := v.Info.ID
+	zero, err := vl.groups.group0()
+	if err != nil {
+		return err
+	}
+	// Neither a restart nor a recovery may see the roles from before the drop.
+	if _, _, err := zero.machine.Flush(); err != nil {
+		return err
+	}
+	if err := vl.replicas.ledger.Forget(id); err != nil {
+		return err
+	}
+	vl.groups.dropVolume(id)
+	vl.closeVolume(v)
+	trash, dir := trashDir(vl.cfg.Dir), vl.groupDir(id)
+	if err := errors.Join(os.RemoveAll(trash), os.RemoveAll(asideDir(vl.cfg.Dir, id))); err != nil {
+		return err
+	}
+	if err := os.Rename(dir, trash); err != nil {
+		return err
+	}
+	if err := fsync.Dir(filepath.Dir(dir), vl.cfg.Dir); err != nil {
+		return err
+	}
+	vl.log.Info("dropped a volume's metadata: this node has only the data role", "volume", v.Name())
+	return os.RemoveAll(trash)
+}
+
+// trashDir holds a replica while it is being deleted.
+func trashDir(data string) string { return filepath.Join(data, "dropped.tmp") }

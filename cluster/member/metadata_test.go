@@ -1,0 +1,106 @@
+package member
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/group"
+	"github.com/hawserfs/hawser/internal/testtier"
+	"github.com/hawserfs/hawser/tools/loopback"
+)
+
+func dataOnly(c *Config) { c.Roles = registry.RoleData }
+
+func TestPlanHolders(t *testing.T) {
+	all := []registry.Node{
+		{ID: "d1", Roles: registry.RoleData, Joined: 2},
+		{ID: "d2", Roles: registry.RoleData, Joined: 1},
+		{ID: "gone", Roles: registry.AllRoles, State: registry.NodeRemoved},
+		{ID: "m", Roles: registry.RoleMeta},
+		{ID: "n", Roles: registry.RoleNFS},
+		{ID: "x", Roles: registry.AllRoles},
+	}
+	for want, got := range map[string]map[cluster.NodeID]bool{
+		"[d1 d2 m n x]": planHolders(cluster.Level3, all, nil),
+		"[m n x]":       planHolders(cluster.Level4, all, []group.Member{{ID: "d1"}}),
+		"[d1 m n x]":    planHolders(cluster.Level4, all, []group.Member{{ID: "d1", Voter: true}}),
+		"[d2 m n]":      planHolders(cluster.Level4, all[:5], nil),
+	} {
+		if fmt.Sprint(slices.Sorted(maps.Keys(got))) != want {
+			t.Errorf("got %v, want %s", got, want)
+		}
+	}
+}
+
+func TestDataOnlyNodeDropsReplicas(t *testing.T) {
+	testtier.FullOnly(t)
+	simulate(t, func(t *testing.T) {
+		ctx := within(t, time.Hour)
+		n1 := startNode(t, "n1", t.TempDir(), loopback.Any(), func(c *Config) { c.InitialLevel = cluster.Level3 })
+		succeed(t, n1.Init(ctx, "c", cluster.Class{Copies: 3}))
+		join := func(name cluster.NodeID, options ...func(*Config)) *testNode {
+			n := startNode(t, name, t.TempDir(), loopback.Any(), options...)
+			succeed(t, n.Join(ctx, n1.addr))
+			return n
+		}
+		restart := func(n *testNode, options ...func(*Config)) *testNode {
+			name := n.Self()
+			n.stop(t)
+			return startNode(t, name, n.dir, n.addr, options...)
+		}
+		keeps := func(n *testNode, when string) {
+			t.Helper()
+			if time.Sleep(10 * time.Second); !hasVolumeReplicas(n.dir) {
+				t.Fatalf("%s dropped its replica %s", n.Self(), when)
+			}
+		}
+		n2, n3, n4 := join("n2"), join("n3"), join("n4", dataOnly)
+		keeps(n4, "at level 3")
+		n3.stop(t)
+		time.Sleep(5 * time.Second)
+		_, err := n1.groups.propose0(ctx, &registry.RaiseLevel{Level: cluster.Level4})
+		succeed(t, err)
+		keeps(n4, "while only two other copies were up")
+		startNode(t, "n3", n3.dir, n3.addr)
+		eventually(t, "n4 drops its replica", func() bool { return !hasVolumeReplicas(n4.dir) })
+
+		// The founder and n4 swap roles, and the founder gets its own back.
+		n4, n1 = restart(n4), restart(n1, dataOnly)
+		eventually(t, "n1 drops its replica", func() bool { return !hasVolumeReplicas(n1.dir) })
+		if got := votersOf(replicaOf(t, n2, 1).Group.Stats().Members); len(got) != 3 || !slices.Contains(got, "n4") {
+			t.Errorf("voters %v, want n2, n3 and n4", got)
+		}
+		if n1.lifecycle.founds(n2.Volumes()[0].Info) {
+			t.Error("the founder would bootstrap the volume again")
+		}
+		n1 = restart(n1)
+		succeed(t, n1.Ready(ctx))
+		eventually(t, "all is well", func() bool { return len(n1.Status().Problems) == 0 })
+		if hasOldCopy(n1, 1) || hasOldCopy(n4, 1) {
+			t.Error("a dropped replica was treated as lost")
+		}
+	})
+}
+
+// The dead voter must leave first, although the live one was removed later.
+func TestOverlappingRemovals(t *testing.T) {
+	testtier.FullOnly(t)
+	simulate(t, func(t *testing.T) {
+		nodes, ctx := three(t), within(t, time.Hour)
+		n1 := nodes[0]
+		nodes[2].stop(t)
+		// Both commit before the reconcile loop runs.
+		succeed(t, n1.RemoveNode(ctx, "n3"))
+		time.Sleep(time.Microsecond)
+		succeed(t, n1.RemoveNode(ctx, "n2"))
+		eventually(t, "both have left", func() bool {
+			ctx := within(t, time.Second)
+			return n1.membership.checkRemoved(ctx, "n2") == nil && n1.membership.checkRemoved(ctx, "n3") == nil
+		})
+	})
+}

@@ -60,6 +60,7 @@ type Options struct {
 	Transports       Transports
 	AnonUID, AnonGID uint32
 	Limits           Limits
+	PNFS             bool // clients get layouts
 
 	permissions Permissions // without sec=, and the initial value for each flavor
 }
@@ -112,9 +113,11 @@ func (p *optionParser) flag(name string) error {
 		p.permit(func(m *Permissions) { m.AllSquash = name == "all_squash" })
 	case "secure", "insecure":
 		p.Secure = name == "secure"
+	case "pnfs", "no_pnfs":
+		p.PNFS = name == "pnfs"
 	case "sync", "async", "wdelay", "no_wdelay", "hide", "nohide", "crossmnt", "nocrossmnt",
 		"subtree_check", "no_subtree_check", "secure_locks", "insecure_locks", "auth_nlm", "no_auth_nlm",
-		"acl", "no_acl", "pnfs", "no_pnfs", "nordirplus", "security_label", "mountpoint", "mp":
+		"acl", "no_acl", "nordirplus", "security_label", "mountpoint", "mp":
 		p.ignored = append(p.ignored, name)
 	default:
 		return errUnknownOption
@@ -223,6 +226,9 @@ func (o *Options) String() string {
 	}
 	list = append(list, choose(o.Secure, "secure", "insecure"),
 		fmt.Sprintf("anonuid=%d,anongid=%d,xprtsec=%s", o.AnonUID, o.AnonGID, strings.Join(transports, ":")))
+	if o.PNFS {
+		list = append(list, "pnfs")
+	}
 	if n := o.Limits.Bandwidth; n > 0 {
 		list = append(list, fmt.Sprint("max_bandwidth=", n))
 	}

@@ -21,6 +21,9 @@ func (c *compound) offered(b bitmap) bitmap {
 	if b.has(proto.AttrACL) && c.p.aclSupport() == 0 {
 		b = b.without(attrSet(proto.AttrACL))
 	}
+	if b.and(layoutAttrs).any() && !c.offersLayouts() {
+		b = b.without(layoutAttrs)
+	}
 	return b.and(supported(c.minor))
 }
 

@@ -78,9 +78,10 @@ var (
 		proto.AttrTimeCreate, proto.AttrTimeDelta, proto.AttrTimeMetadata,
 		proto.AttrTimeModify, proto.AttrTimeModifySet, proto.AttrMountedOnFileid,
 		proto.AttrSuppattrExclcreat, proto.AttrFSCharsetCap, proto.AttrOpenArguments,
+		proto.AttrFSLayoutTypes, proto.AttrMdsthreshold,
 	)
 	// RFC 9754 is of 4.2, and who asks for open_arguments in 4.1 gets an answer all the same.
-	since41 = attrSet(proto.AttrSuppattrExclcreat, proto.AttrFSCharsetCap, proto.AttrOpenArguments)
+	since41 = or(layoutAttrs, attrSet(proto.AttrSuppattrExclcreat, proto.AttrFSCharsetCap, proto.AttrOpenArguments))
 	only42  = attrSet(
 		proto.AttrCloneBlksize, proto.AttrChangeAttrType, proto.AttrModeUmask, proto.AttrXattrSupport,
 	)

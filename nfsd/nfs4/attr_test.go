@@ -67,7 +67,7 @@ func TestEveryAttribute(t *testing.T) {
 		s.wire.minor = minor
 		for _, fh := range [][]byte{s.root(), r.fs.AppendHandle(nil, vfs.Root)} {
 			all, _ := decodeBitmap(attrValue(t, s, fh, proto.AttrSupportedAttrs))
-			if all != supported(minor) {
+			if all != supported(minor).without(layoutAttrs) {
 				t.Fatal(all)
 			}
 			readable := all.without(writeOnly)
@@ -375,13 +375,13 @@ func TestAttributesOfVersions(t *testing.T) {
 		proto.AttrUniqueHandles, proto.AttrLeaseTime, proto.AttrRdattrError, proto.AttrFilehandle,
 	)
 	later := [3][]int{
-		1: {proto.AttrSuppattrExclcreat, proto.AttrFSCharsetCap, proto.AttrOpenArguments},
+		1: {proto.AttrSuppattrExclcreat, proto.AttrFSCharsetCap, proto.AttrOpenArguments, proto.AttrFSLayoutTypes, proto.AttrMdsthreshold},
 		2: {proto.AttrCloneBlksize, proto.AttrChangeAttrType, proto.AttrModeUmask, proto.AttrXattrSupport},
 	}
 	// Neither of them has a meaning without what it is about.
 	never := attrSet(
 		proto.AttrDacl, proto.AttrSacl, proto.AttrArchive, proto.AttrHidden, proto.AttrSystem, proto.AttrMimetype,
-		proto.AttrFSLayoutTypes, proto.AttrLayoutHint, proto.AttrLayoutTypes, proto.AttrLayoutBlksize, proto.AttrMdsthreshold,
+		proto.AttrLayoutHint, proto.AttrLayoutTypes, proto.AttrLayoutBlksize,
 		proto.AttrRetentionGet, proto.AttrSecLabel, proto.AttrTimeDelegAccess, proto.AttrTimeDelegModify,
 	)
 	var before bitmap

@@ -143,6 +143,7 @@ func (c *compound) encodeAttr(e *xdr.Encoder, n int, s *subject) {
 	case proto.AttrChange:
 		e.Uint64(a.Change)
 	case proto.AttrSize:
+		c.noteSize(s)
 		e.Uint64(a.Size)
 	case proto.AttrUniqueHandles:
 		e.Bool(len(c.view.Scopes(s.file.Volume)) == 0)
@@ -218,6 +219,11 @@ func (c *compound) encodeAttr(e *xdr.Encoder, n int, s *subject) {
 		encodeTime(e, a.Mtime)
 	case proto.AttrMountedOnFileid:
 		e.Uint64(uint64(s.mountedOn))
+	case proto.AttrFSLayoutTypes:
+		e.Uint32(1)
+		e.Uint32(proto.LayoutFiles)
+	case proto.AttrMdsthreshold:
+		encodeThreshold(e)
 	case proto.AttrSuppattrExclcreat:
 		encodeBitmap(e, c.offered(settable(c.minor)))
 	case proto.AttrFSCharsetCap:

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"time"
 
+	"github.com/hawserfs/hawser/nfsd/internal/pnfs"
 	"github.com/hawserfs/hawser/nfsd/internal/shared"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
@@ -22,8 +23,11 @@ func (p *Program) ServeRPC(call *oncrpc.Call, reply *xdr.Encoder) oncrpc.AcceptS
 		}
 		return oncrpc.Success
 	case proto.ProcCompound:
+		arrived := time.Since(lapEpoch)
 		return p.shared.Serve(call, func() (oncrpc.AcceptStat, time.Duration) {
-			stat, pause, fenced := p.pool.Get().(*compound).serve(call, reply)
+			c := p.pool.Get().(*compound)
+			c.arrived = arrived
+			stat, pause, fenced := c.serve(call, reply)
 			if fenced {
 				p.lose()
 			}
@@ -56,6 +60,10 @@ type compound struct {
 	attrOK              bool
 
 	exportState
+
+	layout      *pnfs.Handle  // set while the current file handle is from a layout
+	unpublished []vfs.File    // see noteSize
+	arrived     time.Duration // since lapEpoch, before any wait for the serving lease
 
 	keepBody bool // the operation's result has a body although it failed
 	fenced   bool // an operation was refused since another front-end serves the identity
@@ -191,9 +199,14 @@ func (c *compound) operation(op proto.Op) proto.Status {
 	if st == proto.OK {
 		st = c.checkExport(op, o.flags)
 	}
+	if st == proto.OK && c.layout != nil && o.flags&needCur != 0 {
+		st = c.checkDirectOp(op)
+	}
 	if st == proto.OK {
 		args := c.d.Offset()
-		st = o.do(c)
+		if st = o.do(c); st == proto.OK && c.unpublished != nil {
+			st = c.publishSizes()
+		}
 		if l := c.at.Limiter(); l != nil {
 			c.charge(l, op, c.d.Offset()-args+c.e.Len()-body)
 		}
@@ -209,6 +222,9 @@ func (c *compound) operation(op proto.Op) proto.Status {
 		if c.e.Len() > c.limit {
 			st, c.keepBody = c.tooBig(), false
 		}
+	}
+	if st != proto.OK && c.layout != nil {
+		st = c.refuseDirect(st)
 	}
 	if st != proto.OK && !c.keepBody {
 		c.e.Truncate(body)
@@ -326,7 +342,7 @@ const smallReply = 1024
 // current export, so it must have been created or opened there; otherwise use enter.
 func (c *compound) setCur(f vfs.File) {
 	c.at = c.at.Child(f)
-	c.cur, c.hasCur = f, true
+	c.cur, c.hasCur, c.layout = f, true, nil
 	c.hasSid = false
 	c.attrOK = false
 }

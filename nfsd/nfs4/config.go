@@ -15,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/internal/lockwait"
 	"github.com/hawserfs/hawser/nfsd/internal/fence"
 	"github.com/hawserfs/hawser/nfsd/internal/guard"
+	"github.com/hawserfs/hawser/nfsd/internal/pnfs"
 	"github.com/hawserfs/hawser/nfsd/internal/recall"
 	"github.com/hawserfs/hawser/nfsd/internal/shared"
 	"github.com/hawserfs/hawser/nfsd/state"
@@ -72,6 +73,9 @@ type Config struct {
 	// Exports decides what each client may reach; nil: everything. StateKey also
 	// authenticates the handles of subdirectory exports, so it must never change.
 	Exports *exports.Service
+	// DataServers lists the cluster's pNFS data servers in a stable order. They must share
+	// StateKey and this server's port. nil, or an FS that is no vfs.Striper: no pNFS.
+	DataServers func() []DataServer
 	// ServerOwner is so_major_id: the same wherever the identity is served, and
 	// different from those of other identities.
 	ServerOwner string
@@ -179,6 +183,8 @@ type Program struct {
 	recalls *recall.Coordinator
 	waiters *lockwait.Queue
 	copies  copies
+	striper vfs.Striper // nil: no pNFS
+	devices *pnfs.Devices
 
 	// records orders the writing of one client's record, and files what opens and
 	// closes for one client and file.
@@ -210,6 +216,10 @@ func New(cfg Config) (*Program, error) {
 	if cfg.DelegateSealed {
 		p.seals, _ = cfg.FS.(vfs.SealFinder)
 	}
+	if cfg.DataServers != nil {
+		p.striper, _ = cfg.FS.(vfs.Striper)
+	}
+	p.devices = pnfs.NewDevices()
 	p.guard = guard.New(cfg.FS, cfg.Exports, cfg.StateKey)
 	p.gate.Init()
 	p.waiters = cfg.Waiters.Queue(p.lockServer(), lockBackend{p})

@@ -4,5 +4,4 @@
 // about files is in the file system.
 //
 // Each file here is about one family of operations; ops.go has the table of all.
-// Delegations, layouts and callbacks are not offered.
 package nfs4

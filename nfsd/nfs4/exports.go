@@ -59,7 +59,7 @@ func (c *compound) enterHandle(h guard.Handle) proto.Status {
 }
 
 func releases(op proto.Op) bool {
-	return op == proto.OpClose || op == proto.OpLocku || op == proto.OpDelegreturn
+	return op == proto.OpClose || op == proto.OpLocku || op == proto.OpDelegreturn || op == proto.OpLayoutreturn
 }
 
 // checkExport says whether the exports allow an operation. OPEN checks for itself, so that

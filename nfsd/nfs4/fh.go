@@ -2,6 +2,7 @@ package nfs4
 
 import (
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/nfsd/internal/pnfs"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/vfs"
 )
@@ -10,6 +11,9 @@ func (c *compound) putfh() proto.Status {
 	h := c.d.Opaque(proto.FHSize)
 	if c.d.Err() != nil {
 		return proto.ErrBadxdr
+	}
+	if pnfs.IsHandle(h) {
+		return c.enterLayout(h)
 	}
 	handle, err := c.p.guard.ParseHandle(h)
 	if err != nil {

@@ -332,6 +332,14 @@ func fuzzSeeds(minor uint32) (list []fuzzSeed) {
 	add(proto.OpDestroyClientid, func(e *xdr.Encoder) { e.Uint32(uint32(proto.OpDestroyClientid)); e.Uint64(99) })
 	refused(proto.ErrStaleClientid)
 	add(proto.OpReclaimComplete, reclaimComplete())
+	of(proto.OpLayoutget, layoutgetOp(markOpen, proto.LayoutIOModeRW, 4096))
+	refused(proto.ErrLayoutunavailable)
+	of(proto.OpLayoutcommit, layoutcommitOp(markOpen))
+	refused(proto.ErrBadStateid)
+	of(proto.OpLayoutreturn, layoutreturnOp(markOpen, proto.LayoutIOModeRead))
+	refused(proto.ErrBadStateid)
+	add(proto.OpGetdeviceinfo, getdeviceinfoOp(make([]byte, proto.DeviceIDSize), 4096))
+	refused(proto.ErrNoent)
 	if minor == 1 {
 		return list
 	}

@@ -28,6 +28,12 @@ func (c *compound) setStateid(sid state.Stateid) { c.sid, c.hasSid = sid, true }
 // f's data: proto.ShareAccessRead or proto.ShareAccessWrite. What is to be written is
 // delegated to nobody else then.
 func (c *compound) checkIO(sid state.Stateid, f vfs.File, access uint32) proto.Status {
+	if c.layout != nil {
+		return c.checkDirectIO(sid, access)
+	}
+	if c.mayHaveLayout(proto.ShareAccessWrite) {
+		c.req.Fresh() // the client must see what it wrote through other nodes
+	}
 	st := c.checkRight(sid, f, access)
 	switch {
 	case st != proto.OK:
@@ -90,18 +96,23 @@ func (c *compound) opened(sid state.Stateid, f vfs.File, access uint32) (other b
 // After a takeover no opener is known. The file's owner then passes whatever the mode
 // is, because it may have created the file read-only, and a user is checked only once.
 func (c *compound) authorize(sid state.Stateid, f vfs.File, access uint32) proto.Status {
-	st := c.mayAccess(f, access)
 	if !c.client.Loaded() {
-		return st
+		return c.mayAccess(f, access)
 	}
-	uid := c.req.Cred().UID
+	st := c.mayAccessOrOwns(f, access)
+	if st == proto.OK {
+		c.p.state.Authorize(c.client, sid, f, access, c.req.Cred().UID)
+	}
+	return st
+}
+
+// mayAccessOrOwns is mayAccess, except that f's owner always passes.
+func (c *compound) mayAccessOrOwns(f vfs.File, access uint32) proto.Status {
+	st := c.mayAccess(f, access)
 	if st == proto.ErrAccess {
-		if a, err := c.fs.Getattr(&c.req, f); err != nil || a.UID == uid {
+		if a, err := c.fs.Getattr(&c.req, f); err != nil || a.UID == c.req.Cred().UID {
 			st = status(err)
 		}
-	}
-	if st == proto.OK {
-		c.p.state.Authorize(c.client, sid, f, access, uid)
 	}
 	return st
 }
@@ -175,6 +186,9 @@ func (c *compound) readData(sid state.Stateid, off uint64, count uint32, around 
 	data, err := c.fs.Read(&c.req, c.cur, min(off, cluster.MaxFileSize), int(n))
 	switch {
 	case err == nil:
+		if m := c.p.cfg.Meter; m != nil && c.layout != nil {
+			m.directRead.Add(uint64(data.N))
+		}
 		return data, proto.OK
 	case c.minor > 0 && errno(err) == cluster.EINVAL:
 		return data, proto.ErrWrongType // neither file, directory nor symbolic link
@@ -199,7 +213,7 @@ func (c *compound) write() proto.Status {
 	if st := c.checkIO(sid, c.cur, proto.ShareAccessWrite); st != proto.OK {
 		return st
 	}
-	done, verifier, err := c.fs.Write(&c.req, c.cur, off, p, vfs.Stability(how))
+	done, verifier, err := c.writeData(off, p, vfs.Stability(how))
 	if err != nil {
 		return status(err)
 	}
@@ -207,6 +221,13 @@ func (c *compound) write() proto.Status {
 	c.e.Uint32(uint32(done))
 	c.e.Uint64(uint64(verifier))
 	return proto.OK
+}
+
+func (c *compound) writeData(off uint64, p []byte, how vfs.Stability) (vfs.Stability, vfs.Verifier, error) {
+	if c.layout != nil {
+		return c.writeDirect(off, p)
+	}
+	return c.writeMounted(off, p, how)
 }
 
 // commit is COMMIT (RFC 8881 §18.3), of the whole file whatever the range.

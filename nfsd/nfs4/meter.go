@@ -13,6 +13,8 @@ import (
 type Meter struct {
 	ops    [proto.MaxOp42 + 1]meter.Histogram // 0: illegal ones
 	failed [proto.MaxOp42 + 1]atomic.Uint64
+
+	directRead, directWritten, directRefused atomic.Uint64
 }
 
 // A lap is when the operation before ended.
@@ -52,6 +54,11 @@ func (l *lap) end(op proto.Op, st proto.Status) {
 func (m *Meter) OnFiles() uint64 {
 	s := m.ops[proto.OpPutfh].Snapshot()
 	return s.Count()
+}
+
+// Direct returns the bytes read and written, and the requests refused, as a pNFS data server.
+func (m *Meter) Direct() (read, written, refused uint64) {
+	return m.directRead.Load(), m.directWritten.Load(), m.directRefused.Load()
 }
 
 // Each calls fn for each operation that was executed, with its name.

@@ -80,7 +80,7 @@ func (c *compound) exchangeID() proto.Status {
 	if r.Protected {
 		c.p.log.Debug("negotiated SP4_MACH_CRED", "client", string(a.Owner), "from", a.Peer)
 	}
-	out := uint32(proto.ExchgIDFlagUseNonPNFS)
+	out := c.p.roles()
 	if r.Confirmed {
 		out |= proto.ExchgIDFlagConfirmedR
 	}

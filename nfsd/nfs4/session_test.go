@@ -287,7 +287,7 @@ func TestCompoundRules(t *testing.T) {
 		{"want delegation", 2, []op{seq(), simple(proto.OpPutrootfh), simple(proto.OpWantDelegation)}, proto.ErrNotsupp, 3, proto.OpWantDelegation},
 		{"write same", 2, []op{seq(), simple(proto.OpWriteSame)}, proto.ErrNotsupp, 2, proto.OpWriteSame},
 		{"copy notify", 2, []op{seq(), simple(proto.OpCopyNotify)}, proto.ErrNotsupp, 2, proto.OpCopyNotify},
-		{"layoutget", 1, []op{seq(), simple(proto.OpLayoutget)}, proto.ErrNotsupp, 2, proto.OpLayoutget},
+		{"getdevicelist", 1, []op{seq(), simple(proto.OpGetdevicelist)}, proto.ErrNotsupp, 2, proto.OpGetdevicelist},
 		{"setclientid", 1, []op{seq(), simple(proto.OpSetclientid)}, proto.ErrNotsupp, 2, proto.OpSetclientid},
 		{"short", 1, []op{seq(), func(e *xdr.Encoder) { e.Uint32(uint32(proto.OpPutfh)); e.Uint32(20) }}, proto.ErrBadxdr, 2, proto.OpPutfh},
 		{"destroy", 1, []op{destroy}, proto.OK, 1, proto.OpDestroySession},

@@ -163,8 +163,8 @@ var traps = []trap{
 	},
 	{
 		"FREE_STATEID or TEST_STATEID missing; LAYOUTRETURN and GETDEVICEINFO wrong",
-		"they are there; pNFS is not",
-		[]string{"TestTestAndFreeStateid", "TestLocks"},
+		"all four are supported",
+		[]string{"TestTestAndFreeStateid", "TestLocks", "TestLayoutOperations"},
 	},
 	{
 		"two hosts with one name evict each other",

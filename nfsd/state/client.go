@@ -63,6 +63,8 @@ type Client struct {
 	sealed      map[vfs.File]bool // files of the sealed delegations
 
 	dirs dirVersions
+
+	layouts atomic.Uint32 // the share access of all layouts ever granted here
 }
 
 // A clientName is what a client calls itself. Clients of NFSv4.0 and of later minor

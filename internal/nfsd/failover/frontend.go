@@ -169,6 +169,7 @@ func (f *FrontEnd) listen(id registry.Identity) error {
 	if err != nil {
 		return err
 	}
+	program.DataServers = f.dataServers
 	f.nfs4 = program
 	own, err := f.open(f.ctx, id, nil)
 	if err != nil {

@@ -73,7 +73,7 @@ func (m Mapping) encode(e *xdr.Encoder) {
 	e.Uint32(m.Program)
 	e.Uint32(m.Version)
 	e.String(m.NetID)
-	e.String(formatAddr(m.Addr))
+	e.String(FormatAddr(m.Addr))
 	e.String("hawser") // the owner
 }
 
@@ -91,15 +91,15 @@ func decodeMapping(d *xdr.Decoder) Mapping {
 	return m
 }
 
-// formatAddr returns a universal address, such as 10.0.0.1.8.1, or "" for an invalid addr.
-func formatAddr(addr netip.AddrPort) string {
+// FormatAddr returns a universal address, such as 10.0.0.1.8.1, or "" for an invalid addr.
+func FormatAddr(addr netip.AddrPort) string {
 	if !addr.IsValid() {
 		return ""
 	}
 	return fmt.Sprintf("%s.%d.%d", addr.Addr().WithZone(""), addr.Port()>>8, addr.Port()&0xff)
 }
 
-// parseAddr is the inverse of formatAddr.
+// parseAddr is the inverse of FormatAddr.
 func parseAddr(s string) netip.AddrPort {
 	var port uint16
 	for _, shift := range []int{0, 8} {

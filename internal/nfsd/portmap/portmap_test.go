@@ -156,7 +156,7 @@ func FuzzPortmap(f *testing.F) {
 		_, _, _ = oncrpc.ParseReply(record)
 		all, _ := decodeDump(xdr.NewDecoder(b))
 		for _, m := range all {
-			if got := parseAddr(formatAddr(m.Addr)); got.Port() != m.Addr.Port() || got.Addr() != m.Addr.Addr().WithZone("") {
+			if got := parseAddr(FormatAddr(m.Addr)); got.Port() != m.Addr.Port() || got.Addr() != m.Addr.Addr().WithZone("") {
 				t.Fatalf("%v became %v", m.Addr, got)
 			}
 		}

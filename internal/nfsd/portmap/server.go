@@ -34,7 +34,7 @@ func (t Table) ServeRPC(call *oncrpc.Call, reply *xdr.Encoder) oncrpc.AcceptStat
 	case proc == procGetAddr, proc == procGetVersAddr && version == 4:
 		// The call's transport counts, not the argument's (RFC 1833 §2.2.1).
 		protocol := protocols[call.Conn.LocalAddr().Network()]
-		reply.String(formatAddr(find(all, decodeMapping(d), protocol, proc == procGetVersAddr)))
+		reply.String(FormatAddr(find(all, decodeMapping(d), protocol, proc == procGetVersAddr)))
 	case proc == procDump:
 		encodeDump(reply, all, version)
 	case proc == procGetTime && version >= 3:
@@ -82,7 +82,7 @@ func encodeAddrList(e *xdr.Encoder, all []Mapping, want Mapping) {
 	for _, m := range all {
 		if m.Program == want.Program && m.Version == want.Version {
 			e.Bool(true)
-			e.String(formatAddr(m.Addr))
+			e.String(FormatAddr(m.Addr))
 			e.String(m.NetID)
 			e.Uint32(semantics[m.network()])
 			e.String(netID("inet", m.Addr.Addr()))

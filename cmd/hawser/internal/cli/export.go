@@ -33,6 +33,7 @@ Options, with the default first:
   no_all_squash, all_squash          keep other users' ids, or map them too
   anonuid=65534, anongid=65534       the anonymous user
   secure, insecure                   require a source port below 1024, or not
+  no_pnfs, pnfs                      serve large files through the mounted node, or through all
   sec=sys:krb5:krb5i:krb5p:none      allowed security flavors
   xprtsec=none:tls:mtls              allowed transport security
   max_bandwidth=SIZE, max_ops=N      limits per second, client and node; unlimited by default

@@ -1,0 +1,66 @@
+package pnfs
+
+import (
+	"crypto/sha256"
+	"net/netip"
+	"slices"
+
+	lru "github.com/hashicorp/golang-lru/v2"
+
+	"github.com/hawserfs/hawser/internal/nfsd/portmap"
+	"github.com/hawserfs/hawser/nfsd/proto"
+	"github.com/hawserfs/hawser/nfsd/xdr"
+)
+
+const (
+	// MaxServers is the most data servers that Linux accepts in a device.
+	MaxServers = 256
+	// maxDevices bounds a Devices. A device has up to 4,096 stripes of 4 bytes.
+	maxDevices = 1024
+)
+
+// A DeviceID is the hash of a device. It has the same meaning on every node and forever,
+// so clients can cache devices without notifications.
+type DeviceID [proto.DeviceIDSize]byte
+
+// Devices holds the devices of recent layouts. A client that asks for a forgotten one
+// sends that file's I/O to the metadata server. It is safe for concurrent use.
+type Devices struct{ recent *lru.Cache[DeviceID, []byte] }
+
+// NewDevices returns an empty table.
+func NewDevices() *Devices {
+	recent, _ := lru.New[DeviceID, []byte](maxDevices) // fails only if the size is not positive
+	return &Devices{recent}
+}
+
+// Add records the device whose i-th stripe is served by stripes[i].
+func (d *Devices) Add(stripes []netip.AddrPort) DeviceID {
+	var e xdr.Encoder
+	var servers []netip.AddrPort
+	e.Uint32(uint32(len(stripes)))
+	for _, s := range stripes {
+		i := slices.Index(servers, s)
+		if i < 0 {
+			i, servers = len(servers), append(servers, s)
+		}
+		e.Uint32(uint32(i))
+	}
+	e.Uint32(uint32(len(servers)))
+	for _, s := range servers {
+		netid := "tcp"
+		if s.Addr().Is6() {
+			netid = "tcp6"
+		}
+		e.Uint32(1) // Linux treats further addresses as trunks, not as replicas
+		e.String(netid)
+		e.String(portmap.FormatAddr(s))
+	}
+	body := e.AppendTo(nil)
+	sum := sha256.Sum256(body)
+	id := DeviceID(sum[:])
+	d.recent.Add(id, body)
+	return id
+}
+
+// Get returns a device as an nfsv4_1_file_layout_ds_addr4. The caller must not modify it.
+func (d *Devices) Get(id DeviceID) ([]byte, bool) { return d.recent.Get(id) }

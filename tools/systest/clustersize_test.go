@@ -35,7 +35,7 @@ func TestAgainstClusterSize(t *testing.T) {
 		}
 	}
 	for _, roles := range []string{"data", "meta,data,nfs"} {
-		t.Run(roles, func(t *testing.T) {
+		t.Run(strings.ReplaceAll(roles, ",", "-"), func(t *testing.T) {
 			started := 0
 			c := startNodes(t, slices.Max(sizes), 0, sizeConfig, func(dir string) {
 				if started++; started > 3 {
@@ -68,7 +68,13 @@ func (c *testCluster) grow(from, n int) {
 			return fmt.Errorf("%v %q", err, s.Cluster.Problems)
 		}
 		for _, g := range s.Cluster.Groups {
-			if len(g.Members) < 3 || !g.Members[1].Voter || !g.Members[2].Voter {
+			voters := 0
+			for _, m := range g.Members {
+				if m.Voter {
+					voters++
+				}
+			}
+			if voters < 3 || voters%2 == 0 {
 				return fmt.Errorf("group %d has the members %v", g.ID, g.Members)
 			}
 		}

@@ -22,6 +22,8 @@ const (
 	kindLayout state.Kind = 7
 	// layoutThreshold is the file size in bytes from which clients use layouts.
 	layoutThreshold = 4 << 20
+	// maxHandleList keeps a layout within the 4,096 bytes that Linux accepts.
+	maxHandleList = 3800
 )
 
 // A DataServer is a floating address to which pNFS clients can send READ and WRITE.
@@ -178,15 +180,21 @@ func (c *compound) fileLayout(write bool) ([]byte, proto.Status) {
 	for i, node := range s.Nodes {
 		stripes[i] = servers[node]
 	}
-	device := c.p.devices.Add(stripes)
-	handle := pnfs.Handle{File: c.p.handleOf(c.cur, c.at.Scope), Client: c.client.ID, Write: write}
+	device, handles := c.p.devices.Add(stripes)
+	handle := pnfs.Handle{File: c.p.handleOf(c.cur, c.at.Scope), Client: c.client.ID, Write: write}.Encode(&c.p.cfg.StateKey, c.client.Owner)
+	// One handle would do for all servers, but Linux then lets requests cross stripe boundaries.
+	if handles*(len(handle)+8) > maxHandleList {
+		handles = 1
+	}
 	var e xdr.Encoder
 	e.FixedOpaque(device[:])
 	e.Uint32(s.Unit) // without flags: sparse packing, COMMIT to the data servers
 	e.Uint32(s.First)
 	e.Uint64(0) // nfl_pattern_offset
-	e.Uint32(1) // one handle for all data servers
-	e.Opaque(handle.Encode(&c.p.cfg.StateKey, c.client.Owner))
+	e.Uint32(uint32(handles))
+	for range handles {
+		e.Opaque(handle)
+	}
 	return e.Bytes(), proto.OK
 }
 

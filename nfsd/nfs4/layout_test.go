@@ -145,6 +145,7 @@ func (x *layoutRig) layout(sid state.Stateid, mode uint32) (l grantedLayout) {
 	d.Skip(4 + 8 + 8 + 4 + 4 + 4)
 	l.device = d.FixedOpaque(proto.DeviceIDSize)
 	d.Skip(4 + 4 + 8 + 4)
+	d.Opaque(proto.FHSize) // there is one per server
 	if l.fh = d.Opaque(proto.FHSize); d.Err() != nil || d.Remaining() != 0 {
 		x.t.Fatalf("malformed layout: %v, %d extra bytes", d.Err(), d.Remaining())
 	}

@@ -33,8 +33,9 @@ func NewDevices() *Devices {
 	return &Devices{recent}
 }
 
-// Add records the device whose i-th stripe is served by stripes[i].
-func (d *Devices) Add(stripes []netip.AddrPort) DeviceID {
+// Add records the device whose i-th stripe is served by stripes[i]. It also returns the
+// number of distinct servers.
+func (d *Devices) Add(stripes []netip.AddrPort) (DeviceID, int) {
 	var e xdr.Encoder
 	var servers []netip.AddrPort
 	e.Uint32(uint32(len(stripes)))
@@ -59,7 +60,7 @@ func (d *Devices) Add(stripes []netip.AddrPort) DeviceID {
 	sum := sha256.Sum256(body)
 	id := DeviceID(sum[:])
 	d.recent.Add(id, body)
-	return id
+	return id, len(servers)
 }
 
 // Get returns a device as an nfsv4_1_file_layout_ds_addr4. The caller must not modify it.

@@ -107,6 +107,10 @@ func (e *Exporter) fillFront(s metrics.Sink) {
 		s.Set(metrics.NFSErrors, float64(failed), op)
 	}
 	e.NFS.Each(record)
+	read, written, refused := e.NFS.Direct()
+	s.Set(metrics.PNFSBytes, float64(read), "read")
+	s.Set(metrics.PNFSBytes, float64(written), "write")
+	s.Set(metrics.PNFSRefused, float64(refused))
 	e.NFS3.Each(func(op string, took meter.Snapshot, failed uint64) { record("V3_"+op, took, failed) })
 	f := e.FrontEnd()
 	if f == nil {

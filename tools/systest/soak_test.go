@@ -16,6 +16,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/hawserfs/hawser/tools/kclient"
 )
 
 const (
@@ -208,6 +210,8 @@ func newSoak(t *testing.T, seed uint64) *soak {
 	for i := range soakClients {
 		s.c.must(1, "address", "add", floating(i)+"/24")
 	}
+	s.c.enablePNFS()
+	s.c.must(1, "export", "add", "/", kclient.GuestAddr(2)+"(rw,no_root_squash)") // one client without layouts
 	return s
 }
 

@@ -46,6 +46,8 @@ var verbs = map[string]struct {
 	"soak":     {"DIR NAME SEED END: work of which each byte is known until there is a file END; print what was done and all files' sums", 4, func(a []string) error { return soak(a[0], a[1], number(a[2]), a[3]) }},
 	"audit":    {"DIR LEDGER: verify what a ledger says", 2, func(a []string) error { return audit(a[0], a[1]) }},
 	"push":     {"HOST:PORT DIR FOLDER: copy a folder of this machine to a server's directory with Hawser's own client", 3, func(a []string) error { return push(a[0], a[1], a[2]) }},
+
+	"interleave": {"FILE BYTES PART: rewrite and reread every other block; print the longest call", 3, func(a []string) error { return interleave(a[0], number(a[1]), number(a[2])) }},
 }
 
 // errHeld is exit status 3: another owner has the lock.

@@ -58,8 +58,8 @@ func soak(dir, name string, seed int, end string) error {
 			s: s, dir: filepath.Join(dir, folder, fmt.Sprintf("%s-%d", name, i)), largest: 2 << 20,
 			r: rand.New(rand.NewPCG(uint64(seed), uint64(i))),
 		}
-		if i == 3 {
-			k.largest = 9 << 20 // a long stream, several blobs of it
+		if i%2 == 1 {
+			k.largest = 9 << 20 // a long stream, several blobs of it, and large enough for pNFS
 		}
 		workers = append(workers, k.run)
 	}

@@ -1,0 +1,137 @@
+package systest
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/internal/testtier"
+)
+
+// enablePNFS exports everything with layouts. It must precede the mounts.
+func (c *testCluster) enablePNFS() {
+	c.must(1, "export", "set", "/", "*(rw,no_root_squash,insecure,pnfs)")
+}
+
+// pnfsPrelude defines calls, which prints the client's count of an operation, and direct,
+// which prints a pNFS counter of a node.
+const pnfsPrelude = `cd /mnt/nfs
+	calls() { awk -v op=$1: '$1 == op { n += $2 } END { print n + 0 }' /proc/self/mountstats; }
+	direct() {
+		bash -c "exec 3<>/dev/tcp/10.77.0.1$1/9420; printf 'GET /metrics HTTP/1.0\r\n\r\n' >&3; cat <&3" |
+			awk "/^hawser_pnfs.*$2/"' { printf "%d", $2 }'
+	}
+	expect() { test "$@" || { echo "failed: $*"; exit 1; }; }
+`
+
+// pnfsSize is the size of the test files in bytes.
+const pnfsSize = 12 << 20
+
+// A pnfsCluster has floating(i) on node i, and clients of the first two.
+type pnfsCluster struct {
+	*testCluster
+	clients [2]*client
+	work    string
+}
+
+func startPNFS(t *testing.T) *pnfsCluster {
+	config := strings.NewReplacer("listen: {", `listen: {metrics: "%[3]s:9420", `, "nfs: {", "nfs: {delegations: write, ").Replace(nodeConfig)
+	c := &pnfsCluster{testCluster: startClusterOf(t, 3, 2, config)}
+	_, c.work = c.workProgram()
+	c.enablePNFS()
+	for i := 1; i <= 3; i++ {
+		c.must(1, "address", "add", floating(i)+"/24")
+	}
+	c.clients = [2]*client{c.client(1, "256M"), c.client(2, "256M")}
+	c.spread()
+	for i, k := range c.clients {
+		k.run(testtier.Guard, fmt.Sprintf("mount -t nfs4 -o vers=4.%d %s:/main /mnt/nfs; mkdir -p /mnt/nfs/relaxed", 2-i, floating(i+1)))
+	}
+	c.must(1, "class", "set", "/main/relaxed", "consistency=relaxed")
+	return c
+}
+
+func (c *pnfsCluster) spread() {
+	c.waitHealthy(testtier.Guard)
+	for i := 1; i <= 3; i++ {
+		if c.server(floating(i)) != i {
+			c.must(1, "address", "move", floating(i), fmt.Sprint("n", i))
+		}
+	}
+	c.waitHealthy(testtier.Guard)
+}
+
+func (c *pnfsCluster) on(client int, script string) string {
+	c.t.Helper()
+	return c.clients[client].run(testtier.Guard, fmt.Sprintf("# %s\n%swork=%s size=%d\n%s", firstLine(script), pnfsPrelude, c.work, pnfsSize, script))
+}
+
+// share has both clients write one file while node 3, which neither has mounted, fails.
+func (c *pnfsCluster) share(file string, fail, restore func()) {
+	before := c.on(0, "direct 3 write")
+	var finish [2]func() (string, error)
+	for i, k := range c.clients {
+		finish[i] = k.keepWorking(fmt.Sprintf("%s interleave /mnt/nfs/%s %d %d", c.work, file, pnfsSize, i))
+	}
+	c.on(0, "expect $(direct 3 write) -gt "+before)
+	fail()
+	for i := range finish {
+		var p pulse
+		out, err := finish[i]()
+		if err := errors.Join(err, json.Unmarshal([]byte(out), &p)); err != nil {
+			c.t.Fatal(err)
+		}
+		testtier.Limit(c.t, "the longest call on "+file, time.Duration(p.Max*float64(time.Second)), 5*time.Second)
+	}
+	restore() // its old writes must have no effect
+	c.spread()
+	for i := range c.clients {
+		c.on(i, "echo 1 >/proc/sys/vm/drop_caches; $work verify "+file+" $size 0")
+	}
+}
+
+func TestPNFS(t *testing.T) {
+	testtier.FullOnly(t)
+	t.Parallel()
+	c := startPNFS(t)
+
+	const noLayouts = "; for op in LAYOUTGET LAYOUTRETURN GETDEVICEINFO; do expect $op$(calls $op) = ${op}0; done"
+	c.on(0, "$work write small 3000000 1"+noLayouts)
+	c.on(1, "$work verify small 3000000 1"+noLayouts)
+
+	// Close-to-open, also over the other client's cache.
+	for _, file := range []string{"large", "relaxed/large"} {
+		for i := range c.clients {
+			c.on(i, fmt.Sprintf("$work write /tmp/data $size %d; flock %s dd if=/tmp/data of=%[2]s bs=1M conv=notrunc; rm /tmp/data", i, file))
+			c.on(1-i, fmt.Sprintf("$work verify %s $size %d", file, i))
+		}
+	}
+	c.on(0, "mkdir sealed; $work write sealed/f $size 1")
+	c.must(1, "dataset", "seal", "/main/sealed")
+	c.on(1, `before=$(direct 3 read); $work verify sealed/f $size 1; expect $(direct 3 read) -gt $before
+		for n in 1 2 3; do
+			expect $(direct $n read) -ge $size; expect $(direct $n write) -ge $size; expect $(direct $n refused) = 0
+		done; expect $(calls LAYOUTCOMMIT) = 0`)
+
+	link := func(set func(int) error) func() {
+		return func() {
+			if err := set(3); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	c.share("killed", func() { c.kill(3) }, func() { c.start(3) })
+	c.share("relaxed/frozen", func() { c.freeze(3) }, func() { c.thaw(3) })
+	c.share("cut", link(c.lab.Cut), link(c.lab.Heal))
+
+	// A client without a route to the other data servers uses the node that it mounted.
+	c.on(0, fmt.Sprintf(`cd /; umount /mnt/nfs; ip route add unreachable %s; ip route add unreachable %s
+		mount -t nfs4 %s:/main /mnt/nfs; cd /mnt/nfs; before=$(direct 3 bytes)
+		$work verify large $size 1; $work write relaxed/fallback $size 2
+		expect $(calls GETDEVICEINFO) -gt 0; expect $(direct 3 bytes) = $before`, floating(2), floating(3), floating(1)))
+	c.on(1, "$work verify relaxed/fallback $size 2")
+	c.check()
+}

@@ -79,8 +79,9 @@ func (w *put) chain(ctx context.Context, members []cluster.StoreID) []*hop {
 	return hops
 }
 
-// chainOrder returns the healthy remote members, those of one node together. The first
-// node is random, so that all forward equally often.
+// chainOrder returns the healthy remote members in the cyclic order of their addresses,
+// after the local member or else from a random one. All writers thus send around the same
+// ring, which loads the links evenly and with few competing connections.
 func (p *Placement) chainOrder(members []cluster.StoreID) []blob.Source {
 	order := make([]blob.Source, 0, len(members))
 	for _, id := range members {
@@ -92,8 +93,12 @@ func (p *Placement) chainOrder(members []cluster.StoreID) []blob.Source {
 		return order
 	}
 	slices.SortFunc(order, func(a, b blob.Source) int { return cmp.Compare(a.Addr, b.Addr) })
-	addr := order[p.cfg.Rand(len(order))].Addr
-	first := slices.IndexFunc(order, func(s blob.Source) bool { return s.Addr == addr })
+	origin := slices.IndexFunc(members, p.cfg.Client.Local)
+	if origin < 0 {
+		origin = p.cfg.Rand(len(members))
+	}
+	addr, _ := p.cfg.Map.Addr(members[origin])
+	first := max(0, slices.IndexFunc(order, func(s blob.Source) bool { return s.Addr >= addr }))
 	return slices.Concat(order[first:], order[:first])
 }
 
@@ -136,14 +141,14 @@ func (a *attempt) cancelHopsFrom(i int) {
 var errRouteStalled = errors.New("forwarding has stalled")
 
 // bypassStalled ends each hop whose source has its copy but whose route delivers nothing.
-// A hop gets twice the time that its source needed, and at least silence.
+// A hop gets four times the time that its source needed, and at least silence.
 func (a *attempt) bypassStalled(silence time.Duration) {
 	for _, h := range a.hops {
 		if !h.active() || !a.done[h.source].Load() {
 			continue
 		}
 		h.sourceDone = cmp.Or(h.sourceDone, a.age())
-		limit := max(silence, min(2*h.sourceDone, maxHedge))
+		limit := max(silence, min(4*h.sourceDone, maxHedge))
 		if a.age()-h.sourceDone >= limit && !h.route.completed.within(limit) {
 			h.cancel(errRouteStalled)
 		}

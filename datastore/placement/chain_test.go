@@ -137,7 +137,7 @@ func TestChainTraffic(t *testing.T) {
 		level cluster.Level
 		want  [4]int
 	}{
-		{"local member", set(1, 3, 3, 1, 2), cluster.Level4, [4]int{6, 3, 3, 0}},
+		{"local member", set(1, 3, 3, 1, 2), cluster.Level4, [4]int{6, 6, 0, 0}},
 		{"no local member", set(1, 3, 2, 3, 4), cluster.Level4, [4]int{6, 4, 4, 4}},
 		{"two members on a node", set(1, 3, 2, 3, 12), cluster.Level4, [4]int{6, 4, 2, 0}},
 		{"older feature level", set(1, 3, 1, 2, 3), cluster.Level3, [4]int{12, 0, 0, 0}},
@@ -170,9 +170,9 @@ func TestChainBlame(t *testing.T) {
 		{"dead", func(m *mesh, bad id) { _ = m.nodes[bad].ep.Close() }, false, true, 10 * time.Millisecond},
 		{"frozen", func(m *mesh, bad id) { m.cut(bad, 1, 2, 3) }, false, true, time.Second},
 		{"failed disk", func(m *mesh, bad id) { m.disks[bad].err = cluster.EDISK }, false, true, 10 * time.Millisecond},
-		{"hung disk", func(m *mesh, bad id) { m.disks[bad].delay = time.Hour }, false, true, 11 * time.Second},
+		{"hung disk", func(m *mesh, bad id) { m.disks[bad].delay = time.Hour }, false, true, 12 * time.Second},
 		{"slow disk", func(m *mesh, bad id) { m.disks[bad].delay = 8 * time.Second }, false, false, 9 * time.Second},
-		{"members partitioned", func(m *mesh, _ id) { m.cut(2, 3) }, false, false, time.Second},
+		{"members partitioned", func(m *mesh, _ id) { m.cut(2, 3) }, false, false, 1100 * time.Millisecond},
 		{"hedged", func(m *mesh, bad id) { m.cut(bad, 1, 2, 3) }, true, true, 210 * time.Millisecond},
 		{"full", func(m *mesh, bad id) { m.disks[bad].full = true }, true, true, 10 * time.Millisecond},
 	} {
@@ -206,6 +206,16 @@ func TestChainBlame(t *testing.T) {
 	}
 }
 
+func TestChainOrderIsRing(t *testing.T) {
+	for local, want := range map[cluster.StoreID][2]cluster.StoreID{1: {2, 3}, 2: {3, 1}, 3: {1, 2}} {
+		w := newWorld(t, 0)
+		w.local[local] = true
+		if got := w.place().chainOrder([]cluster.StoreID{3, 2, 1}); len(got) != 2 || got[0].Store != want[0] || got[1].Store != want[1] {
+			t.Errorf("from store %d: got %v, want %v", local, got, want)
+		}
+	}
+}
+
 func TestChainRetriesRoute(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		m := newMesh(t, set(1, 3, 1, 2, 3))
@@ -227,15 +237,15 @@ func TestChainRetriesRoute(t *testing.T) {
 // Copies forwarded to a store must not hide that direct puts cannot reach it.
 func TestChainWithWriterPartitioned(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		m := newMesh(t, set(1, 3, 1, 2, 3), set(2, 3, 1, 2), set(3, 3, 1, 3))
+		m := newMesh(t, set(1, 3, 2, 3, 4), set(2, 3, 2, 4))
 		m.p.cfg.Rand = m.intN
 		m.cut(1, 3)
 		var wg sync.WaitGroup
 		for range 40 {
 			wg.Go(func() {
 				begin := time.Now()
-				if got := m.copies(t, m.p, 0); got < 2 || time.Since(begin) > time.Second {
-					t.Errorf("got %d copies after %v, want at least 2 within 1s", got, time.Since(begin))
+				if got := m.copies(t, m.p, 0); got < 2 || time.Since(begin) > 2*time.Second {
+					t.Errorf("got %d copies after %v, want at least 2 within 2s", got, time.Since(begin))
 				}
 			})
 			time.Sleep(50 * time.Millisecond)

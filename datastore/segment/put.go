@@ -154,15 +154,35 @@ func gather(dst []byte, sums checksum.Sums, data [][]byte) int {
 // gatherStep is how much gather copies before it checks it.
 const gatherStep = 8 * checksum.Block
 
+const (
+	// bulkWindow bounds the bytes of large records in the disk's queue. Reads, small records
+	// and the syncs of a Raft log on the same disk wait behind them.
+	bulkWindow = 9 << 20 // two of the largest
+	minBulk    = 256 << 10
+)
+
+// admitWrite waits until a record of n bytes may be written. It precedes reserve,
+// because records commit in the order of the log.
+func (s *Store) admitWrite(n int64) (written func()) {
+	if n < minBulk {
+		return func() {}
+	}
+	_ = s.bulk.Acquire(context.Background(), n) // fails only with its context
+	return func() { s.bulk.Release(n) }
+}
+
 // put writes the entry's record and commits it. b has the length of the record,
 // its payload, and room for its head.
 func (s *Store) put(e *entry, sums checksum.Sums, b []byte) error {
+	written := s.admitWrite(int64(len(b)))
 	if err := s.reserve(e); err != nil {
+		written()
 		return err
 	}
 	r := &e.rec
 	r.encode(b[:r.head], &s.super.uuid, sums)
 	err := e.f.write(r.off, b)
+	written()
 	if err != nil {
 		err = s.voidRecord(e, err)
 	}

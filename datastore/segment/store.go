@@ -13,6 +13,7 @@ import (
 
 	"github.com/cockroachdb/errors/oserror"
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/background"
@@ -42,6 +43,8 @@ type Store struct {
 	rebuilds   int         // completed since Open
 
 	files *fileCache // segments that are open for reading
+
+	bulk *semaphore.Weighted // see bulkWindow
 
 	inflightMu sync.Mutex
 	inflight   map[cluster.BlobKey]*entry // puts that are not in the index yet
@@ -116,6 +119,7 @@ func Open(dir string, opts Options) (_ *Store, err error) {
 	s := &Store{
 		dir: dir, fs: opts.FS, opts: opts, log: opts.Logger.With("store", dir),
 		inflight: map[cluster.BlobKey]*entry{},
+		bulk:     semaphore.NewWeighted(bulkWindow),
 		segs:     map[uint32]*seg{},
 		wake:     make(chan struct{}, 1),
 		stop:     make(chan struct{}),

@@ -9,9 +9,13 @@ import (
 // reply's first buffer.
 const callCost = 4 << 10
 
+// smallCall is the highest cost of a call that need not queue behind bulk writes.
+const smallCall = callCost + readSize
+
 // A budget is a number of bytes that the requests of all connections share.
 // Taking from it is one atomic operation while there is enough; those who must
-// wait are served in turn.
+// wait are served in turn. Small calls skip the queue, and a sixteenth of the
+// bytes is reserved for them.
 type budget struct {
 	max  int64
 	used atomic.Int64
@@ -27,11 +31,11 @@ type claim struct {
 	ready chan struct{}
 }
 
-// acquire takes n bytes (as many as there are in all, if n is more), waiting
+// acquire takes n bytes (at most their limit), waiting
 // for them. It returns how many were taken, and false if stop was closed first.
 func (b *budget) acquire(n int, stop <-chan struct{}) (int, bool) {
-	need := min(int64(n), b.max)
-	if b.wait.Load() == 0 && b.take(need) {
+	need := min(int64(n), b.limit(int64(n)))
+	if (n <= smallCall || b.wait.Load() == 0) && b.take(need) {
 		return int(need), true
 	}
 	c := &claim{n: need, ready: make(chan struct{})}
@@ -61,11 +65,19 @@ func (b *budget) acquire(n int, stop <-chan struct{}) (int, bool) {
 	return 0, false
 }
 
+// limit returns how many bytes may be in use after a claim of n.
+func (b *budget) limit(n int64) int64 {
+	if n <= smallCall {
+		return b.max
+	}
+	return b.max - b.max/16
+}
+
 // take takes n bytes if there are as many.
 func (b *budget) take(n int64) bool {
 	for {
 		u := b.used.Load()
-		if u+n > b.max {
+		if u+n > b.limit(n) {
 			return false
 		}
 		if b.used.CompareAndSwap(u, u+n) {

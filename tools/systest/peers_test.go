@@ -63,6 +63,18 @@ func TestAgainstPeers(t *testing.T) {
 			return rates{"4 KiB reads": decodeJSON[float64](t, mounted(t, s, work+" randread random 3000"))}
 		})
 	})
+	t.Run("write", func(t *testing.T) {
+		const mib = 256
+		m.run(t, func(s contender) rates {
+			ns := decodeJSON[float64](t, mounted(t, s, fmt.Sprintf(`[ -e /tmp/input ] || head -c %dM /dev/urandom >/tmp/input
+				begun=$(date +%%s%%N)
+				dd if=/tmp/input of=$(mktemp written.XXXXXX) bs=1M conv=fsync status=none
+				echo $(($(date +%%s%%N) - begun))`, mib)))
+			return rates{"MiB written with fsync": mib / ns * 1e9}
+		})
+		// Not earlier: one server's deletes would slow the next one down.
+		prepare(t, "rm -f written.* /tmp/input")
+	})
 	t.Run("sealed", func(t *testing.T) {
 		prepare(t, train+"sealed --prepare --workloads files --files 2000 --sample-size 112KiB")
 		c.must(1, "dataset", "seal", "/main/sealed")

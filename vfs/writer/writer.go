@@ -98,6 +98,11 @@ func (w *Writer) Session(ctx context.Context) (*Session, error) {
 	w.mu.Lock()
 	w.session = s
 	w.mu.Unlock()
+	// A failover meanwhile has not fenced this session, so a request that it canceled
+	// must not continue.
+	if ctx.Err() != nil {
+		return nil, fmt.Errorf("writer: canceled while opening a session: %w", cluster.EAGAIN)
+	}
 	return s, nil
 }
 

@@ -171,7 +171,7 @@ func TestChainBlame(t *testing.T) {
 		{"frozen", func(m *mesh, bad id) { m.cut(bad, 1, 2, 3) }, false, true, time.Second},
 		{"failed disk", func(m *mesh, bad id) { m.disks[bad].err = cluster.EDISK }, false, true, 10 * time.Millisecond},
 		{"hung disk", func(m *mesh, bad id) { m.disks[bad].delay = time.Hour }, false, true, 12 * time.Second},
-		{"slow disk", func(m *mesh, bad id) { m.disks[bad].delay = 8 * time.Second }, false, false, 9 * time.Second},
+		{"slow disk", func(m *mesh, bad id) { m.disks[bad].delay = 8 * time.Second }, false, false, 9100 * time.Millisecond},
 		{"members partitioned", func(m *mesh, _ id) { m.cut(2, 3) }, false, false, 1100 * time.Millisecond},
 		{"hedged", func(m *mesh, bad id) { m.cut(bad, 1, 2, 3) }, true, true, 210 * time.Millisecond},
 		{"full", func(m *mesh, bad id) { m.disks[bad].full = true }, true, true, 10 * time.Millisecond},

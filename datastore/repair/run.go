@@ -36,12 +36,16 @@ type Config struct {
 	Logger *slog.Logger
 	// Minimums returns Input.Minimums. nil: none.
 	Minimums func() []cluster.Replication
+	// Version returns a number that grows after each change to the volume, so that Run
+	// can skip plans for an idle one. nil: it skips none.
+	Version func() uint64
 }
 
 // A Runner keeps one volume in repair.
 type Runner struct {
-	cfg   Config
-	mover mover
+	cfg     Config
+	mover   mover
+	settled settled // for Run only
 
 	mu     sync.Mutex
 	leads  bool
@@ -166,6 +170,14 @@ func (r *Runner) look(ctx context.Context, leads bool) (put bool) {
 	if !ok {
 		return false
 	}
+	now := settled{stores: slices.Clone(stores), at: time.Now()}
+	if r.cfg.Version != nil && !r.balancing() {
+		now.version = r.cfg.Version()
+	}
+	if r.settled.covers(now) {
+		return false
+	}
+	r.settled = settled{}
 	in := r.input(ctx, stores)
 	r.abandon(&in)
 	plan := NewPlan(&in)
@@ -182,6 +194,9 @@ func (r *Runner) look(ctx context.Context, leads bool) (put bool) {
 	defer r.mu.Unlock()
 	if put {
 		return true // the moves go by what is there then
+	}
+	if len(plan.Put)+len(plan.Moves)+len(in.Busy)+len(in.Pause) == 0 {
+		r.settled = now
 	}
 	for _, m := range plan.Moves {
 		r.begin(ctx, m)

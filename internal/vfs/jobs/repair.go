@@ -36,7 +36,7 @@ func (r *Repairs) run(ctx context.Context, v *member.Volume) {
 	cfg := r.cfg
 	x := repair.New(repair.Config{
 		Volume: repairVolume{v, v.View}, Stores: adapter.RepairStores{Blobs: cfg.Data.Blobs, Group: v.Info.ID, Up: cfg.Data.Up},
-		Look: r.Stores, Balance: r.balance,
+		Look: r.Stores, Balance: r.balance, Version: v.Group.Applied,
 		Codes:    func() []cluster.Code { return v.View().Codes() },
 		Disks:    func() []cluster.DiskClass { return v.View().Disks() },
 		Minimums: func() []cluster.Replication { return v.View().Minimums() },

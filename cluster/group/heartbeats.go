@@ -13,8 +13,8 @@ import (
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
-// beatsPerTimeout yields the longest interval between Raft's own heartbeats.
-const beatsPerTimeout = 5
+// beatsPerTimeout is close to the rate of Raft's own heartbeats.
+const beatsPerTimeout = 8
 
 // Heartbeats sends the heartbeats of a node's idle groups in one call per peer.
 // Its goroutines end once its groups and the endpoint are closed.
@@ -132,7 +132,7 @@ func (h *Heartbeats) run(r route, s *beatSender) {
 func (h *Heartbeats) send(r route, links []*idleLink) {
 	// If the reply is late, Raft's own heartbeats resume well before the leader would
 	// step down. The reply still counts when it arrives.
-	late := time.AfterFunc(r.timeout/beatsPerTimeout/2, func() {
+	late := time.AfterFunc(r.timeout/beatsPerTimeout, func() {
 		for _, l := range links {
 			l.end()
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/internal/bubble"
 	"github.com/hawserfs/hawser/internal/memnet"
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 // A meteredHost counts the writes on the connections that a node dials, and can drop them.
@@ -131,6 +132,7 @@ func TestIdleGroupsShareHeartbeats(t *testing.T) {
 		if !c.nodes[0].group.leads(2) || !second[0].leads(2) {
 			t.Error("an idle group lost its first leader")
 		}
+		c.propose(c.nodes[1], "b=1")
 	})
 }
 
@@ -144,6 +146,7 @@ func TestQuiescingNeedsLevel4(t *testing.T) {
 }
 
 func TestQuiescedGroup(t *testing.T) {
+	testtier.FullOnly(t)
 	run := func(name string, test func(*testing.T, *testCluster, *Group, *meteredHost)) {
 		bubble.Run(t, name, func(t *testing.T) {
 			c, host := idleCluster(t, cluster.Level4)

@@ -74,10 +74,35 @@ func (w *put) review(ctx context.Context) error {
 		if w.coded != nil { // the caller can write replicas instead
 			return w.noSet()
 		}
-	case !w.hedged && viable[0].age() >= w.p.puts.hedge(w.p.cfg.Hedge):
+	case !w.hedged && viable[0].age() >= w.p.puts.hedge(w.p.cfg.Hedge) && !w.congested(viable[0]):
 		return w.hedge(ctx, viable[0])
 	}
 	return nil
+}
+
+// A bulkLoad tracks the large puts of this node.
+type bulkLoad struct {
+	inFlight  atomic.Int32
+	completed stamp
+	latency   atomic.Int64 // of the last one to complete, ns
+}
+
+func (b *bulkLoad) observe(d time.Duration) {
+	b.latency.Store(int64(d))
+	b.completed.set()
+}
+
+// congested reports whether a late attempt is one of several large puts that are all slow. A
+// burst saturates the links before the average latency shows it, and a hedge would add to the load.
+func (w *put) congested(a *attempt) bool {
+	b, age := &w.p.bulk, a.age()
+	switch {
+	case w.len < minChained:
+		return false
+	case b.completed.within(age):
+		return age < min(4*time.Duration(b.latency.Load()), maxHedge)
+	}
+	return b.inFlight.Load() > 1 && age < busySilence
 }
 
 // hedge starts a second attempt beside a slow one, if the budget allows it and a

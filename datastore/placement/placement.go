@@ -146,6 +146,7 @@ type Placement struct {
 	puts   pace
 	gets   pace
 	budget hedgeBudget
+	bulk   bulkLoad
 
 	hedges, reduced atomic.Uint64
 }

@@ -57,11 +57,18 @@ func (p *Placement) Place(ctx context.Context, g cluster.GroupID, o Options, all
 			return Placed{}, nil, err
 		}
 	}
+	if n >= minChained {
+		p.bulk.inFlight.Add(1)
+		defer p.bulk.inFlight.Add(-1)
+	}
 	won, err := w.run(ctx)
 	if err != nil {
 		return Placed{}, w.ids(nil), err
 	}
 	p.puts.observe(won.age())
+	if n >= minChained {
+		p.bulk.observe(won.age())
+	}
 	p.budget.earn()
 	if won.set.reduced() {
 		p.reduced.Add(1)

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// transferSeconds is how long a transfer takes if it reaches the limit of the links.
+	// transferSeconds is how long a read takes at the limit of the links. Writes take twice as long.
 	transferSeconds = 6
 	// scalingConfig keeps the default caches, timeouts and log level.
 	scalingConfig = `
@@ -203,7 +203,7 @@ func (l shapedLab) transfer(mib int, script string) (links, received float64) {
 // write measures writes through some nodes. They are to reach a share of limit, in links.
 func (l shapedLab) write(volume string, nodes int, limit, share float64) []linkFigure {
 	defer l.mount(l.k, volume, "4.2", nodes)()
-	mib := l.size(limit / float64(nodes))
+	mib := l.size(2 * limit / float64(nodes))
 	links, received := l.transfer(nodes*mib, writeFiles(nodes, mib))
 	l.k.run(testtier.Guard, "rm /mnt/1/file*")
 	return []linkFigure{{unit: "links", value: links, least: share * limit}, {unit: "bytes received by nodes per byte written", value: received}}

@@ -77,7 +77,7 @@ func (m *mount) start() {
 	m.every(s.cfg.TouchEvery, nil, m.touchAll)
 	m.every(s.cfg.ReleaseEvery, m.opens.wake, m.releaseUnlinked)
 	m.every(s.cfg.ReleaseEvery, nil, m.reap)
-	m.every(dropEvery, m.drops.wake, func() { m.dropAll(m.base) })
+	s.tasks.Go(m.dropLoop)
 	m.every(time.Minute, m.woken.wake, m.tellUnlocked)
 	m.every(time.Minute, m.changes.wake, m.tellChanged)
 	m.every(time.Minute, m.recalls.wake, m.tellDelegations)
@@ -107,7 +107,7 @@ func (m *mount) proposeBy(s *writer.Session, r *Request, b fsm.Body) ([]byte, ui
 
 // proposeFrom executes a command of session s with an origin, for r.
 func (m *mount) proposeFrom(s *writer.Session, r *Request, o *fsm.Origin, b fsm.Body) ([]byte, uint64, error) {
-	index, body, err := s.ProposeFrom(r.ctx, o, b)
+	index, body, err := r.submit(s, o, b)
 	if errors.Is(err, cluster.EFENCED) {
 		m.fenced(s)
 		return nil, 0, err

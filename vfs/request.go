@@ -9,6 +9,7 @@ type Request struct {
 	fresh bool // nothing older than the request may be read
 
 	rightsOnly bool
+	striped    bool
 	unlinked   File
 	atomic     atomicOptions
 	transition transition
@@ -51,6 +52,10 @@ func (r *Request) Fresh() { r.fresh = true }
 // Owners, permissions and client state are still current. Sizes, times and set-id bits
 // may not be, so the attributes must not reach a client. Turn it off before other calls.
 func (r *Request) SetRightsOnly(on bool) { r.rightsOnly = on }
+
+// Striped says that r follows a Striping, so other nodes serve the neighbouring ranges.
+// Its reads start no read-ahead, and its stable writes are not buffered.
+func (r *Request) Striped() { r.striped = true }
 
 // SetUnlinked is for implementations of FS.Remove, which call it with the file that lost
 // its last name.

@@ -59,8 +59,11 @@ func (w *put) viable() (list []*attempt) {
 // unavailable store, and may hedge otherwise. An error ends the put.
 func (w *put) review(ctx context.Context) error {
 	for _, a := range w.running {
-		for _, id := range a.pending() {
-			w.p.diagnose(ctx, id, a.age())
+		a.bypassStalled(w.p.silence())
+		for i, id := range a.set.Members {
+			if !a.done[i].Load() {
+				w.p.diagnose(ctx, id, a.directWait(i))
+			}
 		}
 	}
 	switch viable := w.viable(); {
@@ -71,16 +74,41 @@ func (w *put) review(ctx context.Context) error {
 		if w.coded != nil { // the caller can write replicas instead
 			return w.noSet()
 		}
-	case !w.hedged && viable[0].age() >= w.p.puts.hedge(w.p.cfg.Hedge):
+	case !w.hedged && viable[0].age() >= w.p.puts.hedge(w.p.cfg.Hedge) && !w.congested(viable[0]):
 		return w.hedge(ctx, viable[0])
 	}
 	return nil
 }
 
+// A bulkLoad tracks the large puts of this node.
+type bulkLoad struct {
+	inFlight  atomic.Int32
+	completed stamp
+	latency   atomic.Int64 // of the last one to complete, ns
+}
+
+func (b *bulkLoad) observe(d time.Duration) {
+	b.latency.Store(int64(d))
+	b.completed.set()
+}
+
+// congested reports whether a late attempt is one of several large puts that are all slow. A
+// burst saturates the links before the average latency shows it, and a hedge would add to the load.
+func (w *put) congested(a *attempt) bool {
+	b, age := &w.p.bulk, a.age()
+	switch {
+	case w.len < minChained:
+		return false
+	case b.completed.within(age):
+		return age < min(4*time.Duration(b.latency.Load()), maxHedge)
+	}
+	return b.inFlight.Load() > 1 && age < busySilence
+}
+
 // hedge starts a second attempt beside a slow one, if the budget allows it and a
 // set of the same size has none of the slow stores.
 func (w *put) hedge(ctx context.Context, a *attempt) error {
-	slow := a.pending()
+	slow := a.slow()
 	avoid := func(id cluster.StoreID) bool { return slices.Contains(slow, id) || w.p.unavailable(id) }
 	set, ok := w.next(slices.DeleteFunc(slices.Clone(w.sets), func(s SetInfo) bool {
 		return len(s.Members) < len(a.set.Members) || slices.ContainsFunc(s.Members, avoid)

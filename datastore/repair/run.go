@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // Config says what is kept in repair.
@@ -35,12 +36,16 @@ type Config struct {
 	Logger *slog.Logger
 	// Minimums returns Input.Minimums. nil: none.
 	Minimums func() []cluster.Replication
+	// Version returns a number that grows after each change to the volume, so that Run
+	// can skip plans for an idle one. nil: it skips none.
+	Version func() uint64
 }
 
 // A Runner keeps one volume in repair.
 type Runner struct {
-	cfg   Config
-	mover mover
+	cfg     Config
+	mover   mover
+	settled settled // for Run only
 
 	mu     sync.Mutex
 	leads  bool
@@ -126,14 +131,12 @@ func (r *Runner) others(Set) (ids []cluster.StoreID) {
 // lead reports that this node leads the volume's group, until ctx ends.
 func (r *Runner) Run(ctx context.Context, lead func() bool, every time.Duration) {
 	defer r.workers.Wait()
-	t := time.NewTicker(every)
-	defer t.Stop()
 	for {
 		if r.look(ctx, lead()) {
 			r.look(ctx, lead()) // what was put may make moves possible
 		}
 		select {
-		case <-t.C:
+		case <-wait.Tick(every):
 		case <-r.ended:
 		case <-ctx.Done():
 			return
@@ -167,6 +170,14 @@ func (r *Runner) look(ctx context.Context, leads bool) (put bool) {
 	if !ok {
 		return false
 	}
+	now := settled{stores: slices.Clone(stores), at: time.Now()}
+	if r.cfg.Version != nil && !r.balancing() {
+		now.version = r.cfg.Version()
+	}
+	if r.settled.covers(now) {
+		return false
+	}
+	r.settled = settled{}
 	in := r.input(ctx, stores)
 	r.abandon(&in)
 	plan := NewPlan(&in)
@@ -183,6 +194,9 @@ func (r *Runner) look(ctx context.Context, leads bool) (put bool) {
 	defer r.mu.Unlock()
 	if put {
 		return true // the moves go by what is there then
+	}
+	if len(plan.Put)+len(plan.Moves)+len(in.Busy)+len(in.Pause) == 0 {
+		r.settled = now
 	}
 	for _, m := range plan.Moves {
 		r.begin(ctx, m)

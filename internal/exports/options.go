@@ -61,6 +61,7 @@ type Options struct {
 	Transports       Transports
 	AnonUID, AnonGID uint32
 	Limits           Limits
+	PNFS             bool // clients get layouts
 
 	permissions Permissions // without sec=, and the initial value for each flavor
 }
@@ -117,9 +118,11 @@ func (p *optionParser) flag(name string) error {
 		p.InsecureLocks = false
 	case "insecure_locks", "no_auth_nlm":
 		p.InsecureLocks = true
+	case "pnfs", "no_pnfs":
+		p.PNFS = name == "pnfs"
 	case "sync", "async", "wdelay", "no_wdelay", "hide", "nohide", "crossmnt", "nocrossmnt",
 		"subtree_check", "no_subtree_check",
-		"acl", "no_acl", "pnfs", "no_pnfs", "nordirplus", "security_label", "mountpoint", "mp":
+		"acl", "no_acl", "nordirplus", "security_label", "mountpoint", "mp":
 		p.ignored = append(p.ignored, name)
 	default:
 		return errUnknownOption
@@ -230,6 +233,9 @@ func (o *Options) String() string {
 		fmt.Sprintf("anonuid=%d,anongid=%d,xprtsec=%s", o.AnonUID, o.AnonGID, strings.Join(transports, ":")))
 	if o.InsecureLocks {
 		list = append(list, "insecure_locks")
+	}
+	if o.PNFS {
+		list = append(list, "pnfs")
 	}
 	if n := o.Limits.Bandwidth; n > 0 {
 		list = append(list, fmt.Sprint("max_bandwidth=", n))

@@ -155,8 +155,8 @@ func (f *FrontEnd) syncMount(id cluster.VolumeID) {
 	}
 	f.fs.Mount(vfs.Mount{
 		Volume:    vfs.Volume{ID: id, Name: info.Name, FSID: vfs.FSID(info.FSID)},
-		Group:     v.Group,
-		Lease:     v.Group.LeasedReads(),
+		Group:     v.Gated(),
+		Lease:     v.Gated().LeasedReads(),
 		View:      v.View(),
 		Subscribe: v.Machine.Subscribe,
 		Snapshot:  v.Machine.Snapshot,
@@ -170,6 +170,7 @@ func (f *FrontEnd) listen(id registry.Identity) error {
 	if err != nil {
 		return err
 	}
+	program.DataServers = f.dataServers
 	f.nfs4 = program
 	own, err := f.open(f.ctx, id, nil)
 	if err != nil {

@@ -54,7 +54,7 @@ func New(cfg Config) *Path {
 	p.Space.marks = cfg.Marks
 	p.Space.views = func() ([]member.StoreView, bool) { return m.StoreViews(cfg.LostAfter) }
 	p.Placement = placement.New(placement.Config{
-		Map: p, Client: p.Client, Logger: cfg.Logger,
+		Map: p, Client: p.Client, Relay: blob.NewRelay(ep, cfg.Local, m.Level), Logger: cfg.Logger,
 		Report: cfg.Report, Full: p.Space.isFull, Has: p.Space.has, Stores: p.Space.stores, Down: p.Space.isDown, Ping: ep.Ping, Hedge: cfg.Hedge,
 	})
 	// For as long as the volumes are open.
@@ -123,7 +123,7 @@ func (p *Path) MakeShard(ctx context.Context, q *blob.ShardRequest, dst []byte, 
 // Forget drops the cached replica sets of a volume that has closed.
 func (p *Path) Forget(id cluster.VolumeID) { p.sets.Delete(id) }
 
-// WaitWritable waits until every volume has replica sets to write to.
+// WaitWritable waits until every volume with a leader has replica sets to write to.
 func (p *Path) WaitWritable(ctx context.Context) error {
 	for {
 		ready := true
@@ -132,7 +132,8 @@ func (p *Path) WaitWritable(ctx context.Context) error {
 			for _, s := range v.View().ReplicaSets() {
 				has = has || s.State == volume.Writable
 			}
-			ready = ready && has
+			_, led := v.Group.Leader()
+			ready = ready && (has || !led)
 		}
 		if ready {
 			return nil

@@ -315,7 +315,7 @@ func (m *Machine) runCore(body []byte) (result []byte) {
 				panic(f)
 			}
 			m.log.Error("internal error while applying a command", "index", tx.index, "kind", tx.env.Kind, "panic", p, "stack", string(debug.Stack()))
-			tx.rollback()
+			tx.Rollback()
 			result = tx.Result(cluster.EINTERNAL)
 		}
 	}()
@@ -324,7 +324,7 @@ func (m *Machine) runCore(body []byte) (result []byte) {
 		panic(fmt.Sprintf("fsm: the core returned a result of %d bytes", len(result)))
 	}
 	if e, _ := splitResult(result); e != cluster.OK {
-		tx.rollback()
+		tx.Rollback()
 	}
 	return result
 }

@@ -19,6 +19,7 @@ type Tx struct {
 	db      *pebble.DB
 	cache   *recordCache
 	overlay overlay
+	memo    memo
 	writers *writerTable
 	index   uint64
 	env     Envelope
@@ -112,12 +113,14 @@ func (tx *Tx) Get(dst, key []byte) (value []byte, ok bool) {
 // Set writes value under key.
 func (tx *Tx) Set(key, value []byte) {
 	checkKey(key)
+	tx.memo.invalidate(key)
 	tx.overlay.put(key, value, ovSet)
 }
 
 // Delete removes key, if it is there.
 func (tx *Tx) Delete(key []byte) {
 	checkKey(key)
+	tx.memo.invalidate(key)
 	tx.overlay.put(key, nil, ovDeleted)
 }
 
@@ -234,6 +237,7 @@ func (tx *Tx) closeIters() error {
 		tx.iters[i] = nil
 	}
 	tx.iters, tx.depth = tx.iters[:0], 0
+	tx.memo.reset()
 	return err
 }
 
@@ -245,8 +249,10 @@ func (tx *Tx) begin(index uint64, env *Envelope) {
 	tx.depth = 0
 }
 
-// rollback takes back the present command.
-func (tx *Tx) rollback() {
+// Rollback discards the writes, events and refusals of the current command, which may
+// then continue. It must not be called during an Ascend.
+func (tx *Tx) Rollback() {
+	tx.memo.reset()
 	tx.overlay.rollback()
 	clear(tx.events[tx.mark:])
 	tx.events = tx.events[:tx.mark]

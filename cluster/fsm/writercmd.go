@@ -100,7 +100,7 @@ func (m *Machine) dropSessions(d *codec.Dec) []byte {
 		})
 	}
 	if !tx.Decoded(d) {
-		tx.rollback()
+		tx.Rollback()
 		return tx.Result(cluster.EINVAL)
 	}
 	return codec.AppendBool(tx.Result(cluster.OK), more)

@@ -29,7 +29,7 @@ var golden = flag.Bool("golden", false, "make the golden files anew")
 const goldenDir = "../../testdata/golden"
 
 // unreleasedGolden is the only set that -golden may write.
-const unreleasedGolden = "v3/"
+const unreleasedGolden = "v4/"
 
 // A goldenState is a state machine with what has led to its golden state.
 type goldenState struct {
@@ -107,8 +107,7 @@ func registryCommands() (all [][]byte) {
 	return all
 }
 
-func describeVolume(m *fsm.Machine) string {
-	v := volume.View{Reader: m.Reader()}
+func describeTree(v volume.View) string {
 	var b strings.Builder
 	var walk func(dir cluster.Ino, path string)
 	walk = func(dir cluster.Ino, path string) {
@@ -139,6 +138,13 @@ func describeVolume(m *fsm.Machine) string {
 		})
 	}
 	walk(cluster.RootIno, "")
+	return b.String()
+}
+
+func describeVolume(m *fsm.Machine) string {
+	v := volume.View{Reader: m.Reader()}
+	var b strings.Builder
+	b.WriteString(describeTree(v))
 	for _, s := range v.ReplicaSets() {
 		fmt.Fprintf(&b, "set %d: members %v copies %d epoch %d state %d\n", s.ID, s.Members, s.Copies, s.Epoch, s.State)
 		v.SetBlobs(s.ID, 0, func(id cluster.BlobID) bool {

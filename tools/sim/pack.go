@@ -57,7 +57,7 @@ func (v packedView) Marks(from cluster.Ino, n int) (marks []pack.Mark) {
 func (v packedView) File(ino cluster.Ino) (pack.File, bool) {
 	f, ok := v.View.File(ino)
 	f.Size += pack.InlineLimit + 1
-	return f, ok
+	return f, ok && v.w.rules.files[ino] != nil // the model does not follow moves in restored files
 }
 
 // packMover is a node's front-end as the packer has it.

@@ -61,13 +61,13 @@ func (w *World) until(what string, cond func() bool) {
 	}
 }
 
-// level reports whether all replicas have applied everything.
+// level reports whether all replicas have applied everything, and no snapshot work is pending.
 func (w *World) level() bool {
 	if w.group.leader == nil || len(w.group.tail) > 0 {
 		return false
 	}
 	for _, n := range w.nodes {
-		if n.replica.applied != w.group.last() {
+		if n.replica.applied != w.group.last() || len(n.view().SnapshotSteps()) > 0 {
 			return false
 		}
 	}
@@ -131,44 +131,49 @@ func (w *World) verify() {
 	view := w.nodes[0].replica.view
 	for _, ino := range w.rules.inos {
 		f := w.rules.files[ino]
-		if f.unlinked {
+		if !f.unlinked {
+			want, _ := f.at(w.group.last())
+			w.verifyFile(view, ino, want)
+		}
+	}
+	w.verifySnapshots(view)
+}
+
+// verifyFile reads a file from every member that survives.
+func (w *World) verifyFile(view volume.View, ino cluster.Ino, want []byte) {
+	list, size, ok := mapOf(view, ino)
+	if !ok {
+		w.failf("inode %d is gone", ino)
+	}
+	if size != len(want) {
+		w.failf("inode %d has %d bytes, want %d", ino, size, len(want))
+	}
+	covered := make([]byte, size) // holes are zeros
+	for _, x := range list {
+		if x.blob == 0 {
+			copy(covered[x.off:], x.bytes)
 			continue
 		}
-		list, size, ok := mapOf(view, ino)
-		if !ok {
-			w.failf("inode %d is gone", ino)
-		}
-		want, _ := f.at(w.group.last())
-		if size != len(want) {
-			w.failf("inode %d has %d bytes, want %d", ino, size, len(want))
-		}
-		covered := make([]byte, size) // holes are zeros
-		for _, x := range list {
-			if x.blob == 0 {
-				copy(covered[x.off:], x.bytes)
-				continue
-			}
-			if !x.code.IsZero() {
-				w.fromShards(ino, x, want)
-				copy(covered[x.off:], want[x.off:][:x.n])
-				continue
-			}
-			read := 0
-			for _, m := range x.members {
-				if w.store(m).lost {
-					continue
-				}
-				w.fromMember(ino, x, m, want)
-				read++
-			}
-			if read == 0 {
-				w.failf("inode %d: blob %v has no member that survives", ino, x.blob)
-			}
+		if !x.code.IsZero() {
+			w.fromShards(ino, x, want)
 			copy(covered[x.off:], want[x.off:][:x.n])
+			continue
 		}
-		if string(covered) != string(want) {
-			w.failf("inode %d has another content than was acknowledged", ino)
+		read := 0
+		for _, m := range x.members {
+			if w.store(m).lost {
+				continue
+			}
+			w.fromMember(ino, x, m, want)
+			read++
 		}
+		if read == 0 {
+			w.failf("inode %d: blob %v has no member that survives", ino, x.blob)
+		}
+		copy(covered[x.off:], want[x.off:][:x.n])
+	}
+	if string(covered) != string(want) {
+		w.failf("inode %d has another content than was acknowledged", ino)
 	}
 }
 

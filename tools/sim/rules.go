@@ -199,6 +199,8 @@ func (r *rules) effect(at *replica, e *logEntry, w *writerBook, body []byte, err
 		r.commit(e, &c, w)
 	case volume.Relocate:
 		r.relocate(e, &c, w, body)
+	case volume.CreateSnapshot, volume.RunSnapshotSchedule, volume.DeleteSnapshot:
+		r.w.recordSnapshot(e, body)
 	case volume.Recode:
 		r.recode(e, &c, w)
 	case volume.Punch:

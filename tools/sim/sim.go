@@ -56,6 +56,8 @@ type Config struct {
 	Damage bool
 	// Pack has bytes of files put together while they are written.
 	Pack bool
+	// Snapshots creates, restores and deletes snapshots all the time.
+	Snapshots bool
 	// Code has full blobs put as shards at once, and blobs recoded all the time:
 	// copies become shards, and shards copies. With Repair lost shards are made anew.
 	Code  bool
@@ -81,6 +83,7 @@ type Counts struct {
 	recoded                                                              uint64 // with Code: blobs that got another form
 	encoded, unencoded, torn                                             uint64 // with Code: blobs put as shards, then as copies, and not to the end
 	rebuilt                                                              uint64 // with Code and Repair: shards made of others
+	snapshotReads, restores                                              uint64 // with Snapshots: files compared with the model
 }
 
 // String returns the counts as a line of text.
@@ -107,6 +110,7 @@ type World struct {
 	stores      []*store
 	group       *group
 	rules       *rules
+	snapshots   snapshotBook
 	code        cluster.Code
 	mostLosses  int // stores that may be lost
 	clients     []*client
@@ -200,6 +204,7 @@ func (w *World) build() {
 	}
 	w.group = &group{w: w}
 	w.rules = newRules(w)
+	w.snapshots = snapshotBook{copies: map[uint64][]fileCopy{}, restored: map[string][]byte{}, deleted: map[volume.SnapshotID]bool{}}
 	w.calm = true
 	for i := range nodes {
 		n := &node{w: w, n: i, id: cluster.NodeID(fmt.Sprintf("n%d", i+1))}
@@ -279,6 +284,9 @@ func (w *World) build() {
 func (n *node) boot() {
 	n.fe = newFrontEnd(n)
 	n.keep()
+	if n.w.cfg.Snapshots {
+		n.w.spawn(n.proc, n.snapshotter)
+	}
 	if n.w.cfg.Damage {
 		n.scrub()
 	}
@@ -373,7 +381,7 @@ func (w *World) bears(s *store) bool {
 			return false
 		}
 	}
-	return true
+	return !w.cfg.Snapshots || w.snapshotsSurvive(s)
 }
 
 func (n *node) heal() {

@@ -48,7 +48,8 @@ func (v View) Blob(id cluster.BlobID) (pack.Blob, bool) {
 		return pack.Blob{}, false
 	}
 	_, known := v.View.Owners(&b)
-	out := pack.Blob{Len: b.Len, Bytes: b.Bytes, Fixed: !known, Set: b.Set, Coded: b.Kind == volume.Coded}
+	// Moving the live part of a blob that snapshots keep would only duplicate it.
+	out := pack.Blob{Len: b.Len, Bytes: b.Bytes, Fixed: !known || b.HistoryRefs > 0, Set: b.Set, Coded: b.Kind == volume.Coded}
 	if b.Shares == 0 {
 		out.Only = b.Ino
 	}

@@ -47,8 +47,8 @@ func (v View) Form(id cluster.BlobID) (f recode.Form, ok bool) {
 	owners, known := v.Owners(&b)
 	f.Known = known
 	for _, ino := range owners {
-		if a, ok := v.Inode(ino); ok && !slices.Contains(f.Classes, a.Class) {
-			f.Classes = append(f.Classes, a.Class)
+		if class, ok := v.LastClass(ino); ok && !slices.Contains(f.Classes, class) {
+			f.Classes = append(f.Classes, class)
 		}
 	}
 	return f, true

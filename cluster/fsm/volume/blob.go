@@ -34,10 +34,12 @@ type Blob struct {
 	Bytes   uint64      // sum of the lengths of those extents
 	Ino     cluster.Ino // the file that they are of, but for those of owner records; 0: none
 	Shares  uint8       // owner records; tooShared: and there are files that are not known
+	// HistoryRefs is how many of Refs are extents that only snapshots have. Bytes omits them.
+	HistoryRefs uint32
 }
 
-// Thin reports whether less than half of the blob is referred to.
-func (b *Blob) Thin() bool { return b.Counted && b.Bytes*2 < uint64(b.Len) }
+// Thin reports whether less than half of the blob is referred to, and moving that would free it.
+func (b *Blob) Thin() bool { return b.Counted && b.HistoryRefs == 0 && b.Bytes*2 < uint64(b.Len) }
 
 func appendBlob(dst []byte, b *Blob) []byte {
 	dst = codec.AppendUint32(append(dst, b.head()), uint32(b.Set))
@@ -45,6 +47,9 @@ func appendBlob(dst []byte, b *Blob) []byte {
 	dst = codec.AppendUint32(dst, b.Refs)
 	if b.moved() {
 		dst = codec.AppendUint64(dst, uint64(b.Stored))
+	}
+	if b.HistoryRefs > 0 {
+		dst = codec.AppendUvarint(dst, uint64(b.HistoryRefs))
 	}
 	if !b.Counted {
 		return dst
@@ -144,6 +149,8 @@ type ledgerEntry struct {
 	fresh *NewBlob    // made by this command
 	ino   cluster.Ino // a file that refers to it now and may not have done so before; 0: none
 	more  []cluster.Ino
+
+	history int64 // like delta, for references from old versions
 }
 
 // owned notes that a file refers to the blob.
@@ -236,7 +243,7 @@ func (l *ledger) settle() cluster.Errno {
 		switch {
 		case e.fresh != nil:
 			errno = l.settleFresh(e)
-		case e.delta != 0 || e.bytes != 0 || e.ino != 0:
+		case e.delta != 0 || e.bytes != 0 || e.ino != 0 || e.history != 0:
 			errno = l.settleOld(e)
 		}
 		if errno != cluster.OK {
@@ -253,14 +260,15 @@ func (l *ledger) settleFresh(e *ledgerEntry) cluster.Errno {
 	if e.delta < 0 || e.delta > maxRefs || e.bytes < 0 {
 		return cluster.EINTERNAL
 	}
-	if e.delta == 0 {
+	if e.delta+e.history == 0 {
 		discard(l.tx, e.fresh.Set, e.id)
 		return cluster.OK
 	}
 	b := Blob{
-		ID: e.id, Kind: kindOn(l.tx, e.fresh.Set), Set: e.fresh.Set, Len: e.fresh.Len, CRC: e.fresh.CRC, Refs: uint32(e.delta), Stored: e.id,
-		Counted: true, Bytes: uint64(e.bytes), Ino: e.ino,
+		ID: e.id, Kind: kindOn(l.tx, e.fresh.Set), Set: e.fresh.Set, Len: e.fresh.Len, CRC: e.fresh.CRC, Refs: uint32(e.delta + e.history), Stored: e.id,
+		Counted: true, Bytes: uint64(e.bytes), Ino: e.ino, HistoryRefs: uint32(e.history),
 	}
+	addSnapshotSpace(l.tx, b.snapshotBytes(), 0)
 	if len(e.more) > 0 {
 		b.Ino, b.Shares = 0, 1
 		storeOwners(l.tx, e.id, append(e.more, e.ino))
@@ -278,13 +286,15 @@ func (l *ledger) settleOld(e *ledgerEntry) cluster.Errno {
 	if !ok {
 		return cluster.EINTERNAL
 	}
-	refs, bytes := int64(b.Refs)+e.delta, int64(b.Bytes)+e.bytes
+	refs, bytes := int64(b.Refs)+e.delta+e.history, int64(b.Bytes)+e.bytes
+	history, space := int64(b.HistoryRefs)+e.history, b.snapshotBytes()
 	switch {
-	case refs < 0, b.Counted && (bytes < 0 || (refs == 0) != (bytes == 0)):
+	case history < 0, refs < history, b.Counted && (bytes < 0 || (refs == history) != (bytes == 0)):
 		return cluster.EINTERNAL
 	case refs > maxRefs:
 		return cluster.EMLINK
 	case refs == 0:
+		addSnapshotSpace(l.tx, -space, 0)
 		s := scratches.Get().(*scratch)
 		l.tx.Delete(appendBlobKey(s.key[:0], e.id))
 		scratches.Put(s)
@@ -302,7 +312,7 @@ func (l *ledger) settleOld(e *ledgerEntry) cluster.Errno {
 		l.wantCoded(&b)
 	}
 	was := b.Thin()
-	b.Refs = uint32(refs)
+	b.Refs, b.HistoryRefs = uint32(refs), uint32(history)
 	if b.Counted {
 		b.Bytes = uint64(bytes)
 	}
@@ -311,6 +321,7 @@ func (l *ledger) settleOld(e *ledgerEntry) cluster.Errno {
 	}
 	storeBlob(l.tx, &b)
 	l.thin(&b, was)
+	addSnapshotSpace(l.tx, b.snapshotBytes()-space, 0)
 	return cluster.OK
 }
 

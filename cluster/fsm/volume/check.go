@@ -74,6 +74,7 @@ func Check(v View, report func(Problem)) CheckResult {
 	c.checkToCode()
 	c.checkConversions()
 	c.checkSeals()
+	c.checkSnapshots()
 	c.checkLocks()
 	c.checkLockIndex()
 	c.checkStates()
@@ -91,6 +92,8 @@ type checker struct {
 	sets    map[cluster.ReplicaSetID]ReplicaSet
 	writers map[cluster.WriterID]fsm.Writer
 	usage   Usage // counted
+
+	snapshotSpace SnapshotSpace // counted
 
 	// The inode that was looked up last.
 	ino   inode
@@ -141,7 +144,7 @@ func (c *checker) checkKeys() {
 		switch p {
 		case prefixVolume, prefixInode, prefixDirent, prefixXattr, prefixExtent, prefixBlob, prefixSetBlob,
 			prefixGarbage, prefixSet, prefixLock, prefixState, prefixUnlinked, prefixUsage, prefixMark, prefixOwner,
-			prefixThin, prefixToCode, prefixConversion, prefixSeal, 'W':
+			prefixThin, prefixToCode, prefixConversion, prefixSeal, prefixHistory, prefixSnapshot, 'W':
 			continue
 		}
 		c.Ascend([]byte{p}, []byte{p + 1}, func(key, _ []byte) bool {

@@ -139,14 +139,19 @@ func (c *checker) checkRefs() {
 		refs := make(map[cluster.BlobID]uint64)
 		bytes := make(map[cluster.BlobID]uint64)
 		ends := make(map[cluster.BlobID]uint64) // the furthest that extents reach in it
-		c.each(prefixExtent, func(key, val []byte) {
+		history := make(map[cluster.BlobID]uint32)
+		c.eachVersion(prefixExtent, func(key []byte, death SnapshotID, val []byte) {
 			_, end, _ := parseExtentKey(key)
 			e, ok := decodeExtent(end, val)
 			if !ok || e.inline() || uint64(e.Blob)%n != part {
 				return
 			}
 			refs[e.Blob]++
-			bytes[e.Blob] += uint64(e.Len)
+			if death == afterSnapshots {
+				bytes[e.Blob] += uint64(e.Len)
+			} else {
+				history[e.Blob]++
+			}
 			ends[e.Blob] = max(ends[e.Blob], uint64(e.BlobOff)+uint64(e.Len))
 		})
 		c.each(prefixBlob, func(key, val []byte) {
@@ -159,6 +164,10 @@ func (c *checker) checkRefs() {
 			if uint64(b.Refs) != refs[id] {
 				c.blobf(id, "records %d references, but has %d", b.Refs, refs[id])
 			}
+			if b.HistoryRefs != history[id] {
+				c.blobf(id, "records %d references from snapshots, but has %d", b.HistoryRefs, history[id])
+			}
+			c.snapshotSpace.Data += uint64(b.snapshotBytes())
 			if b.Counted && b.Bytes != bytes[id] {
 				c.blobf(id, "says that %d bytes of files are in it, there are %d", b.Bytes, bytes[id])
 			}

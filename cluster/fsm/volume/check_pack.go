@@ -19,7 +19,7 @@ func (c *checker) checkOwners() {
 	var b Blob
 	var known bool
 	var owners []cluster.Ino // sorted
-	c.each(prefixExtent, func(key, val []byte) {
+	c.eachVersion(prefixExtent, func(key []byte, _ SnapshotID, val []byte) {
 		ino, end, _ := parseExtentKey(key)
 		e, ok := decodeExtent(end, val)
 		if !ok || e.inline() {

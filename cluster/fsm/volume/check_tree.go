@@ -258,6 +258,7 @@ func (c *checker) checkXattrs() {
 			ino, names, bytes = of, 0, 0
 		}
 		names += uint64(len(name)) + 1
+		_, val = splitRecord(key, val)
 		bytes += uint64(len(val))
 	})
 	finish()

@@ -21,6 +21,11 @@ func applyClone(tx *fsm.Tx, _ *fsm.Envelope, c *Clone, dst []byte) ([]byte, clus
 	if errno != cluster.OK {
 		return dst, errno
 	}
+	return cloneFrom(tx, tx, src, to, c, dst)
+}
+
+// cloneFrom runs Clone with a source whose extents are in from.
+func cloneFrom(tx *fsm.Tx, from fsm.Reader, src, to inode, c *Clone, dst []byte) ([]byte, cluster.Errno) {
 	if c.SrcOff > src.Size || c.Len > src.Size-c.SrcOff {
 		return dst, cluster.EINVAL
 	}
@@ -37,13 +42,13 @@ func applyClone(tx *fsm.Tx, _ *fsm.Envelope, c *Clone, dst []byte) ([]byte, clus
 	if length == 0 {
 		return AttrResult{Attr: to.Attr, Done: c.Base}.AppendTo(dst), cluster.OK
 	}
-	exts, done := sourceExtents(tx, c.Src, c.SrcOff, c.SrcOff+length)
+	exts, done := sourceExtents(from, c.Src, c.SrcOff, c.SrcOff+length)
 	m := beginMap(tx, &to.Attr)
 	m.hole(c.DstOff, c.DstOff+done)
 	for i := range exts {
 		e := &exts[i]
 		e.Off = e.Off - c.SrcOff + c.DstOff
-		putExtent(tx, c.Dst, e)
+		m.putExtent(e)
 		m.delta += int64(e.Len)
 		if !e.inline() {
 			m.led.share(e.Blob, int64(e.Len), c.Dst)
@@ -67,10 +72,10 @@ func applyClone(tx *fsm.Tx, _ *fsm.Envelope, c *Clone, dst []byte) ([]byte, clus
 
 // sourceExtents returns the extents of ino in [off, end), cut to it, as many
 // as one command clones, and how many bytes from off on they stand for.
-func sourceExtents(tx *fsm.Tx, ino cluster.Ino, off, end uint64) (exts []Extent, done uint64) {
+func sourceExtents(r fsm.Reader, ino cluster.Ino, off, end uint64) (exts []Extent, done uint64) {
 	done = end - off
 	inline := 0
-	ascendExtents(tx, ino, off, end, func(e *Extent) bool {
+	ascendExtents(r, ino, off, end, func(e *Extent) bool {
 		if e.Off >= end {
 			return false
 		}

@@ -51,8 +51,11 @@ type core struct{}
 // New returns the core of a volume's state machine.
 func New() fsm.Core { return core{} }
 
-// CachedRanges implements fsm.RangeCacher: an inode's entries, extents and states.
-func (core) CachedRanges() []byte { return []byte{prefixDirent, prefixExtent, prefixState} }
+// CachedRanges implements fsm.RangeCacher: an inode's entries, extents and states, and
+// the old versions of 256 consecutive inodes.
+func (core) CachedRanges() []byte {
+	return []byte{prefixDirent, prefixExtent, prefixState, prefixHistory}
+}
 
 // Apply runs one command.
 func (core) Apply(tx *fsm.Tx, _ uint64, env *fsm.Envelope, body []byte) []byte {

@@ -76,6 +76,7 @@ type slotHead struct {
 
 // decodeSlot decodes what appendSlot made; ino is 0 if there is no entry.
 func decodeSlot(val []byte) (slotHead, error) {
+	_, val = unstamp(val)
 	d := codec.NewDec(val)
 	h := slotHead{chained: d.Uint8()&direntChained != 0, ino: cluster.Ino(d.Uvarint())}
 	if h.ino != 0 {
@@ -130,7 +131,7 @@ func putSlot(tx *fsm.Tx, dir cluster.Ino, e *slot) {
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
 	s.val = appendSlot(s.val[:0], e)
-	tx.Set(appendDirentKey(s.key[:0], dir, e.Cookie), s.val)
+	setVersioned(tx, nil, appendDirentKey(s.key[:0], dir, e.Cookie), s.val)
 }
 
 // getSlot returns the entry at a cookie.
@@ -178,7 +179,7 @@ func insertDirent(tx *fsm.Tx, v *record, dir cluster.Ino, e Dirent) cluster.Errn
 func deleteDirent(tx *fsm.Tx, dir cluster.Ino, e *slot) {
 	first := e.Cookie &^ (cookieSlots - 1)
 	if e.Cookie == first && !e.chained {
-		tx.Delete(appendDirentKey(nil, dir, e.Cookie))
+		deleteVersioned(tx, nil, appendDirentKey(nil, dir, e.Cookie))
 		return
 	}
 	if e.Cookie == first {
@@ -186,7 +187,7 @@ func deleteDirent(tx *fsm.Tx, dir cluster.Ino, e *slot) {
 		putSlot(tx, dir, &slot{Dirent: Dirent{Cookie: first}, chained: true})
 		return
 	}
-	tx.Delete(appendDirentKey(nil, dir, e.Cookie))
+	deleteVersioned(tx, nil, appendDirentKey(nil, dir, e.Cookie))
 	for cookie := first + 1; cookie < first+cookieSlots; cookie++ {
 		if _, ok := getSlot(tx, dir, cookie); ok {
 			return
@@ -198,7 +199,7 @@ func deleteDirent(tx *fsm.Tx, dir cluster.Ino, e *slot) {
 		putSlot(tx, dir, &head)
 		return
 	}
-	tx.Delete(appendDirentKey(nil, dir, first))
+	deleteVersioned(tx, nil, appendDirentKey(nil, dir, first))
 }
 
 // ascendDirents calls fn for each name in dir with a cookie above after, in

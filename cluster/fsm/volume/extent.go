@@ -63,6 +63,7 @@ func appendExtent(dst []byte, e *Extent) []byte {
 
 // decodeExtent decodes an extent that ends at end. Its Bytes alias val.
 func decodeExtent(end uint64, val []byte) (e Extent, ok bool) {
+	_, val = unstamp(val)
 	d := codec.NewDec(val)
 	switch d.Uint8() {
 	case extentInline:
@@ -110,18 +111,22 @@ func ascendExtents(r fsm.Reader, ino cluster.Ino, from, to uint64, fn func(e *Ex
 }
 
 // putExtent stores e.
-func putExtent(tx *fsm.Tx, ino cluster.Ino, e *Extent) {
+func (m *mapper) putExtent(e *Extent) {
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
 	s.val = appendExtent(s.val[:0], e)
-	tx.Set(appendExtentKey(s.key[:0], ino, e.End()), s.val)
+	key := appendExtentKey(s.key[:0], m.ino, e.End())
+	if e.End() <= m.sharedEnd {
+		preserve(m.tx, &m.led, key)
+	}
+	insertVersioned(m.tx, key, s.val)
 }
 
 // deleteExtent deletes the record of the extent that ends at end.
-func deleteExtent(tx *fsm.Tx, ino cluster.Ino, end uint64) {
+func (m *mapper) deleteExtent(end uint64) {
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
-	tx.Delete(appendExtentKey(s.key[:0], ino, end))
+	deleteVersioned(m.tx, &m.led, appendExtentKey(s.key[:0], m.ino, end))
 }
 
 // wasteExtent says that n of the bytes that the extent that ends at end has itself are

@@ -3,6 +3,7 @@ package volume
 import (
 	"bytes"
 	"errors"
+	"strconv"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -22,6 +23,8 @@ type fileModel struct {
 
 	entries []cluster.Entry // not applied yet
 	want    []error         // their results
+
+	snapshots [][2][]byte // by ID, from 1
 }
 
 const modelMax = 40 << 10 // bytes in a file
@@ -50,6 +53,26 @@ func (f *fileModel) flush() {
 		}
 	}
 	f.e.check()
+}
+
+func (f *fileModel) snapshot() {
+	f.snapshots = append(f.snapshots, [2][]byte{bytes.Clone(f.bytes[0]), bytes.Clone(f.bytes[1])})
+	f.entries = append(f.entries, f.e.entry("", CreateSnapshot{Name: strconv.Itoa(len(f.snapshots))}))
+	f.want = append(f.want, nil)
+}
+
+// dropSnapshots compares each snapshot with the model and deletes it.
+func (f *fileModel) dropSnapshots() {
+	for n, want := range f.snapshots {
+		id := SnapshotID(n + 1)
+		old := dataEnv{t: f.t, view: f.e.at(id).View, packs: f.e.packs}
+		for i, ino := range f.inos {
+			if !bytes.Equal(old.read(ino), want[i]) {
+				f.t.Fatalf("file %d differs from the model in snapshot %d:\n%s", i, id, old.extents(ino))
+			}
+		}
+		f.e.dropSnapshot(id)
+	}
 }
 
 func (f *fileModel) commit() {
@@ -197,7 +220,7 @@ func TestExtentsModel(t *testing.T) {
 		f := &fileModel{e: e, t: t, sets: []ReplicaSet{e.set(1, 2), e.set(2, 3)}, coded: e.codedSet(code21, 1, 2, 3)}
 		f.inos = [2]cluster.Ino{e.create("x"), e.create("y")}
 		for range rapid.IntRange(1, 25).Draw(t, "steps") {
-			switch rapid.IntRange(0, 9).Draw(t, "step") {
+			switch rapid.IntRange(0, 10).Draw(t, "step") {
 			case 0:
 				f.punch()
 			case 1:
@@ -210,6 +233,8 @@ func TestExtentsModel(t *testing.T) {
 				f.relocate()
 			case 5:
 				f.recode()
+			case 10:
+				f.snapshot()
 			default:
 				f.commit()
 			}
@@ -233,6 +258,7 @@ func TestExtentsModel(t *testing.T) {
 				break
 			}
 		}
+		f.dropSnapshots()
 		var c checkCounts
 		c.count(e)
 		if c.blobs != 0 || c.extents != 0 || e.view.Usage() != (Usage{Inodes: 1}) {

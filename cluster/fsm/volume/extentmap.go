@@ -25,6 +25,8 @@ type mapper struct {
 	delta int64  // bytes mapped more than before
 	freed uint32 // extents taken away
 	led   ledger
+	// No extent that ends after sharedEnd is in a snapshot, so appends need no lookup.
+	sharedEnd uint64
 
 	exts []Extent // what collect found
 	buf  []byte   // its bytes
@@ -36,7 +38,7 @@ var mappers = sync.Pool{New: func() any { return new(mapper) }}
 func beginMap(tx *fsm.Tx, a *cluster.Attr) *mapper {
 	m := mappers.Get().(*mapper)
 	m.tx, m.ino, m.size = tx, a.Ino, a.Size
-	m.delta, m.freed = 0, 0
+	m.delta, m.freed, m.sharedEnd = 0, 0, a.Size
 	m.led.begin(tx, a.Class.Code)
 	return m
 }
@@ -109,7 +111,7 @@ func (m *mapper) drop(e *Extent, off, end uint64) (left, right Extent) {
 		right, cutEnd = e.cut(end, e.End()), end
 		pieces++
 	} else {
-		deleteExtent(m.tx, m.ino, e.End())
+		m.deleteExtent(e.End())
 	}
 	if pieces < 0 {
 		m.freed++
@@ -136,10 +138,10 @@ func (m *mapper) hole(off, end uint64) {
 			next = e.End()
 			left, right := m.drop(e, off, end)
 			if left.Len > 0 {
-				putExtent(m.tx, m.ino, &left)
+				m.putExtent(&left)
 			}
 			if right.Len > 0 {
-				putExtent(m.tx, m.ino, &right)
+				m.putExtent(&right)
 			}
 		}
 		if whole {
@@ -160,7 +162,7 @@ func (m *mapper) put(e *Extent) {
 	if off >= m.size && (!small || off > m.size || off == 0) {
 		// An append with nothing to merge with: there is nothing to read.
 		m.size = end
-		putExtent(m.tx, m.ino, e)
+		m.putExtent(e)
 		return
 	}
 	m.size = max(m.size, end)
@@ -193,18 +195,18 @@ func (m *mapper) put(e *Extent) {
 	}
 	if mergeable(&left, &n) {
 		if leftStored {
-			deleteExtent(m.tx, m.ino, off)
+			m.deleteExtent(off)
 		}
 		n = m.join(&left, &n)
 	} else if left.Len > 0 && !leftStored {
-		putExtent(m.tx, m.ino, &left)
+		m.putExtent(&left)
 	}
 	if mergeable(&n, &right) {
 		n = m.join(&n, &right) // has the key of right
 	} else if right.Len > 0 && !rightStored {
-		putExtent(m.tx, m.ino, &right)
+		m.putExtent(&right)
 	}
-	putExtent(m.tx, m.ino, &n)
+	m.putExtent(&n)
 }
 
 // patch writes e, which is inline, into the one inline extent that has all of
@@ -219,7 +221,7 @@ func (m *mapper) patch(e *Extent) bool {
 			continue
 		}
 		copy(x.Bytes[e.Off-x.Off:], e.Bytes)
-		putExtent(m.tx, m.ino, x)
+		m.putExtent(x)
 		m.delta -= int64(e.Len)
 		return true
 	}

@@ -65,6 +65,10 @@ func FuzzRecords(f *testing.F) {
 		_, _ = decodeSlot(val)
 		_, _ = decodeInode(val)
 		_, _ = decodeRecord(val)
+		_, _, _ = parseHistoryKey(key)
+		_, _ = parseSnapshot(val)
+		_, _ = parseRestore(val)
+		_, _ = parseScheduleState(val)
 		if x, ok := decodeExtent(1<<20, val); ok && (x.Off >= 1<<20 || x.End() != 1<<20) {
 			t.Fatalf("%x is the extent %+v", val, x)
 		}

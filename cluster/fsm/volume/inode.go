@@ -48,6 +48,7 @@ func appendInode(dst []byte, n *inode) []byte {
 
 // decodeInode decodes what appendInode made.
 func decodeInode(val []byte) (inode, error) {
+	_, val = unstamp(val)
 	d := codec.NewDec(val)
 	var n inode
 	if f := d.Uint8(); f != inodeFormat && d.Err() == nil {
@@ -87,7 +88,7 @@ func storeInode(tx *fsm.Tx, n *inode) {
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
 	s.val = appendInode(s.val[:0], n)
-	tx.Set(appendInodeKey(s.key[:0], n.Ino), s.val)
+	setVersioned(tx, nil, appendInodeKey(s.key[:0], n.Ino), s.val)
 }
 
 // touch marks n changed by the current command, which fails if n is sealed.
@@ -112,10 +113,8 @@ func dropInode(tx *fsm.Tx, ino cluster.Ino) {
 		return
 	}
 	if n.XattrNames > 0 {
-		lower := appendXattrBound(nil, ino)
-		// maxXattrNames bounds how many there are.
-		tx.DeleteRange(lower, codec.AppendUpper(nil, lower), maxXattrNames)
+		dropXattrs(tx, ino)
 	}
-	tx.Delete(appendInodeKey(nil, ino))
+	deleteVersioned(tx, nil, appendInodeKey(nil, ino))
 	addUsage(tx, 0, -1)
 }

@@ -7,8 +7,7 @@ import (
 
 // The first bytes of the keys. Integers in keys are big-endian, so that keys
 // sort by number. The keys of prefixInode, prefixDirent, prefixXattr and
-// prefixExtent end with the snapshot generation, inverted, so that the newest
-// comes first.
+// prefixExtent are versioned (see version.go) and end with genSuffix.
 const (
 	prefixVolume     = 'V' // the volume record
 	prefixInode      = 'I' // ino gen
@@ -29,9 +28,11 @@ const (
 	prefixToCode     = 'C' // blob: to be coded when it is cold
 	prefixConversion = 'J' // ino: of a directory whose contents get another class
 	prefixSeal       = 'S' // id
+	prefixHistory    = 'H' // key 0 death: old versions, for snapshots
+	prefixSnapshot   = 'N' // kind …: see snapshotstore.go
 )
 
-// genSuffix is generation 0, inverted: there are no snapshots so far.
+// genSuffix is constant, except for stampedXattr.
 const genSuffix uint32 = ^uint32(0)
 
 // genLen is the length of a key's generation.

@@ -110,9 +110,10 @@ const standIn BlobKind = 3
 
 // The flags beside a blob's kind.
 const (
-	blobKinds  = 0x0f
-	blobMoved  = 0x40 // it is stored under another id, which follows
-	blobQueued = 0x80 // it is to be coded
+	blobKinds   = 0x0f
+	blobHistory = 0x20 // HistoryRefs follows
+	blobMoved   = 0x40 // it is stored under another id, which follows
+	blobQueued  = 0x80 // it is to be coded
 )
 
 // moved reports whether the blob is stored under another id than its own.
@@ -123,6 +124,9 @@ func (b *Blob) head() byte {
 	h := byte(b.Kind)
 	if b.moved() {
 		h |= blobMoved
+	}
+	if b.HistoryRefs > 0 {
+		h |= blobHistory
 	}
 	if b.Queued {
 		h |= blobQueued
@@ -138,7 +142,10 @@ func (b *Blob) parseHead(d *codec.Dec) {
 	if h&blobMoved != 0 {
 		b.Stored = cluster.BlobID(d.Uint64())
 	}
-	if h&^(blobKinds|blobMoved|blobQueued) != 0 {
+	if h&blobHistory != 0 {
+		b.HistoryRefs = d.Uvarint32()
+	}
+	if h&^(blobKinds|blobHistory|blobMoved|blobQueued) != 0 {
 		d.Fail()
 	}
 }

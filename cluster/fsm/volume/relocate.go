@@ -106,7 +106,7 @@ func (r *relocation) wellFormed(mv *Move) bool {
 func (r *relocation) move(mv *Move) bool {
 	if r.ino != mv.Ino {
 		n, errno := loadFile(r.tx, mv.Ino)
-		r.ino, r.there = mv.Ino, errno == cluster.OK
+		r.ino, r.sharedEnd, r.there = mv.Ino, n.Size, errno == cluster.OK
 		if r.there {
 			r.led.code = n.Class.Code // the files of one blob have one class
 		}
@@ -118,27 +118,57 @@ func (r *relocation) move(mv *Move) bool {
 	if !same {
 		return false
 	}
+	x := Extent{Off: mv.Off, Len: mv.Len, Blob: mv.NewBlob, BlobOff: mv.NewOff}
+	if e.Len == x.Len && r.repoint(&e, &x) {
+		if !r.continues(&x) {
+			r.last, r.lastIno = x, r.ino
+			return true
+		}
+		e = x // joining them leaves both in the history, but with their data in the new blob
+	}
 	end := mv.Off + uint64(mv.Len)
 	left, right := r.drop(&e, mv.Off, end)
 	if left.Len > 0 {
-		putExtent(r.tx, r.ino, &left)
+		r.putExtent(&left)
 	}
 	if right.Len > 0 {
-		putExtent(r.tx, r.ino, &right)
+		r.putExtent(&right)
 	}
 	r.delta += int64(mv.Len)
-	x := Extent{Off: mv.Off, Len: mv.Len, Blob: mv.NewBlob, BlobOff: mv.NewOff}
 	refs := int64(1)
 	if r.continues(&x) {
 		// One extent with what the move before has made.
-		deleteExtent(r.tx, r.ino, x.Off)
+		r.deleteExtent(x.Off)
 		x.Off, x.BlobOff, x.Len = r.last.Off, r.last.BlobOff, r.last.Len+x.Len
 		refs = 0
 	}
 	r.led.entry(mv.NewBlob, refs, int64(mv.Len)).owned(mv.Ino)
-	putExtent(r.tx, r.ino, &x)
+	r.putExtent(&x)
 	r.last = x
 	r.lastIno = r.ino
+	return true
+}
+
+// repoint moves a whole extent for the snapshots that contain it as well, so that they keep
+// no second copy of its data. It returns false and does nothing if there are none.
+func (r *relocation) repoint(from, to *Extent) bool {
+	s := scratches.Get().(*scratch)
+	defer scratches.Put(s)
+	h, key := newestHorizon(r.tx), appendExtentKey(s.key[:0], r.ino, from.End())
+	if !h.coversInode(key) {
+		return false
+	}
+	if s.val, _ = r.tx.Get(s.val[:0], key); !h.covers(key, s.val) {
+		return false
+	}
+	birth, _ := unstamp(s.val)
+	r.tx.Set(key, appendExtent(appendStamp(s.val[:0], birth), to))
+	if from.inline() {
+		r.tx.Waste(key, int(from.Len))
+	} else {
+		r.led.add(from.Blob, -1, -int64(from.Len))
+	}
+	r.led.share(to.Blob, int64(to.Len), r.ino)
 	return true
 }
 

@@ -65,7 +65,7 @@ func (v View) Xattr(ino cluster.Ino, name string) ([]byte, error) {
 	if _, ok := loadInode(v.Reader, ino); !ok {
 		return nil, cluster.ESTALE
 	}
-	val, ok := v.Get(nil, appendXattrKey(nil, ino, name))
+	_, val, ok := loadXattr(v.Reader, ino, name)
 	if !ok {
 		return nil, cluster.ENODATA
 	}

@@ -67,8 +67,7 @@ func applySetXattr(tx *fsm.Tx, _ *fsm.Envelope, c *SetXattr, dst []byte) ([]byte
 	if errno != cluster.OK {
 		return dst, errno
 	}
-	key := appendXattrKey(nil, c.Ino, c.Name)
-	old, ok := tx.Get(nil, key)
+	key, old, ok := loadXattr(tx, c.Ino, c.Name)
 	switch {
 	case ok && c.How == Guarded:
 		return dst, cluster.EEXIST
@@ -82,7 +81,7 @@ func applySetXattr(tx *fsm.Tx, _ *fsm.Envelope, c *SetXattr, dst []byte) ([]byte
 	if n.XattrNames > maxXattrNames || n.XattrBytes > maxXattrBytes {
 		return dst, cluster.ENOSPC
 	}
-	tx.Set(key, c.Value)
+	storeXattr(tx, key, c.Value)
 	return finishXattr(tx, &n, dst), cluster.OK
 }
 
@@ -91,14 +90,13 @@ func applyRemoveXattr(tx *fsm.Tx, _ *fsm.Envelope, c *RemoveXattr, dst []byte) (
 	if errno != cluster.OK {
 		return dst, errno
 	}
-	key := appendXattrKey(nil, c.Ino, c.Name)
-	old, ok := tx.Get(nil, key)
+	key, old, ok := loadXattr(tx, c.Ino, c.Name)
 	if !ok {
 		return dst, cluster.ENODATA
 	}
 	n.XattrNames -= uint32(len(c.Name)) + 1
 	n.XattrBytes -= uint32(len(old))
-	tx.Delete(key)
+	deleteVersioned(tx, nil, key)
 	return finishXattr(tx, &n, dst), cluster.OK
 }
 

@@ -1,5 +1,5 @@
 // Package jobs runs a node's background jobs: garbage collection, repair, scrub, packing,
-// recoding and purge. The algorithms are in the datastore packages.
+// recoding, snapshots and purge. The algorithms are in the datastore packages.
 package jobs
 
 import (
@@ -49,6 +49,8 @@ type Jobs struct {
 	Scrubs     *Scrubs
 	Packers    *Packers
 	Recoders   *Recoders
+
+	snapshots snapshotJob
 }
 
 // New returns the jobs without starting any. ctx must last until the node stops.
@@ -59,12 +61,13 @@ func New(ctx context.Context, c Config) *Jobs {
 		Scrubs:     &Scrubs{cfg: &c, runners: map[cluster.StoreID]*scrub.Runner{}, doubts: make(chan placement.Problem, maxDoubts)},
 		Packers:    &Packers{cfg: &c, of: map[cluster.VolumeID]*packer{}},
 		Recoders:   &Recoders{cfg: &c, ctx: ctx, of: map[cluster.VolumeID]*recoder{}},
+		snapshots:  snapshotJob{c.Logger},
 	}
 }
 
 // StartVolume runs a volume's jobs in wg until ctx ends or the volume is purged.
 func (j *Jobs) StartVolume(ctx context.Context, wg *sync.WaitGroup, v *member.Volume) {
-	for _, run := range []func(context.Context, *member.Volume){j.Collectors.run, j.Repairs.run, j.Packers.run, j.Recoders.run} {
+	for _, run := range []func(context.Context, *member.Volume){j.Collectors.run, j.Repairs.run, j.Packers.run, j.Recoders.run, j.snapshots.run} {
 		wg.Go(func() {
 			ctx, end := v.While(ctx)
 			defer end()

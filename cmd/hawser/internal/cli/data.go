@@ -33,6 +33,7 @@ func (s *shared) export() *cobra.Command {
 	cmd.Flags().StringVar(&req.To, "to", "", "destination directory")
 	cmd.Flags().StringVar(&req.Volume, "volume", "", "volume name or ID (default: all, each in its own subdirectory)")
 	cmd.Flags().StringVar(&req.Path, "path", "", "export only this path within the volume")
+	cmd.Flags().StringVar(&req.Snapshot, "snapshot", "", "export this snapshot instead of the live files")
 	addConfigs := stoppedNodeFlags(cmd, &req.Data, &req.Disks)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if req.To == "" {

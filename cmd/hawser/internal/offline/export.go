@@ -30,6 +30,8 @@ type ExportRequest struct {
 	Data, Disks []string
 	// Path is the part of the volume that is exported; empty: all.
 	Path string
+	// Snapshot names the snapshot to export. Empty means the live files.
+	Snapshot string
 }
 
 // An ExportSummary ends an export.
@@ -60,12 +62,16 @@ func Export(ctx context.Context, req ExportRequest, report, progress func(string
 		if err != nil {
 			return sum, fmt.Errorf("volume %s: %w", info.Name, err)
 		}
+		view, usage, err := selectSnapshot(m, req.Snapshot, progress)
+		if err != nil {
+			return sum, fmt.Errorf("volume %s: %w", info.Name, err)
+		}
 		to := req.To
 		if req.Volume == "" {
 			to = filepath.Join(to, info.Title())
 		}
 		x := &exporter{
-			ctx: ctx, blobReader: blobReader{volume.View{Reader: m.Reader()}, info.ID, o.scanned}, to: to, sum: &sum,
+			ctx: ctx, blobReader: blobReader{view, info.ID, o.scanned}, usage: usage, to: to, sum: &sum,
 			report: report, progress: progress, links: map[cluster.Ino]string{},
 		}
 		if err := x.run(req.Path); err != nil {

@@ -37,6 +37,7 @@ type exporter struct {
 	blobReader
 	ctx      context.Context
 	to       string
+	usage    volume.Usage
 	sum      *ExportSummary
 	links    map[cluster.Ino]string // first name of a file that has several
 	told     time.Time
@@ -337,7 +338,7 @@ func full(err error) bool {
 func (x *exporter) tell() {
 	if now := time.Now(); now.Sub(x.told) >= progressEvery {
 		x.told = now
-		u := x.view.Usage()
+		u := x.usage
 		x.progress(fmt.Sprintf("%d of %d inodes, %s written of %s", x.sum.Files+x.sum.Others, u.Inodes, humanize.IBytes(x.sum.Bytes), humanize.IBytes(u.Bytes)))
 	}
 }

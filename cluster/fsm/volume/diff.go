@@ -1,0 +1,187 @@
+package volume
+
+import (
+	"cmp"
+	"context"
+	"path"
+	"slices"
+
+	"github.com/hawserfs/hawser/cluster"
+)
+
+// A Diff compares two states of a volume. Changes to the access time alone, and moves of
+// data between blobs, are not differences.
+type Diff struct {
+	From, To View
+
+	live     View
+	from, to horizon
+}
+
+// Diff compares two snapshots, in either order. The ID 0 stands for v itself, which should
+// then read one state, such as an fsm.Snapshot. It returns ESTALE if a snapshot is not readable.
+func (v View) Diff(from, to SnapshotID) (*Diff, error) {
+	side := func(id SnapshotID) (View, horizon, error) {
+		if id == 0 {
+			rec, _ := loadRecord(v.Reader)
+			return v, horizon{afterSnapshots, rec.NextIno}, nil
+		}
+		s, err := v.At(id)
+		return s.View, s.Info.horizon(), err
+	}
+	d := &Diff{live: v}
+	var errFrom, errTo error
+	d.From, d.from, errFrom = side(from)
+	d.To, d.to, errTo = side(to)
+	if err := cmp.Or(errFrom, errTo); err != nil {
+		return nil, err
+	}
+	return d, nil
+}
+
+// Err is like SnapshotView.Err, for both sides. Inodes and Paths call it themselves.
+func (d *Diff) Err() error {
+	for _, id := range [...]SnapshotID{d.from.id, d.to.id} {
+		if _, ok := d.live.Snapshot(id); !ok && id != afterSnapshots {
+			return cluster.ESTALE
+		}
+	}
+	return nil
+}
+
+// A Change holds the attributes of a file on both sides of a Diff. From.Ino is 0 if the
+// file was added, and To.Ino if it was removed.
+type Change struct {
+	From, To cluster.Attr
+}
+
+// compare calls fn if two inodes differ. An inode without a name counts as absent.
+func (d *Diff) compare(from, to cluster.Ino, fn func(*Change) error) error {
+	var c Change
+	if a, _ := d.From.Inode(from); a.Nlink > 0 {
+		c.From = a
+	}
+	if a, _ := d.To.Inode(to); a.Nlink > 0 {
+		c.To = a
+	}
+	if c.From.Ino == c.To.Ino && c.From.Change == c.To.Change && c.From.Class == c.To.Class {
+		return nil
+	}
+	if err := d.Err(); err != nil {
+		return err
+	}
+	return fn(&c)
+}
+
+// rewritten yields, in order, the inodes from first on that exist on the older side and
+// have another record or none on the newer one. It stops early if ctx ends.
+func (d *Diff) rewritten(ctx context.Context, first cluster.Ino, yield func(cluster.Ino) bool) {
+	older := horizon{min(d.from.id, d.to.id), min(d.from.nextIno, d.to.nextIno)}
+	newer := max(d.from.id, d.to.id)
+	ascendHistory(d.live.Reader, appendInodeKey(nil, first), appendInodeKey(nil, older.nextIno), func(key []byte, death SnapshotID, val []byte) bool {
+		return ctx.Err() == nil && (death < older.id || death >= newer || !older.covers(key, val) || yield(keyIno(key)))
+	})
+}
+
+// Inodes calls fn for each inode from first on that differs, in order of number, until fn
+// fails. A change to entries, data or extended attributes changes their inode. It reads
+// only old versions and new inodes, so unchanged files cost nothing.
+func (d *Diff) Inodes(ctx context.Context, first cluster.Ino, fn func(*Change) error) (err error) {
+	visit := func(ino cluster.Ino) bool {
+		err = cmp.Or(ctx.Err(), d.compare(ino, ino, fn))
+		return err == nil
+	}
+	if d.rewritten(ctx, first, visit); err != nil || ctx.Err() != nil {
+		return cmp.Or(err, ctx.Err())
+	}
+	newer, lower, upper := d.To, d.from.nextIno, d.to.nextIno
+	if lower > upper {
+		newer, lower, upper = d.From, upper, lower
+	}
+	newer.Ascend(appendInodeKey(nil, max(first, lower)), appendInodeKey(nil, upper), func(key, _ []byte) bool { return visit(keyIno(key)) })
+	return cmp.Or(err, d.Err())
+}
+
+// The bounds of Diff.Paths.
+const (
+	maxDiffInodes = 4 << 20 // rewritten inodes in memory; later ones are all compared
+	maxDiffPath   = 16 << 10
+	diffPage      = 256 // entries
+)
+
+// Paths compares the file or tree from in From with to in To; 0 stands for an absent one.
+// It calls fn for each relative path that differs, until fn fails. The top is ".", and a
+// directory precedes its entries. A rename is a removal and an addition. Files do not
+// record their names, so it reads every directory of the tree.
+func (d *Diff) Paths(ctx context.Context, from, to cluster.Ino, fn func(path string, c *Change) error) error {
+	w := pathDiff{Diff: d, fn: fn}
+	d.rewritten(ctx, 0, func(ino cluster.Ino) bool {
+		w.inos = append(w.inos, ino)
+		return len(w.inos) < maxDiffInodes
+	})
+	top := func(ino cluster.Ino) Dirent { return Dirent{Ino: ino, Type: cluster.TypeDirectory} }
+	return cmp.Or(w.walk(ctx, ".", top(from), top(to)), d.Err())
+}
+
+type pathDiff struct {
+	*Diff
+	inos []cluster.Ino // from Diff.rewritten
+	fn   func(string, *Change) error
+}
+
+// identical reports whether both sides are known to have the same inode and entries.
+func (w *pathDiff) identical(from, to cluster.Ino) bool {
+	i, rewritten := slices.BinarySearch(w.inos, from)
+	return from == to && from < min(w.from.nextIno, w.to.nextIno) && !rewritten && i < maxDiffInodes
+}
+
+func (w *pathDiff) walk(ctx context.Context, at string, from, to Dirent) error {
+	if len(at) > maxDiffPath {
+		return cluster.ENAMETOOLONG.Errorf("a path is longer than %d bytes: compare a subdirectory", maxDiffPath)
+	}
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	if w.identical(from.Ino, to.Ino) {
+		return eachEntry(w.To, to, func(e Dirent) error { return w.walk(ctx, path.Join(at, e.Name), e, e) })
+	}
+	if err := w.compare(from.Ino, to.Ino, func(c *Change) error { return w.fn(at, c) }); err != nil {
+		return err
+	}
+	if err := eachEntry(w.From, from, func(e Dirent) error {
+		other, _ := w.To.Lookup(to.Ino, e.Name)
+		return w.walk(ctx, path.Join(at, e.Name), e, other)
+	}); err != nil {
+		return err
+	}
+	return eachEntry(w.To, to, func(e Dirent) error {
+		if _, visited := w.From.Lookup(from.Ino, e.Name); visited {
+			return ctx.Err()
+		}
+		return w.walk(ctx, path.Join(at, e.Name), Dirent{}, e)
+	})
+}
+
+// eachEntry calls fn for the entries of dir, if it is a directory, with no iterator open.
+func eachEntry(v View, dir Dirent, fn func(Dirent) error) error {
+	for cookie, more := uint64(0), dir.Type == cluster.TypeDirectory; more; {
+		page := dirPage(v, dir.Ino, cookie, diffPage)
+		for _, e := range page {
+			if err := fn(e); err != nil {
+				return err
+			}
+			cookie = e.Cookie
+		}
+		more = len(page) == diffPage
+	}
+	return nil
+}
+
+// dirPage returns up to n entries of dir after cookie.
+func dirPage(v View, dir cluster.Ino, cookie uint64, n int) (page []Dirent) {
+	v.ReadDir(dir, cookie, func(e *Dirent) bool {
+		page = append(page, *e)
+		return len(page) < n
+	})
+	return page
+}

@@ -1,0 +1,155 @@
+package volume
+
+import (
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/codec"
+)
+
+// Kind returns KindCreateSnapshot.
+func (CreateSnapshot) Kind() fsm.Kind { return KindCreateSnapshot }
+
+// AppendTo appends the command's encoding to dst.
+func (c CreateSnapshot) AppendTo(dst []byte) []byte { return codec.AppendString(dst, c.Name) }
+
+func (c *CreateSnapshot) decode(d *codec.Dec) { c.Name = d.String(maxString) }
+
+// Kind returns KindDeleteSnapshot.
+func (DeleteSnapshot) Kind() fsm.Kind { return KindDeleteSnapshot }
+
+// AppendTo appends the command's encoding to dst.
+func (c DeleteSnapshot) AppendTo(dst []byte) []byte { return codec.AppendUvarint(dst, uint64(c.ID)) }
+
+func (c *DeleteSnapshot) decode(d *codec.Dec) { c.ID = SnapshotID(d.Uvarint32()) }
+
+// Kind returns KindSweepSnapshot.
+func (SweepSnapshot) Kind() fsm.Kind { return KindSweepSnapshot }
+
+// AppendTo appends the command's encoding to dst.
+func (c SweepSnapshot) AppendTo(dst []byte) []byte { return codec.AppendUvarint(dst, uint64(c.ID)) }
+
+func (c *SweepSnapshot) decode(d *codec.Dec) { c.ID = SnapshotID(d.Uvarint32()) }
+
+// Kind returns KindSetSnapshotSchedule.
+func (SetSnapshotSchedule) Kind() fsm.Kind { return KindSetSnapshotSchedule }
+
+// AppendTo appends the command's encoding to dst.
+func (c SetSnapshotSchedule) AppendTo(dst []byte) []byte { return appendSchedule(dst, c.Schedule) }
+
+func (c *SetSnapshotSchedule) decode(d *codec.Dec) { c.Schedule = decodeSchedule(d) }
+
+// Kind returns KindRunSnapshotSchedule.
+func (RunSnapshotSchedule) Kind() fsm.Kind { return KindRunSnapshotSchedule }
+
+// AppendTo appends the command's encoding to dst.
+func (c RunSnapshotSchedule) AppendTo(dst []byte) []byte { return append(dst, byte(c.Period)) }
+
+func (c *RunSnapshotSchedule) decode(d *codec.Dec) { c.Period = Period(d.Uint8()) }
+
+// Kind returns KindBeginRestore.
+func (BeginRestore) Kind() fsm.Kind { return KindBeginRestore }
+
+// AppendTo appends the command's encoding to dst.
+func (c BeginRestore) AppendTo(dst []byte) []byte {
+	dst = appendUvarints(dst, uint64(c.Snapshot), uint64(c.Source), uint64(c.Dir))
+	return codec.AppendString(codec.AppendString(dst, c.Name), c.Path)
+}
+
+func (c *BeginRestore) decode(d *codec.Dec) {
+	c.Snapshot, c.Source, c.Dir = SnapshotID(d.Uvarint32()), cluster.Ino(d.Uvarint()), cluster.Ino(d.Uvarint())
+	c.Name, c.Path = d.String(maxString), d.String(MaxRestorePath)
+}
+
+// Kind returns KindAdvanceRestore.
+func (AdvanceRestore) Kind() fsm.Kind { return KindAdvanceRestore }
+
+// AppendTo appends the command's encoding to dst.
+func (c AdvanceRestore) AppendTo(dst []byte) []byte { return codec.AppendUvarint(dst, c.ID) }
+
+func (c *AdvanceRestore) decode(d *codec.Dec) { c.ID = d.Uvarint() }
+
+// Kind returns KindCancelRestore.
+func (CancelRestore) Kind() fsm.Kind { return KindCancelRestore }
+
+// AppendTo appends the command's encoding to dst.
+func (c CancelRestore) AppendTo(dst []byte) []byte { return codec.AppendUvarint(dst, c.ID) }
+
+func (c *CancelRestore) decode(d *codec.Dec) { c.ID = d.Uvarint() }
+
+// DecodeID decodes the result of a successful CreateSnapshot or BeginRestore.
+func DecodeID(body []byte) (uint64, error) {
+	d := codec.NewDec(body)
+	id := d.Uvarint()
+	return id, d.Done()
+}
+
+func appendUvarints(dst []byte, numbers ...uint64) []byte {
+	for _, n := range numbers {
+		dst = codec.AppendUvarint(dst, n)
+	}
+	return dst
+}
+
+// snapshotFormat is the first byte of a stored snapshot, schedule or restore.
+const snapshotFormat = 1
+
+func appendSnapshot(dst []byte, s *Snapshot) []byte {
+	dst = codec.AppendBool(append(dst, snapshotFormat, byte(s.Period)), s.Deleting)
+	dst = appendUvarints(dst, uint64(s.ID), uint64(s.Created), s.Index, uint64(s.nextIno), s.Usage.Bytes, s.Usage.Inodes, s.Swept)
+	return codec.AppendString(codec.AppendString(dst, s.Name), s.cursor)
+}
+
+func parseSnapshot(val []byte) (s Snapshot, ok bool) {
+	d := codec.NewDec(val)
+	format := d.Uint8()
+	s.Period, s.Deleting = Period(d.Uint8()), d.Bool()
+	s.ID, s.Created, s.Index, s.nextIno = SnapshotID(d.Uvarint32()), cluster.Time(d.Uvarint()), d.Uvarint(), cluster.Ino(d.Uvarint())
+	s.Usage.Bytes, s.Usage.Inodes, s.Swept = d.Uvarint(), d.Uvarint(), d.Uvarint()
+	s.Name, s.cursor = d.String(cluster.MaxName), d.String(maxString)
+	return s, d.Done() == nil && format == snapshotFormat && s.Period <= Weekly
+}
+
+func appendSchedule(dst []byte, s SnapshotSchedule) []byte {
+	return appendUvarints(dst, uint64(s.Hourly), uint64(s.Daily), uint64(s.Weekly))
+}
+
+func decodeSchedule(d *codec.Dec) SnapshotSchedule {
+	return SnapshotSchedule{Hourly: d.Uvarint16(), Daily: d.Uvarint16(), Weekly: d.Uvarint16()}
+}
+
+func appendScheduleState(dst []byte, s *scheduleState) []byte {
+	dst = appendSchedule(append(dst, snapshotFormat), s.SnapshotSchedule)
+	return appendUvarints(dst, uint64(s.lastRun[Hourly]), uint64(s.lastRun[Daily]), uint64(s.lastRun[Weekly]))
+}
+
+func parseScheduleState(val []byte) (s scheduleState, ok bool) {
+	d := codec.NewDec(val)
+	format := d.Uint8()
+	s.SnapshotSchedule = decodeSchedule(&d)
+	for p := Hourly; p <= Weekly; p++ {
+		s.lastRun[p] = cluster.Time(d.Uvarint())
+	}
+	return s, len(val) == 0 || d.Done() == nil && format == snapshotFormat
+}
+
+func appendRestore(dst []byte, r *Restore) []byte {
+	dst = r.BeginRestore.AppendTo(codec.AppendBool(append(dst, snapshotFormat, byte(r.State)), r.hasLinks))
+	dst = appendUvarints(dst, r.ID, uint64(r.Begun), uint64(r.Errno), r.Files, r.Dirs, r.Bytes, uint64(len(r.walk)))
+	for _, l := range r.walk {
+		dst = appendUvarints(dst, uint64(l.source), uint64(l.target), l.position, l.change)
+	}
+	return dst
+}
+
+func parseRestore(val []byte) (r Restore, ok bool) {
+	d := codec.NewDec(val)
+	format := d.Uint8()
+	r.State, r.hasLinks = RestoreState(d.Uint8()), d.Bool()
+	r.BeginRestore.decode(&d)
+	r.ID, r.Begun, r.Errno = d.Uvarint(), cluster.Time(d.Uvarint()), cluster.Errno(d.Uvarint16())
+	r.Files, r.Dirs, r.Bytes = d.Uvarint(), d.Uvarint(), d.Uvarint()
+	for range d.Count(4) {
+		r.walk = append(r.walk, restoreLevel{cluster.Ino(d.Uvarint()), cluster.Ino(d.Uvarint()), d.Uvarint(), d.Uvarint()})
+	}
+	return r, d.Done() == nil && format == snapshotFormat && (r.State == Restoring) == (len(r.walk) > 0)
+}

@@ -1,0 +1,204 @@
+package volume
+
+import (
+	"bytes"
+	"math"
+	"slices"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/codec"
+)
+
+// The kinds of the commands for snapshots. They need cluster.Level4.
+const (
+	KindCreateSnapshot      fsm.Kind = 72
+	KindDeleteSnapshot      fsm.Kind = 73
+	KindSweepSnapshot       fsm.Kind = 74
+	KindSetSnapshotSchedule fsm.Kind = 75
+	KindRunSnapshotSchedule fsm.Kind = 76
+	KindBeginRestore        fsm.Kind = 77 | byteNames
+	KindAdvanceRestore      fsm.Kind = 78 | byteNames
+	KindCancelRestore       fsm.Kind = 79
+)
+
+func init() {
+	register(KindCreateSnapshot, command(applyCreateSnapshot))
+	register(KindDeleteSnapshot, command(applyDeleteSnapshot))
+	register(KindSweepSnapshot, command(applySweepSnapshot))
+}
+
+// MaxSnapshots is the limit per volume. As many again can await their sweep.
+const MaxSnapshots = 1024
+
+// The bounds of one SweepSnapshot. They must not change: logs replay with them.
+const (
+	sweepVersions = 512
+	sweepBytes    = 4 << 20
+)
+
+// A SnapshotID numbers a volume's snapshots from 1, in order of creation. It is never reused.
+type SnapshotID uint32
+
+// afterSnapshots is greater than the ID of any snapshot.
+const afterSnapshots SnapshotID = math.MaxUint32
+
+// A Snapshot is an immutable copy of a volume's files.
+type Snapshot struct {
+	ID      SnapshotID
+	Name    string
+	Created cluster.Time
+	Index   uint64 // of the command that created it
+	Period  Period // of the schedule that created it and will delete it
+	Usage   Usage  // of the volume at that time
+	// Deleting means that it is unreadable, and SweepSnapshot is freeing its space.
+	Deleting bool
+	Swept    uint64 // old versions that the sweep has visited
+
+	nextIno cluster.Ino
+	cursor  string // the index key at which the sweep resumes
+}
+
+func (s *Snapshot) horizon() horizon { return horizon{s.ID, s.nextIno} }
+
+// EventSnapshots reports a change to the snapshots, their schedule or a restore.
+type EventSnapshots struct{}
+
+// CreateSnapshot takes a snapshot, and returns its ID for DecodeID. Repeating it with the
+// same envelope time returns the same snapshot. It fails with the errors of CheckName,
+// EEXIST, or ENOSPC beyond MaxSnapshots.
+type CreateSnapshot struct {
+	Name string
+}
+
+// DeleteSnapshot makes a snapshot unreadable and frees its name. It does nothing if the
+// snapshot does not exist, and fails with ECONFLICT while a restore reads from it.
+type DeleteSnapshot struct {
+	ID SnapshotID
+}
+
+// SweepSnapshot takes one bounded step in freeing what only a deleted snapshot needed.
+// The last step removes its record. It does nothing for any other snapshot.
+type SweepSnapshot struct {
+	ID SnapshotID
+}
+
+func applyCreateSnapshot(tx *fsm.Tx, _ *fsm.Envelope, c *CreateSnapshot, dst []byte) ([]byte, cluster.Errno) {
+	if errno := CheckName(c.Name); errno != cluster.OK {
+		return dst, errno
+	}
+	if s, ok := (View{Reader: tx}).SnapshotNamed(c.Name); ok {
+		if s.Created != tx.Time() {
+			return dst, cluster.EEXIST
+		}
+		return codec.AppendUvarint(dst, uint64(s.ID)), cluster.OK
+	}
+	id, errno := createSnapshot(tx, c.Name, Manual)
+	return codec.AppendUvarint(dst, uint64(id)), errno
+}
+
+func createSnapshot(tx *fsm.Tx, name string, period Period) (SnapshotID, cluster.Errno) {
+	rec, ok := loadRecord(tx)
+	if !ok {
+		return 0, cluster.ESTALE
+	}
+	v, head := View{Reader: tx}, loadSnapshotHead(tx)
+	if len(v.Snapshots()) >= MaxSnapshots || len(v.DeletingSnapshots()) >= MaxSnapshots || head.lastID+1 == afterSnapshots {
+		return 0, cluster.ENOSPC
+	}
+	s := Snapshot{ID: head.lastID + 1, Name: name, Created: tx.Time(), Index: tx.Index(), Period: period, Usage: v.Usage(), nextIno: rec.NextIno}
+	storeSnapshot(tx, &s)
+	tx.Set(snapshotNameKey(name), snapshotKey(s.ID))
+	storeSnapshotHead(tx, s.horizon(), s.ID)
+	return s.ID, cluster.OK
+}
+
+func applyDeleteSnapshot(tx *fsm.Tx, _ *fsm.Envelope, c *DeleteSnapshot, dst []byte) ([]byte, cluster.Errno) {
+	if s, ok := (View{Reader: tx}).Snapshot(c.ID); ok && !deleteSnapshot(tx, &s) {
+		return dst, cluster.ECONFLICT
+	}
+	return dst, cluster.OK
+}
+
+// deleteSnapshot marks s as deleted, or returns false if a restore reads from it.
+func deleteSnapshot(tx *fsm.Tx, s *Snapshot) bool {
+	v, head := View{Reader: tx}, loadSnapshotHead(tx)
+	if slices.ContainsFunc(v.Restores(), func(r Restore) bool { return r.Snapshot == s.ID && r.State == Restoring }) {
+		return false
+	}
+	s.Deleting, s.cursor = true, string(appendDeathKey(nil, s.ID, nil))
+	storeSnapshot(tx, s)
+	tx.Delete(snapshotNameKey(s.Name))
+	if head.newest.id == s.ID {
+		head.newest, _ = v.neighbours(s.ID)
+	}
+	storeSnapshotHead(tx, head.newest, head.lastID)
+	return true
+}
+
+// neighbours returns the readable snapshots before and after a deleted one.
+func (v View) neighbours(id SnapshotID) (previous horizon, next SnapshotID) {
+	for _, s := range v.Snapshots() {
+		if s.ID > id {
+			return previous, s.ID
+		}
+		previous = s.horizon()
+	}
+	return previous, afterSnapshots
+}
+
+// applySweepSnapshot visits the versions that died between the snapshot and the next
+// readable one. If any snapshot still needs such a version, the previous one does, and
+// its own sweep will visit the version again.
+func applySweepSnapshot(tx *fsm.Tx, _ *fsm.Envelope, c *SweepSnapshot, dst []byte) ([]byte, cluster.Errno) {
+	s, ok := loadSnapshot(tx, snapshotKey(c.ID))
+	if !ok || !s.Deleting {
+		return dst, cluster.OK
+	}
+	previous, next := View{Reader: tx}.neighbours(s.ID)
+	var led ledger
+	led.begin(tx, cluster.Code{})
+	var stored, val, resume []byte
+	visited, size := 0, 0
+	tx.Ascend([]byte(s.cursor), appendDeathKey(nil, next, nil), func(indexKey, _ []byte) bool {
+		if visited == sweepVersions || size >= sweepBytes {
+			resume = bytes.Clone(indexKey)
+			return false
+		}
+		key, death, valid := parseDeathKey(indexKey)
+		stored = appendHistoryKey(stored[:0], key, death)
+		if val, ok = tx.Get(val[:0], stored); !ok || !valid {
+			damaged("an old version in snapshot", uint64(death))
+		}
+		visited, size = visited+1, size+len(val)
+		if !previous.covers(key, val) {
+			countVersion(tx, &led, key, val, -1)
+			tx.Waste(stored, len(val))
+			tx.Delete(stored)
+			tx.Delete(indexKey)
+		}
+		return true
+	})
+	if resume == nil {
+		tx.Delete(snapshotKey(s.ID))
+		tx.Emit(EventSnapshots{})
+	} else {
+		s.cursor, s.Swept = string(resume), s.Swept+uint64(visited)
+		storeSnapshot(tx, &s)
+	}
+	return dst, led.settle()
+}
+
+// SnapshotSteps returns the next command of each unfinished deletion and restore. Any
+// node may propose them, any number of times.
+func (v View) SnapshotSteps() (steps []fsm.Body) {
+	for _, s := range v.DeletingSnapshots() {
+		steps = append(steps, SweepSnapshot{ID: s.ID})
+	}
+	for _, r := range v.Restores() {
+		if r.unfinished() {
+			steps = append(steps, AdvanceRestore{ID: r.ID})
+		}
+	}
+	return steps
+}

@@ -1,0 +1,80 @@
+package jobs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/internal/wait"
+)
+
+const (
+	snapshotPoll    = 500 * time.Millisecond
+	snapshotTimeout = 10 * time.Second // of one command
+	snapshotRetry   = 30 * time.Second // after a command has failed
+)
+
+// A snapshotJob runs the schedule, deletions and restores of the volumes that this node
+// leads. The state machine holds their progress and ignores commands that are not due, so
+// two leaders at once are safe.
+type snapshotJob struct {
+	log *slog.Logger
+}
+
+func (j snapshotJob) run(ctx context.Context, v *member.Volume) {
+	for pause := snapshotPoll; wait.Sleep(ctx, pause); {
+		pause = snapshotPoll
+		if !v.Group.IsLeader() {
+			continue
+		}
+		switch progress, err := snapshotRound(ctx, v); {
+		case progress:
+			pause = 0
+		case err != nil && ctx.Err() == nil && v.Group.IsLeader():
+			j.log.Warn("snapshot maintenance failed; will retry", "volume", v.Name(), "err", err)
+			pause = snapshotRetry
+		}
+	}
+}
+
+// snapshotRound commits each pending command once, and reports whether any succeeded.
+func snapshotRound(ctx context.Context, v *member.Volume) (progress bool, err error) {
+	commands := v.View().SnapshotSteps()
+	if v.Record().State == registry.VolumeLive { // a deleted volume keeps its snapshots
+		for _, p := range v.View().DueSnapshots(now()) {
+			commands = append(commands, volume.RunSnapshotSchedule{Period: p})
+		}
+	}
+	for _, c := range commands {
+		switch e := commitPaced(ctx, v, c); {
+		case e == nil:
+			progress = true
+		case errors.Is(e, cluster.ENOSPC) && c.Kind() == volume.KindRunSnapshotSchedule:
+			err = fmt.Errorf("a scheduled snapshot would exceed the limit of %d: delete some snapshots", volume.MaxSnapshots)
+		default:
+			err = fmt.Errorf("%T%+v: %w", c, c, e)
+		}
+		if ctx.Err() != nil || !v.Group.IsLeader() {
+			break
+		}
+	}
+	return progress, err
+}
+
+// commitPaced commits c and then pauses for as long as that took, which leaves at least
+// half of the state machine's time to clients.
+func commitPaced(ctx context.Context, v *member.Volume, c fsm.Body) error {
+	ctx, cancel := context.WithTimeout(ctx, snapshotTimeout)
+	defer cancel()
+	start := time.Now()
+	err := v.Commit(ctx, c)
+	wait.Sleep(ctx, time.Since(start))
+	return err
+}

@@ -35,7 +35,7 @@ type Attr struct {
 	UID    uint32
 	GID    uint32
 	Size   uint64 // bytes
-	Used   uint64 // bytes of data behind it, one copy counted
+	Used   uint64 // bytes written or reserved, one copy counted
 	Major  uint32 // device numbers
 	Minor  uint32
 	Atime  Time

@@ -204,6 +204,10 @@ func (r *rules) effect(at *replica, e *logEntry, w *writerBook, body []byte, err
 	case volume.Recode:
 		r.recode(e, &c, w)
 	case volume.Punch:
+		if c.Extend {
+			r.write(c.Ino, e.Index, func(f *fileBook) { r.resize(f, max(c.Off+c.Len, uint64(len(f.cells)))) })
+			break
+		}
 		r.write(c.Ino, e.Index, func(f *fileBook) { r.fill(f, c.Off, min(c.Off+c.Len, uint64(len(f.cells)))) })
 	case volume.SetAttr:
 		if c.Attr.Mask&cluster.SetSize != 0 {

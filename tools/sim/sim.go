@@ -54,6 +54,8 @@ type Config struct {
 	Repair bool
 	// Damage has copies that are damaged or go away by themselves, and scrubs.
 	Damage bool
+	// Quotas has quotas set, counted and removed, and space reserved.
+	Quotas bool
 	// Pack has bytes of files put together while they are written.
 	Pack bool
 	// Snapshots creates, restores and deletes snapshots all the time.
@@ -270,6 +272,11 @@ func (w *World) build() {
 			w.clients = append(w.clients, c)
 			w.spawn(w.outside, c.wander)
 		}
+	}
+	if w.cfg.Quotas {
+		c := &client{w: w, n: len(w.clients), at: w.nodes[0]}
+		w.clients = append(w.clients, c)
+		w.spawn(w.outside, c.changeQuotas)
 	}
 	w.spawn(w.outside, w.nemesis)
 	if w.cfg.Repair {

@@ -81,6 +81,7 @@ func Check(v View, report func(Problem)) CheckResult {
 	c.checkStateIndex()
 	c.checkUnlinked()
 	c.checkUsage()
+	c.checkQuotas()
 	return c.CheckResult
 }
 
@@ -176,6 +177,9 @@ func (c *checker) checkRecord() (record, bool) {
 func (c *checker) checkUsage() {
 	var u Usage
 	c.each(prefixUsage, func(key, val []byte) {
+		if isQuotaKey(key) {
+			return
+		}
 		d := codec.NewDec(val)
 		u = Usage{Bytes: d.Uvarint(), Inodes: d.Uvarint()}
 		if d.Done() != nil || string(key) != string(appendUsageKey(nil, usageVolume, 0)) {

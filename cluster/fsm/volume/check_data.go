@@ -46,8 +46,8 @@ func (c *checker) checkExtents() {
 			c.inodef(ino, "has extents, but is not a file")
 		case last > n.Size:
 			c.inodef(ino, "has an extent up to %d, beyond its end at %d", last, n.Size)
-		case n.Used != used:
-			c.inodef(ino, "records a usage of %d bytes, its extents have %d", n.Used, used)
+		case n.Used-n.Reserved != used:
+			c.inodef(ino, "records a usage of %d bytes, its extents have %d", n.Used-n.Reserved, used)
 		case inline > InlineLimit && !hasMark(c.Reader, ino):
 			c.inodef(ino, "has %d bytes of inline data, but is not marked for packing", inline)
 		}
@@ -79,7 +79,7 @@ func (c *checker) checkExtents() {
 	finish()
 	c.each(prefixInode, func(_, val []byte) {
 		n, err := decodeInode(val)
-		if err != nil || n.Used == 0 {
+		if err != nil || n.Used == n.Reserved {
 			return
 		}
 		has := false

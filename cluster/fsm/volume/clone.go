@@ -49,6 +49,7 @@ func cloneFrom(tx *fsm.Tx, from fsm.Reader, src, to inode, c *Clone, dst []byte)
 		e := &exts[i]
 		e.Off = e.Off - c.SrcOff + c.DstOff
 		m.putExtent(e)
+		to.unreserve(tx, e.Off, e.End())
 		m.delta += int64(e.Len)
 		if !e.inline() {
 			m.led.share(e.Blob, int64(e.Len), c.Dst)

@@ -260,6 +260,10 @@ type Punch struct {
 	Extend     bool
 	KillPriv   bool // as in CommitExtents
 	KillSetGID bool // as in CommitExtents
+	// Reserve makes Extend reserve the holes in the range. It fails with ENOSPC if that
+	// raises View.Reserved above Capacity. It needs feature level 4.
+	Reserve  bool
+	Capacity uint64
 }
 
 // Clone makes [DstOff, DstOff+Len) of Dst share the data of [SrcOff,

@@ -42,6 +42,7 @@ func applyCommit(tx *fsm.Tx, env *fsm.Envelope, c *CommitExtents, dst []byte) ([
 		}
 		e := Extent{Off: x.Off, Len: x.Len, Blob: x.Blob, BlobOff: x.BlobOff, Bytes: x.Bytes}
 		m.put(&e)
+		n.unreserve(tx, e.Off, e.End())
 	}
 	n.Size = m.size
 	if errno := m.end(&n.Attr); errno != cluster.OK {

@@ -65,6 +65,7 @@ func applyCreate(tx *fsm.Tx, _ *fsm.Envelope, c *Create, dst []byte) ([]byte, cl
 		return dst, errno
 	}
 	storeRecord(tx, &rec)
+	n.inheritQuota(tx, &dir)
 	storeInode(tx, &n)
 	addUsage(tx, 0, 1)
 	if c.Open != nil {
@@ -119,7 +120,7 @@ func createExisting(tx *fsm.Tx, c *Create, dir *inode, e *Dirent, dst []byte) ([
 		if !Allowed(&n.Attr, &c.Cred, MayWrite) {
 			return dst, cluster.EACCES
 		}
-		if errno := truncate(tx, &n.Attr, 0); errno != cluster.OK {
+		if errno := truncate(tx, &n, 0); errno != cluster.OK {
 			return dst, errno
 		}
 		n.Mode = ClearSetID(n.Mode, !c.Cred.Root(), c.Level2 && !inGroup(&c.Cred, n.GID))

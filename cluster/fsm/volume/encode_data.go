@@ -106,7 +106,11 @@ func (c Punch) AppendTo(dst []byte) []byte {
 	dst = codec.AppendUvarint(dst, c.Off)
 	dst = codec.AppendUvarint(dst, c.Len)
 	dst = codec.AppendBool(dst, c.Extend)
-	return appendFlags(dst, c.KillPriv, c.KillSetGID)
+	dst = optionReserve.appendIf(appendFlags(dst, c.KillPriv, c.KillSetGID), c.Reserve)
+	if c.Reserve {
+		dst = codec.AppendUvarint(dst, c.Capacity)
+	}
+	return dst
 }
 
 func (c *Punch) decode(d *codec.Dec) {
@@ -115,6 +119,9 @@ func (c *Punch) decode(d *codec.Dec) {
 	c.Len = d.Uvarint()
 	c.Extend = d.Bool()
 	c.KillPriv, c.KillSetGID = decodeFlags(d)
+	if c.Reserve = optionReserve.take(d); c.Reserve {
+		c.Capacity = d.Uvarint()
+	}
 }
 
 // The flags of an encoded Clone.

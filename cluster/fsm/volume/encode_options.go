@@ -11,6 +11,7 @@ const (
 	optionCtime        option = 'C'
 	optionDirectory    option = 'D'
 	optionNonDirectory option = 'N'
+	optionReserve      option = 'R'
 )
 
 func (o option) appendIf(dst []byte, present bool) []byte {

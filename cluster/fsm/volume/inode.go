@@ -21,6 +21,8 @@ type inode struct {
 	Entries    uint64 // of a directory: names in it
 	XattrNames uint32 // bytes in names of extended attributes, one more counted for each
 	XattrBytes uint32 // bytes in their values
+	Reserved   uint64 // the part of Used that is in reservations
+	quota      quotaMark
 }
 
 // scratch is memory to read a record with.
@@ -83,8 +85,14 @@ func loadInode(r fsm.Reader, ino cluster.Ino) (inode, bool) {
 	return n, true
 }
 
-// storeInode stores n. It does not touch its times or change attribute.
+// storeInode stores n and charges its quotas. It does not touch its times or change attribute.
 func storeInode(tx *fsm.Tx, n *inode) {
+	chargeInode(tx, n)
+	putInode(tx, n)
+}
+
+// putInode is storeInode for a caller that has charged the quotas.
+func putInode(tx *fsm.Tx, n *inode) {
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
 	s.val = appendInode(s.val[:0], n)
@@ -112,6 +120,7 @@ func dropInode(tx *fsm.Tx, ino cluster.Ino) {
 	if !ok {
 		return
 	}
+	unchargeInode(tx, &n)
 	if n.XattrNames > 0 {
 		dropXattrs(tx, ino)
 	}

@@ -7,15 +7,31 @@ import "github.com/hawserfs/hawser/cluster/fsm/codec"
 // varint either, and is readable at every feature level.
 const (
 	inodeHasSeal = 1 << iota
+	inodeHasQuota
+	inodeHasReserved
 
 	knownInodeOptions = 1<<iota - 1
 )
 
 func appendInodeOptions(dst []byte, n *inode) []byte {
-	if n.Seal == 0 {
+	if n.Seal == 0 && n.quota == (quotaMark{}) && n.Reserved == 0 {
 		return dst
 	}
-	return codec.AppendUvarint(codec.AppendUvarint(dst, inodeHasSeal), n.Seal)
+	present := len(dst)
+	dst = append(dst, 0) // a varint of one byte holds seven bits
+	if n.Seal != 0 {
+		dst[present] |= inodeHasSeal
+		dst = codec.AppendUvarint(dst, n.Seal)
+	}
+	if n.quota != (quotaMark{}) {
+		dst[present] |= inodeHasQuota
+		dst = appendFlags(codec.AppendUvarint(dst, n.quota.tree), n.quota.released, n.quota.linked)
+	}
+	if n.Reserved != 0 {
+		dst[present] |= inodeHasReserved
+		dst = codec.AppendUvarint(dst, n.Reserved)
+	}
+	return dst
 }
 
 func decodeInodeOptions(d *codec.Dec, n *inode) {
@@ -28,5 +44,12 @@ func decodeInodeOptions(d *codec.Dec, n *inode) {
 	}
 	if present&inodeHasSeal != 0 {
 		n.Seal = d.Uvarint()
+	}
+	if present&inodeHasQuota != 0 {
+		n.quota.tree = d.Uvarint()
+		n.quota.released, n.quota.linked = decodeFlags(d)
+	}
+	if present&inodeHasReserved != 0 {
+		n.Reserved = d.Uvarint()
 	}
 }

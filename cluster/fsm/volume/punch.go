@@ -22,6 +22,9 @@ func applyPunch(tx *fsm.Tx, _ *fsm.Envelope, c *Punch, dst []byte) ([]byte, clus
 		if c.Off > cluster.MaxFileSize || c.Len > cluster.MaxFileSize-c.Off {
 			return dst, cluster.EFBIG
 		}
+		if c.Reserve {
+			return applyReserve(tx, c, &n, dst)
+		}
 		if c.Off+c.Len <= n.Size {
 			return AttrResult{Attr: n.Attr}.AppendTo(dst), cluster.OK
 		}
@@ -40,6 +43,7 @@ func applyPunch(tx *fsm.Tx, _ *fsm.Envelope, c *Punch, dst []byte) ([]byte, clus
 		}
 		m := beginMap(tx, &n.Attr)
 		m.hole(from, end)
+		n.unreserve(tx, from, end)
 		if errno := m.end(&n.Attr); errno != cluster.OK {
 			return dst, errno
 		}
@@ -51,14 +55,15 @@ func applyPunch(tx *fsm.Tx, _ *fsm.Envelope, c *Punch, dst []byte) ([]byte, clus
 // that it reads as zeros should the file grow again. It adjusts a.Size and
 // a.Used. The caller, who stores a, frees very large files' extents in bounded
 // steps first, by Punch.
-func truncate(tx *fsm.Tx, a *cluster.Attr, size uint64) cluster.Errno {
+func truncate(tx *fsm.Tx, a *inode, size uint64) cluster.Errno {
 	if size > cluster.MaxFileSize {
 		return cluster.EFBIG
 	}
 	if size < a.Size {
-		m := beginMap(tx, a)
+		m := beginMap(tx, &a.Attr)
 		m.hole(size, maxOffset)
-		if errno := m.end(a); errno != cluster.OK {
+		a.unreserve(tx, size, maxOffset)
+		if errno := m.end(&a.Attr); errno != cluster.OK {
 			return errno
 		}
 	}

@@ -106,6 +106,7 @@ func reapInode(tx *fsm.Tx, ino cluster.Ino, off uint64, limit int) (freed int, d
 	if !ok || n.Nlink != 0 {
 		return 0, false, cluster.EINTERNAL
 	}
+	freed = n.unreserveFirst(tx, 0, maxOffset, limit)
 	m := beginMap(tx, &n.Attr)
 	done = true
 	ascendExtents(tx, ino, off, maxOffset, func(e *Extent) bool {

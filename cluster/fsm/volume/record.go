@@ -163,7 +163,7 @@ func (v *record) hashKeys(dir cluster.Ino) (k0, k1 uint64) {
 
 // A Usage is what a volume holds.
 type Usage struct {
-	Bytes  uint64 // of data behind files: one copy counted, holes not
+	Bytes  uint64 // the sum of Attr.Used
 	Inodes uint64
 }
 

@@ -168,6 +168,7 @@ func (r *rename) apply(tx *fsm.Tx, rec *record) cluster.Errno {
 		r.moved.Parent = r.ToDir
 	}
 	r.moved.touch(tx)
+	r.moved.renameQuota(tx, r.from, r.to)
 	storeInode(tx, &r.moved)
 	r.from.modify(tx)
 	storeInode(tx, r.from)

@@ -111,7 +111,7 @@ func (c *SetAttr) apply(tx *fsm.Tx, n *inode) cluster.Errno {
 	outsider := c.Level2 && set.Mask&cluster.SetMode == 0 && !inGroup(cred, n.GID)
 	if set.Mask&cluster.SetSize != 0 {
 		resized = set.Size != n.Size
-		if errno := truncate(tx, &n.Attr, set.Size); errno != cluster.OK {
+		if errno := truncate(tx, n, set.Size); errno != cluster.OK {
 			return errno
 		}
 	}
@@ -183,7 +183,7 @@ func applySetClass(tx *fsm.Tx, _ *fsm.Envelope, c *SetClass, dst []byte) ([]byte
 		// Where its bytes lie is nothing that a client sees.
 		class := c.Class
 		class.Consistency = n.Class.Consistency
-		n.Class = class
+		n.setFileClass(tx, class)
 		storeInode(tx, &n)
 		return AttrResult{Attr: n.Attr}.AppendTo(dst), cluster.OK
 	}

@@ -1,0 +1,144 @@
+package volume
+
+import (
+	"errors"
+	"math"
+	"slices"
+	"testing"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+)
+
+type quotaEnv struct{ *dataEnv }
+
+func newQuotaEnv(t *testing.T) quotaEnv {
+	e := quotaEnv{newData(t)}
+	e.open("w", "a")
+	t.Cleanup(e.close)
+	return e
+}
+
+func (e quotaEnv) add(dir cluster.Ino, name string, kind cluster.FileType) cluster.Ino {
+	e.t.Helper()
+	r, _ := DecodeCreateResult(e.must("w", Create{Dir: dir, Name: name, Type: kind, Gen: 1}))
+	return r.Attr.Ino
+}
+
+func (e quotaEnv) expect(want cluster.Errno, b fsm.Body) {
+	e.t.Helper()
+	if _, err := e.apply("w", b); !errors.Is(err, want.Err()) {
+		e.t.Fatalf("%T%+v: got %v, want %v", b, b, err, want)
+	}
+	e.check()
+}
+
+func (e quotaEnv) count() {
+	for e.view.Uncounted() > 0 {
+		e.must("w", CountQuotas{})
+	}
+}
+
+func (e quotaEnv) wantUsed(t QuotaTarget, want Usage) {
+	e.t.Helper()
+	if got := e.view.Quota(t).Used; got != want {
+		e.t.Fatalf("usage of %v: got %+v, want %+v", t, got, want)
+	}
+}
+
+func treeAt(dir cluster.Ino) QuotaTarget { return QuotaTarget{QuotaTree, uint64(dir)} }
+
+func writeZeros(ino cluster.Ino, off, n uint64) CommitExtents {
+	return CommitExtents{Ino: ino, Extents: []NewExtent{inline(off, make([]byte, n))}}
+}
+
+func reserveRange(ino cluster.Ino, off, n uint64) Punch {
+	return Punch{Ino: ino, Off: off, Len: n, Extend: true, Reserve: true, Capacity: math.MaxUint64}
+}
+
+func TestQuotaLimits(t *testing.T) {
+	e := newQuotaEnv(t)
+	homes, outside := e.add(1, "homes", cluster.TypeDirectory), e.create("outside")
+	e.must("w", writeZeros(outside, 0, 60))
+	e.must("w", SetQuota{treeAt(homes), Limits{Hard: Usage{Bytes: 150}}})
+	e.must("w", SetQuota{QuotaTarget{QuotaEachChild, uint64(homes)}, Limits{Hard: Usage{100, 2}, Soft: Usage{Bytes: 70}}})
+	a, b := e.add(homes, "a", cluster.TypeDirectory), e.add(homes, "b", cluster.TypeDirectory)
+	f, g := e.add(a, "f", cluster.TypeRegular), e.add(b, "g", cluster.TypeRegular)
+	e.expect(cluster.EDQUOT, Create{Dir: a, Name: "x", Type: cluster.TypeFIFO, Gen: 1})
+	e.expect(cluster.EDQUOT, writeZeros(f, 0, 101))
+	e.expect(cluster.OK, writeZeros(f, 0, 80))
+	e.expect(cluster.OK, reserveRange(f, 0, 100))
+	if n := len(slices.DeleteFunc(e.events, func(x any) bool { _, ok := x.(EventSoftLimit); return !ok })); n != 1 {
+		t.Errorf("got %d soft limit events, want 1", n)
+	}
+
+	// The outer tree has 50 bytes left.
+	replace := Rename{FromDir: 1, FromName: "outside", ToDir: b, ToName: "g"}
+	for _, grow := range []fsm.Body{writeZeros(g, 0, 51), reserveRange(g, 0, 51), Clone{Src: outside, Dst: g}, replace} {
+		e.expect(cluster.EDQUOT, grow)
+	}
+	e.expect(cluster.EXDEV, Link{Ino: f, Dir: b, Name: "x"})
+	e.expect(cluster.EXDEV, Link{Ino: outside, Dir: b, Name: "x"})
+	e.expect(cluster.EXDEV, Rename{FromDir: homes, FromName: "a", ToDir: 1, ToName: "a"})
+
+	// Above the limit, whatever does not add usage still works.
+	e.must("w", SetQuota{treeAt(homes), Limits{Hard: Usage{60, 1}}})
+	e.expect(cluster.OK, writeZeros(f, 0, 100))
+	e.expect(cluster.OK, Link{Ino: f, Dir: a, Name: "link"})
+	e.expect(cluster.EXDEV, Rename{FromDir: a, FromName: "link", ToDir: 1, ToName: "x"})
+	e.expect(cluster.OK, Rename{FromDir: homes, FromName: "a", ToDir: homes, ToName: "c"})
+	if got := e.view.DirPaths([]cluster.Ino{a, b})[a]; got != "/homes/c" {
+		t.Errorf("got path %q, want /homes/c", got)
+	}
+	e.expect(cluster.OK, Remove{Dir: a, Name: "link"})
+	e.expect(cluster.OK, Remove{Dir: a, Name: "f"})
+	e.wantUsed(treeAt(homes), Usage{0, 4})
+	e.expect(cluster.OK, Remove{Dir: homes, Name: "c"})
+	e.expect(cluster.EDQUOT, writeZeros(f, 100, 1)) // deleted, but open
+	e.must("w", SetQuota{treeAt(homes), Limits{Hard: Usage{60, 3}}})
+	e.expect(cluster.OK, replace)
+
+	for kind, mask := range map[QuotaKind]cluster.SetMask{QuotaUser: cluster.SetUID, QuotaGroup: cluster.SetGID} {
+		e.must("w", SetQuota{QuotaTarget{kind, 7}, Limits{Hard: Usage{Bytes: 59}}})
+		e.expect(cluster.EDQUOT, SetAttr{Ino: outside, Attr: cluster.SetAttr{Mask: mask, UID: 7, GID: 7}})
+	}
+	e.expect(cluster.ENOTDIR, SetQuota{Target: treeAt(outside)})
+	e.expect(cluster.EINVAL, SetQuota{Target: QuotaTarget{9, 1}})
+}
+
+func TestReserveInSteps(t *testing.T) {
+	e := newQuotaEnv(t)
+	f := e.create("f")
+	const size = 2 * (MaxPunch + 10)
+	fill := CommitExtents{Ino: f}
+	for off := uint64(0); off < size; off += 2 {
+		fill.Extents = append(fill.Extents, inline(off, []byte{1}))
+	}
+	e.must("w", fill)
+	e.expect(cluster.ENOSPC, reserveRange(f, 0, cluster.MaxFileSize))
+	first := e.attr("w", reserveRange(f, 0, size))
+	if last := e.attr("w", reserveRange(f, 0, first.Done)); !first.More || last.More || last.Attr.Used != size {
+		t.Fatalf("got %+v and %+v, want two steps to %d bytes", first, last, size)
+	}
+}
+
+func TestCheckRecountsQuotas(t *testing.T) {
+	e := newQuotaEnv(t)
+	e.must("w", SetQuota{Target: treeAt(1)})
+	e.must("w", reserveRange(e.create("f"), 0, 9))
+	for _, kind := range []uint8{uint8(QuotaTree), uint8(QuotaUser), usageReservation, usageReserved} {
+		if Check(View{withoutUsage{e.view.Reader, kind}}, func(Problem) {}).Problems == 0 {
+			t.Errorf("the loss of records of kind %d is not reported", kind)
+		}
+	}
+}
+
+// withoutUsage hides one kind of usage records from Ascend.
+type withoutUsage struct {
+	fsm.Reader
+	kind uint8
+}
+
+func (r withoutUsage) Ascend(lower, upper []byte, fn func(key, val []byte) bool) {
+	r.Reader.Ascend(lower, upper, func(key, val []byte) bool { return key[0] == prefixUsage && key[1] == r.kind || fn(key, val) })
+}

@@ -1,0 +1,117 @@
+package volume
+
+import (
+	"slices"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+)
+
+// A quotaMark is the part of an inode that says where it is charged.
+type quotaMark struct {
+	tree uint64 // the innermost tree; 0: the inode is not counted
+	// released: the file has lost its last name and has not grown since. It is free, so
+	// that deleting helps at once, although reaping can take minutes after a failover.
+	released bool
+	// linked: the file had several names when it was counted, so a directory that
+	// contains it may be in another tree.
+	linked bool
+}
+
+// A charge is what an inode adds to its trees, user and group.
+type charge struct {
+	tree     uint64
+	uid, gid uint32
+	Usage
+}
+
+func (n *inode) charge() charge {
+	c := charge{tree: n.quota.tree, uid: n.UID, gid: n.GID}
+	if !n.quota.released {
+		c.Usage = Usage{Bytes: n.Used, Inodes: 1}
+	}
+	return c
+}
+
+// chargeInode accounts for the difference between n, which is about to be stored, and its
+// stored version. It fails the command with EDQUOT if usage grows past a hard limit.
+func chargeInode(tx *fsm.Tx, n *inode) {
+	if n.quota.tree == 0 {
+		return
+	}
+	old, _ := loadInode(tx, n.Ino)
+	n.quota.released = n.Nlink == 0 && (old.Nlink > 0 || old.quota.released && n.Used <= old.Used)
+	moveCharge(tx, old.charge(), n.charge(), true)
+}
+
+// unchargeInode accounts for the deletion of the stored inode n.
+func unchargeInode(tx *fsm.Tx, n *inode) {
+	if n.quota.tree == 0 {
+		return
+	}
+	if tree, ok := n.ownTree(tx); ok {
+		tree.retire(tx)
+	}
+	moveCharge(tx, n.charge(), charge{}, false)
+}
+
+func moveCharge(tx *fsm.Tx, from, to charge, enforce bool) {
+	if from == to {
+		return
+	}
+	make(quotaChanges, 0, 4).addInode(tx, from, -1).addInode(tx, to, 1).store(tx, enforce)
+	moveTreeRef(tx, from.tree, to.tree)
+}
+
+// quotaChanges collects changes of usage, so that limits apply to their net effect.
+type quotaChanges []quotaChange
+
+type quotaChange struct {
+	Quota
+	previous Usage
+}
+
+// add adds sign × u to one quota, and returns its parent.
+func (l quotaChanges) add(r fsm.Reader, key QuotaKey, u Usage, sign int64) (_ quotaChanges, parent uint64) {
+	i := slices.IndexFunc(l, func(e quotaChange) bool { return e.QuotaKey == key })
+	if i < 0 {
+		q := loadQuota(r, key)
+		i, l = len(l), append(l, quotaChange{q, q.Used})
+	}
+	used := &l[i].Used
+	used.Bytes, used.Inodes = addClamped(used.Bytes, sign*int64(u.Bytes)), addClamped(used.Inodes, sign*int64(u.Inodes))
+	return l, l[i].parent
+}
+
+// addTrees adds sign × u to a tree and to those that enclose it.
+func (l quotaChanges) addTrees(r fsm.Reader, tree uint64, u Usage, sign int64) quotaChanges {
+	for tree != 0 {
+		l, tree = l.add(r, QuotaKey{QuotaTree, tree}, u, sign)
+	}
+	return l
+}
+
+func (l quotaChanges) addInode(r fsm.Reader, c charge, sign int64) quotaChanges {
+	if c.tree != 0 {
+		l = l.addTrees(r, c.tree, c.Usage, sign)
+		l, _ = l.add(r, QuotaKey{QuotaUser, uint64(c.uid)}, c.Usage, sign)
+		l, _ = l.add(r, QuotaKey{QuotaGroup, uint64(c.gid)}, c.Usage, sign)
+	}
+	return l
+}
+
+func (l quotaChanges) store(tx *fsm.Tx, enforce bool) {
+	for i := range l {
+		e := &l[i]
+		if e.Used == e.previous {
+			continue
+		}
+		if enforce && e.Used.grewPast(e.previous, e.Hard) {
+			tx.Refuse(cluster.EDQUOT)
+		}
+		if e.OverSoft() && !e.previous.grewPast(Usage{}, e.Soft) {
+			tx.Emit(EventSoftLimit{e.Quota})
+		}
+		storeQuota(tx, &e.Quota)
+	}
+}

@@ -1,0 +1,132 @@
+package volume
+
+import (
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+)
+
+// This file decides which tree an inode is in. Each entry of a directory is in that
+// directory's tree, or is the root of a tree directly inside it. The exceptions are
+// linked files, and entries that are queued for CountQuotas. Commands keep this rule for
+// every entry that they add, so nothing escapes a count that is in progress.
+
+// ownTree returns the tree of which n is the root.
+func (n *inode) ownTree(r fsm.Reader) (Quota, bool) {
+	if n.Type == cluster.TypeDirectory && n.quota.tree != 0 {
+		if q := loadTree(r, n.quota.tree); q.Dir == n.Ino {
+			return q, true
+		}
+	}
+	return Quota{}, false
+}
+
+// finalTree returns the tree that directory n is in once counting has finished.
+func (n *inode) finalTree(r fsm.Reader) uint64 {
+	if loadQuotaState(r).queued == 0 {
+		return n.quota.tree
+	}
+	for dir, ok := *n, true; ok; dir, ok = loadInode(r, dir.Parent) {
+		if q, own := dir.ownTree(r); own || dir.Ino == cluster.RootIno {
+			return q.ID
+		}
+	}
+	return 0
+}
+
+// countedTree returns the innermost of n's trees that is neither removed nor being counted.
+func (n *inode) countedTree(r fsm.Reader) uint64 {
+	state := loadQuotaState(r)
+	for id := n.quota.tree; id != 0; {
+		q := loadTree(r, id)
+		if q.Dir != 0 && !state.counting(&q) {
+			return id
+		}
+		id = q.parent
+	}
+	return 0
+}
+
+// moveToTree stores n in another tree, and queues its entries. The charge of n must be
+// that of its stored version.
+func (n *inode) moveToTree(tx *fsm.Tx, tree uint64, enforce bool) {
+	old := n.charge()
+	n.quota.tree = tree
+	moveCharge(tx, old, n.charge(), enforce)
+	putInode(tx, n)
+	if n.Entries > 0 {
+		queueCount(tx, n.Ino)
+	}
+}
+
+// joinTree establishes the rule for n, an existing inode with a name in dir. It does not
+// enforce limits.
+func (n *inode) joinTree(tx *fsm.Tx, dir *inode) {
+	tree := dir.quota.tree
+	if n.quota.tree == tree {
+		return
+	}
+	if q, ok := n.ownTree(tx); ok {
+		if old := q.parent; old != tree {
+			q.parent = tree
+			storeQuota(tx, &q)
+			quotaChanges(nil).addTrees(tx, old, q.Used, -1).addTrees(tx, tree, q.Used, 1).store(tx, false)
+			moveTreeRef(tx, old, tree)
+		}
+		return
+	}
+	if n.quota.linked = n.Type != cluster.TypeDirectory && n.Nlink > 1; n.quota.linked {
+		// The file only moves inwards. The count may have passed its other names, so it
+		// must not take a tree from dir that is out of date.
+		tree = n.quota.tree
+		if root := loadTree(tx, tree).Dir; root == 0 || within(tx, dir, root) {
+			tree = dir.finalTree(tx)
+		}
+	}
+	n.moveToTree(tx, tree, false)
+}
+
+// childLimits returns the limits for n as a new entry of dir.
+func (n *inode) childLimits(r fsm.Reader, dir *inode) (Limits, bool) {
+	if n.Type != cluster.TypeDirectory {
+		return Limits{}, false
+	}
+	q, _ := dir.ownTree(r)
+	return q.EachChild, q.EachChild != Limits{}
+}
+
+// inheritQuota prepares n, a new and empty inode in dir, for its first storeInode.
+func (n *inode) inheritQuota(tx *fsm.Tx, dir *inode) {
+	n.quota, n.Reserved = quotaMark{tree: dir.quota.tree}, 0
+	if limits, ok := n.childLimits(tx, dir); ok {
+		n.quota.tree = createQuotaTree(tx, n, limits)
+	}
+}
+
+// linkQuota accounts for a new hard link to n in dir, which Nlink already includes.
+func (n *inode) linkQuota(tx *fsm.Tx, dir *inode) {
+	if n.quota.tree != dir.quota.tree && n.countedTree(tx) != dir.countedTree(tx) {
+		tx.Refuse(cluster.EXDEV)
+		return
+	}
+	n.joinTree(tx, dir)
+}
+
+// renameQuota accounts for a rename of n. Only a file with one name can change trees:
+// the usage of a directory is not known, nor are a file's other names.
+func (n *inode) renameQuota(tx *fsm.Tx, from, to *inode) {
+	switch {
+	case from == to:
+		n.joinTree(tx, to)
+	case from.finalTree(tx) == to.finalTree(tx):
+		n.joinTree(tx, to)
+		if limits, ok := n.childLimits(tx, to); ok {
+			if _, own := n.ownTree(tx); !own {
+				n.moveToTree(tx, createQuotaTree(tx, n, limits), false)
+			}
+		}
+	case n.Type == cluster.TypeDirectory || n.Nlink > 1:
+		tx.Refuse(cluster.EXDEV)
+	default:
+		n.moveToTree(tx, to.quota.tree, true)
+	}
+}

@@ -1,0 +1,179 @@
+package volume
+
+import (
+	"cmp"
+	"math"
+	"slices"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/codec"
+)
+
+// A reservation is a hole in a file that counts in Attr.Used, so that writing to it later
+// needs no more quota or capacity. Reservations overlap neither extents nor each other,
+// and end within the file.
+
+// MaxReserved bounds the footprint of a volume's reservations for one class of disks.
+const MaxReserved = 1 << 55
+
+// EventReserved reports that View.Reserved has changed.
+type EventReserved struct{}
+
+// A byteRange is [off, end) of a file.
+type byteRange struct{ off, end uint64 }
+
+// Footprint returns the disk space that n bytes of a class take, for n ≤ MaxReserved.
+func Footprint(class cluster.Class, n uint64) uint64 {
+	if class.Code.IsZero() {
+		return n * uint64(class.Copies)
+	}
+	return n * uint64(class.Code.Shards()) / uint64(class.Code.K)
+}
+
+// Reserved returns the footprint of the reservations of all files of a disk class.
+func (v View) Reserved(disk cluster.DiskClass) (n uint64) {
+	loadNumbers(v.Reader, usageReserved, uint64(disk), &n)
+	return n
+}
+
+// Unallocated returns how many bytes in [off, end) of a file are neither written nor reserved.
+func (v View) Unallocated(ino cluster.Ino, off, end uint64) (n uint64) {
+	for _, g := range gaps(v.Reader, ino, off, end) {
+		n += g.end - g.off
+	}
+	return n
+}
+
+// ReservedIn returns how many bytes in [off, end) of a file are reserved.
+func (v View) ReservedIn(ino cluster.Ino, off, end uint64) (n uint64) {
+	for _, r := range reservations(v.Reader, ino, off, end, math.MaxInt) {
+		n += min(r.end, end) - max(r.off, off)
+	}
+	return n
+}
+
+func reservationKey(ino cluster.Ino, end uint64) []byte {
+	return codec.AppendUint64(appendUsageKey(nil, usageReservation, uint64(ino)), end)
+}
+
+func parseReservation(key, val []byte) (ino cluster.Ino, r byteRange, ok bool) {
+	d := codec.NewDec(key[2:])
+	ino, r.end = cluster.Ino(d.Uint64()), d.Uint64()
+	ok = parseNumbers(val, &r.off) && d.Done() == nil && r.off < r.end
+	return ino, r, ok
+}
+
+func putReservation(tx *fsm.Tx, ino cluster.Ino, r byteRange) {
+	if r.off < r.end {
+		tx.Set(reservationKey(ino, r.end), codec.AppendUvarint(nil, r.off))
+	}
+}
+
+// reservations returns the first limit reservations that overlap [off, end).
+func reservations(r fsm.Reader, ino cluster.Ino, off, end uint64, limit int) (list []byteRange) {
+	r.Ascend(reservationKey(ino, off+1), reservationKey(ino+1, 0), func(key, val []byte) bool {
+		_, x, ok := parseReservation(key, val)
+		if !ok {
+			damaged("a reservation of inode", uint64(ino))
+		}
+		if x.off < end {
+			list = append(list, x)
+		}
+		return x.end < end && len(list) < limit
+	})
+	return list
+}
+
+// gaps returns the parts of [off, end) that are neither written nor reserved.
+func gaps(r fsm.Reader, ino cluster.Ino, off, end uint64) (list []byteRange) {
+	// Reservations first: a concurrent write turns them into extents.
+	taken := append(reservations(r, ino, off, end, math.MaxInt), byteRange{end, end})
+	ascendExtents(r, ino, off, end, func(e *Extent) bool {
+		taken = append(taken, byteRange{e.Off, e.End()})
+		return true
+	})
+	slices.SortFunc(taken, func(a, b byteRange) int { return cmp.Compare(a.off, b.off) })
+	for _, t := range taken {
+		if t.off > off {
+			list = append(list, byteRange{off, t.off})
+		}
+		off = max(off, t.end)
+	}
+	return list
+}
+
+// applyReserve runs a Punch with Reserve. Like any Punch, it begins at the range's end.
+func applyReserve(tx *fsm.Tx, c *Punch, n *inode, dst []byte) ([]byte, cluster.Errno) {
+	if c.Len > MaxReserved {
+		return dst, cluster.ENOSPC
+	}
+	var res AttrResult
+	end := c.Off + c.Len
+	from := lastExtents(tx, n.Ino, c.Off, end, MaxPunch)
+	if from > c.Off {
+		res.More, res.Done = true, from
+	}
+	var added uint64
+	for _, g := range gaps(tx, n.Ino, from, end) {
+		added += g.end - g.off
+		for _, neighbor := range reservations(tx, n.Ino, max(g.off, 1)-1, g.end+1, 2) {
+			tx.Delete(reservationKey(n.Ino, neighbor.end))
+			g = byteRange{min(g.off, neighbor.off), max(g.end, neighbor.end)}
+		}
+		putReservation(tx, n.Ino, g)
+	}
+	n.addReserved(tx, int64(added))
+	if added > 0 && (View{Reader: tx}).Reserved(n.Class.Disk) > min(c.Capacity, MaxReserved) {
+		return dst, cluster.ENOSPC
+	}
+	mode := ClearSetID(n.Mode, c.KillPriv, c.KillSetGID)
+	if added == 0 && mode == n.Mode {
+		res.Attr = n.Attr
+		return res.AppendTo(dst), cluster.OK
+	}
+	n.Size = max(n.Size, end)
+	return written(tx, n, 0, mode, res, dst)
+}
+
+// unreserve releases the reservations in [off, end). The caller stores n.
+func (n *inode) unreserve(tx *fsm.Tx, off, end uint64) { n.unreserveFirst(tx, off, end, math.MaxInt) }
+
+// unreserveFirst is unreserve of at most limit reservations, and returns their number.
+func (n *inode) unreserveFirst(tx *fsm.Tx, off, end uint64, limit int) int {
+	if n.Reserved == 0 || off >= end {
+		return 0
+	}
+	var freed uint64
+	list := reservations(tx, n.Ino, off, end, limit)
+	for _, r := range list {
+		tx.Delete(reservationKey(n.Ino, r.end))
+		putReservation(tx, n.Ino, byteRange{r.off, off})
+		putReservation(tx, n.Ino, byteRange{end, r.end})
+		freed += min(r.end, end) - max(r.off, off)
+	}
+	n.addReserved(tx, -int64(freed))
+	return len(list)
+}
+
+func (n *inode) addReserved(tx *fsm.Tx, delta int64) {
+	before := Footprint(n.Class, n.Reserved)
+	n.Reserved, n.Used = addClamped(n.Reserved, delta), addClamped(n.Used, delta)
+	addUsage(tx, delta, 0)
+	addFootprint(tx, n.Class.Disk, int64(Footprint(n.Class, n.Reserved)-before))
+}
+
+// setFileClass changes the class of a regular file, and the footprint of its reservations.
+func (n *inode) setFileClass(tx *fsm.Tx, class cluster.Class) {
+	addFootprint(tx, n.Class.Disk, -int64(Footprint(n.Class, n.Reserved)))
+	addFootprint(tx, class.Disk, int64(Footprint(class, n.Reserved)))
+	n.Class = class
+}
+
+func addFootprint(tx *fsm.Tx, disk cluster.DiskClass, delta int64) {
+	if delta != 0 {
+		total := addClamped(View{Reader: tx}.Reserved(disk), delta)
+		storeNumbers(tx, usageReserved, uint64(disk), &total)
+		tx.Emit(EventReserved{})
+	}
+}

@@ -1,0 +1,12 @@
+package sim
+
+import (
+	"testing"
+
+	"github.com/hawserfs/hawser/internal/testtier"
+)
+
+func TestQuotas(t *testing.T) {
+	testtier.FullOnly(t)
+	simulate(t, Config{Quotas: true, Pack: true})
+}

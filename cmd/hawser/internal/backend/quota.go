@@ -1,0 +1,199 @@
+package backend
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/dustin/go-humanize"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+)
+
+var _ admin.Quotas = (*Backend)(nil)
+
+var quotaKinds = map[admin.QuotaKind]volume.QuotaKind{
+	"": volume.QuotaTree, admin.QuotaTree: volume.QuotaTree, admin.QuotaEachChild: volume.QuotaEachChild,
+	admin.QuotaUser: volume.QuotaUser, admin.QuotaGroup: volume.QuotaGroup,
+}
+
+// A quotaRef is the quota that a request selects. It may not exist.
+type quotaRef struct {
+	volume *member.Volume
+	target volume.QuotaTarget
+	path   string
+}
+
+func (b *Backend) resolveQuota(ctx context.Context, req admin.QuotaRequest) (quotaRef, error) {
+	v, a, err := b.Lookup(ctx, req.Path)
+	ref := quotaRef{v, volume.QuotaTarget{Kind: quotaKinds[req.Kind], ID: uint64(a.Ino)}, path.Clean("/" + req.Path)}
+	owner := req.Kind == admin.QuotaUser || req.Kind == admin.QuotaGroup
+	switch {
+	case err != nil:
+	case ref.target.Kind == 0:
+		err = cluster.EINVAL.Errorf("unknown kind of quota %q: use tree, each-child, user or group", req.Kind)
+	case a.Type != cluster.TypeDirectory:
+		err = cluster.ENOTDIR.Errorf("%s is not a directory", req.Path)
+	case owner && a.Ino != cluster.RootIno:
+		err = cluster.EINVAL.Errorf("a %s quota applies to a whole volume: use the path /%s", req.Kind, v.Name())
+	case owner:
+		ref.target.ID = uint64(req.ID)
+	case req.ID != 0:
+		err = cluster.EINVAL.Errorf("an id needs the kind user or group")
+	}
+	return ref, err
+}
+
+// get returns the quota. If it does not exist, the error is ENOENT and the limits are 0.
+func (r quotaRef) get() (admin.Quota, error) {
+	record := r.volume.View().Quota(r.target)
+	q, exists := describeQuota(r.volume.View(), &record, r.target.Kind)
+	if q.Path = r.path; exists {
+		return q, nil
+	}
+	what := fmt.Sprint(q.Kind, " quota")
+	if q.Kind == admin.QuotaUser || q.Kind == admin.QuotaGroup {
+		what = fmt.Sprintf("quota for %s %d", q.Kind, q.ID)
+	}
+	return q, cluster.ENOENT.Errorf("%s has no %s: see `hawser quota list`", r.path, what)
+}
+
+// describeQuota describes the limits of one kind in a record, without their path.
+func describeQuota(v volume.View, record *volume.Quota, kind volume.QuotaKind) (_ admin.Quota, exists bool) {
+	q := admin.Quota{
+		Kind: admin.QuotaKind(kind.String()), State: admin.QuotaOK,
+		UsedBytes: record.Used.Bytes, UsedFiles: record.Used.Inodes, Counting: v.Counting(record),
+	}
+	if record.Kind != volume.QuotaTree {
+		q.ID = uint32(record.ID)
+	}
+	limits, exists := record.Limits, record.Set
+	switch {
+	case kind == volume.QuotaEachChild:
+		limits, exists = record.EachChild, record.EachChild != volume.Limits{}
+	case record.Full():
+		q.State = admin.QuotaFull
+	case record.OverSoft():
+		q.State = admin.QuotaOverSoft
+	}
+	q.Size, q.Files, q.SoftSize, q.SoftFiles = limits.Hard.Bytes, limits.Hard.Inodes, limits.Soft.Bytes, limits.Soft.Inodes
+	return q, exists
+}
+
+// Quota implements admin.Quotas.
+func (b *Backend) Quota(ctx context.Context, req admin.QuotaRequest) (admin.Quota, error) {
+	ref, err := b.resolveQuota(ctx, req)
+	if err != nil {
+		return admin.Quota{}, err
+	}
+	return ref.get()
+}
+
+// SetQuota implements admin.Quotas.
+func (b *Backend) SetQuota(ctx context.Context, req admin.QuotaRequest) (admin.Quota, error) {
+	ref, err := b.resolveQuota(ctx, req)
+	if err != nil {
+		return admin.Quota{}, err
+	}
+	old, _ := ref.get()
+	hard := volume.Usage{Bytes: *cmp.Or(req.Size, &old.Size), Inodes: *cmp.Or(req.Files, &old.Files)}
+	soft := volume.Usage{Bytes: *cmp.Or(req.SoftSize, &old.SoftSize), Inodes: *cmp.Or(req.SoftFiles, &old.SoftFiles)}
+	switch limits := (volume.Limits{Hard: hard, Soft: soft}); {
+	case b.cfg.Member.Level() < cluster.Level4:
+		err = cluster.EINVAL.Errorf("quotas need feature level %d: upgrade every node, then run `hawser upgrade finish`", cluster.Level4)
+	case hard.Bytes != 0 && soft.Bytes > hard.Bytes:
+		err = cluster.EINVAL.Errorf("the soft limit of %s exceeds the hard limit of %s", humanize.IBytes(soft.Bytes), humanize.IBytes(hard.Bytes))
+	case hard.Inodes != 0 && soft.Inodes > hard.Inodes:
+		err = cluster.EINVAL.Errorf("the soft limit of %d files exceeds the hard limit of %d", soft.Inodes, hard.Inodes)
+	case req.Kind == admin.QuotaEachChild && limits == volume.Limits{}:
+		err = cluster.EINVAL.Errorf("an each-child quota needs a limit; to remove it, run `hawser quota remove --each-child`")
+	default:
+		err = ref.volume.SetQuota(ctx, ref.target, limits)
+	}
+	if err != nil {
+		return admin.Quota{}, err
+	}
+	return ref.get()
+}
+
+// RemoveQuota implements admin.Quotas.
+func (b *Backend) RemoveQuota(ctx context.Context, req admin.QuotaRequest) error {
+	ref, err := b.resolveQuota(ctx, req)
+	if err == nil {
+		_, err = ref.get() // no quota exists below feature level 4
+	}
+	if err != nil {
+		return err
+	}
+	return ref.volume.RemoveQuota(ctx, ref.target)
+}
+
+// Quotas implements admin.Quotas.
+func (b *Backend) Quotas(ctx context.Context, name string) ([]admin.Quota, error) {
+	if !b.cfg.Member.Member() {
+		return nil, member.ErrNotMember
+	}
+	volumes, prefix := b.cfg.Member.Volumes(), path.Clean("/"+name)
+	if prefix != "/" {
+		v, _, err := b.Lookup(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		volumes, prefix = []*member.Volume{v}, prefix+"/"
+	}
+	list := []admin.Quota{}
+	for _, v := range volumes {
+		if err := v.Sync(ctx); err != nil {
+			return nil, err
+		}
+		list = append(list, volumeQuotas(v.View(), "/"+v.Name())...)
+	}
+	list = slices.DeleteFunc(list, func(q admin.Quota) bool { return !strings.HasPrefix(q.Path+"/", prefix) })
+	slices.SortStableFunc(list, func(a, b admin.Quota) int { return cmp.Compare(a.Path, b.Path) })
+	return list, nil
+}
+
+func volumeQuotas(v volume.View, root string) (list []admin.Quota) {
+	var (
+		found []admin.Quota
+		dirs  []cluster.Ino
+	)
+	v.Quotas(func(record *volume.Quota) {
+		for _, kind := range []volume.QuotaKind{record.Kind, volume.QuotaEachChild} {
+			if q, exists := describeQuota(v, record, kind); exists {
+				found, dirs = append(found, q), append(dirs, cmp.Or(record.Dir, cluster.RootIno))
+			}
+		}
+	})
+	paths := v.DirPaths(dirs)
+	for i, q := range found {
+		if p, ok := paths[dirs[i]]; ok {
+			q.Path = root + p
+			list = append(list, q)
+		}
+	}
+	return list
+}
+
+// DiskUsage implements admin.Quotas.
+func (b *Backend) DiskUsage(ctx context.Context, name string) (admin.DiskUsage, error) {
+	ref, err := b.resolveQuota(ctx, admin.QuotaRequest{Path: name})
+	if err != nil {
+		return admin.DiskUsage{}, err
+	}
+	v := ref.volume.View()
+	if q := v.Quota(ref.target); q.Dir != 0 {
+		return admin.DiskUsage{Path: ref.path, Bytes: q.Used.Bytes, Files: q.Used.Inodes, Counting: v.Counting(&q)}, nil
+	}
+	if cluster.Ino(ref.target.ID) != cluster.RootIno {
+		return admin.DiskUsage{}, cluster.ENOENT.Errorf("%s is not a quota tree: use du(1), or run `hawser quota set` on it without limits to track its usage", ref.path)
+	}
+	u := v.Usage()
+	return admin.DiskUsage{Path: ref.path, Bytes: u.Bytes, Files: u.Inodes}, nil
+}

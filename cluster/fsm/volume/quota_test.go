@@ -106,6 +106,27 @@ func TestQuotaLimits(t *testing.T) {
 	e.expect(cluster.EINVAL, SetQuota{Target: QuotaTarget{9, 1}})
 }
 
+func TestQuotaChargesRestoreButNotSnapshot(t *testing.T) {
+	e := newQuotaEnv(t)
+	f := e.create("f")
+	e.must("w", writeZeros(f, 0, 60))
+	e.must("w", reserveRange(f, 0, 80))
+	e.must("w", CreateSnapshot{Name: "s"})
+	e.must("w", SetQuota{treeAt(1), Limits{Hard: Usage{Bytes: 100}}})
+	e.count()
+	e.must("w", Remove{Dir: 1, Name: "f"})
+	e.wantUsed(treeAt(1), Usage{0, 1})
+	for _, want := range []cluster.Errno{cluster.OK, cluster.EDQUOT} {
+		e.must("w", BeginRestore{Snapshot: 1, Source: f, Dir: 1, Name: want.Error()})
+		id := e.index
+		e.expect(cluster.OK, AdvanceRestore{ID: id})
+		if r, _ := e.view.Restore(id); r.Errno != want {
+			t.Fatalf("restore: got %v, want %v", r.Errno, want)
+		}
+	}
+	e.wantUsed(treeAt(1), Usage{60, 3}) // with the empty, partial copy
+}
+
 func TestReserveInSteps(t *testing.T) {
 	e := newQuotaEnv(t)
 	f := e.create("f")

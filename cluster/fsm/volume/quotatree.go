@@ -96,7 +96,7 @@ func (n *inode) childLimits(r fsm.Reader, dir *inode) (Limits, bool) {
 
 // inheritQuota prepares n, a new and empty inode in dir, for its first storeInode.
 func (n *inode) inheritQuota(tx *fsm.Tx, dir *inode) {
-	n.quota, n.Reserved = quotaMark{tree: dir.quota.tree}, 0
+	n.quota.tree = dir.quota.tree
 	if limits, ok := n.childLimits(tx, dir); ok {
 		n.quota.tree = createQuotaTree(tx, n, limits)
 	}

@@ -132,6 +132,7 @@ func (s *System) Setattr(r *Request, f File, set SetAttr, opened bool) (Attr, er
 // Statfs implements FS.
 func (s *System) Statfs(r *Request, f File) (Statfs, error) {
 	var total, free, avail, inodes, used uint64
+	var quotas []Quota
 	const maxFiles = 1 << 40
 	if f != Root {
 		m, err := s.mount(f)
@@ -147,15 +148,15 @@ func (s *System) Statfs(r *Request, f File) (Statfs, error) {
 		}
 		u := m.View.Usage()
 		inodes, used = min(maxFiles, u.Inodes), u.Bytes
-		if s.cfg.Space != nil {
-			total, free, avail = s.cfg.Space(m.ID, a.Class)
-		}
+		total, free, avail = s.space(m.ID, a.Class)
+		quotas = m.View.QuotasOf(f.Ino)
 	}
 	st := Statfs{
 		TotalBytes: total, FreeBytes: free, AvailBytes: avail,
 		TotalFiles: maxFiles, FreeFiles: maxFiles - inodes, AvailFiles: maxFiles - inodes,
 		UsedBytes: used,
 	}
+	st.limitTo(quotas)
 	return st, nil
 }
 

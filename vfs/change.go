@@ -40,7 +40,7 @@ func (s *System) Create(r *Request, dir File, name string, args CreateArgs) (Cre
 	}
 	if h != nil && args.Attr.Mask&cluster.SetSize != 0 {
 		// It may empty a file: what was written before must not come after.
-		if err := m.flushFile(r.ctx, h, false); err != nil {
+		if err := exceptQuota(m.flushFile(r.ctx, h, false)); err != nil {
 			return Created{}, err
 		}
 	}

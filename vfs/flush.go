@@ -14,8 +14,11 @@ import (
 	"github.com/hawserfs/hawser/vfs/writer"
 )
 
-// flush commits all that is held of a file and was acknowledged before.
-func (m *mount) flush(ctx context.Context, ino Ino) error {
+// flush is sync before an operation that must follow the file's dirty data.
+func (m *mount) flush(ctx context.Context, ino Ino) error { return exceptQuota(m.sync(ctx, ino)) }
+
+// sync commits all dirty data of a file that was acknowledged before.
+func (m *mount) sync(ctx context.Context, ino Ino) error {
 	h := m.held.get(ino, false)
 	if h == nil {
 		return nil
@@ -113,13 +116,14 @@ func holds(pieces []*piece, p any) bool {
 }
 
 // transient reports whether an error may go away by itself. Space may, but
-// whoever waits wants to know.
+// whoever waits wants to know. EDQUOT is final, or one user's refused data could fill
+// the write buffer for everyone.
 func transient(err error, behind bool) bool {
 	if err == nil {
 		return false
 	}
 	e, ok := errors.AsType[cluster.Errno](err)
-	return !ok || e == cluster.EAGAIN || e == cluster.ERETRY || behind && (e == cluster.ENOSPC || e == cluster.EDQUOT)
+	return !ok || e == cluster.EAGAIN || e == cluster.ERETRY || behind && e == cluster.ENOSPC
 }
 
 // moveOn makes a file's change attribute grow beyond what was shown of data
@@ -395,7 +399,7 @@ func (m *mount) flushOld() {
 func (m *mount) flushAll(ctx context.Context) error {
 	var first error
 	for _, h := range m.held.all() {
-		if err := m.flushFile(ctx, h, false); err != nil && first == nil && !errors.Is(err, cluster.ESTALE) {
+		if err := exceptQuota(m.flushFile(ctx, h, false)); err != nil && first == nil && !errors.Is(err, cluster.ESTALE) {
 			first = err
 		}
 		m.held.put(h)

@@ -40,6 +40,9 @@ type heldFile struct {
 	kill     setIDKill    // what the writes of active clear
 	killing  setIDKill    // what those of flushing clear
 	lost     bool         // data that was shown is gone: the change attribute must move on
+
+	quota    volume.QuotaKey // with the least headroom at the last write
+	admitted int64           // bytes of writes in progress that admitQuota allowed to be buffered
 }
 
 // A piece is a run of held data that was put away as a blob before its commit.

@@ -39,6 +39,7 @@ type mount struct {
 	sealer sealer
 	sealed sealLease
 	steps  stepTable
+	quotas quotaWorker
 
 	drops   dropQueue
 	woken   fileSet // locks or states of theirs were released
@@ -58,6 +59,7 @@ func newMount(s *System, v Mount) *mount {
 	m.drops.init()
 	m.sealer = sealer{m: m, wake: make(chan struct{}, 1)}
 	m.sealed = sealLease{m: m, wake: make(chan struct{}, 1)}
+	m.quotas = newQuotaWorker(m)
 	m.woken.init(maxWoken)
 	m.changes.init(math.MaxInt)
 	m.grants.init(math.MaxInt)
@@ -82,6 +84,7 @@ func (m *mount) start() {
 	m.every(time.Minute, m.recalls.wake, m.tellDelegations)
 	m.every(s.cfg.SealLease/3+1, m.sealer.wake, m.sealer.run)
 	m.every(s.cfg.SealLease/3+1, m.sealed.wake, m.sealed.renew)
+	m.every(resumeCountEvery, m.quotas.wake, m.quotas.run)
 }
 
 // propose executes a command for r. EAGAIN if it had no effect because this
@@ -168,6 +171,12 @@ func (m *mount) event(_ uint64, events []any) {
 			m.delegation(&m.recalls, e.Ino)
 		case volume.EventSeal:
 			m.sealsChanged()
+		case volume.EventUncounted:
+			m.quotas.notify()
+		case volume.EventSoftLimit:
+			m.quotas.warn(e.Quota)
+		case volume.EventReserved:
+			m.sys.reserved.version.Add(1)
 		case fsm.WriterFenced:
 			m.reaper.anew.Store(true)
 			m.reaper.wake() // it may have had unlinked files open
@@ -175,6 +184,7 @@ func (m *mount) event(_ uint64, events []any) {
 				m.fenced(s)
 			}
 		case fsm.Restored:
+			m.sys.reserved.version.Add(1)
 			m.reaper.anew.Store(true)
 			m.reaper.wake()
 			m.opens.lookAll()

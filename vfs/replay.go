@@ -16,6 +16,8 @@ type call struct {
 	r      *Request
 	origin fsm.Origin // of the next command; zero: none
 	replay bool       // it may have been executed
+
+	reserved bool // it writes to a reservation
 }
 
 // begin begins a mutating call. It comes before anything that could differ

@@ -35,6 +35,7 @@ type System struct {
 	ahead *semaphore.Weighted // blobs being read ahead or streamed
 
 	watchers watchList
+	reserved reservedCache
 
 	mu      sync.Mutex // of changes to what follows
 	mounts  atomic.Pointer[map[VolumeID]*mount]

@@ -78,10 +78,13 @@ func (s *System) Write(r *Request, f File, off uint64, p []byte, how Stability) 
 	if off > cluster.MaxFileSize || uint64(len(p)) > cluster.MaxFileSize-off {
 		return 0, 0, cluster.EFBIG
 	}
-	if len(p) > 0 && off+uint64(len(p)) > volume.InlineLimit && s.cfg.NoSpace != nil && s.cfg.NoSpace(m.ID, a.Class) {
-		// Before anything is held, or goes into the state machine, where there would
-		// be room for a while. What stays there for good is like a name.
-		return 0, 0, fmt.Errorf("vfs: disks are full; delete files or add disks: %w", cluster.ENOSPC)
+	admitted, err := m.admitQuota(r, &a, off, uint64(len(p)))
+	if err != nil {
+		return 0, 0, err
+	}
+	defer admitted.release(m)
+	if c.reserved, err = m.admitCapacity(r, &a, off, uint64(len(p))); err != nil {
+		return 0, 0, err
 	}
 	session, err := m.writer.Session(r.ctx)
 	if err != nil {
@@ -89,7 +92,7 @@ func (s *System) Write(r *Request, f File, off uint64, p []byte, how Stability) 
 	}
 	// The verifier from before: if the data is lost later, it is another one then.
 	v := m.verifier(session)
-	relaxed := a.Class.Consistency == cluster.Relaxed
+	relaxed := a.Class.Consistency == cluster.Relaxed && !admitted.direct
 	switch {
 	case len(p) == 0:
 		if relaxed {
@@ -105,8 +108,11 @@ func (s *System) Write(r *Request, f File, off uint64, p []byte, how Stability) 
 		}
 		// All that was written before comes with it, so that nothing older
 		// can be committed on top of it.
-		if err := m.flush(r.ctx, f.Ino); err != nil {
+		if err := m.sync(r.ctx, f.Ino); err != nil {
 			return 0, 0, err
+		}
+		if m.verifier(session) != v || session.Fenced() {
+			return 0, 0, cluster.EAGAIN // another request's flush may have discarded p
 		}
 	default:
 		if err := m.writeThrough(&c, session, &a, off, p); err != nil {
@@ -128,7 +134,7 @@ func (s *System) Commit(r *Request, f File) (Verifier, error) {
 		return 0, err
 	}
 	r.forget(m.ID)
-	if err := m.flush(r.ctx, f.Ino); err != nil {
+	if err := m.sync(r.ctx, f.Ino); err != nil {
 		return 0, err
 	}
 	// The verifier from after: it tells of all losses up to here.
@@ -169,7 +175,9 @@ func (m *mount) writeThrough(k *call, s *writer.Session, a *Attr, off uint64, p 
 				c.Extents = append(c.Extents, volume.NewExtent{Off: at, Len: uint32(n), Bytes: part})
 				continue
 			}
-			placed, err := m.put(r.ctx, s, a.Class, writeOptions(a.Class, a.Ino, at), [][]byte{part}, nil)
+			o := writeOptions(a.Class, a.Ino, at)
+			o.Upkeep = k.reserved
+			placed, err := m.put(r.ctx, s, a.Class, o, [][]byte{part}, nil)
 			if err != nil {
 				s.Finish(ids...)
 				return m.putError(s, err)

@@ -63,6 +63,12 @@ func (c *compound) allocate() proto.Status {
 	if st != proto.OK {
 		return st
 	}
+	if fs, ok := c.fs.(vfs.ReserveFS); ok {
+		if err := fs.Reserve(&c.req, c.cur, off, n); err == nil || errno(err) != cluster.ENOTSUP {
+			c.attrOK = false
+			return typeStatus(err)
+		}
+	}
 	if !c.replay { // what was done before is not undone because there is less room by now
 		if st := c.roomFor(n); st != proto.OK {
 			return st

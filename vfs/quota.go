@@ -1,0 +1,128 @@
+package vfs
+
+import (
+	"math"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+)
+
+// A Quota holds the limits and the usage of a user or group.
+type Quota = volume.Quota
+
+// A QuotaFS is an FS with quotas for users and groups.
+type QuotaFS interface {
+	// OwnerQuota returns the quota of a user, or of a group, in f's volume. Set is false
+	// if there is none. It checks no permissions.
+	OwnerQuota(r *Request, f File, id uint32, group bool) (Quota, error)
+}
+
+// OwnerQuota implements QuotaFS.
+func (s *System) OwnerQuota(r *Request, f File, id uint32, group bool) (Quota, error) {
+	m, err := s.mount(f)
+	if err == nil {
+		err = m.strict(r)
+	}
+	if err != nil {
+		return Quota{}, err
+	}
+	target := volume.QuotaTarget{Kind: volume.QuotaUser, ID: uint64(id)}
+	if group {
+		target.Kind = volume.QuotaGroup
+	}
+	return m.View.Quota(target), nil
+}
+
+// limitTo makes st show the innermost hard limits of a file's trees. What is available
+// also respects the outer trees and the disks.
+func (st *Statfs) limitTo(quotas []Quota) {
+	for i := len(quotas) - 1; i >= 0; i-- {
+		q := &quotas[i]
+		if q.Kind != volume.QuotaTree {
+			continue
+		}
+		left := q.Headroom()
+		if q.Hard.Bytes != 0 {
+			if st.TotalBytes == 0 || left.Bytes < st.AvailBytes { // 0: the capacity is unknown
+				st.AvailBytes = left.Bytes
+			}
+			st.TotalBytes, st.FreeBytes, st.UsedBytes = q.Hard.Bytes, left.Bytes, q.Used.Bytes
+		}
+		if q.Hard.Inodes != 0 {
+			st.TotalFiles, st.FreeFiles, st.AvailFiles = q.Hard.Inodes, left.Inodes, min(st.AvailFiles, left.Inodes)
+		}
+	}
+}
+
+// headroom returns by how many bytes a file may grow, and the quota that limits it. The
+// key is zero if none does.
+func (m *mount) headroom(ino Ino) (bytes uint64, tightest volume.QuotaKey) {
+	bytes = math.MaxUint64
+	for _, q := range m.View.QuotasOf(ino) {
+		if left := q.Headroom().Bytes; left < bytes {
+			bytes, tightest = left, q.QuotaKey
+		}
+	}
+	return bytes, tightest
+}
+
+// A quotaWorker does a volume's background work for quotas while this node leads it.
+type quotaWorker struct {
+	m        *mount
+	wake     chan struct{}
+	overSoft chan Quota
+	logRate  *rate.Limiter
+}
+
+const (
+	// resumeCountEvery bounds how long a count pauses after a change of leader.
+	resumeCountEvery = 3 * time.Second
+	softLimitBurst   = 16 // warnings; then one per second
+)
+
+func newQuotaWorker(m *mount) quotaWorker {
+	return quotaWorker{m, make(chan struct{}, 1), make(chan Quota, softLimitBurst), rate.NewLimiter(1, softLimitBurst)}
+}
+
+// notify makes the worker run. It does not block.
+func (w *quotaWorker) notify() {
+	select {
+	case w.wake <- struct{}{}:
+	default:
+	}
+}
+
+// warn schedules a warning about a soft limit. It does not block.
+func (w *quotaWorker) warn(q Quota) {
+	select {
+	case w.overSoft <- q:
+		w.notify()
+	default:
+	}
+}
+
+// run logs the pending warnings and takes one step of counting.
+func (w *quotaWorker) run() {
+	m := w.m
+	for range len(w.overSoft) {
+		if q := <-w.overSoft; m.Group.IsLeader() && w.logRate.Allow() {
+			log := m.sys.cfg.Logger.With("volume", m.Name)
+			if q.Kind == volume.QuotaTree {
+				log = log.With("path", "/"+m.Name+m.View.DirPaths([]Ino{q.Dir})[q.Dir])
+			} else {
+				log = log.With(q.Kind.String(), q.ID)
+			}
+			log.Warn("soft quota limit exceeded", "bytes", q.Used.Bytes, "files", q.Used.Inodes, "soft_bytes", q.Soft.Bytes, "soft_files", q.Soft.Inodes)
+		}
+	}
+	if m.View.Uncounted() == 0 || !m.Group.IsLeader() {
+		return
+	}
+	if _, err := m.propose(NewRequest(m.base, Cred{}), volume.CountQuotas{}); err == nil {
+		w.notify()
+	} else if m.base.Err() == nil {
+		m.sys.cfg.Logger.Warn("failed to count quota usage; will retry", "volume", m.Name, "err", err)
+	}
+}

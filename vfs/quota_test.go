@@ -1,0 +1,139 @@
+package vfs_test
+
+import (
+	"errors"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+const quotaBlock = 128 << 10
+
+// limitVolume sets the volume's quota, and waits for the front-end to count its files.
+func (e *env) limitVolume(bytes uint64) {
+	target := volume.QuotaTarget{Kind: volume.QuotaTree, ID: uint64(cluster.RootIno)}
+	e.group.do(e, volume.SetQuota{Target: target, Limits: volume.Limits{Hard: volume.Usage{Bytes: bytes}}})
+	e.eventually("the count", func() bool { return e.view().Uncounted() == 0 })
+}
+
+func (e *env) writeBlock(f vfs.File, i uint64) error {
+	_, _, err := e.Write(req(), f, i*quotaBlock, make([]byte, quotaBlock), vfs.Unstable)
+	return err
+}
+
+func (e *env) wantErrno(err error, want cluster.Errno) {
+	e.Helper()
+	if !errors.Is(err, want.Err()) {
+		e.Fatalf("got %v, want %v", err, want)
+	}
+}
+
+func TestQuotaRefusesWriteBeforeBuffering(t *testing.T) {
+	for _, class := range []cluster.Class{strict, relaxed} {
+		e := newEnv(t, class, nil)
+		f, g := e.create("f"), e.create("g")
+		e.limitVolume(2 * quotaBlock)
+		before := e.write(f, 0, make([]byte, quotaBlock), vfs.Unstable)
+		e.wantErrno(e.writeBlock(g, 0), cluster.OK)
+		e.wantErrno(e.writeBlock(g, 1), cluster.EDQUOT)
+		e.wantErrno(e.writeBlock(g, 0), cluster.OK)
+		if after, err := e.Commit(req(), f); err != nil || after != before {
+			t.Errorf("commit: got %x, %v; want %x", after, err, before)
+		}
+		_, err := e.Remove(req(), e.root(), "g")
+		e.wantErrno(err, cluster.OK)
+		if st, err := e.Statfs(req(), f); err != nil || st.TotalBytes != 2*quotaBlock || st.AvailBytes != quotaBlock {
+			t.Errorf("statfs: got %+v, %v; want one of two blocks available", st, err)
+		}
+	}
+}
+
+func TestQuotaRefusesBufferedData(t *testing.T) {
+	for _, trigger := range []string{"commit", "truncate", "timer"} {
+		t.Run(trigger, func(t *testing.T) {
+			var clock atomic.Int64
+			e := newEnv(t, relaxed, func(c *vfs.Config) {
+				c.HoldFor, c.Now = time.Millisecond, func() cluster.Time { return cluster.Time(1 + clock.Load()) }
+			})
+			f, other := e.create("f"), e.create("other")
+			before := e.write(f, 0, make([]byte, quotaBlock), vfs.Unstable)
+			e.limitVolume(1)
+			switch trigger {
+			case "commit":
+				_, err := e.Commit(req(), f)
+				e.wantErrno(err, cluster.EDQUOT)
+			case "truncate":
+				_, err := e.Setattr(req(), f, vfs.SetAttr{Mask: cluster.SetSize}, true)
+				e.wantErrno(err, cluster.OK)
+			default:
+				clock.Add(int64(time.Second))
+			}
+			e.eventually("a new verifier", func() bool {
+				after, err := e.Commit(req(), other)
+				return err == nil && after != before
+			})
+			e.wantErrno(e.writeBlock(f, 0), cluster.EDQUOT)
+		})
+	}
+}
+
+// Stable writes share a flush. If it is refused, none of them may succeed.
+func TestQuotaFailsAllStableWritesOfAFlush(t *testing.T) {
+	e := newEnv(t, relaxed, nil)
+	f := e.create("f")
+	e.limitVolume(quotaBlock)
+	release := make(chan struct{})
+	e.group.faults(func([]byte) (none fault) {
+		<-release
+		return none
+	})
+	var wg sync.WaitGroup
+	const writers = 4
+	for i := range uint64(writers) {
+		wg.Go(func() {
+			if _, _, err := e.Write(req(), f, 2*i, []byte{1, 2}, vfs.FileSync); err == nil {
+				t.Errorf("write %d succeeded, but its data was discarded", i)
+			}
+		})
+	}
+	e.eventually("all writes to be buffered", func() bool {
+		a, _ := e.Getattr(req(), f)
+		return a.Used == 2*writers
+	})
+	e.limitVolume(1)
+	close(release)
+	wg.Wait()
+}
+
+func TestReserveTakesCapacity(t *testing.T) {
+	var full atomic.Bool
+	e := newEnv(t, strict, func(c *vfs.Config) {
+		c.Space = func(vfs.VolumeID, cluster.Class) (total, free, avail uint64) { return 1 << 30, 1 << 30, 4 * quotaBlock }
+		c.NoSpace = func(vfs.VolumeID, cluster.Class) bool { return full.Load() }
+	})
+	f, g := e.create("f"), e.create("g")
+	e.wantErrno(e.Reserve(req(), f, 0, 4*quotaBlock+1), cluster.ENOSPC)
+	for range 2 {
+		e.wantErrno(e.Reserve(req(), f, 0, 4*quotaBlock), cluster.OK)
+	}
+	e.wantErrno(e.Reserve(req(), g, 0, 1), cluster.ENOSPC)
+	e.wantErrno(e.writeBlock(g, 9), cluster.ENOSPC)
+	e.wantErrno(e.Deallocate(req(), f, 0, quotaBlock), cluster.OK)
+	e.wantErrno(e.writeBlock(g, 9), cluster.OK)
+	full.Store(true)
+	e.wantErrno(e.writeBlock(f, 3), cluster.OK)
+	e.wantErrno(e.writeBlock(f, 4), cluster.ENOSPC)
+	if a, err := e.Getattr(req(), f); err != nil || a.Used != 3*quotaBlock {
+		t.Errorf("got %d bytes, %v; want three blocks", a.Used, err)
+	}
+}
+
+func TestReserveNeedsLevel4(t *testing.T) {
+	e := newEnv(t, strict, func(c *vfs.Config) { c.Level = func() cluster.Level { return cluster.Level3 } })
+	e.wantErrno(e.Reserve(req(), e.create("f"), 0, 1), cluster.ENOTSUP)
+}

@@ -7,6 +7,7 @@ import (
 	"github.com/hawserfs/hawser/nfsd/internal/mount"
 	"github.com/hawserfs/hawser/nfsd/internal/nfs3"
 	"github.com/hawserfs/hawser/nfsd/internal/nlm"
+	"github.com/hawserfs/hawser/nfsd/internal/rquota"
 	"github.com/hawserfs/hawser/nfsd/nfs4"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
@@ -45,7 +46,7 @@ func NewIdentity(v4 *nfs4.Program, cfg IdentityConfig) (*Identity, error) {
 	if cfg.NoV4 {
 		nfs.MaxVersion = nfs3.Version
 	}
-	id.programs = append(id.programs, mount.New(v4.Shared()))
+	id.programs = append(id.programs, mount.New(v4.Shared()), rquota.New(v4.Shared()))
 	locks, err := nlm.New(v4.Shared(), nlm.Dial)
 	if err != nil {
 		return nil, err

@@ -30,6 +30,8 @@ type grant struct {
 	limiter   *exports.Limiter
 	refusal   error
 	reachable bool // usable, possibly with another flavor
+
+	onlyPortRefused bool // usable from a privileged port
 }
 
 func newGrant(from exports.Grant, who caller) *grant {
@@ -50,7 +52,7 @@ func newGrant(from exports.Grant, who caller) *grant {
 	case !g.options.Transports.Allows(who.transport):
 		g.refusal = cluster.EACCES
 	case g.options.Secure && !who.trustedPort:
-		g.refusal = cluster.EPERM
+		g.refusal, g.onlyPortRefused = cluster.EPERM, allowed
 	case !allowed:
 		g.refusal, g.reachable = ErrFlavor, true
 	default:

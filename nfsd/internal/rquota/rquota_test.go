@@ -1,0 +1,81 @@
+package rquota
+
+import (
+	"net/netip"
+	"testing"
+
+	"github.com/hawserfs/hawser/internal/exports"
+	"github.com/hawserfs/hawser/nfsd/internal/fence"
+	"github.com/hawserfs/hawser/nfsd/internal/guard"
+	"github.com/hawserfs/hawser/nfsd/internal/shared"
+	"github.com/hawserfs/hawser/nfsd/oncrpc"
+	"github.com/hawserfs/hawser/nfsd/xdr"
+	"github.com/hawserfs/hawser/vfs"
+	"github.com/hawserfs/hawser/vfs/memfs"
+)
+
+const limit = 1 << 45
+
+// quotaFS has quotas for user 7 and group 8.
+type quotaFS struct{ vfs.FS }
+
+func (quotaFS) OwnerQuota(_ *vfs.Request, _ vfs.File, id uint32, group bool) (q vfs.Quota, _ error) {
+	q.Set, q.Hard.Bytes = id == 7 && !group || id == 8 && group, limit
+	return q, nil
+}
+
+func TestGetQuota(t *testing.T) {
+	fs := quotaFS{memfs.New(memfs.Options{Volumes: []string{"a", "b"}})}
+	root, _, _ := fs.Lookup(vfs.NewRequest(t.Context(), vfs.Cred{}), vfs.Root, "a")
+	own, peer := query{"/a", typeUser, 7}, netip.MustParseAddrPort("127.0.0.1:40000")
+	for _, x := range []struct {
+		rule         string
+		version, uid uint32
+		query        query
+		want         uint32
+	}{
+		{"*", 1, 7, own, statusOK},
+		{"*(secure)", 2, 7, query{"/a/dir", typeGroup, 8}, statusOK},
+		{"*", 2, 7, query{"/a", typeGroup, 7}, statusPerm},
+		{"*", 2, 9, own, statusPerm},
+		{"*", 2, 9, query{"/a", typeUser, 9}, statusNoQuota},
+		{"*(root_squash)", 2, 0, own, statusPerm},
+		{"*(no_root_squash)", 2, 0, own, statusOK},
+		{"*", 2, 7, query{"/b", typeUser, 7}, statusNoQuota},
+		{"*", 2, 7, query{"/", typeUser, 7}, statusNoQuota},
+		{"127.0.0.2", 2, 7, own, statusNoQuota},
+		{"*(secure,sec=krb5)", 2, 7, own, statusNoQuota},
+		{"*(xprtsec=mtls)", 2, 7, own, statusNoQuota},
+	} {
+		rule, err := exports.ParseRule(x.rule)
+		if err != nil {
+			t.Fatal(err)
+		}
+		table := &exports.Table{Exports: []exports.Export{{Path: "/a", Dir: exports.Dir(root), Rules: []exports.Rule{rule}}}}
+		service := exports.NewService(exports.Config{Table: func() *exports.Table { return table }})
+		id := &shared.Identity{FS: fs, Guard: guard.New(fs, service, [32]byte{}), Flavors: []exports.Flavor{exports.Sys}, Gate: new(fence.Gate)}
+		id.Gate.Init()
+		rpc := oncrpc.NewServer(oncrpc.Config{Programs: []oncrpc.Program{New(id)}})
+		t.Cleanup(rpc.Close)
+		call := oncrpc.Request{
+			Program: program, Version: x.version, Procedure: procGetQuota,
+			Cred: oncrpc.Cred{Flavor: oncrpc.AuthSysF, Sys: &oncrpc.AuthSys{UID: x.uid, GID: 8}},
+			Encode: func(e *xdr.Encoder) {
+				if e.String(x.query.path); x.version == 2 {
+					e.Uint32(x.query.kind)
+				}
+				e.Uint32(x.query.id)
+			},
+		}
+		request := call.Marshal()
+		reply := rpc.ServeDatagram(request, peer, peer)
+		_, d, err := oncrpc.ParseReply(reply)
+		if err != nil || len(reply) > len(request) {
+			t.Fatalf("%+v: got %v, and %d bytes for %d", x, err, len(reply), len(request))
+		}
+		status, block, _, hard := d.Uint32(), d.Uint32(), d.Bool(), d.Uint32()
+		if status != x.want || status == statusOK && uint64(block)*uint64(hard) != limit {
+			t.Errorf("%+v: got status %d, %d blocks of %d bytes", x, status, hard, block)
+		}
+	}
+}

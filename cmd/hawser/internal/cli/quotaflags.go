@@ -1,0 +1,96 @@
+package cli
+
+import (
+	"errors"
+	"os/user"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/internal/parse"
+)
+
+// quotaFlags is a request as the flags of a quota command describe it.
+type quotaFlags struct {
+	admin.QuotaRequest
+	eachChild bool
+}
+
+// quotaSelector adds the flags that select a quota.
+func quotaSelector(cmd *cobra.Command) *quotaFlags {
+	f := &quotaFlags{QuotaRequest: admin.QuotaRequest{Kind: admin.QuotaTree}}
+	cmd.Flags().Var(ownerFlag{f, admin.QuotaUser}, "user", "the quota of a user (name or id) in the volume PATH")
+	cmd.Flags().Var(ownerFlag{f, admin.QuotaGroup}, "group", "the quota of a group (name or id) in the volume PATH")
+	cmd.Flags().BoolVar(&f.eachChild, "each-child", false, "the quota that each new subdirectory of PATH gets")
+	cmd.MarkFlagsMutuallyExclusive("user", "group", "each-child")
+	return f
+}
+
+// at returns the request for a path.
+func (f *quotaFlags) at(path string) admin.QuotaRequest {
+	req := f.QuotaRequest
+	if req.Path = path; f.eachChild {
+		req.Kind = admin.QuotaEachChild
+	}
+	return req
+}
+
+// An ownerFlag selects a user or a group.
+type ownerFlag struct {
+	flags *quotaFlags
+	kind  admin.QuotaKind
+}
+
+func (ownerFlag) String() string { return "" }
+func (ownerFlag) Type() string   { return "name" }
+
+func (f ownerFlag) Set(text string) error {
+	id, err := strconv.ParseUint(text, 10, 32)
+	if err != nil {
+		id, err = strconv.ParseUint(f.lookup(text), 10, 32)
+	}
+	if err != nil {
+		return errors.New("not found on this machine: use the numeric id")
+	}
+	f.flags.Kind, f.flags.ID = f.kind, uint32(id)
+	return nil
+}
+
+// lookup returns the id of a name, or "".
+func (f ownerFlag) lookup(name string) string {
+	if f.kind == admin.QuotaUser {
+		if u, err := user.Lookup(name); err == nil {
+			return u.Uid
+		}
+	} else if g, err := user.LookupGroup(name); err == nil {
+		return g.Gid
+	}
+	return ""
+}
+
+// A limitFlag sets an optional limit.
+type limitFlag struct {
+	limit **uint64
+	unit  string
+	parse func(string) (uint64, error)
+}
+
+func (limitFlag) String() string { return "" }
+func (f limitFlag) Type() string { return f.unit }
+
+func (f limitFlag) Set(text string) (err error) {
+	var n uint64
+	if text != "none" {
+		if n, err = f.parse(text); err == nil && n == 0 {
+			err = errors.New("must be at least 1, or none for no limit")
+		}
+	}
+	*f.limit = &n
+	return err
+}
+
+func parseFileCount(text string) (uint64, error) {
+	n, err := parse.Int(text)
+	return uint64(max(n, 0)), err
+}

@@ -1,0 +1,50 @@
+package node
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/metrics"
+	"github.com/hawserfs/hawser/internal/testtier"
+)
+
+func TestQuotaMetricsAreBounded(t *testing.T) {
+	testtier.FullOnly(t)
+	c := config(t, "n1")
+	c.Listen.Metrics = "127.0.0.1:0"
+	n := start(t, c)
+	if err := n.Init(within(t), admin.InitRequest{Name: "c", Class: admin.Class{Copies: 1}}); err != nil {
+		t.Fatal(err)
+	}
+	for id := range uint32(metrics.MaxQuotaSeries + 1) {
+		one := uint64(1)
+		req := admin.QuotaRequest{Path: "/main", Kind: admin.QuotaUser, ID: id, Files: &one}
+		if id == 0 {
+			req.Kind = admin.QuotaGroup // the last record, and full with the root directory
+		}
+		if _, err := n.SetQuota(within(t), req); err != nil {
+			t.Fatal(err)
+		}
+	}
+	web := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: testtier.Guard}
+	resp, err := web.Get("http://" + n.metrics.Addr().String() + "/metrics")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	for series, want := range map[string]int{
+		"hawser_quota_bytes{": metrics.MaxQuotaSeries,
+		`hawser_quota_files{name="group:0",value="used",volume="main"} 1`:              1,
+		`hawser_quotas{state="full",volume="main"} 1`:                                  1,
+		fmt.Sprint(`hawser_quotas{state="ok",volume="main"} `, metrics.MaxQuotaSeries): 1,
+	} {
+		if got := strings.Count(string(text), series); err != nil || got != want {
+			t.Errorf("%s: got %d, %v; want %d", series, got, err, want)
+		}
+	}
+}

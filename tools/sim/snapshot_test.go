@@ -13,11 +13,8 @@ func TestSnapshots(t *testing.T) {
 		"pack and scrub":          {Snapshots: true, Pack: true, Damage: true},
 		"pack, recode and repair": {Snapshots: true, Pack: true, Code: true, Repair: true},
 	} {
-		t.Run(name, func(t *testing.T) { simulate(t, c) })
+		t.Run(name, func(t *testing.T) { simulateWorlds(t, c, 12) })
 	}
-}
-
-func TestSnapshotsHappen(t *testing.T) {
 	c, err := Run(Config{Snapshots: true, Pack: true, Seed: 1, Steps: 6000})
 	if err != nil || c.snapshotReads == 0 || c.restores == 0 {
 		t.Errorf("%d reads of snapshots and %d restores, want some of both: %v", c.snapshotReads, c.restores, err)

@@ -2,28 +2,41 @@ package volume
 
 import (
 	"fmt"
+	"runtime"
 	"slices"
 	"strconv"
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 )
 
-// timeBatch applies n commands as one batch and returns how long that took.
+// timeBatch applies n commands as one batch and returns the CPU time of that, which
+// depends less on the machine's load than the elapsed time does.
 func (e *dataEnv) timeBatch(first, n int, command func(i int) fsm.Body) time.Duration {
 	e.log, e.events = e.log[:0], e.events[:0]
 	for i := range n {
 		e.entry("a", command(first+i))
 	}
-	start := time.Now()
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	used := func() time.Duration {
+		var t unix.Timespec
+		if err := unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &t); err != nil {
+			e.t.Fatalf("%v", err)
+		}
+		return time.Duration(t.Nano())
+	}
+	start := used()
 	for _, r := range e.m.Apply(e.log) {
 		if _, err := fsm.SplitResult(r); err != nil {
 			e.t.Fatalf("%v", err)
 		}
 	}
-	return time.Since(start)
+	return used() - start
 }
 
 func createNumbered(i int) fsm.Body {

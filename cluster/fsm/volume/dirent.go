@@ -131,7 +131,7 @@ func putSlot(tx *fsm.Tx, dir cluster.Ino, e *slot) {
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
 	s.val = appendSlot(s.val[:0], e)
-	setVersioned(tx, nil, appendDirentKey(s.key[:0], dir, e.Cookie), s.val)
+	setVersioned(tx, nil, 0, appendDirentKey(s.key[:0], dir, e.Cookie), s.val)
 }
 
 // getSlot returns the entry at a cookie.
@@ -179,7 +179,7 @@ func insertDirent(tx *fsm.Tx, v *record, dir cluster.Ino, e Dirent) cluster.Errn
 func deleteDirent(tx *fsm.Tx, dir cluster.Ino, e *slot) {
 	first := e.Cookie &^ (cookieSlots - 1)
 	if e.Cookie == first && !e.chained {
-		deleteVersioned(tx, nil, appendDirentKey(nil, dir, e.Cookie))
+		deleteVersioned(tx, nil, 0, appendDirentKey(nil, dir, e.Cookie))
 		return
 	}
 	if e.Cookie == first {
@@ -187,7 +187,7 @@ func deleteDirent(tx *fsm.Tx, dir cluster.Ino, e *slot) {
 		putSlot(tx, dir, &slot{Dirent: Dirent{Cookie: first}, chained: true})
 		return
 	}
-	deleteVersioned(tx, nil, appendDirentKey(nil, dir, e.Cookie))
+	deleteVersioned(tx, nil, 0, appendDirentKey(nil, dir, e.Cookie))
 	for cookie := first + 1; cookie < first+cookieSlots; cookie++ {
 		if _, ok := getSlot(tx, dir, cookie); ok {
 			return
@@ -199,7 +199,7 @@ func deleteDirent(tx *fsm.Tx, dir cluster.Ino, e *slot) {
 		putSlot(tx, dir, &head)
 		return
 	}
-	deleteVersioned(tx, nil, appendDirentKey(nil, dir, first))
+	deleteVersioned(tx, nil, 0, appendDirentKey(nil, dir, first))
 }
 
 // ascendDirents calls fn for each name in dir with a cookie above after, in

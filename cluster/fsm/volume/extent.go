@@ -88,6 +88,11 @@ func decodeExtent(end uint64, val []byte) (e Extent, ok bool) {
 // It does not look further than such an extent can end, as what was deleted
 // there would cost time to pass over.
 func ascendExtents(r fsm.Reader, ino cluster.Ino, from, to uint64, fn func(e *Extent) bool) {
+	scanExtents(r, ino, from, to, nil, fn)
+}
+
+// scanExtents is ascendExtents that also lowers *oldest, if not nil, to each extent's birth.
+func scanExtents(r fsm.Reader, ino cluster.Ino, from, to uint64, oldest *SnapshotID, fn func(e *Extent) bool) {
 	if from == maxOffset {
 		return
 	}
@@ -106,6 +111,10 @@ func ascendExtents(r fsm.Reader, ino cluster.Ino, from, to uint64, fn func(e *Ex
 		if !ok || !whole {
 			damaged("an extent of inode", uint64(ino))
 		}
+		if oldest != nil {
+			birth, _ := unstamp(val)
+			*oldest = min(*oldest, birth)
+		}
 		return e.Off <= to && fn(&e)
 	})
 }
@@ -115,18 +124,14 @@ func (m *mapper) putExtent(e *Extent) {
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
 	s.val = appendExtent(s.val[:0], e)
-	key := appendExtentKey(s.key[:0], m.ino, e.End())
-	if e.End() <= m.sharedEnd {
-		preserve(m.tx, &m.led, key)
-	}
-	insertVersioned(m.tx, key, s.val)
+	setVersioned(m.tx, &m.led, m.oldest, appendExtentKey(s.key[:0], m.ino, e.End()), s.val)
 }
 
 // deleteExtent deletes the record of the extent that ends at end.
 func (m *mapper) deleteExtent(end uint64) {
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
-	deleteVersioned(m.tx, &m.led, appendExtentKey(s.key[:0], m.ino, end))
+	deleteVersioned(m.tx, &m.led, m.oldest, appendExtentKey(s.key[:0], m.ino, end))
 }
 
 // wasteExtent says that n of the bytes that the extent that ends at end has itself are

@@ -25,8 +25,8 @@ type mapper struct {
 	delta int64  // bytes mapped more than before
 	freed uint32 // extents taken away
 	led   ledger
-	// No extent that ends after sharedEnd is in a snapshot, so appends need no lookup.
-	sharedEnd uint64
+	// oldest is the oldest birth of the extents that put can replace, and 0 outside put.
+	oldest SnapshotID
 
 	exts []Extent // what collect found
 	buf  []byte   // its bytes
@@ -38,7 +38,7 @@ var mappers = sync.Pool{New: func() any { return new(mapper) }}
 func beginMap(tx *fsm.Tx, a *cluster.Attr) *mapper {
 	m := mappers.Get().(*mapper)
 	m.tx, m.ino, m.size = tx, a.Ino, a.Size
-	m.delta, m.freed, m.sharedEnd = 0, 0, a.Size
+	m.delta, m.freed = 0, 0
 	m.led.begin(tx, a.Class.Code)
 	return m
 }
@@ -76,7 +76,7 @@ func (m *mapper) collect(off, end uint64, near bool) (whole bool) {
 		from--
 	}
 	whole = true
-	ascendExtents(m.tx, m.ino, from, end, func(e *Extent) bool {
+	scanExtents(m.tx, m.ino, from, end, &m.oldest, func(e *Extent) bool {
 		if e.Off == end && !near {
 			return false
 		}
@@ -153,6 +153,8 @@ func (m *mapper) hole(off, end uint64) {
 
 // put maps [e.Off, e.End()) to e, in place of what is there.
 func (m *mapper) put(e *Extent) {
+	m.oldest = afterSnapshots // collect lowers it
+	defer func() { m.oldest = 0 }()
 	off, end := e.Off, e.End()
 	small := e.inline() && e.Len < mergeBelow
 	m.delta += int64(e.Len)

@@ -15,6 +15,8 @@ const inodeFormat = 1
 // An inode is what is stored of a file, directory or other object.
 type inode struct {
 	cluster.Attr
+	birth SnapshotID // of the record that it was read from
+
 	Target     string // of a symbolic link
 	Exclusive  bool   // made by an exclusive create, with Verifier
 	Verifier   uint64
@@ -50,9 +52,9 @@ func appendInode(dst []byte, n *inode) []byte {
 
 // decodeInode decodes what appendInode made.
 func decodeInode(val []byte) (inode, error) {
-	_, val = unstamp(val)
-	d := codec.NewDec(val)
 	var n inode
+	n.birth, val = unstamp(val)
+	d := codec.NewDec(val)
 	if f := d.Uint8(); f != inodeFormat && d.Err() == nil {
 		return n, cluster.EVERSION
 	}
@@ -96,7 +98,7 @@ func putInode(tx *fsm.Tx, n *inode) {
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
 	s.val = appendInode(s.val[:0], n)
-	setVersioned(tx, nil, appendInodeKey(s.key[:0], n.Ino), s.val)
+	setVersioned(tx, nil, n.birth, appendInodeKey(s.key[:0], n.Ino), s.val)
 }
 
 // touch marks n changed by the current command, which fails if n is sealed.
@@ -124,6 +126,6 @@ func dropInode(tx *fsm.Tx, ino cluster.Ino) {
 	if n.XattrNames > 0 {
 		dropXattrs(tx, ino)
 	}
-	deleteVersioned(tx, nil, appendInodeKey(nil, ino))
+	deleteVersioned(tx, nil, n.birth, appendInodeKey(nil, ino))
 	addUsage(tx, 0, -1)
 }

@@ -106,7 +106,7 @@ func (r *relocation) wellFormed(mv *Move) bool {
 func (r *relocation) move(mv *Move) bool {
 	if r.ino != mv.Ino {
 		n, errno := loadFile(r.tx, mv.Ino)
-		r.ino, r.sharedEnd, r.there = mv.Ino, n.Size, errno == cluster.OK
+		r.ino, r.there = mv.Ino, errno == cluster.OK
 		if r.there {
 			r.led.code = n.Class.Code // the files of one blob have one class
 		}

@@ -65,37 +65,34 @@ func (h horizon) covers(key, val []byte) bool {
 	return birth < h.id && h.coversInode(key)
 }
 
-// setVersioned writes a versioned record. led is needed only for extents.
-func setVersioned(tx *fsm.Tx, led *ledger, key, val []byte) {
-	preserve(tx, led, key)
-	insertVersioned(tx, key, val)
-}
-
-// insertVersioned writes a versioned record whose key is known to be unused.
-func insertVersioned(tx *fsm.Tx, key, val []byte) {
+// setVersioned writes a versioned record. led is needed only for extents. minBirth is a
+// lower bound for the birth of the record that it replaces, and saves reading a recent
+// one; 0 is always correct.
+func setVersioned(tx *fsm.Tx, led *ledger, minBirth SnapshotID, key, val []byte) {
 	h := newestHorizon(tx)
 	if !h.coversInode(key) && !isStampedXattr(key) {
 		tx.Set(key, val)
 		return
 	}
+	if minBirth < h.id {
+		h.preserve(tx, led, key)
+	}
 	s := scratches.Get().(*scratch)
-	defer scratches.Put(s)
 	s.val = append(appendStamp(s.val[:0], h.id), val...)
 	tx.Set(key, s.val)
+	scratches.Put(s)
 }
 
-// deleteVersioned deletes a versioned record. led is needed only for extents.
-func deleteVersioned(tx *fsm.Tx, led *ledger, key []byte) {
-	preserve(tx, led, key)
+// deleteVersioned deletes a versioned record. The arguments are those of setVersioned.
+func deleteVersioned(tx *fsm.Tx, led *ledger, minBirth SnapshotID, key []byte) {
+	if h := newestHorizon(tx); minBirth < h.id && h.coversInode(key) {
+		h.preserve(tx, led, key)
+	}
 	tx.Delete(key)
 }
 
-// preserve copies a live record to the history if a snapshot contains it.
-func preserve(tx *fsm.Tx, led *ledger, key []byte) {
-	h := newestHorizon(tx)
-	if !h.coversInode(key) {
-		return
-	}
+// preserve copies a live record to the history if h, the newest snapshot, contains it.
+func (h horizon) preserve(tx *fsm.Tx, led *ledger, key []byte) {
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
 	var ok bool

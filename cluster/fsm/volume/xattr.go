@@ -96,7 +96,7 @@ func applyRemoveXattr(tx *fsm.Tx, _ *fsm.Envelope, c *RemoveXattr, dst []byte) (
 	}
 	n.XattrNames -= uint32(len(c.Name)) + 1
 	n.XattrBytes -= uint32(len(old))
-	deleteVersioned(tx, nil, key)
+	deleteVersioned(tx, nil, 0, key)
 	return finishXattr(tx, &n, dst), cluster.OK
 }
 

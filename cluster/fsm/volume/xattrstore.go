@@ -32,17 +32,17 @@ func loadXattr(r fsm.Reader, ino cluster.Ino, name string) (key, val []byte, ok 
 // storeXattr writes the attribute for which loadXattr returned key.
 func storeXattr(tx *fsm.Tx, key, val []byte) {
 	if newestHorizon(tx).coversInode(key) && !isStampedXattr(key) {
-		deleteVersioned(tx, nil, key)
+		deleteVersioned(tx, nil, 0, key)
 		key[len(key)-1] = stampedXattr
 	}
-	setVersioned(tx, nil, key, val)
+	setVersioned(tx, nil, 0, key, val)
 }
 
 // dropXattrs deletes all attributes of an inode. maxXattrNames bounds their number.
 func dropXattrs(tx *fsm.Tx, ino cluster.Ino) {
 	lower := appendXattrBound(nil, ino)
 	tx.Ascend(lower, codec.AppendUpper(nil, lower), func(key, _ []byte) bool {
-		deleteVersioned(tx, nil, key)
+		deleteVersioned(tx, nil, 0, key)
 		return true
 	})
 }

@@ -36,9 +36,10 @@ func TestTakeOvers(t *testing.T) {
 
 // simulate runs a fixed series of worlds. HAWSER_SEED runs the world of that seed alone,
 // and HAWSER_SIM runs worlds for that long.
-func simulate(t *testing.T, c Config) {
+func simulate(t *testing.T, c Config) { simulateWorlds(t, c, testtier.Pick[uint64](4, 60)) }
+
+func simulateWorlds(t *testing.T, c Config, count uint64) {
 	c.Seed = testtier.Seed(t)
-	count := testtier.Pick[uint64](4, 60)
 	if os.Getenv("HAWSER_SEED") != "" {
 		count, c.Trace = 1, trace(t)
 	}

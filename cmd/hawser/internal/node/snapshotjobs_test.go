@@ -48,7 +48,7 @@ func TestSnapshotOutlivesFilesAndNodes(t *testing.T) {
 		must(v.Commit(within(t), volume.Remove{Dir: cluster.RootIno, Name: name}))
 	}
 	eventually(t, "the files are reaped", func() bool { return v.View().Usage().Inodes == 1 })
-	if got := v.View().SnapshotSpace(); got.Data < uint64(files["large"]) {
+	if got := v.View().SnapshotSpace(); got.Data+got.Metadata < uint64(files["large"]) {
 		t.Fatalf("the snapshot holds only %+v", got)
 	}
 	for _, id := range blobs {

@@ -33,7 +33,7 @@ func (s *shared) quotaSet() *cobra.Command {
 			"A quota without limits only tracks usage.\n\n" +
 			"Existing files are counted online. That continues in the background if you interrupt the command.",
 		Example: "  hawser quota set /main/projects --size 10GiB --soft-size 8GiB --files 100000\n" +
-			"  hawser quota set /main/home --each-child --size 50GiB\n  hawser quota set /main --user alice --size 1TiB",
+			"  hawser quota set /main/home --each-child --size 50GiB\n  hawser quota set /main --user 1001 --size 1TiB",
 	}
 	client, req, flags := s.admin(cmd), quotaSelector(cmd), cmd.Flags()
 	flags.Var(limitFlag{&req.Size, "size", parse.Size}, "size", "hard limit on data, before replication")
@@ -109,7 +109,7 @@ func (s *shared) quotaList() *cobra.Command {
 func (s *shared) quotaRemove() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "remove PATH", Short: "Remove a quota; its files and nested quotas stay", Args: cobra.ExactArgs(1),
-		Example: "  hawser quota remove /main/projects\n  hawser quota remove /main --user alice",
+		Example: "  hawser quota remove /main/projects\n  hawser quota remove /main --user 1001",
 	}
 	req := quotaSelector(cmd)
 	return s.quotaCommand(cmd, func(ctx context.Context, c *admin.Client, path string) error {

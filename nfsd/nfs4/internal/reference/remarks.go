@@ -4,7 +4,7 @@ import "github.com/hawserfs/hawser/nfsd/proto"
 
 // remarks describes each operation's limits, or what clients do without it.
 var remarks = map[proto.Op]string{
-	proto.OpAllocate:           "extends the file and refuses more than is free, but reserves nothing",
+	proto.OpAllocate:           "[reserves space](quotas.md#reservations), from feature level 4",
 	proto.OpClone:              "within a volume; offsets and length are multiples of 4 KiB, but the range may end at the source's end",
 	proto.OpCommit:             "covers the whole file",
 	proto.OpCopy:               "shares data within a volume, at any alignment. Between volumes: asynchronous from 8 MiB if the client allows it and has a back channel, otherwise 32 MiB per call",
@@ -49,9 +49,9 @@ var attrRemarks = map[int]string{
 	proto.AttrMaxwrite:        "1 MiB",
 	proto.AttrOwner:           "numeric; NAME@DOMAIN can be set with Kerberos or `nfs.domain`",
 	proto.AttrOwnerGroup:      "numeric; NAME@DOMAIN can be set with Kerberos or `nfs.domain`",
-	proto.AttrQuotaAvailHard:  "the volume's free and used space",
-	proto.AttrQuotaAvailSoft:  "the volume's free and used space",
-	proto.AttrQuotaUsed:       "the volume's free and used space",
+	proto.AttrQuotaAvailHard:  "available and used space of the quota tree, or else of the volume",
+	proto.AttrQuotaAvailSoft:  "available and used space of the quota tree, or else of the volume",
+	proto.AttrQuotaUsed:       "available and used space of the quota tree, or else of the volume",
 	proto.AttrSpaceAvail:      "user bytes, before replication",
 	proto.AttrSpaceUsed:       "user bytes, before replication",
 	proto.AttrTimeAccess:      "like relatime, a few seconds late",

@@ -42,6 +42,7 @@ func TestSnapshotOutlivesFilesAndNodes(t *testing.T) {
 	eventually(t, "the schedule takes a snapshot", func() bool { return len(v.View().Snapshots()) > 0 })
 	snap := v.View().Snapshots()[0]
 
+	x.whole(n)
 	blobs := blobIDs(n, "/main/large")
 	n.lose("/main/large")
 	for name := range files {
@@ -58,7 +59,6 @@ func TestSnapshotOutlivesFilesAndNodes(t *testing.T) {
 			t.Errorf("recoding sees blob %v with classes %v, and packing as %+v", id, form.Classes, b)
 		}
 	}
-	x.whole(n)
 	n.scrubNow(admin.ScrubRequest{})
 	x.clean(n)
 	for _, n := range x.nodes {

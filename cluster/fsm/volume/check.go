@@ -74,12 +74,14 @@ func Check(v View, report func(Problem)) CheckResult {
 	c.checkToCode()
 	c.checkConversions()
 	c.checkSeals()
+	c.checkSnapshots()
 	c.checkLocks()
 	c.checkLockIndex()
 	c.checkStates()
 	c.checkStateIndex()
 	c.checkUnlinked()
 	c.checkUsage()
+	c.checkQuotas()
 	return c.CheckResult
 }
 
@@ -91,6 +93,8 @@ type checker struct {
 	sets    map[cluster.ReplicaSetID]ReplicaSet
 	writers map[cluster.WriterID]fsm.Writer
 	usage   Usage // counted
+
+	snapshotSpace SnapshotSpace // counted
 
 	// The inode that was looked up last.
 	ino   inode
@@ -141,7 +145,7 @@ func (c *checker) checkKeys() {
 		switch p {
 		case prefixVolume, prefixInode, prefixDirent, prefixXattr, prefixExtent, prefixBlob, prefixSetBlob,
 			prefixGarbage, prefixSet, prefixLock, prefixState, prefixUnlinked, prefixUsage, prefixMark, prefixOwner,
-			prefixThin, prefixToCode, prefixConversion, prefixSeal, 'W':
+			prefixThin, prefixToCode, prefixConversion, prefixSeal, prefixHistory, prefixSnapshot, 'W':
 			continue
 		}
 		c.Ascend([]byte{p}, []byte{p + 1}, func(key, _ []byte) bool {
@@ -173,6 +177,9 @@ func (c *checker) checkRecord() (record, bool) {
 func (c *checker) checkUsage() {
 	var u Usage
 	c.each(prefixUsage, func(key, val []byte) {
+		if isQuotaKey(key) {
+			return
+		}
 		d := codec.NewDec(val)
 		u = Usage{Bytes: d.Uvarint(), Inodes: d.Uvarint()}
 		if d.Done() != nil || string(key) != string(appendUsageKey(nil, usageVolume, 0)) {

@@ -63,6 +63,7 @@ func appendExtent(dst []byte, e *Extent) []byte {
 
 // decodeExtent decodes an extent that ends at end. Its Bytes alias val.
 func decodeExtent(end uint64, val []byte) (e Extent, ok bool) {
+	_, val = unstamp(val)
 	d := codec.NewDec(val)
 	switch d.Uint8() {
 	case extentInline:
@@ -87,6 +88,11 @@ func decodeExtent(end uint64, val []byte) (e Extent, ok bool) {
 // It does not look further than such an extent can end, as what was deleted
 // there would cost time to pass over.
 func ascendExtents(r fsm.Reader, ino cluster.Ino, from, to uint64, fn func(e *Extent) bool) {
+	scanExtents(r, ino, from, to, nil, fn)
+}
+
+// scanExtents is ascendExtents that also lowers *oldest, if not nil, to each extent's birth.
+func scanExtents(r fsm.Reader, ino cluster.Ino, from, to uint64, oldest *SnapshotID, fn func(e *Extent) bool) {
 	if from == maxOffset {
 		return
 	}
@@ -105,23 +111,27 @@ func ascendExtents(r fsm.Reader, ino cluster.Ino, from, to uint64, fn func(e *Ex
 		if !ok || !whole {
 			damaged("an extent of inode", uint64(ino))
 		}
+		if oldest != nil {
+			birth, _ := unstamp(val)
+			*oldest = min(*oldest, birth)
+		}
 		return e.Off <= to && fn(&e)
 	})
 }
 
 // putExtent stores e.
-func putExtent(tx *fsm.Tx, ino cluster.Ino, e *Extent) {
+func (m *mapper) putExtent(e *Extent) {
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
 	s.val = appendExtent(s.val[:0], e)
-	tx.Set(appendExtentKey(s.key[:0], ino, e.End()), s.val)
+	setVersioned(m.tx, &m.led, m.oldest, appendExtentKey(s.key[:0], m.ino, e.End()), s.val)
 }
 
 // deleteExtent deletes the record of the extent that ends at end.
-func deleteExtent(tx *fsm.Tx, ino cluster.Ino, end uint64) {
+func (m *mapper) deleteExtent(end uint64) {
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
-	tx.Delete(appendExtentKey(s.key[:0], ino, end))
+	deleteVersioned(m.tx, &m.led, m.oldest, appendExtentKey(s.key[:0], m.ino, end))
 }
 
 // wasteExtent says that n of the bytes that the extent that ends at end has itself are

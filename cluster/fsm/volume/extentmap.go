@@ -25,6 +25,8 @@ type mapper struct {
 	delta int64  // bytes mapped more than before
 	freed uint32 // extents taken away
 	led   ledger
+	// oldest is the oldest birth of the extents that put can replace, and 0 outside put.
+	oldest SnapshotID
 
 	exts []Extent // what collect found
 	buf  []byte   // its bytes
@@ -74,7 +76,7 @@ func (m *mapper) collect(off, end uint64, near bool) (whole bool) {
 		from--
 	}
 	whole = true
-	ascendExtents(m.tx, m.ino, from, end, func(e *Extent) bool {
+	scanExtents(m.tx, m.ino, from, end, &m.oldest, func(e *Extent) bool {
 		if e.Off == end && !near {
 			return false
 		}
@@ -109,7 +111,7 @@ func (m *mapper) drop(e *Extent, off, end uint64) (left, right Extent) {
 		right, cutEnd = e.cut(end, e.End()), end
 		pieces++
 	} else {
-		deleteExtent(m.tx, m.ino, e.End())
+		m.deleteExtent(e.End())
 	}
 	if pieces < 0 {
 		m.freed++
@@ -136,10 +138,10 @@ func (m *mapper) hole(off, end uint64) {
 			next = e.End()
 			left, right := m.drop(e, off, end)
 			if left.Len > 0 {
-				putExtent(m.tx, m.ino, &left)
+				m.putExtent(&left)
 			}
 			if right.Len > 0 {
-				putExtent(m.tx, m.ino, &right)
+				m.putExtent(&right)
 			}
 		}
 		if whole {
@@ -151,6 +153,8 @@ func (m *mapper) hole(off, end uint64) {
 
 // put maps [e.Off, e.End()) to e, in place of what is there.
 func (m *mapper) put(e *Extent) {
+	m.oldest = afterSnapshots // collect lowers it
+	defer func() { m.oldest = 0 }()
 	off, end := e.Off, e.End()
 	small := e.inline() && e.Len < mergeBelow
 	m.delta += int64(e.Len)
@@ -160,7 +164,7 @@ func (m *mapper) put(e *Extent) {
 	if off >= m.size && (!small || off > m.size || off == 0) {
 		// An append with nothing to merge with: there is nothing to read.
 		m.size = end
-		putExtent(m.tx, m.ino, e)
+		m.putExtent(e)
 		return
 	}
 	m.size = max(m.size, end)
@@ -193,18 +197,18 @@ func (m *mapper) put(e *Extent) {
 	}
 	if mergeable(&left, &n) {
 		if leftStored {
-			deleteExtent(m.tx, m.ino, off)
+			m.deleteExtent(off)
 		}
 		n = m.join(&left, &n)
 	} else if left.Len > 0 && !leftStored {
-		putExtent(m.tx, m.ino, &left)
+		m.putExtent(&left)
 	}
 	if mergeable(&n, &right) {
 		n = m.join(&n, &right) // has the key of right
 	} else if right.Len > 0 && !rightStored {
-		putExtent(m.tx, m.ino, &right)
+		m.putExtent(&right)
 	}
-	putExtent(m.tx, m.ino, &n)
+	m.putExtent(&n)
 }
 
 // patch writes e, which is inline, into the one inline extent that has all of
@@ -219,7 +223,7 @@ func (m *mapper) patch(e *Extent) bool {
 			continue
 		}
 		copy(x.Bytes[e.Off-x.Off:], e.Bytes)
-		putExtent(m.tx, m.ino, x)
+		m.putExtent(x)
 		m.delta -= int64(e.Len)
 		return true
 	}

@@ -15,12 +15,16 @@ const inodeFormat = 1
 // An inode is what is stored of a file, directory or other object.
 type inode struct {
 	cluster.Attr
+	birth SnapshotID // of the record that it was read from
+
 	Target     string // of a symbolic link
 	Exclusive  bool   // made by an exclusive create, with Verifier
 	Verifier   uint64
 	Entries    uint64 // of a directory: names in it
 	XattrNames uint32 // bytes in names of extended attributes, one more counted for each
 	XattrBytes uint32 // bytes in their values
+	Reserved   uint64 // the part of Used that is in reservations
+	quota      quotaMark
 }
 
 // scratch is memory to read a record with.
@@ -48,8 +52,9 @@ func appendInode(dst []byte, n *inode) []byte {
 
 // decodeInode decodes what appendInode made.
 func decodeInode(val []byte) (inode, error) {
-	d := codec.NewDec(val)
 	var n inode
+	n.birth, val = unstamp(val)
+	d := codec.NewDec(val)
 	if f := d.Uint8(); f != inodeFormat && d.Err() == nil {
 		return n, cluster.EVERSION
 	}
@@ -82,12 +87,18 @@ func loadInode(r fsm.Reader, ino cluster.Ino) (inode, bool) {
 	return n, true
 }
 
-// storeInode stores n. It does not touch its times or change attribute.
+// storeInode stores n and charges its quotas. It does not touch its times or change attribute.
 func storeInode(tx *fsm.Tx, n *inode) {
+	chargeInode(tx, n)
+	putInode(tx, n)
+}
+
+// putInode is storeInode for a caller that has charged the quotas.
+func putInode(tx *fsm.Tx, n *inode) {
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
 	s.val = appendInode(s.val[:0], n)
-	tx.Set(appendInodeKey(s.key[:0], n.Ino), s.val)
+	setVersioned(tx, nil, n.birth, appendInodeKey(s.key[:0], n.Ino), s.val)
 }
 
 // touch marks n changed by the current command, which fails if n is sealed.
@@ -111,11 +122,10 @@ func dropInode(tx *fsm.Tx, ino cluster.Ino) {
 	if !ok {
 		return
 	}
+	unchargeInode(tx, &n)
 	if n.XattrNames > 0 {
-		lower := appendXattrBound(nil, ino)
-		// maxXattrNames bounds how many there are.
-		tx.DeleteRange(lower, codec.AppendUpper(nil, lower), maxXattrNames)
+		dropXattrs(tx, ino)
 	}
-	tx.Delete(appendInodeKey(nil, ino))
+	deleteVersioned(tx, nil, n.birth, appendInodeKey(nil, ino))
 	addUsage(tx, 0, -1)
 }

@@ -129,6 +129,8 @@ func planShrink(g seating, members []group.Member, holders map[cluster.NodeID]bo
 		demote = surplusVoter(voters, votes())
 	case demote == "" || len(voters) < max(size, 1):
 		return memberStep{}
+	case len(votersOf(members)) == 3: // fewer voters tolerate no failure
+		return memberStep{}
 	}
 	rest := slices.DeleteFunc(slices.Clone(members), func(m group.Member) bool { return m.ID == demote })
 	quorum := healthyQuorum(rest, func(id cluster.NodeID) bool {

@@ -26,6 +26,7 @@ func TestPlanShrink(t *testing.T) {
 		{"without meta nodes the voters stay", "n1- d-", "n1* d*", ""},
 		{"a surplus voter that is down goes", "n1 n2! n3 n4", "n1* n2* n3* n4*", "demote n2"},
 		{"racks stay spread", "n1/a n2/a n3/b n4/c", "n1* n2* n3* n4*", "demote n2"},
+		{"the third voter stays without a successor", "n1 n2 d-", "n1* n2* d*", ""},
 		{"two voters stay", "n1 n2", "n1* n2*", ""},
 	} {
 		var members []group.Member

@@ -11,12 +11,11 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/internal/rcvwindow"
 	"golang.org/x/sync/semaphore"
 )
 
 const (
-	readBuffer = rcvwindow.MaxIdleRead // bytes of a connection's read buffer
+	readBuffer = 64 << 10 // bytes of a connection's read buffer
 	// windowed is the size from which request bodies count against a
 	// connection's bytes under way.
 	windowed = 64 << 10
@@ -161,7 +160,7 @@ func (c *clientConn) tick() {
 
 // meter counts the bytes read from a connection.
 type meter struct {
-	conn io.Reader
+	conn net.Conn
 	n    *atomic.Int64
 }
 
@@ -206,7 +205,7 @@ func readPayload(r *bufio.Reader, h *header) (head, body []byte, buf *Buffer, er
 
 // readLoop reads answers until the connection ends.
 func (c *clientConn) readLoop() {
-	r := bufio.NewReaderSize(meter{rcvwindow.New(c.conn), &c.read}, readBuffer)
+	r := bufio.NewReaderSize(meter{c.conn, &c.read}, readBuffer)
 	for {
 		var h header
 		err := readHeader(r, &h)

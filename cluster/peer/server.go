@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/internal/rcvwindow"
 )
 
 // A Handler serves one request. It runs in its own goroutine. ctx ends with the
@@ -121,7 +120,7 @@ func (s *serverConn) tick() {
 // readLoop reads requests until the connection ends. It never waits for a
 // handler: the dialer keeps to the limits of the hello.
 func (s *serverConn) readLoop() error {
-	r := bufio.NewReaderSize(meter{rcvwindow.New(s.conn), &s.read}, readBuffer)
+	r := bufio.NewReaderSize(meter{s.conn, &s.read}, readBuffer)
 	for {
 		var h header
 		head, body, buf, err := readFrame(r, &h)

@@ -70,9 +70,6 @@ type batchConn struct {
 
 var batchPool = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, recordBatch) }}
 
-// NetConn returns the underlying connection, as tls.Conn does.
-func (c *batchConn) NetConn() net.Conn { return c.Conn }
-
 func (c *batchConn) Read(p []byte) (int, error) { return c.in.Read(p) }
 
 func (c *batchConn) Write(p []byte) (int, error) {

@@ -4,15 +4,12 @@ import (
 	"io"
 	"net"
 	"syscall"
-
-	"github.com/hawserfs/hawser/internal/rcvwindow"
 )
 
 // A source reads from a connection ahead of what is asked for, through a
 // buffer that it holds only while there is something in it.
 type source struct {
 	nc   net.Conn
-	rest io.Reader       // nc, for the rest of a record
 	raw  syscall.RawConn // nil: not to be had from this kind of connection
 	buf  *buffer
 	r, w int // buf.b[r:w] was read and not consumed
@@ -26,7 +23,7 @@ type source struct {
 
 // init makes s read from nc.
 func (s *source) init(nc net.Conn) {
-	s.nc, s.rest = nc, rcvwindow.New(nc)
+	s.nc = nc
 	if sc, ok := nc.(syscall.Conn); ok {
 		s.raw, _ = sc.SyscallConn()
 	}
@@ -118,7 +115,7 @@ func (s *source) read(p []byte) error {
 	if n == len(p) {
 		return nil
 	}
-	_, err := io.ReadFull(s.rest, p[n:])
+	_, err := io.ReadFull(s.nc, p[n:])
 	return err
 }
 

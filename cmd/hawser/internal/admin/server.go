@@ -165,6 +165,9 @@ func routes(b Backend) http.Handler {
 	if b, ok := b.(Quotas); ok {
 		quotaRoutes(mux, b)
 	}
+	if b, ok := b.(Snapshots); ok {
+		snapshotRoutes(mux, b)
+	}
 	if b, ok := b.(Exporting); ok {
 		exportRoutes(mux, b)
 	}

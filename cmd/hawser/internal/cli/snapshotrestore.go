@@ -1,0 +1,96 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path"
+	"strconv"
+	"time"
+
+	"github.com/dustin/go-humanize"
+	"github.com/spf13/cobra"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/internal/wait"
+)
+
+func (s *shared) snapshotRestore() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "restore PATH NAME", Short: "Restore a file or tree from a snapshot", Args: cobra.ExactArgs(2),
+		Long: "Restore PATH from snapshot NAME. The destination must not exist, and appears when it is complete.\n" +
+			"The restore continues in the background if you interrupt the command.",
+		Example: "  hawser snapshot restore /main/projects monday\n  hawser snapshot restore /main monday --to /main/restored",
+	}
+	client := s.admin(cmd)
+	to := cmd.Flags().String("to", "", "new `path` in the same volume (default: PATH)")
+	noWait := cmd.Flags().Bool("no-wait", false, "do not wait for the restore to finish")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		var r admin.Restore
+		req := admin.RestoreRequest{Snapshot: args[1], Source: admin.NewFilePath(args[0]), Destination: admin.NewFilePath(cmp.Or(*to, args[0]))}
+		if err := with(cmd.Context(), snapshotTimeout, client, func(ctx context.Context, c *admin.Client) (err error) {
+			r, err = c.BeginRestore(ctx, req)
+			return err
+		}); err != nil {
+			return err
+		}
+		refresh := func(ctx context.Context, c *admin.Client) error { return refreshRestore(ctx, c, &r) }
+		for pause := 50 * time.Millisecond; r.State == admin.RestoreRunning && !*noWait; pause = min(2*pause, time.Second) {
+			if pause == time.Second {
+				writeRestore(cmd.ErrOrStderr(), r)
+			}
+			wait.Sleep(cmd.Context(), pause) // if it is interrupted, the request fails
+			if err := with(cmd.Context(), snapshotTimeout, client, refresh); err != nil {
+				return fmt.Errorf("stopped waiting for restore %d without cancelling it (see `hawser snapshot list`): %w", r.ID, err)
+			}
+		}
+		err := s.print(cmd.OutOrStdout(), r, func(w io.Writer) { writeRestore(w, r) })
+		if r.State == admin.RestoreFailed || r.State == admin.RestoreCancelled {
+			return fmt.Errorf("the restore did not complete: %s", cmp.Or(r.Reason, string(r.State)))
+		}
+		return err
+	}
+	return s.outputFlag(cmd)
+}
+
+func refreshRestore(ctx context.Context, c *admin.Client, r *admin.Restore) error {
+	list, err := c.Snapshots(ctx, r.Volume)
+	if err != nil {
+		return err
+	}
+	for _, v := range list {
+		for _, x := range v.Restores {
+			if x.ID == r.ID {
+				*r = x
+				return nil
+			}
+		}
+	}
+	return errors.New("it has ended, and newer restores have replaced its result: check the destination")
+}
+
+func (s *shared) snapshotCancel() *cobra.Command {
+	return snapshotCommand(s, &cobra.Command{
+		Use: "cancel VOLUME ID", Short: "Stop a restore; its partial copy stays", Args: cobra.ExactArgs(2),
+		Example: "  hawser snapshot cancel /main 1042",
+	}, func(ctx context.Context, c *admin.Client, args []string) (admin.Restore, error) {
+		id, err := strconv.ParseUint(args[1], 10, 64)
+		if err != nil {
+			return admin.Restore{}, fmt.Errorf("%q is not a restore id: see `hawser snapshot list`", args[1])
+		}
+		return c.CancelRestore(ctx, admin.RestoreRef{Volume: args[0], ID: id})
+	}, writeRestore)
+}
+
+func writeRestore(w io.Writer, r admin.Restore) {
+	fmt.Fprintf(w, "restore %d to %s: %s (%s, files: %d, directories: %d)", r.ID, quoteUnprintable(r.Path), r.State, humanize.IBytes(r.Bytes), r.Files, r.Dirs)
+	if r.Reason != "" {
+		fmt.Fprint(w, ": ", r.Reason)
+	}
+	if r.Partial != "" && r.State != admin.RestoreRunning {
+		fmt.Fprint(w, "; the partial copy is ", quoteUnprintable(path.Join(path.Dir(r.Path), r.Partial)))
+	}
+	fmt.Fprintln(w)
+}

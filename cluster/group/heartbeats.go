@@ -2,13 +2,14 @@ package group
 
 import (
 	"context"
+	"encoding/binary"
 	"maps"
+	"math"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm/codec"
 	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/internal/wait"
 )
@@ -47,7 +48,20 @@ type beat struct {
 }
 
 func (b beat) append(dst []byte) []byte {
-	return codec.AppendUvarint(codec.AppendUvarint(codec.AppendUvarint(dst, uint64(b.group)), b.term), b.index)
+	return binary.AppendUvarint(binary.AppendUvarint(binary.AppendUvarint(dst, uint64(b.group)), b.term), b.index)
+}
+
+// cutBeat decodes the first beat of p.
+func cutBeat(p []byte) (b beat, rest []byte, ok bool) {
+	var fields [3]uint64
+	for i := range fields {
+		v, n := binary.Uvarint(p)
+		if n <= 0 {
+			return beat{}, nil, false
+		}
+		fields[i], p = v, p[n:]
+	}
+	return beat{cluster.GroupID(fields[0]), fields[1], fields[2]}, p, fields[0] <= math.MaxUint32
 }
 
 // NewHeartbeats returns the Heartbeats for all groups that use the endpoint e.
@@ -69,15 +83,19 @@ func (h *Heartbeats) receiveFor(g *Group) {
 
 func (h *Heartbeats) serve(_ context.Context, req *peer.Request) (peer.Reply, error) {
 	var accepted []byte
-	for d := codec.NewDec(req.Body); d.Len() > 0; {
-		b := beat{cluster.GroupID(d.Uvarint32()), d.Uvarint(), d.Uvarint()}
-		if d.Err() != nil {
+	for body := req.Body; len(body) > 0; {
+		b, rest, ok := cutBeat(body)
+		if !ok {
 			return peer.Reply{}, cluster.EINVAL.Errorf("malformed Raft heartbeats from node %s", req.From)
 		}
 		h.mu.Lock()
 		g := h.groups[b.group]
 		h.mu.Unlock()
-		accepted = codec.AppendBool(accepted, g != nil && g.receiveBeat(req.From, b))
+		var result byte
+		if g != nil && g.receiveBeat(req.From, b) {
+			result = 1
+		}
+		accepted, body = append(accepted, result), rest
 	}
 	return peer.Reply{Body: [][]byte{accepted}}, nil
 }

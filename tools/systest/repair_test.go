@@ -31,6 +31,8 @@ func TestRepair(t *testing.T) {
 			_, work := c.workProgram()
 			k := c.client(1, "1G")
 			k.run(time.Minute, c.mountCommand(1, "vers=4.2")+"; mkdir /mnt/nfs/main/ledger")
+			// Every node must hold data before one dies, however slowly the ledger starts.
+			k.run(testtier.Guard, "head -c 4M /dev/urandom | split -b 64K - /mnt/nfs/main/seed")
 			wait := k.start(10*time.Minute, work+" ledger /mnt/nfs/main/ledger 35 4")
 			time.Sleep(5 * time.Second)
 			for _, nodes := range x.deaths {

@@ -15,7 +15,8 @@ const (
 	Level2 Level = 2
 	Level3 Level = 3
 	Level4 Level = 4
+	Level5 Level = 5
 
 	// NewestLevel is the highest level that this program supports.
-	NewestLevel = Level4
+	NewestLevel = Level5
 )

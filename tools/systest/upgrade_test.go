@@ -105,7 +105,7 @@ func TestRollingUpgrade(t *testing.T) {
 	}
 	t.Log(c.must(2, "upgrade", "finish"))
 	c.roll(hawser, 1)
-	c.wantFeatureLevel(1, 4)
+	c.wantFeatureLevel(1, 5)
 
 	written, err := finishLedger()
 	if _, other := finishMixed(); err != nil || other != nil {
@@ -115,7 +115,7 @@ func TestRollingUpgrade(t *testing.T) {
 	c.auditOn(a, written, ledger, work, 3)
 	t.Log(c.must(1, "check"))
 	for i := 1; i <= 3; i++ {
-		c.wantFeatureLevel(i, 4)
+		c.wantFeatureLevel(i, 5)
 		// A rebuild would hide from the check that the two releases computed different states.
 		if log, err := os.ReadFile(c.path(i, "log")); err != nil || strings.Contains(string(log), "rebuilding the replica") {
 			t.Errorf("node %d rebuilt a replica, or its log is unreadable (%v)", i, err)

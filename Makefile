@@ -62,7 +62,7 @@ ELSEWHERE := ^(TestSoak|TestStalls|TestAgainst.*)$$
 ## test-full: every test with its matrices and long runs, without the race detector; a skipped test is a failure
 test-full: export HAWSER_TIER = full
 test-full: PACKAGES += autofs
-test-full: packages
+test-full: packages $(BIN)/minio
 	@mkdir -p $(BIN)
 	$(GOTEST) -timeout 1h -v $(UNITS) | tee $(BIN)/test-full.log
 	$(GOTEST) -timeout 2h -v -parallel 2 -skip '$(ELSEWHERE)' ./tools/systest | tee -a $(BIN)/test-full.log
@@ -106,7 +106,7 @@ generate:
 SOAK ?= 10m
 SOAK_CLUSTER ?= 1h
 soak: export HAWSER_TIER = soak
-soak: packages
+soak: packages $(BIN)/minio
 	$(GOTEST) -timeout 24h -race $(CONCURRENT)
 	HAWSER_SIM=$(SOAK) HAWSER_MODEL=1 $(GOTEST) -timeout 24h $(addprefix ./,$(SEQUENTIAL))
 	HAWSER_LIN=$(SOAK) $(GOTEST) -timeout 24h -v ./tools/lin
@@ -120,7 +120,7 @@ soak: packages
 FAULTS ?= 100
 latency: export HAWSER_TIER = full
 latency: export HAWSER_LATENCY = 1
-latency: packages
+latency: packages $(BIN)/minio
 	HAWSER_FAULTS=$(FAULTS) HAWSER_SESSIONS=100 $(GOTEST) -timeout 24h -p 1 -parallel 1 -v \
 		$(sort $(dir $(shell grep -rl --include='*_test.go' 'testtier\.Limit' .)))
 
@@ -128,9 +128,9 @@ latency: packages
 bench:
 	$(GO) test -run '^$$' -bench . -benchmem ./...
 
-## compare: install nfs-ganesha and Ceph, and benchmark Hawser in turns with them; needs an idle machine and 40 GB of disk
+## compare: install nfs-ganesha, Ceph, MinIO and rclone, and benchmark Hawser in turns with them; needs an idle machine and 40 GB of disk
 compare: PACKAGES += nfs-ganesha nfs-ganesha-vfs nfs-ganesha-ceph ceph-mon ceph-osd ceph-mds ceph-common
-compare: packages
+compare: packages $(BIN)/minio $(BIN)/rclone
 	HAWSER_COMPARE=1 $(GO) test -count=1 -timeout 2h -run TestAgainst -v ./tools/systest
 
 ## fuzz: fuzz each decoder for FUZZTIME (default 10s)
@@ -155,6 +155,15 @@ packages:
 	else \
 		echo 'NOT ROOT, OR NOT DEBIAN: the kernel-client tests need root and: $(PACKAGES)'; \
 	fi
+
+# Programs that the tests take from conda-forge, as PROGRAM:PACKAGE.
+CONDA += minio:minio-server rclone:rclone
+export PATH := $(BIN):$(PATH)
+
+$(foreach c,$(CONDA),$(BIN)/$(firstword $(subst :, ,$c))): $(BIN)/%:
+	@command -v micromamba >/dev/null || { echo 'installing $* needs micromamba: install that, or put $* into $(BIN)'; exit 1; }
+	micromamba create -q -y -p $(BIN)/conda/$* --override-channels -c conda-forge '$(patsubst $*:%,%,$(filter $*:%,$(CONDA)))'
+	ln -sf conda/$*/bin/$* $@
 
 $(BIN)/staticcheck: tools/lint/go.mod
 	cd tools/lint && $(GO) build -o $@ honnef.co/go/tools/cmd/staticcheck

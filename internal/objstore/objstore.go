@@ -1,0 +1,112 @@
+// Package objstore defines the interface to object storage. Package s3 implements it,
+// package remotes opens the cluster's remotes, and package objtest has a fake for tests.
+package objstore
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"time"
+)
+
+// MaxPage is the largest number of objects that one List call returns.
+const MaxPage = 1000
+
+// Errors that a Store wraps. Only ErrUnavailable can pass without anyone's intervention.
+var (
+	// ErrNotFound means that the object does not exist. Stat cannot tell that from a missing bucket.
+	ErrNotFound = errors.New("no such object")
+	// ErrChanged means that the object has another ETag, or ends before the requested range.
+	ErrChanged = errors.New("the object has changed")
+	// ErrArchived means that the object must be restored from an archive storage class first.
+	ErrArchived = errors.New("the object is archived")
+	// ErrDenied means that the credentials, the certificate, the bucket or the request is wrong.
+	ErrDenied = errors.New("request refused")
+	// ErrUnavailable means that the server is down, stalled, throttling or sending bad responses.
+	ErrUnavailable = errors.New("object storage unavailable")
+)
+
+// Info describes an object.
+type Info struct {
+	Key  string
+	Size int64
+	// ETag, without quotes, changes with the content. It is not always a digest of it.
+	ETag     string
+	Modified time.Time
+}
+
+// Store is a flat set of objects. Its methods are safe for concurrent use, and retry
+// transient failures a bounded number of times.
+type Store interface {
+	// Read fills all of p from offset off of an object, or fails. Unless etag is empty, it
+	// reads only that version. S3 has no checksums for ranges: callers verify what they can.
+	Read(ctx context.Context, key, etag string, off int64, p []byte) error
+	// Put atomically creates or replaces an object with the first size bytes of src.
+	// It returns after the server has verified their digest. Modified may be zero.
+	Put(ctx context.Context, key string, src io.ReaderAt, size int64) (Info, error)
+	// Stat describes an object.
+	Stat(ctx context.Context, key string) (Info, error)
+	// List returns, in byte order, up to limit objects whose keys start with prefix and sort
+	// after the key after. If more is true, the page is not empty and others may follow.
+	List(ctx context.Context, prefix, after string, limit int) (page []Info, more bool, err error)
+	// Delete removes an object. It succeeds if there is none.
+	Delete(ctx context.Context, key string) error
+}
+
+// All iterates over the objects that List returns, holding one page at a time. It ends at the first error.
+func All(ctx context.Context, s Store, prefix, after string) iter.Seq2[Info, error] {
+	return func(yield func(Info, error) bool) {
+		for after := after; ; {
+			page, more, err := s.List(ctx, prefix, after, MaxPage)
+			if err != nil {
+				yield(Info{}, err)
+				return
+			}
+			for _, o := range page {
+				if !yield(o, nil) {
+					return
+				}
+				after = o.Key
+			}
+			if !more {
+				return
+			}
+		}
+	}
+}
+
+// PutBytes stores data as an object.
+func PutBytes(ctx context.Context, s Store, key string, data []byte) (Info, error) {
+	return s.Put(ctx, key, bytes.NewReader(data), int64(len(data)))
+}
+
+// ReadAll returns one version of a whole object. It fails if that is larger than limit bytes.
+func ReadAll(ctx context.Context, s Store, key string, limit int64) ([]byte, error) {
+	info, err := s.Stat(ctx, key)
+	if err != nil {
+		return nil, err
+	}
+	if info.Size > limit {
+		return nil, fmt.Errorf("object %q has %d bytes; the limit is %d", key, info.Size, limit)
+	}
+	data := make([]byte, info.Size)
+	if err := s.Read(ctx, key, info.ETag, 0, data); err != nil {
+		return nil, err
+	}
+	return data, nil
+}
+
+// Op is a kind of request.
+type Op string
+
+// The kinds of requests, one for each method of Store.
+const (
+	OpRead   Op = "read"
+	OpPut    Op = "put"
+	OpStat   Op = "stat"
+	OpList   Op = "list"
+	OpDelete Op = "delete"
+)

@@ -1,0 +1,50 @@
+package s3
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"net"
+	"net/http"
+	"time"
+)
+
+const (
+	dialTimeout  = 5 * time.Second
+	stallTimeout = 20 * time.Second
+)
+
+// newTransport returns an HTTP/1.1 transport, so that parallel requests have their own connections.
+func newTransport(ca string) (*http.Transport, error) {
+	config := &tls.Config{}
+	if ca != "" {
+		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM([]byte(ca)) {
+			return nil, errors.New("the CA file has no PEM certificate")
+		}
+	}
+	return &http.Transport{
+		DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
+			c, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, network, addr)
+			if err != nil {
+				return nil, err
+			}
+			return stallConn{c}, nil
+		},
+		TLSClientConfig: config, MaxConnsPerHost: 256, MaxIdleConnsPerHost: 256, IdleConnTimeout: stallTimeout * 3 / 4,
+		DisableCompression: true, // an object with Content-Encoding must arrive as it is stored
+	}, nil
+}
+
+// A stallConn fails when no byte has moved in either direction for stallTimeout.
+type stallConn struct{ net.Conn }
+
+func (c stallConn) Read(p []byte) (int, error) {
+	_ = c.SetDeadline(time.Now().Add(stallTimeout)) // fails only if Read does too
+	return c.Conn.Read(p)
+}
+
+func (c stallConn) Write(p []byte) (int, error) {
+	_ = c.SetDeadline(time.Now().Add(stallTimeout))
+	return c.Conn.Write(p)
+}

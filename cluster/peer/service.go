@@ -21,6 +21,8 @@ const (
 	ServiceProposeBatch Service = 20 // cluster/group: propose several commands to the leader
 	ServiceRelay        Service = 30 // datastore/blob: forward a blob to another store
 	ServiceHeartbeats   Service = 31 // cluster/group: the Raft heartbeats of idle groups
+
+	ServiceRemotes Service = 40 // report which remotes fail on the sender
 )
 
 // bulk reports whether the service's calls carry bulk data. They have

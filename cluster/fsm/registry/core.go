@@ -50,6 +50,7 @@ var newCommand = map[fsm.Kind]func() command{
 	KindRaiseLevel:     func() command { return new(RaiseLevel) },
 	KindSetTrust:       func() command { return new(SetTrust) },
 	KindSetExports:     func() command { return new(SetExports) },
+	KindPutRemote:      func() command { return new(PutRemote) },
 }
 
 // Apply implements fsm.Core.

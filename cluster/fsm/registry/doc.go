@@ -9,6 +9,7 @@
 //	F                  the feature level, if it is above 1
 //	K                  the trusted node keys, unless the cluster is open
 //	N node             node
+//	R remote           remote
 //	S store            store
 //	U uuid             the store that has this UUID
 //	V volume           volume

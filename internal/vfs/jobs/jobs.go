@@ -16,14 +16,16 @@ import (
 	"github.com/hawserfs/hawser/datastore/repair"
 	"github.com/hawserfs/hawser/datastore/scrub"
 	"github.com/hawserfs/hawser/internal/vfs/datapath"
+	"github.com/hawserfs/hawser/internal/vfs/remotes"
 	"github.com/hawserfs/hawser/vfs"
 )
 
 // Config connects the jobs to a node and holds their settings.
 type Config struct {
-	Member *member.Node
-	Peer   *peer.Endpoint
-	Data   *datapath.Path
+	Member  *member.Node
+	Peer    *peer.Endpoint
+	Data    *datapath.Path
+	Remotes *remotes.Pool
 	// FS returns the file system of the running front-end, or nil if there is none.
 	FS     func() *vfs.System
 	Logger *slog.Logger

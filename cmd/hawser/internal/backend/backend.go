@@ -18,6 +18,7 @@ import (
 	"github.com/hawserfs/hawser/internal/vfs/check"
 	"github.com/hawserfs/hawser/internal/vfs/datapath"
 	"github.com/hawserfs/hawser/internal/vfs/jobs"
+	"github.com/hawserfs/hawser/internal/vfs/remotes"
 	"github.com/hawserfs/hawser/internal/vfs/warm"
 )
 
@@ -29,6 +30,7 @@ type Config struct {
 	Disks   *disk.Service
 	Data    *datapath.Path
 	Jobs    *jobs.Jobs
+	Remotes *remotes.Pool
 	Caches  *warm.Service
 	Exports *exports.Service
 	Faults  *fault.Table
@@ -56,6 +58,7 @@ func (b *Backend) Status() admin.Status {
 	s.Cluster.Problems = append(s.Cluster.Problems, b.cfg.Faults.List()...)
 	s.Cluster.Problems = append(s.Cluster.Problems, b.cfg.Jobs.Scrubs.Problems()...)
 	s.Cluster.Problems = append(s.Cluster.Problems, b.cfg.Jobs.Repairs.Problems()...)
+	s.Cluster.Problems = append(s.Cluster.Problems, b.cfg.Remotes.Problems()...)
 	for _, v := range b.cfg.Jobs.Repairs.Volumes() {
 		if v.WritesBlocked() {
 			s.WritesBlocked = append(s.WritesBlocked, v.Name())

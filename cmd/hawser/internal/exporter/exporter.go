@@ -13,6 +13,7 @@ import (
 	"github.com/hawserfs/hawser/internal/nfsd/failover"
 	"github.com/hawserfs/hawser/internal/vfs/datapath"
 	"github.com/hawserfs/hawser/internal/vfs/jobs"
+	"github.com/hawserfs/hawser/internal/vfs/remotes"
 	"github.com/hawserfs/hawser/nfsd"
 	"github.com/hawserfs/hawser/nfsd/nfs4"
 )
@@ -25,6 +26,7 @@ type Exporter struct {
 	Disks   *disk.Service
 	Data    *datapath.Path
 	Jobs    *jobs.Jobs
+	Remotes *remotes.Pool
 	NFS     *nfs4.Meter
 	NFS3    *nfsd.V3Meter
 	// FrontEnd returns the running front-end, or nil if there is none.
@@ -39,6 +41,7 @@ func (e *Exporter) Fill(s metrics.Sink) {
 	e.fillDisks(s)
 	e.fillJobs(s)
 	e.fillQuotas(s)
+	e.fillRemotes(s)
 	e.fillReplication(s)
 }
 

@@ -32,6 +32,7 @@ import (
 	"github.com/hawserfs/hawser/internal/vfs/datapath"
 	"github.com/hawserfs/hawser/internal/vfs/diskcache"
 	"github.com/hawserfs/hawser/internal/vfs/jobs"
+	"github.com/hawserfs/hawser/internal/vfs/remotes"
 	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/nfsd"
 	"github.com/hawserfs/hawser/nfsd/nfs4"
@@ -59,6 +60,7 @@ type Node struct {
 	data    *datapath.Path
 	ssd     *diskcache.Cache // nil: none
 	jobs    *jobs.Jobs
+	remotes *remotes.Pool
 	exports *exports.Service
 	backend *backend.Backend
 	admin   *admin.Server
@@ -132,7 +134,7 @@ func Start(c conf.Config, version string, beside *sentinel.Sentinel, log *slog.L
 	n.startStorage()
 	n.exports = exports.NewService(exports.Config{Table: n.member.Exports().Table, Logger: log})
 	n.backend = backend.New(backend.Config{
-		Conf: c, Version: version, Member: n.member, Disks: n.disks, Data: n.data, Jobs: n.jobs,
+		Conf: c, Version: version, Member: n.member, Disks: n.disks, Data: n.data, Jobs: n.jobs, Remotes: n.remotes,
 		Caches: n.startCaches(), Exports: n.exports, Faults: &n.faults, FrontEnd: n.frontEnd, Reload: n.reload, Logger: log,
 	})
 	n.wg.Go(n.run)
@@ -163,7 +165,7 @@ func (n *Node) listenMetrics() (err error) {
 
 func (n *Node) exporter() *exporter.Exporter {
 	return &exporter.Exporter{
-		Version: n.version, Status: n.backend.Status, Member: n.member, Disks: n.disks, Data: n.data, Jobs: n.jobs,
+		Version: n.version, Status: n.backend.Status, Member: n.member, Disks: n.disks, Data: n.data, Jobs: n.jobs, Remotes: n.remotes,
 		NFS: &n.nfs, NFS3: &n.nfs3, FrontEnd: n.frontEnd,
 	}
 }
@@ -230,6 +232,9 @@ func (n *Node) Close() error {
 	n.wg.Wait()
 	if n.exports != nil {
 		n.exports.Close()
+	}
+	if n.remotes != nil {
+		n.remotes.Close()
 	}
 	if n.ssd != nil {
 		n.ssd.Close()

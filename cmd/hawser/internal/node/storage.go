@@ -12,6 +12,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/scrub"
 	"github.com/hawserfs/hawser/internal/vfs/datapath"
 	"github.com/hawserfs/hawser/internal/vfs/jobs"
+	"github.com/hawserfs/hawser/internal/vfs/remotes"
 	"github.com/hawserfs/hawser/vfs"
 )
 
@@ -21,12 +22,15 @@ var hedgeAfter time.Duration
 // startStorage creates the data path and starts the background jobs.
 func (n *Node) startStorage() {
 	c, local := &n.conf, n.disks.Server
+	n.remotes = remotes.NewPool(n.member.Registry, n.log)
+	n.peer.Handle(peer.ServiceRemotes, n.remotes.Handle)
+	n.wg.Go(func() { n.remotes.Run(n.ctx, n.member.Self(), n.peer) })
 	n.data = datapath.New(datapath.Config{
 		Member: n.member, Peer: n.peer, Local: local, Marks: n.disks.Marks, LostAfter: c.Repair.After, Hedge: hedgeAfter,
 		Report: func(p placement.Problem) { n.jobs.Scrubs.Report(p) }, Logger: n.log,
 	})
 	n.jobs = jobs.New(n.ctx, jobs.Config{
-		Member: n.member, Peer: n.peer, Data: n.data, FS: n.fileSystem, Logger: n.log,
+		Member: n.member, Peer: n.peer, Data: n.data, Remotes: n.remotes, FS: n.fileSystem, Logger: n.log,
 		FreeDelay: c.Store.FreeDelay, LostAfter: c.Repair.After, RepairParallel: c.Repair.Parallel,
 		Scrub:  scrub.Pace{Every: c.Scrub.Every, Rate: uint64(c.Scrub.Rate)},
 		Pack:   jobs.Schedule{After: c.Pack.After, Every: c.Pack.Every, Rate: int64(c.Pack.Rate)},

@@ -1,0 +1,223 @@
+package backend
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/internal/vfs/remotes"
+)
+
+var _ admin.Remotes = (*Backend)(nil)
+
+// remoteTestTimeout bounds the listing that precedes a change of a remote.
+const remoteTestTimeout = 20 * time.Second
+
+func describeRemote(r registry.Remote) admin.Remote {
+	return admin.Remote{
+		Name: r.Name, URL: r.URL(), Endpoint: r.Endpoint, Region: r.Region, Anonymous: r.Keys == registry.RemoteKeys{},
+		CustomCA: r.CA != "", VirtualHost: r.VirtualHost, OpaqueETags: r.OpaqueETags, Rate: r.Rate,
+	}
+}
+
+// Remotes implements admin.Remotes.
+func (b *Backend) Remotes(ctx context.Context) ([]admin.Remote, error) {
+	v, err := b.cfg.Member.RegistryAt(ctx)
+	if err != nil {
+		return nil, err
+	}
+	list := []admin.Remote{}
+	for _, r := range v.Remotes() {
+		if !r.Removed {
+			d := describeRemote(r)
+			d.Problem = b.cfg.Remotes.Problem(r.ID)
+			list = append(list, d)
+		}
+	}
+	return list, nil
+}
+
+// namedRemote returns the current record of a remote.
+func (b *Backend) namedRemote(ctx context.Context, name string) (registry.Remote, error) {
+	if _, err := b.cfg.Member.RegistryAt(ctx); err != nil {
+		return registry.Remote{}, err
+	}
+	return b.cfg.Remotes.Named(name)
+}
+
+// AddRemote implements admin.Remotes.
+func (b *Backend) AddRemote(ctx context.Context, req admin.RemoteRequest) (admin.Remote, error) {
+	v, err := b.cfg.Member.RegistryAt(ctx)
+	if err != nil {
+		return admin.Remote{}, err
+	}
+	r, err := newRemote(v.Remotes(), req)
+	if err != nil {
+		return admin.Remote{}, err
+	}
+	return b.saveRemote(ctx, r, req)
+}
+
+// newRemote returns the record for a request. It has the id of a removed remote at the same location, if there is one.
+func newRemote(all []registry.Remote, req admin.RemoteRequest) (r registry.Remote, err error) {
+	if registry.CheckName(req.Name, registry.MaxRemoteName) != nil || req.Name == "none" {
+		return r, cluster.EINVAL.Errorf("invalid remote name %q: use up to %d letters, digits, '.', '_' and '-', but not \"none\"", req.Name, registry.MaxRemoteName)
+	}
+	if req.Endpoint == nil || req.Keys == nil {
+		return r, cluster.EINVAL.Errorf("a remote needs an endpoint and keys, which are empty for anonymous access")
+	}
+	r = registry.Remote{ID: cluster.RemoteID(len(all) + 1), Name: req.Name, Rate: admin.DefaultRemoteRate}
+	if r.Bucket, r.Prefix, err = remotes.ParseURL(req.URL); err != nil {
+		return r, err
+	}
+	applyRemoteRequest(&r, req)
+	for _, old := range all {
+		switch sameLocation := old.URL() == r.URL() && old.Endpoint == r.Endpoint; {
+		case !old.Removed && (sameLocation || old.Name == r.Name):
+			return r, cluster.EEXIST.Errorf("remote %s already exists, for %q: change it with `hawser remote set`", old.Name, old.URL())
+		case sameLocation:
+			r.ID, r.Version = old.ID, old.Version
+		}
+	}
+	if r.ID > registry.MaxRemotes {
+		return r, cluster.ENOSPC.Errorf("a cluster is limited to %d remotes, including removed ones", registry.MaxRemotes)
+	}
+	return r, nil
+}
+
+func applyRemoteRequest(r *registry.Remote, req admin.RemoteRequest) {
+	setIfGiven(&r.Endpoint, req.Endpoint)
+	setIfGiven(&r.Region, req.Region)
+	setIfGiven(&r.Keys, (*registry.RemoteKeys)(req.Keys))
+	setIfGiven(&r.CA, req.CA)
+	setIfGiven(&r.VirtualHost, req.VirtualHost)
+	setIfGiven(&r.OpaqueETags, req.OpaqueETags)
+	setIfGiven(&r.Rate, req.Rate)
+	r.Endpoint, r.Rate = strings.ToLower(strings.TrimSuffix(r.Endpoint, "/")), min(r.Rate, math.MaxInt64)
+}
+
+func setIfGiven[T any](field, value *T) {
+	if value != nil {
+		*field = *value
+	}
+}
+
+// SetRemote implements admin.Remotes.
+func (b *Backend) SetRemote(ctx context.Context, req admin.RemoteRequest) (admin.Remote, error) {
+	if req.URL != "" {
+		return admin.Remote{}, cluster.EINVAL.Errorf("the bucket and prefix of a remote cannot change: add another remote")
+	}
+	r, err := b.namedRemote(ctx, req.Name)
+	if err != nil {
+		return admin.Remote{}, err
+	}
+	applyRemoteRequest(&r, req)
+	return b.saveRemote(ctx, r, req)
+}
+
+func (b *Backend) saveRemote(ctx context.Context, r registry.Remote, req admin.RemoteRequest) (admin.Remote, error) {
+	if err := validateRemote(ctx, r, !req.NoCheck); err != nil {
+		return admin.Remote{}, err
+	}
+	out := describeRemote(r)
+	if req.Endpoint != nil && strings.HasPrefix(r.Endpoint, "http:") {
+		out.Notices = append(out.Notices, "the endpoint does not use TLS, so data can be read or altered in transit")
+	}
+	return out, b.commitRemote(ctx, r)
+}
+
+func validateRemote(ctx context.Context, r registry.Remote, list bool) error {
+	if len((&registry.PutRemote{Remote: r}).AppendTo(nil)) >= registry.MaxRemoteBytes {
+		return cluster.EINVAL.Errorf("the settings exceed %d bytes: put only the server's CA in the CA file", registry.MaxRemoteBytes)
+	}
+	s, err := remotes.Dial(r)
+	if err != nil {
+		return cluster.EINVAL.Errorf("%w", err)
+	}
+	defer s.Close()
+	if !list {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, remoteTestTimeout)
+	defer cancel()
+	if _, _, err := s.List(ctx, "", "", 1); err != nil {
+		return cluster.EINVAL.Errorf("%w; nothing was saved: correct the settings, or use --no-check", err)
+	}
+	return nil
+}
+
+func (b *Backend) commitRemote(ctx context.Context, r registry.Remote) error {
+	r.Version++
+	err := b.cfg.Member.PutRemote(ctx, r)
+	if errors.Is(err, cluster.ECONFLICT) || errors.Is(err, cluster.EEXIST) {
+		return cluster.EAGAIN.Errorf("another command changed the remotes at the same time: retry")
+	}
+	return err
+}
+
+// RemoveRemote implements admin.Remotes.
+func (b *Backend) RemoveRemote(ctx context.Context, req admin.RemoteRequest) (admin.Remote, error) {
+	r, err := b.namedRemote(ctx, req.Name)
+	if err == nil {
+		err = b.checkRemoteUnused(ctx, r)
+	}
+	if err != nil {
+		return admin.Remote{}, err
+	}
+	out := describeRemote(r)
+	r.Removed, r.Keys, r.CA = true, registry.RemoteKeys{}, ""
+	return out, b.commitRemote(ctx, r)
+}
+
+// checkRemoteUnused also examines deleted volumes, which can be restored.
+func (b *Backend) checkRemoteUnused(ctx context.Context, r registry.Remote) error {
+	view, err := b.cfg.Member.Registry()
+	if err != nil {
+		return err
+	}
+	var users []string
+	for _, info := range view.Volumes() {
+		if b.cfg.Member.Purged(info.ID) {
+			continue
+		}
+		v, err := b.cfg.Member.Volume(info.ID)
+		if err == nil {
+			err = v.Sync(ctx)
+		}
+		if err != nil {
+			return fmt.Errorf("failed to check whether volume %s uses remote %s: %w", info.Name, r.Name, err)
+		}
+		users = append(users, remoteUsers(v, r.ID)...)
+	}
+	if len(users) > 0 {
+		return cluster.ECONFLICT.Errorf("remote %s is in use by %s", r.Name, strings.Join(users, "; "))
+	}
+	return nil
+}
+
+// remoteUsers describes the data and the jobs of a volume that depend on a remote.
+func remoteUsers(v *member.Volume, id cluster.RemoteID) (users []string) {
+	return users
+}
+
+// CheckRemote implements admin.Remotes.
+func (b *Backend) CheckRemote(ctx context.Context, req admin.RemoteCheckRequest) (admin.RemoteCheck, error) {
+	r, err := b.namedRemote(ctx, req.Name)
+	if err != nil {
+		return admin.RemoteCheck{}, err
+	}
+	s, err := b.cfg.Remotes.Open(r.ID)
+	if err != nil {
+		return admin.RemoteCheck{}, err
+	}
+	steps := remotes.Check(ctx, s, req.Write)
+	return admin.RemoteCheck{Name: r.Name, Steps: steps, OK: !slices.ContainsFunc(steps, func(s remotes.Step) bool { return s.Error != "" })}, nil
+}

@@ -1,0 +1,135 @@
+package cli
+
+import (
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/objstore/s3"
+	"github.com/hawserfs/hawser/internal/parse"
+)
+
+// maxSettingsFile limits a credentials file or a CA file, in bytes.
+const maxSettingsFile = 1 << 20
+
+// remoteFlags are the flags of `remote add` and `remote set`. None takes a secret.
+type remoteFlags struct {
+	cmd *cobra.Command
+
+	endpoint, region, keysFile, profile, caFile, rate     string
+	keysEnv, anonymous, virtualHost, opaqueETags, noCheck bool
+}
+
+func addRemoteFlags(cmd *cobra.Command) *remoteFlags {
+	r, f := &remoteFlags{cmd: cmd}, cmd.Flags()
+	f.StringVar(&r.endpoint, "endpoint", "", "`URL` of the S3 server")
+	f.StringVar(&r.region, "region", "", "region of the bucket (initially that of an AWS endpoint, or us-east-1)")
+	f.StringVar(&r.keysFile, "credentials-file", "", "`file` with aws_access_key_id and aws_secret_access_key; - for standard input")
+	f.StringVar(&r.profile, "profile", "", "section of the credentials file (default: the only one, or default)")
+	f.BoolVar(&r.keysEnv, "credentials-env", false, "read $AWS_ACCESS_KEY_ID, $AWS_SECRET_ACCESS_KEY and $AWS_SESSION_TOKEN")
+	f.BoolVar(&r.anonymous, "anonymous", false, "use no credentials, for a public bucket")
+	f.StringVar(&r.caFile, "ca-file", "", "PEM `file` of the CAs to trust instead of the system's")
+	f.StringVar(&r.rate, "rate", "", "bytes per second for each node's jobs; 0 for no limit (initially "+conf.Size(admin.DefaultRemoteRate).String()+")")
+	f.BoolVar(&r.virtualHost, "virtual-host", false, "put the bucket in the host name; automatic for AWS")
+	f.BoolVar(&r.opaqueETags, "opaque-etags", false, "do not verify data against ETags that look like MD5 digests")
+	f.BoolVar(&r.noCheck, "no-check", false, "save the settings without contacting the server")
+	cmd.MarkFlagsMutuallyExclusive("credentials-file", "credentials-env", "anonymous")
+	return r
+}
+
+// ifChanged returns value if the flag was given, and otherwise nil.
+func ifChanged[T any](cmd *cobra.Command, flag string, value T) *T {
+	if !cmd.Flags().Changed(flag) {
+		return nil
+	}
+	return &value
+}
+
+func (r *remoteFlags) request(name string) (req admin.RemoteRequest, err error) {
+	req = admin.RemoteRequest{
+		Name: name, NoCheck: r.noCheck, Endpoint: ifChanged(r.cmd, "endpoint", r.endpoint), Region: ifChanged(r.cmd, "region", r.region),
+		VirtualHost: ifChanged(r.cmd, "virtual-host", r.virtualHost), OpaqueETags: ifChanged(r.cmd, "opaque-etags", r.opaqueETags),
+		CA: ifChanged(r.cmd, "ca-file", ""), Rate: ifChanged(r.cmd, "rate", uint64(0)),
+	}
+	if req.Endpoint != nil { // a password in it must not reach the audit log
+		if _, err := s3.ParseEndpoint(r.endpoint); err != nil {
+			return req, err
+		}
+	}
+	if req.Rate != nil {
+		if *req.Rate, err = parse.Rate(r.rate); err != nil {
+			return req, fmt.Errorf("invalid --rate %q: %w", r.rate, err)
+		}
+	}
+	if r.caFile != "" {
+		if *req.CA, err = r.certificates(); err != nil {
+			return req, err
+		}
+	}
+	req.Keys, err = r.keys()
+	return req, err
+}
+
+func (r *remoteFlags) keys() (*admin.RemoteKeys, error) {
+	switch {
+	case r.keysFile != "":
+		text, err := r.readFile(r.keysFile)
+		if err != nil {
+			return nil, err
+		}
+		keys, err := s3.ParseKeys(text, r.profile)
+		if err != nil {
+			return nil, fmt.Errorf("credentials file %s: %w", r.keysFile, err)
+		}
+		return (*admin.RemoteKeys)(&keys), nil
+	case r.profile != "":
+		return nil, errors.New("--profile needs --credentials-file")
+	case r.keysEnv:
+		keys, err := s3.LookupKeys(os.Getenv)
+		return (*admin.RemoteKeys)(&keys), err
+	case r.anonymous:
+		return &admin.RemoteKeys{}, nil
+	}
+	return nil, nil
+}
+
+// certificates returns the CA file without any private key in it.
+func (r *remoteFlags) certificates() (string, error) {
+	text, err := r.readFile(r.caFile)
+	if err != nil {
+		return "", err
+	}
+	var out []byte
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		if block.Type == "CERTIFICATE" {
+			out = append(out, pem.EncodeToMemory(block)...)
+		}
+	}
+	if out == nil {
+		return "", fmt.Errorf("%s has no PEM certificate", r.caFile)
+	}
+	return string(out), nil
+}
+
+func (r *remoteFlags) readFile(name string) ([]byte, error) {
+	in := r.cmd.InOrStdin()
+	if name != "-" {
+		f, err := os.Open(name)
+		if err != nil {
+			return nil, err
+		}
+		defer f.Close()
+		in = f
+	}
+	text, err := io.ReadAll(io.LimitReader(in, maxSettingsFile+1))
+	if len(text) > maxSettingsFile {
+		return nil, fmt.Errorf("%s is larger than %d bytes", name, maxSettingsFile)
+	}
+	return text, err
+}

@@ -1,0 +1,75 @@
+package remotes
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"time"
+
+	"github.com/hawserfs/hawser/internal/objstore"
+)
+
+// checkTimeout bounds each step of a check.
+const checkTimeout = 10 * time.Second
+
+// A Step is one request of a check.
+type Step struct {
+	Op      objstore.Op `json:"op"`
+	Seconds float64     `json:"seconds"`
+	Error   string      `json:"error,omitempty"`
+}
+
+// Check lists a store and reads from an object. With write, it instead reads a small
+// object that it puts and deletes.
+func Check(ctx context.Context, s objstore.Store, write bool) (steps []Step) {
+	run := func(op objstore.Op, request func(context.Context) error) bool {
+		ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+		defer cancel()
+		start, step := time.Now(), Step{Op: op}
+		if err := request(ctx); err != nil {
+			step.Error = err.Error()
+		}
+		step.Seconds = time.Since(start).Seconds()
+		steps = append(steps, step)
+		return step.Error == ""
+	}
+	var page []objstore.Info
+	if !run(objstore.OpList, func(ctx context.Context) (err error) {
+		page, _, err = s.List(ctx, "", "", 100)
+		return err
+	}) {
+		return steps
+	}
+	if write {
+		checkWrite(s, run)
+		return steps
+	}
+	for _, o := range page {
+		if o.Size > 0 {
+			run(objstore.OpRead, func(ctx context.Context) error {
+				return s.Read(ctx, o.Key, o.ETag, 0, make([]byte, min(o.Size, 1<<20)))
+			})
+			break
+		}
+	}
+	return steps
+}
+
+func checkWrite(s objstore.Store, run func(objstore.Op, func(context.Context) error) bool) {
+	key := ".hawser-check-" + rand.Text()
+	if !run(objstore.OpPut, func(ctx context.Context) error {
+		_, err := objstore.PutBytes(ctx, s, key, []byte(key))
+		return err
+	}) {
+		return
+	}
+	run(objstore.OpRead, func(ctx context.Context) error {
+		got, err := objstore.ReadAll(ctx, s, key, int64(len(key)))
+		if err == nil && !bytes.Equal(got, []byte(key)) {
+			err = errors.New("the server returned other bytes than it received")
+		}
+		return err
+	})
+	run(objstore.OpDelete, func(ctx context.Context) error { return s.Delete(ctx, key) })
+}

@@ -1,0 +1,195 @@
+// Package remotes gives a node access to the cluster's remotes. It follows changes of their
+// settings, limits the rate of jobs, counts requests and tracks failures.
+package remotes
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"sync"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/datastore/pace"
+	"github.com/hawserfs/hawser/internal/objstore"
+	"github.com/hawserfs/hawser/internal/objstore/s3"
+)
+
+// minRequestCost is the least that a request counts against a rate limit, in bytes.
+const minRequestCost = 64 << 10
+
+// Dial returns a client of a remote that belongs to no Pool. The caller closes it.
+func Dial(r registry.Remote) (*s3.Store, error) { return dial(r, nil) }
+
+func dial(r registry.Remote, observe func(objstore.Op, int64, error)) (*s3.Store, error) {
+	if r.Removed {
+		return nil, fmt.Errorf("%w: remote %s was removed: add %s at %s again", objstore.ErrDenied, r.Name, r.URL(), r.Endpoint)
+	}
+	return s3.New(s3.Config{
+		Endpoint: r.Endpoint, Region: r.Region, Bucket: r.Bucket, Prefix: r.Prefix, CA: r.CA, VirtualHost: r.VirtualHost, OpaqueETags: r.OpaqueETags,
+		AccessKey: r.Keys.Access, SecretKey: r.Keys.Secret, SessionToken: r.Keys.Token, Observe: observe,
+	})
+}
+
+// A Pool holds a node's clients of the remotes. It is safe for concurrent use.
+type Pool struct {
+	registry func() (registry.View, error)
+	log      *slog.Logger
+	failed   chan struct{} // wakes Run
+
+	mu       sync.Mutex
+	clients  map[cluster.RemoteID]*client
+	trackers map[cluster.RemoteID]*tracker
+	peers    map[cluster.NodeID]report
+}
+
+// A client serves one version of a remote's settings.
+type client struct {
+	*s3.Store
+	version uint64
+	limit   *pace.Limit
+}
+
+// NewPool returns a pool of the remotes in the local replica of the registry.
+func NewPool(view func() (registry.View, error), log *slog.Logger) *Pool {
+	return &Pool{
+		registry: view, log: log, failed: make(chan struct{}, 1),
+		clients: map[cluster.RemoteID]*client{}, trackers: map[cluster.RemoteID]*tracker{}, peers: map[cluster.NodeID]report{},
+	}
+}
+
+// Open returns the store of a remote. Each request uses the current settings.
+func (p *Pool) Open(id cluster.RemoteID) (objstore.Store, error) {
+	return p.open(store{pool: p, id: id})
+}
+
+// OpenForJob is Open under the remote's rate limit, which the jobs of a node share.
+func (p *Pool) OpenForJob(id cluster.RemoteID) (objstore.Store, error) {
+	return p.open(store{pool: p, id: id, limited: true})
+}
+
+func (p *Pool) open(s store) (objstore.Store, error) {
+	if _, err := p.client(s.id); err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+func (p *Pool) client(id cluster.RemoteID) (*client, error) {
+	v, err := p.registry()
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", objstore.ErrUnavailable, err)
+	}
+	r, ok := v.Remote(id)
+	if !ok { // a volume's replica can be ahead of the registry's
+		return nil, fmt.Errorf("%w: this node does not know remote %d yet", objstore.ErrUnavailable, id)
+	}
+	t := p.tracker(id)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	old := p.clients[id]
+	if old != nil && old.version >= r.Version {
+		return old, nil
+	}
+	if old != nil {
+		old.Close()
+		delete(p.clients, id)
+	}
+	s, err := dial(r, t.observe)
+	if err != nil {
+		t.reportData(err)
+		return nil, err
+	}
+	t.reset()
+	p.clients[id] = &client{Store: s, version: r.Version, limit: pace.New(int64(r.Rate))}
+	return p.clients[id], nil
+}
+
+func (p *Pool) tracker(id cluster.RemoteID) *tracker {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.trackers[id] == nil {
+		p.trackers[id] = newTracker(p.failed)
+	}
+	return p.trackers[id]
+}
+
+// Close closes the idle connections.
+func (p *Pool) Close() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, c := range p.clients {
+		c.Close()
+	}
+}
+
+// A store implements objstore.Store with a remote's current client.
+type store struct {
+	pool    *Pool
+	id      cluster.RemoteID
+	limited bool
+}
+
+// admit waits until a request of n bytes may start.
+func (s store) admit(ctx context.Context, n int) (*client, error) {
+	c, err := s.pool.client(s.id)
+	if err == nil && s.limited {
+		err = c.limit.Wait(ctx, max(n, minRequestCost))
+	}
+	return c, err
+}
+
+func (s store) Read(ctx context.Context, key, etag string, off int64, p []byte) error {
+	c, err := s.admit(ctx, len(p))
+	if err != nil {
+		return err
+	}
+	return c.Read(ctx, key, etag, off, p)
+}
+
+func (s store) Put(ctx context.Context, key string, src io.ReaderAt, size int64) (objstore.Info, error) {
+	c, err := s.pool.client(s.id)
+	if err != nil {
+		return objstore.Info{}, err
+	}
+	return c.Put(ctx, key, admittedReader{ctx, s, src}, size)
+}
+
+// An admittedReader applies the rate limit to each part of an upload.
+type admittedReader struct {
+	ctx   context.Context
+	store store
+	src   io.ReaderAt
+}
+
+func (r admittedReader) ReadAt(p []byte, off int64) (int, error) {
+	if _, err := r.store.admit(r.ctx, len(p)); err != nil {
+		return 0, err
+	}
+	return r.src.ReadAt(p, off)
+}
+
+func (s store) Stat(ctx context.Context, key string) (objstore.Info, error) {
+	c, err := s.admit(ctx, 0)
+	if err != nil {
+		return objstore.Info{}, err
+	}
+	return c.Stat(ctx, key)
+}
+
+func (s store) List(ctx context.Context, prefix, after string, limit int) ([]objstore.Info, bool, error) {
+	c, err := s.admit(ctx, 0)
+	if err != nil {
+		return nil, false, err
+	}
+	return c.List(ctx, prefix, after, limit)
+}
+
+func (s store) Delete(ctx context.Context, key string) error {
+	c, err := s.admit(ctx, 0)
+	if err != nil {
+		return err
+	}
+	return c.Delete(ctx, key)
+}

@@ -1,0 +1,111 @@
+package remotes
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hawserfs/hawser/internal/objstore"
+)
+
+const (
+	// failureThreshold is how many transient failures in a row make a problem.
+	failureThreshold = 3
+	// requestFaultAge and dataFaultAge are how long a problem is shown after it last occurred.
+	requestFaultAge = 2 * time.Minute
+	dataFaultAge    = 5 * time.Minute
+)
+
+// Counters describe the requests of one kind, including retries.
+type Counters struct{ Requests, Errors, Bytes uint64 }
+
+type failure struct {
+	err   error
+	at    time.Time
+	count int
+}
+
+// A tracker records the outcomes of one remote's requests. It keeps the kinds apart,
+// because a server can fail reads while it answers listings.
+type tracker struct {
+	wake chan<- struct{}
+
+	mu       sync.Mutex
+	counters map[objstore.Op]Counters
+	failures map[objstore.Op]failure
+	data     failure
+}
+
+func newTracker(wake chan<- struct{}) *tracker {
+	return &tracker{wake: wake, counters: map[objstore.Op]Counters{}, failures: map[objstore.Op]failure{}}
+}
+
+func (t *tracker) observe(op objstore.Op, bytes int64, err error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	c := t.counters[op]
+	if c.Requests++; err == nil {
+		c.Bytes += uint64(bytes)
+	}
+	if errors.Is(err, objstore.ErrUnavailable) || errors.Is(err, objstore.ErrDenied) {
+		c.Errors++
+		t.failures[op] = failure{err, time.Now(), t.failures[op].count + 1}
+		t.notify()
+	} else if op == objstore.OpList && t.failures[op].count > 0 {
+		clear(t.failures) // the probe had failed too, so the whole server is back
+	} else {
+		delete(t.failures, op)
+	}
+	t.counters[op] = c
+}
+
+func (t *tracker) reportData(err error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.data = failure{err: err, at: time.Now()}
+	t.notify()
+}
+
+func (t *tracker) notify() {
+	select {
+	case t.wake <- struct{}{}:
+	default:
+	}
+}
+
+func (t *tracker) reset() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	clear(t.failures)
+	t.data = failure{}
+}
+
+// problem returns the current problem or "", and whether a probe could clear it.
+func (t *tracker) problem() (text string, probe bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, op := range slices.Sorted(maps.Keys(t.failures)) {
+		if f := t.failures[op]; time.Since(f.at) < requestFaultAge && f.serious() {
+			return fmt.Sprintf("%s requests fail: %v", op, f.err), true
+		}
+	}
+	if t.data.err != nil && time.Since(t.data.at) < dataFaultAge {
+		return t.data.err.Error(), false
+	}
+	return "", false
+}
+
+// serious reports whether a failure is more than a retry would hide.
+func (f failure) serious() bool {
+	var timeout interface{ Timeout() bool }
+	return f.count >= failureThreshold || errors.Is(f.err, objstore.ErrDenied) || errors.As(f.err, &timeout)
+}
+
+func (t *tracker) snapshot() map[objstore.Op]Counters {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return maps.Clone(t.counters)
+}

@@ -88,6 +88,11 @@ type Class struct {
 	MinCopies uint8
 	// ReadAhead needs Level3 unless it is AdaptiveReadAhead.
 	ReadAhead ReadAhead
+	// Remote, unless 0, is where the data of cold files moves. It needs Level5.
+	Remote RemoteID
+	// RemoteAfter is how many seconds a file must be unchanged to be cold. If it is 0, existing
+	// data is cold when its file gets the class, and new data after an hour.
+	RemoteAfter uint32
 }
 
 // A Cred is who asks: the effective user, group and supplementary groups.

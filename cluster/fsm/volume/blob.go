@@ -1,6 +1,8 @@
 package volume
 
 import (
+	"cmp"
+
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
@@ -15,6 +17,10 @@ const (
 	Copies BlobKind = 1
 	// Coded is a shard of the set's code on every member.
 	Coded BlobKind = 2
+	// Offloaded is an object that the cluster uploaded to a remote, and owns.
+	Offloaded BlobKind = 4
+	// Imported is a range of someone else's object. Its CRC is unknown, and 0.
+	Imported BlobKind = 5
 )
 
 // A Blob is a blob that extents refer to.
@@ -36,13 +42,17 @@ type Blob struct {
 	Shares  uint8       // owner records; tooShared: and there are files that are not known
 	// HistoryRefs is how many of Refs are extents that only snapshots have. Bytes omits them.
 	HistoryRefs uint32
+	// Remote holds an Offloaded or Imported blob, whose Set is 0. See View.Object.
+	Remote cluster.RemoteID
 }
 
-// Thin reports whether less than half of the blob is referred to, and moving that would free it.
-func (b *Blob) Thin() bool { return b.Counted && b.HistoryRefs == 0 && b.Bytes*2 < uint64(b.Len) }
+// Thin reports whether less than half of a local blob is referred to, and moving that would free it.
+func (b *Blob) Thin() bool {
+	return b.Counted && b.Remote == 0 && b.HistoryRefs == 0 && b.Bytes*2 < uint64(b.Len)
+}
 
 func appendBlob(dst []byte, b *Blob) []byte {
-	dst = codec.AppendUint32(append(dst, b.head()), uint32(b.Set))
+	dst = codec.AppendUint32(append(dst, b.head()), cmp.Or(uint32(b.Set), uint32(b.Remote)))
 	dst = codec.AppendUint32(codec.AppendUint32(dst, b.Len), b.CRC)
 	dst = codec.AppendUint32(dst, b.Refs)
 	if b.moved() {
@@ -68,6 +78,9 @@ func decodeBlob(id cluster.BlobID, val []byte) (Blob, bool) {
 		Len: d.Uint32(), CRC: d.Uint32(), Refs: d.Uint32(),
 	}
 	b.parseHead(&d)
+	if b.Kind == Offloaded || b.Kind == Imported {
+		b.Set, b.Remote = 0, cluster.RemoteID(b.Set)
+	}
 	if d.Len() > 0 {
 		b.Counted, b.Bytes, b.Ino, b.Shares = true, d.Uvarint(), cluster.Ino(d.Uvarint()), d.Uint8()
 	}

@@ -111,12 +111,14 @@ func (c *checker) checkBlobs() {
 		c.Blobs++
 		set, there := c.sets[b.Set]
 		switch {
-		case b.Kind != Copies && b.Kind != Coded:
+		case b.Kind != Copies && b.Kind != Coded && b.Remote == 0:
 			c.blobf(id, "is of the unknown kind %d", b.Kind)
 		case b.Len == 0 || b.Len > cluster.MaxBlob:
 			c.blobf(id, "has %d bytes", b.Len)
 		case b.Refs == 0:
 			c.blobf(id, "has no references, but is not in the delete queue")
+		case b.Remote != 0:
+			c.checkRemoteBlob(&b)
 		case !there:
 			c.blobf(id, "its replica set %d is missing", b.Set)
 		case set.State == Retired:

@@ -16,6 +16,11 @@ func (c *checker) checkForm(b *Blob, set *ReplicaSet) {
 	if b.Kind != set.blobKind() {
 		c.blobf(b.ID, "is of kind %d, and its replica set %d has code %v", b.Kind, b.Set, set.Code)
 	}
+	c.checkStored(b)
+}
+
+// checkStored verifies a blob's stand-in and its place in the encoding queue.
+func (c *checker) checkStored(b *Blob) {
 	if b.moved() {
 		if in, ok := c.rawBlob(b.Stored); !ok || in.Kind != standIn || in.Stored != b.ID {
 			c.blobf(b.ID, "is stored as %v, which does not stand in for it", b.Stored)
@@ -27,7 +32,7 @@ func (c *checker) checkForm(b *Blob, set *ReplicaSet) {
 }
 
 func (c *checker) checkMaker(id cluster.BlobID) {
-	if _, known := c.writers[id.Writer()]; !known {
+	if _, known := c.writers[id.Writer()]; !known && !WasImported(id) {
 		c.blobf(id, "belongs to an unknown writer")
 	}
 }

@@ -63,16 +63,7 @@ func checkNewBlob(tx *fsm.Tx, w *fsm.Writer, b *NewBlob) cluster.Errno {
 	if b.Len == 0 || b.Len > cluster.MaxBlob {
 		return cluster.EINVAL
 	}
-	// A blob that is not its writer's, or is below its low-water mark, may be
-	// deleted from stores at any time: nobody would wait for this commit.
-	if on(ruleOwnBlob) && b.ID.Writer() != w.ID {
-		return cluster.ERETRY
-	}
-	if on(ruleLowWater) && b.ID.Counter() < w.LowWater {
-		return cluster.ERETRY
-	}
-	// A blob is committed once: afterwards only Clone adds references.
-	if on(ruleOnce) && wasBlob(tx, b.ID) {
+	if !unusedID(tx, w, b.ID) {
 		return cluster.ERETRY
 	}
 	if on(ruleNotGarbage) && hasSetBlob(tx, prefixGarbage, b.Set, b.ID) {
@@ -90,6 +81,17 @@ func checkNewBlob(tx *fsm.Tx, w *fsm.Writer, b *NewBlob) cluster.Errno {
 		return cluster.ERETRY
 	}
 	return cluster.OK
+}
+
+// unusedID reports whether a writer may still commit data under id.
+func unusedID(tx *fsm.Tx, w *fsm.Writer, id cluster.BlobID) bool {
+	// A blob that is not its writer's, or is below its low-water mark, may be
+	// deleted at any time: nobody would wait for this commit.
+	if on(ruleOwnBlob) && id.Writer() != w.ID || on(ruleLowWater) && id.Counter() < w.LowWater {
+		return false
+	}
+	// A blob is committed once: afterwards only Clone adds references.
+	return !on(ruleOnce) || !wasBlob(tx, id)
 }
 
 // checkNewExtent says whether an extent is well-formed, and of a blob of the
@@ -144,6 +146,7 @@ func written(tx *fsm.Tx, n *inode, mtime cluster.Time, mode uint32, r AttrResult
 		n.Mtime = mtime
 	}
 	n.Mode = mode
+	n.queueWritten(tx)
 	storeInode(tx, n)
 	r.Attr = n.Attr
 	return r.AppendTo(dst), cluster.OK

@@ -53,11 +53,31 @@ type Conversion struct {
 
 	MinCopies uint8             // of the new class
 	ReadAhead cluster.ReadAhead // of the new class
+
+	// These need cluster.Level5.
+	Remote       cluster.RemoteID // of the new class; 0 brings offloaded data back
+	RemoteAfter  uint32           // of the new class
+	CopyImported bool             // also copy imported data into the cluster
+}
+
+// NewConversion returns the argument of a PutConversion that applies class below dir.
+func NewConversion(dir cluster.Ino, path string, class cluster.Class) Conversion {
+	c := Conversion{Dir: dir, Path: path}
+	c.setClass(class)
+	return c
+}
+
+func (c *Conversion) setClass(class cluster.Class) {
+	c.Copies, c.MinCopies, c.Code, c.Disk, c.Unit = class.Copies, class.MinCopies, class.Code, class.Disk, class.Unit
+	c.ReadAhead, c.Remote, c.RemoteAfter = class.ReadAhead, class.Remote, class.RemoteAfter
 }
 
 // class returns what files and directories get: their consistency stays.
 func (c *Conversion) class() cluster.Class {
-	return cluster.Class{Copies: c.Copies, MinCopies: c.MinCopies, Code: c.Code, Disk: c.Disk, Unit: c.Unit, ReadAhead: c.ReadAhead}
+	return cluster.Class{
+		Copies: c.Copies, MinCopies: c.MinCopies, Code: c.Code, Disk: c.Disk, Unit: c.Unit, ReadAhead: c.ReadAhead,
+		Remote: c.Remote, RemoteAfter: c.RemoteAfter,
+	}
 }
 
 // PutConversion begins a conversion (ID 0), in place of any of the directory,
@@ -104,20 +124,19 @@ func appendConversion(dst []byte, c *Conversion) []byte {
 	for _, n := range [...]uint64{c.Walked, c.Files, c.Blobs, c.Bytes, c.Kept, c.Errors} {
 		dst = codec.AppendUvarint(dst, n)
 	}
-	return dst
+	return optionImported.appendIf(dst, c.CopyImported)
 }
 
 func decodeConversion(d *codec.Dec) (c Conversion) {
 	c.ID, c.Dir, c.Path = d.Uvarint(), cluster.Ino(d.Uint64()), d.String(maxConversionPath)
-	class := decodeClass(d)
-	c.Copies, c.MinCopies, c.Code, c.Disk, c.Unit = class.Copies, class.MinCopies, class.Code, class.Disk, class.Unit
-	c.ReadAhead = class.ReadAhead
+	c.setClass(decodeClass(d))
 	c.State = ConversionState(d.Uint8())
 	c.Begun, c.Ended = cluster.Time(d.Uint64()), cluster.Time(d.Uint64())
 	c.Pass = d.Uvarint32()
 	for _, n := range [...]*uint64{&c.Walked, &c.Files, &c.Blobs, &c.Bytes, &c.Kept, &c.Errors} {
 		*n = d.Uvarint()
 	}
+	c.CopyImported = optionImported.take(d)
 	return c
 }
 
@@ -137,8 +156,8 @@ func applyPutConversion(tx *fsm.Tx, _ *fsm.Envelope, c *PutConversion, dst []byt
 		if !ok || was.ID != x.ID || on(ruleConversionEnds) && was.State != Converting {
 			return dst, cluster.ENOENT
 		}
-		x.Path, x.Copies, x.MinCopies, x.Code, x.Disk, x.Unit, x.Begun, x.Ended = was.Path, was.Copies, was.MinCopies, was.Code, was.Disk, was.Unit, was.Begun, 0
-		x.ReadAhead = was.ReadAhead
+		x.Path, x.CopyImported, x.Begun, x.Ended = was.Path, was.CopyImported, was.Begun, 0
+		x.setClass(was.class())
 		if x.State != Converting {
 			x.Ended = tx.Time()
 		}
@@ -185,7 +204,9 @@ func beginConversion(tx *fsm.Tx, x *Conversion) cluster.Errno {
 	if !wantSets(tx, x.class()) {
 		return cluster.ENOSPC
 	}
-	*x = Conversion{ID: tx.Index(), Dir: x.Dir, Path: x.Path, Copies: x.Copies, MinCopies: x.MinCopies, Code: x.Code, Disk: x.Disk, Unit: x.Unit, ReadAhead: x.ReadAhead, Begun: tx.Time()}
+	begun := NewConversion(x.Dir, x.Path, x.class())
+	begun.ID, begun.Begun, begun.CopyImported = tx.Index(), tx.Time(), x.CopyImported
+	*x = begun
 	return cluster.OK
 }
 

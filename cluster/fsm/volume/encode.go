@@ -85,6 +85,10 @@ func appendClass(dst []byte, c cluster.Class) []byte {
 		dst[at] |= hasReadAhead
 		dst = append(dst, byte(c.ReadAhead))
 	}
+	if c.Remote != 0 {
+		dst[at] |= hasRemote
+		dst = codec.AppendUvarint(codec.AppendUvarint(dst, uint64(c.Remote)), uint64(c.RemoteAfter))
+	}
 	return dst
 }
 
@@ -95,7 +99,8 @@ const (
 	hasUnit      = 0x20
 	hasMinCopies = 0x10
 	hasReadAhead = 0x08
-	classFlags   = hasCode | hasDisk | hasUnit | hasMinCopies | hasReadAhead
+	hasRemote    = 0x04
+	classFlags   = hasCode | hasDisk | hasUnit | hasMinCopies | hasReadAhead | hasRemote
 )
 
 // partsOf returns the flags of what appendParts appends. A class or set of no code
@@ -150,6 +155,11 @@ func decodeClass(d *codec.Dec) cluster.Class {
 	}
 	if flags&hasReadAhead != 0 {
 		if c.ReadAhead = cluster.ReadAhead(d.Uint8()); c.ReadAhead == cluster.AdaptiveReadAhead {
+			d.Fail()
+		}
+	}
+	if flags&hasRemote != 0 {
+		if c.Remote, c.RemoteAfter = cluster.RemoteID(d.Uvarint32()), d.Uvarint32(); c.Remote == 0 {
 			d.Fail()
 		}
 	}

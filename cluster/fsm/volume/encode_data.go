@@ -251,20 +251,27 @@ func (Collected) Kind() fsm.Kind { return KindCollected }
 
 // AppendTo appends the command's encoding to dst.
 func (c Collected) AppendTo(dst []byte) []byte {
-	dst = codec.AppendUvarint(dst, uint64(c.Set))
-	dst = codec.AppendUvarint(dst, uint64(len(c.Blobs)))
-	for _, b := range c.Blobs {
-		dst = codec.AppendUint64(dst, uint64(b))
+	return appendBlobIDs(codec.AppendUvarint(dst, uint64(c.Set)), c.Blobs)
+}
+
+func (c *Collected) decode(d *codec.Dec) {
+	c.Set, c.Blobs = cluster.ReplicaSetID(d.Uvarint32()), decodeBlobIDs(d)
+}
+
+func appendBlobIDs(dst []byte, ids []cluster.BlobID) []byte {
+	dst = codec.AppendUvarint(dst, uint64(len(ids)))
+	for _, id := range ids {
+		dst = codec.AppendUint64(dst, uint64(id))
 	}
 	return dst
 }
 
-func (c *Collected) decode(d *codec.Dec) {
-	c.Set = cluster.ReplicaSetID(d.Uvarint32())
+func decodeBlobIDs(d *codec.Dec) (ids []cluster.BlobID) {
 	if n := d.Count(minBlobID); n > 0 {
-		c.Blobs = make([]cluster.BlobID, n)
+		ids = make([]cluster.BlobID, n)
 	}
-	for i := range c.Blobs {
-		c.Blobs[i] = cluster.BlobID(d.Uint64())
+	for i := range ids {
+		ids[i] = cluster.BlobID(d.Uint64())
 	}
+	return ids
 }

@@ -77,12 +77,20 @@ func applyRecode(tx *fsm.Tx, env *fsm.Envelope, c *Recode, dst []byte) ([]byte, 
 	if errno := checkNewBlob(tx, &w, &c.To); errno != cluster.OK {
 		return dst, errno
 	}
+	if b.Kind == Imported {
+		b.CRC = c.To.CRC
+	}
 	if on(ruleRecodeSame) && (c.To.Len != b.Len || c.To.CRC != b.CRC) {
 		return dst, cluster.EINVAL
 	}
 	dropStored(tx, &b)
 	unqueue(tx, &b)
 	b.Kind, b.Set, b.Stored = kindOn(tx, c.To.Set), c.To.Set, c.To.ID
+	if b.Remote != 0 {
+		if b.Remote = 0; b.Thin() {
+			setThin(tx, b.ID)
+		}
+	}
 	storeBlob(tx, &b)
 	setBlob(tx, prefixSetBlob, b.Set, b.Stored, nil)
 	storeStandIn(tx, &b)
@@ -169,8 +177,12 @@ func storeStandIn(tx *fsm.Tx, b *Blob) {
 // dropStored puts what stores have of the blob into the delete queue, where
 // nothing is to refer to it from now on.
 func dropStored(tx *fsm.Tx, b *Blob) {
-	deleteSetBlob(tx, prefixSetBlob, b.Set, b.Stored)
-	discard(tx, b.Set, b.Stored)
+	if b.Remote != 0 {
+		dropObject(tx, b)
+	} else {
+		deleteSetBlob(tx, prefixSetBlob, b.Set, b.Stored)
+		discard(tx, b.Set, b.Stored)
+	}
 	if b.moved() {
 		s := scratches.Get().(*scratch)
 		defer scratches.Put(s)

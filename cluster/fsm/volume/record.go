@@ -53,6 +53,7 @@ func (v *record) addClass(c cluster.Class) bool {
 // wantSets has there be replica sets for a class. It reports whether there was
 // room in the volume's record.
 func wantSets(tx *fsm.Tx, c cluster.Class) bool {
+	noteTier(tx, c.Remote)
 	if c.Code.IsZero() && c.Disk == cluster.AnyDisk && c.MinCopies == 0 {
 		return true
 	}

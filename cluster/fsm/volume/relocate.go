@@ -109,6 +109,7 @@ func (r *relocation) move(mv *Move) bool {
 		r.ino, r.there = mv.Ino, errno == cluster.OK
 		if r.there {
 			r.led.code = n.Class.Code // the files of one blob have one class
+			n.queueWritten(r.tx)
 		}
 	}
 	if !r.there {

@@ -28,7 +28,7 @@ func init() {
 // validClass reports whether c can be a directory's class.
 func validClass(c cluster.Class) bool {
 	return c.Consistency <= cluster.Relaxed && c.Copies >= 1 && c.Copies <= 3 && c.MinCopies <= c.Copies &&
-		(c.Code.IsZero() || c.Code.Valid()) && c.Disk.Valid() && c.Unit.Valid() && c.ReadAhead.Valid()
+		(c.Code.IsZero() || c.Code.Valid()) && c.Disk.Valid() && c.Unit.Valid() && c.ReadAhead.Valid() && (c.Remote != 0 || c.RemoteAfter == 0)
 }
 
 func applyFormat(tx *fsm.Tx, _ *fsm.Envelope, c *Format, dst []byte) ([]byte, cluster.Errno) {
@@ -41,6 +41,7 @@ func applyFormat(tx *fsm.Tx, _ *fsm.Envelope, c *Format, dst []byte) ([]byte, cl
 	now := tx.Time()
 	v := record{HashKey: c.HashKey, Created: now, NextIno: cluster.RootIno + 1, NextSet: 1}
 	v.addClass(c.Class)
+	noteTier(tx, c.Class.Remote)
 	storeRecord(tx, &v)
 	storeInode(tx, &inode{Attr: cluster.Attr{
 		Ino:    cluster.RootIno,

@@ -34,6 +34,9 @@ type Class struct {
 	Stripe Stripe
 	// MinCopies is cluster.Class.MinCopies.
 	MinCopies uint8
+	// Remote and RemoteAfter are those of cluster.Class. Files share a blob only if they move together.
+	Remote      cluster.RemoteID
+	RemoteAfter uint32
 }
 
 // An Extent is a run of a file's bytes: in a blob, or the bytes themselves.

@@ -1,6 +1,7 @@
 package recode
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,6 +25,11 @@ type Conversion struct {
 
 	MinCopies uint8             // of the new class
 	ReadAhead cluster.ReadAhead // of the new class
+
+	Remote       cluster.RemoteID // of the new class; 0 brings offloaded blobs back
+	RemoteAfter  uint32           // of the new class
+	CopyImported bool             // also copy imported blobs into the cluster
+	Parallel     int              // replaces Config.Parallel unless 0
 }
 
 // An Entry is a name in a directory.
@@ -123,8 +129,8 @@ func (x *Converter) Pass(ctx context.Context) (done bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	g, blobs := errgroup.Group{}, make(chan struct{}, x.r.cfg.Parallel)
-	g.SetLimit(x.r.cfg.Parallel)
+	g, blobs := errgroup.Group{}, make(chan struct{}, cmp.Or(x.c.Parallel, x.r.cfg.Parallel))
+	g.SetLimit(cap(blobs))
 	err = x.walk(func(e Entry) error {
 		if e.Type != cluster.TypeRegular {
 			return ctx.Err()
@@ -182,6 +188,7 @@ func (x *Converter) setClass(ctx context.Context, e Entry) (bool, error) {
 	old, ok := x.tree.Class(e.Ino)
 	c := old
 	c.Copies, c.MinCopies, c.Code, c.Disk, c.Unit, c.ReadAhead = x.c.Copies, x.c.MinCopies, x.c.Code, x.c.Disk, x.c.Unit, x.c.ReadAhead
+	c.Remote, c.RemoteAfter = x.c.Remote, x.c.RemoteAfter
 	if !ok || c == old {
 		return false, nil
 	}
@@ -195,7 +202,8 @@ func (x *Converter) setClass(ctx context.Context, e Entry) (bool, error) {
 // file gives the blobs of a file their form. slots bounds how many are under way
 // in all.
 func (x *Converter) file(ctx context.Context, ino cluster.Ino, slots chan struct{}) error {
-	if x.c.Unit != cluster.NoUnit {
+	cold := x.c.Remote != 0 && x.r.cfg.Tier.Cold(ino)
+	if x.c.Unit != cluster.NoUnit && !cold {
 		x.stripe(ctx, ino) // before its blobs get their form: new ones have it
 		if err := x.going(); err != nil {
 			return err
@@ -223,7 +231,7 @@ func (x *Converter) file(ctx context.Context, ino cluster.Ino, slots chan struct
 			}
 			wg.Go(func() {
 				defer func() { <-slots }()
-				x.blob(ctx, b)
+				x.blob(ctx, b, cold)
 			})
 		}
 	}
@@ -255,11 +263,14 @@ func (x *Converter) first(b cluster.BlobID) bool {
 	return true
 }
 
-// blob gives a blob its form.
-func (x *Converter) blob(ctx context.Context, b cluster.BlobID) {
+// blob gives a blob its form. cold means that its file belongs in the remote.
+func (x *Converter) blob(ctx context.Context, b cluster.BlobID, cold bool) {
 	f, ok := x.r.cfg.Volume.Form(b)
 	if !ok {
 		return // freed meanwhile
+	}
+	if x.tier(ctx, b, &f, cold) {
+		return
 	}
 	disk, pinned := x.c.Disk, f.Disk != x.c.Disk && f.pinned()
 	if pinned {
@@ -291,6 +302,11 @@ func (x *Converter) blob(ctx context.Context, b cluster.BlobID) {
 		code, copies = f.Code, f.Copies // it moves as it is
 	}
 	n, err := x.r.RecodeTo(ctx, b, code, copies, disk)
+	x.count(b, n, err)
+}
+
+// count records the outcome of moving n bytes of a blob.
+func (x *Converter) count(b cluster.BlobID, n uint64, err error) {
 	switch {
 	case err != nil:
 		x.failures.Add(1)

@@ -21,11 +21,14 @@ type Form struct {
 	// Known says that all of them are.
 	Classes []cluster.Class
 	Known   bool
+	// Remote, unless 0, holds the blob in place of a replica set. An Imported blob has no CRC.
+	Remote   cluster.RemoteID
+	Imported bool
 }
 
 // is reports whether a blob has a form already.
 func (f *Form) is(code cluster.Code, copies uint8) bool {
-	return f.Code == code && (!code.IsZero() || copies == 0 || f.Copies == copies)
+	return f.Remote == 0 && f.Code == code && (!code.IsZero() || copies == 0 || f.Copies == copies)
 }
 
 // wanted reports whether the class of a file that is known has the code.

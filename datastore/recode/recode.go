@@ -75,6 +75,8 @@ type Config struct {
 	Logger *slog.Logger
 	// Upkeep is placement.Options.Upkeep for the new blobs.
 	Upkeep bool
+	// Tier is needed only if the volume uses remotes.
+	Tier Tier
 }
 
 // Counters count since New.
@@ -214,17 +216,17 @@ const tries = 3
 // Errors: EIO if its bytes are not those that its record tells of, and those of
 // reading and putting.
 func (r *Recoder) Recode(ctx context.Context, b cluster.BlobID, code cluster.Code, copies uint8) (n uint64, err error) {
-	return r.recode(ctx, b, code, copies, nil)
+	return r.recode(ctx, b, code, copies, nil, false)
 }
 
 // RecodeTo is Recode that moves the blob to disks of a class, unless another file
 // has it on those where it is.
 func (r *Recoder) RecodeTo(ctx context.Context, b cluster.BlobID, code cluster.Code, copies uint8, disk cluster.DiskClass) (n uint64, err error) {
-	return r.recode(ctx, b, code, copies, &disk)
+	return r.recode(ctx, b, code, copies, &disk, false)
 }
 
-// recode is Recode, or RecodeTo with a class of disks.
-func (r *Recoder) recode(ctx context.Context, b cluster.BlobID, code cluster.Code, copies uint8, to *cluster.DiskClass) (n uint64, err error) {
+// recode is Recode, or RecodeTo with a class of disks. It leaves a remote blob alone unless recall is set.
+func (r *Recoder) recode(ctx context.Context, b cluster.BlobID, code cluster.Code, copies uint8, to *cluster.DiskClass, recall bool) (n uint64, err error) {
 	defer func() {
 		if err != nil {
 			r.errors.Add(1)
@@ -236,9 +238,14 @@ func (r *Recoder) recode(ctx context.Context, b cluster.BlobID, code cluster.Cod
 	}
 	for range tries {
 		form, ok := r.cfg.Volume.Form(b)
-		if !ok {
+		if !ok || form.Remote != 0 && !recall {
 			r.gone.Add(1)
 			return 0, nil
+		}
+		if form.Remote != 0 {
+			if err := r.cfg.Tier.Ready(form.Remote); err != nil {
+				return 0, err
+			}
 		}
 		disk := form.Disk
 		if to != nil && !form.pinned() {
@@ -259,7 +266,7 @@ func (r *Recoder) recode(ctx context.Context, b cluster.BlobID, code cluster.Cod
 			return 0, err
 		}
 		o := placement.Options{Copies: max(1, copies), MinCopies: form.minCopies(copies), Code: code, Disk: disk, Upkeep: r.cfg.Upkeep}
-		if form.striped() {
+		if form.Remote == 0 && form.striped() {
 			// What was on one set is on one again, and on the next what was on the next.
 			o.Stripe, o.Striped = placement.Stripe{Unit: uint64(form.Set)}, true
 		}
@@ -294,7 +301,7 @@ func (r *Recoder) move(ctx context.Context, w Writer, b cluster.BlobID, form For
 	if err := r.read(ctx, form, buf.B); err != nil {
 		return err
 	}
-	if on(ruleVerify) && checksum.Sum(buf.B) != form.CRC {
+	if on(ruleVerify) && !form.Imported && checksum.Sum(buf.B) != form.CRC {
 		return fmt.Errorf("recode: blob %v does not match its checksum and was not converted: %w", b, cluster.EIO)
 	}
 	placed, abandoned, err := placement.Place(ctx, r.cfg.Blobs, r.cfg.Group, o, w.Alloc, [][]byte{buf.B}, nil)
@@ -311,5 +318,8 @@ func (r *Recoder) move(ctx context.Context, w Writer, b cluster.BlobID, form For
 
 // read fills dst with a blob.
 func (r *Recoder) read(ctx context.Context, f Form, dst []byte) error {
+	if f.Remote != 0 {
+		return r.cfg.Tier.Read(ctx, f.Stored, dst)
+	}
 	return placement.Fill(ctx, r.cfg.Blobs, r.cfg.Group, placement.Coded{Blob: f.Stored, Len: f.Len, Code: f.Code, Members: f.Members}, 0, dst)
 }

@@ -30,7 +30,10 @@ func (v View) File(ino cluster.Ino) (pack.File, bool) {
 	}
 	return pack.File{
 		Size: a.Size, Changed: time.Unix(0, int64(a.Ctime)), Unit: a.Class.Unit,
-		Class: pack.Class{Copies: max(1, a.Class.Copies), MinCopies: a.Class.MinCopies, Code: a.Class.Code, Disk: a.Class.Disk},
+		Class: pack.Class{
+			Copies: max(1, a.Class.Copies), MinCopies: a.Class.MinCopies, Code: a.Class.Code, Disk: a.Class.Disk,
+			Remote: a.Class.Remote, RemoteAfter: a.Class.RemoteAfter,
+		},
 	}, true
 }
 
@@ -49,7 +52,7 @@ func (v View) Blob(id cluster.BlobID) (pack.Blob, bool) {
 	}
 	_, known := v.View.Owners(&b)
 	// Moving the live part of a blob that snapshots keep would only duplicate it.
-	out := pack.Blob{Len: b.Len, Bytes: b.Bytes, Fixed: !known || b.HistoryRefs > 0, Set: b.Set, Coded: b.Kind == volume.Coded}
+	out := pack.Blob{Len: b.Len, Bytes: b.Bytes, Fixed: !known || b.HistoryRefs > 0 || b.Remote != 0, Set: b.Set, Coded: b.Kind == volume.Coded}
 	if b.Shares == 0 {
 		out.Only = b.Ino
 	}

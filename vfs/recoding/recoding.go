@@ -38,11 +38,12 @@ func (v View) Form(id cluster.BlobID) (f recode.Form, ok bool) {
 		return f, false
 	}
 	set, ok := v.ReplicaSet(b.Set)
-	if !ok {
+	if !ok && b.Remote == 0 {
 		return f, false
 	}
 	f = recode.Form{
 		Stored: b.Stored, Len: b.Len, CRC: b.CRC, Code: set.Code, Copies: set.Copies, Disk: set.Disk, Set: b.Set, Members: set.Members, Queued: b.Queued,
+		Remote: b.Remote, Imported: b.Kind == volume.Imported,
 	}
 	owners, known := v.Owners(&b)
 	f.Known = known

@@ -1,0 +1,166 @@
+package tier
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/datastore/bufpool"
+	"github.com/hawserfs/hawser/datastore/checksum"
+	"github.com/hawserfs/hawser/internal/objstore"
+)
+
+const (
+	// Parallel is how many requests one job of a volume has in flight.
+	Parallel = 16
+	// backoff is how long a Mover leaves a remote alone after it has failed, so that a job
+	// does not spend a timeout and its rate limit on each of millions of blobs.
+	backoff = cluster.Time(5 * time.Second)
+	// uploadTimeout bounds how long an unfinished blob id delays garbage collection.
+	uploadTimeout = 10 * time.Minute
+)
+
+// A Volume is a volume's group; *member.Volume is one.
+type Volume interface {
+	View() volume.View
+	Sync(ctx context.Context) error
+	Commit(ctx context.Context, c fsm.Body) error
+}
+
+// A Writer numbers new blobs and commits them; *vfs.Job is one.
+type Writer interface {
+	Alloc() (cluster.BlobID, error)
+	Finish(ids ...cluster.BlobID)
+	Propose(ctx context.Context, b fsm.Body, blobs []volume.NewBlob) ([]byte, error)
+}
+
+// A Mover offloads the blobs of one volume, and implements recode.Tier. It is safe for
+// concurrent use, also with the movers of other nodes.
+type Mover struct {
+	ID     cluster.VolumeID
+	Volume Volume
+	Prefix Prefix
+	Blobs  Reader
+	Writer func(context.Context) (Writer, error)
+	Wait   func(ctx context.Context, bytes int) error // the rate limit
+	Now    func() cluster.Time
+
+	// Counters.
+	Moved, Bytes, Errors atomic.Uint64
+	Waiting              atomic.Uint64 // files that the last Drain left in the queue
+
+	mu      sync.Mutex
+	retryAt map[cluster.RemoteID]cluster.Time
+}
+
+// Ready implements recode.Tier.
+func (m *Mover) Ready(remote cluster.RemoteID) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.Now() < m.retryAt[remote] {
+		return cluster.EAGAIN.Errorf("remote %d failed recently", remote)
+	}
+	return nil
+}
+
+func (m *Mover) backOff(remote cluster.RemoteID) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.retryAt == nil {
+		m.retryAt = map[cluster.RemoteID]cluster.Time{}
+	}
+	m.retryAt[remote] = m.Now() + backoff
+}
+
+// Read implements recode.Tier.
+func (m *Mover) Read(ctx context.Context, id cluster.BlobID, dst []byte) error {
+	view := m.Volume.View()
+	err := m.Blobs.Read(ctx, view, m.ID, id, 0, dst)
+	if b, _ := view.Blob(id); b.Remote != 0 && errors.Is(err, cluster.EAGAIN) {
+		m.backOff(b.Remote)
+	}
+	return err
+}
+
+// Cold implements recode.Tier.
+func (m *Mover) Cold(ino cluster.Ino) bool {
+	a, _ := m.Volume.View().Inode(ino)
+	return a.Class.RemoteAfter == 0 || time.Duration(m.Now()-a.Ctime) >= time.Duration(a.Class.RemoteAfter)*time.Second
+}
+
+// Offload implements recode.Tier.
+func (m *Mover) Offload(ctx context.Context, id cluster.BlobID, remote cluster.RemoteID) (bytes uint64, kept bool, err error) {
+	view := m.Volume.View()
+	b, ok := view.Blob(id)
+	if !ok || b.Remote == remote || b.Kind == volume.Imported {
+		return 0, false, nil
+	}
+	if !view.MayOffload(&b, remote) {
+		return 0, true, nil
+	}
+	if err := errors.Join(m.Ready(remote), m.Ready(b.Remote)); err != nil {
+		return 0, false, err
+	}
+	if err := m.move(ctx, &b, remote); err != nil {
+		m.Errors.Add(1)
+		return 0, false, fmt.Errorf("blob %v: %w", id, err)
+	}
+	m.Moved.Add(1)
+	m.Bytes.Add(uint64(b.Len))
+	return uint64(b.Len), false, nil
+}
+
+func (m *Mover) move(ctx context.Context, b *volume.Blob, remote cluster.RemoteID) error {
+	if err := m.Wait(ctx, int(b.Len)); err != nil {
+		return err
+	}
+	// Not pooled: an HTTP transport may still read the body after a failed request has returned.
+	data := make([]byte, b.Len)
+	if err := m.Read(ctx, b.ID, data); err != nil {
+		return err
+	}
+	w, err := m.Writer(ctx)
+	if err != nil {
+		return err
+	}
+	c := volume.Offload{Blob: b.ID, From: b.Stored, CRC: checksum.Sum(data)}
+	if c.CRC != b.CRC {
+		return failure{cluster.EIO, ErrChecksum}
+	}
+	if c.To, err = w.Alloc(); err != nil {
+		return err
+	}
+	c.Object = volume.Object{ObjectSource: volume.ObjectSource{Remote: remote, Key: m.Prefix.key(c.To)}, Len: b.Len, Sums: chunkSums(data)}
+	if err := m.upload(ctx, &c.Object, data); err != nil {
+		w.Finish(c.To)
+		m.backOff(remote)
+		return err
+	}
+	_, err = w.Propose(ctx, c, []volume.NewBlob{{ID: c.To}})
+	return err
+}
+
+// upload stores an object and reads it back, which also proves that the credentials can read it.
+func (m *Mover) upload(ctx context.Context, o *volume.Object, data []byte) error {
+	ctx, cancel := context.WithTimeout(ctx, uploadTimeout)
+	defer cancel()
+	store, err := m.Blobs.Open(o.Remote)
+	if err != nil {
+		return err
+	}
+	if _, err := objstore.PutBytes(ctx, store, o.Key, data); err != nil {
+		return err
+	}
+	buf := bufpool.Get(len(data))
+	defer buf.Release()
+	if err = readVerified(ctx, store, o, 0, buf.B); Damaged(err) {
+		m.Blobs.report(o.Remote, fmt.Errorf("an upload failed verification, so its data was not moved: %w", err))
+	}
+	return err
+}

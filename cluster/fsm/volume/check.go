@@ -75,6 +75,7 @@ func Check(v View, report func(Problem)) CheckResult {
 	c.checkRemotes()
 	c.checkConversions()
 	c.checkSeals()
+	c.checkJobs()
 	c.checkSnapshots()
 	c.checkLocks()
 	c.checkLockIndex()
@@ -144,7 +145,7 @@ func parts(n uint64) uint64 { return n/countMax + 1 }
 func (c *checker) checkKeys() {
 	for p := byte('A'); p <= 'Z'; p++ {
 		switch p {
-		case prefixVolume, prefixRemote, prefixInode, prefixDirent, prefixXattr, prefixExtent, prefixBlob, prefixSetBlob,
+		case prefixJob, prefixVolume, prefixRemote, prefixInode, prefixDirent, prefixXattr, prefixExtent, prefixBlob, prefixSetBlob,
 			prefixGarbage, prefixSet, prefixLock, prefixState, prefixUnlinked, prefixUsage, prefixMark, prefixOwner,
 			prefixThin, prefixToCode, prefixConversion, prefixSeal, prefixHistory, prefixSnapshot, 'W':
 			continue

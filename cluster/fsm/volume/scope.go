@@ -21,7 +21,7 @@ func Scope(inos []uint64, cmd []byte) ([]uint64, bool) {
 		for _, ino := range decodeInos(&d) {
 			inos = append(inos, uint64(ino))
 		}
-	case KindCollected, KindOffload, KindObjectsDeleted, KindDequeueCold, KindSweepSnapshot:
+	case KindCollected, KindOffload, KindObjectsDeleted, KindDequeueCold, KindSweepSnapshot, KindPutJob, KindDeleteJob:
 	default:
 		return inos, false
 	}

@@ -32,6 +32,7 @@ type Config struct {
 	VirtualHost bool   // always put the bucket in the host name
 	OpaqueETags bool   // an ETag that looks like an MD5 digest need not be one
 
+	Dial Dial // nil: plain TCP
 	// Observe, unless nil, receives the payload size and the outcome of every attempt.
 	Observe func(op objstore.Op, bytes int64, err error)
 }
@@ -59,7 +60,7 @@ func New(c Config) (*Store, error) {
 		return nil, errors.New("the credentials need both an access key and a secret key")
 	}
 	s := &Store{cfg: c}
-	if s.transport, err = newTransport(c.CA); err != nil {
+	if s.transport, err = newTransport(c.CA, c.Dial); err != nil {
 		return nil, err
 	}
 	options := &minio.Options{

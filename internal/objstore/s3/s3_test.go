@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"log"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -36,15 +35,11 @@ func withServer(t *testing.T, h http.HandlerFunc, test func(*testing.T, *Store))
 		server := &http.Server{Handler: h}
 		go server.Serve(l)
 		defer server.Close()
-		s, err := New(Config{Endpoint: "http://127.0.0.1:1", Bucket: "bucket", AccessKey: "access-key", SecretKey: "secret-key", SessionToken: token})
+		s, err := New(Config{Endpoint: "http://127.0.0.1:1", Bucket: "bucket", AccessKey: "access-key", SecretKey: "secret-key", SessionToken: token, Dial: network.Dial})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer s.Close()
-		s.transport.DialContext = func(ctx context.Context, _, addr string) (net.Conn, error) {
-			c, err := network.Dial(ctx, addr)
-			return stallConn{c}, err
-		}
 		test(t, s)
 	})
 }
@@ -76,7 +71,6 @@ func trickle(pause time.Duration) http.HandlerFunc {
 			w.(http.Flusher).Flush()
 			select {
 			case <-time.After(pause):
-				pause = min(pause, 10*time.Second)
 			case <-r.Context().Done():
 				return
 			}

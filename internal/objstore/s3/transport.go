@@ -15,8 +15,18 @@ const (
 	stallTimeout = 20 * time.Second
 )
 
+// Dial opens a connection to HOST:PORT.
+type Dial func(ctx context.Context, addr string) (net.Conn, error)
+
+func dialTCP(ctx context.Context, addr string) (net.Conn, error) {
+	return (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", addr)
+}
+
 // newTransport returns an HTTP/1.1 transport, so that parallel requests have their own connections.
-func newTransport(ca string) (*http.Transport, error) {
+func newTransport(ca string, dial Dial) (*http.Transport, error) {
+	if dial == nil {
+		dial = dialTCP
+	}
 	config := &tls.Config{}
 	if ca != "" {
 		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM([]byte(ca)) {
@@ -24,8 +34,8 @@ func newTransport(ca string) (*http.Transport, error) {
 		}
 	}
 	return &http.Transport{
-		DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
-			c, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, network, addr)
+		DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
+			c, err := dial(ctx, addr)
 			if err != nil {
 				return nil, err
 			}

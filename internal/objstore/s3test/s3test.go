@@ -33,9 +33,8 @@ type Server struct {
 
 // A Host is where a server runs.
 type Host struct {
-	Addr string // to listen on
-	// Via is the address at which the test's own process reaches Addr.
-	Via     string
+	Addr    string  // to listen on
+	Dial    s3.Dial // from the test's own process
 	Command func(program string, args ...string) *exec.Cmd
 }
 
@@ -49,7 +48,7 @@ func Start(t testing.TB) *Server {
 		t.Fatal(err)
 	}
 	l.Close()
-	return StartOn(t, Host{Addr: l.Addr().String(), Via: l.Addr().String(), Command: exec.Command})
+	return StartOn(t, Host{Addr: l.Addr().String(), Command: exec.Command})
 }
 
 // StartOn starts a server on a host.
@@ -65,7 +64,7 @@ func StartOn(t testing.TB, host Host) *Server {
 		err = os.MkdirAll(filepath.Join(s.dir, "data", s.Bucket), 0o700)
 	}
 	if err == nil {
-		s.Store, err = s3.New(s3.Config{Endpoint: "http://" + host.Via, Bucket: s.Bucket, AccessKey: s.AccessKey, SecretKey: s.SecretKey})
+		s.Store, err = s3.New(s3.Config{Endpoint: s.Endpoint, Dial: host.Dial, Bucket: s.Bucket, AccessKey: s.AccessKey, SecretKey: s.SecretKey})
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -16,11 +16,15 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/datastore/segment"
 	"github.com/hawserfs/hawser/internal/vfs/adapter"
+	"github.com/hawserfs/hawser/internal/vfs/tier"
 )
 
 // A Checker verifies volumes: first each volume's state by itself, then what
 // the stores hold against it.
 type Checker struct {
+	// Remotes may be set before the first call. nil: remote blobs are reported as not checked.
+	Remotes tier.Opener
+
 	req    Request
 	report func(Event)
 	stores Stores
@@ -145,6 +149,10 @@ func (c *Checker) Volume(ctx context.Context, v Volume) error {
 			return nil
 		})
 	}
+	g.Go(func() error {
+		c.remotes(ctx, v)
+		return ctx.Err()
+	})
 	if err := g.Wait(); err != nil || !c.req.Data {
 		return err
 	}

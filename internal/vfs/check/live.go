@@ -11,14 +11,16 @@ import (
 	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/datastore/segment"
 	"github.com/hawserfs/hawser/internal/vfs/datapath"
+	"github.com/hawserfs/hawser/internal/vfs/tier"
 )
 
 // Live checks a running cluster from node m.
-func Live(ctx context.Context, m *member.Node, data *datapath.Path, req Request, report func(Event)) (Summary, error) {
+func Live(ctx context.Context, m *member.Node, data *datapath.Path, remotes tier.Opener, req Request, report func(Event)) (Summary, error) {
 	if !m.Member() {
 		return Summary{}, member.ErrNotMember
 	}
 	c := New(req, liveStores{m, data}, report)
+	c.Remotes = remotes
 	compare := func(name string, id cluster.GroupID) (usable bool, err error) {
 		r, err := m.Replica(id)
 		if err == nil {

@@ -34,4 +34,8 @@ type Summary struct {
 	Replicas int `json:"replicas,omitempty"`
 	// NotCompared names the replicas that were not compared, each with the reason.
 	NotCompared []string `json:"not_compared,omitempty"`
+	// RemoteBlobs counts the blobs that were checked in object storage.
+	RemoteBlobs uint64 `json:"remote_blobs,omitempty"`
+	// SkippedRemotes says which were not, each with the reason.
+	SkippedRemotes []string `json:"skipped_remotes,omitempty"`
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -15,6 +16,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/pack"
 	"github.com/hawserfs/hawser/datastore/recode"
 	"github.com/hawserfs/hawser/internal/vfs/adapter"
+	"github.com/hawserfs/hawser/internal/vfs/tier"
 	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/vfs/packing"
 	"github.com/hawserfs/hawser/vfs/recoding"
@@ -48,6 +50,9 @@ type recoder struct {
 	v     *member.Volume
 	cold  *recode.Recoder // of the list of blobs to be coded
 	walks *recode.Recoder // of conversions
+	tier  *tier.Mover
+	// converting pauses the queue of cold files, which would upload the same blobs.
+	converting atomic.Bool
 	// converters are those of the conversions that run here, by directory.
 	converters map[cluster.Ino]*converter
 }
@@ -66,6 +71,11 @@ func (rs *Recoders) run(ctx context.Context, v *member.Volume) {
 		Volume: packing.View{View: v.View()}, Mover: mover, Home: mover.home, Wait: c.Wait, Lead: x.leads, Logger: c.Logger,
 	})
 	c.Stripe = adapter.Stripe(stripes)
+	x.tier = &tier.Mover{
+		ID: v.Info.ID, Volume: v, Prefix: cfg.tierPrefix(v.Info.ID), Blobs: cfg.blobs(), Wait: c.Wait, Now: now,
+		Writer: func(ctx context.Context) (tier.Writer, error) { return cfg.writer(ctx, v.Info.ID) },
+	}
+	c.Tier = x.tier
 	x.cold, x.walks = recode.New(c), recode.New(c)
 	rs.mu.Lock()
 	rs.of[v.Info.ID] = x
@@ -77,6 +87,8 @@ func (rs *Recoders) run(ctx context.Context, v *member.Volume) {
 	}()
 	var wg sync.WaitGroup
 	defer wg.Wait()
+	wg.Go(func() { x.offloadCold(ctx) })
+	wg.Go(func() { cfg.collectObjects(ctx, v) })
 	wg.Go(func() {
 		for wait.NextTick(ctx, cfg.Recode.Every) {
 			x.codeCold(ctx)
@@ -94,6 +106,8 @@ func (rs *Recoders) Status() (out []RecodeStatus) {
 	for _, x := range rs.of {
 		c, w := x.cold.Counters(), x.walks.Counters()
 		c.Blobs, c.Bytes, c.Gone, c.Kept, c.Errors = c.Blobs+w.Blobs, c.Bytes+w.Bytes, c.Gone+w.Gone, c.Kept+w.Kept, c.Errors+w.Errors
+		c.Blobs, c.Bytes = c.Blobs+x.tier.Moved.Load(), c.Bytes+x.tier.Bytes.Load()
+		c.Errors, c.Waiting = c.Errors+x.tier.Errors.Load(), c.Waiting+x.tier.Waiting.Load()
 		if c != (recode.Counters{}) && (c.Blobs > 0 || x.leads()) {
 			out = append(out, RecodeStatus{Volume: x.v.Name(), Counters: c})
 		}
@@ -110,6 +124,16 @@ func (x *recoder) codeCold(ctx context.Context) {
 		var err error
 		if _, done, err = x.cold.Step(ctx, now()); err != nil && ctx.Err() == nil {
 			x.cfg.Logger.Debug("failed to erasure-code cold blobs", "volume", x.v.Name(), "err", err)
+		}
+	}
+}
+
+// offloadCold moves cold files to their remotes until ctx ends.
+func (x *recoder) offloadCold(ctx context.Context) {
+	const pausePerFile = 50 * time.Microsecond // keeps the cost of scanning a long queue low
+	for wait.NextTick(ctx, x.cfg.Recode.Every+time.Duration(x.tier.Waiting.Load())*pausePerFile) {
+		if err := x.tier.Drain(ctx, func() bool { return !x.converting.Load() && x.leads() }); err != nil && ctx.Err() == nil {
+			x.cfg.Logger.Warn("failed to move cold data to a remote; will retry", "volume", x.v.Name(), "err", err)
 		}
 	}
 }
@@ -146,8 +170,14 @@ func (x *recoder) convertAll(ctx context.Context) {
 		k := x.converters[c.Dir]
 		if k == nil || k.initial.ID != c.ID {
 			k = &converter{initial: c}
-			k.Converter = x.walks.Convert(
-				recode.Conversion{Dir: c.Dir, Copies: c.Copies, MinCopies: c.MinCopies, Code: c.Code, Disk: c.Disk, Unit: c.Unit, ReadAhead: c.ReadAhead, Begun: c.Begun}, x, func() error { return x.proceed(&c) })
+			to := recode.Conversion{
+				Dir: c.Dir, Copies: c.Copies, MinCopies: c.MinCopies, Code: c.Code, Disk: c.Disk, Unit: c.Unit, ReadAhead: c.ReadAhead, Begun: c.Begun,
+				Remote: c.Remote, RemoteAfter: c.RemoteAfter, CopyImported: c.CopyImported,
+			}
+			if len(x.RemoteUsage()) > 0 {
+				to.Parallel = tier.Parallel
+			}
+			k.Converter = x.walks.Convert(to, x, func() error { return x.proceed(&c) })
 		}
 		running[c.Dir] = k
 		x.convert(ctx, k)
@@ -167,6 +197,8 @@ func (x *recoder) proceed(c *volume.Conversion) error {
 // convert runs one pass of a conversion, and commits its progress during and after it.
 // convert runs one pass of a conversion, and commits its progress during and after it.
 func (x *recoder) convert(ctx context.Context, k *converter) {
+	x.converting.Store(k.initial.Remote != 0)
+	defer x.converting.Store(false)
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() {

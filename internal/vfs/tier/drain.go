@@ -21,6 +21,7 @@ const page = 256
 // Drain goes through the queue of cold files once, while proceed returns true, and offloads
 // those that are due. A file that fails stays queued; the first such error is returned.
 func (m *Mover) Drain(ctx context.Context, proceed func() bool) (err error) {
+	err = m.announce(ctx)
 	waiting, now := 0, m.Now()
 	for after := cluster.Ino(0); ctx.Err() == nil && proceed(); {
 		files := m.Volume.View().ColdFiles(after, page)

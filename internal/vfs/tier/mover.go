@@ -55,6 +55,8 @@ type Mover struct {
 	Moved, Bytes, Errors atomic.Uint64
 	Waiting              atomic.Uint64 // files that the last Drain left in the queue
 
+	unannounced atomic.Bool // a blob id was finished since announce last ran
+
 	mu      sync.Mutex
 	retryAt map[cluster.RemoteID]cluster.Time
 }
@@ -136,6 +138,7 @@ func (m *Mover) move(ctx context.Context, b *volume.Blob, remote cluster.RemoteI
 	if c.To, err = w.Alloc(); err != nil {
 		return err
 	}
+	defer m.unannounced.Store(true)
 	c.Object = volume.Object{ObjectSource: volume.ObjectSource{Remote: remote, Key: m.Prefix.key(c.To)}, Len: b.Len, Sums: chunkSums(data)}
 	if err := m.upload(ctx, &c.Object, data); err != nil {
 		w.Finish(c.To)
@@ -143,6 +146,19 @@ func (m *Mover) move(ctx context.Context, b *volume.Blob, remote cluster.RemoteI
 		return err
 	}
 	_, err = w.Propose(ctx, c, []volume.NewBlob{{ID: c.To}})
+	return err
+}
+
+// announce commits an empty command for its low-water mark. Without it, the last uploads
+// of a writer that falls idle could never be deleted.
+func (m *Mover) announce(ctx context.Context) error {
+	if !m.unannounced.Swap(false) {
+		return nil
+	}
+	w, err := m.Writer(ctx)
+	if err == nil {
+		_, err = w.Propose(ctx, volume.DequeueCold{}, nil)
+	}
 	return err
 }
 

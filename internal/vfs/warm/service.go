@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -36,6 +37,7 @@ const (
 
 	maxFrames     = 64 // in a request
 	parallelLoads = 8
+	remoteLoads   = 32 // in parallel, to hide the latency of object storage
 	callTimeout   = 5 * time.Minute
 )
 
@@ -153,6 +155,9 @@ func (s *Service) load(ctx context.Context, fs *vfs.System, q Request) error {
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(parallelLoads)
+	if slices.ContainsFunc(q.Frames, func(f Frame) bool { b, _ := v.View().Blob(f.Blob); return b.Remote != 0 }) {
+		g.SetLimit(remoteLoads)
+	}
 	for _, f := range q.Frames {
 		g.Go(func() error {
 			if err := ctx.Err(); err != nil {

@@ -59,6 +59,7 @@ type Class struct {
 	Convert bool `json:"convert,omitempty"`
 	// Conversion is the number of the conversion that was begun.
 	Conversion uint64 `json:"conversion,omitempty"`
+	Tier
 }
 
 // InitRequest makes a cluster.

@@ -39,6 +39,7 @@ type Conversion struct {
 	Bytes  uint64 `json:"bytes"`
 	Kept   uint64 `json:"kept"`   // blobs that stay as they are, as a file elsewhere shares them and needs more
 	Errors uint64 `json:"errors"` // attempts that failed; they are made again
+	Tier
 }
 
 // Running reports whether the conversion is neither done nor cancelled.

@@ -97,6 +97,10 @@ type FileBlob struct {
 	Code   string               `json:"code,omitempty"` // its copies are shards of this erasure code
 	Need   int                  `json:"need"`           // how many of the copies make up the blob
 	Copies []FileCopy           `json:"copies"`
+	// A blob in object storage has a remote and a key, no replica set, and one copy without
+	// a store. Its State is offloaded or imported.
+	Remote string `json:"remote,omitempty"`
+	Key    string `json:"key,omitempty"`
 }
 
 // A FileCopy is a copy of a blob, or a shard of it.

@@ -49,7 +49,7 @@ func New(c Config) *Backend { return &Backend{c} }
 
 // Check implements admin.Backend.
 func (b *Backend) Check(ctx context.Context, req admin.CheckRequest, report func(admin.CheckEvent)) (admin.CheckSummary, error) {
-	return check.Live(ctx, b.cfg.Member, b.cfg.Data, req, report)
+	return check.Live(ctx, b.cfg.Member, b.cfg.Data, b.cfg.Remotes.OpenForJob, req, report)
 }
 
 // Status implements admin.Backend.
@@ -86,6 +86,9 @@ func (b *Backend) Init(ctx context.Context, req admin.InitRequest) error {
 	}
 	if class.ReadAhead != cluster.AdaptiveReadAhead {
 		return cluster.EINVAL.Errorf("cannot use readahead=%v yet: create the cluster, then run `hawser class set`", class.ReadAhead)
+	}
+	if req.Class.Tier != (admin.Tier{}) {
+		return cluster.EINVAL.Errorf("cannot use a remote yet: create the cluster, then run `hawser remote add` and `hawser class set`")
 	}
 	create := b.cfg.Member.Init
 	if req.Secure {

@@ -21,13 +21,14 @@ func (b *Backend) Class(ctx context.Context, name string) (admin.Class, error) {
 	if err != nil {
 		return admin.Class{Path: name}, err
 	}
-	return describeClass(name, a.Class), nil
+	return b.describeClass(name, a.Class), nil
 }
 
-func describeClass(name string, c cluster.Class) admin.Class {
+func (b *Backend) describeClass(name string, c cluster.Class) admin.Class {
 	return admin.Class{
 		Path: name, Consistency: c.Consistency.String(), Copies: c.Copies, MinCopies: admin.ExplicitMinCopies(c.MinCopies),
 		Code: c.Code.String(), Disk: c.Disk.String(), Unit: c.Unit.String(), ReadAhead: explicitReadAhead(c.ReadAhead),
+		Tier: b.describeTier(c.Remote, c.RemoteAfter),
 	}
 }
 
@@ -52,6 +53,9 @@ func (b *Backend) SetClass(ctx context.Context, class admin.Class) (admin.Class,
 	if err != nil {
 		return class, err
 	}
+	if err := b.applyTier(ctx, class.Tier, &c); err != nil {
+		return class, err
+	}
 	if err := b.checkPlacement(c); err != nil {
 		return class, err
 	}
@@ -67,11 +71,11 @@ func (b *Backend) SetClass(ctx context.Context, class admin.Class) (admin.Class,
 		return class, fmt.Errorf("the class is set but not usable yet: %w", err)
 	}
 	if class.Convert {
-		x, err := v.PutConversion(ctx, volume.Conversion{Dir: a.Ino, Path: class.Path, Copies: c.Copies, MinCopies: c.MinCopies, Code: c.Code, Disk: c.Disk, Unit: c.Unit, ReadAhead: c.ReadAhead})
+		x, err := v.PutConversion(ctx, volume.NewConversion(a.Ino, class.Path, c))
 		if err != nil {
 			return class, fmt.Errorf("the class is set, but the conversion failed to start: %w", err)
 		}
-		set := describeClass(class.Path, c)
+		set := b.describeClass(class.Path, c)
 		set.Conversion = x.ID
 		return set, nil
 	}
@@ -149,7 +153,7 @@ func (b *Backend) Conversions(ctx context.Context) ([]admin.Conversion, error) {
 			return nil, fmt.Errorf("volume %s: %w", v.Name(), err)
 		}
 		for _, c := range v.View().Conversions() {
-			list = append(list, describeConversion(v.Name(), &c))
+			list = append(list, b.describeConversion(v.Name(), &c))
 		}
 	}
 	slices.SortFunc(list, func(a, b admin.Conversion) int {
@@ -158,11 +162,11 @@ func (b *Backend) Conversions(ctx context.Context) ([]admin.Conversion, error) {
 	return list, nil
 }
 
-func describeConversion(name string, c *volume.Conversion) admin.Conversion {
+func (b *Backend) describeConversion(name string, c *volume.Conversion) admin.Conversion {
 	x := admin.Conversion{
 		ID: c.ID, Volume: name, Path: c.Path, Copies: c.Copies, MinCopies: c.MinCopies, Code: c.Code.String(), Disk: c.Disk.String(), Unit: c.Unit.String(), State: conversionState(c.State),
 		Begun: time.Unix(0, int64(c.Begun)), Pass: c.Pass, Walked: c.Walked, Files: c.Files, Blobs: c.Blobs, Bytes: c.Bytes,
-		Kept: c.Kept, Errors: c.Errors,
+		Kept: c.Kept, Errors: c.Errors, Tier: b.describeTier(c.Remote, c.RemoteAfter),
 	}
 	if c.Ended != 0 {
 		at := time.Unix(0, int64(c.Ended))

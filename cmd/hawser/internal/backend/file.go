@@ -29,7 +29,7 @@ func (b *Backend) File(ctx context.Context, path string, verify bool) (admin.Fil
 	view := v.View()
 	f := admin.File{
 		Path: path, Volume: v.Name(), Ino: uint64(a.Ino), Type: typeName(a.Type), Size: a.Size, Used: a.Used,
-		Class: className(a.Class),
+		Class: className(a.Class) + b.describeTier(a.Class.Remote, a.Class.RemoteAfter).Settings(", "),
 	}
 	if a.Type != cluster.TypeRegular {
 		return f, nil
@@ -63,6 +63,16 @@ func (b *Backend) File(ctx context.Context, path string, verify bool) (admin.Fil
 		}
 		if blob.Kind == volume.Coded {
 			fb.Code, fb.Need = set.Code.String(), int(set.Code.K)
+		}
+		if o, remote := view.Object(&blob); remote {
+			fb.Remote, fb.Key, fb.State, fb.Copies = b.describeTier(o.Remote, 0).Remote, o.Key, "offloaded", make([]admin.FileCopy, 1)
+			if o.Imported() {
+				fb.State = "imported"
+			}
+			asks.Go(func() error {
+				b.checkObject(ctx, &fb.Copies[0], &o, verify)
+				return nil
+			})
 		}
 		f.Blobs = append(f.Blobs, fb)
 		for i, m := range set.Members {

@@ -194,6 +194,9 @@ func (d *scrubRun) path(ctx context.Context, path string) error {
 	w.flush()
 	if err = errors.Join(err, checks.Wait()); err == nil {
 		d.progress("%s: %d files, %d blobs", path, w.files, w.blobs)
+		if w.remote > 0 {
+			d.progress("%s: %d of them are in remotes and were not read: use `hawser check --data`", path, w.remote)
+		}
 	}
 	return err
 }
@@ -224,6 +227,7 @@ type pathScrub struct {
 	batches      map[cluster.StoreID]*keyBatch
 	send         func(cluster.StoreID, []cluster.BlobKey)
 	files, blobs uint64
+	remote       uint64 // blobs
 }
 
 type keyBatch struct {
@@ -263,6 +267,9 @@ func (w *pathScrub) file(ino cluster.Ino) {
 		blob, ok := w.view.Blob(b)
 		if !ok {
 			continue // freed meanwhile
+		}
+		if blob.Remote != 0 {
+			w.remote++
 		}
 		set, _ := w.view.ReplicaSet(blob.Set)
 		for _, id := range set.Members {

@@ -95,6 +95,12 @@ func writeSummary(w io.Writer, s admin.CheckSummary) {
 	for _, what := range s.NotCompared {
 		fmt.Fprintln(w, "NOT COMPARED:", what)
 	}
+	if s.RemoteBlobs > 0 {
+		fmt.Fprintf(w, "%d blobs checked in remotes\n", s.RemoteBlobs)
+	}
+	for _, what := range s.SkippedRemotes {
+		fmt.Fprintln(w, "NOT CHECKED:", what)
+	}
 	if s.Unused > 0 {
 		fmt.Fprintf(w, "%d copies are unreferenced and await garbage collection\n", s.Unused)
 	}

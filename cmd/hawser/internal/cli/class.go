@@ -49,7 +49,10 @@ func (s *shared) class() *cobra.Command {
 			"  ec           erasure code, such as 4+2, or none\n" +
 			"  disk         the only disk type to use: ssd, hdd or any (see `hawser disk list`)\n" +
 			"  unit         stripe unit: 1MiB, 2MiB, 4MiB, 8MiB, 16MiB or none\n" +
-			"  readahead    adaptive, none, or a fixed window: a power of two from 1MiB to 64MiB\n\n" +
+			"  readahead    adaptive, none, or a fixed window: a power of two from 1MiB to 64MiB\n" +
+			"  remote       move the data of cold files to this remote (see `hawser remote list`), or none\n" +
+			"  remote_after time without a change that makes a file cold, such as 30d, or default:\n" +
+			"               one hour, but --convert moves all existing data\n\n" +
 			"With fewer stores than min_copies, writes wait. A slow store never reduces the number of copies.\n" +
 			"Writes of up to 16 KiB go to the Raft log first, and need only its quorum.\n\n" +
 			"With ec, long sequential writes are erasure-coded immediately. Other data stays replicated until\n" +
@@ -62,7 +65,7 @@ func (s *shared) class() *cobra.Command {
 				return err
 			}
 			if class.Convert = convert; !convert && len(args) == 1 {
-				return errors.New("nothing to set: pass consistency=strict|relaxed, copies=1|2|3, min_copies=default|1|2|3, ec=none|K+M, disk=any|ssd|hdd, unit=none|1MiB|...|16MiB or readahead=adaptive|none|1MiB|...|64MiB; or --convert, to apply the current class to existing files")
+				return errors.New("nothing to set: pass consistency=strict|relaxed, copies=1|2|3, min_copies=default|1|2|3, ec=none|K+M, disk=any|ssd|hdd, remote=none|NAME, unit=none|1MiB|...|16MiB or readahead=adaptive|none|1MiB|...|64MiB; or --convert, to apply the current class to existing files")
 			}
 			err = with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *admin.Client) error {
 				if class, err = c.SetClass(ctx, class); err != nil {
@@ -153,7 +156,7 @@ func conversionOf(ctx context.Context, c *admin.Client, class admin.Class) (admi
 func progressOf(x *admin.Conversion) string {
 	s := fmt.Sprintf("%s: pass %d, %d of %d files; %d blobs, %s converted", x.State, x.Pass, x.Walked, x.Files, x.Blobs, humanize.IBytes(x.Bytes))
 	if x.Kept > 0 {
-		s += fmt.Sprintf("; %d blobs skipped because they are shared with files that need more redundancy", x.Kept)
+		s += fmt.Sprintf("; %d blobs skipped because they are shared with files that need more redundancy or another location", x.Kept)
 	}
 	if x.Errors > 0 {
 		s += fmt.Sprintf("; %d attempts failed", x.Errors)
@@ -173,7 +176,7 @@ func writeConversions(w io.Writer, list []admin.Conversion) {
 		if x.Ended != nil {
 			since = *x.Ended
 		}
-		fmt.Fprintf(t, "%s\tcopies=%d%s ec=%s%s\t%s\t%s\t%d\t%d of %d\t%d\t%s\t%d\t%d\n", x.Path, x.Copies, minCopies(" ", x.MinCopies), x.Code, where(x.Disk, x.Unit), x.State, humanize.Time(since),
+		fmt.Fprintf(t, "%s\tcopies=%d%s ec=%s%s\t%s\t%s\t%d\t%d of %d\t%d\t%s\t%d\t%d\n", x.Path, x.Copies, minCopies(" ", x.MinCopies), x.Code, where(x.Disk, x.Unit)+x.Settings(" "), x.State, humanize.Time(since),
 			x.Pass, x.Walked, x.Files, x.Blobs, humanize.IBytes(x.Bytes), x.Kept, x.Errors)
 	}
 	t.flush()
@@ -186,7 +189,7 @@ func parseClass(path string, words []string) (admin.Class, error) {
 		key, value, ok := strings.Cut(strings.ToLower(w), "=")
 		switch {
 		case !ok:
-			return class, fmt.Errorf("%q is not KEY=VALUE: write consistency=strict|relaxed, copies=1|2|3, min_copies=default|1|2|3, ec=none|K+M, disk=any|ssd|hdd, unit=none|1MiB|...|16MiB or readahead=adaptive|none|1MiB|...|64MiB", w)
+			return class, fmt.Errorf("%q is not KEY=VALUE: write consistency=strict|relaxed, copies=1|2|3, min_copies=default|1|2|3, ec=none|K+M, disk=any|ssd|hdd, remote=none|NAME, unit=none|1MiB|...|16MiB or readahead=adaptive|none|1MiB|...|64MiB", w)
 		case key == "consistency":
 			if value != "strict" && value != "relaxed" {
 				return class, fmt.Errorf("consistency is %q: it must be strict or relaxed", value)
@@ -236,8 +239,18 @@ func parseClass(path string, words []string) (admin.Class, error) {
 				return class, err
 			}
 			class.ReadAhead = ahead.String()
+		case key == "remote":
+			if _, class.Remote, _ = strings.Cut(w, "="); value == "" { // a name keeps its case
+				return class, errors.New("remote is empty: it must be a name from `hawser remote list`, or none")
+			}
+		case key == "remote_after":
+			after, err := admin.ParseRemoteAfter(value)
+			if err != nil {
+				return class, err
+			}
+			class.RemoteAfter = after.String()
 		default:
-			return class, fmt.Errorf("unknown class key %q: use consistency, copies, min_copies, ec, disk, unit or readahead", key)
+			return class, fmt.Errorf("unknown class key %q: use consistency, copies, min_copies, ec, disk, unit, readahead, remote or remote_after", key)
 		}
 	}
 	return class, nil
@@ -275,5 +288,5 @@ func writeClass(w io.Writer, c admin.Class) {
 	if c.ReadAhead != "" {
 		fmt.Fprintf(w, " readahead=%s", c.ReadAhead)
 	}
-	fmt.Fprintln(w)
+	fmt.Fprintln(w, c.Settings(" "))
 }

@@ -64,8 +64,12 @@ func writeFile(w io.Writer, f admin.File) {
 	fmt.Fprintln(t, "\nBLOB\tLENGTH\tCRC32C\tREFERENCES\tREPLICA SET\tSTORE\tNODE\tCOPY")
 	for _, b := range f.Blobs {
 		for i, c := range b.Copies {
+			set, place := fmt.Sprintf("%d, %s", b.Set, b.State), fmt.Sprintf("%d\t%s", c.Store, c.Node)
+			if b.Remote != "" {
+				set, place = b.State, fmt.Sprintf("%s:%q\t-", b.Remote, b.Key)
+			}
 			if i == 0 {
-				fmt.Fprintf(t, "%s\t%d\t%08x\t%d\t%d, %s\t", b.Blob, b.Len, b.CRC, b.Refs, b.Set, b.State)
+				fmt.Fprintf(t, "%s\t%d\t%08x\t%d\t%s\t", b.Blob, b.Len, b.CRC, b.Refs, set)
 			} else {
 				fmt.Fprint(t, "\t\t\t\t\t")
 			}
@@ -76,7 +80,7 @@ func writeFile(w io.Writer, f admin.File) {
 			if c.Why != "" {
 				health += ": " + c.Why
 			}
-			fmt.Fprintf(t, "%d\t%s\t%s\n", c.Store, c.Node, health)
+			fmt.Fprintf(t, "%s\t%s\n", place, health)
 		}
 	}
 	t.flush()

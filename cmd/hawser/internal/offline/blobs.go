@@ -13,9 +13,10 @@ import (
 
 // A blobReader reads and verifies a volume's blobs from salvaged disks.
 type blobReader struct {
-	view   volume.View
-	group  cluster.GroupID
-	stores []*segment.Salvage
+	view    volume.View
+	group   cluster.GroupID
+	stores  []*segment.Salvage
+	objects *objectReader
 }
 
 // read reads a blob from the first disk that has it whole.
@@ -28,6 +29,8 @@ func (x *blobReader) read(id cluster.BlobID) (segment.Blocks, error) {
 	case volume.Copies:
 	case volume.Coded:
 		return x.decode(b)
+	case volume.Offloaded, volume.Imported:
+		return x.objects.read(x.view, &b)
 	default:
 		return segment.Blocks{}, fmt.Errorf("has unsupported kind %d", b.Kind)
 	}

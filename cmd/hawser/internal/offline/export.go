@@ -53,7 +53,7 @@ func Export(ctx context.Context, req ExportRequest, report, progress func(string
 		return sum, err
 	}
 	defer func() { err = errors.Join(err, o.close()) }()
-	volumes, err := o.exported(ctx, req.Data, req.Volume, report)
+	volumes, err := o.exported(req.Volume)
 	if err != nil {
 		return sum, err
 	}
@@ -71,7 +71,7 @@ func Export(ctx context.Context, req ExportRequest, report, progress func(string
 			to = filepath.Join(to, info.Title())
 		}
 		x := &exporter{
-			ctx: ctx, blobReader: blobReader{view, info.ID, o.scanned}, usage: usage, to: to, sum: &sum,
+			ctx: ctx, blobReader: blobReader{view, info.ID, o.scanned, o.objects}, usage: usage, to: to, sum: &sum,
 			report: report, progress: progress, links: map[cluster.Ino]string{},
 		}
 		if err := x.run(req.Path); err != nil {
@@ -82,15 +82,15 @@ func Export(ctx context.Context, req ExportRequest, report, progress func(string
 }
 
 // exported returns the volumes that were asked for.
-func (o *opened) exported(ctx context.Context, data []string, name string, report func(string)) ([]registry.Volume, error) {
+func (s *salvage) exported(name string) ([]registry.Volume, error) {
 	if n, err := strconv.ParseUint(name, 10, 32); err == nil {
 		return []registry.Volume{{ID: cluster.VolumeID(n), Name: name}}, nil
 	}
-	zero, err := o.salvaged(ctx, data, cluster.ClusterGroup, registry.New, report)
+	zero, err := s.registry()
 	if err != nil {
 		return nil, fmt.Errorf("%w: the registry is unavailable, so pass the volume's ID (its directory name under DATA/groups) to --volume", err)
 	}
-	all := registry.View{Reader: zero.Reader()}.Kept()
+	all := zero.Kept()
 	if name == "" {
 		return all, nil
 	}

@@ -6,10 +6,14 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"sync"
 
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/folder"
 	"github.com/hawserfs/hawser/datastore/segment"
+	"github.com/hawserfs/hawser/internal/vfs/remotes"
 )
 
 // A salvage holds the locked data directories and scanned disks of stopped nodes.
@@ -17,12 +21,25 @@ type salvage struct {
 	opened
 	locks   []*os.File
 	scanned []*segment.Salvage
+
+	registry func() (registry.View, error) // loaded when it is first needed
+	remotes  *remotes.Pool
+	objects  *objectReader
 }
 
 // openSalvage locks the data directories, recreates scratch, and scans the disks.
 // It reports and skips unreadable disks.
 func openSalvage(ctx context.Context, data, disks []string, scratch string, report, progress func(string)) (_ *salvage, err error) {
 	s := &salvage{opened: opened{log: slog.New(slog.DiscardHandler)}}
+	s.registry = sync.OnceValues(func() (registry.View, error) {
+		zero, err := s.salvaged(ctx, data, cluster.ClusterGroup, registry.New, report)
+		if err != nil {
+			return registry.View{}, err
+		}
+		return registry.View{Reader: zero.Reader()}, nil
+	})
+	s.remotes = remotes.NewPool(s.registry, s.log)
+	s.objects = &objectReader{ctx: ctx, open: s.remotes.Open, outages: map[cluster.RemoteID]outage{}}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, s.close())
@@ -62,6 +79,7 @@ func openSalvage(ctx context.Context, data, disks []string, scratch string, repo
 }
 
 func (s *salvage) close() error {
+	s.remotes.Close()
 	err := errors.Join(s.opened.close(), os.RemoveAll(s.scratch))
 	for _, disk := range s.scanned {
 		err = errors.Join(err, disk.Close())

@@ -50,7 +50,7 @@ func WithVolumes(ctx context.Context, req OpenRequest, report, progress func(str
 		return err
 	}
 	defer func() { err = errors.Join(err, s.close()) }()
-	infos, err := s.exported(ctx, req.Data, req.Volume, report)
+	infos, err := s.exported(req.Volume)
 	if err != nil {
 		return err
 	}
@@ -73,7 +73,7 @@ func WithVolumes(ctx context.Context, req OpenRequest, report, progress func(str
 			continue
 		}
 		view := volume.View{Reader: m.Reader()}
-		volumes = append(volumes, &Volume{info.ID, info.Title(), view, blobReader{view, info.ID, s.scanned}, cache})
+		volumes = append(volumes, &Volume{info.ID, info.Title(), view, blobReader{view, info.ID, s.scanned, s.objects}, cache})
 	}
 	if len(volumes) == 0 {
 		return errors.New("no readable volume: add the data directory of another node")

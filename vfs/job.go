@@ -41,6 +41,15 @@ func (j *Job) Put(ctx context.Context, class cluster.Class, data [][]byte) (volu
 // is erasure coded at once.
 func (j *Job) PutWith(ctx context.Context, class cluster.Class, o placement.Options, data [][]byte) (volume.NewBlob, error) {
 	o.Upkeep = true
+	return j.put(ctx, class, o, data)
+}
+
+// PutData puts new data of a file as a client's write would, without the space kept for upkeep.
+func (j *Job) PutData(ctx context.Context, class cluster.Class, ino Ino, off uint64, data [][]byte) (volume.NewBlob, error) {
+	return j.put(ctx, class, writeOptions(class, ino, off, length(data)), data)
+}
+
+func (j *Job) put(ctx context.Context, class cluster.Class, o placement.Options, data [][]byte) (volume.NewBlob, error) {
 	placed, err := j.m.put(ctx, j.s, class, o, data, nil)
 	if err != nil {
 		if errors.Is(err, cluster.EFENCED) {

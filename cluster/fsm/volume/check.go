@@ -59,9 +59,11 @@ func Check(v View, report func(Problem)) CheckResult {
 	})
 	c.checkSets()
 	c.checkInodes()
-	c.checkDirents()
-	c.checkLinks()
-	c.checkTree()
+	if c.checkMirror() {
+		c.checkDirents()
+		c.checkLinks()
+		c.checkTree()
+	}
 	c.checkXattrs()
 	c.checkExtents()
 	c.checkBlobs()
@@ -145,7 +147,7 @@ func parts(n uint64) uint64 { return n/countMax + 1 }
 func (c *checker) checkKeys() {
 	for p := byte('A'); p <= 'Z'; p++ {
 		switch p {
-		case prefixJob, prefixVolume, prefixRemote, prefixInode, prefixDirent, prefixXattr, prefixExtent, prefixBlob, prefixSetBlob,
+		case prefixJob, prefixMirror, prefixVolume, prefixRemote, prefixInode, prefixDirent, prefixXattr, prefixExtent, prefixBlob, prefixSetBlob,
 			prefixGarbage, prefixSet, prefixLock, prefixState, prefixUnlinked, prefixUsage, prefixMark, prefixOwner,
 			prefixThin, prefixToCode, prefixConversion, prefixSeal, prefixHistory, prefixSnapshot, 'W':
 			continue

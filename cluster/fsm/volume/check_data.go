@@ -142,6 +142,14 @@ func (c *checker) checkRefs() {
 		bytes := make(map[cluster.BlobID]uint64)
 		ends := make(map[cluster.BlobID]uint64) // the furthest that extents reach in it
 		history := make(map[cluster.BlobID]uint32)
+		c.eachStaged(func(u *Update) {
+			for _, b := range u.Blobs {
+				if uint64(b.ID)%n == part {
+					refs[b.ID]++
+					history[b.ID]++
+				}
+			}
+		})
 		c.eachVersion(prefixExtent, func(key []byte, death SnapshotID, val []byte) {
 			_, end, _ := parseExtentKey(key)
 			e, ok := decodeExtent(end, val)

@@ -101,8 +101,9 @@ func putInode(tx *fsm.Tx, n *inode) {
 	setVersioned(tx, nil, n.birth, appendInodeKey(s.key[:0], n.Ino), s.val)
 }
 
-// touch marks n changed by the current command, which fails if n is sealed.
+// touch marks n changed by the current command, which fails if n is sealed or in a mirror.
 func (n *inode) touch(tx *fsm.Tx) {
+	refuseOnMirror(tx)
 	n.checkSeal(tx)
 	n.Ctime = tx.Time()
 	n.Change = tx.Index()

@@ -9,6 +9,7 @@ import (
 // sort by number. The keys of prefixInode, prefixDirent, prefixXattr and
 // prefixExtent are versioned (see version.go) and end with genSuffix.
 const (
+	prefixMirror     = 'F' // kind …: see mirror.go
 	prefixJob        = 'A' // type 0 name
 	prefixVolume     = 'V' // the volume record
 	prefixInode      = 'I' // ino gen

@@ -56,10 +56,10 @@ func (v View) Seals() (all []Seal) {
 	return all
 }
 
-// Immutable reports whether an active seal has marked an inode.
+// Immutable reports whether an active seal has marked an inode, or the volume is a mirror.
 func (v View) Immutable(ino cluster.Ino) bool {
 	a, _ := v.Inode(ino)
-	return sealState(v.Reader, a.Seal).Active()
+	return sealState(v.Reader, a.Seal).Active() || isMirror(v.Reader)
 }
 
 // OverlappingSeal returns an active seal of directory dir, of an ancestor or of a descendant.

@@ -188,7 +188,7 @@ func applySetClass(tx *fsm.Tx, _ *fsm.Envelope, c *SetClass, dst []byte) ([]byte
 		return AttrResult{Attr: n.Attr}.AppendTo(dst), cluster.OK
 	}
 	n.Class = c.Class
-	if !sealState(tx, n.Seal).Active() { // a sealed tree can still be converted
+	if !sealState(tx, n.Seal).Active() && !isMirror(tx) { // a read-only tree can still be converted
 		n.touch(tx)
 	}
 	storeInode(tx, &n)
@@ -200,7 +200,7 @@ func applySetClass(tx *fsm.Tx, _ *fsm.Envelope, c *SetClass, dst []byte) ([]byte
 func applyTouch(tx *fsm.Tx, _ *fsm.Envelope, c *Touch, dst []byte) ([]byte, cluster.Errno) {
 	for _, ino := range c.Inos {
 		n, ok := loadInode(tx, ino)
-		if !ok || n.Atime >= c.Atime || sealState(tx, n.Seal).Active() {
+		if !ok || n.Atime >= c.Atime || sealState(tx, n.Seal).Active() || isMirror(tx) {
 			continue
 		}
 		n.Atime = c.Atime

@@ -1,0 +1,136 @@
+package volume
+
+import (
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/codec"
+)
+
+const (
+	mirrorFormat = 1
+	minUpdate    = 5 // encoded bytes of an update, or of one of its extents
+)
+
+// Kind returns KindBeginMirror.
+func (BeginMirror) Kind() fsm.Kind { return KindBeginMirror }
+
+// AppendTo appends the command's encoding to dst.
+func (c BeginMirror) AppendTo(dst []byte) []byte { return c.Job.AppendTo(append(dst, c.HashKey[:]...)) }
+
+func (c *BeginMirror) decode(d *codec.Dec) {
+	copy(c.HashKey[:], d.Fixed(len(c.HashKey)))
+	c.Job.decode(d)
+}
+
+// Kind returns KindStageUpdates.
+func (StageUpdates) Kind() fsm.Kind { return KindStageUpdates }
+
+// AppendTo appends the command's encoding to dst.
+func (c StageUpdates) AppendTo(dst []byte) []byte {
+	dst = codec.AppendUvarint(c.Fence.appendTo(dst), uint64(len(c.Updates)))
+	for i := range c.Updates {
+		dst = c.Updates[i].AppendTo(dst)
+	}
+	return dst
+}
+
+func (c *StageUpdates) decode(d *codec.Dec) {
+	c.Fence.decode(d)
+	for n := d.Count(minUpdate); n > 0 && d.Err() == nil; n-- {
+		c.Updates = append(c.Updates, DecodeUpdate(d))
+	}
+}
+
+// Kind returns KindStepMirror.
+func (StepMirror) Kind() fsm.Kind { return KindStepMirror }
+
+// AppendTo appends the command's encoding to dst.
+func (c StepMirror) AppendTo(dst []byte) []byte {
+	return appendMirrorPoint(append(c.Fence.appendTo(dst), byte(c.Action)), c.To)
+}
+
+func (c *StepMirror) decode(d *codec.Dec) {
+	c.Fence.decode(d)
+	if c.Action, c.To = MirrorAction(d.Uint8()), decodeMirrorPoint(d); c.Action > MirrorPromote {
+		d.FailUnknown()
+	}
+}
+
+func appendMirrorPoint(dst []byte, p MirrorPoint) []byte {
+	return appendUvarints(dst, p.Chain, p.Number, uint64(p.Time))
+}
+
+func decodeMirrorPoint(d *codec.Dec) MirrorPoint {
+	return MirrorPoint{d.Uvarint(), d.Uvarint(), cluster.Time(d.Uvarint())}
+}
+
+func appendMirror(dst []byte, m *Mirror) []byte {
+	dst = appendUvarints(appendMirrorPoint(append(dst, mirrorFormat), m.At), m.Staged, m.Switch)
+	return codec.AppendString(dst, m.cursor)
+}
+
+func parseMirror(val []byte) (Mirror, bool) {
+	d := codec.NewDec(val)
+	format := d.Uint8()
+	m := Mirror{At: decodeMirrorPoint(&d), Staged: d.Uvarint(), Switch: d.Uvarint(), cursor: d.String(maxString)}
+	return m, d.Done() == nil && format == mirrorFormat
+}
+
+// AppendUpdateKey appends the encoding of k to dst.
+func AppendUpdateKey(dst []byte, k UpdateKey) []byte {
+	return codec.AppendString(appendUvarints(append(dst, byte(k.Kind)), uint64(k.Ino), k.Pos), k.Xattr)
+}
+
+// DecodeUpdateKey reverses AppendUpdateKey.
+func DecodeUpdateKey(d *codec.Dec) UpdateKey {
+	return UpdateKey{Kind: UpdateKind(d.Uint8()), Ino: cluster.Ino(d.Uvarint()), Pos: d.Uvarint(), Xattr: d.String(cluster.MaxName)}
+}
+
+// AppendTo appends the update's encoding to dst. Backups store it too.
+func (u *Update) AppendTo(dst []byte) []byte {
+	dst = codec.AppendBool(AppendUpdateKey(dst, u.UpdateKey), u.Remove)
+	switch {
+	case u.Remove:
+		return dst
+	case u.Kind == UpdateData:
+		dst = codec.AppendUvarint(appendNewBlobs(dst, u.Blobs), uint64(len(u.Extents)))
+		for _, e := range u.Extents {
+			dst = codec.AppendBytes(appendUvarints(dst, e.Off-u.Pos, uint64(e.Len), uint64(e.Blob), uint64(e.BlobOff)), e.Bytes)
+		}
+		return dst
+	case u.Kind == UpdateInode:
+		dst = appendAttr(dst, &u.Attr)
+	case u.Kind == UpdateEntry:
+		dst = codec.AppendUvarint(dst, uint64(u.Child))
+	}
+	return codec.AppendString(dst, u.Value)
+}
+
+// DecodeUpdate reverses Update.AppendTo. The bytes of extents alias the input.
+func DecodeUpdate(d *codec.Dec) Update {
+	u := Update{UpdateKey: DecodeUpdateKey(d), Remove: d.Bool()}
+	switch {
+	case u.Kind < UpdateInode || u.Kind > UpdateData:
+		d.FailUnknown()
+	case u.Remove:
+		return u
+	case u.Kind == UpdateData:
+		u.Blobs = decodeNewBlobs(d)
+		for range d.Count(minUpdate) {
+			u.Extents = append(u.Extents, NewExtent{u.Pos + d.Uvarint(), d.Uvarint32(), cluster.BlobID(d.Uvarint()), d.Uvarint32(), d.Bytes(cluster.MaxInline)})
+		}
+		return u
+	case u.Kind == UpdateInode:
+		decodeAttr(d, &u.Attr)
+	case u.Kind == UpdateEntry:
+		u.Child = cluster.Ino(d.Uvarint())
+	}
+	u.Value = d.String(MaxXattrValue)
+	return u
+}
+
+func parseUpdate(val []byte) (Update, bool) {
+	d := codec.NewDec(val)
+	u := DecodeUpdate(&d)
+	return u, d.Done() == nil
+}

@@ -1,0 +1,252 @@
+package volume
+
+import (
+	"cmp"
+	"math"
+	"slices"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/internal/acl"
+)
+
+// An UpdateKind says which part of an inode an Update replaces.
+type UpdateKind uint8
+
+// The kinds of updates. The numbers are stored.
+const (
+	UpdateInode UpdateKind = iota + 1
+	UpdateXattr
+	UpdateEntry
+	UpdateData
+)
+
+// An UpdateKey names a part of an inode.
+type UpdateKey struct {
+	Ino   cluster.Ino
+	Kind  UpdateKind
+	Pos   uint64 // the cookie of an entry, or the offset of data
+	Xattr string
+}
+
+// Compare orders keys. The zero key precedes all others.
+func (k UpdateKey) Compare(o UpdateKey) int {
+	return cmp.Or(cmp.Compare(k.Ino, o.Ino), cmp.Compare(k.Kind, o.Kind), cmp.Compare(k.Pos, o.Pos), cmp.Compare(k.Xattr, o.Xattr))
+}
+
+// An Update replaces or removes a part of an inode in a mirror. It is idempotent. An
+// UpdateInode must precede the other updates of its inode.
+type Update struct {
+	UpdateKey
+	Remove bool // not for UpdateData
+
+	Attr  cluster.Attr // of UpdateInode; of its class, only consistency and read-ahead apply
+	Value string       // a symbolic link's target, an attribute's value or an entry's name
+	Child cluster.Ino  // of UpdateEntry
+
+	// UpdateData maps Extents, which lie within cluster.MaxBlob bytes from Pos. One with
+	// neither a blob nor bytes is a hole.
+	Blobs   []NewBlob // at most one
+	Extents []NewExtent
+}
+
+// A switch applies updates phase by phase, so that no entry names a missing inode.
+const (
+	phaseContents byte = iota
+	phaseEntries
+	phaseRemovals
+)
+
+func (u *Update) phase() byte {
+	switch {
+	case u.Kind == UpdateEntry:
+		return phaseEntries
+	case u.Kind == UpdateInode && u.Remove:
+		return phaseRemovals
+	}
+	return phaseContents
+}
+
+func (u *Update) cost() int { return 1 + len(u.Extents) }
+
+func (u *Update) valid(r fsm.Reader) bool {
+	switch {
+	case u.Ino == 0 || u.Ino > math.MaxInt64:
+		return false
+	case u.Kind == UpdateInode && u.Remove:
+		return u.Ino != cluster.RootIno
+	case u.Kind == UpdateInode:
+		return u.validInode()
+	case u.Kind == UpdateXattr:
+		return checkXattrName(u.Xattr) == cluster.OK
+	case u.Kind == UpdateEntry:
+		rec, _ := loadRecord(r)
+		return u.Remove || CheckName(u.Value) == cluster.OK && u.Child > cluster.RootIno && rec.firstSlot(u.Ino, u.Value) == u.Pos&^(cookieSlots-1)
+	}
+	return !u.Remove && len(u.Blobs) <= 1 && u.Pos <= cluster.MaxFileSize && !slices.ContainsFunc(u.Extents, u.invalidExtent)
+}
+
+func (u *Update) validInode() bool {
+	a := &u.Attr
+	create := Create{Gen: a.Gen, Type: a.Type, Target: u.Value}
+	return create.check() == cluster.OK && (a.Type == cluster.TypeSymlink || u.Value == "") &&
+		a.Nlink > 0 && a.Mode&^cluster.ModeMask == 0 && a.Size <= cluster.MaxFileSize && acl.Consistent(a) &&
+		a.Class.Consistency <= cluster.Relaxed && a.Class.ReadAhead.Valid() &&
+		(u.Ino != cluster.RootIno || a.Type == cluster.TypeDirectory && a.Gen == rootGen && a.Parent == u.Ino)
+}
+
+func (u *Update) invalidExtent(x NewExtent) bool {
+	switch {
+	case x.Len == 0 || x.Off < u.Pos || x.Off > cluster.MaxFileSize || x.Off-u.Pos+uint64(x.Len) > cluster.MaxBlob:
+		return true
+	case x.Blob != 0:
+		return len(u.Blobs) == 0 || x.Blob != u.Blobs[0].ID || uint64(x.BlobOff)+uint64(x.Len) > uint64(u.Blobs[0].Len)
+	}
+	return len(x.Bytes) != 0 && (len(x.Bytes) != int(x.Len) || x.Len > cluster.MaxInline)
+}
+
+// pinBlob commits the update's blob with a reference like a snapshot's, so that garbage
+// collection, repair and scrub need no special case.
+func (u *Update) pinBlob(tx *fsm.Tx, w *fsm.Writer) cluster.Errno {
+	if len(u.Blobs) == 0 {
+		return cluster.OK
+	}
+	if errno := checkNewBlob(tx, w, &u.Blobs[0]); errno != cluster.OK {
+		return errno
+	}
+	var led ledger
+	led.begin(tx, cluster.Code{})
+	led.append(ledgerEntry{id: u.Blobs[0].ID, fresh: &u.Blobs[0], ino: u.Ino, history: 1})
+	return led.settle()
+}
+
+func (u *Update) unpinBlob(tx *fsm.Tx) cluster.Errno {
+	if len(u.Blobs) == 0 {
+		return cluster.OK
+	}
+	var led ledger
+	led.begin(tx, cluster.Code{})
+	led.append(ledgerEntry{id: u.Blobs[0].ID, history: -1})
+	return led.settle()
+}
+
+// apply takes a bounded step of a valid update, and reports whether that completed it.
+func (u *Update) apply(tx *fsm.Tx) (done bool, errno cluster.Errno) {
+	n, exists := loadInode(tx, u.Ino)
+	done = true
+	switch {
+	case u.Kind == UpdateInode && !u.Remove:
+		done, errno = u.setInode(tx, &n, exists)
+	case u.Remove && n.Nlink == 0:
+		return true, cluster.OK
+	case !exists:
+		return false, cluster.ESTALE
+	case u.Kind == UpdateInode:
+		n.Nlink = 1
+		return true, dropName(tx, &n)
+	case u.Kind == UpdateXattr:
+		u.setXattr(tx, &n)
+	case u.Kind == UpdateEntry:
+		errno = u.setEntry(tx, &n)
+	default:
+		errno = u.setData(tx, &n)
+	}
+	n.Change = tx.Index()
+	n.tellChanged(tx)
+	storeInode(tx, &n)
+	return done, errno
+}
+
+func (u *Update) setInode(tx *fsm.Tx, n *inode, exists bool) (done bool, _ cluster.Errno) {
+	// A number comes back if the mirror or its source returns to an earlier state.
+	reused := exists && (n.Nlink == 0 || n.Gen != u.Attr.Gen || n.Type != u.Attr.Type)
+	keep := u.Attr.Size
+	if reused {
+		keep = 0
+	}
+	if n.Used > 0 && keep < n.Size {
+		from := lastExtents(tx, n.Ino, keep, n.Size, MaxPunch)
+		if errno := truncate(tx, n, from); errno != cluster.OK || from > keep {
+			return false, errno
+		}
+	}
+	if reused {
+		dropXattrs(tx, n.Ino)
+		n.XattrNames, n.XattrBytes = 0, 0
+		deleteUnlinked(tx, unlinkedHeld, n.Ino)
+		deleteUnlinked(tx, unlinkedReady, n.Ino)
+	}
+	if !exists {
+		root, _ := loadInode(tx, cluster.RootIno)
+		rec, _ := loadRecord(tx)
+		n.Class, rec.NextIno = root.Class, max(rec.NextIno, u.Ino+1)
+		storeRecord(tx, &rec)
+		addUsage(tx, 0, 1)
+	}
+	class, used := n.Class, n.Used
+	class.Consistency, class.ReadAhead = u.Attr.Class.Consistency, u.Attr.Class.ReadAhead
+	n.Attr, n.Target = u.Attr, u.Value
+	n.Ino, n.Class, n.Used = u.Ino, class, used
+	return true, cluster.OK
+}
+
+func (u *Update) setXattr(tx *fsm.Tx, n *inode) {
+	key, old, exists := loadXattr(tx, n.Ino, u.Xattr)
+	if exists {
+		n.XattrNames -= uint32(len(u.Xattr)) + 1
+		n.XattrBytes -= uint32(len(old))
+	}
+	if u.Remove {
+		deleteVersioned(tx, nil, 0, key)
+		return
+	}
+	n.XattrNames += uint32(len(u.Xattr)) + 1
+	n.XattrBytes += uint32(len(u.Value))
+	storeXattr(tx, key, []byte(u.Value))
+}
+
+func (u *Update) setEntry(tx *fsm.Tx, dir *inode) cluster.Errno {
+	e, _ := getSlot(tx, dir.Ino, u.Pos)
+	if u.Remove {
+		if e.Ino != 0 {
+			deleteDirent(tx, dir.Ino, &e)
+			dir.Entries--
+		}
+		return cluster.OK
+	}
+	child, _ := loadInode(tx, u.Child)
+	if child.Nlink == 0 || dir.Type != cluster.TypeDirectory || child.Type == cluster.TypeDirectory && child.Parent != dir.Ino {
+		return cluster.EINVAL
+	}
+	if e.Ino == 0 {
+		dir.Entries++
+	}
+	e.Dirent = Dirent{Cookie: u.Pos, Ino: child.Ino, Gen: child.Gen, Type: child.Type, Name: u.Value}
+	putSlot(tx, dir.Ino, &e)
+	if first := u.Pos &^ (cookieSlots - 1); first != u.Pos {
+		head, _ := getSlot(tx, dir.Ino, first)
+		head.Cookie, head.chained = first, true
+		putSlot(tx, dir.Ino, &head)
+	}
+	return cluster.OK
+}
+
+func (u *Update) setData(tx *fsm.Tx, n *inode) cluster.Errno {
+	m := beginMap(tx, &n.Attr)
+	for _, x := range u.Extents {
+		switch e := Extent(x); {
+		case e.inline() && len(e.Bytes) == 0:
+			m.hole(e.Off, e.End())
+		case n.Type != cluster.TypeRegular || e.End() > n.Size:
+			m.abandon()
+			return cluster.EINVAL
+		default:
+			m.put(&e)
+			if marks(n.Size, e.Off, e.Len, e.inline()) {
+				mark(tx, n.Ino)
+			}
+		}
+	}
+	n.queueWritten(tx)
+	return cmp.Or(m.end(&n.Attr), u.unpinBlob(tx))
+}

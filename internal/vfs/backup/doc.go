@@ -1,0 +1,24 @@
+// Package backup copies snapshots to an object store, and restores volumes from there.
+//
+// A repository holds the numbered backups of one volume, in these objects:
+//
+//	repository                  its identity
+//	backups/NUMBER-CHAIN        the manifest of a complete backup, written last
+//	backups/NUMBER-floor        backups below NUMBER are pruned
+//	objects/CHAIN/XX/NUMBER-ID  a pack, segment or index, written once for backup NUMBER
+//
+// A backup is a sorted set of records: one per inode, extended attribute, directory entry
+// and 4 MiB chunk of data. Its manifest lists layers of records, oldest first; later layers
+// override earlier ones. A chain starts with a full backup, and each further backup adds
+// a layer with its changes. Layers are merged so that their number stays logarithmic.
+// A layer consists of segments, which are DEFLATE-compressed records, and of a linked list
+// of indexes that name them. A chunk's record points into packs, which many files share.
+//
+// A pack is a sequence of 4 KiB blocks, each followed by a CRC32C of the object's key, the
+// block's number and its bytes. Every other object is the line "hawser-backup VERSION", a
+// body, and a line with the SHA-256 of its key and all that precedes. Except for segments,
+// the bodies are JSON.
+//
+// A backup refers only to its own objects and to those that its predecessor refers to.
+// Prune relies on that instead of locks.
+package backup

@@ -1,0 +1,43 @@
+package backup
+
+import (
+	"path/filepath"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/datastore/pace"
+	"github.com/hawserfs/hawser/internal/objstore"
+	"github.com/hawserfs/hawser/internal/objstore/dirstore"
+)
+
+// A Location is the place of a repository.
+type Location struct {
+	Name   string           `json:"name"` // for display; unique within the cluster
+	Remote cluster.RemoteID `json:"remote,omitempty"`
+	Path   string           `json:"path"` // a key prefix, or a directory if Remote is 0
+}
+
+// Stores opens locations on one node.
+type Stores struct {
+	Node   cluster.NodeID
+	Remote func(cluster.RemoteID) (objstore.Store, error)
+	// Directories confines locations that are directories. It comes from the node's own
+	// configuration, because peers can write job records.
+	Directories []string
+}
+
+func (s Stores) bucket(l Location, rate uint64) (b bucket, err error) {
+	b.limit = pace.New(int64(rate))
+	if l.Remote != 0 {
+		b.prefix = l.Path
+		b.store, err = s.Remote(l.Remote)
+		return b, err
+	}
+	for _, root := range s.Directories {
+		root, _ = filepath.Abs(root) // if that fails, so does Rel
+		if dir, err := filepath.Rel(root, l.Path); err == nil && filepath.IsLocal(dir) {
+			b.store = dirstore.New(root, dir)
+			return b, nil
+		}
+	}
+	return b, cluster.EPERM.Errorf("node %s may not use the directory %q: add it or a parent to backup.directories in every node's configuration, and restart them", s.Node, l.Path)
+}

@@ -1,0 +1,195 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/hawserfs/hawser/internal/event"
+	"github.com/hawserfs/hawser/internal/objstore"
+)
+
+// deleteBatch is the number of deletions between progress reports.
+const deleteBatch = 256
+
+func (t *task) prune(ctx context.Context) error {
+	p := pruner{repo: t.repo, candidates: t.tuning.candidates, report: func(backups, objects, bytes uint64) error {
+		t.cursor.Backups += backups
+		t.progress.Files += objects
+		t.progress.Bytes += bytes
+		return t.save(ctx)
+	}}
+	if err := p.run(ctx, t.spec.Retention); err != nil {
+		return err
+	}
+	t.Logger.Info("pruned backups", event.Backup.Attr(), "backups", t.cursor.Backups, "freed_bytes", t.progress.Bytes)
+	return nil
+}
+
+// A pruner deletes old backups and unreferenced objects. It keeps the newest backup that it
+// saw and the objects of all later ones, so it is safe however late its requests arrive.
+type pruner struct {
+	repo       *Repository
+	candidates int
+	report     func(backups, objects, bytes uint64) error // of deletions
+
+	kept []backupID
+}
+
+type chainObject struct {
+	chain uint64
+	objectID
+}
+
+// retain splits the backups into those that a retention drops and those that it keeps.
+func (r *Repository) retain(ctx context.Context, keep Retention) (dropped, kept []backupID, _ error) {
+	ids, err := r.list(ctx, 0)
+	if len(ids) == 0 || keep == (Retention{}) {
+		return nil, ids, err
+	}
+	newest, err := r.manifest(ctx, ids[len(ids)-1])
+	if err != nil {
+		return nil, nil, err
+	}
+	cut := max(0, len(ids)-int(max(keep.Keep, 1)))
+	for i := 0; i < cut && keep.Within > 0; i++ {
+		if m, err := r.manifest(ctx, ids[i]); err != nil {
+			return nil, nil, err
+		} else if newest.Time.Sub(m.Time) <= keep.Within {
+			cut = i
+		}
+	}
+	for cut > 0 && ids[cut-1].Number == ids[cut].Number {
+		cut--
+	}
+	return ids[:cut], ids[cut:], nil
+}
+
+// Expired returns the numbers of the backups that a retention drops.
+func (r *Repository) Expired(ctx context.Context, keep Retention) ([]uint64, error) {
+	dropped, _, err := r.retain(ctx, keep)
+	numbers := []uint64{}
+	for _, id := range dropped {
+		numbers = append(numbers, id.Number)
+	}
+	return numbers, err
+}
+
+func (p *pruner) run(ctx context.Context, keep Retention) (err error) {
+	dropped, kept, err := p.repo.retain(ctx, keep)
+	p.kept = kept
+	for after, more := "", len(kept) > 0; more && err == nil; dropped = nil {
+		var garbage map[chainObject]int64
+		if garbage, after, err = p.listCandidates(ctx, after); err == nil {
+			more = len(garbage) == p.candidates
+			err = p.collect(ctx, garbage, len(dropped))
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("prune: %w", err)
+	}
+	return nil
+}
+
+// listCandidates returns the next objects that no unfinished backup can own, with their sizes.
+func (p *pruner) listCandidates(ctx context.Context, after string) (_ map[chainObject]int64, last string, _ error) {
+	found, newest := map[chainObject]int64{}, p.kept[len(p.kept)-1]
+	for o, err := range objstore.All(ctx, p.repo.store, p.repo.prefix+objectPrefix, after) {
+		if err != nil {
+			return nil, "", err
+		}
+		chain, id, ok := parseObjectKey(strings.TrimPrefix(o.Key, p.repo.prefix))
+		if ok && (id.Backup < newest.Number || id.Backup == newest.Number && chain == newest.Chain) {
+			found[chainObject{chain, id}] = o.Size
+		}
+		if last = o.Key; len(found) == p.candidates {
+			break
+		}
+	}
+	return found, last, nil
+}
+
+// collect deletes the candidates that no kept backup needs. It deletes nothing, not even
+// the dropped backups, unless the metadata of all kept ones is readable.
+func (p *pruner) collect(ctx context.Context, garbage map[chainObject]int64, dropped int) error {
+	var previous *manifest
+	for _, id := range p.kept {
+		m, err := p.repo.manifest(ctx, id)
+		if err == nil {
+			err = p.mark(ctx, previous, m, func(o objectID) { delete(garbage, chainObject{id.Chain, o}) })
+		}
+		if previous = m; err != nil {
+			return err
+		}
+	}
+	if err := p.dropManifests(ctx, dropped); err != nil {
+		return err
+	}
+	for batch := range slices.Chunk(slices.Collect(maps.Keys(garbage)), deleteBatch) {
+		if err := inParallel(ctx, len(batch), func(ctx context.Context, i int) error {
+			return p.repo.store.Delete(ctx, p.repo.prefix+batch[i].key(batch[i].chain))
+		}); err != nil {
+			return err
+		}
+		var bytes uint64
+		for _, o := range batch {
+			bytes += uint64(garbage[o])
+		}
+		if err := p.report(0, uint64(len(batch)), bytes); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// mark calls used for the objects that m needs beyond those of previous.
+func (p *pruner) mark(ctx context.Context, previous, m *manifest, used func(objectID)) error {
+	layers, stream := p.repo.added(ctx, previous, m, position{})
+	for _, l := range layers {
+		segments, indexes, err := p.repo.segments(ctx, m.Chain, l)
+		if err != nil {
+			return err
+		}
+		for _, s := range segments {
+			used(s.ID)
+		}
+		for _, id := range indexes {
+			used(id)
+		}
+	}
+	for r, err := range stream {
+		if err != nil {
+			return err
+		}
+		for _, piece := range r.pieces {
+			used(piece.pack)
+		}
+	}
+	return nil
+}
+
+// dropManifests raises the floor, which also hides a manifest that a deposed leader writes
+// again, and deletes what is below it.
+func (p *pruner) dropManifests(ctx context.Context, dropped int) error {
+	r, floor := p.repo, p.kept[0].Number
+	if dropped > 0 {
+		key := fmt.Sprintf(floorFormat, floor)
+		if err := r.put(ctx, key, wrap(key, nil)); err != nil {
+			return err
+		}
+		if err := p.report(uint64(dropped), 0, 0); err != nil {
+			return err
+		}
+	}
+	for o, err := range objstore.All(ctx, r.store, r.prefix+manifestPrefix, "") {
+		if id, _, ok := parseManifestKey(strings.TrimPrefix(o.Key, r.prefix)); ok && id.Number < floor {
+			err = r.store.Delete(ctx, o.Key)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,252 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/objstore"
+)
+
+const (
+	headerKey      = "repository"
+	manifestPrefix = "backups/"
+	manifestFormat = manifestPrefix + "%010d-%016x"
+	floorFormat    = manifestPrefix + "%010d-floor"
+	maxLayers      = 64
+)
+
+var errReplaced = errors.New("not the repository that the job has used")
+
+// A header identifies a repository and its volume.
+type header struct {
+	ID      uint64       `json:"id"`
+	HashKey [16]byte     `json:"cookie_key"`
+	Created cluster.Time `json:"volume_created"`
+}
+
+// A backupID names a backup. Two chains share a number only if a job that was deleted
+// published late.
+type backupID struct {
+	Number uint64 `json:"number"`
+	Chain  uint64 `json:"chain"`
+}
+
+func (id backupID) key() string { return fmt.Sprintf(manifestFormat, id.Number, id.Chain) }
+
+// A Summary describes a backup.
+type Summary struct {
+	Volume string    `json:"volume"`
+	Time   time.Time `json:"time"` // of the snapshot
+	Full   bool      `json:"full"`
+	Files  uint64    `json:"files"`
+	Bytes  uint64    `json:"bytes"`
+	Sent   uint64    `json:"sent_bytes"`
+}
+
+// A Backup is a complete backup.
+type Backup struct {
+	Number uint64 `json:"number"`
+	Summary
+	Error string `json:"error,omitempty"` // if its manifest is damaged
+}
+
+type manifest struct {
+	backupID
+	Summary
+	Every  time.Duration `json:"every,omitempty"` // the source's schedule
+	Layers []layer       `json:"layers"`
+}
+
+func (m *manifest) point() volume.MirrorPoint {
+	return volume.MirrorPoint{Chain: m.Chain, Number: m.Number, Time: cluster.Time(m.Time.UnixNano())}
+}
+
+// layersAfter returns the layers that have changes since a backup of the same chain.
+func (m *manifest) layersAfter(number uint64) []layer {
+	return slices.DeleteFunc(slices.Clone(m.Layers), func(l layer) bool { return l.Index.Backup <= number })
+}
+
+// A Repository is an open location.
+type Repository struct {
+	bucket
+	header   header
+	location Location
+	node     cluster.NodeID
+}
+
+// Open opens an existing repository, or fails with ENOENT.
+func (s Stores) Open(ctx context.Context, l Location) (*Repository, error) {
+	b, err := s.bucket(l, 0)
+	if err != nil {
+		return nil, err
+	}
+	if ok, err := b.exists(ctx, headerKey); err != nil {
+		return nil, err
+	} else if !ok {
+		return nil, cluster.ENOENT.Errorf("there is no backup repository at %q", l.Name)
+	}
+	h, err := getJSON[header](ctx, b, headerKey)
+	return &Repository{b, h, l, s.Node}, err
+}
+
+// openFor opens the repository of a volume, and creates it if there is none.
+func (s Stores) openFor(ctx context.Context, l Location, v volume.View) (*Repository, error) {
+	if _, ok := v.Mirror(); ok {
+		return nil, cluster.EINVAL.Errorf("the volume is being restored or follows backups: wait for it, or promote it first")
+	}
+	b, err := s.bucket(l, 0)
+	if err != nil {
+		return nil, err
+	}
+	r := &Repository{b, header{ID: rand.Uint64()}, l, s.Node}
+	ids, listErr := r.list(ctx, 0)
+	exists, err := b.exists(ctx, headerKey)
+	switch {
+	case listErr != nil:
+		return nil, listErr
+	case err != nil:
+	case exists || len(ids) > 0:
+		r.header, err = getJSON[header](ctx, b, headerKey)
+	default:
+		r.header.HashKey, r.header.Created = v.Identity()
+		err = b.put(ctx, headerKey, wrap(headerKey, marshal(r.header)))
+	}
+	if err != nil {
+		return nil, err
+	}
+	return r, r.checkOwner(v)
+}
+
+// reopen opens the repository that a job was created for.
+func (s Stores) reopen(ctx context.Context, spec *Spec) (*Repository, error) {
+	b, err := s.bucket(spec.Location, spec.Rate)
+	if err != nil {
+		return nil, err
+	}
+	r := &Repository{b, spec.Repository, spec.Location, s.Node}
+	return r, r.checkSame(ctx)
+}
+
+func (r *Repository) checkOwner(v volume.View) error {
+	if key, created := v.Identity(); key != r.header.HashKey || created != r.header.Created {
+		return cluster.EEXIST.Errorf("%q holds the backups of another volume: choose a new destination", r.location.Name)
+	}
+	return nil
+}
+
+// checkSame verifies that the location still holds this repository, with the given objects.
+func (r *Repository) checkSame(ctx context.Context, keys ...string) error {
+	differs := func(how string) error {
+		hint := "it was deleted or replaced"
+		if r.location.Remote == 0 {
+			hint = "every node must mount the same shared file system there"
+		}
+		return fmt.Errorf("on node %s, %q is %w (%s): %s", r.node, r.location.Name, errReplaced, how, hint)
+	}
+	for _, key := range append([]string{headerKey}, keys...) {
+		if ok, err := r.exists(ctx, key); err != nil {
+			return err
+		} else if !ok {
+			return differs(fmt.Sprintf("%q is missing", key))
+		}
+	}
+	h, err := getJSON[header](ctx, r.bucket, headerKey)
+	if err == nil && h != r.header {
+		err = differs("it has another ID")
+	}
+	return err
+}
+
+// list returns the backups from a number on, oldest first.
+func (r *Repository) list(ctx context.Context, first uint64) (ids []backupID, _ error) {
+	prefix := r.prefix + manifestPrefix
+	for o, err := range objstore.All(ctx, r.store, prefix, fmt.Sprintf("%s%010d", prefix, first)) {
+		if err != nil {
+			return nil, err
+		}
+		switch id, floor, ok := parseManifestKey(strings.TrimPrefix(o.Key, r.prefix)); {
+		case floor:
+			ids = slices.DeleteFunc(ids, func(old backupID) bool { return old.Number < id.Number })
+		case ok:
+			ids = append(ids, id)
+		}
+	}
+	return ids, nil
+}
+
+func parseManifestKey(key string) (id backupID, floor, ok bool) {
+	_, _ = fmt.Sscanf(key, manifestFormat, &id.Number, &id.Chain) // formatting it again is the test
+	floor = key == fmt.Sprintf(floorFormat, id.Number)
+	return id, floor, floor || key == id.key()
+}
+
+// newest returns the last backup from a number on, or zero.
+func (r *Repository) newest(ctx context.Context, first uint64) (backupID, error) {
+	ids, err := r.list(ctx, first)
+	if len(ids) == 0 {
+		return backupID{}, err
+	}
+	return ids[len(ids)-1], nil
+}
+
+// pruned reports whether a backup is known to be gone.
+func (r *Repository) pruned(ctx context.Context, id backupID) bool {
+	ids, err := r.list(ctx, id.Number)
+	return err == nil && len(ids) > 0 && !slices.Contains(ids, id)
+}
+
+func (r *Repository) manifest(ctx context.Context, id backupID) (*manifest, error) {
+	m, err := getJSON[manifest](ctx, r.bucket, id.key())
+	if err == nil && (m.backupID != id || len(m.Layers) == 0 || len(m.Layers) > maxLayers) {
+		err = r.damaged(id.key(), "malformed")
+	}
+	return &m, err
+}
+
+// find returns a backup, or the newest one for number 0.
+func (r *Repository) find(ctx context.Context, number uint64) (*manifest, error) {
+	ids, err := r.list(ctx, number)
+	for _, id := range slices.Backward(ids) {
+		if number == 0 || id.Number == number {
+			return r.manifest(ctx, id)
+		}
+	}
+	switch {
+	case err != nil:
+		return nil, err
+	case number == 0:
+		return nil, cluster.ENOENT.Errorf("%q has no complete backup yet", r.location.Name)
+	}
+	return nil, cluster.ENOENT.Errorf("%q has no backup %d: see `hawser backup list`", r.location.Name, number)
+}
+
+// Check returns an error unless a backup's manifest is readable. 0 means the newest.
+func (r *Repository) Check(ctx context.Context, number uint64) error {
+	_, err := r.find(ctx, number)
+	return err
+}
+
+// List describes the last backups, up to limit, oldest first.
+func (r *Repository) List(ctx context.Context, limit int) (list []Backup, total int, _ error) {
+	ids, err := r.list(ctx, 0)
+	if err != nil {
+		return nil, 0, err
+	}
+	total, ids = len(ids), ids[max(0, len(ids)-limit):]
+	list = make([]Backup, len(ids))
+	return list, total, inParallel(ctx, len(ids), func(ctx context.Context, i int) error {
+		m, err := r.manifest(ctx, ids[i])
+		list[i] = Backup{Number: ids[i].Number, Summary: m.Summary}
+		if errors.Is(err, errDamaged) {
+			list[i].Error, err = err.Error(), nil
+		}
+		return err
+	})
+}

@@ -1,0 +1,119 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+)
+
+// A command ends with the update that reaches one of these bounds.
+const (
+	commandBytes = cluster.MaxCommand / 2
+	commandItems = 1024 // updates and extents
+)
+
+// stage downloads a batch, stores its data and commits its updates.
+func (t *task) stage(ctx context.Context, batch []*record) error {
+	c := &t.cursor
+	if err := t.repo.fetch(ctx, c.Target.Chain, batch); err != nil {
+		return err
+	}
+	root, _ := t.Volume.View().Inode(cluster.RootIno)
+	var updates []volume.Update
+	for _, r := range batch {
+		switch {
+		case r.Kind == volume.UpdateInode && r.Remove:
+			c.Removed, updates = r.Ino, append(updates, r.Update)
+		case r.Ino == c.Removed && r.Kind != volume.UpdateEntry: // a client may have it open
+		case r.Kind == volume.UpdateData:
+			updates = append(updates, splitChunk(r, uint32(root.Class.Unit.Blob()))...)
+		default:
+			updates = append(updates, r.Update)
+		}
+		r.count(&t.progress)
+	}
+	err := inParallel(ctx, len(updates), func(ctx context.Context, i int) error { return t.storeData(ctx, root.Class, &updates[i]) })
+	for err == nil && len(updates) > 0 {
+		n := commandLen(updates)
+		_, err = t.Writer.Propose(ctx, volume.StageUpdates{Fence: t.run.Job().Fence(), Updates: updates[:n]}, blobsOf(updates[:n]))
+		updates = updates[n:]
+	}
+	if err != nil {
+		t.Writer.Abandon(blobsOf(updates))
+		return fmt.Errorf("write to the volume: %w", err)
+	}
+	c.After = position{batch[len(batch)-1].UpdateKey}
+	return t.saveIfDue(ctx)
+}
+
+// splitChunk returns an update for each stripe unit that r changes, with all data inline.
+func splitChunk(r *record, unit uint32) (updates []volume.Update) {
+	for _, p := range r.pieces {
+		for off, end := p.off, p.off+p.len; off < end; {
+			key := r.UpdateKey
+			key.Pos += uint64(off - off%unit)
+			if len(updates) == 0 || updates[len(updates)-1].UpdateKey != key {
+				updates = append(updates, volume.Update{UpdateKey: key})
+			}
+			e := volume.NewExtent{Off: r.Pos + uint64(off), Len: min(end-off, unit-off%unit)}
+			if !p.hole {
+				e.Bytes = p.data[off-p.off:][:e.Len]
+			}
+			u := &updates[len(updates)-1]
+			u.Extents, off = append(u.Extents, e), off+e.Len
+		}
+	}
+	return updates
+}
+
+// storeData moves an update's data to a blob, unless it is small enough to stay inline.
+func (t *task) storeData(ctx context.Context, class cluster.Class, u *volume.Update) error {
+	var data [][]byte
+	size := 0
+	for _, e := range u.Extents {
+		data, size = append(data, e.Bytes), size+len(e.Bytes)
+	}
+	if size <= cluster.MaxInline {
+		return nil
+	}
+	if len(data) > 1 {
+		data = [][]byte{slices.Concat(data...)}
+	}
+	blob, err := t.Writer.PutData(ctx, class, u.Ino, u.Pos, data)
+	if err != nil {
+		return err
+	}
+	extents, blobOff := u.Extents, uint32(0)
+	u.Blobs, u.Extents = []volume.NewBlob{blob}, nil
+	for _, e := range extents {
+		if e.Bytes != nil {
+			e.Blob, e.BlobOff, e.Bytes, blobOff = blob.ID, blobOff, nil, blobOff+e.Len
+		}
+		if i := len(u.Extents) - 1; i >= 0 && u.Extents[i].Blob == e.Blob && u.Extents[i].Off+uint64(u.Extents[i].Len) == e.Off {
+			u.Extents[i].Len += e.Len
+		} else {
+			u.Extents = append(u.Extents, e)
+		}
+	}
+	return nil
+}
+
+// commandLen returns how many updates the next command takes.
+func commandLen(updates []volume.Update) (n int) {
+	var buf []byte
+	for size, items := 0, 0; n < len(updates) && size < commandBytes && items < commandItems; n++ {
+		buf = updates[n].AppendTo(buf[:0])
+		size, items = size+len(buf), items+1+len(updates[n].Extents)
+	}
+	return n
+}
+
+func blobsOf(updates []volume.Update) (blobs []volume.NewBlob) {
+	for i := range updates {
+		blobs = append(blobs, updates[i].Blobs...)
+	}
+	return blobs
+}

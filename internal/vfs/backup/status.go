@@ -1,0 +1,123 @@
+package backup
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+)
+
+// A State is the stage of a job.
+type State string
+
+// The stages of a job.
+const (
+	Running   State = "running"
+	Retrying  State = "retrying"
+	Scheduled State = "scheduled"
+	Following State = "following"
+	Done      State = "done"
+	Cancelled State = "cancelled"
+	Failed    State = "failed"
+)
+
+// Status describes a job. Volume and ID identify it.
+type Status struct {
+	Volume   string           `json:"volume"` // for verify and prune, it only holds the record
+	ID       uint64           `json:"id"`
+	Type     string           `json:"type"`
+	Location string           `json:"location"`
+	Remote   cluster.RemoteID `json:"-"`
+	Options  Options          `json:"options"`
+	State    State            `json:"state"`
+	Error    string           `json:"error,omitempty"`
+	Failures uint32           `json:"failures,omitempty"` // attempts since the last progress
+	// Waiting means that the requested work is unfinished, not counting a schedule or following.
+	Waiting bool `json:"waiting"`
+
+	// The progress of the current or last run. Prune counts deleted objects as files.
+	Files      uint64 `json:"files"`
+	TotalFiles uint64 `json:"total_files,omitempty"`
+	Bytes      uint64 `json:"bytes"`
+	TotalBytes uint64 `json:"total_bytes,omitempty"`
+	Backups    uint64 `json:"backups,omitempty"` // verified or pruned
+
+	Last *Backup `json:"last,omitempty"` // created or restored
+	// Lag is the age of Last's snapshot, for a backup job or a follower.
+	Lag    time.Duration `json:"lag_ns,omitempty"`
+	MaxLag time.Duration `json:"max_lag_ns,omitempty"`
+}
+
+// Ended reports whether the job will not run again by itself.
+func (s *Status) Ended() bool { return s.State == Done || s.State == Cancelled || s.State == Failed }
+
+// Statuses describes the jobs of a volume.
+func Statuses(v Volume) (list []Status) {
+	for _, j := range v.View().Jobs("") {
+		if slices.Contains(Types, j.Type) {
+			list = append(list, describe(v, &j))
+		}
+	}
+	return list
+}
+
+func describe(v Volume, j *volume.Job) Status {
+	spec, c, _ := decodeJob(j) // the job reports an error itself
+	p := j.Progress
+	s := Status{
+		Volume: v.Name(), ID: j.ID, Type: j.Type, Location: spec.Location.Name, Remote: spec.Location.Remote, Options: spec.Options,
+		State: Running, Error: j.Error, Failures: j.Failures, Waiting: j.State != volume.JobDone,
+		Files: p.Files, TotalFiles: p.TotalFiles, Bytes: p.Bytes, TotalBytes: p.TotalBytes, Backups: c.Backups,
+	}
+	switch {
+	case j.Type == TypeBackup && c.Last == nil:
+		s.Waiting = true
+	case j.Type == TypeBackup:
+		s.Last = &Backup{Number: c.Last.Number, Summary: c.Last.Summary}
+		s.Waiting = c.Last.Request < spec.Request || s.Waiting && spec.Every == 0
+		if s.setLag(spec.Every); c.Pending == nil && !s.Waiting && s.Lag < spec.Every {
+			s.State = Scheduled
+		}
+	case j.Type == TypeRestore && c.Reached != nil:
+		if s.Last = (&Backup{Number: c.Reached.Number, Summary: c.Reached.Summary}); !spec.Follow {
+			break
+		}
+		s.Waiting = false
+		if s.setLag(c.Reached.Every); c.Target == nil {
+			s.State = Following
+		}
+	}
+	switch {
+	case j.State == volume.JobFailed:
+		s.State = Failed
+	case j.State == volume.JobDone && (s.Waiting || c.Pending != nil):
+		s.State = Cancelled
+	case j.State == volume.JobDone:
+		s.State = Done
+	case j.Error != "":
+		s.State = Retrying
+	}
+	return s
+}
+
+// setLag allows three intervals by default: one each to wait, to send and to restore.
+func (s *Status) setLag(every time.Duration) {
+	if s.Lag, s.MaxLag = max(time.Since(s.Last.Time), 1), s.Options.MaxLag; s.MaxLag == 0 && every > 0 {
+		s.MaxLag = max(3*every, 5*time.Minute)
+	}
+}
+
+// LagProblem describes an excessive lag, or returns "".
+func (s *Status) LagProblem() string {
+	if s.MaxLag == 0 || s.Lag <= s.MaxLag {
+		return ""
+	}
+	subject := "its last backup to"
+	if s.Type == TypeRestore {
+		subject = "the backup that it has from"
+	}
+	return fmt.Sprintf("volume %s lags by more than %v: %s %q was taken at %s; see `hawser backup status`",
+		s.Volume, s.MaxLag, subject, s.Location, s.Last.Time.Format(time.RFC3339))
+}

@@ -23,6 +23,7 @@ type Config struct {
 	Repair Repair `conf:"repair" desc:"re-replication, draining and rebalancing"`
 	Pack   Pack   `conf:"pack" desc:"small-file packing"`
 	EC     EC     `conf:"ec" desc:"erasure coding and class conversion"`
+	Backup Backup `conf:"backup" desc:"backups to directories"`
 	Scrub  Scrub  `conf:"scrub" desc:"background data verification"`
 	Cache  Cache  `conf:"cache" desc:"memory and disk caches"`
 	NFS    NFS    `conf:"nfs" desc:"NFS front-end"`

@@ -53,11 +53,13 @@ type Jobs struct {
 	Recoders   *Recoders
 
 	snapshots snapshotJob
+	durable   durableJobs
 }
 
 // New returns the jobs without starting any. ctx must last until the node stops.
 func New(ctx context.Context, c Config) *Jobs {
 	return &Jobs{
+		durable:    durableJobs{&c, map[string]Handler{}},
 		Collectors: &Collectors{cfg: &c},
 		Repairs:    &Repairs{cfg: &c, runners: map[cluster.VolumeID]*repair.Runner{}},
 		Scrubs:     &Scrubs{cfg: &c, runners: map[cluster.StoreID]*scrub.Runner{}, doubts: make(chan placement.Problem, maxDoubts)},
@@ -69,7 +71,7 @@ func New(ctx context.Context, c Config) *Jobs {
 
 // StartVolume runs a volume's jobs in wg until ctx ends or the volume is purged.
 func (j *Jobs) StartVolume(ctx context.Context, wg *sync.WaitGroup, v *member.Volume) {
-	for _, run := range []func(context.Context, *member.Volume){j.Collectors.run, j.Repairs.run, j.Packers.run, j.Recoders.run, j.snapshots.run} {
+	for _, run := range []func(context.Context, *member.Volume){j.Collectors.run, j.Repairs.run, j.Packers.run, j.Recoders.run, j.snapshots.run, j.durable.run} {
 		wg.Go(func() {
 			ctx, end := v.While(ctx)
 			defer end()

@@ -19,6 +19,8 @@ type Status struct {
 	Packing []Packing     `json:"packing,omitempty"` // of volumes that this node packs, or has packed
 	// Recoding is of volumes whose cold data this node gives another form, or has.
 	Recoding []Recoding `json:"recoding,omitempty"`
+	// Backups lists the backup jobs that are unfinished or have a lag.
+	Backups []BackupJob `json:"backups,omitempty"`
 	// WritesBlocked names the volumes whose root class has too few available stores for min_copies.
 	WritesBlocked []string `json:"writes_blocked,omitempty"`
 	// Notices are warnings about the configuration. They do not make a cluster unhealthy.

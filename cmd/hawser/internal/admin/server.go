@@ -162,6 +162,9 @@ func routes(b Backend) http.Handler {
 	if b, ok := b.(Sealing); ok {
 		sealRoutes(mux, b)
 	}
+	if b, ok := b.(Backups); ok {
+		backupRoutes(mux, b)
+	}
 	if b, ok := b.(Remotes); ok {
 		remoteRoutes(mux, b)
 	}

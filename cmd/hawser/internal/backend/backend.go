@@ -64,6 +64,8 @@ func (b *Backend) Status() admin.Status {
 			s.WritesBlocked = append(s.WritesBlocked, v.Name())
 		}
 	}
+	s.Cluster.Problems = append(s.Cluster.Problems, b.cfg.Jobs.Problems()...)
+	b.addBackupStatus(&s)
 	b.cfg.Disks.Annotate(&s.Cluster)
 	s.Packing = b.cfg.Jobs.Packers.Status()
 	s.Recoding = b.cfg.Jobs.Recoders.Status()

@@ -196,6 +196,7 @@ func (b *Backend) checkRemoteUnused(ctx context.Context, r registry.Remote) erro
 			return fmt.Errorf("failed to check whether volume %s uses remote %s: %w", info.Name, r.Name, err)
 		}
 		users = append(users, remoteUsers(v, r.ID)...)
+		users = append(users, backupUsers(v, r.ID)...)
 	}
 	if len(users) > 0 {
 		return cluster.ECONFLICT.Errorf("remote %s is in use by %s", r.Name, strings.Join(users, "; "))

@@ -91,6 +91,10 @@ func writeStatus(w io.Writer, st admin.Status) {
 				humanize.IBytes(p.Joined), p.Waiting, p.Errors)
 		}
 	}
+	if len(st.Backups) > 0 {
+		fmt.Fprintln(t)
+		tabulateBackups(t, st.Backups)
+	}
 	if len(st.Recoding) > 0 {
 		fmt.Fprintln(t, "\nRECODING\tBLOBS\tDATA\tWAITING TO BE COLD\tKEPT\tERRORS")
 		for _, r := range st.Recoding {

@@ -56,6 +56,7 @@ func (e *Exporter) fillReplication(s metrics.Sink) {
 
 func (e *Exporter) fillCluster(s metrics.Sink) {
 	st := e.Status()
+	fillBackups(s, st.Backups)
 	s.Set(metrics.Info, 1, string(e.Member.Self()), e.Version)
 	s.Flag(metrics.Member, st.Cluster.Member)
 	s.Flag(metrics.Serving, len(st.Serving) > 0)

@@ -1,0 +1,193 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/dustin/go-humanize"
+	"github.com/spf13/cobra"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/internal/parse"
+	"github.com/hawserfs/hawser/internal/vfs/backup"
+)
+
+func (s *shared) backup() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "backup", Short: "Back up volumes, restore them, and keep a copy at a second site",
+		Long: "Back up volumes, restore them, and keep a copy at a second site. DEST holds the backups of one volume.\n" +
+			"It is s3://BUCKET/PREFIX or REMOTE:PREFIX (see `hawser remote`), or a directory within backup.directories.\n" +
+			"Jobs run in the cluster, and continue if you interrupt the command.",
+		Example: "  hawser backup create /main s3://vault/main --every 1h --keep 48\n  hawser backup restore s3://vault/main /restored",
+	}
+	cmd.AddCommand(s.backupCreate(), s.backupRestore(), s.backupPromote(), s.backupList(), s.backupStatus(), s.backupVerify(), s.backupPrune(), s.backupCancel())
+	return cmd
+}
+
+func backupRateFlag(cmd *cobra.Command, o *backup.Options) {
+	cmd.Flags().Func("rate", "limit in `bytes` per second (default: the remote's limit, or "+humanize.IBytes(backup.DirectoryRate)+" in a directory)", func(text string) (err error) {
+		o.Rate, err = parse.Rate(text)
+		return err
+	})
+}
+
+func retentionFlags(cmd *cobra.Command, o *backup.Options) {
+	cmd.Flags().Uint32Var(&o.Keep, "keep", 0, "keep this `number` of the newest backups")
+	cmd.Flags().DurationVar(&o.Within, "keep-within", 0, "keep the backups taken within this time of the newest")
+}
+
+func (s *shared) backupCreate() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "create VOLUME DEST", Short: "Back up a volume, once or on a schedule", Args: cobra.ExactArgs(2),
+		Long: "Take a snapshot, and send what has changed since the last backup to DEST. The schedule, retention and\n" +
+			"rate stay in force until you change them; 0 resets each. Without a retention, all backups are kept.",
+		Example: "  hawser backup create /main s3://vault/main\n  hawser backup create /main /mnt/nas/main --every 1h --keep-within 7d",
+	}
+	var o backup.Options
+	cmd.Flags().DurationVar(&o.Every, "every", 0, "repeat at this interval")
+	full := cmd.Flags().Bool("full", false, "send everything, and share nothing with earlier backups")
+	retentionFlags(cmd, &o)
+	backupRateFlag(cmd, &o)
+	return s.backupJobCommand(cmd, s.admin(cmd), func(ctx context.Context, c *admin.Client, args []string) (admin.BackupJob, error) {
+		return c.CreateBackup(ctx, admin.CreateBackupRequest{
+			Volume: args[0], Location: args[1], Full: *full, Rate: ifChanged(cmd, "rate", o.Rate), Every: ifChanged(cmd, "every", o.Every),
+			Keep: ifChanged(cmd, "keep", o.Keep), KeepWithin: ifChanged(cmd, "keep-within", o.Within),
+		})
+	})
+}
+
+func (s *shared) backupRestore() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "restore DEST NEWVOLUME", Short: "Restore a backup to a new volume, or follow backups", Args: cobra.ExactArgs(2),
+		Long: "Restore a backup to a new volume, which is empty and read-only until it is complete.\n" +
+			"To choose its class, create the volume first and leave it unused.",
+		Example: "  hawser backup restore s3://vault/main /restored --backup 12\n  hawser backup restore s3://vault/main /standby --follow",
+	}
+	var o backup.Options
+	cmd.Flags().Uint64Var(&o.Backup, "backup", 0, "`number` of the backup (default: the newest)")
+	cmd.Flags().BoolVar(&o.Follow, "follow", false, "keep the volume read-only and at the newest backup until it is promoted")
+	cmd.Flags().DurationVar(&o.MaxLag, "max-lag", 0, "lag at which health warns (default: three intervals of the source's schedule, at least 5m)")
+	backupRateFlag(cmd, &o)
+	return s.backupJobCommand(cmd, s.admin(cmd), func(ctx context.Context, c *admin.Client, args []string) (admin.BackupJob, error) {
+		return c.RestoreBackup(ctx, admin.BackupRequest{Location: args[0], Volume: args[1], Options: o})
+	})
+}
+
+func (s *shared) backupPromote() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "promote VOLUME", Short: "Make a volume that follows backups writable", Args: cobra.ExactArgs(1),
+		Long:    "Bring a volume to the newest complete backup and make it writable. It cannot follow backups again.",
+		Example: "  hawser backup promote /standby",
+	}
+	now := cmd.Flags().Bool("now", false, "stay at the last backup that has arrived in full; works while DEST is unreachable")
+	return s.backupJobCommand(cmd, s.admin(cmd), func(ctx context.Context, c *admin.Client, args []string) (admin.BackupJob, error) {
+		return c.PromoteVolume(ctx, admin.PromoteRequest{Volume: args[0], Now: *now})
+	})
+}
+
+func (s *shared) backupVerify() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "verify DEST", Short: "Read backups and verify their checksums", Args: cobra.ExactArgs(1),
+		Example: "  hawser backup verify s3://vault/main",
+	}
+	var o backup.Options
+	cmd.Flags().Uint64Var(&o.Backup, "backup", 0, "`number` of the backup (default: all)")
+	backupRateFlag(cmd, &o)
+	return s.backupJobCommand(cmd, s.admin(cmd), func(ctx context.Context, c *admin.Client, args []string) (admin.BackupJob, error) {
+		return c.VerifyBackups(ctx, admin.BackupRequest{Location: args[0], Options: o})
+	})
+}
+
+func (s *shared) backupPrune() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "prune DEST", Short: "Delete old backups permanently", Args: cobra.ExactArgs(1),
+		Long:    "Delete the backups that no --keep flag selects, and the data that only they need. The newest always stays.",
+		Example: "  hawser backup prune s3://vault/main --keep 10 --keep-within 30d --dry-run",
+	}
+	var o backup.Options
+	retentionFlags(cmd, &o)
+	backupRateFlag(cmd, &o)
+	dryRun := cmd.Flags().Bool("dry-run", false, "only list the backups that would be deleted")
+	client := s.admin(cmd)
+	prune := s.backupJobCommand(cmd, client, func(ctx context.Context, c *admin.Client, args []string) (admin.BackupJob, error) {
+		return c.PruneBackups(ctx, admin.BackupRequest{Location: args[0], Options: o})
+	}).RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if o.Retention == (backup.Retention{}) {
+			return errors.New("say which backups to keep: set --keep or --keep-within above 0")
+		}
+		if !*dryRun {
+			return prune(cmd, args)
+		}
+		return with(cmd.Context(), backupTimeout, client, func(ctx context.Context, c *admin.Client) error {
+			numbers, err := c.ExpiredBackups(ctx, args[0], o.Retention)
+			if err != nil {
+				return err
+			}
+			return s.print(cmd.OutOrStdout(), numbers, func(w io.Writer) { fmt.Fprintf(w, "backups to delete: %d %v\n", len(numbers), numbers) })
+		})
+	}
+	return cmd
+}
+
+func (s *shared) backupList() *cobra.Command {
+	cmd := &cobra.Command{Use: "list DEST", Short: "List complete backups", Args: cobra.ExactArgs(1), Example: "  hawser backup list s3://vault/main"}
+	limit := cmd.Flags().Int("limit", 100, "list this `number` of the newest backups")
+	return snapshotCommand(s, cmd, func(ctx context.Context, c *admin.Client, args []string) (admin.BackupList, error) {
+		return c.ListBackups(ctx, args[0], *limit)
+	}, func(w io.Writer, list admin.BackupList) {
+		t := newTable(w)
+		fmt.Fprintln(t, "BACKUP\tTAKEN\tVOLUME\tKIND\tFILES\tDATA\tSENT")
+		for _, b := range list.Backups {
+			if b.Error != "" {
+				fmt.Fprintf(t, "%d\t%s\n", b.Number, b.Error)
+				continue
+			}
+			fmt.Fprintf(t, "%d\t%s\t%s\t%s\t%d\t%s\t%s\n", b.Number, b.Time.Format(time.RFC3339), quoteUnprintable(b.Volume), backupKind(&b), b.Files, humanize.IBytes(b.Bytes), humanize.IBytes(b.Sent))
+		}
+		t.flush()
+		if list.Total > len(list.Backups) {
+			fmt.Fprintf(w, "showing %d of %d backups; raise --limit for more\n", len(list.Backups), list.Total)
+		}
+	})
+}
+
+func (s *shared) backupStatus() *cobra.Command {
+	return snapshotCommand(s, &cobra.Command{
+		Use: "status [VOLUME]", Short: "Show jobs with their schedule, progress and lag", Args: cobra.MaximumNArgs(1),
+		Example: "  hawser backup status",
+	}, func(ctx context.Context, c *admin.Client, args []string) ([]admin.BackupJob, error) {
+		return c.BackupJobs(ctx, append(args, "")[0])
+	}, func(w io.Writer, jobs []admin.BackupJob) {
+		t := newTable(w)
+		tabulateBackups(t, jobs)
+		t.flush()
+		for _, j := range jobs {
+			if j.Error != "" {
+				fmt.Fprintln(w, describeBackupJob(j))
+			}
+		}
+	})
+}
+
+func (s *shared) backupCancel() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "cancel DEST", Short: "Stop the schedule and the backup, verify and prune jobs of DEST", Args: cobra.ExactArgs(1),
+		Long:    "Stop the schedule and the backup, verify and prune jobs of DEST. The backups stay, and `backup create` resumes.",
+		Example: "  hawser backup cancel s3://vault/main --job verify\n  hawser backup cancel s3://vault/main --forget",
+	}
+	var req admin.CancelBackupRequest
+	cmd.Flags().StringVar(&req.Type, "job", "", "stop only this `type` of job: backup, verify or prune")
+	cmd.Flags().BoolVar(&req.Forget, "forget", false, "also delete the snapshots kept for DEST; the next backup is then a full one")
+	return snapshotCommand(s, cmd, func(ctx context.Context, c *admin.Client, args []string) ([]admin.BackupJob, error) {
+		req.Location = args[0]
+		return c.CancelBackup(ctx, req)
+	}, func(w io.Writer, jobs []admin.BackupJob) {
+		for _, j := range jobs {
+			fmt.Fprintf(w, "stopped the %s job for %s\n", j.Type, j.Location)
+		}
+	})
+}

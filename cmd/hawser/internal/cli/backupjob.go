@@ -1,0 +1,143 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/dustin/go-humanize"
+	"github.com/spf13/cobra"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/internal/vfs/backup"
+	"github.com/hawserfs/hawser/internal/wait"
+)
+
+const (
+	backupTimeout = 2 * time.Minute // of one request
+	// backupPatience is the number of failed attempts, over 30 s or more, that ends the waiting.
+	backupPatience = 6
+)
+
+// backupJobCommand makes cmd start a job and wait for it.
+func (s *shared) backupJobCommand(cmd *cobra.Command, client func() (*admin.Client, error), start func(context.Context, *admin.Client, []string) (admin.BackupJob, error)) *cobra.Command {
+	noWait := cmd.Flags().Bool("no-wait", false, "do not wait for the job")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		var j admin.BackupJob
+		err := with(cmd.Context(), backupTimeout, client, func(ctx context.Context, c *admin.Client) (err error) {
+			j, err = start(ctx, c, args)
+			return err
+		})
+		if err == nil && !*noWait {
+			err = awaitBackupJob(cmd, client, &j)
+		}
+		if err != nil {
+			return err
+		}
+		var failure error
+		if j.Waiting && !*noWait {
+			failure = errors.New(describeBackupJob(j))
+		}
+		return errors.Join(failure, s.print(cmd.OutOrStdout(), j, func(w io.Writer) {
+			if failure == nil {
+				fmt.Fprintln(w, describeBackupJob(j))
+			}
+		}))
+	}
+	return s.outputFlag(cmd)
+}
+
+func awaitBackupJob(cmd *cobra.Command, client func() (*admin.Client, error), j *admin.BackupJob) error {
+	refresh := func(ctx context.Context, c *admin.Client) error {
+		jobs, err := c.BackupJobs(ctx, j.Volume)
+		if i := slices.IndexFunc(jobs, func(x admin.BackupJob) bool { return x.ID == j.ID }); i >= 0 {
+			*j = jobs[i]
+		} else if err == nil {
+			j.State = backup.Cancelled
+		}
+		return err
+	}
+	shown := ""
+	for pause := 50 * time.Millisecond; j.Waiting && !j.Ended() && j.Failures < backupPatience; pause = min(2*pause, time.Second) {
+		if line := describeBackupJob(*j); pause == time.Second && line != shown {
+			fmt.Fprintln(cmd.ErrOrStderr(), line)
+			shown = line
+		}
+		wait.Sleep(cmd.Context(), pause) // if it is interrupted, the request fails
+		if err := with(cmd.Context(), backupTimeout, client, refresh); err != nil {
+			return fmt.Errorf("stopped waiting for the job without cancelling it (see `hawser backup status`): %w", err)
+		}
+	}
+	return nil
+}
+
+func backupKind(b *backup.Backup) string {
+	if b.Full {
+		return "full"
+	}
+	return "incremental"
+}
+
+func backupProgress(j admin.BackupJob) string {
+	switch {
+	case j.Type == backup.TypePrune:
+		return fmt.Sprintf("backups deleted: %d, %s freed", j.Backups, humanize.IBytes(j.Bytes))
+	case j.Type == backup.TypeVerify:
+		return fmt.Sprintf("backups intact: %d, %s read", j.Backups, humanize.IBytes(j.Bytes))
+	case j.TotalFiles > 0:
+		return fmt.Sprintf("%s of %s, files: %d of %d", humanize.IBytes(j.Bytes), humanize.IBytes(max(j.Bytes, j.TotalBytes)), j.Files, max(j.Files, j.TotalFiles))
+	}
+	return fmt.Sprintf("%s, files: %d", humanize.IBytes(j.Bytes), j.Files)
+}
+
+func describeBackupJob(j admin.BackupJob) string {
+	switch b := j.Last; {
+	case j.Error != "":
+		return fmt.Sprintf("%s job for %s: %s: %s", j.Type, j.Location, j.State, quoteUnprintable(j.Error))
+	case j.Waiting || b == nil:
+		return fmt.Sprintf("%s job for %s: %s (%s)", j.Type, j.Location, j.State, backupProgress(j))
+	case j.Type == backup.TypeBackup:
+		return strings.TrimSuffix(fmt.Sprintf("backup %d of /%s is complete at %s (%s, %s sent); %s",
+			b.Number, j.Volume, j.Location, backupKind(b), humanize.IBytes(b.Sent), backupSettings(j.Options)), "; ")
+	case j.Options.Follow:
+		return fmt.Sprintf("/%s is read-only and follows %s; it has backup %d, taken %s", j.Volume, j.Location, b.Number, b.Time.Format(time.RFC3339))
+	default:
+		return fmt.Sprintf("/%s is writable; it has backup %d, taken %s", j.Volume, b.Number, b.Time.Format(time.RFC3339))
+	}
+}
+
+func backupSettings(o backup.Options) string {
+	var parts []string
+	add := func(set bool, text string) {
+		if set {
+			parts = append(parts, text)
+		}
+	}
+	add(o.Every > 0, fmt.Sprint("every ", o.Every))
+	add(o.Keep > 0, fmt.Sprint("keep ", o.Keep))
+	add(o.Within > 0, fmt.Sprint("keep within ", o.Within))
+	add(o.MaxLag > 0, fmt.Sprint("max lag ", o.MaxLag))
+	add(o.Rate > 0, humanize.IBytes(o.Rate)+"/s")
+	return strings.Join(parts, ", ")
+}
+
+func tabulateBackups(t io.Writer, jobs []admin.BackupJob) {
+	fmt.Fprintln(t, "JOB\tVOLUME\tDEST\tSTATE\tBACKUP\tLAG\tPROGRESS\tSETTINGS")
+	for _, j := range jobs {
+		last, lag := "-", "-"
+		if j.Last != nil {
+			last = fmt.Sprint(j.Last.Number)
+		}
+		if j.Lag > 0 {
+			lag = j.Lag.Round(time.Second).String()
+		}
+		if j.Type == backup.TypeVerify || j.Type == backup.TypePrune {
+			j.Volume = "-"
+		}
+		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", j.Type, j.Volume, j.Location, j.State, last, lag, backupProgress(j), backupSettings(j.Options))
+	}
+}

@@ -25,6 +25,7 @@ type inode struct {
 	XattrBytes uint32 // bytes in their values
 	Reserved   uint64 // the part of Used that is in reservations
 	quota      quotaMark
+	imported   importMark
 }
 
 // scratch is memory to read a record with.
@@ -112,6 +113,9 @@ func (n *inode) touch(tx *fsm.Tx) {
 
 // modify marks n's content changed by the command under way.
 func (n *inode) modify(tx *fsm.Tx) {
+	if n.Type == cluster.TypeRegular {
+		n.imported = importMark{}
+	}
 	n.Mtime = tx.Time()
 	n.touch(tx)
 }

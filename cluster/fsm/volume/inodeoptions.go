@@ -9,12 +9,13 @@ const (
 	inodeHasSeal = 1 << iota
 	inodeHasQuota
 	inodeHasReserved
+	inodeHasImport
 
 	knownInodeOptions = 1<<iota - 1
 )
 
 func appendInodeOptions(dst []byte, n *inode) []byte {
-	if n.Seal == 0 && n.quota == (quotaMark{}) && n.Reserved == 0 {
+	if n.Seal == 0 && n.quota == (quotaMark{}) && n.Reserved == 0 && n.imported == (importMark{}) {
 		return dst
 	}
 	present := len(dst)
@@ -30,6 +31,10 @@ func appendInodeOptions(dst []byte, n *inode) []byte {
 	if n.Reserved != 0 {
 		dst[present] |= inodeHasReserved
 		dst = codec.AppendUvarint(dst, n.Reserved)
+	}
+	if n.imported != (importMark{}) {
+		dst[present] |= inodeHasImport
+		dst = appendImportMark(dst, n.imported)
 	}
 	return dst
 }
@@ -51,5 +56,8 @@ func decodeInodeOptions(d *codec.Dec, n *inode) {
 	}
 	if present&inodeHasReserved != 0 {
 		n.Reserved = d.Uvarint()
+	}
+	if present&inodeHasImport != 0 {
+		n.imported = decodeImportMark(d)
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 // Remotes is the part of a Backend that manages object storage.
 type Remotes interface {
+	Importing
 	Remotes(context.Context) ([]Remote, error)
 	AddRemote(context.Context, RemoteRequest) (Remote, error)
 	SetRemote(context.Context, RemoteRequest) (Remote, error)
@@ -69,6 +70,7 @@ type RemoteCheck struct {
 }
 
 func remoteRoutes(mux *http.ServeMux, b Remotes) {
+	importRoutes(mux, b)
 	mux.HandleFunc("GET /v1/remotes", func(w http.ResponseWriter, r *http.Request) {
 		list, err := b.Remotes(r.Context())
 		answer(w, list, err)

@@ -42,6 +42,8 @@ type Dataset struct {
 	// Reason says what the operation is waiting for, or why it failed.
 	Reason      string           `json:"reason,omitempty"`
 	Unconfirmed []cluster.NodeID `json:"unconfirmed,omitempty"`
+	// Import is set if the path is the root of an import.
+	Import *Import `json:"import,omitempty"`
 	// Caches is set only in the output of `hawser dataset status`.
 	Caches []NodeCache `json:"caches,omitempty"`
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/internal/vfs/importer"
 	"github.com/hawserfs/hawser/internal/vfs/remotes"
 )
 
@@ -206,6 +207,14 @@ func (b *Backend) checkRemoteUnused(ctx context.Context, r registry.Remote) erro
 
 // remoteUsers describes the data and the jobs of a volume that depend on a remote.
 func remoteUsers(v *member.Volume, id cluster.RemoteID) (users []string) {
+	for _, x := range importer.All(v.View()) {
+		if x.Remote == id && x.Active() {
+			users = append(users, fmt.Sprintf("the import to %q", x.Path))
+		}
+	}
+	if v.View().UsesRemote(id) {
+		users = append(users, "files, snapshots or classes of volume "+v.Name())
+	}
 	return users
 }
 

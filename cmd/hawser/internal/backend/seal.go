@@ -21,11 +21,13 @@ func (b *Backend) Dataset(ctx context.Context, name string) (admin.Dataset, erro
 	if err != nil {
 		return admin.Dataset{}, err
 	}
-	s, ok := sealOf(v.View(), &a)
-	if !ok {
-		return admin.Dataset{Path: name, State: admin.DatasetWritable}, nil
+	d := admin.Dataset{Path: name, State: admin.DatasetWritable}
+	imported := describeImport(v.View(), a.Ino) // first, so that a finished import shows its seal
+	if s, ok := sealOf(v.View(), &a); ok {
+		d = describeSeal(name, v.View(), &s)
 	}
-	return describeSeal(name, v.View(), &s), nil
+	d.Import = imported
+	return d, nil
 }
 
 // sealOf returns the active seal that covers a, or else a failed seal of a itself.

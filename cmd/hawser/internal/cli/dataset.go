@@ -7,7 +7,7 @@ func (s *shared) dataset() *cobra.Command {
 		Use: "dataset", Short: "Prepare directory trees for training jobs",
 		Example: "  hawser dataset seal /main/imagenet\n  hawser dataset status /main/imagenet",
 	}
-	cmd.AddCommand(s.datasetPack())
+	cmd.AddCommand(s.datasetPack(), s.datasetImport(), s.datasetCancel())
 	cmd.AddCommand(s.datasetWarm(), s.datasetUnpin())
 	cmd.AddCommand(s.datasetSeal(), s.datasetUnseal(), s.datasetStatus())
 	return cmd

@@ -51,7 +51,7 @@ func (s *shared) datasetStatus() *cobra.Command {
 				return err
 			}
 			return s.print(cmd.OutOrStdout(), d, func(w io.Writer) {
-				fmt.Fprintln(w, datasetLine(&d))
+				writeDataset(w, &d)
 				writeCaches(w, d.Caches)
 			})
 		})

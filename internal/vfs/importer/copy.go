@@ -1,0 +1,46 @@
+package importer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+)
+
+// copy runs a conversion that stores the data in the class of the root. It returns at each progress.
+func (r *run) copy(ctx context.Context) error {
+	first, _ := r.Volume.View().Conversion(r.Root)
+	return r.poll(ctx, func() (bool, error) {
+		c, ok := r.Volume.View().Conversion(r.Root)
+		switch {
+		case ok && c.State == volume.Converting && !c.CopyImported: // an administrator's goes first
+			return false, nil
+		case !ok || c.ID != r.Conversion || !c.CopyImported:
+			return true, r.beginCopy(ctx)
+		case c.State == volume.ConversionCancelled:
+			return true, errors.New("the copy was cancelled: import again to resume it, or run `hawser dataset cancel`")
+		case c.State == volume.Converted:
+			r.Phase = Done
+		case c.Bytes != r.Copied:
+		case c.Errors > first.Errors:
+			return true, errors.New("failed to copy some data: see `hawser health`, and use --refresh if objects have changed")
+		default:
+			return false, nil
+		}
+		r.Copied = c.Bytes
+		return true, nil
+	})
+}
+
+func (r *run) beginCopy(ctx context.Context) error {
+	root, _ := r.Volume.View().Inode(r.Root)
+	c := volume.NewConversion(r.Root, r.Path, root.Class)
+	c.CopyImported = true
+	if err := r.Volume.Commit(ctx, volume.PutConversion{Conversion: c}); err != nil {
+		return fmt.Errorf("start the copy: %w", err)
+	}
+	c, _ = r.Volume.View().Conversion(r.Root)
+	r.Conversion = c.ID
+	return nil
+}

@@ -1,0 +1,54 @@
+package importer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+)
+
+// ownSeal returns the active seal of root, or one with ID 0. It fails if another seal overlaps the tree.
+func ownSeal(v volume.View, root cluster.Ino) (volume.Seal, error) {
+	s, ok := v.OverlappingSeal(root)
+	if ok && s.Dir != root {
+		return s, cluster.EINVAL.Errorf("the path overlaps the sealed dataset %q: unseal that first", s.Path)
+	}
+	return s, nil
+}
+
+// unseal returns when the tree is writable.
+func (r *run) unseal(ctx context.Context) error {
+	return r.poll(ctx, func() (bool, error) {
+		s, err := ownSeal(r.Volume.View(), r.Root)
+		if err != nil || s.ID == 0 || s.State == volume.Unsealing {
+			return s.ID == 0, err
+		}
+		// BeginUnseal has no fence. This one shows that the seal is not that of a newer run.
+		if err := r.Volume.Commit(ctx, volume.PruneImport{ImportPass: r.pass()}); err != nil {
+			return false, err
+		}
+		return false, r.Volume.Commit(ctx, volume.BeginUnseal{ID: s.ID})
+	})
+}
+
+// seal returns when the front-ends have sealed the tree.
+func (r *run) seal(ctx context.Context) error {
+	if _, err := ownSeal(r.Volume.View(), r.Root); err != nil {
+		return err
+	}
+	if err := r.Volume.Commit(ctx, volume.BeginSeal{Dir: r.Root, Path: r.Path}); err != nil {
+		return fmt.Errorf("seal the tree: %w", err)
+	}
+	if r.Phase = Done; r.Copy {
+		r.Phase = Copying
+	}
+	return r.poll(ctx, func() (bool, error) {
+		s, err := ownSeal(r.Volume.View(), r.Root)
+		if s.ID == 0 {
+			err = errors.New("sealing failed or was cancelled: see `hawser dataset status`")
+		}
+		return s.State >= volume.Sealed, err
+	})
+}

@@ -16,6 +16,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/repair"
 	"github.com/hawserfs/hawser/datastore/scrub"
 	"github.com/hawserfs/hawser/internal/vfs/datapath"
+	"github.com/hawserfs/hawser/internal/vfs/importer"
 	"github.com/hawserfs/hawser/internal/vfs/remotes"
 	"github.com/hawserfs/hawser/vfs"
 )
@@ -59,7 +60,7 @@ type Jobs struct {
 // New returns the jobs without starting any. ctx must last until the node stops.
 func New(ctx context.Context, c Config) *Jobs {
 	return &Jobs{
-		durable:    durableJobs{&c, map[string]Handler{}},
+		durable:    durableJobs{&c, map[string]Handler{importer.JobType: c.runImport}},
 		Collectors: &Collectors{cfg: &c},
 		Repairs:    &Repairs{cfg: &c, runners: map[cluster.VolumeID]*repair.Runner{}},
 		Scrubs:     &Scrubs{cfg: &c, runners: map[cluster.StoreID]*scrub.Runner{}, doubts: make(chan placement.Problem, maxDoubts)},

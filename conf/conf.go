@@ -93,6 +93,8 @@ type NFS struct {
 	Delegations    string        `conf:"delegations" desc:"delegations granted to NFSv4.1 and 4.2 clients in relaxed directories (docs/nfs.md); write includes read, and every node must run a version that supports it" oneof:"off,read,write"`
 	DelegationVols []string      `conf:"delegation_volumes" desc:"volumes to which nfs.delegations applies; empty: all"`
 
+	Activity bool `conf:"activity" desc:"count and time requests for hawser top, hawser clients and log.slow_ops"`
+
 	ACLs bool `conf:"acls" desc:"let clients read and set ACLs, the same on all nodes; stored ACLs are enforced either way"`
 
 	SealedDelegations   bool `conf:"sealed_delegations" desc:"grant read and directory delegations in sealed trees"`
@@ -172,6 +174,8 @@ type Health struct {
 type Log struct {
 	Level  string `conf:"level" desc:"minimum log level" oneof:"debug,info,warn,error"`
 	Format string `conf:"format" desc:"log format" oneof:"text,json"`
+
+	SlowOps time.Duration `conf:"slow_ops" desc:"latency from which an NFS request is logged, with where its time went; 0s: never" min:"0s" max:"1h"`
 }
 
 // Default returns the configuration of a node that is told nothing.
@@ -191,7 +195,7 @@ func Default() Config {
 		Cache:  Cache{Data: 512 << 20, Metadata: 256 << 20, Dirty: 256 << 20, DiskSize: 10 << 30, DiskIndex: 512 << 20},
 		NFS: NFS{
 			Versions: []string{"3", "4"}, Portmapper: true,
-			Lease: time.Minute, ACLs: true,
+			Lease: time.Minute, ACLs: true, Activity: true,
 			MaxConnections: 16384, MaxRequests: 128, MaxRequestMem: 1 << 30,
 			MaxClients: 65536, MaxSlots: 128, Delegations: "off", SealedDelegations: true, DelegationWatermark: 5000,
 			Sec: []string{"sys"},
@@ -199,6 +203,6 @@ func Default() Config {
 		Addresses: Addresses{Failback: "manual"},
 		Health:    Health{TakeoverAfter: 1500 * time.Millisecond, DownAfter: 3 * time.Second, FenceAfter: time.Minute, DiskTimeout: 5 * time.Second},
 		Volumes:   defaultVolumes(),
-		Log:       Log{Level: "info", Format: "text"},
+		Log:       Log{Level: "info", Format: "text", SlowOps: time.Second},
 	}
 }

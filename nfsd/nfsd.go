@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/internal/nfsd/portmap"
+	"github.com/hawserfs/hawser/internal/optrace"
 	"github.com/hawserfs/hawser/nfsd/ids"
 	"github.com/hawserfs/hawser/nfsd/internal/sideports"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
@@ -40,6 +41,8 @@ type Config struct {
 	// Portmapper advertises Programs: on port 111 if that can be bound, and otherwise
 	// through the system's rpcbind.
 	Portmapper bool
+	// Observe is oncrpc.Config.Observe.
+	Observe func(*optrace.Trace)
 
 	MaxIO         int           // bytes of data in a READ or WRITE (default 1 MiB)
 	MaxConns      int           // connections
@@ -107,6 +110,7 @@ func Listen(cfg Config) (*Server, error) {
 		IdleTimeout:   cfg.IdleTimeout,
 		Security:      cfg.Security,
 		TLS:           cfg.TLS,
+		Observe:       cfg.Observe,
 		Accepted:      s.routes.accepted,
 		Logger:        cfg.Logger,
 	})

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/event"
 )
 
 // A leadership is what this node knows about the leader.
@@ -80,7 +81,7 @@ func (g *Group) watchLog() {
 		}
 		err := g.log.tail.failure()
 		if err != nil && !reported {
-			g.cfg.Logger.Error("cannot write the Raft log; giving up leadership until writes succeed", "err", err)
+			g.cfg.Logger.Error("cannot write the Raft log; giving up leadership until writes succeed", event.Leader.Attr(), "err", err)
 		}
 		if reported = err != nil; reported && g.IsLeader() {
 			_, _ = g.barrier() // fails, and so ends leadership
@@ -116,9 +117,14 @@ func (g *Group) updateLeadership() {
 	}
 	g.lead.Store(now)
 	close(old.changed)
-	if id == "" {
+	switch {
+	case id == "" && g.cfg.ID == cluster.ClusterGroup: // the only event that a lost quorum causes
+		g.cfg.Logger.Info("raft group has no leader", event.Leader.Attr(), "previous", string(now.last))
+	case self:
+		g.cfg.Logger.Info("raft group has a leader", event.Leader.Attr(), "leader", string(id), "term", g.raft.CurrentTerm())
+	case id == "":
 		g.cfg.Logger.Debug("raft group has no leader")
-	} else {
+	default:
 		g.cfg.Logger.Info("raft group has a leader", "leader", string(id), "term", g.raft.CurrentTerm())
 	}
 }

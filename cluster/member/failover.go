@@ -7,6 +7,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/internal/event"
 )
 
 // failover keeps every identity served. It assigns and hands off floating addresses,
@@ -88,7 +89,7 @@ func (fo *failover) reconcile(zero *groupMember) {
 // decide has withheld the old one.
 func (fo *failover) force(i registry.Identity, to cluster.NodeID) {
 	nonce := fo.leader.nonce()
-	fo.log.Warn("failing over address", "address", i.Addr, "identity", uint16(i.ID), "from", i.Node, "to", to)
+	fo.log.Warn("failing over address", event.Failover.Attr(), "address", i.Addr, "identity", uint16(i.ID), "from", i.Node, "to", to)
 	ctx, cancel := context.WithTimeout(fo.ctx, proposeTimeout)
 	defer cancel()
 	_, err := fo.groups.propose0(ctx, &registry.AssignIdentity{ID: i.ID, Node: to, Epoch: i.Epoch, Lead: nonce})
@@ -149,7 +150,7 @@ func (fo *failover) startHandoff(i registry.Identity, to cluster.NodeID) {
 	fo.background(i.ID, "handing off an address", func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
 		defer cancel()
-		fo.log.Info("handing off address", "address", i.Addr, "from", i.Node, "to", to)
+		fo.log.Info("handing off address", event.Failover.Attr(), "address", i.Addr, "from", i.Node, "to", to)
 		return fo.handOff(ctx, i, to)
 	})
 }

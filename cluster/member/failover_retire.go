@@ -7,6 +7,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/internal/event"
 )
 
 // retire releases what nobody will serve again: the clients of addresses that
@@ -117,7 +118,7 @@ func (fo *failover) releaseLost(ctx context.Context, i registry.Identity) error 
 		if !fo.leader.withholdIfLost(i.Node) {
 			return nil // it is heard again
 		}
-		fo.log.Warn("releasing the clients of a lost node's static addresses", "peer", i.Home)
+		fo.log.Warn("releasing the clients of a lost node's static addresses", event.Failover.Attr(), "peer", i.Home)
 		fo.force(i, "")
 		r, err := fo.groups.RegistryAt(ctx)
 		if err != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/internal/event"
 )
 
 // fence fences the writers of lost nodes in a volume. Their clients keep their state;
@@ -20,7 +21,7 @@ func (fo *failover) fence(v *Volume, r registry.View) {
 		if node, ok := r.Node(w.Node); w.Fenced || !ok || !lost(node, now, fo.cfg.FenceAfter) {
 			continue
 		}
-		fo.log.Warn("fencing the front-end of a lost node", "peer", w.Node, "volume", v.Name())
+		fo.log.Warn("fencing the front-end of a lost node", event.Failover.Attr(), "peer", w.Node, "volume", v.Name())
 		fo.step("fencing a writer", func(ctx context.Context) error {
 			_, err := propose(ctx, v.Group, &fsm.FenceWriter{Writer: w.ID})
 			return err

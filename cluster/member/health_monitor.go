@@ -13,6 +13,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/group"
 	"github.com/hawserfs/hawser/cluster/member/internal/diskwatch"
+	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -66,9 +67,9 @@ func (m *monitor) run() {
 		}
 		switch {
 		case sick && !wasSick:
-			m.log.Error("this node is sick; it gives up the addresses and leaderships that healthy nodes can take", "reason", cause)
+			m.log.Error("this node is sick; it gives up the addresses and leaderships that healthy nodes can take", event.Node.Attr(), "reason", cause)
 		case wasSick && !sick:
-			m.log.Info("this node has recovered")
+			m.log.Info("this node has recovered", event.Node.Attr())
 		}
 		wasSick = sick
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/internal/event"
 )
 
 // leadership is this node's state as the leader of group 0. One mutex covers both
@@ -300,7 +301,7 @@ func (ld *leadership) serveEnded(zero *groupMember, q endedRequest) bool {
 		return false // what it knows of others is of an earlier term
 	}
 	if ld.watcher.ended(q) {
-		ld.log.Warn("another node's process exited", "peer", q.Node)
+		ld.log.Warn("another node's process exited", event.Node.Attr(), "peer", q.Node)
 	}
 	return true
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/fsync"
 	"github.com/hawserfs/hawser/internal/wait"
 )
@@ -21,7 +22,7 @@ func (vl *volumeLifecycle) purgeDue(r registry.View) {
 		if v.State != registry.VolumeDeleted || now < v.Until {
 			continue
 		}
-		vl.log.Warn("purging a deleted volume: its retention period has ended", "volume", v.Name, "id", uint32(v.ID))
+		vl.log.Warn("purging a deleted volume: its retention period has ended", event.Admin.Attr(), "volume", v.Name, "id", uint32(v.ID))
 		vl.step("purging a volume", func(ctx context.Context) error {
 			_, err := vl.groups.propose0(ctx, &registry.PurgeVolume{ID: v.ID})
 			return err

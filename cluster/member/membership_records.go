@@ -8,6 +8,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/group"
+	"github.com/hawserfs/hawser/internal/event"
 )
 
 // updateNodeStates commits which nodes are up and which are down.
@@ -22,8 +23,10 @@ func (ms *membership) updateNodeStates(r registry.View) {
 		state := registry.NodeDown
 		if v.up {
 			state = registry.NodeUp
+			ms.log.Info("node is up", event.Node.Attr(), "peer", v.node)
+		} else {
+			ms.log.Warn("node is down", event.Node.Attr(), "peer", v.node)
 		}
-		ms.log.Info("node state changed", "peer", v.node, "up", v.up)
 		ms.step("updating a node's state", func(ctx context.Context) error {
 			_, err := ms.groups.propose0(ctx, &registry.SetNodeState{ID: v.node, State: state})
 			return err
@@ -64,12 +67,13 @@ func (ms *membership) updateRecords(r registry.View) {
 			case known.Node != b.Node && there[s.UUID]:
 				// A copy of its folder, which its node does not serve.
 			case known.Node != b.Node && !s.Failed:
-				ms.log.Info("store moved to another node", "store", uint32(known.ID), "from", known.Node, "to", b.Node)
+				ms.log.Info("store moved to another node", event.Disk.Attr(), "store", uint32(known.ID), "from", known.Node, "to", b.Node)
 				ms.step("recording a store's new node", func(ctx context.Context) error { return ms.putStore(ctx, b.Node, s) })
 			case !s.Failed && known.State == registry.StoreDown:
+				ms.log.Info("store is up", event.Disk.Attr(), "store", uint32(known.ID), "peer", b.Node)
 				ms.setStore(known.ID, registry.StoreUp)
 			case s.Failed && known.State != registry.StoreFailed:
-				ms.log.Error("store failed", "store", uint32(known.ID), "peer", b.Node)
+				ms.log.Error("store failed", event.Disk.Attr(), "store", uint32(known.ID), "peer", b.Node)
 				ms.setStore(known.ID, registry.StoreFailed)
 			case !s.Failed && known.State == registry.StoreUp && s.Disk != cluster.AnyDisk && s.Disk != known.Disk:
 				ms.log.Info("store's disk class changed", "store", uint32(known.ID), "from", known.Disk.String(), "to", s.Disk.String())
@@ -78,7 +82,7 @@ func (ms *membership) updateRecords(r registry.View) {
 		}
 		for uuid, s := range stores {
 			if s.Node == b.Node && s.State == registry.StoreUp && !reported[uuid] {
-				ms.log.Warn("store is missing from its node", "store", uint32(s.ID), "peer", b.Node)
+				ms.log.Warn("store is missing from its node", event.Disk.Attr(), "store", uint32(s.ID), "peer", b.Node)
 				ms.setStore(s.ID, registry.StoreDown)
 			}
 		}

@@ -17,6 +17,7 @@ const (
 	ServiceReplica   Service = 12 // cluster/member: compare the replicas of a group
 	ServiceCache     Service = 14 // preload or inspect another node's data caches
 	ServiceReadLease Service = 16 // cluster/group: request a read lease from the leader
+	ServiceMonitor   Service = 33 // another node's activity and events
 
 	ServiceProposeBatch Service = 20 // cluster/group: propose several commands to the leader
 	ServiceRelay        Service = 30 // datastore/blob: forward a blob to another store

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/event"
 )
 
 // RunConfig says how a store is scrubbed in the background.
@@ -292,7 +293,7 @@ func (r *Runner) passOn(ctx context.Context, now time.Time) {
 		r.cfg.Logger.Debug("scrub interrupted; will resume", "store", uint32(r.cfg.ID), "err", err)
 		r.next = time.Now().Add(faultPause)
 	case res.Done:
-		r.cfg.Logger.Info("scrubbed store", "store", uint32(r.cfg.ID), "copies", counts.Copies, "bytes", counts.Bytes,
+		r.cfg.Logger.Info("scrubbed store", event.Repair.Attr(), "store", uint32(r.cfg.ID), "copies", counts.Copies, "bytes", counts.Bytes,
 			"bad", counts.Bad, "missing", counts.Missing, "repaired", counts.Repaired, "failed", counts.Failed)
 	default:
 		r.next = time.Now().Add(Wait(res.Bytes, r.Pace.RateAt(began, now, left(r.Used(), done)), took))

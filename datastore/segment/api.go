@@ -9,6 +9,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/meter"
 	"github.com/hawserfs/hawser/datastore/bufpool"
 	"github.com/hawserfs/hawser/datastore/checksum"
+	"github.com/hawserfs/hawser/internal/optrace"
 )
 
 // Sizes of the format.
@@ -106,6 +107,9 @@ type Counters struct {
 func (s *Store) Counters() Counters {
 	return Counters{Syncs: s.syncs.Snapshot(), Written: s.written.Load(), Read: s.read.Load(), Damaged: s.badGet.Load()}
 }
+
+// IOLog returns the store's running and recent reads and puts.
+func (s *Store) IOLog() *optrace.IOLog { return &s.ioLog }
 
 // Usage is how full a store is, in bytes.
 type Usage struct {

@@ -43,6 +43,7 @@ func (s *Store) ReadInto(ctx context.Context, key cluster.BlobKey, off uint32, d
 
 // readBlocks implements Read. The result's Data is dst if their lengths are equal.
 func (s *Store) readBlocks(ctx context.Context, key cluster.BlobKey, off, n uint32, dst []byte) (Blocks, error) {
+	defer s.ioLog.End(s.ioLog.Begin(key))
 	if err := s.enter(); err != nil {
 		return Blocks{}, err
 	}

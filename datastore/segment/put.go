@@ -34,6 +34,7 @@ func (s *Store) Put(ctx context.Context, key cluster.BlobKey, meta Meta, sums ch
 	if i := gather(buf.B[r.head:], sums, data); i >= 0 {
 		return fmt.Errorf("segment: blob %v: block %d was corrupted before it was stored: %w", key.Blob, i, cluster.ECORRUPT)
 	}
+	defer s.ioLog.End(s.ioLog.Begin(key))
 	if err := s.enter(); err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/datastore/bufpool"
 	"github.com/hawserfs/hawser/datastore/checksum"
+	"github.com/hawserfs/hawser/internal/event"
 )
 
 // replayCheckpoint is how many segments a long replay reads between saving and
@@ -175,7 +176,7 @@ func (s *Store) loadIndex() (err error) {
 		return err
 	}
 	if lost > 0 {
-		s.log.Error("segments are missing; their replicas are lost", "blobs", lost)
+		s.log.Error("segments are missing; their replicas are lost", event.Disk.Attr(), "blobs", lost)
 	}
 	err = each(s.idx.db, keyHole, func(k, v []byte) error {
 		h := parseSpan(k, v)

@@ -18,7 +18,9 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/background"
 	"github.com/hawserfs/hawser/cluster/meter"
+	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/fsync"
+	"github.com/hawserfs/hawser/internal/optrace"
 )
 
 // A Store is one disk's store of blobs. Its methods may be called concurrently.
@@ -64,7 +66,8 @@ type Store struct {
 	pos position // of the index; the committer's
 
 	syncs                 meter.Histogram // of the log
-	written, read, badGet atomic.Uint64   // see Counters
+	ioLog                 optrace.IOLog
+	written, read, badGet atomic.Uint64 // see Counters
 
 	blobs, used atomic.Uint64
 	dead        atomic.Int64 // bytes of holes that are not punched yet
@@ -247,7 +250,7 @@ func (s *Store) Failed() error {
 func (s *Store) fail(what string, err error) error {
 	err = fmt.Errorf("segment: store %s is out of service: %s: %w: %w", s.dir, what, err, cluster.EDISK)
 	if s.failure.CompareAndSwap(nil, &err) {
-		s.log.Error("disk failed, store is out of service", "what", what, "err", err)
+		s.log.Error("disk failed, store is out of service", event.Disk.Attr(), "what", what, "err", err)
 	}
 	return s.Failed()
 }

@@ -144,6 +144,7 @@ func (c *compound) serve(call *oncrpc.Call, reply *xdr.Encoder) (stat oncrpc.Acc
 		st = c.operation(op)
 		lap.end(op, st)
 	}
+	c.trace(lap.slowest)
 	if c.fenced {
 		return oncrpc.SystemErr, 0, true
 	}

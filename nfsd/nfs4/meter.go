@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster/meter"
+	"github.com/hawserfs/hawser/internal/optrace"
 	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
@@ -21,6 +22,9 @@ type Meter struct {
 type lap struct {
 	m    *Meter
 	last time.Duration // since lapEpoch
+
+	slowest proto.Op // so far
+	longest time.Duration
 }
 
 // lapEpoch lets laps read only the monotonic clock; time.Now reads the wall clock too.
@@ -30,7 +34,7 @@ func (m *Meter) begin() lap {
 	if m == nil {
 		return lap{}
 	}
-	return lap{m, time.Since(lapEpoch)}
+	return lap{m: m, last: time.Since(lapEpoch)}
 }
 
 // end counts an operation that began when the one before it ended.
@@ -46,7 +50,19 @@ func (l *lap) end(op proto.Op, st proto.Status) {
 	if st != proto.OK {
 		l.m.failed[op].Add(1)
 	}
+	if now-l.last >= l.longest {
+		l.slowest, l.longest = op, now-l.last
+	}
 	l.last = now
+}
+
+// trace describes the executed COMPOUND in its trace.
+func (c *compound) trace(slowest proto.Op) {
+	protocols := optrace.V40 << c.minor
+	if c.layout != nil {
+		protocols |= optrace.PNFS
+	}
+	c.call.Trace.Describe(protocols, slowest, optrace.File{Volume: c.cur.Volume, Ino: c.cur.Ino})
 }
 
 // OnFiles returns how many COMPOUNDs have named a file with PUTFH. A client that does

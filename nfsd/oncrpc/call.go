@@ -3,6 +3,7 @@ package oncrpc
 import (
 	"context"
 
+	"github.com/hawserfs/hawser/internal/optrace"
 	"github.com/hawserfs/hawser/nfsd/xdr"
 )
 
@@ -44,6 +45,8 @@ type Call struct {
 	Args      *xdr.Decoder
 	Conn      *Conn
 	Transport TransportSecurity // protects this call and its reply
+	// Trace is nil without Config.Observe. Only the handler's goroutine may use it.
+	Trace *optrace.Trace
 
 	ctx context.Context
 }

@@ -4,10 +4,12 @@ import (
 	"encoding/binary"
 	"math/rand/v2"
 	"net"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/hawserfs/hawser/internal/optrace"
 	"github.com/hawserfs/hawser/nfsd/xdr"
 )
 
@@ -16,8 +18,9 @@ type Conn struct {
 	id     uint64
 	s      *Server
 	nc     net.Conn
-	src    source // the read loop's
-	out    sink   // the writer's
+	client netip.Addr // for traces
+	src    source     // the read loop's
+	out    sink       // the writer's
 	closed chan struct{}
 	done   chan struct{} // closed when nothing of the connection runs any more
 
@@ -63,6 +66,9 @@ func newConn(s *Server, nc net.Conn) *Conn {
 		closed: make(chan struct{}),
 		done:   make(chan struct{}),
 		xid:    rand.Uint32(),
+	}
+	if a, ok := nc.RemoteAddr().(*net.TCPAddr); ok {
+		c.client = a.AddrPort().Addr().Unmap()
 	}
 	c.room.L = &c.mu
 	c.src.init(nc)
@@ -246,7 +252,13 @@ func (c *Conn) readRecord() error {
 		}
 	}
 	c.readSince.Store(0)
+	x := getExchange()
+	if c.s.cfg.Observe != nil {
+		x.trace = &x.traced
+		x.trace.Start(c.client)
+	}
 	if !c.waitForRoom() {
+		x.free()
 		return ErrClosed
 	}
 	cost := n + callCost
@@ -259,12 +271,17 @@ func (c *Conn) readRecord() error {
 	var buf *buffer
 	size, err := 0, error(ErrClosed)
 	if ok {
+		if src.buffered() < markSize+n || !last {
+			x.trace.Enter(optrace.Transfer)
+		}
 		buf, size, err = c.readBody(n, last)
+		x.trace.Enter(optrace.Queue)
 	}
 	if err == nil && size < 8 {
 		err = errBadRecord
 	}
 	if err != nil {
+		x.free()
 		buf.free()
 		if ok {
 			c.s.requests.release(cost)
@@ -279,7 +296,6 @@ func (c *Conn) readRecord() error {
 		c.active.Store(now)
 	}
 	c.s.stats.calls.Add(1)
-	x := getExchange()
 	x.conn, x.buf, x.cost = c, buf, cost
 	x.args.Init(buf.b[:size])
 	if c.s.cfg.TLS != nil && c.transport == TransportNone && isProbe(buf.b[:size]) {

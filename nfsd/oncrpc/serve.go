@@ -5,6 +5,7 @@ import (
 	"runtime/debug"
 	"sync"
 
+	"github.com/hawserfs/hawser/internal/optrace"
 	"github.com/hawserfs/hawser/nfsd/xdr"
 )
 
@@ -17,6 +18,9 @@ type exchange struct {
 	args xdr.Decoder
 	sys  AuthSys
 	enc  xdr.Encoder
+
+	trace  *optrace.Trace // nil, or &traced
+	traced optrace.Trace
 }
 
 // keepReply is the largest reply buffer that is kept for reuse.
@@ -40,17 +44,22 @@ func (x *exchange) freeRequest() {
 	x.buf, x.cost = nil, 0
 	x.args.Init(nil)
 	x.call = Call{}
+	x.trace.Enter(optrace.Transfer)
 	x.sys.Machine, x.sys.GIDs = nil, nil
 }
 
 // free returns x to its pool. Its encoder has been released.
 func (x *exchange) free() {
+	if t := x.trace; t != nil && t.Protocols != 0 {
+		t.Enter(optrace.Other) // ends the transfer
+		x.conn.s.cfg.Observe(t)
+	}
 	buf := x.enc.Buffer()
 	if cap(buf) > keepReply {
 		buf = nil
 	}
 	x.enc.Init(buf[:0])
-	x.conn = nil
+	x.conn, x.trace = nil, nil
 	exchanges.Put(x)
 }
 
@@ -78,7 +87,7 @@ func (x *exchange) serve() {
 	c := x.conn
 	call := &x.call
 	call.Args, call.Conn, call.ctx = &x.args, c, c.s.ctx
-	call.Transport = c.transport
+	call.Transport, call.Trace = c.transport, x.trace
 	v, auth := decodeCall(call, &x.sys)
 	xid := call.XID
 	switch v {

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/optrace"
 )
 
 // A Config says what a Server serves and how much it lets its peers take.
@@ -33,6 +35,10 @@ type Config struct {
 	// The server sets the protocol version and ALPN. Cleartext calls are still served:
 	// handlers decide by Call.Transport.
 	TLS *tls.Config
+
+	// Observe, if not nil, gets the trace of each call that its handler has described, once
+	// the reply is written or dropped. It must not block or retain the trace.
+	Observe func(*optrace.Trace)
 
 	// Accepted is called, if it is not nil, with each connection that Serve takes.
 	// What it returns, if not nil, is called once the connection is closed.

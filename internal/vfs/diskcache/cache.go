@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/fault"
 	"github.com/hawserfs/hawser/internal/vfs/cacheindex"
 	"github.com/hawserfs/hawser/vfs/blobcache"
@@ -114,12 +115,12 @@ func (c *Cache) report(action string, err error) {
 	component := "cannot " + action + " cache.disk (reads fall back to the stores)"
 	if err == nil {
 		if c.cfg.Faults.Set(component, "") {
-			c.cfg.Logger.Info("disk cache recovered", "action", action)
+			c.cfg.Logger.Info("disk cache recovered", event.Disk.Attr(), "action", action)
 		}
 	} else if errors.Is(err, errSlow) { // a burst of load can cause this, so it needs no operator
-		c.cfg.Logger.Warn("disk cache is slow; bypassing it", "dir", c.cfg.Dir, "err", err)
+		c.cfg.Logger.Warn("disk cache is slow; bypassing it", event.Disk.Attr(), "dir", c.cfg.Dir, "err", err)
 	} else if c.cfg.Faults.Set(component, err.Error()) {
-		c.cfg.Logger.Warn("disk cache failed; will retry", "action", action, "dir", c.cfg.Dir, "err", err)
+		c.cfg.Logger.Warn("disk cache failed; will retry", event.Disk.Attr(), "action", action, "dir", c.cfg.Dir, "err", err)
 	}
 }
 

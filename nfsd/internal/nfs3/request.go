@@ -69,6 +69,7 @@ func (r *request) serve() (oncrpc.AcceptStat, time.Duration) {
 	}
 	st := r.execute(began)
 	r.p.meter.Observe(procNumber(r.call.Procedure), monotonic()-began, st != statusOK)
+	r.trace(st)
 	if st == errJukebox && !r.mayRetryAsNew() {
 		return shared.Drop(r.call), 0
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/internal/lockwait"
+	"github.com/hawserfs/hawser/internal/optrace"
 	"github.com/hawserfs/hawser/nfsd/internal/fence"
 	"github.com/hawserfs/hawser/nfsd/internal/guard"
 	"github.com/hawserfs/hawser/nfsd/internal/recall"
@@ -50,7 +51,7 @@ type Identity struct {
 // lease; otherwise it closes the connection. execute also returns how long the client's
 // limits delay the reply.
 func (id *Identity) Serve(call *oncrpc.Call, execute func() (oncrpc.AcceptStat, time.Duration)) oncrpc.AcceptStat {
-	stat, pause, ok := id.admit(call.Context(), execute)
+	stat, pause, ok := id.admit(call.Context(), call.Trace, execute)
 	if ok && pause > 0 { // outside the gate, so that it does not delay a handoff
 		call.Throttle(pause)
 		ok = id.Gate.AwaitLease(call.Context(), id.Valid)
@@ -61,7 +62,7 @@ func (id *Identity) Serve(call *oncrpc.Call, execute func() (oncrpc.AcceptStat, 
 	return stat
 }
 
-func (id *Identity) admit(ctx context.Context, execute func() (oncrpc.AcceptStat, time.Duration)) (oncrpc.AcceptStat, time.Duration, bool) {
+func (id *Identity) admit(ctx context.Context, t *optrace.Trace, execute func() (oncrpc.AcceptStat, time.Duration)) (oncrpc.AcceptStat, time.Duration, bool) {
 	if !id.Gate.Enter(ctx) {
 		return 0, 0, false
 	}
@@ -70,7 +71,9 @@ func (id *Identity) admit(ctx context.Context, execute func() (oncrpc.AcceptStat
 	if id.Exports != nil && !id.Gate.AwaitLease(ctx, id.Valid) {
 		return 0, 0, false
 	}
+	t.Enter(optrace.Other)
 	stat, pause := execute()
+	t.Enter(optrace.Queue)
 	// A request that a shutdown interrupted may still take effect, so the client must
 	// retransmit it to the next front-end.
 	return stat, pause, ctx.Err() == nil && id.Gate.AwaitLease(ctx, id.Valid)

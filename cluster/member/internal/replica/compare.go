@@ -10,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -120,7 +121,7 @@ func (r *Replica) Publish(ctx context.Context, report Report) {
 // accept records a report and acts on what it says of this replica.
 func (r *Replica) accept(report Report) {
 	for _, p := range report.Problems() {
-		r.cfg.Logger.Error("replica comparison found a problem", "reason", p)
+		r.cfg.Logger.Error("replica comparison found a problem", event.Repair.Attr(), "reason", p)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/group"
+	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/fsync"
 	"github.com/hawserfs/hawser/internal/wait"
 )
@@ -62,7 +63,7 @@ func Open(ctx context.Context, cfg Config) (*Replica, error) {
 	}
 	switch {
 	case r.othersHaveQuorum(ctx):
-		cfg.Logger.Warn("rebuilding the replica from its peers", "reason", cause, "old_copy", cfg.AsideDir)
+		cfg.Logger.Warn("rebuilding the replica from its peers", event.Repair.Attr(), "reason", cause, "old_copy", cfg.AsideDir)
 		if err = setAside(cfg.Dir, cfg.AsideDir); err == nil {
 			err = r.open(nil)
 		}
@@ -156,7 +157,7 @@ func (r *Replica) corrupt(cause error) {
 		r.stopLocked(d)
 		return
 	}
-	r.cfg.Logger.Error("the replica is corrupt and there is no other voter to rebuild it from", "err", cause)
+	r.cfg.Logger.Error("the replica is corrupt and there is no other voter to rebuild it from", event.Repair.Attr(), "err", cause)
 	r.recordLocked(d)
 }
 
@@ -173,7 +174,7 @@ func (r *Replica) hasOtherVotersLocked() bool {
 // retries.
 func (r *Replica) stopLocked(d damage) {
 	r.stopped = true
-	r.cfg.Logger.Error("the replica stops serving; the node must restart to rebuild it", "reason", d.Reason)
+	r.cfg.Logger.Error("the replica stops serving; the node must restart to rebuild it", event.Repair.Attr(), "reason", d.Reason)
 	r.cfg.Fault(fmt.Errorf("%s; waiting for a restart to rebuild it", d.Reason))
 	if r.recordLocked(d) && r.cfg.Restart != nil {
 		r.cfg.Restart()
@@ -200,7 +201,7 @@ func (r *Replica) verifiedLocked() {
 		return
 	}
 	r.damage, r.unverified = nil, false
-	r.cfg.Logger.Info("verified the replica against the majority")
+	r.cfg.Logger.Info("verified the replica against the majority", event.Repair.Attr())
 }
 
 func (r *Replica) damagePath() string { return filepath.Join(r.cfg.Dir, DamageFile) }

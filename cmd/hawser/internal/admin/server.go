@@ -159,6 +159,9 @@ func routes(b Backend) http.Handler {
 	if b, ok := b.(Locking); ok {
 		lockRoutes(mux, b)
 	}
+	if b, ok := b.(Monitoring); ok {
+		MonitorRoutes(mux, b.Monitor())
+	}
 	if b, ok := b.(Sealing); ok {
 		sealRoutes(mux, b)
 	}

@@ -48,6 +48,7 @@ type Entry struct {
 type Log struct {
 	dir      string
 	fallback *slog.Logger
+	events   *slog.Logger // may be nil
 	maxSize  int64
 	mu       sync.Mutex
 }
@@ -71,6 +72,7 @@ func (l *Log) Record(caller *Caller, action string, request []byte, change func(
 		e.Outcome, e.Error = Failed, truncate(r.text(err.Error()), maxText)
 	}
 	l.write(e)
+	l.emit(e)
 	return err
 }
 

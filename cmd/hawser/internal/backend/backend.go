@@ -11,6 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/disk"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/monitor"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/internal/fault"
@@ -26,6 +27,7 @@ type Config struct {
 	Conf    conf.Config // the configuration at startup
 	Version string
 	Member  *member.Node
+	Monitor *monitor.Monitor
 	Disks   *disk.Service
 	Data    *datapath.Path
 	Jobs    *jobs.Jobs

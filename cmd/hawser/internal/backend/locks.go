@@ -13,6 +13,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/bytename"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/pathfind"
 	"github.com/hawserfs/hawser/internal/nfsd/nlmhost"
 	"github.com/hawserfs/hawser/nfsd/state"
 	"github.com/hawserfs/hawser/vfs"
@@ -20,13 +21,7 @@ import (
 
 var _ admin.Locking = (*Backend)(nil)
 
-const (
-	maxListedLocks = 20_000
-	// The search for the names of locked files, which do not know their directories,
-	// visits this many entries per volume, in paths of this many bytes.
-	maxSearchedEntries = 100_000
-	maxSearchedPath    = 1024
-)
+const maxListedLocks = 20_000
 
 // Locks implements admin.Locking.
 func (b *Backend) Locks(ctx context.Context, path string) (admin.LockList, error) {
@@ -53,15 +48,19 @@ func (b *Backend) Locks(ctx context.Context, path string) (admin.LockList, error
 			return list, err
 		}
 		name, locks := v.Record().Name, volumeLocks(v.View(), only, clients)
-		paths := map[uint64]string{uint64(only): path}
+		paths := map[cluster.Ino]string{only: path}
 		if only == 0 {
-			paths = findPaths(v.View(), "/"+name, locks)
+			clear(paths)
+			for _, l := range locks {
+				paths[cluster.Ino(l.Inode)] = ""
+			}
+			pathfind.Search(v.View(), "/"+name, paths, pathfind.SearchEntries)
 		}
 		for _, l := range locks {
 			if list.Truncated = len(list.Locks) == maxListedLocks; list.Truncated {
 				return list, nil
 			}
-			l.Volume, l.Path = name, bytename.Escape(paths[l.Inode])
+			l.Volume, l.Path = name, bytename.Escape(paths[cluster.Ino(l.Inode)])
 			list.Locks = append(list.Locks, l)
 		}
 	}
@@ -96,33 +95,6 @@ func volumeLocks(v volume.View, only cluster.Ino, clients clientRecords) (locks 
 		})
 	}
 	return locks
-}
-
-// findPaths searches breadth-first for a path to each locked inode.
-func findPaths(v volume.View, root string, locks []admin.Lock) map[uint64]string {
-	paths := map[uint64]string{}
-	for _, l := range locks {
-		paths[l.Inode] = ""
-	}
-	type dir struct {
-		ino  cluster.Ino
-		path string
-	}
-	missing, budget := len(paths), maxSearchedEntries
-	for queue := []dir{{cluster.RootIno, root}}; len(queue) > 0 && missing > 0 && budget > 0; queue = queue[1:] {
-		d := queue[0]
-		v.ReadDir(d.ino, 0, func(e *volume.Dirent) bool {
-			if found, wanted := paths[uint64(e.Ino)]; wanted && found == "" {
-				paths[uint64(e.Ino)] = d.path + "/" + e.Name
-				missing--
-			} else if e.Type == cluster.TypeDirectory && len(d.path) < maxSearchedPath {
-				queue = append(queue, dir{e.Ino, d.path + "/" + e.Name})
-			}
-			budget--
-			return missing > 0 && budget > 0
-		})
-	}
-	return paths
 }
 
 // BreakLocks implements admin.Locking.

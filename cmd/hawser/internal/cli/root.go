@@ -2,6 +2,7 @@
 package cli
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -10,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/audit"
 	"github.com/hawserfs/hawser/conf"
 )
 
@@ -38,6 +40,7 @@ func Root(version string) *cobra.Command {
 		SilenceErrors: true,
 	}
 	cmd.PersistentFlags().StringVar(&s.config, "config", "", "the node's configuration file (default "+defaultConfig+" if it exists; or $HAWSER_CONFIG)")
+	cmd.AddCommand(s.top(), s.clients(), s.events())
 	cmd.AddCommand(s.server(), s.dev(), s.cluster(), s.cert(), s.status(), s.volume(), s.exportCommand(), s.class(), s.dataset(), s.address(), s.check(), s.scrub(), s.file(), s.locks(), s.data(), s.node(), s.disk(), s.rebalance(), s.repair(), s.safeToStop(), s.upgrade(), s.bench(), s.conformance(), s.configVerb(), s.sentinel(), s.health(), s.audit(), s.versionCommand())
 	cmd.AddCommand(s.quota(), s.du(), s.snapshot())
 	cmd.InitDefaultCompletionCmd()
@@ -97,7 +100,15 @@ func (s *shared) print(w io.Writer, v any, text func(io.Writer)) error {
 		text(w)
 		return nil
 	}
-	e := json.NewEncoder(w)
-	e.SetIndent("", "  ")
-	return e.Encode(v)
+	compact, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	// The encoder leaves C1 controls and bidirectional overrides in names as they are.
+	var indented bytes.Buffer
+	if err := json.Indent(&indented, []byte(audit.Printable(string(compact))), "", "  "); err != nil {
+		return err
+	}
+	_, err = fmt.Fprintln(w, &indented)
+	return err
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/datastore/segment"
+	"github.com/hawserfs/hawser/internal/event"
 )
 
 // startupWait limits how long a disk that hangs, or rebuilds its index, delays
@@ -115,7 +116,7 @@ func (s *Set) openDisk(c conf.Config, dir string, mayCreate func(path string) er
 		err = mayCreate(path)
 		s.mu.Unlock()
 		if err == nil {
-			s.log.Info("creating a store", "disk", path)
+			s.log.Info("creating a store", event.Disk.Attr(), "disk", path)
 			d, err = open(c, dir, s.log, true)
 		}
 	}
@@ -132,7 +133,7 @@ func (s *Set) openDisk(c conf.Config, dir string, mayCreate func(path string) er
 		s.unavailable[path] = err
 		s.mu.Unlock()
 		if !errors.Is(err, errUndecided) {
-			s.log.Error("disk is unavailable; continuing without it (see `hawser status`)", "disk", path, "err", err)
+			s.log.Error("disk is unavailable; continuing without it (see `hawser status`)", event.Disk.Attr(), "disk", path, "err", err)
 		}
 	}
 	select {

@@ -11,6 +11,7 @@ import (
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/datastore/scrub"
 	"github.com/hawserfs/hawser/datastore/segment"
+	"github.com/hawserfs/hawser/internal/event"
 )
 
 // A wear watches a disk for damaged copies: each is looked at by the scrub, and a
@@ -38,7 +39,7 @@ func (w *wear) damaged(key cluster.BlobKey, _ error) {
 	n, window := w.tally.Max, w.tally.Window
 	w.mu.Unlock()
 	if s := w.store.Load(); tooMany && s != nil && s.Failed() == nil {
-		w.log.Error("disk taken out of service after too many corrupt copies; it remains readable", "disk", s.Dir(), "copies", n, "within", window)
+		w.log.Error("disk taken out of service after too many corrupt copies; it remains readable", event.Disk.Attr(), "disk", s.Dir(), "copies", n, "within", window)
 		s.Retire(fmt.Sprintf("%d damaged copies were found on it within %v", n, window))
 	}
 }

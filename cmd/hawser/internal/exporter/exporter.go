@@ -9,7 +9,9 @@ import (
 	"github.com/hawserfs/hawser/cluster/meter"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/disk"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/eventlog"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/metrics"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/monitor"
 	"github.com/hawserfs/hawser/internal/nfsd/failover"
 	"github.com/hawserfs/hawser/internal/vfs/datapath"
 	"github.com/hawserfs/hawser/internal/vfs/jobs"
@@ -21,6 +23,8 @@ import (
 type Exporter struct {
 	Version string
 	Status  func() admin.Status
+	Monitor *monitor.Monitor
+	Events  *eventlog.Log
 	Member  *member.Node
 	Disks   *disk.Service
 	Data    *datapath.Path
@@ -36,6 +40,8 @@ type Exporter struct {
 func (e *Exporter) Fill(s metrics.Sink) {
 	e.fillCluster(s)
 	e.fillFront(s)
+	e.fillRequests(s)
+	e.fillEvents(s)
 	e.fillDisks(s)
 	e.fillJobs(s)
 	e.fillQuotas(s)

@@ -49,6 +49,9 @@ func (n *Node) protocol() (server nfsd.Config, program nfs4.Config, err error) {
 	if server.TLS, err = tlsfiles.Open(tlsfiles.Paths{Cert: nc.TLSCert, Key: nc.TLSKey, ClientCA: nc.TLSClientCA}, n.log); err != nil {
 		return server, program, err
 	}
+	if nc.Activity {
+		server.Observe = n.monitor.Observe
+	}
 	if nc.GroupLookup {
 		server.Groups = ids.New(ids.Config{})
 	}

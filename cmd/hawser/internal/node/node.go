@@ -21,11 +21,14 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/audit"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/backend"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/disk"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/eventlog"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/exporter"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/folder"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/metrics"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/monitor"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/sentinel"
 	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/internal/fault"
 	"github.com/hawserfs/hawser/internal/nfsd/failover"
@@ -53,6 +56,8 @@ type Node struct {
 	lock    *os.File           // of the data folder
 	beside  *sentinel.Sentinel // nil: none
 	faults  fault.Table
+	events  *eventlog.Log
+	monitor *monitor.Monitor
 	peer    *peer.Endpoint
 	disks   *disk.Service
 	member  *member.Node
@@ -85,7 +90,9 @@ func WithPortmapper() Option { return func(n *Node) { n.portmapper = true } }
 // Start starts a node. A node that is not a member of a cluster waits for
 // `hawser cluster init` or join. beside may be nil; it is the caller's.
 func Start(c conf.Config, version string, beside *sentinel.Sentinel, log *slog.Logger, options ...Option) (_ *Node, err error) {
-	n := &Node{conf: c, version: version, beside: beside, log: log}
+	events := eventlog.New(cluster.NodeID(c.Node.Name))
+	log = events.Tee(log)
+	n := &Node{conf: c, version: version, beside: beside, log: log, events: events}
 	for _, option := range options {
 		option(n)
 	}
@@ -101,6 +108,7 @@ func Start(c conf.Config, version string, beside *sentinel.Sentinel, log *slog.L
 	if err := member.CheckLevel(c.Node.Data); err != nil { // before the stores are touched
 		return nil, err
 	}
+	eventFile := events.Load(c.Node.Data, n.savesEvents, log)
 	if n.disks, err = disk.OpenService(c, log); err != nil {
 		return nil, err
 	}
@@ -131,20 +139,21 @@ func Start(c conf.Config, version string, beside *sentinel.Sentinel, log *slog.L
 	}
 	n.startStorage()
 	n.exports = exports.NewService(exports.Config{Table: n.member.Exports().Table, Logger: log})
+	n.startMonitor(eventFile)
 	n.backend = backend.New(backend.Config{
-		Conf: c, Version: version, Member: n.member, Disks: n.disks, Data: n.data, Jobs: n.jobs,
+		Conf: c, Version: version, Member: n.member, Monitor: n.monitor, Disks: n.disks, Data: n.data, Jobs: n.jobs,
 		Caches: n.startCaches(), Exports: n.exports, Faults: &n.faults, FrontEnd: n.frontEnd, Reload: n.reload, Logger: log,
 	})
 	n.wg.Go(n.run)
 	relay := admin.WithRelay(n.member.Metadata(), n.peer, n.backend, log)
-	if n.admin, err = admin.Listen(c.Listen.Admin, n.backend, log, relay, admin.WithAudit(audit.New(c.Node.Data, log))); err != nil {
+	if n.admin, err = admin.Listen(c.Listen.Admin, n.backend, log, relay, admin.WithAudit(audit.New(c.Node.Data, log).WithEvents(log))); err != nil {
 		return nil, err
 	}
 	n.admin.ServePeers(n.peer)
 	if err := n.listenMetrics(); err != nil {
 		return nil, err
 	}
-	log.Info("hawser started", "version", version, "node", c.Node.Name, "peer", c.Listen.Peer, "member", n.member.Member())
+	log.Info("hawser started", event.Node.Attr(), "version", version, "node", c.Node.Name, "peer", c.Listen.Peer, "member", n.member.Member())
 	return n, nil
 }
 
@@ -164,7 +173,7 @@ func (n *Node) listenMetrics() (err error) {
 func (n *Node) exporter() *exporter.Exporter {
 	return &exporter.Exporter{
 		Version: n.version, Status: n.backend.Status, Member: n.member, Disks: n.disks, Data: n.data, Jobs: n.jobs,
-		NFS: &n.nfs, NFS3: &n.nfs3, FrontEnd: n.frontEnd,
+		NFS: &n.nfs, NFS3: &n.nfs3, Monitor: n.monitor, Events: n.events, FrontEnd: n.frontEnd,
 	}
 }
 
@@ -207,6 +216,9 @@ const handoverTimeout = 5 * time.Second
 // Close stops the node in order: its floating addresses go to other nodes, then
 // clients are served no more, then the groups that it leads and its stores end.
 func (n *Node) Close() error {
+	if n.monitor != nil && n.ctx.Err() == nil {
+		n.log.Info("hawser is stopping", event.Node.Attr())
+	}
 	n.mu.Lock()
 	n.closing = true
 	front := n.front
@@ -295,7 +307,7 @@ func (n *Node) run() {
 		f, err := n.startFrontEnd()
 		if err != nil {
 			if n.ctx.Err() == nil && n.faults.Set(partNFS, err.Error()) {
-				n.log.Error("failed to start the NFS front-end; will retry", "err", err)
+				n.log.Error("failed to start the NFS front-end; will retry", event.Node.Attr(), "err", err)
 			}
 			wait.Sleep(n.ctx, time.Second)
 			continue
@@ -305,7 +317,7 @@ func (n *Node) run() {
 		n.front = f
 		n.mu.Unlock()
 		if reason, replace := f.Wait(n.ctx); replace {
-			n.log.Warn("restarting the NFS front-end", "reason", reason)
+			n.log.Warn("restarting the NFS front-end", event.Node.Attr(), "reason", reason)
 		}
 		n.mu.Lock()
 		n.front = nil

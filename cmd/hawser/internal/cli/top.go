@@ -1,0 +1,141 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/monitor"
+	"github.com/hawserfs/hawser/internal/activity"
+)
+
+func (s *shared) top() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "top", Short: "Show throughput and latency by node, volume, client and file", Args: cobra.NoArgs,
+		Long: "Show the NFS requests of the last 2 seconds in the whole cluster. On a terminal the view refreshes\n" +
+			"until you press Ctrl-C. HIT is the share of reads that did not wait for a store.",
+		Example: "  hawser top\n  hawser top --sort latency\n  hawser top --once --limit 50\n  hawser top -o json",
+	}
+	var q monitor.TopQuery
+	cmd.Flags().StringVar((*string)(&q.Sort), "sort", string(monitor.ByLoad), "order of the rows: load (bytes and requests), read, write, ops or latency")
+	cmd.Flags().IntVar(&q.Limit, "limit", admin.DefaultTopLimit, fmt.Sprint("volumes, clients and files to show, up to ", monitor.MaxTopLimit))
+	once := cmd.Flags().Bool("once", false, "print one report and exit")
+	client := s.admin(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		var top monitor.Top
+		fetch := func() error {
+			return with(cmd.Context(), monitorTimeout, client, func(ctx context.Context, c *admin.Client) (err error) {
+				top, err = c.Top(ctx, q)
+				return err
+			})
+		}
+		err, w := fetch(), cmd.OutOrStdout()
+		if err != nil {
+			return err
+		}
+		if *once || s.output == "json" || terminalHeight(w) == 0 {
+			return s.print(w, top, func(w io.Writer) { writeTop(w, top, max(q.Limit, len(top.Nodes))) })
+		}
+		for tick := time.Tick(activity.Window); cmd.Context().Err() == nil; {
+			if err != nil {
+				drawScreen(w, fmt.Sprintf("retrying: %v\n", err))
+			} else {
+				drawScreen(w, fitTop(top, terminalHeight(w)-1))
+			}
+			select {
+			case <-tick:
+				err = fetch()
+			case <-cmd.Context().Done():
+			}
+		}
+		return nil
+	}
+	return s.outputFlag(cmd)
+}
+
+// monitorTimeout limits one request of a command that repeats it.
+const monitorTimeout = 30 * time.Second
+
+// fitTop shortens the longest tables until the report has at most height lines.
+func fitTop(top monitor.Top, height int) string {
+	for rows := max(height, 1); ; rows-- {
+		var text strings.Builder
+		if writeTop(&text, top, rows); rows == 1 || strings.Count(text.String(), "\n") <= height {
+			return text.String()
+		}
+	}
+}
+
+// writeTop writes up to rows rows of each table.
+func writeTop(w io.Writer, top monitor.Top, rows int) {
+	const throughput, rates = "READ MB/s\tWRITE MB/s\tOPS/s", "READ MB/s\tWRITE MB/s\tOPS/s\tP50\tP95\tP99\tHIT"
+	fmt.Fprintf(w, "%s, last %v\n", top.Time.Local().Format(time.DateTime), top.Window)
+	writeMissing(w, top.Missing)
+	if top.Untracked > 0 {
+		fmt.Fprintf(w, "warning: too many clients: %d requests are in no client's row\n", top.Untracked)
+	}
+	t := newTable(w)
+	section := func(header string, n int, row func(i int) string) {
+		if n == 0 {
+			return
+		}
+		if n > rows {
+			header = strings.Replace(header, "\t", fmt.Sprintf(" (%d more)\t", n-rows), 1)
+		}
+		fmt.Fprintf(t, "%s\n%s\n", strings.Repeat("\t", 8), header) // empty cells keep the tables aligned
+		for i := range min(n, rows) {
+			fmt.Fprintln(t, row(i))
+		}
+	}
+	section("NODE\t"+rates+"\t", len(top.Nodes), func(i int) string { return rateCells(string(top.Nodes[i].Node), top.Nodes[i].Rates) })
+	if len(top.Nodes) > 1 {
+		fmt.Fprintln(t, rateCells("(all)", top.Total))
+	}
+	section("VOLUME\t"+rates+"\t", len(top.Volumes), func(i int) string { return rateCells(top.Volumes[i].Volume, top.Volumes[i].Rates) })
+	section("CLIENT\t"+rates+"\tNAME", len(top.Clients), func(i int) string {
+		c := top.Clients[i]
+		return rateCells(c.Address.String(), c.Rates) + nameList(c.Names)
+	})
+	section("INODE\t"+throughput+"\tFILE", len(top.Files), func(i int) string {
+		f := top.Files[i]
+		return fmt.Sprintf("%d\t%s\t%s", f.Inode, throughputCells(f.Throughput), quoteUnprintable(cmp.Or(f.Path, "(in /"+f.Volume+")")))
+	})
+	t.flush()
+}
+
+func throughputCells(t monitor.Throughput) string {
+	return fmt.Sprintf("%.1f\t%.1f\t%.0f", t.Read/1e6, t.Write/1e6, math.Ceil(t.Ops-0.25)) // one request shows as 1
+}
+
+func rateCells(name string, r monitor.Rates) string {
+	hit := "-"
+	if r.CacheHit != nil {
+		hit = fmt.Sprintf("%.0f%%", *r.CacheHit*100)
+	}
+	return strings.Join([]string{quoteUnprintable(name), throughputCells(r.Throughput), latency(r.P50), latency(r.P95), latency(r.P99), hit, ""}, "\t")
+}
+
+// latency keeps two significant digits.
+func latency(d time.Duration) string {
+	if d == 0 {
+		return "-"
+	}
+	unit := time.Nanosecond
+	for d/unit >= 100 {
+		unit *= 10
+	}
+	return d.Round(unit).String()
+}
+
+func writeMissing(w io.Writer, missing []monitor.Missing) {
+	for _, m := range missing {
+		fmt.Fprintf(w, "warning: no report from node %s: %s\n", m.Node, quoteUnprintable(m.Error))
+	}
+}

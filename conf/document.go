@@ -1,17 +1,13 @@
 package conf
 
 import (
-	"bytes"
-	"errors"
 	"fmt"
 	"io"
 	"os"
-	"regexp"
-	"strconv"
-	"strings"
-	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/hawserfs/hawser/internal/yamlfile"
 )
 
 const maxFileSize = 1 << 20
@@ -31,73 +27,5 @@ func readDocument(file string) (root *yaml.Node, err error) {
 	if len(text) > maxFileSize {
 		return nil, fmt.Errorf("%s: larger than 1 MiB, the limit for a configuration file", file)
 	}
-	decoder := yaml.NewDecoder(bytes.NewReader(text))
-	for {
-		var doc yaml.Node
-		switch err := decoder.Decode(&doc); {
-		case errors.Is(err, io.EOF):
-			return root, nil
-		case err != nil:
-			return nil, syntaxError(file, string(text), err)
-		case len(doc.Content) == 0 || isNull(doc.Content[0]):
-		case root != nil:
-			return nil, fmt.Errorf("%s:%d: second YAML document: remove the --- line, or use one file per node", file, doc.Line)
-		default:
-			root = doc.Content[0]
-		}
-	}
-}
-
-func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.Tag == "!!null" }
-
-func resolveAlias(n *yaml.Node) *yaml.Node {
-	if n.Kind == yaml.AliasNode {
-		return n.Alias
-	}
-	return n
-}
-
-var (
-	parserMessage = regexp.MustCompile(`(?s)^(?:yaml: )?(?:line (\d+): )?(.*)`)
-	unknownAnchor = regexp.MustCompile(`^unknown anchor '(.*)'`)
-
-	commonMistakes = []struct {
-		line  *regexp.Regexp
-		cause string
-	}{
-		{regexp.MustCompile(`^ *\t`), "tab in indentation: use spaces"},
-		{regexp.MustCompile(`^[ \w:-]*\x{a0}`), "non-breaking space: use plain spaces"},
-		{regexp.MustCompile("^ *```"), "Markdown code fence: remove the ``` lines"},
-		{regexp.MustCompile(`[\x00-\x08\x0b\x0c\x0e-\x1f]`), "control character: save the file as UTF-8 text"},
-		{regexp.MustCompile(`^[^"'#]*\[[[:xdigit:]]*:[^\]\s]*\]:\d`), `an IPv6 address needs quotes, as in "[fd00::1]:2049"`},
-		{regexp.MustCompile(`^ *[a-z_]+(:\S| *=)`), "write a setting as KEY: VALUE, with a space after the colon"},
-	}
-)
-
-// syntaxError adds the file, the line and a likely cause to a parser error. The
-// parser often reports the start of the enclosing block, an adjacent line or no line.
-func syntaxError(file, text string, err error) error {
-	m := parserMessage.FindStringSubmatch(err.Error())
-	reported, _ := strconv.Atoi(m[1])
-	at := func(line int, cause string) error { return fmt.Errorf("%s:%d: invalid YAML: %s", file, line, cause) }
-	if strings.HasPrefix(text, "\xff\xfe") || strings.HasPrefix(text, "\xfe\xff") { // UTF-16
-		return at(max(reported, 1), m[2])
-	}
-	anchor := unknownAnchor.FindStringSubmatch(m[2])
-	for i, line := range strings.Split(text, "\n") {
-		switch {
-		case !utf8.ValidString(line):
-			return at(i+1, "unsupported encoding: save the file as UTF-8")
-		case anchor != nil && strings.Contains(line, "*"+anchor[1]):
-			return at(i+1, m[2])
-		case anchor != nil || i+1 < reported-1:
-			continue
-		}
-		for _, mistake := range commonMistakes {
-			if mistake.line.MatchString(line) {
-				return at(i+1, mistake.cause)
-			}
-		}
-	}
-	return at(max(reported, 1), m[2]+": check indentation, quotes and brackets from this line on")
+	return yamlfile.Parse(file, text)
 }

@@ -8,6 +8,8 @@ import (
 	"strconv"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/hawserfs/hawser/internal/yamlfile"
 )
 
 // legacyText returns a scalar as the first release read it: converted to its YAML
@@ -28,7 +30,7 @@ func legacyText(n *yaml.Node) string {
 // updates it from the node's heartbeats.
 func (l *loader) keepStoredName() {
 	n, node := l.inputs["node.name"].node, &l.config.Node
-	if n == nil || isNull(n) {
+	if n == nil || yamlfile.IsNull(n) {
 		return
 	}
 	old := legacyText(n)

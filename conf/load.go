@@ -12,6 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/hawserfs/hawser/internal/parse"
+	"github.com/hawserfs/hawser/internal/yamlfile"
 )
 
 // Load reads the configuration file ("" for none), applies overrides from the
@@ -73,7 +74,7 @@ func (l *loader) warn(path, format string, args ...any) {
 // clears a list set in the file, and is otherwise ignored.
 func (l *loader) input(f *Field) *yaml.Node {
 	n := l.inputs[f.Path].node
-	if n != nil && isNull(n) {
+	if n != nil && yamlfile.IsNull(n) {
 		n = nil
 	}
 	if env, ok := os.LookupEnv(f.Env()); env != "" || ok && f.isList() && n != nil {
@@ -137,8 +138,8 @@ func listItems(n *yaml.Node) (items []*yaml.Node) {
 		}
 	}
 	for _, child := range all {
-		item := *resolveAlias(child)
-		if item.Value = strings.TrimSpace(item.Value); item.Value != "" && !isNull(&item) {
+		item := *yamlfile.Resolve(child)
+		if item.Value = strings.TrimSpace(item.Value); item.Value != "" && !yamlfile.IsNull(&item) {
 			items = append(items, &item)
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/hawserfs/hawser/internal/yamlfile"
 )
 
 // removed lists obsolete settings. They are ignored, because generated files contain them.
@@ -68,7 +70,7 @@ func (s *scanner) section(n *yaml.Node, prefix string) {
 	owner := map[string]*yaml.Node{}
 	var visit func(m *yaml.Node)
 	visit = func(m *yaml.Node) {
-		if m = resolveAlias(m); visited[m] {
+		if m = yamlfile.Resolve(m); visited[m] {
 			return
 		}
 		visited[m] = true
@@ -78,7 +80,7 @@ func (s *scanner) section(n *yaml.Node, prefix string) {
 			merged = m.Content
 		case yaml.MappingNode:
 			for i := 0; i+1 < len(m.Content) && len(s.errs) < maxScanErrors; i += 2 {
-				key, value := resolveAlias(m.Content[i]), resolveAlias(m.Content[i+1])
+				key, value := yamlfile.Resolve(m.Content[i]), yamlfile.Resolve(m.Content[i+1])
 				if key.Tag == "!!merge" {
 					merged = append(merged, value)
 				} else if first := owner[key.Value]; first == nil || first == m {
@@ -104,7 +106,7 @@ func (s *scanner) setting(prefix string, key, value *yaml.Node) {
 		case removed[path], prefix == "" && s.isTemplate(path, value):
 		case strings.ContainsRune(path, '\u00a0'):
 			s.fail(key, "non-breaking space in %.80q: use plain spaces", key.Value)
-		case prefix != "" && isNull(value) && strings.IndexAny(key.Value, "0123456789") == 0:
+		case prefix != "" && yamlfile.IsNull(value) && strings.IndexAny(key.Value, "0123456789") == 0:
 			s.fail(key, "ambiguous comma before %.80s: use a decimal point, as in 1.5", key.Value)
 		default:
 			s.fail(key, "unknown setting %.80s: did you mean %s? `hawser config defaults` lists all settings", path, s.nearest(path))
@@ -117,7 +119,7 @@ func (s *scanner) setting(prefix string, key, value *yaml.Node) {
 	}
 	s.inputs[path] = input{fmt.Sprintf("%s:%d", s.file, key.Line), value}
 	switch {
-	case isNull(value):
+	case yamlfile.IsNull(value):
 	case f.section && value.Kind == yaml.MappingNode:
 		s.section(value, path+".")
 	case f.section && strings.ContainsRune(value.Value, '\u00a0'):
@@ -126,7 +128,7 @@ func (s *scanner) setting(prefix string, key, value *yaml.Node) {
 		s.fail(value, "%s is a section: indent its settings below it, each as KEY: VALUE", path)
 	case f.isList() && value.Kind == yaml.SequenceNode:
 		for _, item := range value.Content {
-			if v := resolveAlias(item); v.Kind != yaml.ScalarNode || strings.Contains(v.Value, ",") {
+			if v := yamlfile.Resolve(item); v.Kind != yaml.ScalarNode || strings.Contains(v.Value, ",") {
 				s.fail(item, "%s: each item must be a single value without commas", path)
 			}
 		}

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/hawserfs/hawser/internal/yamlfile"
 )
 
 // MaxFile is the size limit of an exports file, in bytes.
@@ -69,7 +71,7 @@ func atLine(line int, err error) error {
 	if line == 0 {
 		return err
 	}
-	return fmt.Errorf("line %d: %w", line, err)
+	return &yamlfile.LineError{Line: line, Err: err}
 }
 
 // An entryList collects entries, and merges those with the same path.

@@ -10,6 +10,8 @@ import (
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/hawserfs/hawser/internal/yamlfile"
 )
 
 // parseYAML parses a file of this form, in which options is optional:
@@ -30,8 +32,13 @@ func parseYAML(text string) ([]Entry, error) {
 	if top[0].Kind != yaml.SequenceNode {
 		return nil, atLine(top[0].Line, errors.New("exports must be a list; write [] for none"))
 	}
+	return ParseList(top[0])
+}
+
+// ParseList parses the sequence under the key exports of a YAML file.
+func ParseList(sequence *yaml.Node) ([]Entry, error) {
 	var list entryList
-	for _, n := range top[0].Content {
+	for _, n := range sequence.Content {
 		words, err := yamlEntry(n)
 		if err == nil {
 			err = list.add(words)
@@ -63,13 +70,6 @@ func yamlDocument(text string) (*yaml.Node, error) {
 	return doc.Content[0], nil
 }
 
-func resolveAlias(n *yaml.Node) *yaml.Node {
-	if n.Kind == yaml.AliasNode {
-		return n.Alias
-	}
-	return n
-}
-
 // yamlFields returns the values of a mapping in the order of keys. Only the first is required.
 func yamlFields(n *yaml.Node, keys ...string) ([]*yaml.Node, error) {
 	values := make([]*yaml.Node, len(keys))
@@ -79,7 +79,7 @@ func yamlFields(n *yaml.Node, keys ...string) ([]*yaml.Node, error) {
 		if k < 0 || values[k] != nil {
 			return nil, atLine(key.Line, fmt.Errorf("unknown or repeated key %q: expected %s", key.Value, strings.Join(keys, ", ")))
 		}
-		values[k] = resolveAlias(n.Content[i+1])
+		values[k] = yamlfile.Resolve(n.Content[i+1])
 	}
 	if values[0] == nil {
 		return nil, atLine(n.Line, fmt.Errorf("missing key %q", keys[0]))
@@ -93,7 +93,11 @@ func yamlEntry(n *yaml.Node) ([]word, error) {
 	if err != nil {
 		return nil, err
 	}
-	words, err := appendWords([]word{{fields[0].Value, fields[0].Line}}, "-", fields[1])
+	path, err := yamlfile.Text(fields[0])
+	if err != nil {
+		path = fields[0].Value // CleanPath explains what is wrong
+	}
+	words, err := appendWords([]word{{path, fields[0].Line}}, "-", fields[1])
 	if err != nil {
 		return nil, err
 	}
@@ -111,7 +115,7 @@ func appendWords(words []word, prefix string, n *yaml.Node) ([]word, error) {
 	}
 	size := 0
 	for _, item := range items {
-		item = resolveAlias(item)
+		item = yamlfile.Resolve(item)
 		if item.Kind != yaml.ScalarNode || item.Tag != "!!str" {
 			return nil, atLine(item.Line, errors.New("expected a string or a list of strings"))
 		}

@@ -36,10 +36,10 @@ func (s *shared) quotaSet() *cobra.Command {
 			"  hawser quota set /main/home --each-child --size 50GiB\n  hawser quota set /main --user 1001 --size 1TiB",
 	}
 	client, req, flags := s.admin(cmd), quotaSelector(cmd), cmd.Flags()
-	flags.Var(limitFlag{&req.Size, "size", parse.Size}, "size", "hard limit on data, before replication")
-	flags.Var(limitFlag{&req.Files, "count", parseFileCount}, "files", "hard limit on files and directories")
-	flags.Var(limitFlag{&req.SoftSize, "size", parse.Size}, "soft-size", "warn above this size")
-	flags.Var(limitFlag{&req.SoftFiles, "count", parseFileCount}, "soft-files", "warn above this number of files")
+	flags.Var(limitFlag{&req.Size, "size", parse.SizeLimit}, "size", "hard limit on data, before replication")
+	flags.Var(limitFlag{&req.Files, "count", parse.CountLimit}, "files", "hard limit on files and directories")
+	flags.Var(limitFlag{&req.SoftSize, "size", parse.SizeLimit}, "soft-size", "warn above this size")
+	flags.Var(limitFlag{&req.SoftFiles, "count", parse.CountLimit}, "soft-files", "warn above this number of files")
 	noWait := flags.Bool("no-wait", false, "do not wait for existing files to be counted")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var q admin.Quota

@@ -1,10 +1,6 @@
 package cli
 
 import (
-	"errors"
-	"os/user"
-	"strconv"
-
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
@@ -45,28 +41,14 @@ type ownerFlag struct {
 func (ownerFlag) String() string { return "" }
 func (ownerFlag) Type() string   { return "name" }
 
-func (f ownerFlag) Set(text string) error {
-	id, err := strconv.ParseUint(text, 10, 32)
-	if err != nil {
-		id, err = strconv.ParseUint(f.lookup(text), 10, 32)
-	}
-	if err != nil {
-		return errors.New("not found on this machine: use the numeric id")
-	}
-	f.flags.Kind, f.flags.ID = f.kind, uint32(id)
-	return nil
-}
-
-// lookup returns the id of a name, or "".
-func (f ownerFlag) lookup(name string) string {
+func (f ownerFlag) Set(text string) (err error) {
+	lookup := parse.Group
 	if f.kind == admin.QuotaUser {
-		if u, err := user.Lookup(name); err == nil {
-			return u.Uid
-		}
-	} else if g, err := user.LookupGroup(name); err == nil {
-		return g.Gid
+		lookup = parse.User
 	}
-	return ""
+	f.flags.Kind = f.kind
+	f.flags.ID, err = lookup(text)
+	return err
 }
 
 // A limitFlag sets an optional limit.
@@ -79,18 +61,8 @@ type limitFlag struct {
 func (limitFlag) String() string { return "" }
 func (f limitFlag) Type() string { return f.unit }
 
-func (f limitFlag) Set(text string) (err error) {
-	var n uint64
-	if text != "none" {
-		if n, err = f.parse(text); err == nil && n == 0 {
-			err = errors.New("must be at least 1, or none for no limit")
-		}
-	}
+func (f limitFlag) Set(text string) error {
+	n, err := f.parse(text)
 	*f.limit = &n
 	return err
-}
-
-func parseFileCount(text string) (uint64, error) {
-	n, err := parse.Int(text)
-	return uint64(max(n, 0)), err
 }

@@ -94,6 +94,9 @@ func (c *Config) check(where func(path string) string) (faults []error) {
 			fault("addresses.floating", "lists %s, which is this node's own address (%s): use an unassigned address", p.Addr(), own)
 		}
 	}
+	if c.Addresses.Hook != "" && !filepath.IsAbs(c.Addresses.Hook) {
+		fault("addresses.hook", "is %q: must be the absolute path of a program, without arguments", c.Addresses.Hook)
+	}
 	if c.Health.TakeoverAfter >= c.Health.DownAfter {
 		fault("health.takeover_after", "must be less than health.down_after (%s): addresses fail over before a node is marked down", shortDuration(c.Health.DownAfter))
 	}

@@ -120,6 +120,8 @@ nfs:
   delegations: "off"
   # volumes to which nfs.delegations applies; empty: all
   delegation_volumes: []
+  # count and time requests for hawser top, hawser clients and log.slow_ops
+  activity: true
   # let clients read and set ACLs, the same on all nodes; stored ACLs are enforced either way
   acls: true
   # grant read and directory delegations in sealed trees
@@ -146,6 +148,12 @@ addresses:
   interface: ""
   # auto returns an address to its home node (hawser address add --home) once that node is healthy (auto, manual)
   failback: manual
+  # program that routes an address to this node where ARP cannot; run after a takeover as PROGRAM ADDRESS NODE, and safe to repeat; empty: none
+  hook: ""
+  # time after which the hook's process group is killed and the hook is retried (1s to 10m)
+  hook_timeout: 30s
+  # interval at which a successful hook is repeated, to correct a route that was changed meanwhile (1s to 24h)
+  hook_interval: 5m
 # failure detection
 health:
   # time without heartbeats before a node's floating addresses fail over; a node cut off from the cluster leader for most of this time stops serving clients; less than health.down_after (500ms to 1m)
@@ -166,3 +174,5 @@ log:
   level: info
   # log format (text, json)
   format: text
+  # latency from which an NFS request is logged, with where its time went; 0s: never (0s to 1h)
+  slow_ops: 1s

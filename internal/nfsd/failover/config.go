@@ -10,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/internal/fault"
+	"github.com/hawserfs/hawser/internal/nfsd/hook"
 	"github.com/hawserfs/hawser/nfsd"
 	"github.com/hawserfs/hawser/nfsd/nfs4"
 	"github.com/hawserfs/hawser/vfs"
@@ -28,6 +29,8 @@ type Config struct {
 	Programs nfsd.IdentityConfig
 	// Interface is address.Config.Interface.
 	Interface string
+	// Hook routes each floating address to this node. It may be nil.
+	Hook *hook.Runner
 	// Watchdog receives the addresses to remove if the process dies.
 	Watchdog func(held []netip.Prefix)
 	Faults   *fault.Table

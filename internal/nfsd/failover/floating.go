@@ -21,6 +21,8 @@ type floatingIP struct {
 	prefix netip.Prefix
 	wake   chan struct{}
 
+	stopHook context.CancelFunc // may be nil; only the goroutine of run uses it
+
 	mu       sync.Mutex
 	latest   registry.Identity  // the latest registry record
 	lapsed   bool               // the kernel has dropped the address
@@ -214,6 +216,7 @@ func (x *floatingIP) takeOver(id registry.Identity) error {
 		return err
 	}
 	s.ready.Store(true)
+	x.startHook(s)
 	if b != nil {
 		from, fromEpoch := b.from, b.fromEpoch
 		f.wg.Go(func() { f.confirmHandoff(s, from, fromEpoch) })
@@ -269,6 +272,9 @@ func (x *floatingIP) stopServing() {
 		return
 	}
 	s.current.Store(false)
+	if x.stopHook != nil {
+		x.stopHook()
+	}
 	if err := x.f.holder.Remove(x.prefix); err != nil {
 		x.f.cfg.Logger.Error("failed to remove floating address; it will expire", "addr", x.prefix, "err", err)
 	}

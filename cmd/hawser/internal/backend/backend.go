@@ -16,6 +16,7 @@ import (
 	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/internal/fault"
 	"github.com/hawserfs/hawser/internal/nfsd/failover"
+	"github.com/hawserfs/hawser/internal/nfsd/hook"
 	"github.com/hawserfs/hawser/internal/vfs/check"
 	"github.com/hawserfs/hawser/internal/vfs/datapath"
 	"github.com/hawserfs/hawser/internal/vfs/jobs"
@@ -34,6 +35,7 @@ type Config struct {
 	Caches  *warm.Service
 	Exports *exports.Service
 	Faults  *fault.Table
+	Hook    *hook.Runner
 	// FrontEnd returns the running front-end, or nil if there is none.
 	FrontEnd func() *failover.FrontEnd
 	// Reload reads the configuration file again.
@@ -64,6 +66,7 @@ func (b *Backend) Status() admin.Status {
 		}
 	}
 	b.cfg.Disks.Annotate(&s.Cluster)
+	b.addHookStatus(&s)
 	s.Packing = b.cfg.Jobs.Packers.Status()
 	s.Recoding = b.cfg.Jobs.Recoders.Status()
 	b.addExportStatus(&s)

@@ -26,7 +26,7 @@ func (n *Node) startFrontEnd() (*failover.FrontEnd, error) {
 		Watchdog: func(held []netip.Prefix) {
 			n.beside.Instruct(sentinel.Orders{Addresses: held, Obituary: n.member.Obituary()})
 		},
-		Faults: &n.faults, Logger: n.log,
+		Hook: n.hook, Faults: &n.faults, Logger: n.log,
 	})
 }
 

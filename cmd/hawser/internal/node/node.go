@@ -32,6 +32,7 @@ import (
 	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/internal/fault"
 	"github.com/hawserfs/hawser/internal/nfsd/failover"
+	"github.com/hawserfs/hawser/internal/nfsd/hook"
 	"github.com/hawserfs/hawser/internal/vfs/datapath"
 	"github.com/hawserfs/hawser/internal/vfs/diskcache"
 	"github.com/hawserfs/hawser/internal/vfs/jobs"
@@ -70,6 +71,7 @@ type Node struct {
 	metrics *metrics.Server // nil: none
 	nfs     nfs4.Meter      // of all front-ends that this process had
 	nfs3    nfsd.V3Meter
+	hook    *hook.Runner
 
 	mu      sync.Mutex
 	front   *failover.FrontEnd // nil while this node does not serve
@@ -138,11 +140,12 @@ func Start(c conf.Config, version string, beside *sentinel.Sentinel, log *slog.L
 		return nil, err
 	}
 	n.startStorage()
+	n.hook = n.newHook()
 	n.exports = exports.NewService(exports.Config{Table: n.member.Exports().Table, Logger: log})
 	n.startMonitor(eventFile)
 	n.backend = backend.New(backend.Config{
 		Conf: c, Version: version, Member: n.member, Monitor: n.monitor, Disks: n.disks, Data: n.data, Jobs: n.jobs,
-		Caches: n.startCaches(), Exports: n.exports, Faults: &n.faults, FrontEnd: n.frontEnd, Reload: n.reload, Logger: log,
+		Caches: n.startCaches(), Exports: n.exports, Faults: &n.faults, Hook: n.hook, FrontEnd: n.frontEnd, Reload: n.reload, Logger: log,
 	})
 	n.wg.Go(n.run)
 	relay := admin.WithRelay(n.member.Metadata(), n.peer, n.backend, log)

@@ -1,0 +1,7 @@
+package backend
+
+import "github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+
+func (b *Backend) addHookStatus(s *admin.Status) {
+	s.Cluster.Problems = append(s.Cluster.Problems, b.cfg.Hook.Problems()...)
+}

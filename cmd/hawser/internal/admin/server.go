@@ -152,6 +152,12 @@ func routes(b Backend) http.Handler {
 	mux.HandleFunc("POST /v1/addresses/move", done(b.MoveAddress))
 	mux.HandleFunc("POST /v1/addresses/remove", done(b.RemoveAddress))
 	mux.HandleFunc("POST /v1/addresses/drain", done(b.Drain))
+	if b, ok := b.(Spreading); ok {
+		spreadRoutes(mux, b)
+	}
+	if b, ok := b.(Directories); ok {
+		directoryRoutes(mux, b)
+	}
 	cacheRoutes(mux, b)
 	scrubRoutes(mux, b)
 	repairRoutes(mux, b)

@@ -62,7 +62,7 @@ func (s *shared) address() *cobra.Command {
 			})
 		},
 	}
-	cmd.AddCommand(add, s.outputFlag(list),
+	cmd.AddCommand(add, s.outputFlag(list), s.addressRebalance(client),
 		verb("move ADDRESS [NODE]", "Move an address to NODE, or to the node with the fewest addresses", cobra.RangeArgs(1, 2),
 			func(ctx context.Context, c *admin.Client, args []string) (string, error) {
 				req := admin.AddressRequest{Address: args[0]}

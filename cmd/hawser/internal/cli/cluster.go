@@ -58,7 +58,7 @@ func (s *shared) cluster() *cobra.Command {
 			})
 		},
 	}))
-	cmd.AddCommand(s.clusterToken(client, &limit), s.clusterSecure(client, &limit), s.status(), s.recover())
+	cmd.AddCommand(s.clusterToken(client, &limit), s.clusterSecure(client, &limit), s.clusterDump(client, &limit), s.status(), s.recover())
 	return cmd
 }
 

@@ -1,0 +1,120 @@
+package apply
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/conf"
+)
+
+// A classKey maps a key of `hawser class set` to a field of admin.Class.
+type classKey struct {
+	name string
+	get  func(*admin.Class) string
+	set  func(*admin.Class, string) error
+}
+
+var classKeys = []classKey{
+	stringKey("consistency", "", parseConsistency, func(c *admin.Class) *string { return &c.Consistency }),
+	{"copies", func(c *admin.Class) string { return fmt.Sprint(c.Copies) }, setCopies},
+	{"min_copies", func(c *admin.Class) string { return copyCounts[explicitMinCopies(c)] }, setMinCopies},
+	stringKey("ec", "none", canonical(cluster.ParseCode), func(c *admin.Class) *string { return &c.Code }),
+	stringKey("disk", "any", canonical(cluster.ParseDiskClass), func(c *admin.Class) *string { return &c.Disk }),
+	stringKey("unit", "none", canonical(cluster.ParseStripeUnit), func(c *admin.Class) *string { return &c.Unit }),
+	stringKey("readahead", "adaptive", canonical(cluster.ParseReadAhead), func(c *admin.Class) *string { return &c.ReadAhead }),
+}
+
+// stringKey describes a string field. omitted is its value if the server leaves it empty.
+func stringKey(name, omitted string, parse func(string) (string, error), field func(*admin.Class) *string) classKey {
+	return classKey{
+		name: name,
+		get:  func(c *admin.Class) string { return cmp.Or(*field(c), omitted) },
+		set: func(c *admin.Class, text string) (err error) {
+			*field(c), err = parse(text)
+			return err
+		},
+	}
+}
+
+// canonical makes parse accept any letter case, and any spelling of a size.
+func canonical[T fmt.Stringer](parse func(string) (T, error)) func(string) (string, error) {
+	return func(text string) (string, error) {
+		text = strings.ToLower(text)
+		if size, err := conf.ParseSize(text); err == nil {
+			text = size.String()
+		}
+		v, err := parse(text)
+		return v.String(), err
+	}
+}
+
+func parseConsistency(text string) (string, error) {
+	if text = strings.ToLower(text); text != "strict" && text != "relaxed" {
+		return "", errors.New("must be strict or relaxed")
+	}
+	return text, nil
+}
+
+var copyCounts = []string{"default", "1", "2", "3"}
+
+func setCopies(c *admin.Class, text string) error {
+	n := slices.Index(copyCounts, text)
+	if n < 1 {
+		return errors.New("must be 1, 2 or 3")
+	}
+	c.Copies = uint8(n)
+	return nil
+}
+
+func setMinCopies(c *admin.Class, text string) error {
+	n := slices.Index(copyCounts, strings.ToLower(text))
+	if n < 0 {
+		return errors.New("must be 1, 2, 3 or default")
+	}
+	c.MinCopies = new(uint8(n))
+	return nil
+}
+
+// explicitMinCopies returns 0 for the default.
+func explicitMinCopies(c *admin.Class) uint8 { return *cmp.Or(c.MinCopies, new(uint8)) }
+
+func withClassKeys(keys ...string) []string {
+	for _, k := range classKeys {
+		keys = append(keys, k.name)
+	}
+	return keys
+}
+
+// overlayClass returns c with the values that e gives.
+func overlayClass(e *entry, c admin.Class) admin.Class {
+	for _, k := range classKeys {
+		c = value(e, k.name, c, func(text string) (admin.Class, error) {
+			err := k.set(&c, text)
+			return c, err
+		})
+	}
+	return c
+}
+
+func classRecord(c admin.Class) (r record) {
+	for _, k := range classKeys {
+		r = append(r, plain(k.name, k.get(&c)))
+	}
+	return r
+}
+
+// diffClasses returns the values that differ, as KEY=VALUE pairs.
+func diffClasses(old, next admin.Class) (from, to string) {
+	var before, after record
+	for _, k := range classKeys {
+		if a, b := k.get(&old), k.get(&next); a != b {
+			before, after = append(before, plain(k.name, a)), append(after, plain(k.name, b))
+		}
+	}
+	return before.String(), after.String()
+}

@@ -1,0 +1,122 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"github.com/dustin/go-humanize/english"
+	"github.com/spf13/cobra"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/apply"
+)
+
+func (s *shared) applyCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "apply", Short: "Make volumes, classes, quotas, schedules, exports and addresses match a file", Args: cobra.NoArgs,
+		Long: "Validate a YAML file, show how the cluster differs from it, and make those changes. It creates missing\n" +
+			"directories, deletes no data, and is safe to repeat. What the file does not list stays, except that\n" +
+			"an exports section replaces all exports. `hawser cluster dump` prints a file to start from.\n\n" +
+			"  volumes:     [{name: scratch, copies: 2}]\n" +
+			"  directories: [{path: /main/runs, mode: \"0770\", user: 1000, group: 1000}]\n" +
+			"  classes:     [{path: /main/runs, consistency: relaxed}]\n" +
+			"  quotas:      [{path: /main/runs, size: 10TiB}]\n" +
+			"  snapshots:   [{volume: main, daily: 7}]\n" +
+			"  exports:     [{path: /main, clients: [\"10.0.0.0/24(rw)\"]}]\n" +
+			"  addresses:   [{address: 10.0.0.50/24}]",
+		Example: "  hawser apply -f cluster.yaml --dry-run\n  hawser apply -f cluster.yaml",
+	}
+	client := s.admin(cmd)
+	var options apply.Options
+	file := cmd.Flags().StringP("file", "f", "", "the cluster file, or - for standard input (required)")
+	cmd.Flags().BoolVar(&options.DryRun, "dry-run", false, "validate and show the changes without making them")
+	cmd.Flags().BoolVar(&options.AllowRisk, "allow-reduced-protection", false, "accept less redundancy or durability for new files, and fewer future snapshots")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		c, err := client()
+		if err != nil {
+			return err
+		}
+		plan, err := planFile(cmd, c, *file)
+		if err != nil {
+			return err
+		}
+		if s.output == "json" {
+			err := plan.Run(cmd.Context(), options)
+			return cmp.Or(err, s.print(cmd.OutOrStdout(), plan, nil))
+		}
+		return runPlan(cmd.Context(), cmd.OutOrStdout(), plan, options)
+	}
+	return s.outputFlag(cmd)
+}
+
+func planFile(cmd *cobra.Command, c *admin.Client, file string) (*apply.Plan, error) {
+	switch file {
+	case "":
+		return nil, usageError(cmd, errors.New("missing flag -f FILE"))
+	case "-":
+		return apply.NewPlan(cmd.Context(), c, "standard input", cmd.InOrStdin())
+	}
+	f, err := os.Open(file)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return apply.NewPlan(cmd.Context(), c, file, f)
+}
+
+// runPlan prints the whole diff before it makes the first change.
+func runPlan(ctx context.Context, w io.Writer, plan *apply.Plan, options apply.Options) error {
+	for _, c := range plan.Changes {
+		fmt.Fprintln(w, c)
+		if c.Risk != "" {
+			fmt.Fprintln(w, "  warning:", c.Risk)
+		}
+	}
+	reported := time.Now()
+	options.Progress = func(done int) {
+		if time.Since(reported) > 2*time.Second {
+			fmt.Fprintf(w, "%d of %d changes done\n", done, len(plan.Changes))
+			reported = time.Now()
+		}
+	}
+	err := plan.Run(ctx, options)
+	for _, notice := range plan.Notices {
+		fmt.Fprintln(w, "notice:", notice)
+	}
+	switch count := english.Plural(len(plan.Changes), "change", ""); {
+	case err != nil:
+	case len(plan.Changes) == 0:
+		fmt.Fprintln(w, "No changes.")
+	case options.DryRun:
+		fmt.Fprintf(w, "Dry run: %s not applied.\n", count)
+	default:
+		fmt.Fprintf(w, "Applied %s.\n", count)
+	}
+	return err
+}
+
+func (s *shared) clusterDump(client func() (*admin.Client, error), limit *time.Duration) *cobra.Command {
+	return s.outputFlag(&cobra.Command{
+		Use: "dump", Short: "Print the cluster's configuration as a file for `hawser apply`", Args: cobra.NoArgs,
+		Long: "Print the cluster's configuration as a file for `hawser apply`. To find the directories that have\n" +
+			"their own class, it reads every inode: raise --timeout for large volumes.",
+		Example: "  hawser cluster dump",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return with(cmd.Context(), *limit, client, func(ctx context.Context, c *admin.Client) error {
+				doc, err := apply.Dump(ctx, c)
+				if err != nil {
+					return err
+				}
+				if s.output == "json" {
+					return s.print(cmd.OutOrStdout(), doc, nil)
+				}
+				return doc.WriteYAML(cmd.OutOrStdout())
+			})
+		},
+	})
+}

@@ -1,0 +1,52 @@
+# A cluster file for `hawser apply -f cluster.yaml`; see docs/apply.md. Every section is optional.
+
+volumes:
+  - name: main
+  - name: scratch
+    consistency: relaxed
+    copies: 2
+
+# Any missing directory that this file names is created: by default for root, with mode 0755.
+directories:
+  - path: /main/checkpoints
+    mode: "2770"
+    user: 1000
+    group: 1000
+
+classes:
+  - path: /main/checkpoints
+    consistency: relaxed
+  - path: /main/datasets
+    readahead: 16MiB
+
+quotas:
+  - path: /main/checkpoints
+    size: 10TiB
+    soft_size: 9TiB
+  - path: /main/home
+    each_child: true
+    size: 50GB
+    files: 1000000
+  - path: /scratch
+    user: 1000
+    size: 1TiB
+
+snapshots:
+  - volume: main
+    hourly: 24
+    daily: 7
+    weekly: 4
+
+# These replace all other exports.
+exports:
+  - path: /main
+    clients: ["192.0.2.0/24(rw)"]
+  - path: /main/datasets
+    clients: ["198.51.100.0/24(ro)"]
+  - path: /scratch
+    clients: ["192.0.2.0/24(rw,no_root_squash)"]
+
+addresses:
+  - address: 192.0.2.50/24
+  - address: 192.0.2.51/24
+  - address: 192.0.2.52/24

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/internal/event"
 )
@@ -71,6 +72,7 @@ func TestCursorIgnoresClocks(t *testing.T) {
 }
 
 func TestFloodIsBounded(t *testing.T) {
+	testtier.FullOnly(t)
 	dir, l := t.TempDir(), New("n1")
 	f := l.Load(dir, always, discard)
 	l.record(Event{Kind: event.Node, Message: "rare"})

@@ -164,7 +164,7 @@ func TestSlowOpCauses(t *testing.T) {
 				n[0].Observe(x)
 			}
 			time.Sleep(time.Second)
-			if got := fmt.Sprint(n[0].cfg.Events.Query(eventlog.Query{Limit: slowBurst}).Events); !strings.Contains(got, text) {
+			if got := fmt.Sprint(n[0].cfg.Events.Query(eventlog.Query{Limit: eventlog.Keep}).Events); !strings.Contains(got, text) {
 				t.Errorf("got %s, want %s", got, text)
 			}
 		}

@@ -8,14 +8,11 @@ import (
 )
 
 // Table holds at most one fault per component. The zero value is ready for concurrent use.
-// Table holds at most one fault per component. The zero value is ready for concurrent use.
 type Table struct {
 	mu      sync.Mutex
 	reasons map[string]string // by component
 }
 
-// Set records a component's fault, or clears it if reason is empty. It reports whether
-// that changed the table.
 // Set records a component's fault, or clears it if reason is empty. It reports whether
 // that changed the table.
 func (f *Table) Set(component, reason string) (changed bool) {
@@ -35,7 +32,6 @@ func (f *Table) Set(component, reason string) (changed bool) {
 	return true
 }
 
-// List returns the faults as sorted "component: reason" lines.
 // List returns the faults as sorted "component: reason" lines.
 func (f *Table) List() []string {
 	f.mu.Lock()

@@ -15,7 +15,6 @@ import (
 )
 
 // floatingIP tracks one floating address and serves it while it is assigned to this node.
-// floatingIP tracks one floating address and serves it while it is assigned to this node.
 type floatingIP struct {
 	f      *FrontEnd
 	prefix netip.Prefix
@@ -37,8 +36,6 @@ const (
 	reportConnsEvery = 250 * time.Millisecond
 )
 
-// identityChanged handles a new registry record. It does not block. After it returns, no
-// reply is sent for an earlier epoch.
 // identityChanged handles a new registry record. It does not block. After it returns, no
 // reply is sent for an earlier epoch.
 func (f *FrontEnd) identityChanged(id registry.Identity) {
@@ -160,15 +157,12 @@ func (x *floatingIP) run() {
 }
 
 // current returns the served identity, or nil.
-// current returns the served identity, or nil.
 func (x *floatingIP) current() *servedIdentity {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return x.now
 }
 
-// takeOver starts serving the identity and only then adds the address, so that clients
-// never reach an address without a server.
 // takeOver starts serving the identity and only then adds the address, so that clients
 // never reach an address without a server.
 func (x *floatingIP) takeOver(id registry.Identity) error {
@@ -226,7 +220,6 @@ func (x *floatingIP) takeOver(id registry.Identity) error {
 }
 
 // addAddress configures the address, announces it, and makes its clients reconnect.
-// addAddress configures the address, announces it, and makes its clients reconnect.
 func (x *floatingIP) addAddress(id cluster.IdentityID) error {
 	f := x.f
 	if err := f.holder.Add(x.prefix); err != nil {
@@ -238,8 +231,6 @@ func (x *floatingIP) addAddress(id cluster.IdentityID) error {
 	return nil
 }
 
-// restoreAddress adds the address again after its lifetime expired, once a quorum confirms
-// that it still belongs to this node.
 // restoreAddress adds the address again after its lifetime expired, once a quorum confirms
 // that it still belongs to this node.
 func (x *floatingIP) restoreAddress(id registry.Identity) error {
@@ -256,8 +247,6 @@ func (x *floatingIP) restoreAddress(id registry.Identity) error {
 	return x.addAddress(id.ID)
 }
 
-// stopServing removes the address, closes its connections and drops its state. This order
-// keeps the resulting TCP segments from clients that another node now serves.
 // stopServing removes the address, closes its connections and drops its state. This order
 // keeps the resulting TCP segments from clients that another node now serves.
 func (x *floatingIP) stopServing() {
@@ -284,7 +273,6 @@ func (x *floatingIP) stopServing() {
 	x.f.cfg.Logger.Info("stopped serving floating address", "addr", x.prefix, "epoch", s.id.Epoch)
 }
 
-// localError is a failure specific to this machine: another node may succeed.
 // localError is a failure specific to this machine: another node may succeed.
 type localError struct{ error }
 
@@ -377,9 +365,6 @@ func (f *FrontEnd) floating() (all []*floatingIP) {
 	return all
 }
 
-// HandOff moves all floating addresses to other nodes and waits until they are removed
-// here or ctx ends. It moves one at a time, so that each goes to the node that then has
-// the fewest.
 // HandOff moves all floating addresses to other nodes and waits until they are removed
 // here or ctx ends. It moves one at a time, so that each goes to the node that then has
 // the fewest.

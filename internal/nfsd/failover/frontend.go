@@ -24,8 +24,6 @@ import (
 
 // FrontEnd is one incarnation of a node's NFS server: a file system with its own writers,
 // the identities that it serves, and the listeners.
-// FrontEnd is one incarnation of a node's NFS server: a file system with its own writers,
-// the identities that it serves, and the listeners.
 type FrontEnd struct {
 	cfg     Config
 	cluster registry.Cluster
@@ -57,7 +55,6 @@ type FrontEnd struct {
 }
 
 // restart requests that the front-end be replaced. It does not block.
-// restart requests that the front-end be replaced. It does not block.
 func (f *FrontEnd) restart(reason string) {
 	f.once.Do(func() {
 		f.reason = reason
@@ -76,7 +73,6 @@ func (f *FrontEnd) Wait(ctx context.Context) (reason string, replace bool) {
 	}
 }
 
-// closeTimeout limits how long Close waits for requests and flushes dirty data.
 // closeTimeout limits how long Close waits for requests and flushes dirty data.
 const closeTimeout = 10 * time.Second
 
@@ -130,8 +126,6 @@ func (f *FrontEnd) openFS() (err error) {
 	return nil
 }
 
-// syncMount mounts or unmounts a volume to match its registry record. It is called when
-// the volume opens and when the record changes.
 // syncMount mounts or unmounts a volume to match its registry record. It is called when
 // the volume opens and when the record changes.
 func (f *FrontEnd) syncMount(id cluster.VolumeID) {
@@ -222,17 +216,13 @@ func (f *FrontEnd) follow() {
 
 // watchdogEvery is how often the watchdog's configuration is refreshed, because the list
 // of peers changes.
-// watchdogEvery is how often the watchdog's configuration is refreshed, because the list
-// of peers changes.
 const watchdogEvery = 5 * time.Second
 
-// configureWatchdog sends the current floating addresses to the watchdog process.
 // configureWatchdog sends the current floating addresses to the watchdog process.
 func (f *FrontEnd) configureWatchdog() {
 	f.cfg.Watchdog(f.Held())
 }
 
-// addressFault records holderErr as a fault if the cluster has floating addresses.
 // addressFault records holderErr as a fault if the cluster has floating addresses.
 func (f *FrontEnd) addressFault(some bool) {
 	what := ""
@@ -246,8 +236,6 @@ func (f *FrontEnd) addressFault(some bool) {
 
 func (f *FrontEnd) hook(cancel func()) { f.unhook = append(f.unhook, cancel) }
 
-// Close stops serving and flushes dirty data. A front-end that must be replaced sends no
-// more replies; any other finishes its requests first.
 // Close stops serving and flushes dirty data. A front-end that must be replaced sends no
 // more replies; any other finishes its requests first.
 func (f *FrontEnd) Close() error {

@@ -36,7 +36,6 @@ const (
 )
 
 // openState lists the read-only opens of an identity that is being handed off.
-// openState lists the read-only opens of an identity that is being handed off.
 type openState struct {
 	epoch     uint32         // the epoch in which the receiver will serve
 	from      cluster.NodeID // the node that keeps the files open
@@ -48,7 +47,6 @@ type openState struct {
 
 func (b *openState) complete() bool { return b.next == len(b.parts) }
 
-// message handles a message from another front-end.
 // message handles a message from another front-end.
 func (f *FrontEnd) message(ctx context.Context, m member.Message) error {
 	switch m.Kind {
@@ -80,7 +78,6 @@ func (f *FrontEnd) message(ctx context.Context, m member.Message) error {
 }
 
 // receiveOpens stores one part of the open state. Parts must arrive in order.
-// receiveOpens stores one part of the open state. Parts must arrive in order.
 func (x *floatingIP) receiveOpens(m *member.Message) error {
 	if m.Parts < 1 || m.Parts > maxParts {
 		return cluster.EINVAL.Errorf("invalid part count %d in open-state handoff", m.Parts)
@@ -101,8 +98,6 @@ func (x *floatingIP) receiveOpens(m *member.Message) error {
 
 // dropStaleOpens discards the open state of a handoff that failed or went to another node.
 // x.mu must be held.
-// dropStaleOpens discards the open state of a handoff that failed or went to another node.
-// x.mu must be held.
 func (x *floatingIP) dropStaleOpens() {
 	b := x.received
 	if b == nil {
@@ -116,7 +111,6 @@ func (x *floatingIP) dropStaleOpens() {
 }
 
 // inherited returns the open state received for an epoch, or nil if it is incomplete.
-// inherited returns the open state received for an epoch, or nil if it is incomplete.
 func (x *floatingIP) inherited(epoch uint32) *openState {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -126,8 +120,6 @@ func (x *floatingIP) inherited(epoch uint32) *openState {
 	return nil
 }
 
-// confirmHandoff notifies the previous node once it can release the files that it keeps
-// open. Without the notice, that node releases them after volume.HoldTime.
 // confirmHandoff notifies the previous node once it can release the files that it keeps
 // open. Without the notice, that node releases them after volume.HoldTime.
 func (f *FrontEnd) confirmHandoff(s *servedIdentity, from cluster.NodeID, fromEpoch uint32) {
@@ -146,7 +138,6 @@ func (f *FrontEnd) confirmHandoff(s *servedIdentity, from cluster.NodeID, fromEp
 }
 
 // probe checks that the next node is reachable before clients are paused.
-// probe checks that the next node is reachable before clients are paused.
 func (f *FrontEnd) probe(ctx context.Context, to cluster.NodeID, id cluster.IdentityID) error {
 	if to == "" {
 		return nil
@@ -160,9 +151,6 @@ func (f *FrontEnd) probe(ctx context.Context, to cluster.NodeID, id cluster.Iden
 	return err
 }
 
-// sendOpens sends the open state to the next node and reports whether all of it arrived.
-// An error must abort the handoff. An empty state is sent too, to replace that of an
-// earlier attempt.
 // sendOpens sends the open state to the next node and reports whether all of it arrived.
 // An error must abort the handoff. An empty state is sent too, to replace that of an
 // earlier attempt.
@@ -197,8 +185,6 @@ type leavingKey struct {
 	epoch uint32
 }
 
-// retainOpens keeps the files of a handed-off identity open until the next node confirms
-// or volume.HoldTime passes.
 // retainOpens keeps the files of a handed-off identity open until the next node confirms
 // or volume.HoldTime passes.
 func (f *FrontEnd) retainOpens(s *servedIdentity) {

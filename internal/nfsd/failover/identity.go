@@ -35,8 +35,6 @@ type servedIdentity struct {
 
 // open takes over an identity and loads its clients' state. b is the open state that the
 // previous node sent, or nil.
-// open takes over an identity and loads its clients' state. b is the open state that the
-// previous node sent, or nil.
 func (f *FrontEnd) open(ctx context.Context, id registry.Identity, b *openState) (_ *servedIdentity, err error) {
 	if err := f.cfg.Member.Takeover(ctx, id); err != nil {
 		return nil, err
@@ -80,7 +78,6 @@ func (f *FrontEnd) open(ctx context.Context, id registry.Identity, b *openState)
 }
 
 // abandon stops executing and answering the identity's requests.
-// abandon stops executing and answering the identity's requests.
 func (s *servedIdentity) abandon() {
 	s.current.Store(false)
 	s.program.Abandon()
@@ -88,8 +85,6 @@ func (s *servedIdentity) abandon() {
 	s.wg.Wait()
 }
 
-// conflict expires a conflicting client of any identity if its lease has lapsed, and
-// reports whether the client is gone.
 // conflict expires a conflicting client of any identity if its lease has lapsed, and
 // reports whether the client is gone.
 func (f *FrontEnd) conflict(ctx context.Context, client uint64) bool {
@@ -100,8 +95,6 @@ func (f *FrontEnd) conflict(ctx context.Context, client uint64) bool {
 	return gone
 }
 
-// Release prepares the handoff of an identity: it quiesces requests, flushes dirty data
-// and sends the open state to the next node. Call resume if the handoff then fails.
 // Release prepares the handoff of an identity: it quiesces requests, flushes dirty data
 // and sends the open state to the next node. Call resume if the handoff then fails.
 func (f *FrontEnd) Release(ctx context.Context, id registry.Identity, to cluster.NodeID) (resume func(), err error) {
@@ -141,8 +134,6 @@ func (f *FrontEnd) Release(ctx context.Context, id registry.Identity, to cluster
 	}, nil
 }
 
-// awaitTakeover waits for a takeover in progress. It returns the identity if this node
-// serves it in id's epoch, and otherwise any open state received for that epoch.
 // awaitTakeover waits for a takeover in progress. It returns the identity if this node
 // serves it in id's epoch, and otherwise any open state received for that epoch.
 func (f *FrontEnd) awaitTakeover(ctx context.Context, id registry.Identity) (*servedIdentity, *openState) {

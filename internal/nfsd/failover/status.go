@@ -11,7 +11,6 @@ import (
 )
 
 // Addrs returns the addresses on which clients are served.
-// Addrs returns the addresses on which clients are served.
 func (f *FrontEnd) Addrs() (out []string) {
 	for _, a := range f.server.Addrs() {
 		out = append(out, a.String())

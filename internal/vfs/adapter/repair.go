@@ -72,8 +72,6 @@ func (p RepairStores) List(ctx context.Context, id cluster.StoreID, after cluste
 
 // Pull implements repair.Stores. It skips sources that are down. The pull is urgent if one
 // more failure would lose data.
-// Pull implements repair.Stores. It skips sources that are down. The pull is urgent if one
-// more failure would lose data.
 func (p RepairStores) Pull(ctx context.Context, to cluster.StoreID, b repair.Blob, set repair.Set, from []cluster.StoreID) (bool, error) {
 	q := &blob.PullRequest{
 		Key: cluster.BlobKey{Group: p.Group, Blob: b.ID}, Meta: segment.Meta{Set: set.ID, Epoch: set.Epoch}, Len: b.Len, CRC: b.CRC, Renew: true,

@@ -11,8 +11,6 @@ import (
 
 // Want returns the copy or shard of a blob that a store should hold, or false if it should
 // hold none. stored is the blob's id in the stores.
-// Want returns the copy or shard of a blob that a store should hold, or false if it should
-// hold none. stored is the blob's id in the stores.
 func Want(view volume.View, g cluster.GroupID, id cluster.StoreID, stored cluster.BlobID) (scrub.Want, bool) {
 	blob, ok := view.StoredBlob(stored)
 	if !ok {

@@ -9,12 +9,8 @@ import (
 
 // addrAge is the maximum age of a cached address. Requests detect a store that fails in
 // that time. Stores that are down are not cached.
-// addrAge is the maximum age of a cached address. Requests detect a store that fails in
-// that time. Stores that are down are not cached.
 const addrAge = 100 * time.Millisecond
 
-// addrCache caches the addresses of stores that are up, which saves two registry reads per
-// copy of a blob.
 // addrCache caches the addresses of stores that are up, which saves two registry reads per
 // copy of a blob.
 type addrCache struct {

@@ -110,7 +110,6 @@ func (p *Path) Up(id cluster.StoreID) bool {
 }
 
 // MakeShard fetches or rebuilds a shard for a local store.
-// MakeShard fetches or rebuilds a shard for a local store.
 func (p *Path) MakeShard(ctx context.Context, q *blob.ShardRequest, dst []byte, pay func(int) error) error {
 	c := placement.Coded{Blob: q.Key.Blob, Len: q.Len, Code: q.Code, Members: q.From}
 	err := p.Placement.Shard(ctx, q.Key.Group, c, q.CRC, int(q.Key.Shard)-1, dst, pay)

@@ -16,8 +16,6 @@ import (
 
 // Space tracks the capacity and free space of the cluster's disks. It applies this node's
 // watermarks to all of them.
-// Space tracks the capacity and free space of the cluster's disks. It applies this node's
-// watermarks to all of them.
 type Space struct {
 	marks blob.Marks
 	views func() ([]member.StoreView, bool)
@@ -40,8 +38,6 @@ const (
 // spaceAge is how old the numbers are at most that statfs returns.
 const spaceAge = time.Second
 
-// Fit returns the total, free and available bytes for files of a class, at most spaceAge
-// old. A store that is down but not lost counts with its last report.
 // Fit returns the total, free and available bytes for files of a class, at most spaceAge
 // old. A store that is down but not lost counts with its last report.
 func (s *Space) Fit(_ cluster.VolumeID, class cluster.Class) (total, free, avail uint64) {
@@ -68,7 +64,6 @@ func (s *Space) sum() {
 	}
 }
 
-// FullForRepair reports whether a store is above the repair watermark.
 // FullForRepair reports whether a store is above the repair watermark.
 func (s *Space) FullForRepair(v *member.StoreView) bool {
 	return v.Capacity > 0 && s.marks.Full(segment.Usage{Capacity: v.Capacity, Free: v.Free}, true)

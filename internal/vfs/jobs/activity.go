@@ -6,10 +6,8 @@ import (
 )
 
 // activityLasts is how long clients count as active after their last file operation.
-// activityLasts is how long clients count as active after their last file operation.
 const activityLasts = 2 * time.Second
 
-// Activity detects client load, for which repair throttles itself.
 // Activity detects client load, for which repair throttles itself.
 type Activity struct {
 	FileOps func() uint64 // counts client operations on files
@@ -19,8 +17,6 @@ type Activity struct {
 	at   time.Time // when seen grew last
 }
 
-// Busy reports whether clients are active. Call it regularly: operations between two calls
-// count from the later one.
 // Busy reports whether clients are active. Call it regularly: operations between two calls
 // count from the later one.
 func (a *Activity) Busy() bool {

@@ -79,9 +79,6 @@ func (j *Jobs) StartVolume(ctx context.Context, wg *sync.WaitGroup, v *member.Vo
 // maintains reports whether this node packs and recodes a live volume. The volume's leader
 // does; if it has no nfs role, the first front-end by name that is up. Two nodes at once
 // are safe.
-// maintains reports whether this node packs and recodes a live volume. The volume's leader
-// does; if it has no nfs role, the first front-end by name that is up. Two nodes at once
-// are safe.
 func (cfg *Config) maintains(v *member.Volume) bool {
 	if cfg.FS() == nil || v.Record().State != registry.VolumeLive {
 		return false

@@ -16,14 +16,12 @@ import (
 )
 
 // Packers runs packing for the volumes that this node maintains.
-// Packers runs packing for the volumes that this node maintains.
 type Packers struct {
 	cfg *Config
 	mu  sync.Mutex
 	of  map[cluster.VolumeID]*packer
 }
 
-// packer packs one volume.
 // packer packs one volume.
 type packer struct {
 	cfg *Config

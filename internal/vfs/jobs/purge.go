@@ -13,8 +13,6 @@ import (
 
 // purger deletes the blobs of purged volumes from the local stores. Each node works from
 // its own registry replica, so a node that was down catches up without coordination.
-// purger deletes the blobs of purged volumes from the local stores. Each node works from
-// its own registry replica, so a node that was down catches up without coordination.
 type purger struct {
 	member *member.Node
 	server *blob.Server

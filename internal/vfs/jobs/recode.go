@@ -21,15 +21,11 @@ import (
 )
 
 // recodeParallel is how many blobs of a volume are recoded concurrently.
-// recodeParallel is how many blobs of a volume are recoded concurrently.
 const recodeParallel = 4
 
 // reportEvery is how often a conversion's progress is committed.
-// reportEvery is how often a conversion's progress is committed.
 const reportEvery = 2 * time.Second
 
-// Recoders runs erasure coding of cold data and class conversions for the volumes that
-// this node maintains.
 // Recoders runs erasure coding of cold data and class conversions for the volumes that
 // this node maintains.
 type Recoders struct {
@@ -39,7 +35,6 @@ type Recoders struct {
 	of  map[cluster.VolumeID]*recoder
 }
 
-// recoder recodes one volume.
 // recoder recodes one volume.
 type recoder struct {
 	recoding.View
@@ -131,7 +126,6 @@ type converter struct {
 }
 
 // errStopped ends a conversion on this node.
-// errStopped ends a conversion on this node.
 var errStopped = errors.New("the conversion has ended or moved to another node")
 
 // convertAll makes a pass of each conversion that runs.
@@ -156,7 +150,6 @@ func (x *recoder) convertAll(ctx context.Context) {
 }
 
 // proceed returns errStopped if this node must not continue a conversion.
-// proceed returns errStopped if this node must not continue a conversion.
 func (x *recoder) proceed(c *volume.Conversion) error {
 	if now, ok := x.Conversion(c.Dir); !ok || now.ID != c.ID || now.State != volume.Converting || !x.leads() {
 		return errStopped
@@ -164,7 +157,6 @@ func (x *recoder) proceed(c *volume.Conversion) error {
 	return nil
 }
 
-// convert runs one pass of a conversion, and commits its progress during and after it.
 // convert runs one pass of a conversion, and commits its progress during and after it.
 func (x *recoder) convert(ctx context.Context, k *converter) {
 	ctx, cancel := context.WithCancel(ctx)
@@ -191,7 +183,6 @@ func (x *recoder) convert(ctx context.Context, k *converter) {
 	}
 }
 
-// report commits a conversion's progress.
 // report commits a conversion's progress.
 func (x *recoder) report(ctx context.Context, k *converter, state volume.ConversionState) {
 	p, c := k.Progress(), k.initial

@@ -19,15 +19,12 @@ import (
 
 // Repairs runs repair for the volumes that this node leads, and queries the leaders of the
 // others.
-// Repairs runs repair for the volumes that this node leads, and queries the leaders of the
-// others.
 type Repairs struct {
 	cfg     *Config
 	mu      sync.Mutex
 	runners map[cluster.VolumeID]*repair.Runner
 }
 
-// repairEvery is the interval between repair plans.
 // repairEvery is the interval between repair plans.
 const repairEvery = 250 * time.Millisecond
 
@@ -88,8 +85,6 @@ func (r *Repairs) Problems() (list []string) {
 
 // Stores returns the input for repair plans; ok is false while the stores' state is
 // unknown.
-// Stores returns the input for repair plans; ok is false while the stores' state is
-// unknown.
 func (r *Repairs) Stores() (stores []repair.Store, ok bool) {
 	views, ok := r.cfg.Member.StoreViews(r.cfg.LostAfter)
 	for _, v := range views {
@@ -132,7 +127,6 @@ const (
 )
 
 // Handle serves peer.ServiceRepair.
-// Handle serves peer.ServiceRepair.
 func (r *Repairs) Handle(ctx context.Context, req *peer.Request) (peer.Reply, error) {
 	if len(req.Head) != 1 {
 		return peer.Reply{}, cluster.EINVAL
@@ -145,7 +139,6 @@ func (r *Repairs) Handle(ctx context.Context, req *peer.Request) (peer.Reply, er
 	return peer.Reply{Body: [][]byte{body}}, err
 }
 
-// RepairReply is a leader's response to QueryStatus or QueryPreview.
 // RepairReply is a leader's response to QueryStatus or QueryPreview.
 type RepairReply struct {
 	Status  repair.Status `json:"status"`
@@ -173,7 +166,6 @@ func (r *Repairs) answer(ctx context.Context, id cluster.VolumeID, what byte) (a
 // answers: elections take less.
 const leaderWait = 10 * time.Second
 
-// Ask queries a volume's leader. It retries for up to leaderWait while no leader responds.
 // Ask queries a volume's leader. It retries for up to leaderWait while no leader responds.
 func (r *Repairs) Ask(ctx context.Context, v *member.Volume, what byte) (a RepairReply, err error) {
 	wait, cancel := context.WithTimeout(ctx, leaderWait)

@@ -22,8 +22,6 @@ import (
 
 // Scrubs runs scrub on the local stores, and reports bad copies that reads find to the
 // nodes that hold them.
-// Scrubs runs scrub on the local stores, and reports bad copies that reads find to the
-// nodes that hold them.
 type Scrubs struct {
 	cfg *Config
 
@@ -63,7 +61,6 @@ func (s *Scrubs) runner(id cluster.StoreID) *scrub.Runner {
 }
 
 // Status returns the scrub status of each local store.
-// Status returns the scrub status of each local store.
 func (s *Scrubs) Status() []scrub.Status {
 	s.mu.Lock()
 	runners := maps.Clone(s.runners)
@@ -75,7 +72,6 @@ func (s *Scrubs) Status() []scrub.Status {
 	return out
 }
 
-// Problems describes the first few unrepaired copies of each local store.
 // Problems describes the first few unrepaired copies of each local store.
 func (s *Scrubs) Problems() (out []string) {
 	const few = 5
@@ -91,8 +87,6 @@ func (s *Scrubs) Problems() (out []string) {
 	return out
 }
 
-// Report implements placement.Config.Report. It does not block: if the queue is full, the
-// report is dropped and the next scrub pass finds the copy.
 // Report implements placement.Config.Report. It does not block: if the queue is full, the
 // report is dropped and the next scrub pass finds the copy.
 func (s *Scrubs) Report(p placement.Problem) {
@@ -115,7 +109,6 @@ func keyOf(p placement.Problem) cluster.BlobKey {
 // together.
 const tellPause = 200 * time.Millisecond
 
-// ForwardReports sends queued reports to the stores' nodes until ctx ends.
 // ForwardReports sends queued reports to the stores' nodes until ctx ends.
 func (s *Scrubs) ForwardReports(ctx context.Context) {
 	for {
@@ -208,7 +201,6 @@ func (s scrubSource) from(ctx context.Context, id cluster.StoreID, w scrub.Want)
 	}}, nil
 }
 
-// shard rebuilds a shard from the others and verifies them against the blob's record.
 // shard rebuilds a shard from the others and verifies them against the blob's record.
 func (s scrubSource) shard(ctx context.Context, self cluster.StoreID, w scrub.Want) (scrub.Fetched, error) {
 	a, err := s.catalog.query(ctx, catalogQuery{Store: self, Key: w.Key, Fresh: true})

@@ -34,7 +34,6 @@ type ScrubRequest struct {
 }
 
 // ScrubReply is the response to a ScrubRequest.
-// ScrubReply is the response to a ScrubRequest.
 type ScrubReply struct {
 	Result scrub.Result   `json:"result,omitzero"`
 	Used   uint64         `json:"used,omitempty"` // bytes that the store has
@@ -61,7 +60,6 @@ func (s *Scrubs) Handle(ctx context.Context, req *peer.Request) (peer.Reply, err
 	return peer.Reply{Body: [][]byte{body}}, nil
 }
 
-// do executes a request on this node.
 // do executes a request on this node.
 func (s *Scrubs) do(ctx context.Context, q ScrubRequest) (a ScrubReply, err error) {
 	if q.Op == ScrubStatus {

@@ -53,8 +53,6 @@ const partConfigured = "addresses.floating of this node's configuration"
 
 // AddConfiguredAddresses adds addresses.floating to the cluster, retrying until ctx ends.
 // Addresses that already exist are left unchanged.
-// AddConfiguredAddresses adds addresses.floating to the cluster, retrying until ctx ends.
-// Addresses that already exist are left unchanged.
 func (b *Backend) AddConfiguredAddresses(ctx context.Context) {
 	for _, text := range b.cfg.Conf.Addresses.Floating {
 		a, err := conf.ParseFloating(text)

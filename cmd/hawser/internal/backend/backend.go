@@ -152,7 +152,6 @@ func describe(v *member.Volume) admin.Volume {
 }
 
 // Lookup resolves a path as clients see it, starting with the volume's name.
-// Lookup resolves a path as clients see it, starting with the volume's name.
 func (b *Backend) Lookup(ctx context.Context, name string) (*member.Volume, cluster.Attr, error) {
 	parts := strings.Split(strings.Trim(path.Clean("/"+name), "/"), "/")
 	r, err := b.cfg.Member.RegistryAt(ctx)

@@ -95,7 +95,6 @@ func pickVolume(all []registry.Volume, word string, state registry.VolumeState) 
 func timeOf(t cluster.Time) time.Time { return time.Unix(0, int64(t)).UTC() }
 
 // describeRecord converts a registry record for the admin API.
-// describeRecord converts a registry record for the admin API.
 func describeRecord(v *registry.Volume) admin.Volume {
 	out := admin.Volume{Name: v.Name, ID: uint32(v.ID), Consistency: v.Class.Consistency.String(), Copies: v.Class.Copies, MinCopies: v.Class.MinCopies, State: v.State.String()}
 	if v.State == registry.VolumeDeleted {

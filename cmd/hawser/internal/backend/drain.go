@@ -61,7 +61,6 @@ const rebalanceFor = 7 * 24 * time.Hour
 const openWait = 15 * time.Second
 
 // clusterState takes a current snapshot.
-// clusterState takes a current snapshot.
 func (b *Backend) clusterState(ctx context.Context) (*clusterState, error) {
 	if _, err := b.cfg.Member.RegistryAt(ctx); err != nil {
 		return nil, err
@@ -207,7 +206,6 @@ func (b *Backend) RemoveDisk(ctx context.Context, req admin.DiskRequest) (admin.
 	return c, b.cfg.Member.RemoveStore(ctx, req.Store)
 }
 
-// refused returns an error if a removal has consequences and is not forced.
 // refused returns an error if a removal has consequences and is not forced.
 func refused(c admin.Consequences, force bool, first string) error {
 	if len(c.Reasons) == 0 || force {

@@ -125,7 +125,6 @@ func className(c cluster.Class) string {
 }
 
 // checkCopy fills in the health of a copy.
-// checkCopy fills in the health of a copy.
 func (b *Backend) checkCopy(ctx context.Context, c *admin.FileCopy, key cluster.BlobKey, n, crc uint32, coded, verify bool) {
 	addr, up := b.cfg.Member.Addr(c.Store)
 	if !up {

@@ -9,7 +9,6 @@ import (
 )
 
 // clusterState is a snapshot from which the effect of losing a node or store is predicted.
-// clusterState is a snapshot from which the effect of losing a node or store is predicted.
 type clusterState struct {
 	status member.Status
 	stores map[cluster.StoreID]member.StoreView
@@ -24,7 +23,6 @@ type usedSet struct {
 	need    int // members without which nothing can be read
 }
 
-// without lists what would become unavailable without a node.
 // without lists what would become unavailable without a node.
 func (p *clusterState) without(node cluster.NodeID) (reasons []string) {
 	reasons = p.unreadable(func(id cluster.StoreID) bool { return p.stores[id].Node == node })

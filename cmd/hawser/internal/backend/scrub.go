@@ -60,7 +60,6 @@ func (b *Backend) ScrubStatus(ctx context.Context) ([]admin.NodeScrubs, error) {
 }
 
 // scrubRun is a scrub that an operator requested.
-// scrubRun is a scrub that an operator requested.
 type scrubRun struct {
 	b      *Backend
 	report func(admin.ScrubEvent)

@@ -19,7 +19,6 @@ import (
 )
 
 // Service serves the stores of a Set to the cluster.
-// Service serves the stores of a Set to the cluster.
 type Service struct {
 	*Set
 	log    *slog.Logger
@@ -64,7 +63,6 @@ func (d *Service) Annotate(st *member.Status) {
 }
 
 // Reports returns the state of the stores for heartbeats.
-// Reports returns the state of the stores for heartbeats.
 func (d *Service) Reports() []member.StoreReport {
 	// An unreported store counts as down, which ends; a failed one never returns.
 	stores := slices.DeleteFunc(d.All(), Disk.Rebuilding)
@@ -79,9 +77,6 @@ func (d *Service) Reports() []member.StoreReport {
 	return out
 }
 
-// Run serves each store once the cluster has assigned its id, marks it with the cluster's
-// id, and calls onServe. A store that another node also has is a copied directory and is
-// not served.
 // Run serves each store once the cluster has assigned its id, marks it with the cluster's
 // id, and calls onServe. A store that another node also has is a copied directory and is
 // not served.

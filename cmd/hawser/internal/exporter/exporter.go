@@ -32,7 +32,6 @@ type Exporter struct {
 }
 
 // Fill writes the current values to s.
-// Fill writes the current values to s.
 func (e *Exporter) Fill(s metrics.Sink) {
 	e.fillCluster(s)
 	e.fillFront(s)
@@ -201,7 +200,6 @@ func (e *Exporter) fillJobs(s metrics.Sink) {
 	}
 }
 
-// fillRepair writes the repair metrics. Only the leader knows the pending moves.
 // fillRepair writes the repair metrics. Only the leader knows the pending moves.
 func (e *Exporter) fillRepair(s metrics.Sink, v *member.Volume) {
 	r := e.Jobs.Repairs.Runner(v.Info.ID)

@@ -110,7 +110,7 @@ func (m *mount) proposeBy(s *writer.Session, r *Request, b fsm.Body) ([]byte, ui
 
 // proposeFrom executes a command of session s with an origin, for r.
 func (m *mount) proposeFrom(s *writer.Session, r *Request, o *fsm.Origin, b fsm.Body) ([]byte, uint64, error) {
-	index, body, err := r.submit(s, o, b)
+	index, body, err := s.ProposeFrom(r.ctx, o, b)
 	if errors.Is(err, cluster.EFENCED) {
 		m.fenced(s)
 		return nil, 0, err

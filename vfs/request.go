@@ -10,6 +10,7 @@ type Request struct {
 
 	rightsOnly bool
 	striped    bool
+	layout     WriteLayout
 	unlinked   File
 	atomic     atomicOptions
 	transition transition
@@ -56,6 +57,13 @@ func (r *Request) SetRightsOnly(on bool) { r.rightsOnly = on }
 // Striped says that r follows a Striping, so other nodes serve the neighbouring ranges.
 // Its reads start no read-ahead, and its stable writes are not buffered.
 func (r *Request) Striped() { r.striped = true }
+
+// SetLayout implies Striped, and makes r's stable writes fail with ECONFLICT unless l still
+// covers them when they commit.
+func (r *Request) SetLayout(l WriteLayout) { r.striped, r.layout = true, l }
+
+// Layout returns the layout that SetLayout set, for implementations of LayoutFencer.
+func (r *Request) Layout() WriteLayout { return r.layout }
 
 // SetUnlinked is for implementations of FS.Remove, which call it with the file that lost
 // its last name.

@@ -172,6 +172,7 @@ func (m *mount) writeThrough(k *call, s *writer.Session, a *Attr, off uint64, p 
 	r := k.r
 	kill := m.sys.killFor(&r.cred, a)
 	c := volume.CommitExtents{Ino: a.Ino, KillPriv: kill.priv(), KillSetGID: kill.setGID(), ReportBefore: m.sys.atomicOptions(r).track}
+	c.Layout = r.layout
 	var last error
 	for range retries {
 		var ids []cluster.BlobID

@@ -160,6 +160,7 @@ func (p *Program) yield(ctx context.Context, holder uint64) bool {
 // end of clients. What fails is tried again at the next tick. It reports whether
 // nothing is left to do.
 func (p *Program) release(ctx context.Context, gone []state.Gone) bool {
+	p.fences.expiring(gone)
 	all := true
 	for _, g := range gone {
 		for _, f := range g.Files {
@@ -184,6 +185,7 @@ func (p *Program) releaseOne(ctx context.Context, g *state.Gone) error {
 		if err := p.fs.ReleaseClient(ctx, g.Client); err != nil {
 			return err
 		}
+		p.fences.released(g.Client)
 		g.Client = 0
 	}
 	p.forgetSessions(g.Sessions)

@@ -185,6 +185,7 @@ type Program struct {
 	copies  copies
 	striper vfs.Striper // nil: no pNFS
 	devices *pnfs.Devices
+	fences  layoutFences
 
 	// records orders the writing of one client's record, and files what opens and
 	// closes for one client and file.
@@ -218,6 +219,7 @@ func New(cfg Config) (*Program, error) {
 	}
 	if cfg.DataServers != nil {
 		p.striper, _ = cfg.FS.(vfs.Striper)
+		p.fences.fs, _ = cfg.FS.(vfs.LayoutFencer)
 	}
 	p.devices = pnfs.NewDevices()
 	p.guard = guard.New(cfg.FS, cfg.Exports, cfg.StateKey)

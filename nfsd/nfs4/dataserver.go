@@ -42,7 +42,7 @@ func (c *compound) checkDirectOp(op proto.Op) proto.Status {
 	switch {
 	case op != proto.OpRead && op != proto.OpReadPlus && op != proto.OpWrite && op != proto.OpCommit:
 		return proto.ErrNotsupp
-	case !c.at.PNFS(), op == proto.OpWrite && !c.layout.Write:
+	case !c.at.PNFS(), op == proto.OpWrite && c.layout.Generation == 0:
 		return proto.ErrPNFSNoLayout
 	}
 	return proto.OK
@@ -96,25 +96,14 @@ func (c *compound) checkForeignStateid(sid state.Stateid, access uint32) proto.S
 	return state.CheckRecorded(states, c.layout.Client, sid, access)
 }
 
-// writeDirect writes to the current file as a data server, always synchronously. A client
-// that loses the connection repeats the WRITE elsewhere and goes on to newer data, so the
-// attempt ends with the connection.
+// writeDirect writes to the current file as a data server, always synchronously.
 func (c *compound) writeDirect(off uint64, p []byte) (vfs.Stability, vfs.Verifier, error) {
 	ctx, cancel := context.WithTimeout(c.call.Context(), c.arrived+directWriteTimeout-time.Since(lapEpoch))
 	defer cancel()
-	if conn := c.call.Conn; conn != nil {
-		go func() {
-			select {
-			case <-conn.Done():
-				cancel()
-			case <-ctx.Done():
-			}
-		}()
-	}
 	r := vfs.NewRequest(ctx, *c.req.Cred())
 	r.SetOrigin(c.at.Origin(c.origin), c.replay)
 	r.SetOp(c.index)
-	r.Striped()
+	r.SetLayout(vfs.WriteLayout{Client: c.layout.Client, Generation: c.layout.Generation})
 	done, verifier, err := c.fs.Write(r, c.cur, off, p, vfs.FileSync)
 	if m := c.p.cfg.Meter; m != nil && err == nil {
 		m.directWritten.Add(uint64(len(p)))

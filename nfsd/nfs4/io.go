@@ -210,6 +210,12 @@ func (c *compound) write() proto.Status {
 	case off > cluster.MaxFileSize || uint64(len(p)) > cluster.MaxFileSize-off:
 		return proto.ErrFbig
 	}
+	// The client has abandoned any earlier attempt, even if this one is refused.
+	if c.layout == nil {
+		if err := c.fenceLayouts(off, uint64(len(p))); err != nil {
+			return status(err)
+		}
+	}
 	if st := c.checkIO(sid, c.cur, proto.ShareAccessWrite); st != proto.OK {
 		return st
 	}

@@ -15,8 +15,8 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// This file is the pNFS metadata server. Any node can serve any range, so layouts are
-// never recalled or stored: their stateids and file handles authenticate themselves.
+// This file is the pNFS metadata server. Any node can serve any range, so a layout stays
+// valid when data moves. Its stateid and file handle authenticate themselves.
 
 const (
 	kindLayout state.Kind = 7
@@ -49,6 +49,11 @@ func (c *compound) offersLayouts() bool {
 	return c.p.striper != nil && c.cur != vfs.Root && c.view.PNFS(c.cur.Volume) &&
 		c.call.Cred.GSS == nil && c.call.Transport == oncrpc.TransportNone &&
 		(c.p.cfg.Level == nil || c.p.cfg.Level() >= cluster.Level4)
+}
+
+// offersWriteLayouts reports whether the export is writable and delayed writes can be fenced.
+func (c *compound) offersWriteLayouts() bool {
+	return !c.at.ReadOnly() && c.p.fences.fs != nil && (c.p.cfg.Level == nil || c.p.cfg.Level() >= cluster.Level5)
 }
 
 // encodeThreshold appends the mdsthreshold attribute (RFC 8881 §5.12.6).
@@ -98,7 +103,7 @@ func (c *compound) layoutget() proto.Status {
 		return proto.ErrBadiomode
 	case length < minLength, overflows(off, length), overflows(off, minLength):
 		return proto.ErrInval
-	case !c.offersLayouts(), !c.at.PNFS(), write && c.at.ReadOnly():
+	case !c.offersLayouts(), !c.at.PNFS(), write && !c.offersWriteLayouts():
 		return proto.ErrLayoutunavailable
 	}
 	a, st := c.getattr()
@@ -181,7 +186,14 @@ func (c *compound) fileLayout(write bool) ([]byte, proto.Status) {
 		stripes[i] = servers[node]
 	}
 	device, handles := c.p.devices.Add(stripes)
-	handle := pnfs.Handle{File: c.p.handleOf(c.cur, c.at.Scope), Client: c.client.ID, Write: write}.Encode(&c.p.cfg.StateKey, c.client.Owner)
+	h := pnfs.Handle{File: c.p.handleOf(c.cur, c.at.Scope), Client: c.client.ID}
+	if write {
+		var st proto.Status
+		if h.Generation, st = c.p.fences.grant(&c.req, c.cur, c.client.ID); st != proto.OK {
+			return nil, st
+		}
+	}
+	handle := h.Encode(&c.p.cfg.StateKey, c.client.Owner)
 	// One handle would do for all servers, but Linux then lets requests cross stripe boundaries.
 	if handles*(len(handle)+8) > maxHandleList {
 		handles = 1
@@ -285,6 +297,11 @@ func (c *compound) layoutreturn() proto.Status {
 	sid, valid := c.nextLayoutStateid(sid)
 	if !valid {
 		return proto.ErrBadStateid
+	}
+	if mode != proto.LayoutIOModeRead {
+		if err := c.fenceLayouts(off, length); err != nil {
+			return status(err)
+		}
 	}
 	partial := mode != proto.LayoutIOModeAny || off != 0 || length != math.MaxUint64
 	if c.e.Bool(partial); partial {

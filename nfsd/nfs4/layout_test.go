@@ -19,6 +19,8 @@ import (
 // A stripedFS stripes every file over all servers, and tracks whether a write is uncommitted.
 type stripedFS struct {
 	vfs.FS
+	fences      fenceLog
+	failRelease atomic.Bool
 	dirty       atomic.Bool
 	beforeWrite func(*vfs.Request) error
 }
@@ -36,6 +38,9 @@ func (s *stripedFS) Write(r *vfs.Request, f vfs.File, off uint64, p []byte, how 
 		if err := s.beforeWrite(r); err != nil {
 			return 0, 0, err
 		}
+	}
+	if s.fences.refuses(r.Layout(), off) {
+		return 0, 0, cluster.ECONFLICT
 	}
 	s.dirty.Store(how == vfs.Unstable)
 	return s.FS.Write(r, f, off, p, how)
@@ -99,7 +104,7 @@ type layoutRig struct {
 
 func layoutTest(t *testing.T, test func(*testing.T, *layoutRig)) {
 	bubble.Test(t, func(t *testing.T) {
-		x := &layoutRig{exportRig: &exportRig{exportTree: newExportTree(t), minor: 2}, level: cluster.Level4}
+		x := &layoutRig{exportRig: &exportRig{exportTree: newExportTree(t), minor: 2}, level: cluster.Level5}
 		x.striped = &stripedFS{FS: x.mem}
 		configure := func(c *Config) {
 			x.configure(c)
@@ -187,6 +192,8 @@ func TestLayoutOperations(t *testing.T) {
 				x.b.want(proto.ErrBadStateid, putfh(x.file.fh), o)
 				x.onFile(proto.OK, o)
 			}
+			x.direct(proto.ErrPNFSNoLayout, l, unstableWrite(x.file.sid))
+			l = x.layout(x.file.sid, proto.LayoutIOModeRW)
 		})
 	})
 }
@@ -207,7 +214,12 @@ func TestLayoutsWithheld(t *testing.T) {
 		x.onFile(proto.ErrLayoutunavailable, get)
 		x.a.transport, x.level = oncrpc.TransportNone, cluster.Level3
 		x.onFile(proto.ErrLayoutunavailable, get)
+		read := layoutgetOp(x.file.sid, proto.LayoutIOModeRead, 4096)
+		x.onFile(proto.ErrLayoutunavailable, read)
 		x.level = cluster.Level4
+		x.onFile(proto.OK, read)
+		x.onFile(proto.ErrLayoutunavailable, get)
+		x.level = cluster.Level5
 		x.onFile(proto.OK, setSize(x.file.sid, layoutThreshold-1), get)
 		x.onFile(proto.ErrLayoutunavailable, layoutgetOp(x.file.sid, proto.LayoutIOModeRead, 4096))
 		x.a.want(proto.ErrLayoutunavailable, x.a.at("/main/p/a"), x.a.openOp("new", proto.ShareAccessBoth), layoutgetOp(state.Current, proto.LayoutIOModeRW, 4096))

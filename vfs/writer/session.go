@@ -52,13 +52,6 @@ func (s *Session) Propose(ctx context.Context, b fsm.Body) (index uint64, body [
 // it was executed for the same origin before, by whatever writer, it is not
 // executed again, and has the result that it had.
 func (s *Session) ProposeFrom(ctx context.Context, o *fsm.Origin, b fsm.Body) (index uint64, body []byte, err error) {
-	return s.ProposeOrSubstitute(ctx, o, b, nil)
-}
-
-// ProposeOrSubstitute is ProposeFrom that stops retrying b when ctx ends, and proposes a
-// substitute under the same sequence number instead. Exactly one of the two executes, and its
-// result is returned. With a nil substitute, b is retried until its outcome is known.
-func (s *Session) ProposeOrSubstitute(ctx context.Context, o *fsm.Origin, b, substitute fsm.Body) (index uint64, body []byte, err error) {
 	select {
 	case s.slots <- struct{}{}:
 		defer func() { <-s.slots }()
@@ -79,13 +72,7 @@ func (s *Session) ProposeOrSubstitute(ctx context.Context, o *fsm.Origin, b, sub
 		s.release(env.Lane)
 		return 0, nil, fmt.Errorf("writer: command of %d bytes exceeds the size limit: %w", len(cmd), cluster.EINVAL)
 	}
-	var result []byte
-	if substitute == nil {
-		index, result, err = s.cfg.propose(s.cfg.Base, cmd)
-	} else if index, result, err = s.cfg.proposeUntil(ctx, cmd); err != nil {
-		env.Origin = fsm.Origin{} // a retry of the request must not find the substitute's result
-		index, result, err = s.cfg.propose(s.cfg.Base, fsm.AppendCommand(nil, env, substitute))
-	}
+	index, result, err := s.cfg.propose(cmd)
 	if err != nil {
 		// The front-end stops. The lane stays taken: its command may still be
 		// executed, and must not be overtaken by another one.

@@ -81,7 +81,7 @@ func (w *Writer) Session(ctx context.Context) (*Session, error) {
 	// One nonce for all attempts, so that a repeated one opens no second session.
 	open := &fsm.OpenWriter{Node: w.cfg.Node, Nonce: w.cfg.Nonce()}
 	cmd := fsm.AppendCommand(nil, fsm.Envelope{Time: w.cfg.Now()}, open)
-	index, result, err := w.cfg.propose(w.cfg.Base, cmd)
+	index, result, err := w.cfg.propose(cmd)
 	if err != nil {
 		return nil, err
 	}
@@ -106,33 +106,22 @@ func (w *Writer) Session(ctx context.Context) (*Session, error) {
 	return s, nil
 }
 
-// proposeUntil is propose for a ctx that does not end with Base.
-func (c *Config) proposeUntil(ctx context.Context, cmd []byte) (uint64, []byte, error) {
-	if err := ctx.Err(); err != nil {
-		return 0, nil, err
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(c.Base, cancel)()
-	return c.propose(ctx, cmd)
-}
-
-// propose proposes the same bytes until the outcome is known or ctx ends.
-func (c *Config) propose(ctx context.Context, cmd []byte) (uint64, []byte, error) {
+// propose proposes the same bytes until the outcome is known.
+func (c *Config) propose(cmd []byte) (uint64, []byte, error) {
 	const first, most = 10 * time.Millisecond, time.Second
 	for wait := first; ; wait = min(2*wait, most) {
-		index, result, err := c.Group.Propose(ctx, cmd)
+		index, result, err := c.Group.Propose(c.Base, cmd)
 		if err == nil {
 			return index, result, nil
 		}
-		if ctx.Err() != nil {
+		if c.Base.Err() != nil {
 			return 0, nil, fmt.Errorf("writer: stopping: %w", cluster.EAGAIN)
 		}
 		c.Logger.Debug("retrying metadata command", "err", err)
 		t := time.NewTimer(wait)
 		select {
 		case <-t.C:
-		case <-ctx.Done():
+		case <-c.Base.Done():
 			t.Stop()
 		}
 	}

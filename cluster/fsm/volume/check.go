@@ -79,6 +79,7 @@ func Check(v View, report func(Problem)) CheckResult {
 	c.checkLockIndex()
 	c.checkStates()
 	c.checkStateIndex()
+	c.checkLayouts()
 	c.checkUnlinked()
 	c.checkUsage()
 	c.checkQuotas()
@@ -143,7 +144,7 @@ func parts(n uint64) uint64 { return n/countMax + 1 }
 func (c *checker) checkKeys() {
 	for p := byte('A'); p <= 'Z'; p++ {
 		switch p {
-		case prefixVolume, prefixInode, prefixDirent, prefixXattr, prefixExtent, prefixBlob, prefixSetBlob,
+		case prefixVolume, prefixLayout, prefixInode, prefixDirent, prefixXattr, prefixExtent, prefixBlob, prefixSetBlob,
 			prefixGarbage, prefixSet, prefixLock, prefixState, prefixUnlinked, prefixUsage, prefixMark, prefixOwner,
 			prefixThin, prefixToCode, prefixConversion, prefixSeal, prefixHistory, prefixSnapshot, 'W':
 			continue

@@ -212,6 +212,9 @@ type CommitExtents struct {
 	KillSetGID bool
 	// ReportBefore requests AttrResult.Before. It needs feature level 3.
 	ReportBefore bool
+	// Layout, if set, makes the command fail with ECONFLICT if that layout has ended or
+	// an extent is fenced. It needs feature level 5.
+	Layout WriteLayout
 }
 
 // Relocate moves bytes of files to other places without changing what a reader

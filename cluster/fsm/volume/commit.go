@@ -23,6 +23,9 @@ func applyCommit(tx *fsm.Tx, env *fsm.Envelope, c *CommitExtents, dst []byte) ([
 	if errno != cluster.OK {
 		return dst, errno
 	}
+	if !layoutPermits(tx, c) {
+		return dst, cluster.ECONFLICT
+	}
 	for i := range c.Blobs {
 		if errno := checkNewBlob(tx, &w, &c.Blobs[i]); errno != cluster.OK {
 			return dst, errno

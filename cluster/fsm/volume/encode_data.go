@@ -73,7 +73,11 @@ func (c CommitExtents) AppendTo(dst []byte) []byte {
 			dst = codec.AppendBytes(dst, e.Bytes)
 		}
 	}
-	return optionBefore.appendIf(dst, c.ReportBefore)
+	dst = optionBefore.appendIf(dst, c.ReportBefore)
+	if c.Layout != (WriteLayout{}) {
+		dst = c.Layout.AppendTo(append(dst, byte(optionLayout)))
+	}
+	return dst
 }
 
 // decode leaves the bytes of extents aliasing the command.
@@ -95,6 +99,9 @@ func (c *CommitExtents) decode(d *codec.Dec) {
 		c.Extents[i] = e
 	}
 	c.ReportBefore = optionBefore.take(d)
+	if optionLayout.take(d) {
+		c.Layout.decode(d)
+	}
 }
 
 // Kind returns KindPunch.

@@ -10,6 +10,7 @@ const (
 	optionBefore       option = 'B'
 	optionCtime        option = 'C'
 	optionDirectory    option = 'D'
+	optionLayout       option = 'L'
 	optionNonDirectory option = 'N'
 	optionReserve      option = 'R'
 )

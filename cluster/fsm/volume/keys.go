@@ -20,6 +20,7 @@ const (
 	prefixSet        = 'P' // set
 	prefixLock       = 'L' // ino start …
 	prefixState      = 'O' // ino other
+	prefixLayout     = 'Y' // ino client: pNFS write layouts
 	prefixUnlinked   = 'U' // ino
 	prefixUsage      = 'Q' // kind id
 	prefixMark       = 'K' // ino: files to look at, for the packer

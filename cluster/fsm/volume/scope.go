@@ -7,7 +7,7 @@ import (
 
 // Scope appends to inos the inodes whose attributes or data the encoded command cmd may
 // change. It returns false if cmd may also change other inodes, names, opens or locks.
-// Usage totals, blob records and stored results are outside every scope.
+// Usage totals, blob records, layouts and stored results are outside every scope.
 func Scope(inos []uint64, cmd []byte) ([]uint64, bool) {
 	env, body, err := fsm.ParseCommand(cmd)
 	if err != nil {
@@ -21,7 +21,7 @@ func Scope(inos []uint64, cmd []byte) ([]uint64, bool) {
 		for _, ino := range decodeInos(&d) {
 			inos = append(inos, uint64(ino))
 		}
-	case KindCollected, KindSweepSnapshot:
+	case KindCollected, KindSweepSnapshot, KindGrantLayout, KindFenceLayouts:
 	default:
 		return inos, false
 	}

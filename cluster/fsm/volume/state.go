@@ -137,6 +137,7 @@ func applyDropStates(tx *fsm.Tx, _ *fsm.Envelope, c *DropStates, dst []byte) ([]
 // no name and this was the last that kept it.
 func dropState(tx *fsm.Tx, ino cluster.Ino, s *State) {
 	deleteState(tx, ino, s)
+	releaseLayouts(tx, ino, s.Client)
 	tx.Emit(EventUnlocked{Ino: ino})
 	settleHeld(tx, ino)
 }
@@ -185,6 +186,7 @@ func applyReleaseClient(tx *fsm.Tx, _ *fsm.Envelope, c *ReleaseClient, dst []byt
 			damaged("a state of inode", uint64(ino))
 		}
 		deleteState(tx, ino, &s)
+		releaseLayouts(tx, ino, s.Client)
 		settleHeld(tx, ino)
 		return ino
 	})

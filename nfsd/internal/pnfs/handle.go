@@ -9,16 +9,19 @@ import (
 )
 
 // A Handle is the file handle in a layout. It proves to any data server that the layout
-// was granted, so no server stores layouts.
+// was granted.
 type Handle struct {
 	File   []byte // the ordinary handle
 	Client uint64 // the client's id at the metadata server, which issued its stateids
-	Write  bool   // the layout's iomode is RW
+	// Generation is that of the vfs.WriteLayout, or 0 if the layout only permits reading.
+	Generation uint64
 }
 
-// The encoding: version (1 byte), Write (1), Client (8, big-endian), File, MAC (16).
+// The encoding: version (1 byte), flags (1), Client (8, big-endian), Generation (8, only
+// with hasGeneration), File, MAC (16).
 const (
 	handleVersion = 0xd5
+	hasGeneration = 2 // 1 marked the unfenced write layouts of feature level 4
 	headerSize    = 1 + 1 + 8
 	macSize       = 16
 )
@@ -28,11 +31,12 @@ func IsHandle(b []byte) bool { return len(b) > headerSize+macSize && b[0] == han
 
 // Encode returns a handle that only the client with the given co_ownerid can use.
 func (h Handle) Encode(key *[32]byte, owner string) []byte {
-	b := []byte{handleVersion, 0}
-	if h.Write {
-		b[1] = 1
+	b := binary.BigEndian.AppendUint64([]byte{handleVersion, 0}, h.Client)
+	if h.Generation != 0 {
+		b[1] = hasGeneration
+		b = binary.BigEndian.AppendUint64(b, h.Generation)
 	}
-	b = append(binary.BigEndian.AppendUint64(b, h.Client), h.File...)
+	b = append(b, h.File...)
 	return append(b, mac(key, owner, b)...)
 }
 
@@ -45,7 +49,11 @@ func ParseHandle(key *[32]byte, owner string, b []byte) (Handle, bool) {
 	if !hmac.Equal(mac(key, owner, body), b[len(body):]) {
 		return Handle{}, false
 	}
-	return Handle{File: body[headerSize:], Client: binary.BigEndian.Uint64(body[2:]), Write: body[1] == 1}, true
+	h := Handle{File: body[headerSize:], Client: binary.BigEndian.Uint64(body[2:])}
+	if body[1] == hasGeneration && len(h.File) > 8 {
+		h.Generation, h.File = binary.BigEndian.Uint64(h.File), h.File[8:]
+	}
+	return h, true
 }
 
 func mac(key *[32]byte, owner string, body []byte) []byte {

@@ -8,7 +8,7 @@ import (
 
 // FuzzParseHandle checks that only an issued handle is accepted, and only from its owner.
 func FuzzParseHandle(f *testing.F) {
-	key, want := &[32]byte{1}, Handle{File: []byte("file"), Client: 7, Write: true}
+	key, want := &[32]byte{1}, Handle{File: []byte("file"), Client: 7, Generation: 9}
 	issued := want.Encode(key, "a")
 	f.Add("a", issued)
 	f.Add("b", issued)

@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"log/slog"
+	"net/netip"
 	"sync"
 	"time"
 
@@ -76,6 +77,9 @@ type Config struct {
 	// DataServers lists the cluster's pNFS data servers in a stable order. They must share
 	// StateKey and this server's port. nil, or an FS that is no vfs.Striper: no pNFS.
 	DataServers func() []DataServer
+	// ClientsAt returns the client records of a data server; nil: clients that cannot
+	// reach one are not detected.
+	ClientsAt func(netip.Addr) []vfs.ClientRecord
 	// ServerOwner is so_major_id: the same wherever the identity is served, and
 	// different from those of other identities.
 	ServerOwner string
@@ -185,6 +189,7 @@ type Program struct {
 	copies  copies
 	striper vfs.Striper // nil: no pNFS
 	devices *pnfs.Devices
+	reach   *pnfs.Reach
 	fences  layoutFences
 
 	// records orders the writing of one client's record, and files what opens and
@@ -222,6 +227,7 @@ func New(cfg Config) (*Program, error) {
 		p.fences.fs, _ = cfg.FS.(vfs.LayoutFencer)
 	}
 	p.devices = pnfs.NewDevices()
+	p.reach = pnfs.NewReach(p.devices)
 	p.guard = guard.New(cfg.FS, cfg.Exports, cfg.StateKey)
 	p.gate.Init()
 	p.waiters = cfg.Waiters.Queue(p.lockServer(), lockBackend{p})

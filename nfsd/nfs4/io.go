@@ -178,6 +178,7 @@ func (c *compound) readData(sid state.Stateid, off uint64, count uint32, around 
 	if st := c.checkIO(sid, c.cur, proto.ShareAccessRead); st != proto.OK {
 		return vfs.Data{}, st
 	}
+	c.noteBypass(off, proto.ShareAccessRead)
 	n := min(int64(count), int64(c.p.cfg.MaxIO), int64(c.limit-c.e.Len()-around))
 	if n < 0 {
 		return vfs.Data{}, c.tooBig()
@@ -233,6 +234,7 @@ func (c *compound) writeData(off uint64, p []byte, how vfs.Stability) (vfs.Stabi
 	if c.layout != nil {
 		return c.writeDirect(off, p)
 	}
+	c.noteBypass(off, proto.ShareAccessWrite)
 	return c.writeMounted(off, p, how)
 }
 

@@ -74,6 +74,9 @@ func (c *compound) dataServers() map[cluster.NodeID]netip.AddrPort {
 	mounted, _ := netip.ParseAddrPort(c.call.Conn.LocalAddr().String()) // an invalid address is in no subnet
 	servers := map[cluster.NodeID]netip.AddrPort{}
 	for _, s := range c.p.cfg.DataServers() {
+		if !c.p.reach.Allows(c.client.ID, s.Addr.Addr()) {
+			continue
+		}
 		_, listed := servers[s.Node]
 		if s.Addr.Contains(mounted.Addr()) && len(servers) < pnfs.MaxServers && (!listed || s.Addr.Addr() == mounted.Addr()) {
 			servers[s.Node] = netip.AddrPortFrom(s.Addr.Addr(), mounted.Port())
@@ -193,6 +196,7 @@ func (c *compound) fileLayout(write bool) ([]byte, proto.Status) {
 			return nil, st
 		}
 	}
+	c.p.reach.Granted(c.layoutHolder(write), pnfs.Layout{Device: device, Unit: s.Unit, First: s.First, Granted: c.p.cfg.Now()})
 	handle := h.Encode(&c.p.cfg.StateKey, c.client.Owner)
 	// One handle would do for all servers, but Linux then lets requests cross stripe boundaries.
 	if handles*(len(handle)+8) > maxHandleList {
@@ -298,7 +302,11 @@ func (c *compound) layoutreturn() proto.Status {
 	if !valid {
 		return proto.ErrBadStateid
 	}
+	if mode != proto.LayoutIOModeRW {
+		c.p.reach.Returned(c.layoutHolder(false))
+	}
 	if mode != proto.LayoutIOModeRead {
+		c.p.reach.Returned(c.layoutHolder(true))
 		if err := c.fenceLayouts(off, length); err != nil {
 			return status(err)
 		}

@@ -45,3 +45,13 @@ func CheckRecorded(states []vfs.State, client uint64, sid Stateid, access uint32
 	}
 	return proto.ErrOpenmode
 }
+
+// IDAmong returns the id that c's present incarnation has in another identity's records, or 0.
+func (c *Client) IDAmong(records []vfs.ClientRecord) uint64 {
+	for _, r := range records {
+		if o, _, _, err := decode(r.ID, r.Record); err == nil && o.Minor == c.Minor && o.Owner == c.Owner && o.Verifier == c.Verifier {
+			return r.ID
+		}
+	}
+	return 0
+}

@@ -1,9 +1,14 @@
 package failover
 
-import "github.com/hawserfs/hawser/nfsd/nfs4"
+import (
+	"net/netip"
+
+	"github.com/hawserfs/hawser/nfsd/nfs4"
+	"github.com/hawserfs/hawser/vfs"
+)
 
 // dataServers lists the floating addresses that are being served. A node's own address is
-// never a data server: it would not fail over, and nothing would fence its writes in flight.
+// never a data server: it would not fail over.
 func (f *FrontEnd) dataServers() (list []nfs4.DataServer) {
 	r, err := f.cfg.Member.Registry()
 	if err != nil {
@@ -15,4 +20,20 @@ func (f *FrontEnd) dataServers() (list []nfs4.DataServer) {
 		}
 	}
 	return list
+}
+
+// clientsAt returns the client records of a floating address, from the local replica.
+func (f *FrontEnd) clientsAt(addr netip.Addr) (records []vfs.ClientRecord) {
+	r, err := f.cfg.Member.Registry()
+	if err != nil {
+		return nil
+	}
+	for _, id := range r.Identities() {
+		if id.Addr.Addr() == addr && !id.Retired {
+			for _, c := range r.Clients(id.ID) {
+				records = append(records, vfs.ClientRecord(c))
+			}
+		}
+	}
+	return records
 }

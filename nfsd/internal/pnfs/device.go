@@ -2,6 +2,7 @@ package pnfs
 
 import (
 	"crypto/sha256"
+	"encoding/binary"
 	"net/netip"
 	"slices"
 
@@ -25,11 +26,16 @@ type DeviceID [proto.DeviceIDSize]byte
 
 // Devices holds the devices of recent layouts. A client that asks for a forgotten one
 // sends that file's I/O to the metadata server. It is safe for concurrent use.
-type Devices struct{ recent *lru.Cache[DeviceID, []byte] }
+type Devices struct{ recent *lru.Cache[DeviceID, device] }
+
+type device struct {
+	body    []byte // begins with the number of stripes and their indices into servers
+	servers []netip.AddrPort
+}
 
 // NewDevices returns an empty table.
 func NewDevices() *Devices {
-	recent, _ := lru.New[DeviceID, []byte](maxDevices) // fails only if the size is not positive
+	recent, _ := lru.New[DeviceID, device](maxDevices) // fails only if the size is not positive
 	return &Devices{recent}
 }
 
@@ -52,16 +58,31 @@ func (d *Devices) Add(stripes []netip.AddrPort) (DeviceID, int) {
 		if s.Addr().Is6() {
 			netid = "tcp6"
 		}
-		e.Uint32(1) // Linux treats further addresses as trunks, not as replicas
+		// A fallback address would not work: Linux treats further addresses as trunks, and
+		// merges two servers if one's list contains the other's.
+		e.Uint32(1)
 		e.String(netid)
 		e.String(portmap.FormatAddr(s))
 	}
 	body := e.AppendTo(nil)
 	sum := sha256.Sum256(body)
 	id := DeviceID(sum[:])
-	d.recent.Add(id, body)
+	d.recent.Add(id, device{body, servers})
 	return id, len(servers)
 }
 
 // Get returns a device as an nfsv4_1_file_layout_ds_addr4. The caller must not modify it.
-func (d *Devices) Get(id DeviceID) ([]byte, bool) { return d.recent.Get(id) }
+func (d *Devices) Get(id DeviceID) ([]byte, bool) {
+	dev, ok := d.recent.Get(id)
+	return dev.body, ok
+}
+
+// server returns the address that serves a stripe. The device's stripes repeat.
+func (d *Devices) server(id DeviceID, stripe uint64) (netip.Addr, bool) {
+	dev, ok := d.recent.Peek(id)
+	if !ok {
+		return netip.Addr{}, false
+	}
+	stripe %= uint64(binary.BigEndian.Uint32(dev.body))
+	return dev.servers[binary.BigEndian.Uint32(dev.body[4+4*stripe:])].Addr(), true
+}

@@ -1,0 +1,85 @@
+package nfs4
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+	"testing"
+	"testing/synctest"
+
+	"github.com/hawserfs/hawser/nfsd/internal/pnfs"
+	"github.com/hawserfs/hawser/nfsd/oncrpc"
+	"github.com/hawserfs/hawser/nfsd/proto"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+func TestUnreachableDataServer(t *testing.T) {
+	layoutTest(t, func(t *testing.T, x *layoutRig) {
+		cb := &cbClient{slots: map[uint32]uint32{}}
+		x.r.callbacks = []oncrpc.Program{cb.program()}
+		x.a = x.client(3, 700)
+		sid := x.a.open("/main/p/a").sid
+		records, err := x.r.p.cfg.Clients.Load(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		x.r.p.cfg.ClientsAt = func(server netip.Addr) []vfs.ClientRecord {
+			return slices.DeleteFunc(slices.Clone(records), func(r vfs.ClientRecord) bool {
+				return r.ID == x.a.s.clientID && server.String() == "127.0.0.8" // it serves the first MiB
+			})
+		}
+		stall := func() grantedLayout { // fails if the client is restricted
+			t.Helper()
+			l := x.layout(sid, proto.LayoutIOModeRW)
+			x.onFile(proto.OK, unstableWrite(sid)) // sent before the layout arrived
+			x.r.advance(pnfs.MinStall)
+			return l
+		}
+		stall()
+		x.onFile(proto.OK, readOp(sid, 1<<20, 4))
+		x.onFile(proto.OK, layoutreturnOp(stall().sid, proto.LayoutIOModeAny), readOp(sid, 0, 4))
+		stall()
+		x.onFile(proto.OK, setSize(sid, 0), unstableWrite(sid), setSize(sid, layoutThreshold))
+
+		stall()
+		x.onFile(proto.OK, readOp(sid, 0, 4), readOp(sid, 0, 4))
+		x.onFile(proto.ErrLayoutunavailable, layoutgetOp(sid, proto.LayoutIOModeRead, 4096))
+		x.b.want(proto.OK, putfh(x.file.fh), layoutgetOp(x.b.open("/main/p/a").sid, proto.LayoutIOModeRead, 4096))
+		synctest.Wait()
+		if !slices.Equal(cb.ops, []proto.CBOp{proto.CBLayoutrecall}) {
+			t.Errorf("got callbacks %v, want one CB_LAYOUTRECALL", cb.ops)
+		}
+	})
+}
+
+func TestDataServerBecomesUnreachable(t *testing.T) {
+	layoutTest(t, func(t *testing.T, x *layoutRig) {
+		records, err := x.r.p.cfg.Clients.Load(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		for i := range records {
+			records[i].ID = x.ds.clientID
+		}
+		x.r.p.cfg.ClientsAt = func(netip.Addr) []vfs.ClientRecord { return records }
+		bypass := func(lapsed bool, want proto.Status) {
+			t.Helper()
+			x.r.p.cfg.Conflict = func(context.Context, uint64) bool { return lapsed }
+			x.layout(x.file.sid, proto.LayoutIOModeRW)
+			x.r.advance(pnfs.MinStall)
+			x.onFile(proto.OK, unstableWrite(x.file.sid))
+			synctest.Wait()
+			x.onFile(want, layoutgetOp(x.file.sid, proto.LayoutIOModeRW, 4096))
+		}
+		bypass(false, proto.OK)
+
+		// The client has also mounted the data server, and must keep its open there.
+		x.ds.mustOpen(x.mem.AppendHandle(nil, x.files["/main/p/a"]), openHow{name: "f", access: proto.ShareAccessBoth})
+		bypass(true, proto.OK)
+
+		if err := x.mem.ReleaseClient(t.Context(), x.ds.clientID); err != nil {
+			t.Fatal(err)
+		}
+		bypass(true, proto.ErrLayoutunavailable)
+	})
+}

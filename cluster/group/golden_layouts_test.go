@@ -15,7 +15,7 @@ func layoutCommands() [][]byte {
 	file := l.create(1, "striped", cluster.TypeRegular)
 	l.add(volume.PutState{Ino: file, State: volume.State{Other: volume.StateID{1}, Client: 7, Access: volume.ShareWrite}})
 	l.add(volume.GrantLayout{Ino: file, Client: 7})
-	layout := volume.WriteLayout{Client: 7, Generation: uint64(len(l.commands))}
+	layout := volume.WriteLayout{Client: 7, Generation: uint64(len(l.commands)) + 1} // the log begins at 2
 	l.add(volume.FenceLayouts{Ino: file, Client: 7, Start: 4, End: 8})
 	l.add(volume.CommitExtents{Ino: file, Layout: layout, Extents: []volume.NewExtent{{Len: 4, Bytes: []byte("data")}}})
 	return l.commands

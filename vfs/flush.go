@@ -46,7 +46,11 @@ func (m *mount) flushFile(ctx context.Context, h *heldFile, behind bool) error {
 		return err
 	}
 	defer h.release()
+	return m.flushAcquired(h, behind)
+}
 
+// flushAcquired is flushFile for a caller that has acquired h.
+func (m *mount) flushAcquired(h *heldFile, behind bool) error {
 	h.mu.Lock()
 	if h.lost {
 		h.mu.Unlock()

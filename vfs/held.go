@@ -141,6 +141,13 @@ func (h *heldFile) overlay(a *Attr, view volume.View) {
 	a.Ctime = max(a.Ctime, h.mtime)
 }
 
+// fits reports whether a write of n bytes keeps the file's dirty data within limit bytes.
+func (h *heldFile) fits(n, limit int64) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.charged == 0 || h.charged+n <= limit && h.writes < maxHeldWrites
+}
+
 // acquire waits until no flush of h is under way.
 func (h *heldFile) acquire(ctx context.Context) error {
 	select {

@@ -71,16 +71,8 @@ func (m *mount) hold(r *Request, s *writer.Session, a *Attr, off uint64, p []byt
 	}
 	h := m.held.get(a.Ino, true)
 	defer m.held.put(h)
-	for {
-		h.mu.Lock()
-		n, writes := h.charged, h.writes
-		h.mu.Unlock()
-		if n+int64(len(p)) <= m.sys.cfg.HeldFile && writes < maxHeldWrites || n == 0 {
-			break
-		}
-		if err := m.flushFile(r.ctx, h, false); err != nil {
-			return err
-		}
+	if err := m.makeSpace(r.ctx, h, int64(len(p))); err != nil {
+		return err
 	}
 	if err := m.reserve(r.ctx, int64(len(p))); err != nil {
 		return err
@@ -112,6 +104,29 @@ func (m *mount) hold(r *Request, s *writer.Session, a *Attr, off uint64, p []byt
 	h.mtime = max(h.mtime, now)
 	h.kill = max(h.kill, m.sys.killFor(&r.cred, a))
 	m.stream(h, a.Class, off)
+	return nil
+}
+
+// makeSpace waits until the file's buffer can take n more bytes. The write that finds it half
+// full flushes it while other writes fill the second half, so that the links do not go idle.
+func (m *mount) makeSpace(ctx context.Context, h *heldFile, n int64) error {
+	limit := m.sys.cfg.HeldFile
+	for !h.fits(n, limit/2) {
+		if len(h.busy) > 0 && h.fits(n, limit) {
+			return nil
+		}
+		err := h.acquire(ctx)
+		if err != nil {
+			return err
+		}
+		if !h.fits(n, limit/2) { // the previous flush may have freed enough
+			err = m.flushAcquired(h, false)
+		}
+		h.release()
+		if err != nil || h.fits(n, limit) {
+			return err
+		}
+	}
 	return nil
 }
 

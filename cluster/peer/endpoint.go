@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/tcpopt"
 )
 
 // An Endpoint is this node's end of all connections to and from its peers. Its
@@ -344,7 +345,7 @@ func (e *Endpoint) Close() error {
 // tune sets a TCP connection's options.
 func tune(conn net.Conn) {
 	if c, ok := conn.(*net.TCPConn); ok {
-		_ = c.SetNoDelay(true)
+		tcpopt.LowLatency(c)
 		_ = c.SetKeepAliveConfig(net.KeepAliveConfig{
 			Enable: true, Idle: 5 * time.Second, Interval: 2 * time.Second, Count: 3,
 		})

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/tcpopt"
 )
 
 // A Config says what a Server serves and how much it lets its peers take.
@@ -176,7 +178,7 @@ func (s *Server) Serve(ln net.Listener) error {
 // calls in the other direction. If it fails, nc is still the caller's.
 func (s *Server) Attach(nc net.Conn) (*Conn, error) {
 	if tc, ok := nc.(*net.TCPConn); ok {
-		_ = tc.SetNoDelay(true)
+		tcpopt.LowLatency(tc)
 	}
 	c := newConn(s, nc)
 	s.mu.Lock()

@@ -1,0 +1,24 @@
+// Package tcpopt sets the options of TCP connections.
+package tcpopt
+
+import (
+	"net"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// minRetransmit exceeds the 40 ms for which Linux delays an acknowledgement on a local network.
+const minRetransmit = 50 * time.Millisecond
+
+// LowLatency makes c send small messages at once. From Linux 6.15, a message that a saturated
+// link drops is also retransmitted after 50 ms instead of 200. Errors are ignored, because the
+// options affect only latency.
+func LowLatency(c *net.TCPConn) {
+	_ = c.SetNoDelay(true)
+	if raw, err := c.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) {
+			_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_RTO_MIN_US, int(minRetransmit.Microseconds()))
+		})
+	}
+}

@@ -1,9 +1,11 @@
 package vfs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"golang.org/x/sync/errgroup"
 
@@ -181,8 +183,7 @@ func (m *mount) commit(b *batch) (index uint64, err error) {
 	}()
 	runs := b.data.Runs()
 	for range retries {
-		units := plan(runs, b.session, b.class.Unit.OrDefault())
-		m.putUnits(b, units)
+		units := m.store(b, runs)
 		runs = nil
 		for len(units) > 0 {
 			n := bounded(units)
@@ -202,6 +203,19 @@ func (m *mount) commit(b *batch) (index uint64, err error) {
 		}
 	}
 	return index, fmt.Errorf("vfs: committing unstable data: replica sets changed on every retry: %w", cluster.ERETRY)
+}
+
+// store puts runs into blobs and returns their units in file order. It begins with the runs
+// that were not streamed, so that their puts overlap with those of the pieces.
+func (m *mount) store(b *batch, runs []dirty.Run) (units []unit) {
+	for _, streamed := range []bool{false, true} {
+		part := slices.DeleteFunc(slices.Clone(runs), func(r dirty.Run) bool { return (r.Piece != nil) != streamed })
+		planned := plan(part, b.session, b.class.Unit.OrDefault())
+		m.putUnits(b, planned)
+		units = append(units, planned...)
+	}
+	slices.SortFunc(units, func(a, b unit) int { return cmp.Compare(a.runs[0].Off, b.runs[0].Off) })
+	return units
 }
 
 // plan divides runs into units, none of which is in two stripe units. Pieces that were

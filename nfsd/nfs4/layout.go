@@ -15,8 +15,8 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// This file is the pNFS metadata server. Any node can serve any range, so layouts are
-// never recalled or stored: their stateids and file handles authenticate themselves.
+// This file is the pNFS metadata server. Any node can serve any range, so a layout stays
+// valid when data moves. Its stateid and file handle authenticate themselves.
 
 const (
 	kindLayout state.Kind = 7
@@ -51,6 +51,11 @@ func (c *compound) offersLayouts() bool {
 		(c.p.cfg.Level == nil || c.p.cfg.Level() >= cluster.Level4)
 }
 
+// offersWriteLayouts reports whether the export is writable and delayed writes can be fenced.
+func (c *compound) offersWriteLayouts() bool {
+	return !c.at.ReadOnly() && c.p.fences.fs != nil && (c.p.cfg.Level == nil || c.p.cfg.Level() >= cluster.Level5)
+}
+
 // encodeThreshold appends the mdsthreshold attribute (RFC 8881 §5.12.6).
 func encodeThreshold(e *xdr.Encoder) {
 	e.Uint32(1)
@@ -69,6 +74,9 @@ func (c *compound) dataServers() map[cluster.NodeID]netip.AddrPort {
 	mounted, _ := netip.ParseAddrPort(c.call.Conn.LocalAddr().String()) // an invalid address is in no subnet
 	servers := map[cluster.NodeID]netip.AddrPort{}
 	for _, s := range c.p.cfg.DataServers() {
+		if !c.p.reach.Allows(c.client.ID, s.Addr.Addr()) {
+			continue
+		}
 		_, listed := servers[s.Node]
 		if s.Addr.Contains(mounted.Addr()) && len(servers) < pnfs.MaxServers && (!listed || s.Addr.Addr() == mounted.Addr()) {
 			servers[s.Node] = netip.AddrPortFrom(s.Addr.Addr(), mounted.Port())
@@ -98,7 +106,7 @@ func (c *compound) layoutget() proto.Status {
 		return proto.ErrBadiomode
 	case length < minLength, overflows(off, length), overflows(off, minLength):
 		return proto.ErrInval
-	case !c.offersLayouts(), !c.at.PNFS(), write && c.at.ReadOnly():
+	case !c.offersLayouts(), !c.at.PNFS(), write && !c.offersWriteLayouts():
 		return proto.ErrLayoutunavailable
 	}
 	a, st := c.getattr()
@@ -181,7 +189,15 @@ func (c *compound) fileLayout(write bool) ([]byte, proto.Status) {
 		stripes[i] = servers[node]
 	}
 	device, handles := c.p.devices.Add(stripes)
-	handle := pnfs.Handle{File: c.p.handleOf(c.cur, c.at.Scope), Client: c.client.ID, Write: write}.Encode(&c.p.cfg.StateKey, c.client.Owner)
+	h := pnfs.Handle{File: c.p.handleOf(c.cur, c.at.Scope), Client: c.client.ID}
+	if write {
+		var st proto.Status
+		if h.Generation, st = c.p.fences.grant(&c.req, c.cur, c.client.ID); st != proto.OK {
+			return nil, st
+		}
+	}
+	c.p.reach.Granted(c.layoutHolder(write), pnfs.Layout{Device: device, Unit: s.Unit, First: s.First, Granted: c.p.cfg.Now()})
+	handle := h.Encode(&c.p.cfg.StateKey, c.client.Owner)
 	// One handle would do for all servers, but Linux then lets requests cross stripe boundaries.
 	if handles*(len(handle)+8) > maxHandleList {
 		handles = 1
@@ -285,6 +301,15 @@ func (c *compound) layoutreturn() proto.Status {
 	sid, valid := c.nextLayoutStateid(sid)
 	if !valid {
 		return proto.ErrBadStateid
+	}
+	if mode != proto.LayoutIOModeRW {
+		c.p.reach.Returned(c.layoutHolder(false))
+	}
+	if mode != proto.LayoutIOModeRead {
+		c.p.reach.Returned(c.layoutHolder(true))
+		if err := c.fenceLayouts(off, length); err != nil {
+			return status(err)
+		}
 	}
 	partial := mode != proto.LayoutIOModeAny || off != 0 || length != math.MaxUint64
 	if c.e.Bool(partial); partial {

@@ -13,6 +13,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/metrics"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/monitor"
 	"github.com/hawserfs/hawser/internal/nfsd/failover"
+	"github.com/hawserfs/hawser/internal/nfsd/hook"
 	"github.com/hawserfs/hawser/internal/vfs/datapath"
 	"github.com/hawserfs/hawser/internal/vfs/jobs"
 	"github.com/hawserfs/hawser/nfsd"
@@ -31,6 +32,7 @@ type Exporter struct {
 	Jobs    *jobs.Jobs
 	NFS     *nfs4.Meter
 	NFS3    *nfsd.V3Meter
+	Hook    *hook.Runner
 	// FrontEnd returns the running front-end, or nil if there is none.
 	FrontEnd func() *failover.FrontEnd
 }
@@ -39,6 +41,7 @@ type Exporter struct {
 func (e *Exporter) Fill(s metrics.Sink) {
 	e.fillCluster(s)
 	e.fillFront(s)
+	e.fillHook(s)
 	e.fillRequests(s)
 	e.fillEvents(s)
 	e.fillDisks(s)

@@ -38,6 +38,7 @@ var Alerts = []Alert{
 	{"HawserNodeDown", "min by (node) (hawser_cluster_node_up) == 0", "1m", "A node is down"},
 	{"HawserNodeSick", "max by (node, reason) (hawser_cluster_node_sick) == 1", "0m", "A node cannot append, apply or serve: hawser status names the cause"},
 	{"HawserAddressUnserved", "min by (identity, address) (hawser_cluster_identity_served{address!=\"\"}) == 0", "30s", "No node serves a floating address"},
+	{"HawserTakeoverHookFailing", "hawser_takeover_hook_failing == 1", "30s", "Clients may not reach a floating address: docs/operations.md#takeover-hook"},
 	{"HawserNoLeader", "max by (group) (hawser_raft_leader_known) == 0", "30s", "A Raft group has no leader: a majority of its voters must be up"},
 	{"HawserDataUnreadable", "max by (volume) (hawser_volume_replica_sets{health=\"lost\"}) > 0", "1m", "All stores of some data are down"},
 	{"HawserRepairStuck", "max by (volume) (hawser_repair_stuck) > 0", "30m", "Repair is blocked: add a node or a disk"},

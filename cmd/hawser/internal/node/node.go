@@ -176,7 +176,7 @@ func (n *Node) listenMetrics() (err error) {
 func (n *Node) exporter() *exporter.Exporter {
 	return &exporter.Exporter{
 		Version: n.version, Status: n.backend.Status, Member: n.member, Disks: n.disks, Data: n.data, Jobs: n.jobs,
-		NFS: &n.nfs, NFS3: &n.nfs3, Monitor: n.monitor, Events: n.events, FrontEnd: n.frontEnd,
+		NFS: &n.nfs, NFS3: &n.nfs3, Hook: n.hook, Monitor: n.monitor, Events: n.events, FrontEnd: n.frontEnd,
 	}
 }
 

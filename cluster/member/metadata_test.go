@@ -1,8 +1,10 @@
 package member
 
 import (
+	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"slices"
 	"testing"
 	"time"
@@ -83,6 +85,36 @@ func TestDataOnlyNodeDropsReplicas(t *testing.T) {
 		eventually(t, "all is well", func() bool { return len(n1.Status().Problems) == 0 })
 		if hasOldCopy(n1, 1) || hasOldCopy(n4, 1) {
 			t.Error("a dropped replica was treated as lost")
+		}
+	})
+}
+
+func TestRecoveryRefusesUndroppedReplica(t *testing.T) {
+	testtier.FullOnly(t)
+	simulate(t, func(t *testing.T) {
+		ctx := within(t, time.Hour)
+		n1 := startNode(t, "n1", t.TempDir(), loopback.Any())
+		succeed(t, n1.Init(ctx, "c", cluster.Class{Copies: 1}))
+		d := startNode(t, "d", t.TempDir(), loopback.Any(), dataOnly)
+		succeed(t, d.Join(ctx, n1.addr))
+		succeed(t, d.lifecycle.waitVolume(ctx, 1, time.Time{}))
+		time.Sleep(5 * time.Second)
+		d.stop(t)
+		r := Recoverer{Self: "d", Dir: d.dir, LogStore: group.LogWAL, Now: time.Now}
+		_, err := r.Plan() // it is one of only two replicas
+		succeed(t, err)
+		stale := t.TempDir()
+		succeed(t, os.CopyFS(stale, os.DirFS(r.groupDir(1))))
+
+		d = startNode(t, "d", d.dir, d.addr, dataOnly)
+		for _, name := range []cluster.NodeID{"n2", "n3"} {
+			succeed(t, startNode(t, name, t.TempDir(), loopback.Any()).Join(ctx, n1.addr))
+		}
+		eventually(t, "d drops its replica", func() bool { return !hasVolumeReplicas(d.dir) })
+		d.stop(t)
+		succeed(t, os.Rename(stale, r.groupDir(1))) // as if it had stopped before the drop
+		if err := r.Run(); !errors.Is(err, errDataOnly) {
+			t.Errorf("got %v, want %v", err, errDataOnly)
 		}
 	})
 }

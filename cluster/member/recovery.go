@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -145,14 +146,19 @@ func (r *Recoverer) Plan() (p RecoveryPlan, err error) {
 	p = RecoveryPlan{Self: r.Self, ClusterID: id.peerID(), Begun: in != nil}
 	own := map[cluster.StoreID]bool{}
 	var volumes, lost []registry.Volume
+	var dataOnly bool
 	err = r.plan(scratch, cluster.ClusterGroup, registry.New, func(m *fsm.Machine, g GroupPlan) error {
 		v := registry.View{Reader: m.Reader()}
 		c, ok := v.Cluster()
 		if !ok {
 			return fmt.Errorf("cannot recover from node %s: it never finished joining and has no cluster records; use another node", r.Self)
 		}
-		if err := r.checkHasVolumes(v); err != nil {
-			return err
+		self, _ := v.Node(r.Self)
+		// An interrupted recovery has passed these checks, and must be finished.
+		if dataOnly = in == nil && self.Roles == registry.RoleData && v.Level() >= cluster.Level4; dataOnly {
+			if err := r.checkHasVolumes(m); err != nil {
+				return err
+			}
 		}
 		var err error
 		if lost, err = r.lostVolumes(v); err != nil {
@@ -178,6 +184,11 @@ func (r *Recoverer) Plan() (p RecoveryPlan, err error) {
 			continue
 		}
 		err = r.plan(scratch, info.ID, volume.New, func(m *fsm.Machine, g GroupPlan) error {
+			if dataOnly {
+				if err := r.checkInGroup(m, info); err != nil {
+					return err
+				}
+			}
 			g.Volume, g.RecordLost = info.Title(), len(lost) > 0 && info.ID >= lost[0].ID
 			v := volume.View{Reader: m.Reader()}
 			for _, s := range v.ReplicaSets() {
@@ -203,11 +214,17 @@ func (r *Recoverer) Plan() (p RecoveryPlan, err error) {
 
 var errDataOnly = errors.New("cannot recover from a data-only node")
 
-// checkHasVolumes refuses a data-only node that lacks a volume. The recovered volume
-// would be empty, and garbage collection would delete its data.
-func (r *Recoverer) checkHasVolumes(v registry.View) error {
-	if self, _ := v.Node(r.Self); self.Roles != registry.RoleData || v.Level() < cluster.Level4 {
-		return nil
+// checkHasVolumes refuses a data-only node that is not meant to replicate the volumes, or
+// lacks one. Its replicas may have left their groups unawares. The recovered volumes would
+// be stale or empty, and garbage collection would delete their newer data.
+func (r *Recoverer) checkHasVolumes(zero *fsm.Machine) error {
+	v := registry.View{Reader: zero.Reader()}
+	members, err := group.DecodeMembers(zero.Configuration())
+	if err != nil {
+		return err
+	}
+	if !planHolders(v.Level(), v.Nodes(), members)[r.Self] {
+		return fmt.Errorf("%w: %s does not keep the volumes' metadata up to date; use a node with the meta or nfs role", errDataOnly, r.Self)
 	}
 	for _, info := range v.Kept() {
 		if _, err := os.Stat(r.groupDir(info.ID)); err != nil {
@@ -215,6 +232,15 @@ func (r *Recoverer) checkHasVolumes(v registry.View) error {
 		}
 	}
 	return nil
+}
+
+// checkInGroup refuses a data-only node's replica that has left its group or not yet joined it.
+func (r *Recoverer) checkInGroup(m *fsm.Machine, info registry.Volume) error {
+	members, err := group.DecodeMembers(m.Configuration())
+	if err == nil && !slices.ContainsFunc(members, func(x group.Member) bool { return x.ID == r.Self }) {
+		err = fmt.Errorf("%w: %s has stale metadata of volume %s; use a node with the meta or nfs role", errDataOnly, r.Self, info.Title())
+	}
+	return err
 }
 
 // lostVolumes returns new records for the replicas whose creation group 0 has lost.

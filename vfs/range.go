@@ -112,6 +112,7 @@ func (s *System) Deallocate(r *Request, f File, off, n uint64) error {
 // punch repeats a Punch, which is bounded, until all is done.
 func (m *mount) punch(c *call, p volume.Punch, kill setIDKill) error {
 	p.KillPriv, p.KillSetGID = kill.priv(), kill.setGID()
+	p.CountReserved = m.sys.cfg.Level() >= cluster.Level5
 	for {
 		res, err := m.step(c, p)
 		if err != nil || !res.More {

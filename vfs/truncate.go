@@ -39,12 +39,16 @@ func (m *mount) shrink(c *call, f File, cmd *volume.SetAttr) error {
 	return m.punch(c, volume.Punch{Ino: f.Ino, Off: set.Size, Len: a.Size - set.Size}, kill)
 }
 
-// manyExtents reports whether a file has more extents from off on than one command frees.
+// manyExtents reports whether a file has more extents and reservations from off on than
+// one command frees.
 func (m *mount) manyExtents(a *Attr, off uint64) bool {
 	if a.Type != cluster.TypeRegular || off >= a.Size || a.Size-off <= volume.MaxPunch {
 		return false
 	}
 	n := 0
+	if m.sys.cfg.Level() >= cluster.Level5 {
+		n = m.View.CountReservations(a.Ino, off, a.Size, volume.MaxPunch)
+	}
 	m.View.Extents(a.Ino, off, a.Size, func(*volume.Extent) bool {
 		n++
 		return n <= volume.MaxPunch

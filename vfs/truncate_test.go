@@ -2,11 +2,13 @@ package vfs_test
 
 import (
 	"errors"
+	"sync/atomic"
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/vfs"
 	"github.com/hawserfs/hawser/vfs/vfstest"
 )
@@ -65,6 +67,29 @@ func TestTruncateDuringChown(t *testing.T) {
 		}
 		if a, _ := e.view().Inode(f.Ino); !errors.Is(err, want) || a.Size != was.Size || a.Used != was.Used || a.Mode != 0o755 {
 			t.Errorf("mask %#x: got %v and %+v, want %v, size %d, used %d, mode 755", mask, err, a, want, was.Size, was.Used)
+		}
+	}
+}
+
+func TestTruncateReleasesReservationsInSteps(t *testing.T) {
+	testtier.FullOnly(t)
+	for level, want := range map[cluster.Level]int32{cluster.Level4: 0, cluster.Level5: 2} {
+		e := newEnv(t, strict, func(c *vfs.Config) { c.Level = func() cluster.Level { return level } })
+		f := e.create("f")
+		var punches atomic.Int32
+		e.group.faults(func(cmd []byte) fault {
+			if env, _, _ := fsm.ParseCommand(cmd); env.Kind == volume.KindPunch {
+				punches.Add(1)
+			}
+			return none
+		})
+		for i := range uint64(volume.MaxPunch + 100) {
+			e.wantErrno(e.Reserve(req(), f, 2*i, 1), cluster.OK)
+		}
+		punches.Store(0)
+		_, err := e.Setattr(req(), f, vfs.SetAttr{Mask: cluster.SetSize}, false)
+		if left := e.view().Reserved(cluster.AnyDisk); err != nil || left != 0 || punches.Load() != want {
+			t.Errorf("level %d: got %v and %d bytes reserved after %d steps, want none after %d", level, err, left, punches.Load(), want)
 		}
 	}
 }

@@ -25,9 +25,12 @@ const tickGrid = 250 * time.Millisecond
 // Tick is time.After for pollers of which a process has many. It rounds the deadline to
 // a multiple of d or of 250 ms, whichever is less, so that they all wake together:
 // waking an idle process costs far more than a typical poll.
-func Tick(d time.Duration) <-chan time.Time {
-	now := time.Now()
-	return time.After(now.Add(d).Round(min(d, tickGrid)).Sub(now))
+func Tick(d time.Duration) <-chan time.Time { return TickFrom(time.Now(), d) }
+
+// TickFrom is Tick for an interval that began at start.
+func TickFrom(start time.Time, d time.Duration) <-chan time.Time {
+	// Round drops the monotonic clock, so it must yield only a duration.
+	return time.After(start.Add(d).Round(min(d, tickGrid)).Sub(start) - time.Since(start))
 }
 
 // NextTick waits for Tick(d). It returns false if ctx ends first.

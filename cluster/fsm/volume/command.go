@@ -267,6 +267,8 @@ type Punch struct {
 	// raises View.Reserved above Capacity. It needs feature level 4.
 	Reserve  bool
 	Capacity uint64
+	// CountReserved makes reservations count toward MaxPunch. It needs feature level 5.
+	CountReserved bool
 }
 
 // Clone makes [DstOff, DstOff+Len) of Dst share the data of [SrcOff,

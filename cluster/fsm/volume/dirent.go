@@ -26,6 +26,7 @@ type Dirent struct {
 const (
 	cookieSlots = 8
 	firstCookie = cookieSlots // above 0 to 2, which are clients' own
+	lastCookie  = 1<<63 - 1
 )
 
 // direntChained in the flags of a hash's first entry: others may follow.
@@ -205,13 +206,18 @@ func deleteDirent(tx *fsm.Tx, dir cluster.Ino, e *slot) {
 // ascendDirents calls fn for each name in dir with a cookie above after, in
 // cookie order, until it returns false.
 func ascendDirents(r fsm.Reader, dir cluster.Ino, after uint64, fn func(e *Dirent) bool) (done bool) {
-	if after >= 1<<63 {
+	return ascendDirentsTo(r, dir, after, lastCookie, fn)
+}
+
+// ascendDirentsTo is ascendDirents for the cookies up to last.
+func ascendDirentsTo(r fsm.Reader, dir cluster.Ino, after, last uint64, fn func(e *Dirent) bool) (done bool) {
+	if after >= last {
 		return true
 	}
 	var lower, upper [1 + 8 + 8]byte
 	done = true
 	var e Dirent
-	r.Ascend(appendDirentBound(lower[:0], dir, after+1), appendDirentBound(upper[:0], dir, 1<<63), func(key, val []byte) bool {
+	r.Ascend(appendDirentBound(lower[:0], dir, after+1), appendDirentBound(upper[:0], dir, last+1), func(key, val []byte) bool {
 		_, cookie, ok := parseDirentKey(key)
 		if !ok {
 			panic(fmt.Sprintf("volume: directory %d has a damaged key %x: restore this replica from another", dir, key))

@@ -117,7 +117,7 @@ func (c Punch) AppendTo(dst []byte) []byte {
 	if c.Reserve {
 		dst = codec.AppendUvarint(dst, c.Capacity)
 	}
-	return dst
+	return optionCountReserved.appendIf(dst, c.CountReserved)
 }
 
 func (c *Punch) decode(d *codec.Dec) {
@@ -129,6 +129,7 @@ func (c *Punch) decode(d *codec.Dec) {
 	if c.Reserve = optionReserve.take(d); c.Reserve {
 		c.Capacity = d.Uvarint()
 	}
+	c.CountReserved = optionCountReserved.take(d)
 }
 
 // The flags of an encoded Clone.

@@ -7,12 +7,13 @@ import "github.com/hawserfs/hawser/cluster/fsm/codec"
 type option byte
 
 const (
-	optionBefore       option = 'B'
-	optionCtime        option = 'C'
-	optionDirectory    option = 'D'
-	optionLayout       option = 'L'
-	optionNonDirectory option = 'N'
-	optionReserve      option = 'R'
+	optionBefore        option = 'B'
+	optionCtime         option = 'C'
+	optionDirectory     option = 'D'
+	optionLayout        option = 'L'
+	optionNonDirectory  option = 'N'
+	optionReserve       option = 'R'
+	optionCountReserved option = 'S'
 )
 
 func (o option) appendIf(dst []byte, present bool) []byte {

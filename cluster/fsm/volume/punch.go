@@ -37,7 +37,7 @@ func applyPunch(tx *fsm.Tx, _ *fsm.Envelope, c *Punch, dst []byte) ([]byte, clus
 	}
 	var r AttrResult
 	if c.Off < end {
-		from := lastExtents(tx, c.Ino, c.Off, end, MaxPunch)
+		from := c.stepStart(tx, &n, end)
 		if from > c.Off {
 			r.More, r.Done = true, from
 		}
@@ -71,26 +71,32 @@ func truncate(tx *fsm.Tx, a *inode, size uint64) cluster.Errno {
 	return cluster.OK
 }
 
-// lastExtents returns an offset in [off, end) from which on there are at most
-// limit extents, and at least one unless there are none: off if there are no
-// more than that. The keys can be walked upwards only, so it looks for the
-// offset by halves: every look ends after limit extents.
-func lastExtents(r fsm.Reader, ino cluster.Ino, off, end uint64, limit int) uint64 {
-	// Nothing but a file of very many extents gets beyond here.
-	if n := countExtents(r, ino, off, end, limit); n <= limit {
-		return off
+// stepStart returns the offset from which c handles [c.Off, end) of n, so that the rest of
+// the range has at most MaxPunch records. Keys can only be scanned upwards, so it bisects.
+func (c *Punch) stepStart(r fsm.Reader, n *inode, end uint64) uint64 {
+	const limit = MaxPunch
+	count := func(from uint64) int {
+		records := countExtents(r, n.Ino, from, end, limit)
+		if c.CountReserved && n.Reserved > 0 {
+			records += View{Reader: r}.CountReservations(n.Ino, from, end, limit)
+		}
+		return records
 	}
-	lo, hi := off, end // too many from lo on, few enough from hi on
-	const enough = 4   // a limit/enough of extents is a good catch
+	// Nothing but a file of very many extents gets beyond here.
+	if count(c.Off) <= limit {
+		return c.Off
+	}
+	lo, hi := c.Off, end // too many from lo on, few enough from hi on
+	const enough = 4     // a limit/enough of extents is a good catch
 	for hi-lo > 1 {
 		mid := lo + (hi-lo)/2
-		n := countExtents(r, ino, mid, end, limit)
-		if n > limit {
+		records := count(mid)
+		if records > limit {
 			lo = mid
 			continue
 		}
 		hi = mid
-		if n >= limit/enough {
+		if records >= limit/enough {
 			break
 		}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 type quotaEnv struct{ *dataEnv }
@@ -140,6 +141,31 @@ func TestReserveInSteps(t *testing.T) {
 	first := e.attr("w", reserveRange(f, 0, size))
 	if last := e.attr("w", reserveRange(f, 0, first.Done)); !first.More || last.More || last.Attr.Used != size {
 		t.Fatalf("got %+v and %+v, want two steps to %d bytes", first, last, size)
+	}
+}
+
+func TestPunchCountsReservations(t *testing.T) {
+	testtier.FullOnly(t)
+	const n = MaxPunch + 10
+	for _, reserve := range []bool{false, true} {
+		e, _ := newSnapshotEnv(t)
+		f := e.create("f")
+		for i := range uint64(n) {
+			e.must("a", reserveRange(f, 4*i, 3))
+		}
+		c, want := Punch{Ino: f, Len: 4 * n}, uint64(0)
+		if reserve {
+			c, want = reserveRange(f, 0, 4*n), 4*n
+		}
+		c.CountReserved = true
+		first := e.attr("a", c)
+		if c.Len = first.Done; !first.More {
+			t.Fatalf("%+v took one step", c)
+		}
+		if last := e.attr("a", c); last.More || last.Attr.Used != want {
+			t.Errorf("got %+v, want %d bytes after two steps", last, want)
+		}
+		e.check()
 	}
 }
 

@@ -53,6 +53,12 @@ func (v View) ReservedIn(ino cluster.Ino, off, end uint64) (n uint64) {
 	return n
 }
 
+// CountReservations returns how many reservations overlap [off, end) of a file, or limit+1
+// if there are more than limit.
+func (v View) CountReservations(ino cluster.Ino, off, end uint64, limit int) int {
+	return len(reservations(v.Reader, ino, off, end, limit+1))
+}
+
 func reservationKey(ino cluster.Ino, end uint64) []byte {
 	return codec.AppendUint64(appendUsageKey(nil, usageReservation, uint64(ino)), end)
 }
@@ -110,7 +116,7 @@ func applyReserve(tx *fsm.Tx, c *Punch, n *inode, dst []byte) ([]byte, cluster.E
 	}
 	var res AttrResult
 	end := c.Off + c.Len
-	from := lastExtents(tx, n.Ino, c.Off, end, MaxPunch)
+	from := c.stepStart(tx, n, end)
 	if from > c.Off {
 		res.More, res.Done = true, from
 	}

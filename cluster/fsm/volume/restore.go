@@ -144,19 +144,26 @@ func applyBeginRestore(tx *fsm.Tx, _ *fsm.Envelope, c *BeginRestore, dst []byte)
 }
 
 func applyAdvanceRestore(tx *fsm.Tx, _ *fsm.Envelope, c *AdvanceRestore, dst []byte) ([]byte, cluster.Errno) {
+	return dst, advanceRestore(tx, c.ID, nil)
+}
+
+func advanceRestore(tx *fsm.Tx, id uint64, scan *restoreScan) cluster.Errno {
 	v := View{Reader: tx}
-	r, ok := v.Restore(c.ID)
+	r, ok := v.Restore(id)
 	switch {
 	case !ok || !r.unfinished():
-		return dst, cluster.OK
+		return cluster.OK
 	case r.State != Restoring:
 		_, r.hasLinks = tx.DeleteRange(restoreLinkKey(r.ID, 0), restoreLinkKey(r.ID+1, 0), restoreLinksStep)
 	default:
+		if scan != nil {
+			v.Reader = scan
+		}
 		from, err := v.At(r.Snapshot)
 		if err != nil {
-			return dst, cluster.EINTERNAL // deleteSnapshot prevents this
+			return cluster.EINTERNAL // deleteSnapshot prevents this
 		}
-		w := restoreWalk{Restore: r, tx: tx, from: from.View}
+		w := restoreWalk{Restore: r, tx: tx, from: from.View, scan: scan}
 		if errno := w.step(); errno == cluster.OK {
 			r = w.Restore
 		} else {
@@ -165,7 +172,7 @@ func applyAdvanceRestore(tx *fsm.Tx, _ *fsm.Envelope, c *AdvanceRestore, dst []b
 		}
 	}
 	storeRestore(tx, &r)
-	return dst, cluster.OK
+	return cluster.OK
 }
 
 func applyCancelRestore(tx *fsm.Tx, _ *fsm.Envelope, c *CancelRestore, dst []byte) ([]byte, cluster.Errno) {

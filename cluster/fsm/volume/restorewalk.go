@@ -29,10 +29,11 @@ type restoreWalk struct {
 	tx   *fsm.Tx
 	from View
 	work int
+	scan *restoreScan
 }
 
 func (w *restoreWalk) step() cluster.Errno {
-	for ; w.State == Restoring && w.work < restoreStep; w.work++ {
+	for ; w.State == Restoring && w.work+w.scan.work() < restoreStep; w.work++ {
 		errno := w.advance(&w.walk[len(w.walk)-1])
 		if errno = cmp.Or(w.tx.Refusal(), errno); errno != cluster.OK {
 			return errno
@@ -52,9 +53,19 @@ func (w *restoreWalk) advance(l *restoreLevel) cluster.Errno {
 	case source.Type == cluster.TypeRegular && l.position < source.Size:
 		return w.cloneExtents(l, &source, &target)
 	case isDir:
-		if next := dirPage(w.from, l.source, l.position, 1); len(next) > 0 {
-			l.position = next[0].Cookie
-			return w.enter(next[0].Ino, l.target, next[0].Name)
+		var next Dirent
+		last := w.scan.entryWindow(l.source, l.position)
+		ascendDirentsTo(w.from.Reader, l.source, l.position, last, func(e *Dirent) bool {
+			next = *e
+			return false
+		})
+		if next.Ino != 0 {
+			l.position = next.Cookie
+			return w.enter(next.Ino, l.target, next.Name)
+		}
+		if last < lastCookie {
+			l.position = last
+			return cluster.OK
 		}
 	}
 	if target.Entries != source.Entries || target.UID != source.UID || target.GID != source.GID {
@@ -120,8 +131,8 @@ func (w *restoreWalk) copyXattrs(source, target *inode) {
 
 // cloneExtents clones as many of a file's remaining extents as the step allows.
 func (w *restoreWalk) cloneExtents(l *restoreLevel, source, target *inode) cluster.Errno {
-	end := source.Size
-	w.from.Extents(l.source, l.position, source.Size, func(e *Extent) bool {
+	end := w.scan.extentWindow(l.source, l.position, source.Size)
+	w.from.Extents(l.source, l.position, end, func(e *Extent) bool {
 		if w.work += 1 + len(e.Bytes)/restoreUnit; w.work >= restoreStep {
 			end = e.End()
 		}

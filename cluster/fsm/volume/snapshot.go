@@ -190,14 +190,15 @@ func applySweepSnapshot(tx *fsm.Tx, _ *fsm.Envelope, c *SweepSnapshot, dst []byt
 }
 
 // SnapshotSteps returns the next command of each unfinished deletion and restore. Any
-// node may propose them, any number of times.
+// node may propose them, any number of times. Below cluster.Level5, convert a StepRestore
+// to an AdvanceRestore.
 func (v View) SnapshotSteps() (steps []fsm.Body) {
 	for _, s := range v.DeletingSnapshots() {
 		steps = append(steps, SweepSnapshot{ID: s.ID})
 	}
 	for _, r := range v.Restores() {
 		if r.unfinished() {
-			steps = append(steps, AdvanceRestore{ID: r.ID})
+			steps = append(steps, StepRestore{ID: r.ID})
 		}
 	}
 	return steps

@@ -61,7 +61,7 @@ func New(ctx context.Context, c Config) *Jobs {
 		Scrubs:     &Scrubs{cfg: &c, runners: map[cluster.StoreID]*scrub.Runner{}, doubts: make(chan placement.Problem, maxDoubts)},
 		Packers:    &Packers{cfg: &c, of: map[cluster.VolumeID]*packer{}},
 		Recoders:   &Recoders{cfg: &c, ctx: ctx, of: map[cluster.VolumeID]*recoder{}},
-		snapshots:  snapshotJob{c.Logger},
+		snapshots:  snapshotJob{&c},
 	}
 }
 

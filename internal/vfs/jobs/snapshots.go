@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -16,7 +15,6 @@ import (
 )
 
 const (
-	snapshotPoll    = 500 * time.Millisecond
 	snapshotTimeout = 10 * time.Second // of one command
 	snapshotRetry   = 30 * time.Second // after a command has failed
 )
@@ -25,27 +23,24 @@ const (
 // leads. The state machine holds their progress and ignores commands that are not due, so
 // two leaders at once are safe.
 type snapshotJob struct {
-	log *slog.Logger
+	cfg *Config
 }
 
 func (j snapshotJob) run(ctx context.Context, v *member.Volume) {
-	for pause := snapshotPoll; wait.Sleep(ctx, pause); {
-		pause = snapshotPoll
-		if !v.Group.IsLeader() {
-			continue
-		}
-		switch progress, err := snapshotRound(ctx, v); {
+	whileLeading[volume.EventSnapshots](ctx, v, func() time.Duration {
+		switch progress, err := snapshotRound(ctx, v, j.cfg.Member.Level()); {
 		case progress:
-			pause = 0
+			return 0
 		case err != nil && ctx.Err() == nil && v.Group.IsLeader():
-			j.log.Warn("snapshot maintenance failed; will retry", "volume", v.Name(), "err", err)
-			pause = snapshotRetry
+			j.cfg.Logger.Warn("snapshot maintenance failed; will retry", "volume", v.Name(), "err", err)
+			return snapshotRetry
 		}
-	}
+		return idlePoll
+	})
 }
 
 // snapshotRound commits each pending command once, and reports whether any succeeded.
-func snapshotRound(ctx context.Context, v *member.Volume) (progress bool, err error) {
+func snapshotRound(ctx context.Context, v *member.Volume, level cluster.Level) (progress bool, err error) {
 	commands := v.View().SnapshotSteps()
 	if v.Record().State == registry.VolumeLive { // a deleted volume keeps its snapshots
 		for _, p := range v.View().DueSnapshots(now()) {
@@ -53,6 +48,9 @@ func snapshotRound(ctx context.Context, v *member.Volume) (progress bool, err er
 		}
 	}
 	for _, c := range commands {
+		if step, ok := c.(volume.StepRestore); ok && level < cluster.Level5 {
+			c = volume.AdvanceRestore(step)
+		}
 		switch e := commitPaced(ctx, v, c); {
 		case e == nil:
 			progress = true

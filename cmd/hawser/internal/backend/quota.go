@@ -97,13 +97,17 @@ func (b *Backend) Quota(ctx context.Context, req admin.QuotaRequest) (admin.Quot
 
 // SetQuota implements admin.Quotas.
 func (b *Backend) SetQuota(ctx context.Context, req admin.QuotaRequest) (admin.Quota, error) {
+	return retrySwap(ctx, req, b.trySetQuota)
+}
+
+func (b *Backend) trySetQuota(ctx context.Context, req admin.QuotaRequest) (admin.Quota, error) {
 	ref, err := b.resolveQuota(ctx, req)
 	if err != nil {
 		return admin.Quota{}, err
 	}
-	old, _ := ref.get()
-	hard := volume.Usage{Bytes: *cmp.Or(req.Size, &old.Size), Inodes: *cmp.Or(req.Files, &old.Files)}
-	soft := volume.Usage{Bytes: *cmp.Or(req.SoftSize, &old.SoftSize), Inodes: *cmp.Or(req.SoftFiles, &old.SoftFiles)}
+	old := ref.volume.View().QuotaLimits(ref.target)
+	hard := volume.Usage{Bytes: *cmp.Or(req.Size, &old.Hard.Bytes), Inodes: *cmp.Or(req.Files, &old.Hard.Inodes)}
+	soft := volume.Usage{Bytes: *cmp.Or(req.SoftSize, &old.Soft.Bytes), Inodes: *cmp.Or(req.SoftFiles, &old.Soft.Inodes)}
 	switch limits := (volume.Limits{Hard: hard, Soft: soft}); {
 	case b.cfg.Member.Level() < cluster.Level4:
 		err = cluster.EINVAL.Errorf("quotas need feature level %d: upgrade every node, then run `hawser upgrade finish`", cluster.Level4)
@@ -113,8 +117,10 @@ func (b *Backend) SetQuota(ctx context.Context, req admin.QuotaRequest) (admin.Q
 		err = cluster.EINVAL.Errorf("the soft limit of %d files exceeds the hard limit of %d", soft.Inodes, hard.Inodes)
 	case req.Kind == admin.QuotaEachChild && limits == volume.Limits{}:
 		err = cluster.EINVAL.Errorf("an each-child quota needs a limit; to remove it, run `hawser quota remove --each-child`")
-	default:
+	case b.cfg.Member.Level() < cluster.Level5:
 		err = ref.volume.SetQuota(ctx, ref.target, limits)
+	default:
+		err = ref.volume.Commit(ctx, volume.SwapQuota{Target: ref.target, Old: old, New: limits})
 	}
 	if err != nil {
 		return admin.Quota{}, err

@@ -17,27 +17,33 @@ import (
 	"github.com/hawserfs/hawser/tools/loopback"
 )
 
-func TestSealNeedsLevel3(t *testing.T) {
+// startMember starts a cluster of one node, without stores or background jobs.
+func startMember(t *testing.T, level cluster.Level) (context.Context, *member.Node) {
 	ctx, cancel := context.WithTimeout(t.Context(), testtier.Guard)
-	defer cancel()
+	t.Cleanup(cancel)
 	log := slog.New(slog.DiscardHandler)
 	ep, err := peer.Listen(peer.Config{Self: "n1", Listen: loopback.Any(), Logger: log})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = ep.Close() }()
+	t.Cleanup(func() { _ = ep.Close() })
 	n, err := member.Start(member.Config{
-		Self: "n1", Dir: t.TempDir(), Peer: ep, PeerAddr: ep.Addr().String(), Roles: registry.AllRoles, InitialLevel: cluster.Level2,
+		Self: "n1", Dir: t.TempDir(), Peer: ep, PeerAddr: ep.Addr().String(), Roles: registry.AllRoles, InitialLevel: level,
 		Stores:           func() []member.StoreReport { return nil },
 		HeartbeatTimeout: 100 * time.Millisecond, DownAfter: time.Minute, FenceAfter: time.Hour, DiskTimeout: time.Hour, Logger: log,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = n.Close() }()
+	t.Cleanup(func() { _ = n.Close() })
 	if err := errors.Join(n.Init(ctx, "test", cluster.Class{Copies: 1}), n.Ready(ctx)); err != nil {
 		t.Fatal(err)
 	}
+	return ctx, n
+}
+
+func TestSealNeedsLevel3(t *testing.T) {
+	ctx, n := startMember(t, cluster.Level2)
 	b := New(Config{Member: n})
 	if _, err := b.Seal(ctx, "/main"); err == nil || !strings.Contains(err.Error(), "needs feature level 3") {
 		t.Errorf("seal at level 2: got %v, want a refusal that names level 3", err)

@@ -9,6 +9,7 @@ import (
 	"unicode"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
@@ -129,13 +130,21 @@ func (b *Backend) DeleteSnapshot(ctx context.Context, req admin.SnapshotRequest)
 
 // ScheduleSnapshots implements admin.Snapshots.
 func (b *Backend) ScheduleSnapshots(ctx context.Context, req admin.ScheduleRequest) (admin.SnapshotSchedule, error) {
+	return retrySwap(ctx, req, b.trySchedule)
+}
+
+func (b *Backend) trySchedule(ctx context.Context, req admin.ScheduleRequest) (admin.SnapshotSchedule, error) {
 	v, err := b.snapshotVolume(ctx, req.Volume)
 	if err != nil {
 		return admin.SnapshotSchedule{}, err
 	}
 	old := v.View().SnapshotSchedule()
 	next := volume.SnapshotSchedule{Hourly: *cmp.Or(req.Hourly, &old.Hourly), Daily: *cmp.Or(req.Daily, &old.Daily), Weekly: *cmp.Or(req.Weekly, &old.Weekly)}
-	if err = v.Commit(ctx, volume.SetSnapshotSchedule{Schedule: next}); errors.Is(err, cluster.EINVAL) {
+	var c fsm.Body = volume.SwapSnapshotSchedule{Old: old, New: next}
+	if b.cfg.Member.Level() < cluster.Level5 {
+		c = volume.SetSnapshotSchedule{Schedule: next}
+	}
+	if err = v.Commit(ctx, c); errors.Is(err, cluster.EINVAL) {
 		err = cluster.EINVAL.Errorf("a schedule can keep at most %d snapshots in total", volume.MaxSnapshots)
 	}
 	return admin.SnapshotSchedule(next), err

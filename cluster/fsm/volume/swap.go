@@ -1,0 +1,76 @@
+package volume
+
+import (
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/codec"
+)
+
+// The kinds of the compare-and-swap commands, which keep concurrent partial updates of a
+// setting from undoing each other. They need cluster.Level5.
+const (
+	KindSwapSnapshotSchedule fsm.Kind = 83
+	KindSwapQuota            fsm.Kind = 87
+)
+
+func init() {
+	register(KindSwapSnapshotSchedule, command(applySwapSnapshotSchedule))
+	register(KindSwapQuota, command(applySwapQuota))
+}
+
+// SwapSnapshotSchedule is a SetSnapshotSchedule that fails with ECONFLICT unless the schedule is Old.
+type SwapSnapshotSchedule struct {
+	Old, New SnapshotSchedule
+}
+
+// Kind returns KindSwapSnapshotSchedule.
+func (SwapSnapshotSchedule) Kind() fsm.Kind { return KindSwapSnapshotSchedule }
+
+// AppendTo appends the command's encoding to dst.
+func (c SwapSnapshotSchedule) AppendTo(dst []byte) []byte {
+	return appendSchedule(appendSchedule(dst, c.Old), c.New)
+}
+
+func (c *SwapSnapshotSchedule) decode(d *codec.Dec) {
+	c.Old, c.New = decodeSchedule(d), decodeSchedule(d)
+}
+
+func applySwapSnapshotSchedule(tx *fsm.Tx, env *fsm.Envelope, c *SwapSnapshotSchedule, dst []byte) ([]byte, cluster.Errno) {
+	if loadSchedule(tx).SnapshotSchedule != c.Old {
+		return dst, cluster.ECONFLICT
+	}
+	return applySetSnapshotSchedule(tx, env, &SetSnapshotSchedule{Schedule: c.New}, dst)
+}
+
+// SwapQuota is a SetQuota that fails with ECONFLICT unless View.QuotaLimits returns Old.
+type SwapQuota struct {
+	Target   QuotaTarget
+	Old, New Limits
+}
+
+// Kind returns KindSwapQuota.
+func (SwapQuota) Kind() fsm.Kind { return KindSwapQuota }
+
+// AppendTo appends the command's encoding to dst.
+func (c SwapQuota) AppendTo(dst []byte) []byte {
+	return appendLimits(appendLimits(appendTarget(dst, c.Target), c.Old), c.New)
+}
+
+func (c *SwapQuota) decode(d *codec.Dec) {
+	c.Target, c.Old, c.New = decodeTarget(d), decodeLimits(d), decodeLimits(d)
+}
+
+// QuotaLimits returns the limits that a SetQuota of t would replace.
+func (v View) QuotaLimits(t QuotaTarget) Limits {
+	if t.Kind == QuotaEachChild {
+		return v.Quota(t).EachChild
+	}
+	return v.Quota(t).Limits
+}
+
+func applySwapQuota(tx *fsm.Tx, _ *fsm.Envelope, c *SwapQuota, dst []byte) ([]byte, cluster.Errno) {
+	if (View{Reader: tx}).QuotaLimits(c.Target) != c.Old {
+		return dst, cluster.ECONFLICT
+	}
+	return dst, configureQuota(tx, c.Target, c.New, true)
+}

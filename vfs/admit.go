@@ -19,7 +19,8 @@ func (m *mount) admitCapacity(r *Request, a *Attr, off, n uint64) (reserved bool
 	full := func() bool {
 		return off+n > volume.InlineLimit && (s.cfg.NoSpace != nil && s.cfg.NoSpace(m.ID, a.Class) || s.reservedAway(m.ID, a.Class, n))
 	}
-	if full() {
+	wasFull := full()
+	if wasFull {
 		if err := m.strict(r); err != nil { // another node may have changed the reservations
 			return false, err
 		}
@@ -27,7 +28,7 @@ func (m *mount) admitCapacity(r *Request, a *Attr, off, n uint64) (reserved bool
 		return false, nil
 	}
 	reserved = m.View.ReservedIn(a.Ino, off, off+n) > 0 && m.View.Unallocated(a.Ino, off, off+n) == 0
-	if !reserved && full() {
+	if wasFull && !reserved && full() { // the read index may have released reservations
 		return false, fmt.Errorf("vfs: disks are full; delete files or add disks: %w", cluster.ENOSPC)
 	}
 	return reserved, nil

@@ -83,9 +83,9 @@ func (m *mount) start() {
 	m.every(time.Minute, m.woken.wake, m.tellUnlocked)
 	m.every(time.Minute, m.changes.wake, m.tellChanged)
 	m.every(time.Minute, m.recalls.wake, m.tellDelegations)
-	m.every(s.cfg.SealLease/3+1, m.sealer.wake, m.sealer.run)
-	m.every(s.cfg.SealLease/3+1, m.sealed.wake, m.sealed.renew)
-	m.every(resumeCountEvery, m.quotas.wake, m.quotas.run)
+	m.everyWhile(m.sealer.hasSeals, s.cfg.SealLease/3+1, m.sealer.wake, m.sealer.run)
+	m.everyWhile(m.sealed.needed, s.cfg.SealLease/3+1, m.sealed.wake, m.sealed.renew)
+	m.everyWhile(m.quotas.counting, resumeCountEvery, m.quotas.wake, m.quotas.run)
 }
 
 // propose executes a command for r. EAGAIN if it had no effect because this
@@ -173,7 +173,7 @@ func (m *mount) event(_ uint64, events []any) {
 		case volume.EventSeal:
 			m.sealsChanged()
 		case volume.EventUncounted:
-			m.quotas.notify()
+			m.quotas.wake.Notify()
 		case volume.EventSoftLimit:
 			m.quotas.warn(e.Quota)
 		case volume.EventReserved:
@@ -190,6 +190,8 @@ func (m *mount) event(_ uint64, events []any) {
 			m.reaper.wake()
 			m.opens.lookAll()
 			m.changedAll()
+			m.sealsChanged()
+			m.quotas.wake.Notify()
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/vfs/writer"
 )
 
@@ -15,7 +16,7 @@ import (
 // or lets the file go. openTable knows what this one has open, and what it has
 // yet to answer for.
 type openTable struct {
-	wake chan struct{} // there is something to answer
+	wake wait.Signal   // there is something to answer
 	busy chan struct{} // holds a token while opens are recorded
 
 	mu      sync.Mutex
@@ -29,7 +30,7 @@ type openTable struct {
 const maxRelease = 1000
 
 func (t *openTable) init() {
-	t.wake, t.busy = make(chan struct{}, 1), make(chan struct{}, 1)
+	t.wake, t.busy = wait.NewSignal(), make(chan struct{}, 1)
 	t.open = make(map[Ino]int)
 	t.gone = make(map[Ino]struct{})
 	t.release = make(map[Ino]struct{})
@@ -42,7 +43,7 @@ func (t *openTable) unlinked(ino Ino) {
 	defer t.mu.Unlock()
 	if t.open[ino] > 0 {
 		t.gone[ino] = struct{}{}
-		t.hurry()
+		t.wake.Notify()
 		return
 	}
 	t.letGo(ino)
@@ -52,14 +53,7 @@ func (t *openTable) unlinked(ino Ino) {
 func (t *openTable) letGo(ino Ino) {
 	t.release[ino] = struct{}{}
 	if len(t.release) >= maxRelease {
-		t.hurry()
-	}
-}
-
-func (t *openTable) hurry() {
-	select {
-	case t.wake <- struct{}{}:
-	default:
+		t.wake.Notify()
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // A Quota holds the limits and the usage of a user or group.
@@ -38,6 +39,7 @@ func (s *System) OwnerQuota(r *Request, f File, id uint32, group bool) (Quota, e
 // limitTo makes st show the innermost hard limits of a file's trees. What is available
 // also respects the outer trees and the disks.
 func (st *Statfs) limitTo(quotas []Quota) {
+	soft := uint64(math.MaxUint64)
 	for i := len(quotas) - 1; i >= 0; i-- {
 		q := &quotas[i]
 		if q.Kind != volume.QuotaTree {
@@ -53,7 +55,11 @@ func (st *Statfs) limitTo(quotas []Quota) {
 		if q.Hard.Inodes != 0 {
 			st.TotalFiles, st.FreeFiles, st.AvailFiles = q.Hard.Inodes, left.Inodes, min(st.AvailFiles, left.Inodes)
 		}
+		if q.Soft.Bytes != 0 {
+			soft = min(soft, q.Soft.Bytes-min(q.Soft.Bytes, q.Used.Bytes))
+		}
 	}
+	st.OverSoftBytes = st.AvailBytes - min(st.AvailBytes, soft)
 }
 
 // headroom returns by how many bytes a file may grow, and the quota that limits it. The
@@ -71,7 +77,7 @@ func (m *mount) headroom(ino Ino) (bytes uint64, tightest volume.QuotaKey) {
 // A quotaWorker does a volume's background work for quotas while this node leads it.
 type quotaWorker struct {
 	m        *mount
-	wake     chan struct{}
+	wake     wait.Signal
 	overSoft chan Quota
 	logRate  *rate.Limiter
 }
@@ -83,22 +89,17 @@ const (
 )
 
 func newQuotaWorker(m *mount) quotaWorker {
-	return quotaWorker{m, make(chan struct{}, 1), make(chan Quota, softLimitBurst), rate.NewLimiter(1, softLimitBurst)}
+	return quotaWorker{m, wait.NewSignal(), make(chan Quota, softLimitBurst), rate.NewLimiter(1, softLimitBurst)}
 }
 
-// notify makes the worker run. It does not block.
-func (w *quotaWorker) notify() {
-	select {
-	case w.wake <- struct{}{}:
-	default:
-	}
-}
+// counting reports whether any directory remains to be counted.
+func (w *quotaWorker) counting() bool { return w.m.View.Uncounted() > 0 }
 
 // warn schedules a warning about a soft limit. It does not block.
 func (w *quotaWorker) warn(q Quota) {
 	select {
 	case w.overSoft <- q:
-		w.notify()
+		w.wake.Notify()
 	default:
 	}
 }
@@ -117,11 +118,11 @@ func (w *quotaWorker) run() {
 			log.Warn("soft quota limit exceeded", "bytes", q.Used.Bytes, "files", q.Used.Inodes, "soft_bytes", q.Soft.Bytes, "soft_files", q.Soft.Inodes)
 		}
 	}
-	if m.View.Uncounted() == 0 || !m.Group.IsLeader() {
+	if !w.counting() || !m.Group.IsLeader() {
 		return
 	}
 	if _, err := m.propose(NewRequest(m.base, Cred{}), volume.CountQuotas{}); err == nil {
-		w.notify()
+		w.wake.Notify()
 	} else if m.base.Err() == nil {
 		m.sys.cfg.Logger.Warn("failed to count quota usage; will retry", "volume", m.Name, "err", err)
 	}

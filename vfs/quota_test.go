@@ -137,3 +137,19 @@ func TestReserveNeedsLevel4(t *testing.T) {
 	e := newEnv(t, strict, func(c *vfs.Config) { c.Level = func() cluster.Level { return cluster.Level3 } })
 	e.wantErrno(e.Reserve(req(), e.create("f"), 0, 1), cluster.ENOTSUP)
 }
+
+func TestStatfsSoftLimit(t *testing.T) {
+	e := newEnv(t, strict, nil)
+	f := e.create("f")
+	e.limitVolume(9 * quotaBlock)
+	e.group.do(e, volume.SetQuota{
+		Target: volume.QuotaTarget{Kind: volume.QuotaTree, ID: uint64(cluster.RootIno)},
+		Limits: volume.Limits{Hard: volume.Usage{Bytes: 9 * quotaBlock}, Soft: volume.Usage{Bytes: 2 * quotaBlock}},
+	})
+	for i, want := range []uint64{quotaBlock, 0, 0} {
+		e.wantErrno(e.writeBlock(f, uint64(i)), cluster.OK)
+		if st, err := e.Statfs(req(), f); err != nil || st.AvailBytes-st.OverSoftBytes != want {
+			t.Errorf("after block %d: got %+v, %v; want %d bytes below the soft limit", i, st, err, want)
+		}
+	}
+}

@@ -33,6 +33,9 @@ func (m *mount) sealsChanged() {
 	}
 }
 
+// hasSeals reports whether the volume has a seal in any state.
+func (x *sealer) hasSeals() bool { return len(x.m.View.Seals()) > 0 }
+
 // run takes the next step for each seal. A step that makes progress wakes it again.
 func (x *sealer) run() {
 	m := x.m

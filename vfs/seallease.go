@@ -73,6 +73,9 @@ func (l *sealLease) covers(a *Attr) bool {
 	return t != nil && t.seals[a.Seal]
 }
 
+// needed reports whether the lease has anything to cover.
+func (l *sealLease) needed() bool { return l.term.Load() != nil }
+
 // renew extends the lease if the volume has sealed trees.
 func (l *sealLease) renew() {
 	if !l.refresh() {

@@ -112,16 +112,26 @@ func (s *System) mount(f File) (*mount, error) {
 // every runs fn now and then until the volume is not served any more. An early wake-up
 // comes through wake, which may be nil.
 func (m *mount) every(d time.Duration, wake <-chan struct{}, fn func()) {
+	m.everyWhile(func() bool { return true }, d, wake, fn)
+}
+
+// everyWhile is like every, but stops its timer while active is false. Whatever makes
+// active true must send to wake.
+func (m *mount) everyWhile(active func() bool, d time.Duration, wake <-chan struct{}, fn func()) {
 	m.sys.tasks.Go(func() {
 		for tick := wait.Tick(d); ; {
 			select {
 			case <-tick:
-				tick = wait.Tick(d)
+				tick = nil
 			case <-wake:
 			case <-m.base.Done():
 				return
 			}
+			start := time.Now()
 			fn()
+			if tick == nil && active() {
+				tick = wait.TickFrom(start, d)
+			}
 		}
 	})
 }

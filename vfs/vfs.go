@@ -141,6 +141,7 @@ type Statfs struct {
 	TotalBytes, FreeBytes, AvailBytes uint64 // of files: copies are divided out. Available is what clients may write
 	TotalFiles, FreeFiles, AvailFiles uint64
 	UsedBytes                         uint64 // by the volume's files: one copy, holes not
+	OverSoftBytes                     uint64 // the part of AvailBytes that lies beyond a tree's soft limit
 }
 
 // A LockOwner names who holds a byte-range lock, across front-ends and their restarts.

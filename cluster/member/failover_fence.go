@@ -33,12 +33,15 @@ func (fo *failover) fenceNodes(ctx context.Context, nodes ...cluster.NodeID) err
 	if err != nil {
 		return err
 	}
-	attempt, defers := ctx, fo.defersFences(r)
-	if defers {
-		attempt, cancel = context.WithTimeout(ctx, deferAfter)
-		defer cancel()
-	}
-	return fo.groups.eachVolume(ctx, r, func(ctx context.Context, v *Volume) error {
+	volumes, defers := r.Kept(), fo.defersFences(r)
+	// All at once, so that volumes without a quorum cannot use up the time of the others.
+	return fo.groups.forVolumes(ctx, volumes, len(volumes), func(ctx context.Context, v *Volume) error {
+		attempt := ctx
+		if defers {
+			var cancel context.CancelFunc
+			attempt, cancel = context.WithTimeout(ctx, deferAfter)
+			defer cancel()
+		}
 		writers, err := liveWriters(attempt, v, nodes)
 		if err == nil {
 			err = fo.fenceWriters(attempt, v, writers)

@@ -2,6 +2,8 @@ package member
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -9,6 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/tools/loopback"
 )
 
@@ -60,5 +63,30 @@ func TestFenceIsDeferred(t *testing.T) {
 		}
 		startNode(t, "n2", n2.dir, n2.addr)
 		wg.Wait()
+	})
+}
+
+func TestFenceIsNotDeferredForHealthyVolume(t *testing.T) {
+	testtier.FullOnly(t)
+	simulate(t, func(t *testing.T) {
+		ctx := within(t, time.Hour)
+		n1 := startNode(t, "n1", t.TempDir(), loopback.Any(), func(c *Config) { c.DeferFences = true })
+		n2 := startNode(t, "n2", t.TempDir(), loopback.Any())
+		succeed(t, n1.Init(ctx, "c", cluster.Class{Copies: 1}))
+		succeed(t, n2.Join(ctx, n1.addr))
+		for i, voter := range append(slices.Repeat([]cluster.NodeID{"n2"}, maxParallel), "n1") {
+			_, err := n1.groups.propose0(ctx, &registry.CreateVolume{Name: fmt.Sprint("v", i), Class: cluster.Class{Copies: 1}, Voters: []cluster.NodeID{voter}})
+			succeed(t, err)
+		}
+		const healthy = maxParallel + 2
+		succeed(t, n1.lifecycle.waitVolume(ctx, healthy, time.Time{}))
+		v := n1.Volumes()[healthy-1]
+		_, err := propose(ctx, v.Group, &fsm.OpenWriter{Node: "n2", Nonce: 7})
+		succeed(t, err)
+		n2.stop(t)
+		succeed(t, n1.failover.fenceNodes(ctx, "n2"))
+		if w, _ := v.Machine.Writer(1); !w.Fenced || n1.gate.pending(healthy) != nil || n1.gate.pending(healthy-1) == nil {
+			t.Errorf("got writer %+v and %q, want only the volumes of n2 deferred", w, n1.Status().Problems)
+		}
 	})
 }

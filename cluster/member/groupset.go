@@ -176,9 +176,13 @@ const maxParallel = 16
 // eachVolume calls do for every volume that r has and that is not purged, some at a
 // time; one that is not open here yet is waited for.
 func (gs *groupSet) eachVolume(ctx context.Context, r registry.View, do func(context.Context, *Volume) error) error {
+	return gs.forVolumes(ctx, r.Kept(), maxParallel, do)
+}
+
+// forVolumes is eachVolume for the given volumes and concurrency.
+func (gs *groupSet) forVolumes(ctx context.Context, infos []registry.Volume, parallel int, do func(context.Context, *Volume) error) error {
 	var wg sync.WaitGroup
-	room := make(chan struct{}, maxParallel)
-	infos := r.Kept()
+	room := make(chan struct{}, parallel)
 	faults := make([]error, len(infos))
 	for k, info := range infos {
 		room <- struct{}{}
@@ -253,6 +257,7 @@ type Volume struct {
 	cluster registry.View   // where the record is
 	open    context.Context // ends when the volume is purged, before its group does
 	end     context.CancelFunc
+	backoff reconcileBackoff // owned by reconcileLoop
 }
 
 // Volume implements [Node.Volume].

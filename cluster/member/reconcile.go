@@ -16,7 +16,7 @@ func (n *Node) reconcileLoop() {
 		n.lifecycle.openVolumes()
 		n.leadCluster()
 		for _, v := range n.Volumes() {
-			if v.Group.IsLeader() {
+			if n.groups.reconcileDue(v) {
 				n.leadVolume(v)
 			}
 		}

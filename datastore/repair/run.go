@@ -43,20 +43,20 @@ type Config struct {
 
 // A Runner keeps one volume in repair.
 type Runner struct {
-	cfg     Config
-	mover   mover
-	settled settled // for Run only
+	cfg   Config
+	mover mover
 
-	mu     sync.Mutex
-	leads  bool
-	moves  map[cluster.ReplicaSetID]*running
-	failed map[cluster.ReplicaSetID]failure
-	sizes  map[cluster.ReplicaSetID]size
-	begun  map[cluster.ReplicaSetID]begun
-	total  Totals
+	mu      sync.Mutex
+	leads   bool
+	settled settled // only Run writes it
+	moves   map[cluster.ReplicaSetID]*running
+	failed  map[cluster.ReplicaSetID]failure
+	sizes   map[cluster.ReplicaSetID]size
+	begun   map[cluster.ReplicaSetID]begun
+	total   Totals
 
 	workers sync.WaitGroup
-	ended   chan struct{} // a move is done: there is room for another one
+	wake    wait.Signal // makes Run plan
 }
 
 // running is a move under way.
@@ -102,7 +102,7 @@ func New(cfg Config) *Runner {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	r := &Runner{cfg: cfg, ended: make(chan struct{}, 1)}
+	r := &Runner{cfg: cfg, wake: wait.NewSignal()}
 	r.mover = mover{volume: cfg.Volume, stores: cfg.Stores, others: r.others, pulls: cfg.Pulls}
 	r.forget()
 	return r
@@ -137,7 +137,7 @@ func (r *Runner) Run(ctx context.Context, lead func() bool, every time.Duration)
 		}
 		select {
 		case <-wait.Tick(every):
-		case <-r.ended:
+		case <-r.wake:
 		case <-ctx.Done():
 			return
 		}
@@ -170,14 +170,13 @@ func (r *Runner) look(ctx context.Context, leads bool) (put bool) {
 	if !ok {
 		return false
 	}
-	now := settled{stores: slices.Clone(stores), at: time.Now()}
-	if r.cfg.Version != nil && !r.balancing() {
-		now.version = r.cfg.Version()
-	}
+	now := r.inputsNow(slices.Clone(stores), r.balancing())
 	if r.settled.covers(now) {
 		return false
 	}
+	r.mu.Lock()
 	r.settled = settled{}
+	r.mu.Unlock()
 	in := r.input(ctx, stores)
 	r.abandon(&in)
 	plan := NewPlan(&in)
@@ -330,10 +329,7 @@ func (r *Runner) begin(ctx context.Context, m Move) {
 		case err == nil:
 			r.total.Done++
 			delete(r.failed, m.Set.ID)
-			select {
-			case r.ended <- struct{}{}:
-			default:
-			}
+			r.wake.Notify()
 			r.cfg.Logger.Info("moved replica set", "set", uint32(m.Set.ID), "reason", m.Reason.String(),
 				"from", uint32(m.From), "to", uint32(m.To), "blobs", x.progress.Blobs.Load(), "bytes", x.progress.Bytes.Load(), "took", time.Since(x.since))
 		case errors.Is(err, cluster.ECONFLICT) || ctx.Err() != nil:

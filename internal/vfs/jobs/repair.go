@@ -48,10 +48,23 @@ func (r *Repairs) run(ctx context.Context, v *member.Volume) {
 			break
 		}
 	}
-	x.Run(ctx, func() bool { return v.Group.IsLeader() && v.View().Formatted() }, repairEvery)
+	x.Run(ctx, func() bool { return v.Group.IsLeader() && v.View().Formatted() }, time.Minute) // see Poll
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.runners, v.Info.ID)
+}
+
+// Poll wakes the runners that have work, until ctx ends. It reads the stores once for all.
+func (r *Repairs) Poll(ctx context.Context) {
+	for wait.NextTick(ctx, repairEvery) {
+		stores, _ := r.Stores() // a runner that wakes checks that they are known
+		balancing := r.balance()
+		for _, v := range r.cfg.Member.Volumes() {
+			if x := r.Runner(v.Info.ID); x != nil {
+				x.Poll(v.Group.IsLeader(), stores, balancing)
+			}
+		}
+	}
 }
 
 // Runner returns the runner of a volume, or nil if the volume is not open.

@@ -37,6 +37,7 @@ func (n *Node) startStorage() {
 	local.Pulls(n.data.Client, blob.PullLimits{Concurrent: 8, Rate: int64(c.Repair.Rate), Busy: n.member.Busy})
 	n.peer.Handle(peer.ServiceScrub, n.jobs.Scrubs.Handle)
 	n.wg.Go(func() { n.jobs.Scrubs.ForwardReports(n.ctx) })
+	n.wg.Go(func() { n.jobs.Repairs.Poll(n.ctx) })
 	n.member.OnVolume(func(v *member.Volume) {
 		n.mu.Lock()
 		defer n.mu.Unlock()

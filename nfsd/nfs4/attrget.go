@@ -194,11 +194,13 @@ func (c *compound) encodeAttr(e *xdr.Encoder, n int, s *subject) {
 	case proto.AttrOwnerGroup:
 		encodeNumber(e, a.GID)
 	case proto.AttrQuotaUsed:
-		e.Uint64(s.space.UsedBytes) // all of the volume is under one limit: that of its disks
+		e.Uint64(s.space.UsedBytes)
 	case proto.AttrRawdev:
 		e.Uint32(a.Major)
 		e.Uint32(a.Minor)
-	case proto.AttrQuotaAvailHard, proto.AttrQuotaAvailSoft, proto.AttrSpaceAvail:
+	case proto.AttrQuotaAvailSoft:
+		e.Uint64(s.space.AvailBytes - s.space.OverSoftBytes)
+	case proto.AttrQuotaAvailHard, proto.AttrSpaceAvail:
 		e.Uint64(s.space.AvailBytes)
 	case proto.AttrSpaceFree:
 		e.Uint64(s.space.FreeBytes)

@@ -33,6 +33,7 @@ func TestAgainstOneVolume(t *testing.T) {
 	if err := c.nodes[2].process.Process.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
+	defer c.kill(3)
 	begun := time.Now()
 	c.wait(time.Minute, "new leaders", func() error {
 		s, err := c.status(1)
@@ -48,7 +49,7 @@ func TestAgainstOneVolume(t *testing.T) {
 
 // reportIdleCost prints each node's CPU use and traffic during a period, and its logs' size.
 func (c *testCluster) reportIdleCost(volumes int, period time.Duration) {
-	time.Sleep(3 * time.Second) // until the groups have quiesced
+	time.Sleep(period) // until the groups have quiesced and their leaders back off
 	var cpu, packets []float64
 	for _, n := range c.nodes {
 		cpu, packets = append(cpu, processor(c.t, n.process)), append(packets, c.packetsSent(n))

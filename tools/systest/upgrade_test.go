@@ -68,6 +68,28 @@ func (c *testCluster) wantFeatureLevel(i, want int) {
 	}
 }
 
+// snapshotAndLimitReleasedFiles gives a snapshot and a quota to files that the first release wrote.
+func (c *testCluster) snapshotAndLimitReleasedFiles(k *client, work string) {
+	c.t.Helper()
+	c.must(3, "snapshot", "create", "/main", "upgraded")
+	c.must(3, "quota", "set", "/main/released", "--size", "2MiB")
+	c.wait(testtier.Guard, "the quota to count the file", func() error {
+		out := c.must(3, "du", "/main/released", "-o", "json")
+		if u := decodeJSON[struct {
+			Bytes    uint64
+			Counting bool
+		}](c.t, out); u.Counting || u.Bytes != 1<<20 {
+			return errors.New(out)
+		}
+		return nil
+	})
+	k.run(testtier.Guard, `cd /mnt/nfs/main/released
+		(dd if=/dev/zero of=f bs=1M count=3 conv=notrunc,fsync 2>&1 || true) | grep quota
+		rm f; cd /`)
+	c.must(3, "snapshot", "restore", "/main/released", "upgraded", "--to", "/main/restored")
+	k.run(testtier.Guard, work+" verify /mnt/nfs/main/restored/f 1048576 7")
+}
+
 // TestRollingUpgrade upgrades a cluster of the first release, rolls it back,
 // upgrades it again and finishes, while clients of two nodes keep working.
 func TestRollingUpgrade(t *testing.T) {
@@ -86,6 +108,7 @@ func TestRollingUpgrade(t *testing.T) {
 	a, b := c.client(1, "512M"), c.client(2, "512M")
 	a.run(testtier.Guard, c.mountCommand(2, "vers=4.2")+"; mkdir "+ledger+" "+mixed)
 	b.run(testtier.Guard, fmt.Sprintf("mount -t nfs4 -o vers=4.2 %s:/ /mnt/nfs; %s prepare /mnt/nfs/main 100", floating(0), work))
+	a.run(testtier.Guard, "mkdir /mnt/nfs/main/released; "+work+" write /mnt/nfs/main/released/f 1048576 7")
 	finishLedger := a.keepWorking(work + " ledger " + ledger + " 0 1")
 	finishMixed := b.keepWorking(work + " survive " + mixed + " 0")
 
@@ -95,6 +118,8 @@ func TestRollingUpgrade(t *testing.T) {
 	c.must(1, "volume", "create", "second")
 	c.wantFeatureLevel(3, 1)
 	c.wantRefusal(1, "readahead needs feature level 3", "class", "set", "/main", "readahead=none")
+	c.wantRefusal(1, "need feature level 4", "snapshot", "create", "/main", "early")
+	c.wantRefusal(1, "need feature level 4", "quota", "set", "/main/released", "--size", "2MiB")
 	c.roll(old, 3, 2, 1)
 	c.roll(hawser, 1, 2, 3)
 	t.Log(c.must(2, "upgrade", "status"))
@@ -106,6 +131,7 @@ func TestRollingUpgrade(t *testing.T) {
 	t.Log(c.must(2, "upgrade", "finish"))
 	c.roll(hawser, 1)
 	c.wantFeatureLevel(1, 5)
+	c.snapshotAndLimitReleasedFiles(a, work)
 
 	written, err := finishLedger()
 	if _, other := finishMixed(); err != nil || other != nil {

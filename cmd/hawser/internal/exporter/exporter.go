@@ -38,6 +38,7 @@ func (e *Exporter) Fill(s metrics.Sink) {
 	e.fillDisks(s)
 	e.fillJobs(s)
 	e.fillQuotas(s)
+	e.fillSnapshots(s)
 	e.fillReplication(s)
 }
 

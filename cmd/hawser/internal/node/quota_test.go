@@ -30,6 +30,9 @@ func TestQuotaMetricsAreBounded(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	if _, err := n.backend.CreateSnapshot(within(t), admin.SnapshotRequest{Volume: "main", Name: "s"}); err != nil {
+		t.Fatal(err)
+	}
 	web := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: testtier.Guard}
 	resp, err := web.Get("http://" + n.metrics.Addr().String() + "/metrics")
 	if err != nil {
@@ -40,6 +43,8 @@ func TestQuotaMetricsAreBounded(t *testing.T) {
 	for series, want := range map[string]int{
 		"hawser_quota_bytes{": metrics.MaxQuotaSeries,
 		`hawser_quota_files{name="group:0",value="used",volume="main"} 1`:              1,
+		`hawser_snapshots{state="readable",volume="main"} 1`:                           1,
+		`hawser_snapshot_held_bytes{kind="data",volume="main"} 0`:                      1,
 		`hawser_quotas{state="full",volume="main"} 1`:                                  1,
 		fmt.Sprint(`hawser_quotas{state="ok",volume="main"} `, metrics.MaxQuotaSeries): 1,
 	} {

@@ -72,16 +72,19 @@ func (m *mount) wait(ctx context.Context, a *agreed) error {
 	return nil
 }
 
-// peek returns an inode as this node has it.
+// peek returns a live inode as this node has it.
 func (m *mount) peek(f File) (Attr, bool) {
 	a, ok := m.View.Inode(f.Ino)
-	return a, ok && a.Gen == f.Gen
+	return a, ok && a.Gen == f.Gen && f.Live()
 }
 
 // inode returns the stored attributes of f, with every change that completed before r
 // began, in both consistency classes. It fails with ESTALE if f is gone.
 // The attributes and data of other files may still lag; see strictFor.
 func (m *mount) inode(r *Request, f File) (Attr, error) {
+	if !f.Live() {
+		return m.snapshotInode(r, f)
+	}
 	if a, ok := m.sealed.inode(f); ok {
 		return a, nil
 	}
@@ -130,7 +133,7 @@ func (m *mount) open(a *Attr) bool {
 
 // attr is inode, or what r's own last command left behind.
 func (m *mount) attr(r *Request, f File) (Attr, error) {
-	if a := r.remembered(m.ID, f.Ino); a != nil && a.Gen == f.Gen {
+	if a := r.remembered(m.ID, f.Ino); a != nil && m.file(a) == f {
 		return *a, nil
 	}
 	return m.inode(r, f)
@@ -152,6 +155,10 @@ func (m *mount) show(a Attr, h *heldFile) Attr {
 
 // shown returns f's attributes as r's user sees them.
 func (m *mount) shown(r *Request, f File) (Attr, error) {
+	if !f.Live() {
+		a, err := m.snapshotInode(r, f)
+		return m.show(a, nil), err
+	}
 	h := m.held.get(f.Ino, false)
 	defer m.held.put(h)
 	a, err := m.attr(r, f)

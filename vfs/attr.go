@@ -32,10 +32,10 @@ func (s *System) Volume(_ *Request, f File) (Volume, error) {
 
 // MountedOn implements FS.
 func (s *System) MountedOn(f File) Ino {
-	if f.Ino == cluster.RootIno && f.Volume != cluster.ClusterGroup {
+	if f.Ino == cluster.RootIno && f.Volume != cluster.ClusterGroup && f.Live() {
 		return CoveredBy(f.Volume)
 	}
-	return f.Ino
+	return f.ID()
 }
 
 // Getattr implements FS.

@@ -83,7 +83,7 @@ func (s *System) Link(r *Request, f, dir File, name string) (Attr, ChangeInfo, e
 	if f.Volume != dir.Volume {
 		return Attr{}, ChangeInfo{}, cluster.EXDEV
 	}
-	if dir == Root {
+	if dir == Root || !dir.Live() {
 		return Attr{}, ChangeInfo{}, cluster.EROFS
 	}
 	c, err := s.begin(r, f)
@@ -117,7 +117,7 @@ func (s *System) Remove(r *Request, dir File, name string) (ChangeInfo, error) {
 	opt := s.atomicOptions(r)
 	body, err := c.once(volume.Remove{Cred: r.cred, Dir: dir.Ino, Name: name, OnlyDirectory: opt.directory, NoDirectory: opt.nonDirectory})
 	if err != nil {
-		return ChangeInfo{}, err
+		return ChangeInfo{}, snapshotDir{c.m, dir}.removalError(r, name, err)
 	}
 	res, err := volume.DecodeRemoveResult(body)
 	if err == nil && res.Attr.Nlink == 0 {
@@ -131,7 +131,7 @@ func (s *System) Rename(r *Request, fromDir File, fromName string, toDir File, t
 	if fromDir.Volume != toDir.Volume {
 		return from, to, cluster.EXDEV
 	}
-	if fromDir == Root {
+	if fromDir == Root || !toDir.Live() {
 		return from, to, cluster.EROFS
 	}
 	c, err := s.begin(r, fromDir)
@@ -142,7 +142,7 @@ func (s *System) Rename(r *Request, fromDir File, fromName string, toDir File, t
 		Cred: r.cred, FromDir: fromDir.Ino, FromName: fromName, ToDir: toDir.Ino, ToName: toName,
 	})
 	if err != nil {
-		return from, to, err
+		return from, to, snapshotDir{c.m, fromDir}.removalError(r, fromName, err)
 	}
 	res, err := volume.DecodeRenameResult(body)
 	return showInfo(res.From), showInfo(res.To), err

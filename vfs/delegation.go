@@ -4,7 +4,7 @@ import "github.com/hawserfs/hawser/cluster/fsm/volume"
 
 // Delegated implements FS.
 func (s *System) Delegated(r *Request, f File, client uint64) (bool, error) {
-	if f == Root {
+	if f == Root || !f.Live() {
 		return false, nil
 	}
 	m, err := s.mount(f)
@@ -27,7 +27,7 @@ func (s *System) Delegated(r *Request, f File, client uint64) (bool, error) {
 
 // Delegating implements FS.
 func (s *System) Delegating(f File) bool {
-	if f == Root {
+	if f == Root || !f.Live() {
 		return false
 	}
 	m, err := s.mount(f)
@@ -37,7 +37,7 @@ func (s *System) Delegating(f File) bool {
 // RecallDelegations implements FS.
 func (s *System) RecallDelegations(r *Request, f File) error {
 	m, err := s.mount(f)
-	if err != nil {
+	if err != nil || !f.Live() {
 		return err
 	}
 	_, err = m.propose(r, volume.RecallDelegations{Ino: f.Ino})

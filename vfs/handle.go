@@ -31,7 +31,7 @@ func (k *HandleKey) Append(dst []byte, f File) []byte {
 	dst = binary.BigEndian.AppendUint32(dst, uint32(f.Volume))
 	dst = binary.BigEndian.AppendUint64(dst, uint64(f.Ino))
 	dst = binary.BigEndian.AppendUint32(dst, f.Gen)
-	dst = binary.BigEndian.AppendUint32(dst, 0)
+	dst = binary.BigEndian.AppendUint32(dst, uint32(f.Snapshot))
 	hi, lo := k.mac(dst[start:])
 	dst = binary.BigEndian.AppendUint64(dst, hi)
 	return binary.BigEndian.AppendUint64(dst, lo)
@@ -50,13 +50,11 @@ func (k *HandleKey) Parse(handle []byte) (File, error) {
 	if subtle.ConstantTimeCompare(want[:], handle[handleBody:]) != 1 {
 		return File{}, cluster.EBADHANDLE
 	}
-	if binary.BigEndian.Uint32(handle[17:]) != 0 {
-		return File{}, cluster.ESTALE // a snapshot that is not there
-	}
 	return File{
-		Volume: VolumeID(binary.BigEndian.Uint32(handle[1:])),
-		Ino:    Ino(binary.BigEndian.Uint64(handle[5:])),
-		Gen:    binary.BigEndian.Uint32(handle[13:]),
+		Volume:   VolumeID(binary.BigEndian.Uint32(handle[1:])),
+		Ino:      Ino(binary.BigEndian.Uint64(handle[5:])),
+		Gen:      binary.BigEndian.Uint32(handle[13:]),
+		Snapshot: SnapshotID(binary.BigEndian.Uint32(handle[17:])),
 	}, nil
 }
 

@@ -14,7 +14,9 @@ import (
 func (s *System) Inherit(files []File) (settled func(context.Context) error) {
 	inos := map[VolumeID][]Ino{}
 	for _, f := range files {
-		inos[f.Volume] = append(inos[f.Volume], f.Ino)
+		if f.Live() {
+			inos[f.Volume] = append(inos[f.Volume], f.Ino)
+		}
 	}
 	mounts := *s.mounts.Load()
 	for id, list := range inos {

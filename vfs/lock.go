@@ -17,6 +17,9 @@ func showLock(l *volume.LockInfo) Lock {
 
 // Lock implements FS.
 func (s *System) Lock(r *Request, f File, l Lock) (*Lock, error) {
+	if !f.Live() {
+		return nil, s.admitReader(r, f, l.Exclusive)
+	}
 	if f == Root {
 		return nil, cluster.EISDIR
 	}
@@ -60,6 +63,9 @@ func lockResult(body []byte, err error) (*Lock, error) {
 
 // Unlock implements FS.
 func (s *System) Unlock(r *Request, f File, l Lock) error {
+	if !f.Live() {
+		return nil
+	}
 	c, err := s.begin(r, f)
 	if err != nil {
 		return err
@@ -79,6 +85,9 @@ func (s *System) Unlock(r *Request, f File, l Lock) error {
 
 // TestLock implements FS.
 func (s *System) TestLock(r *Request, f File, l Lock) (*Lock, error) {
+	if !f.Live() {
+		return nil, s.admitReader(r, f, false)
+	}
 	m, _, err := s.regularMount(r, f)
 	if err != nil {
 		return nil, err
@@ -104,7 +113,7 @@ func (s *System) Locks(r *Request, f File, client uint64) ([]Lock, error) {
 
 func (s *System) locks(r *Request, f File, match func(*volume.LockInfo) bool) ([]Lock, error) {
 	m, _, err := s.regularMount(r, f)
-	if err != nil {
+	if err != nil || !f.Live() {
 		return nil, err
 	}
 	if err := m.strict(r); err != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/vfs/writer"
 )
 
@@ -42,6 +43,9 @@ type mount struct {
 	steps  stepTable
 	quotas quotaWorker
 
+	snapshots       snapshotSeals
+	snapshotsSynced atomic.Int64 // deletions of snapshots before this time, in nanoseconds, are applied here
+
 	drops   dropQueue
 	woken   fileSet // locks or states of theirs were released
 	changes fileSet // they are open here and were changed: no more than are open
@@ -60,6 +64,7 @@ func newMount(s *System, v Mount) *mount {
 	m.drops.init()
 	m.sealer = sealer{m: m, wake: make(chan struct{}, 1)}
 	m.sealed = sealLease{m: m, wake: make(chan struct{}, 1)}
+	m.snapshots = snapshotSeals{m: m, wake: wait.NewSignal(), used: map[SnapshotID]SealID{}}
 	m.quotas = newQuotaWorker(m)
 	m.woken.init(maxWoken)
 	m.changes.init(math.MaxInt)
@@ -86,6 +91,7 @@ func (m *mount) start() {
 	m.everyWhile(m.sealer.hasSeals, s.cfg.SealLease/3+1, m.sealer.wake, m.sealer.run)
 	m.everyWhile(m.sealed.needed, s.cfg.SealLease/3+1, m.sealed.wake, m.sealed.renew)
 	m.everyWhile(m.quotas.counting, resumeCountEvery, m.quotas.wake, m.quotas.run)
+	m.every(time.Minute, m.snapshots.wake, m.snapshots.recallDeleted)
 }
 
 // propose executes a command for r. EAGAIN if it had no effect because this
@@ -172,6 +178,8 @@ func (m *mount) event(_ uint64, events []any) {
 			m.delegation(&m.recalls, e.Ino)
 		case volume.EventSeal:
 			m.sealsChanged()
+		case volume.EventSnapshots:
+			m.snapshots.wake.Notify()
 		case volume.EventUncounted:
 			m.quotas.wake.Notify()
 		case volume.EventSoftLimit:
@@ -192,6 +200,7 @@ func (m *mount) event(_ uint64, events []any) {
 			m.changedAll()
 			m.sealsChanged()
 			m.quotas.wake.Notify()
+			m.snapshots.wake.Notify()
 		}
 	}
 }

@@ -130,6 +130,9 @@ func (t *openTable) remove(ino Ino) (last bool) {
 
 // Open implements FS.
 func (s *System) Open(r *Request, f File) error {
+	if !f.Live() {
+		return s.admitReader(r, f, false)
+	}
 	if f == Root {
 		return cluster.EISDIR
 	}
@@ -177,7 +180,7 @@ func (s *System) Open(r *Request, f File) error {
 // Close implements FS.
 func (s *System) Close(f File) {
 	m, err := s.mount(f)
-	if err != nil {
+	if err != nil || !f.Live() {
 		return
 	}
 	if m.opens.remove(f.Ino) && m.held.any() {

@@ -21,7 +21,7 @@ func (s *System) Prefetch(r *Request, f File, off, n uint64) error {
 	}
 	n = min(n, cmp.Or(s.cfg.window(a.Class.ReadAhead).bytes, uint64(s.cfg.ReadAhead)))
 	if off < a.Size {
-		m.readAhead(f.Ino, off, off+min(n, a.Size-off), exact)
+		m.readAhead(f, off, off+min(n, a.Size-off), exact)
 	}
 	return nil
 }

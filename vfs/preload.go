@@ -16,7 +16,7 @@ func (s *System) Preload(f File, a Attr) {
 		return
 	}
 	if m, err := s.mount(f); err == nil && (w.fixed || m.preloads.spend()) {
-		m.readAhead(f.Ino, 0, a.Size, packed)
+		m.readAhead(f, 0, a.Size, packed)
 	}
 }
 

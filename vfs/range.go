@@ -14,8 +14,10 @@ func (s *System) Seek(r *Request, f File, off uint64, what SeekWhat) (uint64, er
 	if err != nil {
 		return 0, err
 	}
-	if err := m.flush(r.ctx, f.Ino); err != nil {
-		return 0, err
+	if f.Live() {
+		if err := m.flush(r.ctx, f.Ino); err != nil {
+			return 0, err
+		}
 	}
 	a, err := m.inode(r, f)
 	if err != nil {
@@ -24,8 +26,12 @@ func (s *System) Seek(r *Request, f File, off uint64, what SeekWhat) (uint64, er
 	if off >= a.Size {
 		return 0, cluster.ENXIO
 	}
+	view, err := m.viewOf(f)
+	if err != nil {
+		return 0, err
+	}
 	next, data := off, false // up to next all is data; data: next is in an extent
-	m.View.Extents(f.Ino, off, a.Size, func(e *volume.Extent) bool {
+	view.Extents(f.Ino, off, a.Size, func(e *volume.Extent) bool {
 		if what == SeekData {
 			next, data = e.Off, true
 			return false
@@ -36,6 +42,9 @@ func (s *System) Seek(r *Request, f File, off uint64, what SeekWhat) (uint64, er
 		next = e.End()
 		return true
 	})
+	if err := m.confirm(f, nil); err != nil {
+		return 0, err
+	}
 	if what == SeekData && !data {
 		return 0, cluster.ENXIO
 	}
@@ -147,7 +156,10 @@ func (s *System) Clone(r *Request, src File, srcOff uint64, dst File, dstOff, n 
 	if src.Volume != dst.Volume {
 		return cluster.EXDEV
 	}
-	c, err := s.begin(r, src)
+	if !src.Live() && s.cfg.Level() < cluster.Level5 {
+		return cluster.ENOTSUP
+	}
+	c, err := s.begin(r, dst)
 	if err != nil {
 		return err
 	}
@@ -165,6 +177,9 @@ func (s *System) Clone(r *Request, src File, srcOff uint64, dst File, dstOff, n 
 	}
 	kill := s.killFor(&r.cred, &target)
 	for _, f := range []File{src, dst} {
+		if !f.Live() {
+			continue
+		}
 		if err := m.flush(r.ctx, f.Ino); err != nil {
 			return err
 		}
@@ -179,7 +194,7 @@ func (s *System) Clone(r *Request, src File, srcOff uint64, dst File, dstOff, n 
 		}
 		if n = a.Size - srcOff; n == 0 {
 			return m.cloneNothing(&c, volume.Clone{
-				Src: src.Ino, Dst: dst.Ino, SrcOff: srcOff, DstOff: dstOff, KillPriv: kill.priv(), KillSetGID: kill.setGID(),
+				Snapshot: src.Snapshot, Src: src.Ino, Dst: dst.Ino, SrcOff: srcOff, DstOff: dstOff, KillPriv: kill.priv(), KillSetGID: kill.setGID(),
 			})
 		}
 	}
@@ -189,7 +204,7 @@ func (s *System) Clone(r *Request, src File, srcOff uint64, dst File, dstOff, n 
 	defer m.endSteps(dst.Ino)
 	for base := before.Done; base < n; {
 		res, err := m.step(&c, volume.Clone{
-			Src: src.Ino, Dst: dst.Ino, SrcOff: srcOff + base, DstOff: dstOff + base, Len: n - base,
+			Snapshot: src.Snapshot, Src: src.Ino, Dst: dst.Ino, SrcOff: srcOff + base, DstOff: dstOff + base, Len: n - base,
 			KillPriv: kill.priv(), KillSetGID: kill.setGID(), Base: base,
 		})
 		if err != nil || !res.More {

@@ -119,6 +119,9 @@ func (s *System) Read(r *Request, f File, off uint64, n int) (Data, error) {
 
 // read is one attempt of Read.
 func (m *mount) read(r *Request, rd *reading, f File, off uint64, n int) (Data, error) {
+	if !f.Live() {
+		return m.readSnapshot(r, rd, f, off, n)
+	}
 	end := off + uint64(n)
 	// What is held comes first: it is dropped only after it is in the state.
 	heldEnd := uint64(0)
@@ -146,7 +149,7 @@ func (m *mount) read(r *Request, rd *reading, f File, off uint64, n int) (Data, 
 	segs := compose(rd.segs, rd.over)
 	b := exact
 	if !r.striped {
-		b = m.noteRead(&a, off, end, size)
+		b = m.noteRead(f, &a, off, end, size)
 	}
 	if err := m.fetch(r.ctx, rd, segs, off, end, b); err != nil {
 		return Data{}, err

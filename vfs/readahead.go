@@ -46,34 +46,38 @@ func (m *mount) widen(s *segment, b breadth) bool {
 
 // noteRead records a read of [off, end) of a file of size bytes, and starts the
 // read-ahead that it calls for. It returns how the read itself is to be loaded.
-func (m *mount) noteRead(a *Attr, off, end, size uint64) breadth {
+func (m *mount) noteRead(f File, a *Attr, off, end, size uint64) breadth {
 	w := m.sys.cfg.window(a.Class.ReadAhead)
 	switch {
 	case w.bytes == 0 || off == end:
 		return exact
 	case off == 0 && w.small(size):
 		m.preloads.earn()
-		m.readAhead(a.Ino, end, size, exact)
+		m.readAhead(f, end, size, exact)
 		return packed
 	case off == 0 && end == size:
 		return exact
 	}
-	p, b := m.streams.advance(a.Ino, w, off, end, size), exact
+	p, b := m.streams.advance(f.ID(), w, off, end, size), exact
 	if p.wide {
 		b = wide
 	}
-	m.readAhead(a.Ino, p.from, p.to, b)
+	m.readAhead(f, p.from, p.to, b)
 	return b
 }
 
 // readAhead loads [from, to) of a file into the cache, in the background. It stops
 // early if maxBackground loads are in flight.
-func (m *mount) readAhead(ino Ino, from, to uint64, b breadth) {
+func (m *mount) readAhead(f File, from, to uint64, b breadth) {
 	if from >= to {
 		return
 	}
+	view, err := m.viewOf(f)
+	if err != nil {
+		return
+	}
 	var missing []segment
-	m.View.Extents(ino, from, to, func(e *volume.Extent) bool {
+	view.Extents(f.Ino, from, to, func(e *volume.Extent) bool {
 		if e.Blob != 0 && !m.sys.cache.Contains(blobcache.Key{Group: m.ID, Blob: e.Blob}, e.BlobOff, e.Len) {
 			missing = append(missing, segment{off: e.Off, n: e.Len, blob: e.Blob, blobOff: e.BlobOff})
 		}

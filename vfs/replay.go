@@ -25,6 +25,9 @@ type call struct {
 func (s *System) begin(r *Request, f File) (call, error) {
 	n := r.NextCall()
 	m, err := s.mount(f)
+	if err == nil && !f.Live() {
+		err = cluster.EROFS
+	}
 	c := call{m: m, r: r, origin: fsm.Origin{
 		Session: n.Session, Slot: n.Slot, Seq: n.Seq, Sum: n.Sum, Op: n.Op, Sub: n.Number, Ordered: n.Ordered,
 	}}

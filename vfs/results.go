@@ -24,7 +24,7 @@ func (s *System) Executed(r *Request, f File, o Origin) (bool, error) {
 	probe := NewRequest(r.ctx, r.cred)
 	probe.SetOrigin(o, true)
 	c, err := s.begin(probe, f)
-	if f == Root || errors.Is(err, cluster.ESTALE) {
+	if f == Root || !f.Live() || errors.Is(err, cluster.ESTALE) {
 		return false, nil
 	}
 	if err != nil {

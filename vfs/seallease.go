@@ -35,6 +35,9 @@ var _ SealFS = (*System)(nil)
 // Sealed implements SealFS.
 func (s *System) Sealed(f File) (SealID, bool) {
 	if m := (*s.mounts.Load())[f.Volume]; m != nil {
+		if !f.Live() {
+			return m.snapshots.sealOf(f.Snapshot)
+		}
 		if a, ok := m.sealed.leased(f); ok && (!s.cfg.NoSealLeaseReads || m.sealInForce(a.Seal)) {
 			return SealID{Volume: m.ID, Index: a.Seal}, true
 		}

@@ -33,6 +33,9 @@ func showState(s *volume.State) State {
 
 // PutState implements FS.
 func (s *System) PutState(r *Request, f File, st State) error {
+	if !f.Live() {
+		return s.admitReader(r, f, st.Access&ShareWrite != 0)
+	}
 	if f == Root {
 		return cluster.EISDIR
 	}
@@ -62,6 +65,9 @@ func (m *mount) beforeShare(r *Request, st *State) {
 
 // DropState implements FS.
 func (s *System) DropState(r *Request, f File, other StateID, wait bool) error {
+	if !f.Live() {
+		return nil
+	}
 	c, err := s.begin(r, f)
 	if err != nil {
 		return err
@@ -84,7 +90,7 @@ func (s *System) DropState(r *Request, f File, other StateID, wait bool) error {
 // States implements FS.
 func (s *System) States(r *Request, f File) ([]State, error) {
 	m, _, err := s.regularMount(r, f)
-	if err != nil {
+	if err != nil || !f.Live() {
 		return nil, err
 	}
 	if err := m.strict(r); err != nil {
@@ -125,6 +131,9 @@ func (s *System) ClientStates(r *Request, client uint64, fn func(File, State) bo
 
 // Denied implements FS.
 func (s *System) Denied(r *Request, f File, self StateID, access uint32) error {
+	if !f.Live() {
+		return nil
+	}
 	m, err := s.mount(f)
 	if err != nil {
 		return err

@@ -57,7 +57,7 @@ func (s *System) Striping(r *Request, f File, q StripingQuery) (Striping, error)
 	if err != nil || s.cfg.Locator == nil || len(q.Servers) == 0 {
 		return Striping{}, err
 	}
-	stripe, sample := a.Class.Unit.OrDefault(), m.segmentAt(a.Ino, a.Size/2)
+	stripe, sample := a.Class.Unit.OrDefault(), m.segmentAt(f, a.Size/2)
 	o := writeOptions(a.Class, a.Ino, 0, stripe.Blob())
 	if stripe.Blob() == max(stripingUnit, int(sample.blobLen)) {
 		o.Code = a.Class.Code // whole blobs are encoded when they are written
@@ -82,7 +82,7 @@ func (s *System) Striping(r *Request, f File, q StripingQuery) (Striping, error)
 	for u := start; u < start+count; u++ {
 		holders := pattern.Members[(first+u)/perStripe%uint64(len(pattern.Members))]
 		if u*unit < a.Size {
-			if seg := m.segmentAt(a.Ino, min(u*unit+unit/2, a.Size-1)); seg.blob != 0 {
+			if seg := m.segmentAt(f, min(u*unit+unit/2, a.Size-1)); seg.blob != 0 {
 				holders = seg.holders()
 			}
 		}
@@ -92,9 +92,13 @@ func (s *System) Striping(r *Request, f File, q StripingQuery) (Striping, error)
 }
 
 // segmentAt locates one byte of a file. The result is zero unless the byte is in a blob.
-func (m *mount) segmentAt(ino Ino, off uint64) segment {
+func (m *mount) segmentAt(f File, off uint64) segment {
+	view, err := m.viewOf(f)
+	if err != nil {
+		return segment{}
+	}
 	var seg [1]segment
-	m.View.Extents(ino, off, off+1, func(e *volume.Extent) bool {
+	view.Extents(f.Ino, off, off+1, func(e *volume.Extent) bool {
 		seg[0] = segment{blob: e.Blob, blobOff: e.BlobOff}
 		return false
 	})

@@ -41,17 +41,23 @@ func (s *System) Lookup(r *Request, dir File, name string) (File, Attr, error) {
 	if errno := CheckName(name); errno != cluster.OK {
 		return File{}, Attr{}, errno
 	}
-	return m.lookup(r, dir.Ino, name)
+	if !dir.Live() {
+		return m.lookupSnapshot(r, dir, name)
+	}
+	return m.lookup(r, dir, name)
 }
 
 // lookup finds a name in a directory that the user may search.
-func (m *mount) lookup(r *Request, dir Ino, name string) (File, Attr, error) {
+func (m *mount) lookup(r *Request, dir File, name string) (File, Attr, error) {
 	// The directory's attributes may be what the request remembers.
 	if err := m.settle(r); err != nil {
 		return File{}, Attr{}, err
 	}
 	for range lookups {
-		e, ok := m.View.Lookup(dir, name)
+		e, ok := m.View.Lookup(dir.Ino, name)
+		if !ok && name == SnapshotDir {
+			return snapshotDir{m, dir}.find(r)
+		}
 		if !ok {
 			return File{}, Attr{}, cluster.ENOENT
 		}
@@ -108,6 +114,9 @@ func (s *System) LookupParent(r *Request, dir File) (File, Attr, error) {
 	if err != nil {
 		return File{}, Attr{}, err
 	}
+	if !dir.Live() {
+		return m.snapshotParent(r, dir)
+	}
 	if dir.Ino == cluster.RootIno {
 		if _, err := m.dir(r, dir, volume.MayExec); err != nil {
 			return File{}, Attr{}, err
@@ -135,7 +144,7 @@ func (s *System) LookupParent(r *Request, dir File) (File, Attr, error) {
 
 // Readlink implements FS.
 func (s *System) Readlink(r *Request, f File) (string, error) {
-	if f == Root {
+	if f == Root || f.Snapshot == SnapshotList {
 		return "", cluster.EINVAL
 	}
 	m, err := s.mount(f)
@@ -145,7 +154,12 @@ func (s *System) Readlink(r *Request, f File) (string, error) {
 	if _, err := m.inode(r, f); err != nil {
 		return "", err
 	}
-	return m.View.Readlink(f.Ino)
+	view, err := m.viewOf(f)
+	if err != nil {
+		return "", err
+	}
+	target, err := view.Readlink(f.Ino)
+	return target, m.confirm(f, err)
 }
 
 // ReadDir implements FS.
@@ -159,6 +173,9 @@ func (s *System) ReadDir(r *Request, dir File, cookie uint64, attrs bool, fn fun
 	}
 	if _, err := m.dir(r, dir, volume.MayRead); err != nil {
 		return false, err
+	}
+	if !dir.Live() {
+		return m.listSnapshot(r, dir, cookie, attrs, fn)
 	}
 	if _, sealed := m.sealed.inode(dir); attrs && !sealed { // any entry may have a write in flight
 		if err := m.strict(r); err != nil {

@@ -30,9 +30,10 @@ type (
 
 // A File is a decoded file handle. The zero File names nothing.
 type File struct {
-	Volume VolumeID // ClusterGroup (0): the root that lists the volumes
-	Ino    Ino
-	Gen    uint32
+	Volume   VolumeID // ClusterGroup (0): the root that lists the volumes
+	Ino      Ino
+	Gen      uint32
+	Snapshot SnapshotID // 0: the live tree
 }
 
 // Root is the directory that lists the volumes. Its Ino is cluster.RootIno.
@@ -92,7 +93,7 @@ type Dirent struct {
 	Type   FileType
 	Attr   *Attr
 	// MountedOn is the number of the directory that a volume's root covers in
-	// Root; for other entries it is File.Ino.
+	// Root; for other entries it is File.ID().
 	MountedOn Ino
 }
 

@@ -18,7 +18,7 @@ const retries = 6
 // never change, so that those that this node has will do.
 func (m *mount) regular(r *Request, f File) (Attr, error) {
 	a, ok := m.peek(f)
-	if !ok && m.opens.has(f.Ino) {
+	if !ok && f.Live() && m.opens.has(f.Ino) {
 		// This front-end probably just created it: no read index is needed.
 		if err := m.settleOwn(r); err != nil {
 			return Attr{}, err
@@ -133,6 +133,9 @@ func (s *System) Write(r *Request, f File, off uint64, p []byte, how Stability) 
 
 // Commit implements FS.
 func (s *System) Commit(r *Request, f File) (Verifier, error) {
+	if !f.Live() {
+		return 0, s.admitReader(r, f, false)
+	}
 	// An open file whose creation is not applied here yet has no dirty data, so its
 	// CLOSE need not wait for the local replica.
 	m, err := s.mount(f)

@@ -34,16 +34,29 @@ func (s *System) Getxattr(r *Request, f File, name string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return m.View.Xattr(f.Ino, name)
+	if f.Snapshot == SnapshotList {
+		return nil, cluster.ENODATA
+	}
+	view, err := m.viewOf(f)
+	if err != nil {
+		return nil, err
+	}
+	value, err := view.Xattr(f.Ino, name)
+	return value, m.confirm(f, err)
 }
 
 // Listxattr implements FS.
 func (s *System) Listxattr(r *Request, f File) ([]string, error) {
 	m, err := s.attributed(r, f)
+	if err != nil || f.Snapshot == SnapshotList {
+		return nil, err
+	}
+	view, err := m.viewOf(f)
 	if err != nil {
 		return nil, err
 	}
-	return m.View.Xattrs(f.Ino)
+	names, err := view.Xattrs(f.Ino)
+	return names, m.confirm(f, err)
 }
 
 // Setxattr implements FS.

@@ -16,9 +16,10 @@ const maxPath = 4096
 
 // A Dir identifies a directory. It converts to and from vfs.File.
 type Dir struct {
-	Volume cluster.VolumeID
-	Ino    cluster.Ino
-	Gen    uint32
+	Volume   cluster.VolumeID
+	Ino      cluster.Ino
+	Gen      uint32
+	Snapshot cluster.SnapshotID // always 0: only live directories are exported
 }
 
 // Root is the directory that lists the volumes. Exporting it exports them all.

@@ -63,9 +63,10 @@ type Server struct {
 
 // A File identifies a file. It converts to and from vfs.File.
 type File struct {
-	Volume cluster.VolumeID
-	Ino    cluster.Ino
-	Gen    uint32
+	Volume   cluster.VolumeID
+	Ino      cluster.Ino
+	Gen      uint32
+	Snapshot cluster.SnapshotID // never sent: no lock in a snapshot has to wait
 }
 
 // A Waiter is a blocking request for a lock on [Start, End]. Equal values are retries of

@@ -26,7 +26,7 @@ type update struct {
 // A message is a sequence of big-endian headers, each followed by its callback.
 type header struct {
 	Server           Server
-	File             File
+	File             wireFile
 	Client           uint64
 	Owner            [16]byte
 	Start, End       uint64
@@ -39,7 +39,9 @@ type header struct {
 func encode(updates []update) (messages [][]byte) {
 	for _, u := range updates {
 		record, _ := binary.Append(nil, binary.BigEndian, header{ // cannot fail: the size is fixed
-			u.Server, u.File, u.Client, u.Owner, u.Start, u.End, u.Exclusive,
+			u.Server,
+			wireFile{u.File.Volume, u.File.Ino, u.File.Gen},
+			u.Client, u.Owner, u.Start, u.End, u.Exclusive,
 			u.status, u.arrival, u.version, uint16(len(u.Callback)),
 		})
 		record = append(record, u.Callback...)
@@ -60,7 +62,8 @@ func decode(message []byte) (updates []update, err error) {
 		if err != nil || end > len(message) || h.Start > h.End || h.Status < active || h.Status > granted {
 			return nil, fmt.Errorf("lock waiter update %d is truncated or malformed: %w", len(updates), cluster.EINVAL)
 		}
-		w := Waiter{h.Server, string(message[n:end]), h.File, h.Client, h.Owner, h.Start, h.End, h.Exclusive}
+		file := File{Volume: h.File.Volume, Ino: h.File.Ino, Gen: h.File.Gen}
+		w := Waiter{h.Server, string(message[n:end]), file, h.Client, h.Owner, h.Start, h.End, h.Exclusive}
 		updates = append(updates, update{w, h.Status, h.Arrival, h.Version})
 		message = message[end:]
 	}
@@ -101,4 +104,11 @@ func (t *Table) change(ctx context.Context, fn func() []update) {
 			t.broadcast(ctx, m)
 		}
 	}
+}
+
+// A wireFile is the File in a header, which is always live.
+type wireFile struct {
+	Volume cluster.VolumeID
+	Ino    cluster.Ino
+	Gen    uint32
 }

@@ -13,7 +13,7 @@ const (
 
 // applyClone runs Clone (RFC 7862 §15.13).
 func applyClone(tx *fsm.Tx, _ *fsm.Envelope, c *Clone, dst []byte) ([]byte, cluster.Errno) {
-	src, errno := loadFile(tx, c.Src)
+	from, src, errno := cloneSource(tx, c)
 	if errno != cluster.OK {
 		return dst, errno
 	}
@@ -21,7 +21,27 @@ func applyClone(tx *fsm.Tx, _ *fsm.Envelope, c *Clone, dst []byte) ([]byte, clus
 	if errno != cluster.OK {
 		return dst, errno
 	}
-	return cloneFrom(tx, tx, src, to, c, dst)
+	return cloneFrom(tx, from, src, to, c, dst)
+}
+
+// cloneSource returns the source of c, and the reader that has its extents.
+func cloneSource(tx *fsm.Tx, c *Clone) (fsm.Reader, inode, cluster.Errno) {
+	if c.Snapshot == 0 {
+		src, errno := loadFile(tx, c.Src)
+		return tx, src, errno
+	}
+	at, err := View{Reader: tx}.At(c.Snapshot)
+	if err != nil {
+		return nil, inode{}, cluster.ESTALE
+	}
+	src, ok := loadInode(at.Reader, c.Src)
+	switch {
+	case !ok || src.Nlink == 0:
+		return nil, src, cluster.ESTALE
+	case src.Type != cluster.TypeRegular:
+		return nil, src, cluster.EINVAL
+	}
+	return at.Reader, src, cluster.OK
 }
 
 // cloneFrom runs Clone with a source whose extents are in from.
@@ -36,7 +56,7 @@ func cloneFrom(tx *fsm.Tx, from fsm.Reader, src, to inode, c *Clone, dst []byte)
 	if c.DstOff > cluster.MaxFileSize || length > cluster.MaxFileSize-c.DstOff {
 		return dst, cluster.EFBIG
 	}
-	if c.Src == c.Dst && c.SrcOff < c.DstOff+length && c.DstOff < c.SrcOff+length && length > 0 {
+	if c.Src == c.Dst && c.Snapshot == 0 && c.SrcOff < c.DstOff+length && c.DstOff < c.SrcOff+length && length > 0 {
 		return dst, cluster.EINVAL
 	}
 	if length == 0 {

@@ -283,6 +283,8 @@ type Clone struct {
 	// result's Done counts it, too.
 	Base       uint64
 	KillSetGID bool // as in CommitExtents
+	// Snapshot, unless it is 0, is the snapshot that Src is read from. It needs cluster.Level5.
+	Snapshot SnapshotID
 }
 
 // A LockOwner names who holds a byte-range lock, across front-ends and their

@@ -137,6 +137,7 @@ const (
 	cloneKillPriv   byte = 1
 	cloneBase       byte = 2 // Base follows
 	cloneKillSetGID byte = 4
+	cloneSnapshot   byte = 8 // Snapshot follows
 )
 
 // Kind returns KindClone.
@@ -156,10 +157,17 @@ func (c Clone) AppendTo(dst []byte) []byte {
 	if c.KillSetGID {
 		flags |= cloneKillSetGID
 	}
-	if c.Base == 0 {
-		return append(dst, flags)
+	at := len(dst)
+	dst = append(dst, flags)
+	if c.Base != 0 {
+		dst[at] |= cloneBase
+		dst = codec.AppendUvarint(dst, c.Base)
 	}
-	return codec.AppendUvarint(append(dst, flags|cloneBase), c.Base)
+	if c.Snapshot != 0 {
+		dst[at] |= cloneSnapshot
+		dst = codec.AppendUint32(dst, uint32(c.Snapshot))
+	}
+	return dst
 }
 
 func (c *Clone) decode(d *codec.Dec) {
@@ -174,7 +182,10 @@ func (c *Clone) decode(d *codec.Dec) {
 	if flags&cloneBase != 0 {
 		c.Base = d.Uvarint()
 	}
-	if flags&^(cloneKillPriv|cloneBase|cloneKillSetGID) != 0 {
+	if flags&cloneSnapshot != 0 {
+		c.Snapshot = SnapshotID(d.Uint32())
+	}
+	if flags&^(cloneKillPriv|cloneBase|cloneKillSetGID|cloneSnapshot) != 0 {
 		d.FailUnknown()
 	}
 }

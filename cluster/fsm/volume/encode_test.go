@@ -102,6 +102,7 @@ var examples = []struct {
 	{Lock{Ino: 1, Owner: someOwner, Client: 2, Wire: []byte("w"), Start: 3, End: 4, State: &someLockState}, decodeAs[Lock]()},
 	{Create{Dir: 3, Name: "n", Type: cluster.TypeRegular, How: Exclusive, Verifier: 6, Gen: 7, Open: &someOpen}, decodeAs[Create]()},
 	{Clone{Src: 1, Dst: 2, SrcOff: 3, DstOff: 4, Len: 5, Base: 1 << 40}, decodeAs[Clone]()},
+	{Clone{Src: 1, Dst: 2, Len: 5, Base: 6, Snapshot: 7}, decodeAs[Clone]()},
 	{PutState{Ino: 1, State: someLockState}, decodeAs[PutState]()},
 	{PutStates{Files: []FileStates{{Ino: 1, States: []State{someOpen, someLockState}}, {Ino: 2, States: []State{}}}}, decodeAs[PutStates]()},
 	{DropStates{Refs: []StateRef{{Ino: 1 << 40, Other: StateID{1}}, {Ino: 2}}}, decodeAs[DropStates]()},

@@ -38,7 +38,7 @@ const (
 )
 
 // A SnapshotID numbers a volume's snapshots from 1, in order of creation. It is never reused.
-type SnapshotID uint32
+type SnapshotID = cluster.SnapshotID
 
 // afterSnapshots is greater than the ID of any snapshot.
 const afterSnapshots SnapshotID = math.MaxUint32

@@ -94,6 +94,13 @@ func (v View) SnapshotsChanged() (index uint64, at cluster.Time) {
 	return h.index, h.time
 }
 
+// PredatesSnapshots reports whether a live inode existed when a snapshot was last created or deleted.
+func (v View) PredatesSnapshots(ino cluster.Ino) bool {
+	h := loadSnapshotHead(v.Reader)
+	a, ok := v.Inode(ino)
+	return ok && (ino < h.newest.nextIno || a.Btime < h.time)
+}
+
 func storeSnapshot(tx *fsm.Tx, s *Snapshot) {
 	tx.Set(snapshotKey(s.ID), appendSnapshot(nil, s))
 	tx.Emit(EventSnapshots{})

@@ -1,0 +1,184 @@
+package vfs_test
+
+import (
+	"bytes"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+func (e *env) takeSnapshot(name string) vfs.SnapshotID {
+	e.group.do(e, volume.CreateSnapshot{Name: name})
+	s, _ := e.view().SnapshotNamed(name)
+	return s.ID
+}
+
+func (e *env) dropSnapshot(id vfs.SnapshotID) {
+	e.group.do(e, volume.DeleteSnapshot{ID: id})
+	e.group.do(e, volume.SweepSnapshot{ID: id})
+}
+
+func (e *env) wantContent(f vfs.File, want []byte) {
+	e.Helper()
+	a, err := e.Getattr(req(), f)
+	if got := e.read(f, 0, vfs.MaxRead); err != nil || a.Size != uint64(len(want)) || !bytes.Equal(got, want) {
+		e.Errorf("%+v: got %.8q, size %d, %v; want %.8q, size %d", f, got, a.Size, err, want, len(want))
+	}
+}
+
+func errOf[T any](_ T, err error) error          { return err }
+func errOf2[T, U any](_ T, _ U, err error) error { return err }
+
+func TestSnapshotIsIsolatedFromLiveFile(t *testing.T) {
+	e := newEnv(t, relaxed, nil)
+	f, root, data := e.create("f"), e.root(), bytes.Repeat([]byte("old"), 20_000)
+	e.write(f, 0, data, vfs.FileSync)
+	id := e.takeSnapshot("s")
+	old, oldRoot := f.At(id), root.At(id)
+	lock := vfs.Lock{Owner: vfs.LockOwner{1}, Client: 1, End: 9, Exclusive: true}
+	deny := vfs.State{Other: vfs.StateID{1}, Kind: vfs.StateOpen, Client: 1, Access: vfs.ShareWrite, Deny: vfs.ShareRead}
+	e.wantErrno(errors.Join(errOf(e.Lock(req(), f, lock)), e.PutState(req(), f, deny), e.Deallocate(req(), f, 0, 8192)), cluster.OK)
+	e.write(f, 59_999, []byte("dirty"), vfs.Unstable)
+	e.wantContent(old, data)
+	if at, err := e.Seek(req(), old, 0, vfs.SeekHole); at != 60_000 || err != nil {
+		t.Errorf("first hole at %d, %v; want 60000", at, err)
+	}
+
+	e.wantErrno(errors.Join(
+		errOf(e.Lock(req(), old, vfs.Lock{Client: 2, End: 9})), e.Denied(req(), old, vfs.StateID{}, vfs.AccessRead),
+		e.Unlock(req(), old, lock), e.DropState(req(), old, deny.Other, true),
+	), cluster.OK)
+	for file, want := range map[vfs.File]int{f: 1, old: 0} {
+		locks, err := e.Locks(req(), file, 1)
+		states, err2 := e.States(req(), file)
+		if len(locks) != want || len(states) != want || err != nil || err2 != nil {
+			t.Errorf("%+v: locks %v, %v, states %v, %v; want %d of each", file, locks, err, states, err2, want)
+		}
+	}
+
+	for what, err := range map[string]error{
+		"write":       errOf2(e.Write(req(), old, 0, []byte("x"), vfs.Unstable)),
+		"setattr":     errOf(e.Setattr(req(), old, vfs.SetAttr{Mask: cluster.SetMode}, true)),
+		"allocate":    e.Allocate(req(), old, 0, 1),
+		"reserve":     e.Reserve(req(), old, 0, 1),
+		"deallocate":  e.Deallocate(req(), old, 0, 1),
+		"clone":       e.Clone(req(), f, 0, old, 0, 0),
+		"setxattr":    errOf(e.Setxattr(req(), old, "a", nil, vfs.Unchecked)),
+		"removexattr": errOf(e.Removexattr(req(), old, "a")),
+		"lock":        errOf(e.Lock(req(), old, lock)),
+		"open":        e.PutState(req(), old, deny),
+		"create":      errOf(e.Create(req(), root.At(vfs.SnapshotList), "g", vfs.CreateArgs{Type: cluster.TypeDirectory})),
+		"link in":     errOf2(e.Link(req(), f, oldRoot, "g")),
+		"link out":    errOf2(e.Link(req(), old, root, "g")),
+		"rename in":   errOf2(e.Rename(req(), root, "f", oldRoot, "g")),
+		"rename out":  errOf2(e.Rename(req(), oldRoot, "f", root, "g")),
+		"remove":      errOf(e.Remove(req(), oldRoot, "f")),
+		"remove list": errOf(e.Remove(req(), root, vfs.SnapshotDir)),
+	} {
+		if !errors.Is(err, cluster.EROFS) {
+			t.Errorf("%s: got %v, want EROFS", what, err)
+		}
+	}
+
+	r := req()
+	e.wantErrno(errOf(e.Setattr(r, f, vfs.SetAttr{Mask: cluster.SetSize, Size: 9000}, true)), cluster.OK)
+	if a, err := e.Getattr(r, old); a.Size != 60_000 {
+		t.Errorf("after the request truncated the live file: size %d, %v; want 60000", a.Size, err)
+	}
+	e.wantErrno(e.Clone(req(), old, 0, f, 0, 0), cluster.OK)
+	e.check()
+	e.dropSnapshot(id)
+	e.wantContent(f, data)
+	e.wantErrno(e.Clone(req(), old, 0, f, 0, 0), cluster.ESTALE)
+}
+
+// A scanHook calls a function once, before the next range scan.
+type scanHook struct {
+	fsm.Reader
+	before atomic.Pointer[func()]
+	prefix byte
+}
+
+func (h *scanHook) Ascend(lower, upper []byte, fn func(key, val []byte) bool) {
+	if len(lower) > 0 && lower[0] == h.prefix {
+		if before := h.before.Swap(nil); before != nil {
+			(*before)()
+		}
+	}
+	h.Reader.Ascend(lower, upper, fn)
+}
+
+func TestSnapshotDeletedDuringRead(t *testing.T) {
+	for name, test := range map[string]struct {
+		prefix byte
+		read   func(e *env, dir, f vfs.File) error
+	}{
+		"read":      {'E', func(e *env, _, f vfs.File) error { return errOf(e.tryRead(f, 0, 3)) }},
+		"seek":      {'E', func(e *env, _, f vfs.File) error { return errOf(e.Seek(req(), f, 0, vfs.SeekData)) }},
+		"listxattr": {'X', func(e *env, _, f vfs.File) error { return errOf(e.Listxattr(req(), f)) }},
+		"readdir": {'D', func(e *env, dir, _ vfs.File) error {
+			return errOf(e.ReadDir(req(), dir, 0, false, func(*vfs.Dirent) bool { return true }))
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			e := newEnv(t, strict, nil)
+			f, root := e.create("f"), e.root()
+			e.write(f, 0, []byte("old"), vfs.FileSync)
+			e.wantErrno(errOf(e.Setxattr(req(), f, "a", nil, vfs.Unchecked)), cluster.OK)
+			id := e.takeSnapshot("s")
+			e.write(f, 0, []byte("new"), vfs.FileSync)
+			hook := &scanHook{Reader: e.view().Reader, prefix: test.prefix}
+			e.Mount(vfs.Mount{Volume: vfs.Volume{ID: 1}, Changes: 2, Group: e.group, View: volume.View{Reader: hook}, Subscribe: e.group.machine.Subscribe})
+			hook.before.Store(new(func() { e.dropSnapshot(id) }))
+			e.wantErrno(test.read(e, root.At(id), f.At(id)), cluster.ESTALE)
+		})
+	}
+}
+
+type recallRecorder struct {
+	vfs.Watcher
+	seal atomic.Uint64
+}
+
+func (w *recallRecorder) Unsealing(id vfs.SealID) int {
+	w.seal.Store(id.Index)
+	return 0
+}
+
+func TestSnapshotOnLaggingFollower(t *testing.T) {
+	testSeal(t, time.Minute, func(t *testing.T, e *sealEnv) {
+		e.follower.stalled.Store(true)
+		old := e.file.At(e.a.takeSnapshot("s"))
+		e.b.wantErrno(errOf(e.b.Getattr(req(), old)), cluster.EAGAIN)
+		e.follower.stalled.Store(false)
+		e.b.wantContent(old, []byte("old"))
+
+		before := e.a.group.reads.Load()
+		e.b.wantContent(old, []byte("old"))
+		found, seal, err := e.b.FindInSnapshot(req(), old.Volume, old.Snapshot, old.Ino)
+		if n := e.a.group.reads.Load() - before; n != 0 || found != old || err != nil {
+			t.Errorf("found %v, %v with %d read indexes; want %v with none", found, err, n, old)
+		}
+
+		var w recallRecorder
+		defer e.b.Watch(&w)()
+		e.follower.stalled.Store(true)
+		e.a.dropSnapshot(old.Snapshot)
+		time.Sleep(3 * time.Second)
+		for range 2 { // a read index that is not applied must not allow local reads again
+			e.b.wantErrno(errOf(e.b.Getattr(req(), old)), cluster.EAGAIN)
+		}
+		e.follower.stalled.Store(false)
+		time.Sleep(time.Second)
+		e.b.wantErrno(errOf(e.b.Getattr(req(), old)), cluster.ESTALE)
+		if _, sealed := e.b.Sealed(old); sealed || w.seal.Load() != seal.Index {
+			t.Errorf("sealed: %v, recalled seal %d; want false and %d", sealed, w.seal.Load(), seal.Index)
+		}
+	})
+}

@@ -63,6 +63,11 @@ func (c *compound) getattrOp() proto.Status {
 	}
 	asked = c.offered(asked)
 	s, st := c.subject(asked)
+	if st == proto.ErrStale && c.releasesSnapshotState() {
+		encodeBitmap(c.e, bitmap{})
+		c.e.Opaque(nil)
+		return proto.OK
+	}
 	if st != proto.OK {
 		return st
 	}
@@ -146,7 +151,7 @@ func (c *compound) encodeAttr(e *xdr.Encoder, n int, s *subject) {
 		c.noteSize(s)
 		e.Uint64(a.Size)
 	case proto.AttrUniqueHandles:
-		e.Bool(len(c.view.Scopes(s.file.Volume)) == 0)
+		e.Bool(len(c.view.Scopes(s.file.Volume)) == 0 && s.file.Live())
 	case proto.AttrLinkSupport, proto.AttrSymlinkSupport,
 		proto.AttrCansettime, proto.AttrCasePreserving, proto.AttrChownRestricted,
 		proto.AttrHomogeneous, proto.AttrNoTrunc:
@@ -167,7 +172,7 @@ func (c *compound) encodeAttr(e *xdr.Encoder, n int, s *subject) {
 	case proto.AttrFilehandle:
 		e.Opaque(c.p.guard.AppendHandle(c.handle[:0], guard.Handle{File: s.file, Scope: s.scope}))
 	case proto.AttrFileid:
-		e.Uint64(uint64(s.file.Ino))
+		e.Uint64(uint64(s.file.ID()))
 	case proto.AttrFilesAvail:
 		e.Uint64(s.space.AvailFiles)
 	case proto.AttrFilesFree:

@@ -65,9 +65,12 @@ func (j *copyJob) record() vfs.State {
 	e.Uint32(uint32(j.status))
 	e.Uint64(j.done.Load())
 	e.Uint64(uint64(j.verifier))
-	if j.scope.Ino != 0 { // only with exports, which older releases lack
+	if j.scope.Ino != 0 || !j.src.Live() { // only with exports or snapshots, which older releases lack
 		e.Uint64(uint64(j.scope.Ino))
 		e.Uint32(j.scope.Gen)
+	}
+	if !j.src.Live() {
+		e.Uint32(uint32(j.src.Snapshot))
 	}
 	return vfs.State{Other: j.id, Kind: vfs.StateCopy, Client: j.client, Owner: e.Bytes()}
 }
@@ -88,7 +91,12 @@ func recordedJob(dst vfs.File, s *vfs.State) (*copyJob, bool) {
 	}
 	j.verifier = vfs.Verifier(d.Uint64())
 	if d.Remaining() > 0 {
-		j.scope = vfs.File{Volume: dst.Volume, Ino: vfs.Ino(d.Uint64()), Gen: d.Uint32()}
+		if ino, gen := vfs.Ino(d.Uint64()), d.Uint32(); ino != 0 {
+			j.scope = vfs.File{Volume: dst.Volume, Ino: ino, Gen: gen}
+		}
+	}
+	if d.Remaining() > 0 {
+		j.src.Snapshot = vfs.SnapshotID(d.Uint32())
 	}
 	return j, d.Err() == nil
 }

@@ -43,7 +43,7 @@ func (c *compound) delegate(a *openArgs, o *foundFile) {
 			return
 		}
 	}
-	if c.p.cfg.Delegate == nil || c.minor == 0 {
+	if c.p.cfg.Delegate == nil || c.minor == 0 || !f.Live() {
 		c.noDelegation(a.wants, proto.WNDNotSuppFtype)
 		return
 	}

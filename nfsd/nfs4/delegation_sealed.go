@@ -79,11 +79,11 @@ func (p *Program) grantSealed(d *state.Delegation, seal vfs.SealID) bool {
 // restoreSealed restores the delegation sid if a previous front-end granted it under a
 // seal that is still in force. Otherwise sid stays unknown, and counts as revoked.
 func (c *compound) restoreSealed(sid state.Stateid) proto.Status {
-	volume, ino, ok := sid.SealedInode()
+	claimed, ok := sid.SealedFile()
 	if !ok || c.p.seals == nil || c.minor == 0 || !c.p.state.Restorable(c.client, sid) {
 		return proto.OK
 	}
-	f, seal, err := c.p.seals.FindSealed(&c.req, volume, ino)
+	f, seal, err := c.findSealed(claimed)
 	if err != nil {
 		// Linux holds back all requests while it tests stateids, so an unavailable
 		// volume must not delay it indefinitely.
@@ -96,10 +96,18 @@ func (c *compound) restoreSealed(sid state.Stateid) proto.Status {
 	mu := c.p.fileLock(c.client.ID, f)
 	mu.Lock()
 	defer mu.Unlock()
-	if d := c.p.state.RestoreSealed(c.client, sid, f, c.view.Scopes(volume), seal); d != nil && !c.p.grantSealed(d, seal) {
+	if d := c.p.state.RestoreSealed(c.client, sid, f, c.view.Scopes(f.Volume), seal); d != nil && !c.p.grantSealed(d, seal) {
 		return proto.ErrDelay // the retry finds out whether the seal has ended
 	}
 	return proto.OK
+}
+
+// findSealed completes the file that the stateid of a sealed delegation names.
+func (c *compound) findSealed(f vfs.File) (vfs.File, vfs.SealID, error) {
+	if fs, ok := c.p.seals.(vfs.SnapshotFinder); ok && !f.Live() {
+		return fs.FindInSnapshot(&c.req, f.Volume, f.Snapshot, f.Ino)
+	}
+	return c.p.seals.FindSealed(&c.req, f.Volume, f.Ino)
 }
 
 // noteDirectory records, for getDirDelegation, which version of a directory the client is sent.

@@ -83,6 +83,9 @@ func (c *compound) opened(sid state.Stateid, f vfs.File, access uint32) (other b
 	if st := c.restoreSealed(sid); st != proto.OK {
 		return false, st
 	}
+	if access == proto.ShareAccessRead && c.p.state.InheritedLock(c.client, sid, f) {
+		return true, proto.OK
+	}
 	uid := c.req.Cred().UID
 	other, st = c.p.state.CheckIO(c.client, sid, f, access, uid)
 	if c.learn(&st, sid, f) {

@@ -106,6 +106,9 @@ func (c *compound) lock() proto.Status {
 	if reclaim && !c.p.state.MayReclaim(c.client, c.p.cfg.Now()) {
 		return proto.ErrNoGrace
 	}
+	if !fresh && c.inheritedLock(la.Open) {
+		return c.relockInherited(la.Open, excl)
+	}
 	la.Digest = c.p.digest(c.client.LockName(), string(owner))
 	l, st := c.lockState(&la, fresh)
 	if c.learn(&st, la.Open, c.cur) {
@@ -275,6 +278,9 @@ func (c *compound) locku() proto.Status {
 		return st
 	}
 	sid = c.resolve(sid)
+	if c.inheritedLock(sid) {
+		return c.relockInherited(sid, false)
+	}
 	l, st := c.p.state.LockFind(c.client, sid, c.cur)
 	if c.learn(&st, sid, c.cur) {
 		l, st = c.p.state.LockFind(c.client, sid, c.cur)

@@ -189,7 +189,14 @@ func (c *compound) lock40() proto.Status {
 	if fresh && sid.Kind() == state.KindLock {
 		return proto.ErrBadStateid // or its owner would be both owners, and wait for itself
 	}
+	do := func() proto.Status {
+		*c.d = args
+		return c.lock()
+	}
 	o, st := c.ownerOf(sid)
+	if st == state.Unknown && c.inheritedLock(sid) {
+		return c.orderedAnyway(proto.OpLock, sid, owners[0].seq, do)
+	}
 	if st != proto.OK {
 		return c.notOrdered(proto.OpLock, sid, owners[0].seq, st)
 	}
@@ -206,10 +213,7 @@ func (c *compound) lock40() proto.Status {
 		}
 		n = 2
 	}
-	return c.ordered(proto.OpLock, func() proto.Status {
-		*c.d = args
-		return c.lock()
-	}, owners[:n]...)
+	return c.ordered(proto.OpLock, do, owners[:n]...)
 }
 
 // lockt40 is LOCKT (RFC 7530 §16.11).
@@ -237,14 +241,18 @@ func (c *compound) locku40() proto.Status {
 	if c.d.Err() != nil {
 		return proto.ErrBadxdr
 	}
+	do := func() proto.Status {
+		*c.d = args
+		return c.locku()
+	}
 	o, st := c.ownerOf(sid)
+	if st == state.Unknown && c.inheritedLock(sid) {
+		return c.orderedAnyway(proto.OpLocku, sid, seq, do)
+	}
 	if st != proto.OK {
 		return c.notOrdered(proto.OpLocku, sid, seq, st)
 	}
-	return c.ordered(proto.OpLocku, func() proto.Status {
-		*c.d = args
-		return c.locku()
-	}, sequenced{o, seq})
+	return c.ordered(proto.OpLocku, do, sequenced{o, seq})
 }
 
 // rflagsAt is where OPEN's result has its flags: after the stateid and change_info4.

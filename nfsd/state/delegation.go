@@ -408,7 +408,7 @@ func (m *Manager) delegation(c *Client, sid Stateid) (*Delegation, proto.Status)
 		return nil, proto.ErrExpired
 	case d == nil && c.unadopted.Load() && otherAccess(sid.Other)&proto.ShareAccessWrite != 0:
 		return nil, proto.ErrDelay
-	case d == nil && c.loaded && (sid.Other[0] == sealedTag || otherSlot(sid.Other) == c.Slot):
+	case d == nil && c.loaded && (isSealed(sid.Other) || otherSlot(sid.Other) == c.Slot):
 		return nil, Unknown
 	case d == nil || sid.Seq > 1:
 		return nil, proto.ErrBadStateid

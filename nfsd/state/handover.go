@@ -36,6 +36,9 @@ func (m *Manager) Opens(size int) (parts [][]byte) {
 			if mustRecord(o.access, o.deny) || len(o.records()) > 0 || recorded[o] || o.unconfirmed {
 				continue
 			}
+			if !o.file.Live() {
+				continue // it keeps no file alive, and its stateid restores it
+			}
 			if e.Len()+maxOpenSize > size {
 				parts = append(parts, e.Bytes())
 				e = newPart()

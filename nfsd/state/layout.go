@@ -24,7 +24,7 @@ func (m *Manager) IssuedForReading(client uint64, sid Stateid, f, scope vfs.File
 	if sid.sealedFor(f) {
 		return m.sealedMAC(c, sid.Other, f, scope, seal) == [3]byte(sid.Other[macAt:])
 	}
-	return (sid.Kind() == KindOpen || sid.Kind() == KindDelegation) &&
+	return (sid.Kind() == KindOpen || sid.Kind() == KindDelegation || sid.Kind() == KindLock && !f.Live()) &&
 		otherAccess(sid.Other) == proto.ShareAccessRead && m.genuine(c, sid.Other, f)
 }
 

@@ -120,3 +120,10 @@ func (m *Manager) learnLock(c *Client, o *Open, s *vfs.State, locks []vfs.Lock) 
 	c.locks[l.key] = l
 	m.table.put(l.other, &l.holding)
 }
+
+// InheritedLock reports whether sid is a lock stateid that a previous front-end gave to c for
+// a file in a snapshot. Such locks conflict with nothing and are not recorded, so the stateid
+// stays usable without any state. The caller must check the user's permission.
+func (m *Manager) InheritedLock(c *Client, sid Stateid, f vfs.File) bool {
+	return !f.Live() && c.loaded && sid.Kind() == KindLock && m.table.get(sid.Other) == nil && m.genuine(c, sid.Other, f)
+}

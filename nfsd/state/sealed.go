@@ -22,28 +22,45 @@ import (
 // test all its delegations (see Revoked) and restores those whose seal is still in force.
 const sealedTag = byte(KindDelegation)<<4 | 0x08 | proto.ShareAccessRead
 
+// snapshotTag replaces sealedTag for a file in a snapshot, whose id follows the inode.
+const snapshotTag = sealedTag | 0x04
+
+func isSealed(o vfs.StateID) bool { return o[0] == sealedTag || o[0] == snapshotTag }
+
 // Sealed reports whether d was granted in a sealed tree. The caller does not hold the
 // file of such a delegation open.
-func (d *Delegation) Sealed() bool { return d.other[0] == sealedTag }
+func (d *Delegation) Sealed() bool { return isSealed(d.other) }
 
 // SealedInode returns the inode that the stateid of a sealed delegation claims to be
 // for. It returns false for any other stateid.
 func (s Stateid) SealedInode() (vfs.VolumeID, vfs.Ino, bool) {
-	if s.Other[0] != sealedTag {
-		return 0, 0, false
+	f, ok := s.SealedFile()
+	return f.Volume, f.Ino, ok && f.Live()
+}
+
+// SealedFile is like SealedInode, but also accepts a delegation in a snapshot. The result has no Gen.
+func (s Stateid) SealedFile() (vfs.File, bool) {
+	if !isSealed(s.Other) {
+		return vfs.File{}, false
 	}
-	volume, n := binary.Uvarint(s.Other[1:macAt])
-	if n <= 0 || volume > math.MaxUint32 {
-		return 0, 0, false
+	rest, ok := s.Other[1:macAt], true
+	next := func(limit uint64) uint64 {
+		v, n := binary.Uvarint(rest)
+		rest, ok = rest[max(n, 0):], ok && n > 0 && v <= limit
+		return v
 	}
-	ino, n := binary.Uvarint(s.Other[1+n : macAt])
-	return vfs.VolumeID(volume), vfs.Ino(ino), n > 0
+	f := vfs.File{Volume: vfs.VolumeID(next(math.MaxUint32)), Ino: vfs.Ino(next(math.MaxUint64))}
+	if s.Other[0] == snapshotTag {
+		f.Snapshot = vfs.SnapshotID(next(math.MaxUint32))
+	}
+	return f, ok
 }
 
 // sealedFor reports whether s claims to be a sealed delegation of f.
 func (s Stateid) sealedFor(f vfs.File) bool {
-	volume, ino, ok := s.SealedInode()
-	return ok && volume == f.Volume && ino == f.Ino
+	claimed, ok := s.SealedFile()
+	claimed.Gen = f.Gen
+	return ok && claimed == f
 }
 
 // sealedOther returns a new stateid, or false if the numbers of f leave no space for a
@@ -51,6 +68,10 @@ func (s Stateid) sealedFor(f vfs.File) bool {
 func (m *Manager) sealedOther(c *Client, f, scope vfs.File, seal vfs.SealID, salt []byte) (o vfs.StateID, ok bool) {
 	b := append(o[:0], sealedTag)
 	b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(f.Volume)), uint64(f.Ino))
+	if !f.Live() {
+		b[0] = snapshotTag
+		b = binary.AppendUvarint(b, uint64(f.Snapshot))
+	}
 	if len(b) >= macAt {
 		return o, false
 	}
@@ -88,7 +109,7 @@ func (m *Manager) OfferSealed(c *Client, f, scope vfs.File, seal vfs.SealID, uid
 // Restorable reports whether sid may be a sealed delegation from a previous front-end
 // that has not been restored.
 func (m *Manager) Restorable(c *Client, sid Stateid) bool {
-	if !c.loaded || sid.Other[0] != sealedTag {
+	if !c.loaded || !isSealed(sid.Other) {
 		return false
 	}
 	c.mu.Lock()

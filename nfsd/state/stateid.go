@@ -97,6 +97,9 @@ func (m *Manager) mac(c *Client, o *vfs.StateID, f vfs.File) [3]byte {
 	binary.BigEndian.PutUint32(b[:], uint32(f.Volume))
 	binary.BigEndian.PutUint64(b[4:], uint64(f.Ino))
 	binary.BigEndian.PutUint32(b[12:], f.Gen)
+	if !f.Live() {
+		return m.keyed('m', c.ID, b[:], o[:macAt], binary.BigEndian.AppendUint32(nil, uint32(f.Snapshot)))
+	}
 	return m.keyed('m', c.ID, b[:], o[:macAt])
 }
 

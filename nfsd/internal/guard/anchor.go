@@ -11,6 +11,9 @@ import (
 // judged by its current location, however its handle was obtained. Other files do not
 // record their parents, so they keep the handle's scope, which may be zero.
 func (v *View) anchor(r *vfs.Request, h Handle, in volumeGrants) (vfs.File, error) {
+	if !h.File.Live() {
+		return v.snapshotAnchor(r, h, in)
+	}
 	if in.subdirs[h.File] != nil {
 		return h.File, nil
 	}

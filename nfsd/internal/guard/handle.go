@@ -15,12 +15,12 @@ type Handle struct {
 	File vfs.File
 	// Scope is the exported subdirectory below which File was found: the handle must prove
 	// that, because only directories know their parent. With the zero Scope, the encoding
-	// is the file system's own.
+	// is the file system's own. Directories in snapshots use it differently: see snapshot.go.
 	Scope vfs.File
 }
 
 // A scoped handle, big-endian: version (1 byte), volume (4), inode (8), generation (4),
-// snapshot (4, always 0), the scope's inode (8) and generation (4), MAC of all that (16).
+// snapshot (4), the scope's inode (8) and generation (4), MAC of all that (16).
 const (
 	scopedVersion = 2
 	scopedBody    = 1 + 4 + 8 + 4 + 4 + 8 + 4
@@ -35,7 +35,7 @@ func (g *Guard) AppendHandle(dst []byte, h Handle) []byte {
 	be, start := binary.BigEndian, len(dst)
 	dst = be.AppendUint32(append(dst, scopedVersion), uint32(h.File.Volume))
 	dst = be.AppendUint32(be.AppendUint64(dst, uint64(h.File.Ino)), h.File.Gen)
-	dst = be.AppendUint32(dst, 0)
+	dst = be.AppendUint32(dst, uint32(h.File.Snapshot))
 	dst = be.AppendUint32(be.AppendUint64(dst, uint64(h.Scope.Ino)), h.Scope.Gen)
 	mac := g.mac(dst[start:])
 	return append(dst, mac[:]...)
@@ -51,12 +51,9 @@ func (g *Guard) ParseHandle(b []byte) (Handle, error) {
 	if mac := g.mac(b[:scopedBody]); subtle.ConstantTimeCompare(mac[:], b[scopedBody:]) != 1 {
 		return Handle{}, cluster.EBADHANDLE
 	}
-	if be.Uint32(b[17:]) != 0 {
-		return Handle{}, cluster.ESTALE
-	}
 	volume := vfs.VolumeID(be.Uint32(b[1:]))
 	return Handle{
-		File:  vfs.File{Volume: volume, Ino: vfs.Ino(be.Uint64(b[5:])), Gen: be.Uint32(b[13:])},
+		File:  vfs.File{Volume: volume, Ino: vfs.Ino(be.Uint64(b[5:])), Gen: be.Uint32(b[13:]), Snapshot: vfs.SnapshotID(be.Uint32(b[17:]))},
 		Scope: vfs.File{Volume: volume, Ino: vfs.Ino(be.Uint64(b[21:])), Gen: be.Uint32(b[29:])},
 	}, nil
 }

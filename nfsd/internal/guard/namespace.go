@@ -41,10 +41,10 @@ func (v *View) Enter(r *vfs.Request, h Handle) (Object, error) {
 
 // locate gives h the nearest export at or above dir. Without one, h can still be a pseudo-directory.
 func (v *View) locate(r *vfs.Request, h Handle, dir vfs.File, in volumeGrants) (Object, error) {
-	g := in.subdirs[dir]
+	g := in.subdirs[dir.At(0)]
 	if g == nil && len(in.subdirs) > 0 {
 		err := v.ascend(r, dir, func(parent vfs.File) bool {
-			g = in.subdirs[parent]
+			g = in.subdirs[parent.At(0)]
 			return g == nil
 		})
 		if err != nil {
@@ -88,6 +88,9 @@ func (v *View) ascend(r *vfs.Request, dir vfs.File, visit func(vfs.File) bool) e
 // leadsToExport returns nil if dir is an ancestor of a reachable export. Ancestors are not
 // cached, because a rename on any node changes them.
 func (v *View) leadsToExport(r *vfs.Request, dir vfs.File) error {
+	if !dir.Live() {
+		return cluster.ESTALE
+	}
 	result := cluster.ESTALE
 	for export, g := range v.volumes[dir.Volume].subdirs {
 		found := dir.Ino == cluster.RootIno
@@ -111,7 +114,10 @@ func (v *View) leadsToExport(r *vfs.Request, dir vfs.File) error {
 }
 
 // entry returns the object of an entry of dir. If that is Pseudo, it may be hidden.
-func (v *View) entry(dir *Object, f vfs.File) Object {
+func (v *View) entry(dir *Object, f vfs.File, kind vfs.FileType) Object {
+	if !dir.File.Live() && kind == cluster.TypeDirectory {
+		return v.snapshotSubdirectory(dir, f)
+	}
 	if dir.File == vfs.Root {
 		return Object{Handle{File: f}, v.grantsIn(f.Volume).whole}
 	}
@@ -124,10 +130,13 @@ func (v *View) entry(dir *Object, f vfs.File) Object {
 // Lookup is vfs.FS.Lookup. r has the credential for dir; the result may need another.
 func (v *View) Lookup(r *vfs.Request, dir *Object, name string) (Object, vfs.Attr, error) {
 	f, attr, err := v.guard.fs.Lookup(r, dir.File, name)
+	if err == nil && dir.File.Snapshot == vfs.SnapshotList {
+		err = v.checkVersion(r, dir, f)
+	}
 	if err != nil {
 		return Object{}, attr, err
 	}
-	o := v.entry(dir, f)
+	o := v.entry(dir, f, attr.Type)
 	if !o.Pseudo() {
 		return o, attr, o.Refusal()
 	}
@@ -145,6 +154,8 @@ func (v *View) Parent(r *vfs.Request, dir *Object) (o Object, attr vfs.Attr, err
 	switch {
 	case err != nil:
 		return o, attr, err
+	case !f.Live():
+		return v.snapshotParent(r, dir, f, attr)
 	case f == vfs.Root:
 		o, err = v.Root()
 	default:
@@ -168,6 +179,9 @@ func (v *View) Adjust(o *Object, attr *vfs.Attr) {
 // ReadDir is vfs.FS.ReadDir without hidden entries. fn must reveal neither the handle nor
 // the attributes of an entry that has a Refusal.
 func (v *View) ReadDir(r *vfs.Request, dir *Object, cookie uint64, attrs bool, fn func(*vfs.Dirent, Object) bool) (eof bool, err error) {
+	if dir.File.Snapshot == vfs.SnapshotList {
+		return v.readVersions(r, dir, cookie, attrs, fn)
+	}
 	filter := dir.Pseudo() || dir.File == vfs.Root
 	var ancestors map[vfs.File]bool
 	if filter {
@@ -176,7 +190,7 @@ func (v *View) ReadDir(r *vfs.Request, dir *Object, cookie uint64, attrs bool, f
 		}
 	}
 	return v.guard.fs.ReadDir(r, dir.File, cookie, attrs, func(d *vfs.Dirent) bool {
-		o := v.entry(dir, d.File)
+		o := v.entry(dir, d.File, d.Type)
 		switch {
 		case !filter:
 			return fn(d, o)

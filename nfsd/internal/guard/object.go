@@ -18,7 +18,9 @@ type Object struct {
 func (o *Object) Pseudo() bool { return o.grant == nil }
 
 // ReadOnly reports whether changes to o must fail with EROFS.
-func (o *Object) ReadOnly() bool { return o.grant == nil || o.grant.ReadOnly || o.grant.refusal != nil }
+func (o *Object) ReadOnly() bool {
+	return o.grant == nil || o.grant.ReadOnly || o.grant.refusal != nil || !o.File.Live()
+}
 
 // Refusal returns the error with which the View refused o, or nil.
 func (o *Object) Refusal() error {

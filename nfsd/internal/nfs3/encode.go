@@ -54,7 +54,7 @@ func (r *request) putAttr(f vfs.File, a *vfs.Attr) error {
 	e.Uint32(a.Major)
 	e.Uint32(a.Minor)
 	e.Uint64(volume.FSID.Major ^ volume.FSID.Minor)
-	e.Uint64(uint64(f.Ino))
+	e.Uint64(uint64(f.ID()))
 	r.putTime(a.Atime)
 	r.putTime(mtime)
 	r.putTime(ctime)

@@ -43,7 +43,7 @@ func (r *request) readdir() error {
 	r.putOperand(dir)
 	r.e.Uint64(0) // cookieverf
 	if cookie < cookieDot {
-		l.putDot(".", cookieDot, dir.File.Ino)
+		l.putDot(".", cookieDot, dir.File.ID())
 	}
 	if cookie < cookieDotDot {
 		l.putDot("..", cookieDotDot, dir.attr.Parent)
@@ -71,7 +71,7 @@ func (r *request) readdir() error {
 func (l *listing) putDot(name string, cookie uint64, fileid vfs.Ino) {
 	e := entry{fileid: fileid, name: name, cookie: cookie}
 	if o, attr, err := l.r.find(name); err == nil {
-		e.fileid, e.detailed, e.handle, e.attr = o.File.Ino, l.detailed, o.Handle, attr
+		e.fileid, e.detailed, e.handle, e.attr = o.File.ID(), l.detailed, o.Handle, attr
 	}
 	l.put(&e)
 }

@@ -1,0 +1,112 @@
+package nfs3
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/exports"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+func (r *rig) walk(f []byte, path string) []byte {
+	r.Helper()
+	for name := range strings.SplitSeq(path, "/") {
+		f = r.lookup(f, name)
+	}
+	return f
+}
+
+// wantEntries checks a listing without its dot entries, and that LOOKUP gives the same handles.
+func (r *rig) wantEntries(dir []byte, want string) {
+	r.Helper()
+	var names []string
+	for _, e := range r.ok(procReaddirplus, dir, uint64(0), uint64(0), 4096, 4096).entries[2:] {
+		names = append(names, e.name)
+		equal(r, "handle of "+e.name, string(e.handle), string(r.lookup(dir, e.name)))
+	}
+	equal(r, "entries", strings.Join(names, " "), want)
+}
+
+func TestSnapshotDirectory(t *testing.T) {
+	r := newRig(t)
+	f := r.create("f", 0o644)
+	r.want(errNoent, r.message(procLookup, r.root, ".snapshot"))
+	r.group.do(volume.CreateSnapshot{Name: "s"}, volume.CreateSnapshot{Name: "t"})
+	list := r.lookup(r.root, ".snapshot")
+	dir, old := r.lookup(list, "s"), r.walk(list, "s/f")
+	r.wantEntries(r.root, "f")
+	r.want(errNoent, r.message(procLookup, r.mkdir("new"), ".snapshot"))
+	r.wantEntries(list, "s t")
+	r.wantEntries(dir, "f")
+	ids := map[uint64]bool{}
+	for _, h := range [][]byte{r.root, list, dir, f, old, r.walk(list, "t/f")} {
+		ids[r.attr(h).fileid] = true
+	}
+	equal(t, "distinct fileids", len(ids), 6)
+
+	r.failOver()
+	for _, d := range [][]byte{list, dir} {
+		for _, m := range r.changes(d, old) {
+			r.want(errRofs, m)
+		}
+		for _, m := range r.queries(d, old) {
+			r.want(statusOK, m)
+		}
+	}
+	r.group.do(volume.DeleteSnapshot{ID: 1}, volume.CreateSnapshot{Name: "s"})
+	for _, m := range r.queries(dir, old) {
+		r.want(errStale, m)
+	}
+	equal(t, "a real entry", r.file(r.mkdir(".snapshot")), r.file(r.lookup(r.root, ".snapshot")))
+}
+
+func TestSnapshotDirectoryNeedsLevel5(t *testing.T) {
+	r := newRigAt(t, cluster.Level4, cluster.Class{Copies: 1})
+	r.group.do(volume.CreateSnapshot{Name: "s"})
+	r.want(errNoent, r.message(procLookup, r.root, ".snapshot"))
+}
+
+func TestSnapshotStaysInExport(t *testing.T) {
+	r := newRig(t)
+	pub := r.mkdir("pub")
+	mkdir := func(dir []byte, name string) []byte { return r.ok(procMkdir, dir, name, withMode(0o777)).opaque }
+	r.mkdir("in")
+	mkdir(pub, "out")
+	nested := mkdir(pub, "nested")
+	r.ok(procCreate, mkdir(nested, "sub"), "f", 1, withMode(0o600))
+	r.create("secret", 0o644)
+	r.group.do(volume.CreateSnapshot{Name: "s"})
+	var outside [][]byte
+	for _, path := range []string{".snapshot", ".snapshot/s", ".snapshot/s/secret", "in/.snapshot/s", "pub/out/.snapshot"} {
+		outside = append(outside, r.walk(r.root, path))
+	}
+	throughRoot, movedOut := r.walk(r.root, ".snapshot/s/pub"), r.walk(pub, "out/.snapshot/s")
+	r.ok(procRename, r.root, "in", pub, "in")
+	r.ok(procRename, pub, "out", r.root, "out")
+	r.group.do(volume.CreateSnapshot{Name: "t"})
+
+	r.export(r.file(nested), "root_squash")
+	inner := r.table.Load().Exports
+	r.export(r.file(pub), "rw,no_root_squash")
+	r.table.Store(&exports.Table{Exports: append(inner, r.table.Load().Exports...)})
+	for _, h := range outside {
+		r.want(errStale, r.message(procGetattr, h))
+	}
+	for _, h := range [][]byte{throughRoot, movedOut} {
+		equal(t, "parent outside the export", r.file(r.lookup(h, "..")), r.file(h))
+	}
+	r.wantEntries(r.walk(pub, "in/.snapshot"), "t")
+	r.want(errNoent, r.message(procLookup, r.walk(pub, "in/.snapshot"), "s"))
+	for _, path := range []string{".snapshot/s/out", ".snapshot/s/nested/sub", "nested/.snapshot/s/sub", "in/.snapshot/t"} {
+		dir := pub
+		for name := range strings.SplitSeq(path, "/") {
+			next := r.lookup(dir, name)
+			equal(t, "parent of "+name+" in "+path, string(r.lookup(next, "..")), string(dir))
+			dir = next
+		}
+	}
+	squashed := r.walk(pub, ".snapshot/s/nested/sub/f")
+	equal(t, "root's rights in the nested export", r.ok(procAccess, squashed, int(vfs.AccessRead)).numbers[0], 0)
+}

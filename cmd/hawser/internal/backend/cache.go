@@ -52,13 +52,16 @@ func (b *Backend) Warm(ctx context.Context, req admin.WarmRequest, progress func
 	case req.Pin && req.TTL == 0:
 		q.PinFor = warm.Forever
 	}
-	v, root, err := b.Lookup(ctx, req.Path)
+	tree, err := b.lookupVersion(ctx, req.Path)
 	if err != nil {
 		return nil, err
 	}
-	q.Volume = v.Info.ID
+	q.Volume = tree.volume.Info.ID
 	reported, active := time.Now(), true
-	err = warm.Walk(ctx, v.View, root, func(frames []warm.Frame, counts warm.Counts) error {
+	err = warm.Walk(ctx, tree.view, tree.root, func(frames []warm.Frame, counts warm.Counts) error {
+		if err := tree.check(); err != nil {
+			return err
+		}
 		q.Frames = frames
 		if active = run.call(ctx, q, counts); !active {
 			return context.Canceled

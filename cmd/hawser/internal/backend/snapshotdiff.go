@@ -21,13 +21,9 @@ var errDiffFull = errors.New("too many changes")
 
 // inodeAt returns the inode at a path within a volume, or 0. It follows no symbolic links.
 func inodeAt(v volume.View, name string) cluster.Ino {
-	ino := cluster.RootIno
-	for _, part := range strings.FieldsFunc(name, func(r rune) bool { return r == '/' }) {
-		e, ok := v.Lookup(ino, part)
-		if !ok {
-			return 0
-		}
-		ino = e.Ino
+	ino, missing := descend(v, cluster.RootIno, strings.FieldsFunc(name, func(r rune) bool { return r == '/' }))
+	if len(missing) > 0 {
+		return 0
 	}
 	return ino
 }

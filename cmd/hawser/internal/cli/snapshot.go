@@ -41,7 +41,7 @@ func snapshotCommand[T any](s *shared, cmd *cobra.Command, request func(context.
 func (s *shared) snapshotCreate() *cobra.Command {
 	return snapshotCommand(s, &cobra.Command{
 		Use: "create VOLUME NAME", Short: "Take a snapshot of a volume", Args: cobra.ExactArgs(2),
-		Long:    "Take a snapshot of a volume. It contains every write that was acknowledged as stable.",
+		Long:    "Take a snapshot of a volume. It contains every write that was acknowledged as stable.\nClients read it at .snapshot/NAME in any directory.",
 		Example: "  hawser snapshot create /main monday",
 	}, func(ctx context.Context, c *admin.Client, args []string) (admin.Snapshot, error) {
 		return c.CreateSnapshot(ctx, admin.SnapshotRequest{Volume: args[0], Name: args[1]})

@@ -19,7 +19,7 @@ func (s *shared) datasetWarm() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "warm PATH", Short: "Preload a dataset into the nodes' caches", Args: cobra.ExactArgs(1),
 		Long: "Load the files under PATH into each node's disk cache, or into memory if the node has no cache.disk.\n" +
-			"PATH starts with the volume name. Repeat the command to resume it or to add files that have changed.\n\n" +
+			"PATH starts with the volume name, and may lead into .snapshot/NAME.\nRepeat the command to resume it or to add files that have changed.\n\n" +
 			"Pinned data may fill 80% of a cache. Pins survive a restart only in the disk cache.",
 	}
 	cmd.Flags().BoolVar(&req.Pin, "pin", false, "protect the data from eviction until 'hawser dataset unpin'")

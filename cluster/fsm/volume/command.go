@@ -267,6 +267,8 @@ type Punch struct {
 	// raises View.Reserved above Capacity. It needs feature level 4.
 	Reserve  bool
 	Capacity uint64
+	// CountReserved makes reservations count toward MaxPunch. It needs feature level 5.
+	CountReserved bool
 }
 
 // Clone makes [DstOff, DstOff+Len) of Dst share the data of [SrcOff,
@@ -281,6 +283,8 @@ type Clone struct {
 	// result's Done counts it, too.
 	Base       uint64
 	KillSetGID bool // as in CommitExtents
+	// Snapshot, unless it is 0, is the snapshot that Src is read from. It needs cluster.Level5.
+	Snapshot SnapshotID
 }
 
 // A LockOwner names who holds a byte-range lock, across front-ends and their

@@ -35,6 +35,9 @@ var _ SealFS = (*System)(nil)
 // Sealed implements SealFS.
 func (s *System) Sealed(f File) (SealID, bool) {
 	if m := (*s.mounts.Load())[f.Volume]; m != nil {
+		if !f.Live() {
+			return m.snapshots.sealOf(f.Snapshot)
+		}
 		if a, ok := m.sealed.leased(f); ok && (!s.cfg.NoSealLeaseReads || m.sealInForce(a.Seal)) {
 			return SealID{Volume: m.ID, Index: a.Seal}, true
 		}
@@ -72,6 +75,9 @@ func (l *sealLease) covers(a *Attr) bool {
 	t := l.term.Load()
 	return t != nil && t.seals[a.Seal]
 }
+
+// needed reports whether the lease has anything to cover.
+func (l *sealLease) needed() bool { return l.term.Load() != nil }
 
 // renew extends the lease if the volume has sealed trees.
 func (l *sealLease) renew() {

@@ -63,6 +63,11 @@ func (c *compound) getattrOp() proto.Status {
 	}
 	asked = c.offered(asked)
 	s, st := c.subject(asked)
+	if st == proto.ErrStale && c.releasesSnapshotState() {
+		encodeBitmap(c.e, bitmap{})
+		c.e.Opaque(nil)
+		return proto.OK
+	}
 	if st != proto.OK {
 		return st
 	}
@@ -146,7 +151,7 @@ func (c *compound) encodeAttr(e *xdr.Encoder, n int, s *subject) {
 		c.noteSize(s)
 		e.Uint64(a.Size)
 	case proto.AttrUniqueHandles:
-		e.Bool(len(c.view.Scopes(s.file.Volume)) == 0)
+		e.Bool(len(c.view.Scopes(s.file.Volume)) == 0 && s.file.Live())
 	case proto.AttrLinkSupport, proto.AttrSymlinkSupport,
 		proto.AttrCansettime, proto.AttrCasePreserving, proto.AttrChownRestricted,
 		proto.AttrHomogeneous, proto.AttrNoTrunc:
@@ -167,7 +172,7 @@ func (c *compound) encodeAttr(e *xdr.Encoder, n int, s *subject) {
 	case proto.AttrFilehandle:
 		e.Opaque(c.p.guard.AppendHandle(c.handle[:0], guard.Handle{File: s.file, Scope: s.scope}))
 	case proto.AttrFileid:
-		e.Uint64(uint64(s.file.Ino))
+		e.Uint64(uint64(s.file.ID()))
 	case proto.AttrFilesAvail:
 		e.Uint64(s.space.AvailFiles)
 	case proto.AttrFilesFree:
@@ -194,11 +199,13 @@ func (c *compound) encodeAttr(e *xdr.Encoder, n int, s *subject) {
 	case proto.AttrOwnerGroup:
 		encodeNumber(e, a.GID)
 	case proto.AttrQuotaUsed:
-		e.Uint64(s.space.UsedBytes) // all of the volume is under one limit: that of its disks
+		e.Uint64(s.space.UsedBytes)
 	case proto.AttrRawdev:
 		e.Uint32(a.Major)
 		e.Uint32(a.Minor)
-	case proto.AttrQuotaAvailHard, proto.AttrQuotaAvailSoft, proto.AttrSpaceAvail:
+	case proto.AttrQuotaAvailSoft:
+		e.Uint64(s.space.AvailBytes - s.space.OverSoftBytes)
+	case proto.AttrQuotaAvailHard, proto.AttrSpaceAvail:
 		e.Uint64(s.space.AvailBytes)
 	case proto.AttrSpaceFree:
 		e.Uint64(s.space.FreeBytes)

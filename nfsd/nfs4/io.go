@@ -83,6 +83,9 @@ func (c *compound) opened(sid state.Stateid, f vfs.File, access uint32) (other b
 	if st := c.restoreSealed(sid); st != proto.OK {
 		return false, st
 	}
+	if access == proto.ShareAccessRead && c.p.state.InheritedLock(c.client, sid, f) {
+		return true, proto.OK
+	}
 	uid := c.req.Cred().UID
 	other, st = c.p.state.CheckIO(c.client, sid, f, access, uid)
 	if c.learn(&st, sid, f) {
@@ -178,6 +181,7 @@ func (c *compound) readData(sid state.Stateid, off uint64, count uint32, around 
 	if st := c.checkIO(sid, c.cur, proto.ShareAccessRead); st != proto.OK {
 		return vfs.Data{}, st
 	}
+	c.noteBypass(off, proto.ShareAccessRead)
 	n := min(int64(count), int64(c.p.cfg.MaxIO), int64(c.limit-c.e.Len()-around))
 	if n < 0 {
 		return vfs.Data{}, c.tooBig()
@@ -210,6 +214,12 @@ func (c *compound) write() proto.Status {
 	case off > cluster.MaxFileSize || uint64(len(p)) > cluster.MaxFileSize-off:
 		return proto.ErrFbig
 	}
+	// The client has abandoned any earlier attempt, even if this one is refused.
+	if c.layout == nil {
+		if err := c.fenceLayouts(off, uint64(len(p))); err != nil {
+			return status(err)
+		}
+	}
 	if st := c.checkIO(sid, c.cur, proto.ShareAccessWrite); st != proto.OK {
 		return st
 	}
@@ -227,6 +237,7 @@ func (c *compound) writeData(off uint64, p []byte, how vfs.Stability) (vfs.Stabi
 	if c.layout != nil {
 		return c.writeDirect(off, p)
 	}
+	c.noteBypass(off, proto.ShareAccessWrite)
 	return c.writeMounted(off, p, how)
 }
 

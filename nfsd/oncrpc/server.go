@@ -9,6 +9,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/optrace"
+	"github.com/hawserfs/hawser/internal/tcpopt"
 )
 
 // A Config says what a Server serves and how much it lets its peers take.
@@ -33,6 +36,10 @@ type Config struct {
 	// The server sets the protocol version and ALPN. Cleartext calls are still served:
 	// handlers decide by Call.Transport.
 	TLS *tls.Config
+
+	// Observe, if not nil, gets the trace of each call that its handler has described, once
+	// the reply is written or dropped. It must not block or retain the trace.
+	Observe func(*optrace.Trace)
 
 	// Accepted is called, if it is not nil, with each connection that Serve takes.
 	// What it returns, if not nil, is called once the connection is closed.
@@ -176,7 +183,7 @@ func (s *Server) Serve(ln net.Listener) error {
 // calls in the other direction. If it fails, nc is still the caller's.
 func (s *Server) Attach(nc net.Conn) (*Conn, error) {
 	if tc, ok := nc.(*net.TCPConn); ok {
-		_ = tc.SetNoDelay(true)
+		tcpopt.LowLatency(tc)
 	}
 	c := newConn(s, nc)
 	s.mu.Lock()

@@ -24,7 +24,7 @@ func (m *Manager) IssuedForReading(client uint64, sid Stateid, f, scope vfs.File
 	if sid.sealedFor(f) {
 		return m.sealedMAC(c, sid.Other, f, scope, seal) == [3]byte(sid.Other[macAt:])
 	}
-	return (sid.Kind() == KindOpen || sid.Kind() == KindDelegation) &&
+	return (sid.Kind() == KindOpen || sid.Kind() == KindDelegation || sid.Kind() == KindLock && !f.Live()) &&
 		otherAccess(sid.Other) == proto.ShareAccessRead && m.genuine(c, sid.Other, f)
 }
 
@@ -44,4 +44,14 @@ func CheckRecorded(states []vfs.State, client uint64, sid Stateid, access uint32
 		return proto.OK
 	}
 	return proto.ErrOpenmode
+}
+
+// IDAmong returns the id that c's present incarnation has in another identity's records, or 0.
+func (c *Client) IDAmong(records []vfs.ClientRecord) uint64 {
+	for _, r := range records {
+		if o, _, _, err := decode(r.ID, r.Record); err == nil && o.Minor == c.Minor && o.Owner == c.Owner && o.Verifier == c.Verifier {
+			return r.ID
+		}
+	}
+	return 0
 }

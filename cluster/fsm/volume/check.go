@@ -83,6 +83,7 @@ func Check(v View, report func(Problem)) CheckResult {
 	c.checkLockIndex()
 	c.checkStates()
 	c.checkStateIndex()
+	c.checkLayouts()
 	c.checkUnlinked()
 	c.checkUsage()
 	c.checkQuotas()
@@ -147,7 +148,7 @@ func parts(n uint64) uint64 { return n/countMax + 1 }
 func (c *checker) checkKeys() {
 	for p := byte('A'); p <= 'Z'; p++ {
 		switch p {
-		case prefixJob, prefixMirror, prefixVolume, prefixRemote, prefixInode, prefixDirent, prefixXattr, prefixExtent, prefixBlob, prefixSetBlob,
+		case prefixJob, prefixMirror, prefixVolume, prefixRemote, prefixLayout, prefixInode, prefixDirent, prefixXattr, prefixExtent, prefixBlob, prefixSetBlob,
 			prefixGarbage, prefixSet, prefixLock, prefixState, prefixUnlinked, prefixUsage, prefixMark, prefixOwner,
 			prefixThin, prefixToCode, prefixConversion, prefixSeal, prefixHistory, prefixSnapshot, 'W':
 			continue

@@ -7,12 +7,14 @@ import "github.com/hawserfs/hawser/cluster/fsm/codec"
 type option byte
 
 const (
-	optionBefore       option = 'B'
-	optionCtime        option = 'C'
-	optionDirectory    option = 'D'
-	optionImported     option = 'I'
-	optionNonDirectory option = 'N'
-	optionReserve      option = 'R'
+	optionBefore        option = 'B'
+	optionCtime         option = 'C'
+	optionDirectory     option = 'D'
+	optionImported      option = 'I'
+	optionLayout        option = 'L'
+	optionNonDirectory  option = 'N'
+	optionReserve       option = 'R'
+	optionCountReserved option = 'S'
 )
 
 func (o option) appendIf(dst []byte, present bool) []byte {

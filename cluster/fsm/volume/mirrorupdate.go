@@ -165,7 +165,7 @@ func (u *Update) setInode(tx *fsm.Tx, n *inode, exists bool) (done bool, _ clust
 		keep = 0
 	}
 	if n.Used > 0 && keep < n.Size {
-		from := lastExtents(tx, n.Ino, keep, n.Size, MaxPunch)
+		from := (&Punch{Ino: n.Ino, Off: keep}).stepStart(tx, n, n.Size)
 		if errno := truncate(tx, n, from); errno != cluster.OK || from > keep {
 			return false, errno
 		}

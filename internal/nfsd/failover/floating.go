@@ -15,11 +15,12 @@ import (
 )
 
 // floatingIP tracks one floating address and serves it while it is assigned to this node.
-// floatingIP tracks one floating address and serves it while it is assigned to this node.
 type floatingIP struct {
 	f      *FrontEnd
 	prefix netip.Prefix
 	wake   chan struct{}
+
+	stopHook context.CancelFunc // may be nil; only the goroutine of run uses it
 
 	mu       sync.Mutex
 	latest   registry.Identity  // the latest registry record
@@ -37,8 +38,6 @@ const (
 	reportConnsEvery = 250 * time.Millisecond
 )
 
-// identityChanged handles a new registry record. It does not block. After it returns, no
-// reply is sent for an earlier epoch.
 // identityChanged handles a new registry record. It does not block. After it returns, no
 // reply is sent for an earlier epoch.
 func (f *FrontEnd) identityChanged(id registry.Identity) {
@@ -160,15 +159,12 @@ func (x *floatingIP) run() {
 }
 
 // current returns the served identity, or nil.
-// current returns the served identity, or nil.
 func (x *floatingIP) current() *servedIdentity {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return x.now
 }
 
-// takeOver starts serving the identity and only then adds the address, so that clients
-// never reach an address without a server.
 // takeOver starts serving the identity and only then adds the address, so that clients
 // never reach an address without a server.
 func (x *floatingIP) takeOver(id registry.Identity) error {
@@ -214,6 +210,7 @@ func (x *floatingIP) takeOver(id registry.Identity) error {
 		return err
 	}
 	s.ready.Store(true)
+	x.startHook(s)
 	if b != nil {
 		from, fromEpoch := b.from, b.fromEpoch
 		f.wg.Go(func() { f.confirmHandoff(s, from, fromEpoch) })
@@ -226,7 +223,6 @@ func (x *floatingIP) takeOver(id registry.Identity) error {
 }
 
 // addAddress configures the address, announces it, and makes its clients reconnect.
-// addAddress configures the address, announces it, and makes its clients reconnect.
 func (x *floatingIP) addAddress(id cluster.IdentityID) error {
 	f := x.f
 	if err := f.holder.Add(x.prefix); err != nil {
@@ -238,8 +234,6 @@ func (x *floatingIP) addAddress(id cluster.IdentityID) error {
 	return nil
 }
 
-// restoreAddress adds the address again after its lifetime expired, once a quorum confirms
-// that it still belongs to this node.
 // restoreAddress adds the address again after its lifetime expired, once a quorum confirms
 // that it still belongs to this node.
 func (x *floatingIP) restoreAddress(id registry.Identity) error {
@@ -258,8 +252,6 @@ func (x *floatingIP) restoreAddress(id registry.Identity) error {
 
 // stopServing removes the address, closes its connections and drops its state. This order
 // keeps the resulting TCP segments from clients that another node now serves.
-// stopServing removes the address, closes its connections and drops its state. This order
-// keeps the resulting TCP segments from clients that another node now serves.
 func (x *floatingIP) stopServing() {
 	x.mu.Lock()
 	s := x.now
@@ -269,6 +261,9 @@ func (x *floatingIP) stopServing() {
 		return
 	}
 	s.current.Store(false)
+	if x.stopHook != nil {
+		x.stopHook()
+	}
 	if err := x.f.holder.Remove(x.prefix); err != nil {
 		x.f.cfg.Logger.Error("failed to remove floating address; it will expire", "addr", x.prefix, "err", err)
 	}
@@ -284,7 +279,6 @@ func (x *floatingIP) stopServing() {
 	x.f.cfg.Logger.Info("stopped serving floating address", "addr", x.prefix, "epoch", s.id.Epoch)
 }
 
-// localError is a failure specific to this machine: another node may succeed.
 // localError is a failure specific to this machine: another node may succeed.
 type localError struct{ error }
 
@@ -377,9 +371,6 @@ func (f *FrontEnd) floating() (all []*floatingIP) {
 	return all
 }
 
-// HandOff moves all floating addresses to other nodes and waits until they are removed
-// here or ctx ends. It moves one at a time, so that each goes to the node that then has
-// the fewest.
 // HandOff moves all floating addresses to other nodes and waits until they are removed
 // here or ctx ends. It moves one at a time, so that each goes to the node that then has
 // the fewest.

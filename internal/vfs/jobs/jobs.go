@@ -66,7 +66,7 @@ func New(ctx context.Context, c Config) *Jobs {
 		Scrubs:     &Scrubs{cfg: &c, runners: map[cluster.StoreID]*scrub.Runner{}, doubts: make(chan placement.Problem, maxDoubts)},
 		Packers:    &Packers{cfg: &c, of: map[cluster.VolumeID]*packer{}},
 		Recoders:   &Recoders{cfg: &c, ctx: ctx, of: map[cluster.VolumeID]*recoder{}},
-		snapshots:  snapshotJob{c.Logger},
+		snapshots:  snapshotJob{&c},
 	}
 }
 
@@ -81,9 +81,6 @@ func (j *Jobs) StartVolume(ctx context.Context, wg *sync.WaitGroup, v *member.Vo
 	}
 }
 
-// maintains reports whether this node packs and recodes a live volume. The volume's leader
-// does; if it has no nfs role, the first front-end by name that is up. Two nodes at once
-// are safe.
 // maintains reports whether this node packs and recodes a live volume. The volume's leader
 // does; if it has no nfs role, the first front-end by name that is up. Two nodes at once
 // are safe.

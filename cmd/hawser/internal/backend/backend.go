@@ -11,10 +11,12 @@ import (
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/disk"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/monitor"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/internal/fault"
 	"github.com/hawserfs/hawser/internal/nfsd/failover"
+	"github.com/hawserfs/hawser/internal/nfsd/hook"
 	"github.com/hawserfs/hawser/internal/vfs/check"
 	"github.com/hawserfs/hawser/internal/vfs/datapath"
 	"github.com/hawserfs/hawser/internal/vfs/jobs"
@@ -27,6 +29,7 @@ type Config struct {
 	Conf    conf.Config // the configuration at startup
 	Version string
 	Member  *member.Node
+	Monitor *monitor.Monitor
 	Disks   *disk.Service
 	Data    *datapath.Path
 	Jobs    *jobs.Jobs
@@ -34,6 +37,7 @@ type Config struct {
 	Caches  *warm.Service
 	Exports *exports.Service
 	Faults  *fault.Table
+	Hook    *hook.Runner
 	// FrontEnd returns the running front-end, or nil if there is none.
 	FrontEnd func() *failover.FrontEnd
 	// Reload reads the configuration file again.
@@ -67,6 +71,7 @@ func (b *Backend) Status() admin.Status {
 	s.Cluster.Problems = append(s.Cluster.Problems, b.cfg.Jobs.Problems()...)
 	b.addBackupStatus(&s)
 	b.cfg.Disks.Annotate(&s.Cluster)
+	b.addHookStatus(&s)
 	s.Packing = b.cfg.Jobs.Packers.Status()
 	s.Recoding = b.cfg.Jobs.Recoders.Status()
 	b.addExportStatus(&s)
@@ -159,7 +164,6 @@ func describe(v *member.Volume) admin.Volume {
 	return out
 }
 
-// Lookup resolves a path as clients see it, starting with the volume's name.
 // Lookup resolves a path as clients see it, starting with the volume's name.
 func (b *Backend) Lookup(ctx context.Context, name string) (*member.Volume, cluster.Attr, error) {
 	parts := strings.Split(strings.Trim(path.Clean("/"+name), "/"), "/")

@@ -9,8 +9,11 @@ import (
 	"github.com/hawserfs/hawser/cluster/meter"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/disk"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/eventlog"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/metrics"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/monitor"
 	"github.com/hawserfs/hawser/internal/nfsd/failover"
+	"github.com/hawserfs/hawser/internal/nfsd/hook"
 	"github.com/hawserfs/hawser/internal/vfs/datapath"
 	"github.com/hawserfs/hawser/internal/vfs/jobs"
 	"github.com/hawserfs/hawser/internal/vfs/remotes"
@@ -22,6 +25,8 @@ import (
 type Exporter struct {
 	Version string
 	Status  func() admin.Status
+	Monitor *monitor.Monitor
+	Events  *eventlog.Log
 	Member  *member.Node
 	Disks   *disk.Service
 	Data    *datapath.Path
@@ -29,19 +34,23 @@ type Exporter struct {
 	Remotes *remotes.Pool
 	NFS     *nfs4.Meter
 	NFS3    *nfsd.V3Meter
+	Hook    *hook.Runner
 	// FrontEnd returns the running front-end, or nil if there is none.
 	FrontEnd func() *failover.FrontEnd
 }
 
 // Fill writes the current values to s.
-// Fill writes the current values to s.
 func (e *Exporter) Fill(s metrics.Sink) {
 	e.fillCluster(s)
 	e.fillFront(s)
+	e.fillHook(s)
+	e.fillRequests(s)
+	e.fillEvents(s)
 	e.fillDisks(s)
 	e.fillJobs(s)
 	e.fillQuotas(s)
 	e.fillRemotes(s)
+	e.fillSnapshots(s)
 	e.fillReplication(s)
 }
 
@@ -205,7 +214,6 @@ func (e *Exporter) fillJobs(s metrics.Sink) {
 	}
 }
 
-// fillRepair writes the repair metrics. Only the leader knows the pending moves.
 // fillRepair writes the repair metrics. Only the leader knows the pending moves.
 func (e *Exporter) fillRepair(s metrics.Sink, v *member.Volume) {
 	r := e.Jobs.Repairs.Runner(v.Info.ID)

@@ -26,7 +26,7 @@ func (n *Node) startFrontEnd() (*failover.FrontEnd, error) {
 		Watchdog: func(held []netip.Prefix) {
 			n.beside.Instruct(sentinel.Orders{Addresses: held, Obituary: n.member.Obituary()})
 		},
-		Faults: &n.faults, Logger: n.log,
+		Hook: n.hook, Faults: &n.faults, Logger: n.log,
 	})
 }
 
@@ -48,6 +48,9 @@ func (n *Node) protocol() (server nfsd.Config, program nfs4.Config, err error) {
 	}
 	if server.TLS, err = tlsfiles.Open(tlsfiles.Paths{Cert: nc.TLSCert, Key: nc.TLSKey, ClientCA: nc.TLSClientCA}, n.log); err != nil {
 		return server, program, err
+	}
+	if nc.Activity {
+		server.Observe = n.monitor.Observe
 	}
 	if nc.GroupLookup {
 		server.Groups = ids.New(ids.Config{})

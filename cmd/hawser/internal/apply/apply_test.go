@@ -134,6 +134,7 @@ func (c testCluster) checkInvalidFiles() {
 		{"volumes:\n- name: a\n  name: b", `f:3: key "name" appears twice`},
 		{"volumes:\n- name: a\n- name: a", "f:3: volume a is also declared at line 2"},
 		{"volumes:\n- name: a\n  copies: 4\n- name: b c", "f:3: copies is \"4\": must be 1, 2 or 3\nf:4: name is"},
+		{"volumes:\n- name:\u00a0a", "f:2: non-breaking space"},
 		{"volumes: [{copies: 2}]", `missing key "name"`},
 		{"volumes: [&a {name: a, <<: [*a, *a]}]", "merged with <<"},
 		{"volumes: [{name: a, copies: 1}]\nclasses: [{path: /a/b/c, min_copies: 2}]", "f:2: min_copies=2 is more than copies=1"},

@@ -33,6 +33,9 @@ func newEntry(n *yaml.Node, keys []string) *entry {
 
 // read adds the values of a mapping, then those merged into it. The first value of a key wins.
 func (e *entry) read(n *yaml.Node, keys []string) {
+	if strings.ContainsRune(n.Value, '\u00a0') {
+		e.fail(n.Line, "non-breaking space: use plain spaces")
+	}
 	if n.Kind != yaml.MappingNode {
 		e.fail(n.Line, "expected KEY: VALUE, with the keys %s", strings.Join(keys, ", "))
 	}

@@ -95,6 +95,9 @@ func (m *mount) inode(r *Request, f File) (Attr, error) {
 	if !ok || a.Nlink == 0 && !m.open(&a) {
 		return Attr{}, cluster.ESTALE
 	}
+	if m.switching(&a) {
+		return Attr{}, cluster.EAGAIN
+	}
 	return a, nil
 }
 

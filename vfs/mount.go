@@ -42,6 +42,7 @@ type mount struct {
 	sealed sealLease
 	steps  stepTable
 	quotas quotaWorker
+	mirror mirrorGate
 
 	snapshots       snapshotSeals
 	snapshotsSynced atomic.Int64 // deletions of snapshots before this time, in nanoseconds, are applied here
@@ -79,6 +80,7 @@ func newMount(s *System, v Mount) *mount {
 func (m *mount) start() {
 	// Events first: a writer that is told of no unlinked file would hold it for ever.
 	m.cancel = m.Subscribe(m.event)
+	m.mirror.refresh(m)
 	s := m.sys
 	m.every(min(s.cfg.HoldFor/4+1, time.Second), s.kick, m.flushOld)
 	m.every(s.cfg.TouchEvery, nil, m.touchAll)
@@ -192,7 +194,10 @@ func (m *mount) event(_ uint64, events []any) {
 			if s := m.writer.Current(); s != nil && s.ID() == e.Writer.ID {
 				m.fenced(s)
 			}
+		case volume.EventMirror:
+			m.mirror.refresh(m)
 		case fsm.Restored:
+			m.mirror.refresh(m)
 			m.sys.reserved.version.Add(1)
 			m.reaper.anew.Store(true)
 			m.reaper.wake()

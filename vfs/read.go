@@ -164,6 +164,9 @@ func (m *mount) read(r *Request, rd *reading, f File, off uint64, n int) (Data, 
 func (m *mount) mapOf(rd *reading, f File, a Attr, off, end uint64) (Attr, error) {
 	// If the file did not change meanwhile, all was read of one state.
 	for range settles {
+		if m.switching(&a) {
+			return Attr{}, cluster.EAGAIN
+		}
 		rd.segs = storedIn(rd.inline[:], m.View, rd.segs[:0], f.Ino, off, min(end, a.Size))
 		located := m.acquireCached(rd) || locate(m.View, rd.segs)
 		now, ok := m.peek(f)
@@ -179,7 +182,7 @@ func (m *mount) mapOf(rd *reading, f File, a Attr, off, end uint64) (Attr, error
 		a = now
 	}
 	// It changes all the time.
-	if m.Snapshot == nil {
+	if _, mirror := m.View.Mirror(); mirror || m.Snapshot == nil {
 		return Attr{}, cluster.EAGAIN
 	}
 	snap := m.Snapshot()

@@ -25,6 +25,12 @@ type Stores struct {
 	Directories []string
 }
 
+// Check returns an error unless this node may use a location. It makes no request.
+func (s Stores) Check(l Location) error {
+	_, err := s.bucket(l, 0)
+	return err
+}
+
 func (s Stores) bucket(l Location, rate uint64) (b bucket, err error) {
 	b.limit = pace.New(int64(rate))
 	if l.Remote != 0 {

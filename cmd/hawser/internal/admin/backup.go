@@ -2,11 +2,13 @@ package admin
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"net/url"
 	"strconv"
 	"time"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/vfs/backup"
 )
 
@@ -14,6 +16,7 @@ import (
 // REMOTE:PREFIX or an absolute directory. A method that returns a job only starts it.
 type Backups interface {
 	BackupJobs(ctx context.Context, volume string) ([]BackupJob, error)
+	BackupLocation(ctx context.Context, location string) (string, error)
 	ListBackups(ctx context.Context, location string, limit int) (BackupList, error)
 	ExpiredBackups(ctx context.Context, location string, keep backup.Retention) ([]uint64, error)
 	CreateBackup(ctx context.Context, req CreateBackupRequest) (BackupJob, error)
@@ -76,9 +79,20 @@ func backupRoutes(mux *http.ServeMux, b Backups) {
 		list, err := b.ListBackups(r.Context(), r.URL.Query().Get("location"), limit)
 		answer(w, list, err)
 	})
-	mux.HandleFunc("POST /v1/backups/expired", result(func(ctx context.Context, req BackupRequest) ([]uint64, error) {
-		return b.ExpiredBackups(ctx, req.Location, req.Retention)
-	}))
+	mux.HandleFunc("GET /v1/backups/location", func(w http.ResponseWriter, r *http.Request) {
+		name, err := b.BackupLocation(r.Context(), r.URL.Query().Get("location"))
+		answer(w, name, err)
+	})
+	mux.HandleFunc("GET /v1/backups/expired", func(w http.ResponseWriter, r *http.Request) {
+		var keep backup.Retention
+		q := r.URL.Query()
+		if _, err := fmt.Sscan(q.Get("keep")+" "+q.Get("keep_within_ns"), &keep.Keep, &keep.Within); err != nil {
+			answer(w, nil, cluster.EINVAL.Errorf("keep and keep_within_ns must be numbers"))
+			return
+		}
+		numbers, err := b.ExpiredBackups(r.Context(), q.Get("location"), keep)
+		answer(w, numbers, err)
+	})
 	mux.HandleFunc("POST /v1/backups", result(b.CreateBackup))
 	mux.HandleFunc("POST /v1/backups/restore", result(b.RestoreBackup))
 	mux.HandleFunc("POST /v1/backups/verify", result(b.VerifyBackups))
@@ -93,6 +107,12 @@ func (c *Client) BackupJobs(ctx context.Context, volume string) (list []BackupJo
 	return list, err
 }
 
+// BackupLocation validates a location, and returns the name that its jobs have.
+func (c *Client) BackupLocation(ctx context.Context, location string) (name string, err error) {
+	err = c.do(ctx, http.MethodGet, "/v1/backups/location?location="+url.QueryEscape(location), nil, &name)
+	return name, err
+}
+
 // ListBackups lists the newest complete backups at a location.
 func (c *Client) ListBackups(ctx context.Context, location string, limit int) (list BackupList, err error) {
 	err = c.do(ctx, http.MethodGet, "/v1/backups?"+url.Values{"location": {location}, "limit": {strconv.Itoa(limit)}}.Encode(), nil, &list)
@@ -100,8 +120,10 @@ func (c *Client) ListBackups(ctx context.Context, location string, limit int) (l
 }
 
 // ExpiredBackups returns the numbers of the backups that PruneBackups would delete.
+// A location without a repository has none.
 func (c *Client) ExpiredBackups(ctx context.Context, location string, keep backup.Retention) (numbers []uint64, err error) {
-	err = c.do(ctx, http.MethodPost, "/v1/backups/expired", BackupRequest{Location: location, Options: backup.Options{Retention: keep}}, &numbers)
+	query := url.Values{"location": {location}, "keep": {fmt.Sprint(keep.Keep)}, "keep_within_ns": {fmt.Sprint(int64(keep.Within))}}
+	err = c.do(ctx, http.MethodGet, "/v1/backups/expired?"+query.Encode(), nil, &numbers)
 	return numbers, err
 }
 

@@ -31,6 +31,7 @@ var sections = []section{
 	classSection,
 	quotaSection,
 	snapshotSection,
+	backupSection,
 	exportSection,
 	addressSection,
 }

@@ -32,7 +32,7 @@ func check(t *testing.T, err error) {
 }
 
 // startCluster starts one node. It lacks the nfs role, so it never configures an address.
-func startCluster(t *testing.T) testCluster {
+func startCluster(t *testing.T, changes ...func(*conf.Config)) testCluster {
 	c, dir := conf.Default(), t.TempDir()
 	c.Node = conf.Node{Name: "n1", Roles: []string{"meta", "data"}, Data: dir, Disks: []string{filepath.Join(dir, "disk")}}
 	peer := loopback.Addr(t)
@@ -40,6 +40,9 @@ func startCluster(t *testing.T) testCluster {
 	c.Raft.HeartbeatTimeout = 100 * time.Millisecond
 	c.Store.SegmentSize, c.Store.Reserve, c.Store.HighWater, c.Repair.HighWater = 16<<20, 16<<20, 100, 100
 	c.Cache.Metadata = 16 << 20
+	for _, change := range changes {
+		change(&c)
+	}
 	check(t, c.CheckFolders())
 	n, err := node.Start(c, "test", nil, slog.New(slog.DiscardHandler))
 	check(t, err)

@@ -87,6 +87,15 @@ func (b *Backend) BackupJobs(ctx context.Context, name string) ([]admin.BackupJo
 	return list, nil
 }
 
+// BackupLocation implements admin.Backups.
+func (b *Backend) BackupLocation(ctx context.Context, location string) (string, error) {
+	l, err := b.backupLocation(ctx, location)
+	if err != nil {
+		return "", err
+	}
+	return l.Name, b.backupStores().Check(l)
+}
+
 // ListBackups implements admin.Backups.
 func (b *Backend) ListBackups(ctx context.Context, location string, limit int) (list admin.BackupList, _ error) {
 	if limit < 1 || limit > maxBackupList {
@@ -102,7 +111,9 @@ func (b *Backend) ListBackups(ctx context.Context, location string, limit int) (
 // ExpiredBackups implements admin.Backups.
 func (b *Backend) ExpiredBackups(ctx context.Context, location string, keep backup.Retention) ([]uint64, error) {
 	r, err := b.backupRepository(ctx, location)
-	if err != nil {
+	if errors.Is(err, cluster.ENOENT) {
+		return []uint64{}, nil
+	} else if err != nil {
 		return nil, err
 	}
 	return r.Expired(ctx, keep)

@@ -124,6 +124,9 @@ func (s *shared) backupPrune() *cobra.Command {
 		}
 		return with(cmd.Context(), backupTimeout, client, func(ctx context.Context, c *admin.Client) error {
 			numbers, err := c.ExpiredBackups(ctx, args[0], o.Retention)
+			if err == nil {
+				_, err = c.ListBackups(ctx, args[0], 1) // reports a wrong location
+			}
 			if err != nil {
 				return err
 			}

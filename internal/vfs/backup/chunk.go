@@ -10,6 +10,24 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
+// A readError is a failure to read a file of the snapshot.
+type readError struct {
+	file *cluster.Attr
+	err  error
+}
+
+func (e *readError) Unwrap() error { return e.err }
+
+func (e *readError) Error() string {
+	return fmt.Sprintf("read inode %d: %v; if `hawser check --data` finds the file damaged, replace or delete it", e.file.Ino, e.err)
+}
+
+// obsolete reports whether the data is lost, and a new snapshot might not need it.
+func (e *readError) obsolete(live volume.View) bool {
+	now, _ := live.Inode(e.file.Ino)
+	return now.Change != e.file.Change && (errors.Is(e.err, cluster.EIO) || errors.Is(e.err, cluster.ENOBLOB))
+}
+
 // A blockMap says where a block is stored. The zero value is a hole.
 type blockMap struct {
 	len     uint32
@@ -61,7 +79,7 @@ func (c *chunkSide) load(ctx context.Context, read BlobReader, want func(i int) 
 		}
 		off := c.pos + uint64(first)*blockSize
 		if err := c.fill(ctx, read, off, c.data[first*blockSize:min(i*blockSize, len(c.data))]); err != nil {
-			return fmt.Errorf("read inode %d at offset %d: %w", c.attr.Ino, off, err)
+			return &readError{c.attr, err}
 		}
 	}
 	return nil

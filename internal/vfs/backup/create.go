@@ -152,6 +152,10 @@ func (t *task) scan(ctx context.Context, s *source, w *layerWriter) error {
 	if err == nil {
 		err = inBatches(sc.differences(ctx, s.Draft.After), t.tuning.batch, func(batch []*difference) error { return t.send(ctx, sc, w, batch) })
 	}
+	if e, ok := errors.AsType[*readError](err); ok && e.obsolete(t.Volume.View()) {
+		// Without its snapshot, the backup starts again.
+		return errors.Join(err, t.Volume.Commit(ctx, volume.DeleteSnapshot{ID: s.Snapshot}))
+	}
 	if errors.Is(err, cluster.ESTALE) {
 		return fmt.Errorf("a snapshot that the backup needs was deleted, so it starts again: %w", err)
 	}
@@ -185,7 +189,8 @@ func (t *task) send(ctx context.Context, sc *scanner, w *layerWriter, batch []*d
 }
 
 func (t *task) checkpoint(ctx context.Context, w *layerWriter, after volume.UpdateKey) error {
-	if !t.saveDue() {
+	// Under a low rate, the data in the buffers could take long to send.
+	if !t.saveDue() && (t.spec.Rate == 0 || float64(w.unflushed) < float64(t.spec.Rate)*t.tuning.checkpoint.Seconds()) {
 		return nil
 	}
 	if err := w.flush(ctx); err != nil {

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -129,7 +130,7 @@ func TestFailureOfEachRequest(t *testing.T) {
 		for n, failed := int32(1), true; failed; n++ {
 			s := newSource(t)
 			s.backUp()
-			s.populate()
+			s.file("f", 100<<10)
 			must(s.Stores.Create(t.Context(), s, s.location, Now, func(o *Options) { o.Keep = 1 }))
 			d := s.mirror(Options{})
 			var count atomic.Int32
@@ -163,6 +164,17 @@ func TestSnapshotDeletedDuringBackup(t *testing.T) {
 	wantError(t, s.attempt(t.Context(), TypeBackup), "was deleted")
 	s.finish(TypeBackup)
 	s.restored(1).wantTree(s.tree())
+}
+
+func TestUnreadableFileFailsTheBackupUntilItIsDeleted(t *testing.T) {
+	s := newSource(t)
+	s.file("lost", blockSize)
+	s.ReadBlob = func(context.Context, cluster.BlobID, uint32, []byte) error { return cluster.EIO }
+	s.request(Now)
+	wantError(t, s.attempt(t.Context(), TypeBackup), "read inode 2")
+	s.do(volume.Remove{Dir: root, Name: "lost"})
+	wantError(t, s.attempt(t.Context(), TypeBackup), "read inode 2")
+	s.finish(TypeBackup)
 }
 
 func TestDirectoryGuards(t *testing.T) {

@@ -34,6 +34,8 @@ type layerWriter struct {
 	pack    []byte
 	packID  objectID
 
+	unflushed int // bytes of data since the last flush
+
 	uploads *errgroup.Group
 	ctx     context.Context // of uploads; ends at their first error
 	keys    []string        // of uploads
@@ -63,6 +65,7 @@ func (w *layerWriter) add(ctx context.Context, r *record) error {
 			}
 			p.pack, p.packOff = w.packID, uint32(len(w.pack))
 			w.pack = append(w.pack, p.data...)
+			w.unflushed += len(p.data)
 		}
 	}
 	if len(w.pack) >= packSize {
@@ -114,7 +117,7 @@ func (w *layerWriter) flush(ctx context.Context) error {
 	w.endPack(ctx)
 	w.endSegment(ctx)
 	keys := w.keys
-	w.keys = nil
+	w.keys, w.unflushed = nil, 0
 	if err := w.wait(); err != nil || w.repo.location.Remote != 0 {
 		return err
 	}

@@ -77,6 +77,8 @@ type Config struct {
 	Upkeep bool
 	// Tier is needed only if the volume uses remotes.
 	Tier Tier
+	// NoSpace reports whether the disks of a class are too full for remote blobs to come back. nil: never.
+	NoSpace func(cluster.Class) bool
 }
 
 // Counters count since New.
@@ -243,7 +245,7 @@ func (r *Recoder) recode(ctx context.Context, b cluster.BlobID, code cluster.Cod
 			return 0, nil
 		}
 		if form.Remote != 0 {
-			if err := r.cfg.Tier.Ready(form.Remote); err != nil {
+			if err := r.canRecall(form.Remote, cluster.Class{Copies: copies, Code: code, Disk: *to}); err != nil {
 				return 0, err
 			}
 		}
@@ -265,7 +267,7 @@ func (r *Recoder) recode(ctx context.Context, b cluster.BlobID, code cluster.Cod
 		if err := r.cfg.Wait(ctx, int(form.Len)); err != nil {
 			return 0, err
 		}
-		o := placement.Options{Copies: max(1, copies), MinCopies: form.minCopies(copies), Code: code, Disk: disk, Upkeep: r.cfg.Upkeep}
+		o := placement.Options{Copies: max(1, copies), MinCopies: form.minCopies(copies), Code: code, Disk: disk, Upkeep: r.cfg.Upkeep && !recall}
 		if form.Remote == 0 && form.striped() {
 			// What was on one set is on one again, and on the next what was on the next.
 			o.Stripe, o.Striped = placement.Stripe{Unit: uint64(form.Set)}, true

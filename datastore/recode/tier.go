@@ -36,6 +36,14 @@ func (x *Converter) tier(ctx context.Context, b cluster.BlobID, f *Form, cold bo
 	return true
 }
 
+// canRecall returns an error if a download would be in vain.
+func (r *Recoder) canRecall(from cluster.RemoteID, to cluster.Class) error {
+	if r.cfg.NoSpace != nil && r.cfg.NoSpace(to) {
+		return cluster.ENOSPC
+	}
+	return r.cfg.Tier.Ready(from)
+}
+
 // recalled returns the form in which a remote blob comes back for a file of class c: the
 // most redundant one that any of its files asks for, or three copies if some are unknown.
 func (f *Form) recalled(c cluster.Class) (code cluster.Code, copies uint8) {

@@ -70,7 +70,7 @@ func (rs *Recoders) run(ctx context.Context, v *member.Volume) {
 		ID: v.Info.ID, Volume: v, Prefix: cfg.tierPrefix(v.Info.ID), Blobs: cfg.blobs(), Wait: c.Wait, Now: now,
 		Writer: func(ctx context.Context) (tier.Writer, error) { return cfg.writer(ctx, v.Info.ID) },
 	}
-	c.Tier = x.tier
+	c.Tier, c.NoSpace = x.tier, func(class cluster.Class) bool { return cfg.Data.NoSpace(v.Info.ID, class) }
 	x.cold, x.walks = recode.New(c), recode.New(c)
 	rs.mu.Lock()
 	rs.of[v.Info.ID] = x

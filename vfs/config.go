@@ -64,6 +64,8 @@ type Config struct {
 	Blobs  BlobReader
 	Now    func() cluster.Time
 	Nonce  func() uint64 // a random number, another one each time
+	// Objects reads remote blobs, and must bound the time that it takes. nil: such reads fail.
+	Objects ObjectReader
 	// Space returns how many bytes of files of a class fit on the disks in all, how
 	// many more on what is free, and how many more clients may write. nil: not known.
 	Space func(VolumeID, cluster.Class) (total, free, avail uint64)

@@ -149,7 +149,7 @@ func (m *mount) read(r *Request, rd *reading, f File, off uint64, n int) (Data, 
 	segs := compose(rd.segs, rd.over)
 	b := exact
 	if !r.striped {
-		b = m.noteRead(f, &a, off, end, size)
+		b = m.noteRead(f, m.windowFor(&a, segs), off, end, size)
 	}
 	if err := m.fetch(r.ctx, rd, segs, off, end, b); err != nil {
 		return Data{}, err
@@ -228,8 +228,12 @@ func (m *mount) fetch(ctx context.Context, rd *reading, segs []segment, off, end
 	for i := range segs {
 		if s := &segs[i]; s.blob != 0 && s.parts == nil {
 			first := len(rd.parts)
-			rd.parts = m.sys.cache.Acquire(rd.parts, blobcache.Key{Group: m.ID, Blob: s.blob}, s.blobLen, s.blobOff, s.n,
-				m.widen(s, b), m.loader(s), rd.start)
+			if s.object != nil {
+				rd.parts = m.acquireRemote(rd.parts, s, b)
+			} else {
+				rd.parts = m.sys.cache.Acquire(rd.parts, blobcache.Key{Group: m.ID, Blob: s.blob}, s.blobLen, s.blobOff, s.n,
+					m.widen(s, b), m.loader(s), rd.start)
+			}
 			s.parts = rd.parts[first:]
 		}
 	}
@@ -248,7 +252,7 @@ func (m *mount) fetch(ctx context.Context, rd *reading, segs []segment, off, end
 		}
 		got := 0
 		for j := range s.parts {
-			b, err := s.parts[j].Wait(ctx)
+			b, err := m.await(ctx, s, &s.parts[j])
 			if err != nil {
 				return m.readError(s, err)
 			}
@@ -284,6 +288,9 @@ func (m *mount) readError(s *segment, err error) error {
 
 // loader returns the function that loads parts of s's blob.
 func (m *mount) loader(s *segment) blobcache.Load {
+	if s.object != nil {
+		return m.objectLoader(s.object)
+	}
 	c := placement.Coded{Blob: s.stored, Len: s.blobLen, Code: s.code, Members: s.members}
 	return func(ctx context.Context, dst []byte, off uint32) error {
 		// A Placement has its own timeouts, and a local read is cheaper without a timer.

@@ -11,8 +11,9 @@ const smallFile = 256 << 10
 
 // A window is the read-ahead setting of a file.
 type window struct {
-	bytes uint64 // the most that is read ahead; 0: nothing
-	fixed bool   // it applies in full from the start
+	bytes  uint64 // the most that is read ahead; 0: nothing
+	fixed  bool   // it applies in full from the start
+	remote bool   // the data is in object storage
 }
 
 // window returns the window of files whose class says r.
@@ -46,10 +47,12 @@ func (m *mount) widen(s *segment, b breadth) bool {
 
 // noteRead records a read of [off, end) of a file of size bytes, and starts the
 // read-ahead that it calls for. It returns how the read itself is to be loaded.
-func (m *mount) noteRead(f File, a *Attr, off, end, size uint64) breadth {
-	w := m.sys.cfg.window(a.Class.ReadAhead)
+func (m *mount) noteRead(f File, w window, off, end, size uint64) breadth {
 	switch {
 	case w.bytes == 0 || off == end:
+		return exact
+	case off == 0 && w.remote && size <= cluster.MaxBlob:
+		m.readAhead(f, 0, size, exact) // one request instead of several in a row
 		return exact
 	case off == 0 && w.small(size):
 		m.preloads.earn()
@@ -84,11 +87,18 @@ func (m *mount) readAhead(f File, from, to uint64, b breadth) {
 		return true
 	})
 	for i := range missing {
-		if !locate(m.View, missing[i:i+1]) || !m.sys.ahead.TryAcquire(1) {
+		s := &missing[i]
+		if !locate(m.View, missing[i:i+1]) {
+			return
+		}
+		if s.object != nil {
+			m.prefetchRemote(s)
+			continue
+		}
+		if !m.sys.ahead.TryAcquire(1) {
 			return
 		}
 		m.sys.ahead.Release(1)
-		s := &missing[i]
 		m.sys.cache.Prefetch(blobcache.Key{Group: m.ID, Blob: s.blob}, s.blobLen, s.blobOff, s.n, m.widen(s, b), m.loader(s), m.sys.loadAhead)
 	}
 }

@@ -22,7 +22,8 @@ type segment struct {
 	blobLen uint32
 	stored  cluster.BlobID // what stores know it by
 	members []cluster.StoreID
-	code    cluster.Code // if it is one, the members have shards
+	code    cluster.Code   // if it is one, the members have shards
+	object  *volume.Object // if not nil, it is in a remote and has no members
 }
 
 func (s *segment) end() uint64 { return s.off + uint64(s.n) }
@@ -81,6 +82,14 @@ func locate(view volume.View, segs []segment) bool {
 			if b, ok = view.Blob(s.blob); !ok {
 				return false
 			}
+		}
+		if b.Remote != 0 {
+			o, ok := view.Object(&b)
+			if !ok {
+				return false
+			}
+			s.blobLen, s.object = b.Len, &o
+			continue
 		}
 		if set.ID != b.Set {
 			if set, ok = view.ReplicaSet(b.Set); !ok {

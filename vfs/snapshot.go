@@ -171,7 +171,7 @@ func (m *mount) readSnapshot(r *Request, rd *reading, f File, off uint64, n int)
 	}
 	b := exact
 	if !r.striped {
-		b = m.noteRead(f, &a, off, end, a.Size)
+		b = m.noteRead(f, m.windowFor(&a, rd.segs), off, end, a.Size)
 	}
 	if err := m.fetch(r.ctx, rd, rd.segs, off, end, b); err != nil {
 		return Data{}, err

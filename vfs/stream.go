@@ -3,6 +3,7 @@ package vfs
 import (
 	"sync"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/vfs/blobcache"
 )
 
@@ -81,6 +82,9 @@ func (s *stream) plan(w window, n, size uint64) readPlan {
 	}
 	p := readPlan{wide: w.fixed || run >= wideRun}
 	from, to := max(s.ahead, s.next), min(size, s.next+length)
+	if w.remote && run >= wideRun { // whole blobs need the fewest requests
+		to = min(size, (to+cluster.MaxBlob-1)/cluster.MaxBlob*cluster.MaxBlob)
+	}
 	if from < to && (to == size || to-from >= min(length/2, blobcache.Frame)) {
 		p.from, p.to, s.ahead = from, to, to
 	}

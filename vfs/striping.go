@@ -58,6 +58,9 @@ func (s *System) Striping(r *Request, f File, q StripingQuery) (Striping, error)
 		return Striping{}, err
 	}
 	stripe, sample := a.Class.Unit.OrDefault(), m.segmentAt(f, a.Size/2)
+	if sample.object != nil && !q.Write {
+		return Striping{}, nil // no node is nearer, and data servers do not read ahead
+	}
 	o := writeOptions(a.Class, a.Ino, 0, stripe.Blob())
 	if stripe.Blob() == max(stripingUnit, int(sample.blobLen)) {
 		o.Code = a.Class.Code // whole blobs are encoded when they are written

@@ -34,6 +34,7 @@ type System struct {
 	held  *semaphore.Weighted // bytes of unstable data
 	kick  chan struct{}       // asks the flushers for room
 	ahead *semaphore.Weighted // blobs being read ahead or streamed
+	gates sync.Map            // cluster.RemoteID -> *remoteGate
 
 	watchers watchList
 	reserved reservedCache

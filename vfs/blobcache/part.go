@@ -54,5 +54,8 @@ func (p *Part) Wait(ctx context.Context) ([]byte, error) {
 	return d.buf[p.lo-p.f.Off : p.hi-p.f.Off], nil
 }
 
+// Ready reports whether Wait would return at once.
+func (p *Part) Ready() bool { return p.f.Value.ready.Load() }
+
 // Ref returns the part's reference, for Release.
 func (p *Part) Ref() Ref { return Ref{p.f} }

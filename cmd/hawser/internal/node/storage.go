@@ -50,6 +50,7 @@ func (n *Node) startStorage() {
 			n.jobs.StartVolume(n.ctx, &n.wg, v)
 		}
 	})
+	n.wg.Go(func() { n.jobs.PurgeObjects(n.ctx) })
 	local.Refuses(n.member.Purged)
 	n.wg.Go(func() { jobs.Purge(n.ctx, n.member, local, n.log) })
 }

@@ -82,6 +82,9 @@ func classRisk(old, next admin.Class) string {
 	if minCopies(next) < minCopies(old) {
 		risks = append(risks, "writes can be acknowledged with fewer copies")
 	}
+	if next.Remote != "" && next.Remote != old.Remote {
+		risks = append(risks, "the only copy of cold data moves to a remote")
+	}
 	if old.Consistency == "strict" && next.Consistency != "strict" {
 		risks = append(risks, "writes can be acknowledged before they are durable")
 	}

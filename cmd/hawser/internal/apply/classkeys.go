@@ -27,6 +27,8 @@ var classKeys = []classKey{
 	stringKey("disk", "any", canonical(cluster.ParseDiskClass), func(c *admin.Class) *string { return &c.Disk }),
 	stringKey("unit", "none", canonical(cluster.ParseStripeUnit), func(c *admin.Class) *string { return &c.Unit }),
 	stringKey("readahead", "adaptive", canonical(cluster.ParseReadAhead), func(c *admin.Class) *string { return &c.ReadAhead }),
+	stringKey("remote", "none", parseRemoteName, func(c *admin.Class) *string { return &c.Remote }),
+	stringKey("remote_after", "default", parseRemoteAfter, func(c *admin.Class) *string { return &c.RemoteAfter }),
 }
 
 // stringKey describes a string field. omitted is its value if the server leaves it empty.
@@ -58,6 +60,18 @@ func parseConsistency(text string) (string, error) {
 		return "", errors.New("must be strict or relaxed")
 	}
 	return text, nil
+}
+
+func parseRemoteName(text string) (string, error) {
+	if text == "" {
+		return "", errors.New("must be the name of a remote, or none")
+	}
+	return text, nil
+}
+
+func parseRemoteAfter(text string) (string, error) {
+	after, err := admin.ParseRemoteAfter(strings.ToLower(text))
+	return after.String(), err
 }
 
 var copyCounts = []string{"default", "1", "2", "3"}

@@ -94,6 +94,11 @@ func (b *Backend) CheckClass(ctx context.Context, class admin.Class) (admin.Clas
 	if err != nil {
 		return admin.ClassCheck{}, err
 	}
+	if class.Remote != "none" { // remote_after may be left over from the old class
+		if err := b.applyTier(ctx, class.Tier, &c); err != nil {
+			return admin.ClassCheck{}, err
+		}
+	}
 	check := admin.ClassCheck{Class: b.describeClass("", c)}
 	if err = b.checkPlacement(c); err == nil {
 		err = b.waitForStripeSupport(ctx, c)

@@ -70,8 +70,8 @@ func (m *mount) admitQuota(r *Request, a *Attr, off, n uint64) (quotaAdmission, 
 		}
 		buffered.release(m)
 		// Acknowledged data has the first claim, and must not be committed over this write.
-		m.held.under(quota, func(h *heldFile, _ int64) { _ = m.flushFile(r.ctx, h, true) })
-		if err := m.flush(r.ctx, a.Ino); err != nil {
+		m.held.under(quota, func(h *heldFile, _ int64) { _ = m.flushFile(r, h, true) })
+		if err := m.flush(r, a.Ino); err != nil {
 			return quotaAdmission{}, err
 		}
 		left, _ = m.headroom(a.Ino)
@@ -81,6 +81,7 @@ func (m *mount) admitQuota(r *Request, a *Attr, off, n uint64) (quotaAdmission, 
 			return quotaAdmission{}, err
 		}
 		if left, _ = m.headroom(a.Ino); m.View.Unallocated(a.Ino, off, off+n) > left {
+			m.quotas.refused(r)
 			return quotaAdmission{}, cluster.EDQUOT
 		}
 	}

@@ -1,12 +1,12 @@
 package vfs
 
 import (
-	"context"
 	"errors"
 	"fmt"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/optrace"
 )
 
 // again makes the error of an operation that the group did not answer.
@@ -22,6 +22,7 @@ func again(doing string, err error) error {
 func (m *mount) strict(r *Request) error {
 	a := r.on(m.ID)
 	if !a.strict {
+		defer r.trace.Enter(r.trace.Enter(optrace.Raft))
 		begin := int64(m.sys.cfg.Now())
 		index, err := m.readIndex(r.ctx)
 		if err != nil {
@@ -30,7 +31,7 @@ func (m *mount) strict(r *Request) error {
 		m.contact.Store(begin)
 		a.index, a.strict, a.here = max(a.index, index), true, false
 	}
-	return m.wait(r.ctx, a)
+	return m.wait(r, a)
 }
 
 // settleOwn makes what this node has applied good for a read that sees what
@@ -43,7 +44,7 @@ func (m *mount) settleOwn(r *Request) error {
 	if own := m.own.Load(); own > a.index {
 		a.index, a.here = own, false
 	}
-	return m.wait(r.ctx, a)
+	return m.wait(r, a)
 }
 
 // relaxed makes what this node has applied good for a read that may be a
@@ -56,15 +57,16 @@ func (m *mount) relaxed(r *Request) error {
 	if !a.strict && (r.fresh || int64(m.sys.cfg.Now())-m.contact.Load() > int64(m.sys.cfg.Stale)) {
 		return m.strict(r)
 	}
-	return m.wait(r.ctx, a)
+	return m.wait(r, a)
 }
 
-func (m *mount) wait(ctx context.Context, a *agreed) error {
+func (m *mount) wait(r *Request, a *agreed) error {
 	if a.here {
 		return nil
 	}
 	if m.Group.Applied() < a.index {
-		if err := m.Group.WaitApplied(ctx, a.index); err != nil {
+		defer r.trace.Enter(r.trace.Enter(optrace.Raft))
+		if err := m.Group.WaitApplied(r.ctx, a.index); err != nil {
 			return again("waiting for the local replica to catch up", err)
 		}
 	}

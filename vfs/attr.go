@@ -112,7 +112,7 @@ func (s *System) Setattr(r *Request, f File, set SetAttr, opened bool) (Attr, er
 	}
 	// What was written before must not come after: neither its bytes behind
 	// the new end, nor its time.
-	if err := m.flush(r.ctx, f.Ino); err != nil {
+	if err := m.flush(r, f.Ino); err != nil {
 		return Attr{}, err
 	}
 	cmd := volume.SetAttr{Cred: r.cred, Ino: f.Ino, Attr: set, Open: opened, Level2: s.level2Rules()}

@@ -40,7 +40,7 @@ func (s *System) Create(r *Request, dir File, name string, args CreateArgs) (Cre
 	}
 	if h != nil && args.Attr.Mask&cluster.SetSize != 0 {
 		// It may empty a file: what was written before must not come after.
-		if err := exceptQuota(m.flushFile(r.ctx, h, false)); err != nil {
+		if err := exceptQuota(m.flushFile(r, h, false)); err != nil {
 			return Created{}, err
 		}
 	}
@@ -70,6 +70,7 @@ func (m *mount) created(c *call, cmd *volume.Create, body []byte, h *heldFile) (
 		return Created{}, cluster.EEXIST
 	}
 	c.remember(&res.Attr)
+	m.noteParent(res.Attr.Ino, cmd.Dir)
 	if h != nil && h.ino != res.Attr.Ino {
 		h = nil // another file has the name by now
 	}

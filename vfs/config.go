@@ -9,6 +9,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/datastore/placement"
+	"github.com/hawserfs/hawser/internal/activity"
 	"github.com/hawserfs/hawser/vfs/blobcache"
 )
 
@@ -81,7 +82,10 @@ type Config struct {
 	AwaitLease func(context.Context) bool
 	// Level returns the cluster's feature level, which limits the commands that this
 	// front-end may propose. It must not block. nil: cluster.NewestLevel.
-	Level  func() cluster.Level
+	Level func() cluster.Level
+	// Parents, if not nil, learns the directory of each file that is looked up, listed or created.
+	Parents *activity.Parents
+
 	Logger *slog.Logger
 
 	CacheBytes int64          // blob cache; 0: 256 MiB

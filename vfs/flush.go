@@ -12,21 +12,22 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/datastore/placement"
+	"github.com/hawserfs/hawser/internal/optrace"
 	"github.com/hawserfs/hawser/vfs/dirty"
 	"github.com/hawserfs/hawser/vfs/writer"
 )
 
 // flush is sync before an operation that must follow the file's dirty data.
-func (m *mount) flush(ctx context.Context, ino Ino) error { return exceptQuota(m.sync(ctx, ino)) }
+func (m *mount) flush(r *Request, ino Ino) error { return exceptQuota(m.sync(r, ino)) }
 
 // sync commits all dirty data of a file that was acknowledged before.
-func (m *mount) sync(ctx context.Context, ino Ino) error {
+func (m *mount) sync(r *Request, ino Ino) error {
 	h := m.held.get(ino, false)
 	if h == nil {
 		return nil
 	}
 	defer m.held.put(h)
-	return m.flushFile(ctx, h, false)
+	return m.flushFile(r, h, false)
 }
 
 // A batch is what a flush has taken up of a file.
@@ -39,20 +40,23 @@ type batch struct {
 	kill    setIDKill
 	writes  int
 	class   cluster.Class
+	trace   *optrace.Trace
 }
 
-// flushFile is flush of h. Once it has begun it goes on without ctx. behind:
+// flushFile is flush of h. Once it has begun it goes on without r. behind:
 // nobody waits for it, so that an error that may go away is not the end.
-func (m *mount) flushFile(ctx context.Context, h *heldFile, behind bool) error {
-	if err := h.acquire(ctx); err != nil {
+func (m *mount) flushFile(r *Request, h *heldFile, behind bool) error {
+	defer r.trace.Enter(r.trace.Enter(optrace.Queue))
+	if err := h.acquire(r.ctx); err != nil {
 		return err
 	}
 	defer h.release()
-	return m.flushAcquired(h, behind)
+	return m.flushAcquired(r, h, behind)
 }
 
 // flushAcquired is flushFile for a caller that has acquired h.
-func (m *mount) flushAcquired(h *heldFile, behind bool) error {
+func (m *mount) flushAcquired(r *Request, h *heldFile, behind bool) error {
+	defer r.trace.Enter(r.trace.Enter(optrace.Raft))
 	h.mu.Lock()
 	if h.lost {
 		h.mu.Unlock()
@@ -67,7 +71,7 @@ func (m *mount) flushAcquired(h *heldFile, behind bool) error {
 	}
 	b := batch{
 		ino: h.ino, session: h.session, data: h.active, pieces: h.pieces,
-		mtime: h.mtime, kill: h.kill, writes: h.writes,
+		mtime: h.mtime, kill: h.kill, writes: h.writes, trace: r.trace,
 	}
 	h.flushing, h.active, h.pieces = h.active, &dirty.Map{}, nil
 	h.taken, h.writes, h.kill, h.killing = h.charged, 0, killNone, h.kill
@@ -208,6 +212,7 @@ func (m *mount) commit(b *batch) (index uint64, err error) {
 // store puts runs into blobs and returns their units in file order. It begins with the runs
 // that were not streamed, so that their puts overlap with those of the pieces.
 func (m *mount) store(b *batch, runs []dirty.Run) (units []unit) {
+	defer b.trace.Enter(b.trace.Enter(optrace.Stores))
 	for _, streamed := range []bool{false, true} {
 		part := slices.DeleteFunc(slices.Clone(runs), func(r dirty.Run) bool { return (r.Piece != nil) != streamed })
 		planned := plan(part, b.session, b.class.Unit.OrDefault())
@@ -330,6 +335,7 @@ func (m *mount) commitUnits(b *batch, units []unit, unused map[*piece]struct{}) 
 			continue
 		}
 		ids = append(ids, u.placed.Blob)
+		b.trace.AddBlobs(u.placed.Blob, u.placed.Abandoned)
 		c.Blobs = append(c.Blobs, newBlob(&u.placed))
 		if u.piece == nil {
 			c.Extents = append(c.Extents, volume.NewExtent{Off: u.runs[0].Off, Len: uint32(u.n), Blob: u.placed.Blob})
@@ -404,7 +410,7 @@ func (m *mount) flushOld() {
 		}
 		g.Go(func() error {
 			defer m.held.put(h)
-			if err := m.flushFile(m.base, h, true); err != nil {
+			if err := m.flushFile(NewRequest(m.base, Cred{}), h, true); err != nil {
 				m.sys.cfg.Logger.Debug("failed to commit unstable data", "volume", m.Name, "inode", h.ino, "err", err)
 			}
 			return nil
@@ -417,7 +423,7 @@ func (m *mount) flushOld() {
 func (m *mount) flushAll(ctx context.Context) error {
 	var first error
 	for _, h := range m.held.all() {
-		if err := exceptQuota(m.flushFile(ctx, h, false)); err != nil && first == nil && !errors.Is(err, cluster.ESTALE) {
+		if err := exceptQuota(m.flushFile(NewRequest(ctx, Cred{}), h, false)); err != nil && first == nil && !errors.Is(err, cluster.ESTALE) {
 			first = err
 		}
 		m.held.put(h)

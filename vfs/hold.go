@@ -7,6 +7,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/datastore/placement"
+	"github.com/hawserfs/hawser/internal/optrace"
 	"github.com/hawserfs/hawser/vfs/writer"
 )
 
@@ -71,10 +72,10 @@ func (m *mount) hold(r *Request, s *writer.Session, a *Attr, off uint64, p []byt
 	}
 	h := m.held.get(a.Ino, true)
 	defer m.held.put(h)
-	if err := m.makeSpace(r.ctx, h, int64(len(p))); err != nil {
+	if err := m.makeSpace(r, h, int64(len(p))); err != nil {
 		return err
 	}
-	if err := m.reserve(r.ctx, int64(len(p))); err != nil {
+	if err := m.reserve(r, int64(len(p))); err != nil {
 		return err
 	}
 	own := append([]byte(nil), p...)
@@ -109,18 +110,20 @@ func (m *mount) hold(r *Request, s *writer.Session, a *Attr, off uint64, p []byt
 
 // makeSpace waits until the file's buffer can take n more bytes. The write that finds it half
 // full flushes it while other writes fill the second half, so that the links do not go idle.
-func (m *mount) makeSpace(ctx context.Context, h *heldFile, n int64) error {
+func (m *mount) makeSpace(r *Request, h *heldFile, n int64) error {
 	limit := m.sys.cfg.HeldFile
 	for !h.fits(n, limit/2) {
 		if len(h.busy) > 0 && h.fits(n, limit) {
 			return nil
 		}
-		err := h.acquire(ctx)
+		phase := r.trace.Enter(optrace.Queue)
+		err := h.acquire(r.ctx)
+		r.trace.Enter(phase)
 		if err != nil {
 			return err
 		}
 		if !h.fits(n, limit/2) { // the previous flush may have freed enough
-			err = m.flushAcquired(h, false)
+			err = m.flushAcquired(r, h, false)
 		}
 		h.release()
 		if err != nil || h.fits(n, limit) {
@@ -139,7 +142,7 @@ func (m *mount) storedChange(a *Attr) uint64 {
 }
 
 // reserve waits until n more bytes may be held.
-func (m *mount) reserve(ctx context.Context, n int64) error {
+func (m *mount) reserve(r *Request, n int64) error {
 	if n > m.sys.cfg.HeldTotal {
 		return fmt.Errorf("vfs: write of %d bytes exceeds the write buffer; increase Config.HeldTotal: %w", n, cluster.EINVAL)
 	}
@@ -150,7 +153,8 @@ func (m *mount) reserve(ctx context.Context, n int64) error {
 	case m.sys.kick <- struct{}{}:
 	default:
 	}
-	if err := m.sys.held.Acquire(ctx, n); err != nil {
+	defer r.trace.Enter(r.trace.Enter(optrace.Queue))
+	if err := m.sys.held.Acquire(r.ctx, n); err != nil {
 		return again("waiting for write buffer space", err)
 	}
 	return nil

@@ -35,7 +35,7 @@ func (s *System) GrantLayout(r *Request, f File, client uint64) (WriteLayout, er
 		return WriteLayout{}, err
 	}
 	// FenceLayouts must find the layout in the local replica.
-	if err := m.wait(r.ctx, r.on(m.ID)); err != nil {
+	if err := m.wait(r, r.on(m.ID)); err != nil {
 		return WriteLayout{}, err
 	}
 	return volume.DecodeWriteLayout(body)

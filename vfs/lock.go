@@ -39,7 +39,7 @@ func (s *System) Lock(r *Request, f File, l Lock) (*Lock, error) {
 		return nil, cluster.EINVAL
 	}
 	// Whoever locks wants to see, and to be seen.
-	if err := m.flush(r.ctx, f.Ino); err != nil {
+	if err := m.flush(r, f.Ino); err != nil {
 		return nil, err
 	}
 	return lockResult(c.propose(volume.Lock{
@@ -76,7 +76,7 @@ func (s *System) Unlock(r *Request, f File, l Lock) error {
 	if l.Start > l.End {
 		return cluster.EINVAL
 	}
-	if err := c.m.flush(r.ctx, f.Ino); err != nil && !errors.Is(err, cluster.ESTALE) {
+	if err := c.m.flush(r, f.Ino); err != nil && !errors.Is(err, cluster.ESTALE) {
 		return err
 	}
 	_, err = c.propose(volume.Unlock{Ino: f.Ino, Owner: volume.LockOwner(l.Owner), Start: l.Start, End: l.End})

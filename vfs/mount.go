@@ -10,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/optrace"
 	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/vfs/writer"
 )
@@ -98,7 +99,7 @@ func (m *mount) start() {
 // front-end was fenced: whoever asked may have gone elsewhere and have changed
 // the same there meanwhile, so it is for him to ask again.
 func (m *mount) propose(r *Request, b fsm.Body) ([]byte, error) {
-	s, err := m.leasedSession(r.ctx)
+	s, err := m.leasedSession(r)
 	if err != nil {
 		return nil, err
 	}
@@ -116,7 +117,11 @@ func (m *mount) proposeBy(s *writer.Session, r *Request, b fsm.Body) ([]byte, ui
 
 // proposeFrom executes a command of session s with an origin, for r.
 func (m *mount) proposeFrom(s *writer.Session, r *Request, o *fsm.Origin, b fsm.Body) ([]byte, uint64, error) {
+	defer r.trace.Enter(r.trace.Enter(optrace.Raft))
 	index, body, err := s.ProposeFrom(r.ctx, o, b)
+	if errors.Is(err, cluster.EDQUOT) {
+		m.quotas.refused(r)
+	}
 	if errors.Is(err, cluster.EFENCED) {
 		m.fenced(s)
 		return nil, 0, err

@@ -7,6 +7,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -80,6 +81,7 @@ type quotaWorker struct {
 	wake     wait.Signal
 	overSoft chan Quota
 	logRate  *rate.Limiter
+	refusals *rate.Sometimes
 }
 
 const (
@@ -89,7 +91,7 @@ const (
 )
 
 func newQuotaWorker(m *mount) quotaWorker {
-	return quotaWorker{m, wait.NewSignal(), make(chan Quota, softLimitBurst), rate.NewLimiter(1, softLimitBurst)}
+	return quotaWorker{m, wait.NewSignal(), make(chan Quota, softLimitBurst), rate.NewLimiter(1, softLimitBurst), &rate.Sometimes{Interval: time.Minute}}
 }
 
 // counting reports whether any directory remains to be counted.
@@ -104,6 +106,14 @@ func (w *quotaWorker) warn(q Quota) {
 	}
 }
 
+// refused reports that a request has hit a hard limit.
+func (w *quotaWorker) refused(r *Request) {
+	uid := r.cred.UID
+	w.refusals.Do(func() {
+		w.m.sys.cfg.Logger.Warn("hard quota limit reached; see `hawser quota list`", event.Quota.Attr(), "volume", w.m.Name, "uid", uid)
+	})
+}
+
 // run logs the pending warnings and takes one step of counting.
 func (w *quotaWorker) run() {
 	m := w.m
@@ -115,7 +125,7 @@ func (w *quotaWorker) run() {
 			} else {
 				log = log.With(q.Kind.String(), q.ID)
 			}
-			log.Warn("soft quota limit exceeded", "bytes", q.Used.Bytes, "files", q.Used.Inodes, "soft_bytes", q.Soft.Bytes, "soft_files", q.Soft.Inodes)
+			log.Warn("soft quota limit exceeded", event.Quota.Attr(), "bytes", q.Used.Bytes, "files", q.Used.Inodes, "soft_bytes", q.Soft.Bytes, "soft_files", q.Soft.Inodes)
 		}
 	}
 	if !w.counting() || !m.Group.IsLeader() {

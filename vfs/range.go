@@ -15,7 +15,7 @@ func (s *System) Seek(r *Request, f File, off uint64, what SeekWhat) (uint64, er
 		return 0, err
 	}
 	if f.Live() {
-		if err := m.flush(r.ctx, f.Ino); err != nil {
+		if err := m.flush(r, f.Ino); err != nil {
 			return 0, err
 		}
 	}
@@ -67,7 +67,7 @@ func (s *System) Allocate(r *Request, f File, off, n uint64) error {
 	if off > cluster.MaxFileSize || n > cluster.MaxFileSize-off {
 		return cluster.EFBIG
 	}
-	if err := m.flush(r.ctx, f.Ino); err != nil {
+	if err := m.flush(r, f.Ino); err != nil {
 		return err
 	}
 	a, err := m.inode(r, f)
@@ -101,7 +101,7 @@ func (s *System) Deallocate(r *Request, f File, off, n uint64) error {
 	if err != nil {
 		return err
 	}
-	if err := m.flush(r.ctx, f.Ino); err != nil {
+	if err := m.flush(r, f.Ino); err != nil {
 		return err
 	}
 	if n == 0 {
@@ -180,7 +180,7 @@ func (s *System) Clone(r *Request, src File, srcOff uint64, dst File, dstOff, n 
 		if !f.Live() {
 			continue
 		}
-		if err := m.flush(r.ctx, f.Ino); err != nil {
+		if err := m.flush(r, f.Ino); err != nil {
 			return err
 		}
 	}

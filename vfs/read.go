@@ -11,6 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/datastore/placement"
+	"github.com/hawserfs/hawser/internal/optrace"
 	"github.com/hawserfs/hawser/vfs/blobcache"
 )
 
@@ -38,6 +39,9 @@ type reading struct {
 	// release is Data.Release, made once for each reading.
 	release func()
 
+	trace   *optrace.Trace // valid during Read
+	awaited []awaitedPart
+
 	loads  sync.WaitGroup
 	last   func()                   // the latest load, which has not started
 	inline [volume.InlineLimit]byte // for the bytes of inline extents
@@ -57,6 +61,7 @@ func newReading() *reading {
 // free gives back all that the reading refers to.
 func (rd *reading) free() {
 	rd.reset()
+	rd.trace = nil
 	readings.Put(rd)
 }
 
@@ -92,6 +97,7 @@ func (s *System) Read(r *Request, f File, off uint64, n int) (Data, error) {
 	}
 	n = min(n, MaxRead)
 	rd := newReading()
+	rd.trace = r.trace
 	for try := 0; ; try++ {
 		d, err := m.read(r, rd, f, off, n)
 		if err == nil {
@@ -229,6 +235,9 @@ func (m *mount) fetch(ctx context.Context, rd *reading, segs []segment, off, end
 				m.widen(s, b), m.loader(s), rd.start)
 			s.parts = rd.parts[first:]
 		}
+	}
+	if rd.traceLoads(segs) {
+		defer rd.endLoads(segs)
 	}
 	if load := rd.last; load != nil {
 		rd.last = nil

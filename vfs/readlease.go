@@ -31,7 +31,7 @@ func (m *mount) strictFor(r *Request, ino Ino) error {
 	if a := r.on(m.ID); !a.strict && m.Lease != nil {
 		if forInode, forAll := m.Lease.Current(uint64(ino)); forInode {
 			a.strict = forAll
-			return m.wait(r.ctx, a)
+			return m.wait(r, a)
 		}
 	}
 	return m.strict(r)
@@ -44,5 +44,5 @@ func (m *mount) syncWithQuorum(ctx context.Context) error {
 	if err != nil {
 		return again("obtaining a read index", err)
 	}
-	return m.wait(ctx, &agreed{index: index})
+	return m.wait(NewRequest(ctx, Cred{}), &agreed{index: index})
 }

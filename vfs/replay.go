@@ -97,7 +97,7 @@ func (c *call) propose(b fsm.Body) ([]byte, error) {
 	if volume.HasByteNames(b.Kind()) && c.m.sys.cfg.Level() < cluster.Level2 {
 		return nil, cluster.EINVAL // RFC 8881 §14.5
 	}
-	s, err := c.m.leasedSession(c.r.ctx)
+	s, err := c.m.leasedSession(c.r)
 	if err != nil {
 		return nil, err
 	}

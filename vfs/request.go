@@ -1,12 +1,17 @@
 package vfs
 
-import "context"
+import (
+	"context"
+
+	"github.com/hawserfs/hawser/internal/optrace"
+)
 
 // A Request is one compound operation of one user. It is used by one goroutine.
 type Request struct {
 	ctx   context.Context
 	cred  Cred
-	fresh bool // nothing older than the request may be read
+	trace *optrace.Trace // may be nil
+	fresh bool           // nothing older than the request may be read
 
 	rightsOnly bool
 	striped    bool

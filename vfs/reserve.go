@@ -32,7 +32,7 @@ func (s *System) Reserve(r *Request, f File, off, n uint64) error {
 	if err != nil {
 		return err
 	}
-	if err := m.flush(r.ctx, f.Ino); err != nil {
+	if err := m.flush(r, f.Ino); err != nil {
 		return err
 	}
 	a, err := m.inode(r, f)

@@ -22,6 +22,7 @@ type ResultFS interface {
 func (s *System) Executed(r *Request, f File, o Origin) (bool, error) {
 	// A new request needs a new read index, which covers all that r has seen.
 	probe := NewRequest(r.ctx, r.cred)
+	probe.SetTrace(r.trace)
 	probe.SetOrigin(o, true)
 	c, err := s.begin(probe, f)
 	if f == Root || !f.Live() || errors.Is(err, cluster.ESTALE) {

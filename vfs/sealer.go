@@ -96,7 +96,7 @@ func (x *sealer) flush(s *volume.Seal) bool {
 	var err error
 	for _, h := range m.held.all() {
 		if a, _ := m.View.Inode(h.ino); a.Seal == s.ID {
-			err = errors.Join(err, m.flushFile(m.base, h, true))
+			err = errors.Join(err, m.flushFile(NewRequest(m.base, Cred{}), h, true))
 		}
 		m.held.put(h)
 	}

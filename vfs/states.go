@@ -11,6 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/optrace"
 )
 
 // storedState returns a state as commands have it; nil stays nil.
@@ -59,6 +60,7 @@ func (s *System) PutState(r *Request, f File, st State) error {
 // denies something: it must not conflict with what was closed.
 func (m *mount) beforeShare(r *Request, st *State) {
 	if st != nil && st.Deny != 0 {
+		defer r.trace.Enter(r.trace.Enter(optrace.Raft))
 		m.dropAll(r.ctx)
 	}
 }
@@ -80,6 +82,7 @@ func (s *System) DropState(r *Request, f File, other StateID, wait bool) error {
 	if !wait && c.m.drops.add(ref) {
 		return nil
 	}
+	defer r.trace.Enter(r.trace.Enter(optrace.Raft))
 	if err := c.m.opens.recorded(r.ctx); err != nil {
 		return err
 	}

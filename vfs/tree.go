@@ -61,6 +61,7 @@ func (m *mount) lookup(r *Request, dir File, name string) (File, Attr, error) {
 		if !ok {
 			return File{}, Attr{}, cluster.ENOENT
 		}
+		m.noteParent(e.Ino, dir.Ino)
 		f := File{Volume: m.ID, Ino: e.Ino, Gen: e.Gen}
 		a, err := m.shown(r, f)
 		if errors.Is(err, cluster.ESTALE) {
@@ -75,7 +76,7 @@ func (m *mount) lookup(r *Request, dir File, name string) (File, Attr, error) {
 }
 
 // settle waits for the index at which r reads, if it has one by now.
-func (m *mount) settle(r *Request) error { return m.wait(r.ctx, r.on(m.ID)) }
+func (m *mount) settle(r *Request) error { return m.wait(r, r.on(m.ID)) }
 
 func (s *System) lookupVolume(r *Request, name string) (File, Attr, error) {
 	if errno := CheckName(name); errno != cluster.OK {
@@ -188,6 +189,7 @@ func (s *System) ReadDir(r *Request, dir File, cookie uint64, attrs bool, fn fun
 	var d Dirent
 	var a Attr
 	eof := m.View.ReadDir(dir.Ino, cookie, func(e *volume.Dirent) bool {
+		m.noteParent(e.Ino, dir.Ino)
 		d = Dirent{
 			Cookie: e.Cookie, Name: e.Name, Type: e.Type, MountedOn: e.Ino,
 			File: File{Volume: m.ID, Ino: e.Ino, Gen: e.Gen},

@@ -7,6 +7,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/datastore/placement"
+	"github.com/hawserfs/hawser/internal/optrace"
 	"github.com/hawserfs/hawser/vfs/writer"
 )
 
@@ -86,7 +87,7 @@ func (s *System) Write(r *Request, f File, off uint64, p []byte, how Stability) 
 	if c.reserved, err = m.admitCapacity(r, &a, off, uint64(len(p))); err != nil {
 		return 0, 0, err
 	}
-	session, err := m.leasedSession(r.ctx)
+	session, err := m.leasedSession(r)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -101,7 +102,7 @@ func (s *System) Write(r *Request, f File, off uint64, p []byte, how Stability) 
 	case relaxed && r.striped && how != Unstable:
 		// Flushes of a file run one at a time, so parallel writes bypass the buffer.
 		// Older dirty data goes first, or it would be committed on top of p.
-		if err := m.flush(r.ctx, f.Ino); err != nil {
+		if err := m.flush(r, f.Ino); err != nil {
 			return 0, 0, err
 		}
 		if err := m.writeThrough(&c, session, &a, off, p); err != nil {
@@ -117,7 +118,7 @@ func (s *System) Write(r *Request, f File, off uint64, p []byte, how Stability) 
 		}
 		// All that was written before comes with it, so that nothing older
 		// can be committed on top of it.
-		if err := m.sync(r.ctx, f.Ino); err != nil {
+		if err := m.sync(r, f.Ino); err != nil {
 			return 0, 0, err
 		}
 		if m.verifier(session) != v || session.Fenced() {
@@ -146,7 +147,7 @@ func (s *System) Commit(r *Request, f File) (Verifier, error) {
 		return 0, err
 	}
 	r.forget(m.ID)
-	if err := m.sync(r.ctx, f.Ino); err != nil {
+	if err := m.sync(r, f.Ino); err != nil {
 		return 0, err
 	}
 	// The verifier from after: it tells of all losses up to here.
@@ -190,7 +191,10 @@ func (m *mount) writeThrough(k *call, s *writer.Session, a *Attr, off uint64, p 
 			}
 			o := writeOptions(a.Class, a.Ino, at, n)
 			o.Upkeep = k.reserved
+			phase := r.trace.Enter(optrace.Stores)
 			placed, err := m.put(r.ctx, s, a.Class, o, [][]byte{part}, nil)
+			r.trace.Enter(phase)
+			r.trace.AddBlobs(placed.Blob, placed.Abandoned)
 			if err != nil {
 				s.Finish(ids...)
 				return m.putError(s, err)

@@ -88,7 +88,7 @@ func (s *System) changeXattr(r *Request, f File, c fsm.Body) (ChangeInfo, error)
 		return showInfo(res.Change), err
 	}
 	// The change attribute before is the stored one only if nothing is held.
-	if err := k.m.flush(r.ctx, f.Ino); err != nil {
+	if err := k.m.flush(r, f.Ino); err != nil {
 		return ChangeInfo{}, err
 	}
 	body, err = k.propose(c)

@@ -3,6 +3,7 @@ package placement
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/datastore/blob"
@@ -107,7 +108,11 @@ type ownedPutter interface {
 // receives the options in its context.
 func Place(ctx context.Context, to Putter, g cluster.GroupID, o Options, alloc func() (cluster.BlobID, error), data [][]byte, release func()) (Placed, []cluster.BlobID, error) {
 	if p, ok := to.(*Placement); ok {
-		return p.Place(ctx, g, o.merge(ctx), alloc, data, release)
+		placed, abandoned, err := p.Place(ctx, g, o.merge(ctx), alloc, data, release)
+		if len(abandoned) > 0 {
+			placed.Abandoned = slices.Min(abandoned)
+		}
+		return placed, abandoned, err
 	}
 	ctx = o.attach(ctx)
 	if !o.Code.IsZero() {

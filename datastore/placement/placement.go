@@ -174,4 +174,7 @@ type Placed struct {
 	Epoch uint32
 	Len   uint32
 	CRC   uint32 // crc32c of the whole
+	// Abandoned is an earlier attempt that failed or was too slow, or 0. Only the function
+	// Place sets it, also with an error.
+	Abandoned cluster.BlobID
 }

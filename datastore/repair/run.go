@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -330,7 +331,7 @@ func (r *Runner) begin(ctx context.Context, m Move) {
 			r.total.Done++
 			delete(r.failed, m.Set.ID)
 			r.wake.Notify()
-			r.cfg.Logger.Info("moved replica set", "set", uint32(m.Set.ID), "reason", m.Reason.String(),
+			r.cfg.Logger.Info("moved replica set", event.Repair.Attr(), "set", uint32(m.Set.ID), "reason", m.Reason.String(),
 				"from", uint32(m.From), "to", uint32(m.To), "blobs", x.progress.Blobs.Load(), "bytes", x.progress.Bytes.Load(), "took", time.Since(x.since))
 		case errors.Is(err, cluster.ECONFLICT) || ctx.Err() != nil:
 			r.cfg.Logger.Debug("replica set changed during its move", "set", uint32(m.Set.ID), "err", err)
@@ -338,7 +339,7 @@ func (r *Runner) begin(ctx context.Context, m Move) {
 			r.total.Failed++
 			rest := min(max(2*r.failed[m.Set.ID].rest, r.cfg.Retry), 30*r.cfg.Retry)
 			r.failed[m.Set.ID] = failure{why: err.Error(), to: m.To, rest: rest, until: time.Now().Add(rest)}
-			r.cfg.Logger.Warn("failed to move replica set; will retry", "set", uint32(m.Set.ID), "reason", m.Reason.String(), "err", err)
+			r.cfg.Logger.Warn("failed to move replica set; will retry", event.Repair.Attr(), "set", uint32(m.Set.ID), "reason", m.Reason.String(), "err", err)
 		}
 	})
 }

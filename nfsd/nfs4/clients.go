@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/lockwait"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
@@ -128,7 +129,7 @@ const maxEnded = 64 << 10
 func (p *Program) expired(gone []state.Gone) {
 	for i := range gone {
 		if gone[i].Record != 0 {
-			p.log.Info("client expired", "client", gone[i].Owner, "opens", len(gone[i].Files))
+			p.log.Info("client expired", event.Client.Attr(), "client", gone[i].Owner, "opens", len(gone[i].Files))
 		}
 	}
 }

@@ -170,6 +170,7 @@ func (c *compound) credential() {
 	}
 	c.view, c.user = c.p.guard.View(c.call), cred
 	c.req.Reset(c.call.Context(), cred)
+	c.req.SetTrace(c.call.Trace)
 }
 
 // operation executes one operation and encodes its result.

@@ -102,6 +102,7 @@ func (c *compound) writeDirect(off uint64, p []byte) (vfs.Stability, vfs.Verifie
 	defer cancel()
 	r := vfs.NewRequest(ctx, *c.req.Cred())
 	r.SetOrigin(c.at.Origin(c.origin), c.replay)
+	r.SetTrace(c.call.Trace)
 	r.SetOp(c.index)
 	r.SetLayout(vfs.WriteLayout{Client: c.layout.Client, Generation: c.layout.Generation})
 	done, verifier, err := c.fs.Write(r, c.cur, off, p, vfs.FileSync)

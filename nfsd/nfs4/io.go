@@ -193,6 +193,7 @@ func (c *compound) readData(sid state.Stateid, off uint64, count uint32, around 
 		if m := c.p.cfg.Meter; m != nil && c.layout != nil {
 			m.directRead.Add(uint64(data.N))
 		}
+		c.call.Trace.AddBytes(data.N, 0)
 		return data, proto.OK
 	case c.minor > 0 && errno(err) == cluster.EINVAL:
 		return data, proto.ErrWrongType // neither file, directory nor symbolic link
@@ -227,6 +228,7 @@ func (c *compound) write() proto.Status {
 	if err != nil {
 		return status(err)
 	}
+	c.call.Trace.AddBytes(0, len(p))
 	c.e.Uint32(uint32(len(p)))
 	c.e.Uint32(uint32(done))
 	c.e.Uint64(uint64(verifier))

@@ -3,6 +3,7 @@ package nfs4
 import (
 	"net"
 
+	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/nfsd/internal/guard"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
@@ -246,10 +247,10 @@ func (p *Program) restarted(gone []state.Gone, from string) {
 	for i := range gone {
 		g := &gone[i]
 		if g.Peer == from {
-			p.log.Info("client restarted", "client", g.Owner, "from", from, "dropped_opens", len(g.Files))
+			p.log.Info("client restarted", event.Client.Attr(), "client", g.Owner, "from", from, "dropped_opens", len(g.Files))
 			continue
 		}
-		p.log.Warn("client restarted with a different address; if these are two machines, give each a distinct nfs4_unique_id",
+		p.log.Warn("client restarted with a different address; if these are two machines, give each a distinct nfs4_unique_id", event.Client.Attr(),
 			"client", g.Owner, "from", from, "previous", g.Peer, "dropped_opens", len(g.Files))
 	}
 }

@@ -169,7 +169,7 @@ func newFrame(r cacheindex.Range) *frame {
 func (c *Cache) fill(s *shard, f *frame, load Load) {
 	d, k := &f.Value, Key(f.Key)
 	d.buf = getBuffer(f.Len())
-	if c.lower == nil || !c.lower.Get(k, f.Off, d.buf) {
+	if d.lower = c.lower != nil && c.lower.Get(k, f.Off, d.buf); !d.lower {
 		if d.err = load(context.Background(), d.buf, f.Off); d.err != nil {
 			s.mu.Lock()
 			s.index.Remove(f)

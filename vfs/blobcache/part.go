@@ -16,6 +16,7 @@ type frameData struct {
 	done  chan struct{} // closed after the load
 	ready atomic.Bool   // set after the load; spares a hit the channel
 	refs  atomic.Int32  // one for the cache, one for each use
+	lower bool          // set by the load: the lower tier had it
 }
 
 func release(f *frame) {
@@ -53,6 +54,9 @@ func (p *Part) Wait(ctx context.Context) ([]byte, error) {
 	}
 	return d.buf[p.lo-p.f.Off : p.hi-p.f.Off], nil
 }
+
+// Ready reports whether Wait would return at once.
+func (p *Part) Ready() bool { return p.f.Value.ready.Load() }
 
 // Ref returns the part's reference, for Release.
 func (p *Part) Ref() Ref { return Ref{p.f} }

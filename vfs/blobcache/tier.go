@@ -49,3 +49,6 @@ func (c *Cache) Usage() (memory, lower Usage) {
 	}
 	return memory, lower
 }
+
+// FromLowerTier reports whether the part has been loaded from the lower tier.
+func (p *Part) FromLowerTier() bool { return p.Ready() && p.f.Value.lower }

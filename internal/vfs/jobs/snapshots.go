@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -11,6 +12,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -28,11 +30,11 @@ type snapshotJob struct {
 
 func (j snapshotJob) run(ctx context.Context, v *member.Volume) {
 	whileLeading[volume.EventSnapshots](ctx, v, func() time.Duration {
-		switch progress, err := snapshotRound(ctx, v, j.cfg.Member.Level()); {
+		switch progress, err := snapshotRound(ctx, v, j.cfg.Member.Level(), j.cfg.Logger); {
 		case progress:
 			return 0
 		case err != nil && ctx.Err() == nil && v.Group.IsLeader():
-			j.cfg.Logger.Warn("snapshot maintenance failed; will retry", "volume", v.Name(), "err", err)
+			j.cfg.Logger.Warn("snapshot maintenance failed; will retry", event.Snapshot.Attr(), "volume", v.Name(), "err", err)
 			return snapshotRetry
 		}
 		return idlePoll
@@ -40,7 +42,7 @@ func (j snapshotJob) run(ctx context.Context, v *member.Volume) {
 }
 
 // snapshotRound commits each pending command once, and reports whether any succeeded.
-func snapshotRound(ctx context.Context, v *member.Volume, level cluster.Level) (progress bool, err error) {
+func snapshotRound(ctx context.Context, v *member.Volume, level cluster.Level, log *slog.Logger) (progress bool, err error) {
 	commands := v.View().SnapshotSteps()
 	if v.Record().State == registry.VolumeLive { // a deleted volume keeps its snapshots
 		for _, p := range v.View().DueSnapshots(now()) {
@@ -54,6 +56,9 @@ func snapshotRound(ctx context.Context, v *member.Volume, level cluster.Level) (
 		switch e := commitPaced(ctx, v, c); {
 		case e == nil:
 			progress = true
+			if run, ok := c.(volume.RunSnapshotSchedule); ok {
+				log.Info("ran the snapshot schedule", event.Snapshot.Attr(), "volume", v.Name(), "period", run.Period.String())
+			}
 		case errors.Is(e, cluster.ENOSPC) && c.Kind() == volume.KindRunSnapshotSchedule:
 			err = fmt.Errorf("a scheduled snapshot would exceed the limit of %d: delete some snapshots", volume.MaxSnapshots)
 		default:

@@ -115,6 +115,7 @@ func (r *request) prepare() error {
 	r.obj, r.obj2 = operand{}, operand{}
 	user, userErr := r.p.id.User(r.call)
 	r.req.Reset(r.call.Context(), user)
+	r.req.SetTrace(r.call.Trace)
 	err := r.enter(&r.obj, r.args.handle)
 	if err == nil {
 		err = userErr

@@ -111,7 +111,7 @@ func writeTop(w io.Writer, top monitor.Top, rows int) {
 }
 
 func throughputCells(t monitor.Throughput) string {
-	return fmt.Sprintf("%.1f\t%.1f\t%.0f", t.Read/1e6, t.Write/1e6, math.Ceil(t.Ops-0.25)) // one request shows as 1
+	return fmt.Sprintf("%.1f\t%.1f\t%.0f", t.Read/1e6, t.Write/1e6, math.Round(t.Ops+0.1)) // a single request is about 0.5/s, and shows as 1
 }
 
 func rateCells(name string, r monitor.Rates) string {

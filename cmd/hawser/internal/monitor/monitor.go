@@ -58,7 +58,7 @@ type Config struct {
 // A Monitor is safe for concurrent use.
 type Monitor struct {
 	Recorder *activity.Recorder
-	Parents  *activity.Parents
+	Parents  *activity.Parents // nil without Config.Activity
 
 	cfg     Config
 	history history
@@ -67,7 +67,10 @@ type Monitor struct {
 
 // New returns a node's Monitor, which answers other nodes from then on.
 func New(c Config) *Monitor {
-	m := &Monitor{cfg: c, Recorder: activity.NewRecorder(), Parents: new(activity.Parents), slow: newSlowLog()}
+	m := &Monitor{cfg: c, Recorder: activity.NewRecorder(), slow: newSlowLog()}
+	if c.Activity {
+		m.Parents = new(activity.Parents)
+	}
 	c.Peer.Handle(peer.ServiceMonitor, m.handle)
 	return m
 }

@@ -19,7 +19,7 @@ func (n *Node) startFrontEnd() (*failover.FrontEnd, error) {
 		Self: n.member.Self(), Member: n.member, Protocol: n.protocol, Interface: n.conf.Addresses.Interface,
 		Programs: nfsd.IdentityConfig{V3: n.servesVersion("3"), NoV4: !n.servesVersion("4"), V3Meter: &n.nfs3},
 		FS: vfs.Config{
-			ClientLease: n.conf.NFS.Lease, NoSealLeaseReads: !n.conf.Raft.ReadLeases,
+			ClientLease: n.conf.NFS.Lease, Parents: n.monitor.Parents, NoSealLeaseReads: !n.conf.Raft.ReadLeases,
 			Placer: n.data.Placement, Blobs: n.data.Placement, Space: n.data.Space.Fit, NoSpace: n.data.NoSpace, Locator: n.data,
 			Logger: n.log, CacheBytes: int64(n.conf.Cache.Data), DiskCache: n.diskTier(), HeldTotal: int64(n.conf.Cache.Dirty),
 		},

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
+	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -75,12 +75,13 @@ func (m *monitor) run() {
 }
 
 func (m *monitor) checkDisk(groups []*groupMember) {
-	samples := []diskwatch.Sample{m.probe.Sample()}
+	samples := append(make([]diskwatch.Sample, 0, 1+2*len(groups)), m.probe.Sample())
 	samples[0].Name = "test write"
 	for _, g := range groups {
-		log := diskwatch.Sample{Name: fmt.Sprintf("Raft log of group %d", g.group.ID()), Err: g.group.LogHealth().Err}
+		id := strconv.FormatUint(uint64(g.group.ID()), 10)
+		log := diskwatch.Sample{Name: "Raft log of group " + id, Err: g.group.LogHealth().Err}
 		log.Progress, log.Pending = g.group.AppendProgress()
-		state := diskwatch.Sample{Name: fmt.Sprintf("state machine of group %d", g.group.ID()), Err: g.machine.WriteError()}
+		state := diskwatch.Sample{Name: "state machine of group " + id, Err: g.machine.WriteError()}
 		state.Progress, state.Pending = g.group.ApplyProgress()
 		samples = append(samples, log, state)
 	}

@@ -51,11 +51,14 @@ func (c *Collector) Run(ctx context.Context, lead func() bool, pace Pace) {
 				}
 				now = time.Now()
 			}
+			garbage = wait.Tick(pace.Garbage)
+			if !lead() {
+				continue
+			}
 			if e := c.epochs(); e != epochs {
 				epochs = e
 				s.hurry()
 			}
-			garbage = wait.Tick(pace.Garbage)
 		case <-s.timer.C:
 			s.step(ctx, c, lead())
 		}

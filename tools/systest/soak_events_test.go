@@ -102,19 +102,27 @@ func (s *soak) someDisk(n *soakNode) (*soakDisk, string) {
 }
 
 // diskLost gives a node that was killed an empty disk in the place of one that it
-// had. well takes the old store out.
+// had.
 func (s *soak) diskLost(n *soakNode) *act {
 	d, what := s.someDisk(n)
+	old, err := s.storeOn(d)
+	if err != nil {
+		return nil
+	}
 	return &act{
 		what: what,
 		do:   func() error { s.kill(n); return d.replace() },
 		undo: func() error { return s.launch(n) },
-		over: func() error { return s.serves(n) },
+		over: func() error { return s.replaceStore(n, d, old) },
 	}
 }
 
 func (s *soak) diskFails(n *soakNode) *act {
 	d, what := s.someDisk(n)
+	old, err := s.storeOn(d)
+	if err != nil {
+		return nil
+	}
 	return &act{
 		what: what,
 		do: func() error {
@@ -127,8 +135,20 @@ func (s *soak) diskFails(n *soakNode) *act {
 			s.stop(n)
 			return errors.Join(d.replace(), s.launch(n))
 		},
-		over: func() error { return s.serves(n) },
+		over: func() error { return s.replaceStore(n, d, old) },
 	}
+}
+
+// replaceStore puts a new disk into service, which a node never does by itself in a used path.
+// If the command is interrupted after that, well removes the old store.
+func (s *soak) replaceStore(n *soakNode, d *soakDisk, old uint32) error {
+	if s.serves(n) == nil {
+		return nil
+	}
+	if _, err := s.c.admin(n.i, "disk", "replace", fmt.Sprint(old), d.folder()); err != nil {
+		return err
+	}
+	return s.serves(n)
 }
 
 func (s *soak) diskSlow(n *soakNode) *act {

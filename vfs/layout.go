@@ -23,6 +23,9 @@ type LayoutFencer interface {
 
 // GrantLayout implements LayoutFencer.
 func (s *System) GrantLayout(r *Request, f File, client uint64) (WriteLayout, error) {
+	if !f.Live() {
+		return WriteLayout{}, cluster.EROFS
+	}
 	if s.cfg.Level() < cluster.Level5 {
 		return WriteLayout{}, cluster.ENOTSUP
 	}
@@ -44,7 +47,7 @@ func (s *System) GrantLayout(r *Request, f File, client uint64) (WriteLayout, er
 // FenceLayouts implements LayoutFencer.
 func (s *System) FenceLayouts(r *Request, f File, client, start, end uint64) error {
 	m, err := s.mount(f)
-	if err == nil && m.View.HasWriteLayout(f.Ino, client) {
+	if err == nil && f.Live() && m.View.HasWriteLayout(f.Ino, client) {
 		_, err = m.propose(r, volume.FenceLayouts{Ino: f.Ino, Client: client, Start: start, End: end})
 	}
 	return err

@@ -72,6 +72,7 @@ func TestSnapshotIsIsolatedFromLiveFile(t *testing.T) {
 		"setxattr":    errOf(e.Setxattr(req(), old, "a", nil, vfs.Unchecked)),
 		"removexattr": errOf(e.Removexattr(req(), old, "a")),
 		"lock":        errOf(e.Lock(req(), old, lock)),
+		"layout":      errOf(e.GrantLayout(req(), old, 1)),
 		"open":        e.PutState(req(), old, deny),
 		"create":      errOf(e.Create(req(), root.At(vfs.SnapshotList), "g", vfs.CreateArgs{Type: cluster.TypeDirectory})),
 		"link in":     errOf2(e.Link(req(), f, oldRoot, "g")),

@@ -64,6 +64,9 @@ func (c *compound) fenceLayouts(off, length uint64) error {
 }
 
 func (c *compound) fenceLayoutsOf(client, start, end uint64) error {
+	if !c.cur.Live() {
+		return nil // it has no write layouts, and States would not sync the replica
+	}
 	l := &c.p.fences
 	if _, ok := l.synced.Load(c.cur.Volume); !ok {
 		if _, err := c.fs.States(&c.req, c.cur); err != nil {

@@ -9,8 +9,8 @@ import (
 )
 
 // CredsIn returns the credential of user in each export of a volume that allows the caller.
-// The error is EAGAIN if a pending name lookup may add more, or else EPERM if a privileged
-// port would.
+// It ignores the option secure, because quota(1) cannot bind a privileged port, so the result
+// must not give access to files. The error is EAGAIN if a pending name lookup may add more.
 func (v *View) CredsIn(id vfs.VolumeID, user vfs.Cred) (creds []vfs.Cred, err error) {
 	in := v.grantsIn(id)
 	for _, g := range append(slices.Collect(maps.Values(in.subdirs)), in.whole) {
@@ -18,9 +18,7 @@ func (v *View) CredsIn(id vfs.VolumeID, user vfs.Cred) (creds []vfs.Cred, err er
 		case g == nil:
 		case g.pending():
 			err = cluster.EAGAIN
-		case g.onlyPortRefused && err == nil:
-			err = cluster.EPERM
-		case g.refusal == nil:
+		case g.refusal == nil || g.onlyPortRefused:
 			creds = append(creds, (&Object{grant: g}).Cred(user))
 		}
 	}

@@ -27,8 +27,7 @@ func (quotaFS) OwnerQuota(_ *vfs.Request, _ vfs.File, id uint32, group bool) (q 
 func TestGetQuota(t *testing.T) {
 	fs := quotaFS{memfs.New(memfs.Options{Volumes: []string{"a", "b"}})}
 	root, _, _ := fs.Lookup(vfs.NewRequest(t.Context(), vfs.Cred{}), vfs.Root, "a")
-	own, peer := query{"/a", typeUser, 7}, netip.MustParseAddrPort("127.0.0.1:700")
-	unprivileged := netip.AddrPortFrom(peer.Addr(), 40000)
+	own, peer := query{"/a", typeUser, 7}, netip.MustParseAddrPort("127.0.0.1:40000")
 	for _, x := range []struct {
 		rule         string
 		version, uid uint32
@@ -36,7 +35,6 @@ func TestGetQuota(t *testing.T) {
 		want         uint32
 	}{
 		{"*", 1, 7, own, statusOK},
-		{"*(insecure)", 1, 7, own, statusOK},
 		{"*(secure)", 2, 7, query{"/a/dir", typeGroup, 8}, statusOK},
 		{"*", 2, 7, query{"/a", typeGroup, 7}, statusPerm},
 		{"*", 2, 9, own, statusPerm},
@@ -70,12 +68,6 @@ func TestGetQuota(t *testing.T) {
 			},
 		}
 		request := call.Marshal()
-		if x.want == statusOK {
-			_, d, err := oncrpc.ParseReply(rpc.ServeDatagram(request, unprivileged, unprivileged))
-			if err != nil || (d.Uint32() == statusPerm) != rule.Options.Secure {
-				t.Errorf("%+v: got %v, or the wrong status for an unprivileged port", x, err)
-			}
-		}
 		reply := rpc.ServeDatagram(request, peer, peer)
 		_, d, err := oncrpc.ParseReply(reply)
 		if err != nil || len(reply) > len(request) {

@@ -435,8 +435,5 @@ func (m *mount) flushSoon(ino Ino) {
 	h.since = 0
 	h.mu.Unlock()
 	m.held.put(h)
-	select {
-	case m.sys.kick <- struct{}{}:
-	default:
-	}
+	m.flusher.Notify()
 }

@@ -146,9 +146,10 @@ func (m *mount) reserve(ctx context.Context, n int64) error {
 	if m.sys.held.TryAcquire(n) {
 		return nil
 	}
-	select {
-	case m.sys.kick <- struct{}{}:
-	default:
+	for _, v := range m.sys.list() { // the volumes share the buffer
+		if v.held.any() {
+			v.flusher.Notify()
+		}
 	}
 	if err := m.sys.held.Acquire(ctx, n); err != nil {
 		return again("waiting for write buffer space", err)

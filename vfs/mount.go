@@ -31,6 +31,7 @@ type mount struct {
 	leasedID atomic.Uint32 // the last session that Config.AwaitLease has confirmed
 
 	held     heldTable
+	flusher  wait.Signal // runs flushOld
 	opens    openTable
 	touches  touchSet
 	reaper   reaper
@@ -54,7 +55,7 @@ type mount struct {
 }
 
 func newMount(s *System, v Mount) *mount {
-	m := &mount{Mount: v, sys: s}
+	m := &mount{Mount: v, sys: s, flusher: wait.NewSignal()}
 	m.base, m.end = context.WithCancel(s.base)
 	m.writer = writer.New(writer.Config{
 		Group: v.Group, Node: s.cfg.Node, Nonce: s.cfg.Nonce, Now: s.cfg.Now, Logger: s.cfg.Logger, Base: m.base,
@@ -80,7 +81,7 @@ func (m *mount) start() {
 	// Events first: a writer that is told of no unlinked file would hold it for ever.
 	m.cancel = m.Subscribe(m.event)
 	s := m.sys
-	m.every(min(s.cfg.HoldFor/4+1, time.Second), s.kick, m.flushOld)
+	m.every(min(s.cfg.HoldFor/4+1, time.Second), m.flusher, m.flushOld)
 	m.every(s.cfg.TouchEvery, nil, m.touchAll)
 	m.every(s.cfg.ReleaseEvery, m.opens.wake, m.releaseUnlinked)
 	m.every(s.cfg.ReleaseEvery, nil, m.reap)

@@ -32,7 +32,6 @@ type System struct {
 	tasks sync.WaitGroup
 
 	held  *semaphore.Weighted // bytes of unstable data
-	kick  chan struct{}       // asks the flushers for room
 	ahead *semaphore.Weighted // blobs being read ahead or streamed
 
 	watchers watchList
@@ -57,7 +56,6 @@ func New(cfg Config) (*System, error) {
 		cfg:   cfg,
 		cache: blobcache.NewTiered(cfg.CacheBytes, cfg.DiskCache),
 		held:  semaphore.NewWeighted(cfg.HeldTotal),
-		kick:  make(chan struct{}, 1),
 		ahead: semaphore.NewWeighted(maxBackground),
 	}
 	s.base, s.stop = context.WithCancel(context.Background())

@@ -149,9 +149,10 @@ func (m *mount) reserve(r *Request, n int64) error {
 	if m.sys.held.TryAcquire(n) {
 		return nil
 	}
-	select {
-	case m.sys.kick <- struct{}{}:
-	default:
+	for _, v := range m.sys.list() { // the volumes share the buffer
+		if v.held.any() {
+			v.flusher.Notify()
+		}
 	}
 	defer r.trace.Enter(r.trace.Enter(optrace.Queue))
 	if err := m.sys.held.Acquire(r.ctx, n); err != nil {

@@ -117,6 +117,7 @@ func (c *Config) check(where func(path string) string) (faults []error) {
 	case n.TLSCert == "" && n.TLSClientCA != "":
 		fault("nfs.tls_client_ca", "requires nfs.tls_cert and nfs.tls_key")
 	}
+	c.checkWeb(fault)
 	if err := c.NFS.checkSec(); err != nil {
 		fault("nfs.sec", "%w", err)
 	}

@@ -30,6 +30,7 @@ type Config struct {
 	Addresses Addresses `conf:"addresses" desc:"floating IP addresses"`
 	Health    Health    `conf:"health" desc:"failure detection"`
 	Volumes   Volumes   `conf:"volumes" desc:"volume retention"`
+	Web       Web       `conf:"web" desc:"access to the web page"`
 	Log       Log       `conf:"log" desc:"logging to standard error"`
 
 	// Warnings describes values that Load accepted but that may not mean what was intended.
@@ -54,6 +55,7 @@ type Listen struct {
 	Advertise string   `conf:"advertise" kind:"address" desc:"address that other nodes connect to; the port defaults to that of listen.peer; empty: listen.peer"`
 	NFS       []string `conf:"nfs" kind:"address" desc:"addresses that NFS clients mount; default port 2049"`
 	Metrics   string   `conf:"metrics" kind:"address" desc:"address of the unauthenticated Prometheus endpoint /metrics; default port 9742; empty or off: disabled"`
+	Web       string   `conf:"web" kind:"address" desc:"address of the read-only web page; default port 9743; empty or off: disabled"`
 	Admin     string   `conf:"admin" kind:"path" desc:"Unix socket of the admin API; empty: admin.sock in node.data"`
 }
 

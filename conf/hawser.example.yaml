@@ -20,6 +20,8 @@ listen:
   nfs: ["127.0.0.1:2049"]
   # address of the unauthenticated Prometheus endpoint /metrics; default port 9742; empty or off: disabled
   metrics: ""
+  # address of the read-only web page; default port 9743; empty or off: disabled
+  web: ""
   # Unix socket of the admin API; empty: admin.sock in node.data
   admin: ""
 # Raft consensus
@@ -168,6 +170,14 @@ health:
 volumes:
   # time during which hawser volume undelete can restore a volume; the value on the node that deletes it applies (0s to 8760h)
   keep_deleted: 24h
+# access to the web page
+web:
+  # file with the page's password, at least 16 characters; required unless listen.web is a loopback address; reloaded when it changes
+  token_file: ""
+  # PEM certificate chain for HTTPS; reloaded when it changes; empty: plain HTTP
+  tls_cert: ""
+  # PEM file with the private key of web.tls_cert; reloaded when it changes
+  tls_key: ""
 # logging to standard error
 log:
   # minimum log level (debug, info, warn, error)

@@ -174,6 +174,8 @@ func (l *loader) address(f *Field, text string) (string, error) {
 		port = parse.NFSPort
 	case "listen.metrics":
 		port = parse.MetricsPort
+	case "listen.web":
+		port = parse.WebPort
 	}
 	// Words such as "off" and "true" would otherwise pass as host names.
 	on, _ := parse.Bool(text)

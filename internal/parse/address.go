@@ -14,6 +14,7 @@ const (
 	PeerPort    = "7420"
 	NFSPort     = "2049"
 	MetricsPort = "9742"
+	WebPort     = "9743"
 )
 
 var (

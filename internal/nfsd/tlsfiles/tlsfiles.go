@@ -1,4 +1,4 @@
-// Package tlsfiles loads the NFS server's TLS credentials and reloads them when their files change.
+// Package tlsfiles loads a server's TLS credentials and reloads them when their files change.
 package tlsfiles
 
 import (
@@ -24,16 +24,19 @@ type Paths struct {
 // Open returns a server configuration that checks the files for changes at every handshake,
 // or nil if p.Cert is empty. While a file is invalid, its last valid contents stay in use.
 // The key pair and the CAs reload independently.
-func Open(p Paths, log *slog.Logger) (*tls.Config, error) {
+func Open(p Paths, log *slog.Logger) (*tls.Config, error) { return OpenSection("nfs", p, log) }
+
+// OpenSection is Open for the settings of any section of the configuration, which errors name.
+func OpenSection(section string, p Paths, log *slog.Logger) (*tls.Config, error) {
 	if p.Cert == "" {
 		return nil, nil
 	}
 	pair := &watched[tls.Certificate]{
-		setting: "nfs.tls_cert and nfs.tls_key", paths: []string{p.Cert, p.Key}, log: log,
+		setting: section + ".tls_cert and " + section + ".tls_key", paths: []string{p.Cert, p.Key}, log: log,
 		parse: func(files [][]byte) (tls.Certificate, error) { return parsePair(files[0], files[1]) },
 	}
 	cas := &watched[*x509.CertPool]{
-		setting: "nfs.tls_client_ca", paths: []string{p.ClientCA}, log: log,
+		setting: section + ".tls_client_ca", paths: []string{p.ClientCA}, log: log,
 		parse: func(files [][]byte) (*x509.CertPool, error) { return parseCerts(files[0]) },
 	}
 	err := pair.load()

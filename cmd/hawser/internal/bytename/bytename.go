@@ -26,6 +26,14 @@ func Escape(s string) string {
 	return b.String()
 }
 
+// QuoteUnprintable returns s as a Go string literal if it has control or invisible characters.
+func QuoteUnprintable(s string) string {
+	if strings.ContainsFunc(s, func(r rune) bool { return !strconv.IsPrint(r) }) {
+		return strconv.Quote(s)
+	}
+	return s
+}
+
 // QuoteAttr is a ReplaceAttr function for slog's JSON handler. It turns a string
 // or error that is not UTF-8 into a Go string literal, as the text handler does.
 func QuoteAttr(_ []string, a slog.Attr) slog.Attr {

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -29,8 +30,8 @@ type devCluster struct {
 	lock  *os.File
 }
 
-// The ports of a node: NFS is port+i, peers are port+peerOffset+i.
-const peerOffset = 100
+// The ports of a node: NFS is port+i, the web page is port+webOffset+i, peers are port+peerOffset+i.
+const webOffset, peerOffset = 50, 100
 
 // maxDevNodes is how many nodes a cluster on one machine may have.
 const maxDevNodes = 9
@@ -232,5 +233,10 @@ func (d *devCluster) announce() {
 	}
 	fmt.Fprintf(d.out, "\nThe first volume is /mnt/main. To mount only that volume, with NFSv3 and client-local locks:\n\n"+
 		"    mount -t nfs -o vers=3,proto=tcp,port=%[1]d,mountport=%[1]d,nolock 127.0.0.1:/main /mnt\n", d.port)
+	if c, err := conf.Load(d.file(1, "hawser.yaml")); err == nil && c.WebURL() != "" {
+		fmt.Fprintf(d.out, "\nThe web page is at %s\n", c.WebURL())
+	} else {
+		fmt.Fprintf(d.out, "\nFor a web page, set listen.web to %s in %s and restart.\n", d.webAddr(1), d.file(1, "hawser.yaml"))
+	}
 	fmt.Fprintf(d.out, "\nTo see the cluster:\n\n    %s status --config %s\n\nCtrl-C stops it.\n", d.exe, d.file(1, "hawser.yaml"))
 }

@@ -123,6 +123,7 @@ func TestDev(t *testing.T) {
 	dir, port := t.TempDir(), freePort(t)
 	r := startDev(t, "--dir", dir, "--port", port)
 	r.wait(t, "A cluster of 3 nodes is running")
+	r.wait(t, "The web page is at http://127.0.0.1:")
 	config := filepath.Join(dir, "n1", "hawser.yaml")
 	if out, _, err := run("volume", "create", "scratch", "--config", config); err != nil || !strings.Contains(out, "scratch") {
 		t.Errorf("volume create: %v, %s", err, out)

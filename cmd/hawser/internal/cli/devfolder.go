@@ -31,6 +31,10 @@ func (d *devCluster) peerAddr(i int) string {
 	return fmt.Sprintf("127.0.0.1:%d", d.port+peerOffset+i-1)
 }
 
+func (d *devCluster) webAddr(i int) string {
+	return fmt.Sprintf("127.0.0.1:%d", d.port+webOffset+i-1)
+}
+
 // prepare takes the folder for this process, and decides on nodes and ports: a
 // cluster that is there keeps its own.
 func (d *devCluster) prepare(clean, nodesGiven, portGiven bool) (err error) {
@@ -120,7 +124,11 @@ func (d *devCluster) adopt(nodesGiven, portGiven bool) error {
 // tryPorts finds out at once what the nodes would only write to their logs.
 func (d *devCluster) tryPorts() error {
 	for i := 1; i <= d.nodes; i++ {
-		for _, addr := range []string{d.nfsAddr(i), d.peerAddr(i)} {
+		addrs := []string{d.nfsAddr(i), d.peerAddr(i)}
+		if _, err := os.Stat(d.file(i, "hawser.yaml")); err != nil { // an existing node may have no web page
+			addrs = append(addrs, d.webAddr(i))
+		}
+		for _, addr := range addrs {
 			ln, err := net.Listen("tcp", addr)
 			if err == nil {
 				err = ln.Close()
@@ -144,6 +152,7 @@ func (d *devCluster) configure(i int) error {
 	c.Node.Data = d.file(i, "data")
 	c.Listen.Peer = d.peerAddr(i)
 	c.Listen.NFS = []string{d.nfsAddr(i)}
+	c.Listen.Web = d.webAddr(i)
 	c.NFS.Portmapper = false
 	c.Listen.Admin = d.file(i, "admin.sock")
 	if len(c.Listen.Admin) > conf.MaxSocketPath {

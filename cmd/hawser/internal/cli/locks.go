@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/bytename"
 )
 
 func (s *shared) locks() *cobra.Command {
@@ -62,12 +63,7 @@ func writeLocks(w io.Writer, list admin.LockList) {
 }
 
 // quoteUnprintable keeps text that a client chose from controlling the terminal.
-func quoteUnprintable(s string) string {
-	if strings.ContainsFunc(s, func(r rune) bool { return !strconv.IsPrint(r) }) {
-		return strconv.Quote(s)
-	}
-	return s
-}
+func quoteUnprintable(s string) string { return bytename.QuoteUnprintable(s) }
 
 func (s *shared) locksBreak() *cobra.Command {
 	cmd := &cobra.Command{

@@ -10,9 +10,10 @@ import (
 
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/health"
 )
 
-const openClusterNotice = "notice: this cluster is open: any host that reaches a peer port can join it and destroy its data; run `hawser cluster secure`"
+const openClusterNotice = "notice: " + health.OpenClusterNotice
 
 func (s *shared) clusterSecure(client func() (*admin.Client, error), limit *time.Duration) *cobra.Command {
 	return s.outputFlag(&cobra.Command{

@@ -27,6 +27,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/metrics"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/monitor"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/sentinel"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/web"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/exports"
@@ -69,6 +70,7 @@ type Node struct {
 	backend *backend.Backend
 	admin   *admin.Server
 	metrics *metrics.Server // nil: none
+	web     *web.Server     // nil: none
 	nfs     nfs4.Meter      // of all front-ends that this process had
 	nfs3    nfsd.V3Meter
 	hook    *hook.Runner
@@ -156,6 +158,9 @@ func Start(c conf.Config, version string, beside *sentinel.Sentinel, log *slog.L
 	if err := n.listenMetrics(); err != nil {
 		return nil, err
 	}
+	if err := n.listenWeb(); err != nil {
+		return nil, err
+	}
 	log.Info("hawser started", event.Node.Attr(), "version", version, "node", c.Node.Name, "peer", c.Listen.Peer, "member", n.member.Member())
 	return n, nil
 }
@@ -236,6 +241,9 @@ func (n *Node) Close() error {
 	}
 	n.cancel()
 	var faults []error
+	if n.web != nil {
+		faults = append(faults, n.web.Close())
+	}
 	if n.metrics != nil {
 		faults = append(faults, n.metrics.Close())
 	}

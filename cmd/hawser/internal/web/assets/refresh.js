@@ -1,0 +1,60 @@
+// Reloads the page in place, and marks it as stale when that fails.
+"use strict";
+
+const interval = 5000;
+const timeout = 10000;
+const banner = document.getElementById("offline");
+let loaded = Date.now();
+let loading = false;
+
+function markStale(reason) {
+  const time = document.querySelector("#updated time").textContent;
+  banner.textContent = `This page is stale: it shows the state at ${time}. ${reason}`;
+  banner.hidden = false;
+  document.body.classList.add("stale");
+  document.title = "stale · Hawser";
+}
+
+// Replaces a part, keeping its scroll positions. A part with selected text stays, so that it can be copied.
+function update(part, next) {
+  const selection = getSelection();
+  const selected = !selection.isCollapsed && selection.containsNode(part, true);
+  part.toggleAttribute("data-paused", selected);
+  if (selected || part.isEqualNode(next)) return;
+  const offsets = [...part.querySelectorAll(".scroll")].map((e) => [e.scrollLeft, e.scrollTop]);
+  part.replaceWith(next);
+  next.querySelectorAll(".scroll").forEach((e, i) => e.scrollTo(...(offsets[i] ?? [0, 0])));
+}
+
+async function load() {
+  // fetch rejects a relative URL if the page's own URL has a password.
+  const response = await fetch(location.origin + location.pathname, { signal: AbortSignal.timeout(timeout) });
+  if (response.status === 401) return markStale("The token has changed: reload the page.");
+  if (!response.ok) return markStale(`The server returned HTTP ${response.status}. Retrying.`);
+  const page = new DOMParser().parseFromString(await response.text(), "text/html");
+  for (const part of document.querySelectorAll("[data-live]")) {
+    const next = page.getElementById(part.id);
+    if (!next) return location.reload(); // the server was upgraded
+    update(part, next);
+  }
+  document.title = page.title;
+  document.body.classList.remove("stale");
+  banner.hidden = true;
+  loaded = Date.now();
+}
+
+async function refresh() {
+  if (banner.hidden && Date.now() - loaded > interval + timeout) markStale("Updating.");
+  if (loading || document.hidden) return;
+  loading = true;
+  try {
+    await load();
+  } catch {
+    markStale("This node is not responding. Retrying; the page of another node may work.");
+  } finally {
+    loading = false;
+  }
+}
+
+setInterval(refresh, interval);
+document.addEventListener("visibilitychange", refresh);

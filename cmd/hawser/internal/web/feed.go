@@ -1,0 +1,72 @@
+package web
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+)
+
+const (
+	queryTimeout = time.Minute
+	// staleAfter is how long a feed may be overdue before the page says so.
+	staleAfter = 15 * time.Second
+)
+
+// A feed caches the result of one query. Feeds are independent, so that one that waits for
+// a quorum does not hold up the others.
+type feed[T any] struct {
+	interval time.Duration
+	query    func(context.Context) (T, error) // never runs concurrently
+
+	mu      sync.Mutex
+	running bool
+	started time.Time
+	updated time.Time // of value
+	value   T
+	err     error
+}
+
+// refresh starts the query in wg, unless it is running or not yet due.
+func (f *feed[T]) refresh(ctx context.Context, wg *sync.WaitGroup) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.running || f.err == nil && time.Since(f.started) < f.interval {
+		return
+	}
+	f.running, f.started = true, time.Now()
+	wg.Go(func() {
+		ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+		defer cancel()
+		value, err := f.query(ctx)
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		if f.running, f.err = false, err; err == nil {
+			f.value, f.updated = value, time.Now()
+		}
+	})
+}
+
+// A reading is a feed's last value.
+type reading[T any] struct {
+	Value T
+	Known bool   // the query has ever succeeded
+	Stale string // why Value is missing or old; empty if it is current
+}
+
+func (f *feed[T]) read() reading[T] {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	r := reading[T]{Value: f.value, Known: !f.updated.IsZero()}
+	reason := "the cluster has not answered yet"
+	if f.err != nil {
+		reason = f.err.Error()
+	}
+	switch age := time.Since(f.updated); {
+	case !r.Known:
+		r.Stale = "Unavailable: " + reason
+	case f.err != nil || age > f.interval+staleAfter:
+		r.Stale = fmt.Sprintf("Not updated for %v: %s", age.Round(time.Second), reason)
+	}
+	return r
+}

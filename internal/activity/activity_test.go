@@ -107,7 +107,6 @@ func observe(r *Recorder, t *optrace.Trace, i int) {
 	t.Start(netip.AddrFrom4([4]byte{10, 0, 0, 1}))
 	t.Enter(optrace.Other)
 	t.Describe(optrace.V42, nil, optrace.File{Volume: 1, Ino: cluster.Ino(i)})
-	t.Enter(optrace.Queue)
 	t.Enter(optrace.Transfer)
 	t.Enter(optrace.Other)
 	r.Record(t)

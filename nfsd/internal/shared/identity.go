@@ -53,6 +53,7 @@ type Identity struct {
 func (id *Identity) Serve(call *oncrpc.Call, execute func() (oncrpc.AcceptStat, time.Duration)) oncrpc.AcceptStat {
 	stat, pause, ok := id.admit(call.Context(), call.Trace, execute)
 	if ok && pause > 0 { // outside the gate, so that it does not delay a handoff
+		call.Trace.Enter(optrace.Queue)
 		call.Throttle(pause)
 		ok = id.Gate.AwaitLease(call.Context(), id.Valid)
 	}
@@ -73,10 +74,16 @@ func (id *Identity) admit(ctx context.Context, t *optrace.Trace, execute func() 
 	}
 	t.Enter(optrace.Other)
 	stat, pause := execute()
-	t.Enter(optrace.Queue)
+	valid := func() bool { // reads the clock for the trace only if the reply has to wait
+		if id.Valid == nil || id.Valid() {
+			return true
+		}
+		t.Enter(optrace.Queue)
+		return false
+	}
 	// A request that a shutdown interrupted may still take effect, so the client must
 	// retransmit it to the next front-end.
-	return stat, pause, ctx.Err() == nil && id.Gate.AwaitLease(ctx, id.Valid)
+	return stat, pause, ctx.Err() == nil && id.Gate.AwaitLease(ctx, valid)
 }
 
 // HasLevel reports whether the cluster has reached a feature level.

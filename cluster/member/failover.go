@@ -89,7 +89,11 @@ func (fo *failover) reconcile(zero *groupMember) {
 // decide has withheld the old one.
 func (fo *failover) force(i registry.Identity, to cluster.NodeID) {
 	nonce := fo.leader.nonce()
-	fo.log.Warn("failing over address", event.Failover.Attr(), "address", i.Addr, "identity", uint16(i.ID), "from", i.Node, "to", to)
+	if i.Node == "" {
+		fo.log.Info("assigning address", event.Failover.Attr(), "address", i.Addr, "identity", uint16(i.ID), "to", to)
+	} else {
+		fo.log.Warn("failing over address", event.Failover.Attr(), "address", i.Addr, "identity", uint16(i.ID), "from", i.Node, "to", to)
+	}
 	ctx, cancel := context.WithTimeout(fo.ctx, proposeTimeout)
 	defer cancel()
 	_, err := fo.groups.propose0(ctx, &registry.AssignIdentity{ID: i.ID, Node: to, Epoch: i.Epoch, Lead: nonce})

@@ -58,6 +58,7 @@ func TestMonitoring(t *testing.T) {
 	events := []string{`n3 +info +snapshot .*first`, `node is down +peer=n3`, `failing over address .*from=n3`, `leader .*volume=main`}
 	c.awaitOutput(1, "events", events...)
 	c.awaitOutput(1, "top", `no report from node n3`, `^n2 `)
+	c.awaitOutput(1, "node list", `^n3 +down`)
 	c.killAll(1, 2)
 	c.start(1)
 	c.awaitOutput(1, "events --kind snapshot", events[0]) // without a quorum

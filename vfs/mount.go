@@ -10,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/optrace"
 	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/vfs/writer"
 )
@@ -31,6 +32,7 @@ type mount struct {
 	leasedID atomic.Uint32 // the last session that Config.AwaitLease has confirmed
 
 	held     heldTable
+	flusher  wait.Signal // runs flushOld
 	opens    openTable
 	touches  touchSet
 	reaper   reaper
@@ -55,7 +57,7 @@ type mount struct {
 }
 
 func newMount(s *System, v Mount) *mount {
-	m := &mount{Mount: v, sys: s}
+	m := &mount{Mount: v, sys: s, flusher: wait.NewSignal()}
 	m.base, m.end = context.WithCancel(s.base)
 	m.writer = writer.New(writer.Config{
 		Group: v.Group, Node: s.cfg.Node, Nonce: s.cfg.Nonce, Now: s.cfg.Now, Logger: s.cfg.Logger, Base: m.base,
@@ -82,7 +84,7 @@ func (m *mount) start() {
 	m.cancel = m.Subscribe(m.event)
 	m.mirror.refresh(m)
 	s := m.sys
-	m.every(min(s.cfg.HoldFor/4+1, time.Second), s.kick, m.flushOld)
+	m.every(min(s.cfg.HoldFor/4+1, time.Second), m.flusher, m.flushOld)
 	m.every(s.cfg.TouchEvery, nil, m.touchAll)
 	m.every(s.cfg.ReleaseEvery, m.opens.wake, m.releaseUnlinked)
 	m.every(s.cfg.ReleaseEvery, nil, m.reap)
@@ -100,7 +102,7 @@ func (m *mount) start() {
 // front-end was fenced: whoever asked may have gone elsewhere and have changed
 // the same there meanwhile, so it is for him to ask again.
 func (m *mount) propose(r *Request, b fsm.Body) ([]byte, error) {
-	s, err := m.leasedSession(r.ctx)
+	s, err := m.leasedSession(r)
 	if err != nil {
 		return nil, err
 	}
@@ -118,7 +120,11 @@ func (m *mount) proposeBy(s *writer.Session, r *Request, b fsm.Body) ([]byte, ui
 
 // proposeFrom executes a command of session s with an origin, for r.
 func (m *mount) proposeFrom(s *writer.Session, r *Request, o *fsm.Origin, b fsm.Body) ([]byte, uint64, error) {
+	defer r.trace.Enter(r.trace.Enter(optrace.Raft))
 	index, body, err := s.ProposeFrom(r.ctx, o, b)
+	if errors.Is(err, cluster.EDQUOT) {
+		m.quotas.refused(r)
+	}
 	if errors.Is(err, cluster.EFENCED) {
 		m.fenced(s)
 		return nil, 0, err

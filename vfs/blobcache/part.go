@@ -16,6 +16,7 @@ type frameData struct {
 	done  chan struct{} // closed after the load
 	ready atomic.Bool   // set after the load; spares a hit the channel
 	refs  atomic.Int32  // one for the cache, one for each use
+	lower bool          // set by the load: the lower tier had it
 }
 
 func release(f *frame) {

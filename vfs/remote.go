@@ -33,12 +33,16 @@ func (m *mount) objectLoader(o *volume.Object) blobcache.Load {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		defer context.AfterFunc(m.base, cancel)()
-		return m.sys.gate(o.Remote).observe(func() error { return m.sys.cfg.Objects.ReadObject(ctx, o, off, dst) })
+		return m.sys.gate(o.Remote).observe(func() error { return m.readObject(ctx, o, off, dst) })
 	}
 }
 
 // acquireRemote appends the parts of a remote segment to dst. Their loads outlive the read.
 func (m *mount) acquireRemote(dst []blobcache.Part, s *segment, b breadth) []blobcache.Part {
+	if wholeObject(s.object) && (s.n < s.blobLen || s.n > blobcache.Frame) {
+		m.prefetchRemote(s)
+		b = wide
+	}
 	load := m.sys.gate(s.object.Remote).limit(m.objectLoader(s.object))
 	return m.sys.cache.Acquire(dst, blobcache.Key{Group: m.ID, Blob: s.blob}, s.blobLen, s.blobOff, s.n, m.widen(s, b), load, m.sys.tasks.Go)
 }

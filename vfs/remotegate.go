@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/singleflight"
+
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/vfs/blobcache"
 )
@@ -34,6 +36,8 @@ type remoteGate struct {
 	loads, ahead, waiters budget
 	overdue               atomic.Int32              // loads in flight for longer than remoteOverdue
 	failedAt              atomic.Pointer[time.Time] // nil unless the last load found the remote unavailable
+
+	whole singleflight.Group // see mount.readObject
 }
 
 // A budget is a semaphore that never blocks, with a limit that can vary.

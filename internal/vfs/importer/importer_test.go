@@ -84,6 +84,20 @@ func TestRefreshKeepsClientFiles(t *testing.T) {
 	f.expect(want...)
 }
 
+// A client that has a file open for writing may have data for it in its cache.
+func TestRefreshKeepsOpenFile(t *testing.T) {
+	f := newFixture(t, "f=1")
+	f.refresh("f=1")
+	f.unseal()
+	open := &volume.State{Kind: volume.StateOpen, Client: 1, Access: volume.ShareWrite}
+	open.Other[0] = 1
+	f.must(volume.Create{Dir: f.spec.Root, Name: "f", Type: cluster.TypeRegular, Gen: 1, Open: open})
+	f.begin()
+	f.must(volume.PruneImport{ImportPass: f.pass(), Paths: []string{"f"}})
+	f.must(volume.ImportObjects{ImportPass: f.pass(), Remote: 1, Gen: 1, Objects: []volume.ImportedObject{{Path: "f", ETag: "e"}, {Path: "f/"}}})
+	f.expect("f=1")
+}
+
 func (f *fixture) pass() volume.ImportPass {
 	return volume.ImportPass{Fence: f.record().Job.Fence(), Root: f.spec.Root, Number: f.record().Pass}
 }

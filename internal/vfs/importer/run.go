@@ -8,6 +8,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/objstore"
 	"github.com/hawserfs/hawser/internal/vfs/durable"
 )
@@ -51,7 +52,7 @@ func (im Importer) Run(ctx context.Context, record *durable.Run) error {
 			return err
 		}
 	}
-	r.Logger.Info("import finished", "source", r.URL, "path", r.Path, "files", r.Files, "bytes", r.Bytes, "removed", r.Removed, "skipped", r.Skipped)
+	r.Logger.Info("import finished", event.Admin.Attr(), "source", r.URL, "path", r.Path, "files", r.Files, "bytes", r.Bytes, "removed", r.Removed, "skipped", r.Skipped)
 	return nil
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/objstore"
 	"github.com/hawserfs/hawser/internal/wait"
 )
@@ -118,9 +119,9 @@ func (p *Pool) probe(ctx context.Context, wg *sync.WaitGroup, all []registry.Rem
 		text, probe := t.problem()
 		switch {
 		case text == "" && last[r.ID] != "" && !r.Removed:
-			p.log.Info("remote recovered", "remote", r.Name)
+			p.log.Info("remote recovered", event.Disk.Attr(), "remote", r.Name)
 		case text != "" && last[r.ID] == "":
-			p.log.Warn("remote is failing", "remote", r.Name, "reason", text)
+			p.log.Warn("remote is failing", event.Disk.Attr(), "remote", r.Name, "reason", text)
 		}
 		if text != "" {
 			problems[r.ID] = text

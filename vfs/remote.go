@@ -87,6 +87,9 @@ func (m *mount) windowFor(a *Attr, segs []segment) window {
 // prefetchRemote loads a remote segment in the background, with one request for all its
 // frames, if the remote has capacity for that.
 func (m *mount) prefetchRemote(s *segment) {
+	if wholeObject(s.object) {
+		s = &segment{n: s.blobLen, blob: s.blob, blobLen: s.blobLen, object: s.object}
+	}
 	g, cost := m.sys.gate(s.object.Remote), int64(max(s.n, blobcache.Frame))
 	if g.failing() || !g.ahead.take(cost, remoteAheadBytes) {
 		return

@@ -178,6 +178,9 @@ func testTierBadUploads(t *testing.T) {
 			t.Errorf("%v: the upload succeeded", fault)
 		}
 		e.must(e.drain(0)) // backs off
+		if left := e.bucket.Keys(); fault != objtest.ErrLostReply && len(left) > 0 {
+			t.Errorf("%v: the unverified upload %v was left behind", fault, left)
+		}
 		e.wantStored(1, 0)
 	}
 	e.must(e.drain(2))

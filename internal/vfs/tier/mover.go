@@ -178,5 +178,8 @@ func (m *Mover) upload(ctx context.Context, o *volume.Object, data []byte) error
 	if err = readVerified(ctx, store, o, 0, buf.B); Damaged(err) {
 		m.Blobs.report(o.Remote, fmt.Errorf("an upload failed verification, so its data was not moved: %w", err))
 	}
+	if err != nil { // or each retry would leave an orphan until the next sweep
+		err = errors.Join(err, store.Delete(ctx, o.Key))
+	}
 	return err
 }

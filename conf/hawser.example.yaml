@@ -74,6 +74,10 @@ ec:
   every: 10s
   # conversion limit per volume, in bytes per second, before replication and parity (1MiB to 100GiB)
   rate: 100MiB
+# backups to directories
+backup:
+  # directories in which hawser backup may read and write; each must be the same shared file system on every node; empty: only remotes
+  directories: []
 # background data verification
 scrub:
   # period in which every replica on this node is verified once (1h to 8760h)

@@ -40,6 +40,7 @@ var Alerts = []Alert{
 	{"HawserAddressUnserved", "min by (identity, address) (hawser_cluster_identity_served{address!=\"\"}) == 0", "30s", "No node serves a floating address"},
 	{"HawserTakeoverHookFailing", "hawser_takeover_hook_failing == 1", "30s", "Clients may not reach a floating address: docs/operations.md#takeover-hook"},
 	{"HawserNoLeader", "max by (group) (hawser_raft_leader_known) == 0", "30s", "A Raft group has no leader: a majority of its voters must be up"},
+	{"HawserBackupFailing", "max by (volume, type, location) (hawser_backup_failing) == 1", "15m", "A backup job fails: hawser backup status names the cause"},
 	{"HawserDataUnreadable", "max by (volume) (hawser_volume_replica_sets{health=\"lost\"}) > 0", "1m", "All stores of some data are down"},
 	{"HawserRepairStuck", "max by (volume) (hawser_repair_stuck) > 0", "30m", "Repair is blocked: add a node or a disk"},
 	{"HawserDiskFailed", "hawser_store_failed == 1", "0m", "A disk failed: docs/recovery.md#a-disk-failed-or-is-missing"},

@@ -107,8 +107,8 @@ func (l *Lab) StartGuest(ctx context.Context, i int, o Options) (*Guest, error) 
 		return g, nil
 	case <-g.exited:
 		err = errors.New("the guest ended while it booted")
-	case <-time.After(time.Minute):
-		err = errors.New("the guest did not boot within a minute")
+	case <-time.After(4 * time.Minute):
+		err = errors.New("the guest did not boot within four minutes")
 	case <-ctx.Done():
 		err = ctx.Err()
 	}

@@ -64,9 +64,6 @@ func (core) Apply(tx *fsm.Tx, _ uint64, env *fsm.Envelope, body []byte) []byte {
 	if h == nil {
 		return tx.UnknownKind()
 	}
-	if errno := mirrorRefusal(tx); errno != cluster.OK {
-		return tx.Result(errno)
-	}
 	out, errno := h(tx, env, body, dst)
 	if refusal := tx.Refusal(); refusal != cluster.OK {
 		out, errno = dst, refusal

@@ -137,22 +137,6 @@ func refuseOnMirror(tx *fsm.Tx) {
 	}
 }
 
-// mirrorRefusal returns the error of a command that touches no inode, but that a mirror
-// must not run.
-func mirrorRefusal(tx *fsm.Tx) cluster.Errno {
-	switch tx.Kind() {
-	case KindSetQuota, KindBeginSeal, KindBeginRestore:
-		if isMirror(tx) {
-			return cluster.EROFS
-		}
-	case KindCreateSnapshot, KindRunSnapshotSchedule:
-		if m, ok := (View{Reader: tx}).Mirror(); ok && !m.Complete() {
-			return cluster.EAGAIN
-		}
-	}
-	return cluster.OK
-}
-
 func applyBeginMirror(tx *fsm.Tx, env *fsm.Envelope, c *BeginMirror, dst []byte) ([]byte, cluster.Errno) {
 	v := View{Reader: tx}
 	rec, _ := loadRecord(tx)

@@ -138,6 +138,7 @@ func applyRemoveQuota(tx *fsm.Tx, _ *fsm.Envelope, c *RemoveQuota, dst []byte) (
 }
 
 func configureQuota(tx *fsm.Tx, t QuotaTarget, limits Limits, set bool) cluster.Errno {
+	refuseOnMirror(tx)
 	dir, errno := t.dir(tx)
 	if errno != cluster.OK {
 		return errno

@@ -108,6 +108,7 @@ func (v View) Restores() (all []Restore) {
 }
 
 func applyBeginRestore(tx *fsm.Tx, _ *fsm.Envelope, c *BeginRestore, dst []byte) ([]byte, cluster.Errno) {
+	refuseOnMirror(tx)
 	v := View{Reader: tx}
 	all := v.Restores()
 	for _, r := range all {

@@ -124,6 +124,7 @@ func (s *Seal) enter(tx *fsm.Tx, state SealState) {
 }
 
 func applyBeginSeal(tx *fsm.Tx, _ *fsm.Envelope, c *BeginSeal, dst []byte) ([]byte, cluster.Errno) {
+	refuseOnMirror(tx)
 	dir, ok := loadInode(tx, c.Dir)
 	switch {
 	case !ok:

@@ -103,6 +103,9 @@ func createSnapshot(tx *fsm.Tx, name string, period Period) (SnapshotID, cluster
 		return 0, cluster.ESTALE
 	}
 	v, head := View{Reader: tx}, loadSnapshotHead(tx)
+	if m, ok := v.Mirror(); ok && !m.Complete() {
+		return 0, cluster.EAGAIN
+	}
 	if len(v.Snapshots()) >= MaxSnapshots || len(v.DeletingSnapshots()) >= MaxSnapshots || head.lastID+1 == afterSnapshots {
 		return 0, cluster.ENOSPC
 	}

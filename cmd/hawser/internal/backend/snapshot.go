@@ -99,6 +99,9 @@ func (b *Backend) CreateSnapshot(ctx context.Context, req admin.SnapshotRequest)
 	if err != nil {
 		return admin.Snapshot{}, err
 	}
+	if m, ok := v.View().Mirror(); ok && !m.Complete() {
+		return admin.Snapshot{}, cluster.EAGAIN.Errorf("the volume is in the middle of a restore: see `hawser backup status`, and retry")
+	}
 	var s volume.Snapshot
 	switch _, err = v.CreateSnapshot(ctx, req.Name); {
 	case err == nil:

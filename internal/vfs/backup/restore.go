@@ -44,12 +44,15 @@ func (t *task) follow(ctx context.Context) (err error) {
 		return err
 	}
 	for {
+		resumed := t.cursor.Target != nil // a newer backup may exist by now
 		if err := t.chooseTarget(ctx); err != nil {
 			return err
 		}
-		switch {
-		case t.cursor.Target != nil:
-			err = t.update(ctx)
+		switch target := t.cursor.Target; {
+		case target != nil:
+			if err = t.update(ctx); !t.spec.Follow && !resumed && t.cursor.Reached == target {
+				return err // it must end even if the source keeps sending backups
+			}
 		case !t.spec.Follow:
 			return nil
 		case t.run.Job().Error != "":

@@ -90,6 +90,7 @@ func TestFollowerIsReadOnly(t *testing.T) {
 			volume.PutState{Ino: ino, State: volume.State{Other: volume.StateID{1}, Client: 1, Access: volume.ShareWrite}},
 			volume.BeginSeal{Dir: root},
 			volume.SetQuota{},
+			volume.SwapQuota{},
 			volume.BeginRestore{},
 		},
 		cluster.ECONFLICT: {volume.StageUpdates{Fence: stale}, volume.StepMirror{Fence: stale, Action: volume.MirrorPromote}},
@@ -112,6 +113,28 @@ func TestFollowerIsReadOnly(t *testing.T) {
 	must(d.repo().Restore(t.Context(), d, Options{Backup: 1}))
 	d.finish(TypeRestore)
 	d.wantTree(want)
+}
+
+func TestRestoreWhileTheSourceMovesOn(t *testing.T) {
+	testtier.FullOnly(t)
+	for _, pruned := range []bool{false, true} {
+		s := newSource(t)
+		s.populate()
+		want := s.backUp()
+		d, third := s.mirror(Options{}), after(3)
+		d.applied = func(b fsm.Body) {
+			if !third(b) {
+				return
+			}
+			s.mutate(20)
+			s.request(NowFull)
+			if s.finish(TypeBackup); pruned {
+				want = must(s.tree(), s.maintain(TypePrune, keep(1)))
+			}
+		}
+		d.finish(TypeRestore)
+		d.wantTree(want)
+	}
 }
 
 func TestDamageIsDetected(t *testing.T) {

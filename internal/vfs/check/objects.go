@@ -65,7 +65,15 @@ func (c *Checker) object(ctx context.Context, v Volume, id cluster.BlobID, o *vo
 	now, err := v.Fresh()
 	if b, used := now.StoredBlob(id); err == nil && used {
 		owners, _ := now.Owners(&b)
+		if o.Imported() && len(owners) == 1 && unlinked(now, owners[0]) {
+			return nil // a refresh has replaced the file
+		}
 		c.problem("volume %s: remote blob %v of inodes %v is unreadable: %v", v.Name, b.ID, owners[:min(len(owners), 8)], fault)
 	}
 	return err
+}
+
+func unlinked(v volume.View, ino cluster.Ino) bool {
+	a, ok := v.Inode(ino)
+	return ok && a.Nlink == 0
 }

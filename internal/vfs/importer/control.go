@@ -20,6 +20,9 @@ func MakeRoot(ctx context.Context, v Volume, name string) (cluster.Ino, error) {
 		err := v.Commit(ctx, volume.Create{
 			Dir: dir, Name: part, Type: cluster.TypeDirectory, How: volume.Guarded, Gen: newGen(), Attr: cluster.SetAttr{Mask: cluster.SetMode, Mode: 0o755},
 		})
+		if errors.Is(err, cluster.EROFS) {
+			return 0, cluster.EROFS.Errorf("the path is in a sealed dataset or a read-only volume")
+		}
 		if err != nil && !errors.Is(err, cluster.EEXIST) {
 			return 0, err
 		}

@@ -139,7 +139,7 @@ func (f *fixture) begin() {
 
 func (f *fixture) attempt() error {
 	open := func(cluster.RemoteID) (objstore.Store, error) { return f.bucket, nil }
-	return durable.NewRun(f, f.record().Job).Do(f.t.Context(), Importer{f, open, f.sleep, slog.New(slog.DiscardHandler)}.Run)
+	return durable.NewRun(f, f.record().Job).Do(f.t.Context(), Importer{f, open, func(cluster.RemoteID) {}, f.sleep, slog.New(slog.DiscardHandler)}.Run)
 }
 
 // finish runs the import to its end, and expects a sealed tree.

@@ -20,10 +20,11 @@ const (
 
 // An Importer runs the imports of a volume.
 type Importer struct {
-	Volume Volume
-	Open   func(cluster.RemoteID) (objstore.Store, error)
-	Sleep  func(context.Context, time.Duration) bool // wait.Sleep, except in tests
-	Logger *slog.Logger
+	Volume    Volume
+	Open      func(cluster.RemoteID) (objstore.Store, error)
+	Refreshed func(cluster.RemoteID)                    // called when a refresh has finished
+	Sleep     func(context.Context, time.Duration) bool // wait.Sleep, except in tests
+	Logger    *slog.Logger
 }
 
 // A run is one attempt at an import.
@@ -51,6 +52,9 @@ func (im Importer) Run(ctx context.Context, record *durable.Run) error {
 		if err := r.save(ctx); err != nil {
 			return err
 		}
+	}
+	if r.Pass > 1 {
+		r.Refreshed(r.Remote)
 	}
 	r.Logger.Info("import finished", event.Admin.Attr(), "source", r.URL, "path", r.Path, "files", r.Files, "bytes", r.Bytes, "removed", r.Removed, "skipped", r.Skipped)
 	return nil

@@ -26,13 +26,30 @@ const (
 // A report is a call of peer.ServiceRemotes, in JSON. It replaces the sender's last one.
 // Remotes exist only from cluster.Level5 on, so none is sent before.
 type report struct {
-	Node     cluster.NodeID              `json:"node"`
-	Problems map[cluster.RemoteID]string `json:"problems"`
-	received time.Time
+	Node      cluster.NodeID              `json:"node"`
+	Problems  map[cluster.RemoteID]string `json:"problems"`
+	Refreshed []cluster.RemoteID          `json:"refreshed,omitempty"`
+	received  time.Time
 }
 
 // Report records a missing, changed or corrupt object as a problem of its remote.
 func (p *Pool) Report(id cluster.RemoteID, err error) { p.tracker(id).reportData(err) }
+
+// Refreshed makes all nodes forget the bad objects of a remote. One that is still bad is
+// reported again at its next read.
+func (p *Pool) Refreshed(id cluster.RemoteID) {
+	p.mu.Lock()
+	p.refreshed = append(p.refreshed, id)
+	p.mu.Unlock()
+	p.tracker(id).reportData(nil)
+}
+
+func (p *Pool) takeRefreshed() (ids []cluster.RemoteID) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	ids, p.refreshed = p.refreshed, nil
+	return ids
+}
 
 // Counters returns this node's counts of a remote's requests.
 func (p *Pool) Counters(id cluster.RemoteID) map[objstore.Op]Counters {
@@ -74,6 +91,9 @@ func (p *Pool) Handle(_ context.Context, req *peer.Request) (peer.Reply, error) 
 	if json.Unmarshal(req.Body, &r) != nil {
 		return peer.Reply{}, cluster.EINVAL
 	}
+	for _, id := range r.Refreshed {
+		p.tracker(id).reportData(nil)
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	maps.DeleteFunc(p.peers, func(_ cluster.NodeID, r report) bool { return time.Since(r.received) >= reportAge })
@@ -101,8 +121,8 @@ func (p *Pool) Run(ctx context.Context, self cluster.NodeID, e *peer.Endpoint) {
 		var wg sync.WaitGroup
 		round, cancel := context.WithTimeout(ctx, probeTimeout)
 		problems := p.probe(round, &wg, v.Remotes(), last)
-		if len(problems)+len(last) > 0 {
-			broadcast(round, &wg, e, v.Nodes(), report{Node: self, Problems: problems})
+		if refreshed := p.takeRefreshed(); len(problems)+len(last)+len(refreshed) > 0 {
+			broadcast(round, &wg, e, v.Nodes(), report{Node: self, Problems: problems, Refreshed: refreshed})
 		}
 		wg.Wait()
 		cancel()

@@ -38,10 +38,11 @@ type Pool struct {
 	log      *slog.Logger
 	failed   chan struct{} // wakes Run
 
-	mu       sync.Mutex
-	clients  map[cluster.RemoteID]*client
-	trackers map[cluster.RemoteID]*tracker
-	peers    map[cluster.NodeID]report
+	mu        sync.Mutex
+	clients   map[cluster.RemoteID]*client
+	trackers  map[cluster.RemoteID]*tracker
+	peers     map[cluster.NodeID]report
+	refreshed []cluster.RemoteID // not yet broadcast
 }
 
 // A client serves one version of a remote's settings.

@@ -4,12 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/user"
 	"path/filepath"
 	"regexp"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/hawserfs/hawser/internal/userdb"
 )
 
 const typographicQuotes = "“”„‘’"
@@ -69,7 +70,7 @@ func homeDir(name string) (string, error) {
 	if name == "" {
 		return os.UserHomeDir()
 	}
-	u, err := user.Lookup(name)
+	u, err := userdb.System().Lookup(name)
 	if err != nil {
 		return "", err
 	}

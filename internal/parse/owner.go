@@ -2,15 +2,16 @@ package parse
 
 import (
 	"errors"
-	"os/user"
 	"strconv"
+
+	"github.com/hawserfs/hawser/internal/userdb"
 )
 
 // User reads a user id, or the name of a user of this machine.
 func User(s string) (uint32, error) {
 	id, err := ownerID(s)
 	if err != nil {
-		if u, err := user.Lookup(s); err == nil {
+		if u, err := userdb.System().Lookup(s); err == nil {
 			return ownerID(u.Uid)
 		}
 	}
@@ -21,7 +22,7 @@ func User(s string) (uint32, error) {
 func Group(s string) (uint32, error) {
 	id, err := ownerID(s)
 	if err != nil {
-		if g, err := user.LookupGroup(s); err == nil {
+		if g, err := userdb.System().LookupGroup(s); err == nil {
 			return ownerID(g.Gid)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"os/user"
 	"strconv"
 
+	"github.com/hawserfs/hawser/internal/userdb"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/xdr"
 )
@@ -20,10 +21,9 @@ var ErrUnknown = errors.New("ids: no such user")
 // ErrUnknown if there is no such user.
 type Lookup func(uid uint32) ([]uint32, error)
 
-// System looks users up as this machine does: in NSS if the program was built
-// with cgo, and in /etc/passwd and /etc/group otherwise.
+// System looks users up in this machine's name services (NSS).
 func System(uid uint32) ([]uint32, error) {
-	u, err := user.LookupId(strconv.FormatUint(uint64(uid), 10))
+	u, err := userdb.System().LookupID(uid)
 	var unknown user.UnknownUserIdError
 	if errors.As(err, &unknown) {
 		return nil, ErrUnknown
@@ -31,7 +31,7 @@ func System(uid uint32) ([]uint32, error) {
 	if err != nil {
 		return nil, err
 	}
-	names, err := u.GroupIds()
+	names, err := userdb.System().GroupIDs(u)
 	if err != nil {
 		return nil, err
 	}

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/hawserfs/hawser/internal/userdb"
 )
 
 // A NameLookup returns the number of a user or group: ErrUnknown if there is none of
@@ -18,7 +20,7 @@ func SystemName(name string, group bool) (uint32, error) {
 	var id string
 	var unknown bool
 	if group {
-		g, err := user.LookupGroup(name)
+		g, err := userdb.System().LookupGroup(name)
 		var e user.UnknownGroupError
 		if unknown = errors.As(err, &e); err != nil && !unknown {
 			return 0, err
@@ -26,7 +28,7 @@ func SystemName(name string, group bool) (uint32, error) {
 			id = g.Gid
 		}
 	} else {
-		u, err := user.Lookup(name)
+		u, err := userdb.System().Lookup(name)
 		var e user.UnknownUserError
 		if unknown = errors.As(err, &e); err != nil && !unknown {
 			return 0, err

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/hawserfs/hawser/internal/userdb"
 )
 
 // Nobody is the user and group of those who are not known.
@@ -23,7 +25,7 @@ type UserLookup func(name string) (User, error)
 
 // SystemUser looks a user up as this machine does, like System.
 func SystemUser(name string) (User, error) {
-	found, err := user.Lookup(name)
+	found, err := userdb.System().Lookup(name)
 	var unknown user.UnknownUserError
 	if errors.As(err, &unknown) {
 		return User{}, ErrUnknown

@@ -1,0 +1,6 @@
+//go:build cgo && !osusergo
+
+package userdb
+
+// linkedNSS reports whether os/user calls the C library.
+const linkedNSS = true

@@ -29,7 +29,7 @@ const (
 
 // localRoutes are the path prefixes that concern the node itself or only group 0. They are
 // neither relayed nor accepted from peers.
-var localRoutes = []string{"/v1/cluster/", "/v1/certs", "/v1/upgrade", "/v1/addresses", "/v1/disks/add", "/v1/events", "/v1/clients", "/v1/history", "/debug/"}
+var localRoutes = []string{"/v1/cluster/", "/v1/certs", "/v1/upgrade", "/v1/addresses", "/v1/disks/add", "/v1/events", "/v1/clients", "/v1/history", "/v1/hosts", "/debug/"}
 
 // A relay sends a data-only node's requests to a node that has the volumes' metadata.
 type relay struct {

@@ -167,6 +167,7 @@ func routes(b Backend) http.Handler {
 	}
 	if b, ok := b.(Monitoring); ok {
 		MonitorRoutes(mux, b.Monitor())
+		hostRoutes(mux, b.Monitor())
 	}
 	if b, ok := b.(Sealing); ok {
 		sealRoutes(mux, b)

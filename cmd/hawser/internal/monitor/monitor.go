@@ -47,6 +47,7 @@ type Config struct {
 	Catalog Catalog
 	Peer    *peer.Endpoint
 	Events  *eventlog.Log
+	Host    func() HostFacts
 	Disks   func() map[string]*optrace.IOLog // by directory
 	// Activity says whether the front-end passes its requests to Observe.
 	Activity bool

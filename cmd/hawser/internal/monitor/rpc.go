@@ -53,6 +53,8 @@ func (m *Monitor) handle(_ context.Context, req *peer.Request) (peer.Reply, erro
 		return eventsMethod.serve(m, req.Body)
 	case shareMethod.name:
 		return shareMethod.serve(m, req.Body)
+	case hostMethod.name:
+		return hostMethod.serve(m, req.Body)
 	case diskMethod.name:
 		return diskMethod.serve(m, req.Body)
 	}

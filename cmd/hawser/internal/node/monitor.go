@@ -3,6 +3,7 @@ package node
 import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/backend"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/doctor"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/eventlog"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/monitor"
 	"github.com/hawserfs/hawser/internal/optrace"
@@ -13,6 +14,7 @@ func (n *Node) startMonitor(events *eventlog.File) {
 	n.monitor = monitor.New(monitor.Config{
 		Self: n.member.Self(), Catalog: backend.NewCatalog(n.member), Peer: n.peer, Events: n.events, Disks: n.diskLogs,
 		Activity: n.conf.NFS.Activity, SlowOps: n.conf.Log.SlowOps, Logger: n.log,
+		Host: func() monitor.HostFacts { return doctor.Facts(n.conf, n.version) },
 	})
 	n.wg.Go(func() { n.monitor.Run(n.ctx) })
 	n.wg.Go(func() { events.Run(n.ctx) })

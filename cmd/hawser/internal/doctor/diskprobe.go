@@ -1,0 +1,71 @@
+package doctor
+
+import (
+	"crypto/rand"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	syncSamples = 31
+	syncBudget  = time.Second
+	syncBytes   = 4096
+)
+
+// diskFacts describe the file system of a directory, or of its nearest existing parent.
+type diskFacts struct {
+	missing    bool
+	device     uint64
+	onRoot     bool
+	magic      uint32 // the file system's type
+	size, free uint64
+	holes      bool
+	sync       time.Duration // median
+}
+
+func probeDisk(dir string) (d diskFacts, _ error) {
+	var st, root unix.Stat_t
+	for errors.Is(unix.Stat(dir, &st), fs.ErrNotExist) && dir != filepath.Dir(dir) {
+		d.missing, dir = true, filepath.Dir(dir)
+	}
+	file, err := os.CreateTemp(dir, ".hawser-write-test-*")
+	if err != nil {
+		return d, errors.Unwrap(err) // without the temporary name
+	}
+	defer func() { _ = file.Close() }()
+	fd := int(file.Fd())
+	var space unix.Statfs_t
+	if err := errors.Join(os.Remove(file.Name()), unix.Fstatfs(fd, &space), unix.Stat("/", &root)); err != nil {
+		return d, err
+	}
+	d.device, d.onRoot, d.magic = st.Dev, st.Dev == root.Dev, uint32(space.Type)
+	d.size, d.free = space.Blocks*uint64(space.Bsize), space.Bavail*uint64(space.Bsize)
+	d.sync, err = medianSync(file)
+	d.holes = !errors.Is(unix.Fallocate(fd, unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, 0, syncBytes), errors.ErrUnsupported)
+	return d, err
+}
+
+// medianSync times small synced appends, like those of a Raft log.
+func medianSync(file *os.File) (time.Duration, error) {
+	block := make([]byte, syncBytes)
+	rand.Read(block)
+	var samples []time.Duration
+	for total := time.Duration(0); len(samples) < syncSamples && total < syncBudget; total += samples[len(samples)-1] {
+		start := time.Now()
+		if _, err := file.Write(block); err != nil {
+			return 0, errors.Unwrap(err)
+		}
+		if err := unix.Fdatasync(int(file.Fd())); err != nil {
+			return 0, err
+		}
+		samples = append(samples, time.Since(start))
+	}
+	slices.Sort(samples)
+	return samples[len(samples)/2].Round(time.Microsecond), nil
+}

@@ -1,0 +1,142 @@
+package doctor
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/dustin/go-humanize"
+	"golang.org/x/sys/unix"
+
+	"github.com/hawserfs/hawser/conf"
+)
+
+// The settings that name directories.
+const (
+	dataDir  = "node.data"
+	storeDir = "node.disks"
+	cacheDir = "cache.disk"
+)
+
+const (
+	slowLogSync   = 10 * time.Millisecond
+	slowStoreSync = 50 * time.Millisecond // allows for hard disks
+	minDataFree   = 2 << 30
+)
+
+type directory struct {
+	setting, path string
+	diskFacts
+	err error
+}
+
+func (d directory) String() string { return d.path + " (" + d.setting + ")" }
+
+func checkDisks(ctx context.Context, c conf.Config) findings {
+	dirs := []directory{{setting: dataDir, path: c.Node.Data}}
+	if hasRole(c, "data") {
+		for _, path := range c.Node.Disks {
+			dirs = append(dirs, directory{setting: storeDir, path: path})
+		}
+	}
+	if c.Cache.Disk != "" {
+		dirs = append(dirs, directory{setting: cacheDir, path: c.Cache.Disk})
+	}
+	return reviewDisks(c, parallel(dirs, func(d directory) directory {
+		path := d.path
+		d.diskFacts, d.err = bounded(ctx, func() (diskFacts, error) { return probeDisk(path) })
+		return d
+	}))
+}
+
+func reviewDisks(c conf.Config, dirs []directory) (f findings) {
+	stores := map[uint64]directory{}
+	for _, d := range dirs {
+		if d.err != nil {
+			f.add(Error, "disks", "cannot write to %v: %v", d, d.err).fix("%s", diskRemedy(d.err))
+			continue
+		}
+		problems := slices.Concat(reviewFileSystem(c, d), reviewSpace(c, d))
+		if other, shared := stores[d.device]; shared {
+			problems.add(Warning, "disks", "%v shares a file system with %v: they fail together and compete for space", d, other).
+				fix("give each a disk of its own; drain a store before you remove it")
+		} else if d.setting == storeDir {
+			stores[d.device] = d
+		}
+		f = slices.Concat(f, problems.orOK("disks", "%v: %s free", d, humanize.IBytes(d.free)), reviewSync(d))
+	}
+	return f
+}
+
+func diskRemedy(err error) string {
+	switch {
+	case errors.Is(err, fs.ErrPermission):
+		return "run this as the server's user, and give that user write access"
+	case errors.Is(err, unix.ENOSPC), errors.Is(err, unix.EDQUOT):
+		return "free some space, but delete nothing in Hawser's directories"
+	}
+	return "check the path, that its disk is mounted read-write, and `dmesg`"
+}
+
+func reviewFileSystem(c conf.Config, d directory) (f findings) {
+	if d.setting == cacheDir {
+		if d.missing {
+			f.add(Error, "disks", "%v does not exist", d).fix("mount the SSD and create the directory")
+		}
+		return f
+	}
+	const remedy = "use a local disk with XFS or ext4"
+	switch d.magic {
+	case unix.TMPFS_MAGIC, unix.RAMFS_MAGIC:
+		f.add(Error, "disks", "%v is in memory: a reboot loses its data", d).fix(remedy)
+	case unix.OVERLAYFS_SUPER_MAGIC:
+		f.add(Warning, "disks", "%v is on an overlay: removing the container loses its data", d).fix(remedy)
+	case unix.NFS_SUPER_MAGIC, unix.CEPH_SUPER_MAGIC, unix.CIFS_SUPER_MAGIC, unix.SMB2_SUPER_MAGIC, unix.V9FS_MAGIC, unix.FUSE_SUPER_MAGIC:
+		f.add(Warning, "disks", "%v is on a network or FUSE file system", d).fix(remedy)
+	}
+	if d.setting != storeDir {
+		return f
+	}
+	if !d.holes {
+		f.add(Warning, "disks", "%v cannot punch holes, which delays freeing deleted data", d).fix(remedy)
+	}
+	switch {
+	case d.onRoot && filepath.Dir(d.path) == filepath.Clean(c.Node.Data):
+		f.add(Note, "disks", "%v is on the root file system, with %s free", d, humanize.IBytes(d.free)).fix("for production, list dedicated disks in node.disks")
+	case d.onRoot:
+		f.add(Warning, "disks", "%v is on the root file system", d).fix("mount its disk, and list it in the unit's RequiresMountsFor")
+	}
+	return f
+}
+
+func reviewSpace(c conf.Config, d directory) (f findings) {
+	free, reserve := humanize.IBytes(d.free), uint64(c.Store.Reserve)
+	switch {
+	case d.setting == dataDir && d.free < minDataFree:
+		f.add(Warning, "disks", "%v has only %s free", d, free).fix("enlarge the file system: a node cannot serve once it is full")
+	case d.setting == storeDir && d.free <= reserve:
+		f.add(Error, "disks", "%v has %s free, within store.reserve (%v)", d, free, c.Store.Reserve).fix("use a larger disk, or delete files through a mount")
+	case d.setting == storeDir && d.free-reserve < (d.size-reserve)/100*uint64(100-c.Store.HighWater):
+		f.add(Warning, "disks", "%v is over %v full, with %s free", d, c.Store.HighWater, free).fix("delete files through a mount, or add disks and run `hawser rebalance`")
+	case d.setting == cacheDir && d.size < uint64(c.Cache.DiskSize):
+		f.add(Warning, "disks", "%v holds only %s", d, humanize.IBytes(d.size)).fix("lower cache.disk_size (%v)", c.Cache.DiskSize)
+	}
+	return f
+}
+
+func reviewSync(d directory) (f findings) {
+	const result = "%v: median latency %v"
+	switch {
+	case d.setting == cacheDir:
+	case d.setting == dataDir && d.sync > slowLogSync:
+		f.add(Warning, "sync", result, d, d.sync).fix("every commit waits for this: put node.data on an SSD with power-loss protection")
+	case d.sync > slowStoreSync:
+		f.add(Warning, "sync", result, d, d.sync).fix("check the disk's load and health, and replace it if it is slow when idle")
+	default:
+		f.add(OK, "sync", result, d, d.sync)
+	}
+	return f
+}

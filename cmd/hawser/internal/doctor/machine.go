@@ -1,0 +1,81 @@
+package doctor
+
+import (
+	"os"
+	"strconv"
+	"strings"
+
+	"github.com/dustin/go-humanize"
+	"golang.org/x/sys/unix"
+
+	"github.com/hawserfs/hawser/conf"
+)
+
+// spareFiles allows for a server's segments, tables and peer connections.
+const spareFiles = 8192
+
+const clockRemedy = "run chrony or systemd-timesyncd on every node, with the same time servers"
+
+func checkClockSync() (f findings) {
+	switch state, err := unix.Adjtimex(&unix.Timex{}); {
+	case err != nil:
+		f.add(Note, "clocks", "synchronization was not checked: %v", err)
+	case state == unix.TIME_ERROR:
+		f.add(Warning, "clocks", "this machine's clock is not synchronized").fix(clockRemedy)
+	}
+	return f.orOK("clocks", "this machine's clock is synchronized")
+}
+
+func openFileLimit() uint64 {
+	var limit unix.Rlimit
+	_ = unix.Getrlimit(unix.RLIMIT_NOFILE, &limit) // fails only for invalid arguments
+	return limit.Cur
+}
+
+func reviewOpenFiles(c conf.Config, limit uint64, ifLow Severity, process string) (f findings) {
+	need := uint64(spareFiles)
+	if hasRole(c, "nfs") {
+		need += uint64(c.NFS.MaxConnections)
+	}
+	if limit < need {
+		f.add(ifLow, "limits", "%s may open %d files, but can need %d", process, limit, need).
+			fix("use the systemd unit, which sets LimitNOFILE, or raise `ulimit -Hn`, or lower nfs.max_connections")
+	}
+	return f.orOK("limits", "%s may open %d files", process, limit)
+}
+
+// memoryLimit returns the memory of this machine or container, in bytes.
+func memoryLimit() uint64 {
+	var info unix.Sysinfo_t
+	_ = unix.Sysinfo(&info) // fails only for invalid arguments
+	total := uint64(info.Totalram) * uint64(info.Unit)
+	if limit, err := readNumber("/sys/fs/cgroup/memory.max"); err == nil {
+		return min(total, limit)
+	}
+	return total
+}
+
+func reviewMemory(c conf.Config, total uint64) (f findings) {
+	need := uint64(c.Cache.Metadata)
+	if hasRole(c, "nfs") {
+		need += uint64(c.Cache.Data + c.Cache.Dirty + c.NFS.MaxRequestMem)
+	}
+	if c.Cache.Disk != "" {
+		need += uint64(c.Cache.DiskIndex)
+	}
+	need += need / 4 // garbage between collections
+	found := f.add(OK, "limits", "caches and requests can take %s of %s memory", humanize.IBytes(need), humanize.IBytes(total))
+	if need > total {
+		found.Severity = Warning
+		found.fix("lower cache.data, cache.metadata, cache.dirty or nfs.max_request_memory")
+	}
+	return f
+}
+
+func readNumber(file string) (uint64, error) {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return 0, err
+	}
+	return strconv.ParseUint(strings.TrimSpace(string(text)), 10, 64)
+}

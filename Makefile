@@ -26,6 +26,11 @@ help:
 build:
 	$(GO) build -ldflags '$(LDFLAGS)' -o $(BIN)/hawser ./cmd/hawser
 
+## package: write static binaries for ARCHES (default amd64 arm64) as .deb, .rpm and .tar.gz to bin/dist
+ARCHES ?= amd64 arm64
+package: $(BIN)/nfpm
+	GO=$(GO) NFPM=$(BIN)/nfpm tools/dist/build.sh $(BIN)/dist $(ARCHES)
+
 ## run: start a three-node cluster on this machine, print the mount line, stop on Ctrl-C (data stays in ./bin/dev)
 run: build
 	@exec $(BIN)/hawser dev --dir $(BIN)/dev
@@ -71,6 +76,11 @@ test-full: packages
 ## test-tls: mount with RPC-with-TLS; needs tlshd and, in HAWSER_TEST_KERNEL, Linux 6.5 or later, which Debian 12 lacks
 test-tls: packages
 	HAWSER_TIER=full $(GO) test -count=1 -tags tlshd -v -run '^TestKernelTLS$$' ./tools/systest
+
+## test-package: install, upgrade and remove this machine's packages in a private root; needs root
+test-package: PACKAGES = rpm
+test-package: packages $(BIN)/nfpm
+	GO=$(GO) NFPM=$(BIN)/nfpm tools/dist/test.sh
 
 ## test-short: the tests that need no root and no kernel client
 test-short:
@@ -162,7 +172,11 @@ $(BIN)/staticcheck: tools/lint/go.mod
 $(BIN)/apidiff: tools/lint/go.mod
 	cd tools/lint && $(GO) build -o $@ golang.org/x/exp/cmd/apidiff
 
+$(BIN)/nfpm: tools/dist/go.mod
+	cd tools/dist && $(GO) build -o $@ github.com/goreleaser/nfpm/v2/cmd/nfpm
+
 $(BIN)/gofumpt: tools/lint/go.mod
 	cd tools/lint && $(GO) build -o $@ mvdan.cc/gofumpt
 
+.PHONY: package test-package
 .PHONY: help build run test test-full test-tls test-short latency lint compat fmt generate soak bench compare fuzz clean packages

@@ -1,0 +1,46 @@
+#!/bin/bash
+# build.sh OUT ARCH...: replaces the packages in OUT. Run by `make package`.
+set -euo pipefail
+umask 022
+
+fail() { echo "$*" >&2; exit 2; }
+
+out=$1 dist=$PWD/tools/dist
+shift
+[[ " $*" =~ ^( amd64| arm64)+$ ]] || fail "ARCHES is '$*': use amd64, arm64 or both, separated by a space"
+version=${PACKAGE_VERSION:-$("$dist/version.sh")}
+[[ $version =~ ^[0-9][0-9A-Za-z.+~]*$ ]] || fail "invalid version '$version': set PACKAGE_VERSION to one such as 1.2.0 or 1.2.0~rc1"
+SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || date +%s)}
+export SOURCE_DATE_EPOCH CGO_ENABLED=0
+
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+# The tarball holds the prefix as it is. nfpm.yaml maps it to /usr.
+prefix=$work/prefix
+"$GO" run ./cmd/hawser/internal/manual "$prefix/share" "$version"
+gzip -9n "$prefix"/share/man/man1/*
+find conf -maxdepth 1 -regex '.*\.\(yaml\|json\)' -exec install -Dm644 -t "$prefix/share/hawser" {} +
+install -Dm644 -t "$prefix/share/doc/hawser" README.md LICENSE
+cp -r --no-preserve=mode docs "$prefix/share/doc/hawser"
+install -Dm644 -t "$prefix/lib/systemd/system" conf/hawser.service
+sed 's|/usr/local/bin/|/usr/bin/|' conf/hawser.service >"$work/hawser.service"
+install -m644 -t "$work" "$dist"/{nfpm.yaml,needrestart.conf,postinstall.sh,preremove.sh,postremove.sh}
+mkdir "$work/out"
+
+for arch; do
+	echo "building hawser $version for $arch"
+	GOOS=linux GOARCH=$arch "$GO" build -ldflags "-w -X main.version=$version" -o "$prefix/bin/hawser" ./cmd/hawser
+	for format in deb rpm; do
+		(cd "$work" && ARCH=$arch VERSION=$version "$NFPM" package --packager $format --target out >/dev/null)
+	done
+	# Without directory entries, unpacking leaves the modes in /usr/local alone.
+	find "$prefix" -type f -printf '%P\n' | LC_ALL=C sort |
+		tar -C "$prefix" --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" -cf - -T - |
+		gzip -n >"$work/out/hawser_${version}_linux_$arch.tar.gz"
+done
+
+(cd "$work/out" && sha256sum hawser* >SHA256SUMS)
+mkdir -p "$out"
+rm -f "$out"/hawser[-_]*.{deb,rpm,tar.gz}
+mv "$work"/out/* "$out"
+ls -1d "$out"/*

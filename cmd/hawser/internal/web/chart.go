@@ -119,7 +119,7 @@ func (spec chartSpec) draw(samples []sample, labels []string) (chart, error) {
 	font := charts.FontStyle{FontSize: 8.5}
 	opt := charts.NewLineChartOptionWithData(data)
 	opt.Theme, opt.Symbol, opt.LineStrokeWidth, opt.Padding = chartTheme, symbol, 1.6, charts.NewBox(8, 10, 8, 2)
-	opt.XAxis = charts.XAxisOption{Labels: labels, LabelCount: 6, BoundaryGap: new(false), LabelFontStyle: font}
+	opt.XAxis = charts.XAxisOption{Labels: labels, LabelCount: 5, BoundaryGap: new(false), LabelFontStyle: font}
 	opt.YAxis = []charts.YAxisOption{{Min: new(0.0), Max: new(axisTop(top)), LabelCount: 5, ValueFormatter: spec.format, LabelFontStyle: font}}
 	p := charts.NewPainter(charts.PainterOptions{OutputFormat: charts.ChartOutputSVG, Width: 320, Height: 170, Theme: chartTheme})
 	if err := p.LineChart(opt); err != nil {

@@ -16,7 +16,7 @@ import (
 var formats = template.FuncMap{
 	"text": text, "spans": spans, "tone": tone, "ratio": ratio, "percent": percent, "rate": byteRate, "ops": opRate,
 	"bytes":    humanize.IBytes,
-	"ago":      humanize.Time,
+	"age":      age,
 	"count":    func(n uint64) string { return humanize.Commaf(float64(n)) },
 	"latency":  latency,
 	"duration": func(d time.Duration) time.Duration { return d.Round(time.Second) },
@@ -78,6 +78,10 @@ func percent(v float64) string  { return fmt.Sprintf("%.0f%%", v*100) }
 func byteRate(v float64) string { return humanize.SIWithDigits(math.Round(v), 1, "B/s") }
 func opRate(v float64) string   { return humanize.Commaf(math.Ceil(v)) }
 func seconds(v float64) string  { return humanize.SIWithDigits(v, 1, "s") }
+
+func age(t time.Time) string {
+	return humanize.RelTime(t, t.Add(max(time.Since(t), time.Second)), "", "")
+}
 
 func latency(d time.Duration) string {
 	if d == 0 {

@@ -2,6 +2,7 @@ package web
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member"
@@ -34,6 +35,12 @@ type nodeRow struct {
 
 func overviewOf(st admin.Status) overview {
 	c, report := st.Cluster, health.Assess(st)
+	for i, outage := range report.Critical { // a problem may say the same with more detail
+		if j := slices.IndexFunc(report.Problems, func(p string) bool { return strings.HasPrefix(p, outage+":") }); j >= 0 {
+			report.Critical[i] = report.Problems[j]
+			report.Problems = slices.Delete(report.Problems, j, j+1)
+		}
+	}
 	o := overview{
 		Name: c.Name, Version: st.Version, Self: c.Self, Severity: report.Status, Notices: st.Notices,
 		Outages: tableOf(report.Critical), Problems: tableOf(report.Problems), Remedies: tableOf(health.Remedies(st)),

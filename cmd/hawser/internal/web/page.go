@@ -3,7 +3,7 @@ package web
 import (
 	"bytes"
 	"context"
-	_ "embed"
+	_ "embed" // for the template
 	"html/template"
 	"net/http"
 	"slices"

@@ -39,7 +39,7 @@ func (f *fakeSource) Status(context.Context) (admin.Status, error) {
 		Identities: []member.IdentityStatus{{Address: "192.0.2.1/24", Node: "n1"}},
 	}
 	if f.noQuorum.Load() {
-		c.Groups[0].Leader = ""
+		c.Groups[0].Leader, c.Problems = "", []string{"group 0 has no leader: detail"}
 	}
 	return admin.Status{Cluster: c, Notices: []string{"`" + hostile + "`"}}, nil
 }
@@ -48,7 +48,7 @@ func (*fakeSource) Top(context.Context, monitor.TopQuery) (monitor.Top, error) {
 	r := monitor.Rates{Throughput: monitor.Throughput{Read: 25e5}, P99: 1500 * time.Microsecond, CacheHit: new(0.42)}
 	return monitor.Top{
 		Nodes: []monitor.TopNode{{Node: "n1", Rates: r}}, Clients: []monitor.TopClient{{Names: []string{hostile}, Rates: r}},
-		Files: []monitor.TopFile{{Path: hostile}, {Volume: "v", Inode: 9}}, Missing: []monitor.Missing{{Error: hostile}},
+		Files: []monitor.TopFile{{Path: hostile}, {Volume: "v", Inode: 9}}, Missing: []monitor.Missing{{Node: "n2", Error: hostile}},
 	}, nil
 }
 
@@ -148,7 +148,8 @@ func TestPageMarksOldData(t *testing.T) {
 		f.noQuorum.Store(true)
 		for range 2 {
 			time.Sleep(slowInterval + staleAfter)
-			wantPage(t, p, "Critical", "Restore the quorum", "last known states", "has not answered", "10–19", "2.5 MB/s")
+			wantPage(t, p, "Critical", "<strong>group 0 has no leader: detail", "no report from n2", "Restore the quorum",
+				"last known states", "has not answered", "10–19", "2.5 MB/s")
 		}
 		if got := f.lockCalls.Load(); got != 2 {
 			t.Errorf("got %d lock queries, want 2: a blocked one must not be repeated", got)
@@ -173,8 +174,8 @@ func TestTimeline(t *testing.T) {
 	tl.add(both, start) // queries overlap
 	since, now := tl.since, start.Add(25*time.Second)
 	tl.add(monitor.History{Step: step, Nodes: []monitor.NodeHistory{{Node: "a", Points: read(2, 5)}}, Missing: []monitor.Missing{{Node: "b"}}}, now)
-	if got := chartSpecs[0].lines[0].values(tl.window(now)); len(got) != 31 || !slices.Equal(got[27:], []float64{gap, 3, gap, 5}) {
-		t.Errorf("got %v, want five minutes that end in 3, a gap and 5", got)
+	if got := chartSpecs[0].lines[0].values(tl.window(now)); len(got) != 25 || !slices.Equal(got[21:], []float64{gap, 3, gap, 5}) {
+		t.Errorf("got %v, want four minutes that end in 3, a gap and 5", got)
 	}
 	if !tl.since.Equal(since) {
 		t.Error("the next query would skip points of the missing node")

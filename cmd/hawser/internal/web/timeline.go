@@ -54,9 +54,10 @@ func (t *timeline) add(h monitor.History, now time.Time) {
 	}
 }
 
-// window returns a sample for each step since the oldest point, extended to a multiple of five minutes.
+// window returns a sample for each step since the oldest point, extended to a multiple of four
+// minutes, so that the chart's labels fall on whole minutes.
 func (t *timeline) window(now time.Time) (samples []sample) {
-	const unit = 5 * time.Minute
+	const unit = 4 * time.Minute
 	end, length := now.Add(-time.Second).Truncate(t.step), unit // a newer step may lack some nodes
 	for at := range t.points {
 		length = max(length, (end.Sub(time.Unix(at, 0)) + unit - 1).Truncate(unit))

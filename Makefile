@@ -66,7 +66,7 @@ ELSEWHERE := ^(TestSoak|TestStalls|TestAgainst.*)$$
 
 ## test-full: every test with its matrices and long runs, without the race detector; a skipped test is a failure
 test-full: export HAWSER_TIER = full
-test-full: PACKAGES += autofs
+test-full: PACKAGES += autofs chromium prometheus
 test-full: packages
 	@mkdir -p $(BIN)
 	$(GOTEST) -timeout 1h -v $(UNITS) | tee $(BIN)/test-full.log
@@ -156,11 +156,13 @@ fuzz:
 clean:
 	rm -rf $(BIN)
 
+# Debian starts Prometheus as a service when it is installed; the tests run their own.
 packages:
 	@if [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null; then \
 		missing=; for p in $(PACKAGES); do dpkg -s $$p >/dev/null 2>&1 || missing="$$missing $$p"; done; \
 		if [ -n "$$missing" ]; then \
-			echo "installing$$missing"; apt-get -qq update && DEBIAN_FRONTEND=noninteractive apt-get -qq install -y --no-install-recommends $$missing >/dev/null; \
+			echo "installing$$missing"; apt-get -qq update && DEBIAN_FRONTEND=noninteractive apt-get -qq install -y --no-install-recommends $$missing >/dev/null || exit; \
+			if [[ "$$missing " = *" prometheus "* && -d /run/systemd/system ]]; then systemctl -q disable --now prometheus; fi; \
 		fi; \
 	else \
 		echo 'NOT ROOT, OR NOT DEBIAN: the kernel-client tests need root and: $(PACKAGES)'; \

@@ -45,8 +45,11 @@ func checkServer(ctx context.Context, c conf.Config, version string) (f findings
 		f.add(Note, "server", "not running, so the other nodes and the exports were not checked").
 			fix("run `systemctl enable --now hawser`, and check again once the node is in a cluster")
 		return slices.Concat(checkFreePorts(ctx, c), reviewOpenFiles(c, openFileLimit(), Note, "a server started from this shell"), f)
+	case errors.Is(err, context.DeadlineExceeded):
+		f.add(Error, "server", "%s: %v", c.Listen.Admin, errTimeout).fix("see `journalctl -u hawser`, and restart the server if it hangs")
+		return f
 	case err != nil:
-		f.add(Error, "server", "%v", err).fix("run this as the server's user, and see `journalctl -u hawser`")
+		f.add(Error, "server", "%v", err) // admin errors include a remedy
 		return f
 	case status.Version != version:
 		f.add(Warning, "versions", "the server runs %s, but this program is %s", status.Version, version).

@@ -19,6 +19,7 @@ type exchange struct {
 	sys  AuthSys
 	enc  xdr.Encoder
 
+	worker *worker        // until freeRequest; may be nil
 	trace  *optrace.Trace // nil, or &traced
 	traced optrace.Trace
 }
@@ -39,6 +40,10 @@ func getExchange() *exchange {
 
 // freeRequest gives back the call's buffer and budget.
 func (x *exchange) freeRequest() {
+	if x.worker != nil { // it may go on to write the replies of other calls
+		x.worker.conn.Store(nil)
+		x.worker = nil
+	}
 	x.buf.free()
 	x.conn.s.requests.release(x.cost)
 	x.buf, x.cost = nil, 0

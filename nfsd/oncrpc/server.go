@@ -292,6 +292,7 @@ func (s *Server) clock() {
 		s.expire(now)
 		if now%trimEvery == 0 {
 			s.workers.trim()
+			s.reportStuck(now)
 		}
 	}
 }

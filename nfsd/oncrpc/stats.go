@@ -5,6 +5,8 @@ import "sync/atomic"
 // counters are those of a Server's life.
 type counters struct {
 	calls, replies, rejected, refused, closed, panics atomic.Uint64
+
+	stuck atomic.Int64 // at the last check
 }
 
 // Stats are a Server's numbers.
@@ -18,6 +20,7 @@ type Stats struct {
 	IdleWorkers   int    // goroutines kept for the next call
 	RequestMemory int64  // bytes of requests being served
 	ReplyMemory   int64  // bytes of replies not yet written
+	Stuck         int    // calls whose handlers have run for over a minute
 }
 
 // Stats returns the numbers of now.
@@ -35,5 +38,6 @@ func (s *Server) Stats() Stats {
 		IdleWorkers:   s.workers.count(),
 		RequestMemory: s.requests.used.Load(),
 		ReplyMemory:   s.unsent.Load(),
+		Stuck:         int(s.stats.stuck.Load()),
 	}
 }

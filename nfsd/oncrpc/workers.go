@@ -1,6 +1,9 @@
 package oncrpc
 
-import "sync"
+import (
+	"sync"
+	"sync/atomic"
+)
 
 // Calls are served by goroutines that are kept for the next call: what a
 // handler needs of stack, and that is several times what a goroutine starts
@@ -22,11 +25,15 @@ const (
 // A worker is a goroutine that serves calls, one after the other.
 type worker struct {
 	next chan *exchange // nil ends it; there is room for one
+
+	conn  atomic.Pointer[Conn] // of the call being handled, or nil
+	since atomic.Int64         // the tick at which that began; stored before conn
 }
 
 // workers are those of a Server.
 type workers struct {
 	wg     sync.WaitGroup // all, idle or not
+	all    sync.Map       // the set of *worker
 	shards [workerShards]workerShard
 }
 
@@ -54,7 +61,12 @@ func (p *workers) serve(x *exchange) {
 func (p *workers) work(s *workerShard, x *exchange) {
 	defer p.wg.Done()
 	w := &worker{next: make(chan *exchange, 1)}
+	p.all.Store(w, nil)
+	defer p.all.Delete(w)
 	for x != nil {
+		x.worker = w
+		w.since.Store(x.conn.s.tick.Load())
+		w.conn.Store(x.conn)
 		x.serve()
 		if !s.keep(w) {
 			return

@@ -132,6 +132,7 @@ func (e *Exporter) fillFront(s metrics.Sink) {
 	s.Set(metrics.NFSRejected, float64(x.Rejected))
 	s.Set(metrics.NFSRefused, float64(x.Refused))
 	s.Set(metrics.NFSReqMemory, float64(x.RequestMemory))
+	s.Set(metrics.NFSStuck, float64(x.Stuck))
 	for _, v := range f.Served() {
 		clients, sessions, opens := v.Program.Counts()
 		id := number(v.ID)

@@ -52,6 +52,7 @@ var (
 	PNFSRefused  = counter("hawser_pnfs_refused_total", "Failed pNFS requests, which clients repeat at the node that they mounted.")
 	NFSRefused   = counter("hawser_nfs_connections_refused_total", "Connections over nfs.max_connections.")
 	NFSReqMemory = gauge("hawser_nfs_request_memory_bytes", "Memory of in-flight requests.")
+	NFSStuck     = gauge("hawser_nfs_stuck_requests", "Requests that have been running for over a minute.")
 	NFSClients   = gauge("hawser_nfs_clients", "Clients with state.", "identity")
 	NFSSessions  = gauge("hawser_nfs_sessions", "Sessions.", "identity")
 	NFSOpens     = gauge("hawser_nfs_opens", "Opens.", "identity")

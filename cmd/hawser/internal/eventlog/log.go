@@ -11,6 +11,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/event"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // Keep is the number of events kept of each kind, so that a flood of one kind displaces no
@@ -51,15 +52,12 @@ type Log struct {
 // A backlog holds the newest Keep events that a consumer has yet to take.
 type backlog struct {
 	events []Event
-	ready  chan struct{}
+	ready  wait.Signal
 }
 
 func (b *backlog) add(e Event) {
 	b.events = newest(append(b.events, e), Keep)
-	select {
-	case b.ready <- struct{}{}:
-	default:
-	}
+	b.ready.Notify()
 }
 
 func newest(events []Event, n int) []Event { return events[max(len(events)-n, 0):] }
@@ -67,7 +65,7 @@ func newest(events []Event, n int) []Event { return events[max(len(events)-n, 0)
 // New returns the empty log of a node.
 func New(self cluster.NodeID) *Log {
 	l := &Log{self: self, kinds: map[event.Kind][]Event{}, heads: Cursor{}, counts: map[event.Kind]uint64{}}
-	l.unsent.ready, l.unsaved.ready = make(chan struct{}, 1), make(chan struct{}, 1)
+	l.unsent.ready, l.unsaved.ready = wait.NewSignal(), wait.NewSignal()
 	return l
 }
 

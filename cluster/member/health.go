@@ -153,6 +153,9 @@ func (hc *health) beat() heartbeat {
 		Roles: hc.cfg.Roles, Rack: hc.cfg.Rack, Stores: hc.cfg.Stores(), Applied: map[cluster.GroupID]uint64{},
 		FrontEnd: hc.front.present(), Busy: hc.cfg.Busy != nil && hc.cfg.Busy(), Knows: allFeatures, Supported: cluster.NewestLevel,
 	}
+	if hc.cfg.HookFaults != nil && hc.local.Level() >= cluster.Level5 {
+		b.Hooks = hc.cfg.HookFaults()
+	}
 	if zero, err := hc.groups.group0(); err == nil && hc.replicas.promotable(zero.group) {
 		b.Applied[cluster.ClusterGroup] = zero.group.Applied()
 	}

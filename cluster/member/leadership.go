@@ -88,6 +88,7 @@ const tableLifetime = 50 * time.Millisecond
 func (ld *leadership) buildTable(now time.Time, r registry.View) *table {
 	t := &table{
 		storesOf:   map[cluster.NodeID][]cluster.StoreID{},
+		Hooks:      map[cluster.NodeID]HookFaults{},
 		CatchingUp: map[cluster.NodeID]map[cluster.GroupID]string{},
 		Up:         map[cluster.NodeID]bool{}, FrontEnds: map[cluster.NodeID]bool{}, Stores: map[cluster.StoreID]storeUp{},
 		Applied: map[cluster.NodeID]map[cluster.GroupID]uint64{}, Know: ld.watcher.know(r.Nodes()),
@@ -100,6 +101,9 @@ func (ld *leadership) buildTable(now time.Time, r registry.View) *table {
 			t.FrontEnds[node.ID] = t.Up[node.ID] && w.beat.FrontEnd && w.beat.Sick == ""
 			t.Busy = t.Busy || t.Up[node.ID] && w.beat.Busy
 			t.Applied[node.ID] = w.beat.Applied
+			if len(w.beat.Hooks) > 0 && t.Up[node.ID] {
+				t.Hooks[node.ID] = w.beat.Hooks
+			}
 			if len(w.beat.CatchingUp) > 0 {
 				t.CatchingUp[node.ID] = w.beat.CatchingUp
 			}

@@ -33,6 +33,8 @@ type Config struct {
 	// Busy says whether clients work with files on this node, and is called with
 	// every heartbeat. Nil: they don't.
 	Busy func() bool
+	// HookFaults, if not nil, is called with every heartbeat and must not block.
+	HookFaults func() HookFaults
 
 	LogStore          group.LogStore
 	HeartbeatTimeout  time.Duration // of the Raft groups

@@ -57,6 +57,7 @@ type IdentityStatus struct {
 	Since   time.Time          `json:"since"`          // of the epoch
 	Epoch   uint32             `json:"epoch"`
 	Clients int                `json:"clients"`
+	Hook    HookFault          `json:"hook,omitempty"`
 }
 
 // A StoreStatus is a store: a disk of a node.
@@ -190,12 +191,16 @@ func (n *Node) Status() Status {
 	}
 	for _, i := range r.Identities() {
 		is := identityStatus(r, i)
+		is.Hook = n.health.hookFaults(i.Node)[i.Addr]
 		s.Identities = append(s.Identities, is)
 		if !i.Floating() {
 			continue
 		}
 		if owner, ok := ownedBy(r, i.Addr.Addr()); ok {
 			problem("floating address %s is also a static address of node %s: remove it, or change the node's address", i.Addr, owner)
+		}
+		if is.Hook != "" && i.Node != s.Self { // the holder reports the cause
+			problem("the takeover hook for %s is failing on node %s: run `hawser status` there for the cause", i.Addr.Addr(), i.Node)
 		}
 		switch is.State {
 		case stateUnserved:

@@ -49,6 +49,8 @@ type heartbeat struct {
 	Supported cluster.Level `json:"supported_level,omitempty"`
 	// View asks for a partial table; nil asks for all of it.
 	View *viewRequest `json:"view,omitempty"`
+	// Hooks is sent from feature level 5.
+	Hooks HookFaults `json:"hooks,omitempty"`
 }
 
 // A table is what the leader of group 0 answers: who is up, as it sees it now.
@@ -65,6 +67,8 @@ type table struct {
 	CatchingUp map[cluster.NodeID]map[cluster.GroupID]string `json:"catching_up,omitempty"`
 	// Know is what all nodes know of.
 	Know Features `json:"know,omitempty"`
+	// Hooks has the nodes with a failing takeover hook, all of them even in a partial table.
+	Hooks map[cluster.NodeID]HookFaults `json:"hooks,omitempty"`
 
 	// Digest is set if the leader can send partial tables. Window lists the nodes whose
 	// counters a partial table has.

@@ -67,10 +67,15 @@ addresses: [{address: 10.99.0.1/32}, {address: 10.99.0.2/32}, {address: 10.99.0.
 	write("outage", "yes")
 	c.kill(old)
 	written := k.start(3*testtier.Guard, "echo 2 >>/mnt/nfs/b/f")
-	await("has not routed address "+address, func() string {
-		out, _ := c.admin(c.server(address), "health")
-		return out
-	})
+	for _, survivor := range []int{old%3 + 1, (old+1)%3 + 1} {
+		await("has not routed address "+address, func() string {
+			out, _ := c.admin(survivor, "health")
+			return out
+		})
+	}
+	if out, err := c.admin(c.server(address), "address", "rebalance"); err == nil || !strings.Contains(fmt.Sprint(out, err), "takeover hook") {
+		t.Errorf("rebalancing with a failing hook: got %q, %v, want a refusal", out, err)
+	}
 	await(`hawser_takeover_hook_failing{address="10.99.0.1/32"} 1`, func() string {
 		return on(c.server(address), `exec 3<>/dev/tcp/127.0.0.1/9742; printf 'GET /metrics HTTP/1.0\r\n\r\n' >&3; grep takeover <&3`)
 	})

@@ -21,8 +21,6 @@ type Status struct {
 	Recoding []Recoding `json:"recoding,omitempty"`
 	// WritesBlocked names the volumes whose root class has too few available stores for min_copies.
 	WritesBlocked []string `json:"writes_blocked,omitempty"`
-	// Unrouted lists this node's floating addresses whose hook has only failed since the takeover.
-	Unrouted []string `json:"unrouted,omitempty"`
 	// Notices are warnings about the configuration. They do not make a cluster unhealthy.
 	Notices []string `json:"notices,omitempty"`
 }

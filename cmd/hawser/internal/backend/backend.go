@@ -66,13 +66,16 @@ func (b *Backend) Status() admin.Status {
 		}
 	}
 	b.cfg.Disks.Annotate(&s.Cluster)
-	b.addHookStatus(&s)
+	s.Cluster.Problems = append(s.Cluster.Problems, b.cfg.Hook.Problems()...)
 	s.Packing = b.cfg.Jobs.Packers.Status()
 	s.Recoding = b.cfg.Jobs.Recoders.Status()
 	b.addExportStatus(&s)
 	if f := b.cfg.FrontEnd(); f != nil {
 		s.Serving = f.Addrs()
 		s.Notices = append(s.Notices, f.Notices()...)
+		if f.Stats().Stuck > 0 {
+			s.Cluster.Problems = append(s.Cluster.Problems, "NFS requests on this node have been running for over a minute: see `hawser events --kind slow`")
+		}
 	}
 	return s
 }

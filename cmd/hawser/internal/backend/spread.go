@@ -66,7 +66,8 @@ func (b *Backend) moveAndWait(ctx context.Context, m spread.Move) error {
 	return err
 }
 
-// servedAddresses waits until every floating address is served, and returns them.
+// servedAddresses waits until every floating address is served, and returns them. It fails
+// if a takeover hook does, because each further move could cut off more clients.
 func (b *Backend) servedAddresses(ctx context.Context) ([]member.IdentityStatus, error) {
 	ctx, cancel := context.WithTimeout(ctx, moveTimeout)
 	defer cancel()
@@ -76,6 +77,11 @@ func (b *Backend) servedAddresses(ctx context.Context) ([]member.IdentityStatus,
 	for {
 		list, err := b.Addresses(ctx)
 		list = slices.DeleteFunc(list, func(a member.IdentityStatus) bool { return a.State == "removing" })
+		for _, a := range list {
+			if a.Hook != "" {
+				return nil, cluster.EAGAIN.Errorf("the takeover hook for %s is failing on node %s: fix it before moving addresses", a.Address, a.Node)
+			}
+		}
 		i := slices.IndexFunc(list, func(a member.IdentityStatus) bool { return a.State != "serving" })
 		if i < 0 {
 			return list, err

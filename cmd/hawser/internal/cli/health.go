@@ -28,7 +28,7 @@ func (s *shared) health() *cobra.Command {
 			"  1  WARNING   it lists a problem that is not critical, such as reduced redundancy\n" +
 			"  2  CRITICAL  this node is unreachable, sick, not a member or not serving NFS; a group has no\n" +
 			"               leader; data is unreadable; a volume's writes are blocked; all stores are full;\n" +
-			"               or a floating address is unserved, or this node's takeover hook has failed to route it",
+			"               or a floating address is unserved, or the takeover hook has failed to route it",
 	}
 	client := s.admin(cmd)
 	limit := 8 * time.Second

@@ -73,10 +73,10 @@ func outages(st admin.Status) []string {
 	if len(c.Stores) > 0 && !slices.ContainsFunc(c.Stores, hasSpace) {
 		add("all stores are full")
 	}
-	for _, addr := range st.Unrouted {
-		add("the takeover hook has not routed address %s to node %s", addr, c.Self)
-	}
 	for _, id := range c.Identities {
+		if id.Hook == member.HookUnrouted {
+			add("the takeover hook has not routed address %s to node %s", id.Address, id.Node)
+		}
 		if id.Address != "" && id.State == "unserved" {
 			add("no node serves address %s", id.Address)
 		}

@@ -28,6 +28,7 @@ func TestAssess(t *testing.T) {
 		{"unreadable", Critical, func(s *admin.Status) { s.Cluster.Volumes[0].Sets.Lost = 1 }},
 		{"writes blocked", Critical, func(s *admin.Status) { s.WritesBlocked = []string{"main"} }},
 		{"full", Critical, func(s *admin.Status) { s.Cluster.Stores[0].Full, s.Cluster.Stores[1].Full = true, true }},
+		{"address unrouted", Critical, func(s *admin.Status) { s.Cluster.Identities[0].Hook = member.HookUnrouted }},
 		{"address unserved", Critical, func(s *admin.Status) { s.Cluster.Identities[0].State = "unserved" }},
 	} {
 		st := admin.Status{Serving: []string{"10.0.0.1:2049"}, Cluster: member.Status{

@@ -58,8 +58,8 @@ func Remedies(st admin.Status) (list []Remedy) {
 	if slices.ContainsFunc(c.Identities, func(i member.IdentityStatus) bool { return i.Address != "" && i.State == "unserved" }) {
 		add("recovery.md#a-floating-address-is-not-served", "Start or undrain a node with the nfs role.")
 	}
-	if len(st.Unrouted) > 0 {
-		add("operations.md#takeover-hook", "Fix the program in `addresses.hook` on node %s.", c.Self)
+	if i := slices.IndexFunc(c.Identities, func(i member.IdentityStatus) bool { return i.Hook != "" }); i >= 0 {
+		add("operations.md#takeover-hook", "Fix the program in `addresses.hook` on node %s.", c.Identities[i].Node)
 	}
 	if len(list) == 0 && Assess(st).Status != OK {
 		add("recovery.md", "If this persists, compare `hawser status` on two nodes and read `hawser events`. Run `hawser safe-to-stop` before stopping a node.")

@@ -130,9 +130,10 @@ func Start(c conf.Config, version string, beside *sentinel.Sentinel, log *slog.L
 	if n.role("nfs") {
 		nfsAddr = strings.Join(c.Listen.NFS, ",")
 	}
+	n.hook = n.newHook()
 	n.member, err = member.Start(member.Config{
 		Self: cluster.NodeID(c.Node.Name), Dir: c.Node.Data, Peer: n.peer, PeerAddr: c.Listen.Advertise, NFSAddr: nfsAddr,
-		Roles: roles(c.Node.Roles), Rack: c.Node.Rack, Stores: n.disks.Reports, Busy: (&jobs.Activity{FileOps: n.fileOps}).Busy,
+		Roles: roles(c.Node.Roles), Rack: c.Node.Rack, Stores: n.disks.Reports, Busy: (&jobs.Activity{FileOps: n.fileOps}).Busy, HookFaults: n.hookFaults,
 		LogStore: group.LogStore(c.Raft.Log), HeartbeatTimeout: c.Raft.HeartbeatTimeout, ReadLeases: c.Raft.ReadLeases,
 		SnapshotThreshold: c.Raft.SnapshotThreshold, TrailingLogs: c.Raft.TrailingLogs, CompareEvery: c.Raft.CompareEvery, Restart: n.restart,
 		CacheBytes: int64(c.Cache.Metadata), TakeoverAfter: c.Health.TakeoverAfter, DownAfter: c.Health.DownAfter,
@@ -142,7 +143,6 @@ func Start(c conf.Config, version string, beside *sentinel.Sentinel, log *slog.L
 		return nil, err
 	}
 	n.startStorage()
-	n.hook = n.newHook()
 	n.exports = exports.NewService(exports.Config{Table: n.member.Exports().Table, Logger: log})
 	n.startMonitor(eventFile)
 	n.backend = backend.New(backend.Config{

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawserfs/hawser/internal/testtier"
 	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/internal/event"
+	"github.com/hawserfs/hawser/internal/testtier"
 )
 
 var discard = slog.New(slog.DiscardHandler)

@@ -75,7 +75,12 @@ func (l line) values(samples []sample) []float64 {
 	return values
 }
 
-func drawCharts(samples []sample, step time.Duration) (list []chart, _ error) {
+func drawCharts(samples []sample, step time.Duration) (list []chart, err error) {
+	defer func() {
+		if p := recover(); p != nil { // a fault in the library must not stop a storage node
+			list, err = nil, fmt.Errorf("failed to draw the charts: %v", p)
+		}
+	}()
 	labels := make([]string, len(samples))
 	for i := range labels {
 		labels[i] = fmt.Sprintf("-%.0fm", step.Minutes()*float64(len(labels)-1-i))

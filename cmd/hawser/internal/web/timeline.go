@@ -12,10 +12,11 @@ import (
 // A timeline accumulates the nodes' histories. It fetches only new points, and keeps those
 // of a node that has since died.
 type timeline struct {
-	source Source
-	since  time.Time
-	step   time.Duration
-	points map[int64]sample // by Unix time
+	source  Source
+	since   time.Time
+	missing int // nodes that did not answer last time
+	step    time.Duration
+	points  map[int64]sample // by Unix time
 }
 
 // A sample has each node's rates in one step.
@@ -49,9 +50,11 @@ func (t *timeline) add(h monitor.History, now time.Time) {
 		}
 	}
 	maps.DeleteFunc(t.points, func(at int64, _ sample) bool { return now.Sub(time.Unix(at, 0)).Abs() > time.Hour })
-	if len(h.Missing) == 0 {
-		t.since = now.Add(-5 * time.Minute) // allows for clock skew
+	t.since = now.Add(-5 * time.Minute) // allows for clock skew
+	if len(h.Missing) < t.missing {
+		t.since = time.Time{} // a node is back, with points that were not fetched
 	}
+	t.missing = len(h.Missing)
 }
 
 // window returns a sample for each step since the oldest point, extended to a multiple of four

@@ -172,16 +172,16 @@ func TestTimeline(t *testing.T) {
 	both := monitor.History{Step: step, Nodes: []monitor.NodeHistory{{Node: "a", Points: read(0, 1)}, {Node: "b", Points: read(0, 2)}}}
 	tl.add(both, start)
 	tl.add(both, start) // queries overlap
-	since, now := tl.since, start.Add(25*time.Second)
+	now := start.Add(25*time.Second)
 	tl.add(monitor.History{Step: step, Nodes: []monitor.NodeHistory{{Node: "a", Points: read(2, 5)}}, Missing: []monitor.Missing{{Node: "b"}}}, now)
 	if got := chartSpecs[0].lines[0].values(tl.window(now)); len(got) != 25 || !slices.Equal(got[21:], []float64{gap, 3, gap, 5}) {
 		t.Errorf("got %v, want four minutes that end in 3, a gap and 5", got)
 	}
-	if !tl.since.Equal(since) {
-		t.Error("the next query would skip points of the missing node")
-	}
 	now = start.Add(time.Hour + 15*time.Second)
 	tl.add(monitor.History{Step: step}, now)
+	if !tl.since.IsZero() {
+		t.Error("the next query would skip points of the node that is back")
+	}
 	if len(tl.points) != 1 || len(tl.window(now)) != 361 {
 		t.Errorf("after an hour: got %d points in %d steps, want 1 in 361", len(tl.points), len(tl.window(now)))
 	}

@@ -34,23 +34,22 @@ type Store struct {
 // New returns the store in dir, which is relative to root. The first Put creates dir.
 func New(root, dir string) *Store { return &Store{root: root, dir: path.Clean(dir)} }
 
-// do opens the root for one request, so that a remount takes effect.
+// do opens the root for one request, so that a remount takes effect. See gate.run for fn.
 func (s *Store) do(ctx context.Context, key string, fn func(root *os.Root, name string) error) error {
-	if err := ctx.Err(); err != nil {
-		return err
-	}
 	if !fs.ValidPath(key) {
 		return fmt.Errorf("%w: %q is not a relative path", objstore.ErrDenied, key)
 	}
-	root, err := os.OpenRoot(s.root)
-	if err != nil {
-		return fmt.Errorf("%w: %v", objstore.ErrUnavailable, err)
-	}
-	defer root.Close()
-	if err = fn(root, path.Join(s.dir, key)); errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%q: %w", key, objstore.ErrNotFound)
-	}
-	return err
+	return gateOf(s.root).run(ctx, func() error {
+		root, err := os.OpenRoot(s.root)
+		if err != nil {
+			return fmt.Errorf("%w: %v", objstore.ErrUnavailable, err)
+		}
+		defer root.Close()
+		if err = fn(root, path.Join(s.dir, key)); errors.Is(err, fs.ErrNotExist) {
+			return fmt.Errorf("%q: %w", key, objstore.ErrNotFound)
+		}
+		return err
+	})
 }
 
 func describe(key string, f fs.FileInfo) objstore.Info {
@@ -60,7 +59,8 @@ func describe(key string, f fs.FileInfo) objstore.Info {
 
 // Read implements objstore.Store.
 func (s *Store) Read(ctx context.Context, key, etag string, off int64, p []byte) error {
-	return s.do(ctx, key, func(root *os.Root, name string) error {
+	data := make([]byte, len(p))
+	err := s.do(ctx, key, func(root *os.Root, name string) error {
 		f, err := root.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a FIFO must not block
 		if err != nil {
 			return err
@@ -70,28 +70,37 @@ func (s *Store) Read(ctx context.Context, key, etag string, off int64, p []byte)
 		if err != nil {
 			return err
 		}
-		if etag != "" && etag != describe(key, stat).ETag || off+int64(len(p)) > stat.Size() {
+		if etag != "" && etag != describe(key, stat).ETag || off+int64(len(data)) > stat.Size() {
 			return fmt.Errorf("%q: %w", key, objstore.ErrChanged)
 		}
-		_, err = f.ReadAt(p, off)
+		_, err = f.ReadAt(data, off)
 		return err
 	})
+	if err == nil {
+		copy(p, data)
+	}
+	return err
 }
 
 // Stat implements objstore.Store.
-func (s *Store) Stat(ctx context.Context, key string) (info objstore.Info, err error) {
-	err = s.do(ctx, key, func(root *os.Root, name string) error {
-		stat, err := root.Stat(name)
-		if err == nil {
-			info = describe(key, stat)
-		}
+func (s *Store) Stat(ctx context.Context, key string) (objstore.Info, error) {
+	var stat fs.FileInfo
+	if err := s.do(ctx, key, func(root *os.Root, name string) (err error) {
+		stat, err = root.Stat(name)
 		return err
-	})
-	return info, err
+	}); err != nil {
+		return objstore.Info{}, err
+	}
+	return describe(key, stat), nil
 }
 
-// Put implements objstore.Store. It returns after the object and its path are durable.
+// Put implements objstore.Store. It holds the object in memory, and returns after the
+// object and its path are durable.
 func (s *Store) Put(ctx context.Context, key string, src io.ReaderAt, size int64) (objstore.Info, error) {
+	data := make([]byte, size)
+	if _, err := io.ReadFull(io.NewSectionReader(src, 0, size), data); err != nil {
+		return objstore.Info{}, err
+	}
 	if err := s.do(ctx, key, func(root *os.Root, name string) error {
 		temp := path.Join(s.dir, tempDir, rand.Text())
 		s.cleanup.Do(func() { removeAbandoned(root, path.Dir(temp)) })
@@ -100,7 +109,7 @@ func (s *Store) Put(ctx context.Context, key string, src io.ReaderAt, size int64
 				return err
 			}
 		}
-		err := writeFile(root, temp, src, size)
+		err := writeFile(root, temp, data)
 		if err == nil {
 			err = root.Rename(temp, name)
 		}
@@ -115,12 +124,12 @@ func (s *Store) Put(ctx context.Context, key string, src io.ReaderAt, size int64
 	return s.Stat(ctx, key)
 }
 
-func writeFile(root *os.Root, name string, src io.ReaderAt, size int64) error {
+func writeFile(root *os.Root, name string, data []byte) error {
 	f, err := root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
-	if _, err = io.CopyN(f, io.NewSectionReader(src, 0, size), size); err == nil {
+	if _, err = f.Write(data); err == nil {
 		err = f.Sync()
 	}
 	return errors.Join(err, f.Close())

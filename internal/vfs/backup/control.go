@@ -76,13 +76,16 @@ func (s Stores) Create(ctx context.Context, v Volume, l Location, when Trigger, 
 	if err != nil {
 		return Status{}, err
 	}
-	return activate(ctx, v, key, func(_ *volume.Job, s *Spec) error {
-		s.Location, s.Repository = r.location, r.header
-		if change(&s.Options); when != OnSchedule {
-			s.Request++
+	return activate(ctx, v, key, func(j *volume.Job, spec *Spec) error {
+		if err := s.checkCluster(spec); err != nil && j.Version != 0 && when != NowFull {
+			return err
+		}
+		spec.Location, spec.Repository, spec.Cluster = r.location, r.header, s.Cluster
+		if change(&spec.Options); when != OnSchedule {
+			spec.Request++
 		}
 		if when == NowFull {
-			s.FullRequest = s.Request
+			spec.FullRequest = spec.Request
 		}
 		return nil
 	})
@@ -111,7 +114,9 @@ func (r *Repository) Restore(ctx context.Context, v Volume, o Options) (Status, 
 			switch {
 			case s.Repository != r.header:
 				return cluster.EEXIST.Errorf("volume %s is being restored from another repository: choose a new volume", v.Name())
-			case s.Follow && !o.Follow && o.Backup == 0:
+			case s.Follow && o.Backup != 0:
+				return cluster.EEXIST.Errorf("volume %s follows these backups: restore backup %d to a new volume", v.Name(), o.Backup)
+			case s.Follow && !o.Follow:
 				return cluster.EEXIST.Errorf("volume %s follows these backups: add --follow, or run `hawser backup promote`", v.Name())
 			}
 			*s = next

@@ -13,6 +13,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/event"
+	"github.com/hawserfs/hawser/internal/vfs/durable"
 )
 
 // A source is a backup with the state that only its job needs.
@@ -41,6 +42,9 @@ func (t *task) backUp(ctx context.Context) error {
 	if err := t.repo.checkOwner(t.Volume.View()); err != nil {
 		return err
 	}
+	if err := t.Stores.checkCluster(&t.spec); err != nil {
+		return durable.Permanent(err)
+	}
 	c := &t.cursor
 	due := c.Pending != nil || c.Last == nil || t.spec.Every > 0 && time.Since(c.Last.Time) >= t.spec.Every
 	for ; due || c.Last.Request < t.spec.Request; due = false {
@@ -59,13 +63,17 @@ func (t *task) backUp(ctx context.Context) error {
 	if t.spec.Retention == (Retention{}) {
 		return nil
 	}
+	newest, err := t.repo.newest(ctx, c.Last.Number)
+	if err = cmp.Or(err, t.checkNewest(newest)); err != nil {
+		return err
+	}
 	p := pruner{repo: t.repo, candidates: t.tuning.candidates, report: func(uint64, uint64, uint64) error { return nil }}
 	return p.run(ctx, t.spec.Retention)
 }
 
 func (t *task) create(ctx context.Context) error {
 	newest, err := t.repo.newest(ctx, 0)
-	if err == nil && !t.canResume(newest) {
+	if err = cmp.Or(err, t.checkNewest(newest)); err == nil && !t.canResume(newest) {
 		err = t.begin(ctx, newest)
 	}
 	if err != nil {
@@ -233,7 +241,7 @@ func (t *task) publish(ctx context.Context, s *source) error {
 		return err
 	}
 	if newest.Number != 0 && newest != s.backupID {
-		return fmt.Errorf("another job has written backup %d to the destination, so this backup starts again", newest.Number)
+		return fmt.Errorf("another job has written backup %d to the destination", newest.Number)
 	}
 	if err := t.repo.put(ctx, s.key(), wrap(s.key(), marshal(s.manifest))); err != nil {
 		return err

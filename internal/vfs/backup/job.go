@@ -48,6 +48,7 @@ type Spec struct {
 	Options
 	Location   Location `json:"location"`
 	Repository header   `json:"repository"`
+	Cluster    string   `json:"cluster,omitempty"` // the Stores.Cluster that may run a backup job
 	// Request counts the requests for a backup. FullRequest is the last one for a full backup.
 	Request     uint64 `json:"request,omitempty"`
 	FullRequest uint64 `json:"full_request,omitempty"`

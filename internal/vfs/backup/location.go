@@ -18,8 +18,9 @@ type Location struct {
 
 // Stores opens locations on one node.
 type Stores struct {
-	Node   cluster.NodeID
-	Remote func(cluster.RemoteID) (objstore.Store, error)
+	Node    cluster.NodeID
+	Cluster string // its id, including the last recovery
+	Remote  func(cluster.RemoteID) (objstore.Store, error)
 	// Directories confines locations that are directories. It comes from the node's own
 	// configuration, because peers can write job records.
 	Directories []string

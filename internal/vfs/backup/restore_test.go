@@ -110,6 +110,11 @@ func TestFollowerIsReadOnly(t *testing.T) {
 	if d.followTo(2); len(d.blockSums(ino)) != 2 {
 		t.Error("a removed file that may be open lost its data")
 	}
+	for _, o := range []Options{{}, {Backup: 1}} {
+		_, err = d.repo().Restore(t.Context(), d, o)
+		wantError(t, err, "follows these backups")
+	}
+	must(d.Stores.Promote(t.Context(), d, true)) // until its job runs, it is an ordinary restore
 	must(d.repo().Restore(t.Context(), d, Options{Backup: 1}))
 	d.finish(TypeRestore)
 	d.wantTree(want)

@@ -19,7 +19,7 @@ func (j *Jobs) HandleBackups(directories []string) {
 		}
 		return backup.Worker{
 			Volume: v, Writer: writer, Logger: cfg.Logger,
-			Stores: backup.Stores{Node: cfg.Member.Self(), Remote: cfg.Remotes.OpenForJob, Directories: directories},
+			Stores: backup.Stores{Node: cfg.Member.Self(), Cluster: cfg.Member.Obituary().Cluster, Remote: cfg.Remotes.OpenForJob, Directories: directories},
 			ReadBlob: func(ctx context.Context, id cluster.BlobID, off uint32, dst []byte) error {
 				return cfg.blobs().Read(ctx, v.View(), v.Info.ID, id, off, dst)
 			},

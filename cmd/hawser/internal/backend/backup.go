@@ -25,7 +25,7 @@ const (
 )
 
 func (b *Backend) backupStores() backup.Stores {
-	return backup.Stores{Node: b.cfg.Member.Self(), Remote: b.cfg.Remotes.Open, Directories: b.cfg.Conf.Backup.Directories}
+	return backup.Stores{Node: b.cfg.Member.Self(), Cluster: b.cfg.Member.Obituary().Cluster, Remote: b.cfg.Remotes.Open, Directories: b.cfg.Conf.Backup.Directories}
 }
 
 // backupLocation resolves a location, if the feature level allows backups.

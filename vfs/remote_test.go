@@ -139,6 +139,7 @@ func (e *tierEnv) failOn(op objstore.Op, err error) {
 
 func TestTier(t *testing.T) {
 	bubble.Run(t, "round trip", testTierRoundTrip)
+	bubble.Run(t, "shared blob", testTierSharedBlob)
 	bubble.Run(t, "bad uploads", testTierBadUploads)
 	bubble.Run(t, "bad reads", testTierBadReads)
 	bubble.Run(t, "collection", testTierCollection)
@@ -166,6 +167,27 @@ func testTierRoundTrip(t *testing.T) {
 	}
 	e.wantStored(2, 0)
 	e.wantData(f, data, 0, len(data))
+}
+
+func testTierSharedBlob(t *testing.T) {
+	e := newTierEnv(t, 1)
+	hot, data := e.randomFile("hot", 20_000, 20_000)
+	e.group.do(t, volume.SetClass{Ino: hot.Ino, Class: cluster.Class{Copies: 1}})
+	cold := e.create("cold")
+	e.must(e.Clone(req(), hot, 0, cold, 0, uint64(len(data))))
+	e.must(e.drain(2))
+	e.wantStored(1, 0)
+	_, err := e.Remove(req(), e.root(), "hot")
+	e.must(err)
+	e.eventually("the hot file is gone", func() bool { _, ok := e.view().Inode(hot.Ino); return !ok })
+	e.must(e.drain(0))
+	e.wantStored(1, 0) // postponed
+	e.must(e.drain(1))
+	e.wantStored(0, 1)
+	e.wantData(cold, data, 0, len(data))
+	if left := e.view().ColdFiles(0, 1); len(left) > 0 {
+		t.Errorf("%v is still queued", left)
+	}
 }
 
 func testTierBadUploads(t *testing.T) {

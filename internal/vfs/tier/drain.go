@@ -19,7 +19,7 @@ import (
 const page = 256
 
 // Drain goes through the queue of cold files once, while proceed returns true, and offloads
-// those that are due. A file that fails stays queued; the first such error is returned.
+// those that are due. A file that fails or is postponed stays queued; the first error is returned.
 func (m *Mover) Drain(ctx context.Context, proceed func() bool) (err error) {
 	err = m.announce(ctx)
 	waiting, now := 0, m.Now()
@@ -29,21 +29,25 @@ func (m *Mover) Drain(ctx context.Context, proceed func() bool) (err error) {
 			m.Waiting.Store(uint64(waiting))
 			break
 		}
-		b := batch{Mover: m, proceed: proceed, unfinished: map[cluster.Ino]bool{}}
+		b := batch{Mover: m, proceed: proceed, unfinished: map[cluster.Ino]bool{}, blocked: map[cluster.Ino]bool{}}
 		b.uploads.SetLimit(Parallel)
 		for _, f := range files {
-			if after = f.Ino; f.Due > now || !b.start(ctx, f.Ino) {
+			if after = f.Ino; f.Due > now || m.postponed.has(f, now) || !b.start(ctx, f.Ino) {
 				b.keep(f.Ino)
 			}
 		}
 		err = cmp.Or(err, b.uploads.Wait())
 		var done volume.DequeueCold
 		for _, f := range files {
-			if !b.unfinished[f.Ino] {
+			switch {
+			case b.unfinished[f.Ino]:
+			case b.blocked[f.Ino]:
+				m.postponed.add(f, now)
+			default:
 				done.Files = append(done.Files, volume.Mark{Ino: f.Ino, Index: f.Index})
 			}
 		}
-		if waiting += len(b.unfinished); len(done.Files) > 0 {
+		if waiting += len(files) - len(done.Files); len(done.Files) > 0 {
 			if e := m.Volume.Commit(ctx, done); e != nil {
 				return errors.Join(err, e)
 			}
@@ -61,12 +65,24 @@ type batch struct {
 
 	mu         sync.Mutex
 	unfinished map[cluster.Ino]bool
+	blocked    map[cluster.Ino]bool // by another file that shares a blob
 }
 
 func (b *batch) keep(ino cluster.Ino) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.unfinished[ino] = true
+}
+
+// block records that a file's blob may not move yet. One whose owners are unknown never will.
+func (b *batch) block(ino cluster.Ino, id cluster.BlobID) {
+	view := b.Volume.View()
+	blob, _ := view.Blob(id)
+	if _, known := view.Owners(&blob); known {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.blocked[ino] = true
+	}
 }
 
 // start begins the uploads of a file's blobs, and reports whether it got to all of them.
@@ -83,12 +99,14 @@ func (b *batch) start(ctx context.Context, ino cluster.Ino) bool {
 				return false
 			}
 			b.uploads.Go(func() error {
-				_, err, _ := b.shared.Do(id.String()+"/"+strconv.Itoa(int(class.Remote)), func() (any, error) {
-					_, _, err := b.Offload(ctx, id, class.Remote)
-					return nil, err
+				kept, err, _ := b.shared.Do(id.String()+"/"+strconv.Itoa(int(class.Remote)), func() (any, error) {
+					_, kept, err := b.Offload(ctx, id, class.Remote)
+					return kept, err
 				})
 				if err != nil {
 					b.keep(ino)
+				} else if kept.(bool) {
+					b.block(ino, id)
 				}
 				return err
 			})

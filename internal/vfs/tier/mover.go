@@ -56,6 +56,7 @@ type Mover struct {
 	Waiting              atomic.Uint64 // files that the last Drain left in the queue
 
 	unannounced atomic.Bool // a blob id was finished since announce last ran
+	postponed   postponed
 
 	mu      sync.Mutex
 	retryAt map[cluster.RemoteID]cluster.Time

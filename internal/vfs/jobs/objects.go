@@ -72,10 +72,27 @@ func (cfg *Config) collectObjects(ctx context.Context, v *member.Volume) {
 	}
 }
 
+// purgeSchedules says when to look in each remote for the objects of each purged volume.
+type purgeSchedules map[cluster.RemoteID]struct {
+	version uint64
+	volumes map[cluster.VolumeID]listingSchedule
+}
+
+// of returns a remote's schedules. They start over when its settings change, because new
+// credentials may allow a listing that was denied.
+func (p purgeSchedules) of(r registry.Remote) map[cluster.VolumeID]listingSchedule {
+	s, ok := p[r.ID]
+	if !ok || s.version != r.Version {
+		s.version, s.volumes = r.Version, map[cluster.VolumeID]listingSchedule{}
+		p[r.ID] = s
+	}
+	return s.volumes
+}
+
 // PurgeObjects deletes the objects of purged volumes from the remotes until ctx ends. Their
 // metadata is gone, so it looks in every remote, and repeats that for uploads that were in flight.
 func (j *Jobs) PurgeObjects(ctx context.Context) {
-	cfg, schedules := j.Collectors.cfg, map[cluster.RemoteID]map[cluster.VolumeID]listingSchedule{}
+	cfg, schedules := j.Collectors.cfg, purgeSchedules{}
 	for wait.NextTick(ctx, cfg.Recode.Every) {
 		r, err := cfg.Member.Registry()
 		if err != nil {
@@ -85,10 +102,7 @@ func (j *Jobs) PurgeObjects(ctx context.Context) {
 			if remote.Removed || firstUp(r) != cfg.Member.Self() {
 				continue
 			}
-			if schedules[remote.ID] == nil {
-				schedules[remote.ID] = map[cluster.VolumeID]listingSchedule{}
-			}
-			if err := cfg.purgeRemote(ctx, remote, r.Volumes(), schedules[remote.ID]); err != nil && ctx.Err() == nil {
+			if err := cfg.purgeRemote(ctx, remote, r.Volumes(), schedules.of(remote)); err != nil && ctx.Err() == nil {
 				cfg.Logger.Warn("failed to delete the objects of purged volumes; will retry", "remote", remote.Name, "err", err)
 			}
 		}

@@ -88,7 +88,7 @@ func (m *mount) hold(r *Request, s *writer.Session, a *Attr, off uint64, p []byt
 		h.abandon(m)
 	}
 	// A seal may have marked the file, and flushed it, since checkUnsealed.
-	if s.Fenced() || m.View.Immutable(a.Ino) {
+	if s.Fenced() || m.immutable(a.Ino) {
 		m.sys.held.Release(int64(len(p)))
 		return cluster.EAGAIN
 	}

@@ -15,3 +15,11 @@ func (g *mirrorGate) refresh(m *mount) {
 
 // switching reports whether the reader of an inode must retry.
 func (m *mount) switching(a *Attr) bool { return m.mirror.enabled.Load() && m.View.Switching(a) }
+
+// immutable is View.Immutable with one lookup less, unless the volume has been a mirror.
+func (m *mount) immutable(ino Ino) bool {
+	if m.mirror.enabled.Load() {
+		return m.View.Immutable(ino)
+	}
+	return m.View.UnderSeal(ino)
+}

@@ -148,13 +148,13 @@ func (m *mount) checkUnsealed(r *Request, s *writer.Session, ino Ino) error {
 			return again("waiting for the local replica to catch up", err)
 		}
 	}
-	if !m.View.Immutable(ino) {
+	if !m.immutable(ino) {
 		return nil
 	}
 	if err := m.strict(r); err != nil { // it may have been unsealed
 		return err
 	}
-	if m.View.Immutable(ino) {
+	if m.immutable(ino) {
 		return cluster.EROFS
 	}
 	return nil

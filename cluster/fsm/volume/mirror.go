@@ -132,7 +132,7 @@ func isMirror(r fsm.Reader) bool {
 
 // refuseOnMirror fails any command but a mirror's own with EROFS.
 func refuseOnMirror(tx *fsm.Tx) {
-	if k := tx.Kind(); k != KindStageUpdates && k != KindStepMirror && isMirror(tx) {
+	if k := tx.Kind(); k != KindStageUpdates && k != KindStepMirror && len(tx.Memoized(mirrorKey)) > 0 {
 		tx.Refuse(cluster.EROFS)
 	}
 }

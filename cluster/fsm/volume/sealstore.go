@@ -57,9 +57,12 @@ func (v View) Seals() (all []Seal) {
 }
 
 // Immutable reports whether an active seal has marked an inode, or the volume is a mirror.
-func (v View) Immutable(ino cluster.Ino) bool {
+func (v View) Immutable(ino cluster.Ino) bool { return v.UnderSeal(ino) || isMirror(v.Reader) }
+
+// UnderSeal reports whether an active seal has marked an inode.
+func (v View) UnderSeal(ino cluster.Ino) bool {
 	a, _ := v.Inode(ino)
-	return sealState(v.Reader, a.Seal).Active() || isMirror(v.Reader)
+	return sealState(v.Reader, a.Seal).Active()
 }
 
 // OverlappingSeal returns an active seal of directory dir, of an ancestor or of a descendant.

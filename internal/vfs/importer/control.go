@@ -37,6 +37,9 @@ func MakeRoot(ctx context.Context, v Volume, name string) (cluster.Ino, error) {
 // Begin starts an import into an empty directory. Where the same source was imported
 // before, it resumes that import or adds a copy to it; with refresh, it lists the source again.
 func Begin(ctx context.Context, v Volume, spec Spec, refresh bool) error {
+	if _, ok := v.View().Mirror(); ok { // or the job would wait, and run after a promotion
+		return cluster.EROFS.Errorf("the volume is read-only while it is restored or follows backups")
+	}
 	if err := forgetDeleted(ctx, v); err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package systest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -35,7 +36,7 @@ func startImportNode(t *testing.T, clients int, cache string) (*testCluster, tes
 func TestAgainstRclone(t *testing.T) {
 	runs := compareRuns(t)
 	const size = 512 << 20
-	c, r := startImportNode(t, 0, "1GiB")
+	c, r := startImportNode(t, 0, "512MiB") // the default
 	r.put("set/object", objectData(size, 1))
 	config := r.configure("rclone.conf", fmt.Sprintf("[lake]\ntype = s3\nprovider = Minio\nenv_auth = false\nregion = us-east-1\nendpoint = %s\naccess_key_id = %s\nsecret_access_key = %s\n",
 		r.Endpoint, r.AccessKey, r.SecretKey))
@@ -48,24 +49,29 @@ func TestAgainstRclone(t *testing.T) {
 		}
 		return time.Since(start).Seconds()
 	}
+	read := func(path string) (took, cpu float64) {
+		c.must(1, "dataset", "import", "lake:set", path) // a new import shares no cached data
+		use := c.useDuring(1, func() { took = c.readSequentially(path+"/object", size) })
+		return took, use.cpu
+	}
 	rclone()
+	read("/main/warm-up") // the cache allocates its memory
 	for _, link := range []string{"unshaped", "2500mbit"} {
 		if link != "unshaped" {
 			if err := c.lab.Shape(r.host, link); err != nil {
 				t.Fatal(err)
 			}
 		}
-		var ours, theirs seconds
+		var ours, cpus, theirs seconds
 		for i := range runs {
-			path := fmt.Sprintf("/main/%s-%d", link, i) // a new import shares no cached data
-			c.must(1, "dataset", "import", "lake:set", path)
-			ours = append(ours, c.readSequentially(path+"/object", size))
+			took, cpu := read(fmt.Sprintf("/main/%s-%d", link, i))
+			ours, cpus = append(ours, took), append(cpus, cpu)
 			theirs = append(theirs, rclone()-rclone("--head", "1")) // without its startup
 		}
-		t.Logf("%s: Hawser %.0f MiB/s, rclone %.0f MiB/s, ratio %.2f (goal: 0.8); seconds: %.2f and %.2f",
-			link, size>>20/ours.median(), size>>20/theirs.median(), theirs.median()/ours.median(), ours, theirs)
+		t.Logf("%s: Hawser %.0f MiB/s, rclone %.0f MiB/s, ratio %.2f (goal: 0.8); seconds: %.2f and %.2f; the node's CPU seconds: %.2f",
+			link, size>>20/ours.median(), size>>20/theirs.median(), theirs.median()/ours.median(), ours, theirs, cpus)
 	}
-	t.Logf("%.0f S3 requests per read", c.s3Requests()/float64(2*runs))
+	t.Logf("%.0f S3 requests per read", c.s3Requests()/float64(2*runs+1))
 }
 
 // readSequentially reads a file from node 1 with two READs of 1 MiB in flight, and returns the seconds.
@@ -128,7 +134,13 @@ func TestAgainstImportSize(t *testing.T) {
 		prefix string
 		added  int
 	}{{"set/part", 10_000}, {"set", 90_000}} {
-		r.fill(x.prefix, x.added, 1)
+		for dir := range x.added / 1000 {
+			first := fmt.Sprintf("%s/%03d/sample", x.prefix, dir)
+			r.put(first, []byte{1})
+			for i := range 999 {
+				r.Duplicate(first, fmt.Sprint(first, i))
+			}
+		}
 		c.stop(1)
 		c.start(1)
 		c.waitHealthy(testtier.Guard)
@@ -137,7 +149,8 @@ func TestAgainstImportSize(t *testing.T) {
 		c.wait(30*time.Minute, "the import", func() error {
 			heap = max(heap, c.sumOfLines(admin, "http://hawser/debug/pprof/heap?gc=1&debug=1", "# HeapAlloc ="))
 			if out = c.must(1, "dataset", "status", path); !strings.Contains(out, ": done") {
-				return fmt.Errorf("%s", out)
+				time.Sleep(400 * time.Millisecond) // each sample forces a garbage collection
+				return errors.New(out)
 			}
 			return nil
 		})

@@ -22,7 +22,7 @@ func objectData(size int, seed byte) []byte {
 func TestImport(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()
-	c := startClusterOf(t, 3, 2, strings.Replace(nodeConfig, "lease: 15s", "lease: 10s", 1))
+	c := startClusterOf(t, 3, 2, strings.Replace(nodeConfig, "lease: 15s", "lease: 10s", 1)+"ec: {every: 200ms}\n")
 	leader := c.leader(1)
 	first, second := leader%3+1, (leader+1)%3+1
 	a, b := c.client(1, "256M"), c.client(2, "256M")

@@ -74,6 +74,20 @@ func StartOn(t testing.TB, host Host) *Server {
 	return s
 }
 
+// Duplicate gives an object of a few bytes a second key, far faster than a request would.
+// MinIO keeps such an object in one file, which does not contain the key.
+func (s *Server) Duplicate(key, to string) {
+	s.t.Helper()
+	bucket := filepath.Join(s.dir, "data", s.Bucket)
+	err := os.MkdirAll(filepath.Join(bucket, to), 0o700)
+	if err == nil {
+		err = os.Link(filepath.Join(bucket, key, "xl.meta"), filepath.Join(bucket, to, "xl.meta"))
+	}
+	if err != nil {
+		s.t.Fatal(err)
+	}
+}
+
 // Stop kills the server.
 func (s *Server) Stop() {
 	if s.process != nil {

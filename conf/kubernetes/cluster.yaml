@@ -1,0 +1,19 @@
+# The server side of storageclass.yaml, for `hawser apply` or the chart's value `cluster`.
+
+# Every new claim gets these limits, whatever size it requests.
+quotas:
+  - path: /main/kubernetes
+    each_child: true
+    size: 100GiB
+    files: 10000000
+
+# This replaces all other exports. List the Kubernetes nodes; the driver works as root.
+exports:
+  - path: /main/kubernetes
+    clients: ["192.0.2.0/24(rw,no_root_squash)"]
+
+# Unused addresses in the servers' subnet.
+addresses:
+  - address: 192.0.2.50/24
+  - address: 192.0.2.51/24
+  - address: 192.0.2.52/24

@@ -73,6 +73,11 @@ test-full: packages
 	$(GOTEST) -timeout 2h -v -parallel 2 -skip '$(ELSEWHERE)' ./tools/systest | tee -a $(BIN)/test-full.log
 	@! grep -e '--- SKIP' -e 'TESTS SKIPPED' $(BIN)/test-full.log
 
+# For the test of the Helm chart.
+CONDA += helm:kubernetes-helm kube-apiserver:kubernetes-server etcd:etcd
+test-full: PACKAGES += curl jq
+test-full: $(BIN)/helm $(BIN)/kube-apiserver $(BIN)/etcd
+
 ## test-tls: mount with RPC-with-TLS; needs tlshd and, in HAWSER_TEST_KERNEL, Linux 6.5 or later, which Debian 12 lacks
 test-tls: packages
 	HAWSER_TIER=full $(GO) test -count=1 -tags tlshd -v -run '^TestKernelTLS$$' ./tools/systest
@@ -167,6 +172,15 @@ packages:
 	else \
 		echo 'NOT ROOT, OR NOT DEBIAN: the kernel-client tests need root and: $(PACKAGES)'; \
 	fi
+
+# Programs that the tests take from conda-forge, as PROGRAM:PACKAGE.
+CONDA += minio:minio-server rclone:rclone
+export PATH := $(BIN):$(PATH)
+
+$(foreach c,$(CONDA),$(BIN)/$(firstword $(subst :, ,$c))): $(BIN)/%:
+	@command -v micromamba >/dev/null || { echo 'installing $* needs micromamba: install that, or put $* into $(BIN)'; exit 1; }
+	micromamba create -q -y -p $(BIN)/conda/$* --override-channels -c conda-forge '$(patsubst $*:%,%,$(filter $*:%,$(CONDA)))'
+	ln -sf conda/$*/bin/$* $@
 
 $(BIN)/staticcheck: tools/lint/go.mod
 	cd tools/lint && $(GO) build -o $@ honnef.co/go/tools/cmd/staticcheck

@@ -73,6 +73,11 @@ test-full: packages $(BIN)/minio
 	$(GOTEST) -timeout 2h -v -parallel 2 -skip '$(ELSEWHERE)' ./tools/systest | tee -a $(BIN)/test-full.log
 	@! grep -e '--- SKIP' -e 'TESTS SKIPPED' $(BIN)/test-full.log
 
+# For the test of the Helm chart.
+CONDA += helm:kubernetes-helm kube-apiserver:kubernetes-server etcd:etcd
+test-full: PACKAGES += curl jq
+test-full: $(BIN)/helm $(BIN)/kube-apiserver $(BIN)/etcd
+
 ## test-tls: mount with RPC-with-TLS; needs tlshd and, in HAWSER_TEST_KERNEL, Linux 6.5 or later, which Debian 12 lacks
 test-tls: packages
 	HAWSER_TIER=full $(GO) test -count=1 -tags tlshd -v -run '^TestKernelTLS$$' ./tools/systest

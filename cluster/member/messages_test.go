@@ -47,7 +47,7 @@ func TestGroupIsLoggedOnce(t *testing.T) {
 	if err = errors.Join(err, file.Close()); err != nil {
 		t.Fatal(err)
 	}
-	if log := string(text); !strings.Contains(log, "group=0 leader=n1") || strings.Contains(log, "group=0 group=0") {
+	if log := string(text); !strings.Contains(log, "group=0 event=leader leader=n1") || strings.Contains(log, "group=0 group=0") {
 		t.Errorf("want the election logged with one group key, got:\n%s", log)
 	}
 }

@@ -129,12 +129,12 @@ func TestCalls(t *testing.T) {
 		call  func() (any, error)
 		want  string
 	}{
-		{"init {Name:c Class:{Path: Consistency:relaxed Copies:2 Code: Disk: Unit: MinCopies:<nil> ReadAhead: Convert:false Conversion:0} Secure:false}", func() (any, error) {
+		{"init {Name:c Class:{Path: Consistency:relaxed Copies:2 Code: Disk: Unit: MinCopies:<nil> ReadAhead: Convert:false Conversion:0 Tier:{Remote: RemoteAfter:}} Secure:false}", func() (any, error) {
 			return nil, c.Init(ctx, InitRequest{Name: "c", Class: Class{Consistency: "relaxed", Copies: 2}})
 		}, "<nil>"},
 		{"join {Address:a:1 Token:}", func() (any, error) { return nil, c.Join(ctx, JoinRequest{Address: "a:1"}) }, "<nil>"},
 		{"volumes", func() (any, error) { return c.Volumes(ctx) }, "[{Name:main ID:1 Consistency: Copies:0 MinCopies:0 Files:0 Bytes:0 State: Until:<nil>}]"},
-		{"create v {Path: Consistency: Copies:2 Code: Disk: Unit: MinCopies:<nil> ReadAhead: Convert:false Conversion:0}", func() (any, error) { return c.CreateVolume(ctx, Volume{Name: "v", Copies: 2}) }, "{Name:v ID:2 Consistency: Copies:2 MinCopies:0 Files:0 Bytes:0 State: Until:<nil>}"},
+		{"create v {Path: Consistency: Copies:2 Code: Disk: Unit: MinCopies:<nil> ReadAhead: Convert:false Conversion:0 Tier:{Remote: RemoteAfter:}}", func() (any, error) { return c.CreateVolume(ctx, Volume{Name: "v", Copies: 2}) }, "{Name:v ID:2 Consistency: Copies:2 MinCopies:0 Files:0 Bytes:0 State: Until:<nil>}"},
 		{
 			"delete {Volume:v Now:true As:}", func() (any, error) { return c.DeleteVolume(ctx, VolumeRequest{Volume: "v", Now: true}) },
 			"{Name:v ID:0 Consistency: Copies:0 MinCopies:0 Files:0 Bytes:0 State:deleted Until:<nil>}",
@@ -143,13 +143,13 @@ func TestCalls(t *testing.T) {
 			"undelete {Volume:2 Now:false As:w}", func() (any, error) { return c.UndeleteVolume(ctx, VolumeRequest{Volume: "2", As: "w"}) },
 			"{Name:w ID:0 Consistency: Copies:0 MinCopies:0 Files:0 Bytes:0 State:live Until:<nil>}",
 		},
-		{"class /main/a b&c", func() (any, error) { return c.Class(ctx, "/main/a b&c") }, "{Path:/main/a b&c Consistency:strict Copies:3 Code: Disk: Unit: MinCopies:<nil> ReadAhead: Convert:false Conversion:0}"},
+		{"class /main/a b&c", func() (any, error) { return c.Class(ctx, "/main/a b&c") }, "{Path:/main/a b&c Consistency:strict Copies:3 Code: Disk: Unit: MinCopies:<nil> ReadAhead: Convert:false Conversion:0 Tier:{Remote: RemoteAfter:}}"},
 		{
-			"set class {Path:/main Consistency: Copies:1 Code:4+2 Disk: Unit: MinCopies:<nil> ReadAhead: Convert:true Conversion:0}",
+			"set class {Path:/main Consistency: Copies:1 Code:4+2 Disk: Unit: MinCopies:<nil> ReadAhead: Convert:true Conversion:0 Tier:{Remote: RemoteAfter:}}",
 			func() (any, error) {
 				return c.SetClass(ctx, Class{Path: "/main", Copies: 1, Code: "4+2", Convert: true})
 			},
-			"{Path:/main Consistency: Copies:1 Code:4+2 Disk: Unit: MinCopies:<nil> ReadAhead: Convert:true Conversion:0}",
+			"{Path:/main Consistency: Copies:1 Code:4+2 Disk: Unit: MinCopies:<nil> ReadAhead: Convert:true Conversion:0 Tier:{Remote: RemoteAfter:}}",
 		},
 		{"conversions", func() (any, error) { return c.Conversions(ctx) }, "[]"},
 		{"cancel conversion {Path:/main}", func() (any, error) { return nil, c.CancelConversion(ctx, ConversionRequest{Path: "/main"}) }, "<nil>"},

@@ -23,7 +23,8 @@ const (
 	ServiceRelay        Service = 30 // datastore/blob: forward a blob to another store
 	ServiceHeartbeats   Service = 31 // cluster/group: the Raft heartbeats of idle groups
 
-	ServiceRemotes Service = 40 // report which remotes fail on the sender
+	ServiceRemotes    Service = 40 // report which remotes fail on the sender
+	ServiceDirtyFiles Service = 41 // the files of a volume with uncommitted data on another node
 )
 
 // bulk reports whether the service's calls carry bulk data. They have

@@ -30,6 +30,7 @@ type Conversion struct {
 	RemoteAfter  uint32           // of the new class
 	CopyImported bool             // also copy imported blobs into the cluster
 	Parallel     int              // replaces Config.Parallel unless 0
+	File         bool             // Dir is a regular file
 }
 
 // An Entry is a name in a directory.
@@ -151,6 +152,9 @@ func (x *Converter) walk(fn func(e Entry) error) error {
 	type dir struct {
 		ino   cluster.Ino
 		after uint64
+	}
+	if x.c.File {
+		return fn(Entry{Ino: x.c.Dir, Type: cluster.TypeRegular})
 	}
 	if err := fn(Entry{Ino: x.c.Dir, Type: cluster.TypeDirectory}); err != nil {
 		return err

@@ -179,7 +179,7 @@ func beginConversion(tx *fsm.Tx, x *Conversion) cluster.Errno {
 	switch {
 	case !ok:
 		return cluster.ESTALE
-	case n.Type != cluster.TypeDirectory:
+	case n.Type != cluster.TypeDirectory && tx.Kind() != KindConvertUnit:
 		return cluster.ENOTDIR
 	}
 	all := View{Reader: tx}.Conversions()

@@ -157,18 +157,23 @@ func applyRemove(tx *fsm.Tx, _ *fsm.Envelope, c *Remove, dst []byte) ([]byte, cl
 	case n.Entries > 0:
 		return dst, cluster.ENOTEMPTY
 	}
-	deleteDirent(tx, dir.Ino, &e)
 	before := dir.Change
+	if errno := removeEntry(tx, &dir, &e, &n); errno != cluster.OK {
+		return dst, errno
+	}
+	return RemoveResult{Dir: cluster.ChangeInfo{Before: before, After: dir.Change}, Attr: n.Attr}.AppendTo(dst), cluster.OK
+}
+
+// removeEntry deletes the entry e of dir, which names n.
+func removeEntry(tx *fsm.Tx, dir *inode, e *slot, n *inode) cluster.Errno {
+	deleteDirent(tx, dir.Ino, e)
 	dir.Entries--
 	if n.Type == cluster.TypeDirectory {
 		dir.Nlink--
 	}
 	dir.modify(tx)
-	storeInode(tx, &dir)
-	if errno := dropName(tx, &n); errno != cluster.OK {
-		return dst, errno
-	}
-	return RemoveResult{Dir: cluster.ChangeInfo{Before: before, After: dir.Change}, Attr: n.Attr}.AppendTo(dst), cluster.OK
+	storeInode(tx, dir)
+	return dropName(tx, n)
 }
 
 // dropName takes one name from n, whose entry is gone already. With the last

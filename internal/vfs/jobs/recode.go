@@ -164,9 +164,10 @@ func (x *recoder) convertAll(ctx context.Context) {
 		k := x.converters[c.Dir]
 		if k == nil || k.initial.ID != c.ID {
 			k = &converter{initial: c}
+			root, _ := x.Inode(c.Dir)
 			to := recode.Conversion{
 				Dir: c.Dir, Copies: c.Copies, MinCopies: c.MinCopies, Code: c.Code, Disk: c.Disk, Unit: c.Unit, ReadAhead: c.ReadAhead, Begun: c.Begun,
-				Remote: c.Remote, RemoteAfter: c.RemoteAfter, CopyImported: c.CopyImported,
+				Remote: c.Remote, RemoteAfter: c.RemoteAfter, CopyImported: c.CopyImported, File: root.Type == cluster.TypeRegular,
 			}
 			if len(x.RemoteUsage()) > 0 {
 				to.Parallel = tier.Parallel

@@ -1,0 +1,109 @@
+package volume
+
+import (
+	"strings"
+
+	"github.com/dchest/siphash"
+
+	"github.com/hawserfs/hawser/cluster"
+)
+
+// The limits of a unit, which one command must be able to verify. They must not change:
+// logs replay with them.
+const (
+	MaxUnitInodes = 32768
+	MaxUnitDepth  = 64
+)
+
+// A Unit summarizes a file or a directory tree that a lifecycle rule treats as a whole.
+type Unit struct {
+	// Digest covers the names inside it and the versions of its files. Reads and class
+	// conversions do not change it.
+	Digest  uint64
+	Inodes  int
+	Written cluster.Time // when anything in it was last created or modified
+
+	Open     bool // a file is open for writing, delegated or locked exclusively
+	Sealed   bool // wholly or in part
+	TooLarge bool // the other fields cover only a part
+}
+
+func (u *Unit) idle() bool { return !u.Open && !u.Sealed && !u.TooLarge }
+
+// Unit walks the tree at root without following symbolic links. It calls visit, if not nil,
+// for each inode with its path: "" for the root, "/a/b" below it.
+func (v View) Unit(root cluster.Ino, visit func(path string, a *cluster.Attr)) Unit {
+	w := unitWalk{view: v, visit: visit, unit: Unit{Inodes: 1}}
+	w.add(root, "", 0)
+	return w.unit
+}
+
+type unitWalk struct {
+	view  View
+	visit func(string, *cluster.Attr)
+	unit  Unit
+}
+
+func (w *unitWalk) add(ino cluster.Ino, path string, depth int) {
+	u := &w.unit
+	a, ok := w.view.Inode(ino)
+	version := a.Change
+	if a.Type == cluster.TypeDirectory {
+		version = uint64(a.Mtime)
+	}
+	u.Digest = siphash.Hash(u.Digest, version, append(appendUvarints(nil, uint64(a.Ino), uint64(a.Gen)), path...))
+	if !ok {
+		return
+	}
+	u.Written = max(u.Written, lastWritten(&a))
+	u.Sealed = u.Sealed || sealState(w.view.Reader, a.Seal).Active()
+	if w.visit != nil {
+		w.visit(path, &a)
+	}
+	if a.Type != cluster.TypeDirectory {
+		u.Open = u.Open || w.view.hasWriter(ino)
+		return
+	}
+	entries := w.view.firstEntries(ino, MaxUnitInodes-u.Inodes+1)
+	u.Inodes += len(entries)
+	u.TooLarge = u.Inodes > MaxUnitInodes || depth == MaxUnitDepth
+	for i := 0; i < len(entries) && !u.TooLarge; i++ {
+		w.add(entries[i].Ino, path+"/"+entries[i].Name, depth+1)
+	}
+}
+
+// lastWritten confines the modification time, which clients can set, to the inode's life.
+func lastWritten(a *cluster.Attr) cluster.Time { return max(a.Btime, min(a.Mtime, a.Ctime)) }
+
+func (v View) hasWriter(ino cluster.Ino) (found bool) {
+	v.States(ino, func(s *State) bool {
+		found = s.excludesSeal()
+		return !found
+	})
+	v.Locks(ino, func(l *LockInfo) bool {
+		found = found || l.Exclusive
+		return !found
+	})
+	return found
+}
+
+func (v View) firstEntries(dir cluster.Ino, n int) (entries []Dirent) {
+	v.ReadDir(dir, 0, func(e *Dirent) bool {
+		entries = append(entries, *e)
+		return len(entries) < n
+	})
+	return entries
+}
+
+// DirAt returns the directory at a path within the volume, or 0. It follows no symbolic links.
+func (v View) DirAt(path string) cluster.Ino {
+	dir := cluster.RootIno
+	for name := range strings.FieldsFuncSeq(path, func(r rune) bool { return r == '/' }) {
+		e, ok := v.Lookup(dir, name)
+		if !ok || e.Type != cluster.TypeDirectory {
+			return 0
+		}
+		dir = e.Ino
+	}
+	return dir
+}

@@ -37,6 +37,13 @@ snapshots:
     daily: 7
     weekly: 4
 
+lifecycle:
+  - path: /main/checkpoints/run1
+    match: "step-*"
+    marker: .metadata
+    keep: 3
+    delete_after: 7d
+
 # These replace all other exports.
 exports:
   - path: /main

@@ -19,7 +19,7 @@ type Option func(http.Handler) http.Handler
 const maxAuditedBody = 16 << 20
 
 // readOnlyPosts are the POST routes that change nothing.
-var readOnlyPosts = map[string]bool{"/v1/check": true, "/v1/class/check": true, "/v1/disks/needed": true}
+var readOnlyPosts = map[string]bool{"/v1/check": true, "/v1/class/check": true, "/v1/disks/needed": true, "/v1/lifecycle/preview": true}
 
 // WithAudit records every request that may change something, whatever its route.
 // Of the response, only the error is recorded.

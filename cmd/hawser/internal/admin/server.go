@@ -175,6 +175,9 @@ func routes(b Backend) http.Handler {
 	if b, ok := b.(Backups); ok {
 		backupRoutes(mux, b)
 	}
+	if b, ok := b.(Lifecycles); ok {
+		lifecycleRoutes(mux, b)
+	}
 	if b, ok := b.(Remotes); ok {
 		remoteRoutes(mux, b)
 	}

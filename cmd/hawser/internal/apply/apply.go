@@ -32,6 +32,7 @@ var sections = []section{
 	quotaSection,
 	snapshotSection,
 	backupSection,
+	lifecycleSection,
 	exportSection,
 	addressSection,
 }

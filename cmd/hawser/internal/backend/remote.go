@@ -198,6 +198,7 @@ func (b *Backend) checkRemoteUnused(ctx context.Context, r registry.Remote) erro
 		}
 		users = append(users, remoteUsers(v, r.ID)...)
 		users = append(users, backupUsers(v, r.ID)...)
+		users = append(users, lifecycleUsers(v, r.ID)...)
 	}
 	if len(users) > 0 {
 		return cluster.ECONFLICT.Errorf("remote %s is in use by %s", r.Name, strings.Join(users, "; "))

@@ -37,6 +37,7 @@ func (n *Node) startStorage() {
 		Recode: jobs.Schedule{After: c.EC.After, Every: c.EC.Every, Rate: int64(c.EC.Rate)},
 	})
 	n.jobs.HandleBackups(c.Backup.Directories)
+	n.jobs.HandleLifecycle()
 	n.peer.Handle(peer.ServiceRepair, n.jobs.Repairs.Handle)
 	local.Makes(n.data.MakeShard)
 	local.Pulls(n.data.Client, blob.PullLimits{Concurrent: 8, Rate: int64(c.Repair.Rate), Busy: n.member.Busy})

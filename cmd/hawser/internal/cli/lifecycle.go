@@ -1,0 +1,189 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/dustin/go-humanize"
+	"github.com/spf13/cobra"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/internal/vfs/lifecycle"
+)
+
+func (s *shared) lifecycle() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "lifecycle", Short: "Copy, move and delete old checkpoints by rule",
+		Long:    "A rule covers the entries of one directory that match a pattern. A subdirectory is one entry.\nEntries that are still being written are neither touched nor counted.",
+		Example: "  hawser lifecycle set /main/run1 --match 'step-*' --keep 3 --dry-run\n  hawser lifecycle list",
+	}
+	cmd.AddCommand(s.lifecycleSet(), s.lifecycleList(), s.lifecycleShow(), s.lifecycleRemove())
+	return cmd
+}
+
+const matchHelp = "the rule's `pattern` for names, such as 'step-*'; optional if the directory has one rule"
+
+func lifecycleFlag(x lifecycle.Setting) string { return strings.ReplaceAll(x.Key, "_", "-") }
+
+// findLifecycleRule returns a directory's rule for a pattern, which has no settings if it is new.
+func findLifecycleRule(ctx context.Context, c *admin.Client, path, match string) (admin.LifecycleRule, error) {
+	list, err := c.LifecycleRules(ctx, cmp.Or(path, "/"))
+	for _, r := range list {
+		if r.Match == match || match == "" && len(list) == 1 {
+			return r.LifecycleRule, nil
+		}
+	}
+	if err == nil && match == "" {
+		err = fmt.Errorf("%q has %d lifecycle rules: give a pattern, such as --match 'step-*'", path, len(list))
+	}
+	return admin.LifecycleRule{Path: path, Rule: lifecycle.Rule{Match: match}}, err
+}
+
+func (s *shared) lifecycleSet() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "set PATH", Short: "Create or change a rule", Args: cobra.ExactArgs(1),
+		Long: "Change the given settings and keep the others; the value none turns one off. The rule applies\nat once, also to existing entries, so try --dry-run first.",
+		Example: "  hawser lifecycle set /main/run1 --match 'step-*' --keep 3 --marker .metadata --dry-run\n" +
+			"  hawser lifecycle set /main/run2 --match '*.pt' --ec 4+2 --ec-after 1d --delete-after 90d",
+	}
+	match := cmd.Flags().String("match", "", matchHelp)
+	dryRun := cmd.Flags().Bool("dry-run", false, "show what the rule would do now, and change nothing")
+	for _, x := range new(lifecycle.Rule).Settings() {
+		if x.Bool {
+			cmd.Flags().Bool(lifecycleFlag(x), false, x.Help)
+		} else {
+			cmd.Flags().String(lifecycleFlag(x), "", x.Help)
+		}
+	}
+	return s.reportCommand(cmd, func(ctx context.Context, c *admin.Client, w io.Writer, args []string) error {
+		r, err := findLifecycleRule(ctx, c, args[0], *match)
+		if err != nil {
+			return err
+		}
+		if err := readLifecycleFlags(cmd, &r); err != nil {
+			return err
+		}
+		if *dryRun {
+			return s.previewLifecycle(ctx, c, w, r, "dry run: nothing was changed\n")
+		}
+		if r, err = c.SetLifecycleRule(ctx, r); err != nil {
+			return err
+		}
+		return s.print(w, r, func(w io.Writer) { fmt.Fprintln(w, "set", describeLifecycleRule(r)) })
+	})
+}
+
+func readLifecycleFlags(cmd *cobra.Command, r *admin.LifecycleRule) error {
+	for _, x := range r.Settings() {
+		if f := cmd.Flag(lifecycleFlag(x)); f.Changed {
+			if err := x.Set(f.Value.String()); err != nil {
+				return fmt.Errorf("--%s is %q: %w", f.Name, f.Value, err)
+			}
+		}
+	}
+	return r.Check(r.Path)
+}
+
+func describeLifecycleRule(r admin.LifecycleRule) string {
+	return fmt.Sprintf("rule for %q in %s: %s", r.Match, quoteUnprintable(r.Path), quoteUnprintable(r.Describe()))
+}
+
+func (s *shared) lifecycleShow() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "show PATH", Short: "Show what a rule does with each entry, and why", Args: cobra.ExactArgs(1),
+		Example: "  hawser lifecycle show /main/run1",
+	}
+	match := cmd.Flags().String("match", "", matchHelp)
+	return s.reportCommand(cmd, func(ctx context.Context, c *admin.Client, w io.Writer, args []string) error {
+		r, err := findLifecycleRule(ctx, c, args[0], *match)
+		if err != nil {
+			return err
+		}
+		if r.Describe() == "" {
+			return fmt.Errorf("%q has no rule for %q: see `hawser lifecycle list`", r.Path, r.Match)
+		}
+		return s.previewLifecycle(ctx, c, w, r, "")
+	})
+}
+
+func (s *shared) previewLifecycle(ctx context.Context, c *admin.Client, w io.Writer, r admin.LifecycleRule, footer string) error {
+	p, err := c.PreviewLifecycleRule(ctx, r)
+	if err != nil {
+		return err
+	}
+	if p.Missing {
+		return fmt.Errorf("there is no directory %q", r.Path)
+	}
+	return s.print(w, p, func(w io.Writer) {
+		fmt.Fprintln(w, describeLifecycleRule(r))
+		t := newTable(w)
+		fmt.Fprintln(t, "ENTRY\tMODIFIED\tFILES\tSIZE\tACTION\tREASON")
+		for _, e := range p.Entries {
+			fmt.Fprintf(t, "%s\t%s\t%d\t%s\t%s\t%s\n", quoteUnprintable(e.Name), e.Time.Local().Format(time.DateTime), e.Files, humanize.IBytes(e.Bytes), lifecycleAction(e), e.Reason)
+		}
+		t.flush()
+		n, bytes := p.Deletions()
+		fmt.Fprintf(w, "to delete: %d of %d (%s)\n%s", n, len(p.Entries), humanize.IBytes(bytes), footer)
+	})
+}
+
+func lifecycleAction(e lifecycle.Entry) (action string) {
+	if e.Copy {
+		action = "copy, "
+	}
+	switch {
+	case e.Skip:
+		return "skip"
+	case e.Delete:
+		return action + "delete"
+	case e.Move:
+		return action + "move"
+	}
+	return action + "keep"
+}
+
+func (s *shared) lifecycleList() *cobra.Command {
+	return s.reportCommand(&cobra.Command{
+		Use: "list", Short: "List the rules and their progress", Args: cobra.NoArgs, Example: "  hawser lifecycle list",
+	}, func(ctx context.Context, c *admin.Client, w io.Writer, _ []string) error {
+		list, err := c.LifecycleRules(ctx, "")
+		if err != nil {
+			return err
+		}
+		return s.print(w, list, func(w io.Writer) {
+			if len(list) == 0 {
+				fmt.Fprintln(w, "no lifecycle rules")
+			}
+			for _, r := range list {
+				state := "waiting for the first scan"
+				if !r.Scanned.IsZero() {
+					state = "last scan: " + humanize.Time(r.Scanned)
+				}
+				fmt.Fprintf(w, "%s\n  matched: %d, skipped: %d; in total copied: %d, moved: %d, deleted: %d (%s)\n  %s\n", describeLifecycleRule(r.LifecycleRule),
+					r.Entries, r.Skipped, r.Copied, r.Moved, r.Deleted, humanize.IBytes(r.DeletedBytes), quoteUnprintable(cmp.Or(r.Error, r.Activity, state)))
+			}
+		})
+	})
+}
+
+func (s *shared) lifecycleRemove() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "remove PATH", Short: "Remove a rule; the entries and their copies stay", Args: cobra.ExactArgs(1),
+		Example: "  hawser lifecycle remove /main/run1 --match 'step-*'",
+	}
+	match := cmd.Flags().String("match", "", matchHelp)
+	return s.reportCommand(cmd, func(ctx context.Context, c *admin.Client, w io.Writer, args []string) error {
+		r, err := findLifecycleRule(ctx, c, args[0], *match)
+		if err != nil {
+			return err
+		}
+		if r, err = c.RemoveLifecycleRule(ctx, r); err != nil {
+			return err
+		}
+		return s.print(w, r, func(w io.Writer) { fmt.Fprintln(w, "removed", describeLifecycleRule(r)) })
+	})
+}

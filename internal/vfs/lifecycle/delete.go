@@ -1,0 +1,109 @@
+package lifecycle
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/event"
+)
+
+// A deletion is recorded before its unit is detached, so that any node can finish it.
+// The state machine cannot see dirty data. The job therefore checks the detached unit once
+// more, and either reattaches it or confirms the deletion. Only then does it remove files.
+type deletion struct {
+	Dir       cluster.Ino  `json:"dir"`
+	Name      []byte       `json:"name"`
+	Ino       cluster.Ino  `json:"ino"`
+	Written   cluster.Time `json:"written"`
+	Bytes     uint64       `json:"bytes"`
+	Reason    string       `json:"reason"`
+	Confirmed bool         `json:"confirmed,omitempty"`
+}
+
+// delete deletes a unit, unless it or one of its successors has changed since the scan.
+func (p *pass) delete(ctx context.Context, u *unit) error {
+	successors := p.successors(u)
+	mayDelete := func() (bool, error) {
+		ok, err := p.unchanged(ctx, append([]volume.UnitRef{u.ref}, successors...)...)
+		return ok && !p.recentFailover(), err
+	}
+	if ok, err := mayDelete(); !ok {
+		return err
+	}
+	activity := fmt.Sprintf("deleting %q", u.Name)
+	p.Deleting = &deletion{Dir: p.dir, Name: []byte(u.Name), Ino: u.ref.Ino, Written: u.tree.Written, Bytes: u.Bytes, Reason: u.Reason}
+	if err := p.save(ctx, activity); err != nil {
+		return err
+	}
+	err := p.commit(ctx, volume.DetachUnit{UnitTarget: p.target(p.dir, u.ref), Path: p.Dir, Successors: successors})
+	if err == nil {
+		p.Deleting.Confirmed, err = mayDelete()
+	}
+	if err != nil && !errors.Is(err, cluster.ECONFLICT) {
+		return err
+	}
+	if p.Deleting.Confirmed {
+		p.Deleted++
+		p.DeletedBytes += u.Bytes
+	}
+	if err := p.save(ctx, activity); err != nil { // also fences a delayed duplicate of the command
+		return err
+	}
+	return p.finishDeletion(ctx)
+}
+
+// recentFailover reports whether clients may have yet to resend the dirty data of a failed node.
+func (p *pass) recentFailover() (recent bool) {
+	fsm.LoadWriters(p.view.Reader, func(w fsm.Writer) bool {
+		recent = w.Fenced && p.since(w.FencedAt) < min(p.settle(), defaultSettle)
+		return !recent
+	})
+	return recent
+}
+
+// finishDeletion completes the recorded deletion if it is confirmed, and otherwise undoes it.
+func (p *pass) finishDeletion(ctx context.Context) (err error) {
+	d := p.Deleting
+	switch {
+	case d == nil:
+		return nil
+	case !p.detached(d):
+	case d.Confirmed:
+		err = p.reclaim(ctx, d)
+	default:
+		err = p.reattach(ctx, d, string(d.Name))
+	}
+	if errors.Is(err, cluster.EEXIST) || errors.Is(err, cluster.ENOTEMPTY) {
+		name := fmt.Sprintf("%skept-%d", reservedPrefix, d.Ino)
+		if err = p.reattach(ctx, d, name); err == nil {
+			p.Logger.Warn("a client wrote to an entry during its deletion; kept the remaining files", event.Lifecycle.Attr(), "path", p.path(string(d.Name)), "as", name)
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("failed to finish or undo the deletion of %q: %w", d.Name, err)
+	}
+	p.Deleting = nil
+	return p.save(ctx, "")
+}
+
+func (p *pass) detached(d *deletion) bool {
+	e, _ := p.view.Lookup(d.Dir, volume.DetachedName(d.Ino))
+	return e.Ino == d.Ino
+}
+
+func (p *pass) reattach(ctx context.Context, d *deletion, name string) error {
+	return p.commit(ctx, volume.ReattachUnit{UnitTarget: p.target(d.Dir, volume.UnitRef{Name: name, Ino: d.Ino})})
+}
+
+// reclaim emits the event first, so a crash can repeat it but not omit it.
+func (p *pass) reclaim(ctx context.Context, d *deletion) (err error) {
+	p.Logger.Info("deleted an entry", event.Lifecycle.Attr(), "path", p.path(string(d.Name)), "bytes", d.Bytes, "match", p.Match, "reason", d.Reason)
+	for err == nil && p.detached(d) {
+		err = p.commit(ctx, volume.ReclaimUnit{UnitTarget: p.target(d.Dir, volume.UnitRef{Ino: d.Ino}), Written: d.Written})
+	}
+	return err
+}

@@ -31,6 +31,7 @@ func TestLifecycle(t *testing.T) {
 	await := func(want, command string) {
 		t.Helper()
 		c.waitOutput(first, want, strings.Fields(command)...)
+		t.Logf("hawser %s: %s", command, want)
 	}
 	const cd = "\ncd /mnt/nfs/main/run\n"
 	sum := a.run(testtier.Guard, c.mountCommand(first, "vers=4.2,noac")+"; mkdir /mnt/nfs/main/run"+cd+`

@@ -62,9 +62,10 @@ func TestLifecycle(t *testing.T) {
 	a.run(testtier.Guard, cd+"cmp /tmp/model step-2/d/model")
 	c.kill(leader)
 	r.Restart()
+	await("for its uncommitted writes", "lifecycle list") // from the new leader
+	c.start(leader)
 	await("/main/run/step-2", "events")
 	await("deleted: 1", "lifecycle list")
-	c.start(leader)
 	a.run(testtier.Guard, cd+"test ! -e step-2; cmp /tmp/model step-1/d/model; touch close")
 	if _, err := writer(); err != nil {
 		t.Fatal(err)

@@ -1,6 +1,8 @@
 package backup
 
 import (
+	"cmp"
+
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/vfs/durable"
 )
@@ -18,10 +20,11 @@ func (s Stores) checkCluster(spec *Spec) error {
 	return cluster.EEXIST.Errorf("the cluster was recovered, so %q may have newer files than the volume: %s", spec.Location.Name, divergedHint)
 }
 
-// checkNewest fails the job if someone else has added a backup since its last one.
+// checkNewest fails the job if someone else has added a backup since its last one,
+// or before its first.
 func (t *task) checkNewest(newest backupID) error {
-	last, pending := t.cursor.Last, t.cursor.Pending
-	if last == nil || last.Request < t.spec.FullRequest || newest.Number <= last.Number || pending != nil && newest == pending.backupID {
+	last, pending := cmp.Or(t.cursor.Last, &source{}), t.cursor.Pending
+	if last.Request < t.spec.FullRequest || newest.Number <= last.Number || pending != nil && newest == pending.backupID {
 		return nil
 	}
 	return durable.Permanent(cluster.EEXIST.Errorf("another job or a copy of this cluster has written backup %d to %q: %s", newest.Number, t.spec.Location.Name, divergedHint))

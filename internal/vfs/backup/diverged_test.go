@@ -42,3 +42,16 @@ func TestUnknownBackupStopsBackups(t *testing.T) {
 	s.finish(TypeBackup)
 	s.restored(3).wantTree(s.tree())
 }
+
+func TestNewJobDoesNotAdoptBackups(t *testing.T) {
+	s := newSource(t)
+	s.backUp()
+	for _, when := range []Trigger{OnSchedule, Now} {
+		must(0, Cancel(t.Context(), s, s.status(TypeBackup), true))
+		must(s.Stores.Create(t.Context(), s, s.location, when, func(o *Options) { o.Keep = 1 }))
+		s.wantRefusal("has written backup 1")
+	}
+	s.request(NowFull)
+	s.finish(TypeBackup)
+	s.restored(2).wantTree(s.tree())
+}

@@ -184,7 +184,7 @@ func (s *shared) backupCancel() *cobra.Command {
 	}
 	var req admin.CancelBackupRequest
 	cmd.Flags().StringVar(&req.Type, "job", "", "stop only this `type` of job: backup, verify or prune")
-	cmd.Flags().BoolVar(&req.Forget, "forget", false, "also delete the snapshots kept for DEST; the next backup is then a full one")
+	cmd.Flags().BoolVar(&req.Forget, "forget", false, "also delete the snapshots kept for DEST; the next backup there then needs --full")
 	return snapshotCommand(s, cmd, func(ctx context.Context, c *admin.Client, args []string) ([]admin.BackupJob, error) {
 		req.Location = args[0]
 		return c.CancelBackup(ctx, req)

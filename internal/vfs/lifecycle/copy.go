@@ -117,14 +117,23 @@ func exceptNotFound(err error) error {
 // contents lists the unit's files and links.
 func (c *copier) contents() (m manifest, err error) {
 	m.Links = map[string]string{}
+	var reader cluster.Cred
 	m.Digest = c.view.Unit(c.unit.ref.Ino, func(path string, a *cluster.Attr) {
+		if path == "" {
+			reader = c.reader(a)
+		}
 		switch key := c.unit.Name + path; {
 		case !utf8.ValidString(key) || len(c.CopyPrefix+key) > volume.MaxImportKey:
 			err = fmt.Errorf("an object key must be UTF-8 and at most %d bytes long: rename %.200q", volume.MaxImportKey, key)
+		case !mayRead(a, &reader):
+			err = fmt.Errorf("user %d cannot read %.200q: change its owner or mode, or remove it", reader.UID, key)
 		case a.Type == cluster.TypeRegular:
 			m.Objects = append(m.Objects, object{Key: key, Size: int64(a.Size), ino: a.Ino, change: a.Change})
 		case a.Type == cluster.TypeSymlink:
 			m.Links[key], _ = c.view.Readlink(a.Ino) // if it is gone, the final check fails
+			if !utf8.ValidString(m.Links[key]) {
+				err = fmt.Errorf("the target of a symbolic link must be UTF-8: change %.200q", key)
+			}
 		}
 	}).Digest
 	if m.Digest != c.unit.ref.Digest {

@@ -47,11 +47,16 @@ func (p *pass) retention(u *unit) (expired bool, reason string) {
 	switch {
 	case !p.Deletes():
 		return false, ""
+	case slices.ContainsFunc(p.kept, func(k *unit) bool { return k.ref.Ino == u.ref.Ino }):
+		return false, "a hard link to an entry that is kept"
 	case len(p.kept) < int(p.Keep):
 		p.kept = append(p.kept, u)
 		return false, fmt.Sprintf("among the newest %d", p.Keep)
 	case len(p.successors(u)) < int(p.Keep):
 		p.kept = append(p.kept, u)
+		if slices.ContainsFunc(p.kept, func(k *unit) bool { return !p.mayReplace(k, u) }) {
+			return false, "newer entries are smaller or belong to other users"
+		}
 		return false, "newer entries are smaller and may be incomplete"
 	case p.since(u.tree.Written) < p.DeleteAfter:
 		return false, "younger than " + formatAge(p.DeleteAfter)
@@ -65,7 +70,7 @@ func (p *pass) retention(u *unit) (expired bool, reason string) {
 // shows that the writer of a unit has crashed.
 func (p *pass) successors(u *unit) (refs []volume.UnitRef) {
 	for i := 0; i < len(p.kept) && len(refs) < int(p.Keep); i++ {
-		if s := p.kept[i]; p.AnySize || p.Marker != "" || s.Files >= u.Files && s.Bytes >= u.Bytes-u.Bytes/100 {
+		if s := p.kept[i]; p.mayReplace(s, u) && (p.AnySize || p.Marker != "" || s.Files >= u.Files && s.Bytes >= u.Bytes-u.Bytes/100) {
 			refs = append(refs, s.ref)
 		}
 	}

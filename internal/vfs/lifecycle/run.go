@@ -43,7 +43,8 @@ type pass struct {
 	Record
 	run  *durable.Run // nil in a preview
 	view volume.View
-	dir  cluster.Ino // 0 if it is missing
+	dir  cluster.Ino  // 0 if it is missing
+	attr cluster.Attr // of dir
 
 	now   cluster.Time // these three are as of the last refresh
 	dirty map[cluster.Ino]bool
@@ -55,7 +56,8 @@ type pass struct {
 
 func (w Worker) newPass(r Record, run *durable.Run) *pass {
 	view := w.Volume.View()
-	return &pass{Worker: w, Record: r, run: run, view: view, dir: view.DirAt(r.Dir)}
+	attr, _ := view.Inode(view.DirAt(r.Dir))
+	return &pass{Worker: w, Record: r, run: run, view: view, dir: attr.Ino, attr: attr}
 }
 
 // Preview returns what a rule would do now, newest entry first. It changes nothing.

@@ -25,6 +25,7 @@ type unit struct {
 	changed cluster.Time    // the latest ctime in it
 	classes []cluster.Class // of its files
 	moveTo  cluster.Class
+	owner   uint32
 	dirty   bool
 	marked  bool
 }
@@ -88,7 +89,7 @@ func (p *pass) inspect(ctx context.Context, name string, ino cluster.Ino) (*unit
 	u.tree = p.view.Unit(ino, func(path string, a *cluster.Attr) {
 		modified := time.Unix(0, int64(min(a.Mtime, a.Ctime)))
 		if path == "" {
-			u.ref.Mtime, u.Time = a.Mtime, modified
+			u.ref.Mtime, u.Time, u.owner = a.Mtime, modified, a.UID
 		}
 		u.changed = max(u.changed, a.Ctime)
 		if a.Type != cluster.TypeRegular {

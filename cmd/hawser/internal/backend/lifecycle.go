@@ -13,6 +13,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/bytename"
+	"github.com/hawserfs/hawser/internal/vfs/backup"
 	"github.com/hawserfs/hawser/internal/vfs/lifecycle"
 	"github.com/hawserfs/hawser/internal/vfs/tier"
 )
@@ -130,7 +131,7 @@ func (b *Backend) resolveRule(ctx context.Context, r admin.LifecycleRule) (lifec
 }
 
 // checkCopyDestination keeps the names that clients choose from overwriting the objects of
-// the cold tier or of another directory's rule.
+// the cold tier, of a backup or of another directory's rule.
 func (b *Backend) checkCopyDestination(name string, spec lifecycle.Spec) error {
 	overlaps := func(prefix string) bool {
 		return strings.HasPrefix(prefix, spec.CopyPrefix) || strings.HasPrefix(spec.CopyPrefix, prefix)
@@ -139,6 +140,11 @@ func (b *Backend) checkCopyDestination(name string, spec lifecycle.Spec) error {
 		return cluster.EINVAL.Errorf("cannot copy to %q: the copies need a prefix of their own within the remote, such as REMOTE:checkpoints", spec.CopyTo)
 	}
 	for _, v := range b.cfg.Member.Volumes() {
+		for _, j := range backup.Statuses(v) {
+			if remote, prefix, err := b.cfg.Remotes.Resolve(j.Location); err == nil && remote.ID == spec.CopyRemote && overlaps(prefix) {
+				return cluster.EEXIST.Errorf("%q holds backups, which the copies could overwrite: choose a separate prefix", j.Location)
+			}
+		}
 		for _, r := range lifecycle.All(v.View()) {
 			if other := describeRule(v, r.Spec).Path; other != name && r.CopyRemote == spec.CopyRemote && overlaps(r.CopyPrefix) {
 				return cluster.EEXIST.Errorf("the rule of %q already copies to %q: choose a separate prefix", other, r.CopyTo)

@@ -40,12 +40,12 @@ func (c *Client) Status(ctx context.Context) (s Status, err error) {
 
 // Init makes a new cluster.
 func (c *Client) Init(ctx context.Context, req InitRequest) error {
-	return c.do(ctx, http.MethodPost, "/v1/cluster/init", req, nil)
+	return c.postWhenStarted(ctx, "/v1/cluster/init", req)
 }
 
 // Join makes the node a member of a cluster.
 func (c *Client) Join(ctx context.Context, req JoinRequest) error {
-	return c.do(ctx, http.MethodPost, "/v1/cluster/join", req, nil)
+	return c.postWhenStarted(ctx, "/v1/cluster/join", req)
 }
 
 // Volumes lists the volumes.

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
 	"github.com/hawserfs/hawser/conf"
 )
@@ -41,7 +39,7 @@ func checkServer(ctx context.Context, c conf.Config, version string) (f findings
 	client := admin.Dial(c.Listen.Admin)
 	status, err := ask(ctx, client.Status)
 	switch {
-	case errors.Is(err, unix.ENOENT), errors.Is(err, unix.ECONNREFUSED):
+	case admin.NotRunning(err):
 		f.add(Note, "server", "not running, so the other nodes and the exports were not checked").
 			fix("run `systemctl enable --now hawser`, and check again once the node is in a cluster")
 		return slices.Concat(checkFreePorts(ctx, c), reviewOpenFiles(c, openFileLimit(), Note, "a server started from this shell"), f)

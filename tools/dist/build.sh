@@ -30,6 +30,7 @@ mkdir "$work/out"
 for arch; do
 	echo "building hawser $version for $arch"
 	GOOS=linux GOARCH=$arch "$GO" build -ldflags "-w -X main.version=$version" -o "$prefix/bin/hawser" ./cmd/hawser
+	GOOS=linux GOARCH=$arch "$dist/licenses.sh" >"$prefix/share/hawser/THIRD-PARTY-LICENSES"
 	for format in deb rpm; do
 		(cd "$work" && ARCH=$arch VERSION=$version "$NFPM" package --packager $format --target out >/dev/null)
 	done

@@ -23,6 +23,7 @@ check_files() {
 	[[ $(chroot "$root" "$program" version) == *" $2 "* ]]
 	chroot "$root" "$program" config check "$1/share/hawser/hawser.example.yaml"
 	ls "$root$1"/share/{man/man1/hawser{,-cluster-init}.1.gz,bash-completion/*/hawser,zsh/*/_hawser,fish/*/hawser.fish} >/dev/null
+	grep -q "^===== github.com/hashicorp/raft@" "$root$1/share/hawser/THIRD-PARTY-LICENSES"
 }
 
 # This root has no C library, so only a static binary runs.

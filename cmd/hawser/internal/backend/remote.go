@@ -11,10 +11,13 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/internal/objstore"
 	"github.com/hawserfs/hawser/internal/vfs/importer"
 	"github.com/hawserfs/hawser/internal/vfs/remotes"
+	"github.com/hawserfs/hawser/internal/vfs/tier"
 )
 
 var _ admin.Remotes = (*Backend)(nil)
@@ -120,8 +123,42 @@ func (b *Backend) SetRemote(ctx context.Context, req admin.RemoteRequest) (admin
 	if err != nil {
 		return admin.Remote{}, err
 	}
-	applyRemoteRequest(&r, req)
+	endpoint := r.Endpoint
+	if applyRemoteRequest(&r, req); r.Endpoint != endpoint && !req.NoCheck {
+		if err := b.checkRemoteHasData(ctx, r); err != nil {
+			return admin.Remote{}, cluster.EINVAL.Errorf("%w; nothing was saved: the new endpoint must have the same objects, unless you use --no-check", err)
+		}
+	}
 	return b.saveRemote(ctx, r, req)
+}
+
+// checkRemoteHasData looks up a few of each volume's objects with the settings of r.
+func (b *Backend) checkRemoteHasData(ctx context.Context, r registry.Remote) error {
+	const perVolume = 4
+	var sample []volume.Object
+	if err := b.eachPossibleUser(ctx, r, func(v *member.Volume) {
+		limit := len(sample) + perVolume
+		v.View().Objects(r.ID, func(_ cluster.BlobID, o volume.Object) bool {
+			sample = append(sample, o)
+			return len(sample) < limit
+		})
+	}); err != nil {
+		return err
+	}
+	s, err := remotes.Dial(r)
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	ctx, cancel := context.WithTimeout(ctx, remoteTestTimeout)
+	defer cancel()
+	reader := tier.Reader{Open: func(cluster.RemoteID) (objstore.Store, error) { return s, nil }}
+	for _, o := range sample {
+		if err := reader.Verify(ctx, &o, false); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (b *Backend) saveRemote(ctx context.Context, r registry.Remote, req admin.RemoteRequest) (admin.Remote, error) {
@@ -178,13 +215,12 @@ func (b *Backend) RemoveRemote(ctx context.Context, req admin.RemoteRequest) (ad
 	return out, b.commitRemote(ctx, r)
 }
 
-// checkRemoteUnused also examines deleted volumes, which can be restored.
-func (b *Backend) checkRemoteUnused(ctx context.Context, r registry.Remote) error {
+// eachPossibleUser visits the volumes that could use r. That includes deleted volumes, which can be restored.
+func (b *Backend) eachPossibleUser(ctx context.Context, r registry.Remote, visit func(*member.Volume)) error {
 	view, err := b.cfg.Member.Registry()
 	if err != nil {
 		return err
 	}
-	var users []string
 	for _, info := range view.Volumes() {
 		if b.cfg.Member.Purged(info.ID) {
 			continue
@@ -196,9 +232,19 @@ func (b *Backend) checkRemoteUnused(ctx context.Context, r registry.Remote) erro
 		if err != nil {
 			return fmt.Errorf("failed to check whether volume %s uses remote %s: %w", info.Name, r.Name, err)
 		}
+		visit(v)
+	}
+	return nil
+}
+
+func (b *Backend) checkRemoteUnused(ctx context.Context, r registry.Remote) error {
+	var users []string
+	if err := b.eachPossibleUser(ctx, r, func(v *member.Volume) {
 		users = append(users, remoteUsers(v, r.ID)...)
 		users = append(users, backupUsers(v, r.ID)...)
 		users = append(users, lifecycleUsers(v, r.ID)...)
+	}); err != nil {
+		return err
 	}
 	if len(users) > 0 {
 		return cluster.ECONFLICT.Errorf("remote %s is in use by %s", r.Name, strings.Join(users, "; "))

@@ -198,6 +198,9 @@ func (s *System) Clone(r *Request, src File, srcOff uint64, dst File, dstOff, n 
 			})
 		}
 	}
+	if before.Done == 0 && src != dst && m.hasImported(src, srcOff, n) {
+		return cluster.EXDEV // a clone would depend on someone else's object, whatever its class says
+	}
 	if err := m.beginSteps(r, dst.Ino); err != nil {
 		return err
 	}

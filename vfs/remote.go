@@ -2,6 +2,7 @@ package vfs
 
 import (
 	"context"
+	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
@@ -67,6 +68,29 @@ func (m *mount) remoteOf(s *segment) cluster.RemoteID {
 	}
 	b, _ := m.View.Blob(s.blob)
 	return b.Remote
+}
+
+// hasImported reports whether a range of a file has data that only an imported object holds.
+func (m *mount) hasImported(f File, off, n uint64) (found bool) {
+	extents := m.View.Extents
+	if off > cluster.MaxFileSize || !slices.ContainsFunc(m.View.RemoteUsage(), func(u volume.RemoteUsage) bool { return u.Imported > 0 }) {
+		return false
+	}
+	if !f.Live() {
+		at, err := m.View.At(f.Snapshot)
+		if err != nil {
+			return false // the snapshot is gone
+		}
+		extents = at.Extents
+	}
+	extents(f.Ino, off, off+min(n, cluster.MaxFileSize-off), func(e *volume.Extent) bool {
+		if volume.WasImported(e.Blob) {
+			b, _ := m.View.Blob(e.Blob)
+			found = b.Kind == volume.Imported
+		}
+		return !found
+	})
+	return found
 }
 
 // windowFor returns the read-ahead window for a read of segs. A remote's latency needs a larger one.

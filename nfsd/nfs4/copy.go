@@ -114,7 +114,9 @@ func (c *compound) copyRange() proto.Status {
 		return st
 	}
 	if c.saved.Volume == c.cur.Volume {
-		return c.share(&p)
+		if st := c.share(&p); st != proto.ErrXdev { // imported data cannot be shared
+			return st
+		}
 	}
 	if !synchronous && p.n >= minOffload && (c.mayNotify() || c.replay && c.willNotify()) {
 		if id, st := c.offload(&p); st != proto.ErrOffloadDenied {

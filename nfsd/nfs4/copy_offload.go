@@ -70,6 +70,9 @@ func (c *compound) putJob(j *copyJob) (bool, proto.Status) {
 	switch {
 	case c.replay && errno(err) == cluster.EREPLAY:
 		c.req.SetOp(c.index) // what follows is the first call of the operation
+		if j.src.Volume == j.dst.Volume {
+			c.req.NextCall() // except for the refused clone
+		}
 		return false, proto.ErrOffloadDenied
 	case err != nil:
 		return false, status(err)

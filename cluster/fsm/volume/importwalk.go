@@ -42,7 +42,8 @@ func (w *importWalk) object(o *ImportedObject) (ImportOutcome, cluster.Errno) {
 		path: w.pathHash(name), pass: w.Number, outcome: ImportAdded,
 		version: siphash.Hash(uint64(w.Remote), o.Size, []byte(w.Prefix+name+"\x00"+o.ETag)),
 	}
-	switch old := childInode(w.tx, dir, path.Base(name)); {
+	old := childInode(w.tx, dir, path.Base(name))
+	switch {
 	case old.Ino == 0:
 	case old.Type == cluster.TypeDirectory:
 		return ImportIsDirectory, cluster.OK
@@ -57,7 +58,7 @@ func (w *importWalk) object(o *ImportedObject) (ImportOutcome, cluster.Errno) {
 	default:
 		mark.outcome = ImportReplaced
 	}
-	return w.file(dir, o, mark)
+	return w.file(dir, o, mark, &old)
 }
 
 // keep records that this pass has listed n. Its change attribute stays, so clients keep their caches.
@@ -87,7 +88,7 @@ func (w *importWalk) directory(name string) (cluster.Ino, cluster.Errno) {
 	case n.Ino != 0 && (!owned || awaitWriters(w.tx, n.Ino)):
 		return 0, cluster.OK
 	default:
-		if n, errno = w.replace(parent, path.Base(name), cluster.TypeDirectory, 0o755); errno != cluster.OK {
+		if n, errno = w.replace(parent, path.Base(name), cluster.TypeDirectory, w.uid, w.gid, 0o755); errno != cluster.OK {
 			return 0, errno
 		}
 		n.imported = importMark{path: w.pathHash(name), pass: w.Number}
@@ -98,20 +99,21 @@ func (w *importWalk) directory(name string) (cluster.Ino, cluster.Errno) {
 }
 
 // replace creates an empty inode in place of any file of that name.
-func (w *importWalk) replace(dir cluster.Ino, name string, typ cluster.FileType, mode uint32) (inode, cluster.Errno) {
+func (w *importWalk) replace(dir cluster.Ino, name string, typ cluster.FileType, uid, gid, mode uint32) (inode, cluster.Errno) {
 	_, errno := applyRemove(w.tx, w.tx.Envelope(), &Remove{Dir: dir, Name: name, NoDirectory: true}, nil)
 	if errno == cluster.OK || errno == cluster.ENOENT {
 		_, errno = applyCreate(w.tx, w.tx.Envelope(), &Create{
 			Dir: dir, Name: name, Type: typ, How: Guarded, Gen: w.Gen,
-			Attr: cluster.SetAttr{Mask: cluster.SetUID | cluster.SetGID | cluster.SetMode, UID: w.uid, GID: w.gid, Mode: mode},
+			Attr: cluster.SetAttr{Mask: cluster.SetUID | cluster.SetGID | cluster.SetMode, UID: uid, GID: gid, Mode: mode},
 		}, nil)
 	}
 	return childInode(w.tx, dir, name), errno
 }
 
 // file creates the file of an object. One that needs several commands grows under a
-// temporary name, which PruneImport removes if the object changes meanwhile.
-func (w *importWalk) file(dir cluster.Ino, o *ImportedObject, mark importMark) (_ ImportOutcome, errno cluster.Errno) {
+// temporary name, which PruneImport removes if the object changes meanwhile. It takes the
+// owner and permissions of old, if that exists, without the set-ID bits.
+func (w *importWalk) file(dir cluster.Ino, o *ImportedObject, mark importMark, old *inode) (_ ImportOutcome, errno cluster.Errno) {
 	var n inode
 	name, temporary := o.Path, o.Size > importStep*cluster.MaxBlob
 	if temporary {
@@ -121,9 +123,16 @@ func (w *importWalk) file(dir cluster.Ino, o *ImportedObject, mark importMark) (
 		}
 	}
 	if n.Ino == 0 {
-		if n, errno = w.replace(dir, path.Base(name), cluster.TypeRegular, 0o644); errno != cluster.OK {
+		uid, gid := w.uid, w.gid
+		if old.Ino != 0 {
+			uid, gid = old.UID, old.GID
+		}
+		if n, errno = w.replace(dir, path.Base(name), cluster.TypeRegular, uid, gid, 0o644); errno != cluster.OK {
 			return 0, errno
 		}
+	}
+	if old.Ino != 0 {
+		n.Mode, n.ACL = old.Mode&0o777, old.ACL
 	}
 	blobs, errno := attachObject(w.tx, &n, ObjectSource{Remote: w.Remote, Key: w.Prefix + o.Path, ETag: o.ETag}, o.Size, importStep)
 	if errno != cluster.OK {

@@ -67,6 +67,8 @@ type Config struct {
 	Nonce  func() uint64 // a random number, another one each time
 	// Objects reads remote blobs, and must bound the time that it takes. nil: such reads fail.
 	Objects ObjectReader
+	// ThrottleWarm, if not nil, delays Warm after it has fetched n bytes from a remote.
+	ThrottleWarm func(ctx context.Context, remote cluster.RemoteID, n int) error
 	// Space returns how many bytes of files of a class fit on the disks in all, how
 	// many more on what is free, and how many more clients may write. nil: not known.
 	Space func(VolumeID, cluster.Class) (total, free, avail uint64)

@@ -3,6 +3,7 @@ package vfs
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -24,7 +25,16 @@ func (s *System) Warm(ctx context.Context, k blobcache.Key, off uint32, pinUntil
 		if !locate(m.View, segs) || off >= segs[0].blobLen {
 			return nil
 		}
-		err = s.cache.Warm(ctx, k, off, min(segs[0].blobLen-off, blobcache.Frame), pinUntil, m.loader(&segs[0]))
+		var fetched atomic.Int64
+		load := m.loader(&segs[0])
+		err = s.cache.Warm(ctx, k, off, min(segs[0].blobLen-off, blobcache.Frame), pinUntil, func(ctx context.Context, dst []byte, off uint32) error {
+			fetched.Add(int64(len(dst)))
+			return load(ctx, dst, off)
+		})
+		// Waiting afterwards charges nothing for a cached frame, and delays no reader of this one.
+		if o, n := segs[0].object, fetched.Load(); err == nil && o != nil && n > 0 && s.cfg.ThrottleWarm != nil {
+			return s.cfg.ThrottleWarm(ctx, o.Remote, int(n))
+		}
 		if !errors.Is(err, cluster.ENOBLOB) { // else it was moved or deleted meanwhile
 			break
 		}

@@ -57,3 +57,37 @@ func TestSmallObjectIsFetchedWhole(t *testing.T) {
 		}
 	})
 }
+
+func TestImportedFileCloneAndWarm(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		charged := 0
+		e := &tierEnv{env: newEnv(t, cluster.Class{Copies: 1}, func(c *vfs.Config) {
+			c.Objects, c.CacheBytes = &wholeOnly{data: make([]byte, 100)}, 64<<20
+			c.ThrottleWarm = func(_ context.Context, _ cluster.RemoteID, n int) error {
+				charged += n
+				return nil
+			}
+		})}
+		v, key := tierVolume{e.group}, volume.JobKey{Type: "import"}
+		e.must(v.Commit(t.Context(), volume.PutJob{Job: volume.Job{JobKey: key}}))
+		job, _ := v.View().Job(key)
+		e.must(v.Commit(t.Context(), volume.ImportObjects{
+			ImportPass: volume.ImportPass{Fence: job.Fence(), Root: cluster.RootIno, Number: 1}, Remote: 1, Gen: 1,
+			Objects: []volume.ImportedObject{{Path: "src", ETag: "e", Size: 100}, {Path: "dst", ETag: "e"}},
+		}))
+		file := func(name string) vfs.File {
+			entry, _ := v.View().Lookup(cluster.RootIno, name)
+			return vfs.File{Volume: 1, Ino: entry.Ino, Gen: 1}
+		}
+		e.wantErrno(e.Clone(req(), file("src"), 0, file("dst"), 0, 0), cluster.EXDEV)
+		for range 2 {
+			v.View().Objects(1, func(id cluster.BlobID, _ volume.Object) bool {
+				e.must(e.Warm(t.Context(), blobcache.Key{Group: 1, Blob: id}, 0, time.Time{}))
+				return true
+			})
+		}
+		if charged != 100 {
+			t.Errorf("warming twice counted %d bytes against the rate limit, want 100", charged)
+		}
+	})
+}

@@ -22,8 +22,9 @@ type Form struct {
 	Classes []cluster.Class
 	Known   bool
 	// Remote, unless 0, holds the blob in place of a replica set. An Imported blob has no CRC.
-	Remote   cluster.RemoteID
-	Imported bool
+	Remote     cluster.RemoteID
+	Imported   bool
+	Unverified bool // imported, and without checksums
 }
 
 // is reports whether a blob has a form already.

@@ -21,6 +21,10 @@ type Tier interface {
 
 // tier moves a blob from or to a remote. It returns false if the blob stays local.
 func (x *Converter) tier(ctx context.Context, b cluster.BlobID, f *Form, cold bool) (handled bool) {
+	if f.Unverified && x.c.CopyImported { // a refresh added it after this conversion began
+		x.count(b, 0, cluster.EIO.Errorf("the imported data is not verified yet: repeat `hawser dataset import --copy`"))
+		return true
+	}
 	if f.Imported && x.c.CopyImported || f.Remote != 0 && !f.Imported && x.c.Remote == 0 {
 		code, copies := f.recalled(cluster.Class{Copies: x.c.Copies, Code: x.c.Code})
 		n, err := x.r.recode(ctx, b, code, copies, &x.c.Disk, true)

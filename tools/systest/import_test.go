@@ -1,13 +1,16 @@
 package systest
 
 import (
+	"context"
 	"crypto/md5"
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"os/exec"
 	"strings"
 	"testing"
 
+	"github.com/hawserfs/hawser/internal/objstore/s3test"
 	"github.com/hawserfs/hawser/internal/testtier"
 )
 
@@ -54,6 +57,15 @@ func TestImport(t *testing.T) {
 	run("sealed (files: 6,", "dataset", "import", "s3://bucket/set", "/main/set")
 	run("in use", "remote", "remove", "lake")
 	a.run(testtier.Guard, verify("dir/large", "dir/a b+é", "empty")+"head -c 1 changes; touch new 2>&1 | grep Read-only")
+	run("verified: 15 MiB, skipped: 0", "dataset", "import", "lake:set", "/main/set", "--verify")
+	a.run(testtier.Guard, "cd /mnt/nfs/main; cp set/dir/large mine; cmp set/dir/large mine; sync")
+	if out := c.must(first, "file", "/main/mine"); strings.Contains(out, "imported") {
+		t.Errorf("a client's copy depends on the bucket:\n%s", out)
+	}
+	empty := s3test.StartOn(t, s3test.Host{Addr: r.addr + ":9002", Dial: c.lab.Dial, Command: func(program string, args ...string) *exec.Cmd {
+		return r.command(context.Background(), program, args...)
+	}})
+	run("no such object", "remote", "set", "lake", "--endpoint", empty.Endpoint, "--credentials-file", empty.CredentialsFile)
 	c.must(second, "dataset", "warm", "/main/set/dir")
 
 	r.Stop()
@@ -80,7 +92,7 @@ func TestImport(t *testing.T) {
 	c.kill(leader)
 	c.start(leader)
 	c.waitOutput(first, ": done", "dataset", "status", "/main/set")
-	run("added: 1, replaced: 1, removed: 1", "dataset", "status", "/main/set")
+	run("added: 1, replaced: 1, removed: 1, verified: 6.0 MiB", "dataset", "status", "/main/set")
 	r.Stop()
 	for _, k := range []*client{a, b} {
 		k.run(testtier.Guard, "ls /mnt/nfs/main/set; "+verify("changes", "added", "late", "dir/large")+"test ! -e gone; cd /; umount /mnt/nfs")

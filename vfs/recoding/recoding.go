@@ -45,6 +45,9 @@ func (v View) Form(id cluster.BlobID) (f recode.Form, ok bool) {
 		Stored: b.Stored, Len: b.Len, CRC: b.CRC, Code: set.Code, Copies: set.Copies, Disk: set.Disk, Set: b.Set, Members: set.Members, Queued: b.Queued,
 		Remote: b.Remote, Imported: b.Kind == volume.Imported,
 	}
+	if f.Imported {
+		_, f.Unverified = v.Unverified(id)
+	}
 	owners, known := v.Owners(&b)
 	f.Known = known
 	for _, ino := range owners {

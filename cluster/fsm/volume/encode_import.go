@@ -15,6 +15,10 @@ func (p *ImportPass) appendHead(dst []byte, items int) []byte {
 func (p *ImportPass) decodeHead(d *codec.Dec) (items int) {
 	p.Fence.decode(d)
 	p.Root, p.Number = cluster.Ino(d.Uvarint()), d.Uvarint()
+	return decodeImportCount(d)
+}
+
+func decodeImportCount(d *codec.Dec) (items int) {
 	if items = d.Count(1); items > MaxImportBatch {
 		d.Fail()
 		return 0

@@ -15,6 +15,7 @@ const (
 	optionNonDirectory  option = 'N'
 	optionReserve       option = 'R'
 	optionCountReserved option = 'S'
+	optionCorrupt       option = 'X'
 )
 
 func (o option) appendIf(dst []byte, present bool) []byte {

@@ -16,16 +16,18 @@ import (
 const (
 	KindImportObjects fsm.Kind = 96
 	KindPruneImport   fsm.Kind = 97
+	KindRecordSums    fsm.Kind = 98
 )
 
 func init() {
 	register(KindImportObjects, command(applyImportObjects))
 	register(KindPruneImport, command(applyPruneImport))
+	register(KindRecordSums, command(applyRecordSums))
 }
 
 // The limits of the import commands.
 const (
-	MaxImportBatch = 256           // objects or paths
+	MaxImportBatch = 256           // objects, paths or blobs
 	MaxImportKey   = maxObjectName // bytes in a key or an ETag
 	MaxImportPath  = MaxImportKey + cluster.MaxName
 )

@@ -39,9 +39,10 @@ type ObjectSource struct {
 // An Object locates the bytes of a remote blob.
 type Object struct {
 	ObjectSource
-	Offset uint64   // of the blob in the object
-	Len    uint32   // of the blob
-	Sums   []uint32 // CRC32C of each ObjectChunk of an offloaded blob; nil for an imported one
+	Offset  uint64   // of the blob in the object
+	Len     uint32   // of the blob
+	Sums    []uint32 // CRC32C of each ObjectChunk; nil for an imported blob until it is verified
+	Corrupt bool     // the imported object did not match its ETag
 }
 
 // Imported reports whether the object belongs to someone else.
@@ -58,17 +59,22 @@ func (o *Object) valid() bool {
 	if o.Remote == 0 || o.Key == "" || max(len(o.Key), len(o.ETag)) > maxObjectName || o.Len == 0 || o.Len > cluster.MaxBlob {
 		return false
 	}
+	complete := len(o.Sums) == int(o.Len+ObjectChunk-1)/ObjectChunk
 	if o.Imported() {
-		return len(o.Sums) == 0
+		return len(o.Sums) == 0 || complete
 	}
-	return o.Offset == 0 && len(o.Sums) == int(o.Len+ObjectChunk-1)/ObjectChunk
+	return o.Offset == 0 && complete
 }
 
 func appendObject(dst []byte, o *Object) []byte {
 	dst = codec.AppendString(codec.AppendString(codec.AppendUvarint(dst, uint64(o.Remote)), o.Key), o.ETag)
 	dst = codec.AppendUvarint(codec.AppendUvarint(dst, o.Offset), uint64(o.Len))
-	dst = codec.AppendUvarint(dst, uint64(len(o.Sums)))
-	for _, sum := range o.Sums {
+	return appendSums(dst, o.Sums)
+}
+
+func appendSums(dst []byte, sums []uint32) []byte {
+	dst = codec.AppendUvarint(dst, uint64(len(sums)))
+	for _, sum := range sums {
 		dst = codec.AppendUint32(dst, sum)
 	}
 	return dst
@@ -77,15 +83,21 @@ func appendObject(dst []byte, o *Object) []byte {
 func decodeObject(d *codec.Dec) (o Object) {
 	o.Remote, o.Key, o.ETag = cluster.RemoteID(d.Uvarint32()), d.String(maxObjectName), d.String(maxObjectName)
 	o.Offset, o.Len = d.Uvarint(), d.Uvarint32()
-	for range d.Count(4) {
-		o.Sums = append(o.Sums, d.Uint32())
-	}
+	o.Sums = decodeSums(d)
 	return o
+}
+
+func decodeSums(d *codec.Dec) (sums []uint32) {
+	for range d.Count(4) {
+		sums = append(sums, d.Uint32())
+	}
+	return sums
 }
 
 func parseObject(val []byte) (Object, bool) {
 	d := codec.NewDec(val)
 	o := decodeObject(&d)
+	o.Corrupt = optionCorrupt.take(&d)
 	return o, d.Done() == nil && o.valid()
 }
 

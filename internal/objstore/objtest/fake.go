@@ -193,3 +193,13 @@ func (f *Fake) Delete(ctx context.Context, key string) error {
 		return nil
 	})
 }
+
+// Digest implements objstore.Digester.
+func (f *Fake) Digest(ctx context.Context, key, etag string) (objstore.Digest, error) {
+	info, err := f.Stat(ctx, key)
+	if err == nil && info.ETag != etag {
+		err = objstore.ErrChanged
+	}
+	data, _ := f.Get(key)
+	return objstore.Digest{Size: info.Size, Known: true, MD5: md5.Sum(data)}, err
+}

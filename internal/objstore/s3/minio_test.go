@@ -30,8 +30,13 @@ func TestMinIO(t *testing.T) {
 
 	data := make([]byte, 32<<20+1)
 	rand.NewChaCha8([32]byte{}).Read(data)
-	if info, err := objstore.PutBytes(t.Context(), s, "large", data); err != nil || !strings.HasSuffix(info.ETag, "-2") {
+	info, err := objstore.PutBytes(t.Context(), s, "large", data)
+	if err != nil || !strings.HasSuffix(info.ETag, "-2") {
 		t.Fatalf("got %+v, %v, want an object of two parts", info, err)
+	}
+	d, err := s.Digest(t.Context(), "large", info.ETag)
+	if ok, _ := d.Matches(bytes.NewReader(data)); err != nil || !d.Known || !ok {
+		t.Errorf("got %+v, %v, want the digest of the data", d, err)
 	}
 	if _, err := open("wrong").Stat(t.Context(), "large"); !errors.Is(err, objstore.ErrDenied) {
 		t.Errorf("with a wrong secret: %v", err)

@@ -91,20 +91,19 @@ func ParseEndpoint(text string) (*url.URL, error) {
 func (s *Store) Close() { s.transport.CloseIdleConnections() }
 
 // Stat implements objstore.Store.
-func (s *Store) Stat(ctx context.Context, key string) (info objstore.Info, err error) {
-	err = s.retry(ctx, request{op: objstore.OpStat, key: key}, func(ctx context.Context) error {
-		o, err := s.core.StatObject(ctx, s.cfg.Bucket, s.cfg.Prefix+key, minio.StatObjectOptions{})
-		if err == nil {
-			info, err = describe(key, o.Size, o.ETag, o.LastModified)
-		}
-		return err
-	})
-	return info, err
+func (s *Store) Stat(ctx context.Context, key string) (objstore.Info, error) {
+	o, err := s.head(ctx, key, 0)
+	if err != nil {
+		return objstore.Info{}, err
+	}
+	return describe(key, o.Size, o.ETag, o.LastModified)
 }
+
+var errNoSize = errors.New("the response has no valid size")
 
 func describe(key string, size int64, etag string, modified time.Time) (objstore.Info, error) {
 	if size < 0 {
-		return objstore.Info{}, errors.New("the response has no valid size")
+		return objstore.Info{}, errNoSize
 	}
 	return objstore.Info{Key: key, Size: size, ETag: etag, Modified: modified}, nil
 }

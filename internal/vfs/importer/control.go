@@ -35,7 +35,7 @@ func MakeRoot(ctx context.Context, v Volume, name string) (cluster.Ino, error) {
 }
 
 // Begin starts an import into an empty directory. Where the same source was imported
-// before, it resumes that import or adds a copy to it; with refresh, it lists the source again.
+// before, it resumes that import or adds a copy or verification; with refresh, it lists the source again.
 func Begin(ctx context.Context, v Volume, spec Spec, refresh bool) error {
 	if _, ok := v.View().Mirror(); ok { // or the job would wait, and run after a promotion
 		return cluster.EROFS.Errorf("the volume is read-only while it is restored or follows backups")
@@ -70,13 +70,14 @@ func (x *Import) plan(spec Spec, refresh, empty bool) error {
 		return cluster.EEXIST.Errorf("the directory is not empty and no import made it: choose a new path")
 	case !same:
 		return cluster.EEXIST.Errorf("the directory holds an import of %q: choose a new path", x.URL)
+	case x.Phase == Copying, x.Phase == Done && (spec.Copy || spec.Verify):
+		x.Phase = Verifying
 	case x.Phase != Done:
-	case spec.Copy:
-		x.Phase = Copying
 	default:
 		return cluster.EEXIST.Errorf("it is already imported: use --refresh to take in changes")
 	}
 	spec.Copy = spec.Copy || same && x.Copy
+	spec.Verify = spec.Verify || same && x.Verify
 	x.Spec, x.Conversion = spec, 0
 	return nil
 }

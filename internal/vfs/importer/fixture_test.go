@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -24,12 +25,14 @@ var errCrash = errors.New("crash")
 
 // A fixture is a volume's state machine without Raft, and a bucket.
 type fixture struct {
-	t       *testing.T
-	machine *fsm.Machine
-	index   uint64
-	crashAt uint64 // the job's command with this index takes effect without a reply, and no later one does
-	bucket  *objtest.Fake
-	spec    Spec
+	t        *testing.T
+	machine  *fsm.Machine
+	index    uint64
+	crashAt  uint64 // the job's command with this index takes effect without a reply, and no later one does
+	bucket   *objtest.Fake
+	spec     Spec
+	reported error
+	mu       sync.Mutex // serializes the job's commands
 }
 
 // newFixture stores objects, given as KEY or KEY=DATA, under the imported prefix.
@@ -81,6 +84,8 @@ func (f *fixture) must(c fsm.Body) {
 }
 
 func (f *fixture) propose(c fsm.Body) (result []byte, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	if f.crashAt == 0 || f.index < f.crashAt {
 		result, err = f.apply(c)
 	}
@@ -139,7 +144,8 @@ func (f *fixture) begin() {
 
 func (f *fixture) attempt() error {
 	open := func(cluster.RemoteID) (objstore.Store, error) { return f.bucket, nil }
-	return durable.NewRun(f, f.record().Job).Do(f.t.Context(), Importer{f, open, func(cluster.RemoteID) {}, f.sleep, slog.New(slog.DiscardHandler)}.Run)
+	report := func(_ cluster.RemoteID, err error) { f.reported = err }
+	return durable.NewRun(f, f.record().Job).Do(f.t.Context(), Importer{f, open, func(cluster.RemoteID) {}, report, f.sleep, slog.New(slog.DiscardHandler)}.Run)
 }
 
 // finish runs the import to its end, and expects a sealed tree.

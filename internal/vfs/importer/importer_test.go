@@ -69,7 +69,7 @@ func TestRefreshKeepsClientFiles(t *testing.T) {
 	root := f.spec.Root
 	f.must(volume.Clone{Src: f.ino("cut"), Dst: f.ino("cloned"), Len: 2})
 	f.must(volume.SetAttr{Ino: f.ino("cut"), Attr: cluster.SetAttr{Mask: cluster.SetSize, Size: 1}})
-	f.must(volume.SetAttr{Ino: f.ino("chmod"), Attr: cluster.SetAttr{Mask: cluster.SetMode, Mode: 0o600}})
+	f.must(volume.SetAttr{Ino: f.ino("chmod"), Attr: cluster.SetAttr{Mask: cluster.SetMode | cluster.SetUID, UID: 7, Mode: 0o600}})
 	f.must(volume.Rename{FromDir: root, FromName: "moved", ToDir: root, ToName: "saved"})
 	f.must(volume.Create{Dir: f.ino("d"), Name: "notes", Type: cluster.TypeRegular, Gen: 1})
 	f.must(volume.Create{Dir: root, Name: "link", Type: cluster.TypeSymlink, Target: "..", Gen: 1})
@@ -77,6 +77,9 @@ func TestRefreshKeepsClientFiles(t *testing.T) {
 	want := []string{"cut:1", "cloned:2", "saved:1", "chmod=2", "d/notes:0", "link:2"}
 	if c := f.refresh(want...); c.Skipped != 2 || c.Removed != 1 {
 		t.Errorf("got %+v", c)
+	}
+	if a, _ := f.View().Inode(f.ino("chmod")); a.Mode != 0o600 || a.UID != 7 {
+		t.Errorf("the replaced file has mode %o and owner %d, want 600 and 7", a.Mode, a.UID)
 	}
 	// The state machine decides by itself, because a client can write after the job has looked.
 	f.unseal()
@@ -113,6 +116,17 @@ func TestBadListingChangesNothing(t *testing.T) {
 			t.Errorf("got %v, want %v and the file still sealed", err, want)
 		}
 	}
+}
+
+func TestMarkersAloneRemoveNothing(t *testing.T) {
+	f := newFixture(t, "f=1")
+	f.refresh("f=1")
+	f.fill("", "dir/", "../skipped=1")
+	f.begin()
+	if err := f.attempt(); !errors.Is(err, cluster.ENOENT) {
+		t.Errorf("got %v, want ENOENT", err)
+	}
+	f.expect("f:1")
 }
 
 func TestResumeAtPage(t *testing.T) {

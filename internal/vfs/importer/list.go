@@ -3,6 +3,7 @@ package importer
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -29,7 +30,7 @@ func CheckSource(ctx context.Context, s objstore.Store, spec Spec) error {
 }
 
 func errEmpty(spec Spec) error {
-	return cluster.ENOENT.Errorf("there are no objects under %q", spec.URL)
+	return cluster.ENOENT.Errorf("there are no objects to import under %q", spec.URL)
 }
 
 // listPage imports the next page of objects.
@@ -42,7 +43,10 @@ func (r *run) listPage(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if len(page) == 0 && len(r.After) == 0 { // a wrong server must not empty the tree
+	objects := r.importable(page)
+	r.Found = r.Found || slices.ContainsFunc(objects, func(o volume.ImportedObject) bool { return !strings.HasSuffix(o.Path, "/") })
+	// A wrong server or an emptied bucket must not empty the tree, even if directory markers remain.
+	if len(page) == 0 && len(r.After) == 0 || r.Pass > 1 && !more && !r.Found {
 		return errEmpty(r.Spec)
 	}
 	if err := r.unseal(ctx); err != nil {
@@ -54,7 +58,7 @@ func (r *run) listPage(ctx context.Context) error {
 	if !more {
 		r.Phase = Pruning
 	}
-	return r.create(ctx, r.importable(page))
+	return r.create(ctx, objects)
 }
 
 // importable returns the objects that can become files or directories, and reports the others.

@@ -37,21 +37,9 @@ type pruner struct {
 	files  uint64   // among paths
 }
 
-// walk visits a directory's entries, children first. No iterator stays open during a commit.
+// walk visits a directory's entries, children first.
 func (p *pruner) walk(ctx context.Context, dir cluster.Ino, name string) error {
-	for cookie, end := uint64(0), false; !end && ctx.Err() == nil; {
-		var entries []volume.Dirent
-		end = p.Volume.View().ReadDir(dir, cookie, func(e *volume.Dirent) bool {
-			entries, cookie = append(entries, *e), e.Cookie
-			return len(entries) < volume.MaxImportBatch
-		})
-		for _, e := range entries {
-			if err := p.visit(ctx, e, path.Join(name, e.Name)); err != nil {
-				return err
-			}
-		}
-	}
-	return ctx.Err()
+	return p.eachEntry(ctx, dir, func(e volume.Dirent) error { return p.visit(ctx, e, path.Join(name, e.Name)) })
 }
 
 func (p *pruner) visit(ctx context.Context, e volume.Dirent, name string) error {

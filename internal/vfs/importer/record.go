@@ -1,6 +1,6 @@
 // Package importer presents the objects under a prefix of a remote as a sealed tree. An
 // import is a durable job: it lists the objects, prunes the files whose objects are gone,
-// seals the tree and, if asked, copies the data. It holds one page of objects at a time.
+// seals the tree and, if asked, verifies and copies the data. It holds one page of objects at a time.
 package importer
 
 import (
@@ -32,7 +32,8 @@ type Spec struct {
 	Prefix string           `json:"prefix"` // within the remote
 	Root   cluster.Ino      `json:"root"`
 	Copy   bool             `json:"copy"`
-	Pass   uint64           `json:"pass"` // set by Begin
+	Verify bool             `json:"verify,omitempty"` // Copy implies it
+	Pass   uint64           `json:"pass"`             // set by Begin
 
 	// For display.
 	URL  string `json:"url"`
@@ -44,11 +45,12 @@ type Phase string
 
 // The phases, in order.
 const (
-	Listing Phase = "listing"
-	Pruning Phase = "pruning"
-	Sealing Phase = "sealing"
-	Copying Phase = "copying"
-	Done    Phase = "done"
+	Listing   Phase = "listing"
+	Pruning   Phase = "pruning"
+	Sealing   Phase = "sealing"
+	Verifying Phase = "verifying"
+	Copying   Phase = "copying"
+	Done      Phase = "done"
 )
 
 // Counts are the results of the latest import or refresh.
@@ -60,6 +62,8 @@ type Counts struct {
 	Removed  uint64 `json:"removed"`
 	Copied   uint64 `json:"copied_bytes"`
 	Skipped  uint64 `json:"skipped"`
+	Verified uint64 `json:"verified_bytes,omitempty"`
+	NoDigest uint64 `json:"without_digest,omitempty"` // verified objects whose first read is the reference
 	// SkippedKeys are the first of the skipped objects.
 	SkippedKeys []SkippedKey `json:"skipped_keys,omitempty"`
 }
@@ -75,6 +79,7 @@ type Cursor struct {
 	Phase Phase `json:"phase"`
 	Counts
 	After      []byte `json:"after,omitempty"`      // the last key that was listed
+	Found      bool   `json:"found,omitempty"`      // the listing had an object that can be a file
 	Blocked    bool   `json:"blocked,omitempty"`    // a directory had the name of an object
 	Relisted   bool   `json:"relisted,omitempty"`   // see run.prune
 	Conversion uint64 `json:"conversion,omitempty"` // that copies the data

@@ -23,6 +23,7 @@ type Importer struct {
 	Volume    Volume
 	Open      func(cluster.RemoteID) (objstore.Store, error)
 	Refreshed func(cluster.RemoteID)                    // called when a refresh has finished
+	Report    func(cluster.RemoteID, error)             // called for a missing, changed or corrupt object
 	Sleep     func(context.Context, time.Duration) bool // wait.Sleep, except in tests
 	Logger    *slog.Logger
 }
@@ -69,6 +70,8 @@ func (r *run) step(ctx context.Context) error {
 		return r.prune(ctx)
 	case Sealing:
 		return r.seal(ctx)
+	case Verifying:
+		return r.verify(ctx)
 	case Copying:
 		return r.copy(ctx)
 	}
@@ -104,4 +107,21 @@ func (r *run) poll(ctx context.Context, check func() (done bool, _ error)) error
 			return ctx.Err()
 		}
 	}
+}
+
+// eachEntry visits the entries of a directory. No iterator stays open during a visit.
+func (r *run) eachEntry(ctx context.Context, dir cluster.Ino, visit func(volume.Dirent) error) error {
+	for cookie, end := uint64(0), false; !end && ctx.Err() == nil; {
+		var entries []volume.Dirent
+		end = r.Volume.View().ReadDir(dir, cookie, func(e *volume.Dirent) bool {
+			entries, cookie = append(entries, *e), e.Cookie
+			return len(entries) < volume.MaxImportBatch
+		})
+		for _, e := range entries {
+			if err := visit(e); err != nil {
+				return err
+			}
+		}
+	}
+	return ctx.Err()
 }

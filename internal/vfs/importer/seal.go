@@ -41,8 +41,8 @@ func (r *run) seal(ctx context.Context) error {
 	if err := r.Volume.Commit(ctx, volume.BeginSeal{Dir: r.Root, Path: r.Path}); err != nil {
 		return fmt.Errorf("seal the tree: %w", err)
 	}
-	if r.Phase = Done; r.Copy {
-		r.Phase = Copying
+	if r.Phase = Done; r.Copy || r.Verify {
+		r.Phase = Verifying
 	}
 	return r.poll(ctx, func() (bool, error) {
 		s, err := ownSeal(r.Volume.View(), r.Root)

@@ -11,5 +11,7 @@ import (
 
 // runImport is the Handler of importer.JobType.
 func (cfg *Config) runImport(ctx context.Context, v *member.Volume, r *durable.Run) error {
-	return importer.Importer{Volume: v, Open: cfg.Remotes.OpenForJob, Refreshed: cfg.Remotes.Refreshed, Sleep: wait.Sleep, Logger: cfg.Logger}.Run(ctx, r)
+	return importer.Importer{
+		Volume: v, Open: cfg.Remotes.OpenForJob, Refreshed: cfg.Remotes.Refreshed, Report: cfg.Remotes.Report, Sleep: wait.Sleep, Logger: cfg.Logger,
+	}.Run(ctx, r)
 }

@@ -70,6 +70,12 @@ func (p *Pool) OpenForJob(id cluster.RemoteID) (objstore.Store, error) {
 	return p.open(store{pool: p, id: id, limited: true})
 }
 
+// Throttle counts a request of n bytes against the rate limit of a remote's jobs, and waits as a job would.
+func (p *Pool) Throttle(ctx context.Context, id cluster.RemoteID, n int) error {
+	_, err := store{pool: p, id: id, limited: true}.admit(ctx, n)
+	return err
+}
+
 func (p *Pool) open(s store) (objstore.Store, error) {
 	if _, err := p.client(s.id); err != nil {
 		return nil, err
@@ -177,6 +183,16 @@ func (s store) Stat(ctx context.Context, key string) (objstore.Info, error) {
 		return objstore.Info{}, err
 	}
 	return c.Stat(ctx, key)
+}
+
+var _ objstore.Digester = store{}
+
+func (s store) Digest(ctx context.Context, key, etag string) (objstore.Digest, error) {
+	c, err := s.admit(ctx, 0)
+	if err != nil {
+		return objstore.Digest{}, err
+	}
+	return c.Digest(ctx, key, etag)
 }
 
 func (s store) List(ctx context.Context, prefix, after string, limit int) ([]objstore.Info, bool, error) {

@@ -140,7 +140,7 @@ func (m *Mover) move(ctx context.Context, b *volume.Blob, remote cluster.RemoteI
 		return err
 	}
 	defer m.unannounced.Store(true)
-	c.Object = volume.Object{ObjectSource: volume.ObjectSource{Remote: remote, Key: m.Prefix.key(c.To)}, Len: b.Len, Sums: chunkSums(data)}
+	c.Object = volume.Object{ObjectSource: volume.ObjectSource{Remote: remote, Key: m.Prefix.key(c.To)}, Len: b.Len, Sums: ChunkSums(data)}
 	if err := m.upload(ctx, &c.Object, data); err != nil {
 		w.Finish(c.To)
 		m.backOff(remote)

@@ -15,8 +15,11 @@ import (
 	"github.com/hawserfs/hawser/internal/vfs/adapter"
 )
 
-// ErrChecksum means that a remote returned other bytes than those uploaded.
+// ErrChecksum means that a remote returned other bytes than those uploaded or verified.
 var ErrChecksum = errors.New("the data does not match its checksum")
+
+// ErrETag means that an imported object does not have the digest in its ETag.
+var ErrETag = errors.New("the data does not match its ETag")
 
 // An Opener returns the store of a remote.
 type Opener func(cluster.RemoteID) (objstore.Store, error)
@@ -53,7 +56,9 @@ func (r Reader) ReadObject(ctx context.Context, o *volume.Object, off uint32, ds
 	store, err := r.Open(o.Remote)
 	switch {
 	case err != nil:
-	case o.Imported():
+	case o.Corrupt:
+		err = fmt.Errorf("object %q: %w", o.Key, ErrETag)
+	case len(o.Sums) == 0:
 		err = store.Read(ctx, o.Key, o.ETag, int64(o.Offset)+int64(off), dst)
 	default:
 		if err = readVerified(ctx, store, o, off, dst); errors.Is(err, ErrChecksum) {
@@ -83,7 +88,7 @@ func (r Reader) report(remote cluster.RemoteID, err error) {
 
 // Verify checks the size and version of a blob's object or, if data is set, reads the blob.
 func (r Reader) Verify(ctx context.Context, o *volume.Object, data bool) error {
-	if data {
+	if data || o.Corrupt {
 		buf := bufpool.Get(int(o.Len))
 		defer buf.Release()
 		return r.ReadObject(ctx, o, 0, buf.B)
@@ -101,11 +106,11 @@ func (r Reader) Verify(ctx context.Context, o *volume.Object, data bool) error {
 
 // Damaged reports whether err is the fault of one object rather than of its remote.
 func Damaged(err error) bool {
-	return errors.Is(err, ErrChecksum) || errors.Is(err, objstore.ErrNotFound) ||
+	return errors.Is(err, ErrChecksum) || errors.Is(err, ErrETag) || errors.Is(err, objstore.ErrNotFound) ||
 		errors.Is(err, objstore.ErrChanged) || errors.Is(err, objstore.ErrArchived)
 }
 
-// readVerified reads the whole chunks around a range of an offloaded blob and checks them.
+// readVerified reads the whole chunks around a range of a blob and checks them.
 func readVerified(ctx context.Context, store objstore.Store, o *volume.Object, off uint32, dst []byte) error {
 	const chunk = volume.ObjectChunk
 	first, end := off/chunk, (off+uint32(len(dst))+chunk-1)/chunk
@@ -115,10 +120,10 @@ func readVerified(ctx context.Context, store objstore.Store, o *volume.Object, o
 		defer buf.Release()
 		data = buf.B
 	}
-	if err := store.Read(ctx, o.Key, "", int64(start), data); err != nil {
+	if err := store.Read(ctx, o.Key, o.ETag, int64(o.Offset)+int64(start), data); err != nil {
 		return err
 	}
-	if !slices.Equal(chunkSums(data), o.Sums[first:end]) {
+	if !slices.Equal(ChunkSums(data), o.Sums[first:end]) {
 		return fmt.Errorf("object %q: %w", o.Key, ErrChecksum)
 	}
 	if len(data) != len(dst) {
@@ -127,7 +132,8 @@ func readVerified(ctx context.Context, store objstore.Store, o *volume.Object, o
 	return nil
 }
 
-func chunkSums(data []byte) (sums []uint32) {
+// ChunkSums returns the volume.Object.Sums of data.
+func ChunkSums(data []byte) (sums []uint32) {
 	for chunk := range slices.Chunk(data, volume.ObjectChunk) {
 		sums = append(sums, checksum.Sum(chunk))
 	}

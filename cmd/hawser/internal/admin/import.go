@@ -18,6 +18,7 @@ type ImportRequest struct {
 	Source string `json:"source"` // s3://BUCKET/PREFIX or REMOTE:PREFIX
 	FilePath
 	Copy    bool `json:"copy,omitempty"`
+	Verify  bool `json:"verify,omitempty"`
 	Refresh bool `json:"refresh,omitempty"`
 }
 
@@ -27,6 +28,7 @@ type Import struct {
 	Phase     importer.Phase `json:"phase"`
 	Cancelled bool           `json:"cancelled,omitempty"`
 	Copy      bool           `json:"copy"`
+	Verify    bool           `json:"verify"`
 	Refresh   bool           `json:"refresh"`
 	importer.Counts
 	Error    string `json:"last_error,omitempty"`

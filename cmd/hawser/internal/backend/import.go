@@ -33,7 +33,7 @@ func (b *Backend) beginImport(ctx context.Context, name string, req admin.Import
 	if err != nil {
 		return err
 	}
-	spec := importer.Spec{Remote: r.ID, Prefix: prefix, URL: r.URL() + prefix, Path: bytename.Escape(name), Copy: req.Copy}
+	spec := importer.Spec{Remote: r.ID, Prefix: prefix, URL: r.URL() + prefix, Path: bytename.Escape(name), Copy: req.Copy, Verify: req.Verify}
 	if len(spec.Path) > volume.MaxSealPath {
 		return cluster.EINVAL.Errorf("the path of a dataset is limited to %d bytes", volume.MaxSealPath)
 	}
@@ -76,6 +76,6 @@ func describeImport(v volume.View, dir cluster.Ino) *admin.Import {
 	}
 	return &admin.Import{
 		Source: x.URL, Phase: x.Phase, Cancelled: !x.Active() && x.Phase != importer.Done, Copy: x.Copy, Refresh: x.Pass > 1,
-		Counts: x.Counts, Error: x.Job.Error, Failures: x.Job.Failures,
+		Verify: x.Verify || x.Copy, Counts: x.Counts, Error: x.Job.Error, Failures: x.Job.Failures,
 	}
 }

@@ -29,7 +29,8 @@ func (s *shared) datasetImport() *cobra.Command {
 	}
 	client := s.admin(cmd)
 	var req admin.ImportRequest
-	cmd.Flags().BoolVar(&req.Copy, "copy", false, "store the data in the cluster, now and at each refresh")
+	cmd.Flags().BoolVar(&req.Copy, "copy", false, "verify the data and store it in the cluster, now and at each refresh")
+	cmd.Flags().BoolVar(&req.Verify, "verify", false, "check each object against its ETag and record checksums for later reads, now and at each refresh")
 	cmd.Flags().BoolVar(&req.Refresh, "refresh", false, "update an earlier import: add, replace and remove files to match the bucket")
 	noWait := cmd.Flags().Bool("no-wait", false, "return at once; see the progress with hawser dataset status")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -109,6 +110,12 @@ func importLine(x *admin.Import) string {
 	line := fmt.Sprintf("import of %s: %s (objects: %d, size: %s", quoteUnprintable(x.Source), state, x.Files, humanize.IBytes(x.Bytes))
 	if x.Refresh {
 		line += fmt.Sprintf(", added: %d, replaced: %d, removed: %d", x.Added, x.Replaced, x.Removed)
+	}
+	if x.Verify {
+		line += ", verified: " + humanize.IBytes(x.Verified)
+	}
+	if x.NoDigest > 0 {
+		line += fmt.Sprintf(", objects without a digest: %d", x.NoDigest)
 	}
 	if x.Copy {
 		line += ", copied: " + humanize.IBytes(x.Copied)

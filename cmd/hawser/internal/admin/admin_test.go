@@ -296,7 +296,7 @@ func TestClose(t *testing.T) {
 	if err := <-answer; err == nil {
 		t.Error("the client of an ended request got no error")
 	}
-	if err := c.Init(t.Context(), InitRequest{}); err == nil || !strings.Contains(err.Error(), "hawser server") {
+	if _, err := c.Status(t.Context()); err == nil || !strings.Contains(err.Error(), "hawser server") {
 		t.Errorf("after Close: %v", err)
 	}
 }

@@ -32,8 +32,8 @@ func TestTrace(t *testing.T) {
 					t.Errorf("%s: got %v and blobs %v, ending in %v (%v); want %v and %d blobs", what, trace.Spent, trace.Blobs, last, err, want, blobs)
 				}
 			}
-			e.blobs.fail = func() error { time.Sleep(3); return nil }
-			e.blobs.group.faults(func([]byte) fault { time.Sleep(5); return none })
+			e.blobs.fail = func() error { time.Sleep(3 * time.Nanosecond); return nil }
+			e.blobs.group.faults(func([]byte) fault { time.Sleep(5 * time.Nanosecond); return none })
 			check("write", spent{optrace.Stores: 3, optrace.Raft: 5}, 1, func(r *vfs.Request) error {
 				_, _, err := e.Write(r, f, 0, fill('x', 100_000), vfs.FileSync)
 				return err

@@ -13,14 +13,14 @@ func TestNestedPhases(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var tr Trace
 		tr.Start(netip.Addr{})
-		time.Sleep(1)
+		time.Sleep(1 * time.Nanosecond)
 		tr.Enter(Stores)
-		time.Sleep(10)
+		time.Sleep(10 * time.Nanosecond)
 		func() {
 			defer tr.Enter(tr.Enter(Raft))
-			time.Sleep(100)
+			time.Sleep(100 * time.Nanosecond)
 		}()
-		time.Sleep(10)
+		time.Sleep(10 * time.Nanosecond)
 		tr.Enter(Other)
 		if want := [NumPhases]time.Duration{Queue: 1, Stores: 20, Raft: 100}; tr.Spent != want {
 			t.Errorf("got %v, want %v", tr.Spent, want)

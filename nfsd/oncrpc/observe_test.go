@@ -16,7 +16,7 @@ func TestSlowClientIsTransferTime(t *testing.T) {
 		handler := HandlerFunc(func(call *Call, _ *xdr.Encoder) AcceptStat {
 			call.Trace.Describe(optrace.V3, nil, optrace.File{})
 			call.Trace.Enter(optrace.Raft)
-			time.Sleep(10)
+			time.Sleep(10 * time.Nanosecond)
 			return Success
 		})
 		observed := make(chan spent, 1)
@@ -30,9 +30,9 @@ func TestSlowClientIsTransferTime(t *testing.T) {
 		for range 2 { // the second call reuses the trace
 			call := record(callBody(1, 1, 0, 1))
 			write(t, client, call[:20])
-			time.Sleep(1)
+			time.Sleep(1 * time.Nanosecond)
 			write(t, client, call[20:])
-			time.Sleep(110)
+			time.Sleep(110 * time.Nanosecond)
 			readRecord(t, client)
 			if got, want := <-observed, (spent{optrace.Raft: 10, optrace.Transfer: 101}); got != want {
 				t.Errorf("got %v, want %v", got, want)

@@ -172,7 +172,7 @@ func TestTimeline(t *testing.T) {
 	both := monitor.History{Step: step, Nodes: []monitor.NodeHistory{{Node: "a", Points: read(0, 1)}, {Node: "b", Points: read(0, 2)}}}
 	tl.add(both, start)
 	tl.add(both, start) // queries overlap
-	now := start.Add(25*time.Second)
+	now := start.Add(25 * time.Second)
 	tl.add(monitor.History{Step: step, Nodes: []monitor.NodeHistory{{Node: "a", Points: read(2, 5)}}, Missing: []monitor.Missing{{Node: "b"}}}, now)
 	if got := chartSpecs[0].lines[0].values(tl.window(now)); len(got) != 25 || !slices.Equal(got[21:], []float64{gap, 3, gap, 5}) {
 		t.Errorf("got %v, want four minutes that end in 3, a gap and 5", got)

@@ -54,6 +54,8 @@ test test-full test-short latency: export RAPID_SEED ?= 1
 ## test: the gate: install what the tests need, then run unit, race, simulator and short kernel-client tests
 test: export GORACE ?= atexit_sleep_ms=0
 test: export GOGC ?= 300
+# One package more than there are CPUs, because many tests wait for timers.
+test: GOTEST += -p $(shell echo $$(($$(nproc) + 1)))
 test: packages
 	$(GOTEST) -timeout 30m -race $(filter-out $(shell $(GO) list $(NORACE_IN)),$(CONCURRENT))
 	$(GOTEST) -timeout 30m -race -skip '$(NORACE)' $(NORACE_IN)

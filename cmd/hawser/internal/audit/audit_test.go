@@ -63,6 +63,7 @@ func TestRedaction(t *testing.T) {
 		{`{"Token":" hidden\n"}`, `bad token "hidden"`},
 		{`{"a":[{"private_key":{"pem":["hidden"]}}]}`, "hidden"},
 		{`{"token":"hidden"`, ""},
+		{`{"dest":"s3://id:hidden/x@bucket/a"}`, `bad URL "s3://id:hidden/x@bucket/a"`},
 		{`{"address":"hawser1_AAAAAAAAAAAAAAAAAAAAhidden"}`, "lookup hawser1_AAAAAAAAAAAAAAAAAAAAhidden"},
 		{`{"name":"-----BEGIN EC PRIVATE KEY-----\nhidden"}`, ""},
 		{`{"token":"hidden","z":"` + strings.Repeat("x", 2*maxRequest) + `"}`, ""},

@@ -20,7 +20,7 @@ func (m *mount) readObject(ctx context.Context, o *volume.Object, off uint32, ds
 	if !wholeObject(o) || len(dst) == int(o.Len) {
 		return m.sys.cfg.Objects.ReadObject(ctx, o, off, dst)
 	}
-	key := fmt.Sprintf("%q %q %d", o.Key, o.ETag, o.Len)
+	key := fmt.Sprintf("%q %q %d %v %v", o.Key, o.ETag, o.Len, o.Sums, o.Corrupt) // another import may be unverified
 	data, err, _ := m.sys.gate(o.Remote).whole.Do(key, func() (any, error) {
 		data := make([]byte, o.Len)
 		return data, m.sys.cfg.Objects.ReadObject(ctx, o, 0, data)

@@ -39,15 +39,12 @@ type attempt struct {
 func (r *Runner) Run(ctx context.Context) {
 	r.running, r.ended = map[volume.JobKey]attempt{}, make(chan volume.JobKey)
 	defer r.wg.Wait()
-	changed := make(chan struct{}, 1)
+	changed := wait.NewSignal()
 	defer r.Subscribe(func(_ uint64, events []any) {
 		for _, e := range events {
 			switch e.(type) {
 			case volume.EventJobs, fsm.Restored:
-				select {
-				case changed <- struct{}{}:
-				default:
-				}
+				changed.Notify()
 			}
 		}
 	})()

@@ -108,7 +108,7 @@ BASELINE := testdata/api/v1
 compat: packages build $(BIN)/apidiff
 	xz -dc $(BASELINE)/go.apidiff.xz >$(BIN)/v1.apidiff
 	$(BIN)/apidiff -m -incompatible $(BIN)/v1.apidiff $$($(GO) list -m) 2> >(grep -v '^Ignoring internal' >&2) | { ! grep .; }
-	$(GO) run ./cmd/hawser/internal/surface | LC_ALL=C comm -13 - $(BASELINE)/names.txt | sed 's/^/removed: /' | { ! grep .; }
+	$(GO) run ./cmd/hawser/internal/gen/surface | LC_ALL=C comm -13 - $(BASELINE)/names.txt | sed 's/^/removed: /' | { ! grep .; }
 	$(GO) tool nm $(BIN)/hawser | { ! grep rulesOff; }
 
 ## fmt: format the code

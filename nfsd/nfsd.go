@@ -12,9 +12,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hawserfs/hawser/internal/nfsd/portmap"
 	"github.com/hawserfs/hawser/internal/optrace"
 	"github.com/hawserfs/hawser/nfsd/ids"
+	"github.com/hawserfs/hawser/nfsd/internal/portmap"
 	"github.com/hawserfs/hawser/nfsd/internal/sideports"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 )

@@ -17,13 +17,13 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/datastore/recode"
-	"github.com/hawserfs/hawser/internal/bubble"
 	"github.com/hawserfs/hawser/internal/objstore"
-	"github.com/hawserfs/hawser/internal/objstore/objtest"
-	"github.com/hawserfs/hawser/internal/testtier"
-	"github.com/hawserfs/hawser/internal/vfs/tier"
+	"github.com/hawserfs/hawser/internal/testutil/bubble"
+	"github.com/hawserfs/hawser/internal/testutil/objtest"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/vfs"
 	"github.com/hawserfs/hawser/vfs/recoding"
+	"github.com/hawserfs/hawser/vfs/tier"
 )
 
 // A tierEnv is an env with a cold tier. All its remotes share one bucket.

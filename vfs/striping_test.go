@@ -13,8 +13,8 @@ import (
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/datastore/segment"
-	"github.com/hawserfs/hawser/internal/vfs/sets"
 	"github.com/hawserfs/hawser/vfs"
+	"github.com/hawserfs/hawser/vfs/adapter"
 )
 
 var sixNodes = []cluster.NodeID{"n1", "n2", "n3", "n4", "n5", "n6"}
@@ -22,7 +22,7 @@ var sixNodes = []cluster.NodeID{"n1", "n2", "n3", "n4", "n5", "n6"}
 // A site is the data path as one of six nodes sees it. Store i is on node ni and discards its data.
 type site struct {
 	placement.Client
-	sets *sets.Cache
+	sets *adapter.SetCache
 	node cluster.NodeID
 }
 
@@ -60,7 +60,7 @@ func newRoamingEnv(t *testing.T, class cluster.Class) *roamingEnv {
 		e.group.do(t, volume.PutReplicaSet{Set: volume.ReplicaSet{Members: m, Copies: 1, Code: code21}})
 	}
 	for _, n := range sixNodes {
-		s := site{sets: sets.New(e.view), node: n}
+		s := site{sets: adapter.NewSetCache(e.view), node: n}
 		e.nodes[n] = placement.New(placement.Config{Map: s, Client: s, Hedge: time.Hour})
 	}
 	e.Placement = e.nodes["n1"]

@@ -6,8 +6,8 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/activity"
-	"github.com/hawserfs/hawser/internal/bubble"
 	"github.com/hawserfs/hawser/internal/optrace"
+	"github.com/hawserfs/hawser/internal/testutil/bubble"
 	"github.com/hawserfs/hawser/vfs"
 )
 

@@ -17,7 +17,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/internal/readlease"
-	"github.com/hawserfs/hawser/internal/testtier"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // A faultyHost is a node's network and clock. A write lock on link holds back its

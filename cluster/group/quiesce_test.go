@@ -10,9 +10,9 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/peer"
-	"github.com/hawserfs/hawser/internal/bubble"
-	"github.com/hawserfs/hawser/internal/memnet"
-	"github.com/hawserfs/hawser/internal/testtier"
+	"github.com/hawserfs/hawser/internal/testutil/bubble"
+	"github.com/hawserfs/hawser/internal/testutil/memnet"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // A meteredHost counts the writes on the connections that a node dials, and can drop them.

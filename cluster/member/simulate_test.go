@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster/peer"
-	"github.com/hawserfs/hawser/internal/bubble"
-	"github.com/hawserfs/hawser/internal/memnet"
+	"github.com/hawserfs/hawser/internal/testutil/bubble"
+	"github.com/hawserfs/hawser/internal/testutil/memnet"
 )
 
 // testNetwork connects test nodes. Outside simulate it is nil, which means TCP.

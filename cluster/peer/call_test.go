@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/internal/testtier"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // echo answers with the request's head and body.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawserfs/hawser/internal/testtier"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 func TestRecoveredID(t *testing.T) {

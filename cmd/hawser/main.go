@@ -10,8 +10,8 @@ import (
 	"syscall"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/gctune"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/logging"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/logging"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/gctune"
 )
 
 // version is set by the Makefile.

@@ -18,8 +18,8 @@ import (
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/internal/memstore"
 	"github.com/hawserfs/hawser/datastore/segment"
-	"github.com/hawserfs/hawser/internal/bubble"
-	"github.com/hawserfs/hawser/internal/memnet"
+	"github.com/hawserfs/hawser/internal/testutil/bubble"
+	"github.com/hawserfs/hawser/internal/testutil/memnet"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 

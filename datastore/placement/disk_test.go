@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/internal/testtier"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 func classed(s SetInfo, disk cluster.DiskClass) SetInfo {

@@ -13,7 +13,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/datastore/checksum"
-	"github.com/hawserfs/hawser/internal/testtier"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 func replace(s *Store, n int) (bool, error) {

@@ -6,8 +6,8 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/hawserfs/hawser/internal/testcert"
-	"github.com/hawserfs/hawser/internal/testtier"
+	"github.com/hawserfs/hawser/internal/testutil/testcert"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/nfsd"
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/internal/bubble"
+	"github.com/hawserfs/hawser/internal/testutil/bubble"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"

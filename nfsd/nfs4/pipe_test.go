@@ -4,7 +4,7 @@ import (
 	"net"
 	"sync"
 
-	"github.com/hawserfs/hawser/internal/bubble"
+	"github.com/hawserfs/hawser/internal/testutil/bubble"
 )
 
 // listen listens on the loopback, or in memory for a test in a bubble.

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawserfs/hawser/internal/bubble"
 	"github.com/hawserfs/hawser/internal/optrace"
+	"github.com/hawserfs/hawser/internal/testutil/bubble"
 	"github.com/hawserfs/hawser/nfsd/xdr"
 )
 

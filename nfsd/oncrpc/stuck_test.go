@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawserfs/hawser/internal/bubble"
+	"github.com/hawserfs/hawser/internal/testutil/bubble"
 	"github.com/hawserfs/hawser/nfsd/xdr"
 )
 

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/hawserfs/hawser/internal/testcert"
+	"github.com/hawserfs/hawser/internal/testutil/testcert"
 	"github.com/hawserfs/hawser/nfsd/xdr"
 )
 

@@ -17,7 +17,7 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 # The tarball holds the prefix as it is. nfpm.yaml maps it to /usr.
 prefix=$work/prefix
-"$GO" run ./cmd/hawser/internal/manual "$prefix/share" "$version"
+"$GO" run ./cmd/hawser/internal/gen/manual "$prefix/share" "$version"
 gzip -9n "$prefix"/share/man/man1/*
 find conf -maxdepth 1 -regex '.*\.\(yaml\|json\)' -exec install -Dm644 -t "$prefix/share/hawser" {} +
 install -Dm644 -t "$prefix/share/doc/hawser" README.md LICENSE

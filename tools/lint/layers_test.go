@@ -14,8 +14,7 @@ import (
 const module = "github.com/hawserfs/hawser/"
 
 // base is what everything may import: types, what counts, and what watches over a
-// Pebble store. So are the packages under the top-level internal/, except those that
-// layerPath assigns to a layer.
+// Pebble store. So are the packages under the top-level internal/, which import no layer.
 var base = []string{"cluster", "cluster/meter", "cluster/background"}
 
 // layers says what each part of the tree may import of the project; the
@@ -27,11 +26,10 @@ var layers = map[string][]string{
 	"internal":           {},
 	"nfsd":               {"vfs"},
 	"nfsd/client":        {},
-	"nfsd/failover":      {"vfs", "cluster/address", "cluster/fsm", "cluster/member"},
 	"nfsd/oncrpc":        {},
 	"nfsd/xdr":           {},
 	"nfsd/proto":         {},
-	"vfs":                {"cluster", "datastore", "vfs"},
+	"vfs":                {"cluster/fsm", "cluster/group", "cluster/peer", "datastore", "vfs"},
 	"vfs/memfs":          {},
 	"vfs/vfstest":        {},
 	"cluster":            {},
@@ -57,7 +55,6 @@ func TestImportsPointDown(t *testing.T) {
 	files := 0
 	walk(t, func(dir, path string, test bool, imports []string) {
 		files++
-		dir = layerPath(dir)
 		for _, imp := range imports {
 			inner, ours := strings.CutPrefix(imp, module)
 			if !ours {
@@ -66,7 +63,6 @@ func TestImportsPointDown(t *testing.T) {
 				}
 				continue
 			}
-			inner = layerPath(inner)
 			if contains(base, inner) || strings.HasPrefix(inner, "internal/") || sameRoom(dir, inner) {
 				continue
 			}
@@ -104,15 +100,6 @@ func TestEveryPackageSaysWhatItIs(t *testing.T) {
 			t.Errorf("package %s has no doc comment", dir)
 		}
 	}
-}
-
-// layerPath maps internal/nfsd/x to nfsd/x and internal/vfs/x to vfs/x, so that the rules
-// of those layers apply to them, both as importers and as imports.
-func layerPath(dir string) string {
-	if covers([]string{"internal/nfsd", "internal/vfs"}, dir) {
-		return strings.TrimPrefix(dir, "internal/")
-	}
-	return dir
 }
 
 // sameRoom allows imports within a package's own subtree, and of a parent by

@@ -11,7 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/datastore/pack"
 	"github.com/hawserfs/hawser/datastore/recode"
-	"github.com/hawserfs/hawser/internal/vfs/adapter"
+	"github.com/hawserfs/hawser/vfs/adapter"
 	"github.com/hawserfs/hawser/vfs/packing"
 	"github.com/hawserfs/hawser/vfs/recoding"
 )

@@ -24,7 +24,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/erasure"
 	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/datastore/segment"
-	"github.com/hawserfs/hawser/internal/vfs/adapter"
+	"github.com/hawserfs/hawser/vfs/adapter"
 	"github.com/hawserfs/hawser/vfs/writer"
 )
 

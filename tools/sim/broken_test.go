@@ -7,7 +7,7 @@ import (
 	_ "unsafe" // for linkname
 
 	_ "github.com/hawserfs/hawser/cluster/fsm/volume"
-	"github.com/hawserfs/hawser/internal/testtier"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/tools/rulebook"
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/datastore/collect"
-	"github.com/hawserfs/hawser/internal/vfs/adapter"
+	"github.com/hawserfs/hawser/vfs/adapter"
 )
 
 // Paces of a node's duties.

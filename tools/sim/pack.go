@@ -8,7 +8,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/datastore/pack"
-	"github.com/hawserfs/hawser/internal/vfs/adapter"
+	"github.com/hawserfs/hawser/vfs/adapter"
 	"github.com/hawserfs/hawser/vfs/packing"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/internal/readlease"
-	"github.com/hawserfs/hawser/internal/testtier"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // A leaseFlaw is a rule of package readlease that a simulation breaks.

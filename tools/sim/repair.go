@@ -11,7 +11,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/collect"
 	"github.com/hawserfs/hawser/datastore/repair"
 	"github.com/hawserfs/hawser/datastore/segment"
-	"github.com/hawserfs/hawser/internal/vfs/adapter"
+	"github.com/hawserfs/hawser/vfs/adapter"
 )
 
 // maxCopies is how many copies all data is to have.

@@ -11,7 +11,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/scrub"
 	"github.com/hawserfs/hawser/datastore/segment"
-	"github.com/hawserfs/hawser/internal/vfs/adapter"
+	"github.com/hawserfs/hawser/vfs/adapter"
 )
 
 // A hurtDisk is a disk some of whose copies are damaged, or gone without anybody

@@ -3,7 +3,7 @@ package sim
 import (
 	"testing"
 
-	"github.com/hawserfs/hawser/internal/testtier"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // TestSnapshots creates, restores and deletes snapshots during crashes and background jobs.

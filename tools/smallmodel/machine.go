@@ -14,7 +14,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/collect"
 	"github.com/hawserfs/hawser/datastore/repair"
-	"github.com/hawserfs/hawser/internal/vfs/adapter"
+	"github.com/hawserfs/hawser/vfs/adapter"
 )
 
 const theGroup cluster.GroupID = 1

@@ -12,7 +12,7 @@ import (
 	_ "github.com/hawserfs/hawser/cluster/fsm/volume"
 	_ "github.com/hawserfs/hawser/datastore/blob"
 	_ "github.com/hawserfs/hawser/datastore/collect"
-	"github.com/hawserfs/hawser/internal/testtier"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/tools/rulebook"
 )
 

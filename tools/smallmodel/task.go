@@ -15,7 +15,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/collect"
 	"github.com/hawserfs/hawser/datastore/repair"
 	"github.com/hawserfs/hawser/datastore/segment"
-	"github.com/hawserfs/hawser/internal/vfs/adapter"
+	"github.com/hawserfs/hawser/vfs/adapter"
 )
 
 // A task is real code that runs in the model: a step of the collector or of

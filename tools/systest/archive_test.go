@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawserfs/hawser/internal/testtier"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // makeArchiveSources builds two local trees: names in several encodings, and special files.

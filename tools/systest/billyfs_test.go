@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hawserfs/hawser/internal/testcert"
-	"github.com/hawserfs/hawser/internal/testtier"
+	"github.com/hawserfs/hawser/internal/testutil/testcert"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // An unprivileged program keeps its open file and its lock, over TLS, through a kill of its node.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawserfs/hawser/internal/testtier"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // TestWriteDelegations has a kernel keep what is delegated to it to write, and give it up

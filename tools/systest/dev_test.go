@@ -3,7 +3,7 @@ package systest
 import (
 	"testing"
 
-	"github.com/hawserfs/hawser/internal/testtier"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // The NFSv3 mount command that `hawser dev` prints works on a machine without a portmapper.

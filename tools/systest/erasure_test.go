@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawserfs/hawser/internal/testtier"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // TestErasure loses any two of six nodes for good, at once, under 4+2 and while a

@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/hawserfs/hawser/internal/objstore"
-	"github.com/hawserfs/hawser/internal/testtier"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	nfsclient "github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/proto"
 )

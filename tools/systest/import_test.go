@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hawserfs/hawser/internal/objstore/s3test"
-	"github.com/hawserfs/hawser/internal/testtier"
+	"github.com/hawserfs/hawser/internal/testutil/s3test"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 func objectData(size int, seed byte) []byte {

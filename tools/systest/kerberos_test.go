@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawserfs/hawser/internal/testtier"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // as has scripts run a command as a user: as USER COMMAND...

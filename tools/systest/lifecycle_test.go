@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/hawserfs/hawser/internal/objstore"
-	"github.com/hawserfs/hawser/internal/testtier"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // TestLifecycle copies, moves and deletes the checkpoints of two clients while the bucket

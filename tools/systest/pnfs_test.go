@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawserfs/hawser/internal/testtier"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // enablePNFS exports everything with layouts. It must precede the mounts.

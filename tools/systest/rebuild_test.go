@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hawserfs/hawser/internal/statetest"
-	"github.com/hawserfs/hawser/internal/testtier"
+	"github.com/hawserfs/hawser/internal/testutil/statetest"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // A server whose replica has diverged or is corrupt restarts itself and rebuilds it.

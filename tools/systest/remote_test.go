@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/hawserfs/hawser/internal/objstore"
-	"github.com/hawserfs/hawser/internal/objstore/s3test"
-	"github.com/hawserfs/hawser/internal/testtier"
+	"github.com/hawserfs/hawser/internal/testutil/s3test"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // A testRemote is a MinIO server on a host of its own. The cluster knows it as "lake".

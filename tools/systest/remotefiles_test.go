@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/hawserfs/hawser/internal/objstore"
-	"github.com/hawserfs/hawser/internal/testtier"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // TestRemoteFilesAcrossFeatures takes cold and imported files through a cluster file, a

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawserfs/hawser/internal/testtier"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // A dataDisk is a small ext4 file system mounted at a node's node.data.

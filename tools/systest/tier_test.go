@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/hawserfs/hawser/internal/objstore"
-	"github.com/hawserfs/hawser/internal/testtier"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // TestColdTier follows files to MinIO and back, through an outage, a crash, a corrupt

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hawserfs/hawser/internal/testcert"
-	"github.com/hawserfs/hawser/internal/testtier"
+	"github.com/hawserfs/hawser/internal/testutil/testcert"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // TestKernelTLS mounts with RPC-with-TLS and moves the address under an open file. It needs Linux 6.5

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawserfs/hawser/internal/testtier"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // TestTrainingTools prepares and packs a dataset through one node and reads it through another.

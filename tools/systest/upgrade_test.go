@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hawserfs/hawser/internal/testtier"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // firstRelease is the commit of the release with feature level 1.

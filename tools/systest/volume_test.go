@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawserfs/hawser/internal/testtier"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // TestDeletedVolume deletes a volume that a client is using, through another node, brings

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawserfs/hawser/internal/testtier"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // workProgram builds the program whose work can be verified, and returns its

@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/internal/vfs/cacheindex"
+	"github.com/hawserfs/hawser/internal/cacheindex"
 )
 
 const (

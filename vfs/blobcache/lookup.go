@@ -1,6 +1,6 @@
 package blobcache
 
-import "github.com/hawserfs/hawser/internal/vfs/cacheindex"
+import "github.com/hawserfs/hawser/internal/cacheindex"
 
 // Contains reports whether all of [off, off+n) is in memory or being loaded.
 // It does not count as a use.

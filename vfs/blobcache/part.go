@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync/atomic"
 
-	"github.com/hawserfs/hawser/internal/vfs/cacheindex"
+	"github.com/hawserfs/hawser/internal/cacheindex"
 )
 
 // A frame is a range of a blob that was loaded in one piece.

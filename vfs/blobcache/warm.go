@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/internal/vfs/cacheindex"
+	"github.com/hawserfs/hawser/internal/cacheindex"
 )
 
 // Warm loads the frame at off, of n bytes, into the lowest tier, bypassing admission.

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/internal/testtier"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // commitOf is a commit of one blob, all of it at the start of ino.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/internal/objstore"
-	"github.com/hawserfs/hawser/internal/objstore/objtest"
+	"github.com/hawserfs/hawser/internal/testutil/objtest"
 )
 
 func TestContract(t *testing.T) { objtest.Run(t, New(t.TempDir(), "a/b")) }

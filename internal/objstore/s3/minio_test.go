@@ -8,9 +8,9 @@ import (
 	"testing"
 
 	"github.com/hawserfs/hawser/internal/objstore"
-	"github.com/hawserfs/hawser/internal/objstore/objtest"
 	"github.com/hawserfs/hawser/internal/objstore/s3"
-	"github.com/hawserfs/hawser/internal/objstore/s3test"
+	"github.com/hawserfs/hawser/internal/testutil/objtest"
+	"github.com/hawserfs/hawser/internal/testutil/s3test"
 )
 
 func TestFake(t *testing.T) { objtest.Run(t, objtest.New()) }

@@ -16,8 +16,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/hawserfs/hawser/internal/memnet"
 	"github.com/hawserfs/hawser/internal/objstore"
+	"github.com/hawserfs/hawser/internal/testutil/memnet"
 )
 
 const content, token = "0123456789", "a-session-token"

@@ -16,8 +16,8 @@ import (
 	"go.uber.org/goleak"
 	"gopkg.in/check.v1"
 
-	"github.com/hawserfs/hawser/internal/bubble"
-	"github.com/hawserfs/hawser/internal/memnet"
+	"github.com/hawserfs/hawser/internal/testutil/bubble"
+	"github.com/hawserfs/hawser/internal/testutil/memnet"
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/nfs4"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"

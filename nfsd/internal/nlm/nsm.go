@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/internal/lockwait"
-	"github.com/hawserfs/hawser/internal/nfsd/nlmhost"
 	"github.com/hawserfs/hawser/nfsd/internal/shared"
+	"github.com/hawserfs/hawser/nfsd/nlmhost"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/xdr"
 	"github.com/hawserfs/hawser/vfs"

@@ -9,10 +9,10 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/internal/lockwait"
-	"github.com/hawserfs/hawser/internal/nfsd/nlmhost"
 	"github.com/hawserfs/hawser/nfsd/internal/guard"
 	"github.com/hawserfs/hawser/nfsd/internal/recall"
 	"github.com/hawserfs/hawser/nfsd/internal/replay"
+	"github.com/hawserfs/hawser/nfsd/nlmhost"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/vfs"
 )

@@ -14,11 +14,11 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/internal/bubble"
 	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/internal/lockwait"
-	"github.com/hawserfs/hawser/internal/nfsd/nlmhost"
+	"github.com/hawserfs/hawser/internal/testutil/bubble"
 	"github.com/hawserfs/hawser/nfsd/nfs4"
+	"github.com/hawserfs/hawser/nfsd/nlmhost"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/xdr"
 	"github.com/hawserfs/hawser/vfs"

@@ -8,7 +8,7 @@ import (
 
 	lru "github.com/hashicorp/golang-lru/v2"
 
-	"github.com/hawserfs/hawser/internal/nfsd/portmap"
+	"github.com/hawserfs/hawser/nfsd/internal/portmap"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/xdr"
 )

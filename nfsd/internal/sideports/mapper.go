@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hawserfs/hawser/internal/nfsd/portmap"
 	"github.com/hawserfs/hawser/internal/wait"
+	"github.com/hawserfs/hawser/nfsd/internal/portmap"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cluster/member"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/conf"
 )
 
@@ -23,9 +23,9 @@ func (s *shared) address() *cobra.Command {
 	}
 	client := s.admin(cmd)
 	// verb makes a verb that does something and says so.
-	verb := func(use, short string, args cobra.PositionalArgs, do func(context.Context, *admin.Client, []string) (string, error)) *cobra.Command {
+	verb := func(use, short string, args cobra.PositionalArgs, do func(context.Context, *api.Client, []string) (string, error)) *cobra.Command {
 		return &cobra.Command{Use: use, Short: short, Args: args, RunE: func(cmd *cobra.Command, args []string) error {
-			return with(cmd.Context(), time.Minute, client, func(ctx context.Context, c *admin.Client) error {
+			return with(cmd.Context(), time.Minute, client, func(ctx context.Context, c *api.Client) error {
 				said, err := do(ctx, c, args)
 				if err == nil {
 					fmt.Fprintln(cmd.OutOrStdout(), said)
@@ -34,9 +34,9 @@ func (s *shared) address() *cobra.Command {
 			})
 		}}
 	}
-	var added admin.AddressRequest
+	var added api.AddressRequest
 	add := verb("add ADDRESS/PREFIX", "Add a floating address: an unused IP address in the clients' subnet", cobra.ExactArgs(1),
-		func(ctx context.Context, c *admin.Client, args []string) (string, error) {
+		func(ctx context.Context, c *api.Client, args []string) (string, error) {
 			added.Address = args[0]
 			return "Added address " + args[0] + ". `hawser address list` shows which node serves it.", c.AddAddress(ctx, added)
 		})
@@ -53,7 +53,7 @@ func (s *shared) address() *cobra.Command {
 	list := &cobra.Command{
 		Use: "list", Short: "List the floating addresses", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *admin.Client) error {
+			return with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *api.Client) error {
 				all, err := c.Addresses(ctx)
 				if err != nil {
 					return err
@@ -64,25 +64,25 @@ func (s *shared) address() *cobra.Command {
 	}
 	cmd.AddCommand(add, s.outputFlag(list), s.addressRebalance(client),
 		verb("move ADDRESS [NODE]", "Move an address to NODE, or to the node with the fewest addresses", cobra.RangeArgs(1, 2),
-			func(ctx context.Context, c *admin.Client, args []string) (string, error) {
-				req := admin.AddressRequest{Address: args[0]}
+			func(ctx context.Context, c *api.Client, args []string) (string, error) {
+				req := api.AddressRequest{Address: args[0]}
 				if len(args) > 1 {
 					req.Node = args[1]
 				}
 				return "The address " + args[0] + " has moved.", c.MoveAddress(ctx, req)
 			}),
 		verb("remove ADDRESS", "Remove an address; clients that still mount it will hang", cobra.ExactArgs(1),
-			func(ctx context.Context, c *admin.Client, args []string) (string, error) {
-				return "Removed address " + args[0] + ".", c.RemoveAddress(ctx, admin.AddressRequest{Address: args[0]})
+			func(ctx context.Context, c *api.Client, args []string) (string, error) {
+				return "Removed address " + args[0] + ".", c.RemoveAddress(ctx, api.AddressRequest{Address: args[0]})
 			}),
 		verb("drain NODE", "Move all addresses off a node until it is undrained", cobra.ExactArgs(1),
-			func(ctx context.Context, c *admin.Client, args []string) (string, error) {
+			func(ctx context.Context, c *api.Client, args []string) (string, error) {
 				return "Node " + args[0] + " is handing off its addresses and gets none until `hawser address undrain " + args[0] + "`.",
-					c.Drain(ctx, admin.DrainRequest{Node: args[0], Drain: true})
+					c.Drain(ctx, api.DrainRequest{Node: args[0], Drain: true})
 			}),
 		verb("undrain NODE", "Allow addresses on a node again; they move back only if addresses.failback is auto", cobra.ExactArgs(1),
-			func(ctx context.Context, c *admin.Client, args []string) (string, error) {
-				return "Node " + args[0] + " can serve addresses again.", c.Drain(ctx, admin.DrainRequest{Node: args[0]})
+			func(ctx context.Context, c *api.Client, args []string) (string, error) {
+				return "Node " + args[0] + " can serve addresses again.", c.Drain(ctx, api.DrainRequest{Node: args[0]})
 			}),
 	)
 	return cmd

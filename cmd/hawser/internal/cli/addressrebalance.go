@@ -9,18 +9,18 @@ import (
 	"github.com/dustin/go-humanize/english"
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
-func (s *shared) addressRebalance(client func() (*admin.Client, error)) *cobra.Command {
-	var req admin.SpreadRequest
+func (s *shared) addressRebalance(client func() (*api.Client, error)) *cobra.Command {
+	var req api.SpreadRequest
 	cmd := &cobra.Command{
 		Use: "rebalance", Short: "Spread the addresses evenly, for example after a rolling restart", Args: cobra.NoArgs,
 		Long: "Return addresses to their home nodes, and spread the others evenly, within each group and in total.\n" +
 			"It makes the fewest moves, gracefully and one at a time. If it is interrupted, run it again.",
 		Example: "  hawser address rebalance --dry-run\n  hawser address rebalance",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return with(cmd.Context(), 10*time.Minute, client, func(ctx context.Context, c *admin.Client) error {
+			return with(cmd.Context(), 10*time.Minute, client, func(ctx context.Context, c *api.Client) error {
 				result, err := c.SpreadAddresses(ctx, req)
 				if err != nil {
 					return err
@@ -33,7 +33,7 @@ func (s *shared) addressRebalance(client func() (*admin.Client, error)) *cobra.C
 	return s.outputFlag(cmd)
 }
 
-func writeSpread(w io.Writer, s admin.Spread) {
+func writeSpread(w io.Writer, s api.Spread) {
 	verb := "Moved"
 	if s.DryRun {
 		verb = "Would move"

@@ -12,8 +12,8 @@ import (
 	"github.com/dustin/go-humanize/english"
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/apply"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/apply"
 )
 
 func (s *shared) applyCommand() *cobra.Command {
@@ -54,7 +54,7 @@ func (s *shared) applyCommand() *cobra.Command {
 	return s.outputFlag(cmd)
 }
 
-func planFile(cmd *cobra.Command, c *admin.Client, file string) (*apply.Plan, error) {
+func planFile(cmd *cobra.Command, c *api.Client, file string) (*apply.Plan, error) {
 	switch file {
 	case "":
 		return nil, usageError(cmd, errors.New("missing flag -f FILE"))
@@ -100,14 +100,14 @@ func runPlan(ctx context.Context, w io.Writer, plan *apply.Plan, options apply.O
 	return err
 }
 
-func (s *shared) clusterDump(client func() (*admin.Client, error), limit *time.Duration) *cobra.Command {
+func (s *shared) clusterDump(client func() (*api.Client, error), limit *time.Duration) *cobra.Command {
 	return s.outputFlag(&cobra.Command{
 		Use: "dump", Short: "Print the cluster's configuration as a file for `hawser apply`", Args: cobra.NoArgs,
 		Long: "Print the cluster's configuration as a file for `hawser apply`. To find the directories that have\n" +
 			"their own class, it reads every inode: raise --timeout for large volumes.",
 		Example: "  hawser cluster dump",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return with(cmd.Context(), *limit, client, func(ctx context.Context, c *admin.Client) error {
+			return with(cmd.Context(), *limit, client, func(ctx context.Context, c *api.Client) error {
 				doc, err := apply.Dump(ctx, c)
 				if err != nil {
 					return err

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/audit"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/audit"
 )
 
 func (s *shared) audit() *cobra.Command {

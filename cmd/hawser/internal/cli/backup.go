@@ -10,9 +10,9 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/internal/parse"
-	"github.com/hawserfs/hawser/internal/vfs/backup"
 )
 
 func (s *shared) backup() *cobra.Command {
@@ -51,8 +51,8 @@ func (s *shared) backupCreate() *cobra.Command {
 	full := cmd.Flags().Bool("full", false, "send everything, and share nothing with earlier backups")
 	retentionFlags(cmd, &o)
 	backupRateFlag(cmd, &o)
-	return s.backupJobCommand(cmd, s.admin(cmd), func(ctx context.Context, c *admin.Client, args []string) (admin.BackupJob, error) {
-		return c.CreateBackup(ctx, admin.CreateBackupRequest{
+	return s.backupJobCommand(cmd, s.admin(cmd), func(ctx context.Context, c *api.Client, args []string) (api.BackupJob, error) {
+		return c.CreateBackup(ctx, api.CreateBackupRequest{
 			Volume: args[0], Location: args[1], Full: *full, Rate: ifChanged(cmd, "rate", o.Rate), Every: ifChanged(cmd, "every", o.Every),
 			Keep: ifChanged(cmd, "keep", o.Keep), KeepWithin: ifChanged(cmd, "keep-within", o.Within),
 		})
@@ -71,8 +71,8 @@ func (s *shared) backupRestore() *cobra.Command {
 	cmd.Flags().BoolVar(&o.Follow, "follow", false, "keep the volume read-only and at the newest backup until it is promoted")
 	cmd.Flags().DurationVar(&o.MaxLag, "max-lag", 0, "lag at which health warns (default: three intervals of the source's schedule, at least 5m)")
 	backupRateFlag(cmd, &o)
-	return s.backupJobCommand(cmd, s.admin(cmd), func(ctx context.Context, c *admin.Client, args []string) (admin.BackupJob, error) {
-		return c.RestoreBackup(ctx, admin.BackupRequest{Location: args[0], Volume: args[1], Options: o})
+	return s.backupJobCommand(cmd, s.admin(cmd), func(ctx context.Context, c *api.Client, args []string) (api.BackupJob, error) {
+		return c.RestoreBackup(ctx, api.BackupRequest{Location: args[0], Volume: args[1], Options: o})
 	})
 }
 
@@ -83,8 +83,8 @@ func (s *shared) backupPromote() *cobra.Command {
 		Example: "  hawser backup promote /standby",
 	}
 	now := cmd.Flags().Bool("now", false, "stay at the last backup that has arrived in full; works while DEST is unreachable")
-	return s.backupJobCommand(cmd, s.admin(cmd), func(ctx context.Context, c *admin.Client, args []string) (admin.BackupJob, error) {
-		return c.PromoteVolume(ctx, admin.PromoteRequest{Volume: args[0], Now: *now})
+	return s.backupJobCommand(cmd, s.admin(cmd), func(ctx context.Context, c *api.Client, args []string) (api.BackupJob, error) {
+		return c.PromoteVolume(ctx, api.PromoteRequest{Volume: args[0], Now: *now})
 	})
 }
 
@@ -96,8 +96,8 @@ func (s *shared) backupVerify() *cobra.Command {
 	var o backup.Options
 	cmd.Flags().Uint64Var(&o.Backup, "backup", 0, "`number` of the backup (default: all)")
 	backupRateFlag(cmd, &o)
-	return s.backupJobCommand(cmd, s.admin(cmd), func(ctx context.Context, c *admin.Client, args []string) (admin.BackupJob, error) {
-		return c.VerifyBackups(ctx, admin.BackupRequest{Location: args[0], Options: o})
+	return s.backupJobCommand(cmd, s.admin(cmd), func(ctx context.Context, c *api.Client, args []string) (api.BackupJob, error) {
+		return c.VerifyBackups(ctx, api.BackupRequest{Location: args[0], Options: o})
 	})
 }
 
@@ -112,8 +112,8 @@ func (s *shared) backupPrune() *cobra.Command {
 	backupRateFlag(cmd, &o)
 	dryRun := cmd.Flags().Bool("dry-run", false, "only list the backups that would be deleted")
 	client := s.admin(cmd)
-	prune := s.backupJobCommand(cmd, client, func(ctx context.Context, c *admin.Client, args []string) (admin.BackupJob, error) {
-		return c.PruneBackups(ctx, admin.BackupRequest{Location: args[0], Options: o})
+	prune := s.backupJobCommand(cmd, client, func(ctx context.Context, c *api.Client, args []string) (api.BackupJob, error) {
+		return c.PruneBackups(ctx, api.BackupRequest{Location: args[0], Options: o})
 	}).RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if o.Retention == (backup.Retention{}) {
@@ -122,7 +122,7 @@ func (s *shared) backupPrune() *cobra.Command {
 		if !*dryRun {
 			return prune(cmd, args)
 		}
-		return with(cmd.Context(), backupTimeout, client, func(ctx context.Context, c *admin.Client) error {
+		return with(cmd.Context(), backupTimeout, client, func(ctx context.Context, c *api.Client) error {
 			numbers, err := c.ExpiredBackups(ctx, args[0], o.Retention)
 			if err == nil {
 				_, err = c.ListBackups(ctx, args[0], 1) // reports a wrong location
@@ -139,9 +139,9 @@ func (s *shared) backupPrune() *cobra.Command {
 func (s *shared) backupList() *cobra.Command {
 	cmd := &cobra.Command{Use: "list DEST", Short: "List complete backups", Args: cobra.ExactArgs(1), Example: "  hawser backup list s3://vault/main"}
 	limit := cmd.Flags().Int("limit", 100, "list this `number` of the newest backups")
-	return snapshotCommand(s, cmd, func(ctx context.Context, c *admin.Client, args []string) (admin.BackupList, error) {
+	return snapshotCommand(s, cmd, func(ctx context.Context, c *api.Client, args []string) (api.BackupList, error) {
 		return c.ListBackups(ctx, args[0], *limit)
-	}, func(w io.Writer, list admin.BackupList) {
+	}, func(w io.Writer, list api.BackupList) {
 		t := newTable(w)
 		fmt.Fprintln(t, "BACKUP\tTAKEN\tVOLUME\tKIND\tFILES\tDATA\tSENT")
 		for _, b := range list.Backups {
@@ -162,9 +162,9 @@ func (s *shared) backupStatus() *cobra.Command {
 	return snapshotCommand(s, &cobra.Command{
 		Use: "status [VOLUME]", Short: "Show jobs with their schedule, progress and lag", Args: cobra.MaximumNArgs(1),
 		Example: "  hawser backup status",
-	}, func(ctx context.Context, c *admin.Client, args []string) ([]admin.BackupJob, error) {
+	}, func(ctx context.Context, c *api.Client, args []string) ([]api.BackupJob, error) {
 		return c.BackupJobs(ctx, append(args, "")[0])
-	}, func(w io.Writer, jobs []admin.BackupJob) {
+	}, func(w io.Writer, jobs []api.BackupJob) {
 		t := newTable(w)
 		tabulateBackups(t, jobs)
 		t.flush()
@@ -182,13 +182,13 @@ func (s *shared) backupCancel() *cobra.Command {
 		Long:    "Stop the schedule and the backup, verify and prune jobs of DEST. The backups stay, and `backup create` resumes.",
 		Example: "  hawser backup cancel s3://vault/main --job verify\n  hawser backup cancel s3://vault/main --forget",
 	}
-	var req admin.CancelBackupRequest
+	var req api.CancelBackupRequest
 	cmd.Flags().StringVar(&req.Type, "job", "", "stop only this `type` of job: backup, verify or prune")
 	cmd.Flags().BoolVar(&req.Forget, "forget", false, "also delete the snapshots kept for DEST; the next backup there then needs --full")
-	return snapshotCommand(s, cmd, func(ctx context.Context, c *admin.Client, args []string) ([]admin.BackupJob, error) {
+	return snapshotCommand(s, cmd, func(ctx context.Context, c *api.Client, args []string) ([]api.BackupJob, error) {
 		req.Location = args[0]
 		return c.CancelBackup(ctx, req)
-	}, func(w io.Writer, jobs []admin.BackupJob) {
+	}, func(w io.Writer, jobs []api.BackupJob) {
 		for _, j := range jobs {
 			fmt.Fprintf(w, "stopped the %s job for %s\n", j.Type, j.Location)
 		}

@@ -12,8 +12,8 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
-	"github.com/hawserfs/hawser/internal/vfs/backup"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -24,11 +24,11 @@ const (
 )
 
 // backupJobCommand makes cmd start a job and wait for it.
-func (s *shared) backupJobCommand(cmd *cobra.Command, client func() (*admin.Client, error), start func(context.Context, *admin.Client, []string) (admin.BackupJob, error)) *cobra.Command {
+func (s *shared) backupJobCommand(cmd *cobra.Command, client func() (*api.Client, error), start func(context.Context, *api.Client, []string) (api.BackupJob, error)) *cobra.Command {
 	noWait := cmd.Flags().Bool("no-wait", false, "do not wait for the job")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		var j admin.BackupJob
-		err := with(cmd.Context(), backupTimeout, client, func(ctx context.Context, c *admin.Client) (err error) {
+		var j api.BackupJob
+		err := with(cmd.Context(), backupTimeout, client, func(ctx context.Context, c *api.Client) (err error) {
 			j, err = start(ctx, c, args)
 			return err
 		})
@@ -51,10 +51,10 @@ func (s *shared) backupJobCommand(cmd *cobra.Command, client func() (*admin.Clie
 	return s.outputFlag(cmd)
 }
 
-func awaitBackupJob(cmd *cobra.Command, client func() (*admin.Client, error), j *admin.BackupJob) error {
-	refresh := func(ctx context.Context, c *admin.Client) error {
+func awaitBackupJob(cmd *cobra.Command, client func() (*api.Client, error), j *api.BackupJob) error {
+	refresh := func(ctx context.Context, c *api.Client) error {
 		jobs, err := c.BackupJobs(ctx, j.Volume)
-		if i := slices.IndexFunc(jobs, func(x admin.BackupJob) bool { return x.ID == j.ID }); i >= 0 {
+		if i := slices.IndexFunc(jobs, func(x api.BackupJob) bool { return x.ID == j.ID }); i >= 0 {
 			*j = jobs[i]
 		} else if err == nil {
 			j.State = backup.Cancelled
@@ -82,7 +82,7 @@ func backupKind(b *backup.Backup) string {
 	return "incremental"
 }
 
-func backupProgress(j admin.BackupJob) string {
+func backupProgress(j api.BackupJob) string {
 	switch {
 	case j.Type == backup.TypePrune:
 		return fmt.Sprintf("backups deleted: %d, %s freed", j.Backups, humanize.IBytes(j.Bytes))
@@ -94,7 +94,7 @@ func backupProgress(j admin.BackupJob) string {
 	return fmt.Sprintf("%s, files: %d", humanize.IBytes(j.Bytes), j.Files)
 }
 
-func describeBackupJob(j admin.BackupJob) string {
+func describeBackupJob(j api.BackupJob) string {
 	switch b := j.Last; {
 	case j.Error != "":
 		return fmt.Sprintf("%s job for %s: %s: %s", j.Type, j.Location, j.State, quoteUnprintable(j.Error))
@@ -125,7 +125,7 @@ func backupSettings(o backup.Options) string {
 	return strings.Join(parts, ", ")
 }
 
-func tabulateBackups(t io.Writer, jobs []admin.BackupJob) {
+func tabulateBackups(t io.Writer, jobs []api.BackupJob) {
 	fmt.Fprintln(t, "JOB\tVOLUME\tDEST\tSTATE\tBACKUP\tLAG\tPROGRESS\tSETTINGS")
 	for _, j := range jobs {
 		last, lag := "-", "-"

@@ -10,7 +10,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/trainbench"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/trainbench"
 )
 
 func (s *shared) benchTrain() *cobra.Command {

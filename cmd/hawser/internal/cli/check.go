@@ -9,13 +9,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/offline"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/offline"
 	"github.com/hawserfs/hawser/conf"
 )
 
 func (s *shared) check() *cobra.Command {
-	var req admin.CheckRequest
+	var req api.CheckRequest
 	stopped := false
 	cmd := &cobra.Command{
 		Use:   "check [CONFIG...]",
@@ -37,19 +37,19 @@ func (s *shared) check() *cobra.Command {
 			return errors.New("--socket and --offline cannot be combined: choose one")
 		}
 		found := s.newFindings(cmd, "problem:")
-		report := func(e admin.CheckEvent) {
+		report := func(e api.CheckEvent) {
 			if e.Problem != "" {
 				found.add(e.Problem)
 			} else {
 				fmt.Fprintln(cmd.ErrOrStderr(), e.Progress)
 			}
 		}
-		var sum admin.CheckSummary
+		var sum api.CheckSummary
 		var err error
 		if stopped {
 			sum, err = s.checkOffline(cmd.Context(), args, req, report)
 		} else {
-			var c *admin.Client
+			var c *api.Client
 			if c, err = client(); err == nil {
 				sum, err = c.Check(cmd.Context(), req, report)
 			}
@@ -58,7 +58,7 @@ func (s *shared) check() *cobra.Command {
 			return found.abort(err)
 		}
 		result := struct {
-			admin.CheckSummary
+			api.CheckSummary
 			*findings
 		}{sum, found}
 		if err := s.print(cmd.OutOrStdout(), result, func(w io.Writer) { writeSummary(w, sum) }); err != nil {
@@ -72,7 +72,7 @@ func (s *shared) check() *cobra.Command {
 	return s.outputFlag(cmd)
 }
 
-func (s *shared) checkOffline(ctx context.Context, files []string, req admin.CheckRequest, report func(admin.CheckEvent)) (admin.CheckSummary, error) {
+func (s *shared) checkOffline(ctx context.Context, files []string, req api.CheckRequest, report func(api.CheckEvent)) (api.CheckSummary, error) {
 	if len(files) == 0 {
 		files = []string{s.configFile()}
 	}
@@ -80,14 +80,14 @@ func (s *shared) checkOffline(ctx context.Context, files []string, req admin.Che
 	for _, f := range files {
 		c, err := conf.Load(f)
 		if err != nil {
-			return admin.CheckSummary{}, err
+			return api.CheckSummary{}, err
 		}
 		configs = append(configs, c)
 	}
 	return offline.Check(ctx, configs, req, report)
 }
 
-func writeSummary(w io.Writer, s admin.CheckSummary) {
+func writeSummary(w io.Writer, s api.CheckSummary) {
 	fmt.Fprintf(w, "%d volumes, %d inodes, %d blobs, %d copies checked: %d problems\n", s.Volumes, s.Inodes, s.Blobs, s.Copies, s.Problems)
 	if s.Replicas > 0 {
 		fmt.Fprintf(w, "%d metadata replicas compared\n", s.Replicas)

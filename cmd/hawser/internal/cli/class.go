@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/conf"
 )
 
@@ -28,7 +28,7 @@ func (s *shared) class() *cobra.Command {
 	get := &cobra.Command{
 		Use: "get PATH", Short: "Show the class of a file or directory", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *admin.Client) error {
+			return with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *api.Client) error {
 				class, err := c.Class(ctx, args[0])
 				if err != nil {
 					return err
@@ -67,7 +67,7 @@ func (s *shared) class() *cobra.Command {
 			if class.Convert = convert; !convert && len(args) == 1 {
 				return errors.New("nothing to set: pass consistency=strict|relaxed, copies=1|2|3, min_copies=default|1|2|3, ec=none|K+M, disk=any|ssd|hdd, remote=none|NAME, unit=none|1MiB|...|16MiB or readahead=adaptive|none|1MiB|...|64MiB; or --convert, to apply the current class to existing files")
 			}
-			err = with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *admin.Client) error {
+			err = with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *api.Client) error {
 				if class, err = c.SetClass(ctx, class); err != nil {
 					return err
 				}
@@ -88,7 +88,7 @@ func (s *shared) class() *cobra.Command {
 	conversions := &cobra.Command{
 		Use: "conversions", Short: "List running and recent conversions", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *admin.Client) error {
+			return with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *api.Client) error {
 				list, err := c.Conversions(ctx)
 				if err != nil {
 					return err
@@ -100,8 +100,8 @@ func (s *shared) class() *cobra.Command {
 	cancel := &cobra.Command{
 		Use: "cancel PATH", Short: "Cancel the conversion of PATH; converted files stay converted", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *admin.Client) error {
-				return c.CancelConversion(ctx, admin.ConversionRequest{Path: args[0]})
+			return with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *api.Client) error {
+				return c.CancelConversion(ctx, api.ConversionRequest{Path: args[0]})
 			})
 		},
 	}
@@ -110,7 +110,7 @@ func (s *shared) class() *cobra.Command {
 }
 
 // awaitConversion shows how far a conversion is until it is over.
-func awaitConversion(ctx context.Context, c *admin.Client, class admin.Class, w io.Writer) error {
+func awaitConversion(ctx context.Context, c *api.Client, class api.Class, w io.Writer) error {
 	last := ""
 	for {
 		select {
@@ -142,18 +142,18 @@ func awaitConversion(ctx context.Context, c *admin.Client, class admin.Class, w 
 }
 
 // conversionOf returns the conversion that was begun with a class.
-func conversionOf(ctx context.Context, c *admin.Client, class admin.Class) (admin.Conversion, bool, error) {
+func conversionOf(ctx context.Context, c *api.Client, class api.Class) (api.Conversion, bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	list, err := c.Conversions(ctx)
-	i := slices.IndexFunc(list, func(x admin.Conversion) bool { return x.ID == class.Conversion && x.Path == class.Path })
+	i := slices.IndexFunc(list, func(x api.Conversion) bool { return x.ID == class.Conversion && x.Path == class.Path })
 	if err != nil || i < 0 {
-		return admin.Conversion{}, false, err
+		return api.Conversion{}, false, err
 	}
 	return list[i], true, nil
 }
 
-func progressOf(x *admin.Conversion) string {
+func progressOf(x *api.Conversion) string {
 	s := fmt.Sprintf("%s: pass %d, %d of %d files; %d blobs, %s converted", x.State, x.Pass, x.Walked, x.Files, x.Blobs, humanize.IBytes(x.Bytes))
 	if x.Kept > 0 {
 		s += fmt.Sprintf("; %d blobs skipped because they are shared with files that need more redundancy or another location", x.Kept)
@@ -164,7 +164,7 @@ func progressOf(x *admin.Conversion) string {
 	return s
 }
 
-func writeConversions(w io.Writer, list []admin.Conversion) {
+func writeConversions(w io.Writer, list []api.Conversion) {
 	if len(list) == 0 {
 		fmt.Fprintln(w, "no conversions")
 		return
@@ -183,8 +183,8 @@ func writeConversions(w io.Writer, list []admin.Conversion) {
 }
 
 // parseClass reads "consistency=relaxed copies=2 ec=4+2".
-func parseClass(path string, words []string) (admin.Class, error) {
-	class := admin.Class{Path: path}
+func parseClass(path string, words []string) (api.Class, error) {
+	class := api.Class{Path: path}
 	for _, w := range words {
 		key, value, ok := strings.Cut(strings.ToLower(w), "=")
 		switch {
@@ -244,7 +244,7 @@ func parseClass(path string, words []string) (admin.Class, error) {
 				return class, errors.New("remote is empty: it must be a name from `hawser remote list`, or none")
 			}
 		case key == "remote_after":
-			after, err := admin.ParseRemoteAfter(value)
+			after, err := api.ParseRemoteAfter(value)
 			if err != nil {
 				return class, err
 			}
@@ -276,7 +276,7 @@ func minCopies(sep string, n uint8) string {
 	return fmt.Sprintf("%smin_copies=%d", sep, n)
 }
 
-func writeClass(w io.Writer, c admin.Class) {
+func writeClass(w io.Writer, c api.Class) {
 	fmt.Fprintf(w, "%s: consistency=%s copies=%d", c.Path, c.Consistency, c.Copies)
 	if c.MinCopies != nil {
 		fmt.Fprint(w, minCopies(" ", *c.MinCopies))

@@ -19,7 +19,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
 var update = flag.Bool("update", false, "write the golden files anew")
@@ -67,9 +67,9 @@ func golden(t *testing.T, name, text string) {
 }
 
 // sample is the status of a cluster that is not all well.
-func sample() admin.Status {
+func sample() api.Status {
 	hour := time.Now().Add(-time.Hour - time.Second)
-	return admin.Status{Version: "v1.2", Serving: []string{"10.0.0.1:2049"}, Cluster: member.Status{
+	return api.Status{Version: "v1.2", Serving: []string{"10.0.0.1:2049"}, Cluster: member.Status{
 		Self: "n1", Member: true, UUID: "00ff", Name: "lab",
 		Nodes: []member.NodeStatus{
 			{ID: "n1", PeerAddr: "10.0.0.1:7420", NFSAddr: "10.0.0.1:2049", Roles: "meta,data,nfs", Rack: "r1", State: "up", Since: hour},
@@ -96,7 +96,7 @@ func sample() admin.Status {
 }
 
 func TestStatusText(t *testing.T) {
-	text := func(st admin.Status) string {
+	text := func(st api.Status) string {
 		var b bytes.Buffer
 		writeStatus(&b, st)
 		for line := range strings.Lines(b.String()) {
@@ -110,24 +110,24 @@ func TestStatusText(t *testing.T) {
 	golden(t, "status.txt", text(st))
 	st.Cluster.Problems, st.Serving, st.Cluster.Identities = nil, nil, nil
 	golden(t, "status-well.txt", text(st))
-	golden(t, "status-new.txt", text(admin.Status{Version: "v1.2", Cluster: member.Status{Self: "n1"}}))
+	golden(t, "status-new.txt", text(api.Status{Version: "v1.2", Cluster: member.Status{Self: "n1"}}))
 }
 
 func TestOtherText(t *testing.T) {
 	var b bytes.Buffer
-	writeVolumes(&b, []admin.Volume{
+	writeVolumes(&b, []api.Volume{
 		{Name: "main", ID: 1, Consistency: "strict", Copies: 3, Files: 12345, Bytes: 3 << 30},
 		{Name: "a-longer-name", ID: 22, Consistency: "relaxed", Copies: 1},
 	})
 	fmt.Fprintln(&b)
-	writeClass(&b, admin.Class{Path: "/main/a", Consistency: "relaxed", Copies: 2})
-	writeClass(&b, admin.Class{Path: "/main/a", Consistency: "relaxed", Copies: 2, Code: "none", Disk: "hdd"})
-	writeClass(&b, admin.Class{Path: "/main/a", Consistency: "relaxed", Copies: 2, Code: "none", Disk: "any"})
-	writeClass(&b, admin.Class{Path: "/main/a", Consistency: "relaxed", Copies: 2, Code: "none", Disk: "hdd", Unit: "8MiB"})
-	writeClass(&b, admin.Class{Path: "/main/a", Consistency: "relaxed", Copies: 2, Code: "none", Disk: "any", Unit: "none"})
+	writeClass(&b, api.Class{Path: "/main/a", Consistency: "relaxed", Copies: 2})
+	writeClass(&b, api.Class{Path: "/main/a", Consistency: "relaxed", Copies: 2, Code: "none", Disk: "hdd"})
+	writeClass(&b, api.Class{Path: "/main/a", Consistency: "relaxed", Copies: 2, Code: "none", Disk: "any"})
+	writeClass(&b, api.Class{Path: "/main/a", Consistency: "relaxed", Copies: 2, Code: "none", Disk: "hdd", Unit: "8MiB"})
+	writeClass(&b, api.Class{Path: "/main/a", Consistency: "relaxed", Copies: 2, Code: "none", Disk: "any", Unit: "none"})
 	fmt.Fprintln(&b)
-	writeSummary(&b, admin.CheckSummary{Volumes: 1, Inodes: 2, Blobs: 3, Copies: 9})
-	writeSummary(&b, admin.CheckSummary{Volumes: 1, Inodes: 2, Blobs: 3, Copies: 9, Problems: 4, Unused: 5, Skipped: []cluster.StoreID{2, 7}})
+	writeSummary(&b, api.CheckSummary{Volumes: 1, Inodes: 2, Blobs: 3, Copies: 9})
+	writeSummary(&b, api.CheckSummary{Volumes: 1, Inodes: 2, Blobs: 3, Copies: 9, Problems: 4, Unused: 5, Skipped: []cluster.StoreID{2, 7}})
 	fmt.Fprintln(&b)
 	writeAddresses(&b, sample().Cluster.Identities)
 	golden(t, "other.txt", b.String())
@@ -174,8 +174,8 @@ func TestParseClass(t *testing.T) {
 
 // A fake is the Backend behind the verbs.
 type fake struct {
-	admin.Backend
-	set   admin.Class
+	api.Backend
+	set   api.Class
 	asked []any
 }
 
@@ -188,46 +188,46 @@ func (f *fake) Addresses(context.Context) ([]member.IdentityStatus, error) {
 	return sample().Cluster.Identities, nil
 }
 
-func (f *fake) AddAddress(_ context.Context, r admin.AddressRequest) error {
+func (f *fake) AddAddress(_ context.Context, r api.AddressRequest) error {
 	return f.ask(r)
 }
 
-func (f *fake) MoveAddress(_ context.Context, r admin.AddressRequest) error {
+func (f *fake) MoveAddress(_ context.Context, r api.AddressRequest) error {
 	return f.ask(r)
 }
 
-func (f *fake) RemoveAddress(_ context.Context, r admin.AddressRequest) error {
+func (f *fake) RemoveAddress(_ context.Context, r api.AddressRequest) error {
 	return f.ask(r)
 }
-func (f *fake) Drain(_ context.Context, r admin.DrainRequest) error { return f.ask(r) }
+func (f *fake) Drain(_ context.Context, r api.DrainRequest) error { return f.ask(r) }
 
-func (f *fake) Status() admin.Status { return sample() }
-func (f *fake) Volumes(context.Context) ([]admin.Volume, error) {
-	return []admin.Volume{{Name: "main", ID: 1, Consistency: "strict", Copies: 3}}, nil
+func (f *fake) Status() api.Status { return sample() }
+func (f *fake) Volumes(context.Context) ([]api.Volume, error) {
+	return []api.Volume{{Name: "main", ID: 1, Consistency: "strict", Copies: 3}}, nil
 }
 
-func (f *fake) SetClass(_ context.Context, c admin.Class) (admin.Class, error) {
+func (f *fake) SetClass(_ context.Context, c api.Class) (api.Class, error) {
 	f.set = c
 	return c, nil
 }
 
-func (f *fake) Check(_ context.Context, _ admin.CheckRequest, report func(admin.CheckEvent)) (admin.CheckSummary, error) {
-	report(admin.CheckEvent{Progress: "looking"})
-	report(admin.CheckEvent{Problem: "a hole"})
-	return admin.CheckSummary{Volumes: 1, Problems: 1}, nil
+func (f *fake) Check(_ context.Context, _ api.CheckRequest, report func(api.CheckEvent)) (api.CheckSummary, error) {
+	report(api.CheckEvent{Progress: "looking"})
+	report(api.CheckEvent{Problem: "a hole"})
+	return api.CheckSummary{Volumes: 1, Problems: 1}, nil
 }
 
 func TestVerbs(t *testing.T) {
 	f := &fake{}
 	socket := filepath.Join(t.TempDir(), "s")
-	s, err := admin.Listen(socket, f, slog.New(slog.DiscardHandler))
+	s, err := api.Listen(socket, f, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.Close()
 
 	out, _, err := run("status", "--socket", socket, "-o", "json")
-	var st admin.Status
+	var st api.Status
 	if err != nil || json.Unmarshal([]byte(out), &st) != nil || st.Cluster.Name != "lab" {
 		t.Errorf("status -o json: %v, %s", err, out)
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/monitor"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
 )
 
 func (s *shared) clients() *cobra.Command {
@@ -21,7 +21,7 @@ func (s *shared) clients() *cobra.Command {
 			"from when it first saw the client.",
 		Example: "  hawser clients\n  hawser clients -o json",
 	}
-	return s.reportCommand(cmd, func(ctx context.Context, c *admin.Client, w io.Writer, _ []string) error {
+	return s.reportCommand(cmd, func(ctx context.Context, c *api.Client, w io.Writer, _ []string) error {
 		list, err := c.Clients(ctx)
 		if err != nil {
 			return err

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
 func (s *shared) cluster() *cobra.Command {
@@ -15,13 +15,13 @@ func (s *shared) cluster() *cobra.Command {
 	client := s.admin(cmd)
 	limit := 2 * time.Minute
 	cmd.PersistentFlags().DurationVar(&limit, "timeout", limit, "how long to wait")
-	var init admin.InitRequest
+	var init api.InitRequest
 	initCmd := &cobra.Command{
 		Use: "init", Short: "Create a cluster on this node, with a volume named main", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return with(cmd.Context(), limit, client, func(ctx context.Context, c *admin.Client) error {
+			return with(cmd.Context(), limit, client, func(ctx context.Context, c *api.Client) error {
 				req := init
-				req.Class.MinCopies = admin.ExplicitMinCopies(*init.Class.MinCopies)
+				req.Class.MinCopies = api.ExplicitMinCopies(*init.Class.MinCopies)
 				if err := c.Init(ctx, req); err != nil {
 					return err
 				}
@@ -49,7 +49,7 @@ func (s *shared) cluster() *cobra.Command {
 			"After all nodes have changed their peer addresses, run it on every node but one, with the\n" +
 			"new address of that one. The nodes keep their data and resume when they have a quorum.",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return with(cmd.Context(), limit, client, func(ctx context.Context, c *admin.Client) error {
+			return with(cmd.Context(), limit, client, func(ctx context.Context, c *api.Client) error {
 				if err := j.join(ctx, c, args[0]); err != nil {
 					return err
 				}
@@ -63,7 +63,7 @@ func (s *shared) cluster() *cobra.Command {
 }
 
 // with calls fn with a client and a limit of time.
-func with(ctx context.Context, limit time.Duration, client func() (*admin.Client, error), fn func(context.Context, *admin.Client) error) error {
+func with(ctx context.Context, limit time.Duration, client func() (*api.Client, error), fn func(context.Context, *api.Client) error) error {
 	c, err := client()
 	if err != nil {
 		return err
@@ -73,14 +73,14 @@ func with(ctx context.Context, limit time.Duration, client func() (*admin.Client
 	return fn(ctx, c)
 }
 
-func classFlags(cmd *cobra.Command, c *admin.Class) {
+func classFlags(cmd *cobra.Command, c *api.Class) {
 	cmd.Flags().StringVar(&c.Consistency, "consistency", "strict", "strict (every write is durable before its reply) or relaxed")
 	cmd.Flags().Uint8Var(&c.Copies, "copies", 3, "number of replicas of file data, 1 to 3")
 	c.MinCopies = cmd.Flags().Uint8("min-copies", 0, "fewest copies to acknowledge a write with while stores are unavailable (default 2; 1 with --copies 1 or a single store)")
 }
 
 // checkClass refuses what classFlags can't mean, before anything is done.
-func checkClass(c admin.Class) error {
+func checkClass(c api.Class) error {
 	if c.Consistency != "strict" && c.Consistency != "relaxed" {
 		return fmt.Errorf("--consistency is %q: use strict or relaxed", c.Consistency)
 	}

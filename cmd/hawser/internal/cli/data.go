@@ -9,7 +9,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/offline"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/offline"
 	"github.com/hawserfs/hawser/conf"
 )
 

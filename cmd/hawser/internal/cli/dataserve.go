@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/offline"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/rescue"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/offline"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/rescue"
 )
 
 // A serveReport announces that `data serve` is ready.

@@ -10,8 +10,8 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
-	"github.com/hawserfs/hawser/internal/vfs/importer"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/importer"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -28,14 +28,14 @@ func (s *shared) datasetImport() *cobra.Command {
 		Example: "  hawser dataset import s3://datasets/imagenet /main/imagenet\n  hawser dataset import s3://datasets/imagenet /main/imagenet --refresh",
 	}
 	client := s.admin(cmd)
-	var req admin.ImportRequest
+	var req api.ImportRequest
 	cmd.Flags().BoolVar(&req.Copy, "copy", false, "verify the data and store it in the cluster, now and at each refresh")
 	cmd.Flags().BoolVar(&req.Verify, "verify", false, "check each object against its ETag and record checksums for later reads, now and at each refresh")
 	cmd.Flags().BoolVar(&req.Refresh, "refresh", false, "update an earlier import: add, replace and remove files to match the bucket")
 	noWait := cmd.Flags().Bool("no-wait", false, "return at once; see the progress with hawser dataset status")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		req.Source, req.FilePath = args[0], admin.NewFilePath(args[1])
-		return with(cmd.Context(), time.Minute, client, func(ctx context.Context, c *admin.Client) error {
+		req.Source, req.FilePath = args[0], api.NewFilePath(args[1])
+		return with(cmd.Context(), time.Minute, client, func(ctx context.Context, c *api.Client) error {
 			d, err := c.BeginImport(ctx, req)
 			if err == nil && !*noWait {
 				d, err = awaitImport(cmd.Context(), c, d, cmd.ErrOrStderr())
@@ -53,7 +53,7 @@ func (s *shared) datasetCancel() *cobra.Command {
 	return s.reportCommand(&cobra.Command{
 		Use: "cancel PATH", Short: "Stop an import; its files stay, and importing again resumes it", Args: cobra.ExactArgs(1),
 		Example: "  hawser dataset cancel /main/imagenet",
-	}, func(ctx context.Context, c *admin.Client, w io.Writer, args []string) error {
+	}, func(ctx context.Context, c *api.Client, w io.Writer, args []string) error {
 		d, err := c.CancelImport(ctx, args[0])
 		if err != nil {
 			return err
@@ -63,7 +63,7 @@ func (s *shared) datasetCancel() *cobra.Command {
 }
 
 // awaitImport writes progress to w until the import has ended or keeps failing.
-func awaitImport(ctx context.Context, c *admin.Client, d admin.Dataset, w io.Writer) (_ admin.Dataset, err error) {
+func awaitImport(ctx context.Context, c *api.Client, d api.Dataset, w io.Writer) (_ api.Dataset, err error) {
 	for pause, last := 50*time.Millisecond, ""; err == nil; pause = min(2*pause, time.Second) {
 		switch x := d.Import; {
 		case x == nil || x.Cancelled:
@@ -74,7 +74,7 @@ func awaitImport(ctx context.Context, c *admin.Client, d admin.Dataset, w io.Wri
 			return d, fmt.Errorf("%s\nThe cluster keeps retrying; `hawser dataset cancel` stops that", x.Error)
 		}
 		line := importLine(d.Import)
-		if d.State == admin.DatasetSealing || d.State == admin.DatasetUnsealing {
+		if d.State == api.DatasetSealing || d.State == api.DatasetUnsealing {
 			line = datasetLine(&d)
 		}
 		if line != last && pause == time.Second {
@@ -82,13 +82,13 @@ func awaitImport(ctx context.Context, c *admin.Client, d admin.Dataset, w io.Wri
 			last = line
 		}
 		wait.Sleep(ctx, pause) // if it is interrupted, the request fails
-		d, err = datasetCall((*admin.Client).Dataset).run(ctx, c, d.Path)
+		d, err = datasetCall((*api.Client).Dataset).run(ctx, c, d.Path)
 	}
 	return d, fmt.Errorf("the import continues in the background (see `hawser dataset status`): %w", err)
 }
 
 // writeDataset describes a dataset's seal, and its import if it has one.
-func writeDataset(w io.Writer, d *admin.Dataset) {
+func writeDataset(w io.Writer, d *api.Dataset) {
 	fmt.Fprintln(w, datasetLine(d))
 	if d.Import == nil {
 		return
@@ -102,7 +102,7 @@ func writeDataset(w io.Writer, d *admin.Dataset) {
 	}
 }
 
-func importLine(x *admin.Import) string {
+func importLine(x *api.Import) string {
 	state := string(x.Phase)
 	if x.Cancelled {
 		state = "cancelled while " + state

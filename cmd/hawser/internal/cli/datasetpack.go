@@ -8,7 +8,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/webdataset"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/webdataset"
 	"github.com/hawserfs/hawser/tools/bench"
 )
 

@@ -10,10 +10,10 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
-func deleteVolume(client func() (*admin.Client, error)) *cobra.Command {
+func deleteVolume(client func() (*api.Client, error)) *cobra.Command {
 	var now, yes bool
 	cmd := &cobra.Command{
 		Use: "delete NAME", Short: "Delete a volume; it can be restored until it is purged", Args: cobra.ExactArgs(1),
@@ -25,7 +25,7 @@ func deleteVolume(client func() (*admin.Client, error)) *cobra.Command {
 			w := cmd.OutOrStdout()
 			// The time that it takes somebody to type does not count.
 			if !yes {
-				if err := with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *admin.Client) error {
+				if err := with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *api.Client) error {
 					return describeLoss(ctx, c, w, args[0], now)
 				}); err != nil {
 					return err
@@ -34,8 +34,8 @@ func deleteVolume(client func() (*admin.Client, error)) *cobra.Command {
 					return err
 				}
 			}
-			return with(cmd.Context(), time.Minute, client, func(ctx context.Context, c *admin.Client) error {
-				v, err := c.DeleteVolume(ctx, admin.VolumeRequest{Volume: args[0], Now: now})
+			return with(cmd.Context(), time.Minute, client, func(ctx context.Context, c *api.Client) error {
+				v, err := c.DeleteVolume(ctx, api.VolumeRequest{Volume: args[0], Now: now})
 				if err != nil {
 					return err
 				}
@@ -55,7 +55,7 @@ func deleteVolume(client func() (*admin.Client, error)) *cobra.Command {
 
 // describeLoss says what is about to be deleted: a live volume, or, for good, one that is
 // deleted already.
-func describeLoss(ctx context.Context, c *admin.Client, w io.Writer, name string, now bool) error {
+func describeLoss(ctx context.Context, c *api.Client, w io.Writer, name string, now bool) error {
 	all, err := c.Volumes(ctx)
 	if err != nil {
 		return err
@@ -78,12 +78,12 @@ func describeLoss(ctx context.Context, c *admin.Client, w io.Writer, name string
 	return nil
 }
 
-func undeleteVolume(client func() (*admin.Client, error)) *cobra.Command {
+func undeleteVolume(client func() (*api.Client, error)) *cobra.Command {
 	var as string
 	cmd := adminVerb("undelete NAME", "Restore a deleted volume",
 		"If several deleted volumes have the same name, pass the ID from `hawser volume list` as NAME.",
-		cobra.ExactArgs(1), client, func(ctx context.Context, c *admin.Client, w io.Writer, args []string) error {
-			v, err := c.UndeleteVolume(ctx, admin.VolumeRequest{Volume: args[0], As: as})
+		cobra.ExactArgs(1), client, func(ctx context.Context, c *api.Client, w io.Writer, args []string) error {
+			v, err := c.UndeleteVolume(ctx, api.VolumeRequest{Volume: args[0], As: as})
 			if err != nil {
 				return err
 			}

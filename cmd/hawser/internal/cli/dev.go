@@ -14,7 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/wait"
 )
@@ -162,7 +162,7 @@ func (d *devCluster) form(ctx context.Context) (problem string, err error) {
 		if err != nil {
 			return "", err
 		}
-		var st admin.Status
+		var st api.Status
 		for {
 			if st, err = c.Status(ctx); err == nil {
 				break
@@ -174,9 +174,9 @@ func (d *devCluster) form(ctx context.Context) (problem string, err error) {
 		switch {
 		case st.Cluster.Member:
 		case i == 1:
-			err = c.Init(ctx, admin.InitRequest{Name: "dev", Class: admin.Class{Consistency: "strict", Copies: uint8(min(3, d.nodes))}})
+			err = c.Init(ctx, api.InitRequest{Name: "dev", Class: api.Class{Consistency: "strict", Copies: uint8(min(3, d.nodes))}})
 		default:
-			err = c.Join(ctx, admin.JoinRequest{Address: d.peerAddr(1)})
+			err = c.Join(ctx, api.JoinRequest{Address: d.peerAddr(1)})
 		}
 		if err != nil {
 			return "", fmt.Errorf("node n%d: %w", i, err)

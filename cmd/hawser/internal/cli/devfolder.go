@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/conf"
 )
 
@@ -187,9 +187,9 @@ func (d *devCluster) start(i int) (*exec.Cmd, error) {
 }
 
 // client returns the admin client of node i.
-func (d *devCluster) client(i int) (*admin.Client, error) {
+func (d *devCluster) client(i int) (*api.Client, error) {
 	c, err := conf.Load(d.file(i, "hawser.yaml"))
-	return admin.Dial(c.Listen.Admin), err
+	return api.Dial(c.Listen.Admin), err
 }
 
 // lastLog is the end of node i's log, as an addition to an error.

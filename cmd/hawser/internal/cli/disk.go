@@ -13,7 +13,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
 func (s *shared) disk() *cobra.Command {
@@ -21,10 +21,10 @@ func (s *shared) disk() *cobra.Command {
 	client := s.admin(cmd)
 	one := cobra.ExactArgs(1)
 	drain := func(use, short, done string, undo bool) *cobra.Command {
-		return adminVerb(use, short, "", one, client, func(ctx context.Context, c *admin.Client, w io.Writer, args []string) error {
+		return adminVerb(use, short, "", one, client, func(ctx context.Context, c *api.Client, w io.Writer, args []string) error {
 			id, err := storeNumber(args[0])
 			if err == nil {
-				err = c.DrainDisk(ctx, admin.DiskRequest{Store: id, Undo: undo})
+				err = c.DrainDisk(ctx, api.DiskRequest{Store: id, Undo: undo})
 			}
 			if err != nil {
 				return err
@@ -35,12 +35,12 @@ func (s *shared) disk() *cobra.Command {
 	}
 	var force bool
 	remove := adminVerb("remove STORE", "Permanently remove a disk from the cluster", "The command refuses if data or a replica would be lost; --force overrides that and reports the loss.", one, client,
-		func(ctx context.Context, c *admin.Client, w io.Writer, args []string) error {
+		func(ctx context.Context, c *api.Client, w io.Writer, args []string) error {
 			id, err := storeNumber(args[0])
 			if err != nil {
 				return err
 			}
-			lost, err := c.RemoveDisk(ctx, admin.DiskRequest{Store: id, Force: force})
+			lost, err := c.RemoveDisk(ctx, api.DiskRequest{Store: id, Force: force})
 			if err != nil {
 				return err
 			}
@@ -55,7 +55,7 @@ func (s *shared) disk() *cobra.Command {
 			"Add DIR to node.disks, then run this command on that node. The server rereads its configuration and\n"+
 				"opens the store in DIR, or creates one. Use it also for a disk that was mounted after the node\n"+
 				"started.", one, client,
-			func(ctx context.Context, c *admin.Client, w io.Writer, args []string) error {
+			func(ctx context.Context, c *api.Client, w io.Writer, args []string) error {
 				return addDisk(ctx, c, w, args[0], 0)
 			}),
 		s.replaceDisk(client),
@@ -75,12 +75,12 @@ func storeNumber(arg string) (cluster.StoreID, error) {
 }
 
 // addDisk makes the node use a folder, and says so.
-func addDisk(ctx context.Context, c *admin.Client, w io.Writer, folder string, replaces cluster.StoreID) error {
+func addDisk(ctx context.Context, c *api.Client, w io.Writer, folder string, replaces cluster.StoreID) error {
 	folder, err := filepath.Abs(folder)
 	if err != nil {
 		return err
 	}
-	d, err := c.AddDisk(ctx, admin.FolderRequest{Folder: folder, Replaces: replaces})
+	d, err := c.AddDisk(ctx, api.FolderRequest{Folder: folder, Replaces: replaces})
 	switch {
 	case err != nil:
 		return err
@@ -93,7 +93,7 @@ func addDisk(ctx context.Context, c *admin.Client, w io.Writer, folder string, r
 }
 
 // replaceDisk is the verb that puts one disk in the place of another.
-func (s *shared) replaceDisk(client func() (*admin.Client, error)) *cobra.Command {
+func (s *shared) replaceDisk(client func() (*api.Client, error)) *cobra.Command {
 	var every time.Duration
 	cmd := &cobra.Command{
 		Use: "replace STORE DIR", Short: "Replace a disk with a new disk of this node", Args: cobra.ExactArgs(2),
@@ -118,8 +118,8 @@ func (s *shared) replaceDisk(client func() (*admin.Client, error)) *cobra.Comman
 	return cmd
 }
 
-func replaceDisk(ctx context.Context, c *admin.Client, w io.Writer, id cluster.StoreID, folder string, every time.Duration) error {
-	req := admin.DiskRequest{Store: id}
+func replaceDisk(ctx context.Context, c *api.Client, w io.Writer, id cluster.StoreID, folder string, every time.Duration) error {
+	req := api.DiskRequest{Store: id}
 	if _, err := c.DiskNeeded(ctx, req); err != nil {
 		return err // nothing is begun for a number that is wrong
 	}

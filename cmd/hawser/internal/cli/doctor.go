@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/doctor"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/doctor"
 )
 
 func (s *shared) doctor() *cobra.Command {

@@ -12,10 +12,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/audit"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/eventlog"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/monitor"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/eventlog"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/audit"
 	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/parse"
 	"github.com/hawserfs/hawser/internal/wait"
@@ -29,7 +29,7 @@ func (s *shared) events() *cobra.Command {
 		Example: "  hawser events\n  hawser events --since 2h --kind node,failover\n  hawser events --follow --kind slow",
 	}
 	var q eventlog.Query
-	cmd.Flags().IntVar(&q.Limit, "limit", admin.DefaultEventLimit, fmt.Sprint("events to list, up to ", eventlog.Keep))
+	cmd.Flags().IntVar(&q.Limit, "limit", api.DefaultEventLimit, fmt.Sprint("events to list, up to ", eventlog.Keep))
 	since := cmd.Flags().String("since", "", "an age such as 2h, or a time such as '2026-01-31 14:00'")
 	kinds := cmd.Flags().StringSlice("kind", nil, "only these kinds: "+nameList(event.Kinds()))
 	follow := cmd.Flags().BoolP("follow", "f", false, "keep printing new events")
@@ -42,7 +42,7 @@ func (s *shared) events() *cobra.Command {
 			q.Kinds = append(q.Kinds, event.Kind(strings.TrimSpace(kind)))
 		}
 		fetch := func() (page monitor.Events, err error) {
-			err = with(cmd.Context(), monitorTimeout, client, func(ctx context.Context, c *admin.Client) error {
+			err = with(cmd.Context(), monitorTimeout, client, func(ctx context.Context, c *api.Client) error {
 				if page, err = c.Events(ctx, q); err == nil {
 					q.After, q.Limit = page.Cursor, eventlog.Keep
 				}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/internal/exports"
 )
 
@@ -47,23 +47,23 @@ func (s *shared) exportCommand() *cobra.Command {
 		Example: "  hawser export add /main '192.0.2.0/24(rw)'\n  hawser export list",
 	}
 	cmd.AddCommand(s.exportList(), s.exportApply(), s.exportCheck())
-	cmd.AddCommand(s.exportChange(admin.ExportAdd, exportArgs, &cobra.Command{
+	cmd.AddCommand(s.exportChange(api.ExportAdd, exportArgs, &cobra.Command{
 		Use: "add PATH CLIENT(OPTIONS)...", Short: "Export a directory, or add clients to its export", Args: cobra.MinimumNArgs(2),
 		Example: "  hawser export add /main '192.0.2.0/24(rw)' '*.example.com(ro)'",
 	}))
-	cmd.AddCommand(s.exportChange(admin.ExportSet, exportArgs, &cobra.Command{
+	cmd.AddCommand(s.exportChange(api.ExportSet, exportArgs, &cobra.Command{
 		Use: "set PATH CLIENT(OPTIONS)...", Short: "Export a directory to exactly these clients", Args: cobra.MinimumNArgs(2),
 		Example: "  hawser export set /main/data '@trainers(ro,max_bandwidth=500MiB)'",
 	}))
-	cmd.AddCommand(s.exportChange(admin.ExportRemove, exportArgs, &cobra.Command{
+	cmd.AddCommand(s.exportChange(api.ExportRemove, exportArgs, &cobra.Command{
 		Use: "remove PATH [CLIENT...]", Short: "Remove an export, or some of its clients", Args: cobra.MinimumNArgs(1),
 		Example: "  hawser export remove /main/data\n  hawser export remove /main 192.0.2.0/24",
 	}))
 	return cmd
 }
 
-func exportArgs(args []string) ([]admin.Export, error) {
-	return []admin.Export{{Path: args[0], Clients: args[1:]}}, nil
+func exportArgs(args []string) ([]api.Export, error) {
+	return []api.Export{{Path: args[0], Clients: args[1:]}}, nil
 }
 
 func (s *shared) exportApply() *cobra.Command {
@@ -75,7 +75,7 @@ func (s *shared) exportApply() *cobra.Command {
 		Example: "  hawser export apply -f /etc/exports --dry-run\n  hawser export apply -f exports.yaml",
 	}
 	file := cmd.Flags().StringP("file", "f", "", "the exports file, or - for standard input (required)")
-	return s.exportChange(admin.ExportApply, func([]string) ([]admin.Export, error) {
+	return s.exportChange(api.ExportApply, func([]string) ([]api.Export, error) {
 		switch *file {
 		case "":
 			return nil, usageError(cmd, errors.New("missing flag -f FILE"))
@@ -91,7 +91,7 @@ func (s *shared) exportApply() *cobra.Command {
 	}, cmd)
 }
 
-func readExports(name string, r io.Reader) ([]admin.Export, error) {
+func readExports(name string, r io.Reader) ([]api.Export, error) {
 	data, err := io.ReadAll(io.LimitReader(r, exports.MaxFile+1))
 	if err != nil {
 		return nil, err
@@ -100,15 +100,15 @@ func readExports(name string, r io.Reader) ([]admin.Export, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
-	list := make([]admin.Export, len(entries))
+	list := make([]api.Export, len(entries))
 	for i, e := range entries {
-		list[i] = admin.Export{Path: e.Path, Clients: exports.Texts(e.Rules), Line: e.Line}
+		list[i] = api.Export{Path: e.Path, Clients: exports.Texts(e.Rules), Line: e.Line}
 	}
 	return list, nil
 }
 
 // exportChange makes cmd request an action on the exports that input returns.
-func (s *shared) exportChange(action admin.ExportAction, input func(args []string) ([]admin.Export, error), cmd *cobra.Command) *cobra.Command {
+func (s *shared) exportChange(action api.ExportAction, input func(args []string) ([]api.Export, error), cmd *cobra.Command) *cobra.Command {
 	client := s.admin(cmd)
 	dryRun := cmd.Flags().Bool("dry-run", false, "show the changes without making them")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -117,8 +117,8 @@ func (s *shared) exportChange(action admin.ExportAction, input func(args []strin
 			return err
 		}
 		// An unreachable node costs health.takeover_after, which is at most a minute.
-		return with(cmd.Context(), 90*time.Second, client, func(ctx context.Context, c *admin.Client) error {
-			change, err := c.ChangeExports(ctx, admin.ExportRequest{Action: action, Exports: list, DryRun: *dryRun})
+		return with(cmd.Context(), 90*time.Second, client, func(ctx context.Context, c *api.Client) error {
+			change, err := c.ChangeExports(ctx, api.ExportRequest{Action: action, Exports: list, DryRun: *dryRun})
 			if err != nil {
 				return err
 			}
@@ -128,11 +128,11 @@ func (s *shared) exportChange(action admin.ExportAction, input func(args []strin
 	return s.outputFlag(cmd)
 }
 
-func exportLine(e admin.Export) string {
+func exportLine(e api.Export) string {
 	return exports.QuotePath(e.Path) + " " + strings.Join(e.Clients, " ")
 }
 
-func writeExportChange(w io.Writer, c *admin.ExportChange) {
+func writeExportChange(w io.Writer, c *api.ExportChange) {
 	for _, e := range c.Removed {
 		fmt.Fprintln(w, "-", exportLine(e))
 	}
@@ -159,7 +159,7 @@ func (s *shared) exportList() *cobra.Command {
 	}
 	client := s.admin(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *admin.Client) error {
+		return with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *api.Client) error {
 			list, err := c.Exports(ctx)
 			if err != nil {
 				return err
@@ -170,7 +170,7 @@ func (s *shared) exportList() *cobra.Command {
 	return s.outputFlag(cmd)
 }
 
-func writeExports(w io.Writer, list []admin.Export) {
+func writeExports(w io.Writer, list []api.Export) {
 	if len(list) == 0 {
 		fmt.Fprintln(w, "# nothing is exported")
 	}
@@ -193,19 +193,19 @@ func (s *shared) exportCheck() *cobra.Command {
 			"up the names. The exit status is 0 only if every address of the client is allowed.",
 		Example: "  hawser export check 192.0.2.7 /main/data",
 	}
-	return s.reportCommand(cmd, func(ctx context.Context, c *admin.Client, w io.Writer, args []string) error {
+	return s.reportCommand(cmd, func(ctx context.Context, c *api.Client, w io.Writer, args []string) error {
 		list, err := c.CheckExport(ctx, args[0], args[1])
 		if err == nil {
 			err = s.print(w, list, func(w io.Writer) { writeExportDecisions(w, list) })
 		}
-		if i := slices.IndexFunc(list, func(d admin.ExportDecision) bool { return !d.Allowed }); err == nil && i >= 0 {
+		if i := slices.IndexFunc(list, func(d api.ExportDecision) bool { return !d.Allowed }); err == nil && i >= 0 {
 			return fmt.Errorf("%s has no access to %s", list[i].Address, args[1])
 		}
 		return err
 	})
 }
 
-func writeExportDecisions(w io.Writer, list []admin.ExportDecision) {
+func writeExportDecisions(w io.Writer, list []api.ExportDecision) {
 	for _, d := range list {
 		switch {
 		case d.Allowed:

@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/node"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/node"
 	"github.com/hawserfs/hawser/conf"
-	"github.com/hawserfs/hawser/internal/testtier"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/tools/loopback"
 )
@@ -104,8 +104,8 @@ func TestExportCommands(t *testing.T) {
 	var wg sync.WaitGroup
 	for i := range 4 {
 		wg.Go(func() {
-			req := admin.ExportRequest{Action: admin.ExportAdd, Exports: []admin.Export{{Path: "/main/a/", Clients: []string{fmt.Sprint("192.0.2.", i)}}}}
-			if _, err := admin.Dial(s.conf.Listen.Admin).ChangeExports(ctx, req); err != nil {
+			req := api.ExportRequest{Action: api.ExportAdd, Exports: []api.Export{{Path: "/main/a/", Clients: []string{fmt.Sprint("192.0.2.", i)}}}}
+			if _, err := api.Dial(s.conf.Listen.Admin).ChangeExports(ctx, req); err != nil {
 				t.Error(err)
 			}
 		})

@@ -9,7 +9,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
 func (s *shared) file() *cobra.Command {
@@ -25,7 +25,7 @@ func (s *shared) file() *cobra.Command {
 		if verify {
 			limit = time.Hour
 		}
-		return with(cmd.Context(), limit, client, func(ctx context.Context, c *admin.Client) error {
+		return with(cmd.Context(), limit, client, func(ctx context.Context, c *api.Client) error {
 			f, err := c.File(ctx, args[0], verify)
 			if err != nil {
 				return err
@@ -42,7 +42,7 @@ func (s *shared) file() *cobra.Command {
 	return s.outputFlag(cmd)
 }
 
-func writeFile(w io.Writer, f admin.File) {
+func writeFile(w io.Writer, f api.File) {
 	fmt.Fprintf(w, "%s: %s, inode %d of volume %s, %d bytes (%s in extents), %s\n", f.Path, f.Type, f.Ino, f.Volume, f.Size, humanize.IBytes(f.Used), f.Class)
 	if len(f.Extents) == 0 {
 		return

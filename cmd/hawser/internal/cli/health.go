@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/health"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/health"
 )
 
 // An ExitStatus is returned by a command that has printed its result and only
@@ -35,7 +35,7 @@ func (s *shared) health() *cobra.Command {
 	cmd.Flags().DurationVar(&limit, "timeout", limit, "how long to wait for the server")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		var report health.Report
-		if err := with(cmd.Context(), limit, client, func(ctx context.Context, c *admin.Client) error {
+		if err := with(cmd.Context(), limit, client, func(ctx context.Context, c *api.Client) error {
 			st, err := c.Status(ctx)
 			report = health.Assess(st)
 			return err

@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/internal/parse"
 	"github.com/hawserfs/hawser/internal/pki"
 )
@@ -44,7 +44,7 @@ func (j *joiner) flags(cmd *cobra.Command) *cobra.Command {
 }
 
 // join joins the node to the cluster of the member at HOST or HOST:PORT.
-func (j *joiner) join(ctx context.Context, c *admin.Client, text string) error {
+func (j *joiner) join(ctx context.Context, c *api.Client, text string) error {
 	if tokenPattern.MatchString(text) {
 		return errors.New("ADDRESS is a token: give a member's peer address, and the token with --token")
 	}
@@ -52,7 +52,7 @@ func (j *joiner) join(ctx context.Context, c *admin.Client, text string) error {
 	if err != nil {
 		return fmt.Errorf("invalid peer address %q: %w", text, err)
 	}
-	req := admin.JoinRequest{Address: address}
+	req := api.JoinRequest{Address: address}
 	// An empty token is an error: it must not turn into an unauthenticated join.
 	if flags := j.cmd.Flags(); flags.Changed("token") || flags.Changed("token-file") {
 		if req.Token, err = j.readToken(); err != nil {

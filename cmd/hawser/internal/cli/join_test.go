@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster/member"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/internal/pki"
 )
 
@@ -34,7 +34,7 @@ func TestJoinErrorsHideToken(t *testing.T) {
 func TestOpenClusterNotice(t *testing.T) {
 	for mode, want := range map[string]bool{"off": true, "required": false} {
 		var out strings.Builder
-		writeStatus(&out, admin.Status{Cluster: member.Status{Member: true, PeerTLS: mode}})
+		writeStatus(&out, api.Status{Cluster: member.Status{Member: true, PeerTLS: mode}})
 		if got := out.String(); strings.Contains(got, openClusterNotice) != want || !strings.Contains(got, "all is well") {
 			t.Errorf("TLS %s: got\n%s", mode, got)
 		}

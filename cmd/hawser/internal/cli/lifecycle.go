@@ -11,8 +11,8 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
-	"github.com/hawserfs/hawser/internal/vfs/lifecycle"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
 )
 
 func (s *shared) lifecycle() *cobra.Command {
@@ -30,7 +30,7 @@ const matchHelp = "the rule's `pattern` for names, such as 'step-*'; optional if
 func lifecycleFlag(x lifecycle.Setting) string { return strings.ReplaceAll(x.Key, "_", "-") }
 
 // findLifecycleRule returns a directory's rule for a pattern, which has no settings if it is new.
-func findLifecycleRule(ctx context.Context, c *admin.Client, path, match string) (admin.LifecycleRule, error) {
+func findLifecycleRule(ctx context.Context, c *api.Client, path, match string) (api.LifecycleRule, error) {
 	list, err := c.LifecycleRules(ctx, cmp.Or(path, "/"))
 	for _, r := range list {
 		if r.Match == match || match == "" && len(list) == 1 {
@@ -40,7 +40,7 @@ func findLifecycleRule(ctx context.Context, c *admin.Client, path, match string)
 	if err == nil && match == "" {
 		err = fmt.Errorf("%q has %d lifecycle rules: give a pattern, such as --match 'step-*'", path, len(list))
 	}
-	return admin.LifecycleRule{Path: path, Rule: lifecycle.Rule{Match: match}}, err
+	return api.LifecycleRule{Path: path, Rule: lifecycle.Rule{Match: match}}, err
 }
 
 func (s *shared) lifecycleSet() *cobra.Command {
@@ -59,7 +59,7 @@ func (s *shared) lifecycleSet() *cobra.Command {
 			cmd.Flags().String(lifecycleFlag(x), "", x.Help)
 		}
 	}
-	return s.reportCommand(cmd, func(ctx context.Context, c *admin.Client, w io.Writer, args []string) error {
+	return s.reportCommand(cmd, func(ctx context.Context, c *api.Client, w io.Writer, args []string) error {
 		r, err := findLifecycleRule(ctx, c, args[0], *match)
 		if err != nil {
 			return err
@@ -77,7 +77,7 @@ func (s *shared) lifecycleSet() *cobra.Command {
 	})
 }
 
-func readLifecycleFlags(cmd *cobra.Command, r *admin.LifecycleRule) error {
+func readLifecycleFlags(cmd *cobra.Command, r *api.LifecycleRule) error {
 	for _, x := range r.Settings() {
 		if f := cmd.Flag(lifecycleFlag(x)); f.Changed {
 			if err := x.Set(f.Value.String()); err != nil {
@@ -88,7 +88,7 @@ func readLifecycleFlags(cmd *cobra.Command, r *admin.LifecycleRule) error {
 	return r.Check(r.Path)
 }
 
-func describeLifecycleRule(r admin.LifecycleRule) string {
+func describeLifecycleRule(r api.LifecycleRule) string {
 	return fmt.Sprintf("rule for %q in %s: %s", r.Match, quoteUnprintable(r.Path), quoteUnprintable(r.Describe()))
 }
 
@@ -98,7 +98,7 @@ func (s *shared) lifecycleShow() *cobra.Command {
 		Example: "  hawser lifecycle show /main/run1",
 	}
 	match := cmd.Flags().String("match", "", matchHelp)
-	return s.reportCommand(cmd, func(ctx context.Context, c *admin.Client, w io.Writer, args []string) error {
+	return s.reportCommand(cmd, func(ctx context.Context, c *api.Client, w io.Writer, args []string) error {
 		r, err := findLifecycleRule(ctx, c, args[0], *match)
 		if err != nil {
 			return err
@@ -110,7 +110,7 @@ func (s *shared) lifecycleShow() *cobra.Command {
 	})
 }
 
-func (s *shared) previewLifecycle(ctx context.Context, c *admin.Client, w io.Writer, r admin.LifecycleRule, footer string) error {
+func (s *shared) previewLifecycle(ctx context.Context, c *api.Client, w io.Writer, r api.LifecycleRule, footer string) error {
 	p, err := c.PreviewLifecycleRule(ctx, r)
 	if err != nil {
 		return err
@@ -149,7 +149,7 @@ func lifecycleAction(e lifecycle.Entry) (action string) {
 func (s *shared) lifecycleList() *cobra.Command {
 	return s.reportCommand(&cobra.Command{
 		Use: "list", Short: "List the rules and their progress", Args: cobra.NoArgs, Example: "  hawser lifecycle list",
-	}, func(ctx context.Context, c *admin.Client, w io.Writer, _ []string) error {
+	}, func(ctx context.Context, c *api.Client, w io.Writer, _ []string) error {
 		list, err := c.LifecycleRules(ctx, "")
 		if err != nil {
 			return err
@@ -176,7 +176,7 @@ func (s *shared) lifecycleRemove() *cobra.Command {
 		Example: "  hawser lifecycle remove /main/run1 --match 'step-*'",
 	}
 	match := cmd.Flags().String("match", "", matchHelp)
-	return s.reportCommand(cmd, func(ctx context.Context, c *admin.Client, w io.Writer, args []string) error {
+	return s.reportCommand(cmd, func(ctx context.Context, c *api.Client, w io.Writer, args []string) error {
 		r, err := findLifecycleRule(ctx, c, args[0], *match)
 		if err != nil {
 			return err

@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/bytename"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/internal/bytename"
 )
 
 func (s *shared) locks() *cobra.Command {
@@ -30,7 +30,7 @@ func (s *shared) locksList() *cobra.Command {
 			"volume, some files are shown by inode number; `find -inum` on a client finds their names.",
 		Example: "  hawser locks list\n  hawser locks list /main/results.db",
 	}
-	return s.reportCommand(cmd, func(ctx context.Context, c *admin.Client, w io.Writer, args []string) error {
+	return s.reportCommand(cmd, func(ctx context.Context, c *api.Client, w io.Writer, args []string) error {
 		list, err := c.Locks(ctx, strings.Join(args, ""))
 		if err != nil {
 			return err
@@ -39,7 +39,7 @@ func (s *shared) locksList() *cobra.Command {
 	})
 }
 
-func writeLocks(w io.Writer, list admin.LockList) {
+func writeLocks(w io.Writer, list api.LockList) {
 	if len(list.Locks) == 0 {
 		fmt.Fprintln(w, "no locks")
 		return
@@ -75,7 +75,7 @@ func (s *shared) locksBreak() *cobra.Command {
 	}
 	client := s.admin(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return with(cmd.Context(), time.Minute, client, func(ctx context.Context, c *admin.Client) error {
+		return with(cmd.Context(), time.Minute, client, func(ctx context.Context, c *api.Client) error {
 			h, err := c.BreakLocks(ctx, args[0])
 			if err != nil {
 				return err

@@ -11,8 +11,8 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/eventlog"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/monitor"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/eventlog"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
 )
 
 func TestMonitorNamesStayText(t *testing.T) {

@@ -12,15 +12,15 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cluster/member"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
 // adminVerb makes a verb that asks the server for something and says so.
-func adminVerb(use, short, long string, args cobra.PositionalArgs, client func() (*admin.Client, error), do func(context.Context, *admin.Client, io.Writer, []string) error) *cobra.Command {
+func adminVerb(use, short, long string, args cobra.PositionalArgs, client func() (*api.Client, error), do func(context.Context, *api.Client, io.Writer, []string) error) *cobra.Command {
 	return &cobra.Command{
 		Use: use, Short: short, Long: long, Args: args,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return with(cmd.Context(), time.Minute, client, func(ctx context.Context, c *admin.Client) error {
+			return with(cmd.Context(), time.Minute, client, func(ctx context.Context, c *api.Client) error {
 				return do(ctx, c, cmd.OutOrStdout(), args)
 			})
 		},
@@ -37,8 +37,8 @@ func (s *shared) node() *cobra.Command {
 		"The node's data is re-replicated, and another node replaces it as a voter if one is available. Drain\n"+
 			"a running node first. The command refuses if data or votes would be lost; --force overrides that and\n"+
 			"reports the loss.", one, client,
-		func(ctx context.Context, c *admin.Client, w io.Writer, args []string) error {
-			lost, err := c.RemoveNode(ctx, admin.NodeRequest{Node: args[0], Force: force})
+		func(ctx context.Context, c *api.Client, w io.Writer, args []string) error {
+			lost, err := c.RemoveNode(ctx, api.NodeRequest{Node: args[0], Force: force})
 			if err != nil {
 				return err
 			}
@@ -51,7 +51,7 @@ func (s *shared) node() *cobra.Command {
 		listCommand(s, "List the nodes", client, func(c member.Status) []member.NodeStatus { return c.Nodes }, nodeRows),
 		j.flags(adminVerb("add ADDRESS", "Join this node to an existing cluster", "Same as `hawser cluster join`: run it on the new node, with the peer address of a member. Then run\n"+
 			"`hawser rebalance` to move existing data to it.", one, client,
-			func(ctx context.Context, c *admin.Client, w io.Writer, args []string) error {
+			func(ctx context.Context, c *api.Client, w io.Writer, args []string) error {
 				if err := j.join(ctx, c, args[0]); err != nil {
 					return err
 				}
@@ -59,16 +59,16 @@ func (s *shared) node() *cobra.Command {
 				return nil
 			})),
 		adminVerb("drain NODE", "Move all addresses and data off a node", "Each replica is copied elsewhere before it is deleted. `hawser repair status` shows the progress.", one, client,
-			func(ctx context.Context, c *admin.Client, w io.Writer, args []string) error {
-				if err := c.DrainNode(ctx, admin.NodeRequest{Node: args[0]}); err != nil {
+			func(ctx context.Context, c *api.Client, w io.Writer, args []string) error {
+				if err := c.DrainNode(ctx, api.NodeRequest{Node: args[0]}); err != nil {
 					return err
 				}
 				fmt.Fprintf(w, "Node %s is draining. `hawser repair status` shows the progress.\n", args[0])
 				return nil
 			}),
 		adminVerb("undrain NODE", "Allow addresses and data on a drained node again", "", one, client,
-			func(ctx context.Context, c *admin.Client, w io.Writer, args []string) error {
-				if err := c.DrainNode(ctx, admin.NodeRequest{Node: args[0], Undo: true}); err != nil {
+			func(ctx context.Context, c *api.Client, w io.Writer, args []string) error {
+				if err := c.DrainNode(ctx, api.NodeRequest{Node: args[0], Undo: true}); err != nil {
 					return err
 				}
 				fmt.Fprintf(w, "Node %s accepts addresses and data again. Run `hawser rebalance` to move existing data to it.\n", args[0])
@@ -79,14 +79,14 @@ func (s *shared) node() *cobra.Command {
 	return cmd
 }
 
-func writeLost(w io.Writer, lost admin.Consequences) {
+func writeLost(w io.Writer, lost api.Consequences) {
 	for _, r := range lost.Reasons {
 		fmt.Fprintln(w, "accepted:", r)
 	}
 }
 
 func (s *shared) rebalance() *cobra.Command {
-	var req admin.RebalanceRequest
+	var req api.RebalanceRequest
 	cmd := &cobra.Command{
 		Use: "rebalance", Short: "Balance disk usage across the cluster", Args: cobra.NoArgs,
 		Long: "Move existing data, online, from the fullest disks to the emptiest until their usage is similar. New\n" +
@@ -96,7 +96,7 @@ func (s *shared) rebalance() *cobra.Command {
 	cmd.Flags().BoolVar(&req.DryRun, "dry-run", false, "only show what would be moved")
 	cmd.Flags().BoolVar(&req.Stop, "stop", false, "stop rebalancing after the moves in progress")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return with(cmd.Context(), time.Minute, client, func(ctx context.Context, c *admin.Client) error {
+		return with(cmd.Context(), time.Minute, client, func(ctx context.Context, c *api.Client) error {
 			list, err := c.Rebalance(ctx, req)
 			if err != nil {
 				return err
@@ -107,7 +107,7 @@ func (s *shared) rebalance() *cobra.Command {
 	return s.outputFlag(cmd)
 }
 
-func writeMoves(w io.Writer, list []admin.VolumeMoves, req admin.RebalanceRequest) {
+func writeMoves(w io.Writer, list []api.VolumeMoves, req api.RebalanceRequest) {
 	if req.Stop {
 		fmt.Fprintln(w, "Rebalance stopped. Moves in progress will finish.")
 		return
@@ -146,7 +146,7 @@ func (s *shared) safeToStop() *cobra.Command {
 	}
 	client := s.admin(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return with(cmd.Context(), time.Minute, client, func(ctx context.Context, c *admin.Client) error {
+		return with(cmd.Context(), time.Minute, client, func(ctx context.Context, c *api.Client) error {
 			broken, err := c.SafeToStop(ctx, args[0])
 			if err != nil {
 				return err

@@ -9,7 +9,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/internal/parse"
 	"github.com/hawserfs/hawser/internal/wait"
 )
@@ -42,14 +42,14 @@ func (s *shared) quotaSet() *cobra.Command {
 	flags.Var(limitFlag{&req.SoftFiles, "count", parse.CountLimit}, "soft-files", "warn above this number of files")
 	noWait := flags.Bool("no-wait", false, "do not wait for existing files to be counted")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		var q admin.Quota
-		call := func(do func(*admin.Client, context.Context, admin.QuotaRequest) (admin.Quota, error)) error {
-			return with(cmd.Context(), quotaTimeout, client, func(ctx context.Context, c *admin.Client) (err error) {
+		var q api.Quota
+		call := func(do func(*api.Client, context.Context, api.QuotaRequest) (api.Quota, error)) error {
+			return with(cmd.Context(), quotaTimeout, client, func(ctx context.Context, c *api.Client) (err error) {
 				q, err = do(c, ctx, req.at(args[0]))
 				return err
 			})
 		}
-		if err := call((*admin.Client).SetQuota); err != nil {
+		if err := call((*api.Client).SetQuota); err != nil {
 			return err
 		}
 		for pause := 50 * time.Millisecond; q.Counting && !*noWait; pause = min(2*pause, time.Second) {
@@ -57,7 +57,7 @@ func (s *shared) quotaSet() *cobra.Command {
 				fmt.Fprintf(cmd.ErrOrStderr(), "counting: %d files, %s so far\n", q.UsedFiles, humanize.IBytes(q.UsedBytes))
 			}
 			wait.Sleep(cmd.Context(), pause) // if it is interrupted, the call fails
-			if err := call((*admin.Client).Quota); err != nil {
+			if err := call((*api.Client).Quota); err != nil {
 				return fmt.Errorf("the quota is set, and counting continues in the background (see `hawser quota get`): %w", err)
 			}
 		}
@@ -67,10 +67,10 @@ func (s *shared) quotaSet() *cobra.Command {
 }
 
 // quotaCommand makes cmd run one admin request about its path, if it has one.
-func (s *shared) quotaCommand(cmd *cobra.Command, run func(ctx context.Context, c *admin.Client, path string) error) *cobra.Command {
+func (s *shared) quotaCommand(cmd *cobra.Command, run func(ctx context.Context, c *api.Client, path string) error) *cobra.Command {
 	client := s.admin(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return with(cmd.Context(), quotaTimeout, client, func(ctx context.Context, c *admin.Client) error {
+		return with(cmd.Context(), quotaTimeout, client, func(ctx context.Context, c *api.Client) error {
 			return run(ctx, c, append(args, "")[0])
 		})
 	}
@@ -83,7 +83,7 @@ func (s *shared) quotaGet() *cobra.Command {
 		Example: "  hawser quota get /main/projects\n  hawser quota get /main --group 100",
 	}
 	req := quotaSelector(cmd)
-	return s.quotaCommand(cmd, func(ctx context.Context, c *admin.Client, path string) error {
+	return s.quotaCommand(cmd, func(ctx context.Context, c *api.Client, path string) error {
 		q, err := c.Quota(ctx, req.at(path))
 		if err != nil {
 			return err
@@ -97,7 +97,7 @@ func (s *shared) quotaList() *cobra.Command {
 		Use: "list [PATH]", Short: "List all quotas, or those at and below a path", Args: cobra.MaximumNArgs(1),
 		Example: "  hawser quota list /main/home",
 	}
-	return s.quotaCommand(cmd, func(ctx context.Context, c *admin.Client, path string) error {
+	return s.quotaCommand(cmd, func(ctx context.Context, c *api.Client, path string) error {
 		list, err := c.Quotas(ctx, path)
 		if err != nil {
 			return err
@@ -112,7 +112,7 @@ func (s *shared) quotaRemove() *cobra.Command {
 		Example: "  hawser quota remove /main/projects\n  hawser quota remove /main --user 1001",
 	}
 	req := quotaSelector(cmd)
-	return s.quotaCommand(cmd, func(ctx context.Context, c *admin.Client, path string) error {
+	return s.quotaCommand(cmd, func(ctx context.Context, c *api.Client, path string) error {
 		r := req.at(path)
 		if err := c.RemoveQuota(ctx, r); err != nil {
 			return err
@@ -126,7 +126,7 @@ func (s *shared) du() *cobra.Command {
 		Use: "du PATH", Short: "Show the usage of a volume or quota tree without scanning it", Args: cobra.ExactArgs(1),
 		Example: "  hawser du /main/projects",
 	}
-	return s.quotaCommand(cmd, func(ctx context.Context, c *admin.Client, path string) error {
+	return s.quotaCommand(cmd, func(ctx context.Context, c *api.Client, path string) error {
 		u, err := c.DiskUsage(ctx, path)
 		if err != nil {
 			return err
@@ -144,14 +144,14 @@ func countingNote(counting bool) string {
 	return ""
 }
 
-func quotaName(kind admin.QuotaKind, id uint32) string {
-	if kind == admin.QuotaUser || kind == admin.QuotaGroup {
+func quotaName(kind api.QuotaKind, id uint32) string {
+	if kind == api.QuotaUser || kind == api.QuotaGroup {
 		return fmt.Sprint(kind, " ", id)
 	}
 	return string(kind)
 }
 
-func writeQuotas(w io.Writer, list ...admin.Quota) {
+func writeQuotas(w io.Writer, list ...api.Quota) {
 	if len(list) == 0 {
 		fmt.Fprintln(w, "no quotas")
 		return
@@ -162,7 +162,7 @@ func writeQuotas(w io.Writer, list ...admin.Quota) {
 	for _, q := range list {
 		columns := func(format func(uint64) string, used, soft, hard uint64) {
 			for i, n := range []uint64{used, soft, hard} {
-				if i == 0 && q.Kind == admin.QuotaEachChild || i > 0 && n == 0 {
+				if i == 0 && q.Kind == api.QuotaEachChild || i > 0 && n == 0 {
 					fmt.Fprint(t, "-\t")
 				} else {
 					fmt.Fprint(t, format(n), "\t")

@@ -13,7 +13,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/group"
 	"github.com/hawserfs/hawser/cluster/member"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/offline"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/offline"
 	"github.com/hawserfs/hawser/conf"
 )
 

@@ -10,8 +10,8 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
-	"github.com/hawserfs/hawser/internal/vfs/remotes"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
 )
 
 func (s *shared) remote() *cobra.Command {
@@ -31,7 +31,7 @@ func (s *shared) remoteAdd() *cobra.Command {
 		Example: "  hawser remote add lake s3://datasets --endpoint https://s3.example.com --credentials-file keys",
 	}
 	flags := addRemoteFlags(cmd)
-	return s.reportCommand(cmd, func(ctx context.Context, c *admin.Client, w io.Writer, args []string) error {
+	return s.reportCommand(cmd, func(ctx context.Context, c *api.Client, w io.Writer, args []string) error {
 		req, err := flags.request(args[0])
 		if err != nil {
 			return err
@@ -58,12 +58,12 @@ func (s *shared) remoteSet() *cobra.Command {
 		Example: "  hawser remote set lake --credentials-file new-keys\n  hawser remote set lake --rate 50MiB",
 	}
 	flags := addRemoteFlags(cmd)
-	return s.reportCommand(cmd, func(ctx context.Context, c *admin.Client, w io.Writer, args []string) error {
+	return s.reportCommand(cmd, func(ctx context.Context, c *api.Client, w io.Writer, args []string) error {
 		req, err := flags.request(args[0])
 		if err != nil {
 			return err
 		}
-		if req == (admin.RemoteRequest{Name: req.Name, NoCheck: req.NoCheck}) {
+		if req == (api.RemoteRequest{Name: req.Name, NoCheck: req.NoCheck}) {
 			return errors.New("nothing to change: see `hawser remote set --help`")
 		}
 		r, err := c.SetRemote(ctx, req)
@@ -78,7 +78,7 @@ func (s *shared) remoteRemove() *cobra.Command {
 	return s.reportCommand(&cobra.Command{
 		Use: "remove NAME", Short: "Remove a remote that no data or job uses; its objects stay", Args: cobra.ExactArgs(1),
 		Example: "  hawser remote remove lake",
-	}, func(ctx context.Context, c *admin.Client, w io.Writer, args []string) error {
+	}, func(ctx context.Context, c *api.Client, w io.Writer, args []string) error {
 		r, err := c.RemoveRemote(ctx, args[0])
 		if err != nil {
 			return err
@@ -87,7 +87,7 @@ func (s *shared) remoteRemove() *cobra.Command {
 	})
 }
 
-func (s *shared) printRemote(w io.Writer, action string, r admin.Remote) error {
+func (s *shared) printRemote(w io.Writer, action string, r api.Remote) error {
 	return s.print(w, r, func(w io.Writer) {
 		fmt.Fprintf(w, "%s remote %s: %s at %s\n", action, r.Name, quoteUnprintable(r.URL), r.Endpoint)
 		for _, notice := range r.Notices {
@@ -99,7 +99,7 @@ func (s *shared) printRemote(w io.Writer, action string, r admin.Remote) error {
 func (s *shared) remoteList() *cobra.Command {
 	return s.reportCommand(&cobra.Command{
 		Use: "list", Short: "List the remotes", Args: cobra.NoArgs, Example: "  hawser remote list",
-	}, func(ctx context.Context, c *admin.Client, w io.Writer, _ []string) error {
+	}, func(ctx context.Context, c *api.Client, w io.Writer, _ []string) error {
 		list, err := c.Remotes(ctx)
 		if err != nil {
 			return err
@@ -125,8 +125,8 @@ func (s *shared) remoteCheck() *cobra.Command {
 		Example: "  hawser remote check lake\n  hawser remote check archive --write",
 	}
 	write := cmd.Flags().Bool("write", false, "also put and delete a small object")
-	return s.reportCommand(cmd, func(ctx context.Context, c *admin.Client, w io.Writer, args []string) error {
-		r, err := c.CheckRemote(ctx, admin.RemoteCheckRequest{Name: args[0], Write: *write})
+	return s.reportCommand(cmd, func(ctx context.Context, c *api.Client, w io.Writer, args []string) error {
+		r, err := c.CheckRemote(ctx, api.RemoteCheckRequest{Name: args[0], Write: *write})
 		if err != nil {
 			return err
 		}

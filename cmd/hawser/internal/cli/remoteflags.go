@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/objstore/s3"
 	"github.com/hawserfs/hawser/internal/parse"
@@ -35,7 +35,7 @@ func addRemoteFlags(cmd *cobra.Command) *remoteFlags {
 	f.BoolVar(&r.keysEnv, "credentials-env", false, "read $AWS_ACCESS_KEY_ID, $AWS_SECRET_ACCESS_KEY and $AWS_SESSION_TOKEN")
 	f.BoolVar(&r.anonymous, "anonymous", false, "use no credentials, for a public bucket")
 	f.StringVar(&r.caFile, "ca-file", "", "PEM `file` of the CAs to trust instead of the system's")
-	f.StringVar(&r.rate, "rate", "", "bytes per second for each node's jobs; 0 for no limit (initially "+conf.Size(admin.DefaultRemoteRate).String()+")")
+	f.StringVar(&r.rate, "rate", "", "bytes per second for each node's jobs; 0 for no limit (initially "+conf.Size(api.DefaultRemoteRate).String()+")")
 	f.BoolVar(&r.virtualHost, "virtual-host", false, "put the bucket in the host name; automatic for AWS")
 	f.BoolVar(&r.opaqueETags, "opaque-etags", false, "do not verify data against ETags that look like MD5 digests")
 	f.BoolVar(&r.noCheck, "no-check", false, "save the settings without contacting the server")
@@ -51,8 +51,8 @@ func ifChanged[T any](cmd *cobra.Command, flag string, value T) *T {
 	return &value
 }
 
-func (r *remoteFlags) request(name string) (req admin.RemoteRequest, err error) {
-	req = admin.RemoteRequest{
+func (r *remoteFlags) request(name string) (req api.RemoteRequest, err error) {
+	req = api.RemoteRequest{
 		Name: name, NoCheck: r.noCheck, Endpoint: ifChanged(r.cmd, "endpoint", r.endpoint), Region: ifChanged(r.cmd, "region", r.region),
 		VirtualHost: ifChanged(r.cmd, "virtual-host", r.virtualHost), OpaqueETags: ifChanged(r.cmd, "opaque-etags", r.opaqueETags),
 		CA: ifChanged(r.cmd, "ca-file", ""), Rate: ifChanged(r.cmd, "rate", uint64(0)),
@@ -76,7 +76,7 @@ func (r *remoteFlags) request(name string) (req admin.RemoteRequest, err error) 
 	return req, err
 }
 
-func (r *remoteFlags) keys() (*admin.RemoteKeys, error) {
+func (r *remoteFlags) keys() (*api.RemoteKeys, error) {
 	switch {
 	case r.keysFile != "":
 		text, err := r.readFile(r.keysFile)
@@ -87,14 +87,14 @@ func (r *remoteFlags) keys() (*admin.RemoteKeys, error) {
 		if err != nil {
 			return nil, fmt.Errorf("credentials file %s: %w", r.keysFile, err)
 		}
-		return (*admin.RemoteKeys)(&keys), nil
+		return (*api.RemoteKeys)(&keys), nil
 	case r.profile != "":
 		return nil, errors.New("--profile needs --credentials-file")
 	case r.keysEnv:
 		keys, err := s3.LookupKeys(os.Getenv)
-		return (*admin.RemoteKeys)(&keys), err
+		return (*api.RemoteKeys)(&keys), err
 	case r.anonymous:
-		return &admin.RemoteKeys{}, nil
+		return &api.RemoteKeys{}, nil
 	}
 	return nil, nil
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
 func (s *shared) repair() *cobra.Command {
@@ -18,7 +18,7 @@ func (s *shared) repair() *cobra.Command {
 	status := &cobra.Command{
 		Use: "status", Short: "Show running, queued and blocked repairs and moves", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *admin.Client) error {
+			return with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *api.Client) error {
 				list, err := c.RepairStatus(ctx)
 				if err != nil {
 					return err
@@ -31,7 +31,7 @@ func (s *shared) repair() *cobra.Command {
 	return cmd
 }
 
-func writeRepair(w io.Writer, list []admin.VolumeRepair) {
+func writeRepair(w io.Writer, list []api.VolumeRepair) {
 	for _, v := range list {
 		switch {
 		case v.Error != "":

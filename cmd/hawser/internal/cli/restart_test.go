@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/folder"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/disk"
 )
 
 // The new program has the old one's process id and can lock its data directory.
@@ -24,7 +24,7 @@ func TestRestartProcess(t *testing.T) {
 		}
 		return
 	}
-	lock, err := folder.Lock(dir)
+	lock, err := disk.LockDir(dir)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/audit"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/audit"
 	"github.com/hawserfs/hawser/conf"
 )
 
@@ -69,17 +69,17 @@ func (s *shared) configFile() string {
 func (s *shared) load() (conf.Config, error) { return conf.Load(s.configFile()) }
 
 // admin adds the flags of a verb that asks the server, and returns what finds it.
-func (s *shared) admin(cmd *cobra.Command) func() (*admin.Client, error) {
+func (s *shared) admin(cmd *cobra.Command) func() (*api.Client, error) {
 	cmd.PersistentFlags().StringVar(&s.socket, "socket", "", "admin socket of the server (default: listen.admin from the configuration)")
-	return func() (*admin.Client, error) {
+	return func() (*api.Client, error) {
 		if s.socket != "" {
-			return admin.Dial(s.socket), nil
+			return api.Dial(s.socket), nil
 		}
 		c, err := s.load()
 		if err != nil {
 			return nil, err
 		}
-		return admin.Dial(c.Listen.Admin), nil
+		return api.Dial(c.Listen.Admin), nil
 	}
 }
 

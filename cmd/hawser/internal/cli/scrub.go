@@ -12,11 +12,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
 func (s *shared) scrub() *cobra.Command {
-	var req admin.ScrubRequest
+	var req api.ScrubRequest
 	var store uint32
 	cmd := &cobra.Command{
 		Use: "scrub [PATH]", Short: "Verify stored data and repair corrupt or missing replicas", Args: cobra.MaximumNArgs(1),
@@ -38,7 +38,7 @@ func (s *shared) scrub() *cobra.Command {
 			return err
 		}
 		found := s.newFindings(cmd, "problem:")
-		sum, err := c.Scrub(cmd.Context(), req, func(e admin.ScrubEvent) {
+		sum, err := c.Scrub(cmd.Context(), req, func(e api.ScrubEvent) {
 			if e.Problem != "" {
 				found.add(e.Problem)
 			} else {
@@ -53,7 +53,7 @@ func (s *shared) scrub() *cobra.Command {
 			return found.abort(err)
 		}
 		result := struct {
-			admin.ScrubSummary
+			api.ScrubSummary
 			*findings
 		}{sum, found}
 		if err := s.print(cmd.OutOrStdout(), result, func(w io.Writer) { writeScrub(w, sum) }); err != nil {
@@ -67,7 +67,7 @@ func (s *shared) scrub() *cobra.Command {
 	status := &cobra.Command{
 		Use: "status", Short: "Show scrub progress and the replicas that could not be repaired", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *admin.Client) error {
+			return with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *api.Client) error {
 				list, err := c.ScrubStatus(ctx)
 				if err != nil {
 					return err
@@ -80,7 +80,7 @@ func (s *shared) scrub() *cobra.Command {
 	return s.outputFlag(cmd)
 }
 
-func writeScrub(w io.Writer, s admin.ScrubSummary) {
+func writeScrub(w io.Writer, s api.ScrubSummary) {
 	fmt.Fprintf(w, "%d copies on %d stores read (%s): %d corrupt, %d missing; %d repaired, %d could not be repaired\n",
 		s.Copies, len(s.Stores), humanize.IBytes(s.Bytes), s.Bad, s.Missing, s.Repaired, s.Failed)
 	if len(s.Skipped) > 0 {
@@ -88,7 +88,7 @@ func writeScrub(w io.Writer, s admin.ScrubSummary) {
 	}
 }
 
-func writeScrubStatus(w io.Writer, list []admin.NodeScrubs) {
+func writeScrubStatus(w io.Writer, list []api.NodeScrubs) {
 	t := newTable(w)
 	fmt.Fprintln(t, "STORE\tNODE\tPASS\tDONE\tRATE\tCOPIES\tBAD\tMISSING\tREPAIRED\tNOT REPAIRED")
 	for _, n := range list {

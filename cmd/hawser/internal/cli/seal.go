@@ -10,12 +10,12 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
 func (s *shared) datasetSeal() *cobra.Command {
-	return s.datasetChange((*admin.Client).Seal, admin.DatasetSealing, admin.DatasetSealed, &cobra.Command{
+	return s.datasetChange((*api.Client).Seal, api.DatasetSealing, api.DatasetSealed, &cobra.Command{
 		Use: "seal PATH", Short: "Make a directory tree immutable, so that it reads faster",
 		Long: "Make the tree at PATH immutable: every change fails with EROFS. Nodes then read it without\n" +
 			"coordination, and clients get read delegations. PATH starts with the volume name.\n\n" +
@@ -26,7 +26,7 @@ func (s *shared) datasetSeal() *cobra.Command {
 }
 
 func (s *shared) datasetUnseal() *cobra.Command {
-	return s.datasetChange((*admin.Client).Unseal, admin.DatasetUnsealing, admin.DatasetWritable, &cobra.Command{
+	return s.datasetChange((*api.Client).Unseal, api.DatasetUnsealing, api.DatasetWritable, &cobra.Command{
 		Use: "unseal PATH", Short: "Make a sealed tree writable again",
 		Long: "Recall the delegations in the sealed tree at PATH, then make it writable. This takes a few\n" +
 			"seconds, or longer if a node or client is unreachable. It continues in the background if you\n" +
@@ -42,7 +42,7 @@ func (s *shared) datasetStatus() *cobra.Command {
 	}
 	client := s.admin(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *admin.Client) error {
+		return with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *api.Client) error {
 			d, err := c.Dataset(ctx, args[0])
 			if err != nil {
 				return err
@@ -60,9 +60,9 @@ func (s *shared) datasetStatus() *cobra.Command {
 }
 
 // A datasetCall is an admin request about the dataset at a path.
-type datasetCall func(*admin.Client, context.Context, string) (admin.Dataset, error)
+type datasetCall func(*api.Client, context.Context, string) (api.Dataset, error)
 
-func (call datasetCall) run(ctx context.Context, c *admin.Client, path string) (admin.Dataset, error) {
+func (call datasetCall) run(ctx context.Context, c *api.Client, path string) (api.Dataset, error) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	return call(c, ctx, path)
@@ -70,7 +70,7 @@ func (call datasetCall) run(ctx context.Context, c *admin.Client, path string) (
 
 // datasetChange makes cmd call begin, show progress while the state is pending, and fail
 // unless it ends as goal.
-func (s *shared) datasetChange(begin datasetCall, pending, goal admin.DatasetState, cmd *cobra.Command) *cobra.Command {
+func (s *shared) datasetChange(begin datasetCall, pending, goal api.DatasetState, cmd *cobra.Command) *cobra.Command {
 	client := s.admin(cmd)
 	noWait := cmd.Flags().Bool("no-wait", false, "return at once; see the progress with hawser dataset status")
 	cmd.Args = cobra.ExactArgs(1)
@@ -91,7 +91,7 @@ func (s *shared) datasetChange(begin datasetCall, pending, goal admin.DatasetSta
 		switch d.State {
 		case pending, goal:
 			return s.print(cmd.OutOrStdout(), d, func(w io.Writer) { fmt.Fprintln(w, datasetLine(&d)) })
-		case admin.DatasetFailed:
+		case api.DatasetFailed:
 			return fmt.Errorf("failed to seal %s: %s", d.Path, d.Reason)
 		}
 		return fmt.Errorf("another command has reversed the %s: %s is %s", pending, d.Path, d.State)
@@ -100,7 +100,7 @@ func (s *shared) datasetChange(begin datasetCall, pending, goal admin.DatasetSta
 }
 
 // awaitDataset writes progress to w until the state of d changes.
-func awaitDataset(ctx context.Context, c *admin.Client, d admin.Dataset, w io.Writer) (_ admin.Dataset, err error) {
+func awaitDataset(ctx context.Context, c *api.Client, d api.Dataset, w io.Writer) (_ api.Dataset, err error) {
 	state, last := d.State, ""
 	for pause := 50 * time.Millisecond; err == nil && d.State == state; pause = min(2*pause, time.Second) {
 		if line := datasetLine(&d); line != last {
@@ -110,16 +110,16 @@ func awaitDataset(ctx context.Context, c *admin.Client, d admin.Dataset, w io.Wr
 		if !wait.Sleep(ctx, pause) {
 			return d, ctx.Err()
 		}
-		d, err = datasetCall((*admin.Client).Dataset).run(ctx, c, d.Path)
+		d, err = datasetCall((*api.Client).Dataset).run(ctx, c, d.Path)
 	}
 	return d, err
 }
 
-func datasetLine(d *admin.Dataset) string {
+func datasetLine(d *api.Dataset) string {
 	switch d.State {
-	case admin.DatasetWritable:
+	case api.DatasetWritable:
 		return d.Path + ": writable"
-	case admin.DatasetFailed:
+	case api.DatasetFailed:
 		return d.Path + ": writable; sealing failed: " + d.Reason
 	}
 	line := fmt.Sprintf("%s: %s", d.Path, d.State)

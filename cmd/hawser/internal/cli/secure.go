@@ -9,20 +9,20 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cluster/member"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/health"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/health"
 )
 
 const openClusterNotice = "notice: " + health.OpenClusterNotice
 
-func (s *shared) clusterSecure(client func() (*admin.Client, error), limit *time.Duration) *cobra.Command {
+func (s *shared) clusterSecure(client func() (*api.Client, error), limit *time.Duration) *cobra.Command {
 	return s.outputFlag(&cobra.Command{
 		Use: "secure", Short: "Require mutual TLS between the nodes of a running cluster", Args: cobra.NoArgs,
 		Long: "Create the cluster's CA and move all peer traffic to mutual TLS. Every node must be up. Clients keep\n" +
 			"working, and exports do not change. If the command is interrupted, run it again. It cannot be undone.",
 		Example: "  hawser cluster secure",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return with(cmd.Context(), *limit, client, func(ctx context.Context, c *admin.Client) error {
+			return with(cmd.Context(), *limit, client, func(ctx context.Context, c *api.Client) error {
 				certs, err := c.Secure(ctx)
 				if err != nil {
 					return err
@@ -36,14 +36,14 @@ func (s *shared) clusterSecure(client func() (*admin.Client, error), limit *time
 	})
 }
 
-func (s *shared) clusterToken(client func() (*admin.Client, error), limit *time.Duration) *cobra.Command {
-	var req admin.TokenRequest
+func (s *shared) clusterToken(client func() (*api.Client, error), limit *time.Duration) *cobra.Command {
+	var req api.TokenRequest
 	cmd := &cobra.Command{
 		Use: "token", Short: "Print a token that lets nodes join a secure cluster", Args: cobra.NoArgs,
 		Long:    "Print a token for `hawser cluster join`. Keep it secret: it admits any number of nodes until it expires\nor a node is removed.",
 		Example: "  hawser cluster token --ttl 10m",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return with(cmd.Context(), *limit, client, func(ctx context.Context, c *admin.Client) error {
+			return with(cmd.Context(), *limit, client, func(ctx context.Context, c *api.Client) error {
 				t, err := c.Token(ctx, req)
 				if err != nil {
 					return err
@@ -64,8 +64,8 @@ func (s *shared) cert() *cobra.Command {
 		Example: "  hawser cert status\n  hawser cert renew",
 	}
 	client := s.admin(cmd)
-	add := func(name, short string, call func(*admin.Client, context.Context) ([]member.CertStatus, error)) {
-		sub := adminVerb(name, short, "", cobra.NoArgs, client, func(ctx context.Context, c *admin.Client, w io.Writer, _ []string) error {
+	add := func(name, short string, call func(*api.Client, context.Context) ([]member.CertStatus, error)) {
+		sub := adminVerb(name, short, "", cobra.NoArgs, client, func(ctx context.Context, c *api.Client, w io.Writer, _ []string) error {
 			certs, err := call(c, ctx)
 			if err != nil {
 				return err
@@ -75,8 +75,8 @@ func (s *shared) cert() *cobra.Command {
 		sub.Example = "  hawser cert " + name
 		cmd.AddCommand(s.outputFlag(sub))
 	}
-	add("status", "Show the certificate of every node", (*admin.Client).Certificates)
-	add("renew", "Renew the certificate of every reachable node now", (*admin.Client).RenewCertificates)
+	add("status", "Show the certificate of every node", (*api.Client).Certificates)
+	add("renew", "Renew the certificate of every reachable node now", (*api.Client).RenewCertificates)
 	return cmd
 }
 

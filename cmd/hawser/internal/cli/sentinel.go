@@ -9,8 +9,8 @@ import (
 
 	"github.com/hawserfs/hawser/cluster/address"
 	"github.com/hawserfs/hawser/cluster/member"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/logging"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/sentinel"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/logging"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/watchdog"
 )
 
 // sentinelVerb is what the server runs beside itself.
@@ -38,7 +38,7 @@ func (s *shared) sentinel() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return sentinel.Run(sentinel.Duties{
+			return watchdog.Run(watchdog.Duties{
 				TakeOff: holder.Clean,
 				Tell: func(o member.Obituary) error {
 					ctx, cancel := context.WithTimeout(context.Background(), obituaryTimeout)

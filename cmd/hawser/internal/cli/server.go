@@ -7,9 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/logging"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/node"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/sentinel"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/logging"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/node"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/watchdog"
 )
 
 func (s *shared) server() *cobra.Command {
@@ -33,7 +33,7 @@ func (s *shared) server() *cobra.Command {
 				log.Warn("check the configuration", "reason", warning)
 			}
 			// This very program, also where another version is in its place by now.
-			beside := sentinel.New(log, "/proc/self/exe", sentinelVerb, "--config", s.configFile())
+			beside := watchdog.New(log, "/proc/self/exe", sentinelVerb, "--config", s.configFile())
 			n, err := node.Start(c, s.version, beside, log, node.WithPortmapper(), node.WithRestart(func() { restartProcess(log) }))
 			if err != nil {
 				beside.Close()

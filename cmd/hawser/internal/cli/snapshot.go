@@ -9,7 +9,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
 const snapshotTimeout = 30 * time.Second
@@ -24,10 +24,10 @@ func (s *shared) snapshot() *cobra.Command {
 }
 
 // snapshotCommand makes cmd run one admin request and print its result.
-func snapshotCommand[T any](s *shared, cmd *cobra.Command, request func(context.Context, *admin.Client, []string) (T, error), text func(io.Writer, T)) *cobra.Command {
+func snapshotCommand[T any](s *shared, cmd *cobra.Command, request func(context.Context, *api.Client, []string) (T, error), text func(io.Writer, T)) *cobra.Command {
 	client := s.admin(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return with(cmd.Context(), snapshotTimeout, client, func(ctx context.Context, c *admin.Client) error {
+		return with(cmd.Context(), snapshotTimeout, client, func(ctx context.Context, c *api.Client) error {
 			result, err := request(ctx, c, args)
 			if err != nil {
 				return err
@@ -43,18 +43,18 @@ func (s *shared) snapshotCreate() *cobra.Command {
 		Use: "create VOLUME NAME", Short: "Take a snapshot of a volume", Args: cobra.ExactArgs(2),
 		Long:    "Take a snapshot of a volume. It contains every write that was acknowledged as stable.\nClients read it at .snapshot/NAME in any directory.",
 		Example: "  hawser snapshot create /main monday",
-	}, func(ctx context.Context, c *admin.Client, args []string) (admin.Snapshot, error) {
-		return c.CreateSnapshot(ctx, admin.SnapshotRequest{Volume: args[0], Name: args[1]})
-	}, func(w io.Writer, x admin.Snapshot) { fmt.Fprintf(w, "created snapshot %q\n", x.Name) })
+	}, func(ctx context.Context, c *api.Client, args []string) (api.Snapshot, error) {
+		return c.CreateSnapshot(ctx, api.SnapshotRequest{Volume: args[0], Name: args[1]})
+	}, func(w io.Writer, x api.Snapshot) { fmt.Fprintf(w, "created snapshot %q\n", x.Name) })
 }
 
 func (s *shared) snapshotDelete() *cobra.Command {
 	return snapshotCommand(s, &cobra.Command{
 		Use: "delete VOLUME NAME", Short: "Delete a snapshot permanently", Args: cobra.ExactArgs(2),
 		Example: "  hawser snapshot delete /main monday",
-	}, func(ctx context.Context, c *admin.Client, args []string) (admin.Snapshot, error) {
-		return c.DeleteSnapshot(ctx, admin.SnapshotRequest{Volume: args[0], Name: args[1]})
-	}, func(w io.Writer, x admin.Snapshot) {
+	}, func(ctx context.Context, c *api.Client, args []string) (api.Snapshot, error) {
+		return c.DeleteSnapshot(ctx, api.SnapshotRequest{Volume: args[0], Name: args[1]})
+	}, func(w io.Writer, x api.Snapshot) {
 		fmt.Fprintf(w, "deleted snapshot %q; its space is freed in the background (see `hawser snapshot list`)\n", x.Name)
 	})
 }
@@ -63,12 +63,12 @@ func (s *shared) snapshotList() *cobra.Command {
 	return snapshotCommand(s, &cobra.Command{
 		Use: "list [VOLUME]", Short: "List snapshots, the space they hold, and incomplete restores", Args: cobra.MaximumNArgs(1),
 		Example: "  hawser snapshot list /main",
-	}, func(ctx context.Context, c *admin.Client, args []string) ([]admin.VolumeSnapshots, error) {
+	}, func(ctx context.Context, c *api.Client, args []string) ([]api.VolumeSnapshots, error) {
 		return c.Snapshots(ctx, append(args, "")[0])
-	}, func(w io.Writer, list []admin.VolumeSnapshots) {
+	}, func(w io.Writer, list []api.VolumeSnapshots) {
 		for _, v := range list {
 			writeSnapshots(w, &v)
-			if v.Schedule != (admin.SnapshotSchedule{}) {
+			if v.Schedule != (api.SnapshotSchedule{}) {
 				writeSchedule(w, v.Schedule)
 			}
 			for _, r := range v.Restores {
@@ -80,7 +80,7 @@ func (s *shared) snapshotList() *cobra.Command {
 	})
 }
 
-func writeSnapshots(w io.Writer, v *admin.VolumeSnapshots) {
+func writeSnapshots(w io.Writer, v *api.VolumeSnapshots) {
 	if len(v.Snapshots) == 0 {
 		fmt.Fprintf(w, "/%s: no snapshots\n", v.Volume)
 		return
@@ -116,12 +116,12 @@ func (s *shared) snapshotSchedule() *cobra.Command {
 		}
 		return counts[period]
 	}
-	return snapshotCommand(s, cmd, func(ctx context.Context, c *admin.Client, args []string) (admin.SnapshotSchedule, error) {
-		return c.ScheduleSnapshots(ctx, admin.ScheduleRequest{Volume: args[0], Hourly: given("hourly"), Daily: given("daily"), Weekly: given("weekly")})
+	return snapshotCommand(s, cmd, func(ctx context.Context, c *api.Client, args []string) (api.SnapshotSchedule, error) {
+		return c.ScheduleSnapshots(ctx, api.ScheduleRequest{Volume: args[0], Hourly: given("hourly"), Daily: given("daily"), Weekly: given("weekly")})
 	}, writeSchedule)
 }
 
-func writeSchedule(w io.Writer, s admin.SnapshotSchedule) {
+func writeSchedule(w io.Writer, s api.SnapshotSchedule) {
 	keep := func(n uint16) string {
 		if n == 0 {
 			return "off"
@@ -138,7 +138,7 @@ func (s *shared) snapshotDiff() *cobra.Command {
 	}
 	client := s.admin(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return with(cmd.Context(), time.Hour, client, func(ctx context.Context, c *admin.Client) error {
+		return with(cmd.Context(), time.Hour, client, func(ctx context.Context, c *api.Client) error {
 			diff, err := c.DiffSnapshots(ctx, args[0], args[1], append(args, "")[2])
 			if err != nil {
 				return err

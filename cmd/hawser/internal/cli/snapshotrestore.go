@@ -13,7 +13,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -28,16 +28,16 @@ func (s *shared) snapshotRestore() *cobra.Command {
 	to := cmd.Flags().String("to", "", "new `path` in the same volume (default: PATH)")
 	noWait := cmd.Flags().Bool("no-wait", false, "do not wait for the restore to finish")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		var r admin.Restore
-		req := admin.RestoreRequest{Snapshot: args[1], Source: admin.NewFilePath(args[0]), Destination: admin.NewFilePath(cmp.Or(*to, args[0]))}
-		if err := with(cmd.Context(), snapshotTimeout, client, func(ctx context.Context, c *admin.Client) (err error) {
+		var r api.Restore
+		req := api.RestoreRequest{Snapshot: args[1], Source: api.NewFilePath(args[0]), Destination: api.NewFilePath(cmp.Or(*to, args[0]))}
+		if err := with(cmd.Context(), snapshotTimeout, client, func(ctx context.Context, c *api.Client) (err error) {
 			r, err = c.BeginRestore(ctx, req)
 			return err
 		}); err != nil {
 			return err
 		}
-		refresh := func(ctx context.Context, c *admin.Client) error { return refreshRestore(ctx, c, &r) }
-		for pause := 50 * time.Millisecond; r.State == admin.RestoreRunning && !*noWait; pause = min(2*pause, time.Second) {
+		refresh := func(ctx context.Context, c *api.Client) error { return refreshRestore(ctx, c, &r) }
+		for pause := 50 * time.Millisecond; r.State == api.RestoreRunning && !*noWait; pause = min(2*pause, time.Second) {
 			if pause == time.Second {
 				writeRestore(cmd.ErrOrStderr(), r)
 			}
@@ -47,7 +47,7 @@ func (s *shared) snapshotRestore() *cobra.Command {
 			}
 		}
 		err := s.print(cmd.OutOrStdout(), r, func(w io.Writer) { writeRestore(w, r) })
-		if r.State == admin.RestoreFailed || r.State == admin.RestoreCancelled {
+		if r.State == api.RestoreFailed || r.State == api.RestoreCancelled {
 			return fmt.Errorf("the restore did not complete: %s", cmp.Or(r.Reason, string(r.State)))
 		}
 		return err
@@ -55,7 +55,7 @@ func (s *shared) snapshotRestore() *cobra.Command {
 	return s.outputFlag(cmd)
 }
 
-func refreshRestore(ctx context.Context, c *admin.Client, r *admin.Restore) error {
+func refreshRestore(ctx context.Context, c *api.Client, r *api.Restore) error {
 	list, err := c.Snapshots(ctx, r.Volume)
 	if err != nil {
 		return err
@@ -75,21 +75,21 @@ func (s *shared) snapshotCancel() *cobra.Command {
 	return snapshotCommand(s, &cobra.Command{
 		Use: "cancel VOLUME ID", Short: "Stop a restore; its partial copy stays", Args: cobra.ExactArgs(2),
 		Example: "  hawser snapshot cancel /main 1042",
-	}, func(ctx context.Context, c *admin.Client, args []string) (admin.Restore, error) {
+	}, func(ctx context.Context, c *api.Client, args []string) (api.Restore, error) {
 		id, err := strconv.ParseUint(args[1], 10, 64)
 		if err != nil {
-			return admin.Restore{}, fmt.Errorf("%q is not a restore id: see `hawser snapshot list`", args[1])
+			return api.Restore{}, fmt.Errorf("%q is not a restore id: see `hawser snapshot list`", args[1])
 		}
-		return c.CancelRestore(ctx, admin.RestoreRef{Volume: args[0], ID: id})
+		return c.CancelRestore(ctx, api.RestoreRef{Volume: args[0], ID: id})
 	}, writeRestore)
 }
 
-func writeRestore(w io.Writer, r admin.Restore) {
+func writeRestore(w io.Writer, r api.Restore) {
 	fmt.Fprintf(w, "restore %d to %s: %s (%s, files: %d, directories: %d)", r.ID, quoteUnprintable(r.Path), r.State, humanize.IBytes(r.Bytes), r.Files, r.Dirs)
 	if r.Reason != "" {
 		fmt.Fprint(w, ": ", r.Reason)
 	}
-	if r.Partial != "" && r.State != admin.RestoreRunning {
+	if r.Partial != "" && r.State != api.RestoreRunning {
 		fmt.Fprint(w, "; the partial copy is ", quoteUnprintable(path.Join(path.Dir(r.Path), r.Partial)))
 	}
 	fmt.Fprintln(w)

@@ -14,7 +14,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
 func (s *shared) status() *cobra.Command {
@@ -23,7 +23,7 @@ func (s *shared) status() *cobra.Command {
 	limit := 30 * time.Second
 	cmd.Flags().DurationVar(&limit, "timeout", limit, "how long to wait for the server")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return with(cmd.Context(), limit, client, func(ctx context.Context, c *admin.Client) error {
+		return with(cmd.Context(), limit, client, func(ctx context.Context, c *api.Client) error {
 			st, err := c.Status(ctx)
 			if err != nil {
 				return err
@@ -34,7 +34,7 @@ func (s *shared) status() *cobra.Command {
 	return s.outputFlag(cmd)
 }
 
-func writeStatus(w io.Writer, st admin.Status) {
+func writeStatus(w io.Writer, st api.Status) {
 	c := st.Cluster
 	if !c.Member {
 		fmt.Fprintf(w, "node %s (hawser %s) is not a member of a cluster yet: run `hawser cluster init --secure` on the first node, `hawser cluster join ADDRESS` on the others\n", c.Self, st.Version)
@@ -145,8 +145,8 @@ func storeRows(t *table, stores []member.StoreStatus) {
 }
 
 // listCommand returns a list subcommand that prints one table of the status.
-func listCommand[T any](s *shared, short string, client func() (*admin.Client, error), items func(member.Status) []T, rows func(*table, []T)) *cobra.Command {
-	return s.outputFlag(adminVerb("list", short, "", cobra.NoArgs, client, func(ctx context.Context, c *admin.Client, w io.Writer, _ []string) error {
+func listCommand[T any](s *shared, short string, client func() (*api.Client, error), items func(member.Status) []T, rows func(*table, []T)) *cobra.Command {
+	return s.outputFlag(adminVerb("list", short, "", cobra.NoArgs, client, func(ctx context.Context, c *api.Client, w io.Writer, _ []string) error {
 		st, err := c.Status(ctx)
 		if err != nil {
 			return err

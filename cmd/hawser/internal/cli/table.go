@@ -5,7 +5,7 @@ import (
 	"io"
 	"text/tabwriter"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/bytename"
+	"github.com/hawserfs/hawser/internal/bytename"
 )
 
 // A table lines up tab-separated cells.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/monitor"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
 	"github.com/hawserfs/hawser/internal/activity"
 )
 
@@ -25,13 +25,13 @@ func (s *shared) top() *cobra.Command {
 	}
 	var q monitor.TopQuery
 	cmd.Flags().StringVar((*string)(&q.Sort), "sort", string(monitor.ByLoad), "order of the rows: load (bytes and requests), read, write, ops or latency")
-	cmd.Flags().IntVar(&q.Limit, "limit", admin.DefaultTopLimit, fmt.Sprint("volumes, clients and files to show, up to ", monitor.MaxTopLimit))
+	cmd.Flags().IntVar(&q.Limit, "limit", api.DefaultTopLimit, fmt.Sprint("volumes, clients and files to show, up to ", monitor.MaxTopLimit))
 	once := cmd.Flags().Bool("once", false, "print one report and exit")
 	client := s.admin(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		var top monitor.Top
 		fetch := func() error {
-			return with(cmd.Context(), monitorTimeout, client, func(ctx context.Context, c *admin.Client) (err error) {
+			return with(cmd.Context(), monitorTimeout, client, func(ctx context.Context, c *api.Client) (err error) {
 				top, err = c.Top(ctx, q)
 				return err
 			})

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cluster/member"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
 func (s *shared) upgrade() *cobra.Command {
@@ -22,9 +22,9 @@ func (s *shared) upgrade() *cobra.Command {
 	client := s.admin(cmd)
 	limit := time.Minute
 	cmd.PersistentFlags().DurationVar(&limit, "timeout", limit, "how long to wait")
-	run := func(call func(*admin.Client, context.Context) (member.UpgradeStatus, error)) func(*cobra.Command, []string) error {
+	run := func(call func(*api.Client, context.Context) (member.UpgradeStatus, error)) func(*cobra.Command, []string) error {
 		return func(cmd *cobra.Command, _ []string) error {
-			return with(cmd.Context(), limit, client, func(ctx context.Context, c *admin.Client) error {
+			return with(cmd.Context(), limit, client, func(ctx context.Context, c *api.Client) error {
 				status, err := call(c, ctx)
 				if err != nil {
 					return err
@@ -35,13 +35,13 @@ func (s *shared) upgrade() *cobra.Command {
 	}
 	cmd.AddCommand(s.outputFlag(&cobra.Command{
 		Use: "status", Short: "Show the feature level of the cluster and of each node", Args: cobra.NoArgs,
-		RunE: run((*admin.Client).UpgradeStatus),
+		RunE: run((*api.Client).UpgradeStatus),
 	}), s.outputFlag(&cobra.Command{
 		Use: "finish", Short: "Raise the cluster to the newest feature level; this cannot be undone", Args: cobra.NoArgs,
 		Long: "Raise the cluster to the newest feature level. Every node must be up and run the new release.\n" +
 			"Afterwards, older releases can neither start on a node's data nor connect to the cluster.\n" +
 			"If the command is interrupted, run it again on any node.",
-		RunE: run((*admin.Client).FinishUpgrade),
+		RunE: run((*api.Client).FinishUpgrade),
 	}))
 	return cmd
 }

@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
 func walk(cmd *cobra.Command, visit func(*cobra.Command)) {
@@ -85,9 +85,9 @@ func TestCommandTree(t *testing.T) {
 	wantUsageError(t, "hawser dev --nodes many", "must be a whole number")
 }
 
-func serveAdmin(t *testing.T, backend admin.Backend) (socket string) {
+func serveAdmin(t *testing.T, backend api.Backend) (socket string) {
 	socket = filepath.Join(t.TempDir(), "s")
-	s, err := admin.Listen(socket, backend, slog.New(slog.DiscardHandler))
+	s, err := api.Listen(socket, backend, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -120,10 +120,10 @@ func TestJSONReports(t *testing.T) {
 
 type fixedStatus struct {
 	*fake
-	status admin.Status
+	status api.Status
 }
 
-func (f fixedStatus) Status() admin.Status { return f.status }
+func (f fixedStatus) Status() api.Status { return f.status }
 
 func TestHealthExit(t *testing.T) {
 	degraded := sample()

@@ -15,14 +15,14 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/group"
 	"github.com/hawserfs/hawser/cluster/member"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/datastore/repair"
 	"github.com/hawserfs/hawser/datastore/scrub"
 )
 
 // A keeper is the Backend behind the verbs that look after nodes and disks.
 type keeper struct {
-	admin.Backend
+	api.Backend
 	asked string
 	lost  []string
 }
@@ -32,26 +32,26 @@ func (k *keeper) ask(what string, req any) error {
 	return nil
 }
 
-func (k *keeper) Join(_ context.Context, r admin.JoinRequest) error { return k.ask("join", r) }
+func (k *keeper) Join(_ context.Context, r api.JoinRequest) error { return k.ask("join", r) }
 
-func (k *keeper) DrainNode(_ context.Context, r admin.NodeRequest) error {
+func (k *keeper) DrainNode(_ context.Context, r api.NodeRequest) error {
 	return k.ask("drain node", r)
 }
 
-func (k *keeper) RemoveNode(_ context.Context, r admin.NodeRequest) (admin.Consequences, error) {
+func (k *keeper) RemoveNode(_ context.Context, r api.NodeRequest) (api.Consequences, error) {
 	return k.consequences(k.ask("remove node", r), r.Force)
 }
 
-func (k *keeper) DrainDisk(_ context.Context, r admin.DiskRequest) error {
+func (k *keeper) DrainDisk(_ context.Context, r api.DiskRequest) error {
 	return k.ask("drain disk", r)
 }
 
-func (k *keeper) AddDisk(_ context.Context, r admin.FolderRequest) (admin.Disk, error) {
-	return admin.Disk{Folder: r.Folder, Store: 9, Before: len(k.lost) > 0}, k.ask("add disk", r)
+func (k *keeper) AddDisk(_ context.Context, r api.FolderRequest) (api.Disk, error) {
+	return api.Disk{Folder: r.Folder, Store: 9, Before: len(k.lost) > 0}, k.ask("add disk", r)
 }
 
 // DiskNeeded says each of what is left once.
-func (k *keeper) DiskNeeded(_ context.Context, r admin.DiskRequest) (c admin.Consequences, err error) {
+func (k *keeper) DiskNeeded(_ context.Context, r api.DiskRequest) (c api.Consequences, err error) {
 	if r.Store == 7 {
 		return c, errors.New("there is no store 7")
 	}
@@ -61,51 +61,51 @@ func (k *keeper) DiskNeeded(_ context.Context, r admin.DiskRequest) (c admin.Con
 	return c, nil
 }
 
-func (k *keeper) RemoveDisk(_ context.Context, r admin.DiskRequest) (admin.Consequences, error) {
+func (k *keeper) RemoveDisk(_ context.Context, r api.DiskRequest) (api.Consequences, error) {
 	return k.consequences(k.ask("remove disk", r), r.Force)
 }
 
-func (k *keeper) consequences(err error, force bool) (admin.Consequences, error) {
+func (k *keeper) consequences(err error, force bool) (api.Consequences, error) {
 	if len(k.lost) > 0 && !force {
 		err = errors.New("refused: " + strings.Join(k.lost, "; "))
 	}
-	return admin.Consequences{Reasons: k.lost}, err
+	return api.Consequences{Reasons: k.lost}, err
 }
 
-func (k *keeper) SafeToStop(_ context.Context, node string) (admin.Consequences, error) {
-	return admin.Consequences{Reasons: k.lost}, k.ask("safe", node)
+func (k *keeper) SafeToStop(_ context.Context, node string) (api.Consequences, error) {
+	return api.Consequences{Reasons: k.lost}, k.ask("safe", node)
 }
 
-func (k *keeper) Rebalance(_ context.Context, r admin.RebalanceRequest) ([]admin.VolumeMoves, error) {
-	return []admin.VolumeMoves{
+func (k *keeper) Rebalance(_ context.Context, r api.RebalanceRequest) ([]api.VolumeMoves, error) {
+	return []api.VolumeMoves{
 		{Volume: "main", Moves: []repair.Move{{Set: repair.Set{ID: 3, Bytes: 5 << 20}, Reason: repair.Balance, From: 1, To: 4}}},
 		{Volume: "scratch"},
 	}, k.ask("rebalance", r)
 }
 
-func (k *keeper) Volumes(context.Context) ([]admin.Volume, error) {
+func (k *keeper) Volumes(context.Context) ([]api.Volume, error) {
 	until := time.Date(2026, 12, 18, 9, 0, 0, 0, time.UTC)
-	return []admin.Volume{
+	return []api.Volume{
 		{Name: "main", ID: 1, Consistency: "strict", Copies: 3, Files: 7, Bytes: 5 << 20, State: "live"},
 		{Name: "main", ID: 2, Consistency: "relaxed", Copies: 2, Files: 9, State: "deleted", Until: &until},
 	}, nil
 }
 
-func (k *keeper) DeleteVolume(_ context.Context, r admin.VolumeRequest) (admin.Volume, error) {
+func (k *keeper) DeleteVolume(_ context.Context, r api.VolumeRequest) (api.Volume, error) {
 	until := time.Date(2026, 12, 18, 9, 0, 0, 0, time.UTC)
-	v := admin.Volume{Name: r.Volume, ID: 1, State: "deleted", Until: &until}
+	v := api.Volume{Name: r.Volume, ID: 1, State: "deleted", Until: &until}
 	if r.Now {
 		v.State, v.Until = "purged", nil
 	}
 	return v, k.ask("delete volume", r)
 }
 
-func (k *keeper) UndeleteVolume(_ context.Context, r admin.VolumeRequest) (admin.Volume, error) {
-	return admin.Volume{Name: "main", ID: 1}, k.ask("undelete volume", r)
+func (k *keeper) UndeleteVolume(_ context.Context, r api.VolumeRequest) (api.Volume, error) {
+	return api.Volume{Name: "main", ID: 1}, k.ask("undelete volume", r)
 }
 
-func (k *keeper) RepairStatus(context.Context) ([]admin.VolumeRepair, error) {
-	return []admin.VolumeRepair{
+func (k *keeper) RepairStatus(context.Context) ([]api.VolumeRepair, error) {
+	return []api.VolumeRepair{
 		{Volume: "main", Leader: "n1", Status: repair.Status{
 			Moves: []repair.MoveStatus{{Set: 3, Reason: "repair", From: 2, To: 4, Blobs: 118, AllBlobs: 512, Bytes: 472 << 20, AllBytes: 2 << 30, Rate: 46 << 20}},
 			Waits: []repair.WaitStatus{
@@ -118,19 +118,19 @@ func (k *keeper) RepairStatus(context.Context) ([]admin.VolumeRepair, error) {
 	}, nil
 }
 
-func (k *keeper) Scrub(_ context.Context, r admin.ScrubRequest, report func(admin.ScrubEvent)) (admin.ScrubSummary, error) {
-	report(admin.ScrubEvent{Progress: "reading"})
-	sum := admin.ScrubSummary{Counts: scrub.Counts{Copies: 100, Bytes: 1 << 30, Bad: 2, Missing: 1, Repaired: 3}, Stores: []cluster.StoreID{1, 2}}
+func (k *keeper) Scrub(_ context.Context, r api.ScrubRequest, report func(api.ScrubEvent)) (api.ScrubSummary, error) {
+	report(api.ScrubEvent{Progress: "reading"})
+	sum := api.ScrubSummary{Counts: scrub.Counts{Copies: 100, Bytes: 1 << 30, Bad: 2, Missing: 1, Repaired: 3}, Stores: []cluster.StoreID{1, 2}}
 	if len(k.lost) > 0 {
-		report(admin.ScrubEvent{Problem: "a copy"})
+		report(api.ScrubEvent{Problem: "a copy"})
 		sum.Repaired, sum.Failed, sum.Skipped = 2, 1, []cluster.StoreID{2}
 	}
 	return sum, k.ask("scrub", r)
 }
 
-func (k *keeper) ScrubStatus(context.Context) ([]admin.NodeScrubs, error) {
+func (k *keeper) ScrubStatus(context.Context) ([]api.NodeScrubs, error) {
 	day := time.Now().Add(-25 * time.Hour)
-	return []admin.NodeScrubs{
+	return []api.NodeScrubs{
 		{Node: "n1", Stores: []scrub.Status{
 			{Store: 1, State: scrub.State{Began: day, Ended: day, Counts: scrub.Counts{Copies: 41022}}},
 			{Store: 2, Running: true, Done: 0.25, Rate: 32 << 20, Fault: "the disk is full", State: scrub.State{
@@ -143,18 +143,18 @@ func (k *keeper) ScrubStatus(context.Context) ([]admin.NodeScrubs, error) {
 	}, nil
 }
 
-func (k *keeper) File(_ context.Context, path string, verify bool) (admin.File, error) {
-	f := admin.File{
+func (k *keeper) File(_ context.Context, path string, verify bool) (api.File, error) {
+	f := api.File{
 		Path: path, Volume: "main", Ino: 7, Type: "file", Size: 5 << 20, Used: 4 << 20, Class: "strict, copies=2",
-		Extents: []admin.FileExtent{{Off: 0, Len: 4 << 20, Blob: "2-5"}, {Off: 4 << 20, Len: 100, Inline: true}},
-		Blobs: []admin.FileBlob{{Blob: "2-5", Len: 4 << 20, CRC: 0xabc, Refs: 1, Set: 3, State: "writable", Need: 1, Copies: []admin.FileCopy{
+		Extents: []api.FileExtent{{Off: 0, Len: 4 << 20, Blob: "2-5"}, {Off: 4 << 20, Len: 100, Inline: true}},
+		Blobs: []api.FileBlob{{Blob: "2-5", Len: 4 << 20, CRC: 0xabc, Refs: 1, Set: 3, State: "writable", Need: 1, Copies: []api.FileCopy{
 			{Store: 1, Node: "n1", Health: "verified", There: true}, {Store: 2, Node: "n2", Health: "verified", There: true},
 		}}},
-		Health: admin.FileRedundancy{Whole: 1},
+		Health: api.FileRedundancy{Whole: 1},
 	}
 	if len(k.lost) > 0 {
-		f.Blobs[0].Copies[1] = admin.FileCopy{Store: 2, Node: "n2", Health: "damaged", Why: "checksum mismatch"}
-		f.Health = admin.FileRedundancy{Degraded: 1}
+		f.Blobs[0].Copies[1] = api.FileCopy{Store: 2, Node: "n2", Health: "damaged", Why: "checksum mismatch"}
+		f.Health = api.FileRedundancy{Degraded: 1}
 	}
 	return f, k.ask("file", fmt.Sprint(path, " ", verify))
 }
@@ -164,7 +164,7 @@ func (k *keeper) File(_ context.Context, path string, verify bool) (admin.File, 
 func TestKeepingVerbs(t *testing.T) {
 	k := &keeper{}
 	socket := filepath.Join(t.TempDir(), "s")
-	s, err := admin.Listen(socket, k, slog.New(slog.DiscardHandler))
+	s, err := api.Listen(socket, k, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

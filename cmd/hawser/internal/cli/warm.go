@@ -10,12 +10,12 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/admin"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/vfs/blobcache"
 )
 
 func (s *shared) datasetWarm() *cobra.Command {
-	var req admin.WarmRequest
+	var req api.WarmRequest
 	cmd := &cobra.Command{
 		Use: "warm PATH", Short: "Preload a dataset into the nodes' caches", Args: cobra.ExactArgs(1),
 		Long: "Load the files under PATH into each node's disk cache, or into memory if the node has no cache.disk.\n" +
@@ -33,7 +33,7 @@ func (s *shared) datasetWarm() *cobra.Command {
 }
 
 func (s *shared) datasetUnpin() *cobra.Command {
-	req := admin.WarmRequest{Unpin: true}
+	req := api.WarmRequest{Unpin: true}
 	cmd := &cobra.Command{Use: "unpin [PATH]", Short: "Allow the caches to evict a pinned dataset", Args: cobra.MaximumNArgs(1)}
 	all := cmd.Flags().Bool("all", false, "remove every pin, including those of deleted or rewritten files")
 	return s.cacheCommand(cmd, &req, func() error {
@@ -45,7 +45,7 @@ func (s *shared) datasetUnpin() *cobra.Command {
 }
 
 // cacheCommand makes cmd validate and send req.
-func (s *shared) cacheCommand(cmd *cobra.Command, req *admin.WarmRequest, validate func() error) *cobra.Command {
+func (s *shared) cacheCommand(cmd *cobra.Command, req *api.WarmRequest, validate func() error) *cobra.Command {
 	client := s.admin(cmd)
 	cmd.Flags().StringSliceVar(&req.Nodes, "node", nil, "use only these nodes, separated by commas (default: all that serve NFS)")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -59,7 +59,7 @@ func (s *shared) cacheCommand(cmd *cobra.Command, req *admin.WarmRequest, valida
 		if err != nil {
 			return err
 		}
-		results, err := c.Warm(cmd.Context(), *req, func(r admin.WarmResult) {
+		results, err := c.Warm(cmd.Context(), *req, func(r api.WarmResult) {
 			fmt.Fprintf(cmd.ErrOrStderr(), "%s: %s\n", r.Node, cmp.Or(r.Error, fmt.Sprintf("%d files, %s so far", r.Files, humanize.IBytes(r.Bytes))))
 		})
 		if err != nil {
@@ -76,7 +76,7 @@ func (s *shared) cacheCommand(cmd *cobra.Command, req *admin.WarmRequest, valida
 	return s.outputFlag(cmd)
 }
 
-func writeWarmResults(w io.Writer, results []admin.WarmResult, unpin bool) {
+func writeWarmResults(w io.Writer, results []api.WarmResult, unpin bool) {
 	for _, r := range results {
 		tier, u := "memory", r.Memory
 		if r.Disk.Limit > 0 {
@@ -101,7 +101,7 @@ func writeWarmResults(w io.Writer, results []admin.WarmResult, unpin bool) {
 }
 
 // writeCaches prints the usage and hit rate of each node's tiers.
-func writeCaches(w io.Writer, nodes []admin.NodeCache) {
+func writeCaches(w io.Writer, nodes []api.NodeCache) {
 	fmt.Fprintln(w, "\nCaches, for all data since each node started:")
 	t := newTable(w)
 	fmt.Fprintln(t, "NODE\tTIER\tUSED\tPINNED\tSIZE\tHITS\tMISSES\tHIT RATE\tREAD-AHEADS")

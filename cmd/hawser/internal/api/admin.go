@@ -1,0 +1,114 @@
+// Package api is a node's administration: HTTP and JSON on a Unix socket,
+// open to those who may open the socket. The verbs of the hawser program are
+// its clients.
+package api
+
+import (
+	"context"
+
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/check"
+)
+
+// A Status is what a node says of itself and of the cluster.
+type Status struct {
+	Version string        `json:"version"`
+	Serving []string      `json:"serving"` // addresses on which NFS clients are served
+	Cluster member.Status `json:"cluster"`
+	Packing []Packing     `json:"packing,omitempty"` // of volumes that this node packs, or has packed
+	// Recoding is of volumes whose cold data this node gives another form, or has.
+	Recoding []Recoding `json:"recoding,omitempty"`
+	// Backups lists the backup jobs that are unfinished or have a lag.
+	Backups []BackupJob `json:"backups,omitempty"`
+	// WritesBlocked names the volumes whose root class has too few available stores for min_copies.
+	WritesBlocked []string `json:"writes_blocked,omitempty"`
+	// Notices are warnings about the configuration. They do not make a cluster unhealthy.
+	Notices []string `json:"notices,omitempty"`
+}
+
+// Packing is what a node has packed of a volume since it was started.
+type Packing = jobs.PackStatus
+
+// AddressRequest adds, moves or removes a floating address.
+type AddressRequest struct {
+	Address string `json:"address"` // with its prefix to add it; without is enough otherwise
+	Group   string `json:"group,omitempty"`
+	Home    string `json:"home,omitempty"`
+	Node    string `json:"node,omitempty"` // where to move it; empty: where there are the fewest
+}
+
+// DrainRequest keeps floating addresses away from a node, or no longer.
+type DrainRequest struct {
+	Node  string `json:"node"`
+	Drain bool   `json:"drain"`
+}
+
+// A Class is a directory's policy. In a request, empty members stay as they are.
+type Class struct {
+	Path        string `json:"path"`
+	Consistency string `json:"consistency,omitempty"` // strict or relaxed
+	Copies      uint8  `json:"copies,omitempty"`      // 1 to 3
+	Code        string `json:"ec,omitempty"`          // none, or K+M
+	Disk        string `json:"disk,omitempty"`        // any, ssd or hdd
+	Unit        string `json:"unit,omitempty"`        // stripe unit: none, or 1MiB to 16MiB
+	// MinCopies is 1 to Copies, or nil for the default. In a request, nil keeps the
+	// current value and 0 restores the default.
+	MinCopies *uint8 `json:"min_copies,omitempty"`
+	// ReadAhead is adaptive, none, or 1MiB to 64MiB. Replies omit adaptive, the default.
+	ReadAhead string `json:"readahead,omitempty"`
+	// Convert asks for what is below the directory to get the class, too.
+	Convert bool `json:"convert,omitempty"`
+	// Conversion is the number of the conversion that was begun.
+	Conversion uint64 `json:"conversion,omitempty"`
+	Tier
+}
+
+// InitRequest makes a cluster.
+type InitRequest struct {
+	Name  string `json:"name"`
+	Class Class  `json:"class"` // of the volume main
+	// Secure requires mutual TLS between nodes, and exports nothing.
+	Secure bool `json:"secure,omitempty"`
+}
+
+// JoinRequest makes the node a member of the cluster that Address belongs to.
+type JoinRequest struct {
+	Address string `json:"address"`
+	Token   string `json:"token,omitempty"` // for a secure cluster; must not be logged
+}
+
+// CheckRequest selects what a check reads.
+type CheckRequest = check.Request
+
+// A CheckEvent is one line of a check's response.
+type CheckEvent = check.Event
+
+// A CheckSummary is the result of a check.
+type CheckSummary = check.Summary
+
+// A Backend is the node that is administered. Errors are sentences for the
+// person who asked.
+type Backend interface {
+	Status() Status
+	Init(ctx context.Context, req InitRequest) error
+	Join(ctx context.Context, req JoinRequest) error
+	Volumes(ctx context.Context) ([]Volume, error)
+	CreateVolume(ctx context.Context, name string, class Class) (Volume, error)
+	Class(ctx context.Context, path string) (Class, error)
+	SetClass(ctx context.Context, class Class) (Class, error)
+	// Addresses returns the floating addresses.
+	Addresses(ctx context.Context) ([]member.IdentityStatus, error)
+	AddAddress(ctx context.Context, req AddressRequest) error
+	MoveAddress(ctx context.Context, req AddressRequest) error
+	RemoveAddress(ctx context.Context, req AddressRequest) error
+	Drain(ctx context.Context, req DrainRequest) error
+	// Check calls report for each problem and now and then for progress.
+	Check(ctx context.Context, req CheckRequest, report func(CheckEvent)) (CheckSummary, error)
+	Caching
+	Scrubbing
+	Repairing
+	Converting
+	Deleting
+	Upgrading
+}

@@ -1,0 +1,127 @@
+package api
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"net/http"
+	"net/netip"
+	"net/url"
+
+	"github.com/hawserfs/hawser/cluster"
+)
+
+// Exporting is the part of a Backend that manages exports.
+type Exporting interface {
+	Exports(ctx context.Context) ([]Export, error)
+	// ChangeExports returns when no node serves by the previous exports.
+	ChangeExports(ctx context.Context, req ExportRequest) (ExportChange, error)
+	// CheckExport returns one decision for each address of the client.
+	CheckExport(ctx context.Context, client, path string) ([]ExportDecision, error)
+}
+
+// An Export is a path and its rules.
+type Export struct {
+	Path    string   `json:"path"`
+	Clients []string `json:"clients"`           // CLIENT(OPTIONS)
+	Line    int      `json:"line,omitempty"`    // in a request: its line in a file, for errors
+	Problem string   `json:"problem,omitempty"` // in a list
+	Notice  string   `json:"notice,omitempty"`  // in a list: a rule that is not fully enforced
+}
+
+func (e *Export) extend() (extended, *string) {
+	type fields Export
+	return &struct {
+		*fields
+		exactPath
+	}{fields: (*fields)(e)}, &e.Path
+}
+
+// MarshalJSON adds "path_base64" if the path is not UTF-8.
+func (e Export) MarshalJSON() ([]byte, error) { return marshalPath(&e) }
+
+// UnmarshalJSON restores the path. It rejects unknown fields, because a removal with a
+// misspelled "clients" would remove them all.
+func (e *Export) UnmarshalJSON(b []byte) error {
+	d := json.NewDecoder(bytes.NewReader(b))
+	d.DisallowUnknownFields()
+	return decode(d, e)
+}
+
+// An ExportAction is a kind of change to the exports.
+type ExportAction string
+
+// The actions of an ExportRequest.
+const (
+	ExportAdd    ExportAction = "add"    // add clients to the paths
+	ExportSet    ExportAction = "set"    // replace the clients of the paths
+	ExportRemove ExportAction = "remove" // remove the listed clients of the paths, or all
+	ExportApply  ExportAction = "apply"  // replace all exports
+)
+
+// An ExportRequest changes the exports atomically.
+type ExportRequest struct {
+	Action  ExportAction `json:"action"`
+	Exports []Export     `json:"exports"`
+	DryRun  bool         `json:"dry_run,omitempty"`
+}
+
+// An ExportChange is the result of an ExportRequest. A changed export is in both lists.
+type ExportChange struct {
+	Removed []Export `json:"removed"`
+	Added   []Export `json:"added"`
+	Notices []string `json:"notices,omitempty"`
+	DryRun  bool     `json:"dry_run,omitempty"`
+	// Unconfirmed nodes did not respond. They serve no client until they have the change.
+	Unconfirmed []cluster.NodeID `json:"unconfirmed,omitempty"`
+}
+
+// An ExportDecision explains the access of one address to a path.
+type ExportDecision struct {
+	Address   netip.Addr `json:"address"`
+	Allowed   bool       `json:"allowed"`
+	Undecided bool       `json:"undecided,omitempty"` // until a name lookup succeeds
+	Export    string     `json:"export,omitempty"`    // for display
+	Rule      string     `json:"rule,omitempty"`
+	Options   string     `json:"options,omitempty"` // with defaults
+	Steps     []string   `json:"steps"`
+	Notice    string     `json:"notice,omitempty"` // if the rule is not fully enforced
+}
+
+func exportRoutes(mux *http.ServeMux, b Exporting) {
+	mux.HandleFunc("GET /v1/exports", func(w http.ResponseWriter, r *http.Request) {
+		list, err := b.Exports(r.Context())
+		answer(w, list, err)
+	})
+	mux.HandleFunc("POST /v1/exports", func(w http.ResponseWriter, r *http.Request) {
+		var change ExportChange
+		req, err := read[ExportRequest](w, r)
+		if err == nil {
+			change, err = b.ChangeExports(r.Context(), req)
+		}
+		answer(w, change, err)
+	})
+	mux.HandleFunc("GET /v1/exports/check", func(w http.ResponseWriter, r *http.Request) {
+		list, err := b.CheckExport(r.Context(), r.URL.Query().Get("client"), r.URL.Query().Get("path"))
+		answer(w, list, err)
+	})
+}
+
+// Exports lists the exports.
+func (c *Client) Exports(ctx context.Context) (list []Export, err error) {
+	err = c.do(ctx, http.MethodGet, "/v1/exports", nil, &list)
+	return list, err
+}
+
+// ChangeExports changes the exports on every node.
+func (c *Client) ChangeExports(ctx context.Context, req ExportRequest) (change ExportChange, err error) {
+	err = c.do(ctx, http.MethodPost, "/v1/exports", req, &change)
+	return change, err
+}
+
+// CheckExport explains a client's access to a path.
+func (c *Client) CheckExport(ctx context.Context, client, path string) (list []ExportDecision, err error) {
+	query := url.Values{"client": {client}, "path": {path}}
+	err = c.do(ctx, http.MethodGet, "/v1/exports/check?"+query.Encode(), nil, &list)
+	return list, err
+}

@@ -1,0 +1,112 @@
+package api
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
+)
+
+// Remotes is the part of a Backend that manages object storage.
+type Remotes interface {
+	Importing
+	Remotes(context.Context) ([]Remote, error)
+	AddRemote(context.Context, RemoteRequest) (Remote, error)
+	SetRemote(context.Context, RemoteRequest) (Remote, error)
+	RemoveRemote(context.Context, RemoteRequest) (Remote, error)
+	CheckRemote(context.Context, RemoteCheckRequest) (RemoteCheck, error)
+}
+
+// DefaultRemoteRate is the rate limit of a new remote, in bytes per second.
+const DefaultRemoteRate = 200 << 20
+
+// A Remote describes a location in object storage, without its credentials.
+type Remote struct {
+	Name        string   `json:"name"`
+	URL         string   `json:"url"`
+	Endpoint    string   `json:"endpoint"`
+	Region      string   `json:"region,omitempty"`
+	Anonymous   bool     `json:"anonymous"`
+	CustomCA    bool     `json:"custom_ca"`
+	VirtualHost bool     `json:"virtual_host"`
+	OpaqueETags bool     `json:"opaque_etags"`
+	Rate        uint64   `json:"rate"` // bytes per second; 0: unlimited
+	Problem     string   `json:"problem,omitempty"`
+	Notices     []string `json:"notices,omitempty"` // only after a change
+}
+
+// A RemoteRequest adds or changes a remote. Nil fields keep their values.
+type RemoteRequest struct {
+	Name        string      `json:"name"`
+	URL         string      `json:"url,omitempty"` // only to add
+	Endpoint    *string     `json:"endpoint,omitempty"`
+	Region      *string     `json:"region,omitempty"`
+	Keys        *RemoteKeys `json:"keys,omitempty"` // the audit log redacts this name
+	CA          *string     `json:"ca,omitempty"`   // PEM
+	VirtualHost *bool       `json:"virtual_host,omitempty"`
+	OpaqueETags *bool       `json:"opaque_etags,omitempty"`
+	Rate        *uint64     `json:"rate,omitempty"`
+	NoCheck     bool        `json:"no_check,omitempty"` // do not list the bucket first
+}
+
+// RemoteKeys are S3 credentials. The zero value means anonymous access.
+type RemoteKeys struct {
+	Access string `json:"access_key,omitempty"`
+	Secret string `json:"secret_key,omitempty"`
+	Token  string `json:"session_token,omitempty"`
+}
+
+// A RemoteCheckRequest tests a remote from the node that receives it.
+type RemoteCheckRequest struct {
+	Name  string `json:"name"`
+	Write bool   `json:"write,omitempty"`
+}
+
+// A RemoteCheck is the result of a RemoteCheckRequest.
+type RemoteCheck struct {
+	Name  string         `json:"name"`
+	OK    bool           `json:"ok"`
+	Steps []remotes.Step `json:"steps"`
+}
+
+func remoteRoutes(mux *http.ServeMux, b Remotes) {
+	importRoutes(mux, b)
+	mux.HandleFunc("GET /v1/remotes", func(w http.ResponseWriter, r *http.Request) {
+		list, err := b.Remotes(r.Context())
+		answer(w, list, err)
+	})
+	mux.HandleFunc("POST /v1/remotes", result(b.AddRemote))
+	mux.HandleFunc("POST /v1/remotes/set", result(b.SetRemote))
+	mux.HandleFunc("POST /v1/remotes/remove", result(b.RemoveRemote))
+	mux.HandleFunc("POST /v1/remotes/check", result(b.CheckRemote))
+}
+
+// Remotes lists the remotes.
+func (c *Client) Remotes(ctx context.Context) (list []Remote, err error) {
+	err = c.do(ctx, http.MethodGet, "/v1/remotes", nil, &list)
+	return list, err
+}
+
+// AddRemote adds a remote.
+func (c *Client) AddRemote(ctx context.Context, req RemoteRequest) (r Remote, err error) {
+	err = c.do(ctx, http.MethodPost, "/v1/remotes", req, &r)
+	return r, err
+}
+
+// SetRemote changes the credentials or settings of a remote.
+func (c *Client) SetRemote(ctx context.Context, req RemoteRequest) (r Remote, err error) {
+	err = c.do(ctx, http.MethodPost, "/v1/remotes/set", req, &r)
+	return r, err
+}
+
+// RemoveRemote removes a remote that nothing uses.
+func (c *Client) RemoveRemote(ctx context.Context, name string) (r Remote, err error) {
+	err = c.do(ctx, http.MethodPost, "/v1/remotes/remove", RemoteRequest{Name: name}, &r)
+	return r, err
+}
+
+// CheckRemote sends test requests to a remote.
+func (c *Client) CheckRemote(ctx context.Context, req RemoteCheckRequest) (r RemoteCheck, err error) {
+	err = c.do(ctx, http.MethodPost, "/v1/remotes/check", req, &r)
+	return r, err
+}

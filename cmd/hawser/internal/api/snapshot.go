@@ -1,0 +1,190 @@
+package api
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"time"
+)
+
+// Snapshots is the part of a Backend that manages snapshots. A volume is named with or
+// without its leading slash. BeginRestore and DeleteSnapshot continue in the background.
+type Snapshots interface {
+	Snapshots(ctx context.Context, volume string) ([]VolumeSnapshots, error)
+	CreateSnapshot(ctx context.Context, req SnapshotRequest) (Snapshot, error)
+	DeleteSnapshot(ctx context.Context, req SnapshotRequest) (Snapshot, error)
+	ScheduleSnapshots(ctx context.Context, req ScheduleRequest) (SnapshotSchedule, error)
+	DiffSnapshots(ctx context.Context, path, from, to string) (SnapshotDiff, error)
+	BeginRestore(ctx context.Context, req RestoreRequest) (Restore, error)
+	CancelRestore(ctx context.Context, req RestoreRef) (Restore, error)
+}
+
+// A SnapshotRequest names a snapshot.
+type SnapshotRequest struct {
+	Volume string `json:"volume"`
+	Name   string `json:"name"`
+}
+
+// A Snapshot describes a snapshot. Bytes and Files are the volume's usage at its creation.
+type Snapshot struct {
+	ID       uint32    `json:"id"`
+	Name     string    `json:"name"`
+	Created  time.Time `json:"created"`
+	Period   string    `json:"period"` // manual, hourly, daily or weekly
+	Bytes    uint64    `json:"bytes"`
+	Files    uint64    `json:"files"`
+	Deleting bool      `json:"deleting"`
+	Swept    uint64    `json:"swept"` // records that the deletion has visited
+}
+
+// VolumeSnapshots lists a volume's snapshots, the space they hold together, and recent restores.
+type VolumeSnapshots struct {
+	Volume       string           `json:"volume"`
+	HeldData     uint64           `json:"held_data_bytes"` // before replication
+	HeldMetadata uint64           `json:"held_metadata_bytes"`
+	Schedule     SnapshotSchedule `json:"schedule"`
+	Snapshots    []Snapshot       `json:"snapshots"`
+	Restores     []Restore        `json:"restores"`
+}
+
+// A SnapshotSchedule is the number of snapshots to keep of each period; 0 means off.
+type SnapshotSchedule struct {
+	Hourly uint16 `json:"hourly"`
+	Daily  uint16 `json:"daily"`
+	Weekly uint16 `json:"weekly"`
+}
+
+// A ScheduleRequest changes the counts that are not nil.
+type ScheduleRequest struct {
+	Volume string  `json:"volume"`
+	Hourly *uint16 `json:"hourly,omitempty"`
+	Daily  *uint16 `json:"daily,omitempty"`
+	Weekly *uint16 `json:"weekly,omitempty"`
+}
+
+// A FilePath carries a path in any encoding through JSON.
+type FilePath struct {
+	Path string `json:"path"`
+	exactPath
+}
+
+// NewFilePath wraps a path.
+func NewFilePath(path string) FilePath {
+	p := FilePath{Path: path}
+	p.save(&p.Path)
+	return p
+}
+
+// Exact returns the path's original bytes.
+func (p FilePath) Exact() string {
+	p.restore(&p.Path)
+	return p.Path
+}
+
+// A SnapshotDiff lists the paths that differ between two states of a tree.
+type SnapshotDiff struct {
+	Changes   []PathChange `json:"changes"`
+	Truncated bool         `json:"truncated"` // there are more
+}
+
+// A PathChange is one difference.
+type PathChange struct {
+	FilePath
+	Change string `json:"change"` // added, removed, replaced or modified
+}
+
+// A RestoreRequest copies Source, as it is in a snapshot, to a new path in the same volume.
+type RestoreRequest struct {
+	Snapshot    string   `json:"snapshot"`
+	Source      FilePath `json:"source"`
+	Destination FilePath `json:"destination"`
+}
+
+// A RestoreRef identifies a restore.
+type RestoreRef struct {
+	Volume string `json:"volume"`
+	ID     uint64 `json:"id"`
+}
+
+// A RestoreState is the stage of a restore.
+type RestoreState string
+
+// The stages of a restore.
+const (
+	RestoreRunning   RestoreState = "running"
+	RestoreDone      RestoreState = "done"
+	RestoreFailed    RestoreState = "failed"
+	RestoreCancelled RestoreState = "cancelled"
+)
+
+// A Restore is the progress of a restore to Path.
+type Restore struct {
+	RestoreRef
+	FilePath
+	State   RestoreState `json:"state"`
+	Reason  string       `json:"reason,omitempty"`  // of a failure
+	Partial string       `json:"partial,omitempty"` // the name of the incomplete copy, next to Path
+	Files   uint64       `json:"files"`
+	Dirs    uint64       `json:"dirs"`
+	Bytes   uint64       `json:"bytes"`
+}
+
+func snapshotRoutes(mux *http.ServeMux, b Snapshots) {
+	mux.HandleFunc("GET /v1/snapshots", func(w http.ResponseWriter, r *http.Request) {
+		list, err := b.Snapshots(r.Context(), r.URL.Query().Get("volume"))
+		answer(w, list, err)
+	})
+	mux.HandleFunc("GET /v1/snapshots/diff", func(w http.ResponseWriter, r *http.Request) {
+		q := r.URL.Query()
+		diff, err := b.DiffSnapshots(r.Context(), q.Get("path"), q.Get("from"), q.Get("to"))
+		answer(w, diff, err)
+	})
+	mux.HandleFunc("POST /v1/snapshots", result(b.CreateSnapshot))
+	mux.HandleFunc("POST /v1/snapshots/delete", result(b.DeleteSnapshot))
+	mux.HandleFunc("PUT /v1/snapshots/schedule", result(b.ScheduleSnapshots))
+	mux.HandleFunc("POST /v1/snapshots/restore", result(b.BeginRestore))
+	mux.HandleFunc("POST /v1/snapshots/restore/cancel", result(b.CancelRestore))
+}
+
+// Snapshots lists the snapshots of a volume, or of all volumes if it is empty.
+func (c *Client) Snapshots(ctx context.Context, volume string) (list []VolumeSnapshots, err error) {
+	err = c.do(ctx, http.MethodGet, "/v1/snapshots?volume="+url.QueryEscape(volume), nil, &list)
+	return list, err
+}
+
+// DiffSnapshots compares a tree in two snapshots. An empty to means the live files.
+func (c *Client) DiffSnapshots(ctx context.Context, path, from, to string) (d SnapshotDiff, err error) {
+	query := url.Values{"path": {path}, "from": {from}, "to": {to}}
+	err = c.do(ctx, http.MethodGet, "/v1/snapshots/diff?"+query.Encode(), nil, &d)
+	return d, err
+}
+
+// CreateSnapshot takes a snapshot.
+func (c *Client) CreateSnapshot(ctx context.Context, req SnapshotRequest) (out Snapshot, err error) {
+	err = c.do(ctx, http.MethodPost, "/v1/snapshots", req, &out)
+	return out, err
+}
+
+// DeleteSnapshot deletes a snapshot.
+func (c *Client) DeleteSnapshot(ctx context.Context, req SnapshotRequest) (out Snapshot, err error) {
+	err = c.do(ctx, http.MethodPost, "/v1/snapshots/delete", req, &out)
+	return out, err
+}
+
+// ScheduleSnapshots changes a volume's schedule.
+func (c *Client) ScheduleSnapshots(ctx context.Context, req ScheduleRequest) (out SnapshotSchedule, err error) {
+	err = c.do(ctx, http.MethodPut, "/v1/snapshots/schedule", req, &out)
+	return out, err
+}
+
+// BeginRestore starts a restore.
+func (c *Client) BeginRestore(ctx context.Context, req RestoreRequest) (out Restore, err error) {
+	err = c.do(ctx, http.MethodPost, "/v1/snapshots/restore", req, &out)
+	return out, err
+}
+
+// CancelRestore stops a restore, if it is running.
+func (c *Client) CancelRestore(ctx context.Context, req RestoreRef) (out Restore, err error) {
+	err = c.do(ctx, http.MethodPost, "/v1/snapshots/restore/cancel", req, &out)
+	return out, err
+}

@@ -1,0 +1,91 @@
+package apply
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+)
+
+var addressSection = section{name: "addresses", plan: planAddresses, dump: dumpAddresses}
+
+func planAddresses(ctx context.Context, p *planner, list *yaml.Node) {
+	var status api.Status
+	if !p.step(ctx, list.Line, func(ctx context.Context) (err error) {
+		status, err = p.client.Status(ctx)
+		return err
+	}) {
+		return
+	}
+	current := status.Cluster.Identities
+	p.eachEntry(ctx, list, []string{"address", "group", "home"}, func(_ context.Context, e *entry) error {
+		prefix := value(e, "address", netip.Prefix{}, member.ParseAddress)
+		req := api.AddressRequest{Address: prefix.String(), Group: value(e, "group", "", parseNodeName), Home: value(e, "home", "", parseNodeName)}
+		ip := prefix.Addr().String()
+		if err := p.declare(e, "address", ip); err != nil {
+			return err
+		}
+		if i := slices.IndexFunc(current, func(a member.IdentityStatus) bool { return strings.HasPrefix(a.Address, ip+"/") }); i >= 0 {
+			return checkExistingAddress(current[i], req)
+		}
+		p.add(Change{Action: Create, Kind: "address", Name: req.Address, To: addressOptions(req.Group, req.Home).String(), run: func(ctx context.Context) error {
+			return p.client.AddAddress(ctx, req)
+		}})
+		return checkNewAddress(status.Cluster.Nodes, prefix.Addr(), req.Home)
+	})
+	for _, a := range current {
+		if ip, _, floating := strings.Cut(a.Address, "/"); floating && a.State != "removing" {
+			p.noticeUnlisted("address", ip)
+		}
+	}
+}
+
+func checkExistingAddress(old member.IdentityStatus, req api.AddressRequest) error {
+	switch home := string(old.Home); {
+	case old.State == "removing":
+		return fmt.Errorf("address %s is still being removed: retry in a moment", old.Address)
+	case req.Address != old.Address || cmp.Or(req.Group, old.Group) != old.Group || cmp.Or(req.Home, home) != home:
+		return fmt.Errorf("address %s exists with group %q and home %q, and cannot be changed: unmount its clients and run `hawser address remove` first", old.Address, old.Group, home)
+	}
+	return nil
+}
+
+func checkNewAddress(nodes []member.NodeStatus, addr netip.Addr, home string) error {
+	validHome := home == ""
+	for _, n := range nodes {
+		if n.State == "removed" {
+			continue
+		}
+		validHome = validHome || string(n.ID) == home && slices.Contains(strings.Split(n.Roles, ","), "nfs")
+		for text := range strings.SplitSeq(n.PeerAddr+","+n.NFSAddr, ",") {
+			if own, err := netip.ParseAddrPort(text); err == nil && own.Addr().Unmap() == addr {
+				return fmt.Errorf("%s is an address of node %s: choose an address that no host uses", addr, n.ID)
+			}
+		}
+	}
+	if !validHome {
+		return fmt.Errorf("home %s is not a node with the nfs role: see `hawser node list`", home)
+	}
+	return nil
+}
+
+func addressOptions(group, home string) record {
+	return slices.DeleteFunc(record{text("group", group), text("home", home)}, func(f field) bool { return f.value.Value == "" })
+}
+
+func dumpAddresses(ctx context.Context, d *dumper) (list []record, _ error) {
+	all, err := d.client.Addresses(ctx)
+	for _, a := range all {
+		if a.State != "removing" {
+			list = append(list, append(record{text("address", a.Address)}, addressOptions(a.Group, string(a.Home))...))
+		}
+	}
+	return list, err
+}

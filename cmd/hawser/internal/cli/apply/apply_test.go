@@ -1,0 +1,232 @@
+package apply
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/node"
+	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
+	"github.com/hawserfs/hawser/tools/loopback"
+)
+
+type testCluster struct {
+	*api.Client
+	t *testing.T
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// startCluster starts one node. It lacks the nfs role, so it never configures an address.
+func startCluster(t *testing.T, changes ...func(*conf.Config)) testCluster {
+	c, dir := conf.Default(), t.TempDir()
+	c.Node = conf.Node{Name: "n1", Roles: []string{"meta", "data"}, Data: dir, Disks: []string{filepath.Join(dir, "disk")}}
+	peer := loopback.Addr(t)
+	c.Listen = conf.Listen{Peer: peer, Advertise: peer, Admin: filepath.Join(dir, "s")}
+	c.Raft.HeartbeatTimeout = 100 * time.Millisecond
+	c.Store.SegmentSize, c.Store.Reserve, c.Store.HighWater, c.Repair.HighWater = 16<<20, 16<<20, 100, 100
+	c.Cache.Metadata = 16 << 20
+	for _, change := range changes {
+		change(&c)
+	}
+	check(t, c.CheckFolders())
+	n, err := node.Start(c, "test", nil, slog.New(slog.DiscardHandler))
+	check(t, err)
+	t.Cleanup(func() { check(t, n.Close()) })
+	client := api.Dial(c.Listen.Admin)
+	check(t, client.Init(t.Context(), api.InitRequest{Name: "test"}))
+	return testCluster{client, t}
+}
+
+func (c testCluster) plan(file string) *Plan {
+	c.t.Helper()
+	p, err := NewPlan(c.t.Context(), c.Client, "f", strings.NewReader(file))
+	check(c.t, err)
+	return p
+}
+
+func (c testCluster) wantNoDiff(file string) {
+	c.t.Helper()
+	if p := c.plan(file); len(p.Changes) > 0 {
+		c.t.Errorf("got %v, want no changes for:\n%s", p.Changes, file)
+	}
+}
+
+func (c testCluster) apply(file string) {
+	c.t.Helper()
+	check(c.t, c.plan(file).Run(c.t.Context(), Options{}))
+	c.wantNoDiff(file)
+}
+
+func (c testCluster) dump() string {
+	c.t.Helper()
+	var b strings.Builder
+	doc, err := Dump(c.t.Context(), c.Client)
+	check(c.t, err)
+	check(c.t, doc.WriteYAML(&b))
+	return b.String()
+}
+
+func example(t *testing.T) string {
+	file, err := os.ReadFile("../../../../../conf/cluster.example.yaml")
+	check(t, err)
+	return string(file)
+}
+
+func TestApply(t *testing.T) {
+	c := startCluster(t)
+	fresh := c.dump()
+	check(t, c.plan(example(t)).Run(t.Context(), Options{DryRun: true}))
+	if got := c.dump(); got != fresh {
+		t.Fatalf("a dry run changed the cluster to:\n%s", got)
+	}
+	c.apply(example(t))
+	applied := c.dump()
+	c.wantNoDiff(applied)
+	for _, want := range []string{`mode: "2770"`, "copies: 2", "readahead: 16MiB", "size: 50GB", "hourly: 24", "198.51.100.0/24(ro)", "192.0.2.52/24"} {
+		if !strings.Contains(applied, want) {
+			t.Errorf("the dump lacks %q:\n%s", want, applied)
+		}
+	}
+	doc, err := Dump(t.Context(), c.Client)
+	check(t, err)
+	asJSON, err := json.Marshal(doc)
+	check(t, err)
+	c.wantNoDiff(string(asJSON))
+	c.wantNoDiff("{volumes: [], directories: [], classes: [], quotas: [], snapshots: [], addresses: []}")
+	c.wantNoDiff("x-fast: &f {consistency: Relaxed, copies: 1}\nvolumes: [{<<: *f, name: scratch, copies: 2}]")
+	c.checkInvalidFiles()
+	for _, file := range []string{
+		"volumes: [{name: a}, {name: main, copies: 2}]", "classes: [{path: /main, min_copies: 1}]",
+		"classes: [{path: /main, consistency: relaxed}]", "snapshots: [{volume: main, hourly: 24, daily: 7}]",
+	} {
+		if err := c.plan(file).Run(t.Context(), Options{}); !errors.Is(err, ErrRisk) {
+			t.Errorf("%s: got %v, want ErrRisk", file, err)
+		}
+	}
+	if got := c.dump(); got != applied {
+		t.Fatalf("refused files changed the cluster to:\n%s", got)
+	}
+	check(t, c.plan("volumes: [{name: main, copies: 2}]").Run(t.Context(), Options{AllowRisk: true}))
+	c.wantNoDiff("classes: [{path: /main, copies: 2}, {path: /main/home, copies: 3}]")
+	if list, err := c.Conversions(t.Context()); err != nil || len(list) > 0 {
+		t.Errorf("got conversions %v, %v; want none", list, err)
+	}
+}
+
+func (c testCluster) checkInvalidFiles() {
+	for _, x := range [][2]string{
+		{"# nothing", "f: the file is empty"},
+		{"\nvolume: []", `f:2: unknown key "volume"`},
+		{"exports:", "f:1: exports must be a list"},
+		{"volumes:\n\t- name: a", "f:2: invalid YAML: tab"},
+		{"volumes:\n- name: a\n  name: b", `f:3: key "name" appears twice`},
+		{"volumes:\n- name: a\n- name: a", "f:3: volume a is also declared at line 2"},
+		{"volumes:\n- name: a\n  copies: 4\n- name: b c", "f:3: copies is \"4\": must be 1, 2 or 3\nf:4: name is"},
+		{"volumes:\n- name:\u00a0a", "f:2: non-breaking space"},
+		{"volumes: [{copies: 2}]", `missing key "name"`},
+		{"volumes: [&a {name: a, <<: [*a, *a]}]", "merged with <<"},
+		{"volumes: [{name: a, copies: 1}]\nclasses: [{path: /a/b/c, min_copies: 2}]", "f:2: min_copies=2 is more than copies=1"},
+		{"classes: [{path: /main/new, ec: 4+2}]", "4+2"},
+		{"classes: [{path: /mian/a, copies: 2}]", `no volume "mian"`},
+		{"directories: [{path: /main/a, mode: 493}]", "must be octal"},
+		{"directories: [{path: /main/.snapshot}]", "reserved"},
+		{"quotas:\n- path: /main\n  size:", "f:3: size has no value"},
+		{"quotas: [{path: /main, size: 1G, soft_size: 2G}]", "exceeds"},
+		{"quotas: [{path: /main/a, user: 1}]", "whole volume"},
+		{"quotas: [{path: /main, user: 1, group: 1}]", "only one of"},
+		{"quotas: [{path: /main, each_child: yes}]", "needs a limit"},
+		{"snapshots: [{volume: main, hourly: 1000, daily: 1000}]", "at most 1024"},
+		{"exports:\n- path: /main/a\n  clients: a(rx)", `f:3: option "rx"`},
+		{"addresses: [{address: 192.0.2.9}]", "no prefix length"},
+		{"addresses: [{address: 192.0.2.9/24, home: n1}]", "nfs role"},
+		{"addresses: [{address: 192.0.2.50/24, group: g}]", "cannot be changed"},
+	} {
+		if _, err := NewPlan(c.t.Context(), c.Client, "f", strings.NewReader(x[0])); !strings.Contains(fmt.Sprint(err), x[1]) {
+			c.t.Errorf("%q: got %v, want %q", x[0], err, x[1])
+		}
+	}
+}
+
+// TestCopyWithInterruptions applies one cluster's dump to another, one change at a time.
+func TestCopyWithInterruptions(t *testing.T) {
+	testtier.FullOnly(t)
+	a, b := startCluster(t), startCluster(t)
+	a.apply(example(t))
+	a.apply(`
+volumes: [{name: "007", unit: 4 MiB}, {name: "null"}]
+directories: [{path: /main/p/alice, mode: 700}]
+classes: [{path: "/main/p/a: #b\n ", copies: 3}, {path: /main/p, copies: 1}, {path: &latin1 !!binary L21haW4v6Q==, copies: 2}]
+quotas: [{path: /main/p, each_child: true, files: 9}, {path: *latin1, size: 1234567}]
+exports: [{path: *latin1, clients: "*"}]`)
+	a.wantNoDiff("classes: [{path: /main/p/alice, copies: 1}]\nquotas: [{path: /main/p/alice, files: 9}]")
+	file := a.dump()
+	a.wantNoDiff(file)
+	for range b.plan(file).Changes {
+		ctx, cancel := context.WithCancel(t.Context())
+		err := b.plan(file).Run(ctx, Options{Progress: func(done int) {
+			if done == 1 {
+				cancel()
+			}
+		}})
+		if cancel(); !errors.Is(err, context.Canceled) {
+			check(t, err)
+		}
+	}
+	if got := b.dump(); got != file {
+		t.Errorf("got:\n%s\nwant:\n%s", got, file)
+	}
+}
+
+func TestExportsAreNotOverwritten(t *testing.T) {
+	testtier.FullOnly(t)
+	c := startCluster(t)
+	stale := c.plan("exports: []")
+	c.apply("volumes: [{name: v}]\nexports: [{path: /v, clients: 192.0.2.1}]")
+	if err := stale.Run(t.Context(), Options{}); !strings.Contains(fmt.Sprint(err), "have changed") {
+		t.Errorf("a stale plan: got %v, want a refusal", err)
+	}
+	_, err := c.DeleteVolume(t.Context(), api.VolumeRequest{Volume: "v"})
+	check(t, err)
+	c.wantNoDiff(c.dump())
+	c.apply("volumes: [{name: v}]")
+	_, err = NewPlan(t.Context(), c.Client, "f", strings.NewReader("exports: [{path: /v, clients: 192.0.2.1}, {path: /main, clients: 192.0.2.1}]"))
+	if !strings.Contains(fmt.Sprint(err), "moved or deleted") {
+		t.Errorf("another directory at an exported path: got %v, want a refusal", err)
+	}
+}
+
+func TestRetention(t *testing.T) {
+	old := api.VolumeSnapshots{Snapshots: []api.Snapshot{{Period: "daily"}, {Period: "daily"}, {Period: "daily", Deleting: true}, {Period: "manual"}}}
+	for _, x := range []struct {
+		from, to       uint16
+		risky, refused bool
+	}{{7, 9, false, false}, {7, 2, true, false}, {7, 0, true, false}, {7, 1, false, true}, {0, 1, false, true}, {0, 3, false, false}, {1, 1, false, false}} {
+		old.Schedule.Daily = x.from
+		if risk, err := retentionRisk(old, api.SnapshotSchedule{Daily: x.to}); (risk != "") != x.risky || (err != nil) != x.refused {
+			t.Errorf("%+v: got %q, %v", x, risk, err)
+		}
+	}
+}
+
+func TestErasureCodeRisk(t *testing.T) {
+	for codes, want := range map[[2]string]bool{{"none", "4+2"}: false, {"none", "4+1"}: true, {"8+3", "none"}: true, {"4+2", "none"}: false} {
+		if got := classRisk(api.Class{Copies: 3, Code: codes[0]}, api.Class{Copies: 3, Code: codes[1]}); (got != "") != want {
+			t.Errorf("%v: got %q, want a risk: %v", codes, got, want)
+		}
+	}
+}

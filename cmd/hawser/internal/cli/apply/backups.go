@@ -1,0 +1,123 @@
+package apply
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
+	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/parse"
+)
+
+var backupSection = section{name: "backups", plan: planBackups, dump: dumpBackups}
+
+const backupKind = "backup schedule"
+
+func planBackups(ctx context.Context, p *planner, list *yaml.Node) {
+	var jobs []api.BackupJob
+	if !p.step(ctx, list.Line, func(ctx context.Context) (err error) {
+		jobs, err = backupJobs(ctx, p.client)
+		return err
+	}) {
+		return
+	}
+	p.eachEntry(ctx, list, []string{"volume", "to", "every", "keep", "keep_within", "rate"}, func(ctx context.Context, e *entry) error {
+		return planBackup(ctx, p, e, jobs)
+	})
+	for _, j := range jobs {
+		if j.Options.Every > 0 {
+			p.noticeUnlisted(backupKind, j.Location)
+		}
+	}
+}
+
+func planBackup(ctx context.Context, p *planner, e *entry, jobs []api.BackupJob) error {
+	name, to := value(e, "volume", "", parseVolumeName), value(e, "to", "", func(s string) (string, error) { return s, nil })
+	next := backup.Options{Every: value(e, "every", 0, parse.Duration), Rate: value(e, "rate", 0, parse.Rate)}
+	next.Keep, next.Within = value(e, "keep", 0, parseBackupCount), value(e, "keep_within", 0, parse.Duration)
+	if !e.has("to") || !e.has("every") {
+		return cmp.Or(e.err, errors.New("a backup schedule needs the keys to and every; every: 0 turns it off"))
+	}
+	to, err := p.client.BackupLocation(ctx, to)
+	if err = cmp.Or(e.err, err, p.declare(e, backupKind, to), next.Check(), p.needDirectory(ctx, "/"+name)); err != nil {
+		return err
+	}
+	c := Change{Action: Create, Kind: backupKind, Name: to, To: backupRecord(name, next).String(), run: func(ctx context.Context) error {
+		_, err := p.client.CreateBackup(ctx, api.CreateBackupRequest{
+			Volume: name, Location: to, IfDue: true, Every: &next.Every, Rate: &next.Rate, Keep: &next.Keep, KeepWithin: &next.Within,
+		})
+		return err
+	}}
+	var old backup.Options
+	if i := slices.IndexFunc(jobs, func(j api.BackupJob) bool { return j.Location == to }); i >= 0 {
+		if jobs[i].Volume != name {
+			return fmt.Errorf("%q holds the backups of volume %s: choose another destination", to, jobs[i].Volume)
+		}
+		old = jobs[i].Options
+		c.Action, c.From = Update, backupRecord(name, old).String()
+	}
+	if old == next || old.Every == 0 && next.Every == 0 {
+		return nil
+	}
+	var all backup.Retention
+	keepsFewer := next.Retention != all && (old.Retention == all || next.Keep < old.Keep || next.Within < old.Within)
+	if old.Every > 0 && (keepsFewer || next.Every == 0 || next.Every > old.Every) {
+		c.Risk = "fewer backups are taken or kept from now on"
+	}
+	if p.add(c); !keepsFewer {
+		return nil
+	}
+	expired, err := p.client.ExpiredBackups(ctx, to, next.Retention)
+	if len(expired) > 0 {
+		return fmt.Errorf("this retention would delete %d of the existing backups, which apply never does: first run `hawser backup prune`", len(expired))
+	}
+	return err
+}
+
+func parseBackupCount(text string) (uint32, error) {
+	n, err := parse.Int(text)
+	if err != nil || n < 0 || n > math.MaxUint32 {
+		return 0, errors.New("must be the number of backups to keep")
+	}
+	return uint32(n), nil
+}
+
+func backupJobs(ctx context.Context, client *api.Client) ([]api.BackupJob, error) {
+	jobs, err := client.BackupJobs(ctx, "")
+	return slices.DeleteFunc(jobs, func(j api.BackupJob) bool { return j.Type != backup.TypeBackup }), err
+}
+
+func backupRecord(volume string, o backup.Options) record {
+	r := record{text("volume", volume), plain("every", o.Every.String())}
+	if o.Keep > 0 {
+		r = append(r, plain("keep", o.Keep))
+	}
+	if o.Within > 0 {
+		r = append(r, plain("keep_within", o.Within.String()))
+	}
+	if o.Rate > 0 {
+		r = append(r, plain("rate", conf.Size(o.Rate).String()))
+	}
+	return r
+}
+
+func dumpBackups(ctx context.Context, d *dumper) (list []record, _ error) {
+	if d.level < cluster.Level5 {
+		return nil, nil
+	}
+	jobs, err := backupJobs(ctx, d.client)
+	for _, j := range jobs {
+		if j.Options.Every > 0 {
+			list = append(list, slices.Insert(backupRecord(j.Volume, j.Options), 1, text("to", j.Location)))
+		}
+	}
+	return list, err
+}

@@ -1,0 +1,35 @@
+package apply
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
+)
+
+func TestBackupSchedules(t *testing.T) {
+	testtier.FullOnly(t)
+	dir := t.TempDir()
+	c := startCluster(t, func(c *conf.Config) { c.Backup.Directories = []string{dir} })
+	file := func(keys string) string { return "backups: [{volume: main, to: " + dir + "/main/, " + keys + "}]" }
+	c.apply(file("every: 1h, keep: 5, keep_within: 7d, rate: 50MB"))
+	dump := c.dump()
+	if c.wantNoDiff(dump); !strings.Contains(dump, "keep: 5") {
+		t.Errorf("the dump lacks the schedule:\n%s", dump)
+	}
+	for _, keys := range []string{"every: 2h", "every: 0", "every: 1h, keep: 5"} {
+		if err := c.plan(file(keys)).Run(t.Context(), Options{}); !errors.Is(err, ErrRisk) {
+			t.Errorf("%s: got %v, want ErrRisk", keys, err)
+		}
+	}
+	for text, want := range map[string]string{
+		file("keep: 1"): "needs the keys", file("every: 1s"): "too short", file("every: 1h, keep: -1"): "number of backups",
+		"backups: [{volume: main, every: 1h, to: " + t.TempDir() + "}]": "backup.directories",
+	} {
+		if _, err := NewPlan(t.Context(), c.Client, "f", strings.NewReader(text)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", text, err, want)
+		}
+	}
+}

@@ -1,0 +1,122 @@
+package apply
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/internal/parse"
+)
+
+var directorySection = section{name: "directories", plan: planDirectories, dump: dumpDirectories}
+
+var defaultPermissions = api.Permissions{Mode: 0o755}
+
+func planDirectories(ctx context.Context, p *planner, list *yaml.Node) {
+	p.eachEntry(ctx, list, []string{"path", "mode", "user", "group"}, func(ctx context.Context, e *entry) error {
+		want := overlayPermissions(e, defaultPermissions)
+		if err := p.declare(e, "directory", display(e.path)); err != nil {
+			return err
+		}
+		if path.Dir(e.path) == "/" {
+			return fmt.Errorf("%s is a volume: declare it under volumes", display(e.path))
+		}
+		err := p.needDirectoryWith(ctx, e.path, want)
+		if d := p.dirs[e.path]; d != nil && overlayPermissions(e, d.Permissions) != d.Permissions {
+			p.notice("directory %s exists and keeps %v; use chmod or chown to change that", display(e.path), permissionRecord(d.Permissions))
+		}
+		return err
+	})
+}
+
+func overlayPermissions(e *entry, base api.Permissions) api.Permissions {
+	return api.Permissions{
+		Mode: value(e, "mode", base.Mode, parseMode),
+		UID:  value(e, "user", base.UID, parse.User),
+		GID:  value(e, "group", base.GID, parse.Group),
+	}
+}
+
+func parseMode(text string) (uint32, error) {
+	mode, err := strconv.ParseUint(strings.TrimPrefix(text, "0o"), 8, 12)
+	if err != nil {
+		return 0, errors.New(`must be octal, such as "0750"`)
+	}
+	return uint32(mode), nil
+}
+
+// needDirectory plans the creation of a directory and its parents, if they are missing.
+// Its volume must exist or be declared.
+func (p *planner) needDirectory(ctx context.Context, dir string) error {
+	return p.needDirectoryWith(ctx, dir, defaultPermissions)
+}
+
+func (p *planner) needDirectoryWith(ctx context.Context, dir string, perm api.Permissions) error {
+	if _, known := p.dirs[dir]; known || dir == "/" {
+		return nil
+	}
+	d, err := p.client.Directory(ctx, dir)
+	if err == nil && d == nil {
+		err = p.createDirectory(ctx, dir, perm)
+	}
+	if err == nil {
+		p.dirs[dir] = d
+	}
+	return err
+}
+
+func (p *planner) createDirectory(ctx context.Context, dir string, perm api.Permissions) error {
+	parent, name := path.Dir(dir), path.Base(dir)
+	if parent == "/" {
+		return fmt.Errorf("there is no volume %q: declare it under volumes", name)
+	}
+	if err := api.CheckDirectoryName(name); err != nil {
+		return err
+	}
+	if err := p.needLevel(cluster.Level2, "names that are not UTF-8"); err != nil && !utf8.ValidString(name) {
+		return err
+	}
+	if err := p.needDirectory(ctx, parent); err != nil {
+		return err
+	}
+	if d := p.dirs[parent]; d != nil && d.Sealed {
+		return fmt.Errorf("cannot create %s in a sealed tree: run `hawser dataset unseal` first", display(dir))
+	}
+	p.add(Change{Action: Create, Kind: "directory", Name: display(dir), To: permissionRecord(perm).String(), path: dir, run: func(ctx context.Context) error {
+		return p.client.CreateDirectory(ctx, api.DirectoryRequest{FilePath: api.NewFilePath(dir), Permissions: perm})
+	}})
+	return nil
+}
+
+// creates reports whether the plan creates a directory, or the volume that has it as its root.
+func (p *planner) creates(dir string) bool {
+	d, known := p.dirs[dir]
+	return known && d == nil
+}
+
+func permissionRecord(perm api.Permissions) record {
+	return record{text("mode", fmt.Sprintf("%04o", perm.Mode)), plain("user", perm.UID), plain("group", perm.GID)}
+}
+
+func dumpDirectories(ctx context.Context, d *dumper) (list []record, _ error) {
+	for _, name := range slices.Sorted(maps.Keys(d.dirs)) {
+		dir, err := d.client.Directory(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		if dir != nil && dir.Permissions != defaultPermissions {
+			list = append(list, append(record{text("path", name)}, permissionRecord(dir.Permissions)...))
+		}
+	}
+	return list, nil
+}

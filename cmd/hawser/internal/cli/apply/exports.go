@@ -1,0 +1,139 @@
+package apply
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/internal/exports"
+)
+
+// Unlike the other sections, this one removes what it does not list: an export that stayed
+// would grant access that the file does not show.
+var exportSection = section{name: "exports", plan: planExports, dump: dumpExports}
+
+func planExports(ctx context.Context, p *planner, list *yaml.Node) {
+	p.step(ctx, list.Line, func(ctx context.Context) error {
+		entries, err := exports.ParseList(list)
+		if err != nil {
+			return err
+		}
+		old, err := p.client.Exports(ctx)
+		if err != nil {
+			return err
+		}
+		next := []api.Export{}
+		for _, e := range entries {
+			next = append(next, api.Export{Path: e.Path, Clients: exports.Texts(e.Rules), Line: e.Line})
+		}
+		changes := diffExports(old, next)
+		for _, e := range next {
+			// Replacing the table would export whichever directory now has the path.
+			if o, _ := findExport(old, e.Path); o.Problem == "" {
+				p.step(ctx, e.Line, func(ctx context.Context) error { return p.needDirectory(ctx, e.Path) })
+			} else if len(changes) > 0 {
+				p.fail(e.Line, fmt.Errorf("export %s: %s", display(e.Path), o.Problem))
+			} else {
+				p.notice("export %s: %s", display(e.Path), o.Problem)
+			}
+		}
+		if len(changes) == 0 {
+			return nil
+		}
+		// One request makes all the changes, atomically.
+		for _, c := range changes {
+			c.run = func(context.Context) error { return nil }
+		}
+		changes[0].run = func(ctx context.Context) error { return replaceExports(ctx, p, old, next) }
+		p.Changes = append(p.Changes, changes...)
+		return checkExports(ctx, p, next)
+	})
+}
+
+func findExport(list []api.Export, path string) (api.Export, bool) {
+	if i := slices.IndexFunc(list, func(e api.Export) bool { return e.Path == path }); i >= 0 {
+		return list[i], true
+	}
+	return api.Export{}, false
+}
+
+func diffExports(old, next []api.Export) (changes []*Change) {
+	add := func(action Action, path string, from, to []string) {
+		changes = append(changes, &Change{Action: action, Kind: "export", Name: display(path), From: strings.Join(from, " "), To: strings.Join(to, " ")})
+	}
+	for _, e := range next {
+		if o, ok := findExport(old, e.Path); !ok {
+			add(Create, e.Path, nil, e.Clients)
+		} else if !slices.Equal(o.Clients, e.Clients) {
+			add(Update, e.Path, o.Clients, e.Clients)
+		}
+	}
+	for _, o := range old {
+		if _, ok := findExport(next, o.Path); !ok {
+			add(Remove, o.Path, o.Clients, nil)
+		}
+	}
+	return changes
+}
+
+// checkExports has the server check the table, which it can only if all directories exist.
+func checkExports(ctx context.Context, p *planner, next []api.Export) error {
+	if len(p.errs) == 0 && !slices.ContainsFunc(next, func(e api.Export) bool { return p.creates(e.Path) }) {
+		return sendExports(ctx, p, api.ExportRequest{Action: api.ExportApply, Exports: next, DryRun: true})
+	}
+	var table registry.SetExports
+	for _, e := range next {
+		table.Exports = append(table.Exports, registry.Export{Path: e.Path, Ino: math.MaxUint64, Gen: math.MaxUint32, Rules: e.Clients})
+	}
+	if len(table.AppendTo(nil)) > registry.MaxExportBytes {
+		return fmt.Errorf("the exports take more than %d bytes: use networks or netgroups", registry.MaxExportBytes)
+	}
+	return p.needLevel(cluster.Level3, "changes to exports")
+}
+
+func replaceExports(ctx context.Context, p *planner, old, next []api.Export) error {
+	now, err := p.client.Exports(ctx)
+	if err != nil {
+		return err
+	}
+	if !slices.EqualFunc(old, now, func(a, b api.Export) bool {
+		return a.Path == b.Path && a.Problem == b.Problem && slices.Equal(a.Clients, b.Clients)
+	}) {
+		return errors.New("the exports have changed since the diff was shown")
+	}
+	return sendExports(ctx, p, api.ExportRequest{Action: api.ExportApply, Exports: next})
+}
+
+func sendExports(ctx context.Context, p *planner, req api.ExportRequest) error {
+	result, err := p.client.ChangeExports(ctx, req)
+	for _, notice := range result.Notices {
+		p.notice("%s", notice)
+	}
+	for _, node := range result.Unconfirmed {
+		p.notice("node %s did not confirm the exports, and serves no client until it has them", node)
+	}
+	return err
+}
+
+func dumpExports(ctx context.Context, d *dumper) (list []record, _ error) {
+	all, err := d.client.Exports(ctx)
+	for _, e := range all {
+		clients := &yaml.Node{}
+		if err := clients.Encode(e.Clients); err != nil {
+			return nil, err
+		}
+		if e.Problem == "" {
+			d.use(e.Path)
+		}
+		list = append(list, record{text("path", e.Path), {"clients", clients}})
+	}
+	return list, err
+}

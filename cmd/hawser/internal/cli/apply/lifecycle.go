@@ -1,0 +1,109 @@
+package apply
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
+)
+
+var lifecycleSection = section{name: "lifecycle", plan: planLifecycle, dump: dumpLifecycle}
+
+const lifecycleKind = "lifecycle rule"
+
+func lifecycleName(r api.LifecycleRule) string { return display(r.Path + "/" + r.Match) }
+
+func planLifecycle(ctx context.Context, p *planner, list *yaml.Node) {
+	var rules []api.LifecycleStatus
+	if !p.step(ctx, list.Line, func(ctx context.Context) (err error) {
+		rules, err = p.client.LifecycleRules(ctx, "")
+		return err
+	}) {
+		return
+	}
+	keys := []string{"path", "match"}
+	for _, s := range new(lifecycle.Rule).Settings() {
+		keys = append(keys, s.Key)
+	}
+	p.eachEntry(ctx, list, keys, func(ctx context.Context, e *entry) error { return planLifecycleRule(ctx, p, e, rules) })
+	for _, r := range rules {
+		p.noticeUnlisted(lifecycleKind, lifecycleName(r.LifecycleRule))
+	}
+}
+
+func planLifecycleRule(ctx context.Context, p *planner, e *entry, rules []api.LifecycleStatus) error {
+	next := api.LifecycleRule{Path: e.path}
+	next.Match = value(e, "match", "", func(s string) (string, error) { return s, nil })
+	for _, s := range next.Settings() {
+		value(e, s.Key, "", func(text string) (string, error) { return text, s.Set(text) })
+	}
+	c := Change{Action: Create, Kind: lifecycleKind, Name: lifecycleName(next), To: next.Describe(), run: func(ctx context.Context) error {
+		_, err := p.client.SetLifecycleRule(ctx, next)
+		return err
+	}}
+	if err := cmp.Or(p.declare(e, c.Kind, c.Name), next.Check(e.path), p.needLevel(cluster.Level5, "lifecycle rules")); err != nil {
+		return err
+	}
+	var old lifecycle.Rule
+	if i := slices.IndexFunc(rules, func(r api.LifecycleStatus) bool { return r.Path == next.Path && r.Match == next.Match }); i >= 0 {
+		old = rules[i].Rule
+		c.Action, c.From = Update, old.Describe()
+	}
+	if old == next.Rule {
+		return nil
+	}
+	if err := p.needDirectory(ctx, e.path); err != nil {
+		return err
+	}
+	preview, err := p.client.PreviewLifecycleRule(ctx, next)
+	c.Risk = lifecycleRisk(old, preview)
+	p.add(c)
+	return err
+}
+
+// lifecycleRisk also counts entries that the rule skips now, because it will get to them.
+func lifecycleRisk(old lifecycle.Rule, next api.LifecyclePreview) string {
+	switch now, _ := next.Deletions(); {
+	case old.CopyTo != "" && next.CopyTo == "":
+		return fmt.Sprintf("entries are no longer copied, and the rule deletes %d now", now)
+	case len(next.Entries) == 0 || next.Relaxes(old):
+	case next.Deletes():
+		return fmt.Sprintf("the rule deletes %d of the %d existing entries now, and can delete others later", now, len(next.Entries))
+	case next.Moves():
+		return "the rule converts existing entries to another class"
+	}
+	return ""
+}
+
+func dumpLifecycle(ctx context.Context, d *dumper) (list []record, _ error) {
+	if d.level < cluster.Level5 {
+		return nil, nil
+	}
+	rules, err := d.client.LifecycleRules(ctx, "")
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range rules {
+		if dir, _ := d.client.Directory(ctx, r.Path); dir != nil { // a rule outlives its directory
+			d.use(r.Path)
+		}
+		rec := record{text("path", r.Path), text("match", r.Match)}
+		for _, s := range r.Settings() {
+			switch {
+			case s.Value == "":
+			case s.Text:
+				rec = append(rec, text(s.Key, s.Value))
+			default:
+				rec = append(rec, plain(s.Key, s.Value))
+			}
+		}
+		list = append(list, rec)
+	}
+	return list, nil
+}

@@ -1,0 +1,186 @@
+package apply
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/internal/yamlfile"
+)
+
+const (
+	maxFileSize = 8 << 20
+	maxErrors   = 20
+)
+
+// A planner compares a file with a cluster.
+type planner struct {
+	*Plan
+	client *api.Client
+	level  cluster.Level
+
+	dirs     map[string]*api.Directory // those that the file uses; nil if the plan creates it
+	classes  map[string]api.Class      // as the plan leaves them
+	declared map[string]int            // the line of each declared object
+
+	errs    []*yamlfile.LineError
+	aborted bool
+}
+
+// NewPlan validates a file and compares it with the cluster, which it does not change.
+// The error lists each problem with the file's name and line.
+func NewPlan(ctx context.Context, client *api.Client, name string, file io.Reader) (*Plan, error) {
+	root, err := readFile(name, file)
+	if err != nil {
+		return nil, err
+	}
+	p := &planner{
+		Plan: &Plan{Changes: []*Change{}}, client: client,
+		dirs: map[string]*api.Directory{}, classes: map[string]api.Class{}, declared: map[string]int{},
+	}
+	if p.level, err = featureLevel(ctx, client); err != nil {
+		return nil, err
+	}
+	p.planSections(ctx, root)
+	slices.SortStableFunc(p.errs, func(a, b *yamlfile.LineError) int { return a.Line - b.Line })
+	for _, e := range p.errs {
+		err = errors.Join(err, fmt.Errorf("%s:%d: %w", name, e.Line, e.Err))
+	}
+	if err != nil {
+		return nil, err
+	}
+	const last = "~" // paths start with a slash
+	slices.SortStableFunc(p.Changes, func(a, b *Change) int { return cmp.Compare(cmp.Or(a.path, last), cmp.Or(b.path, last)) })
+	return p.Plan, nil
+}
+
+// featureLevel first makes a linearizable read, because a node answers from its own replica
+// when asked for the level, the volumes or the addresses.
+func featureLevel(ctx context.Context, client *api.Client) (cluster.Level, error) {
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	if _, err := client.Directory(ctx, "/"); err != nil {
+		return 0, err
+	}
+	s, err := client.UpgradeStatus(ctx)
+	return s.Level, err
+}
+
+func readFile(name string, file io.Reader) (*yaml.Node, error) {
+	text, err := io.ReadAll(io.LimitReader(file, maxFileSize+1))
+	if err != nil {
+		return nil, err
+	}
+	if len(text) > maxFileSize {
+		return nil, fmt.Errorf("%s: larger than %d MiB: split it into several files", name, maxFileSize>>20)
+	}
+	root, err := yamlfile.Parse(name, text)
+	if err == nil && root == nil {
+		err = fmt.Errorf("%s: the file is empty; `hawser cluster dump` prints one to start from", name)
+	}
+	return root, err
+}
+
+func (p *planner) planSections(ctx context.Context, root *yaml.Node) {
+	var names []string
+	for _, s := range sections {
+		names = append(names, s.name)
+	}
+	top := newEntry(root, names)
+	if top.err != nil {
+		p.fail(root.Line, top.err)
+		return
+	}
+	for _, s := range sections {
+		switch list := top.values[s.name]; {
+		case list == nil:
+		case list.Kind != yaml.SequenceNode:
+			p.fail(list.Line, fmt.Errorf("%s must be a list: start each entry with a dash, or write [] for none", s.name))
+		default:
+			s.plan(ctx, p, list)
+		}
+	}
+}
+
+// fail records an error at line, unless the error has a line of its own.
+func (p *planner) fail(line int, err error) {
+	e, ok := errors.AsType[*yamlfile.LineError](err)
+	if !ok {
+		e = &yamlfile.LineError{Line: line, Err: err}
+	}
+	p.errs = append(p.errs, e)
+}
+
+// step runs fn with a timeout, and records its error. It reports whether fn succeeded.
+func (p *planner) step(ctx context.Context, line int, fn func(context.Context) error) bool {
+	if p.aborted {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	err := fn(ctx)
+	if err != nil {
+		p.fail(line, err)
+		p.aborted = ctx.Err() != nil || len(p.errs) >= maxErrors
+	}
+	return err == nil
+}
+
+// eachEntry calls plan for each mapping in list, a parent's path before its children's.
+// The first of the allowed keys is required.
+func (p *planner) eachEntry(ctx context.Context, list *yaml.Node, keys []string, plan func(context.Context, *entry) error) {
+	var entries []*entry
+	for _, n := range list.Content {
+		e := newEntry(n, keys)
+		if !e.has(keys[0]) {
+			e.fail(n.Line, "missing key %q", keys[0])
+		}
+		e.path = value(e, "path", "", parsePath)
+		if p.step(ctx, n.Line, func(context.Context) error { return e.err }) {
+			entries = append(entries, e)
+		} else if p.aborted {
+			return
+		}
+	}
+	slices.SortStableFunc(entries, func(a, b *entry) int { return cmp.Compare(a.path, b.path) })
+	for _, e := range entries {
+		p.step(ctx, e.line, func(ctx context.Context) error {
+			err := plan(ctx, e)
+			return cmp.Or(e.err, err)
+		})
+	}
+}
+
+// declare returns the first error among the values read from e, or an error if another
+// entry declares the same object.
+func (p *planner) declare(e *entry, kind, name string) error {
+	key := kind + " " + name
+	if first, twice := p.declared[key]; twice {
+		e.fail(e.line, "%s is also declared at line %d", key, first)
+	}
+	p.declared[key] = e.line
+	return e.err
+}
+
+// noticeUnlisted mentions an object of the cluster, unless the file declares it.
+func (p *planner) noticeUnlisted(kind, name string) {
+	if _, ok := p.declared[kind+" "+name]; !ok {
+		p.notice("%s %s is not in the file, and stays", kind, name)
+	}
+}
+
+func (p *planner) add(c Change) { p.Changes = append(p.Changes, &c) }
+
+func (p *planner) needLevel(level cluster.Level, feature string) error {
+	if p.level < level {
+		return fmt.Errorf("%s need feature level %d: upgrade every node, then run `hawser upgrade finish`", feature, level)
+	}
+	return nil
+}

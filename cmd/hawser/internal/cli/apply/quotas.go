@@ -1,0 +1,170 @@
+package apply
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/parse"
+)
+
+var quotaSection = section{name: "quotas", plan: planQuotas, dump: dumpQuotas}
+
+func planQuotas(ctx context.Context, p *planner, list *yaml.Node) {
+	var current quotaSet
+	if !p.step(ctx, list.Line, func(ctx context.Context) (err error) {
+		current, err = loadQuotas(ctx, p.client)
+		return err
+	}) {
+		return
+	}
+	keys := []string{"path", "each_child", "user", "group", "size", "soft_size", "files", "soft_files"}
+	p.eachEntry(ctx, list, keys, func(ctx context.Context, e *entry) error {
+		q := readQuota(e)
+		name := quotaName(q)
+		if err := cmp.Or(p.declare(e, "quota", name), checkQuota(q), p.needLevel(cluster.Level4, "quotas"), p.needDirectory(ctx, q.Path)); err != nil {
+			return err
+		}
+		c := Change{Action: Create, Kind: "quota", Name: name, To: limitText(q), path: q.Path, run: func(ctx context.Context) error {
+			_, err := p.client.SetQuota(ctx, api.QuotaRequest{Path: q.Path, Kind: q.Kind, ID: q.ID, Size: &q.Size, Files: &q.Files, SoftSize: &q.SoftSize, SoftFiles: &q.SoftFiles})
+			return err
+		}}
+		if old, ok := current.byName[name]; ok {
+			c.Action, c.From = Update, limitText(old)
+			if q.Kind != api.QuotaEachChild && (exceeds(old.UsedBytes, q.Size) || exceeds(old.UsedFiles, q.Files)) {
+				p.notice("quota %s is below its usage: the files stay, but nothing can be added", name)
+			}
+		}
+		if c.From != c.To {
+			p.add(c)
+		}
+		return nil
+	})
+	for _, q := range current.explicit {
+		p.noticeUnlisted("quota", quotaName(q))
+	}
+}
+
+func readQuota(e *entry) api.Quota {
+	q := api.Quota{
+		Path: e.path, Kind: api.QuotaTree, ID: cmp.Or(value(e, "user", 0, parse.User), value(e, "group", 0, parse.Group)),
+		Size: value(e, "size", 0, parse.SizeLimit), SoftSize: value(e, "soft_size", 0, parse.SizeLimit),
+		Files: value(e, "files", 0, parse.CountLimit), SoftFiles: value(e, "soft_files", 0, parse.CountLimit),
+	}
+	if value(e, "each_child", false, parse.Bool) {
+		q.Kind = api.QuotaEachChild
+	}
+	for _, kind := range []api.QuotaKind{api.QuotaUser, api.QuotaGroup} {
+		if e.has(string(kind)) {
+			if q.Kind != api.QuotaTree {
+				e.fail(e.line, "a quota can have only one of each_child, user and group")
+			}
+			q.Kind = kind
+		}
+	}
+	return q
+}
+
+func checkQuota(q api.Quota) error {
+	switch {
+	case exceeds(q.SoftSize, q.Size) || exceeds(q.SoftFiles, q.Files):
+		return errors.New("a soft limit exceeds its hard limit")
+	case q.Kind == api.QuotaEachChild && len(limitRecord(q)) == 0:
+		return errors.New("an each_child quota needs a limit")
+	case (q.Kind == api.QuotaUser || q.Kind == api.QuotaGroup) && path.Dir(q.Path) != "/":
+		return fmt.Errorf("a %s quota applies to a whole volume: use the path /VOLUME", q.Kind)
+	}
+	return nil
+}
+
+func exceeds(n, limit uint64) bool { return limit != 0 && n > limit }
+
+// quotaSelector returns the keys that identify a quota, other than its path.
+func quotaSelector(q api.Quota) record {
+	switch q.Kind {
+	case api.QuotaTree:
+		return nil
+	case api.QuotaEachChild:
+		return record{plain("each_child", "true")}
+	}
+	return record{plain(string(q.Kind), q.ID)}
+}
+
+func quotaName(q api.Quota) string {
+	if q.Kind == api.QuotaTree {
+		return display(q.Path)
+	}
+	return fmt.Sprintf("%s (%v)", display(q.Path), quotaSelector(q))
+}
+
+func limitRecord(q api.Quota) (r record) {
+	add := func(limit uint64, f field) {
+		if limit != 0 {
+			r = append(r, f)
+		}
+	}
+	add(q.Size, plain("size", exactSize(q.Size)))
+	add(q.SoftSize, plain("soft_size", exactSize(q.SoftSize)))
+	add(q.Files, plain("files", q.Files))
+	add(q.SoftFiles, plain("soft_files", q.SoftFiles))
+	return r
+}
+
+func limitText(q api.Quota) string { return cmp.Or(limitRecord(q).String(), "no limits") }
+
+// exactSize returns the shortest exact spelling of a size, in binary or decimal units.
+func exactSize(n uint64) string {
+	best := conf.Size(n).String()
+	for _, unit := range []string{"kB", "MB", "GB", "TB", "PB"} {
+		if n%1000 != 0 {
+			break
+		}
+		n /= 1000
+		if s := fmt.Sprint(n, unit); len(s) < len(best) {
+			best = s
+		}
+	}
+	return best
+}
+
+// A quotaSet holds the quotas of the live volumes.
+type quotaSet struct {
+	byName map[string]api.Quota
+	// explicit omits the quotas that each_child hands out, whose directories come and go.
+	explicit []api.Quota
+}
+
+func loadQuotas(ctx context.Context, client *api.Client) (quotaSet, error) {
+	s := quotaSet{byName: map[string]api.Quota{}}
+	volumes, err := liveVolumes(ctx, client)
+	for _, volume := range volumes {
+		list, err := client.Quotas(ctx, "/"+volume) // parents first
+		if err != nil {
+			return s, err
+		}
+		for _, q := range list {
+			s.byName[quotaName(q)] = q
+			template, ok := s.byName[quotaName(api.Quota{Path: path.Dir(q.Path), Kind: api.QuotaEachChild})]
+			if !ok || q.Kind != api.QuotaTree || limitText(q) != limitText(template) {
+				s.explicit = append(s.explicit, q)
+			}
+		}
+	}
+	return s, err
+}
+
+func dumpQuotas(ctx context.Context, d *dumper) (list []record, _ error) {
+	quotas, err := loadQuotas(ctx, d.client)
+	for _, q := range quotas.explicit {
+		d.use(q.Path)
+		list = append(list, append(append(record{text("path", q.Path)}, quotaSelector(q)...), limitRecord(q)...))
+	}
+	return list, err
+}

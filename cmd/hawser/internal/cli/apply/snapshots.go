@@ -1,0 +1,107 @@
+package apply
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/internal/parse"
+)
+
+var snapshotSection = section{name: "snapshots", plan: planSchedules, dump: dumpSchedules}
+
+func planSchedules(ctx context.Context, p *planner, list *yaml.Node) {
+	const kind = "snapshot schedule"
+	p.eachEntry(ctx, list, []string{"volume", "hourly", "daily", "weekly"}, func(ctx context.Context, e *entry) (err error) {
+		name := value(e, "volume", "", parseVolumeName)
+		next := api.SnapshotSchedule{Hourly: value(e, "hourly", 0, parseKeep), Daily: value(e, "daily", 0, parseKeep), Weekly: value(e, "weekly", 0, parseKeep)}
+		if err := cmp.Or(p.declare(e, kind, name), p.needLevel(cluster.Level4, "snapshots"), p.needDirectory(ctx, "/"+name)); err != nil {
+			return err
+		}
+		if next.Hourly+next.Daily+next.Weekly > volume.MaxSnapshots {
+			return fmt.Errorf("a schedule can keep at most %d snapshots in total", volume.MaxSnapshots)
+		}
+		var old api.VolumeSnapshots
+		if !p.creates("/" + name) {
+			old, err = volumeSnapshots(ctx, p.client, name)
+		}
+		if err != nil || old.Schedule == next {
+			return err
+		}
+		c := Change{Action: Create, Kind: kind, Name: name, To: scheduleRecord(next).String(), run: func(ctx context.Context) error {
+			_, err := p.client.ScheduleSnapshots(ctx, api.ScheduleRequest{Volume: name, Hourly: &next.Hourly, Daily: &next.Daily, Weekly: &next.Weekly})
+			return err
+		}}
+		if old.Schedule != (api.SnapshotSchedule{}) {
+			c.Action, c.From = Update, scheduleRecord(old.Schedule).String()
+		}
+		c.Risk, err = retentionRisk(old, next)
+		p.add(c)
+		return err
+	})
+}
+
+// retentionRisk returns an error if the next schedule has no room for the existing
+// snapshots. That includes turning on a period that has snapshots from earlier.
+func retentionRisk(old api.VolumeSnapshots, next api.SnapshotSchedule) (risk string, _ error) {
+	existing := map[string]uint16{}
+	for _, s := range old.Snapshots {
+		if !s.Deleting {
+			existing[s.Period]++
+		}
+	}
+	for _, x := range []struct {
+		period   string
+		from, to uint16
+	}{{"hourly", old.Schedule.Hourly, next.Hourly}, {"daily", old.Schedule.Daily, next.Daily}, {"weekly", old.Schedule.Weekly, next.Weekly}} {
+		if n := existing[x.period]; x.to != 0 && x.to < n && (x.to < x.from || x.from == 0) {
+			return "", fmt.Errorf("keeping %d of the %d %s snapshots would delete data, which apply never does: first run `hawser snapshot schedule /%s --%s %d`",
+				x.to, n, x.period, old.Volume, x.period, x.to)
+		}
+		if x.to < x.from {
+			risk = "fewer snapshots are taken or kept from now on"
+		}
+	}
+	return risk, nil
+}
+
+func parseKeep(text string) (uint16, error) {
+	n, err := parse.Int(text)
+	if err != nil || n < 0 || n > volume.MaxSnapshots {
+		return 0, fmt.Errorf("must be the number of snapshots to keep, 0 to %d", volume.MaxSnapshots)
+	}
+	return uint16(n), nil
+}
+
+func volumeSnapshots(ctx context.Context, client *api.Client, name string) (api.VolumeSnapshots, error) {
+	list, err := client.Snapshots(ctx, name)
+	if len(list) == 0 {
+		return api.VolumeSnapshots{}, err
+	}
+	return list[0], err
+}
+
+func scheduleRecord(s api.SnapshotSchedule) record {
+	return record{plain("hourly", s.Hourly), plain("daily", s.Daily), plain("weekly", s.Weekly)}
+}
+
+func dumpSchedules(ctx context.Context, d *dumper) (list []record, _ error) {
+	if d.level < cluster.Level4 {
+		return nil, nil
+	}
+	for _, name := range d.volumes {
+		s, err := volumeSnapshots(ctx, d.client, name)
+		if err != nil {
+			return nil, err
+		}
+		if s.Schedule != (api.SnapshotSchedule{}) {
+			list = append(list, append(record{text("volume", name)}, scheduleRecord(s.Schedule)...))
+		}
+	}
+	return list, nil
+}

@@ -1,0 +1,113 @@
+package doctor
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/exports"
+)
+
+func checkAccess(ctx context.Context, c conf.Config, client *api.Client, s member.Status) (f findings) {
+	if s.PeerTLS != "required" {
+		f.add(Error, "security", "any host that reaches the peer port can read or destroy all data").fix("run `hawser cluster secure`")
+	}
+	f = f.orOK("security", "nodes require mutual TLS")
+	list, err := ask(ctx, client.Exports)
+	if err != nil {
+		f.add(Warning, "security", "the exports were not checked: %v", err)
+		return f
+	}
+	return append(f, reviewExports(list, slices.Contains(c.NFS.Sec, "sys"))...)
+}
+
+func reviewExports(list []api.Export, authSys bool) (f findings) {
+	for _, e := range list {
+		path := exports.QuotePath(e.Path)
+		for _, problem := range []string{e.Problem, e.Notice} {
+			if problem != "" {
+				f.add(Warning, "security", "export %s: %s", path, problem).fix("see `hawser export list`")
+			}
+		}
+		for _, text := range e.Clients {
+			rule, err := exports.ParseRule(text)
+			if err != nil {
+				f.add(Warning, "security", "export %s %s was not checked: %v", path, text, err)
+				continue
+			}
+			p, allowed := rule.Options.For(exports.Sys)
+			if !allowed {
+				p, allowed = rule.Options.For(exports.None)
+				p.AllSquash = true
+			}
+			if !allowed || !authSys {
+				continue
+			}
+			anyHost := (rule.Client == "*" || strings.HasSuffix(rule.Client, "/0")) && rule.Options.Transports != exports.MutualTLS
+			const narrow = "export to your clients' network with `hawser export add`, then drop this rule with `hawser export remove`"
+			switch {
+			case anyHost && !p.ReadOnly:
+				f.add(Error, "security", "export %s %s lets any host write", path, text).fix(narrow)
+			case anyHost:
+				f.add(Warning, "security", "export %s %s lets any host read", path, text).fix(narrow)
+			case p.AllSquash:
+			case !rule.Options.Secure:
+				f.add(Warning, "security", "export %s %s lets unprivileged programs claim any user id", path, text).fix("remove `insecure`, or require Kerberos with sec=")
+			case !p.RootSquash:
+				f.add(Note, "security", "export %s %s trusts root on those clients", path, text).fix("keep no_root_squash for administrators' hosts only")
+			}
+		}
+	}
+	return f.orOK("security", "no export is open to every host")
+}
+
+// checkSecrets checks the modes of the files that give control of the node.
+func checkSecrets(ctx context.Context, c conf.Config, file string) (f findings) {
+	const secret, trusted = 0o006, 0o002
+	nodeKey := filepath.Join(c.Node.Data, "node.key")
+	for _, want := range []struct {
+		path   string
+		forbid fs.FileMode
+	}{
+		{nodeKey, secret},
+		{c.NFS.Keytab, secret},
+		{c.NFS.TLSKey, secret},
+		{c.Web.TLSKey, secret},
+		{c.Web.TokenFile, secret},
+		{file, trusted},
+		{c.Addresses.Hook, trusted},
+	} {
+		if want.path == "" {
+			continue
+		}
+		switch info, err := bounded(ctx, func() (fs.FileInfo, error) { return os.Stat(want.path) }); {
+		case err != nil && want.path == nodeKey: // optional, and checkDisks reports on its directory
+		case err != nil:
+			f.add(Error, "security", "cannot check %s: %v", want.path, cmp.Or(errors.Unwrap(err), err)).fix("install the file, or correct the setting that names it")
+		case info.Mode()&want.forbid != 0:
+			f.add(Warning, "security", "%s is open to all local users (mode %04o)", want.path, info.Mode().Perm()).fix("run `chmod o=` on it")
+		}
+	}
+	return f
+}
+
+func reviewListeners(c conf.Config) (f findings) {
+	if exposed(c.Listen.Metrics) {
+		f.add(Note, "security", "listen.metrics (%s) has no authentication", c.Listen.Metrics).fix("admit only Prometheus to that port")
+	}
+	if exposed(c.Listen.Web) && c.Web.TLSCert == "" {
+		f.add(Warning, "security", "listen.web (%s) receives its token in cleartext", c.Listen.Web).fix("set web.tls_cert and web.tls_key")
+	}
+	if hasRole(c, "nfs") && slices.Contains(c.NFS.Sec, "sys") && c.NFS.TLSCert == "" {
+		f.add(Note, "security", "with sec=sys, NFS traffic is not encrypted and clients choose their user ids").fix("on an untrusted network, use Kerberos (nfs.sec) or TLS (nfs.tls_cert)")
+	}
+	return f
+}

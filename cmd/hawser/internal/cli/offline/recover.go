@@ -1,0 +1,152 @@
+package offline
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/group"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/audit"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/disk"
+	"github.com/hawserfs/hawser/conf"
+)
+
+// Recoverer returns what recovers a cluster from the folder of a stopped node, without the care
+// that Recover takes.
+func Recoverer(c conf.Config) *member.Recoverer {
+	return &member.Recoverer{
+		Self: cluster.NodeID(c.Node.Name), Dir: c.Node.Data, LogStore: group.LogStore(c.Raft.Log),
+		CacheBytes: int64(c.Cache.Metadata), Now: time.Now,
+	}
+}
+
+// PlanRecovery returns what a recovery of the cluster from a stopped node would
+// go on with.
+func PlanRecovery(c conf.Config) (p member.RecoveryPlan, err error) {
+	lock, err := disk.LockDir(c.Node.Data)
+	if err != nil {
+		return p, err
+	}
+	p, err = Recoverer(c).Plan()
+	return p, errors.Join(err, lock.Close())
+}
+
+// Recover makes a cluster of what a stopped node has: see member.Recoverer. It
+// refuses while another node of the cluster answers, and asks confirm before it
+// changes anything.
+func Recover(ctx context.Context, c conf.Config, confirm func(member.RecoveryPlan) error) (err error) {
+	lock, err := disk.LockDir(c.Node.Data)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, lock.Close()) }()
+	r := Recoverer(c)
+	p, err := r.Plan()
+	if err != nil {
+		return err
+	}
+	damaged := slices.ContainsFunc(p.Groups, func(g member.GroupPlan) bool { return g.Damage != "" })
+	if len(p.Dropped) == 0 && !p.Begun && !damaged {
+		return fmt.Errorf("node %s is the only node of the cluster: there is nothing to recover, start its server", p.Self)
+	}
+	security, err := member.PeerSecurity(r.Dir, r.Self)
+	if err != nil {
+		return err
+	}
+	if err := refuseIfAlive(ctx, p, security); err != nil {
+		return err
+	}
+	if err := confirm(p); err != nil {
+		return err
+	}
+	// Somebody may have been started while the question was on the screen.
+	if err := refuseIfAlive(ctx, p, security); err != nil {
+		return err
+	}
+	excluded := make([]cluster.NodeID, len(p.Dropped))
+	for i, n := range p.Dropped {
+		excluded[i] = n.ID
+	}
+	request, err := json.Marshal(map[string][]cluster.NodeID{"excluded": excluded})
+	if err != nil {
+		return err
+	}
+	return audit.New(c.Node.Data, slog.Default()).Record(audit.Self(), "cluster recover", request, r.Run)
+}
+
+// aliveTimeout bounds how long a node may take to answer.
+const aliveTimeout = 3 * time.Second
+
+// refuseIfAlive refuses a recovery while one of the nodes that it would leave out
+// answers.
+func refuseIfAlive(ctx context.Context, p member.RecoveryPlan, security peer.Security) error {
+	e, err := peer.Listen(peer.Config{
+		Self: p.Self, ClusterID: p.ClusterID, Listen: "127.0.0.1:0", Logger: slog.New(slog.DiscardHandler), DialTimeout: aliveTimeout,
+		Security: security,
+	})
+	if err != nil {
+		return err
+	}
+	found := make([]error, len(p.Dropped))
+	alive := make([]bool, len(p.Dropped))
+	var wg sync.WaitGroup
+	for i, n := range p.Dropped {
+		wg.Go(func() {
+			at, err := e.Probe(ctx, n.PeerAddr)
+			switch {
+			case !at.Connected:
+			case err != nil:
+				found[i] = fmt.Errorf("address %s of node %s accepts connections but does not respond: the node may be frozen; make sure that its process is stopped", n.PeerAddr, n.ID)
+			case at.Cluster != "" && peer.SameOrigin(at.Cluster, p.ClusterID):
+				found[i], alive[i] = fmt.Errorf("node %s answers at %s", at.Node, n.PeerAddr), true
+			}
+		})
+	}
+	wg.Wait()
+	if err := errors.Join(errors.Join(found...), e.Close()); err == nil {
+		return nil
+	}
+	why := []string{}
+	for _, err := range found {
+		if err != nil {
+			why = append(why, err.Error())
+		}
+	}
+	advice := "first stop the server of every node that recovery will exclude"
+	if g, ok := majority(p, alive); ok {
+		advice = fmt.Sprintf("these nodes and this one form a quorum in %s: start the server of this node and the cluster will resume; do not run recovery", g)
+	}
+	return fmt.Errorf("refused, nothing was changed: %s: %s", strings.Join(why, "; "), advice)
+}
+
+// majority returns a group in which the nodes that answer are a majority together
+// with the one that is recovered from.
+func majority(p member.RecoveryPlan, alive []bool) (string, bool) {
+	up := []cluster.NodeID{p.Self}
+	for i, n := range p.Dropped {
+		if alive[i] {
+			up = append(up, n.ID)
+		}
+	}
+	for _, g := range p.Groups {
+		n := 0
+		for _, v := range g.Voters {
+			if slices.Contains(up, v) {
+				n++
+			}
+		}
+		if n > len(g.Voters)/2 {
+			return fmt.Sprintf("group %d", g.ID), true
+		}
+	}
+	return "", false
+}

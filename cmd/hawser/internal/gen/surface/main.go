@@ -1,0 +1,109 @@
+// Command surface lists the names that scripts depend on: commands, flags, settings,
+// admin routes, JSON fields and metrics. `make lint` runs it in the repository's root
+// and checks that every name of the released baseline is still there.
+package main
+
+import (
+	"fmt"
+	"log"
+	"os"
+	"path/filepath"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/cli"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/metrics"
+	"github.com/hawserfs/hawser/conf"
+)
+
+type names []string
+
+func main() {
+	var n names
+	n.command(cli.Root(""))
+	n.matches("setting", "(?m)^\\| `([a-z0-9_.]+)` \\|", conf.Reference())
+	n.matches("metric", "(?m)^\\| `(hawser_\\w+)", metrics.Docs())
+	if err := n.routes("cmd/hawser/internal/api"); err != nil {
+		log.Fatal(err)
+	}
+	for m := range reflect.TypeFor[*api.Client]().Methods() {
+		n.fields("json "+m.Name, m.Type)
+	}
+	slices.Sort(n)
+	fmt.Println(strings.Join(slices.Compact(n), "\n"))
+}
+
+func (n *names) command(c *cobra.Command) {
+	*n = append(*n, "command "+c.CommandPath())
+	for _, alias := range c.Aliases {
+		*n = append(*n, "command "+c.Parent().CommandPath()+" "+alias)
+	}
+	flag := func(f *pflag.Flag) {
+		*n = append(*n, "flag "+c.CommandPath()+" --"+f.Name)
+		if f.Shorthand != "" {
+			*n = append(*n, "flag "+c.CommandPath()+" -"+f.Shorthand)
+		}
+	}
+	c.LocalFlags().VisitAll(flag)
+	c.InheritedFlags().VisitAll(flag)
+	for _, sub := range c.Commands() {
+		n.command(sub)
+	}
+}
+
+// matches adds the first group of each match of pattern in text.
+func (n *names) matches(kind, pattern, text string) {
+	for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
+		*n = append(*n, kind+" "+m[1])
+	}
+}
+
+// routes reads the patterns from the source, because http.ServeMux cannot list them.
+func (n *names) routes(dir string) error {
+	files, err := filepath.Glob(filepath.Join(dir, "*.go"))
+	if err != nil {
+		return err
+	}
+	for _, file := range files {
+		if strings.HasSuffix(file, "_test.go") {
+			continue
+		}
+		text, err := os.ReadFile(file)
+		if err != nil {
+			return err
+		}
+		n.matches("route", `"([A-Z]+ /[^"]*)"`, string(text))
+	}
+	return nil
+}
+
+// fields adds the JSON fields that are reachable from t.
+func (n *names) fields(path string, t reflect.Type) {
+	switch t.Kind() {
+	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
+		n.fields(path, t.Elem())
+	case reflect.Func:
+		for in := range t.Ins() {
+			n.fields(path+".in", in)
+		}
+		for out := range t.Outs() {
+			n.fields(path, out)
+		}
+	case reflect.Struct:
+		for f := range t.Fields() {
+			switch name, _, _ := strings.Cut(f.Tag.Get("json"), ","); {
+			case name == "" && f.Anonymous:
+				n.fields(path, f.Type)
+			case name != "" && name != "-":
+				*n = append(*n, path+"."+name)
+				n.fields(path+"."+name, f.Type)
+			}
+		}
+	}
+}

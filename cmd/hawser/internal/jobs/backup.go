@@ -1,0 +1,31 @@
+package jobs
+
+import (
+	"context"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
+)
+
+// HandleBackups registers the backup jobs, which may use the given directories.
+func (j *Jobs) HandleBackups(directories []string) {
+	cfg := j.durable.cfg
+	run := func(ctx context.Context, v *member.Volume, r *durable.Run) error {
+		writer, err := cfg.writer(ctx, v.Info.ID)
+		if err != nil {
+			return err
+		}
+		return backup.Worker{
+			Volume: v, Writer: writer, Logger: cfg.Logger,
+			Stores: backup.Stores{Node: cfg.Member.Self(), Cluster: cfg.Member.Obituary().Cluster, Remote: cfg.Remotes.OpenForJob, Directories: directories},
+			ReadBlob: func(ctx context.Context, id cluster.BlobID, off uint32, dst []byte) error {
+				return cfg.blobs().Read(ctx, v.View(), v.Info.ID, id, off, dst)
+			},
+		}.Run(ctx, r)
+	}
+	for _, jobType := range backup.Types {
+		j.Handle(jobType, run)
+	}
+}

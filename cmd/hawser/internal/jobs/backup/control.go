@@ -1,0 +1,187 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
+)
+
+// MinEvery is the shortest interval of a schedule.
+const MinEvery = 10 * time.Second
+
+// DirectoryRate is the default limit of a job in a directory, in bytes per second.
+// A remote has its own limit.
+const DirectoryRate = 200 << 20
+
+// Check returns an error unless the options are valid.
+func (o Options) Check() error {
+	switch {
+	case o.Every != 0 && o.Every < MinEvery:
+		return cluster.EINVAL.Errorf("the interval %v is too short: use at least %v, or 0 for no schedule", o.Every, MinEvery)
+	case o.Within < 0 || o.MaxLag < 0 || o.Rate > math.MaxInt64:
+		return cluster.EINVAL.Errorf("a duration or rate is out of range")
+	case o.Follow && o.Backup != 0:
+		return cluster.EINVAL.Errorf("a follower always takes the newest backup: use either --follow or --backup")
+	case !o.Follow && o.MaxLag != 0:
+		return cluster.EINVAL.Errorf("--max-lag needs --follow")
+	}
+	return nil
+}
+
+// activate changes a job and makes it due.
+func activate(ctx context.Context, v Volume, key volume.JobKey, change func(*volume.Job, *Spec) error) (Status, error) {
+	j, err := durable.Update(ctx, v, key, func(j *volume.Job) error {
+		s, _, err := decodeJob(j)
+		if err == nil {
+			err = change(j, &s)
+		}
+		if err != nil {
+			return err
+		}
+		j.Spec, j.State, j.Due, j.Error, j.Failures = marshal(s), volume.JobActive, 0, "", 0
+		return s.Check()
+	})
+	return describe(v, &j), err
+}
+
+// A Trigger says whether Create takes a backup at once.
+type Trigger uint8
+
+// The triggers.
+const (
+	OnSchedule Trigger = iota // only if there is none yet, or the schedule is due
+	Now
+	NowFull
+)
+
+// Create sets up the backups of v to l. change edits the stored options.
+func (s Stores) Create(ctx context.Context, v Volume, l Location, when Trigger, change func(*Options)) (Status, error) {
+	key := volume.JobKey{Type: TypeBackup, Name: l.Name}
+	if j, ok := v.View().Job(key); ok && when != NowFull { // do not start again in an empty mount point
+		spec, _, _ := decodeJob(&j) // activate reports an error
+		spec.Location = l
+		if _, err := s.reopen(ctx, &spec); errors.Is(err, errReplaced) {
+			return Status{}, fmt.Errorf("%w; use --full to start again there", err)
+		} else if err != nil {
+			return Status{}, err
+		}
+	}
+	r, err := s.openFor(ctx, l, v.View())
+	if err != nil {
+		return Status{}, err
+	}
+	return activate(ctx, v, key, func(j *volume.Job, spec *Spec) error {
+		if err := s.checkCluster(spec); err != nil && j.Version != 0 && when != NowFull {
+			return err
+		}
+		spec.Location, spec.Repository, spec.Cluster = r.location, r.header, s.Cluster
+		if change(&spec.Options); when != OnSchedule {
+			spec.Request++
+		}
+		if when == NowFull {
+			spec.FullRequest = spec.Request
+		}
+		return nil
+	})
+}
+
+// Maintain starts a job of TypeVerify or TypePrune, or joins one with the same options.
+// v only holds its record.
+func (r *Repository) Maintain(ctx context.Context, v Volume, jobType string, o Options) (Status, error) {
+	return activate(ctx, v, volume.JobKey{Type: jobType, Name: r.location.Name}, func(j *volume.Job, s *Spec) error {
+		next := Spec{Options: o, Location: r.location, Repository: r.header}
+		if s.Rate = o.Rate; j.State == volume.JobActive && j.Version != 0 && *s != next {
+			return cluster.EEXIST.Errorf("a %s job with other options is running for %q: wait for it, or run `hawser backup cancel`", jobType, r.location.Name)
+		}
+		if *s = next; j.State != volume.JobActive {
+			j.Cursor, j.Progress = nil, volume.JobProgress{}
+		}
+		return nil
+	})
+}
+
+// Restore makes an unused volume a mirror of r, or changes the options of such a mirror.
+func (r *Repository) Restore(ctx context.Context, v Volume, o Options) (Status, error) {
+	next := Spec{Options: o, Location: r.location, Repository: r.header}
+	if _, ok := v.View().Mirror(); ok {
+		return activate(ctx, v, restoreKey, func(_ *volume.Job, s *Spec) error {
+			switch {
+			case s.Repository != r.header:
+				return cluster.EEXIST.Errorf("volume %s is being restored from another repository: choose a new volume", v.Name())
+			case s.Follow && o.Backup != 0:
+				return cluster.EEXIST.Errorf("volume %s follows these backups: restore backup %d to a new volume", v.Name(), o.Backup)
+			case s.Follow && !o.Follow:
+				return cluster.EEXIST.Errorf("volume %s follows these backups: add --follow, or run `hawser backup promote`", v.Name())
+			}
+			*s = next
+			return nil
+		})
+	}
+	old, _ := v.View().Job(restoreKey)
+	j := volume.Job{JobKey: restoreKey, Version: old.Version, Spec: marshal(next)}
+	err := v.Commit(ctx, volume.BeginMirror{HashKey: r.header.HashKey, Job: volume.PutJob{Job: j}})
+	if errors.Is(err, cluster.ENOTEMPTY) {
+		err = cluster.EEXIST.Errorf("volume %s has been used, and a restore never overwrites: choose a new volume", v.Name())
+	}
+	j, _ = v.View().Job(restoreKey)
+	return describe(v, &j), err
+}
+
+// Promote makes a mirror writable at the repository's newest backup or, if offline is set,
+// at the last one that it has in full.
+func (s Stores) Promote(ctx context.Context, v Volume, offline bool) (Status, error) {
+	m, ok := v.View().Mirror()
+	if !ok {
+		return Status{}, cluster.EINVAL.Errorf("volume %s does not follow backups: it is already writable", v.Name())
+	}
+	if m.At.Number == 0 && m.Switch == 0 {
+		return Status{}, cluster.EINVAL.Errorf("volume %s has no complete backup yet: see `hawser backup status`", v.Name())
+	}
+	var newest backupID
+	if !offline {
+		j, _ := v.View().Job(restoreKey)
+		spec, _, _ := decodeJob(&j) // activate reports an error
+		r, err := s.reopen(ctx, &spec)
+		if err == nil {
+			newest, err = r.newest(ctx, m.At.Number)
+		}
+		if err != nil {
+			return Status{}, fmt.Errorf("cannot look for a newer backup (%v): use --now to promote at backup %d", err, m.At.Number)
+		}
+	}
+	return activate(ctx, v, restoreKey, func(_ *volume.Job, s *Spec) error {
+		s.Follow, s.MaxLag, s.Backup, s.Offline = false, 0, 0, offline || newest.Number == m.At.Number
+		return nil
+	})
+}
+
+// Cancel stops a job other than a restore. Unless forget is set, a backup job only loses
+// its schedule, and keeps the snapshots that make the next backup incremental.
+func Cancel(ctx context.Context, v Volume, job Status, forget bool) error {
+	key := volume.JobKey{Type: job.Type, Name: job.Location}
+	if job.Type != TypeBackup {
+		return v.Commit(ctx, volume.DeleteJob{JobKey: key, ID: job.ID})
+	}
+	_, err := durable.Update(ctx, v, key, func(j *volume.Job) error {
+		if j.ID != job.ID {
+			return cluster.ENOENT.Errorf("the job was deleted")
+		}
+		s, _, err := decodeJob(j)
+		s.Every = 0
+		j.Spec, j.State, j.Error = marshal(s), volume.JobDone, ""
+		return err
+	})
+	if err != nil || !forget {
+		return err
+	}
+	if err := deleteSnapshots(ctx, v, job.ID, math.MaxUint32); err != nil {
+		return err
+	}
+	return v.Commit(ctx, volume.DeleteJob{JobKey: key, ID: job.ID})
+}

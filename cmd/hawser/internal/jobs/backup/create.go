@@ -1,0 +1,258 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
+	"github.com/hawserfs/hawser/internal/event"
+)
+
+// A source is a backup with the state that only its job needs.
+type source struct {
+	manifest
+	Request  uint64            `json:"request"` // the last one before its snapshot
+	Snapshot volume.SnapshotID `json:"snapshot"`
+	Base     volume.SnapshotID `json:"base,omitempty"`
+	Draft    draft             `json:"draft,omitzero"`
+	Scanned  bool              `json:"scanned,omitempty"` // Draft, if any, is a merged layer
+}
+
+// witnesses returns the newest objects of s, which a stale copy of the repository lacks.
+func (s *source) witnesses() (keys []string) {
+	if n := len(s.Layers); n > 0 {
+		keys = append(keys, s.Layers[n-1].Index.key(s.Chain))
+	}
+	if n := len(s.Draft.Segments); n > 0 {
+		keys = append(keys, s.Draft.Segments[n-1].ID.key(s.Chain))
+	}
+	return keys
+}
+
+// backUp creates a backup if one is due, and then applies the retention.
+func (t *task) backUp(ctx context.Context) error {
+	if err := t.repo.checkOwner(t.Volume.View()); err != nil {
+		return err
+	}
+	if err := t.Stores.checkCluster(&t.spec); err != nil {
+		return durable.Permanent(err)
+	}
+	c := &t.cursor
+	due := c.Pending != nil || c.Last == nil || t.spec.Every > 0 && time.Since(c.Last.Time) >= t.spec.Every
+	for ; due || c.Last.Request < t.spec.Request; due = false {
+		if err := t.create(ctx); errors.Is(err, errDamaged) {
+			return fmt.Errorf("%w: run `hawser backup create --full`", err)
+		} else if err != nil {
+			return err
+		}
+	}
+	if err := deleteSnapshots(ctx, t.Volume, t.run.Job().ID, c.Last.Snapshot); err != nil {
+		return err
+	}
+	if t.spec.Every > 0 {
+		t.run.RepeatAt(c.Last.Time.Add(t.spec.Every))
+	}
+	if t.spec.Retention == (Retention{}) {
+		return nil
+	}
+	newest, err := t.repo.newest(ctx, c.Last.Number)
+	if err = cmp.Or(err, t.checkNewest(newest)); err != nil {
+		return err
+	}
+	p := pruner{repo: t.repo, candidates: t.tuning.candidates, report: func(uint64, uint64, uint64) error { return nil }}
+	return p.run(ctx, t.spec.Retention)
+}
+
+func (t *task) create(ctx context.Context) error {
+	newest, err := t.repo.newest(ctx, 0)
+	if err = cmp.Or(err, t.checkNewest(newest)); err == nil && !t.canResume(newest) {
+		err = t.begin(ctx, newest)
+	}
+	if err != nil {
+		return err
+	}
+	s := t.cursor.Pending
+	if err := t.repo.checkSame(ctx, s.witnesses()...); err != nil {
+		return err
+	}
+	w := &layerWriter{repo: t.repo, manifest: &s.manifest, draft: &s.Draft, fanout: t.tuning.fanout}
+	defer w.wait() // uploads remain only after another error
+	if !s.Scanned {
+		err = t.scan(ctx, s, w)
+	}
+	for err == nil && mergeFrom(s.Layers) >= 0 {
+		err = t.mergeLayers(ctx, s, w)
+	}
+	if err != nil {
+		return err
+	}
+	return t.publish(ctx, s)
+}
+
+func (t *task) hasSnapshot(id volume.SnapshotID) bool {
+	_, ok := t.Volume.View().Snapshot(id)
+	return ok
+}
+
+func (t *task) canResume(newest backupID) bool {
+	s := t.cursor.Pending
+	return s != nil && s.Request >= t.spec.FullRequest && (newest.Number < s.Number || newest == s.backupID) &&
+		(s.Scanned || t.hasSnapshot(s.Snapshot) && (s.Full || t.hasSnapshot(s.Base)))
+}
+
+func snapshotPrefix(job uint64) string { return fmt.Sprintf("hawser-backup-%d-", job) }
+
+// deleteSnapshots deletes a job's snapshots that are older than keep. Newer ones may belong
+// to the next leader.
+func deleteSnapshots(ctx context.Context, v Volume, job uint64, keep volume.SnapshotID) error {
+	for _, s := range v.View().Snapshots() {
+		if s.ID >= keep || !strings.HasPrefix(s.Name, snapshotPrefix(job)) {
+			continue
+		}
+		if err := v.Commit(ctx, volume.DeleteSnapshot{ID: s.ID}); err != nil && !errors.Is(err, cluster.ECONFLICT) {
+			return fmt.Errorf("delete snapshot %s: %w", s.Name, err)
+		}
+	}
+	return nil
+}
+
+// begin starts a backup. It extends a chain only from the repository's newest backup.
+func (t *task) begin(ctx context.Context, newest backupID) error {
+	s := &source{Request: t.spec.Request}
+	s.Number, s.Chain, s.Full = newest.Number+1, rand.Uint64(), true
+	switch last, dropped := t.cursor.Last, t.cursor.Pending; {
+	case dropped != nil && dropped.Scanned: // a deposed leader may still publish it
+		s.Number = max(s.Number, dropped.Number+1)
+	case last == nil || last.Request < t.spec.FullRequest:
+	case newest.Number < last.Number:
+		return fmt.Errorf("%w: node %s does not find backup %d, so the destination was changed or differs between nodes", errDamaged, t.Stores.Node, last.Number)
+	case newest == last.backupID && t.hasSnapshot(last.Snapshot):
+		s.Chain, s.Full, s.Base, s.Layers = last.Chain, false, last.Snapshot, slices.Clone(last.Layers)
+	}
+	if last := t.cursor.Last; last != nil { // a follower may have seen it
+		s.Number = max(s.Number, last.Number+1)
+	}
+	j := t.run.Job()
+	id, err := t.Volume.CreateSnapshot(ctx, fmt.Sprint(snapshotPrefix(j.ID), j.Version))
+	if err != nil {
+		return fmt.Errorf("create a snapshot: %w", err)
+	}
+	info, _ := t.Volume.View().Snapshot(id) // the scan notices if it is gone
+	s.Snapshot, s.Volume, s.Time, s.Every = id, t.Volume.Name(), time.Unix(0, int64(info.Created)).UTC(), t.spec.Every
+	s.Files, s.Bytes = info.Usage.Inodes, info.Usage.Bytes
+	if t.cursor.Pending, t.progress = s, (volume.JobProgress{}); s.Full {
+		t.progress.TotalFiles, t.progress.TotalBytes = s.Files, s.Bytes
+	}
+	return t.save(ctx)
+}
+
+// scan writes the layer with the snapshot's changes.
+func (t *task) scan(ctx context.Context, s *source, w *layerWriter) error {
+	sc, err := scanSnapshots(t.Volume.View(), s.Base, s.Snapshot)
+	if err == nil {
+		err = inBatches(sc.differences(ctx, s.Draft.After), t.tuning.batch, func(batch []*difference) error { return t.send(ctx, sc, w, batch) })
+	}
+	if e, ok := errors.AsType[*readError](err); ok && e.obsolete(t.Volume.View()) {
+		// Without its snapshot, the backup starts again.
+		return errors.Join(err, t.Volume.Commit(ctx, volume.DeleteSnapshot{ID: s.Snapshot}))
+	}
+	if errors.Is(err, cluster.ESTALE) {
+		return fmt.Errorf("a snapshot that the backup needs was deleted, so it starts again: %w", err)
+	}
+	if err != nil {
+		return err
+	}
+	s.Scanned = true
+	return t.finishLayer(ctx, w)
+}
+
+func (t *task) send(ctx context.Context, sc *scanner, w *layerWriter, batch []*difference) error {
+	s := t.cursor.Pending
+	chunks := slices.DeleteFunc(slices.Clone(batch), func(d *difference) bool { return d.Kind != volume.UpdateData })
+	err := inParallel(ctx, len(chunks), func(ctx context.Context, i int) error {
+		return sc.compareChunk(ctx, t.ReadBlob, chunks[i])
+	})
+	if err = cmp.Or(sc.check(), err); err != nil {
+		return err
+	}
+	for _, d := range batch {
+		if d.Kind == volume.UpdateData && len(d.pieces) == 0 {
+			continue
+		}
+		d.backup = s.Number
+		d.count(&t.progress)
+		if err := w.add(ctx, &d.record); err != nil {
+			return err
+		}
+	}
+	return t.checkpoint(ctx, w, batch[len(batch)-1].UpdateKey)
+}
+
+func (t *task) checkpoint(ctx context.Context, w *layerWriter, after volume.UpdateKey) error {
+	// Under a low rate, the data in the buffers could take long to send.
+	if !t.saveDue() && (t.spec.Rate == 0 || float64(w.unflushed) < float64(t.spec.Rate)*t.tuning.checkpoint.Seconds()) {
+		return nil
+	}
+	if err := w.flush(ctx); err != nil {
+		return err
+	}
+	w.draft.After = position{after}
+	return t.save(ctx)
+}
+
+func (t *task) finishLayer(ctx context.Context, w *layerWriter) error {
+	if err := w.finish(ctx); err != nil {
+		return err
+	}
+	return t.save(ctx)
+}
+
+// mergeLayers replaces the top layers with one. It copies no file data.
+func (t *task) mergeLayers(ctx context.Context, s *source, w *layerWriter) error {
+	from := mergeFrom(s.Layers)
+	stream := filter(t.repo.records(ctx, s.Chain, s.Layers[from:], s.Draft.After), func(r *record) bool { return from > 0 || r.dropRemovals() })
+	if err := inBatches(stream, t.tuning.batch, func(batch []*record) error {
+		for _, r := range batch {
+			if err := w.add(ctx, r); err != nil {
+				return err
+			}
+		}
+		return t.checkpoint(ctx, w, batch[len(batch)-1].UpdateKey)
+	}); err != nil {
+		return err
+	}
+	s.Layers = s.Layers[:from]
+	return t.finishLayer(ctx, w)
+}
+
+// publish uploads a manifest that the job's record already holds, so a deposed leader can
+// only write the same bytes.
+func (t *task) publish(ctx context.Context, s *source) error {
+	newest, err := t.repo.newest(ctx, s.Number)
+	if err != nil {
+		return err
+	}
+	if newest.Number != 0 && newest != s.backupID {
+		return fmt.Errorf("another job has written backup %d to the destination", newest.Number)
+	}
+	if err := t.repo.put(ctx, s.key(), wrap(s.key(), marshal(s.manifest))); err != nil {
+		return err
+	}
+	if err := t.repo.checkSame(ctx, s.key()); err != nil {
+		return err
+	}
+	t.cursor.Last, t.cursor.Pending = s, nil
+	if err := t.save(ctx); err != nil {
+		return err
+	}
+	t.Logger.Info("backup finished", event.Backup.Attr(), "backup", s.Number, "full", s.Full, "sent_bytes", s.Sent)
+	return nil
+}

@@ -1,0 +1,177 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
+)
+
+// The types of job records. A record is named after its location, except for restoreKey.
+const (
+	TypeBackup  = "backup"
+	TypeRestore = "restore"
+	TypeVerify  = "verify"
+	TypePrune   = "prune"
+)
+
+// Types lists the types of job records that a Worker runs.
+var Types = []string{TypeBackup, TypeRestore, TypeVerify, TypePrune}
+
+var restoreKey = volume.JobKey{Type: TypeRestore, Name: "from backup"}
+
+// Retention selects the backups that prune keeps. The zero value keeps all.
+type Retention struct {
+	Keep   uint32        `json:"keep,omitempty"`           // the newest ones
+	Within time.Duration `json:"keep_within_ns,omitempty"` // and those this close to the newest
+}
+
+// Options are the settings of a job that a user chooses.
+type Options struct {
+	Rate  uint64        `json:"rate,omitempty"`     // bytes per second; 0: the default
+	Every time.Duration `json:"every_ns,omitempty"` // between backups; 0: on request
+	Retention
+	Backup uint64        `json:"backup,omitempty"` // to restore (0: the newest) or verify (0: all)
+	Follow bool          `json:"follow,omitempty"`
+	MaxLag time.Duration `json:"max_lag_ns,omitempty"` // 0: derived from the source's schedule
+}
+
+// A Spec is the stored description of a job.
+type Spec struct {
+	Options
+	Location   Location `json:"location"`
+	Repository header   `json:"repository"`
+	Cluster    string   `json:"cluster,omitempty"` // the Stores.Cluster that may run a backup job
+	// Request counts the requests for a backup. FullRequest is the last one for a full backup.
+	Request     uint64 `json:"request,omitempty"`
+	FullRequest uint64 `json:"full_request,omitempty"`
+	Offline     bool   `json:"offline,omitempty"` // promote without reading the repository
+}
+
+// A cursor is the stored state of a job.
+type cursor struct {
+	Last    *source `json:"last,omitempty"` // the last backup that was created
+	Pending *source `json:"pending,omitempty"`
+
+	Target  *manifest   `json:"target,omitempty"` // being restored or verified
+	After   position    `json:"after,omitzero"`
+	Removed cluster.Ino `json:"removed,omitempty"` // the last inode that Target removes
+	Reached *manifest   `json:"reached,omitempty"` // the last backup that was restored or verified
+
+	Backups uint64 `json:"backups,omitempty"` // verified or pruned
+}
+
+func decodeJob(j *volume.Job) (s Spec, c cursor, err error) {
+	if len(j.Spec) > 0 {
+		err = json.Unmarshal(j.Spec, &s)
+	}
+	if len(j.Cursor) > 0 && err == nil {
+		err = json.Unmarshal(j.Cursor, &c)
+	}
+	if err != nil {
+		err = fmt.Errorf("decode the job's record: %w", err)
+	}
+	return s, c, err
+}
+
+// A Volume is a volume's replicated state. Its commands return after View shows their effect.
+type Volume interface {
+	durable.Records
+	Name() string
+	Commit(context.Context, fsm.Body) error
+	CreateSnapshot(ctx context.Context, name string) (volume.SnapshotID, error)
+}
+
+// A BlobReader fills dst from an offset of a blob. ENOBLOB can mean that the data has moved.
+type BlobReader func(ctx context.Context, id cluster.BlobID, off uint32, dst []byte) error
+
+// A Writer stores a volume's data. See vfs.Job.
+type Writer interface {
+	PutData(ctx context.Context, class cluster.Class, ino cluster.Ino, off uint64, data [][]byte) (volume.NewBlob, error)
+	Propose(ctx context.Context, b fsm.Body, blobs []volume.NewBlob) ([]byte, error)
+	Abandon(blobs []volume.NewBlob)
+}
+
+// tuning holds the sizes and intervals that tests reduce.
+type tuning struct {
+	batch      int           // bytes in memory
+	fanout     int           // segments per index; a cursor must hold that many
+	candidates int           // objects per pass of prune
+	checkpoint time.Duration // between saves
+	poll       time.Duration // between a follower's listings
+}
+
+var defaultTuning = tuning{batch: 32 << 20, fanout: 32, candidates: 1 << 20, checkpoint: 3 * time.Second, poll: 5 * time.Second}
+
+// A Worker runs the jobs of one volume.
+type Worker struct {
+	Volume   Volume
+	ReadBlob BlobReader
+	Writer   Writer
+	Stores   Stores
+	Logger   *slog.Logger
+
+	tuning tuning
+}
+
+// A task is one run of a job.
+type task struct {
+	Worker
+	run      *durable.Run
+	spec     Spec
+	cursor   cursor
+	progress volume.JobProgress
+	saved    time.Time
+	repo     *Repository
+}
+
+// Run is the durable.Handler for all Types.
+func (w Worker) Run(ctx context.Context, run *durable.Run) (err error) {
+	j := run.Job()
+	t := &task{Worker: w, run: run, progress: j.Progress, saved: time.Now()}
+	if t.spec, t.cursor, err = decodeJob(&j); err != nil {
+		return durable.Permanent(err)
+	}
+	t.tuning = cmp.Or(w.tuning, defaultTuning)
+	if t.spec.Location.Remote == 0 {
+		t.spec.Rate = cmp.Or(t.spec.Rate, DirectoryRate)
+	}
+	if t.spec.Rate > 0 { // a slow job must reach checkpoints too
+		t.tuning.batch = int(min(uint64(t.tuning.batch), t.spec.Rate))
+	}
+	t.Logger = w.Logger.With("volume", w.Volume.Name(), "location", t.spec.Location.Name)
+	if j.Type == TypeRestore {
+		return t.restore(ctx)
+	}
+	if t.repo, err = t.Stores.reopen(ctx, &t.spec); err != nil {
+		return err
+	}
+	switch j.Type {
+	case TypeBackup:
+		return t.backUp(ctx)
+	case TypeVerify:
+		return t.verify(ctx)
+	}
+	return t.prune(ctx)
+}
+
+func (t *task) save(ctx context.Context) error {
+	t.saved = time.Now()
+	return t.run.Save(ctx, marshal(t.cursor), t.progress)
+}
+
+func (t *task) saveDue() bool { return time.Since(t.saved) >= t.tuning.checkpoint }
+
+func (t *task) saveIfDue(ctx context.Context) error {
+	if !t.saveDue() {
+		return nil
+	}
+	return t.save(ctx)
+}

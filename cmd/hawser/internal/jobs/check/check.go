@@ -1,0 +1,277 @@
+// Package check verifies volumes: each by itself, and what the stores have against what its
+// state says that they should have. It is the same for a running cluster and for stopped nodes.
+package check
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/datastore/segment"
+	"github.com/hawserfs/hawser/vfs/adapter"
+	"github.com/hawserfs/hawser/vfs/tier"
+)
+
+// A Checker verifies volumes: first each volume's state by itself, then what
+// the stores hold against it.
+type Checker struct {
+	// Remotes may be set before the first call. nil: remote blobs are reported as not checked.
+	Remotes tier.Opener
+
+	req    Request
+	report func(Event)
+	stores Stores
+
+	mu  sync.Mutex // of report and sum
+	sum Summary
+}
+
+// New returns a Checker that calls report with each problem, and with how far it is, one
+// call at a time.
+func New(req Request, stores Stores, report func(Event)) *Checker {
+	return &Checker{req: req, report: report, stores: stores}
+}
+
+// Stores is how a Checker reaches the stores.
+type Stores interface {
+	// All returns the stores of the cluster, as far as they can be looked at.
+	All() []cluster.StoreID
+	// Reachable says whether the store can be looked at.
+	Reachable(cluster.StoreID) bool
+	// Lost says whether an error means that the store can't be looked at any more.
+	Lost(error) bool
+	// List returns up to n of the copies that a store has of a group's blobs, in the order
+	// of their keys, from behind one.
+	List(ctx context.Context, id cluster.StoreID, g cluster.GroupID, after cluster.BlobKey, n int) ([]segment.Info, error)
+	// Read reads a whole copy of n bytes and verifies its checksums.
+	Read(ctx context.Context, id cluster.StoreID, key cluster.BlobKey, n uint32) error
+	// Fetch is Read of a copy of len(dst) bytes into dst.
+	Fetch(ctx context.Context, id cluster.StoreID, key cluster.BlobKey, dst []byte) error
+}
+
+// readers is how many copies of a store are read at a time.
+const readers = 4
+
+// Summary returns what was looked at and found so far.
+func (c *Checker) Summary() Summary {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.sum
+}
+
+func (c *Checker) problem(format string, args ...any) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.sum.Problems++
+	c.report(Event{Problem: fmt.Sprintf(format, args...)})
+}
+
+func (c *Checker) progress(format string, args ...any) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.report(Event{Progress: fmt.Sprintf(format, args...)})
+}
+
+// skip says that a store is not looked at, or not to its end.
+func (c *Checker) skip(volume string, id cluster.StoreID, why string) {
+	c.progress("volume %s: store %d %s", volume, id, why)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !slices.Contains(c.sum.Skipped, id) {
+		c.sum.Skipped = append(c.sum.Skipped, id)
+		slices.Sort(c.sum.Skipped)
+	}
+}
+
+// A Volume is a volume that is verified.
+type Volume struct {
+	ID   cluster.VolumeID
+	Name string
+	// At is a state at rest.
+	At volume.View
+	// Fresh returns the latest one, by which what looks wrong is judged again: the volume
+	// may be in use.
+	Fresh func() (volume.View, error)
+}
+
+// Volume verifies one volume. What is wrong with it is reported; an error means that the
+// check could not go on.
+func (c *Checker) Volume(ctx context.Context, v Volume) error {
+	c.progress("volume %s: verifying the state machine", v.Name)
+	result := volume.Check(volume.View{Reader: untilDone{v.At.Reader, ctx}}, func(p volume.Problem) {
+		if ctx.Err() == nil { // else it is what is missing because the check ends
+			c.problem("volume %s: %s", v.Name, p)
+		}
+	})
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	c.mu.Lock()
+	c.sum.Volumes++
+	c.sum.Inodes += result.Inodes
+	c.sum.Blobs += result.Blobs
+	c.mu.Unlock()
+	sets := map[cluster.StoreID][]volume.ReplicaSet{}
+	for _, id := range c.stores.All() {
+		sets[id] = nil // one that should have nothing may have something
+	}
+	for _, s := range v.At.ReplicaSets() {
+		for _, m := range s.Members {
+			sets[m] = append(sets[m], s)
+		}
+	}
+	whole := ctx
+	g, ctx := errgroup.WithContext(ctx)
+	for id, sets := range sets {
+		if !c.stores.Reachable(id) {
+			c.skip(v.Name, id, "is not reachable; skipping its copies")
+			continue
+		}
+		g.Go(func() error {
+			err := c.store(ctx, v, id, sets)
+			switch {
+			case err == nil:
+				c.progress("volume %s: store %d is verified", v.Name, id)
+			case ctx.Err() == nil && c.stores.Lost(err):
+				c.skip(v.Name, id, fmt.Sprintf("stopped responding (%v); skipping its remaining copies", err))
+			case ctx.Err() == nil:
+				c.problem("volume %s: failed to finish checking store %d: %v", v.Name, id, err)
+			default:
+				return ctx.Err()
+			}
+			return nil
+		})
+	}
+	g.Go(func() error {
+		c.remotes(ctx, v)
+		return ctx.Err()
+	})
+	if err := g.Wait(); err != nil || !c.req.Data {
+		return err
+	}
+	return c.coded(whole, v)
+}
+
+// untilDone is a Reader whose walks end when ctx does.
+type untilDone struct {
+	fsm.Reader
+	ctx context.Context
+}
+
+// Ascend implements fsm.Reader.
+func (r untilDone) Ascend(lower, upper []byte, fn func(key, value []byte) bool) {
+	if r.ctx.Err() != nil {
+		return
+	}
+	n := 0
+	r.Reader.Ascend(lower, upper, func(key, value []byte) bool {
+		n++
+		return (n%256 != 0 || r.ctx.Err() == nil) && fn(key, value)
+	})
+}
+
+// store walks what a store should have of a volume and what it has side by
+// side, both in the order of the keys: a store that came back to a set in another
+// place has two shards of a blob until the old one is deleted.
+func (c *Checker) store(ctx context.Context, v Volume, id cluster.StoreID, sets []volume.ReplicaSet) (err error) {
+	reads, readCtx := errgroup.WithContext(ctx)
+	reads.SetLimit(readers)
+	defer func() { err = errors.Join(err, reads.Wait()) }()
+	expect := newExpected(v.At, sets)
+	held := &heldBlobs{list: func(after cluster.BlobKey, n int) ([]segment.Info, error) {
+		return c.stores.List(ctx, id, v.ID, after, n)
+	}, after: cluster.BlobKey{Group: v.ID}}
+	// What is not expected is judged some at a time.
+	var unexpected []cluster.BlobKey
+	var failed error
+	judge := func() {
+		failed = errors.Join(failed, c.judge(v, id, unexpected))
+		unexpected = unexpected[:0]
+	}
+	pass := func(key cluster.BlobKey) {
+		if unexpected = append(unexpected, key); len(unexpected) == walkPage {
+			judge()
+		}
+	}
+	for failed == nil && readCtx.Err() == nil {
+		blob, set, more := expect.next()
+		if !more {
+			break
+		}
+		want, ok := adapter.Want(v.At, v.ID, id, blob)
+		if !ok {
+			continue // volume.Check has reported it
+		}
+		info, there, err := held.find(want.Key, pass)
+		if err != nil {
+			return err
+		}
+		c.mu.Lock()
+		c.sum.Copies++
+		c.mu.Unlock()
+		complain := func(format string, args ...any) {
+			if now, err := v.Fresh(); err == nil {
+				if now, still := adapter.Want(now, v.ID, id, blob); !still || now.Set != want.Set || now.Key != want.Key {
+					return // freed or moved meanwhile
+				}
+			}
+			c.problem("volume %s: blob %v in replica set %d: store %d %s", v.Name, blob, set, id, fmt.Sprintf(format, args...))
+		}
+		switch {
+		case !there:
+			complain("has no copy")
+		case info.Len != want.Len || !want.Coded && info.CRC != want.CRC:
+			complain("has a copy of %d bytes with checksum %08x, but the metadata records %d bytes with %08x", info.Len, info.CRC, want.Len, want.CRC)
+		case c.req.Data && !want.Coded: // shards are read later, all of a blob
+			reads.Go(func() error {
+				err := c.stores.Read(readCtx, id, info.Key, want.Len)
+				switch {
+				case err == nil:
+				case readCtx.Err() != nil || c.stores.Lost(err):
+					return err
+				default:
+					complain("has an unreadable copy: %v", err)
+				}
+				return nil
+			})
+		}
+	}
+	_, _, err = held.find(cluster.BlobKey{Group: v.ID, Blob: ^cluster.BlobID(0), Shard: ^uint8(0)}, pass)
+	judge()
+	return errors.Join(err, failed)
+}
+
+// judge counts the copies that a store has and the volume's state at rest does
+// not ask for, unless they were made since: those that no file uses, and those of
+// blobs that are elsewhere now, or of which another shard belongs here.
+func (c *Checker) judge(v Volume, id cluster.StoreID, keys []cluster.BlobKey) error {
+	if len(keys) == 0 {
+		return nil
+	}
+	now, err := v.Fresh()
+	if err != nil {
+		return err
+	}
+	var unused, misplaced uint64
+	for _, key := range keys {
+		if now.Deletable(key.Blob) {
+			unused++
+		} else if _, used := now.StoredBlob(key.Blob); used {
+			if want, ok := adapter.Want(now, v.ID, id, key.Blob); !ok || want.Key != key {
+				misplaced++
+			}
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.sum.Unused += unused
+	c.sum.Misplaced += misplaced
+	return nil
+}

@@ -1,0 +1,132 @@
+// Package importer presents the objects under a prefix of a remote as a sealed tree. An
+// import is a durable job: it lists the objects, prunes the files whose objects are gone,
+// seals the tree and, if asked, verifies and copies the data. It holds one page of objects at a time.
+package importer
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"strconv"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
+)
+
+// JobType is the type of an import's job record. The record's name is the root's inode
+// number, which survives a rename. It stays after the import, for later refreshes.
+const JobType = "import"
+
+// A Volume commits commands. Its methods return after View shows their effect.
+type Volume interface {
+	durable.Records
+	Commit(context.Context, fsm.Body) error
+	ImportObjects(context.Context, volume.ImportObjects) ([]byte, error)
+}
+
+// A Spec says what to import. It is stored in JSON.
+type Spec struct {
+	Remote cluster.RemoteID `json:"remote"`
+	Prefix string           `json:"prefix"` // within the remote
+	Root   cluster.Ino      `json:"root"`
+	Copy   bool             `json:"copy"`
+	Verify bool             `json:"verify,omitempty"` // Copy implies it
+	Pass   uint64           `json:"pass"`             // set by Begin
+
+	// For display.
+	URL  string `json:"url"`
+	Path string `json:"path"`
+}
+
+// A Phase is a stage of an import. The values are stored.
+type Phase string
+
+// The phases, in order.
+const (
+	Listing   Phase = "listing"
+	Pruning   Phase = "pruning"
+	Sealing   Phase = "sealing"
+	Verifying Phase = "verifying"
+	Copying   Phase = "copying"
+	Done      Phase = "done"
+)
+
+// Counts are the results of the latest import or refresh.
+type Counts struct {
+	Files    uint64 `json:"files"`
+	Bytes    uint64 `json:"bytes"`
+	Added    uint64 `json:"added"`
+	Replaced uint64 `json:"replaced"`
+	Removed  uint64 `json:"removed"`
+	Copied   uint64 `json:"copied_bytes"`
+	Skipped  uint64 `json:"skipped"`
+	Verified uint64 `json:"verified_bytes,omitempty"`
+	NoDigest uint64 `json:"without_digest,omitempty"` // verified objects whose first read is the reference
+	// SkippedKeys are the first of the skipped objects.
+	SkippedKeys []SkippedKey `json:"skipped_keys,omitempty"`
+}
+
+// A SkippedKey is an object that has no file.
+type SkippedKey struct {
+	Key    string `json:"key"` // below the imported prefix
+	Reason string `json:"reason"`
+}
+
+// A Cursor is the position of an import. It is stored in JSON.
+type Cursor struct {
+	Phase Phase `json:"phase"`
+	Counts
+	After      []byte `json:"after,omitempty"`      // the last key that was listed
+	Found      bool   `json:"found,omitempty"`      // the listing had an object that can be a file
+	Blocked    bool   `json:"blocked,omitempty"`    // a directory had the name of an object
+	Relisted   bool   `json:"relisted,omitempty"`   // see run.prune
+	Conversion uint64 `json:"conversion,omitempty"` // that copies the data
+}
+
+// An Import is a decoded job record.
+type Import struct {
+	Job volume.Job
+	Spec
+	Cursor
+}
+
+// Active reports whether the import is neither finished nor cancelled.
+func (x *Import) Active() bool { return x.Job.Version != 0 && x.Job.State == volume.JobActive }
+
+func jobKey(root cluster.Ino) volume.JobKey {
+	return volume.JobKey{Type: JobType, Name: strconv.FormatUint(uint64(root), 10)}
+}
+
+func decode(j volume.Job) (x Import, err error) {
+	if x.Job = j; j.Version == 0 {
+		return x, nil
+	}
+	if json.Unmarshal(j.Spec, &x.Spec) != nil || json.Unmarshal(j.Cursor, &x.Cursor) != nil {
+		err = fmt.Errorf("the record of import %s is corrupt", j.Name)
+	}
+	return x, err
+}
+
+func encode[T Spec | Cursor](v T) []byte {
+	text, _ := json.Marshal(v) // these types always encode
+	return text
+}
+
+// Find returns the import into a directory, if there has been one.
+func Find(v volume.View, root cluster.Ino) (Import, bool) {
+	j, ok := v.Job(jobKey(root))
+	x, err := decode(j)
+	return x, ok && err == nil
+}
+
+// All returns the imports of a volume.
+func All(v volume.View) (all []Import) {
+	for _, j := range v.Jobs(JobType) {
+		if x, err := decode(j); err == nil {
+			all = append(all, x)
+		}
+	}
+	return all
+}

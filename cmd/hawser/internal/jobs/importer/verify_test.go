@@ -1,0 +1,94 @@
+package importer
+
+import (
+	"bytes"
+	"errors"
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/objstore"
+	"github.com/hawserfs/hawser/internal/testutil/objtest"
+	"github.com/hawserfs/hawser/vfs/tier"
+)
+
+func (f *fixture) blobAt(name string, off uint64) (id cluster.BlobID) {
+	f.View().Extents(f.ino(name), off, off+1, func(e *volume.Extent) bool {
+		id = e.Blob
+		return false
+	})
+	return id
+}
+
+func (f *fixture) read(id cluster.BlobID, off uint32, dst []byte) error {
+	r := tier.Reader{Open: func(cluster.RemoteID) (objstore.Store, error) { return f.bucket, nil }}
+	return r.Read(f.t.Context(), f.View(), 1, id, off, dst)
+}
+
+func (f *fixture) corrupt(name string) {
+	f.bucket.SetFault(func(r objtest.Request) error {
+		if r.Key == "p/"+name {
+			return objtest.ErrCorrupt
+		}
+		return nil
+	})
+}
+
+func TestVerify(t *testing.T) {
+	f := newFixture(t, "d/small=1", "empty")
+	data, got := make([]byte, cluster.MaxBlob+volume.ObjectChunk+50), make([]byte, 100)
+	rand.NewChaCha8([32]byte{}).Read(data)
+	f.bucket.Set("p/big", data)
+	f.spec.Verify = true
+	f.begin()
+	f.corrupt("big")
+	if err := f.attempt(); !errors.Is(err, tier.ErrETag) || f.reported == nil || !strings.Contains(f.reported.Error(), "p/big") {
+		t.Fatalf("got %v and the report %v, want a mismatch of p/big", err, f.reported)
+	}
+	tail := f.blobAt("big", cluster.MaxBlob)
+	if err := f.read(tail, 0, got); !errors.Is(err, cluster.EIO) {
+		t.Errorf("read after a mismatch: got %v, want EIO", err)
+	}
+
+	f.corrupt("d/small") // the retry must not read it again
+	if err := f.attempt(); err != nil || f.record().Verified != f.record().Bytes {
+		t.Fatalf("got %v, %+v", err, f.record().Counts)
+	}
+	if err := f.read(tail, volume.ObjectChunk-50, got); err != nil || !bytes.HasSuffix(data, got) {
+		t.Errorf("read of verified data: %x, %v", got, err)
+	}
+	f.corrupt("big")
+	if err := f.read(tail, 0, got); !errors.Is(err, tier.ErrChecksum) {
+		t.Errorf("read of wrong bytes: got %v, want a checksum error", err)
+	}
+}
+
+func TestCopyWaitsForVerification(t *testing.T) {
+	f := newFixture(t, "f=1")
+	f.refresh("f=1")
+	f.corrupt("f")
+	f.spec.Copy = true
+	for _, refresh := range []bool{false, true} {
+		if err := Begin(t.Context(), f, f.spec, refresh); err != nil {
+			t.Fatal(err)
+		}
+		if err := f.attempt(); !errors.Is(err, tier.ErrETag) || len(f.View().Conversions()) > 0 {
+			t.Errorf("got %v and %v, want a mismatch and no copy", err, f.View().Conversions())
+		}
+	}
+}
+
+func TestFirstChecksumsStay(t *testing.T) {
+	f := newFixture(t, "f=1")
+	f.refresh("f=1")
+	id := f.blobAt("f", 0)
+	if _, err := f.apply(volume.RecordSums{Blobs: []volume.BlobSums{{Blob: id, Sums: []uint32{1, 2}}}}); !errors.Is(err, cluster.EINVAL) {
+		t.Errorf("too many checksums: got %v, want EINVAL", err)
+	}
+	f.must(volume.RecordSums{Blobs: []volume.BlobSums{{Blob: id, Sums: tier.ChunkSums([]byte("1"))}, {Blob: id, Sums: []uint32{1}}, {Blob: id}, {Blob: id + 1}}})
+	if err := f.read(id, 0, make([]byte, 1)); err != nil {
+		t.Error(err)
+	}
+}

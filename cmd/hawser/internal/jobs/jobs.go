@@ -1,0 +1,125 @@
+// Package jobs runs a node's background jobs: garbage collection, repair, scrub, packing,
+// recoding, snapshots and purge. The algorithms are in the datastore packages.
+package jobs
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/importer"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/datapath"
+	"github.com/hawserfs/hawser/datastore/placement"
+	"github.com/hawserfs/hawser/datastore/repair"
+	"github.com/hawserfs/hawser/datastore/scrub"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+// Config connects the jobs to a node and holds their settings.
+type Config struct {
+	Member  *member.Node
+	Peer    *peer.Endpoint
+	Data    *datapath.Path
+	Remotes *remotes.Pool
+	// FS returns the file system of the running front-end, or nil if there is none.
+	FS     func() *vfs.System
+	Logger *slog.Logger
+
+	FreeDelay      time.Duration // how long garbage stays in the delete queue
+	LostAfter      time.Duration // how long a store is down before it counts as lost
+	RepairParallel int           // concurrent moves per volume
+	Scrub          scrub.Pace
+	Pack, Recode   Schedule
+}
+
+// A Schedule says when and how fast a job rewrites data.
+type Schedule struct {
+	After time.Duration // minimum age of the data
+	Every time.Duration // interval between passes
+	Rate  int64         // bytes per second
+}
+
+// Jobs holds the background jobs of a node.
+type Jobs struct {
+	Collectors *Collectors
+	Repairs    *Repairs
+	Scrubs     *Scrubs
+	Packers    *Packers
+	Recoders   *Recoders
+
+	snapshots snapshotJob
+	durable   durableJobs
+}
+
+// New returns the jobs without starting any. ctx must last until the node stops.
+func New(ctx context.Context, c Config) *Jobs {
+	return &Jobs{
+		durable:    durableJobs{&c, map[string]Handler{importer.JobType: c.runImport}},
+		Collectors: &Collectors{cfg: &c},
+		Repairs:    &Repairs{cfg: &c, runners: map[cluster.VolumeID]*repair.Runner{}},
+		Scrubs:     &Scrubs{cfg: &c, runners: map[cluster.StoreID]*scrub.Runner{}, doubts: make(chan placement.Problem, maxDoubts)},
+		Packers:    &Packers{cfg: &c, of: map[cluster.VolumeID]*packer{}},
+		Recoders:   &Recoders{cfg: &c, ctx: ctx, of: map[cluster.VolumeID]*recoder{}},
+		snapshots:  snapshotJob{&c},
+	}
+}
+
+// StartVolume runs a volume's jobs in wg until ctx ends or the volume is purged.
+func (j *Jobs) StartVolume(ctx context.Context, wg *sync.WaitGroup, v *member.Volume) {
+	for _, run := range []func(context.Context, *member.Volume){j.Collectors.run, j.Repairs.run, j.Packers.run, j.Recoders.run, j.snapshots.run, j.durable.run} {
+		wg.Go(func() {
+			ctx, end := v.While(ctx)
+			defer end()
+			run(ctx, v)
+		})
+	}
+}
+
+// maintains reports whether this node packs and recodes a live volume. The volume's leader
+// does; if it has no nfs role, the first front-end by name that is up. Two nodes at once
+// are safe.
+func (cfg *Config) maintains(v *member.Volume) bool {
+	if cfg.FS() == nil || v.Record().State != registry.VolumeLive {
+		return false
+	}
+	leader, ok := v.Group.Leader()
+	if !ok {
+		return false
+	}
+	self := cfg.Member.Self()
+	if leader == self {
+		return true
+	}
+	r, err := cfg.Member.Registry()
+	if err != nil {
+		return false
+	}
+	first := cluster.NodeID("")
+	for _, x := range r.Nodes() {
+		nfs := x.Roles.Has(registry.RoleNFS)
+		if x.ID == leader && nfs {
+			return false
+		}
+		if nfs && x.State == registry.NodeUp && (first == "" || x.ID < first) {
+			first = x.ID
+		}
+	}
+	return first == self
+}
+
+// writer returns a writer of the running front-end.
+func (cfg *Config) writer(ctx context.Context, id cluster.VolumeID) (*vfs.Job, error) {
+	fs := cfg.FS()
+	if fs == nil {
+		return nil, cluster.EAGAIN.Errorf("the NFS front-end is not running on this node")
+	}
+	return fs.Job(ctx, id)
+}
+
+func now() cluster.Time { return cluster.Time(time.Now().UnixNano()) }

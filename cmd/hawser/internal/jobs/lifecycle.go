@@ -1,0 +1,105 @@
+package jobs
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
+	"github.com/hawserfs/hawser/datastore/pace"
+)
+
+const (
+	lifecycleRate = 20_000  // inodes per second, for all rules on a node
+	previewRate   = 200_000 // inodes per second, for one dry run
+	dirtyTimeout  = 20 * time.Second
+	maxDirtyFiles = 1 << 17 // in one reply
+)
+
+// HandleLifecycle registers the job of lifecycle rules, and peer.ServiceDirtyFiles.
+func (j *Jobs) HandleLifecycle() {
+	cfg, limit := j.durable.cfg, pace.New(lifecycleRate)
+	cfg.Peer.Handle(peer.ServiceDirtyFiles, cfg.serveDirtyFiles)
+	j.Handle(lifecycle.JobType, func(ctx context.Context, v *member.Volume, r *durable.Run) error {
+		return cfg.lifecycleWorker(v, limit).Run(ctx, r)
+	})
+}
+
+// PreviewLifecycle returns what a rule would do now. It needs cluster.Level5.
+func (j *Jobs) PreviewLifecycle(ctx context.Context, v *member.Volume, spec lifecycle.Spec) ([]lifecycle.Entry, error) {
+	return j.durable.cfg.lifecycleWorker(v, pace.New(previewRate)).Preview(ctx, spec)
+}
+
+func (cfg *Config) lifecycleWorker(v *member.Volume, limit *pace.Limit) lifecycle.Worker {
+	return lifecycle.Worker{
+		Volume: v, Open: cfg.Remotes.OpenForJob, Wait: limit.Wait, Now: time.Now, Logger: cfg.Logger,
+		Dirty: func(ctx context.Context) (map[cluster.Ino]bool, error) { return cfg.dirtyFiles(ctx, v) },
+		ReadBlob: func(ctx context.Context, id cluster.BlobID, off uint32, dst []byte) error {
+			return cfg.blobs().Read(ctx, v.View(), v.Info.ID, id, off, dst)
+		},
+	}
+}
+
+// dirtyFiles implements lifecycle.Worker.Dirty. Every node with a live writer must respond.
+func (cfg *Config) dirtyFiles(ctx context.Context, v *member.Volume) (map[cluster.Ino]bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, dirtyTimeout)
+	defer cancel()
+	if err := v.Sync(ctx); err != nil {
+		return nil, err
+	}
+	dirty := map[cluster.Ino]bool{}
+	for _, node := range v.View().Unconfirmed(&volume.Seal{}) {
+		inos, err := cfg.dirtyFilesOn(ctx, node, v.Info.ID)
+		if err != nil {
+			return nil, fmt.Errorf("failed to ask node %s for its uncommitted writes: %w", node, err)
+		}
+		for _, ino := range inos {
+			dirty[ino] = true
+		}
+	}
+	return dirty, v.Sync(ctx) // a node may have flushed just before it responded
+}
+
+func (cfg *Config) dirtyFilesOn(ctx context.Context, node cluster.NodeID, id cluster.VolumeID) (inos []cluster.Ino, _ error) {
+	if node == cfg.Member.Self() {
+		return cfg.localDirtyFiles(id)
+	}
+	view, err := cfg.Member.Registry()
+	if err != nil {
+		return nil, err
+	}
+	n, ok := view.Node(node)
+	if !ok {
+		return nil, cluster.EAGAIN
+	}
+	r, err := cfg.Peer.Call(ctx, n.PeerAddr, peer.ServiceDirtyFiles, id, nil)
+	if err != nil {
+		return nil, err
+	}
+	defer r.Release()
+	err = json.Unmarshal(r.Body, &inos)
+	return inos, err
+}
+
+func (cfg *Config) localDirtyFiles(id cluster.VolumeID) ([]cluster.Ino, error) {
+	fs := cfg.FS()
+	if fs == nil {
+		return nil, cluster.EAGAIN
+	}
+	return fs.DirtyFiles(id)
+}
+
+func (cfg *Config) serveDirtyFiles(_ context.Context, req *peer.Request) (peer.Reply, error) {
+	inos, err := cfg.localDirtyFiles(req.Group)
+	if err != nil || len(inos) > maxDirtyFiles {
+		return peer.Reply{}, cluster.EAGAIN
+	}
+	body, err := json.Marshal(inos)
+	return peer.Reply{Body: [][]byte{body}}, err
+}

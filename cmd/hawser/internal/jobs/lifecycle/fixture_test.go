@@ -1,0 +1,190 @@
+package lifecycle
+
+import (
+	"context"
+	"log/slog"
+	"path"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
+	"github.com/hawserfs/hawser/internal/objstore"
+	"github.com/hawserfs/hawser/internal/testutil/objtest"
+)
+
+// A fixture is a volume's state machine without Raft, with a rule for /run, a clock and a bucket.
+type fixture struct {
+	*testing.T
+	machine *fsm.Machine
+	index   uint64
+	seq     uint64 // of the writer
+	now     time.Time
+	spec    Spec
+	dir     cluster.Ino
+	dirty   map[cluster.Ino]bool
+	bucket  *objtest.Fake
+	log     strings.Builder
+	before  func(fsm.Body) error // precedes each command of the job
+}
+
+func newFixture(t *testing.T, rule Rule, files ...string) *fixture {
+	m, err := fsm.Open(fsm.Options{Dir: "state", FS: vfs.NewMem(), Core: volume.New()})
+	f := &fixture{T: t, machine: m, now: time.Unix(1e9, 0), bucket: objtest.New()}
+	f.check(err)
+	t.Cleanup(func() {
+		volume.Check(f.View(), func(p volume.Problem) { t.Error(p) })
+		m.Close()
+	})
+	f.must(volume.Format{Class: cluster.Class{Copies: 1}, Mode: 0o755})
+	f.must(&fsm.OpenWriter{Node: "n1", Nonce: 1})
+	f.dir = f.create(cluster.RootIno, "run", cluster.TypeDirectory)
+	f.write(files...)
+	rule.Match = "*"
+	if f.spec = (Spec{Rule: rule, Dir: "/run"}); rule.CopyTo != "" {
+		f.spec.CopyRemote, f.spec.CopyPrefix = 1, "p/"
+	}
+	f.check(Set(t.Context(), f, f.spec))
+	f.sleep(time.Hour)
+	return f
+}
+
+func (f *fixture) check(err error) {
+	f.Helper()
+	if err != nil {
+		f.Fatal(err)
+	}
+}
+
+func (f *fixture) sleep(d time.Duration) { f.now = f.now.Add(d) }
+
+func (f *fixture) apply(c fsm.Body) ([]byte, error) {
+	f.index++
+	f.sleep(time.Millisecond)
+	env := fsm.Envelope{Time: cluster.Time(f.now.UnixNano())}
+	if c.Kind() == volume.KindCommitExtents || c.Kind() == volume.KindLock {
+		f.seq++
+		env.Writer, env.Seq = 1, f.seq
+	}
+	command := fsm.AppendCommand(nil, env, c)
+	return fsm.SplitResult(f.machine.Apply([]cluster.Entry{{Index: f.index, Term: 1, Command: command}})[0])
+}
+
+func (f *fixture) must(c fsm.Body) {
+	f.Helper()
+	_, err := f.apply(c)
+	f.check(err)
+}
+
+func (f *fixture) propose(c fsm.Body) ([]byte, error) {
+	if f.before != nil {
+		if err := f.before(c); err != nil {
+			return nil, err
+		}
+	}
+	return f.apply(c)
+}
+
+// once runs fn just before the job's first command of a kind.
+func (f *fixture) once(kind fsm.Kind, fn func(fsm.Body)) {
+	f.before = func(c fsm.Body) error {
+		if c.Kind() == kind {
+			f.before = nil
+			fn(c)
+		}
+		return nil
+	}
+}
+
+func (f *fixture) Name() string      { return "main" }
+func (f *fixture) View() volume.View { return volume.View{Reader: f.machine.Reader()} }
+
+func (f *fixture) Commit(_ context.Context, c fsm.Body) error {
+	_, err := f.propose(c)
+	return err
+}
+
+func (f *fixture) PutJob(_ context.Context, j volume.Job) (volume.Job, error) {
+	result, err := f.propose(volume.PutJob{Job: j})
+	if err != nil {
+		return j, err
+	}
+	return volume.DecodeJob(result)
+}
+
+func (f *fixture) create(dir cluster.Ino, name string, typ cluster.FileType) cluster.Ino {
+	e, ok := f.View().Lookup(dir, name)
+	if !ok {
+		f.must(volume.Create{Dir: dir, Name: name, Type: typ, How: volume.Guarded, Gen: 1})
+		e, _ = f.View().Lookup(dir, name)
+	}
+	return e.Ino
+}
+
+// ino returns the inode at a path below /run. It creates a missing one as a directory.
+func (f *fixture) ino(name string) cluster.Ino {
+	if name == "." {
+		return f.dir
+	}
+	return f.create(f.ino(path.Dir(name)), path.Base(name), cluster.TypeDirectory)
+}
+
+// write writes files, given as PATH=DATA.
+func (f *fixture) write(files ...string) {
+	for _, file := range files {
+		name, data, _ := strings.Cut(file, "=")
+		if ino := f.create(f.ino(path.Dir(name)), path.Base(name), cluster.TypeRegular); data != "" {
+			f.must(volume.CommitExtents{Ino: ino, Extents: []volume.NewExtent{{Len: uint32(len(data)), Bytes: []byte(data)}}})
+		}
+	}
+}
+
+func (f *fixture) open(name string) {
+	s := &volume.State{Kind: volume.StateOpen, Client: 1, Access: volume.ShareWrite}
+	s.Other[0] = 1
+	f.must(volume.Create{Dir: f.ino(path.Dir(name)), Name: path.Base(name), Type: cluster.TypeRegular, Gen: 1, Open: s})
+}
+
+func (f *fixture) rename(dir cluster.Ino, from, to string) {
+	f.must(volume.Rename{FromDir: dir, FromName: from, ToDir: dir, ToName: to})
+}
+
+func (f *fixture) worker() Worker {
+	return Worker{
+		Volume: f, Logger: slog.New(slog.NewTextHandler(&f.log, nil)),
+		Dirty: func(context.Context) (map[cluster.Ino]bool, error) { return f.dirty, nil },
+		Open:  func(cluster.RemoteID) (objstore.Store, error) { return f.bucket, nil },
+		Wait:  func(context.Context, int) error { return nil },
+		Now:   func() time.Time { return f.now },
+	}
+}
+
+func (f *fixture) attempt() error {
+	j, _ := f.View().Job(f.spec.key())
+	return durable.NewRun(f, j).Do(f.Context(), f.worker().Run)
+}
+
+func (f *fixture) expect(want string) {
+	f.Helper()
+	var names []string
+	f.View().ReadDir(f.dir, 0, func(e *volume.Dirent) bool {
+		names = append(names, e.Name)
+		return true
+	})
+	if slices.Sort(names); strings.Join(names, " ") != want {
+		f.Errorf("got entries %q, want %q", names, want)
+	}
+}
+
+// run runs the rule once, and compares the remaining entries.
+func (f *fixture) run(want string) {
+	f.Helper()
+	f.check(f.attempt())
+	f.expect(want)
+}

@@ -1,0 +1,131 @@
+package lifecycle
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
+)
+
+// JobType is the type of the job record of a rule.
+const JobType = "lifecycle"
+
+// maxRules, per volume, leaves job records for backups and imports.
+const maxRules = 256
+
+// A Volume commits commands. Commit returns after View shows the effect.
+type Volume interface {
+	durable.Records
+	Name() string
+	Commit(context.Context, fsm.Body) error
+}
+
+// Status is what a rule has done.
+type Status struct {
+	Scanned      time.Time `json:"scanned,omitzero"`
+	Entries      int       `json:"entries"` // that matched in the last scan
+	Skipped      int       `json:"skipped"` // of those
+	Copied       uint64    `json:"copied"`
+	Moved        uint64    `json:"moved"`
+	Deleted      uint64    `json:"deleted"`
+	DeletedBytes uint64    `json:"deleted_bytes"`
+	Activity     string    `json:"activity,omitempty"` // safe to display
+}
+
+type cursor struct {
+	Status
+	Deleting *deletion `json:"deleting,omitempty"`
+	// Copies holds the copyID of units with a verified copy. It saves requests; no deletion relies on it.
+	Copies []uint64 `json:"copies,omitempty"`
+}
+
+// A Record is a stored rule.
+type Record struct {
+	Spec
+	cursor
+	Error string // of the last attempt
+}
+
+func (s *Spec) key() volume.JobKey { return volume.JobKey{Type: JobType, Name: s.Dir + "/" + s.Match} }
+
+func decode(j volume.Job) (r Record, _ error) {
+	if j.Version == 0 {
+		return r, nil
+	}
+	if err := errors.Join(json.Unmarshal(j.Spec, &r.Spec), json.Unmarshal(j.Cursor, &r.cursor)); err != nil {
+		return r, fmt.Errorf("the record of lifecycle rule %q is corrupt: %w", j.Name, err)
+	}
+	r.Error = j.Error
+	return r, nil
+}
+
+func encode[T Spec | cursor | manifest](v T) []byte {
+	data, _ := json.Marshal(v) // these types always encode
+	return data
+}
+
+// All returns the rules of a volume. The job of a corrupt record reports that itself.
+func All(v volume.View) (all []Record) {
+	for _, j := range v.Jobs(JobType) {
+		if r, err := decode(j); err == nil && !r.Removed {
+			all = append(all, r)
+		}
+	}
+	return all
+}
+
+func (r *Record) replace(spec Spec) {
+	if r.CopyRemote != spec.CopyRemote || r.CopyPrefix != spec.CopyPrefix {
+		r.Copies = nil
+	}
+	r.Spec = spec
+}
+
+// update changes a record and makes its job due. That cancels a deletion that is not yet confirmed.
+func update(ctx context.Context, v Volume, key volume.JobKey, change func(*Record) error) (volume.Job, error) {
+	return durable.Update(ctx, v, key, func(j *volume.Job) error {
+		r, err := decode(*j)
+		if err == nil {
+			err = change(&r)
+		}
+		j.Spec, j.Cursor, j.Due, j.Error, j.Failures = encode(r.Spec), encode(r.cursor), 0, "", 0
+		return err
+	})
+}
+
+// Set creates or replaces the rule with the directory and pattern of spec, and starts a scan.
+func Set(ctx context.Context, v Volume, spec Spec) error {
+	_, err := update(ctx, v, spec.key(), func(r *Record) error {
+		switch {
+		case r.Removed:
+			return cluster.EAGAIN.Errorf("the removed rule for this pattern is finishing a deletion: retry shortly")
+		case r.Match == "" && len(v.View().Jobs(JobType)) >= maxRules:
+			return cluster.ENOSPC.Errorf("a volume is limited to %d lifecycle rules", maxRules)
+		}
+		r.replace(spec)
+		return nil
+	})
+	return err
+}
+
+// Remove deletes a rule and returns it.
+func Remove(ctx context.Context, v Volume, dir, match string) (old Record, _ error) {
+	spec := Spec{Dir: dir, Rule: Rule{Match: match}, Removed: true}
+	j, err := update(ctx, v, spec.key(), func(r *Record) error {
+		if old = *r; r.Match == "" {
+			return cluster.ENOENT.Errorf("the directory has no rule for %q: see `hawser lifecycle list`", match)
+		}
+		r.replace(spec)
+		return nil
+	})
+	if err != nil || old.Deleting != nil {
+		return old, err
+	}
+	return old, v.Commit(ctx, volume.DeleteJob{JobKey: j.JobKey, ID: j.ID})
+}

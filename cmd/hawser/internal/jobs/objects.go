@@ -1,0 +1,142 @@
+package jobs
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/internal/objstore"
+	"github.com/hawserfs/hawser/internal/wait"
+	"github.com/hawserfs/hawser/vfs/tier"
+)
+
+// The interval between listings of a remote grows up to maxListingPause, and starts over on a new
+// leader: orphans are likeliest after a crash, and listings cost money.
+const maxListingPause = 24 * time.Hour
+
+// A listingSchedule says when to list a prefix again. Its zero value is due.
+type listingSchedule struct {
+	next  time.Time
+	pause time.Duration
+}
+
+func (s listingSchedule) due() bool { return !time.Now().Before(s.next) }
+
+// done returns the schedule after a listing.
+func (s listingSchedule) done(first time.Duration) listingSchedule {
+	pause := min(8*max(s.pause, first), maxListingPause)
+	return listingSchedule{time.Now().Add(pause), pause}
+}
+
+// blobs returns the reader for background jobs.
+func (cfg *Config) blobs() tier.Reader {
+	return tier.Reader{Local: cfg.Data.Placement, Open: cfg.Remotes.OpenForJob, Report: cfg.Remotes.Report}
+}
+
+func (cfg *Config) tierPrefix(id cluster.VolumeID) tier.Prefix {
+	return tier.PrefixOf(cfg.Member.Obituary().Cluster, id)
+}
+
+// collectObjects deletes a volume's unused objects from the remotes while this node leads it.
+func (cfg *Config) collectObjects(ctx context.Context, v *member.Volume) {
+	sweeps := map[cluster.RemoteID]listingSchedule{}
+	for wait.NextTick(ctx, cfg.Recode.Every) {
+		r, err := cfg.Member.Registry()
+		if err != nil || !v.Group.IsLeader() {
+			clear(sweeps)
+			continue
+		}
+		for _, u := range v.View().RemoteUsage() {
+			remote, known := r.Remote(u.Remote)
+			if !u.Tier || !known || remote.Removed {
+				continue
+			}
+			store, err := cfg.Remotes.OpenForJob(u.Remote)
+			if err != nil {
+				continue // the pool reports it
+			}
+			c := tier.Collector{Volume: v, Remote: u.Remote, Store: store, Prefix: cfg.tierPrefix(v.Info.ID)}
+			err = c.Collect(ctx, now()-cluster.Time(cfg.FreeDelay))
+			if s := sweeps[u.Remote]; err == nil && s.due() {
+				if err = c.Sweep(ctx); err == nil {
+					sweeps[u.Remote] = s.done(cfg.Recode.Every)
+				}
+			}
+			if err != nil && ctx.Err() == nil {
+				cfg.Logger.Warn("failed to delete unused objects; will retry", "volume", v.Name(), "remote", remote.Name, "err", err)
+			}
+		}
+	}
+}
+
+// purgeSchedules says when to look in each remote for the objects of each purged volume.
+type purgeSchedules map[cluster.RemoteID]struct {
+	version uint64
+	volumes map[cluster.VolumeID]listingSchedule
+}
+
+// of returns a remote's schedules. They start over when its settings change, because new
+// credentials may allow a listing that was denied.
+func (p purgeSchedules) of(r registry.Remote) map[cluster.VolumeID]listingSchedule {
+	s, ok := p[r.ID]
+	if !ok || s.version != r.Version {
+		s.version, s.volumes = r.Version, map[cluster.VolumeID]listingSchedule{}
+		p[r.ID] = s
+	}
+	return s.volumes
+}
+
+// PurgeObjects deletes the objects of purged volumes from the remotes until ctx ends. Their
+// metadata is gone, so it looks in every remote, and repeats that for uploads that were in flight.
+func (j *Jobs) PurgeObjects(ctx context.Context) {
+	cfg, schedules := j.Collectors.cfg, purgeSchedules{}
+	for wait.NextTick(ctx, cfg.Recode.Every) {
+		r, err := cfg.Member.Registry()
+		if err != nil {
+			continue
+		}
+		for _, remote := range r.Remotes() {
+			if remote.Removed || firstUp(r) != cfg.Member.Self() {
+				continue
+			}
+			if err := cfg.purgeRemote(ctx, remote, r.Volumes(), schedules.of(remote)); err != nil && ctx.Err() == nil {
+				cfg.Logger.Warn("failed to delete the objects of purged volumes; will retry", "remote", remote.Name, "err", err)
+			}
+		}
+	}
+}
+
+func (cfg *Config) purgeRemote(ctx context.Context, remote registry.Remote, volumes []registry.Volume, schedules map[cluster.VolumeID]listingSchedule) error {
+	for _, v := range volumes {
+		s := schedules[v.ID]
+		if v.State != registry.VolumePurged || !s.due() || s.pause == maxListingPause {
+			continue
+		}
+		store, err := cfg.Remotes.OpenForJob(remote.ID)
+		if err != nil {
+			return err
+		}
+		n, err := tier.Collector{Store: store, Prefix: cfg.tierPrefix(v.ID)}.Purge(ctx)
+		// The credentials for an imported dataset need not allow this listing.
+		if err != nil && (n > 0 || !errors.Is(err, objstore.ErrDenied)) {
+			return err
+		}
+		if schedules[v.ID] = s.done(cfg.Recode.Every); n > 0 {
+			cfg.Logger.Info("deleted the objects of a purged volume", "volume", v.Name, "remote", remote.Name, "objects", n)
+		}
+	}
+	return nil
+}
+
+// firstUp returns the first node by name that is up.
+func firstUp(r registry.View) (first cluster.NodeID) {
+	for _, n := range r.Nodes() {
+		if n.State == registry.NodeUp && (first == "" || n.ID < first) {
+			first = n.ID
+		}
+	}
+	return first
+}

@@ -1,0 +1,238 @@
+package jobs
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/datastore/pace"
+	"github.com/hawserfs/hawser/datastore/pack"
+	"github.com/hawserfs/hawser/datastore/recode"
+	"github.com/hawserfs/hawser/internal/wait"
+	"github.com/hawserfs/hawser/vfs/adapter"
+	"github.com/hawserfs/hawser/vfs/packing"
+	"github.com/hawserfs/hawser/vfs/recoding"
+	"github.com/hawserfs/hawser/vfs/tier"
+)
+
+// recodeParallel is how many blobs of a volume are recoded concurrently.
+const recodeParallel = 4
+
+// reportEvery is how often a conversion's progress is committed.
+const reportEvery = 2 * time.Second
+
+// Recoders runs erasure coding of cold data and class conversions for the volumes that
+// this node maintains.
+type Recoders struct {
+	cfg *Config
+	ctx context.Context // lasts until the node stops
+	mu  sync.Mutex
+	of  map[cluster.VolumeID]*recoder
+}
+
+// recoder recodes one volume.
+type recoder struct {
+	recoding.View
+	cfg   *Config
+	ctx   context.Context // lasts until the node stops
+	v     *member.Volume
+	cold  *recode.Recoder // of the list of blobs to be coded
+	walks *recode.Recoder // of conversions
+	tier  *tier.Mover
+	// converting pauses the queue of cold files, which would upload the same blobs.
+	converting atomic.Bool
+	// converters are those of the conversions that run here, by directory.
+	converters map[cluster.Ino]*converter
+}
+
+// run recodes a volume until ctx ends: what has become cold, and beside
+// it what is to be converted.
+func (rs *Recoders) run(ctx context.Context, v *member.Volume) {
+	cfg := rs.cfg
+	x := &recoder{View: recoding.View{View: v.View()}, cfg: cfg, ctx: rs.ctx, v: v, converters: map[cluster.Ino]*converter{}}
+	c := recode.Config{
+		Group: v.Info.ID, Volume: x, Blobs: cfg.Data.Placement, After: cfg.Recode.After, Parallel: recodeParallel, Upkeep: true,
+		Wait: pace.New(cfg.Recode.Rate).Wait, Logger: cfg.Logger.With("volume", v.Name()),
+	}
+	mover := &packer{cfg: cfg, v: v}
+	stripes := pack.New(pack.Config{
+		Volume: packing.View{View: v.View()}, Mover: mover, Home: mover.home, Wait: c.Wait, Lead: x.leads, Logger: c.Logger,
+	})
+	c.Stripe = adapter.Stripe(stripes)
+	x.tier = &tier.Mover{
+		ID: v.Info.ID, Volume: v, Prefix: cfg.tierPrefix(v.Info.ID), Blobs: cfg.blobs(), Wait: c.Wait, Now: now,
+		Writer: func(ctx context.Context) (tier.Writer, error) { return cfg.writer(ctx, v.Info.ID) },
+	}
+	c.Tier, c.NoSpace = x.tier, func(class cluster.Class) bool { return cfg.Data.NoSpace(v.Info.ID, class) }
+	x.cold, x.walks = recode.New(c), recode.New(c)
+	rs.mu.Lock()
+	rs.of[v.Info.ID] = x
+	rs.mu.Unlock()
+	defer func() {
+		rs.mu.Lock()
+		defer rs.mu.Unlock()
+		delete(rs.of, v.Info.ID)
+	}()
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { x.offloadCold(ctx) })
+	wg.Go(func() { cfg.collectObjects(ctx, v) })
+	wg.Go(func() {
+		for wait.NextTick(ctx, cfg.Recode.Every) {
+			x.codeCold(ctx)
+		}
+	})
+	for wait.NextTick(ctx, cfg.Recode.Every) {
+		x.convertAll(ctx)
+	}
+}
+
+// Status returns what the recoders of this node have done.
+func (rs *Recoders) Status() (out []RecodeStatus) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	for _, x := range rs.of {
+		c, w := x.cold.Counters(), x.walks.Counters()
+		c.Blobs, c.Bytes, c.Gone, c.Kept, c.Errors = c.Blobs+w.Blobs, c.Bytes+w.Bytes, c.Gone+w.Gone, c.Kept+w.Kept, c.Errors+w.Errors
+		c.Blobs, c.Bytes = c.Blobs+x.tier.Moved.Load(), c.Bytes+x.tier.Bytes.Load()
+		c.Errors, c.Waiting = c.Errors+x.tier.Errors.Load(), c.Waiting+x.tier.Waiting.Load()
+		if c != (recode.Counters{}) && (c.Blobs > 0 || x.leads()) {
+			out = append(out, RecodeStatus{Volume: x.v.Name(), Counters: c})
+		}
+	}
+	slices.SortFunc(out, func(a, b RecodeStatus) int { return cmp.Compare(a.Volume, b.Volume) })
+	return out
+}
+
+func (x *recoder) leads() bool { return x.cfg.maintains(x.v) }
+
+// codeCold goes through the list of blobs to be coded once.
+func (x *recoder) codeCold(ctx context.Context) {
+	for done := false; !done && ctx.Err() == nil && x.leads() && !x.cold.Idle(now()); {
+		var err error
+		if _, done, err = x.cold.Step(ctx, now()); err != nil && ctx.Err() == nil {
+			x.cfg.Logger.Debug("failed to erasure-code cold blobs", "volume", x.v.Name(), "err", err)
+		}
+	}
+}
+
+// offloadCold moves cold files to their remotes until ctx ends.
+func (x *recoder) offloadCold(ctx context.Context) {
+	const pausePerFile = 50 * time.Microsecond // keeps the cost of scanning a long queue low
+	for wait.NextTick(ctx, x.cfg.Recode.Every+time.Duration(x.tier.Waiting.Load())*pausePerFile) {
+		if err := x.tier.Drain(ctx, func() bool { return !x.converting.Load() && x.leads() }); err != nil && ctx.Err() == nil {
+			x.cfg.Logger.Warn("failed to move cold data to a remote; will retry", "volume", x.v.Name(), "err", err)
+		}
+	}
+}
+
+// Writer implements recode.Volume.
+func (x *recoder) Writer(ctx context.Context) (recode.Writer, error) {
+	return x.cfg.writer(ctx, x.v.Info.ID)
+}
+
+// SetClass implements recode.Tree.
+func (x *recoder) SetClass(ctx context.Context, ino cluster.Ino, class cluster.Class) error {
+	return x.v.SetClass(ctx, ino, class)
+}
+
+// A converter is a conversion that this node carries out.
+type converter struct {
+	*recode.Converter
+	initial volume.Conversion // the record when this node started on it
+}
+
+// errStopped ends a conversion on this node.
+var errStopped = errors.New("the conversion has ended or moved to another node")
+
+// convertAll makes a pass of each conversion that runs.
+func (x *recoder) convertAll(ctx context.Context) {
+	all := x.Conversions()
+	slices.SortFunc(all, func(a, b volume.Conversion) int { return cmp.Compare(a.ID, b.ID) })
+	running := map[cluster.Ino]*converter{}
+	for _, c := range all {
+		if c.State != volume.Converting || ctx.Err() != nil || !x.leads() {
+			continue
+		}
+		k := x.converters[c.Dir]
+		if k == nil || k.initial.ID != c.ID {
+			k = &converter{initial: c}
+			root, _ := x.Inode(c.Dir)
+			to := recode.Conversion{
+				Dir: c.Dir, Copies: c.Copies, MinCopies: c.MinCopies, Code: c.Code, Disk: c.Disk, Unit: c.Unit, ReadAhead: c.ReadAhead, Begun: c.Begun,
+				Remote: c.Remote, RemoteAfter: c.RemoteAfter, CopyImported: c.CopyImported, File: root.Type == cluster.TypeRegular,
+			}
+			if len(x.RemoteUsage()) > 0 {
+				to.Parallel = tier.Parallel
+			}
+			k.Converter = x.walks.Convert(to, x, func() error { return x.proceed(&c) })
+		}
+		running[c.Dir] = k
+		x.convert(ctx, k)
+	}
+	x.converters = running // forget conversions that another node may continue
+}
+
+// proceed returns errStopped if this node must not continue a conversion.
+func (x *recoder) proceed(c *volume.Conversion) error {
+	if now, ok := x.Conversion(c.Dir); !ok || now.ID != c.ID || now.State != volume.Converting || !x.leads() {
+		return errStopped
+	}
+	return nil
+}
+
+// convert runs one pass of a conversion, and commits its progress during and after it.
+func (x *recoder) convert(ctx context.Context, k *converter) {
+	x.converting.Store(k.initial.Remote != 0)
+	defer x.converting.Store(false)
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for wait.Sleep(ctx, reportEvery) {
+			x.report(ctx, k, volume.Converting)
+		}
+	})
+	done, err := k.Pass(ctx)
+	cancel()
+	wg.Wait()
+	switch {
+	case errors.Is(err, errStopped):
+	case err != nil:
+		x.cfg.Logger.Info("class conversion interrupted; will resume", "volume", x.v.Name(), "path", k.initial.Path, "err", err)
+	default:
+		state := volume.Converting
+		if done {
+			state = volume.Converted
+		}
+		x.report(x.ctx, k, state)
+		x.cfg.Logger.Info("finished class conversion pass", "volume", x.v.Name(), "path", k.initial.Path, "done", done, "progress", k.Progress())
+	}
+}
+
+// report commits a conversion's progress.
+func (x *recoder) report(ctx context.Context, k *converter, state volume.ConversionState) {
+	p, c := k.Progress(), k.initial
+	c.State = state
+	c.Pass += p.Pass
+	c.Walked, c.Kept = p.Walked, p.Kept
+	c.Files = max(p.Files, p.Walked)
+	c.Blobs, c.Bytes, c.Errors = c.Blobs+p.Blobs, c.Bytes+p.Bytes, c.Errors+p.Errors
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	if _, err := x.v.PutConversion(ctx, c); err != nil && !errors.Is(err, cluster.ENOENT) && ctx.Err() == nil {
+		x.cfg.Logger.Debug("failed to record class conversion progress", "volume", x.v.Name(), "err", err)
+	}
+}
+
+// RecodeStatus holds the recoding counters of one volume on this node.
+type RecodeStatus struct {
+	Volume string `json:"volume"`
+	recode.Counters
+}

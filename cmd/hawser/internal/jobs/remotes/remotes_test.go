@@ -1,0 +1,131 @@
+package remotes
+
+import (
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/internal/objstore"
+	"github.com/hawserfs/hawser/internal/testutil/objtest"
+)
+
+// newPool returns a pool, and a function that stores the next version of a remote.
+func newPool(t *testing.T) (*Pool, func(*registry.Remote)) {
+	m, err := fsm.Open(fsm.Options{Dir: "state", FS: vfs.NewMem(), Core: registry.New()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { m.Close() })
+	var index uint64
+	apply := func(c fsm.Body) {
+		index++
+		if _, err := fsm.SplitResult(m.Apply([]cluster.Entry{{Index: index, Term: 1, Command: fsm.AppendCommand(nil, fsm.Envelope{}, c)}})[0]); err != nil {
+			t.Fatal(err)
+		}
+	}
+	apply(&registry.InitCluster{UUID: registry.UUID{1}, Name: "c"})
+	p := NewPool(func() (registry.View, error) { return registry.View{Reader: m.Reader()}, nil }, slog.New(slog.DiscardHandler))
+	t.Cleanup(p.Close)
+	return p, func(r *registry.Remote) {
+		r.Version++
+		apply(&registry.PutRemote{Remote: *r})
+	}
+}
+
+func TestStoreFollowsSettings(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !strings.Contains(r.Header.Get("Authorization"), "Credential=new-key/") {
+			w.WriteHeader(http.StatusForbidden)
+		}
+		io.WriteString(w, "<ListBucketResult/>")
+	}))
+	defer server.Close()
+	p, put := newPool(t)
+	r := registry.Remote{ID: 1, Name: "lake", Endpoint: server.URL, Bucket: "bucket", Keys: registry.RemoteKeys{Access: "old-key", Secret: "secret"}, Rate: 1}
+	put(&r)
+	reader, _ := p.Open(1)
+	job, _ := p.OpenForJob(1)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Hour) // the rate allows one request in that time
+	defer cancel()
+	list := func(s objstore.Store, want error, problem string) {
+		t.Helper()
+		_, _, err := s.List(ctx, "", "", 1)
+		if got := strings.Join(p.Problems(), ""); !errors.Is(err, want) || !strings.HasPrefix(got, problem) || problem == "" && got != "" {
+			t.Errorf("got %v and %q, want %v and %q", err, got, want, problem)
+		}
+	}
+	list(reader, objstore.ErrDenied, "remote lake: list requests fail: request refused: AccessDenied")
+	r.Keys.Access = "new-key"
+	put(&r)
+	list(job, nil, "")
+	list(job, cluster.EAGAIN, "")
+	if _, err := objstore.PutBytes(ctx, job, "k", []byte{1}); !errors.Is(err, cluster.EAGAIN) {
+		t.Errorf("a put beyond the rate: %v", err)
+	}
+	list(reader, nil, "")
+	r.Removed = true
+	put(&r)
+	list(reader, objstore.ErrDenied, "remote lake: request refused: remote lake was removed")
+	if got := p.Counters(1)[objstore.OpList]; got != (Counters{Requests: 3, Errors: 1}) {
+		t.Errorf("counted %+v", got)
+	}
+}
+
+func TestResolve(t *testing.T) {
+	p, put := newPool(t)
+	put(&registry.Remote{ID: 1, Name: "sub", Bucket: "b", Prefix: "x/"})
+	put(&registry.Remote{ID: 2, Name: "all", Bucket: "b"})
+	put(&registry.Remote{ID: 3, Name: "far", Bucket: "b", Prefix: "y/", Endpoint: "other"})
+	for location, want := range map[string]string{
+		"s3://b": "all:", "s3://b/x": "sub:", "s3://b/xx/": "all:xx/", "s3://b/x/a%20b": "sub:a%20b/", "far:": "far:", "far:/a": "far:a/",
+		"s3://b/y": "", "s3://c": "", "s3://b/x/../z": "", "sub:..": "", "gs://b": "", "b/x": "", "missing:a": "",
+	} {
+		if r, prefix, err := p.Resolve(location); (err != nil) != (want == "") || err == nil && r.Name+":"+prefix != want {
+			t.Errorf("%s: got %s:%s, %v, want %q", location, r.Name, prefix, err, want)
+		}
+	}
+}
+
+func TestTracker(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tr := newTracker(nil)
+		observe := func(op objstore.Op, err error, want bool) {
+			t.Helper()
+			tr.observe(op, 0, err)
+			if text, _ := tr.problem(); (text != "") != want {
+				t.Fatalf("after %s with %v, the problem is %q", op, err, text)
+			}
+		}
+		for i := 1; i <= failureThreshold; i++ {
+			observe(objstore.OpRead, objstore.ErrUnavailable, i == failureThreshold)
+		}
+		observe(objstore.OpList, nil, true)
+		observe(objstore.OpList, objstore.ErrUnavailable, true)
+		observe(objstore.OpList, nil, false)
+		observe(objstore.OpStat, objstore.ErrNotFound, false)
+		tr.reportData(objstore.ErrChanged)
+		observe(objstore.OpRead, nil, true)
+		time.Sleep(dataFaultAge)
+		observe(objstore.OpRead, nil, false)
+	})
+}
+
+func TestCheckFindsWrongBytes(t *testing.T) {
+	s := objtest.New()
+	s.SetFault(func(r objtest.Request) error { return map[objstore.Op]error{objstore.OpRead: objtest.ErrCorrupt}[r.Op] })
+	if steps := Check(t.Context(), s, true); len(steps) != 4 || steps[2].Error == "" || len(s.Keys()) > 0 {
+		t.Errorf("got %+v, and left %q", steps, s.Keys())
+	}
+}

@@ -1,0 +1,218 @@
+package jobs
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/replication"
+	"github.com/hawserfs/hawser/datastore/repair"
+	"github.com/hawserfs/hawser/internal/wait"
+	"github.com/hawserfs/hawser/vfs/adapter"
+)
+
+// Repairs runs repair for the volumes that this node leads, and queries the leaders of the
+// others.
+type Repairs struct {
+	cfg     *Config
+	mu      sync.Mutex
+	runners map[cluster.VolumeID]*repair.Runner
+}
+
+// repairEvery is the interval between repair plans.
+const repairEvery = 250 * time.Millisecond
+
+// run keeps a volume's sets while this node leads it, until ctx ends.
+func (r *Repairs) run(ctx context.Context, v *member.Volume) {
+	cfg := r.cfg
+	x := repair.New(repair.Config{
+		Volume: repairVolume{v, v.View}, Stores: adapter.RepairStores{Blobs: cfg.Data.Blobs, Group: v.Info.ID, Up: cfg.Data.Up},
+		Look: r.Stores, Balance: r.balance, Version: v.Group.Applied,
+		Codes:    func() []cluster.Code { return v.View().Codes() },
+		Disks:    func() []cluster.DiskClass { return v.View().Disks() },
+		Minimums: func() []cluster.Replication { return v.View().Minimums() },
+		Parallel: cfg.RepairParallel, Logger: cfg.Logger.With("volume", v.Name()),
+	})
+	r.mu.Lock()
+	r.runners[v.Info.ID] = x
+	r.mu.Unlock()
+	// Creating a volume waits for the first plan, so start it right after the format.
+	for range 100 {
+		if v.View().Formatted() || !wait.Sleep(ctx, 10*time.Millisecond) {
+			break
+		}
+	}
+	x.Run(ctx, func() bool { return v.Group.IsLeader() && v.View().Formatted() }, time.Minute) // see Poll
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.runners, v.Info.ID)
+}
+
+// Poll wakes the runners that have work, until ctx ends. It reads the stores once for all.
+func (r *Repairs) Poll(ctx context.Context) {
+	for wait.NextTick(ctx, repairEvery) {
+		stores, _ := r.Stores() // a runner that wakes checks that they are known
+		balancing := r.balance()
+		for _, v := range r.cfg.Member.Volumes() {
+			if x := r.Runner(v.Info.ID); x != nil {
+				x.Poll(v.Group.IsLeader(), stores, balancing)
+			}
+		}
+	}
+}
+
+// Runner returns the runner of a volume, or nil if the volume is not open.
+func (r *Repairs) Runner(id cluster.VolumeID) *repair.Runner {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.runners[id]
+}
+
+// Volumes returns the volumes for replication checks; none while the stores are unknown.
+func (r *Repairs) Volumes() (list []replication.Volume) {
+	stores, ok := r.cfg.Member.StoreViews(r.cfg.LostAfter)
+	if !ok {
+		return nil
+	}
+	for _, v := range r.cfg.Member.Volumes() {
+		if v.View().Formatted() {
+			list = append(list, replication.Volume{Volume: v, Stores: stores, Placement: r.cfg.Data.Placement, Repair: r.Runner(v.Info.ID)})
+		}
+	}
+	return list
+}
+
+// Problems returns the replication problems of all volumes.
+func (r *Repairs) Problems() (list []string) {
+	for _, v := range r.Volumes() {
+		list = append(list, v.Problems()...)
+	}
+	return list
+}
+
+// Stores returns the input for repair plans; ok is false while the stores' state is
+// unknown.
+func (r *Repairs) Stores() (stores []repair.Store, ok bool) {
+	views, ok := r.cfg.Member.StoreViews(r.cfg.LostAfter)
+	for _, v := range views {
+		stores = append(stores, repair.Store{
+			ID: v.ID, Node: v.Node, Rack: v.Rack, Up: v.Up, Lost: v.Lost, Draining: v.Draining,
+			// A store that is nearly full is for what its sets get anyway.
+			Full: r.cfg.Data.Space.FullForRepair(&v), Capacity: v.Capacity, Disk: v.Disk,
+		})
+	}
+	return stores, ok
+}
+
+// balance reports whether the stores are to be evened out now.
+func (r *Repairs) balance() bool {
+	reg, err := r.cfg.Member.Registry()
+	return err == nil && now() < reg.RebalanceUntil()
+}
+
+// repairVolume implements repair.Volume.
+type repairVolume struct {
+	*member.Volume
+	adapter.RepairView
+}
+
+// PutSet implements repair.Volume.
+func (v repairVolume) PutSet(ctx context.Context, s repair.Set) (repair.Set, error) {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	put, err := v.Volume.PutSet(ctx, adapter.SetRecord(s))
+	if err != nil {
+		return s, err
+	}
+	return adapter.RepairSet(put, s.Used), nil
+}
+
+// What another node is asked about the volume whose group it leads.
+const (
+	QueryStatus  = 1
+	QueryPreview = 2
+)
+
+// Handle serves peer.ServiceRepair.
+func (r *Repairs) Handle(ctx context.Context, req *peer.Request) (peer.Reply, error) {
+	if len(req.Head) != 1 {
+		return peer.Reply{}, cluster.EINVAL
+	}
+	a, err := r.answer(ctx, req.Group, req.Head[0])
+	if err != nil {
+		return peer.Reply{}, err
+	}
+	body, err := json.Marshal(a)
+	return peer.Reply{Body: [][]byte{body}}, err
+}
+
+// RepairReply is a leader's response to QueryStatus or QueryPreview.
+type RepairReply struct {
+	Status  repair.Status `json:"status"`
+	Preview []repair.Move `json:"preview,omitempty"`
+}
+
+func (r *Repairs) answer(ctx context.Context, id cluster.VolumeID, what byte) (a RepairReply, err error) {
+	x := r.Runner(id)
+	if x == nil {
+		return a, cluster.EAGAIN.Errorf("volume %d is not open on this node", id)
+	}
+	// The answer must reflect a drain that another node has just acknowledged.
+	read, cancel := context.WithTimeout(ctx, leaderWait)
+	defer cancel()
+	if _, err := r.cfg.Member.RegistryAt(read); err != nil {
+		return a, fmt.Errorf("reading the state of the stores: %w", err)
+	}
+	if a.Status = x.Status(); what == QueryPreview {
+		a.Preview = x.Preview(ctx)
+	}
+	return a, nil
+}
+
+// leaderWait is how long a question waits for a volume's group to have a leader that
+// answers: elections take less.
+const leaderWait = 10 * time.Second
+
+// Ask queries a volume's leader. It retries for up to leaderWait while no leader responds.
+func (r *Repairs) Ask(ctx context.Context, v *member.Volume, what byte) (a RepairReply, err error) {
+	wait, cancel := context.WithTimeout(ctx, leaderWait)
+	defer cancel()
+	for {
+		a, err = r.askOnce(ctx, v, what)
+		if err == nil && !a.Status.Leads {
+			err = cluster.EAGAIN.Errorf("the leader of volume %s has not started repair yet", v.Name())
+		}
+		if !errors.Is(err, cluster.EAGAIN) && !errors.Is(err, peer.ErrUnreachable) && !errors.Is(err, peer.ErrConnection) {
+			return a, err
+		}
+		select {
+		case <-time.After(50 * time.Millisecond):
+		case <-wait.Done():
+			return a, err
+		}
+	}
+}
+
+func (r *Repairs) askOnce(ctx context.Context, v *member.Volume, what byte) (a RepairReply, err error) {
+	if v.Group.IsLeader() {
+		return r.answer(ctx, v.Info.ID, what)
+	}
+	id, ok := v.Group.Leader()
+	reg, err := r.cfg.Member.Registry()
+	if err != nil || !ok {
+		return a, cluster.EAGAIN.Errorf("volume %s has no leader: a majority of its voters must be up", v.Name())
+	}
+	node, _ := reg.Node(id)
+	resp, err := r.cfg.Peer.Call(ctx, node.PeerAddr, peer.ServiceRepair, v.Info.ID, []byte{what})
+	if err != nil {
+		return a, fmt.Errorf("querying node %s, the leader of volume %s: %w", id, v.Name(), err)
+	}
+	defer resp.Release()
+	return a, json.Unmarshal(resp.Body, &a)
+}

@@ -1,0 +1,170 @@
+// Package warm preloads, pins and inspects the data caches of the cluster's nodes.
+package warm
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/internal/cacheindex"
+	"github.com/hawserfs/hawser/vfs"
+	"github.com/hawserfs/hawser/vfs/blobcache"
+)
+
+// An Op selects what a Request does. The values are sent between nodes.
+type Op string
+
+// The operations.
+const (
+	Status   Op = "status"
+	Load     Op = "load"
+	Unpin    Op = "unpin"
+	UnpinAll Op = "unpin-all"
+)
+
+const (
+	// Forever is the duration of a pin that does not expire.
+	Forever = 100 * 365 * 24 * time.Hour
+
+	maxFrames     = 64 // in a request
+	parallelLoads = 8
+	remoteLoads   = 32 // in parallel, to hide the latency of object storage
+	callTimeout   = 5 * time.Minute
+)
+
+// A Frame is the part of a blob that starts at a multiple of blobcache.Frame.
+type Frame struct {
+	Blob cluster.BlobID `json:"blob"`
+	Off  uint32         `json:"off"`
+}
+
+// A Request is a call of peer.ServiceCache, in JSON. It is idempotent.
+type Request struct {
+	Op     Op               `json:"op"`
+	Volume cluster.VolumeID `json:"volume,omitempty"`
+	Frames []Frame          `json:"frames,omitempty"`
+	PinFor time.Duration    `json:"pin_for,omitempty"`
+}
+
+// Tiers is the usage of a node's caches.
+type Tiers struct {
+	Memory blobcache.Usage `json:"memory,omitzero"`
+	Disk   blobcache.Usage `json:"disk,omitzero"`
+}
+
+type reply struct {
+	Tiers
+	Error string `json:"error,omitempty"`
+}
+
+// A Service executes requests on this node and sends them to others.
+type Service struct {
+	Member *member.Node
+	Peer   *peer.Endpoint
+	FS     func() *vfs.System // returns nil while the node does not serve NFS
+}
+
+// Call executes q on a node and returns the usage of its caches afterwards.
+func (s *Service) Call(ctx context.Context, node registry.Node, q Request) (Tiers, error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	if node.ID == s.Member.Self() {
+		return s.execute(ctx, q)
+	}
+	if s.Member.Level() < cluster.Level3 {
+		return Tiers{}, errors.New("access to another node's cache needs feature level 3: run `hawser upgrade finish`")
+	}
+	body, err := json.Marshal(q)
+	if err != nil {
+		return Tiers{}, err
+	}
+	response, err := s.Peer.Call(ctx, node.PeerAddr, peer.ServiceCache, cluster.ClusterGroup, nil, body)
+	if err != nil {
+		return Tiers{}, err
+	}
+	defer response.Release()
+	var r reply
+	if err = json.Unmarshal(response.Body, &r); err == nil && r.Error != "" {
+		err = errors.New(r.Error)
+	}
+	return r.Tiers, err
+}
+
+// Handle serves peer.ServiceCache.
+func (s *Service) Handle(ctx context.Context, req *peer.Request) (peer.Reply, error) {
+	var q Request
+	if err := json.Unmarshal(req.Body, &q); err != nil || len(q.Frames) > maxFrames {
+		return peer.Reply{}, cluster.EINVAL
+	}
+	tiers, err := s.execute(ctx, q)
+	r := reply{Tiers: tiers}
+	if err != nil {
+		r.Error = err.Error()
+	}
+	body, err := json.Marshal(r)
+	return peer.Reply{Body: [][]byte{body}}, err
+}
+
+func (s *Service) execute(ctx context.Context, q Request) (t Tiers, err error) {
+	fs := s.FS()
+	if fs == nil {
+		return t, errors.New("the node is not serving NFS")
+	}
+	switch q.Op {
+	case Status:
+	case Load:
+		if err = s.load(ctx, fs, q); errors.Is(err, cacheindex.ErrPinLimit) {
+			err = fmt.Errorf("%w: enlarge the cache, or run `hawser dataset unpin`", err)
+		}
+	case Unpin:
+		for _, f := range q.Frames {
+			if err = fs.Cache().Unpin(ctx, blobcache.Key{Group: q.Volume, Blob: f.Blob}, f.Off); err != nil {
+				break
+			}
+		}
+	case UnpinAll:
+		err = fs.Cache().UnpinAll(ctx)
+	default:
+		err = cluster.ENOTSUP
+	}
+	t.Memory, t.Disk = fs.Cache().Usage()
+	return t, err
+}
+
+func (s *Service) load(ctx context.Context, fs *vfs.System, q Request) error {
+	v, err := s.Member.Volume(q.Volume)
+	if err != nil {
+		return err
+	}
+	// A lagging replica would take a new blob for a deleted one.
+	if err := v.Sync(ctx); err != nil {
+		return err
+	}
+	var pinUntil time.Time
+	if q.PinFor > 0 {
+		pinUntil = time.Now().Add(min(q.PinFor, Forever))
+	}
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(parallelLoads)
+	if slices.ContainsFunc(q.Frames, func(f Frame) bool { b, _ := v.View().Blob(f.Blob); return b.Remote != 0 }) {
+		g.SetLimit(remoteLoads)
+	}
+	for _, f := range q.Frames {
+		g.Go(func() error {
+			if err := ctx.Err(); err != nil {
+				return err
+			}
+			return fs.Warm(ctx, blobcache.Key{Group: q.Volume, Blob: f.Blob}, f.Off, pinUntil)
+		})
+	}
+	return g.Wait()
+}

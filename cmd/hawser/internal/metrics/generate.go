@@ -1,3 +1,0 @@
-package metrics
-
-//go:generate go run ./gen ../../../../docs/metrics.md

@@ -1,0 +1,3 @@
+package metrics
+
+//go:generate go run ../../gen/metricsdoc ../../../../../docs/metrics.md

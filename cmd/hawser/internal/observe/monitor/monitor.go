@@ -1,0 +1,96 @@
+// Package monitor answers `hawser top`, `clients` and `events` for the whole cluster, keeps
+// the last hour's history, and writes the slow-operation log. It asks every node directly,
+// so it needs no quorum.
+package monitor
+
+import (
+	"context"
+	"log/slog"
+	"net/netip"
+	"sync"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/eventlog"
+	"github.com/hawserfs/hawser/internal/activity"
+	"github.com/hawserfs/hawser/internal/optrace"
+)
+
+// A Node is a member of the cluster.
+type Node struct {
+	ID   cluster.NodeID
+	Addr string // of its peer port
+}
+
+// A ClientRecord is an NFSv4 client that holds a lease.
+type ClientRecord struct {
+	Name string
+	Node cluster.NodeID
+}
+
+// A Catalog is this node's view of the cluster's metadata. Its strings are valid UTF-8.
+type Catalog interface {
+	Level() cluster.Level
+	// Peers returns the other members.
+	Peers() []Node
+	// VolumeName returns "" for an unknown volume.
+	VolumeName(cluster.VolumeID) string
+	ClientRecords() map[netip.Addr][]ClientRecord
+	// Paths returns the paths that it can find of files, given their probable directories or 0.
+	Paths(parents map[optrace.File]cluster.Ino) map[optrace.File]string
+}
+
+// Config holds what a Monitor needs of its node.
+type Config struct {
+	Self    cluster.NodeID
+	Catalog Catalog
+	Peer    *peer.Endpoint
+	Events  *eventlog.Log
+	Host    func() HostFacts
+	Disks   func() map[string]*optrace.IOLog // by directory
+	// Activity says whether the front-end passes its requests to Observe.
+	Activity bool
+	// SlowOps is the latency from which requests are logged; 0: never.
+	SlowOps time.Duration
+	Logger  *slog.Logger
+}
+
+// A Monitor is safe for concurrent use.
+type Monitor struct {
+	Recorder *activity.Recorder
+	Parents  *activity.Parents // nil without Config.Activity
+
+	cfg     Config
+	history history
+	slow    *slowLog
+}
+
+// New returns a node's Monitor, which answers other nodes from then on.
+func New(c Config) *Monitor {
+	m := &Monitor{cfg: c, Recorder: activity.NewRecorder(), slow: newSlowLog()}
+	if c.Activity {
+		m.Parents = new(activity.Parents)
+	}
+	c.Peer.Handle(peer.ServiceMonitor, m.handle)
+	return m
+}
+
+// Run does the background work until ctx ends.
+func (m *Monitor) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	if m.cfg.Activity {
+		wg.Go(func() { m.sample(ctx) })
+		wg.Go(func() { m.logSlowOps(ctx) })
+	}
+	m.shareEvents(ctx)
+	wg.Wait()
+}
+
+// Observe takes a finished request. It does not block or retain t.
+func (m *Monitor) Observe(t *optrace.Trace) {
+	m.Recorder.Record(t)
+	if m.cfg.SlowOps > 0 && t.Total() >= m.cfg.SlowOps {
+		m.slow.offer(t)
+	}
+}

@@ -1,0 +1,142 @@
+package web
+
+import (
+	"encoding/base64"
+	"fmt"
+	"html/template"
+	"math"
+	"time"
+
+	"github.com/go-analyze/charts"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
+)
+
+// A chart is an SVG image with its caption. It contains no text that a client chose.
+type chart struct {
+	Title  string
+	Legend []string
+	Image  template.URL
+}
+
+type chartSpec struct {
+	title  string
+	format func(float64) string
+	minTop float64 // the lowest top of the y axis
+	lines  []line
+}
+
+// A line combines one value of each node.
+type line struct {
+	name    string
+	combine func(a, b float64) float64
+	value   func(monitor.Rates) (v float64, ok bool)
+}
+
+var chartSpecs = []chartSpec{
+	{"Throughput", byteRate, 1e6, []line{
+		{"read", sum, func(r monitor.Rates) (float64, bool) { return r.Read, true }},
+		{"write", sum, func(r monitor.Rates) (float64, bool) { return r.Write, true }},
+	}},
+	{"Requests per second", opRate, 20, []line{
+		{"all nodes", sum, func(r monitor.Rates) (float64, bool) { return r.Ops, true }},
+	}},
+	{"Latency, slowest node", seconds, 1e-3, []line{
+		{"p50", math.Max, func(r monitor.Rates) (float64, bool) { return r.P50.Seconds(), r.P50 > 0 }},
+		{"p99", math.Max, func(r monitor.Rates) (float64, bool) { return r.P99.Seconds(), r.P99 > 0 }},
+	}},
+	{"Cache hits", percent, 1, []line{{"best node", math.Max, cacheHit}, {"worst node", math.Min, cacheHit}}},
+}
+
+func sum(a, b float64) float64 { return a + b }
+
+func cacheHit(r monitor.Rates) (float64, bool) {
+	if r.CacheHit == nil {
+		return 0, false
+	}
+	return *r.CacheHit, true
+}
+
+// gap marks a step without a value.
+var gap = charts.GetNullValue()
+
+func (l line) values(samples []sample) []float64 {
+	values := make([]float64, len(samples))
+	for i, s := range samples {
+		values[i] = gap
+		for _, rates := range s {
+			if v, ok := l.value(rates); ok && values[i] == gap {
+				values[i] = v
+			} else if ok {
+				values[i] = l.combine(values[i], v)
+			}
+		}
+	}
+	return values
+}
+
+func drawCharts(samples []sample, step time.Duration) (list []chart, err error) {
+	defer func() {
+		if p := recover(); p != nil { // a fault in the library must not stop a storage node
+			list, err = nil, fmt.Errorf("failed to draw the charts: %v", p)
+		}
+	}()
+	labels := make([]string, len(samples))
+	for i := range labels {
+		labels[i] = fmt.Sprintf("-%.0fm", step.Minutes()*float64(len(labels)-1-i))
+	}
+	labels[len(labels)-1] = "now"
+	for _, spec := range chartSpecs {
+		c, err := spec.draw(samples, labels)
+		if err != nil {
+			return nil, fmt.Errorf("failed to draw the chart %q: %w", spec.title, err)
+		}
+		list = append(list, c)
+	}
+	return list, nil
+}
+
+// chartTheme suits light and dark backgrounds. style.css repeats the series colors.
+var chartTheme = charts.MakeTheme(charts.ThemeOption{
+	BackgroundColor:    charts.ColorTransparent,
+	TextColor:          charts.ColorFromHex("#76828f"),
+	AxisStrokeColor:    charts.ColorFromHex("#76828f").WithAlpha(120),
+	AxisSplitLineColor: charts.ColorFromHex("#76828f").WithAlpha(50),
+	SeriesColors:       []charts.Color{charts.ColorFromHex("#2f81d6"), charts.ColorFromHex("#e08a1e")},
+})
+
+func (spec chartSpec) draw(samples []sample, labels []string) (chart, error) {
+	c, top, symbol := chart{Title: spec.title}, spec.minTop, charts.Symbol{Shape: charts.SymbolNone}
+	var data [][]float64
+	for _, l := range spec.lines {
+		values := l.values(samples)
+		for i, v := range values {
+			if v == gap {
+				continue
+			}
+			top = max(top, v)
+			if (i == 0 || values[i-1] == gap) && (i == len(values)-1 || values[i+1] == gap) {
+				symbol = charts.Symbol{Shape: charts.SymbolDot, Size: 1} // a lone point has no line
+			}
+		}
+		data, c.Legend = append(data, values), append(c.Legend, l.name)
+	}
+	font := charts.FontStyle{FontSize: 8.5}
+	opt := charts.NewLineChartOptionWithData(data)
+	opt.Theme, opt.Symbol, opt.LineStrokeWidth, opt.Padding = chartTheme, symbol, 1.6, charts.NewBox(8, 10, 8, 2)
+	opt.XAxis = charts.XAxisOption{Labels: labels, LabelCount: 5, BoundaryGap: new(false), LabelFontStyle: font}
+	opt.YAxis = []charts.YAxisOption{{Min: new(0.0), Max: new(axisTop(top)), LabelCount: 5, ValueFormatter: spec.format, LabelFontStyle: font}}
+	p := charts.NewPainter(charts.PainterOptions{OutputFormat: charts.ChartOutputSVG, Width: 320, Height: 170, Theme: chartTheme})
+	if err := p.LineChart(opt); err != nil {
+		return c, err
+	}
+	svg, err := p.Bytes()
+	c.Image = template.URL("data:image/svg+xml;base64," + base64.StdEncoding.EncodeToString(svg))
+	return c, err
+}
+
+// axisTop rounds v up to a number whose quarters are round.
+func axisTop(v float64) float64 {
+	unit := 2 * math.Pow10(int(math.Ceil(math.Log10(v)-1e-9))-1)
+	return math.Ceil(v/unit-1e-9) * unit
+}

@@ -1,0 +1,91 @@
+package web
+
+import (
+	"fmt"
+	"html/template"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/dustin/go-humanize"
+
+	"github.com/hawserfs/hawser/internal/bytename"
+)
+
+// formats are the template's functions. None returns markup, so the template escapes every result.
+var formats = template.FuncMap{
+	"text": text, "spans": spans, "tone": tone, "ratio": ratio, "percent": percent, "rate": byteRate, "ops": opRate,
+	"bytes":    humanize.IBytes,
+	"age":      age,
+	"count":    func(n uint64) string { return humanize.Commaf(float64(n)) },
+	"latency":  latency,
+	"duration": func(d time.Duration) time.Duration { return d.Round(time.Second) },
+	"clock":    func(t time.Time) string { return t.UTC().Format(time.DateTime) },
+	"fullness": func(free, capacity uint64) float64 { return ratio(capacity-min(free, capacity), capacity) },
+	"lastByte": func(start, length uint64) uint64 { return start + length - 1 },
+}
+
+const maxTextRunes = 500
+
+// text shortens a string that a client may have chosen, and makes invalid bytes, control
+// characters and direction overrides visible.
+func text(s string) string {
+	s = bytename.QuoteUnprintable(bytename.Escape(s))
+	if r := []rune(s); len(r) > maxTextRunes {
+		return string(r[:maxTextRunes/2]) + "…" + string(r[len(r)-maxTextRunes/2:])
+	}
+	return s
+}
+
+type span struct {
+	Text string
+	Code bool
+}
+
+// spans splits a message at the backquotes around its commands.
+func spans(message string) (list []span) {
+	message = text(message)
+	if strings.Count(message, "`")%2 != 0 {
+		return []span{{Text: message}}
+	}
+	for i, s := range strings.Split(message, "`") {
+		list = append(list, span{s, i%2 == 1})
+	}
+	return list
+}
+
+// tone returns the CSS class for the state of a node, store or quota, or an event's level.
+func tone(state string) string {
+	switch first, _, _ := strings.Cut(state, ","); {
+	case first == "down", first == "failed", state == "full", state == "error":
+		return "bad"
+	case state == "up", state == "ok":
+		return "good"
+	case state == "info":
+		return ""
+	}
+	return "warn"
+}
+
+func ratio(part, whole uint64) float64 {
+	if whole == 0 {
+		return 0
+	}
+	return float64(part) / float64(whole)
+}
+
+func percent(v float64) string  { return fmt.Sprintf("%.0f%%", v*100) }
+func byteRate(v float64) string { return humanize.SIWithDigits(math.Round(v), 1, "B/s") }
+func opRate(v float64) string   { return humanize.Commaf(math.Ceil(v)) }
+func seconds(v float64) string  { return humanize.SIWithDigits(v, 1, "s") }
+
+func age(t time.Time) string {
+	return humanize.RelTime(t, t.Add(max(time.Since(t), time.Second)), "", "")
+}
+
+func latency(d time.Duration) string {
+	if d == 0 {
+		return "–"
+	}
+	return seconds(d.Seconds())
+}

@@ -1,0 +1,85 @@
+package web
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/health"
+)
+
+// An overview is a status, arranged for display. Its tables start with the unhealthy rows.
+type overview struct {
+	Name, Version string
+	Self          cluster.NodeID
+	Severity      health.Severity
+	Outages       table[string]
+	Problems      table[string]
+	Remedies      table[health.Remedy]
+	Notices       []string
+	Leaderless    bool // group 0 has no leader, so the states of nodes and stores are stale
+
+	NodesUp        int
+	Free, Capacity uint64 // of the stores that are up
+	Nodes          table[nodeRow]
+	Stores         table[member.StoreStatus]
+	Volumes        table[member.VolumeStatus]
+}
+
+type nodeRow struct {
+	member.NodeStatus
+	Floating []string
+}
+
+func overviewOf(st api.Status) overview {
+	c, report := st.Cluster, health.Assess(st)
+	for i, outage := range report.Critical { // a problem may say the same with more detail
+		if j := slices.IndexFunc(report.Problems, func(p string) bool { return strings.HasPrefix(p, outage+":") }); j >= 0 {
+			report.Critical[i] = report.Problems[j]
+			report.Problems = slices.Delete(report.Problems, j, j+1)
+		}
+	}
+	o := overview{
+		Name: c.Name, Version: st.Version, Self: c.Self, Severity: report.Status, Notices: st.Notices,
+		Outages: tableOf(report.Critical), Problems: tableOf(report.Problems), Remedies: tableOf(health.Remedies(st)),
+		Leaderless: health.Leaderless(c),
+	}
+	if c.PeerTLS == cluster.TLSOff.String() {
+		o.Notices = append(slices.Clip(o.Notices), health.OpenClusterNotice)
+	}
+	floating := map[cluster.NodeID][]string{}
+	for _, id := range c.Identities {
+		if id.Address != "" {
+			floating[id.Node] = append(floating[id.Node], id.Address)
+		}
+	}
+	var healthy, unhealthy []nodeRow
+	for _, n := range c.Nodes {
+		switch row := (nodeRow{n, floating[n.ID]}); {
+		case n.State == "up" && n.Sick == "":
+			healthy = append(healthy, row)
+		case n.State != "removed":
+			unhealthy = append(unhealthy, row)
+		}
+	}
+	o.NodesUp, o.Nodes = len(healthy), tableOf(append(unhealthy, healthy...))
+	var usable, unusable []member.StoreStatus
+	for _, s := range c.Stores {
+		if tone(s.State) != "bad" {
+			o.Free += s.Free
+			o.Capacity += s.Capacity
+		}
+		if tone(s.State) == "good" && !s.Full {
+			usable = append(usable, s)
+		} else {
+			unusable = append(unusable, s)
+		}
+	}
+	o.Stores = tableOf(append(unusable, usable...))
+	o.Volumes = ranked(c.Volumes, func(v member.VolumeStatus) int {
+		return 2*min(v.Sets.Lost, 1) + min(v.Sets.Degraded+v.Sets.Reduced, 1)
+	})
+	return o
+}

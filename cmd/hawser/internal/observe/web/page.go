@@ -1,0 +1,163 @@
+package web
+
+import (
+	"bytes"
+	"context"
+	_ "embed" // for the template
+	"html/template"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/eventlog"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
+)
+
+// A Source is the read-only part of api.Client that the page uses.
+type Source interface {
+	Status(context.Context) (api.Status, error)
+	Top(context.Context, monitor.TopQuery) (monitor.Top, error)
+	History(ctx context.Context, since time.Time) (monitor.History, error)
+	Events(context.Context, eventlog.Query) (monitor.Events, error)
+	RepairStatus(context.Context) ([]api.VolumeRepair, error)
+	Clients(context.Context) (monitor.Clients, error)
+	Quotas(ctx context.Context, path string) ([]api.Quota, error)
+	Locks(ctx context.Context, path string) (api.LockList, error)
+}
+
+const (
+	pageLifetime   = 4 * time.Second // the script reloads every 5 s
+	mediumInterval = 10 * time.Second
+	slowInterval   = 30 * time.Second // for queries that scan metadata or all clients
+	// queryWait is how long a rendering waits for queries. An unresponsive node delays them by 2 s.
+	queryWait = 2500 * time.Millisecond
+)
+
+//go:embed page.html
+var pageTemplate string
+
+// A page renders on demand, and shares each rendering between all browsers.
+type page struct {
+	template *template.Template
+	ctx      context.Context
+	cancel   context.CancelFunc
+	queries  sync.WaitGroup
+
+	status  feed[overview]
+	top     feed[monitor.Top]
+	history feed[[]chart]
+	events  feed[table[eventlog.Event]]
+	repairs feed[table[repairRow]]
+	clients feed[table[monitor.Client]]
+	quotas  feed[table[quotaRow]]
+	locks   feed[table[api.Lock]]
+
+	mu       sync.Mutex
+	rendered time.Time
+	html     []byte
+	err      error
+}
+
+// A view is the template's input.
+type view struct {
+	Time    time.Time
+	Status  reading[overview]
+	Top     reading[monitor.Top]
+	History reading[[]chart]
+	Events  reading[table[eventlog.Event]]
+	Repairs reading[table[repairRow]]
+	Clients reading[table[monitor.Client]]
+	Quotas  reading[table[quotaRow]]
+	Locks   reading[table[api.Lock]]
+}
+
+func newPage(s Source) *page {
+	p := &page{template: template.Must(template.New("page").Funcs(formats).Parse(pageTemplate))}
+	p.ctx, p.cancel = context.WithCancel(context.Background())
+	p.history.interval, p.repairs.interval = mediumInterval, mediumInterval
+	p.clients.interval, p.quotas.interval, p.locks.interval = slowInterval, slowInterval, slowInterval
+	p.history.query = (&timeline{source: s}).charts
+	p.status.query = func(ctx context.Context) (overview, error) {
+		st, err := s.Status(ctx)
+		return overviewOf(st), err
+	}
+	p.top.query = func(ctx context.Context) (monitor.Top, error) {
+		return s.Top(ctx, monitor.TopQuery{Sort: monitor.ByLoad, Limit: api.DefaultTopLimit})
+	}
+	p.events.query = func(ctx context.Context) (table[eventlog.Event], error) {
+		list, err := s.Events(ctx, eventlog.Query{Limit: maxRows})
+		slices.Reverse(list.Events)
+		return table[eventlog.Event]{Rows: list.Events, More: list.Truncated}, err
+	}
+	p.repairs.query = func(ctx context.Context) (table[repairRow], error) {
+		list, err := s.RepairStatus(ctx)
+		return repairTable(list), err
+	}
+	p.clients.query = func(ctx context.Context) (table[monitor.Client], error) {
+		list, err := s.Clients(ctx)
+		return ranked(list.Clients, func(c monitor.Client) uint64 { return c.Load() }), err
+	}
+	p.quotas.query = func(ctx context.Context) (table[quotaRow], error) {
+		list, err := s.Quotas(ctx, "")
+		return quotaTable(list), err
+	}
+	p.locks.query = func(ctx context.Context) (table[api.Lock], error) {
+		list, err := s.Locks(ctx, "")
+		return tableOf(list.Locks), err
+	}
+	return p
+}
+
+func (p *page) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
+	html, err := p.render()
+	if err != nil {
+		http.Error(w, "Failed to render the page: "+err.Error(), http.StatusInternalServerError)
+		return
+	}
+	w.Header().Set("Content-Type", "text/html; charset=utf-8")
+	_, _ = w.Write(html) // the browser may have gone
+}
+
+func (p *page) render() ([]byte, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if err := p.ctx.Err(); err != nil {
+		return nil, err
+	}
+	if time.Since(p.rendered) >= pageLifetime {
+		p.refresh()
+		var b bytes.Buffer
+		p.err = p.template.Execute(&b, view{
+			Time: time.Now(), Status: p.status.read(), Top: p.top.read(), History: p.history.read(), Events: p.events.read(),
+			Repairs: p.repairs.read(), Clients: p.clients.read(), Quotas: p.quotas.read(), Locks: p.locks.read(),
+		})
+		p.html, p.rendered = b.Bytes(), time.Now()
+	}
+	return p.html, p.err
+}
+
+// refresh starts the queries that are due. Those that outlast queryWait continue for a later rendering.
+func (p *page) refresh() {
+	var round sync.WaitGroup
+	for _, refresh := range []func(context.Context, *sync.WaitGroup){
+		p.status.refresh, p.top.refresh, p.history.refresh, p.events.refresh,
+		p.repairs.refresh, p.clients.refresh, p.quotas.refresh, p.locks.refresh,
+	} {
+		refresh(p.ctx, &round)
+	}
+	waiting, done := context.WithTimeout(p.ctx, queryWait)
+	p.queries.Go(func() {
+		round.Wait()
+		done()
+	})
+	<-waiting.Done()
+}
+
+func (p *page) close() {
+	p.cancel()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.queries.Wait()
+}

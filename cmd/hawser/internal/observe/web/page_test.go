@@ -1,0 +1,191 @@
+package web
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/eventlog"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
+	"github.com/hawserfs/hawser/datastore/repair"
+)
+
+const hostile = "<script>x</script>\u202e\x1b\xff"
+
+// A fakeSource has a row for every table, with hostile text wherever a user can choose it.
+type fakeSource struct {
+	noQuorum, noStatus     atomic.Bool
+	statusCalls, lockCalls atomic.Int32
+	locks                  int
+}
+
+func (f *fakeSource) Status(context.Context) (api.Status, error) {
+	f.statusCalls.Add(1)
+	if f.noStatus.Load() {
+		return api.Status{}, errors.New("no socket")
+	}
+	c := member.Status{
+		Self: "n1", Member: true, Name: hostile, Groups: []member.GroupStatus{{Leader: "n1"}},
+		Nodes:      []member.NodeStatus{{ID: "n1", State: "up", Rack: hostile, Draining: true}},
+		Stores:     []member.StoreStatus{{Node: "n1", State: "up", Path: hostile, Capacity: 100, Free: 27}},
+		Volumes:    []member.VolumeStatus{{Name: hostile, Code: "4+2"}},
+		Identities: []member.IdentityStatus{{Address: "192.0.2.1/24", Node: "n1"}},
+	}
+	if f.noQuorum.Load() {
+		c.Groups[0].Leader, c.Problems = "", []string{"group 0 has no leader: detail"}
+	}
+	return api.Status{Cluster: c, Notices: []string{"`" + hostile + "`"}}, nil
+}
+
+func (*fakeSource) Top(context.Context, monitor.TopQuery) (monitor.Top, error) {
+	r := monitor.Rates{Throughput: monitor.Throughput{Read: 25e5}, P99: 1500 * time.Microsecond, CacheHit: new(0.42)}
+	return monitor.Top{
+		Nodes: []monitor.TopNode{{Node: "n1", Rates: r}}, Clients: []monitor.TopClient{{Names: []string{hostile}, Rates: r}},
+		Files: []monitor.TopFile{{Path: hostile}, {Volume: "v", Inode: 9}}, Missing: []monitor.Missing{{Node: "n2", Error: hostile}},
+	}, nil
+}
+
+func (*fakeSource) History(context.Context, time.Time) (monitor.History, error) {
+	return monitor.History{}, nil
+}
+
+func (*fakeSource) Events(context.Context, eventlog.Query) (e monitor.Events, _ error) {
+	e.Events = []eventlog.Event{{Message: hostile, Fields: []eventlog.Field{{Name: hostile, Value: hostile}}}}
+	return e, nil
+}
+
+func (*fakeSource) RepairStatus(context.Context) ([]api.VolumeRepair, error) {
+	return []api.VolumeRepair{{Volume: hostile, Error: hostile}, {Status: repair.Status{
+		Moves: []repair.MoveStatus{{Bytes: 100, AllBytes: 300, Rate: 10}}, Waits: []repair.WaitStatus{{Bytes: 100}},
+	}}}, nil
+}
+
+func (*fakeSource) Clients(context.Context) (monitor.Clients, error) {
+	return monitor.Clients{Clients: []monitor.Client{{Names: []string{hostile}, Idle: new(time.Minute)}, {}}}, nil
+}
+
+func (*fakeSource) Quotas(context.Context, string) ([]api.Quota, error) {
+	return []api.Quota{{Path: hostile, Kind: api.QuotaUser, Size: 100, SoftSize: 50, Files: 100, SoftFiles: 50, UsedFiles: 61}}, nil
+}
+
+func (f *fakeSource) Locks(ctx context.Context, _ string) (api.LockList, error) {
+	f.lockCalls.Add(1)
+	if f.noQuorum.Load() {
+		<-ctx.Done()
+	}
+	lock := api.Lock{LockHolder: api.LockHolder{Name: hostile}, Path: hostile, Start: 10, Length: 10}
+	return api.LockList{Locks: slices.Repeat([]api.Lock{lock}, f.locks)}, ctx.Err()
+}
+
+func wantPage(t *testing.T, p *page, parts ...string) string {
+	t.Helper()
+	html, err := p.render()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, part := range parts {
+		if !strings.Contains(string(html), part) {
+			t.Errorf("the page lacks %q", part)
+		}
+	}
+	return string(html)
+}
+
+func TestPageShowsBoundedText(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPage(&fakeSource{locks: 5000})
+		defer p.close()
+		html := wantPage(t, p, "All is well", `&lt;script&gt;x&lt;/script&gt;\u202e\x1b`, "serves 192.0.2.1/24", "73%", "61%", "42%",
+			"2.5 MB/s", "1.5 ms", "inode 9 in /v", "100 B of 400 B", "hawser locks list")
+		for _, raw := range []string{"<script>", "\u202e", "\x1b", "\xff"} {
+			if strings.Contains(html, raw) {
+				t.Errorf("the page contains %q", raw)
+			}
+		}
+		if got := strings.Count(html, "10–19"); got != maxRows {
+			t.Errorf("got %d locks, want %d", got, maxRows)
+		}
+		if got := len([]rune(text(strings.Repeat("é", 4096)))); got != maxTextRunes+1 {
+			t.Errorf("a long name has %d characters, want %d", got, maxTextRunes+1)
+		}
+	})
+}
+
+func TestBrowsersShareQueries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var f fakeSource
+		p := newPage(&f)
+		defer p.close()
+		for range 1000 {
+			wantPage(t, p)
+			time.Sleep(3 * pageLifetime / 1000)
+		}
+		time.Sleep(time.Hour) // no browser, no queries
+		if status, locks := f.statusCalls.Load(), f.lockCalls.Load(); status != 3 || locks != 1 {
+			t.Errorf("got %d status and %d lock queries, want 3 and 1", status, locks)
+		}
+	})
+}
+
+func TestPageMarksOldData(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := fakeSource{locks: 1}
+		p := newPage(&f)
+		defer p.close()
+		wantPage(t, p, "All is well")
+		f.noStatus.Store(true)
+		time.Sleep(pageLifetime)
+		wantPage(t, p, "Health is unknown", "Not updated for 4s: no socket")
+
+		f.noStatus.Store(false)
+		f.noQuorum.Store(true)
+		for range 2 {
+			time.Sleep(slowInterval + staleAfter)
+			wantPage(t, p, "Critical", "<strong>group 0 has no leader: detail", "no report from n2", "Restore the quorum",
+				"last known states", "has not answered", "10–19", "2.5 MB/s")
+		}
+		if got := f.lockCalls.Load(); got != 2 {
+			t.Errorf("got %d lock queries, want 2: a blocked one must not be repeated", got)
+		}
+		f.noQuorum.Store(false)
+		time.Sleep(queryTimeout)
+		if strings.Contains(wantPage(t, p, "All is well"), "Not updated") {
+			t.Error("the page is still stale after the quorum returned")
+		}
+	})
+}
+
+func TestTimeline(t *testing.T) {
+	const step = 10 * time.Second
+	start := time.Unix(1e9, 0)
+	read := func(i time.Duration, v float64) []monitor.Point {
+		return []monitor.Point{{Time: start.Add(i * step), Rates: monitor.Rates{Throughput: monitor.Throughput{Read: v}}}}
+	}
+	var tl timeline
+	both := monitor.History{Step: step, Nodes: []monitor.NodeHistory{{Node: "a", Points: read(0, 1)}, {Node: "b", Points: read(0, 2)}}}
+	tl.add(both, start)
+	tl.add(both, start) // queries overlap
+	now := start.Add(25 * time.Second)
+	tl.add(monitor.History{Step: step, Nodes: []monitor.NodeHistory{{Node: "a", Points: read(2, 5)}}, Missing: []monitor.Missing{{Node: "b"}}}, now)
+	if got := chartSpecs[0].lines[0].values(tl.window(now)); len(got) != 25 || !slices.Equal(got[21:], []float64{gap, 3, gap, 5}) {
+		t.Errorf("got %v, want four minutes that end in 3, a gap and 5", got)
+	}
+	now = start.Add(time.Hour + 15*time.Second)
+	tl.add(monitor.History{Step: step}, now)
+	if !tl.since.IsZero() {
+		t.Error("the next query would skip points of the node that is back")
+	}
+	if len(tl.points) != 1 || len(tl.window(now)) != 361 {
+		t.Errorf("after an hour: got %d points in %d steps, want 1 in 361", len(tl.points), len(tl.window(now)))
+	}
+	if list, err := drawCharts(tl.window(now), step); err != nil || len(list) != len(chartSpecs) {
+		t.Errorf("charts with few or no values: got %d, %v", len(list), err)
+	}
+}

@@ -1,0 +1,78 @@
+package web
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+)
+
+const maxRows = 100
+
+// A table has the first maxRows rows of a list.
+type table[T any] struct {
+	Rows  []T
+	More  bool
+	Total int
+}
+
+func tableOf[T any](rows []T) table[T] {
+	return table[T]{slices.Clone(rows[:min(len(rows), maxRows)]), len(rows) > maxRows, len(rows)}
+}
+
+// ranked sorts rows in place, highest rank first, and returns their table.
+func ranked[T any, R cmp.Ordered](rows []T, rank func(T) R) table[T] {
+	slices.SortStableFunc(rows, func(a, b T) int { return cmp.Compare(rank(b), rank(a)) })
+	return tableOf(rows)
+}
+
+type quotaRow struct {
+	api.Quota
+	Fullness float64 // of the nearest limit
+}
+
+func quotaTable(list []api.Quota) table[quotaRow] {
+	var rows []quotaRow
+	for _, q := range list {
+		if q.Kind != api.QuotaEachChild { // a default for new directories has no usage of its own
+			rows = append(rows, quotaRow{q, max(ratio(q.UsedBytes, cmp.Or(q.Size, q.SoftSize)), ratio(q.UsedFiles, cmp.Or(q.Files, q.SoftFiles)))})
+		}
+	}
+	return ranked(rows, func(q quotaRow) float64 {
+		if q.State != api.QuotaOK {
+			return q.Fullness + 1
+		}
+		return q.Fullness
+	})
+}
+
+// A repairRow sums the unfinished moves of a volume.
+type repairRow struct {
+	Volume          string
+	Moving, Waiting int
+	Done, Total     uint64 // bytes
+	Rate            float64
+	ETA             time.Duration
+	Obstacle        string
+}
+
+func repairTable(list []api.VolumeRepair) table[repairRow] {
+	var rows []repairRow
+	for _, v := range list {
+		r := repairRow{Volume: v.Volume, Moving: len(v.Status.Moves), Waiting: len(v.Status.Waits), ETA: v.Status.ETA(), Obstacle: v.Error}
+		for _, m := range v.Status.Moves {
+			r.Done += m.Bytes
+			r.Total += m.AllBytes
+			r.Rate += m.Rate
+		}
+		for _, w := range v.Status.Waits {
+			r.Total += w.Bytes
+			r.Obstacle = cmp.Or(r.Obstacle, w.Why)
+		}
+		if r.Moving+r.Waiting > 0 || r.Obstacle != "" {
+			rows = append(rows, r)
+		}
+	}
+	return ranked(rows, func(r repairRow) uint64 { return r.Total })
+}

@@ -1,0 +1,257 @@
+package backend
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
+	"github.com/hawserfs/hawser/vfs/tier"
+)
+
+var _ api.Backups = (*Backend)(nil)
+
+const (
+	maxBackupLocation = 800 // bytes; an S3 key has at most 1024
+	maxBackupList     = 10000
+)
+
+func (b *Backend) backupStores() backup.Stores {
+	return backup.Stores{Node: b.cfg.Member.Self(), Cluster: b.cfg.Member.Obituary().Cluster, Remote: b.cfg.Remotes.Open, Directories: b.cfg.Conf.Backup.Directories}
+}
+
+// backupLocation resolves a location, if the feature level allows backups.
+func (b *Backend) backupLocation(ctx context.Context, name string) (l backup.Location, err error) {
+	switch _, err = b.cfg.Member.RegistryAt(ctx); {
+	case err != nil:
+		return l, err
+	case b.cfg.Member.Level() < cluster.Level5:
+		return l, cluster.EINVAL.Errorf("backups need feature level %d: upgrade every node, then run `hawser upgrade finish`", cluster.Level5)
+	case len(name) > maxBackupLocation || strings.ContainsFunc(name, unicode.IsControl) || strings.ContainsRune(name, unicode.ReplacementChar):
+		return l, cluster.EINVAL.Errorf("a backup location must be printable UTF-8 of up to %d bytes", maxBackupLocation)
+	case path.IsAbs(name):
+		return backup.Location{Name: path.Clean(name), Path: path.Clean(name)}, nil
+	case !strings.Contains(name, ":"):
+		return l, cluster.EINVAL.Errorf("invalid backup location %q: use s3://BUCKET/PREFIX, REMOTE:PREFIX or an absolute directory", name)
+	}
+	r, prefix, err := b.cfg.Remotes.Resolve(name)
+	if err == nil && strings.HasPrefix(prefix, tier.Root) {
+		err = cluster.EINVAL.Errorf("the prefix %s is reserved for the cold tier: choose another", tier.Root)
+	}
+	return backup.Location{Name: r.Name + ":" + strings.TrimSuffix(prefix, "/"), Remote: r.ID, Path: prefix}, err
+}
+
+func (b *Backend) backupRepository(ctx context.Context, location string) (*backup.Repository, error) {
+	l, err := b.backupLocation(ctx, location)
+	if err != nil {
+		return nil, err
+	}
+	return b.backupStores().Open(ctx, l)
+}
+
+func (b *Backend) backupVolume(ctx context.Context, name string) (*member.Volume, error) {
+	if _, rest := splitVolume(name); rest != "" {
+		return nil, cluster.EINVAL.Errorf("%q is not a volume: a backup covers a whole volume, such as /main", name)
+	}
+	v, _, err := b.Lookup(ctx, name)
+	return v, err
+}
+
+// BackupJobs implements api.Backups.
+func (b *Backend) BackupJobs(ctx context.Context, name string) ([]api.BackupJob, error) {
+	list := []api.BackupJob{}
+	if name != "" {
+		v, err := b.backupVolume(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		return append(list, backup.Statuses(v)...), nil
+	}
+	if !b.cfg.Member.Member() {
+		return nil, member.ErrNotMember
+	}
+	for _, v := range b.cfg.Member.Volumes() {
+		if err := v.Sync(ctx); err != nil {
+			return nil, err
+		}
+		list = append(list, backup.Statuses(v)...)
+	}
+	return list, nil
+}
+
+// BackupLocation implements api.Backups.
+func (b *Backend) BackupLocation(ctx context.Context, location string) (string, error) {
+	l, err := b.backupLocation(ctx, location)
+	if err != nil {
+		return "", err
+	}
+	return l.Name, b.backupStores().Check(l)
+}
+
+// ListBackups implements api.Backups.
+func (b *Backend) ListBackups(ctx context.Context, location string, limit int) (list api.BackupList, _ error) {
+	if limit < 1 || limit > maxBackupList {
+		return list, cluster.EINVAL.Errorf("the limit must be between 1 and %d", maxBackupList)
+	}
+	r, err := b.backupRepository(ctx, location)
+	if err == nil {
+		list.Backups, list.Total, err = r.List(ctx, limit)
+	}
+	return list, err
+}
+
+// ExpiredBackups implements api.Backups.
+func (b *Backend) ExpiredBackups(ctx context.Context, location string, keep backup.Retention) ([]uint64, error) {
+	r, err := b.backupRepository(ctx, location)
+	if errors.Is(err, cluster.ENOENT) {
+		return []uint64{}, nil
+	} else if err != nil {
+		return nil, err
+	}
+	return r.Expired(ctx, keep)
+}
+
+// CreateBackup implements api.Backups.
+func (b *Backend) CreateBackup(ctx context.Context, req api.CreateBackupRequest) (job api.BackupJob, _ error) {
+	change := func(o *backup.Options) {
+		o.Rate, o.Every = *cmp.Or(req.Rate, &o.Rate), *cmp.Or(req.Every, &o.Every)
+		o.Keep, o.Within = *cmp.Or(req.Keep, &o.Keep), *cmp.Or(req.KeepWithin, &o.Within)
+	}
+	var requested backup.Options
+	change(&requested)
+	v, volumeErr := b.backupVolume(ctx, req.Volume)
+	l, err := b.backupLocation(ctx, req.Location)
+	if err = cmp.Or(requested.Check(), volumeErr, err); err != nil {
+		return job, err
+	}
+	when := backup.Now
+	if req.Full {
+		when = backup.NowFull
+	} else if req.IfDue {
+		when = backup.OnSchedule
+	}
+	return b.backupStores().Create(ctx, v, l, when, change)
+}
+
+// checkedRepository opens the repository of a request whose options and backup are valid.
+func (b *Backend) checkedRepository(ctx context.Context, req api.BackupRequest) (*backup.Repository, error) {
+	r, err := b.backupRepository(ctx, req.Location)
+	if err = cmp.Or(req.Check(), err); err != nil {
+		return nil, err
+	}
+	return r, r.Check(ctx, req.Backup)
+}
+
+// RestoreBackup implements api.Backups.
+func (b *Backend) RestoreBackup(ctx context.Context, req api.BackupRequest) (job api.BackupJob, _ error) {
+	r, err := b.checkedRepository(ctx, req)
+	if err != nil {
+		return job, err
+	}
+	v, err := b.backupVolume(ctx, req.Volume)
+	if errors.Is(err, cluster.ENOENT) {
+		name, _ := splitVolume(req.Volume)
+		if _, err = b.CreateVolume(ctx, name, api.Class{}); err == nil {
+			v, err = b.backupVolume(ctx, name)
+		}
+	}
+	if err != nil {
+		return job, err
+	}
+	return r.Restore(ctx, v, req.Options)
+}
+
+// VerifyBackups implements api.Backups.
+func (b *Backend) VerifyBackups(ctx context.Context, req api.BackupRequest) (api.BackupJob, error) {
+	return b.maintainBackups(ctx, backup.TypeVerify, req)
+}
+
+// PruneBackups implements api.Backups.
+func (b *Backend) PruneBackups(ctx context.Context, req api.BackupRequest) (api.BackupJob, error) {
+	return b.maintainBackups(ctx, backup.TypePrune, req)
+}
+
+// maintainBackups records a job in the oldest volume, because the repository's own may be elsewhere.
+func (b *Backend) maintainBackups(ctx context.Context, jobType string, req api.BackupRequest) (job api.BackupJob, _ error) {
+	r, err := b.checkedRepository(ctx, req)
+	if err != nil {
+		return job, err
+	}
+	volumes := b.cfg.Member.Volumes()
+	if len(volumes) == 0 {
+		return job, cluster.EINVAL.Errorf("the job needs a volume to record its progress: run `hawser volume create`")
+	}
+	v := slices.MinFunc(volumes, func(a, b *member.Volume) int { return cmp.Compare(a.Info.ID, b.Info.ID) })
+	if err := v.Sync(ctx); err != nil {
+		return job, err
+	}
+	return r.Maintain(ctx, v, jobType, req.Options)
+}
+
+// PromoteVolume implements api.Backups.
+func (b *Backend) PromoteVolume(ctx context.Context, req api.PromoteRequest) (api.BackupJob, error) {
+	v, err := b.backupVolume(ctx, req.Volume)
+	if err != nil {
+		return api.BackupJob{}, err
+	}
+	return b.backupStores().Promote(ctx, v, req.Now)
+}
+
+// CancelBackup implements api.Backups.
+func (b *Backend) CancelBackup(ctx context.Context, req api.CancelBackupRequest) ([]api.BackupJob, error) {
+	list, err := b.BackupJobs(ctx, "")
+	if err != nil {
+		return nil, err
+	}
+	if l, err := b.backupLocation(ctx, req.Location); err == nil { // its remote may be gone
+		req.Location = l.Name
+	}
+	list = slices.DeleteFunc(list, func(j api.BackupJob) bool {
+		return j.Location != req.Location || j.Type == backup.TypeRestore || j.Type != cmp.Or(req.Type, j.Type)
+	})
+	if len(list) == 0 {
+		return nil, cluster.ENOENT.Errorf("%q has no matching backup, verify or prune job: see `hawser backup status`; to end a restore, promote or delete its volume", req.Location)
+	}
+	for _, j := range list {
+		v, err := b.backupVolume(ctx, j.Volume)
+		if err == nil {
+			err = backup.Cancel(ctx, v, j, req.Forget)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return list, nil
+}
+
+// addBackupStatus adds the jobs that are unfinished or have a lag.
+func (b *Backend) addBackupStatus(s *api.Status) {
+	for _, v := range b.cfg.Member.Volumes() {
+		for _, j := range backup.Statuses(v) {
+			if j.State != backup.Done || j.Lag > 0 {
+				s.Backups = append(s.Backups, j)
+			}
+			if problem := j.LagProblem(); problem != "" {
+				s.Cluster.Problems = append(s.Cluster.Problems, problem)
+			}
+		}
+	}
+}
+
+// backupUsers describes the jobs of a volume that still need a remote.
+func backupUsers(v *member.Volume, id cluster.RemoteID) (users []string) {
+	for _, j := range backup.Statuses(v) {
+		if j.Remote == id && !j.Ended() {
+			users = append(users, fmt.Sprintf("the %s job of volume %s for %q", j.Type, j.Volume, j.Location))
+		}
+	}
+	return users
+}

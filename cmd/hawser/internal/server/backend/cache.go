@@ -1,0 +1,131 @@
+package backend
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/warm"
+)
+
+const cacheStatusTimeout = 3 * time.Second
+
+// Caches implements api.Caching.
+func (b *Backend) Caches(ctx context.Context) ([]api.NodeCache, error) {
+	run, err := b.newCacheRun(nil)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, cacheStatusTimeout)
+	defer cancel()
+	run.call(ctx, warm.Request{Op: warm.Status}, warm.Counts{})
+	list := make([]api.NodeCache, len(run.results))
+	for i, r := range run.results {
+		list[i] = r.NodeCache
+	}
+	return list, nil
+}
+
+// Warm implements api.Caching. A node that fails does not stop the others.
+func (b *Backend) Warm(ctx context.Context, req api.WarmRequest, progress func(api.WarmResult)) ([]api.WarmResult, error) {
+	run, err := b.newCacheRun(req.Nodes)
+	q := warm.Request{Op: warm.Load, PinFor: req.TTL}
+	switch {
+	case err != nil:
+		return nil, err
+	case len(run.nodes) == 0:
+		return nil, cluster.ENOENT.Errorf("no node has the nfs role")
+	case req.TTL != 0 && req.TTL < time.Second:
+		return nil, cluster.EINVAL.Errorf("the TTL is %v: must be at least 1s", req.TTL)
+	case req.Unpin && (req.Pin || req.TTL != 0):
+		return nil, cluster.EINVAL.Errorf("cannot both pin and unpin")
+	case req.Unpin && req.Path == "":
+		run.call(ctx, warm.Request{Op: warm.UnpinAll}, warm.Counts{})
+		return run.results, nil
+	case req.Unpin:
+		q.Op = warm.Unpin
+	case req.Pin && req.TTL == 0:
+		q.PinFor = warm.Forever
+	}
+	tree, err := b.lookupVersion(ctx, req.Path)
+	if err != nil {
+		return nil, err
+	}
+	q.Volume = tree.volume.Info.ID
+	reported, active := time.Now(), true
+	err = warm.Walk(ctx, tree.view, tree.root, func(frames []warm.Frame, counts warm.Counts) error {
+		if err := tree.check(); err != nil {
+			return err
+		}
+		q.Frames = frames
+		if active = run.call(ctx, q, counts); !active {
+			return context.Canceled
+		}
+		if time.Since(reported) >= progressEvery {
+			reported = time.Now()
+			for _, r := range run.results {
+				progress(r)
+			}
+		}
+		return nil
+	})
+	if !active {
+		err = ctx.Err() // the results have the nodes' errors
+	}
+	return run.results, err
+}
+
+// A cacheRun sends the same requests to several nodes.
+type cacheRun struct {
+	service *warm.Service
+	nodes   []registry.Node
+	results []api.WarmResult // parallel to nodes
+}
+
+// newCacheRun selects the named nodes, or all with the nfs role.
+func (b *Backend) newCacheRun(names []string) (*cacheRun, error) {
+	if !b.cfg.Member.Member() {
+		return nil, member.ErrNotMember
+	}
+	r, err := b.cfg.Member.Registry()
+	if err != nil {
+		return nil, err
+	}
+	run := &cacheRun{service: b.cfg.Caches}
+	for _, n := range r.Nodes() {
+		if n.Roles.Has(registry.RoleNFS) && n.State != registry.NodeRemoved && (len(names) == 0 || slices.Contains(names, string(n.ID))) {
+			run.nodes = append(run.nodes, n)
+			run.results = append(run.results, api.WarmResult{NodeCache: api.NodeCache{Node: n.ID}})
+		}
+	}
+	for _, name := range names {
+		if !slices.ContainsFunc(run.nodes, func(n registry.Node) bool { return string(n.ID) == name }) {
+			return nil, cluster.ENOENT.Errorf("there is no node %q with the nfs role: see `hawser status`", name)
+		}
+	}
+	return run, nil
+}
+
+// call sends q to the nodes that have not failed, and reports whether any remain.
+func (run *cacheRun) call(ctx context.Context, q warm.Request, done warm.Counts) bool {
+	var wg sync.WaitGroup
+	for i, node := range run.nodes {
+		if r := &run.results[i]; r.Error == "" {
+			wg.Go(func() {
+				var err error
+				if r.Tiers, err = run.service.Call(ctx, node, q); err != nil {
+					r.Error = err.Error()
+				} else {
+					r.Counts = done
+				}
+			})
+		}
+	}
+	wg.Wait()
+	return slices.ContainsFunc(run.results, func(r api.WarmResult) bool { return r.Error == "" })
+}

@@ -1,0 +1,105 @@
+package backend
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+)
+
+// DeleteVolume implements api.Deleting.
+func (b *Backend) DeleteVolume(ctx context.Context, req api.VolumeRequest) (api.Volume, error) {
+	r, err := b.cfg.Member.RegistryAt(ctx)
+	if err != nil {
+		return api.Volume{}, err
+	}
+	v, err := pickVolume(r.Volumes(), req.Volume, registry.VolumeLive)
+	if errors.Is(err, cluster.ENOENT) {
+		deleted, err2 := pickVolume(r.Volumes(), req.Volume, registry.VolumeDeleted)
+		switch {
+		case req.Now && !errors.Is(err2, cluster.ENOENT):
+			v, err = deleted, err2
+		case err2 == nil:
+			err = cluster.ENOENT.Errorf("volume %s is already deleted; use --now to purge its data", req.Volume)
+		}
+	}
+	if err != nil {
+		return api.Volume{}, err
+	}
+	if v.State == registry.VolumeLive {
+		if v, err = b.cfg.Member.DeleteVolume(ctx, v.ID, b.cfg.Conf.Volumes.Keep); err != nil {
+			return api.Volume{}, err
+		}
+	}
+	if req.Now {
+		if v, err = b.cfg.Member.PurgeVolume(ctx, v.ID); err != nil {
+			return describeRecord(&v), err
+		}
+	}
+	return describeRecord(&v), nil
+}
+
+// UndeleteVolume implements api.Deleting.
+func (b *Backend) UndeleteVolume(ctx context.Context, req api.VolumeRequest) (api.Volume, error) {
+	r, err := b.cfg.Member.RegistryAt(ctx)
+	if err != nil {
+		return api.Volume{}, err
+	}
+	v, err := pickVolume(r.Volumes(), req.Volume, registry.VolumeDeleted)
+	if err != nil {
+		if _, purged := pickVolume(r.Volumes(), req.Volume, registry.VolumePurged); !errors.Is(purged, cluster.ENOENT) {
+			err = cluster.ENOENT.Errorf("volume %s is purged and cannot be restored", req.Volume)
+		}
+		return api.Volume{}, err
+	}
+	if v, err = b.cfg.Member.UndeleteVolume(ctx, v.ID, req.As); err != nil {
+		return api.Volume{}, err
+	}
+	return describeRecord(&v), nil
+}
+
+// pickVolume returns the volume in a state that has a name, or else a number.
+func pickVolume(all []registry.Volume, word string, state registry.VolumeState) (v registry.Volume, err error) {
+	var named, numbered []registry.Volume
+	for _, v := range all {
+		switch {
+		case v.State != state:
+		case v.Name == word:
+			named = append(named, v)
+		case strconv.FormatUint(uint64(v.ID), 10) == word:
+			numbered = append(numbered, v)
+		}
+	}
+	if len(named) == 0 {
+		named = numbered
+	}
+	switch len(named) {
+	case 0:
+		return v, cluster.ENOENT.Errorf("there is no %s volume %s: `hawser volume list` lists them", state, word)
+	case 1:
+		return named[0], nil
+	}
+	var which []string
+	for _, v := range named {
+		which = append(which, fmt.Sprintf("%d (%s since %s)", v.ID, state, timeOf(v.Since).Format(time.RFC3339)))
+	}
+	return v, cluster.EINVAL.Errorf("%d %s volumes are named %s: select one by its id: %s", len(named), state, word, strings.Join(which, ", "))
+}
+
+func timeOf(t cluster.Time) time.Time { return time.Unix(0, int64(t)).UTC() }
+
+// describeRecord converts a registry record for the admin API.
+func describeRecord(v *registry.Volume) api.Volume {
+	out := api.Volume{Name: v.Name, ID: uint32(v.ID), Consistency: v.Class.Consistency.String(), Copies: v.Class.Copies, MinCopies: v.Class.MinCopies, State: v.State.String()}
+	if v.State == registry.VolumeDeleted {
+		until := timeOf(v.Until)
+		out.Until = &until
+	}
+	return out
+}

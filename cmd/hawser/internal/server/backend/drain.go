@@ -1,0 +1,216 @@
+package backend
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/replication"
+)
+
+// RepairStatus implements api.Backend.
+func (b *Backend) RepairStatus(ctx context.Context) ([]api.VolumeRepair, error) {
+	if !b.cfg.Member.Member() {
+		return nil, member.ErrNotMember
+	}
+	list := []api.VolumeRepair{}
+	for _, v := range b.cfg.Member.Volumes() {
+		x := api.VolumeRepair{Volume: v.Name()}
+		x.Leader, _ = v.Group.Leader()
+		a, err := b.cfg.Jobs.Repairs.Ask(ctx, v, jobs.QueryStatus)
+		if err != nil {
+			x.Error = err.Error()
+		}
+		x.Status = a.Status
+		list = append(list, x)
+	}
+	return list, nil
+}
+
+// Rebalance implements api.Backend.
+func (b *Backend) Rebalance(ctx context.Context, req api.RebalanceRequest) ([]api.VolumeMoves, error) {
+	if !b.cfg.Member.Member() {
+		return nil, member.ErrNotMember
+	}
+	list := []api.VolumeMoves{}
+	if req.Stop {
+		return list, b.cfg.Member.Rebalance(ctx, 0)
+	}
+	for _, v := range b.cfg.Member.Volumes() {
+		a, err := b.cfg.Jobs.Repairs.Ask(ctx, v, jobs.QueryPreview)
+		if err != nil {
+			return nil, err
+		}
+		list = append(list, api.VolumeMoves{Volume: v.Name(), Moves: a.Preview})
+	}
+	if req.DryRun {
+		return list, nil
+	}
+	return list, b.cfg.Member.Rebalance(ctx, rebalanceFor)
+}
+
+// rebalanceFor is how long the stores are evened out, at most.
+const rebalanceFor = 7 * 24 * time.Hour
+
+// openWait is how long a safety check waits for this node to open every volume.
+const openWait = 15 * time.Second
+
+// clusterState takes a current snapshot.
+func (b *Backend) clusterState(ctx context.Context) (*clusterState, error) {
+	if _, err := b.cfg.Member.RegistryAt(ctx); err != nil {
+		return nil, err
+	}
+	// A volume that is not open yet would seem to need no store.
+	opening, cancel := context.WithTimeout(ctx, openWait)
+	defer cancel()
+	if err := b.cfg.Member.Ready(opening); err != nil {
+		return nil, err
+	}
+	views, ok := b.cfg.Member.StoreViews(b.cfg.Conf.Repair.After)
+	if !ok {
+		return nil, cluster.EAGAIN.Errorf("the health of the other nodes is not known yet; retry shortly")
+	}
+	p := &clusterState{stores: map[cluster.StoreID]member.StoreView{}}
+	for _, v := range views {
+		p.stores[v.ID] = v
+	}
+	for _, v := range b.cfg.Member.Volumes() {
+		if err := v.Sync(ctx); err != nil {
+			return nil, fmt.Errorf("volume %s: %w", v.Name(), err)
+		}
+		view := v.View()
+		for _, s := range view.ReplicaSets() {
+			if view.HasBlobs(s.ID) {
+				p.sets = append(p.sets, usedSet{v.Name(), s.ID, s.Members, s.Code.Takes()})
+			}
+		}
+	}
+	p.status = b.cfg.Member.Status()
+	return p, nil
+}
+
+func (p *clusterState) node(name string) (member.NodeStatus, error) {
+	for _, x := range p.status.Nodes {
+		if string(x.ID) == name {
+			return x, nil
+		}
+	}
+	return member.NodeStatus{}, cluster.ENOENT.Errorf("there is no node %q: `hawser status` lists them", name)
+}
+
+// SafeToStop implements api.Backend.
+func (b *Backend) SafeToStop(ctx context.Context, name string) (api.Consequences, error) {
+	p, err := b.clusterState(ctx)
+	if err != nil {
+		return api.Consequences{}, err
+	}
+	node, err := p.node(name)
+	if err != nil {
+		return api.Consequences{}, err
+	}
+	blocked, err := replication.BlockedByStop(ctx, b.cfg.Jobs.Repairs.Volumes(), replication.OnNode(node.ID))
+	return api.Consequences{Reasons: append(p.without(node.ID), blocked...)}, err
+}
+
+// mayDrain refuses a drain that would leave too few stores for min_copies.
+func (b *Backend) mayDrain(ctx context.Context, drained replication.Selector) error {
+	blocked, err := replication.BlockedByRemoval(ctx, b.cfg.Jobs.Repairs.Volumes(), drained)
+	if err == nil && len(blocked) > 0 {
+		err = cluster.EINVAL.Errorf("refused: %s. Add a node or a disk, or lower min_copies with `hawser class set --convert`", strings.Join(blocked, "; "))
+	}
+	return err
+}
+
+// DrainNode implements api.Backend.
+func (b *Backend) DrainNode(ctx context.Context, req api.NodeRequest) error {
+	if !req.Undo {
+		if err := b.mayDrain(ctx, replication.OnNode(cluster.NodeID(req.Node))); err != nil {
+			return err
+		}
+	}
+	return b.cfg.Member.DrainNode(ctx, cluster.NodeID(req.Node), !req.Undo)
+}
+
+// RemoveNode implements api.Backend.
+func (b *Backend) RemoveNode(ctx context.Context, req api.NodeRequest) (c api.Consequences, err error) {
+	p, err := b.clusterState(ctx)
+	if err != nil && !req.Force {
+		return c, err
+	}
+	if err == nil {
+		node, err := p.node(req.Node)
+		if err != nil {
+			return c, err
+		}
+		blocked, err := replication.BlockedByRemoval(ctx, b.cfg.Jobs.Repairs.Volumes(), replication.OnNode(node.ID))
+		if err != nil {
+			return c, err
+		}
+		c.Reasons = append(p.without(node.ID), blocked...)
+		if node.State == "up" {
+			// A dead one's copies are made anew sooner if it is removed.
+			c.Reasons = append(c.Reasons, p.copiesOn(func(id cluster.StoreID) bool { return p.stores[id].Node == node.ID })...)
+		}
+	}
+	if err := refused(c, req.Force, "hawser node drain "+req.Node); err != nil {
+		return c, err
+	}
+	return c, b.cfg.Member.RemoveNode(ctx, cluster.NodeID(req.Node))
+}
+
+// DrainDisk implements api.Backend.
+func (b *Backend) DrainDisk(ctx context.Context, req api.DiskRequest) error {
+	if !req.Undo {
+		if err := b.mayDrain(ctx, replication.Store(req.Store)); err != nil {
+			return err
+		}
+	}
+	return b.cfg.Member.DrainStore(ctx, req.Store, !req.Undo)
+}
+
+// DiskNeeded implements api.Backend.
+func (b *Backend) DiskNeeded(ctx context.Context, req api.DiskRequest) (c api.Consequences, err error) {
+	p, err := b.clusterState(ctx)
+	if err != nil {
+		return c, err
+	}
+	if _, known := p.stores[req.Store]; !known {
+		return c, cluster.ENOENT.Errorf("there is no store %d: `hawser status` lists them", req.Store)
+	}
+	it := func(id cluster.StoreID) bool { return id == req.Store }
+	blocked, err := replication.BlockedByRemoval(ctx, b.cfg.Jobs.Repairs.Volumes(), replication.Store(req.Store))
+	if err != nil {
+		return c, err
+	}
+	c.Reasons = append(p.unreadable(it), blocked...)
+	if p.stores[req.Store].Up {
+		c.Reasons = append(c.Reasons, p.copiesOn(it)...)
+	}
+	return c, nil
+}
+
+// RemoveDisk implements api.Backend.
+func (b *Backend) RemoveDisk(ctx context.Context, req api.DiskRequest) (api.Consequences, error) {
+	c, err := b.DiskNeeded(ctx, req)
+	if err != nil {
+		return c, err
+	}
+	if err := refused(c, req.Force, fmt.Sprint("hawser disk drain ", req.Store)); err != nil {
+		return c, err
+	}
+	return c, b.cfg.Member.RemoveStore(ctx, req.Store)
+}
+
+// refused returns an error if a removal has consequences and is not forced.
+func refused(c api.Consequences, force bool, first string) error {
+	if len(c.Reasons) == 0 || force {
+		return nil
+	}
+	return cluster.ENOTEMPTY.Errorf("refused: %s. Drain it first (`%s`, then `hawser repair status` until it is done), or override with --force",
+		strings.Join(c.Reasons, "; "), first)
+}

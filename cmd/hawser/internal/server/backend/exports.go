@@ -1,0 +1,238 @@
+package backend
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/internal/bytename"
+	"github.com/hawserfs/hawser/internal/exports"
+)
+
+var _ api.Exporting = (*Backend)(nil)
+
+// exportLookupTimeout bounds the path and name lookups of a report.
+const exportLookupTimeout = 20 * time.Second
+
+func (b *Backend) addExportStatus(s *api.Status) {
+	store := b.cfg.Member.Exports()
+	if err := store.Refresh(); err == nil {
+		s.Notices = append(s.Notices, exportNotices(store.Table())...)
+	} else if s.Cluster.Member {
+		s.Cluster.Problems = append(s.Cluster.Problems, err.Error())
+	}
+}
+
+// exportNotices warns of a table that admits every host, or none.
+func exportNotices(t *exports.Table) []string {
+	switch {
+	case t.IsOpen():
+		return []string{"the export / is open: any host that reaches the NFS port is root on every volume; add your own exports with `hawser export add`, then run `hawser export remove /`"}
+	case len(t.Exports) == 0:
+		return []string{"nothing is exported: admit clients with `hawser export add`"}
+	}
+	return nil
+}
+
+func describeExport(e exports.Export) api.Export {
+	return api.Export{Path: e.Path, Clients: exports.Texts(e.Rules)}
+}
+
+// exportDir returns the directory at a clean path. It follows no symbolic links.
+func (b *Backend) exportDir(ctx context.Context, name string) (exports.Dir, error) {
+	if name == "/" {
+		return exports.Root, nil
+	}
+	v, a, err := b.Lookup(ctx, name)
+	if err != nil {
+		return exports.Dir{}, err
+	}
+	if a.Type != cluster.TypeDirectory {
+		return exports.Dir{}, cluster.ENOTDIR.Errorf("%s is not a directory", name)
+	}
+	return exports.Dir{Volume: v.Info.ID, Ino: a.Ino, Gen: a.Gen}, nil
+}
+
+// Exports implements api.Exporting.
+func (b *Backend) Exports(ctx context.Context) ([]api.Export, error) {
+	ctx, cancel := context.WithTimeout(ctx, exportLookupTimeout)
+	defer cancel()
+	t, err := b.cfg.Member.Exports().Latest(ctx)
+	if err != nil {
+		return nil, err
+	}
+	list := make([]api.Export, len(t.Exports))
+	for i, e := range t.Exports {
+		list[i] = describeExport(e)
+		list[i].Notice = t.NestingNotice(e)
+		if dir, err := b.exportDir(ctx, e.Path); err != nil && !errors.Is(err, cluster.ENOENT) && !errors.Is(err, cluster.ENOTDIR) {
+			list[i].Problem = "failed to check the path: " + bytename.Escape(err.Error())
+		} else if dir != e.Dir {
+			list[i].Problem = "the exported directory was moved or deleted: set or remove this export"
+		}
+	}
+	return list, nil
+}
+
+// ChangeExports implements api.Exporting.
+func (b *Backend) ChangeExports(ctx context.Context, req api.ExportRequest) (api.ExportChange, error) {
+	if req.Exports == nil || !slices.Contains([]api.ExportAction{api.ExportAdd, api.ExportSet, api.ExportRemove, api.ExportApply}, req.Action) {
+		return api.ExportChange{}, cluster.EINVAL.Errorf("the request needs a list of exports and the action add, set, remove or apply")
+	}
+	for {
+		// After a concurrent change, start again from its result.
+		if change, err := b.changeExports(ctx, req); !errors.Is(err, cluster.ECONFLICT) {
+			return change, err
+		}
+	}
+}
+
+func (b *Backend) changeExports(ctx context.Context, req api.ExportRequest) (change api.ExportChange, _ error) {
+	store := b.cfg.Member.Exports()
+	old, err := store.Latest(ctx)
+	if err != nil {
+		return change, err
+	}
+	next := &exports.Table{Version: old.Version + 1}
+	if req.Action != api.ExportApply {
+		next.Exports = old.Exports
+	}
+	for _, e := range req.Exports {
+		where := ""
+		if e.Line > 0 {
+			where = fmt.Sprintf("line %d: ", e.Line)
+		}
+		notices, err := b.editExport(ctx, next, req.Action, e)
+		if err != nil {
+			return change, fmt.Errorf("%s%w", where, err)
+		}
+		for _, notice := range notices {
+			change.Notices = append(change.Notices, where+exports.QuotePath(e.Path)+": "+notice)
+		}
+	}
+	change.Removed, change.Added, change.DryRun = exportsOnlyIn(old, next), exportsOnlyIn(next, old), req.DryRun
+	change.Notices = slices.Concat(change.Notices, reboundNotices(old, next), nestingNotices(next), exportNotices(next))
+	if req.DryRun {
+		return change, store.Validate(next)
+	}
+	// Commit even an unchanged table: an interrupted command may not have waited for the nodes.
+	change.Unconfirmed, err = store.Commit(ctx, next)
+	return change, err
+}
+
+// editExport applies one export of a request to a table that is not published yet.
+func (b *Backend) editExport(ctx context.Context, t *exports.Table, action api.ExportAction, e api.Export) (notices []string, err error) {
+	if e.Path, err = exports.CleanPath(e.Path); err != nil {
+		return nil, cluster.EINVAL.Errorf("%w", err)
+	}
+	if action == api.ExportRemove {
+		t.Exports, err = t.Remove(e.Path, e.Clients)
+		return nil, err
+	}
+	entry, err := exports.ParseEntry(e.Path, e.Clients)
+	if err != nil {
+		return nil, cluster.EINVAL.Errorf("%w", err)
+	}
+	dir, err := b.exportDir(ctx, e.Path)
+	if err != nil {
+		return nil, err
+	}
+	edit := t.Add
+	if action == api.ExportSet {
+		edit = t.Set
+	}
+	t.Exports, err = edit(exports.Export{Path: e.Path, Dir: dir, Rules: entry.Rules})
+	return optionNotices(&entry), err
+}
+
+func optionNotices(e *exports.Entry) (notices []string) {
+	ignored := e.Ignored()
+	if len(ignored) > 0 {
+		notices = append(notices, "these options have no effect: "+strings.Join(ignored, ", "))
+	}
+	if e.Path != "/" && (slices.Contains(ignored, "fsid=0") || slices.Contains(ignored, "fsid=root")) {
+		notices = append(notices, "fsid does not make this the NFSv4 root: clients mount it by its full path")
+	}
+	return notices
+}
+
+func reboundNotices(old, next *exports.Table) (notices []string) {
+	for _, e := range next.Exports {
+		if o, ok := old.Find(e.Path); ok && o.Dir != e.Dir {
+			notices = append(notices, exports.QuotePath(e.Path)+": this is a different directory than was exported before")
+		}
+	}
+	return notices
+}
+
+func nestingNotices(t *exports.Table) (notices []string) {
+	for _, e := range t.Exports {
+		if notice := t.NestingNotice(e); notice != "" {
+			notices = append(notices, exports.QuotePath(e.Path)+": "+notice)
+		}
+	}
+	return notices
+}
+
+// exportsOnlyIn returns the exports of t that other lacks or has in a different form.
+func exportsOnlyIn(t, other *exports.Table) []api.Export {
+	list := []api.Export{}
+	for _, e := range t.Exports {
+		if o, _ := other.Find(e.Path); o.Dir != e.Dir || !slices.Equal(exports.Texts(o.Rules), exports.Texts(e.Rules)) {
+			list = append(list, describeExport(e))
+		}
+	}
+	return list
+}
+
+// CheckExport implements api.Exporting.
+func (b *Backend) CheckExport(ctx context.Context, client, name string) (list []api.ExportDecision, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, exportLookupTimeout)
+	defer cancel()
+	t, err := b.cfg.Member.Exports().Latest(ctx)
+	if err != nil {
+		return nil, err
+	}
+	dirs, err := b.enclosingDirs(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	addrs, err := b.cfg.Exports.Resolve(ctx, client)
+	if err != nil {
+		return nil, cluster.EINVAL.Errorf("%w", err)
+	}
+	for _, addr := range addrs {
+		x := b.cfg.Exports.Explain(ctx, t, addr, dirs)
+		d := api.ExportDecision{Address: addr, Steps: x.Steps}
+		if x.Export != nil {
+			d.Export, d.Undecided = bytename.Escape(x.Export.Path), x.Rule == nil
+		}
+		if x.Rule != nil {
+			d.Allowed, d.Rule, d.Options = true, x.Rule.String(), x.Rule.Options.String()
+			d.Notice = t.NestingNotice(exports.Export{Path: x.Export.Path, Dir: x.Export.Dir, Rules: []exports.Rule{*x.Rule}})
+		}
+		list = append(list, d)
+	}
+	return list, nil
+}
+
+// enclosingDirs returns the directories of a path, from the innermost to the root.
+func (b *Backend) enclosingDirs(ctx context.Context, name string) (dirs []exports.Dir, err error) {
+	if name, err = exports.CleanPath(name); err != nil {
+		return nil, cluster.EINVAL.Errorf("%w", err)
+	}
+	for ; name != "/"; name = path.Dir(name) {
+		if dir, err := b.exportDir(ctx, name); err == nil {
+			dirs = append(dirs, dir)
+		} else if !errors.Is(err, cluster.ENOTDIR) {
+			return nil, err
+		}
+	}
+	return append(dirs, exports.Root), nil
+}

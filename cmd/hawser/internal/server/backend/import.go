@@ -1,0 +1,81 @@
+package backend
+
+import (
+	"context"
+	"fmt"
+	"path"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/importer"
+	"github.com/hawserfs/hawser/internal/bytename"
+)
+
+var _ api.Importing = (*Backend)(nil)
+
+// BeginImport implements api.Importing.
+func (b *Backend) BeginImport(ctx context.Context, req api.ImportRequest) (api.Dataset, error) {
+	name := path.Clean("/" + req.Exact())
+	if err := b.beginImport(ctx, name, req); err != nil {
+		return api.Dataset{}, fmt.Errorf("cannot import to %q: %w", name, err)
+	}
+	return b.Dataset(ctx, name)
+}
+
+func (b *Backend) beginImport(ctx context.Context, name string, req api.ImportRequest) error {
+	vol, rest := splitVolume(name)
+	v, _, err := b.Lookup(ctx, "/"+vol)
+	if err != nil {
+		return err
+	}
+	r, prefix, err := b.cfg.Remotes.Resolve(req.Source) // a remote implies cluster.Level5
+	if err != nil {
+		return err
+	}
+	spec := importer.Spec{Remote: r.ID, Prefix: prefix, URL: r.URL() + prefix, Path: bytename.Escape(name), Copy: req.Copy, Verify: req.Verify}
+	if len(spec.Path) > volume.MaxSealPath {
+		return cluster.EINVAL.Errorf("the path of a dataset is limited to %d bytes", volume.MaxSealPath)
+	}
+	if err := b.checkImportSource(ctx, spec); err != nil {
+		return err
+	}
+	if spec.Root, err = importer.MakeRoot(ctx, v, rest); err != nil {
+		return err
+	}
+	return importer.Begin(ctx, v, spec, req.Refresh)
+}
+
+func (b *Backend) checkImportSource(ctx context.Context, spec importer.Spec) error {
+	store, err := b.cfg.Remotes.Open(spec.Remote)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, remoteTestTimeout)
+	defer cancel()
+	return importer.CheckSource(ctx, store, spec)
+}
+
+// CancelImport implements api.Importing.
+func (b *Backend) CancelImport(ctx context.Context, name api.FilePath) (api.Dataset, error) {
+	v, a, err := b.Lookup(ctx, name.Exact())
+	if err == nil {
+		err = importer.Cancel(ctx, v, a.Ino)
+	}
+	if err != nil {
+		return api.Dataset{}, err
+	}
+	return b.Dataset(ctx, name.Exact())
+}
+
+// describeImport returns the import into a directory, or nil.
+func describeImport(v volume.View, dir cluster.Ino) *api.Import {
+	x, ok := importer.Find(v, dir)
+	if !ok {
+		return nil
+	}
+	return &api.Import{
+		Source: x.URL, Phase: x.Phase, Cancelled: !x.Active() && x.Phase != importer.Done, Copy: x.Copy, Refresh: x.Pass > 1,
+		Verify: x.Verify || x.Copy, Counts: x.Counts, Error: x.Job.Error, Failures: x.Job.Failures,
+	}
+}

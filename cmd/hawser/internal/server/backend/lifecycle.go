@@ -1,0 +1,189 @@
+package backend
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"strings"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
+	"github.com/hawserfs/hawser/internal/bytename"
+	"github.com/hawserfs/hawser/vfs/tier"
+)
+
+var _ api.Lifecycles = (*Backend)(nil)
+
+// LifecycleRules implements api.Lifecycles.
+func (b *Backend) LifecycleRules(ctx context.Context, name string) ([]api.LifecycleStatus, error) {
+	if _, err := b.cfg.Member.RegistryAt(ctx); err != nil {
+		return nil, err
+	}
+	list := []api.LifecycleStatus{}
+	root, dir := splitRulePath(name)
+	for _, v := range b.cfg.Member.Volumes() {
+		if v.Record().State != registry.VolumeLive || name != "" && root != "/"+v.Name() {
+			continue
+		}
+		if err := v.Sync(ctx); err != nil {
+			return nil, fmt.Errorf("volume %s: %w", v.Name(), err)
+		}
+		for _, r := range lifecycle.All(v.View()) {
+			if name == "" || r.Dir == dir {
+				list = append(list, api.LifecycleStatus{LifecycleRule: describeRule(v, r.Spec), Status: r.Status, Error: r.Error})
+			}
+		}
+	}
+	return list, nil
+}
+
+// splitRulePath returns /VOLUME and the rest, in the form of lifecycle.Spec.Dir.
+func splitRulePath(name string) (root, dir string) {
+	name = path.Clean("/" + name)
+	vol, _ := splitVolume(name)
+	return "/" + vol, name[1+len(vol):]
+}
+
+func describeRule(v *member.Volume, s lifecycle.Spec) api.LifecycleRule {
+	return api.LifecycleRule{Path: "/" + v.Name() + s.Dir, Rule: s.Rule}
+}
+
+// SetLifecycleRule implements api.Lifecycles.
+func (b *Backend) SetLifecycleRule(ctx context.Context, r api.LifecycleRule) (api.LifecycleRule, error) {
+	spec, err := b.resolveRule(ctx, r)
+	if err != nil {
+		return r, err
+	}
+	v, err := b.ruleVolume(ctx, r.Path, spec)
+	if err != nil {
+		return r, err
+	}
+	return describeRule(v, spec), lifecycle.Set(ctx, v, spec)
+}
+
+// PreviewLifecycleRule implements api.Lifecycles.
+func (b *Backend) PreviewLifecycleRule(ctx context.Context, r api.LifecycleRule) (api.LifecyclePreview, error) {
+	p := api.LifecyclePreview{LifecycleRule: r, Entries: []lifecycle.Entry{}}
+	spec, err := b.resolveRule(ctx, r)
+	if err != nil {
+		return p, err
+	}
+	v, err := b.ruleVolume(ctx, r.Path, spec)
+	if p.Missing = errors.Is(err, cluster.ENOENT); p.Missing {
+		return p, b.checkMoves(spec, cluster.Class{Copies: 1})
+	}
+	if err != nil {
+		return p, err
+	}
+	p.Entries, err = b.cfg.Jobs.PreviewLifecycle(ctx, v, spec)
+	for i := range p.Entries {
+		p.Entries[i].Name = bytename.Escape(p.Entries[i].Name)
+	}
+	return p, err
+}
+
+// RemoveLifecycleRule implements api.Lifecycles. The directory need not exist.
+func (b *Backend) RemoveLifecycleRule(ctx context.Context, r api.LifecycleRule) (api.LifecycleRule, error) {
+	root, dir := splitRulePath(r.Path)
+	v, _, err := b.Lookup(ctx, root)
+	if err != nil {
+		return r, err
+	}
+	old, err := lifecycle.Remove(ctx, v, dir, r.Match)
+	return describeRule(v, old.Spec), err
+}
+
+// resolveRule validates a rule and finds its remotes.
+func (b *Backend) resolveRule(ctx context.Context, r api.LifecycleRule) (lifecycle.Spec, error) {
+	root, dir := splitRulePath(r.Path)
+	spec := lifecycle.Spec{Rule: r.Rule, Dir: dir}
+	if err := r.Check(r.Path); err != nil {
+		return spec, cluster.EINVAL.Errorf("%w", err)
+	}
+	if _, err := b.cfg.Member.RegistryAt(ctx); err != nil {
+		return spec, err
+	}
+	if b.cfg.Member.Level() < cluster.Level5 {
+		return spec, cluster.EINVAL.Errorf("lifecycle rules need feature level %d: upgrade every node, then run `hawser upgrade finish`", cluster.Level5)
+	}
+	if r.Remote != "" {
+		remote, err := b.cfg.Remotes.Named(r.Remote)
+		if err != nil {
+			return spec, err
+		}
+		spec.RemoteID = remote.ID
+	}
+	if r.CopyTo == "" {
+		return spec, nil
+	}
+	remote, prefix, err := b.cfg.Remotes.Resolve(r.CopyTo)
+	if err != nil {
+		return spec, err
+	}
+	spec.CopyRemote, spec.CopyPrefix = remote.ID, prefix
+	return spec, b.checkCopyDestination(root+dir, spec)
+}
+
+// checkCopyDestination keeps the names that clients choose from overwriting the objects of
+// the cold tier, of a backup or of another directory's rule.
+func (b *Backend) checkCopyDestination(name string, spec lifecycle.Spec) error {
+	overlaps := func(prefix string) bool {
+		return strings.HasPrefix(prefix, spec.CopyPrefix) || strings.HasPrefix(spec.CopyPrefix, prefix)
+	}
+	if overlaps(tier.Root) {
+		return cluster.EINVAL.Errorf("cannot copy to %q: the copies need a prefix of their own within the remote, such as REMOTE:checkpoints", spec.CopyTo)
+	}
+	for _, v := range b.cfg.Member.Volumes() {
+		for _, j := range backup.Statuses(v) {
+			if remote, prefix, err := b.cfg.Remotes.Resolve(j.Location); err == nil && remote.ID == spec.CopyRemote && overlaps(prefix) {
+				return cluster.EEXIST.Errorf("%q holds backups, which the copies could overwrite: choose a separate prefix", j.Location)
+			}
+		}
+		for _, r := range lifecycle.All(v.View()) {
+			if other := describeRule(v, r.Spec).Path; other != name && r.CopyRemote == spec.CopyRemote && overlaps(r.CopyPrefix) {
+				return cluster.EEXIST.Errorf("the rule of %q already copies to %q: choose a separate prefix", other, r.CopyTo)
+			}
+		}
+	}
+	return nil
+}
+
+// ruleVolume returns the volume of a directory, if the directory can have the rule.
+func (b *Backend) ruleVolume(ctx context.Context, name string, spec lifecycle.Spec) (*member.Volume, error) {
+	v, a, err := b.Lookup(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	if a.Type != cluster.TypeDirectory {
+		return nil, cluster.ENOTDIR.Errorf("%q is not a directory", name)
+	}
+	return v, b.checkMoves(spec, a.Class)
+}
+
+// checkMoves checks that the cluster has the disks for each class that a rule leads to.
+func (b *Backend) checkMoves(spec lifecycle.Spec, from cluster.Class) error {
+	for _, age := range []time.Duration{spec.CodeAfter, spec.DiskAfter} {
+		if to := spec.ClassAt(from, age); to != from {
+			if err := b.checkPlacement(to); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// lifecycleUsers describes the rules of a volume that use a remote.
+func lifecycleUsers(v *member.Volume, id cluster.RemoteID) (users []string) {
+	for _, r := range lifecycle.All(v.View()) {
+		if r.RemoteID == id || r.CopyRemote == id {
+			users = append(users, fmt.Sprintf("a lifecycle rule of %q", describeRule(v, r.Spec).Path))
+		}
+	}
+	return users
+}

@@ -1,0 +1,205 @@
+package backend
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/dustin/go-humanize"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+)
+
+var _ api.Quotas = (*Backend)(nil)
+
+var quotaKinds = map[api.QuotaKind]volume.QuotaKind{
+	"": volume.QuotaTree, api.QuotaTree: volume.QuotaTree, api.QuotaEachChild: volume.QuotaEachChild,
+	api.QuotaUser: volume.QuotaUser, api.QuotaGroup: volume.QuotaGroup,
+}
+
+// A quotaRef is the quota that a request selects. It may not exist.
+type quotaRef struct {
+	volume *member.Volume
+	target volume.QuotaTarget
+	path   string
+}
+
+func (b *Backend) resolveQuota(ctx context.Context, req api.QuotaRequest) (quotaRef, error) {
+	v, a, err := b.Lookup(ctx, req.Path)
+	ref := quotaRef{v, volume.QuotaTarget{Kind: quotaKinds[req.Kind], ID: uint64(a.Ino)}, path.Clean("/" + req.Path)}
+	owner := req.Kind == api.QuotaUser || req.Kind == api.QuotaGroup
+	switch {
+	case err != nil:
+	case ref.target.Kind == 0:
+		err = cluster.EINVAL.Errorf("unknown kind of quota %q: use tree, each-child, user or group", req.Kind)
+	case a.Type != cluster.TypeDirectory:
+		err = cluster.ENOTDIR.Errorf("%s is not a directory", req.Path)
+	case owner && a.Ino != cluster.RootIno:
+		err = cluster.EINVAL.Errorf("a %s quota applies to a whole volume: use the path /%s", req.Kind, v.Name())
+	case owner:
+		ref.target.ID = uint64(req.ID)
+	case req.ID != 0:
+		err = cluster.EINVAL.Errorf("an id needs the kind user or group")
+	}
+	return ref, err
+}
+
+// get returns the quota. If it does not exist, the error is ENOENT and the limits are 0.
+func (r quotaRef) get() (api.Quota, error) {
+	record := r.volume.View().Quota(r.target)
+	q, exists := describeQuota(r.volume.View(), &record, r.target.Kind)
+	if q.Path = r.path; exists {
+		return q, nil
+	}
+	what := fmt.Sprint(q.Kind, " quota")
+	if q.Kind == api.QuotaUser || q.Kind == api.QuotaGroup {
+		what = fmt.Sprintf("quota for %s %d", q.Kind, q.ID)
+	}
+	return q, cluster.ENOENT.Errorf("%s has no %s: see `hawser quota list`", r.path, what)
+}
+
+// describeQuota describes the limits of one kind in a record, without their path.
+func describeQuota(v volume.View, record *volume.Quota, kind volume.QuotaKind) (_ api.Quota, exists bool) {
+	q := api.Quota{
+		Kind: api.QuotaKind(kind.String()), State: api.QuotaOK,
+		UsedBytes: record.Used.Bytes, UsedFiles: record.Used.Inodes, Counting: v.Counting(record),
+	}
+	if record.Kind != volume.QuotaTree {
+		q.ID = uint32(record.ID)
+	}
+	limits, exists := record.Limits, record.Set
+	switch {
+	case kind == volume.QuotaEachChild:
+		limits, exists = record.EachChild, record.EachChild != volume.Limits{}
+	case record.Full():
+		q.State = api.QuotaFull
+	case record.OverSoft():
+		q.State = api.QuotaOverSoft
+	}
+	q.Size, q.Files, q.SoftSize, q.SoftFiles = limits.Hard.Bytes, limits.Hard.Inodes, limits.Soft.Bytes, limits.Soft.Inodes
+	return q, exists
+}
+
+// Quota implements api.Quotas.
+func (b *Backend) Quota(ctx context.Context, req api.QuotaRequest) (api.Quota, error) {
+	ref, err := b.resolveQuota(ctx, req)
+	if err != nil {
+		return api.Quota{}, err
+	}
+	return ref.get()
+}
+
+// SetQuota implements api.Quotas.
+func (b *Backend) SetQuota(ctx context.Context, req api.QuotaRequest) (api.Quota, error) {
+	return retrySwap(ctx, req, b.trySetQuota)
+}
+
+func (b *Backend) trySetQuota(ctx context.Context, req api.QuotaRequest) (api.Quota, error) {
+	ref, err := b.resolveQuota(ctx, req)
+	if err != nil {
+		return api.Quota{}, err
+	}
+	old := ref.volume.View().QuotaLimits(ref.target)
+	hard := volume.Usage{Bytes: *cmp.Or(req.Size, &old.Hard.Bytes), Inodes: *cmp.Or(req.Files, &old.Hard.Inodes)}
+	soft := volume.Usage{Bytes: *cmp.Or(req.SoftSize, &old.Soft.Bytes), Inodes: *cmp.Or(req.SoftFiles, &old.Soft.Inodes)}
+	switch limits := (volume.Limits{Hard: hard, Soft: soft}); {
+	case b.cfg.Member.Level() < cluster.Level4:
+		err = cluster.EINVAL.Errorf("quotas need feature level %d: upgrade every node, then run `hawser upgrade finish`", cluster.Level4)
+	case hard.Bytes != 0 && soft.Bytes > hard.Bytes:
+		err = cluster.EINVAL.Errorf("the soft limit of %s exceeds the hard limit of %s", humanize.IBytes(soft.Bytes), humanize.IBytes(hard.Bytes))
+	case hard.Inodes != 0 && soft.Inodes > hard.Inodes:
+		err = cluster.EINVAL.Errorf("the soft limit of %d files exceeds the hard limit of %d", soft.Inodes, hard.Inodes)
+	case req.Kind == api.QuotaEachChild && limits == volume.Limits{}:
+		err = cluster.EINVAL.Errorf("an each-child quota needs a limit; to remove it, run `hawser quota remove --each-child`")
+	case b.cfg.Member.Level() < cluster.Level5:
+		err = ref.volume.SetQuota(ctx, ref.target, limits)
+	default:
+		err = ref.volume.Commit(ctx, volume.SwapQuota{Target: ref.target, Old: old, New: limits})
+	}
+	if err != nil {
+		return api.Quota{}, err
+	}
+	return ref.get()
+}
+
+// RemoveQuota implements api.Quotas.
+func (b *Backend) RemoveQuota(ctx context.Context, req api.QuotaRequest) error {
+	ref, err := b.resolveQuota(ctx, req)
+	if err == nil {
+		_, err = ref.get() // no quota exists below feature level 4
+	}
+	if err != nil {
+		return err
+	}
+	return ref.volume.RemoveQuota(ctx, ref.target)
+}
+
+// Quotas implements api.Quotas.
+func (b *Backend) Quotas(ctx context.Context, name string) ([]api.Quota, error) {
+	if !b.cfg.Member.Member() {
+		return nil, member.ErrNotMember
+	}
+	volumes, prefix := b.cfg.Member.Volumes(), path.Clean("/"+name)
+	if prefix != "/" {
+		v, _, err := b.Lookup(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		volumes, prefix = []*member.Volume{v}, prefix+"/"
+	}
+	list := []api.Quota{}
+	for _, v := range volumes {
+		if err := v.Sync(ctx); err != nil {
+			return nil, err
+		}
+		list = append(list, volumeQuotas(v.View(), "/"+v.Name())...)
+	}
+	list = slices.DeleteFunc(list, func(q api.Quota) bool { return !strings.HasPrefix(q.Path+"/", prefix) })
+	slices.SortStableFunc(list, func(a, b api.Quota) int { return cmp.Compare(a.Path, b.Path) })
+	return list, nil
+}
+
+func volumeQuotas(v volume.View, root string) (list []api.Quota) {
+	var (
+		found []api.Quota
+		dirs  []cluster.Ino
+	)
+	v.Quotas(func(record *volume.Quota) {
+		for _, kind := range []volume.QuotaKind{record.Kind, volume.QuotaEachChild} {
+			if q, exists := describeQuota(v, record, kind); exists {
+				found, dirs = append(found, q), append(dirs, cmp.Or(record.Dir, cluster.RootIno))
+			}
+		}
+	})
+	paths := v.DirPaths(dirs)
+	for i, q := range found {
+		if p, ok := paths[dirs[i]]; ok {
+			q.Path = root + p
+			list = append(list, q)
+		}
+	}
+	return list
+}
+
+// DiskUsage implements api.Quotas.
+func (b *Backend) DiskUsage(ctx context.Context, name string) (api.DiskUsage, error) {
+	ref, err := b.resolveQuota(ctx, api.QuotaRequest{Path: name})
+	if err != nil {
+		return api.DiskUsage{}, err
+	}
+	v := ref.volume.View()
+	if q := v.Quota(ref.target); q.Dir != 0 {
+		return api.DiskUsage{Path: ref.path, Bytes: q.Used.Bytes, Files: q.Used.Inodes, Counting: v.Counting(&q)}, nil
+	}
+	if cluster.Ino(ref.target.ID) != cluster.RootIno {
+		return api.DiskUsage{}, cluster.ENOENT.Errorf("%s is not a quota tree: use du(1), or run `hawser quota set` on it without limits to track its usage", ref.path)
+	}
+	u := v.Usage()
+	return api.DiskUsage{Path: ref.path, Bytes: u.Bytes, Files: u.Inodes}, nil
+}

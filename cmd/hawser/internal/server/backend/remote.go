@@ -1,0 +1,280 @@
+package backend
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/importer"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
+	"github.com/hawserfs/hawser/internal/objstore"
+	"github.com/hawserfs/hawser/vfs/tier"
+)
+
+var _ api.Remotes = (*Backend)(nil)
+
+// remoteTestTimeout bounds the listing that precedes a change of a remote.
+const remoteTestTimeout = 20 * time.Second
+
+func describeRemote(r registry.Remote) api.Remote {
+	return api.Remote{
+		Name: r.Name, URL: r.URL(), Endpoint: r.Endpoint, Region: r.Region, Anonymous: r.Keys == registry.RemoteKeys{},
+		CustomCA: r.CA != "", VirtualHost: r.VirtualHost, OpaqueETags: r.OpaqueETags, Rate: r.Rate,
+	}
+}
+
+// Remotes implements api.Remotes.
+func (b *Backend) Remotes(ctx context.Context) ([]api.Remote, error) {
+	v, err := b.cfg.Member.RegistryAt(ctx)
+	if err != nil {
+		return nil, err
+	}
+	list := []api.Remote{}
+	for _, r := range v.Remotes() {
+		if !r.Removed {
+			d := describeRemote(r)
+			d.Problem = b.cfg.Remotes.Problem(r.ID)
+			list = append(list, d)
+		}
+	}
+	return list, nil
+}
+
+// namedRemote returns the current record of a remote.
+func (b *Backend) namedRemote(ctx context.Context, name string) (registry.Remote, error) {
+	if _, err := b.cfg.Member.RegistryAt(ctx); err != nil {
+		return registry.Remote{}, err
+	}
+	return b.cfg.Remotes.Named(name)
+}
+
+// AddRemote implements api.Remotes.
+func (b *Backend) AddRemote(ctx context.Context, req api.RemoteRequest) (api.Remote, error) {
+	v, err := b.cfg.Member.RegistryAt(ctx)
+	if err != nil {
+		return api.Remote{}, err
+	}
+	r, err := newRemote(v.Remotes(), req)
+	if err != nil {
+		return api.Remote{}, err
+	}
+	return b.saveRemote(ctx, r, req)
+}
+
+// newRemote returns the record for a request. It has the id of a removed remote at the same location, if there is one.
+func newRemote(all []registry.Remote, req api.RemoteRequest) (r registry.Remote, err error) {
+	if registry.CheckName(req.Name, registry.MaxRemoteName) != nil || req.Name == "none" {
+		return r, cluster.EINVAL.Errorf("invalid remote name %q: use up to %d letters, digits, '.', '_' and '-', but not \"none\"", req.Name, registry.MaxRemoteName)
+	}
+	if req.Endpoint == nil || req.Keys == nil {
+		return r, cluster.EINVAL.Errorf("a remote needs an endpoint and keys, which are empty for anonymous access")
+	}
+	r = registry.Remote{ID: cluster.RemoteID(len(all) + 1), Name: req.Name, Rate: api.DefaultRemoteRate}
+	if r.Bucket, r.Prefix, err = remotes.ParseURL(req.URL); err != nil {
+		return r, err
+	}
+	applyRemoteRequest(&r, req)
+	for _, old := range all {
+		switch sameLocation := old.URL() == r.URL() && old.Endpoint == r.Endpoint; {
+		case !old.Removed && (sameLocation || old.Name == r.Name):
+			return r, cluster.EEXIST.Errorf("remote %s already exists, for %q: change it with `hawser remote set`", old.Name, old.URL())
+		case sameLocation:
+			r.ID, r.Version = old.ID, old.Version
+		}
+	}
+	if r.ID > registry.MaxRemotes {
+		return r, cluster.ENOSPC.Errorf("a cluster is limited to %d remotes, including removed ones", registry.MaxRemotes)
+	}
+	return r, nil
+}
+
+func applyRemoteRequest(r *registry.Remote, req api.RemoteRequest) {
+	setIfGiven(&r.Endpoint, req.Endpoint)
+	setIfGiven(&r.Region, req.Region)
+	setIfGiven(&r.Keys, (*registry.RemoteKeys)(req.Keys))
+	setIfGiven(&r.CA, req.CA)
+	setIfGiven(&r.VirtualHost, req.VirtualHost)
+	setIfGiven(&r.OpaqueETags, req.OpaqueETags)
+	setIfGiven(&r.Rate, req.Rate)
+	r.Endpoint, r.Rate = strings.ToLower(strings.TrimSuffix(r.Endpoint, "/")), min(r.Rate, math.MaxInt64)
+}
+
+func setIfGiven[T any](field, value *T) {
+	if value != nil {
+		*field = *value
+	}
+}
+
+// SetRemote implements api.Remotes.
+func (b *Backend) SetRemote(ctx context.Context, req api.RemoteRequest) (api.Remote, error) {
+	if req.URL != "" {
+		return api.Remote{}, cluster.EINVAL.Errorf("the bucket and prefix of a remote cannot change: add another remote")
+	}
+	r, err := b.namedRemote(ctx, req.Name)
+	if err != nil {
+		return api.Remote{}, err
+	}
+	endpoint := r.Endpoint
+	if applyRemoteRequest(&r, req); r.Endpoint != endpoint && !req.NoCheck {
+		if err := b.checkRemoteHasData(ctx, r); err != nil {
+			return api.Remote{}, cluster.EINVAL.Errorf("%w; nothing was saved: the new endpoint must have the same objects, unless you use --no-check", err)
+		}
+	}
+	return b.saveRemote(ctx, r, req)
+}
+
+// checkRemoteHasData looks up a few of each volume's objects with the settings of r.
+func (b *Backend) checkRemoteHasData(ctx context.Context, r registry.Remote) error {
+	const perVolume = 4
+	var sample []volume.Object
+	if err := b.eachPossibleUser(ctx, r, func(v *member.Volume) {
+		limit := len(sample) + perVolume
+		v.View().Objects(r.ID, func(_ cluster.BlobID, o volume.Object) bool {
+			sample = append(sample, o)
+			return len(sample) < limit
+		})
+	}); err != nil {
+		return err
+	}
+	s, err := remotes.Dial(r)
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	ctx, cancel := context.WithTimeout(ctx, remoteTestTimeout)
+	defer cancel()
+	reader := tier.Reader{Open: func(cluster.RemoteID) (objstore.Store, error) { return s, nil }}
+	for _, o := range sample {
+		if err := reader.Verify(ctx, &o, false); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (b *Backend) saveRemote(ctx context.Context, r registry.Remote, req api.RemoteRequest) (api.Remote, error) {
+	if err := validateRemote(ctx, r, !req.NoCheck); err != nil {
+		return api.Remote{}, err
+	}
+	out := describeRemote(r)
+	if req.Endpoint != nil && strings.HasPrefix(r.Endpoint, "http:") {
+		out.Notices = append(out.Notices, "the endpoint does not use TLS, so data can be read or altered in transit")
+	}
+	return out, b.commitRemote(ctx, r)
+}
+
+func validateRemote(ctx context.Context, r registry.Remote, list bool) error {
+	if len((&registry.PutRemote{Remote: r}).AppendTo(nil)) >= registry.MaxRemoteBytes {
+		return cluster.EINVAL.Errorf("the settings exceed %d bytes: put only the server's CA in the CA file", registry.MaxRemoteBytes)
+	}
+	s, err := remotes.Dial(r)
+	if err != nil {
+		return cluster.EINVAL.Errorf("%w", err)
+	}
+	defer s.Close()
+	if !list {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, remoteTestTimeout)
+	defer cancel()
+	if _, _, err := s.List(ctx, "", "", 1); err != nil {
+		return cluster.EINVAL.Errorf("%w; nothing was saved: correct the settings, or use --no-check", err)
+	}
+	return nil
+}
+
+func (b *Backend) commitRemote(ctx context.Context, r registry.Remote) error {
+	r.Version++
+	err := b.cfg.Member.PutRemote(ctx, r)
+	if errors.Is(err, cluster.ECONFLICT) || errors.Is(err, cluster.EEXIST) {
+		return cluster.EAGAIN.Errorf("another command changed the remotes at the same time: retry")
+	}
+	return err
+}
+
+// RemoveRemote implements api.Remotes.
+func (b *Backend) RemoveRemote(ctx context.Context, req api.RemoteRequest) (api.Remote, error) {
+	r, err := b.namedRemote(ctx, req.Name)
+	if err == nil {
+		err = b.checkRemoteUnused(ctx, r)
+	}
+	if err != nil {
+		return api.Remote{}, err
+	}
+	out := describeRemote(r)
+	r.Removed, r.Keys, r.CA = true, registry.RemoteKeys{}, ""
+	return out, b.commitRemote(ctx, r)
+}
+
+// eachPossibleUser visits the volumes that could use r. That includes deleted volumes, which can be restored.
+func (b *Backend) eachPossibleUser(ctx context.Context, r registry.Remote, visit func(*member.Volume)) error {
+	view, err := b.cfg.Member.Registry()
+	if err != nil {
+		return err
+	}
+	for _, info := range view.Volumes() {
+		if b.cfg.Member.Purged(info.ID) {
+			continue
+		}
+		v, err := b.cfg.Member.Volume(info.ID)
+		if err == nil {
+			err = v.Sync(ctx)
+		}
+		if err != nil {
+			return fmt.Errorf("failed to check whether volume %s uses remote %s: %w", info.Name, r.Name, err)
+		}
+		visit(v)
+	}
+	return nil
+}
+
+func (b *Backend) checkRemoteUnused(ctx context.Context, r registry.Remote) error {
+	var users []string
+	if err := b.eachPossibleUser(ctx, r, func(v *member.Volume) {
+		users = append(users, remoteUsers(v, r.ID)...)
+		users = append(users, backupUsers(v, r.ID)...)
+		users = append(users, lifecycleUsers(v, r.ID)...)
+	}); err != nil {
+		return err
+	}
+	if len(users) > 0 {
+		return cluster.ECONFLICT.Errorf("remote %s is in use by %s", r.Name, strings.Join(users, "; "))
+	}
+	return nil
+}
+
+// remoteUsers describes the data and the jobs of a volume that depend on a remote.
+func remoteUsers(v *member.Volume, id cluster.RemoteID) (users []string) {
+	for _, x := range importer.All(v.View()) {
+		if x.Remote == id && x.Active() {
+			users = append(users, fmt.Sprintf("the import to %q", x.Path))
+		}
+	}
+	if v.View().UsesRemote(id) {
+		users = append(users, "files, snapshots or classes of volume "+v.Name())
+	}
+	return users
+}
+
+// CheckRemote implements api.Remotes.
+func (b *Backend) CheckRemote(ctx context.Context, req api.RemoteCheckRequest) (api.RemoteCheck, error) {
+	r, err := b.namedRemote(ctx, req.Name)
+	if err != nil {
+		return api.RemoteCheck{}, err
+	}
+	s, err := b.cfg.Remotes.Open(r.ID)
+	if err != nil {
+		return api.RemoteCheck{}, err
+	}
+	steps := remotes.Check(ctx, s, req.Write)
+	return api.RemoteCheck{Name: r.Name, Steps: steps, OK: !slices.ContainsFunc(steps, func(s remotes.Step) bool { return s.Error != "" })}, nil
+}

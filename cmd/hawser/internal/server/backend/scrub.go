@@ -1,0 +1,300 @@
+package backend
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/dustin/go-humanize"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs"
+	"github.com/hawserfs/hawser/datastore/scrub"
+	"github.com/hawserfs/hawser/vfs/adapter"
+)
+
+// ScrubStatus implements api.Backend.
+func (b *Backend) ScrubStatus(ctx context.Context) ([]api.NodeScrubs, error) {
+	if !b.cfg.Member.Member() {
+		return nil, member.ErrNotMember
+	}
+	r, err := b.cfg.Member.Registry()
+	if err != nil {
+		return nil, err
+	}
+	var nodes []registry.Node
+	for _, node := range r.Nodes() {
+		if node.Roles.Has(registry.RoleData) && node.State != registry.NodeRemoved {
+			nodes = append(nodes, node)
+		}
+	}
+	out := make([]api.NodeScrubs, len(nodes))
+	var g errgroup.Group
+	g.SetLimit(16)
+	for i, node := range nodes {
+		out[i] = api.NodeScrubs{Node: node.ID, Stores: []scrub.Status{}}
+		if node.ID == cluster.NodeID(b.cfg.Conf.Node.Name) {
+			out[i].Stores = b.cfg.Jobs.Scrubs.Status()
+			continue
+		}
+		g.Go(func() error {
+			a, err := b.cfg.Jobs.Scrubs.Call(ctx, node.PeerAddr, jobs.ScrubRequest{Op: jobs.ScrubStatus}, 5*time.Second)
+			if err != nil {
+				out[i].Error = err.Error()
+			} else if a.Status != nil {
+				out[i].Stores = a.Status
+			}
+			return nil
+		})
+	}
+	_ = g.Wait() // its functions return none
+	return out, ctx.Err()
+}
+
+// scrubRun is a scrub that an operator requested.
+type scrubRun struct {
+	b      *Backend
+	report func(api.ScrubEvent)
+
+	mu  sync.Mutex // of report and sum
+	sum api.ScrubSummary
+}
+
+// Scrub implements api.Backend.
+func (b *Backend) Scrub(ctx context.Context, req api.ScrubRequest, report func(api.ScrubEvent)) (api.ScrubSummary, error) {
+	if !b.cfg.Member.Member() {
+		return api.ScrubSummary{}, member.ErrNotMember
+	}
+	d := &scrubRun{b: b, report: report, sum: api.ScrubSummary{Stores: []cluster.StoreID{}}}
+	if req.Path != "" {
+		if req.Node != "" || req.Store != 0 {
+			return d.sum, cluster.EINVAL.Errorf("cannot combine a path with a node or store: specify only one")
+		}
+		return d.sum, d.path(ctx, req.Path)
+	}
+	r, err := b.cfg.Member.RegistryAt(ctx)
+	if err != nil {
+		return d.sum, err
+	}
+	if _, ok := r.Node(req.Node); req.Node != "" && !ok {
+		return d.sum, cluster.ENOENT.Errorf("there is no node %q", req.Node)
+	}
+	var ids []cluster.StoreID
+	for _, s := range r.Stores() {
+		if (req.Store == 0 || s.ID == req.Store) && (req.Node == "" || s.Node == req.Node) {
+			ids = append(ids, s.ID)
+		}
+	}
+	if req.Store != 0 && len(ids) == 0 {
+		return d.sum, cluster.ENOENT.Errorf("there is no such store")
+	}
+	var g errgroup.Group
+	for _, id := range ids {
+		g.Go(func() error { return d.store(ctx, id) })
+	}
+	return d.sum, g.Wait()
+}
+
+func (d *scrubRun) progress(format string, args ...any) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.report(api.ScrubEvent{Progress: fmt.Sprintf(format, args...)})
+}
+
+// take adds what came of a step.
+func (d *scrubRun) take(id cluster.StoreID, r *scrub.Result) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.sum.Add(r.Counts)
+	if i, there := slices.BinarySearch(d.sum.Stores, id); !there {
+		d.sum.Stores = slices.Insert(d.sum.Stores, i, id)
+	}
+	for _, p := range r.Problems {
+		d.report(api.ScrubEvent{Problem: fmt.Sprintf("store %d: volume %d, blob %v %s", id, p.Key.Group, p.Key.Blob, p.Text)})
+	}
+}
+
+func (d *scrubRun) skip(id cluster.StoreID, why error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.report(api.ScrubEvent{Progress: fmt.Sprintf("store %d: scrub incomplete: %v", id, why)})
+	if i, there := slices.BinarySearch(d.sum.Skipped, id); !there {
+		d.sum.Skipped = slices.Insert(d.sum.Skipped, i, id)
+	}
+}
+
+const (
+	// stepTimeout bounds a step: some MiB at the rate, with repairs.
+	stepTimeout = 10 * time.Minute
+	// progressEvery is how often a store's progress is told.
+	progressEvery = 2 * time.Second
+)
+
+// store scrubs a store from its beginning to its end. The store's node does one
+// step after the other; it forgets about it when nobody asks for the next.
+func (d *scrubRun) store(ctx context.Context, id cluster.StoreID) error {
+	var after cluster.BlobKey
+	var sum scrub.Counts
+	reported := time.Now()
+	for {
+		a, err := d.b.cfg.Jobs.Scrubs.Ask(ctx, id, jobs.ScrubRequest{Op: jobs.ScrubStep, Store: id, After: after}, stepTimeout)
+		if err == nil {
+			d.take(id, &a.Result)
+			sum.Add(a.Result.Counts)
+			after = a.Result.After
+			if a.Stopped != "" {
+				err = errors.New(a.Stopped)
+			}
+		}
+		switch {
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case err != nil:
+			d.skip(id, err)
+			return nil
+		case a.Result.Done:
+			d.progress("store %d: done, %d copies, %s", id, sum.Copies, humanize.IBytes(sum.Bytes))
+			return nil
+		case time.Since(reported) >= progressEvery:
+			reported = time.Now()
+			d.progress("store %d: %s of %s", id, humanize.IBytes(sum.Bytes), humanize.IBytes(max(a.Used, sum.Bytes)))
+		}
+	}
+}
+
+const (
+	// checkKeys and checkBytes are how many copies of a store are looked at in one
+	// request.
+	checkKeys  = 256
+	checkBytes = 64 << 20
+)
+
+// path scrubs the files at a path and below.
+func (d *scrubRun) path(ctx context.Context, path string) error {
+	v, a, err := d.b.Lookup(ctx, path)
+	if err != nil {
+		return err
+	}
+	w := &pathScrub{d: d, g: v.Info.ID, view: v.View(), batches: map[cluster.StoreID]*keyBatch{}}
+	var checks errgroup.Group
+	checks.SetLimit(8)
+	w.send = func(id cluster.StoreID, keys []cluster.BlobKey) {
+		checks.Go(func() error { return d.keys(ctx, id, keys) })
+	}
+	err = w.walk(ctx, a)
+	w.flush()
+	if err = errors.Join(err, checks.Wait()); err == nil {
+		d.progress("%s: %d files, %d blobs", path, w.files, w.blobs)
+		if w.remote > 0 {
+			d.progress("%s: %d of them are in remotes and were not read: use `hawser check --data`", path, w.remote)
+		}
+	}
+	return err
+}
+
+// keys looks at some copies of a store.
+func (d *scrubRun) keys(ctx context.Context, id cluster.StoreID, keys []cluster.BlobKey) error {
+	a, err := d.b.cfg.Jobs.Scrubs.Ask(ctx, id, jobs.ScrubRequest{Op: jobs.ScrubCheck, Store: id, Keys: keys}, stepTimeout)
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	if err == nil {
+		d.take(id, &a.Result)
+		if a.Stopped != "" {
+			err = errors.New(a.Stopped)
+		}
+	}
+	if err != nil {
+		d.skip(id, err)
+	}
+	return nil
+}
+
+// A pathScrub gathers the copies of the files below a directory.
+type pathScrub struct {
+	d            *scrubRun
+	g            cluster.GroupID
+	view         volume.View
+	batches      map[cluster.StoreID]*keyBatch
+	send         func(cluster.StoreID, []cluster.BlobKey)
+	files, blobs uint64
+	remote       uint64 // blobs
+}
+
+type keyBatch struct {
+	keys  []cluster.BlobKey
+	bytes uint64
+}
+
+// walk goes through a file, or a directory and all below it.
+func (w *pathScrub) walk(ctx context.Context, a cluster.Attr) error {
+	dirs := []cluster.Ino{}
+	visit := func(a cluster.Attr) {
+		switch a.Type {
+		case cluster.TypeDirectory:
+			dirs = append(dirs, a.Ino)
+		case cluster.TypeRegular:
+			w.file(a.Ino)
+		}
+	}
+	visit(a)
+	for len(dirs) > 0 && ctx.Err() == nil {
+		dir := dirs[len(dirs)-1]
+		dirs = dirs[:len(dirs)-1]
+		w.view.ReadDir(dir, 0, func(e *volume.Dirent) bool {
+			if a, ok := w.view.Inode(e.Ino); ok {
+				visit(a)
+			}
+			return ctx.Err() == nil
+		})
+	}
+	return ctx.Err()
+}
+
+func (w *pathScrub) file(ino cluster.Ino) {
+	w.files++
+	for _, b := range adapter.FileBlobs(w.view, ino) {
+		w.blobs++
+		blob, ok := w.view.Blob(b)
+		if !ok {
+			continue // freed meanwhile
+		}
+		if blob.Remote != 0 {
+			w.remote++
+		}
+		set, _ := w.view.ReplicaSet(blob.Set)
+		for _, id := range set.Members {
+			want, ok := adapter.Want(w.view, w.g, id, blob.Stored)
+			if !ok {
+				continue
+			}
+			batch := w.batches[id]
+			if batch == nil {
+				batch = &keyBatch{}
+				w.batches[id] = batch
+			}
+			batch.keys = append(batch.keys, want.Key)
+			batch.bytes += uint64(want.Len)
+			if len(batch.keys) == checkKeys || batch.bytes >= checkBytes {
+				w.send(id, batch.keys)
+				*batch = keyBatch{}
+			}
+		}
+	}
+}
+
+func (w *pathScrub) flush() {
+	for id, batch := range w.batches {
+		if len(batch.keys) > 0 {
+			w.send(id, batch.keys)
+		}
+	}
+}

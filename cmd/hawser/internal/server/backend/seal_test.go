@@ -1,0 +1,60 @@
+package backend
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
+	"github.com/hawserfs/hawser/tools/loopback"
+)
+
+// startMember starts a cluster of one node, without stores or background jobs.
+func startMember(t *testing.T, level cluster.Level) (context.Context, *member.Node) {
+	ctx, cancel := context.WithTimeout(t.Context(), testtier.Guard)
+	t.Cleanup(cancel)
+	log := slog.New(slog.DiscardHandler)
+	ep, err := peer.Listen(peer.Config{Self: "n1", Listen: loopback.Any(), Logger: log})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = ep.Close() })
+	n, err := member.Start(member.Config{
+		Self: "n1", Dir: t.TempDir(), Peer: ep, PeerAddr: ep.Addr().String(), Roles: registry.AllRoles, InitialLevel: level,
+		Stores:           func() []member.StoreReport { return nil },
+		HeartbeatTimeout: 100 * time.Millisecond, DownAfter: time.Minute, FenceAfter: time.Hour, DiskTimeout: time.Hour, Logger: log,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = n.Close() })
+	if err := errors.Join(n.Init(ctx, "test", cluster.Class{Copies: 1}), n.Ready(ctx)); err != nil {
+		t.Fatal(err)
+	}
+	return ctx, n
+}
+
+func TestSealNeedsLevel3(t *testing.T) {
+	ctx, n := startMember(t, cluster.Level2)
+	b := New(Config{Member: n})
+	if _, err := b.Seal(ctx, "/main"); err == nil || !strings.Contains(err.Error(), "needs feature level 3") {
+		t.Errorf("seal at level 2: got %v, want a refusal that names level 3", err)
+	}
+	if d, err := b.Dataset(ctx, "/main"); err != nil || d.State != api.DatasetWritable {
+		t.Errorf("after the refusal: got %+v, %v; want writable", d, err)
+	}
+	if _, err := n.Upgrade().Finish(ctx); err != nil {
+		t.Fatal(err)
+	}
+	if d, err := b.Seal(ctx, "/main"); err != nil || d.State != api.DatasetSealing {
+		t.Errorf("after the upgrade: got %+v, %v; want sealing", d, err)
+	}
+}

@@ -1,0 +1,154 @@
+package backend
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"path"
+	"strings"
+	"unicode"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+)
+
+var _ api.Snapshots = (*Backend)(nil)
+
+// splitVolume splits a path into its volume's name and the path within the volume.
+func splitVolume(name string) (vol, rest string) {
+	vol, rest, _ = strings.Cut(path.Clean("/" + name)[1:], "/")
+	return vol, rest
+}
+
+// snapshotVolume returns a volume at a read index, if the feature level allows snapshots.
+func (b *Backend) snapshotVolume(ctx context.Context, name string) (*member.Volume, error) {
+	vol, rest := splitVolume(name)
+	v, _, err := b.Lookup(ctx, "/"+vol)
+	switch {
+	case err != nil:
+		return nil, err
+	case rest != "":
+		return nil, cluster.EINVAL.Errorf("a snapshot covers a whole volume: use the path /%s", vol)
+	case b.cfg.Member.Level() < cluster.Level4:
+		return nil, cluster.EINVAL.Errorf("snapshots need feature level %d: upgrade every node, then run `hawser upgrade finish`", cluster.Level4)
+	}
+	return v, nil
+}
+
+func findSnapshot(v volume.View, name string) (volume.Snapshot, error) {
+	s, ok := v.SnapshotNamed(name)
+	if !ok {
+		return s, cluster.ENOENT.Errorf("the volume has no snapshot %q: see `hawser snapshot list`", name)
+	}
+	return s, nil
+}
+
+func describeSnapshot(s volume.Snapshot) api.Snapshot {
+	return api.Snapshot{
+		ID: uint32(s.ID), Name: s.Name, Created: timeOf(s.Created), Period: s.Period.String(),
+		Bytes: s.Usage.Bytes, Files: s.Usage.Inodes, Deleting: s.Deleting, Swept: s.Swept,
+	}
+}
+
+// Snapshots implements api.Snapshots.
+func (b *Backend) Snapshots(ctx context.Context, name string) ([]api.VolumeSnapshots, error) {
+	if !b.cfg.Member.Member() {
+		return nil, member.ErrNotMember
+	}
+	volumes := b.cfg.Member.Volumes()
+	if name != "" {
+		v, err := b.snapshotVolume(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		volumes = []*member.Volume{v}
+	}
+	list := []api.VolumeSnapshots{}
+	for _, v := range volumes {
+		if err := v.Sync(ctx); err != nil {
+			return nil, err
+		}
+		view := v.View()
+		space := view.SnapshotSpace()
+		out := api.VolumeSnapshots{
+			Volume: v.Name(), HeldData: space.Data, HeldMetadata: space.Metadata,
+			Schedule: api.SnapshotSchedule(view.SnapshotSchedule()), Snapshots: []api.Snapshot{}, Restores: []api.Restore{},
+		}
+		for _, s := range append(view.Snapshots(), view.DeletingSnapshots()...) {
+			out.Snapshots = append(out.Snapshots, describeSnapshot(s))
+		}
+		for _, r := range view.Restores() {
+			out.Restores = append(out.Restores, describeRestore(v, &r))
+		}
+		list = append(list, out)
+	}
+	return list, nil
+}
+
+// CreateSnapshot implements api.Snapshots.
+func (b *Backend) CreateSnapshot(ctx context.Context, req api.SnapshotRequest) (api.Snapshot, error) {
+	// JSON turns bytes that are not UTF-8 into the replacement character.
+	unprintable := func(r rune) bool { return !unicode.IsPrint(r) || r == unicode.ReplacementChar }
+	if volume.CheckName(req.Name) != cluster.OK || strings.ContainsFunc(req.Name, unprintable) {
+		return api.Snapshot{}, cluster.EINVAL.Errorf("invalid snapshot name %q: use a printable UTF-8 file name of up to %d bytes, without a slash", req.Name, cluster.MaxName)
+	}
+	v, err := b.snapshotVolume(ctx, req.Volume)
+	if err != nil {
+		return api.Snapshot{}, err
+	}
+	if m, ok := v.View().Mirror(); ok && !m.Complete() {
+		return api.Snapshot{}, cluster.EAGAIN.Errorf("the volume is in the middle of a restore: see `hawser backup status`, and retry")
+	}
+	var s volume.Snapshot
+	switch _, err = v.CreateSnapshot(ctx, req.Name); {
+	case err == nil:
+		s, err = findSnapshot(v.View(), req.Name)
+	case errors.Is(err, cluster.EEXIST):
+		err = cluster.EEXIST.Errorf("snapshot %q already exists: choose another name", req.Name)
+	case errors.Is(err, cluster.ENOSPC) && len(v.View().Snapshots()) >= volume.MaxSnapshots:
+		err = cluster.ENOSPC.Errorf("the volume has reached the limit of %d snapshots: delete one first", volume.MaxSnapshots)
+	}
+	return describeSnapshot(s), err
+}
+
+// DeleteSnapshot implements api.Snapshots.
+func (b *Backend) DeleteSnapshot(ctx context.Context, req api.SnapshotRequest) (api.Snapshot, error) {
+	v, err := b.snapshotVolume(ctx, req.Volume)
+	if err != nil {
+		return api.Snapshot{}, err
+	}
+	s, err := findSnapshot(v.View(), req.Name)
+	if err != nil {
+		return api.Snapshot{}, err
+	}
+	if err = v.Commit(ctx, volume.DeleteSnapshot{ID: s.ID}); errors.Is(err, cluster.ECONFLICT) {
+		err = cluster.EINVAL.Errorf("a restore is reading snapshot %q: wait for it, or run `hawser snapshot cancel`", req.Name)
+	}
+	s.Deleting = err == nil
+	return describeSnapshot(s), err
+}
+
+// ScheduleSnapshots implements api.Snapshots.
+func (b *Backend) ScheduleSnapshots(ctx context.Context, req api.ScheduleRequest) (api.SnapshotSchedule, error) {
+	return retrySwap(ctx, req, b.trySchedule)
+}
+
+func (b *Backend) trySchedule(ctx context.Context, req api.ScheduleRequest) (api.SnapshotSchedule, error) {
+	v, err := b.snapshotVolume(ctx, req.Volume)
+	if err != nil {
+		return api.SnapshotSchedule{}, err
+	}
+	old := v.View().SnapshotSchedule()
+	next := volume.SnapshotSchedule{Hourly: *cmp.Or(req.Hourly, &old.Hourly), Daily: *cmp.Or(req.Daily, &old.Daily), Weekly: *cmp.Or(req.Weekly, &old.Weekly)}
+	var c fsm.Body = volume.SwapSnapshotSchedule{Old: old, New: next}
+	if b.cfg.Member.Level() < cluster.Level5 {
+		c = volume.SetSnapshotSchedule{Schedule: next}
+	}
+	if err = v.Commit(ctx, c); errors.Is(err, cluster.EINVAL) {
+		err = cluster.EINVAL.Errorf("a schedule can keep at most %d snapshots in total", volume.MaxSnapshots)
+	}
+	return api.SnapshotSchedule(next), err
+}

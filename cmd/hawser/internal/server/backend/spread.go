@@ -1,0 +1,93 @@
+package backend
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/spread"
+	"github.com/hawserfs/hawser/internal/wait"
+)
+
+var _ api.Spreading = (*Backend)(nil)
+
+// moveTimeout limits a handoff, and the wait for addresses to be served.
+const moveTimeout = 30 * time.Second
+
+// SpreadAddresses implements api.Spreading. It moves one address at a time, and stops at
+// the first failure.
+func (b *Backend) SpreadAddresses(ctx context.Context, req api.SpreadRequest) (api.Spread, error) {
+	out := api.Spread{SpreadRequest: req}
+	addresses, err := b.servedAddresses(ctx)
+	if err != nil {
+		return out, err
+	}
+	var nodes []cluster.NodeID
+	for _, n := range b.cfg.Member.Status().Nodes {
+		switch {
+		case n.State == "removed" || !slices.Contains(strings.Split(n.Roles, ","), "nfs"):
+		case n.FrontEnd && n.Sick == "" && !n.Draining:
+			nodes = append(nodes, n.ID)
+		default:
+			out.Skipped = append(out.Skipped, n.ID)
+		}
+	}
+	if len(nodes) == 0 && len(addresses) > 0 {
+		return out, cluster.EAGAIN.Errorf("no node can take an address: see `hawser status`")
+	}
+	if out.Moves = spread.Plan(addresses, nodes); req.DryRun {
+		return out, nil
+	}
+	for i, m := range out.Moves {
+		if err := b.moveAndWait(ctx, m); err != nil {
+			return out, fmt.Errorf("failed to move %s to node %s, after %d of %d moves: %w", m.Address, m.To, i, len(out.Moves), err)
+		}
+	}
+	return out, nil
+}
+
+func (b *Backend) moveAndWait(ctx context.Context, m spread.Move) error {
+	ctx, cancel := context.WithTimeout(ctx, moveTimeout)
+	defer cancel()
+	if err := b.cfg.Member.MoveAddress(ctx, m.Address, m.To); err != nil {
+		return err
+	}
+	addresses, err := b.servedAddresses(ctx)
+	for _, a := range addresses {
+		if a.Address == m.Address && a.Node != m.To {
+			return fmt.Errorf("node %s has it instead: see the log of node %s", a.Node, m.To)
+		}
+	}
+	return err
+}
+
+// servedAddresses waits until every floating address is served, and returns them. It fails
+// if a takeover hook does, because each further move could cut off more clients.
+func (b *Backend) servedAddresses(ctx context.Context) ([]member.IdentityStatus, error) {
+	ctx, cancel := context.WithTimeout(ctx, moveTimeout)
+	defer cancel()
+	if _, err := b.cfg.Member.RegistryAt(ctx); err != nil {
+		return nil, fmt.Errorf("failed to read the addresses from a quorum: %w", err)
+	}
+	for {
+		list, err := b.Addresses(ctx)
+		list = slices.DeleteFunc(list, func(a member.IdentityStatus) bool { return a.State == "removing" })
+		for _, a := range list {
+			if a.Hook != "" {
+				return nil, cluster.EAGAIN.Errorf("the takeover hook for %s is failing on node %s: fix it before moving addresses", a.Address, a.Node)
+			}
+		}
+		i := slices.IndexFunc(list, func(a member.IdentityStatus) bool { return a.State != "serving" })
+		if i < 0 {
+			return list, err
+		}
+		if !wait.Sleep(ctx, 50*time.Millisecond) {
+			return nil, cluster.EAGAIN.Errorf("address %s is not served: see `hawser status`", list[i].Address)
+		}
+	}
+}

@@ -1,0 +1,143 @@
+// Package datapath connects blob placement to the cluster's metadata: replica sets,
+// store addresses and free space.
+package datapath
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/datastore/blob"
+	"github.com/hawserfs/hawser/datastore/placement"
+	"github.com/hawserfs/hawser/internal/wait"
+	"github.com/hawserfs/hawser/vfs/adapter"
+)
+
+// Config configures a Path.
+type Config struct {
+	Member    *member.Node
+	Peer      *peer.Endpoint
+	Local     *blob.Server // this node's stores
+	Marks     blob.Marks
+	LostAfter time.Duration           // how long a store is down before it counts as lost
+	Hedge     time.Duration           // see placement.Config.Hedge
+	Report    func(placement.Problem) // see placement.Config.Report
+	Logger    *slog.Logger
+}
+
+// A Path gives a node access to the cluster's blobs. It implements placement.Map and
+// collect.Stores.
+type Path struct {
+	adapter.Blobs
+	Placement *placement.Placement
+	Space     Space
+
+	member *member.Node
+	sets   sync.Map // cluster.GroupID -> *adapter.SetCache
+	addrs  addrCache
+}
+
+// New returns the data path of a node.
+func New(cfg Config) *Path {
+	m, ep := cfg.Member, cfg.Peer
+	p := &Path{member: m, Blobs: adapter.Blobs{Client: blob.NewClient(blob.OverPeer(ep), cfg.Local), Locate: m.Addr}}
+	p.addrs.ask = m.Addr
+	p.Space.marks = cfg.Marks
+	p.Space.views = func() ([]member.StoreView, bool) { return m.StoreViews(cfg.LostAfter) }
+	p.Placement = placement.New(placement.Config{
+		Map: p, Client: p.Client, Relay: blob.NewRelay(ep, cfg.Local, m.Level), Logger: cfg.Logger,
+		Report: cfg.Report, Full: p.Space.isFull, Has: p.Space.has, Stores: p.Space.stores, Down: p.Space.isDown, Ping: ep.Ping, Hedge: cfg.Hedge,
+	})
+	// For as long as the volumes are open.
+	m.OnVolume(func(v *member.Volume) {
+		c := adapter.NewSetCache(v.View)
+		if _, loaded := p.sets.LoadOrStore(v.Info.ID, c); !loaded {
+			v.Machine.Subscribe(c.Event)
+		}
+	})
+	return p
+}
+
+// Sets implements placement.Map.
+func (p *Path) Sets(g cluster.GroupID, copies uint8) []placement.SetInfo {
+	if c, ok := p.sets.Load(g); ok {
+		return c.(*adapter.SetCache).Writable(copies)
+	}
+	return nil // not open here yet
+}
+
+// CodedSets implements placement.Map.
+func (p *Path) CodedSets(g cluster.GroupID, code cluster.Code) []placement.SetInfo {
+	if c, ok := p.sets.Load(g); ok {
+		return c.(*adapter.SetCache).Coded(code)
+	}
+	return nil // not open here yet
+}
+
+// Addr implements placement.Map.
+func (p *Path) Addr(id cluster.StoreID) (addr string, up bool) { return p.addrs.get(id) }
+
+// All implements collect.Stores.
+func (p *Path) All() []cluster.StoreID {
+	r, err := p.member.Registry()
+	if err != nil {
+		return nil
+	}
+	var ids []cluster.StoreID
+	for _, s := range r.Stores() {
+		ids = append(ids, s.ID)
+	}
+	return ids
+}
+
+// Up implements collect.Stores.
+func (p *Path) Up(id cluster.StoreID) bool {
+	if _, up := p.member.Addr(id); up {
+		return true
+	}
+	// Deleting files must free space on a node that is sick for lack of it.
+	views, _ := p.Space.views()
+	return slices.ContainsFunc(views, func(v member.StoreView) bool { return v.ID == id && v.Bypassed })
+}
+
+// MakeShard fetches or rebuilds a shard for a local store.
+func (p *Path) MakeShard(ctx context.Context, q *blob.ShardRequest, dst []byte, pay func(int) error) error {
+	c := placement.Coded{Blob: q.Key.Blob, Len: q.Len, Code: q.Code, Members: q.From}
+	err := p.Placement.Shard(ctx, q.Key.Group, c, q.CRC, int(q.Key.Shard)-1, dst, pay)
+	if errors.Is(err, cluster.EIO) { // others are damaged: this store is not
+		return fmt.Errorf("%v: %w", err, cluster.ECORRUPT)
+	}
+	return err
+}
+
+// Forget drops the cached replica sets of a volume that has closed.
+func (p *Path) Forget(id cluster.VolumeID) { p.sets.Delete(id) }
+
+// WaitWritable waits until every volume with a leader has replica sets to write to.
+func (p *Path) WaitWritable(ctx context.Context) error {
+	for {
+		ready := true
+		for _, v := range p.member.Volumes() {
+			has := false
+			for _, s := range v.View().ReplicaSets() {
+				has = has || s.State == volume.Writable
+			}
+			_, led := v.Group.Leader()
+			ready = ready && (has || !led)
+		}
+		if ready {
+			return nil
+		}
+		if !wait.Sleep(ctx, 10*time.Millisecond) {
+			return fmt.Errorf("waiting for replica sets: a node with the data role must be up: %w", ctx.Err())
+		}
+	}
+}

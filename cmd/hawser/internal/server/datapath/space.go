@@ -1,0 +1,129 @@
+package datapath
+
+import (
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/replication"
+	"github.com/hawserfs/hawser/datastore/blob"
+	"github.com/hawserfs/hawser/datastore/placement"
+	"github.com/hawserfs/hawser/datastore/segment"
+)
+
+// Space tracks the capacity and free space of the cluster's disks. It applies this node's
+// watermarks to all of them.
+type Space struct {
+	marks blob.Marks
+	views func() ([]member.StoreView, bool)
+
+	mu     sync.Mutex
+	at     time.Time                   // of what follows; zero: there is nothing
+	places [numPlaces][]placement.Disk // see below
+
+	cached atomic.Pointer[storeSummary]
+}
+
+// What is summed up.
+const (
+	placeTotal = iota // the disks
+	placeFree         // what is free there
+	placeAvail        // what clients may take of it
+	numPlaces
+)
+
+// spaceAge is how old the numbers are at most that statfs returns.
+const spaceAge = time.Second
+
+// Fit returns the total, free and available bytes for files of a class, at most spaceAge
+// old. A store that is down but not lost counts with its last report.
+func (s *Space) Fit(_ cluster.VolumeID, class cluster.Class) (total, free, avail uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if now := time.Now(); s.at.IsZero() || now.Sub(s.at) > spaceAge {
+		s.sum()
+		s.at = now
+	}
+	return placement.Fit(s.places[placeTotal], class), placement.Fit(s.places[placeFree], class), placement.Fit(s.places[placeAvail], class)
+}
+
+func (s *Space) sum() {
+	views, _ := s.views()
+	s.places = [numPlaces][]placement.Disk{}
+	for _, v := range views {
+		if v.Lost || v.Draining {
+			continue
+		}
+		keep := s.marks.Kept(v.Capacity, false)
+		for i, n := range [numPlaces]uint64{v.Capacity, v.Free, v.Free - min(v.Free, keep)} {
+			s.places[i] = append(s.places[i], placement.Disk{Node: v.Node, Rack: v.Rack, Bytes: n, Class: v.Disk})
+		}
+	}
+}
+
+// FullForRepair reports whether a store is above the repair watermark.
+func (s *Space) FullForRepair(v *member.StoreView) bool {
+	return v.Capacity > 0 && s.marks.Full(segment.Usage{Capacity: v.Capacity, Free: v.Free}, true)
+}
+
+// has implements placement.Config.Has.
+func (s *Space) has(disk cluster.DiskClass) bool {
+	views, ok := s.views()
+	return !ok || replication.Usable(views, disk) > 0
+}
+
+// A storeSummary caches what placement asks about the stores for each blob.
+type storeSummary struct {
+	at     time.Time
+	nodes  map[cluster.StoreID]cluster.NodeID
+	full   map[cluster.StoreID]bool // take no more client writes
+	down   map[cluster.StoreID]bool // are confirmed down
+	usable [cluster.DiskClasses]int // are neither lost nor draining
+}
+
+func (s *Space) summary() *storeSummary {
+	f := s.cached.Load()
+	if f != nil && time.Since(f.at) <= addrAge {
+		return f
+	}
+	f = &storeSummary{at: time.Now(), full: map[cluster.StoreID]bool{}, down: map[cluster.StoreID]bool{}}
+	views, known := s.views()
+	f.nodes = make(map[cluster.StoreID]cluster.NodeID, len(views))
+	for _, v := range views {
+		f.nodes[v.ID] = v.Node
+		f.full[v.ID], f.down[v.ID] = v.Full, !v.Up && !v.Late
+	}
+	for disk := range f.usable {
+		f.usable[disk] = math.MaxInt // an unknown count is no reason for fewer copies
+		if known {
+			f.usable[disk] = replication.Usable(views, cluster.DiskClass(disk))
+		}
+	}
+	s.cached.Store(f)
+	return f
+}
+
+// isFull implements placement.Config.Full.
+func (s *Space) isFull(id cluster.StoreID) bool { return s.summary().full[id] }
+
+// isDown implements placement.Config.Down.
+func (s *Space) isDown(id cluster.StoreID) bool { return s.summary().down[id] }
+
+// stores implements placement.Config.Stores.
+func (s *Space) stores(disk cluster.DiskClass) int { return s.summary().usable[disk] }
+
+// NodeOf implements vfs.Locator.
+func (p *Path) NodeOf(id cluster.StoreID) cluster.NodeID { return p.Space.summary().nodes[id] }
+
+// Pattern implements vfs.Locator.
+func (p *Path) Pattern(g cluster.GroupID, o placement.Options) placement.Pattern {
+	return p.Placement.Pattern(g, o)
+}
+
+// NoSpace implements vfs.Config.NoSpace.
+func (p *Path) NoSpace(id cluster.VolumeID, class cluster.Class) bool {
+	return p.Placement.NoSpace(id, max(1, class.Copies), class.Disk)
+}

@@ -1,0 +1,290 @@
+package diskcache
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"log/slog"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/cacheindex"
+	"github.com/hawserfs/hawser/internal/fault"
+	"github.com/hawserfs/hawser/vfs/blobcache"
+)
+
+const (
+	blobSize = 4*block - 100
+	blobCost = 4 * block
+)
+
+// A rig is a cache on real files with injectable faults. It runs in a synctest bubble,
+// where file I/O takes no time.
+type rig struct {
+	*Cache
+	t    *testing.T
+	disk *faultyDisk
+}
+
+type faultyDisk struct {
+	*files
+	slow, broken, full atomic.Bool
+}
+
+func (d *faultyDisk) fault() error {
+	if d.slow.Load() {
+		time.Sleep(time.Hour)
+	}
+	if d.broken.Load() {
+		return syscall.EIO
+	}
+	return nil
+}
+
+func (d *faultyDisk) read(r cacheindex.Range, off uint32, dst []byte) error {
+	return errors.Join(d.fault(), d.files.read(r, off, dst))
+}
+
+func (d *faultyDisk) write(r cacheindex.Range, p []byte) error {
+	return errors.Join(d.fault(), d.files.write(r, p))
+}
+
+func (d *faultyDisk) nearlyFull() bool { return d.full.Load() }
+
+func open(t *testing.T, dir, clusterID string, blobs int64) rig {
+	c := New(Config{Dir: dir, Size: blobs * blobCost, IndexMemory: 200 * entryMemory, Faults: &fault.Table{}, Logger: slog.New(slog.DiscardHandler)})
+	r := rig{c, t, &faultyDisk{files: newFiles(dir, clusterID)}}
+	c.start(r.disk)
+	t.Cleanup(c.Close)
+	synctest.Wait()
+	return r
+}
+
+func key(blob int) blobcache.Key { return blobcache.Key{Group: 1, Blob: cluster.BlobID(blob)} }
+
+func content(blob int) []byte {
+	return bytes.Repeat([]byte{byte(blob), byte(blob >> 8), 7, 8, 9}, block)[:blobSize]
+}
+
+func (r rig) file(blob int) string { return r.disk.path(rangeOf(key(blob), 0, blobSize)) }
+
+// hit reads a blob and offers it after a miss.
+func (r rig) hit(blob int) bool {
+	r.t.Helper()
+	got := make([]byte, blobSize)
+	ok := r.Get(key(blob), 0, got)
+	if !ok {
+		r.Offer(key(blob), 0, content(blob))
+		synctest.Wait()
+	} else if !bytes.Equal(got, content(blob)) {
+		r.t.Errorf("blob %d has the wrong content", blob)
+	}
+	return ok
+}
+
+func (r rig) wantHits(blobs, want int) {
+	r.t.Helper()
+	got := 0
+	for blob := range blobs {
+		if r.hit(blob) {
+			got++
+		}
+	}
+	if got != want {
+		r.t.Errorf("got %d hits, want %d", got, want)
+	}
+}
+
+func (r rig) want(files, faults int) {
+	r.t.Helper()
+	got, _ := filepath.Glob(r.disk.root + "/*/*")
+	if list := r.cfg.Faults.List(); len(got) != files || len(list) != faults {
+		r.t.Errorf("got %d files and faults %q, want %d and %d", len(got), list, files, faults)
+	}
+}
+
+func (r rig) warm(blob int, until time.Time) {
+	r.t.Helper()
+	must(r.t, r.Warm(r.t.Context(), key(blob), 0, blobSize, until, func(_ context.Context, dst []byte, _ uint32) error {
+		copy(dst, content(blob))
+		return nil
+	}))
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func inBubble(t *testing.T, test func(t *testing.T, dir string)) {
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		// Move the bubble's clock past the real one, which sets modification times.
+		info, err := os.Stat(dir)
+		must(t, err)
+		time.Sleep(time.Until(info.ModTime()) + 24*time.Hour)
+		test(t, dir)
+	})
+}
+
+func TestRestart(t *testing.T) {
+	inBubble(t, func(t *testing.T, dir string) {
+		r := open(t, dir, "a", 10)
+		r.wantHits(8, 0)
+		second := open(t, dir, "b", 10)
+		second.want(8, 1) // locked out
+		second.Close()
+		r.Close()
+
+		r = open(t, dir, "a", 10)
+		r.wantHits(8, 8)
+		if got := make([]byte, block); !r.Get(key(1), 2*block, got) || !bytes.Equal(got, content(1)[2*block:3*block]) {
+			t.Error("failed to read one block of a range")
+		}
+		r.Close()
+
+		r = open(t, dir, "a", 5)
+		r.want(5, 0)
+		r.Close()
+
+		must(t, os.WriteFile(r.disk.bucket(1)+"/notes.txt", nil, 0o600))
+		r = open(t, dir, "b", 10)
+		r.want(1, 0)
+		r.wantHits(8, 0)
+	})
+}
+
+func TestDamageIsAMiss(t *testing.T) {
+	inBubble(t, func(t *testing.T, dir string) {
+		r := open(t, dir, "a", 10)
+		r.wantHits(6, 0)
+		p, err := os.ReadFile(r.file(0))
+		must(t, err)
+		must(t, os.WriteFile(r.file(1), p, 0o600))
+		p[blobSize-1] ^= 1
+		must(t, os.WriteFile(r.file(0), p, 0o600))
+		must(t, os.WriteFile(r.file(2), make([]byte, len(p)), 0o600))
+		must(t, os.Truncate(r.file(3), block))
+		must(t, os.RemoveAll(filepath.Dir(r.file(4))))
+		r.wantHits(6, 1)
+		r.wantHits(6, 6)
+		if got := r.Usage().Errors; got != 5 {
+			t.Errorf("got %d errors, want 5", got)
+		}
+	})
+}
+
+func TestFailingDisk(t *testing.T) {
+	for _, full := range []bool{false, true} {
+		inBubble(t, func(t *testing.T, dir string) {
+			r := open(t, dir, "a", 10)
+			r.disk.full.Store(full)
+			r.disk.broken.Store(!full)
+			r.wantHits(5, 0)
+			r.want(0, 1)
+			r.disk.full.Store(false)
+			r.disk.broken.Store(false)
+			time.Sleep(retryAfter)
+			r.wantHits(5, 0)
+			r.want(5, 0)
+			r.disk.broken.Store(true)
+			r.wantHits(5, 0)
+			r.want(3, 1)
+		})
+	}
+}
+
+func TestHungDisk(t *testing.T) {
+	inBubble(t, func(t *testing.T, dir string) {
+		r := open(t, dir, "a", 10)
+		r.wantHits(8, 0)
+		r.disk.slow.Store(true)
+		start, dst := time.Now(), make([]byte, blobSize)
+		r.hit(100) // blocks the writer
+		r.Get(key(1), 0, dst)
+		r.wantHits(8, 0)
+		r.Close()
+		if got, want := time.Since(start), maxFailures*readTimeout+closeTimeout; got != want {
+			t.Errorf("waited %v for the disk, want %v", got, want)
+		}
+		time.Sleep(2 * time.Hour)
+		if !bytes.Equal(dst, make([]byte, blobSize)) {
+			t.Error("a read changed the caller's buffer after its timeout")
+		}
+	})
+}
+
+func TestMissingDirectory(t *testing.T) {
+	inBubble(t, func(t *testing.T, dir string) {
+		r := open(t, dir+"/ssd", "a", 10)
+		r.wantHits(2, 0)
+		r.want(0, 1)
+		must(t, os.Mkdir(dir+"/ssd", 0o700))
+		time.Sleep(2 * retryAfter)
+		r.want(2, 0)
+	})
+}
+
+func TestIndexIsBounded(t *testing.T) {
+	inBubble(t, func(t *testing.T, dir string) {
+		r := open(t, dir, "a", 1000)
+		r.wantHits(220, 0)
+		r.want(199, 0)
+	})
+}
+
+func TestShuffledEpochs(t *testing.T) {
+	inBubble(t, func(t *testing.T, dir string) {
+		r := open(t, dir, "a", 100)
+		rng := rand.New(rand.NewPCG(1, 1))
+		for epoch := 1; epoch <= 5; epoch++ {
+			if epoch == 4 {
+				r.Close()
+				r = open(t, dir, "a", 100)
+			}
+			before := r.Usage().Hits
+			for _, blob := range rng.Perm(200) {
+				r.hit(blob)
+			}
+			got := r.Usage().Hits - before
+			if t.Logf("epoch %d: %d of 200", epoch, got); epoch > 1 && got < 90 {
+				t.Errorf("epoch %d: got %d hits, want at least 90", epoch, got)
+			}
+		}
+		r.want(100, 0)
+	})
+}
+
+func TestPinsSurviveRestart(t *testing.T) {
+	inBubble(t, func(t *testing.T, dir string) {
+		r := open(t, dir, "a", 10)
+		for blob := range 3 {
+			r.warm(blob, time.Now().Add(time.Duration(3-blob)*time.Hour))
+		}
+		wantPinned := func(n int) {
+			t.Helper()
+			r.Close()
+			r = open(t, dir, "a", 10)
+			for blob := range 20 {
+				r.warm(100+blob, time.Time{})
+			}
+			r.wantHits(n+1, n)
+		}
+		wantPinned(3)
+		time.Sleep(time.Hour)
+		wantPinned(2)
+		must(t, r.Unpin(t.Context(), key(1), 0))
+		wantPinned(1)
+		must(t, r.UnpinAll(t.Context()))
+		wantPinned(0)
+	})
+}

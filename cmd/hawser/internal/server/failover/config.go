@@ -1,0 +1,38 @@
+// Package failover runs the NFS front-end of a cluster node. It serves the identities
+// that the cluster assigns to the node, takes them over from failed nodes, and hands
+// them off with their open files and lock waiters.
+package failover
+
+import (
+	"log/slog"
+	"net/netip"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/hook"
+	"github.com/hawserfs/hawser/internal/fault"
+	"github.com/hawserfs/hawser/nfsd"
+	"github.com/hawserfs/hawser/nfsd/nfs4"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+// Config connects a FrontEnd to a node.
+type Config struct {
+	Self   cluster.NodeID
+	Member *member.Node
+	// FS configures the file system. Start sets Key, Node, Level, Now, Nonce and Fenced.
+	FS vfs.Config
+	// Protocol returns the settings of the listeners and of NFSv4. Start calls it once,
+	// and adds the programs and the fields that depend on an identity.
+	Protocol func() (nfsd.Config, nfs4.Config, error)
+	// Programs selects what each identity serves.
+	Programs nfsd.IdentityConfig
+	// Interface is address.Config.Interface.
+	Interface string
+	// Hook routes each floating address to this node. It may be nil.
+	Hook *hook.Runner
+	// Watchdog receives the addresses to remove if the process dies.
+	Watchdog func(held []netip.Prefix)
+	Faults   *fault.Table
+	Logger   *slog.Logger
+}

@@ -1,0 +1,62 @@
+package node
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
+	"github.com/hawserfs/hawser/nfsd/client"
+)
+
+func TestWarmDiskCache(t *testing.T) {
+	testtier.FullOnly(t)
+	c := config(t, "n2")
+	c.Cache.Disk = t.TempDir()
+	n1, n2 := start(t, config(t, "n1")), start(t, c)
+	if err := n1.Init(within(t), api.InitRequest{Name: "c", Class: api.Class{Copies: 1}}); err != nil {
+		t.Fatal(err)
+	}
+	n1.use(func(c *client.Client) { writeFiles(t, c, "/main") })
+	if err := n2.Join(within(t), api.JoinRequest{Address: n1.conf.Listen.Peer}); err != nil {
+		t.Fatal(err)
+	}
+	n2.serving()
+	ignore := func(api.WarmResult) {}
+	warm := func(req api.WarmRequest, node string) api.WarmResult {
+		t.Helper()
+		req.Nodes = []string{node}
+		results, err := n1.Warm(within(t), req, ignore)
+		if err != nil || len(results) != 1 || results[0].Error != "" {
+			t.Fatalf("%+v: got %+v, %v", req, results, err)
+		}
+		return results[0]
+	}
+	if _, err := n1.Warm(within(t), api.WarmRequest{Path: "/main", Nodes: []string{"n9"}}, ignore); err == nil || !strings.Contains(err.Error(), `no node "n9"`) {
+		t.Errorf("unknown node: got %v", err)
+	}
+	pin := api.WarmRequest{Path: "/main", Pin: true}
+	if r := warm(pin, "n1"); r.Files != 3 || r.Memory.Pinned < 5<<20 {
+		t.Errorf("got %+v, want 3 files pinned in memory", r)
+	}
+	if r := warm(api.WarmRequest{Unpin: true}, "n1"); r.Memory.Pinned != 0 {
+		t.Errorf("got %+v, want no pins", r)
+	}
+	pinned := warm(pin, "n2").Disk.Pinned
+	if pinned < 5<<20 {
+		t.Fatalf("got %d bytes pinned on disk, want at least 5 MiB", pinned)
+	}
+
+	n2.stop()
+	n2 = start(t, c)
+	n2.serving()
+	eventually(t, "the pins are restored", func() bool {
+		list, err := n1.Caches(within(t))
+		return err == nil && len(list) == 2 && list[1].Disk.Pinned == pinned
+	})
+	n2.use(func(c *client.Client) { readFiles(t, c, "/main") })
+	// On an overloaded machine, reads may time out, which counts as an error.
+	if r := warm(api.WarmRequest{Path: "/main", Unpin: true}, "n2"); r.Disk.Pinned != 0 || r.Disk.Hits+r.Disk.Errors == 0 {
+		t.Errorf("got %+v, want reads from disk and no pins", r)
+	}
+}

@@ -1,0 +1,21 @@
+package node
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/health"
+)
+
+func TestBlockedWritesAreCritical(t *testing.T) {
+	x, n := twoNodes(t)
+	eventually(t, "health is OK", func() bool {
+		st, err := n.Status(t.Context())
+		return err == nil && health.Assess(st).Status == health.OK
+	})
+	x.nodes[1].stop()
+	eventually(t, "blocked writes are the only outage", func() bool {
+		st, err := n.Status(t.Context())
+		return err == nil && slices.Equal(health.Assess(st).Critical, []string{"writes to volume main are blocked"})
+	})
+}

@@ -1,0 +1,77 @@
+package node
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/failover"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/watchdog"
+	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/tlsfiles"
+	"github.com/hawserfs/hawser/nfsd"
+	"github.com/hawserfs/hawser/nfsd/ids"
+	"github.com/hawserfs/hawser/nfsd/nfs4"
+	"github.com/hawserfs/hawser/vfs"
+	"github.com/hawserfs/hawser/vfs/tier"
+)
+
+func (n *Node) startFrontEnd() (*failover.FrontEnd, error) {
+	return failover.Start(n.ctx, failover.Config{
+		Self: n.member.Self(), Member: n.member, Protocol: n.protocol, Interface: n.conf.Addresses.Interface,
+		Programs: nfsd.IdentityConfig{V3: n.servesVersion("3"), NoV4: !n.servesVersion("4"), V3Meter: &n.nfs3},
+		FS: vfs.Config{
+			ClientLease: n.conf.NFS.Lease, Parents: n.monitor.Parents, NoSealLeaseReads: !n.conf.Raft.ReadLeases,
+			Objects: tier.Reader{Open: n.remotes.Open, Report: n.remotes.Report}, ThrottleWarm: n.remotes.Throttle,
+			Placer: n.data.Placement, Blobs: n.data.Placement, Space: n.data.Space.Fit, NoSpace: n.data.NoSpace, Locator: n.data,
+			Logger: n.log, CacheBytes: int64(n.conf.Cache.Data), DiskCache: n.diskTier(), HeldTotal: int64(n.conf.Cache.Dirty),
+		},
+		Watchdog: func(held []netip.Prefix) {
+			n.beside.Instruct(watchdog.Orders{Addresses: held, Obituary: n.member.Obituary()})
+		},
+		Hook: n.hook, Faults: &n.faults, Logger: n.log,
+	})
+}
+
+func (n *Node) servesVersion(v string) bool { return slices.Contains(n.conf.NFS.Versions, v) }
+
+// fileOps counts the requests of clients that have used a file.
+func (n *Node) fileOps() uint64 { return n.nfs.OnFiles() + n.nfs3.Calls() }
+
+// protocol implements failover.Config.Protocol.
+func (n *Node) protocol() (server nfsd.Config, program nfs4.Config, err error) {
+	nc := &n.conf.NFS
+	sec, realms, err := security(nc, n.log)
+	if err != nil {
+		return server, program, err
+	}
+	server = nfsd.Config{
+		Listen: n.conf.Listen.NFS, Security: sec, Hold: n.beside.Hold, Portmapper: n.portmapper && nc.Portmapper && n.servesVersion("3"),
+		MaxConns: nc.MaxConnections, MaxInFlight: nc.MaxRequests, RequestMemory: int(nc.MaxRequestMem), Logger: n.log,
+	}
+	if server.TLS, err = tlsfiles.Open(tlsfiles.Paths{Cert: nc.TLSCert, Key: nc.TLSKey, ClientCA: nc.TLSClientCA}, n.log); err != nil {
+		return server, program, err
+	}
+	if nc.Activity {
+		server.Observe = n.monitor.Observe
+	}
+	if nc.GroupLookup {
+		server.Groups = ids.New(ids.Config{})
+	}
+	program = nfs4.Config{
+		Names: names(nc, realms, n.log), Flavors: flavors(nc), Delegate: delegate(nc), DelegateWrite: nc.Delegations == "write",
+		DelegateSealed: nc.SealedDelegations, HideACLs: !nc.ACLs, Exports: n.exports,
+		MaxDelegations: nc.DelegationWatermark - 1, // Linux starts to return them at the watermark
+		Lease:          nc.Lease, MaxSlots: nc.MaxSlots, MaxClients: nc.MaxClients, Meter: &n.nfs, Logger: n.log,
+	}
+	return server, program, nil
+}
+
+// delegate returns what says of which volumes files may be delegated; nil: of none.
+func delegate(c *conf.NFS) func(vfs.Volume) bool {
+	if c.Delegations != "read" && c.Delegations != "write" {
+		return nil
+	}
+	return func(v vfs.Volume) bool {
+		return len(c.DelegationVols) == 0 || slices.Contains(c.DelegationVols, v.Name)
+	}
+}

@@ -1,0 +1,354 @@
+// Package node wires a server together: it creates the components from the configuration,
+// starts them, and stops them in the right order.
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/group"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/eventlog"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/exporter"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/metrics"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/web"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/audit"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/backend"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/datapath"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/disk"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/diskcache"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/failover"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/hook"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/watchdog"
+	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/event"
+	"github.com/hawserfs/hawser/internal/exports"
+	"github.com/hawserfs/hawser/internal/fault"
+	"github.com/hawserfs/hawser/internal/wait"
+	"github.com/hawserfs/hawser/nfsd"
+	"github.com/hawserfs/hawser/nfsd/nfs4"
+)
+
+// A Node is a running hawser server.
+type Node struct {
+	conf    conf.Config
+	version string
+	restart func() // may be nil
+	log     *slog.Logger
+
+	portmapper bool // nfs.portmapper applies
+
+	ctx    context.Context
+	cancel context.CancelFunc
+	wg     sync.WaitGroup
+
+	lock    *os.File           // of the data folder
+	beside  *watchdog.Sentinel // nil: none
+	faults  fault.Table
+	events  *eventlog.Log
+	monitor *monitor.Monitor
+	peer    *peer.Endpoint
+	disks   *disk.Service
+	member  *member.Node
+	data    *datapath.Path
+	ssd     *diskcache.Cache // nil: none
+	jobs    *jobs.Jobs
+	remotes *remotes.Pool
+	exports *exports.Service
+	backend *backend.Backend
+	admin   *api.Server
+	metrics *metrics.Server // nil: none
+	web     *web.Server     // nil: none
+	nfs     nfs4.Meter      // of all front-ends that this process had
+	nfs3    nfsd.V3Meter
+	hook    *hook.Runner
+
+	mu      sync.Mutex
+	front   *failover.FrontEnd // nil while this node does not serve
+	closing bool
+	load    func() (conf.Config, error) // reads the configuration again; nil: it can't be
+}
+
+// An Option changes how Start starts a node.
+type Option func(*Node)
+
+// WithRestart sets member.Config.Restart, for a node that has a process of its own.
+func WithRestart(restart func()) Option { return func(n *Node) { n.restart = restart } }
+
+// WithPortmapper lets nfs.portmapper use the host's port 111 or rpcbind, for a node that has
+// a process of its own.
+func WithPortmapper() Option { return func(n *Node) { n.portmapper = true } }
+
+// Start starts a node. A node that is not a member of a cluster waits for
+// `hawser cluster init` or join. beside may be nil; it is the caller's.
+func Start(c conf.Config, version string, beside *watchdog.Sentinel, log *slog.Logger, options ...Option) (_ *Node, err error) {
+	events := eventlog.New(cluster.NodeID(c.Node.Name))
+	log = events.Tee(log)
+	n := &Node{conf: c, version: version, beside: beside, log: log, events: events}
+	for _, option := range options {
+		option(n)
+	}
+	n.ctx, n.cancel = context.WithCancel(context.Background())
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, n.Close())
+		}
+	}()
+	if n.lock, err = disk.LockDir(c.Node.Data); err != nil {
+		return nil, err
+	}
+	if err := member.CheckLevel(c.Node.Data); err != nil { // before the stores are touched
+		return nil, err
+	}
+	eventFile := events.Load(c.Node.Data, n.savesEvents, log)
+	if n.disks, err = disk.OpenService(c, log); err != nil {
+		return nil, err
+	}
+	// The peer port must be protected from its first connection.
+	peerSecurity, err := member.PeerSecurity(c.Node.Data, cluster.NodeID(c.Node.Name))
+	if err != nil {
+		return nil, err
+	}
+	n.peer, err = peer.Listen(peer.Config{Self: cluster.NodeID(c.Node.Name), Listen: c.Listen.Peer, Security: peerSecurity, Logger: log})
+	if err != nil {
+		return nil, fmt.Errorf("listen.peer %s: %w: it must be an address of this machine that no other program listens on", c.Listen.Peer, err)
+	}
+	n.peer.Handle(peer.ServiceBlob, n.disks.Server.Handle)
+	nfsAddr := ""
+	if n.role("nfs") {
+		nfsAddr = strings.Join(c.Listen.NFS, ",")
+	}
+	n.hook = n.newHook()
+	n.member, err = member.Start(member.Config{
+		Self: cluster.NodeID(c.Node.Name), Dir: c.Node.Data, Peer: n.peer, PeerAddr: c.Listen.Advertise, NFSAddr: nfsAddr,
+		Roles: roles(c.Node.Roles), Rack: c.Node.Rack, Stores: n.disks.Reports, Busy: (&jobs.Activity{FileOps: n.fileOps}).Busy, HookFaults: n.hookFaults,
+		LogStore: group.LogStore(c.Raft.Log), HeartbeatTimeout: c.Raft.HeartbeatTimeout, ReadLeases: c.Raft.ReadLeases,
+		SnapshotThreshold: c.Raft.SnapshotThreshold, TrailingLogs: c.Raft.TrailingLogs, CompareEvery: c.Raft.CompareEvery, Restart: n.restart,
+		CacheBytes: int64(c.Cache.Metadata), TakeoverAfter: c.Health.TakeoverAfter, DownAfter: c.Health.DownAfter,
+		FenceAfter: c.Health.FenceAfter, DiskTimeout: c.Health.DiskTimeout, Failback: c.Addresses.Failback == "auto", DeferFences: true, Logger: log,
+	})
+	if err != nil {
+		return nil, err
+	}
+	n.startStorage()
+	n.exports = exports.NewService(exports.Config{Table: n.member.Exports().Table, Logger: log})
+	n.startMonitor(eventFile)
+	n.backend = backend.New(backend.Config{
+		Conf: c, Version: version, Member: n.member, Monitor: n.monitor, Disks: n.disks, Data: n.data, Jobs: n.jobs, Remotes: n.remotes,
+		Caches: n.startCaches(), Exports: n.exports, Faults: &n.faults, Hook: n.hook, FrontEnd: n.frontEnd, Reload: n.reload, Logger: log,
+	})
+	n.wg.Go(n.run)
+	relay := api.WithRelay(n.member.Metadata(), n.peer, n.backend, log)
+	if n.admin, err = api.Listen(c.Listen.Admin, n.backend, log, relay, api.WithAudit(audit.New(c.Node.Data, log).WithEvents(log))); err != nil {
+		return nil, err
+	}
+	n.admin.ServePeers(n.peer)
+	if err := n.listenMetrics(); err != nil {
+		return nil, err
+	}
+	if err := n.listenWeb(); err != nil {
+		return nil, err
+	}
+	log.Info("hawser started", event.Node.Attr(), "version", version, "node", c.Node.Name, "peer", c.Listen.Peer, "member", n.member.Member())
+	return n, nil
+}
+
+// listenMetrics serves the node's metrics, if it is to.
+func (n *Node) listenMetrics() (err error) {
+	addr := n.conf.Listen.Metrics
+	if addr == "" {
+		return nil
+	}
+	if n.metrics, err = metrics.Listen(addr, n.exporter().Fill, n.log); err != nil {
+		return fmt.Errorf("listen.metrics %s: %w: it must be an address of this machine that no other program listens on", addr, err)
+	}
+	n.log.Info("serving metrics", "addr", n.metrics.Addr())
+	return nil
+}
+
+func (n *Node) exporter() *exporter.Exporter {
+	return &exporter.Exporter{
+		Version: n.version, Status: n.backend.Status, Member: n.member, Disks: n.disks, Data: n.data, Jobs: n.jobs, Remotes: n.remotes,
+		NFS: &n.nfs, NFS3: &n.nfs3, Hook: n.hook, Monitor: n.monitor, Events: n.events, FrontEnd: n.frontEnd,
+	}
+}
+
+// reload implements backend.Config.Reload.
+func (n *Node) reload() (conf.Config, error) {
+	n.mu.Lock()
+	load := n.load
+	n.mu.Unlock()
+	if load == nil {
+		return conf.Config{}, errors.New("this node has no configuration file to reload: restart it")
+	}
+	c, err := load()
+	if err != nil {
+		return c, fmt.Errorf("failed to reload the configuration:\n%w", err)
+	}
+	return c, nil
+}
+
+// Configured says how the configuration is read again, for a disk that was added to it.
+func (n *Node) Configured(load func() (conf.Config, error)) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.load = load
+}
+
+// LeftOut is closed when this node must end, since the cluster was recovered
+// without it while it was away.
+func (n *Node) LeftOut() <-chan struct{} { return n.member.LeftOut() }
+
+// LeftOutBy says why LeftOut was closed.
+func (n *Node) LeftOutBy() error { return n.member.LeftOutBy() }
+
+// Sickness returns why this node cannot append, apply or serve; "" if it can.
+func (n *Node) Sickness() string { return n.member.Faults().Cause() }
+
+// handoverTimeout bounds how long a node that stops waits for others to take
+// its floating addresses.
+const handoverTimeout = 5 * time.Second
+
+// Close stops the node in order: its floating addresses go to other nodes, then
+// clients are served no more, then the groups that it leads and its stores end.
+func (n *Node) Close() error {
+	if n.monitor != nil && n.ctx.Err() == nil {
+		n.log.Info("hawser is stopping", event.Node.Attr())
+	}
+	n.mu.Lock()
+	n.closing = true
+	front := n.front
+	n.mu.Unlock()
+	if front != nil {
+		ctx, cancel := context.WithTimeout(n.ctx, handoverTimeout)
+		// Without it the others take them by force, a second later.
+		if err := front.HandOff(ctx); err != nil {
+			n.log.Warn("failed to hand off some floating addresses", "err", err)
+		}
+		cancel()
+	}
+	n.cancel()
+	var faults []error
+	if n.web != nil {
+		faults = append(faults, n.web.Close())
+	}
+	if n.metrics != nil {
+		faults = append(faults, n.metrics.Close())
+	}
+	if n.admin != nil {
+		faults = append(faults, n.admin.Close())
+	}
+	n.wg.Wait()
+	if n.exports != nil {
+		n.exports.Close()
+	}
+	if n.remotes != nil {
+		n.remotes.Close()
+	}
+	if n.ssd != nil {
+		n.ssd.Close()
+	}
+	if n.member != nil {
+		faults = append(faults, n.member.Close())
+	}
+	if n.peer != nil {
+		faults = append(faults, n.peer.Close())
+	}
+	if n.disks != nil {
+		faults = append(faults, n.disks.Close())
+	}
+	if n.lock != nil {
+		faults = append(faults, n.lock.Close())
+	}
+	return errors.Join(faults...)
+}
+
+func (n *Node) role(name string) bool {
+	for _, r := range n.conf.Node.Roles {
+		if r == name {
+			return true
+		}
+	}
+	return false
+}
+
+func roles(names []string) (r registry.Roles) {
+	for _, name := range names {
+		switch name {
+		case "meta":
+			r |= registry.RoleMeta
+		case "data":
+			r |= registry.RoleData
+		case "nfs":
+			r |= registry.RoleNFS
+		}
+	}
+	return r
+}
+
+// run serves clients whenever this node is ready to, and keeps the stores'
+// ids. A front-end that was fenced is replaced by a new one, which takes over
+// what the old one's clients had.
+func (n *Node) run() {
+	n.wg.Go(func() { n.disks.Run(n.ctx, cluster.NodeID(n.conf.Node.Name), n.member, &n.faults, n.startScrub) })
+	n.wg.Go(func() { n.backend.AddConfiguredAddresses(n.ctx) })
+	if !n.role("nfs") {
+		return
+	}
+	for n.ctx.Err() == nil {
+		if err := n.member.Ready(n.ctx); err != nil {
+			if !errors.Is(err, member.ErrNotMember) && n.ctx.Err() == nil {
+				n.log.Warn("this node is not ready to serve", "err", err)
+			}
+			wait.Sleep(n.ctx, 100*time.Millisecond)
+			continue
+		}
+		if n.data.WaitWritable(n.ctx) != nil {
+			continue
+		}
+		f, err := n.startFrontEnd()
+		if err != nil {
+			if n.ctx.Err() == nil && n.faults.Set(partNFS, err.Error()) {
+				n.log.Error("failed to start the NFS front-end; will retry", event.Node.Attr(), "err", err)
+			}
+			wait.Sleep(n.ctx, time.Second)
+			continue
+		}
+		n.faults.Set(partNFS, "")
+		n.mu.Lock()
+		n.front = f
+		n.mu.Unlock()
+		if reason, replace := f.Wait(n.ctx); replace {
+			n.log.Warn("restarting the NFS front-end", event.Node.Attr(), "reason", reason)
+		}
+		n.mu.Lock()
+		n.front = nil
+		n.mu.Unlock()
+		if err := f.Close(); err != nil {
+			n.log.Error("failed to stop the NFS front-end gracefully", "err", err)
+		}
+	}
+}
+
+// frontEnd returns the front-end that serves now, nil if none does.
+func (n *Node) frontEnd() *failover.FrontEnd {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.front
+}
+
+// partNFS names the front-end among a node's faults.
+const partNFS = "this node does not serve NFS"

@@ -1,0 +1,67 @@
+package node
+
+import (
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
+	"github.com/hawserfs/hawser/nfsd/client"
+)
+
+// New files inherit readahead, a conversion applies it to existing ones, and OPEN
+// follows it after a restart.
+func TestReadAheadClass(t *testing.T) {
+	testtier.FullOnly(t)
+	c := config(t, "n1")
+	c.EC.Every = 100 * time.Millisecond
+	n := start(t, c)
+	if err := n.Init(within(t), api.InitRequest{Name: "c", Class: api.Class{Copies: 1}}); err != nil {
+		t.Fatal(err)
+	}
+	n.serving()
+	set := func(value string, convert bool) {
+		t.Helper()
+		if got, err := n.SetClass(within(t), api.Class{Path: "/main", ReadAhead: value, Convert: convert}); err != nil || got.ReadAhead != value {
+			t.Fatalf("setting readahead=%s: got %+v, %v", value, got, err)
+		}
+	}
+	expect := func(want string) {
+		t.Helper()
+		if got, err := n.Class(within(t), "/main/f"); err != nil || got.ReadAhead != want {
+			t.Fatalf("got %+v, %v; want readahead=%s", got, err, want)
+		}
+	}
+	const size = 512 << 10
+	set("none", false)
+	n.use(func(nc *client.Client) {
+		dir, err := nc.Walk(within(t), "/main")
+		if err != nil {
+			t.Fatal(err)
+		}
+		put(t, nc, dir, "f", content(1, size))
+	})
+	expect("none")
+	set("2MiB", true)
+	n.converted(t, "/main")
+	n.stop()
+	n = start(t, c)
+	n.serving()
+	expect("2MiB")
+	n.use(func(nc *client.Client) {
+		dir, err := nc.Walk(within(t), "/main")
+		if err != nil {
+			t.Fatal(err)
+		}
+		f, _, err := nc.Open(within(t), dir, "f", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, _, cached := n.front.FS().CacheStats(); cached < size {
+			t.Errorf("%d bytes are cached after OPEN, want at least %d", cached, size)
+		}
+		if err := f.Close(within(t)); err != nil {
+			t.Error(err)
+		}
+	})
+}

@@ -1,0 +1,72 @@
+package node
+
+import (
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/datapath"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/disk"
+	"github.com/hawserfs/hawser/datastore/blob"
+	"github.com/hawserfs/hawser/datastore/placement"
+	"github.com/hawserfs/hawser/datastore/scrub"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+// hedgeAfter is placement.Config.Hedge. Only tests that check placement set it.
+var hedgeAfter time.Duration
+
+// startStorage creates the data path and starts the background jobs.
+func (n *Node) startStorage() {
+	c, local := &n.conf, n.disks.Server
+	n.remotes = remotes.NewPool(n.member.Registry, n.log)
+	n.peer.Handle(peer.ServiceRemotes, n.remotes.Handle)
+	n.wg.Go(func() { n.remotes.Run(n.ctx, n.member.Self(), n.peer) })
+	n.data = datapath.New(datapath.Config{
+		Member: n.member, Peer: n.peer, Local: local, Marks: n.disks.Marks, LostAfter: c.Repair.After, Hedge: hedgeAfter,
+		Report: func(p placement.Problem) { n.jobs.Scrubs.Report(p) }, Logger: n.log,
+	})
+	n.jobs = jobs.New(n.ctx, jobs.Config{
+		Member: n.member, Peer: n.peer, Data: n.data, Remotes: n.remotes, FS: n.fileSystem, Logger: n.log,
+		FreeDelay: c.Store.FreeDelay, LostAfter: c.Repair.After, RepairParallel: c.Repair.Parallel,
+		Scrub:  scrub.Pace{Every: c.Scrub.Every, Rate: uint64(c.Scrub.Rate)},
+		Pack:   jobs.Schedule{After: c.Pack.After, Every: c.Pack.Every, Rate: int64(c.Pack.Rate)},
+		Recode: jobs.Schedule{After: c.EC.After, Every: c.EC.Every, Rate: int64(c.EC.Rate)},
+	})
+	n.jobs.HandleBackups(c.Backup.Directories)
+	n.jobs.HandleLifecycle()
+	n.peer.Handle(peer.ServiceRepair, n.jobs.Repairs.Handle)
+	local.Makes(n.data.MakeShard)
+	local.Pulls(n.data.Client, blob.PullLimits{Concurrent: 8, Rate: int64(c.Repair.Rate), Busy: n.member.Busy})
+	n.peer.Handle(peer.ServiceScrub, n.jobs.Scrubs.Handle)
+	n.wg.Go(func() { n.jobs.Scrubs.ForwardReports(n.ctx) })
+	n.wg.Go(func() { n.jobs.Repairs.Poll(n.ctx) })
+	n.member.OnVolume(func(v *member.Volume) {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		if !n.closing {
+			n.jobs.StartVolume(n.ctx, &n.wg, v)
+		}
+	})
+	n.wg.Go(func() { n.jobs.PurgeObjects(n.ctx) })
+	local.Refuses(n.member.Purged)
+	n.wg.Go(func() { jobs.Purge(n.ctx, n.member, local, n.log) })
+}
+
+// startScrub scrubs a local store until the node stops.
+func (n *Node) startScrub(id cluster.StoreID, d disk.Disk) {
+	r := n.jobs.Scrubs.Add(id, d.Store)
+	d.ScrubbedBy(r)
+	n.wg.Go(func() { r.Run(n.ctx) })
+}
+
+// fileSystem implements jobs.Config.FS.
+func (n *Node) fileSystem() *vfs.System {
+	if f := n.frontEnd(); f != nil {
+		return f.FS()
+	}
+	return nil
+}

@@ -1,0 +1,86 @@
+package watchdog
+
+import (
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"net/netip"
+	"os/signal"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hawserfs/hawser/cluster/member"
+)
+
+// maxMessage bounds a message, in bytes.
+const maxMessage = 64 << 10
+
+// server is the file descriptor of the socket to the server.
+const server = 3
+
+// Duties are what the sentinel does when its server has ended.
+type Duties struct {
+	TakeOff func([]netip.Prefix) error
+	Tell    func(member.Obituary) error
+}
+
+// Run is the sentinel's process. It returns when the server has ended and all is
+// done, or if no Sentinel has started it.
+func Run(d Duties, log *slog.Logger) error {
+	// Who stops a service signals all of its processes. This one is ended by the
+	// server, or ends after it.
+	signal.Ignore(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
+	var orders Orders
+	held := map[uint64]int{}
+	buf, oob := make([]byte, maxMessage), make([]byte, unix.CmsgSpace(4))
+	for {
+		n, rights, _, _, err := unix.Recvmsg(server, buf, oob, unix.MSG_CMSG_CLOEXEC)
+		if errors.Is(err, unix.EINTR) {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		if n == 0 {
+			break
+		}
+		var m message
+		if err := json.Unmarshal(buf[:n], &m); err != nil {
+			return err
+		}
+		switch {
+		case m.Hold != 0:
+			// Without one there are too many open files.
+			if fd, ok := received(oob[:rights]); ok {
+				held[m.Hold] = fd
+			}
+		case m.Drop != 0:
+			if fd, ok := held[m.Drop]; ok {
+				delete(held, m.Drop)
+				_ = unix.Close(fd)
+			}
+		case m.Orders != nil:
+			orders = *m.Orders
+		}
+	}
+	faults := []error{d.TakeOff(orders.Addresses)}
+	for _, fd := range held {
+		_ = unix.Close(fd)
+	}
+	log.Warn("server exited unexpectedly", "connections", len(held), "addresses", orders.Addresses)
+	return errors.Join(append(faults, d.Tell(orders.Obituary))...)
+}
+
+// received returns the file that came with a message.
+func received(oob []byte) (fd int, ok bool) {
+	all, err := unix.ParseSocketControlMessage(oob)
+	if err != nil || len(all) != 1 {
+		return -1, false
+	}
+	fds, err := unix.ParseUnixRights(&all[0])
+	if err != nil || len(fds) != 1 {
+		return -1, false
+	}
+	return fds[0], true
+}

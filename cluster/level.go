@@ -16,7 +16,8 @@ const (
 	Level3 Level = 3
 	Level4 Level = 4
 	Level5 Level = 5
+	Level6 Level = 6
 
 	// NewestLevel is the highest level that this program supports.
-	NewestLevel = Level5
+	NewestLevel = Level6
 )

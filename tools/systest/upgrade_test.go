@@ -130,7 +130,7 @@ func TestRollingUpgrade(t *testing.T) {
 	}
 	t.Log(c.must(2, "upgrade", "finish"))
 	c.roll(hawser, 1)
-	c.wantFeatureLevel(1, 5)
+	c.wantFeatureLevel(1, 6)
 	c.snapshotAndLimitReleasedFiles(a, work)
 
 	written, err := finishLedger()
@@ -141,7 +141,7 @@ func TestRollingUpgrade(t *testing.T) {
 	c.auditOn(a, written, ledger, work, 3)
 	t.Log(c.must(1, "check"))
 	for i := 1; i <= 3; i++ {
-		c.wantFeatureLevel(i, 5)
+		c.wantFeatureLevel(i, 6)
 		// A rebuild would hide from the check that the two releases computed different states.
 		if log, err := os.ReadFile(c.path(i, "log")); err != nil || strings.Contains(string(log), "rebuilding the replica") {
 			t.Errorf("node %d rebuilt a replica, or its log is unreadable (%v)", i, err)

@@ -13,8 +13,7 @@ import (
 // the commands before it in the batch and the command itself have written. It
 // belongs to the goroutine of Core.Apply and to that call.
 //
-// Keys of a Core begin with a letter from A to Z other than W, which is
-// the engine's. A key or value given to a Tx is copied.
+// The keys of a Core begin with a byte that IsCorePrefix accepts. A key or value given to a Tx is copied.
 type Tx struct {
 	db      *pebble.DB
 	cache   *recordCache
@@ -144,10 +143,16 @@ func (tx *Tx) DeleteRange(lower, upper []byte, limit int) (n int, more bool) {
 	return n, more
 }
 
+// IsCorePrefix reports whether the keys of a Core may begin with b. They may begin with
+// any byte from 'A' to 0xfe, except for the engine's 'W' and 's'.
+func IsCorePrefix(b byte) bool {
+	return b >= 'A' && b < 0xff && b != writerPrefix && b != slotPrefix
+}
+
 // checkKey panics for keys that are not a Core's: a bug in it, which fails the
 // command on every replica alike.
 func checkKey(key []byte) {
-	if len(key) == 0 || key[0] < 'A' || key[0] > 'Z' || key[0] == writerPrefix {
+	if len(key) == 0 || !IsCorePrefix(key[0]) {
 		panic(fmt.Sprintf("fsm: key %q does not belong to the core", key))
 	}
 }

@@ -29,8 +29,9 @@ type Config struct {
 	Resolve func(cluster.NodeID) (addr string, ok bool) // where a node's peer endpoint is
 	Machine cluster.StateMachine                        // stays the caller's: Close does not close it
 	Logger  *slog.Logger
-	Level   func() cluster.Level // the cluster's feature level; nil: cluster.Level1
-	Leases  *LeaseConfig         // nil: no read leases
+	Level   func() cluster.Level   // the cluster's feature level; nil: cluster.Level1
+	Admit   func(cmd []byte) error // an error makes Propose fail at once; nil admits every command
+	Leases  *LeaseConfig           // nil: no read leases
 
 	Heartbeats *Heartbeats // shared by the groups on Peer; nil: an idle group sends its own
 

@@ -59,6 +59,11 @@ func (g *Group) Propose(ctx context.Context, cmd []byte) (index uint64, result [
 	if len(cmd) > cluster.MaxCommand {
 		return 0, nil, cluster.EINVAL.Errorf("invalid command size of %d bytes", len(cmd))
 	}
+	if g.cfg.Admit != nil {
+		if err := g.cfg.Admit(cmd); err != nil {
+			return 0, nil, err
+		}
+	}
 	begun := time.Now()
 	for attempt := 0; ; attempt++ {
 		l := g.lead.Load()

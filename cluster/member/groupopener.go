@@ -108,7 +108,7 @@ func (op *groupOpener) startRaft(id cluster.GroupID, machine *fsm.Machine, found
 		ID: id, Self: op.cfg.Self, Dir: dir, Log: op.cfg.LogStore, Peer: op.cfg.Peer, Leases: op.leaseConfig(id),
 		Resolve: op.locator.resolve, Machine: machine, Level: op.local.Level, Logger: op.log, // Open adds the group key
 		HeartbeatTimeout: silence, SnapshotInterval: snapshotEvery, SnapshotThreshold: op.cfg.SnapshotThreshold, TrailingLogs: op.cfg.TrailingLogs,
-		Heartbeats: heartbeats,
+		Heartbeats: heartbeats, Admit: func(cmd []byte) error { return op.checkLevel(machine, cmd) },
 	})
 	if err != nil || founders == nil {
 		return g, err
@@ -117,6 +117,20 @@ func (op *groupOpener) startRaft(id cluster.GroupID, machine *fsm.Machine, found
 		return nil, errors.Join(err, g.Close())
 	}
 	return g, nil
+}
+
+// checkLevel refuses a command that the cluster's feature level does not allow. Every
+// proposal of this node passes through it.
+func (op *groupOpener) checkLevel(machine *fsm.Machine, cmd []byte) error {
+	err := machine.CheckLevel(cmd, op.local.Level())
+	if err == nil {
+		return nil
+	}
+	// The node file follows the registry after a short delay.
+	if r, regErr := op.groups.Registry(); regErr == nil {
+		return machine.CheckLevel(cmd, max(r.Level(), op.local.Level()))
+	}
+	return err
 }
 
 // needsReconcile is false for the events that ordinary file operations emit.

@@ -19,7 +19,7 @@ func (v *Volume) BeginRestore(ctx context.Context, c volume.BeginRestore) (uint6
 }
 
 // Commit commits an idempotent command without a result, such as volume.DeleteSnapshot, and
-// waits until this node has applied it. The caller checks the feature level.
+// waits until this node has applied it.
 func (v *Volume) Commit(ctx context.Context, c fsm.Body) error {
 	_, err := propose(ctx, v.Group, c)
 	return err

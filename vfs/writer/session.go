@@ -74,6 +74,10 @@ func (s *Session) ProposeFrom(ctx context.Context, o *fsm.Origin, b fsm.Body) (i
 	}
 	index, result, err := s.cfg.propose(cmd)
 	if err != nil {
+		if isLevelError(err) {
+			s.release(env.Lane)
+			return 0, nil, err
+		}
 		// The front-end stops. The lane stays taken: its command may still be
 		// executed, and must not be overtaken by another one.
 		return 0, nil, err

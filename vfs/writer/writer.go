@@ -5,6 +5,7 @@ package writer
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"sync"
@@ -114,6 +115,9 @@ func (c *Config) propose(cmd []byte) (uint64, []byte, error) {
 		if err == nil {
 			return index, result, nil
 		}
+		if isLevelError(err) {
+			return 0, nil, err // the level never falls, so no earlier attempt was sent either
+		}
 		if c.Base.Err() != nil {
 			return 0, nil, fmt.Errorf("writer: stopping: %w", cluster.EAGAIN)
 		}
@@ -126,3 +130,5 @@ func (c *Config) propose(cmd []byte) (uint64, []byte, error) {
 		}
 	}
 }
+
+func isLevelError(err error) bool { return errors.As(err, new(fsm.LevelError)) }

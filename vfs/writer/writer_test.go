@@ -160,3 +160,23 @@ func TestGivesUp(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// oldCluster is a group whose feature level allows no command.
+type oldCluster struct{}
+
+func (oldCluster) Propose(context.Context, []byte) (uint64, []byte, error) {
+	return 0, nil, fsm.LevelError{}
+}
+
+func TestCommandAboveTheLevelIsNotRetried(t *testing.T) {
+	cfg := &Config{Group: oldCluster{}, Lanes: 1, Base: t.Context(), Now: func() cluster.Time { return 1 }}
+	s := newSession(cfg, 3)
+	for range 2 {
+		if _, _, err := s.Propose(t.Context(), &fsm.Mark{}); !errors.Is(err, cluster.EINVAL) {
+			t.Fatalf("got %v, want EINVAL", err)
+		}
+	}
+	if len(s.seqs) != 1 {
+		t.Errorf("the refused commands took %d lanes, want 1", len(s.seqs))
+	}
+}

@@ -21,41 +21,12 @@ type command interface {
 	run(tx *fsm.Tx, h *head) (cluster.Errno, []byte)
 }
 
-// newCommand makes an empty command of each kind.
-var newCommand = map[fsm.Kind]func() command{
-	KindInitCluster:   func() command { return new(InitCluster) },
-	KindPutNode:       func() command { return new(PutNode) },
-	KindRemoveNode:    func() command { return new(RemoveNode) },
-	KindSetNodeState:  func() command { return new(SetNodeState) },
-	KindPutStore:      func() command { return new(PutStore) },
-	KindSetStoreState: func() command { return new(SetStoreState) },
-	KindCreateVolume:  func() command { return new(CreateVolume) },
-
-	KindPutIdentity:    func() command { return new(PutIdentity) },
-	KindRemoveIdentity: func() command { return new(RemoveIdentity) },
-	KindPurgeIdentity:  func() command { return new(PurgeIdentity) },
-	KindAssignIdentity: func() command { return new(AssignIdentity) },
-	KindServeIdentity:  func() command { return new(ServeIdentity) },
-	KindDeferFence:     func() command { return new(DeferFence) },
-	KindCompleteFence:  func() command { return new(CompleteFence) },
-	KindTakeLead:       func() command { return new(TakeLead) },
-	KindDrainNode:      func() command { return new(DrainNode) },
-	KindPutClient:      func() command { return new(PutClient) },
-	KindDeleteClient:   func() command { return new(DeleteClient) },
-	KindDrainStore:     func() command { return new(DrainStore) },
-	KindRebalance:      func() command { return new(Rebalance) },
-	KindDeleteVolume:   func() command { return new(DeleteVolume) },
-	KindUndeleteVolume: func() command { return new(UndeleteVolume) },
-	KindPurgeVolume:    func() command { return new(PurgeVolume) },
-	KindRaiseLevel:     func() command { return new(RaiseLevel) },
-	KindSetTrust:       func() command { return new(SetTrust) },
-	KindSetExports:     func() command { return new(SetExports) },
-	KindPutRemote:      func() command { return new(PutRemote) },
-}
+// Feature implements fsm.FeatureLister.
+func (core) Feature(kind fsm.Kind) fsm.Feature { return commands[kind].feature }
 
 // Apply implements fsm.Core.
 func (core) Apply(tx *fsm.Tx, _ uint64, env *fsm.Envelope, body []byte) []byte {
-	create := newCommand[env.Kind]
+	create := commands[env.Kind].create
 	if create == nil {
 		return tx.UnknownKind()
 	}

@@ -146,11 +146,8 @@ func parts(n uint64) uint64 { return n/countMax + 1 }
 
 // checkKeys reports keys that belong to nothing.
 func (c *checker) checkKeys() {
-	for p := byte('A'); p <= 'Z'; p++ {
-		switch p {
-		case prefixJob, prefixMirror, prefixVolume, prefixRemote, prefixLayout, prefixInode, prefixDirent, prefixXattr, prefixExtent, prefixBlob, prefixSetBlob,
-			prefixGarbage, prefixSet, prefixLock, prefixState, prefixUnlinked, prefixUsage, prefixMark, prefixOwner,
-			prefixThin, prefixToCode, prefixConversion, prefixSeal, prefixHistory, prefixSnapshot, 'W':
+	for p := range byte(0xff) {
+		if !fsm.IsCorePrefix(p) || knownPrefixes[p] {
 			continue
 		}
 		c.Ascend([]byte{p}, []byte{p + 1}, func(key, _ []byte) bool {

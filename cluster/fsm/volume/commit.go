@@ -5,12 +5,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 )
 
-func init() {
-	register(KindCommitExtents, command(applyCommit))
-	register(KindPunch, command(applyPunch))
-	register(KindClone, command(applyClone))
-}
-
 // applyCommit runs CommitExtents, the rules of which are the safety of the
 // data path. The engine has seen to it that the writer is not fenced and that
 // the command was not applied before.

@@ -6,10 +6,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-func init() {
-	register(KindPutConversion, command(applyPutConversion))
-}
-
 // A ConversionState says how a conversion stands. Numbers are stored.
 type ConversionState uint8
 

@@ -14,17 +14,6 @@ import (
 // The engine takes back what a command that fails has written.
 type handler func(tx *fsm.Tx, env *fsm.Envelope, body, dst []byte) ([]byte, cluster.Errno)
 
-// handlers has each kind's handler. It is filled by register at start.
-var handlers [256]handler
-
-// register makes h the handler of kind, before main.
-func register(kind fsm.Kind, h handler) {
-	if handlers[kind] != nil {
-		panic("volume: two handlers for one kind of command")
-	}
-	handlers[kind] = h
-}
-
 // A decoder is a command that reads itself from d.
 type decoder[C any] interface {
 	*C
@@ -57,10 +46,13 @@ func (core) CachedRanges() []byte {
 	return []byte{prefixDirent, prefixExtent, prefixState, prefixHistory}
 }
 
+// Feature implements fsm.FeatureLister.
+func (core) Feature(kind fsm.Kind) fsm.Feature { return commands[kind].feature }
+
 // Apply runs one command.
 func (core) Apply(tx *fsm.Tx, _ uint64, env *fsm.Envelope, body []byte) []byte {
 	dst := tx.Result(cluster.OK)
-	h := handlers[env.Kind]
+	h := commands[env.Kind].apply
 	if h == nil {
 		return tx.UnknownKind()
 	}

@@ -5,8 +5,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 )
 
-func init() { register(KindRecallDelegations, command(applyRecallDelegations)) }
-
 // EventDelegated says that a file has been delegated, to write: a front-end that has it
 // open for others has that recalled, since opens for reading are known nowhere else.
 type EventDelegated struct {

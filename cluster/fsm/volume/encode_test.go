@@ -175,7 +175,7 @@ func TestEncode(t *testing.T) {
 		if !kinds[kind] {
 			t.Errorf("no example of kind %d", kind)
 		}
-		if handlers[kind] == nil {
+		if commands[kind].apply == nil {
 			t.Errorf("kind %d has no handler", kind)
 		}
 	}

@@ -19,12 +19,6 @@ const (
 	KindRecordSums    fsm.Kind = 98
 )
 
-func init() {
-	register(KindImportObjects, command(applyImportObjects))
-	register(KindPruneImport, command(applyPruneImport))
-	register(KindRecordSums, command(applyRecordSums))
-}
-
 // The limits of the import commands.
 const (
 	MaxImportBatch = 256           // objects, paths or blobs

@@ -16,11 +16,6 @@ const (
 	KindDeleteJob fsm.Kind = 105
 )
 
-func init() {
-	register(KindPutJob, command(applyPutJob))
-	register(KindDeleteJob, command(applyDeleteJob))
-}
-
 // The limits of job records.
 const (
 	MaxJobs    = 1024     // per volume

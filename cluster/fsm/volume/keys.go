@@ -33,7 +33,18 @@ const (
 	prefixSeal       = 'S' // id
 	prefixHistory    = 'H' // key 0 death: old versions, for snapshots
 	prefixSnapshot   = 'N' // kind …: see snapshotstore.go
+	prefixRemote     = 'Z' // kind …: see object.go
 )
+
+// knownPrefixes has every prefix above. Check reports keys with any other prefix. A new
+// prefix can be any unused byte that fsm.IsCorePrefix accepts; the capital letters are taken.
+var knownPrefixes = [256]bool{
+	prefixMirror: true, prefixJob: true, prefixVolume: true, prefixInode: true, prefixDirent: true,
+	prefixXattr: true, prefixExtent: true, prefixBlob: true, prefixSetBlob: true, prefixGarbage: true,
+	prefixSet: true, prefixLock: true, prefixState: true, prefixLayout: true, prefixUnlinked: true,
+	prefixUsage: true, prefixMark: true, prefixOwner: true, prefixThin: true, prefixToCode: true,
+	prefixConversion: true, prefixSeal: true, prefixHistory: true, prefixSnapshot: true, prefixRemote: true,
+}
 
 // genSuffix is constant, except for stampedXattr.
 const genSuffix uint32 = ^uint32(0)

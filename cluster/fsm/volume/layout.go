@@ -18,11 +18,6 @@ const (
 	KindFenceLayouts fsm.Kind = 81
 )
 
-func init() {
-	register(KindGrantLayout, command(applyGrantLayout))
-	register(KindFenceLayouts, command(applyFenceLayouts))
-}
-
 // A WriteLayout identifies a pNFS layout that permits writing. The zero value is none.
 type WriteLayout struct {
 	Client     uint64

@@ -16,13 +16,6 @@ const (
 	KindConvertUnit  fsm.Kind = 115
 )
 
-func init() {
-	register(KindDetachUnit, command(applyDetachUnit))
-	register(KindReattachUnit, command(applyReattachUnit))
-	register(KindReclaimUnit, command(applyReclaimUnit))
-	register(KindConvertUnit, command(applyConvertUnit))
-}
-
 // These limits must not change: logs replay with them.
 const (
 	MaxSuccessors   = 1000

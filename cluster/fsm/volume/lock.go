@@ -7,12 +7,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 )
 
-func init() {
-	register(KindLock, command(applyLock))
-	register(KindUnlock, command(applyUnlock))
-	register(KindReleaseClient, command(applyReleaseClient))
-}
-
 // maxLocks is the most locks on one inode: each is looked at for each new one. Only
 // tests change it.
 var maxLocks = 16384

@@ -15,12 +15,6 @@ const (
 	KindStepMirror   fsm.Kind = 108
 )
 
-func init() {
-	register(KindBeginMirror, command(applyBeginMirror))
-	register(KindStageUpdates, command(applyStageUpdates))
-	register(KindStepMirror, command(applyStepMirror))
-}
-
 // The bounds of one StepMirror. They must not change: logs replay with them.
 const (
 	mirrorStepCost  = 1024 // see Update.cost

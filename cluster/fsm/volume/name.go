@@ -43,12 +43,6 @@ func kindFor(kind fsm.Kind, name string) fsm.Kind {
 	return kind | byteNames
 }
 
-// registerNamed registers h for both variants of kind.
-func registerNamed(kind fsm.Kind, h handler) {
-	register(kind, h)
-	register(kind|byteNames, h)
-}
-
 // checkEncoding returns EBADNAME unless the current command's kind accepts name.
 func checkEncoding(tx *fsm.Tx, name string) cluster.Errno {
 	if kindFor(tx.Kind(), name) != tx.Kind() {

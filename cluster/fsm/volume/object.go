@@ -11,9 +11,7 @@ import (
 // A remote blob is an ordinary blob, except that it has an Object instead of a replica set.
 // Repair, scrub and the collector of the stores therefore never see one.
 
-// prefixRemote begins the keys about remotes. One of the bytes below follows it.
-const prefixRemote = 'Z'
-
+// One of these bytes follows prefixRemote in a key.
 const (
 	remoteObject  = 'p' // remote stored: an Object
 	remoteGarbage = 'g' // remote stored: an uploaded object to delete

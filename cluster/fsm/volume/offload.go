@@ -13,12 +13,6 @@ const (
 	KindDequeueCold
 )
 
-func init() {
-	register(KindOffload, command(applyOffload))
-	register(KindObjectsDeleted, command(applyObjectsDeleted))
-	register(KindDequeueCold, command(applyDequeueCold))
-}
-
 // Offload is Recode to an object that the writer has uploaded and verified. Recode brings the blob back.
 //
 // Errors: those of Recode; ECONFLICT also if View.MayOffload is false.

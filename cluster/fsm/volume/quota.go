@@ -14,12 +14,6 @@ const (
 	KindCountQuotas
 )
 
-func init() {
-	register(KindSetQuota, command(applySetQuota))
-	register(KindRemoveQuota, command(applyRemoveQuota))
-	register(KindCountQuotas, command(applyCountQuotas))
-}
-
 // A QuotaKind says what a quota applies to. The numbers are stored.
 type QuotaKind uint8
 

@@ -6,10 +6,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-func init() {
-	register(KindRecode, command(applyRecode))
-}
-
 // Recode gives a blob another form: shards in place of copies, or the reverse,
 // or shards of another code. The new form was put under a blob id of its own,
 // so that what stores hold under an id is one content on one set, for ever: the

@@ -8,10 +8,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 )
 
-func init() {
-	register(KindRelocate, command(applyRelocate))
-}
-
 // The bounds of one Relocate: other commands wait for it.
 const (
 	MaxMoves      = 2048

@@ -8,11 +8,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-func init() {
-	register(KindPutReplicaSet, command(applyPutReplicaSet))
-	register(KindCollected, command(applyCollected))
-}
-
 // EventReplicaSets tells that a replica set was made or changed.
 type EventReplicaSets struct{}
 

@@ -9,12 +9,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-func init() {
-	register(KindBeginRestore, command(applyBeginRestore))
-	register(KindAdvanceRestore, command(applyAdvanceRestore))
-	register(KindCancelRestore, command(applyCancelRestore))
-}
-
 // The limits of restores.
 const (
 	MaxRestores     = 64   // records per volume; a new restore replaces the oldest finished one

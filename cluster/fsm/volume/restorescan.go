@@ -9,8 +9,6 @@ import (
 // KindStepRestore is the kind of StepRestore.
 const KindStepRestore fsm.Kind = 82 | byteNames
 
-func init() { register(KindStepRestore, command(applyStepRestore)) }
-
 // StepRestore is an AdvanceRestore whose bound includes the records that it skips, because
 // they are newer or older than the snapshot. It needs cluster.Level5.
 type StepRestore AdvanceRestore

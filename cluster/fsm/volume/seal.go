@@ -7,14 +7,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 )
 
-func init() {
-	register(KindBeginSeal, command(applyBeginSeal))
-	register(KindAdvanceSeal, command(applyAdvanceSeal))
-	register(KindConfirmSeal, command(applyConfirmSeal))
-	register(KindBeginUnseal, command(applyBeginUnseal))
-	register(KindFinishUnseal, command(applyFinishUnseal))
-}
-
 // A SealState is the stage of a Seal. The numbers are stored.
 type SealState uint8
 

@@ -6,12 +6,6 @@ import (
 	"github.com/hawserfs/hawser/internal/acl"
 )
 
-func init() {
-	register(KindSetAttr, command(applySetAttr))
-	register(KindSetClass, command(applySetClass))
-	register(KindTouch, command(applyTouch))
-}
-
 // allSet is every bit of a SetMask that means something.
 const allSet = cluster.SetMode | cluster.SetUID | cluster.SetGID | cluster.SetSize |
 	cluster.SetAtime | cluster.SetMtime | cluster.SetAtimeNow | cluster.SetMtimeNow | cluster.SetACL

@@ -22,12 +22,6 @@ const (
 	KindCancelRestore       fsm.Kind = 79
 )
 
-func init() {
-	register(KindCreateSnapshot, command(applyCreateSnapshot))
-	register(KindDeleteSnapshot, command(applyDeleteSnapshot))
-	register(KindSweepSnapshot, command(applySweepSnapshot))
-}
-
 // MaxSnapshots is the limit per volume. As many again can await their sweep.
 const MaxSnapshots = 1024
 

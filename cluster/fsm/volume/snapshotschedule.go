@@ -8,11 +8,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 )
 
-func init() {
-	register(KindSetSnapshotSchedule, command(applySetSnapshotSchedule))
-	register(KindRunSnapshotSchedule, command(applyRunSnapshotSchedule))
-}
-
 // A Period is an interval of the snapshot schedule, in UTC. The numbers are stored.
 type Period uint8
 

@@ -8,12 +8,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-func init() {
-	register(KindPutState, command(applyPutState))
-	register(KindPutStates, command(applyPutStates))
-	register(KindDropStates, command(applyDropStates))
-}
-
 // EventUnlocked says that locks or states of a file were released: what waits
 // for them may try again.
 type EventUnlocked struct {

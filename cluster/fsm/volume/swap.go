@@ -13,11 +13,6 @@ const (
 	KindSwapQuota            fsm.Kind = 87
 )
 
-func init() {
-	register(KindSwapSnapshotSchedule, command(applySwapSnapshotSchedule))
-	register(KindSwapQuota, command(applySwapQuota))
-}
-
 // SwapSnapshotSchedule is a SetSnapshotSchedule that fails with ECONFLICT unless the schedule is Old.
 type SwapSnapshotSchedule struct {
 	Old, New SnapshotSchedule

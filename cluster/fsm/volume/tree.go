@@ -17,14 +17,6 @@ const (
 	maxDepth = 1 << 24   // of a directory: more is a cycle
 )
 
-func init() {
-	register(KindFormat, command(applyFormat))
-	registerNamed(KindCreate, command(applyCreate))
-	registerNamed(KindLink, command(applyLink))
-	registerNamed(KindRemove, command(applyRemove))
-	registerNamed(KindRename, command(applyRename))
-}
-
 // validClass reports whether c can be a directory's class.
 func validClass(c cluster.Class) bool {
 	return c.Consistency <= cluster.Relaxed && c.Copies >= 1 && c.Copies <= 3 && c.MinCopies <= c.Copies &&

@@ -9,11 +9,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-func init() {
-	register(KindReleaseUnlinked, command(applyReleaseUnlinked))
-	register(KindReap, command(applyReap))
-}
-
 // EventUnlinked tells front-ends that the last name of a file is gone. Each
 // answers with PutStates, which records the opens that it knows of, or with
 // ReleaseUnlinked if it has the file not open (any more).

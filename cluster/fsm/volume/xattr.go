@@ -16,11 +16,6 @@ const (
 	maxXattrBytes = 1 << 20  // bytes in the values of an inode
 )
 
-func init() {
-	registerNamed(KindSetXattr, command(applySetXattr))
-	registerNamed(KindRemoveXattr, command(applyRemoveXattr))
-}
-
 // checkXattrName returns why name cannot be an extended attribute's, or OK.
 func checkXattrName(name string) cluster.Errno {
 	switch {

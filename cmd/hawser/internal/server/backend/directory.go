@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"path"
 	"slices"
-	"unicode/utf8"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
@@ -42,9 +41,6 @@ func (b *Backend) CreateDirectory(ctx context.Context, req api.DirectoryRequest)
 	parent, name := path.Split(path.Clean("/" + req.Exact()))
 	if err := api.CheckDirectoryName(name); err != nil {
 		return err
-	}
-	if !utf8.ValidString(name) && b.cfg.Member.Level() < cluster.Level2 {
-		return cluster.EINVAL.Errorf("a name that is not UTF-8 needs feature level %d", cluster.Level2)
 	}
 	v, dir, err := b.Lookup(ctx, parent)
 	if err != nil {

@@ -109,8 +109,6 @@ func (b *Backend) trySetQuota(ctx context.Context, req api.QuotaRequest) (api.Qu
 	hard := volume.Usage{Bytes: *cmp.Or(req.Size, &old.Hard.Bytes), Inodes: *cmp.Or(req.Files, &old.Hard.Inodes)}
 	soft := volume.Usage{Bytes: *cmp.Or(req.SoftSize, &old.Soft.Bytes), Inodes: *cmp.Or(req.SoftFiles, &old.Soft.Inodes)}
 	switch limits := (volume.Limits{Hard: hard, Soft: soft}); {
-	case b.cfg.Member.Level() < cluster.Level4:
-		err = cluster.EINVAL.Errorf("quotas need feature level %d: upgrade every node, then run `hawser upgrade finish`", cluster.Level4)
 	case hard.Bytes != 0 && soft.Bytes > hard.Bytes:
 		err = cluster.EINVAL.Errorf("the soft limit of %s exceeds the hard limit of %s", humanize.IBytes(soft.Bytes), humanize.IBytes(hard.Bytes))
 	case hard.Inodes != 0 && soft.Inodes > hard.Inodes:

@@ -49,8 +49,6 @@ func (b *Backend) Seal(ctx context.Context, name string) (api.Dataset, error) {
 	clean := path.Clean("/" + name)
 	switch {
 	case err != nil:
-	case b.cfg.Member.Level() < cluster.Level3:
-		err = cluster.EINVAL.Errorf("sealing needs feature level %d: upgrade every node, then run `hawser upgrade finish`", cluster.Level3)
 	case a.Type != cluster.TypeDirectory:
 		err = cluster.ENOTDIR.Errorf("%s is not a directory; only a directory can be sealed", name)
 	case len(clean) > volume.MaxSealPath:

@@ -23,7 +23,7 @@ func splitVolume(name string) (vol, rest string) {
 	return vol, rest
 }
 
-// snapshotVolume returns a volume at a read index, if the feature level allows snapshots.
+// snapshotVolume returns a volume at a read index.
 func (b *Backend) snapshotVolume(ctx context.Context, name string) (*member.Volume, error) {
 	vol, rest := splitVolume(name)
 	v, _, err := b.Lookup(ctx, "/"+vol)
@@ -32,8 +32,6 @@ func (b *Backend) snapshotVolume(ctx context.Context, name string) (*member.Volu
 		return nil, err
 	case rest != "":
 		return nil, cluster.EINVAL.Errorf("a snapshot covers a whole volume: use the path /%s", vol)
-	case b.cfg.Member.Level() < cluster.Level4:
-		return nil, cluster.EINVAL.Errorf("snapshots need feature level %d: upgrade every node, then run `hawser upgrade finish`", cluster.Level4)
 	}
 	return v, nil
 }
@@ -147,7 +145,7 @@ func (b *Backend) trySchedule(ctx context.Context, req api.ScheduleRequest) (api
 	if b.cfg.Member.Level() < cluster.Level5 {
 		c = volume.SetSnapshotSchedule{Schedule: next}
 	}
-	if err = v.Commit(ctx, c); errors.Is(err, cluster.EINVAL) {
+	if err = v.Commit(ctx, c); errors.Is(err, cluster.EINVAL) && !errors.As(err, new(fsm.LevelError)) {
 		err = cluster.EINVAL.Errorf("a schedule can keep at most %d snapshots in total", volume.MaxSnapshots)
 	}
 	return api.SnapshotSchedule(next), err

@@ -32,12 +32,10 @@ func TestSnapshotsNeedLevel4(t *testing.T) {
 	b := New(Config{Member: n})
 	for _, err := range []error{
 		errOf(b.CreateSnapshot(ctx, someSnapshot)),
-		errOf(b.DeleteSnapshot(ctx, someSnapshot)),
 		errOf(b.ScheduleSnapshots(ctx, api.ScheduleRequest{Volume: "main"})),
-		errOf(b.BeginRestore(ctx, someRestore)),
-		errOf(b.CancelRestore(ctx, api.RestoreRef{Volume: "main", ID: 1})),
+		errOf(b.SetQuota(ctx, api.QuotaRequest{Path: "/main", Kind: api.QuotaTree})),
 	} {
-		wantError(t, err, "need feature level 4")
+		wantError(t, err, "need feature level 4: upgrade every node")
 	}
 	wantError(t, errOf(n.Upgrade().Finish(ctx)), "")
 	wantError(t, errOf(b.CreateSnapshot(ctx, someSnapshot)), "")

@@ -1,0 +1,60 @@
+package fsm
+
+import (
+	"fmt"
+
+	"github.com/hawserfs/hawser/cluster"
+)
+
+// A Feature is a group of commands that a cluster may propose from one feature level on.
+type Feature struct {
+	Name  string // a plural noun for error messages, such as "snapshots"
+	Level cluster.Level
+}
+
+// Base is the feature of the commands that every release can apply.
+var Base = Feature{Name: "basic commands", Level: cluster.Level1}
+
+var featureMarks = Feature{Name: "comparisons of replicas", Level: cluster.Level2}
+
+// A FeatureLister is a Core that knows the feature of each of its commands.
+type FeatureLister interface {
+	// Feature returns the zero Feature for a kind that the Core does not know.
+	Feature(Kind) Feature
+}
+
+// A LevelError reports that a command was not proposed because the cluster's feature
+// level is too low for it. It wraps cluster.EINVAL.
+type LevelError struct{ Feature Feature }
+
+// Error names the feature and the remedy.
+func (e LevelError) Error() string {
+	return fmt.Sprintf("%s need feature level %d: upgrade every node, then run `hawser upgrade finish`", e.Feature.Name, e.Feature.Level)
+}
+
+// Unwrap returns cluster.EINVAL.
+func (LevelError) Unwrap() error { return cluster.EINVAL }
+
+// CheckLevel returns a LevelError if a cluster at the given level must not propose the
+// encoded command cmd, because a node that runs an older release would stop at it. Only
+// the command's kind is checked: the proposer chooses optional fields by the level.
+func (m *Machine) CheckLevel(cmd []byte, level cluster.Level) error {
+	const kindOffset = 1 // after the version, in every version of the envelope
+	if len(cmd) <= kindOffset {
+		return nil // every release rejects it in the same way
+	}
+	if f := m.feature(Kind(cmd[kindOffset])); level < f.Level {
+		return LevelError{f}
+	}
+	return nil
+}
+
+func (m *Machine) feature(kind Kind) Feature {
+	if kind == KindMark {
+		return featureMarks
+	}
+	if core, ok := m.opts.Core.(FeatureLister); ok && kind >= FirstCoreKind {
+		return core.Feature(kind)
+	}
+	return Base
+}

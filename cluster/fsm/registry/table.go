@@ -1,0 +1,57 @@
+package registry
+
+import (
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+)
+
+// The features that the registry's commands belong to.
+var (
+	featureTrust          = fsm.Feature{Name: "secure clusters", Level: cluster.Level3}
+	featureExports        = fsm.Feature{Name: "changes to exports", Level: cluster.Level3}
+	featureDeferredFences = fsm.Feature{Name: "deferred fences", Level: cluster.Level4}
+	featureRemotes        = fsm.Feature{Name: "remotes", Level: cluster.Level5}
+)
+
+// commands lists every command of the registry by kind, with the feature that a cluster
+// needs to propose it and a function that returns an empty command to decode into.
+var commands = [256]struct {
+	feature fsm.Feature
+	create  func() command
+}{
+	KindInitCluster:    {fsm.Base, empty[InitCluster]},
+	KindPutNode:        {fsm.Base, empty[PutNode]},
+	KindRemoveNode:     {fsm.Base, empty[RemoveNode]},
+	KindSetNodeState:   {fsm.Base, empty[SetNodeState]},
+	KindPutStore:       {fsm.Base, empty[PutStore]},
+	KindSetStoreState:  {fsm.Base, empty[SetStoreState]},
+	KindCreateVolume:   {fsm.Base, empty[CreateVolume]},
+	KindPutIdentity:    {fsm.Base, empty[PutIdentity]},
+	KindRemoveIdentity: {fsm.Base, empty[RemoveIdentity]},
+	KindPurgeIdentity:  {fsm.Base, empty[PurgeIdentity]},
+	KindAssignIdentity: {fsm.Base, empty[AssignIdentity]},
+	KindServeIdentity:  {fsm.Base, empty[ServeIdentity]},
+	KindTakeLead:       {fsm.Base, empty[TakeLead]},
+	KindDrainNode:      {fsm.Base, empty[DrainNode]},
+	KindPutClient:      {fsm.Base, empty[PutClient]},
+	KindDeleteClient:   {fsm.Base, empty[DeleteClient]},
+	KindDrainStore:     {fsm.Base, empty[DrainStore]},
+	KindRebalance:      {fsm.Base, empty[Rebalance]},
+	KindDeleteVolume:   {fsm.Base, empty[DeleteVolume]},
+	KindUndeleteVolume: {fsm.Base, empty[UndeleteVolume]},
+	KindPurgeVolume:    {fsm.Base, empty[PurgeVolume]},
+	KindRaiseLevel:     {fsm.Base, empty[RaiseLevel]},
+
+	KindSetTrust:      {featureTrust, empty[SetTrust]},
+	KindSetExports:    {featureExports, empty[SetExports]},
+	KindDeferFence:    {featureDeferredFences, empty[DeferFence]},
+	KindCompleteFence: {featureDeferredFences, empty[CompleteFence]},
+	KindPutRemote:     {featureRemotes, empty[PutRemote]},
+}
+
+func empty[C any, P interface {
+	*C
+	command
+}]() command {
+	return P(new(C))
+}

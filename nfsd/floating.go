@@ -1,7 +1,6 @@
 package nfsd
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -135,7 +134,7 @@ func (s *Server) listenFloating(addr netip.Addr) (net.Listener, error) {
 		return errors.Join(err, fault)
 	}}
 	at := netip.AddrPortFrom(addr, s.Port()).String()
-	ln, err := lc.Listen(context.Background(), "tcp", at)
+	ln, err := s.listenTCP(lc, at)
 	if err != nil {
 		return nil, fmt.Errorf("nfsd: listening for NFS clients on the floating address %s: %w", at, err)
 	}

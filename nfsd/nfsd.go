@@ -30,6 +30,9 @@ type Config struct {
 	// that stands for all of the machine's, the server listens on floating
 	// addresses too, on the port of the first, while it serves them.
 	Listen []string
+	// Listener, if not nil, opens the listeners instead of the machine's TCP stack.
+	// Nothing is then served over UDP.
+	Listener func(addr string) (net.Listener, error)
 	// Programs are NFSv4 and what else is served, on all but floating addresses.
 	Programs []oncrpc.Program
 	Groups   *ids.Groups     // looks users' groups up; nil: as clients send them
@@ -57,6 +60,7 @@ type Config struct {
 // A Server is a front-end.
 type Server struct {
 	rpc    *oncrpc.Server
+	listen func(addr string) (net.Listener, error) // Config.Listener
 	lns    []net.Listener
 	logger *slog.Logger
 	groups *ids.Groups
@@ -84,7 +88,7 @@ func Listen(cfg Config) (*Server, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	s := &Server{logger: cfg.Logger, groups: cfg.Groups}
+	s := &Server{listen: cfg.Listener, logger: cfg.Logger, groups: cfg.Groups}
 	s.routes.init(s.handlers(cfg.Programs))
 	s.routes.hold = cfg.Hold
 	programs := append([]oncrpc.Program(nil), cfg.Programs...)
@@ -93,7 +97,7 @@ func Listen(cfg Config) (*Server, error) {
 	}
 	lc := net.ListenConfig{KeepAliveConfig: keepAlive}
 	for _, addr := range cfg.Listen {
-		ln, err := lc.Listen(context.Background(), "tcp", addr)
+		ln, err := s.listenTCP(lc, addr)
 		if err != nil {
 			s.closeListeners()
 			return nil, fmt.Errorf("nfsd: listening for NFS clients on %s: %w", addr, err)
@@ -118,11 +122,20 @@ func Listen(cfg Config) (*Server, error) {
 	for _, ln := range s.lns {
 		side.Addrs = append(side.Addrs, addrPort(ln.Addr()))
 	}
-	if cfg.Portmapper {
+	if cfg.Listener != nil {
+		side.Programs = nil
+	} else if cfg.Portmapper {
 		side.MapperPort, side.RPCBind = portmap.Port, portmap.Socket
 	}
 	s.side = sideports.Listen(side)
 	return s, nil
+}
+
+func (s *Server) listenTCP(lc net.ListenConfig, addr string) (net.Listener, error) {
+	if s.listen != nil {
+		return s.listen(addr)
+	}
+	return lc.Listen(context.Background(), "tcp", addr)
 }
 
 func (s *Server) closeListeners() {

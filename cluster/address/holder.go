@@ -29,6 +29,9 @@ type Config struct {
 
 	Logger *slog.Logger
 
+	// Device, if not nil, holds the addresses instead of the machine's interfaces.
+	Device Device
+
 	kernel kernel // for tests; nil: the real one
 }
 
@@ -94,6 +97,9 @@ func New(cfg Config) (*Holder, error) {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	k := cfg.kernel
+	if cfg.Device != nil {
+		k = deviceKernel{cfg.Device}
+	}
 	if k == nil {
 		var err error
 		if k, err = openKernel(); err != nil {

@@ -7,6 +7,8 @@ import (
 	"log/slog"
 	"slices"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/datastore/scrub"
@@ -22,13 +24,15 @@ type Disk struct {
 }
 
 // Open opens the store in a directory. It returns segment.ErrNoStore if there is none.
-func Open(c conf.Config, dir string, log *slog.Logger) (Disk, error) { return open(c, dir, log, false) }
+func Open(c conf.Config, dir string, log *slog.Logger) (Disk, error) {
+	return open(c, nil, dir, log, false)
+}
 
-func open(c conf.Config, dir string, log *slog.Logger, create bool) (Disk, error) {
+func open(c conf.Config, fsys vfs.FS, dir string, log *slog.Logger, create bool) (Disk, error) {
 	w := newWear(c.Scrub, log)
 	s, err := segment.Open(dir, segment.Options{
 		SegmentSize: int64(c.Store.SegmentSize), Reserve: uint64(c.Store.Reserve), Logger: log.With("disk", dir),
-		Damaged: w.damaged, MustExist: !create,
+		FS: fsys, Damaged: w.damaged, MustExist: !create,
 	})
 	if err != nil {
 		return Disk{}, err

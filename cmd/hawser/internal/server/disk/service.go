@@ -9,6 +9,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member"
@@ -26,9 +28,10 @@ type Service struct {
 	Marks  blob.Marks
 }
 
-// OpenService opens the configured disks. Run starts serving them.
-func OpenService(c conf.Config, log *slog.Logger) (*Service, error) {
-	set, err := OpenSet(c, log)
+// OpenService opens the configured disks on fsys, or on the machine's file system if that
+// is nil. Run starts serving them.
+func OpenService(c conf.Config, fsys vfs.FS, log *slog.Logger) (*Service, error) {
+	set, err := OpenSet(c, fsys, log)
 	if err != nil {
 		return nil, err
 	}

@@ -13,6 +13,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/datastore/segment"
@@ -39,6 +41,7 @@ type Registered map[string]cluster.StoreID
 // concurrent use.
 type Set struct {
 	conf    conf.Config
+	fs      vfs.FS // of the stores; nil: the machine's
 	log     *slog.Logger
 	changed chan struct{}
 	saving  sync.Mutex // orders the writes of the inventory; before mu
@@ -52,8 +55,8 @@ type Set struct {
 
 // OpenSet opens the configured disks in parallel. It fails only if a node that
 // has not joined a cluster yet cannot use any of them.
-func OpenSet(c conf.Config, log *slog.Logger) (*Set, error) {
-	s := &Set{conf: c, log: log, changed: make(chan struct{}, 1), unavailable: map[string]error{}}
+func OpenSet(c conf.Config, fsys vfs.FS, log *slog.Logger) (*Set, error) {
+	s := &Set{conf: c, fs: fsys, log: log, changed: make(chan struct{}, 1), unavailable: map[string]error{}}
 	if !slices.Contains(c.Node.Roles, "data") {
 		s.inventory = inventory{}
 		return s, nil
@@ -110,14 +113,14 @@ func (s *Set) openDisk(c conf.Config, dir string, mayCreate func(path string) er
 	if err != nil || d.Store != nil {
 		return d, err
 	}
-	d, err = Open(c, dir, s.log)
+	d, err = open(c, s.fs, dir, s.log, false)
 	if errors.Is(err, segment.ErrNoStore) {
 		s.mu.Lock()
 		err = mayCreate(path)
 		s.mu.Unlock()
 		if err == nil {
 			s.log.Info("creating a store", event.Disk.Attr(), "disk", path)
-			d, err = open(c, dir, s.log, true)
+			d, err = open(c, s.fs, dir, s.log, true)
 		}
 	}
 	if err == nil {

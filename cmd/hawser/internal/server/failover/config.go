@@ -8,6 +8,7 @@ import (
 	"net/netip"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/address"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/hook"
 	"github.com/hawserfs/hawser/internal/fault"
@@ -29,6 +30,8 @@ type Config struct {
 	Programs nfsd.IdentityConfig
 	// Interface is address.Config.Interface.
 	Interface string
+	// Device is address.Config.Device.
+	Device address.Device
 	// Hook routes each floating address to this node. It may be nil.
 	Hook *hook.Runner
 	// Watchdog receives the addresses to remove if the process dies.

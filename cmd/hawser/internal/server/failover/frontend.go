@@ -193,7 +193,7 @@ func (f *FrontEnd) follow() {
 		}
 	}
 	f.holder, f.holderErr = address.New(address.Config{
-		Interface: f.cfg.Interface, Valid: f.mayHold, Lapsed: f.hasLapsed, Logger: f.cfg.Logger,
+		Interface: f.cfg.Interface, Device: f.cfg.Device, Valid: f.mayHold, Lapsed: f.hasLapsed, Logger: f.cfg.Logger,
 	})
 	f.addressFault(len(addrs) > 0)
 	f.hook(m.OnExpire(f.expire))

@@ -17,7 +17,7 @@ import (
 
 func (n *Node) startFrontEnd() (*failover.FrontEnd, error) {
 	return failover.Start(n.ctx, failover.Config{
-		Self: n.member.Self(), Member: n.member, Protocol: n.protocol, Interface: n.conf.Addresses.Interface,
+		Self: n.member.Self(), Member: n.member, Protocol: n.protocol, Interface: n.conf.Addresses.Interface, Device: n.host.Device,
 		Programs: nfsd.IdentityConfig{V3: n.servesVersion("3"), NoV4: !n.servesVersion("4"), V3Meter: &n.nfs3},
 		FS: vfs.Config{
 			ClientLease: n.conf.NFS.Lease, Parents: n.monitor.Parents, NoSealLeaseReads: !n.conf.Raft.ReadLeases,
@@ -47,6 +47,9 @@ func (n *Node) protocol() (server nfsd.Config, program nfs4.Config, err error) {
 	server = nfsd.Config{
 		Listen: n.conf.Listen.NFS, Security: sec, Hold: n.beside.Hold, Portmapper: n.portmapper && nc.Portmapper && n.servesVersion("3"),
 		MaxConns: nc.MaxConnections, MaxInFlight: nc.MaxRequests, RequestMemory: int(nc.MaxRequestMem), Logger: n.log,
+	}
+	if n.host.Network != nil {
+		server.Listener = n.host.Network.Listen
 	}
 	if server.TLS, err = tlsfiles.Open(tlsfiles.Paths{Cert: nc.TLSCert, Key: nc.TLSKey, ClientCA: nc.TLSClientCA}, n.log); err != nil {
 		return server, program, err

@@ -50,6 +50,7 @@ type Node struct {
 	log     *slog.Logger
 
 	portmapper bool // nfs.portmapper applies
+	host       Host
 
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -114,7 +115,7 @@ func Start(c conf.Config, version string, beside *watchdog.Sentinel, log *slog.L
 		return nil, err
 	}
 	eventFile := events.Load(c.Node.Data, n.savesEvents, log)
-	if n.disks, err = disk.OpenService(c, log); err != nil {
+	if n.disks, err = disk.OpenService(c, n.host.Stores, log); err != nil {
 		return nil, err
 	}
 	// The peer port must be protected from its first connection.
@@ -122,7 +123,7 @@ func Start(c conf.Config, version string, beside *watchdog.Sentinel, log *slog.L
 	if err != nil {
 		return nil, err
 	}
-	n.peer, err = peer.Listen(peer.Config{Self: cluster.NodeID(c.Node.Name), Listen: c.Listen.Peer, Security: peerSecurity, Logger: log})
+	n.peer, err = peer.Listen(peer.Config{Self: cluster.NodeID(c.Node.Name), Listen: c.Listen.Peer, Security: peerSecurity, Network: n.host.Network, Logger: log})
 	if err != nil {
 		return nil, fmt.Errorf("listen.peer %s: %w: it must be an address of this machine that no other program listens on", c.Listen.Peer, err)
 	}
@@ -151,11 +152,9 @@ func Start(c conf.Config, version string, beside *watchdog.Sentinel, log *slog.L
 		Caches: n.startCaches(), Exports: n.exports, Faults: &n.faults, Hook: n.hook, FrontEnd: n.frontEnd, Reload: n.reload, Logger: log,
 	})
 	n.wg.Go(n.run)
-	relay := api.WithRelay(n.member.Metadata(), n.peer, n.backend, log)
-	if n.admin, err = api.Listen(c.Listen.Admin, n.backend, log, relay, api.WithAudit(audit.New(c.Node.Data, log).WithEvents(log))); err != nil {
+	if err := n.listenAdmin(); err != nil {
 		return nil, err
 	}
-	n.admin.ServePeers(n.peer)
 	if err := n.listenMetrics(); err != nil {
 		return nil, err
 	}
@@ -164,6 +163,20 @@ func Start(c conf.Config, version string, beside *watchdog.Sentinel, log *slog.L
 	}
 	log.Info("hawser started", event.Node.Attr(), "version", version, "node", c.Node.Name, "peer", c.Listen.Peer, "member", n.member.Member())
 	return n, nil
+}
+
+// listenAdmin serves the admin API on its socket and to peers.
+func (n *Node) listenAdmin() (err error) {
+	if n.host.Network != nil {
+		return nil
+	}
+	c, log := &n.conf, n.log
+	relay := api.WithRelay(n.member.Metadata(), n.peer, n.backend, log)
+	if n.admin, err = api.Listen(c.Listen.Admin, n.backend, log, relay, api.WithAudit(audit.New(c.Node.Data, log).WithEvents(log))); err != nil {
+		return err
+	}
+	n.admin.ServePeers(n.peer)
+	return nil
 }
 
 // listenMetrics serves the node's metrics, if it is to.

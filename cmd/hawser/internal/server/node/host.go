@@ -1,0 +1,29 @@
+package node
+
+import (
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/hawserfs/hawser/cluster/address"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/backend"
+)
+
+// A Host replaces the machine's network and disks, for tests of whole nodes. The zero
+// value is the real machine.
+type Host struct {
+	// Network carries the peer and NFS connections. If it is set, the node opens no
+	// admin socket and is administered through Backend.
+	Network peer.Network
+	Device  address.Device // holds the floating addresses
+	Stores  vfs.FS         // holds node.disks
+}
+
+// WithHost runs the node on h.
+func WithHost(h Host) Option { return func(n *Node) { n.host = h } }
+
+// Backend returns what executes the node's admin requests.
+func (n *Node) Backend() *backend.Backend { return n.backend }
+
+// Member returns the node's part in the cluster.
+func (n *Node) Member() *member.Node { return n.member }

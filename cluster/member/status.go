@@ -2,7 +2,6 @@ package member
 
 import (
 	"encoding/hex"
-	"fmt"
 	"maps"
 	"time"
 
@@ -10,6 +9,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/group"
+	"github.com/hawserfs/hawser/internal/problem"
 )
 
 // A Status is the cluster as this node sees it.
@@ -26,8 +26,10 @@ type Status struct {
 	Identities []IdentityStatus `json:"identities,omitempty"`
 	// PeerTLS is this node's cluster.TLSMode: "off" in an open cluster, "required" in a secure one.
 	PeerTLS string `json:"peer_tls,omitempty"`
-	// Problems says in a sentence each what is not as it should be.
+	// Problems holds the text of each of Details.
 	Problems []string `json:"problems"`
+	// Details lists what is wrong. Use Report to add to it.
+	Details problem.List `json:"problem_details,omitempty"`
 }
 
 // A NodeStatus is a node.
@@ -125,24 +127,13 @@ func (n *Node) Status() Status {
 	s := Status{Self: n.cfg.Self, Member: n.Member(), Problems: []string{}}
 	zero, err := n.groups.group0()
 	if err != nil {
-		s.Problems = append(s.Problems, err.Error())
+		s.Report(problem.NotMember.New(string(s.Self), "%v", err))
 		return s
-	}
-	problem := func(format string, args ...any) { s.Problems = append(s.Problems, fmt.Sprintf(format, args...)) }
-	if err := n.LeftOutBy(); err != nil {
-		problem("%v", err)
 	}
 	r := registry.View{Reader: zero.machine.Reader()}
 	c, _ := r.Cluster()
 	s.UUID, s.Name = c.ID(), c.Name
-	mode := n.keys.trust().Mode
-	s.PeerTLS = mode.String()
-	if mode != cluster.TLSOff && mode != cluster.TLSRequired {
-		problem("the conversion to TLS is not finished: unless `hawser cluster secure` is running, run it again")
-	}
-	for _, key := range obsoleteKeys(r) {
-		problem("the key of removed node %s stays valid until that node has left every group", key.ID)
-	}
+	s.PeerTLS = n.keys.trust().Mode.String()
 	t := n.health.view()
 	// This node knows its own state even without a leader.
 	t.CatchingUp = maps.Collect(maps.All(t.CatchingUp))
@@ -151,15 +142,8 @@ func (n *Node) Status() Status {
 		s.Nodes = append(s.Nodes, NodeStatus{
 			ID: node.ID, PeerAddr: node.PeerAddr, NFSAddr: node.NFSAddr, Roles: node.Roles.String(), Rack: node.Rack,
 			State: node.State.String(), Since: time.Unix(0, int64(node.Since)).UTC(),
-			Draining: node.Draining, FrontEnd: t.FrontEnds[node.ID],
+			Draining: node.Draining, FrontEnd: t.FrontEnds[node.ID], Sick: n.monitor.cause(node.ID),
 		})
-		if cause := n.monitor.cause(node.ID); cause != "" {
-			s.Nodes[len(s.Nodes)-1].Sick = cause
-			problem("node %s is sick: %s", node.ID, cause)
-		}
-		if node.State == registry.NodeDown {
-			problem("node %s is down (since %s)", node.ID, time.Unix(0, int64(node.Since)).UTC().Format(time.RFC3339))
-		}
 	}
 	for _, store := range r.Stores() {
 		if node, ok := r.Node(store.Node); store.State == registry.StoreRemoved || ok && node.State == registry.NodeRemoved {
@@ -178,89 +162,18 @@ func (n *Node) Status() Status {
 			Capacity: max(soft.Capacity, store.Capacity), Used: soft.Used, Free: soft.Free, Full: soft.Full, Path: soft.Path,
 			Up: soft.Up && store.State != registry.StoreFailed,
 		})
-		switch {
-		case store.State == registry.StoreFailed:
-			problem("store %d on node %s has failed: replace its disk", store.ID, store.Node)
-		case !soft.Up && n.monitor.cause(store.Node) != "":
-			problem("store %d is not in use while node %s is sick", store.ID, store.Node)
-		case !soft.Up && t.Up[store.Node]:
-			problem("store %d is down: its disk is missing on node %s; run `hawser status` there for the cause", store.ID, store.Node)
-		case soft.Full:
-			problem("store %d on node %s is full: delete files or add disks", store.ID, store.Node)
-		}
 	}
 	for _, i := range r.Identities() {
 		is := identityStatus(r, i)
 		is.Hook = n.health.hookFaults(i.Node)[i.Addr]
 		s.Identities = append(s.Identities, is)
-		if !i.Floating() {
-			continue
-		}
-		if owner, ok := ownedBy(r, i.Addr.Addr()); ok {
-			problem("floating address %s is also a static address of node %s: remove it, or change the node's address", i.Addr, owner)
-		}
-		if is.Hook != "" && i.Node != s.Self { // the holder reports the cause
-			problem("the takeover hook for %s is failing on node %s: run `hawser status` there for the cause", i.Addr.Addr(), i.Node)
-		}
-		switch is.State {
-		case stateUnserved:
-			problem("no node serves address %s: a node with the nfs role must be up and not draining", i.Addr)
-		case stateTaking:
-			if taking := time.Since(is.Since); taking > slowTakeover {
-				problem("node %s has been taking over address %s since %s: check that every volume's group has a leader", i.Node, i.Addr, is.Since.Format(time.RFC3339))
-			}
-		}
-	}
-	for _, f := range r.DeferredFences() {
-		info, _ := r.Volume(f.Volume)
-		problem("clients of volume %s wait until group %d has a quorum and has fenced the previous front-ends of %v", info.Title(), f.Volume, f.Nodes)
 	}
 	s.Groups = append(s.Groups, groupStatus(zero.group, t))
 	for _, v := range n.Volumes() {
 		s.Groups = append(s.Groups, groupStatus(v.Group, t))
 		s.Volumes = append(s.Volumes, n.volumeStatus(v))
 	}
-	for _, g := range s.Groups {
-		for _, m := range g.Members {
-			if m.CatchingUp != "" {
-				problem("node %s does not vote in group %d until it has caught up: %s", m.Node, g.ID, m.CatchingUp)
-			}
-		}
-		if own, err := n.Replica(g.ID); err == nil {
-			for _, p := range own.Problems() {
-				problem("group %d: %s", g.ID, p)
-			}
-		}
-		if g.Leader == "" && n.monitor.aside.Load() {
-			problem("this sick node knows no leader of group %d: run `hawser status` on a healthy node", g.ID)
-			continue
-		}
-		if g.Leader == "" {
-			what := "a quorum of its voters must be up and connected"
-			if g.ID == cluster.ClusterGroup {
-				what += "; the node and store states shown may be stale"
-			}
-			problem("group %d has no leader: %s", g.ID, what)
-			continue
-		}
-		for _, m := range g.Members {
-			switch lag, runs := t.lag(m.Node, g.ID, g.Applied); {
-			case !t.Up[m.Node], n.monitor.cause(m.Node) != "":
-			case !runs:
-				problem("node %s has not started group %d yet", m.Node, g.ID)
-			case lag > caughtUp:
-				problem("node %s is %d entries behind in group %d and is catching up", m.Node, lag, g.ID)
-			}
-		}
-	}
-	for _, v := range s.Volumes {
-		if v.Sets.Lost > 0 {
-			problem("volume %s: %d replica sets have too few members up: their data is unavailable", v.Name, v.Sets.Lost)
-		}
-		if v.Sets.Degraded > 0 {
-			problem("volume %s: %d replica sets have a member down", v.Name, v.Sets.Degraded)
-		}
-	}
+	s.Report(n.diagnose(&s, r, t)...)
 	return s
 }
 
@@ -271,9 +184,6 @@ const (
 	stateUnserved = "unserved"
 	stateRemoving = "removing"
 )
-
-// slowTakeover is how long a node takes an identity over before it is a problem.
-const slowTakeover = 10 * time.Second
 
 func identityStatus(r registry.View, i registry.Identity) IdentityStatus {
 	s := IdentityStatus{

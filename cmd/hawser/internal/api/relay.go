@@ -17,6 +17,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/internal/problem"
 )
 
 // relayStream takes the place of a group in the peer streams that carry admin requests.
@@ -107,7 +108,7 @@ func (rl *relay) status(ctx context.Context) Status {
 	c := &s.Cluster
 	other, err := rl.client.Status(ctx)
 	if err != nil {
-		c.Problems = append(c.Problems, "the state of the volumes is unknown: this node has only the data role, and no node with their metadata responds")
+		c.Report(problem.VolumesUnknown.New("", "the state of the volumes is unknown: this node has only the data role, and no node with their metadata responds"))
 		return s
 	}
 	c.Volumes, s.WritesBlocked = other.Cluster.Volumes, other.WritesBlocked
@@ -118,9 +119,9 @@ func (rl *relay) status(ctx context.Context) Status {
 			c.Groups = append(c.Groups, g)
 		}
 	}
-	for _, p := range other.Cluster.Problems {
-		if !slices.Contains(c.Problems, p) {
-			c.Problems = append(c.Problems, fmt.Sprintf("node %s reports: %s", other.Cluster.Self, p))
+	for _, p := range other.Problems() {
+		if !slices.Contains(c.Problems, p.Text) {
+			c.Report(p.ReportedBy(string(other.Cluster.Self)))
 		}
 	}
 	return s

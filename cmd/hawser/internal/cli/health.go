@@ -11,6 +11,7 @@ import (
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/health"
+	"github.com/hawserfs/hawser/internal/problem"
 )
 
 // An ExitStatus is returned by a command that has printed its result and only
@@ -27,7 +28,7 @@ func (s *shared) health() *cobra.Command {
 			"  0  OK        `hawser status` lists no problem\n" +
 			"  1  WARNING   it lists a problem that is not critical, such as reduced redundancy\n" +
 			"  2  CRITICAL  this node is unreachable, sick, not a member or not serving NFS; a group has no\n" +
-			"               leader; data is unreadable; a volume's writes are blocked; all stores are full;\n" +
+			"               leader; data is unreadable; a volume's writes are blocked or have no space;\n" +
 			"               or a floating address is unserved, or the takeover hook has failed to route it",
 	}
 	client := s.admin(cmd)
@@ -44,9 +45,9 @@ func (s *shared) health() *cobra.Command {
 		}
 		err := s.print(cmd.OutOrStdout(), report, func(w io.Writer) { writeHealth(w, report) })
 		switch report.Status {
-		case health.Critical:
+		case problem.Critical:
 			return ExitStatus(2)
-		case health.Warning:
+		case problem.Warning:
 			return ExitStatus(1)
 		}
 		return err
@@ -58,12 +59,12 @@ func (s *shared) health() *cobra.Command {
 func writeHealth(w io.Writer, r health.Report) {
 	details := r.Problems
 	switch r.Status {
-	case health.OK:
+	case problem.OK:
 		fmt.Fprintln(w, "OK: all is well")
-	case health.Warning:
+	case problem.Warning:
 		fmt.Fprintln(w, "WARNING:", details[0])
 		details = details[1:]
-	case health.Critical:
+	case problem.Critical:
 		fmt.Fprintln(w, "CRITICAL:", strings.Join(r.Critical, "; "))
 	}
 	for _, p := range details {

@@ -13,6 +13,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/replication"
 	"github.com/hawserfs/hawser/datastore/repair"
+	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/vfs/adapter"
 )
@@ -89,7 +90,7 @@ func (r *Repairs) Volumes() (list []replication.Volume) {
 }
 
 // Problems returns the replication problems of all volumes.
-func (r *Repairs) Problems() (list []string) {
+func (r *Repairs) Problems() (list problem.List) {
 	for _, v := range r.Volumes() {
 		list = append(list, v.Problems()...)
 	}

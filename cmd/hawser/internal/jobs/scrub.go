@@ -17,6 +17,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/datastore/scrub"
 	"github.com/hawserfs/hawser/datastore/segment"
+	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -73,15 +74,15 @@ func (s *Scrubs) Status() []scrub.Status {
 }
 
 // Problems describes the first few unrepaired copies of each local store.
-func (s *Scrubs) Problems() (out []string) {
+func (s *Scrubs) Problems() (out problem.List) {
 	const few = 5
 	for _, st := range s.Status() {
 		p := st.State.Problems
 		for i := range min(few, len(p)) {
-			out = append(out, fmt.Sprintf("store %d: volume %d, blob %v %s", st.Store, p[i].Key.Group, p[i].Key.Blob, p[i].Text))
+			out.Add(problem.CorruptCopy, fmt.Sprint(st.Store), "store %d: volume %d, blob %v %s", st.Store, p[i].Key.Group, p[i].Key.Blob, p[i].Text)
 		}
 		if n := uint64(len(p)) + st.State.Lost; n > few {
-			out = append(out, fmt.Sprintf("store %d: %d more copies could not be repaired: `hawser scrub status` lists them", st.Store, n-few))
+			out.Add(problem.CorruptCopy, fmt.Sprint(st.Store), "store %d: %d more copies could not be repaired: `hawser scrub status` lists them", st.Store, n-few)
 		}
 	}
 	return out

@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/objstore"
+	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -71,18 +72,18 @@ func (p *Pool) Problem(id cluster.RemoteID) string {
 	return ""
 }
 
-// Problems returns a line for each failing remote.
-func (p *Pool) Problems() (lines []string) {
+// Problems returns a problem for each failing remote.
+func (p *Pool) Problems() (list problem.List) {
 	v, err := p.registry()
 	if err != nil {
 		return nil
 	}
 	for _, r := range v.Remotes() {
 		if text := p.Problem(r.ID); text != "" {
-			lines = append(lines, fmt.Sprintf("remote %s: %s", r.Name, text))
+			list.Add(problem.RemoteFailing, r.Name, "remote %s: %s", r.Name, text)
 		}
 	}
-	return lines
+	return list
 }
 
 // Handle serves peer.ServiceRemotes.

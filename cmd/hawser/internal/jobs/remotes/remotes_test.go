@@ -62,7 +62,7 @@ func TestStoreFollowsSettings(t *testing.T) {
 	list := func(s objstore.Store, want error, problem string) {
 		t.Helper()
 		_, _, err := s.List(ctx, "", "", 1)
-		if got := strings.Join(p.Problems(), ""); !errors.Is(err, want) || !strings.HasPrefix(got, problem) || problem == "" && got != "" {
+		if got := strings.Join(p.Problems().Texts(), ""); !errors.Is(err, want) || !strings.HasPrefix(got, problem) || problem == "" && got != "" {
 			t.Errorf("got %v and %q, want %v and %q", err, got, want, problem)
 		}
 	}

@@ -1,47 +1,86 @@
 package health
 
 import (
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/internal/problem"
 )
 
-func TestAssess(t *testing.T) {
-	for _, x := range []struct {
-		name   string
-		want   Severity
-		change func(*api.Status)
-	}{
-		{"healthy", OK, func(*api.Status) {}},
-		{"no NFS role", OK, func(s *api.Status) { s.Serving, s.Cluster.Nodes[0].Roles = nil, "meta,data" }},
-		{"problem text is ignored", Warning, func(s *api.Status) { s.Cluster.Problems = []string{"group 0 has no leader"} }},
-		{"degraded", Warning, func(s *api.Status) {
-			c := &s.Cluster
-			c.Nodes[1].Sick, c.Stores[1].Full, c.Volumes[0].Sets.Degraded, c.Problems = "disk", true, 1, []string{"x"}
-		}},
-		{"not a member", Critical, func(s *api.Status) { s.Cluster = member.Status{Self: "n1"} }},
-		{"removed", Critical, func(s *api.Status) { s.Cluster.Nodes[0].State = "removed" }},
-		{"sick", Critical, func(s *api.Status) { s.Cluster.Nodes[0].Sick = "disk" }},
-		{"not serving", Critical, func(s *api.Status) { s.Serving = nil }},
-		{"no leader", Critical, func(s *api.Status) { s.Cluster.Groups[0].Leader = "" }},
-		{"unreadable", Critical, func(s *api.Status) { s.Cluster.Volumes[0].Sets.Lost = 1 }},
-		{"writes blocked", Critical, func(s *api.Status) { s.WritesBlocked = []string{"main"} }},
-		{"full", Critical, func(s *api.Status) { s.Cluster.Stores[0].Full, s.Cluster.Stores[1].Full = true, true }},
-		{"address unrouted", Critical, func(s *api.Status) { s.Cluster.Identities[0].Hook = member.HookUnrouted }},
-		{"address unserved", Critical, func(s *api.Status) { s.Cluster.Identities[0].State = "unserved" }},
+func assess(kinds ...problem.Kind) Report {
+	var st api.Status
+	for _, k := range kinds {
+		st.Cluster.Report(k.New("7", "group 0 has no leader")) // the text must not matter
+	}
+	return Assess(st)
+}
+
+func TestSeverity(t *testing.T) {
+	if r := assess(); r.Status != problem.OK || r.Remedies() != nil {
+		t.Errorf("healthy: got %+v", r)
+	}
+	if r := assess(problem.NodeSick, problem.StoreFull, problem.DataDegraded); r.Status != problem.Warning {
+		t.Errorf("degraded: got %+v", r)
+	}
+	for _, k := range []problem.Kind{
+		problem.NotMember, problem.SelfSick, problem.NotServing, problem.NoLeader, problem.DataUnavailable, problem.WritesBlocked,
+		problem.NoSpace, problem.AllStoresFull, problem.AddressUnrouted, problem.AddressUnserved,
 	} {
-		st := api.Status{Serving: []string{"10.0.0.1:2049"}, Cluster: member.Status{
-			Self: "n1", Member: true,
-			Nodes:      []member.NodeStatus{{ID: "n1", Roles: "meta,data,nfs", State: "up"}, {ID: "n2"}},
-			Stores:     []member.StoreStatus{{ID: 1}, {ID: 2}},
+		if r := assess(problem.NodeDown, k, k); r.Status != problem.Critical || len(r.Critical) != 1 {
+			t.Errorf("%s: got %+v", k, r)
+		}
+	}
+}
+
+func TestServerWithoutTypedProblems(t *testing.T) {
+	status := func() api.Status {
+		return api.Status{Cluster: member.Status{
+			Self: "n1", Member: true, Problems: []string{"group 0 has no leader"},
+			Nodes:      []member.NodeStatus{{ID: "n1"}, {ID: "n2", Sick: "disk"}},
+			Stores:     []member.StoreStatus{{ID: 1}, {ID: 2, Full: true}},
 			Groups:     []member.GroupStatus{{Leader: "n1"}},
 			Volumes:    []member.VolumeStatus{{Name: "main"}},
 			Identities: []member.IdentityStatus{{Address: "10.0.0.50/24", State: "serving"}, {Home: "n2", State: "unserved"}},
 		}}
-		x.change(&st)
-		if got := Assess(st); got.Status != x.want {
-			t.Errorf("%s: got %+v, want %s", x.name, got, x.want)
+	}
+	if got := Assess(status()); got.Status != problem.Warning {
+		t.Errorf("degraded: got %+v", got)
+	}
+	for want, change := range map[string]func(*api.Status){
+		"node n1 is not an active member of a cluster": func(s *api.Status) { s.Cluster.Member = false },
+		"node n1 is sick":                                       func(s *api.Status) { s.Cluster.Nodes[0].Sick = "disk" },
+		"group 0 has no leader":                                 func(s *api.Status) { s.Cluster.Groups[0].Leader = "" },
+		"volume main has unreadable data":                       func(s *api.Status) { s.Cluster.Volumes[0].Sets.Lost = 1 },
+		"writes to volume main are blocked":                     func(s *api.Status) { s.WritesBlocked = []string{"main"} },
+		"all stores are full":                                   func(s *api.Status) { s.Cluster.Stores[0].Full = true },
+		"the takeover hook has not routed address 10.0.0.50/24": func(s *api.Status) { s.Cluster.Identities[0].Hook = member.HookUnrouted },
+		"no node serves address 10.0.0.50/24":                   func(s *api.Status) { s.Cluster.Identities[0].State = "unserved" },
+	} {
+		st := status()
+		change(&st)
+		if got := Assess(st); got.Status != problem.Critical || !slices.Equal(got.Critical, []string{want}) {
+			t.Errorf("got %+v, want %q", got, want)
+		}
+	}
+}
+
+func TestEachCauseHasOneRemedy(t *testing.T) {
+	for want, kinds := range map[string][]problem.Kind{
+		"cluster init":       {problem.NotMember},
+		"Restore the quorum": {problem.NoLeader, problem.NoLeader, problem.StoreDown, problem.NotServing},
+		"Start node 7":       {problem.NodeDown, problem.DataDegraded, problem.UnderReplicated},
+		"sick node 7":        {problem.NodeSick, problem.StoreIdle},
+		"disk replace 7":     {problem.StoreFailed, problem.DataDegraded},
+		"node of store 7":    {problem.StoreDown},
+		"add disks":          {problem.StoreFull, problem.NoSpace},
+		"undrain":            {problem.AddressUnserved},
+		"If this persists":   {problem.Other},
+	} {
+		if got := assess(kinds...).Remedies(); len(got) != 1 || !strings.Contains(got[0].Action, want) {
+			t.Errorf("%v: got %v, want one remedy with %q", kinds, got, want)
 		}
 	}
 }

@@ -2,21 +2,21 @@ package web
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/health"
+	"github.com/hawserfs/hawser/internal/problem"
 )
 
 // An overview is a status, arranged for display. Its tables start with the unhealthy rows.
 type overview struct {
 	Name, Version string
 	Self          cluster.NodeID
-	Severity      health.Severity
-	Outages       table[string]
-	Problems      table[string]
+	Severity      problem.Severity
+	Causes        table[problem.Problem]
+	Effects       table[problem.Problem]
 	Remedies      table[health.Remedy]
 	Notices       []string
 	Leaderless    bool // group 0 has no leader, so the states of nodes and stores are stale
@@ -33,18 +33,20 @@ type nodeRow struct {
 	Floating []string
 }
 
+func urgency(p problem.Problem) int {
+	if p.Severity == problem.Critical {
+		return 1
+	}
+	return 0
+}
+
 func overviewOf(st api.Status) overview {
 	c, report := st.Cluster, health.Assess(st)
-	for i, outage := range report.Critical { // a problem may say the same with more detail
-		if j := slices.IndexFunc(report.Problems, func(p string) bool { return strings.HasPrefix(p, outage+":") }); j >= 0 {
-			report.Critical[i] = report.Problems[j]
-			report.Problems = slices.Delete(report.Problems, j, j+1)
-		}
-	}
+	causes, effects := report.Details.Split()
 	o := overview{
 		Name: c.Name, Version: st.Version, Self: c.Self, Severity: report.Status, Notices: st.Notices,
-		Outages: tableOf(report.Critical), Problems: tableOf(report.Problems), Remedies: tableOf(health.Remedies(st)),
-		Leaderless: health.Leaderless(c),
+		Causes: ranked(causes, urgency), Effects: ranked(effects, urgency), Remedies: tableOf(report.Remedies()),
+		Leaderless: slices.ContainsFunc(c.Groups, func(g member.GroupStatus) bool { return g.ID == cluster.ClusterGroup && g.Leader == "" }),
 	}
 	if c.PeerTLS == cluster.TLSOff.String() {
 		o.Notices = append(slices.Clip(o.Notices), health.OpenClusterNotice)

@@ -15,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/eventlog"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
 	"github.com/hawserfs/hawser/datastore/repair"
+	"github.com/hawserfs/hawser/internal/problem"
 )
 
 const hostile = "<script>x</script>\u202e\x1b\xff"
@@ -39,7 +40,8 @@ func (f *fakeSource) Status(context.Context) (api.Status, error) {
 		Identities: []member.IdentityStatus{{Address: "192.0.2.1/24", Node: "n1"}},
 	}
 	if f.noQuorum.Load() {
-		c.Groups[0].Leader, c.Problems = "", []string{"group 0 has no leader: detail"}
+		c.Groups[0].Leader = ""
+		c.Report(problem.NoLeader.New("0", "group 0 has no leader: detail"))
 	}
 	return api.Status{Cluster: c, Notices: []string{"`" + hostile + "`"}}, nil
 }

@@ -56,35 +56,6 @@ func (b *Backend) Check(ctx context.Context, req api.CheckRequest, report func(a
 	return check.Live(ctx, b.cfg.Member, b.cfg.Data, b.cfg.Remotes.OpenForJob, req, report)
 }
 
-// Status implements api.Backend.
-func (b *Backend) Status() api.Status {
-	s := api.Status{Version: b.cfg.Version, Serving: []string{}, Cluster: b.cfg.Member.Status()}
-	s.Cluster.Problems = append(s.Cluster.Problems, b.cfg.Faults.List()...)
-	s.Cluster.Problems = append(s.Cluster.Problems, b.cfg.Jobs.Scrubs.Problems()...)
-	s.Cluster.Problems = append(s.Cluster.Problems, b.cfg.Jobs.Repairs.Problems()...)
-	s.Cluster.Problems = append(s.Cluster.Problems, b.cfg.Remotes.Problems()...)
-	for _, v := range b.cfg.Jobs.Repairs.Volumes() {
-		if v.WritesBlocked() {
-			s.WritesBlocked = append(s.WritesBlocked, v.Name())
-		}
-	}
-	s.Cluster.Problems = append(s.Cluster.Problems, b.cfg.Jobs.Problems()...)
-	b.addBackupStatus(&s)
-	b.cfg.Disks.Annotate(&s.Cluster)
-	s.Cluster.Problems = append(s.Cluster.Problems, b.cfg.Hook.Problems()...)
-	s.Packing = b.cfg.Jobs.Packers.Status()
-	s.Recoding = b.cfg.Jobs.Recoders.Status()
-	b.addExportStatus(&s)
-	if f := b.cfg.FrontEnd(); f != nil {
-		s.Serving = f.Addrs()
-		s.Notices = append(s.Notices, f.Notices()...)
-		if f.Stats().Stuck > 0 {
-			s.Cluster.Problems = append(s.Cluster.Problems, "NFS requests on this node have been running for over a minute: see `hawser events --kind slow`")
-		}
-	}
-	return s
-}
-
 // Init implements api.Backend.
 func (b *Backend) Init(ctx context.Context, req api.InitRequest) error {
 	class, err := parseClass(req.Class, cluster.Class{Copies: 3})

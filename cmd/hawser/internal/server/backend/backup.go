@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
+	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/vfs/tier"
 )
 
@@ -239,8 +240,8 @@ func (b *Backend) addBackupStatus(s *api.Status) {
 			if j.State != backup.Done || j.Lag > 0 {
 				s.Backups = append(s.Backups, j)
 			}
-			if problem := j.LagProblem(); problem != "" {
-				s.Cluster.Problems = append(s.Cluster.Problems, problem)
+			if text := j.LagProblem(); text != "" {
+				s.Cluster.Report(problem.BackupLag.New(v.Name(), "%s", text))
 			}
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/internal/bytename"
 	"github.com/hawserfs/hawser/internal/exports"
+	"github.com/hawserfs/hawser/internal/problem"
 )
 
 var _ api.Exporting = (*Backend)(nil)
@@ -25,7 +26,7 @@ func (b *Backend) addExportStatus(s *api.Status) {
 	if err := store.Refresh(); err == nil {
 		s.Notices = append(s.Notices, exportNotices(store.Table())...)
 	} else if s.Cluster.Member {
-		s.Cluster.Problems = append(s.Cluster.Problems, err.Error())
+		s.Cluster.Report(problem.Exports.New("", "%v", err))
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/datastore/blob"
 	"github.com/hawserfs/hawser/internal/fault"
+	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -62,7 +63,7 @@ func (d *Service) Annotate(st *member.Status) {
 			st.Stores[i].Path = cmp.Or(s.Path, d.Path(s.UUID))
 		}
 	}
-	st.Problems = append(st.Problems, d.Problems(own)...)
+	st.Report(problem.Component.Each(string(st.Self), d.Problems(own))...)
 }
 
 // Reports returns the state of the stores for heartbeats.

@@ -19,6 +19,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/event"
+	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -181,20 +182,20 @@ func (r *Runner) Runs() (succeeded, failed uint64) {
 	return r.succeeded, r.failed
 }
 
-// Problems returns lines for the node's status. A missing program is reported even while
+// Problems returns the hook's problems for the node's status. A missing program is reported even while
 // the node holds no address, so that it is noticed before a failover.
-func (r *Runner) Problems() (list []string) {
+func (r *Runner) Problems() (list problem.List) {
 	if r.cfg.Program == "" {
 		return nil
 	}
 	if _, err := exec.LookPath(r.cfg.Program); err != nil {
-		list = append(list, fmt.Sprintf("addresses.hook cannot run (%v): give the path of an executable file, without arguments", err))
+		list.Add(problem.HookFailing, "", "addresses.hook cannot run (%v): give the path of an executable file, without arguments", err)
 	}
 	for _, s := range r.States() {
 		if s.Failure != "" {
-			list = append(list, fmt.Sprintf("the takeover hook for %s failed and is being retried: %s; its output is in the log of node %s", s.Address.Addr(), s.Failure, r.cfg.Node))
+			list.Add(problem.HookFailing, s.Address.String(), "the takeover hook for %s failed and is being retried: %s; its output is in the log of node %s", s.Address.Addr(), s.Failure, r.cfg.Node)
 		} else if !s.Routed {
-			list = append(list, fmt.Sprintf("the takeover hook for %s has not finished yet", s.Address.Addr()))
+			list.Add(problem.HookFailing, s.Address.String(), "the takeover hook for %s has not finished yet", s.Address.Addr())
 		}
 	}
 	return list

@@ -36,7 +36,7 @@ func TestRetriesThenRepeats(t *testing.T) {
 			if !slices.Equal(args, []string{"192.0.2.50", "n2"}) || !slices.Contains(env, "HAWSER_HOOK_EPOCH=7") {
 				t.Errorf("got arguments %q and environment %q", args, env)
 			}
-			starts, problems = append(starts, int(time.Since(began).Seconds())), append(problems, fmt.Sprint(r.Problems()))
+			starts, problems = append(starts, int(time.Since(began).Seconds())), append(problems, fmt.Sprint(r.Problems().Texts()))
 			switch len(starts) {
 			case 1:
 				<-ctx.Done()

@@ -5,13 +5,14 @@ import (
 	"testing"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/health"
+	"github.com/hawserfs/hawser/internal/problem"
 )
 
 func TestBlockedWritesAreCritical(t *testing.T) {
 	x, n := twoNodes(t)
 	eventually(t, "health is OK", func() bool {
 		st, err := n.Status(t.Context())
-		return err == nil && health.Assess(st).Status == health.OK
+		return err == nil && health.Assess(st).Status == problem.OK
 	})
 	x.nodes[1].stop()
 	eventually(t, "blocked writes are the only outage", func() bool {

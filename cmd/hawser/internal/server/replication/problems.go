@@ -12,6 +12,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/datastore/repair"
+	"github.com/hawserfs/hawser/internal/problem"
 )
 
 // A Volume is a volume and the stores of its cluster, as this node sees them.
@@ -24,26 +25,29 @@ type Volume struct {
 
 // Problems describes under-replicated data, degraded writes and blocked moves.
 // It asks no other node and reads no per-file state.
-func (v Volume) Problems() (list []string) {
-	problem := func(format string, args ...any) {
-		list = append(list, "volume "+v.Name()+": "+fmt.Sprintf(format, args...))
+func (v Volume) Problems() (list problem.List) {
+	add := func(kind problem.Kind, format string, args ...any) {
+		list.Add(kind, v.Name(), "volume %s: %s", v.Name(), fmt.Sprintf(format, args...))
 	}
 	if n := v.UnderReplicated(); n > 0 {
-		problem("data in %s is under-replicated: see `hawser repair status`", sets(n))
+		add(problem.UnderReplicated, "data in %s is under-replicated: see `hawser repair status`", sets(n))
 	}
 	if v.live() {
 		root := v.Class().Replication()
 		switch n := v.width(root, noStore); {
 		case n == 0:
-			problem("writes with %s are blocked: too few stores are available", describe(root))
+			add(problem.WritesBlocked, "writes with %s are blocked: too few stores are available", describe(root))
 		case n < v.target(root.Copies, root.Disk):
-			problem("new data gets only %d of %d copies: stores are down, draining or joining", n, root.Copies)
+			add(problem.UnderReplicated, "new data gets only %d of %d copies: stores are down, draining or joining", n, root.Copies)
+		}
+		for _, r := range v.withoutSpace() {
+			add(problem.NoSpace, "writes with %s fail: every replica set for them has a full store", describe(r))
 		}
 		// These classes may no longer be in use, so only an outage makes them a problem.
 		outage := slices.ContainsFunc(v.Stores, func(s member.StoreView) bool { return !s.Up && !s.Removed })
 		for _, r := range v.View().Minimums() {
 			if outage && r != root && v.width(r, noStore) == 0 {
-				problem("any writes with %s are blocked: too few stores are available", describe(r))
+				add(problem.ClassBlocked, "any writes with %s are blocked: too few stores are available", describe(r))
 			}
 		}
 	}
@@ -53,14 +57,22 @@ func (v Volume) Problems() (list []string) {
 	for waits := v.Repair.Blocked(); len(waits) > 0; {
 		first, before := waits[0], len(waits)
 		waits = slices.DeleteFunc(waits, func(w repair.Wait) bool { return w.Reason == first.Reason && w.From == first.From })
-		problem("%s is blocked for %s: %s", job(first), sets(before-len(waits)), first.Why)
+		add(problem.RepairBlocked, "%s is blocked for %s: %s", job(first), sets(before-len(waits)), first.Why)
 	}
 	return list
 }
 
-// WritesBlocked reports whether too few stores are available for the class of the volume's root.
-func (v Volume) WritesBlocked() bool {
-	return v.live() && v.width(v.Class().Replication(), noStore) == 0
+// withoutSpace returns the policies whose writes get ENOSPC, by the rule of the write path.
+// It considers that of the volume's root, and those that stored data has.
+func (v Volume) withoutSpace() []cluster.Replication {
+	root, view := v.Class(), v.View()
+	used := []cluster.Replication{{Copies: max(1, root.Copies), Disk: root.Disk}}
+	for _, s := range view.ReplicaSets() {
+		if r := (cluster.Replication{Copies: s.Copies, Disk: s.Disk}); s.Code.IsZero() && !slices.Contains(used, r) && view.HasBlobs(s.ID) {
+			used = append(used, r)
+		}
+	}
+	return slices.DeleteFunc(used, func(r cluster.Replication) bool { return !v.Placement.NoSpace(v.Info.ID, r.Copies, r.Disk) })
 }
 
 // UnderReplicated counts the replica sets that hold data with too few members.

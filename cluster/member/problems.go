@@ -1,0 +1,166 @@
+package member
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/internal/problem"
+)
+
+// Report adds problems to both Problems and Details.
+func (s *Status) Report(list ...problem.Problem) {
+	s.Details = append(s.Details, list...)
+	s.Problems = append(s.Problems, problem.List(list).Texts()...)
+}
+
+// slowTakeover is how long a takeover may last before it is a problem.
+const slowTakeover = 10 * time.Second
+
+// A diagnosis finds the problems in a node's status.
+type diagnosis struct {
+	n *Node
+	s *Status
+	r registry.View
+	t table
+	problem.List
+}
+
+func (n *Node) diagnose(s *Status, r registry.View, t table) problem.List {
+	d := diagnosis{n: n, s: s, r: r, t: t}
+	d.membership()
+	d.nodes()
+	d.stores()
+	d.addresses()
+	for _, g := range s.Groups {
+		d.group(g)
+	}
+	d.volumes()
+	return d.List
+}
+
+func (d *diagnosis) membership() {
+	self := string(d.s.Self)
+	if err := d.n.LeftOutBy(); err != nil {
+		d.Add(problem.NotMember, self, "%v", err)
+	} else if node, ok := d.r.Node(d.s.Self); !d.s.Member || !ok || node.State == registry.NodeRemoved {
+		d.Add(problem.NotMember, self, "node %s is not an active member of a cluster", self)
+	}
+	if mode := d.n.keys.trust().Mode; mode != cluster.TLSOff && mode != cluster.TLSRequired {
+		d.Add(problem.Security, "", "the conversion to TLS is not finished: unless `hawser cluster secure` is running, run it again")
+	}
+	for _, key := range obsoleteKeys(d.r) {
+		d.Add(problem.Security, "", "the key of removed node %s stays valid until that node has left every group", key.ID)
+	}
+}
+
+func (d *diagnosis) nodes() {
+	for _, node := range d.r.Nodes() {
+		if cause := d.n.monitor.cause(node.ID); cause != "" {
+			kind := problem.NodeSick
+			if node.ID == d.s.Self {
+				kind = problem.SelfSick
+			}
+			d.Add(kind, string(node.ID), "node %s is sick: %s", node.ID, cause)
+		}
+		if node.State == registry.NodeDown {
+			d.Add(problem.NodeDown, string(node.ID), "node %s is down (since %s)", node.ID, time.Unix(0, int64(node.Since)).UTC().Format(time.RFC3339))
+		}
+	}
+}
+
+func (d *diagnosis) stores() {
+	for _, s := range d.s.Stores {
+		id := fmt.Sprint(s.ID)
+		switch record, _ := d.r.Store(s.ID); {
+		case record.State == registry.StoreFailed:
+			d.Add(problem.StoreFailed, id, "store %d on node %s has failed: replace its disk", s.ID, s.Node)
+		case !s.Up && d.n.monitor.cause(s.Node) != "":
+			d.Add(problem.StoreIdle, id, "store %d is not in use while node %s is sick", s.ID, s.Node)
+		case !s.Up && d.t.Up[s.Node]:
+			d.Add(problem.StoreDown, id, "store %d is down: its disk is missing on node %s; run `hawser status` there for the cause", s.ID, s.Node)
+		case s.Full:
+			d.Add(problem.StoreFull, id, "store %d on node %s is full: delete files or add disks", s.ID, s.Node)
+		}
+	}
+	if len(d.s.Stores) > 0 && !slices.ContainsFunc(d.s.Stores, func(s StoreStatus) bool { return !s.Full }) {
+		d.Add(problem.AllStoresFull, "", "all stores are full")
+	}
+}
+
+func (d *diagnosis) addresses() {
+	for _, i := range d.r.Identities() {
+		if !i.Floating() {
+			continue
+		}
+		addr := i.Addr.String()
+		if owner, ok := ownedBy(d.r, i.Addr.Addr()); ok {
+			d.Add(problem.AddressConflict, addr, "floating address %s is also a static address of node %s: remove it, or change the node's address", addr, owner)
+		}
+		switch hook := d.n.health.hookFaults(i.Node)[i.Addr]; {
+		case hook == HookUnrouted:
+			d.Add(problem.AddressUnrouted, addr, "the takeover hook has not routed address %s to node %s: run `hawser status` there for the cause", addr, i.Node)
+		case hook != "" && i.Node != d.s.Self: // the holder reports the cause
+			d.Add(problem.HookFailing, addr, "the takeover hook for %s is failing on node %s: run `hawser status` there for the cause", i.Addr.Addr(), i.Node)
+		}
+		switch s := identityStatus(d.r, i); {
+		case s.State == stateUnserved:
+			d.Add(problem.AddressUnserved, addr, "no node serves address %s: a node with the nfs role must be up and not draining", addr)
+		case s.State == stateTaking && time.Since(s.Since) > slowTakeover:
+			d.Add(problem.SlowTakeover, addr, "node %s has been taking over address %s since %s: check that every volume's group has a leader", i.Node, addr, s.Since.Format(time.RFC3339))
+		}
+	}
+}
+
+func (d *diagnosis) group(g GroupStatus) {
+	id := fmt.Sprint(g.ID)
+	for _, m := range g.Members {
+		if m.CatchingUp != "" {
+			d.Add(problem.ReplicaBehind, string(m.Node), "node %s does not vote in group %d until it has caught up: %s", m.Node, g.ID, m.CatchingUp)
+		}
+	}
+	if own, err := d.n.Replica(g.ID); err == nil {
+		for _, text := range own.Problems() {
+			d.Add(problem.ReplicaDiffers, id, "group %d: %s", g.ID, text)
+		}
+	}
+	switch {
+	case g.Leader != "":
+		d.lag(g)
+	case d.n.monitor.aside.Load():
+		d.Add(problem.NoLeader, id, "this sick node knows no leader of group %d: run `hawser status` on a healthy node", g.ID)
+	case g.ID == cluster.ClusterGroup:
+		d.Add(problem.NoLeader, id, "group %d has no leader: a quorum of its voters must be up and connected; the node and store states shown may be stale", g.ID)
+	default:
+		d.Add(problem.NoLeader, id, "group %d has no leader: a quorum of its voters must be up and connected", g.ID)
+	}
+}
+
+func (d *diagnosis) lag(g GroupStatus) {
+	for _, m := range g.Members {
+		switch lag, runs := d.t.lag(m.Node, g.ID, g.Applied); {
+		case !d.t.Up[m.Node], d.n.monitor.cause(m.Node) != "":
+		case !runs:
+			d.Add(problem.ReplicaBehind, string(m.Node), "node %s has not started group %d yet", m.Node, g.ID)
+		case lag > caughtUp:
+			d.Add(problem.ReplicaBehind, string(m.Node), "node %s is %d entries behind in group %d and is catching up", m.Node, lag, g.ID)
+		}
+	}
+}
+
+func (d *diagnosis) volumes() {
+	for _, f := range d.r.DeferredFences() {
+		info, _ := d.r.Volume(f.Volume)
+		d.Add(problem.FenceDeferred, info.Title(), "clients of volume %s wait until group %d has a quorum and has fenced the previous front-ends of %v", info.Title(), f.Volume, f.Nodes)
+	}
+	for _, v := range d.s.Volumes {
+		if v.Sets.Lost > 0 {
+			d.Add(problem.DataUnavailable, v.Name, "volume %s: %d replica sets have too few members up: their data is unavailable", v.Name, v.Sets.Lost)
+		}
+		if v.Sets.Degraded > 0 {
+			d.Add(problem.DataDegraded, v.Name, "volume %s: %d replica sets have a member down", v.Name, v.Sets.Degraded)
+		}
+	}
+}

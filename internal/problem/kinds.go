@@ -1,0 +1,153 @@
+package problem
+
+// A Kind identifies a class of problems. The values appear in JSON and as a metric's label,
+// so they never change.
+type Kind string
+
+// Kinds whose subject is a node.
+const (
+	NotMember     Kind = "not-member"
+	NotServing    Kind = "not-serving"
+	SelfSick      Kind = "self-sick"
+	NodeSick      Kind = "node-sick"
+	NodeDown      Kind = "node-down"
+	ReplicaBehind Kind = "replica-behind"
+	StuckRequests Kind = "stuck-requests"
+	Component     Kind = "component" // a disk, cache or address of the node cannot be used
+)
+
+// Kinds whose subject is a store.
+const (
+	StoreFailed Kind = "store-failed"
+	StoreDown   Kind = "store-down"
+	StoreIdle   Kind = "store-idle" // its node is sick
+	StoreFull   Kind = "store-full"
+	CorruptCopy Kind = "corrupt-copy"
+)
+
+// Kinds whose subject is a group.
+const (
+	NoLeader       Kind = "no-leader"
+	ReplicaDiffers Kind = "replica-differs"
+)
+
+// Kinds whose subject is a volume.
+const (
+	FenceDeferred   Kind = "fence-deferred"
+	DataUnavailable Kind = "data-unavailable"
+	DataDegraded    Kind = "data-degraded"
+	UnderReplicated Kind = "under-replicated"
+	WritesBlocked   Kind = "writes-blocked"
+	ClassBlocked    Kind = "class-blocked" // for a class that may no longer be in use
+	NoSpace         Kind = "no-space"
+	RepairBlocked   Kind = "repair-blocked"
+	JobFailing      Kind = "job-failing"
+	BackupLag       Kind = "backup-lag"
+)
+
+// Kinds whose subject is a floating address.
+const (
+	AddressUnserved Kind = "address-unserved"
+	AddressConflict Kind = "address-conflict"
+	SlowTakeover    Kind = "slow-takeover"
+	AddressUnrouted Kind = "address-unrouted"
+	HookFailing     Kind = "hook-failing"
+)
+
+// RemoteFailing has a remote as its subject.
+const RemoteFailing Kind = "remote-failing"
+
+// Kinds without a subject.
+const (
+	AllStoresFull  Kind = "all-stores-full"
+	Security       Kind = "security"
+	Exports        Kind = "exports"
+	VolumesUnknown Kind = "volumes-unknown"
+	Other          Kind = "other" // reported as a sentence by a node of an older release
+)
+
+// A definition holds what all problems of a kind share. In its texts, {} stands for the subject.
+type definition struct {
+	outage  string // if set, the kind is critical
+	local   bool   // the outage affects only the clients of the reporting node
+	remedy  string
+	runbook string // a section of the manual
+	causes  []Kind // the kinds that usually explain this one
+}
+
+var (
+	// nodeLoss and storeLoss are the kinds that take a node or a store out of service.
+	nodeLoss  = []Kind{NodeDown, NodeSick, SelfSick}
+	storeLoss = append([]Kind{StoreFailed, StoreDown}, nodeLoss...)
+	// anyOutage are the kinds that make requests wait and jobs fail.
+	anyOutage = []Kind{NoLeader, DataUnavailable, WritesBlocked, NoSpace, RemoteFailing}
+)
+
+const (
+	fixSickNode = "Fix the cause on sick node {}; it then recovers by itself. If that will take long, stop the node so that repair can start."
+	freeSpace   = "Delete files or snapshots, or add disks. If other stores have free space, run `hawser rebalance`."
+	fixHook     = "Fix the program in `addresses.hook` on the node that holds the address."
+)
+
+var kinds = map[Kind]definition{
+	NotMember: {
+		outage: "node {} is not an active member of a cluster", local: true, runbook: "operations.md#installing",
+		remedy: "Run `hawser cluster init --secure` on the first node, and `hawser cluster join` on the others.",
+	},
+	NotServing: {outage: "node {} is not serving NFS", local: true, causes: []Kind{NotMember, SelfSick, NoLeader}},
+	SelfSick:   {outage: "node {} is sick", local: true, remedy: fixSickNode, runbook: "recovery.md#a-node-is-sick"},
+	NodeSick:   {remedy: fixSickNode, runbook: "recovery.md#a-node-is-sick"},
+	NodeDown: {
+		runbook: "recovery.md#a-node-is-down",
+		remedy:  "Start node {} or fix its network. If it is lost permanently, join a replacement, then run `hawser node remove {}`.",
+	},
+	ReplicaBehind: {},
+	StuckRequests: {causes: anyOutage},
+	Component:     {},
+
+	StoreFailed: {
+		runbook: "recovery.md#a-disk-failed-or-is-missing",
+		remedy:  "Replace the disk of store {}, then run `hawser disk replace {} PATH` on its node.",
+	},
+	StoreDown: {
+		runbook: "recovery.md#a-disk-failed-or-is-missing", causes: []Kind{NoLeader},
+		remedy: "Run `hawser status` on the node of store {} to see why it is down. If its disk is not mounted, mount it and run `hawser disk add PATH`.",
+	},
+	StoreIdle:   {causes: nodeLoss},
+	StoreFull:   {remedy: freeSpace, runbook: "operations.md#capacity"},
+	CorruptCopy: {remedy: "Run `hawser scrub status`, and restore the affected files.", runbook: "recovery.md#file-data-is-corrupt"},
+
+	NoLeader: {
+		outage: "group {} has no leader", runbook: "recovery.md#quorum-is-lost", causes: []Kind{SelfSick},
+		remedy: "Restore the quorum: start the missing nodes or fix the network. Clients wait meanwhile.",
+	},
+	ReplicaDiffers: {remedy: "Run `hawser check` to compare the replicas again.", runbook: "recovery.md#metadata-is-corrupt-or-has-diverged"},
+
+	FenceDeferred:   {causes: []Kind{NoLeader}},
+	DataUnavailable: {outage: "volume {} has unreadable data", causes: storeLoss},
+	DataDegraded:    {causes: storeLoss},
+	UnderReplicated: {causes: storeLoss},
+	WritesBlocked:   {outage: "writes to volume {} are blocked", causes: storeLoss},
+	ClassBlocked:    {causes: storeLoss},
+	NoSpace:         {outage: "writes to volume {} fail for lack of space", remedy: freeSpace, runbook: "operations.md#capacity", causes: []Kind{StoreFull}},
+	RepairBlocked:   {causes: append([]Kind{StoreFull}, storeLoss...)},
+	JobFailing:      {causes: anyOutage},
+	BackupLag:       {causes: []Kind{JobFailing}},
+
+	AddressUnserved: {
+		outage: "no node serves address {}", runbook: "recovery.md#a-floating-address-is-not-served",
+		remedy: "Start or undrain a node with the nfs role.",
+	},
+	AddressConflict: {},
+	SlowTakeover:    {causes: []Kind{NoLeader}},
+	AddressUnrouted: {outage: "the takeover hook has not routed address {}", remedy: fixHook, runbook: "operations.md#takeover-hook"},
+	HookFailing:     {remedy: fixHook, runbook: "operations.md#takeover-hook", causes: []Kind{AddressUnrouted}},
+
+	RemoteFailing: {remedy: "Run `hawser remote check {}`.", runbook: "object-storage.md#failures"},
+
+	AllStoresFull:  {outage: "all stores are full", causes: []Kind{StoreFull}},
+	Security:       {},
+	Exports:        {},
+	VolumesUnknown: {causes: nodeLoss},
+	Other:          {},
+}

@@ -1,0 +1,111 @@
+// Package problem describes what is wrong with a cluster as typed values.
+//
+// A component reports a Problem of a Kind. The table in kinds.go gives each kind its
+// severity, its remedy and the kinds that can cause it, so that `hawser status`,
+// `hawser health`, the metrics and the web page never need to parse a sentence.
+package problem
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// A Severity says how urgent a problem is.
+type Severity string
+
+// The severities.
+const (
+	OK       Severity = "ok"       // there is no problem
+	Warning  Severity = "warning"  // clients can work, but something needs attention
+	Critical Severity = "critical" // some clients or data cannot be served
+)
+
+// A Problem is one thing that is wrong.
+type Problem struct {
+	Kind Kind `json:"kind"`
+	// Subject names the node, store, group, volume or address, as documented for the kind.
+	Subject  string   `json:"subject,omitempty"`
+	Severity Severity `json:"severity"`
+	// Text is the line that `hawser status` prints.
+	Text string `json:"text"`
+	// Outage is a short description of what cannot be served. Only critical problems have one.
+	Outage string `json:"outage,omitempty"`
+	// Remedy says what to do, with commands in backquotes. It is empty if Text says so.
+	Remedy string `json:"remedy,omitempty"`
+	// Runbook is the section of the manual that explains the remedy.
+	Runbook string `json:"runbook,omitempty"`
+}
+
+// New returns a problem of this kind with a formatted text.
+func (k Kind) New(subject, format string, args ...any) Problem {
+	d := kinds[k]
+	p := Problem{
+		Kind: k, Subject: subject, Severity: Warning, Text: fmt.Sprintf(format, args...),
+		Outage: strings.ReplaceAll(d.outage, "{}", subject), Remedy: strings.ReplaceAll(d.remedy, "{}", subject),
+	}
+	if d.outage != "" {
+		p.Severity = Critical
+	}
+	if d.runbook != "" {
+		p.Runbook = "docs/" + d.runbook
+	}
+	return p
+}
+
+// Each returns one problem of this kind for each text.
+func (k Kind) Each(subject string, texts []string) (list List) {
+	for _, text := range texts {
+		list.Add(k, subject, "%s", text)
+	}
+	return list
+}
+
+// ReportedBy returns p as it appears in the status of a node that learned it from another.
+// An outage of the reporting node alone is only a warning there.
+func (p Problem) ReportedBy(node string) Problem {
+	p.Text = fmt.Sprintf("node %s reports: %s", node, p.Text)
+	if kinds[p.Kind].local {
+		p.Severity, p.Outage = Warning, ""
+	}
+	return p
+}
+
+// A List holds the problems of a node or of one of its components.
+type List []Problem
+
+// Add appends k.New(subject, format, args...).
+func (l *List) Add(k Kind, subject, format string, args ...any) {
+	*l = append(*l, k.New(subject, format, args...))
+}
+
+// Has reports whether the list contains a problem of a kind.
+func (l List) Has(k Kind) bool {
+	return slices.ContainsFunc(l, func(p Problem) bool { return p.Kind == k })
+}
+
+// Texts returns the text of each problem. The result is never nil.
+func (l List) Texts() []string {
+	texts := make([]string, len(l))
+	for i, p := range l {
+		texts[i] = p.Text
+	}
+	return texts
+}
+
+// Split separates the root causes from their effects, so that one dead node shows once.
+// A problem is an effect if the list has one of a kind that can cause it.
+func (l List) Split() (causes, effects List) {
+	present := map[Kind]bool{}
+	for _, p := range l {
+		present[p.Kind] = true
+	}
+	for _, p := range l {
+		if slices.ContainsFunc(kinds[p.Kind].causes, func(k Kind) bool { return present[k] }) {
+			effects = append(effects, p)
+		} else {
+			causes = append(causes, p)
+		}
+	}
+	return causes, effects
+}

@@ -187,6 +187,10 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	if len(logs) == 0 {
 		return nil
 	}
+	if logs[0].Type == logPlaceholder {
+		s.replacing.Store(false)
+		return nil
+	}
 	if s.appending != nil {
 		s.appending(logs[len(logs)-1].Index)
 	}

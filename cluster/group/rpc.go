@@ -1,6 +1,7 @@
 package group
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"sync"
@@ -15,6 +16,7 @@ import (
 // before entries are acknowledged, and pipelines that cannot get stuck.
 type transport struct {
 	*raft.NetworkTransport
+	log       *logStore
 	tail      *tailLog
 	pins      *retention
 	votes     *voteStore
@@ -48,7 +50,7 @@ type heard struct {
 
 func newTransport(n *raft.NetworkTransport, log *logStore, votes *voteStore, heartbeat, delay time.Duration) *transport {
 	t := &transport{
-		NetworkTransport: n, tail: log.tail, pins: &log.pins, votes: votes, heartbeat: heartbeat, delay: delay,
+		NetworkTransport: n, log: log, tail: log.tail, pins: &log.pins, votes: votes, heartbeat: heartbeat, delay: delay,
 		rpcs: make(chan raft.RPC), stop: make(chan struct{}), stopped: make(chan struct{}),
 		pipelines: make(map[raft.ServerID]*pipeline), heard: make(map[raft.ServerID]heard),
 	}
@@ -61,8 +63,7 @@ func newTransport(n *raft.NetworkTransport, log *logStore, votes *voteStore, hea
 // Consumer returns the channel of other members' requests.
 func (t *transport) Consumer() <-chan raft.RPC { return t.rpcs }
 
-// forward hands other members' requests to Raft. Before one that has entries the
-// tail of the log is made durable: Raft acknowledges entries that it has.
+// forward hands other members' requests to Raft.
 func (t *transport) forward() {
 	defer close(t.stopped)
 	for {
@@ -76,9 +77,17 @@ func (t *transport) forward() {
 			reject(rpc, err)
 			continue
 		}
-		if a, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && len(a.Entries) > 0 && t.tail.pending() && on(ruleSettle) {
-			if err := t.tail.settle(nil); err != nil {
-				rpc.Respond(nil, fmt.Errorf("failed to write the tail of the Raft log: %w", err))
+		switch req := rpc.Command.(type) {
+		case *raft.InstallSnapshotRequest:
+			resp, err := t.receiveSnapshot(req, rpc.Reader)
+			if errors.Is(err, ErrClosed) {
+				return // the library may still be reading the snapshot
+			}
+			respond(rpc, resp, err)
+			continue
+		case *raft.AppendEntriesRequest:
+			if err := t.prepareAppend(req); err != nil {
+				reject(rpc, err)
 				continue
 			}
 		}
@@ -90,12 +99,27 @@ func (t *transport) forward() {
 	}
 }
 
-// reject answers a request with an error. A snapshot's data must be consumed first.
-func reject(rpc raft.RPC, err error) {
+// prepareAppend runs before Raft sees an append. It makes the tail of the log durable,
+// because Raft acknowledges the entries that it already has without storing them.
+func (t *transport) prepareAppend(req *raft.AppendEntriesRequest) error {
+	if len(req.Entries) > 0 && t.tail.pending() && on(ruleSettle) {
+		if err := t.tail.settle(nil); err != nil {
+			return fmt.Errorf("failed to write the tail of the Raft log: %w", err)
+		}
+	}
+	t.log.skipCompacted(req)
+	return nil
+}
+
+// reject answers a request with an error.
+func reject(rpc raft.RPC, err error) { respond(rpc, nil, err) }
+
+// respond answers a request. A snapshot's data must be consumed first.
+func respond(rpc raft.RPC, resp any, err error) {
 	if rpc.Reader != nil {
 		_, _ = io.Copy(io.Discard, rpc.Reader)
 	}
-	rpc.Respond(nil, err)
+	rpc.Respond(resp, err)
 }
 
 // SetHeartbeatHandler sets what answers heartbeats aside of Raft's main

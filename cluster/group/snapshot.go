@@ -61,11 +61,9 @@ func (s *snapshotStore) newDir(prefix string) (id, dir string) {
 	return id, filepath.Join(s.dir, id)
 }
 
-// acceptable refuses a snapshot that would take the state back. One that ends
-// within the log is refused as well: a leader sends a snapshot to a member whose
-// log ends before the leader's begins, so either it is an old one that the
-// network kept, or the log's end is of a dead term, and Raft would not get over
-// that; the leader's next one is newer.
+// acceptable refuses a snapshot that would take the state back or ends within the log.
+// The transport passes no such snapshot to Raft (see resync.go); this is the last check
+// before the state is replaced.
 func (s *snapshotStore) acceptable(index uint64) error {
 	last, err := s.log.LastIndex()
 	if err != nil {

@@ -21,17 +21,21 @@ func again(doing string, err error) error {
 // strict makes what this node has applied good for a linearizable read by r.
 func (m *mount) strict(r *Request) error {
 	a := r.on(m.ID)
-	if !a.strict {
-		defer r.trace.Enter(r.trace.Enter(optrace.Raft))
-		begin := int64(m.sys.cfg.Now())
-		index, err := m.readIndex(r.ctx)
-		if err != nil {
-			return again("obtaining a read index", err)
-		}
-		m.contact.Store(begin)
-		a.index, a.strict, a.here = max(a.index, index), true, false
+	if a.strict {
+		return m.wait(r, a)
 	}
-	return m.wait(r, a)
+	defer r.trace.Enter(r.trace.Enter(optrace.Raft))
+	begin := m.sys.cfg.instant()
+	index, err := m.readIndex(r.ctx)
+	if err != nil {
+		return again("obtaining a read index", err)
+	}
+	a.index, a.strict, a.here = max(a.index, index), true, false
+	if err := m.wait(r, a); err != nil {
+		return err
+	}
+	m.synced.set(begin)
+	return nil
 }
 
 // settleOwn makes what this node has applied good for a read that sees what
@@ -54,11 +58,14 @@ func (m *mount) relaxed(r *Request) error {
 	if own := m.own.Load(); own > a.index {
 		a.index, a.here = own, false
 	}
-	if !a.strict && (r.fresh || int64(m.sys.cfg.Now())-m.contact.Load() > int64(m.sys.cfg.Stale)) {
+	if !a.strict && (r.fresh || !m.recent()) {
 		return m.strict(r)
 	}
 	return m.wait(r, a)
 }
+
+// recent reports whether the local replica lags by at most Config.Stale.
+func (m *mount) recent() bool { return m.synced.within(m.sys.cfg.Stale, m.sys.cfg.instant()) }
 
 func (m *mount) wait(r *Request, a *agreed) error {
 	if a.here {

@@ -24,9 +24,9 @@ type mount struct {
 	end    context.CancelFunc
 	cancel func() // ends the subscription
 
-	own     atomic.Uint64 // index of this front-end's last command
-	contact atomic.Int64  // when the group last confirmed an index, in nanoseconds
-	losses  losses        // how often unstable data was lost: part of the verifier
+	own    atomic.Uint64 // index of this front-end's last command
+	synced syncPoint     // of the last read index that was applied here
+	losses losses        // how often unstable data was lost: part of the verifier
 
 	fencedID atomic.Uint32 // the last session known to be fenced
 	leasedID atomic.Uint32 // the last session that Config.AwaitLease has confirmed
@@ -46,8 +46,7 @@ type mount struct {
 	quotas quotaWorker
 	mirror mirrorGate
 
-	snapshots       snapshotSeals
-	snapshotsSynced atomic.Int64 // deletions of snapshots before this time, in nanoseconds, are applied here
+	snapshots snapshotSeals
 
 	drops   dropQueue
 	woken   fileSet // locks or states of theirs were released
@@ -144,7 +143,6 @@ func (m *mount) executed(index uint64) {
 			break
 		}
 	}
-	m.contact.Store(int64(m.sys.cfg.Now()))
 }
 
 // fenced gives up all that was done under session s and is not committed: the

@@ -9,6 +9,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/leaseclock"
 )
 
 // A sealLease lets a front-end read sealed trees without a read index. It covers the
@@ -25,7 +26,7 @@ type sealLease struct {
 
 // A sealTerm is one immutable version of a sealLease.
 type sealTerm struct {
-	expires time.Time
+	expires time.Duration    // on the lease clock
 	writer  cluster.WriterID // the session that renewed the lease
 	seals   map[uint64]bool
 }
@@ -67,7 +68,7 @@ func (l *sealLease) leased(f File) (Attr, bool) {
 		return Attr{}, false
 	}
 	a, ok := l.m.peek(f)
-	return a, ok && t.seals[a.Seal] && time.Until(t.expires) > 0
+	return a, ok && t.seals[a.Seal] && leaseclock.Now() < t.expires
 }
 
 // covers reports whether a belongs to a tree that was recently sealed.
@@ -89,8 +90,8 @@ func (l *sealLease) renew() {
 	if err != nil {
 		return
 	}
-	expires := time.Now().Add(m.sys.cfg.SealLease)
-	ctx, cancel := context.WithDeadline(m.base, expires)
+	expires := leaseclock.Now() + m.sys.cfg.SealLease
+	ctx, cancel := context.WithTimeout(m.base, m.sys.cfg.SealLease)
 	defer cancel()
 	index, err := m.Group.ReadIndex(ctx)
 	if err != nil || m.Group.WaitApplied(ctx, index) != nil {
@@ -102,13 +103,13 @@ func (l *sealLease) renew() {
 // refresh makes the lease cover the trees that are sealed in the local replica,
 // and reports whether there are any. A tree that was sealed after the read
 // index can only be unsealed after it, too, so the same expiry holds.
-func (l *sealLease) refresh() bool { return l.extend(time.Time{}, 0) }
+func (l *sealLease) refresh() bool { return l.extend(0, 0) }
 
 // extend is like refresh, and makes the lease last until expires unless writer is fenced.
-func (l *sealLease) extend(expires time.Time, writer cluster.WriterID) bool {
+func (l *sealLease) extend(expires time.Duration, writer cluster.WriterID) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if old := l.term.Load(); old != nil && old.expires.After(expires) {
+	if old := l.term.Load(); old != nil && old.expires > expires {
 		expires, writer = old.expires, old.writer
 	}
 	t := &sealTerm{expires: expires, writer: writer, seals: map[uint64]bool{}}
@@ -120,7 +121,7 @@ func (l *sealLease) extend(expires time.Time, writer cluster.WriterID) bool {
 	// Unsealing does not wait for the delegations of a writer that was fenced before the
 	// tree was sealed. Reading the writer after the seals finds every such fence.
 	if w, ok := fsm.LoadWriter(l.m.View.Reader, writer); !ok || w.Fenced {
-		t.expires = time.Time{}
+		t.expires = 0
 	}
 	if len(t.seals) == 0 {
 		t = nil

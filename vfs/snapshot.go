@@ -17,19 +17,13 @@ type snapshotTree struct {
 // snapshotTree opens a snapshot. Only its existence can change, so it takes a read index
 // only if the snapshot is unknown here, or to notice a deletion within Config.Stale.
 func (m *mount) snapshotTree(r *Request, id SnapshotID) (snapshotTree, error) {
-	cfg := &m.sys.cfg
-	now := int64(cfg.Now())
-	if age := now - m.snapshotsSynced.Load(); !cfg.NoSealLeaseReads && max(age, -age) <= int64(cfg.Stale) {
+	if !m.sys.cfg.NoSealLeaseReads && m.recent() {
 		if view, err := m.View.At(id); err == nil {
 			return snapshotTree{view, m}, nil
 		}
 	}
-	reused := r.on(m.ID).strict // an earlier read index says nothing about now
 	if err := m.strict(r); err != nil {
 		return snapshotTree{}, err
-	}
-	if !reused {
-		m.snapshotsSynced.Store(now)
 	}
 	view, err := m.View.At(id)
 	return snapshotTree{view, m}, err

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/internal/leaseclock"
 )
 
 // LogStore names a kind of Raft log store.
@@ -45,7 +46,7 @@ type Config struct {
 	MaxProposalBytes  int64         // bytes of commands under way on a leader; default 64 MiB
 
 	openDisk  func() (diskLog, error)                          // a test's disk; nil: the log is in Dir
-	clock     func() time.Duration                             // monotonic; times read leases
+	clock     func() time.Duration                             // times read leases; nil: leaseclock.Now
 	idlePause time.Duration                                    // between Raft's requests to a follower that has everything
 	turnTimer func(begun time.Time, turn int) <-chan time.Time // fires at a turn of a fast election
 }
@@ -89,8 +90,7 @@ func (c Config) withDefaults() (Config, error) {
 		c.Level = func() cluster.Level { return cluster.Level1 }
 	}
 	if c.clock == nil {
-		start := time.Now()
-		c.clock = func() time.Duration { return time.Since(start) }
+		c.clock = leaseclock.Now
 	}
 	if c.turnTimer == nil {
 		c.turnTimer = turnTimer

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/internal/leaseclock"
 )
 
 // health sends this node's heartbeats, renews its serving lease, and keeps the leader's
@@ -67,7 +68,7 @@ func (hc *health) heartbeat(zero *groupMember, led <-chan struct{}) {
 	// The leader reassigns the addresses of a node that has stepped aside although it
 	// acknowledges its heartbeats. These must therefore not renew the serving lease.
 	aside := m.stamp(&b)
-	sent := time.Now()
+	sent := leaseclock.Now()
 	if zero.group.IsLeader() {
 		t, known := hc.leader.receive(b)
 		if t != nil {
@@ -182,9 +183,9 @@ func (hc *health) beatSoon() {
 
 // renewLease extends the serving lease, after the front-end has been notified of
 // everything that the leader had applied when it acknowledged the heartbeat.
-func (hc *health) renewLease(zero *groupMember, sent time.Time, a *ack) {
+func (hc *health) renewLease(zero *groupMember, sent time.Duration, a *ack) {
 	hold := time.Duration(float64(hc.cfg.TakeoverAfter) * leaseFraction)
-	ctx, cancel := context.WithDeadline(hc.ctx, sent.Add(hold))
+	ctx, cancel := context.WithTimeout(hc.ctx, sent+hold-leaseclock.Now())
 	defer cancel()
 	if zero.group.WaitApplied(ctx, a.Applied) != nil || hc.exports.Refresh() != nil {
 		return

@@ -4,6 +4,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/leaseclock"
 )
 
 // servingLease says whether this node may answer clients: whether no other node can
@@ -13,8 +15,7 @@ import (
 // that was acknowledged. A node that was frozen, or is cut off, finds itself
 // invalid when it looks at its clock, before it knows anything else.
 type servingLease struct {
-	start time.Time    // what until counts from, on the monotonic clock
-	until atomic.Int64 // nanoseconds since start
+	until atomic.Int64 // on the lease clock, which also runs while the machine is suspended
 
 	mu      sync.Mutex
 	waiting chan struct{} // closed at the next acknowledgement; nil if nobody waits
@@ -27,7 +28,7 @@ const leaseFraction = 0.8
 
 // Valid implements [Node.Valid].
 func (v *servingLease) Valid() bool {
-	return int64(time.Since(v.start)) < v.until.Load()
+	return int64(leaseclock.Now()) < v.until.Load()
 }
 
 // Revalidated implements [Node.Revalidated].
@@ -49,15 +50,16 @@ var closedChan = func() chan struct{} {
 	return c
 }()
 
-// acknowledged notes that a heartbeat that was sent at sent was acknowledged.
-func (v *servingLease) acknowledged(sent time.Time, hold time.Duration) {
-	until := int64(sent.Sub(v.start) + hold)
+// acknowledged notes that a heartbeat was acknowledged. sent is a reading of the lease clock
+// from before it was sent.
+func (v *servingLease) acknowledged(sent, hold time.Duration) {
+	until := int64(sent + hold)
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if until > v.until.Load() && !v.revoked {
 		v.until.Store(until)
 	}
-	if v.waiting != nil && int64(time.Since(v.start)) < v.until.Load() {
+	if v.waiting != nil && v.Valid() {
 		close(v.waiting)
 		v.waiting = nil
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/internal/leaseclock"
 	"github.com/hawserfs/hawser/tools/loopback"
 )
 
@@ -170,11 +171,11 @@ func testAcknowledged(t *testing.T) {
 	eventually(t, "it is not valid", func() bool { return !n.Valid() })
 	again := n.Revalidated()
 	now := zero.group.Applied()
-	n.health.renewLease(zero, time.Now(), &ack{Applied: now + 1000})
+	n.health.renewLease(zero, leaseclock.Now(), &ack{Applied: now + 1000})
 	if n.Valid() {
 		t.Error("it is valid, and does not know what the leader knew")
 	}
-	n.health.renewLease(zero, time.Now().Add(-n.cfg.TakeoverAfter), &ack{Applied: now})
+	n.health.renewLease(zero, leaseclock.Now()-n.cfg.TakeoverAfter, &ack{Applied: now})
 	if n.Valid() {
 		t.Error("it is valid by an answer that took long")
 	}
@@ -189,7 +190,7 @@ func testAcknowledged(t *testing.T) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		n.health.renewLease(zero, time.Now(), &ack{Applied: now})
+		n.health.renewLease(zero, leaseclock.Now(), &ack{Applied: now})
 	}()
 	synctest.Wait()
 	if n.Valid() {

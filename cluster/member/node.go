@@ -170,7 +170,7 @@ func newNode(cfg Config, id identity, ledger *replica.Ledger) *Node {
 	started := time.Now()
 	n := &Node{env: e, cancel: cancel, faults: &Faults{}}
 	n.replicas = &replicas{ledger: ledger, cache: fsm.NewCache(cfg.CacheBytes), failed: map[cluster.VolumeID]string{}}
-	n.lease = &servingLease{start: started}
+	n.lease = &servingLease{}
 	n.local = &nodeFile{env: e, id: id}
 	n.local.level.Store(uint32(id.Level))
 	n.groups = &groupSet{

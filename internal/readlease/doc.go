@@ -16,8 +16,8 @@
 //  6. A new leader assumes that every member has just been granted a lease, until that
 //     member responds in the new term.
 //
-// Times are readings of the local monotonic clock. Clocks need not agree, but each must
-// advance by at least Hold while any other advances by Duration.
+// Times are readings of the local lease clock (package leaseclock). Clocks need not agree,
+// but each must advance by at least Hold while any other advances by Duration.
 package readlease
 
 import "time"

@@ -1,5 +1,7 @@
 // Package memnet is an in-memory network for tests. Unlike sockets, its connections
 // let the virtual clock of testing/synctest advance while goroutines wait on them.
+//
+// A Network only connects. A LAN also has hosts, floating addresses, latency and faults.
 package memnet
 
 import (
@@ -35,8 +37,7 @@ func (n *Network) Listen(addr string) (net.Listener, error) {
 	if old := n.listeners[at.String()]; old != nil && old.ctx.Err() == nil {
 		return nil, syscall.EADDRINUSE
 	}
-	l := &listener{addr: net.TCPAddrFromAddrPort(at), conns: make(chan net.Conn)}
-	l.ctx, l.cancel = context.WithCancel(context.Background())
+	l := newListener(at)
 	if n.listeners == nil {
 		n.listeners = map[string]*listener{}
 	}
@@ -54,16 +55,12 @@ func (n *Network) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	}
 	client, a := net.Pipe()
 	server, b := net.Pipe()
-	select {
-	case l.conns <- server:
-		relay(a, b)
-		relay(b, a)
-		return client, nil
-	case <-l.ctx.Done():
-		return nil, syscall.ECONNREFUSED
-	case <-ctx.Done():
-		return nil, ctx.Err()
+	if err := l.offer(ctx, server); err != nil {
+		return nil, err
 	}
+	relay(a, b)
+	relay(b, a)
+	return client, nil
 }
 
 // relay copies from src to dst through a bounded queue, which stands in for socket
@@ -93,6 +90,24 @@ type listener struct {
 	conns  chan net.Conn
 	ctx    context.Context
 	cancel context.CancelFunc
+}
+
+func newListener(at netip.AddrPort) *listener {
+	l := &listener{addr: net.TCPAddrFromAddrPort(at), conns: make(chan net.Conn)}
+	l.ctx, l.cancel = context.WithCancel(context.Background())
+	return l
+}
+
+// offer waits until Accept returns c.
+func (l *listener) offer(ctx context.Context, c net.Conn) error {
+	select {
+	case l.conns <- c:
+		return nil
+	case <-l.ctx.Done():
+		return syscall.ECONNREFUSED
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 func (l *listener) Accept() (net.Conn, error) {

@@ -1,0 +1,280 @@
+package faulttest
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/health"
+	"github.com/hawserfs/hawser/internal/testutil/memnet"
+)
+
+// mainVolume is the group of the volume that the clients use.
+const mainVolume cluster.GroupID = 1
+
+// patience is how long a cluster without faults may take for any step, in virtual time.
+const patience = 3 * time.Minute
+
+// A testCluster is the nodes and clients of one scenario.
+type testCluster struct {
+	t     *testing.T
+	dir   string
+	rng   *rand.Rand
+	lan   *memnet.LAN
+	log   *slog.Logger
+	began time.Time
+
+	machines   []*machine // the members, running or not
+	built      int        // machines so far
+	floating   []netip.Addr
+	voters     [][]cluster.NodeID // of each group, when the cluster was last well
+	load       *workload
+	background sync.WaitGroup // crashed nodes that are shutting down
+}
+
+// note records a step of the scenario, in the test's output and among the nodes' logs.
+func (c *testCluster) note(format string, args ...any) {
+	c.t.Helper()
+	text := fmt.Sprintf(format, args...)
+	c.t.Logf("%7.2fs %s", time.Since(c.began).Seconds(), text)
+	c.log.Info("SCENARIO: " + text)
+}
+
+// fail reports a violated check and ends the scenario.
+func (c *testCluster) fail(format string, args ...any) {
+	c.t.Helper()
+	c.note("FAILED: "+format, args...)
+	for _, m := range c.running() {
+		r := m.health()
+		c.t.Logf("%s is %s, sees the leaders %v, and reports %q", m, r.Status, m.leaders(), slices.Concat(r.Critical, r.Problems))
+	}
+	c.t.FailNow()
+}
+
+func (c *testCluster) must(err error) {
+	c.t.Helper()
+	if err != nil {
+		c.fail("%v", err)
+	}
+}
+
+// ctx returns the context of one step.
+func (c *testCluster) ctx() context.Context {
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	c.t.Cleanup(cancel)
+	return ctx
+}
+
+// await waits until pending returns "", and fails with its last result if that takes too long.
+func (c *testCluster) await(pending func() string) {
+	c.t.Helper()
+	for end := time.Now().Add(patience); ; time.Sleep(250 * time.Millisecond) {
+		what := pending()
+		if what == "" {
+			return
+		}
+		if time.Now().After(end) {
+			c.fail("after %v, %s", patience, what)
+		}
+	}
+}
+
+// form creates a cluster with a floating address on each node, and starts the clients.
+// The seed chooses the founder, which leads every group.
+func (c *testCluster) form(nodes int) {
+	for range nodes {
+		m := c.newMachine()
+		c.machines = append(c.machines, m)
+		m.start()
+	}
+	founder := c.pick(c.machines)
+	c.must(founder.node.Backend().Init(c.ctx(), api.InitRequest{Name: "test"}))
+	for _, m := range c.except(founder) {
+		c.must(m.node.Backend().Join(c.ctx(), api.JoinRequest{Address: founder.peerAddr()}))
+	}
+	c.awaitWell()
+	for i := range c.machines {
+		addr := netip.AddrFrom4([4]byte{10, 0, 0, byte(101 + i)})
+		c.must(founder.node.Backend().AddAddress(c.ctx(), api.AddressRequest{Address: addr.String() + "/24"}))
+		c.floating = append(c.floating, addr)
+	}
+	c.spreadAddresses()
+	c.load = startWorkload(c)
+	c.run(time.Second)
+}
+
+// spreadAddresses moves the floating addresses to the members in turn.
+func (c *testCluster) spreadAddresses() {
+	for i, addr := range c.floating {
+		m := c.machines[i%len(c.machines)]
+		c.await(func() string {
+			if c.holder(addr) == m {
+				return ""
+			}
+			err := m.node.Backend().MoveAddress(c.ctx(), api.AddressRequest{Address: addr.String(), Node: string(m.name)})
+			return fmt.Sprintf("address %s has not moved to %s: %v", addr, m, err)
+		})
+	}
+}
+
+// run lets the cluster work for about d, so that the next step hits it at a random moment.
+func (c *testCluster) run(d time.Duration) {
+	time.Sleep(d + time.Duration(c.rng.IntN(2000))*250*time.Microsecond)
+}
+
+// awaitWell waits until every node reports no problem, and every group has its voters.
+func (c *testCluster) awaitWell() {
+	c.t.Helper()
+	want := min((len(c.machines)-1)|1, 5)
+	c.await(func() string {
+		for _, m := range c.machines {
+			if r := m.health(); r.Status != health.OK {
+				return fmt.Sprintf("%s is not well: %q", m, slices.Concat(r.Critical, r.Problems))
+			}
+			s := m.node.Member().Status()
+			if len(s.Stores) < len(c.machines) || len(s.Groups) < 2 {
+				return fmt.Sprintf("%s knows %d stores and %d groups", m, len(s.Stores), len(s.Groups))
+			}
+			c.voters = nil
+			for _, g := range s.Groups {
+				if c.voters = append(c.voters, voters(g)); len(voters(g)) != want {
+					return fmt.Sprintf("%s sees the voters %v in group %d, want %d", m, voters(g), g.ID, want)
+				}
+			}
+		}
+		return ""
+	})
+}
+
+func voters(g member.GroupStatus) (all []cluster.NodeID) {
+	for _, m := range g.Members {
+		if m.Voter {
+			all = append(all, m.Node)
+		}
+	}
+	return all
+}
+
+func (m *machine) health() health.Report { return health.Assess(m.node.Backend().Status()) }
+
+func (m *machine) leaders() string {
+	var all []string
+	for _, g := range m.node.Member().Status().Groups {
+		all = append(all, fmt.Sprintf("%d:%s", g.ID, g.Leader))
+	}
+	return strings.Join(all, " ")
+}
+
+// leader waits until a group has a leader, and returns it.
+func (c *testCluster) leader(id cluster.GroupID) (leader *machine) {
+	c.await(func() string {
+		for _, m := range c.running() {
+			if r, err := m.node.Member().Replica(id); err == nil && r.Group.IsLeader() {
+				leader = m
+				return ""
+			}
+		}
+		return fmt.Sprintf("group %d has no leader", id)
+	})
+	return leader
+}
+
+// separateLeaders gives the volume another leader than group 0.
+func (c *testCluster) separateLeaders() {
+	c.await(func() string {
+		m := c.leader(mainVolume)
+		if m != c.leader(cluster.ClusterGroup) {
+			return ""
+		}
+		v, err := m.node.Member().Volume(mainVolume)
+		c.must(err)
+		return fmt.Sprintf("%s still leads both groups: %v", m, v.Group.TransferLeadership(c.ctx()))
+	})
+	c.run(time.Second)
+}
+
+// holder returns the member that answers at an address, or nil.
+func (c *testCluster) holder(addr netip.Addr) *machine {
+	owner, _ := c.lan.Owner(addr)
+	if i := slices.IndexFunc(c.machines, func(m *machine) bool { return m.addr == owner }); i >= 0 {
+		return c.machines[i]
+	}
+	return nil
+}
+
+func (c *testCluster) running() []*machine {
+	return slices.DeleteFunc(slices.Clone(c.machines), func(m *machine) bool { return m.node == nil })
+}
+
+func (c *testCluster) except(these ...*machine) []*machine {
+	return slices.DeleteFunc(slices.Clone(c.machines), func(m *machine) bool { return slices.Contains(these, m) })
+}
+
+func (c *testCluster) pick(among []*machine) *machine { return among[c.rng.IntN(len(among))] }
+
+// setLink breaks or repairs the link from one node to another.
+func (c *testCluster) setLink(from, to *machine, f memnet.Fault) {
+	c.t.Helper()
+	if c.lan.Link(from.addr, to.addr) != f {
+		c.note("link %s > %s: %s", from, to, f)
+		c.lan.SetLink(from.addr, to.addr, f)
+	}
+}
+
+// heal ends every fault, and waits until the cluster is well and every client works.
+func (c *testCluster) heal() {
+	c.lan.LoseMessages(nil)
+	for _, m := range c.machines {
+		for _, to := range c.machines {
+			c.setLink(m, to, memnet.Working)
+		}
+		m.store.set(0)
+	}
+	for _, m := range c.machines {
+		if m.node == nil {
+			m.start()
+		}
+	}
+	c.awaitWell()
+	c.load.awaitProgress()
+}
+
+// finish makes the checks that need a cluster without faults.
+func (c *testCluster) finish() {
+	c.heal()
+	c.load.stop()
+	c.load.readBack()
+	c.must(c.load.history.check())
+	var problems []string
+	_, err := c.pick(c.machines).node.Backend().Check(c.ctx(), api.CheckRequest{Data: true}, func(e api.CheckEvent) {
+		if e.Problem != "" {
+			problems = append(problems, e.Problem)
+		}
+	})
+	if err != nil || len(problems) > 0 {
+		c.fail("check --data: %v, %q", err, problems)
+	}
+}
+
+// close ends all goroutines, as a bubble requires.
+func (c *testCluster) close() {
+	if c.load != nil {
+		c.load.stop()
+	}
+	for _, m := range c.running() {
+		m.host.Kill()
+		c.background.Go(func() { _ = m.node.Close() }) // it cannot reach its peers
+	}
+	c.background.Wait()
+	time.Sleep(time.Minute) // lets the last timers expire
+}

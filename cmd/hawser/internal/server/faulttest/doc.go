@@ -1,0 +1,22 @@
+// Package faulttest tests clusters of whole nodes under partial failures. It has only tests.
+//
+// Each node is the production server of package node with the default timeouts. It runs in
+// a synctest bubble, on a memnet.LAN, with its stores in memory and node.data in a temporary
+// directory. NFSv4.2 clients work throughout on every floating address and on every node's
+// own address, and never give up, like hard mounts.
+//
+// A scenario injects a fault and calls observe, which makes these checks with the fault
+// still in place:
+//
+//   - While a majority can talk to each other, every floating address serves again within
+//     10 s, and then stays on its node.
+//   - While a client cannot work, every running node reports that, and names the node or
+//     link at fault.
+//
+// stopIfSafe then stops a node that safe-to-stop approves, and checks that no address that
+// served is harmed. Finally, finish repairs all faults and checks that the cluster becomes
+// well, that the clients' history is linearizable, and that every acknowledged write is there.
+//
+// The seed determines the faults, the workload and the latencies. It does not determine
+// how goroutines are scheduled, nor Raft's election timeouts, so a replay may need -count.
+package faulttest

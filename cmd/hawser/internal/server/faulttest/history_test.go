@@ -1,0 +1,80 @@
+package faulttest
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/anishathalye/porcupine"
+
+	"github.com/hawserfs/hawser/tools/lin"
+)
+
+// A history records what the clients saw. It orders events by a counter, because many
+// of them happen at the same virtual time.
+type history struct {
+	clock atomic.Int64
+
+	mu            sync.Mutex
+	blocks, names []porcupine.Operation
+}
+
+func (h *history) now() int64 { return h.clock.Add(1) }
+
+// record adds an operation, a lin.Block or a lin.Name, that was called at call and has
+// just ended. An output of lin.Unknown means that it may still take effect.
+func (h *history) record(client int, call int64, input, output any) {
+	op := porcupine.Operation{ClientId: client, Input: input, Output: output, Call: call, Return: h.now()}
+	if output == (lin.Unknown{}) {
+		op.Return = math.MaxInt64
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if _, ok := input.(lin.Block); ok {
+		h.blocks = append(h.blocks, op)
+	} else {
+		h.names = append(h.names, op)
+	}
+}
+
+// acknowledged returns a read of each block for which a write was acknowledged.
+func (h *history) acknowledged() (reads []lin.Block) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	seen := map[lin.Block]bool{}
+	for _, op := range h.blocks {
+		b := op.Input.(lin.Block)
+		if read := (lin.Block{File: b.File, Block: b.Block}); b.Write && op.Return != math.MaxInt64 && !seen[read] {
+			seen[read], reads = true, append(reads, read)
+		}
+	}
+	return reads
+}
+
+// check returns an error unless the history is linearizable.
+func (h *history) check() error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if err := linearizable(lin.Blocks, h.blocks); err != nil {
+		return err
+	}
+	return linearizable(lin.Directories, h.names)
+}
+
+func linearizable(model porcupine.Model, all []porcupine.Operation) error {
+	for _, ops := range model.Partition(all) {
+		if porcupine.CheckOperations(model, ops) {
+			continue
+		}
+		slices.SortFunc(ops, func(a, b porcupine.Operation) int { return int(a.Call - b.Call) })
+		var text strings.Builder
+		for _, op := range ops {
+			fmt.Fprintf(&text, "\nclient %d, from %d to %d: %s", op.ClientId, op.Call, op.Return, model.DescribeOperation(op.Input, op.Output))
+		}
+		return fmt.Errorf("the history of %+v is not linearizable:%s", ops[0].Input, &text)
+	}
+	return nil
+}

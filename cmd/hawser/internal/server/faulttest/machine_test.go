@@ -1,0 +1,129 @@
+package faulttest
+
+import (
+	"encoding/binary"
+	"fmt"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"testing/synctest"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/node"
+	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/testutil/memnet"
+)
+
+const (
+	peerPort = 7420
+	nfsPort  = 2049
+)
+
+// A machine runs one node. Only the scenario's goroutine uses it.
+type machine struct {
+	c    *testCluster
+	name cluster.NodeID
+	addr netip.Addr
+	conf conf.Config
+
+	node  *node.Node // nil while it does not run
+	host  *memnet.Host
+	store *storeDisk
+	dirs  int // data directories used so far
+}
+
+func (m *machine) String() string { return string(m.name) }
+
+func (m *machine) peerAddr() string { return netip.AddrPortFrom(m.addr, peerPort).String() }
+
+// newMachine returns a machine with empty disks, which has not been started.
+func (c *testCluster) newMachine() *machine {
+	c.built++
+	m := &machine{c: c, name: cluster.NodeID(fmt.Sprint("n", c.built)), addr: netip.AddrFrom4([4]byte{10, 0, 0, byte(c.built)})}
+	cfg := conf.Default()
+	cfg.Node.Name, cfg.Node.Disks = string(m.name), []string{filepath.Join(c.dir, string(m.name), "disk")}
+	cfg.Listen.Peer, cfg.Listen.Advertise, cfg.Listen.NFS = m.peerAddr(), m.peerAddr(), []string{fmt.Sprint("0.0.0.0:", nfsPort)}
+	cfg.Store.SegmentSize, cfg.Store.Reserve = 16<<20, 16<<20
+	cfg.Cache.Data, cfg.Cache.Metadata, cfg.Cache.Dirty = 16<<20, 16<<20, 16<<20
+	// Short logs make a node that was away for some seconds need a Raft snapshot.
+	cfg.Raft.SnapshotThreshold, cfg.Raft.TrailingLogs = 64, 16
+	m.conf = cfg
+	m.wipe()
+	return m
+}
+
+// wipe gives a stopped machine empty disks.
+func (m *machine) wipe() {
+	m.store = newStoreDisk()
+	m.wipeData()
+}
+
+// wipeData gives a stopped machine an empty node.data.
+func (m *machine) wipeData() {
+	m.dirs++
+	m.conf.Node.Data = filepath.Join(m.c.dir, string(m.name), fmt.Sprint("data", m.dirs))
+	m.c.must(os.MkdirAll(m.conf.Node.Data, 0o700))
+}
+
+func (m *machine) start() {
+	m.c.note("start %s", m)
+	m.host = m.c.lan.Boot(m.addr)
+	host := node.Host{Network: m.host, Device: device{m.host}, Stores: m.store}
+	n, err := node.Start(m.conf, "test", nil, m.c.log.With("on", m.name), node.WithHost(host))
+	m.c.must(err)
+	m.node = n
+}
+
+// stop stops the node gracefully.
+func (m *machine) stop() {
+	m.c.note("stop %s", m)
+	if err := m.node.Close(); err != nil {
+		m.c.note("%s stopped with an error: %v", m, err)
+	}
+	m.host.Kill()
+	m.node = nil
+}
+
+// kill ends the node's process. Its ports refuse connections from now on.
+func (m *machine) kill() {
+	m.c.note("kill %s", m)
+	m.crash(m.host.Kill)
+}
+
+// powerOff ends the machine silently. Unsynced data survives: tools/powercut tests its loss.
+func (m *machine) powerOff() {
+	m.c.note("power off %s", m)
+	m.crash(m.host.PowerOff)
+}
+
+// crash disconnects the node and continues with a copy of its disks. Goroutines cannot
+// be killed, so the old node shuts down unseen, on the original disks.
+func (m *machine) crash(disconnect func()) {
+	synctest.Wait() // nothing writes to the disks while they are copied
+	old, data := m.node, m.conf.Node.Data
+	m.wipeData()
+	m.c.must(os.CopyFS(m.conf.Node.Data, os.DirFS(data)))
+	store, err := m.store.clone(m.conf.Node.Disks[0])
+	m.c.must(err)
+	m.store = store
+	disconnect()
+	m.node = nil
+	m.c.background.Go(func() {
+		_ = old.Close() // it cannot reach its peers
+		_ = os.RemoveAll(data)
+	})
+}
+
+// A device turns the packets that a node sends for its floating addresses into their
+// effects on the LAN.
+type device struct{ *memnet.Host }
+
+func (d device) Send(etherType uint16, p []byte) {
+	ip := func(at int) netip.Addr { return netip.AddrFrom4([4]byte(p[at:])) }
+	switch etherType {
+	case 0x0806: // ARP
+		d.Announce(ip(14))
+	case 0x0800: // a TCP segment in IPv4
+		d.Tickle(netip.AddrPortFrom(ip(12), binary.BigEndian.Uint16(p[20:])), netip.AddrPortFrom(ip(16), binary.BigEndian.Uint16(p[22:])))
+	}
+}

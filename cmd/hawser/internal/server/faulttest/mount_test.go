@@ -1,0 +1,126 @@
+package faulttest
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"net/netip"
+	"sync"
+	"time"
+
+	"github.com/hawserfs/hawser/internal/wait"
+	"github.com/hawserfs/hawser/nfsd/client"
+	"github.com/hawserfs/hawser/tools/lin"
+)
+
+// A mount is an NFS client of one address. It performs one operation at a time, and
+// repeats it until it succeeds.
+type mount struct {
+	w       *workload
+	id      int
+	addr    netip.Addr
+	node    *machine // whose own address it uses; nil for a floating address
+	unmount context.CancelFunc
+
+	// Only the mount's goroutine uses these.
+	rng *rand.Rand
+	nfs *client.Client
+
+	mu    sync.Mutex
+	state progress
+}
+
+// progress says how well a mount works.
+type progress struct {
+	began     time.Time // of the current operation; zero if there is none
+	what      string    // the current operation
+	err       error     // of its last attempt
+	completed time.Time // of the last operation
+	stallEnd  time.Time // when the last operation ended that took longer than maxStall
+	stall     time.Duration
+}
+
+// waiting returns how long the current operation has taken.
+func (p progress) waiting() time.Duration {
+	if p.began.IsZero() {
+		return 0
+	}
+	return time.Since(p.began)
+}
+
+func (p progress) String() string {
+	return fmt.Sprintf("%s has taken %v (last error: %v)", p.what, p.waiting(), p.err)
+}
+
+func (m *mount) String() string {
+	if m.node != nil {
+		return fmt.Sprintf("the client of %s's own address", m.node)
+	}
+	return fmt.Sprintf("the client of %s", m.addr)
+}
+
+func (m *mount) progress() progress {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.state
+}
+
+func (m *mount) update(change func(*progress)) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	change(&m.state)
+}
+
+// perform repeats op until it succeeds. It reports false if ctx ends first.
+func (m *mount) perform(ctx context.Context, op operation) bool {
+	m.update(func(p *progress) { p.began, p.what, p.err = time.Now(), fmt.Sprintf("%+v", op.input), nil })
+	for ctx.Err() == nil {
+		err := m.attempt(ctx, &op)
+		if err == nil {
+			m.update(func(p *progress) {
+				if took := p.waiting(); took > maxStall {
+					p.stallEnd, p.stall = time.Now(), took
+				}
+				p.began, p.completed = time.Time{}, time.Now()
+			})
+			return true
+		}
+		m.update(func(p *progress) { p.err = err })
+		wait.Sleep(ctx, 500*time.Millisecond)
+	}
+	return false
+}
+
+// attempt sends op in the mount's session, and records the outcome.
+func (m *mount) attempt(ctx context.Context, op *operation) (err error) {
+	if m.nfs == nil {
+		if m.nfs, err = m.w.dial(ctx, m.addr); err != nil {
+			return err
+		}
+	}
+	h := &m.w.history
+	_, before, _ := m.nfs.Stats()
+	call := h.now()
+	var output any
+	r, err := m.nfs.Do(ctx, op.request.Cached(op.changes))
+	if err == nil {
+		output, err = op.result(r)
+		r.Release()
+	}
+	// A request that was repeated in a new session may have executed in the old one too.
+	if _, after, _ := m.nfs.Stats(); op.changes && (err != nil || after != before) && !op.inDoubt {
+		h.record(m.id, call, op.input, lin.Unknown{})
+		// One open write stands for all failed attempts, which keeps the search small.
+		_, op.inDoubt = op.input.(lin.Block)
+	}
+	if err == nil {
+		h.record(m.id, call, op.input, output)
+	}
+	return err
+}
+
+func (m *mount) close() {
+	if m.nfs != nil {
+		_ = m.nfs.Abort() // never fails
+	}
+}

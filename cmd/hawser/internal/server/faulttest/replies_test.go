@@ -1,0 +1,58 @@
+package faulttest
+
+import (
+	"bytes"
+	"net/netip"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/internal/testutil/memnet"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
+)
+
+// TestReplyLostAfterSnapshot has a follower install a Raft snapshot while the third voter
+// is down, and loses the replies to the appends that follow.
+func TestReplyLostAfterSnapshot(t *testing.T) {
+	pending(t)
+	scenario(t, "3", testtier.Seed(t), func(c *testCluster) {
+		c.form(3)
+		leader := c.leader(mainVolume)
+		late := c.pick(c.except(leader))
+		late.kill()
+		c.run(25 * time.Second) // the others compact their logs
+		c.except(leader, late)[0].powerOff()
+		c.run(2 * time.Second)
+		var lost atomic.Int32
+		c.lan.LoseMessages(repliesAfterSnapshot(&lost))
+		late.start()
+		c.await(func() string {
+			if lost.Load() == 0 {
+				return "no append has followed a snapshot"
+			}
+			return ""
+		})
+		c.note("a reply was lost")
+		c.observe(watchFor)
+	})
+}
+
+// repliesAfterSnapshot loses the replies to appends for a second after the first snapshot,
+// and counts them. It recognizes Raft's requests by their field names in MessagePack.
+func repliesAfterSnapshot(lost *atomic.Int32) func(memnet.Message) bool {
+	var until time.Time
+	appending := map[netip.AddrPort]bool{}
+	return func(m memnet.Message) bool {
+		switch {
+		case until.IsZero() && bytes.Contains(m.Data, []byte("SnapshotVersion")):
+			until = time.Now().Add(time.Second)
+		case time.Now().After(until):
+		case !m.Reply:
+			appending[m.Dialer] = appending[m.Dialer] || bytes.Contains(m.Data, []byte("AppendedAt"))
+		case appending[m.Dialer]:
+			lost.Add(1)
+			return true
+		}
+		return false
+	}
+}

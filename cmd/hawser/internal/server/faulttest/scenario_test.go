@@ -1,0 +1,103 @@
+package faulttest
+
+import (
+	"bytes"
+	"fmt"
+	"hash/fnv"
+	"log/slog"
+	"math/rand/v2"
+	"os"
+	"runtime/debug"
+	"sync"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hawserfs/hawser/internal/testutil/bubble"
+	"github.com/hawserfs/hawser/internal/testutil/memnet"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
+)
+
+// scenario runs play as a subtest, on a cluster that it must form first, and then makes
+// the final checks.
+func scenario(t *testing.T, name string, seed uint64, play func(*testCluster)) {
+	t.Run(name, func(t *testing.T) {
+		log := &logBuffer{}
+		t.Cleanup(func() {
+			if t.Failed() {
+				t.Logf("seed %d; the nodes' log is in %s; replay with:\n%s", seed, log.save(), replayCommand(t, seed))
+			}
+		})
+		// Virtual time stops while a goroutine spins or waits for a mutex.
+		frozen := time.AfterFunc(5*testtier.Guard, func() {
+			debug.SetTraceback("all")
+			panic(fmt.Sprintf("the scenario hangs; the nodes' log is in %s; replay with:\n%s", log.save(), replayCommand(t, seed)))
+		})
+		defer frozen.Stop()
+		dir := scratchDir(t)
+		mix := fnv.New64()
+		mix.Write([]byte(t.Name()))
+		rng := rand.New(rand.NewPCG(seed, mix.Sum64()))
+		bubble.Test(t, func(t *testing.T) {
+			c := &testCluster{t: t, dir: dir, rng: rng, lan: memnet.NewLAN(rng.Uint64()), log: log.logger(), began: time.Now()}
+			defer c.close()
+			play(c)
+			c.finish()
+		})
+	})
+}
+
+func replayCommand(t *testing.T, seed uint64) string {
+	return fmt.Sprintf("HAWSER_TIER=full HAWSER_SEED=%d go test -v -run '^%s$' ./cmd/hawser/internal/server/faulttest", seed, t.Name())
+}
+
+// scratchDir returns a temporary directory, in memory if there is room: the nodes sync often.
+func scratchDir(t *testing.T) string {
+	const shm = "/dev/shm"
+	var fs unix.Statfs_t
+	if unix.Statfs(shm, &fs) != nil || fs.Bavail*uint64(fs.Bsize) < 8<<30 {
+		return t.TempDir()
+	}
+	dir, err := os.MkdirTemp(shm, "hawser-faults-")
+	if err != nil {
+		return t.TempDir()
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	return dir
+}
+
+// A logBuffer keeps the log of all nodes, for the case that the scenario fails.
+type logBuffer struct {
+	mu   sync.Mutex
+	text bytes.Buffer
+}
+
+func (b *logBuffer) Write(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.text.Write(p)
+}
+
+// logger returns a logger that writes to b. With HAWSER_TEST_LOG, it prints debug records instead.
+func (b *logBuffer) logger() *slog.Logger {
+	if os.Getenv("HAWSER_TEST_LOG") != "" {
+		return slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug}))
+	}
+	return slog.New(slog.NewTextHandler(b, nil))
+}
+
+// save writes the log to a temporary file and returns its name.
+func (b *logBuffer) save() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	f, err := os.CreateTemp("", "hawser-faults-*.log")
+	if err == nil {
+		defer f.Close()
+		_, err = f.Write(b.text.Bytes())
+	}
+	if err != nil {
+		return fmt.Sprintf("no file (%v)", err)
+	}
+	return f.Name()
+}

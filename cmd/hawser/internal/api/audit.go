@@ -18,15 +18,12 @@ type Option func(http.Handler) http.Handler
 // maxAuditedBody limits how much of a request is buffered for the audit log, in bytes.
 const maxAuditedBody = 16 << 20
 
-// readOnlyPosts are the POST routes that change nothing.
-var readOnlyPosts = map[string]bool{"/v1/check": true, "/v1/class/check": true, "/v1/disks/needed": true, "/v1/lifecycle/preview": true}
-
 // WithAudit records every request that may change something, whatever its route.
 // Of the response, only the error is recorded.
 func WithAudit(log *audit.Log) Option {
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if r.Method == http.MethodGet || r.Method == http.MethodPost && readOnlyPosts[r.URL.Path] {
+			if r.Method == http.MethodGet || anyRoute(r.URL.Path, func(x *Route) bool { return x.Method == r.Method && x.readOnly }) {
 				next.ServeHTTP(w, r)
 				return
 			}

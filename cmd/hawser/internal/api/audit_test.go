@@ -20,7 +20,7 @@ import (
 func TestAuditCoversNewRoutes(t *testing.T) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/issue", func(w http.ResponseWriter, _ *http.Request) { answer(w, "hidden", nil) })
-	mux.HandleFunc("/join", done(func(_ context.Context, req map[string]string) error { return errors.New("bad " + req["token"]) }))
+	mux.HandleFunc("/join", func(w http.ResponseWriter, _ *http.Request) { answer(w, nil, errors.New("bad hidden")) })
 	mux.HandleFunc("/stream", func(w http.ResponseWriter, _ *http.Request) {
 		if err := http.NewResponseController(w).Flush(); err != nil {
 			t.Error(err)
@@ -28,7 +28,7 @@ func TestAuditCoversNewRoutes(t *testing.T) {
 		_ = json.NewEncoder(w).Encode(ScrubEvent{Error: "late"})
 	})
 	dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
-	s, err := Listen(dir+"/s", struct{ Backend }{}, log, func(http.Handler) http.Handler { return mux }, WithAudit(audit.New(dir, log)))
+	s, err := Listen(dir+"/s", &Endpoints{}, log, func(http.Handler) http.Handler { return mux }, WithAudit(audit.New(dir, log)))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,142 +11,122 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"reflect"
+	"syscall"
+	"time"
 
-	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
-// A Client asks a node's Server.
+// A Client sends the calls of Endpoints to a node's Server.
 type Client struct {
+	Endpoints
 	socket string
 	http   *http.Client
 }
 
 // Dial returns a client of the node whose admin socket is at path.
 func Dial(path string) *Client {
-	return &Client{socket: path, http: &http.Client{Transport: &http.Transport{
+	return newClient(path, &http.Transport{
 		DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			var d net.Dialer
 			return d.DialContext(ctx, "unix", path)
 		},
-	}}}
+	})
 }
 
-// Status asks for the node's status.
-func (c *Client) Status(ctx context.Context) (s Status, err error) {
-	err = c.do(ctx, http.MethodGet, "/v1/status", nil, &s)
-	return s, err
-}
-
-// Init makes a new cluster.
-func (c *Client) Init(ctx context.Context, req InitRequest) error {
-	return c.postWhenStarted(ctx, "/v1/cluster/init", req)
-}
-
-// Join makes the node a member of a cluster.
-func (c *Client) Join(ctx context.Context, req JoinRequest) error {
-	return c.postWhenStarted(ctx, "/v1/cluster/join", req)
-}
-
-// Volumes lists the volumes.
-func (c *Client) Volumes(ctx context.Context) (list []Volume, err error) {
-	err = c.do(ctx, http.MethodGet, "/v1/volumes", nil, &list)
-	return list, err
-}
-
-// CreateVolume makes a volume.
-func (c *Client) CreateVolume(ctx context.Context, v Volume) (Volume, error) {
-	var made Volume
-	err := c.do(ctx, http.MethodPost, "/v1/volumes", v, &made)
-	return made, err
-}
-
-// Class asks for the class of what is at a path, which begins with the volume's name.
-func (c *Client) Class(ctx context.Context, path string) (class Class, err error) {
-	err = c.do(ctx, http.MethodGet, "/v1/class?path="+url.QueryEscape(path), nil, &class)
-	return class, err
-}
-
-// SetClass changes a directory's class.
-func (c *Client) SetClass(ctx context.Context, class Class) (Class, error) {
-	var set Class
-	err := c.do(ctx, http.MethodPut, "/v1/class", class, &set)
-	return set, err
-}
-
-// Addresses lists the floating addresses.
-func (c *Client) Addresses(ctx context.Context) (list []member.IdentityStatus, err error) {
-	err = c.do(ctx, http.MethodGet, "/v1/addresses", nil, &list)
-	return list, err
-}
-
-// AddAddress adds a floating address to the cluster.
-func (c *Client) AddAddress(ctx context.Context, req AddressRequest) error {
-	return c.do(ctx, http.MethodPost, "/v1/addresses", req, nil)
-}
-
-// MoveAddress gives a floating address to another node.
-func (c *Client) MoveAddress(ctx context.Context, req AddressRequest) error {
-	return c.do(ctx, http.MethodPost, "/v1/addresses/move", req, nil)
-}
-
-// RemoveAddress removes a floating address from the cluster.
-func (c *Client) RemoveAddress(ctx context.Context, req AddressRequest) error {
-	return c.do(ctx, http.MethodPost, "/v1/addresses/remove", req, nil)
-}
-
-// Drain keeps floating addresses away from a node, or no longer.
-func (c *Client) Drain(ctx context.Context, req DrainRequest) error {
-	return c.do(ctx, http.MethodPost, "/v1/addresses/drain", req, nil)
-}
-
-// Check verifies the cluster and calls report for what it finds.
-func (c *Client) Check(ctx context.Context, req CheckRequest, report func(CheckEvent)) (CheckSummary, error) {
-	body, err := c.send(ctx, http.MethodPost, "/v1/check", req)
-	if err != nil {
-		return CheckSummary{}, err
+func newClient(socket string, transport http.RoundTripper) *Client {
+	c := &Client{socket: socket, http: &http.Client{Transport: transport}}
+	for _, r := range Routes {
+		r.in(&c.Endpoints).Set(reflect.MakeFunc(r.Type, func(args []reflect.Value) (out []reflect.Value) {
+			var result any
+			if r.result != nil {
+				v := reflect.New(r.result)
+				result, out = v.Interface(), append(out, v.Elem())
+			}
+			err := c.call(args[0].Interface().(context.Context), r, args[1:], result)
+			return append(out, reflect.ValueOf(&err).Elem())
+		}))
 	}
-	defer body.Close()
-	lines := json.NewDecoder(body)
-	for {
-		var e CheckEvent
-		switch err := lines.Decode(&e); {
-		case ctx.Err() != nil:
-			return CheckSummary{}, fmt.Errorf("check interrupted: %w", ctx.Err())
-		case err != nil:
-			return CheckSummary{}, fmt.Errorf("lost the connection to the server during the check (%w): retry when the server is running", err)
-		case e.Error != "":
-			return CheckSummary{}, errors.New(e.Error)
-		case e.Done != nil:
-			return *e.Done, nil
-		}
-		report(e)
-	}
+	return c
 }
 
-func (c *Client) do(ctx context.Context, method, path string, in, out any) error {
-	body, err := c.send(ctx, method, path, in)
+// `systemctl start` returns before the server listens, so a node's first request waits for it.
+const (
+	startupWait = 10 * time.Second
+	startupPoll = 100 * time.Millisecond
+)
+
+// NotRunning reports whether a request was not sent because no server listens on the socket.
+func NotRunning(err error) bool {
+	return errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ECONNREFUSED)
+}
+
+// call makes one call, and stores its result unless result is nil.
+func (c *Client) call(ctx context.Context, r *Route, args []reflect.Value, result any) error {
+	body, err := c.send(ctx, r, args[:len(r.params)])
+	for start := time.Now(); r.startup && NotRunning(err) && time.Since(start) < startupWait && wait.Sleep(ctx, startupPoll); {
+		body, err = c.send(ctx, r, args[:len(r.params)])
+	}
 	if err != nil {
 		return err
 	}
 	defer body.Close()
-	if out == nil {
-		return nil
+	switch d := json.NewDecoder(body); {
+	case r.event != nil:
+		return r.readStream(ctx, d, args[len(args)-1], result)
+	case result != nil:
+		return decode(d, result)
 	}
-	return decode(json.NewDecoder(body), out)
+	return nil
 }
 
-// send makes a request and returns the answer's body, or the answer's error.
-func (c *Client) send(ctx context.Context, method, path string, in any) (io.ReadCloser, error) {
-	var body io.Reader
-	if in != nil {
-		text, err := json.Marshal(in)
-		if err != nil {
-			return nil, err
+// readStream passes events to report until a line holds the result or an error.
+func (r *Route) readStream(ctx context.Context, d *json.Decoder, report reflect.Value, result any) error {
+	const resume = "completed work is kept, so repeat the command"
+	for {
+		var line json.RawMessage
+		var fields map[string]json.RawMessage
+		var f failure
+		err := d.Decode(&line)
+		if err == nil {
+			err = errors.Join(json.Unmarshal(line, &fields), json.Unmarshal(line, &f))
 		}
-		body = bytes.NewReader(text)
+		switch {
+		case ctx.Err() != nil:
+			return fmt.Errorf("interrupted (%w): %s", ctx.Err(), resume)
+		case err != nil:
+			return fmt.Errorf("lost the connection to the server (%w): %s", err, resume)
+		case f.Error != "":
+			return f.err()
+		case fields["done"] != nil:
+			return json.Unmarshal(fields["done"], result)
+		case r.eventKey != "":
+			if line = fields[r.eventKey]; line == nil {
+				return nil // older servers omit an empty result
+			}
+		}
+		event := reflect.New(r.event)
+		if err := json.Unmarshal(line, event.Interface()); err != nil {
+			return err
+		}
+		report.Call([]reflect.Value{event.Elem()})
 	}
-	req, err := http.NewRequestWithContext(ctx, method, "http://hawser"+path, body)
+}
+
+// send makes a request and returns the body of the response, or its error.
+func (c *Client) send(ctx context.Context, r *Route, args []reflect.Value) (io.ReadCloser, error) {
+	query, err := r.encodeQuery(args)
+	var body []byte
+	if r.hasBody() {
+		body, err = json.Marshal(args[0].Interface())
+	}
+	if err != nil {
+		return nil, err
+	}
+	target := url.URL{Scheme: "http", Host: "hawser", Path: r.Path, RawQuery: query}
+	req, err := http.NewRequestWithContext(ctx, r.Method, target.String(), bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
@@ -162,7 +142,7 @@ func (c *Client) send(ctx context.Context, method, path string, in any) (io.Read
 	if err := json.NewDecoder(response.Body).Decode(&f); err != nil || f.Error == "" {
 		return nil, fmt.Errorf("unexpected response from the server: %s; check that it runs the same version as this command", response.Status)
 	}
-	return nil, errors.New(f.Error)
+	return nil, f.err()
 }
 
 // explain says what to do about a request that had no answer.

@@ -1,20 +1,10 @@
 package api
 
 import (
-	"context"
-	"net/http"
 	"time"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs"
 )
-
-// A Converting backend gives what is below directories another class.
-type Converting interface {
-	// Conversions returns the conversions that run, and the last ones that ran.
-	Conversions(ctx context.Context) ([]Conversion, error)
-	// CancelConversion ends that of a directory. What it has done stays.
-	CancelConversion(ctx context.Context, req ConversionRequest) error
-}
 
 // A Conversion gives what is below a directory another number of copies, another
 // erasure code, another class of disks or another stripe unit.
@@ -53,22 +43,3 @@ type ConversionRequest struct {
 // Recoding is what a node has given another form, of a volume, since it was
 // started.
 type Recoding = jobs.RecodeStatus
-
-func convertRoutes(mux *http.ServeMux, b Converting) {
-	mux.HandleFunc("GET /v1/conversions", func(w http.ResponseWriter, r *http.Request) {
-		list, err := b.Conversions(r.Context())
-		answer(w, list, err)
-	})
-	mux.HandleFunc("POST /v1/conversions/cancel", done(b.CancelConversion))
-}
-
-// Conversions returns the conversions that run, and the last ones that ran.
-func (c *Client) Conversions(ctx context.Context) (list []Conversion, err error) {
-	err = c.do(ctx, http.MethodGet, "/v1/conversions", nil, &list)
-	return list, err
-}
-
-// CancelConversion ends that of a directory.
-func (c *Client) CancelConversion(ctx context.Context, req ConversionRequest) error {
-	return c.do(ctx, http.MethodPost, "/v1/conversions/cancel", req, nil)
-}

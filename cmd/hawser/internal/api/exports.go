@@ -2,23 +2,11 @@ package api
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
-	"net/http"
 	"net/netip"
-	"net/url"
 
 	"github.com/hawserfs/hawser/cluster"
 )
-
-// Exporting is the part of a Backend that manages exports.
-type Exporting interface {
-	Exports(ctx context.Context) ([]Export, error)
-	// ChangeExports returns when no node serves by the previous exports.
-	ChangeExports(ctx context.Context, req ExportRequest) (ExportChange, error)
-	// CheckExport returns one decision for each address of the client.
-	CheckExport(ctx context.Context, client, path string) ([]ExportDecision, error)
-}
 
 // An Export is a path and its rules.
 type Export struct {
@@ -86,42 +74,4 @@ type ExportDecision struct {
 	Options   string     `json:"options,omitempty"` // with defaults
 	Steps     []string   `json:"steps"`
 	Notice    string     `json:"notice,omitempty"` // if the rule is not fully enforced
-}
-
-func exportRoutes(mux *http.ServeMux, b Exporting) {
-	mux.HandleFunc("GET /v1/exports", func(w http.ResponseWriter, r *http.Request) {
-		list, err := b.Exports(r.Context())
-		answer(w, list, err)
-	})
-	mux.HandleFunc("POST /v1/exports", func(w http.ResponseWriter, r *http.Request) {
-		var change ExportChange
-		req, err := read[ExportRequest](w, r)
-		if err == nil {
-			change, err = b.ChangeExports(r.Context(), req)
-		}
-		answer(w, change, err)
-	})
-	mux.HandleFunc("GET /v1/exports/check", func(w http.ResponseWriter, r *http.Request) {
-		list, err := b.CheckExport(r.Context(), r.URL.Query().Get("client"), r.URL.Query().Get("path"))
-		answer(w, list, err)
-	})
-}
-
-// Exports lists the exports.
-func (c *Client) Exports(ctx context.Context) (list []Export, err error) {
-	err = c.do(ctx, http.MethodGet, "/v1/exports", nil, &list)
-	return list, err
-}
-
-// ChangeExports changes the exports on every node.
-func (c *Client) ChangeExports(ctx context.Context, req ExportRequest) (change ExportChange, err error) {
-	err = c.do(ctx, http.MethodPost, "/v1/exports", req, &change)
-	return change, err
-}
-
-// CheckExport explains a client's access to a path.
-func (c *Client) CheckExport(ctx context.Context, client, path string) (list []ExportDecision, err error) {
-	query := url.Values{"client": {client}, "path": {path}}
-	err = c.do(ctx, http.MethodGet, "/v1/exports/check?"+query.Encode(), nil, &list)
-	return list, err
 }

@@ -28,15 +28,11 @@ const (
 	relayStatusTimeout = 5 * time.Second
 )
 
-// localRoutes are the path prefixes that concern the node itself or only group 0. They are
-// neither relayed nor accepted from peers.
-var localRoutes = []string{"/v1/cluster/", "/v1/certs", "/v1/upgrade", "/v1/addresses", "/v1/disks/add", "/v1/remotes/check", "/v1/events", "/v1/clients", "/v1/history", "/v1/hosts", "/debug/"}
-
 // A relay sends a data-only node's requests to a node that has the volumes' metadata.
 type relay struct {
 	metadata *member.Metadata
 	peer     *peer.Endpoint
-	backend  Backend
+	local    *Endpoints
 	client   *Client
 	proxy    *httputil.ReverseProxy
 	next     http.Handler
@@ -44,12 +40,12 @@ type relay struct {
 
 // WithRelay makes a data-only node relay the requests that need a volume, and restricts
 // those that arrive through ServePeers.
-func WithRelay(metadata *member.Metadata, e *peer.Endpoint, b Backend, log *slog.Logger) Option {
+func WithRelay(metadata *member.Metadata, e *peer.Endpoint, local *Endpoints, log *slog.Logger) Option {
 	return func(next http.Handler) http.Handler {
-		rl := &relay{metadata: metadata, peer: e, backend: b, next: next}
+		rl := &relay{metadata: metadata, peer: e, local: local, next: next}
 		// Without connection reuse, the transport never repeats a request.
 		transport := &http.Transport{DisableKeepAlives: true, DialContext: rl.dial}
-		rl.client = &Client{http: &http.Client{Transport: transport}}
+		rl.client = newClient("", transport)
 		rl.proxy = &httputil.ReverseProxy{
 			Transport: transport, FlushInterval: -1, ErrorHandler: relayFailed, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelWarn),
 			Rewrite: func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = "http", "hawser" },
@@ -68,7 +64,7 @@ func (s *Server) ServePeers(e *peer.Endpoint) {
 func (rl *relay) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, fromSocket := r.Context().Value(http.LocalAddrContextKey).(*net.UnixAddr)
 	route := path.Clean(r.URL.Path)
-	local := slices.ContainsFunc(localRoutes, func(prefix string) bool { return strings.HasPrefix(route, prefix) })
+	local := strings.HasPrefix(route, "/debug/") || anyRoute(route, func(x *Route) bool { return x.local })
 	switch {
 	case local && !fromSocket:
 		answer(w, nil, cluster.EPERM.Errorf("%s is served only on the admin socket", route))
@@ -77,7 +73,8 @@ func (rl *relay) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case !fromSocket:
 		answer(w, nil, cluster.EAGAIN.Errorf("the request was relayed to a node whose roles have changed: retry"))
 	case r.Method == http.MethodGet && route == "/v1/status":
-		answer(w, rl.status(r.Context()), nil)
+		s, err := rl.status(r.Context())
+		answer(w, s, err)
 	default:
 		rl.proxy.ServeHTTP(w, r)
 	}
@@ -101,15 +98,18 @@ func relayFailed(w http.ResponseWriter, _ *http.Request, err error) {
 }
 
 // status completes this node's status with another node's view of the volumes.
-func (rl *relay) status(ctx context.Context) Status {
+func (rl *relay) status(ctx context.Context) (Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, relayStatusTimeout)
 	defer cancel()
-	s := rl.backend.Status()
+	s, err := rl.local.Status(ctx)
+	if err != nil {
+		return s, err
+	}
 	c := &s.Cluster
 	other, err := rl.client.Status(ctx)
 	if err != nil {
 		c.Report(problem.VolumesUnknown.New("", "the state of the volumes is unknown: this node has only the data role, and no node with their metadata responds"))
-		return s
+		return s, nil
 	}
 	c.Volumes, s.WritesBlocked = other.Cluster.Volumes, other.WritesBlocked
 	c.Groups = slices.DeleteFunc(c.Groups, func(g member.GroupStatus) bool { return g.ID != cluster.ClusterGroup })
@@ -124,5 +124,5 @@ func (rl *relay) status(ctx context.Context) Status {
 			c.Report(p.ReportedBy(string(other.Cluster.Self)))
 		}
 	}
-	return s
+	return s, nil
 }

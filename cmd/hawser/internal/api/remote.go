@@ -1,21 +1,8 @@
 package api
 
 import (
-	"context"
-	"net/http"
-
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
 )
-
-// Remotes is the part of a Backend that manages object storage.
-type Remotes interface {
-	Importing
-	Remotes(context.Context) ([]Remote, error)
-	AddRemote(context.Context, RemoteRequest) (Remote, error)
-	SetRemote(context.Context, RemoteRequest) (Remote, error)
-	RemoveRemote(context.Context, RemoteRequest) (Remote, error)
-	CheckRemote(context.Context, RemoteCheckRequest) (RemoteCheck, error)
-}
 
 // DefaultRemoteRate is the rate limit of a new remote, in bytes per second.
 const DefaultRemoteRate = 200 << 20
@@ -67,46 +54,4 @@ type RemoteCheck struct {
 	Name  string         `json:"name"`
 	OK    bool           `json:"ok"`
 	Steps []remotes.Step `json:"steps"`
-}
-
-func remoteRoutes(mux *http.ServeMux, b Remotes) {
-	importRoutes(mux, b)
-	mux.HandleFunc("GET /v1/remotes", func(w http.ResponseWriter, r *http.Request) {
-		list, err := b.Remotes(r.Context())
-		answer(w, list, err)
-	})
-	mux.HandleFunc("POST /v1/remotes", result(b.AddRemote))
-	mux.HandleFunc("POST /v1/remotes/set", result(b.SetRemote))
-	mux.HandleFunc("POST /v1/remotes/remove", result(b.RemoveRemote))
-	mux.HandleFunc("POST /v1/remotes/check", result(b.CheckRemote))
-}
-
-// Remotes lists the remotes.
-func (c *Client) Remotes(ctx context.Context) (list []Remote, err error) {
-	err = c.do(ctx, http.MethodGet, "/v1/remotes", nil, &list)
-	return list, err
-}
-
-// AddRemote adds a remote.
-func (c *Client) AddRemote(ctx context.Context, req RemoteRequest) (r Remote, err error) {
-	err = c.do(ctx, http.MethodPost, "/v1/remotes", req, &r)
-	return r, err
-}
-
-// SetRemote changes the credentials or settings of a remote.
-func (c *Client) SetRemote(ctx context.Context, req RemoteRequest) (r Remote, err error) {
-	err = c.do(ctx, http.MethodPost, "/v1/remotes/set", req, &r)
-	return r, err
-}
-
-// RemoveRemote removes a remote that nothing uses.
-func (c *Client) RemoveRemote(ctx context.Context, name string) (r Remote, err error) {
-	err = c.do(ctx, http.MethodPost, "/v1/remotes/remove", RemoteRequest{Name: name}, &r)
-	return r, err
-}
-
-// CheckRemote sends test requests to a remote.
-func (c *Client) CheckRemote(ctx context.Context, req RemoteCheckRequest) (r RemoteCheck, err error) {
-	err = c.do(ctx, http.MethodPost, "/v1/remotes/check", req, &r)
-	return r, err
 }

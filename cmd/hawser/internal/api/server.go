@@ -2,26 +2,23 @@ package api
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"log/slog"
 	"net"
 	"net/http"
-	"net/http/pprof"
 	"os"
 	"sync"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/internal/bytename"
 )
 
 // A Server answers administration requests on a Unix socket.
 type Server struct {
 	http *http.Server
-	stop context.CancelFunc // ends the requests under way
+	stop context.CancelFunc // cancels the requests in progress
 	done chan struct{}
 
 	mu     sync.Mutex // of closed
@@ -29,13 +26,10 @@ type Server struct {
 	active sync.WaitGroup // requests
 }
 
-// maxRequest bounds a request's body, in bytes. The largest export table must fit.
-const maxRequest = 2 << 20
-
-// Listen serves backend on the Unix socket at path, which only the node's own
+// Listen serves e on the Unix socket at path, which only the node's own
 // user may open. A socket that an earlier process left behind is replaced; one
 // that is in use is not.
-func Listen(path string, backend Backend, log *slog.Logger, options ...Option) (*Server, error) {
+func Listen(path string, e *Endpoints, log *slog.Logger, options ...Option) (*Server, error) {
 	if c, err := net.Dial("unix", path); err == nil {
 		return nil, errors.Join(fmt.Errorf("another hawser server is using admin socket %s: stop it first", path), c.Close())
 	}
@@ -62,7 +56,7 @@ func Listen(path string, backend Backend, log *slog.Logger, options ...Option) (
 		},
 		done: make(chan struct{}),
 	}
-	handler := routes(backend)
+	handler := newHandler(e)
 	for _, wrap := range options {
 		handler = wrap(handler)
 	}
@@ -114,164 +108,4 @@ func (s *Server) Close() error {
 	s.active.Wait()
 	<-s.done
 	return err
-}
-
-func routes(b Backend) http.Handler {
-	mux := http.NewServeMux()
-	mux.HandleFunc("GET /v1/status", func(w http.ResponseWriter, _ *http.Request) { answer(w, b.Status(), nil) })
-	mux.HandleFunc("POST /v1/cluster/init", done(b.Init))
-	mux.HandleFunc("POST /v1/cluster/join", done(b.Join))
-	mux.HandleFunc("GET /v1/volumes", func(w http.ResponseWriter, r *http.Request) {
-		list, err := b.Volumes(r.Context())
-		answer(w, list, err)
-	})
-	mux.HandleFunc("POST /v1/volumes", func(w http.ResponseWriter, r *http.Request) {
-		req, err := read[Volume](w, r)
-		var v Volume
-		if err == nil {
-			v, err = b.CreateVolume(r.Context(), req.Name, Class{Consistency: req.Consistency, Copies: req.Copies, MinCopies: ExplicitMinCopies(req.MinCopies)})
-		}
-		answer(w, v, err)
-	})
-	mux.HandleFunc("GET /v1/class", func(w http.ResponseWriter, r *http.Request) {
-		c, err := b.Class(r.Context(), r.URL.Query().Get("path"))
-		answer(w, c, err)
-	})
-	mux.HandleFunc("PUT /v1/class", func(w http.ResponseWriter, r *http.Request) {
-		c, err := read[Class](w, r)
-		if err == nil {
-			c, err = b.SetClass(r.Context(), c)
-		}
-		answer(w, c, err)
-	})
-	mux.HandleFunc("GET /v1/addresses", func(w http.ResponseWriter, r *http.Request) {
-		list, err := b.Addresses(r.Context())
-		answer(w, list, err)
-	})
-	mux.HandleFunc("POST /v1/addresses", done(b.AddAddress))
-	mux.HandleFunc("POST /v1/addresses/move", done(b.MoveAddress))
-	mux.HandleFunc("POST /v1/addresses/remove", done(b.RemoveAddress))
-	mux.HandleFunc("POST /v1/addresses/drain", done(b.Drain))
-	if b, ok := b.(Spreading); ok {
-		spreadRoutes(mux, b)
-	}
-	if b, ok := b.(Directories); ok {
-		directoryRoutes(mux, b)
-	}
-	cacheRoutes(mux, b)
-	scrubRoutes(mux, b)
-	repairRoutes(mux, b)
-	convertRoutes(mux, b)
-	if b, ok := b.(Locking); ok {
-		lockRoutes(mux, b)
-	}
-	if b, ok := b.(Monitoring); ok {
-		MonitorRoutes(mux, b.Monitor())
-		hostRoutes(mux, b.Monitor())
-	}
-	if b, ok := b.(Sealing); ok {
-		sealRoutes(mux, b)
-	}
-	if b, ok := b.(Backups); ok {
-		backupRoutes(mux, b)
-	}
-	if b, ok := b.(Lifecycles); ok {
-		lifecycleRoutes(mux, b)
-	}
-	if b, ok := b.(Remotes); ok {
-		remoteRoutes(mux, b)
-	}
-	if b, ok := b.(Quotas); ok {
-		quotaRoutes(mux, b)
-	}
-	if b, ok := b.(Snapshots); ok {
-		snapshotRoutes(mux, b)
-	}
-	if b, ok := b.(Exporting); ok {
-		exportRoutes(mux, b)
-	}
-	deleteRoutes(mux, b)
-	upgradeRoutes(mux, b)
-	if b, ok := b.(Securing); ok {
-		secureRoutes(mux, b)
-	}
-	// Profiles, for `go tool pprof` and curl on the socket.
-	mux.HandleFunc("GET /debug/pprof/", pprof.Index)
-	mux.HandleFunc("GET /debug/pprof/profile", pprof.Profile)
-	mux.HandleFunc("GET /debug/pprof/trace", pprof.Trace)
-	mux.HandleFunc("POST /v1/check", func(w http.ResponseWriter, r *http.Request) {
-		req, err := read[CheckRequest](w, r)
-		if err != nil {
-			answer(w, nil, err)
-			return
-		}
-		w.Header().Set("Content-Type", "application/x-ndjson")
-		out, flush := json.NewEncoder(w), http.NewResponseController(w)
-		send := func(e CheckEvent) {
-			e.Problem, e.Progress, e.Error = bytename.Escape(e.Problem), bytename.Escape(e.Progress), bytename.Escape(e.Error)
-			// A client that went away ends the request's context, which ends the check.
-			_ = out.Encode(e)
-			_ = flush.Flush()
-		}
-		summary, err := b.Check(r.Context(), req, send)
-		if err != nil {
-			send(CheckEvent{Error: err.Error()})
-			return
-		}
-		send(CheckEvent{Done: &summary})
-	})
-	return mux
-}
-
-// done handles requests that are answered with nothing but that it is done.
-func done[T any](do func(context.Context, T) error) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		req, err := read[T](w, r)
-		if err == nil {
-			err = do(r.Context(), req)
-		}
-		answer(w, struct{}{}, err)
-	}
-}
-
-// failure is the body of an answer that is an error.
-type failure struct {
-	Error string `json:"error"`
-}
-
-func read[T any](w http.ResponseWriter, r *http.Request) (v T, err error) {
-	d := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRequest))
-	d.DisallowUnknownFields()
-	if err := decode(d, &v); err != nil {
-		return v, cluster.EINVAL.Errorf("malformed request: %w", err)
-	}
-	return v, nil
-}
-
-func answer(w http.ResponseWriter, v any, err error) {
-	w.Header().Set("Content-Type", "application/json")
-	if err != nil {
-		w.WriteHeader(statusOf(err))
-		v = failure{bytename.Escape(err.Error())}
-	}
-	// The client may have gone; there is nobody to tell.
-	_ = json.NewEncoder(w).Encode(v)
-}
-
-func statusOf(err error) int {
-	var e cluster.Errno
-	if !errors.As(err, &e) {
-		return http.StatusInternalServerError
-	}
-	switch e {
-	case cluster.ENOENT:
-		return http.StatusNotFound
-	case cluster.EEXIST:
-		return http.StatusConflict
-	case cluster.EINVAL, cluster.EBADNAME, cluster.ENAMETOOLONG, cluster.ENOTDIR:
-		return http.StatusBadRequest
-	case cluster.EAGAIN:
-		return http.StatusServiceUnavailable
-	}
-	return http.StatusInternalServerError
 }

@@ -1,23 +1,8 @@
 package api
 
 import (
-	"context"
-	"net/http"
-	"net/url"
 	"time"
 )
-
-// Snapshots is the part of a Backend that manages snapshots. A volume is named with or
-// without its leading slash. BeginRestore and DeleteSnapshot continue in the background.
-type Snapshots interface {
-	Snapshots(ctx context.Context, volume string) ([]VolumeSnapshots, error)
-	CreateSnapshot(ctx context.Context, req SnapshotRequest) (Snapshot, error)
-	DeleteSnapshot(ctx context.Context, req SnapshotRequest) (Snapshot, error)
-	ScheduleSnapshots(ctx context.Context, req ScheduleRequest) (SnapshotSchedule, error)
-	DiffSnapshots(ctx context.Context, path, from, to string) (SnapshotDiff, error)
-	BeginRestore(ctx context.Context, req RestoreRequest) (Restore, error)
-	CancelRestore(ctx context.Context, req RestoreRef) (Restore, error)
-}
 
 // A SnapshotRequest names a snapshot.
 type SnapshotRequest struct {
@@ -127,64 +112,4 @@ type Restore struct {
 	Files   uint64       `json:"files"`
 	Dirs    uint64       `json:"dirs"`
 	Bytes   uint64       `json:"bytes"`
-}
-
-func snapshotRoutes(mux *http.ServeMux, b Snapshots) {
-	mux.HandleFunc("GET /v1/snapshots", func(w http.ResponseWriter, r *http.Request) {
-		list, err := b.Snapshots(r.Context(), r.URL.Query().Get("volume"))
-		answer(w, list, err)
-	})
-	mux.HandleFunc("GET /v1/snapshots/diff", func(w http.ResponseWriter, r *http.Request) {
-		q := r.URL.Query()
-		diff, err := b.DiffSnapshots(r.Context(), q.Get("path"), q.Get("from"), q.Get("to"))
-		answer(w, diff, err)
-	})
-	mux.HandleFunc("POST /v1/snapshots", result(b.CreateSnapshot))
-	mux.HandleFunc("POST /v1/snapshots/delete", result(b.DeleteSnapshot))
-	mux.HandleFunc("PUT /v1/snapshots/schedule", result(b.ScheduleSnapshots))
-	mux.HandleFunc("POST /v1/snapshots/restore", result(b.BeginRestore))
-	mux.HandleFunc("POST /v1/snapshots/restore/cancel", result(b.CancelRestore))
-}
-
-// Snapshots lists the snapshots of a volume, or of all volumes if it is empty.
-func (c *Client) Snapshots(ctx context.Context, volume string) (list []VolumeSnapshots, err error) {
-	err = c.do(ctx, http.MethodGet, "/v1/snapshots?volume="+url.QueryEscape(volume), nil, &list)
-	return list, err
-}
-
-// DiffSnapshots compares a tree in two snapshots. An empty to means the live files.
-func (c *Client) DiffSnapshots(ctx context.Context, path, from, to string) (d SnapshotDiff, err error) {
-	query := url.Values{"path": {path}, "from": {from}, "to": {to}}
-	err = c.do(ctx, http.MethodGet, "/v1/snapshots/diff?"+query.Encode(), nil, &d)
-	return d, err
-}
-
-// CreateSnapshot takes a snapshot.
-func (c *Client) CreateSnapshot(ctx context.Context, req SnapshotRequest) (out Snapshot, err error) {
-	err = c.do(ctx, http.MethodPost, "/v1/snapshots", req, &out)
-	return out, err
-}
-
-// DeleteSnapshot deletes a snapshot.
-func (c *Client) DeleteSnapshot(ctx context.Context, req SnapshotRequest) (out Snapshot, err error) {
-	err = c.do(ctx, http.MethodPost, "/v1/snapshots/delete", req, &out)
-	return out, err
-}
-
-// ScheduleSnapshots changes a volume's schedule.
-func (c *Client) ScheduleSnapshots(ctx context.Context, req ScheduleRequest) (out SnapshotSchedule, err error) {
-	err = c.do(ctx, http.MethodPut, "/v1/snapshots/schedule", req, &out)
-	return out, err
-}
-
-// BeginRestore starts a restore.
-func (c *Client) BeginRestore(ctx context.Context, req RestoreRequest) (out Restore, err error) {
-	err = c.do(ctx, http.MethodPost, "/v1/snapshots/restore", req, &out)
-	return out, err
-}
-
-// CancelRestore stops a restore, if it is running.
-func (c *Client) CancelRestore(ctx context.Context, req RestoreRef) (out Restore, err error) {
-	err = c.do(ctx, http.MethodPost, "/v1/snapshots/restore/cancel", req, &out)
-	return out, err
 }

@@ -1,8 +1,6 @@
 package api
 
 import (
-	"context"
-	"net/http"
 	"time"
 )
 
@@ -25,29 +23,6 @@ type VolumeRequest struct {
 	Volume string `json:"volume"`       // its name, or its number
 	Now    bool   `json:"now"`          // delete it for good, also if it is deleted already
 	As     string `json:"as,omitempty"` // bring it back under another name
-}
-
-// Deleting is the part of a Backend that is about deleted volumes.
-type Deleting interface {
-	DeleteVolume(ctx context.Context, req VolumeRequest) (Volume, error)
-	UndeleteVolume(ctx context.Context, req VolumeRequest) (Volume, error)
-}
-
-func deleteRoutes(mux *http.ServeMux, b Deleting) {
-	mux.HandleFunc("POST /v1/volumes/delete", result(b.DeleteVolume))
-	mux.HandleFunc("POST /v1/volumes/undelete", result(b.UndeleteVolume))
-}
-
-// DeleteVolume deletes a volume.
-func (c *Client) DeleteVolume(ctx context.Context, req VolumeRequest) (v Volume, err error) {
-	err = c.do(ctx, http.MethodPost, "/v1/volumes/delete", req, &v)
-	return v, err
-}
-
-// UndeleteVolume brings a deleted volume back.
-func (c *Client) UndeleteVolume(ctx context.Context, req VolumeRequest) (v Volume, err error) {
-	err = c.do(ctx, http.MethodPost, "/v1/volumes/undelete", req, &v)
-	return v, err
 }
 
 // ExplicitMinCopies returns n as a value for Class.MinCopies: nil if n is 0.

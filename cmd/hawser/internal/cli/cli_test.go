@@ -174,7 +174,6 @@ func TestParseClass(t *testing.T) {
 
 // A fake is the Backend behind the verbs.
 type fake struct {
-	api.Backend
 	set   api.Class
 	asked []any
 }
@@ -201,7 +200,7 @@ func (f *fake) RemoveAddress(_ context.Context, r api.AddressRequest) error {
 }
 func (f *fake) Drain(_ context.Context, r api.DrainRequest) error { return f.ask(r) }
 
-func (f *fake) Status() api.Status { return sample() }
+func (f *fake) Status(context.Context) (api.Status, error) { return sample(), nil }
 func (f *fake) Volumes(context.Context) ([]api.Volume, error) {
 	return []api.Volume{{Name: "main", ID: 1, Consistency: "strict", Copies: 3}}, nil
 }
@@ -220,7 +219,7 @@ func (f *fake) Check(_ context.Context, _ api.CheckRequest, report func(api.Chec
 func TestVerbs(t *testing.T) {
 	f := &fake{}
 	socket := filepath.Join(t.TempDir(), "s")
-	s, err := api.Listen(socket, f, slog.New(slog.DiscardHandler))
+	s, err := api.Listen(socket, endpointsOf(f), slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -54,7 +54,7 @@ func (s *shared) datasetCancel() *cobra.Command {
 		Use: "cancel PATH", Short: "Stop an import; its files stay, and importing again resumes it", Args: cobra.ExactArgs(1),
 		Example: "  hawser dataset cancel /main/imagenet",
 	}, func(ctx context.Context, c *api.Client, w io.Writer, args []string) error {
-		d, err := c.CancelImport(ctx, args[0])
+		d, err := c.CancelImport(ctx, api.NewFilePath(args[0]))
 		if err != nil {
 			return err
 		}
@@ -82,7 +82,7 @@ func awaitImport(ctx context.Context, c *api.Client, d api.Dataset, w io.Writer)
 			last = line
 		}
 		wait.Sleep(ctx, pause) // if it is interrupted, the request fails
-		d, err = datasetCall((*api.Client).Dataset).run(ctx, c, d.Path)
+		d, err = datasetCall(c.Dataset).run(ctx, d.Path)
 	}
 	return d, fmt.Errorf("the import continues in the background (see `hawser dataset status`): %w", err)
 }

@@ -42,14 +42,18 @@ func (s *shared) quotaSet() *cobra.Command {
 	flags.Var(limitFlag{&req.SoftFiles, "count", parse.CountLimit}, "soft-files", "warn above this number of files")
 	noWait := flags.Bool("no-wait", false, "do not wait for existing files to be counted")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		var q api.Quota
-		call := func(do func(*api.Client, context.Context, api.QuotaRequest) (api.Quota, error)) error {
-			return with(cmd.Context(), quotaTimeout, client, func(ctx context.Context, c *api.Client) (err error) {
-				q, err = do(c, ctx, req.at(args[0]))
-				return err
-			})
+		c, err := client()
+		if err != nil {
+			return err
 		}
-		if err := call((*api.Client).SetQuota); err != nil {
+		var q api.Quota
+		call := func(do func(context.Context, api.QuotaRequest) (api.Quota, error)) (err error) {
+			ctx, cancel := context.WithTimeout(cmd.Context(), quotaTimeout)
+			defer cancel()
+			q, err = do(ctx, req.at(args[0]))
+			return err
+		}
+		if err := call(c.SetQuota); err != nil {
 			return err
 		}
 		for pause := 50 * time.Millisecond; q.Counting && !*noWait; pause = min(2*pause, time.Second) {
@@ -57,7 +61,7 @@ func (s *shared) quotaSet() *cobra.Command {
 				fmt.Fprintf(cmd.ErrOrStderr(), "counting: %d files, %s so far\n", q.UsedFiles, humanize.IBytes(q.UsedBytes))
 			}
 			wait.Sleep(cmd.Context(), pause) // if it is interrupted, the call fails
-			if err := call((*api.Client).Quota); err != nil {
+			if err := call(c.Quota); err != nil {
 				return fmt.Errorf("the quota is set, and counting continues in the background (see `hawser quota get`): %w", err)
 			}
 		}

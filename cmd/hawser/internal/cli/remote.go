@@ -79,7 +79,7 @@ func (s *shared) remoteRemove() *cobra.Command {
 		Use: "remove NAME", Short: "Remove a remote that no data or job uses; its objects stay", Args: cobra.ExactArgs(1),
 		Example: "  hawser remote remove lake",
 	}, func(ctx context.Context, c *api.Client, w io.Writer, args []string) error {
-		r, err := c.RemoveRemote(ctx, args[0])
+		r, err := c.RemoveRemote(ctx, api.RemoteRequest{Name: args[0]})
 		if err != nil {
 			return err
 		}

@@ -15,7 +15,7 @@ import (
 )
 
 func (s *shared) datasetSeal() *cobra.Command {
-	return s.datasetChange((*api.Client).Seal, api.DatasetSealing, api.DatasetSealed, &cobra.Command{
+	return s.datasetChange(func(c *api.Client) datasetCall { return c.Seal }, api.DatasetSealing, api.DatasetSealed, &cobra.Command{
 		Use: "seal PATH", Short: "Make a directory tree immutable, so that it reads faster",
 		Long: "Make the tree at PATH immutable: every change fails with EROFS. Nodes then read it without\n" +
 			"coordination, and clients get read delegations. PATH starts with the volume name.\n\n" +
@@ -26,7 +26,7 @@ func (s *shared) datasetSeal() *cobra.Command {
 }
 
 func (s *shared) datasetUnseal() *cobra.Command {
-	return s.datasetChange((*api.Client).Unseal, api.DatasetUnsealing, api.DatasetWritable, &cobra.Command{
+	return s.datasetChange(func(c *api.Client) datasetCall { return c.Unseal }, api.DatasetUnsealing, api.DatasetWritable, &cobra.Command{
 		Use: "unseal PATH", Short: "Make a sealed tree writable again",
 		Long: "Recall the delegations in the sealed tree at PATH, then make it writable. This takes a few\n" +
 			"seconds, or longer if a node or client is unreachable. It continues in the background if you\n" +
@@ -60,17 +60,17 @@ func (s *shared) datasetStatus() *cobra.Command {
 }
 
 // A datasetCall is an admin request about the dataset at a path.
-type datasetCall func(*api.Client, context.Context, string) (api.Dataset, error)
+type datasetCall func(context.Context, string) (api.Dataset, error)
 
-func (call datasetCall) run(ctx context.Context, c *api.Client, path string) (api.Dataset, error) {
+func (call datasetCall) run(ctx context.Context, path string) (api.Dataset, error) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	return call(c, ctx, path)
+	return call(ctx, path)
 }
 
 // datasetChange makes cmd call begin, show progress while the state is pending, and fail
 // unless it ends as goal.
-func (s *shared) datasetChange(begin datasetCall, pending, goal api.DatasetState, cmd *cobra.Command) *cobra.Command {
+func (s *shared) datasetChange(begin func(*api.Client) datasetCall, pending, goal api.DatasetState, cmd *cobra.Command) *cobra.Command {
 	client := s.admin(cmd)
 	noWait := cmd.Flags().Bool("no-wait", false, "return at once; see the progress with hawser dataset status")
 	cmd.Args = cobra.ExactArgs(1)
@@ -79,7 +79,7 @@ func (s *shared) datasetChange(begin datasetCall, pending, goal api.DatasetState
 		if err != nil {
 			return err
 		}
-		d, err := begin.run(cmd.Context(), c, args[0])
+		d, err := begin(c).run(cmd.Context(), args[0])
 		if err != nil {
 			return err
 		}
@@ -110,7 +110,7 @@ func awaitDataset(ctx context.Context, c *api.Client, d api.Dataset, w io.Writer
 		if !wait.Sleep(ctx, pause) {
 			return d, ctx.Err()
 		}
-		d, err = datasetCall((*api.Client).Dataset).run(ctx, c, d.Path)
+		d, err = datasetCall(c.Dataset).run(ctx, d.Path)
 	}
 	return d, err
 }

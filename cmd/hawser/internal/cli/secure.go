@@ -64,9 +64,9 @@ func (s *shared) cert() *cobra.Command {
 		Example: "  hawser cert status\n  hawser cert renew",
 	}
 	client := s.admin(cmd)
-	add := func(name, short string, call func(*api.Client, context.Context) ([]member.CertStatus, error)) {
+	add := func(name, short string, call func(context.Context, *api.Client) ([]member.CertStatus, error)) {
 		sub := adminVerb(name, short, "", cobra.NoArgs, client, func(ctx context.Context, c *api.Client, w io.Writer, _ []string) error {
-			certs, err := call(c, ctx)
+			certs, err := call(ctx, c)
 			if err != nil {
 				return err
 			}
@@ -75,8 +75,8 @@ func (s *shared) cert() *cobra.Command {
 		sub.Example = "  hawser cert " + name
 		cmd.AddCommand(s.outputFlag(sub))
 	}
-	add("status", "Show the certificate of every node", (*api.Client).Certificates)
-	add("renew", "Renew the certificate of every reachable node now", (*api.Client).RenewCertificates)
+	add("status", "Show the certificate of every node", func(ctx context.Context, c *api.Client) ([]member.CertStatus, error) { return c.Certificates(ctx) })
+	add("renew", "Renew the certificate of every reachable node now", func(ctx context.Context, c *api.Client) ([]member.CertStatus, error) { return c.RenewCertificates(ctx) })
 	return cmd
 }
 

@@ -22,10 +22,10 @@ func (s *shared) upgrade() *cobra.Command {
 	client := s.admin(cmd)
 	limit := time.Minute
 	cmd.PersistentFlags().DurationVar(&limit, "timeout", limit, "how long to wait")
-	run := func(call func(*api.Client, context.Context) (member.UpgradeStatus, error)) func(*cobra.Command, []string) error {
+	run := func(call func(context.Context, *api.Client) (member.UpgradeStatus, error)) func(*cobra.Command, []string) error {
 		return func(cmd *cobra.Command, _ []string) error {
 			return with(cmd.Context(), limit, client, func(ctx context.Context, c *api.Client) error {
-				status, err := call(c, ctx)
+				status, err := call(ctx, c)
 				if err != nil {
 					return err
 				}
@@ -35,13 +35,13 @@ func (s *shared) upgrade() *cobra.Command {
 	}
 	cmd.AddCommand(s.outputFlag(&cobra.Command{
 		Use: "status", Short: "Show the feature level of the cluster and of each node", Args: cobra.NoArgs,
-		RunE: run((*api.Client).UpgradeStatus),
+		RunE: run(func(ctx context.Context, c *api.Client) (member.UpgradeStatus, error) { return c.UpgradeStatus(ctx) }),
 	}), s.outputFlag(&cobra.Command{
 		Use: "finish", Short: "Raise the cluster to the newest feature level; this cannot be undone", Args: cobra.NoArgs,
 		Long: "Raise the cluster to the newest feature level. Every node must be up and run the new release.\n" +
 			"Afterwards, older releases can neither start on a node's data nor connect to the cluster.\n" +
 			"If the command is interrupted, run it again on any node.",
-		RunE: run((*api.Client).FinishUpgrade),
+		RunE: run(func(ctx context.Context, c *api.Client) (member.UpgradeStatus, error) { return c.FinishUpgrade(ctx) }),
 	}))
 	return cmd
 }

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"log/slog"
@@ -85,9 +86,16 @@ func TestCommandTree(t *testing.T) {
 	wantUsageError(t, "hawser dev --nodes many", "must be a whole number")
 }
 
-func serveAdmin(t *testing.T, backend api.Backend) (socket string) {
+// endpointsOf serves the methods that a fake backend has.
+func endpointsOf(backend any) *api.Endpoints {
+	var e api.Endpoints
+	e.Bind(backend)
+	return &e
+}
+
+func serveAdmin(t *testing.T, backend any) (socket string) {
 	socket = filepath.Join(t.TempDir(), "s")
-	s, err := api.Listen(socket, backend, slog.New(slog.DiscardHandler))
+	s, err := api.Listen(socket, endpointsOf(backend), slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -123,7 +131,7 @@ type fixedStatus struct {
 	status api.Status
 }
 
-func (f fixedStatus) Status() api.Status { return f.status }
+func (f fixedStatus) Status(context.Context) (api.Status, error) { return f.status, nil }
 
 func TestHealthExit(t *testing.T) {
 	degraded := sample()

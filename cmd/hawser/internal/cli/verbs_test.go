@@ -22,7 +22,6 @@ import (
 
 // A keeper is the Backend behind the verbs that look after nodes and disks.
 type keeper struct {
-	api.Backend
 	asked string
 	lost  []string
 }
@@ -164,7 +163,7 @@ func (k *keeper) File(_ context.Context, path string, verify bool) (api.File, er
 func TestKeepingVerbs(t *testing.T) {
 	k := &keeper{}
 	socket := filepath.Join(t.TempDir(), "s")
-	s, err := api.Listen(socket, k, slog.New(slog.DiscardHandler))
+	s, err := api.Listen(socket, endpointsOf(k), slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,13 +1,10 @@
 // Command surface lists the names that scripts depend on: commands, flags, settings,
-// admin routes, JSON fields and metrics. `make lint` runs it in the repository's root
-// and checks that every name of the released baseline is still there.
+// admin routes, JSON fields and metrics. `make lint` checks
+// that every name of the released baseline is still there.
 package main
 
 import (
 	"fmt"
-	"log"
-	"os"
-	"path/filepath"
 	"reflect"
 	"regexp"
 	"slices"
@@ -29,11 +26,12 @@ func main() {
 	n.command(cli.Root(""))
 	n.matches("setting", "(?m)^\\| `([a-z0-9_.]+)` \\|", conf.Reference())
 	n.matches("metric", "(?m)^\\| `(hawser_\\w+)", metrics.Docs())
-	if err := n.routes("cmd/hawser/internal/api"); err != nil {
-		log.Fatal(err)
+	for _, r := range api.Routes {
+		n = append(n, "route "+r.Method+" "+r.Path)
+		n.fields("json "+r.Name, r.Type)
 	}
-	for m := range reflect.TypeFor[*api.Client]().Methods() {
-		n.fields("json "+m.Name, m.Type)
+	for pattern := range api.Profiles {
+		n = append(n, "route "+pattern)
 	}
 	slices.Sort(n)
 	fmt.Println(strings.Join(slices.Compact(n), "\n"))
@@ -62,25 +60,6 @@ func (n *names) matches(kind, pattern, text string) {
 	for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
 		*n = append(*n, kind+" "+m[1])
 	}
-}
-
-// routes reads the patterns from the source, because http.ServeMux cannot list them.
-func (n *names) routes(dir string) error {
-	files, err := filepath.Glob(filepath.Join(dir, "*.go"))
-	if err != nil {
-		return err
-	}
-	for _, file := range files {
-		if strings.HasSuffix(file, "_test.go") {
-			continue
-		}
-		text, err := os.ReadFile(file)
-		if err != nil {
-			return err
-		}
-		n.matches("route", `"([A-Z]+ /[^"]*)"`, string(text))
-	}
-	return nil
 }
 
 // fields adds the JSON fields that are reachable from t.

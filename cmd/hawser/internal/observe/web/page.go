@@ -15,18 +15,6 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
 )
 
-// A Source is the read-only part of api.Client that the page uses.
-type Source interface {
-	Status(context.Context) (api.Status, error)
-	Top(context.Context, monitor.TopQuery) (monitor.Top, error)
-	History(ctx context.Context, since time.Time) (monitor.History, error)
-	Events(context.Context, eventlog.Query) (monitor.Events, error)
-	RepairStatus(context.Context) ([]api.VolumeRepair, error)
-	Clients(context.Context) (monitor.Clients, error)
-	Quotas(ctx context.Context, path string) ([]api.Quota, error)
-	Locks(ctx context.Context, path string) (api.LockList, error)
-}
-
 const (
 	pageLifetime   = 4 * time.Second // the script reloads every 5 s
 	mediumInterval = 10 * time.Second
@@ -73,7 +61,7 @@ type view struct {
 	Locks   reading[table[api.Lock]]
 }
 
-func newPage(s Source) *page {
+func newPage(s *api.Endpoints) *page {
 	p := &page{template: template.Must(template.New("page").Funcs(formats).Parse(pageTemplate))}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.history.interval, p.repairs.interval = mediumInterval, mediumInterval

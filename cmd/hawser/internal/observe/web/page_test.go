@@ -27,6 +27,12 @@ type fakeSource struct {
 	locks                  int
 }
 
+func (f *fakeSource) endpoints() *api.Endpoints {
+	var e api.Endpoints
+	e.Bind(f)
+	return &e
+}
+
 func (f *fakeSource) Status(context.Context) (api.Status, error) {
 	f.statusCalls.Add(1)
 	if f.noStatus.Load() {
@@ -102,7 +108,7 @@ func wantPage(t *testing.T, p *page, parts ...string) string {
 
 func TestPageShowsBoundedText(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := newPage(&fakeSource{locks: 5000})
+		p := newPage((&fakeSource{locks: 5000}).endpoints())
 		defer p.close()
 		html := wantPage(t, p, "All is well", `&lt;script&gt;x&lt;/script&gt;\u202e\x1b`, "serves 192.0.2.1/24", "73%", "61%", "42%",
 			"2.5 MB/s", "1.5 ms", "inode 9 in /v", "100 B of 400 B", "hawser locks list")
@@ -123,7 +129,7 @@ func TestPageShowsBoundedText(t *testing.T) {
 func TestBrowsersShareQueries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var f fakeSource
-		p := newPage(&f)
+		p := newPage(f.endpoints())
 		defer p.close()
 		for range 1000 {
 			wantPage(t, p)
@@ -139,7 +145,7 @@ func TestBrowsersShareQueries(t *testing.T) {
 func TestPageMarksOldData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := fakeSource{locks: 1}
-		p := newPage(&f)
+		p := newPage(f.endpoints())
 		defer p.close()
 		wantPage(t, p, "All is well")
 		f.noStatus.Store(true)

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/net/netutil"
 
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/tlsfiles"
 )
@@ -32,7 +33,7 @@ type Server struct {
 }
 
 // Listen serves the page on addr. Without a token, addr must be a loopback address.
-func Listen(addr string, c conf.Web, source Source, log *slog.Logger) (*Server, error) {
+func Listen(addr string, c conf.Web, source *api.Endpoints, log *slog.Logger) (*Server, error) {
 	l, err := listen(addr, c, log)
 	if err != nil {
 		return nil, fmt.Errorf("listen.web %s: %w", addr, err)

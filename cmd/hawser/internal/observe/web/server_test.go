@@ -68,7 +68,7 @@ func TestTokenAndTLS(t *testing.T) {
 	s, err := Listen(addr, conf.Web{
 		TokenFile: writeFile(t, dir, "token", "\ufeff"+token+"\r\n"),
 		TLSCert:   writeFile(t, dir, "cert", string(cert.CertPEM)), TLSKey: writeFile(t, dir, "key", string(cert.KeyPEM)),
-	}, &fakeSource{}, slog.New(slog.NewTextHandler(&logged, nil)))
+	}, new(fakeSource).endpoints(), slog.New(slog.NewTextHandler(&logged, nil)))
 	if err != nil {
 		t.Fatal(err)
 	}

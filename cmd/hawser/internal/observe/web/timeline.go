@@ -6,13 +6,14 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
 )
 
 // A timeline accumulates the nodes' histories. It fetches only new points, and keeps those
 // of a node that has since died.
 type timeline struct {
-	source  Source
+	source  *api.Endpoints
 	since   time.Time
 	missing int // nodes that did not answer last time
 	step    time.Duration

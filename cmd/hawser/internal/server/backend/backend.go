@@ -3,6 +3,7 @@ package backend
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"path"
 	"strings"
@@ -45,11 +46,21 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// Backend implements api.Backend.
+// A Backend handles the calls of api.Endpoints, each in the method of the same name.
 type Backend struct{ cfg Config }
 
 // New returns the backend of a node.
 func New(c Config) *Backend { return &Backend{c} }
+
+// Endpoints returns the handlers of all calls.
+func (b *Backend) Endpoints() (*api.Endpoints, error) {
+	e := &api.Endpoints{Status: func(context.Context) (api.Status, error) { return b.Status(), nil }}
+	e.ServeMonitor(b.cfg.Monitor)
+	if unset := e.Bind(b); len(unset) > 0 {
+		return nil, fmt.Errorf("the backend lacks the methods %v", unset)
+	}
+	return e, nil
+}
 
 // Check implements api.Backend.
 func (b *Backend) Check(ctx context.Context, req api.CheckRequest, report func(api.CheckEvent)) (api.CheckSummary, error) {
@@ -102,7 +113,8 @@ func (b *Backend) Volumes(context.Context) ([]api.Volume, error) {
 }
 
 // CreateVolume implements api.Backend.
-func (b *Backend) CreateVolume(ctx context.Context, name string, class api.Class) (api.Volume, error) {
+func (b *Backend) CreateVolume(ctx context.Context, req api.Volume) (api.Volume, error) {
+	class := api.Class{Consistency: req.Consistency, Copies: req.Copies, MinCopies: api.ExplicitMinCopies(req.MinCopies)}
 	c, err := parseClass(class, cluster.Class{Copies: 3})
 	if err != nil {
 		return api.Volume{}, err
@@ -113,7 +125,7 @@ func (b *Backend) CreateVolume(ctx context.Context, name string, class api.Class
 	if err := b.waitForStripeSupport(ctx, c); err != nil {
 		return api.Volume{}, err
 	}
-	info, err := b.cfg.Member.CreateVolume(ctx, name, c)
+	info, err := b.cfg.Member.CreateVolume(ctx, req.Name, c)
 	if err != nil {
 		return api.Volume{}, err
 	}

@@ -18,8 +18,6 @@ import (
 	"github.com/hawserfs/hawser/vfs/tier"
 )
 
-var _ api.Backups = (*Backend)(nil)
-
 const (
 	maxBackupLocation = 800 // bytes; an S3 key has at most 1024
 	maxBackupList     = 10000
@@ -160,7 +158,7 @@ func (b *Backend) RestoreBackup(ctx context.Context, req api.BackupRequest) (job
 	v, err := b.backupVolume(ctx, req.Volume)
 	if errors.Is(err, cluster.ENOENT) {
 		name, _ := splitVolume(req.Volume)
-		if _, err = b.CreateVolume(ctx, name, api.Class{}); err == nil {
+		if _, err = b.CreateVolume(ctx, api.Volume{Name: name}); err == nil {
 			v, err = b.backupVolume(ctx, name)
 		}
 	}

@@ -13,8 +13,6 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
-var _ api.Directories = (*Backend)(nil)
-
 const maxClassRoots = 20_000
 
 // Directory implements api.Directories.

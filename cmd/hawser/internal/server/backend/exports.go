@@ -16,8 +16,6 @@ import (
 	"github.com/hawserfs/hawser/internal/problem"
 )
 
-var _ api.Exporting = (*Backend)(nil)
-
 // exportLookupTimeout bounds the path and name lookups of a report.
 const exportLookupTimeout = 20 * time.Second
 

@@ -12,8 +12,6 @@ import (
 	"github.com/hawserfs/hawser/internal/bytename"
 )
 
-var _ api.Importing = (*Backend)(nil)
-
 // BeginImport implements api.Importing.
 func (b *Backend) BeginImport(ctx context.Context, req api.ImportRequest) (api.Dataset, error) {
 	name := path.Clean("/" + req.Exact())

@@ -18,8 +18,6 @@ import (
 	"github.com/hawserfs/hawser/vfs/tier"
 )
 
-var _ api.Lifecycles = (*Backend)(nil)
-
 // LifecycleRules implements api.Lifecycles.
 func (b *Backend) LifecycleRules(ctx context.Context, name string) ([]api.LifecycleStatus, error) {
 	if _, err := b.cfg.Member.RegistryAt(ctx); err != nil {

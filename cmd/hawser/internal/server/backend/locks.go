@@ -19,8 +19,6 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-var _ api.Locking = (*Backend)(nil)
-
 const maxListedLocks = 20_000
 
 // Locks implements api.Locking.

@@ -6,18 +6,12 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/pathfind"
 	"github.com/hawserfs/hawser/internal/bytename"
 	"github.com/hawserfs/hawser/internal/optrace"
 	"github.com/hawserfs/hawser/nfsd/state"
 )
-
-var _ api.Monitoring = (*Backend)(nil)
-
-// Monitor implements api.Monitoring.
-func (b *Backend) Monitor() *monitor.Monitor { return b.cfg.Monitor }
 
 // NewCatalog returns a catalog that reads m's local replicas. It is empty until m has joined.
 func NewCatalog(m *member.Node) monitor.Catalog { return catalog{m, pathfind.NewFinder()} }

@@ -16,8 +16,6 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
-var _ api.Quotas = (*Backend)(nil)
-
 var quotaKinds = map[api.QuotaKind]volume.QuotaKind{
 	"": volume.QuotaTree, api.QuotaTree: volume.QuotaTree, api.QuotaEachChild: volume.QuotaEachChild,
 	api.QuotaUser: volume.QuotaUser, api.QuotaGroup: volume.QuotaGroup,

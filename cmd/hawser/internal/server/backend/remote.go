@@ -20,8 +20,6 @@ import (
 	"github.com/hawserfs/hawser/vfs/tier"
 )
 
-var _ api.Remotes = (*Backend)(nil)
-
 // remoteTestTimeout bounds the listing that precedes a change of a remote.
 const remoteTestTimeout = 20 * time.Second
 

@@ -13,8 +13,6 @@ import (
 	"github.com/hawserfs/hawser/internal/bytename"
 )
 
-var _ api.Sealing = (*Backend)(nil)
-
 // Dataset implements api.Sealing.
 func (b *Backend) Dataset(ctx context.Context, name string) (api.Dataset, error) {
 	v, a, err := b.Lookup(ctx, name)

@@ -7,8 +7,6 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
-var _ api.Securing = (*Backend)(nil)
-
 // Secure implements api.Securing.
 func (b *Backend) Secure(ctx context.Context) ([]member.CertStatus, error) {
 	if err := b.cfg.Member.Security().Convert(ctx); err != nil {

@@ -15,8 +15,6 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
-var _ api.Snapshots = (*Backend)(nil)
-
 // splitVolume splits a path into its volume's name and the path within the volume.
 func splitVolume(name string) (vol, rest string) {
 	vol, rest, _ = strings.Cut(path.Clean("/" + name)[1:], "/")

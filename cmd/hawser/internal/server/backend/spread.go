@@ -14,8 +14,6 @@ import (
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
-var _ api.Spreading = (*Backend)(nil)
-
 // moveTimeout limits a handoff, and the wait for addresses to be served.
 const moveTimeout = 30 * time.Second
 

@@ -171,8 +171,12 @@ func (n *Node) listenAdmin() (err error) {
 		return nil
 	}
 	c, log := &n.conf, n.log
-	relay := api.WithRelay(n.member.Metadata(), n.peer, n.backend, log)
-	if n.admin, err = api.Listen(c.Listen.Admin, n.backend, log, relay, api.WithAudit(audit.New(c.Node.Data, log).WithEvents(log))); err != nil {
+	endpoints, err := n.backend.Endpoints()
+	if err != nil {
+		return err
+	}
+	relay := api.WithRelay(n.member.Metadata(), n.peer, endpoints, log)
+	if n.admin, err = api.Listen(c.Listen.Admin, endpoints, log, relay, api.WithAudit(audit.New(c.Node.Data, log).WithEvents(log))); err != nil {
 		return err
 	}
 	n.admin.ServePeers(n.peer)

@@ -12,7 +12,7 @@ func (n *Node) listenWeb() (err error) {
 	if c.Listen.Web == "" {
 		return nil
 	}
-	if n.web, err = web.Listen(c.Listen.Web, c.Web, api.Dial(c.Listen.Admin), n.log); err == nil {
+	if n.web, err = web.Listen(c.Listen.Web, c.Web, &api.Dial(c.Listen.Admin).Endpoints, n.log); err == nil {
 		n.log.Info("serving the web page", "url", c.WebURL())
 	}
 	return err

@@ -1,11 +1,6 @@
-// Package api is a node's administration: HTTP and JSON on a Unix socket,
-// open to those who may open the socket. The verbs of the hawser program are
-// its clients.
 package api
 
 import (
-	"context"
-
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/check"
@@ -86,29 +81,3 @@ type CheckEvent = check.Event
 
 // A CheckSummary is the result of a check.
 type CheckSummary = check.Summary
-
-// A Backend is the node that is administered. Errors are sentences for the
-// person who asked.
-type Backend interface {
-	Status() Status
-	Init(ctx context.Context, req InitRequest) error
-	Join(ctx context.Context, req JoinRequest) error
-	Volumes(ctx context.Context) ([]Volume, error)
-	CreateVolume(ctx context.Context, name string, class Class) (Volume, error)
-	Class(ctx context.Context, path string) (Class, error)
-	SetClass(ctx context.Context, class Class) (Class, error)
-	// Addresses returns the floating addresses.
-	Addresses(ctx context.Context) ([]member.IdentityStatus, error)
-	AddAddress(ctx context.Context, req AddressRequest) error
-	MoveAddress(ctx context.Context, req AddressRequest) error
-	RemoveAddress(ctx context.Context, req AddressRequest) error
-	Drain(ctx context.Context, req DrainRequest) error
-	// Check calls report for each problem and now and then for progress.
-	Check(ctx context.Context, req CheckRequest, report func(CheckEvent)) (CheckSummary, error)
-	Caching
-	Scrubbing
-	Repairing
-	Converting
-	Deleting
-	Upgrading
-}

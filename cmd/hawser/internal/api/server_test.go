@@ -23,12 +23,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// A fake is a Backend that records what it was asked.
+// A fake is a backend that records what it was asked.
 type fake struct {
-	Caching
-	Repairing
-	Converting
-	Upgrading
 	asked string
 	err   error // of every call
 	check func(ctx context.Context, report func(CheckEvent)) (CheckSummary, error)
@@ -48,8 +44,8 @@ func (f *fake) call(ctx context.Context, format string, args ...any) error {
 	return f.err
 }
 
-func (f *fake) Status() Status {
-	return Status{Version: "v1", Serving: []string{"127.0.0.1:2049"}, Cluster: member.Status{Self: "n1", Problems: []string{}}}
+func (f *fake) Status(context.Context) (Status, error) {
+	return Status{Version: "v1", Serving: []string{"127.0.0.1:2049"}, Cluster: member.Status{Self: "n1", Problems: []string{}}}, nil
 }
 func (f *fake) Init(ctx context.Context, r InitRequest) error { return f.call(ctx, "init %+v", r) }
 func (f *fake) Join(ctx context.Context, r JoinRequest) error { return f.call(ctx, "join %+v", r) }
@@ -57,8 +53,8 @@ func (f *fake) Volumes(ctx context.Context) ([]Volume, error) {
 	return []Volume{{Name: "main", ID: 1}}, f.call(ctx, "volumes")
 }
 
-func (f *fake) CreateVolume(ctx context.Context, name string, c Class) (Volume, error) {
-	return Volume{Name: name, ID: 2, Copies: c.Copies}, f.call(ctx, "create %s %+v", name, c)
+func (f *fake) CreateVolume(ctx context.Context, v Volume) (Volume, error) {
+	return Volume{Name: v.Name, ID: 2, Copies: v.Copies}, f.call(ctx, "create %s %d", v.Name, v.Copies)
 }
 
 func (f *fake) DeleteVolume(ctx context.Context, r VolumeRequest) (Volume, error) {
@@ -109,10 +105,12 @@ func (f *fake) Check(ctx context.Context, req CheckRequest, report func(CheckEve
 }
 
 // serve starts a server of b and returns a client of it.
-func serve(t *testing.T, b Backend) (*Client, *Server) {
+func serve(t *testing.T, b *fake) (*Client, *Server) {
 	t.Helper()
+	var e Endpoints
+	e.Bind(b)
 	path := filepath.Join(t.TempDir(), "s")
-	s, err := Listen(path, b, slog.New(slog.DiscardHandler))
+	s, err := Listen(path, &e, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -134,7 +132,7 @@ func TestCalls(t *testing.T) {
 		}, "<nil>"},
 		{"join {Address:a:1 Token:}", func() (any, error) { return nil, c.Join(ctx, JoinRequest{Address: "a:1"}) }, "<nil>"},
 		{"volumes", func() (any, error) { return c.Volumes(ctx) }, "[{Name:main ID:1 Consistency: Copies:0 MinCopies:0 Files:0 Bytes:0 State: Until:<nil>}]"},
-		{"create v {Path: Consistency: Copies:2 Code: Disk: Unit: MinCopies:<nil> ReadAhead: Convert:false Conversion:0 Tier:{Remote: RemoteAfter:}}", func() (any, error) { return c.CreateVolume(ctx, Volume{Name: "v", Copies: 2}) }, "{Name:v ID:2 Consistency: Copies:2 MinCopies:0 Files:0 Bytes:0 State: Until:<nil>}"},
+		{"create v 2", func() (any, error) { return c.CreateVolume(ctx, Volume{Name: "v", Copies: 2}) }, "{Name:v ID:2 Consistency: Copies:2 MinCopies:0 Files:0 Bytes:0 State: Until:<nil>}"},
 		{
 			"delete {Volume:v Now:true As:}", func() (any, error) { return c.DeleteVolume(ctx, VolumeRequest{Volume: "v", Now: true}) },
 			"{Name:v ID:0 Consistency: Copies:0 MinCopies:0 Files:0 Bytes:0 State:deleted Until:<nil>}",
@@ -181,7 +179,7 @@ func TestCalls(t *testing.T) {
 func TestErrors(t *testing.T) {
 	f := &fake{err: fmt.Errorf("volume %q: %w", "x", cluster.EEXIST)}
 	c, _ := serve(t, f)
-	if _, err := c.CreateVolume(t.Context(), Volume{Name: "x"}); err == nil || err.Error() != `volume "x": file exists` {
+	if _, err := c.CreateVolume(t.Context(), Volume{Name: "x"}); !errors.Is(err, cluster.EEXIST) || err.Error() != `volume "x": file exists` {
 		t.Errorf("got %v: want the backend's sentence", err)
 	}
 	raw := c.http
@@ -340,14 +338,14 @@ func TestListen(t *testing.T) {
 	}
 	ln.SetUnlinkOnClose(false)
 	_ = ln.Close()
-	s, err := Listen(path, &fake{}, log)
+	s, err := Listen(path, &Endpoints{}, log)
 	if err != nil {
 		t.Fatalf("a stale socket: %v", err)
 	}
 	if st, err := os.Stat(path); err != nil || st.Mode().Perm() != 0o600 {
 		t.Errorf("the socket's mode is %v, %v: want 0600", st.Mode(), err)
 	}
-	if _, err := Listen(path, &fake{}, log); err == nil || !strings.Contains(err.Error(), "another hawser server") {
+	if _, err := Listen(path, &Endpoints{}, log); err == nil || !strings.Contains(err.Error(), "another hawser server") {
 		t.Errorf("a socket in use: %v", err)
 	}
 	if err := s.Close(); err != nil {
@@ -358,7 +356,7 @@ func TestListen(t *testing.T) {
 	if err := os.WriteFile(file, []byte("x"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Listen(file, &fake{}, log); err == nil || !strings.Contains(err.Error(), "listen.admin") {
+	if _, err := Listen(file, &Endpoints{}, log); err == nil || !strings.Contains(err.Error(), "listen.admin") {
 		t.Errorf("a file in the socket's place: %v", err)
 	}
 	if _, err := os.Stat(file); err != nil {

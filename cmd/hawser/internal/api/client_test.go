@@ -13,10 +13,10 @@ func TestInitWaitsForStartup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		results := []error{syscall.ENOENT, syscall.ECONNREFUSED, syscall.EACCES, syscall.ENOENT}
 		dials := 0
-		c := &Client{http: &http.Client{Transport: &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) {
+		c := newClient("", &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) {
 			dials++
 			return nil, &net.OpError{Op: "dial", Err: results[min(dials, len(results))-1]}
-		}}}}
+		}})
 		if err := c.Init(t.Context(), InitRequest{}); dials != 3 {
 			t.Errorf("got %d attempts (%v), want 3", dials, err)
 		}

@@ -1,0 +1,156 @@
+package api
+
+import (
+	"context"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/eventlog"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
+)
+
+// Endpoints has one function for each call. In a Client the functions send requests, and
+// in a Server they handle them. Their errors are sentences for the person who asked.
+//
+// A function takes a context, then either one request that travels as the JSON body, or
+// the query parameters. If its last parameter is a function, the response is a stream of
+// JSON lines, and that function receives the events. The tag describes the rest:
+//
+//	route     The method and the path, followed by any of these options:
+//	            local     concerns this node or group 0, so it is never relayed
+//	            readonly  is not recorded in the audit log, although it is not a GET
+//	            startup   makes the client wait for a server that is still starting
+//	query     The names of the parameters, in order. NAME=Field is a field of the last one.
+//	defaults  The values of query parameters that a request omits.
+//	events    The key under which a stream's events are sent, if they are not sent bare.
+type Endpoints struct {
+	// The cluster.
+	Status            func(context.Context) (Status, error)               `route:"GET /v1/status"`
+	Init              func(context.Context, InitRequest) error            `route:"POST /v1/cluster/init local startup"`
+	Join              func(context.Context, JoinRequest) error            `route:"POST /v1/cluster/join local startup"`
+	Secure            func(context.Context) ([]member.CertStatus, error)  `route:"POST /v1/cluster/secure local"`
+	Token             func(context.Context, TokenRequest) (Token, error)  `route:"POST /v1/cluster/token local"`
+	Certificates      func(context.Context) ([]member.CertStatus, error)  `route:"GET /v1/certs local"`
+	RenewCertificates func(context.Context) ([]member.CertStatus, error)  `route:"POST /v1/certs/renew local"`
+	UpgradeStatus     func(context.Context) (member.UpgradeStatus, error) `route:"GET /v1/upgrade local"`
+	FinishUpgrade     func(context.Context) (member.UpgradeStatus, error) `route:"POST /v1/upgrade/finish local"`
+
+	// Nodes and disks. Consequences lists what would stop working, or what a forced removal lost.
+	SafeToStop   func(ctx context.Context, node string) (Consequences, error)   `route:"GET /v1/nodes/safe-to-stop" query:"node"`
+	DrainNode    func(context.Context, NodeRequest) error                       `route:"POST /v1/nodes/drain"`
+	RemoveNode   func(context.Context, NodeRequest) (Consequences, error)       `route:"POST /v1/nodes/remove"`
+	AddDisk      func(context.Context, FolderRequest) (Disk, error)             `route:"POST /v1/disks/add local"`
+	DiskNeeded   func(context.Context, DiskRequest) (Consequences, error)       `route:"POST /v1/disks/needed readonly"`
+	DrainDisk    func(context.Context, DiskRequest) error                       `route:"POST /v1/disks/drain"`
+	RemoveDisk   func(context.Context, DiskRequest) (Consequences, error)       `route:"POST /v1/disks/remove"`
+	Rebalance    func(context.Context, RebalanceRequest) ([]VolumeMoves, error) `route:"POST /v1/rebalance"`
+	RepairStatus func(context.Context) ([]VolumeRepair, error)                  `route:"GET /v1/repair"`
+
+	// Floating addresses. SpreadAddresses returns when the new nodes serve the moved addresses.
+	Addresses       func(context.Context) ([]member.IdentityStatus, error) `route:"GET /v1/addresses local"`
+	AddAddress      func(context.Context, AddressRequest) error            `route:"POST /v1/addresses local"`
+	MoveAddress     func(context.Context, AddressRequest) error            `route:"POST /v1/addresses/move local"`
+	RemoveAddress   func(context.Context, AddressRequest) error            `route:"POST /v1/addresses/remove local"`
+	Drain           func(context.Context, DrainRequest) error              `route:"POST /v1/addresses/drain local"`
+	SpreadAddresses func(context.Context, SpreadRequest) (Spread, error)   `route:"POST /v1/addresses/rebalance local"`
+
+	// Volumes.
+	Volumes        func(context.Context) ([]Volume, error)              `route:"GET /v1/volumes"`
+	CreateVolume   func(context.Context, Volume) (Volume, error)        `route:"POST /v1/volumes"`
+	DeleteVolume   func(context.Context, VolumeRequest) (Volume, error) `route:"POST /v1/volumes/delete"`
+	UndeleteVolume func(context.Context, VolumeRequest) (Volume, error) `route:"POST /v1/volumes/undelete"`
+
+	// Directories. Directory returns nil if nothing is at the path, and ENOTDIR for another
+	// type of file. CreateDirectory leaves an existing directory unchanged.
+	Directory       func(ctx context.Context, path string) (*Directory, error) `route:"GET /v1/directory" query:"path"`
+	CreateDirectory func(context.Context, DirectoryRequest) error              `route:"POST /v1/directory"`
+
+	// Classes. ClassRoots reads every inode to list the directories whose class differs from
+	// their parent's. CheckClass validates a class and ignores its path.
+	Class            func(ctx context.Context, path string) (Class, error)        `route:"GET /v1/class" query:"path"`
+	SetClass         func(context.Context, Class) (Class, error)                  `route:"PUT /v1/class"`
+	ClassRoots       func(ctx context.Context, volume string) ([]FilePath, error) `route:"GET /v1/class/roots" query:"volume"`
+	CheckClass       func(context.Context, Class) (ClassCheck, error)             `route:"POST /v1/class/check readonly"`
+	Conversions      func(context.Context) ([]Conversion, error)                  `route:"GET /v1/conversions"`
+	CancelConversion func(context.Context, ConversionRequest) error               `route:"POST /v1/conversions/cancel"`
+
+	// Verification. The streams report each problem, and now and then their progress.
+	Check       func(context.Context, CheckRequest, func(CheckEvent)) (CheckSummary, error) `route:"POST /v1/check readonly"`
+	Scrub       func(context.Context, ScrubRequest, func(ScrubEvent)) (ScrubSummary, error) `route:"POST /v1/scrub"`
+	ScrubStatus func(context.Context) ([]NodeScrubs, error)                                 `route:"GET /v1/scrub"`
+	File        func(ctx context.Context, path string, verify bool) (File, error)           `route:"GET /v1/file" query:"path verify"`
+
+	// Exports. ChangeExports returns when no node serves by the previous exports.
+	// CheckExport returns one decision for each address of the client.
+	Exports       func(context.Context) ([]Export, error)                                  `route:"GET /v1/exports"`
+	ChangeExports func(context.Context, ExportRequest) (ExportChange, error)               `route:"POST /v1/exports"`
+	CheckExport   func(ctx context.Context, client, path string) ([]ExportDecision, error) `route:"GET /v1/exports/check" query:"client path"`
+
+	// Locks. The path is a file, a volume, or empty for all volumes.
+	Locks      func(ctx context.Context, path string) (LockList, error)     `route:"GET /v1/locks" query:"path"`
+	BreakLocks func(ctx context.Context, client string) (LockHolder, error) `route:"POST /v1/locks/break" query:"client"`
+
+	// Quotas. SetQuota does not wait for existing files to be counted. Quota and RemoveQuota
+	// fail with ENOENT if there is no such quota. Quotas lists those at and below a path.
+	Quota       func(context.Context, QuotaRequest) (Quota, error)        `route:"GET /v1/quota" query:"path=Path kind=Kind id=ID"`
+	SetQuota    func(context.Context, QuotaRequest) (Quota, error)        `route:"PUT /v1/quota"`
+	RemoveQuota func(context.Context, QuotaRequest) error                 `route:"POST /v1/quota/remove"`
+	Quotas      func(ctx context.Context, path string) ([]Quota, error)   `route:"GET /v1/quotas" query:"path"`
+	DiskUsage   func(ctx context.Context, path string) (DiskUsage, error) `route:"GET /v1/usage" query:"path"`
+
+	// Snapshots. An empty volume means all volumes, and an empty "to" means the live files.
+	// BeginRestore and DeleteSnapshot continue in the background.
+	Snapshots         func(ctx context.Context, volume string) ([]VolumeSnapshots, error)    `route:"GET /v1/snapshots" query:"volume"`
+	DiffSnapshots     func(ctx context.Context, path, from, to string) (SnapshotDiff, error) `route:"GET /v1/snapshots/diff" query:"path from to"`
+	CreateSnapshot    func(context.Context, SnapshotRequest) (Snapshot, error)               `route:"POST /v1/snapshots"`
+	DeleteSnapshot    func(context.Context, SnapshotRequest) (Snapshot, error)               `route:"POST /v1/snapshots/delete"`
+	ScheduleSnapshots func(context.Context, ScheduleRequest) (SnapshotSchedule, error)       `route:"PUT /v1/snapshots/schedule"`
+	BeginRestore      func(context.Context, RestoreRequest) (Restore, error)                 `route:"POST /v1/snapshots/restore"`
+	CancelRestore     func(context.Context, RestoreRef) (Restore, error)                     `route:"POST /v1/snapshots/restore/cancel"`
+
+	// Datasets. Seal, Unseal and BeginImport only start the work, and Dataset reports its progress.
+	Dataset      func(ctx context.Context, path string) (Dataset, error) `route:"GET /v1/dataset" query:"path"`
+	Seal         func(ctx context.Context, path string) (Dataset, error) `route:"POST /v1/dataset/seal" query:"path"`
+	Unseal       func(ctx context.Context, path string) (Dataset, error) `route:"POST /v1/dataset/unseal" query:"path"`
+	BeginImport  func(context.Context, ImportRequest) (Dataset, error)   `route:"POST /v1/dataset/import"`
+	CancelImport func(context.Context, FilePath) (Dataset, error)        `route:"POST /v1/dataset/cancel"`
+
+	// Caches. Warm returns each node's result, and never reports progress concurrently.
+	Caches func(context.Context) ([]NodeCache, error)                                 `route:"GET /v1/cache"`
+	Warm   func(context.Context, WarmRequest, func(WarmResult)) ([]WarmResult, error) `route:"POST /v1/cache/warm" events:"progress"`
+
+	// Remotes.
+	Remotes      func(context.Context) ([]Remote, error)                        `route:"GET /v1/remotes"`
+	AddRemote    func(context.Context, RemoteRequest) (Remote, error)           `route:"POST /v1/remotes"`
+	SetRemote    func(context.Context, RemoteRequest) (Remote, error)           `route:"POST /v1/remotes/set"`
+	RemoveRemote func(context.Context, RemoteRequest) (Remote, error)           `route:"POST /v1/remotes/remove"`
+	CheckRemote  func(context.Context, RemoteCheckRequest) (RemoteCheck, error) `route:"POST /v1/remotes/check local"`
+
+	// Lifecycle rules. An empty path lists the rules of all directories.
+	LifecycleRules       func(ctx context.Context, path string) ([]LifecycleStatus, error) `route:"GET /v1/lifecycle" query:"path"`
+	SetLifecycleRule     func(context.Context, LifecycleRule) (LifecycleRule, error)       `route:"POST /v1/lifecycle"`
+	RemoveLifecycleRule  func(context.Context, LifecycleRule) (LifecycleRule, error)       `route:"POST /v1/lifecycle/remove"`
+	PreviewLifecycleRule func(context.Context, LifecycleRule) (LifecyclePreview, error)    `route:"POST /v1/lifecycle/preview readonly"`
+
+	// Backups. A location is s3://BUCKET/PREFIX, REMOTE:PREFIX or an absolute directory, and
+	// BackupLocation returns the name that its jobs have. ExpiredBackups returns the numbers
+	// that PruneBackups would delete. A call that returns a job only starts it.
+	BackupJobs     func(ctx context.Context, volume string) ([]BackupJob, error)                       `route:"GET /v1/backups/jobs" query:"volume"`
+	BackupLocation func(ctx context.Context, location string) (string, error)                          `route:"GET /v1/backups/location" query:"location"`
+	ListBackups    func(ctx context.Context, location string, limit int) (BackupList, error)           `route:"GET /v1/backups" query:"location limit"`
+	ExpiredBackups func(ctx context.Context, location string, keep backup.Retention) ([]uint64, error) `route:"GET /v1/backups/expired" query:"location keep=Keep keep_within_ns=Within"`
+	CreateBackup   func(context.Context, CreateBackupRequest) (BackupJob, error)                       `route:"POST /v1/backups"`
+	RestoreBackup  func(context.Context, BackupRequest) (BackupJob, error)                             `route:"POST /v1/backups/restore"`
+	VerifyBackups  func(context.Context, BackupRequest) (BackupJob, error)                             `route:"POST /v1/backups/verify"`
+	PruneBackups   func(context.Context, BackupRequest) (BackupJob, error)                             `route:"POST /v1/backups/prune"`
+	PromoteVolume  func(context.Context, PromoteRequest) (BackupJob, error)                            `route:"POST /v1/backups/promote"`
+	CancelBackup   func(context.Context, CancelBackupRequest) ([]BackupJob, error)                     `route:"POST /v1/backups/cancel"`
+
+	// Monitoring. History covers at most an hour.
+	Top     func(context.Context, monitor.TopQuery) (monitor.Top, error)        `route:"GET /v1/top" query:"sort=Sort limit=Limit" defaults:"sort=load&limit=10"`
+	Clients func(context.Context) (monitor.Clients, error)                      `route:"GET /v1/clients local"`
+	History func(ctx context.Context, since time.Time) (monitor.History, error) `route:"GET /v1/history local" query:"since"`
+	Events  func(context.Context, eventlog.Query) (monitor.Events, error)       `route:"GET /v1/events local" query:"since=Since kind=Kinds after=After limit=Limit" defaults:"limit=100"`
+	Hosts   func(context.Context) ([]monitor.Host, error)                       `route:"GET /v1/hosts local"`
+}

@@ -129,6 +129,7 @@ func (g *Group) start() error {
 	}
 	logger := newHCLog(cfg.Logger)
 	g.layer = newStreamLayer(cfg)
+	g.layer.mute.blocked = &g.log.retry
 	g.trans = newTransport(raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Logger: logger, Stream: g.layer, MaxPool: maxPool, Timeout: transportTimeout, MsgpackUseNewTimeFormat: true,
 	}), g.log, g.votes, cfg.HeartbeatTimeout, cfg.CommitTimeout)

@@ -44,6 +44,15 @@ func checkSeal(l *raft.Log) error {
 	return nil
 }
 
+func checkSeals(logs []*raft.Log) error {
+	for _, l := range logs {
+		if err := checkSeal(l); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // A diskLog stores entries, term and vote; see package disklog.
 type diskLog interface {
 	raft.LogStore
@@ -143,11 +152,11 @@ func newLogStore(disk diskLog) (*logStore, error) {
 // replicate those.
 func (s *logStore) IsMonotonic() bool { return true }
 
-// GetLog reads an entry. A corrupt one that the state machine has made durable
+// GetLog reads an entry. An unreadable one that the state machine has made durable
 // counts as compacted, so that Raft sends a snapshot in its place.
 func (s *logStore) GetLog(index uint64, l *raft.Log) error {
 	err := s.read(index, l)
-	if errors.Is(err, errLogCorrupt) && index <= s.durable.Load() {
+	if err != nil && index <= s.durable.Load() {
 		return raft.ErrLogNotFound
 	}
 	return err
@@ -179,10 +188,8 @@ func (s *logStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{
 
 // StoreLogs appends entries.
 func (s *logStore) StoreLogs(logs []*raft.Log) error {
-	for _, l := range logs {
-		if err := checkSeal(l); err != nil {
-			return err
-		}
+	if err := checkSeals(logs); err != nil {
+		return err
 	}
 	if len(logs) == 0 {
 		return nil
@@ -212,23 +219,25 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-// append writes entries, and makes up for the failures that Raft does not handle.
+// append writes entries, and makes up for the failures that Raft does not handle
+// (see retry.go).
 func (s *logStore) append(logs []*raft.Log) error {
 	if s.retry.stopped.Load() {
 		return errTailClosed
 	}
-	if s.replacing.Swap(false) {
-		// After an error Raft would still count the removed entries, and reject every
-		// later request for lack of them.
-		return s.retry.do(func() error { return s.diskLog.StoreLogs(logs) })
-	}
-	if logs[0].Index == s.durable.Load()+1 {
-		// Raft ignores a failure to remove the log after installing a snapshot.
-		if err := s.dropObsolete(); err != nil {
-			return err
+	write := func() error {
+		if logs[0].Index == s.durable.Load()+1 {
+			// Raft ignores a failure to remove the log after installing a snapshot.
+			if err := s.dropObsolete(); err != nil {
+				return err
+			}
 		}
+		return s.diskLog.StoreLogs(logs)
 	}
-	return s.diskLog.StoreLogs(logs)
+	if s.replacing.Swap(false) || isMembershipChange(logs) {
+		return s.retry.do(write)
+	}
+	return write()
 }
 
 // dropObsolete removes a log that ends before the durable index.

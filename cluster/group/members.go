@@ -103,9 +103,17 @@ func (g *Group) change(ctx context.Context, request func(time.Duration) raft.Ind
 	}
 	g.proposals.Add(1)
 	g.mu.Unlock()
-	timeout := changeTimeout(ctx)
-	return await(ctx, &g.proposals, func() error {
+	timeout, failing, done := changeTimeout(ctx), g.log.tail.failing(), make(chan error, 1)
+	go func() {
 		defer g.proposals.Done()
-		return raftError(g.outcome(request(timeout)))
-	})
+		done <- raftError(g.outcome(request(timeout)))
+	}()
+	select {
+	case err := <-done:
+		return err
+	case <-failing: // the other members may still commit the change
+		return cluster.EAGAIN.Errorf("the leader cannot write its log")
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }

@@ -133,7 +133,8 @@ func TestRedundantSnapshotIsAcknowledged(t *testing.T) {
 		if current, former := send(term), send(term-1); !current || former {
 			t.Fatalf("acknowledged to the leader: %v; to a former leader: %v", current, former)
 		}
-		c.proposeAndCompact(leader)
+		c.propose(leader, "b=1")
+		c.propose(leader, "c=1")
 		c.settle()
 		noError(t, f.group.Snapshot())
 	}

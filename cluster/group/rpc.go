@@ -100,7 +100,8 @@ func (t *transport) forward() {
 }
 
 // prepareAppend runs before Raft sees an append. It makes the tail of the log durable,
-// because Raft acknowledges the entries that it already has without storing them.
+// because Raft acknowledges the entries that it already has without storing them. It
+// verifies checksums, because Raft removes conflicting entries before it stores new ones.
 func (t *transport) prepareAppend(req *raft.AppendEntriesRequest) error {
 	if len(req.Entries) > 0 && t.tail.pending() && on(ruleSettle) {
 		if err := t.tail.settle(nil); err != nil {
@@ -108,7 +109,7 @@ func (t *transport) prepareAppend(req *raft.AppendEntriesRequest) error {
 		}
 	}
 	t.log.skipCompacted(req)
-	return nil
+	return checkSeals(req.Entries)
 }
 
 // reject answers a request with an error.

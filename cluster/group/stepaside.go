@@ -18,12 +18,15 @@ import (
 
 var errSteppedAside = errors.New("this node is sick and sends no Raft requests")
 
-// A mute holds the time from which a member sends no requests; nil if it may send.
-type mute struct{ from atomic.Pointer[time.Time] }
+// A mute says whether a member may send requests.
+type mute struct {
+	from    atomic.Pointer[time.Time] // when it steps aside; nil if it does not
+	blocked *retrier                  // it also sends none while this blocks Raft
+}
 
 func (m *mute) active() bool {
 	from := m.from.Load()
-	return from != nil && !time.Now().Before(*from)
+	return m.blocked.waiting.Load() > 0 || from != nil && !time.Now().Before(*from)
 }
 
 // Write fails on outgoing connections while the member has stepped aside.

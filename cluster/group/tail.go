@@ -33,8 +33,9 @@ import (
 //   - To the library's own rules about changes of members. One change must be
 //     committed before the next is begun, or two majorities could exist that
 //     share no member. So only commands stay in memory: a configuration is on
-//     this member's disk, with all before it, when StoreLogs returns. So are the
-//     no-op that begins a term and barriers, on which reads rest.
+//     this member's disk, with all before it, when StoreLogs returns (for a disk
+//     that fails, see storeConfiguration). So are the no-op that begins a term
+//     and barriers, on which reads rest.
 //   - A leadership transfer, TimeoutNow and InstallSnapshot do not use it: the
 //     first two compare logs, the last sends the state machine's own state.
 //
@@ -145,6 +146,9 @@ func (t *tailLog) StoreLog(l *raft.Log) error { return t.StoreLogs([]*raft.Log{l
 // disk.
 func (t *tailLog) StoreLogs(logs []*raft.Log) error {
 	leading := t.leading()
+	if leading && isMembershipChange(logs) && on(ruleWait) {
+		return t.storeConfiguration(logs[0])
+	}
 	if leading && on(ruleStop) {
 		if err := t.failure(); err != nil {
 			return fmt.Errorf("earlier entries could not be written: %w", err)
@@ -165,6 +169,12 @@ func (t *tailLog) StoreLogs(logs []*raft.Log) error {
 	case t.err != nil && on(ruleStop):
 		return fmt.Errorf("earlier entries could not be written: %w", t.err)
 	}
+	t.extend(logs...)
+	return nil
+}
+
+// extend adds entries to the tail and wakes its writer. The caller holds mu.
+func (t *tailLog) extend(logs ...*raft.Log) {
 	if len(t.entries) == 0 {
 		t.drained = make(chan struct{})
 	}
@@ -176,6 +186,29 @@ func (t *tailLog) StoreLogs(logs []*raft.Log) error {
 	case t.wake <- struct{}{}:
 	default:
 	}
+}
+
+// isMembershipChange reports whether logs may be a leader's append of a configuration.
+// The entry at index 1 comes from Bootstrap.
+func isMembershipChange(logs []*raft.Log) bool {
+	return len(logs) == 1 && logs[0].Type == raft.LogConfiguration && logs[0].Index > 1
+}
+
+// storeConfiguration appends a leader's configuration. The library adopts it even after
+// an error, so if the disk fails, the entry joins the tail, and the leader steps down as
+// for any tail that cannot be written. The tail holds at most one configuration: its
+// quorums overlap those of the one on disk, which a second one's might not.
+func (t *tailLog) storeConfiguration(l *raft.Log) error {
+	t.disk <- struct{}{}
+	defer func() { <-t.disk }()
+	err := t.settleLocked([]*raft.Log{l})
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if err == nil || t.closed || !commandsOnly(t.entries) {
+		return err
+	}
+	t.extend(l)
+	t.failed(err)
 	return nil
 }
 

@@ -10,9 +10,12 @@ import (
 	"github.com/hawserfs/hawser/cluster/group/internal/disklog"
 )
 
-// termKey is where hashicorp/raft stores the current term. Its other keys hold
-// the vote.
-const termKey = "CurrentTerm"
+// The keys under which hashicorp/raft stores the current term and the last vote.
+const (
+	termKey      = "CurrentTerm"
+	voteTermKey  = "LastVoteTerm"
+	candidateKey = "LastVoteCand"
+)
 
 var (
 	errCatchingUp = errors.New("the member lost log entries and takes no part in elections until it has caught up")
@@ -29,6 +32,8 @@ type voteStore struct {
 
 	mu   sync.Mutex    // held while the term is written
 	term atomic.Uint64 // durable; never decreases
+
+	voteTerm uint64 // of the vote that Raft's main goroutine is storing
 }
 
 func newVoteStore(log *logStore, loss *disklog.Loss) (*voteStore, error) {
@@ -60,14 +65,12 @@ func (v *voteStore) GetUint64(key []byte) (uint64, error) {
 	return term, nil
 }
 
-// SetUint64 stores the current term or the term of a vote.
+// SetUint64 stores the current term, or notes the term of a vote for Set.
 func (v *voteStore) SetUint64(key []byte, value uint64) error {
 	if string(key) != termKey {
+		v.voteTerm = value
 		// This also stops a member whose remaining log makes it the only voter.
-		if err := v.mayVote(); err != nil {
-			return err
-		}
-		return v.log.SetUint64(key, value)
+		return v.mayVote()
 	}
 	if value <= v.term.Load() {
 		return nil
@@ -78,6 +81,19 @@ func (v *voteStore) SetUint64(key []byte, value uint64) error {
 	// sends nothing and stores neither votes nor entries.
 	_ = v.log.retry.do(func() error { return v.raiseTerm(value) })
 	return nil
+}
+
+// Set stores a vote for a candidate. Raft has passed its term to SetUint64 just before.
+func (v *voteStore) Set(_, candidate []byte) error { return v.log.storeVote(v.voteTerm, candidate) }
+
+// storeVote writes the candidate first. In Raft's order, an error or a crash between the
+// writes would renew the previous vote in the new term, and Raft repeats a stored vote
+// without comparing logs. In this order it changes the vote of a term that has ended.
+func (s *logStore) storeVote(term uint64, candidate []byte) error {
+	if err := s.Set([]byte(candidateKey), candidate); err != nil {
+		return err
+	}
+	return s.SetUint64([]byte(voteTermKey), term)
 }
 
 func (v *voteStore) raiseTerm(term uint64) error {

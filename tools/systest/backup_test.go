@@ -80,7 +80,7 @@ func TestBackupToSecondSite(t *testing.T) {
 	c.waitOutput(4, "volume standby lags by more than 1ms", "health")
 
 	want = writer.run(testtier.Guard, "cd /mnt/nfs; echo more >>f1; mv f3 dir/same; rm f4 dir/fifo"+describe)
-	hawser(survivor, "backup create /main lake:main --keep 2", "backup 3")
+	hawser(survivor, "backup create /main lake:main --keep 2 --yes", "backup 3")
 	c.waitOutput(5, `"number": 3`, "backup", "status", "-o", "json")
 	same()
 	hawser(4, "backup verify vault:main", "backups intact: 2")

@@ -119,7 +119,11 @@ func decodeSchedule(d *codec.Dec) SnapshotSchedule {
 
 func appendScheduleState(dst []byte, s *scheduleState) []byte {
 	dst = appendSchedule(append(dst, snapshotFormat), s.SnapshotSchedule)
-	return appendUvarints(dst, uint64(s.lastRun[Hourly]), uint64(s.lastRun[Daily]), uint64(s.lastRun[Weekly]))
+	dst = appendUvarints(dst, uint64(s.lastRun[Hourly]), uint64(s.lastRun[Daily]), uint64(s.lastRun[Weekly]))
+	if s.grace.until == 0 {
+		return dst
+	}
+	return codec.AppendUvarint(appendSchedule(dst, s.grace.counts), uint64(s.grace.until))
 }
 
 func parseScheduleState(val []byte) (s scheduleState, ok bool) {
@@ -128,6 +132,9 @@ func parseScheduleState(val []byte) (s scheduleState, ok bool) {
 	s.SnapshotSchedule = decodeSchedule(&d)
 	for p := Hourly; p <= Weekly; p++ {
 		s.lastRun[p] = cluster.Time(d.Uvarint())
+	}
+	if d.Len() > 0 {
+		s.grace = scheduleGrace{decodeSchedule(&d), cluster.Time(d.Uvarint())}
 	}
 	return s, len(val) == 0 || d.Done() == nil && format == snapshotFormat
 }

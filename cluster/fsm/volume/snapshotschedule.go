@@ -68,6 +68,7 @@ type RunSnapshotSchedule struct {
 type scheduleState struct {
 	SnapshotSchedule
 	lastRun [len(periods)]cluster.Time
+	grace   scheduleGrace
 }
 
 // maxClockLead is how far a last run may lie in the future and still count. Without a
@@ -132,7 +133,7 @@ func applyRunSnapshotSchedule(tx *fsm.Tx, _ *fsm.Envelope, c *RunSnapshotSchedul
 	}
 	// Deleting first makes room at the limit, and is rolled back if the creation fails.
 	old := slices.DeleteFunc(v.Snapshots(), func(x Snapshot) bool { return x.Period != p })
-	for i := range len(old) + 1 - s.keep(p) {
+	for i := range len(old) + 1 - s.retained(p, tx.Time()) {
 		deleteSnapshot(tx, &old[i]) // one that is being restored waits for the next run
 	}
 	_, errno := createSnapshot(tx, name, p)

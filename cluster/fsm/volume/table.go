@@ -18,6 +18,7 @@ var (
 	featureColdTier     = fsm.Feature{Name: "cold tiers", Level: cluster.Level5}
 	featureImports      = fsm.Feature{Name: "imports", Level: cluster.Level5}
 	featureMirrors      = fsm.Feature{Name: "restores from a backup", Level: cluster.Level5}
+	featureGrace        = fsm.Feature{Name: "grace periods", Level: cluster.Level6}
 	featureLifecycle    = fsm.Feature{Name: "lifecycle rules", Level: cluster.Level5}
 )
 
@@ -85,8 +86,9 @@ var commands = [256]struct {
 
 	KindStepRestore: {featureRestoreSteps, command(applyStepRestore)},
 
-	KindSwapSnapshotSchedule: {featureSwaps, command(applySwapSnapshotSchedule)},
-	KindSwapQuota:            {featureSwaps, command(applySwapQuota)},
+	KindSwapSnapshotSchedule:   {featureSwaps, command(applySwapSnapshotSchedule)},
+	KindChangeSnapshotSchedule: {featureGrace, command(applyChangeSnapshotSchedule)},
+	KindSwapQuota:              {featureSwaps, command(applySwapQuota)},
 
 	KindGrantLayout:  {featureLayouts, command(applyGrantLayout)},
 	KindFenceLayouts: {featureLayouts, command(applyFenceLayouts)},

@@ -26,6 +26,8 @@ type CreateBackupRequest struct {
 	Every      *time.Duration `json:"every_ns,omitempty"`
 	Keep       *uint32        `json:"keep,omitempty"`
 	KeepWithin *time.Duration `json:"keep_within_ns,omitempty"`
+	// Confirmed lets a reduced retention delete backups without a grace period.
+	Confirmed bool `json:"confirmed,omitempty"`
 }
 
 // A BackupRequest starts a restore, verify or prune job.

@@ -30,6 +30,8 @@ type VolumeSnapshots struct {
 	Schedule     SnapshotSchedule `json:"schedule"`
 	Snapshots    []Snapshot       `json:"snapshots"`
 	Restores     []Restore        `json:"restores"`
+	// GraceUntil is set while the counts of an earlier schedule are still in force.
+	GraceUntil time.Time `json:"grace_until,omitzero"`
 }
 
 // A SnapshotSchedule is the number of snapshots to keep of each period; 0 means off.
@@ -45,6 +47,8 @@ type ScheduleRequest struct {
 	Hourly *uint16 `json:"hourly,omitempty"`
 	Daily  *uint16 `json:"daily,omitempty"`
 	Weekly *uint16 `json:"weekly,omitempty"`
+	// Confirmed lets lower counts delete snapshots without a grace period.
+	Confirmed bool `json:"confirmed,omitempty"`
 }
 
 // A FilePath carries a path in any encoding through JSON.

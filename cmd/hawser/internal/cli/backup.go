@@ -43,7 +43,7 @@ func (s *shared) backupCreate() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "create VOLUME DEST", Short: "Back up a volume, once or on a schedule", Args: cobra.ExactArgs(2),
 		Long: "Take a snapshot, and send what has changed since the last backup to DEST. The schedule, retention and\n" +
-			"rate stay in force until you change them; 0 resets each. Without a retention, all backups are kept.",
+			"rate stay in force until you change them; 0 resets each. Without a retention, all backups are kept.\n\n" + graceHelp,
 		Example: "  hawser backup create /main s3://vault/main\n  hawser backup create /main /mnt/nas/main --every 1h --keep-within 7d",
 	}
 	var o backup.Options
@@ -51,11 +51,20 @@ func (s *shared) backupCreate() *cobra.Command {
 	full := cmd.Flags().Bool("full", false, "send everything, and share nothing with earlier backups")
 	retentionFlags(cmd, &o)
 	backupRateFlag(cmd, &o)
-	return s.backupJobCommand(cmd, s.admin(cmd), func(ctx context.Context, c *api.Client, args []string) (api.BackupJob, error) {
-		return c.CreateBackup(ctx, api.CreateBackupRequest{
+	var confirmed bool
+	request := func(args []string) api.CreateBackupRequest {
+		return api.CreateBackupRequest{
 			Volume: args[0], Location: args[1], Full: *full, Rate: ifChanged(cmd, "rate", o.Rate), Every: ifChanged(cmd, "every", o.Every),
-			Keep: ifChanged(cmd, "keep", o.Keep), KeepWithin: ifChanged(cmd, "keep-within", o.Within),
-		})
+			Keep: ifChanged(cmd, "keep", o.Keep), KeepWithin: ifChanged(cmd, "keep-within", o.Within), Confirmed: confirmed,
+		}
+	}
+	s.backupJobCommand(cmd, s.admin(cmd), func(ctx context.Context, c *api.Client, args []string) (api.BackupJob, error) {
+		job, err := c.CreateBackup(ctx, request(args))
+		writeGrace(cmd.ErrOrStderr(), job.GraceUntil)
+		return job, err
+	})
+	return s.askBeforeLoss(cmd, &confirmed, func(ctx context.Context, c *api.Client, args []string) []string {
+		return retentionLosses(ctx, c, request(args))
 	})
 }
 
@@ -171,6 +180,10 @@ func (s *shared) backupStatus() *cobra.Command {
 		for _, j := range jobs {
 			if j.Error != "" {
 				fmt.Fprintln(w, describeBackupJob(j))
+			}
+			if !j.GraceUntil.IsZero() {
+				fmt.Fprintf(w, "%s: ", j.Location)
+				writeGrace(w, j.GraceUntil)
 			}
 		}
 	})

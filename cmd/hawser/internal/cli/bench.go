@@ -12,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/vbauerster/mpb/v8"
 	"github.com/vbauerster/mpb/v8/decor"
-	"golang.org/x/sys/unix"
 
 	"github.com/hawserfs/hawser/internal/parse"
 	"github.com/hawserfs/hawser/tools/bench"
@@ -105,11 +104,7 @@ func dropCaches(command string, out io.Writer) func(context.Context, bench.Serve
 // progressBar returns what shows how far it is, if out is a terminal, and what
 // ends that.
 func progressBar(ctx context.Context, out io.Writer) (show func(bench.Progress), stop func()) {
-	f, ok := out.(*os.File)
-	if !ok {
-		return nil, func() {}
-	}
-	if _, err := unix.IoctlGetTermios(int(f.Fd()), unix.TCGETS); err != nil {
+	if f, _ := out.(*os.File); !isTerminal(f) {
 		return nil, func() {}
 	}
 	const whole = 1000

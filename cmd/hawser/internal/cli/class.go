@@ -58,7 +58,9 @@ func (s *shared) class() *cobra.Command {
 			"With ec, long sequential writes are erasure-coded immediately. Other data stays replicated until\n" +
 			"it has been cold for ec.after.\n\n" +
 			"--convert applies the class, except consistency, to existing files and their data. The conversion\n" +
-			"continues in the background if you interrupt the command: see `hawser class conversions`.",
+			"continues in the background if you interrupt the command: see `hawser class conversions`.\n" +
+			"Where conversions overlap, the later one decides.\n\n" +
+			"A change that reduces redundancy says so, and asks on a terminal unless you pass --yes.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			class, err := parseClass(args[0], args[1:])
 			if err != nil {
@@ -85,6 +87,13 @@ func (s *shared) class() *cobra.Command {
 	}
 	set.Flags().BoolVar(&convert, "convert", false, "also convert existing files under PATH")
 	set.Flags().BoolVar(&noWait, "no-wait", false, "do not wait until the conversion is done")
+	s.askBeforeLoss(set, new(bool), func(ctx context.Context, c *api.Client, args []string) []string {
+		class, err := parseClass(args[0], args[1:])
+		if class.Convert = convert; err != nil {
+			return nil
+		}
+		return classLosses(ctx, c, class)
+	})
 	conversions := &cobra.Command{
 		Use: "conversions", Short: "List running and recent conversions", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -71,16 +71,19 @@ func (s *shared) load() (conf.Config, error) { return conf.Load(s.configFile()) 
 // admin adds the flags of a verb that asks the server, and returns what finds it.
 func (s *shared) admin(cmd *cobra.Command) func() (*api.Client, error) {
 	cmd.PersistentFlags().StringVar(&s.socket, "socket", "", "admin socket of the server (default: listen.admin from the configuration)")
-	return func() (*api.Client, error) {
-		if s.socket != "" {
-			return api.Dial(s.socket), nil
-		}
-		c, err := s.load()
-		if err != nil {
-			return nil, err
-		}
-		return api.Dial(c.Listen.Admin), nil
+	return s.dial
+}
+
+// dial returns a client for the admin socket that the flags or the configuration name.
+func (s *shared) dial() (*api.Client, error) {
+	if s.socket != "" {
+		return api.Dial(s.socket), nil
 	}
+	c, err := s.load()
+	if err != nil {
+		return nil, err
+	}
+	return api.Dial(c.Listen.Admin), nil
 }
 
 // outputFlag adds -o to a verb that can answer in JSON.

@@ -70,6 +70,7 @@ func (s *shared) snapshotList() *cobra.Command {
 			writeSnapshots(w, &v)
 			if v.Schedule != (api.SnapshotSchedule{}) {
 				writeSchedule(w, v.Schedule)
+				writeGrace(w, v.GraceUntil)
 			}
 			for _, r := range v.Restores {
 				if r.Partial != "" {
@@ -102,7 +103,7 @@ func (s *shared) snapshotSchedule() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "schedule VOLUME", Short: "Take snapshots hourly, daily or weekly", Args: cobra.ExactArgs(1),
 		Long: "Set how many scheduled snapshots to keep. Each new one deletes the oldest beyond that count.\n" +
-			"Counts that you omit stay. 0 turns a period off and keeps its snapshots.\n`hawser snapshot list` shows the schedule.",
+			"Counts that you omit stay. 0 turns a period off and keeps its snapshots.\n`hawser snapshot list` shows the schedule.\n\n" + graceHelp,
 		Example: "  hawser snapshot schedule /main --hourly 24 --daily 7 --weekly 4",
 	}
 	counts, periods := map[string]*uint16{}, []string{"hourly", "daily", "weekly"}
@@ -116,9 +117,23 @@ func (s *shared) snapshotSchedule() *cobra.Command {
 		}
 		return counts[period]
 	}
-	return snapshotCommand(s, cmd, func(ctx context.Context, c *api.Client, args []string) (api.SnapshotSchedule, error) {
-		return c.ScheduleSnapshots(ctx, api.ScheduleRequest{Volume: args[0], Hourly: given("hourly"), Daily: given("daily"), Weekly: given("weekly")})
+	var confirmed bool
+	request := func(args []string) api.ScheduleRequest {
+		return api.ScheduleRequest{Volume: args[0], Hourly: given("hourly"), Daily: given("daily"), Weekly: given("weekly"), Confirmed: confirmed}
+	}
+	snapshotCommand(s, cmd, func(ctx context.Context, c *api.Client, args []string) (api.SnapshotSchedule, error) {
+		schedule, err := c.ScheduleSnapshots(ctx, request(args))
+		if err != nil {
+			return schedule, err
+		}
+		if list, _ := c.Snapshots(ctx, args[0]); len(list) == 1 { // the change has succeeded in any case
+			writeGrace(cmd.ErrOrStderr(), list[0].GraceUntil)
+		}
+		return schedule, nil
 	}, writeSchedule)
+	return s.askBeforeLoss(cmd, &confirmed, func(ctx context.Context, c *api.Client, args []string) []string {
+		return scheduleLosses(ctx, c, request(args))
+	})
 }
 
 func writeSchedule(w io.Writer, s api.SnapshotSchedule) {

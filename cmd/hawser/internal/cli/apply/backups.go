@@ -67,8 +67,7 @@ func planBackup(ctx context.Context, p *planner, e *entry, jobs []api.BackupJob)
 	if old == next || old.Every == 0 && next.Every == 0 {
 		return nil
 	}
-	var all backup.Retention
-	keepsFewer := next.Retention != all && (old.Retention == all || next.Keep < old.Keep || next.Within < old.Within)
+	keepsFewer := next.KeepsFewer(old.Retention)
 	if old.Every > 0 && (keepsFewer || next.Every == 0 || next.Every > old.Every) {
 		c.Risk = "fewer backups are taken or kept from now on"
 	}

@@ -73,15 +73,25 @@ func (p *planner) classOf(ctx context.Context, dir string) (api.Class, error) {
 	return p.client.Class(ctx, dir)
 }
 
-func classRisk(old, next api.Class) string {
+// LessRedundant reports whether data of class next survives fewer disk failures than that of old.
+func LessRedundant(old, next api.Class) bool {
+	return next.Copies < old.Copies || coldFailures(next) < coldFailures(old)
+}
+
+// RedundancyRisks describes how a change of class reduces the redundancy of new data.
+func RedundancyRisks(old, next api.Class) (risks []string) {
 	minCopies := func(c api.Class) uint8 { return cmp.Or(explicitMinCopies(&c), min(2, c.Copies)) }
-	var risks []string
-	if next.Copies < old.Copies || coldFailures(next) < coldFailures(old) {
+	if LessRedundant(old, next) {
 		risks = append(risks, "new files survive fewer disk failures")
 	}
 	if minCopies(next) < minCopies(old) {
 		risks = append(risks, "writes can be acknowledged with fewer copies")
 	}
+	return risks
+}
+
+func classRisk(old, next api.Class) string {
+	risks := RedundancyRisks(old, next)
 	if next.Remote != "" && next.Remote != old.Remote {
 		risks = append(risks, "the only copy of cold data moves to a remote")
 	}

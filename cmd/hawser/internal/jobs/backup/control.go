@@ -60,8 +60,16 @@ const (
 	NowFull
 )
 
-// Create sets up the backups of v to l. change edits the stored options.
+// Create sets up the backups of v to l. change edits the stored options, which apply at once.
 func (s Stores) Create(ctx context.Context, v Volume, l Location, when Trigger, change func(*Options)) (Status, error) {
+	return s.configure(ctx, v, l, when, func(_ *Repository, spec *Spec) error {
+		change(&spec.Options)
+		spec.Grace = grace{}
+		return nil
+	})
+}
+
+func (s Stores) configure(ctx context.Context, v Volume, l Location, when Trigger, change func(*Repository, *Spec) error) (Status, error) {
 	key := volume.JobKey{Type: TypeBackup, Name: l.Name}
 	if j, ok := v.View().Job(key); ok && when != NowFull { // do not start again in an empty mount point
 		spec, _, _ := decodeJob(&j) // activate reports an error
@@ -81,7 +89,10 @@ func (s Stores) Create(ctx context.Context, v Volume, l Location, when Trigger, 
 			return err
 		}
 		spec.Location, spec.Repository, spec.Cluster = r.location, r.header, s.Cluster
-		if change(&spec.Options); when != OnSchedule {
+		if err := change(r, spec); err != nil {
+			return err
+		}
+		if when != OnSchedule {
 			spec.Request++
 		}
 		if when == NowFull {

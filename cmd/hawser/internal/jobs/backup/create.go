@@ -60,7 +60,8 @@ func (t *task) backUp(ctx context.Context) error {
 	if t.spec.Every > 0 {
 		t.run.RepeatAt(c.Last.Time.Add(t.spec.Every))
 	}
-	if t.spec.Retention == (Retention{}) {
+	retention := t.spec.retentionAt(time.Now())
+	if retention == (Retention{}) {
 		return nil
 	}
 	newest, err := t.repo.newest(ctx, c.Last.Number)
@@ -68,7 +69,7 @@ func (t *task) backUp(ctx context.Context) error {
 		return err
 	}
 	p := pruner{repo: t.repo, candidates: t.tuning.candidates, report: func(uint64, uint64, uint64) error { return nil }}
-	return p.run(ctx, t.spec.Retention)
+	return p.run(ctx, retention)
 }
 
 func (t *task) create(ctx context.Context) error {

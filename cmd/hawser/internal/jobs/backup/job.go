@@ -53,6 +53,7 @@ type Spec struct {
 	Request     uint64 `json:"request,omitempty"`
 	FullRequest uint64 `json:"full_request,omitempty"`
 	Offline     bool   `json:"offline,omitempty"` // promote without reading the repository
+	Grace       grace  `json:"grace,omitzero"`
 }
 
 // A cursor is the stored state of a job.

@@ -48,6 +48,8 @@ type Status struct {
 	// Lag is the age of Last's snapshot, for a backup job or a follower.
 	Lag    time.Duration `json:"lag_ns,omitempty"`
 	MaxLag time.Duration `json:"max_lag_ns,omitempty"`
+	// GraceUntil is set while an earlier retention is still in force.
+	GraceUntil time.Time `json:"grace_until,omitzero"`
 }
 
 // Ended reports whether the job will not run again by itself.
@@ -70,6 +72,9 @@ func describe(v Volume, j *volume.Job) Status {
 		Volume: v.Name(), ID: j.ID, Type: j.Type, Location: spec.Location.Name, Remote: spec.Location.Remote, Options: spec.Options,
 		State: Running, Error: j.Error, Failures: j.Failures, Waiting: j.State != volume.JobDone,
 		Files: p.Files, TotalFiles: p.TotalFiles, Bytes: p.Bytes, TotalBytes: p.TotalBytes, Backups: c.Backups,
+	}
+	if spec.retentionAt(time.Now()) != spec.Retention {
+		s.GraceUntil = spec.Grace.Until
 	}
 	switch {
 	case j.Type == TypeBackup && c.Last == nil:

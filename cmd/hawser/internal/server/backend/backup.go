@@ -137,7 +137,10 @@ func (b *Backend) CreateBackup(ctx context.Context, req api.CreateBackupRequest)
 	} else if req.IfDue {
 		when = backup.OnSchedule
 	}
-	return b.backupStores().Create(ctx, v, l, when, change)
+	if req.Confirmed {
+		return b.backupStores().Create(ctx, v, l, when, change)
+	}
+	return b.backupStores().CreateWithGrace(ctx, v, l, when, change)
 }
 
 // checkedRepository opens the repository of a request whose options and backup are valid.

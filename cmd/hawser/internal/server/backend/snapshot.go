@@ -1,11 +1,11 @@
 package backend
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"path"
 	"strings"
+	"time"
 	"unicode"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -13,6 +13,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
 )
 
 // splitVolume splits a path into its volume's name and the path within the volume.
@@ -72,6 +73,9 @@ func (b *Backend) Snapshots(ctx context.Context, name string) ([]api.VolumeSnaps
 		out := api.VolumeSnapshots{
 			Volume: v.Name(), HeldData: space.Data, HeldMetadata: space.Metadata,
 			Schedule: api.SnapshotSchedule(view.SnapshotSchedule()), Snapshots: []api.Snapshot{}, Restores: []api.Restore{},
+		}
+		if until := timeOf(view.SnapshotGrace()); until.After(time.Now()) {
+			out.GraceUntil = until
 		}
 		for _, s := range append(view.Snapshots(), view.DeletingSnapshots()...) {
 			out.Snapshots = append(out.Snapshots, describeSnapshot(s))
@@ -138,13 +142,24 @@ func (b *Backend) trySchedule(ctx context.Context, req api.ScheduleRequest) (api
 		return api.SnapshotSchedule{}, err
 	}
 	old := v.View().SnapshotSchedule()
-	next := volume.SnapshotSchedule{Hourly: *cmp.Or(req.Hourly, &old.Hourly), Daily: *cmp.Or(req.Daily, &old.Daily), Weekly: *cmp.Or(req.Weekly, &old.Weekly)}
-	var c fsm.Body = volume.SwapSnapshotSchedule{Old: old, New: next}
-	if b.cfg.Member.Level() < cluster.Level5 {
-		c = volume.SetSnapshotSchedule{Schedule: next}
+	current := api.VolumeSnapshots{Schedule: api.SnapshotSchedule(old)}
+	for _, s := range v.View().Snapshots() {
+		current.Snapshots = append(current.Snapshots, describeSnapshot(s))
+	}
+	next := req.Apply(current.Schedule)
+	swap := volume.SwapSnapshotSchedule{Old: old, New: volume.SnapshotSchedule(next)}
+	var c fsm.Body = swap
+	switch level := b.cfg.Member.Level(); {
+	case level < cluster.Level5:
+		c = volume.SetSnapshotSchedule{Schedule: swap.New}
+	case level < cluster.Level6:
+	case req.Confirmed:
+		c = volume.ChangeSnapshotSchedule{SwapSnapshotSchedule: swap}
+	case len(current.Displaced(next)) > 0:
+		c = volume.ChangeSnapshotSchedule{SwapSnapshotSchedule: swap, Grace: cluster.Time(durable.GracePeriod)}
 	}
 	if err = v.Commit(ctx, c); errors.Is(err, cluster.EINVAL) && !errors.As(err, new(fsm.LevelError)) {
 		err = cluster.EINVAL.Errorf("a schedule can keep at most %d snapshots in total", volume.MaxSnapshots)
 	}
-	return api.SnapshotSchedule(next), err
+	return next, err
 }

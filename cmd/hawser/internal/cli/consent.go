@@ -1,0 +1,90 @@
+package cli
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+)
+
+// maxNamedLosses is how many names a description of deletions lists.
+const maxNamedLosses = 10
+
+const graceHelp = "A change that deletes existing data lists it, and asks on a terminal. In a script, those deletions\n" +
+	"wait for an hour, unless you pass --yes."
+
+// A lossFunc describes the data or redundancy that a command would give up. It returns
+// nothing if the request is invalid, because the command itself reports that.
+type lossFunc func(ctx context.Context, c *api.Client, args []string) []string
+
+// askBeforeLoss makes cmd show its losses before it runs, and ask on a terminal. Elsewhere
+// the command proceeds without a question. It adds --yes, and sets confirmed if that flag
+// was given or the user agreed.
+func (s *shared) askBeforeLoss(cmd *cobra.Command, confirmed *bool, describe lossFunc) *cobra.Command {
+	cmd.Flags().BoolVar(confirmed, "yes", false, "confirm that the change may delete data or reduce redundancy at once")
+	run := cmd.RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		var losses []string
+		if err := with(cmd.Context(), time.Minute, s.dial, func(ctx context.Context, c *api.Client) error {
+			losses = describe(ctx, c, args)
+			return nil
+		}); err != nil {
+			return err
+		}
+		in, out := cmd.InOrStdin(), cmd.ErrOrStderr()
+		for _, loss := range losses {
+			fmt.Fprintln(out, "warning:", loss)
+		}
+		if len(losses) > 0 && !*confirmed && interactive(in, out) {
+			fmt.Fprint(out, "Continue? [y/N] ")
+			line, _ := bufio.NewReader(in).ReadString('\n') // the end of the input means no
+			if answer := strings.ToLower(strings.TrimSpace(line)); answer != "y" && answer != "yes" {
+				return errors.New("not confirmed, nothing was changed (--yes skips the prompt)")
+			}
+			*confirmed = true
+		}
+		return run(cmd, args)
+	}
+	return cmd
+}
+
+// interactive reports whether a person can both see a question and answer it.
+func interactive(in io.Reader, out io.Writer) bool {
+	inFile, _ := in.(*os.File)
+	outFile, _ := out.(*os.File)
+	return isTerminal(inFile) && isTerminal(outFile)
+}
+
+func isTerminal(f *os.File) bool {
+	if f == nil {
+		return false
+	}
+	_, err := unix.IoctlGetTermios(int(f.Fd()), unix.TCGETS)
+	return err == nil
+}
+
+// listLosses joins the first names, and counts the others.
+func listLosses(names []string) string {
+	text := quoteUnprintable(strings.Join(names[:min(len(names), maxNamedLosses)], ", "))
+	if len(names) > maxNamedLosses {
+		text += fmt.Sprintf(" and %d more", len(names)-maxNamedLosses)
+	}
+	return text
+}
+
+// writeGrace tells until when the deletions of an unconfirmed change are postponed, if they are.
+func writeGrace(w io.Writer, until time.Time) {
+	if !until.IsZero() {
+		fmt.Fprintf(w, "grace period: deletions caused by the last change wait until %s; undo the change to cancel them, or repeat it with --yes to allow them now\n",
+			until.Local().Format(time.DateTime))
+	}
+}

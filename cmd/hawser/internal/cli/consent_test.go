@@ -1,0 +1,71 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+)
+
+// terminalWith returns a pseudo-terminal on which a user has typed some text.
+func terminalWith(t *testing.T, typed string) *os.File {
+	check := func(err error) {
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
+	check(err)
+	t.Cleanup(func() { master.Close() })
+	check(unix.IoctlSetPointerInt(int(master.Fd()), unix.TIOCSPTLCK, 0))
+	n, err := unix.IoctlGetInt(int(master.Fd()), unix.TIOCGPTN)
+	check(err)
+	terminal, err := os.OpenFile(fmt.Sprint("/dev/pts/", n), os.O_RDWR|unix.O_NOCTTY, 0)
+	check(err)
+	t.Cleanup(func() { terminal.Close() })
+	_, err = master.WriteString(typed)
+	check(err)
+	return terminal
+}
+
+func TestAskBeforeLoss(t *testing.T) {
+	for name, x := range map[string]struct {
+		args, losses   []string
+		typed          string // empty in a script
+		ran, confirmed bool
+	}{
+		"script":          {losses: []string{"gone"}, ran: true},
+		"script with yes": {args: []string{"--yes"}, losses: []string{"gone"}, ran: true, confirmed: true},
+		"agreed":          {losses: []string{"gone"}, typed: "y\n", ran: true, confirmed: true},
+		"declined":        {losses: []string{"gone"}, typed: "\n"},
+		"harmless":        {typed: "n\n", ran: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var ran, confirmed bool
+			var shown strings.Builder
+			cmd := &cobra.Command{SilenceUsage: true, RunE: func(*cobra.Command, []string) error { ran = true; return nil }}
+			s := &shared{socket: t.TempDir() + "/unused"}
+			s.askBeforeLoss(cmd, &confirmed, func(context.Context, *api.Client, []string) []string { return x.losses })
+			cmd.SetArgs(append([]string{}, x.args...))
+			cmd.SetIn(strings.NewReader("y\n"))
+			cmd.SetErr(&shown)
+			if x.typed != "" {
+				terminal := terminalWith(t, x.typed)
+				cmd.SetIn(terminal)
+				cmd.SetErr(terminal)
+			}
+			if err := cmd.ExecuteContext(t.Context()); (err == nil) != x.ran || ran != x.ran || confirmed != x.confirmed {
+				t.Errorf("got %v, ran %t, confirmed %t", err, ran, confirmed)
+			}
+			if x.typed == "" && shown.String() != "warning: gone\n" {
+				t.Errorf("the script was shown %q", &shown)
+			}
+		})
+	}
+}

@@ -1,0 +1,106 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/apply"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
+)
+
+// listedBackups is how many backups retentionLosses reads. It assumes that older ones have expired.
+const listedBackups = 1000
+
+// scheduleLosses describes the snapshots that a change of schedule deletes.
+func scheduleLosses(ctx context.Context, c *api.Client, req api.ScheduleRequest) []string {
+	list, err := c.Snapshots(ctx, req.Volume)
+	if err != nil || len(list) != 1 {
+		return nil
+	}
+	names := list[0].Displaced(req.Apply(list[0].Schedule))
+	if len(names) == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("because of this change, the next scheduled snapshots delete %d existing ones: %s", len(names), listLosses(names))}
+}
+
+// retentionLosses describes the backups that a change of retention deletes.
+func retentionLosses(ctx context.Context, c *api.Client, req api.CreateBackupRequest) []string {
+	if req.Keep == nil && req.KeepWithin == nil {
+		return nil
+	}
+	location, locationErr := c.BackupLocation(ctx, req.Location)
+	jobs, err := c.BackupJobs(ctx, req.Volume)
+	if cmp.Or(locationErr, err) != nil {
+		return nil
+	}
+	var old backup.Retention
+	for _, j := range jobs {
+		if j.Type == backup.TypeBackup && j.Location == location {
+			old = j.Options.Retention
+		}
+	}
+	next := backup.Retention{Keep: *cmp.Or(req.Keep, &old.Keep), Within: *cmp.Or(req.KeepWithin, &old.Within)}
+	if !next.KeepsFewer(old) {
+		return nil
+	}
+	list, _ := c.ListBackups(ctx, location, listedBackups) // a new destination has none
+	newest := list.Backups
+	slices.SortFunc(newest, func(a, b backup.Backup) int { return cmp.Compare(a.Number, b.Number) })
+	age := func(i int) time.Duration {
+		if i -= list.Total - len(newest); i >= 0 {
+			return time.Since(newest[i].Time)
+		}
+		return math.MaxInt64
+	}
+	deleted := next.Displaces(list.Total, age)
+	if deleted <= old.Displaces(list.Total, age) {
+		return nil
+	}
+	return []string{fmt.Sprintf("the new retention deletes the oldest %d of the %d existing backups", deleted, list.Total)}
+}
+
+// classLosses describes how a change of class, and its conversion, reduce redundancy.
+func classLosses(ctx context.Context, c *api.Client, req api.Class) (losses []string) {
+	old, err := c.Class(ctx, req.Path)
+	if err != nil {
+		return nil
+	}
+	next := api.Class{Copies: cmp.Or(req.Copies, old.Copies), MinCopies: cmp.Or(req.MinCopies, old.MinCopies), Code: cmp.Or(req.Code, old.Code)}
+	for _, risk := range apply.RedundancyRisks(old, next) {
+		losses = append(losses, fmt.Sprintf("in %s, %s", quoteUnprintable(req.Path), risk))
+	}
+	if !req.Convert {
+		return losses
+	}
+	dir := path.Clean("/" + req.Path)
+	roots, err := c.ClassRoots(ctx, dir)
+	if err != nil {
+		losses = append(losses, fmt.Sprintf("the conversion may reduce the redundancy of subdirectories, whose classes are unknown: %v", err))
+	}
+	var weakened []string
+	check := func(from api.Class) {
+		if apply.LessRedundant(from, next) {
+			weakened = append(weakened, fmt.Sprintf("%s (copies=%d ec=%s)", from.Path, from.Copies, from.Code))
+		}
+	}
+	check(old)
+	for _, root := range roots {
+		if strings.HasPrefix(root.Exact(), dir+"/") {
+			if from, err := c.Class(ctx, root.Exact()); err == nil {
+				check(from)
+			}
+		}
+	}
+	if len(weakened) > 0 {
+		losses = append(losses, fmt.Sprintf("the conversion to copies=%d ec=%s reduces the redundancy of the existing files in %s", next.Copies, next.Code, listLosses(weakened)))
+	}
+	return losses
+}

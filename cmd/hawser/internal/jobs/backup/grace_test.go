@@ -1,0 +1,34 @@
+package backup
+
+import (
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
+)
+
+func TestReducedRetentionWaits(t *testing.T) {
+	s := newSource(t).withoutCheckpoints()
+	s.file("f", 10)
+	expect := func(status Status, postponed bool, want int) {
+		t.Helper()
+		s.finish(TypeBackup)
+		if got := len(must(s.repo().list(t.Context(), 0))); got != want || status.GraceUntil.IsZero() == postponed {
+			t.Fatalf("got %d backups and a grace period until %v, want %d and %t", got, status.GraceUntil, want, postponed)
+		}
+	}
+	unconfirmed := func(n uint32) Status {
+		return must(s.Stores.CreateWithGrace(t.Context(), s, s.location, Now, func(o *Options) { o.Keep = n }))
+	}
+	for _, want := range []int{1, 2, 3, 3} {
+		expect(unconfirmed(3), false, want)
+	}
+	expect(unconfirmed(2), true, 3)
+	expect(unconfirmed(1), true, 3)
+
+	spec, _, _ := decodeJob(&s.View().Jobs(TypeBackup)[0])
+	if got := spec.retentionAt(time.Now().Add(durable.GracePeriod + time.Minute)); got.Keep != 1 {
+		t.Errorf("got %+v after the grace period, want to keep 1", got)
+	}
+	expect(must(s.Stores.Create(t.Context(), s, s.location, Now, func(*Options) {})), false, 1)
+}

@@ -70,8 +70,16 @@ func (b *balancer) balance() {
 // settledView returns the cluster view in which only settled nodes are up.
 func (b *balancer) settledView(now time.Time, nodes []registry.Node) table {
 	t, healthy := b.health.healthyView(), map[cluster.NodeID]time.Time{}
+	if t.Up == nil {
+		return t // no leader has answered yet
+	}
+	v, best := b.health.links.view(), 0
 	for _, n := range nodes {
-		if t.Up[n.ID] {
+		best = max(best, v.Rank(n.ID))
+	}
+	for _, n := range nodes {
+		// Steering would take a leadership away again from a node with worse links.
+		if t.Up[n.ID] = t.Up[n.ID] && v.Rank(n.ID) == best; t.Up[n.ID] {
 			healthy[n.ID] = cmp.Or(b.healthy[n.ID], now)
 			t.Up[n.ID] = !n.Draining && now.Sub(healthy[n.ID]) >= settleAfter
 		}

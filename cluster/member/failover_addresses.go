@@ -64,7 +64,7 @@ func (fo *failover) AddAddress(ctx context.Context, address, group string, home 
 			return registry.Identity{}, nameError("group", group, registry.MaxNodeName, err)
 		}
 	}
-	r, err := fo.groups.RegistryAt(ctx)
+	r, err := fo.currentRegistry(ctx)
 	if err != nil {
 		return registry.Identity{}, err
 	}
@@ -132,7 +132,7 @@ func findAddress(r registry.View, a netip.Addr) (registry.Identity, bool) {
 // address returns the identity of a floating address that is written with or
 // without its prefix length, as of now.
 func (fo *failover) address(ctx context.Context, s string) (registry.Identity, error) {
-	r, err := fo.groups.RegistryAt(ctx)
+	r, err := fo.currentRegistry(ctx)
 	if err != nil {
 		return registry.Identity{}, err
 	}
@@ -181,7 +181,7 @@ func (fo *failover) MoveAddress(ctx context.Context, s string, to cluster.NodeID
 
 // Addresses implements [Node.Addresses].
 func (fo *failover) Addresses(ctx context.Context) ([]registry.Identity, error) {
-	r, err := fo.groups.RegistryAt(ctx)
+	r, err := fo.currentRegistry(ctx)
 	if err != nil {
 		return nil, err
 	}

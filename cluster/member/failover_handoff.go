@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
@@ -30,7 +32,7 @@ func (fo *failover) OnRelease(fn releaseFunc) (cancel func()) {
 
 // Handover implements [Node.Handover].
 func (fo *failover) Handover(ctx context.Context, id cluster.IdentityID, to cluster.NodeID) error {
-	r, err := fo.groups.RegistryAt(ctx)
+	r, err := fo.currentRegistry(ctx)
 	if err != nil {
 		return err
 	}
@@ -53,7 +55,33 @@ func (fo *failover) Handover(ctx context.Context, id cluster.IdentityID, to clus
 	if to == i.Node {
 		return nil
 	}
-	return fo.handOff(ctx, i, to)
+	for _, hop := range [][2]cluster.NodeID{{fo.cfg.Self, i.Node}, {i.Node, to}} {
+		if !fo.health.links.view().Reaches(hop[0], hop[1]) {
+			return cluster.EAGAIN.Errorf("cannot move address %s: node %s cannot reach node %s", i.Addr, hop[0], hop[1])
+		}
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, handoverTimeout, errSlowHandoff)
+	defer cancel()
+	if err = fo.handOff(ctx, i, to); err != nil && errors.Is(context.Cause(ctx), errSlowHandoff) {
+		return cluster.EAGAIN.Errorf("node %s did not hand off address %s within %v: see `hawser health`", i.Node, i.Addr, handoverTimeout)
+	}
+	return err
+}
+
+var errSlowHandoff = errors.New("the handoff timed out")
+
+// quorumWait is how long a command about an address waits for group 0. It covers an election.
+const quorumWait = 8 * time.Second
+
+// currentRegistry is RegistryAt, but fails instead of waiting for a quorum indefinitely.
+func (fo *failover) currentRegistry(ctx context.Context) (registry.View, error) {
+	limited, cancel := context.WithTimeout(ctx, quorumWait)
+	defer cancel()
+	r, err := fo.groups.RegistryAt(limited)
+	if err != nil && limited.Err() != nil && ctx.Err() == nil {
+		err = cluster.EAGAIN.Errorf("node %s cannot reach a leader of group 0: see `hawser health`, or use another node", fo.cfg.Self)
+	}
+	return r, err
 }
 
 // canServe returns why a node can't be given an address, if so.
@@ -71,6 +99,8 @@ func (fo *failover) canServe(r registry.View, to cluster.NodeID) error {
 		return cluster.EAGAIN.Errorf("node %s is sick (%s)", to, fo.monitor.cause(to))
 	case !t.FrontEnds[to]:
 		return cluster.EAGAIN.Errorf("node %s or its NFS front-end is down", to)
+	case fo.health.links.view().outranks(t.places(r), to):
+		return cluster.EAGAIN.Errorf("node %s has broken links to other nodes: see `hawser health`", to)
 	}
 	return nil
 }
@@ -79,14 +109,11 @@ func (fo *failover) canServe(r registry.View, to cluster.NodeID) error {
 // should be given to.
 func (fo *failover) bestPlace(r registry.View, i registry.Identity) (cluster.NodeID, error) {
 	t := fo.health.view()
-	var places []place
-	for _, node := range r.Nodes() { // by name
-		if node.State != registry.NodeRemoved && node.Roles.Has(registry.RoleNFS) {
-			places = append(places, place{id: node.ID, ready: t.FrontEnds[node.ID], draining: node.Draining})
-		}
-	}
+	// The choice is among the others, even if the holder has better links: it may be stopping.
+	others := slices.DeleteFunc(t.places(r), func(p place) bool { return p.id == i.Node })
+	places := fo.health.links.view().restrict(others)
 	for _, p := range places {
-		if p.id == i.Home && p.id != i.Node && p.ready && !p.draining {
+		if p.id == i.Home && p.ready && !p.draining {
 			return p.id, nil
 		}
 	}

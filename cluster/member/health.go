@@ -23,19 +23,23 @@ type health struct {
 	front    *frontEnd
 	leader   *leadership
 	monitor  *monitor
+	links    *linkMonitor
 	exports  *Exports
 
-	beatNow chan struct{} // requests an early heartbeat
-	turn    uint32        // counts replies; for run only
+	beatNow   chan struct{} // requests an early heartbeat
+	turn      uint32        // counts replies; for run only
+	outranked time.Time     // since when this node has addresses that belong elsewhere; for run only
 
 	mu    sync.RWMutex
 	table table // from the latest reply of the leader of group 0
 }
 
+const maxHeartbeatEvery = 300 * time.Millisecond
+
 // heartbeatEvery is how often a node is heard: some six times before it is
 // thought to be lost.
 func (hc *health) heartbeatEvery() time.Duration {
-	return min(max(hc.cfg.TakeoverAfter/6, 20*time.Millisecond), 300*time.Millisecond)
+	return min(max(hc.cfg.TakeoverAfter/6, 20*time.Millisecond), maxHeartbeatEvery)
 }
 
 // run sends heartbeats to the leader of group 0 until the node stops.
@@ -63,11 +67,14 @@ func (hc *health) heartbeat(zero *groupMember, led <-chan struct{}) {
 	ctx, cancel := context.WithTimeout(hc.ctx, max(hc.cfg.TakeoverAfter/3, 200*time.Millisecond))
 	defer cancel()
 	b := hc.beat()
-	m := hc.monitor
-	m.latest.Store(&heartbeatCopy{beat: b, nodes: registry.View{Reader: zero.machine.Reader()}.Nodes()})
+	m, r := hc.monitor, registry.View{Reader: zero.machine.Reader()}
+	m.latest.Store(&heartbeatCopy{beat: b, nodes: r.Nodes()})
 	// The leader reassigns the addresses of a node that has stepped aside although it
 	// acknowledges its heartbeats. These must therefore not renew the serving lease.
 	aside := m.stamp(&b)
+	if hc.stranded(r) {
+		aside, b.FrontEnd = true, false
+	}
 	sent := leaseclock.Now()
 	if zero.group.IsLeader() {
 		t, known := hc.leader.receive(b)
@@ -143,7 +150,7 @@ func (hc *health) Addr(id cluster.StoreID) (addr string, up bool) {
 	}
 	addr, ok = hc.locator.resolve(s.Node)
 	soft, known := hc.view().Stores[id]
-	return addr, ok && (!known || soft.Up)
+	return addr, ok && (!known || soft.Up) && hc.links.view().Reaches(hc.cfg.Self, s.Node)
 }
 
 // beat builds this node's heartbeat.

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -21,6 +22,7 @@ type leadership struct {
 	*env
 	groups  *groupSet
 	locator *locator
+	links   *linkMonitor
 
 	confirmed confirmations // given by this node as a voter
 	confirmer *confirmer
@@ -220,16 +222,24 @@ func (ld *leadership) decide(r registry.View) []move {
 // places returns the nodes that may serve floating addresses. The caller holds mu.
 func (ld *leadership) places(r registry.View) []place {
 	now := time.Now()
+	patience := ld.patience(now)
 	var places []place
 	for _, node := range r.Nodes() {
 		if node.State == registry.NodeRemoved || !node.Roles.Has(registry.RoleNFS) {
 			continue
 		}
 		p := ld.watcher.place(now, node.ID, ld.cfg.TakeoverAfter, steadyAfter)
+		p.lost = p.lost && ld.watcher.place(now, node.ID, ld.cfg.TakeoverAfter+patience, steadyAfter).lost
 		p.draining = node.Draining
 		places = append(places, p)
 	}
-	return places
+	restricted := ld.links.view().restrict(places)
+	for i, p := range restricted {
+		if places[i].ready && !p.ready {
+			ld.watcher.node(now, p.id).ready = now // an address must not follow a flapping link home
+		}
+	}
+	return restricted
 }
 
 // decided resumes acknowledging a node after a forced assignment. If the outcome is
@@ -287,7 +297,11 @@ func (ld *leadership) nonce() uint64 {
 func (ld *leadership) verdicts(up map[cluster.NodeID]bool) []verdict {
 	ld.mu.Lock()
 	defer ld.mu.Unlock()
-	return ld.watcher.judge(time.Now(), up)
+	now := time.Now()
+	limit := ld.cfg.DownAfter + ld.patience(now)
+	return slices.DeleteFunc(ld.watcher.judge(now, up), func(v verdict) bool {
+		return !v.up && now.Sub(ld.watcher.node(now, v.node).last) <= limit
+	})
 }
 
 // lacking returns the nodes that have not reported support for f in this term.

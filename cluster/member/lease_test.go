@@ -231,7 +231,8 @@ func testDecideWithholds(t *testing.T) {
 		}
 	}
 	n := &Node{}
-	n.leader = &leadership{env: &env{cfg: Config{TakeoverAfter: time.Second}}, watcher: newWatcher(time.Second, 3*time.Second)}
+	e := &env{cfg: Config{TakeoverAfter: time.Second}}
+	n.leader = &leadership{env: e, groups: &groupSet{env: e}, links: newLinkMonitor(e, nil, nil, nil, nil), watcher: newWatcher(time.Second, 3*time.Second)}
 	n.leader.lead.withheld = map[cluster.NodeID]int{}
 	n.leader.watcher.heard(time.Now(), heartbeat{Node: "n1", FrontEnd: true})
 	n.leader.watcher.missed(time.Now(), "n9", "", time.Now().Add(-time.Minute))

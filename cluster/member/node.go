@@ -97,8 +97,10 @@ type Node struct {
 	recovery   *recoveryGuard
 	opener     *groupOpener
 	front      *frontEnd
-	leader     *leadership
 	monitor    *monitor
+	links      *linkMonitor
+	leader     *leadership
+	steering   *steering
 	exports    *Exports
 	health     *health
 	metadata   *Metadata
@@ -152,6 +154,7 @@ func Start(cfg Config) (*Node, error) {
 	}
 	n.wg.Go(n.health.run)
 	n.wg.Go(n.monitor.run)
+	n.wg.Go(func() { n.links.run(n.steering.steer) })
 	n.wg.Go(n.reconcileLoop)
 	n.wg.Go(n.notifyLoop)
 	n.wg.Go(n.failover.run)
@@ -186,20 +189,22 @@ func newNode(cfg Config, id identity, ledger *replica.Ledger) *Node {
 		heartbeats: group.NewHeartbeats(cfg.Peer),
 	}
 	n.front = &frontEnd{env: e, lease: n.lease, groups: n.groups, locator: n.locator, tell: make(chanMutex, 1)}
-	n.leader = &leadership{
-		env: e, groups: n.groups, locator: n.locator,
-		watcher: newWatcher(suspectAfter, cfg.DownAfter), confirmer: newConfirmer(),
-	}
-	n.leader.confirmed.begin(started)
 	n.monitor = &monitor{
 		env: e, faults: n.faults, groups: n.groups,
 		detector: diskwatch.Detector{Timeout: cmp.Or(cfg.DiskTimeout, defaultDiskTimeout)},
 		peers:    peerHealth{log: e.log, reports: map[cluster.NodeID]healthReport{}},
 	}
+	n.links = newLinkMonitor(e, n.local, n.groups, n.locator, n.monitor)
+	n.leader = &leadership{
+		env: e, groups: n.groups, locator: n.locator, links: n.links,
+		watcher: newWatcher(suspectAfter, cfg.DownAfter), confirmer: newConfirmer(),
+	}
+	n.leader.confirmed.begin(started)
+	n.steering = &steering{env: e, groups: n.groups, transfers: map[cluster.GroupID]*transfer{}}
 	n.exports = &Exports{env: e, local: n.local, groups: n.groups, locator: n.locator}
 	n.health = &health{
 		env: e, replicas: n.replicas, lease: n.lease, local: n.local, groups: n.groups, locator: n.locator, front: n.front, leader: n.leader, monitor: n.monitor,
-		exports: n.exports, beatNow: make(chan struct{}, 1),
+		links: n.links, exports: n.exports, beatNow: make(chan struct{}, 1),
 	}
 	n.monitor.takeView, n.monitor.changed = n.health.setView, n.health.beatSoon
 	n.metadata = &Metadata{env: e, local: n.local, groups: n.groups, locator: n.locator, health: n.health}

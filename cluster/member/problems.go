@@ -32,6 +32,7 @@ func (n *Node) diagnose(s *Status, r registry.View, t table) problem.List {
 	d := diagnosis{n: n, s: s, r: r, t: t}
 	d.membership()
 	d.nodes()
+	d.links()
 	d.stores()
 	d.addresses()
 	for _, g := range s.Groups {

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/member/internal/links"
 	"github.com/hawserfs/hawser/cluster/peer"
 )
 
@@ -23,6 +24,7 @@ type request struct {
 	Exports *exportsRequest `json:"exports,omitempty"`
 	Trust   *trustRequest   `json:"trust,omitempty"`
 	Left    *leftRequest    `json:"left,omitempty"`
+	Links   *links.Message  `json:"links,omitempty"`
 	// Lifecycle is for the leader of group 0.
 	Lifecycle *lifecycleRequest `json:"fate,omitempty"`
 	// So is Ended.
@@ -45,9 +47,10 @@ type reply struct {
 	Level    cluster.Level             `json:"level,omitempty"`
 	Required cluster.Level             `json:"required_level,omitempty"`
 
-	Levels   *NodeLevel  `json:"levels,omitempty"`
-	Trust    *trustReply `json:"trust,omitempty"`
-	Location *location   `json:"location,omitempty"` // with Peers
+	Levels   *NodeLevel     `json:"levels,omitempty"`
+	Trust    *trustReply    `json:"trust,omitempty"`
+	Location *location      `json:"location,omitempty"` // with Peers
+	Links    *links.Message `json:"links,omitempty"`
 
 	Confirm *confirmReply `json:"confirm,omitempty"`
 	Expired bool          `json:"expired,omitempty"`
@@ -118,6 +121,8 @@ func (n *Node) serve(ctx context.Context, req *peer.Request) (peer.Reply, error)
 	case q.Confirm != nil:
 		c := n.leader.serveConfirm(zero, *q.Confirm)
 		a.Confirm = &c
+	case q.Links != nil:
+		a.Links = n.links.serve(q.Links)
 	case q.Release != nil:
 		if err := n.failover.serveRelease(ctx, *q.Release); err != nil {
 			return peer.Reply{}, err

@@ -16,6 +16,13 @@ const (
 	Component     Kind = "component" // a disk, cache or address of the node cannot be used
 )
 
+// Kinds whose subject is a node that has broken links.
+const (
+	LinkBroken      Kind = "link-broken"      // the node runs, but some others cannot call it
+	NodeUnreachable Kind = "node-unreachable" // nothing is heard of the node, and no leader has declared it down
+	CutOff          Kind = "cut-off"
+)
+
 // Kinds whose subject is a store.
 const (
 	StoreFailed Kind = "store-failed"
@@ -48,6 +55,7 @@ const (
 // Kinds whose subject is a floating address.
 const (
 	AddressUnserved Kind = "address-unserved"
+	AddressCutOff   Kind = "address-cut-off"
 	AddressConflict Kind = "address-conflict"
 	SlowTakeover    Kind = "slow-takeover"
 	AddressUnrouted Kind = "address-unrouted"
@@ -77,7 +85,7 @@ type definition struct {
 
 var (
 	// nodeLoss and storeLoss are the kinds that take a node or a store out of service.
-	nodeLoss  = []Kind{NodeDown, NodeSick, SelfSick}
+	nodeLoss  = []Kind{NodeDown, NodeSick, SelfSick, LinkBroken, NodeUnreachable}
 	storeLoss = append([]Kind{StoreFailed, StoreDown}, nodeLoss...)
 	// anyOutage are the kinds that make requests wait and jobs fail.
 	anyOutage = []Kind{NoLeader, DataUnavailable, WritesBlocked, NoSpace, RemoteFailing}
@@ -98,12 +106,16 @@ var kinds = map[Kind]definition{
 	SelfSick:   {outage: "node {} is sick", local: true, remedy: fixSickNode, runbook: "recovery.md#a-node-is-sick"},
 	NodeSick:   {remedy: fixSickNode, runbook: "recovery.md#a-node-is-sick"},
 	NodeDown: {
-		runbook: "recovery.md#a-node-is-down",
-		remedy:  "Start node {} or fix its network. If it is lost permanently, join a replacement, then run `hawser node remove {}`.",
+		runbook: "recovery.md#a-node-is-down", causes: []Kind{LinkBroken},
+		remedy: "Start node {} or fix its network. If it is lost permanently, join a replacement, then run `hawser node remove {}`.",
 	},
 	ReplicaBehind: {},
 	StuckRequests: {causes: anyOutage},
 	Component:     {},
+
+	LinkBroken:      {remedy: "Check the firewalls and routes between the nodes named and the peer port of node {}.", runbook: "recovery.md#a-link-is-broken"},
+	NodeUnreachable: {remedy: "Start node {} or fix its network.", runbook: "recovery.md#a-node-is-down"},
+	CutOff:          {outage: "node {} is cut off by broken links", local: true, causes: []Kind{LinkBroken, NodeUnreachable}},
 
 	StoreFailed: {
 		runbook: "recovery.md#a-disk-failed-or-is-missing",
@@ -118,7 +130,7 @@ var kinds = map[Kind]definition{
 	CorruptCopy: {remedy: "Run `hawser scrub status`, and restore the affected files.", runbook: "recovery.md#file-data-is-corrupt"},
 
 	NoLeader: {
-		outage: "group {} has no leader", runbook: "recovery.md#quorum-is-lost", causes: []Kind{SelfSick},
+		outage: "group {} has no leader", runbook: "recovery.md#quorum-is-lost", causes: []Kind{SelfSick, LinkBroken},
 		remedy: "Restore the quorum: start the missing nodes or fix the network. Clients wait meanwhile.",
 	},
 	ReplicaDiffers: {remedy: "Run `hawser check` to compare the replicas again.", runbook: "recovery.md#metadata-is-corrupt-or-has-diverged"},
@@ -138,6 +150,7 @@ var kinds = map[Kind]definition{
 		outage: "no node serves address {}", runbook: "recovery.md#a-floating-address-is-not-served",
 		remedy: "Start or undrain a node with the nfs role.",
 	},
+	AddressCutOff:   {outage: "address {} is cut off by broken links", causes: []Kind{LinkBroken, NodeUnreachable}},
 	AddressConflict: {},
 	SlowTakeover:    {causes: []Kind{NoLeader}},
 	AddressUnrouted: {outage: "the takeover hook has not routed address {}", remedy: fixHook, runbook: "operations.md#takeover-hook"},

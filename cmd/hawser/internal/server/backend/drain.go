@@ -3,6 +3,7 @@ package backend
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -75,7 +76,7 @@ func (b *Backend) clusterState(ctx context.Context) (*clusterState, error) {
 	if !ok {
 		return nil, cluster.EAGAIN.Errorf("the health of the other nodes is not known yet; retry shortly")
 	}
-	p := &clusterState{stores: map[cluster.StoreID]member.StoreView{}}
+	p := &clusterState{stores: map[cluster.StoreID]member.StoreView{}, cutOff: b.cfg.Member.CutOff}
 	for _, v := range views {
 		p.stores[v.ID] = v
 	}
@@ -113,7 +114,8 @@ func (b *Backend) SafeToStop(ctx context.Context, name string) (api.Consequences
 	if err != nil {
 		return api.Consequences{}, err
 	}
-	blocked, err := replication.BlockedByStop(ctx, b.cfg.Jobs.Repairs.Volumes(), replication.OnNode(node.ID))
+	lost := p.lostWith(node.ID)
+	blocked, err := replication.BlockedByStop(ctx, b.cfg.Jobs.Repairs.Volumes(), func(s member.StoreView) bool { return slices.Contains(lost, s.Node) })
 	return api.Consequences{Reasons: append(p.without(node.ID), blocked...)}, err
 }
 

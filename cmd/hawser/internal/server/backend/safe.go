@@ -13,6 +13,8 @@ type clusterState struct {
 	status member.Status
 	stores map[cluster.StoreID]member.StoreView
 	sets   []usedSet
+	// cutOff returns the nodes that broken links isolate if a node stops; see member.Node.CutOff.
+	cutOff func(stopped cluster.NodeID) []cluster.NodeID
 }
 
 // A usedSet is a replica set with blobs.
@@ -23,12 +25,23 @@ type usedSet struct {
 	need    int // members without which nothing can be read
 }
 
+// lostWith returns a node and those that broken links would cut off without it.
+func (p *clusterState) lostWith(node cluster.NodeID) []cluster.NodeID {
+	return append(p.cutOff(node), node)
+}
+
 // without lists what would become unavailable without a node.
 func (p *clusterState) without(node cluster.NodeID) (reasons []string) {
-	reasons = p.unreadable(func(id cluster.StoreID) bool { return p.stores[id].Node == node })
+	lost, already := p.lostWith(node), p.cutOff("")
+	for _, id := range lost {
+		if id != node && !slices.Contains(already, id) {
+			reasons = append(reasons, fmt.Sprintf("node %s would be cut off, because its links to other nodes are broken: see `hawser health`", id))
+		}
+	}
+	reasons = append(reasons, p.unreadable(func(id cluster.StoreID) bool { return slices.Contains(lost, p.stores[id].Node) })...)
 	up := map[cluster.NodeID]bool{}
 	for _, x := range p.status.Nodes {
-		up[x.ID] = x.State == "up" && x.Sick == "" && x.ID != node
+		up[x.ID] = x.State == "up" && x.Sick == "" && !slices.Contains(lost, x.ID)
 	}
 	for _, g := range p.status.Groups {
 		voters, left := 0, 0
@@ -47,7 +60,7 @@ func (p *clusterState) without(node cluster.NodeID) (reasons []string) {
 		if left < voters/2+1 {
 			why := fmt.Sprintf("group %d would lose quorum: %d of its %d voters would be left", g.ID, left, voters)
 			if len(others) > 0 {
-				why += fmt.Sprintf(" (%v are already down or cannot vote)", others)
+				why += fmt.Sprintf(" (%v are down, cut off or cannot vote)", others)
 			}
 			reasons = append(reasons, why)
 		}

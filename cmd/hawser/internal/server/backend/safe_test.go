@@ -46,7 +46,7 @@ func TestSafeCountsOnlyWorkingNodes(t *testing.T) {
 		sick, catchingUp string // of node b
 		reasons          int    // against stopping a: the quorum, and the address
 	}{{"", "", 0}, {"disk full", "", 2}, {"", "lost log entries", 1}} {
-		p := &clusterState{status: member.Status{
+		p := &clusterState{cutOff: func(cluster.NodeID) []cluster.NodeID { return nil }, status: member.Status{
 			Nodes: []member.NodeStatus{{ID: "a", State: "up"}, {ID: "b", State: "up", FrontEnd: true, Sick: c.sick}, {ID: "c", State: "up"}},
 			Groups: []member.GroupStatus{{Members: []member.MemberStatus{
 				{Node: "a", Voter: true}, {Node: "b", Voter: true, CatchingUp: c.catchingUp}, {Node: "c", Voter: true},
@@ -58,6 +58,28 @@ func TestSafeCountsOnlyWorkingNodes(t *testing.T) {
 		}
 		if got := p.without("b"); len(got) != 0 {
 			t.Errorf("%+v: stopping b: got %q, want no reason", c, got)
+		}
+	}
+}
+
+func TestSafeCountsOnlyLinkedNodes(t *testing.T) {
+	type ids = []cluster.NodeID
+	for _, c := range []struct {
+		name   string
+		cutOff map[cluster.NodeID]ids // by the stopped node
+		want   map[cluster.NodeID]string
+	}{
+		{"a and b are linked only with c", map[cluster.NodeID]ids{"c": {"a", "b"}}, map[cluster.NodeID]string{"a": "", "c": "node a would be cut off"}},
+		{"nobody can call a", map[cluster.NodeID]ids{"": {"a"}, "b": {"a"}}, map[cluster.NodeID]string{"a": "", "b": "would lose quorum"}},
+	} {
+		p := &clusterState{cutOff: func(stopped cluster.NodeID) ids { return c.cutOff[stopped] }, status: member.Status{
+			Nodes:  []member.NodeStatus{{ID: "a", State: "up"}, {ID: "b", State: "up"}, {ID: "c", State: "up"}},
+			Groups: []member.GroupStatus{{Members: []member.MemberStatus{{Node: "a", Voter: true}, {Node: "b", Voter: true}, {Node: "c", Voter: true}}}},
+		}}
+		for node, want := range c.want {
+			if got := strings.Join(p.without(node), "; "); want == "" && got != "" || !strings.Contains(got, want) {
+				t.Errorf("%s: stopping %s: got %q, want %q", c.name, node, got, want)
+			}
 		}
 	}
 }

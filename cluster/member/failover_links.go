@@ -1,0 +1,62 @@
+package member
+
+import (
+	"slices"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+)
+
+// Floating addresses belong on the front-ends with the best links, which reach every leader and
+// the most stores. The leader of group 0 asks an outranked node to hand its addresses off. A handoff
+// needs the volumes' leaders and the next node, so it may be impossible. The outranked node then
+// lets its serving lease expire, and the leader moves the addresses by force.
+
+// outranks reports whether one of places could take addresses and has better links than id.
+func (v *linkView) outranks(places []place, id cluster.NodeID) bool {
+	return slices.ContainsFunc(places, func(p place) bool { return p.ready && !p.draining && v.Rank(p.id) > v.Rank(id) })
+}
+
+// restrict returns places in which outranked nodes get no addresses and, once the view has
+// settled, give up those that they have.
+func (v *linkView) restrict(places []place) []place {
+	if v.Intact() {
+		return places
+	}
+	restricted := slices.Clone(places)
+	for i := range restricted {
+		if p := &restricted[i]; v.outranks(places, p.id) {
+			p.ready, p.steady, p.draining = false, false, p.draining || v.settled
+		}
+	}
+	return restricted
+}
+
+// places returns the nodes with the nfs role, by name, as the leader of group 0 last reported them.
+func (t *table) places(r registry.View) (places []place) {
+	for _, node := range r.Nodes() {
+		if node.State != registry.NodeRemoved && node.Roles.Has(registry.RoleNFS) {
+			places = append(places, place{id: node.ID, ready: t.FrontEnds[node.ID], draining: node.Draining})
+		}
+	}
+	return places
+}
+
+// handoffTimeouts is how many probe timeouts an outranked node has to hand off its addresses.
+const handoffTimeouts = 2
+
+// stranded reports whether this node must give up its serving lease, because it is outranked and
+// has failed to hand off a floating address. Only the heartbeat loop calls it.
+func (hc *health) stranded(r registry.View) bool {
+	v, t := hc.links.view(), hc.view()
+	holds := func(i registry.Identity) bool { return i.Floating() && i.Node == hc.cfg.Self }
+	if v.Intact() || !v.outranks(t.places(r), hc.cfg.Self) || !slices.ContainsFunc(r.Identities(), holds) {
+		hc.outranked = time.Time{}
+		return false
+	}
+	if hc.outranked.IsZero() && v.settled {
+		hc.outranked = time.Now()
+	}
+	return !hc.outranked.IsZero() && time.Since(hc.outranked) >= handoffTimeouts*hc.probeTimeout()
+}

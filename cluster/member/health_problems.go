@@ -1,0 +1,63 @@
+package member
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/internal/problem"
+)
+
+// links reports the broken links, and the clients that wait because of them.
+func (d *diagnosis) links() {
+	v := d.n.links.view()
+	if v.Intact() {
+		return
+	}
+	callers := map[cluster.NodeID][]string{}
+	for _, link := range v.Broken() {
+		callers[link.To] = append(callers[link.To], string(link.From))
+	}
+	for _, node := range d.r.Nodes() {
+		from := strings.Join(callers[node.ID], ", ")
+		switch {
+		case from == "":
+		case !v.Silent(node.ID):
+			d.Add(problem.LinkBroken, string(node.ID), "node %s is running, but cannot be reached at %s from %s", node.ID, node.PeerAddr, from)
+		case node.State == registry.NodeUp: // otherwise it is reported as down
+			d.Add(problem.NodeUnreachable, string(node.ID), "node %s cannot be reached at %s from %s", node.ID, node.PeerAddr, from)
+		}
+	}
+	if g, ok := d.unlinkedGroup(v, d.s.Self); ok {
+		d.Add(problem.CutOff, string(d.s.Self), "clients of node %s wait: broken links separate it from the leader or the quorum of group %d", d.s.Self, g)
+	}
+	for _, i := range d.r.Identities() {
+		if g, ok := d.unlinkedGroup(v, i.Node); ok && i.Floating() && !v.Silent(i.Node) {
+			d.Add(problem.AddressCutOff, i.Addr.String(), "clients of address %s wait: broken links separate its node %s from the leader or the quorum of group %d", i.Addr, i.Node, g)
+		}
+	}
+}
+
+// unlinkedGroup returns a group whose running leader is not linked with a node or, if the node
+// is that leader, with a quorum.
+func (d *diagnosis) unlinkedGroup(v *linkView, node cluster.NodeID) (cluster.GroupID, bool) {
+	i := slices.IndexFunc(d.s.Groups, func(g GroupStatus) bool {
+		if g.Leader != node {
+			return !v.Silent(g.Leader) && !v.Linked(node, g.Leader)
+		}
+		margin := 0
+		for _, m := range g.Members {
+			if m.Voter && v.Linked(node, m.Node) {
+				margin++
+			} else if m.Voter {
+				margin--
+			}
+		}
+		return node != "" && margin <= 0
+	})
+	if i < 0 {
+		return 0, false
+	}
+	return d.s.Groups[i].ID, true
+}

@@ -1,0 +1,83 @@
+// Package links decides which nodes should lead and serve when some cannot reach others.
+//
+// Each node probes the others and publishes a Report of those that it cannot reach. A Table
+// collects the reports, directly or through other nodes. A Graph ranks the nodes by them, and a
+// Settler says when the graph has been stable for long enough to act on it.
+//
+// The ranking depends only on the reports and the membership, never on where leaders and
+// addresses are. Every node therefore arrives at the same ranking, and because leaderships and
+// addresses move only upwards in it, they come to rest.
+//
+// The package has no clock and no locks. It affects availability only: Raft, the serving lease
+// and fencing keep data safe whatever it decides.
+package links
+
+import (
+	"slices"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+)
+
+// A Report is a node's statement of its outgoing links.
+type Report struct {
+	Node cluster.NodeID `json:"node"`
+	// Version orders the reports of one node. It is never compared with another node's clock.
+	Version int64 `json:"version"`
+	// Unreachable lists, in order, the nodes that do not answer this node's calls.
+	Unreachable []cluster.NodeID `json:"unreachable,omitempty"`
+	// Sick says that the node must not be given a leadership.
+	Sick bool `json:"sick,omitempty"`
+	// Abstains lists the groups in whose elections the node takes no part.
+	Abstains []cluster.GroupID `json:"abstains,omitempty"`
+}
+
+// A Message is both a probe and its reply, so one working direction informs both ends.
+type Message struct {
+	Own     Report   `json:"own"`
+	Relayed []Report `json:"relayed,omitempty"`
+}
+
+// A Table holds the latest report of each other node.
+type Table map[cluster.NodeID]received
+
+type received struct {
+	Report
+	expires time.Time
+}
+
+// Receive stores the new reports in m, each for lifetime. It ignores those of nodes for which
+// member returns false, and reports whether a node's links have changed.
+func (t Table) Receive(now time.Time, lifetime time.Duration, m Message, member func(cluster.NodeID) bool) (changed bool) {
+	for i, r := range append([]Report{m.Own}, m.Relayed...) {
+		old := t[r.Node]
+		// A node may have restarted with an earlier clock. Only the node itself can say so,
+		// because relayed copies of an old report would otherwise renew each other forever.
+		restarted := i == 0 && !now.Before(old.expires)
+		if member(r.Node) && (r.Version > old.Version || restarted) {
+			t[r.Node] = received{r, now.Add(lifetime)}
+			changed = changed || !slices.Equal(r.Unreachable, old.Unreachable)
+		}
+	}
+	return changed
+}
+
+// Current returns the reports that have not expired.
+func (t Table) Current(now time.Time) (reports []Report) {
+	for _, r := range t {
+		if now.Before(r.expires) {
+			reports = append(reports, r.Report)
+		}
+	}
+	return reports
+}
+
+// RelayTo returns the current reports whose authors cannot deliver them to a node themselves.
+func (t Table) RelayTo(now time.Time, to cluster.NodeID) (reports []Report) {
+	for _, r := range t {
+		if now.Before(r.expires) && slices.Contains(r.Unreachable, to) {
+			reports = append(reports, r.Report)
+		}
+	}
+	return reports
+}

@@ -1,0 +1,100 @@
+package member
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/group"
+	"github.com/hawserfs/hawser/internal/event"
+)
+
+// steering transfers this node's leaderships to voters with better links. Raft does not: a
+// leader stays while its own calls reach a quorum, even if nobody can call it, and its followers
+// refuse to elect another. Only the link monitor's loop uses it.
+type steering struct {
+	*env
+	groups *groupSet
+
+	transfers map[cluster.GroupID]*transfer
+}
+
+// A transfer holds the attempts to give up one leadership.
+type transfer struct {
+	attempts int
+	next     time.Time // the earliest time of another attempt
+	running  atomic.Bool
+}
+
+// maxTransferDoublings bounds the growth of the pause between attempts. Each failed attempt
+// stalls the group's writes for an election timeout.
+const maxTransferDoublings = 5
+
+// steer starts the transfers that are due. It does not block.
+func (s *steering) steer(v *linkView) {
+	if v.Intact() || !v.settled {
+		clear(s.transfers)
+		return
+	}
+	for _, m := range s.groups.all() {
+		if m.group.IsLeader() {
+			s.steerGroup(v, m.group)
+		}
+	}
+}
+
+func (s *steering) steerGroup(v *linkView, g *group.Group) {
+	members, err := g.Members()
+	if err != nil {
+		return
+	}
+	successors := v.Successors(s.cfg.Self, g.ID(), votersOf(members))
+	if len(successors) == 0 {
+		return
+	}
+	t := s.transfers[g.ID()]
+	if t == nil {
+		t = &transfer{}
+		s.transfers[g.ID()] = t
+	}
+	now := time.Now()
+	if now.Before(t.next) || !t.running.CompareAndSwap(false, true) {
+		return
+	}
+	// The groups spread over the best successors. A retry goes to the next one.
+	best := 1
+	for best < len(successors) && v.Rank(successors[best]) == v.Rank(successors[0]) {
+		best++
+	}
+	to := successors[(int(g.ID())%best+t.attempts)%len(successors)]
+	t.next = now.Add(s.probeTimeout() << min(t.attempts, maxTransferDoublings))
+	t.attempts++
+	s.log.Warn("transferring leadership to a node with better links", event.Leader.Attr(), "group", uint32(g.ID()), "to", to)
+	s.wg.Go(func() {
+		defer t.running.Store(false)
+		s.step("transferring leadership", func(ctx context.Context) error { return g.TransferLeadershipTo(ctx, to) })
+	})
+}
+
+// deafTimeouts is how many probe timeouts a leader that hears no quorum waits for its successor.
+const deafTimeouts = 6
+
+// patience returns how much longer than usual a node must be silent before this leader gives up on
+// it. If the leader gets no heartbeats from a quorum, the fault is probably its own, and it is about
+// to be replaced. The caller holds mu.
+func (ld *leadership) patience(now time.Time) time.Duration {
+	zero, err := ld.groups.group0()
+	if err != nil {
+		return 0
+	}
+	members, err := zero.group.Members()
+	heard := func(id cluster.NodeID) bool {
+		w := ld.watcher.nodes[id]
+		return id == ld.cfg.Self || w == nil || now.Sub(w.last) <= ld.cfg.TakeoverAfter/2
+	}
+	if err != nil || healthyQuorum(members, heard) != nil {
+		return 0
+	}
+	return deafTimeouts * ld.probeTimeout()
+}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/health"
+	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/internal/testutil/memnet"
 )
 
@@ -24,6 +26,9 @@ const mainVolume cluster.GroupID = 1
 
 // patience is how long a cluster without faults may take for any step, in virtual time.
 const patience = 3 * time.Minute
+
+// tick is the unit of the LAN's latencies. Faults happen on ticks too, while messages are in flight.
+const tick = 250 * time.Microsecond
 
 // A testCluster is the nodes and clients of one scenario.
 type testCluster struct {
@@ -35,9 +40,10 @@ type testCluster struct {
 	began time.Time
 
 	machines   []*machine // the members, running or not
-	built      int        // machines so far
+	built      []*machine // all machines, also those that are not members
 	floating   []netip.Addr
-	voters     [][]cluster.NodeID // of each group, when the cluster was last well
+	voters     [][]cluster.NodeID // of each group, when all groups last had their voters
+	clients    *memnet.Host
 	load       *workload
 	background sync.WaitGroup // crashed nodes that are shutting down
 }
@@ -109,6 +115,7 @@ func (c *testCluster) form(nodes int) {
 		c.floating = append(c.floating, addr)
 	}
 	c.spreadAddresses()
+	c.clients = c.lan.Boot(netip.MustParseAddr("10.0.0.200"))
 	c.load = startWorkload(c)
 	c.run(time.Second)
 }
@@ -129,31 +136,69 @@ func (c *testCluster) spreadAddresses() {
 
 // run lets the cluster work for about d, so that the next step hits it at a random moment.
 func (c *testCluster) run(d time.Duration) {
-	time.Sleep(d + time.Duration(c.rng.IntN(2000))*250*time.Microsecond)
+	time.Sleep(d + time.Duration(c.rng.IntN(2000))*tick)
+}
+
+// runUpTo lets the cluster work for a random time.
+func (c *testCluster) runUpTo(d time.Duration) {
+	time.Sleep(time.Duration(c.rng.Int64N(int64(d/tick))) * tick)
+}
+
+// retry repeats an administrator's command until it succeeds.
+func (c *testCluster) retry(command string, try func() error) {
+	c.t.Helper()
+	c.await(func() string {
+		if err := try(); err != nil {
+			return fmt.Sprintf("%s fails: %v", command, err)
+		}
+		return ""
+	})
 }
 
 // awaitWell waits until every node reports no problem, and every group has its voters.
 func (c *testCluster) awaitWell() {
 	c.t.Helper()
-	want := min((len(c.machines)-1)|1, 5)
 	c.await(func() string {
 		for _, m := range c.machines {
-			if r := m.health(); r.Status != health.OK {
+			if r := m.health(); r.Status != problem.OK {
 				return fmt.Sprintf("%s is not well: %q", m, slices.Concat(r.Critical, r.Problems))
 			}
-			s := m.node.Member().Status()
-			if len(s.Stores) < len(c.machines) || len(s.Groups) < 2 {
-				return fmt.Sprintf("%s knows %d stores and %d groups", m, len(s.Stores), len(s.Groups))
-			}
-			c.voters = nil
-			for _, g := range s.Groups {
-				if c.voters = append(c.voters, voters(g)); len(voters(g)) != want {
-					return fmt.Sprintf("%s sees the voters %v in group %d, want %d", m, voters(g), g.ID, want)
-				}
+			if stores := m.node.Member().Status().Stores; len(stores) < len(c.machines) {
+				return fmt.Sprintf("%s knows only %d stores", m, len(stores))
 			}
 		}
-		return ""
+		return c.missingVoters()
 	})
+}
+
+// awaitVoters waits until every group has its voters.
+func (c *testCluster) awaitVoters() {
+	c.t.Helper()
+	c.await(c.missingVoters)
+}
+
+// missingVoters describes a group that, as some node sees it, lacks the 1, 3 or 5 able
+// voters that the members allow. If there is none, it records the voters and returns "".
+func (c *testCluster) missingVoters() string {
+	want := min((len(c.machines)-1)|1, 5)
+	for _, m := range c.running() {
+		groups := m.node.Member().Status().Groups
+		if len(groups) < 2 {
+			return fmt.Sprintf("%s runs only %d groups", m, len(groups))
+		}
+		c.voters = nil
+		for _, g := range groups {
+			able := slices.DeleteFunc(voters(g), func(id cluster.NodeID) bool {
+				return !slices.ContainsFunc(c.machines, func(x *machine) bool { return x.name == id })
+			})
+			catchingUp := slices.ContainsFunc(g.Members, func(x member.MemberStatus) bool { return x.CatchingUp != "" })
+			if len(voters(g)) != want || len(able) != want || catchingUp {
+				return fmt.Sprintf("%s sees the members %+v in group %d, want %d voters", m, g.Members, g.ID, want)
+			}
+			c.voters = append(c.voters, able)
+		}
+	}
+	return ""
 }
 
 func voters(g member.GroupStatus) (all []cluster.NodeID) {
@@ -189,6 +234,21 @@ func (c *testCluster) leader(id cluster.GroupID) (leader *machine) {
 	return leader
 }
 
+// arrange returns the members with the leader of group 0 first. If apart is set, it
+// gives the volume another leader, which comes second.
+func (c *testCluster) arrange(apart bool) []*machine {
+	order := []*machine{c.leader(cluster.ClusterGroup)}
+	if apart {
+		c.separateLeaders()
+		order = append(order, c.leader(mainVolume))
+	} else if m := c.leader(mainVolume); m != order[0] {
+		c.fail("the volume is led by %s, not by the founder", m)
+	}
+	order = append(order, c.except(order...)...)
+	c.note("the nodes from a on are %v", order)
+	return order
+}
+
 // separateLeaders gives the volume another leader than group 0.
 func (c *testCluster) separateLeaders() {
 	c.await(func() string {
@@ -216,34 +276,31 @@ func (c *testCluster) running() []*machine {
 	return slices.DeleteFunc(slices.Clone(c.machines), func(m *machine) bool { return m.node == nil })
 }
 
+func (c *testCluster) failedStores() []*machine {
+	return slices.DeleteFunc(slices.Clone(c.machines), func(m *machine) bool { return m.store.err() != syscall.EIO })
+}
+
 func (c *testCluster) except(these ...*machine) []*machine {
 	return slices.DeleteFunc(slices.Clone(c.machines), func(m *machine) bool { return slices.Contains(these, m) })
 }
 
 func (c *testCluster) pick(among []*machine) *machine { return among[c.rng.IntN(len(among))] }
 
-// setLink breaks or repairs the link from one node to another.
-func (c *testCluster) setLink(from, to *machine, f memnet.Fault) {
-	c.t.Helper()
-	if c.lan.Link(from.addr, to.addr) != f {
-		c.note("link %s > %s: %s", from, to, f)
-		c.lan.SetLink(from.addr, to.addr, f)
-	}
-}
-
 // heal ends every fault, and waits until the cluster is well and every client works.
 func (c *testCluster) heal() {
-	c.lan.LoseMessages(nil)
-	for _, m := range c.machines {
-		for _, to := range c.machines {
-			c.setLink(m, to, memnet.Working)
-		}
+	c.note("heal")
+	c.repairLinks()
+	failed := c.failedStores()
+	for _, m := range c.except(failed...) {
 		m.store.set(0)
 	}
 	for _, m := range c.machines {
 		if m.node == nil {
 			m.start()
 		}
+	}
+	for _, m := range failed {
+		m.replaceStore()
 	}
 	c.awaitWell()
 	c.load.awaitProgress()
@@ -271,9 +328,11 @@ func (c *testCluster) close() {
 	if c.load != nil {
 		c.load.stop()
 	}
-	for _, m := range c.running() {
-		m.host.Kill()
-		c.background.Go(func() { _ = m.node.Close() }) // it cannot reach its peers
+	for _, m := range c.built {
+		if m.node != nil {
+			m.host.Kill()
+			c.background.Go(func() { _ = m.node.Close() }) // it cannot reach its peers
+		}
 	}
 	c.background.Wait()
 	time.Sleep(time.Minute) // lets the last timers expire

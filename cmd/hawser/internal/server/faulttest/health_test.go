@@ -6,7 +6,7 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/health"
+	"github.com/hawserfs/hawser/internal/problem"
 )
 
 // reportWithin is how long a client may be unable to work before health must say so.
@@ -23,7 +23,7 @@ func (c *testCluster) checkHealth() {
 	stuck := c.load.clients[i]
 	for _, m := range c.running() {
 		r := m.health()
-		if r.Status == health.OK {
+		if r.Status == problem.OK {
 			c.fail("%s reports that all is well, but %s does not work: %s", m, stuck, stuck.progress())
 		}
 		if !slices.ContainsFunc(slices.Concat(r.Critical, r.Problems), func(text string) bool { return c.blames(m, text) }) {

@@ -3,12 +3,9 @@ package faulttest
 import (
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"slices"
 	"strings"
 	"testing"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/testutil/memnet"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
@@ -54,24 +51,13 @@ func directedLinks(nodes int, bits uint64) (links []string) {
 // play breaks the pattern's links in a new cluster and makes all checks.
 func (p pattern) play(c *testCluster, nodes int) {
 	c.form(nodes)
-	order := []*machine{c.leader(cluster.ClusterGroup)}
-	if p.apart {
-		c.separateLeaders()
-		order = append(order, c.leader(mainVolume))
-	} else if m := c.leader(mainVolume); m != order[0] {
-		c.fail("the volume is led by %s, not by the founder", m)
-	}
-	order = append(order, c.except(order...)...)
-	c.note("the nodes from a on are %v", order)
+	order := c.arrange(p.apart)
 	for _, l := range p.links {
 		c.setLink(order[l[0]-'a'], order[l[1]-'a'], p.fault)
 	}
 	c.observe(watchFor)
 	c.stopIfSafe()
 }
-
-// gatePatterns are the patterns of three nodes that `make test` runs.
-var gatePatterns = []string{"drop/together/none"}
 
 // TestThreeNodeLinks breaks each subset of the six directed links between three nodes, in
 // each way. The subsets are closed under renaming, so they put the leaders in every position.
@@ -81,9 +67,7 @@ func TestThreeNodeLinks(t *testing.T) {
 		for _, apart := range []bool{false, true} {
 			for bits := range uint64(64) {
 				p := pattern{fault, apart, directedLinks(3, bits)}
-				if os.Getenv("HAWSER_FAULTS_PENDING") != "" || slices.Contains(gatePatterns, p.String()) {
-					scenario(t, p.String(), seed, func(c *testCluster) { p.play(c, 3) })
-				}
+				scenario(t, p.String(), seed, func(c *testCluster) { p.play(c, 3) })
 			}
 		}
 	}
@@ -91,8 +75,6 @@ func TestThreeNodeLinks(t *testing.T) {
 
 // TestFiveNodeLinks breaks random subsets of the twenty directed links between five nodes.
 func TestFiveNodeLinks(t *testing.T) {
-	pending(t)
-	testtier.FullOnly(t)
 	seed := testtier.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 5))
 	for i := range 36 {
@@ -105,9 +87,27 @@ func TestFiveNodeLinks(t *testing.T) {
 	}
 }
 
-// pending skips a scenario for a fault that is not fixed yet.
-func pending(t *testing.T) {
-	if os.Getenv("HAWSER_FAULTS_PENDING") == "" {
-		t.Skip("set HAWSER_FAULTS_PENDING=1")
+// isolate breaks all links of a node.
+func (c *testCluster) isolate(m *machine, f memnet.Fault) {
+	for _, other := range c.except(m) {
+		c.setLink(m, other, f)
+		c.setLink(other, m, f)
+	}
+}
+
+// setLink breaks or repairs the link from one node to another.
+func (c *testCluster) setLink(from, to *machine, f memnet.Fault) {
+	c.t.Helper()
+	if c.lan.Link(from.addr, to.addr) != f {
+		c.note("link %s > %s: %s", from, to, f)
+		c.lan.SetLink(from.addr, to.addr, f)
+	}
+}
+
+func (c *testCluster) repairLinks() {
+	for _, from := range c.machines {
+		for _, to := range c.machines {
+			c.setLink(from, to, memnet.Working)
+		}
 	}
 }

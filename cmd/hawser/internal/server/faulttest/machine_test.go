@@ -38,8 +38,9 @@ func (m *machine) peerAddr() string { return netip.AddrPortFrom(m.addr, peerPort
 
 // newMachine returns a machine with empty disks, which has not been started.
 func (c *testCluster) newMachine() *machine {
-	c.built++
-	m := &machine{c: c, name: cluster.NodeID(fmt.Sprint("n", c.built)), addr: netip.AddrFrom4([4]byte{10, 0, 0, byte(c.built)})}
+	number := len(c.built) + 1
+	m := &machine{c: c, name: cluster.NodeID(fmt.Sprint("n", number)), addr: netip.AddrFrom4([4]byte{10, 0, 0, byte(number)}), store: newStoreDisk()}
+	c.built = append(c.built, m)
 	cfg := conf.Default()
 	cfg.Node.Name, cfg.Node.Disks = string(m.name), []string{filepath.Join(c.dir, string(m.name), "disk")}
 	cfg.Listen.Peer, cfg.Listen.Advertise, cfg.Listen.NFS = m.peerAddr(), m.peerAddr(), []string{fmt.Sprint("0.0.0.0:", nfsPort)}
@@ -48,14 +49,9 @@ func (c *testCluster) newMachine() *machine {
 	// Short logs make a node that was away for some seconds need a Raft snapshot.
 	cfg.Raft.SnapshotThreshold, cfg.Raft.TrailingLogs = 64, 16
 	m.conf = cfg
-	m.wipe()
-	return m
-}
-
-// wipe gives a stopped machine empty disks.
-func (m *machine) wipe() {
-	m.store = newStoreDisk()
 	m.wipeData()
+	c.must(os.MkdirAll(cfg.Node.Disks[0], 0o700)) // the scrub keeps its position in the real directory
+	return m
 }
 
 // wipeData gives a stopped machine an empty node.data.

@@ -2,6 +2,7 @@ package faulttest
 
 import (
 	"slices"
+	"syscall"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/testutil/memnet"
@@ -50,13 +51,17 @@ func (c *testCluster) hasQuorums(set []*machine) bool {
 	})
 }
 
-// canStore reports whether set has the two working stores that min_copies requires by default.
+// canStore reports whether set has enough working stores for a write. That takes the two
+// of min_copies, but all three if some store is full: a lack of space never reduces copies.
 func (c *testCluster) canStore(set []*machine) bool {
-	stores := 0
+	need, working := 2, 0
+	if slices.ContainsFunc(c.running(), func(m *machine) bool { return m.store.err() == syscall.ENOSPC }) {
+		need = 3
+	}
 	for _, m := range set {
 		if m.store.err() == nil {
-			stores++
+			working++
 		}
 	}
-	return stores >= min(2, len(c.machines))
+	return working >= min(need, len(c.machines))
 }

@@ -2,20 +2,41 @@ package faulttest
 
 import (
 	"bytes"
+	"math/rand/v2"
 	"net/netip"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/hawserfs/hawser/internal/testutil/memnet"
-	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
+
+// TestLostReplies loses replies of peers and to clients while a node is killed, so that
+// requests which have executed are repeated, also at another node.
+func TestLostReplies(t *testing.T) {
+	onEachRole(t, "kill", func(c *testCluster, m *machine) {
+		c.loseReplies(5 * time.Second)
+		c.lan.LoseMessages(func(msg memnet.Message) bool { return msg.Reply && msg.Listener.Port() == nfsPort })
+		c.run(time.Second)
+		m.kill()
+		c.lan.LoseMessages(nil)
+		c.observe(watchFor)
+	})
+}
+
+// loseReplies loses some of the replies on all connections for a while.
+func (c *testCluster) loseReplies(d time.Duration) {
+	percent, rng := 1+c.rng.IntN(20), rand.New(rand.NewPCG(c.rng.Uint64(), 0))
+	c.note("lose %d%% of all replies for %v", percent, d)
+	c.lan.LoseMessages(func(m memnet.Message) bool { return m.Reply && rng.IntN(100) < percent })
+	c.run(d)
+	c.lan.LoseMessages(nil)
+}
 
 // TestReplyLostAfterSnapshot has a follower install a Raft snapshot while the third voter
 // is down, and loses the replies to the appends that follow.
 func TestReplyLostAfterSnapshot(t *testing.T) {
-	pending(t)
-	scenario(t, "3", testtier.Seed(t), func(c *testCluster) {
+	single(t, func(c *testCluster) {
 		c.form(3)
 		leader := c.leader(mainVolume)
 		late := c.pick(c.except(leader))

@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hawserfs/hawser/internal/testutil/memnet"
 	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/tools/lin"
@@ -35,7 +34,6 @@ const sharedBlocks = 2
 // A workload is the clients of a cluster and the files on which they work.
 type workload struct {
 	c       *testCluster
-	host    *memnet.Host // of all clients
 	dir     client.FH
 	files   [files]client.FH
 	history history
@@ -51,11 +49,13 @@ type workload struct {
 
 // startWorkload creates the files, and starts a client on every address.
 func startWorkload(c *testCluster) *workload {
-	w := &workload{c: c, host: c.lan.Boot(netip.MustParseAddr("10.0.0.200"))}
+	w := &workload{c: c}
 	nfs, err := w.dial(c.ctx(), c.floating[0])
 	c.must(err)
 	defer nfs.Abort()
 	dir, err := nfs.Walk(c.ctx(), "main")
+	c.must(err)
+	dir, err = nfs.Mkdir(c.ctx(), dir, fmt.Sprint(c.rng.Uint64()), 0o777)
 	c.must(err)
 	w.dir = slices.Clone(dir)
 	for i := range w.files {
@@ -69,13 +69,12 @@ func startWorkload(c *testCluster) *workload {
 }
 
 func (w *workload) dial(ctx context.Context, addr netip.Addr) (*client.Client, error) {
-	return client.Dial(ctx, netip.AddrPortFrom(addr, nfsPort).String(), client.Options{Slots: 2, Dial: w.host.Dial})
+	return client.Dial(ctx, netip.AddrPortFrom(addr, nfsPort).String(), client.Options{Slots: 2, Dial: w.c.clients.Dial})
 }
 
 // start mounts every floating address, and the own address of every member.
 func (w *workload) start() {
 	w.ctx, w.cancel = context.WithCancel(context.Background())
-	w.clients = nil
 	for _, addr := range w.c.floating {
 		w.mount(addr, nil)
 	}

@@ -1,0 +1,65 @@
+package faulttest
+
+import (
+	"syscall"
+	"testing"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/conf"
+)
+
+var diskFaults = []struct {
+	name  string
+	errno syscall.Errno
+}{{"failing", syscall.EIO}, {"full", syscall.ENOSPC}}
+
+// TestStoreFaults fails or fills the store of one node.
+func TestStoreFaults(t *testing.T) {
+	for _, f := range diskFaults {
+		onEachRole(t, f.name, func(c *testCluster, m *machine) {
+			m.breakStore(f.errno)
+			c.observe(watchFor)
+			c.stopIfSafe()
+		})
+	}
+}
+
+func (m *machine) breakStore(errno syscall.Errno) {
+	m.c.note("store of %s: %v", m, errno)
+	m.store.set(errno)
+}
+
+// storeID returns the number of the node's store.
+func (m *machine) storeID() (id cluster.StoreID) {
+	for _, s := range m.node.Member().Status().Stores {
+		if s.Node == m.name {
+			id = max(id, s.ID)
+		}
+	}
+	return id
+}
+
+// replaceStore gives a running node a new disk, as `hawser disk replace` does.
+func (m *machine) replaceStore() {
+	c, old := m.c, m.storeID()
+	m.stop()
+	c.note("replace store %d of %s", old, m)
+	m.store = newStoreDisk()
+	m.start()
+	cfg := m.conf
+	m.node.Configured(func() (conf.Config, error) { return cfg, nil })
+	c.retry("disk add", func() error {
+		_, err := m.node.Backend().AddDisk(c.ctx(), api.FolderRequest{Folder: cfg.Node.Disks[0], Replaces: old})
+		return err
+	})
+	c.removeStore(old)
+}
+
+// removeStore removes a store that is gone, as soon as the cluster permits it.
+func (c *testCluster) removeStore(id cluster.StoreID) {
+	c.retry("disk remove", func() error {
+		_, err := c.pick(c.running()).node.Backend().RemoveDisk(c.ctx(), api.DiskRequest{Store: id})
+		return err
+	})
+}

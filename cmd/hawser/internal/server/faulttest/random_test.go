@@ -1,0 +1,121 @@
+package faulttest
+
+import (
+	"os"
+	"strconv"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
+)
+
+// TestRandom combines faults at random. It runs a fixed series of seeds, or only
+// HAWSER_SEED, or, with HAWSER_SIM, consecutive seeds for that long.
+func TestRandom(t *testing.T) {
+	first, count := testtier.Seed(t), testtier.Pick[uint64](0, 20)
+	if os.Getenv("HAWSER_SEED") != "" {
+		count = 1
+	}
+	more := func(i uint64) bool { return i < count }
+	if v := os.Getenv("HAWSER_SIM"); v != "" {
+		length, err := time.ParseDuration(v)
+		if err != nil {
+			t.Fatalf("HAWSER_SIM: %v", err)
+		}
+		end := time.Now().Add(length)
+		more = func(uint64) bool { return time.Now().Before(end) }
+	}
+	for i := uint64(0); more(i); i++ {
+		scenario(t, strconv.FormatUint(first+i, 10), first+i, (*testCluster).playRandom)
+	}
+}
+
+// playRandom plays a few episodes, each of which begins with a cluster that is well.
+func (c *testCluster) playRandom() {
+	c.form([]int{3, 3, 3, 5}[c.rng.IntN(4)])
+	if c.rng.IntN(2) == 0 {
+		c.separateLeaders()
+	}
+	for range 2 {
+		if c.rng.IntN(3) == 0 {
+			c.randomChange()
+			c.awaitVoters()
+		}
+		for range 1 + c.rng.IntN(3) {
+			c.runUpTo(4 * time.Second)
+			c.randomFault()
+		}
+		// The long watch outlasts health.fence_after, the clients' lease and the delay
+		// before leaderships are balanced.
+		c.observe([]time.Duration{watchFor, watchFor, watchFor, 80 * time.Second}[c.rng.IntN(4)])
+		c.stopIfSafe()
+		c.heal()
+		c.spreadAddresses()
+	}
+}
+
+// randomChange changes the membership or destroys data, in a way that loses nothing.
+func (c *testCluster) randomChange() {
+	m := c.pick(c.machines)
+	switch n := c.rng.IntN(7); {
+	case n < 2 && len(c.machines) < 5:
+		c.join(c.newMachine())
+	case n < 2:
+		c.drainAndRemove(m)
+	case n == 2:
+		c.replaceNode(m)
+	case n == 3:
+		c.loseNodeData(m)
+	case n == 4:
+		c.recoverFrom(c.leader(mainVolume))
+	default:
+		m.kill()
+		m.wipeReplica(cluster.GroupID(c.rng.IntN(2)))
+		m.start()
+	}
+}
+
+// randomFault injects one fault, beside those that are in place.
+func (c *testCluster) randomFault() {
+	if len(c.running()) == 0 {
+		return
+	}
+	m, fault := c.pick(c.running()), linkFaults[c.rng.IntN(len(linkFaults))]
+	other, end := c.pick(c.except(m)), endings[c.rng.IntN(len(endings))].end
+	switch c.rng.IntN(12) {
+	case 0, 1:
+		c.setLink(m, other, fault)
+	case 2:
+		c.setLink(m, other, fault)
+		c.setLink(other, m, fault)
+	case 3:
+		for _, from := range c.except(m) {
+			c.setLink(from, m, fault)
+		}
+	case 4:
+		for _, to := range c.except(m) {
+			c.setLink(m, to, fault)
+		}
+	case 5:
+		c.isolate(m, fault)
+		c.runUpTo(8 * time.Second)
+		c.repairLinks()
+	case 6:
+		end(m)
+	case 7, 8:
+		end(m)
+		c.runUpTo(3 * time.Second)
+		m.start()
+	case 9:
+		c.loseReplies(3 * time.Second)
+	case 10:
+		m.breakStore(syscall.ENOSPC)
+	case 11:
+		// Data may have only two copies, so a second failed store could lose some.
+		if len(c.failedStores()) == 0 {
+			m.breakStore(syscall.EIO)
+		}
+	}
+}

@@ -1,0 +1,55 @@
+package faulttest
+
+import (
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/offline"
+	"github.com/hawserfs/hawser/internal/testutil/memnet"
+)
+
+// TestRecover recovers a cluster from the volume's leader, which has every acknowledged change.
+func TestRecover(t *testing.T) {
+	single(t, func(c *testCluster) {
+		c.form(3)
+		c.separateLeaders()
+		c.recoverFrom(c.leader(mainVolume))
+		c.observe(watchFor)
+	})
+}
+
+// TestRecoverFromStaleNode recovers a cluster from a node that was cut off. That loses
+// the latest changes by design, so new clients begin a new history.
+func TestRecoverFromStaleNode(t *testing.T) {
+	onEachRole(t, "stale", func(c *testCluster, m *machine) {
+		c.isolate(m, memnet.Lose)
+		c.run(10 * time.Second)
+		c.load.stop()
+		c.must(c.load.history.check())
+		c.recoverFrom(m)
+		c.load.stop()
+		c.load = startWorkload(c)
+		c.observe(watchFor)
+	})
+}
+
+// recoverFrom cuts the power of all nodes and follows the manual: `cluster recover` on
+// the survivor, after which the others join with an empty node.data and their old stores.
+func (c *testCluster) recoverFrom(survivor *machine) {
+	others := c.except(survivor)
+	for _, m := range c.running() {
+		m.powerOff()
+	}
+	c.repairLinks()
+	for _, m := range others {
+		c.forget(m)
+	}
+	c.note("cluster recover on %s", survivor)
+	c.must(offline.Recoverer(survivor.conf).Run())
+	survivor.start()
+	c.runUpTo(5 * time.Second)
+	for _, m := range others {
+		m.wipeData()
+		c.join(m)
+	}
+}

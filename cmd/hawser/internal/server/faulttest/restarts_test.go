@@ -1,0 +1,72 @@
+package faulttest
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+)
+
+// endings are the ways in which a node goes down.
+var endings = []struct {
+	name string
+	end  func(*machine)
+}{{"stop", (*machine).stop}, {"kill", (*machine).kill}, {"power", (*machine).powerOff}}
+
+// TestNodeDown ends one node, which stays down.
+func TestNodeDown(t *testing.T) {
+	for _, e := range endings {
+		onEachRole(t, e.name, func(c *testCluster, m *machine) {
+			e.end(m)
+			c.observe(watchFor)
+			c.stopIfSafe()
+		})
+	}
+}
+
+// TestRestart restarts one node at about the time when its addresses are taken over.
+func TestRestart(t *testing.T) {
+	for _, e := range endings {
+		onEachRole(t, e.name, func(c *testCluster, m *machine) {
+			e.end(m)
+			c.runUpTo(2 * time.Second)
+			m.start()
+			c.observe(watchFor)
+		})
+	}
+}
+
+// TestRestartAll cuts the power of all nodes at once, and starts two of them.
+func TestRestartAll(t *testing.T) {
+	single(t, func(c *testCluster) {
+		c.form(3)
+		for _, m := range c.machines {
+			m.powerOff()
+		}
+		for _, m := range c.except(c.pick(c.machines)) {
+			m.start()
+		}
+		c.observe(watchFor)
+	})
+}
+
+// TestWipedReplica deletes one replica of a node that is down.
+func TestWipedReplica(t *testing.T) {
+	for _, id := range []cluster.GroupID{cluster.ClusterGroup, mainVolume} {
+		onEachRole(t, fmt.Sprint("group", id), func(c *testCluster, m *machine) {
+			m.kill()
+			m.wipeReplica(id)
+			m.start()
+			c.observe(watchFor)
+			c.stopIfSafe()
+		})
+	}
+}
+
+func (m *machine) wipeReplica(id cluster.GroupID) {
+	m.c.note("wipe group %d of %s", id, m)
+	m.c.must(os.RemoveAll(filepath.Join(m.conf.Node.Data, "groups", fmt.Sprint(uint32(id)))))
+}

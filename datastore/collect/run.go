@@ -2,19 +2,21 @@ package collect
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"time"
 
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
-// Pace says how often Run takes its steps.
+// Pace says how often a Schedule takes its steps.
 type Pace struct {
-	Garbage time.Duration // between looks at the delete queues; 0: 5 s
+	Garbage time.Duration // between checks of the delete queues; 0: 5 s
 	Orphans time.Duration // between batches of the search for orphans; 0: 2 s
 	Rest    time.Duration // between two searches of all stores; 0: 10 min
-	// Soon is how long after a change of the replica sets they are searched. What was
-	// on its way to one that changed was refused, and its copies were left: many,
-	// where disks are full or nodes fail under load. 0: 15 s.
+	// Soon is the delay of a search after a replica set has changed. Blobs that were in
+	// flight to that set were refused, and their copies remain. There are many when disks
+	// are full or nodes fail under load. 0: 15 s.
 	Soon time.Duration
 }
 
@@ -28,94 +30,101 @@ func (p *Pace) defaults() {
 	}
 }
 
-// Run collects while lead reports that this node leads the volume's group,
-// until ctx ends.
+// Run collects while lead reports that this node leads the volume's group, until ctx ends.
+// It logs failures. Use a Schedule to handle them in another way.
 func (c *Collector) Run(ctx context.Context, lead func() bool, pace Pace) {
 	pace.defaults()
-	garbage := wait.Tick(pace.Garbage)
-	s := search{timer: time.NewTimer(pace.Rest / 10), pace: pace}
-	defer s.timer.Stop()
-	epochs := c.epochs()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case now := <-garbage:
-			for lead() {
-				more, err := c.StepGarbage(ctx, now)
-				if err != nil {
-					c.cfg.Logger.Debug("failed to collect garbage", "group", c.cfg.Group, "err", err)
-				}
-				if !more || err != nil {
-					break
-				}
-				now = time.Now()
-			}
-			garbage = wait.Tick(pace.Garbage)
-			if !lead() {
-				continue
-			}
-			if e := c.epochs(); e != epochs {
-				epochs = e
-				s.hurry()
-			}
-		case <-s.timer.C:
-			s.step(ctx, c, lead())
+	var s *Schedule
+	for pause := pace.Garbage; wait.NextTick(ctx, pause); {
+		if !lead() {
+			s, pause = nil, pace.Garbage
+			continue
 		}
+		if s == nil {
+			s = c.Schedule(pace)
+		}
+		if err := s.Step(ctx); err != nil && ctx.Err() == nil {
+			c.cfg.Logger.Warn("failed to collect garbage; will retry", "group", c.cfg.Group, "err", err)
+		}
+		pause = s.Pause()
 	}
 }
 
-// epochs returns a number that is another one once a replica set has changed.
+// A Schedule empties the delete queues, and now and then searches the stores for orphans,
+// one after the other. It is valid for one term of leadership.
+type Schedule struct {
+	c      *Collector
+	pace   Pace
+	more   bool   // the delete queues have more garbage that is due
+	epochs uint64 // the sum of the replica sets' epochs, which changes with any set
+
+	due       time.Time // of the search's next batch
+	turn      int       // the store that is being searched
+	searching bool
+	again     bool  // the next search should begin soon
+	failure   error // the last one of the current search
+	failed    error // the last one of the previous search
+}
+
+// Schedule returns the schedule for a node that has just become the leader. Its first
+// search begins soon, because a leader that fails leaves copies behind.
+func (c *Collector) Schedule(pace Pace) *Schedule {
+	pace.defaults()
+	return &Schedule{c: c, pace: pace, epochs: c.epochs(), due: time.Now().Add(pace.Soon)}
+}
+
+// Step does what is due. A failed search is returned until a later search has succeeded.
+func (s *Schedule) Step(ctx context.Context) (err error) {
+	now := time.Now()
+	s.more, err = s.c.StepGarbage(ctx, now)
+	if e := s.c.epochs(); e != s.epochs {
+		if soon := now.Add(s.pace.Soon); !s.searching && soon.Before(s.due) {
+			s.due = soon
+		}
+		s.epochs, s.again = e, true
+	}
+	if !now.Before(s.due) {
+		s.due = now.Add(s.search(ctx))
+	}
+	return errors.Join(err, s.failed)
+}
+
+// Pause returns the time until the next step is due.
+func (s *Schedule) Pause() time.Duration {
+	if s.more {
+		return 0
+	}
+	// A pause that ends just before the search is due would cause a step without work.
+	return min(s.pace.Garbage, max(time.Until(s.due), s.pace.Orphans/8))
+}
+
+// search examines one batch, and returns the pause before the next.
+func (s *Schedule) search(ctx context.Context) time.Duration {
+	if !s.searching {
+		s.searching, s.again, s.turn = true, false, 0
+	}
+	stores := s.c.cfg.Stores
+	all := stores.All()
+	if s.turn >= len(all) {
+		s.searching, s.failed, s.failure = false, s.failure, nil
+		if s.again || s.failed != nil {
+			return s.pace.Soon
+		}
+		return s.pace.Rest
+	}
+	if id := all[s.turn]; !stores.Up(id) {
+		s.turn++
+	} else if done, err := s.c.StepOrphans(ctx, id); err != nil {
+		s.turn, s.failure = s.turn+1, fmt.Errorf("search store %d for orphans: %w", id, err)
+	} else if done {
+		s.turn++
+	}
+	return s.pace.Orphans
+}
+
 func (c *Collector) epochs() (sum uint64) {
 	for _, s := range c.cfg.Volume.Sets() {
 		sum += uint64(s.Epoch)
 	}
 	return sum
-}
-
-// A search goes over all stores, one after the other, for orphans, and rests.
-type search struct {
-	timer *time.Timer // of the next step
-	pace  Pace
-	turn  int  // which store is searched
-	going bool // it does not rest
-	again bool // there is a reason to search once more, soon
-}
-
-// hurry has a search begin soon, after the one that is going.
-func (s *search) hurry() {
-	if !s.again && !s.going {
-		s.timer.Reset(s.pace.Soon)
-	}
-	s.again = true
-}
-
-func (s *search) step(ctx context.Context, c *Collector, lead bool) {
-	if !lead { // it begins soon after this node does: a leader that fails leaves copies, too
-		s.turn, s.going = 0, false
-		s.timer.Reset(s.pace.Soon)
-		return
-	}
-	if !s.going {
-		s.going, s.again = true, false
-	}
-	all := c.cfg.Stores.All()
-	if s.turn >= len(all) {
-		s.turn, s.going = 0, false
-		if s.again {
-			s.timer.Reset(s.pace.Soon)
-		} else {
-			s.timer.Reset(s.pace.Rest)
-		}
-		return
-	}
-	if id := all[s.turn]; !c.cfg.Stores.Up(id) {
-		s.turn++
-	} else if done, err := c.StepOrphans(ctx, id); done || err != nil {
-		s.turn++
-		if err != nil {
-			c.cfg.Logger.Debug("failed to collect orphaned blobs", "group", c.cfg.Group, "store", id, "err", err)
-		}
-	}
-	s.timer.Reset(s.pace.Orphans)
 }

@@ -2,28 +2,28 @@ package pack
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
-// Run packs while the configuration's Lead reports that this node is to, until
-// ctx ends: a pass every `every`.
+// Run calls Pass at an interval while Config.Lead reports true, until ctx ends. It logs failures.
 func (p *Packer) Run(ctx context.Context, every time.Duration) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case now := <-wait.Tick(every):
-			if p.cfg.Lead() {
-				if err := p.Pack(ctx, now); err != nil {
-					p.cfg.Logger.Debug("failed to pack small files", "err", err)
-				}
-				if err := p.Compact(ctx, now); err != nil {
-					p.cfg.Logger.Debug("failed to compact blobs", "err", err)
-				}
-				p.pass.Store(int64(time.Since(now)))
-			}
+	for wait.NextTick(ctx, every) {
+		if !p.cfg.Lead() {
+			continue
+		}
+		if err := p.Pass(ctx); err != nil && ctx.Err() == nil {
+			p.cfg.Logger.Warn("failed to pack; will retry", "err", err)
 		}
 	}
+}
+
+// Pass packs small files and compacts underused blobs once.
+func (p *Packer) Pass(ctx context.Context) error {
+	now := time.Now()
+	err := errors.Join(p.Pack(ctx, now), p.Compact(ctx, now))
+	p.pass.Store(int64(time.Since(now)))
+	return err
 }

@@ -76,8 +76,9 @@ type Converter struct {
 	pass                                        atomic.Uint32
 	walked, files, blobs, bytes, kept, failures atomic.Uint64
 
-	mu   sync.Mutex
-	seen map[cluster.BlobID]struct{} // by this pass
+	mu      sync.Mutex
+	seen    map[cluster.BlobID]struct{} // by this pass
+	failure atomic.Pointer[error]       // the last one of the current pass
 }
 
 // Convert returns a converter that uses what r does, at its pace. going, if it
@@ -114,6 +115,7 @@ func (x *Converter) Pass(ctx context.Context) (done bool, err error) {
 	x.pass.Add(1)
 	x.walked.Store(0)
 	x.kept.Store(0)
+	x.failure.Store(nil)
 	x.seen = map[cluster.BlobID]struct{}{}
 	files, changed, before := uint64(0), 0, x.failures.Load()
 	err = x.walk(func(e Entry) error {
@@ -248,8 +250,7 @@ func (x *Converter) stripe(ctx context.Context, ino cluster.Ino) {
 	x.bytes.Add(bytes)
 	x.kept.Add(kept)
 	if err != nil && ctx.Err() == nil && x.going() == nil {
-		x.failures.Add(1)
-		x.r.cfg.Logger.Debug("failed to restripe a file", "group", x.r.cfg.Group, "inode", uint64(ino), "err", err)
+		x.fail(fmt.Errorf("restripe inode %d: %w", ino, err))
 	}
 }
 
@@ -309,12 +310,24 @@ func (x *Converter) blob(ctx context.Context, b cluster.BlobID, cold bool) {
 	x.count(b, n, err)
 }
 
+func (x *Converter) fail(err error) {
+	x.failures.Add(1)
+	x.failure.Store(&err)
+}
+
+// Failure returns why a blob could not be converted in the latest pass, or nil.
+func (x *Converter) Failure() error {
+	if err := x.failure.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
 // count records the outcome of moving n bytes of a blob.
 func (x *Converter) count(b cluster.BlobID, n uint64, err error) {
 	switch {
 	case err != nil:
-		x.failures.Add(1)
-		x.r.cfg.Logger.Debug("failed to convert a blob", "group", x.r.cfg.Group, "blob", b, "err", err)
+		x.fail(fmt.Errorf("convert blob %v: %w", b, err))
 	case n > 0:
 		x.blobs.Add(1)
 		x.bytes.Add(n)

@@ -152,5 +152,6 @@ type Endpoints struct {
 	Clients func(context.Context) (monitor.Clients, error)                      `route:"GET /v1/clients local"`
 	History func(ctx context.Context, since time.Time) (monitor.History, error) `route:"GET /v1/history local" query:"since"`
 	Events  func(context.Context, eventlog.Query) (monitor.Events, error)       `route:"GET /v1/events local" query:"since=Since kind=Kinds after=After limit=Limit" defaults:"limit=100"`
+	Jobs    func(context.Context) (monitor.Jobs, error)                         `route:"GET /v1/jobs local"`
 	Hosts   func(context.Context) ([]monitor.Host, error)                       `route:"GET /v1/hosts local"`
 }

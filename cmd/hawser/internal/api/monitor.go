@@ -17,6 +17,7 @@ const (
 func (e *Endpoints) ServeMonitor(m *monitor.Monitor) {
 	e.Top, e.Events = m.Top, m.Events
 	e.Clients = func(ctx context.Context) (monitor.Clients, error) { return m.Clients(ctx), nil }
+	e.Jobs = func(ctx context.Context) (monitor.Jobs, error) { return m.Jobs(ctx), nil }
 	e.Hosts = func(ctx context.Context) ([]monitor.Host, error) { return m.Hosts(ctx), nil }
 	e.History = func(ctx context.Context, since time.Time) (monitor.History, error) { return m.History(ctx, since), nil }
 }

@@ -40,7 +40,7 @@ func Root(version string) *cobra.Command {
 		SilenceErrors: true,
 	}
 	cmd.PersistentFlags().StringVar(&s.config, "config", "", "the node's configuration file (default "+defaultConfig+" if it exists; or $HAWSER_CONFIG)")
-	cmd.AddCommand(s.top(), s.clients(), s.events(), s.doctor())
+	cmd.AddCommand(s.top(), s.clients(), s.events(), s.jobs(), s.doctor())
 	cmd.AddCommand(s.server(), s.dev(), s.cluster(), s.cert(), s.status(), s.volume(), s.exportCommand(), s.class(), s.dataset(), s.address(), s.check(), s.scrub(), s.file(), s.locks(), s.data(), s.node(), s.disk(), s.rebalance(), s.repair(), s.safeToStop(), s.upgrade(), s.bench(), s.conformance(), s.configVerb(), s.sentinel(), s.health(), s.audit(), s.versionCommand())
 	cmd.AddCommand(s.quota(), s.du(), s.snapshot(), s.remote(), s.backup(), s.lifecycle())
 	cmd.AddCommand(s.applyCommand())

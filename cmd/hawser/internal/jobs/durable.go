@@ -5,7 +5,6 @@ import (
 
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
-	"github.com/hawserfs/hawser/internal/problem"
 )
 
 // A Handler is a durable.Handler for any volume.
@@ -19,15 +18,6 @@ type durableJobs struct {
 
 // Handle registers the handler of a type of job record. Call it before StartVolume.
 func (j *Jobs) Handle(jobType string, h Handler) { j.durable.handlers[jobType] = h }
-
-// Problems describes corrupt copies, missing redundancy, and the jobs that are failing.
-func (j *Jobs) Problems() problem.List {
-	list := append(j.Scrubs.Problems(), j.Repairs.Problems()...)
-	for _, v := range j.durable.cfg.Member.Volumes() {
-		list = append(list, problem.JobFailing.Each(v.Name(), durable.Problems(v.Name(), v.View()))...)
-	}
-	return list
-}
 
 func (d durableJobs) run(ctx context.Context, v *member.Volume) {
 	runner := durable.Runner{

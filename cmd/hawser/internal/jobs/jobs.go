@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/importer"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/runner"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/datapath"
 	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/datastore/repair"
@@ -36,6 +37,8 @@ type Config struct {
 	RepairParallel int           // concurrent moves per volume
 	Scrub          scrub.Pace
 	Pack, Recode   Schedule
+
+	runner *runner.Runner
 }
 
 // A Schedule says when and how fast a job rewrites data.
@@ -53,32 +56,39 @@ type Jobs struct {
 	Packers    *Packers
 	Recoders   *Recoders
 
-	snapshots snapshotJob
-	durable   durableJobs
+	cfg     *Config
+	durable durableJobs
 }
 
 // New returns the jobs without starting any. ctx must last until the node stops.
 func New(ctx context.Context, c Config) *Jobs {
+	c.runner = runner.New(c.Logger)
 	return &Jobs{
+		cfg:        &c,
 		durable:    durableJobs{&c, map[string]Handler{importer.JobType: c.runImport}},
 		Collectors: &Collectors{cfg: &c},
 		Repairs:    &Repairs{cfg: &c, runners: map[cluster.VolumeID]*repair.Runner{}},
 		Scrubs:     &Scrubs{cfg: &c, runners: map[cluster.StoreID]*scrub.Runner{}, doubts: make(chan placement.Problem, maxDoubts)},
 		Packers:    &Packers{cfg: &c, of: map[cluster.VolumeID]*packer{}},
 		Recoders:   &Recoders{cfg: &c, ctx: ctx, of: map[cluster.VolumeID]*recoder{}},
-		snapshots:  snapshotJob{&c},
 	}
 }
 
 // StartVolume runs a volume's jobs in wg until ctx ends or the volume is purged.
 func (j *Jobs) StartVolume(ctx context.Context, wg *sync.WaitGroup, v *member.Volume) {
-	for _, run := range []func(context.Context, *member.Volume){j.Collectors.run, j.Repairs.run, j.Packers.run, j.Recoders.run, j.snapshots.run, j.durable.run} {
+	for _, run := range []func(context.Context, *member.Volume){j.Collectors.run, j.Repairs.run, j.Packers.run, j.Recoders.run, j.cfg.runSnapshots, j.durable.run} {
 		wg.Go(func() {
 			ctx, end := v.While(ctx)
 			defer end()
 			run(ctx, v)
 		})
 	}
+}
+
+// runOn runs a job of a volume until ctx ends.
+func (cfg *Config) runOn(ctx context.Context, v *member.Volume, job runner.Job) {
+	job.Subject = v.Name
+	cfg.runner.Run(ctx, job)
 }
 
 // maintains reports whether this node packs and recodes a live volume. The volume's leader

@@ -3,13 +3,14 @@ package jobs
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/runner"
 	"github.com/hawserfs/hawser/internal/objstore"
-	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/vfs/tier"
 )
 
@@ -40,36 +41,41 @@ func (cfg *Config) tierPrefix(id cluster.VolumeID) tier.Prefix {
 	return tier.PrefixOf(cfg.Member.Obituary().Cluster, id)
 }
 
-// collectObjects deletes a volume's unused objects from the remotes while this node leads it.
-func (cfg *Config) collectObjects(ctx context.Context, v *member.Volume) {
+// objectCollection is the job that deletes a volume's unused objects from the remotes.
+func (cfg *Config) objectCollection(v *member.Volume) runner.Job {
 	sweeps := map[cluster.RemoteID]listingSchedule{}
-	for wait.NextTick(ctx, cfg.Recode.Every) {
-		r, err := cfg.Member.Registry()
-		if err != nil || !v.Group.IsLeader() {
-			clear(sweeps)
+	return runner.Job{
+		Name: "object deletion", Leads: v.Group.IsLeader, Every: cfg.Recode.Every, Begin: func() { clear(sweeps) },
+		Step: func(ctx context.Context) error { return cfg.collectObjects(ctx, v, sweeps) },
+	}
+}
+
+func (cfg *Config) collectObjects(ctx context.Context, v *member.Volume, sweeps map[cluster.RemoteID]listingSchedule) (failure error) {
+	r, err := cfg.Member.Registry()
+	if err != nil {
+		return err
+	}
+	for _, u := range v.View().RemoteUsage() {
+		remote, known := r.Remote(u.Remote)
+		if !u.Tier || !known || remote.Removed {
 			continue
 		}
-		for _, u := range v.View().RemoteUsage() {
-			remote, known := r.Remote(u.Remote)
-			if !u.Tier || !known || remote.Removed {
-				continue
-			}
-			store, err := cfg.Remotes.OpenForJob(u.Remote)
-			if err != nil {
-				continue // the pool reports it
-			}
-			c := tier.Collector{Volume: v, Remote: u.Remote, Store: store, Prefix: cfg.tierPrefix(v.Info.ID)}
-			err = c.Collect(ctx, now()-cluster.Time(cfg.FreeDelay))
-			if s := sweeps[u.Remote]; err == nil && s.due() {
-				if err = c.Sweep(ctx); err == nil {
-					sweeps[u.Remote] = s.done(cfg.Recode.Every)
-				}
-			}
-			if err != nil && ctx.Err() == nil {
-				cfg.Logger.Warn("failed to delete unused objects; will retry", "volume", v.Name(), "remote", remote.Name, "err", err)
+		store, err := cfg.Remotes.OpenForJob(u.Remote)
+		if err != nil {
+			continue // the pool reports it
+		}
+		c := tier.Collector{Volume: v, Remote: u.Remote, Store: store, Prefix: cfg.tierPrefix(v.Info.ID)}
+		err = c.Collect(ctx, now()-cluster.Time(cfg.FreeDelay))
+		if s := sweeps[u.Remote]; err == nil && s.due() {
+			if err = c.Sweep(ctx); err == nil {
+				sweeps[u.Remote] = s.done(cfg.Recode.Every)
 			}
 		}
+		if err != nil {
+			failure = fmt.Errorf("remote %s: %w", remote.Name, err)
+		}
 	}
+	return failure
 }
 
 // purgeSchedules says when to look in each remote for the objects of each purged volume.
@@ -92,21 +98,29 @@ func (p purgeSchedules) of(r registry.Remote) map[cluster.VolumeID]listingSchedu
 // PurgeObjects deletes the objects of purged volumes from the remotes until ctx ends. Their
 // metadata is gone, so it looks in every remote, and repeats that for uploads that were in flight.
 func (j *Jobs) PurgeObjects(ctx context.Context) {
-	cfg, schedules := j.Collectors.cfg, purgeSchedules{}
-	for wait.NextTick(ctx, cfg.Recode.Every) {
-		r, err := cfg.Member.Registry()
-		if err != nil {
-			continue
-		}
-		for _, remote := range r.Remotes() {
-			if remote.Removed || firstUp(r) != cfg.Member.Self() {
-				continue
+	cfg, schedules := j.cfg, purgeSchedules{}
+	cfg.runner.Run(ctx, runner.Job{
+		Name: "object purge", Every: cfg.Recode.Every,
+		Leads: func() bool {
+			r, err := cfg.Member.Registry()
+			return err == nil && firstUp(r) == cfg.Member.Self()
+		},
+		Step: func(ctx context.Context) error {
+			r, failure := cfg.Member.Registry()
+			if failure != nil {
+				return failure
 			}
-			if err := cfg.purgeRemote(ctx, remote, r.Volumes(), schedules.of(remote)); err != nil && ctx.Err() == nil {
-				cfg.Logger.Warn("failed to delete the objects of purged volumes; will retry", "remote", remote.Name, "err", err)
+			for _, remote := range r.Remotes() {
+				if remote.Removed {
+					continue
+				}
+				if err := cfg.purgeRemote(ctx, remote, r.Volumes(), schedules.of(remote)); err != nil {
+					failure = fmt.Errorf("remote %s: %w", remote.Name, err)
+				}
 			}
-		}
-	}
+			return failure
+		},
+	})
 }
 
 func (cfg *Config) purgeRemote(ctx context.Context, remote registry.Remote, volumes []registry.Volume, schedules map[cluster.VolumeID]listingSchedule) error {

@@ -2,13 +2,16 @@ package jobs
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/runner"
 	"github.com/hawserfs/hawser/datastore/blob"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // purger deletes the blobs of purged volumes from the local stores. Each node works from
@@ -35,30 +38,19 @@ const (
 )
 
 // Purge deletes the blobs of purged volumes from the stores of s until ctx ends.
-func Purge(ctx context.Context, m *member.Node, s *blob.Server, log *slog.Logger) {
-	p := &purger{member: m, server: s, log: log, clean: map[leftover]time.Time{}}
-	changed := make(chan struct{}, 1)
-	defer p.member.OnVolumeRecord(func(cluster.VolumeID) {
-		select {
-		case changed <- struct{}{}:
-		default:
-		}
-	})()
-	for ctx.Err() == nil {
-		p.pass(ctx)
-		select {
-		case <-changed:
-		case <-time.After(purgeEvery):
-		case <-ctx.Done():
-		}
-	}
+func (j *Jobs) Purge(ctx context.Context, s *blob.Server) {
+	p := &purger{member: j.cfg.Member, server: s, log: j.cfg.Logger, clean: map[leftover]time.Time{}}
+	changed := wait.NewSignal()
+	changed.Notify()
+	defer p.member.OnVolumeRecord(func(cluster.VolumeID) { changed.Notify() })()
+	j.cfg.runner.Run(ctx, runner.Job{Name: "purge", Every: purgeEvery, Wake: changed, Step: p.pass})
 }
 
-// pass looks at every store once.
-func (p *purger) pass(ctx context.Context) {
+// pass examines every store once.
+func (p *purger) pass(ctx context.Context) (failure error) {
 	r, err := p.member.Registry()
 	if err != nil {
-		return
+		return nil // this node is not a member yet
 	}
 	for _, v := range r.Volumes() {
 		if v.State != registry.VolumePurged {
@@ -71,8 +63,8 @@ func (p *purger) pass(ctx context.Context) {
 			}
 			n, err := p.purge(ctx, k)
 			switch {
-			case err != nil && ctx.Err() == nil:
-				p.log.Warn("failed to delete the blobs of a purged volume; will retry", "volume", v.Name, "id", uint32(v.ID), "store", uint32(id), "err", err)
+			case err != nil:
+				failure = fmt.Errorf("volume %s, store %d: %w", v.Name, id, err)
 			case n > 0:
 				p.log.Info("deleted the blobs of a purged volume", "volume", v.Name, "id", uint32(v.ID), "store", uint32(id), "blobs", n)
 			}
@@ -81,6 +73,7 @@ func (p *purger) pass(ctx context.Context) {
 			}
 		}
 	}
+	return failure
 }
 
 // purge deletes all that a store has of a volume's group, and returns how many blobs.

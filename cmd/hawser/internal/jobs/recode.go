@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -12,9 +13,11 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/runner"
 	"github.com/hawserfs/hawser/datastore/pace"
 	"github.com/hawserfs/hawser/datastore/pack"
 	"github.com/hawserfs/hawser/datastore/recode"
+	"github.com/hawserfs/hawser/internal/bytename"
 	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/vfs/adapter"
 	"github.com/hawserfs/hawser/vfs/packing"
@@ -46,8 +49,8 @@ type recoder struct {
 	cold  *recode.Recoder // of the list of blobs to be coded
 	walks *recode.Recoder // of conversions
 	tier  *tier.Mover
-	// converting pauses the queue of cold files, which would upload the same blobs.
-	converting atomic.Bool
+	// uploading is set while a conversion moves data to a remote. It pauses the queue of cold files, which would upload the same blobs.
+	uploading atomic.Bool
 	// converters are those of the conversions that run here, by directory.
 	converters map[cluster.Ino]*converter
 }
@@ -82,15 +85,8 @@ func (rs *Recoders) run(ctx context.Context, v *member.Volume) {
 	}()
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { x.offloadCold(ctx) })
-	wg.Go(func() { cfg.collectObjects(ctx, v) })
-	wg.Go(func() {
-		for wait.NextTick(ctx, cfg.Recode.Every) {
-			x.codeCold(ctx)
-		}
-	})
-	for wait.NextTick(ctx, cfg.Recode.Every) {
-		x.convertAll(ctx)
+	for _, job := range []runner.Job{x.offloading(), x.coding(), x.converting(), cfg.objectCollection(v)} {
+		wg.Go(func() { cfg.runOn(ctx, v, job) })
 	}
 }
 
@@ -113,23 +109,45 @@ func (rs *Recoders) Status() (out []RecodeStatus) {
 
 func (x *recoder) leads() bool { return x.cfg.maintains(x.v) }
 
-// codeCold goes through the list of blobs to be coded once.
-func (x *recoder) codeCold(ctx context.Context) {
-	for done := false; !done && ctx.Err() == nil && x.leads() && !x.cold.Idle(now()); {
-		var err error
-		if _, done, err = x.cold.Step(ctx, now()); err != nil && ctx.Err() == nil {
-			x.cfg.Logger.Debug("failed to erasure-code cold blobs", "volume", x.v.Name(), "err", err)
-		}
+// coding is the job that erasure-codes cold blobs. A step goes through their list once.
+func (x *recoder) coding() runner.Job {
+	return runner.Job{
+		Name: "erasure coding", Leads: x.leads, Every: x.cfg.Recode.Every,
+		Step: func(ctx context.Context) (failure error) {
+			for done := false; !done && ctx.Err() == nil && x.leads() && !x.cold.Idle(now()); {
+				var err error
+				_, done, err = x.cold.Step(ctx, now())
+				failure = cmp.Or(failure, err)
+			}
+			return failure
+		},
+		Progress: func() string {
+			c := x.cold.Counters()
+			return fmt.Sprintf("%d blobs encoded, %d waiting", c.Blobs, c.Waiting)
+		},
 	}
 }
 
-// offloadCold moves cold files to their remotes until ctx ends.
-func (x *recoder) offloadCold(ctx context.Context) {
+// offloading is the job that moves cold files to their remotes.
+func (x *recoder) offloading() runner.Job {
 	const pausePerFile = 50 * time.Microsecond // keeps the cost of scanning a long queue low
-	for wait.NextTick(ctx, x.cfg.Recode.Every+time.Duration(x.tier.Waiting.Load())*pausePerFile) {
-		if err := x.tier.Drain(ctx, func() bool { return !x.converting.Load() && x.leads() }); err != nil && ctx.Err() == nil {
-			x.cfg.Logger.Warn("failed to move cold data to a remote; will retry", "volume", x.v.Name(), "err", err)
-		}
+	return runner.Job{
+		Name: "offloading", Leads: x.leads, Every: x.cfg.Recode.Every,
+		Step: func(ctx context.Context) error {
+			return x.tier.Drain(ctx, func() bool { return !x.uploading.Load() && x.leads() })
+		},
+		Pause: func() time.Duration { return x.cfg.Recode.Every + time.Duration(x.tier.Waiting.Load())*pausePerFile },
+		Progress: func() string {
+			return fmt.Sprintf("%d blobs moved, %d files waiting", x.tier.Moved.Load(), x.tier.Waiting.Load())
+		},
+	}
+}
+
+// converting is the job that runs class conversions. `hawser class conversions` has their progress.
+func (x *recoder) converting() runner.Job {
+	return runner.Job{
+		Name: "class conversion", Leads: x.leads, Every: x.cfg.Recode.Every, Step: x.convertAll,
+		Begin: func() { x.converters = nil }, // another node may have continued them
 	}
 }
 
@@ -153,7 +171,7 @@ type converter struct {
 var errStopped = errors.New("the conversion has ended or moved to another node")
 
 // convertAll makes a pass of each conversion that runs.
-func (x *recoder) convertAll(ctx context.Context) {
+func (x *recoder) convertAll(ctx context.Context) (failure error) {
 	all := x.Conversions()
 	slices.SortFunc(all, func(a, b volume.Conversion) int { return cmp.Compare(a.ID, b.ID) })
 	running := map[cluster.Ino]*converter{}
@@ -175,9 +193,12 @@ func (x *recoder) convertAll(ctx context.Context) {
 			k.Converter = x.walks.Convert(to, x, func() error { return x.proceed(&c) })
 		}
 		running[c.Dir] = k
-		x.convert(ctx, k)
+		if err := x.convert(ctx, k); err != nil {
+			failure = fmt.Errorf("%s: %w", bytename.Escape(c.Path), err)
+		}
 	}
 	x.converters = running // forget conversions that another node may continue
+	return failure
 }
 
 // proceed returns errStopped if this node must not continue a conversion.
@@ -189,9 +210,9 @@ func (x *recoder) proceed(c *volume.Conversion) error {
 }
 
 // convert runs one pass of a conversion, and commits its progress during and after it.
-func (x *recoder) convert(ctx context.Context, k *converter) {
-	x.converting.Store(k.initial.Remote != 0)
-	defer x.converting.Store(false)
+func (x *recoder) convert(ctx context.Context, k *converter) error {
+	x.uploading.Store(k.initial.Remote != 0)
+	defer x.uploading.Store(false)
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -205,7 +226,7 @@ func (x *recoder) convert(ctx context.Context, k *converter) {
 	switch {
 	case errors.Is(err, errStopped):
 	case err != nil:
-		x.cfg.Logger.Info("class conversion interrupted; will resume", "volume", x.v.Name(), "path", k.initial.Path, "err", err)
+		return err
 	default:
 		state := volume.Converting
 		if done {
@@ -213,7 +234,9 @@ func (x *recoder) convert(ctx context.Context, k *converter) {
 		}
 		x.report(x.ctx, k, state)
 		x.cfg.Logger.Info("finished class conversion pass", "volume", x.v.Name(), "path", k.initial.Path, "done", done, "progress", k.Progress())
+		return k.Failure()
 	}
+	return nil
 }
 
 // report commits a conversion's progress.

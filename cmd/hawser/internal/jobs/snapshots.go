@@ -12,32 +12,39 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/runner"
 	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
 const (
 	snapshotTimeout = 10 * time.Second // of one command
-	snapshotRetry   = 30 * time.Second // after a command has failed
+	schedulePoll    = 10 * time.Second // no event announces that a scheduled snapshot is due
 )
 
-// A snapshotJob runs the schedule, deletions and restores of the volumes that this node
-// leads. The state machine holds their progress and ignores commands that are not due, so
-// two leaders at once are safe.
-type snapshotJob struct {
-	cfg *Config
-}
-
-func (j snapshotJob) run(ctx context.Context, v *member.Volume) {
-	whileLeading[volume.EventSnapshots](ctx, v, func() time.Duration {
-		switch progress, err := snapshotRound(ctx, v, j.cfg.Member.Level(), j.cfg.Logger); {
-		case progress:
-			return 0
-		case err != nil && ctx.Err() == nil && v.Group.IsLeader():
-			j.cfg.Logger.Warn("snapshot maintenance failed; will retry", event.Snapshot.Attr(), "volume", v.Name(), "err", err)
-			return snapshotRetry
+// runSnapshots runs the schedule, deletions and restores of a volume while this node leads
+// it. The state machine holds their progress and ignores commands that are not due, so two
+// leaders at once are safe.
+func (cfg *Config) runSnapshots(ctx context.Context, v *member.Volume) {
+	wake := wait.NewSignal()
+	wake.Notify()
+	defer v.Machine.Subscribe(func(_ uint64, events []any) {
+		for _, e := range events {
+			switch e.(type) {
+			case volume.EventSnapshots, fsm.Restored:
+				wake.Notify()
+			}
 		}
-		return idlePoll
+	})()
+	cfg.runOn(ctx, v, runner.Job{
+		Name: "snapshot maintenance", Leads: v.Group.IsLeader, LeaderChanged: v.Group.Watch, Wake: wake, Every: schedulePoll,
+		Step: func(ctx context.Context) error {
+			progress, err := snapshotRound(ctx, v, cfg.Member.Level(), cfg.Logger)
+			if progress {
+				wake.Notify()
+			}
+			return err
+		},
 	})
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/runner"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/eventlog"
 	"github.com/hawserfs/hawser/internal/activity"
 	"github.com/hawserfs/hawser/internal/optrace"
@@ -49,6 +50,7 @@ type Config struct {
 	Events  *eventlog.Log
 	Host    func() HostFacts
 	Disks   func() map[string]*optrace.IOLog // by directory
+	Jobs    func() []runner.Status
 	// Activity says whether the front-end passes its requests to Observe.
 	Activity bool
 	// SlowOps is the latency from which requests are logged; 0: never.

@@ -55,6 +55,8 @@ func (m *Monitor) handle(_ context.Context, req *peer.Request) (peer.Reply, erro
 		return shareMethod.serve(m, req.Body)
 	case hostMethod.name:
 		return hostMethod.serve(m, req.Body)
+	case jobsMethod.name:
+		return jobsMethod.serve(m, req.Body)
 	case diskMethod.name:
 		return diskMethod.serve(m, req.Body)
 	}

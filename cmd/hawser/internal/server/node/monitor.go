@@ -12,7 +12,7 @@ import (
 // startMonitor starts to count requests, and to save and share events.
 func (n *Node) startMonitor(events *eventlog.File) {
 	n.monitor = monitor.New(monitor.Config{
-		Self: n.member.Self(), Catalog: backend.NewCatalog(n.member), Peer: n.peer, Events: n.events, Disks: n.diskLogs,
+		Self: n.member.Self(), Catalog: backend.NewCatalog(n.member), Peer: n.peer, Events: n.events, Disks: n.diskLogs, Jobs: n.jobs.List,
 		Activity: n.conf.NFS.Activity, SlowOps: n.conf.Log.SlowOps, Logger: n.log,
 		Host: func() monitor.HostFacts { return doctor.Facts(n.conf, n.version) },
 	})

@@ -53,7 +53,7 @@ func (n *Node) startStorage() {
 	})
 	n.wg.Go(func() { n.jobs.PurgeObjects(n.ctx) })
 	local.Refuses(n.member.Purged)
-	n.wg.Go(func() { jobs.Purge(n.ctx, n.member, local, n.log) })
+	n.wg.Go(func() { n.jobs.Purge(n.ctx, local) })
 }
 
 // startScrub scrubs a local store until the node stops.

@@ -1,0 +1,37 @@
+package monitor
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/runner"
+)
+
+// Jobs lists the background jobs of all nodes.
+type Jobs struct {
+	Jobs    []Job     `json:"jobs"`
+	Missing []Missing `json:"missing"`
+}
+
+// A Job is a background job on the node that is responsible for it.
+type Job struct {
+	Node cluster.NodeID `json:"node"`
+	runner.Status
+}
+
+var jobsMethod = method[struct{}, []runner.Status]{"jobs", func(m *Monitor, _ struct{}) ([]runner.Status, error) { return m.cfg.Jobs(), nil }}
+
+// Jobs returns the cluster's jobs, sorted by subject, name and node.
+func (m *Monitor) Jobs(ctx context.Context) Jobs {
+	answers, missing := jobsMethod.gather(ctx, m, m.nodes(), struct{}{})
+	list := []Job{}
+	for _, a := range answers {
+		for _, s := range a.reply {
+			list = append(list, Job{a.node.ID, s})
+		}
+	}
+	slices.SortStableFunc(list, func(a, b Job) int { return cmp.Or(cmp.Compare(a.Subject, b.Subject), cmp.Compare(a.Name, b.Name)) })
+	return Jobs{list, missing}
+}

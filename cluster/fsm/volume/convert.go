@@ -76,6 +76,15 @@ func (c *Conversion) class() cluster.Class {
 	}
 }
 
+// Class returns the class that c gives to files and directories, without a consistency.
+func (c *Conversion) Class() cluster.Class { return c.class() }
+
+// Produces reports whether c would leave a file or directory of a class as it is.
+func (c *Conversion) Produces(class cluster.Class) bool {
+	class.Consistency = c.class().Consistency
+	return class == c.class()
+}
+
 // PutConversion begins a conversion (ID 0), in place of any of the directory,
 // or reports of a running one: its progress or its end. ID and Begun are given
 // by the state machine. A report of one that does not run, or was begun anew,

@@ -107,3 +107,9 @@ func (v View) DirAt(path string) cluster.Ino {
 	}
 	return dir
 }
+
+// EntryCount returns the number of names in a directory, or 0 if it does not exist.
+func (v View) EntryCount(dir cluster.Ino) uint64 {
+	n, _ := loadInode(v.Reader, dir)
+	return n.Entries
+}

@@ -8,6 +8,9 @@ import (
 type LifecycleRule struct {
 	Path string `json:"path"`
 	lifecycle.Rule
+	// Confirmed, in a request to set or remove the rule, skips the grace period of the
+	// deletions that this causes.
+	Confirmed bool `json:"confirmed,omitempty"`
 }
 
 // A LifecycleStatus is a rule and what it has done.

@@ -46,8 +46,11 @@ func findLifecycleRule(ctx context.Context, c *api.Client, path, match string) (
 func (s *shared) lifecycleSet() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "set PATH", Short: "Create or change a rule", Args: cobra.ExactArgs(1),
-		Long: "Change the given settings and keep the others; the value none turns one off. The rule applies\nat once, also to existing entries, so try --dry-run first.",
+		Long: "Change the given settings and keep the others; the value none turns one off. A new rule applies\n" +
+			"at once, also to existing entries, so try --dry-run first. A PATH with wildcards covers each\n" +
+			"directory that matches, now or later, separately.\n\n" + graceHelp,
 		Example: "  hawser lifecycle set /main/run1 --match 'step-*' --keep 3 --marker .metadata --dry-run\n" +
+			"  hawser lifecycle set '/main/runs/*' --match 'step-*' --keep 3 --copy-to lake:runs\n" +
 			"  hawser lifecycle set /main/run2 --match '*.pt' --ec 4+2 --ec-after 1d --delete-after 90d",
 	}
 	match := cmd.Flags().String("match", "", matchHelp)
@@ -59,7 +62,9 @@ func (s *shared) lifecycleSet() *cobra.Command {
 			cmd.Flags().String(lifecycleFlag(x), "", x.Help)
 		}
 	}
-	return s.reportCommand(cmd, func(ctx context.Context, c *api.Client, w io.Writer, args []string) error {
+	var confirmed bool
+	var graceUntil time.Time
+	s.reportCommand(cmd, func(ctx context.Context, c *api.Client, w io.Writer, args []string) error {
 		r, err := findLifecycleRule(ctx, c, args[0], *match)
 		if err != nil {
 			return err
@@ -70,10 +75,25 @@ func (s *shared) lifecycleSet() *cobra.Command {
 		if *dryRun {
 			return s.previewLifecycle(ctx, c, w, r, "dry run: nothing was changed\n")
 		}
+		r.Confirmed = confirmed
 		if r, err = c.SetLifecycleRule(ctx, r); err != nil {
 			return err
 		}
+		if !confirmed {
+			writeGrace(cmd.ErrOrStderr(), graceUntil)
+		}
 		return s.print(w, r, func(w io.Writer) { fmt.Fprintln(w, "set", describeLifecycleRule(r)) })
+	})
+	return s.askBeforeLoss(cmd, &confirmed, func(ctx context.Context, c *api.Client, args []string) (losses []string) {
+		if *dryRun {
+			return nil
+		}
+		old, err := findLifecycleRule(ctx, c, args[0], *match)
+		next := old
+		if err == nil && old.Describe() != "" && readLifecycleFlags(cmd, &next) == nil {
+			losses, graceUntil = ruleChangeLosses(ctx, c, old, next)
+		}
+		return losses
 	})
 }
 
@@ -138,6 +158,8 @@ func lifecycleAction(e lifecycle.Entry) (action string) {
 	switch {
 	case e.Skip:
 		return "skip"
+	case !e.NotBefore.IsZero():
+		return action + "delete after " + e.NotBefore.Local().Format(time.TimeOnly)
 	case e.Delete:
 		return action + "delete"
 	case e.Move:
@@ -165,6 +187,10 @@ func (s *shared) lifecycleList() *cobra.Command {
 				}
 				fmt.Fprintf(w, "%s\n  matched: %d, skipped: %d; in total copied: %d, moved: %d, deleted: %d (%s)\n  %s\n", describeLifecycleRule(r.LifecycleRule),
 					r.Entries, r.Skipped, r.Copied, r.Moved, r.Deleted, humanize.IBytes(r.DeletedBytes), quoteUnprintable(cmp.Or(r.Error, r.Activity, state)))
+				if r.Postponed > 0 {
+					fmt.Fprintf(w, "  to delete: %d; ", r.Postponed)
+					writeGrace(w, r.GraceUntil)
+				}
 			}
 		})
 	})
@@ -173,17 +199,27 @@ func (s *shared) lifecycleList() *cobra.Command {
 func (s *shared) lifecycleRemove() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "remove PATH", Short: "Remove a rule; the entries and their copies stay", Args: cobra.ExactArgs(1),
+		Long:    "Remove a rule. Other rules then apply to the entries that they skipped because of it.\n\n" + graceHelp,
 		Example: "  hawser lifecycle remove /main/run1 --match 'step-*'",
 	}
 	match := cmd.Flags().String("match", "", matchHelp)
-	return s.reportCommand(cmd, func(ctx context.Context, c *api.Client, w io.Writer, args []string) error {
+	var confirmed bool
+	s.reportCommand(cmd, func(ctx context.Context, c *api.Client, w io.Writer, args []string) error {
 		r, err := findLifecycleRule(ctx, c, args[0], *match)
 		if err != nil {
 			return err
 		}
+		r.Confirmed = confirmed
 		if r, err = c.RemoveLifecycleRule(ctx, r); err != nil {
 			return err
 		}
 		return s.print(w, r, func(w io.Writer) { fmt.Fprintln(w, "removed", describeLifecycleRule(r)) })
+	})
+	return s.askBeforeLoss(cmd, &confirmed, func(ctx context.Context, c *api.Client, args []string) []string {
+		r, err := findLifecycleRule(ctx, c, args[0], *match)
+		if err != nil {
+			return nil
+		}
+		return ruleRemovalLosses(ctx, c, r)
 	})
 }

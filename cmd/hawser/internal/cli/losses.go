@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"path"
@@ -10,13 +11,78 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize"
+
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/apply"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
 )
 
 // listedBackups is how many backups retentionLosses reads. It assumes that older ones have expired.
 const listedBackups = 1000
+
+// ruleChangeLosses describes what the change of a lifecycle rule gives up, and returns when
+// its deletions begin if nobody confirms it.
+func ruleChangeLosses(ctx context.Context, c *api.Client, old, next api.LifecycleRule) (losses []string, graceUntil time.Time) {
+	if old.CopyTo != "" && next.CopyTo == "" && next.Deletes() {
+		losses = append(losses, "the rule no longer copies entries before it deletes them")
+	}
+	if next.Code != "" && next.Code != old.Code {
+		class, err := c.Class(ctx, lifecycle.Base(next.Path))
+		class.Code = cmp.Or(old.Code, class.Code)
+		if err == nil && apply.LessRedundant(class, api.Class{Copies: class.Copies, Code: next.Code}) {
+			losses = append(losses, fmt.Sprintf("entries survive fewer disk failures once they are converted to ec=%s", next.Code))
+		}
+	}
+	if !next.Deletes() {
+		return losses, graceUntil
+	}
+	preview, err := c.PreviewLifecycleRule(ctx, next)
+	if err != nil && !errors.Is(err, cluster.EINVAL) && !next.Relaxes(old.Rule) {
+		losses = append(losses, fmt.Sprintf("cannot tell which entries the change deletes: %v", err))
+	}
+	var names []string
+	var size uint64
+	for _, e := range preview.Entries {
+		if !e.NotBefore.IsZero() {
+			names, size = append(names, e.Name), size+e.Bytes
+		}
+		if e.NotBefore.After(graceUntil) {
+			graceUntil = e.NotBefore
+		}
+	}
+	if len(names) > 0 {
+		losses = append(losses, fmt.Sprintf("the change deletes %d of the %d entries (%s): %s", len(names), len(preview.Entries), humanize.IBytes(size), listLosses(names)))
+	}
+	return losses, graceUntil
+}
+
+// ruleRemovalLosses describes the entries that other rules can delete once a rule is gone.
+func ruleRemovalLosses(ctx context.Context, c *api.Client, removed api.LifecycleRule) (losses []string) {
+	rules, _ := c.LifecycleRules(ctx, "")
+	for _, r := range rules {
+		ours, theirs := lifecycle.Base(removed.Path)+"/", lifecycle.Base(r.Path)+"/"
+		if r.LifecycleRule == removed || !r.Deletes() || !strings.HasPrefix(ours, theirs) && !strings.HasPrefix(theirs, ours) {
+			continue
+		}
+		preview, err := c.PreviewLifecycleRule(ctx, r.LifecycleRule)
+		if err != nil {
+			losses = append(losses, fmt.Sprintf("cannot tell which entries the %s then deletes: %v", describeLifecycleRule(r.LifecycleRule), err))
+		}
+		var names []string
+		for _, e := range preview.Entries {
+			if e.OtherRule == removed.Path+"/"+removed.Match {
+				names = append(names, e.Name)
+			}
+		}
+		if len(names) > 0 {
+			losses = append(losses, fmt.Sprintf("the %s can then delete %s; without a confirmation it waits for an hour", describeLifecycleRule(r.LifecycleRule), listLosses(names)))
+		}
+	}
+	return losses
+}
 
 // scheduleLosses describes the snapshots that a change of schedule deletes.
 func scheduleLosses(ctx context.Context, c *api.Client, req api.ScheduleRequest) []string {

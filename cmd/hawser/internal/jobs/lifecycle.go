@@ -11,6 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/importer"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
 	"github.com/hawserfs/hawser/datastore/pace"
 )
@@ -39,11 +40,24 @@ func (j *Jobs) PreviewLifecycle(ctx context.Context, v *member.Volume, spec life
 func (cfg *Config) lifecycleWorker(v *member.Volume, limit *pace.Limit) lifecycle.Worker {
 	return lifecycle.Worker{
 		Volume: v, Open: cfg.Remotes.OpenForJob, Wait: limit.Wait, Now: time.Now, Logger: cfg.Logger,
-		Dirty: func(ctx context.Context) (map[cluster.Ino]bool, error) { return cfg.dirtyFiles(ctx, v) },
+		Dirty:    func(ctx context.Context) (map[cluster.Ino]bool, error) { return cfg.dirtyFiles(ctx, v) },
+		Imported: cfg.importedPrefixes,
 		ReadBlob: func(ctx context.Context, id cluster.BlobID, off uint32, dst []byte) error {
 			return cfg.blobs().Read(ctx, v.View(), v.Info.ID, id, off, dst)
 		},
 	}
+}
+
+// importedPrefixes implements lifecycle.Worker.Imported.
+func (cfg *Config) importedPrefixes(remote cluster.RemoteID) (prefixes []string) {
+	for _, v := range cfg.Member.Volumes() {
+		for _, x := range importer.All(v.View()) {
+			if x.Remote == remote {
+				prefixes = append(prefixes, x.Prefix)
+			}
+		}
+	}
+	return prefixes
 }
 
 // dirtyFiles implements lifecycle.Worker.Dirty. Every node with a live writer must respond.

@@ -58,13 +58,26 @@ func planLifecycleRule(ctx context.Context, p *planner, e *entry, rules []api.Li
 	if old == next.Rule {
 		return nil
 	}
-	if err := p.needDirectory(ctx, e.path); err != nil {
+	if err := p.needDirectory(ctx, ruleDirectory(ctx, p.client, e.path)); err != nil {
 		return err
 	}
 	preview, err := p.client.PreviewLifecycleRule(ctx, next)
 	c.Risk = lifecycleRisk(old, preview)
+	next.Confirmed = c.Risk != "" // a risky change runs only with --allow-reduced-protection
 	p.add(c)
 	return err
+}
+
+// ruleDirectory returns the directory that a rule needs: its path or, if that is a pattern,
+// the part before the first wildcard.
+func ruleDirectory(ctx context.Context, client *api.Client, path string) string {
+	base := lifecycle.Base(path)
+	if base != path {
+		if literal, _ := client.Directory(ctx, path); literal != nil {
+			return path
+		}
+	}
+	return cmp.Or(base, path)
 }
 
 // lifecycleRisk also counts entries that the rule skips now, because it will get to them.
@@ -90,8 +103,9 @@ func dumpLifecycle(ctx context.Context, d *dumper) (list []record, _ error) {
 		return nil, err
 	}
 	for _, r := range rules {
-		if dir, _ := d.client.Directory(ctx, r.Path); dir != nil { // a rule outlives its directory
-			d.use(r.Path)
+		name := ruleDirectory(ctx, d.client, r.Path)
+		if dir, _ := d.client.Directory(ctx, name); dir != nil { // a rule outlives its directory
+			d.use(name)
 		}
 		rec := record{text("path", r.Path), text("match", r.Match)}
 		for _, s := range r.Settings() {

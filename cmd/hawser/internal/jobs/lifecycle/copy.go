@@ -1,11 +1,12 @@
 package lifecycle
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 	"unicode/utf8"
@@ -21,32 +22,21 @@ import (
 )
 
 const (
-	manifestDir   = reservedPrefix + "manifests/"
-	maxManifest   = 256 << 20
-	maxCopies     = 2048 // in a cursor
-	copyParallel  = 4    // files
+	copyParallel  = 4  // files
+	maxBadFiles   = 16 // after which an attempt at a unit ends
 	progressEvery = 2 * time.Second
 )
 
-var errChanged = errors.New("the entry changed during the copy")
+var (
+	errChanged = errors.New("the entry changed during the copy")
+	errTaken   = errors.New("the bucket holds other objects under every name that the copy could have")
+)
 
-// A manifest is uploaded after all objects of a unit have been verified.
-type manifest struct {
-	Digest  uint64            `json:"digest,string"`
-	Objects []object          `json:"objects"`
-	Links   map[string]string `json:"symlinks,omitempty"`
+// copyNames returns the names that the copy of a unit can have, in order of preference.
+func (u *unit) copyNames() []string {
+	dated := u.Name + "~" + time.Unix(0, int64(u.born)).UTC().Format("20060102T150405Z")
+	return []string{u.Name, dated, fmt.Sprintf("%s~%016x", dated, u.ref.Digest)}
 }
-
-type object struct {
-	Key  string `json:"key"` // below the rule's prefix
-	Size int64  `json:"size"`
-	ETag string `json:"etag"`
-
-	ino    cluster.Ino
-	change uint64
-}
-
-func (u *unit) copyID() uint64 { return siphash.Hash(u.ref.Digest, 0, []byte(u.Name)) }
 
 // copy returns nil only if the bucket has a verified copy of the unit as it was scanned.
 func (p *pass) copy(ctx context.Context, u *unit) error {
@@ -57,61 +47,55 @@ func (p *pass) copy(ctx context.Context, u *unit) error {
 	if err != nil {
 		return err
 	}
-	c := copier{pass: p, store: store, unit: u, manifestKey: p.CopyPrefix + manifestDir + u.Name + ".json"}
-	ok, err := c.checkManifest(ctx)
-	if err == nil && !ok {
-		err = c.upload(ctx)
+	for _, name := range u.copyNames() {
+		c := copier{pass: p, store: store, unit: u, name: name}
+		if err = c.ensure(ctx); !errors.Is(err, errTaken) {
+			break
+		}
 	}
-	if err == nil && len(p.Copies) < maxCopies && !slices.Contains(p.Copies, u.copyID()) {
-		p.Copies = append(p.Copies, u.copyID())
-	}
-	if err != nil || ok {
-		return err
-	}
-	p.Copied++
-	p.Logger.Info("copied an entry", event.Lifecycle.Attr(), "path", p.path(u.Name), "bytes", u.Bytes, "to", p.CopyTo)
-	return p.save(ctx, "")
+	u.copied = err == nil
+	return err
 }
 
-// A copier copies one unit.
+// A copier copies one unit under one name.
 type copier struct {
 	*pass
-	store       objstore.Store
-	unit        *unit
-	manifestKey string
-	outdated    bool // the bucket has a manifest that does not apply
+	store objstore.Store
+	unit  *unit
+	name  string // below the rule's prefix
 
 	sent, verified atomic.Uint64 // bytes
 }
 
-// checkManifest reports whether the unit has been copied. Before a deletion, it also checks
-// that each object is still the version that was verified.
-func (c *copier) checkManifest(ctx context.Context) (bool, error) {
+// ensure uploads the unit unless its copy is complete. It returns errTaken if the name
+// holds something else.
+func (c *copier) ensure(ctx context.Context) error {
 	if err := c.Wait(ctx, commandCost); err != nil {
-		return false, err
+		return err
 	}
-	data, err := objstore.ReadAll(ctx, c.store, c.manifestKey, maxManifest)
+	old, err := readJSON[manifest](ctx, c.store, c.manifestKey(c.name))
+	if errors.Is(err, objstore.ErrArchived) {
+		return c.checkArchived(ctx)
+	}
 	if err != nil {
-		return false, exceptNotFound(err)
+		return err
 	}
-	var m manifest
-	c.outdated = json.Unmarshal(data, &m) != nil || m.Digest != c.unit.ref.Digest || uint64(len(m.Objects)) != c.unit.Files
-	for i := 0; c.unit.Delete && !c.outdated && i < len(m.Objects); i++ {
-		o := &m.Objects[i]
-		info, err := c.store.Stat(ctx, c.CopyPrefix+o.Key)
-		if exceptNotFound(err) != nil {
-			return false, err
-		}
-		c.outdated = err != nil || info.Size != o.Size || info.ETag != o.ETag
+	if ok, err := c.checkManifest(ctx, old); ok || err != nil {
+		return err
 	}
-	return !c.outdated, nil
+	if err := c.upload(ctx, old); err != nil {
+		return err
+	}
+	if c.Copied++; len(c.Copies) < maxCopies {
+		c.Copies = append(c.Copies, c.unit.copyID())
+	}
+	c.Logger.Info("copied an entry", event.Lifecycle.Attr(), "path", c.unitPath(c.unit), "bytes", c.unit.Bytes, "to", c.CopyTo, "as", c.name)
+	return c.save(ctx, "")
 }
 
-func exceptNotFound(err error) error {
-	if errors.Is(err, objstore.ErrNotFound) {
-		return nil
-	}
-	return err
+// fileID distinguishes a file from all others that have had its path, in any volume.
+func fileID(a *cluster.Attr) uint64 {
+	return siphash.Hash(uint64(a.Ino), uint64(a.Btime), fmt.Append(nil, a.Gen)) | 1
 }
 
 // contents lists the unit's files and links.
@@ -120,15 +104,15 @@ func (c *copier) contents() (m manifest, err error) {
 	var reader cluster.Cred
 	m.Digest = c.view.Unit(c.unit.ref.Ino, func(path string, a *cluster.Attr) {
 		if path == "" {
-			reader = c.reader(a)
+			reader = c.unit.dir.reader(a)
 		}
-		switch key := c.unit.Name + path; {
+		switch key := c.name + path; {
 		case !utf8.ValidString(key) || len(c.CopyPrefix+key) > volume.MaxImportKey:
 			err = fmt.Errorf("an object key must be UTF-8 and at most %d bytes long: rename %.200q", volume.MaxImportKey, key)
 		case !mayRead(a, &reader):
 			err = fmt.Errorf("user %d cannot read %.200q: change its owner or mode, or remove it", reader.UID, key)
 		case a.Type == cluster.TypeRegular:
-			m.Objects = append(m.Objects, object{Key: key, Size: int64(a.Size), ino: a.Ino, change: a.Change})
+			m.Objects = append(m.Objects, object{Key: key, Size: int64(a.Size), File: fileID(a), Version: a.Change, ino: a.Ino, change: a.Change})
 		case a.Type == cluster.TypeSymlink:
 			m.Links[key], _ = c.view.Readlink(a.Ino) // if it is gone, the final check fails
 			if !utf8.ValidString(m.Links[key]) {
@@ -143,14 +127,16 @@ func (c *copier) contents() (m manifest, err error) {
 }
 
 func (c *copier) checkUnchanged(ctx context.Context) error {
-	ok, err := c.unchanged(ctx, c.unit.ref)
+	ok, err := c.unchanged(ctx, c.unit.dir, c.unit.ref)
 	if err == nil && !ok {
 		return errChanged
 	}
 	return err
 }
 
-func (c *copier) upload(ctx context.Context) error {
+// upload claims the keys that it may write, sends the files, and replaces the claim with
+// a manifest. old is the manifest that the name has now, or nil.
+func (c *copier) upload(ctx context.Context, old *manifest) error {
 	if err := c.checkUnchanged(ctx); err != nil {
 		return err
 	}
@@ -158,28 +144,61 @@ func (c *copier) upload(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if c.outdated {
-		if err := c.store.Delete(ctx, c.manifestKey); err != nil {
-			return err
-		}
+	stored, err := c.survey(ctx, &m, old)
+	if err != nil {
+		return err
+	}
+	otherClaims := c.Claims
+	if stored, err = c.putClaim(ctx, &m, stored); err == nil && old != nil {
+		err = c.store.Delete(ctx, c.manifestKey(c.name))
+	}
+	if err != nil {
+		return err
 	}
 	if err := c.withProgress(ctx, func(ctx context.Context) error { return c.uploadFiles(ctx, m.Objects) }); err != nil {
+		if c.fatal == nil {
+			_, _ = c.putClaim(ctx, &m, stored) // it only saves the next attempt from comparing again
+		}
 		return err
 	}
 	if err := c.checkUnchanged(ctx); err != nil {
 		return err
 	}
-	_, err = objstore.PutBytes(ctx, c.store, c.manifestKey, encode(m))
-	return err
+	if _, err = objstore.PutBytes(ctx, c.store, c.manifestKey(c.name), encode(m)); err != nil {
+		return err
+	}
+	if c.deleteClaim(ctx) == nil { // or else sweepClaims does it
+		c.Claims = otherClaims
+	}
+	return nil
 }
 
+// uploadFiles sends the objects that are not verified yet. A bad file does not stop the others.
 func (c *copier) uploadFiles(ctx context.Context, objects []object) error {
-	g, ctx := errgroup.WithContext(ctx)
+	var g errgroup.Group
+	var mu sync.Mutex
+	var failures []error
 	g.SetLimit(copyParallel)
 	for i := range objects {
-		g.Go(func() error { return c.uploadFile(ctx, &objects[i]) })
+		mu.Lock()
+		stop := len(failures) >= maxBadFiles || slices.Contains(failures, errChanged)
+		mu.Unlock()
+		if o := &objects[i]; o.ETag == "" && !stop {
+			g.Go(func() error {
+				err := c.uploadFile(ctx, o)
+				mu.Lock()
+				defer mu.Unlock()
+				if errors.Is(err, errChanged) {
+					failures = append(failures, errChanged)
+				} else if err != nil {
+					failures = append(failures, fmt.Errorf("%.200q: %w", o.Key, err))
+				}
+				return nil
+			})
+		}
 	}
-	return g.Wait()
+	_ = g.Wait() // its functions return no errors
+	return cmp.Or(failures...)
 }
 
 // withProgress runs work, and saves the counters whenever they have advanced.

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
@@ -28,8 +27,10 @@ func (c *copier) uploadFile(ctx context.Context, o *object) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	if err := c.verify(ctx, o); !errors.Is(err, objstore.ErrNotFound) && !errors.Is(err, errDiffers) {
-		return err
+	if o.exists {
+		if err := c.verify(ctx, o); !errors.Is(err, objstore.ErrNotFound) && !errors.Is(err, errDiffers) && !errors.Is(err, objstore.ErrArchived) {
+			return err
+		}
 	}
 	if _, err := c.store.Put(ctx, c.CopyPrefix+o.Key, readerAt(func(p []byte, off int64) (int, error) {
 		if err := c.read(ctx, o, p, off); err != nil {
@@ -62,7 +63,7 @@ func (c *copier) verify(ctx context.Context, o *object) error {
 		}
 	}
 	if !same {
-		return fmt.Errorf("%q: %w", key, errDiffers)
+		return errDiffers
 	}
 	o.ETag = info.ETag
 	return nil

@@ -22,24 +22,28 @@ type deletion struct {
 	Bytes     uint64       `json:"bytes"`
 	Reason    string       `json:"reason"`
 	Confirmed bool         `json:"confirmed,omitempty"`
+	Rel       []byte       `json:"rel,omitempty"` // the path of Dir below the rule's base
 }
 
 // delete deletes a unit, unless it or one of its successors has changed since the scan.
 func (p *pass) delete(ctx context.Context, u *unit) error {
-	successors := p.successors(u)
+	successors := u.ranking.successors(u)
 	mayDelete := func() (bool, error) {
-		ok, err := p.unchanged(ctx, append([]volume.UnitRef{u.ref}, successors...)...)
-		return ok && !p.recentFailover(), err
+		if ok, err := p.unchanged(ctx, u.dir, append([]volume.UnitRef{u.ref}, successors...)...); !ok || p.recentFailover() {
+			return false, err
+		}
+		linked, err := p.isLinked(ctx, u)
+		return !linked && err == nil, err
 	}
 	if ok, err := mayDelete(); !ok {
 		return err
 	}
 	activity := fmt.Sprintf("deleting %q", u.Name)
-	p.Deleting = &deletion{Dir: p.dir, Name: []byte(u.Name), Ino: u.ref.Ino, Written: u.tree.Written, Bytes: u.Bytes, Reason: u.Reason}
+	p.Deleting = &deletion{Dir: u.dir.attr.Ino, Rel: []byte(u.dir.rel), Name: []byte(u.ref.Name), Ino: u.ref.Ino, Written: u.tree.Written, Bytes: u.Bytes, Reason: u.Reason}
 	if err := p.save(ctx, activity); err != nil {
 		return err
 	}
-	err := p.commit(ctx, volume.DetachUnit{UnitTarget: p.target(p.dir, u.ref), Path: p.Dir, Successors: successors})
+	err := p.commit(ctx, volume.DetachUnit{UnitTarget: p.target(u.dir.attr.Ino, u.ref), Path: u.dir.path, Successors: successors})
 	if err == nil {
 		p.Deleting.Confirmed, err = mayDelete()
 	}
@@ -49,6 +53,9 @@ func (p *pass) delete(ctx context.Context, u *unit) error {
 	if p.Deleting.Confirmed {
 		p.Deleted++
 		p.DeletedBytes += u.Bytes
+		p.Fingerprints = append(p.Fingerprints[max(0, len(p.Fingerprints)+1-maxRemembered):], u.fingerprint())
+		u.deleted = true
+		u.dir.entries--
 	}
 	if err := p.save(ctx, activity); err != nil { // also fences a delayed duplicate of the command
 		return err
@@ -77,10 +84,10 @@ func (p *pass) finishDeletion(ctx context.Context) (err error) {
 	default:
 		err = p.reattach(ctx, d, string(d.Name))
 	}
-	if errors.Is(err, cluster.EEXIST) || errors.Is(err, cluster.ENOTEMPTY) {
+	if errors.Is(err, cluster.EEXIST) || errors.Is(err, cluster.ENOTEMPTY) || errors.Is(err, cluster.EROFS) {
 		name := fmt.Sprintf("%skept-%d", reservedPrefix, d.Ino)
 		if err = p.reattach(ctx, d, name); err == nil {
-			p.Logger.Warn("a client wrote to an entry during its deletion; kept the remaining files", event.Lifecycle.Attr(), "path", p.path(string(d.Name)), "as", name)
+			p.Logger.Warn("a client wrote to an entry during its deletion; kept the remaining files", event.Lifecycle.Attr(), "path", p.deletionPath(d), "as", name)
 		}
 	}
 	if err != nil {
@@ -88,6 +95,10 @@ func (p *pass) finishDeletion(ctx context.Context) (err error) {
 	}
 	p.Deleting = nil
 	return p.save(ctx, "")
+}
+
+func (p *pass) deletionPath(d *deletion) string {
+	return p.path(p.Base() + "/" + string(d.Rel) + string(d.Name))
 }
 
 func (p *pass) detached(d *deletion) bool {
@@ -101,7 +112,7 @@ func (p *pass) reattach(ctx context.Context, d *deletion, name string) error {
 
 // reclaim emits the event first, so a crash can repeat it but not omit it.
 func (p *pass) reclaim(ctx context.Context, d *deletion) (err error) {
-	p.Logger.Info("deleted an entry", event.Lifecycle.Attr(), "path", p.path(string(d.Name)), "bytes", d.Bytes, "match", p.Match, "reason", d.Reason)
+	p.Logger.Info("deleted an entry", event.Lifecycle.Attr(), "path", p.deletionPath(d), "bytes", d.Bytes, "match", p.Match, "reason", d.Reason)
 	for err == nil && p.detached(d) {
 		err = p.commit(ctx, volume.ReclaimUnit{UnitTarget: p.target(d.Dir, volume.UnitRef{Ino: d.Ino}), Written: d.Written})
 	}

@@ -22,16 +22,17 @@ import (
 // A fixture is a volume's state machine without Raft, with a rule for /run, a clock and a bucket.
 type fixture struct {
 	*testing.T
-	machine *fsm.Machine
-	index   uint64
-	seq     uint64 // of the writer
-	now     time.Time
-	spec    Spec
-	dir     cluster.Ino
-	dirty   map[cluster.Ino]bool
-	bucket  *objtest.Fake
-	log     strings.Builder
-	before  func(fsm.Body) error // precedes each command of the job
+	machine  *fsm.Machine
+	index    uint64
+	seq      uint64 // of the writer
+	now      time.Time
+	spec     Spec
+	dir      cluster.Ino
+	dirty    map[cluster.Ino]bool
+	bucket   *objtest.Fake
+	imported []string // prefixes in the bucket
+	log      strings.Builder
+	before   func(fsm.Body) error // precedes each command of the job
 }
 
 func newFixture(t *testing.T, rule Rule, files ...string) *fixture {
@@ -110,6 +111,10 @@ func (f *fixture) Commit(_ context.Context, c fsm.Body) error {
 	return err
 }
 
+func (f *fixture) ImportObjects(_ context.Context, c volume.ImportObjects) ([]byte, error) {
+	return f.propose(c)
+}
+
 func (f *fixture) PutJob(_ context.Context, j volume.Job) (volume.Job, error) {
 	result, err := f.propose(volume.PutJob{Job: j})
 	if err != nil {
@@ -158,10 +163,11 @@ func (f *fixture) rename(dir cluster.Ino, from, to string) {
 func (f *fixture) worker() Worker {
 	return Worker{
 		Volume: f, Logger: slog.New(slog.NewTextHandler(&f.log, nil)),
-		Dirty: func(context.Context) (map[cluster.Ino]bool, error) { return f.dirty, nil },
-		Open:  func(cluster.RemoteID) (objstore.Store, error) { return f.bucket, nil },
-		Wait:  func(context.Context, int) error { return nil },
-		Now:   func() time.Time { return f.now },
+		Dirty:    func(context.Context) (map[cluster.Ino]bool, error) { return f.dirty, nil },
+		Open:     func(cluster.RemoteID) (objstore.Store, error) { return f.bucket, nil },
+		Imported: func(cluster.RemoteID) []string { return f.imported },
+		Wait:     func(context.Context, int) error { return nil },
+		Now:      func() time.Time { return f.now },
 	}
 }
 

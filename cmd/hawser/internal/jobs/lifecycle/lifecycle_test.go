@@ -200,7 +200,8 @@ func TestNoDeletionWithoutCopy(t *testing.T) {
 		f.write("c/f=new", "c/empty")
 		f.sleep(time.Hour)
 		f.run("c")
-		f.expectObject("p/b/f", "new")
+		f.expectObject("p/b/f", "bad") // someone else wrote it
+		f.expectObject("p/b~20010909T014640Z/f", "new")
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
@@ -12,13 +13,42 @@ import (
 // maxConversions, per volume, leaves conversion records for administrators.
 const maxConversions = 32
 
+// A fileClass is the class of some files of a unit.
+type fileClass struct {
+	cluster.Class
+	linked bool // they have several names, so they can belong to other units too
+}
+
+// nextClass returns the class that files get at an age. Linked files keep each setting that
+// another rule asks for, because the two rules would otherwise convert them back and forth.
+func (p *pass) nextClass(c fileClass, age time.Duration) cluster.Class {
+	next := p.ClassAt(c.Class, age)
+	for i := 0; c.linked && i < len(p.rules); i++ {
+		r := &p.rules[i]
+		if r.key() == p.key() {
+			continue
+		}
+		theirs := r.ClassAt(cluster.Class{}, maxAge)
+		if r.Code != "" && theirs.Code == c.Code {
+			next.Code = c.Code
+		}
+		if r.Disk != "" && theirs.Disk == c.Disk {
+			next.Disk = c.Disk
+		}
+		if r.RemoteID != 0 && theirs.Remote == c.Remote {
+			next.Remote, next.RemoteAfter = c.Remote, c.RemoteAfter
+		}
+	}
+	return next
+}
+
 // planMove decides whether u gets a new class. A conversion gives all files the same one,
 // so it must not run where that would change more than the rule asks for.
 func (p *pass) planMove(u *unit) {
 	mixed := false
 	for _, c := range u.classes {
-		next := p.ClassAt(c, p.since(u.tree.Written))
-		u.Move = u.Move || next != c
+		next := p.nextClass(c, p.since(u.tree.Written))
+		u.Move = u.Move || next != c.Class
 		next.Consistency = cluster.Strict // conversions leave it alone
 		mixed = mixed || u.moveTo != cluster.Class{} && u.moveTo != next
 		u.moveTo = next
@@ -30,13 +60,13 @@ func (p *pass) planMove(u *unit) {
 
 // move starts a conversion, which has its own progress, rate limit and resumption.
 func (p *pass) move(ctx context.Context, u *unit) error {
-	path, running := p.path(u.Name), 0
+	path, running := p.unitPath(u), 0
 	for _, c := range p.view.Conversions() {
 		if c.State != volume.Converting {
 			continue
 		}
 		if other := strings.TrimSuffix(c.Path, "/") + "/"; c.Dir == u.ref.Ino || strings.HasPrefix(path, other) || strings.HasPrefix(other, path+"/") {
-			return nil // the two would undo each other's work
+			return nil // a later conversion would override that one
 		}
 		running++
 	}
@@ -44,10 +74,10 @@ func (p *pass) move(ctx context.Context, u *unit) error {
 		p.backlog = true
 		return nil
 	}
-	if ok, err := p.unchanged(ctx, u.ref); !ok {
+	if ok, err := p.unchanged(ctx, u.dir, u.ref); !ok {
 		return err
 	}
-	err := p.commit(ctx, volume.ConvertUnit{UnitTarget: p.target(p.dir, u.ref), Path: path, Class: u.moveTo})
+	err := p.commit(ctx, volume.ConvertUnit{UnitTarget: p.target(u.dir.attr.Ino, u.ref), Path: path, Class: u.moveTo})
 	if errors.Is(err, cluster.ECONFLICT) {
 		return nil
 	}

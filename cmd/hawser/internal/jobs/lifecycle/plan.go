@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
@@ -21,56 +22,83 @@ type Entry struct {
 	Move   bool      `json:"move"`
 	Delete bool      `json:"delete"`
 	Reason string    `json:"reason,omitempty"`
+	// NotBefore is set if the deletion waits for the end of a grace period.
+	NotBefore time.Time `json:"not_before,omitzero"`
+	// OtherRule is the path and pattern of the rule because of which the entry is skipped.
+	OtherRule string `json:"other_rule,omitempty"`
 }
 
-// plan sorts units, newest first, and sets their actions.
-func (p *pass) plan(units []*unit) {
+// due reports whether the entry is to be deleted now.
+func (e *Entry) due() bool { return e.Delete && e.NotBefore.IsZero() }
+
+// plan sorts the units of a directory, newest first, and decides which to delete or move.
+func (p *pass) plan(d *directory, units []*unit) {
+	r := &ranking{Rule: &p.Rule, dir: d, now: p.now}
+	r.sort(units)
+	for _, u := range units {
+		if u.Skip {
+			continue
+		}
+		u.ranking = r
+		if u.Delete, u.Reason = r.retention(u); u.Delete {
+			if reason := p.protection(u); reason != "" {
+				u.Delete, u.Reason = false, reason
+			}
+		}
+		if !u.Delete {
+			p.planMove(u)
+		}
+	}
+	p.postpone(d, units)
+}
+
+// A ranking applies the retention of one version of a rule to the finished units of a directory.
+type ranking struct {
+	*Rule
+	dir  *directory
+	now  cluster.Time
+	kept []*unit // the units that Keep protects, newest first
+}
+
+// sort orders units newest first.
+func (r *ranking) sort(units []*unit) {
 	slices.SortFunc(units, func(a, b *unit) int {
-		if p.ByName || a.Time.Equal(b.Time) {
+		if r.ByName || a.Time.Equal(b.Time) {
 			return cmp.Or(compareNames(b.Name, a.Name), b.Time.Compare(a.Time), strings.Compare(b.Name, a.Name))
 		}
 		return b.Time.Compare(a.Time)
 	})
-	for _, u := range units {
-		if !u.Skip {
-			u.Delete, u.Reason = p.retention(u)
-			u.Copy = p.CopyRemote != 0 && !slices.Contains(p.Copies, u.copyID())
-			if !u.Delete {
-				p.planMove(u)
-			}
-		}
-	}
 }
 
 // retention decides whether to delete u. It must have seen all newer units.
-func (p *pass) retention(u *unit) (expired bool, reason string) {
+func (r *ranking) retention(u *unit) (expired bool, reason string) {
 	switch {
-	case !p.Deletes():
+	case !r.Deletes():
 		return false, ""
-	case slices.ContainsFunc(p.kept, func(k *unit) bool { return k.ref.Ino == u.ref.Ino }):
+	case slices.ContainsFunc(r.kept, func(k *unit) bool { return k.ref.Ino == u.ref.Ino }):
 		return false, "a hard link to an entry that is kept"
-	case len(p.kept) < int(p.Keep):
-		p.kept = append(p.kept, u)
-		return false, fmt.Sprintf("among the newest %d", p.Keep)
-	case len(p.successors(u)) < int(p.Keep):
-		p.kept = append(p.kept, u)
-		if slices.ContainsFunc(p.kept, func(k *unit) bool { return !p.mayReplace(k, u) }) {
+	case len(r.kept) < int(r.Keep):
+		r.kept = append(r.kept, u)
+		return false, fmt.Sprintf("among the newest %d", r.Keep)
+	case len(r.successors(u)) < int(r.Keep):
+		r.kept = append(r.kept, u)
+		if slices.ContainsFunc(r.kept, func(k *unit) bool { return !r.dir.mayReplace(k, u) }) {
 			return false, "newer entries are smaller or belong to other users"
 		}
 		return false, "newer entries are smaller and may be incomplete"
-	case p.since(u.tree.Written) < p.DeleteAfter:
-		return false, "younger than " + formatAge(p.DeleteAfter)
-	case p.Keep == 0:
-		return true, "older than " + formatAge(p.DeleteAfter)
+	case time.Duration(r.now-u.tree.Written) < r.DeleteAfter:
+		return false, "younger than " + formatAge(r.DeleteAfter)
+	case r.Keep == 0:
+		return true, "older than " + formatAge(r.DeleteAfter)
 	}
-	return true, fmt.Sprintf("not among the newest %d", p.Keep)
+	return true, fmt.Sprintf("not among the newest %d", r.Keep)
 }
 
 // successors returns up to Keep units that can replace u. Without a marker, only its size
 // shows that the writer of a unit has crashed.
-func (p *pass) successors(u *unit) (refs []volume.UnitRef) {
-	for i := 0; i < len(p.kept) && len(refs) < int(p.Keep); i++ {
-		if s := p.kept[i]; p.mayReplace(s, u) && (p.AnySize || p.Marker != "" || s.Files >= u.Files && s.Bytes >= u.Bytes-u.Bytes/100) {
+func (r *ranking) successors(u *unit) (refs []volume.UnitRef) {
+	for i := 0; i < len(r.kept) && len(refs) < int(r.Keep); i++ {
+		if s := r.kept[i]; r.dir.mayReplace(s, u) && (r.AnySize || r.Marker != "" || s.Files >= u.Files && s.Bytes >= u.Bytes-u.Bytes/100) {
 			refs = append(refs, s.ref)
 		}
 	}

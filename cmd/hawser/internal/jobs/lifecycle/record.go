@@ -36,13 +36,22 @@ type Status struct {
 	Deleted      uint64    `json:"deleted"`
 	DeletedBytes uint64    `json:"deleted_bytes"`
 	Activity     string    `json:"activity,omitempty"` // safe to display
+	// Postponed counts the deletions that wait for a grace period, which ends at GraceUntil.
+	Postponed  int       `json:"postponed,omitempty"`
+	GraceUntil time.Time `json:"grace_until,omitzero"`
 }
 
 type cursor struct {
 	Status
 	Deleting *deletion `json:"deleting,omitempty"`
-	// Copies holds the copyID of units with a verified copy. It saves requests; no deletion relies on it.
+	// Copies identifies the units with a verified copy; see maxCopies. It saves requests, and no
+	// deletion relies on it.
 	Copies []uint64 `json:"copies,omitempty"`
+	// Claims means that the bucket may hold claims of this rule.
+	Claims bool `json:"claims,omitempty"`
+	// Fingerprints are those of the last deleted units. Restored are the roots of restored ones.
+	Fingerprints []uint32      `json:"fingerprints,omitempty"`
+	Restored     []cluster.Ino `json:"restored,omitempty"`
 }
 
 // A Record is a stored rule.
@@ -65,7 +74,7 @@ func decode(j volume.Job) (r Record, _ error) {
 	return r, nil
 }
 
-func encode[T Spec | cursor | manifest](v T) []byte {
+func encode[T Spec | cursor | manifest | claim](v T) []byte {
 	data, _ := json.Marshal(v) // these types always encode
 	return data
 }
@@ -100,7 +109,12 @@ func update(ctx context.Context, v Volume, key volume.JobKey, change func(*Recor
 }
 
 // Set creates or replaces the rule with the directory and pattern of spec, and starts a scan.
+// The rule applies at once, which also ends its grace periods.
 func Set(ctx context.Context, v Volume, spec Spec) error {
+	return set(ctx, v, spec, func(r *Record) { r.replace(spec) })
+}
+
+func set(ctx context.Context, v Volume, spec Spec, replace func(*Record)) error {
 	_, err := update(ctx, v, spec.key(), func(r *Record) error {
 		switch {
 		case r.Removed:
@@ -108,7 +122,7 @@ func Set(ctx context.Context, v Volume, spec Spec) error {
 		case r.Match == "" && len(v.View().Jobs(JobType)) >= maxRules:
 			return cluster.ENOSPC.Errorf("a volume is limited to %d lifecycle rules", maxRules)
 		}
-		r.replace(spec)
+		replace(r)
 		return nil
 	})
 	return err

@@ -1,6 +1,8 @@
 // Package lifecycle copies, moves and deletes the entries of a directory according to rules.
 // Each rule is a repeating durable job, which scans the directory (scan.go), decides
-// (plan.go) and acts (run.go). An entry with everything below it is one unit.
+// (plan.go) and acts (run.go). An entry with everything below it is one unit. A path with
+// wildcards covers several directories (scope.go). Expired entries stay if they are protected
+// (protect.go) or a recent change of the rule is in its grace period (grace.go).
 package lifecycle
 
 import (
@@ -58,12 +60,6 @@ func (r *Rule) Relaxes(old Rule) bool {
 	return longer && *r == old
 }
 
-// matches follows the shell: only a leading dot in the pattern matches one in a name.
-func (r *Rule) matches(name string) bool {
-	ok, _ := path.Match(r.Match, name)
-	return ok && !strings.HasPrefix(name, reservedPrefix) && (name[0] != '.' || r.Match[0] == '.')
-}
-
 // Check returns an error if r is not a valid rule for the directory at a path.
 func (r *Rule) Check(dir string) error {
 	for _, text := range []string{dir, r.Match, r.Marker, r.CopyTo} {
@@ -79,7 +75,7 @@ func (r *Rule) Check(dir string) error {
 	switch _, err := path.Match(r.Match, ""); {
 	case err != nil || volume.CheckName(r.Match) != cluster.OK:
 		return fmt.Errorf("match is %q: it must be a pattern for names in the directory, without slashes, such as 'step-*'", r.Match)
-	case strings.Contains(r.Match, "[!") || strings.Contains(r.Match, "[:"): // path.Match would read these as plain sets
+	case hasShellSet(r.Match):
 		return fmt.Errorf("match is %q: write sets as [0-9], and negate them as [^0-9]", r.Match)
 	case r.Marker != "" && volume.CheckImportPath(r.Marker) != cluster.OK:
 		return fmt.Errorf("marker is %q: it must be a relative path inside an entry, such as .metadata", r.Marker)
@@ -111,6 +107,9 @@ type Spec struct {
 	CopyRemote cluster.RemoteID `json:"copy_remote,omitempty"`
 	CopyPrefix string           `json:"copy_prefix,omitempty"`
 	Removed    bool             `json:"removed,omitempty"` // the job only finishes its deletion
+	// Glob makes Dir a pattern. It needs cluster.Level6.
+	Glob   bool    `json:"glob,omitempty"`
+	Graces []grace `json:"graces,omitempty"`
 }
 
 // ClassAt returns class c with the moves that are due at an age.

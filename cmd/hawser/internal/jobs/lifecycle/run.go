@@ -1,6 +1,7 @@
 package lifecycle
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -29,45 +30,47 @@ type Worker struct {
 	Volume Volume
 	// Dirty returns the files with uncommitted data on any node. Afterwards, the volume's
 	// View shows all other writes that were acknowledged before the call.
-	Dirty    func(context.Context) (map[cluster.Ino]bool, error)
-	Open     func(cluster.RemoteID) (objstore.Store, error)
+	Dirty func(context.Context) (map[cluster.Ino]bool, error)
+	Open  func(cluster.RemoteID) (objstore.Store, error)
+	// Imported returns the prefixes of a remote that datasets were imported from. It may be nil.
+	Imported func(cluster.RemoteID) []string
 	ReadBlob func(ctx context.Context, id cluster.BlobID, off uint32, dst []byte) error
 	Wait     func(ctx context.Context, inodes int) error // the rate limit
 	Now      func() time.Time
 	Logger   *slog.Logger
 }
 
-// A pass is one scan of a rule's directory, with the actions that follow.
+// A pass is one scan of a rule's directories, with the actions that follow.
 type pass struct {
 	Worker
 	Record
 	run  *durable.Run // nil in a preview
 	view volume.View
-	dir  cluster.Ino  // 0 if it is missing
-	attr cluster.Attr // of dir
 
-	now   cluster.Time // these three are as of the last refresh
-	dirty map[cluster.Ino]bool
-	rules []Record
+	now      cluster.Time // these five are as of the last refresh
+	dirty    map[cluster.Ino]bool
+	rules    []Record
+	imports  map[cluster.Ino]bool // the roots of unfinished imports
+	restores []volume.Restore
 
-	kept    []*unit // the units that Keep protects, newest first
-	backlog bool    // a move is waiting for other conversions
+	missing bool  // the rule has no directory
+	backlog bool  // a move is waiting for other conversions
+	fatal   error // a failure that is not confined to one unit, and ends the pass
 }
 
 func (w Worker) newPass(r Record, run *durable.Run) *pass {
-	view := w.Volume.View()
-	attr, _ := view.Inode(view.DirAt(r.Dir))
-	return &pass{Worker: w, Record: r, run: run, view: view, dir: attr.Ino, attr: attr}
+	return &pass{Worker: w, Record: r, run: run, view: w.Volume.View()}
 }
 
-// Preview returns what a rule would do now, newest entry first. It changes nothing.
+// Preview returns what a rule would do now after SetWithGrace, each directory's newest entry
+// first. It changes nothing.
 func (w Worker) Preview(ctx context.Context, spec Spec) ([]Entry, error) {
 	j, _ := w.Volume.View().Job(spec.key())
 	r, err := decode(j)
 	if err != nil {
 		return nil, err
 	}
-	r.replace(spec)
+	r.replaceWithGrace(spec, w.Now())
 	units, err := w.newPass(r, nil).scan(ctx)
 	entries := make([]Entry, len(units))
 	for i, u := range units {
@@ -83,8 +86,9 @@ func (w Worker) Run(ctx context.Context, run *durable.Run) error {
 		return err
 	}
 	p := w.newPass(r, run)
-	if err := p.finishDeletion(ctx); err != nil {
-		return err
+	stuck := p.finishDeletion(ctx) // copies and moves continue despite it
+	if p.fatal != nil || p.Removed && stuck != nil {
+		return stuck
 	}
 	if p.Removed {
 		return p.commit(ctx, volume.DeleteJob{JobKey: p.key(), ID: run.Job().ID})
@@ -92,64 +96,110 @@ func (w Worker) Run(ctx context.Context, run *durable.Run) error {
 	p.Scanned = w.Now()
 	units, err := p.scan(ctx)
 	if err != nil {
-		return err
+		return cmp.Or(stuck, err)
 	}
 	pause := max(minInterval, scanPause*w.Now().Sub(p.Scanned))
 	p.summarize(units)
-	if err := p.actOnAll(ctx, units); err != nil {
-		return err
+	if err := cmp.Or(stuck, p.actOnAll(ctx, units)); err != nil {
+		return errors.Join(err, p.saveProgress(ctx))
 	}
 	if !p.backlog {
 		pause = max(pause, min(p.settle(), maxInterval))
 	}
 	run.RepeatAt(w.Now().Add(pause))
-	if p.dir == 0 {
+	switch {
+	case p.missing && p.Glob:
+		return p.save(ctx, "no directory matches")
+	case p.missing:
 		return p.save(ctx, "the directory is missing")
 	}
 	return p.save(ctx, "")
 }
 
-// summarize counts the units, and forgets the copies of those that are gone.
+// summarize counts the units, and forgets those that are gone.
 func (p *pass) summarize(units []*unit) {
-	known := p.Copies
-	p.Entries, p.Skipped, p.Copies = len(units), 0, nil
+	p.Entries, p.Skipped, p.Postponed, p.GraceUntil = len(units), 0, 0, time.Time{}
 	for _, u := range units {
 		if u.Skip {
 			p.Skipped++
 		}
-		if id := u.copyID(); slices.Contains(known, id) {
-			p.Copies = append(p.Copies, id)
+		if !u.NotBefore.IsZero() {
+			p.Postponed++
+		}
+		if u.NotBefore.After(p.GraceUntil) {
+			p.GraceUntil = u.NotBefore
 		}
 	}
+	p.rememberCopies(units)
+	p.rememberRestored(units)
 }
 
-// actOnAll works from the oldest unit on. A failed copy holds back only its own unit,
-// unless the whole remote is failing.
-func (p *pass) actOnAll(ctx context.Context, units []*unit) (failed error) {
-	remoteDown := false
+// actOnAll works from the oldest unit on. A failure holds back only its own unit, except
+// that no more copies are tried once the whole remote is failing.
+func (p *pass) actOnAll(ctx context.Context, units []*unit) error {
+	var first error
+	failed, remoteDown, stuck := 0, false, p.Deleting != nil
 	for _, u := range slices.Backward(units) {
+		var err error
 		safe := p.CopyRemote == 0
-		if !safe && !remoteDown && (u.Copy || u.Delete) {
-			err := p.copy(ctx, u)
-			if safe = err == nil; !safe && !errors.Is(err, errChanged) {
-				failed = cmp.Or(failed, fmt.Errorf("failed to copy %q: %w", u.Name, err))
-				remoteDown = errors.Is(err, objstore.ErrUnavailable)
+		if !safe && !remoteDown && (u.Copy || u.due()) {
+			err = p.copy(ctx, u)
+			if safe = err == nil; errors.Is(err, errChanged) {
+				err = nil
+			} else if err != nil {
+				err, remoteDown = fmt.Errorf("failed to copy %q: %w", u.Name, err), p.remoteFails(ctx, err)
 			}
 		}
-		var err error
-		switch {
-		case u.Delete && safe:
-			err = p.delete(ctx, u)
-		case u.Move:
-			err = p.move(ctx, u)
-		case u.tree.Open && p.since(u.changed) >= p.settle():
-			err = p.recallDelegations(ctx, u)
+		if p.fatal == nil {
+			err = cmp.Or(err, p.act(ctx, u, safe && !stuck))
 		}
-		if err = cmp.Or(err, ctx.Err()); err != nil {
-			return fmt.Errorf("%q: %w", u.Name, err)
+		if p.fatal != nil || ctx.Err() != nil || p.Deleting != nil && !stuck { // the retry first finishes that deletion
+			return cmp.Or(err, p.fatal, ctx.Err())
+		}
+		if err != nil {
+			first = cmp.Or(first, err)
+			failed++
 		}
 	}
-	return failed
+	p.rememberCopies(units)
+	if failed > 1 {
+		first = fmt.Errorf("%d entries failed; the first: %w", failed, first)
+	}
+	if !p.Claims || p.CopyRemote == 0 || remoteDown {
+		return first
+	}
+	if err := p.sweepClaims(ctx, units); err != nil && first == nil {
+		return fmt.Errorf("failed to remove an unfinished copy: %w", err)
+	}
+	return first
+}
+
+// act deletes or moves a unit, as planned.
+func (p *pass) act(ctx context.Context, u *unit, mayDelete bool) (err error) {
+	switch {
+	case u.due() && mayDelete:
+		err = p.delete(ctx, u)
+	case u.Move:
+		err = p.move(ctx, u)
+	case u.tree.Open && p.since(u.changed) >= p.settle():
+		err = p.recallDelegations(ctx, u)
+	}
+	if err != nil {
+		return fmt.Errorf("%q: %w", u.Name, err)
+	}
+	return nil
+}
+
+// remoteFails reports whether a copy failed because of the whole remote, not of one object.
+func (p *pass) remoteFails(ctx context.Context, cause error) bool {
+	if !errors.Is(cause, objstore.ErrUnavailable) && !errors.Is(cause, objstore.ErrDenied) {
+		return false
+	}
+	store, err := p.Open(p.CopyRemote)
+	if err == nil {
+		_, _, err = store.List(ctx, p.CopyPrefix+claimDir, "", 1)
+	}
+	return err != nil
 }
 
 // recallDelegations recalls the write delegations that clients keep after closing a file.
@@ -169,7 +219,20 @@ func (p *pass) recallDelegations(ctx context.Context, u *unit) (err error) {
 
 func (p *pass) save(ctx context.Context, activity string) error {
 	p.Activity = activity
-	return p.run.Save(ctx, encode(p.cursor), volume.JobProgress{})
+	err := p.run.Save(ctx, encode(p.cursor), volume.JobProgress{})
+	p.fatal = cmp.Or(p.fatal, err)
+	return err
+}
+
+// saveProgress saves the cursor of a pass that has failed, unless it has achieved nothing.
+// A save would then only reset the job's backoff.
+func (p *pass) saveProgress(ctx context.Context) error {
+	stored, err := decode(p.run.Job())
+	stored.Scanned, stored.Activity = p.Scanned, p.Activity
+	if err != nil || p.fatal != nil || ctx.Err() != nil || bytes.Equal(encode(stored.cursor), encode(p.cursor)) {
+		return err
+	}
+	return p.save(ctx, "")
 }
 
 func (p *pass) commit(ctx context.Context, c fsm.Body) error {
@@ -185,4 +248,7 @@ func (p *pass) target(dir cluster.Ino, ref volume.UnitRef) volume.UnitTarget {
 	return volume.UnitTarget{Fence: p.run.Job().Fence(), Dir: dir, UnitRef: ref}
 }
 
-func (p *pass) path(name string) string { return "/" + p.Volume.Name() + p.Dir + "/" + name }
+// path prefixes a path within the volume with the volume's name.
+func (p *pass) path(name string) string { return "/" + p.Volume.Name() + name }
+
+func (p *pass) unitPath(u *unit) string { return p.path(u.dir.path + "/" + u.ref.Name) }

@@ -17,58 +17,73 @@ const (
 	scanPage = 1024
 )
 
-// A unit is a matching entry as a scan saw it.
+// A unit is a matching entry as a scan saw it. Entry.Name is its path below the rule's base.
 type unit struct {
 	Entry
+	dir     *directory
 	ref     volume.UnitRef
 	tree    volume.Unit
-	changed cluster.Time    // the latest ctime in it
-	classes []cluster.Class // of its files
-	moveTo  cluster.Class
+	born    cluster.Time // when its root was created
+	changed cluster.Time // the latest ctime in it
+	classes []fileClass
 	owner   uint32
+	markers []string // those of the rule, and of its earlier versions, that it contains
+	isDir   bool
 	dirty   bool
-	marked  bool
+	dataset bool   // it contains the root of an unfinished import
+	busy    string // why no rule may touch it, whatever its settings
+
+	ranking *ranking
+	moveTo  cluster.Class
+	copied  bool // the bucket is known to have a verified copy
+	deleted bool // by this pass
 }
 
-// list returns the entries of the directory that the rule covers.
-func (p *pass) list(ctx context.Context) (matches []volume.Dirent, _ error) {
-	for cookie, eof := uint64(0), false; !eof; {
-		n := 0
-		eof = p.view.ReadDir(p.dir, cookie, func(e *volume.Dirent) bool {
-			if (e.Type == cluster.TypeRegular || e.Type == cluster.TypeDirectory) && p.matches(e.Name) {
-				matches = append(matches, *e)
-			}
-			cookie = e.Cookie
-			n++
-			return n < scanPage
-		})
-		if len(matches) > maxUnits {
-			return nil, fmt.Errorf("more than %d entries match: use narrower patterns", maxUnits)
+// list returns the entries of a directory that the rule covers, and reads its links.
+func (p *pass) list(ctx context.Context, d *directory) (matches []volume.Dirent, _ error) {
+	d.links, d.entries = map[string]cluster.Ino{}, p.view.EntryCount(d.attr.Ino)
+	err := p.readDir(ctx, d.attr.Ino, func(e *volume.Dirent) {
+		switch {
+		case e.Type == cluster.TypeSymlink && len(d.links) <= maxUnits:
+			d.links[e.Name] = e.Ino
+		case (e.Type == cluster.TypeRegular || e.Type == cluster.TypeDirectory) && len(matches) <= maxUnits && matchName(p.Match, e.Name):
+			matches = append(matches, *e)
 		}
-		if err := p.Wait(ctx, n); err != nil {
-			return nil, err
-		}
+	})
+	if len(d.links) > maxUnits {
+		return nil, fmt.Errorf("%q has more than %d symbolic links, so the rule cannot tell which entries they protect", p.path(d.path), maxUnits)
 	}
-	return matches, nil
+	return matches, cmp.Or(err, p.resolveLinks(ctx, d))
 }
 
-// scan returns the units with their actions, newest first.
+// scan returns the units of each directory with their actions, newest first.
 func (p *pass) scan(ctx context.Context) (units []*unit, _ error) {
-	entries, err := p.list(ctx)
-	if err != nil || len(entries) == 0 {
+	dirs, err := p.directories(ctx)
+	if err != nil {
 		return nil, err
 	}
-	if err := p.refresh(ctx); err != nil {
-		return nil, err
-	}
-	for _, e := range entries {
-		u, err := p.inspect(ctx, e.Name, e.Ino)
+	p.missing = len(dirs) == 0
+	for _, d := range dirs {
+		entries, err := p.list(ctx, d)
+		if err == nil && len(units)+len(entries) > maxUnits {
+			err = fmt.Errorf("more than %d entries match: use narrower patterns", maxUnits)
+		}
+		if err == nil && len(units) == 0 && len(entries) > 0 {
+			err = p.refresh(ctx)
+		}
 		if err != nil {
 			return nil, err
 		}
-		units = append(units, u)
+		for _, e := range entries {
+			u, err := p.inspect(ctx, d, e.Name, e.Ino)
+			if err != nil {
+				return nil, err
+			}
+			units = append(units, u)
+		}
+		p.plan(d, units[len(units)-len(entries):])
 	}
-	p.plan(units)
+	p.planCopies(units)
 	return units, nil
 }
 
@@ -76,22 +91,25 @@ func (p *pass) scan(ctx context.Context) (units []*unit, _ error) {
 func (p *pass) refresh(ctx context.Context) (err error) {
 	p.now = cluster.Time(p.Now().UnixNano())
 	p.dirty, err = p.Dirty(ctx)
-	p.rules = All(p.view)
+	p.rules, p.imports, p.restores = All(p.view), unfinishedImports(p.view), p.view.Restores()
+	p.fatal = cmp.Or(p.fatal, err)
 	return err
 }
 
 func (p *pass) since(t cluster.Time) time.Duration { return time.Duration(p.now - t) }
 
 // inspect walks a unit and decides whether to skip it.
-func (p *pass) inspect(ctx context.Context, name string, ino cluster.Ino) (*unit, error) {
-	u := &unit{Entry: Entry{Name: name}, ref: volume.UnitRef{Name: name, Ino: ino}}
+func (p *pass) inspect(ctx context.Context, d *directory, name string, ino cluster.Ino) (*unit, error) {
+	u := &unit{Entry: Entry{Name: d.rel + name}, dir: d, ref: volume.UnitRef{Name: name, Ino: ino}}
 	var largest uint64
 	u.tree = p.view.Unit(ino, func(path string, a *cluster.Attr) {
 		modified := time.Unix(0, int64(min(a.Mtime, a.Ctime)))
 		if path == "" {
-			u.ref.Mtime, u.Time, u.owner = a.Mtime, modified, a.UID
+			u.ref.Mtime, u.Time, u.owner, u.born = a.Mtime, modified, a.UID, a.Btime
+			u.isDir = a.Type == cluster.TypeDirectory
 		}
 		u.changed = max(u.changed, a.Ctime)
+		u.dataset = u.dataset || p.imports[a.Ino]
 		if a.Type != cluster.TypeRegular {
 			return
 		}
@@ -100,14 +118,17 @@ func (p *pass) inspect(ctx context.Context, name string, ino cluster.Ino) (*unit
 		}
 		u.Files++
 		u.Bytes += a.Size
-		if !slices.Contains(u.classes, a.Class) {
-			u.classes = append(u.classes, a.Class)
+		if class := (fileClass{a.Class, a.Nlink > 1}); !slices.Contains(u.classes, class) {
+			u.classes = append(u.classes, class)
 		}
 		u.dirty = u.dirty || p.dirty[a.Ino]
-		u.marked = u.marked || path == "/"+p.Marker
+		if marker := strings.TrimPrefix(path, "/"); p.isMarker(marker) {
+			u.markers = append(u.markers, marker)
+		}
 	})
 	u.ref.Digest = u.tree.Digest
-	u.Reason = cmp.Or(p.overlap(name), p.obstacle(u))
+	u.busy = cmp.Or(p.overlap(u), p.obstacle(u))
+	u.Reason = cmp.Or(u.busy, p.unfinished(u, p.now))
 	u.Skip = u.Reason != ""
 	return u, p.Wait(ctx, u.tree.Inodes)
 }
@@ -115,44 +136,53 @@ func (p *pass) inspect(ctx context.Context, name string, ino cluster.Ino) (*unit
 // obstacle returns why a unit is neither touched nor counted, or "".
 func (p *pass) obstacle(u *unit) string {
 	switch {
-	case u.tree.Sealed || p.view.Immutable(p.dir):
+	case u.tree.Sealed || p.view.Immutable(u.dir.attr.Ino):
 		return "sealed or read-only"
+	case u.dataset || p.insideImport(u.dir):
+		return "belongs to an unfinished import"
 	case u.tree.TooLarge:
 		return fmt.Sprintf("exceeds %d files and directories, or %d levels", volume.MaxUnitInodes, volume.MaxUnitDepth)
 	case u.tree.Open:
 		return "open for writing or locked"
 	case u.dirty:
 		return "has uncommitted writes"
-	case p.since(u.changed) < p.settle():
-		return "changed in the last " + formatAge(p.settle())
-	case p.Marker != "" && !u.marked:
-		return "has no " + p.Marker
-	case u.Bytes == 0 && p.Keep > 0:
+	}
+	return ""
+}
+
+// unfinished returns why r does not take a unit for finished at a time, or "".
+func (r *Rule) unfinished(u *unit, now cluster.Time) string {
+	switch {
+	case time.Duration(now-u.changed) < r.settle():
+		return "changed in the last " + formatAge(r.settle())
+	case r.Marker != "" && !slices.Contains(u.markers, r.Marker):
+		return "has no " + r.Marker
+	case u.Bytes == 0 && r.Keep > 0:
 		return "empty"
 	}
 	return ""
 }
 
-// overlap describes another rule that may have to keep or copy a part of an entry.
-func (p *pass) overlap(name string) string {
+// overlap describes another rule that may have to keep or copy a part of a unit, and
+// records it in the unit's Entry.
+func (p *pass) overlap(u *unit) string {
 	for i := range p.rules {
-		switch r := &p.rules[i]; {
-		case r.Dir == p.Dir && r.Match != p.Match && r.matches(name):
-			return fmt.Sprintf("also matches the rule for %q", r.Match)
-		case strings.HasPrefix(r.Dir+"/", p.Dir+"/"+name+"/"):
-			return "contains a directory with its own rule"
+		r := &p.rules[i]
+		if reason := r.scope().claims(p.scope(), u); reason != "" {
+			u.OtherRule = p.path(r.key().Name)
+			return reason
 		}
 	}
 	return ""
 }
 
-// unchanged reports whether units are still finished, with the contents that the scan saw.
-func (p *pass) unchanged(ctx context.Context, refs ...volume.UnitRef) (bool, error) {
+// unchanged reports whether units of a directory are still finished, with the contents that the scan saw.
+func (p *pass) unchanged(ctx context.Context, d *directory, refs ...volume.UnitRef) (bool, error) {
 	if err := p.refresh(ctx); err != nil {
 		return false, err
 	}
 	for _, ref := range refs {
-		if u, err := p.inspect(ctx, ref.Name, ref.Ino); err != nil || u.Skip || u.ref.Digest != ref.Digest {
+		if u, err := p.inspect(ctx, d, ref.Name, ref.Ino); err != nil || u.Skip || u.ref.Digest != ref.Digest {
 			return false, err
 		}
 	}

@@ -8,20 +8,20 @@ import (
 const nobody = 65534
 
 // mayReplace reports whether the directory's sticky bit lets the owner of newer remove older.
-func (p *pass) mayReplace(newer, older *unit) bool {
-	return p.attr.Mode&cluster.ModeSticky == 0 || newer.owner == older.owner || volume.Owner(&p.attr, &cluster.Cred{UID: newer.owner})
+func (d *directory) mayReplace(newer, older *unit) bool {
+	return d.attr.Mode&cluster.ModeSticky == 0 || newer.owner == older.owner || volume.Owner(&d.attr, &cluster.Cred{UID: newer.owner})
 }
 
 // reader returns the user on whose behalf the unit at root is copied. The owner of a file
 // with several links may not be the user who linked it into the directory.
-func (p *pass) reader(root *cluster.Attr) cluster.Cred {
+func (d *directory) reader(root *cluster.Attr) cluster.Cred {
 	switch {
 	case root.Type == cluster.TypeDirectory || root.Nlink == 1:
 		return cluster.Cred{UID: root.UID, GID: root.GID}
-	case p.attr.Mode&0o022 != 0:
-		return cluster.Cred{UID: nobody, GID: p.attr.GID}
+	case d.attr.Mode&0o022 != 0:
+		return cluster.Cred{UID: nobody, GID: d.attr.GID}
 	}
-	return cluster.Cred{UID: p.attr.UID, GID: p.attr.GID}
+	return cluster.Cred{UID: d.attr.UID, GID: d.attr.GID}
 }
 
 // mayRead reports whether cred can read what a copy takes from a, or could grant itself that.

@@ -58,11 +58,14 @@ func (b *Backend) SetLifecycleRule(ctx context.Context, r api.LifecycleRule) (ap
 	if err != nil {
 		return r, err
 	}
-	v, err := b.ruleVolume(ctx, r.Path, spec)
+	v, err := b.ruleVolume(ctx, r.Path, &spec)
 	if err != nil {
 		return r, err
 	}
-	return describeRule(v, spec), lifecycle.Set(ctx, v, spec)
+	if r.Confirmed {
+		return describeRule(v, spec), lifecycle.Set(ctx, v, spec)
+	}
+	return describeRule(v, spec), lifecycle.SetWithGrace(ctx, v, spec, time.Now())
 }
 
 // PreviewLifecycleRule implements api.Lifecycles.
@@ -72,7 +75,7 @@ func (b *Backend) PreviewLifecycleRule(ctx context.Context, r api.LifecycleRule)
 	if err != nil {
 		return p, err
 	}
-	v, err := b.ruleVolume(ctx, r.Path, spec)
+	v, err := b.ruleVolume(ctx, r.Path, &spec)
 	if p.Missing = errors.Is(err, cluster.ENOENT); p.Missing {
 		return p, b.checkMoves(spec, cluster.Class{Copies: 1})
 	}
@@ -93,7 +96,12 @@ func (b *Backend) RemoveLifecycleRule(ctx context.Context, r api.LifecycleRule) 
 	if err != nil {
 		return r, err
 	}
-	old, err := lifecycle.Remove(ctx, v, dir, r.Match)
+	var old lifecycle.Record
+	if r.Confirmed {
+		old, err = lifecycle.Remove(ctx, v, dir, r.Match)
+	} else {
+		old, err = lifecycle.RemoveWithGrace(ctx, v, dir, r.Match, time.Now())
+	}
 	return describeRule(v, old.Spec), err
 }
 
@@ -152,16 +160,29 @@ func (b *Backend) checkCopyDestination(name string, spec lifecycle.Spec) error {
 	return nil
 }
 
-// ruleVolume returns the volume of a directory, if the directory can have the rule.
-func (b *Backend) ruleVolume(ctx context.Context, name string, spec lifecycle.Spec) (*member.Volume, error) {
-	v, a, err := b.Lookup(ctx, name)
+// ruleVolume returns the volume of a path, if the path can have the rule. It sets spec.Glob.
+func (b *Backend) ruleVolume(ctx context.Context, name string, spec *lifecycle.Spec) (*member.Volume, error) {
+	root, _ := splitRulePath(name)
+	v, _, err := b.Lookup(ctx, root)
+	if err == nil {
+		err = spec.ResolveGlob(v.View())
+	}
 	if err != nil {
 		return nil, err
 	}
-	if a.Type != cluster.TypeDirectory {
-		return nil, cluster.ENOTDIR.Errorf("%q is not a directory", name)
+	if spec.Glob {
+		name = root + spec.Base()
 	}
-	return v, b.checkMoves(spec, a.Class)
+	_, a, err := b.Lookup(ctx, name)
+	switch {
+	case err != nil:
+		return nil, err
+	case a.Type != cluster.TypeDirectory:
+		return nil, cluster.ENOTDIR.Errorf("%q is not a directory", name)
+	case spec.Glob && b.cfg.Member.Level() < cluster.Level6:
+		return nil, cluster.EINVAL.Errorf("wildcards in the path of a rule need feature level %d: upgrade every node, then run `hawser upgrade finish`", cluster.Level6)
+	}
+	return v, b.checkMoves(*spec, a.Class)
 }
 
 // checkMoves checks that the cluster has the disks for each class that a rule leads to.

@@ -1,0 +1,125 @@
+package lifecycle
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/objstore"
+)
+
+const claimDir = reservedPrefix + "partial/"
+
+// A claim lists the keys that an unfinished copy may write. It is stored before the first of
+// them and deleted after the manifest, so a later attempt can tell its own objects from those
+// of others. A claim means nothing while its name has a manifest.
+type claim struct {
+	Rule    cluster.Time    `json:"rule,string"` // when the rule's record was created
+	Entry   cluster.Ino     `json:"entry,string"`
+	Objects []claimedObject `json:"objects"`
+}
+
+type claimedObject struct {
+	object
+	// Published means that the key has belonged to a complete copy, so it is never freed.
+	Published bool `json:"published,omitempty"`
+}
+
+func (p *pass) claimKey(name string) string { return p.CopyPrefix + claimDir + name + ".json" }
+
+// putClaim claims the objects of m that are the rule's to write, unless stored says the same.
+func (c *copier) putClaim(ctx context.Context, m *manifest, stored *claim) (*claim, error) {
+	next := &claim{Rule: c.run.Job().Created, Entry: c.unit.ref.Ino}
+	for _, o := range m.Objects {
+		if o.File != 0 {
+			next.Objects = append(next.Objects, claimedObject{o, o.published})
+		}
+	}
+	if !c.Claims {
+		c.Claims = true
+		if err := c.save(ctx, ""); err != nil {
+			return nil, err
+		}
+	}
+	if stored != nil && slices.Equal(encode(*stored), encode(*next)) {
+		return stored, nil
+	}
+	_, err := objstore.PutBytes(ctx, c.store, c.claimKey(c.name), encode(*next))
+	return next, err
+}
+
+// deleteClaim tolerates credentials that may not delete, since the claim is then harmless.
+func (c *copier) deleteClaim(ctx context.Context) error {
+	if err := c.store.Delete(ctx, c.claimKey(c.name)); !errors.Is(err, objstore.ErrDenied) {
+		return err
+	}
+	return nil
+}
+
+// free deletes the objects of an abandoned attempt, except those of an earlier complete copy.
+func (c *copier) free(ctx context.Context, objects []claimedObject) error {
+	if len(objects) == 0 || c.imported() {
+		return nil
+	}
+	if err := c.save(ctx, ""); err != nil { // a deposed leader stops here
+		return err
+	}
+	for _, o := range objects {
+		if o.Published || o.Key != c.name && !strings.HasPrefix(o.Key, c.name+"/") {
+			continue
+		}
+		if err := c.store.Delete(ctx, c.CopyPrefix+o.Key); errors.Is(err, objstore.ErrDenied) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sweepClaims frees what unfinished copies have written for units that are gone, or that
+// were copied under another name.
+func (p *pass) sweepClaims(ctx context.Context, units []*unit) error {
+	store, err := p.Open(p.CopyRemote)
+	if err != nil {
+		return err
+	}
+	remain := false
+	for info, err := range objstore.All(ctx, store, p.CopyPrefix+claimDir, "") {
+		if err != nil {
+			return err
+		}
+		c := copier{pass: p, store: store, name: strings.TrimSuffix(strings.TrimPrefix(info.Key, p.CopyPrefix+claimDir), ".json")}
+		wanted, err := c.sweep(ctx, units)
+		if err != nil {
+			return err
+		}
+		remain = remain || wanted
+	}
+	p.Claims = remain
+	return nil
+}
+
+// sweep removes this rule's claim on a name, unless the copy of a unit can still use it.
+func (c *copier) sweep(ctx context.Context, units []*unit) (wanted bool, _ error) {
+	x, err := readJSON[claim](ctx, c.store, c.claimKey(c.name))
+	switch {
+	case errors.Is(err, errTaken) || errors.Is(err, objstore.ErrArchived):
+		return false, nil
+	case x == nil || x.Rule != c.run.Job().Created:
+		return false, err
+	case slices.ContainsFunc(units, func(u *unit) bool {
+		return u.ref.Ino == x.Entry && !u.copied && slices.Contains(u.copyNames(), c.name)
+	}):
+		return true, nil
+	}
+	if _, err = c.store.Stat(ctx, c.manifestKey(c.name)); errors.Is(err, objstore.ErrNotFound) {
+		err = c.free(ctx, x.Objects)
+	}
+	if err != nil {
+		return false, err
+	}
+	return false, c.deleteClaim(ctx)
+}

@@ -1,0 +1,119 @@
+package lifecycle
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
+)
+
+// maxGraces keeps a Spec below volume.MaxJobData, even if JSON escapes every byte.
+const maxGraces = 2
+
+// A grace postpones the deletions that an unconfirmed change causes. For
+// durable.GracePeriod, the entries that existed at the change are deleted only if they
+// would have been deleted without it.
+type grace struct {
+	Since time.Time `json:"since"`
+	// One of these is set, or neither if all deletions wait.
+	Rule    *Rule  `json:"rule,omitempty"`    // before the change
+	Removed *scope `json:"removed,omitempty"` // of another rule, whose entries this one skipped
+}
+
+func (g *grace) until() time.Time { return g.Since.Add(durable.GracePeriod) }
+
+// mayDeleteMore reports whether r can delete an entry that old keeps, or copies first.
+func (r *Rule) mayDeleteMore(old Rule) bool {
+	return r.Deletes() && (!old.Deletes() || r.Keep < old.Keep || r.DeleteAfter < old.DeleteAfter || r.ByName != old.ByName ||
+		r.AnySize != old.AnySize || r.Marker != old.Marker || r.settle() != old.settle() || r.dropsCopy(old))
+}
+
+func (r *Rule) dropsCopy(old Rule) bool { return old.CopyTo != "" && r.CopyTo == "" }
+
+// addGrace appends g, and drops the graces that had ended by then.
+func (s *Spec) addGrace(g grace) {
+	s.Graces = slices.DeleteFunc(slices.Clone(s.Graces), func(old grace) bool { return !old.until().After(g.Since) })
+	if len(s.Graces) == maxGraces {
+		s.Graces, g = nil, grace{Since: g.Since}
+	}
+	s.Graces = append(s.Graces, g)
+}
+
+// replaceWithGrace is like replace, but postpones the deletions that the change causes.
+func (r *Record) replaceWithGrace(spec Spec, now time.Time) {
+	old := r.Rule
+	if spec.Graces = r.Graces; old.Match != "" && spec.mayDeleteMore(old) {
+		spec.addGrace(grace{Since: now.UTC(), Rule: &old})
+	}
+	r.replace(spec)
+}
+
+// SetWithGrace is like Set, but the deletions that the change of an existing rule causes
+// wait for durable.GracePeriod.
+func SetWithGrace(ctx context.Context, v Volume, spec Spec, now time.Time) error {
+	return set(ctx, v, spec, func(r *Record) { r.replaceWithGrace(spec, now) })
+}
+
+// RemoveWithGrace is like Remove, but other rules wait for durable.GracePeriod before
+// they delete the entries that they skipped because of this one.
+func RemoveWithGrace(ctx context.Context, v Volume, dir, match string, now time.Time) (Record, error) {
+	rules := All(v.View())
+	i := slices.IndexFunc(rules, func(r Record) bool { return r.Dir == dir && r.Match == match })
+	for _, other := range rules {
+		if i < 0 || !other.Deletes() || !rules[i].scope().mayClaim(other.scope()) {
+			continue
+		}
+		if _, err := update(ctx, v, other.key(), func(r *Record) error {
+			if r.Match == "" {
+				return cluster.EAGAIN.Errorf("another rule was removed at the same time: retry")
+			}
+			r.addGrace(grace{Since: now.UTC(), Removed: new(rules[i].scope())})
+			return nil
+		}); err != nil {
+			return Record{}, err
+		}
+	}
+	return Remove(ctx, v, dir, match)
+}
+
+// isMarker reports whether a path within a unit is the marker of the rule, or of an earlier version.
+func (s *Spec) isMarker(name string) bool {
+	return name != "" && (name == s.Marker || slices.ContainsFunc(s.Graces, func(g grace) bool { return g.Rule != nil && name == g.Rule.Marker }))
+}
+
+// postpone sets NotBefore for the deletions that a grace holds back.
+func (p *pass) postpone(d *directory, units []*unit) {
+	for _, g := range p.Graces {
+		if p.now >= cluster.Time(g.until().UnixNano()) {
+			continue
+		}
+		expired := p.expiredBefore(g, d, units)
+		for _, u := range units {
+			if u.Delete && !expired[u] && u.born <= cluster.Time(g.Since.UnixNano()) {
+				u.NotBefore = g.until()
+			}
+		}
+	}
+}
+
+// expiredBefore returns the units that could be deleted now without the change of g.
+func (p *pass) expiredBefore(g grace, d *directory, units []*unit) map[*unit]bool {
+	rule := g.Rule
+	if g.Removed != nil {
+		rule = &p.Rule
+	}
+	if rule == nil || p.dropsCopy(*rule) {
+		return nil
+	}
+	counted := slices.DeleteFunc(slices.Clone(units), func(u *unit) bool {
+		return u.busy != "" || rule.unfinished(u, p.now) != "" || g.Removed != nil && g.Removed.claims(p.scope(), u) != ""
+	})
+	r, expired := ranking{Rule: rule, dir: d, now: p.now}, map[*unit]bool{}
+	r.sort(counted)
+	for _, u := range counted {
+		expired[u], _ = r.retention(u)
+	}
+	return expired
+}

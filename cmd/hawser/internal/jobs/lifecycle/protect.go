@@ -1,0 +1,127 @@
+package lifecycle
+
+import (
+	"context"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/dchest/siphash"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/importer"
+	"github.com/hawserfs/hawser/internal/event"
+)
+
+const (
+	// maxRemembered is how many deleted entries, and how many restored ones, a cursor holds.
+	maxRemembered = 256
+	// smallDirectory is the number of entries up to which each deletion lists the directory again.
+	smallDirectory = 256
+)
+
+// protection returns why a unit stays although it has expired, or "".
+func (p *pass) protection(u *unit) string {
+	if link := u.dir.linked[u.ref.Name]; link != "" {
+		return fmt.Sprintf("the link %q points to it", link)
+	}
+	if p.wasRestored(u) {
+		return "restored, so it stays until you delete it"
+	}
+	return ""
+}
+
+// resolveLinks finds the entries that the symbolic links of a directory point to or into.
+func (p *pass) resolveLinks(ctx context.Context, d *directory) error {
+	d.linked = map[string]string{}
+	for name, ino := range d.links {
+		target, _ := p.view.Readlink(ino) // a link that is gone protects nothing
+		for _, entry := range linkedEntries(p.path(d.path), target) {
+			d.linked[entry] = max(d.linked[entry], name)
+		}
+	}
+	return p.Wait(ctx, len(d.links))
+}
+
+// linkedEntries returns the names in dir that a link there may lead to or through. The
+// server does not know where clients mount dir, so any component of an absolute target counts.
+func linkedEntries(dir, target string) []string {
+	if path.IsAbs(target) {
+		return components(target)
+	}
+	if rest, ok := strings.CutPrefix(path.Join(dir, target), dir+"/"); ok {
+		return components(rest)[:1]
+	}
+	return nil
+}
+
+// isLinked reports whether a link points to a unit now. A large directory is listed again
+// only if a known link or the number of its entries has changed.
+func (p *pass) isLinked(ctx context.Context, u *unit) (bool, error) {
+	d := u.dir
+	stale := d.entries <= smallDirectory || p.view.EntryCount(d.attr.Ino) != d.entries
+	for name, ino := range d.links {
+		if e, _ := p.view.Lookup(d.attr.Ino, name); e.Ino != ino {
+			stale = true
+		}
+	}
+	err := p.Wait(ctx, len(d.links))
+	if stale && err == nil {
+		_, err = p.list(ctx, d)
+	}
+	return d.linked[u.ref.Name] != "", err
+}
+
+// fingerprint is equal for a unit and a copy of it that preserves modification times.
+func (u *unit) fingerprint() uint32 {
+	return uint32(siphash.Hash(uint64(u.Time.Unix()), u.Bytes, []byte(u.Name)))
+}
+
+// wasRestored reports whether a restore from a snapshot created a unit, or a client has
+// brought back one that this rule deleted.
+func (p *pass) wasRestored(u *unit) bool {
+	return slices.Contains(p.Restored, u.ref.Ino) || slices.Contains(p.Fingerprints, u.fingerprint()) ||
+		slices.ContainsFunc(p.restores, func(r volume.Restore) bool { return r.Begun == u.born })
+}
+
+// rememberRestored records the restored units, because the evidence for them expires.
+func (p *pass) rememberRestored(units []*unit) {
+	var restored []cluster.Ino
+	for _, u := range units {
+		if !p.Deletes() || len(restored) == maxRemembered || !p.wasRestored(u) {
+			continue
+		}
+		if restored = append(restored, u.ref.Ino); !slices.Contains(p.Restored, u.ref.Ino) {
+			p.Logger.Info("an entry was restored; its rule will not delete it", event.Lifecycle.Attr(), "path", p.unitPath(u), "match", p.Match)
+		}
+	}
+	p.Restored = restored
+}
+
+// unfinishedImports returns the roots of the datasets that an import has yet to seal. A
+// refresh that was cancelled counts too, because its dataset was sealed before.
+func unfinishedImports(v volume.View) map[cluster.Ino]bool {
+	roots := map[cluster.Ino]bool{}
+	for _, x := range importer.All(v) {
+		unsealed := x.Phase == importer.Listing || x.Phase == importer.Pruning || x.Phase == importer.Sealing
+		if unsealed && (x.Active() || x.Pass > 1) {
+			roots[x.Root] = true
+		}
+	}
+	return roots
+}
+
+// insideImport reports whether a directory is, or lies below, the root of an unfinished import.
+func (p *pass) insideImport(d *directory) bool {
+	ino := d.attr.Ino
+	for depth := strings.Count(d.path, "/"); depth >= 0 && len(p.imports) > 0; depth-- {
+		if p.imports[ino] {
+			return true
+		}
+		a, _ := p.view.Inode(ino)
+		ino = a.Parent
+	}
+	return false
+}

@@ -1,0 +1,170 @@
+package lifecycle
+
+import (
+	"context"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+)
+
+// maxDirectories is how many directories the path of one rule can match.
+const maxDirectories = 10_000
+
+// A directory is one of those that a rule covers. Each has its own newest entries.
+type directory struct {
+	path string // in the form of Spec.Dir
+	rel  string // the path below the rule's base: "" or "a/b/"
+	attr cluster.Attr
+
+	links   map[string]cluster.Ino // its symbolic links, by name
+	linked  map[string]string      // the name of a link, by the entry that it points into
+	entries uint64                 // how many the directory has, unless a client has changed it
+}
+
+// matchName follows the shell: only a leading dot in the pattern matches one in a name.
+func matchName(pattern, name string) bool {
+	ok, _ := path.Match(pattern, name)
+	return ok && !strings.HasPrefix(name, reservedPrefix) && (name[0] != '.' || pattern[0] == '.')
+}
+
+func hasWildcard(text string) bool { return strings.ContainsAny(text, "*?[") }
+
+func components(dir string) []string {
+	return strings.FieldsFunc(dir, func(r rune) bool { return r == '/' })
+}
+
+// Base returns the part of a path that precedes its first component with a wildcard.
+func Base(dir string) string {
+	if i := strings.IndexAny(dir, "*?["); i >= 0 {
+		return dir[:max(0, strings.LastIndex(dir[:i], "/"))]
+	}
+	return dir
+}
+
+// A scope is the set of entries that a rule covers.
+type scope struct {
+	Dir   string `json:"dir"`
+	Match string `json:"match"`
+	Glob  bool   `json:"glob,omitempty"`
+}
+
+func (s *Spec) scope() scope { return scope{s.Dir, s.Match, s.Glob} }
+
+// Base returns the directory in or below which the rule applies.
+func (s *Spec) Base() string {
+	if s.Glob {
+		return Base(s.Dir)
+	}
+	return s.Dir
+}
+
+// ResolveGlob sets Glob. A path with wildcards is a pattern, unless it names an existing
+// directory literally. The path of an existing rule keeps its meaning.
+func (s *Spec) ResolveGlob(v volume.View) error {
+	s.Glob = hasWildcard(s.Dir) && v.DirAt(s.Dir) == 0
+	for _, r := range All(v) {
+		if r.Dir == s.Dir {
+			s.Glob = r.Glob
+		}
+	}
+	for _, name := range components(s.Dir) {
+		if _, err := path.Match(name, ""); s.Glob && hasWildcard(name) && (err != nil || hasShellSet(name) || strings.Contains(name, "**")) {
+			return cluster.EINVAL.Errorf("%q is not a valid pattern: use *, ?, [0-9] and [^0-9], with one pattern for each level of directories", name)
+		}
+	}
+	return nil
+}
+
+// hasShellSet reports whether a pattern has a set that path.Match would read as a plain one.
+func hasShellSet(pattern string) bool {
+	return strings.Contains(pattern, "[!") || strings.Contains(pattern, "[:")
+}
+
+func (s scope) matchesComponent(pattern, name string) bool {
+	if s.Glob && hasWildcard(pattern) {
+		return matchName(pattern, name)
+	}
+	return pattern == name
+}
+
+// claims returns why the rule with scope s keeps the rule of own from touching a unit,
+// or "". The rule of a single directory takes precedence over a pattern.
+func (s scope) claims(own scope, u *unit) string {
+	name := u.ref.Name
+	patterns, names := components(s.Dir), append(components(u.dir.path), name)
+	n := min(len(patterns), len(names))
+	switch {
+	case s == own || !slices.EqualFunc(patterns[:n], names[:n], s.matchesComponent):
+	case len(patterns) >= len(names) && u.isDir:
+		return "contains a directory with its own rule"
+	case len(patterns) != len(names)-1 || !matchName(s.Match, name) || s.Glob && !own.Glob:
+	case own.Glob && !s.Glob:
+		return "its directory has its own rule"
+	default:
+		return fmt.Sprintf("also matches the rule for %q", s.Match)
+	}
+	return ""
+}
+
+// mayClaim reports whether claims can return a reason for any entry of own.
+func (s scope) mayClaim(own scope) bool {
+	theirs, ours := components(s.Dir), components(own.Dir)
+	return s != own && len(theirs) >= len(ours) && slices.EqualFunc(theirs[:len(ours)], ours, func(a, b string) bool {
+		return a == b || s.Glob && hasWildcard(a) || own.Glob && hasWildcard(b)
+	})
+}
+
+// directories returns the existing directories of the rule. It follows no symbolic links.
+func (p *pass) directories(ctx context.Context) ([]*directory, error) {
+	base := p.Base()
+	attr, ok := p.view.Inode(p.view.DirAt(base))
+	if !ok {
+		return nil, nil
+	}
+	level := []*directory{{path: base, attr: attr}}
+	for _, pattern := range components(p.Dir[len(base):]) {
+		var next []*directory
+		for _, parent := range level {
+			visit := func(e *volume.Dirent) {
+				if e.Type == cluster.TypeDirectory && len(next) <= maxDirectories && p.scope().matchesComponent(pattern, e.Name) {
+					next = append(next, &directory{path: parent.path + "/" + e.Name, rel: parent.rel + e.Name + "/", attr: cluster.Attr{Ino: e.Ino}})
+				}
+			}
+			if !hasWildcard(pattern) {
+				e, _ := p.view.Lookup(parent.attr.Ino, pattern)
+				visit(&e)
+			} else if err := p.readDir(ctx, parent.attr.Ino, visit); err != nil {
+				return nil, err
+			}
+		}
+		if level = next; len(level) > maxDirectories {
+			return nil, fmt.Errorf("more than %d directories match: use a narrower path", maxDirectories)
+		}
+	}
+	for _, d := range level {
+		d.attr, _ = p.view.Inode(d.attr.Ino)
+	}
+	slices.SortFunc(level, func(a, b *directory) int { return strings.Compare(a.rel, b.rel) })
+	return slices.DeleteFunc(level, func(d *directory) bool { return d.attr.Ino == 0 }), p.Wait(ctx, len(level))
+}
+
+// readDir visits the entries of a directory, within the rate limit.
+func (p *pass) readDir(ctx context.Context, dir cluster.Ino, visit func(*volume.Dirent)) error {
+	for cookie, eof := uint64(0), false; !eof; {
+		n := 0
+		eof = p.view.ReadDir(dir, cookie, func(e *volume.Dirent) bool {
+			visit(e)
+			cookie = e.Cookie
+			n++
+			return n < scanPage
+		})
+		if err := p.Wait(ctx, n); err != nil {
+			return err
+		}
+	}
+	return nil
+}

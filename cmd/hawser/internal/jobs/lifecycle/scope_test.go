@@ -1,0 +1,83 @@
+package lifecycle
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+	"time"
+)
+
+// useGlob replaces the fixture's rule with one for a pattern of directories.
+func (f *fixture) useGlob(dir string) {
+	f.removeRule()
+	f.spec.Dir = dir
+	f.check(f.spec.ResolveGlob(f.View()))
+	f.check(Set(f.Context(), f, f.spec))
+}
+
+func (f *fixture) expectIn(dir, want string) {
+	f.Helper()
+	inner := &fixture{T: f.T, machine: f.machine, dir: f.ino(dir)}
+	inner.expect(want)
+}
+
+func TestOneRuleForAllRuns(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 1, CopyTo: "r:p"}, "x/1=a", "x/2=b", "y/1=c", "y/2=d", "own/1=e", "own/2=f", ".hidden/1=g", ".hidden/2=h", "file=i")
+	f.symlink("link", ".hidden")
+	f.useGlob("/run/*")
+	own := Spec{Dir: "/run/own", Rule: Rule{Match: "*", Keep: 1}}
+	f.check(Set(t.Context(), f, own))
+	f.run(".hidden file link own x y")
+	f.write("later/1=j", "later/2=k")
+	f.sleep(time.Hour)
+	f.check(f.attempt())
+	for dir, want := range map[string]string{"x": "2", "y": "2", "later": "2", "own": "1 2", ".hidden": "1 2"} {
+		f.expectIn(dir, want)
+	}
+	f.expectBucket("later/1=j later/2=k x/1=a x/2=b y/1=c y/2=d")
+	if !strings.Contains(f.log.String(), `"deleted an entry" event=lifecycle path=/main/run/x/1 `) {
+		t.Errorf("got events %s", &f.log)
+	}
+	f.spec = own
+	f.check(f.attempt())
+	f.expectIn("own", "2")
+}
+
+func TestNestedAndLiteralPaths(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 1}, "x/ckpt/1=a", "x/ckpt/2=b", "x/logs/1=c", "x/logs/2=d", "y/other=e")
+	f.useGlob("/run/?/ckpt")
+	f.check(f.attempt())
+	f.expectIn("x/ckpt", "2")
+	f.expectIn("x/logs", "1 2")
+
+	f.ino("[x]")
+	if f.useGlob("/run/[x]"); f.spec.Glob {
+		t.Error("the name of an existing directory was taken for a pattern")
+	}
+	for _, dir := range []string{"/run/[", "/run/[!a]", "/run/**"} {
+		if s := (Spec{Dir: dir}); s.ResolveGlob(f.View()) == nil {
+			t.Errorf("accepted %q", dir)
+		}
+	}
+}
+
+func TestOuterRuleSkipsDirectoriesOfPattern(t *testing.T) {
+	f := newFixture(t, Rule{DeleteAfter: time.Minute}, "run1/f=1", "other/f=1", "run.log=1")
+	f.check(Set(t.Context(), f, Spec{Dir: "/run/run*", Glob: true, Rule: Rule{Match: "*", Keep: 1}}))
+	f.run("run1")
+}
+
+func TestGoldenRecordsV6(t *testing.T) {
+	want, err := os.ReadFile("../../../../../testdata/golden/v6/lifecycle-job.jsonl")
+	var r Record
+	var m manifest
+	var c claim
+	d := json.NewDecoder(strings.NewReader(string(want)))
+	err = errors.Join(err, d.Decode(&r.Spec), d.Decode(&r.cursor), d.Decode(&m), d.Decode(&c))
+	if got := fmt.Sprintf("%s\n%s\n%s\n%s\n", encode(r.Spec), encode(r.cursor), encode(m), encode(c)); err != nil || got != string(want) {
+		t.Errorf("got %s, %v, want %s", got, err, want)
+	}
+}

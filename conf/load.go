@@ -3,8 +3,8 @@ package conf
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"net"
-	"os"
 	"reflect"
 	"regexp"
 	"strings"
@@ -19,28 +19,34 @@ import (
 // environment and validates the result. The error lists each problem with its
 // file and line, or its environment variable.
 func Load(file string) (Config, error) {
+	c, _, err := LoadWith(file, nil)
+	return c, err
+}
+
+// LoadWith is Load with overrides of the form KEY=VALUE, which take precedence over the
+// environment. It also returns the source of each setting.
+func LoadWith(file string, overrides []string) (Config, Sources, error) {
 	c := Default()
-	var root *yaml.Node
-	if file != "" {
-		var err error
-		if root, err = readDocument(file); err != nil {
-			return c, err
-		}
-		if root == nil {
-			c.Warnings = append(c.Warnings, file+": the file contains no settings")
-		}
-	}
 	all := fields(&c)
-	inputs, errs := scan(file, root, all)
-	if len(errs) > 0 {
-		return c, errors.Join(errs...)
+	layers, err := newLayers(file, overrides, all)
+	if err != nil {
+		return c, nil, err
 	}
-	l := loader{&c, inputs}
+	if layers.empty {
+		c.Warnings = append(c.Warnings, file+": the file contains no settings")
+	}
+	l, sources := loader{&c, maps.Collect(maps.All(layers.inFile))}, Sources{}
+	var errs []error
 	for _, f := range all {
 		if f.section {
 			continue
 		}
-		if err := l.set(f); err != nil {
+		in := layers.get(f)
+		if sources[f.Path] = in.source; in.node == nil {
+			continue
+		}
+		l.inputs[f.Path] = in
+		if err := l.set(f, in.node); err != nil {
 			errs = append(errs, fmt.Errorf("%s%w", l.where(f.Path), err))
 		}
 	}
@@ -49,7 +55,7 @@ func Load(file string) (Config, error) {
 		c.derive()
 		errs = c.check(l.where)
 	}
-	return c, errors.Join(errs...)
+	return c, sources, errors.Join(errs...)
 }
 
 // A loader parses inputs into a Config.
@@ -70,20 +76,6 @@ func (l *loader) warn(path, format string, args ...any) {
 	l.config.Warnings = append(l.config.Warnings, l.where(path)+path+" "+fmt.Sprintf(format, args...))
 }
 
-// input returns the value given for f, or nil. An empty environment variable
-// clears a list set in the file, and is otherwise ignored.
-func (l *loader) input(f *Field) *yaml.Node {
-	n := l.inputs[f.Path].node
-	if n != nil && yamlfile.IsNull(n) {
-		n = nil
-	}
-	if env, ok := os.LookupEnv(f.Env()); env != "" || ok && f.isList() && n != nil {
-		n = stringNode(env)
-		l.inputs[f.Path] = input{"environment variable " + f.Env(), n}
-	}
-	return n
-}
-
 func stringNode(s string) *yaml.Node {
 	return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: s}
 }
@@ -91,11 +83,8 @@ func stringNode(s string) *yaml.Node {
 // oneComma matches 1,500GiB, where the comma may have been meant as a decimal point.
 var oneComma = regexp.MustCompile(`^\d+,\d{3}\s*[kKmMgGtT]`)
 
-func (l *loader) set(f *Field) error {
-	n := l.input(f)
+func (l *loader) set(f *Field, n *yaml.Node) error {
 	switch {
-	case n == nil:
-		return nil
 	case strings.Contains(n.Value, "-----BEGIN "): // possibly a private key, so it is not quoted
 		return fmt.Errorf("%s contains PEM data: give the path of a file instead", f.Path)
 	case f.isList():

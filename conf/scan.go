@@ -17,7 +17,7 @@ const maxScanErrors = 20
 
 // An input is the unparsed value of a setting.
 type input struct {
-	source string // FILE:LINE, or the environment variable
+	source string // see Sources
 	node   *yaml.Node
 }
 
@@ -31,11 +31,16 @@ type scanner struct {
 	errs    []error
 }
 
-func scan(file string, root *yaml.Node, all []*Field) (map[string]input, []error) {
-	s := scanner{file: file, known: map[string]*Field{}, aliased: map[*yaml.Node]bool{}, inputs: map[string]input{}}
+func newScanner(file string, all []*Field) *scanner {
+	s := &scanner{file: file, known: map[string]*Field{}, aliased: map[*yaml.Node]bool{}, inputs: map[string]input{}}
 	for _, f := range all {
 		s.known[f.Path] = f
 	}
+	return s
+}
+
+func scan(file string, root *yaml.Node, all []*Field) (map[string]input, []error) {
+	s := newScanner(file, all)
 	switch {
 	case root == nil:
 	case root.Kind != yaml.MappingNode:

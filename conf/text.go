@@ -5,10 +5,15 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/hawserfs/hawser/internal/bytename"
 )
 
 // YAML writes c as a configuration file with a comment above each setting.
-func YAML(c Config) string {
+func YAML(c Config) string { return YAMLWithSources(c, nil) }
+
+// YAMLWithSources is YAML with a second comment that gives each setting's source.
+func YAMLWithSources(c Config, sources Sources) string {
 	c.Node.Disks = slices.Clone(c.Node.Disks)
 	for i, dir := range c.Node.Disks {
 		if class := c.Node.DiskClass(dir); class != "" {
@@ -22,6 +27,9 @@ func YAML(c Config) string {
 			continue
 		}
 		fmt.Fprintf(&b, "  # %s%s\n", f.Desc, parenthesis(f.Allowed))
+		if source, ok := sources[f.Path]; ok {
+			fmt.Fprintf(&b, "  # source: %s\n", bytename.QuoteUnprintable(source))
+		}
 		fmt.Fprintf(&b, "  %s: %s\n", lastKey(f.Path), f.text())
 	}
 	return b.String()

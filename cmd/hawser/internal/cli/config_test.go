@@ -33,6 +33,16 @@ func TestConfigShowLoadsBack(t *testing.T) {
 	}
 }
 
+func TestConfigShowNamesSources(t *testing.T) {
+	file := writeConfigFile(t, "node: {name: a}")
+	got, _, err := run("config", "show", file, "--set", "node.rack=r1")
+	for _, want := range []string{"# source: " + file + ":1\n  name: a\n", "# source: --set\n  rack: r1\n", "# source: default\n  roles:"} {
+		if err != nil || !strings.Contains(got, want) {
+			t.Errorf("got %q, %v; want %q", got, err, want)
+		}
+	}
+}
+
 func TestConfigCheckJSON(t *testing.T) {
 	out, _, invalid := run("config", "check", "-o", "json", writeConfigFile(t, "cache:\n  data: 1,5GiB\n  dirty: 1,024MiB"))
 	var got configReport

@@ -20,10 +20,11 @@ const defaultConfig = "/etc/hawser/hawser.yaml"
 
 // A shared is what all verbs have in common.
 type shared struct {
-	version string
-	config  string
-	socket  string
-	output  string
+	version   string
+	config    string
+	overrides []string // of --set
+	socket    string
+	output    string
 }
 
 // Root returns the program's command line.
@@ -66,7 +67,10 @@ func (s *shared) configFile() string {
 	return ""
 }
 
-func (s *shared) load() (conf.Config, error) { return conf.Load(s.configFile()) }
+func (s *shared) load() (conf.Config, error) {
+	c, _, err := conf.LoadWith(s.configFile(), s.overrides)
+	return c, err
+}
 
 // admin adds the flags of a verb that asks the server, and returns what finds it.
 func (s *shared) admin(cmd *cobra.Command) func() (*api.Client, error) {

@@ -21,7 +21,7 @@ const sentinelVerb = "sentinel"
 const obituaryTimeout = 2 * time.Second
 
 func (s *shared) sentinel() *cobra.Command {
-	return &cobra.Command{
+	return s.setFlag(&cobra.Command{
 		Use:    sentinelVerb,
 		Short:  "Run the watchdog process of a server (internal)",
 		Hidden: true,
@@ -47,5 +47,5 @@ func (s *shared) sentinel() *cobra.Command {
 				},
 			}, log)
 		},
-	}
+	})
 }

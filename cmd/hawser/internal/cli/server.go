@@ -13,7 +13,7 @@ import (
 )
 
 func (s *shared) server() *cobra.Command {
-	return &cobra.Command{
+	return s.setFlag(&cobra.Command{
 		Use:   "server",
 		Short: "Run a node in the foreground until SIGTERM or Ctrl-C",
 		Args:  cobra.NoArgs,
@@ -32,8 +32,12 @@ func (s *shared) server() *cobra.Command {
 			for _, warning := range c.Warnings {
 				log.Warn("check the configuration", "reason", warning)
 			}
-			// This very program, also where another version is in its place by now.
-			beside := watchdog.New(log, "/proc/self/exe", sentinelVerb, "--config", s.configFile())
+			args := []string{"/proc/self/exe", sentinelVerb, "--config", s.configFile()}
+			for _, o := range s.overrides {
+				args = append(args, "--set="+o)
+			}
+			// /proc/self/exe is this program, even if an upgrade has replaced its file.
+			beside := watchdog.New(log, args...)
 			n, err := node.Start(c, s.version, beside, log, node.WithPortmapper(), node.WithRestart(func() { restartProcess(log) }))
 			if err != nil {
 				beside.Close()
@@ -53,5 +57,5 @@ func (s *shared) server() *cobra.Command {
 			}
 			return errors.Join(fault, err)
 		},
-	}
+	})
 }

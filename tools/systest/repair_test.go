@@ -76,10 +76,13 @@ func (c *testCluster) replaced(t *testing.T, nodes ...int) {
 // three copies or shards for each blob. A problem is the test's end.
 func (c *testCluster) threefold(t *testing.T) error {
 	t.Helper()
-	report := c.must(1, "check", "--data")
+	report, err := c.admin(1, "check", "--data")
 	m := regexp.MustCompile(`(\d+) blobs, (\d+) copies checked: 0 problems`).FindStringSubmatch(report)
 	if m == nil {
-		t.Fatal(report)
+		t.Fatal(report, err)
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %s", err, report)
 	}
 	blobs, _ := strconv.Atoi(m[1])
 	if copies, _ := strconv.Atoi(m[2]); blobs == 0 || copies < 3*blobs {

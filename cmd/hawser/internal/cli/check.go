@@ -24,7 +24,7 @@ func (s *shared) check() *cobra.Command {
 			"The check also compares the metadata replicas: a node that differs from the majority restarts and\n" +
 			"rebuilds its replica.\n\n" +
 			"With --offline, check the data directories of stopped nodes on this machine, named by their\n" +
-			"configuration files. The exit status is 1 if problems are found.",
+			"configuration files. The exit status is 1 if problems are found, or if --data could not read every copy.",
 	}
 	client := s.admin(cmd)
 	cmd.Flags().BoolVar(&req.Data, "data", false, "read every copy of the data and verify its checksums")
@@ -64,12 +64,20 @@ func (s *shared) check() *cobra.Command {
 		if err := s.print(cmd.OutOrStdout(), result, func(w io.Writer) { writeSummary(w, sum) }); err != nil {
 			return err
 		}
-		if sum.Problems > 0 {
-			return fmt.Errorf("%d problems found", sum.Problems)
-		}
-		return nil
+		return checkOutcome(req, sum)
 	}
 	return s.outputFlag(cmd)
+}
+
+// checkOutcome returns the error that sets the exit status of a finished check.
+func checkOutcome(req api.CheckRequest, sum api.CheckSummary) error {
+	switch {
+	case sum.Problems > 0:
+		return fmt.Errorf("%d problems found", sum.Problems)
+	case req.Data && len(sum.Skipped)+len(sum.SkippedRemotes) > 0:
+		return errors.New("some data was not checked: repeat the check when its stores and remotes are available")
+	}
+	return nil
 }
 
 func (s *shared) checkOffline(ctx context.Context, files []string, req api.CheckRequest, report func(api.CheckEvent)) (api.CheckSummary, error) {

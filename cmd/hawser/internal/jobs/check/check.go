@@ -131,7 +131,10 @@ func (c *Checker) Volume(ctx context.Context, v Volume) error {
 	g, ctx := errgroup.WithContext(ctx)
 	for id, sets := range sets {
 		if !c.stores.Reachable(id) {
-			c.skip(v.Name, id, "is not reachable; skipping its copies")
+			// An empty set may still name a store that was removed.
+			if slices.ContainsFunc(sets, func(s volume.ReplicaSet) bool { return v.At.HasBlobs(s.ID) }) {
+				c.skip(v.Name, id, "is not reachable; skipping its copies")
+			}
 			continue
 		}
 		g.Go(func() error {

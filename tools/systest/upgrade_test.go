@@ -13,20 +13,25 @@ import (
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
-// firstRelease is the commit of the release with feature level 1.
-const firstRelease = "74141295ad98524e9a09b0a98e0c1467268c3826"
+// A release is a commit that counts as released, and its newest feature level.
+type release struct {
+	commit string
+	level  int
+}
 
-// buildFirstRelease builds that release from the repository's history.
-func buildFirstRelease(t *testing.T) string {
+var releases = []release{{"74141295ad98524e9a09b0a98e0c1467268c3826", 1}, {"f15564cf5e0cf496c5c98a57faae2801c462f874", 5}}
+
+// build builds the release from the repository's history.
+func (r release) build(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
-	if out, err := exec.Command("git", "-C", "../..", "archive", "-o", filepath.Join(dir, "source.tar"), firstRelease).CombinedOutput(); err != nil {
-		testtier.Missing(t, fmt.Sprintf("commit %s in the git history (%v: %s)", firstRelease, err, out))
+	if out, err := exec.Command("git", "-C", "../..", "archive", "-o", filepath.Join(dir, "source.tar"), r.commit).CombinedOutput(); err != nil {
+		testtier.Missing(t, fmt.Sprintf("commit %s in the git history (%v: %s)", r.commit, err, out))
 	}
 	build := exec.Command("sh", "-c", "tar xf source.tar && go build -buildvcs=false -o hawser ./cmd/hawser")
 	build.Dir = dir
 	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("building the first release: %v\n%s", err, out)
+		t.Fatalf("building commit %s: %v\n%s", r.commit, err, out)
 	}
 	return filepath.Join(dir, "hawser")
 }
@@ -68,7 +73,7 @@ func (c *testCluster) wantFeatureLevel(i, want int) {
 	}
 }
 
-// snapshotAndLimitReleasedFiles gives a snapshot and a quota to files that the first release wrote.
+// snapshotAndLimitReleasedFiles gives a snapshot and a quota to files that a release wrote.
 func (c *testCluster) snapshotAndLimitReleasedFiles(k *client, work string) {
 	c.t.Helper()
 	c.must(3, "snapshot", "create", "/main", "upgraded")
@@ -90,12 +95,18 @@ func (c *testCluster) snapshotAndLimitReleasedFiles(k *client, work string) {
 	k.run(testtier.Guard, work+" verify /mnt/nfs/main/restored/f 1048576 7")
 }
 
-// TestRollingUpgrade upgrades a cluster of the first release, rolls it back,
+// TestRollingUpgrade upgrades a cluster of each release, rolls it back,
 // upgrades it again and finishes, while clients of two nodes keep working.
 func TestRollingUpgrade(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()
-	old := buildFirstRelease(t)
+	for _, r := range releases {
+		t.Run(r.commit[:7], func(t *testing.T) { testRollingUpgrade(t, r) })
+	}
+}
+
+func testRollingUpgrade(t *testing.T, from release) {
+	old := from.build(t)
 	c := startCluster(t, 3, 2, func(dir string) {
 		if err := os.Symlink(old, filepath.Join(dir, "hawser")); err != nil {
 			t.Fatal(err)
@@ -113,13 +124,19 @@ func TestRollingUpgrade(t *testing.T) {
 	finishMixed := b.keepWorking(work + " survive " + mixed + " 0")
 
 	c.roll(hawser, 1, 2)
-	c.wantRefusal(1, "node n3 supports only feature level 1", "upgrade", "finish")
+	c.wantRefusal(1, fmt.Sprint("node n3 supports only feature level ", from.level), "upgrade", "finish")
 	c.roll(hawser, 3)
 	c.must(1, "volume", "create", "second")
-	c.wantFeatureLevel(3, 1)
-	c.wantRefusal(1, "readahead needs feature level 3", "class", "set", "/main", "readahead=none")
-	c.wantRefusal(1, "need feature level 4", "snapshot", "create", "/main", "early")
-	c.wantRefusal(1, "need feature level 4", "quota", "set", "/main/released", "--size", "2MiB")
+	c.wantFeatureLevel(3, from.level)
+	if from.level == 1 {
+		c.wantRefusal(1, "readahead needs feature level 3", "class", "set", "/main", "readahead=none")
+		c.wantRefusal(1, "need feature level 4", "snapshot", "create", "/main", "early")
+		c.wantRefusal(1, "need feature level 4", "quota", "set", "/main/released", "--size", "2MiB")
+	} else {
+		// Both releases must apply the commands of these features alike.
+		c.must(1, "snapshot", "create", "/main", "early")
+		c.must(1, "quota", "set", "/main/mixed", "--size", "100GiB")
+	}
 	c.roll(old, 3, 2, 1)
 	c.roll(hawser, 1, 2, 3)
 	t.Log(c.must(2, "upgrade", "status"))
@@ -148,7 +165,7 @@ func TestRollingUpgrade(t *testing.T) {
 		}
 	}
 
-	t.Log("the first release cannot start on an upgraded data directory")
+	t.Log("the release cannot start on an upgraded data directory")
 	c.install(3, old)
 	c.wantRefusal(3, "use a newer hawser", "server")
 
@@ -159,7 +176,7 @@ func TestRollingUpgrade(t *testing.T) {
 	c.start(3)
 	c.wantRefusal(3, "upgrade the older node", "cluster", "join", c.lab.HostAddr(1)+":7420")
 	c.wait(testtier.Guard, "node 1 to refuse to connect to node 3", func() error {
-		if out := c.must(1, "upgrade", "status"); !strings.Contains(out, "node n3 supports feature level 1") {
+		if out := c.must(1, "upgrade", "status"); !strings.Contains(out, fmt.Sprint("node n3 supports feature level ", from.level)) {
 			return errors.New(out)
 		}
 		return nil

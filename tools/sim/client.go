@@ -19,7 +19,6 @@ type client struct {
 	own      cluster.Ino
 	content  []byte
 	unstable []unstable // not known to be committed
-	seq      uint32     // of its last request, if it wanders
 }
 
 type unstable struct {
@@ -30,10 +29,9 @@ type unstable struct {
 
 // answer is a front-end's reply.
 type answer struct {
-	err  error
-	v    verifier
-	ino  cluster.Ino
-	body []byte
+	err error
+	v   verifier
+	ino cluster.Ino
 }
 
 // ask has an operation done by the front-end. ok is false if that died over it.

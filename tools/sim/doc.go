@@ -1,23 +1,18 @@
-// Package sim proves the data path by breaking everything around it: it runs
-// the pure cores of a volume in a simulated world, where time, the network, the
-// disks and what happens next come out of one random number generator, and
-// holds what they do against the rules of the design after every step.
+// Package sim is a deterministic simulator of one volume's data path. Time, the network,
+// the disks and the order of events all come from one random number generator, and the
+// rules of the design are checked after every step. It reaches interleavings of writes
+// with garbage collection, repair, scrub, packing, recoding and snapshots that a test of
+// whole nodes is too slow for. Raft, membership and failover are tested with the
+// production code instead, in cmd/hawser/internal/server/faulttest.
 //
-// Real in it are the state machine (cluster/fsm with cluster/fsm/volume, on a
-// file system in memory that forgets what was not flushed), the front-end's
-// writer (vfs/writer), its unstable data (vfs/dirty), the collector
-// (datastore/collect) and, where asked for, the stores (datastore/segment). The
-// front-end's steps between them are those of vfs and datastore/placement,
-// transcribed. Modelled are the Raft group, the network and, for speed, the
-// stores.
+// It runs the real state machine (cluster/fsm with cluster/fsm/volume, on a file system
+// that forgets unflushed data), writer (vfs/writer), dirty data (vfs/dirty) and background
+// jobs. The front-end's steps between them are transcribed from vfs and
+// datastore/placement. The Raft group, the network and the stores are models.
 //
 // With Config.Code full blobs are put as shards at once, and blobs become shards
 // and copies again (datastore/recode) under all that; with Config.Repair as well,
 // shards are moved and made anew of others (datastore/repair, datastore/placement).
-//
-// With Config.TakeOver there are clients besides that go from front-end to
-// front-end in the middle of their requests, while those before may still be at
-// it: each request is executed once, and what is recorded as open stays.
 //
 // TestReadLeases runs internal/readlease on a finer model of Raft, with a clock per node.
 //

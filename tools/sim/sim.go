@@ -30,7 +30,6 @@ const (
 	BreakWhole                         // a write is committed in parts
 	BreakFinish                        // blobs are said to be final before the outcome is known
 	BreakChoose                        // blobs are put to sets that are not writable
-	BreakOrigin                        // a request that is repeated elsewhere is another one
 	BreakScrub                         // copies that are damaged or missing are not made whole
 	BreakScrubVerify                   // what a scrub fetches is not held against its checksums
 	BreakScrubOrder                    // a scrub deletes a damaged copy before there is another
@@ -44,11 +43,8 @@ const (
 
 // Config says what is simulated.
 type Config struct {
-	Seed     uint64
-	Steps    uint64 // until the world comes to rest; 0: some thousand, as the seed has it
-	Segments bool   // the stores are real ones (datastore/segment)
-	// TakeOver has clients besides that are taken over from front-end to front-end.
-	TakeOver bool
+	Seed  uint64
+	Steps uint64 // until the world comes to rest; 0: some thousand, as the seed has it
 	// Repair has the sets kept by datastore/repair: members that are away for long
 	// are exchanged and come back, and stores are emptied.
 	Repair bool
@@ -78,7 +74,6 @@ type Counts struct {
 	crashes, cuts, leaders, installs, retries, duplicates, fenced, again uint64
 	commits, writes, flushes, reads, hedged, abandoned, moves            uint64
 	collected, orphans, losses                                           uint64
-	moved, repeats                                                       uint64 // with TakeOver
 	relocated, leftOut                                                   uint64 // with Pack: moves, and those of what had changed
 	pulled, given                                                        uint64 // with Repair: copies made, and given up
 	hurts, healed                                                        uint64 // with Damage
@@ -93,11 +88,11 @@ func (c Counts) String() string {
 	return fmt.Sprintf("%d steps, %v simulated, %d entries: %d crashes, %d cuts, %d leaders lost, %d snapshots installed, "+
 		"%d proposals repeated (%d duplicates, %d fenced, %d to be put again), %d commits, %d writes, %d flushes, %d reads, "+
 		"%d hedged, %d ids given up, %d members moved, %d garbage and %d orphans collected, %d stores lost, "+
-		"%d requests repeated elsewhere, %d executed before, %d copies hurt, %d healed, %d blobs recoded, "+
+		"%d copies hurt, %d healed, %d blobs recoded, "+
 		"%d put as shards, %d of them as copies then, %d not to the end, %d copies pulled, %d shards made of others, %d copies given up",
 		c.Steps, c.Time.Round(time.Millisecond), c.Entries, c.crashes, c.cuts, c.leaders, c.installs,
 		c.retries, c.duplicates, c.fenced, c.again, c.commits, c.writes, c.flushes, c.reads,
-		c.hedged, c.abandoned, c.moves, c.collected, c.orphans, c.losses, c.moved, c.repeats, c.hurts, c.healed, c.recoded,
+		c.hedged, c.abandoned, c.moves, c.collected, c.orphans, c.losses, c.hurts, c.healed, c.recoded,
 		c.encoded, c.unencoded, c.torn, c.pulled, c.rebuilt, c.given)
 }
 
@@ -140,7 +135,7 @@ type Failure struct {
 
 // Error implements error.
 func (f *Failure) Error() string {
-	return fmt.Sprintf("seed %d (break %#x, segments %v, take-over %v, damage %v), step %d, %v: %s", f.Config.Seed, f.Config.Break, f.Config.Segments, f.Config.TakeOver, f.Config.Damage, f.Step, f.Time, f.Text)
+	return fmt.Sprintf("seed %d (break %#x, damage %v), step %d, %v: %s", f.Config.Seed, f.Config.Break, f.Config.Damage, f.Step, f.Time, f.Text)
 }
 
 // Run simulates one world to its end, where everything is at rest. The error is
@@ -214,12 +209,7 @@ func (w *World) build() {
 		w.nodes = append(w.nodes, n)
 	}
 	for i := range stores {
-		s := &store{w: w, n: w.nodes[i%nodes], id: cluster.StoreID(i + 1)}
-		if w.cfg.Segments {
-			s.disk = newSegmentDisk(w, byte(i))
-		} else {
-			s.disk = newModelDisk(w)
-		}
+		s := &store{w: w, n: w.nodes[i%nodes], id: cluster.StoreID(i + 1), disk: newModelDisk(w)}
 		if w.cfg.Damage {
 			s.disk = newHurtDisk(s.disk)
 		}
@@ -265,13 +255,6 @@ func (w *World) build() {
 		c := &client{w: w, n: i, at: w.nodes[i%nodes]}
 		w.clients = append(w.clients, c)
 		w.spawn(w.outside, c.run)
-	}
-	if w.cfg.TakeOver {
-		for i := range wanderers {
-			c := &client{w: w, n: clients + i}
-			w.clients = append(w.clients, c)
-			w.spawn(w.outside, c.wander)
-		}
 	}
 	if w.cfg.Quotas {
 		c := &client{w: w, n: len(w.clients), at: w.nodes[0]}
@@ -409,9 +392,6 @@ func (w *World) end() {
 		}
 	}
 	w.outside.kill()
-	for _, s := range w.stores {
-		s.disk.close()
-	}
 }
 
 // faults returns the counts of what went wrong and of what came of it, by name.
@@ -434,8 +414,6 @@ func (c *Counts) add(d *Counts) {
 	for name, n := range d.faults() {
 		*to[name] += *n
 	}
-	c.moved += d.moved
-	c.repeats += d.repeats
 	c.relocated += d.relocated
 	c.leftOut += d.leftOut
 	c.pulled += d.pulled

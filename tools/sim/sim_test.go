@@ -23,17 +23,6 @@ func trace(t *testing.T) func(string) {
 // TestWorlds simulates one world after the other, on each core.
 func TestWorlds(t *testing.T) { simulate(t, Config{}) }
 
-// TestWorldsOnSegments does it with the real stores.
-func TestWorldsOnSegments(t *testing.T) {
-	simulate(t, Config{Segments: true})
-}
-
-// TestTakeOvers has clients besides that go on at another front-end in the
-// middle of a request.
-func TestTakeOvers(t *testing.T) {
-	simulate(t, Config{TakeOver: true})
-}
-
 // simulate runs a fixed series of worlds. HAWSER_SEED runs the world of that seed alone,
 // and HAWSER_SIM runs worlds for that long.
 func simulate(t *testing.T, c Config) { simulateWorlds(t, c, testtier.Pick[uint64](4, 60)) }
@@ -94,16 +83,12 @@ func cpuTime() time.Duration {
 
 // BenchmarkStep is a step of a world.
 func BenchmarkStep(b *testing.B) {
-	for _, segments := range []bool{false, true} {
-		b.Run(map[bool]string{false: "model stores", true: "segment stores"}[segments], func(b *testing.B) {
-			for done, seed := uint64(0), uint64(1); done < uint64(b.N); seed++ {
-				c, err := Run(Config{Seed: seed, Segments: segments, Steps: min(20_000, max(2000, uint64(b.N)-done))})
-				if err != nil {
-					b.Fatal(err)
-				}
-				done += c.Steps
-			}
-		})
+	for done, seed := uint64(0), uint64(1); done < uint64(b.N); seed++ {
+		c, err := Run(Config{Seed: seed, Steps: min(20_000, max(2000, uint64(b.N)-done))})
+		if err != nil {
+			b.Fatal(err)
+		}
+		done += c.Steps
 	}
 }
 
@@ -138,23 +123,21 @@ func TestAllHappens(t *testing.T) {
 
 // TestSameSeed: a seed says all that happens.
 func TestSameSeed(t *testing.T) {
-	for _, segments := range []bool{false, true} {
-		var lines [2][]string
-		var counts [2]Counts
-		for i := range lines {
-			var err error
-			counts[i], err = Run(Config{Seed: 7, Steps: 3000, Segments: segments, Trace: func(l string) { lines[i] = append(lines[i], l) }})
-			if err != nil {
-				t.Fatal(err)
-			}
+	var lines [2][]string
+	var counts [2]Counts
+	for i := range lines {
+		var err error
+		counts[i], err = Run(Config{Seed: 7, Steps: 3000, Trace: func(l string) { lines[i] = append(lines[i], l) }})
+		if err != nil {
+			t.Fatal(err)
 		}
-		if counts[0] != counts[1] {
-			t.Errorf("segments %v: two runs of a seed differ:\n%v\n%v", segments, counts[0], counts[1])
-		}
-		for i := range min(len(lines[0]), len(lines[1])) {
-			if lines[0][i] != lines[1][i] {
-				t.Fatalf("segments %v: two runs of a seed differ:\n%s\n%s", segments, lines[0][i], lines[1][i])
-			}
+	}
+	if counts[0] != counts[1] {
+		t.Errorf("two runs of a seed differ:\n%v\n%v", counts[0], counts[1])
+	}
+	for i := range min(len(lines[0]), len(lines[1])) {
+		if lines[0][i] != lines[1][i] {
+			t.Fatalf("two runs of a seed differ:\n%s\n%s", lines[0][i], lines[1][i])
 		}
 	}
 }

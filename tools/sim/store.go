@@ -2,16 +2,11 @@ package sim
 
 import (
 	"cmp"
-	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/segment"
 )
 
@@ -57,7 +52,6 @@ type disk interface {
 	meta(k cluster.BlobKey) segment.Meta
 	sync()
 	crash()
-	close()
 }
 
 // broken reports whether a rule is switched off for a copy: with Code for shards only.
@@ -244,97 +238,4 @@ func (d *modelDisk) crash() {
 		}
 	}
 	d.sync()
-}
-
-func (d *modelDisk) close() {}
-
-// segmentDisk is the real store on a file system that forgets what was not
-// synced. A put is durable when it returns.
-type segmentDisk struct {
-	w    *World
-	n    byte
-	fs   *vfs.MemFS
-	s    *segment.Store
-	open bool
-}
-
-func newSegmentDisk(w *World, n byte) *segmentDisk {
-	d := &segmentDisk{w: w, n: n, fs: vfs.NewCrashableMem()}
-	d.start()
-	return d
-}
-
-func (d *segmentDisk) start() {
-	var uuid [16]byte
-	for i := range uuid {
-		uuid[i] = d.n + byte(i) + 1
-	}
-	s, err := segment.Open("/disk", segment.Options{FS: d.fs, Manual: true, SegmentSize: 1 << 20, UUID: uuid, IndexCache: 256 << 10})
-	if err != nil {
-		d.w.failf("store %d does not open: %v", d.n, err)
-	}
-	d.s, d.open = s, true
-}
-
-func (d *segmentDisk) put(k cluster.BlobKey, meta segment.Meta, data []byte) error {
-	return d.s.Put(context.Background(), k, meta, checksum.Sums(nil).Append(data), data)
-}
-
-func (d *segmentDisk) get(k cluster.BlobKey) ([]byte, error) {
-	i, err := d.s.Stat(k)
-	if err != nil {
-		return nil, err
-	}
-	return d.s.Get(context.Background(), k, 0, i.Len, nil)
-}
-
-func (d *segmentDisk) drop(keys []cluster.BlobKey) error {
-	return d.s.Delete(context.Background(), keys)
-}
-
-func (d *segmentDisk) list(after cluster.BlobKey, n int) (keys []cluster.BlobKey) {
-	after.Group = theGroup
-	infos, err := d.s.List(theGroup, after, n)
-	if err != nil {
-		d.w.failf("store %d: list: %v", d.n, err)
-	}
-	for i := range infos {
-		keys = append(keys, infos[i].Key)
-	}
-	return keys
-}
-
-func (d *segmentDisk) durable(k cluster.BlobKey) bool {
-	_, err := d.s.Stat(k)
-	return err == nil
-}
-
-func (d *segmentDisk) meta(k cluster.BlobKey) segment.Meta {
-	i, _ := d.s.Stat(k)
-	return i.Meta
-}
-
-func (d *segmentDisk) sync() {
-	if d.w.oneIn(50) {
-		if _, err := d.s.Reclaim(); err != nil {
-			d.w.failf("store %d: reclaim: %v", d.n, err)
-		}
-	}
-}
-
-func (d *segmentDisk) crash() {
-	fs := d.fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: d.w.rng.IntN(3) * 50, RNG: newRand(d.w.rng.Uint64(), 2)})
-	d.close()
-	d.fs = fs
-	d.start()
-}
-
-func (d *segmentDisk) close() {
-	if !d.open {
-		return
-	}
-	d.open = false
-	if err := d.s.Close(); err != nil {
-		d.w.failf("store %d: close: %v", d.n, fmt.Errorf("%w", err))
-	}
 }

@@ -38,6 +38,8 @@ type testCluster struct {
 	lan   *memnet.LAN
 	log   *slog.Logger
 	began time.Time
+	// volatile makes the stores of new machines lose unsynced data in a power cut.
+	volatile bool
 
 	machines   []*machine // the members, running or not
 	built      []*machine // all machines, also those that are not members

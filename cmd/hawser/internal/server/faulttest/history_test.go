@@ -40,18 +40,28 @@ func (h *history) record(client int, call int64, input, output any) {
 	}
 }
 
-// acknowledged returns a read of each block for which a write was acknowledged.
-func (h *history) acknowledged() (reads []lin.Block) {
+// touched returns a read of each block and a lookup of each name that the history mentions.
+func (h *history) touched() (blocks []lin.Block, names []lin.Name) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	seen := map[lin.Block]bool{}
 	for _, op := range h.blocks {
 		b := op.Input.(lin.Block)
-		if read := (lin.Block{File: b.File, Block: b.Block}); b.Write && op.Return != math.MaxInt64 && !seen[read] {
-			seen[read], reads = true, append(reads, read)
+		blocks = appendNew(blocks, lin.Block{File: b.File, Block: b.Block})
+	}
+	for _, op := range h.names {
+		n := op.Input.(lin.Name)
+		names = appendNew(names, lin.Name{Op: lin.Lookup, Dir: n.Dir, Name: n.Name}, lin.Name{Op: lin.Lookup, Dir: n.Dir, Name: n.To})
+	}
+	return blocks, names
+}
+
+func appendNew[T comparable](list []T, items ...T) []T {
+	for _, x := range items {
+		if !slices.Contains(list, x) {
+			list = append(list, x)
 		}
 	}
-	return reads
+	return list
 }
 
 // check returns an error unless the history is linearizable.

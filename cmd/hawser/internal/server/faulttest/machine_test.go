@@ -39,7 +39,7 @@ func (m *machine) peerAddr() string { return netip.AddrPortFrom(m.addr, peerPort
 // newMachine returns a machine with empty disks, which has not been started.
 func (c *testCluster) newMachine() *machine {
 	number := len(c.built) + 1
-	m := &machine{c: c, name: cluster.NodeID(fmt.Sprint("n", number)), addr: netip.AddrFrom4([4]byte{10, 0, 0, byte(number)}), store: newStoreDisk()}
+	m := &machine{c: c, name: cluster.NodeID(fmt.Sprint("n", number)), addr: netip.AddrFrom4([4]byte{10, 0, 0, byte(number)}), store: newStoreDisk(c.volatile)}
 	c.built = append(c.built, m)
 	cfg := conf.Default()
 	cfg.Node.Name, cfg.Node.Disks = string(m.name), []string{filepath.Join(c.dir, string(m.name), "disk")}
@@ -83,26 +83,30 @@ func (m *machine) stop() {
 // kill ends the node's process. Its ports refuse connections from now on.
 func (m *machine) kill() {
 	m.c.note("kill %s", m)
-	m.crash(m.host.Kill)
+	m.crash(false)
 }
 
-// powerOff ends the machine silently. Unsynced data survives: tools/powercut tests its loss.
+// powerOff ends the machine silently. Unsynced data in node.data survives.
 func (m *machine) powerOff() {
 	m.c.note("power off %s", m)
-	m.crash(m.host.PowerOff)
+	m.crash(true)
 }
 
 // crash disconnects the node and continues with a copy of its disks. Goroutines cannot
 // be killed, so the old node shuts down unseen, on the original disks.
-func (m *machine) crash(disconnect func()) {
+func (m *machine) crash(powerCut bool) {
 	synctest.Wait() // nothing writes to the disks while they are copied
 	old, data := m.node, m.conf.Node.Data
 	m.wipeData()
 	m.c.must(os.CopyFS(m.conf.Node.Data, os.DirFS(data)))
-	store, err := m.store.clone(m.conf.Node.Disks[0])
+	store, err := m.store.afterCrash(m.conf.Node.Disks[0], powerCut)
 	m.c.must(err)
 	m.store = store
-	disconnect()
+	if powerCut {
+		m.host.PowerOff()
+	} else {
+		m.host.Kill()
+	}
 	m.node = nil
 	m.c.background.Go(func() {
 		_ = old.Close() // it cannot reach its peers

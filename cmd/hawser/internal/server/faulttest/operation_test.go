@@ -25,17 +25,20 @@ type operation struct {
 // garbage is the token of a block that nobody wrote. No history with it is linearizable.
 const garbage lin.Token = math.MaxUint64
 
-// next returns the mount's i-th operation. Every four of them use the Raft log, write to
+// next returns the mount's i-th operation. Every five of them use the Raft log, write to
 // the stores and read, so a mount cannot make progress while any of these fails.
 func (m *mount) next(i int) operation {
 	shared := lin.Block{File: m.rng.IntN(journal), Block: m.rng.IntN(sharedBlocks)}
-	switch i % 4 {
+	switch i % 5 {
 	case 0:
 		return m.writeBlock(lin.Block{File: journal, Block: int(m.w.entries.Add(1))})
 	case 1:
 		return m.writeBlock(shared)
 	case 2:
 		return m.readBlock(shared)
+	case 3: // a name of its own, which fails if it executes twice
+		token := m.w.tokens.Add(1)
+		return m.nameOperation(lin.Name{Op: lin.Create, Dir: int(token), New: lin.Token(token)})
 	}
 	n := lin.Name{Name: m.rng.IntN(lin.Names), Op: []string{lin.Create, lin.Lookup, lin.Remove, lin.Rename}[m.rng.IntN(4)]}
 	n.To, n.New = (n.Name+1+m.rng.IntN(lin.Names-1))%lin.Names, lin.Token(m.w.tokens.Add(1))
@@ -82,9 +85,18 @@ func (m *mount) readBlock(b lin.Block) operation {
 	}
 }
 
-// nameOperation works on symbolic links, whose targets are tokens.
+// uniqueName begins each name that is created once and never changed.
+const uniqueName = "unique"
+
+// nameOperation works on symbolic links, whose targets are tokens. They are all in one
+// directory. Dir 0 of the model has the shared names, and every other has one unique name.
 func (m *mount) nameOperation(n lin.Name) operation {
-	name := func(i int) string { return "name" + strconv.Itoa(i) }
+	name := func(i int) string {
+		if n.Dir != 0 {
+			return uniqueName + strconv.Itoa(n.Dir)
+		}
+		return "shared" + strconv.Itoa(i)
+	}
 	op := operation{input: n, changes: n.Op != lin.Lookup, request: client.NewCompound().PutFH(m.w.dir)}
 	switch n.Op {
 	case lin.Create:

@@ -34,6 +34,7 @@ func TestRandom(t *testing.T) {
 
 // playRandom plays a few episodes, each of which begins with a cluster that is well.
 func (c *testCluster) playRandom() {
+	c.volatile = c.rng.IntN(4) == 0
 	c.form([]int{3, 3, 3, 5}[c.rng.IntN(4)])
 	if c.rng.IntN(2) == 0 {
 		c.separateLeaders()

@@ -23,7 +23,13 @@ func TestRecover(t *testing.T) {
 func TestRecoverFromStaleNode(t *testing.T) {
 	onEachRole(t, "stale", func(c *testCluster, m *machine) {
 		c.isolate(m, memnet.Lose)
-		c.run(10 * time.Second)
+		c.run(5 * time.Second)
+		// A restart opens a writer whose id the survivor does not know to be in use.
+		for _, other := range c.except(m) {
+			other.kill()
+			other.start()
+			c.run(8 * time.Second)
+		}
 		c.load.stop()
 		c.must(c.load.history.check())
 		c.recoverFrom(m)

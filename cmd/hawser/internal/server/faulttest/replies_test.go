@@ -16,12 +16,23 @@ import (
 func TestLostReplies(t *testing.T) {
 	onEachRole(t, "kill", func(c *testCluster, m *machine) {
 		c.loseReplies(5 * time.Second)
-		c.lan.LoseMessages(func(msg memnet.Message) bool { return msg.Reply && msg.Listener.Port() == nfsPort })
-		c.run(time.Second)
+		c.lan.LoseMessages(repliesTo(nfsPort, uniqueName))
+		c.run(4 * time.Second) // every client of a floating address has reached such a request
 		m.kill()
 		c.lan.LoseMessages(nil)
 		c.observe(watchFor)
 	})
+}
+
+// repliesTo loses every reply from a port to a request that contains text.
+func repliesTo(port uint16, text string) func(memnet.Message) bool {
+	asked := map[netip.AddrPort]bool{}
+	return func(m memnet.Message) bool {
+		if !m.Reply && m.Listener.Port() == port && bytes.Contains(m.Data, []byte(text)) {
+			asked[m.Dialer] = true
+		}
+		return m.Reply && asked[m.Dialer]
+	}
 }
 
 // loseReplies loses some of the replies on all connections for a while.
@@ -62,15 +73,13 @@ func TestReplyLostAfterSnapshot(t *testing.T) {
 // and counts them. It recognizes Raft's requests by their field names in MessagePack.
 func repliesAfterSnapshot(lost *atomic.Int32) func(memnet.Message) bool {
 	var until time.Time
-	appending := map[netip.AddrPort]bool{}
+	toAppend := repliesTo(peerPort, "AppendedAt")
 	return func(m memnet.Message) bool {
 		switch {
 		case until.IsZero() && bytes.Contains(m.Data, []byte("SnapshotVersion")):
 			until = time.Now().Add(time.Second)
 		case time.Now().After(until):
-		case !m.Reply:
-			appending[m.Dialer] = appending[m.Dialer] || bytes.Contains(m.Data, []byte("AppendedAt"))
-		case appending[m.Dialer]:
+		case toAppend(m):
 			lost.Add(1)
 			return true
 		}

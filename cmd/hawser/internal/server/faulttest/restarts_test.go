@@ -42,6 +42,7 @@ func TestRestart(t *testing.T) {
 // TestRestartAll cuts the power of all nodes at once, and starts two of them.
 func TestRestartAll(t *testing.T) {
 	single(t, func(c *testCluster) {
+		c.volatile = true
 		c.form(3)
 		for _, m := range c.machines {
 			m.powerOff()

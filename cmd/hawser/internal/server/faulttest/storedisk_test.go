@@ -1,6 +1,7 @@
 package faulttest
 
 import (
+	"math/rand/v2"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -25,13 +26,22 @@ func (f *diskFault) err() error {
 type storeDisk struct {
 	vfs.FS
 	diskFault
-	mem *vfs.MemFS
+	mem      *vfs.MemFS
+	volatile bool // it tracks what is synced, which copies a whole file at each sync
 }
 
-func newStoreDisk() *storeDisk {
-	d := &storeDisk{mem: vfs.NewMem()}
-	d.FS = errorfs.Wrap(d.mem, errorfs.InjectorFunc(d.inject))
+func newStoreDisk(volatile bool) *storeDisk {
+	d := &storeDisk{volatile: volatile}
+	if volatile {
+		d.use(vfs.NewCrashableMem())
+	} else {
+		d.use(vfs.NewMem())
+	}
 	return d
+}
+
+func (d *storeDisk) use(mem *vfs.MemFS) {
+	d.mem, d.FS = mem, errorfs.Wrap(mem, errorfs.InjectorFunc(d.inject))
 }
 
 // inject fails the writes to segment files. A full disk can still overwrite, because
@@ -51,10 +61,19 @@ func (d *storeDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 	return vfs.DiskUsage{TotalBytes: size, AvailBytes: size}, nil
 }
 
-// clone returns a copy of the disk's directory dir, with the same fault.
-func (d *storeDisk) clone(dir string) (*storeDisk, error) {
-	clone := newStoreDisk()
+// afterCrash returns a copy of the disk's directory dir, with the same fault. If the power
+// was cut, the copy of a volatile disk lacks what was not synced.
+func (d *storeDisk) afterCrash(dir string, powerCut bool) (*storeDisk, error) {
+	clone := newStoreDisk(d.volatile)
 	clone.errno.Store(d.errno.Load())
-	_, err := vfs.Clone(d.mem, clone.mem, dir, dir)
-	return clone, err
+	switch {
+	case !d.volatile:
+		_, err := vfs.Clone(d.mem, clone.mem, dir, dir)
+		return clone, err
+	case powerCut:
+		clone.use(d.mem.CrashClone(vfs.CrashCloneCfg{}))
+	default:
+		clone.use(d.mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: rand.New(rand.NewPCG(0, 0))}))
+	}
+	return clone, nil
 }

@@ -13,7 +13,6 @@ import (
 
 	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/nfsd/client"
-	"github.com/hawserfs/hawser/tools/lin"
 )
 
 // The files of a workload. All clients overwrite a few blocks of the first two. Each
@@ -89,7 +88,7 @@ func (w *workload) mount(addr netip.Addr, node *machine) {
 	ctx, cancel := context.WithCancel(w.ctx)
 	m.unmount = cancel
 	w.clients = append(w.clients, m)
-	pause := 200 * time.Millisecond
+	pause := 300 * time.Millisecond
 	if node != nil {
 		pause = time.Second
 	}
@@ -135,16 +134,17 @@ func (w *workload) awaitProgress() {
 	})
 }
 
-// readBack adds a read of every name, and of every block that was written, to the history.
+// readBack adds a read of every block and name that the clients have used to the history.
 func (w *workload) readBack() {
 	m := w.newMount(w.c.pick(w.c.machines).addr, nil)
 	defer m.close()
 	var ops []operation
-	for _, b := range w.history.acknowledged() {
+	blocks, names := w.history.touched()
+	for _, b := range blocks {
 		ops = append(ops, m.readBlock(b))
 	}
-	for name := range lin.Names {
-		ops = append(ops, m.nameOperation(lin.Name{Op: lin.Lookup, Name: name}))
+	for _, n := range names {
+		ops = append(ops, m.nameOperation(n))
 	}
 	ctx := w.c.ctx()
 	for _, op := range ops {

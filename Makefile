@@ -69,7 +69,7 @@ ELSEWHERE := ^(TestSoak|TestStalls|TestAgainst.*)$$
 ## test-full: every test with its matrices and long runs, without the race detector; a skipped test is a failure
 test-full: export HAWSER_TIER = full
 test-full: PACKAGES += autofs chromium prometheus
-test-full: packages $(BIN)/minio
+test-full: packages $(BIN)/minio $(BIN)/weed
 	@mkdir -p $(BIN)
 	$(GOTEST) -timeout 1h -v $(UNITS) | tee $(BIN)/test-full.log
 	$(GOTEST) -timeout 2h -v -parallel 2 -skip '$(ELSEWHERE)' ./tools/systest | tee -a $(BIN)/test-full.log
@@ -123,7 +123,7 @@ generate:
 SOAK ?= 10m
 SOAK_CLUSTER ?= 1h
 soak: export HAWSER_TIER = soak
-soak: packages $(BIN)/minio
+soak: packages $(BIN)/minio $(BIN)/weed
 	$(GOTEST) -timeout 24h -race $(CONCURRENT)
 	HAWSER_SIM=$(SOAK) HAWSER_MODEL=1 $(GOTEST) -timeout 24h $(addprefix ./,$(SEQUENTIAL))
 	HAWSER_LIN=$(SOAK) $(GOTEST) -timeout 24h -v ./tools/lin
@@ -176,7 +176,7 @@ packages:
 	fi
 
 # Programs that the tests take from conda-forge, as PROGRAM:PACKAGE.
-CONDA += minio:minio-server rclone:rclone
+CONDA += minio:minio-server rclone:rclone weed:seaweedfs
 export PATH := $(BIN):$(PATH)
 
 $(foreach c,$(CONDA),$(BIN)/$(firstword $(subst :, ,$c))): $(BIN)/%:

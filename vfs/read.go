@@ -298,7 +298,7 @@ func (m *mount) readError(s *segment, err error) error {
 // loader returns the function that loads parts of s's blob.
 func (m *mount) loader(s *segment) blobcache.Load {
 	if s.object != nil {
-		return m.objectLoader(s.object)
+		return m.objectLoader(s)
 	}
 	c := placement.Coded{Blob: s.stored, Len: s.blobLen, Code: s.code, Members: s.members}
 	return func(ctx context.Context, dst []byte, off uint32) error {

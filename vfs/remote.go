@@ -17,6 +17,14 @@ type ObjectReader interface {
 	ReadObject(ctx context.Context, o *volume.Object, off uint32, dst []byte) error
 }
 
+// An ImportVerifier is an ObjectReader that verifies large imported objects as they are read.
+type ImportVerifier interface {
+	ObjectReader
+	// ObserveRead receives the bytes that were read from offset off of a blob without checksums.
+	// It must not keep data. Its error, which is EIO if the object is corrupt, fails the read.
+	ObserveRead(ctx context.Context, v cluster.VolumeID, blob cluster.BlobID, o *volume.Object, off uint32, data []byte) error
+}
+
 // maxRemoteWindow is the most that is read ahead of a reader of remote blobs, in bytes.
 const maxRemoteWindow = 64 << 20
 
@@ -26,7 +34,8 @@ func (s *System) gate(id cluster.RemoteID) *remoteGate {
 }
 
 // objectLoader returns the function that loads parts of a remote blob.
-func (m *mount) objectLoader(o *volume.Object) blobcache.Load {
+func (m *mount) objectLoader(s *segment) blobcache.Load {
+	blob, o := s.blob, s.object
 	return func(ctx context.Context, dst []byte, off uint32) error {
 		if m.sys.cfg.Objects == nil {
 			return cluster.EIO
@@ -34,7 +43,11 @@ func (m *mount) objectLoader(o *volume.Object) blobcache.Load {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		defer context.AfterFunc(m.base, cancel)()
-		return m.sys.gate(o.Remote).observe(func() error { return m.readObject(ctx, o, off, dst) })
+		err := m.sys.gate(o.Remote).observe(func() error { return m.readObject(ctx, o, off, dst) })
+		if v, ok := m.sys.cfg.Objects.(ImportVerifier); ok && err == nil && o.Imported() && len(o.Sums) == 0 && !wholeObject(o) {
+			return v.ObserveRead(ctx, m.ID, blob, o, off, dst)
+		}
+		return err
 	}
 }
 
@@ -44,7 +57,7 @@ func (m *mount) acquireRemote(dst []blobcache.Part, s *segment, b breadth) []blo
 		m.prefetchRemote(s)
 		b = wide
 	}
-	load := m.sys.gate(s.object.Remote).limit(m.objectLoader(s.object))
+	load := m.sys.gate(s.object.Remote).limit(m.objectLoader(s))
 	return m.sys.cache.Acquire(dst, blobcache.Key{Group: m.ID, Blob: s.blob}, s.blobLen, s.blobOff, s.n, m.widen(s, b), load, m.sys.tasks.Go)
 }
 
@@ -118,7 +131,7 @@ func (m *mount) prefetchRemote(s *segment) {
 	if g.failing() || !g.ahead.take(cost, remoteAheadBytes) {
 		return
 	}
-	key, load := blobcache.Key{Group: m.ID, Blob: s.blob}, m.objectLoader(s.object)
+	key, load := blobcache.Key{Group: m.ID, Blob: s.blob}, m.objectLoader(s)
 	start, end := s.blobOff/blobcache.Block*blobcache.Block, min(s.blobLen, (s.blobOff+s.n+blobcache.Block-1)/blobcache.Block*blobcache.Block)
 	var fills []func()
 	span := spanLoader{load: load, end: end}

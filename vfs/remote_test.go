@@ -141,6 +141,9 @@ func TestTier(t *testing.T) {
 	bubble.Run(t, "round trip", testTierRoundTrip)
 	bubble.Run(t, "shared blob", testTierSharedBlob)
 	bubble.Run(t, "bad uploads", testTierBadUploads)
+	bubble.Run(t, "failed uploads", testTierFailedUploads)
+	bubble.Run(t, "locked object", testTierLockedObject)
+	bubble.Run(t, "versions", testTierVersions)
 	bubble.Run(t, "bad reads", testTierBadReads)
 	bubble.Run(t, "collection", testTierCollection)
 	bubble.Run(t, "stalled remote", testTierStalledRemote)
@@ -200,7 +203,7 @@ func testTierBadUploads(t *testing.T) {
 			t.Errorf("%v: the upload succeeded", fault)
 		}
 		e.must(e.drain(0)) // backs off
-		if left := e.bucket.Keys(); fault != objtest.ErrLostReply && len(left) > 0 {
+		if left := e.bucket.Keys(); len(left) > 0 {
 			t.Errorf("%v: the unverified upload %v was left behind", fault, left)
 		}
 		e.wantStored(1, 0)

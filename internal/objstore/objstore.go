@@ -8,19 +8,17 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"iter"
 	"time"
 )
 
-// MaxPage is the largest number of objects that one List call returns.
-const MaxPage = 1000
-
 // Errors that a Store wraps. Only ErrUnavailable can pass without anyone's intervention.
 var (
-	// ErrNotFound means that the object does not exist. Stat cannot tell that from a missing bucket.
+	// ErrNotFound means that the object does not exist. The server itself has said so.
 	ErrNotFound = errors.New("no such object")
 	// ErrChanged means that the object has another ETag, or ends before the requested range.
 	ErrChanged = errors.New("the object has changed")
+	// ErrCorrupt means that an object does not have the checksum that the server has for it.
+	ErrCorrupt = errors.New("the data does not match the object's ETag or stored checksum")
 	// ErrArchived means that the object must be restored from an archive storage class first.
 	ErrArchived = errors.New("the object is archived")
 	// ErrDenied means that the credentials, the certificate, the bucket or the request is wrong.
@@ -49,33 +47,11 @@ type Store interface {
 	Put(ctx context.Context, key string, src io.ReaderAt, size int64) (Info, error)
 	// Stat describes an object.
 	Stat(ctx context.Context, key string) (Info, error)
-	// List returns, in byte order, up to limit objects whose keys start with prefix and sort
-	// after the key after. If more is true, the page is not empty and others may follow.
-	List(ctx context.Context, prefix, after string, limit int) (page []Info, more bool, err error)
+	// List returns the next objects whose keys start with prefix, about limit of them. The order
+	// is the server's own, and is byte order only among keys of equal length in one directory.
+	List(ctx context.Context, prefix string, from Position, limit int) (Page, error)
 	// Delete removes an object. It succeeds if there is none.
 	Delete(ctx context.Context, key string) error
-}
-
-// All iterates over the objects that List returns, holding one page at a time. It ends at the first error.
-func All(ctx context.Context, s Store, prefix, after string) iter.Seq2[Info, error] {
-	return func(yield func(Info, error) bool) {
-		for after := after; ; {
-			page, more, err := s.List(ctx, prefix, after, MaxPage)
-			if err != nil {
-				yield(Info{}, err)
-				return
-			}
-			for _, o := range page {
-				if !yield(o, nil) {
-					return
-				}
-				after = o.Key
-			}
-			if !more {
-				return
-			}
-		}
-	}
 }
 
 // PutBytes stores data as an object.

@@ -36,7 +36,9 @@ func TestColdTier(t *testing.T) {
 	awaitBucket := func(files int64) (objects []objstore.Info) {
 		t.Helper()
 		c.wait(testtier.Guard, "the bucket", func() (err error) {
-			objects, _, err = s3.Store.List(t.Context(), "", "", objstore.MaxPage)
+			var page objstore.Page
+			page, err = s3.Store.List(t.Context(), "", objstore.Position{}, objstore.MaxPage)
+			objects = page.Objects
 			var total int64
 			for _, o := range objects {
 				total += o.Size

@@ -3,7 +3,9 @@ package tier
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
+	"sync"
 
 	"golang.org/x/sync/errgroup"
 
@@ -20,12 +22,13 @@ type Collector struct {
 	Prefix Prefix
 }
 
-// Collect deletes the objects that entered the delete queue before a time.
-func (c Collector) Collect(ctx context.Context, before cluster.Time) error {
+// Collect deletes the objects that entered the delete queue before a time. One that the
+// remote refuses to delete stays queued, and does not stop the others.
+func (c Collector) Collect(ctx context.Context, before cluster.Time) (refused error) {
 	for after := cluster.BlobID(0); ; {
 		queue := c.Volume.View().ObjectGarbage(c.Remote, after, page)
 		if len(queue) == 0 {
-			return nil
+			return refused
 		}
 		var ids []cluster.BlobID
 		for _, g := range queue {
@@ -34,16 +37,18 @@ func (c Collector) Collect(ctx context.Context, before cluster.Time) error {
 			}
 		}
 		ids, err := c.deleteUnused(ctx, ids)
-		if err == nil && len(ids) > 0 {
-			err = c.Volume.Commit(ctx, volume.ObjectsDeleted{Remote: c.Remote, Blobs: ids})
+		if len(ids) > 0 {
+			err = cmp.Or(c.Volume.Commit(ctx, volume.ObjectsDeleted{Remote: c.Remote, Blobs: ids}), err)
 		}
-		if err = cmp.Or(err, ctx.Err()); err != nil {
+		if err = cmp.Or(ctx.Err(), err); err != nil && !isRefusal(err) {
 			return err
 		}
+		refused = cmp.Or(refused, dropRetained(err))
 	}
 }
 
 // Sweep lists the volume's objects and deletes those of uploads that can no longer be committed.
+// In a versioned bucket, it also frees the old versions of unused objects.
 func (c Collector) Sweep(ctx context.Context) error {
 	queued := func(id cluster.BlobID) bool { // readers may still need it
 		next := c.Volume.View().ObjectGarbage(c.Remote, id-1, 1)
@@ -58,29 +63,56 @@ func (c Collector) Sweep(ctx context.Context) error {
 // Purge deletes all objects of a purged volume, and returns their number.
 func (c Collector) Purge(ctx context.Context) (n int, err error) {
 	err = c.list(ctx, func(ids []cluster.BlobID) error {
+		ids, err := c.delete(ctx, ids)
 		n += len(ids)
-		return c.delete(ctx, ids)
+		return err
 	})
 	return n, err
 }
 
-func (c Collector) list(ctx context.Context, fn func([]cluster.BlobID) error) error {
-	for after := ""; ; {
-		objects, more, err := c.Store.List(ctx, string(c.Prefix), after, objstore.MaxPage)
-		if err != nil {
-			return err
-		}
+// isRefusal reports whether an error may concern only some objects, such as locked ones.
+func isRefusal(err error) bool {
+	return errors.Is(err, objstore.ErrDenied) || errors.Is(err, objstore.ErrRetained)
+}
+
+// list passes fn the ids of the objects, and then of those that are left only as old versions.
+// It goes on after fn has met a refusal.
+func (c Collector) list(ctx context.Context, fn func([]cluster.BlobID) error) (refused error) {
+	visit := func(keys []string) error {
 		var ids []cluster.BlobID
-		for _, o := range objects {
-			after = o.Key
-			if id, ok := c.Prefix.parse(o.Key); ok {
+		for _, key := range keys {
+			if id, ok := c.Prefix.parse(key); ok {
 				ids = append(ids, id)
 			}
 		}
-		if err := fn(ids); err != nil || !more {
+		return fn(ids)
+	}
+	for page, err := range objstore.Pages(ctx, c.Store, string(c.Prefix), objstore.Position{}) {
+		if err != nil {
+			return err
+		}
+		var keys []string
+		for _, o := range page.Objects {
+			keys = append(keys, o.Key)
+		}
+		if err = visit(keys); err != nil && !isRefusal(err) {
+			return err
+		}
+		refused = cmp.Or(refused, dropRetained(err))
+	}
+	store, more := c.Store.(objstore.Versioned)
+	for after := ""; more; more = after != "" {
+		keys, next, err := store.Deleted(ctx, string(c.Prefix), after)
+		if err == nil {
+			err = visit(keys)
+		}
+		if after = next; errors.Is(err, objstore.ErrRetained) { // each further attempt would add a delete marker
+			break
+		} else if err != nil {
 			return err
 		}
 	}
+	return refused
 }
 
 func (c Collector) unused(ids []cluster.BlobID) []cluster.BlobID {
@@ -97,15 +129,41 @@ func (c Collector) deleteUnused(ctx context.Context, ids []cluster.BlobID) ([]cl
 	if err := c.Volume.Sync(ctx); err != nil {
 		return nil, err
 	}
-	ids = c.unused(ids)
-	return ids, c.delete(ctx, ids)
+	return c.delete(ctx, c.unused(ids))
 }
 
-func (c Collector) delete(ctx context.Context, ids []cluster.BlobID) error {
+// delete returns the ids whose objects are gone, also with an error. It tries all of them
+// unless the remote is unavailable.
+func (c Collector) delete(ctx context.Context, ids []cluster.BlobID) (gone []cluster.BlobID, refused error) {
+	var mu sync.Mutex
+	var retained error
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(Parallel)
 	for _, id := range ids {
-		g.Go(func() error { return c.Store.Delete(ctx, c.Prefix.key(id)) })
+		g.Go(func() error {
+			err := objstore.Erase(ctx, c.Store, c.Prefix.key(id))
+			mu.Lock()
+			defer mu.Unlock()
+			switch {
+			case err == nil || errors.Is(err, objstore.ErrRetained):
+				gone, retained = append(gone, id), cmp.Or(retained, err)
+			case isRefusal(err):
+				refused = cmp.Or(refused, err)
+			default:
+				return err
+			}
+			return nil
+		})
 	}
-	return g.Wait()
+	err := g.Wait()
+	slices.Sort(gone)
+	return gone, cmp.Or(err, refused, retained)
+}
+
+// dropRetained ignores the refusal to free old versions, which `hawser remote check` reports.
+func dropRetained(err error) error {
+	if errors.Is(err, objstore.ErrRetained) {
+		return nil
+	}
+	return err
 }

@@ -57,6 +57,7 @@ type Mover struct {
 
 	unannounced atomic.Bool // a blob id was finished since announce last ran
 	postponed   postponed
+	failed      failedUploads
 
 	mu      sync.Mutex
 	retryAt map[cluster.RemoteID]cluster.Time
@@ -120,6 +121,10 @@ func (m *Mover) Offload(ctx context.Context, id cluster.BlobID, remote cluster.R
 }
 
 func (m *Mover) move(ctx context.Context, b *volume.Blob, remote cluster.RemoteID) error {
+	if err := m.failed.free(ctx, m.Blobs.Open, remote); err != nil {
+		m.backOff(remote)
+		return err
+	}
 	if err := m.Wait(ctx, int(b.Len)); err != nil {
 		return err
 	}
@@ -144,6 +149,10 @@ func (m *Mover) move(ctx context.Context, b *volume.Blob, remote cluster.RemoteI
 	if err := m.upload(ctx, &c.Object, data); err != nil {
 		w.Finish(c.To)
 		m.backOff(remote)
+		if !errors.Is(err, errNotStored) {
+			m.failed.add(c.Object.ObjectSource)
+			_ = m.failed.free(ctx, m.Blobs.Open, remote) // the next upload tries again
+		}
 		return err
 	}
 	_, err = w.Propose(ctx, c, []volume.NewBlob{{ID: c.To}})
@@ -163,6 +172,8 @@ func (m *Mover) announce(ctx context.Context) error {
 	return err
 }
 
+var errNotStored = errors.New("the upload was refused")
+
 // upload stores an object and reads it back, which also proves that the credentials can read it.
 func (m *Mover) upload(ctx context.Context, o *volume.Object, data []byte) error {
 	ctx, cancel := context.WithTimeout(ctx, uploadTimeout)
@@ -171,16 +182,15 @@ func (m *Mover) upload(ctx context.Context, o *volume.Object, data []byte) error
 	if err != nil {
 		return err
 	}
-	if _, err := objstore.PutBytes(ctx, store, o.Key, data); err != nil {
+	if _, err := objstore.PutBytes(ctx, store, o.Key, data); errors.Is(err, objstore.ErrDenied) {
+		return fmt.Errorf("%w: %w", errNotStored, err)
+	} else if err != nil {
 		return err
 	}
 	buf := bufpool.Get(len(data))
 	defer buf.Release()
 	if err = readVerified(ctx, store, o, 0, buf.B); Damaged(err) {
 		m.Blobs.report(o.Remote, fmt.Errorf("an upload failed verification, so its data was not moved: %w", err))
-	}
-	if err != nil { // or each retry would leave an orphan until the next sweep
-		err = errors.Join(err, store.Delete(ctx, o.Key))
 	}
 	return err
 }

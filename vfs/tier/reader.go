@@ -18,8 +18,8 @@ import (
 // ErrChecksum means that a remote returned other bytes than those uploaded or verified.
 var ErrChecksum = errors.New("the data does not match its checksum")
 
-// ErrETag means that an imported object does not have the digest in its ETag.
-var ErrETag = errors.New("the data does not match its ETag")
+// ErrETag means that an imported object does not have the digest in its ETag, or its stored checksum.
+var ErrETag = objstore.ErrCorrupt
 
 // An Opener returns the store of a remote.
 type Opener func(cluster.RemoteID) (objstore.Store, error)

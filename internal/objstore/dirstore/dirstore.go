@@ -168,12 +168,12 @@ func (s *Store) Delete(ctx context.Context, key string) error {
 }
 
 // List implements objstore.Store. It reads each directory on its way in full.
-func (s *Store) List(ctx context.Context, prefix, after string, limit int) ([]objstore.Info, bool, error) {
-	l := listing{prefix: prefix, after: after, limit: min(max(limit, 1), objstore.MaxPage)}
+func (s *Store) List(ctx context.Context, prefix string, from objstore.Position, limit int) (objstore.Page, error) {
+	l := listing{prefix: prefix, after: from.After, limit: min(max(limit, 1), objstore.MaxPage)}
 	if err := s.do(ctx, ".", func(root *os.Root, name string) error { return l.walk(root.FS(), name, "") }); err != nil {
-		return nil, false, err
+		return objstore.Page{}, err
 	}
-	return l.page, len(l.page) == l.limit, nil
+	return objstore.SortedPage(l.page, len(l.page) == l.limit), nil
 }
 
 type listing struct {

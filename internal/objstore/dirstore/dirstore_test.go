@@ -26,7 +26,7 @@ func TestStaysInsideItsRoot(t *testing.T) {
 			t.Errorf("put %q succeeded", key)
 		}
 	}
-	if _, _, err := missing.List(t.Context(), "", "", 1); !errors.Is(err, objstore.ErrUnavailable) {
+	if _, err := missing.List(t.Context(), "", objstore.Position{}, 1); !errors.Is(err, objstore.ErrUnavailable) {
 		t.Errorf("list without a root: %v", err)
 	}
 	if entries, err := os.ReadDir(outside); len(entries) > 0 || err != nil {

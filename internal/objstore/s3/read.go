@@ -15,7 +15,8 @@ import (
 )
 
 // Read implements objstore.Store. It checks the version, range and length of the response.
-// If p is the whole object and etag is its MD5 digest, it checks that too.
+// If p is the whole object and etag is its MD5 digest, it checks that too. A wrong response
+// for the right version is permanent if every attempt gets the same one.
 func (s *Store) Read(ctx context.Context, key, etag string, off int64, p []byte) error {
 	if len(p) == 0 {
 		return nil
@@ -28,6 +29,7 @@ func (s *Store) Read(ctx context.Context, key, etag string, off int64, p []byte)
 	if etag != "" {
 		options.Set("If-Match", `"`+etag+`"`)
 	}
+	var wrong repeats
 	return s.retry(ctx, request{op: objstore.OpRead, key: key, bytes: end - off}, func(ctx context.Context) error {
 		body, info, header, err := s.core.GetObject(ctx, s.cfg.Bucket, s.cfg.Prefix+key, options)
 		if err != nil {
@@ -38,6 +40,9 @@ func (s *Store) Read(ctx context.Context, key, etag string, off int64, p []byte)
 			return objstore.ErrChanged
 		}
 		size, err := checkRange(header.Get("Content-Range"), info.Size, off, end)
+		if err != nil && header.Get("Content-Range") == "" && etag != "" && !errors.Is(err, objstore.ErrChanged) && wrong.always("range") {
+			return fmt.Errorf("%w: the server does not send ranges of this object", objstore.ErrDenied)
+		}
 		if err != nil {
 			return err
 		}
@@ -45,10 +50,28 @@ func (s *Store) Read(ctx context.Context, key, etag string, off int64, p []byte)
 			return fmt.Errorf("short response: %w", err)
 		}
 		if digest, ok := s.digest(etag, header); ok && size == int64(len(p)) && digest != md5.Sum(p) {
+			if wrong.always(fmt.Sprint(md5.Sum(p))) {
+				return objstore.ErrCorrupt
+			}
 			return errors.New("corrupt response: the data does not match the MD5 digest in its ETag")
 		}
 		return nil
 	})
+}
+
+// repeats counts the attempts of a request that have failed in the same way.
+type repeats struct {
+	fault string
+	count int
+}
+
+// always records a fault, and reports whether all attempts have now had it.
+func (r *repeats) always(fault string) bool {
+	if fault != r.fault {
+		*r = repeats{fault: fault}
+	}
+	r.count++
+	return r.count == attempts
 }
 
 // checkRange verifies that a response begins with the bytes from off to end, and returns

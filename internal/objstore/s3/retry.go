@@ -37,6 +37,8 @@ type request struct {
 	key   string
 	bytes int64         // of payload
 	extra time.Duration // added to the timeout
+	// optional means that the caller copes with a refusal, which is therefore not a fault of the remote.
+	optional bool
 }
 
 // retry calls send until it succeeds, fails permanently or has used its attempts.
@@ -63,7 +65,7 @@ func (s *Store) attempt(parent context.Context, r request, send func(context.Con
 		}
 		err = s.classify(err)
 	}
-	if s.cfg.Observe != nil {
+	if s.cfg.Observe != nil && (!r.optional || !errors.Is(err, objstore.ErrDenied)) {
 		s.cfg.Observe(r.op, r.bytes, err)
 	}
 	return err
@@ -82,7 +84,7 @@ func (s *Store) classify(err error) error {
 	}
 	_, badCertificate := errors.AsType[*tls.CertificateVerificationError](err)
 	switch {
-	case errors.Is(err, objstore.ErrChanged):
+	case errors.Is(err, objstore.ErrChanged) || errors.Is(err, objstore.ErrCorrupt) || errors.Is(err, objstore.ErrDenied):
 		return err
 	case badCertificate || errors.Is(err, http.ErrSchemeMismatch):
 		return fmt.Errorf("%w: %v", objstore.ErrDenied, err)
@@ -95,7 +97,7 @@ func (s *Store) classify(err error) error {
 func (s *Store) classifyResponse(r minio.ErrorResponse) error {
 	text := s.sanitize(r.Code + ": " + r.Message)
 	switch status := r.StatusCode; {
-	case r.Code == minio.NoSuchKey:
+	case r.Code == minio.NoSuchKey || r.Code == "NoSuchVersion":
 		return objstore.ErrNotFound
 	case r.Code == "InvalidObjectState":
 		return objstore.ErrArchived

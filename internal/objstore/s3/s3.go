@@ -40,6 +40,7 @@ type Config struct {
 // Store is a prefix of a bucket.
 type Store struct {
 	cfg       Config
+	endpoint  *url.URL
 	core      *minio.Core
 	transport *http.Transport
 }
@@ -59,23 +60,29 @@ func New(c Config) (*Store, error) {
 	if (c.AccessKey == "") != (c.SecretKey == "") {
 		return nil, errors.New("the credentials need both an access key and a secret key")
 	}
-	s := &Store{cfg: c}
+	s := &Store{cfg: c, endpoint: u}
 	if s.transport, err = newTransport(c.CA, c.Dial); err != nil {
 		return nil, err
 	}
+	s.core, err = s.newCore(plainS3{s.transport})
+	return s, err
+}
+
+func (s *Store) newCore(transport http.RoundTripper) (*minio.Core, error) {
+	c, u := &s.cfg, s.endpoint
 	options := &minio.Options{
-		Creds: credentials.NewStaticV4(c.AccessKey, c.SecretKey, c.SessionToken), Secure: u.Scheme == "https", Transport: s.transport,
+		Creds: credentials.NewStaticV4(c.AccessKey, c.SecretKey, c.SessionToken), Secure: u.Scheme == "https", Transport: transport,
 		Region:     cmp.Or(c.Region, s3utils.GetRegionFromURL(*u), "us-east-1"),
 		MaxRetries: 1, // the library would not retry a body that fails, so Store.retry does it all
 	}
 	if c.VirtualHost {
 		options.BucketLookup = minio.BucketLookupDNS
 	}
-	if s.core, err = minio.NewCore(u.Host, options); err != nil {
-		return nil, err
+	core, err := minio.NewCore(u.Host, options)
+	if err == nil {
+		core.SetS3EnableDualstack(strings.Contains(u.Host, ".dualstack."))
 	}
-	s.core.SetS3EnableDualstack(strings.Contains(u.Host, ".dualstack."))
-	return s, nil
+	return core, err
 }
 
 // ParseEndpoint parses the URL of a server. Its error does not quote the text, which may hold a password.
@@ -92,11 +99,40 @@ func (s *Store) Close() { s.transport.CloseIdleConnections() }
 
 // Stat implements objstore.Store.
 func (s *Store) Stat(ctx context.Context, key string) (objstore.Info, error) {
-	o, err := s.head(ctx, key, 0)
+	o, err := s.head(ctx, key, minio.StatObjectOptions{}, false)
 	if err != nil {
 		return objstore.Info{}, err
 	}
 	return describe(key, o.Size, o.ETag, o.LastModified)
+}
+
+// head describes an object or one of its parts. See request for optional.
+func (s *Store) head(ctx context.Context, key string, options minio.StatObjectOptions, optional bool) (o minio.ObjectInfo, err error) {
+	err = s.retry(ctx, request{op: objstore.OpStat, key: key, optional: optional}, func(ctx context.Context) (err error) {
+		o, err = s.core.StatObject(ctx, s.cfg.Bucket, s.cfg.Prefix+key, options)
+		switch {
+		case err == nil && o.Size < 0:
+			return errNoSize
+		case minio.ToErrorResponse(err).StatusCode == http.StatusNotFound:
+			return s.confirmMissing(ctx, key)
+		}
+		return err
+	})
+	return o, err
+}
+
+// confirmMissing repeats a HEAD that got a 404 as a GET, whose response has a body. Only that
+// tells a missing object from a missing bucket and from a gateway without a server.
+func (s *Store) confirmMissing(ctx context.Context, key string) error {
+	var options minio.GetObjectOptions
+	options.Set("Range", "bytes=0-0")
+	body, _, _, err := s.core.GetObject(ctx, s.cfg.Bucket, s.cfg.Prefix+key, options)
+	if err == nil {
+		body.Close()
+	} else if minio.ToErrorResponse(err).StatusCode != http.StatusRequestedRangeNotSatisfiable {
+		return err
+	}
+	return errors.New("the server did not find an object that exists")
 }
 
 var errNoSize = errors.New("the response has no valid size")
@@ -106,47 +142,6 @@ func describe(key string, size int64, etag string, modified time.Time) (objstore
 		return objstore.Info{}, errNoSize
 	}
 	return objstore.Info{Key: key, Size: size, ETag: etag, Modified: modified}, nil
-}
-
-// List implements objstore.Store. S3 may return short or empty pages before the end, so it
-// follows continuation tokens until it has limit objects.
-func (s *Store) List(ctx context.Context, prefix, after string, limit int) (page []objstore.Info, more bool, err error) {
-	limit = min(max(limit, 1), objstore.MaxPage)
-	options := minio.ListObjectsOptions{Prefix: s.cfg.Prefix + prefix, Recursive: true, MaxKeys: limit, FetchOwner: new(false)}
-	if after != "" {
-		options.StartAfter = s.cfg.Prefix + after
-	}
-	err = s.retry(ctx, request{op: objstore.OpList, key: prefix}, func(ctx context.Context) (err error) {
-		page, err = s.listOnce(ctx, options)
-		return err
-	})
-	return page, len(page) == limit, err
-}
-
-func (s *Store) listOnce(ctx context.Context, options minio.ListObjectsOptions) (page []objstore.Info, _ error) {
-	last := options.StartAfter
-	for o := range s.core.ListObjectsIter(ctx, s.cfg.Bucket, options) {
-		if o.Err != nil {
-			return nil, o.Err
-		}
-		if o.Key <= last || !strings.HasPrefix(o.Key, options.Prefix) {
-			return nil, fmt.Errorf("the listing is out of order: %q follows %q", o.Key, last)
-		}
-		if last = o.Key; o.Key == s.cfg.Prefix { // the directory marker of the store itself
-			continue
-		}
-		info, err := describe(o.Key[len(s.cfg.Prefix):], o.Size, o.ETag, o.LastModified)
-		if err != nil {
-			return nil, err
-		}
-		if page = append(page, info); len(page) == options.MaxKeys {
-			break
-		}
-	}
-	if err := ctx.Err(); err != nil { // the iterator ends silently when it is cancelled
-		return nil, err
-	}
-	return page, nil
 }
 
 // Delete implements objstore.Store.

@@ -1,7 +1,6 @@
 package s3
 
 import (
-	"context"
 	"crypto/md5"
 	"encoding/pem"
 	"errors"
@@ -87,8 +86,8 @@ func TestReadFaults(t *testing.T) {
 	}{
 		"short body":       {2, respond(206, "234", "Content-Range: bytes 2-9/10", "Content-Length: 8"), objstore.ErrUnavailable, "short response"},
 		"shifted range":    {2, respond(206, "123456789", "Content-Range: bytes 1-9/10"), objstore.ErrUnavailable, "wrong range"},
-		"ignored range":    {2, respond(200, content), objstore.ErrUnavailable, "wrong range"},
-		"wrong bytes":      {0, respond(200, "0123X56789"), objstore.ErrUnavailable, "corrupt"},
+		"gateway's 404":    {2, http.NotFound, objstore.ErrUnavailable, "does not come from an S3 server"},
+		"gateway's page":   {2, respond(200, "<html>maintenance</html>", `ETag: "page"`), objstore.ErrUnavailable, "does not come from an S3 server"},
 		"throttled":        {2, failure(503, "SlowDown"), objstore.ErrUnavailable, "throttling"},
 		"server error":     {2, failure(500, "InternalError"), objstore.ErrUnavailable, "InternalError"},
 		"stalled":          {0, trickle(time.Hour), objstore.ErrUnavailable, "i/o timeout"},
@@ -128,30 +127,6 @@ func TestKMSETagIsNoDigest(t *testing.T) {
 	withServer(t, respond(200, "abc", "X-Amz-Server-Side-Encryption: aws:kms"), func(t *testing.T, s *Store) {
 		if err := s.Read(t.Context(), "k", contentETag, 0, make([]byte, 3)); err != nil {
 			t.Error(err)
-		}
-	})
-}
-
-func TestListFollowsShortPages(t *testing.T) {
-	const more = "<IsTruncated>true</IsTruncated><NextContinuationToken>%d</NextContinuationToken>"
-	pages := map[string]string{
-		"":  "<Contents><Key>a</Key></Contents>" + fmt.Sprintf(more, 1),
-		"1": fmt.Sprintf(more, 2),
-		"2": "<Contents><Key>b</Key></Contents>",
-	}
-	withServer(t, func(w http.ResponseWriter, r *http.Request) {
-		fmt.Fprintf(w, "<ListBucketResult>%s</ListBucketResult>", pages[r.FormValue("continuation-token")])
-	}, func(t *testing.T, s *Store) {
-		if page, more, err := s.List(t.Context(), "", "", 10); len(page) != 2 || more || err != nil {
-			t.Errorf("got %v, %v, %v, want both objects", page, more, err)
-		}
-		if _, _, err := s.List(t.Context(), "", "a", 10); err == nil {
-			t.Error("a server that ignores start-after went unnoticed")
-		}
-		ctx, cancel := context.WithCancel(t.Context())
-		cancel()
-		if _, _, err := s.List(ctx, "", "", 10); err == nil {
-			t.Error("a cancelled listing looks complete")
 		}
 	})
 }

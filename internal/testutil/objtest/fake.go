@@ -41,6 +41,7 @@ type object struct {
 type Fake struct {
 	mu       sync.Mutex
 	objects  map[string]object
+	deleted  map[string]bool // keys with old versions; nil without versioning
 	fault    func(Request) error
 	counts   map[objstore.Op]int
 	bytesPut int64
@@ -169,27 +170,30 @@ func (f *Fake) Stat(ctx context.Context, key string) (info objstore.Info, err er
 }
 
 // List implements objstore.Store.
-func (f *Fake) List(ctx context.Context, prefix, after string, limit int) (page []objstore.Info, more bool, err error) {
-	err = f.do(ctx, Request{objstore.OpList, prefix}, nil, func() error {
+func (f *Fake) List(ctx context.Context, prefix string, from objstore.Position, limit int) (objstore.Page, error) {
+	var page []objstore.Info
+	err := f.do(ctx, Request{objstore.OpList, prefix}, nil, func() error {
 		for key, o := range f.objects {
-			if key > after && strings.HasPrefix(key, prefix) {
+			if key > from.After && strings.HasPrefix(key, prefix) {
 				page = append(page, o.Info)
 			}
 		}
 		return nil
 	})
 	if err != nil {
-		return nil, false, err
+		return objstore.Page{}, err
 	}
 	slices.SortFunc(page, func(a, b objstore.Info) int { return strings.Compare(a.Key, b.Key) })
 	limit = min(max(limit, 1), objstore.MaxPage)
-	return page[:min(len(page), limit)], len(page) >= limit, nil
+	return objstore.SortedPage(page[:min(len(page), limit)], len(page) >= limit), nil
 }
 
 // Delete implements objstore.Store.
 func (f *Fake) Delete(ctx context.Context, key string) error {
 	return f.do(ctx, Request{objstore.OpDelete, key}, nil, func() error {
-		delete(f.objects, key)
+		if delete(f.objects, key); f.deleted != nil {
+			f.deleted[key] = true
+		}
 		return nil
 	})
 }
@@ -201,5 +205,6 @@ func (f *Fake) Digest(ctx context.Context, key, etag string) (objstore.Digest, e
 		err = objstore.ErrChanged
 	}
 	data, _ := f.Get(key)
-	return objstore.Digest{Size: info.Size, Known: true, MD5: md5.Sum(data)}, err
+	sum := md5.Sum(data)
+	return objstore.Digest{Size: info.Size, Hash: md5.New, Sum: sum[:]}, err
 }

@@ -59,31 +59,32 @@ func testObject(t *testing.T, s objstore.Store) {
 }
 
 func testList(t *testing.T, s objstore.Store) {
-	want := []string{"d/a b+c%20&?#", "d/a.txt", "d/a/b", "d/a0", "d/line\nbreak", "d/é"}
+	want := []string{"d/a b+c%20&?#", "d/a.txt", "d/a/b", "d/a0", "d/line\nbreak", "d/x", "d/x-1", "d/x.jpg", "d/é"}
 	etags := map[string]string{}
 	for _, key := range append([]string{"c", "d2"}, want...) {
 		etags[key] = put(t, s, key, key).ETag
 	}
 	for limit := 1; limit <= len(want)+1; limit++ {
 		var got []string
-		for after, more := "", true; more && len(got) <= len(want); {
-			page, next, err := s.List(t.Context(), "d/", after, limit)
-			if more = next; err != nil || len(page) > limit || more && len(page) == 0 {
-				t.Fatalf("list of %d after %q: %v, %v, %v", limit, after, page, more, err)
+		for page := (objstore.Page{More: true}); page.More && len(got) <= len(want); {
+			from := page.Next
+			var err error
+			if page, err = s.List(t.Context(), "d/", from, limit); err != nil || len(page.Objects) > limit || page.More && len(page.Objects) == 0 {
+				t.Fatalf("list of %d from %q: %v, %v", limit, from, page, err)
 			}
-			for _, o := range page {
-				if got, after = append(got, o.Key), o.Key; o.Size != int64(len(o.Key)) || o.ETag != etags[o.Key] {
+			for _, o := range page.Objects {
+				if got = append(got, o.Key); o.Size != int64(len(o.Key)) || o.ETag != etags[o.Key] {
 					t.Errorf("listed %+v, want ETag %s", o, etags[o.Key])
 				}
 			}
 		}
-		if !slices.Equal(got, want) {
+		if slices.Sort(got); !slices.Equal(got, want) {
 			t.Errorf("pages of %d: got %q, want %q", limit, got, want)
 		}
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if page, _, err := s.List(ctx, "d/", "", 10); err == nil && len(page) != len(want) {
+	if page, err := s.List(ctx, "d/", objstore.Position{}, 10); err == nil && len(page.Objects) != len(want) {
 		t.Error("a cancelled listing looks complete")
 	}
 }

@@ -1,4 +1,4 @@
-// Package s3test runs a real MinIO server for tests. `make test-full` installs it.
+// Package s3test runs real S3 servers for tests. `make test-full` installs them.
 package s3test
 
 import (
@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"net"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,19 +14,27 @@ import (
 	"testing"
 	"time"
 
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"github.com/hawserfs/hawser/internal/objstore"
 	"github.com/hawserfs/hawser/internal/objstore/s3"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
-// A Server is a MinIO process with one bucket. It stops when the test ends.
+// A Server is a process with one bucket. It stops when the test ends.
 type Server struct {
 	Endpoint, Bucket     string
 	AccessKey, SecretKey string
 	CredentialsFile      string    // for `hawser remote add`
 	Store                *s3.Store // the whole bucket
+	Versioned            bool
 
 	t       testing.TB
+	program Program
+	ports   []int // see seaweedPorts
+	admin   *minio.Client
 	host    Host
 	dir     string
 	process *exec.Cmd
@@ -38,40 +47,91 @@ type Host struct {
 	Command func(program string, args ...string) *exec.Cmd
 }
 
-// Start starts a server on loopback. It skips the test in the gate.
-func Start(t testing.TB) *Server {
-	t.Helper()
+// Each runs a test against MinIO and SeaweedFS on loopback, each with and without versioning.
+// It skips the test in the gate.
+func Each(t *testing.T, test func(*testing.T, *Server)) {
 	testtier.FullOnly(t)
-	// No outgoing connection takes a port of this address, so the port stays free across restarts.
-	l, err := net.Listen("tcp", "127.0.0.3:0")
-	if err != nil {
-		t.Fatal(err)
+	for _, program := range []Program{MinIO, SeaweedFS} {
+		for _, versioned := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%s,versioned=%v", program, versioned), func(t *testing.T) {
+				ports := freePorts(t, 1+len(seaweedPorts))
+				s := &Server{Versioned: versioned, program: program, ports: ports[1:]}
+				test(t, s.start(t, Host{Addr: fmt.Sprint(loopback, ":", ports[0]), Command: exec.Command}))
+			})
+		}
 	}
-	l.Close()
-	return StartOn(t, Host{Addr: l.Addr().String(), Command: exec.Command})
 }
 
-// StartOn starts a server on a host.
+// No outgoing connection takes a port of this address, so its ports stay free across restarts.
+const loopback = "127.0.0.3"
+
+func freePorts(t testing.TB, n int) (ports []int) {
+	for range n {
+		l, err := net.Listen("tcp", loopback+":0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer l.Close()
+		ports = append(ports, l.Addr().(*net.TCPAddr).Port)
+	}
+	return ports
+}
+
+// StartOn starts MinIO on a host.
 func StartOn(t testing.TB, host Host) *Server {
 	t.Helper()
-	if _, err := exec.LookPath("minio"); err != nil {
-		testtier.Missing(t, "minio in PATH (`make test-full` installs it in bin)")
+	return (&Server{program: MinIO}).start(t, host)
+}
+
+func (s *Server) start(t testing.TB, host Host) *Server {
+	t.Helper()
+	if _, err := exec.LookPath(string(s.program)); err != nil {
+		testtier.Missing(t, string(s.program)+" in PATH (`make test-full` installs it in bin)")
 	}
-	s := &Server{Endpoint: "http://" + host.Addr, Bucket: "bucket", AccessKey: rand.Text()[:20], SecretKey: rand.Text(), t: t, host: host, dir: t.TempDir()}
+	s.Endpoint, s.Bucket, s.AccessKey, s.SecretKey = "http://"+host.Addr, "bucket", rand.Text()[:20], rand.Text()
+	s.t, s.host, s.dir = t, host, t.TempDir()
 	s.CredentialsFile = filepath.Join(s.dir, "credentials")
-	err := os.WriteFile(s.CredentialsFile, fmt.Appendf(nil, "aws_access_key_id = %s\naws_secret_access_key = %s\n", s.AccessKey, s.SecretKey), 0o600)
-	if err == nil {
-		err = os.MkdirAll(filepath.Join(s.dir, "data", s.Bucket), 0o700)
+	s.must(os.WriteFile(s.CredentialsFile, fmt.Appendf(nil, "aws_access_key_id = %s\naws_secret_access_key = %s\n", s.AccessKey, s.SecretKey), 0o600))
+	s.must(os.Mkdir(filepath.Join(s.dir, "data"), 0o700))
+	var err error
+	s.Store, err = s3.New(s3.Config{Endpoint: s.Endpoint, Dial: host.Dial, Bucket: s.Bucket, AccessKey: s.AccessKey, SecretKey: s.SecretKey})
+	s.must(err)
+	transport := &http.Transport{DisableKeepAlives: true}
+	if host.Dial != nil {
+		transport.DialContext = func(ctx context.Context, _, addr string) (net.Conn, error) { return host.Dial(ctx, addr) }
 	}
-	if err == nil {
-		s.Store, err = s3.New(s3.Config{Endpoint: s.Endpoint, Dial: host.Dial, Bucket: s.Bucket, AccessKey: s.AccessKey, SecretKey: s.SecretKey})
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	s.admin, err = minio.New(host.Addr, &minio.Options{Creds: credentials.NewStaticV4(s.AccessKey, s.SecretKey, ""), Region: "us-east-1", Transport: transport, MaxRetries: 1})
+	s.must(err)
 	t.Cleanup(s.Stop)
-	s.Restart()
+	s.run(func(ctx context.Context) error { return s.admin.MakeBucket(ctx, s.Bucket, minio.MakeBucketOptions{}) })
+	if s.Versioned {
+		s.must(s.admin.EnableVersioning(t.Context(), s.Bucket))
+	}
+	if s.program == SeaweedFS {
+		_, err = objstore.PutBytes(t.Context(), s.Store, probeKey, make([]byte, 1<<20))
+		s.must(err)
+	}
 	return s
+}
+
+// probeKey names an object that SeaweedFS can read only when its volume server has started.
+const probeKey = "zz-probe"
+
+func (s *Server) must(err error) {
+	s.t.Helper()
+	if err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+// Versions returns the key of each object, old version and delete marker under a prefix.
+func (s *Server) Versions(prefix string) (keys []string) {
+	s.t.Helper()
+	for v := range s.admin.ListObjectsIter(s.t.Context(), s.Bucket, minio.ListObjectsOptions{Prefix: prefix, Recursive: true, WithVersions: s.Versioned}) {
+		s.must(v.Err)
+		keys = append(keys, v.Key)
+	}
+	return keys
 }
 
 // Duplicate gives an object of a few bytes a second key, far faster than a request would.
@@ -102,16 +162,24 @@ func (s *Server) Stop() {
 func (s *Server) Restart() {
 	s.t.Helper()
 	s.Stop()
+	s.run(func(ctx context.Context) error {
+		if s.program == SeaweedFS {
+			return s.Store.Read(ctx, probeKey, "", 0, make([]byte, 1))
+		}
+		_, err := s.Store.List(ctx, "", objstore.Position{}, 1)
+		return err
+	})
+}
+
+// run starts the process, and repeats a request until it succeeds.
+func (s *Server) run(request func(context.Context) error) {
+	s.t.Helper()
 	log, err := os.Create(filepath.Join(s.dir, "log"))
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	s.must(err)
 	defer log.Close()
-	p := s.host.Command("minio", "server", "--quiet", "--address", s.host.Addr, filepath.Join(s.dir, "data"))
-	p.Env = []string{
-		"PATH=" + os.Getenv("PATH"), "HOME=" + s.dir, "MINIO_ROOT_USER=" + s.AccessKey, "MINIO_ROOT_PASSWORD=" + s.SecretKey,
-		"MINIO_UPDATE=off", "MINIO_CALLHOME_ENABLE=off", "MINIO_BROWSER=off", "MINIO_SCANNER_SPEED=slowest", "MINIO_CI_CD=on",
-	}
+	args, env := s.command()
+	p := s.host.Command(string(s.program), args...)
+	p.Env, p.Dir = env, s.dir
 	p.Stdout, p.Stderr, p.SysProcAttr = log, log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := p.Start(); err != nil {
 		s.t.Fatal(err)
@@ -120,10 +188,10 @@ func (s *Server) Restart() {
 	ctx, cancel := context.WithTimeout(s.t.Context(), testtier.Guard)
 	defer cancel()
 	for wait.Sleep(ctx, 100*time.Millisecond) {
-		if _, _, err = s.Store.List(ctx, "", "", 1); err == nil {
+		if err = request(ctx); err == nil {
 			return
 		}
 	}
 	text, _ := os.ReadFile(log.Name())
-	s.t.Fatalf("MinIO did not start: %v\n%s", err, text)
+	s.t.Fatalf("%s did not start: %v\n%s", s.program, err, text)
 }

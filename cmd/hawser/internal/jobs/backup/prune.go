@@ -80,10 +80,11 @@ func (r *Repository) Expired(ctx context.Context, keep Retention) ([]uint64, err
 func (p *pruner) run(ctx context.Context, keep Retention) (err error) {
 	dropped, kept, err := p.repo.retain(ctx, keep)
 	p.kept = kept
-	for after, more := "", len(kept) > 0; more && err == nil; dropped = nil {
+	for from, more := (objstore.Position{}), len(kept) > 0; more && err == nil; dropped = nil {
 		var garbage map[chainObject]int64
-		if garbage, after, err = p.listCandidates(ctx, after); err == nil {
-			more = len(garbage) == p.candidates
+		var last objstore.Page
+		if garbage, last, err = p.listCandidates(ctx, from); err == nil {
+			from, more = last.Next, last.More
 			err = p.collect(ctx, garbage, len(dropped))
 		}
 	}
@@ -93,22 +94,22 @@ func (p *pruner) run(ctx context.Context, keep Retention) (err error) {
 	return nil
 }
 
-// listCandidates returns the next objects that no unfinished backup can own, with their sizes.
-func (p *pruner) listCandidates(ctx context.Context, after string) (_ map[chainObject]int64, last string, _ error) {
+// listCandidates returns the next objects that no unfinished backup can own, with their sizes,
+// and the last page that it has read.
+func (p *pruner) listCandidates(ctx context.Context, from objstore.Position) (map[chainObject]int64, objstore.Page, error) {
 	found, newest := map[chainObject]int64{}, p.kept[len(p.kept)-1]
-	for o, err := range objstore.All(ctx, p.repo.store, p.repo.prefix+objectPrefix, after) {
-		if err != nil {
-			return nil, "", err
+	for {
+		page, err := p.repo.store.List(ctx, p.repo.prefix+objectPrefix, from, min(objstore.MaxPage, p.candidates))
+		for _, o := range page.Objects {
+			chain, id, ok := parseObjectKey(strings.TrimPrefix(o.Key, p.repo.prefix))
+			if ok && (id.Backup < newest.Number || id.Backup == newest.Number && chain == newest.Chain) {
+				found[chainObject{chain, id}] = o.Size
+			}
 		}
-		chain, id, ok := parseObjectKey(strings.TrimPrefix(o.Key, p.repo.prefix))
-		if ok && (id.Backup < newest.Number || id.Backup == newest.Number && chain == newest.Chain) {
-			found[chainObject{chain, id}] = o.Size
-		}
-		if last = o.Key; len(found) == p.candidates {
-			break
+		if from = page.Next; err != nil || !page.More || len(found) >= p.candidates {
+			return found, page, err
 		}
 	}
-	return found, last, nil
 }
 
 // collect deletes the candidates that no kept backup needs. It deletes nothing, not even

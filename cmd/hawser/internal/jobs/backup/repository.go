@@ -166,6 +166,7 @@ func (r *Repository) checkSame(ctx context.Context, keys ...string) error {
 
 // list returns the backups from a number on, oldest first.
 func (r *Repository) list(ctx context.Context, first uint64) (ids []backupID, _ error) {
+	lowest := first
 	prefix := r.prefix + manifestPrefix
 	for o, err := range objstore.All(ctx, r.store, prefix, fmt.Sprintf("%s%010d", prefix, first)) {
 		if err != nil {
@@ -173,12 +174,14 @@ func (r *Repository) list(ctx context.Context, first uint64) (ids []backupID, _ 
 		}
 		switch id, floor, ok := parseManifestKey(strings.TrimPrefix(o.Key, r.prefix)); {
 		case floor:
-			ids = slices.DeleteFunc(ids, func(old backupID) bool { return old.Number < id.Number })
+			lowest = max(lowest, id.Number)
 		case ok:
 			ids = append(ids, id)
 		}
 	}
-	return ids, nil
+	// The server's order is not always that of the keys.
+	slices.SortFunc(ids, func(a, b backupID) int { return strings.Compare(a.key(), b.key()) })
+	return slices.DeleteFunc(slices.Compact(ids), func(id backupID) bool { return id.Number < lowest }), nil
 }
 
 func parseManifestKey(key string) (id backupID, floor, ok bool) {

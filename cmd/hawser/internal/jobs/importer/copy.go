@@ -44,3 +44,15 @@ func (r *run) beginCopy(ctx context.Context) error {
 	r.Conversion = c.ID
 	return nil
 }
+
+// copyVerified starts the copy while some objects are bad. The conversion counts their blobs as errors and copies the others.
+func (r *run) copyVerified(ctx context.Context) error {
+	c, ok := r.Volume.View().Conversion(r.Root)
+	if !r.Copy || r.Conversion != 0 || ok && c.State == volume.Converting {
+		return nil
+	}
+	if err := r.beginCopy(ctx); err != nil {
+		return err
+	}
+	return r.save(ctx)
+}

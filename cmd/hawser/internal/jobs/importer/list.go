@@ -17,13 +17,12 @@ const (
 	maxSkippedKeys = 25
 	maxSkippedText = 300 // characters of a key
 	maxSkippedLogs = 10_000
-	maxObjectSize  = 50 << 40 // above S3's limit
 )
 
 // CheckSource fails unless there is an object under the prefix of an import.
 func CheckSource(ctx context.Context, s objstore.Store, spec Spec) error {
-	page, _, err := s.List(ctx, spec.Prefix, "", 1)
-	if err == nil && len(page) == 0 {
+	page, err := s.List(ctx, spec.Prefix, objstore.Position{}, 1)
+	if err == nil && len(page.Objects) == 0 {
 		return errEmpty(spec)
 	}
 	return err
@@ -39,23 +38,23 @@ func (r *run) listPage(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	page, more, err := store.List(ctx, r.Prefix, string(r.After), objstore.MaxPage)
+	page, err := store.List(ctx, r.Prefix, objstore.Position{After: string(r.After), Token: string(r.Token)}, objstore.MaxPage)
 	if err != nil {
 		return err
 	}
-	objects := r.importable(page)
+	objects := r.importable(page.Objects)
 	r.Found = r.Found || slices.ContainsFunc(objects, func(o volume.ImportedObject) bool { return !strings.HasSuffix(o.Path, "/") })
 	// A wrong server or an emptied bucket must not empty the tree, even if directory markers remain.
-	if len(page) == 0 && len(r.After) == 0 || r.Pass > 1 && !more && !r.Found {
+	if len(page.Objects) == 0 && len(r.After) == 0 || r.Pass > 1 && !page.More && !r.Found {
 		return errEmpty(r.Spec)
 	}
 	if err := r.unseal(ctx); err != nil {
 		return err
 	}
-	if len(page) > 0 {
-		r.After = []byte(page[len(page)-1].Key)
+	if len(page.Objects) > 0 {
+		r.After, r.Token = []byte(page.Next.After), []byte(page.Next.Token)
 	}
-	if !more {
+	if !page.More {
 		r.Phase = Pruning
 	}
 	return r.create(ctx, objects)
@@ -89,7 +88,7 @@ func invalid(o objstore.Info, name string) string {
 		return "the key has an empty name"
 	case errno != cluster.OK:
 		return `a name is "." or "..", contains NUL, or is not UTF-8`
-	case max(len(o.Key), len(o.ETag)) > volume.MaxImportKey || o.Size > maxObjectSize:
+	case max(len(o.Key), len(o.ETag)) > volume.MaxImportKey || o.Size > tier.MaxObjectSize:
 		return "the object exceeds the limits of S3"
 	case !isDir && o.ETag == "":
 		return "the object has no ETag"

@@ -79,6 +79,7 @@ type Cursor struct {
 	Phase Phase `json:"phase"`
 	Counts
 	After      []byte `json:"after,omitempty"`      // the last key that was listed
+	Token      []byte `json:"token,omitempty"`      // the server's name for that position
 	Found      bool   `json:"found,omitempty"`      // the listing had an object that can be a file
 	Blocked    bool   `json:"blocked,omitempty"`    // a directory had the name of an object
 	Relisted   bool   `json:"relisted,omitempty"`   // see run.prune

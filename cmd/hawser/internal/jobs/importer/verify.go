@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
@@ -20,10 +19,16 @@ import (
 const (
 	parallelObjects = 16 // each with a buffer of one blob
 	saveEvery       = time.Second
+	// maxUnavailable is how many objects in a row must be unavailable to show that the whole remote is.
+	maxUnavailable = 2 * parallelObjects
+	// corruptRetries is the number of failed attempts after which a corrupt object is no longer
+	// downloaded again, until the import is repeated.
+	corruptRetries = 3
 )
 
 // verify gives checksums to the imported blobs of the tree. It needs no cursor, because it
-// skips those that have them. A bad object fails the phase after the others are done.
+// skips those that have them. A bad object fails the phase after the others are done,
+// but does not keep them from being copied.
 func (r *run) verify(ctx context.Context) error {
 	workers, workCtx := errgroup.WithContext(ctx)
 	workers.SetLimit(parallelObjects)
@@ -32,6 +37,7 @@ func (r *run) verify(ctx context.Context) error {
 	err := cmp.Or(workers.Wait(), walkErr)
 	if err == nil && v.bad > 0 {
 		err = fmt.Errorf("%w (bad objects: %d): repair them in the bucket, then use --refresh", v.firstBad, v.bad)
+		err = cmp.Or(r.copyVerified(ctx), err)
 	}
 	switch {
 	case err != nil && r.Verified > before: // only progress may reset the count of failures
@@ -39,6 +45,9 @@ func (r *run) verify(ctx context.Context) error {
 	case err != nil:
 		return err
 	case r.Copy:
+		if c, _ := r.Volume.View().Conversion(r.Root); c.State != volume.Converting { // an early copy has left objects out
+			r.Conversion = 0
+		}
 		r.Phase = Copying
 	default:
 		r.Phase = Done
@@ -50,16 +59,11 @@ type verifier struct {
 	*run
 	workers *errgroup.Group
 
-	mu       sync.Mutex // also guards the run's cursor
-	saved    time.Time
-	bad      int
-	firstBad error
-}
-
-// A blobAt is a blob and its position among the blobs of its object.
-type blobAt struct {
-	id    cluster.BlobID
-	index int
+	mu          sync.Mutex // also guards the run's cursor
+	saved       time.Time
+	bad         int
+	firstBad    error
+	unavailable int // objects in a row
 }
 
 func (v *verifier) walk(ctx context.Context, dir cluster.Ino) error {
@@ -67,42 +71,66 @@ func (v *verifier) walk(ctx context.Context, dir cluster.Ino) error {
 		if e.Type == cluster.TypeDirectory {
 			return v.walk(ctx, e.Ino)
 		}
-		for src, blobs := range unverified(v.Volume.View(), e.Ino) {
-			v.workers.Go(func() error { return v.object(ctx, src, blobs) })
+		for src, o := range v.unverified(e.Ino) {
+			v.workers.Go(func() error { return v.object(ctx, src, o) })
 		}
 		return ctx.Err()
 	})
 }
 
-func unverified(v volume.View, file cluster.Ino) map[volume.ObjectSource][]blobAt {
-	found := map[volume.ObjectSource][]blobAt{}
-	v.Extents(file, 0, cluster.MaxFileSize, func(e *volume.Extent) bool {
-		if o, ok := v.Unverified(e.Blob); ok {
-			found[o.ObjectSource] = append(found[o.ObjectSource], blobAt{e.Blob, int(o.Offset / cluster.MaxBlob)})
+// unverified returns a file's blobs without checksums, by object.
+func (v *verifier) unverified(file cluster.Ino) map[volume.ObjectSource]unverifiedObject {
+	view, found := v.Volume.View(), map[volume.ObjectSource]unverifiedObject{}
+	view.Extents(file, 0, cluster.MaxFileSize, func(e *volume.Extent) bool {
+		if o, ok := view.Unverified(e.Blob); ok {
+			blobs := append(found[o.ObjectSource].blobs, tier.BlobAt{ID: e.Blob, Index: int(o.Offset / cluster.MaxBlob)})
+			found[o.ObjectSource] = unverifiedObject{blobs, o.Corrupt}
 		}
 		return true
 	})
 	return found
 }
 
-// object verifies an object and counts the result.
-func (v *verifier) object(ctx context.Context, src volume.ObjectSource, blobs []blobAt) error {
-	sums, digest, err := v.checksum(ctx, src)
-	if err == nil || errors.Is(err, tier.ErrETag) {
-		err = cmp.Or(v.recordSums(ctx, blobs, sums), err)
+type unverifiedObject struct {
+	blobs   []tier.BlobAt
+	corrupt bool // an earlier read has found that
+}
+
+// check downloads an object and records its checksums, or that it is corrupt.
+func (v *verifier) check(ctx context.Context, src volume.ObjectSource, o unverifiedObject) (objstore.Digest, error) {
+	if o.corrupt && v.Job.Failures >= corruptRetries {
+		return objstore.Digest{}, objstore.ErrCorrupt
 	}
+	s, err := tier.NewSummer(ctx, v.Open, src)
+	if err != nil {
+		return objstore.Digest{}, err
+	}
+	sums, err := s.Finish(ctx)
+	if err == nil || errors.Is(err, objstore.ErrCorrupt) {
+		err = cmp.Or(tier.RecordSums(ctx, v.Volume.Commit, o.blobs, sums), err)
+	}
+	return s.Digest, err
+}
+
+// object verifies an object and counts the result. It returns an error only if the others would fail too.
+func (v *verifier) object(ctx context.Context, src volume.ObjectSource, o unverifiedObject) error {
+	digest, err := v.check(ctx, src, o)
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if tier.Damaged(err) {
-		err = fmt.Errorf("object %q: %w", src.Key, err)
-		v.Report(src.Remote, err)
+	if v.unavailable++; !errors.Is(err, objstore.ErrUnavailable) {
+		v.unavailable = 0
+	}
+	if tier.Damaged(err) || errors.Is(err, objstore.ErrDenied) || v.unavailable > 0 && v.unavailable < maxUnavailable {
+		if err = fmt.Errorf("object %q: %w", src.Key, err); tier.Damaged(err) {
+			v.Report(src.Remote, err)
+		}
 		v.bad, v.firstBad = v.bad+1, cmp.Or(v.firstBad, err)
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	if v.Verified += uint64(digest.Size); !digest.Known {
+	if v.Verified += uint64(digest.Size); !digest.Known() {
 		v.NoDigest++
 	}
 	if time.Since(v.saved) < saveEvery {
@@ -110,25 +138,4 @@ func (v *verifier) object(ctx context.Context, src volume.ObjectSource, blobs []
 	}
 	v.saved = time.Now()
 	return v.save(context.WithoutCancel(ctx)) // another worker's failure must not leave the record's version unknown
-}
-
-// recordSums commits the checksums of blobs or, if sums is nil, marks them as corrupt.
-func (v *verifier) recordSums(ctx context.Context, blobs []blobAt, sums [][]uint32) error {
-	for batch := range slices.Chunk(blobs, volume.MaxImportBatch) {
-		c := volume.RecordSums{Blobs: make([]volume.BlobSums, len(batch))}
-		for i, b := range batch {
-			if c.Blobs[i].Blob = b.id; b.index < len(sums) {
-				c.Blobs[i].Sums = sums[b.index]
-			} else if sums != nil {
-				return objstore.ErrChanged
-			}
-		}
-		ctx, cancel := context.WithTimeout(ctx, commitTimeout)
-		err := v.Volume.Commit(ctx, c)
-		cancel()
-		if err != nil {
-			return fmt.Errorf("record checksums: %w", err)
-		}
-	}
-	return nil
 }

@@ -3,6 +3,7 @@ package importer
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"strings"
 	"testing"
@@ -65,19 +66,44 @@ func TestVerify(t *testing.T) {
 	}
 }
 
-func TestCopyWaitsForVerification(t *testing.T) {
-	f := newFixture(t, "f=1")
-	f.refresh("f=1")
-	f.corrupt("f")
-	f.spec.Copy = true
-	for _, refresh := range []bool{false, true} {
-		if err := Begin(t.Context(), f, f.spec, refresh); err != nil {
-			t.Fatal(err)
+func TestBadObjectDoesNotStopTheOthers(t *testing.T) {
+	for _, fault := range []error{objtest.ErrCorrupt, objstore.ErrNotFound, objstore.ErrDenied, objstore.ErrUnavailable} {
+		objects := []string{"bad=1"}
+		for i := range 3 * parallelObjects {
+			objects = append(objects, fmt.Sprint(i, "=2"))
 		}
-		if err := f.attempt(); !errors.Is(err, tier.ErrETag) || len(f.View().Conversions()) > 0 {
-			t.Errorf("got %v and %v, want a mismatch and no copy", err, f.View().Conversions())
+		f := newFixture(t, objects...)
+		f.bucket.SetFault(func(r objtest.Request) error { return map[string]error{"p/bad": fault}[r.Key] })
+		f.spec.Copy = true
+		f.begin()
+		err := f.attempt()
+		if x := f.record(); err == nil || !strings.Contains(x.Job.Error, `"p/bad"`) || x.Phase == Done || x.Verified != x.Bytes-1 {
+			t.Errorf("%v: got %v, %+v, want an error and all other objects verified", fault, err, x.Cursor)
+		}
+		if c, _ := f.View().Conversion(f.spec.Root); !c.CopyImported || c.State != volume.Converting {
+			t.Errorf("%v: the other objects are not being copied: %+v", fault, c)
+		}
+		if _, unverified := f.View().Unverified(f.blobAt("bad", 0)); !unverified {
+			t.Errorf("%v: the bad object could be copied", fault)
 		}
 	}
+}
+
+func TestCorruptObjectIsNotDownloadedForever(t *testing.T) {
+	f := newFixture(t, "f=1")
+	f.corrupt("f")
+	f.spec.Verify = true
+	f.begin()
+	for range 2 * corruptRetries {
+		if err := f.attempt(); !errors.Is(err, tier.ErrETag) {
+			t.Fatal(err)
+		}
+	}
+	if n := f.bucket.Count(objstore.OpRead); n != corruptRetries {
+		t.Errorf("downloaded it %d times, want %d", n, corruptRetries)
+	}
+	f.bucket.SetFault(nil)
+	f.refresh("f=1")
 }
 
 func TestFirstChecksumsStay(t *testing.T) {

@@ -34,9 +34,9 @@ func Check(ctx context.Context, s objstore.Store, write bool) (steps []Step) {
 		steps = append(steps, step)
 		return step.Error == ""
 	}
-	var page []objstore.Info
+	var page objstore.Page
 	if !run(objstore.OpList, func(ctx context.Context) (err error) {
-		page, _, err = s.List(ctx, "", "", 100)
+		page, err = s.List(ctx, "", objstore.Position{}, 100)
 		return err
 	}) {
 		return steps
@@ -45,7 +45,7 @@ func Check(ctx context.Context, s objstore.Store, write bool) (steps []Step) {
 		checkWrite(s, run)
 		return steps
 	}
-	for _, o := range page {
+	for _, o := range page.Objects {
 		if o.Size > 0 {
 			run(objstore.OpRead, func(ctx context.Context) error {
 				return s.Read(ctx, o.Key, o.ETag, 0, make([]byte, min(o.Size, 1<<20)))

@@ -150,7 +150,7 @@ func (p *Pool) probe(ctx context.Context, wg *sync.WaitGroup, all []registry.Rem
 		if probe && r.Removed {
 			t.reset()
 		} else if probe {
-			wg.Go(func() { _, _, _ = store{pool: p, id: r.ID}.List(ctx, "", "", 1) }) // the tracker gets the outcome
+			wg.Go(func() { _, _ = store{pool: p, id: r.ID}.List(ctx, "", objstore.Position{}, 1) }) // the tracker gets the outcome
 		}
 	}
 	return problems

@@ -195,12 +195,12 @@ func (s store) Digest(ctx context.Context, key, etag string) (objstore.Digest, e
 	return c.Digest(ctx, key, etag)
 }
 
-func (s store) List(ctx context.Context, prefix, after string, limit int) ([]objstore.Info, bool, error) {
+func (s store) List(ctx context.Context, prefix string, from objstore.Position, limit int) (objstore.Page, error) {
 	c, err := s.admit(ctx, 0)
 	if err != nil {
-		return nil, false, err
+		return objstore.Page{}, err
 	}
-	return c.List(ctx, prefix, after, limit)
+	return c.List(ctx, prefix, from, limit)
 }
 
 func (s store) Delete(ctx context.Context, key string) error {
@@ -209,4 +209,30 @@ func (s store) Delete(ctx context.Context, key string) error {
 		return err
 	}
 	return c.Delete(ctx, key)
+}
+
+var _ objstore.Versioned = store{}
+
+func (s store) KeepsVersions(ctx context.Context) (bool, error) {
+	c, err := s.admit(ctx, 0)
+	if err != nil {
+		return false, err
+	}
+	return c.KeepsVersions(ctx)
+}
+
+func (s store) Erase(ctx context.Context, key string) error {
+	c, err := s.admit(ctx, 0)
+	if err != nil {
+		return err
+	}
+	return c.Erase(ctx, key)
+}
+
+func (s store) Deleted(ctx context.Context, prefix, after string) ([]string, string, error) {
+	c, err := s.admit(ctx, 0)
+	if err != nil {
+		return nil, "", err
+	}
+	return c.Deleted(ctx, prefix, after)
 }

@@ -49,7 +49,7 @@ func TestStoreFollowsSettings(t *testing.T) {
 		if !strings.Contains(r.Header.Get("Authorization"), "Credential=new-key/") {
 			w.WriteHeader(http.StatusForbidden)
 		}
-		io.WriteString(w, "<ListBucketResult/>")
+		io.WriteString(w, "<ListBucketResult><Name>bucket</Name></ListBucketResult>")
 	}))
 	defer server.Close()
 	p, put := newPool(t)
@@ -61,7 +61,7 @@ func TestStoreFollowsSettings(t *testing.T) {
 	defer cancel()
 	list := func(s objstore.Store, want error, problem string) {
 		t.Helper()
-		_, _, err := s.List(ctx, "", "", 1)
+		_, err := s.List(ctx, "", objstore.Position{}, 1)
 		if got := strings.Join(p.Problems().Texts(), ""); !errors.Is(err, want) || !strings.HasPrefix(got, problem) || problem == "" && got != "" {
 			t.Errorf("got %v and %q, want %v and %q", err, got, want, problem)
 		}

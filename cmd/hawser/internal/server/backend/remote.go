@@ -184,7 +184,7 @@ func validateRemote(ctx context.Context, r registry.Remote, list bool) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, remoteTestTimeout)
 	defer cancel()
-	if _, _, err := s.List(ctx, "", "", 1); err != nil {
+	if _, err := s.List(ctx, "", objstore.Position{}, 1); err != nil {
 		return cluster.EINVAL.Errorf("%w; nothing was saved: correct the settings, or use --no-check", err)
 	}
 	return nil

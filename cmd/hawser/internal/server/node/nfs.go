@@ -1,9 +1,12 @@
 package node
 
 import (
+	"context"
 	"net/netip"
 	"slices"
 
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/failover"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/watchdog"
 	"github.com/hawserfs/hawser/conf"
@@ -21,7 +24,7 @@ func (n *Node) startFrontEnd() (*failover.FrontEnd, error) {
 		Programs: nfsd.IdentityConfig{V3: n.servesVersion("3"), NoV4: !n.servesVersion("4"), V3Meter: &n.nfs3},
 		FS: vfs.Config{
 			ClientLease: n.conf.NFS.Lease, Parents: n.monitor.Parents, NoSealLeaseReads: !n.conf.Raft.ReadLeases,
-			Objects: tier.Reader{Open: n.remotes.Open, Report: n.remotes.Report}, ThrottleWarm: n.remotes.Throttle,
+			Objects: n.objectReader(), ThrottleWarm: n.remotes.Throttle,
 			Placer: n.data.Placement, Blobs: n.data.Placement, Space: n.data.Space.Fit, NoSpace: n.data.NoSpace, Locator: n.data,
 			Logger: n.log, CacheBytes: int64(n.conf.Cache.Data), DiskCache: n.diskTier(), HeldTotal: int64(n.conf.Cache.Dirty),
 		},
@@ -30,6 +33,21 @@ func (n *Node) startFrontEnd() (*failover.FrontEnd, error) {
 		},
 		Hook: n.hook, Faults: &n.faults, Logger: n.log,
 	})
+}
+
+// objectReader returns the reader of remote blobs for clients.
+func (n *Node) objectReader() *tier.FirstReads {
+	return &tier.FirstReads{
+		Reader: tier.Reader{Open: n.remotes.Open, Report: n.remotes.Report}, OpenForJob: n.remotes.OpenForJob,
+		Commit: func(ctx context.Context, id cluster.VolumeID, c fsm.Body) error {
+			v, err := n.member.Volume(id)
+			if err != nil {
+				return err
+			}
+			return v.Commit(ctx, c)
+		},
+		Go: func(task func(context.Context)) { n.wg.Go(func() { task(n.ctx) }) },
+	}
 }
 
 func (n *Node) servesVersion(v string) bool { return slices.Contains(n.conf.NFS.Versions, v) }

@@ -1,0 +1,79 @@
+package s3
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"testing"
+
+	"github.com/hawserfs/hawser/internal/objstore"
+)
+
+// listing serves pages by their token or start key. A page is its next token and its keys.
+func listing(pages map[string][]string) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		page, ok := pages[r.FormValue("continuation-token")+r.FormValue("start-after")]
+		if !ok {
+			failure(400, "InvalidArgument")(w, r)
+			return
+		}
+		fmt.Fprintf(w, "<ListBucketResult><Name>bucket</Name><IsTruncated>%v</IsTruncated><NextContinuationToken>%s</NextContinuationToken>", page[0] != "", page[0])
+		for _, key := range page[1:] {
+			fmt.Fprintf(w, "<Contents><Key>%s</Key></Contents>", key)
+		}
+		fmt.Fprint(w, "</ListBucketResult>")
+	}
+}
+
+func TestListing(t *testing.T) {
+	for name, c := range map[string]struct {
+		pages map[string][]string
+		from  objstore.Position
+		want  []string
+		err   error
+	}{
+		"empty page":             {pages: map[string][]string{"": {"1", "a"}, "1": {"2"}, "2": {"", "b"}}, want: []string{"a", "b"}},
+		"not in byte order":      {pages: map[string][]string{"": {"1", "t/1", "t.csv"}, "1": {"", "t"}}, want: []string{"t/1", "t.csv", "t"}},
+		"repeated start key":     {pages: map[string][]string{"a": {"", "a", "b"}}, from: objstore.Position{After: "a"}, want: []string{"b"}},
+		"expired token":          {pages: map[string][]string{"": {"old", "a"}, "a": {"", "b"}}, want: []string{"a", "b"}},
+		"another server's token": {pages: map[string][]string{"1": {""}, "a": {"", "b"}}, from: objstore.Position{After: "a", Token: "http://other 1"}, want: []string{"b"}},
+		"ignored token":          {pages: map[string][]string{"": {"1", "a"}, "1": {"1", "a"}}, want: []string{"a"}, err: objstore.ErrDenied},
+	} {
+		withServer(t, listing(c.pages), func(t *testing.T, s *Store) {
+			var got []string
+			var last error
+			for page, err := range objstore.Pages(t.Context(), s, "", c.from) {
+				for _, o := range page.Objects {
+					got = append(got, o.Key)
+				}
+				last = err
+			}
+			if !slices.Equal(got, c.want) || !errors.Is(last, c.err) {
+				t.Errorf("%s: got %q, %v, want %q, %v", name, got, last, c.want, c.err)
+			}
+		})
+	}
+}
+
+func TestRefusedVersionsAreNoFaultOfTheRemote(t *testing.T) {
+	withServer(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodDelete && r.URL.RawQuery == "" {
+			respond(204, "", "X-Amz-Delete-Marker: true")(w, r)
+		} else {
+			failure(403, "AccessDenied")(w, r)
+		}
+	}, func(t *testing.T, s *Store) {
+		s.cfg.Observe = func(op objstore.Op, _ int64, err error) {
+			if err != nil {
+				t.Errorf("observed a failed %s: %v", op, err)
+			}
+		}
+		if err := s.Erase(t.Context(), "k"); !errors.Is(err, objstore.ErrRetained) {
+			t.Errorf("erase: got %v, want ErrRetained", err)
+		}
+		if keys, next, err := s.Deleted(t.Context(), "", ""); keys != nil || next != "" || err != nil {
+			t.Errorf("got %q, %q, %v, want an empty listing", keys, next, err)
+		}
+	})
+}

@@ -1,0 +1,41 @@
+package s3test
+
+import (
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+)
+
+// A Program is an S3 server, named after its executable.
+type Program string
+
+// The servers that the tests run against.
+const (
+	MinIO     Program = "minio"
+	SeaweedFS Program = "weed"
+)
+
+// command returns the arguments and the environment of the server. Neither server reports to its makers.
+func (s *Server) command() (args, env []string) {
+	data := filepath.Join(s.dir, "data")
+	env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + s.dir}
+	if s.program == MinIO {
+		return []string{"server", "--quiet", "--address", s.host.Addr, data}, append(env,
+			"MINIO_ROOT_USER="+s.AccessKey, "MINIO_ROOT_PASSWORD="+s.SecretKey,
+			"MINIO_UPDATE=off", "MINIO_CALLHOME_ENABLE=off", "MINIO_BROWSER=off", "MINIO_SCANNER_SPEED=slowest", "MINIO_CI_CD=on")
+	}
+	ip, port, _ := net.SplitHostPort(s.host.Addr) // Start has formatted it
+	args = []string{
+		"server", "-dir=" + data, "-ip=" + ip, "-ip.bind=" + ip, "-master.telemetry=false",
+		"-master.electionTimeout=200ms", "-master.heartbeatInterval=50ms", "-master.volumeSizeLimitMB=1024", "-volume.max=64", "-volume.minFreeSpace=0",
+		"-s3", "-s3.port=" + port, "-s3.port.iceberg=0", "-s3.localSocket=s3.sock", "-filer.localSocket=filer.sock",
+	}
+	for i, flag := range seaweedPorts {
+		args = append(args, fmt.Sprintf("-%s=%d", flag, s.ports[i]))
+	}
+	return args, append(env, "AWS_ACCESS_KEY_ID="+s.AccessKey, "AWS_SECRET_ACCESS_KEY="+s.SecretKey)
+}
+
+// seaweedPorts are the flags for the ports that the parts of SeaweedFS use among themselves.
+var seaweedPorts = []string{"master.port", "master.port.grpc", "volume.port", "volume.port.grpc", "filer.port", "filer.port.grpc", "s3.port.grpc"}

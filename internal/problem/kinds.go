@@ -50,6 +50,8 @@ const (
 	RepairBlocked   Kind = "repair-blocked"
 	JobFailing      Kind = "job-failing"
 	BackupLag       Kind = "backup-lag"
+
+	BackupIncomplete Kind = "backup-incomplete"
 )
 
 // Kinds whose subject is a floating address.
@@ -145,6 +147,11 @@ var kinds = map[Kind]definition{
 	RepairBlocked:   {causes: append([]Kind{StoreFull}, storeLoss...)},
 	JobFailing:      {causes: anyOutage},
 	BackupLag:       {causes: []Kind{JobFailing}},
+
+	BackupIncomplete: {
+		runbook: "backup.md#unreadable-files",
+		remedy:  "Repair, replace or delete those files in the volume that is backed up, then run `hawser backup create`.",
+	},
 
 	AddressUnserved: {
 		outage: "no node serves address {}", runbook: "recovery.md#a-floating-address-is-not-served",

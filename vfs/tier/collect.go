@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 
@@ -13,6 +14,9 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/objstore"
 )
+
+// ErrNotListed accompanies objstore.ErrDenied if the remote refuses to list a volume's objects.
+var ErrNotListed = errors.New("cannot list the volume's objects")
 
 // A Collector deletes the objects of one volume from one remote.
 type Collector struct {
@@ -88,7 +92,9 @@ func (c Collector) list(ctx context.Context, fn func([]cluster.BlobID) error) (r
 		return fn(ids)
 	}
 	for page, err := range objstore.Pages(ctx, c.Store, string(c.Prefix), objstore.Position{}) {
-		if err != nil {
+		if errors.Is(err, objstore.ErrDenied) {
+			return fmt.Errorf("%w: %w", ErrNotListed, err)
+		} else if err != nil {
 			return err
 		}
 		var keys []string

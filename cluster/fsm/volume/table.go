@@ -19,6 +19,7 @@ var (
 	featureImports      = fsm.Feature{Name: "imports", Level: cluster.Level5}
 	featureMirrors      = fsm.Feature{Name: "restores from a backup", Level: cluster.Level5}
 	featureGrace        = fsm.Feature{Name: "grace periods", Level: cluster.Level6}
+	featureExtracts     = fsm.Feature{Name: "restores of single files from a backup", Level: cluster.Level6}
 	featureLifecycle    = fsm.Feature{Name: "lifecycle rules", Level: cluster.Level5}
 )
 
@@ -107,6 +108,8 @@ var commands = [256]struct {
 	KindBeginMirror:  {featureMirrors, command(applyBeginMirror)},
 	KindStageUpdates: {featureMirrors, command(applyStageUpdates)},
 	KindStepMirror:   {featureMirrors, command(applyStepMirror)},
+
+	KindExtract: {featureExtracts, command(applyExtract)},
 
 	KindDetachUnit:   {featureLifecycle, command(applyDetachUnit)},
 	KindReattachUnit: {featureLifecycle, command(applyReattachUnit)},

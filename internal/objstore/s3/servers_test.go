@@ -39,7 +39,8 @@ func TestServers(t *testing.T) {
 			}
 			d, err := s.Digest(t.Context(), key, info.ETag)
 			check := d.Check()
-			if check.Add(data); err != nil || !d.Known() || !check.Matches() {
+			known := key == "medium" || server.Program == s3test.MinIO // SeaweedFS does not report the sizes of parts
+			if check.Add(data); err != nil || known && !d.Known() || !check.Matches() {
 				t.Errorf("%s: got %+v, %v, want the digest of the data", key, d, err)
 			}
 		}

@@ -16,18 +16,18 @@ const (
 	SeaweedFS Program = "weed"
 )
 
-// command returns the arguments and the environment of the server. Neither server reports to its makers.
+// command returns the arguments and the environment of the server, which runs in s.dir.
+// Neither server reports to its makers.
 func (s *Server) command() (args, env []string) {
-	data := filepath.Join(s.dir, "data")
 	env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + s.dir}
-	if s.program == MinIO {
-		return []string{"server", "--quiet", "--address", s.host.Addr, data}, append(env,
+	if s.Program == MinIO {
+		return []string{"server", "--quiet", "--address", s.host.Addr, filepath.Join(s.dir, "data")}, append(env,
 			"MINIO_ROOT_USER="+s.AccessKey, "MINIO_ROOT_PASSWORD="+s.SecretKey,
 			"MINIO_UPDATE=off", "MINIO_CALLHOME_ENABLE=off", "MINIO_BROWSER=off", "MINIO_SCANNER_SPEED=slowest", "MINIO_CI_CD=on")
 	}
 	ip, port, _ := net.SplitHostPort(s.host.Addr) // Start has formatted it
 	args = []string{
-		"server", "-dir=" + data, "-ip=" + ip, "-ip.bind=" + ip, "-master.telemetry=false",
+		"server", "-dir=data", "-ip=" + ip, "-ip.bind=" + ip, "-master.telemetry=false",
 		"-master.electionTimeout=200ms", "-master.heartbeatInterval=50ms", "-master.volumeSizeLimitMB=1024", "-volume.max=64", "-volume.minFreeSpace=0",
 		"-s3", "-s3.port=" + port, "-s3.port.iceberg=0", "-s3.localSocket=s3.sock", "-filer.localSocket=filer.sock",
 	}

@@ -29,10 +29,10 @@ type Server struct {
 	AccessKey, SecretKey string
 	CredentialsFile      string    // for `hawser remote add`
 	Store                *s3.Store // the whole bucket
+	Program              Program
 	Versioned            bool
 
 	t       testing.TB
-	program Program
 	ports   []int // see seaweedPorts
 	admin   *minio.Client
 	host    Host
@@ -53,9 +53,9 @@ func Each(t *testing.T, test func(*testing.T, *Server)) {
 	testtier.FullOnly(t)
 	for _, program := range []Program{MinIO, SeaweedFS} {
 		for _, versioned := range []bool{false, true} {
-			t.Run(fmt.Sprintf("%s,versioned=%v", program, versioned), func(t *testing.T) {
+			t.Run(fmt.Sprintf("%s-versioned-%v", program, versioned), func(t *testing.T) {
 				ports := freePorts(t, 1+len(seaweedPorts))
-				s := &Server{Versioned: versioned, program: program, ports: ports[1:]}
+				s := &Server{Versioned: versioned, Program: program, ports: ports[1:]}
 				test(t, s.start(t, Host{Addr: fmt.Sprint(loopback, ":", ports[0]), Command: exec.Command}))
 			})
 		}
@@ -80,13 +80,13 @@ func freePorts(t testing.TB, n int) (ports []int) {
 // StartOn starts MinIO on a host.
 func StartOn(t testing.TB, host Host) *Server {
 	t.Helper()
-	return (&Server{program: MinIO}).start(t, host)
+	return (&Server{Program: MinIO}).start(t, host)
 }
 
 func (s *Server) start(t testing.TB, host Host) *Server {
 	t.Helper()
-	if _, err := exec.LookPath(string(s.program)); err != nil {
-		testtier.Missing(t, string(s.program)+" in PATH (`make test-full` installs it in bin)")
+	if _, err := exec.LookPath(string(s.Program)); err != nil {
+		testtier.Missing(t, string(s.Program)+" in PATH (`make test-full` installs it in bin)")
 	}
 	s.Endpoint, s.Bucket, s.AccessKey, s.SecretKey = "http://"+host.Addr, "bucket", rand.Text()[:20], rand.Text()
 	s.t, s.host, s.dir = t, host, t.TempDir()
@@ -107,7 +107,7 @@ func (s *Server) start(t testing.TB, host Host) *Server {
 	if s.Versioned {
 		s.must(s.admin.EnableVersioning(t.Context(), s.Bucket))
 	}
-	if s.program == SeaweedFS {
+	if s.Program == SeaweedFS {
 		_, err = objstore.PutBytes(t.Context(), s.Store, probeKey, make([]byte, 1<<20))
 		s.must(err)
 	}
@@ -163,7 +163,7 @@ func (s *Server) Restart() {
 	s.t.Helper()
 	s.Stop()
 	s.run(func(ctx context.Context) error {
-		if s.program == SeaweedFS {
+		if s.Program == SeaweedFS {
 			return s.Store.Read(ctx, probeKey, "", 0, make([]byte, 1))
 		}
 		_, err := s.Store.List(ctx, "", objstore.Position{}, 1)
@@ -178,7 +178,7 @@ func (s *Server) run(request func(context.Context) error) {
 	s.must(err)
 	defer log.Close()
 	args, env := s.command()
-	p := s.host.Command(string(s.program), args...)
+	p := s.host.Command(string(s.Program), args...)
 	p.Env, p.Dir = env, s.dir
 	p.Stdout, p.Stderr, p.SysProcAttr = log, log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := p.Start(); err != nil {
@@ -193,5 +193,5 @@ func (s *Server) run(request func(context.Context) error) {
 		}
 	}
 	text, _ := os.ReadFile(log.Name())
-	s.t.Fatalf("%s did not start: %v\n%s", s.program, err, text)
+	s.t.Fatalf("%s did not start: %v\n%s", s.Program, err, text)
 }

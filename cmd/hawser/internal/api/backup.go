@@ -34,6 +34,9 @@ type CreateBackupRequest struct {
 type BackupRequest struct {
 	Location string `json:"location"`
 	Volume   string `json:"volume,omitempty"` // to restore to
+	// Source and Target, instead of Volume, restore one file or tree of the backup to a new path.
+	Source *FilePath `json:"source,omitempty"`
+	Target *FilePath `json:"target,omitempty"`
 	backup.Options
 }
 
@@ -47,5 +50,5 @@ type PromoteRequest struct {
 type CancelBackupRequest struct {
 	Location string `json:"location"`
 	Type     string `json:"type,omitempty"`   // only jobs of this type
-	Forget   bool   `json:"forget,omitempty"` // also delete the backup job's snapshots
+	Forget   bool   `json:"forget,omitempty"` // also delete the backup job's snapshots and unfinished backup
 }

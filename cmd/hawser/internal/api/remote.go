@@ -33,7 +33,7 @@ type RemoteRequest struct {
 	VirtualHost *bool       `json:"virtual_host,omitempty"`
 	OpaqueETags *bool       `json:"opaque_etags,omitempty"`
 	Rate        *uint64     `json:"rate,omitempty"`
-	NoCheck     bool        `json:"no_check,omitempty"` // do not list the bucket first
+	NoCheck     bool        `json:"no_check,omitempty"` // send no request to the bucket first
 }
 
 // RemoteKeys are S3 credentials. The zero value means anonymous access.
@@ -54,4 +54,6 @@ type RemoteCheck struct {
 	Name  string         `json:"name"`
 	OK    bool           `json:"ok"`
 	Steps []remotes.Step `json:"steps"`
+	// Notices name the settings of the bucket that cost space or can make data unreadable.
+	Notices []string `json:"notices,omitempty"`
 }

@@ -70,17 +70,24 @@ func (s *shared) backupCreate() *cobra.Command {
 
 func (s *shared) backupRestore() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "restore DEST NEWVOLUME", Short: "Restore a backup to a new volume, or follow backups", Args: cobra.ExactArgs(2),
+		Use: "restore DEST NEWVOLUME|NEWPATH", Short: "Restore a volume, file or tree from a backup, or follow backups", Args: cobra.ExactArgs(2),
 		Long: "Restore a backup to a new volume, which is empty and read-only until it is complete.\n" +
-			"To choose its class, create the volume first and leave it unused.",
-		Example: "  hawser backup restore s3://vault/main /restored --backup 12\n  hawser backup restore s3://vault/main /standby --follow",
+			"To choose its class, create the volume first and leave it unused.\n" +
+			"With --path, restore one file or tree to NEWPATH in an existing volume. It appears there when it is complete.",
+		Example: "  hawser backup restore s3://vault/main /restored --backup 12\n  hawser backup restore s3://vault/main /standby --follow\n" +
+			"  hawser backup restore s3://vault/main /main/recovered --path /main/runs/42",
 	}
 	var o backup.Options
 	cmd.Flags().Uint64Var(&o.Backup, "backup", 0, "`number` of the backup (default: the newest)")
+	source := cmd.Flags().String("path", "", "restore only the file or tree that had this `path`")
+	cmd.Flags().BoolVar(&o.Partial, "partial", false, "leave holes where file data in DEST is damaged, and name those files, instead of failing")
 	cmd.Flags().BoolVar(&o.Follow, "follow", false, "keep the volume read-only and at the newest backup until it is promoted")
 	cmd.Flags().DurationVar(&o.MaxLag, "max-lag", 0, "lag at which health warns (default: three intervals of the source's schedule, at least 5m)")
 	backupRateFlag(cmd, &o)
 	return s.backupJobCommand(cmd, s.admin(cmd), func(ctx context.Context, c *api.Client, args []string) (api.BackupJob, error) {
+		if cmd.Flags().Changed("path") {
+			return c.RestoreBackup(ctx, api.BackupRequest{Location: args[0], Source: new(api.NewFilePath(*source)), Target: new(api.NewFilePath(args[1])), Options: o})
+		}
 		return c.RestoreBackup(ctx, api.BackupRequest{Location: args[0], Volume: args[1], Options: o})
 	})
 }
@@ -113,7 +120,7 @@ func (s *shared) backupVerify() *cobra.Command {
 func (s *shared) backupPrune() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "prune DEST", Short: "Delete old backups permanently", Args: cobra.ExactArgs(1),
-		Long:    "Delete the backups that no --keep flag selects, and the data that only they need. The newest always stays.",
+		Long:    "Delete the backups that no --keep flag selects, and the data that only they need. The newest always stays,\nand so does the newest complete one. An unfinished backup goes if its job was cancelled.",
 		Example: "  hawser backup prune s3://vault/main --keep 10 --keep-within 30d --dry-run",
 	}
 	var o backup.Options
@@ -146,7 +153,7 @@ func (s *shared) backupPrune() *cobra.Command {
 }
 
 func (s *shared) backupList() *cobra.Command {
-	cmd := &cobra.Command{Use: "list DEST", Short: "List complete backups", Args: cobra.ExactArgs(1), Example: "  hawser backup list s3://vault/main"}
+	cmd := &cobra.Command{Use: "list DEST", Short: "List finished backups", Args: cobra.ExactArgs(1), Example: "  hawser backup list s3://vault/main"}
 	limit := cmd.Flags().Int("limit", 100, "list this `number` of the newest backups")
 	return snapshotCommand(s, cmd, func(ctx context.Context, c *api.Client, args []string) (api.BackupList, error) {
 		return c.ListBackups(ctx, args[0], *limit)
@@ -161,6 +168,11 @@ func (s *shared) backupList() *cobra.Command {
 			fmt.Fprintf(t, "%d\t%s\t%s\t%s\t%d\t%s\t%s\n", b.Number, b.Time.Format(time.RFC3339), quoteUnprintable(b.Volume), backupKind(&b), b.Files, humanize.IBytes(b.Bytes), humanize.IBytes(b.Sent))
 		}
 		t.flush()
+		for _, b := range list.Backups {
+			if b.Gaps != nil {
+				fmt.Fprintf(w, "backup %d is incomplete: %s\n", b.Number, quoteUnprintable(b.Gaps.String()))
+			}
+		}
 		if list.Total > len(list.Backups) {
 			fmt.Fprintf(w, "showing %d of %d backups; raise --limit for more\n", len(list.Backups), list.Total)
 		}
@@ -178,7 +190,7 @@ func (s *shared) backupStatus() *cobra.Command {
 		tabulateBackups(t, jobs)
 		t.flush()
 		for _, j := range jobs {
-			if j.Error != "" {
+			if j.Error != "" || j.Gaps() != nil {
 				fmt.Fprintln(w, describeBackupJob(j))
 			}
 			if !j.GraceUntil.IsZero() {
@@ -196,14 +208,17 @@ func (s *shared) backupCancel() *cobra.Command {
 		Example: "  hawser backup cancel s3://vault/main --job verify\n  hawser backup cancel s3://vault/main --forget",
 	}
 	var req api.CancelBackupRequest
-	cmd.Flags().StringVar(&req.Type, "job", "", "stop only this `type` of job: backup, verify or prune")
-	cmd.Flags().BoolVar(&req.Forget, "forget", false, "also delete the snapshots kept for DEST; the next backup there then needs --full")
+	cmd.Flags().StringVar(&req.Type, "job", "", "stop only this `type` of job: backup, verify, prune or extract (restore --path)")
+	cmd.Flags().BoolVar(&req.Forget, "forget", false, "also delete the snapshots kept for DEST and an unfinished backup there; the next backup there then needs --full")
 	return snapshotCommand(s, cmd, func(ctx context.Context, c *api.Client, args []string) ([]api.BackupJob, error) {
 		req.Location = args[0]
 		return c.CancelBackup(ctx, req)
 	}, func(w io.Writer, jobs []api.BackupJob) {
 		for _, j := range jobs {
 			fmt.Fprintf(w, "stopped the %s job for %s\n", j.Type, j.Location)
+			if j.Staging != "" {
+				fmt.Fprintf(w, "its partial copy is in %s: repeat the restore to resume it, or remove that directory\n", quoteUnprintable(j.Staging))
+			}
 		}
 	})
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -39,7 +40,7 @@ func (s *shared) backupJobCommand(cmd *cobra.Command, client func() (*api.Client
 			return err
 		}
 		var failure error
-		if j.Waiting && !*noWait {
+		if (j.Waiting || j.Gaps() != nil && !j.Options.Follow) && !*noWait {
 			failure = errors.New(describeBackupJob(j))
 		}
 		return errors.Join(failure, s.print(cmd.OutOrStdout(), j, func(w io.Writer) {
@@ -76,10 +77,14 @@ func awaitBackupJob(cmd *cobra.Command, client func() (*api.Client, error), j *a
 }
 
 func backupKind(b *backup.Backup) string {
+	kind := "incremental"
 	if b.Full {
-		return "full"
+		kind = "full"
 	}
-	return "incremental"
+	if b.Gaps != nil {
+		kind += ", incomplete"
+	}
+	return kind
 }
 
 func backupProgress(j api.BackupJob) string {
@@ -100,6 +105,12 @@ func describeBackupJob(j api.BackupJob) string {
 		return fmt.Sprintf("%s job for %s: %s: %s", j.Type, j.Location, j.State, quoteUnprintable(j.Error))
 	case j.Waiting || b == nil:
 		return fmt.Sprintf("%s job for %s: %s (%s)", j.Type, j.Location, j.State, backupProgress(j))
+	case j.Type == backup.TypeBackup && b.Gaps != nil:
+		return fmt.Sprintf("backup %d of /%s at %s is incomplete: %s", b.Number, j.Volume, j.Location, quoteUnprintable(b.Gaps.String()))
+	case b.Gaps != nil:
+		return fmt.Sprintf("%s has backup %d, but is incomplete: %s; those ranges read as zeros", quoteUnprintable(cmp.Or(j.Target, "/"+j.Volume)), b.Number, quoteUnprintable(b.Gaps.String()))
+	case j.Type == backup.TypeExtract:
+		return fmt.Sprintf("restored %s from backup %d, taken %s (%s)", quoteUnprintable(j.Target), b.Number, b.Time.Format(time.RFC3339), backupProgress(j))
 	case j.Type == backup.TypeBackup:
 		return strings.TrimSuffix(fmt.Sprintf("backup %d of /%s is complete at %s (%s, %s sent); %s",
 			b.Number, j.Volume, j.Location, backupKind(b), humanize.IBytes(b.Sent), backupSettings(j.Options)), "; ")

@@ -75,11 +75,14 @@ func (s *shared) remoteSet() *cobra.Command {
 }
 
 func (s *shared) remoteRemove() *cobra.Command {
-	return s.reportCommand(&cobra.Command{
-		Use: "remove NAME", Short: "Remove a remote that no data or job uses; its objects stay", Args: cobra.ExactArgs(1),
+	cmd := &cobra.Command{
+		Use: "remove NAME", Short: "Remove a remote that no data or job uses", Args: cobra.ExactArgs(1),
+		Long:    "Delete the cold data that purged volumes still have in the remote, and remove it. All other objects stay.",
 		Example: "  hawser remote remove lake",
-	}, func(ctx context.Context, c *api.Client, w io.Writer, args []string) error {
-		r, err := c.RemoveRemote(ctx, api.RemoteRequest{Name: args[0]})
+	}
+	noCheck := cmd.Flags().Bool("no-check", false, "do not look for the objects of purged volumes; works while the remote is unreachable")
+	return s.reportCommand(cmd, func(ctx context.Context, c *api.Client, w io.Writer, args []string) error {
+		r, err := c.RemoveRemote(ctx, api.RemoteRequest{Name: args[0], NoCheck: *noCheck})
 		if err != nil {
 			return err
 		}
@@ -136,6 +139,9 @@ func (s *shared) remoteCheck() *cobra.Command {
 				fmt.Fprintf(t, "%s\t%.0f ms\t%s\n", step.Op, step.Seconds*1000, cmp.Or(step.Error, "ok"))
 			}
 			t.flush()
+			for _, notice := range r.Notices {
+				fmt.Fprintln(w, "notice:", notice)
+			}
 		})
 		if !r.OK {
 			return fmt.Errorf("remote %s failed the check", r.Name)

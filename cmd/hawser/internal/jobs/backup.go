@@ -18,7 +18,7 @@ func (j *Jobs) HandleBackups(directories []string) {
 			return err
 		}
 		return backup.Worker{
-			Volume: v, Writer: writer, Logger: cfg.Logger,
+			Volume: v, Writer: writer, Logger: cfg.Logger, Level: cfg.Member.Level(),
 			Stores: backup.Stores{Node: cfg.Member.Self(), Cluster: cfg.Member.Obituary().Cluster, Remote: cfg.Remotes.OpenForJob, Directories: directories},
 			ReadBlob: func(ctx context.Context, id cluster.BlobID, off uint32, dst []byte) error {
 				return cfg.blobs().Read(ctx, v.View(), v.Info.ID, id, off, dst)

@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,8 +67,10 @@ func (cfg *Config) collectObjects(ctx context.Context, v *member.Volume, sweeps 
 		}
 		c := tier.Collector{Volume: v, Remote: u.Remote, Store: store, Prefix: cfg.tierPrefix(v.Info.ID)}
 		err = c.Collect(ctx, now()-cluster.Time(cfg.FreeDelay))
-		if s := sweeps[u.Remote]; err == nil && s.due() {
-			if err = c.Sweep(ctx); err == nil {
+		// The remote may refuse to delete only some objects.
+		if s := sweeps[u.Remote]; (err == nil || errors.Is(err, objstore.ErrDenied)) && s.due() {
+			swept := c.Sweep(ctx)
+			if err = cmp.Or(err, swept); swept == nil || errors.Is(swept, objstore.ErrDenied) {
 				sweeps[u.Remote] = s.done(cfg.Recode.Every)
 			}
 		}
@@ -123,7 +126,7 @@ func (j *Jobs) PurgeObjects(ctx context.Context) {
 	})
 }
 
-func (cfg *Config) purgeRemote(ctx context.Context, remote registry.Remote, volumes []registry.Volume, schedules map[cluster.VolumeID]listingSchedule) error {
+func (cfg *Config) purgeRemote(ctx context.Context, remote registry.Remote, volumes []registry.Volume, schedules map[cluster.VolumeID]listingSchedule) (refused error) {
 	for _, v := range volumes {
 		s := schedules[v.ID]
 		if v.State != registry.VolumePurged || !s.due() || s.pause == maxListingPause {
@@ -134,15 +137,28 @@ func (cfg *Config) purgeRemote(ctx context.Context, remote registry.Remote, volu
 			return err
 		}
 		n, err := tier.Collector{Store: store, Prefix: cfg.tierPrefix(v.ID)}.Purge(ctx)
-		// The credentials for an imported dataset need not allow this listing.
-		if err != nil && (n > 0 || !errors.Is(err, objstore.ErrDenied)) {
+		switch {
+		case errors.Is(err, tier.ErrNotListed): // the credentials for an imported dataset need not allow that
+		case errors.Is(err, objstore.ErrDenied): // the objects of other volumes may not be locked
+			refused = cmp.Or(refused, fmt.Errorf("volume %s: %w", v.Name, err))
+			continue
+		case err != nil:
 			return err
 		}
 		if schedules[v.ID] = s.done(cfg.Recode.Every); n > 0 {
 			cfg.Logger.Info("deleted the objects of a purged volume", "volume", v.Name, "remote", remote.Name, "objects", n)
 		}
 	}
-	return nil
+	return refused
+}
+
+// PurgeRemote deletes the objects of all purged volumes from a remote now. Nothing does that after the remote's removal.
+func (j *Jobs) PurgeRemote(ctx context.Context, remote registry.Remote) error {
+	r, err := j.cfg.Member.Registry()
+	if err != nil {
+		return err
+	}
+	return j.cfg.purgeRemote(ctx, remote, r.Volumes(), map[cluster.VolumeID]listingSchedule{})
 }
 
 // firstUp returns the first node by name that is up.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/runner"
@@ -17,7 +18,9 @@ import (
 func (j *Jobs) Problems() problem.List {
 	list := append(j.Scrubs.Problems(), j.Repairs.Problems()...)
 	for _, v := range j.cfg.Member.Volumes() {
-		list = append(list, problem.JobFailing.Each(v.Name(), durable.Problems(v.Name(), v.View()))...)
+		if v.Record().State == registry.VolumeLive { // the jobs of a deleted volume do not run
+			list = append(list, problem.JobFailing.Each(v.Name(), durable.Problems(v.Name(), v.View()))...)
+		}
 	}
 	return append(list, j.cfg.runner.Problems()...)
 }

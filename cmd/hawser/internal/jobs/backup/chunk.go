@@ -10,6 +10,9 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
+// readFailure begins the text of a readError.
+const readFailure = "read inode"
+
 // A readError is a failure to read a file of the snapshot.
 type readError struct {
 	file *cluster.Attr
@@ -19,13 +22,18 @@ type readError struct {
 func (e *readError) Unwrap() error { return e.err }
 
 func (e *readError) Error() string {
-	return fmt.Sprintf("read inode %d: %v; if `hawser check --data` finds the file damaged, replace or delete it", e.file.Ino, e.err)
+	return fmt.Sprintf("%s %d: %v; if `hawser check --data` finds the file damaged, replace or delete it", readFailure, e.file.Ino, e.err)
+}
+
+// lost reports whether waiting will not make the data readable.
+func (e *readError) lost() bool {
+	return errors.Is(e.err, cluster.EIO) || errors.Is(e.err, cluster.ENOBLOB)
 }
 
 // obsolete reports whether the data is lost, and a new snapshot might not need it.
 func (e *readError) obsolete(live volume.View) bool {
 	now, _ := live.Inode(e.file.Ino)
-	return now.Change != e.file.Change && (errors.Is(e.err, cluster.EIO) || errors.Is(e.err, cluster.ENOBLOB))
+	return now.Change != e.file.Change && e.lost()
 }
 
 // A blockMap says where a block is stored. The zero value is a hole.
@@ -114,6 +122,9 @@ func (c *chunkSide) block(i int) []byte { return c.data[i*blockSize:][:c.blocks[
 func (s *scanner) compareChunk(ctx context.Context, read BlobReader, d *difference) error {
 	old := chunkSide{view: s.from, attr: &d.inode.From, pos: d.Pos}
 	now := chunkSide{view: s.to, attr: &d.inode.To, pos: d.Pos}
+	if d.retry {
+		old.attr = &cluster.Attr{} // the previous backup has a hole
+	}
 	count := blocks(chunkLen(max(old.attr.Size, now.attr.Size), d.Pos))
 	old.mapBlocks(count)
 	now.mapBlocks(count)

@@ -28,6 +28,8 @@ func (o Options) Check() error {
 		return cluster.EINVAL.Errorf("a duration or rate is out of range")
 	case o.Follow && o.Backup != 0:
 		return cluster.EINVAL.Errorf("a follower always takes the newest backup: use either --follow or --backup")
+	case o.Follow && o.Partial:
+		return cluster.EINVAL.Errorf("a follower would never get the data that it leaves out: use either --follow or --partial")
 	case !o.Follow && o.MaxLag != 0:
 		return cluster.EINVAL.Errorf("--max-lag needs --follow")
 	}
@@ -106,7 +108,10 @@ func (s Stores) configure(ctx context.Context, v Volume, l Location, when Trigge
 // v only holds its record.
 func (r *Repository) Maintain(ctx context.Context, v Volume, jobType string, o Options) (Status, error) {
 	return activate(ctx, v, volume.JobKey{Type: jobType, Name: r.location.Name}, func(j *volume.Job, s *Spec) error {
-		next := Spec{Options: o, Location: r.location, Repository: r.header}
+		next := Spec{Options: o, Location: r.location, Repository: r.header, VolumeSince: v.Record().Since}
+		if s.VolumeSince < next.VolumeSince { // it was left from before an undelete
+			j.State = volume.JobDone
+		}
 		if s.Rate = o.Rate; j.State == volume.JobActive && j.Version != 0 && *s != next {
 			return cluster.EEXIST.Errorf("a %s job with other options is running for %q: wait for it, or run `hawser backup cancel`", jobType, r.location.Name)
 		}
@@ -173,10 +178,14 @@ func (s Stores) Promote(ctx context.Context, v Volume, offline bool) (Status, er
 }
 
 // Cancel stops a job other than a restore. Unless forget is set, a backup job only loses
-// its schedule, and keeps the snapshots that make the next backup incremental.
+// its schedule, and keeps the snapshots that make the next backup incremental. An extraction
+// then keeps its record too, so that it can be resumed.
 func Cancel(ctx context.Context, v Volume, job Status, forget bool) error {
 	key := volume.JobKey{Type: job.Type, Name: job.Location}
-	if job.Type != TypeBackup {
+	if job.Type == TypeExtract {
+		key.Name = job.Target
+	}
+	if job.Type != TypeBackup && (job.Type != TypeExtract || forget || job.Staging == "") {
 		return v.Commit(ctx, volume.DeleteJob{JobKey: key, ID: job.ID})
 	}
 	_, err := durable.Update(ctx, v, key, func(j *volume.Job) error {

@@ -24,6 +24,8 @@ type source struct {
 	Base     volume.SnapshotID `json:"base,omitempty"`
 	Draft    draft             `json:"draft,omitzero"`
 	Scanned  bool              `json:"scanned,omitempty"` // Draft, if any, is a merged layer
+	Skipped  draft             `json:"skipped,omitzero"`  // of manifest.Missing
+	Uploads  sequence          `json:"uploads,omitzero"`
 }
 
 // witnesses returns the newest objects of s, which a stale copy of the repository lacks.
@@ -74,8 +76,8 @@ func (t *task) backUp(ctx context.Context) error {
 
 func (t *task) create(ctx context.Context) error {
 	newest, err := t.repo.newest(ctx, 0)
-	if err = cmp.Or(err, t.checkNewest(newest)); err == nil && !t.canResume(newest) {
-		err = t.begin(ctx, newest)
+	if err = cmp.Or(err, t.checkNewest(newest)); err == nil {
+		err = t.beginOrResume(ctx, newest)
 	}
 	if err != nil {
 		return err
@@ -84,7 +86,7 @@ func (t *task) create(ctx context.Context) error {
 	if err := t.repo.checkSame(ctx, s.witnesses()...); err != nil {
 		return err
 	}
-	w := &layerWriter{repo: t.repo, manifest: &s.manifest, draft: &s.Draft, fanout: t.tuning.fanout}
+	w := &layerWriter{uploader: &uploader{repo: t.repo, backup: s}, draft: &s.Draft, fanout: t.tuning.fanout}
 	defer w.wait() // uploads remain only after another error
 	if !s.Scanned {
 		err = t.scan(ctx, s, w)
@@ -96,6 +98,22 @@ func (t *task) create(ctx context.Context) error {
 		return err
 	}
 	return t.publish(ctx, s)
+}
+
+func (t *task) beginOrResume(ctx context.Context, newest backupID) error {
+	if t.canResume(newest) {
+		return t.resume(ctx, newest)
+	}
+	if c := &t.cursor; c.Abandoned == nil {
+		t.Stores.abandon(c, newest)
+	} else if newest.Number >= c.Abandoned.Number { // prune decides about its objects now
+		c.Abandoned = nil
+	}
+	if err := t.tolerate(t.repo.freeAbandoned(ctx, t.run, &t.cursor)); err != nil {
+		return err
+	}
+	t.cursor.Abandoned = nil
+	return t.begin(ctx, newest)
 }
 
 func (t *task) hasSnapshot(id volume.SnapshotID) bool {
@@ -127,7 +145,7 @@ func deleteSnapshots(ctx context.Context, v Volume, job uint64, keep volume.Snap
 
 // begin starts a backup. It extends a chain only from the repository's newest backup.
 func (t *task) begin(ctx context.Context, newest backupID) error {
-	s := &source{Request: t.spec.Request}
+	s := &source{Request: t.spec.Request, Uploads: t.newSequence()}
 	s.Number, s.Chain, s.Full = newest.Number+1, rand.Uint64(), true
 	switch last, dropped := t.cursor.Last, t.cursor.Pending; {
 	case dropped != nil && dropped.Scanned: // a deposed leader may still publish it
@@ -158,12 +176,26 @@ func (t *task) begin(ctx context.Context, newest backupID) error {
 // scan writes the layer with the snapshot's changes.
 func (t *task) scan(ctx context.Context, s *source, w *layerWriter) error {
 	sc, err := scanSnapshots(t.Volume.View(), s.Base, s.Snapshot)
+	missing, sent := &layerWriter{uploader: w.uploader, draft: &s.Skipped, fanout: w.fanout}, s.Draft.After
 	if err == nil {
-		err = inBatches(sc.differences(ctx, s.Draft.After), t.tuning.batch, func(batch []*difference) error { return t.send(ctx, sc, w, batch) })
+		stream := sc.differences(ctx, s.Draft.After)
+		if !s.Full {
+			stream = sc.withRetries(stream, t.repo.missing(ctx, &t.cursor.Last.manifest, s.Draft.After))
+		}
+		err = inBatches(stream, t.tuning.batch, func(batch []*difference) error {
+			if err := t.send(ctx, sc, w, missing, batch); err != nil {
+				return err
+			}
+			sent = position{batch[len(batch)-1].UpdateKey}
+			return t.checkpointIfDue(ctx, sent, w, missing)
+		})
 	}
-	if e, ok := errors.AsType[*readError](err); ok && e.obsolete(t.Volume.View()) {
+	switch e, unreadable := errors.AsType[*readError](err); {
+	case unreadable && e.obsolete(t.Volume.View()):
 		// Without its snapshot, the backup starts again.
 		return errors.Join(err, t.Volume.Commit(ctx, volume.DeleteSnapshot{ID: s.Snapshot}))
+	case unreadable && sent != s.Draft.After: // the next attempt need not send these files again
+		return errors.Join(err, t.checkpoint(ctx, sent, w, missing))
 	}
 	if errors.Is(err, cluster.ESTALE) {
 		return fmt.Errorf("a snapshot that the backup needs was deleted, so it starts again: %w", err)
@@ -171,20 +203,30 @@ func (t *task) scan(ctx context.Context, s *source, w *layerWriter) error {
 	if err != nil {
 		return err
 	}
-	s.Scanned = true
+	s.Gaps.name(ctx, sc.to, cluster.RootIno)
+	s.Scanned, s.Missing = true, missing.finish(ctx)
 	return t.finishLayer(ctx, w)
 }
 
-func (t *task) send(ctx context.Context, sc *scanner, w *layerWriter, batch []*difference) error {
+func (t *task) send(ctx context.Context, sc *scanner, w, missing *layerWriter, batch []*difference) error {
 	s := t.cursor.Pending
 	chunks := slices.DeleteFunc(slices.Clone(batch), func(d *difference) bool { return d.Kind != volume.UpdateData })
 	err := inParallel(ctx, len(chunks), func(ctx context.Context, i int) error {
-		return sc.compareChunk(ctx, t.ReadBlob, chunks[i])
+		err := sc.compareChunk(ctx, t.ReadBlob, chunks[i])
+		if t.maySkip(ctx, chunks[i], err) {
+			chunks[i].lost, err = err, nil
+		}
+		return err
 	})
 	if err = cmp.Or(sc.check(), err); err != nil {
 		return err
 	}
 	for _, d := range batch {
+		if d.lost != nil {
+			if err := t.skip(ctx, missing, d); err != nil {
+				return err
+			}
+		}
 		if d.Kind == volume.UpdateData && len(d.pieces) == 0 {
 			continue
 		}
@@ -194,23 +236,33 @@ func (t *task) send(ctx context.Context, sc *scanner, w *layerWriter, batch []*d
 			return err
 		}
 	}
-	return t.checkpoint(ctx, w, batch[len(batch)-1].UpdateKey)
+	return nil
 }
 
-func (t *task) checkpoint(ctx context.Context, w *layerWriter, after volume.UpdateKey) error {
+func (t *task) checkpointIfDue(ctx context.Context, after position, writers ...*layerWriter) error {
 	// Under a low rate, the data in the buffers could take long to send.
-	if !t.saveDue() && (t.spec.Rate == 0 || float64(w.unflushed) < float64(t.spec.Rate)*t.tuning.checkpoint.Seconds()) {
+	if !t.saveDue() && (t.spec.Rate == 0 || float64(writers[0].unflushed) < float64(t.spec.Rate)*t.tuning.checkpoint.Seconds()) {
 		return nil
 	}
-	if err := w.flush(ctx); err != nil {
+	return t.checkpoint(ctx, after, writers...)
+}
+
+// checkpoint makes the records up to a position durable. The writers share one uploader.
+func (t *task) checkpoint(ctx context.Context, after position, writers ...*layerWriter) error {
+	for _, w := range writers {
+		w.flush(ctx)
+	}
+	if err := writers[0].confirm(ctx); err != nil {
 		return err
 	}
-	w.draft.After = position{after}
+	t.cursor.Pending.Draft.After = after
 	return t.save(ctx)
 }
 
 func (t *task) finishLayer(ctx context.Context, w *layerWriter) error {
-	if err := w.finish(ctx); err != nil {
+	s := t.cursor.Pending
+	s.Layers = append(s.Layers, w.finish(ctx)...)
+	if err := w.confirm(ctx); err != nil {
 		return err
 	}
 	return t.save(ctx)
@@ -226,7 +278,7 @@ func (t *task) mergeLayers(ctx context.Context, s *source, w *layerWriter) error
 				return err
 			}
 		}
-		return t.checkpoint(ctx, w, batch[len(batch)-1].UpdateKey)
+		return t.checkpointIfDue(ctx, position{batch[len(batch)-1].UpdateKey}, w)
 	}); err != nil {
 		return err
 	}
@@ -244,7 +296,11 @@ func (t *task) publish(ctx context.Context, s *source) error {
 	if newest.Number != 0 && newest != s.backupID {
 		return fmt.Errorf("another job has written backup %d to the destination", newest.Number)
 	}
-	if err := t.repo.put(ctx, s.key(), wrap(s.key(), marshal(s.manifest))); err != nil {
+	version := magic
+	if s.Gaps != nil {
+		version = gapsMagic
+	}
+	if err := t.repo.put(ctx, s.key(), wrapAs(version, s.key(), marshal(s.manifest))); err != nil {
 		return err
 	}
 	if err := t.repo.checkSame(ctx, s.key()); err != nil {
@@ -253,6 +309,10 @@ func (t *task) publish(ctx context.Context, s *source) error {
 	t.cursor.Last, t.cursor.Pending = s, nil
 	if err := t.save(ctx); err != nil {
 		return err
+	}
+	if s.Gaps != nil {
+		t.Logger.Warn("backup is incomplete", event.Backup.Attr(), "backup", s.Number, "files", s.Gaps.Files, "missing_bytes", s.Gaps.Bytes)
+		return nil
 	}
 	t.Logger.Info("backup finished", event.Backup.Attr(), "backup", s.Number, "full", s.Full, "sent_bytes", s.Sent)
 	return nil

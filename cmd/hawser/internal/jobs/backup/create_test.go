@@ -166,8 +166,9 @@ func TestSnapshotDeletedDuringBackup(t *testing.T) {
 	s.restored(1).wantTree(s.tree())
 }
 
-func TestUnreadableFileFailsTheBackupUntilItIsDeleted(t *testing.T) {
+func TestUnreadableFileFailsTheBackupBelowLevel6(t *testing.T) {
 	s := newSource(t)
+	s.Level = cluster.Level5
 	s.file("lost", blockSize)
 	s.ReadBlob = func(context.Context, cluster.BlobID, uint32, []byte) error { return cluster.EIO }
 	s.request(Now)

@@ -3,7 +3,7 @@
 // A repository holds the numbered backups of one volume, in these objects:
 //
 //	repository                  its identity
-//	backups/NUMBER-CHAIN        the manifest of a complete backup, written last
+//	backups/NUMBER-CHAIN        the manifest of a finished backup, written last
 //	backups/NUMBER-floor        backups below NUMBER are pruned
 //	objects/CHAIN/XX/NUMBER-ID  a pack, segment or index, written once for backup NUMBER
 //
@@ -18,6 +18,9 @@
 // block's number and its bytes. Every other object is the line "hawser-backup VERSION", a
 // body, and a line with the SHA-256 of its key and all that precedes. Except for segments,
 // the bodies are JSON.
+//
+// A backup that could not read some chunks has holes there, and is incomplete. Its manifest
+// has version 2, and names one more layer that lists those chunks. The next backup reads them again.
 //
 // A backup refers only to its own objects and to those that its predecessor refers to.
 // Prune relies on that instead of locks.

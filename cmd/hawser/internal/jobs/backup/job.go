@@ -6,24 +6,28 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"strings"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
 )
 
-// The types of job records. A record is named after its location, except for restoreKey.
+// The types of job records. A record is named after its location, except for restoreKey
+// and that of an extraction, which has the name of its target.
 const (
 	TypeBackup  = "backup"
 	TypeRestore = "restore"
 	TypeVerify  = "verify"
 	TypePrune   = "prune"
+	TypeExtract = "extract" // restores one file or tree; needs cluster.Level6
 )
 
 // Types lists the types of job records that a Worker runs.
-var Types = []string{TypeBackup, TypeRestore, TypeVerify, TypePrune}
+var Types = []string{TypeBackup, TypeRestore, TypeVerify, TypePrune, TypeExtract}
 
 var restoreKey = volume.JobKey{Type: TypeRestore, Name: "from backup"}
 
@@ -41,6 +45,8 @@ type Options struct {
 	Backup uint64        `json:"backup,omitempty"` // to restore (0: the newest) or verify (0: all)
 	Follow bool          `json:"follow,omitempty"`
 	MaxLag time.Duration `json:"max_lag_ns,omitempty"` // 0: derived from the source's schedule
+	// Partial makes a restore leave out damaged file data instead of failing. It needs cluster.Level6.
+	Partial bool `json:"partial,omitempty"`
 }
 
 // A Spec is the stored description of a job.
@@ -53,20 +59,29 @@ type Spec struct {
 	Request     uint64 `json:"request,omitempty"`
 	FullRequest uint64 `json:"full_request,omitempty"`
 	Offline     bool   `json:"offline,omitempty"` // promote without reading the repository
-	Grace       grace  `json:"grace,omitzero"`
+	// VolumeSince is the registry.Volume.Since of the volume that holds a prune job, when that was requested.
+	VolumeSince cluster.Time `json:"volume_since,omitempty"`
+	Extraction  extraction   `json:"extraction,omitzero"`
+	Grace       grace        `json:"grace,omitzero"`
 }
 
 // A cursor is the stored state of a job.
 type cursor struct {
 	Last    *source `json:"last,omitempty"` // the last backup that was created
 	Pending *source `json:"pending,omitempty"`
+	// Abandoned is a backup that will never be published, and whose objects are being deleted.
+	Abandoned *backupID `json:"abandoned,omitempty"`
 
 	Target  *manifest   `json:"target,omitempty"` // being restored or verified
 	After   position    `json:"after,omitzero"`
 	Removed cluster.Ino `json:"removed,omitempty"` // the last inode that Target removes
 	Reached *manifest   `json:"reached,omitempty"` // the last backup that was restored or verified
+	Gaps    *Gaps       `json:"gaps,omitempty"`    // what the restore of Target has left out
+	Staging staging     `json:"staging,omitzero"`
 
-	Backups uint64 `json:"backups,omitempty"` // verified or pruned
+	Backups uint64   `json:"backups,omitempty"` // verified or pruned
+	Next    uint64   `json:"next,omitempty"`    // the backup to verify after one with damaged metadata
+	Damage  []string `json:"damage,omitempty"`  // that verify has found
 }
 
 func decodeJob(j *volume.Job) (s Spec, c cursor, err error) {
@@ -86,6 +101,7 @@ func decodeJob(j *volume.Job) (s Spec, c cursor, err error) {
 type Volume interface {
 	durable.Records
 	Name() string
+	Record() registry.Volume
 	Commit(context.Context, fsm.Body) error
 	CreateSnapshot(ctx context.Context, name string) (volume.SnapshotID, error)
 }
@@ -105,11 +121,12 @@ type tuning struct {
 	batch      int           // bytes in memory
 	fanout     int           // segments per index; a cursor must hold that many
 	candidates int           // objects per pass of prune
+	seek       int           // records that an extraction skips before it seeks instead
 	checkpoint time.Duration // between saves
 	poll       time.Duration // between a follower's listings
 }
 
-var defaultTuning = tuning{batch: 32 << 20, fanout: 32, candidates: 1 << 20, checkpoint: 3 * time.Second, poll: 5 * time.Second}
+var defaultTuning = tuning{batch: 32 << 20, fanout: 32, candidates: 1 << 20, seek: 100_000, checkpoint: 3 * time.Second, poll: 5 * time.Second}
 
 // A Worker runs the jobs of one volume.
 type Worker struct {
@@ -118,6 +135,7 @@ type Worker struct {
 	Writer   Writer
 	Stores   Stores
 	Logger   *slog.Logger
+	Level    cluster.Level // of the cluster
 
 	tuning tuning
 }
@@ -131,6 +149,9 @@ type task struct {
 	progress volume.JobProgress
 	saved    time.Time
 	repo     *Repository
+
+	impatient  bool   // many attempts in a row have failed to read a file
+	lastDamage string // that was logged
 }
 
 // Run is the durable.Handler for all Types.
@@ -140,6 +161,7 @@ func (w Worker) Run(ctx context.Context, run *durable.Run) (err error) {
 	if t.spec, t.cursor, err = decodeJob(&j); err != nil {
 		return durable.Permanent(err)
 	}
+	t.impatient = j.Failures >= patience && strings.Contains(j.Error, readFailure)
 	t.tuning = cmp.Or(w.tuning, defaultTuning)
 	if t.spec.Location.Remote == 0 {
 		t.spec.Rate = cmp.Or(t.spec.Rate, DirectoryRate)
@@ -159,6 +181,8 @@ func (w Worker) Run(ctx context.Context, run *durable.Run) (err error) {
 		return t.backUp(ctx)
 	case TypeVerify:
 		return t.verify(ctx)
+	case TypeExtract:
+		return t.extract(ctx)
 	}
 	return t.prune(ctx)
 }

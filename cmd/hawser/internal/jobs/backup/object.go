@@ -7,13 +7,16 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/hawserfs/hawser/datastore/pace"
 	"github.com/hawserfs/hawser/internal/objstore"
 )
 
 const (
-	magic        = "hawser-backup 1\n"
+	magic = "hawser-backup 1\n"
+	// gapsMagic begins the manifest of an incomplete backup, which older releases must not take for a complete one.
+	gapsMagic    = "hawser-backup 2\n"
 	trailerLen   = 1 + 2*sha256.Size + 1
 	maxObject    = 4 << 20 // bytes in an object other than a pack, also after decompression
 	readAttempts = 3       // to tell a bad transfer from a bad object
@@ -23,6 +26,9 @@ const (
 
 // errDamaged means that an object is missing, truncated or corrupt.
 var errDamaged = errors.New("the backup is damaged")
+
+// errMissing accompanies errDamaged if a whole object is gone.
+var errMissing = errors.New("missing")
 
 // An objectID names an object within a chain.
 type objectID struct {
@@ -55,8 +61,10 @@ func (b bucket) read(key string, attempt func() (intact bool, _ error)) error {
 	for range readAttempts {
 		switch intact, err := attempt(); {
 		case errors.Is(err, objstore.ErrNotFound):
-			return b.damaged(key, "missing")
-		case errors.Is(err, objstore.ErrChanged):
+			return fmt.Errorf("%w: object %q is %w", errDamaged, b.prefix+key, errMissing)
+		case errors.Is(err, objstore.ErrArchived):
+			return b.damaged(key, "archived")
+		case errors.Is(err, objstore.ErrChanged) || errors.Is(err, objstore.ErrCorrupt):
 		case intact || err != nil:
 			return err
 		}
@@ -85,8 +93,10 @@ func trailer(key string, data []byte) []byte {
 }
 
 // wrap adds the version and the checksum to a body.
-func wrap(key string, body []byte) []byte {
-	data := append([]byte(magic), body...)
+func wrap(key string, body []byte) []byte { return wrapAs(magic, key, body) }
+
+func wrapAs(version, key string, body []byte) []byte {
+	data := append([]byte(version), body...)
 	return append(data, trailer(key, data)...)
 }
 
@@ -100,6 +110,9 @@ func (b bucket) get(ctx context.Context, key string) (body []byte, _ error) {
 		return nil, err
 	}
 	body, ok := bytes.CutPrefix(body, []byte(magic))
+	if !ok && strings.HasPrefix(key, manifestPrefix) {
+		body, ok = bytes.CutPrefix(body, []byte(gapsMagic))
+	}
 	if !ok {
 		return nil, fmt.Errorf("object %q has the format of a newer release: upgrade this cluster", b.prefix+key)
 	}

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"errors"
 	"slices"
+	"sync"
 
 	"github.com/hawserfs/hawser/datastore/checksum"
 )
@@ -55,8 +57,34 @@ func (b bucket) readPack(ctx context.Context, key string, off, end uint32) ([]by
 	})
 }
 
-// fetch loads the data of records. Pieces that are close in a pack share a request.
+// fetch loads the data of records.
 func (b bucket) fetch(ctx context.Context, chain uint64, batch []*record) error {
+	return b.fetchPieces(ctx, chain, batch, func(_ *piece, err error) error { return err })
+}
+
+// fetchOrMark is fetch, but makes a hole of a piece whose blocks are damaged, and sets its record's lost.
+func (b bucket) fetchOrMark(ctx context.Context, chain uint64, batch []*record) error {
+	var damage sync.Map // by *piece
+	if err := b.fetchPieces(ctx, chain, batch, func(p *piece, err error) error {
+		damage.Store(p, err)
+		return nil
+	}); err != nil {
+		return err
+	}
+	for _, r := range batch {
+		for i := range r.pieces {
+			if err, ok := damage.Load(&r.pieces[i]); ok {
+				p := &r.pieces[i]
+				p.hole, r.lost, r.lostBytes = true, err.(error), r.lostBytes+p.len
+			}
+		}
+	}
+	return nil
+}
+
+// fetchPieces calls damaged, concurrently, for each piece that it cannot load because of errDamaged.
+// Pieces that are close in a pack share a request.
+func (b bucket) fetchPieces(ctx context.Context, chain uint64, batch []*record, damaged func(*piece, error) error) error {
 	var pieces []*piece
 	for _, r := range batch {
 		for i := range r.pieces {
@@ -84,11 +112,20 @@ func (b bucket) fetch(ctx context.Context, chain uint64, batch []*record) error 
 	return inParallel(ctx, len(requests), func(ctx context.Context, i int) error {
 		r := requests[i]
 		data, err := b.readPack(ctx, r.pieces[0].pack.key(chain), r.off, r.end)
-		if err != nil {
+		if err != nil && !errors.Is(err, errDamaged) {
 			return err
 		}
 		for _, p := range r.pieces {
-			p.data = data[p.packOff-r.off:][:p.len]
+			own := err
+			if p.data = data[p.packOff-r.off:][:p.len]; err != nil && len(r.pieces) > 1 && !errors.Is(err, errMissing) { // others may be intact
+				p.data, own = b.readPack(ctx, p.pack.key(chain), p.packOff, p.packOff+p.len)
+			}
+			if errors.Is(own, errDamaged) {
+				p.data, own = nil, damaged(p, own)
+			}
+			if own != nil {
+				return own
+			}
 		}
 		return nil
 	})

@@ -2,11 +2,14 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/objstore"
 )
@@ -15,6 +18,10 @@ import (
 const deleteBatch = 256
 
 func (t *task) prune(ctx context.Context) error {
+	if j := t.run.Job(); t.spec.VolumeSince < t.Volume.Record().Since { // by now it would delete other backups than those meant
+		t.Logger.Warn("dropped a prune job, because the volume with its record was deleted meanwhile", event.Backup.Attr())
+		return t.Volume.Commit(ctx, volume.DeleteJob{JobKey: j.JobKey, ID: j.ID})
+	}
 	p := pruner{repo: t.repo, candidates: t.tuning.candidates, report: func(backups, objects, bytes uint64) error {
 		t.cursor.Backups += backups
 		t.progress.Files += objects
@@ -35,7 +42,8 @@ type pruner struct {
 	candidates int
 	report     func(backups, objects, bytes uint64) error // of deletions
 
-	kept []backupID
+	kept    []backupID
+	refusal atomic.Pointer[error] // the first one to delete an object
 }
 
 type chainObject struct {
@@ -61,10 +69,26 @@ func (r *Repository) retain(ctx context.Context, keep Retention) (dropped, kept 
 			cut = i
 		}
 	}
+	if cut, err = r.keepComplete(ctx, ids, cut); err != nil {
+		return nil, nil, err
+	}
 	for cut > 0 && ids[cut-1].Number == ids[cut].Number {
 		cut--
 	}
 	return ids[:cut], ids[cut:], nil
+}
+
+// keepComplete lowers the index of the oldest kept backup to the newest complete one, if there is
+// any. That may hold the last copy of a file that the later ones lack.
+func (r *Repository) keepComplete(ctx context.Context, ids []backupID, cut int) (int, error) {
+	for i := len(ids) - 1; i >= 0 && cut > 0; i-- {
+		switch m, err := r.manifest(ctx, ids[i]); {
+		case errors.Is(err, errDamaged):
+		case err != nil || m.Gaps == nil:
+			return min(cut, i), err
+		}
+	}
+	return cut, nil
 }
 
 // Expired returns the numbers of the backups that a retention drops.
@@ -87,6 +111,9 @@ func (p *pruner) run(ctx context.Context, keep Retention) (err error) {
 			from, more = last.Next, last.More
 			err = p.collect(ctx, garbage, len(dropped))
 		}
+	}
+	if refusal := p.refusal.Load(); err == nil && refusal != nil {
+		err = *refusal
 	}
 	if err != nil {
 		return fmt.Errorf("prune: %w", err)
@@ -129,16 +156,27 @@ func (p *pruner) collect(ctx context.Context, garbage map[chainObject]int64, dro
 		return err
 	}
 	for batch := range slices.Chunk(slices.Collect(maps.Keys(garbage)), deleteBatch) {
+		refused := make([]bool, len(batch))
 		if err := inParallel(ctx, len(batch), func(ctx context.Context, i int) error {
-			return p.repo.store.Delete(ctx, p.repo.prefix+batch[i].key(batch[i].chain))
+			err := p.repo.store.Delete(ctx, p.repo.prefix+batch[i].key(batch[i].chain))
+			if refused[i] = errors.Is(err, objstore.ErrDenied); refused[i] { // it may be the only one that is locked
+				p.refusal.CompareAndSwap(nil, &err)
+				return nil
+			}
+			return err
 		}); err != nil {
 			return err
 		}
-		var bytes uint64
-		for _, o := range batch {
-			bytes += uint64(garbage[o])
+		var objects, bytes uint64
+		for i, o := range batch {
+			if !refused[i] {
+				objects, bytes = objects+1, bytes+uint64(garbage[o])
+			}
 		}
-		if err := p.report(0, uint64(len(batch)), bytes); err != nil {
+		if objects == 0 {
+			continue
+		}
+		if err := p.report(0, objects, bytes); err != nil {
 			return err
 		}
 	}
@@ -148,7 +186,7 @@ func (p *pruner) collect(ctx context.Context, garbage map[chainObject]int64, dro
 // mark calls used for the objects that m needs beyond those of previous.
 func (p *pruner) mark(ctx context.Context, previous, m *manifest, used func(objectID)) error {
 	layers, stream := p.repo.added(ctx, previous, m, position{})
-	for _, l := range layers {
+	for _, l := range slices.Concat(layers, m.Missing) {
 		segments, indexes, err := p.repo.segments(ctx, m.Chain, l)
 		if err != nil {
 			return err

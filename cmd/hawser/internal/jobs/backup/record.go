@@ -36,6 +36,10 @@ type record struct {
 	volume.Update
 	backup uint64  // the last one that changed it
 	pieces []piece // of a chunk, in order; earlier layers show between them
+
+	// In memory only: why some data of a chunk is unreadable, and how many bytes.
+	lost      error
+	lostBytes uint32
 }
 
 // records is a stream in key order. It ends at the first error.

@@ -48,9 +48,11 @@ type Summary struct {
 	Files  uint64    `json:"files"`
 	Bytes  uint64    `json:"bytes"`
 	Sent   uint64    `json:"sent_bytes"`
+	// Gaps is nil unless the backup is incomplete.
+	Gaps *Gaps `json:"gaps,omitempty"`
 }
 
-// A Backup is a complete backup.
+// A Backup is a finished backup.
 type Backup struct {
 	Number uint64 `json:"number"`
 	Summary
@@ -62,6 +64,8 @@ type manifest struct {
 	Summary
 	Every  time.Duration `json:"every,omitempty"` // the source's schedule
 	Layers []layer       `json:"layers"`
+	// Missing is one layer that names the chunks in Gaps, or none.
+	Missing []layer `json:"missing,omitempty"`
 }
 
 func (m *manifest) point() volume.MirrorPoint {
@@ -207,7 +211,7 @@ func (r *Repository) pruned(ctx context.Context, id backupID) bool {
 
 func (r *Repository) manifest(ctx context.Context, id backupID) (*manifest, error) {
 	m, err := getJSON[manifest](ctx, r.bucket, id.key())
-	if err == nil && (m.backupID != id || len(m.Layers) == 0 || len(m.Layers) > maxLayers) {
+	if err == nil && (m.backupID != id || len(m.Layers) == 0 || len(m.Layers) > maxLayers || len(m.Missing) > 1) {
 		err = r.damaged(id.key(), "malformed")
 	}
 	return &m, err
@@ -225,7 +229,7 @@ func (r *Repository) find(ctx context.Context, number uint64) (*manifest, error)
 	case err != nil:
 		return nil, err
 	case number == 0:
-		return nil, cluster.ENOENT.Errorf("%q has no complete backup yet", r.location.Name)
+		return nil, cluster.ENOENT.Errorf("%q has no finished backup yet", r.location.Name)
 	}
 	return nil, cluster.ENOENT.Errorf("%q has no backup %d: see `hawser backup list`", r.location.Name, number)
 }

@@ -108,7 +108,7 @@ func shared(at volume.MirrorPoint, m *manifest) uint64 {
 // update stages the target and switches to it. It gives up a target that is damaged or
 // pruned if a newer backup will do.
 func (t *task) update(ctx context.Context) error {
-	target := t.cursor.Target
+	target, start := t.cursor.Target, t.cursor.After
 	err := inBatches(t.updates(ctx), t.tuning.batch, func(batch []*record) error { return t.stage(ctx, batch) })
 	if err == nil {
 		return t.switchOver(ctx)
@@ -117,6 +117,12 @@ func (t *task) update(ctx context.Context) error {
 		if newer, _ := t.repo.newest(ctx, target.Number+1); newer.Number != 0 {
 			return t.discard(ctx)
 		}
+	}
+	if t.cursor.After != start { // or each attempt would stage the same updates again, and keep their data
+		err = errors.Join(err, t.save(ctx))
+	}
+	if !t.spec.Follow && !t.spec.Partial {
+		err = withPartialHint(err)
 	}
 	return fmt.Errorf("restore backup %d: %w", target.Number, err)
 }
@@ -186,6 +192,8 @@ func (t *task) switchOver(ctx context.Context) error {
 		return cluster.EAGAIN.Errorf("the switch to backup %d was interrupted", target.Number)
 	}
 	t.Logger.Info("restored backup", event.Backup.Attr(), "backup", target.Number)
+	t.cursor.Gaps.name(ctx, t.Volume.View(), cluster.RootIno)
+	target.Gaps = target.Gaps.plus(t.cursor.Gaps)
 	t.cursor = cursor{Reached: target}
 	return t.save(ctx)
 }

@@ -31,6 +31,7 @@ type scanner struct {
 type difference struct {
 	record
 	inode *volume.Change
+	retry bool // the previous backup lacks this chunk
 }
 
 func (d *difference) weight() int {
@@ -69,7 +70,7 @@ func (s *scanner) differences(ctx context.Context, after position) iter.Seq2[*di
 				ino := max(c.From.Ino, c.To.Ino)
 				if !s.parts(&c, ino, after, func(u volume.Update) bool {
 					u.Ino = ino
-					return u.Compare(after.UpdateKey) <= 0 || yield(&difference{record{Update: u}, &c}, nil)
+					return u.Compare(after.UpdateKey) <= 0 || yield(&difference{record: record{Update: u}, inode: &c}, nil)
 				}) {
 					return
 				}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
 	"github.com/hawserfs/hawser/datastore/checksum"
@@ -36,6 +37,7 @@ type site struct {
 	location Location
 	rng      *rand.Rand
 	applied  func(fsm.Body) // called after each command
+	since    cluster.Time   // of the last undelete
 
 	mu         sync.Mutex
 	index, seq uint64
@@ -54,9 +56,9 @@ func newSite(t *testing.T, store *objtest.Fake, key byte) *site {
 	s.machine = must(fsm.Open(fsm.Options{Dir: "/state", FS: vfs.NewMem(), Core: volume.New(), CacheBytes: 1 << 20, MemTableBytes: 4 << 20}))
 	t.Cleanup(func() { must(0, s.machine.Close()) })
 	s.Worker = Worker{
-		Volume: s, Writer: s, ReadBlob: s.readBlob, Logger: slog.New(slog.DiscardHandler),
+		Volume: s, Writer: s, ReadBlob: s.readBlob, Logger: slog.New(slog.DiscardHandler), Level: cluster.Level6,
 		Stores: Stores{Node: "n1", Remote: func(cluster.RemoteID) (objstore.Store, error) { return store, nil }},
-		tuning: tuning{batch: 64 << 10, fanout: 2, candidates: 16, poll: time.Millisecond},
+		tuning: tuning{batch: 64 << 10, fanout: 2, candidates: 16, seek: 2, poll: time.Millisecond},
 	}
 	must(0, s.Commit(t.Context(), volume.Format{HashKey: [16]byte{key}, Mode: 0o755, Class: cluster.Class{Copies: 1}}))
 	must(0, s.Commit(t.Context(), &fsm.OpenWriter{Node: "n1", Nonce: 1}))
@@ -104,6 +106,7 @@ func (s *site) apply(ctx context.Context, writer cluster.WriterID, b fsm.Body) (
 
 func (s *site) View() volume.View        { return volume.View{Reader: s.machine.Reader()} }
 func (s *site) Name() string             { return "main" }
+func (s *site) Record() registry.Volume  { return registry.Volume{Since: s.since} }
 func (s *site) Abandon([]volume.NewBlob) {}
 
 func (s *site) Commit(ctx context.Context, b fsm.Body) error {

@@ -15,38 +15,55 @@ const (
 	commandItems = 1024 // updates and extents
 )
 
-// stage downloads a batch, stores its data and commits its updates.
+// stage downloads a batch, stores its data and commits its updates. The cursor advances over
+// the records that are staged, also if others fail.
 func (t *task) stage(ctx context.Context, batch []*record) error {
 	c := &t.cursor
-	if err := t.repo.fetch(ctx, c.Target.Chain, batch); err != nil {
+	if err := t.fetchTarget(ctx, batch); err != nil {
 		return err
 	}
 	root, _ := t.Volume.View().Inode(cluster.RootIno)
 	var updates []volume.Update
-	for _, r := range batch {
+	ends, removed := make([]int, len(batch)), c.Removed // the number of updates up to each record
+	for i, r := range batch {
 		switch {
 		case r.Kind == volume.UpdateInode && r.Remove:
-			c.Removed, updates = r.Ino, append(updates, r.Update)
-		case r.Ino == c.Removed && r.Kind != volume.UpdateEntry: // a client may have it open
+			removed, updates = r.Ino, append(updates, r.Update)
+		case r.Ino == removed && r.Kind != volume.UpdateEntry: // a client may have it open
 		case r.Kind == volume.UpdateData:
 			updates = append(updates, splitChunk(r, uint32(root.Class.Unit.Blob()))...)
 		default:
 			updates = append(updates, r.Update)
 		}
-		r.count(&t.progress)
+		ends[i] = len(updates)
 	}
-	err := inParallel(ctx, len(updates), func(ctx context.Context, i int) error { return t.storeData(ctx, root.Class, &updates[i]) })
-	for err == nil && len(updates) > 0 {
-		n := commandLen(updates)
-		_, err = t.Writer.Propose(ctx, volume.StageUpdates{Fence: t.run.Job().Fence(), Updates: updates[:n]}, blobsOf(updates[:n]))
-		updates = updates[n:]
+	staged, err := t.commitUpdates(ctx, root.Class, updates)
+	for i := 0; i < len(batch) && ends[i] <= staged; i++ {
+		r := batch[i]
+		if c.After = (position{r.UpdateKey}); r.Kind == volume.UpdateInode && r.Remove {
+			c.Removed = r.Ino
+		}
+		r.count(&t.progress)
+		t.noteLoss(r)
 	}
 	if err != nil {
-		t.Writer.Abandon(blobsOf(updates))
 		return fmt.Errorf("write to the volume: %w", err)
 	}
-	c.After = position{batch[len(batch)-1].UpdateKey}
 	return t.saveIfDue(ctx)
+}
+
+// commitUpdates stores the data of updates and stages them. It returns how many are staged.
+func (t *task) commitUpdates(ctx context.Context, class cluster.Class, updates []volume.Update) (staged int, err error) {
+	err = inParallel(ctx, len(updates), func(ctx context.Context, i int) error { return t.storeData(ctx, class, &updates[i]) })
+	for err == nil && len(updates) > 0 {
+		n := commandLen(updates)
+		if _, err = t.Writer.Propose(ctx, volume.StageUpdates{Fence: t.run.Job().Fence(), Updates: updates[:n]}, blobsOf(updates[:n])); err == nil {
+			staged += n
+		}
+		updates = updates[n:]
+	}
+	t.Writer.Abandon(blobsOf(updates))
+	return staged, err
 }
 
 // splitChunk returns an update for each stripe unit that r changes, with all data inline.

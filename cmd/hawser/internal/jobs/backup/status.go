@@ -14,13 +14,14 @@ type State string
 
 // The stages of a job.
 const (
-	Running   State = "running"
-	Retrying  State = "retrying"
-	Scheduled State = "scheduled"
-	Following State = "following"
-	Done      State = "done"
-	Cancelled State = "cancelled"
-	Failed    State = "failed"
+	Running    State = "running"
+	Retrying   State = "retrying"
+	Scheduled  State = "scheduled"
+	Following  State = "following"
+	Done       State = "done"
+	Incomplete State = "incomplete" // done, but without some file data
+	Cancelled  State = "cancelled"
+	Failed     State = "failed"
 )
 
 // Status describes a job. Volume and ID identify it.
@@ -30,10 +31,13 @@ type Status struct {
 	Type     string           `json:"type"`
 	Location string           `json:"location"`
 	Remote   cluster.RemoteID `json:"-"`
-	Options  Options          `json:"options"`
-	State    State            `json:"state"`
-	Error    string           `json:"error,omitempty"`
-	Failures uint32           `json:"failures,omitempty"` // attempts since the last progress
+	// Target is the path that an extraction restores to, and Staging that of its unfinished copy.
+	Target   string  `json:"target,omitempty"`
+	Staging  string  `json:"staging,omitempty"`
+	Options  Options `json:"options"`
+	State    State   `json:"state"`
+	Error    string  `json:"error,omitempty"`
+	Failures uint32  `json:"failures,omitempty"` // attempts since the last progress
 	// Waiting means that the requested work is unfinished, not counting a schedule or following.
 	Waiting bool `json:"waiting"`
 
@@ -53,7 +57,25 @@ type Status struct {
 }
 
 // Ended reports whether the job will not run again by itself.
-func (s *Status) Ended() bool { return s.State == Done || s.State == Cancelled || s.State == Failed }
+func (s *Status) Ended() bool {
+	return s.State == Done || s.State == Incomplete || s.State == Cancelled || s.State == Failed
+}
+
+// Gaps returns what the last backup or restore lacks, or nil.
+func (s *Status) Gaps() *Gaps {
+	if s.Last == nil {
+		return nil
+	}
+	return s.Last.Gaps
+}
+
+// GapProblem describes the incomplete backup that a backup job has made last, or that a follower has. Otherwise it returns "".
+func (s *Status) GapProblem() string {
+	if s.Gaps() == nil || s.Type != TypeBackup && !s.Options.Follow {
+		return ""
+	}
+	return fmt.Sprintf("volume %s: backup %d at %q is incomplete: %v", s.Volume, s.Last.Number, s.Location, s.Gaps())
+}
 
 // Statuses describes the jobs of a volume.
 func Statuses(v Volume) (list []Status) {
@@ -85,6 +107,12 @@ func describe(v Volume, j *volume.Job) Status {
 		if s.setLag(spec.Every); c.Pending == nil && !s.Waiting && s.Lag < spec.Every {
 			s.State = Scheduled
 		}
+	case j.Type == TypeExtract && c.Reached != nil:
+		s.Target, s.Last = spec.Extraction.Target, &Backup{Number: c.Reached.Number, Summary: c.Reached.Summary}
+	case j.Type == TypeExtract:
+		if s.Target, s.Waiting = spec.Extraction.Target, true; c.Staging.Name != "" {
+			s.Staging = c.Staging.path(&spec)
+		}
 	case j.Type == TypeRestore && c.Reached != nil:
 		if s.Last = (&Backup{Number: c.Reached.Number, Summary: c.Reached.Summary}); !spec.Follow {
 			break
@@ -99,6 +127,8 @@ func describe(v Volume, j *volume.Job) Status {
 		s.State = Failed
 	case j.State == volume.JobDone && (s.Waiting || c.Pending != nil):
 		s.State = Cancelled
+	case j.State == volume.JobDone && s.Gaps() != nil:
+		s.State = Incomplete
 	case j.State == volume.JobDone:
 		s.State = Done
 	case j.Error != "":

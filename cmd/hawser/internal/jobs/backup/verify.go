@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
 	"github.com/hawserfs/hawser/internal/event"
@@ -23,10 +25,12 @@ func (b bucket) added(ctx context.Context, previous, m *manifest, after position
 }
 
 // verify reads all that a restore of each backup would read, but shared data only once.
+// It goes on after damage, and fails at the end.
 func (t *task) verify(ctx context.Context) error {
-	first := t.spec.Backup
-	if t.cursor.Reached != nil {
-		first = t.cursor.Reached.Number + 1
+	c := &t.cursor
+	first := max(t.spec.Backup, c.Next)
+	if c.Reached != nil {
+		first = max(first, c.Reached.Number+1)
 	}
 	ids, err := t.repo.list(ctx, first)
 	if err != nil {
@@ -41,14 +45,41 @@ func (t *task) verify(ctx context.Context) error {
 		case !errors.Is(err, errDamaged):
 			return err
 		case !t.repo.pruned(ctx, id):
-			return durable.Permanent(fmt.Errorf("backup %d: %w: run `hawser backup create --full`, because later backups may share the damage", id.Number, err))
+			if err := t.repo.confirmDamage(ctx); err != nil {
+				return err
+			}
+			t.noteDamage(id, err)
+			c.Reached, c.Target, c.Next = nil, nil, id.Number+1
+			if err := t.save(ctx); err != nil {
+				return err
+			}
 		}
 	}
-	if t.cursor.Backups == 0 {
+	if len(c.Damage) > 0 {
+		return durable.Permanent(fmt.Errorf("%s: run `hawser backup create --full`, because later backups may share the damage; "+
+			"`hawser backup restore --partial` restores what is intact", strings.Join(c.Damage, "; ")))
+	}
+	if c.Backups == 0 {
 		return durable.Permanent(errors.New("no backup was verified: it was pruned or deleted"))
 	}
-	t.Logger.Info("verified backups", event.Backup.Attr(), "backups", t.cursor.Backups)
+	t.Logger.Info("verified backups", event.Backup.Attr(), "backups", c.Backups)
 	return nil
+}
+
+// noteDamage logs a damaged object, and keeps the first few for the job's error.
+func (t *task) noteDamage(id backupID, err error) {
+	text, c := fmt.Sprintf("backup %d: %.300v", id.Number, err), &t.cursor
+	if text == t.lastDamage || slices.Contains(c.Damage, text) {
+		return
+	}
+	t.lastDamage = text
+	t.Logger.Warn("backup is damaged", "backup", id.Number, "err", err)
+	switch {
+	case len(c.Damage) < maxNamedGaps:
+		c.Damage = append(c.Damage, text)
+	case len(c.Damage) == maxNamedGaps:
+		c.Damage = append(c.Damage, "the log of the volume's leader names more")
+	}
 }
 
 func (t *task) verifyBackup(ctx context.Context, id backupID) error {
@@ -62,17 +93,26 @@ func (t *task) verifyBackup(ctx context.Context, id backupID) error {
 	}
 	_, stream := t.repo.added(ctx, c.Reached, c.Target, c.After)
 	if err := inBatches(stream, t.tuning.batch, func(batch []*record) error {
-		if err := t.repo.fetch(ctx, id.Chain, batch); err != nil {
+		if err := t.fetchIntact(ctx, id, batch); err != nil {
 			return err
 		}
 		for _, r := range batch {
-			r.count(&t.progress)
+			if r.count(&t.progress); r.lost != nil {
+				t.noteDamage(id, r.lost)
+			}
 			c.After = position{r.UpdateKey}
 		}
 		return t.saveIfDue(ctx)
 	}); err != nil {
 		return err
 	}
-	*c = cursor{Reached: c.Target, Backups: c.Backups + 1}
+	for _, err := range t.repo.missing(ctx, c.Target, position{}) {
+		if err != nil {
+			return err
+		}
+	}
+	if *c = (cursor{Reached: c.Target, Backups: c.Backups, Damage: c.Damage}); len(c.Damage) == 0 {
+		c.Backups++ // after damage, a backup may share it
+	}
 	return t.save(ctx)
 }

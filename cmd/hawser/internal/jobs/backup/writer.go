@@ -4,15 +4,9 @@ import (
 	"bytes"
 	"compress/flate"
 	"context"
-	"math/rand/v2"
-
-	"golang.org/x/sync/errgroup"
 )
 
-const (
-	segmentSize = 1 << 20
-	maxUploads  = 4
-)
+const segmentSize = 1 << 20
 
 // A draft is the saved state of an unfinished layer.
 type draft struct {
@@ -21,39 +15,17 @@ type draft struct {
 	After position `json:"after"` // the last key that was considered
 }
 
-// A layerWriter uploads records and their data in the background. Its draft may be saved
-// only after flush or finish has succeeded.
+// A layerWriter uploads records and their data. Its draft may be saved only after a flush or
+// finish, and after its uploader has then confirmed the uploads.
 type layerWriter struct {
-	repo     *Repository
-	manifest *manifest
-	draft    *draft
-	fanout   int // segments per index
+	*uploader
+	draft  *draft
+	fanout int // segments per index
 
 	segment []byte
 	last    position
 	pack    []byte
 	packID  objectID
-
-	unflushed int // bytes of data since the last flush
-
-	uploads *errgroup.Group
-	ctx     context.Context // of uploads; ends at their first error
-	keys    []string        // of uploads
-}
-
-func (w *layerWriter) newID() objectID { return objectID{w.manifest.Number, rand.Uint64()} }
-
-func (w *layerWriter) upload(ctx context.Context, id objectID, body []byte, encode func(key string, body []byte) []byte) objectID {
-	if w.uploads == nil {
-		w.uploads, w.ctx = errgroup.WithContext(ctx)
-		w.uploads.SetLimit(maxUploads)
-	}
-	ctx, key := w.ctx, id.key(w.manifest.Chain)
-	data := encode(key, body)
-	w.keys = append(w.keys, key)
-	w.manifest.Sent += uint64(len(data))
-	w.uploads.Go(func() error { return w.repo.put(ctx, key, data) })
-	return id
 }
 
 // add appends a record, and moves the data that its pieces hold into a pack.
@@ -74,10 +46,7 @@ func (w *layerWriter) add(ctx context.Context, r *record) error {
 	if w.segment, w.last.UpdateKey = appendRecord(w.segment, r), r.UpdateKey; len(w.segment) >= segmentSize {
 		w.endSegment(ctx)
 	}
-	if w.uploads == nil {
-		return nil
-	}
-	return context.Cause(w.ctx)
+	return w.err()
 }
 
 func (w *layerWriter) endPack(ctx context.Context) {
@@ -103,32 +72,17 @@ func (w *layerWriter) endSegment(ctx context.Context) {
 	w.segment = w.segment[:0]
 }
 
-// wait returns when no upload is in flight.
-func (w *layerWriter) wait() (err error) {
-	if w.uploads != nil {
-		err, w.uploads = w.uploads.Wait(), nil
-	}
-	return err
-}
-
-// flush makes all records durable. It confirms their objects, because a directory may have
-// been unmounted for a while.
-func (w *layerWriter) flush(ctx context.Context) error {
+// flush starts to upload all records.
+func (w *layerWriter) flush(ctx context.Context) {
 	w.endPack(ctx)
 	w.endSegment(ctx)
-	keys := w.keys
-	w.keys, w.unflushed = nil, 0
-	if err := w.wait(); err != nil || w.repo.location.Remote != 0 {
-		return err
-	}
-	return w.repo.checkSame(ctx, keys...)
 }
 
-// finish appends the layer to the manifest, unless it is empty, and resets the draft.
-func (w *layerWriter) finish(ctx context.Context) error {
-	if w.endSegment(ctx); w.draft.Size > 0 {
-		w.manifest.Layers = append(w.manifest.Layers, layer{w.upload(ctx, w.newID(), marshal(w.draft.index), wrap), w.draft.Size})
+// finish starts to upload the rest of the layer, and resets the draft. It returns the layer, unless that is empty.
+func (w *layerWriter) finish(ctx context.Context) (finished []layer) {
+	if w.flush(ctx); w.draft.Size > 0 {
+		finished = []layer{{w.upload(ctx, w.newID(), marshal(w.draft.index), wrap), w.draft.Size}}
 	}
 	*w.draft = draft{}
-	return w.flush(ctx)
+	return finished
 }

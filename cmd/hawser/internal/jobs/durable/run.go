@@ -60,6 +60,11 @@ func (r *Run) Save(ctx context.Context, cursor []byte, p volume.JobProgress) err
 	return r.write(ctx, func(j *volume.Job) { j.Cursor, j.Progress, j.Error, j.Failures = cursor, p, "", 0 })
 }
 
+// Note is Save for a change of the cursor that is no progress: it keeps the last error and its backoff.
+func (r *Run) Note(ctx context.Context, cursor []byte) error {
+	return r.write(ctx, func(j *volume.Job) { j.Cursor = cursor })
+}
+
 // RepeatAt makes the job run again at t if the handler returns nil.
 func (r *Run) RepeatAt(t time.Time) {
 	r.mu.Lock()

@@ -1,6 +1,7 @@
 package importer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,6 +31,7 @@ type fixture struct {
 	index    uint64
 	crashAt  uint64 // the job's command with this index takes effect without a reply, and no later one does
 	bucket   *objtest.Fake
+	store    objstore.Store // replaces bucket for the job, unless it is nil
 	spec     Spec
 	reported error
 	mu       sync.Mutex // serializes the job's commands
@@ -143,7 +145,7 @@ func (f *fixture) begin() {
 }
 
 func (f *fixture) attempt() error {
-	open := func(cluster.RemoteID) (objstore.Store, error) { return f.bucket, nil }
+	open := func(cluster.RemoteID) (objstore.Store, error) { return cmp.Or[objstore.Store](f.store, f.bucket), nil }
 	report := func(_ cluster.RemoteID, err error) { f.reported = err }
 	return durable.NewRun(f, f.record().Job).Do(f.t.Context(), Importer{f, open, func(cluster.RemoteID) {}, report, f.sleep, slog.New(slog.DiscardHandler)}.Run)
 }

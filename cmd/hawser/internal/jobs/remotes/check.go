@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/hawserfs/hawser/internal/objstore"
@@ -21,8 +22,8 @@ type Step struct {
 }
 
 // Check lists a store and reads from an object. With write, it instead reads a small
-// object that it puts and deletes.
-func Check(ctx context.Context, s objstore.Store, write bool) (steps []Step) {
+// object that it puts and deletes. The notices say what versioning means for the store.
+func Check(ctx context.Context, s objstore.Store, write bool) (steps []Step, notices []string) {
 	run := func(op objstore.Op, request func(context.Context) error) bool {
 		ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 		defer cancel()
@@ -39,11 +40,19 @@ func Check(ctx context.Context, s objstore.Store, write bool) (steps []Step) {
 		page, err = s.List(ctx, "", objstore.Position{}, 100)
 		return err
 	}) {
-		return steps
+		return steps, nil
+	}
+	if keepsVersions(ctx, s) {
+		notices = append(notices, "the bucket is versioned: pruned backups and replaced copies take space until a rule of the bucket expires old versions")
+		if !write {
+			notices = append(notices, "deleted cold data is freed only if the credentials may list and delete versions: test that with --write")
+		}
 	}
 	if write {
-		checkWrite(s, run)
-		return steps
+		if retained := checkWrite(s, run); retained != nil {
+			notices = append(notices, fmt.Sprintf("deleted cold data is not freed: allow s3:ListBucketVersions and s3:DeleteObjectVersion, or let the bucket expire old versions (%v)", retained))
+		}
+		return steps, notices
 	}
 	for _, o := range page.Objects {
 		if o.Size > 0 {
@@ -53,16 +62,28 @@ func Check(ctx context.Context, s objstore.Store, write bool) (steps []Step) {
 			break
 		}
 	}
-	return steps
+	return steps, notices
 }
 
-func checkWrite(s objstore.Store, run func(objstore.Op, func(context.Context) error) bool) {
+func keepsVersions(ctx context.Context, s objstore.Store) bool {
+	v, ok := s.(objstore.Versioned)
+	if !ok {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	keeps, _ := v.KeepsVersions(ctx) // the credentials need not allow this request
+	return keeps
+}
+
+// checkWrite returns why the bucket keeps the object's versions, or nil.
+func checkWrite(s objstore.Store, run func(objstore.Op, func(context.Context) error) bool) (retained error) {
 	key := ".hawser-check-" + rand.Text()
 	if !run(objstore.OpPut, func(ctx context.Context) error {
 		_, err := objstore.PutBytes(ctx, s, key, []byte(key))
 		return err
 	}) {
-		return
+		return nil
 	}
 	run(objstore.OpRead, func(ctx context.Context) error {
 		got, err := objstore.ReadAll(ctx, s, key, int64(len(key)))
@@ -71,5 +92,12 @@ func checkWrite(s objstore.Store, run func(objstore.Op, func(context.Context) er
 		}
 		return err
 	})
-	run(objstore.OpDelete, func(ctx context.Context) error { return s.Delete(ctx, key) })
+	run(objstore.OpDelete, func(ctx context.Context) error {
+		err := objstore.Erase(ctx, s, key)
+		if errors.Is(err, objstore.ErrRetained) {
+			retained, err = err, nil
+		}
+		return err
+	})
+	return retained
 }

@@ -125,7 +125,25 @@ func TestTracker(t *testing.T) {
 func TestCheckFindsWrongBytes(t *testing.T) {
 	s := objtest.New()
 	s.SetFault(func(r objtest.Request) error { return map[objstore.Op]error{objstore.OpRead: objtest.ErrCorrupt}[r.Op] })
-	if steps := Check(t.Context(), s, true); len(steps) != 4 || steps[2].Error == "" || len(s.Keys()) > 0 {
+	if steps, _ := Check(t.Context(), s, true); len(steps) != 4 || steps[2].Error == "" || len(s.Keys()) > 0 {
 		t.Errorf("got %+v, and left %q", steps, s.Keys())
 	}
+}
+
+func TestCheckNamesVersioning(t *testing.T) {
+	s := objtest.New()
+	wantNotices := func(n int, last string) {
+		t.Helper()
+		steps, notices := Check(t.Context(), s, true)
+		if len(notices) != n || n > 0 && !strings.Contains(notices[n-1], last) || steps[3].Error != "" {
+			t.Errorf("got %+v and %q, want %d notices, the last with %q", steps, notices, n, last)
+		}
+	}
+	wantNotices(0, "")
+	s.EnableVersioning()
+	wantNotices(1, "versioned")
+	s.SetFault(func(r objtest.Request) error {
+		return map[objstore.Op]error{objstore.OpDelete: objstore.ErrRetained}[r.Op]
+	})
+	wantNotices(2, "not freed")
 }

@@ -7,7 +7,10 @@ import (
 
 func fillBackups(s metrics.Sink, jobs []api.BackupJob) {
 	for _, j := range jobs {
-		s.Flag(metrics.BackupFailing, j.Error != "", j.Volume, j.Type, j.Location)
+		if j.Target != "" { // the labels would not tell two extractions apart
+			continue
+		}
+		s.Flag(metrics.BackupFailing, j.Error != "" || j.GapProblem() != "", j.Volume, j.Type, j.Location)
 		s.Set(metrics.BackupBytes, float64(j.Bytes), j.Volume, j.Type, j.Location)
 		if j.Lag > 0 {
 			s.Set(metrics.BackupLag, j.Lag.Seconds(), j.Volume, j.Type, j.Location)

@@ -11,9 +11,11 @@ import (
 	"unicode"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
+	"github.com/hawserfs/hawser/internal/objstore"
 	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/vfs/tier"
 )
@@ -56,6 +58,11 @@ func (b *Backend) backupRepository(ctx context.Context, location string) (*backu
 	return b.backupStores().Open(ctx, l)
 }
 
+// liveVolumes returns the volumes that are not deleted. Only their jobs run.
+func (b *Backend) liveVolumes() []*member.Volume {
+	return slices.DeleteFunc(slices.Clone(b.cfg.Member.Volumes()), func(v *member.Volume) bool { return v.Record().State != registry.VolumeLive })
+}
+
 func (b *Backend) backupVolume(ctx context.Context, name string) (*member.Volume, error) {
 	if _, rest := splitVolume(name); rest != "" {
 		return nil, cluster.EINVAL.Errorf("%q is not a volume: a backup covers a whole volume, such as /main", name)
@@ -77,7 +84,7 @@ func (b *Backend) BackupJobs(ctx context.Context, name string) ([]api.BackupJob,
 	if !b.cfg.Member.Member() {
 		return nil, member.ErrNotMember
 	}
-	for _, v := range b.cfg.Member.Volumes() {
+	for _, v := range b.liveVolumes() {
 		if err := v.Sync(ctx); err != nil {
 			return nil, err
 		}
@@ -152,25 +159,6 @@ func (b *Backend) checkedRepository(ctx context.Context, req api.BackupRequest) 
 	return r, r.Check(ctx, req.Backup)
 }
 
-// RestoreBackup implements api.Backups.
-func (b *Backend) RestoreBackup(ctx context.Context, req api.BackupRequest) (job api.BackupJob, _ error) {
-	r, err := b.checkedRepository(ctx, req)
-	if err != nil {
-		return job, err
-	}
-	v, err := b.backupVolume(ctx, req.Volume)
-	if errors.Is(err, cluster.ENOENT) {
-		name, _ := splitVolume(req.Volume)
-		if _, err = b.CreateVolume(ctx, api.Volume{Name: name}); err == nil {
-			v, err = b.backupVolume(ctx, name)
-		}
-	}
-	if err != nil {
-		return job, err
-	}
-	return r.Restore(ctx, v, req.Options)
-}
-
 // VerifyBackups implements api.Backups.
 func (b *Backend) VerifyBackups(ctx context.Context, req api.BackupRequest) (api.BackupJob, error) {
 	return b.maintainBackups(ctx, backup.TypeVerify, req)
@@ -178,16 +166,31 @@ func (b *Backend) VerifyBackups(ctx context.Context, req api.BackupRequest) (api
 
 // PruneBackups implements api.Backups.
 func (b *Backend) PruneBackups(ctx context.Context, req api.BackupRequest) (api.BackupJob, error) {
-	return b.maintainBackups(ctx, backup.TypePrune, req)
+	l, err := b.backupLocation(ctx, req.Location)
+	if err = cmp.Or(req.Check(), err); err != nil {
+		return api.BackupJob{}, err
+	}
+	discarded := false
+	for _, v := range b.liveVolumes() {
+		found, err := b.backupStores().Discard(ctx, v, l.Name)
+		if discarded = discarded || found; err != nil {
+			return api.BackupJob{}, err
+		}
+	}
+	job, err := b.maintainBackups(ctx, backup.TypePrune, req)
+	if discarded && errors.Is(err, cluster.ENOENT) { // the destination had only that unfinished backup
+		return api.BackupJob{Type: backup.TypePrune, Location: l.Name, Options: req.Options, State: backup.Done}, nil
+	}
+	return job, err
 }
 
-// maintainBackups records a job in the oldest volume, because the repository's own may be elsewhere.
+// maintainBackups records a job in the oldest live volume, because the repository's own may be elsewhere.
 func (b *Backend) maintainBackups(ctx context.Context, jobType string, req api.BackupRequest) (job api.BackupJob, _ error) {
 	r, err := b.checkedRepository(ctx, req)
 	if err != nil {
 		return job, err
 	}
-	volumes := b.cfg.Member.Volumes()
+	volumes := b.liveVolumes()
 	if len(volumes) == 0 {
 		return job, cluster.EINVAL.Errorf("the job needs a volume to record its progress: run `hawser volume create`")
 	}
@@ -225,7 +228,10 @@ func (b *Backend) CancelBackup(ctx context.Context, req api.CancelBackupRequest)
 	for _, j := range list {
 		v, err := b.backupVolume(ctx, j.Volume)
 		if err == nil {
-			err = backup.Cancel(ctx, v, j, req.Forget)
+			err = backup.Cancel(ctx, v, j, req.Forget && j.Type != backup.TypeBackup)
+		}
+		if err == nil && req.Forget && j.Type == backup.TypeBackup {
+			err = b.forgetBackupJob(ctx, v, j)
 		}
 		if err != nil {
 			return nil, err
@@ -234,12 +240,24 @@ func (b *Backend) CancelBackup(ctx context.Context, req api.CancelBackupRequest)
 	return list, nil
 }
 
+// forgetBackupJob deletes a cancelled job with its snapshots and its unfinished backup. It also
+// works if the destination is gone.
+func (b *Backend) forgetBackupJob(ctx context.Context, v *member.Volume, j api.BackupJob) error {
+	if found, err := b.backupStores().Discard(ctx, v, j.Location); found && err != nil && !errors.Is(err, objstore.ErrDenied) {
+		return fmt.Errorf("the job is cancelled, but repeat the command: %w", err)
+	}
+	return backup.Cancel(ctx, v, j, true)
+}
+
 // addBackupStatus adds the jobs that are unfinished or have a lag.
 func (b *Backend) addBackupStatus(s *api.Status) {
-	for _, v := range b.cfg.Member.Volumes() {
+	for _, v := range b.liveVolumes() {
 		for _, j := range backup.Statuses(v) {
 			if j.State != backup.Done || j.Lag > 0 {
 				s.Backups = append(s.Backups, j)
+			}
+			if text := j.GapProblem(); text != "" {
+				s.Cluster.Report(problem.BackupIncomplete.New(v.Name(), "%s", text))
 			}
 			if text := j.LagProblem(); text != "" {
 				s.Cluster.Report(problem.BackupLag.New(v.Name(), "%s", text))

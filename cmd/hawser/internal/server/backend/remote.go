@@ -205,12 +205,24 @@ func (b *Backend) RemoveRemote(ctx context.Context, req api.RemoteRequest) (api.
 	if err == nil {
 		err = b.checkRemoteUnused(ctx, r)
 	}
+	if err == nil && !req.NoCheck {
+		err = b.purgeBeforeRemoval(ctx, r)
+	}
 	if err != nil {
 		return api.Remote{}, err
 	}
 	out := describeRemote(r)
 	r.Removed, r.Keys, r.CA = true, registry.RemoteKeys{}, ""
 	return out, b.commitRemote(ctx, r)
+}
+
+func (b *Backend) purgeBeforeRemoval(ctx context.Context, r registry.Remote) error {
+	ctx, cancel := context.WithTimeout(ctx, remoteTestTimeout)
+	defer cancel()
+	if err := b.cfg.Jobs.PurgeRemote(ctx, r); err != nil {
+		return cluster.ECONFLICT.Errorf("remote %s may still have objects of purged volumes (%v): repeat the command later, or use --no-check to leave them there", r.Name, err)
+	}
+	return nil
 }
 
 // eachPossibleUser visits the volumes that could use r. That includes deleted volumes, which can be restored.
@@ -273,6 +285,6 @@ func (b *Backend) CheckRemote(ctx context.Context, req api.RemoteCheckRequest) (
 	if err != nil {
 		return api.RemoteCheck{}, err
 	}
-	steps := remotes.Check(ctx, s, req.Write)
-	return api.RemoteCheck{Name: r.Name, Steps: steps, OK: !slices.ContainsFunc(steps, func(s remotes.Step) bool { return s.Error != "" })}, nil
+	steps, notices := remotes.Check(ctx, s, req.Write)
+	return api.RemoteCheck{Name: r.Name, Steps: steps, Notices: notices, OK: !slices.ContainsFunc(steps, func(s remotes.Step) bool { return s.Error != "" })}, nil
 }

@@ -1,0 +1,163 @@
+package backup
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+)
+
+func (s *site) lookup(path string) cluster.Ino {
+	ino := root
+	for name := range strings.FieldsFuncSeq(path, func(r rune) bool { return r == '/' }) {
+		e, _ := s.View().Lookup(ino, name)
+		ino = e.Ino
+	}
+	return ino
+}
+
+// subtree describes what a copy of the tree at a path must have, including which names are links to one file.
+func (s *site) subtree(path string) string {
+	v, first := s.View(), map[cluster.Ino]string{}
+	var out strings.Builder
+	var walk func(string, cluster.Ino)
+	walk = func(path string, ino cluster.Ino) {
+		if first[ino] == "" {
+			first[ino] = path
+		}
+		a, _ := v.Inode(ino)
+		target, _ := v.Readlink(ino)
+		if a.Type == cluster.TypeDirectory {
+			a.Size = 0
+		}
+		fmt.Fprintf(&out, "%q %q %v %o %q %q %x", path, first[ino], []any{a.Type, a.UID, a.GID, a.Size, a.Major, a.Minor, a.Mtime}, a.Mode, target, a.ACL, s.blockSums(ino))
+		names, _ := v.Xattrs(ino)
+		for _, name := range names {
+			fmt.Fprintf(&out, " %q=%q", name, must(v.Xattr(ino, name)))
+		}
+		out.WriteByte('\n')
+		var entries []volume.Dirent
+		v.ReadDir(ino, 0, func(e *volume.Dirent) bool {
+			entries = append(entries, *e)
+			return true
+		})
+		slices.SortFunc(entries, func(a, b volume.Dirent) int { return strings.Compare(a.Name, b.Name) })
+		for _, e := range entries {
+			walk(path+"/"+e.Name, e.Ino)
+		}
+	}
+	walk(".", s.lookup(path))
+	return out.String()
+}
+
+func (s *site) beginExtract(o Options, source, name string) error {
+	_, err := s.repo().Extract(s.t.Context(), s, o, source, root, "/main/"+name)
+	return err
+}
+
+func (s *site) wantCopy(name, want string) {
+	s.t.Helper()
+	if got := s.subtree(name); got != want {
+		s.t.Fatalf("got the files\n%.4000s\nwant\n%.4000s", got, want)
+	}
+	if strings.Contains(s.tree(), ".hawser-restore") {
+		s.t.Error("the staging directory is left")
+	}
+}
+
+func TestExtract(t *testing.T) {
+	s := newSource(t)
+	s.populate()
+	s.backUp()
+	s.mutate(60) // moves files into newer directories, and links them
+	s.backUp()
+	want := map[string]string{"/": s.subtree("/")}
+	s.View().ReadDir(root, 0, func(e *volume.Dirent) bool {
+		want["/main/"+e.Name] = s.subtree(e.Name)
+		return true
+	})
+	for source, tree := range want {
+		d := s.second()
+		must(0, d.beginExtract(Options{}, source, "\xffcopy"))
+		d.finish(TypeExtract)
+		d.wantCopy("\xffcopy", tree)
+	}
+}
+
+func TestExtractResumesAfterEachCommand(t *testing.T) {
+	s := newSource(t)
+	s.populate()
+	big := s.file("big", 100<<10)
+	s.do(volume.Link{Ino: big, Dir: s.make(volume.Create{Dir: root, Name: "newer", Type: cluster.TypeDirectory}), Name: "link"})
+	s.backUp()
+	d := s.second()
+	must(0, d.beginExtract(Options{}, "", "copy"))
+	s.backUp() // the job stays with its backup
+	for attempts := 0; d.runUntil(TypeExtract, func(b fsm.Body) bool { return b.Kind() == volume.KindExtract }); attempts++ {
+		if d.lookup("copy") != 0 {
+			d.wantCopy("copy", s.subtree("/"))
+		}
+		if attempts > 100 {
+			t.Fatal("the attempts repeat their work")
+		}
+	}
+	if d.wantCopy("copy", s.subtree("/")); len(d.blobs)-1 != 2 || d.status(TypeExtract).Last.Number != 1 {
+		t.Errorf("stored %d blobs, want 2: %+v", len(d.blobs)-1, d.status(TypeExtract))
+	}
+}
+
+func TestExtractOverwritesNothing(t *testing.T) {
+	s := newSource(t)
+	s.file("f", 5000)
+	s.backUp()
+	wantError(t, s.beginExtract(Options{}, "f", "f"), "never overwrites")
+	wantError(t, s.beginExtract(Options{}, "f/g", "new"), "has no")
+	wantError(t, s.mirror(Options{Follow: true}).beginExtract(Options{}, "f", "new"), "read-only")
+
+	must(0, s.beginExtract(Options{}, "f", "new"))
+	stale := s.View().Jobs(TypeExtract)[0].Fence()
+	s.file("new", 10)
+	want := s.subtree("new")
+	wantError(t, s.attempt(t.Context(), TypeExtract), "was created meanwhile")
+	staging, _ := s.View().Inode(s.lookup(strings.TrimPrefix(s.status(TypeExtract).Staging, "/main")))
+	if s.subtree("new") != want || staging.Type != cluster.TypeDirectory || staging.Mode != 0 || staging.UID != 0 {
+		t.Errorf("the new file was replaced, or others can enter the staging directory %+v", staging)
+	}
+	late := volume.Extract{Fence: stale, Action: volume.ExtractLink, Dir: root, Name: "late", Update: volume.Update{UpdateKey: volume.UpdateKey{Kind: volume.UpdateEntry}, Child: s.lookup("f")}}
+	if _, err := s.Propose(t.Context(), late, nil); !errors.Is(err, cluster.ECONFLICT) {
+		t.Errorf("a command of an earlier run: got %v, want ECONFLICT", err)
+	}
+	s.do(volume.Remove{Dir: root, Name: "new"})
+	must(0, s.beginExtract(Options{}, "f", "new"))
+	s.finish(TypeExtract)
+	s.wantCopy("new", s.subtree("f"))
+}
+
+func TestExtractReportsGaps(t *testing.T) {
+	s := newSource(t)
+	s.tuning.batch = 1
+	s.file("good", 5000)
+	damaged := s.file("damaged", 5000)
+	s.failReads(s.file("unreadable", 5000), cluster.EIO)
+	s.backUp()
+	s.damagePacks(damaged)
+	d := s.second()
+	must(0, d.beginExtract(Options{}, "good", "good"))
+	if d.finish(TypeExtract); d.status(TypeExtract).State != Done {
+		t.Errorf("a file without gaps: %+v", d.status(TypeExtract))
+	}
+	d = s.second()
+	must(0, d.beginExtract(Options{}, "/", "all"))
+	wantError(t, d.attempt(t.Context(), TypeExtract), "--partial")
+	must(0, d.beginExtract(Options{Partial: true}, "/", "all"))
+	d.finish(TypeExtract)
+	st := d.status(TypeExtract)
+	if d.wantCopy("all/good", s.subtree("good")); st.State != Incomplete || st.Gaps().Files != 2 || st.Gaps().First[1].Path != "/main/all/unreadable" {
+		t.Errorf("got %+v, %v", st, st.Gaps())
+	}
+}

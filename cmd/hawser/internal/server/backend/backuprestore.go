@@ -1,0 +1,62 @@
+package backend
+
+import (
+	"context"
+	"errors"
+	"path"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
+	"github.com/hawserfs/hawser/internal/bytename"
+)
+
+// RestoreBackup starts to restore a backup to a new volume, or one of its files or trees to a new path.
+func (b *Backend) RestoreBackup(ctx context.Context, req api.BackupRequest) (job api.BackupJob, _ error) {
+	r, err := b.checkedRepository(ctx, req)
+	switch {
+	case err != nil:
+		return job, err
+	case (req.Partial || req.Source != nil) && b.cfg.Member.Level() < cluster.Level6:
+		return job, fsm.LevelError{Feature: fsm.Feature{Name: "restores of parts of a backup", Level: cluster.Level6}}
+	case req.Source != nil:
+		return b.extractBackup(ctx, r, req)
+	}
+	if _, rest := splitVolume(req.Volume); rest != "" {
+		return job, cluster.EINVAL.Errorf("%q is not a volume: to restore one file or tree there, name it with --path", req.Volume)
+	}
+	v, err := b.backupVolume(ctx, req.Volume)
+	if errors.Is(err, cluster.ENOENT) {
+		name, _ := splitVolume(req.Volume)
+		if _, err = b.CreateVolume(ctx, api.Volume{Name: name}); err == nil {
+			v, err = b.backupVolume(ctx, name)
+		}
+	}
+	if err != nil {
+		return job, err
+	}
+	return r.Restore(ctx, v, req.Options)
+}
+
+func (b *Backend) extractBackup(ctx context.Context, r *backup.Repository, req api.BackupRequest) (job api.BackupJob, _ error) {
+	if req.Target == nil || req.Follow {
+		return job, cluster.EINVAL.Errorf("a file or tree is restored once, to a new path: give that path, and do not use --follow")
+	}
+	target := path.Clean("/" + req.Target.Exact())
+	if _, rest := splitVolume(target); rest == "" || path.Base(target) == ".snapshot" {
+		return job, cluster.EINVAL.Errorf("%q cannot be the new path: choose one within a volume, such as /main/restored", target)
+	}
+	if max(len(bytename.Escape(target)), len(req.Source.Exact())) > volume.MaxJobText {
+		return job, cluster.ENAMETOOLONG.Errorf("a path is limited to %d bytes", volume.MaxJobText)
+	}
+	v, dir, err := b.Lookup(ctx, path.Dir(target))
+	if err != nil {
+		return job, err
+	}
+	if dir.Type != cluster.TypeDirectory {
+		return job, cluster.ENOTDIR.Errorf("%q is not a directory", path.Dir(target))
+	}
+	return r.Extract(ctx, v, req.Options, req.Source.Exact(), dir.Ino, target)
+}

@@ -197,7 +197,7 @@ func (p *pass) remoteFails(ctx context.Context, cause error) bool {
 	}
 	store, err := p.Open(p.CopyRemote)
 	if err == nil {
-		_, _, err = store.List(ctx, p.CopyPrefix+claimDir, "", 1)
+		_, err = store.List(ctx, p.CopyPrefix+claimDir, objstore.Position{}, 1)
 	}
 	return err != nil
 }

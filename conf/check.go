@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+
+	"github.com/hawserfs/hawser/internal/parse"
 )
 
 var nodeName = regexp.MustCompile(`^[a-zA-Z0-9]([a-zA-Z0-9._-]{0,61}[a-zA-Z0-9])?$`)
@@ -98,10 +100,10 @@ func (c *Config) check(where func(path string) string) (faults []error) {
 		fault("addresses.hook", "is %q: must be the absolute path of a program, without arguments", c.Addresses.Hook)
 	}
 	if c.Health.TakeoverAfter >= c.Health.DownAfter {
-		fault("health.takeover_after", "must be less than health.down_after (%s): addresses fail over before a node is marked down", shortDuration(c.Health.DownAfter))
+		fault("health.takeover_after", "must be less than health.down_after (%s): addresses fail over before a node is marked down", parse.FormatDuration(c.Health.DownAfter))
 	}
 	if c.Health.FenceAfter < c.Health.DownAfter {
-		fault("health.fence_after", "must be at least health.down_after (%s): a node is fenced only after it is down", shortDuration(c.Health.DownAfter))
+		fault("health.fence_after", "must be at least health.down_after (%s): a node is fenced only after it is down", parse.FormatDuration(c.Health.DownAfter))
 	}
 	if c.Repair.HighWater < c.Store.HighWater {
 		fault("repair.high_water", "must be at least store.high_water (%s): otherwise client writes can use the space that repair needs", c.Store.HighWater)

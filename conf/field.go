@@ -64,22 +64,10 @@ func (f *Field) text() string {
 	case string:
 		return yamlString(v)
 	case time.Duration:
-		return shortDuration(v)
+		return parse.FormatDuration(v)
 	default:
 		return fmt.Sprint(v)
 	}
-}
-
-// shortDuration writes 1m rather than 1m0s.
-func shortDuration(d time.Duration) string {
-	s := d.String()
-	if strings.HasSuffix(s, "m0s") {
-		s = s[:len(s)-2]
-	}
-	if strings.HasSuffix(s, "h0m") {
-		s = s[:len(s)-2]
-	}
-	return s
 }
 
 // yamlString quotes s where YAML would read it as something else.

@@ -81,13 +81,13 @@ backup:
 # background data verification
 scrub:
   # period in which every replica on this node is verified once (1h to 8760h)
-  every: 336h
+  every: 14d
   # read limit per disk, in bytes per second (64KiB to 100GiB)
   rate: 32MiB
   # corrupt replicas within scrub.error_window that take a disk out of service; 0: never (0 to 1000000)
   max_errors: 50
   # time window for scrub.max_errors (1m to 8760h)
-  error_window: 24h
+  error_window: 1d
 # memory and disk caches
 cache:
   # read cache for file data (16MiB to 4TiB)
@@ -173,7 +173,7 @@ health:
 # volume retention
 volumes:
   # time during which hawser volume undelete can restore a volume; the value on the node that deletes it applies (0s to 8760h)
-  keep_deleted: 24h
+  keep_deleted: 1d
 # access to the web page
 web:
   # file with the page's password, at least 16 characters; required unless listen.web is a loopback address; reloaded when it changes

@@ -26,6 +26,20 @@ func Escape(s string) string {
 	return b.String()
 }
 
+// Printable is Escape, and also writes control and invisible characters other than newline
+// and tab as Go escapes, so that a terminal shows them instead of acting on them.
+func Printable(s string) string {
+	var b strings.Builder
+	for _, r := range Escape(s) {
+		if strconv.IsGraphic(r) || r == '\n' || r == '\t' {
+			b.WriteRune(r)
+		} else {
+			b.WriteString(strings.Trim(strconv.QuoteRune(r), "'"))
+		}
+	}
+	return b.String()
+}
+
 // QuoteUnprintable returns s as a Go string literal if it has control or invisible characters.
 func QuoteUnprintable(s string) string {
 	if strings.ContainsFunc(s, func(r rune) bool { return !strconv.IsPrint(r) }) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/big"
 	"regexp"
+	"strconv"
 	"strings"
 	"time"
 	"unicode"
@@ -73,4 +74,19 @@ func timeUnit(name string) time.Duration {
 		return 7 * 24 * time.Hour
 	}
 	return 0
+}
+
+// FormatDuration writes d as a user would: 7d rather than 168h0m0s, and 1h30m rather than 1h30m0s.
+func FormatDuration(d time.Duration) string {
+	if day := 24 * time.Hour; d != 0 && d%day == 0 {
+		return strconv.FormatInt(int64(d/day), 10) + "d"
+	}
+	s := d.String()
+	if strings.HasSuffix(s, "m0s") {
+		s = s[:len(s)-2]
+	}
+	if strings.HasSuffix(s, "h0m") {
+		s = s[:len(s)-2]
+	}
+	return s
 }

@@ -156,7 +156,8 @@ func (c *Client) explain(ctx context.Context, err error) error {
 	case dial && errors.Is(err, os.ErrPermission):
 		return fmt.Errorf("admin socket %s: %w: run this as the user that the server runs as", c.socket, op.Err)
 	case dial:
-		return fmt.Errorf("cannot connect to the server at %s (%w): start it with `hawser server`, or select a node with --config", c.socket, op.Err)
+		return fmt.Errorf("cannot connect to the server at %s (%w): this command must run on a node of the cluster; "+
+			"if this machine is one, start it with `hawser server`, or select it with --config", c.socket, op.Err)
 	}
 	return fmt.Errorf("lost the connection to the server at %s (%w): check its log, then retry", c.socket, err)
 }

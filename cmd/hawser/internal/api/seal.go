@@ -1,6 +1,8 @@
 package api
 
 import (
+	"bytes"
+	"encoding/json"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -47,3 +49,8 @@ func (d *Dataset) extend() (extended, *string) {
 
 // MarshalJSON adds "path_base64" if the path is not UTF-8.
 func (d Dataset) MarshalJSON() ([]byte, error) { return marshalPath(&d) }
+
+// UnmarshalJSON restores the path of a dataset in a list.
+func (d *Dataset) UnmarshalJSON(b []byte) error {
+	return decode(json.NewDecoder(bytes.NewReader(b)), d)
+}

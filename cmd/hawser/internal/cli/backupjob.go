@@ -15,6 +15,7 @@ import (
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
+	"github.com/hawserfs/hawser/internal/parse"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -128,9 +129,9 @@ func backupSettings(o backup.Options) string {
 			parts = append(parts, text)
 		}
 	}
-	add(o.Every > 0, fmt.Sprint("every ", o.Every))
+	add(o.Every > 0, fmt.Sprint("every ", parse.FormatDuration(o.Every)))
 	add(o.Keep > 0, fmt.Sprint("keep ", o.Keep))
-	add(o.Within > 0, fmt.Sprint("keep within ", o.Within))
+	add(o.Within > 0, fmt.Sprint("keep within ", parse.FormatDuration(o.Within)))
 	add(o.MaxLag > 0, fmt.Sprint("max lag ", o.MaxLag))
 	add(o.Rate > 0, humanize.IBytes(o.Rate)+"/s")
 	return strings.Join(parts, ", ")

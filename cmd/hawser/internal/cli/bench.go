@@ -104,13 +104,13 @@ func dropCaches(command string, out io.Writer) func(context.Context, bench.Serve
 // progressBar returns what shows how far it is, if out is a terminal, and what
 // ends that.
 func progressBar(ctx context.Context, out io.Writer) (show func(bench.Progress), stop func()) {
-	if f, _ := out.(*os.File); !isTerminal(f) {
+	if !isTerminal(fileOf(out)) {
 		return nil, func() {}
 	}
 	const whole = 1000
 	what := make(chan string, 1) // the latest
 	last := ""
-	p := mpb.NewWithContext(context.WithoutCancel(ctx), mpb.WithOutput(out), mpb.WithWidth(40))
+	p := mpb.NewWithContext(context.WithoutCancel(ctx), mpb.WithOutput(fileOf(out)), mpb.WithWidth(40))
 	bar := p.AddBar(whole,
 		mpb.BarRemoveOnComplete(),
 		mpb.PrependDecorators(decor.Percentage()),

@@ -38,10 +38,20 @@ func (s *shared) class() *cobra.Command {
 		},
 	}
 	convert, noWait := false, false
-	set := &cobra.Command{
+	var set *cobra.Command
+	requested := func(args []string) (api.Class, error) {
+		settings, err := classSettings(set, args[1:])
+		if err != nil {
+			return api.Class{}, err
+		}
+		class, err := parseClass(args[0], settings)
+		class.Convert = convert
+		return class, err
+	}
+	set = &cobra.Command{
 		Use: "set PATH [KEY=VALUE...]", Args: cobra.MinimumNArgs(1),
 		Short: "Set the class of a directory",
-		Long: "Set the class that new files and subdirectories of PATH inherit.\n\n" +
+		Long: "Set the class that new files and subdirectories of PATH inherit. Give each setting as KEY=VALUE or\nas a flag.\n\n" +
 			"  consistency  strict or relaxed\n" +
 			"  copies       number of replicas: 1, 2 or 3\n" +
 			"  min_copies   fewest replicas to acknowledge a write with while stores are unavailable:\n" +
@@ -62,11 +72,11 @@ func (s *shared) class() *cobra.Command {
 			"Where conversions overlap, the later one decides.\n\n" +
 			"A change that reduces redundancy says so, and asks on a terminal unless you pass --yes.",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			class, err := parseClass(args[0], args[1:])
+			class, err := requested(args)
 			if err != nil {
 				return err
 			}
-			if class.Convert = convert; !convert && len(args) == 1 {
+			if class == (api.Class{Path: args[0]}) {
 				return errors.New("nothing to set: pass consistency=strict|relaxed, copies=1|2|3, min_copies=default|1|2|3, ec=none|K+M, disk=any|ssd|hdd, remote=none|NAME, unit=none|1MiB|...|16MiB or readahead=adaptive|none|1MiB|...|64MiB; or --convert, to apply the current class to existing files")
 			}
 			err = with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *api.Client) error {
@@ -85,11 +95,12 @@ func (s *shared) class() *cobra.Command {
 			return awaitConversion(cmd.Context(), c, class, cmd.ErrOrStderr())
 		},
 	}
+	addClassFlags(set)
 	set.Flags().BoolVar(&convert, "convert", false, "also convert existing files under PATH")
 	set.Flags().BoolVar(&noWait, "no-wait", false, "do not wait until the conversion is done")
 	s.askBeforeLoss(set, new(bool), func(ctx context.Context, c *api.Client, args []string) []string {
-		class, err := parseClass(args[0], args[1:])
-		if class.Convert = convert; err != nil {
+		class, err := requested(args)
+		if err != nil {
 			return nil
 		}
 		return classLosses(ctx, c, class)
@@ -114,7 +125,7 @@ func (s *shared) class() *cobra.Command {
 			})
 		},
 	}
-	cmd.AddCommand(s.outputFlag(get), s.outputFlag(set), s.outputFlag(conversions), cancel)
+	cmd.AddCommand(s.outputFlag(get), s.outputFlag(set), s.classList(client), s.outputFlag(conversions), cancel)
 	return cmd
 }
 

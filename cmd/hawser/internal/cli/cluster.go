@@ -16,16 +16,18 @@ func (s *shared) cluster() *cobra.Command {
 	limit := 2 * time.Minute
 	cmd.PersistentFlags().DurationVar(&limit, "timeout", limit, "how long to wait")
 	var init api.InitRequest
+	var initClass func([]string) (api.Class, error)
 	initCmd := &cobra.Command{
-		Use: "init", Short: "Create a cluster on this node, with a volume named main", Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
+		Use: "init [KEY=VALUE...]", Short: "Create a cluster on this node, with a volume named main", Args: cobra.ArbitraryArgs,
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			if init.Class, err = initClass(args); err != nil {
+				return err
+			}
 			return with(cmd.Context(), limit, client, func(ctx context.Context, c *api.Client) error {
-				req := init
-				req.Class.MinCopies = api.ExplicitMinCopies(*init.Class.MinCopies)
-				if err := c.Init(ctx, req); err != nil {
+				if err := c.Init(ctx, init); err != nil {
 					return err
 				}
-				if req.Secure {
+				if init.Secure {
 					fmt.Fprintln(cmd.OutOrStdout(), "Secure cluster created. Run `hawser cluster token` here. On each other node, run\n"+
 						"`hawser cluster join ADDRESS --token-file FILE` with this node's listen.peer address.\n"+
 						"Nothing is exported yet: give clients access with `hawser export add`.")
@@ -38,10 +40,9 @@ func (s *shared) cluster() *cobra.Command {
 			})
 		},
 	}
-	initCmd.PreRunE = func(*cobra.Command, []string) error { return checkClass(init.Class) }
 	initCmd.Flags().StringVar(&init.Name, "name", "hawser", "the cluster's name")
 	initCmd.Flags().BoolVar(&init.Secure, "secure", false, "require mutual TLS between nodes and a token to join, and export nothing")
-	classFlags(initCmd, &init.Class)
+	initClass = newVolumeFlags(initCmd)
 	var j joiner
 	cmd.AddCommand(initCmd, j.flags(&cobra.Command{
 		Use: "join ADDRESS", Short: "Join this node to an existing cluster", Args: cobra.ExactArgs(1),
@@ -71,24 +72,4 @@ func with(ctx context.Context, limit time.Duration, client func() (*api.Client, 
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	return fn(ctx, c)
-}
-
-func classFlags(cmd *cobra.Command, c *api.Class) {
-	cmd.Flags().StringVar(&c.Consistency, "consistency", "strict", "strict (every write is durable before its reply) or relaxed")
-	cmd.Flags().Uint8Var(&c.Copies, "copies", 3, "number of replicas of file data, 1 to 3")
-	c.MinCopies = cmd.Flags().Uint8("min-copies", 0, "fewest copies to acknowledge a write with while stores are unavailable (default 2; 1 with --copies 1 or a single store)")
-}
-
-// checkClass refuses what classFlags can't mean, before anything is done.
-func checkClass(c api.Class) error {
-	if c.Consistency != "strict" && c.Consistency != "relaxed" {
-		return fmt.Errorf("--consistency is %q: use strict or relaxed", c.Consistency)
-	}
-	if c.Copies < 1 || c.Copies > 3 {
-		return fmt.Errorf("--copies is %d: it must be 1, 2 or 3", c.Copies)
-	}
-	if c.MinCopies != nil && *c.MinCopies > c.Copies {
-		return fmt.Errorf("--min-copies is %d: it must not be more than --copies (%d)", *c.MinCopies, c.Copies)
-	}
-	return nil
 }

@@ -60,8 +60,7 @@ func (s *shared) askBeforeLoss(cmd *cobra.Command, confirmed *bool, describe los
 // interactive reports whether a person can both see a question and answer it.
 func interactive(in io.Reader, out io.Writer) bool {
 	inFile, _ := in.(*os.File)
-	outFile, _ := out.(*os.File)
-	return isTerminal(inFile) && isTerminal(outFile)
+	return isTerminal(inFile) && isTerminal(fileOf(out))
 }
 
 func isTerminal(f *os.File) bool {

@@ -9,6 +9,6 @@ func (s *shared) dataset() *cobra.Command {
 	}
 	cmd.AddCommand(s.datasetPack(), s.datasetImport(), s.datasetCancel())
 	cmd.AddCommand(s.datasetWarm(), s.datasetUnpin())
-	cmd.AddCommand(s.datasetSeal(), s.datasetUnseal(), s.datasetStatus())
+	cmd.AddCommand(s.datasetSeal(), s.datasetUnseal(), s.datasetStatus(), s.datasetList())
 	return cmd
 }

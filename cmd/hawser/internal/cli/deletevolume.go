@@ -83,7 +83,7 @@ func undeleteVolume(client func() (*api.Client, error)) *cobra.Command {
 	cmd := adminVerb("undelete NAME", "Restore a deleted volume",
 		"If several deleted volumes have the same name, pass the ID from `hawser volume list` as NAME.",
 		cobra.ExactArgs(1), client, func(ctx context.Context, c *api.Client, w io.Writer, args []string) error {
-			v, err := c.UndeleteVolume(ctx, api.VolumeRequest{Volume: args[0], As: as})
+			v, err := c.UndeleteVolume(ctx, api.VolumeRequest{Volume: args[0], As: volumeName(as)})
 			if err != nil {
 				return err
 			}

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 )
@@ -27,19 +28,22 @@ func (s *shared) newFindings(cmd *cobra.Command, label string) *findings {
 func (f *findings) add(problem string) {
 	switch {
 	case !f.json:
-		fmt.Fprintln(f.cmd.OutOrStdout(), f.label, problem)
+		fmt.Fprintln(f.cmd.OutOrStdout(), f.label, oneLine(problem))
 	case len(f.Findings) < maxFindings:
 		f.Findings = append(f.Findings, problem)
 	default:
 		f.Omitted++
-		fmt.Fprintln(f.cmd.ErrOrStderr(), f.label, problem)
+		fmt.Fprintln(f.cmd.ErrOrStderr(), f.label, oneLine(problem))
 	}
 }
+
+// oneLine keeps a file name in text from passing for another line of output.
+func oneLine(text string) string { return strings.ReplaceAll(text, "\n", `\n`) }
 
 // abort prints the collected findings when there will be no report, and returns err.
 func (f *findings) abort(err error) error {
 	for _, problem := range f.Findings {
-		fmt.Fprintln(f.cmd.ErrOrStderr(), f.label, problem)
+		fmt.Fprintln(f.cmd.ErrOrStderr(), f.label, oneLine(problem))
 	}
 	return err
 }

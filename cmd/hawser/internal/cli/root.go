@@ -41,10 +41,21 @@ func Root(version string) *cobra.Command {
 		SilenceErrors: true,
 	}
 	cmd.PersistentFlags().StringVar(&s.config, "config", "", "the node's configuration file (default "+defaultConfig+" if it exists; or $HAWSER_CONFIG)")
-	cmd.AddCommand(s.top(), s.clients(), s.events(), s.jobs(), s.doctor())
-	cmd.AddCommand(s.server(), s.dev(), s.cluster(), s.cert(), s.status(), s.volume(), s.exportCommand(), s.class(), s.dataset(), s.address(), s.check(), s.scrub(), s.file(), s.locks(), s.data(), s.node(), s.disk(), s.rebalance(), s.repair(), s.safeToStop(), s.upgrade(), s.bench(), s.conformance(), s.configVerb(), s.sentinel(), s.health(), s.audit(), s.versionCommand())
-	cmd.AddCommand(s.quota(), s.du(), s.snapshot(), s.remote(), s.backup(), s.lifecycle())
-	cmd.AddCommand(s.applyCommand())
+	topic := func(title string, commands ...*cobra.Command) {
+		cmd.AddGroup(&cobra.Group{ID: title, Title: title + ":"})
+		for _, c := range commands {
+			c.GroupID = title
+			cmd.AddCommand(c)
+		}
+	}
+	topic("Running a node", s.server(), s.dev(), s.configVerb(), s.doctor())
+	topic("Cluster and hardware", s.cluster(), s.node(), s.disk(), s.address(), s.cert(), s.rebalance(), s.safeToStop(), s.upgrade(), s.applyCommand())
+	topic("Volumes and access", s.volume(), s.class(), s.exportCommand(), s.quota(), s.du(), s.locks())
+	topic("Datasets and data protection", s.dataset(), s.snapshot(), s.lifecycle(), s.backup(), s.remote())
+	topic("Monitoring", s.status(), s.health(), s.top(), s.clients(), s.events(), s.jobs(), s.audit())
+	topic("Checking and recovery", s.check(), s.scrub(), s.repair(), s.file(), s.data())
+	topic("Testing a server", s.bench(), s.conformance())
+	cmd.AddCommand(s.versionCommand(), s.sentinel())
 	cmd.InitDefaultCompletionCmd()
 	cmd.SetFlagErrorFunc(flagError)
 	applyConventions(cmd)

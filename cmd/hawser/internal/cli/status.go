@@ -138,9 +138,14 @@ func nodeRows(t *table, nodes []member.NodeStatus) {
 }
 
 func storeRows(t *table, stores []member.StoreStatus) {
-	fmt.Fprintln(t, "STORE\tNODE\tSTATE\tUSED\tCAPACITY\tDISK\tPATH")
+	fmt.Fprintln(t, "STORE\tNODE\tSTATE\tUSED\tCAPACITY\tFREE\tFULL\tDISK\tPATH")
 	for _, x := range stores {
-		fmt.Fprintf(t, "%d\t%s\t%s\t%s\t%s\t%s\t%s\n", x.ID, x.Node, x.State, humanize.IBytes(x.Used), humanize.IBytes(x.Capacity), cmp.Or(x.Disk, "-"), cmp.Or(x.Path, "-"))
+		// USED counts only blobs. FREE and FULL also reflect whatever else is on the disk.
+		free, full := "-", "-"
+		if x.Capacity > 0 && (x.Free > 0 || x.Full) { // a store that is down reports nothing
+			free, full = humanize.IBytes(x.Free), fmt.Sprintf("%.0f%%", 100-100*float64(min(x.Free, x.Capacity))/float64(x.Capacity))
+		}
+		fmt.Fprintf(t, "%d\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", x.ID, x.Node, x.State, humanize.IBytes(x.Used), humanize.IBytes(x.Capacity), free, full, cmp.Or(x.Disk, "-"), cmp.Or(x.Path, "-"))
 	}
 }
 

@@ -3,6 +3,7 @@ package cli
 import (
 	"bytes"
 	"io"
+	"strings"
 	"text/tabwriter"
 
 	"github.com/hawserfs/hawser/internal/bytename"
@@ -21,9 +22,12 @@ func newTable(w io.Writer) *table {
 	return t
 }
 
-// Write escapes bytes that are not UTF-8: 0xff is tabwriter's own escape character.
+// Write takes one row, or a part of one. It escapes newlines inside the row, which only a
+// name can contain, and bytes that are not UTF-8, because tabwriter interprets 0xff.
 func (t *table) Write(p []byte) (int, error) {
-	_, err := io.WriteString(t.Writer, bytename.Escape(string(p)))
+	text := bytename.Printable(string(p))
+	row := strings.Trim(text, "\n")
+	_, err := io.WriteString(t.Writer, strings.Replace(text, row, oneLine(row), 1))
 	return len(p), err
 }
 

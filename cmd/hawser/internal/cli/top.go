@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mattn/go-runewidth"
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
@@ -20,7 +21,7 @@ func (s *shared) top() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "top", Short: "Show throughput and latency by node, volume, client and file", Args: cobra.NoArgs,
 		Long: "Show the NFS requests of the last 2 seconds in the whole cluster. On a terminal the view refreshes\n" +
-			"until you press Ctrl-C. HIT is the share of reads that did not wait for a store.",
+			"until you press q or Ctrl-C. HIT is the share of reads that did not wait for a store.",
 		Example: "  hawser top\n  hawser top --sort latency\n  hawser top --once --limit 50\n  hawser top -o json",
 	}
 	var q monitor.TopQuery
@@ -40,19 +41,22 @@ func (s *shared) top() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if *once || s.output == "json" || terminalHeight(w) == 0 {
+		if _, height := terminalSize(w); *once || s.output == "json" || height == 0 {
 			return s.print(w, top, func(w io.Writer) { writeTop(w, top, max(q.Limit, len(top.Nodes))) })
 		}
-		for tick := time.Tick(activity.Window); cmd.Context().Err() == nil; {
+		ctx, restore := quitOnKey(cmd.Context(), cmd.InOrStdin())
+		defer restore()
+		for tick := time.Tick(activity.Window); ctx.Err() == nil; {
 			if err != nil {
 				drawScreen(w, fmt.Sprintf("retrying: %v\n", err))
 			} else {
-				drawScreen(w, fitTop(top, terminalHeight(w)-1))
+				width, height := terminalSize(w)
+				drawScreen(w, shortenPaths(fitTop(top, height-1), top.Files, width))
 			}
 			select {
 			case <-tick:
 				err = fetch()
-			case <-cmd.Context().Done():
+			case <-ctx.Done():
 			}
 		}
 		return nil
@@ -73,6 +77,22 @@ func fitTop(top monitor.Top, height int) string {
 	}
 }
 
+// shortenPaths cuts the start of each path that makes its line wider than the terminal,
+// because the end is what distinguishes files.
+func shortenPaths(report string, files []monitor.TopFile, width int) string {
+	lines := strings.Split(report, "\n")
+	for i, line := range lines {
+		excess := runewidth.StringWidth(line) - width
+		for _, f := range files {
+			path := quoteUnprintable(f.Path)
+			if before, ok := strings.CutSuffix(line, "  "+path); ok && excess > 0 {
+				lines[i] = before + "  " + runewidth.TruncateLeft(path, excess+3, "...")
+			}
+		}
+	}
+	return strings.Join(lines, "\n")
+}
+
 // writeTop writes up to rows rows of each table.
 func writeTop(w io.Writer, top monitor.Top, rows int) {
 	const throughput, rates = "READ MB/s\tWRITE MB/s\tOPS/s", "READ MB/s\tWRITE MB/s\tOPS/s\tP50\tP95\tP99\tHIT"
@@ -89,7 +109,8 @@ func writeTop(w io.Writer, top monitor.Top, rows int) {
 		if n > rows {
 			header = strings.Replace(header, "\t", fmt.Sprintf(" (%d more)\t", n-rows), 1)
 		}
-		fmt.Fprintf(t, "%s\n%s\n", strings.Repeat("\t", 8), header) // empty cells keep the tables aligned
+		fmt.Fprintln(t, strings.Repeat("\t", 8)) // empty cells keep the tables aligned
+		fmt.Fprintln(t, header)
 		for i := range min(n, rows) {
 			fmt.Fprintln(t, row(i))
 		}

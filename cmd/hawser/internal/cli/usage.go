@@ -8,15 +8,15 @@ import (
 	"github.com/spf13/cobra"
 )
 
-var aliases = map[string][]string{"list": {"ls"}, "remove": {"rm"}, "delete": {"rm"}}
+var aliases = map[string][]string{"list": {"ls"}, "remove": {"rm"}, "delete": {"rm"}, "get": {"show"}, "show": {"get"}}
 
 // synonyms are words for which a subcommand is suggested, but not run.
 var synonyms = map[string][]string{
 	"remove": {"delete"}, "delete": {"remove"}, "add": {"create"}, "create": {"add"}, "init": {"create"},
-	"get": {"show"}, "show": {"get"}, "undelete": {"restore"}, "check": {"fsck"},
+	"undelete": {"restore"}, "check": {"fsck"},
 }
 
-// applyConventions gives cmd and its descendants examples, aliases and usage errors.
+// applyConventions gives cmd and its descendants examples, aliases, usage errors and escaped output.
 func applyConventions(cmd *cobra.Command) {
 	cmd.Aliases, cmd.SuggestFor = aliases[cmd.Name()], synonyms[cmd.Name()]
 	cmd.SuggestionsMinimumDistance = 2
@@ -28,6 +28,7 @@ func applyConventions(cmd *cobra.Command) {
 		cmd.Args = cobra.NoArgs
 		cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
 	}
+	escapeOutput(cmd)
 	if valid := cmd.Args; valid != nil {
 		cmd.Args = func(cmd *cobra.Command, args []string) error {
 			if valid(cmd, args) != nil {

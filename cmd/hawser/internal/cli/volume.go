@@ -1,9 +1,12 @@
 package cli
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -15,23 +18,27 @@ import (
 func (s *shared) volume() *cobra.Command {
 	cmd := &cobra.Command{Use: "volume", Short: "Manage volumes, the file systems exported under server:/"}
 	client := s.admin(cmd)
-	var class api.Class
-	create := &cobra.Command{
-		Use: "create NAME", Short: "Create a volume", Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := checkClass(class); err != nil {
+	create := &cobra.Command{Use: "create NAME [KEY=VALUE...]", Short: "Create a volume, with the class settings of `hawser class set`", Args: cobra.MinimumNArgs(1)}
+	classOf := newVolumeFlags(create)
+	create.RunE = func(cmd *cobra.Command, args []string) error {
+		class, err := classOf(args[1:])
+		if err != nil {
+			return err
+		}
+		return with(cmd.Context(), time.Minute, client, func(ctx context.Context, c *api.Client) error {
+			v, err := createVolume(ctx, c, args[0], class)
+			if err != nil {
 				return err
 			}
-			return with(cmd.Context(), time.Minute, client, func(ctx context.Context, c *api.Client) error {
-				v, err := c.CreateVolume(ctx, api.Volume{Name: args[0], Consistency: class.Consistency, Copies: class.Copies, MinCopies: *class.MinCopies})
-				if err != nil {
-					return err
-				}
-				return s.print(cmd.OutOrStdout(), v, func(w io.Writer) { writeVolumes(w, []api.Volume{v}) })
-			})
-		},
+			return s.print(cmd.OutOrStdout(), v, func(w io.Writer) { writeVolumes(w, []api.Volume{v}) })
+		})
 	}
-	classFlags(create, &class)
+	// The first argument of every subcommand is a volume.
+	cmd.PersistentPreRun = func(_ *cobra.Command, args []string) {
+		if len(args) > 0 {
+			args[0] = volumeName(args[0])
+		}
+	}
 	list := &cobra.Command{
 		Use: "list", Short: "List volumes, including deleted ones that can be restored", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -63,6 +70,35 @@ func (s *shared) volume() *cobra.Command {
 	}
 	cmd.AddCommand(s.outputFlag(create), s.outputFlag(list), s.outputFlag(show), deleteVolume(client), undeleteVolume(client))
 	return cmd
+}
+
+// volumeName accepts a volume's name with or without slashes, as in /main.
+func volumeName(arg string) string { return cmp.Or(strings.Trim(arg, "/"), arg) }
+
+// createVolume creates a volume, and then sets the parts of its class that the first call cannot.
+func createVolume(ctx context.Context, c *api.Client, name string, class api.Class) (api.Volume, error) {
+	v := api.Volume{Name: name, Consistency: class.Consistency, Copies: class.Copies}
+	if class.MinCopies != nil {
+		v.MinCopies = *class.MinCopies
+	}
+	if class == (api.Class{Consistency: class.Consistency, Copies: class.Copies, MinCopies: class.MinCopies}) {
+		return c.CreateVolume(ctx, v)
+	}
+	check, err := c.CheckClass(ctx, class)
+	if err == nil && check.Problem != "" {
+		err = errors.New(check.Problem)
+	}
+	if err == nil {
+		v, err = c.CreateVolume(ctx, v)
+	}
+	if err != nil {
+		return v, err
+	}
+	class.Path = "/" + name
+	if _, err := c.SetClass(ctx, class); err != nil {
+		return v, fmt.Errorf("volume %s was created, but its class is incomplete (%w): run `hawser class set`", name, err)
+	}
+	return v, nil
 }
 
 func writeVolumes(w io.Writer, list []api.Volume) {

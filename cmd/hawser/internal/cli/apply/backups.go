@@ -95,12 +95,12 @@ func backupJobs(ctx context.Context, client *api.Client) ([]api.BackupJob, error
 }
 
 func backupRecord(volume string, o backup.Options) record {
-	r := record{text("volume", volume), plain("every", o.Every.String())}
+	r := record{text("volume", volume), plain("every", parse.FormatDuration(o.Every))}
 	if o.Keep > 0 {
 		r = append(r, plain("keep", o.Keep))
 	}
 	if o.Within > 0 {
-		r = append(r, plain("keep_within", o.Within.String()))
+		r = append(r, plain("keep_within", parse.FormatDuration(o.Within)))
 	}
 	if o.Rate > 0 {
 		r = append(r, plain("rate", conf.Size(o.Rate).String()))

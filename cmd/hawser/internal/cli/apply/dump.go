@@ -15,6 +15,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/internal/bytename"
 )
 
 // A dumper reads a cluster's configuration.
@@ -96,6 +97,9 @@ type field struct {
 func text(key, s string) field {
 	n := &yaml.Node{}
 	n.SetString(s)
+	if n.Tag == "!!str" && bytename.Printable(s) != s {
+		n.Style = yaml.DoubleQuotedStyle // only there does YAML read the escapes that output gets
+	}
 	return field{key, n}
 }
 

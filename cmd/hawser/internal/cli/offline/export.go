@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
@@ -90,7 +91,7 @@ func (s *salvage) exported(name string) ([]registry.Volume, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: the registry is unavailable, so pass the volume's ID (its directory name under DATA/groups) to --volume", err)
 	}
-	all := zero.Kept()
+	all, name := zero.Kept(), strings.Trim(name, "/")
 	if name == "" {
 		return all, nil
 	}

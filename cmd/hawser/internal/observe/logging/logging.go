@@ -32,7 +32,7 @@ func PrintError(out *os.File, err error) {
 	if isJournal(out) {
 		w = &journalWriter{out: out, priority: syslog.LOG_ERR}
 	}
-	fmt.Fprintln(w, "hawser:", err)
+	fmt.Fprintln(w, "hawser:", bytename.Printable(err.Error()))
 }
 
 func newHandler(c conf.Log, w io.Writer) slog.Handler {

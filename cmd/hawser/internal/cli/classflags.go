@@ -1,0 +1,76 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+)
+
+// classKeys are the settings of a class. Each can be given as KEY=VALUE or as a flag.
+var classKeys = []struct{ key, usage string }{
+	{"consistency", "strict (every write is durable before its reply) or relaxed"},
+	{"copies", "number of replicas of file data, 1 to 3"},
+	{"min_copies", "fewest copies to acknowledge a write with while stores are unavailable"},
+	{"ec", "erasure code, such as 4+2, or none"},
+	{"disk", "the only disk type to use: ssd, hdd or any"},
+	{"unit", "stripe unit: 1MiB to 16MiB, or none"},
+	{"readahead", "adaptive, none, or a fixed window of 1MiB to 64MiB"},
+	{"remote", "remote for the data of cold files, or none"},
+	{"remote_after", "time without a change that makes a file cold, or default"},
+}
+
+func flagName(key string) string { return strings.ReplaceAll(key, "_", "-") }
+
+// addClassFlags adds a flag for each setting that cmd has none for.
+func addClassFlags(cmd *cobra.Command) {
+	for _, k := range classKeys {
+		if cmd.Flags().Lookup(flagName(k.key)) == nil {
+			cmd.Flags().String(flagName(k.key), "", k.usage)
+		}
+	}
+}
+
+// classSettings returns words, and KEY=VALUE for each class flag that was passed.
+func classSettings(cmd *cobra.Command, words []string) ([]string, error) {
+	settings := slices.Clone(words)
+	for _, k := range classKeys {
+		f := cmd.Flags().Lookup(flagName(k.key))
+		if !f.Changed || k.key == "min_copies" && f.Value.Type() == "uint8" && f.Value.String() == "0" {
+			continue
+		}
+		if slices.ContainsFunc(words, func(w string) bool { return strings.HasPrefix(strings.ToLower(w), k.key+"=") }) {
+			return nil, fmt.Errorf("%s is given twice: use either --%s or %[1]s=", k.key, f.Name)
+		}
+		settings = append(settings, k.key+"="+f.Value.String())
+	}
+	return settings, nil
+}
+
+// newVolumeFlags adds the flags for the class of a new volume, and returns a function that
+// combines them with KEY=VALUE arguments.
+func newVolumeFlags(cmd *cobra.Command) func(words []string) (api.Class, error) {
+	consistency := cmd.Flags().String("consistency", "strict", classKeys[0].usage)
+	copies := cmd.Flags().Uint8("copies", 3, classKeys[1].usage)
+	minimum := cmd.Flags().Uint8("min-copies", 0, classKeys[2].usage+" (default 2; 1 with --copies 1 or a single store)")
+	addClassFlags(cmd)
+	return func(words []string) (class api.Class, err error) {
+		switch {
+		case *consistency != "strict" && *consistency != "relaxed":
+			return class, fmt.Errorf("--consistency is %q: use strict or relaxed", *consistency)
+		case *copies < 1 || *copies > 3:
+			return class, fmt.Errorf("--copies is %d: it must be 1, 2 or 3", *copies)
+		case *minimum > *copies:
+			return class, fmt.Errorf("--min-copies is %d: it must not be more than --copies (%d)", *minimum, *copies)
+		}
+		if words, err = classSettings(cmd, words); err == nil {
+			class, err = parseClass("", words)
+		}
+		class.Consistency, class.Copies = cmp.Or(class.Consistency, *consistency), cmp.Or(class.Copies, *copies)
+		return class, err
+	}
+}

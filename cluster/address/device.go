@@ -1,6 +1,7 @@
 package address
 
 import (
+	"net"
 	"net/netip"
 	"time"
 )
@@ -55,5 +56,13 @@ func (d deviceKernel) sendIP(to netip.Addr, packet []byte) error {
 	}
 	return nil
 }
+
+// A Device has no sockets and no table of neighbours.
+
+func (deviceKernel) disconnect([]netip.Addr) error { return nil }
+
+func (deviceKernel) solicit(link, netip.Addr) error { return nil }
+
+func (deviceKernel) neighbour(link, netip.Addr) (net.HardwareAddr, error) { return nil, nil }
 
 func (deviceKernel) close() error { return nil }

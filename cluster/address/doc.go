@@ -19,4 +19,8 @@
 // client answers with what it expects, this machine's kernel, which knows no
 // such connection, answers with a reset, and the client connects anew at once,
 // instead of waiting for its retransmission timer.
+//
+// That cannot reach a client on the old holder's own machine if its source address was the
+// floating one. An IPv4 address is therefore added so that Linux does not choose it as a source,
+// and any such connection is aborted when the address goes.
 package address

@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"net"
 	"net/netip"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 )
 
@@ -42,6 +44,9 @@ type kernel interface {
 	remove(l link, p netip.Prefix) error
 	send(l link, etherType uint16, to [6]byte, packet []byte) error // to neighbours
 	sendIP(to netip.Addr, packet []byte) error
+	disconnect(addrs []netip.Addr) error
+	solicit(l link, addr netip.Addr) error
+	neighbour(l link, addr netip.Addr) (net.HardwareAddr, error)
 	close() error
 }
 
@@ -74,6 +79,8 @@ var (
 	announceAt = []time.Duration{0, 300 * time.Millisecond, time.Second, 2 * time.Second, 4 * time.Second}
 	tickleAt   = []time.Duration{0, 600 * time.Millisecond, 1200 * time.Millisecond, 2500 * time.Millisecond}
 )
+
+var errClosed = errors.New("address: the holder is closed")
 
 // maxTickled bounds how many client ends are tickled at a time.
 const maxTickled = 65536
@@ -119,7 +126,7 @@ func (h *Holder) Add(p netip.Prefix) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.closed {
-		return errors.New("address: the holder is closed")
+		return errClosed
 	}
 	if h.held[p.Addr()] != nil {
 		return nil
@@ -140,7 +147,13 @@ func (h *Holder) Add(p netip.Prefix) error {
 	if err != nil {
 		return err
 	}
-	if err := h.kernel.put(l, as, h.cfg.Lifetime); err != nil {
+	err = h.kernel.put(l, as, h.cfg.Lifetime)
+	if errors.Is(err, syscall.EINVAL) && !as.IsSingleIP() {
+		// Linux refuses a secondary address beside a static one whose scope is not global.
+		as = hostPrefix(p.Addr())
+		err = h.kernel.put(l, as, h.cfg.Lifetime)
+	}
+	if err != nil {
 		return fmt.Errorf("address: failed to add %s to %s: %w", as, l.name, err)
 	}
 	h.held[p.Addr()] = &holding{prefix: p, link: l, as: as, renewed: time.Now()}
@@ -173,8 +186,17 @@ func (h *Holder) removeLocked(addr netip.Addr) error {
 			return fmt.Errorf("address: failed to remove %s from %s: %w", x.as, x.link.name, err)
 		}
 	}
+	h.disconnect(addr)
 	h.cfg.Logger.Info("released floating address", "addr", x.prefix, "interface", x.link.name)
 	return nil
+}
+
+// disconnect aborts the connections of local clients whose source is one of addrs, which this
+// machine no longer has. They can neither send nor receive a reset from the next holder.
+func (h *Holder) disconnect(addrs ...netip.Addr) {
+	if err := h.kernel.disconnect(addrs); err != nil {
+		h.cfg.Logger.Warn("failed to reset local connections to a floating address; clients on this machine may wait for a timeout", "addrs", addrs, "err", err)
+	}
 }
 
 // Clean takes those of the addresses off that an earlier process of this node
@@ -187,16 +209,24 @@ func (h *Holder) Clean(addrs []netip.Prefix) error {
 		return err
 	}
 	var faults []error
+	var gone []netip.Addr
 	for _, p := range addrs {
 		if h.held[p.Addr()] != nil {
 			continue
 		}
+		static := false
 		for _, f := range find(links, p.Addr()) {
 			if f.ours(h.cfg.Lifetime) {
 				faults = append(faults, h.kernel.remove(f.link, f.addr.prefix))
+			} else {
+				static = true
 			}
 		}
+		if !static {
+			gone = append(gone, p.Addr())
+		}
 	}
+	h.disconnect(gone...)
 	return errors.Join(faults...)
 }
 
@@ -349,6 +379,7 @@ func (h *Holder) renew(now time.Time) (lapsed []netip.Prefix) {
 					_ = h.kernel.remove(f.link, f.addr.prefix)
 				}
 			}
+			h.disconnect(addr)
 			lapsed = append(lapsed, x.prefix)
 			continue
 		}

@@ -3,6 +3,7 @@ package address
 import (
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"slices"
 	"strings"
@@ -88,6 +89,12 @@ func (k *fakeKernel) told() (sent []string) {
 	return sent
 }
 
+func (k *fakeKernel) disconnect([]netip.Addr) error { return nil }
+
+func (k *fakeKernel) solicit(link, netip.Addr) error { return nil }
+
+func (k *fakeKernel) neighbour(link, netip.Addr) (net.HardwareAddr, error) { return nil, nil }
+
 func (k *fakeKernel) close() error { return nil }
 
 // has says which addresses of ours the kernel has.
@@ -141,7 +148,7 @@ func TestRenew(t *testing.T) {
 			t.Errorf("added again: %v, %v", err, h.Held())
 		}
 		time.Sleep(time.Minute)
-		if got := k.has(); len(got) != 1 || got[0] != "10.0.0.50/32" {
+		if got := k.has(); len(got) != 1 || got[0] != "10.0.0.50/24" {
 			t.Fatalf("after a minute the kernel has %s", got)
 		}
 		valid.Store(false)
@@ -193,7 +200,7 @@ func TestLate(t *testing.T) {
 		if err := h.Add(floating); err != nil {
 			t.Fatal(err)
 		}
-		k.stay("10.0.0.50/32", 2*time.Second)
+		k.stay("10.0.0.50/24", 2*time.Second)
 		if lapsed := h.renew(time.Now().Add(3 * time.Second)); len(lapsed) != 1 {
 			t.Errorf("lapsed %v", lapsed)
 		}
@@ -238,7 +245,7 @@ func TestStale(t *testing.T) {
 		if err := h.Clean([]netip.Prefix{floating, netip.MustParsePrefix("10.0.0.51/24")}); err != nil {
 			t.Error(err)
 		}
-		if got := fmt.Sprint(k.has()); got != "[10.0.0.50/32 10.0.0.52/32]" {
+		if got := fmt.Sprint(k.has()); got != "[10.0.0.50/24 10.0.0.52/32]" {
 			t.Errorf("the kernel has %s", got)
 		}
 		if err := h.Remove(floating); err != nil {

@@ -9,13 +9,15 @@ import (
 	"time"
 
 	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 )
 
 // A linux is the real kernel, in one network namespace.
 type linux struct {
 	netlink *netlink.Handle
-	packet  int // AF_PACKET
+	diag    *nl.SocketHandle // nil without socket diagnostics
+	packet  int              // AF_PACKET
 	raw4    int
 	raw6    int // -1 without IPv6
 }
@@ -31,6 +33,9 @@ func openKernel() (_ *linux, err error) {
 	}()
 	if k.netlink, err = netlink.NewHandle(unix.NETLINK_ROUTE); err != nil {
 		return nil, err
+	}
+	if s, err := nl.Subscribe(unix.NETLINK_SOCK_DIAG); err == nil { // disconnect reports its absence
+		k.diag = &nl.SocketHandle{Socket: s}
 	}
 	// Protocol 0: it only sends.
 	if k.packet, err = unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0); err != nil {
@@ -146,6 +151,9 @@ func (k *linux) sendIP(to netip.Addr, packet []byte) error {
 func (k *linux) close() error {
 	if k.netlink != nil {
 		k.netlink.Close()
+	}
+	if k.diag != nil {
+		k.diag.Socket.Close()
 	}
 	var faults []error
 	for _, fd := range []int{k.packet, k.raw4, k.raw6} {

@@ -72,6 +72,16 @@ func (l *lab) has(t *testing.T, name string, p netip.Prefix) bool {
 	return strings.Contains(l.ip(t, "-n "+l.ns(name)+" -o addr show dev eth0"), p.Addr().String()+"/")
 }
 
+// awaitLocal waits until a node's kernel accepts packets for an address. With IPv6 that is asynchronous.
+func (l *lab) awaitLocal(t *testing.T, name, addr string) {
+	t.Helper()
+	for began := time.Now(); !strings.Contains(l.ip(t, "-n "+l.ns(name)+" route show table all"), "local "+addr+" "); time.Sleep(10 * time.Millisecond) {
+		if time.Since(began) > testtier.Guard {
+			t.Fatalf("%s has no local route for %s", name, addr)
+		}
+	}
+}
+
 // do calls fn in a namespace: sockets that it makes stay there.
 func (l *lab) do(t *testing.T, name string, fn func() error) {
 	t.Helper()
@@ -151,7 +161,12 @@ func (l *lab) greet(t *testing.T, name string, at netip.AddrPort) {
 // dial connects from the client, and returns who answers.
 func (l *lab) dial(t *testing.T, to netip.AddrPort) (c net.Conn, who string) {
 	t.Helper()
-	l.do(t, "cl", func() (err error) {
+	return l.dialFrom(t, "cl", to)
+}
+
+func (l *lab) dialFrom(t *testing.T, name string, to netip.AddrPort) (c net.Conn, who string) {
+	t.Helper()
+	l.do(t, name, func() (err error) {
 		d := net.Dialer{Timeout: 5 * time.Second}
 		c, err = d.DialContext(t.Context(), "tcp", to.String())
 		return err
@@ -278,5 +293,77 @@ func TestKernelStale(t *testing.T) {
 	}
 	if err := h.Add(fixed); err == nil {
 		t.Error("a fixed address was taken for floating")
+	}
+}
+
+// TestLocalClient: a client on the machine that holds an address notices at once when it moves.
+func TestLocalClient(t *testing.T) {
+	l := newLab(t)
+	// The kernel refuses a secondary address whose scope differs from the primary one's.
+	l.in(t, "n1", "addr add 10.79.0.11/24 dev eth0 scope link")
+	l.in(t, "n2", "addr add 10.79.0.12/24 dev eth0")
+	for i, c := range []struct {
+		name, addr string
+		leave      func(h *Holder, p netip.Prefix) error
+	}{
+		{"handoff", "10.78.0.50/24", (*Holder).Remove},
+		{"handoff with IPv6", "fd78::50/64", (*Holder).Remove},
+		{"handoff of a host address", "10.79.0.50/24", (*Holder).Remove},
+		{"frozen server", "10.78.0.51/24", func(_ *Holder, p netip.Prefix) error {
+			l.in(t, "n1", "addr flush dev eth0 to "+p.Addr().String()) // as when it expires
+			return nil
+		}},
+		{"crash with IPv6", "fd78::51/64", func(_ *Holder, p netip.Prefix) error {
+			return l.holder(t, "n1", Config{}).Clean([]netip.Prefix{p}) // as the watchdog does
+		}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			p := netip.MustParsePrefix(c.addr)
+			at := netip.AddrPortFrom(p.Addr(), uint16(2049+i))
+			l.greet(t, "n1", at)
+			l.greet(t, "n2", at)
+			old, young := l.holder(t, "n1", Config{Renew: time.Hour}), l.holder(t, "n2", Config{})
+			if err := old.Add(p); err != nil {
+				t.Fatal(err)
+			}
+			l.awaitLocal(t, "n1", p.Addr().String())
+			conn, _ := l.dialFrom(t, "n1", at)
+			if err := errors.Join(c.leave(old, p), young.Add(p), conn.SetReadDeadline(time.Now().Add(testtier.Guard))); err != nil {
+				t.Fatal(err)
+			}
+			l.awaitLocal(t, "n2", p.Addr().String())
+			began := time.Now()
+			young.Tickle(at, []netip.AddrPort{netip.MustParseAddrPort(conn.LocalAddr().String())})
+			if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, unix.ECONNRESET) && !errors.Is(err, unix.ECONNABORTED) {
+				t.Fatalf("the connection from %s: %v", conn.LocalAddr(), err)
+			}
+			if _, who := l.dialFrom(t, "n1", at); who != "n2" {
+				t.Errorf("%s has answered after the move", who)
+			}
+			testtier.Limit(t, "reaching the new node", time.Since(began), 3*time.Second)
+		})
+	}
+}
+
+func TestProbe(t *testing.T) {
+	l := newLab(t)
+	// A host that has gone may still be in the cache.
+	l.in(t, "n1", "neigh add 10.78.0.50 lladdr 02:00:00:00:00:01 dev eth0 nud reachable")
+	l.in(t, "cl", "link set eth0 address 02:00:00:00:00:13")
+	l.in(t, "n1", "addr add fe80::11/64 dev eth0 nodad") // the automatic one is still tentative
+	l.awaitLocal(t, "n1", "fe80::11")
+	l.awaitLocal(t, "cl", "fd78::13")
+	h := l.holder(t, "n1", Config{})
+	for addr, want := range map[string]string{
+		"10.78.0.13/24": "the host 02:00:00:00:00:13 on eth0", "fd78::13/64": "the host 02:00:00:00:00:13 on eth0",
+		"10.78.0.11/24": "interface eth0 of this node",
+		"10.78.0.50/24": "", "fd78::50/64": "", "10.99.0.1/32": "",
+	} {
+		t.Run(addr, func(t *testing.T) {
+			t.Parallel()
+			if got, err := h.Probe(t.Context(), netip.MustParsePrefix(addr)); got != want || err != nil {
+				t.Errorf("got %q, %v; want %q", got, err, want)
+			}
+		})
 	}
 }

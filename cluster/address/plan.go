@@ -31,12 +31,12 @@ const forever time.Duration = 1<<63 - 1
 // the link named, or else the one in whose subnet it is, the narrowest if
 // there are several.
 //
-// Beside another address of the subnet, a floating one needs no route of its
-// own: it is a host's (/32 or /128), and neither chosen as the source of this
-// machine's own connections nor dropped along with the address that was there
-// first. Without one, its own prefix makes the subnet reachable.
+// A floating address should never be the source of this machine's connections, which would
+// hang when it moves. An IPv4 address therefore takes the prefix length of the static address
+// beside it. That makes it a secondary address, and Linux then uses the static one as the source
+// even of connections to the floating address itself. IPv6 has no such rule, so there it is a /128.
+// Without a static address in the subnet, its own prefix makes the subnet reachable.
 func place(links []link, name string, p netip.Prefix, lifetime time.Duration) (l link, as netip.Prefix, err error) {
-	host := netip.PrefixFrom(p.Addr(), p.Addr().BitLen())
 	bits := -1
 	for _, x := range links {
 		if name != "" && x.name != name || name == "" && (x.loopback || !x.up) {
@@ -48,8 +48,11 @@ func place(links []link, name string, p netip.Prefix, lifetime time.Duration) (l
 		for _, a := range x.addrs {
 			// A host's, and one that may go at any time, such as another
 			// floating one, says nothing.
-			if a.valid > lifetime && !a.prefix.IsSingleIP() && a.prefix.Contains(p.Addr()) && (a.prefix.Bits() > bits || name != "" && as == p) {
-				l, as, bits = x, host, a.prefix.Bits()
+			if a.valid > lifetime && !a.prefix.IsSingleIP() && a.prefix.Contains(p.Addr()) && a.prefix.Bits() > bits {
+				l, as, bits = x, hostPrefix(p.Addr()), a.prefix.Bits()
+				if p.Addr().Is4() {
+					as = netip.PrefixFrom(p.Addr(), bits)
+				}
 			}
 		}
 	}
@@ -63,6 +66,8 @@ func place(links []link, name string, p netip.Prefix, lifetime time.Duration) (l
 	}
 	return l, as, nil
 }
+
+func hostPrefix(a netip.Addr) netip.Prefix { return netip.PrefixFrom(a, a.BitLen()) }
 
 // names lists links for an error.
 func names(links []link) string {

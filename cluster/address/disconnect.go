@@ -1,0 +1,67 @@
+package address
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/vishvananda/netlink/nl"
+	"golang.org/x/sys/unix"
+)
+
+// The layout of struct inet_diag_msg and its inet_diag_sockid, from linux/inet_diag.h.
+// The netlink package can destroy only IPv4 sockets.
+const (
+	diagIDOffset = 4
+	diagIDSize   = 48
+	diagSource   = 4  // offset in the id
+	diagDest     = 20 // offset in the id
+
+	// diagOpen selects the TCP states ESTABLISHED, SYN_SENT, FIN_WAIT1, FIN_WAIT2 and CLOSE_WAIT.
+	diagOpen = 1<<1 | 1<<2 | 1<<4 | 1<<5 | 1<<8
+)
+
+// disconnect aborts this machine's TCP connections from one of addrs to the same address.
+func (k *linux) disconnect(addrs []netip.Addr) error {
+	var faults []error
+	for family, size := range map[uint8]int{unix.AF_INET: 4, unix.AF_INET6: 16} {
+		if !slices.ContainsFunc(addrs, func(a netip.Addr) bool { return a.BitLen() == 8*size }) {
+			continue
+		}
+		sockets, err := k.diagnose(nl.SOCK_DIAG_BY_FAMILY, unix.NLM_F_DUMP, family, make([]byte, diagIDSize))
+		faults = append(faults, err)
+		for _, s := range sockets {
+			if len(s) < diagIDOffset+diagIDSize {
+				continue
+			}
+			id := s[diagIDOffset:][:diagIDSize]
+			source, _ := netip.AddrFromSlice(id[diagSource:][:size])
+			dest, _ := netip.AddrFromSlice(id[diagDest:][:size])
+			if source != dest || !slices.Contains(addrs, source) {
+				continue
+			}
+			// The id includes the socket's cookie, so a newer socket on the same ports is safe.
+			_, err := k.diagnose(nl.SOCK_DESTROY, unix.NLM_F_ACK, family, id)
+			if errors.Is(err, unix.EOPNOTSUPP) {
+				return fmt.Errorf("the kernel lacks CONFIG_INET_DIAG_DESTROY: %w", err)
+			}
+			if !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.ESTALE) {
+				faults = append(faults, err)
+			}
+		}
+	}
+	return errors.Join(faults...)
+}
+
+// diagnose sends a struct inet_diag_req_v2 for TCP sockets, and returns the replies.
+func (k *linux) diagnose(command, flags int, family uint8, id []byte) ([][]byte, error) {
+	if k.diag == nil {
+		return nil, errors.New("the kernel has no socket diagnostics")
+	}
+	req := nl.NewNetlinkRequest(command, flags)
+	req.Sockets = map[int]*nl.SocketHandle{unix.NETLINK_SOCK_DIAG: k.diag}
+	req.AddRawData(append(binary.NativeEndian.AppendUint32([]byte{family, unix.IPPROTO_TCP, 0, 0}, diagOpen), id...))
+	return req.Execute(unix.NETLINK_SOCK_DIAG, 0)
+}

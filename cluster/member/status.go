@@ -60,6 +60,9 @@ type IdentityStatus struct {
 	Epoch   uint32             `json:"epoch"`
 	Clients int                `json:"clients"`
 	Hook    HookFault          `json:"hook,omitempty"`
+	// Connections counts the TCP connections of a floating address, as last reported to this
+	// node. Unlike Clients, it covers NFSv3.
+	Connections int `json:"connections,omitempty"`
 }
 
 // A StoreStatus is a store: a disk of a node.
@@ -165,6 +168,7 @@ func (n *Node) Status() Status {
 	}
 	for _, i := range r.Identities() {
 		is := identityStatus(r, i)
+		is.Connections = len(n.Conns(i.ID))
 		is.Hook = n.health.hookFaults(i.Node)[i.Addr]
 		s.Identities = append(s.Identities, is)
 	}

@@ -30,7 +30,8 @@ type AddressRequest struct {
 	Address string `json:"address"` // with its prefix to add it; without is enough otherwise
 	Group   string `json:"group,omitempty"`
 	Home    string `json:"home,omitempty"`
-	Node    string `json:"node,omitempty"` // where to move it; empty: where there are the fewest
+	Node    string `json:"node,omitempty"`  // where to move it; empty: where there are the fewest
+	Force   bool   `json:"force,omitempty"` // add it even if a host answers for it
 }
 
 // DrainRequest keeps floating addresses away from a node, or no longer.

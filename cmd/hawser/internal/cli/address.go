@@ -4,9 +4,12 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net/netip"
+	"strings"
 	"time"
 
 	"github.com/dustin/go-humanize"
+	"github.com/dustin/go-humanize/english"
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cluster/member"
@@ -50,6 +53,7 @@ func (s *shared) address() *cobra.Command {
 	}
 	add.Flags().StringVar(&added.Group, "group", "", "address group; each group is balanced across the nodes")
 	add.Flags().StringVar(&added.Home, "home", "", "preferred node; the address returns to it if addresses.failback is auto")
+	add.Flags().BoolVar(&added.Force, "force", false, "add the address even if a host answers for it, as a router with proxy ARP does")
 	list := &cobra.Command{
 		Use: "list", Short: "List the floating addresses", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -73,6 +77,11 @@ func (s *shared) address() *cobra.Command {
 			}),
 		verb("remove ADDRESS", "Remove an address; clients that still mount it will hang", cobra.ExactArgs(1),
 			func(ctx context.Context, c *api.Client, args []string) (string, error) {
+				all, err := c.Addresses(ctx)
+				if err != nil {
+					return "", err
+				}
+				warnMounted(cmd.ErrOrStderr(), all, args[0])
 				return "Removed address " + args[0] + ".", c.RemoveAddress(ctx, api.AddressRequest{Address: args[0]})
 			}),
 		verb("drain NODE", "Move all addresses off a node until it is undrained", cobra.ExactArgs(1),
@@ -86,6 +95,21 @@ func (s *shared) address() *cobra.Command {
 			}),
 	)
 	return cmd
+}
+
+// warnMounted warns if clients use an address, which is written with or without its prefix length.
+func warnMounted(w io.Writer, all []member.IdentityStatus, address string) {
+	address, _, _ = strings.Cut(address, "/")
+	addr, err := netip.ParseAddr(address)
+	if err != nil {
+		return // the server says what is wrong
+	}
+	for _, i := range all {
+		if p, err := netip.ParsePrefix(i.Address); err == nil && p.Addr() == addr && i.Clients+i.Connections > 0 {
+			fmt.Fprintf(w, "warning: %s is still mounted (%s, %s). Those clients lose their locks, and their mounts hang until they are unmounted.\n",
+				addr, english.Plural(i.Clients, "NFSv4 client", ""), english.Plural(i.Connections, "connection", ""))
+		}
+	}
 }
 
 func writeAddresses(w io.Writer, list []member.IdentityStatus) {

@@ -240,16 +240,22 @@ func TestVerbs(t *testing.T) {
 		t.Errorf("address list: %v, %s", err, out)
 	}
 	for _, x := range []struct{ args, want string }{
-		{"add 10.0.0.50/24 --group g --home n1", "{Address:10.0.0.50/24 Group:g Home:n1 Node:}"},
-		{"move 10.0.0.50 n2", "{Address:10.0.0.50 Group: Home: Node:n2}"},
-		{"move 10.0.0.50", "{Address:10.0.0.50 Group: Home: Node:}"},
-		{"remove 10.0.0.50", "{Address:10.0.0.50 Group: Home: Node:}"},
+		{"add 10.0.0.50/24 --group g --home n1", "{Address:10.0.0.50/24 Group:g Home:n1 Node: Force:false}"},
+		{"add 10.0.0.50/24 --force", "{Address:10.0.0.50/24 Group: Home: Node: Force:true}"},
+		{"move 10.0.0.50 n2", "{Address:10.0.0.50 Group: Home: Node:n2 Force:false}"},
+		{"move 10.0.0.50", "{Address:10.0.0.50 Group: Home: Node: Force:false}"},
+		{"remove 10.0.0.50", "{Address:10.0.0.50 Group: Home: Node: Force:false}"},
 		{"drain n1", "{Node:n1 Drain:true}"},
 		{"undrain n1", "{Node:n1 Drain:false}"},
 	} {
 		f.asked = nil
 		if out, _, err = run(append(strings.Fields("address "+x.args), "--socket", socket)...); err != nil || fmt.Sprintf("%+v", f.asked) != "["+x.want+"]" || out == "" {
 			t.Errorf("address %s: %v, %q, %+v", x.args, err, out, f.asked)
+		}
+	}
+	for address, mounted := range map[string]bool{"10.0.0.50": true, "10.0.0.50/24": true, "fd00::50": false} {
+		if _, warning, err := run("address", "remove", address, "--socket", socket); err != nil || strings.Contains(warning, "still mounted (12 NFSv4 clients") != mounted || !mounted && warning != "" {
+			t.Errorf("address remove %s: %v, %q", address, err, warning)
 		}
 	}
 	out, progress, err := run("check", "--socket", socket)

@@ -1,6 +1,7 @@
 package failover
 
 import (
+	"context"
 	"net/netip"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -54,6 +55,14 @@ func (f *FrontEnd) Held() []netip.Prefix {
 		return nil
 	}
 	return f.holder.Held()
+}
+
+// Probe describes the host that uses an address, or returns "". See address.Holder.Probe.
+func (f *FrontEnd) Probe(ctx context.Context, p netip.Prefix) (user string, err error) {
+	if f.holder == nil {
+		return "", nil
+	}
+	return f.holder.Probe(ctx, p)
 }
 
 // ReceivedOpens returns the open state received for an epoch of a floating address, and

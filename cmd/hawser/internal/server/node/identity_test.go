@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/failover"
@@ -256,7 +257,7 @@ func TestFloatingAddress(t *testing.T) {
 			if err != nil || len(list) != 1 || list[0].Group != "fast" {
 				t.Fatalf("%+v, %v", list, err)
 			}
-			if conns := n.member.Conns(list[0].ID); len(conns) != 2 {
+			if conns := n.member.Conns(list[0].ID); len(conns) != 2 || list[0].Connections != 2 {
 				return false
 			}
 		}
@@ -318,4 +319,40 @@ func servedAt(f *failover.FrontEnd, addr netip.Addr) (registry.Identity, bool) {
 		}
 	}
 	return registry.Identity{}, false
+}
+
+// TestAddressInUse: an address that a host has is not added, from the configuration or by a
+// command, until the host gives it up or the administrator insists.
+func TestAddressInUse(t *testing.T) {
+	if !inNamespace(t) {
+		return
+	}
+	c := config(t, "n1")
+	c.Listen.NFS, c.Addresses.Floating = []string{"10.9.0.11:2049"}, []string{"10.9.0.13/24", "10.9.0.50/24"}
+	n, ctx := start(t, c), within(t)
+	if err := n.Init(ctx, api.InitRequest{Name: "c"}); err != nil {
+		t.Fatal(err)
+	}
+	reported := func() bool {
+		st, err := n.Status(ctx)
+		return err == nil && strings.Contains(strings.Join(st.Cluster.Problems, "\n"), "failed to add 10.9.0.13/24: address in use")
+	}
+	holderOf(t, netip.MustParseAddr("10.9.0.50"), []*testNode{n}, nil)
+	if !reported() {
+		t.Error("status does not say that a configured address is in use")
+	}
+	if err := n.AddAddress(ctx, api.AddressRequest{Address: "10.9.0.50/24"}); !errors.Is(err, cluster.EEXIST) {
+		t.Errorf("adding a floating address again: %v", err)
+	}
+	if err := n.AddAddress(ctx, api.AddressRequest{Address: "10.9.0.12/24"}); err == nil || !strings.Contains(err.Error(), "address in use") {
+		t.Errorf("adding an address that is in use: %v", err)
+	}
+	if err := n.AddAddress(ctx, api.AddressRequest{Address: "10.9.0.12/24", Force: true}); err != nil {
+		t.Errorf("adding it by force: %v", err)
+	}
+	if out, err := exec.Command("ip", "addr", "del", "10.9.0.13/24", "dev", "eth0").CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	holderOf(t, netip.MustParseAddr("10.9.0.13"), []*testNode{n}, nil)
+	eventually(t, "the problem is gone", func() bool { return !reported() })
 }

@@ -35,7 +35,7 @@ func (c commands) fails(args, want string) {
 func TestIncompleteBackupAndTreeRestore(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()
-	c := commands{startCluster(t, 3, 2, nodeConfig)}
+	c := commands{startCluster(t, 3, 2)}
 	s3 := c.addRemote()
 	large := make([]byte, 20<<20+5)
 	rand.NewChaCha8([32]byte{}).Read(large)

@@ -210,13 +210,15 @@ func TestQuota(t *testing.T) {
 }
 
 func TestGoldenRecord(t *testing.T) {
-	want, err := os.ReadFile("../../../../../testdata/golden/v5/import-job.jsonl")
-	if err != nil {
-		t.Fatal(err)
-	}
-	spec, cursor, _ := bytes.Cut(want, []byte("\n"))
-	x, err := decode(volume.Job{Version: 1, Spec: spec, Cursor: cursor})
-	if got := fmt.Sprintf("%s\n%s\n", encode(x.Spec), encode(x.Cursor)); err != nil || got != string(want) {
-		t.Errorf("got %s, %v, want %s", got, err, want)
+	for _, set := range []string{"v5", "v6"} {
+		want, err := os.ReadFile("../../../../../testdata/golden/" + set + "/import-job.jsonl")
+		if err != nil {
+			t.Fatal(err)
+		}
+		spec, cursor, _ := bytes.Cut(want, []byte("\n"))
+		x, err := decode(volume.Job{Version: 1, Spec: spec, Cursor: cursor})
+		if got := fmt.Sprintf("%s\n%s\n", encode(x.Spec), encode(x.Cursor)); err != nil || got != string(want) {
+			t.Errorf("%s: got %s, %v, want %s", set, got, err, want)
+		}
 	}
 }

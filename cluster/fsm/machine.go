@@ -354,6 +354,7 @@ func (m *Machine) commit(index, term uint64) {
 		var err error
 		switch o.nodes[n].state {
 		case ovSet:
+			tx.gaps.fill(o.key(n))
 			err = b.Set(o.key(n), o.value(n), nil)
 		case ovDeleted:
 			err = b.Delete(o.key(n), nil)

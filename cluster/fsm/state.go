@@ -262,7 +262,7 @@ func (m *Machine) install(s *state) (err error) {
 	}
 
 	m.writers.replace(&loaded)
-	m.tx.db, m.tx.cache = s.db, s.cache
+	m.tx.db, m.tx.cache, m.tx.gaps = s.db, s.cache, gapSet{}
 	m.tx.writers = &m.writers
 	m.tx.overlay.reset()
 	if m.tx.result == nil {

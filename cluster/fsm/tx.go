@@ -19,6 +19,8 @@ type Tx struct {
 	cache   *recordCache
 	overlay overlay
 	memo    memo
+	gaps    gapSet
+	touched uint64
 	writers *writerTable
 	index   uint64
 	env     Envelope
@@ -31,11 +33,11 @@ type Tx struct {
 	slotOld []byte // its record before
 	slotNew []byte
 	live    []Writer
-	iters   []*pebble.Iterator // of the present batch
-	depth   int                // of them in use: Ascends nest
-	waste   waste              // of the batch
-	kept    uint64             // waste.bytes before the present command
-	unknown string             // describes the present command if this program does not know it
+	iters   []*cursor // of the present batch
+	depth   int       // of them in use: Ascends nest
+	waste   waste     // of the batch
+	kept    uint64    // waste.bytes before the present command
+	unknown string    // describes the present command if this program does not know it
 }
 
 var _ Reader = (*Tx)(nil)
@@ -94,8 +96,14 @@ func (tx *Tx) LastFenced() (last Writer, ok bool) {
 	return last, ok
 }
 
+// Touched returns how many records the machine's commands have read, written or stepped
+// over so far, including tombstones. It differs between replicas, so it is only for
+// measurements and must not influence a command.
+func (tx *Tx) Touched() uint64 { return tx.touched }
+
 // Get implements Reader.
 func (tx *Tx) Get(dst, key []byte) (value []byte, ok bool) {
+	tx.touched++
 	v, state := tx.overlay.get(key)
 	switch state {
 	case ovSet:
@@ -112,6 +120,7 @@ func (tx *Tx) Get(dst, key []byte) (value []byte, ok bool) {
 // Set writes value under key.
 func (tx *Tx) Set(key, value []byte) {
 	checkKey(key)
+	tx.touched++
 	tx.memo.invalidate(key)
 	tx.overlay.put(key, value, ovSet)
 }
@@ -119,6 +128,7 @@ func (tx *Tx) Set(key, value []byte) {
 // Delete removes key, if it is there.
 func (tx *Tx) Delete(key []byte) {
 	checkKey(key)
+	tx.touched++
 	tx.memo.invalidate(key)
 	tx.overlay.put(key, nil, ovDeleted)
 }
@@ -143,10 +153,12 @@ func (tx *Tx) DeleteRange(lower, upper []byte, limit int) (n int, more bool) {
 	return n, more
 }
 
+const firstCorePrefix = 'A'
+
 // IsCorePrefix reports whether the keys of a Core may begin with b. They may begin with
 // any byte from 'A' to 0xfe, except for the engine's 'W' and 's'.
 func IsCorePrefix(b byte) bool {
-	return b >= 'A' && b < 0xff && b != writerPrefix && b != slotPrefix
+	return b >= firstCorePrefix && b < 0xff && b != writerPrefix && b != slotPrefix
 }
 
 // checkKey panics for keys that are not a Core's: a bug in it, which fails the
@@ -163,11 +175,12 @@ func (tx *Tx) Ascend(lower, upper []byte, fn func(key, value []byte) bool) {
 	if upper != nil && bytes.Compare(lower, upper) >= 0 {
 		return
 	}
-	it := tx.acquireIter(lower, upper)
+	c := tx.acquireIter(upper)
+	it := c.it
 	defer tx.releaseIter()
 	o := &tx.overlay
 	node, seen := o.seek(lower), o.inserts
-	valid := it.First()
+	valid := c.seek(lower)
 	for {
 		over := node != 0 && (upper == nil || bytes.Compare(o.key(node), upper) < 0)
 		under := valid
@@ -175,10 +188,10 @@ func (tx *Tx) Ascend(lower, upper []byte, fn func(key, value []byte) bool) {
 			break
 		}
 		if over && under {
-			switch c := bytes.Compare(o.key(node), it.Key()); {
-			case c < 0:
+			switch order := bytes.Compare(o.key(node), it.Key()); {
+			case order < 0:
 				under = false
-			case c > 0:
+			case order > 0:
 				over = false
 			case o.nodes[node].state == ovAbsent:
 				over = false
@@ -188,13 +201,14 @@ func (tx *Tx) Ascend(lower, upper []byte, fn func(key, value []byte) bool) {
 		var key []byte
 		if over {
 			key = o.key(node)
+			tx.touched++
 			if o.nodes[node].state == ovSet && !fn(key, o.value(node)) {
 				return
 			}
 			node = o.nodes[node].next[0] // after fn: it may have written there
 			seen = o.inserts
 			if under {
-				valid = it.Next()
+				valid = c.next()
 			}
 			continue
 		}
@@ -209,25 +223,22 @@ func (tx *Tx) Ascend(lower, upper []byte, fn func(key, value []byte) bool) {
 		if seen != o.inserts {
 			node, seen = o.seekAfter(key), o.inserts
 		}
-		valid = it.Next()
-	}
-	if err := it.Error(); err != nil {
-		panic(fatalError{err})
+		valid = c.next()
 	}
 }
 
-func (tx *Tx) acquireIter(lower, upper []byte) *pebble.Iterator {
+func (tx *Tx) acquireIter(upper []byte) *cursor {
 	if tx.depth == len(tx.iters) {
 		it, err := tx.db.NewIter(nil)
 		if err != nil {
 			panic(fatalError{err})
 		}
-		tx.iters = append(tx.iters, it)
+		tx.iters = append(tx.iters, &cursor{it: it, tx: tx})
 	}
-	it := tx.iters[tx.depth]
+	c := tx.iters[tx.depth]
 	tx.depth++
-	it.SetBounds(lower, upper)
-	return it
+	c.upper = upper
+	return c
 }
 
 func (tx *Tx) releaseIter() { tx.depth-- }
@@ -235,8 +246,8 @@ func (tx *Tx) releaseIter() { tx.depth-- }
 // closeIters ends the batch's view of the committed state.
 func (tx *Tx) closeIters() error {
 	var err error
-	for i, it := range tx.iters {
-		if e := it.Close(); err == nil {
+	for i, c := range tx.iters {
+		if e := c.it.Close(); err == nil {
 			err = e
 		}
 		tx.iters[i] = nil

@@ -56,7 +56,9 @@ func (m model) Result(e cluster.Errno) []byte { return AppendResult(nil, e) }
 
 // TestTxModel compares Tx with the model over random scripts and batches.
 func TestTxModel(t *testing.T) {
-	for seed := range uint64(40) {
+	defer func(n int) { minGapSteps = n }(minGapSteps)
+	for seed := range uint64(60) {
+		minGapSteps = []int{0, 2, 32}[seed%3]
 		rng := rand.New(rand.NewPCG(seed, 10))
 		m := openTest(t, vfs.NewMem())
 		state := model{}

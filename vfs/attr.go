@@ -117,14 +117,15 @@ func (s *System) Setattr(r *Request, f File, set SetAttr, opened bool) (Attr, er
 	}
 	cmd := volume.SetAttr{Cred: r.cred, Ino: f.Ino, Attr: set, Open: opened, Level2: s.level2Rules()}
 	cmd.ReportBefore, cmd.CheckCtime, cmd.Ctime = opt.track, opt.checkCtime, opt.ctime
+	if c.origin.Step > 0 { // an earlier attempt passed the check, and its steps changed the ctime
+		cmd.ReportBefore, cmd.CheckCtime = false, false
+	}
 	if set.Mask&cluster.SetSize != 0 {
 		if err := m.beginSteps(r, f.Ino); err != nil {
 			return Attr{}, err
 		}
 		defer m.endSteps(f.Ino)
-		if err := m.shrink(&c, f, &cmd); err != nil {
-			return Attr{}, err
-		}
+		return m.truncate(&c, f, cmd)
 	}
 	return m.attrCommand(&c, f.Ino, cmd)
 }

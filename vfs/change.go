@@ -1,6 +1,8 @@
 package vfs
 
 import (
+	"cmp"
+
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
@@ -61,22 +63,25 @@ func (m *mount) created(c *call, cmd *volume.Create, body []byte, h *heldFile) (
 	}
 	if cmd.How == volume.Exclusive && res.Attr.UID != cmd.Owner() {
 		// At feature level 1 the state machine accepts the verifier from any user.
-		if cmd.Open != nil {
-			drop := volume.DropStates{Refs: []volume.StateRef{{Ino: res.Attr.Ino, Other: cmd.Open.Other}}}
-			if _, err := m.propose(c.r, drop); err != nil {
-				return Created{}, err
-			}
-		}
-		return Created{}, cluster.EEXIST
+		return Created{}, cmp.Or(m.dropOpen(c.r, cmd, res.Attr.Ino), error(cluster.EEXIST))
 	}
 	c.remember(&res.Attr)
 	m.noteParent(res.Attr.Ino, cmd.Dir)
 	if h != nil && h.ino != res.Attr.Ino {
 		h = nil // another file has the name by now
 	}
-	return Created{
+	return m.sys.finishCreate(c.r, m, cmd, Created{
 		File: m.file(&res.Attr), Attr: m.show(res.Attr, h), Dir: showInfo(res.Dir), Created: res.Created, Set: res.Set,
-	}, nil
+	})
+}
+
+// dropOpen deletes the open that cmd has recorded, if any, because its request fails.
+func (m *mount) dropOpen(r *Request, cmd *volume.Create, ino Ino) error {
+	if cmd.Open == nil {
+		return nil
+	}
+	_, err := m.propose(r, volume.DropStates{Refs: []volume.StateRef{{Ino: ino, Other: cmd.Open.Other}}})
+	return err
 }
 
 // Link implements FS.

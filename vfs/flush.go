@@ -190,7 +190,7 @@ func (m *mount) commit(b *batch) (index uint64, err error) {
 		units := m.store(b, runs)
 		runs = nil
 		for len(units) > 0 {
-			n := bounded(units)
+			n := m.replacesFew(b.ino, units[:bounded(units)])
 			var again []dirty.Run
 			index, again, err = m.commitUnits(b, units[:n], unused)
 			runs = append(runs, again...)
@@ -315,6 +315,31 @@ func bounded(units []unit) int {
 		}
 		if size += 64 + 32*len(units[i].runs); size > limit && i > 0 {
 			return i
+		}
+	}
+	return len(units)
+}
+
+// replacesFew returns how many of units one command can commit without replacing more than
+// volume.MaxPunch extents and reservations. It returns at least one, because a blob is
+// committed as a whole.
+func (m *mount) replacesFew(ino Ino, units []unit) int {
+	if len(units) == 1 {
+		return 1
+	}
+	a, _ := m.View.Inode(ino)
+	if a.Used <= volume.MaxPunch {
+		return len(units)
+	}
+	records := 0
+	for i := range units {
+		for _, r := range units[i].runs {
+			if r.Off < a.Size && records <= volume.MaxPunch {
+				records += m.countRecords(ino, r.Off, r.End())
+			}
+		}
+		if records > volume.MaxPunch {
+			return max(i, 1)
 		}
 	}
 	return len(units)

@@ -201,6 +201,12 @@ func (s *System) Clone(r *Request, src File, srcOff uint64, dst File, dstOff, n 
 	if before.Done == 0 && src != dst && m.hasImported(src, srcOff, n) {
 		return cluster.EXDEV // a clone would depend on someone else's object, whatever its class says
 	}
+	overwrites := before.Done > 0 || m.hasData(dst.Ino, dstOff, n)
+	if before.Done == 0 {
+		if err := m.admitClone(r, src, srcOff, dst, dstOff, n); err != nil {
+			return err
+		}
+	}
 	if err := m.beginSteps(r, dst.Ino); err != nil {
 		return err
 	}
@@ -209,6 +215,7 @@ func (s *System) Clone(r *Request, src File, srcOff uint64, dst File, dstOff, n 
 		res, err := m.step(&c, volume.Clone{
 			Snapshot: src.Snapshot, Src: src.Ino, Dst: dst.Ino, SrcOff: srcOff + base, DstOff: dstOff + base, Len: n - base,
 			KillPriv: kill.priv(), KillSetGID: kill.setGID(), Base: base,
+			OverQuota: base > 0 && overwrites && s.cfg.Level() >= cluster.Level6,
 		})
 		if err != nil || !res.More {
 			return err

@@ -1,9 +1,53 @@
 package vfs
 
 import (
+	"cmp"
+	"errors"
+
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
+
+// truncate executes a SetAttr that includes the size. If the state machine accepts cmd but
+// finds too many records to free, truncate frees them in bounded steps and repeats cmd.
+func (m *mount) truncate(c *call, f File, cmd volume.SetAttr) (Attr, error) {
+	cred := cmd.Cred
+	if err := m.shrink(c, f, &cmd); err != nil {
+		return Attr{}, err
+	}
+	for {
+		a, err := m.attrCommand(c, f.Ino, cmd)
+		if !errors.Is(err, cluster.ERETRY) {
+			return a, err
+		}
+		if a, err = m.inode(c.r, f); err != nil {
+			return Attr{}, err
+		}
+		cmd.ReportBefore, cmd.CheckCtime = false, false // the steps change the ctime
+		tail := volume.Punch{Ino: f.Ino, Off: cmd.Attr.Size, Len: cluster.MaxFileSize - cmd.Attr.Size}
+		if err := m.punch(c, tail, m.sys.killFor(&cred, &a)); err != nil {
+			return Attr{}, err
+		}
+	}
+}
+
+// finishCreate empties an existing file that had too many records for its Create to free.
+// The state machine has checked the permission, and has recorded the open.
+func (s *System) finishCreate(r *Request, m *mount, cmd *volume.Create, res Created) (Created, error) {
+	if res.Created || cmd.Attr.Mask&^res.Set&cluster.SetSize == 0 || cmd.Attr.Size != 0 {
+		return res, nil
+	}
+	a, err := s.Setattr(r, res.File, SetAttr{Mask: cluster.SetSize | cluster.SetMtimeNow}, true)
+	if err != nil {
+		// After EAGAIN the request may be replayed elsewhere, and then needs its open.
+		if !errors.Is(err, cluster.EAGAIN) {
+			err = cmp.Or(m.dropOpen(r, cmd, res.File.Ino), err)
+		}
+		return Created{}, err
+	}
+	res.Attr, res.Set = a, cluster.SetSize
+	return res, nil
+}
 
 // shrink prepares a truncation that frees more extents than one command should: it
 // checks all of cmd, frees the extents in bounded steps, and then changes cmd so that
@@ -18,7 +62,7 @@ func (m *mount) shrink(c *call, f File, cmd *volume.SetAttr) error {
 	set := &cmd.Attr
 	if set.Mask&(cluster.SetMode|cluster.SetACL|cluster.SetUID|cluster.SetGID) != 0 && !cmd.Cred.Root() {
 		// The file's owner and ACL when cmd is applied decide who may set these.
-		// So cmd can always be refused, and must be the only command.
+		// So cmd can always be refused, and must be the first command.
 		return nil
 	}
 	a, err := m.attr(c.r, f)
@@ -45,13 +89,18 @@ func (m *mount) manyExtents(a *Attr, off uint64) bool {
 	if a.Type != cluster.TypeRegular || off >= a.Size || a.Size-off <= volume.MaxPunch {
 		return false
 	}
-	n := 0
+	return m.countRecords(a.Ino, off, a.Size) > volume.MaxPunch
+}
+
+// countRecords returns how many extents and reservations overlap [off, end) of a file. It
+// stops counting above volume.MaxPunch.
+func (m *mount) countRecords(ino Ino, off, end uint64) (n int) {
 	if m.sys.cfg.Level() >= cluster.Level5 {
-		n = m.View.CountReservations(a.Ino, off, a.Size, volume.MaxPunch)
+		n = m.View.CountReservations(ino, off, end, volume.MaxPunch)
 	}
-	m.View.Extents(a.Ino, off, a.Size, func(*volume.Extent) bool {
+	m.View.Extents(ino, off, end, func(*volume.Extent) bool {
 		n++
 		return n <= volume.MaxPunch
 	})
-	return n > volume.MaxPunch
+	return n
 }

@@ -149,7 +149,7 @@ func discard(tx *fsm.Tx, set cluster.ReplicaSetID, id cluster.BlobID) {
 // from one extent to another is never taken for the last one.
 type ledger struct {
 	tx      *fsm.Tx
-	code    cluster.Code // of the file's class, what it refers to should become
+	class   cluster.Class // of the file that gains references
 	entries []ledgerEntry
 	byID    map[cluster.BlobID]int // of entries, once there are many
 	first   [8]ledgerEntry
@@ -179,8 +179,8 @@ func (e *ledgerEntry) owned(ino cluster.Ino) {
 // manyEntries is from where on a map is faster than looking through the list.
 const manyEntries = 16
 
-func (l *ledger) begin(tx *fsm.Tx, code cluster.Code) {
-	l.tx, l.code = tx, code
+func (l *ledger) begin(tx *fsm.Tx, class cluster.Class) {
+	l.tx, l.class = tx, class
 	l.entries = l.first[:0]
 }
 
@@ -277,8 +277,9 @@ func (l *ledger) settleFresh(e *ledgerEntry) cluster.Errno {
 		discard(l.tx, e.fresh.Set, e.id)
 		return cluster.OK
 	}
+	set, _ := loadSet(l.tx, e.fresh.Set)
 	b := Blob{
-		ID: e.id, Kind: kindOn(l.tx, e.fresh.Set), Set: e.fresh.Set, Len: e.fresh.Len, CRC: e.fresh.CRC, Refs: uint32(e.delta + e.history), Stored: e.id,
+		ID: e.id, Kind: set.blobKind(), Set: e.fresh.Set, Len: e.fresh.Len, CRC: e.fresh.CRC, Refs: uint32(e.delta + e.history), Stored: e.id,
 		Counted: true, Bytes: uint64(e.bytes), Ino: e.ino, HistoryRefs: uint32(e.history),
 	}
 	addSnapshotSpace(l.tx, b.snapshotBytes(), 0)
@@ -290,6 +291,9 @@ func (l *ledger) settleFresh(e *ledgerEntry) cluster.Errno {
 	storeBlob(l.tx, &b)
 	setBlob(l.tx, prefixSetBlob, b.Set, e.id, nil)
 	l.thin(&b, false)
+	if b.weakerThan(&set, l.class) && level6Rules(l.tx) { // the class changed during the write
+		markWeak(l.tx, &b, l.class)
+	}
 	return cluster.OK
 }
 
@@ -334,6 +338,7 @@ func (l *ledger) settleOld(e *ledgerEntry) cluster.Errno {
 	}
 	storeBlob(l.tx, &b)
 	l.thin(&b, was)
+	l.noteReferences(&b, e.ino != 0)
 	addSnapshotSpace(l.tx, b.snapshotBytes()-space, 0)
 	return cluster.OK
 }

@@ -69,6 +69,7 @@ func Check(v View, report func(Problem)) CheckResult {
 	c.checkBlobs()
 	c.checkRefs()
 	c.checkOwners()
+	c.checkAudit()
 	c.checkThin()
 	c.checkMarks()
 	c.checkSetBlobs()

@@ -21,6 +21,7 @@ func applyClone(tx *fsm.Tx, _ *fsm.Envelope, c *Clone, dst []byte) ([]byte, clus
 	if errno != cluster.OK {
 		return dst, errno
 	}
+	to.overQuota = c.OverQuota
 	return cloneFrom(tx, from, src, to, c, dst)
 }
 
@@ -62,7 +63,11 @@ func cloneFrom(tx *fsm.Tx, from fsm.Reader, src, to inode, c *Clone, dst []byte)
 	if length == 0 {
 		return AttrResult{Attr: to.Attr, Done: c.Base}.AppendTo(dst), cluster.OK
 	}
-	exts, done := sourceExtents(from, c.Src, c.SrcOff, c.SrcOff+length)
+	step := length
+	if tx.Kind() == KindClone && level6Rules(tx) { // a restore has chosen its own step
+		step = c.stepLength(tx, &to, length)
+	}
+	exts, done := sourceExtents(from, c.Src, c.SrcOff, c.SrcOff+step)
 	m := beginMap(tx, &to.Attr)
 	m.hole(c.DstOff, c.DstOff+done)
 	for i := range exts {
@@ -89,6 +94,36 @@ func cloneFrom(tx *fsm.Tx, from fsm.Reader, src, to inode, c *Clone, dst []byte)
 	}
 	mode := ClearSetID(to.Mode, c.KillPriv, c.KillSetGID)
 	return written(tx, &to, 0, mode, AttrResult{More: done < length, Done: c.Base + done}, dst)
+}
+
+// stepLength returns how many of length bytes one command clones, so that it meets at most
+// MaxPunch extents of each file, old versions of the source and reservations of the target.
+func (c *Clone) stepLength(tx *fsm.Tx, to *inode, length uint64) uint64 {
+	if c.Snapshot != 0 {
+		// The source's reader also visits the versions that are not in the snapshot.
+		length = (&restoreScan{Reader: tx}).extentWindow(c.Src, c.SrcOff, c.SrcOff+length) - c.SrcOff
+	} else {
+		length = extentsEnd(tx, c.Src, c.SrcOff, c.SrcOff+length) - c.SrcOff
+	}
+	end := extentsEnd(tx, c.Dst, c.DstOff, c.DstOff+length)
+	if to.Reserved > 0 {
+		if list := reservations(tx, c.Dst, c.DstOff, end, MaxPunch+1); len(list) > MaxPunch {
+			end = list[MaxPunch].off
+		}
+	}
+	return end - c.DstOff
+}
+
+// extentsEnd returns the end of the longest start of [off, end) with at most MaxPunch extents.
+func extentsEnd(r fsm.Reader, ino cluster.Ino, off, end uint64) uint64 {
+	n := 0
+	ascendExtents(r, ino, off, end, func(e *Extent) bool {
+		if n++; n > MaxPunch {
+			end = min(end, e.Off)
+		}
+		return n <= MaxPunch
+	})
+	return end
 }
 
 // sourceExtents returns the extents of ino in [off, end), cut to it, as many

@@ -28,7 +28,11 @@ func parseColdFile(ino uint64, val []byte) (ColdFile, bool) {
 }
 
 func (n *inode) queueCold(tx *fsm.Tx, seconds uint32) {
-	tx.Set(coldKey(n.Ino), codec.AppendVarint(codec.AppendUvarint(nil, tx.Index()), int64(n.Ctime)+int64(seconds)*1e9))
+	putColdFile(tx, n.Ino, n.Ctime+cluster.Time(seconds)*1e9)
+}
+
+func putColdFile(tx *fsm.Tx, ino cluster.Ino, due cluster.Time) {
+	tx.Set(coldKey(ino), codec.AppendVarint(codec.AppendUvarint(nil, tx.Index()), int64(due)))
 }
 
 // queueWritten queues a file whose extents changed, if its class has a remote.

@@ -65,6 +65,9 @@ const (
 // Create makes a file, directory, symbolic link or special file. Owner and
 // group are the credential's, or the directory's group where that has the
 // set-group-id bit; Attr overrides them where its mask says so.
+//
+// If an existing file has too many records to empty in one command, Create checks the
+// permission and opens it, but leaves SetSize out of the result. The caller then truncates it.
 type Create struct {
 	Cred         cluster.Cred
 	Dir          cluster.Ino
@@ -140,7 +143,9 @@ type RenameResult struct {
 	Replaced cluster.Ino  // what was replaced, or 0
 }
 
-// SetAttr changes attributes; a new size truncates or extends.
+// SetAttr changes attributes; a new size truncates or extends. If all checks pass, but the
+// truncation would free more than MaxPunch records, it fails with ERETRY. The caller then
+// frees them with Punch and repeats it.
 type SetAttr struct {
 	Cred cluster.Cred
 	Ino  cluster.Ino
@@ -272,8 +277,8 @@ type Punch struct {
 }
 
 // Clone makes [DstOff, DstOff+Len) of Dst share the data of [SrcOff,
-// SrcOff+Len) of Src. Len 0 is to the end of Src. It clones at most MaxClone
-// extents, the first ones of the range, and says how far it came.
+// SrcOff+Len) of Src. Len 0 is to the end of Src. It handles a bounded number
+// of records in both files, the first ones of the range, and says how far it came.
 type Clone struct {
 	Src, Dst       cluster.Ino
 	SrcOff, DstOff uint64
@@ -285,6 +290,9 @@ type Clone struct {
 	KillSetGID bool // as in CommitExtents
 	// Snapshot, unless it is 0, is the snapshot that Src is read from. It needs cluster.Level5.
 	Snapshot SnapshotID
+	// OverQuota lets a later step exceed hard limits, so that a clone that was admitted as
+	// a whole does not stop after it has overwritten a part of Dst. It needs cluster.Level6.
+	OverQuota bool
 }
 
 // A LockOwner names who holds a byte-range lock, across front-ends and their

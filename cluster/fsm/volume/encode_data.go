@@ -138,6 +138,7 @@ const (
 	cloneBase       byte = 2 // Base follows
 	cloneKillSetGID byte = 4
 	cloneSnapshot   byte = 8 // Snapshot follows
+	cloneOverQuota  byte = 16
 )
 
 // Kind returns KindClone.
@@ -156,6 +157,9 @@ func (c Clone) AppendTo(dst []byte) []byte {
 	}
 	if c.KillSetGID {
 		flags |= cloneKillSetGID
+	}
+	if c.OverQuota {
+		flags |= cloneOverQuota
 	}
 	at := len(dst)
 	dst = append(dst, flags)
@@ -179,13 +183,14 @@ func (c *Clone) decode(d *codec.Dec) {
 	flags := d.Uint8()
 	c.KillPriv = flags&cloneKillPriv != 0
 	c.KillSetGID = flags&cloneKillSetGID != 0
+	c.OverQuota = flags&cloneOverQuota != 0
 	if flags&cloneBase != 0 {
 		c.Base = d.Uvarint()
 	}
 	if flags&cloneSnapshot != 0 {
 		c.Snapshot = SnapshotID(d.Uint32())
 	}
-	if flags&^(cloneKillPriv|cloneBase|cloneKillSetGID|cloneSnapshot) != 0 {
+	if flags&^(cloneKillPriv|cloneBase|cloneKillSetGID|cloneSnapshot|cloneOverQuota) != 0 {
 		d.FailUnknown()
 	}
 }

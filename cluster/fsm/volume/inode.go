@@ -26,6 +26,8 @@ type inode struct {
 	Reserved   uint64 // the part of Used that is in reservations
 	quota      quotaMark
 	imported   importMark
+
+	overQuota bool // the current command may exceed hard limits; not stored
 }
 
 // scratch is memory to read a record with.

@@ -222,6 +222,9 @@ func (m *Mirror) drain(tx *fsm.Tx, fn func(*Update, *fsm.Tx) (done bool, _ clust
 			return false
 		}
 		cost, size = cost+u.cost(), size+len(val)
+		if u.replaced > 0 && level6Rules(tx) {
+			cost += u.replaced
+		}
 		tx.Waste(key, len(val))
 		tx.Delete(key)
 		m.Staged--

@@ -48,6 +48,8 @@ type Update struct {
 	// neither a blob nor bytes is a hole.
 	Blobs   []NewBlob // at most one
 	Extents []NewExtent
+
+	replaced int // extents that apply has freed; not encoded
 }
 
 // A switch applies updates phase by phase, so that no entry names a missing inode.
@@ -115,7 +117,7 @@ func (u *Update) pinBlob(tx *fsm.Tx, w *fsm.Writer) cluster.Errno {
 		return errno
 	}
 	var led ledger
-	led.begin(tx, cluster.Code{})
+	led.begin(tx, cluster.Class{})
 	led.append(ledgerEntry{id: u.Blobs[0].ID, fresh: &u.Blobs[0], ino: u.Ino, history: 1})
 	return led.settle()
 }
@@ -125,7 +127,7 @@ func (u *Update) unpinBlob(tx *fsm.Tx) cluster.Errno {
 		return cluster.OK
 	}
 	var led ledger
-	led.begin(tx, cluster.Code{})
+	led.begin(tx, cluster.Class{})
 	led.append(ledgerEntry{id: u.Blobs[0].ID, history: -1})
 	return led.settle()
 }
@@ -166,6 +168,7 @@ func (u *Update) setInode(tx *fsm.Tx, n *inode, exists bool) (done bool, _ clust
 	}
 	if n.Used > 0 && keep < n.Size {
 		from := (&Punch{Ino: n.Ino, Off: keep}).stepStart(tx, n, n.Size)
+		u.replaced = n.countRecords(tx, from, n.Size, false)
 		if errno := truncate(tx, n, from); errno != cluster.OK || from > keep {
 			return false, errno
 		}
@@ -247,6 +250,7 @@ func (u *Update) setData(tx *fsm.Tx, n *inode) cluster.Errno {
 			}
 		}
 	}
+	u.replaced = int(m.freed)
 	n.queueWritten(tx)
 	return cmp.Or(m.end(&n.Attr), u.unpinBlob(tx))
 }

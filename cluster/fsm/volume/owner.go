@@ -8,11 +8,12 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// Which files refer to a blob is known without looking at all files: most blobs
-// are of the one file in their record. Of others there are owner records: one
-// of inode 0 with a list, of the files that a pack was made of, and one of each
-// file that it was cloned to, up to a bound. They stay until the blob goes, so that a file that
-// is in them may not refer to it any more; but who refers to it is in them.
+// The owners of a blob are the files that may refer to it, live or in a snapshot. Most blobs
+// have one, which is in their record. A shared blob also has owner records: one under inode 0
+// with a list of files, and one for each file that has been added since the list was written.
+//
+// Every file that refers to a blob is among its owners, unless the blob is tooShared. A file
+// that stops referring to a blob remains an owner until ReviewBlobs replaces the list.
 
 func appendOwnerKey(dst []byte, id cluster.BlobID, ino cluster.Ino) []byte {
 	dst = codec.AppendUint64(append(dst, prefixOwner), uint64(id))
@@ -67,8 +68,10 @@ const (
 	// maxShares bounds a blob's owner records, and so what it takes to delete
 	// them with it.
 	maxShares = 64
-	// tooShared is Blob.Shares where it is referred to by more files than that.
+	// tooShared is Blob.Shares if the blob has owners that are not recorded.
 	tooShared = 255
+	// MaxOwners bounds the list of a blob's owners. It must not change: logs replay with it.
+	MaxOwners = 4096
 )
 
 // addOwner notes one more file that refers to a blob.
@@ -83,11 +86,36 @@ func addOwner(tx *fsm.Tx, b *Blob, ino cluster.Ino) {
 		return
 	}
 	if b.Shares == maxShares {
-		b.Shares = tooShared
+		foldOwners(tx, b, ino)
 		return
 	}
 	b.Shares++
 	tx.Set(key, nil)
+}
+
+// foldOwners adds an owner to a blob that has no room for another record, by merging the
+// records into one list.
+func foldOwners(tx *fsm.Tx, b *Blob, ino cluster.Ino) {
+	owners, known := appendOwnersOf(tx, []cluster.Ino{ino}, b)
+	slices.Sort(owners)
+	if owners = slices.Compact(owners); !known || len(owners) > MaxOwners || !level6Rules(tx) {
+		b.Shares = tooShared
+		return
+	}
+	setOwners(tx, b, owners)
+}
+
+// setOwners replaces the owners of a blob with one or more distinct files. The caller stores b.
+func setOwners(tx *fsm.Tx, b *Blob, owners []cluster.Ino) {
+	if b.Shares > 0 {
+		dropOwners(tx, b.ID)
+	}
+	if len(owners) == 1 {
+		b.Ino, b.Shares = owners[0], 0
+		return
+	}
+	b.Ino, b.Shares = 0, 1
+	storeOwners(tx, b.ID, owners)
 }
 
 // dropOwners deletes the owner records of a blob: there are few.

@@ -18,6 +18,7 @@ func applyPunch(tx *fsm.Tx, _ *fsm.Envelope, c *Punch, dst []byte) ([]byte, clus
 	if c.Len == 0 {
 		return dst, cluster.EINVAL
 	}
+	c.CountReserved = c.CountReserved || level6Rules(tx)
 	if c.Extend {
 		if c.Off > cluster.MaxFileSize || c.Len > cluster.MaxFileSize-c.Off {
 			return dst, cluster.EFBIG
@@ -53,8 +54,7 @@ func applyPunch(tx *fsm.Tx, _ *fsm.Envelope, c *Punch, dst []byte) ([]byte, clus
 
 // truncate makes the file of a size bytes long: what lies behind is freed, so
 // that it reads as zeros should the file grow again. It adjusts a.Size and
-// a.Used. The caller, who stores a, frees very large files' extents in bounded
-// steps first, by Punch.
+// a.Used. The caller checks its bound with truncatesTooMuch, and stores a.
 func truncate(tx *fsm.Tx, a *inode, size uint64) cluster.Errno {
 	if size > cluster.MaxFileSize {
 		return cluster.EFBIG
@@ -71,17 +71,30 @@ func truncate(tx *fsm.Tx, a *inode, size uint64) cluster.Errno {
 	return cluster.OK
 }
 
+// truncatesTooMuch reports whether cutting n to size would free more records than one
+// command may. The front-end must then free them with Punch.
+func (n *inode) truncatesTooMuch(tx *fsm.Tx, size uint64) bool {
+	if size >= n.Size || min(n.Size-size, n.Used) <= MaxPunch || !level6Rules(tx) {
+		return false
+	}
+	return n.countRecords(tx, size, n.Size, true) > MaxPunch
+}
+
+// countRecords returns how many extents, and optionally reservations, overlap [off, end).
+// It stops counting each kind above MaxPunch.
+func (n *inode) countRecords(r fsm.Reader, off, end uint64, reserved bool) int {
+	records := countExtents(r, n.Ino, off, end, MaxPunch)
+	if reserved && n.Reserved > 0 {
+		records += View{Reader: r}.CountReservations(n.Ino, off, end, MaxPunch)
+	}
+	return records
+}
+
 // stepStart returns the offset from which c handles [c.Off, end) of n, so that the rest of
 // the range has at most MaxPunch records. Keys can only be scanned upwards, so it bisects.
 func (c *Punch) stepStart(r fsm.Reader, n *inode, end uint64) uint64 {
 	const limit = MaxPunch
-	count := func(from uint64) int {
-		records := countExtents(r, n.Ino, from, end, limit)
-		if c.CountReserved && n.Reserved > 0 {
-			records += View{Reader: r}.CountReservations(n.Ino, from, end, limit)
-		}
-		return records
-	}
+	count := func(from uint64) int { return n.countRecords(r, from, end, c.CountReserved) }
 	// Nothing but a file of very many extents gets beyond here.
 	if count(c.Off) <= limit {
 		return c.Off

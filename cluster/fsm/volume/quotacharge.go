@@ -41,7 +41,7 @@ func chargeInode(tx *fsm.Tx, n *inode) {
 	}
 	old, _ := loadInode(tx, n.Ino)
 	n.quota.released = n.Nlink == 0 && (old.Nlink > 0 || old.quota.released && n.Used <= old.Used)
-	moveCharge(tx, old.charge(), n.charge(), true)
+	moveCharge(tx, old.charge(), n.charge(), !n.overQuota)
 }
 
 // unchargeInode accounts for the deletion of the stored inode n.

@@ -79,6 +79,7 @@ func applyRecode(tx *fsm.Tx, env *fsm.Envelope, c *Recode, dst []byte) ([]byte, 
 	if on(ruleRecodeSame) && (c.To.Len != b.Len || c.To.CRC != b.CRC) {
 		return dst, cluster.EINVAL
 	}
+	before := b
 	dropStored(tx, &b)
 	unqueue(tx, &b)
 	b.Kind, b.Set, b.Stored = kindOn(tx, c.To.Set), c.To.Set, c.To.ID
@@ -90,6 +91,7 @@ func applyRecode(tx *fsm.Tx, env *fsm.Envelope, c *Recode, dst []byte) ([]byte, 
 	storeBlob(tx, &b)
 	setBlob(tx, prefixSetBlob, b.Set, b.Stored, nil)
 	storeStandIn(tx, &b)
+	noteRecoded(tx, &before, &b)
 	return dst, cluster.OK
 }
 
@@ -231,13 +233,13 @@ func appendToCodeKey(dst []byte, id cluster.BlobID) []byte {
 // wantCoded puts a blob that is to get a reference into the list of blobs to be
 // coded, if its file's class has a code.
 func (l *ledger) wantCoded(b *Blob) {
-	if l.code.IsZero() || b.Kind != Copies || b.Queued || b.Len < cluster.MinCoded {
+	if l.class.Code.IsZero() || b.Kind != Copies || b.Queued || b.Len < cluster.MinCoded {
 		return
 	}
 	b.Queued = true
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
-	s.val = append(codec.AppendVarint(s.val[:0], int64(l.tx.Time())), l.code.K, l.code.M)
+	s.val = append(codec.AppendVarint(s.val[:0], int64(l.tx.Time())), l.class.Code.K, l.class.Code.M)
 	l.tx.Set(appendToCodeKey(s.key[:0], b.ID), s.val)
 }
 

@@ -104,7 +104,7 @@ func (r *relocation) move(mv *Move) bool {
 		n, errno := loadFile(r.tx, mv.Ino)
 		r.ino, r.there = mv.Ino, errno == cluster.OK
 		if r.there {
-			r.led.code = n.Class.Code // the files of one blob have one class
+			r.led.class = n.Class // the files of one blob have one class
 			n.queueWritten(r.tx)
 		}
 	}

@@ -27,6 +27,19 @@ func within(tx *fsm.Tx, dir *inode, top cluster.Ino) bool {
 	panic(fmt.Sprintf("volume: the parents of directory %d do not lead to the root: restore this replica from another", dir.Ino))
 }
 
+// maxRenameDepth bounds the ancestors that a Rename of a directory visits. A path of
+// PATH_MAX bytes has at most half as many. It must not change: logs replay with it.
+const maxRenameDepth = 4096
+
+// tooDeep reports whether dir has more than maxRenameDepth ancestors.
+func tooDeep(tx *fsm.Tx, dir *inode) bool {
+	n, depth := *dir, 0
+	for ok := true; ok && n.Ino != cluster.RootIno && depth <= maxRenameDepth; depth++ {
+		n, ok = loadInode(tx, n.Parent)
+	}
+	return depth > maxRenameDepth
+}
+
 // A rename is a Rename under way. to is from if both are one directory.
 type rename struct {
 	*Rename
@@ -90,6 +103,10 @@ func applyRename(tx *fsm.Tx, _ *fsm.Envelope, c *Rename, dst []byte) ([]byte, cl
 func (r *rename) loops(tx *fsm.Tx) cluster.Errno {
 	if r.from == r.to {
 		return cluster.OK
+	}
+	dirs := r.moved.Type == cluster.TypeDirectory || r.replaced.Type == cluster.TypeDirectory
+	if dirs && level6Rules(tx) && (tooDeep(tx, r.from) || tooDeep(tx, r.to)) {
+		return cluster.EXDEV // mv(1) then copies the directory
 	}
 	if r.moved.Type == cluster.TypeDirectory && within(tx, r.to, r.moved.Ino) {
 		return cluster.ELOOP

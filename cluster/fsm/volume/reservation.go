@@ -174,6 +174,7 @@ func (n *inode) setFileClass(tx *fsm.Tx, class cluster.Class) {
 	addFootprint(tx, n.Class.Disk, -int64(Footprint(n.Class, n.Reserved)))
 	addFootprint(tx, class.Disk, int64(Footprint(class, n.Reserved)))
 	n.requeue(tx, class)
+	n.noteClass(tx, class)
 	n.Class = class
 }
 

@@ -21,7 +21,8 @@ func Scope(inos []uint64, cmd []byte) ([]uint64, bool) {
 		for _, ino := range decodeInos(&d) {
 			inos = append(inos, uint64(ino))
 		}
-	case KindCollected, KindOffload, KindRecordSums, KindObjectsDeleted, KindDequeueCold, KindSweepSnapshot, KindPutJob, KindDeleteJob, KindGrantLayout, KindFenceLayouts:
+	case KindCollected, KindOffload, KindRecordSums, KindObjectsDeleted, KindDequeueCold, KindSweepSnapshot, KindPutJob, KindDeleteJob, KindGrantLayout, KindFenceLayouts,
+		KindStepAudit, KindReviewBlobs:
 	default:
 		return inos, false
 	}

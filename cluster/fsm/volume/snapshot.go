@@ -154,7 +154,7 @@ func applySweepSnapshot(tx *fsm.Tx, _ *fsm.Envelope, c *SweepSnapshot, dst []byt
 	}
 	previous, next := View{Reader: tx}.neighbours(s.ID)
 	var led ledger
-	led.begin(tx, cluster.Code{})
+	led.begin(tx, cluster.Class{})
 	var stored, val, resume []byte
 	visited, size := 0, 0
 	tx.Ascend([]byte(s.cursor), appendDeathKey(nil, next, nil), func(indexKey, _ []byte) bool {

@@ -20,6 +20,7 @@ var (
 	featureMirrors      = fsm.Feature{Name: "restores from a backup", Level: cluster.Level5}
 	featureGrace        = fsm.Feature{Name: "grace periods", Level: cluster.Level6}
 	featureExtracts     = fsm.Feature{Name: "restores of single files from a backup", Level: cluster.Level6}
+	featureAudits       = fsm.Feature{Name: "audits of redundancy", Level: cluster.Level6}
 	featureLifecycle    = fsm.Feature{Name: "lifecycle rules", Level: cluster.Level5}
 )
 
@@ -109,7 +110,9 @@ var commands = [256]struct {
 	KindStageUpdates: {featureMirrors, command(applyStageUpdates)},
 	KindStepMirror:   {featureMirrors, command(applyStepMirror)},
 
-	KindExtract: {featureExtracts, command(applyExtract)},
+	KindExtract:     {featureExtracts, command(applyExtract)},
+	KindStepAudit:   {featureAudits, command(applyStepAudit)},
+	KindReviewBlobs: {featureAudits, command(applyReviewBlobs)},
 
 	KindDetachUnit:   {featureLifecycle, command(applyDetachUnit)},
 	KindReattachUnit: {featureLifecycle, command(applyReattachUnit)},

@@ -23,7 +23,7 @@ func TestOnlyCommandsOfTheFirstReleaseNeedNoLevel(t *testing.T) {
 func TestPrefixesBelongToTheCore(t *testing.T) {
 	for p, known := range knownPrefixes {
 		if known && !fsm.IsCorePrefix(byte(p)) {
-			t.Errorf("prefix %q is the engine's", p)
+			t.Errorf("prefix %q is the engine's", byte(p))
 		}
 	}
 }

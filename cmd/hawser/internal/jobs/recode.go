@@ -85,7 +85,7 @@ func (rs *Recoders) run(ctx context.Context, v *member.Volume) {
 	}()
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	for _, job := range []runner.Job{x.offloading(), x.coding(), x.converting(), cfg.objectCollection(v)} {
+	for _, job := range []runner.Job{x.offloading(), x.coding(), x.converting(), x.reviewing(recode.New(c)), cfg.objectCollection(v)} {
 		wg.Go(func() { cfg.runOn(ctx, v, job) })
 	}
 }

@@ -7,8 +7,11 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/datastore/repair"
@@ -29,8 +32,11 @@ func (v Volume) Problems() (list problem.List) {
 	add := func(kind problem.Kind, format string, args ...any) {
 		list.Add(kind, v.Name(), "volume %s: %s", v.Name(), fmt.Sprintf(format, args...))
 	}
-	if n := v.UnderReplicated(); n > 0 {
+	if n := len(v.narrowSets()); n > 0 {
 		add(problem.UnderReplicated, "data in %s is under-replicated: see `hawser repair status`", sets(n))
+	}
+	if weak, more := v.weakBlobs(); len(weak) > 0 {
+		add(problem.UnderReplicated, "%s of data is under-replicated until it is rewritten for the class of its files: see `hawser jobs`", size(weak, more))
 	}
 	if v.live() {
 		root := v.Class().Replication()
@@ -75,15 +81,49 @@ func (v Volume) withoutSpace() []cluster.Replication {
 	return slices.DeleteFunc(used, func(r cluster.Replication) bool { return !v.Placement.NoSpace(v.Info.ID, r.Copies, r.Disk) })
 }
 
-// UnderReplicated counts the replica sets that hold data with too few members.
-func (v Volume) UnderReplicated() (n int) {
+// UnderReplicated counts the replica sets that hold data with too few members, or data that
+// a file of a stronger class uses.
+func (v Volume) UnderReplicated() int {
+	ids := v.narrowSets()
+	weak, _ := v.weakBlobs()
+	for _, b := range weak {
+		ids = append(ids, b.Set)
+	}
+	slices.Sort(ids)
+	return len(slices.Compact(ids))
+}
+
+// narrowSets returns the replica sets that hold data and have too few members.
+func (v Volume) narrowSets() (ids []cluster.ReplicaSetID) {
 	view := v.View()
 	for _, s := range view.ReplicaSets() {
 		if len(s.Members) < v.target(s.Copies, s.Disk) && view.HasBlobs(s.ID) {
-			n++
+			ids = append(ids, s.ID)
 		}
 	}
-	return n
+	return ids
+}
+
+// weakBlobs returns the first blobs that have less redundancy than a class of their files
+// requires, and whether there may be more. Nothing rewrites the data of a deleted volume.
+func (v Volume) weakBlobs() (weak []volume.WeakBlob, more bool) {
+	const limit = 1024
+	if !v.live() {
+		return nil, false
+	}
+	weak, next := v.View().WeakBlobs(0, limit)
+	return weak, next != 0
+}
+
+func size(blobs []volume.WeakBlob, more bool) string {
+	var bytes uint64
+	for _, b := range blobs {
+		bytes += uint64(b.Len)
+	}
+	if more {
+		return "at least " + humanize.IBytes(bytes)
+	}
+	return humanize.IBytes(bytes)
 }
 
 // target returns the copies that data should have. A cluster with fewer stores

@@ -1,0 +1,383 @@
+package review
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+
+	pebblefs "github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/datastore/blob"
+	"github.com/hawserfs/hawser/datastore/checksum"
+	"github.com/hawserfs/hawser/datastore/placement"
+	"github.com/hawserfs/hawser/datastore/recode"
+	"github.com/hawserfs/hawser/vfs/packing"
+	"github.com/hawserfs/hawser/vfs/recoding"
+)
+
+const blobLen = 8192
+
+var (
+	content = make([]byte, blobLen)
+	scratch = cluster.Class{Copies: 1}
+	safe    = cluster.Class{Copies: 3}
+	cold    = cluster.Class{Copies: 3, Remote: 1}
+)
+
+// An env is a real state machine, Reviewer and Recoder. Only the stores and the remote are
+// fakes, in which every blob has the same content. Replica set n has n copies.
+type env struct {
+	*testing.T
+	recode.Blobs
+	recode.Tier
+	machine  *fsm.Machine
+	reviewer Reviewer
+
+	mu       sync.Mutex
+	index    uint64
+	blobs    uint32
+	putError error
+	before   func(fsm.Body) // runs before each command of the Reviewer
+}
+
+func newEnv(t *testing.T) *env {
+	m, err := fsm.Open(fsm.Options{Dir: "v", FS: pebblefs.NewMem(), Core: volume.New(), CacheBytes: 1 << 20, MemTableBytes: 4 << 20})
+	if err != nil {
+		t.Fatal(err)
+	}
+	e := &env{T: t, machine: m, before: func(fsm.Body) {}}
+	t.Cleanup(func() {
+		volume.Check(e.View(), func(p volume.Problem) { t.Error(p) })
+		if err := m.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	e.do(&fsm.OpenWriter{Node: "n", Nonce: 1})
+	e.do(volume.Format{Class: safe})
+	for n := range uint8(3) {
+		e.do(volume.PutReplicaSet{Set: volume.ReplicaSet{Members: []cluster.StoreID{1, 2, 3}[:n+1], Copies: n + 1}})
+	}
+	r := recode.New(recode.Config{Volume: recodeVolume{recoding.View{View: e.View()}, e}, Blobs: e, Tier: e})
+	e.reviewer = Reviewer{Volume: e, Conform: r.Conform, Now: func() cluster.Time { return 1 }, Proceed: func() bool { return true }}
+	return e
+}
+
+type recodeVolume struct {
+	recoding.View
+	e *env
+}
+
+func (v recodeVolume) Writer(context.Context) (recode.Writer, error) { return v.e, nil }
+
+func (e *env) View() volume.View { return volume.View{Reader: e.machine.Reader()} }
+
+func (e *env) Commit(_ context.Context, c fsm.Body) error {
+	e.before(c)
+	_, err := e.apply(c)
+	return err
+}
+
+func (e *env) apply(c fsm.Body) ([]byte, error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.index++
+	cmd := fsm.AppendCommand(nil, fsm.Envelope{Writer: 1, Seq: e.index, Time: cluster.Time(e.index)}, c)
+	return fsm.SplitResult(e.machine.Apply([]cluster.Entry{{Index: e.index, Term: 1, Command: cmd}})[0])
+}
+
+func (e *env) do(c fsm.Body) []byte {
+	e.Helper()
+	body, err := e.apply(c)
+	if err != nil {
+		e.Fatalf("%T: %v", c, err)
+	}
+	return body
+}
+
+func (e *env) Alloc() (cluster.BlobID, error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.blobs++
+	return cluster.MakeBlobID(1, e.blobs), nil
+}
+
+func (e *env) Finish(...cluster.BlobID) {}
+
+func (e *env) Recode(_ context.Context, b, from cluster.BlobID, to placement.Placed) (bool, error) {
+	_, err := e.apply(volume.Recode{Blob: b, From: from, To: volume.NewBlob{ID: to.Blob, Set: to.Set, Epoch: to.Epoch, Len: to.Len, CRC: to.CRC}})
+	return true, err
+}
+
+func (e *env) Put(_ context.Context, _ cluster.GroupID, copies uint8, alloc func() (cluster.BlobID, error), _ [][]byte) (placement.Placed, []cluster.BlobID, error) {
+	id, _ := alloc()
+	return placement.Placed{Blob: id, Set: cluster.ReplicaSetID(copies), Epoch: 1, Len: blobLen, CRC: checksum.Sum(content)}, nil, e.putError
+}
+
+func (e *env) Get(_ context.Context, _ cluster.GroupID, _ cluster.BlobID, _ []cluster.StoreID, off, n uint32) (*blob.Buf, error) {
+	return &blob.Buf{Bytes: content[off : off+n]}, nil
+}
+
+func (e *env) Ready(cluster.RemoteID) error { return nil }
+
+func (e *env) Read(_ context.Context, _ cluster.BlobID, dst []byte) error {
+	copy(dst, content)
+	return nil
+}
+
+func (e *env) create(name string, class cluster.Class) cluster.Ino {
+	e.do(volume.SetClass{Ino: cluster.RootIno, Class: class})
+	e.do(volume.Create{Dir: cluster.RootIno, Name: name, Type: cluster.TypeRegular, Gen: 1})
+	entry, _ := e.View().Lookup(cluster.RootIno, name)
+	return entry.Ino
+}
+
+// write replaces the content of a file with a new blob of its class.
+func (e *env) write(ino cluster.Ino) cluster.BlobID {
+	a, _ := e.View().Inode(ino)
+	id, _ := e.Alloc()
+	b := volume.NewBlob{ID: id, Set: cluster.ReplicaSetID(a.Class.Copies), Epoch: 1, Len: blobLen, CRC: checksum.Sum(content)}
+	e.do(volume.CommitExtents{Ino: ino, Blobs: []volume.NewBlob{b}, Extents: []volume.NewExtent{{Len: blobLen, Blob: id}}})
+	return id
+}
+
+func (e *env) clone(src cluster.Ino, name string, class cluster.Class) cluster.Ino {
+	dst := e.create(name, class)
+	e.do(volume.Clone{Src: src, Dst: dst})
+	return dst
+}
+
+func (e *env) restore(source cluster.Ino) {
+	id, _ := volume.DecodeID(e.do(volume.BeginRestore{Snapshot: 1, Source: source, Dir: cluster.RootIno, Name: "restored"}))
+	for r, _ := e.View().Restore(id); r.State == volume.Restoring; r, _ = e.View().Restore(id) {
+		e.do(volume.StepRestore{ID: id})
+	}
+}
+
+func (e *env) blob(id cluster.BlobID) *volume.Blob {
+	b, _ := e.View().Blob(id)
+	return &b
+}
+
+func (e *env) offload(id cluster.BlobID) error {
+	to, _ := e.Alloc()
+	object := volume.Object{ObjectSource: volume.ObjectSource{Remote: 1, Key: "k"}, Len: blobLen, Sums: []uint32{1}}
+	_, err := e.apply(volume.Offload{Blob: id, From: e.blob(id).Stored, To: to, CRC: checksum.Sum(content), Object: object})
+	return err
+}
+
+func (e *env) weak() int {
+	list, _ := e.View().WeakBlobs(0, 100)
+	return len(list)
+}
+
+// settle runs passes until one commits nothing.
+func (e *env) settle() {
+	e.Helper()
+	for range 5 {
+		before := e.index
+		if err := e.reviewer.Pass(e.Context()); err != nil {
+			e.Fatal(err)
+		}
+		if e.index == before && e.weak() == 0 && len(e.View().Reviews(0, 1)) == 0 {
+			return
+		}
+	}
+	e.Fatal("the job does not settle")
+}
+
+func (e *env) wantOwners(id cluster.BlobID, want ...cluster.Ino) {
+	e.Helper()
+	if got, known := e.View().Owners(e.blob(id)); !known || !slices.Equal(sortedSet(got), want) {
+		e.Errorf("got the owners %v (known: %v), want %v", got, known, want)
+	}
+}
+
+// Each case leaves a file of class safe with a blob that has one copy.
+var waysToGetData = map[string]func(*env) cluster.BlobID{
+	"clone": func(e *env) cluster.BlobID {
+		src := e.create("src", scratch)
+		id := e.write(src)
+		e.clone(src, "dst", safe)
+		return id
+	},
+	"clone, then link and rename": func(e *env) cluster.BlobID {
+		src := e.create("src", scratch)
+		id := e.write(src)
+		e.do(volume.Link{Ino: e.clone(src, "dst", safe), Dir: cluster.RootIno, Name: "link"})
+		e.do(volume.Rename{FromDir: cluster.RootIno, FromName: "dst", ToDir: cluster.RootIno, ToName: "src"})
+		return id
+	},
+	"clone of a blob with unknown owners": func(e *env) cluster.BlobID {
+		src := e.create("src", scratch)
+		id := e.write(src)
+		for i := range 70 {
+			e.clone(src, fmt.Sprint(i), scratch)
+		}
+		e.clone(src, "dst", safe)
+		return id
+	},
+	"clone that only a snapshot has": func(e *env) cluster.BlobID {
+		src := e.create("src", scratch)
+		id := e.write(src)
+		dst := e.clone(src, "dst", safe)
+		e.do(volume.CreateSnapshot{Name: "s"})
+		e.write(dst)
+		return id
+	},
+	"restore after a conversion to fewer copies": func(e *env) cluster.BlobID {
+		f := e.create("f", safe)
+		id := e.write(f)
+		e.do(volume.CreateSnapshot{Name: "s"})
+		e.do(volume.SetClass{Ino: f, Class: scratch})
+		to, _, _ := e.Put(e.Context(), 0, 1, e.Alloc, nil)
+		if _, err := e.Recode(e.Context(), id, id, to); err != nil {
+			e.Fatal(err)
+		}
+		e.restore(f)
+		return id
+	},
+}
+
+func TestDataReachesItsClass(t *testing.T) {
+	for name, prepare := range waysToGetData {
+		for _, earlierRelease := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%s/earlier release %v", name, earlierRelease), func(t *testing.T) {
+				e := newEnv(t)
+				if !earlierRelease {
+					e.settle()
+				}
+				id := prepare(e)
+				if !earlierRelease && e.weak() != 1 {
+					t.Error("the command did not list the blob as weak")
+				}
+				e.putError = cluster.ENOSPC
+				if err := e.reviewer.Pass(t.Context()); !errors.Is(err, cluster.ENOSPC) || e.weak() != 1 {
+					t.Errorf("with full disks: got %v and %d weak blobs, want ENOSPC and 1", err, e.weak())
+				}
+				e.putError = nil
+				if e.settle(); e.blob(id).Set != 3 {
+					t.Errorf("the blob has %d copies, want 3", e.blob(id).Set)
+				}
+			})
+		}
+	}
+}
+
+func TestStrongerClassOutsideAFinishedConversion(t *testing.T) {
+	for _, cancelled := range []bool{false, true} {
+		e := newEnv(t)
+		f := e.create("f", scratch)
+		id := e.write(f)
+		e.settle()
+		var c volume.PutConversionResult
+		if cancelled {
+			c, _ = volume.DecodePutConversionResult(e.do(volume.PutConversion{Conversion: volume.NewConversion(cluster.RootIno, "/", safe)}))
+		}
+		e.do(volume.SetClass{Ino: f, Class: safe})
+		if c.Conversion.State = volume.ConversionCancelled; cancelled {
+			e.do(volume.PutConversion(c))
+		}
+		if e.settle(); e.blob(id).Set != 3 {
+			t.Errorf("cancelled %v: the blob has %d copies, want 3", cancelled, e.blob(id).Set)
+		}
+	}
+}
+
+func TestBlobIsNotWeakAfterItsCloneIsRewritten(t *testing.T) {
+	e := newEnv(t)
+	e.settle()
+	src := e.create("src", scratch)
+	id := e.write(src)
+	e.write(e.clone(src, "dst", safe))
+	e.putError = cluster.ENOSPC
+	_ = e.reviewer.Pass(t.Context()) // it fails to copy the blob, and then finds that nobody needs that
+	if e.settle(); e.blob(id).Set != 1 {
+		t.Errorf("the blob has %d copies, want 1", e.blob(id).Set)
+	}
+}
+
+func TestCloneRecallsOffloadedData(t *testing.T) {
+	e := newEnv(t)
+	e.settle()
+	src := e.create("src", cold)
+	id := e.write(src)
+	if err := e.offload(id); err != nil {
+		t.Fatal(err)
+	}
+	e.clone(src, "also cold", cold)
+	if e.settle(); e.blob(id).Remote == 0 {
+		t.Error("the blob was recalled although all its files have a remote")
+	}
+	e.clone(src, "local", safe)
+	if e.settle(); e.blob(id).Set != 3 {
+		t.Errorf("got %+v, want three local copies", e.blob(id))
+	}
+}
+
+func TestRewrittenSourceDoesNotKeepDataLocal(t *testing.T) {
+	e := newEnv(t)
+	e.settle()
+	last := e.create("last", safe)
+	id := e.write(last)
+	step := e.clone(last, "step-1", cold)
+	if e.settle(); e.offload(id) == nil {
+		t.Fatal("a blob that a local file uses was offloaded")
+	}
+	postponed := e.View().ColdFiles(0, 1)[0]
+	e.write(last)
+	e.settle()
+	e.wantOwners(id, step)
+	if f := e.View().ColdFiles(0, 1)[0]; f.Index == postponed.Index || f.Due != postponed.Due {
+		t.Errorf("got %+v after %+v, want the file queued again for the same time", f, postponed)
+	}
+	if err := e.offload(id); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestOwnersOfAMuchSharedBlob(t *testing.T) {
+	for _, earlierRelease := range []bool{false, true} {
+		e := newEnv(t)
+		if !earlierRelease {
+			e.settle()
+		}
+		src := e.create("src", cold)
+		id := e.write(src)
+		var want []cluster.Ino
+		for i := range 200 {
+			want = append(want, e.clone(src, fmt.Sprint(i), cold))
+		}
+		if _, known := e.View().Owners(e.blob(id)); known == earlierRelease {
+			t.Errorf("earlier release %v: the owners are known: %v", earlierRelease, known)
+		}
+		e.write(src)
+		e.settle()
+		e.wantOwners(id, want...)
+		if b, _ := (packing.View{View: e.View()}).Blob(id); b.Fixed || e.offload(id) != nil {
+			t.Errorf("earlier release %v: the blob cannot be compacted or offloaded", earlierRelease)
+		}
+	}
+}
+
+func TestCloneDuringAReviewStaysAnOwner(t *testing.T) {
+	e := newEnv(t)
+	e.settle()
+	a := e.create("a", safe)
+	id := e.write(a)
+	b := e.clone(a, "b", safe)
+	e.write(a)
+	var c cluster.Ino
+	e.before = func(fsm.Body) {
+		if c == 0 {
+			c = e.clone(b, "c", safe)
+		}
+	}
+	e.settle()
+	e.wantOwners(id, b, c)
+}

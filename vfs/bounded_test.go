@@ -1,0 +1,115 @@
+package vfs_test
+
+import (
+	"bytes"
+	"testing"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/vfs"
+	"github.com/hawserfs/hawser/vfs/vfstest"
+)
+
+// newBoundedEnv returns an env whose volume applies the bounds of feature level 6.
+func newBoundedEnv(t *testing.T) *env {
+	e := newEnv(t, relaxed, nil)
+	e.group.do(t, volume.StepAudit{})
+	return e
+}
+
+// striped creates a file of Alice's with 3 × MaxPunch extents, each one byte b at an even offset.
+func (e *env) striped(name string, b byte) vfs.File {
+	f := e.create(name)
+	for i := range uint64(3 * volume.MaxPunch) {
+		e.write(f, 2*i, []byte{b}, vfs.Unstable)
+	}
+	_, err := e.Setattr(req(), f, vfs.SetAttr{Mask: cluster.SetMode | cluster.SetUID, Mode: 0o4644, UID: vfstest.Alice.UID}, false)
+	e.wantErrno(err, cluster.OK)
+	return f
+}
+
+const stripedSize = 6*volume.MaxPunch - 1
+
+// before calls fn before each command of a kind.
+func (e *env) before(kind fsm.Kind, fn func()) {
+	e.group.faults(func(cmd []byte) fault {
+		if env, _, _ := fsm.ParseCommand(cmd); env.Kind == kind {
+			fn()
+		}
+		return none
+	})
+}
+
+func TestEveryTruncationTakesSteps(t *testing.T) {
+	for name, truncate := range map[string]func(e *env, r *vfs.Request, f vfs.File) (vfs.Attr, error){
+		"create": func(e *env, r *vfs.Request, _ vfs.File) (vfs.Attr, error) {
+			res, err := e.Create(r, e.root(), "f", vfs.CreateArgs{Type: cluster.TypeRegular, Attr: vfs.SetAttr{Mask: cluster.SetSize}})
+			if err == nil && res.Set != cluster.SetSize {
+				t.Errorf("create reports the attributes %#x as set, want the size", res.Set)
+			}
+			return res.Attr, err
+		},
+		"with a mode": func(e *env, r *vfs.Request, f vfs.File) (vfs.Attr, error) {
+			return e.Setattr(r, f, vfs.SetAttr{Mask: cluster.SetSize | cluster.SetMode, Mode: 0o644}, false)
+		},
+		"with a guard": func(e *env, r *vfs.Request, f vfs.File) (vfs.Attr, error) {
+			a, _ := e.view().Inode(f.Ino)
+			r.RequireCtime(a.Ctime)
+			return e.Setattr(r, f, vfs.SetAttr{Mask: cluster.SetSize}, false)
+		},
+	} {
+		e := newBoundedEnv(t)
+		f := e.striped("f", 1)
+		_, err := e.Setattr(req(), e.root(), vfs.SetAttr{Mask: cluster.SetMode, Mode: 0o755}, false)
+		e.wantErrno(err, cluster.OK)
+		steps := 0
+		e.before(volume.KindPunch, func() { steps++ })
+		if _, err := truncate(e, vfs.NewRequest(t.Context(), vfstest.Bob), f); err == nil || steps > 0 {
+			t.Errorf("%s without permission: got %v after %d steps, want an error and no step", name, err, steps)
+		}
+		a, err := truncate(e, vfs.NewRequest(t.Context(), vfstest.Alice), f)
+		if err != nil || a.Size != 0 || a.Used != 0 || a.Mode != 0o644 || steps < 3 {
+			t.Errorf("%s: got %v and %+v after %d steps, want an empty file of mode 644 after at least 3", name, err, a, steps)
+		}
+	}
+}
+
+func TestLargeCloneUnderAQuotaIsAllOrNothing(t *testing.T) {
+	e := newBoundedEnv(t)
+	src, dst := e.striped("src", 1), e.create("dst")
+	e.write(dst, 0, []byte("old"), vfs.FileSync)
+	used := e.view().Usage().Bytes
+
+	e.limitVolume(used + 2*volume.MaxPunch) // room for two of the three steps
+	e.wantErrno(e.Clone(req(), src, 0, dst, 0, 0), cluster.EDQUOT)
+	if got := e.read(dst, 0, stripedSize); string(got) != "old" {
+		t.Fatalf("the refused clone left %d bytes, want the old 3", len(got))
+	}
+
+	e.limitVolume(used + 3*volume.MaxPunch)
+	other, steps := e.create("other"), 0
+	e.before(volume.KindClone, func() {
+		if steps++; steps == 2 { // another client takes the room
+			e.group.do(t, volume.Punch{Ino: other.Ino, Len: 2 * volume.MaxPunch, Extend: true, Reserve: true, Capacity: 1 << 40})
+		}
+	})
+	e.wantErrno(e.Clone(req(), src, 0, dst, 0, 0), cluster.OK)
+	if steps != 3 || !bytes.Equal(e.read(dst, 0, stripedSize), e.read(src, 0, stripedSize)) {
+		t.Errorf("after %d steps, want a copy of the source after 3", steps)
+	}
+}
+
+func TestFlushOverManyExtentsTakesSteps(t *testing.T) {
+	e := newBoundedEnv(t)
+	f := e.striped("f", 1)
+	commits := 0
+	e.before(volume.KindCommitExtents, func() { commits++ })
+	for i := range uint64(3) {
+		e.write(f, i*2*volume.MaxPunch, fill(2, 2*volume.MaxPunch-2), vfs.Unstable)
+	}
+	_, err := e.Setattr(req(), f, vfs.SetAttr{Mask: cluster.SetAtimeNow}, false)
+	if err != nil || commits != 3 {
+		t.Errorf("got %v after %d commits, want 3", err, commits)
+	}
+}

@@ -12,6 +12,8 @@ directories:
     mode: "2770"
     user: 1000
     group: 1000
+  - path: /scratch
+    mode: "1777"
 
 classes:
   - path: /main/checkpoints
@@ -38,7 +40,7 @@ snapshots:
     weekly: 4
 
 lifecycle:
-  - path: /main/checkpoints/run1
+  - path: /main/checkpoints/*    # one rule for every run
     match: "step-*"
     marker: .metadata
     keep: 3

@@ -19,7 +19,7 @@ type Directory struct {
 	Sealed bool `json:"sealed"`
 }
 
-// A DirectoryRequest creates a directory.
+// A DirectoryRequest creates a directory, or sets its permissions.
 type DirectoryRequest struct {
 	FilePath
 	Permissions

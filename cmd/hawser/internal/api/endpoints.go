@@ -62,8 +62,10 @@ type Endpoints struct {
 	UndeleteVolume func(context.Context, VolumeRequest) (Volume, error) `route:"POST /v1/volumes/undelete"`
 
 	// Directories. Directory returns nil if nothing is at the path, and ENOTDIR for another
-	// type of file. CreateDirectory leaves an existing directory unchanged.
+	// type of file. CreateDirectory leaves an existing directory unchanged. SetPermissions
+	// refuses a directory that is not empty.
 	Directory       func(ctx context.Context, path string) (*Directory, error) `route:"GET /v1/directory" query:"path"`
+	SetPermissions  func(context.Context, DirectoryRequest) error              `route:"PUT /v1/directory"`
 	CreateDirectory func(context.Context, DirectoryRequest) error              `route:"POST /v1/directory"`
 
 	// Classes. ClassRoots reads every inode to list the directories whose class differs from

@@ -35,6 +35,7 @@ var sections = []section{
 	lifecycleSection,
 	exportSection,
 	addressSection,
+	sealSection,
 }
 
 // stepTimeout limits one change, or the planning of one entry. A change to the exports can

@@ -94,6 +94,9 @@ func TestApply(t *testing.T) {
 	if got := c.dump(); got != fresh {
 		t.Fatalf("a dry run changed the cluster to:\n%s", got)
 	}
+	if p := c.plan(example(t)); strings.Contains(fmt.Sprint(p.Notices), "created for root") {
+		t.Errorf("the example creates a directory that its user cannot write to: %q", p.Notices)
+	}
 	c.apply(example(t))
 	applied := c.dump()
 	c.wantNoDiff(applied)
@@ -159,6 +162,33 @@ func (c testCluster) checkInvalidFiles() {
 		if _, err := NewPlan(c.t.Context(), c.Client, "f", strings.NewReader(x[0])); !strings.Contains(fmt.Sprint(err), x[1]) {
 			c.t.Errorf("%q: got %v, want %q", x[0], err, x[1])
 		}
+	}
+}
+
+func TestRoundTripIsWhole(t *testing.T) {
+	a, b := startCluster(t), startCluster(t)
+	a.apply(`
+volumes: [{name: v}]
+directories: [{path: /main, user: 7}, {path: /v, mode: 1777}, {path: /main/home/alice, user: 1001}]
+quotas: [{path: /main/home, each_child: true, files: 9}]
+seals: [{path: /main/set}]`)
+	// On another cluster, the directory and its quota exist only if the dump has them.
+	check(t, a.CreateDirectory(t.Context(), api.DirectoryRequest{FilePath: api.NewFilePath("/main/home/bob"), Permissions: api.Permissions{Mode: 0o700, UID: 1002}}))
+	b.apply(a.dump())
+	if q, err := b.Quota(t.Context(), api.QuotaRequest{Path: "/main/home/bob"}); err != nil || q.Files != 9 {
+		t.Errorf("the quota of a child: got %+v, %v", q, err)
+	}
+	if list, err := b.Datasets(t.Context(), "main"); err != nil || len(list) != 1 || list[0].Path != "/main/set" || !protected(list[0]) {
+		t.Errorf("the seals: got %+v, %v", list, err)
+	}
+	for dir, want := range map[string]api.Permissions{"/main": {Mode: 0o755, UID: 7}, "/v": {Mode: 0o1777}, "/main/home/bob": {Mode: 0o700, UID: 1002}} {
+		if d, err := b.Directory(t.Context(), dir); err != nil || d == nil || d.Permissions != want {
+			t.Errorf("%s: got %+v, %v; want %+v", dir, d, err, want)
+		}
+	}
+	b.wantNoDiff("directories: [{path: /main/home, mode: 777}]") // it is not empty
+	if p := b.plan("classes: [{path: /main/home/bob/run, copies: 3}]"); len(p.Notices) != 1 || !strings.Contains(p.Notices[0], "created for root") {
+		t.Errorf("a directory that its user could not write to: got %q", p.Notices)
 	}
 }
 

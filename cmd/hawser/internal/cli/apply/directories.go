@@ -28,14 +28,32 @@ func planDirectories(ctx context.Context, p *planner, list *yaml.Node) {
 		if err := p.declare(e, "directory", display(e.path)); err != nil {
 			return err
 		}
-		if path.Dir(e.path) == "/" {
-			return fmt.Errorf("%s is a volume: declare it under volumes", display(e.path))
+		p.owners[e.path] = want.UID
+		planned := p.creates(e.path) // a new volume, whose root has the default permissions
+		if err := p.needDirectoryWith(ctx, e.path, want); err != nil {
+			return err
 		}
-		err := p.needDirectoryWith(ctx, e.path, want)
-		if d := p.dirs[e.path]; d != nil && overlayPermissions(e, d.Permissions) != d.Permissions {
-			p.notice("directory %s exists and keeps %v; use chmod or chown to change that", display(e.path), permissionRecord(d.Permissions))
+		if planned {
+			p.changePermissions(e.path, defaultPermissions, want)
+		} else if d := p.dirs[e.path]; d != nil && d.Empty && !d.Sealed {
+			p.changePermissions(e.path, d.Permissions, overlayPermissions(e, d.Permissions))
+		} else if d != nil && overlayPermissions(e, d.Permissions) != d.Permissions {
+			p.notice("directory %s is in use and keeps %v; use chmod or chown to change that", display(e.path), permissionRecord(d.Permissions))
 		}
-		return err
+		return nil
+	})
+}
+
+// changePermissions is for empty directories, where a change can expose no file.
+func (p *planner) changePermissions(dir string, old, next api.Permissions) {
+	if old == next {
+		return
+	}
+	p.add(Change{
+		Action: Update, Kind: "directory", Name: display(dir), From: permissionRecord(old).String(), To: permissionRecord(next).String(), path: dir,
+		run: func(ctx context.Context) error {
+			return p.client.SetPermissions(ctx, api.DirectoryRequest{FilePath: api.NewFilePath(dir), Permissions: next})
+		},
 	})
 }
 
@@ -92,6 +110,9 @@ func (p *planner) createDirectory(ctx context.Context, dir string, perm api.Perm
 	if d := p.dirs[parent]; d != nil && d.Sealed {
 		return fmt.Errorf("cannot create %s in a sealed tree: run `hawser dataset unseal` first", display(dir))
 	}
+	if _, declared := p.owners[dir]; !declared && (p.owners[parent] != 0 || p.dirs[parent] != nil && p.dirs[parent].UID != 0) {
+		p.notice("%s is created for root, so the owner of its parent cannot write to it; give its user and mode under directories", display(dir))
+	}
 	p.add(Change{Action: Create, Kind: "directory", Name: display(dir), To: permissionRecord(perm).String(), path: dir, run: func(ctx context.Context) error {
 		return p.client.CreateDirectory(ctx, api.DirectoryRequest{FilePath: api.NewFilePath(dir), Permissions: perm})
 	}})
@@ -109,6 +130,9 @@ func permissionRecord(perm api.Permissions) record {
 }
 
 func dumpDirectories(ctx context.Context, d *dumper) (list []record, _ error) {
+	for _, volume := range d.volumes {
+		d.dirs["/"+volume] = true
+	}
 	for _, name := range slices.Sorted(maps.Keys(d.dirs)) {
 		dir, err := d.client.Directory(ctx, name)
 		if err != nil {

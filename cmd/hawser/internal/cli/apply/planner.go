@@ -28,6 +28,7 @@ type planner struct {
 
 	dirs     map[string]*api.Directory // those that the file uses; nil if the plan creates it
 	classes  map[string]api.Class      // as the plan leaves them
+	owners   map[string]uint32         // the users of the declared directories
 	declared map[string]int            // the line of each declared object
 
 	errs    []*yamlfile.LineError
@@ -43,7 +44,7 @@ func NewPlan(ctx context.Context, client *api.Client, name string, file io.Reade
 	}
 	p := &planner{
 		Plan: &Plan{Changes: []*Change{}}, client: client,
-		dirs: map[string]*api.Directory{}, classes: map[string]api.Class{}, declared: map[string]int{},
+		dirs: map[string]*api.Directory{}, classes: map[string]api.Class{}, owners: map[string]uint32{}, declared: map[string]int{},
 	}
 	if p.level, err = featureLevel(ctx, client); err != nil {
 		return nil, err

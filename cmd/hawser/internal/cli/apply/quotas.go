@@ -137,6 +137,7 @@ func exactSize(n uint64) string {
 // A quotaSet holds the quotas of the live volumes.
 type quotaSet struct {
 	byName map[string]api.Quota
+	all    []api.Quota // parents first
 	// explicit omits the quotas that each_child hands out, whose directories come and go.
 	explicit []api.Quota
 }
@@ -150,7 +151,7 @@ func loadQuotas(ctx context.Context, client *api.Client) (quotaSet, error) {
 			return s, err
 		}
 		for _, q := range list {
-			s.byName[quotaName(q)] = q
+			s.byName[quotaName(q)], s.all = q, append(s.all, q)
 			template, ok := s.byName[quotaName(api.Quota{Path: path.Dir(q.Path), Kind: api.QuotaEachChild})]
 			if !ok || q.Kind != api.QuotaTree || limitText(q) != limitText(template) {
 				s.explicit = append(s.explicit, q)
@@ -162,7 +163,7 @@ func loadQuotas(ctx context.Context, client *api.Client) (quotaSet, error) {
 
 func dumpQuotas(ctx context.Context, d *dumper) (list []record, _ error) {
 	quotas, err := loadQuotas(ctx, d.client)
-	for _, q := range quotas.explicit {
+	for _, q := range quotas.all {
 		d.use(q.Path)
 		list = append(list, append(append(record{text("path", q.Path)}, quotaSelector(q)...), limitRecord(q)...))
 	}

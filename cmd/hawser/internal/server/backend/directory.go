@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -52,6 +53,20 @@ func (b *Backend) CreateDirectory(ctx context.Context, req api.DirectoryRequest)
 		_, err = b.Directory(ctx, parent+name)
 	}
 	return err
+}
+
+// SetPermissions sets the mode and the owners of an empty directory.
+func (b *Backend) SetPermissions(ctx context.Context, req api.DirectoryRequest) error {
+	v, a, err := b.Lookup(ctx, req.Exact())
+	if err != nil {
+		return err
+	}
+	if d, err := b.Directory(ctx, req.Exact()); err != nil || d == nil || !d.Empty {
+		return cmp.Or(err, cluster.EINVAL.Errorf("%q is not an empty directory: use chmod or chown on a client", req.Exact()))
+	}
+	return v.Commit(ctx, &volume.SetAttr{
+		Ino: a.Ino, Attr: cluster.SetAttr{Mask: cluster.SetMode | cluster.SetUID | cluster.SetGID, Mode: req.Mode, UID: req.UID, GID: req.GID},
+	})
 }
 
 // ClassRoots implements api.Directories.

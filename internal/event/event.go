@@ -39,3 +39,6 @@ const Key = "event"
 
 // Attr returns the attribute that makes a log record an event.
 func (k Kind) Attr() slog.Attr { return slog.String(Key, string(k)) }
+
+// Change is the key under which an administrative event describes its request in words.
+const Change = "change"

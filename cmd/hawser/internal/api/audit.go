@@ -7,6 +7,8 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"regexp"
+	"strings"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/audit"
@@ -21,6 +23,7 @@ const maxAuditedBody = 16 << 20
 // WithAudit records every request that may change something, whatever its route.
 // Of the response, only the error is recorded.
 func WithAudit(log *audit.Log) Option {
+	log.NameActions(actionName)
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.Method == http.MethodGet || anyRoute(r.URL.Path, func(x *Route) bool { return x.Method == r.Method && x.readOnly }) {
@@ -44,6 +47,18 @@ func WithAudit(log *audit.Log) Option {
 			})
 		})
 	}
+}
+
+var capital = regexp.MustCompile(`\B[A-Z]`)
+
+// actionName turns "PUT /v1/quota" into "set quota".
+func actionName(action string) string {
+	for _, r := range Routes {
+		if r.Method+" "+r.Path == action {
+			return strings.ToLower(capital.ReplaceAllString(r.Name, " $0"))
+		}
+	}
+	return action
 }
 
 // An outcomeWriter finds the error in a response: a failure status, or the "error" field

@@ -128,6 +128,7 @@ func (p *eventPrinter) format(e eventlog.Event) string {
 		line, _ := json.Marshal(e) // it was decoded from JSON
 		return string(line)
 	}
+	e = e.ForPeople()
 	line := fmt.Sprintf("%s  %-*s  %-5s  %-9s  %s ", e.Time.Local().Format(time.DateTime), p.nodeWidth, e.Node, e.Level, e.Kind, e.Message)
 	for _, f := range e.Fields {
 		if f.Value == "" || strings.Contains(f.Value, " ") {

@@ -29,6 +29,18 @@ type Event struct {
 	Fields  []Field        `json:"fields"`
 }
 
+// ForPeople returns an administrative change with its description in the message, and
+// without the raw request. It returns other events unchanged.
+func (e Event) ForPeople() Event {
+	if i := slices.IndexFunc(e.Fields, func(f Field) bool { return f.Name == event.Change }); i >= 0 {
+		e.Message += ": " + e.Fields[i].Value
+		e.Fields = slices.DeleteFunc(slices.Clone(e.Fields), func(f Field) bool {
+			return f.Name == event.Change || f.Name == "action" || f.Name == "request"
+		})
+	}
+	return e
+}
+
 // A Field is an attribute of an event. Bytes that are not UTF-8 are written as \xNN.
 type Field struct {
 	Name  string `json:"name"`

@@ -33,14 +33,15 @@ type page struct {
 	cancel   context.CancelFunc
 	queries  sync.WaitGroup
 
-	status  feed[overview]
-	top     feed[monitor.Top]
-	history feed[[]chart]
-	events  feed[table[eventlog.Event]]
-	repairs feed[table[repairRow]]
-	clients feed[table[monitor.Client]]
-	quotas  feed[table[quotaRow]]
-	locks   feed[table[api.Lock]]
+	status   feed[overview]
+	top      feed[monitor.Top]
+	history  feed[[]chart]
+	events   feed[table[eventlog.Event]]
+	repairs  feed[table[repairRow]]
+	clients  feed[table[monitor.Client]]
+	quotas   feed[table[quotaRow]]
+	locks    feed[table[api.Lock]]
+	listings []*listing
 
 	mu       sync.Mutex
 	rendered time.Time
@@ -50,19 +51,20 @@ type page struct {
 
 // A view is the template's input.
 type view struct {
-	Time    time.Time
-	Status  reading[overview]
-	Top     reading[monitor.Top]
-	History reading[[]chart]
-	Events  reading[table[eventlog.Event]]
-	Repairs reading[table[repairRow]]
-	Clients reading[table[monitor.Client]]
-	Quotas  reading[table[quotaRow]]
-	Locks   reading[table[api.Lock]]
+	Time     time.Time
+	Status   reading[overview]
+	Top      reading[monitor.Top]
+	History  reading[[]chart]
+	Events   reading[table[eventlog.Event]]
+	Repairs  reading[table[repairRow]]
+	Clients  reading[table[monitor.Client]]
+	Quotas   reading[table[quotaRow]]
+	Locks    reading[table[api.Lock]]
+	Listings []*listing
 }
 
 func newPage(s *api.Endpoints) *page {
-	p := &page{template: template.Must(template.New("page").Funcs(formats).Parse(pageTemplate))}
+	p := &page{template: template.Must(template.New("page").Funcs(formats).Parse(pageTemplate)), listings: newListings(s)}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.history.interval, p.repairs.interval = mediumInterval, mediumInterval
 	p.clients.interval, p.quotas.interval, p.locks.interval = slowInterval, slowInterval, slowInterval
@@ -77,6 +79,9 @@ func newPage(s *api.Endpoints) *page {
 	p.events.query = func(ctx context.Context) (table[eventlog.Event], error) {
 		list, err := s.Events(ctx, eventlog.Query{Limit: maxRows})
 		slices.Reverse(list.Events)
+		for i, e := range list.Events {
+			list.Events[i] = e.ForPeople()
+		}
 		return table[eventlog.Event]{Rows: list.Events, More: list.Truncated}, err
 	}
 	p.repairs.query = func(ctx context.Context) (table[repairRow], error) {
@@ -119,7 +124,7 @@ func (p *page) render() ([]byte, error) {
 		var b bytes.Buffer
 		p.err = p.template.Execute(&b, view{
 			Time: time.Now(), Status: p.status.read(), Top: p.top.read(), History: p.history.read(), Events: p.events.read(),
-			Repairs: p.repairs.read(), Clients: p.clients.read(), Quotas: p.quotas.read(), Locks: p.locks.read(),
+			Repairs: p.repairs.read(), Clients: p.clients.read(), Quotas: p.quotas.read(), Locks: p.locks.read(), Listings: p.listings,
 		})
 		p.html, p.rendered = b.Bytes(), time.Now()
 	}
@@ -134,6 +139,9 @@ func (p *page) refresh() {
 		p.repairs.refresh, p.clients.refresh, p.quotas.refresh, p.locks.refresh,
 	} {
 		refresh(p.ctx, &round)
+	}
+	for _, l := range p.listings {
+		l.feed.refresh(p.ctx, &round)
 	}
 	waiting, done := context.WithTimeout(p.ctx, queryWait)
 	p.queries.Go(func() {

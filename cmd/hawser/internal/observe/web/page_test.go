@@ -12,6 +12,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/runner"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/eventlog"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
 	"github.com/hawserfs/hawser/datastore/repair"
@@ -79,6 +80,26 @@ func (*fakeSource) Clients(context.Context) (monitor.Clients, error) {
 	return monitor.Clients{Clients: []monitor.Client{{Names: []string{hostile}, Idle: new(time.Minute)}, {}}}, nil
 }
 
+func (*fakeSource) Snapshots(context.Context, string) ([]api.VolumeSnapshots, error) {
+	return []api.VolumeSnapshots{{Snapshots: []api.Snapshot{{Name: "nightly", Created: time.Now()}}}}, nil
+}
+
+func (*fakeSource) BackupJobs(context.Context, string) ([]api.BackupJob, error) {
+	return []api.BackupJob{{Location: "vault:daily", Error: hostile}}, nil
+}
+
+func (*fakeSource) Remotes(context.Context) ([]api.Remote, error) {
+	return []api.Remote{{URL: "s3://lake", Problem: hostile}}, nil
+}
+
+func (*fakeSource) Exports(context.Context) ([]api.Export, error) {
+	return []api.Export{{Path: hostile, Clients: []string{"gpu(rw)"}}}, nil
+}
+
+func (*fakeSource) Jobs(context.Context) (monitor.Jobs, error) {
+	return monitor.Jobs{Jobs: []monitor.Job{{Status: runner.Status{Name: "packing", State: runner.Retrying, Error: hostile}}}}, nil
+}
+
 func (*fakeSource) Quotas(context.Context, string) ([]api.Quota, error) {
 	return []api.Quota{{Path: hostile, Kind: api.QuotaUser, Size: 100, SoftSize: 50, Files: 100, SoftFiles: 50, UsedFiles: 61}}, nil
 }
@@ -111,7 +132,8 @@ func TestPageShowsBoundedText(t *testing.T) {
 		p := newPage((&fakeSource{locks: 5000}).endpoints())
 		defer p.close()
 		html := wantPage(t, p, "All is well", `&lt;script&gt;x&lt;/script&gt;\u202e\x1b`, "serves 192.0.2.1/24", "73%", "61%", "42%",
-			"2.5 MB/s", "1.5 ms", "inode 9 in /v", "100 B of 400 B", "hawser locks list")
+			"2.5 MB/s", "1.5 ms", "inode 9 in /v", "100 B of 400 B", "hawser locks list",
+			"nightly", "vault:daily", "s3://lake", "gpu(rw)", "packing")
 		for _, raw := range []string{"<script>", "\u202e", "\x1b", "\xff"} {
 			if strings.Contains(html, raw) {
 				t.Errorf("the page contains %q", raw)

@@ -1,10 +1,19 @@
 package audit
 
 import (
+	"bytes"
+	"encoding/json"
+	"fmt"
 	"log/slog"
+	"maps"
+	"net/url"
+	"slices"
 	"strings"
+	"time"
 
+	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/event"
+	"github.com/hawserfs/hawser/internal/parse"
 )
 
 // WithEvents makes l also emit each finished change as an event, and returns l.
@@ -12,6 +21,60 @@ import (
 func (l *Log) WithEvents(to *slog.Logger) *Log {
 	l.events = to
 	return l
+}
+
+// NameActions sets the function that turns an action, without its query, into words.
+// Call it before Record.
+func (l *Log) NameActions(name func(action string) string) { l.name = name }
+
+// describe returns a change in words, such as "set quota: path=/main size=10GiB".
+func (l *Log) describe(e Entry) string {
+	name, query, _ := strings.Cut(e.Action, "?")
+	if l.name != nil {
+		name = l.name(name)
+	}
+	var settings []string
+	parameters, _ := url.ParseQuery(query)
+	for _, key := range slices.Sorted(maps.Keys(parameters)) {
+		settings = appendSettings(settings, key, parameters.Get(key))
+	}
+	var request any
+	d := json.NewDecoder(bytes.NewReader(e.Request))
+	if d.UseNumber(); d.Decode(&request) == nil {
+		settings = appendSettings(settings, "", request)
+	}
+	if len(settings) == 0 {
+		return name
+	}
+	return name + ": " + strings.Join(settings, " ")
+}
+
+// appendSettings flattens a JSON value into KEY=VALUE pairs in the units that users write.
+// It omits empty strings and false.
+func appendSettings(list []string, key string, value any) []string {
+	switch v := value.(type) {
+	case map[string]any:
+		for _, inner := range slices.Sorted(maps.Keys(v)) {
+			list = appendSettings(list, inner, v[inner])
+		}
+		return list
+	case []any:
+		for _, item := range v {
+			list = appendSettings(list, key, item)
+		}
+		return list
+	case json.Number:
+		n, err := v.Int64()
+		if name, isDuration := strings.CutSuffix(key, "_ns"); isDuration && err == nil {
+			key, value = name, parse.FormatDuration(time.Duration(n))
+		} else if (strings.HasSuffix(key, "size") || key == "rate") && err == nil {
+			value = conf.Size(n)
+		}
+	}
+	if value == nil || value == "" || value == false {
+		return list
+	}
+	return append(list, fmt.Sprintf("%s=%v", key, value))
 }
 
 func (l *Log) emit(e Entry) {
@@ -25,7 +88,7 @@ func (l *Log) emit(e Entry) {
 			kind = k
 		}
 	}
-	log := l.events.With(kind.Attr(), "action", e.Action, "uid", e.Caller.UID)
+	log := l.events.With(kind.Attr(), event.Change, l.describe(e), "action", e.Action, "uid", e.Caller.UID)
 	if len(e.Request) > 0 {
 		log = log.With("request", string(e.Request))
 	}

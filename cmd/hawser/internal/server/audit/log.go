@@ -48,7 +48,8 @@ type Entry struct {
 type Log struct {
 	dir      string
 	fallback *slog.Logger
-	events   *slog.Logger // may be nil
+	events   *slog.Logger               // may be nil
+	name     func(action string) string // see NameActions
 	maxSize  int64
 	mu       sync.Mutex
 }

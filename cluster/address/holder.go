@@ -12,6 +12,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // A Config says how addresses are held. Zero fields mean the defaults.
@@ -23,7 +25,7 @@ type Config struct {
 	Lifetime, Renew time.Duration
 
 	// Valid says whether this node may still have the address. While it
-	// reports false the address is not renewed. nil: always.
+	// reports false the address is neither renewed nor announced. nil: always.
 	Valid func(netip.Addr) bool
 	// Lapsed is called when an address turns out to have been dropped by the
 	// kernel: it is no longer held. It may be nil.
@@ -297,24 +299,28 @@ func (h *Holder) Tickle(local netip.AddrPort, remotes []netip.AddrPort) {
 	})
 }
 
-// repeat calls do at each of the times, while x is held.
+// validPoll is how often a postponed announcement asks Config.Valid again.
+const validPoll = 100 * time.Millisecond
+
+// repeat calls do at each of the times, while x is held. The schedule pauses while the address
+// is not valid: another node may have it by now, and would lose its clients to this one.
 func (h *Holder) repeat(x *holding, at []time.Duration, do func() error) {
 	began := time.Now()
-	for _, d := range at {
-		select {
-		case <-h.ctx.Done():
-			return
-		case <-time.After(time.Until(began.Add(d))):
-		}
+	for len(at) > 0 && wait.Sleep(h.ctx, time.Until(began.Add(at[0]))) {
 		h.mu.Lock()
 		gone := h.held[x.prefix.Addr()] != x
 		h.mu.Unlock()
 		if gone {
 			return
 		}
+		if !h.cfg.Valid(x.prefix.Addr()) {
+			began = time.Now().Add(validPoll - at[0])
+			continue
+		}
 		if err := do(); err != nil {
 			h.cfg.Logger.Warn("failed to announce floating address", "addr", x.prefix, "err", err)
 		}
+		at = at[1:]
 	}
 }
 

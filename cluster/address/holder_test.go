@@ -296,3 +296,25 @@ func TestTelling(t *testing.T) {
 		}
 	})
 }
+
+// A node that has lost its lease must not take the clients back from the next holder.
+func TestNoAnnouncementWhileInvalid(t *testing.T) {
+	k := newFake("10.0.0.11/24")
+	var valid atomic.Bool
+	hold(t, k, Config{Valid: func(netip.Addr) bool { return valid.Load() }}, func(h *Holder) {
+		if err := h.Add(floating); err != nil {
+			t.Fatal(err)
+		}
+		h.Announce(floating)
+		h.Tickle(netip.AddrPortFrom(floating.Addr(), 2049), []netip.AddrPort{netip.MustParseAddrPort("10.0.0.7:700")})
+		time.Sleep(1500 * time.Millisecond)
+		if sent := k.told(); len(sent) > 0 {
+			t.Errorf("sent %v without a lease", sent)
+		}
+		valid.Store(true)
+		time.Sleep(5 * time.Second)
+		if sent, want := k.told(), 2*len(announceAt)+3*len(tickleAt); len(sent) != want {
+			t.Errorf("sent %v after the lease returned, want %d packets", sent, want)
+		}
+	})
+}

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/offline"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/disk"
 	"github.com/hawserfs/hawser/conf"
 )
 
@@ -79,7 +80,7 @@ func stoppedNodeFlags(cmd *cobra.Command, data, disks *[]string) (addConfigs fun
 			if err != nil {
 				return err
 			}
-			*data, *disks = append(*data, c.Node.Data), append(*disks, c.Node.Disks...)
+			*data, *disks = append(*data, c.Node.Data), append(*disks, disk.Dirs(c)...)
 		}
 		if len(*data) == 0 {
 			return errors.New("no data directory given: pass the configuration file of a stopped node, or --data DIR")

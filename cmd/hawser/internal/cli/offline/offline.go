@@ -53,8 +53,8 @@ func Check(ctx context.Context, configs []conf.Config, req api.CheckRequest, rep
 	}
 	r := registry.View{Reader: zero.Reader()}
 	for _, c := range configs {
-		for _, dir := range c.Node.Disks {
-			if !slices.Contains(c.Node.Roles, "data") || disk.Find(o.disks, dir) >= 0 {
+		for _, dir := range disk.Dirs(c) {
+			if disk.Find(o.disks, dir) >= 0 {
 				continue
 			}
 			s, err := disk.Open(c, dir, o.log)
@@ -66,7 +66,7 @@ func Check(ctx context.Context, configs []conf.Config, req api.CheckRequest, rep
 				return sum, fmt.Errorf("disk %s: %w", dir, err)
 			}
 			o.disks = append(o.disks, s)
-			if record, ok := r.StoreByUUID(s.UUID()); ok {
+			if record, ok := r.StoreByUUID(s.UUID()); ok && o.stores[record.ID] == nil {
 				o.stores[record.ID] = s.Store
 			}
 		}

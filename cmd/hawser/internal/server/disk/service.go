@@ -85,7 +85,11 @@ func (d *Service) Reports() []member.StoreReport {
 // id, and calls onServe. A store that another node also has is a copied directory and is
 // not served.
 func (d *Service) Run(ctx context.Context, self cluster.NodeID, m *member.Node, f *fault.Table, onServe func(cluster.StoreID, Disk)) {
-	for ctx.Err() == nil {
+	for first := true; ctx.Err() == nil; {
+		if first && !d.opening() {
+			first = false
+			d.openUnlisted(func(uuid string) bool { return released(m, self, uuid) })
+		}
 		all := true
 		for _, s := range d.All() {
 			all = d.serve(s, self, m, f, onServe) && all
@@ -99,6 +103,14 @@ func (d *Service) Run(ctx context.Context, self cluster.NodeID, m *member.Node, 
 		case <-ctx.Done():
 		}
 	}
+}
+
+// released reports whether the store with a hex UUID is known to be removed, or on another node.
+func released(m *member.Node, self cluster.NodeID, uuid string) bool {
+	r, err := m.Registry()
+	return err == nil && slices.ContainsFunc(r.Stores(), func(s registry.Store) bool {
+		return hex.EncodeToString(s.UUID[:]) == uuid && (s.State == registry.StoreRemoved || s.Node != self)
+	})
 }
 
 // decide settles whether the empty directories are new disks, and reports whether

@@ -29,6 +29,7 @@ var (
 	errOpening   = errors.New("it is still being opened; the log shows the progress of an index rebuild")
 	errUndecided = errors.New("it is empty; waiting for a quorum to confirm that it is a new disk")
 	errStopping  = errors.New("the node is stopping")
+	errCopy      = errors.New("it holds an old copy of a store that is in use elsewhere")
 )
 
 // Registered maps the hex UUIDs of the stores that the cluster expects on this
@@ -48,6 +49,7 @@ type Set struct {
 
 	mu          sync.Mutex // not held during I/O, since heartbeats need it
 	closed      bool
+	listed      []string // as of the latest configuration
 	open        []Disk
 	unavailable map[string]error // by absolute path
 	inventory   inventory
@@ -56,11 +58,7 @@ type Set struct {
 // OpenSet opens the configured disks in parallel. It fails only if a node that
 // has not joined a cluster yet cannot use any of them.
 func OpenSet(c conf.Config, fsys vfs.FS, log *slog.Logger) (*Set, error) {
-	s := &Set{conf: c, fs: fsys, log: log, changed: make(chan struct{}, 1), unavailable: map[string]error{}}
-	if !slices.Contains(c.Node.Roles, "data") {
-		s.inventory = inventory{}
-		return s, nil
-	}
+	s := &Set{conf: c, fs: fsys, log: log, changed: make(chan struct{}, 1), listed: listed(c), unavailable: map[string]error{}}
 	var err error
 	if s.inventory, err = readInventory(c.Node.Data); err != nil {
 		log.Warn("failed to read the disk inventory; rebuilding it", "file", inventoryFile, "err", err)
@@ -69,7 +67,7 @@ func OpenSet(c conf.Config, fsys vfs.FS, log *slog.Logger) (*Set, error) {
 	fresh := errors.Is(err, fs.ErrNotExist)
 
 	results, started := make(chan error, len(c.Node.Disks)), 0
-	for i, dir := range c.Node.Disks {
+	for i, dir := range listed(c) {
 		if s.position(dir) != i {
 			continue // listed twice
 		}
@@ -131,7 +129,7 @@ func (s *Set) openDisk(c conf.Config, dir string, mayCreate func(path string) er
 	if !errors.Is(err, errStopping) {
 		s.saveInventory()
 	}
-	if err != nil {
+	if err != nil && !errors.Is(err, errCopy) {
 		s.mu.Lock()
 		s.unavailable[path] = err
 		s.mu.Unlock()
@@ -170,6 +168,10 @@ func (s *Set) publish(path string, d Disk) error {
 		return errStopping
 	}
 	delete(s.unavailable, path)
+	if !s.isListed(path) && slices.ContainsFunc(s.open, func(o Disk) bool { return o.UUID() == d.UUID() }) {
+		s.inventory[path] = unknownStore
+		return errCopy
+	}
 	s.inventory.record(path, d.HexUUID())
 	s.open = append(s.open, d)
 	slices.SortStableFunc(s.open, func(a, b Disk) int { return s.position(a.Dir()) - s.position(b.Dir()) })
@@ -289,16 +291,20 @@ func (s *Set) Problems(r Registered) (problems []string) {
 		if d.Rebuilding() {
 			problems = append(problems, fmt.Sprintf("disk %s is rebuilding its corrupt index and will return to service by itself", d.Dir()))
 		}
+		if problem := s.unlistedProblem(d, r); problem != "" {
+			problems = append(problems, problem)
+		}
 	}
 	return problems
 }
 
-// Retain stops reporting unavailable disks that are not among dirs.
+// Retain adopts a new value of node.disks, and stops reporting unavailable disks that it lacks.
 func (s *Set) Retain(dirs []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.listed = dirs
 	maps.DeleteFunc(s.unavailable, func(path string, err error) bool {
-		return !errors.Is(err, errOpening) && !slices.ContainsFunc(dirs, func(dir string) bool { return absolute(dir) == path })
+		return !errors.Is(err, errOpening) && !s.isListed(path)
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/hex"
 	"slices"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
@@ -114,12 +115,15 @@ func (ms *membership) reconcile(g *group.Group, r registry.View) {
 		return g.ID() != cluster.ClusterGroup && n.State != registry.NodeRemoved && !holders[n.ID]
 	})
 	step := planMembers(wanted, members, t, g.ID(), g.Applied())
+	s := seating{id: g.ID(), leader: ms.cfg.Self, nodes: candidates(nodes, t, g.ID(), g.Applied())}
 	if step.what == "" && ms.local.Level() >= cluster.Level4 {
-		s := seating{id: g.ID(), leader: ms.cfg.Self, nodes: candidates(nodes, t, g.ID(), g.Applied())}
 		step = planShrink(s, members, holders, func() map[cluster.NodeID]int {
 			votes, _ := countSeats(ms.groups.seatings(nil, t))
 			return votes
 		})
+	}
+	if step.what == "" {
+		step = planOddVoters(s, nodes, members, cluster.Time(time.Now().UnixNano()))
 	}
 	if step.what == "" {
 		return

@@ -3,6 +3,7 @@ package member
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
@@ -157,4 +158,43 @@ func planRemoval(nodes []registry.Node, members []group.Member, t table, id clus
 		}
 	}
 	return memberStep{}
+}
+
+// replacementWait is how long a group keeps an even number of voters after a node's removal.
+// A replacement that joins meanwhile finds the metadata still committed on all of them.
+const replacementWait = time.Minute
+
+// planOddVoters returns the next step that takes the surplus vote from a group that a removal
+// has left with two or four voters and no candidate for another. Of two voters, the one that
+// joined first stays, so that all groups depend on the same node.
+func planOddVoters(s seating, nodes []registry.Node, members []group.Member, now cluster.Time) memberStep {
+	voting := votersOf(members)
+	metas := slices.DeleteFunc(slices.Clone(s.nodes), func(c candidate) bool { return !c.meta })
+	if len(voting) == 0 || len(voting)%2 == 1 || len(metas) != len(voting) ||
+		slices.ContainsFunc(metas, func(c candidate) bool { return !slices.Contains(voting, c.id) }) {
+		return memberStep{}
+	}
+	joined := map[cluster.NodeID]cluster.Time{}
+	for _, n := range nodes {
+		if age := time.Duration(now - n.Since); n.State == registry.NodeRemoved && age.Abs() < replacementWait {
+			return memberStep{}
+		}
+		joined[n.ID] = n.Joined
+	}
+	slices.SortStableFunc(metas, func(a, b candidate) int { return cmp.Compare(joined[a.id], joined[b.id]) })
+	demote := metas[1].id
+	if len(metas) > 2 {
+		demote = surplusVoter(metas, nil)
+	}
+	rest := slices.DeleteFunc(slices.Clone(members), func(m group.Member) bool { return m.ID == demote })
+	quorum := healthyQuorum(rest, func(id cluster.NodeID) bool {
+		return slices.ContainsFunc(metas, func(c candidate) bool { return c.id == id && c.up })
+	})
+	switch {
+	case quorum == nil:
+		return memberStep{}
+	case demote == s.leader: // Raft shuts down a leader that demotes itself
+		return memberStep{transferLead, quorum[0]}
+	}
+	return memberStep{demoteMember, demote}
 }

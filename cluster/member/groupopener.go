@@ -2,6 +2,7 @@ package member
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"path/filepath"
 	"slices"
@@ -37,6 +38,7 @@ func (op *groupOpener) openGroup(id cluster.GroupID, core fsm.Core, founders []g
 		ID: id, Self: op.cfg.Self, Dir: dir, AsideDir: asideDir(op.cfg.Dir, id), Existed: ledger.Opened(id),
 		Peer: op.cfg.Peer, Resolve: op.locator.resolve, Others: ledger.Peers(), Level: op.local.Level,
 		CompareEvery: cmp.Or(op.cfg.CompareEvery, time.Hour), Restart: op.cfg.Restart, Logger: log,
+		OthersCanElect: func(ctx context.Context) bool { return op.othersCanElect(ctx, id) },
 		Fault: func(err error) {
 			op.lease.revoke()
 			op.faults.Set(replicaFault(id), err)
@@ -160,13 +162,18 @@ func (op *groupOpener) openZero() error {
 		return nil
 	}
 	var founders []group.Member
-	first := !hasVolumeReplicas(op.cfg.Dir)
-	if op.local.get().Founder && first {
+	id := op.local.get()
+	if id.mayFound() && !hasVolumeReplicas(op.cfg.Dir) {
 		founders = []group.Member{{ID: op.cfg.Self, Voter: true}}
 	}
 	m, err := op.openGroup(cluster.ClusterGroup, registry.New(), founders)
 	if err != nil {
 		return err
+	}
+	if id.Founder && !id.Founded {
+		if err := op.local.update(func(id *identity) { id.Founded = true }); err != nil {
+			return errors.Join(err, m.close())
+		}
 	}
 	m.replica.Start(op.ctx, &op.wg)
 	op.groups.addZero(m)

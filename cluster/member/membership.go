@@ -74,6 +74,12 @@ func (ms *membership) Init(ctx context.Context, name string, class cluster.Class
 	if err := ms.opener.openZero(); err != nil {
 		return err
 	}
+	if zero, err := ms.groups.group0(); err == nil {
+		if _, lost := zero.group.CatchingUp(); lost {
+			return errors.New("this node has already created a cluster and has lost its records: start the other nodes, which will restore them; " +
+				"to abandon that cluster, stop the node and empty its data directory and disks")
+		}
+	}
 	r, err := ms.groups.RegistryAt(ctx)
 	if err != nil {
 		return err

@@ -44,6 +44,10 @@ type identity struct {
 	Recovery string `json:"recovery,omitempty"`
 	// Founder says that this node bootstraps group 0.
 	Founder bool `json:"founder,omitempty"`
+	// Founded says that the founder has done so, and must never do it again. It is kept
+	// here because the node is only a member for as long as this file exists, whereas the
+	// replicas and their ledger can be lost separately. Older releases ignore it.
+	Founded bool `json:"founded,omitempty"`
 	// Peers are addresses to reach other nodes by until group 0 is here, and when its
 	// records are outdated. The map is replaced, never changed.
 	Peers map[cluster.NodeID]string `json:"peers,omitempty"`
@@ -67,6 +71,12 @@ const (
 
 // peerID is the cluster's id as nodes tell it each other when they connect.
 func (id *identity) peerID() string { return id.Cluster + id.Recovery }
+
+// mayFound reports whether the node has yet to bootstrap group 0. Saved peers and a recovery
+// also prove that the group exists, in a file from a release that did not record Founded.
+func (id *identity) mayFound() bool {
+	return id.Founder && !id.Founded && len(id.Peers) == 0 && id.Recovery == ""
+}
 
 // required returns the feature level that this node's program and peers must support.
 func (id *identity) required() cluster.Level { return max(id.Level, id.Required, cluster.Level1) }

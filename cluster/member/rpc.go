@@ -25,6 +25,7 @@ type request struct {
 	Trust   *trustRequest   `json:"trust,omitempty"`
 	Left    *leftRequest    `json:"left,omitempty"`
 	Links   *links.Message  `json:"links,omitempty"`
+	Replica *replicaRequest `json:"replica,omitempty"`
 	// Lifecycle is for the leader of group 0.
 	Lifecycle *lifecycleRequest `json:"fate,omitempty"`
 	// So is Ended.
@@ -52,6 +53,7 @@ type reply struct {
 	Location *location      `json:"location,omitempty"` // with Peers
 	Links    *links.Message `json:"links,omitempty"`
 
+	Replica *replicaState `json:"replica,omitempty"`
 	Confirm *confirmReply `json:"confirm,omitempty"`
 	Expired bool          `json:"expired,omitempty"`
 	Done    bool          `json:"done,omitempty"` // a Lifecycle, Ended or Exports request was carried out; yes to Left
@@ -149,6 +151,8 @@ func (n *Node) serve(ctx context.Context, req *peer.Request) (peer.Reply, error)
 		if a.Done, err = n.lifecycle.serveLeft(ctx, *q.Left); err != nil {
 			return peer.Reply{}, err
 		}
+	case q.Replica != nil:
+		a.Replica = n.opener.replicaState(q.Replica.Group)
 	case q.Conns != nil:
 		n.sharer.conns.hear(*q.Conns)
 	case !zero.group.IsLeader():

@@ -108,11 +108,11 @@ func (r *Replica) open(known *damage) error {
 
 // othersHaveQuorum reports whether another node leads the group. This member is
 // stopped, so the quorum that confirms the leader does not include it, and the leader
-// has every committed entry.
+// has every committed entry. The others must also be able to replace that leader.
 func (r *Replica) othersHaveQuorum(ctx context.Context) bool {
 	for begun := time.Now(); len(r.cfg.Others) > 0; {
 		round, cancel := context.WithTimeout(ctx, probeTimeout)
-		found := group.HasLeader(round, r.cfg.Peer, r.cfg.ID, r.cfg.Others)
+		found := group.HasLeader(round, r.cfg.Peer, r.cfg.ID, r.cfg.Others) && r.cfg.OthersCanElect(round)
 		cancel()
 		if found || time.Since(begun) >= r.cfg.QuorumWait || !wait.Sleep(ctx, probePause) {
 			return found

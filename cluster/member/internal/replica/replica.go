@@ -35,6 +35,8 @@ type Config struct {
 	Resolve func(cluster.NodeID) (addr string, ok bool)
 	Others  []string // peer addresses of the other nodes
 	Level   func() cluster.Level
+	// OthersCanElect reports whether a quorum of the other voters has complete replicas.
+	OthersCanElect func(context.Context) bool
 
 	OpenMachine func(onCorrupt func(error)) (*fsm.Machine, error)
 	// OpenGroup starts the Raft member. rebuilt says that it replaces a lost one.

@@ -53,6 +53,9 @@ func (m *Machine) feature(kind Kind) Feature {
 	if kind == KindMark {
 		return featureMarks
 	}
+	if kind == KindSkipWriters {
+		return featureSkippedWriters
+	}
 	if core, ok := m.opts.Core.(FeatureLister); ok && kind >= FirstCoreKind {
 		return core.Feature(kind)
 	}

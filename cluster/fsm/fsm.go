@@ -15,10 +15,11 @@ type Kind uint8
 
 // The engine's own commands. They carry no writer and may be applied twice.
 const (
-	KindOpenWriter   Kind = 1 // makes a writer and fences the node's earlier ones
-	KindFenceWriter  Kind = 2 // fences a writer
-	KindDropSessions Kind = 3 // forgets the results stored for sessions
-	KindMark         Kind = 4 // marks an index at which replicas are compared
+	KindOpenWriter   Kind = 1  // makes a writer and fences the node's earlier ones
+	KindFenceWriter  Kind = 2  // fences a writer
+	KindDropSessions Kind = 3  // forgets the results stored for sessions
+	KindMark         Kind = 4  // marks an index at which replicas are compared
+	KindSkipWriters  Kind = 15 // advances the id of the next writer
 	FirstCoreKind    Kind = 16
 )
 

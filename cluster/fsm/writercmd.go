@@ -150,6 +150,8 @@ func (m *Machine) applyEngine(kind Kind, body []byte) []byte {
 		return tx.Result(cluster.OK)
 	case KindDropSessions:
 		return m.dropSessions(&d)
+	case KindSkipWriters:
+		return m.skipWriters(&d)
 	case KindMark:
 		if !tx.Decoded(&d) {
 			return tx.Result(cluster.EINVAL)

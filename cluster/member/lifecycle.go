@@ -38,13 +38,17 @@ type volumeLifecycle struct {
 
 // format creates the root directory of a new volume.
 func (vl *volumeLifecycle) format(v *Volume) {
-	var key [16]byte
-	// crypto/rand.Read never fails.
-	_, _ = rand.Read(key[:])
 	vl.step("formatting a volume", func(ctx context.Context) error {
-		_, err := propose(ctx, v.Group, &volume.Format{HashKey: key, Class: v.Info.Class, Mode: 0o755})
+		_, err := propose(ctx, v.Group, formatCommand(v.Info))
 		return err
 	})
+}
+
+func formatCommand(info registry.Volume) *volume.Format {
+	c := &volume.Format{Class: info.Class, Mode: 0o755}
+	// crypto/rand.Read never fails.
+	_, _ = rand.Read(c.HashKey[:])
+	return c
 }
 
 // OnVolumeRecord implements [Node.OnVolumeRecord].

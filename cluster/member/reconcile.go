@@ -61,6 +61,7 @@ func (n *Node) leadVolume(v *Volume) {
 	if err != nil {
 		return
 	}
+	n.recovery.skipLostWriters(v)
 	if !v.View().Formatted() {
 		n.lifecycle.format(v)
 		return

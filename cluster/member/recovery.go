@@ -43,6 +43,10 @@ type RecoveryPlan struct {
 	Begun     bool // an earlier run was interrupted
 	Dropped   []registry.Node
 	Groups    []GroupPlan
+
+	// The highest ids that a volume refers to.
+	lastStore  cluster.StoreID
+	lastRemote cluster.RemoteID
 }
 
 // A GroupPlan is a group as the node has it.
@@ -58,6 +62,9 @@ type GroupPlan struct {
 	Sets, Unreadable int
 	// RecordLost means that group 0 has lost the volume, which gets the new name Volume.
 	RecordLost bool
+	// LostRemotes are the remotes that the volume has used and group 0 has lost, by the
+	// names under which they can be added again.
+	LostRemotes []string
 }
 
 // A recoveryIntent is kept while a recovery is under way: what it has decided,
@@ -67,6 +74,14 @@ type recoveryIntent struct {
 	Time     cluster.Time                       `json:"time"`
 	Dropped  []registry.Node                    `json:"dropped"`
 	Groups   map[cluster.GroupID]recoveryTarget `json:"groups"`
+
+	Gap        gap              `json:"gap,omitempty"`
+	LastStore  cluster.StoreID  `json:"last_store,omitempty"`
+	LastRemote cluster.RemoteID `json:"last_remote,omitempty"`
+}
+
+func (in *recoveryIntent) encode(body fsm.Body) []byte {
+	return fsm.AppendCommand(nil, fsm.Envelope{Kind: body.Kind(), Time: in.Time}, body)
 }
 
 type recoveryTarget struct {
@@ -147,6 +162,7 @@ func (r *Recoverer) Plan() (p RecoveryPlan, err error) {
 	own := map[cluster.StoreID]bool{}
 	var volumes, lost []registry.Volume
 	var dataOnly bool
+	var remotes []registry.Remote
 	err = r.plan(scratch, cluster.ClusterGroup, registry.New, func(m *fsm.Machine, g GroupPlan) error {
 		v := registry.View{Reader: m.Reader()}
 		c, ok := v.Cluster()
@@ -165,6 +181,7 @@ func (r *Recoverer) Plan() (p RecoveryPlan, err error) {
 			return err
 		}
 		p.Name, volumes, p.Dropped = c.Name, append(v.Kept(), lost...), r.others(v)
+		remotes = v.Remotes()
 		for _, s := range v.Stores() {
 			own[s.ID] = s.Node == r.Self
 		}
@@ -191,7 +208,14 @@ func (r *Recoverer) Plan() (p RecoveryPlan, err error) {
 			}
 			g.Volume, g.RecordLost = info.Title(), len(lost) > 0 && info.ID >= lost[0].ID
 			v := volume.View{Reader: m.Reader()}
+			for _, u := range v.RemoteUsage() {
+				p.lastRemote = max(p.lastRemote, u.Remote)
+				if !slices.ContainsFunc(remotes, func(x registry.Remote) bool { return x.ID == u.Remote && !x.Reserved() }) {
+					g.LostRemotes = append(g.LostRemotes, reservedRemoteName(remotes, u.Remote))
+				}
+			}
 			for _, s := range v.ReplicaSets() {
+				p.lastStore = max(p.lastStore, slices.Max(s.Members))
 				if !v.HasBlobs(s.ID) {
 					continue
 				}
@@ -246,8 +270,7 @@ func (r *Recoverer) checkInGroup(m *fsm.Machine, info registry.Volume) error {
 // lostVolumes returns new records for the replicas whose creation group 0 has lost.
 // Without them, the next new volumes would get their numbers, state and blobs.
 func (r *Recoverer) lostVolumes(v registry.View) (lost []registry.Volume, err error) {
-	// Volumes are numbered from 1, and purged ones keep their records.
-	for id := cluster.VolumeID(len(v.Volumes()) + 1); ; id++ {
+	for id := v.NextVolume(); ; id++ {
 		if _, err := os.Stat(r.groupDir(id)); errors.Is(err, fs.ErrNotExist) {
 			return lost, nil
 		} else if err != nil {
@@ -343,11 +366,6 @@ func (r *Recoverer) Run() error {
 	if err != nil {
 		return err
 	}
-	if in == nil && id.Level >= cluster.Level4 {
-		if _, err := r.Plan(); errors.Is(err, errDataOnly) {
-			return err
-		}
-	}
 	if in == nil {
 		now := r.Now()
 		var nonce [4]byte
@@ -355,13 +373,23 @@ func (r *Recoverer) Run() error {
 		_, _ = rand.Read(nonce[:])
 		in = &recoveryIntent{
 			Recovery: peer.RecoveredID(id.peerID(), now, nonce)[len(id.Cluster):],
-			Time:     cluster.Time(now.UnixNano()), Groups: map[cluster.GroupID]recoveryTarget{},
+			Time:     cluster.Time(now.UnixNano()),
 		}
+	}
+	// A run that an earlier release began has no gap. Its groups are recovered once more.
+	if in.Gap == 0 {
+		p, err := r.Plan()
+		if err != nil {
+			return err
+		}
+		in.Gap, in.LastStore, in.LastRemote = newGap(in.Recovery), p.lastStore, p.lastRemote
+		in.Groups = map[cluster.GroupID]recoveryTarget{}
 	}
 	var volumes []registry.Volume
 	err = r.with(cluster.ClusterGroup, registry.New(), func(m *fsm.Machine) error {
 		v := registry.View{Reader: m.Reader()}
-		err := r.group(in, m, cluster.ClusterGroup, func() (commands []fsm.Body, err error) {
+		skip := func() ([]fsm.Body, error) { return r.skipInRegistry(in, v) }
+		err := r.group(in, m, cluster.ClusterGroup, skip, func() (commands []fsm.Body, err error) {
 			in.Dropped = r.others(v)
 			for _, n := range in.Dropped {
 				commands = append(commands, &registry.RemoveNode{ID: n.ID})
@@ -371,13 +399,6 @@ func (r *Recoverer) Run() error {
 			}
 			if t := v.Trust(); t.Version > 0 || id.Trust.Version > 0 {
 				commands = append(commands, r.revokeOthers(t, id.Trust))
-			}
-			lost, err := r.lostVolumes(v)
-			if err != nil {
-				return nil, err
-			}
-			for _, info := range lost {
-				commands = append(commands, &registry.CreateVolume{Name: info.Name, Class: info.Class, Voters: info.Voters})
 			}
 			if err := r.step("which nodes are left out"); err != nil {
 				return nil, err
@@ -398,7 +419,8 @@ func (r *Recoverer) Run() error {
 			return err
 		}
 		err := r.with(info.ID, volume.New(), func(m *fsm.Machine) error {
-			return r.group(in, m, info.ID, func() (commands []fsm.Body, err error) {
+			skip := func() ([]fsm.Body, error) { return skipInVolume(in.Gap, info, volume.View{Reader: m.Reader()}), nil }
+			return r.group(in, m, info.ID, skip, func() (commands []fsm.Body, err error) {
 				for _, w := range m.Writers() {
 					if !w.Fenced {
 						commands = append(commands, &fsm.FenceWriter{Writer: w.ID})
@@ -439,15 +461,15 @@ func (r *Recoverer) revokeOthers(logged, saved cluster.Trust) *registry.SetTrust
 	return &registry.SetTrust{Previous: logged.Version, Trust: t}
 }
 
-// group recovers one group.
-func (r *Recoverer) group(in *recoveryIntent, m *fsm.Machine, id cluster.GroupID, commands func() ([]fsm.Body, error)) error {
+// group recovers one group: skip advances its counters, and commands begin its new log.
+func (r *Recoverer) group(in *recoveryIntent, m *fsm.Machine, id cluster.GroupID, skip, commands func() ([]fsm.Body, error)) error {
 	to, begun := in.Groups[id]
 	if !begun {
 		at, err := group.StoppedAt(r.groupDir(id), r.LogStore, m)
 		if err != nil {
 			return err
 		}
-		to = recoveryTarget{Base: at.Last, Term: at.RecoveredTerm()}
+		to = recoveryTarget{Base: at.Last + in.Gap.indexes(), Term: at.RecoveredTerm()}
 		in.Groups[id] = to
 		if err := r.step(fmt.Sprintf("what is to be done in group %d", id)); err != nil {
 			return err
@@ -456,12 +478,15 @@ func (r *Recoverer) group(in *recoveryIntent, m *fsm.Machine, id cluster.GroupID
 			return err
 		}
 	}
+	if err := r.advance(in, m, id, skip); err != nil {
+		return err
+	}
 	recovery := group.Recovery{
 		Dir: r.groupDir(id), Log: r.LogStore, Self: r.Self, Machine: m, Base: to.Base, Term: to.Term,
 		Commands: func() (encoded [][]byte, err error) {
 			bodies, err := commands()
 			for _, body := range bodies {
-				encoded = append(encoded, fsm.AppendCommand(nil, fsm.Envelope{Kind: body.Kind(), Time: in.Time}, body))
+				encoded = append(encoded, in.encode(body))
 			}
 			return encoded, err
 		},

@@ -2,6 +2,7 @@ package adapter
 
 import (
 	"context"
+	"errors"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
@@ -87,6 +88,12 @@ func (p RepairStores) Pull(ctx context.Context, to cluster.StoreID, b repair.Blo
 	q.Urgent = set.Copies > 1 && len(q.Sources) == 1
 	addr, _ := p.Blobs.Locate(to)
 	r, err := p.Blobs.Client.Pull(ctx, addr, to, q)
+	if errors.Is(err, cluster.ECONFLICT) {
+		// The store has other content under this id, from a history that a recovery has lost.
+		// The blob's record decides, and the pull replaces it only with a verified copy.
+		q.Verify = true
+		r, err = p.Blobs.Client.Pull(ctx, addr, to, q)
+	}
 	return r.Copied, err
 }
 
@@ -99,9 +106,28 @@ func (p RepairStores) PullShard(ctx context.Context, to cluster.StoreID, b repai
 		}
 	}
 	addr, _ := p.Blobs.Locate(to)
-	r, err := p.Blobs.Client.PullShard(ctx, addr, to, &blob.ShardRequest{
+	q := &blob.ShardRequest{
 		Key:  cluster.BlobKey{Group: p.Group, Blob: b.ID, Shard: n},
 		Meta: segment.Meta{Set: set.ID, Epoch: set.Epoch}, Code: set.Code, Len: b.Len, CRC: b.CRC, From: from, Urgent: there <= int(set.Code.K),
-	})
+	}
+	r, err := p.Blobs.Client.PullShard(ctx, addr, to, q)
+	if errors.Is(err, cluster.ECONFLICT) {
+		if err = p.deleteForeignShard(ctx, addr, to, q); err == nil {
+			r, err = p.Blobs.Client.PullShard(ctx, addr, to, q)
+		}
+	}
 	return r.Copied, err
+}
+
+// deleteForeignShard deletes what a store has under the key of q, if its length proves that it
+// belongs to another blob: one of the same id in a history that a recovery has lost.
+func (p RepairStores) deleteForeignShard(ctx context.Context, addr string, id cluster.StoreID, q *blob.ShardRequest) error {
+	info, err := p.Blobs.Client.Stat(ctx, addr, id, q.Key)
+	if err == nil && info.Len != q.Code.ShardLen(q.Len) {
+		_, err = p.Blobs.Client.DeleteMoved(ctx, addr, id, p.Group, []segment.Info{info})
+	}
+	if errors.Is(err, cluster.ENOBLOB) {
+		return nil
+	}
+	return err
 }

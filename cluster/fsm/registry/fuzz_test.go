@@ -33,6 +33,7 @@ var examples = []fsm.Body{
 	&PurgeIdentity{ID: 1, Epoch: 1},
 	&DrainStore{ID: 1, Drain: true},
 	&Rebalance{Until: 5},
+	&SkipIDs{Volumes: 2, Identities: 3, LastStore: 5},
 	&SetExports{Version: 1, Exports: []Export{{Path: "/v", Volume: 1, Ino: 1, Gen: 7, Rules: []string{"*(ro)"}}}},
 }
 

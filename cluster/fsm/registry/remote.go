@@ -49,6 +49,10 @@ func (RemoteKeys) Format(f fmt.State, _ rune) { fmt.Fprint(f, "[redacted]") }
 // URL returns the location as s3://BUCKET/PREFIX.
 func (r Remote) URL() string { return "s3://" + r.Bucket + "/" + r.Prefix }
 
+// Reserved reports whether the record only keeps an id from being reused, because a recovery
+// may have lost the remote that had it. From cluster.Level6 on, it can be given a location.
+func (r Remote) Reserved() bool { return r.Removed && r.Bucket == "" }
+
 // PutRemote adds, changes or removes a remote. It fails with ECONFLICT unless Version
 // follows the stored one or the command repeats the last one, with EEXIST if the name is
 // taken, and with EINVAL if it changes the bucket or prefix. It needs cluster.Level5.
@@ -89,7 +93,7 @@ func (c *PutRemote) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
 	case old == c.Remote:
 	case c.Version != old.Version+1:
 		return cluster.ECONFLICT, nil
-	case exists && old.URL() != c.URL():
+	case exists && !old.Reserved() && old.URL() != c.URL():
 		return cluster.EINVAL, nil
 	case taken && namesake.ID != c.ID:
 		return cluster.EEXIST, nil

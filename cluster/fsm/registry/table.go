@@ -42,11 +42,13 @@ var commands = [256]struct {
 	KindPurgeVolume:    {fsm.Base, empty[PurgeVolume]},
 	KindRaiseLevel:     {fsm.Base, empty[RaiseLevel]},
 
-	KindSetTrust:      {featureTrust, empty[SetTrust]},
-	KindSetExports:    {featureExports, empty[SetExports]},
-	KindDeferFence:    {featureDeferredFences, empty[DeferFence]},
-	KindCompleteFence: {featureDeferredFences, empty[CompleteFence]},
-	KindPutRemote:     {featureRemotes, empty[PutRemote]},
+	KindSetTrust:          {featureTrust, empty[SetTrust]},
+	KindSetExports:        {featureExports, empty[SetExports]},
+	KindDeferFence:        {featureDeferredFences, empty[DeferFence]},
+	KindCompleteFence:     {featureDeferredFences, empty[CompleteFence]},
+	KindSkipIDs:           {featureSkippedIDs, empty[SkipIDs]},
+	KindRemoveIfUnchanged: {featureCheckedRemovals, empty[RemoveIfUnchanged]},
+	KindPutRemote:         {featureRemotes, empty[PutRemote]},
 }
 
 func empty[C any, P interface {

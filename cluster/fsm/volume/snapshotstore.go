@@ -50,9 +50,13 @@ type snapshotHead struct {
 const snapshotHeadLen = 4 + 8 + 4 + 8 + 8
 
 func storeSnapshotHead(tx *fsm.Tx, newest horizon, lastID SnapshotID) {
-	val := codec.AppendUint64(codec.AppendUint32(nil, uint32(newest.id)), uint64(newest.nextIno))
-	val = codec.AppendUint64(codec.AppendUint32(val, uint32(lastID)), tx.Index())
-	tx.Set(snapshotHeadKey, codec.AppendUint64(val, uint64(tx.Time())))
+	snapshotHead{newest, lastID, tx.Index(), tx.Time()}.store(tx)
+}
+
+func (h snapshotHead) store(tx *fsm.Tx) {
+	val := codec.AppendUint64(codec.AppendUint32(nil, uint32(h.newest.id)), uint64(h.newest.nextIno))
+	val = codec.AppendUint64(codec.AppendUint32(val, uint32(h.lastID)), h.index)
+	tx.Set(snapshotHeadKey, codec.AppendUint64(val, uint64(h.time)))
 }
 
 func parseSnapshotHead(val []byte) (h snapshotHead, ok bool) {

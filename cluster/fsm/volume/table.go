@@ -95,6 +95,8 @@ var commands = [256]struct {
 	KindGrantLayout:  {featureLayouts, command(applyGrantLayout)},
 	KindFenceLayouts: {featureLayouts, command(applyFenceLayouts)},
 
+	KindSkipIDs: {featureSkippedIDs, command(applySkipIDs)},
+
 	KindPutJob:    {featureJobs, command(applyPutJob)},
 	KindDeleteJob: {featureJobs, command(applyDeleteJob)},
 

@@ -113,7 +113,7 @@ func (v View) Deletable(id cluster.BlobID) bool {
 	// The writer first: what is below its mark then is decided in what is
 	// read next.
 	w, known := fsm.LoadWriter(v.Reader, id.Writer())
-	if !final(id, w, known) {
+	if !final(id, w, known) && (known || !fsm.WriterSkipped(v.Reader, id.Writer())) {
 		return false
 	}
 	return !isStored(v.Reader, id)

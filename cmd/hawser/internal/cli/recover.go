@@ -127,6 +127,9 @@ func writeRecovery(w io.Writer, p member.RecoveryPlan) {
 		if g.RecordLost {
 			fmt.Fprintf(w, "WARNING: the name of volume %d is lost. It continues as %s.\n", g.ID, g.Volume)
 		}
+		for _, name := range g.LostRemotes {
+			fmt.Fprintf(w, "WARNING: volume %s uses a remote whose settings are lost. Add its location again with `hawser remote add %s`.\n", g.Volume, name)
+		}
 		switch {
 		case g.Empty:
 			fmt.Fprintf(w, "WARNING: this node has no replica of volume %s. It will be EMPTY.\n", g.Volume)

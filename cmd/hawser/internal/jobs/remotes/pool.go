@@ -93,6 +93,11 @@ func (p *Pool) client(id cluster.RemoteID) (*client, error) {
 		return nil, fmt.Errorf("%w: this node does not know remote %d yet", objstore.ErrUnavailable, id)
 	}
 	t := p.tracker(id)
+	if r.Reserved() {
+		err := fmt.Errorf("%w: a recovery lost this remote's settings: add its location again with `hawser remote add %s`", objstore.ErrUnavailable, r.Name)
+		t.reportData(err)
+		return nil, err
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	old := p.clients[id]

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
@@ -65,10 +66,14 @@ func (b *Backend) AddRemote(ctx context.Context, req api.RemoteRequest) (api.Rem
 	if err != nil {
 		return api.Remote{}, err
 	}
+	if old, _ := v.Remote(r.ID); old.Reserved() && v.Level() < cluster.Level6 {
+		return api.Remote{}, fsm.LevelError{Feature: fsm.Feature{Name: "remotes that a recovery has lost", Level: cluster.Level6}}
+	}
 	return b.saveRemote(ctx, r, req)
 }
 
-// newRemote returns the record for a request. It has the id of a removed remote at the same location, if there is one.
+// newRemote returns the record for a request. It has the id of a removed remote at the same
+// location, or the id that a recovery has reserved under the same name, if there is one.
 func newRemote(all []registry.Remote, req api.RemoteRequest) (r registry.Remote, err error) {
 	if registry.CheckName(req.Name, registry.MaxRemoteName) != nil || req.Name == "none" {
 		return r, cluster.EINVAL.Errorf("invalid remote name %q: use up to %d letters, digits, '.', '_' and '-', but not \"none\"", req.Name, registry.MaxRemoteName)
@@ -85,7 +90,7 @@ func newRemote(all []registry.Remote, req api.RemoteRequest) (r registry.Remote,
 		switch sameLocation := old.URL() == r.URL() && old.Endpoint == r.Endpoint; {
 		case !old.Removed && (sameLocation || old.Name == r.Name):
 			return r, cluster.EEXIST.Errorf("remote %s already exists, for %q: change it with `hawser remote set`", old.Name, old.URL())
-		case sameLocation:
+		case sameLocation, old.Reserved() && old.Name == r.Name:
 			r.ID, r.Version = old.ID, old.Version
 		}
 	}

@@ -199,6 +199,7 @@ func interruptions(t *testing.T, c conf.Config, before string) {
 		}
 		for i := range p.Groups {
 			p.Groups[i].Newest, p.Groups[i].Command, p.Groups[i].Applied = 0, nil, 0
+			p.Groups[i].Last %= 1 << 20 // Each recovery skips a random multiple of this.
 		}
 		return p.Groups
 	}

@@ -19,7 +19,9 @@ func (n *Node) Init(ctx context.Context, name string, class cluster.Class) error
 // Join makes this node a member of the cluster that the node at addr belongs
 // to. It may be called again, after a crash in the middle and when it is done.
 // A member whose peer address has changed uses it to find the cluster again.
-func (n *Node) Join(ctx context.Context, addr string) error { return n.membership.Join(ctx, addr) }
+func (n *Node) Join(ctx context.Context, addr string) error {
+	return n.membership.join(ctx, addr, false)
+}
 
 // Ready waits until this node has the cluster's records and runs its volumes. With
 // Config.DeferFences, it waits only a few seconds for a volume without a leader.

@@ -36,7 +36,8 @@ type membership struct {
 	lifecycle *volumeLifecycle
 	metadata  *Metadata
 
-	admission sync.Mutex // serializes Init and Join
+	admission sync.Mutex    // serializes Init and Join
+	removing  chan struct{} // admits one checked removal at a time
 }
 
 // VolumeMain is the volume that Init makes.
@@ -148,8 +149,8 @@ func (ms *membership) checkJoinAddress(addr string) error {
 	return nil
 }
 
-// Join implements [Node.Join].
-func (ms *membership) Join(ctx context.Context, addr string) error {
+// join implements [Node.Join] and, with replace, [Node.Replace].
+func (ms *membership) join(ctx context.Context, addr string, replace bool) error {
 	ms.admission.Lock()
 	defer ms.admission.Unlock()
 	if err := ms.checkJoinAddress(addr); err != nil {
@@ -158,7 +159,7 @@ func (ms *membership) Join(ctx context.Context, addr string) error {
 	if ms.local.Member() {
 		return ms.joinAgain(ctx, addr)
 	}
-	answer, err := ms.requestJoin(ctx, addr)
+	answer, err := ms.requestJoin(ctx, addr, replace)
 	if err != nil {
 		return fmt.Errorf("failed to join through %s: %w", addr, err)
 	}
@@ -191,7 +192,7 @@ func (ms *membership) joinAgain(ctx context.Context, addr string) error {
 		}
 		if c, ok := r.Cluster(); ok {
 			// A node that is in another cluster, or in none, does not take in this one.
-			if _, err := ms.requestJoin(ctx, addr); err != nil {
+			if _, err := ms.requestJoin(ctx, addr, false); err != nil {
 				return fmt.Errorf("this node is already a member of cluster %q; failed to verify that %s belongs to it: %w", c.Name, addr, err)
 			}
 			return ms.Ready(ctx)
@@ -219,12 +220,12 @@ const askTimeout = 15 * time.Second
 // requestJoin asks the node at addr, and then the leader that it names, to take
 // this node in. If the leader is not there it asks addr again: there may be
 // another one soon.
-func (ms *membership) requestJoin(ctx context.Context, addr string) (reply, error) {
+func (ms *membership) requestJoin(ctx context.Context, addr string, replace bool) (reply, error) {
 	b := ms.health.beat()
 	at := addr
 	for {
 		askCtx, cancel := context.WithTimeout(ctx, askTimeout)
-		answer, err := ms.ask(askCtx, at, request{Join: &b})
+		answer, err := ms.ask(askCtx, at, request{Join: &b, Replace: replace})
 		cancel()
 		var remote *peer.RemoteError
 		switch {
@@ -308,13 +309,10 @@ func (ms *membership) admit(ctx context.Context, b heartbeat) error {
 		}
 		record.Rejoin = true
 	default:
-		return cluster.EEXIST.Errorf("node %q already exists with a different data directory: give the new node another name", b.Node)
+		return cluster.EEXIST.Errorf("node %q already exists with a different data directory: if that node is lost, replace it with `hawser node replace`; otherwise give the new node another name", b.Node)
 	}
-	if b.Knows&DeletedVolumes == 0 && everDeleted(r) {
-		return cluster.EVERSION.Errorf("node %q runs a release without volume deletion, which this cluster has used: upgrade that node", b.Node)
-	}
-	if supported, required := max(b.Supported, cluster.Level1), max(r.Level(), ms.local.required()); supported < required {
-		return cluster.EVERSION.Errorf("node %q supports feature level %d and the cluster requires %d; upgrade that node", b.Node, supported, required)
+	if err := ms.checkRelease(r, b); err != nil {
+		return err
 	}
 	if _, err := ms.groups.propose0(ctx, record); err != nil {
 		return err
@@ -326,6 +324,17 @@ func (ms *membership) admit(ctx context.Context, b heartbeat) error {
 		}
 	}
 	ms.groups.wakeReconciler()
+	return nil
+}
+
+// checkRelease refuses a joining node whose release is too old for the cluster.
+func (ms *membership) checkRelease(r registry.View, b heartbeat) error {
+	if b.Knows&DeletedVolumes == 0 && everDeleted(r) {
+		return cluster.EVERSION.Errorf("node %q runs a release without volume deletion, which this cluster has used: upgrade that node", b.Node)
+	}
+	if supported, required := max(b.Supported, cluster.Level1), max(r.Level(), ms.local.required()); supported < required {
+		return cluster.EVERSION.Errorf("node %q supports feature level %d and the cluster requires %d; upgrade that node", b.Node, supported, required)
+	}
 	return nil
 }
 
@@ -382,7 +391,7 @@ func (ms *membership) putStore(ctx context.Context, node cluster.NodeID, s Store
 }
 
 // serveJoin admits a node and fills in the reply.
-func (ms *membership) serveJoin(ctx context.Context, b heartbeat, a *reply) error {
+func (ms *membership) serveJoin(ctx context.Context, b heartbeat, replace bool, a *reply) error {
 	r, err := ms.groups.RegistryAt(ctx)
 	if err != nil {
 		return err
@@ -390,6 +399,11 @@ func (ms *membership) serveJoin(ctx context.Context, b heartbeat, a *reply) erro
 	t := r.Trust()
 	if key, _ := t.Node(b.Node); t.Mode != cluster.TLSOff && key.Incarnation != b.Incarnation {
 		return cluster.EPERM.Errorf("the cluster is being secured: finish `hawser cluster secure`, then join with --token")
+	}
+	if replace {
+		if err := ms.vacate(ctx, b); err != nil {
+			return err
+		}
 	}
 	if err := ms.admit(ctx, b); err != nil {
 		return err

@@ -22,6 +22,7 @@ type enrollRequest struct {
 	Key     []byte    `json:"key"`
 	Cluster string    `json:"cluster,omitempty"` // if the sender is already a member of one
 	Node    heartbeat `json:"node"`
+	Replace bool      `json:"replace,omitempty"` // see Node.Replace
 }
 
 type enrollReply struct {
@@ -38,13 +39,13 @@ const (
 )
 
 // joinWithToken joins a secure cluster. On a member, it refreshes the trusted keys.
-func (ms *membership) joinWithToken(ctx context.Context, addr string, token pki.Token) error {
+func (ms *membership) joinWithToken(ctx context.Context, addr string, token pki.Token, replace bool) error {
 	ms.admission.Lock()
 	defer ms.admission.Unlock()
 	if err := ms.checkJoinAddress(addr); err != nil {
 		return err
 	}
-	a, err := ms.requestEnrollment(ctx, addr, token)
+	a, err := ms.requestEnrollment(ctx, addr, token, replace)
 	if err != nil {
 		return fmt.Errorf("failed to join through %s: %w", addr, err)
 	}
@@ -57,7 +58,7 @@ func (ms *membership) joinWithToken(ctx context.Context, addr string, token pki.
 	return ms.joinAgain(ctx, addr)
 }
 
-func (ms *membership) requestEnrollment(ctx context.Context, addr string, token pki.Token) (a enrollReply, err error) {
+func (ms *membership) requestEnrollment(ctx context.Context, addr string, token pki.Token, replace bool) (a enrollReply, err error) {
 	key, own, err := ms.keys.own()
 	if err != nil {
 		return a, err
@@ -74,7 +75,7 @@ func (ms *membership) requestEnrollment(ctx context.Context, addr string, token 
 		if err != nil {
 			return err
 		}
-		q := enrollRequest{Expires: token.Expires.Unix(), Proof: proofs.Joiner, Key: own.Key, Cluster: id.peerID(), Node: beat}
+		q := enrollRequest{Expires: token.Expires.Unix(), Proof: proofs.Joiner, Key: own.Key, Cluster: id.peerID(), Node: beat, Replace: replace}
 		if err := json.NewEncoder(conn).Encode(q); err != nil {
 			return err
 		}
@@ -114,18 +115,37 @@ func (ms *membership) enroll(ctx context.Context, state tls.ConnectionState, q e
 		return a, errors.New("the node there is starting: retry")
 	}
 	entry := cluster.TrustedNode{ID: q.Node.Node, Incarnation: q.Node.Incarnation, Key: q.Key}
+	authenticate := func(t *cluster.Trust) (_ bool, err error) {
+		switch a.Proof, err = c.With(*t).Token(time.Unix(q.Expires, 0)).CheckProof(state, q.Proof); {
+		case err != nil:
+		case !pki.Certifies(state.PeerCertificates[0], q.Key):
+			err = errors.New("the key does not match the certificate")
+		case q.Cluster != "" && q.Cluster != self.peerID():
+			err = errors.New("this node belongs to another cluster, or was excluded by a recovery: empty its data directory first")
+		}
+		return false, err
+	}
+	// Removing the old node revokes every token, so a replacement's is checked before that.
+	if q.Replace {
+		if err := ms.trust.update(ctx, authenticate); err != nil {
+			return a, err
+		}
+		if err := ms.vacate(ctx, q.Node); err != nil {
+			return a, err
+		}
+		if err := ms.revokeRemoved(ctx); err != nil {
+			return a, err
+		}
+	}
 	err = ms.trust.update(ctx, func(t *cluster.Trust) (_ bool, err error) {
-		if a.Proof, err = c.With(*t).Token(time.Unix(q.Expires, 0)).CheckProof(state, q.Proof); err != nil {
-			return false, err
+		if !q.Replace {
+			if _, err := authenticate(t); err != nil {
+				return false, err
+			}
 		}
 		old, listed := t.Node(entry.ID)
-		switch {
-		case !pki.Certifies(state.PeerCertificates[0], q.Key):
-			return false, errors.New("the key does not match the certificate")
-		case q.Cluster != "" && q.Cluster != self.peerID():
-			return false, errors.New("this node belongs to another cluster, or was excluded by a recovery: empty its data directory first")
-		case listed && (old.Incarnation != entry.Incarnation || !bytes.Equal(old.Key, entry.Key)):
-			return false, fmt.Errorf("node %q already exists with a different key: give the new node another name, or remove the old one", entry.ID)
+		if listed && (old.Incarnation != entry.Incarnation || !bytes.Equal(old.Key, entry.Key)) {
+			return false, fmt.Errorf("node %q already exists with a different key: if that node is lost, replace it with `hawser node replace`; otherwise give the new node another name", entry.ID)
 		}
 		if entry.WrappedCA, err = c.WrapCA(q.Key); err != nil {
 			return false, err

@@ -132,7 +132,7 @@ func TestJoinResumes(t *testing.T) {
 			}
 			self := cluster.NodeID("n-" + name[:5])
 			n := startNode(t, self, t.TempDir(), loopback.Any())
-			answer, err := n.membership.requestJoin(ctx, first.addr)
+			answer, err := n.membership.requestJoin(ctx, first.addr, false)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -218,7 +218,7 @@ func newNode(cfg Config, id identity, ledger *replica.Ledger) *Node {
 	}
 	n.membership = &membership{
 		env: e, replicas: n.replicas, local: n.local, groups: n.groups, locator: n.locator, opener: n.opener, leader: n.leader, monitor: n.monitor, health: n.health, lifecycle: n.lifecycle,
-		keys: n.keys, trust: n.trust, metadata: n.metadata,
+		keys: n.keys, trust: n.trust, metadata: n.metadata, removing: make(chan struct{}, 1),
 	}
 	n.balancer = &balancer{env: e, groups: n.groups, health: n.health, membership: n.membership}
 	n.sharer = &connSharer{env: e, groups: n.groups, conns: connTable{wake: make(chan struct{}, 1)}}

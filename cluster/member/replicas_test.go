@@ -81,7 +81,7 @@ func TestRejoinedFounderDoesNotBootstrap(t *testing.T) {
 			t.Fatal(err)
 		}
 		nodes[0] = startNode(t, "n1", t.TempDir(), nodes[0].addr)
-		eventually(t, "admission", func() bool { _, err := nodes[0].membership.requestJoin(ctx, nodes[1].addr); return err == nil })
+		eventually(t, "admission", func() bool { _, err := nodes[0].membership.requestJoin(ctx, nodes[1].addr, false); return err == nil })
 		for _, n := range nodes[1:] { // n1 hears from group 0 only
 			if err := replicaOf(t, n, 1).Group.Close(); err != nil {
 				t.Fatal(err)

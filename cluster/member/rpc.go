@@ -14,6 +14,8 @@ import (
 type request struct {
 	Heartbeat *heartbeat `json:"heartbeat,omitempty"`
 	Join      *heartbeat `json:"join,omitempty"` // a node says the same of itself when it joins
+	// Replace accompanies Join. A leader that ignores it refuses the name as taken.
+	Replace bool `json:"replace,omitempty"`
 	// These are for any node, not only for the leader of group 0.
 	Confirm *confirmRequest `json:"confirm,omitempty"`
 	Release *releaseRequest `json:"release,omitempty"`
@@ -173,7 +175,7 @@ func (n *Node) serve(ctx context.Context, req *peer.Request) (peer.Reply, error)
 		}
 		a.Table = a.Table.partial(q.Heartbeat.View)
 	case q.Join != nil:
-		if err := n.membership.serveJoin(ctx, *q.Join, &a); err != nil {
+		if err := n.membership.serveJoin(ctx, *q.Join, q.Replace, &a); err != nil {
 			return peer.Reply{}, err
 		}
 	}

@@ -44,7 +44,7 @@ func (s Security) Join(ctx context.Context, addr, token string) error {
 	if err != nil {
 		return err
 	}
-	return s.ms.joinWithToken(ctx, addr, t)
+	return s.ms.joinWithToken(ctx, addr, t, false)
 }
 
 // Token returns a secret that lets nodes join for the time ttl. It needs a quorum.

@@ -111,7 +111,7 @@ func TestSecureJoin(t *testing.T) {
 
 		// The joiner loses the first reply, and repeats the command once it is a member.
 		parsed, _ := pki.ParseToken(token)
-		_, err = n2.membership.requestEnrollment(ctx, n1.addr, parsed)
+		_, err = n2.membership.requestEnrollment(ctx, n1.addr, parsed, false)
 		succeed(t, errors.Join(err, join(n2, token), join(n2, token)))
 
 		before, err := n2.Security().Certificates(ctx)

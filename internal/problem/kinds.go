@@ -109,7 +109,7 @@ var kinds = map[Kind]definition{
 	NodeSick:   {remedy: fixSickNode, runbook: "recovery.md#a-node-is-sick"},
 	NodeDown: {
 		runbook: "recovery.md#a-node-is-down", causes: []Kind{LinkBroken},
-		remedy: "Start node {} or fix its network. If it is lost permanently, join a replacement, then run `hawser node remove {}`.",
+		remedy: "Start node {} or fix its network. If it is lost permanently, run `hawser node replace` on a new machine of the same name, or `hawser node remove {}`.",
 	},
 	ReplicaBehind: {},
 	StuckRequests: {causes: anyOutage},

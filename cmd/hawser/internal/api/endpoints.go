@@ -26,15 +26,16 @@ import (
 //	events    The key under which a stream's events are sent, if they are not sent bare.
 type Endpoints struct {
 	// The cluster.
-	Status            func(context.Context) (Status, error)               `route:"GET /v1/status"`
-	Init              func(context.Context, InitRequest) error            `route:"POST /v1/cluster/init local startup"`
-	Join              func(context.Context, JoinRequest) error            `route:"POST /v1/cluster/join local startup"`
-	Secure            func(context.Context) ([]member.CertStatus, error)  `route:"POST /v1/cluster/secure local"`
-	Token             func(context.Context, TokenRequest) (Token, error)  `route:"POST /v1/cluster/token local"`
-	Certificates      func(context.Context) ([]member.CertStatus, error)  `route:"GET /v1/certs local"`
-	RenewCertificates func(context.Context) ([]member.CertStatus, error)  `route:"POST /v1/certs/renew local"`
-	UpgradeStatus     func(context.Context) (member.UpgradeStatus, error) `route:"GET /v1/upgrade local"`
-	FinishUpgrade     func(context.Context) (member.UpgradeStatus, error) `route:"POST /v1/upgrade/finish local"`
+	Status            func(context.Context) (Status, error)                   `route:"GET /v1/status"`
+	Init              func(context.Context, InitRequest) error                `route:"POST /v1/cluster/init local startup"`
+	Join              func(context.Context, JoinRequest) error                `route:"POST /v1/cluster/join local startup"`
+	ReplaceNode       func(context.Context, JoinRequest) (Replacement, error) `route:"POST /v1/cluster/replace local startup"`
+	Secure            func(context.Context) ([]member.CertStatus, error)      `route:"POST /v1/cluster/secure local"`
+	Token             func(context.Context, TokenRequest) (Token, error)      `route:"POST /v1/cluster/token local"`
+	Certificates      func(context.Context) ([]member.CertStatus, error)      `route:"GET /v1/certs local"`
+	RenewCertificates func(context.Context) ([]member.CertStatus, error)      `route:"POST /v1/certs/renew local"`
+	UpgradeStatus     func(context.Context) (member.UpgradeStatus, error)     `route:"GET /v1/upgrade local"`
+	FinishUpgrade     func(context.Context) (member.UpgradeStatus, error)     `route:"POST /v1/upgrade/finish local"`
 
 	// Nodes and disks. Consequences lists what would stop working, or what a forced removal lost.
 	SafeToStop   func(ctx context.Context, node string) (Consequences, error)   `route:"GET /v1/nodes/safe-to-stop" query:"node"`

@@ -58,4 +58,8 @@ type VolumeMoves struct {
 // None: nothing.
 type Consequences struct {
 	Reasons []string `json:"reasons"`
+	// Node and Path locate a removed store that was still open. They are empty for any other,
+	// whose path may hold another store by now.
+	Node cluster.NodeID `json:"node,omitempty"`
+	Path string         `json:"path,omitempty"`
 }

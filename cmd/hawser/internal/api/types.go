@@ -1,6 +1,7 @@
 package api
 
 import (
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/check"
@@ -72,6 +73,18 @@ type InitRequest struct {
 type JoinRequest struct {
 	Address string `json:"address"`
 	Token   string `json:"token,omitempty"` // for a secure cluster; must not be logged
+}
+
+// A Replacement says what became of the stores that a replaced node had and its successor lacks.
+type Replacement struct {
+	Removed []cluster.StoreID `json:"removed"`
+	Kept    []KeptStore       `json:"kept"`
+}
+
+// A KeptStore is a missing store that was not removed.
+type KeptStore struct {
+	Store   cluster.StoreID `json:"store"`
+	Reasons []string        `json:"reasons"` // what its removal would lose
 }
 
 // CheckRequest selects what a check reads.

@@ -45,7 +45,7 @@ func (s *shared) disk() *cobra.Command {
 				return err
 			}
 			writeLost(w, lost)
-			fmt.Fprintf(w, "Store %d is removed. Remove its directory from node.disks. Erase the disk before you reuse it.\n", id)
+			writeRemoved(w, id, lost)
 			return nil
 		})
 	remove.Flags().BoolVar(&force, "force", false, "remove the disk even if data is lost")
@@ -147,9 +147,20 @@ func replaceDisk(ctx context.Context, c *api.Client, w io.Writer, id cluster.Sto
 			return fmt.Errorf("store %d is still draining; rerun this command to finish, or cancel with `hawser disk undrain %d`: %w", id, id, ctx.Err())
 		}
 	}
-	if _, err := c.RemoveDisk(ctx, req); err != nil {
-		return err
+	removed, err := c.RemoveDisk(ctx, req)
+	if err == nil {
+		writeRemoved(w, id, removed)
 	}
-	fmt.Fprintf(w, "Store %d is removed. If it had another path, remove that from node.disks. Erase the old disk before you reuse it.\n", id)
-	return nil
+	return err
+}
+
+// writeRemoved says what is left to do after a store's removal. It names a directory to erase
+// only if the store was open there: the path of a missing store may hold its successor.
+func writeRemoved(w io.Writer, id cluster.StoreID, removed api.Consequences) {
+	if removed.Path == "" {
+		fmt.Fprintf(w, "Store %d is removed. It was not in use. Leave every directory that `hawser disk list` shows as it is.\n", id)
+		return
+	}
+	fmt.Fprintf(w, "Store %d is removed. On node %s, take %s out of node.disks and restart the server. You can then erase that directory.\n",
+		id, removed.Node, removed.Path)
 }

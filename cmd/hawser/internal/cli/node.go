@@ -28,7 +28,7 @@ func adminVerb(use, short, long string, args cobra.PositionalArgs, client func()
 }
 
 func (s *shared) node() *cobra.Command {
-	cmd := &cobra.Command{Use: "node", Short: "List, add, drain and remove nodes"}
+	cmd := &cobra.Command{Use: "node", Short: "List, add, replace, drain and remove nodes"}
 	client := s.admin(cmd)
 	one := cobra.ExactArgs(1)
 	var force bool
@@ -43,7 +43,7 @@ func (s *shared) node() *cobra.Command {
 				return err
 			}
 			writeLost(w, lost)
-			fmt.Fprintf(w, "Node %s is removed. Stop its server once `hawser status` on another node shows it in no group.\nErase its data directory and disks before you reuse them.\n", args[0])
+			fmt.Fprintf(w, "Node %s is removed. Stop its server once `hawser status` on another node shows it in no group.\nIt can join again with an empty node.data. Keep its disks until `hawser repair status` has nothing left to do.\n", args[0])
 			return nil
 		})
 	remove.Flags().BoolVar(&force, "force", false, "remove the node even if data or votes are lost")
@@ -75,6 +75,7 @@ func (s *shared) node() *cobra.Command {
 				return nil
 			}),
 		remove,
+		replaceNode(client),
 	)
 	return cmd
 }

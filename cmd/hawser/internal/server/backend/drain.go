@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs"
@@ -140,29 +141,39 @@ func (b *Backend) DrainNode(ctx context.Context, req api.NodeRequest) error {
 
 // RemoveNode implements api.Backend.
 func (b *Backend) RemoveNode(ctx context.Context, req api.NodeRequest) (c api.Consequences, err error) {
+	err = b.cfg.Member.RemoveNodeIf(ctx, cluster.NodeID(req.Node), func() (err error) {
+		if c, err = b.nodeNeeded(ctx, req); err != nil {
+			return err
+		}
+		return refused(c, req.Force, "hawser node drain "+req.Node)
+	})
+	return c, err
+}
+
+// nodeNeeded lists what the removal of a node would lose. A forced one goes ahead without
+// that list if the cluster's state cannot be read.
+func (b *Backend) nodeNeeded(ctx context.Context, req api.NodeRequest) (c api.Consequences, err error) {
 	p, err := b.clusterState(ctx)
-	if err != nil && !req.Force {
+	if err != nil {
+		if req.Force {
+			err = nil
+		}
 		return c, err
 	}
-	if err == nil {
-		node, err := p.node(req.Node)
-		if err != nil {
-			return c, err
-		}
-		blocked, err := replication.BlockedByRemoval(ctx, b.cfg.Jobs.Repairs.Volumes(), replication.OnNode(node.ID))
-		if err != nil {
-			return c, err
-		}
-		c.Reasons = append(p.without(node.ID), blocked...)
-		if node.State == "up" {
-			// A dead one's copies are made anew sooner if it is removed.
-			c.Reasons = append(c.Reasons, p.copiesOn(func(id cluster.StoreID) bool { return p.stores[id].Node == node.ID })...)
-		}
-	}
-	if err := refused(c, req.Force, "hawser node drain "+req.Node); err != nil {
+	node, err := p.node(req.Node)
+	if err != nil {
 		return c, err
 	}
-	return c, b.cfg.Member.RemoveNode(ctx, cluster.NodeID(req.Node))
+	blocked, err := replication.BlockedByRemoval(ctx, b.cfg.Jobs.Repairs.Volumes(), replication.OnNode(node.ID))
+	if err != nil {
+		return c, err
+	}
+	c.Reasons = append(p.without(node.ID), blocked...)
+	if node.State == "up" {
+		// A dead one's copies are made anew sooner if it is removed.
+		c.Reasons = append(c.Reasons, p.copiesOn(func(id cluster.StoreID) bool { return p.stores[id].Node == node.ID })...)
+	}
+	return c, nil
 }
 
 // DrainDisk implements api.Backend.
@@ -197,15 +208,26 @@ func (b *Backend) DiskNeeded(ctx context.Context, req api.DiskRequest) (c api.Co
 }
 
 // RemoveDisk implements api.Backend.
-func (b *Backend) RemoveDisk(ctx context.Context, req api.DiskRequest) (api.Consequences, error) {
-	c, err := b.DiskNeeded(ctx, req)
-	if err != nil {
-		return c, err
+func (b *Backend) RemoveDisk(ctx context.Context, req api.DiskRequest) (c api.Consequences, err error) {
+	err = b.cfg.Member.RemoveStoreIf(ctx, req.Store, func() (err error) {
+		if c, err = b.DiskNeeded(ctx, req); err != nil {
+			return err
+		}
+		c.Node, c.Path = openAt(b.cfg.Member.Status().Stores, req.Store)
+		return refused(c, req.Force, fmt.Sprint("hawser disk drain ", req.Store))
+	})
+	return c, err
+}
+
+// openAt returns where a store is open, unless another store also claims that directory.
+func openAt(stores []member.StoreStatus, id cluster.StoreID) (cluster.NodeID, string) {
+	for _, s := range stores {
+		shared := slices.ContainsFunc(stores, func(o member.StoreStatus) bool { return o.ID != id && o.Node == s.Node && o.Path == s.Path })
+		if s.ID == id && s.Path != "" && !shared && (s.Up || s.State == registry.StoreFailed.String()) {
+			return s.Node, s.Path
+		}
 	}
-	if err := refused(c, req.Force, fmt.Sprint("hawser disk drain ", req.Store)); err != nil {
-		return c, err
-	}
-	return c, b.cfg.Member.RemoveStore(ctx, req.Store)
+	return "", ""
 }
 
 // refused returns an error if a removal has consequences and is not forced.

@@ -1,0 +1,239 @@
+package cli
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
+	"github.com/hawserfs/hawser/nfsd/client"
+	"github.com/hawserfs/hawser/tools/loopback"
+)
+
+// A drill follows one section of the recovery manual on a cluster of server processes.
+type drill struct {
+	*testing.T
+	dir     string
+	nodes   []*drillNode
+	pending map[string]bool // the section's commands; true until they have been run
+}
+
+// A drillNode is a machine with a configuration file, on which the server may be running.
+type drillNode struct {
+	conf   conf.Config
+	file   string
+	server *exec.Cmd
+}
+
+// drillData is the content of /main/file. It is too large to be stored in the metadata.
+var drillData = bytes.Repeat([]byte("a checkpoint\n"), 20_000)
+
+func (d *drill) must(err error) {
+	d.Helper()
+	if err != nil {
+		d.Fatal(err)
+	}
+}
+
+// machine returns a stopped node with empty directories.
+func (d *drill) machine(name string) *drillNode {
+	dir, err := os.MkdirTemp(d.dir, name)
+	d.must(err)
+	c := conf.Default()
+	c.Node.Name, c.Node.Data, c.Node.Disks = name, filepath.Join(dir, "data"), []string{filepath.Join(dir, "disk")}
+	c.Listen.Peer, c.Listen.NFS, c.Listen.Admin = loopback.Addr(d), []string{loopback.Addr(d)}, filepath.Join(dir, "s")
+	c.NFS.Portmapper, c.Backup.Directories = false, []string{filepath.Join(d.dir, "backups")}
+	c.Cache.Data, c.Cache.Metadata, c.Cache.Dirty = 16<<20, 16<<20, 16<<20
+	c.Store.SegmentSize, c.Store.Reserve, c.Store.HighWater, c.Repair.HighWater = 16<<20, 16<<20, 100, 100
+	n := &drillNode{conf: c, file: filepath.Join(dir, "hawser.yaml")}
+	d.Cleanup(func() {
+		d.stop(n)
+		if log, _ := os.ReadFile(n.file + ".log"); d.Failed() {
+			d.Logf("the log of %s ends with:\n%s", name, log[max(0, len(log)-2000):])
+		}
+	})
+	return n
+}
+
+func (d *drill) configure(n *drillNode) {
+	d.must(os.WriteFile(n.file, []byte(conf.YAML(n.conf)), 0o600))
+}
+
+func (d *drill) start(nodes ...*drillNode) {
+	d.Helper()
+	for _, n := range nodes {
+		d.configure(n)
+		log, err := os.OpenFile(n.file+".log", os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+		d.must(err)
+		n.server = exec.Command(os.Args[0], "server", "--config", n.file)
+		n.server.Stderr = log
+		d.must(n.server.Start())
+		d.must(log.Close())
+	}
+	for _, n := range nodes {
+		d.until("the server responds", func() (string, bool) {
+			_, err := api.Dial(n.conf.Listen.Admin).Status(d.Context())
+			return fmt.Sprint(err), err == nil
+		})
+	}
+}
+
+// stop stops servers gracefully.
+func (d *drill) stop(nodes ...*drillNode) {
+	for _, n := range nodes {
+		if n.server != nil {
+			_ = n.server.Process.Signal(syscall.SIGTERM) // It may have exited.
+			_ = n.server.Wait()
+			n.server = nil
+		}
+	}
+}
+
+// form creates a cluster that holds /main/file.
+func (d *drill) form(size int) {
+	d.Helper()
+	for i := range size {
+		n := d.machine(fmt.Sprint("n", i+1))
+		d.start(n)
+		if d.nodes = append(d.nodes, n); i == 0 {
+			d.exec(n, "cluster", "init", "--copies", fmt.Sprint(min(size, 3)))
+		} else {
+			d.exec(n, "cluster", "join", d.nodes[0].conf.Listen.Peer)
+		}
+	}
+	d.awaitWell(d.nodes...)
+	d.mount(d.nodes[0], "main", d.writeFile)
+	if size >= 3 {
+		d.await(d.nodes[0], "can be stopped safely", "safe-to-stop", "n1")
+	}
+}
+
+func (d *drill) writeFile(c *client.Client, dir client.FH) {
+	f, err := c.CreateFile(d.Context(), dir, "file", 0o644)
+	d.must(err)
+	d.must(f.WriteAll(d.Context(), 0, drillData))
+	_, err = f.Commit(d.Context())
+	d.must(err)
+	d.must(f.Close(d.Context()))
+}
+
+func (d *drill) mount(n *drillNode, path string, use func(*client.Client, client.FH)) {
+	d.Helper()
+	d.until("the node serves", func() (string, bool) {
+		st, err := api.Dial(n.conf.Listen.Admin).Status(d.Context())
+		return fmt.Sprint(err, st.Cluster.Problems), len(st.Serving) > 0
+	})
+	c, err := client.Dial(d.Context(), n.conf.Listen.NFS[0], client.Options{Minor: 2})
+	d.must(err)
+	defer func() { d.must(c.Close(d.Context())) }()
+	fh, err := c.Walk(d.Context(), path)
+	d.must(err)
+	use(c, fh)
+}
+
+// wantFile reads the file of a volume through a node.
+func (d *drill) wantFile(n *drillNode, volume string) {
+	d.Helper()
+	d.mount(n, volume+"/file", func(c *client.Client, fh client.FH) {
+		f, _, err := c.OpenFH(d.Context(), fh, 1)
+		d.must(err)
+		got, err := f.ReadAll(d.Context())
+		d.must(err)
+		d.must(f.Close(d.Context()))
+		if !bytes.Equal(got, drillData) {
+			d.Errorf("/%s/file has %d bytes of other content", volume, len(got))
+		}
+	})
+}
+
+func (d *drill) until(what string, done func() (state string, ok bool)) {
+	d.Helper()
+	for end := time.Now().Add(testtier.Guard); ; time.Sleep(100 * time.Millisecond) {
+		state, ok := done()
+		if ok {
+			return
+		}
+		if time.Now().After(end) {
+			d.Fatalf("gave up waiting until %s:\n%s", what, state)
+		}
+	}
+}
+
+// await repeats a command on a node until it succeeds and prints want.
+func (d *drill) await(n *drillNode, want string, args ...string) {
+	d.Helper()
+	d.until(fmt.Sprintf("%q prints %q", args, want), func() (string, bool) {
+		out, _, err := run(append(args, "--config", n.file)...)
+		return fmt.Sprintln(out, err), err == nil && strings.Contains(out, want)
+	})
+}
+
+// awaitStatus waits until a node's status contains want, whatever its exit code.
+func (d *drill) awaitStatus(n *drillNode, want string) {
+	d.Helper()
+	d.until("status says "+want, func() (string, bool) {
+		out, _, _ := run("status", "--config", n.file)
+		return out, strings.Contains(out, want)
+	})
+}
+
+func (d *drill) awaitWell(nodes ...*drillNode) {
+	d.Helper()
+	for _, n := range nodes {
+		d.awaitStatus(n, "all is well")
+	}
+}
+
+// exec runs a command on a node, and requires it to succeed.
+func (d *drill) exec(n *drillNode, args ...string) string {
+	d.Helper()
+	out, progress, err := run(append(args, "--config", n.file)...)
+	if err != nil {
+		d.Fatalf("hawser %s: %v\n%s%s", strings.Join(args, " "), err, progress, out)
+	}
+	return out
+}
+
+// documented returns the arguments of a command that the section must contain. Each of values
+// is either PLACEHOLDER=value, which replaces that word, or an argument to append.
+func (d *drill) documented(command string, values ...string) []string {
+	d.Helper()
+	if _, ok := d.pending[command]; !ok {
+		d.Fatalf("the section does not have the command %q", command)
+	}
+	d.pending[command] = false
+	args := strings.Fields(command)[1:]
+	for _, value := range values {
+		placeholder, replacement, replaces := strings.Cut(value, "=")
+		if !replaces {
+			args = append(args, value)
+		}
+		for i, arg := range args {
+			if replaces && arg == placeholder {
+				args[i] = replacement
+			}
+		}
+	}
+	return args
+}
+
+// do runs a documented command on a node.
+func (d *drill) do(n *drillNode, command string, values ...string) string {
+	d.Helper()
+	return d.exec(n, d.documented(command, values...)...)
+}
+
+// repaired follows `hawser repair status` until the cluster is well again.
+func (d *drill) repaired(nodes ...*drillNode) {
+	d.Helper()
+	d.awaitWell(nodes...)
+	d.await(nodes[0], "nothing to repair", d.documented("hawser repair status")...)
+}

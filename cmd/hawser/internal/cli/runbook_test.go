@@ -1,0 +1,318 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/hawserfs/hawser/internal/testutil/statetest"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
+	"github.com/hawserfs/hawser/tools/loopback"
+)
+
+// drills has a scenario for each section of docs/recovery.md that names a command.
+var drills = map[string]func(*drill){
+	"Recovery":                            drillFirstLook,
+	"A node is down":                      drillNodeDown,
+	"A disk failed or is missing":         drillDisks,
+	"Replacing a dead node":               drillReplaceNode,
+	"A node or rack is lost permanently":  drillLostNode,
+	"A floating address is not served":    drillAddress,
+	"File data is corrupt":                drillCorruptData,
+	"Metadata is corrupt or has diverged": drillCorruptMetadata,
+	"Quorum is lost":                      drillQuorumLost,
+	"Restoring from a backup":             drillRestore,
+	"A data directory was cloned":         drillClone,
+	"Mounting a stopped cluster":          drillServe,
+	"Exporting files without a cluster":   drillExport,
+}
+
+// testedElsewhere lists the documented commands that a drill on loopback cannot run.
+var testedElsewhere = map[string]string{
+	"hawser dev":          "TestDev",
+	"hawser address move": "tools/systest, because a floating address needs a network interface",
+	"hawser remote add":   "the tests of object storage; the drill uses a directory instead",
+}
+
+// runbooks returns the commands of each section of the recovery manual.
+func runbooks(t *testing.T) map[string]map[string]bool {
+	text, err := os.ReadFile("../../../../docs/recovery.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	command := regexp.MustCompile("(?m)`(hawser [^`]+)`|^    (hawser .+)$")
+	sections := map[string]map[string]bool{}
+	for _, section := range regexp.MustCompile(`(?m)^#+ `).Split(string(text), -1)[1:] {
+		title, body, _ := strings.Cut(section, "\n")
+		for _, match := range command.FindAllStringSubmatch(body, -1) {
+			if sections[title] == nil {
+				sections[title] = map[string]bool{}
+			}
+			sections[title][match[1]+match[2]] = true
+		}
+	}
+	return sections
+}
+
+// TestRunbooks follows each procedure of the recovery manual, and fails for a command that it has not run.
+func TestRunbooks(t *testing.T) {
+	for title, commands := range runbooks(t) {
+		t.Run(title, func(t *testing.T) {
+			if drills[title] == nil {
+				t.Fatal("the section has commands but no drill")
+			}
+			testtier.FullOnly(t)
+			// A test's own directory would make the path of the admin socket too long.
+			dir, err := os.MkdirTemp("", "drill")
+			d := &drill{T: t, dir: dir, pending: commands}
+			d.must(err)
+			t.Cleanup(func() { d.must(os.RemoveAll(dir)) })
+			d.must(os.Mkdir(filepath.Join(dir, "backups"), 0o700))
+			drills[title](d)
+			for command, pending := range d.pending {
+				if pending && testedElsewhere[command] == "" {
+					t.Errorf("the drill does not run %q", command)
+				}
+			}
+		})
+	}
+}
+
+func (d *drill) wantOutput(out, want string) {
+	d.Helper()
+	if !strings.Contains(out, want) {
+		d.Errorf("got %q, want it to contain %q", out, want)
+	}
+}
+
+func drillFirstLook(d *drill) {
+	d.form(3)
+	n1 := d.nodes[0]
+	d.wantOutput(d.do(n1, "hawser status"), "all is well")
+	d.do(n1, "hawser safe-to-stop", "n3")
+	d.stop(d.nodes[2])
+	d.await(n1, "node is down", d.documented("hawser events")...)
+}
+
+func drillNodeDown(d *drill) {
+	d.form(3)
+	for _, n := range d.nodes {
+		d.must(n.server.Process.Kill())
+	}
+	d.stop(d.nodes...)
+	d.start(d.nodes...)
+	d.awaitWell(d.nodes...)
+	d.do(d.nodes[0], "hawser check")
+	d.wantFile(d.nodes[2], "main")
+}
+
+func drillDisks(d *drill) {
+	d.form(3)
+	n := d.nodes[2]
+	path := n.conf.Node.Disks[0]
+	restart := func(change func()) {
+		d.stop(n)
+		change()
+		d.start(n)
+	}
+
+	restart(func() { d.must(os.Rename(path, path+".unmounted")) })
+	d.awaitStatus(n, "store 3 is missing")
+	d.documented("hawser status")
+	d.must(os.Rename(path+".unmounted", path))
+	d.do(n, "hawser disk add PATH", "PATH="+path)
+	d.awaitWell(n)
+
+	// The new disk has the old one's path, which must not be named for erasing.
+	restart(func() { d.must(os.RemoveAll(path)) })
+	d.awaitStatus(n, "store 3 is missing")
+	if out := d.do(n, "hawser disk replace STORE PATH", "STORE=3", "PATH="+path); strings.Contains(strings.ToLower(out), "erase") {
+		d.Errorf("the live store is to be erased: %s", out)
+	}
+	d.awaitWell(n)
+
+	restart(func() { n.conf.Node.Disks = []string{path + "2"} })
+	d.awaitStatus(n, "the configuration no longer includes it")
+	d.await(n, path+"2", "disk", "list")
+	d.do(n, "hawser disk drain STORE", "STORE=4")
+	d.await(n, "take "+path+" out of node.disks", d.documented("hawser disk remove STORE", "STORE=4")...)
+	restart(func() { d.must(os.RemoveAll(path)) })
+	d.awaitWell(d.nodes...)
+	d.exec(n, "check", "--data")
+	d.wantFile(n, "main")
+}
+
+func drillReplaceNode(d *drill) {
+	d.form(3)
+	n1, n3 := d.nodes[0], d.nodes[2]
+	for _, lost := range [][]string{{n3.conf.Node.Data}, {n3.conf.Node.Data, n3.conf.Node.Disks[0]}} {
+		d.await(n1, "can be stopped safely", "safe-to-stop", "n3")
+		d.stop(n3)
+		for _, dir := range lost {
+			d.must(os.RemoveAll(dir))
+		}
+		d.awaitStatus(n1, "node n3 is down")
+		d.start(n3)
+		out := d.do(n3, "hawser node replace ADDRESS", "ADDRESS="+n1.conf.Listen.Peer)
+		if removed := strings.Contains(out, "Store 3 of the old node is removed"); removed != (len(lost) == 2) {
+			d.Errorf("after the loss of %q: %s", lost, out)
+		}
+		d.repaired(d.nodes...)
+		d.do(n3, "hawser check --data")
+		d.wantFile(n3, "main")
+	}
+
+	// A store with the only copy of a file is kept for the day that its disk turns up.
+	d.exec(n1, "volume", "create", "single", "--copies", "1")
+	d.mount(n3, "single", d.writeFile)
+	d.stop(n3)
+	disk := n3.conf.Node.Disks[0]
+	d.must(os.RemoveAll(n3.conf.Node.Data))
+	d.must(os.Rename(disk, disk+".found"))
+	d.awaitStatus(n1, "node n3 is down")
+	d.start(n3)
+	out, _, err := run("node", "replace", n1.conf.Listen.Peer, "--config", n3.file)
+	if err == nil || !strings.Contains(out, "Store 4 of the old node is missing but was not removed") {
+		d.Fatalf("got %q, %v; want store 4 kept", out, err)
+	}
+	n3.conf.Node.Disks = append(n3.conf.Node.Disks, disk+".found")
+	d.configure(n3)
+	d.exec(n3, "disk", "add", disk+".found")
+	d.awaitWell(d.nodes...)
+	d.wantFile(n1, "single")
+}
+
+func drillLostNode(d *drill) {
+	d.form(3)
+	n1, n4 := d.nodes[0], d.machine("n4")
+	d.stop(d.nodes[2])
+	d.awaitStatus(n1, "node n3 is down")
+	d.start(n4)
+	d.do(n4, "hawser cluster join ADDRESS", "ADDRESS="+n1.conf.Listen.Peer)
+	d.do(n1, "hawser node remove NAME", "NAME=n3")
+	d.repaired(n1, n4)
+	d.do(n1, "hawser rebalance")
+	d.do(n1, "hawser check --data")
+	d.wantFile(n4, "main")
+}
+
+func drillAddress(d *drill) {
+	d.form(1)
+	d.do(d.nodes[0], "hawser address drain NODE", "NODE=n1")
+	d.awaitStatus(d.nodes[0], "drain")
+}
+
+func drillCorruptData(d *drill) {
+	d.form(3)
+	n := d.nodes[2]
+	d.stop(n)
+	segments, err := filepath.Glob(filepath.Join(n.conf.Node.Disks[0], "seg-*"))
+	d.must(err)
+	for _, name := range segments {
+		data, err := os.ReadFile(name)
+		d.must(err)
+		if at := bytes.Index(data, drillData[:1000]); at >= 0 {
+			data[at] ^= 1
+			d.must(os.WriteFile(name, data, 0o600))
+		}
+	}
+	d.start(n)
+	d.awaitWell(d.nodes...)
+	d.do(n, "hawser scrub")
+	d.do(n, "hawser file PATH --verify", "PATH=/main/file")
+	d.do(n, "hawser scrub status")
+	d.await(n, "repaired", "events")
+}
+
+func drillCorruptMetadata(d *drill) {
+	d.form(3)
+	n := d.nodes[2]
+	d.stop(n)
+	statetest.Truncate(d.T, filepath.Join(n.conf.Node.Data, "groups", "1"))
+	d.start(n)
+	d.awaitWell(d.nodes...)
+	d.wantFile(n, "main")
+	d.do(n, "hawser check")
+	d.do(n, "hawser check --data")
+}
+
+func drillQuorumLost(d *drill) {
+	d.form(3)
+	n1, backups := d.nodes[0], filepath.Join(d.dir, "backups", "main")
+	d.exec(n1, "backup", "create", "main", backups)
+	d.stop(n1, d.nodes[1], d.nodes[2])
+	d.wantOutput(d.do(n1, "hawser cluster recover --dry-run"), "LAST INDEX")
+	d.do(n1, "hawser cluster recover", "--yes")
+	d.start(n1)
+	for _, n := range d.nodes[1:] {
+		d.must(os.RemoveAll(n.conf.Node.Data))
+		d.start(n)
+		d.do(n, "hawser cluster join ADDRESS", "ADDRESS="+n1.conf.Listen.Peer)
+	}
+	d.do(n1, "hawser backup create --full", "main", backups)
+	d.repaired(d.nodes...)
+	d.do(n1, "hawser check --data")
+	d.wantFile(d.nodes[2], "main")
+}
+
+func drillRestore(d *drill) {
+	d.form(1)
+	n, dest := d.nodes[0], filepath.Join(d.dir, "backups", "main")
+	d.exec(n, "backup", "create", "main", dest, "--every", "1h")
+	d.await(n, "\n1 ", d.documented("hawser backup list DEST", "DEST="+dest)...)
+	d.do(n, "hawser backup cancel DEST", "DEST="+dest)
+	d.do(n, "hawser backup restore DEST /NEW --backup N", "DEST="+dest, "/NEW=/restored", "N=1")
+	d.wantFile(n, "restored")
+	d.do(n, "hawser backup create", "restored", dest+"-restored", "--every", "1h")
+}
+
+func drillClone(d *drill) {
+	d.form(3)
+	n1, n3, n4 := d.nodes[0], d.nodes[2], d.machine("n4")
+	d.do(n1, "hawser safe-to-stop", "n3")
+	d.stop(n3)
+	d.awaitStatus(n1, "node n3 is down")
+	d.exec(n1, "node", "remove", "n3")
+	n4.conf.Node.Disks = n3.conf.Node.Disks
+	d.start(n4)
+	d.exec(n4, "cluster", "join", n1.conf.Listen.Peer)
+	d.awaitWell(n1, n4)
+	d.wantFile(n4, "main")
+}
+
+// stopAll stops a new cluster of three nodes, and returns the values of n1.yaml to n3.yaml.
+func (d *drill) stopAll() (files []string) {
+	d.form(3)
+	d.stop(d.nodes...)
+	for _, n := range d.nodes {
+		files = append(files, n.conf.Node.Name+".yaml="+n.file)
+	}
+	return files
+}
+
+func drillServe(d *drill) {
+	args := d.documented("hawser data serve n1.yaml n2.yaml", append(d.stopAll(), "--listen", loopback.Addr(d))...)
+	var r running
+	ctx, cancel := context.WithCancel(d.Context())
+	r.cancel, r.ended = cancel, make(chan error, 1)
+	cmd := Root("test")
+	cmd.SetArgs(args)
+	cmd.SetOut(&r.screen)
+	cmd.SetErr(&r.screen)
+	go func() { r.ended <- cmd.ExecuteContext(ctx) }()
+	r.wait(d.T, "Serving main read-only")
+	r.stop(d.T)
+}
+
+func drillExport(d *drill) {
+	to := filepath.Join(d.dir, "exported")
+	values := append(d.stopAll(), "/backup/main="+to)
+	d.do(d.nodes[0], "hawser data export --to /backup/main --volume main n1.yaml n2.yaml n3.yaml", values...)
+	if got, err := os.ReadFile(filepath.Join(to, "file")); err != nil || !bytes.Equal(got, drillData) {
+		d.Errorf("the exported file has %d bytes: %v", len(got), err)
+	}
+}

@@ -148,7 +148,7 @@ func TestScrub(t *testing.T) {
 	t.Run("another node's missing copy, met by a read", func(t *testing.T) {
 		lost := nodes[1].lose("/main/large")
 		for _, b := range blobIDs(nodes[0], "/main/large") {
-			nodes[0].jobs.Scrubs.Report(problem(b, nodes[1].storeOf()))
+			nodes[0].jobs.Scrubs.Report(placementProblem(b, nodes[1].storeOf()))
 		}
 		eventually(t, "the copies are there", func() bool {
 			f, err := nodes[0].File(within(t), "/main/large", true)
@@ -291,6 +291,6 @@ func TestScrubOfStoppedNodes(t *testing.T) {
 	}
 }
 
-func problem(b cluster.BlobID, id cluster.StoreID) placement.Problem {
+func placementProblem(b cluster.BlobID, id cluster.StoreID) placement.Problem {
 	return placement.Problem{Group: 1, Blob: b, Store: id, Err: cluster.ENOBLOB}
 }

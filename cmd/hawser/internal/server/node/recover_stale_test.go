@@ -68,6 +68,7 @@ func TestRecoverFromStaleNode(t *testing.T) {
 
 // After a recovery by an earlier release, a returning disk has other content under the ids of live blobs.
 func TestRepairReplacesBlobsOfALostHistory(t *testing.T) {
+	testtier.FullOnly(t)
 	x := startCluster(t, 1, nil)
 	n1 := x.nodes[0]
 	n1.writeNumbered("new", 100, 2)

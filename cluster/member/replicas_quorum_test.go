@@ -77,3 +77,10 @@ func TestFounderThatLostItsGroupsDoesNotBootstrap(t *testing.T) {
 		}
 	})
 }
+
+func TestGoldenFounderDoesNotFoundAgain(t *testing.T) {
+	id, err := readIdentity("../../testdata/golden/v6", "n1")
+	if err != nil || !id.Founder || id.mayFound() {
+		t.Errorf("got %+v, %v; want a founder that has bootstrapped", id, err)
+	}
+}

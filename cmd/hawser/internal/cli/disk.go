@@ -158,7 +158,7 @@ func replaceDisk(ctx context.Context, c *api.Client, w io.Writer, id cluster.Sto
 // only if the store was open there: the path of a missing store may hold its successor.
 func writeRemoved(w io.Writer, id cluster.StoreID, removed api.Consequences) {
 	if removed.Path == "" {
-		fmt.Fprintf(w, "Store %d is removed. It was not in use. Leave every directory that `hawser disk list` shows as it is.\n", id)
+		fmt.Fprintf(w, "Store %d is removed. Leave every directory that `hawser disk list` shows as it is.\n", id)
 		return
 	}
 	fmt.Fprintf(w, "Store %d is removed. On node %s, take %s out of node.disks and restart the server. You can then erase that directory.\n",

@@ -70,6 +70,7 @@ var examples = []string{
 	"hawser health -o json",
 	"hawser node list",
 	"hawser node add 10.0.0.1:7420",
+	"hawser node replace 10.0.0.1:7420",
 	"hawser node drain n2",
 	"hawser node undrain n2",
 	"hawser node remove n2",

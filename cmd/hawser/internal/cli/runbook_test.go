@@ -18,6 +18,7 @@ import (
 var drills = map[string]func(*drill){
 	"Recovery":                            drillFirstLook,
 	"A node is down":                      drillNodeDown,
+	"A link is broken":                    drillAfterBrokenLink,
 	"A disk failed or is missing":         drillDisks,
 	"Replacing a dead node":               drillReplaceNode,
 	"A node or rack is lost permanently":  drillLostNode,
@@ -108,6 +109,13 @@ func drillNodeDown(d *drill) {
 	d.awaitWell(d.nodes...)
 	d.do(d.nodes[0], "hawser check")
 	d.wantFile(d.nodes[2], "main")
+}
+
+// drillAfterBrokenLink runs the steps that follow the repair of a link. The tests of whole nodes break links.
+func drillAfterBrokenLink(d *drill) {
+	d.form(3)
+	d.do(d.nodes[0], "hawser address rebalance")
+	d.wantOutput(d.do(d.nodes[0], "hawser safe-to-stop", "n3"), "can be stopped safely")
 }
 
 func drillDisks(d *drill) {

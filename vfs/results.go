@@ -47,3 +47,23 @@ func (s *System) Sessions(prefix []byte) iter.Seq[[16]byte] {
 		}
 	}
 }
+
+// A SlotFS is an FS that can tell which request has used a slot last.
+type SlotFS interface {
+	// LastInSlot returns the origin of the last request that changed f's volume under the
+	// Session and Slot of o, if there was one.
+	LastInSlot(r *Request, f File, o Origin) (last Origin, found bool, err error)
+}
+
+// LastInSlot implements SlotFS.
+func (s *System) LastInSlot(r *Request, f File, o Origin) (_ Origin, found bool, _ error) {
+	m := (*s.mounts.Load())[f.Volume]
+	if m == nil || !f.Live() {
+		return Origin{}, false, nil
+	}
+	if err := m.strict(r); err != nil {
+		return Origin{}, false, err
+	}
+	o.Seq, o.Sum, found = fsm.LoadSlot(m.View.Reader, o.Session, o.Slot)
+	return o, found, nil
+}

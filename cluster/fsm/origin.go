@@ -170,3 +170,11 @@ func LoadResult(r Reader, o *Origin) (s StoredResult, ok bool) {
 	}
 	return s, found
 }
+
+// LoadSlot returns the Seq and Sum of the last request that was executed in a slot.
+func LoadSlot(r Reader, session [16]byte, slot uint32) (seq, sum uint32, ok bool) {
+	record, _ := r.Get(nil, appendSlotKey(nil, &session, slot))
+	d := codec.NewDec(record)
+	h, ok := decodeSlotHead(&d)
+	return h.seq, h.sum, ok
+}

@@ -2,6 +2,7 @@ package nfs4
 
 import (
 	"github.com/hawserfs/hawser/internal/exports"
+	"github.com/hawserfs/hawser/nfsd/internal/replay"
 	"github.com/hawserfs/hawser/nfsd/internal/shared"
 )
 
@@ -16,7 +17,8 @@ func (p *Program) newShared() *shared.Identity {
 		FS: p.fs, Guard: p.guard, Exports: c.Exports, MaxIO: c.MaxIO,
 		Gate: &p.gate, Valid: c.Valid, Lose: p.lose,
 		Recalls: p.recalls, Waiters: c.Waiters, Expire: p.yield,
-		Level: c.Level, Now: c.Now, Logger: p.log,
+		Sessions: replay.NewSessions(c.ServerOwner, c.Epoch > 1, c.Now()),
+		Level:    c.Level, Now: c.Now, Logger: p.log,
 	}
 	names := map[Flavor]exports.Flavor{Sys: exports.Sys, Krb5: exports.Krb5, Krb5i: exports.Krb5i, Krb5p: exports.Krb5p}
 	for _, f := range c.Flavors {

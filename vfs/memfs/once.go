@@ -61,6 +61,18 @@ func once[T any](fs *FS, r *vfs.Request, fn func() (T, error)) (T, error) {
 	return value, err
 }
 
+// LastInSlot implements vfs.SlotFS.
+func (fs *FS) LastInSlot(_ *vfs.Request, _ vfs.File, o vfs.Origin) (vfs.Origin, bool, error) {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	s := fs.slots[slotKey{o.Session, o.Slot}]
+	if s == nil {
+		return vfs.Origin{}, false, nil
+	}
+	o.Seq, o.Sum = s.seq, s.sum
+	return o, true, nil
+}
+
 // DropSessions implements vfs.FS.
 func (fs *FS) DropSessions(_ context.Context, sessions [][16]byte) error {
 	fs.mu.Lock()

@@ -29,13 +29,12 @@ type Program struct {
 	results  vfs.ResultFS // nil: the file system cannot be asked for stored results
 	meter    *Meter
 	replies  replay.Cache
-	sessions *replay.Sessions
 	requests sync.Pool // *request
 }
 
 // New returns the NFSv3 program of an identity. meter may be nil.
 func New(id *shared.Identity, meter *Meter) *Program {
-	p := &Program{id: id, meter: meter, sessions: replay.NewSessions(id.Name, id.Epoch > 1, id.Now())}
+	p := &Program{id: id, meter: meter}
 	p.results, _ = id.FS.(vfs.ResultFS)
 	p.requests.New = func() any { return new(request) }
 	return p
@@ -85,7 +84,7 @@ func (p *Program) sweep(ctx context.Context) {
 	if !p.id.Gate.AwaitLease(ctx, p.id.Valid) || !p.id.Gate.IsOpen() {
 		return
 	}
-	idle := p.sessions.Idle(p.results.Sessions(p.sessions.Prefix()), p.id.Now())
+	idle := p.id.Sessions.Idle(p.results.Sessions(p.id.Sessions.Prefix()), p.id.Now())
 	if len(idle) == 0 {
 		return
 	}

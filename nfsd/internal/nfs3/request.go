@@ -152,7 +152,7 @@ func (r *request) prepareChange() error {
 	if r.obj.ReadOnly() {
 		return errRofs
 	}
-	origin, tookOver := r.p.sessions.Assign(r.key, r.p.id.Now())
+	origin, tookOver := r.p.id.Sessions.Assign(r.key, r.p.id.Now())
 	r.origin = r.obj.Origin(origin)
 	// A truncation has several steps, so it must always look for its stored result first.
 	r.req.SetOrigin(r.origin, tookOver || r.call.Procedure == procSetattr)

@@ -2,7 +2,6 @@ package nlm
 
 import (
 	"errors"
-	"math/bits"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/lockwait"
@@ -18,9 +17,6 @@ func (r *request) test() (status, *vfs.Lock) {
 }
 
 func (r *request) lock() status {
-	if r.overtakenByCancel() {
-		return retryLater
-	}
 	if err := r.authorize(anyAccess, r.exclusive); err != nil {
 		return statusOf(err)
 	}
@@ -93,12 +89,15 @@ func (r *request) attempt(op func(*vfs.Request, vfs.File, vfs.Lock) (*vfs.Lock, 
 }
 
 // held reports whether the owner has the whole range in the wanted mode.
-func (r *request) held() (bool, error) {
+func (r *request) held() (bool, error) { return r.holds(r.want) }
+
+// holds is held for the range and mode of want.
+func (r *request) holds(want vfs.Lock) (bool, error) {
 	own, err := r.holders.OwnerLocks(r.req, r.file, r.want.Owner)
-	next := r.want.Start
+	next := want.Start
 	for _, l := range own {
-		if l.Start <= next && next <= l.End && l.Exclusive == r.exclusive {
-			if l.End >= r.want.End {
+		if l.Start <= next && next <= l.End && l.Exclusive == want.Exclusive {
+			if l.End >= want.End {
 				return true, nil
 			}
 			next = l.End + 1
@@ -109,6 +108,10 @@ func (r *request) held() (bool, error) {
 
 // unlock lets a holder release its lock even after it has lost access to the file.
 func (r *request) unlock() error {
+	if !r.requestedAgain() {
+		// The CANCEL of a killed process can arrive after its UNLOCK, too late to undo a grant.
+		r.queue.Cancel(r.ctx, r.waitsForRange)
+	}
 	if _, refusal := r.enter(); refusal != nil {
 		if own, err := r.holders.OwnerLocks(r.req, r.file, r.want.Owner); err != nil {
 			return err
@@ -116,9 +119,14 @@ func (r *request) unlock() error {
 			return refusal
 		}
 	}
-	err := r.checkUnlockLimit()
+	ranges, err := r.rangesToUnlock()
 	if err == nil {
-		err = r.fenced.Unlock(r.req, r.file, r.want)
+		err = r.checkUnlockLimit()
+	}
+	for _, l := range ranges {
+		if err == nil {
+			err = r.fenced.Unlock(r.req, r.file, l)
+		}
 	}
 	if !errors.Is(err, cluster.ESTALE) {
 		return err
@@ -129,7 +137,9 @@ func (r *request) unlock() error {
 // cancel removes a waiter. Linux unlocks the range if the result is denied, so that
 // must be the result exactly when the lock has been granted.
 func (r *request) cancel() status {
-	r.cancels.put(r.cancelKey(), r.call.XID)
+	if r.requestedAgain() {
+		return granted // the waiter or the lock now belongs to the later request
+	}
 	r.dequeue()
 	switch held, err := r.held(); {
 	case held:
@@ -142,31 +152,10 @@ func (r *request) cancel() status {
 
 // dequeue removes the request's waiter, whatever its state number and transport.
 func (r *request) dequeue() {
-	key := r.cancelKey()
-	r.queue.Cancel(r.ctx, func(w *lockwait.Waiter) bool {
-		return key == cancelKey{vfs.File(w.File), w.Owner, w.Start, w.End, w.Exclusive}
-	})
+	r.queue.Cancel(r.ctx, func(w *lockwait.Waiter) bool { return r.waitsForRange(w) && w.Exclusive == r.exclusive })
 }
 
-// A cancelKey is what a CANCEL has in common with its LOCK.
-type cancelKey struct {
-	file       vfs.File
-	owner      vfs.LockOwner
-	start, end uint64
-	exclusive  bool
-}
-
-func (r *request) cancelKey() cancelKey {
-	return cancelKey{r.file, r.want.Owner, r.want.Start, r.want.End, r.exclusive}
-}
-
-// cancelWindow is the most calls that a client is taken to send between a LOCK in flight
-// and its CANCEL.
-const cancelWindow = 4096
-
-// overtakenByCancel reports whether this LOCK was sent before a CANCEL that has already
-// run. Nobody would release such a lock. Clients count XIDs in their native byte order.
-func (r *request) overtakenByCancel() bool {
-	xid, ok := r.cancels.get(r.cancelKey())
-	return ok && min(xid-r.call.XID, bits.ReverseBytes32(xid)-bits.ReverseBytes32(r.call.XID)) < cancelWindow
+// waitsForRange reports whether w is the owner's request for exactly this range, in either mode.
+func (r *request) waitsForRange(w *lockwait.Waiter) bool {
+	return w.Owner == r.want.Owner && vfs.File(w.File) == r.file && w.Start == r.want.Start && w.End == r.want.End
 }

@@ -161,6 +161,8 @@ type args struct {
 	result         status // of a _RES procedure
 }
 
+func (a *args) isLock() bool { return a.proc == procLock || a.proc == procNMLock }
+
 // decode reports whether the procedure exists. Malformed arguments set d.Err.
 func (a *args) decode(proc uint32, d *xdr.Decoder) bool {
 	if a.async = procTestMsg <= proc && proc <= procGrantedMsg; a.async {

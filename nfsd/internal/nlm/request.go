@@ -29,6 +29,10 @@ type request struct {
 	req         *vfs.Request
 	file, scope vfs.File
 	want        vfs.Lock
+
+	// Set by takeTurn.
+	direction direction
+	later     []pastCall // overlapping calls of the owner that have overtaken this one
 }
 
 // resolve derives the file and the lock from the claim. It does no I/O.
@@ -82,6 +86,15 @@ func (r *request) executeOnce() ([]byte, error) {
 
 func (r *request) execute() (status, *vfs.Lock) {
 	defer r.owners.lock(r.file, r.want.Owner)()
+	if r.isLock() || r.proc == procCancel || r.proc == procUnlock {
+		if err := r.takeTurn(); err != nil {
+			return statusOf(err), nil
+		}
+		if r.isLock() && r.lockOvertaken() {
+			return retryLater, nil // a caller that is still there asks again
+		}
+		defer r.endTurn()
+	}
 	switch r.proc {
 	case procTest:
 		return r.test()

@@ -38,6 +38,7 @@ type rig struct {
 	meter   Meter
 	lapsed  uint64 // an NFSv4 client whose lease has ended
 	xid     atomic.Uint32
+	epoch   atomic.Uint32
 	nodes   [3]atomic.Pointer[node]
 	a, b, c *host
 }
@@ -77,7 +78,7 @@ func (r *rig) ok(err error) {
 // start serves an identity with a new Server.
 func (r *rig) start(id cluster.IdentityID) {
 	v4, err := nfs4.New(nfs4.Config{
-		FS: r.fs, Identity: id, ServerOwner: "test", Scope: "test", StateKey: [32]byte{1}, Waiters: r.waiters,
+		FS: r.fs, Identity: id, Epoch: r.epoch.Add(1), ServerOwner: fmt.Sprint("test", id), Scope: "test", StateKey: [32]byte{1}, Waiters: r.waiters,
 		Exports: exports.NewService(exports.Config{Table: r.exports.Load}),
 		Level:   func() cluster.Level { return r.level },
 		Conflict: func(ctx context.Context, client uint64) bool {

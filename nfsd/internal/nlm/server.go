@@ -3,8 +3,8 @@
 //
 // Locks are stored in the volume's lock table and waiters in the lockwait table, both
 // shared with NFSv4. A Server has no state that a failover needs, so there is no grace
-// period and clients are never asked to reclaim. Every procedure is idempotent: the next
-// node executes an unanswered request again.
+// period and clients are never asked to reclaim. The next node executes an unanswered
+// request again, unless a stored result shows that it has run or was overtaken (see order.go).
 package nlm
 
 import (
@@ -39,7 +39,8 @@ type Server struct {
 	callbacks *callbacks
 	replies   replay.Cache
 	owners    ownerMutex
-	cancels   recent[cancelKey, uint32]         // the XID of the latest CANCEL
+	history   recent[ownerKey, []pastCall] // under the owner's mutex
+	trends    recent[netip.AddrPort, *xidTrend]
 	boots     recent[nlmhost.Host, struct{}]    // whose earlier boots hold nothing
 	limit     int                               // see maxHoldings
 	credits   recent[netip.Addr, *atomic.Int32] // requests until the next count

@@ -51,6 +51,24 @@ func (r *recent[K, V]) get(key K) (v V, ok bool) {
 func (r *recent[K, V]) put(key K, v V) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.putLocked(key, v)
+}
+
+// getOrPut returns the value of key, which it creates if there is none, and keeps it recent.
+func (r *recent[K, V]) getOrPut(key K, create func() V) V {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	v, ok := r.newer[key]
+	if !ok {
+		if v, ok = r.older[key]; !ok {
+			v = create()
+		}
+		r.putLocked(key, v)
+	}
+	return v
+}
+
+func (r *recent[K, V]) putLocked(key K, v V) {
 	if r.newer == nil || len(r.newer) >= minRecent {
 		r.newer, r.older = map[K]V{}, r.newer
 	}

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// numSlots is the number of request slots per client host.
-	numSlots = 1024
+	// NumSlots is the number of request slots per client host.
+	NumSlots = 1024
 	// hostTimeout is how long the results of an idle host are kept. It is far longer
 	// than a client retransmits.
 	hostTimeout = cluster.Time(60 * 60 * 1e9)
@@ -79,4 +79,4 @@ func (o *Origins) session(host netip.Addr) (id [16]byte) {
 // slot maps an XID to a slot. A stored result lasts until its slot is reused, so
 // concurrent requests need different slots. Clients increment XIDs in their native byte
 // order, so both ends of the XID contribute.
-func slot(xid uint32) uint32 { return (xid ^ bits.ReverseBytes32(xid)) % numSlots }
+func slot(xid uint32) uint32 { return (xid ^ bits.ReverseBytes32(xid)) % NumSlots }

@@ -15,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/nfsd/internal/fence"
 	"github.com/hawserfs/hawser/nfsd/internal/guard"
 	"github.com/hawserfs/hawser/nfsd/internal/recall"
+	"github.com/hawserfs/hawser/nfsd/internal/replay"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/vfs"
 )
@@ -38,6 +39,8 @@ type Identity struct {
 
 	Recalls *recall.Coordinator
 	Waiters *lockwait.Table
+	// Sessions names the stored results of NFSv3 and NLM calls. The NFSv3 program deletes idle ones.
+	Sessions *replay.Sessions
 	// Expire releases the state of an NFSv4 client of any identity if its lease has
 	// lapsed, and reports whether the client is gone.
 	Expire func(ctx context.Context, client uint64) bool

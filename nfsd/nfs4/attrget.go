@@ -8,6 +8,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/acl"
 	"github.com/hawserfs/hawser/nfsd/internal/guard"
+	"github.com/hawserfs/hawser/nfsd/internal/shared"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/xdr"
 	"github.com/hawserfs/hawser/vfs"
@@ -47,6 +48,7 @@ func (c *compound) subject(asked bitmap) (s subject, st proto.Status) {
 		if s.space, err = c.fs.Statfs(&c.req, c.cur); err != nil {
 			return s, status(err)
 		}
+		shared.LimitFileCounts(&s.space)
 	}
 	return s, proto.OK
 }

@@ -2,6 +2,7 @@ package nfs4
 
 import (
 	"github.com/hawserfs/hawser/nfsd/internal/guard"
+	"github.com/hawserfs/hawser/nfsd/internal/shared"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/vfs"
 )
@@ -103,6 +104,7 @@ func (c *compound) entryAttrs(asked bitmap, d *vfs.Dirent, o *guard.Object, fsid
 		if s.space, err = c.fs.Statfs(&c.req, d.File); err != nil {
 			return status(err)
 		}
+		shared.LimitFileCounts(&s.space)
 	}
 	c.encodeAttrs(c.withhold(asked, &s), &s)
 	return proto.OK

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/acl"
 	"github.com/hawserfs/hawser/internal/optrace"
 )
 
@@ -162,6 +163,19 @@ func (m *mount) show(a Attr, h *heldFile) Attr {
 	if h != nil {
 		h.overlay(&a, m.View)
 	}
+	if (a.ACL != "" || a.Seal != 0 || m.mirror.enabled.Load()) && m.sys.level6Rules() {
+		a.Mode = acl.VisibleMode(&a)
+		m.showImmutable(&a)
+	}
+	return a
+}
+
+// showPast is show for a file that is not live.
+func (m *mount) showPast(a Attr) Attr {
+	a.Change <<= changeShift
+	if a.ACL != "" && m.sys.level6Rules() {
+		a.Mode = acl.VisibleMode(&a)
+	}
 	return a
 }
 
@@ -169,7 +183,7 @@ func (m *mount) show(a Attr, h *heldFile) Attr {
 func (m *mount) shown(r *Request, f File) (Attr, error) {
 	if !f.Live() {
 		a, err := m.snapshotInode(r, f)
-		return m.show(a, nil), err
+		return m.showPast(a), err
 	}
 	h := m.held.get(f.Ino, false)
 	defer m.held.put(h)

@@ -1,6 +1,8 @@
 package vfs
 
 import (
+	"errors"
+
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
@@ -66,6 +68,13 @@ func (s *System) Access(r *Request, f File, want uint32) (uint32, error) {
 	if err != nil {
 		return 0, err
 	}
+	if m := (*s.mounts.Load())[f.Volume]; m != nil {
+		if err := m.checkPastPath(r, f, &a); errors.Is(err, cluster.EACCES) {
+			return 0, nil
+		} else if err != nil {
+			return 0, err
+		}
+	}
 	if a.ACL != "" && a.Type == cluster.TypeDirectory {
 		return want & directoryAccess(&a, r.Cred()), nil
 	}
@@ -120,6 +129,7 @@ func (s *System) Setattr(r *Request, f File, set SetAttr, opened bool) (Attr, er
 	if c.origin.Step > 0 { // an earlier attempt passed the check, and its steps changed the ctime
 		cmd.ReportBefore, cmd.CheckCtime = false, false
 	}
+	cmd.VisibleMode = set.Mask&(cluster.SetMode|cluster.SetACL) == cluster.SetMode && s.level6Rules()
 	if set.Mask&cluster.SetSize != 0 {
 		if err := m.beginSteps(r, f.Ino); err != nil {
 			return Attr{}, err

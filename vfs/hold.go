@@ -136,9 +136,9 @@ func (m *mount) makeSpace(r *Request, h *heldFile, n int64) error {
 // storedChange returns the change attribute that the file has without what is held.
 func (m *mount) storedChange(a *Attr) uint64 {
 	if now, ok := m.View.Inode(a.Ino); ok {
-		return now.Change << changeShift
+		return unsealedChange(&now)
 	}
-	return a.Change << changeShift
+	return unsealedChange(a)
 }
 
 // reserve waits until n more bytes may be held.

@@ -55,4 +55,7 @@ func TestReadersWaitForMirrorSwitch(t *testing.T) {
 	if _, _, err := e.Write(req(), f, 0, []byte("c"), vfs.Unstable); !errors.Is(err, cluster.EROFS) {
 		t.Errorf("an unstable write: got %v, want EROFS", err)
 	}
+	mirrored := e.nextAttr(f, vfs.Attr{Ctime: -1}, true)
+	commit(volume.StepMirror{Action: volume.MirrorPromote, Fence: job.Fence()})
+	e.nextAttr(f, mirrored, false)
 }

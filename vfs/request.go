@@ -13,6 +13,7 @@ type Request struct {
 	trace *optrace.Trace // may be nil
 	fresh bool           // nothing older than the request may be read
 
+	export     File // see SetExport
 	rightsOnly bool
 	striped    bool
 	layout     WriteLayout

@@ -78,7 +78,7 @@ func (t *snapshotTree) attr(f File) (Attr, error) {
 // shown is find with the attributes that clients see.
 func (t *snapshotTree) shown(ino Ino) (File, Attr, error) {
 	f, a, err := t.find(ino)
-	return f, t.m.show(a, nil), err
+	return f, t.m.showPast(a), err
 }
 
 // lookupSnapshot finds a name in a directory that is not live and that the user may search.

@@ -25,7 +25,7 @@ func (d snapshotDir) find(r *Request) (File, Attr, error) {
 	if !d.m.View.PredatesSnapshots(d.parent.Ino) {
 		return File{}, Attr{}, cluster.ENOENT
 	}
-	return d.parent.At(SnapshotList), d.m.show(a, nil), nil
+	return d.parent.At(SnapshotList), d.m.showPast(a), nil
 }
 
 // removalError returns the error for a failed removal or rename of name in the parent.

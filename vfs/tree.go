@@ -23,7 +23,7 @@ func (m *mount) dir(r *Request, f File, want uint32) (Attr, error) {
 	case !volume.Allowed(&a, &r.cred, want):
 		return Attr{}, cluster.EACCES
 	}
-	return a, nil
+	return a, m.checkPastPath(r, f, &a)
 }
 
 // Lookup implements FS.

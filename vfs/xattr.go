@@ -25,7 +25,7 @@ func (s *System) attributed(r *Request, f File) (*mount, error) {
 	case !volume.Allowed(&a, &r.cred, volume.MayRead):
 		return nil, cluster.EACCES
 	}
-	return m, nil
+	return m, m.checkPastPath(r, f, &a)
 }
 
 // Getxattr implements FS.

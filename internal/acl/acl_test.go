@@ -60,6 +60,17 @@ func checkRules(t *testing.T, l cluster.ACL, mode uint32) {
 			require(Bits(&after, &u)&^(mode>>3|mode) == 0, "the mode limits all users")
 		}
 	}
+	same, masked := dir, dir
+	Chmod(&same, VisibleMode(&dir))
+	require(same == dir, "writing the mode back changes nothing")
+	Chmod(&masked, mode)
+	require(VisibleMode(&masked) == mode && Consistent(&masked) && len(masked.ACL) <= MaxSize, "Chmod sets the visible mode")
+	ownerOnly := masked
+	Chmod(&ownerOnly, mode^0o100)
+	for _, u := range users[2:] {
+		require(Bits(&masked, &u)&^(mode>>3|mode) == 0 || masked == dir, "the visible mode limits all users")
+		require(Bits(&ownerOnly, &u) == Bits(&masked, &u) || masked == dir, "the owner's bits do not affect others")
+	}
 	for _, kind := range []cluster.FileType{cluster.TypeRegular, cluster.TypeDirectory} {
 		child := cluster.Attr{Type: kind, UID: 1, GID: 1, Mode: mode}
 		literal := child
@@ -106,4 +117,43 @@ func FuzzStored(f *testing.F) {
 			checkRules(t, a.ACL, mode&0o777)
 		}
 	})
+}
+
+func TestChmodKeepsTeamRights(t *testing.T) {
+	const both, all = FileInherit | DirectoryInherit, Read | Write | Append | Execute
+	dir := directory(New(
+		Entry{Flags: both, Who: Owner, Rights: all}, Entry{Flags: both, Who: Group, ID: 300, Rights: all},
+		Entry{Flags: both, Who: OwningGroup, Rights: Read | Execute}, Entry{Flags: both, Who: Everyone, Rights: Read | Execute},
+	))
+	colleague, member := cluster.Cred{UID: 2, GID: 300}, cluster.Cred{UID: 3, GID: 1}
+	for _, c := range []struct {
+		created, chmod    uint32
+		colleague, member uint32
+	}{
+		{0o666, 0o664, 6, 4},
+		{0o666, 0o764, 6, 4}, // chmod u+x
+		{0o600, 0o664, 6, 4}, // sed -i and rsync copy the mode to a private file
+		{0o666, 0o644, 4, 4},
+		{0o666, 0o600, 0, 0},
+		{0o666, 0o2770, 7, 5},
+	} {
+		a := cluster.Attr{Type: cluster.TypeRegular, UID: 1, GID: 1, Mode: c.created}
+		Inherit(&a, &dir, &cluster.SetAttr{Mask: cluster.SetMode}, false)
+		if got := VisibleMode(&a); got != c.created&0o775 {
+			t.Errorf("created with mode %o: got %o", c.created, got)
+		}
+		if Chmod(&a, c.chmod); VisibleMode(&a) != c.chmod || Bits(&a, &colleague) != c.colleague || Bits(&a, &member) != c.member {
+			t.Errorf("%+v: got mode %o, colleague %d, member %d", c, VisibleMode(&a), Bits(&a, &colleague), Bits(&a, &member))
+		}
+	}
+}
+
+func TestNamedEntryMakesNoSetGIDProgram(t *testing.T) {
+	a := cluster.Attr{Type: cluster.TypeRegular, Mode: 0o2700, ACL: New(Entry{Who: Owner, Rights: AllRights}, Entry{Who: User, ID: 2, Rights: Execute})}
+	if got := VisibleMode(&a); got != 0o710 {
+		t.Errorf("got mode %o, want 710", got)
+	}
+	if Chmod(&a, 0o2710); VisibleMode(&a) != 0o2710 || a.Mode != 0o2710 {
+		t.Errorf("after chmod g+s: got mode %o, stored as %o; want 2710", VisibleMode(&a), a.Mode)
+	}
 }

@@ -32,7 +32,7 @@ func TestACLs(t *testing.T) {
 	v42.run(testtier.Guard, "mount -t nfs4 -o vers=4.2,actimeo=0 "+floating(1)+":/main /mnt/nfs"+aclShell+`
 		echo x >shared; chmod 600 shared; refused 2002 cat shared; nfs4_setfacl -a A::2002:R shared
 		mkdir team; nfs4_setfacl -s A:fd:OWNER@:RWX,A:fdg:2002:rwax team; mkdir team/sub; echo x >team/sub/f
-		test $(stat -c %a team/sub/f) = 600`)
+		test $(stat -c %a team/sub/f) = 660; chmod u+x team/sub/f; sed -i s/x/y/ team/sub/f`)
 	v40.run(testtier.Guard, "mount -t nfs4 -o vers=4.0,actimeo=0 "+floating(2)+":/main /mnt/nfs"+aclShell+`
 		echo x >denied; nfs4_setfacl -a D::2003:r denied
 		(umask 027; set -C; echo x >team/exclusive)`)

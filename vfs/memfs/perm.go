@@ -89,6 +89,13 @@ func (fs *FS) Access(r *vfs.Request, f vfs.File, want uint32) (uint32, error) {
 // SupportsACLs implements vfs.ACLFS.
 func (*FS) SupportsACLs() bool { return true }
 
+// shown returns n's attributes as clients see them.
+func (n *node) shown() vfs.Attr {
+	a := n.attr
+	a.Mode = acl.VisibleMode(&a)
+	return a
+}
+
 // Getattr implements vfs.FS.
 func (fs *FS) Getattr(_ *vfs.Request, f vfs.File) (vfs.Attr, error) {
 	fs.mu.Lock()
@@ -100,7 +107,7 @@ func (fs *FS) Getattr(_ *vfs.Request, f vfs.File) (vfs.Attr, error) {
 	if errno != cluster.OK {
 		return vfs.Attr{}, errno
 	}
-	return n.attr, nil
+	return n.shown(), nil
 }
 
 func (fs *FS) setattr(r *vfs.Request, f vfs.File, set vfs.SetAttr, opened bool) (vfs.Attr, error) {
@@ -124,7 +131,7 @@ func (fs *FS) setattr(r *vfs.Request, f vfs.File, set vfs.SetAttr, opened bool) 
 	}
 	fs.touch(n, false)
 	apply(&n.attr, r.Cred(), &set, fs.now())
-	return n.attr, nil
+	return n.shown(), nil
 }
 
 func maySet(a *vfs.Attr, cred *vfs.Cred, set *vfs.SetAttr, opened bool) vfs.Errno {
@@ -164,12 +171,15 @@ func apply(a *vfs.Attr, cred *vfs.Cred, set *vfs.SetAttr, now cluster.Time) {
 		a.GID = set.GID
 	}
 	if m&cluster.SetMode != 0 {
-		a.Mode = set.Mode & cluster.ModeMask
+		mode := set.Mode & cluster.ModeMask
 		if !cred.Root() && !cred.InGroup(a.GID) {
-			a.Mode &^= cluster.ModeSetGID
+			mode &^= cluster.ModeSetGID
 		}
+		acl.Chmod(a, mode)
 	}
-	acl.Update(a, cred, set)
+	if m&cluster.SetACL != 0 {
+		acl.Update(a, cred, set)
+	}
 	if m&cluster.SetAtime != 0 {
 		a.Atime = set.Atime
 	}

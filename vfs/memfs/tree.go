@@ -92,7 +92,7 @@ func (fs *FS) Lookup(r *vfs.Request, dir vfs.File, name string) (vfs.File, vfs.A
 		for _, v := range fs.volumes {
 			if v.name == name {
 				n := v.nodes[cluster.RootIno]
-				return v.file(n), n.attr, nil
+				return v.file(n), n.shown(), nil
 			}
 		}
 		return vfs.File{}, vfs.Attr{}, cluster.ENOENT
@@ -105,7 +105,7 @@ func (fs *FS) Lookup(r *vfs.Request, dir vfs.File, name string) (vfs.File, vfs.A
 	if errno != cluster.OK {
 		return vfs.File{}, vfs.Attr{}, errno
 	}
-	return v.file(n), n.attr, nil
+	return v.file(n), n.shown(), nil
 }
 
 // Peek implements vfs.PeekFS.
@@ -136,7 +136,7 @@ func (fs *FS) LookupParent(r *vfs.Request, dir vfs.File) (vfs.File, vfs.Attr, er
 	if p == nil {
 		return vfs.File{}, vfs.Attr{}, cluster.ESTALE
 	}
-	return v.file(p), p.attr, nil
+	return v.file(p), p.shown(), nil
 }
 
 // Readlink implements vfs.FS.
@@ -221,7 +221,7 @@ func (fs *FS) create(r *vfs.Request, dir vfs.File, name string, args vfs.CreateA
 		fs.putState(n, args.Open)
 	}
 	return vfs.Created{
-		File: v.file(n), Attr: n.attr, Created: true, Set: set.Mask,
+		File: v.file(n), Attr: n.shown(), Created: true, Set: set.Mask,
 		Dir: vfs.ChangeInfo{Before: before, After: d.attr.Change},
 	}, nil
 }
@@ -267,13 +267,13 @@ func (fs *FS) existing(r *vfs.Request, v *volume, d, n *node, args *vfs.CreateAr
 		killPriv(&n.attr, r.Cred())
 		fs.touch(n, true)
 		c.Set = cluster.SetSize
-		c.Attr = n.attr
+		c.Attr = n.shown()
 		return c, nil
 	}
 	if errno := open(); errno != cluster.OK {
 		return vfs.Created{}, errno
 	}
-	c.Attr = n.attr
+	c.Attr = n.shown()
 	return c, nil
 }
 
@@ -309,7 +309,7 @@ func (fs *FS) link(r *vfs.Request, f, dir vfs.File, name string) (vfs.Attr, vfs.
 	fs.enter(d, name, n)
 	n.attr.Nlink++
 	fs.touch(n, false)
-	return n.attr, vfs.ChangeInfo{Before: before, After: d.attr.Change}, nil
+	return n.shown(), vfs.ChangeInfo{Before: before, After: d.attr.Change}, nil
 }
 
 func (fs *FS) remove(r *vfs.Request, dir vfs.File, name string) (vfs.ChangeInfo, error) {
@@ -457,7 +457,7 @@ func (fs *FS) list(r *vfs.Request, f vfs.File, cookie uint64) ([]vfs.Dirent, vfs
 	defer fs.mu.Unlock()
 	var list []vfs.Dirent
 	add := func(v *volume, name string, cookie uint64, n *node, on vfs.Ino) {
-		a := n.attr
+		a := n.shown()
 		list = append(list, vfs.Dirent{
 			Cookie: cookie, Name: name, File: v.file(n), Type: a.Type, Attr: &a, MountedOn: on,
 		})

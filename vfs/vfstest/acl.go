@@ -120,12 +120,12 @@ func testACLInheritance(t *T) {
 		attr        vfs.SetAttr
 		mode, carol uint32
 	}{
-		{carol, umask022, 0o644, readWrite},
+		{carol, umask022, 0o664, readWrite},
 		{carol, mode(0o640), 0o640, vfs.AccessRead},
 		{carol, mode(0o600), 0o600, 0},
 		{carol, withACL(), 0, 0},
 		{entry(acl.OwningGroup, 0, both), umask022, 0o660, 0},
-		{entry(acl.User, Carol.UID, acl.FileInherit), umask022, 0o644, readWrite},
+		{entry(acl.User, Carol.UID, acl.FileInherit), umask022, 0o664, readWrite},
 		{entry(acl.User, Carol.UID, acl.DirectoryInherit), umask022, 0o644, vfs.AccessRead},
 		{entry(acl.User, Carol.UID, both|acl.NoPropagate), umask022, 0o644, vfs.AccessRead},
 	} {
@@ -136,6 +136,8 @@ func testACLInheritance(t *T) {
 		if made.Attr.Mode != c.mode {
 			t.Errorf("case %d: got mode %o, want %o", i, made.Attr.Mode, c.mode)
 		}
+		t.wantAccess(req(Carol), made.File, c.carol)
+		t.ok(t.set(Alice, made.File, mode(made.Attr.Mode|0o100)))
 		t.wantAccess(req(Carol), made.File, c.carol)
 	}
 

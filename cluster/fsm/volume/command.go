@@ -161,6 +161,9 @@ type SetAttr struct {
 	// the inode has Ctime. Both need feature level 3.
 	ReportBefore, CheckCtime bool
 	Ctime                    cluster.Time
+	// VisibleMode says that the group bits of the new mode are a mask, which also covers the
+	// named entries of the ACL. It needs feature level 6, and is ignored if the ACL is set too.
+	VisibleMode bool
 }
 
 // SetClass changes a directory's class (owner or root only). A regular file's

@@ -12,6 +12,7 @@ const (
 	optionDirectory     option = 'D'
 	optionImported      option = 'I'
 	optionLayout        option = 'L'
+	optionVisibleMode   option = 'M'
 	optionNonDirectory  option = 'N'
 	optionReserve       option = 'R'
 	optionCountReserved option = 'S'

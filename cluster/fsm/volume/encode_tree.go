@@ -238,7 +238,7 @@ func (c SetAttr) AppendTo(dst []byte) []byte {
 	if c.CheckCtime {
 		dst = codec.AppendUint64(append(dst, byte(optionCtime)), uint64(c.Ctime))
 	}
-	return dst
+	return optionVisibleMode.appendIf(dst, c.VisibleMode)
 }
 
 func (c *SetAttr) decode(d *codec.Dec) {
@@ -250,6 +250,7 @@ func (c *SetAttr) decode(d *codec.Dec) {
 	if c.CheckCtime = optionCtime.take(d); c.CheckCtime {
 		c.Ctime = cluster.Time(d.Uint64())
 	}
+	c.VisibleMode = optionVisibleMode.take(d)
 }
 
 // Kind returns KindSetClass.

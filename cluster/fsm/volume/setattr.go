@@ -118,13 +118,7 @@ func (c *SetAttr) apply(tx *fsm.Tx, n *inode) cluster.Errno {
 	if set.Mask&cluster.SetGID != 0 {
 		n.GID = set.GID
 	}
-	if set.Mask&cluster.SetMode != 0 {
-		n.Mode = set.Mode & cluster.ModeMask
-		if !inGroup(cred, n.GID) {
-			n.Mode &^= cluster.ModeSetGID
-		}
-	}
-	acl.Update(&n.Attr, cred, set)
+	c.setPermissions(&n.Attr)
 	n.Mode = c.killed(n, outsider)
 	now := tx.Time()
 	if resized || set.Mask&cluster.SetMtimeNow != 0 {
@@ -141,6 +135,23 @@ func (c *SetAttr) apply(tx *fsm.Tx, n *inode) cluster.Errno {
 	}
 	n.touch(tx)
 	return cluster.OK
+}
+
+// setPermissions changes the mode and the ACL.
+func (c *SetAttr) setPermissions(a *cluster.Attr) {
+	set := &c.Attr
+	if set.Mask&cluster.SetMode != 0 {
+		mode := set.Mode & cluster.ModeMask
+		if !inGroup(&c.Cred, a.GID) {
+			mode &^= cluster.ModeSetGID
+		}
+		if c.VisibleMode && set.Mask&cluster.SetACL == 0 {
+			acl.Chmod(a, mode)
+			return
+		}
+		a.Mode = mode
+	}
+	acl.Update(a, &c.Cred, set)
 }
 
 // killed returns n's mode without what a change of owner or size takes from an

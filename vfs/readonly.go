@@ -1,0 +1,76 @@
+package vfs
+
+import (
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/leaseclock"
+)
+
+// An ImmutableFS is an FS with files that nobody can change, whatever their permissions.
+type ImmutableFS interface {
+	// Immutable reports whether changes to the file with attributes a, as just returned for
+	// f, fail with EROFS. FS.Access ignores this, so that they do not fail with EACCES instead.
+	// The file's ctime and change attribute change whenever the result does, because clients
+	// cache their access rights until then.
+	Immutable(f File, a *Attr) bool
+}
+
+var _ ImmutableFS = (*System)(nil)
+
+// Immutable implements ImmutableFS.
+func (s *System) Immutable(f File, a *Attr) bool {
+	m := (*s.mounts.Load())[f.Volume]
+	return !f.Live() || m != nil && s.level6Rules() && (m.underSeal(a) || m.mirrored())
+}
+
+// level6Rules reports whether all nodes show the attributes of feature level 6. Before that,
+// a failover would take a client back to the old ones.
+func (s *System) level6Rules() bool { return s.cfg.Level() >= cluster.Level6 }
+
+// underSeal reports whether the seal that has marked a is active.
+func (m *mount) underSeal(a *Attr) bool {
+	if a.Seal == 0 {
+		return false
+	}
+	if t := m.sealed.term.Load(); t != nil && t.seals[a.Seal] && leaseclock.Now() < t.expires {
+		return true
+	}
+	s, _ := m.View.Seal(a.Seal)
+	return s.State.Active()
+}
+
+// mirrored reports whether the volume is a mirror that has not been promoted.
+func (m *mount) mirrored() bool {
+	if !m.mirror.enabled.Load() {
+		return false
+	}
+	_, ok := m.View.Mirror()
+	return ok
+}
+
+// unsealedChange returns the change attribute of a stored inode that is not under an active
+// seal. A seal's id is a log index, so the value grows with each seal and each later change.
+func unsealedChange(a *Attr) uint64 {
+	if a.Seal == 0 {
+		return a.Change << changeShift
+	}
+	return max(a.Change, a.Seal)<<changeShift + 1
+}
+
+// showImmutable makes the attributes of a live file, as show has prepared them, differ between
+// the times when it is immutable and those when it is not. Unsealing and promotion change no
+// inode, so this is the only way in which clients can notice them. NFSv3 clients compare the
+// ctime. NFSv4 clients compare the change attribute, which must not decrease.
+func (m *mount) showImmutable(a *Attr) {
+	sealed, mirrored := m.underSeal(a), m.mirrored()
+	if sealed || mirrored {
+		a.Ctime++
+	}
+	switch stored := (Attr{Change: a.Change >> changeShift, Seal: a.Seal}); {
+	case mirrored:
+		a.Change--
+	case sealed:
+		a.Change = max(a.Change, unsealedChange(&stored)-1)
+	default:
+		a.Change = max(a.Change, unsealedChange(&stored))
+	}
+}

@@ -71,11 +71,19 @@ func loadExports(r registry.View) (*exports.Table, error) {
 	if err != nil {
 		return nil, err
 	}
-	return parseExports(records, version)
+	scoped, err := r.ScopedExports()
+	if err != nil {
+		return nil, err
+	}
+	t := &exports.Table{Version: version}
+	if t.Exports, err = parseExports(records); err != nil {
+		return nil, err
+	}
+	t.Scoped, err = parseExports(slices.DeleteFunc(scoped, func(e registry.Export) bool { return e.Ino == cluster.RootIno }))
+	return t, err
 }
 
-func parseExports(records []registry.Export, version uint64) (*exports.Table, error) {
-	t := &exports.Table{Version: version}
+func parseExports(records []registry.Export) (list []exports.Export, _ error) {
 	for _, record := range records {
 		e := exports.Export{Path: record.Path, Dir: exports.Dir{Volume: record.Volume, Ino: record.Ino, Gen: record.Gen}}
 		for _, text := range record.Rules {
@@ -85,9 +93,9 @@ func parseExports(records []registry.Export, version uint64) (*exports.Table, er
 			}
 			e.Rules = append(e.Rules, rule)
 		}
-		t.Exports = append(t.Exports, e)
+		list = append(list, e)
 	}
-	return t, nil
+	return list, nil
 }
 
 // Latest returns the cluster's current table. It needs a quorum.
@@ -104,16 +112,16 @@ func (x *Exports) Validate(t *exports.Table) error {
 	if x.local.Level() < cluster.Level3 {
 		return cluster.EINVAL.Errorf("changing exports needs feature level %d: upgrade every node, then run `hawser upgrade finish`", cluster.Level3)
 	}
-	c := exportsCommand(t)
+	c := x.command(t)
 	if size := len(c.AppendTo(nil)); size > registry.MaxExportBytes {
 		return cluster.EINVAL.Errorf("the exports take %d bytes, and the limit is %d: use networks or netgroups", size, registry.MaxExportBytes)
 	}
-	_, err := parseExports(c.Exports, c.Version) // a table that does not load would stop every node
+	_, err := parseExports(c.Exports) // a table that does not load would stop every node
 	return err
 }
 
-func exportsCommand(t *exports.Table) *registry.SetExports {
-	c := &registry.SetExports{Version: t.Version}
+func (x *Exports) command(t *exports.Table) *registry.SetExports {
+	c := &registry.SetExports{Version: t.Version, KeepScopes: x.local.Level() >= cluster.Level6}
 	for _, e := range t.Exports {
 		c.Exports = append(c.Exports, registry.Export{Path: e.Path, Volume: e.Dir.Volume, Ino: e.Dir.Ino, Gen: e.Dir.Gen, Rules: exports.Texts(e.Rules)})
 	}
@@ -126,7 +134,7 @@ func (x *Exports) Commit(ctx context.Context, t *exports.Table) (unconfirmed []c
 	if err := x.Validate(t); err != nil {
 		return nil, err
 	}
-	if _, err := x.groups.propose0(ctx, exportsCommand(t)); err != nil {
+	if _, err := x.groups.propose0(ctx, x.command(t)); err != nil {
 		return nil, fmt.Errorf("the change may not have been stored; see `hawser export list`: %w", err)
 	}
 	r, err := x.groups.Registry()

@@ -32,6 +32,7 @@ type Grant struct {
 type Access struct {
 	Table  *Table
 	Grants []Grant // for the exports that match the client, or may match
+	Scoped []Dir   // of Table.Scoped, likewise
 }
 
 // Config configures a Service.
@@ -163,7 +164,12 @@ func (c *Client) update() (*Access, *attempt) {
 			d.access.Grants = append(d.access.Grants, Grant{e, rule, old.access.limiter(e, rule)})
 		}
 	}
-	if old.access.Table == t && slices.Equal(old.access.Grants, d.access.Grants) {
+	for i := range t.Scoped {
+		if _, applies := m.decide(&t.Scoped[i]); applies {
+			d.access.Scoped = append(d.access.Scoped, t.Scoped[i].Dir)
+		}
+	}
+	if old.access.Table == t && slices.Equal(old.access.Grants, d.access.Grants) && slices.Equal(old.access.Scoped, d.access.Scoped) {
 		d.access = old.access
 	}
 	switch {

@@ -38,6 +38,9 @@ type Export struct {
 type Table struct {
 	Version uint64
 	Exports []Export // no two have the same Path or Dir
+	// Scoped are the exported subdirectories that the cluster had when it reached feature
+	// level 6. They grant nothing, but remain part of the handles of the directories below them.
+	Scoped []Export
 }
 
 // Open returns the table of a cluster whose exports were never changed.

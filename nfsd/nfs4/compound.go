@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"time"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/nfsd/internal/pnfs"
 	"github.com/hawserfs/hawser/nfsd/internal/shared"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
@@ -351,6 +352,9 @@ func (c *compound) setCur(f vfs.File) {
 
 // setCurAttr is setCur of a file whose attributes are known.
 func (c *compound) setCurAttr(f vfs.File, a *vfs.Attr) {
+	if a.Type == cluster.TypeDirectory && f != c.at.File {
+		c.at = c.view.Entry(&c.at, f, a.Type)
+	}
 	c.setCur(f)
 	c.attr, c.attrOK = *a, true
 }

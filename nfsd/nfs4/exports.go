@@ -30,7 +30,7 @@ func (c *compound) enter(o guard.Object, err error) proto.Status {
 	c.at, c.revoked = o, false
 	c.setCur(o.File)
 	c.weak = err != nil || !c.flavorEnabled()
-	*c.req.Cred() = o.Cred(c.user)
+	o.ActAs(&c.req, c.user)
 	return proto.OK
 }
 
@@ -142,9 +142,9 @@ func (c *compound) checkReadOnlyOpen(a *openArgs) proto.Status {
 
 // checkSource checks the source of a COPY or CLONE with the credential of its own export.
 func (c *compound) checkSource(p *pair) proto.Status {
-	*c.req.Cred() = c.savedAt.Cred(c.user)
+	c.savedAt.ActAs(&c.req, c.user)
 	st := c.checkIO(p.src, c.saved, proto.ShareAccessRead)
-	*c.req.Cred() = c.at.Cred(c.user)
+	c.at.ActAs(&c.req, c.user)
 	return st
 }
 

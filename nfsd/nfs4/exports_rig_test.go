@@ -23,10 +23,11 @@ import (
 // An exportTree is a file system and its exports. Every directory has the files f
 // (mode 0666) and secret (0660), which belong to root.
 type exportTree struct {
-	tb    testing.TB
-	mem   *memfs.FS
-	files map[string]vfs.File
-	table atomic.Pointer[exports.Table]
+	tb     testing.TB
+	mem    *memfs.FS
+	files  map[string]vfs.File
+	table  atomic.Pointer[exports.Table]
+	scoped []exports.Export // of the next table
 }
 
 func newExportTree(t testing.TB) *exportTree {
@@ -62,7 +63,7 @@ func (x *exportTree) configure(c *Config) {
 
 // export replaces the exports with lines of exports(5).
 func (x *exportTree) export(lines ...string) {
-	table := &exports.Table{Version: x.table.Load().Version + 1}
+	table := &exports.Table{Version: x.table.Load().Version + 1, Scoped: x.scoped}
 	for _, line := range lines {
 		fields := strings.Fields(line)
 		e := exports.Export{Path: fields[0], Dir: exports.Dir(x.files[fields[0]])}

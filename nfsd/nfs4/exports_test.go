@@ -3,12 +3,14 @@ package nfs4
 import (
 	"bytes"
 	"fmt"
+	"path"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
+	"github.com/hawserfs/hawser/nfsd/internal/guard"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
@@ -466,6 +468,44 @@ func BenchmarkExports(b *testing.B) {
 			for b.Loop() {
 				s.do(ops...).is(proto.OK)
 			}
+		})
+	}
+}
+
+// Linux detaches a directory whose handle changes, under the programs that work in it.
+func TestExportsKeepDirectoryHandles(t *testing.T) {
+	for name, scoped := range map[string][]string{"new cluster": nil, "upgraded cluster": {"/main/p 127.0.0.1", "/main/p/a/sub 127.0.0.2"}} {
+		t.Run(name, func(t *testing.T) {
+			exportTest(t, func(t *testing.T, x *exportRig) {
+				a, want := x.a, map[string][]byte{}
+				x.export(scoped...)
+				x.scoped = x.table.Load().Exports
+				for _, dir := range []string{"/main/p", "/main/p/a", "/main/p/a/sub", "/main/p/a/sub/deep"} {
+					h := guard.Handle{File: x.files[dir]}
+					if scoped != nil && dir != "/main/p" {
+						h.Scope = x.files["/main/p"] // as released
+					}
+					want[dir] = x.r.p.guard.AppendHandle(nil, h)
+				}
+				for i, table := range [][]string{
+					{"/ *(rw)"}, {"/main/p *(rw)"}, {"/ *(rw)", "/main/p/a *(rw)"}, {"/main/p/a *(ro)", "/main/p/a/sub *(rw)"},
+				} {
+					x.export(table...)
+					for dir, handle := range want {
+						if got := a.handle(lookupPath(dir)...); !bytes.Equal(got, handle) {
+							t.Errorf("exports %q: LOOKUP gives %s the handle %x, want %x", table, dir, got, handle)
+						}
+						if parent := want[path.Dir(dir)]; parent != nil && !bytes.Equal(a.handle(putfh(handle), lookupParent), parent) {
+							t.Errorf("exports %q: LOOKUPP from %s gives another handle", table, dir)
+						}
+					}
+					sub, name := putfh(want["/main/p/a/sub"]), fmt.Sprint("new", i)
+					d := a.result(sub, mkdirOp(name), simple(proto.OpGetfh))
+					if !bytes.Contains(d.FixedOpaque(d.Remaining()), a.handle(sub, named(proto.OpLookup, name))) {
+						t.Errorf("exports %q: CREATE and LOOKUP give different handles", table)
+					}
+				}
+			})
 		})
 	}
 }

@@ -92,7 +92,7 @@ func (c *compound) access() proto.Status {
 			}
 		}
 	}
-	got, err := c.fs.Access(&c.req, c.cur, c.at.Access(want))
+	got, err := c.view.Access(&c.req, &c.at, a, want)
 	if err != nil {
 		return status(err)
 	}

@@ -14,6 +14,7 @@ const MaxExportBytes = 512 << 10
 var (
 	keyExports        = []byte{'X'}      // the last SetExports
 	keyExportsVersion = []byte{'X', 'V'} // separate, because every heartbeat reads it
+	keyScopedExports  = []byte{'X', 'S'} // the last SetExports without KeepScopes
 )
 
 // An Export is an exported directory. The state machine does not interpret it.
@@ -30,6 +31,8 @@ type Export struct {
 type SetExports struct {
 	Version uint64
 	Exports []Export
+	// KeepScopes preserves the result of View.ScopedExports. It needs cluster.Level6.
+	KeepScopes bool
 }
 
 // Kind implements fsm.Body.
@@ -49,6 +52,9 @@ func (c *SetExports) AppendTo(dst []byte) []byte {
 			dst = codec.AppendString(dst, r)
 		}
 	}
+	if c.KeepScopes {
+		dst = codec.AppendBool(dst, true)
+	}
 	return dst
 }
 
@@ -61,6 +67,11 @@ func (c *SetExports) decode(d *codec.Dec) {
 		}
 		c.Exports = append(c.Exports, e)
 	}
+	if d.Len() > 0 {
+		if c.KeepScopes = d.Bool(); !c.KeepScopes {
+			d.Fail()
+		}
+	}
 }
 
 func (c *SetExports) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
@@ -72,6 +83,12 @@ func (c *SetExports) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
 	case c.Version != (View{tx}).ExportsVersion()+1:
 		return cluster.ECONFLICT, nil
 	default:
+		if _, kept := tx.Get(nil, keyScopedExports); c.KeepScopes && !kept {
+			if old == nil {
+				old = new(SetExports).AppendTo([]byte{recordFormat})
+			}
+			tx.Set(keyScopedExports, old)
+		}
 		tx.Set(keyExports, record)
 		tx.Set(keyExportsVersion, codec.AppendUint64(nil, c.Version))
 	}
@@ -94,6 +111,21 @@ func (v View) Exports() (list []Export, version uint64, err error) {
 	if !ok {
 		return nil, 0, nil
 	}
+	return parseExports(value)
+}
+
+// ScopedExports returns the exports that the handles of directories can name: those that were
+// set last before the first SetExports with KeepScopes.
+func (v View) ScopedExports() ([]Export, error) {
+	// In this order, a concurrent first change cannot be mistaken for the old exports.
+	list, _, err := v.Exports()
+	if value, ok := v.Get(nil, keyScopedExports); ok {
+		list, _, err = parseExports(value)
+	}
+	return list, err
+}
+
+func parseExports(value []byte) (list []Export, version uint64, err error) {
 	d := codec.NewDec(value)
 	if d.Uint8() != recordFormat {
 		d.Fail()

@@ -2,7 +2,7 @@
 //
 // A server takes a View for each call and reaches files only through it. The View returns
 // Objects: files together with the export that governs them. Before it uses an Object, the
-// server switches to its credential and checks ReadOnly and Pseudo. RENAME and LINK also
+// server calls its ActAs method and checks ReadOnly and Pseudo. RENAME and LINK also
 // need SameExport.
 package guard
 

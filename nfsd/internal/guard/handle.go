@@ -15,7 +15,7 @@ type Handle struct {
 	File vfs.File
 	// Scope is the exported subdirectory below which File was found: the handle must prove
 	// that, because only directories know their parent. With the zero Scope, the encoding
-	// is the file system's own. Directories in snapshots use it differently: see snapshot.go.
+	// is the file system's own. Directories use it differently: see identity.go and snapshot.go.
 	Scope vfs.File
 }
 

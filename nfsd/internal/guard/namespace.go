@@ -10,7 +10,7 @@ import (
 // Root returns the directory that lists the volumes.
 func (v *View) Root() (Object, error) {
 	o := Object{Handle: Handle{File: vfs.Root}}
-	if v.all != nil && (v.all.refusal == nil || len(v.volumes) == 0) {
+	if v.all != nil && (v.all.refusal == nil || len(v.access.Grants) == 1) {
 		o.grant = v.all
 		return o, o.Refusal()
 	}
@@ -113,20 +113,6 @@ func (v *View) leadsToExport(r *vfs.Request, dir vfs.File) error {
 	return result
 }
 
-// entry returns the object of an entry of dir. If that is Pseudo, it may be hidden.
-func (v *View) entry(dir *Object, f vfs.File, kind vfs.FileType) Object {
-	if !dir.File.Live() && kind == cluster.TypeDirectory {
-		return v.snapshotSubdirectory(dir, f)
-	}
-	if dir.File == vfs.Root {
-		return Object{Handle{File: f}, v.grantsIn(f.Volume).whole}
-	}
-	if g := v.volumes[f.Volume].subdirs[f]; g != nil {
-		return Object{Handle{File: f}, g}
-	}
-	return dir.Child(f)
-}
-
 // Lookup is vfs.FS.Lookup. r has the credential for dir; the result may need another.
 func (v *View) Lookup(r *vfs.Request, dir *Object, name string) (Object, vfs.Attr, error) {
 	f, attr, err := v.guard.fs.Lookup(r, dir.File, name)
@@ -136,7 +122,7 @@ func (v *View) Lookup(r *vfs.Request, dir *Object, name string) (Object, vfs.Att
 	if err != nil {
 		return Object{}, attr, err
 	}
-	o := v.entry(dir, f, attr.Type)
+	o := v.Entry(dir, f, attr.Type)
 	if !o.Pseudo() {
 		return o, attr, o.Refusal()
 	}
@@ -159,10 +145,10 @@ func (v *View) Parent(r *vfs.Request, dir *Object) (o Object, attr vfs.Attr, err
 	case f == vfs.Root:
 		o, err = v.Root()
 	default:
-		o, err = v.locate(r, Handle{File: f}, f, v.grantsIn(f.Volume))
-	}
-	if scope := o.Subdirectory(); scope != f {
-		o.Scope = scope
+		h := Handle{File: f}
+		if h.Scope, err = v.directoryScope(r, f); err == nil {
+			o, err = v.locate(r, h, f, v.grantsIn(f.Volume))
+		}
 	}
 	v.Adjust(&o, &attr)
 	return o, attr, err
@@ -190,7 +176,7 @@ func (v *View) ReadDir(r *vfs.Request, dir *Object, cookie uint64, attrs bool, f
 		}
 	}
 	return v.guard.fs.ReadDir(r, dir.File, cookie, attrs, func(d *vfs.Dirent) bool {
-		o := v.entry(dir, d.File, d.Type)
+		o := v.Entry(dir, d.File, d.Type)
 		switch {
 		case !filter:
 			return fn(d, o)

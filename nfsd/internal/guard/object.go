@@ -51,8 +51,7 @@ func (o *Object) Subdirectory() vfs.File {
 	return o.grant.scope
 }
 
-// Child returns o if f is o's file. Otherwise f must be an entry of o that cannot be an
-// export of its own: it is new, or not a directory.
+// Child returns o if f is o's file. Otherwise f must be an entry of o that is not a directory.
 func (o *Object) Child(f vfs.File) Object {
 	if f == o.File {
 		return *o
@@ -60,12 +59,19 @@ func (o *Object) Child(f vfs.File) Object {
 	return Object{Handle{f, o.Subdirectory()}, o.grant}
 }
 
-// Access removes the rights that the export denies from a mask of vfs.Access bits.
-func (o *Object) Access(rights uint32) uint32 {
-	if o.ReadOnly() {
-		return rights &^ (vfs.AccessModify | vfs.AccessExtend | vfs.AccessDelete)
+// Access answers ACCESS for o, which has attributes a. It returns those of the wanted vfs.Access
+// bits that the permissions allow, without the rights to change anything that is read-only.
+func (v *View) Access(r *vfs.Request, o *Object, a *vfs.Attr, want uint32) (uint32, error) {
+	if fs, ok := v.guard.fs.(vfs.ImmutableFS); o.ReadOnly() || ok && fs.Immutable(o.File, a) {
+		want &^= vfs.AccessModify | vfs.AccessExtend | vfs.AccessDelete
 	}
-	return rights
+	return v.guard.fs.Access(r, o.File, want)
+}
+
+// ActAs makes r a request of user in o's export.
+func (o *Object) ActAs(r *vfs.Request, user vfs.Cred) {
+	*r.Cred() = o.Cred(user)
+	r.SetExport(o.Subdirectory())
 }
 
 // Cred returns the credential with which user acts on o. In a pseudo-directory that is

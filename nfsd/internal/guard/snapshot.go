@@ -28,7 +28,7 @@ func (v *View) snapshotAnchor(r *vfs.Request, h Handle, in volumeGrants) (vfs.Fi
 	return h.Scope, err
 }
 
-// snapshotSubdirectory is entry for a subdirectory of a directory that is not live.
+// snapshotSubdirectory is Entry for a subdirectory of a directory that is not live.
 func (v *View) snapshotSubdirectory(dir *Object, f vfs.File) Object {
 	o := Object{Handle{f, dir.Scope}, dir.grant}
 	if dir.File.Snapshot == vfs.SnapshotList {
@@ -82,7 +82,10 @@ func (v *View) snapshotParent(r *vfs.Request, dir *Object, f vfs.File, attr vfs.
 	if err != nil {
 		return Object{}, attr, err
 	}
-	o, err := v.locate(r, Handle{File: list}, dir.Scope, in)
-	o.Scope = o.Subdirectory()
+	scope, err := v.directoryScope(r, list)
+	if err != nil {
+		return Object{}, attr, err
+	}
+	o, err := v.locate(r, Handle{list, scope}, dir.Scope, in)
 	return o, attr, err
 }

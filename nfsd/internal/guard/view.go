@@ -74,6 +74,7 @@ func (g *grant) pending() bool { return g.options == nil }
 type volumeGrants struct {
 	whole   *grant // of the volume's root, or nil
 	subdirs map[vfs.File]*grant
+	scoped  map[vfs.File]bool // see identity.go
 }
 
 // A View is the namespace of one caller under one version of the exports. It is safe for
@@ -122,6 +123,14 @@ func newView(guard *Guard, access *exports.Access, who caller) *View {
 		}
 		v.volumes[dir.Volume] = in
 	}
+	for _, dir := range access.Scoped {
+		in := v.volumes[dir.Volume]
+		if in.scoped == nil {
+			in.scoped = map[vfs.File]bool{}
+		}
+		in.scoped[vfs.File(dir)] = true
+		v.volumes[dir.Volume] = in
+	}
 	return v
 }
 
@@ -147,10 +156,16 @@ func (v *View) Untrusted() bool {
 // be replayed only to a caller with the same value.
 func (v *View) Security() uint8 { return v.security }
 
-// Scopes returns the caller's exported subdirectories in a volume.
+// Scopes returns the directories that the caller's new handles in a volume can have as their Scope.
 func (v *View) Scopes(id vfs.VolumeID) (dirs []vfs.File) {
-	for dir := range v.volumes[id].subdirs {
+	in := v.volumes[id]
+	for dir := range in.subdirs {
 		dirs = append(dirs, dir)
+	}
+	for dir := range in.scoped {
+		if in.subdirs[dir] == nil {
+			dirs = append(dirs, dir)
+		}
 	}
 	return dirs
 }

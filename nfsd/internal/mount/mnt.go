@@ -39,16 +39,16 @@ var nobody = vfs.Cred{UID: 65534, GID: 65534}
 // mnt answers MNT. It returns an error, and appends nothing, if the client should retry.
 func (s *server) mnt(r *vfs.Request, call *oncrpc.Call, path string, reply *xdr.Encoder) error {
 	// Kerberos clients send MNT with AUTH_SYS. If that flavor is disabled, they are nobody.
-	user, err := s.User(call)
+	_, err := s.User(call)
 	if err != nil && !errors.Is(err, guard.ErrFlavor) {
 		return err
 	}
-	dir, err := walker{s.FS, s.Guard.View(call), r, user}.resolve(path)
+	dir, err := walker{s.FS, s.Guard.View(call), r, err == nil}.resolve(path)
 	if errors.Is(err, cluster.EACCES) && call.Transport == oncrpc.TransportNone {
 		// Clients send MNT in cleartext even if they then use TLS. The handle grants nothing.
 		secured := *call
 		secured.Transport = oncrpc.TransportMTLS
-		if o, e := (walker{s.FS, s.Guard.View(&secured), r, nobody}).resolve(path); e == nil {
+		if o, e := (walker{s.FS, s.Guard.View(&secured), r, false}).resolve(path); e == nil {
 			dir, err = o, nil
 		}
 	}

@@ -109,11 +109,11 @@ func TestMnt(t *testing.T) {
 			"/": "/" + allFlavors, "main//./a/": "/main/a" + allFlavors, "/../main/a/..": "/main" + allFlavors,
 			"/main/a/rel": "/main/b" + allFlavors, "/main/a/abs": "/other" + allFlavors, "/main/a/loop": "error 22",
 			"/none": "error 2", "/main/file": "error 20", "/main/" + strings.Repeat("x", 256): "error 63",
-			"/main/private/in": denied, "/main/private/none": denied, "/main/private/in/../..": denied,
+			"/main/private/in": "/main/private/in" + allFlavors, "/main/private/none": "error 2",
 			strings.Repeat("/", maxPath+1): "no result",
 		},
 		"/main/a *": {
-			"/main/a": "/main/a" + allFlavors, "/main/a/sub": "/main/a/sub in /main/a" + allFlavors,
+			"/main/a": "/main/a" + allFlavors, "/main/a/sub": "/main/a/sub" + allFlavors,
 			"/": denied, "/main": denied, "/main/b": denied, "/main/none": denied, "/main/file": denied,
 			"/main/a/..": denied, "/main/a/rel": denied, "/main/a/abs": denied,
 		},
@@ -121,7 +121,7 @@ func TestMnt(t *testing.T) {
 		"/main 127.0.0.2":                        {"/main": denied},
 		"/main *(no_root_squash)":                {"/main/private/in": "/main/private/in" + allFlavors},
 		"/main * /main/private/in *":             {"/main/private/in": "/main/private/in" + allFlavors},
-		"/main *(no_root_squash,sec=krb5:krb5p)": {"/main/a": "/main/a 390005", "/main/private/in": denied},
+		"/main *(no_root_squash,sec=krb5:krb5p)": {"/main/a": "/main/a 390005", "/main/private/in": denied, "/main/private/none": denied, "/main/private/in/../..": denied},
 		"/main *(sec=krb5)":                      {"/main": denied},
 		"/main *(no_root_squash,xprtsec=mtls)":   {"/main": "/main" + allFlavors, "/main/private/in": denied},
 	} {

@@ -18,7 +18,8 @@ type walker struct {
 	fs   vfs.FS
 	view *guard.View
 	r    *vfs.Request
-	user vfs.Cred
+	// trusted says that the server accepts the caller's flavor and transport.
+	trusted bool
 }
 
 // A step is a file on the path.
@@ -88,6 +89,16 @@ func (w walker) resolve(path string) (guard.Object, error) {
 	return last.Object, last.denied
 }
 
+// cred returns the credential for a lookup in dir. Like rpc.mountd, the walk ignores permissions
+// for a client that the export admits: it is the client's root who mounts, and root is usually
+// squashed. A caller that has not used the required security is anonymous.
+func (w walker) cred(dir *step) vfs.Cred {
+	if dir.Pseudo() || w.trusted && dir.Refusal() == nil {
+		return vfs.Cred{}
+	}
+	return dir.Cred(nobody)
+}
+
 func (w walker) lookup(dir *step, name string) (step, vfs.FileType, error) {
 	var (
 		o    guard.Object
@@ -102,7 +113,7 @@ func (w walker) lookup(dir *step, name string) (step, vfs.FileType, error) {
 	}
 	denied := dir.denied
 	if denied == nil {
-		if lookupAs(dir.Cred(w.user)); errors.Is(err, cluster.EACCES) {
+		if lookupAs(w.cred(dir)); errors.Is(err, cluster.EACCES) {
 			denied = err
 		}
 	}

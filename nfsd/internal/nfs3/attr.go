@@ -6,6 +6,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/nfsd/internal/recall"
+	"github.com/hawserfs/hawser/nfsd/internal/shared"
 	"github.com/hawserfs/hawser/vfs"
 )
 
@@ -45,7 +46,7 @@ const allRights = vfs.AccessRead | vfs.AccessLookup | vfs.AccessModify | vfs.Acc
 
 // access is ACCESS (RFC 1813 §3.3.4).
 func (r *request) access() error {
-	rights, err := r.fs.Access(&r.req, r.obj.File, r.args.count&allRights)
+	rights, err := r.view.Access(&r.req, &r.obj.Object, &r.obj.attr, r.args.count&allRights)
 	if err != nil {
 		return err
 	}
@@ -54,7 +55,7 @@ func (r *request) access() error {
 		fs.Preload(r.obj.File, r.obj.attr)
 	}
 	r.putOperand(&r.obj)
-	r.e.Uint32(r.obj.Access(rights))
+	r.e.Uint32(rights)
 	return nil
 }
 
@@ -65,9 +66,8 @@ func (r *request) fsstat() error {
 		return err
 	}
 	r.putOperand(&r.obj)
-	// statfs(2) fails in 32-bit programs if a count of files needs more bits.
-	used, free := s.TotalFiles-s.FreeFiles, min(s.FreeFiles, math.MaxInt32)
-	for _, v := range [...]uint64{s.TotalBytes, s.FreeBytes, s.AvailBytes, used + free, free, min(s.AvailFiles, free)} {
+	shared.LimitFileCounts(&s)
+	for _, v := range [...]uint64{s.TotalBytes, s.FreeBytes, s.AvailBytes, s.TotalFiles, s.FreeFiles, s.AvailFiles} {
 		r.e.Uint64(v)
 	}
 	r.e.Uint32(0) // invarsec

@@ -71,7 +71,7 @@ func (r *request) create() error {
 		return err
 	}
 	r.e.Bool(true)
-	r.putHandle(r.obj.Child(made.File).Handle)
+	r.putHandle(r.view.Entry(&r.obj.Object, made.File, made.Attr.Type).Handle)
 	r.putPostOp(made.File, &made.Attr)
 	r.putDirWCC(&r.obj, made.Dir)
 	return nil

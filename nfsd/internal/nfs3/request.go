@@ -129,7 +129,7 @@ func (r *request) prepare() error {
 	if err != nil {
 		return err
 	}
-	*r.req.Cred() = r.obj.Cred(user)
+	r.obj.ActAs(&r.req, user)
 	if r.args.invalid != statusOK {
 		return r.args.invalid
 	}

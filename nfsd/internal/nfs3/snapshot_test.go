@@ -110,3 +110,36 @@ func TestSnapshotStaysInExport(t *testing.T) {
 	squashed := r.walk(pub, ".snapshot/s/nested/sub/f")
 	equal(t, "root's rights in the nested export", r.ok(procAccess, squashed, int(vfs.AccessRead)).numbers[0], 0)
 }
+
+func TestSnapshotRespectsPastAncestors(t *testing.T) {
+	r := newRig(t)
+	home := r.ok(procMkdir, r.root, "home", withMode(0o700)).opaque
+	r.ok(procSetattr, home, words{0, 1, 2001, 0, 0, 0, 0}, 0)
+	proj := r.ok(procMkdir, home, "proj", withMode(0o755)).opaque
+	r.ok(procCreate, proj, "env", 1, withMode(0o644))
+	r.group.do(volume.CreateSnapshot{Name: "s"})
+	past := r.walk(proj, ".snapshot/s") // a client shares this handle among its users
+	check := func(when string, uid uint32, want status) {
+		t.Helper()
+		t.Log(when)
+		r.uid = uid
+		r.want(want, r.message(procLookup, past, "env"))
+		r.want(want, r.message(procReaddirplus, past, uint64(0), uint64(0), 4096, 4096))
+		equal(t, "ACCESS refuses", r.ok(procAccess, past, int(allRights)).numbers[0] == 0, want != statusOK)
+		r.uid = 0
+	}
+	r.export(r.file(proj), "rw")
+	check("an export overrides the directories above it", 2002, statusOK)
+
+	r.export(vfs.Root, "rw,no_root_squash")
+	r.ok(procRename, home, "proj", r.root, "proj")
+	check("the owner of the home", 2001, statusOK)
+	check("another user after the move", 2002, errAccess)
+	r.export(r.file(proj), "rw")
+	check("an export of the moved directory", 2002, errAccess)
+
+	r.export(vfs.Root, "rw,no_root_squash")
+	r.ok(procRename, r.root, "proj", home, "proj")
+	r.ok(procSetattr, home, withMode(0o755), 0)
+	check("another user after a chmod", 2002, errAccess)
+}

@@ -163,6 +163,19 @@ func TestNFSv3LockRelease(t *testing.T) {
 			t.Errorf("broke the locks of the unknown client %q", id)
 		}
 	}
+	for holder, other := range map[*client]*client{v3: v4, v4: v3} {
+		name := map[*client]string{v3: "single3", v4: "single4"}[holder]
+		holder.hold(name)
+		listed := strings.Fields(c.must(3, "locks", "list", "/main/"+name))
+		id := listed[len(listed)-1]
+		c.must(3, "locks", "break", id)
+		other.run(testtier.Guard, "flock -n /mnt/nfs/"+name+" true")
+		if _, err := c.admin(3, "locks", "break", id); err == nil {
+			t.Errorf("broke lock %s twice", id)
+		}
+	}
+	v4.mustBeLocked("of3")
+	v3.mustBeLocked("of4")
 	c.must(3, "locks", "break", c.lockHolder(3, "of3", "NFSv3"))
 	v4.run(testtier.Guard, "flock -n /mnt/nfs/of3 true")
 	c.must(3, "locks", "break", c.lockHolder(3, "of4", "NFSv4"))

@@ -93,6 +93,7 @@ type Endpoints struct {
 	// Locks. The path is a file, a volume, or empty for all volumes.
 	Locks      func(ctx context.Context, path string) (LockList, error)     `route:"GET /v1/locks" query:"path"`
 	BreakLocks func(ctx context.Context, client string) (LockHolder, error) `route:"POST /v1/locks/break" query:"client"`
+	BreakLock  func(ctx context.Context, id string) (Lock, error)           `route:"POST /v1/locks/break-one" query:"id"`
 
 	// Quotas. SetQuota does not wait for existing files to be counted. Quota and RemoveQuota
 	// fail with ENOENT if there is no such quota. Quotas lists those at and below a path.

@@ -11,6 +11,7 @@ type LockHolder struct {
 // A Lock is a byte-range lock or an NFSv3 share reservation.
 type Lock struct {
 	LockHolder
+	ID     string `json:"id"` // for BreakLock
 	Volume string `json:"volume"`
 	Inode  uint64 `json:"inode"`
 	Path   string `json:"path,omitempty"` // for display; empty if it was not found

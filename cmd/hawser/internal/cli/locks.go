@@ -45,7 +45,7 @@ func writeLocks(w io.Writer, list api.LockList) {
 		return
 	}
 	t := newTable(w)
-	fmt.Fprintln(t, "CLIENT\tPROTOCOL\tADDRESS\tNAME\tTYPE\tBYTES\tFILE")
+	fmt.Fprintln(t, "CLIENT\tPROTOCOL\tADDRESS\tNAME\tTYPE\tBYTES\tFILE\tLOCK")
 	for _, l := range list.Locks {
 		file, end := l.Path, "end"
 		if file == "" {
@@ -54,7 +54,7 @@ func writeLocks(w io.Writer, list api.LockList) {
 		if l.Length != 0 {
 			end = strconv.FormatUint(l.Start+l.Length-1, 10)
 		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%d-%s\t%s\n", l.Client, l.Protocol, l.Address, quoteUnprintable(l.Name), l.Type, l.Start, end, quoteUnprintable(file))
+		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%d-%s\t%s\t%s\n", l.Client, l.Protocol, l.Address, quoteUnprintable(l.Name), l.Type, l.Start, end, quoteUnprintable(file), l.ID)
 	}
 	t.flush()
 	if list.Truncated {
@@ -67,15 +67,19 @@ func quoteUnprintable(s string) string { return bytename.QuoteUnprintable(s) }
 
 func (s *shared) locksBreak() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "break CLIENT", Short: "Release all locks of a client that will not return", Args: cobra.ExactArgs(1),
-		Long: "Release all locks of a client. CLIENT is an id from `hawser locks list`.\n\n" +
-			"Make sure that an NFSv3 client is down: it is not notified, and would keep writing as if it\n" +
-			"held its locks. An NFSv4 client is expired, so its I/O under a lost lock fails.",
-		Example: "  hawser locks break 000c41d27be0a913",
+		Use: "break LOCK|CLIENT", Short: "Release one lock, or all locks of a client that will not return", Args: cobra.ExactArgs(1),
+		Long: "Release one lock, or all locks of a client. Both ids come from `hawser locks list`.\n\n" +
+			"The holder of a single lock is not notified, so make sure that its process has ended.\n\n" +
+			"Before you release all its locks, make sure that an NFSv3 client is down: it would keep writing\n" +
+			"as if it held them. An NFSv4 client is expired, so its I/O under a lost lock fails.",
+		Example: "  hawser locks break 000c41d27be0a913-5be1f0c2a7d4\n  hawser locks break 000c41d27be0a913",
 	}
 	client := s.admin(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return with(cmd.Context(), time.Minute, client, func(ctx context.Context, c *api.Client) error {
+			if strings.Contains(args[0], "-") {
+				return s.breakLock(ctx, c, cmd.OutOrStdout(), args[0])
+			}
 			h, err := c.BreakLocks(ctx, args[0])
 			if err != nil {
 				return err
@@ -86,4 +90,14 @@ func (s *shared) locksBreak() *cobra.Command {
 		})
 	}
 	return s.outputFlag(cmd)
+}
+
+func (s *shared) breakLock(ctx context.Context, c *api.Client, w io.Writer, id string) error {
+	l, err := c.BreakLock(ctx, id)
+	if err != nil {
+		return err
+	}
+	return s.print(w, l, func(w io.Writer) {
+		fmt.Fprintf(w, "released a %s lock of %s client %q at %s\n", l.Type, l.Protocol, l.Name, l.Address)
+	})
 }

@@ -2,7 +2,9 @@ package backend
 
 import (
 	"context"
+	"crypto/sha256"
 	"fmt"
+	"iter"
 	"maps"
 	"math"
 	"slices"
@@ -20,6 +22,8 @@ import (
 )
 
 const maxListedLocks = 20_000
+
+var errNotServing = cluster.EAGAIN.Errorf("this node is not serving NFS: run the command on one that is")
 
 // Locks implements api.Locking.
 func (b *Backend) Locks(ctx context.Context, path string) (api.LockList, error) {
@@ -45,54 +49,115 @@ func (b *Backend) Locks(ctx context.Context, path string) (api.LockList, error) 
 		if err := v.Sync(ctx); err != nil {
 			return list, err
 		}
-		name, locks := v.Record().Name, volumeLocks(v.View(), only, clients)
+		var locks []api.Lock
+		for h := range heldLocks(v, only, clients) {
+			if locks = append(locks, h.Lock); len(locks) > maxListedLocks {
+				break
+			}
+		}
 		paths := map[cluster.Ino]string{only: path}
 		if only == 0 {
 			clear(paths)
 			for _, l := range locks {
 				paths[cluster.Ino(l.Inode)] = ""
 			}
-			pathfind.Search(v.View(), "/"+name, paths, pathfind.SearchEntries)
+			pathfind.Search(v.View(), "/"+v.Record().Name, paths, pathfind.SearchEntries)
 		}
 		for _, l := range locks {
 			if list.Truncated = len(list.Locks) == maxListedLocks; list.Truncated {
 				return list, nil
 			}
-			l.Volume, l.Path = name, bytename.Escape(paths[cluster.Ino(l.Inode)])
+			l.Path = bytename.Escape(paths[cluster.Ino(l.Inode)])
 			list.Locks = append(list.Locks, l)
 		}
 	}
 	return list, nil
 }
 
-// volumeLocks returns the locks and shares of one inode, or of all if only is 0. It stops
-// once it has more than maxListedLocks.
-func volumeLocks(v volume.View, only cluster.Ino, clients clientRecords) (locks []api.Lock) {
-	add := func(l *volume.LockInfo) bool {
-		lock := api.Lock{LockHolder: clients.describe(l.Client, l.Wire), Inode: uint64(l.Ino), Type: "read", Start: l.Start}
-		if l.Exclusive {
-			lock.Type = "write"
+// A heldLock is a lock or a share, with what is needed to release it.
+type heldLock struct {
+	api.Lock
+	lock  vfs.Lock    // the owner and range, unless it is a share
+	share vfs.StateID // if it is one
+}
+
+// heldLocks yields the locks and shares of one inode, or of all if only is 0.
+func heldLocks(vol *member.Volume, only cluster.Ino, clients clientRecords) iter.Seq[heldLock] {
+	return func(yield func(heldLock) bool) {
+		v, name, more := vol.View(), vol.Record().Name, true
+		emit := func(h heldLock) bool {
+			// The id changes with the lock, so that a stale id cannot release a different one.
+			sum := sha256.Sum256(fmt.Appendf(nil, "%d %d %s %d %d %x %x", vol.Info.ID, h.Inode, h.Type, h.Start, h.Length, h.lock.Owner, h.share))
+			h.Volume, h.ID = name, fmt.Sprintf("%s-%x", h.Client, sum[:6])
+			more = yield(h)
+			return more
 		}
-		if l.End != math.MaxUint64 {
-			lock.Length = l.End - l.Start + 1
-		}
-		locks = append(locks, lock)
-		return len(locks) <= maxListedLocks
-	}
-	if only == 0 {
-		v.AllLocks(add)
-	} else {
-		v.Locks(only, add)
-	}
-	for _, client := range slices.Sorted(maps.Keys(v.Holders(cluster.FirstNLMClient, cluster.LastNLMClient))) {
-		v.ClientStates(client, func(ino cluster.Ino, s *volume.State) bool {
-			if only == 0 || ino == only {
-				locks = append(locks, api.Lock{LockHolder: clients.describe(client, s.Owner), Inode: uint64(ino), Type: "share"})
+		emitLock := func(l *volume.LockInfo) bool {
+			h := heldLock{lock: vfs.Lock{Owner: vfs.LockOwner(l.Owner), Start: l.Start, End: l.End}}
+			h.Lock = api.Lock{LockHolder: clients.describe(l.Client, l.Wire), Inode: uint64(l.Ino), Type: "read", Start: l.Start}
+			if l.Exclusive {
+				h.Type = "write"
 			}
-			return len(locks) <= maxListedLocks
-		})
+			if l.End != math.MaxUint64 {
+				h.Length = l.End - l.Start + 1
+			}
+			return emit(h)
+		}
+		if only == 0 {
+			v.AllLocks(emitLock)
+		} else {
+			v.Locks(only, emitLock)
+		}
+		for _, client := range slices.Sorted(maps.Keys(v.Holders(cluster.FirstNLMClient, cluster.LastNLMClient))) {
+			if !more {
+				return
+			}
+			v.ClientStates(client, func(ino cluster.Ino, s *volume.State) bool {
+				share := api.Lock{LockHolder: clients.describe(client, s.Owner), Inode: uint64(ino), Type: "share"}
+				return only != 0 && ino != only || emit(heldLock{Lock: share, share: vfs.StateID(s.Other)})
+			})
+		}
 	}
-	return locks
+}
+
+// BreakLock releases the lock or share with an id from Locks. Its holder is not notified.
+func (b *Backend) BreakLock(ctx context.Context, id string) (api.Lock, error) {
+	clients, err := b.clientRecords(ctx)
+	if err != nil {
+		return api.Lock{}, err
+	}
+	front := b.cfg.FrontEnd()
+	if front == nil {
+		return api.Lock{}, errNotServing
+	}
+	for _, v := range b.cfg.Member.Volumes() {
+		if err := v.Sync(ctx); err != nil {
+			return api.Lock{}, err
+		}
+		if h, ok := findLock(heldLocks(v, 0, clients), id); ok {
+			b.cfg.Logger.Warn("breaking a lock", "client", h.Name, "addr", h.Address, "id", id, "volume", h.Volume, "inode", h.Inode)
+			return h.Lock, h.release(vfs.NewRequest(ctx, vfs.Cred{}), front.FS(), v)
+		}
+	}
+	return api.Lock{}, cluster.ENOENT.Errorf("there is no lock %q, or it has changed: see the LOCK column of `hawser locks list`", id)
+}
+
+func findLock(locks iter.Seq[heldLock], id string) (heldLock, bool) {
+	for h := range locks {
+		if h.ID == id {
+			return h, true
+		}
+	}
+	return heldLock{}, false
+}
+
+func (h *heldLock) release(r *vfs.Request, fs vfs.FS, v *member.Volume) error {
+	a, _ := v.View().Inode(cluster.Ino(h.Inode))
+	f := vfs.File{Volume: v.Info.ID, Ino: cluster.Ino(h.Inode), Gen: a.Gen}
+	if h.Type == "share" {
+		return fs.DropState(r, f, h.share, true)
+	}
+	return fs.Unlock(r, f, h.lock)
 }
 
 // BreakLocks implements api.Locking.
@@ -109,7 +174,7 @@ func (b *Backend) BreakLocks(ctx context.Context, id string) (holder api.LockHol
 	case b.cfg.Member.Level() < cluster.Level3:
 		return holder, cluster.EINVAL.Errorf("breaking locks needs feature level %d: upgrade every node, then run `hawser upgrade finish`", cluster.Level3)
 	case front == nil:
-		return holder, cluster.EAGAIN.Errorf("this node is not serving NFS: run the command on one that is")
+		return holder, errNotServing
 	}
 	owners, err := front.FS().Holders(vfs.NewRequest(ctx, vfs.Cred{}), client, client)
 	if err != nil {

@@ -64,6 +64,9 @@ const (
 	HookFailing     Kind = "hook-failing"
 )
 
+// DataServerUnreachable has as its subject a floating address that some pNFS clients cannot reach.
+const DataServerUnreachable Kind = "data-server-unreachable"
+
 // RemoteFailing has a remote as its subject.
 const RemoteFailing Kind = "remote-failing"
 
@@ -162,6 +165,11 @@ var kinds = map[Kind]definition{
 	SlowTakeover:    {causes: []Kind{NoLeader}},
 	AddressUnrouted: {outage: "the takeover hook has not routed address {}", remedy: fixHook, runbook: "operations.md#takeover-hook"},
 	HookFailing:     {remedy: fixHook, runbook: "operations.md#takeover-hook", causes: []Kind{AddressUnrouted}},
+
+	DataServerUnreachable: {
+		runbook: "nfs.md#dropped-packets", causes: nodeLoss,
+		remedy: "Fix the routes and firewalls between those clients and {}. If the problem remains a minute later, remount them.",
+	},
 
 	RemoteFailing: {remedy: "Run `hawser remote check {}`.", runbook: "object-storage.md#failures"},
 

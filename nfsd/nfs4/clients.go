@@ -76,6 +76,7 @@ func (p *Program) Run(ctx context.Context) {
 	defer waiting.Wait()
 	waiting.Go(func() { p.waiters.Run(ctx) })
 	waiting.Go(func() { p.recallAll(ctx) }) // also of what a front-end with other settings has granted
+	waiting.Go(func() { p.refreshProbes(ctx) })
 	p.copies.open(ctx)
 	defer p.copies.close()
 	waiting.Go(func() { p.resumeCopies(ctx) })

@@ -80,6 +80,10 @@ type Config struct {
 	// ClientsAt returns the client records of a data server; nil: clients that cannot
 	// reach one are not detected.
 	ClientsAt func(netip.Addr) []vfs.ClientRecord
+	// ProbeClient reports whether a client answers packets from the address of a data server,
+	// or from the address that it has mounted. An error means that this is unknown. If it is nil,
+	// an unreachable data server is detected only after the client has timed out.
+	ProbeClient func(ctx context.Context, server netip.AddrPort, client netip.Addr) (bool, error)
 	// ServerOwner is so_major_id: the same wherever the identity is served, and
 	// different from those of other identities.
 	ServerOwner string
@@ -190,6 +194,7 @@ type Program struct {
 	striper vfs.Striper // nil: no pNFS
 	devices *pnfs.Devices
 	reach   *pnfs.Reach
+	probes  *pnfs.Probes
 	fences  layoutFences
 
 	// records orders the writing of one client's record, and files what opens and
@@ -227,7 +232,7 @@ func New(cfg Config) (*Program, error) {
 		p.fences.fs, _ = cfg.FS.(vfs.LayoutFencer)
 	}
 	p.devices = pnfs.NewDevices()
-	p.reach = pnfs.NewReach(p.devices)
+	p.reach, p.probes = pnfs.NewReach(p.devices), p.newProbes()
 	p.guard = guard.New(cfg.FS, cfg.Exports, cfg.StateKey)
 	p.gate.Init()
 	p.waiters = cfg.Waiters.Queue(p.lockServer(), lockBackend{p})

@@ -68,13 +68,11 @@ func encodeThreshold(e *xdr.Encoder) {
 
 // dataServers returns one address per node, in the subnet that the client has mounted.
 func (c *compound) dataServers() map[cluster.NodeID]netip.AddrPort {
-	if c.call.Conn == nil {
-		return nil
-	}
-	mounted, _ := netip.ParseAddrPort(c.call.Conn.LocalAddr().String()) // an invalid address is in no subnet
+	route := c.route()
+	mounted, silent := route.Mounted, c.silentServers(route) // an invalid address is in no subnet
 	servers := map[cluster.NodeID]netip.AddrPort{}
 	for _, s := range c.p.cfg.DataServers() {
-		if !c.p.reach.Allows(c.client.ID, s.Addr.Addr()) {
+		if !c.p.reach.Allows(c.client.ID, s.Addr.Addr()) || slices.Contains(silent, s.Addr.Addr()) {
 			continue
 		}
 		_, listed := servers[s.Node]

@@ -12,7 +12,8 @@ import (
 )
 
 // Linux waits minutes for a data server whose packets are dropped, uses the metadata server,
-// and waits again for the next device or after 120 s. This file prevents the repetitions.
+// and waits again for the next device or after 120 s. Probes (layout_probe.go) normally keep such
+// a server out of layouts. Where they cannot, this file prevents the repetitions.
 
 // noteBypass inspects a READ or WRITE at the metadata server. It restricts the client if the
 // range belongs to a data server that has never heard from it, or not for a whole lease.
@@ -77,7 +78,7 @@ func (p *Program) restrictLayouts(client *state.Client, unreachable netip.Addr) 
 		}
 	}
 	if serving { // otherwise it is down or removed, and in nobody's new layouts
-		p.reach.Restrict(client.ID, reached)
+		p.reach.Restrict(client.ID, unreachable, reached)
 		p.log.Warn("client cannot reach a pNFS data server; check routes and firewalls, then remount",
 			"client", client.Owner, "address", unreachable, "reached", reached)
 	}

@@ -2,11 +2,15 @@ package nfs4
 
 import (
 	"context"
+	"fmt"
 	"net/netip"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/nfsd/internal/pnfs"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
@@ -44,6 +48,7 @@ func TestUnreachableDataServer(t *testing.T) {
 		stall()
 		x.onFile(proto.OK, readOp(sid, 0, 4), readOp(sid, 0, 4))
 		x.onFile(proto.ErrLayoutunavailable, layoutgetOp(sid, proto.LayoutIOModeRead, 4096))
+		x.wantUnreachable("map[127.0.0.8:[127.0.0.3]]")
 		x.b.want(proto.OK, putfh(x.file.fh), layoutgetOp(x.b.open("/main/p/a").sid, proto.LayoutIOModeRead, 4096))
 		synctest.Wait()
 		if !slices.Equal(cb.ops, []proto.CBOp{proto.CBLayoutrecall}) {
@@ -82,4 +87,53 @@ func TestDataServerBecomesUnreachable(t *testing.T) {
 		}
 		bypass(true, proto.ErrLayoutunavailable)
 	})
+}
+
+func (x *layoutRig) wantUnreachable(want string) {
+	x.t.Helper()
+	if got := fmt.Sprint(x.r.p.UnreachableDataServers()); got != want {
+		x.t.Errorf("unreachable data servers: got %s, want %s", got, want)
+	}
+}
+
+func TestProbesKeepDataServerOutOfLayouts(t *testing.T) {
+	layoutTest(t, func(t *testing.T, x *layoutRig) {
+		cb := &cbClient{slots: map[uint32]uint32{}}
+		x.r.callbacks = []oncrpc.Program{cb.program()}
+		x.a = x.client(3, 700)
+		var repaired atomic.Bool
+		x.r.p.cfg.ProbeClient = func(_ context.Context, server netip.AddrPort, _ netip.Addr) (bool, error) {
+			return repaired.Load() || server.Addr().String() != "127.0.0.8", nil
+		}
+		go x.r.p.refreshProbes(t.Context())
+		sid := x.a.open("/main/p/a").sid
+		check := func(want proto.Status, unreachable string) {
+			t.Helper()
+			x.onFile(want, layoutgetOp(sid, proto.LayoutIOModeRead, 4096)) // one server alone gets no layout
+			x.wantUnreachable(unreachable)
+		}
+		check(proto.ErrLayoutunavailable, "map[127.0.0.8:[127.0.0.3]]")
+
+		repaired.Store(true)
+		time.Sleep(pnfs.ProbeEvery + time.Second)
+		check(proto.OK, "map[]")
+
+		repaired.Store(false)
+		time.Sleep(pnfs.ProbeEvery)
+		check(proto.ErrLayoutunavailable, "map[127.0.0.8:[127.0.0.3]]")
+		if synctest.Wait(); !slices.Equal(cb.ops, []proto.CBOp{proto.CBLayoutrecall}) {
+			t.Errorf("got callbacks %v, want one CB_LAYOUTRECALL", cb.ops)
+		}
+	})
+}
+
+// A client whose firewall drops all probes, or that cannot be probed, still gets layouts.
+func TestInconclusiveProbes(t *testing.T) {
+	for _, err := range []error{nil, cluster.EAGAIN} {
+		layoutTest(t, func(_ *testing.T, x *layoutRig) {
+			x.r.p.cfg.ProbeClient = func(context.Context, netip.AddrPort, netip.Addr) (bool, error) { return false, err }
+			x.layout(x.file.sid, proto.LayoutIOModeRead)
+			x.wantUnreachable("map[]")
+		})
+	}
 }

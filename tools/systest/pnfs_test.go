@@ -131,7 +131,7 @@ func TestPNFS(t *testing.T) {
 	c.on(0, fmt.Sprintf(`cd /; umount /mnt/nfs; ip route add unreachable %s; ip route add unreachable %s
 		mount -t nfs4 %s:/main /mnt/nfs; cd /mnt/nfs; before=$(direct 3 bytes)
 		$work verify large $size 1; $work write relaxed/fallback $size 2
-		expect $(calls GETDEVICEINFO) -gt 0; expect $(direct 3 bytes) = $before`, floating(2), floating(3), floating(1)))
+		expect $(direct 3 bytes) = $before; cd /; umount /mnt/nfs`, floating(2), floating(3), floating(1)))
 	c.on(1, "$work verify relaxed/fallback $size 2")
 	c.check()
 }

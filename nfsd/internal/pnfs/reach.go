@@ -40,13 +40,19 @@ type watchedLayout struct {
 	checked []netip.Addr // servers that Suspect has reported
 }
 
+// A restriction follows a client's timeout at one server.
+type restriction struct {
+	timedOut netip.Addr
+	servers  []netip.Addr // that it may still use
+}
+
 // Reach tracks which data servers each client can use. Clients do not report an unreachable
 // one; they only send its stripes to the metadata server. Forgetting an entry costs a client
 // one more timeout. Reach is safe for concurrent use.
 type Reach struct {
 	devices *Devices
 	layouts *lru.Cache[Holder, *watchedLayout]
-	allowed *lru.Cache[uint64, []netip.Addr] // by client; absent: all servers
+	allowed *lru.Cache[uint64, restriction] // by client; absent: all servers
 
 	mu sync.Mutex // guards watchedLayout.checked
 }
@@ -55,7 +61,7 @@ type Reach struct {
 func NewReach(devices *Devices) *Reach {
 	// New fails only if the size is not positive.
 	layouts, _ := lru.New[Holder, *watchedLayout](maxLayouts)
-	allowed, _ := lru.New[uint64, []netip.Addr](maxClients)
+	allowed, _ := lru.New[uint64, restriction](maxClients)
 	return &Reach{devices: devices, layouts: layouts, allowed: allowed}
 }
 
@@ -88,11 +94,24 @@ func (r *Reach) Suspect(h Holder, off uint64, now cluster.Time, excused func() b
 	return server, true
 }
 
-// Restrict limits a client's future layouts to the given servers.
-func (r *Reach) Restrict(client uint64, servers []netip.Addr) { r.allowed.Add(client, servers) }
+// Restrict limits the future layouts of a client that has timed out at one server to the given others.
+func (r *Reach) Restrict(client uint64, timedOut netip.Addr, servers []netip.Addr) {
+	r.allowed.Add(client, restriction{timedOut, servers})
+}
+
+// TimedOut returns the restricted clients, each with the server that it could not reach.
+func (r *Reach) TimedOut() map[uint64]netip.Addr {
+	all := map[uint64]netip.Addr{}
+	for _, client := range r.allowed.Keys() {
+		if x, ok := r.allowed.Peek(client); ok {
+			all[client] = x.timedOut
+		}
+	}
+	return all
+}
 
 // Allows reports whether a client's layouts may name a server.
 func (r *Reach) Allows(client uint64, server netip.Addr) bool {
-	servers, restricted := r.allowed.Get(client)
-	return !restricted || slices.Contains(servers, server)
+	x, restricted := r.allowed.Get(client)
+	return !restricted || slices.Contains(x.servers, server)
 }

@@ -35,6 +35,7 @@ func (b *Backend) addFrontEndStatus(s *api.Status) {
 	if f := b.cfg.FrontEnd(); f != nil {
 		s.Serving = f.Addrs()
 		s.Notices = append(s.Notices, f.Notices()...)
+		c.Report(f.DataServerProblems()...)
 		if f.Stats().Stuck > 0 {
 			c.Report(problem.StuckRequests.New(self, "NFS requests on this node have been running for over a minute: see `hawser events --kind slow`"))
 		}

@@ -164,7 +164,7 @@ func (f *FrontEnd) listen(id registry.Identity) error {
 	if err != nil {
 		return err
 	}
-	program.DataServers, program.ClientsAt = f.dataServers, f.clientsAt
+	program.DataServers, program.ClientsAt, program.ProbeClient = f.dataServers, f.clientsAt, f.probeClient
 	f.nfs4 = program
 	own, err := f.open(f.ctx, id, nil)
 	if err != nil {

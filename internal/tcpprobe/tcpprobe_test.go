@@ -1,0 +1,45 @@
+package tcpprobe
+
+import (
+	"errors"
+	"net/netip"
+	"os"
+	"runtime"
+	"testing"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+)
+
+func TestAnswers(t *testing.T) {
+	runtime.LockOSThread() // the thread and its network namespace end with the test
+	if err := unix.Unshare(unix.CLONE_NEWNET); errors.Is(err, os.ErrPermission) {
+		t.Skip("needs root")
+	} else if err != nil {
+		t.Fatal(err)
+	}
+	lo, err := netlink.LinkByName("lo")
+	if err != nil {
+		t.Fatal(err)
+	}
+	// The loopback interface discards packets for addresses that it does not have.
+	nowhere, _ := netlink.ParseIPNet("192.0.2.0/24")
+	own, _ := netlink.ParseAddr("198.51.100.1/32")
+	if err := errors.Join(netlink.LinkSetUp(lo), netlink.AddrAdd(lo, own), netlink.RouteAdd(&netlink.Route{LinkIndex: lo.Attrs().Index, Dst: nowhere})); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		local, host     string
+		answers, failed bool
+	}{
+		{"127.0.0.2:2049", "127.0.0.1", true, false},
+		{"[::1]:2049", "::1", true, false},
+		{"198.51.100.1:2049", "192.0.2.1", false, false},
+		{"192.0.2.2:2049", "127.0.0.1", false, true},
+	} {
+		got, err := Answers(t.Context(), netip.MustParseAddrPort(c.local), netip.MustParseAddr(c.host))
+		if got != c.answers || (err != nil) != c.failed {
+			t.Errorf("%+v: got %v, %v", c, got, err)
+		}
+	}
+}

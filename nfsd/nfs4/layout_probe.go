@@ -1,0 +1,84 @@
+package nfs4
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+
+	"github.com/hawserfs/hawser/internal/wait"
+	"github.com/hawserfs/hawser/nfsd/internal/pnfs"
+)
+
+// route returns the two ends of the request's connection. They are invalid if it has none.
+func (c *compound) route() pnfs.Route {
+	if c.call.Conn == nil {
+		return pnfs.Route{}
+	}
+	client, _ := netip.ParseAddrPort(c.call.Conn.RemoteAddr().String())
+	mounted, _ := netip.ParseAddrPort(c.call.Conn.LocalAddr().String())
+	return pnfs.Route{Client: client.Addr(), Mounted: mounted}
+}
+
+// silentServers returns the data servers whose probes the client does not answer.
+func (c *compound) silentServers(r pnfs.Route) []netip.Addr {
+	if c.p.cfg.ProbeClient == nil || !r.Client.IsValid() {
+		return nil
+	}
+	return c.p.probes.Await(c.call.Context(), c.client.ID, r)
+}
+
+func (p *Program) newProbes() *pnfs.Probes {
+	probe := func(ctx context.Context, server netip.AddrPort, client netip.Addr) (bool, error) {
+		return p.cfg.ProbeClient(ctx, server, client)
+	}
+	return pnfs.NewProbes(probe, func(r pnfs.Route) (others []netip.Addr) {
+		for _, s := range p.cfg.DataServers() {
+			if s.Addr.Contains(r.Mounted.Addr()) && s.Addr.Addr() != r.Mounted.Addr() {
+				others = append(others, s.Addr.Addr())
+			}
+		}
+		return others
+	})
+}
+
+// refreshProbes repeats the probes until ctx ends, and recalls the layouts that they show to be bad.
+func (p *Program) refreshProbes(ctx context.Context) {
+	for p.cfg.ProbeClient != nil && wait.Sleep(ctx, pnfs.ProbeEvery) {
+		if !p.gate.IsOpen() {
+			continue
+		}
+		p.probes.Refresh(ctx, func(id uint64) bool { return p.state.Client(id) != nil }, func(id uint64) {
+			if client := p.state.Client(id); client != nil {
+				p.recallLayouts(client)
+			}
+		})
+	}
+}
+
+// UnreachableDataServers returns, for each data server that some clients cannot reach, the sorted
+// addresses of those clients. Their layouts leave it out.
+func (p *Program) UnreachableDataServers() map[netip.Addr][]string {
+	if p.cfg.DataServers == nil {
+		return nil
+	}
+	clients, servers := map[netip.Addr][]string{}, p.cfg.DataServers()
+	add := func(id uint64, server netip.Addr) {
+		client := p.state.Client(id)
+		if client != nil && slices.ContainsFunc(servers, func(s DataServer) bool { return s.Addr.Addr() == server }) {
+			clients[server] = append(clients[server], client.Peer)
+		}
+	}
+	for _, id := range p.probes.Affected() {
+		for _, server := range p.probes.Silent(id) {
+			add(id, server)
+		}
+	}
+	for id, server := range p.reach.TimedOut() {
+		add(id, server)
+	}
+	for server, list := range clients {
+		slices.Sort(list)
+		clients[server] = slices.Compact(list)
+	}
+	return clients
+}

@@ -35,6 +35,7 @@ type Config struct {
 	Leases  *LeaseConfig           // nil: no read leases
 
 	Heartbeats *Heartbeats // shared by the groups on Peer; nil: an idle group sends its own
+	Budget     *LogBudget  // shared by the groups on one disk; nil: only entries are counted
 
 	HeartbeatTimeout  time.Duration // silence after which a follower stands for election; default 1 s
 	ElectionTimeout   time.Duration // default HeartbeatTimeout
@@ -42,7 +43,7 @@ type Config struct {
 	SnapshotInterval  time.Duration // how often the log's length is looked at; default 30 s
 	SnapshotThreshold uint64        // log entries since the last snapshot that make a new one; default 20,000
 	TrailingLogs      uint64        // log entries kept for lagging members; default 50,000
-	SegmentSize       int           // bytes in a segment of the wal; default 64 MiB
+	SegmentSize       int           // bytes in a segment of the wal; default 64 MiB, or less under a small Budget
 	MaxProposalBytes  int64         // bytes of commands under way on a leader; default 64 MiB
 
 	openDisk  func() (diskLog, error)                          // a test's disk; nil: the log is in Dir
@@ -105,7 +106,7 @@ func (c Config) withDefaults() (Config, error) {
 		c.TrailingLogs = 50_000
 	}
 	if c.SegmentSize <= 0 {
-		c.SegmentSize = 64 << 20
+		c.SegmentSize = c.Budget.segmentSize()
 	}
 	if c.MaxProposalBytes <= 0 {
 		c.MaxProposalBytes = 64 << 20

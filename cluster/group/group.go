@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"sync"
@@ -23,15 +24,16 @@ var ErrClosed = errors.New("raft group is closed")
 // A Group is this node's member of a Raft group. Its methods may be called at
 // any time from any goroutine.
 type Group struct {
-	cfg     Config
-	lock    *os.File
-	log     *logStore
-	votes   *voteStore
-	layer   *streamLayer
-	trans   *transport
-	raft    *raft.Raft
-	applied applied
-	commits meter.Histogram // what Propose took
+	cfg       Config
+	lock      *os.File
+	log       *logStore
+	compactor *compactor
+	votes     *voteStore
+	layer     *streamLayer
+	trans     *transport
+	raft      *raft.Raft
+	applied   applied
+	commits   meter.Histogram // what Propose took
 
 	lead    atomic.Pointer[leadership]
 	serving atomic.Pointer[service]
@@ -102,6 +104,7 @@ func Open(cfg Config) (*Group, error) {
 	}
 	if err := g.start(); err != nil {
 		_ = log.Close()
+		cfg.Budget.remove(g.compactor)
 		_ = lock.Close()
 		return nil, fmt.Errorf("group %d: %w", cfg.ID, err)
 	}
@@ -142,6 +145,7 @@ func (g *Group) start() error {
 		sm: cfg.Machine, log: g.log, snaps: snaps, applied: &g.applied, committed: g.trans.announce, last: at,
 		gate: g.gate, holder: &g.reads.holder,
 	}
+	g.compactor = newCompactor(cfg, g.log)
 	g.raft, err = raft.NewRaft(&raft.Config{
 		ProtocolVersion:          raft.ProtocolVersionMax,
 		LocalID:                  raft.ServerID(cfg.Self),
@@ -151,9 +155,8 @@ func (g *Group) start() error {
 		CommitTimeout:            cfg.idlePause,
 		MaxAppendEntries:         maxAppendEntries,
 		BatchApplyCh:             true, // appendBatch queues without waiting
-		TrailingLogs:             cfg.TrailingLogs,
-		SnapshotInterval:         cfg.SnapshotInterval,
-		SnapshotThreshold:        cfg.SnapshotThreshold,
+		SnapshotInterval:         24 * time.Hour,
+		SnapshotThreshold:        math.MaxUint64, // never; see compactor
 		NotifyCh:                 g.notify,
 		Logger:                   logger,
 		NoSnapshotRestoreOnStart: true, // the state machine is at its index
@@ -184,6 +187,7 @@ func (g *Group) start() error {
 	go g.watchLeadership()
 	go g.watchLog()
 	g.wg.Go(g.probeLog)
+	g.wg.Go(func() { g.compactor.run(g.ctx) })
 	g.wg.Go(g.catchUp)
 	g.wg.Go(g.reads.renewLoop)
 	if cfg.Heartbeats != nil {
@@ -240,15 +244,6 @@ func (g *Group) WaitApplied(ctx context.Context, index uint64) error {
 // Applied returns the index of the last entry that the state machine has.
 func (g *Group) Applied() uint64 { return g.applied.index.Load() }
 
-// Snapshot makes the state durable and cuts the log.
-func (g *Group) Snapshot() error {
-	err := g.raft.Snapshot().Error()
-	if errors.Is(err, raft.ErrNothingNewToSnapshot) {
-		return nil
-	}
-	return err
-}
-
 // closeTimeout bounds each of the steps of Close that depend on others.
 const closeTimeout = 3 * time.Second
 
@@ -304,5 +299,6 @@ func (g *Group) stop() error {
 	g.remote.wait()
 	g.reads.remote.wait()
 	g.voters.wg.Wait()
+	defer g.cfg.Budget.remove(g.compactor)
 	return errors.Join(err, g.log.Close(), g.lock.Close())
 }

@@ -58,6 +58,7 @@ type diskLog interface {
 	raft.LogStore
 	raft.StableStore
 	io.Closer
+	Size() int64 // bytes on disk; it does not block
 }
 
 // lockDir makes sure that no other process uses dir. Closing the file unlocks.
@@ -122,12 +123,14 @@ type logStore struct {
 	durable atomic.Uint64 // the state machine's durable index
 	first   atomic.Uint64 // of the log; 0 if it is empty
 
-	monitor   *monitoredLog // below the tail
-	pins      retention
-	appending func(last uint64) // runs before each append; may be nil
-	received  func([]*raft.Log) // sees entries before StoreLogs returns; may be nil
-	retry     retrier
-	replacing atomic.Bool // Raft removed conflicting entries and appends their replacements next
+	monitor    *monitoredLog // below the tail
+	pins       retention
+	appending  func(last uint64) // runs before each append; may be nil
+	received   func([]*raft.Log) // sees entries before StoreLogs returns; may be nil
+	throttle   func()            // may delay an append of commands; may be nil
+	unreadable atomic.Bool       // an entry after the durable index could not be read
+	retry      retrier
+	replacing  atomic.Bool // Raft removed conflicting entries and appends their replacements next
 
 	mu    sync.RWMutex
 	ring  [cacheEntries]*raft.Log // by index modulo cacheEntries
@@ -156,10 +159,21 @@ func (s *logStore) IsMonotonic() bool { return true }
 // counts as compacted, so that Raft sends a snapshot in its place.
 func (s *logStore) GetLog(index uint64, l *raft.Log) error {
 	err := s.read(index, l)
-	if err != nil && index <= s.durable.Load() {
+	switch {
+	case err == nil || errors.Is(err, raft.ErrLogNotFound):
+	case index <= s.durable.Load():
 		return raft.ErrLogNotFound
+	default:
+		s.unreadable.Store(true)
 	}
 	return err
+}
+
+// raiseDurable records that the state machine is durable up to index.
+func (s *logStore) raiseDurable(index uint64) {
+	for old := s.durable.Load(); old < index && !s.durable.CompareAndSwap(old, index); {
+		old = s.durable.Load()
+	}
 }
 
 // read reads and verifies an entry.
@@ -198,6 +212,9 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 		s.replacing.Store(false)
 		return nil
 	}
+	if s.throttle != nil && logs[0].Type == raft.LogCommand {
+		s.throttle()
+	}
 	if s.appending != nil {
 		s.appending(logs[len(logs)-1].Index)
 	}
@@ -207,10 +224,8 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	if s.received != nil {
 		s.received(logs)
 	}
-	if s.first.Load() == 0 {
-		s.first.Store(logs[0].Index)
-	}
 	s.mu.Lock()
+	s.first.CompareAndSwap(0, logs[0].Index)
 	for _, l := range logs {
 		s.cache(l)
 		s.pins.appended.Add(int64(entryBytes(l)))
@@ -278,12 +293,8 @@ func (s *logStore) forget(index uint64) {
 	}
 }
 
-// DeleteRange cuts the log's head or its tail.
-//
-// The head is cut only before the entry at the durable index, whatever Raft
-// asks for: Raft's snapshots may count a barrier that the state machine does
-// not. That entry itself stays, so that a member which has applied as much can
-// be brought on from the log. So do the entries that a snapshot has pinned.
+// DeleteRange cuts the log's head or its tail. Of the head it removes only what is
+// removable, whatever Raft asks for.
 func (s *logStore) DeleteRange(low, high uint64) error {
 	first, err := s.FirstIndex()
 	if err != nil {
@@ -302,8 +313,15 @@ func (s *logStore) DeleteRange(low, high uint64) error {
 	case last < durable:
 		return s.dropObsolete()
 	default:
-		return s.cut(low, s.pins.limit(min(high, max(durable, 1)-1)))
+		return s.cut(low, s.removable(high))
 	}
+}
+
+// removable returns how far a compaction that wants to reach index high may go. The entry
+// at the durable index stays, so that a member which has applied as much can continue from
+// the log. So do the entries that a snapshot has pinned.
+func (s *logStore) removable(high uint64) uint64 {
+	return s.pins.limit(min(high, max(s.durable.Load(), 1)-1))
 }
 
 // cut deletes entries and sees where the log begins now.
@@ -319,6 +337,8 @@ func (s *logStore) cut(low, high uint64) error {
 	if err := s.diskLog.DeleteRange(low, high); err != nil {
 		return err
 	}
+	s.mu.Lock() // orders this against an append to an empty log
+	defer s.mu.Unlock()
 	first, err := s.FirstIndex()
 	if err == nil {
 		s.first.Store(first)

@@ -24,6 +24,7 @@ func (g *Group) LogHealth() LogHealth { return g.log.monitor.health(g.Applied())
 // A monitoredLog records the errors and the progress of a disk log's writes.
 type monitoredLog struct {
 	diskLog
+	written func() // runs after each write; may be nil
 
 	mu       sync.Mutex
 	inFlight []time.Time // start times, oldest first
@@ -62,6 +63,9 @@ func (m *monitoredLog) track(write func() error) error {
 	m.inFlight = append(m.inFlight, start)
 	m.mu.Unlock()
 	err := write()
+	if m.written != nil {
+		m.written()
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	i := slices.Index(m.inFlight, start)

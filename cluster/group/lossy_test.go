@@ -205,3 +205,12 @@ func (l *lossyLog) GetUint64(key []byte) (uint64, error) {
 }
 
 func (l *lossyLog) Close() error { return nil }
+
+func (l *lossyLog) Size() (size int64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, log := range l.logs {
+		size += int64(len(log.Data))
+	}
+	return size
+}

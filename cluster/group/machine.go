@@ -1,6 +1,7 @@
 package group
 
 import (
+	"errors"
 	"fmt"
 	"io"
 
@@ -86,29 +87,8 @@ func (m *machine) run(results []any) {
 	m.entries = m.entries[:0]
 }
 
-// Snapshot begins a snapshot, which is the state machine itself.
-func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
-	if m.refused != nil { // Raft's index is ahead of the state
-		return nil, m.refused
-	}
-	return flush{m}, nil
-}
-
-// A flush is a snapshot to be persisted.
-type flush struct{ m *machine }
-
-// Persist makes the state durable. Raft cuts the log after it returns.
-func (f flush) Persist(sink raft.SnapshotSink) error {
-	index, _, err := f.m.sm.Flush()
-	if err != nil {
-		return err
-	}
-	f.m.log.durable.Store(index)
-	return sink.Close()
-}
-
-// Release ends the snapshot.
-func (flush) Release() {}
+// Snapshot is never called: the compactor replaces the library's snapshots.
+func (m *machine) Snapshot() (raft.FSMSnapshot, error) { return nil, errors.ErrUnsupported }
 
 // Restore replaces the state by the received snapshot that snapshotStore.Open
 // was called for just before. One that is not newer than the state is refused:
@@ -135,7 +115,7 @@ func (m *machine) Restore(r io.ReadCloser) error {
 	if index != in.meta.Index {
 		panic(fmt.Sprintf("bug: the state machine is at index %d after restoring a snapshot at %d", index, in.meta.Index))
 	}
-	m.log.durable.Store(index)
+	m.log.raiseDurable(index)
 	m.last = index
 	m.applied.set(index)
 	return nil

@@ -16,7 +16,7 @@ import (
 //
 // A follower that hangs or cannot keep up must not fill the leader's disk: a pin
 // ends after pinIdle without progress, or when the log has grown by pinBytes plus
-// pinFactor times the snapshot's size.
+// pinFactor times the snapshot's size, or when the node's LogBudget is exceeded.
 const (
 	pinIdle   = 5 * time.Minute
 	pinBytes  = 4 << 30
@@ -83,6 +83,13 @@ func (r *retention) advance(follower raft.ServerID, index uint64) {
 			p.index, p.active = index, time.Now()
 		}
 	}
+}
+
+// clear ends all pins.
+func (r *retention) clear() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	clear(r.pins)
 }
 
 // limit returns how far a compaction that wants to reach index high may go.

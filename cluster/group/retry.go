@@ -19,11 +19,11 @@ import (
 // DeleteRange:
 //   - The removal of conflicting entries may have taken effect, so it is retried.
 //   - After a snapshot the error is ignored. The next append removes the old log.
-//   - A failed compaction is repeated by the next one.
 //
 // GetLog:
 //   - A leader retries the entry forever, unless the error is ErrLogNotFound. That is
-//     returned for what the state machine has, so that a snapshot is sent instead.
+//     returned for what the state machine has, so that a snapshot is sent instead. An
+//     error for a later entry makes the compactor flush the state machine.
 //   - A follower rejects the request; see also logStore.skipCompacted.
 //   - For a committed entry that is not yet applied, the library panics. That is safe: the
 //     next start checks the log (logStore.repair).
@@ -36,7 +36,8 @@ import (
 // The snapshot store and Restore: the library reports the error to the leader, which
 // sends the snapshot again. A Restore that fails leaves the state as it was.
 //
-// FirstIndex and LastIndex: the library fails to start, or skips a compaction.
+// FirstIndex and LastIndex: the library fails to start, or keeps the log that a snapshot
+// has replaced, which the next append removes.
 
 // A retrier repeats the writes whose failure hashicorp/raft does not survive. It blocks
 // Raft's main goroutine meanwhile, so the transport neither accepts nor sends requests.

@@ -159,8 +159,7 @@ func (s *snapshotStore) takeOpened() *receivedSnapshot {
 	return in
 }
 
-// Create begins a snapshot. Raft does not say whether it is one of its own (to
-// which nothing is written) or one that the leader sends.
+// Create begins to receive a snapshot from the leader.
 func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration,
 	confIndex uint64, _ raft.Transport,
 ) (raft.SnapshotSink, error) {

@@ -261,9 +261,6 @@ func TestNobodyWaitsForAFailingDiskAtTheEnd(t *testing.T) {
 		if err, _ := m.Apply(command(1, 1, []byte("x"))).(error); !errors.Is(err, errDisk) {
 			t.Fatalf("applied: %v", err)
 		}
-		if _, err := m.Snapshot(); !errors.Is(err, errDisk) {
-			t.Fatalf("a snapshot of a state that is behind: %v", err)
-		}
 		if err := tail.Close(); !errors.Is(err, errDisk) {
 			t.Fatalf("closed: %v", err)
 		}

@@ -26,6 +26,7 @@ type Bolt struct {
 	// failed is the first index of a failed append, or 0. Its entries may be in the
 	// store; they are hidden until the next change removes them.
 	failed atomic.Uint64
+	size   atomic.Int64 // see Size
 
 	mu   sync.Mutex
 	file boltFile
@@ -53,7 +54,18 @@ func OpenBolt(dir string) (*Bolt, error) {
 	if err != nil {
 		return nil, err
 	}
+	b.measure()
 	return b, nil
+}
+
+// Size estimates the bytes that are in use. The file never shrinks, but its free pages are
+// reused. Size does not block.
+func (b *Bolt) Size() int64 { return b.size.Load() }
+
+func (b *Bolt) measure() {
+	if info, err := os.Stat(b.file.path); err == nil {
+		b.size.Store(max(info.Size()-int64(b.store.Stats().FreeAlloc), 0))
+	}
 }
 
 func openBoltStore(path string) (*raftboltdb.BoltStore, error) {
@@ -150,6 +162,7 @@ func (b *Bolt) GetLog(index uint64, l *raft.Log) error {
 func (b *Bolt) update(fn func() error) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	defer b.measure()
 	return b.file.update(func() error {
 		if failed := b.failed.Load(); failed > 0 {
 			if err := b.store.DeleteRange(failed, math.MaxUint64); err != nil {

@@ -121,6 +121,7 @@ var script = []step{
 	settingTerm(3), deleting(5, 10), appending(5, 7, 3), // into a sealed segment
 	deleting(1, 2), deleting(3, 5), appending(8, 8, 3),
 	deleting(6, 8), appending(50, 51, 3), // as after a snapshot
+	appending(52, 54, 3), deleting(50, 53), appending(55, 55, 3), // relocates entry 54
 }
 
 var errWrongData = errors.New("wrong data")

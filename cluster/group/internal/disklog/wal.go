@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -37,6 +38,7 @@ type WAL struct {
 	dir         string
 	segmentSize uint32
 	markFile    *os.File
+	size        atomic.Int64 // see Size
 
 	writeMu    sync.Mutex // taken before mu
 	meta       metadb.BoltMetaDB
@@ -110,6 +112,7 @@ func (w *WAL) load(logDir string) error {
 			return err
 		}
 	}
+	w.measure()
 	return errors.Join(w.metaFile.syncHeaders(), fsync.Dir(w.dir), fsync.Dir(logDir))
 }
 
@@ -128,6 +131,17 @@ func (w *WAL) bounds() (first, last uint64) {
 		return w.segments[0].MinIndex, t.next() - 1
 	}
 	return 0, 0
+}
+
+// Size returns the bytes that have been written to the segment files. It does not block.
+func (w *WAL) Size() int64 { return w.size.Load() }
+
+func (w *WAL) measure() {
+	var size int64
+	for i := range w.segments {
+		size += w.segments[i].end
+	}
+	w.size.Store(size)
 }
 
 // FirstIndex returns the index of the first entry, or 0 for an empty log.
@@ -207,6 +221,7 @@ func (w *WAL) StoreLogs(logs []*raft.Log) error {
 		return err
 	}
 	t.end += int64(len(data))
+	w.size.Add(int64(len(data)))
 	w.mu.Lock()
 	t.refs = append(t.refs, refs...)
 	w.mu.Unlock()
@@ -266,7 +281,11 @@ func (w *WAL) DeleteRange(low, high uint64) error {
 	case low <= first:
 		keep := slices.DeleteFunc(slices.Clone(w.segments), func(s segmentFile) bool { return s.next() <= high+1 })
 		keep[0].MinIndex = high + 1
-		return w.commit(keep)
+		if err := w.commit(keep); err != nil {
+			return err
+		}
+		_ = w.relocate() // it only saves space, and the next removal tries again
+		return nil
 	case high >= last:
 		return w.rotate(low)
 	}
@@ -297,6 +316,7 @@ func (w *WAL) commit(segments []segmentFile) error {
 	old := w.segments
 	w.segments = segments
 	w.mu.Unlock()
+	w.measure()
 	for _, s := range old {
 		if !listed[segment.FileName(s.SegmentInfo)] {
 			_ = s.file.Close()

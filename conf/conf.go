@@ -66,6 +66,8 @@ type Raft struct {
 	HeartbeatTimeout  time.Duration `conf:"heartbeat_timeout" desc:"time without contact from the leader before an election" min:"100ms" max:"1m"`
 	SnapshotThreshold uint64        `conf:"snapshot_threshold" desc:"log entries between snapshots, which flush the state and truncate the log" min:"64" max:"100000000"`
 	TrailingLogs      uint64        `conf:"trailing_logs" desc:"log entries retained after a snapshot, so that a lagging node can catch up without a full state transfer" min:"16" max:"100000000"`
+	LogLimit          Size          `conf:"log_limit" desc:"total size of the Raft logs of this node, beyond which fewer entries are retained; at most a tenth of the disk of node.data is used, and less when it is nearly full" min:"16MiB" max:"1TiB"`
+	Reserve           Size          `conf:"reserve" desc:"space held in a file in node.data, so that a full node can start and delete; at most an eighth of the disk; 0: none, and no reports of low space" min:"0" max:"64GiB"`
 	ReadLeases        bool          `conf:"read_leases" desc:"serve linearizable reads from the local replica under a lease, which assumes that clock rates differ by less than 20%; if false on every node, each read asks a quorum; needs feature level 3"`
 	CompareEvery      time.Duration `conf:"compare_every" desc:"interval between comparisons of each group's replicas; every node reads all its metadata" min:"1s" max:"8760h"`
 }
@@ -192,7 +194,7 @@ func Default() Config {
 		Listen: Listen{Peer: "127.0.0.1:7420", NFS: []string{"127.0.0.1:2049"}},
 		Raft: Raft{
 			Log: "wal", HeartbeatTimeout: time.Second, ReadLeases: true,
-			SnapshotThreshold: 65536, TrailingLogs: 51200, CompareEvery: time.Hour,
+			SnapshotThreshold: 65536, TrailingLogs: 51200, LogLimit: 8 << 30, Reserve: 64 << 20, CompareEvery: time.Hour,
 		},
 		Store:  Store{SegmentSize: 256 << 20, Reserve: 1 << 30, HighWater: 92, FreeDelay: time.Minute},
 		Repair: defaultRepair(),

@@ -34,6 +34,10 @@ raft:
   snapshot_threshold: 65536
   # log entries retained after a snapshot, so that a lagging node can catch up without a full state transfer (16 to 100000000)
   trailing_logs: 51200
+  # total size of the Raft logs of this node, beyond which fewer entries are retained; at most a tenth of the disk of node.data is used, and less when it is nearly full (16MiB to 1TiB)
+  log_limit: 8GiB
+  # space held in a file in node.data, so that a full node can start and delete; at most an eighth of the disk; 0: none, and no reports of low space (0 to 64GiB)
+  reserve: 64MiB
   # serve linearizable reads from the local replica under a lease, which assumes that clock rates differ by less than 20%; if false on every node, each read asks a quorum; needs feature level 3
   read_leases: true
   # interval between comparisons of each group's replicas; every node reads all its metadata (1s to 8760h)

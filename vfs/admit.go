@@ -15,6 +15,9 @@ func (m *mount) admitCapacity(r *Request, a *Attr, off, n uint64) (reserved bool
 	if n == 0 {
 		return false, nil
 	}
+	if m.metadataFull() {
+		return false, errMetadataFull
+	}
 	// Small files stay in the metadata, like names.
 	full := func() bool {
 		return off+n > volume.InlineLimit && (s.cfg.NoSpace != nil && s.cfg.NoSpace(m.ID, a.Class) || s.reservedAway(m.ID, a.Class, n))

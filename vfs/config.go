@@ -75,6 +75,9 @@ type Config struct {
 	// NoSpace reports whether there is no room for what clients write to files of a
 	// class. It is called for each WRITE. nil: there always is.
 	NoSpace func(VolumeID, cluster.Class) bool
+	// MetadataFull reports whether a volume has no space for more metadata, so that writes
+	// and new names get ENOSPC. It must not block. nil: there always is space.
+	MetadataFull func(VolumeID) bool
 	// Locator lets Striping find the nodes of a file. nil: every Striping is empty.
 	Locator Locator
 	// Fenced is called when this front-end's writer of a volume was fenced:

@@ -97,6 +97,9 @@ func (c *call) propose(b fsm.Body) ([]byte, error) {
 	if volume.HasByteNames(b.Kind()) && c.m.sys.cfg.Level() < cluster.Level2 {
 		return nil, cluster.EINVAL // RFC 8881 §14.5
 	}
+	if err := c.m.admitGrowth(b); err != nil {
+		return nil, err
+	}
 	s, err := c.m.leasedSession(c.r)
 	if err != nil {
 		return nil, err

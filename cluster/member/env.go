@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/group"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -20,6 +21,8 @@ type env struct {
 	ctx     context.Context // ends when the node stops
 	wg      sync.WaitGroup  // Close waits for it before it closes the groups
 	process string          // random ID of this process
+
+	logBudget *group.LogBudget // shared by all groups
 }
 
 // groupDir returns the directory of this node's replica of a group.

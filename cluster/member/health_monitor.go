@@ -37,6 +37,7 @@ type monitor struct {
 	probe    diskwatch.Probe
 	detector diskwatch.Detector
 	peers    peerHealth
+	space    spaceWatch
 
 	latest  atomic.Pointer[heartbeatCopy]
 	aside   atomic.Bool // the node has given up serving clients
@@ -56,13 +57,17 @@ func (m *monitor) run() {
 		write = func(size int) error { return diskwatch.Write(m.cfg.Dir, size) }
 	}
 	m.wg.Go(func() { m.probe.Run(m.ctx, write) })
+	m.wg.Go(m.measureSpace)
+	m.wg.Go(m.flushWhileFull)
 	for wasSick := false; wait.Sleep(m.ctx, diskwatch.Interval); {
 		groups := m.groups.all()
 		m.checkDisk(groups)
 		cause := m.faults.Cause()
 		sick := cause != ""
-		if sick || wasSick {
+		if m.checkSpace(groups) || sick || wasSick {
 			m.broadcast()
+		}
+		if sick || wasSick {
 			m.stepAside(groups, sick)
 		}
 		switch {
@@ -137,7 +142,7 @@ func (m *monitor) exchange(b *heartbeat, a *reply) {
 }
 
 func (m *monitor) health() nodeHealth {
-	h := nodeHealth{Sick: m.faults.Cause(), CatchingUp: map[cluster.GroupID]string{}}
+	h := nodeHealth{Sick: m.faults.Cause(), Space: m.space.report.Load(), CatchingUp: map[cluster.GroupID]string{}}
 	for _, g := range m.groups.all() {
 		if reason, ok := g.group.CatchingUp(); ok {
 			h.CatchingUp[g.group.ID()] = cmp.Or(reason, "log entries were lost")

@@ -18,6 +18,8 @@ type nodeHealth struct {
 	Sick string `json:"sick,omitempty"`
 	// CatchingUp holds, by group, why the node does not vote until it has caught up.
 	CatchingUp map[cluster.GroupID]string `json:"catching_up,omitempty"`
+	// Space is set while the node is short of space under Config.Dir.
+	Space *spaceReport `json:"space,omitempty"`
 }
 
 // peerHealth holds what other nodes last said of their own health.

@@ -58,6 +58,14 @@ type Config struct {
 	// ProbeDisk durably writes size bytes to the disk of Dir, to test it. Nil writes a
 	// temporary file.
 	ProbeDisk func(size int) error
+	// LogLimit bounds the total size of the Raft logs, in bytes; default 8 GiB. A small or
+	// nearly full disk lowers it.
+	LogLimit int64
+	// ReserveBytes is the space that a file in Dir holds for starting and deleting when the
+	// disk is full. If it is 0, the node also never reports a lack of space.
+	ReserveBytes uint64
+	// DiskUsage returns the size and the free bytes of the disk of dir. Nil asks the kernel.
+	DiskUsage func(dir string) (size, free uint64, err error)
 	// Failback gives floating addresses back to their home once that is well.
 	Failback bool
 	// DeferFences lets Takeover and ClaimOwnIdentity finish although a volume has no
@@ -169,7 +177,7 @@ func Start(cfg Config) (*Node, error) {
 // newNode builds the components without starting them.
 func newNode(cfg Config, id identity, ledger *replica.Ledger) *Node {
 	ctx, cancel := context.WithCancel(context.Background())
-	e := &env{cfg: cfg, log: cfg.Logger.With("node", cfg.Self), ctx: ctx, process: rand.Text()}
+	e := &env{cfg: cfg, log: cfg.Logger.With("node", cfg.Self), ctx: ctx, process: rand.Text(), logBudget: newLogBudget(&cfg)}
 	started := time.Now()
 	n := &Node{env: e, cancel: cancel, faults: &Faults{}}
 	n.replicas = &replicas{ledger: ledger, cache: fsm.NewCache(cfg.CacheBytes), failed: map[cluster.VolumeID]string{}}

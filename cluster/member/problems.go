@@ -34,6 +34,7 @@ func (n *Node) diagnose(s *Status, r registry.View, t table) problem.List {
 	d.nodes()
 	d.links()
 	d.stores()
+	d.space()
 	d.addresses()
 	for _, g := range s.Groups {
 		d.group(g)

@@ -12,6 +12,7 @@ const (
 	NodeSick      Kind = "node-sick"
 	NodeDown      Kind = "node-down"
 	ReplicaBehind Kind = "replica-behind"
+	NodeDataShort Kind = "node-data-short"
 	StuckRequests Kind = "stuck-requests"
 	Component     Kind = "component" // a disk, cache or address of the node cannot be used
 )
@@ -47,6 +48,7 @@ const (
 	WritesBlocked   Kind = "writes-blocked"
 	ClassBlocked    Kind = "class-blocked" // for a class that may no longer be in use
 	NoSpace         Kind = "no-space"
+	MetadataFull    Kind = "metadata-full"
 	RepairBlocked   Kind = "repair-blocked"
 	JobFailing      Kind = "job-failing"
 	BackupLag       Kind = "backup-lag"
@@ -115,6 +117,10 @@ var kinds = map[Kind]definition{
 		remedy: "Start node {} or fix its network. If it is lost permanently, run `hawser node replace` on a new machine of the same name, or `hawser node remove {}`.",
 	},
 	ReplicaBehind: {},
+	NodeDataShort: {
+		runbook: "recovery.md#a-node-is-out-of-space",
+		remedy:  "Enlarge the disk of node.data on node {}, or delete other programs' files there, or small files and snapshots through a mount.",
+	},
 	StuckRequests: {causes: anyOutage},
 	Component:     {},
 
@@ -147,9 +153,13 @@ var kinds = map[Kind]definition{
 	WritesBlocked:   {outage: "writes to volume {} are blocked", causes: storeLoss},
 	ClassBlocked:    {causes: storeLoss},
 	NoSpace:         {outage: "writes to volume {} fail for lack of space", remedy: freeSpace, runbook: "operations.md#capacity", causes: []Kind{StoreFull}},
-	RepairBlocked:   {causes: append([]Kind{StoreFull}, storeLoss...)},
-	JobFailing:      {causes: anyOutage},
-	BackupLag:       {causes: []Kind{JobFailing}},
+	MetadataFull: {
+		outage: "writes to volume {} fail for lack of space in node.data", runbook: "recovery.md#a-node-is-out-of-space", causes: []Kind{NodeDataShort},
+		remedy: "Free space in node.data on the nodes that are full.",
+	},
+	RepairBlocked: {causes: append([]Kind{StoreFull}, storeLoss...)},
+	JobFailing:    {causes: anyOutage},
+	BackupLag:     {causes: []Kind{JobFailing}},
 
 	BackupIncomplete: {
 		runbook: "backup.md#unreadable-files",

@@ -48,6 +48,7 @@ func (c *testCluster) newMachine() *machine {
 	cfg.Cache.Data, cfg.Cache.Metadata, cfg.Cache.Dirty = 16<<20, 16<<20, 16<<20
 	// Short logs make a node that was away for some seconds need a Raft snapshot.
 	cfg.Raft.SnapshotThreshold, cfg.Raft.TrailingLogs = 64, 16
+	cfg.Raft.Reserve = 0 // each simulated crash would copy it
 	m.conf = cfg
 	m.wipeData()
 	c.must(os.MkdirAll(cfg.Node.Disks[0], 0o700)) // the scrub keeps its position in the real directory

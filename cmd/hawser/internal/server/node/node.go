@@ -111,6 +111,9 @@ func Start(c conf.Config, version string, beside *watchdog.Sentinel, log *slog.L
 	if n.lock, err = disk.LockDir(c.Node.Data); err != nil {
 		return nil, err
 	}
+	if err := member.ReleaseReserve(c.Node.Data); err != nil {
+		log.Warn("failed to release space from the reserve in node.data", "err", err)
+	}
 	if err := member.CheckLevel(c.Node.Data); err != nil { // before the stores are touched
 		return nil, err
 	}
@@ -138,6 +141,7 @@ func Start(c conf.Config, version string, beside *watchdog.Sentinel, log *slog.L
 		Roles: roles(c.Node.Roles), Rack: c.Node.Rack, Stores: n.disks.Reports, Busy: (&jobs.Activity{FileOps: n.fileOps}).Busy, HookFaults: n.hookFaults,
 		LogStore: group.LogStore(c.Raft.Log), HeartbeatTimeout: c.Raft.HeartbeatTimeout, ReadLeases: c.Raft.ReadLeases,
 		SnapshotThreshold: c.Raft.SnapshotThreshold, TrailingLogs: c.Raft.TrailingLogs, CompareEvery: c.Raft.CompareEvery, Restart: n.restart,
+		LogLimit: int64(c.Raft.LogLimit), ReserveBytes: uint64(c.Raft.Reserve),
 		CacheBytes: int64(c.Cache.Metadata), TakeoverAfter: c.Health.TakeoverAfter, DownAfter: c.Health.DownAfter,
 		FenceAfter: c.Health.FenceAfter, DiskTimeout: c.Health.DiskTimeout, Failback: c.Addresses.Failback == "auto", DeferFences: true, Logger: log,
 	})

@@ -1,0 +1,222 @@
+package member
+
+import (
+	"cmp"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/dustin/go-humanize"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/group"
+	"github.com/hawserfs/hawser/cluster/member/internal/diskwatch"
+	"github.com/hawserfs/hawser/internal/problem"
+	"github.com/hawserfs/hawser/internal/wait"
+)
+
+// As the disk under Config.Dir fills, a node takes these steps:
+//
+//  1. The budget of its Raft logs shrinks with the free space.
+//  2. When space is short, it tells all nodes, whose health then reports it.
+//  3. When the disk is full, it finds the groups that have no quorum without it. All
+//     front-ends refuse to add to those volumes, and the node spends its reserve, so that
+//     deletions commit. Other groups continue, and may make the node sick.
+//  4. At each start it takes from the reserve what it needs to open its groups.
+
+const (
+	defaultLogLimit = 8 << 30
+	minLogLimit     = 4 << 20
+
+	// A start needs startBytes, and startGroupBytes for each group, for new manifests.
+	startBytes      = 2 << 20
+	startGroupBytes = 128 << 10
+
+	// shortReportEvery is how often a node says that it is short of space.
+	shortReportEvery = reportLifetime / 3
+	// fullGrace is how long a full node waits for other nodes to say that they are not.
+	fullGrace = time.Second
+	// fullFlushEvery is how often a full node flushes deletions, so that Pebble can free space.
+	fullFlushEvery = 2 * time.Second
+)
+
+// A spaceReport is the part of a node's health that says that it lacks space.
+type spaceReport struct {
+	Free uint64 `json:"free"` // bytes
+	Full bool   `json:"full,omitempty"`
+	// Blocked lists the groups that have no quorum without this full node.
+	Blocked []cluster.GroupID `json:"blocked,omitempty"`
+}
+
+// A spaceWatch follows the free space under Config.Dir.
+type spaceWatch struct {
+	measured atomic.Pointer[diskwatch.Space]   // nil if it is not known
+	report   atomic.Pointer[spaceReport]       // nil unless space is short
+	blocked  atomic.Pointer[[]cluster.GroupID] // by any node
+
+	fullFor, unreported time.Duration // for the monitor's loop only
+}
+
+// ReleaseReserve frees enough of the reserve in a data directory for a node to start. It
+// does nothing unless the disk is full. Call it before anything writes to the directory.
+func ReleaseReserve(dir string) error {
+	groups, _ := os.ReadDir(filepath.Join(dir, "groups")) // a new node has none
+	return diskwatch.Reserve{Dir: dir, Usage: diskwatch.Usage}.Release(startBytes + startGroupBytes*uint64(len(groups)))
+}
+
+// MetadataFull reports whether a volume must not grow, because a node that its quorum needs
+// has a full disk under Config.Dir. It does not block.
+func (n *Node) MetadataFull(id cluster.VolumeID) bool {
+	blocked := n.monitor.space.blocked.Load()
+	return blocked != nil && slices.Contains(*blocked, id)
+}
+
+func (c *Config) reserve() diskwatch.Reserve {
+	r := diskwatch.Reserve{Dir: c.Dir, Bytes: c.ReserveBytes, Usage: c.DiskUsage}
+	if r.Usage == nil {
+		r.Usage = diskwatch.Usage
+	}
+	return r
+}
+
+// logLimit returns the budget for Raft logs that now have used bytes. It leaves most of
+// the free space to the state machines, into which a compaction flushes the entries.
+func (c *Config) logLimit(s diskwatch.Space, used int64) int64 {
+	limit := cmp.Or(c.LogLimit, defaultLogLimit)
+	if s.Size == 0 {
+		return limit
+	}
+	return max(min(limit, int64(s.Size/10), (int64(s.Free)+used)/4), minLogLimit)
+}
+
+// newLogBudget returns a budget that fits the disk, because it also sizes log segments.
+func newLogBudget(c *Config) *group.LogBudget {
+	size, _, _ := c.reserve().Usage(c.Dir) // measureSpace reports errors
+	return group.NewLogBudget(c.logLimit(diskwatch.Space{Size: size, Free: size}, 0))
+}
+
+// measureSpace keeps the reserve and the log budget up to date until the node stops. It is
+// apart from the monitor's loop, because it blocks when the disk hangs.
+func (m *monitor) measureSpace() {
+	reserve := m.cfg.reserve()
+	for failing := false; wait.Sleep(m.ctx, diskwatch.Interval); {
+		report := m.space.report.Load()
+		s, err := reserve.Adjust(report != nil && len(report.Blocked) > 0)
+		if err != nil && !failing {
+			m.log.Warn("failed to maintain the reserve in node.data; will retry", "err", err)
+		}
+		failing = err != nil
+		m.logBudget.SetLimit(m.cfg.logLimit(s, m.logBudget.Used()))
+		if s.Size > 0 && reserve.Bytes > 0 {
+			m.space.measured.Store(&s)
+		}
+	}
+}
+
+// flushWhileFull flushes the state machines of a full node until it stops. Deletions in a
+// memtable free nothing, and are too small to cause a flush by themselves.
+func (m *monitor) flushWhileFull() {
+	for wait.NextTick(m.ctx, fullFlushEvery) {
+		if report := m.space.report.Load(); report == nil || !report.Full {
+			continue
+		}
+		for _, g := range m.groups.all() {
+			if s := g.group.Stats(); s.Applied > s.Durable {
+				_ = g.group.Snapshot() // checkDisk finds write errors
+			}
+		}
+	}
+}
+
+// checkSpace updates this node's report, and the groups that any node blocks. It returns
+// whether the other nodes are due to hear the report.
+func (m *monitor) checkSpace(groups []*groupMember) (announce bool) {
+	w, now := &m.space, time.Now()
+	var report *spaceReport
+	if s := w.measured.Load(); s != nil && s.Short() {
+		report = &spaceReport{Free: s.Free, Full: s.Full()}
+	}
+	blocked := m.peers.blocked(now)
+	if report != nil && report.Full {
+		for _, g := range groups {
+			if m.neededBy(g.group, now) {
+				report.Blocked = append(report.Blocked, g.group.ID())
+			}
+		}
+		blocked = append(blocked, report.Blocked...)
+		w.fullFor += diskwatch.Interval
+	} else {
+		w.fullFor = 0
+	}
+	w.blocked.Store(&blocked)
+	old := w.report.Swap(report)
+	w.unreported += diskwatch.Interval
+	announce = (old == nil) != (report == nil) || report != nil && (report.Full || old.Full || w.unreported >= shortReportEvery)
+	if announce {
+		w.unreported = 0
+	}
+	return announce
+}
+
+// neededBy reports whether this node votes in a group whose other voters with free space
+// are no quorum.
+func (m *monitor) neededBy(g *group.Group, now time.Time) bool {
+	members, err := g.Members()
+	if err != nil || !slices.Contains(members, group.Member{ID: m.cfg.Self, Voter: true}) {
+		return false
+	}
+	return healthyQuorum(members, func(id cluster.NodeID) bool {
+		if id == m.cfg.Self {
+			return false
+		}
+		h, known := m.peers.get(now, id)
+		if !known {
+			return m.space.fullFor < fullGrace
+		}
+		return h.Sick == "" && (h.Space == nil || !h.Space.Full)
+	}) == nil
+}
+
+// blocked returns the groups that other nodes currently block.
+func (p *peerHealth) blocked(now time.Time) (groups []cluster.GroupID) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, r := range p.reports {
+		if r.Space != nil && now.Sub(r.at) <= reportLifetime {
+			groups = append(groups, r.Space.Blocked...)
+		}
+	}
+	return groups
+}
+
+// spaceOf returns a node's report, or nil if it is not known to be short of space.
+func (m *monitor) spaceOf(id cluster.NodeID) *spaceReport {
+	if id == m.cfg.Self {
+		return m.space.report.Load()
+	}
+	h, _ := m.peers.get(time.Now(), id)
+	return h.Space
+}
+
+// space reports the nodes that lack space, and the volumes that cannot grow because of it.
+func (d *diagnosis) space() {
+	for _, node := range d.r.Nodes() {
+		report := d.n.monitor.spaceOf(node.ID)
+		if report == nil || node.State == registry.NodeRemoved {
+			continue
+		}
+		state := "short of space"
+		if report.Full {
+			state = "full"
+		}
+		d.Add(problem.NodeDataShort, string(node.ID), "node.data of node %s is %s: %s free", node.ID, state, humanize.IBytes(report.Free))
+	}
+	for _, v := range d.s.Volumes {
+		if d.n.MetadataFull(v.ID) {
+			d.Add(problem.MetadataFull, v.Name, "volume %s: writes and new files fail, because node.data is full on a node that its quorum needs", v.Name)
+		}
+	}
+}

@@ -1,0 +1,79 @@
+package member
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster/member/internal/diskwatch"
+	"github.com/hawserfs/hawser/internal/problem"
+)
+
+// TestFullDisks fills the disks of three nodes, one after the other. A volume stops growing
+// only when its quorum needs a full node, and only then is the reserve spent.
+func TestFullDisks(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		const size, reserve = 1 << 30, 64 << 10
+		nodes := three(t)
+		var free [3]atomic.Uint64
+		for i, n := range nodes {
+			free[i].Store(size)
+			nodes[i] = restartWith(t, n, 1, nil, func(c *Config) {
+				c.ReserveBytes = reserve
+				c.DiskUsage = func(string) (uint64, uint64, error) { return size, free[i].Load(), nil }
+			})
+		}
+		check := func(when string, short, blocked bool, held int64) {
+			t.Helper()
+			for end := time.Now().Add(2 * reportLifetime); time.Now().Before(end); time.Sleep(diskwatch.Interval) {
+				if !blocked && held == reserve && slices.ContainsFunc(nodes, func(n *testNode) bool { return short && n.MetadataFull(1) }) {
+					t.Fatalf("%s: the volume was blocked for a moment", when)
+				}
+			}
+			for _, n := range nodes {
+				d := n.Status().Details
+				if d.Has(problem.NodeDataShort) != short || d.Has(problem.MetadataFull) != blocked || n.MetadataFull(1) != blocked {
+					t.Fatalf("%s: %s has the problems %q, blocked: %v", when, n.Self(), d.Texts(), n.MetadataFull(1))
+				}
+			}
+			if info, err := os.Stat(filepath.Join(nodes[0].dir, diskwatch.ReserveFile)); err != nil || info.Size() != held {
+				t.Fatalf("%s: the reserve is %+v, %v; want %d bytes", when, info, err, held)
+			}
+		}
+		check("with space", false, false, reserve)
+		free[1].Store(200 << 20)
+		check("with one node short", true, false, reserve)
+		free[0].Store(0)
+		check("with one node full", true, false, reserve)
+		free[1].Store(0)
+		check("with two nodes full", true, true, reserve/4)
+		free[0].Store(size)
+		free[1].Store(size)
+		check("after deletions", false, false, reserve)
+		free[0].Store(0)
+		nodes[2].stop(t)
+		nodes = nodes[:2]
+		check("with one node full and one down", true, true, reserve/4)
+	})
+}
+
+func TestLogLimitFollowsTheDisk(t *testing.T) {
+	const gib = 1 << 30
+	for _, c := range []struct {
+		space      diskwatch.Space
+		used, want int64
+	}{
+		{diskwatch.Space{}, 0, defaultLogLimit},
+		{diskwatch.Space{Size: 1000 * gib, Free: 500 * gib}, 0, defaultLogLimit},
+		{diskwatch.Space{Size: 10 * gib, Free: 9 * gib}, 0, gib},
+		{diskwatch.Space{Size: 1000 * gib, Free: gib}, 7 * gib, 2 * gib},
+		{diskwatch.Space{Size: 1000 * gib}, 0, minLogLimit},
+	} {
+		if got := new(Config).logLimit(c.space, c.used); got != c.want {
+			t.Errorf("%+v with %d bytes of logs: limit %d, want %d", c.space, c.used, got, c.want)
+		}
+	}
+}

@@ -1,0 +1,43 @@
+package vfs_test
+
+import (
+	"errors"
+	"sync/atomic"
+	"testing"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+// Without space for metadata, nothing is added, but acknowledged data is committed and
+// files can be truncated and removed.
+func TestMetadataFull(t *testing.T) {
+	var full atomic.Bool
+	e := newEnv(t, relaxed, func(c *vfs.Config) { c.MetadataFull = func(vfs.VolumeID) bool { return full.Load() } })
+	f := e.create("f")
+	e.write(f, 0, []byte("acknowledged"), vfs.Unstable)
+	full.Store(true)
+
+	_, _, write := e.Write(req(), f, 0, []byte("x"), vfs.Unstable)
+	_, create := e.Create(req(), e.root(), "g", vfs.CreateArgs{Type: cluster.TypeRegular, How: vfs.Guarded})
+	_, _, link := e.Link(req(), f, e.root(), "h")
+	_, xattr := e.Setxattr(req(), f, "a", []byte("b"), vfs.Unchecked)
+	for name, err := range map[string]error{"write": write, "create": create, "link": link, "setxattr": xattr} {
+		if !errors.Is(err, cluster.ENOSPC) {
+			t.Errorf("%s: got %v, want ENOSPC", name, err)
+		}
+	}
+	if _, err := e.Commit(req(), f); err != nil {
+		t.Errorf("commit: %v", err)
+	}
+	if a, _ := e.view().Inode(f.Ino); a.Size != uint64(len("acknowledged")) {
+		t.Errorf("the committed size is %d", a.Size)
+	}
+	truncate := vfs.CreateArgs{Type: cluster.TypeRegular, How: vfs.Unchecked, Attr: cluster.SetAttr{Mask: cluster.SetSize}}
+	if _, err := e.Create(req(), e.root(), "f", truncate); err != nil {
+		t.Errorf("open with truncation: %v", err)
+	}
+	if _, err := e.Remove(req(), e.root(), "f"); err != nil {
+		t.Errorf("remove: %v", err)
+	}
+}

@@ -73,6 +73,10 @@ func (t *transport) forward() {
 		case <-t.stop:
 			return
 		}
+		if refusal := t.votes.refuseOldTerm(rpc); refusal != nil {
+			rpc.Respond(refusal, nil)
+			continue
+		}
 		if err := t.votes.admit(rpc); err != nil {
 			reject(rpc, err)
 			continue

@@ -139,6 +139,27 @@ func (v *voteStore) mayVote() error {
 	return nil
 }
 
+// refuseOldTerm returns the response of an abstaining member to a candidate of an earlier
+// term, or else nil. Only this tells the others its term: a leader that meets a later term
+// steps down without adopting it, so every new leader would be deposed in turn.
+func (v *voteStore) refuseOldTerm(rpc raft.RPC) raft.WithRPCHeader {
+	if v.loss.Load() == nil {
+		return nil
+	}
+	term, header := v.term.Load(), raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}
+	switch req := rpc.Command.(type) {
+	case *raft.RequestPreVoteRequest:
+		if req.Term < term {
+			return &raft.RequestPreVoteResponse{RPCHeader: header, Term: term}
+		}
+	case *raft.RequestVoteRequest:
+		if req.Term < term {
+			return &raft.RequestVoteResponse{RPCHeader: header, Term: term}
+		}
+	}
+	return nil
+}
+
 // admit returns an error if another member's request must not reach Raft.
 func (v *voteStore) admit(rpc raft.RPC) error {
 	if v.log.retry.waiting.Load() > 0 {

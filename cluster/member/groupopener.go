@@ -35,7 +35,7 @@ type groupOpener struct {
 func (op *groupOpener) openGroup(id cluster.GroupID, core fsm.Core, founders []group.Member) (*groupMember, error) {
 	dir, log, ledger := op.groupDir(id), op.log.With("group", uint32(id)), op.replicas.ledger
 	cfg := replica.Config{
-		ID: id, Self: op.cfg.Self, Dir: dir, AsideDir: asideDir(op.cfg.Dir, id), Existed: ledger.Opened(id),
+		ID: id, Self: op.cfg.Self, Dir: dir, AsideDir: asideDir(op.cfg.Dir, id), Existed: ledger.Opened(id), Log: op.cfg.LogStore,
 		Peer: op.cfg.Peer, Resolve: op.locator.resolve, Others: ledger.Peers(), Level: op.local.Level,
 		CompareEvery: cmp.Or(op.cfg.CompareEvery, time.Hour), Restart: op.cfg.Restart, Logger: log,
 		OthersCanElect: func(ctx context.Context) bool { return op.othersCanElect(ctx, id) },

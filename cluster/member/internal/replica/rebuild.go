@@ -54,7 +54,7 @@ func Open(ctx context.Context, cfg Config) (*Replica, error) {
 	case cfg.Existed && missing(cfg.Dir):
 		cause = fmt.Errorf("%s is missing", cfg.Dir)
 	default:
-		if cause = r.open(nil); cause == nil {
+		if cause = r.open(ctx, nil); cause == nil {
 			return r, nil
 		}
 		if !errors.Is(cause, cluster.ECORRUPT) {
@@ -65,10 +65,10 @@ func Open(ctx context.Context, cfg Config) (*Replica, error) {
 	case r.othersHaveQuorum(ctx):
 		cfg.Logger.Warn("rebuilding the replica from its peers", event.Repair.Attr(), "reason", cause, "old_copy", cfg.AsideDir)
 		if err = setAside(cfg.Dir, cfg.AsideDir); err == nil {
-			err = r.open(nil)
+			err = r.open(ctx, nil)
 		}
 	case recorded != nil && !recorded.Diverged:
-		if err = r.open(recorded); !errors.Is(err, cluster.ECORRUPT) {
+		if err = r.open(ctx, recorded); !errors.Is(err, cluster.ECORRUPT) {
 			break
 		}
 		fallthrough
@@ -82,7 +82,7 @@ func Open(ctx context.Context, cfg Config) (*Replica, error) {
 	return r, nil
 }
 
-func (r *Replica) open(known *damage) error {
+func (r *Replica) open(ctx context.Context, known *damage) error {
 	if err := os.MkdirAll(r.cfg.Dir, 0o750); err != nil {
 		return err
 	}
@@ -100,6 +100,11 @@ func (r *Replica) open(known *damage) error {
 	r.mu.Lock()
 	r.Machine = m
 	r.mu.Unlock()
+	if applied, _ := m.Applied(); applied == 0 && (rebuilt || r.cfg.Existed) {
+		if err := r.inheritTerm(ctx); err != nil {
+			return errors.Join(err, m.Close())
+		}
+	}
 	if r.Group, err = r.cfg.OpenGroup(m, rebuilt); err != nil {
 		return errors.Join(err, m.Close())
 	}
@@ -121,6 +126,12 @@ func (r *Replica) othersHaveQuorum(ctx context.Context) bool {
 	return false
 }
 
+// The directories in Config.AsideDir.
+const (
+	originalCopy = "original"
+	latestCopy   = "latest"
+)
+
 // setAside moves dir into aside, atomically. If rebuilds repeat before one is verified,
 // the original and the latest copy are kept.
 func setAside(dir, aside string) error {
@@ -131,9 +142,9 @@ func setAside(dir, aside string) error {
 	if err := fsync.Dir(parent, filepath.Dir(parent)); err != nil || missing(dir) {
 		return err
 	}
-	to := filepath.Join(aside, "original")
+	to := filepath.Join(aside, originalCopy)
 	if !missing(to) {
-		to = filepath.Join(aside, "latest")
+		to = filepath.Join(aside, latestCopy)
 		if err := os.RemoveAll(to); err != nil {
 			return err
 		}

@@ -30,6 +30,7 @@ type Config struct {
 	Dir      string // the log and the state machine
 	AsideDir string // where Dir is kept during a rebuild; on the same file system
 	Existed  bool   // Dir was created earlier, so that its absence is a loss
+	Log      group.LogStore
 
 	Peer    *peer.Endpoint
 	Resolve func(cluster.NodeID) (addr string, ok bool)

@@ -58,7 +58,7 @@ func (m *monitor) run() {
 	}
 	m.wg.Go(func() { m.probe.Run(m.ctx, write) })
 	m.wg.Go(m.measureSpace)
-	m.wg.Go(m.flushWhileFull)
+	m.wg.Go(m.compactWhileShort)
 	for wasSick := false; wait.Sleep(m.ctx, diskwatch.Interval); {
 		groups := m.groups.all()
 		m.checkDisk(groups)

@@ -21,7 +21,8 @@ import (
 // As the disk under Config.Dir fills, a node takes these steps:
 //
 //  1. The budget of its Raft logs shrinks with the free space.
-//  2. When space is short, it tells all nodes, whose health then reports it.
+//  2. When space is short, it tells all nodes, whose health then reports it, and it
+//     compacts its state machines.
 //  3. When the disk is full, it finds the groups that have no quorum without it. All
 //     front-ends refuse to add to those volumes, and the node spends its reserve, so that
 //     deletions commit. Other groups continue, and may make the node sick.
@@ -39,8 +40,10 @@ const (
 	shortReportEvery = reportLifetime / 3
 	// fullGrace is how long a full node waits for other nodes to say that they are not.
 	fullGrace = time.Second
-	// fullFlushEvery is how often a full node flushes deletions, so that Pebble can free space.
-	fullFlushEvery = 2 * time.Second
+	// compactEvery is the least pause between compactions of a node that lacks space. Unless
+	// it is full, it also pauses compactRest times as long as the last one took.
+	compactEvery = 2 * time.Second
+	compactRest  = 9
 )
 
 // A spaceReport is the part of a node's health that says that it lacks space.
@@ -116,18 +119,23 @@ func (m *monitor) measureSpace() {
 	}
 }
 
-// flushWhileFull flushes the state machines of a full node until it stops. Deletions in a
-// memtable free nothing, and are too small to cause a flush by themselves.
-func (m *monitor) flushWhileFull() {
-	for wait.NextTick(m.ctx, fullFlushEvery) {
-		if report := m.space.report.Load(); report == nil || !report.Full {
+// compactWhileShort compacts the state machines that have changed while space is short,
+// until the node stops. Deletions alone are too small to make Pebble free anything.
+func (m *monitor) compactWhileShort() {
+	compacted := map[cluster.GroupID]uint64{} // applied indexes
+	var restUntil time.Time
+	for wait.NextTick(m.ctx, compactEvery) {
+		report, begun := m.space.report.Load(), time.Now()
+		if report == nil || !report.Full && begun.Before(restUntil) {
 			continue
 		}
 		for _, g := range m.groups.all() {
-			if s := g.group.Stats(); s.Applied > s.Durable {
-				_ = g.group.Snapshot() // checkDisk finds write errors
+			// checkDisk reports write errors, and the next round tries again.
+			if id, applied := g.group.ID(), g.group.Applied(); compacted[id] != applied && g.machine.Compact(m.ctx) == nil {
+				compacted[id] = applied
 			}
 		}
+		restUntil = time.Now().Add(compactRest * time.Since(begun))
 	}
 }
 

@@ -50,6 +50,9 @@ type Reserve struct {
 // Release shrinks the reserve until need bytes are free, or it is empty.
 func (r Reserve) Release(need uint64) error {
 	_, free, held, err := r.measure()
+	if errors.Is(err, fs.ErrNotExist) { // a new node has no directory yet
+		return nil
+	}
 	if err != nil || free >= need || held == 0 {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/logging"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/node"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/watchdog"
@@ -22,13 +23,16 @@ func (s *shared) server() *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("invalid configuration:\n%w", err)
 			}
+			log := logging.New(c.Log, os.Stderr)
+			if err := member.ReleaseReserve(c.Node.Data); err != nil {
+				log.Warn("failed to release space from the reserve in node.data", "err", err)
+			}
 			// The node starts without a disk that it cannot use, and reports it.
 			required := c
 			required.Node.Disks = nil
 			if err := required.CheckFolders(); err != nil {
 				return err
 			}
-			log := logging.New(c.Log, os.Stderr)
 			for _, warning := range c.Warnings {
 				log.Warn("check the configuration", "reason", warning)
 			}

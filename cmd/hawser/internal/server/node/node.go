@@ -111,9 +111,6 @@ func Start(c conf.Config, version string, beside *watchdog.Sentinel, log *slog.L
 	if n.lock, err = disk.LockDir(c.Node.Data); err != nil {
 		return nil, err
 	}
-	if err := member.ReleaseReserve(c.Node.Data); err != nil {
-		log.Warn("failed to release space from the reserve in node.data", "err", err)
-	}
 	if err := member.CheckLevel(c.Node.Data); err != nil { // before the stores are touched
 		return nil, err
 	}

@@ -71,7 +71,8 @@ type Converter struct {
 	c    Conversion
 	tree Tree
 	// going is asked at each file whether the conversion goes on.
-	going func() error
+	going    func() error
+	excluded func(Entry) bool
 
 	pass                                        atomic.Uint32
 	walked, files, blobs, bytes, kept, failures atomic.Uint64
@@ -87,8 +88,13 @@ func (r *Recoder) Convert(c Conversion, tree Tree, going func() error) *Converte
 	if going == nil {
 		going = func() error { return nil }
 	}
-	return &Converter{r: r, c: c, tree: tree, going: going}
+	return &Converter{r: r, c: c, tree: tree, going: going, excluded: func(Entry) bool { return false }}
 }
+
+// Exclude makes the following passes leave alone each file, and each directory with all its
+// contents, for which excluded returns true. CopyImported still copies their imported data.
+// Exclude must not be called during a pass.
+func (x *Converter) Exclude(excluded func(Entry) bool) { x.excluded = excluded }
 
 // Progress may be called at any time.
 func (x *Converter) Progress() Progress {
@@ -118,9 +124,12 @@ func (x *Converter) Pass(ctx context.Context) (done bool, err error) {
 	x.failure.Store(nil)
 	x.seen = map[cluster.BlobID]struct{}{}
 	files, changed, before := uint64(0), 0, x.failures.Load()
-	err = x.walk(func(e Entry) error {
+	err = x.walk(func(e Entry, excluded bool) error {
 		if e.Type == cluster.TypeRegular {
 			files++
+		}
+		if excluded {
+			return nil
 		}
 		c, err := x.setClass(ctx, e)
 		if c {
@@ -134,12 +143,12 @@ func (x *Converter) Pass(ctx context.Context) (done bool, err error) {
 	}
 	g, blobs := errgroup.Group{}, make(chan struct{}, cmp.Or(x.c.Parallel, x.r.cfg.Parallel))
 	g.SetLimit(cap(blobs))
-	err = x.walk(func(e Entry) error {
+	err = x.walk(func(e Entry, excluded bool) error {
 		if e.Type != cluster.TypeRegular {
 			return ctx.Err()
 		}
 		g.Go(func() error {
-			err := x.file(ctx, e.Ino, blobs)
+			err := x.file(ctx, e.Ino, excluded, blobs)
 			x.walked.Add(1)
 			return err
 		})
@@ -149,19 +158,26 @@ func (x *Converter) Pass(ctx context.Context) (done bool, err error) {
 	return err == nil && changed == 0 && x.failures.Load() == before, err
 }
 
-// walk calls fn for the directory and for each file and directory below it.
-func (x *Converter) walk(fn func(e Entry) error) error {
+// walk calls fn for the directory and for each file and directory below it. It leaves
+// out the excluded ones, unless their imported data is to be copied.
+func (x *Converter) walk(fn func(e Entry, excluded bool) error) error {
 	type dir struct {
-		ino   cluster.Ino
-		after uint64
+		ino      cluster.Ino
+		after    uint64
+		excluded bool
 	}
+	root := Entry{Ino: x.c.Dir, Type: cluster.TypeDirectory}
 	if x.c.File {
-		return fn(Entry{Ino: x.c.Dir, Type: cluster.TypeRegular})
+		root.Type = cluster.TypeRegular
 	}
-	if err := fn(Entry{Ino: x.c.Dir, Type: cluster.TypeDirectory}); err != nil {
+	excluded := x.excluded(root)
+	if excluded && !x.c.CopyImported {
+		return nil
+	}
+	if err := fn(root, excluded); err != nil || x.c.File {
 		return err
 	}
-	for open := []dir{{ino: x.c.Dir}}; len(open) > 0; {
+	for open := []dir{{ino: x.c.Dir, excluded: excluded}}; len(open) > 0; {
 		at := &open[len(open)-1]
 		page := x.tree.Entries(at.ino, at.after, convertPage)
 		if len(page) == 0 {
@@ -176,11 +192,15 @@ func (x *Converter) walk(fn func(e Entry) error) error {
 			if err := x.going(); err != nil {
 				return err
 			}
-			if err := fn(e); err != nil {
+			excluded := at.excluded || x.excluded(e)
+			if excluded && !x.c.CopyImported {
+				continue
+			}
+			if err := fn(e, excluded); err != nil {
 				return err
 			}
 			if e.Type == cluster.TypeDirectory {
-				open = append(open, dir{ino: e.Ino}) // the rest of at comes after it
+				open = append(open, dir{ino: e.Ino, excluded: excluded}) // the rest of at comes after it
 				break
 			}
 		}
@@ -206,10 +226,10 @@ func (x *Converter) setClass(ctx context.Context, e Entry) (bool, error) {
 }
 
 // file gives the blobs of a file their form. slots bounds how many are under way
-// in all.
-func (x *Converter) file(ctx context.Context, ino cluster.Ino, slots chan struct{}) error {
-	cold := x.c.Remote != 0 && x.r.cfg.Tier.Cold(ino)
-	if x.c.Unit != cluster.NoUnit && !cold {
+// in all. Of an excluded file, it only copies the imported blobs.
+func (x *Converter) file(ctx context.Context, ino cluster.Ino, excluded bool, slots chan struct{}) error {
+	cold := !excluded && x.c.Remote != 0 && x.r.cfg.Tier.Cold(ino)
+	if x.c.Unit != cluster.NoUnit && !cold && !excluded {
 		x.stripe(ctx, ino) // before its blobs get their form: new ones have it
 		if err := x.going(); err != nil {
 			return err
@@ -224,7 +244,7 @@ func (x *Converter) file(ctx context.Context, ino cluster.Ino, slots chan struct
 		}
 		off = next
 		for _, b := range ids {
-			if !x.first(b) {
+			if excluded && !x.imported(b) || !x.first(b) {
 				continue
 			}
 			if err := x.going(); err != nil {
@@ -252,6 +272,11 @@ func (x *Converter) stripe(ctx context.Context, ino cluster.Ino) {
 	if err != nil && ctx.Err() == nil && x.going() == nil {
 		x.fail(fmt.Errorf("restripe inode %d: %w", ino, err))
 	}
+}
+
+func (x *Converter) imported(b cluster.BlobID) bool {
+	f, _ := x.r.cfg.Volume.Form(b)
+	return f.Imported
 }
 
 // first reports whether the pass has not met a blob yet.

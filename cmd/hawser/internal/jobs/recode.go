@@ -211,6 +211,13 @@ func (x *recoder) proceed(c *volume.Conversion) error {
 
 // convert runs one pass of a conversion, and commits its progress during and after it.
 func (x *recoder) convert(ctx context.Context, k *converter) error {
+	overlap := x.Overlap(k.initial)
+	if overlap.Superseded() && !k.initial.CopyImported {
+		x.cfg.Logger.Info("cancelled a class conversion, because a later one covers all its files", "volume", x.v.Name(), "path", k.initial.Path)
+		x.report(ctx, k, volume.ConversionCancelled)
+		return nil
+	}
+	k.Exclude(overlap.Excludes)
 	x.uploading.Store(k.initial.Remote != 0)
 	defer x.uploading.Store(false)
 	ctx, cancel := context.WithCancel(ctx)

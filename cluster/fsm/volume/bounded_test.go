@@ -266,6 +266,7 @@ func (w *world) measureSeals() {
 	}
 	w.run("", ConfirmSeal{ID: id, State: SealFlushing})
 	w.run("", AdvanceSeal{ID: id})
+	w.try("", ReopenSeal{Fence: w.fence("refresh"), ID: id})
 	w.run("", BeginUnseal{ID: id})
 	w.run("", ConfirmSeal{ID: id, State: Unsealing})
 	w.run("", FinishUnseal{ID: id})

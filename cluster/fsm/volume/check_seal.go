@@ -12,7 +12,7 @@ func (c *checker) checkSeals() {
 		if !ok {
 			c.inodef(s.Dir, "the record of seal %d is damaged", s.ID)
 		}
-		if !ok || !s.State.Active() {
+		if !ok || !s.State.Active() || s.State == SealRefreshing { // an import outdates its counts
 			return
 		}
 		if n, ok := c.inode(s.Dir); !ok || n.Type != cluster.TypeDirectory || n.Seal != s.ID {

@@ -71,6 +71,9 @@ func appendSeal(dst []byte, s *Seal) []byte {
 	for _, l := range s.walk {
 		dst = codec.AppendUint64(codec.AppendString(codec.AppendUvarint(dst, uint64(l.dir)), l.name), l.cookie)
 	}
+	if s.Reopening || s.Replaces != 0 {
+		dst = codec.AppendUvarint(codec.AppendBool(dst, s.Reopening), s.Replaces)
+	}
 	return dst
 }
 
@@ -87,5 +90,8 @@ func parseSeal(key, val []byte) (s Seal, ok bool) {
 	for range d.Count(10) {
 		s.walk = append(s.walk, walkLevel{dir: cluster.Ino(d.Uvarint()), name: d.String(cluster.MaxName), cookie: d.Uint64()})
 	}
-	return s, k.Done() == nil && d.Done() == nil && format == sealFormat && s.State >= SealMarking && s.State <= SealTooDeep
+	if d.Len() > 0 {
+		s.Reopening, s.Replaces = d.Bool(), d.Uvarint()
+	}
+	return s, k.Done() == nil && d.Done() == nil && format == sealFormat && s.State >= SealMarking && s.State <= SealRefreshing
 }

@@ -135,6 +135,7 @@ var examples = []struct {
 	{BeginRestore{Snapshot: 1, Source: 2, Dir: 3, Name: "n", Path: "p"}, decodeAs[BeginRestore]()},
 	{AdvanceRestore{ID: 1}, decodeAs[AdvanceRestore]()},
 	{StepRestore{ID: 1}, decodeAs[StepRestore]()},
+	{ReopenSeal{JobFence{JobKey{"import", "2"}, 3}, 4}, decodeAs[ReopenSeal]()},
 	{ChangeSnapshotSchedule{SwapSnapshotSchedule{SnapshotSchedule{1, 2, 3}, SnapshotSchedule{4, 5, 600}}, 7}, decodeAs[ChangeSnapshotSchedule]()},
 	{SwapSnapshotSchedule{SnapshotSchedule{1, 2, 3}, SnapshotSchedule{4, 5, 600}}, decodeAs[SwapSnapshotSchedule]()},
 	{SwapQuota{QuotaTarget{QuotaUser, 1}, Limits{Hard: Usage{2, 3}}, Limits{Soft: Usage{4, 5}}}, decodeAs[SwapQuota]()},

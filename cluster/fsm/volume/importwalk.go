@@ -98,7 +98,7 @@ func (w *importWalk) directory(name string) (cluster.Ino, cluster.Errno) {
 	return n.Ino, cluster.OK
 }
 
-// replace creates an empty inode in place of any file of that name.
+// replace creates an empty inode in place of any file of that name. The caller must store it.
 func (w *importWalk) replace(dir cluster.Ino, name string, typ cluster.FileType, uid, gid, mode uint32) (inode, cluster.Errno) {
 	_, errno := applyRemove(w.tx, w.tx.Envelope(), &Remove{Dir: dir, Name: name, NoDirectory: true}, nil)
 	if errno == cluster.OK || errno == cluster.ENOENT {
@@ -107,7 +107,9 @@ func (w *importWalk) replace(dir cluster.Ino, name string, typ cluster.FileType,
 			Attr: cluster.SetAttr{Mask: cluster.SetUID | cluster.SetGID | cluster.SetMode, UID: uid, GID: gid, Mode: mode},
 		}, nil)
 	}
-	return childInode(w.tx, dir, name), errno
+	n := childInode(w.tx, dir, name)
+	n.inheritSeal(w.tx, dir)
+	return n, errno
 }
 
 // file creates the file of an object. One that needs several commands grows under a

@@ -12,16 +12,17 @@ type SealState uint8
 
 // The stages of a seal.
 const (
-	SealMarking  SealState = iota + 1 // AdvanceSeal is walking the tree
-	SealFlushing                      // front-ends are committing their dirty data
-	Sealed                            // the tree is immutable
-	Unsealing                         // still immutable; front-ends are recalling delegations
-	SealOverlaps                      // failed: Obstacle belongs to another seal
-	SealTooDeep                       // failed: the tree is deeper than MaxSealDepth
+	SealMarking    SealState = iota + 1 // AdvanceSeal is walking the tree
+	SealFlushing                        // front-ends are committing their dirty data
+	Sealed                              // the tree is immutable
+	Unsealing                           // still immutable; front-ends are recalling delegations
+	SealOverlaps                        // failed: Obstacle belongs to another seal
+	SealTooDeep                         // failed: the tree is deeper than MaxSealDepth
+	SealRefreshing                      // only an import can change the tree; see ReopenSeal
 )
 
 // Active reports whether a seal in this state protects its inodes.
-func (s SealState) Active() bool { return s >= SealMarking && s <= Unsealing }
+func (s SealState) Active() bool { return s >= SealMarking && s <= Unsealing || s == SealRefreshing }
 
 // The limits of seals.
 const (
@@ -49,6 +50,10 @@ type Seal struct {
 	Confirmed []cluster.WriterID
 	// Fenced is View.FencedWriters at the time the tree became Sealed.
 	Fenced uint32
+	// Reopening makes Unsealing end in SealRefreshing.
+	Reopening bool
+	// Replaces is the seal in SealRefreshing whose marks the walk is taking over, or 0.
+	Replaces uint64
 
 	walk []walkLevel
 }
@@ -76,7 +81,8 @@ type ConfirmSeal struct {
 	State SealState
 }
 
-// BeginUnseal starts to unseal a tree. It removes at once a seal that is not Sealed yet.
+// BeginUnseal starts to unseal a tree. It removes at once a seal that is not Sealed yet,
+// or is in SealRefreshing.
 type BeginUnseal struct {
 	ID uint64
 }
@@ -96,6 +102,7 @@ func (n *inode) checkSeal(tx *fsm.Tx) {
 	switch state := sealState(tx, n.Seal); {
 	case !state.Active():
 		n.Seal = 0
+	case state == SealRefreshing && importsObjects(tx.Kind()):
 	case state >= Sealed || n.Type != cluster.TypeRegular || !changesData(tx.Kind()):
 		tx.Refuse(cluster.EROFS)
 	}
@@ -125,14 +132,18 @@ func applyBeginSeal(tx *fsm.Tx, _ *fsm.Envelope, c *BeginSeal, dst []byte) ([]by
 		return dst, cluster.ENOTDIR
 	}
 	v := View{Reader: tx}
-	if s, ok := v.OverlappingSeal(c.Dir); ok {
-		if s.Dir == c.Dir && s.State != Unsealing {
-			return dst, cluster.OK
-		}
-		return dst, cluster.ECONFLICT
-	}
 	seals := v.Seals()
 	count := len(seals)
+	old, overlaps := v.OverlappingSeal(c.Dir)
+	switch {
+	case !overlaps:
+	case old.Dir != c.Dir || old.State == Unsealing:
+		return dst, cluster.ECONFLICT
+	case old.State != SealRefreshing:
+		return dst, cluster.OK
+	default:
+		count-- // the new seal takes its place
+	}
 	for _, s := range seals {
 		if !s.State.Active() && (s.Dir == c.Dir || count >= MaxSeals) {
 			deleteSeal(tx, s.ID)
@@ -142,7 +153,7 @@ func applyBeginSeal(tx *fsm.Tx, _ *fsm.Envelope, c *BeginSeal, dst []byte) ([]by
 	if count >= MaxSeals {
 		return dst, cluster.ENOSPC
 	}
-	s := Seal{ID: tx.Index(), Dir: c.Dir, Path: c.Path}
+	s := Seal{ID: tx.Index(), Dir: c.Dir, Path: c.Path, Replaces: old.ID}
 	s.enter(tx, SealMarking)
 	s.mark(tx, &dir, "")
 	storeSeal(tx, &s)
@@ -156,9 +167,13 @@ func applyAdvanceSeal(tx *fsm.Tx, _ *fsm.Envelope, c *AdvanceSeal, dst []byte) (
 	case !ok:
 		return dst, cluster.ENOENT
 	case s.State == SealMarking:
-		if s.step(tx) {
-			storeSeal(tx, &s)
+		if !s.step(tx) {
+			break
 		}
+		if s.State != SealMarking {
+			s.dropReplaced(tx)
+		}
+		storeSeal(tx, &s)
 	case s.State == SealFlushing && len(v.Unconfirmed(&s)) == 0:
 		s.enter(tx, Sealed)
 		s.Fenced = v.FencedWriters()
@@ -185,11 +200,15 @@ func applyConfirmSeal(tx *fsm.Tx, env *fsm.Envelope, c *ConfirmSeal, dst []byte)
 
 func applyBeginUnseal(tx *fsm.Tx, _ *fsm.Envelope, c *BeginUnseal, dst []byte) ([]byte, cluster.Errno) {
 	switch s, ok := (View{Reader: tx}).Seal(c.ID); {
+	case s.Reopening:
+		s.Reopening = false
+		storeSeal(tx, &s)
 	case !ok || s.State == Unsealing:
 	case s.State == Sealed:
 		s.enter(tx, Unsealing)
 		storeSeal(tx, &s)
 	default:
+		s.dropReplaced(tx)
 		deleteSeal(tx, s.ID)
 	}
 	return dst, cluster.OK
@@ -202,6 +221,11 @@ func applyFinishUnseal(tx *fsm.Tx, _ *fsm.Envelope, c *FinishUnseal, dst []byte)
 		return dst, cluster.ENOENT
 	case s.State != Unsealing || len(v.Unconfirmed(&s)) > 0 || c.Fenced != v.FencedWriters():
 		return dst, cluster.ECONFLICT
+	case s.Reopening:
+		s.Reopening = false
+		s.enter(tx, SealRefreshing)
+		storeSeal(tx, &s)
+		return dst, cluster.OK
 	}
 	deleteSeal(tx, c.ID)
 	return dst, cluster.OK

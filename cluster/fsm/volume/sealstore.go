@@ -68,7 +68,7 @@ func (v View) UnderSeal(ino cluster.Ino) bool {
 // OverlappingSeal returns an active seal of directory dir, of an ancestor or of a descendant.
 func (v View) OverlappingSeal(dir cluster.Ino) (Seal, bool) {
 	above := v.ancestors(dir)
-	for _, s := range v.Seals() {
+	for _, s := range slices.Backward(v.Seals()) { // a seal precedes the one that it replaces
 		if s.State.Active() && (above[s.Dir] || v.ancestors(s.Dir)[dir]) {
 			return s, true
 		}

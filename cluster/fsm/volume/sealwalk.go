@@ -50,7 +50,7 @@ func (s *Seal) visit(tx *fsm.Tx, e *Dirent) bool {
 	switch n := mustInode(tx, e); {
 	case n.Seal == s.ID: // another hard link
 		return true
-	case sealState(tx, n.Seal).Active():
+	case n.Seal != s.Replaces && sealState(tx, n.Seal).Active():
 		s.Obstacle = s.pathTo(e.Name)
 		s.enter(tx, SealOverlaps)
 	case n.Type == cluster.TypeDirectory && len(s.walk) == MaxSealDepth:

@@ -21,6 +21,7 @@ var (
 	featureGrace        = fsm.Feature{Name: "grace periods", Level: cluster.Level6}
 	featureExtracts     = fsm.Feature{Name: "restores of single files from a backup", Level: cluster.Level6}
 	featureAudits       = fsm.Feature{Name: "audits of redundancy", Level: cluster.Level6}
+	featureSealRefresh  = fsm.Feature{Name: "refreshes of sealed datasets", Level: cluster.Level6}
 	featureLifecycle    = fsm.Feature{Name: "lifecycle rules", Level: cluster.Level5}
 )
 
@@ -71,6 +72,7 @@ var commands = [256]struct {
 	KindAdvanceSeal:  {featureSeals, command(applyAdvanceSeal)},
 	KindConfirmSeal:  {featureSeals, command(applyConfirmSeal)},
 	KindBeginUnseal:  {featureSeals, command(applyBeginUnseal)},
+	KindReopenSeal:   {featureSealRefresh, command(applyReopenSeal)},
 	KindFinishUnseal: {featureSeals, command(applyFinishUnseal)},
 
 	KindSetQuota:    {featureQuotas, command(applySetQuota)},

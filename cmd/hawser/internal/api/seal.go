@@ -17,7 +17,9 @@ const (
 	DatasetSealing   DatasetState = "sealing"
 	DatasetSealed    DatasetState = "sealed"
 	DatasetUnsealing DatasetState = "unsealing"
-	DatasetFailed    DatasetState = "failed" // sealing failed; the tree is writable
+	// DatasetRefreshing is a sealed tree that only its import can change.
+	DatasetRefreshing DatasetState = "refreshing"
+	DatasetFailed     DatasetState = "failed" // sealing failed; the tree is writable
 )
 
 // A Dataset describes the seal that covers a path.

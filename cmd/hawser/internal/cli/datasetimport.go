@@ -74,7 +74,7 @@ func awaitImport(ctx context.Context, c *api.Client, d api.Dataset, w io.Writer)
 			return d, fmt.Errorf("%s\nThe cluster keeps retrying; `hawser dataset cancel` stops that", x.Error)
 		}
 		line := importLine(d.Import)
-		if d.State == api.DatasetSealing || d.State == api.DatasetUnsealing {
+		if d.State == api.DatasetSealing || d.State == api.DatasetUnsealing || len(d.Unconfirmed) > 0 {
 			line = datasetLine(&d)
 		}
 		if line != last && pause == time.Second {

@@ -95,7 +95,7 @@ func forgetDeleted(ctx context.Context, v Volume) error {
 	return nil
 }
 
-// Cancel stops an import and its copy. The files stay as they are.
+// Cancel stops an import and its copy. The files stay as they are, and sealed if they were.
 func Cancel(ctx context.Context, v Volume, root cluster.Ino) error {
 	_, err := durable.Update(ctx, v, jobKey(root), func(j *volume.Job) error {
 		x, err := decode(*j)
@@ -105,6 +105,9 @@ func Cancel(ctx context.Context, v Volume, root cluster.Ino) error {
 		j.State, j.Error, j.Failures = volume.JobDone, "", 0
 		return err
 	})
+	if s, _ := ownSeal(v.View(), root); err == nil && s.Dir == root && s.State == volume.SealRefreshing {
+		err = v.Commit(ctx, volume.BeginSeal{Dir: root, Path: s.Path})
+	}
 	if c, _ := v.View().Conversion(root); err == nil && c.CopyImported && c.State == volume.Converting {
 		c.State = volume.ConversionCancelled
 		if err = v.Commit(ctx, volume.PutConversion{Conversion: c}); errors.Is(err, cluster.ENOENT) {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
@@ -18,12 +19,21 @@ func ownSeal(v volume.View, root cluster.Ino) (volume.Seal, error) {
 	return s, nil
 }
 
-// unseal returns when the tree is writable.
+// unseal returns when the import can change the tree. A sealed tree stays read-only for
+// everyone else, except below cluster.Level6.
 func (r *run) unseal(ctx context.Context) error {
 	return r.poll(ctx, func() (bool, error) {
 		s, err := ownSeal(r.Volume.View(), r.Root)
-		if err != nil || s.ID == 0 || s.State == volume.Unsealing {
-			return s.ID == 0, err
+		switch {
+		case err != nil || s.ID == 0 || s.State == volume.SealRefreshing:
+			return true, err
+		case s.State == volume.Unsealing || s.State == volume.SealFlushing || s.Replaces != 0:
+			return false, nil
+		case s.State == volume.Sealed:
+			err := r.Volume.Commit(ctx, volume.ReopenSeal{Fence: r.record.Job().Fence(), ID: s.ID})
+			if _, tooEarly := errors.AsType[fsm.LevelError](err); !tooEarly {
+				return false, err
+			}
 		}
 		// BeginUnseal has no fence. This one shows that the seal is not that of a newer run.
 		if err := r.Volume.Commit(ctx, volume.PruneImport{ImportPass: r.pass()}); err != nil {

@@ -71,7 +71,7 @@ func explainSeal(err error, v volume.View, dir cluster.Ino, name string) error {
 	if s, ok := v.OverlappingSeal(dir); ok && s.Dir != dir {
 		return cluster.ECONFLICT.Errorf("%s overlaps the dataset %s, and seals cannot nest: unseal that first", name, s.Path)
 	}
-	return cluster.ECONFLICT.Errorf("%s is being unsealed: retry when `hawser dataset unseal` has finished", name)
+	return cluster.ECONFLICT.Errorf("%s is being unsealed or prepared for a refresh: retry when that has finished", name)
 }
 
 // Unseal implements api.Sealing.
@@ -120,6 +120,11 @@ func describeSeal(name string, v volume.View, s *volume.Seal) api.Dataset {
 		default:
 			d.Reason = "waiting for leases to expire"
 		}
+		if s.Reopening {
+			d.State = api.DatasetRefreshing
+		}
+	case volume.SealRefreshing:
+		d.State, d.Reason = api.DatasetRefreshing, "read-only, except for its import"
 	case volume.SealOverlaps:
 		d.State = api.DatasetFailed
 		d.Reason = fmt.Sprintf("%q is also part of another sealed dataset: unseal that, or replace the hard link with a copy", obstacle)

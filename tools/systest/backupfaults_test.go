@@ -81,7 +81,7 @@ func TestIncompleteBackupAndTreeRestore(t *testing.T) {
 func TestDeletedVolumeAndItsRemote(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()
-	c := commands{startCluster(t, 1, 1, withEnv(t, "HAWSER_EC_EVERY=1h"))}
+	c := commands{startCluster(t, 1, 0, withEnv(t, "HAWSER_EC_EVERY=200ms"))}
 	s3 := c.addRemote()
 	c.succeeds("volume create other", "")
 	c.succeeds("backup create /main lake:first --every 1h", "complete")
@@ -99,14 +99,14 @@ func TestDeletedVolumeAndItsRemote(t *testing.T) {
 	c.succeeds("volume undelete main", "")
 	c.succeeds("backup status", "lake:first")
 
-	client := c.client(1, "256M")
-	client.run(testtier.Guard, c.mountCommand(1, "vers=4.2")+"; head -c 100000 /dev/urandom >/mnt/nfs/main/f; umount /mnt/nfs")
+	s3.put("ds/f", make([]byte, 100_000))
+	c.succeeds("dataset import lake:ds /main/ds --copy", "done")
 	c.succeeds("class set /main remote=lake --convert --yes", "converted")
 	if len(s3.Versions("hawser-tier/")) == 0 {
 		t.Fatal("the cold tier is empty")
 	}
+	s3.Stop() // so that the background job cannot purge the objects yet
 	c.succeeds("volume delete main --now --yes", "")
-	s3.Stop()
 	c.fails("remote remove lake", "--no-check")
 	s3.Restart()
 	c.succeeds("remote remove lake", "removed")

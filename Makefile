@@ -37,7 +37,8 @@ run: build
 
 # Packages that the gate runs without the race detector: they are single-threaded, or
 # they drive servers that their own packages test with it.
-SEQUENTIAL := conf cluster/fsm/codec cluster/fsm/registry cluster/fsm/volume datastore/checksum datastore/erasure \
+FAULTTEST  := cmd/hawser/internal/server/faulttest
+SEQUENTIAL := $(FAULTTEST) conf cluster/fsm/codec cluster/fsm/registry cluster/fsm/volume datastore/checksum datastore/erasure \
 	datastore/pack nfsd/xdr tools/conformance tools/lin tools/sim tools/smallmodel tools/powercut
 UNITS       = $(shell $(GO) list ./... | grep -v /tools/systest)
 CONCURRENT  = $(filter-out $(addprefix %/,$(SEQUENTIAL)),$(UNITS))
@@ -51,7 +52,7 @@ GOTEST     := $(GO) test -vet=off -count=1 -tags mutation
 # Property tests use a fixed seed everywhere but in the soak.
 test test-full test-short latency: export RAPID_SEED ?= 1
 
-## test: the gate: install what the tests need, then run unit, race, simulator and short kernel-client tests
+## test: the gate: install what the tests need, then run unit, race, simulator, fault and short kernel-client tests
 test: export GORACE ?= atexit_sleep_ms=0
 test: export GOGC ?= 300
 # One package more than there are CPUs, because many tests wait for timers.
@@ -119,13 +120,14 @@ fmt: $(BIN)/gofumpt
 generate:
 	$(GO) generate ./...
 
-## soak: all tests with random seeds; each simulation and linearizability test for SOAK (default 10m), and a cluster under random faults for SOAK_CLUSTER (default 1h)
+## soak: all tests with random seeds; each simulation, fault and linearizability test for SOAK (default 10m), and a cluster under random faults for SOAK_CLUSTER (default 1h)
 SOAK ?= 10m
 SOAK_CLUSTER ?= 1h
 soak: export HAWSER_TIER = soak
 soak: packages $(BIN)/minio $(BIN)/weed
 	$(GOTEST) -timeout 24h -race $(CONCURRENT)
 	HAWSER_SIM=$(SOAK) HAWSER_MODEL=1 $(GOTEST) -timeout 24h $(addprefix ./,$(SEQUENTIAL))
+	HAWSER_SIM=$(SOAK) $(GOTEST) -timeout 24h -race -run Random ./$(FAULTTEST)
 	HAWSER_LIN=$(SOAK) $(GOTEST) -timeout 24h -v ./tools/lin
 	HAWSER_SEEDS=2000 $(GOTEST) -timeout 24h -run Crash ./datastore/segment
 	HAWSER_CUTS=1 $(GOTEST) -count=100 -timeout 24h -run Cuts ./tools/powercut

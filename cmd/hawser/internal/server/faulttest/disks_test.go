@@ -45,7 +45,7 @@ func (m *machine) replaceStore() {
 	c, old := m.c, m.storeID()
 	m.stop()
 	c.note("replace store %d of %s", old, m)
-	m.store = newStoreDisk(c.volatile)
+	m.wipeStore()
 	m.start()
 	cfg := m.conf
 	m.node.Configured(func() (conf.Config, error) { return cfg, nil })

@@ -39,7 +39,7 @@ func (m *machine) peerAddr() string { return netip.AddrPortFrom(m.addr, peerPort
 // newMachine returns a machine with empty disks, which has not been started.
 func (c *testCluster) newMachine() *machine {
 	number := len(c.built) + 1
-	m := &machine{c: c, name: cluster.NodeID(fmt.Sprint("n", number)), addr: netip.AddrFrom4([4]byte{10, 0, 0, byte(number)}), store: newStoreDisk(c.volatile)}
+	m := &machine{c: c, name: cluster.NodeID(fmt.Sprint("n", number)), addr: netip.AddrFrom4([4]byte{10, 0, 0, byte(number)})}
 	c.built = append(c.built, m)
 	cfg := conf.Default()
 	cfg.Node.Name, cfg.Node.Disks = string(m.name), []string{filepath.Join(c.dir, string(m.name), "disk")}
@@ -51,8 +51,16 @@ func (c *testCluster) newMachine() *machine {
 	cfg.Raft.Reserve = 0 // each simulated crash would copy it
 	m.conf = cfg
 	m.wipeData()
-	c.must(os.MkdirAll(cfg.Node.Disks[0], 0o700)) // the scrub keeps its position in the real directory
+	m.wipeStore()
 	return m
+}
+
+// wipeStore gives a stopped machine an empty disk for its store.
+func (m *machine) wipeStore() {
+	dir := m.conf.Node.Disks[0]
+	m.store = newStoreDisk(m.c.volatile)
+	m.c.must(m.store.mkdirDurably(dir))
+	m.c.must(os.MkdirAll(dir, 0o700)) // the scrub keeps its position in the real directory
 }
 
 // wipeData gives a stopped machine an empty node.data.

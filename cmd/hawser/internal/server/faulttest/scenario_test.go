@@ -54,7 +54,16 @@ func scenario(t *testing.T, name string, seed uint64, play func(*testCluster)) {
 
 // gate lists the scenarios that `make test` runs. All others need the full tier.
 var gate = []string{
-	"TestThreeNodeLinks/drop/together/none",
+	"TestThreeNodeLinks/drop/together/ba-ca", // nobody can call the leader
+	"TestThreeNodeLinks/drop/apart/bc-cb",    // the volume's leader loses a follower
+	"TestThreeNodeLinks/refuse/apart/ab",
+	"TestThreeNodeLinks/lose/together/ab-bc-ca", // no majority
+	"TestReplyLostAfterSnapshot/three",
+	"TestLostReplies/kill/volume-leader",
+	"TestRestartAll/three",
+	"TestStoreFaults/failing/follower",
+	"TestWipedReplica/group1/volume-leader",
+	"TestRecover/three",
 }
 
 // single runs a test that is one scenario.

@@ -2,12 +2,15 @@ package faulttest
 
 import (
 	"math/rand/v2"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"github.com/hawserfs/hawser/internal/fsync"
 )
 
 // A diskFault is the error with which the writes to a disk fail, or 0.
@@ -42,6 +45,15 @@ func newStoreDisk(volatile bool) *storeDisk {
 
 func (d *storeDisk) use(mem *vfs.MemFS) {
 	d.mem, d.FS = mem, errorfs.Wrap(mem, errorfs.InjectorFunc(d.inject))
+}
+
+// mkdirDurably creates a directory that survives a power cut, like a mount point.
+func (d *storeDisk) mkdirDurably(dir string) error {
+	err := d.mem.MkdirAll(dir, 0o700)
+	for ; err == nil && dir != "/"; dir = filepath.Dir(dir) {
+		err = fsync.DirOn(d.mem, filepath.Dir(dir))
+	}
+	return err
 }
 
 // inject fails the writes to segment files. A full disk can still overwrite, because

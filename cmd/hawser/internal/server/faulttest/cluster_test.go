@@ -119,7 +119,10 @@ func (c *testCluster) form(nodes int) {
 	c.spreadAddresses()
 	c.clients = c.lan.Boot(netip.MustParseAddr("10.0.0.200"))
 	c.load = startWorkload(c)
-	c.run(time.Second)
+	c.run(sharedWithin + 100*time.Millisecond) // the first fault must not meet new connections
+	for _, m := range c.machines {
+		time.Sleep(time.Until(m.started.Add(relearnedWithin)))
+	}
 }
 
 // spreadAddresses moves the floating addresses to the members in turn.

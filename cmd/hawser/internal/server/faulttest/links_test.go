@@ -101,6 +101,9 @@ func (c *testCluster) setLink(from, to *machine, f memnet.Fault) {
 	if c.lan.Link(from.addr, to.addr) != f {
 		c.note("link %s > %s: %s", from, to, f)
 		c.lan.SetLink(from.addr, to.addr, f)
+		if f != memnet.Working {
+			c.load.timeOutNewConnections()
+		}
 	}
 }
 

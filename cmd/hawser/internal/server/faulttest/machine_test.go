@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing/synctest"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/node"
@@ -26,10 +27,11 @@ type machine struct {
 	addr netip.Addr
 	conf conf.Config
 
-	node  *node.Node // nil while it does not run
-	host  *memnet.Host
-	store *storeDisk
-	dirs  int // data directories used so far
+	node    *node.Node // nil while it does not run
+	host    *memnet.Host
+	store   *storeDisk
+	started time.Time
+	dirs    int // data directories used so far
 }
 
 func (m *machine) String() string { return string(m.name) }
@@ -76,7 +78,7 @@ func (m *machine) start() {
 	host := node.Host{Network: m.host, Device: device{m.host}, Stores: m.store}
 	n, err := node.Start(m.conf, "test", nil, m.c.log.With("on", m.name), node.WithHost(host))
 	m.c.must(err)
-	m.node = n
+	m.node, m.started = n, time.Now()
 }
 
 // stop stops the node gracefully.
@@ -105,6 +107,7 @@ func (m *machine) powerOff() {
 // be killed, so the old node shuts down unseen, on the original disks.
 func (m *machine) crash(powerCut bool) {
 	synctest.Wait() // nothing writes to the disks while they are copied
+	m.c.load.timeOutAfterCrash(m)
 	old, data := m.node, m.conf.Node.Data
 	m.wipeData()
 	m.c.must(os.CopyFS(m.conf.Node.Data, os.DirFS(data)))

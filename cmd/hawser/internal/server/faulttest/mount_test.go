@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"net/netip"
 	"sync"
 	"time"
@@ -26,8 +27,10 @@ type mount struct {
 	rng *rand.Rand
 	nfs *client.Client
 
-	mu    sync.Mutex
-	state progress
+	mu        sync.Mutex
+	state     progress
+	conn      net.Conn // the latest one
+	connected time.Time
 }
 
 // progress says how well a mount works.
@@ -94,7 +97,7 @@ func (m *mount) perform(ctx context.Context, op operation) bool {
 // attempt sends op in the mount's session, and records the outcome.
 func (m *mount) attempt(ctx context.Context, op *operation) (err error) {
 	if m.nfs == nil {
-		if m.nfs, err = m.w.dial(ctx, m.addr); err != nil {
+		if m.nfs, err = m.connect(ctx); err != nil {
 			return err
 		}
 	}
@@ -117,6 +120,10 @@ func (m *mount) attempt(ctx context.Context, op *operation) (err error) {
 		h.record(m.id, call, op.input, output)
 	}
 	return err
+}
+
+func (m *mount) connect(ctx context.Context) (*client.Client, error) {
+	return client.Dial(ctx, netip.AddrPortFrom(m.addr, nfsPort).String(), client.Options{Slots: 2, Dial: m.dial})
 }
 
 func (m *mount) close() {

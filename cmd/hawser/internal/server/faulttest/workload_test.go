@@ -49,7 +49,7 @@ type workload struct {
 // startWorkload creates the files, and starts a client on every address.
 func startWorkload(c *testCluster) *workload {
 	w := &workload{c: c}
-	nfs, err := w.dial(c.ctx(), c.floating[0])
+	nfs, err := w.newMount(c.floating[0], nil).connect(c.ctx())
 	c.must(err)
 	defer nfs.Abort()
 	dir, err := nfs.Walk(c.ctx(), "main")
@@ -65,10 +65,6 @@ func startWorkload(c *testCluster) *workload {
 	}
 	w.start()
 	return w
-}
-
-func (w *workload) dial(ctx context.Context, addr netip.Addr) (*client.Client, error) {
-	return client.Dial(ctx, netip.AddrPortFrom(addr, nfsPort).String(), client.Options{Slots: 2, Dial: w.c.clients.Dial})
 }
 
 // start mounts every floating address, and the own address of every member.

@@ -1,0 +1,62 @@
+package faulttest
+
+import (
+	"context"
+	"net"
+	"slices"
+	"time"
+)
+
+// A client whose request has arrived sends nothing more, so it notices a failover only when
+// the next node resets its connection. Nodes share the lists of connections in memory and
+// with a delay. A connection that the next node cannot know ends by the client's own timeout.
+// The clients here have such a timeout only for those connections: all others must be reset.
+const (
+	// clientTimeout stands for the minute that Linux waits. It leaves time for the checks.
+	clientTimeout = 4 * time.Second
+	// sharedWithin is how long it may take until all nodes know of a new connection.
+	sharedWithin = time.Second
+	// relearnedWithin is how long it may take until a node that has started knows all connections.
+	relearnedWithin = 3 * time.Second
+)
+
+// dial connects the mount, and remembers the connection.
+func (m *mount) dial(ctx context.Context, addr string) (net.Conn, error) {
+	conn, err := m.w.c.clients.Dial(ctx, addr)
+	if err == nil {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.conn, m.connected = conn, time.Now()
+	}
+	return conn, err
+}
+
+// timeOut closes the mount's current connection after clientTimeout, if it is younger than age.
+func (m *mount) timeOut(age time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if conn := m.conn; conn != nil && time.Since(m.connected) < age {
+		time.AfterFunc(clientTimeout, func() { _ = conn.Close() })
+	}
+}
+
+// timeOutNewConnections is called when a link breaks.
+func (w *workload) timeOutNewConnections() {
+	for _, m := range w.clients {
+		m.timeOut(sharedWithin)
+	}
+}
+
+// timeOutAfterCrash is called when a node crashes. Nobody tracks the connections to its own
+// address. If another node has lost its memory too, those of any address may be forgotten.
+func (w *workload) timeOutAfterCrash(crashed *machine) {
+	forgotten := slices.ContainsFunc(w.c.except(crashed), func(m *machine) bool {
+		return m.node == nil || time.Since(m.started) < relearnedWithin
+	})
+	for _, m := range w.clients {
+		if m.node == crashed || forgotten {
+			m.timeOut(time.Since(w.c.began))
+		}
+	}
+	w.timeOutNewConnections()
+}

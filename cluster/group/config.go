@@ -46,6 +46,10 @@ type Config struct {
 	SegmentSize       int           // bytes in a segment of the wal; default 64 MiB, or less under a small Budget
 	MaxProposalBytes  int64         // bytes of commands under way on a leader; default 64 MiB
 
+	// WriteFault, if not nil, is called before each write of the log, term or vote. An error
+	// fails that write. It lets tests of whole nodes inject disk faults.
+	WriteFault func() error
+
 	openDisk  func() (diskLog, error)                          // a test's disk; nil: the log is in Dir
 	clock     func() time.Duration                             // times read leases; nil: leaseclock.Now
 	idlePause time.Duration                                    // between Raft's requests to a follower that has everything

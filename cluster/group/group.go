@@ -97,6 +97,7 @@ func Open(cfg Config) (*Group, error) {
 		_, _ = disk.Close(), lock.Close()
 		return nil, fmt.Errorf("group %d: cannot open the Raft log: %w", cfg.ID, err)
 	}
+	log.monitor.fault = cfg.WriteFault
 	g := &Group{
 		cfg: cfg, lock: lock, log: log,
 		notify: make(chan bool, 16), observe: make(chan raft.Observation, 16),

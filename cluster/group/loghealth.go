@@ -24,7 +24,8 @@ func (g *Group) LogHealth() LogHealth { return g.log.monitor.health(g.Applied())
 // A monitoredLog records the errors and the progress of a disk log's writes.
 type monitoredLog struct {
 	diskLog
-	written func() // runs after each write; may be nil
+	written func()       // runs after each write; may be nil
+	fault   func() error // Config.WriteFault
 
 	mu       sync.Mutex
 	inFlight []time.Time // start times, oldest first
@@ -62,7 +63,13 @@ func (m *monitoredLog) track(write func() error) error {
 	start := time.Now()
 	m.inFlight = append(m.inFlight, start)
 	m.mu.Unlock()
-	err := write()
+	var err error
+	if m.fault != nil {
+		err = m.fault()
+	}
+	if err == nil {
+		err = write()
+	}
 	if m.written != nil {
 		m.written()
 	}

@@ -110,7 +110,8 @@ func (op *groupOpener) startRaft(id cluster.GroupID, machine *fsm.Machine, found
 		ID: id, Self: op.cfg.Self, Dir: dir, Log: op.cfg.LogStore, Peer: op.cfg.Peer, Leases: op.leaseConfig(id),
 		Resolve: op.locator.resolve, Machine: machine, Level: op.local.Level, Logger: op.log, // Open adds the group key
 		HeartbeatTimeout: silence, SnapshotInterval: snapshotEvery, SnapshotThreshold: op.cfg.SnapshotThreshold, TrailingLogs: op.cfg.TrailingLogs,
-		Heartbeats: heartbeats, Budget: op.logBudget, Admit: func(cmd []byte) error { return op.checkLevel(machine, cmd) },
+		Heartbeats: heartbeats, Budget: op.logBudget, WriteFault: op.cfg.WriteFault,
+		Admit: func(cmd []byte) error { return op.checkLevel(machine, cmd) },
 	})
 	if err != nil || founders == nil {
 		return g, err

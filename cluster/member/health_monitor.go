@@ -54,7 +54,7 @@ type heartbeatCopy struct {
 func (m *monitor) run() {
 	write := m.cfg.ProbeDisk
 	if write == nil {
-		write = func(size int) error { return diskwatch.Write(m.cfg.Dir, size) }
+		write = m.testWrite
 	}
 	m.wg.Go(func() { m.probe.Run(m.ctx, write) })
 	m.wg.Go(m.measureSpace)
@@ -78,6 +78,16 @@ func (m *monitor) run() {
 		}
 		wasSick = sick
 	}
+}
+
+// testWrite is the default Config.ProbeDisk.
+func (m *monitor) testWrite(size int) error {
+	if fault := m.cfg.WriteFault; fault != nil {
+		if err := fault(); err != nil {
+			return err
+		}
+	}
+	return diskwatch.Write(m.cfg.Dir, size)
 }
 
 func (m *monitor) checkDisk(groups []*groupMember) {

@@ -58,6 +58,8 @@ type Config struct {
 	// ProbeDisk durably writes size bytes to the disk of Dir, to test it. Nil writes a
 	// temporary file.
 	ProbeDisk func(size int) error
+	// WriteFault is group.Config.WriteFault for every group. It also fails the default ProbeDisk.
+	WriteFault func() error
 	// LogLimit bounds the total size of the Raft logs, in bytes; default 8 GiB. A small or
 	// nearly full disk lowers it.
 	LogLimit int64

@@ -300,6 +300,7 @@ func (c *testCluster) heal() {
 		m.store.set(0)
 	}
 	for _, m := range c.machines {
+		m.data.set(0)
 		if m.node == nil {
 			m.start()
 		}

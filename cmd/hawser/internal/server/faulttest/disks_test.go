@@ -25,6 +25,22 @@ func TestStoreFaults(t *testing.T) {
 	}
 }
 
+// TestNodeDataFaults fails the writes to node.data on one node.
+func TestNodeDataFaults(t *testing.T) {
+	for _, f := range diskFaults {
+		onEachRole(t, f.name, func(c *testCluster, m *machine) {
+			m.breakData(f.errno)
+			c.observe(watchFor)
+			c.stopIfSafe()
+		})
+	}
+}
+
+func (m *machine) breakData(errno syscall.Errno) {
+	m.c.note("node.data of %s: %v", m, errno)
+	m.data.set(errno)
+}
+
 func (m *machine) breakStore(errno syscall.Errno) {
 	m.c.note("store of %s: %v", m, errno)
 	m.store.set(errno)

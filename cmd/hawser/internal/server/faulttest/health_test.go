@@ -43,7 +43,7 @@ func (c *testCluster) blames(reporter *machine, text string) bool {
 		if !named(a) {
 			continue
 		}
-		if a.node == nil || a.store.err() != nil {
+		if a.node == nil || a.store.err() != nil || a.data.err() != nil {
 			return true
 		}
 		excluded := len(majorities) > 0 && !slices.ContainsFunc(majorities, func(set []*machine) bool { return slices.Contains(set, a) })

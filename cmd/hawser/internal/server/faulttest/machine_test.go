@@ -30,6 +30,7 @@ type machine struct {
 	node    *node.Node // nil while it does not run
 	host    *memnet.Host
 	store   *storeDisk
+	data    *diskFault // of node.data; it ends with the process
 	started time.Time
 	dirs    int // data directories used so far
 }
@@ -75,7 +76,8 @@ func (m *machine) wipeData() {
 func (m *machine) start() {
 	m.c.note("start %s", m)
 	m.host = m.c.lan.Boot(m.addr)
-	host := node.Host{Network: m.host, Device: device{m.host}, Stores: m.store}
+	m.data = &diskFault{}
+	host := node.Host{Network: m.host, Device: device{m.host}, Stores: m.store, WriteFault: m.data.err}
 	n, err := node.Start(m.conf, "test", nil, m.c.log.With("on", m.name), node.WithHost(host))
 	m.c.must(err)
 	m.node, m.started = n, time.Now()

@@ -9,8 +9,8 @@ import (
 )
 
 // majorities returns each subset of nodes that can serve all clients, judging only by the
-// injected faults: its members reach each other in both directions, include a majority
-// of every group's voters, and have enough stores for a write.
+// injected faults: its members can write node.data, reach each other in both directions,
+// include a majority of every group's voters, and have enough stores for a write.
 func (c *testCluster) majorities(nodes []*machine) (all [][]*machine) {
 	for bits := 1; bits < 1<<len(nodes); bits++ {
 		var set []*machine
@@ -19,7 +19,8 @@ func (c *testCluster) majorities(nodes []*machine) (all [][]*machine) {
 				set = append(set, m)
 			}
 		}
-		if c.connected(set) && c.hasQuorums(set) && c.canStore(set) {
+		sick := slices.ContainsFunc(set, func(m *machine) bool { return m.data.err() != nil })
+		if !sick && c.connected(set) && c.hasQuorums(set) && c.canStore(set) {
 			all = append(all, set)
 		}
 	}

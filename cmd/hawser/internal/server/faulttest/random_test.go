@@ -14,7 +14,8 @@ import (
 // TestRandom combines faults at random. It runs a fixed series of seeds, or only
 // HAWSER_SEED, or, with HAWSER_SIM, consecutive seeds for that long.
 func TestRandom(t *testing.T) {
-	first, count := testtier.Seed(t), testtier.Pick[uint64](0, 20)
+	testtier.FullOnly(t)
+	first, count := testtier.Seed(t), uint64(20)
 	if os.Getenv("HAWSER_SEED") != "" {
 		count = 1
 	}
@@ -85,7 +86,7 @@ func (c *testCluster) randomFault() {
 	}
 	m, fault := c.pick(c.running()), linkFaults[c.rng.IntN(len(linkFaults))]
 	other, end := c.pick(c.except(m)), endings[c.rng.IntN(len(endings))].end
-	switch c.rng.IntN(12) {
+	switch c.rng.IntN(13) {
 	case 0, 1:
 		c.setLink(m, other, fault)
 	case 2:
@@ -114,6 +115,8 @@ func (c *testCluster) randomFault() {
 	case 10:
 		m.breakStore(syscall.ENOSPC)
 	case 11:
+		m.breakData(diskFaults[c.rng.IntN(len(diskFaults))].errno)
+	case 12:
 		// Data may have only two copies, so a second failed store could lose some.
 		if len(c.failedStores()) == 0 {
 			m.breakStore(syscall.EIO)

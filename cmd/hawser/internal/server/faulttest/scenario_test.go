@@ -23,10 +23,10 @@ import (
 // scenario runs play as a subtest, on a cluster that it must form first, and then makes
 // the final checks.
 func scenario(t *testing.T, name string, seed uint64, play func(*testCluster)) {
-	if os.Getenv("HAWSER_FAULTS_PENDING") == "" && !slices.Contains(gate, t.Name()+"/"+name) {
-		return
-	}
 	t.Run(name, func(t *testing.T) {
+		if !slices.Contains(gate, t.Name()) {
+			testtier.FullOnly(t)
+		}
 		log := &logBuffer{}
 		t.Cleanup(func() {
 			if t.Failed() {
@@ -54,14 +54,14 @@ func scenario(t *testing.T, name string, seed uint64, play func(*testCluster)) {
 
 // gate lists the scenarios that `make test` runs. All others need the full tier.
 var gate = []string{
-	"TestThreeNodeLinks/drop/together/ba-ca", // nobody can call the leader
-	"TestThreeNodeLinks/drop/apart/bc-cb",    // the volume's leader loses a follower
-	"TestThreeNodeLinks/refuse/apart/ab",
+	"TestThreeNodeLinks/drop/together/ba-ca",    // nobody can call the leader
+	"TestThreeNodeLinks/drop/apart/bc-cb",       // the volume's leader loses a follower
 	"TestThreeNodeLinks/lose/together/ab-bc-ca", // no majority
 	"TestReplyLostAfterSnapshot/three",
 	"TestLostReplies/kill/volume-leader",
 	"TestRestartAll/three",
 	"TestStoreFaults/failing/follower",
+	"TestNodeDataFaults/full/both-leader",
 	"TestWipedReplica/group1/volume-leader",
 	"TestRecover/three",
 }

@@ -17,6 +17,8 @@ type Host struct {
 	Network peer.Network
 	Device  address.Device // holds the floating addresses
 	Stores  vfs.FS         // holds node.disks
+	// WriteFault fails the writes of the Raft logs and the test write in node.data.
+	WriteFault func() error
 }
 
 // WithHost runs the node on h.

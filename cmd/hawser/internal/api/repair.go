@@ -11,6 +11,8 @@ type VolumeRepair struct {
 	Leader cluster.NodeID `json:"leader,omitempty"` // that carries it out
 	Error  string         `json:"error,omitempty"`  // why it could not be asked
 	Status repair.Status  `json:"status"`
+	// Lacking describes data that lacks copies, whether or not repair has work for it yet.
+	Lacking []string `json:"lacking,omitempty"`
 }
 
 // A NodeRequest is about a node.

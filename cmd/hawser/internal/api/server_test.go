@@ -155,13 +155,13 @@ func TestCalls(t *testing.T) {
 			list, err := c.Addresses(ctx)
 			return list[0].Address, err
 		}, "10.0.0.50/24"},
-		{"add {Address:10.0.0.50/24 Group:g Home:n1 Node:}", func() (any, error) {
+		{"add {Address:10.0.0.50/24 Group:g Home:n1 Node: Force:false}", func() (any, error) {
 			return nil, c.AddAddress(ctx, AddressRequest{Address: "10.0.0.50/24", Group: "g", Home: "n1"})
 		}, "<nil>"},
-		{"move {Address:10.0.0.50 Group: Home: Node:n2}", func() (any, error) {
+		{"move {Address:10.0.0.50 Group: Home: Node:n2 Force:false}", func() (any, error) {
 			return nil, c.MoveAddress(ctx, AddressRequest{Address: "10.0.0.50", Node: "n2"})
 		}, "<nil>"},
-		{"remove {Address:10.0.0.50 Group: Home: Node:}", func() (any, error) {
+		{"remove {Address:10.0.0.50 Group: Home: Node: Force:false}", func() (any, error) {
 			return nil, c.RemoveAddress(ctx, AddressRequest{Address: "10.0.0.50"})
 		}, "<nil>"},
 		{"drain {Node:n1 Drain:true}", func() (any, error) { return nil, c.Drain(ctx, DrainRequest{"n1", true}) }, "<nil>"},

@@ -33,11 +33,17 @@ func (s *shared) repair() *cobra.Command {
 
 func writeRepair(w io.Writer, list []api.VolumeRepair) {
 	for _, v := range list {
+		for _, text := range v.Lacking {
+			fmt.Fprintln(w, text)
+		}
 		switch {
 		case v.Error != "":
 			fmt.Fprintf(w, "volume %s: %s\n", v.Volume, v.Error)
 			continue
-		case len(v.Status.Moves) == 0 && len(v.Status.Waits) == 0:
+		case len(v.Status.Moves)+len(v.Status.Waits) == 0 && len(v.Lacking) > 0:
+			fmt.Fprintf(w, "volume %s: no replica set is being moved; a store that is down is replaced only after repair.after, and only if another is free\n", v.Volume)
+			continue
+		case len(v.Status.Moves)+len(v.Status.Waits) == 0:
 			fmt.Fprintf(w, "volume %s: nothing to repair or move\n", v.Volume)
 			continue
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/replication"
+	"github.com/hawserfs/hawser/internal/problem"
 )
 
 // RepairStatus implements api.Backend.
@@ -20,10 +21,15 @@ func (b *Backend) RepairStatus(ctx context.Context) ([]api.VolumeRepair, error) 
 	if !b.cfg.Member.Member() {
 		return nil, member.ErrNotMember
 	}
-	list := []api.VolumeRepair{}
+	list, problems := []api.VolumeRepair{}, b.Status().Cluster.Details
 	for _, v := range b.cfg.Member.Volumes() {
 		x := api.VolumeRepair{Volume: v.Name()}
 		x.Leader, _ = v.Group.Leader()
+		for _, p := range problems {
+			if p.Subject == x.Volume && slices.Contains([]problem.Kind{problem.DataUnavailable, problem.DataDegraded, problem.UnderReplicated}, p.Kind) {
+				x.Lacking = append(x.Lacking, p.Text)
+			}
+		}
 		a, err := b.cfg.Jobs.Repairs.Ask(ctx, v, jobs.QueryStatus)
 		if err != nil {
 			x.Error = err.Error()

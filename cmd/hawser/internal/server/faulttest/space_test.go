@@ -24,3 +24,18 @@ func TestOneFullStoreIsCritical(t *testing.T) {
 		})
 	})
 }
+
+// Repair waits for a store that is down to return. Meanwhile it must not claim that nothing is missing.
+func TestRepairStatusShowsMissingCopies(t *testing.T) {
+	scenario(t, "three-nodes", testtier.Seed(t), func(c *testCluster) {
+		c.form(3)
+		order := c.arrange(false)
+		order[2].stop()
+		c.await(func() string {
+			if list, err := order[0].node.Backend().RepairStatus(c.ctx()); err != nil || len(list[0].Lacking) == 0 {
+				return fmt.Sprintf("repair status is %+v, %v", list, err)
+			}
+			return ""
+		})
+	})
+}

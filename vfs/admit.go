@@ -84,7 +84,7 @@ func (m *mount) admitQuota(r *Request, a *Attr, off, n uint64) (quotaAdmission, 
 			return quotaAdmission{}, err
 		}
 		if left, _ = m.headroom(a.Ino); m.View.Unallocated(a.Ino, off, off+n) > left {
-			m.quotas.refused(r)
+			m.quotas.refused(r, a.Ino)
 			return quotaAdmission{}, cluster.EDQUOT
 		}
 	}

@@ -37,7 +37,7 @@ func (m *mount) admitClone(r *Request, src File, srcOff uint64, dst File, dstOff
 		return true
 	})
 	if room, _ := m.headroom(dst.Ino); added > freed && added-freed > room {
-		m.quotas.refused(r)
+		m.quotas.refused(r, dst.Ino)
 		return cluster.EDQUOT
 	}
 	return nil

@@ -122,7 +122,7 @@ func (m *mount) proposeFrom(s *writer.Session, r *Request, o *fsm.Origin, b fsm.
 	defer r.trace.Enter(r.trace.Enter(optrace.Raft))
 	index, body, err := s.ProposeFrom(r.ctx, o, b)
 	if errors.Is(err, cluster.EDQUOT) {
-		m.quotas.refused(r)
+		m.quotas.refused(r, chargedInode(b))
 	}
 	if errors.Is(err, cluster.EFENCED) {
 		m.fenced(s)

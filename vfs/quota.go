@@ -1,11 +1,15 @@
 package vfs
 
 import (
+	"cmp"
+	"log/slog"
 	"math"
+	"slices"
 	"time"
 
 	"golang.org/x/time/rate"
 
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/wait"
@@ -106,12 +110,62 @@ func (w *quotaWorker) warn(q Quota) {
 	}
 }
 
-// refused reports that a request has hit a hard limit.
-func (w *quotaWorker) refused(r *Request) {
-	uid := r.cred.UID
+// refused reports that a request for an inode, which may be 0, has hit a hard limit.
+func (w *quotaWorker) refused(r *Request, ino Ino) {
 	w.refusals.Do(func() {
-		w.m.sys.cfg.Logger.Warn("hard quota limit reached; see `hawser quota list`", event.Quota.Attr(), "volume", w.m.Name, "uid", uid)
+		view := w.m.View
+		candidates := append(view.QuotasOf(ino),
+			view.Quota(volume.QuotaTarget{Kind: volume.QuotaUser, ID: uint64(r.cred.UID)}),
+			view.Quota(volume.QuotaTarget{Kind: volume.QuotaGroup, ID: uint64(r.cred.GID)}))
+		log := w.m.sys.cfg.Logger.With("volume", w.m.Name)
+		if q := slices.MaxFunc(candidates, func(a, b Quota) int { return cmp.Compare(fullness(a), fullness(b)) }); q.Hard != (volume.Usage{}) {
+			log = w.logger(q).With("bytes", q.Used.Bytes, "files", q.Used.Inodes, "hard_bytes", q.Hard.Bytes, "hard_files", q.Hard.Inodes)
+		}
+		log.Warn("hard quota limit reached; see `hawser quota list`", event.Quota.Attr(), "uid", r.cred.UID)
 	})
+}
+
+// fullness returns the largest share that a quota has used of a hard limit, or -1 if it has none.
+func fullness(q Quota) float64 {
+	share := -1.0
+	if q.Hard.Bytes != 0 {
+		share = float64(q.Used.Bytes) / float64(q.Hard.Bytes)
+	}
+	if q.Hard.Inodes != 0 {
+		share = max(share, float64(q.Used.Inodes)/float64(q.Hard.Inodes))
+	}
+	return share
+}
+
+// chargedInode returns the inode whose quotas a command is charged to, or 0.
+func chargedInode(b fsm.Body) Ino {
+	switch c := b.(type) {
+	case volume.Create:
+		return c.Dir
+	case volume.Link:
+		return c.Dir
+	case volume.Rename:
+		return c.ToDir
+	case volume.Clone:
+		return c.Dst
+	case volume.CommitExtents:
+		return c.Ino
+	case volume.Punch:
+		return c.Ino
+	case volume.SetAttr:
+		return c.Ino
+	}
+	return 0
+}
+
+// logger returns a logger that names a quota.
+func (w *quotaWorker) logger(q Quota) *slog.Logger {
+	m := w.m
+	log := m.sys.cfg.Logger.With("volume", m.Name)
+	if q.Kind == volume.QuotaTree {
+		return log.With("path", "/"+m.Name+m.View.DirPaths([]Ino{q.Dir})[q.Dir])
+	}
+	return log.With(q.Kind.String(), q.ID)
 }
 
 // run logs the pending warnings and takes one step of counting.
@@ -119,13 +173,7 @@ func (w *quotaWorker) run() {
 	m := w.m
 	for range len(w.overSoft) {
 		if q := <-w.overSoft; m.Group.IsLeader() && w.logRate.Allow() {
-			log := m.sys.cfg.Logger.With("volume", m.Name)
-			if q.Kind == volume.QuotaTree {
-				log = log.With("path", "/"+m.Name+m.View.DirPaths([]Ino{q.Dir})[q.Dir])
-			} else {
-				log = log.With(q.Kind.String(), q.ID)
-			}
-			log.Warn("soft quota limit exceeded", event.Quota.Attr(), "bytes", q.Used.Bytes, "files", q.Used.Inodes, "soft_bytes", q.Soft.Bytes, "soft_files", q.Soft.Inodes)
+			w.logger(q).Warn("soft quota limit exceeded", event.Quota.Attr(), "bytes", q.Used.Bytes, "files", q.Used.Inodes, "soft_bytes", q.Soft.Bytes, "soft_files", q.Soft.Inodes)
 		}
 	}
 	if !w.counting() || !m.Group.IsLeader() {

@@ -1,7 +1,10 @@
 package vfs_test
 
 import (
+	"bytes"
 	"errors"
+	"log/slog"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -50,6 +53,30 @@ func TestQuotaRefusesWriteBeforeBuffering(t *testing.T) {
 		if st, err := e.Statfs(req(), f); err != nil || st.TotalBytes != 2*quotaBlock || st.AvailBytes != quotaBlock {
 			t.Errorf("statfs: got %+v, %v; want one of two blocks available", st, err)
 		}
+	}
+}
+
+func TestRefusalNamesItsQuota(t *testing.T) {
+	for name, exceed := range map[string]func(*env, vfs.File) error{
+		"write": func(e *env, f vfs.File) error { return e.writeBlock(f, 0) },
+		"create": func(e *env, _ vfs.File) error {
+			_, err := e.Create(req(), e.root(), "g", vfs.CreateArgs{Type: cluster.TypeRegular, How: vfs.Guarded})
+			return err
+		},
+	} {
+		var mu sync.Mutex
+		var log bytes.Buffer
+		e := newEnv(t, strict, func(c *vfs.Config) { c.Logger = slog.New(slog.NewTextHandler(lockedWriter{&mu, &log}, nil)) })
+		f := e.create("f")
+		target := volume.QuotaTarget{Kind: volume.QuotaTree, ID: uint64(cluster.RootIno)}
+		e.group.do(e, volume.SetQuota{Target: target, Limits: volume.Limits{Hard: volume.Usage{Bytes: 1, Inodes: 2}}})
+		e.eventually("the count", func() bool { return e.view().Uncounted() == 0 })
+		e.wantErrno(exceed(e, f), cluster.EDQUOT)
+		mu.Lock()
+		if got := log.String(); !strings.Contains(got, " path=/") || !strings.Contains(got, "hard_files=2") {
+			t.Errorf("%s: got %s", name, got)
+		}
+		mu.Unlock()
 	}
 }
 

@@ -22,6 +22,8 @@ gzip -9n "$prefix"/share/man/man1/*
 find conf -maxdepth 1 -regex '.*\.\(yaml\|json\)' -exec install -Dm644 -t "$prefix/share/hawser" {} +
 install -Dm644 -t "$prefix/share/doc/hawser" README.md LICENSE
 cp -r --no-preserve=mode docs "$prefix/share/doc/hawser"
+# The manual links to these files.
+find conf -regex '.*\.\(yaml\|json\|service\)' -not -path '*/templates/*' -exec cp --parents --no-preserve=mode -t "$prefix/share/doc/hawser" {} +
 install -Dm644 -t "$prefix/lib/systemd/system" conf/hawser.service
 sed 's|/usr/local/bin/|/usr/bin/|' conf/hawser.service >"$work/hawser.service"
 install -m644 -t "$work" "$dist"/{nfpm.yaml,needrestart.conf,postinstall.sh,preremove.sh,postremove.sh}

@@ -1,0 +1,61 @@
+package lint
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+var (
+	link     = regexp.MustCompile(`\]\(([^)\s]+)\)`)
+	heading  = regexp.MustCompile(`(?m)^#+ (.*)$`)
+	fenced   = regexp.MustCompile("(?s)```.*?```")
+	notInID  = regexp.MustCompile(`[^a-z0-9 _-]`)
+	packaged = regexp.MustCompile(`^(README\.md|LICENSE|docs/.*|conf/.*\.(yaml|json|service))$`) // see tools/dist/build.sh
+)
+
+func readPage(t *testing.T, path string) string {
+	text, err := os.ReadFile(filepath.Join("../..", path))
+	if err != nil {
+		t.Error(err)
+	}
+	return fenced.ReplaceAllString(string(text), "")
+}
+
+func hasAnchor(page, anchor string) bool {
+	for _, m := range heading.FindAllStringSubmatch(page, -1) {
+		if strings.ReplaceAll(notInID.ReplaceAllString(strings.ToLower(m[1]), ""), " ", "-") == anchor {
+			return true
+		}
+	}
+	return false
+}
+
+// TestLinks checks that each relative link of the manual leads to a file that the packages
+// contain, and to a heading in it.
+func TestLinks(t *testing.T) {
+	pages, _ := filepath.Glob("../../docs/*.md")
+	if len(pages) == 0 {
+		t.Fatal("found no pages")
+	}
+	for _, page := range append(pages, "../../README.md") {
+		page = strings.TrimPrefix(page, "../../")
+		for _, m := range link.FindAllStringSubmatch(readPage(t, page), -1) {
+			if strings.Contains(m[1], "://") {
+				continue
+			}
+			target := page
+			file, anchor, _ := strings.Cut(m[1], "#")
+			if file != "" {
+				target = filepath.Join(filepath.Dir(page), file)
+			}
+			if text := readPage(t, target); !packaged.MatchString(target) {
+				t.Errorf("%s links to %s, which the packages lack: give its path as code instead", page, target)
+			} else if anchor != "" && !hasAnchor(text, anchor) {
+				t.Errorf("%s links to %s, but there is no such heading", page, m[1])
+			}
+		}
+	}
+}

@@ -94,7 +94,7 @@ test-package: packages $(BIN)/nfpm
 test-short:
 	$(GO) test -tags mutation -short $(UNITS)
 
-## lint: formatting, vet, staticcheck, the layer rules, and compatibility with the release
+## lint: formatting, vet, staticcheck, the layer rules, the manual's links, and compatibility with the releases
 lint: compat $(BIN)/staticcheck $(BIN)/gofumpt
 	@test -z "$$($(BIN)/gofumpt -l . | tee -a /dev/stderr)" || { echo 'run make fmt'; exit 1; }
 	$(GO) vet ./...
@@ -103,13 +103,17 @@ lint: compat $(BIN)/staticcheck $(BIN)/gofumpt
 	$(GO) mod verify >/dev/null
 	$(GO) mod tidy -diff
 
-# compat fails if a name of the released baseline is gone or has changed, or if the
+# compat fails if a name of a released baseline is gone or has changed, or if the
 # binary contains a switch for a safety check.
-BASELINE := testdata/api/v1
+BASELINES := testdata/api/v1 testdata/api/v5
 compat: packages build $(BIN)/apidiff
-	xz -dc $(BASELINE)/go.apidiff.xz >$(BIN)/v1.apidiff
-	$(BIN)/apidiff -m -incompatible $(BIN)/v1.apidiff $$($(GO) list -m) 2> >(grep -v '^Ignoring internal' >&2) | { ! grep .; }
-	$(GO) run ./cmd/hawser/internal/gen/surface | LC_ALL=C comm -13 - $(BASELINE)/names.txt | sed 's/^/removed: /' | { ! grep .; }
+	$(BIN)/apidiff -m -w $(BIN)/new.apidiff $$($(GO) list -m)
+	$(GO) run ./cmd/hawser/internal/gen/surface >$(BIN)/names.txt
+	for b in $(BASELINES); do \
+		xz -dc $$b/go.apidiff.xz >$(BIN)/old.apidiff || exit; \
+		$(BIN)/apidiff -m -incompatible $(BIN)/old.apidiff $(BIN)/new.apidiff 2> >(grep -v '^Ignoring internal' >&2) | { ! grep .; } || exit; \
+		LC_ALL=C comm -13 $(BIN)/names.txt $$b/names.txt | sed 's/^/removed: /' | { ! grep .; } || exit; \
+	done
 	$(GO) tool nm $(BIN)/hawser | { ! grep rulesOff; }
 
 ## fmt: format the code

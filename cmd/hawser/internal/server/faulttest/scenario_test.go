@@ -60,6 +60,8 @@ var gate = []string{
 	"TestReplyLostAfterSnapshot/three",
 	"TestLostReplies/kill/volume-leader",
 	"TestRestartAll/three",
+	"TestOneFullStoreIsCritical/three-nodes",
+	"TestRepairStatusShowsMissingCopies/three-nodes",
 	"TestStoreFaults/failing/follower",
 	"TestNodeDataFaults/full/both-leader",
 	"TestWipedReplica/group1/volume-leader",

@@ -13,9 +13,9 @@ import (
 
 var errClosed = errors.New("fsm: the machine is closed")
 
-// Flush implements cluster.StateMachine.
+// Flush makes everything applied so far durable, and returns the durable index and its term.
 func (m *Machine) Flush() (index, term uint64, err error) {
-	// The index is taken first: what is applied now will be durable.
+	// Read the index before the flush, which then covers at least that index.
 	index, term = m.Applied()
 	s := m.acquire()
 	if s == nil {
@@ -23,7 +23,7 @@ func (m *Machine) Flush() (index, term uint64, err error) {
 	}
 	defer s.release()
 	if a, t := readApplied(s.db); a < index {
-		index, term = a, t // restored meanwhile, to an earlier state
+		index, term = a, t // a concurrent Restore installed an earlier state
 	}
 	if err := s.flushing.Flush(s.db); err != nil {
 		return 0, 0, fmt.Errorf("fsm: flush %s: %w", s.path, err)
@@ -31,7 +31,7 @@ func (m *Machine) Flush() (index, term uint64, err error) {
 	return index, term, nil
 }
 
-// Checkpoint implements cluster.StateMachine. dir must not be there.
+// Checkpoint writes a consistent copy of the state into dir, which must not exist.
 func (m *Machine) Checkpoint(dir string) (cluster.Checkpoint, error) {
 	s := m.acquire()
 	if s == nil {
@@ -44,7 +44,7 @@ func (m *Machine) Checkpoint(dir string) (cluster.Checkpoint, error) {
 	if err := s.db.Checkpoint(dir); err != nil {
 		return cluster.Checkpoint{}, fmt.Errorf("fsm: checkpoint into %s: %w", dir, err)
 	}
-	// What has been flushed since is in it too, so it says itself what it is.
+	// The checkpoint may include later flushes, so read its index from the checkpoint itself.
 	c, err := m.describe(dir)
 	if err != nil {
 		return cluster.Checkpoint{}, errors.Join(err, m.opts.FS.RemoveAll(dir))
@@ -52,7 +52,7 @@ func (m *Machine) Checkpoint(dir string) (cluster.Checkpoint, error) {
 	return c, nil
 }
 
-// describe reads what a checkpoint says of itself, without changing it.
+// describe reads a checkpoint's index, term and configuration without changing it.
 func (m *Machine) describe(dir string) (c cluster.Checkpoint, err error) {
 	fs := m.opts.FS
 	o := &pebble.Options{
@@ -79,8 +79,8 @@ func (m *Machine) describe(dir string) (c cluster.Checkpoint, err error) {
 	return c, nil
 }
 
-// Restore implements cluster.StateMachine. Readers under way end on the state
-// that they began on.
+// Restore replaces the state with the checkpoint in dir. Reads in progress finish on the old
+// state.
 func (m *Machine) Restore(dir string) error {
 	old := m.current.Load()
 	if old == nil {
@@ -90,8 +90,8 @@ func (m *Machine) Restore(dir string) error {
 	if _, err := m.describe(dir); err != nil {
 		return err
 	}
-	// Everything in the folder is durable before READY is, and READY before
-	// the folder has a name that counts.
+	// The files must be durable before READY is, and READY before the directory gets the name of
+	// a state.
 	if err := syncAll(fs, dir); err != nil {
 		return fmt.Errorf("fsm: sync checkpoint %s: %w", dir, err)
 	}
@@ -100,7 +100,7 @@ func (m *Machine) Restore(dir string) error {
 	}
 	number := old.number + 1
 	path := m.statePath(number)
-	if err := fs.RemoveAll(path); err != nil { // of a Restore that failed
+	if err := fs.RemoveAll(path); err != nil { // left by a failed Restore
 		return fmt.Errorf("fsm: remove %s: %w", path, err)
 	}
 	if err := fs.Rename(dir, path); err != nil {

@@ -7,14 +7,14 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// Limits of what a command may say and a Core may answer.
+// The limits of commands and their results.
 const (
 	MaxLanes  = 1024     // lanes of a writer: Envelope.Lane is below it
 	MaxResult = 64 << 10 // bytes in a result
 )
 
-// AppendCommand appends the command made of env and b to dst. The kind is the
-// body's; a Version of 0 stands for the lowest that says all that env does.
+// AppendCommand appends the command made of env and b to dst. The kind comes from b. A Version
+// of 0 selects the lowest version that can encode env.
 func AppendCommand(dst []byte, env Envelope, b Body) []byte {
 	if env.Version == 0 {
 		env.Version = 1
@@ -60,8 +60,8 @@ func ParseCommand(cmd []byte) (Envelope, []byte, error) {
 	return env, d.Rest(), nil
 }
 
-// AppendResult appends a result's head, to which its body is appended: the
-// error number in two bytes.
+// AppendResult appends the header of a result, which is the error number in two bytes. The
+// caller appends the body.
 func AppendResult(dst []byte, e cluster.Errno) []byte {
 	return binary.BigEndian.AppendUint16(dst, uint16(e))
 }

@@ -48,7 +48,7 @@ func recoverRead(err *error) {
 	}
 }
 
-// corrupt reports corruption of the present state to the machine's owner.
+// corrupt reports corruption of the current state to the machine's owner.
 func (s *state) corrupt(err error) {
 	if report := s.m.opts.OnCorrupt; report != nil && s.m.current.Load() == s {
 		report(fmt.Errorf("corrupt state in %s: %w", s.path, err))

@@ -11,10 +11,10 @@ import (
 	"github.com/hawserfs/hawser/internal/fsync"
 )
 
-// orderedFS makes Pebble's markers outlive a crash only with what they name.
-// Pebble creates a manifest, syncs it, creates the marker that names it and
-// then syncs the folder; on a file system where a synced file may still lose
-// its name, the marker alone could be left, and the store would not open.
+// orderedFS syncs a directory before Pebble creates a marker in it. Pebble creates a manifest,
+// syncs it, creates the marker that names it, and only then syncs the directory. On a file
+// system where a synced file can still lose its name, a crash could leave only the marker, and
+// the store would not open.
 type orderedFS struct{ vfs.FS }
 
 // Create implements vfs.FS.
@@ -53,7 +53,7 @@ func markReady(fs vfs.FS, dir string) error {
 	return fsync.DirOn(fs, dir)
 }
 
-// syncAll makes the files of a folder durable, and their names.
+// syncAll syncs a directory and the files in it.
 func syncAll(fs vfs.FS, dir string) error {
 	names, err := fs.List(dir)
 	if err != nil {
@@ -71,9 +71,9 @@ func syncAll(fs vfs.FS, dir string) error {
 	return fsync.DirOn(fs, dir)
 }
 
-// mkdirSynced makes a folder and its parents, durably.
+// mkdirSynced durably creates a directory and its parents.
 func mkdirSynced(fs vfs.FS, dir string) error {
-	var made []string // whose parents have a new name
+	var made []string // the missing directories, whose parents need a sync
 	for p := dir; ; p = fs.PathDir(p) {
 		if _, err := fs.Stat(p); err == nil || fs.PathDir(p) == p {
 			break

@@ -1,10 +1,3 @@
-// Package fsm is the engine of Hawser's replicated state machines: it keeps a
-// state machine's keys in Pebble, applies commands exactly once and whole or
-// not at all, and makes checkpoints. What the commands mean is said by a Core:
-// package registry for the cluster's group, package volume for a volume's.
-//
-// A Core is deterministic: no clock, random source, configuration or map order
-// may reach a result or a key. Times and random numbers come in the command.
 package fsm
 
 import "github.com/hawserfs/hawser/cluster"
@@ -15,9 +8,9 @@ type Kind uint8
 
 // The engine's own commands. They carry no writer and may be applied twice.
 const (
-	KindOpenWriter   Kind = 1  // makes a writer and fences the node's earlier ones
+	KindOpenWriter   Kind = 1  // creates a writer and fences the node's earlier ones
 	KindFenceWriter  Kind = 2  // fences a writer
-	KindDropSessions Kind = 3  // forgets the results stored for sessions
+	KindDropSessions Kind = 3  // deletes the results stored for sessions
 	KindMark         Kind = 4  // marks an index at which replicas are compared
 	KindSkipWriters  Kind = 15 // advances the id of the next writer
 	FirstCoreKind    Kind = 16
@@ -28,23 +21,23 @@ const (
 // Version 2 has an Origin; commands without one are written as version 1.
 const CommandVersion = 2
 
-// An Envelope is the head of every command.
+// An Envelope is the header of every command.
 type Envelope struct {
 	Version uint8
 	Kind    Kind
-	// Writer, Lane and Seq make the command exactly-once: a lane has one
-	// command under way at a time, with a Seq one above the last; the same Seq
-	// again gets the first result. Writer 0 is not de-duplicated.
+	// Writer, Lane and Seq make the command execute exactly once. A lane has one command in
+	// flight at a time, whose Seq is one above the last. Repeating a Seq returns the first
+	// result. Commands of writer 0 are not deduplicated.
 	Writer cluster.WriterID
 	Lane   uint16
 	Seq    uint64
-	// LowWater says that each of the writer's blob counters below it is
-	// final: committed, or abandoned for ever.
+	// LowWater is the writer's low-water mark: each of its blobs with a lower counter is either
+	// committed or permanently abandoned.
 	LowWater uint32
 	// Time is when the proposer made the command.
 	Time cluster.Time
-	// Origin makes the command exactly-once for the client: it is of a
-	// request that may have been executed by another writer. Zero: none.
+	// Origin, unless it is zero, identifies the client's request. It makes the command execute
+	// exactly once even if another writer has already sent it.
 	Origin Origin
 }
 
@@ -63,11 +56,11 @@ type Writer struct {
 	Fenced   bool
 	LowWater uint32
 	Opened   cluster.Time
-	FencedAt cluster.Time // 0: not fenced, or before this was recorded
+	FencedAt cluster.Time // 0 if it is not fenced, or its record is in format 1
 }
 
-// A Reader reads a state machine's keys. Tx reads what the commands before it
-// in the same batch have written, a Machine's reader what is applied.
+// A Reader reads a state machine's keys. A Tx also sees the writes of its batch so far, whereas
+// a Machine's reader sees only the applied state.
 type Reader interface {
 	// Get appends the value of key to dst, and reports whether there is one.
 	Get(dst, key []byte) (value []byte, ok bool)
@@ -76,10 +69,10 @@ type Reader interface {
 	Ascend(lower, upper []byte, fn func(key, value []byte) bool)
 }
 
-// A Core gives commands their meaning.
+// A Core defines the commands of a state machine.
 type Core interface {
-	// Apply runs one command of entry index in tx and returns its result, the
-	// first two bytes of which are a big-endian Errno. If that is not OK, the
-	// engine takes back what the command wrote. The result is the engine's.
+	// Apply runs the command at a log index in tx and returns its result, whose first two bytes
+	// are a big-endian Errno. If that is not OK, the engine rolls back the command's writes. The
+	// engine owns the result.
 	Apply(tx *Tx, index uint64, env *Envelope, body []byte) (result []byte)
 }

@@ -17,13 +17,13 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// Options says how a Machine is opened.
+// Options configures a Machine.
 type Options struct {
-	Dir           string // its folder; made if it is not there
+	Dir           string // created if it does not exist
 	FS            vfs.FS // nil: the disk
 	Core          Core
 	CacheBytes    int64        // block cache; 0: 64 MiB
-	MemTableBytes uint64       // of a memtable, of which there are up to 4; 0: 64 MiB
+	MemTableBytes uint64       // size of each of up to 4 memtables; 0: 64 MiB
 	Logger        *slog.Logger // nil: none
 	Cache         *Cache       // shared with other machines; nil: one of CacheBytes
 	// OnCorrupt, if set, is called by any goroutine that finds the state corrupt. If it
@@ -35,17 +35,15 @@ type Options struct {
 	// the command only fails, and the state diverges from that of a newer program.
 	OnUnknown func(error)
 
-	noOrigins  bool   // tests switch the rule off: origins are not looked at
+	noOrigins  bool   // ignore origins, for tests
 	leastWaste uint64 // 0: leastWaste
-	exit       func() // nil: the program ends
+	exit       func() // nil: os.Exit
 }
 
-// A Machine keeps a Core's state in Pebble. It implements
-// cluster.StateMachine.
+// A Machine keeps a Core's state in Pebble. It implements cluster.StateMachine.
 //
-// A disk that cannot be read or written stops the program: a replica that
-// cannot apply a command has no state that it could go on with, and the others
-// have.
+// An unrecoverable disk error stops the program. A replica that cannot apply a command has no
+// valid state to continue from, and the other replicas take over.
 type Machine struct {
 	opts Options
 	log  *slog.Logger
@@ -53,10 +51,10 @@ type Machine struct {
 	current atomic.Pointer[state]
 	states  sync.WaitGroup // states that are not closed yet
 
-	// Of the apply goroutine.
+	// Only the apply goroutine uses these fields.
 	tx      Tx
 	writers writerTable
-	stopped error // at an unknown command
+	stopped error // set at an unknown command
 
 	mu            sync.Mutex
 	index, term   uint64 // applied and readable
@@ -73,11 +71,11 @@ type subscriber struct {
 	fn func(index uint64, events []any)
 }
 
-// A Restored event says that the whole state was replaced: what was remembered
-// of it is stale.
+// A Restored event reports that the whole state was replaced, so anything cached from it is
+// stale.
 type Restored struct{}
 
-// A fatalError is a panic's value that must stop the program.
+// A fatalError is a panic value that must stop the program.
 type fatalError struct{ error }
 
 func (e fatalError) Error() string { return "fsm: fatal state machine error: " + e.error.Error() }
@@ -87,9 +85,8 @@ func errCorruptRecord(key []byte) error {
 	return cluster.ECORRUPT.Errorf("record %q is corrupt", key)
 }
 
-// Reader returns a reader of what is applied. It is safe for concurrent use
-// until Close; after that it finds nothing. Two calls may see different
-// indexes: use Snapshot where they must not.
+// Reader returns a reader of the applied state. It is safe for concurrent use, and finds nothing
+// after Close. Two reads may see different indexes; use Snapshot for a consistent view.
 func (m *Machine) Reader() Reader { return (*reader)(m) }
 
 // Writers returns all writers, by id.
@@ -98,10 +95,9 @@ func (m *Machine) Writers() []Writer { return m.writers.all() }
 // Writer returns a writer.
 func (m *Machine) Writer(id cluster.WriterID) (Writer, bool) { return m.writers.get(id) }
 
-// Subscribe makes fn be called after each batch that emitted events, when it
-// is readable, and after Restore with a Restored event. It is called in the
-// apply goroutine: it must not block, and must not keep the slice. Entries
-// that are replayed after a restart emit their events again.
+// Subscribe registers fn to be called with the events of each batch once that is readable, and
+// with a Restored event after Restore. fn runs in the apply goroutine, and must neither block
+// nor keep the slice. Entries that are replayed after a restart emit their events again.
 func (m *Machine) Subscribe(fn func(index uint64, events []any)) (cancel func()) {
 	s := &subscriber{fn: fn}
 	m.subMu.Lock()
@@ -125,29 +121,30 @@ func (m *Machine) notify(index uint64, events []any) {
 	}
 }
 
-// Applied implements cluster.StateMachine.
+// Applied returns the last applied index and its term.
 func (m *Machine) Applied() (index, term uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.index, m.term
 }
 
-// Configuration implements cluster.StateMachine.
+// Configuration returns the last stored Raft configuration and its index.
 func (m *Machine) Configuration() (index uint64, configuration []byte) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.confIndex, slices.Clone(m.configuration)
 }
 
-// maxBatch is how much a batch may hold before it is committed, in bytes: a
-// bound on memory when large commands are applied by the hundred.
+// maxBatch is the size in bytes above which a batch is committed early. It bounds memory when
+// many large commands are applied together.
 const maxBatch = 32 << 20
 
-// Apply implements cluster.StateMachine.
+// Apply applies entries in index order and returns their results. An entry that is already
+// applied is skipped, and its result is nil.
 func (m *Machine) Apply(entries []cluster.Entry) [][]byte {
 	defer m.reportCorruption()
 	results := make([][]byte, len(entries))
-	// Results outlive the batch, so they share one new piece of memory.
+	// Results outlive the batch, so copy them into one new allocation.
 	arena := make([]byte, 0, 160*len(entries))
 	index, term := m.Applied()
 	pending := false
@@ -176,8 +173,7 @@ func (m *Machine) Apply(entries []cluster.Entry) [][]byte {
 	return results
 }
 
-// applyOne runs the command of an entry and returns its result, which is valid
-// until the next one.
+// applyOne runs the command of an entry. Its result is valid until the next call.
 func (m *Machine) applyOne(e *cluster.Entry) []byte {
 	tx := &m.tx
 	tx.unknown = ""
@@ -208,8 +204,8 @@ func (m *Machine) applyOne(e *cluster.Entry) []byte {
 	case env.Lane >= MaxLanes || env.Seq == 0:
 		return tx.Result(cluster.EINVAL)
 	}
-	// The result of a command that was executed is told even to a writer that
-	// was fenced since: it would execute it again through a new one.
+	// Return the result of an executed command even to a writer that has been fenced since.
+	// Otherwise, its front-end would execute the command again through a new writer.
 	switch last := w.seq(env.Lane); {
 	case env.Seq == last:
 		return m.laneResult(&env)
@@ -246,7 +242,7 @@ func (m *Machine) laneResult(env *Envelope) []byte {
 	return d.Rest()
 }
 
-// runOnce is runCore, but for a command whose origin has a result already.
+// runOnce is like runCore, but returns the stored result if the command's origin has one.
 func (m *Machine) runOnce(body []byte) (result []byte) {
 	tx := &m.tx
 	o := &tx.env.Origin
@@ -263,7 +259,7 @@ func (m *Machine) runOnce(body []byte) (result []byte) {
 		case state == slotOlder:
 			return tx.Result(cluster.EREPLAY)
 		case found && s.Step == o.Step && s.Kind == tx.env.Kind:
-			return s.Result // of slotOld, which stays as it is until the next command
+			return s.Result // aliases slotOld, which is unchanged until the next command
 		case found && s.Step >= o.Step:
 			return tx.Result(cluster.EREPLAY)
 		}
@@ -272,19 +268,19 @@ func (m *Machine) runOnce(body []byte) (result []byte) {
 	result = m.runCore(body)
 	e, _ := splitResult(result)
 	if e == cluster.ERETRY || m.mustStop() {
-		return result // nothing was done, and the writer tries otherwise
+		return result // it had no effect, and the writer will send another command
 	}
 	m.storeResult(o, result, same)
 	return result
 }
 
-// storeResult stores the result of a command in the record of its origin's
-// slot. same: the record in tx.slotOld is of the same request.
+// storeResult stores a command's result in the record of its origin's slot. same reports whether
+// the record in tx.slotOld belongs to the same request.
 func (m *Machine) storeResult(o *Origin, result []byte, same bool) {
 	tx := &m.tx
 	if len(result) > MaxStoredResult {
-		// No command that has an origin answers so much. Its replay is refused
-		// rather than executed.
+		// No command with an origin has so large a result. If one did, its replay must be
+		// refused rather than executed.
 		result = Result(cluster.EREPLAY)
 	}
 	head := slotHead{o.Seq, o.Sum}
@@ -304,12 +300,12 @@ func (m *Machine) storeResult(o *Origin, result []byte, same bool) {
 	tx.overlay.put(tx.slotKey, tx.slotNew, ovSet)
 }
 
-// runCore runs the present command in the Core: whole, or not at all.
+// runCore runs the current command in the Core, atomically.
 func (m *Machine) runCore(body []byte) (result []byte) {
 	tx := &m.tx
 	defer func() {
-		// A bug in the Core shows on every replica alike: the command fails,
-		// the group goes on.
+		// A bug in the Core panics on every replica in the same way, so fail the command and let
+		// the group continue.
 		if p := recover(); p != nil {
 			if f, ok := p.(fatalError); ok {
 				panic(f)
@@ -329,7 +325,8 @@ func (m *Machine) runCore(body []byte) (result []byte) {
 	return result
 }
 
-// StoreConfiguration implements cluster.StateMachine.
+// StoreConfiguration records the Raft configuration at a log index, unless that index is already
+// applied.
 func (m *Machine) StoreConfiguration(index, term uint64, configuration []byte) {
 	if applied, _ := m.Applied(); index <= applied || m.stopped != nil {
 		return
@@ -341,8 +338,8 @@ func (m *Machine) StoreConfiguration(index, term uint64, configuration []byte) {
 	m.commit(index, term)
 }
 
-// commit writes what was applied and the index that it makes, in one batch, and
-// makes it readable.
+// commit writes the pending changes and the new applied index in one batch, and makes them
+// readable.
 func (m *Machine) commit(index, term uint64) {
 	tx := &m.tx
 	if err := tx.closeIters(); err != nil {

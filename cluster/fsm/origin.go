@@ -5,29 +5,27 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// Bounds of what is stored for origins.
+// The limits of the results that are stored for origins.
 const (
 	MaxOps          = 1024    // operations of a request: Origin.Op is below it
 	MaxStoredResult = 4 << 10 // bytes in a result that is stored for an origin
 )
 
-// An Origin names the operation of a client's request that a command is part
-// of. A command with an origin is executed once, whichever writers send it and
-// however often: the result is stored, and told again. A slot has the results
-// of one request, the last.
+// An Origin identifies the operation of a client's request that a command belongs to. A command
+// with an origin executes once, whichever writers send it and however often: its result is
+// stored and returned for each repetition. A slot keeps only the results of its last request.
 type Origin struct {
 	Session [16]byte // zero: the command has no origin
 	Slot    uint32
 	Seq     uint32
-	Sum     uint32 // of the request; with another Sum it is another request
+	Sum     uint32 // checksum of the request; another Sum means another request
 	Op      uint16 // number of the operation in its request
 	Sub     uint16 // number of the command in its operation
-	// Step counts the commands of a Sub that is done in several, each going on
-	// where the one before stopped. The last one's result is stored only.
+	// Step numbers the commands of a Sub that needs several, each of which continues where the
+	// previous one stopped. Only the last one's result is stored.
 	Step uint32
-	// Ordered: Seq counts up (modulo 2^32), an older one is refused with
-	// EREPLAY, and so is the same Seq with another Sum. Otherwise another Seq
-	// or Sum is a new request.
+	// Ordered means that Seq increases, modulo 2^32. An older Seq, or the same Seq with another
+	// Sum, then fails with EREPLAY. Without Ordered, any other Seq or Sum is a new request.
 	Ordered bool
 }
 
@@ -84,14 +82,14 @@ func decodeSlotHead(d *codec.Dec) (h slotHead, ok bool) {
 	return h, d.Err() == nil && format == slotFormat
 }
 
-// A StoredResult is what a command that was executed has left for its origin.
+// A StoredResult is the result of an executed command, as stored for its origin.
 type StoredResult struct {
 	Kind   Kind
 	Step   uint32
 	Result []byte
 }
 
-// A stored result and where it is in the record.
+// A slotEntry is a stored result, with its command's position in the request.
 type slotEntry struct {
 	StoredResult
 	op, sub uint16
@@ -112,16 +110,16 @@ func decodeSlotEntry(d *codec.Dec) (e slotEntry, ok bool) {
 	return e, d.Err() == nil
 }
 
-// A slotState says how an origin stands to its slot's record.
+// A slotState relates an origin to the record of its slot.
 type slotState uint8
 
 const (
-	slotOther slotState = iota // the record is of an earlier request, or there is none
-	slotSame                   // it is of this request
-	slotOlder                  // it is of a later one, or of another with the same number
+	slotOther slotState = iota // the record belongs to an earlier request, or there is none
+	slotSame                   // it belongs to this request
+	slotOlder                  // it belongs to a later request, or to another one with the same Seq
 )
 
-// compare says how o stands to a record with head h.
+// compare relates o to the record whose header is h.
 func (h *slotHead) compare(o *Origin) slotState {
 	switch {
 	case h.seq == o.Seq && h.sum == o.Sum:
@@ -132,8 +130,8 @@ func (h *slotHead) compare(o *Origin) slotState {
 	return slotOlder
 }
 
-// findStored looks for o in the record of its slot. A result of EREPLAY says
-// that o is older than what was executed.
+// findStored looks up o in the record of its slot. It finds a result only if the state is
+// slotSame.
 func findStored(record []byte, o *Origin) (s StoredResult, state slotState, found bool) {
 	d := codec.NewDec(record)
 	h, ok := decodeSlotHead(&d)
@@ -155,9 +153,9 @@ func findStored(record []byte, o *Origin) (s StoredResult, state slotState, foun
 	return s, state, false
 }
 
-// LoadResult returns the result that the last command of o's Op and Sub has
-// left, whatever its Step; ok is false if none was executed. If a later request
-// of the slot was executed, the result is EREPLAY, and the Kind 0.
+// LoadResult returns the stored result of the last command with o's Op and Sub, whatever its
+// Step, or false if none was executed. If the slot has executed a later request, the result is
+// EREPLAY and the Kind is 0.
 func LoadResult(r Reader, o *Origin) (s StoredResult, ok bool) {
 	var key [1 + 16 + 4]byte
 	record, ok := r.Get(nil, appendSlotKey(key[:0], &o.Session, o.Slot))

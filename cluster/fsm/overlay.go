@@ -2,15 +2,14 @@ package fsm
 
 import "bytes"
 
-// An overlay holds what the commands of a batch have written so far: a skip
-// list over an arena, so that a batch costs no allocation once the arena has
-// grown. Nodes are never taken out before reset, so a walk may go on while
-// keys are written. Rolling a command back makes the nodes it added absent.
+// An overlay holds the uncommitted writes of a batch. It is a skip list in an arena, so a batch
+// allocates nothing once the arena has grown. Nodes are removed only by reset, so a scan can
+// continue while keys are written. A rollback marks the nodes that its command added as absent.
 type overlay struct {
 	nodes   []ovNode // nodes[0] is the head; index 0 as a link is the end
 	buf     []byte   // keys and values; never changed in place
-	undo    []ovUndo // of the present command
-	inserts uint64   // counts new nodes, so that walks notice them
+	undo    []ovUndo // undo log of the current command
+	inserts uint64   // counts new nodes, so that scans notice them
 	height  int
 	rnd     uint32
 }
@@ -20,9 +19,9 @@ const ovMaxHeight = 10
 type ovState uint8
 
 const (
-	ovAbsent  ovState = iota // says nothing: the committed state counts
+	ovAbsent  ovState = iota // not written: the committed state applies
 	ovSet                    // has a value
-	ovDeleted                // has none
+	ovDeleted                // deleted
 )
 
 type ovNode struct {
@@ -94,7 +93,7 @@ func (o *overlay) seekAfter(key []byte) uint32 {
 	return n
 }
 
-// get returns what the overlay says of key.
+// get returns the value and state of key in the overlay.
 func (o *overlay) get(key []byte) (value []byte, state ovState) {
 	if len(o.nodes) == 1 {
 		return nil, ovAbsent
@@ -132,7 +131,7 @@ func (o *overlay) put(key, value []byte, state ovState) {
 
 func (o *overlay) insert(key []byte, prev *[ovMaxHeight]uint32) uint32 {
 	h := 1
-	// A fixed sequence: heights are a matter of speed only.
+	// A fixed xorshift sequence is enough, because heights affect only speed.
 	o.rnd ^= o.rnd << 13
 	o.rnd ^= o.rnd >> 17
 	o.rnd ^= o.rnd << 5
@@ -158,10 +157,10 @@ func (o *overlay) store(p []byte) (off, n uint32) {
 	return off, uint32(len(p))
 }
 
-// savepoint begins a command: rollback goes back to here.
+// savepoint marks the start of a command, for rollback.
 func (o *overlay) savepoint() { o.undo = o.undo[:0] }
 
-// rollback takes back what was put since the savepoint.
+// rollback undoes the writes since the savepoint.
 func (o *overlay) rollback() {
 	for i := len(o.undo) - 1; i >= 0; i-- {
 		u := o.undo[i]

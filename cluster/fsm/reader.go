@@ -9,7 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// reader reads the machine's present state.
+// reader reads the machine's current state.
 type reader Machine
 
 // Get implements Reader.
@@ -41,14 +41,14 @@ func (r *reader) Ascend(lower, upper []byte, fn func(key, value []byte) bool) {
 	dbAscend(s.db, lower, upper, fn)
 }
 
-// A Snapshot is the state at one index. It must be closed; it is safe for
-// concurrent use until then.
+// A Snapshot is a consistent view of the state at one index. It is safe for concurrent use, and
+// must be closed.
 type Snapshot struct {
 	s    *state
 	snap *pebble.Snapshot
 }
 
-// Snapshot returns the present state, as it is after whole commands. It returns
+// Snapshot returns a view of the current state, which contains only whole commands. It returns
 // nil after Close.
 func (m *Machine) Snapshot() *Snapshot {
 	s := m.acquire()
@@ -75,14 +75,14 @@ func (s *Snapshot) Ascend(lower, upper []byte, fn func(key, value []byte) bool) 
 	dbAscend(s.snap, lower, upper, fn)
 }
 
-// Close ends the snapshot.
+// Close releases the snapshot.
 func (s *Snapshot) Close() error {
 	err := s.snap.Close()
 	s.s.release()
 	return err
 }
 
-// dbReader reads a store that its user holds open.
+// dbReader reads a database that the caller keeps open.
 type dbReader struct{ db pebble.Reader }
 
 // Get implements Reader.

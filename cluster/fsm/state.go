@@ -21,19 +21,19 @@ import (
 	"github.com/hawserfs/hawser/cluster/background"
 )
 
-// formatVersion is the newest layout of keys and folders that this program
-// knows, and the one it writes.
+// formatVersion is the newest layout of keys and directories that this program knows, and the
+// one that it writes.
 const formatVersion = 1
 
-// A machine's folder has one state folder, and a second one while the first is
-// being replaced: the highest number with a file READY in it counts.
+// A machine's directory has one state directory, or two while the state is being replaced. The
+// current one has the highest number among those that contain a READY file.
 const (
 	statePrefix = "state-"
 	readyName   = "READY"
 )
 
-// A state is an open Pebble store. Each reader holds a reference to it, so that
-// Restore can replace it under them; the last one closes it.
+// A state is an open Pebble store. Each reader holds a reference, so that Restore can replace
+// the state during a read. Releasing the last reference closes it.
 type state struct {
 	m        *Machine
 	db       *pebble.DB
@@ -42,17 +42,17 @@ type state struct {
 	number   uint64
 	path     string
 	refs     atomic.Int64
-	// obsolete: the folder is removed once the store is closed.
+	// obsolete means that the directory is removed once the store is closed.
 	obsolete atomic.Bool
-	closeErr error // read after Machine.states says that it is closed
+	closeErr error // valid after Machine.states.Wait returns
 
-	// ctx ends when the state is not the present one any more.
+	// ctx ends when the state is no longer the current one.
 	ctx    context.Context
 	retire context.CancelFunc
 	reclaimer
 }
 
-// acquire returns the present state with a reference, or nil after Close.
+// acquire returns the current state with a reference, or nil after Close.
 func (m *Machine) acquire() *state {
 	for {
 		s := m.current.Load()
@@ -89,9 +89,9 @@ func (s *state) release() {
 	}
 }
 
-// Open opens the machine in o.Dir, which is made if it is not there. After a
-// crash the state is that of an index at or above the last Flush. The error is
-// ECORRUPT (wrapped) if the stored state is damaged.
+// Open opens the machine in o.Dir, and creates it if necessary. After a crash, the state is that
+// of an index at or above the last Flush. The error wraps ECORRUPT if the stored state is
+// corrupt.
 func Open(o Options) (*Machine, error) {
 	if o.FS == nil {
 		o.FS = vfs.Default
@@ -140,8 +140,8 @@ func (m *Machine) statePath(number uint64) string {
 	return m.opts.FS.PathJoin(m.opts.Dir, fmt.Sprintf("%s%08d", statePrefix, number))
 }
 
-// tidy returns the number of the state folder that counts, or 0, and removes
-// the others.
+// tidy returns the number of the current state directory, or 0 if there is none, and removes the
+// others.
 func (m *Machine) tidy() (uint64, error) {
 	fs := m.opts.FS
 	names, err := fs.List(m.opts.Dir)
@@ -180,7 +180,7 @@ func (m *Machine) newState(number uint64) *state {
 	return &state{m: m, number: number, path: m.statePath(number), flushing: background.New(m.opts.FS)}
 }
 
-// openState opens a state folder; a fresh one is made.
+// openState opens a state directory, or creates it if fresh is set.
 func (m *Machine) openState(number uint64, fresh bool) (_ *state, err error) {
 	s := m.newState(number)
 	var db *pebble.DB
@@ -250,8 +250,8 @@ func readConfiguration(db pebble.Reader) (index uint64, configuration []byte) {
 	return 0, nil
 }
 
-// install makes s the present state and loads what is kept of it in memory. If
-// that fails, nothing has changed.
+// install makes s the current state and loads its index, configuration and writers. If it fails,
+// nothing has changed.
 func (m *Machine) install(s *state) (err error) {
 	defer recoverRead(&err)
 	index, term := readApplied(s.db)
@@ -276,7 +276,7 @@ func (m *Machine) install(s *state) (err error) {
 	return nil
 }
 
-// Close implements cluster.StateMachine. It waits for the readers under way.
+// Close flushes and closes the state. It waits for reads in progress.
 func (m *Machine) Close() error {
 	s := m.current.Load()
 	if s == nil {
@@ -331,9 +331,9 @@ func (m *Machine) openPebble(s *state, cache *pebble.Cache, fresh bool) (*pebble
 	return pebble.Open(path, o)
 }
 
-// failed hears of an error in the background of the store. If the present
-// state cannot retry it, the program ends, as it does when a command can't be
-// applied. Who opens or closes a state is told by its flush.
+// failed handles a background error of the store. If the current state cannot retry it, the
+// program exits, as it does when a command cannot be applied. While a state is being opened or
+// closed, its flush returns the error instead.
 func (s *state) failed(err error) {
 	s.flushing.Failed(err)
 	log := s.m.log.With("dir", s.path, "err", err)
@@ -351,7 +351,7 @@ func (s *state) failed(err error) {
 	}
 }
 
-// pebbleLogger gives Pebble's log to slog.
+// pebbleLogger forwards Pebble's log messages to slog.
 type pebbleLogger struct{ l *slog.Logger }
 
 func (p pebbleLogger) Infof(format string, args ...any) {

@@ -9,11 +9,12 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// A Tx is what one command reads and writes: the committed state, under what
-// the commands before it in the batch and the command itself have written. It
-// belongs to the goroutine of Core.Apply and to that call.
+// A Tx is the transaction of one command. It reads the committed state, overlaid with the writes
+// of the batch so far, including its own. It is valid only during the call of Core.Apply, and
+// only in that goroutine.
 //
-// The keys of a Core begin with a byte that IsCorePrefix accepts. A key or value given to a Tx is copied.
+// The keys of a Core begin with a byte that IsCorePrefix accepts. A Tx copies the keys and
+// values that it is given.
 type Tx struct {
 	db      *pebble.DB
 	cache   *recordCache
@@ -25,19 +26,19 @@ type Tx struct {
 	index   uint64
 	env     Envelope
 	events  []any
-	mark    int // events before the present command
+	mark    int // number of events before the current command
 	result  []byte
 	keyBuf  []byte
 	valBuf  []byte
-	slotKey []byte // of the present command's origin
-	slotOld []byte // its record before
+	slotKey []byte // key of the current origin's slot
+	slotOld []byte // that slot's record before the command
 	slotNew []byte
 	live    []Writer
-	iters   []*cursor // of the present batch
-	depth   int       // of them in use: Ascends nest
-	waste   waste     // of the batch
-	kept    uint64    // waste.bytes before the present command
-	unknown string    // describes the present command if this program does not know it
+	iters   []*cursor // reused until the batch ends
+	depth   int       // number of iters in use, since Ascend calls nest
+	waste   waste     // reclaimable space of the batch
+	kept    uint64    // waste.bytes before the current command
+	unknown string    // describes the current command if this program does not know it
 }
 
 var _ Reader = (*Tx)(nil)
@@ -54,17 +55,17 @@ func (tx *Tx) Time() cluster.Time { return tx.env.Time }
 // Envelope returns the command's envelope.
 func (tx *Tx) Envelope() *Envelope { return &tx.env }
 
-// Emit gives event to the machine's subscribers once the batch is readable,
-// unless the command fails.
+// Emit delivers event to the machine's subscribers once the batch is readable, unless the
+// command fails.
 func (tx *Tx) Emit(event any) { tx.events = append(tx.events, event) }
 
-// Result returns a buffer that begins a result of e. The Core appends the body
-// to it and returns it; it need not be kept, and is used again.
+// Result returns a buffer with the header of a result for e. The Core appends the body and
+// returns it. The buffer is reused, so the Core must not keep it.
 func (tx *Tx) Result(e cluster.Errno) []byte {
 	return AppendResult(tx.result[:0], e)
 }
 
-// Writer returns a writer: fenced or live.
+// Writer returns a writer, whether it is live or fenced.
 func (tx *Tx) Writer(id cluster.WriterID) (Writer, bool) {
 	w := tx.writers.byID[id]
 	if w == nil {
@@ -85,8 +86,7 @@ func (tx *Tx) LiveWriters() []Writer {
 	return tx.live
 }
 
-// LastFenced returns the writer that was fenced last, by its FencedAt; false if
-// none was.
+// LastFenced returns the writer with the latest FencedAt, or false if there is none.
 func (tx *Tx) LastFenced() (last Writer, ok bool) {
 	for _, w := range tx.writers.list {
 		if w.Fenced && w.FencedAt > last.FencedAt {
@@ -125,7 +125,7 @@ func (tx *Tx) Set(key, value []byte) {
 	tx.overlay.put(key, value, ovSet)
 }
 
-// Delete removes key, if it is there.
+// Delete removes key if it exists.
 func (tx *Tx) Delete(key []byte) {
 	checkKey(key)
 	tx.touched++
@@ -133,13 +133,12 @@ func (tx *Tx) Delete(key []byte) {
 	tx.overlay.put(key, nil, ovDeleted)
 }
 
-// Waste says that n bytes of the value under key are of no use any more, since the
-// command deletes them or puts something in their place that is much smaller: their
-// space is given back in time.
+// Waste reports that n bytes of the value under key are reclaimable, because the command deletes
+// the value or replaces it with a much smaller one. A later compaction frees the space.
 func (tx *Tx) Waste(key []byte, n int) { tx.waste.add(key, uint64(n)) }
 
-// DeleteRange removes the keys in [lower, upper), at most limit of them: the
-// first ones. It returns how many, and whether there are more.
+// DeleteRange removes the first limit keys in [lower, upper). It returns how many it removed,
+// and whether more remain.
 func (tx *Tx) DeleteRange(lower, upper []byte, limit int) (n int, more bool) {
 	tx.Ascend(lower, upper, func(key, _ []byte) bool {
 		if n == limit {
@@ -161,16 +160,16 @@ func IsCorePrefix(b byte) bool {
 	return b >= firstCorePrefix && b < 0xff && b != writerPrefix && b != slotPrefix
 }
 
-// checkKey panics for keys that are not a Core's: a bug in it, which fails the
-// command on every replica alike.
+// checkKey panics if a Core may not use key. That is a bug in the Core, and fails the command on
+// every replica.
 func checkKey(key []byte) {
 	if len(key) == 0 || !IsCorePrefix(key[0]) {
 		panic(fmt.Sprintf("fsm: key %q does not belong to the core", key))
 	}
 }
 
-// Ascend implements Reader. fn may read and write: a key written ahead of the
-// walk is met by it, one deleted ahead is not. A nil upper is no bound.
+// Ascend implements Reader. fn may read and write, and the scan sees the writes and deletions
+// that are ahead of its position. A nil upper means no bound.
 func (tx *Tx) Ascend(lower, upper []byte, fn func(key, value []byte) bool) {
 	if upper != nil && bytes.Compare(lower, upper) >= 0 {
 		return

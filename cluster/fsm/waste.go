@@ -9,17 +9,18 @@ import (
 )
 
 const (
-	// leastWaste is from how many useless bytes on a state is compacted.
+	// leastWaste is the number of reclaimable bytes from which a compaction is considered.
 	leastWaste = 64 << 20
-	maxKey     = 1 << 10 // bytes of a key; none is as long
+	maxKey     = 1 << 10 // bytes; longer than any key
 )
 
-// A waste is how many bytes of values have become useless, and between which keys they
-// are.
+// A waste counts the reclaimable bytes of deleted or replaced values, and records their key
+// range.
 //
-// Pebble gives them back when as much newer data has come down to where they are. But
-// what takes the place of a small file's bytes, once they were moved into a blob, is a
-// hundredth of them: without help they would stay for ever, on each node.
+// Pebble frees such bytes only when a similar amount of newer data is compacted down to their
+// level. But when a small file's inline data moves into a blob, the new record has about a
+// hundredth of its size. Without an explicit compaction, the old bytes would stay on every node
+// indefinitely.
 type waste struct {
 	bytes     uint64
 	low, high []byte
@@ -36,7 +37,7 @@ func (w *waste) add(key []byte, n uint64) {
 	w.bytes += n
 }
 
-// merge adds what o has.
+// merge adds o to w.
 func (w *waste) merge(o *waste) {
 	if o.bytes > 0 {
 		w.add(o.low, o.bytes)
@@ -58,22 +59,22 @@ func readWaste(db pebble.Reader) (w waste) {
 	d := codec.NewDec(v)
 	w = waste{d.Uvarint(), d.Bytes(maxKey), d.Bytes(maxKey)}
 	if d.Done() != nil || w.bytes > 0 && (len(w.low) == 0 || bytes.Compare(w.low, w.high) > 0) {
-		return waste{} // it costs space, and nothing else
+		return waste{} // ignoring a corrupt record only costs space
 	}
 	return w
 }
 
-// A reclaimer has a state compacted where there is much waste. Its methods are for the
-// goroutine that applies.
+// A reclaimer compacts the key range of a state that has much reclaimable space. Only the apply
+// goroutine may call its methods.
 type reclaimer struct {
-	waste waste
-	least uint64        // from which on it is worth a look
-	under waste         // is being compacted
-	ended chan struct{} // closed when that has ended; nil: none is under way
+	waste      waste
+	least      uint64        // reclaimable bytes at which to estimate the range's size again
+	compacting waste         // the range that is being compacted
+	ended      chan struct{} // closed when that compaction ends; nil if none is running
 }
 
-// wasted takes what a batch has wasted, and adds to the batch what is known then: that
-// goes where the state goes, to other nodes as well.
+// wasted adds a batch's reclaimable space to the total, and writes the total in the batch. It
+// thus survives a restart, and reaches other nodes with a checkpoint.
 func (r *reclaimer) wasted(b *pebble.Batch, w *waste) error {
 	if w.bytes == 0 {
 		return nil
@@ -82,9 +83,9 @@ func (r *reclaimer) wasted(b *pebble.Batch, w *waste) error {
 	w.bytes = 0
 	r.settle()
 	all := r.waste
-	if r.under.bytes > 0 {
+	if r.compacting.bytes > 0 {
 		all = waste{}
-		all.merge(&r.under)
+		all.merge(&r.compacting)
 		all.merge(&r.waste)
 	}
 	return b.Set(keyWaste, all.append(nil), nil)
@@ -93,13 +94,13 @@ func (r *reclaimer) wasted(b *pebble.Batch, w *waste) error {
 func (r *reclaimer) settle() {
 	select {
 	case <-r.ended:
-		r.under, r.ended = waste{}, nil
+		r.compacting, r.ended = waste{}, nil
 	default:
 	}
 }
 
-// reclaim begins a compaction if it is worth it: if at least half of what it reads is
-// useless, at most as much is written again as is given back.
+// reclaim starts a compaction if at least half of the range is reclaimable, so that it rewrites
+// no more than it frees.
 func (m *Machine) reclaim(s *state) {
 	r := &s.reclaimer
 	if r.settle(); r.waste.bytes < max(r.least, m.opts.leastWaste) || r.ended != nil {
@@ -110,11 +111,11 @@ func (m *Machine) reclaim(s *state) {
 		r.least = max(size/2, r.waste.bytes+m.opts.leastWaste)
 		return
 	}
-	s.refs.Add(1) // there is one: that of the present state
-	r.under, r.waste, r.least = r.waste, waste{}, 0
+	s.refs.Add(1) // safe, because the current state has a reference
+	r.compacting, r.waste, r.least = r.waste, waste{}, 0
 	ended := make(chan struct{})
 	r.ended = ended
-	low, high := r.under.low, append(bytes.Clone(r.under.high), 0)
+	low, high := r.compacting.low, append(bytes.Clone(r.compacting.high), 0)
 	go func() {
 		defer s.release()
 		defer close(ended)

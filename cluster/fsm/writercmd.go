@@ -5,9 +5,9 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// OpenWriter makes a writer for a front-end of Node, and fences the node's
-// earlier ones. The same Node and Nonce again give the same writer. Its result
-// is read by DecodeOpenWriter.
+// OpenWriter creates a writer for a front-end of Node, and fences the node's earlier ones.
+// Repeating it with the same Node and Nonce returns the same writer. DecodeOpenWriter decodes
+// its result.
 type OpenWriter struct {
 	Node  cluster.NodeID
 	Nonce uint64 // random; differs for each incarnation
@@ -28,8 +28,8 @@ func DecodeOpenWriter(body []byte) (cluster.WriterID, error) {
 	return id, d.Done()
 }
 
-// FenceWriter fences a writer: no command of it is executed any more. It may
-// be repeated. ENOENT if there never was such a writer.
+// FenceWriter fences a writer, so that none of its commands execute any more. It is idempotent,
+// and fails with ENOENT if the writer never existed.
 type FenceWriter struct {
 	Writer cluster.WriterID
 }
@@ -42,9 +42,8 @@ func (c *FenceWriter) AppendTo(dst []byte) []byte {
 	return codec.AppendUint32(dst, uint32(c.Writer))
 }
 
-// DropSessions forgets the results stored for origins of sessions that are
-// gone. It may be repeated; it must be until its result says that it is done,
-// as one command forgets a bounded number.
+// DropSessions deletes the stored results of sessions that have ended. One command deletes a
+// bounded number, so the caller repeats it until DecodeDropSessions reports no more.
 type DropSessions struct {
 	Sessions [][16]byte // at most MaxDropSessions
 }
@@ -67,8 +66,8 @@ func (c *DropSessions) AppendTo(dst []byte) []byte {
 	return dst
 }
 
-// DecodeDropSessions returns from the body of DropSessions' result whether
-// there is more to forget.
+// DecodeDropSessions decodes the result of DropSessions: whether more results remain to be
+// deleted.
 func DecodeDropSessions(body []byte) (more bool, err error) {
 	d := codec.NewDec(body)
 	more = d.Bool()
@@ -116,10 +115,10 @@ func HasSession(r Reader, session [16]byte) (has bool) {
 	return has
 }
 
-// A WriterOpened event says that a writer is new.
+// A WriterOpened event reports a new writer.
 type WriterOpened struct{ Writer Writer }
 
-// A WriterFenced event says that a writer is fenced from now on.
+// A WriterFenced event reports that a writer was fenced.
 type WriterFenced struct{ Writer Writer }
 
 // maxNode bounds a node's name, in bytes.
@@ -172,9 +171,8 @@ func (m *Machine) openWriter(node cluster.NodeID, nonce uint64) cluster.WriterID
 			return w.ID
 		}
 		m.fence(w)
-		// Lanes outlive their writer by one writer, so that a front-end that
-		// was fenced and opens a new one can still ask for the results of
-		// commands that were under way.
+		// Keep the lanes of the node's previous writer, so that a front-end that was fenced and
+		// opens a new one can still get the results of the commands that were in flight.
 		if last != nil {
 			m.dropLanes(last)
 		}

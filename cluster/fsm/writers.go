@@ -25,7 +25,8 @@ var (
 	keyNextWriter    = []byte("!nextwriter")
 )
 
-// keyWaste is before all that is the state's: each node has a value of its own.
+// keyWaste sorts before the keys that StateHash covers, because its value differs between
+// replicas.
 var keyWaste = []byte(" waste")
 
 func appendWriterKey(dst []byte, id cluster.WriterID) []byte {
@@ -60,9 +61,9 @@ func decodeWriter(id cluster.WriterID, value []byte) (Writer, bool) {
 	return w, d.Done() == nil && (format == 1 || format == 2)
 }
 
-// LoadWriter returns a writer as r has it. Whoever decides by a writer's
-// low-water mark and by a core's keys must load the writer first, or use a
-// Snapshot: what is below the mark then was decided before the keys are read.
+// LoadWriter reads a writer from r. A caller that combines the writer's low-water mark with a
+// Core's keys must load the writer first, or use a Snapshot. The keys then reflect every commit
+// below the mark.
 func LoadWriter(r Reader, id cluster.WriterID) (Writer, bool) {
 	var key, value [64]byte
 	v, ok := r.Get(value[:0], appendWriterKey(key[:0], id))
@@ -74,8 +75,8 @@ func LoadWriter(r Reader, id cluster.WriterID) (Writer, bool) {
 
 // LoadWriters calls fn for each writer that r has, by id.
 func LoadWriters(r Reader, fn func(Writer) bool) {
-	// A writer's lanes lie between its record and the next writer's, and each
-	// has a version for every command since the last flush: they are jumped over.
+	// Seek past each writer's lanes. They lie between its record and the next writer's, and have
+	// a version for every command since the last flush.
 	for id, more := uint64(0), true; more && id <= math.MaxUint32; {
 		more = false
 		from := appendWriterKey(nil, cluster.WriterID(id))
@@ -91,7 +92,7 @@ func LoadWriters(r Reader, fn func(Writer) bool) {
 	}
 }
 
-// writerState is a writer as the apply goroutine has it.
+// writerState is the apply goroutine's copy of a writer.
 type writerState struct {
 	Writer
 	pos   int      // in writerTable.list
@@ -113,8 +114,8 @@ func (w *writerState) setSeq(lane uint16, seq uint64) {
 	w.seqs[lane] = seq
 }
 
-// writerTable is the apply goroutine's copy of the writers, and a published
-// one for everybody else.
+// writerTable holds the apply goroutine's copy of the writers, and a published copy for other
+// goroutines.
 type writerTable struct {
 	byID  map[cluster.WriterID]*writerState
 	list  []*writerState // by id
@@ -122,7 +123,7 @@ type writerTable struct {
 	dirty []*writerState // changed in this batch
 
 	mu        sync.RWMutex
-	published []Writer // as list
+	published []Writer // in the order of list
 }
 
 // load reads the table from r.
@@ -185,7 +186,7 @@ func (t *writerTable) publish() {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, w := range t.dirty { // new ones by id
+	for _, w := range t.dirty { // new writers are in id order
 		if w.pos < len(t.published) {
 			t.published[w.pos] = w.Writer
 		} else {
@@ -196,7 +197,7 @@ func (t *writerTable) publish() {
 	t.dirty = t.dirty[:0]
 }
 
-// replace makes the table what loaded is.
+// replace replaces the table's contents with those of loaded.
 func (t *writerTable) replace(loaded *writerTable) {
 	t.mu.Lock()
 	t.published = nil
@@ -205,7 +206,7 @@ func (t *writerTable) replace(loaded *writerTable) {
 	t.publish()
 }
 
-// get returns the published writer id.
+// get returns the published copy of a writer.
 func (t *writerTable) get(id cluster.WriterID) (Writer, bool) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()

@@ -1,9 +1,8 @@
-// Package codec encodes the keys, values, commands and results of the state
-// machines: append functions that write, and a Dec that reads.
+// Package codec encodes the keys, values, commands and results of the state machines. The Append
+// functions encode, and a Dec decodes.
 //
-// Fixed-width integers are big-endian, so that keys made of them sort by
-// number. Nothing here allocates but Dec.String and the append functions when
-// dst has no room.
+// Fixed-width integers are big-endian, so that keys made of them sort by number. Only Dec.String
+// allocates, and the Append functions when dst must grow.
 package codec
 
 import "encoding/binary"
@@ -28,10 +27,10 @@ func AppendBool(dst []byte, v bool) []byte {
 	return append(dst, 0)
 }
 
-// AppendUvarint appends v in 1 to 10 bytes, small values in few.
+// AppendUvarint appends v as an unsigned varint of 1 to 10 bytes.
 func AppendUvarint(dst []byte, v uint64) []byte { return binary.AppendUvarint(dst, v) }
 
-// AppendVarint appends v in 1 to 10 bytes, values near 0 in few.
+// AppendVarint appends v as a signed varint of 1 to 10 bytes.
 func AppendVarint(dst []byte, v int64) []byte { return binary.AppendVarint(dst, v) }
 
 // AppendBytes appends the length of p as a uvarint, and p.

@@ -6,13 +6,13 @@ import (
 	"math"
 )
 
-// ErrMalformed is the error of a Dec: the input is too short, longer than what
-// was read, or has a number out of range.
+// ErrMalformed is the error of a Dec whose input is too short, has trailing bytes, or has a
+// number out of range.
 var ErrMalformed = errors.New("malformed encoding")
 
-// A Dec reads what the append functions wrote. Its error is sticky: after the
-// first one every method returns a zero, so that it is enough to ask Err or
-// Done once at the end. The zero Dec is empty.
+// A Dec decodes what the Append functions wrote. Its error is sticky: after a failure every read
+// returns a zero value, so it is enough to call Err or Done once at the end. The zero Dec is
+// empty.
 type Dec struct {
 	b       []byte
 	bad     bool
@@ -38,7 +38,7 @@ func (d *Dec) Done() error {
 	return nil
 }
 
-// Fail makes the error stick: what was read makes no sense to the caller.
+// Fail sets the error, for a value that the caller finds invalid.
 func (d *Dec) Fail() {
 	d.bad = true
 	d.b = nil
@@ -172,9 +172,9 @@ func (d *Dec) Varint() int64 {
 	return v
 }
 
-// Count reads a number of items that follow, each of at least size bytes (size
-// > 0), and fails if the rest of the input cannot hold as many. So a malformed
-// input cannot make its reader allocate more than the input's own size.
+// Count reads the number of the items that follow, each of at least size bytes, which must be
+// positive. It fails if the remaining input is too short for them, so the size of a malformed
+// input bounds what its reader allocates.
 func (d *Dec) Count(size int) int {
 	v := d.Uvarint()
 	if v > uint64(len(d.b)/size) {

@@ -8,14 +8,13 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// clientCount is how much the client records of an identity are.
+// clientCount is the number and total size of an identity's client records.
 type clientCount struct {
 	records uint32
 	bytes   uint64
 }
 
-// fits reports whether the records may become as many as n, of before: less is
-// always possible.
+// fits reports whether the records may change from before to n. They may always shrink.
 func (n clientCount) fits(before clientCount) bool {
 	return (n.records <= MaxClients || n.records <= before.records) && (n.bytes <= MaxClientBytes || n.bytes <= before.bytes)
 }
@@ -96,7 +95,7 @@ func dropClient(tx *fsm.Tx, n *clientCount, identity cluster.IdentityID, id uint
 	}
 }
 
-// dropClients forgets all clients of an identity.
+// dropClients deletes all client records of an identity.
 func dropClients(tx *fsm.Tx, id cluster.IdentityID) {
 	prefix := clientPrefix(nil, id)
 	tx.DeleteRange(prefix, codec.AppendUpper(nil, prefix), MaxClients)

@@ -15,8 +15,8 @@ const (
 	KindPutStore
 	KindSetStoreState
 	KindCreateVolume
-	_ // a client's record by node, before there were identities
-	_ // likewise
+	_ // reserved: found in old logs
+	_ // reserved
 	KindPutIdentity
 	KindRemoveIdentity
 	KindPurgeIdentity
@@ -36,9 +36,9 @@ const (
 	KindSetExports
 )
 
-// InitCluster makes the cluster. It is the first command of the log; again
-// with the same UUID it does nothing, with another one it fails with EEXIST.
-// Every other command fails with EAGAIN before it.
+// InitCluster creates the cluster. It is the first command of the log, and every other command
+// fails with EAGAIN before it. Repeating it with the same UUID does nothing; with another UUID
+// it fails with EEXIST.
 type InitCluster struct {
 	UUID UUID // random
 	Name string
@@ -61,10 +61,9 @@ func (c *InitCluster) decode(d *codec.Dec) {
 	copy(c.Key[:], d.Fixed(len(c.Key)))
 }
 
-// PutNode adds a node, or changes the addresses, roles and rack of one; either
-// way it is up then. A node that was removed stays so (EPERM) unless Rejoin is
-// set. EINVAL for a name, address or role that makes no sense. The result is
-// the node: DecodeNode.
+// PutNode adds a node, which starts as up, or changes the addresses, roles and rack of an
+// existing one. It fails with EPERM for a removed node unless Rejoin is set, and with EINVAL for
+// an invalid name, address or role. DecodeNode decodes its result.
 type PutNode struct {
 	ID       cluster.NodeID
 	PeerAddr string
@@ -72,7 +71,8 @@ type PutNode struct {
 	Roles    Roles
 	Rack     string
 	Rejoin   bool
-	// Incarnation of a member can't change, but by a Rejoin after its removal.
+	// Incarnation must be that of the existing member, or the command fails with EEXIST. It
+	// changes only when a removed node rejoins.
 	Incarnation UUID
 }
 
@@ -100,9 +100,9 @@ func (c *PutNode) decode(d *codec.Dec) {
 	copy(c.Incarnation[:], d.Fixed(len(c.Incarnation)))
 }
 
-// RemoveNode marks a node as removed. Its own identity is retired; floating
-// addresses stay assigned to it until they are given to others. Its stores stay
-// known. ENOENT if there never was such a node.
+// RemoveNode marks a node as removed and retires its own identity. Its floating addresses stay
+// assigned to it until they are reassigned, and the records of its stores remain. It fails with
+// ENOENT if the node never existed.
 type RemoveNode struct {
 	ID cluster.NodeID
 }
@@ -115,8 +115,8 @@ func (c *RemoveNode) AppendTo(dst []byte) []byte { return codec.AppendString(dst
 
 func (c *RemoveNode) decode(d *codec.Dec) { c.ID = cluster.NodeID(d.String(MaxNodeName)) }
 
-// SetNodeState says that a node is up or down. ENOENT if there is no such
-// node, EPERM if it was removed.
+// SetNodeState marks a node as up or down. It fails with ENOENT if the node does not exist, and
+// with EPERM if it was removed.
 type SetNodeState struct {
 	ID    cluster.NodeID
 	State NodeState
@@ -135,17 +135,17 @@ func (c *SetNodeState) decode(d *codec.Dec) {
 	c.State = NodeState(d.Uint8())
 }
 
-// PutStore reports a store, which gets a number when its UUID is first seen,
-// and keeps it on whichever node it turns up. ENOENT if there is no such node,
-// EPERM if it was removed. The result is the store: DecodeStore.
+// PutStore records a store. A store gets its id when its UUID is first seen, and keeps it if the
+// disk moves to another node. The command fails with ENOENT if the node does not exist, and with
+// EPERM if the node or store was removed. DecodeStore decodes its result.
 type PutStore struct {
 	UUID     UUID
 	Node     cluster.NodeID
 	Capacity uint64
 	Used     uint64
 	State    StoreState
-	// Disk is the class of its disk; AnyDisk: it is not known now, and stays what it
-	// was. A store that had a class never has none.
+	// Disk is the class of the store's disk. AnyDisk means unknown, and keeps the recorded
+	// class.
 	Disk cluster.DiskClass
 }
 
@@ -171,13 +171,13 @@ func (c *PutStore) decode(d *codec.Dec) {
 	c.Capacity = d.Uvarint()
 	c.Used = d.Uvarint()
 	c.State = StoreState(d.Uint8())
-	if d.Len() > 0 { // not in commands from before there were classes of disks
+	if d.Len() > 0 { // omitted for AnyDisk
 		c.Disk = readDisk(d)
 	}
 }
 
-// SetStoreState says what is thought of a store. ENOENT if there is no such;
-// EPERM for one that was removed, which stays so.
+// SetStoreState sets the state of a store. It fails with ENOENT if the store does not exist, and
+// with EPERM if it was removed, which is permanent.
 type SetStoreState struct {
 	ID    cluster.StoreID
 	State StoreState
@@ -196,11 +196,9 @@ func (c *SetStoreState) decode(d *codec.Dec) {
 	c.State = StoreState(d.Uint8())
 }
 
-// CreateVolume makes a volume, whose group begins with the members Voters. The
-// result is the volume: DecodeVolume. With EEXIST it is the one that has the
-// name. EBADNAME and ENAMETOOLONG are as of CheckName; EINVAL for a class that
-// makes no sense, or voters that are not 1 to MaxVoters different nodes, all
-// there.
+// CreateVolume creates a volume whose group starts with Voters. DecodeVolume decodes its result,
+// which with EEXIST is the volume that has the name. It also fails with the errors of CheckName,
+// and with EINVAL if the class is invalid or Voters are not 1 to MaxVoters distinct members.
 type CreateVolume struct {
 	Name   string
 	Class  cluster.Class

@@ -14,7 +14,7 @@ type core struct{}
 // New returns the registry's Core.
 func New() fsm.Core { return core{} }
 
-// command is one of the registry's commands, in Apply.
+// A command is one of the registry's commands, as Apply uses it.
 type command interface {
 	decode(d *codec.Dec)
 	// run returns the error number and the body of the result.
@@ -150,7 +150,7 @@ func (c *PutStore) run(tx *fsm.Tx, h *head) (cluster.Errno, []byte) {
 		Since: old.Since, Draining: old.Draining, Disk: c.Disk,
 	}
 	if c.Disk == cluster.AnyDisk {
-		s.Disk = old.Disk // what is not known now is no reason to move its data
+		s.Disk = old.Disk // an unknown class is no reason to move the store's data
 	}
 	if old.State == StoreRemoved {
 		return cluster.EPERM, nil

@@ -6,12 +6,11 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// DeleteVolume takes a volume from the clients. Its name is free, and its data stays
-// for Keep nanoseconds at least. A volume that is deleted already stays as it is.
-// ENOENT if there never was such a volume, ESTALE if it is purged. The result is the
-// volume: DecodeVolume.
+// DeleteVolume hides a volume from clients and frees its name. Its data stays for at least Keep
+// nanoseconds. The command does nothing to a deleted volume. It fails with ENOENT if the volume
+// never existed, and with ESTALE if it is purged. DecodeVolume decodes its result.
 //
-// The times of this command and of PurgeVolume are those of the leader of group 0.
+// This command and PurgeVolume take their time from the leader of group 0.
 type DeleteVolume struct {
 	ID   cluster.VolumeID
 	Keep uint64
@@ -30,7 +29,7 @@ func (c *DeleteVolume) decode(d *codec.Dec) {
 	c.Keep = d.Uvarint()
 }
 
-// MaxKeep is how long a deleted volume can be kept at most, in nanoseconds: ten years.
+// MaxKeep is the longest time for which a deleted volume can be kept, in nanoseconds: ten years.
 const MaxKeep = 10 * 365 * 24 * 3600 * 1e9
 
 func (c *DeleteVolume) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
@@ -46,13 +45,13 @@ func (c *DeleteVolume) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
 	tx.Delete(nameKey(nil, v.Name))
 	v.Until = tx.Time() + cluster.Time(c.Keep)
 	v.Changes++
-	return cluster.OK, turn(tx, &v, VolumeDeleted)
+	return cluster.OK, setVolumeState(tx, &v, VolumeDeleted)
 }
 
-// UndeleteVolume gives a deleted volume back to the clients, as Name, or as it was called
-// if that is empty. A volume that is live stays as it is. ENOENT if there never was such
-// a volume, ESTALE if it is purged, EEXIST if another one has the name; EBADNAME and
-// ENAMETOOLONG are as of CheckName. The result is the volume: DecodeVolume.
+// UndeleteVolume restores a deleted volume under Name, or under its previous name if Name is
+// empty. It does nothing to a live volume. It fails with ENOENT if the volume never existed,
+// ESTALE if it is purged, EEXIST if the name is taken, or the errors of CheckName. DecodeVolume
+// decodes its result.
 type UndeleteVolume struct {
 	ID   cluster.VolumeID
 	Name string
@@ -91,12 +90,12 @@ func (c *UndeleteVolume) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
 	tx.Set(nameKey(nil, v.Name), codec.AppendUint32(nil, uint32(v.ID)))
 	v.Until = 0
 	v.Changes++
-	return cluster.OK, turn(tx, &v, VolumeLive)
+	return cluster.OK, setVolumeState(tx, &v, VolumeLive)
 }
 
-// PurgeVolume decides that a deleted volume does not come back: from then on its data is
-// removed everywhere. A volume that is purged stays so. EAGAIN before its time, unless Now
-// is set; EPERM if it is live; ENOENT if there never was such a volume.
+// PurgeVolume makes a volume's deletion permanent, after which every node removes its data. It
+// is idempotent. It fails with EAGAIN before Volume.Until unless Now is set, with EPERM if the
+// volume is live, and with ENOENT if it never existed.
 type PurgeVolume struct {
 	ID  cluster.VolumeID
 	Now bool
@@ -127,11 +126,11 @@ func (c *PurgeVolume) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
 	case tx.Time() < v.Until && !c.Now:
 		return cluster.EAGAIN, nil
 	}
-	turn(tx, &v, VolumePurged)
+	setVolumeState(tx, &v, VolumePurged)
 	return cluster.OK, nil
 }
 
-// unpurged returns a volume whose data is there.
+// unpurged returns a volume that is live or deleted.
 func unpurged(tx *fsm.Tx, id cluster.VolumeID) (Volume, cluster.Errno) {
 	v, ok := View{tx}.Volume(id)
 	switch {
@@ -143,8 +142,8 @@ func unpurged(tx *fsm.Tx, id cluster.VolumeID) (Volume, cluster.Errno) {
 	return v, cluster.OK
 }
 
-// turn stores a volume in another state.
-func turn(tx *fsm.Tx, v *Volume, s VolumeState) []byte {
+// setVolumeState stores a volume in a new state, and returns its record.
+func setVolumeState(tx *fsm.Tx, v *Volume, s VolumeState) []byte {
 	v.State, v.Since = s, tx.Time()
 	value := appendVolume(nil, v)
 	tx.Set(volumeKey(nil, v.ID), value)

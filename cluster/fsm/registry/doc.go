@@ -1,10 +1,11 @@
-// Package registry is the state machine of the cluster's own group: the
-// cluster's identity, its nodes, stores and volumes, the identities that NFS
-// clients take for servers, who serves each, and what is kept of their clients. New returns the Core, View reads it, and the
-// command types change it.
+// Package registry is the state machine of group 0. It records the cluster's nodes, stores,
+// volumes, exports and remotes. It also records the identities, which are the virtual NFS
+// servers, with the node that serves each and its client records. New returns the Core, the
+// command types change the state, and a View reads it.
 //
-// Keys:
+// # Keys
 //
+//	B                  the time at which rebalancing ends
 //	C                  the cluster, and the next store, volume and identity numbers
 //	F                  the feature level, if it is above 1
 //	K                  the trusted node keys, unless the cluster is open
@@ -18,6 +19,12 @@
 //	I identity         identity
 //	O node             the identity of the node's own addresses
 //	T identity client  client record
-//	Q identity         how many client records there are, and their size
+//	Q identity         the number and size of its client records
 //	X, XV              the exports and their version, if they were ever set
+//	XS                 the exports that directory handles can name
+//
+// # Invariants
+//
+// A remote's id names one bucket and prefix permanently, even after the remote is removed.
+// PutRemote (remote.go) keeps the record and refuses to change its location.
 package registry

@@ -6,8 +6,9 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// DrainStore says whether a store is to be emptied: its data goes to others, and
-// it gets no new data. ENOENT if there is no such store, EPERM if it was removed.
+// DrainStore starts or stops draining a store. A draining store gets no new data, and its data
+// moves to other stores. The command fails with ENOENT if the store does not exist, and with
+// EPERM if it was removed.
 type DrainStore struct {
 	ID    cluster.StoreID
 	Drain bool
@@ -42,7 +43,8 @@ func (c *DrainStore) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
 	return cluster.OK, nil
 }
 
-// Rebalance asks for the stores to be evened out until a time; 0 ends that.
+// Rebalance requests that the stores be rebalanced until a given time. A time of 0 stops
+// rebalancing.
 type Rebalance struct {
 	Until cluster.Time
 }
@@ -63,7 +65,7 @@ func (c *Rebalance) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
 	return cluster.OK, nil
 }
 
-// RebalanceUntil returns until when the stores are to be evened out.
+// RebalanceUntil returns the time at which rebalancing ends, or 0.
 func (v View) RebalanceUntil() cluster.Time {
 	value, ok := v.Get(nil, keyRebalance)
 	if !ok {

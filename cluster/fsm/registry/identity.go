@@ -8,57 +8,55 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 )
 
-// An Identity is what NFS clients take for a server: a floating address, or a
-// node's own addresses. Client ids and sessions belong to it, and move with it
-// from node to node as a whole.
+// An Identity is a virtual NFS server: a floating address, or a node's own addresses. Client ids
+// and sessions belong to it, and move with it from node to node.
 type Identity struct {
 	ID cluster.IdentityID
-	// Addr is the floating address with the length of its subnet's prefix; the
-	// zero Prefix for the identity that stays with a node.
+	// Addr is the floating address with its subnet's prefix length. It is the zero Prefix for a
+	// node's own identity.
 	Addr  netip.Prefix
-	Group string // of floating addresses that are spread over the nodes together; may be empty
-	// Home is the node that a floating address belongs on, if the policy gives
-	// addresses back; may be empty. For a node's own identity it is the node.
+	Group string // names floating addresses that are spread over the nodes together; may be empty
+	// Home is the node to which a floating address returns if the policy is to fail back, and
+	// may be empty. For a node's own identity it is that node.
 	Home cluster.NodeID
-	// Node serves the identity; empty if nobody does.
+	// Node is the node to which the identity is assigned, or empty.
 	Node cluster.NodeID
-	// Epoch grows with every assignment. What is done in the name of an older
-	// one has no effect.
+	// Epoch increases with every assignment. Commands with an older epoch have no effect.
 	Epoch uint32
-	// Fence are nodes that served it before and were not heard to have stopped:
-	// the node that is to serve it must first fence their writers in every
-	// volume. It may have Node itself, for an earlier incarnation.
+	// Fence lists the nodes that served the identity before and are not known to have stopped.
+	// Node must fence their writers in every volume before it serves. The list may contain Node
+	// itself, for an earlier incarnation.
 	Fence []cluster.NodeID
-	// Serving says that Node has taken the identity over, in this epoch.
+	// Serving reports whether Node has completed the takeover in this epoch.
 	Serving bool
-	// Retired says that the address is being removed: nobody is to serve it,
-	// and it goes once the state of its clients is released.
+	// Retired means that the identity is being removed. No node may serve it, and it is purged
+	// once the state of its clients is released.
 	Retired bool
-	Since   cluster.Time // of the present epoch
+	Since   cluster.Time // start of the current epoch
 }
 
 // Floating reports whether the identity is a floating address.
 func (i *Identity) Floating() bool { return i.Addr.IsValid() }
 
-// Equal reports whether two are the same in everything.
+// Equal reports whether all fields of i and o are equal.
 func (i *Identity) Equal(o *Identity) bool {
 	return i.ID == o.ID && i.Addr == o.Addr && i.Group == o.Group && i.Home == o.Home && i.Node == o.Node &&
 		i.Epoch == o.Epoch && slices.Equal(i.Fence, o.Fence) && i.Serving == o.Serving && i.Retired == o.Retired && i.Since == o.Since
 }
 
-// A ClientRecord is what is kept of an NFS client of an identity.
+// A ClientRecord is the stored state of one NFS client of an identity.
 type ClientRecord = cluster.ClientRecord
 
 // Limits of identities and their clients.
 const (
 	MaxClients      = 65536     // client records of an identity
-	MaxClientRecord = 64 << 10  // bytes in one
-	MaxClientBytes  = 256 << 20 // bytes in all of an identity's: whoever takes over reads them at once
+	MaxClientRecord = 64 << 10  // bytes in one record
+	MaxClientBytes  = 256 << 20 // bytes in all records of an identity, which a takeover reads at once
 	maxFence        = 255       // nodes in Identity.Fence
 )
 
-// An IdentityChanged event says that an identity was added, changed, assigned
-// or removed; a removed one is Retired and has no node.
+// An IdentityChanged event reports that an identity was added, changed, assigned or removed. A
+// removed one is Retired and has no node.
 type IdentityChanged struct{ Identity Identity }
 
 func putIdentity(tx *fsm.Tx, i *Identity) []byte {
@@ -68,7 +66,7 @@ func putIdentity(tx *fsm.Tx, i *Identity) []byte {
 	return v
 }
 
-// newIdentity makes an identity with the next number.
+// newIdentity allocates an identity with the next id.
 func newIdentity(tx *fsm.Tx, h *head) (Identity, cluster.Errno) {
 	if h.nextIdentity > cluster.MaxIdentity {
 		return Identity{}, cluster.ENOSPC
@@ -153,7 +151,8 @@ func (c *PurgeIdentity) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
 	return cluster.OK, nil
 }
 
-// deleteOwn forgets which identity is the node's, if it is this one.
+// deleteOwn deletes the mapping from i's node to its own identity, unless that names another
+// identity.
 func deleteOwn(tx *fsm.Tx, i *Identity) {
 	if own, ok := (View{tx}).OwnIdentity(i.Home); ok && own.ID != i.ID {
 		return
@@ -209,8 +208,8 @@ func (c *AssignIdentity) run(tx *fsm.Tx, h *head) (cluster.Errno, []byte) {
 	case len(i.Fence) >= maxFence && i.Node != "" && !c.Clean:
 		return cluster.ENOSPC, nil
 	}
-	// To take an identity from another node is for who leads now: one that led
-	// before may have decided without having heard what this one hears.
+	// Only the current leader may take an identity from another node. A former leader may have
+	// decided on outdated heartbeats.
 	if !c.Clean && i.Node != "" && i.Node != c.Node && (c.Lead == 0 || c.Lead != h.lead) {
 		return cluster.ECONFLICT, appendIdentity(nil, &i)
 	}

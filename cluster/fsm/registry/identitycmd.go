@@ -8,12 +8,12 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// PutIdentity adds a floating address. Nobody serves it yet. The same again
-// does nothing. EINVAL for an address that no server can have, or a group's
-// name that makes no sense; ENOENT or EPERM if there is no node Home; EEXIST if
-// the address is there and differs in anything, and then the result is that
-// one; ENOSPC when all numbers are used. The result is the identity:
-// DecodeIdentity.
+// PutIdentity adds a floating address, which is not yet assigned to a node. It is idempotent,
+// and DecodeIdentity decodes its result.
+//
+// It fails with EINVAL for an unusable address or an invalid group name, with ENOENT or EPERM if
+// Home is unknown or removed, and with ENOSPC if all ids are used. If the address exists with
+// other settings, it fails with EEXIST and returns that identity.
 type PutIdentity struct {
 	Addr  netip.Prefix
 	Group string
@@ -36,8 +36,9 @@ func (c *PutIdentity) decode(d *codec.Dec) {
 	c.Home = cluster.NodeID(d.String(MaxNodeName))
 }
 
-// RemoveIdentity retires a floating address: it is given to no node any more,
-// and goes with PurgeIdentity. ENOENT if there is none, EINVAL for a node's own.
+// RemoveIdentity retires a floating address, so that it can no longer be assigned and
+// PurgeIdentity can delete it. It fails with ENOENT if the identity does not exist, and with
+// EINVAL for a node's own identity.
 type RemoveIdentity struct {
 	ID cluster.IdentityID
 }
@@ -50,9 +51,9 @@ func (c *RemoveIdentity) AppendTo(dst []byte) []byte { return codec.AppendUint16
 
 func (c *RemoveIdentity) decode(d *codec.Dec) { c.ID = cluster.IdentityID(d.Uint16()) }
 
-// PurgeIdentity forgets a retired identity that nobody serves, and its client
-// records, whose locks and opens must have been released. ECONFLICT if it is
-// not retired or somebody serves it, EFENCED in another epoch.
+// PurgeIdentity deletes a retired, unassigned identity and its client records. The clients'
+// locks and opens must have been released. It fails with ECONFLICT if the identity is not
+// retired or is still assigned, and with EFENCED in another epoch.
 type PurgeIdentity struct {
 	ID    cluster.IdentityID
 	Epoch uint32
@@ -66,20 +67,19 @@ func (c *PurgeIdentity) AppendTo(dst []byte) []byte { return appendEpoch(dst, c.
 
 func (c *PurgeIdentity) decode(d *codec.Dec) { c.ID, c.Epoch = readEpoch(d) }
 
-// AssignIdentity gives an identity to a node, in a new epoch. In any epoch but
-// the one that is expected it fails with EFENCED. The result, also of EFENCED,
-// is the identity: DecodeIdentity.
+// AssignIdentity assigns an identity to a node, in a new epoch. It fails with EFENCED unless
+// Epoch is the current epoch. DecodeIdentity decodes its result, also with EFENCED.
 type AssignIdentity struct {
-	// ID is the identity; 0 is Node's own one, which is made if it is missing
-	// (then Epoch is 0).
+	// ID selects the identity. 0 means Node's own identity, which is created if it is missing;
+	// Epoch must then be 0.
 	ID    cluster.IdentityID
-	Node  cluster.NodeID // "": nobody
-	Epoch uint32         // the present one
-	// Clean says that the node that had it has stopped serving it: everything
-	// that it began is done. If not, it is added to Fence.
+	Node  cluster.NodeID // empty to unassign it
+	Epoch uint32         // the current epoch
+	// Clean means that the previous node has stopped serving the identity and has finished all
+	// its requests. Otherwise that node is added to Identity.Fence.
 	Clean bool
-	// Lead is the nonce of TakeLead of who decided this. It must be the last
-	// one's (ECONFLICT) to take the identity from another node by force.
+	// Lead is the TakeLead nonce of the leader that made this decision. Taking the identity from
+	// another node without Clean fails with ECONFLICT unless it is the latest nonce.
 	Lead uint64
 }
 
@@ -101,9 +101,9 @@ func (c *AssignIdentity) decode(d *codec.Dec) {
 	c.Lead = d.Uint64()
 }
 
-// ServeIdentity says that the node that has the identity has fenced all of
-// Fence and serves it. It may be repeated. EFENCED in another epoch, EINVAL if
-// no node has it. The result is the identity: DecodeIdentity.
+// ServeIdentity records that the assigned node has fenced all nodes in Identity.Fence and serves
+// the identity. It is idempotent. It fails with EFENCED in another epoch, and with EINVAL if the
+// identity is unassigned. DecodeIdentity decodes its result.
 type ServeIdentity struct {
 	ID    cluster.IdentityID
 	Epoch uint32
@@ -117,8 +117,8 @@ func (c *ServeIdentity) AppendTo(dst []byte) []byte { return appendEpoch(dst, c.
 
 func (c *ServeIdentity) decode(d *codec.Dec) { c.ID, c.Epoch = readEpoch(d) }
 
-// TakeLead says that a leader of the cluster's group begins to decide: what
-// earlier ones have decided and was not applied by now never is.
+// TakeLead records that a new leader of group 0 makes the failover decisions. A failover that an
+// earlier leader has decided can no longer be applied.
 type TakeLead struct {
 	Nonce uint64 // random, not 0
 }
@@ -131,8 +131,8 @@ func (c *TakeLead) AppendTo(dst []byte) []byte { return codec.AppendUint64(dst, 
 
 func (c *TakeLead) decode(d *codec.Dec) { c.Nonce = d.Uint64() }
 
-// DrainNode says whether a node is to be given floating addresses. ENOENT if
-// there is no such node, EPERM if it was removed.
+// DrainNode starts or stops draining a node. A draining node gets no floating addresses. The
+// command fails with ENOENT if the node does not exist, and with EPERM if it was removed.
 type DrainNode struct {
 	ID    cluster.NodeID
 	Drain bool
@@ -151,11 +151,10 @@ func (c *DrainNode) decode(d *codec.Dec) {
 	c.Drain = d.Bool()
 }
 
-// PutClient stores the record of a client of an identity, and forgets the one
-// of the client that it replaces, both or neither. It may be repeated. ENOENT
-// if there is no such identity, EFENCED in another epoch; EINVAL for a client
-// id that is not of the identity, or an empty record; ENOSPC beyond MaxClients
-// or MaxClientBytes.
+// PutClient stores a client's record and atomically deletes that of the client which it
+// replaces. It is idempotent. It fails with ENOENT if the identity does not exist, EFENCED in
+// another epoch, EINVAL for an empty record or a client id of another identity, and ENOSPC
+// beyond MaxClients or MaxClientBytes.
 type PutClient struct {
 	Identity cluster.IdentityID
 	Epoch    uint32
@@ -182,8 +181,8 @@ func (c *PutClient) decode(d *codec.Dec) {
 	c.Record = d.Bytes(MaxClientRecord)
 }
 
-// DeleteClient forgets a client's record, if it is there. ENOENT if there is no
-// such identity, EFENCED in another epoch.
+// DeleteClient deletes a client's record if it exists. It fails with ENOENT if the identity does
+// not exist, and with EFENCED in another epoch.
 type DeleteClient struct {
 	Identity cluster.IdentityID
 	Epoch    uint32

@@ -11,13 +11,12 @@ import (
 // recordFormat is the first byte of every value.
 const recordFormat = 1
 
-// head is the value under C.
+// head is the value under keyCluster.
 type head struct {
 	Cluster
 	nextStore  cluster.StoreID
 	nextVolume cluster.VolumeID
-	// nextIdentity and lead, the nonce of the last TakeLead, are not in records
-	// that were written before there were identities.
+	// nextIdentity and lead, the nonce of the last TakeLead, may be absent from a stored record.
 	nextIdentity cluster.IdentityID
 	lead         uint64
 }
@@ -46,7 +45,7 @@ func identityKey(dst []byte, id cluster.IdentityID) []byte {
 	return codec.AppendUint16(append(dst, 'I'), uint16(id))
 }
 
-// ownKey leads to the identity of a node's own addresses.
+// ownKey appends the key that maps a node to its own identity.
 func ownKey(dst []byte, node cluster.NodeID) []byte { return append(append(dst, 'O'), node...) }
 
 func clientPrefix(dst []byte, id cluster.IdentityID) []byte {
@@ -57,7 +56,7 @@ func clientKey(dst []byte, id cluster.IdentityID, client uint64) []byte {
 	return codec.AppendUint64(clientPrefix(dst, id), client)
 }
 
-// countKey is where an identity's client records are counted.
+// countKey appends the key of an identity's clientCount.
 func countKey(dst []byte, id cluster.IdentityID) []byte {
 	return codec.AppendUint16(append(dst, 'Q'), uint16(id))
 }
@@ -104,7 +103,7 @@ func appendNode(dst []byte, n *Node) []byte {
 	dst = codec.AppendVarint(dst, int64(n.Since))
 	dst = codec.AppendVarint(dst, int64(n.Joined))
 	dst = append(dst, n.Incarnation[:]...)
-	dst = codec.AppendUint8(dst, 0) // once a number of clients
+	dst = codec.AppendUint8(dst, 0) // unused field
 	return codec.AppendBool(dst, n.Draining)
 }
 
@@ -171,7 +170,7 @@ func appendVolume(dst []byte, v *Volume) []byte {
 	dst = appendClass(dst, v.Class)
 	dst = codec.AppendVarint(dst, int64(v.Created))
 	dst = appendNodes(dst, v.Voters)
-	if v.Changes > 0 { // it was deleted once
+	if v.Changes > 0 { // it has been deleted at least once
 		dst = append(dst, uint8(v.State))
 		dst = codec.AppendVarint(dst, int64(v.Since))
 		dst = codec.AppendVarint(dst, int64(v.Until))
@@ -264,7 +263,7 @@ func readClass(d *codec.Dec) cluster.Class {
 	return c
 }
 
-// readDisk reads a class of disks, which is not there if it is AnyDisk.
+// readDisk reads a disk class. AnyDisk is invalid, because it is encoded by omission.
 func readDisk(d *codec.Dec) cluster.DiskClass {
 	c := cluster.DiskClass(d.Uint8())
 	if c == cluster.AnyDisk {
@@ -334,7 +333,8 @@ func decodeIdentity(value []byte) (Identity, bool) {
 	return i, format == recordFormat && d.Done() == nil
 }
 
-// appendPrefix writes an address and its prefix's length; no bytes for none.
+// appendPrefix appends an address and its prefix length, or an empty address for the zero
+// Prefix.
 func appendPrefix(dst []byte, p netip.Prefix) []byte {
 	if !p.IsValid() {
 		return codec.AppendBytes(dst, nil)

@@ -15,15 +15,14 @@ type UUID = [16]byte
 type Cluster struct {
 	UUID    UUID
 	Name    string
-	Key     [32]byte // of the MAC in file handles
+	Key     [32]byte // key of the MAC in file handles
 	Created cluster.Time
 }
 
-// ID returns the UUID in hexadecimal: what nodes tell each other when they
-// connect.
+// ID returns the UUID in hexadecimal, as nodes send it when they connect.
 func (c *Cluster) ID() string { return hex.EncodeToString(c.UUID[:]) }
 
-// Roles are what a node does.
+// Roles is a set of node roles.
 type Roles uint8
 
 // The roles.
@@ -49,7 +48,7 @@ func (s Roles) String() string {
 	return strings.Join(names, ",")
 }
 
-// A NodeState says what is thought of a node.
+// A NodeState is the recorded state of a node.
 type NodeState uint8
 
 // The states of a node.
@@ -67,23 +66,23 @@ func (s NodeState) String() string {
 	return [...]string{"up", "down", "removed"}[s]
 }
 
-// A Node is a member of the cluster, or was one.
+// A Node is a current or former member of the cluster.
 type Node struct {
 	ID       cluster.NodeID
 	PeerAddr string // host:port for other nodes
-	NFSAddr  string // host:port for clients; empty if it is no front-end
+	NFSAddr  string // host:port for clients; empty if it is not a front-end
 	Roles    Roles
 	Rack     string // failure domain above the node; may be empty
 	State    NodeState
-	Since    cluster.Time // of the state
+	Since    cluster.Time // when it entered State
 	Joined   cluster.Time
-	// Incarnation tells the node's data folder from every other that ever had
-	// its name: a node that lost its Raft log must not vote in its stead.
+	// Incarnation distinguishes the node's data directory from any other that has had its name.
+	// A node that lost its Raft log must not vote as its former self.
 	Incarnation UUID
-	Draining    bool // it is to be given no floating address
+	Draining    bool // it gets no floating addresses
 }
 
-// A StoreState says what is thought of a store.
+// A StoreState is the recorded state of a store.
 type StoreState uint8
 
 // The states of a store.
@@ -91,7 +90,7 @@ const (
 	StoreUp      StoreState = iota
 	StoreDown               // its node is up without it
 	StoreFailed             // its disk has failed: nothing more is written to it
-	StoreRemoved            // it was taken out, for good
+	StoreRemoved            // it was permanently removed
 )
 
 // String returns "up", "down", "failed" or "removed".
@@ -110,14 +109,14 @@ type Store struct {
 	Capacity uint64 // bytes
 	Used     uint64 // bytes, as last reported
 	State    StoreState
-	Since    cluster.Time // of the state; 0: from before that was noted
-	Draining bool         // it is to be emptied
-	// Disk is the class of its disk, as last reported. AnyDisk: that was never known.
+	Since    cluster.Time // when it entered State; 0 if unknown
+	Draining bool         // its data is moving to other stores
+	// Disk is the last reported class of its disk, or AnyDisk if none was ever reported.
 	Disk cluster.DiskClass
 }
 
-// An FSID tells volumes apart for NFS clients (RFC 8881 §5.8.1.9). Major is
-// the cluster's, and never 0; Minor is the volume's number.
+// An FSID identifies a volume to NFS clients (RFC 8881 §5.8.1.9). Major identifies the cluster
+// and is never 0; Minor is the volume's id.
 type FSID struct {
 	Major, Minor uint64
 }
@@ -127,20 +126,19 @@ type Volume struct {
 	ID      cluster.VolumeID
 	Name    string
 	FSID    FSID
-	Class   cluster.Class // of its root directory when it was made
+	Class   cluster.Class // the initial class of its root directory
 	Created cluster.Time
-	Voters  []cluster.NodeID // the members that its group begins with
+	Voters  []cluster.NodeID // the initial members of its group
 	State   VolumeState
-	Since   cluster.Time // of the state; 0: it was always live
+	Since   cluster.Time // when it entered State; 0 if it has always been live
 	// Until is when a deleted volume may be purged.
 	Until cluster.Time
-	// Changes counts how often clients were shown it or not shown it any more, but for
-	// the first time.
+	// Changes counts how often the volume was deleted or undeleted.
 	Changes uint32
 }
 
-// Title returns what the volume is called, for people: that of one that is not live has its
-// number with it, for another one may be called the same.
+// Title returns the volume's name for display. Unless the volume is live, that includes its
+// state and id, because another volume may have the same name.
 func (v *Volume) Title() string {
 	if v.State == VolumeLive {
 		return v.Name
@@ -148,14 +146,14 @@ func (v *Volume) Title() string {
 	return fmt.Sprintf("%s (%s, %d)", v.Name, v.State, v.ID)
 }
 
-// A VolumeState says what has become of a volume.
+// A VolumeState is the stage of a volume's life.
 type VolumeState uint8
 
 // The states of a volume.
 const (
 	VolumeLive    VolumeState = iota
-	VolumeDeleted             // no client sees it; it can come back whole
-	VolumePurged              // its data is gone, or on its way, for good; the record keeps its numbers from being used again
+	VolumeDeleted             // hidden from clients, but can be restored
+	VolumePurged              // its data is being removed or is gone; the record keeps its id from being reused
 )
 
 // String returns "live", "deleted" or "purged".
@@ -166,7 +164,7 @@ func (s VolumeState) String() string {
 	return [...]string{"live", "deleted", "purged"}[s]
 }
 
-// Limits.
+// The limits of names and groups.
 const (
 	MaxNodeName   = 64  // bytes in a node's name
 	MaxVolumeName = 64  // bytes in a volume's name
@@ -174,9 +172,9 @@ const (
 	MaxVoters     = 5   // of a group
 )
 
-// CheckName returns an error unless name can be that of a volume or a node:
-// letters, digits, '.', '_' and '-', of which the first is a letter or digit.
-// It is ENAMETOOLONG for more than limit bytes and EBADNAME for anything else.
+// CheckName returns an error unless name is valid for a volume or node. A name consists of
+// letters, digits, '.', '_' and '-', and starts with a letter or digit. The error is
+// ENAMETOOLONG for more than limit bytes, and otherwise EBADNAME.
 func CheckName(name string, limit int) error { return checkName(name, limit).Err() }
 
 func checkName(name string, limit int) cluster.Errno {
@@ -202,8 +200,8 @@ type NodeChanged struct{ Node Node }
 // A StoreChanged event says that a store was added or changed.
 type StoreChanged struct{ Store Store }
 
-// A VolumeCreated event says that a volume is new.
+// A VolumeCreated event reports a new volume.
 type VolumeCreated struct{ Volume Volume }
 
-// A VolumeChanged event says that a volume was deleted, came back or is purged.
+// A VolumeChanged event reports that a volume was deleted, undeleted or purged.
 type VolumeChanged struct{ Volume Volume }

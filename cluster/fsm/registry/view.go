@@ -10,8 +10,8 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// A View reads the registry through a Reader. Each call decodes records: who
-// asks for every request keeps what it needs and follows the events.
+// A View reads the registry through a Reader. Each call decodes records, so a caller on a hot
+// path should cache what it needs and subscribe to the events.
 type View struct{ fsm.Reader }
 
 // Cluster returns the cluster's identity, once InitCluster has been applied.
@@ -20,7 +20,7 @@ func (v View) Cluster() (Cluster, bool) {
 	return h.Cluster, ok
 }
 
-// Node returns a node, also one that was removed.
+// Node returns a node, even a removed one.
 func (v View) Node(id cluster.NodeID) (Node, bool) {
 	value, ok := v.Get(nil, nodeKey(nil, id))
 	if !ok {
@@ -29,7 +29,7 @@ func (v View) Node(id cluster.NodeID) (Node, bool) {
 	return decodeNode(value)
 }
 
-// Nodes returns all nodes by name, those too that were removed.
+// Nodes returns all nodes by name, including the removed ones.
 func (v View) Nodes() []Node {
 	return list(v, 'N', decodeNode)
 }
@@ -57,7 +57,7 @@ func (v View) Stores() []Store {
 	return list(v, 'S', decodeStore)
 }
 
-// Volume returns a volume, also one that was deleted or purged.
+// Volume returns a volume, even a deleted or purged one.
 func (v View) Volume(id cluster.VolumeID) (Volume, bool) {
 	value, ok := v.Get(nil, volumeKey(nil, id))
 	if !ok {
@@ -75,7 +75,7 @@ func (v View) VolumeByName(name string) (Volume, bool) {
 	return v.Volume(cluster.VolumeID(binary.BigEndian.Uint32(value)))
 }
 
-// Volumes returns all volumes by number, those too that were deleted or purged.
+// Volumes returns all volumes by id, including the deleted and purged ones.
 func (v View) Volumes() []Volume {
 	return list(v, 'V', decodeVolume)
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// A BlobKind says how a blob lies on its replica set.
+// A BlobKind says how a blob is stored.
 type BlobKind uint8
 
 // The kinds of blobs. Numbers are stored: append only.
@@ -23,7 +23,7 @@ const (
 	Imported BlobKind = 5
 )
 
-// A Blob is a blob that extents refer to.
+// A Blob is the record of a blob that extents refer to.
 type Blob struct {
 	ID   cluster.BlobID
 	Kind BlobKind
@@ -31,22 +31,23 @@ type Blob struct {
 	Len  uint32
 	CRC  uint32 // crc32c of the whole
 	Refs uint32 // extents that refer to it: never 0
-	// Stored is the id that the set's members know it by: ID itself, unless
-	// the blob was recoded since it was made.
+	// Stored is the id under which the blob is stored. It equals ID unless the blob has been
+	// recoded or offloaded.
 	Stored cluster.BlobID
-	Queued bool // it is in the list of blobs to be coded
-	// Counted says that what follows is known: records of old do not have it.
+	Queued bool // it is in the encoding queue
+	// Counted reports whether Bytes, Ino and Shares are known. A stored record may lack them.
 	Counted bool
-	Bytes   uint64      // sum of the lengths of those extents
-	Ino     cluster.Ino // the file that they are of, but for those of owner records; 0: none
-	Shares  uint8       // owner records; tooShared: and there are files that are not known
+	Bytes   uint64      // total length of the live extents that refer to it
+	Ino     cluster.Ino // its owner, besides those in owner records; 0: none
+	Shares  uint8       // number of owner records, or tooShared if some owners are unknown
 	// HistoryRefs is how many of Refs are extents that only snapshots have. Bytes omits them.
 	HistoryRefs uint32
 	// Remote holds an Offloaded or Imported blob, whose Set is 0. See View.Object.
 	Remote cluster.RemoteID
 }
 
-// Thin reports whether less than half of a local blob is referred to, and moving that would free it.
+// Thin reports whether a local blob is underused: less than half of it is referenced, and moving
+// that part would free the blob.
 func (b *Blob) Thin() bool {
 	return b.Counted && b.Remote == 0 && b.HistoryRefs == 0 && b.Bytes*2 < uint64(b.Len)
 }
@@ -100,7 +101,7 @@ func storeBlob(tx *fsm.Tx, b *Blob) {
 	tx.Set(appendBlobKey(s.key[:0], b.ID), s.val)
 }
 
-// A garbage record: when a blob's last reference went.
+// A garbage record says when a blob lost its last reference.
 type garbage struct {
 	Index uint64
 	Time  cluster.Time
@@ -116,7 +117,8 @@ func decodeGarbage(val []byte) (garbage, bool) {
 	return g, d.Done() == nil
 }
 
-// has reports whether there is a key of a set's blob.
+// hasSetBlob reports whether a blob is in a set's list of blobs or its delete queue, as selected
+// by prefix.
 func hasSetBlob(r fsm.Reader, prefix byte, set cluster.ReplicaSetID, id cluster.BlobID) bool {
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
@@ -125,7 +127,7 @@ func hasSetBlob(r fsm.Reader, prefix byte, set cluster.ReplicaSetID, id cluster.
 	return ok
 }
 
-// setBlob and deleteSetBlob write a key of a set's blob.
+// setBlob adds a blob to the list of a set that prefix selects.
 func setBlob(tx *fsm.Tx, prefix byte, set cluster.ReplicaSetID, id cluster.BlobID, val []byte) {
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
@@ -144,23 +146,22 @@ func discard(tx *fsm.Tx, set cluster.ReplicaSetID, id cluster.BlobID) {
 	setBlob(tx, prefixGarbage, set, id, appendGarbage(buf[:0], garbage{tx.Index(), tx.Time()}))
 }
 
-// A ledger collects what a command does to the references of blobs, so that
-// each blob's record is read and written once, and a reference that moves
-// from one extent to another is never taken for the last one.
+// A ledger collects a command's changes to blob references. Each blob's record is then read and
+// written once, and a reference that moves between extents is never mistaken for the last one.
 type ledger struct {
 	tx      *fsm.Tx
 	class   cluster.Class // of the file that gains references
 	entries []ledgerEntry
-	byID    map[cluster.BlobID]int // of entries, once there are many
+	byID    map[cluster.BlobID]int // indexes entries once there are manyEntries
 	first   [8]ledgerEntry
 }
 
 type ledgerEntry struct {
 	id    cluster.BlobID
 	delta int64
-	bytes int64       // referred to more than before
-	fresh *NewBlob    // made by this command
-	ino   cluster.Ino // a file that refers to it now and may not have done so before; 0: none
+	bytes int64       // change in referenced bytes
+	fresh *NewBlob    // set if this command commits the blob
+	ino   cluster.Ino // a file that may be a new owner; 0: none
 	more  []cluster.Ino
 
 	history int64 // like delta, for references from old versions
@@ -176,7 +177,7 @@ func (e *ledgerEntry) owned(ino cluster.Ino) {
 	}
 }
 
-// manyEntries is from where on a map is faster than looking through the list.
+// manyEntries is the number of entries from which a map is faster than a linear search.
 const manyEntries = 16
 
 func (l *ledger) begin(tx *fsm.Tx, class cluster.Class) {
@@ -212,8 +213,8 @@ func (l *ledger) append(e ledgerEntry) {
 	}
 }
 
-// enter enters the blobs of a command, before anything refers to them. It
-// reports false if one is there twice.
+// enter adds a command's new blobs, before anything refers to them. It returns false if one
+// occurs twice.
 func (l *ledger) enter(blobs []NewBlob) bool {
 	for i := range blobs {
 		if l.find(blobs[i].ID) >= 0 {
@@ -224,17 +225,17 @@ func (l *ledger) enter(blobs []NewBlob) bool {
 	return true
 }
 
-// add notes delta references more to a blob, to so many bytes more.
+// add records a change in a blob's references and referenced bytes.
 func (l *ledger) add(id cluster.BlobID, delta, bytes int64) {
 	l.entry(id, delta, bytes)
 }
 
-// share is add of one reference, of a file that may not have had any before.
+// share adds one reference from a file that may be a new owner.
 func (l *ledger) share(id cluster.BlobID, bytes int64, ino cluster.Ino) {
 	l.entry(id, 1, bytes).owned(ino)
 }
 
-// entry returns the entry of a blob with that added. It is valid until the next.
+// entry is like add, but returns the blob's entry, which is valid until the next call.
 func (l *ledger) entry(id cluster.BlobID, delta, bytes int64) *ledgerEntry {
 	i := l.find(id)
 	if i < 0 {
@@ -247,8 +248,8 @@ func (l *ledger) entry(id cluster.BlobID, delta, bytes int64) *ledgerEntry {
 	return e
 }
 
-// settle writes what was noted: a blob without references goes from the blobs
-// to the delete queue. A count that does not add up fails the command.
+// settle writes the collected changes, and moves each blob without references to the delete
+// queue. An inconsistent count fails the command.
 func (l *ledger) settle() cluster.Errno {
 	for i := range l.entries {
 		e := &l.entries[i]
@@ -268,7 +269,7 @@ func (l *ledger) settle() cluster.Errno {
 	return cluster.OK
 }
 
-// settleFresh writes the record of a blob that the command has made.
+// settleFresh writes the record of a blob that the command commits.
 func (l *ledger) settleFresh(e *ledgerEntry) cluster.Errno {
 	if e.delta < 0 || e.delta > maxRefs || e.bytes < 0 {
 		return cluster.EINTERNAL
@@ -297,7 +298,7 @@ func (l *ledger) settleFresh(e *ledgerEntry) cluster.Errno {
 	return cluster.OK
 }
 
-// settleOld adjusts the record of a blob that was there before.
+// settleOld updates the record of an existing blob.
 func (l *ledger) settleOld(e *ledgerEntry) cluster.Errno {
 	b, ok := loadBlob(l.tx, e.id)
 	if !ok {
@@ -343,7 +344,7 @@ func (l *ledger) settleOld(e *ledgerEntry) cluster.Errno {
 	return cluster.OK
 }
 
-// thin keeps the list of thin blobs; was says whether b was in it.
+// thin updates the list of underused blobs. was reports whether b was in it.
 func (l *ledger) thin(b *Blob, was bool) {
 	switch is := b.Thin(); {
 	case is && !was:

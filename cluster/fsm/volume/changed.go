@@ -5,22 +5,22 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 )
 
-// EventChanged tells front-ends that a regular file was changed, or opened so that it
-// may be, or so that others can't read it: what clients were promised to hear of. It
-// may be told more than once of a command.
+// EventChanged notifies front-ends that a regular file was changed, opened for writing, or
+// opened with a reservation that denies reading. Holders of read delegations must learn of
+// these. One command may emit it more than once.
 type EventChanged struct {
 	Ino cluster.Ino
 }
 
-// tellChanged emits EventChanged of a regular file that is stored.
-func (n *inode) tellChanged(tx *fsm.Tx) {
-	if n.Type == cluster.TypeRegular && n.Ino != 0 { // 0: it is being made
+// emitChanged emits EventChanged if n is an existing regular file.
+func (n *inode) emitChanged(tx *fsm.Tx) {
+	if n.Type == cluster.TypeRegular && n.Ino != 0 { // 0 while it is being created
 		tx.Emit(EventChanged{Ino: n.Ino})
 	}
 }
 
-// tellOpened emits EventChanged of a file that a state opens so that it counts.
-func (s *State) tellOpened(tx *fsm.Tx, ino cluster.Ino) {
+// emitOpened emits EventChanged if s is an open that writes or denies reading.
+func (s *State) emitOpened(tx *fsm.Tx, ino cluster.Ino) {
 	if s.Kind == StateOpen && (s.Access&ShareWrite != 0 || s.Deny&ShareRead != 0) {
 		tx.Emit(EventChanged{Ino: ino})
 	}

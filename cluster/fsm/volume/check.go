@@ -8,8 +8,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// A Problem is an invariant of the volume that does not hold. The members that
-// it is not about are 0.
+// A Problem is a violated invariant of the volume. Fields that do not apply are 0.
 type Problem struct {
 	Ino  cluster.Ino
 	Blob cluster.BlobID
@@ -32,7 +31,7 @@ func (p Problem) String() string {
 	return s
 }
 
-// A CheckResult counts what Check has looked at.
+// A CheckResult counts the records that Check has examined, and the problems that it found.
 type CheckResult struct {
 	Inodes, Entries, Extents, Blobs, Garbage, Sets, Locks, States, Unlinked, Problems uint64
 }
@@ -41,10 +40,9 @@ type CheckResult struct {
 // more, it reads the records that refer to them several times. Tests lower it.
 var countMax uint64 = 4 << 20
 
-// Check reads the whole volume and reports each invariant that does not hold:
-// of the tree, the extents, the blobs and their references, the replica sets,
-// the locks and states, and the usage. v must be of one state: a Snapshot's, or that of a
-// machine at rest. What the stores hold of the blobs is not its business.
+// Check reads the whole volume and reports each violated invariant of its tree, extents, blob
+// references, replica sets, locks, states and usage. v must read one state: an fsm.Snapshot or
+// an idle machine. Check does not examine the data in the stores.
 func Check(v View, report func(Problem)) CheckResult {
 	c := checker{Reader: v.Reader, report: report, sets: make(map[cluster.ReplicaSetID]ReplicaSet), writers: make(map[cluster.WriterID]fsm.Writer)}
 	c.checkKeys()
@@ -98,9 +96,9 @@ type checker struct {
 	rec     record
 	sets    map[cluster.ReplicaSetID]ReplicaSet
 	writers map[cluster.WriterID]fsm.Writer
-	usage   Usage // counted
+	usage   Usage // recounted
 
-	snapshotSpace SnapshotSpace // counted
+	snapshotSpace SnapshotSpace // recounted
 
 	// The inode that was looked up last.
 	ino   inode
@@ -128,7 +126,7 @@ func (c *checker) each(prefix byte, fn func(key, val []byte)) {
 	})
 }
 
-// inode returns an inode; one that is damaged was reported by checkInodes.
+// inode returns an inode. It treats a corrupt one as missing, since checkInodes reports that.
 func (c *checker) inode(ino cluster.Ino) (*inode, bool) {
 	if c.ino.Ino == ino && ino != 0 {
 		return &c.ino, c.inoIs
@@ -142,10 +140,10 @@ func (c *checker) inode(ino cluster.Ino) (*inode, bool) {
 	return &c.ino, c.inoIs
 }
 
-// parts returns in how many passes n counts are made.
+// parts returns the number of passes needed for n counters.
 func parts(n uint64) uint64 { return n/countMax + 1 }
 
-// checkKeys reports keys that belong to nothing.
+// checkKeys reports keys with an unknown prefix.
 func (c *checker) checkKeys() {
 	for p := range byte(0xff) {
 		if !fsm.IsCorePrefix(p) || knownPrefixes[p] {
@@ -161,7 +159,7 @@ func (c *checker) checkKeys() {
 func (c *checker) checkRecord() (record, bool) {
 	val, ok := c.Get(nil, []byte{prefixVolume})
 	if !ok {
-		// Before Format there is nothing but, at most, writers.
+		// Before Format, only the engine's keys may exist.
 		c.Ascend([]byte{'A'}, []byte{'W'}, func(key, _ []byte) bool {
 			c.problem(Problem{Text: fmt.Sprintf("there is no volume record, but a key %q", key)})
 			return false
@@ -176,7 +174,7 @@ func (c *checker) checkRecord() (record, bool) {
 	return rec, true
 }
 
-// checkUsage compares what was counted on the way with what commands counted.
+// checkUsage compares the recounted usage with the recorded one.
 func (c *checker) checkUsage() {
 	var u Usage
 	c.each(prefixUsage, func(key, val []byte) {

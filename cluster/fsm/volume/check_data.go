@@ -31,8 +31,8 @@ func (c *checker) checkSets() {
 	})
 }
 
-// checkExtents looks at the extents of each file (I6): they lie side by side,
-// within the file and their blobs, and make up what it uses.
+// checkExtents verifies that each file's extents do not overlap, lie within the file, and add up
+// to its usage.
 func (c *checker) checkExtents() {
 	var ino cluster.Ino
 	var used, last, inline uint64
@@ -93,7 +93,7 @@ func (c *checker) checkExtents() {
 	})
 }
 
-// checkBlobs looks at each blob by itself.
+// checkBlobs verifies each blob record on its own.
 func (c *checker) checkBlobs() {
 	c.each(prefixBlob, func(key, val []byte) {
 		d := codec.NewDec(key[1:])
@@ -134,13 +134,13 @@ func (c *checker) checkBlobs() {
 	})
 }
 
-// checkRefs compares each blob's references with the extents that there are (I5).
+// checkRefs compares each blob's reference counts with the extents that refer to it.
 func (c *checker) checkRefs() {
 	n := parts(c.Blobs)
 	for part := range n {
 		refs := make(map[cluster.BlobID]uint64)
 		bytes := make(map[cluster.BlobID]uint64)
-		ends := make(map[cluster.BlobID]uint64) // the furthest that extents reach in it
+		ends := make(map[cluster.BlobID]uint64) // the highest offset that an extent reaches in each blob
 		history := make(map[cluster.BlobID]uint32)
 		c.eachStaged(func(u *Update) {
 			for _, b := range u.Blobs {
@@ -205,13 +205,13 @@ func (c *checker) checkSetBlobs() {
 	})
 }
 
-// blob returns the blob that extents call id.
+// blob returns the blob that extents refer to by id.
 func (c *checker) blob(id cluster.BlobID) (Blob, bool) {
 	b, ok := c.rawBlob(id)
 	return b, ok && b.Kind != standIn
 }
 
-// storedBlob returns the blob that stores know by id.
+// storedBlob returns the blob that is stored under id.
 func (c *checker) storedBlob(id cluster.BlobID) (Blob, bool) {
 	b, ok := c.rawBlob(id)
 	if ok && b.Kind == standIn {

@@ -6,8 +6,8 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// checkLocks looks at the locks of each file: two of one owner do not overlap,
-// two of different owners only if both are shared.
+// checkLocks verifies that locks of a file overlap only if they are shared and have different
+// owners.
 func (c *checker) checkLocks() {
 	var ino cluster.Ino
 	var active []LockInfo // those that may overlap the next

@@ -13,8 +13,8 @@ func hasMark(r fsm.Reader, ino cluster.Ino) bool {
 	return ok
 }
 
-// checkOwners looks whether each extent's file is known to refer to its blob,
-// and whether owner records are of blobs that count them.
+// checkOwners verifies that each extent's file is among its blob's owners, and that each blob
+// counts its owner records correctly.
 func (c *checker) checkOwners() {
 	var b Blob
 	var known bool
@@ -90,7 +90,7 @@ func (c *checker) has(lower, upper []byte) (found bool) {
 	return found
 }
 
-// checkThin looks whether the thin blobs are those that are listed.
+// checkThin verifies that exactly the underused blobs are listed as such.
 func (c *checker) checkThin() {
 	c.each(prefixThin, func(key, _ []byte) {
 		d := codec.NewDec(key[1:])
@@ -110,8 +110,7 @@ func (c *checker) checkThin() {
 	})
 }
 
-// checkMarks looks whether marks can be read. That files have them that need
-// one is checkExtents'.
+// checkMarks verifies that the marks can be decoded. checkExtents finds missing ones.
 func (c *checker) checkMarks() {
 	c.each(prefixMark, func(key, val []byte) {
 		ino, ok := parseMarkKey(key)

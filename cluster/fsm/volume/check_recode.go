@@ -2,7 +2,7 @@ package volume
 
 import "github.com/hawserfs/hawser/cluster"
 
-// checkStandIn looks at a record that is no blob's.
+// checkStandIn verifies that a stand-in names a blob that is stored under its id.
 func (c *checker) checkStandIn(b *Blob) {
 	of, ok := c.blob(b.Stored)
 	if !ok || of.Stored != b.ID {
@@ -11,7 +11,7 @@ func (c *checker) checkStandIn(b *Blob) {
 	c.checkMaker(b.ID)
 }
 
-// checkForm looks at how a blob is stored.
+// checkForm verifies that a blob's kind matches its replica set, and calls checkStored.
 func (c *checker) checkForm(b *Blob, set *ReplicaSet) {
 	if b.Kind != set.blobKind() {
 		c.blobf(b.ID, "is of kind %d, and its replica set %d has code %v", b.Kind, b.Set, set.Code)
@@ -37,7 +37,7 @@ func (c *checker) checkMaker(id cluster.BlobID) {
 	}
 }
 
-// checkToCode looks at the list of blobs to be coded.
+// checkToCode verifies the encoding queue.
 func (c *checker) checkToCode() {
 	c.each(prefixToCode, func(key, val []byte) {
 		x, ok := decodeToCode(key, val)

@@ -7,9 +7,9 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// checkStates looks at the states of each file: it is there, to stay, and no
-// open conflicts with what another denies. A state is under one key, so that
-// there can be no two with one Other.
+// checkStates verifies that each state belongs to a regular file that is not about to be reaped,
+// and that no opens or delegations conflict. Other is part of the key, so it needs no check for
+// duplicates.
 func (c *checker) checkStates() {
 	var ino cluster.Ino
 	var opens []State // of ino

@@ -5,7 +5,7 @@ import (
 	"github.com/hawserfs/hawser/internal/acl"
 )
 
-// checkInodes looks at each inode by itself, and counts usage.
+// checkInodes verifies each inode on its own, and recounts the usage.
 func (c *checker) checkInodes() {
 	c.each(prefixInode, func(key, val []byte) {
 		c.Inodes++
@@ -59,8 +59,8 @@ func (c *checker) checkInodes() {
 	}
 }
 
-// checkDirents looks at each entry by itself, at each hash's entries together,
-// and at the number of entries of each directory.
+// checkDirents verifies each entry, each chain of entries with the same hash, and each
+// directory's entry count.
 func (c *checker) checkDirents() {
 	var dir cluster.Ino
 	var entries uint64
@@ -72,7 +72,7 @@ func (c *checker) checkDirents() {
 			c.inodef(dir, "records %d entries, but has %d", n.Entries, entries)
 		}
 	}
-	var head slotHead // of the present hash
+	var head slotHead // first entry of the current hash
 	var headCookie uint64
 	var others int
 	endHash := func() {
@@ -135,7 +135,7 @@ func (c *checker) checkDirents() {
 	})
 	endHash()
 	finish()
-	// Directories without any entry.
+	// Find the directories that record entries but have none.
 	c.each(prefixInode, func(_, val []byte) {
 		n, err := decodeInode(val)
 		if err != nil || n.Type != cluster.TypeDirectory || n.Entries == 0 {
@@ -152,8 +152,8 @@ func (c *checker) checkDirents() {
 	})
 }
 
-// checkLinks compares the link counts with the names that there are. A
-// directory has one name, and a link more for each directory in it.
+// checkLinks compares the link counts with the directory entries. A directory has one name, and
+// two links plus one for each subdirectory.
 func (c *checker) checkLinks() {
 	n := parts(c.Entries + c.Inodes)
 	for part := range n {
@@ -195,8 +195,8 @@ func (c *checker) checkLinks() {
 	}
 }
 
-// checkTree looks whether each directory's parents lead to the root. That they
-// are where they say was seen by checkDirents.
+// checkTree verifies that each directory's parents lead to the root. checkDirents has verified
+// that the parent pointers match the entries.
 func (c *checker) checkTree() {
 	reached := map[cluster.Ino]bool{cluster.RootIno: true}
 	var path []cluster.Ino
@@ -207,7 +207,7 @@ func (c *checker) checkTree() {
 		}
 		path = path[:0]
 		ino, parent := n.Ino, n.Parent
-		// In a circle, mark meets itself; it moves up after 1, 2, 4, … steps.
+		// Detect a cycle with Brent's algorithm: mark advances after 1, 2, 4, … steps.
 		mark, next := cluster.Ino(0), 1
 		for !reached[ino] {
 			path = append(path, ino)
@@ -225,14 +225,13 @@ func (c *checker) checkTree() {
 			reached[p] = true
 		}
 		if uint64(len(reached)) > countMax {
-			clear(reached) // what is known is found again
+			clear(reached) // bounds memory at the cost of repeated walks
 			reached[cluster.RootIno] = true
 		}
 	})
 }
 
-// checkXattrs looks whether the extended attributes are of an inode, and as
-// many as it says.
+// checkXattrs verifies that extended attributes belong to an inode and match its recorded sizes.
 func (c *checker) checkXattrs() {
 	var ino cluster.Ino
 	var names, bytes uint64

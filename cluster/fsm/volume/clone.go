@@ -126,8 +126,9 @@ func extentsEnd(r fsm.Reader, ino cluster.Ino, off, end uint64) uint64 {
 	return end
 }
 
-// sourceExtents returns the extents of ino in [off, end), cut to it, as many
-// as one command clones, and how many bytes from off on they stand for.
+// sourceExtents returns the extents of ino in [off, end), clipped to that range and limited to
+// what one command clones. done is the length of the range from off that they cover, including
+// holes.
 func sourceExtents(r fsm.Reader, ino cluster.Ino, off, end uint64) (exts []Extent, done uint64) {
 	done = end - off
 	inline := 0

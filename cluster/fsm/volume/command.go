@@ -20,7 +20,7 @@ const (
 	KindLock
 	KindUnlock
 	KindReleaseClient
-	_ // was ReleaseNode
+	_ // reserved
 	KindReleaseUnlinked
 	KindReap
 	KindPutReplicaSet
@@ -42,8 +42,8 @@ const (
 	KindFinishUnseal
 )
 
-// Format makes the volume's root directory. It is the first command of a
-// volume's log and does nothing when repeated.
+// Format creates the volume's root directory. It is the first command of a volume's log, and
+// does nothing when repeated.
 type Format struct {
 	HashKey [16]byte // key of the cookie hash, random
 	Class   cluster.Class
@@ -53,9 +53,9 @@ type Format struct {
 // A CreateHow says what Create does with a name that exists.
 type CreateHow uint8
 
-// Unchecked opens an existing regular file (and sets its size, if asked, to
-// 0), Guarded fails with EEXIST, Exclusive succeeds if the file was made with
-// the same verifier (RFC 8881 §18.16.3).
+// Unchecked opens an existing regular file, and truncates it if a size of 0 is requested.
+// Guarded fails with EEXIST. Exclusive succeeds if the file was created with the same verifier
+// (RFC 8881 §18.16.3).
 const (
 	Unchecked CreateHow = iota
 	Guarded
@@ -74,14 +74,14 @@ type Create struct {
 	Name         string
 	Type         cluster.FileType
 	How          CreateHow
-	Verifier     uint64 // of Exclusive; kept apart from the times
+	Verifier     uint64 // for Exclusive; stored separately from the times
 	Attr         cluster.SetAttr
 	Gen          uint32 // random; never 0
 	Target       string // of a symbolic link
 	Major, Minor uint32
-	// Open, if it is not nil, is recorded with the file. One that exists is
-	// opened only if its mode allows Open.Access and no open conflicts
-	// (ESHARE); then nothing of it is changed.
+	// Open, if not nil, is recorded with the file. An existing file is opened only if its
+	// permissions allow Open.Access and no other open conflicts (ESHARE). Otherwise the command
+	// changes nothing.
 	Open *State
 	// Level2 selects the rules of feature level 2: only the creator can repeat an
 	// exclusive create, and a truncation clears set-group-id as in SetAttr.
@@ -93,7 +93,7 @@ type CreateResult struct {
 	Attr    cluster.Attr
 	Dir     cluster.ChangeInfo
 	Created bool            // false: the name existed
-	Set     cluster.SetMask // what of the command's Attr was set
+	Set     cluster.SetMask // the attributes that were set
 }
 
 // Link makes a hard link Dir/Name to Ino.
@@ -123,7 +123,7 @@ type Remove struct {
 // A RemoveResult is what Remove returns.
 type RemoveResult struct {
 	Dir  cluster.ChangeInfo
-	Attr cluster.Attr // of what was removed, after it
+	Attr cluster.Attr // the object's attributes after the removal
 }
 
 // Rename moves FromDir/FromName to ToDir/ToName, replacing what is there as
@@ -139,8 +139,8 @@ type Rename struct {
 // A RenameResult is what Rename returns.
 type RenameResult struct {
 	From, To cluster.ChangeInfo
-	Attr     cluster.Attr // of what was moved
-	Replaced cluster.Ino  // what was replaced, or 0
+	Attr     cluster.Attr // attributes of the moved object
+	Replaced cluster.Ino  // the replaced inode, or 0
 }
 
 // SetAttr changes attributes; a new size truncates or extends. If all checks pass, but the
@@ -150,8 +150,8 @@ type SetAttr struct {
 	Cred cluster.Cred
 	Ino  cluster.Ino
 	Attr cluster.SetAttr
-	// Open says that the change of size comes through a file open for writing,
-	// so that the mode bits are not asked again.
+	// Open means that the size changes through a file that is open for writing, so write
+	// permission is not checked again.
 	Open bool
 	// Level2 selects the rules of feature level 2: a change of size or ownership by a
 	// user outside the file's group always clears set-group-id, and Open also
@@ -166,9 +166,8 @@ type SetAttr struct {
 	VisibleMode bool
 }
 
-// SetClass changes a directory's class (owner or root only). A regular file's
-// copies and code are changed by it, too, but not its consistency: that is
-// what it was made with.
+// SetClass changes the class of a directory or regular file. Only the owner and root may do so.
+// A file keeps the consistency that it was created with.
 type SetClass struct {
 	Cred  cluster.Cred
 	Ino   cluster.Ino
@@ -178,9 +177,8 @@ type SetClass struct {
 // An AttrResult is what SetAttr, SetClass, CommitExtents, Punch and Clone return.
 type AttrResult struct {
 	Attr cluster.Attr
-	// More says that Punch or Clone stopped at its bound: the caller repeats
-	// Punch for what lies before offset Done, and goes on with Clone after the
-	// first Done bytes.
+	// More reports that Punch or Clone stopped at its bound. The caller repeats Punch for the
+	// range before the offset Done, or continues Clone after the first Done bytes.
 	More bool
 	Done uint64
 	// Before is the state that the command found, if HasBefore is set.
@@ -206,7 +204,7 @@ type NewExtent struct {
 	Bytes   []byte
 }
 
-// CommitExtents makes written data visible: the only command that does.
+// CommitExtents makes written data visible. No other command commits a client's writes.
 type CommitExtents struct {
 	Ino   cluster.Ino
 	Mtime cluster.Time // 0: the envelope's time
@@ -225,19 +223,18 @@ type CommitExtents struct {
 	Layout WriteLayout
 }
 
-// Relocate moves bytes of files to other places without changing what a reader
-// sees: not size, mtime, change attribute or what is used. Each Move is done if
-// the file still has there what it says, and else left out.
+// Relocate moves file data into new blobs. Readers see no change, and neither do the size,
+// mtime, change attribute or usage. A Move is skipped if the file no longer has the data that it
+// describes.
 type Relocate struct {
 	Blobs []NewBlob // as in CommitExtents
 	Moves []Move    // at most MaxMoves
-	Done  []Mark    // marks that go, if all Moves of the file were done
+	Done  []Mark    // marks to remove if all Moves of their file succeed
 }
 
-// A Move puts [NewOff, NewOff+Len) of NewBlob, which is one of the command's,
-// in place of [Off, Off+Len) of a file. What must be there now is one extent
-// with that range: a part of Blob at BlobOff, or, with Blob 0, an extent of
-// exactly that range with bytes of its own, the crc32c of which is CRC.
+// A Move replaces [Off, Off+Len) of a file with [NewOff, NewOff+Len) of NewBlob, which is one of
+// the command's blobs. The range must lie within one extent that maps it to Blob at BlobOff. If
+// Blob is 0, it must instead be exactly one inline extent, whose CRC32C is CRC.
 type Move struct {
 	Ino     cluster.Ino
 	Off     uint64
@@ -249,15 +246,15 @@ type Move struct {
 	NewOff  uint32
 }
 
-// A Mark says that a file has extents that may be better elsewhere, and the
-// index of the last command that has given it one.
+// A Mark names a file with extents that may need packing, and the index of the last command that
+// added one.
 type Mark struct {
 	Ino   cluster.Ino
 	Index uint64
 }
 
-// A RelocateResult is what Relocate returns: a bit for each Move that was done,
-// the first in the lowest bit of the first byte.
+// A RelocateResult is what Relocate returns: a bitmap of the Moves that succeeded, starting at
+// the lowest bit of the first byte.
 type RelocateResult struct {
 	Moved []byte
 }
@@ -279,16 +276,16 @@ type Punch struct {
 	CountReserved bool
 }
 
-// Clone makes [DstOff, DstOff+Len) of Dst share the data of [SrcOff,
-// SrcOff+Len) of Src. Len 0 is to the end of Src. It handles a bounded number
-// of records in both files, the first ones of the range, and says how far it came.
+// Clone makes [DstOff, DstOff+Len) of Dst share the data of [SrcOff, SrcOff+Len) of Src. A Len
+// of 0 means to the end of Src. It handles a bounded number of records in both files, from the
+// start of the range, and reports its progress.
 type Clone struct {
 	Src, Dst       cluster.Ino
 	SrcOff, DstOff uint64
 	Len            uint64
 	KillPriv       bool // as in CommitExtents
-	// Base is what earlier steps of the same operation have cloned: the
-	// result's Done counts it, too.
+	// Base is the number of bytes that earlier steps of the same operation have cloned. The
+	// result's Done includes it.
 	Base       uint64
 	KillSetGID bool // as in CommitExtents
 	// Snapshot, unless it is 0, is the snapshot that Src is read from. It needs cluster.Level5.
@@ -298,8 +295,8 @@ type Clone struct {
 	OverQuota bool
 }
 
-// A LockOwner names who holds a byte-range lock, across front-ends and their
-// restarts: a digest of the client's owner string and the lock owner.
+// A LockOwner identifies the holder of a byte-range lock across front-ends and their restarts.
+// It is a digest of the client's owner string and the lock owner.
 type LockOwner [16]byte
 
 // Lock takes a byte-range lock on [Start, End] (inclusive; End 2^64-1 is to
@@ -308,8 +305,8 @@ type LockOwner [16]byte
 type Lock struct {
 	Ino        cluster.Ino
 	Owner      LockOwner
-	Client     uint64 // whose it is, for ReleaseClient
-	Wire       []byte // what LOCK4denied shows of the owner: opaque, at most 1024 bytes
+	Client     uint64 // the holder's client id, for ReleaseClient
+	Wire       []byte // the owner as LOCK4denied reports it; opaque, at most 1024 bytes
 	Start, End uint64
 	Exclusive  bool
 	State      *State // recorded with the lock, if it is not nil
@@ -338,8 +335,8 @@ type LockInfo struct {
 	Exclusive  bool
 }
 
-// ReleaseClient drops the locks and states of Client, on Ino, or everywhere if
-// Ino is 0: a bounded number of them. Its result says whether there are more.
+// ReleaseClient releases a bounded number of the locks and states of Client on Ino, or on all
+// files if Ino is 0. Its result reports whether more remain.
 type ReleaseClient struct {
 	Client uint64
 	Ino    cluster.Ino
@@ -353,14 +350,14 @@ type ReleaseClientResult struct {
 // A StateID is the part of an NFS stateid that names a state (stateid4.other).
 type StateID [12]byte
 
-// The kinds of states. Share reservations are decided between opens.
+// The kinds of states. Share reservations apply only between opens.
 const (
 	StateOpen uint8 = iota
 	StateLock
 	StateCopy
-	// StateDelegation is a delegation to write: it keeps the opens that are recorded, and
-	// the locks, of other clients out, and is kept out by any state of theirs. It denies
-	// both, so that it is counted where others look first.
+	// StateDelegation is a write delegation. It excludes the recorded opens and the locks of
+	// other clients, and any state of theirs prevents it. It denies both reading and writing, so
+	// that it is included in the count of denying states, which conflict checks read first.
 	StateDelegation
 )
 
@@ -370,38 +367,38 @@ const (
 	ShareWrite uint8 = 2
 )
 
-// A State is an open or a lock state that outlives its front-end.
+// A State is a replicated open, lock state or write delegation, which outlives its front-end.
 type State struct {
 	Other        StateID
 	Kind         uint8
 	Client       uint64
 	Access, Deny uint8
-	Owner        []byte    // as the client calls the owner, at most 1024 bytes
-	Digest       LockOwner // of StateLock: the Owner of its locks
+	Owner        []byte    // the client's name for the owner; at most 1024 bytes
+	Digest       LockOwner // for StateLock, the Owner of its locks
 }
 
-// PutState records a state of a file, in place of the one with its Other.
-// ESHARE if it conflicts with another one, EDELEG if that is a delegation.
+// PutState records a state of a file, replacing any with the same Other. It fails with ESHARE if
+// another state conflicts, or with EDELEG if that is a delegation.
 type PutState struct {
 	Ino   cluster.Ino
 	State State
 }
 
-// RecallDelegations tells whoever serves the holder of a delegation to write that it is
-// in the way of others. It changes nothing: who waits sends it again now and then.
+// RecallDelegations asks the front-end that granted a file's write delegation to recall it. It
+// changes no state, so the waiting front-end repeats it periodically.
 type RecallDelegations struct {
 	Ino cluster.Ino
 }
 
-// A FileStates is a file and opens of it.
+// A FileStates lists opens of one file.
 type FileStates struct {
 	Ino    cluster.Ino
 	States []State
 }
 
-// PutStates records opens that were granted without being recorded. If a file has
-// no name, the hold of the envelope's writer ends. A file that is gone, or that
-// nobody holds any more, is passed over.
+// PutStates records opens that were granted without being recorded. For an unlinked file, it
+// also ends the hold of the envelope's writer. It skips files that are gone or ready to be
+// reaped.
 type PutStates struct {
 	Files []FileStates
 }
@@ -412,13 +409,13 @@ type StateRef struct {
 	Other StateID
 }
 
-// DropStates deletes states, those that are there.
+// DropStates deletes states, and ignores those that do not exist.
 type DropStates struct {
 	Refs []StateRef
 }
 
-// ReleaseUnlinked says that the envelope's writer has none of Inos open any
-// more (or never had), so that as far as it is concerned they can be reaped.
+// ReleaseUnlinked reports that the envelope's writer has none of Inos open, and ends its hold on
+// them.
 type ReleaseUnlinked struct {
 	Inos []cluster.Ino
 }
@@ -434,8 +431,8 @@ type ReapResult struct {
 	More  bool   // more can be reaped now
 }
 
-// PutReplicaSet makes a replica set (ID 0: a new one) or, if Epoch is its
-// present epoch, changes its members or state, which adds 1 to the epoch.
+// PutReplicaSet creates a replica set if ID is 0. Otherwise it changes the set's members or
+// state and increments its epoch, provided that Epoch is the current one.
 type PutReplicaSet struct {
 	Set ReplicaSet
 }
@@ -455,36 +452,35 @@ const (
 	Retired
 )
 
-// A ReplicaSet is the ordered stores that hold a blob.
+// A ReplicaSet is an ordered list of stores that hold the copies or shards of blobs.
 type ReplicaSet struct {
 	ID      cluster.ReplicaSetID
 	Members []cluster.StoreID
-	Copies  uint8 // what the class asks for; there may be fewer members
+	Copies  uint8 // the number that the class requests; there may be fewer members
 	Epoch   uint32
 	State   SetState
-	// Code, if it is one, is that of the set's blobs: member i holds shard i+1
-	// of each, and there are as many members as shards. It never changes.
+	// Code, unless it is zero, is the erasure code of the set's blobs. There is one member per
+	// shard, and member i holds shard i+1. It never changes.
 	Code cluster.Code
-	// Disk is the class of the disks that its blobs are for. It never changes; that
-	// members are on such is for the leader to see to, since a disk's may.
+	// Disk is the disk class that the set is for, and never changes. A disk's class can change,
+	// so it is up to the leader to keep the members on such disks.
 	Disk cluster.DiskClass
 }
 
-// Collected removes blobs from a replica set's delete queue: its members have
-// deleted them.
+// Collected removes blobs from a replica set's delete queue after its members have deleted them.
 type Collected struct {
 	Set   cluster.ReplicaSetID
 	Blobs []cluster.BlobID
 }
 
-// Touch sets access times, many at a time; one that is not newer is skipped.
+// Touch sets the access time of several inodes. It skips those whose access time is not older.
 type Touch struct {
 	Inos  []cluster.Ino
 	Atime cluster.Time
 }
 
-// SetXattr sets an extended attribute. How Guarded must not replace one,
-// Exclusive must (RFC 8276 §8.4.3: SETXATTR4_CREATE, SETXATTR4_REPLACE).
+// SetXattr sets an extended attribute. With Guarded the attribute must not exist, and with
+// Exclusive it must (RFC 8276 §8.4.3: SETXATTR4_CREATE, SETXATTR4_REPLACE).
 type SetXattr struct {
 	Cred  cluster.Cred
 	Ino   cluster.Ino

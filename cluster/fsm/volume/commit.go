@@ -5,9 +5,8 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 )
 
-// applyCommit runs CommitExtents, the rules of which are the safety of the
-// data path. The engine has seen to it that the writer is not fenced and that
-// the command was not applied before.
+// applyCommit runs CommitExtents. The safety of the data path rests on its checks. The engine
+// has already verified that the writer is not fenced and that the command is not a repetition.
 func applyCommit(tx *fsm.Tx, env *fsm.Envelope, c *CommitExtents, dst []byte) ([]byte, cluster.Errno) {
 	w, ok := tx.Writer(env.Writer)
 	if !ok {
@@ -54,8 +53,8 @@ func applyCommit(tx *fsm.Tx, env *fsm.Envelope, c *CommitExtents, dst []byte) ([
 	return written(tx, &n, c.Mtime, ClearSetID(n.Mode, c.KillPriv, c.KillSetGID), res, dst)
 }
 
-// checkNewBlob says whether a blob may become visible. ERETRY makes the
-// front-end write its bytes again, under a new id.
+// checkNewBlob checks whether a blob may be committed. ERETRY makes the front-end write its
+// bytes again under a new id.
 func checkNewBlob(tx *fsm.Tx, w *fsm.Writer, b *NewBlob) cluster.Errno {
 	if b.Len == 0 || b.Len > cluster.MaxBlob {
 		return cluster.EINVAL
@@ -66,7 +65,7 @@ func checkNewBlob(tx *fsm.Tx, w *fsm.Writer, b *NewBlob) cluster.Errno {
 	if on(ruleNotGarbage) && hasSetBlob(tx, prefixGarbage, b.Set, b.ID) {
 		return cluster.ERETRY
 	}
-	// The members at the epoch of the put are those that hold the blob.
+	// Only the members at the epoch of the put hold the blob.
 	set, ok := loadSet(tx, b.Set)
 	if !ok {
 		return cluster.ERETRY
@@ -82,8 +81,8 @@ func checkNewBlob(tx *fsm.Tx, w *fsm.Writer, b *NewBlob) cluster.Errno {
 
 // unusedID reports whether a writer may still commit data under id.
 func unusedID(tx *fsm.Tx, w *fsm.Writer, id cluster.BlobID) bool {
-	// A blob that is not its writer's, or is below its low-water mark, may be
-	// deleted at any time: nobody would wait for this commit.
+	// A blob of another writer, or below the low-water mark, may be deleted at any time, because
+	// garbage collection would not wait for this commit.
 	if on(ruleOwnBlob) && id.Writer() != w.ID || on(ruleLowWater) && id.Counter() < w.LowWater {
 		return false
 	}
@@ -91,8 +90,8 @@ func unusedID(tx *fsm.Tx, w *fsm.Writer, id cluster.BlobID) bool {
 	return !on(ruleOnce) || !wasBlob(tx, id)
 }
 
-// checkNewExtent says whether an extent is well-formed, and of a blob of the
-// same command: sharing a blob that is there is Clone's.
+// checkNewExtent checks that an extent is well-formed, and is inline or refers to a blob of the
+// same command. Only Clone can share an existing blob.
 func (m *mapper) checkNewExtent(x *NewExtent) cluster.Errno {
 	if x.Len == 0 {
 		return cluster.EINVAL
@@ -118,8 +117,8 @@ func (m *mapper) checkNewExtent(x *NewExtent) cluster.Errno {
 	return cluster.OK
 }
 
-// loadFile returns the inode of a regular file. One that is about to be reaped
-// is gone: what was added to it now would be left over.
+// loadFile returns the inode of a regular file. A file that is ready to be reaped counts as
+// gone, because anything added to it now would leak.
 func loadFile(tx *fsm.Tx, ino cluster.Ino) (inode, cluster.Errno) {
 	n, ok := loadInode(tx, ino)
 	switch {

@@ -6,7 +6,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// A ConversionState says how a conversion stands. Numbers are stored.
+// A ConversionState is the stage of a Conversion. The numbers are stored.
 type ConversionState uint8
 
 // The states of a conversion. Only a running one changes.
@@ -18,33 +18,32 @@ const (
 
 // The bounds of conversions.
 const (
-	maxConversions    = 64   // of a volume, those that are over counted
+	maxConversions    = 64   // per volume, including finished ones
 	maxConversionPath = 4096 // bytes
 )
 
-// A Conversion gives what is below a directory another number of copies, another
-// code, another class of disks or another stripe unit: files, and the blobs that they have. It is carried out by
-// whoever leads the group; what is remembered here is that it is to be done,
-// and how far it was when its leader said so last. A leader that goes on with
-// it walks from the beginning: what is done needs no doing again.
+// A Conversion gives another class to the files below a directory, and rewrites their blobs
+// accordingly. The group's leader performs it; this record holds only the request and the last
+// reported progress. A new leader restarts the walk from the beginning, and skips what is
+// already converted.
 type Conversion struct {
-	ID     uint64      // the index of the command that began it; 0: to be begun
-	Dir    cluster.Ino // one conversion of a directory at a time
-	Path   string      // as it was asked for, for people
+	ID     uint64      // the index of the command that began it; 0 in a request
+	Dir    cluster.Ino // a directory has one conversion at a time
+	Path   string      // as requested, for display
 	Copies uint8
 	Code   cluster.Code
 	Disk   cluster.DiskClass
 	Unit   cluster.StripeUnit
 	Begun  cluster.Time
 	State  ConversionState
-	Ended  cluster.Time // if it does not run any more
+	Ended  cluster.Time // 0 while it runs
 	// Progress, as of the last report.
-	Pass   uint32 // walks over the directory, beginning with 1
-	Walked uint64 // files that this pass has come by
+	Pass   uint32 // number of the walk over the tree, from 1
+	Walked uint64 // files that this pass has visited
 	Files  uint64 // files that were below the directory in the last pass
-	Blobs  uint64 // that got another form
-	Bytes  uint64 // of those
-	Kept   uint64 // blobs that stay as they are, as another file needs them so
+	Blobs  uint64 // blobs rewritten
+	Bytes  uint64 // bytes in those blobs
+	Kept   uint64 // blobs left unchanged because another file needs their current form
 	Errors uint64
 
 	MinCopies uint8             // of the new class
@@ -68,7 +67,7 @@ func (c *Conversion) setClass(class cluster.Class) {
 	c.ReadAhead, c.Remote, c.RemoteAfter = class.ReadAhead, class.Remote, class.RemoteAfter
 }
 
-// class returns what files and directories get: their consistency stays.
+// class returns the class for files and directories, which keep their consistency.
 func (c *Conversion) class() cluster.Class {
 	return cluster.Class{
 		Copies: c.Copies, MinCopies: c.MinCopies, Code: c.Code, Disk: c.Disk, Unit: c.Unit, ReadAhead: c.ReadAhead,
@@ -85,13 +84,13 @@ func (c *Conversion) Produces(class cluster.Class) bool {
 	return class == c.class()
 }
 
-// PutConversion begins a conversion (ID 0), in place of any of the directory,
-// or reports of a running one: its progress or its end. ID and Begun are given
-// by the state machine. A report of one that does not run, or was begun anew,
-// is refused with ENOENT, so that who carries it out stops.
+// PutConversion with ID 0 begins a conversion, and replaces any earlier one of the directory.
+// The state machine assigns ID and Begun. With another ID, it reports the progress or end of a
+// running conversion. Such a report fails with ENOENT if the conversion has ended or was
+// restarted, so that its job stops.
 //
-// Errors: EINVAL for a class that can't be, ESTALE and ENOTDIR for Dir, ENOSPC
-// if too many are running or the volume has had too many codes.
+// The command also fails with EINVAL for an invalid class, with ESTALE or ENOTDIR for Dir, and
+// with ENOSPC if too many conversions are running or the volume has used too many codes.
 type PutConversion struct {
 	Conversion Conversion
 }
@@ -175,7 +174,8 @@ func applyPutConversion(tx *fsm.Tx, _ *fsm.Envelope, c *PutConversion, dst []byt
 	return PutConversionResult{x}.AppendTo(dst), cluster.OK
 }
 
-// beginConversion checks a new conversion and makes room for it.
+// beginConversion validates and initializes a new conversion. At the limit, it deletes the
+// oldest finished one.
 func beginConversion(tx *fsm.Tx, x *Conversion) cluster.Errno {
 	if x.State != Converting || !validClass(x.class()) {
 		return cluster.EINVAL
@@ -188,12 +188,12 @@ func beginConversion(tx *fsm.Tx, x *Conversion) cluster.Errno {
 		return cluster.ENOTDIR
 	}
 	all := View{Reader: tx}.Conversions()
-	var over *Conversion // of those that are over, the oldest
+	var over *Conversion // the oldest finished one
 	others := 0
 	for i := range all {
 		y := &all[i]
 		if y.Dir == x.Dir {
-			continue // its place is taken
+			continue // the new one replaces it
 		}
 		others++
 		if y.State != Converting && (over == nil || y.ID < over.ID) {
@@ -224,7 +224,7 @@ func (v View) Conversion(dir cluster.Ino) (Conversion, bool) {
 	return mustDecodeConversion(dir, val), true
 }
 
-// Conversions returns the conversions, those that are over too, by directory.
+// Conversions returns the running and finished conversions, by directory.
 func (v View) Conversions() (all []Conversion) {
 	v.Ascend([]byte{prefixConversion}, []byte{prefixConversion + 1}, func(key, val []byte) bool {
 		d := codec.NewDec(key[1:])
@@ -248,7 +248,7 @@ func mustDecodeConversion(dir cluster.Ino, val []byte) Conversion {
 	return c
 }
 
-// checkConversions looks whether conversions can be read, and can be at all.
+// checkConversions verifies that the conversion records are well-formed.
 func (c *checker) checkConversions() {
 	c.each(prefixConversion, func(key, val []byte) {
 		d := codec.NewDec(key[1:])

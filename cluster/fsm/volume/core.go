@@ -8,10 +8,9 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// A handler runs one kind of command. It appends the encoded result to dst,
-// which begins with room for the Errno, and returns it with OK; or with an
-// error, to which a result may be appended too.
-// The engine takes back what a command that fails has written.
+// A handler runs one kind of command. dst begins with space for the Errno. The handler appends
+// the encoded result and returns it with OK or an error, which may also have a result. The
+// engine rolls back the writes of a command that fails.
 type handler func(tx *fsm.Tx, env *fsm.Envelope, body, dst []byte) ([]byte, cluster.Errno)
 
 // A decoder is a command that reads itself from d.

@@ -9,14 +9,14 @@ import (
 	"github.com/hawserfs/hawser/internal/acl"
 )
 
-// The modes of what is created without one.
+// The default modes of new objects.
 const (
 	defaultFileMode = 0o600
 	defaultDirMode  = 0o700
 	symlinkMode     = 0o777
 )
 
-// check returns why c can't be meant, before anything is looked at.
+// check validates c without reading any state.
 func (c *Create) check() cluster.Errno {
 	switch {
 	case c.Gen == 0 || c.How > Exclusive || c.Type < cluster.TypeRegular || c.Type > cluster.TypeSocket:
@@ -86,7 +86,7 @@ func applyCreate(tx *fsm.Tx, _ *fsm.Envelope, c *Create, dst []byte) ([]byte, cl
 	}.AppendTo(dst), cluster.OK
 }
 
-// createExisting is Create of a name that is there.
+// createExisting runs Create for a name that exists.
 func createExisting(tx *fsm.Tx, c *Create, dir *inode, e *Dirent, dst []byte) ([]byte, cluster.Errno) {
 	if c.How == Guarded || c.Type != cluster.TypeRegular {
 		return dst, cluster.EEXIST
@@ -97,7 +97,7 @@ func createExisting(tx *fsm.Tx, c *Create, dir *inode, e *Dirent, dst []byte) ([
 		if n.Type != cluster.TypeRegular || !n.Exclusive || n.Verifier != c.Verifier || c.Level2 && n.UID != c.Owner() {
 			return dst, cluster.EEXIST
 		}
-		// The same request once more: it gets what it got.
+		// This is a retry of the request that created the file, so it succeeds again.
 		if errno := c.open(tx, &n.Attr, true); errno != cluster.OK {
 			return dst, errno
 		}
@@ -109,8 +109,8 @@ func createExisting(tx *fsm.Tx, c *Create, dir *inode, e *Dirent, dst []byte) ([
 	case cluster.TypeDirectory:
 		return dst, cluster.EISDIR
 	default:
-		// Linux looks at the object itself, and opens devices and FIFOs on its
-		// own, when it is told that an open met a symbolic link.
+		// When an open reports a symbolic link, Linux looks up the object itself, and opens
+		// devices and FIFOs locally.
 		return dst, cluster.ESYMLINK
 	}
 	if errno := c.open(tx, &n.Attr, false); errno != cluster.OK {
@@ -144,8 +144,8 @@ func (c *Create) Owner() uint32 {
 	return c.Cred.UID
 }
 
-// open records c's open of a file that exists. made: by c itself, whose user
-// may open it whatever the mode says.
+// open records c's open of an existing file. made reports that c created the file, so that its
+// user may open it regardless of the mode.
 func (c *Create) open(tx *fsm.Tx, a *cluster.Attr, made bool) cluster.Errno {
 	if c.Open == nil {
 		return cluster.OK
@@ -156,8 +156,8 @@ func (c *Create) open(tx *fsm.Tx, a *cluster.Attr, made bool) cluster.Errno {
 	return recordState(tx, a.Ino, c.Open)
 }
 
-// mayOpen reports whether cred may open a file for access. Who may execute it
-// may read it, to execute it.
+// mayOpen reports whether cred may open a file for access. Execute permission allows reading,
+// because a client must read a file to execute it.
 func mayOpen(a *cluster.Attr, cred *cluster.Cred, access uint8) bool {
 	if access&ShareRead != 0 && !Allowed(a, cred, MayRead) && !Allowed(a, cred, MayExec) {
 		return false
@@ -165,8 +165,8 @@ func mayOpen(a *cluster.Attr, cred *cluster.Cred, access uint8) bool {
 	return access&ShareWrite == 0 || Allowed(a, cred, MayWrite)
 }
 
-// newInode returns what c makes in dir, without a number, and which of the
-// attributes asked for it has.
+// newInode returns the inode that c creates in dir, without a number, and the mask of the
+// requested attributes that it has set.
 func (c *Create) newInode(tx *fsm.Tx, dir *inode) (inode, cluster.SetMask, cluster.Errno) {
 	now := tx.Time()
 	n := inode{Attr: cluster.Attr{
@@ -218,8 +218,8 @@ func (c *Create) newInode(tx *fsm.Tx, dir *inode) (inode, cluster.SetMask, clust
 	if set&cluster.SetGID != 0 {
 		n.GID = c.Attr.GID
 	}
-	// To create for somebody else is to create and to chown: for root only,
-	// but for the groups that the user is in. What the directory gives is free.
+	// The rules of chown apply: only root can choose another owner, or a group that the user is
+	// not in. The group inherited from the directory is always allowed.
 	if !c.Cred.Root() && (n.UID != c.Cred.UID || !c.Cred.InGroup(n.GID) && !(inherited && n.GID == dir.GID)) {
 		return inode{}, 0, cluster.EPERM
 	}
@@ -238,9 +238,8 @@ func (c *Create) newInode(tx *fsm.Tx, dir *inode) (inode, cluster.SetMask, clust
 	return n, set, cluster.OK
 }
 
-// setGID returns the mode of the new n as its directory's set-group-id bit has
-// it: a directory inherits the bit; a program must not get the directory's
-// group's rights from a user who is not in that group.
+// setGID returns the mode of the new inode n with the correct set-group-id bit. A directory
+// inherits the bit. An executable loses it if its creator is not in the file's group.
 func (c *Create) setGID(n *inode, inherited bool) uint32 {
 	const program = cluster.ModeSetGID | 0o010
 	switch {

@@ -5,14 +5,13 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 )
 
-// EventDelegated says that a file has been delegated, to write: a front-end that has it
-// open for others has that recalled, since opens for reading are known nowhere else.
+// EventDelegated reports a new write delegation. A front-end whose other clients have the file
+// open must recall it, because no other node knows of their read-only opens.
 type EventDelegated struct {
 	Ino cluster.Ino
 }
 
-// EventRecall says that a file's delegations are in somebody's way: the front-end whose
-// client has one asks for it.
+// EventRecall asks the front-end whose client holds a delegation of the file to recall it.
 type EventRecall struct {
 	Ino cluster.Ino
 }
@@ -23,7 +22,7 @@ func applyRecallDelegations(tx *fsm.Tx, _ *fsm.Envelope, c *RecallDelegations, d
 	return dst, cluster.OK
 }
 
-// delegated reports whether another client than `client` has ino delegated.
+// delegated reports whether a client other than the given one holds a write delegation of ino.
 func delegated(r fsm.Reader, ino cluster.Ino, client uint64) (is bool) {
 	if !on(ruleDelegated) || loadDenying(r) == 0 {
 		return false
@@ -35,14 +34,14 @@ func delegated(r fsm.Reader, ino cluster.Ino, client uint64) (is bool) {
 	return is
 }
 
-// delegates reports whether s is a delegation that keeps o out: of the opens that only
-// read, those of unlinked files are recorded, too.
+// delegates reports whether s is a delegation that excludes o. It permits read-only opens,
+// because those of an unlinked file are recorded too.
 func (s *State) delegates(o *State) bool {
 	return s.Kind == StateDelegation && s.Client != o.Client &&
 		(o.Kind == StateDelegation || o.Access&ShareWrite != 0 || o.Deny != 0)
 }
 
-// lockedBesides reports whether another client than `client` has a lock on ino.
+// lockedBesides reports whether a client other than the given one has a lock on ino.
 func lockedBesides(r fsm.Reader, ino cluster.Ino, client uint64) (is bool) {
 	ascendLocks(r, ino, func(l *LockInfo) bool {
 		is = l.Client != client
@@ -51,7 +50,7 @@ func lockedBesides(r fsm.Reader, ino cluster.Ino, client uint64) (is bool) {
 	return is
 }
 
-// mayDelegate says whether nothing that is recorded of others speaks against a
+// mayDelegate returns ESHARE if the file has a state or lock of another client, or another
 // delegation.
 func mayDelegate(tx *fsm.Tx, ino cluster.Ino, s *State) cluster.Errno {
 	if !on(ruleDelegated) {

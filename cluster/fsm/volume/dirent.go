@@ -12,27 +12,26 @@ import (
 
 // A Dirent is a name in a directory.
 type Dirent struct {
-	Cookie uint64 // > 2 and < 2^63; the same on every node as long as the name is there
+	Cookie uint64 // > 2 and < 2^63; stable and equal on all nodes while the name exists
 	Ino    cluster.Ino
 	Gen    uint32
 	Type   cluster.FileType
 	Name   string
 }
 
-// Names whose hashes are equal have cookies that differ in the lowest bits.
-// The name at a hash's first cookie says whether the others are in use, so that
-// a look-up costs one read; if it is removed while they are, it leaves an entry
-// without an inode behind.
+// Names with equal hashes have cookies that differ in the lowest bits. The entry at a hash's
+// first cookie records whether the others are in use, so that a lookup usually costs one read.
+// If it is removed while they are, a placeholder without an inode remains.
 const (
 	cookieSlots = 8
-	firstCookie = cookieSlots // above 0 to 2, which are clients' own
+	firstCookie = cookieSlots // cookies 0 to 2 are reserved for clients
 	lastCookie  = 1<<63 - 1
 )
 
-// direntChained in the flags of a hash's first entry: others may follow.
+// direntChained, in the flags of a hash's first entry, means that others may follow.
 const direntChained = 1
 
-// hashName is a hash of 64 bits. Tests put a poor one in its place.
+// hashName returns the 64-bit hash of a name. Tests replace it to cause collisions.
 var hashName = func(k0, k1 uint64, name []byte) uint64 { return siphash.Hash(k0, k1, name) }
 
 // firstSlot returns the first cookie that name may have in dir.
@@ -151,8 +150,8 @@ func getSlot(r fsm.Reader, dir cluster.Ino, cookie uint64) (slot, bool) {
 	}, true
 }
 
-// insertDirent makes the entry of a name that is not in dir, and chooses its
-// cookie. ENOSPC if cookieSlots names have the same hash, which does not happen.
+// insertDirent adds an entry for a name that is not in dir, and chooses its cookie. It fails
+// with ENOSPC if cookieSlots names already have the same hash, which is practically impossible.
 func insertDirent(tx *fsm.Tx, v *record, dir cluster.Ino, e Dirent) cluster.Errno {
 	first := v.firstSlot(dir, e.Name)
 	head, ok := getSlot(tx, dir, first)
@@ -184,7 +183,7 @@ func deleteDirent(tx *fsm.Tx, dir cluster.Ino, e *slot) {
 		return
 	}
 	if e.Cookie == first {
-		// Others have this hash: look-ups must get to them.
+		// Leave a placeholder, so that lookups reach the other names with this hash.
 		putSlot(tx, dir, &slot{Dirent: Dirent{Cookie: first}, chained: true})
 		return
 	}
@@ -194,7 +193,7 @@ func deleteDirent(tx *fsm.Tx, dir cluster.Ino, e *slot) {
 			return
 		}
 	}
-	// It was the last one behind the first.
+	// No chained entry remains.
 	if head, _ := getSlot(tx, dir, first); head.Ino != 0 {
 		head.chained = false
 		putSlot(tx, dir, &head)

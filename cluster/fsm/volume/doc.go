@@ -1,9 +1,43 @@
-// Package volume is the state machine of one file system: its tree, extents,
-// blobs, replica sets and locks. New returns the core that gives the commands
-// of command.go their meaning; a View reads what they have made.
+// Package volume is the state machine of one file system: its tree, extents, blobs, replica
+// sets, locks and opens. New returns the fsm.Core that applies the commands, a View reads the
+// state, and Check verifies it.
 //
-// Permissions and errors follow Linux, in its order: what is checked when a
-// name is looked up (search permission, then whether it is there) comes before
-// what is checked when it is changed (write permission, the sticky bit, types).
-// Every check of a command comes before its first change.
+// table.go lists every command with its handler, and keys.go lists the key spaces. A handler
+// validates its command, loads the inodes, changes them and stores them. It changes extents
+// through a mapper (extentmap.go), whose ledger (blob.go) updates the blobs' reference counts
+// and queues unreferenced blobs for deletion. The helpers that all handlers share enforce seals
+// (inode.touch), charge quotas (storeInode) and preserve old versions for snapshots
+// (setVersioned). If one of them refuses, the engine rolls back the whole command. Each command
+// does a bounded amount of work, so large operations take several.
+//
+// Permissions and errors follow Linux, in its order. The checks for looking up a name (search
+// permission, then existence) precede those for changing it (write permission, the sticky bit,
+// then types).
+//
+// # Invariants
+//
+// A client's data becomes visible only through CommitExtents, atomically (applyCommit).
+//
+// Readers cannot see data move. Relocate applies only to unchanged extents (relocation.find).
+// Recode needs the same length and checksum, and a new id that the proposer has made durable on a
+// writable set at its current epoch (applyRecode).
+//
+// An open that conflicts with a recorded one is refused (recordState).
+//
+// An inode's stored permission bits are those that its ACL yields (SetAttr.setPermissions); the
+// group bits that clients see also cover its named entries. Its attributes carry the ACL
+// everywhere, also in the results of commands (appendAttr).
+//
+// A record that a snapshot contains enters the history, with its blob reference, in the command
+// that replaces it (horizon.preserve). It stays there while a readable snapshot contains it
+// (applySweepSnapshot).
+//
+// A snapshot's reader reads live records before the history (snapshotReader). Its results may be
+// used only if the snapshot still exists afterwards (SnapshotView.Err).
+//
+// A restore replaces nothing (restoreWalk.publish), and its snapshot cannot be deleted while it
+// runs (deleteSnapshot).
+//
+// A quota's usage is the sum over its inodes (chargeInode). Create, Link and Rename put an entry
+// into its directory's tree, so nothing escapes a count in progress (quotatree.go).
 package volume

@@ -6,8 +6,8 @@ import (
 	"github.com/hawserfs/hawser/internal/acl"
 )
 
-// maxString bounds strings and byte strings in commands. What they may really
-// have is for Apply to say, with an error that tells which limit it was.
+// maxString bounds the strings and byte strings in commands. The handlers enforce the real
+// limits, so that they can return a specific error.
 const maxString = cluster.MaxCommand
 
 // maxGroups bounds the supplementary groups of a credential.
@@ -103,8 +103,8 @@ const (
 	classFlags   = hasCode | hasDisk | hasUnit | hasMinCopies | hasReadAhead | hasRemote
 )
 
-// partsOf returns the flags of what appendParts appends. A class or set of no code
-// and for all disks is stored as ever.
+// partsOf returns the flags for the parts that appendParts appends. A class or set without a
+// code or disk class has none.
 func partsOf(c cluster.Code, d cluster.DiskClass) (flags byte) {
 	if !c.IsZero() {
 		flags |= hasCode
@@ -125,8 +125,8 @@ func appendParts(dst []byte, c cluster.Code, d cluster.DiskClass) []byte {
 	return dst
 }
 
-// decodeParts decodes what the flags say to follow. Whether it can be used is for
-// Apply to say; where there is none, nothing says that it follows.
+// decodeParts decodes the parts that flags announces. A zero part is malformed, because it is
+// encoded by omission. The handlers validate other values.
 func decodeParts(d *codec.Dec, flags byte) (c cluster.Code, disk cluster.DiskClass) {
 	if flags&hasCode != 0 {
 		c = decodeCode(d)
@@ -166,8 +166,8 @@ func decodeClass(d *codec.Dec) cluster.Class {
 	return c
 }
 
-// decodeCode decodes a code. Whether it can be used is for Apply to say; where
-// there is none, nothing says that it follows.
+// decodeCode decodes a code. The zero code is malformed, because it is encoded by omission. The
+// handlers validate other values.
 func decodeCode(d *codec.Dec) cluster.Code {
 	c := cluster.Code{K: d.Uint8(), M: d.Uint8()}
 	if c.IsZero() {
@@ -202,7 +202,7 @@ func decodeCred(d *codec.Dec, c *cluster.Cred) {
 	}
 }
 
-// appendSetAttr appends the members that the mask names.
+// appendSetAttr appends the mask and the fields that it selects.
 func appendSetAttr(dst []byte, a *cluster.SetAttr) []byte {
 	dst = codec.AppendUvarint(dst, uint64(a.Mask))
 	if a.Mask&cluster.SetMode != 0 {

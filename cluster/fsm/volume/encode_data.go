@@ -6,8 +6,8 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// The fewest bytes that an item of a list takes: they bound what a malformed
-// count can make the decoder allocate.
+// The minimum encoded sizes of list items. They bound what a malformed count can make the
+// decoder allocate.
 const (
 	minNewBlob   = 8 + 1 + 1 + 1 + 4
 	minNewExtent = 1 + 1 + 8 + 1

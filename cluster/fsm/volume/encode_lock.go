@@ -6,11 +6,10 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// maxWire is the most bytes that Lock.Wire has.
+// maxWire is the maximum length of Lock.Wire.
 const maxWire = 1024
 
-// lockState says that a state follows the encoded lock. 1 is taken: it was
-// Reclaim once.
+// lockState means that a state follows the encoded lock. The value 1 is reserved.
 const lockState byte = 2
 
 // Kind returns KindLock.

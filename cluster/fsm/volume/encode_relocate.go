@@ -6,7 +6,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// The fewest bytes that an item of a Relocate's lists takes.
+// The minimum encoded sizes of the items in a Relocate's lists.
 const (
 	minMove = 1 + 1 + 1 + 8 + 4 + 8 + 1
 	minMark = 1 + 1

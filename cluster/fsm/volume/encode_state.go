@@ -6,7 +6,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// maxOwner is the most bytes that State.Owner has (NFS4_OPAQUE_LIMIT).
+// maxOwner is the maximum length of State.Owner (NFS4_OPAQUE_LIMIT).
 const maxOwner = 1024
 
 func appendState(dst []byte, s *State) []byte {
@@ -14,7 +14,7 @@ func appendState(dst []byte, s *State) []byte {
 	return appendStateBody(dst, s)
 }
 
-// appendStateBody appends all but what a stored state has in its key.
+// appendStateBody appends all fields but Other, which a stored state has in its key.
 func appendStateBody(dst []byte, s *State) []byte {
 	dst = append(dst, s.Kind, s.Access, s.Deny)
 	dst = codec.AppendUint64(dst, s.Client)
@@ -40,7 +40,7 @@ func decodeStateBody(d *codec.Dec, s *State) {
 	}
 }
 
-// valid reports whether s can be meant.
+// valid reports whether s is well-formed.
 func (s *State) valid() bool {
 	return s.Kind <= StateDelegation && s.Access&^3 == 0 && s.Deny&^3 == 0 && len(s.Owner) <= maxOwner &&
 		(s.Kind != StateDelegation || s.Deny == ShareRead|ShareWrite)

@@ -39,7 +39,7 @@ func (c Create) AppendTo(dst []byte) []byte {
 	dst = appendCred(dst, &c.Cred)
 	dst = codec.AppendUvarint(dst, uint64(c.Dir))
 	dst = codec.AppendString(dst, c.Name)
-	c.How &^= CreateHow(createOpen | createLevel2 | createUmasked) // means nothing
+	c.How &^= CreateHow(createOpen | createLevel2 | createUmasked) // these bits are flags
 	how := byte(c.How)
 	if c.Open != nil {
 		how |= createOpen

@@ -8,21 +8,20 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// An Extent is a run of a file's bytes: a part of a blob, or the bytes
-// themselves. What no extent covers is a hole. Extents of an inode never
-// overlap; they are as long and begin where they were written, down to bytes.
+// An Extent is a range of a file's bytes, which are in a blob or inline. A range without an
+// extent is a hole. The extents of an inode never overlap, and need no alignment.
 type Extent struct {
 	Off     uint64
 	Len     uint32
 	Blob    cluster.BlobID // 0: the bytes are in Bytes
 	BlobOff uint32
-	Bytes   []byte // valid during the call that it was given to
+	Bytes   []byte // valid only during the callback that receives the extent
 }
 
-// End returns the offset behind the extent.
+// End returns the offset after the extent's last byte.
 func (e *Extent) End() uint64 { return e.Off + uint64(e.Len) }
 
-// inline reports whether the extent has its bytes itself.
+// inline reports whether the extent contains its bytes.
 func (e *Extent) inline() bool { return e.Blob == 0 }
 
 // cut returns the part of e in [off, end), which must not be empty.
@@ -52,7 +51,7 @@ const (
 	extentBlob   = 2 // blob blobOff len
 )
 
-// appendExtent appends the stored form of e. The key has where it ends.
+// appendExtent appends the stored form of e. Its end offset is in the key.
 func appendExtent(dst []byte, e *Extent) []byte {
 	if e.inline() {
 		return append(append(dst, extentInline), e.Bytes...)
@@ -82,11 +81,11 @@ func decodeExtent(end uint64, val []byte) (e Extent, ok bool) {
 	return e, d.Done() == nil && e.Len > 0 && uint64(e.Len) <= end
 }
 
-// ascendExtents calls fn for the extents of ino that end behind from, in
-// order, until it returns false or the next one begins behind to.
+// ascendExtents calls fn for the extents of ino that end after from, in order, until it returns
+// false or an extent begins after to.
 //
-// It does not look further than such an extent can end, as what was deleted
-// there would cost time to pass over.
+// The scan stops at the highest offset at which such an extent can end, because stepping over
+// the tombstones beyond it would cost time.
 func ascendExtents(r fsm.Reader, ino cluster.Ino, from, to uint64, fn func(e *Extent) bool) {
 	scanExtents(r, ino, from, to, nil, fn)
 }
@@ -134,16 +133,16 @@ func (m *mapper) deleteExtent(end uint64) {
 	deleteVersioned(m.tx, &m.led, m.oldest, appendExtentKey(s.key[:0], m.ino, end))
 }
 
-// wasteExtent says that n of the bytes that the extent that ends at end has itself are
-// of no use any more.
+// wasteExtent reports n bytes of the inline extent that ends at end as reclaimable.
 func wasteExtent(tx *fsm.Tx, ino cluster.Ino, end uint64, n int) {
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
 	tx.Waste(appendExtentKey(s.key[:0], ino, end), n)
 }
 
-// damaged panics: the store has checked what it read, so a bug has written
-// it, on every replica alike. A command fails by it; a View does not return.
+// damaged panics for a record that cannot be decoded. Pebble has verified its checksum, so a bug
+// has written it, on every replica. The panic fails a command, and propagates to the caller of a
+// View.
 func damaged(what string, id uint64) {
 	panic(fmt.Sprintf("volume: the record of %s %d is damaged: restore this replica from another", what, id))
 }

@@ -8,12 +8,11 @@ import (
 )
 
 const (
-	// mergeBelow is the size from which on an inline extent is left alone: two
-	// smaller ones that touch become one. So a log that is written line by
-	// line has extents of 4 to 8 KiB, and a database's pages stay a record
-	// each, which the next write of the page replaces without rewriting more.
+	// mergeBelow is the size below which two adjacent inline extents are merged. A log that is
+	// written line by line thus has extents of 4 to 8 KiB. A database's pages remain one record
+	// each, which the next write of the page replaces without rewriting others.
 	mergeBelow = cluster.ChecksumBlock
-	// maxCollect is how many extents are looked at, at a time.
+	// maxCollect is the number of extents that collect loads at a time.
 	maxCollect = 512
 )
 
@@ -21,20 +20,21 @@ const (
 type mapper struct {
 	tx    *fsm.Tx
 	ino   cluster.Ino
-	size  uint64 // no extent ends behind it
-	delta int64  // bytes mapped more than before
-	freed uint32 // extents taken away
+	size  uint64 // no extent ends after it
+	delta int64  // change in mapped bytes
+	freed uint32 // extents removed entirely
 	led   ledger
 	// oldest is the oldest birth of the extents that put can replace, and 0 outside put.
 	oldest SnapshotID
 
 	exts []Extent // what collect found
-	buf  []byte   // its bytes
+	buf  []byte   // inline bytes of exts
 }
 
 var mappers = sync.Pool{New: func() any { return new(mapper) }}
 
-// beginMap returns a mapper for the file of a. It is given back by end.
+// beginMap returns a mapper for the file with attributes a. The caller releases it with end or
+// abandon.
 func beginMap(tx *fsm.Tx, a *cluster.Attr) *mapper {
 	m := mappers.Get().(*mapper)
 	m.tx, m.ino, m.size = tx, a.Ino, a.Size
@@ -54,7 +54,7 @@ func (m *mapper) end(a *cluster.Attr) cluster.Errno {
 	return errno
 }
 
-// abandon gives the mapper back; the command fails.
+// abandon releases the mapper without settling its changes.
 func (m *mapper) abandon() {
 	const keep = 64 << 10
 	if cap(m.buf) > keep {
@@ -65,9 +65,9 @@ func (m *mapper) abandon() {
 	mappers.Put(m)
 }
 
-// collect puts the extents that overlap [off, end) into m.exts, and, if near
-// is set, those that touch it. It reports whether those are all. The bytes of
-// inline ones are kept where a part of them may stay.
+// collect loads the extents that overlap [off, end) into m.exts, and the adjacent ones if near
+// is set. It reports whether they all fit. It copies the bytes of inline extents that reach
+// outside the range.
 func (m *mapper) collect(off, end uint64, near bool) (whole bool) {
 	clear(m.exts)
 	m.exts, m.buf = m.exts[:0], m.buf[:0]
@@ -97,9 +97,9 @@ func (m *mapper) collect(off, end uint64, near bool) (whole bool) {
 	return whole
 }
 
-// drop takes [off, end) out of e, which overlaps it, and returns what is left
-// of it on both sides, for the caller to store: left ends at off, right begins
-// at end. The record of e is deleted unless right replaces it.
+// drop removes [off, end) from e, which overlaps it, and returns the remainders for the caller
+// to store: left ends at off, and right begins at end. It deletes the record of e unless right
+// will replace it.
 func (m *mapper) drop(e *Extent, off, end uint64) (left, right Extent) {
 	pieces := int64(-1)
 	cutOff, cutEnd := e.Off, e.End()
@@ -125,7 +125,7 @@ func (m *mapper) drop(e *Extent, off, end uint64) (left, right Extent) {
 	return left, right
 }
 
-// hole takes away what is mapped in [off, end).
+// hole unmaps [off, end).
 func (m *mapper) hole(off, end uint64) {
 	if off >= m.size {
 		return
@@ -151,7 +151,7 @@ func (m *mapper) hole(off, end uint64) {
 	}
 }
 
-// put maps [e.Off, e.End()) to e, in place of what is there.
+// put maps [e.Off, e.End()) to e, replacing any existing data.
 func (m *mapper) put(e *Extent) {
 	m.oldest = afterSnapshots // collect lowers it
 	defer func() { m.oldest = 0 }()
@@ -162,7 +162,7 @@ func (m *mapper) put(e *Extent) {
 		m.led.share(e.Blob, int64(e.Len), m.ino)
 	}
 	if off >= m.size && (!small || off > m.size || off == 0) {
-		// An append with nothing to merge with: there is nothing to read.
+		// An append that cannot be merged needs no read.
 		m.size = end
 		m.putExtent(e)
 		return
@@ -176,8 +176,8 @@ func (m *mapper) put(e *Extent) {
 		return
 	}
 	n := *e
-	var left, right Extent                  // neighbours, or rests of what e covers
-	leftStored, rightStored := false, false // as records of their own
+	var left, right Extent                  // neighbours, or remainders of the extents that e overlaps
+	leftStored, rightStored := false, false // they already have their own records
 	for i := range m.exts {
 		x := &m.exts[i]
 		switch {
@@ -211,8 +211,8 @@ func (m *mapper) put(e *Extent) {
 	m.putExtent(&n)
 }
 
-// patch writes e, which is inline, into the one inline extent that has all of
-// its range, if there is one: it stays whole.
+// patch updates an inline extent in place, without splitting it, if e is inline and lies within
+// it. It reports whether it did.
 func (m *mapper) patch(e *Extent) bool {
 	if !e.inline() {
 		return false
@@ -235,7 +235,7 @@ func mergeable(a, b *Extent) bool {
 	return a.Len > 0 && b.Len > 0 && a.inline() && b.inline() && a.Len < mergeBelow && b.Len < mergeBelow
 }
 
-// join returns the extent of both a's and b's bytes.
+// join returns an extent with the bytes of a followed by those of b.
 func (m *mapper) join(a, b *Extent) Extent {
 	start := len(m.buf)
 	m.buf = append(append(m.buf, a.Bytes...), b.Bytes...)

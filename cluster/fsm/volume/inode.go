@@ -12,7 +12,7 @@ import (
 // inodeFormat is the first byte of a stored inode.
 const inodeFormat = 1
 
-// An inode is what is stored of a file, directory or other object.
+// An inode is the stored record of a file, directory or other object.
 type inode struct {
 	cluster.Attr
 	birth SnapshotID // of the record that it was read from
@@ -20,8 +20,8 @@ type inode struct {
 	Target     string // of a symbolic link
 	Exclusive  bool   // made by an exclusive create, with Verifier
 	Verifier   uint64
-	Entries    uint64 // of a directory: names in it
-	XattrNames uint32 // bytes in names of extended attributes, one more counted for each
+	Entries    uint64 // number of names in a directory
+	XattrNames uint32 // bytes in the names of extended attributes, plus one for each
 	XattrBytes uint32 // bytes in their values
 	Reserved   uint64 // the part of Used that is in reservations
 	quota      quotaMark
@@ -30,7 +30,7 @@ type inode struct {
 	overQuota bool // the current command may exceed hard limits; not stored
 }
 
-// scratch is memory to read a record with.
+// scratch holds reusable buffers for a record's key and value.
 type scratch struct {
 	key [64]byte
 	val []byte
@@ -73,8 +73,8 @@ func decodeInode(val []byte) (inode, error) {
 	return n, d.Done()
 }
 
-// loadInode returns an inode, and whether there is one. A record that cannot
-// be decoded stops the program: a replica that went on would diverge.
+// loadInode returns an inode, and whether it exists. It panics like damaged if the record cannot
+// be decoded.
 func loadInode(r fsm.Reader, ino cluster.Ino) (inode, bool) {
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
@@ -110,10 +110,10 @@ func (n *inode) touch(tx *fsm.Tx) {
 	n.checkSeal(tx)
 	n.Ctime = tx.Time()
 	n.Change = tx.Index()
-	n.tellChanged(tx)
+	n.emitChanged(tx)
 }
 
-// modify marks n's content changed by the command under way.
+// modify is like touch for a change of content, and also sets the modification time.
 func (n *inode) modify(tx *fsm.Tx) {
 	if n.Type == cluster.TypeRegular {
 		n.imported = importMark{}
@@ -122,8 +122,8 @@ func (n *inode) modify(tx *fsm.Tx) {
 	n.touch(tx)
 }
 
-// dropInode deletes an inode's record and extended attributes, and counts it
-// out of the volume's inodes. Its extents must be gone already.
+// dropInode deletes an inode's record and extended attributes, and subtracts it from the usage.
+// Its extents must already be gone.
 func dropInode(tx *fsm.Tx, ino cluster.Ino) {
 	n, ok := loadInode(tx, ino)
 	if !ok {

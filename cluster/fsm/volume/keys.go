@@ -25,11 +25,11 @@ const (
 	prefixLayout     = 'Y' // ino client: pNFS write layouts
 	prefixUnlinked   = 'U' // ino
 	prefixUsage      = 'Q' // kind id
-	prefixMark       = 'K' // ino: files to look at, for the packer
-	prefixOwner      = 'M' // blob ino: who refers to a blob that several files share
-	prefixThin       = 'T' // blob: less than half of it is referred to
-	prefixToCode     = 'C' // blob: to be coded when it is cold
-	prefixConversion = 'J' // ino: of a directory whose contents get another class
+	prefixMark       = 'K' // ino: files that may need packing
+	prefixOwner      = 'M' // blob ino: the owners of a shared blob
+	prefixThin       = 'T' // blob: underused blobs
+	prefixToCode     = 'C' // blob: the encoding queue
+	prefixConversion = 'J' // ino: a directory's conversion
 	prefixSeal       = 'S' // id
 	prefixHistory    = 'H' // key 0 death: old versions, for snapshots
 	prefixSnapshot   = 'N' // kind …: see snapshotstore.go
@@ -95,7 +95,7 @@ func parseDirentKey(key []byte) (dir cluster.Ino, cookie uint64, ok bool) {
 	return dir, cookie, d.Done() == nil
 }
 
-// appendXattrBound appends what the keys of all attributes of ino begin with.
+// appendXattrBound appends the key prefix of the extended attributes of ino.
 func appendXattrBound(dst []byte, ino cluster.Ino) []byte {
 	return codec.AppendUint64(append(dst, prefixXattr), uint64(ino))
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// appendExtentBound appends the smallest key of an extent of ino that ends at
-// end or behind it: a bound for Ascend.
+// appendExtentBound appends the smallest key of an extent of ino that ends at or after end, as a
+// bound for Ascend.
 func appendExtentBound(dst []byte, ino cluster.Ino, end uint64) []byte {
 	dst = codec.AppendUint64(append(dst, prefixExtent), uint64(ino))
 	return codec.AppendUint64(dst, end)
@@ -50,7 +50,7 @@ func appendSetKey(dst []byte, set cluster.ReplicaSetID) []byte {
 	return codec.AppendUint32(append(dst, prefixSet), uint32(set))
 }
 
-// appendLockBound appends what the keys of all locks on ino begin with.
+// appendLockBound appends the key prefix of the locks on ino.
 func appendLockBound(dst []byte, ino cluster.Ino) []byte {
 	return codec.AppendUint64(append(dst, prefixLock), uint64(ino))
 }
@@ -60,8 +60,8 @@ func appendLockKey(dst []byte, ino cluster.Ino, start uint64, owner *LockOwner) 
 	return append(dst, owner[:]...)
 }
 
-// The locks of inode 0, which is none, are an index of all locks by who
-// holds them: client ino start owner.
+// appendClientLocks appends the key prefix of a client's locks in the index by client. The index
+// uses the lock keys of inode 0, which does not exist: client ino start owner.
 func appendClientLocks(dst []byte, client uint64) []byte {
 	return codec.AppendUint64(appendLockBound(dst, 0), client)
 }
@@ -72,7 +72,7 @@ func appendHolderKey(dst []byte, l *LockInfo) []byte {
 	return append(dst, l.Owner[:]...)
 }
 
-// parseHolderKey returns the members of a lock that its index key names.
+// parseHolderKey returns the fields of a lock that are in its index key.
 func parseHolderKey(key []byte) (l LockInfo, ok bool) {
 	d := codec.NewDec(key)
 	d.Uint8()
@@ -89,7 +89,7 @@ func parseHolderKey(key []byte) (l LockInfo, ok bool) {
 const (
 	unlinkedHeld   byte = 0
 	unlinkedReady  byte = 1
-	unlinkedCursor byte = 2 // not a list: where Reap looks at held ones next
+	unlinkedCursor byte = 2 // not a list: the key of the reapCursor
 )
 
 func appendUnlinkedBound(dst []byte, list byte) []byte {

@@ -127,7 +127,7 @@ func relabel(tx *fsm.Tx, ino cluster.Ino, from, to string) cluster.Errno {
 	deleteDirent(tx, ino, &e)
 	n := mustInode(tx, &e.Dirent)
 	dir, _ := loadInode(tx, ino)
-	n.tellChanged(tx)
+	n.emitChanged(tx)
 	n.renameQuota(tx, &dir, &dir)
 	dir.modify(tx)
 	storeInode(tx, &dir)

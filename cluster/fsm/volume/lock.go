@@ -7,19 +7,19 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 )
 
-// maxLocks is the most locks on one inode: each is looked at for each new one. Only
-// tests change it.
+// maxLocks bounds the locks on one inode, because each new lock is compared with all of them.
+// Only tests change it.
 var maxLocks = 16384
 
 // overlaps reports whether l has a byte of [start, end].
 func (l *LockInfo) overlaps(start, end uint64) bool { return l.Start <= end && start <= l.End }
 
-// touches reports whether l ends or begins right beside [start, end].
+// touches reports whether l is adjacent to [start, end].
 func (l *LockInfo) touches(start, end uint64) bool {
 	return l.End != math.MaxUint64 && l.End+1 == start || end != math.MaxUint64 && end+1 == l.Start
 }
 
-// same reports whether l and o, of one owner, may be one lock.
+// same reports whether l and o, which have the same owner, can be merged.
 func (l *LockInfo) same(o *LockInfo) bool {
 	return l.Exclusive == o.Exclusive && l.Client == o.Client && string(l.Wire) == string(o.Wire)
 }
@@ -29,8 +29,7 @@ func (l *LockInfo) conflicts(o *LockInfo) bool {
 	return l.Owner != o.Owner && (l.Exclusive || o.Exclusive) && l.overlaps(o.Start, o.End)
 }
 
-// ownLocks returns the locks of an owner that overlap or touch [start, end].
-// They alias nothing.
+// ownLocks returns copies of the locks of want's owner that overlap or touch its range.
 func ownLocks(tx *fsm.Tx, want *LockInfo) []LockInfo {
 	var own []LockInfo
 	ascendLocks(tx, want.Ino, func(l *LockInfo) bool {
@@ -44,8 +43,7 @@ func ownLocks(tx *fsm.Tx, want *LockInfo) []LockInfo {
 	return own
 }
 
-// carve takes [start, end] out of a lock that overlaps it, leaving what is on
-// both sides.
+// carve removes [start, end] from a lock that overlaps it, and keeps the remainders.
 func carve(tx *fsm.Tx, l *LockInfo, start, end uint64) {
 	deleteLock(tx, l)
 	if l.Start < start {
@@ -60,8 +58,8 @@ func carve(tx *fsm.Tx, l *LockInfo, start, end uint64) {
 	}
 }
 
-// applyLock runs Lock as POSIX has it: the owner's own locks in the range give
-// way, and locks of one kind that touch become one.
+// applyLock runs Lock with POSIX semantics: it replaces the owner's own locks in the range, and
+// merges adjacent locks of the same type.
 func applyLock(tx *fsm.Tx, env *fsm.Envelope, c *Lock, dst []byte) ([]byte, cluster.Errno) {
 	if c.Start > c.End || len(c.Wire) > maxWire {
 		return dst, cluster.EINVAL
@@ -70,7 +68,7 @@ func applyLock(tx *fsm.Tx, env *fsm.Envelope, c *Lock, dst []byte) ([]byte, clus
 		return dst, errno
 	}
 	if delegated(tx, c.Ino, c.Client) {
-		return dst, cluster.EDELEG // its holder may have locks that are known to it only
+		return dst, cluster.EDELEG // the holder may have granted locks locally
 	}
 	l := LockInfo{
 		Ino: c.Ino, Owner: c.Owner, Writer: env.Writer, Client: c.Client, Wire: c.Wire,
@@ -91,7 +89,7 @@ func applyLock(tx *fsm.Tx, env *fsm.Envelope, c *Lock, dst []byte) ([]byte, clus
 		return dst, cluster.ELOCKED
 	}
 	own := ownLocks(tx, &l)
-	// A lock that splits another of its owner makes two more.
+	// A lock that splits another of its owner adds two records.
 	if locks+2 > maxLocks {
 		return dst, cluster.ENOSPC
 	}
@@ -129,7 +127,7 @@ func applyUnlock(tx *fsm.Tx, _ *fsm.Envelope, c *Unlock, dst []byte) ([]byte, cl
 	}
 	own := ownLocks(tx, &LockInfo{Ino: c.Ino, Owner: c.Owner, Start: c.Start, End: c.End})
 	if splits(own, c.Start, c.End) && countLocks(tx, c.Ino) >= maxLocks {
-		return dst, cluster.ENOSPC // fcntl(2) says ENOLCK then, also for an unlock
+		return dst, cluster.ENOSPC // fcntl(2) allows ENOLCK for an unlock too
 	}
 	freed := false
 	for i := range own {
@@ -144,7 +142,7 @@ func applyUnlock(tx *fsm.Tx, _ *fsm.Envelope, c *Unlock, dst []byte) ([]byte, cl
 	return dst, cluster.OK
 }
 
-// splits reports whether taking [start, end] out of an owner's locks leaves one more.
+// splits reports whether removing [start, end] from an owner's locks splits one in two.
 func splits(own []LockInfo, start, end uint64) bool {
 	return len(own) == 1 && own[0].Start < start && end < own[0].End
 }

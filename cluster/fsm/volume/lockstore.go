@@ -30,8 +30,8 @@ func decodeLock(key, val []byte) (l LockInfo, ok bool) {
 	return l, d.Done() == nil && l.Start <= l.End
 }
 
-// ascendLocks calls fn for the locks on ino by where they start, until it
-// returns false. Their Wire is valid during the call.
+// ascendLocks calls fn for the locks on ino in order of start offset, until it returns false.
+// Wire is valid during the call.
 func ascendLocks(r fsm.Reader, ino cluster.Ino, fn func(l *LockInfo) bool) {
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
@@ -63,7 +63,7 @@ func deleteLock(tx *fsm.Tx, l *LockInfo) {
 	tx.Delete(appendHolderKey(s.key[:0], l))
 }
 
-// dropLocks deletes all locks on an inode that goes.
+// dropLocks deletes all locks on an inode that is being deleted.
 func dropLocks(tx *fsm.Tx, ino cluster.Ino) {
 	ascendLocks(tx, ino, func(l *LockInfo) bool {
 		deleteLock(tx, l)

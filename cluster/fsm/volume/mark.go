@@ -7,18 +7,17 @@ import (
 )
 
 const (
-	// InlineLimit is how many bytes a file may have in its extents for good:
-	// those of larger files are moved into blobs.
+	// InlineLimit is the size of the largest file that stays inline permanently. Packing moves
+	// the inline data of larger files into blobs.
 	InlineLimit = 1 << 10
-	// shortExtent is the length below which a part of a blob in the middle of a
-	// file may be one of many.
+	// shortExtent is the length below which a blob extent in the middle of a file suggests
+	// fragmentation.
 	shortExtent = 256 << 10
 )
 
-// A file is marked when it gets extents that may be better elsewhere: bytes
-// of its own, or a short part of a blob that is not the first. The mark is the
-// index of the last such command, and is written without being read. It may
-// be of a file that is gone.
+// appendMarkKey appends the key of a file's mark. A file is marked when it gets an extent that
+// may need packing: inline data, or a short blob extent that is not the first. The value is the
+// index of the last such command, and is written without a read. A mark may outlive its file.
 
 func appendMarkKey(dst []byte, ino cluster.Ino) []byte {
 	return codec.AppendUint64(append(dst, prefixMark), uint64(ino))
@@ -33,7 +32,7 @@ func parseMarkKey(key []byte) (cluster.Ino, bool) {
 	return ino, d.Done() == nil
 }
 
-// marks reports whether a file of size bytes that gets an extent is marked.
+// marks reports whether a new extent marks a file of the given size.
 func marks(size, off uint64, n uint32, inline bool) bool {
 	return size > InlineLimit && (inline || n < shortExtent && off > 0)
 }
@@ -45,7 +44,7 @@ func mark(tx *fsm.Tx, ino cluster.Ino) {
 	tx.Set(appendMarkKey(s.key[:0], ino), s.val)
 }
 
-// unmark takes a file's mark away, unless it was made after index.
+// unmark removes a file's mark, unless the file was marked again after index.
 func unmark(tx *fsm.Tx, ino cluster.Ino, index uint64) {
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
@@ -68,9 +67,8 @@ func deleteMark(tx *fsm.Tx, ino cluster.Ino) {
 	tx.Delete(appendMarkKey(s.key[:0], ino))
 }
 
-// Marks calls fn for each file from inode `from` on that has got extents that
-// may be better elsewhere, with the index of the last command that has given it
-// one, until it returns false. A file may be gone.
+// Marks calls fn for each marked file whose inode number is at least from, with the index of the
+// last command that marked it, until fn returns false. A file may no longer exist.
 func (v View) Marks(from cluster.Ino, fn func(ino cluster.Ino, index uint64) bool) {
 	v.Ascend(appendMarkKey(nil, from), []byte{prefixMark + 1}, func(key, val []byte) bool {
 		ino, ok := parseMarkKey(key)

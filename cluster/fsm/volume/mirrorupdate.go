@@ -154,7 +154,7 @@ func (u *Update) apply(tx *fsm.Tx) (done bool, errno cluster.Errno) {
 		errno = u.setData(tx, &n)
 	}
 	n.Change = tx.Index()
-	n.tellChanged(tx)
+	n.emitChanged(tx)
 	storeInode(tx, &n)
 	return done, errno
 }

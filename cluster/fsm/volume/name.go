@@ -26,9 +26,9 @@ func CheckName(name string) cluster.Errno {
 	return cluster.OK
 }
 
-// byteNames is set in the kind of a command with a name that is not UTF-8. The
-// plain kinds reject such names, as they always have, so old logs replay
-// unchanged. Both kinds have the same body and handler.
+// byteNames is set in the kind of a command with a name that is not UTF-8. The plain kinds must
+// reject such names, so that old logs replay unchanged. Both kinds have the same body and
+// handler.
 const byteNames fsm.Kind = 0x80
 
 // HasByteNames reports whether commands of a kind carry a name that is not

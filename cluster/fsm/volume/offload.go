@@ -17,7 +17,7 @@ const (
 //
 // Errors: those of Recode; ECONFLICT also if View.MayOffload is false.
 type Offload struct {
-	Blob   cluster.BlobID // as extents call it
+	Blob   cluster.BlobID // the id in extents
 	From   cluster.BlobID // Blob.Stored when the bytes were read
 	To     cluster.BlobID // a new id of the writer, which names the object
 	CRC    uint32         // of the uploaded bytes

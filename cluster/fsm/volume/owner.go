@@ -29,8 +29,7 @@ func parseOwnerKey(key []byte) (id cluster.BlobID, ino cluster.Ino, ok bool) {
 	return id, ino, d.Done() == nil
 }
 
-// appendOwners appends a list of files, in order and without repetitions: each
-// as its distance from the one before. It reorders inos.
+// appendOwners appends a sorted, delta-encoded list of distinct files. It sorts inos in place.
 func appendOwners(dst []byte, inos []cluster.Ino) []byte {
 	slices.Sort(inos)
 	last := cluster.Ino(0)
@@ -65,8 +64,7 @@ func storeOwners(tx *fsm.Tx, id cluster.BlobID, inos []cluster.Ino) {
 }
 
 const (
-	// maxShares bounds a blob's owner records, and so what it takes to delete
-	// them with it.
+	// maxShares bounds a blob's owner records, and thus the work of deleting the blob.
 	maxShares = 64
 	// tooShared is Blob.Shares if the blob has owners that are not recorded.
 	tooShared = 255
@@ -118,7 +116,7 @@ func setOwners(tx *fsm.Tx, b *Blob, owners []cluster.Ino) {
 	storeOwners(tx, b.ID, owners)
 }
 
-// dropOwners deletes the owner records of a blob: there are few.
+// dropOwners deletes the owner records of a blob. There are at most maxShares.
 func dropOwners(tx *fsm.Tx, id cluster.BlobID) {
 	tx.Ascend(appendOwnerKey(nil, id, 0), appendOwnerKey(nil, id+1, 0), func(key, _ []byte) bool {
 		tx.Delete(key)
@@ -151,7 +149,8 @@ func appendOwnersOf(r fsm.Reader, dst []cluster.Ino, b *Blob) ([]cluster.Ino, bo
 	return dst, ok
 }
 
-// Thin blobs are listed, for the packer to move out what is left in them.
+// appendThinKey appends a key of the list of underused blobs, whose remaining data the packer
+// moves.
 
 func appendThinKey(dst []byte, id cluster.BlobID) []byte {
 	return codec.AppendUint64(append(dst, prefixThin), uint64(id))
@@ -169,8 +168,8 @@ func deleteThin(tx *fsm.Tx, id cluster.BlobID) {
 	tx.Delete(appendThinKey(s.key[:0], id))
 }
 
-// Thin calls fn for each blob from id `from` on of which less than half is
-// referred to, by id, until it returns false.
+// Thin calls fn for each underused blob whose id is at least from, in order, until it returns
+// false. See Blob.Thin.
 func (v View) Thin(from cluster.BlobID, fn func(id cluster.BlobID) bool) {
 	v.Ascend(appendThinKey(nil, from), []byte{prefixThin + 1}, func(key, _ []byte) bool {
 		d := codec.NewDec(key[1:])
@@ -182,6 +181,6 @@ func (v View) Thin(from cluster.BlobID, fn func(id cluster.BlobID) bool) {
 	})
 }
 
-// Owners returns the files that may refer to a blob, and whether all are known:
-// of blobs from before that was noted they are not.
+// Owners returns the files that may refer to a blob, and whether the list is complete. It is not
+// if the blob is not Counted or has too many owners.
 func (v View) Owners(b *Blob) ([]cluster.Ino, bool) { return appendOwnersOf(v.Reader, nil, b) }

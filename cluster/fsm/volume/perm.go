@@ -5,17 +5,16 @@ import (
 	"github.com/hawserfs/hawser/internal/acl"
 )
 
-// What Allowed may be asked for: the bits of a class in the mode.
+// The permissions for Allowed. They equal the mode bits of one class of users.
 const (
 	MayExec  uint32 = 1 // execute a file, search a directory
 	MayWrite uint32 = 2
 	MayRead  uint32 = 4
 )
 
-// Allowed reports whether cred may do all of want with an object, by its ACL or else its mode
-// bits. The owner is judged by the owner's bits alone, a member of the group
-// by the group's alone. Root may do everything but execute a file that nobody
-// may execute.
+// Allowed reports whether cred has all the permissions in want for an object, according to its
+// ACL or else its mode. Only the owner bits apply to the owner, and only the group bits to a
+// member of the group. Root may do everything except execute a file that has no execute bit.
 func Allowed(a *cluster.Attr, cred *cluster.Cred, want uint32) bool {
 	if cred.Root() {
 		return want&MayExec == 0 || a.Type == cluster.TypeDirectory || a.Mode&0o111 != 0
@@ -32,14 +31,13 @@ func Allowed(a *cluster.Attr, cred *cluster.Cred, want uint32) bool {
 	return want&^bits == 0
 }
 
-// Owner reports whether cred may do what only the owner may.
+// Owner reports whether cred is the object's owner or root.
 func Owner(a *cluster.Attr, cred *cluster.Cred) bool {
 	return cred.Root() || cred.UID == a.UID
 }
 
-// Removable returns why cred may not take the name of victim out of dir, or
-// OK: EACCES if the modes or ACLs forbid it, EPERM if dir is
-// sticky and neither dir nor victim is cred's.
+// Removable checks whether cred may remove victim from dir. It returns EACCES if the modes or
+// ACLs forbid that, and EPERM if dir is sticky and cred owns neither dir nor victim.
 func Removable(dir, victim *cluster.Attr, cred *cluster.Cred) cluster.Errno {
 	if !acl.MayRemove(dir, victim, cred) {
 		return cluster.EACCES
@@ -54,9 +52,9 @@ func Removable(dir, victim *cluster.Attr, cred *cluster.Cred) cluster.Errno {
 // bit.
 func inGroup(cred *cluster.Cred, gid uint32) bool { return cred.Root() || cred.InGroup(gid) }
 
-// KillPriv clears what a change of content or owner must not leave to an
-// executable: set-user-id, and set-group-id where the group may execute it (it
-// means something else where it may not).
+// KillPriv clears the mode bits that a change of content or owner must remove: set-user-id, and
+// set-group-id if the group may execute the file. Without that permission, set-group-id grants
+// no privilege.
 func KillPriv(mode uint32) uint32 {
 	mode &^= cluster.ModeSetUID
 	if mode&0o010 != 0 {

@@ -8,8 +8,7 @@ import (
 // MaxPunch is the most extents that one Punch frees.
 const MaxPunch = 4096
 
-// applyPunch runs Punch. The extents behind the end of a file are none, so a
-// hole does not change the size.
+// applyPunch runs Punch. A hole is clipped to the end of the file and does not change its size.
 func applyPunch(tx *fsm.Tx, _ *fsm.Envelope, c *Punch, dst []byte) ([]byte, cluster.Errno) {
 	n, errno := loadFile(tx, c.Ino)
 	if errno != cluster.OK {
@@ -52,9 +51,9 @@ func applyPunch(tx *fsm.Tx, _ *fsm.Envelope, c *Punch, dst []byte) ([]byte, clus
 	return written(tx, &n, 0, ClearSetID(n.Mode, c.KillPriv, c.KillSetGID), r, dst)
 }
 
-// truncate makes the file of a size bytes long: what lies behind is freed, so
-// that it reads as zeros should the file grow again. It adjusts a.Size and
-// a.Used. The caller checks its bound with truncatesTooMuch, and stores a.
+// truncate sets the size of a file. It frees the data beyond that size, so that the range reads
+// as zeros if the file grows again, and adjusts a.Used. The caller checks the bound with
+// truncatesTooMuch, and stores a.
 func truncate(tx *fsm.Tx, a *inode, size uint64) cluster.Errno {
 	if size > cluster.MaxFileSize {
 		return cluster.EFBIG
@@ -95,12 +94,12 @@ func (n *inode) countRecords(r fsm.Reader, off, end uint64, reserved bool) int {
 func (c *Punch) stepStart(r fsm.Reader, n *inode, end uint64) uint64 {
 	const limit = MaxPunch
 	count := func(from uint64) int { return n.countRecords(r, from, end, c.CountReserved) }
-	// Nothing but a file of very many extents gets beyond here.
+	// Only a file with very many records needs the bisection.
 	if count(c.Off) <= limit {
 		return c.Off
 	}
-	lo, hi := c.Off, end // too many from lo on, few enough from hi on
-	const enough = 4     // a limit/enough of extents is a good catch
+	lo, hi := c.Off, end // too many records from lo, few enough from hi
+	const enough = 4     // stop once a step has limit/enough records
 	for hi-lo > 1 {
 		mid := lo + (hi-lo)/2
 		records := count(mid)

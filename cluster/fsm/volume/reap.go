@@ -6,8 +6,8 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// A reapCursor says where Reap goes on in the lists of unlinked inodes. To
-// begin at the start each time would be to pass over all that it has deleted.
+// A reapCursor is where Reap resumes in the lists of unlinked inodes. Starting at the beginning
+// each time would step over the tombstones of all that it has deleted.
 type reapCursor struct {
 	held, ready cluster.Ino
 }
@@ -25,12 +25,12 @@ func storeReapCursor(tx *fsm.Tx, c reapCursor) {
 	tx.Set(appendUnlinkedBound(nil, unlinkedCursor), val)
 }
 
-// applyReap runs Reap: a bounded step of freeing unlinked inodes. It takes
-// them up where the last one stopped, even in the middle of a file.
+// applyReap runs Reap, a bounded step of freeing unlinked inodes. It resumes where the last step
+// stopped, even in the middle of a file.
 func applyReap(tx *fsm.Tx, _ *fsm.Envelope, c *Reap, dst []byte) ([]byte, cluster.Errno) {
 	at := loadReapCursor(tx)
 	was := at
-	more := !hasReady(tx, at.ready) && lookAtHeld(tx, &at.held)
+	more := !hasReady(tx, at.ready) && scanHeld(tx, &at.held)
 	left := int(min(c.Max, maxReap))
 	var r ReapResult
 	for _, from := range [...]cluster.Ino{at.ready, 0} {
@@ -62,13 +62,13 @@ func applyReap(tx *fsm.Tx, _ *fsm.Envelope, c *Reap, dst []byte) ([]byte, cluste
 	if at != was {
 		storeReapCursor(tx, at)
 	}
-	// With some of the step left, all that was ready has been passed over.
+	// If some budget is left, the step has freed everything that was ready.
 	r.More = more || left == 0 && hasReady(tx, at.ready)
 	return r.AppendTo(dst), cluster.OK
 }
 
-// ascendReady calls fn for the inodes that can be reaped from ino on, with the
-// offset up to which their extents are gone, until it returns false.
+// ascendReady calls fn for each reapable inode whose number is at least from, with the offset up
+// to which its extents are freed, until fn returns false.
 func ascendReady(r fsm.Reader, from cluster.Ino, fn func(ino cluster.Ino, off uint64) bool) {
 	r.Ascend(appendUnlinkedKey(nil, unlinkedReady, from), appendUnlinkedBound(nil, unlinkedReady+1), func(key, val []byte) bool {
 		_, ino, ok := parseUnlinkedKey(key)
@@ -84,8 +84,7 @@ func ascendReady(r fsm.Reader, from cluster.Ino, fn func(ino cluster.Ino, off ui
 	})
 }
 
-// hasReady reports whether there is an inode that can be reaped. It looks from
-// ino on first.
+// hasReady reports whether any inode can be reaped. It searches from ino first.
 func hasReady(r fsm.Reader, ino cluster.Ino) (ready bool) {
 	for _, from := range [...]cluster.Ino{ino, 0} {
 		ascendReady(r, from, func(cluster.Ino, uint64) bool {
@@ -99,8 +98,8 @@ func hasReady(r fsm.Reader, ino cluster.Ino) (ready bool) {
 	return ready
 }
 
-// reapInode frees up to limit of an inode's extents, from offset off on where
-// they begin, and the inode itself if none are left. It returns how many of both.
+// reapInode frees up to limit records of an inode: its reservations, its extents from off, and
+// finally the inode itself. It returns the number of records freed.
 func reapInode(tx *fsm.Tx, ino cluster.Ino, off uint64, limit int) (freed int, done bool, errno cluster.Errno) {
 	n, ok := loadInode(tx, ino)
 	if !ok || n.Nlink != 0 {
@@ -136,10 +135,9 @@ func reapInode(tx *fsm.Tx, ino cluster.Ino, off uint64, limit int) (freed int, d
 	return freed + 1, true, cluster.OK
 }
 
-// lookAtHeld goes on through the held inodes, for those whose holders are gone
-// without having released them, and notes where it stopped. It reports whether
-// it has found some and has not seen all.
-func lookAtHeld(tx *fsm.Tx, at *cluster.Ino) (more bool) {
+// scanHeld examines up to maxLook held inodes from *at, ends the expired holds, and advances
+// *at. It returns true if it ended any and has not reached the end of the list.
+func scanHeld(tx *fsm.Tx, at *cluster.Ino) (more bool) {
 	var holders []cluster.WriterID
 	looked, found := 0, false
 	next := cluster.Ino(0)

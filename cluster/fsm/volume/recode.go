@@ -6,18 +6,17 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// Recode gives a blob another form: shards in place of copies, or the reverse,
-// or shards of another code. The new form was put under a blob id of its own,
-// so that what stores hold under an id is one content on one set, for ever: the
-// rules for committing and deleting it are those of any blob. Extents go on to
-// call the blob by its own id, however many there are.
+// Recode changes how a blob is stored: from copies to shards, the reverse, or to another code.
+// The new form has its own blob id, so that an id in the stores always means one content on one
+// set, and the usual rules for committing and deleting apply. Extents keep the blob's original
+// id, so none needs to change.
 //
-// Errors: ERETRY as in CommitExtents, ENOENT if nothing refers to the blob any
-// more, ECONFLICT if it was recoded meanwhile, EINVAL if the contents differ.
+// It fails with ERETRY like CommitExtents, ENOENT if the blob is no longer referenced, ECONFLICT
+// if it was recoded meanwhile, and EINVAL if the contents differ.
 type Recode struct {
-	Blob cluster.BlobID // as extents call it
-	From cluster.BlobID // Stored, when its bytes were read
-	To   NewBlob        // its new form; ID 0: none, and it is to stay as it is
+	Blob cluster.BlobID // the id in extents
+	From cluster.BlobID // Blob.Stored when the bytes were read
+	To   NewBlob        // the new form; ID 0 only removes the blob from the encoding queue
 }
 
 // Kind returns KindRecode.
@@ -95,7 +94,7 @@ func applyRecode(tx *fsm.Tx, env *fsm.Envelope, c *Recode, dst []byte) ([]byte, 
 	return dst, cluster.OK
 }
 
-// blobKind is that of the blobs of the set.
+// blobKind returns the kind of the set's blobs.
 func (s *ReplicaSet) blobKind() BlobKind {
 	if s.Code.IsZero() {
 		return Copies
@@ -103,26 +102,25 @@ func (s *ReplicaSet) blobKind() BlobKind {
 	return Coded
 }
 
-// kindOn is that of the blobs of a set that is there.
+// kindOn returns the kind of the blobs of an existing set.
 func kindOn(r fsm.Reader, id cluster.ReplicaSetID) BlobKind {
 	set, _ := loadSet(r, id)
 	return set.blobKind()
 }
 
-// standIn is the kind of a record that is no blob's: it says which blob is
-// stored under its id. It keeps the id from being used and its bytes from being
-// deleted.
+// standIn is the kind of a record that maps a stored id to the blob that is stored under it. The
+// record keeps that id from being reused and its data from being deleted.
 const standIn BlobKind = 3
 
-// The flags beside a blob's kind.
+// The first byte of a blob's record holds its kind and these flags.
 const (
 	blobKinds   = 0x0f
 	blobHistory = 0x20 // HistoryRefs follows
 	blobMoved   = 0x40 // it is stored under another id, which follows
-	blobQueued  = 0x80 // it is to be coded
+	blobQueued  = 0x80 // it is in the encoding queue
 )
 
-// moved reports whether the blob is stored under another id than its own.
+// moved reports whether the blob is stored under an id other than its own.
 func (b *Blob) moved() bool { return b.Stored != 0 && b.Stored != b.ID }
 
 // head returns the first byte of the blob's record.
@@ -140,8 +138,8 @@ func (b *Blob) head() byte {
 	return h
 }
 
-// parseHead takes the first byte of a record, which is in b.Kind, apart, and
-// decodes what it says to follow.
+// parseHead splits the record's first byte, which is in b.Kind, and decodes the optional fields
+// that its flags announce.
 func (b *Blob) parseHead(d *codec.Dec) {
 	h := byte(b.Kind)
 	b.Kind, b.Queued, b.Stored = BlobKind(h&blobKinds), h&blobQueued != 0, b.ID
@@ -156,8 +154,7 @@ func (b *Blob) parseHead(d *codec.Dec) {
 	}
 }
 
-// decodeStandIn returns the record under id of the blob that is stored there:
-// its Stored is that blob's own id.
+// decodeStandIn decodes the stand-in under id. Its Stored field is the original id of the blob.
 func decodeStandIn(id cluster.BlobID, val []byte) (Blob, bool) {
 	d := codec.NewDec(val)
 	b := Blob{ID: id, Kind: BlobKind(d.Uint8()), Stored: cluster.BlobID(d.Uint64())}
@@ -172,8 +169,7 @@ func storeStandIn(tx *fsm.Tx, b *Blob) {
 	tx.Set(appendBlobKey(s.key[:0], b.Stored), s.val)
 }
 
-// dropStored puts what stores have of the blob into the delete queue, where
-// nothing is to refer to it from now on.
+// dropStored moves the blob's current stored form to the delete queue, and deletes its stand-in.
 func dropStored(tx *fsm.Tx, b *Blob) {
 	if b.Remote != 0 {
 		dropObject(tx, b)
@@ -188,7 +184,7 @@ func dropStored(tx *fsm.Tx, b *Blob) {
 	}
 }
 
-// loadRaw returns the record under id, a blob's or a stand-in.
+// loadRaw returns the blob record or stand-in under id.
 func loadRaw(r fsm.Reader, id cluster.BlobID) (Blob, bool) {
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
@@ -208,7 +204,7 @@ func loadRaw(r fsm.Reader, id cluster.BlobID) (Blob, bool) {
 func loadStored(r fsm.Reader, id cluster.BlobID) (Blob, bool) {
 	b, ok := loadRaw(r, id)
 	if ok && b.Kind == standIn {
-		// A reader of a state that changes may meet it between two commands.
+		// A command may change the record between these two reads.
 		b, ok = loadRaw(r, b.Stored)
 	}
 	return b, ok && b.Kind != standIn && b.Stored == id
@@ -220,7 +216,7 @@ func isStored(r fsm.Reader, id cluster.BlobID) bool {
 	return ok && b.Stored == id || ok && b.Kind == standIn
 }
 
-// wasBlob reports whether id was used: extents or stores know a blob by it.
+// wasBlob reports whether id is in use, in extents or in stores.
 func wasBlob(r fsm.Reader, id cluster.BlobID) bool {
 	_, ok := loadRaw(r, id)
 	return ok
@@ -230,8 +226,8 @@ func appendToCodeKey(dst []byte, id cluster.BlobID) []byte {
 	return codec.AppendUint64(append(dst, prefixToCode), uint64(id))
 }
 
-// wantCoded puts a blob that is to get a reference into the list of blobs to be
-// coded, if its file's class has a code.
+// wantCoded adds a blob that gains a reference to the encoding queue, if the file's class has a
+// code.
 func (l *ledger) wantCoded(b *Blob) {
 	if l.class.Code.IsZero() || b.Kind != Copies || b.Queued || b.Len < cluster.MinCoded {
 		return
@@ -243,7 +239,7 @@ func (l *ledger) wantCoded(b *Blob) {
 	l.tx.Set(appendToCodeKey(s.key[:0], b.ID), s.val)
 }
 
-// unqueue takes a blob off that list.
+// unqueue removes a blob from the encoding queue.
 func unqueue(tx *fsm.Tx, b *Blob) {
 	if !b.Queued {
 		return
@@ -254,10 +250,10 @@ func unqueue(tx *fsm.Tx, b *Blob) {
 	tx.Delete(appendToCodeKey(s.key[:0], b.ID))
 }
 
-// A ToCode is a blob that is to be coded when it is cold.
+// A ToCode is an entry of the encoding queue: a blob to erasure-code once it is cold.
 type ToCode struct {
-	Blob  cluster.BlobID // as extents call it
-	Since cluster.Time   // when a file with such a class got it
+	Blob  cluster.BlobID // the id in extents
+	Since cluster.Time   // when it was queued
 	Code  cluster.Code
 }
 
@@ -268,8 +264,8 @@ func decodeToCode(key, val []byte) (ToCode, bool) {
 	return x, dk.Done() == nil && dv.Done() == nil
 }
 
-// ToCode calls fn for each blob above after that is to be coded, by id, until
-// it returns false.
+// ToCode calls fn for each blob above after in the encoding queue, in order, until it returns
+// false.
 func (v View) ToCode(after cluster.BlobID, fn func(x ToCode) bool) {
 	if after == ^cluster.BlobID(0) {
 		return
@@ -283,15 +279,14 @@ func (v View) ToCode(after cluster.BlobID, fn func(x ToCode) bool) {
 	})
 }
 
-// Codes returns the codes that classes of the volume have or had: there are to
-// be replica sets for them.
+// Codes returns every code that a class of the volume has or once had. Each needs replica sets.
 func (v View) Codes() []cluster.Code {
 	rec, _ := loadRecord(v.Reader)
 	return rec.Codes
 }
 
-// Disks returns the classes of disks that classes of the volume have or had,
-// without AnyDisk: there are to be replica sets on such disks alone.
+// Disks returns every disk class but AnyDisk that a class of the volume has or once had. Each
+// needs replica sets on only such disks.
 func (v View) Disks() (disks []cluster.DiskClass) {
 	rec, _ := loadRecord(v.Reader)
 	for c := cluster.AnyDisk + 1; c.Valid(); c++ {

@@ -13,27 +13,28 @@ import (
 // The first byte of the volume record.
 const (
 	volumeFormat         = 1
-	volumeFormatCodes    = 2 // there are codes at the end
-	volumeFormatDisks    = 3 // … and classes of disks
-	volumeFormatMinimums = 4 // … and policies with MinCopies
+	volumeFormatCodes    = 2 // ends with the codes
+	volumeFormatDisks    = 3 // also has the disk classes
+	volumeFormatMinimums = 4 // also has the policies with MinCopies
 )
 
-// maxCodes is how many codes the classes of a volume may have had.
+// maxCodes bounds the distinct codes that a volume can ever use.
 const maxCodes = 16
 
-// A record is the volume record: what the volume is numbered and keyed by.
+// A record is the volume record, which holds its cookie key and id counters.
 type record struct {
 	HashKey [16]byte // of the cookie hash
 	Created cluster.Time
-	NextIno cluster.Ino          // never used so far
-	NextSet cluster.ReplicaSetID // never used so far
-	// What a class has, or had: there are to be replica sets for them.
+	NextIno cluster.Ino          // the lowest unused number
+	NextSet cluster.ReplicaSetID // the lowest unused id
+	// These fields list what any class has or once had, and so needs replica sets.
 	Codes    []cluster.Code
 	Disks    uint8                 // a bit for each cluster.DiskClass but AnyDisk
 	Minimums []cluster.Replication // those with MinCopies; there are at most 18
 }
 
-// addClass adds a class's code, class of disks and MinCopies. It reports whether there was room.
+// addClass records a class's code, disk class and MinCopies. It returns false if that would
+// exceed maxCodes.
 func (v *record) addClass(c cluster.Class) bool {
 	if !c.Code.IsZero() && !slices.Contains(v.Codes, c.Code) {
 		if len(v.Codes) >= maxCodes {
@@ -50,8 +51,8 @@ func (v *record) addClass(c cluster.Class) bool {
 	return true
 }
 
-// wantSets has there be replica sets for a class. It reports whether there was
-// room in the volume's record.
+// wantSets records that a class needs replica sets. It returns false if that would exceed
+// maxCodes.
 func wantSets(tx *fsm.Tx, c cluster.Class) bool {
 	noteTier(tx, c.Remote)
 	if c.Code.IsZero() && c.Disk == cluster.AnyDisk && c.MinCopies == 0 {
@@ -162,7 +163,7 @@ func (v *record) hashKeys(dir cluster.Ino) (k0, k1 uint64) {
 	return binary.BigEndian.Uint64(v.HashKey[:8]), binary.BigEndian.Uint64(v.HashKey[8:]) ^ uint64(dir)
 }
 
-// A Usage is what a volume holds.
+// A Usage counts bytes and inodes.
 type Usage struct {
 	Bytes  uint64 // the sum of Attr.Used
 	Inodes uint64
@@ -184,8 +185,8 @@ func loadUsage(r fsm.Reader, kind uint8, id uint64) Usage {
 	return u
 }
 
-// addUsage adds to the volume's usage. Whatever changes an inode's Used, or
-// makes or deletes one, adds the same here.
+// addUsage adds to the volume's usage. Any code that changes an inode's Used, or creates or
+// deletes an inode, must call it.
 func addUsage(tx *fsm.Tx, bytes, inodes int64) {
 	if bytes == 0 && inodes == 0 {
 		return
@@ -199,8 +200,8 @@ func addUsage(tx *fsm.Tx, bytes, inodes int64) {
 	tx.Set(appendUsageKey(s.key[:0], usageVolume, 0), s.val)
 }
 
-// addClamped returns a+d, but not below 0: a miscount must not become an
-// enormous one. Check reports it.
+// addClamped returns a+d, or 0 if that is negative, so that a miscount cannot wrap around. Check
+// reports the miscount.
 func addClamped(a uint64, d int64) uint64 {
 	if d < 0 && uint64(-d) > a {
 		return 0

@@ -8,7 +8,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 )
 
-// The bounds of one Relocate: other commands wait for it.
+// The bounds of one Relocate, which delays other commands while it runs.
 const (
 	MaxMoves      = 2048
 	maxMoveBlobs  = 64
@@ -21,8 +21,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // InlineSum is the checksum of an extent's bytes in a Move.
 func InlineSum(p []byte) uint32 { return crc32.Checksum(p, castagnoli) }
 
-// applyRelocate runs Relocate. A blob that nothing ends up referring to is
-// garbage.
+// applyRelocate runs Relocate. A new blob that gets no reference becomes garbage.
 func applyRelocate(tx *fsm.Tx, env *fsm.Envelope, c *Relocate, dst []byte) ([]byte, cluster.Errno) {
 	w, ok := tx.Writer(env.Writer)
 	if !ok || len(c.Moves) > MaxMoves || len(c.Done) > MaxMoves || len(c.Blobs) > maxMoveBlobs {
@@ -62,7 +61,7 @@ func applyRelocate(tx *fsm.Tx, env *fsm.Envelope, c *Relocate, dst []byte) ([]by
 		return dst, errno
 	}
 	if delta != 0 {
-		return dst, cluster.EINTERNAL // a move is of as many bytes as it replaces
+		return dst, cluster.EINTERNAL // a move must not change the number of mapped bytes
 	}
 	for _, d := range c.Done {
 		if !slices.Contains(r.left, d.Ino) {
@@ -72,17 +71,17 @@ func applyRelocate(tx *fsm.Tx, env *fsm.Envelope, c *Relocate, dst []byte) ([]by
 	return RelocateResult{Moved: r.moved}.AppendTo(dst), cluster.OK
 }
 
-// A relocation is a Relocate under way.
+// A relocation is the state of a running Relocate.
 type relocation struct {
-	*mapper               // of the file of the present move
-	there   bool          // that file is there
-	last    Extent        // what the move before has made; Len 0: nothing
-	lastIno cluster.Ino   // in this file
+	*mapper               // for the file of the current move
+	there   bool          // that file exists
+	last    Extent        // the extent that the previous move created; Len 0: none
+	lastIno cluster.Ino   // the file of last
 	moved   []byte        // RelocateResult.Moved
-	left    []cluster.Ino // files of moves that were left out
+	left    []cluster.Ino // files with skipped moves
 }
 
-// wellFormed reports whether a move makes sense by itself.
+// wellFormed validates a move without reading any state.
 func (r *relocation) wellFormed(mv *Move) bool {
 	if mv.Len == 0 || mv.Off > cluster.MaxFileSize || uint64(mv.Len) > cluster.MaxFileSize-mv.Off {
 		return false
@@ -98,7 +97,7 @@ func (r *relocation) wellFormed(mv *Move) bool {
 	return !on(ruleBlobBounds) || mv.NewOff <= b.Len && mv.Len <= b.Len-mv.NewOff
 }
 
-// move does one move and reports whether it did.
+// move applies one move, and returns false if it had to skip it.
 func (r *relocation) move(mv *Move) bool {
 	if r.ino != mv.Ino {
 		n, errno := loadFile(r.tx, mv.Ino)
@@ -134,7 +133,7 @@ func (r *relocation) move(mv *Move) bool {
 	r.delta += int64(mv.Len)
 	refs := int64(1)
 	if r.continues(&x) {
-		// One extent with what the move before has made.
+		// Merge it with the extent of the previous move.
 		r.deleteExtent(x.Off)
 		x.Off, x.BlobOff, x.Len = r.last.Off, r.last.BlobOff, r.last.Len+x.Len
 		refs = 0
@@ -169,15 +168,15 @@ func (r *relocation) repoint(from, to *Extent) bool {
 	return true
 }
 
-// continues reports whether x goes on where the move before has ended, in the
-// file as in the blob.
+// continues reports whether x directly follows the previous move's extent, both in the file and
+// in the blob.
 func (r *relocation) continues(x *Extent) bool {
 	l := &r.last
 	return l.Len > 0 && r.lastIno == r.ino && l.Blob == x.Blob && l.End() == x.Off && l.BlobOff+l.Len == x.BlobOff
 }
 
-// find returns the extent that a move is from, without its bytes, and whether
-// it is what the move says.
+// find returns the source extent of a move, without its bytes, and whether it still matches the
+// move.
 func (r *relocation) find(mv *Move) (found Extent, same bool) {
 	end := mv.Off + uint64(mv.Len)
 	ascendExtents(r.tx, r.ino, mv.Off, mv.Off, func(e *Extent) bool {

@@ -40,12 +40,12 @@ func tooDeep(tx *fsm.Tx, dir *inode) bool {
 	return depth > maxRenameDepth
 }
 
-// A rename is a Rename under way. to is from if both are one directory.
+// A rename is the state of a running Rename. to equals from within one directory.
 type rename struct {
 	*Rename
 	from, to     *inode
 	source, dest slot
-	replaces     bool // there is a dest
+	replaces     bool // dest exists
 	moved        inode
 	replaced     inode
 }
@@ -98,8 +98,8 @@ func applyRename(tx *fsm.Tx, _ *fsm.Envelope, c *Rename, dst []byte) ([]byte, cl
 	return res.AppendTo(dst), cluster.OK
 }
 
-// loops refuses to move a directory into itself (ELOOP), and to put something
-// in the place of a directory that it is in (ENOTEMPTY).
+// loops refuses to move a directory into itself (ELOOP), and to replace an ancestor of the
+// source (ENOTEMPTY).
 func (r *rename) loops(tx *fsm.Tx) cluster.Errno {
 	if r.from == r.to {
 		return cluster.OK

@@ -8,7 +8,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// EventReplicaSets tells that a replica set was made or changed.
+// EventReplicaSets reports that a replica set was created or changed.
 type EventReplicaSets struct{}
 
 const (
@@ -45,9 +45,8 @@ func storeSet(tx *fsm.Tx, set *ReplicaSet) {
 	tx.Set(appendSetKey(s.key[:0], set.ID), s.val)
 }
 
-// applyPutReplicaSet makes or changes a replica set. A store becomes a member
-// of a set that has blobs only while the set is read-only: that is when all of
-// its blobs can have been copied there.
+// applyPutReplicaSet creates or changes a replica set. The members of a set with blobs change
+// only while it is read-only, because only then can a new member have received all of them.
 func applyPutReplicaSet(tx *fsm.Tx, _ *fsm.Envelope, c *PutReplicaSet, dst []byte) ([]byte, cluster.Errno) {
 	set := c.Set
 	if !validSet(&set) {
@@ -118,8 +117,8 @@ func hasBlobs(r fsm.Reader, set cluster.ReplicaSetID) (has bool) {
 	return has
 }
 
-// applyCollected runs Collected. A blob stays in the queue, and so can't be
-// committed, until its writer is past it; then none will ever commit it.
+// applyCollected runs Collected. A blob stays in the delete queue, which prevents its commit,
+// until its writer can no longer commit it.
 func applyCollected(tx *fsm.Tx, _ *fsm.Envelope, c *Collected, dst []byte) ([]byte, cluster.Errno) {
 	for _, id := range c.Blobs {
 		w, known := tx.Writer(id.Writer())
@@ -131,8 +130,8 @@ func applyCollected(tx *fsm.Tx, _ *fsm.Envelope, c *Collected, dst []byte) ([]by
 	return dst, cluster.OK
 }
 
-// final reports whether no commit of a blob can come any more, from what is
-// known of its writer.
+// final reports whether a blob can no longer be committed, because its writer is fenced or its
+// low-water mark has passed the blob.
 func final(id cluster.BlobID, w fsm.Writer, known bool) bool {
 	return known && (w.Fenced || id.Counter() < w.LowWater)
 }

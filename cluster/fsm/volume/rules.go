@@ -2,8 +2,8 @@ package volume
 
 import "github.com/hawserfs/hawser/internal/mutation"
 
-// A rule is one of the checks that the safety of data rests on. Tests switch
-// rules off, one at a time, to show that they would notice.
+// A rule is a check on which data safety depends. Mutation tests disable one rule at a time, to
+// show that the other tests notice.
 type rule uint32
 
 // The rules.
@@ -12,29 +12,29 @@ const (
 	ruleLowWater                        // … that are not below the low-water mark
 	ruleOnce                            // … that are not committed already
 	ruleNotGarbage                      // … that are not in the delete queue
-	ruleEpoch                           // … put at the present epoch of their set
+	ruleEpoch                           // … that were put at the current epoch of their set
 	ruleWritable                        // … which is writable
 	ruleNewBlob                         // an extent's blob comes with the command
 	ruleBlobBounds                      // an extent lies within its blob
 	ruleCollect                         // the delete queue keeps what its writer may still commit
 	ruleQuiet                           // members of a set with blobs change only while it is read-only
 	ruleRetire                          // a set with blobs is not retired
-	ruleSetEpoch                        // a set changes only from its present epoch
+	ruleSetEpoch                        // a set changes only from its current epoch
 	ruleConflict                        // locks of different owners exclude each other
 	ruleShare                           // opens do not conflict with what others deny
 	ruleHeld                            // an unlinked file stays while a writer may have it open
-	ruleHeldOver                        // … or a client of one that was fenced a short time before
+	ruleHeldOver                        // … or a client of a recently fenced writer may
 	ruleReaped                          // nothing is added to a file that is being reaped
 	ruleStates                          // an unlinked file stays while a state of it is recorded
-	ruleSameBytes                       // inline bytes are moved only if they are those that were put into the blob
-	ruleSameExtent                      // a part of a blob is moved only where it is that part still
-	ruleMarked                          // a file's mark goes only if nothing was added since it was looked at
-	ruleSetCode                         // a set's blobs are of one code
+	ruleSameBytes                       // inline bytes move only if they equal those in the new blob
+	ruleSameExtent                      // a range moves only if it still maps to the same part of the same blob
+	ruleMarked                          // a file's mark is removed only if it was not marked again since the scan
+	ruleSetCode                         // a set's code never changes
 	ruleRecodeSame                      // a blob's new form has the bytes of the old one
 	ruleRecodeFrom                      // a blob is recoded from the form that was read
-	ruleConversionEnds                  // a conversion that is over stays so
-	ruleSetDisk                         // a set's blobs are for disks of one class
-	ruleDelegated                       // what is delegated to write is neither opened to write nor locked by others
+	ruleConversionEnds                  // a finished conversion accepts no reports
+	ruleSetDisk                         // a set's disk class never changes
+	ruleDelegated                       // a write delegation excludes the write opens and locks of other clients
 )
 
 // rulesOff has the rules that a test has switched off.

@@ -6,11 +6,11 @@ import (
 	"github.com/hawserfs/hawser/internal/acl"
 )
 
-// allSet is every bit of a SetMask that means something.
+// allSet has every defined bit of a SetMask.
 const allSet = cluster.SetMode | cluster.SetUID | cluster.SetGID | cluster.SetSize |
 	cluster.SetAtime | cluster.SetMtime | cluster.SetAtimeNow | cluster.SetMtimeNow | cluster.SetACL
 
-// checkSetAttr returns why s makes no sense for any object.
+// checkSetAttr validates the parts of s that do not depend on the object.
 func checkSetAttr(s *cluster.SetAttr) cluster.Errno {
 	const (
 		atimes = cluster.SetAtime | cluster.SetAtimeNow
@@ -101,7 +101,7 @@ func (c *SetAttr) allowed(a *cluster.Attr) cluster.Errno {
 	return cluster.OK
 }
 
-// apply changes n. What it must not do has been checked.
+// apply changes n. The caller has checked the permissions.
 func (c *SetAttr) apply(tx *fsm.Tx, n *inode) cluster.Errno {
 	set, cred := &c.Attr, &c.Cred
 	resized := false
@@ -154,9 +154,9 @@ func (c *SetAttr) setPermissions(a *cluster.Attr) {
 	acl.Update(a, &c.Cred, set)
 }
 
-// killed returns n's mode without what a change of owner or size takes from an
-// executable. A mode that root gives together with the owner stays.
-// outsider: the user was not in the file's group before the change.
+// killed returns n's mode without the set-ID bits that a change of owner or size clears. A mode
+// that root sets together with the owner is kept. outsider reports that the user was not in the
+// file's group before the change.
 func (c *SetAttr) killed(n *inode, outsider bool) uint32 {
 	mask := c.Attr.Mask
 	switch {
@@ -188,7 +188,7 @@ func applySetClass(tx *fsm.Tx, _ *fsm.Envelope, c *SetClass, dst []byte) ([]byte
 		return dst, cluster.ENOSPC
 	}
 	if n.Type == cluster.TypeRegular {
-		// Where its bytes lie is nothing that a client sees.
+		// Clients cannot see placement, so the change attribute stays.
 		class := c.Class
 		class.Consistency = n.Class.Consistency
 		n.setFileClass(tx, class)
@@ -203,8 +203,8 @@ func applySetClass(tx *fsm.Tx, _ *fsm.Envelope, c *SetClass, dst []byte) ([]byte
 	return AttrResult{Attr: n.Attr}.AppendTo(dst), cluster.OK
 }
 
-// applyTouch sets access times. They are no change that clients' caches need
-// to hear of, so that ctime and the change attribute stay.
+// applyTouch sets access times. It keeps ctime and the change attribute, so that clients keep
+// their caches.
 func applyTouch(tx *fsm.Tx, _ *fsm.Envelope, c *Touch, dst []byte) ([]byte, cluster.Errno) {
 	for _, ino := range c.Inos {
 		n, ok := loadInode(tx, ino)

@@ -8,23 +8,22 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// EventUnlocked says that locks or states of a file were released: what waits
-// for them may try again.
+// EventUnlocked reports that locks or states of a file were released, so that waiters can retry.
 type EventUnlocked struct {
 	Ino cluster.Ino
 }
 
-// conflicts reports whether s and o, of one file, exclude each other. What an
-// open-owner denies, it does not deny itself (RFC 8881 §9.7): after a take-over it can
-// have an open under two names.
+// conflicts reports whether two states of one file exclude each other. An open-owner does not
+// conflict with itself (RFC 8881 §9.7), and after a failover it can have one open under two
+// stateids.
 func (s *State) conflicts(o *State) bool {
 	return s.Kind == StateOpen && o.Kind == StateOpen && s.Other != o.Other &&
 		(s.Access&o.Deny != 0 || s.Deny&o.Access != 0) &&
 		(s.Client != o.Client || !bytes.Equal(s.Owner, o.Owner))
 }
 
-// shared checks the share reservation of s against the others of a file.
-// Only if one of them denies something there is anything to look at.
+// shared checks the share reservation of s against the file's other states. It scans them only
+// if s or some state of the volume denies access.
 func shared(tx *fsm.Tx, ino cluster.Ino, s *State) cluster.Errno {
 	if s.Kind == StateDelegation {
 		return mayDelegate(tx, ino, s)
@@ -56,7 +55,7 @@ func applyPutState(tx *fsm.Tx, _ *fsm.Envelope, c *PutState, dst []byte) ([]byte
 	return dst, recordState(tx, c.Ino, &c.State)
 }
 
-// recordState records a state of a file that is there.
+// recordState checks and records a state of an existing file.
 func recordState(tx *fsm.Tx, ino cluster.Ino, s *State) cluster.Errno {
 	if !s.valid() {
 		return cluster.EINVAL
@@ -67,7 +66,7 @@ func recordState(tx *fsm.Tx, ino cluster.Ino, s *State) cluster.Errno {
 	if errno := shared(tx, ino, s); errno != cluster.OK {
 		return errno
 	}
-	s.tellOpened(tx, ino)
+	s.emitOpened(tx, ino)
 	if s.Kind == StateDelegation {
 		tx.Emit(EventDelegated{Ino: ino})
 	}
@@ -80,7 +79,7 @@ func recordState(tx *fsm.Tx, ino cluster.Ino, s *State) cluster.Errno {
 	return cluster.OK
 }
 
-// replaceState puts s in the place of old, which has the same Other.
+// replaceState replaces old with s, which has the same Other.
 func replaceState(tx *fsm.Tx, ino cluster.Ino, old, s *State) {
 	deleteState(tx, ino, old)
 	putState(tx, ino, s)
@@ -89,9 +88,8 @@ func replaceState(tx *fsm.Tx, ino cluster.Ino, old, s *State) {
 	}
 }
 
-// applyPutStates runs PutStates. The opens were granted, so that nothing can
-// conflict with them any more. A file that is being reaped has none: nobody
-// holds it.
+// applyPutStates runs PutStates. The opens are already granted, so it does not check for
+// conflicts. It skips a file that is being reaped.
 func applyPutStates(tx *fsm.Tx, env *fsm.Envelope, c *PutStates, dst []byte) ([]byte, cluster.Errno) {
 	for i := range c.Files {
 		for j := range c.Files[i].States {
@@ -127,8 +125,8 @@ func applyDropStates(tx *fsm.Tx, _ *fsm.Envelope, c *DropStates, dst []byte) ([]
 	return dst, cluster.OK
 }
 
-// dropState deletes a state that is there, and lets go of its file if that has
-// no name and this was the last that kept it.
+// dropState deletes an existing state. If that was the last hold on an unlinked file, the file
+// becomes ready to be reaped.
 func dropState(tx *fsm.Tx, ino cluster.Ino, s *State) {
 	deleteState(tx, ino, s)
 	releaseLayouts(tx, ino, s.Client)
@@ -142,7 +140,7 @@ const maxRelease = 4096
 // applyReleaseClient runs ReleaseClient.
 func applyReleaseClient(tx *fsm.Tx, _ *fsm.Envelope, c *ReleaseClient, dst []byte) ([]byte, cluster.Errno) {
 	left := maxRelease
-	var told cluster.Ino
+	var notified cluster.Ino
 	release := func(prefix []byte, fn func(key []byte) cluster.Ino) (more bool) {
 		if c.Ino != 0 {
 			prefix = codec.AppendUint64(prefix, uint64(c.Ino))
@@ -153,8 +151,8 @@ func applyReleaseClient(tx *fsm.Tx, _ *fsm.Envelope, c *ReleaseClient, dst []byt
 				return false
 			}
 			left--
-			if ino := fn(key); ino != told {
-				told = ino
+			if ino := fn(key); ino != notified {
+				notified = ino
 				tx.Emit(EventUnlocked{Ino: ino})
 			}
 			return true
@@ -169,7 +167,7 @@ func applyReleaseClient(tx *fsm.Tx, _ *fsm.Envelope, c *ReleaseClient, dst []byt
 		deleteLock(tx, &l)
 		return l.Ino
 	})
-	told = 0
+	notified = 0
 	more = more || release(appendClientStates(nil, c.Client), func(key []byte) cluster.Ino {
 		_, ino, other, ok := parseClientStateKey(key)
 		if !ok {

@@ -6,7 +6,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// appendStateBound appends what the keys of all states of ino begin with.
+// appendStateBound appends the key prefix of the states of ino.
 func appendStateBound(dst []byte, ino cluster.Ino) []byte {
 	return codec.AppendUint64(append(dst, prefixState), uint64(ino))
 }
@@ -15,8 +15,8 @@ func appendStateKey(dst []byte, ino cluster.Ino, other *StateID) []byte {
 	return append(appendStateBound(dst, ino), other[:]...)
 }
 
-// The states of inode 0, which is none, are an index of all states by whose
-// they are: client ino other.
+// appendClientStates appends the key prefix of a client's states in the index by client. The
+// index uses the state keys of inode 0, which does not exist: client ino other.
 func appendClientStates(dst []byte, client uint64) []byte {
 	return codec.AppendUint64(appendStateBound(dst, 0), client)
 }
@@ -74,7 +74,7 @@ func hasStates(r fsm.Reader, ino cluster.Ino) (has bool) {
 	return has
 }
 
-// getState returns a state, without its Owner, and whether it is there.
+// getState returns a state, without its Owner, and whether it exists.
 func getState(r fsm.Reader, ino cluster.Ino, other *StateID) (State, bool) {
 	sc := scratches.Get().(*scratch)
 	defer scratches.Put(sc)
@@ -92,7 +92,7 @@ func getState(r fsm.Reader, ino cluster.Ino, other *StateID) (State, bool) {
 	return s, true
 }
 
-// putState stores a state that is not there, with its index key.
+// putState stores a new state and its index key.
 func putState(tx *fsm.Tx, ino cluster.Ino, s *State) {
 	sc := scratches.Get().(*scratch)
 	defer scratches.Put(sc)
@@ -104,7 +104,7 @@ func putState(tx *fsm.Tx, ino cluster.Ino, s *State) {
 	}
 }
 
-// deleteState deletes a state that is there, and its index key.
+// deleteState deletes an existing state and its index key.
 func deleteState(tx *fsm.Tx, ino cluster.Ino, s *State) {
 	sc := scratches.Get().(*scratch)
 	defer scratches.Put(sc)
@@ -161,7 +161,7 @@ func (v View) ClientStates(client uint64, fn func(ino cluster.Ino, s *State) boo
 		k := appendStateKey(nil, ino, &other)
 		val, ok := v.Get(nil, k)
 		if !ok {
-			return true // dropped since
+			return true // deleted meanwhile
 		}
 		_, s, ok := decodeStored(k, val)
 		if !ok {

@@ -12,9 +12,9 @@ import (
 // Limits and constants of the tree.
 const (
 	maxLinks = 1<<31 - 1 // names of an inode, or subdirectories of a directory
-	dirSize  = 4096      // size that a directory shows
+	dirSize  = 4096      // the size that every directory reports
 	rootGen  = 1         // generation of the root directory
-	maxDepth = 1 << 24   // of a directory: more is a cycle
+	maxDepth = 1 << 24   // a greater depth indicates a cycle
 )
 
 // validClass reports whether c can be a directory's class.
@@ -54,8 +54,8 @@ func applyFormat(tx *fsm.Tx, _ *fsm.Envelope, c *Format, dst []byte) ([]byte, cl
 	return dst, cluster.OK
 }
 
-// searchDir returns directory ino, in which cred looks for name: ESTALE if it
-// is gone, ENOTDIR, the errors of CheckName, EACCES without search permission.
+// searchDir loads the directory ino for a lookup of name by cred. It fails with ESTALE, ENOTDIR,
+// the errors of CheckName, or EACCES without search permission.
 func searchDir(tx *fsm.Tx, ino cluster.Ino, cred *cluster.Cred, name string) (inode, cluster.Errno) {
 	dir, ok := loadInode(tx, ino)
 	switch {
@@ -73,7 +73,7 @@ func searchDir(tx *fsm.Tx, ino cluster.Ino, cred *cluster.Cred, name string) (in
 	return dir, cluster.OK
 }
 
-// mustInode returns the inode that an entry names. There always is one.
+// mustInode returns the inode that an entry names, and panics if it is missing.
 func mustInode(tx *fsm.Tx, e *Dirent) inode {
 	n, ok := loadInode(tx, e.Ino)
 	if !ok {
@@ -104,7 +104,7 @@ func applyLink(tx *fsm.Tx, _ *fsm.Envelope, c *Link, dst []byte) ([]byte, cluste
 	case n.Type == cluster.TypeDirectory:
 		return dst, cluster.EISDIR
 	case n.Nlink == 0:
-		// Unlinked and on its way to be reaped: it can't come back.
+		// An unlinked file is waiting to be reaped, and cannot get a name again.
 		return dst, cluster.ENOENT
 	case n.Nlink >= maxLinks:
 		return dst, cluster.EMLINK
@@ -168,9 +168,9 @@ func removeEntry(tx *fsm.Tx, dir *inode, e *slot, n *inode) cluster.Errno {
 	return dropName(tx, n)
 }
 
-// dropName takes one name from n, whose entry is gone already. With the last
-// one n goes too: a regular file when no front-end has it open any more, and
-// its extents step by step; anything else at once.
+// dropName decrements the link count of n, whose entry is already deleted. Without links, a
+// regular file is reaped in steps once no front-end has it open, and any other inode is deleted
+// at once.
 func dropName(tx *fsm.Tx, n *inode) cluster.Errno {
 	n.touch(tx)
 	if n.Type == cluster.TypeDirectory {

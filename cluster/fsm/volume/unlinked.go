@@ -9,41 +9,38 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// EventUnlinked tells front-ends that the last name of a file is gone. Each
-// answers with PutStates, which records the opens that it knows of, or with
-// ReleaseUnlinked if it has the file not open (any more).
+// EventUnlinked notifies front-ends that a file has lost its last name. Each responds with
+// PutStates to record its opens of the file, or with ReleaseUnlinked if it has none.
 type EventUnlinked struct {
 	Ino cluster.Ino
 }
 
-// EventReapable tells that an unlinked file can be freed by Reap: nobody has
-// it open any more.
+// EventReapable reports that an unlinked file is no longer open anywhere, so that Reap can free
+// it.
 type EventReapable struct{}
 
 const (
-	// HoldTime is how long after its fencing a file is kept for a writer that
-	// can't say any more whether it had the file open: whoever serves its
-	// clients then records their opens as they come back.
+	// HoldTime is how long a fenced writer keeps holding unlinked files. It can no longer report
+	// its opens, so the front-end that takes over records them as the clients return.
 	HoldTime = cluster.Time(10 * time.Minute)
-	// maxSkew is by how much the clocks of two nodes may differ without a file
-	// being taken for one that was made after a writer was fenced.
+	// maxSkew is the tolerated difference between two nodes' clocks when deciding whether a file
+	// was created after a writer was fenced.
 	maxSkew = cluster.Time(time.Minute)
-	// maxLook is how many held inodes one Reap looks at.
+	// maxLook is how many held inodes one Reap examines.
 	maxLook = 1024
 	// maxReap bounds Reap.Max.
 	maxReap = 16384
 )
 
-// unlink is called for a regular file whose last name is gone: it stays as
-// long as a state of it is recorded, or a front-end may have it open. The
-// caller stores a.
+// unlink handles a regular file that has lost its last name. The file stays while it has a
+// recorded state or a front-end may have it open. The caller stores a.
 func unlink(tx *fsm.Tx, a *cluster.Attr) cluster.Errno {
 	live := tx.LiveWriters()
 	holders := make([]cluster.WriterID, len(live), len(live)+1)
 	for i := range live {
 		holders[i] = live[i].ID
 	}
-	// One stands for all that were fenced: its time ends last.
+	// The last fenced writer stands for all of them, because its hold expires last.
 	if w, ok := tx.LastFenced(); ok && mayHaveOpen(&w, a, tx.Time()) {
 		holders = append(holders, w.ID)
 	}
@@ -52,17 +49,17 @@ func unlink(tx *fsm.Tx, a *cluster.Attr) cluster.Errno {
 	return cluster.OK
 }
 
-// mayHaveOpen reports whether clients of a writer that is fenced may have had a
-// file open that loses its last name now, and not yet have come with it to
-// whoever serves them now: that was there when it was fenced, a short time ago.
+// mayHaveOpen reports whether clients of a fenced writer may have a file open that they have not
+// yet used at their new front-end. That is so if the writer's hold has not expired and the file
+// existed when it was fenced.
 func mayHaveOpen(w *fsm.Writer, a *cluster.Attr, now cluster.Time) bool {
 	return on(ruleHeldOver) && !holdExpired(w, now) && a.Btime <= fencedAt(w)+maxSkew
 }
 
-// fencedAt returns when a writer that is fenced was, but not before it was opened.
+// fencedAt returns when a writer was fenced, or when it was opened if that is later.
 func fencedAt(w *fsm.Writer) cluster.Time { return max(w.FencedAt, w.Opened) }
 
-// setHeld stores who may have an unlinked inode open.
+// setHeld stores the writers that may have an unlinked inode open.
 func setHeld(tx *fsm.Tx, ino cluster.Ino, holders []cluster.WriterID) {
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
@@ -73,7 +70,7 @@ func setHeld(tx *fsm.Tx, ino cluster.Ino, holders []cluster.WriterID) {
 	tx.Set(appendUnlinkedKey(s.key[:0], unlinkedHeld, ino), s.val)
 }
 
-// isHeld reports whether somebody may have an unlinked inode open.
+// isHeld reports whether an unlinked inode may still be open.
 func isHeld(r fsm.Reader, ino cluster.Ino) bool {
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
@@ -82,7 +79,7 @@ func isHeld(r fsm.Reader, ino cluster.Ino) bool {
 	return ok
 }
 
-// setReady says that an unlinked inode can be reaped.
+// setReady adds an unlinked inode to the list of those that can be reaped.
 func setReady(tx *fsm.Tx, ino cluster.Ino) {
 	tx.Emit(EventReapable{})
 	s := scratches.Get().(*scratch)
@@ -108,8 +105,8 @@ func appendHolders(dst []cluster.WriterID, ino cluster.Ino, val []byte) []cluste
 	return dst
 }
 
-// setHolders stores the writers that may have an unlinked inode open: it is
-// held by them, and by its states.
+// setHolders stores the writers that may have an unlinked inode open. If there are none and it
+// has no states, it becomes ready to be reaped.
 func setHolders(tx *fsm.Tx, ino cluster.Ino, holders []cluster.WriterID) {
 	if len(holders) > 0 || on(ruleStates) && hasStates(tx, ino) {
 		setHeld(tx, ino, holders)
@@ -119,8 +116,8 @@ func setHolders(tx *fsm.Tx, ino cluster.Ino, holders []cluster.WriterID) {
 	setReady(tx, ino)
 }
 
-// settleHeld makes an inode ready to be reaped if it is unlinked, a state was
-// the last that held it, and the state is gone.
+// settleHeld makes an unlinked inode ready to be reaped if no writer holds it and its last state
+// is gone.
 func settleHeld(tx *fsm.Tx, ino cluster.Ino) {
 	if holders, held := holdersOf(tx, ino); held && len(holders) == 0 {
 		setHolders(tx, ino, nil)
@@ -147,8 +144,8 @@ func releaseHold(tx *fsm.Tx, ino cluster.Ino, w cluster.WriterID) {
 	}
 }
 
-// applyReleaseUnlinked runs ReleaseUnlinked. An inode that is not held by the
-// writer is passed over: it may have been released before.
+// applyReleaseUnlinked runs ReleaseUnlinked. It skips inodes that the writer does not hold,
+// because it may have released them before.
 func applyReleaseUnlinked(tx *fsm.Tx, env *fsm.Envelope, c *ReleaseUnlinked, dst []byte) ([]byte, cluster.Errno) {
 	for _, ino := range c.Inos {
 		releaseHold(tx, ino, env.Writer)
@@ -156,8 +153,8 @@ func applyReleaseUnlinked(tx *fsm.Tx, env *fsm.Envelope, c *ReleaseUnlinked, dst
 	return dst, cluster.OK
 }
 
-// refreshHolders ends the holds of writers that are gone, and reports whether
-// there were some.
+// refreshHolders ends the holds that have expired or whose writer is unknown, and reports
+// whether there were any.
 func refreshHolders(tx *fsm.Tx, ino cluster.Ino, holders []cluster.WriterID) bool {
 	kept := holders[:0:0]
 	for _, id := range holders {
@@ -172,8 +169,7 @@ func refreshHolders(tx *fsm.Tx, ino cluster.Ino, holders []cluster.WriterID) boo
 	return true
 }
 
-// holdExpired reports whether what a writer holds is given up: it was fenced
-// long ago.
+// holdExpired reports whether a writer was fenced more than HoldTime ago.
 func holdExpired(w *fsm.Writer, now cluster.Time) bool {
 	return !on(ruleHeld) || w.Fenced && now > fencedAt(w)+HoldTime
 }

@@ -6,9 +6,8 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// A View reads a volume. Its methods see one state each; what changes between
-// two calls is for the caller to bear, who finds an inode gone (ESTALE) that a
-// name had led to.
+// A View reads a volume. Unless its Reader is a snapshot, the state can change between calls.
+// For example, the inode that Lookup returned may be gone, which the caller reports as ESTALE.
 type View struct{ fsm.Reader }
 
 // Formatted reports whether Format was applied.
@@ -17,15 +16,15 @@ func (v View) Formatted() bool {
 	return ok
 }
 
-// Inode returns an inode's attributes, and whether there is one. An unlinked
-// file that is open somewhere is there, with Nlink 0.
+// Inode returns an inode's attributes, and whether it exists. An unlinked file exists, with
+// Nlink 0, until it is reaped.
 func (v View) Inode(ino cluster.Ino) (cluster.Attr, bool) {
 	n, ok := loadInode(v.Reader, ino)
 	return n.Attr, ok
 }
 
-// Lookup returns the entry of name in dir, and whether there is one. It does
-// not look whether dir is a directory.
+// Lookup returns the entry of name in dir, and whether it exists. It does not check that dir is
+// a directory.
 func (v View) Lookup(dir cluster.Ino, name string) (Dirent, bool) {
 	rec, ok := loadRecord(v.Reader)
 	if !ok {
@@ -35,14 +34,14 @@ func (v View) Lookup(dir cluster.Ino, name string) (Dirent, bool) {
 	return e.Dirent, ok
 }
 
-// ReadDir calls fn for each entry of dir with a cookie above cookie, in cookie
-// order, until it returns false. eof: fn has seen the last one and not
-// returned false. The entry is valid during the call, its name for ever.
+// ReadDir calls fn for each entry of dir with a cookie above cookie, in cookie order, until it
+// returns false. eof reports that fn returned true for all of them. The entry is valid only
+// during the call, but its name may be kept.
 func (v View) ReadDir(dir cluster.Ino, cookie uint64, fn func(e *Dirent) bool) (eof bool) {
 	return ascendDirents(v.Reader, dir, cookie, fn)
 }
 
-// Readlink returns a symbolic link's target: EINVAL if it is none.
+// Readlink returns a symbolic link's target, or EINVAL for another type.
 func (v View) Readlink(ino cluster.Ino) (string, error) {
 	n, ok := loadInode(v.Reader, ino)
 	switch {
@@ -54,13 +53,13 @@ func (v View) Readlink(ino cluster.Ino) (string, error) {
 	return n.Target, nil
 }
 
-// Verifier returns the verifier that ino was created with exclusively.
+// Verifier returns the verifier of a file, and whether an exclusive create made it.
 func (v View) Verifier(ino cluster.Ino) (uint64, bool) {
 	n, ok := loadInode(v.Reader, ino)
 	return n.Verifier, ok && n.Exclusive
 }
 
-// Xattr returns an extended attribute: ENODATA if there is none.
+// Xattr returns an extended attribute, or ENODATA if it does not exist.
 func (v View) Xattr(ino cluster.Ino, name string) ([]byte, error) {
 	if _, ok := loadInode(v.Reader, ino); !ok {
 		return nil, cluster.ESTALE
@@ -92,5 +91,5 @@ func (v View) Xattrs(ino cluster.Ino) ([]string, error) {
 	return names, nil
 }
 
-// Usage returns what the volume holds.
+// Usage returns the bytes and inodes that the volume uses.
 func (v View) Usage() Usage { return loadUsage(v.Reader, usageVolume, 0) }

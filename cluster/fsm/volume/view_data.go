@@ -5,9 +5,8 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 )
 
-// Extents calls fn for each extent of ino in [off, end), cut to it, in order,
-// until it returns false. What is between them is a hole. Bytes is valid
-// during the call.
+// Extents calls fn for each extent of ino in [off, end), clipped to that range, in order, until
+// it returns false. The gaps between extents are holes. Bytes is valid during the call.
 func (v View) Extents(ino cluster.Ino, off, end uint64, fn func(e *Extent) bool) {
 	ascendExtents(v.Reader, ino, off, end, func(e *Extent) bool {
 		if e.Off >= end {
@@ -18,8 +17,8 @@ func (v View) Extents(ino cluster.Ino, off, end uint64, fn func(e *Extent) bool)
 	})
 }
 
-// Blob returns the record of a blob, and whether any extent refers to it. id
-// is what extents call it, or what stores do.
+// Blob returns the record of a blob, and whether any extent refers to it. id may be its ID or
+// its Stored id.
 func (v View) Blob(id cluster.BlobID) (Blob, bool) {
 	b, ok := loadRaw(v.Reader, id)
 	if ok && b.Kind == standIn {
@@ -28,8 +27,8 @@ func (v View) Blob(id cluster.BlobID) (Blob, bool) {
 	return b, ok
 }
 
-// StoredBlob returns the record of the blob that stores know by id, and whether
-// there is one: SetBlobs and Garbage have such ids. Its ID is what extents call it.
+// StoredBlob returns the record of the blob that is stored under id, and whether there is one.
+// SetBlobs and Garbage return such ids.
 func (v View) StoredBlob(id cluster.BlobID) (Blob, bool) { return loadStored(v.Reader, id) }
 
 // ReplicaSet returns a replica set, and whether there is one.
@@ -71,16 +70,16 @@ func (v View) ascendSetBlobs(prefix byte, set cluster.ReplicaSetID, from cluster
 type Garbage struct {
 	Set   cluster.ReplicaSetID
 	Blob  cluster.BlobID
-	Index uint64       // of the command that took its last reference
+	Index uint64       // of the command that removed its last reference
 	Time  cluster.Time // of that command
 }
 
-// Garbage calls fn for each blob of a replica set's delete queue that may be
-// deleted from the members, by id, beginning with from, until it returns
-// false. Those that their writer is not past yet are left out: it is soon.
+// Garbage calls fn for each blob in a replica set's delete queue that the members may delete, in
+// order of id starting at from, until it returns false. It omits the blobs whose writer is live
+// and has not yet raised its low-water mark above them.
 func (v View) Garbage(set cluster.ReplicaSetID, from cluster.BlobID, fn func(g Garbage) bool) {
-	// Writers are looked up as they are met: there may be many more. They may be
-	// read after the queue, since what is in it is never committed again.
+	// Load writers on demand, since there may be many. Reading them after the queue is safe,
+	// because a queued blob is never committed again.
 	met := make(map[cluster.WriterID]writerOf)
 	v.ascendSetBlobs(prefixGarbage, set, from, func(id cluster.BlobID, val []byte) bool {
 		w, ok := met[id.Writer()]
@@ -99,19 +98,19 @@ func (v View) Garbage(set cluster.ReplicaSetID, from cluster.BlobID, fn func(g G
 	})
 }
 
-// writerOf is a writer, if it is known.
+// writerOf is the result of fsm.LoadWriter.
 type writerOf struct {
 	fsm.Writer
 	known bool
 }
 
-// Deletable reports whether what stores have under a blob's id may be deleted,
-// wherever it is: nothing refers to it, and its writer is fenced or past it, so that nothing
-// ever will. Once true it stays so. It must be asked at a read index that is
-// taken after the copy was seen.
+// Deletable reports whether any store may delete its data under a blob id. That is so if nothing
+// refers to the id and nothing ever will, because its writer is fenced, has passed it, or was
+// skipped by a recovery. Once true, it stays true. Call it at a read index that was obtained
+// after the copy was seen.
 func (v View) Deletable(id cluster.BlobID) bool {
-	// The writer first: what is below its mark then is decided in what is
-	// read next.
+	// Load the writer first, so that the next read reflects every commit below its low-water
+	// mark.
 	w, known := fsm.LoadWriter(v.Reader, id.Writer())
 	if !final(id, w, known) && (known || !fsm.WriterSkipped(v.Reader, id.Writer())) {
 		return false
@@ -122,7 +121,7 @@ func (v View) Deletable(id cluster.BlobID) bool {
 // Unlinked is an inode without a name.
 type Unlinked struct {
 	Ino     cluster.Ino
-	Holders []cluster.WriterID // that may have it open and have not said so yet
+	Holders []cluster.WriterID // writers that may have it open and have not reported yet
 	Ready   bool               // it can be reaped; otherwise Holders or states hold it
 }
 
@@ -141,12 +140,12 @@ func (v View) Unlinked(fn func(u Unlinked) bool) {
 	})
 }
 
-// Held reports whether an inode is without a name and not to be reaped: an open
-// of it is recorded, or a front-end may have it open.
+// Held reports whether an unlinked inode is being kept, because it has a recorded open or a
+// front-end may have it open.
 func (v View) Held(ino cluster.Ino) bool { return isHeld(v.Reader, ino) }
 
-// HeldOver reports whether a front-end that is gone may have had an inode without
-// a name open, so that its clients may come with it to another one.
+// HeldOver reports whether a fenced front-end may have had an unlinked inode open, so that its
+// clients may still use the file at another front-end.
 func (v View) HeldOver(ino cluster.Ino) bool {
 	val, ok := v.Reader.Get(nil, appendUnlinkedKey(nil, unlinkedHeld, ino))
 	if !ok {
@@ -160,12 +159,12 @@ func (v View) HeldOver(ino cluster.Ino) bool {
 	return false
 }
 
-// Reapable reports whether a Reap of time now would find anything to do: an
-// inode that can be reaped, or one whose holders are gone.
+// Reapable reports whether a Reap at the time now would find work: an inode that can be reaped,
+// or an expired hold.
 func (v View) Reapable(now cluster.Time) bool { return v.ReapableSince(now, 0) }
 
-// ReapableSince is Reapable where it was false at the time clean (0: it never was):
-// what is held is looked at only if what a writer holds has expired since.
+// ReapableSince is like Reapable, given that it was false at the time clean, which is 0 if
+// unknown. It scans the held inodes only if a writer's hold has expired since then.
 func (v View) ReapableSince(now, clean cluster.Time) bool {
 	if hasReady(v.Reader, loadReapCursor(v.Reader).ready) {
 		return true
@@ -192,8 +191,8 @@ func (v View) ReapableSince(now, clean cluster.Time) bool {
 	return found
 }
 
-// Locks calls fn for each lock on ino by where it starts, until it returns
-// false. Wire is valid during the call.
+// Locks calls fn for each lock on ino in order of start offset, until it returns false. Wire is
+// valid during the call.
 func (v View) Locks(ino cluster.Ino, fn func(l *LockInfo) bool) { ascendLocks(v.Reader, ino, fn) }
 
 // Conflict returns a lock that keeps owner from getting [start, end] of ino.

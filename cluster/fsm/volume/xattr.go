@@ -8,11 +8,11 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 )
 
-// Limits of extended attributes. The first two are Linux' (XATTR_SIZE_MAX and
-// XATTR_LIST_MAX), so that what can be set can be listed and copied.
+// The limits of extended attributes. The first two are those of Linux (XATTR_SIZE_MAX and
+// XATTR_LIST_MAX), so that whatever can be set can also be listed and copied.
 const (
 	MaxXattrValue = 64 << 10 // bytes in one value
-	maxXattrNames = 64 << 10 // bytes in the names of an inode, one more counted for each
+	maxXattrNames = 64 << 10 // bytes in the names of an inode, plus one for each
 	maxXattrBytes = 1 << 20  // bytes in the values of an inode
 )
 
@@ -29,9 +29,9 @@ func checkXattrName(name string) cluster.Errno {
 	return cluster.OK
 }
 
-// xattrInode returns inode ino, whose extended attribute name cred changes.
-// Only files and directories have them, since the mode of other objects says
-// nothing about who may; a sticky directory's are its owner's.
+// xattrInode loads ino and checks that cred may change its extended attribute name. Only regular
+// files and directories have such attributes, because the mode of other objects does not say who
+// may write them. Only the owner may change those of a sticky directory.
 func xattrInode(tx *fsm.Tx, ino cluster.Ino, cred *cluster.Cred, name string) (inode, cluster.Errno) {
 	n, ok := loadInode(tx, ino)
 	if !ok {
@@ -95,7 +95,7 @@ func applyRemoveXattr(tx *fsm.Tx, _ *fsm.Envelope, c *RemoveXattr, dst []byte) (
 	return finishXattr(tx, &n, dst), cluster.OK
 }
 
-// finishXattr stores n, an extended attribute of which has changed.
+// finishXattr stores n after a change to an extended attribute, and appends the result.
 func finishXattr(tx *fsm.Tx, n *inode, dst []byte) []byte {
 	before := n.Change
 	n.touch(tx)

@@ -43,8 +43,8 @@ type Attr struct {
 	Ctime  Time
 	Btime  Time   // creation
 	Change uint64 // Raft index of the last command that touched the inode
-	Parent Ino    // of a directory; 0 for others
-	Class  Class  // own class of a directory, or the one that a file was created with
+	Parent Ino    // a directory's parent; 0 for other types
+	Class  Class  // a directory's class, or the one that a file inherited or was converted to
 	Seal   uint64 // the seal that marked it, which may have ended; 0 in the results of commands
 	ACL    ACL
 }
@@ -59,7 +59,7 @@ type Consistency uint8
 // The consistency classes.
 const (
 	Strict  Consistency = iota // every WRITE is committed before its reply; reads are linearizable
-	Relaxed                    // UNSTABLE writes are held; reads may be served from the local state
+	Relaxed                    // UNSTABLE writes are buffered; reads may be served from the local state
 )
 
 // String returns "strict" or "relaxed".
@@ -74,13 +74,13 @@ func (c Consistency) String() string {
 type Class struct {
 	Consistency Consistency
 	Copies      uint8 // 1 to 3
-	// Code, if it is one, is what blobs of MinCoded bytes and more become when
-	// they are cold, and those of Unit.Blob bytes are at once.
+	// Code, unless it is zero, is the erasure code for blobs of at least MinCoded bytes. They
+	// are encoded when they become cold, or at once if they are Unit.Blob bytes long.
 	Code Code
-	// Disk is the class of the disks that blobs are put to. AnyDisk: all of them.
+	// Disk is the class of the disks that store the blobs. AnyDisk allows all disks.
 	Disk DiskClass
-	// Unit is how many bytes of a file lie on one replica set. NoUnit: blobs are put
-	// wherever it is best just then.
+	// Unit is the number of consecutive bytes of a file on one replica set. NoUnit leaves the
+	// placement to the server.
 	Unit StripeUnit
 	// MinCopies is the fewest replicas with which a blob is acknowledged while stores
 	// are unavailable, 1 to Copies; it needs Level2. 0 means two, or one if Copies is
@@ -95,7 +95,7 @@ type Class struct {
 	RemoteAfter uint32
 }
 
-// A Cred is who asks: the effective user, group and supplementary groups.
+// A Cred is a caller's credential: the effective user, group and supplementary groups.
 type Cred struct {
 	UID  uint32
 	GID  uint32
@@ -118,10 +118,10 @@ func (c *Cred) InGroup(gid uint32) bool {
 	return false
 }
 
-// A SetMask says which members of a SetAttr are meant.
+// A SetMask selects the fields of a SetAttr that apply.
 type SetMask uint16
 
-// The members of a SetAttr. SetAtimeNow and SetMtimeNow take the command's time.
+// The bits of a SetMask. SetAtimeNow and SetMtimeNow use the command's time.
 const (
 	SetMode SetMask = 1 << iota
 	SetUID

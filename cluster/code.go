@@ -6,14 +6,14 @@ import (
 	"strings"
 )
 
-// A Code is an erasure code: K data shards and M parity shards, any K of which
-// make up a blob. The zero value is none: copies.
+// A Code is an erasure code with K data shards and M parity shards. Any K shards reconstruct a
+// blob. The zero value means replication.
 type Code struct {
 	K, M uint8
 }
 
-// What a code may have, and from how many bytes on a blob is coded: a smaller
-// one would be mostly padding, and is kept as copies.
+// The limits of a code. A blob of fewer than MinCoded bytes stays replicated, because its shards
+// would be mostly padding.
 const (
 	MinData   = 2
 	MaxData   = 16
@@ -21,10 +21,10 @@ const (
 	MinCoded  = 64 << 10
 )
 
-// IsZero reports whether c is no code.
+// IsZero reports whether c is the zero value, which means replication.
 func (c Code) IsZero() bool { return c == Code{} }
 
-// Valid reports whether c is a code that can be used: not the zero value.
+// Valid reports whether c is a supported code. The zero value is not.
 func (c Code) Valid() bool {
 	return c.K >= MinData && c.K <= MaxData && c.M >= 1 && c.M <= MaxParity
 }
@@ -32,13 +32,12 @@ func (c Code) Valid() bool {
 // Shards returns how many shards a coded blob has.
 func (c Code) Shards() int { return int(c.K) + int(c.M) }
 
-// Takes returns how many members of a replica set must be there for its blobs to
-// be read: K with a code, one with copies.
+// Takes returns how many members of a replica set are needed to read its blobs: K with a code,
+// and one with replication.
 func (c Code) Takes() int { return max(1, int(c.K)) }
 
-// ShardLen returns how many bytes each shard of a blob of n bytes has: data
-// shard i holds those from i*ShardLen on, filled up with zeros. It is a
-// multiple of ChecksumBlock.
+// ShardLen returns the length of each shard of a blob of n bytes, which is a multiple of
+// ChecksumBlock. Data shard i holds the bytes from i*ShardLen, padded with zeros.
 func (c Code) ShardLen(n uint32) uint32 {
 	k := uint32(c.K)
 	s := (n + k - 1) / k
@@ -53,7 +52,7 @@ func (c Code) String() string {
 	return fmt.Sprintf("%d+%d", c.K, c.M)
 }
 
-// ParseCode reads what String returns. EINVAL says what a code may be.
+// ParseCode parses the result of String. It fails with EINVAL.
 func ParseCode(s string) (Code, error) {
 	if s == "none" {
 		return Code{}, nil

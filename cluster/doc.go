@@ -1,10 +1,11 @@
-// Package cluster holds what the nodes of a Hawser cluster agree on: the
-// identifiers, attributes and errors that the Raft groups, the state machines,
-// the datastore and the file system share. It has types only; the machinery
-// is in its sub-packages:
+// Package cluster defines the identifiers, attributes and errors that Hawser's Raft groups,
+// state machines, datastore and file system share. Its subpackages implement the cluster:
 //
-//	peer    the framed, multiplexed connection between nodes
-//	group   a Raft group: Propose, ReadIndex, WaitApplied
-//	fsm     the replicated state machines on Pebble
-//	member  nodes, health, replica sets, and which groups run on this node
+//	peer        framed, multiplexed connections between nodes
+//	group       one Raft group: Propose, ReadIndex, WaitApplied
+//	fsm         the replicated state machines, on Pebble
+//	member      nodes, health, replica sets, and the groups that run on this node
+//	address     floating addresses on network interfaces
+//	background  error handling for Pebble's flushes and compactions
+//	meter       latency histograms
 package cluster

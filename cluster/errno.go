@@ -2,9 +2,9 @@ package cluster
 
 import "strconv"
 
-// An Errno is an error of the file system or of the data path that travels
-// over the wire, through the Raft log and into protocol statuses. Numbers are
-// append-only. The zero value is success and is never returned as an error.
+// An Errno is an error of the file system or the data path. It is sent between nodes, stored in
+// command results and mapped to protocol statuses, so its numbers are append-only. The zero
+// value is success and is never returned as an error.
 type Errno uint16
 
 // The errors. Each file-system error means what errno(3) says of its namesake.
@@ -18,7 +18,7 @@ const (
 	EXDEV              // across volumes
 	ENOTDIR            // not a directory
 	EISDIR             // is a directory
-	EINVAL             // an argument makes no sense
+	EINVAL             // invalid argument
 	EFBIG              // beyond the largest file size
 	ENOSPC             // no space, or no replica set that can be written
 	EROFS              // read-only
@@ -27,10 +27,10 @@ const (
 	ENOTEMPTY          // directory not empty
 	EDQUOT             // quota exceeded
 	ESTALE             // the inode is gone, or its generation differs
-	EBADHANDLE         // a file handle that this cluster did not make
+	EBADHANDLE         // a file handle that this cluster did not issue
 	ENOTSUP            // not supported
 	ELOCKED            // a conflicting lock is held
-	ELOOP              // a directory would become its own ancestor's child
+	ELOOP              // a directory would become its own descendant
 	ENXIO              // no data or hole beyond the offset (SEEK)
 	ENODATA            // no such extended attribute
 	EBADNAME           // a name that is "." or "..", or has '/' or NUL
@@ -38,7 +38,7 @@ const (
 	EFENCED            // the writer is fenced: open a new one
 	ERETRY             // a replica set changed: write again under a new blob id
 	EAGAIN             // no leader or overloaded: try again later
-	ECONFLICT          // the compare of a compare-and-swap failed
+	ECONFLICT          // the condition of a compare-and-swap does not hold
 	EVERSION           // a command or format of a newer version
 	ECORRUPT           // a checksum does not match
 	ENOBLOB            // the store has no such blob
@@ -46,7 +46,7 @@ const (
 	EINTERNAL          // a bug: see the log
 	ESHARE             // a share reservation conflicts: an open denies it, or it denies an open
 	EREPLAY            // the request is older than what its slot has executed
-	EDELEG             // another client has the file delegated: have that recalled
+	EDELEG             // another client holds a delegation of the file: recall it
 	numErrno
 )
 

@@ -2,8 +2,8 @@ package cluster
 
 import "fmt"
 
-// A NodeID names a node for ever: the node's name in the configuration.
-// It is also the node's Raft server id.
+// A NodeID is a node's permanent name, from its configuration. It is also the node's Raft server
+// id.
 type NodeID string
 
 // A GroupID numbers a Raft group. Group 0 holds the cluster; every other group
@@ -34,9 +34,9 @@ type ReplicaSetID uint32
 // Writer ids are never reused; 0 is no writer.
 type WriterID uint32
 
-// A BlobID names a blob within a group: the writer that made it in the upper
-// 32 bits, that writer's counter in the lower 32. It is written with one
-// content, once, and is never reused.
+// A BlobID identifies a blob within a group. The upper 32 bits are the writer that created it,
+// and the lower 32 are that writer's counter. An id is written once, with one content, and is
+// never reused.
 type BlobID uint64
 
 // MakeBlobID returns the id of the writer's blob number counter.

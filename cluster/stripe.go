@@ -2,9 +2,8 @@ package cluster
 
 import "fmt"
 
-// A StripeUnit is how many bytes of a file that follow each other lie on one
-// replica set, before the next ones lie on another. Numbers are stored and are
-// never changed.
+// A StripeUnit is the number of consecutive bytes of a file that are placed on one replica set.
+// Its numbers are stored and never change.
 type StripeUnit uint8
 
 // NoUnit leaves striping to the server, which keeps a copy on the writing node. The
@@ -12,7 +11,7 @@ type StripeUnit uint8
 const (
 	NoUnit StripeUnit = 0
 
-	StripeUnits = 6 // how many there are
+	StripeUnits = 6 // the number of valid values
 )
 
 // Valid reports whether u is one of the stripe units.
@@ -35,7 +34,7 @@ func (u StripeUnit) Bytes() uint64 {
 	return 1 << (19 + u)
 }
 
-// Blob returns the length of the longest blobs. No blob crosses a unit's border.
+// Blob returns the maximum length of a blob. No blob crosses a unit boundary.
 func (u StripeUnit) Blob() int {
 	if u == NoUnit {
 		return MaxBlob
@@ -43,7 +42,7 @@ func (u StripeUnit) Blob() int {
 	return int(min(MaxBlob, u.Bytes()))
 }
 
-// Cut returns how many of the n bytes from off on can be in one blob.
+// Cut returns how many of the n bytes at off fit in one blob.
 func (u StripeUnit) Cut(off uint64, n int) int {
 	n = min(n, MaxBlob)
 	if u != NoUnit {
@@ -63,7 +62,7 @@ func (u StripeUnit) String() string {
 	return fmt.Sprintf("%dMiB", u.Bytes()>>20)
 }
 
-// ParseStripeUnit reads what String returns. EINVAL says what there are.
+// ParseStripeUnit parses the result of String. It fails with EINVAL.
 func ParseStripeUnit(s string) (StripeUnit, error) {
 	for u := NoUnit; u.Valid(); u++ {
 		if s == u.String() {

@@ -1,26 +1,22 @@
-// Package address puts floating addresses on this machine's network interfaces
-// and takes them off, on Linux.
+// Package address adds floating addresses to this machine's network interfaces and removes them,
+// on Linux. A floating address is a server address that moves between nodes.
 //
-// A floating address is what clients take for the server; it moves between
-// nodes. Two nodes that have the same address at the same time disturb each
-// other's clients, and a node that was killed, frozen or cut off can't take
-// its addresses off itself. So an address is put on with a short lifetime,
-// which is renewed only while the node knows that it is still the one to have
-// it: otherwise the kernel itself drops the address. An address that was
-// dropped is not put on again by renewing, but only by Add, whose caller has
-// made sure again that it is this node's.
+// Two nodes that have the same address disturb each other's clients, and a node that is killed,
+// frozen or partitioned cannot remove its own addresses. A Holder therefore adds an address with
+// a short lifetime, and renews it only while Config.Valid confirms that this node still owns it.
+// Otherwise the kernel removes the address. Renewal never restores an expired address. Only Add
+// does, after its caller has confirmed the ownership again.
 //
-// None of this decides what is true: a node whose address lives a little too
-// long answers nothing on it, since its front-end is fenced.
+// Data safety does not depend on this. A node whose address lingers sends no replies on it,
+// because its front-end is fenced.
 //
-// A new holder announces the address to the neighbours, with gratuitous ARP or
-// unsolicited neighbour advertisements, and sends to each client that was
-// connected to the old one an acknowledgement that the client can't place. The
-// client answers with what it expects, this machine's kernel, which knows no
-// such connection, answers with a reset, and the client connects anew at once,
-// instead of waiting for its retransmission timer.
+// A new holder announces the address with gratuitous ARP or unsolicited neighbour
+// advertisements. It then tickles each client of the old holder: it sends a TCP acknowledgement
+// that is outside the client's window. The client responds with the sequence number that it
+// expects, and this machine's kernel, which has no such connection, responds with a reset. The
+// client then reconnects at once instead of waiting for its retransmission timer.
 //
-// That cannot reach a client on the old holder's own machine if its source address was the
+// A tickle cannot reach a client on the old holder's own machine if its source address was the
 // floating one. An IPv4 address is therefore added so that Linux does not choose it as a source,
-// and any such connection is aborted when the address goes.
+// and any such connection is aborted when the address is removed.
 package address

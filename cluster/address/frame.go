@@ -5,7 +5,7 @@ import (
 	"net/netip"
 )
 
-// Numbers of Ethernet, ARP (RFC 826), IP and ICMPv6 (RFC 4861).
+// Protocol numbers of Ethernet, ARP (RFC 826), IP and ICMPv6 (RFC 4861).
 const (
 	etherARP  = 0x0806
 	etherIPv6 = 0x86dd
@@ -19,12 +19,12 @@ const (
 	neighbourAdvertisement = 136
 )
 
-// broadcast is the Ethernet address of all neighbours.
+// broadcast is the Ethernet broadcast address.
 var broadcast = [6]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff}
 
-// gratuitousARP returns an ARP packet that tells the neighbours which Ethernet
-// address an IPv4 address has now (RFC 5227 §3). Some hosts heed requests, and
-// some replies, so both are sent.
+// gratuitousARP returns an ARP packet that announces the Ethernet address of an IPv4 address
+// (RFC 5227 §3). Some hosts accept only requests and others only replies, so the caller sends
+// both.
 func gratuitousARP(op uint16, addr netip.Addr, mac [6]byte) []byte {
 	ip := addr.As4()
 	p := make([]byte, 0, 28)
@@ -48,8 +48,8 @@ var allNodes = netip.MustParseAddr("ff02::1")
 // allNodesMAC is its Ethernet address (RFC 2464 §7).
 var allNodesMAC = [6]byte{0x33, 0x33, 0, 0, 0, 1}
 
-// unsolicitedNA returns an IPv6 packet that tells the neighbours which Ethernet
-// address an IPv6 address has now (RFC 4861 §7.2.6).
+// unsolicitedNA returns a neighbour advertisement that announces the Ethernet address of an IPv6
+// address (RFC 4861 §7.2.6).
 func unsolicitedNA(addr netip.Addr, mac [6]byte) []byte {
 	target := addr.As16()
 	body := make([]byte, 0, 32)
@@ -85,9 +85,8 @@ func ipv4Header(from, to netip.Addr, proto byte, n int) []byte {
 	return append(p, t[:]...)
 }
 
-// tickle returns an IP packet with a TCP acknowledgement of from to to (RFC
-// 9293 §3.10.7.4: what is outside the window is answered with an
-// acknowledgement, which says what was expected).
+// tickle returns an IP packet with a TCP acknowledgement. A peer responds to a segment outside
+// its window with an acknowledgement that has the expected numbers (RFC 9293 §3.10.7.4).
 func tickle(from, to netip.AddrPort, seq uint32) []byte {
 	s := make([]byte, 20)
 	binary.BigEndian.PutUint16(s[0:], from.Port())

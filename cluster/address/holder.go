@@ -16,19 +16,18 @@ import (
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
-// A Config says how addresses are held. Zero fields mean the defaults.
+// A Config configures a Holder. Zero fields select the defaults.
 type Config struct {
 	Interface string // "": the one whose subnet contains the address
 
-	// Lifetime is how long the kernel keeps an address that is not renewed, in
-	// whole seconds (default 3 s), Renew how often it is renewed (default 1 s).
+	// Lifetime is how long the kernel keeps an address that is not renewed, in whole seconds
+	// (default 3 s). Renew is the interval between renewals (default 1 s).
 	Lifetime, Renew time.Duration
 
-	// Valid says whether this node may still have the address. While it
-	// reports false the address is neither renewed nor announced. nil: always.
+	// Valid reports whether this node still owns the address. While it returns false, the
+	// address is neither renewed nor announced. If it is nil, every address is valid.
 	Valid func(netip.Addr) bool
-	// Lapsed is called when an address turns out to have been dropped by the
-	// kernel: it is no longer held. It may be nil.
+	// Lapsed, if not nil, is called when an address has expired and is no longer held.
 	Lapsed func(netip.Prefix)
 
 	Logger *slog.Logger
@@ -39,7 +38,7 @@ type Config struct {
 	kernel kernel // for tests; nil: the real one
 }
 
-// A kernel is what a Holder asks of the operating system.
+// A kernel is the part of the operating system that a Holder uses.
 type kernel interface {
 	links() ([]link, error)
 	put(l link, p netip.Prefix, lifetime time.Duration) error // also renews
@@ -52,7 +51,7 @@ type kernel interface {
 	close() error
 }
 
-// A Holder has floating addresses on this machine's interfaces.
+// A Holder keeps floating addresses on this machine's interfaces.
 type Holder struct {
 	cfg    Config
 	kernel kernel
@@ -65,18 +64,18 @@ type Holder struct {
 	held   map[netip.Addr]*holding
 }
 
-// A holding is an address that is held.
+// A holding is the state of one held address.
 type holding struct {
-	prefix  netip.Prefix // as asked for
+	prefix  netip.Prefix // as requested
 	link    link
-	as      netip.Prefix // as it was put
+	as      netip.Prefix // as configured on the link
 	renewed time.Time
 }
 
-// When announcements and tickles are sent, counted from the first. The later
-// ones overrule what the old holder's kernel still answers, until it has
-// dropped the address too. Linux answers what is outside a connection's window
-// only twice a second (tcp_invalid_ratelimit): tickles must not come faster.
+// The schedules of announcements and tickles, relative to the first. The later ones override the
+// old holder's kernel, which keeps responding until the address expires there. Linux responds to
+// out-of-window segments only twice a second (tcp_invalid_ratelimit), so tickles must not be
+// more frequent.
 var (
 	announceAt = []time.Duration{0, 300 * time.Millisecond, time.Second, 2 * time.Second, 4 * time.Second}
 	tickleAt   = []time.Duration{0, 600 * time.Millisecond, 1200 * time.Millisecond, 2500 * time.Millisecond}
@@ -84,7 +83,7 @@ var (
 
 var errClosed = errors.New("address: the holder is closed")
 
-// maxTickled bounds how many client ends are tickled at a time.
+// maxTickled bounds the connections that one call of Tickle notifies.
 const maxTickled = 65536
 
 // New returns a Holder in the network namespace of the calling thread. It
@@ -121,9 +120,9 @@ func New(cfg Config) (*Holder, error) {
 	return h, nil
 }
 
-// Add puts an address on its interface, for as long as it is renewed. To add
-// one that is held changes nothing. An address that somebody else gave this
-// machine, for good, is refused: nothing would ever take it off.
+// Add adds an address to its interface and keeps renewing it. It does nothing if the address is
+// already held. It refuses an address that is statically configured on this machine, because
+// nothing would ever remove that.
 func (h *Holder) Add(p netip.Prefix) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -163,7 +162,7 @@ func (h *Holder) Add(p netip.Prefix) error {
 	return nil
 }
 
-// Remove takes an address off, if it is held.
+// Remove removes an address if it is held.
 func (h *Holder) Remove(p netip.Prefix) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -201,8 +200,8 @@ func (h *Holder) disconnect(addrs ...netip.Addr) {
 	}
 }
 
-// Clean takes those of the addresses off that an earlier process of this node
-// has left and that are not held.
+// Clean removes those of addrs that an earlier process of this node left behind, unless they are
+// held.
 func (h *Holder) Clean(addrs []netip.Prefix) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -232,7 +231,7 @@ func (h *Holder) Clean(addrs []netip.Prefix) error {
 	return errors.Join(faults...)
 }
 
-// Held returns the addresses that are held, in their order.
+// Held returns the held addresses, sorted.
 func (h *Holder) Held() (all []netip.Prefix) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -243,8 +242,8 @@ func (h *Holder) Held() (all []netip.Prefix) {
 	return all
 }
 
-// Announce tells the neighbours several times within 4 s, while the address is
-// held, that it is here. It does not wait for that.
+// Announce announces a held address to the neighbours several times within 4 s. It does not
+// block.
 func (h *Holder) Announce(p netip.Prefix) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -255,7 +254,7 @@ func (h *Holder) Announce(p netip.Prefix) {
 	h.wg.Go(func() { h.repeat(x, announceAt, func() error { return h.announce(x) }) })
 }
 
-// announce tells the neighbours once.
+// announce sends one announcement.
 func (h *Holder) announce(x *holding) error {
 	if !x.link.ethernet {
 		return nil
@@ -269,11 +268,10 @@ func (h *Holder) announce(x *holding) error {
 		h.kernel.send(x.link, etherARP, broadcast, gratuitousARP(arpReply, addr, mac)))
 }
 
-// Tickle has clients that were connected to an address that is held now, at
-// another node, notice at once that their connections are gone. Each time the
-// address is announced before: a client that does not know yet where it is would
-// answer the old node, and its next answer is long in coming. It does not wait
-// for that.
+// Tickle makes the clients that were connected to a held address at another node notice at once
+// that their connections are gone. It does not block. Each round announces the address first,
+// because a client with a stale neighbour entry would respond to the old node, and would not
+// respond again for some time.
 func (h *Holder) Tickle(local netip.AddrPort, remotes []netip.AddrPort) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -289,7 +287,8 @@ func (h *Holder) Tickle(local netip.AddrPort, remotes []netip.AddrPort) {
 				if r.Addr().Is4() != local.Addr().Is4() {
 					continue
 				}
-				// A number within the window would not be answered: each time another one.
+				// A sequence number within the window gets no response, so use a new one each
+				// time.
 				if err := h.kernel.sendIP(r.Addr(), tickle(local, r, rand.Uint32())); err != nil {
 					last = fmt.Errorf("%s: %w", r, err)
 				}
@@ -324,7 +323,7 @@ func (h *Holder) repeat(x *holding, at []time.Duration, do func() error) {
 	}
 }
 
-// Close takes all addresses off.
+// Close removes all held addresses and stops the Holder.
 func (h *Holder) Close() error {
 	h.mu.Lock()
 	if h.closed {
@@ -342,7 +341,7 @@ func (h *Holder) Close() error {
 	return errors.Join(append(faults, h.kernel.close())...)
 }
 
-// keep renews the addresses.
+// keep renews the addresses until the Holder is closed.
 func (h *Holder) keep() {
 	t := time.NewTicker(h.cfg.Renew)
 	defer t.Stop()
@@ -359,8 +358,8 @@ func (h *Holder) keep() {
 	}
 }
 
-// renew prolongs what may be prolonged, and returns what has been dropped,
-// which is not held any more.
+// renew extends the lifetime of the valid addresses. It returns those that have expired, which
+// are no longer held.
 func (h *Holder) renew(now time.Time) (lapsed []netip.Prefix) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -380,7 +379,7 @@ func (h *Holder) renew(now time.Time) (lapsed []netip.Prefix) {
 		if !there || now.Sub(x.renewed) >= h.cfg.Lifetime {
 			delete(h.held, addr)
 			for _, f := range find(links, addr) {
-				// It is about to be dropped: what is not held must not stay.
+				// Remove it without waiting for the kernel, because it is no longer held.
 				if f.ours(h.cfg.Lifetime) {
 					_ = h.kernel.remove(f.link, f.addr.prefix)
 				}

@@ -22,8 +22,8 @@ type linux struct {
 	raw6    int // -1 without IPv6
 }
 
-// openKernel opens all sockets at once, so that what the process may not do is
-// found at start and not at the first take-over.
+// openKernel opens all sockets in advance, so that a missing capability is reported at startup
+// and not at the first failover.
 func openKernel() (_ *linux, err error) {
 	k := &linux{packet: -1, raw4: -1, raw6: -1}
 	defer func() {
@@ -37,11 +37,11 @@ func openKernel() (_ *linux, err error) {
 	if s, err := nl.Subscribe(unix.NETLINK_SOCK_DIAG); err == nil { // disconnect reports its absence
 		k.diag = &nl.SocketHandle{Socket: s}
 	}
-	// Protocol 0: it only sends.
+	// With protocol 0, the socket receives nothing.
 	if k.packet, err = unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0); err != nil {
 		return nil, err
 	}
-	// IPPROTO_RAW: whole IP packets, and nothing is received.
+	// An IPPROTO_RAW socket sends whole IP packets and receives nothing.
 	if k.raw4, err = unix.Socket(unix.AF_INET, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.IPPROTO_RAW); err != nil {
 		return nil, err
 	}
@@ -102,7 +102,7 @@ func (k *linux) links() ([]link, error) {
 	return all, nil
 }
 
-// netlinkAddr is an address as netlink has it.
+// netlinkAddr converts an address to the netlink package's type.
 func netlinkAddr(l link, p netip.Prefix) *netlink.Addr {
 	return &netlink.Addr{
 		IPNet:     &net.IPNet{IP: p.Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), p.Addr().BitLen())},
@@ -112,11 +112,11 @@ func netlinkAddr(l link, p netip.Prefix) *netlink.Addr {
 
 func (k *linux) put(l link, p netip.Prefix, lifetime time.Duration) error {
 	a := netlinkAddr(l, p)
-	// Not preferred: it is no source of connections that this machine makes.
+	// The preferred lifetime stays 0, so that this machine avoids the address as a source.
 	a.ValidLft = int(lifetime / time.Second)
 	if p.Addr().Is6() {
-		// At once, without asking a second long whether somebody has it: the
-		// cluster has decided who does.
+		// Skip duplicate address detection, which takes a second. The cluster has already
+		// decided which node owns the address.
 		a.Flags = unix.IFA_F_NODAD
 	}
 	return k.netlink.AddrReplace(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: l.index}}, a)
@@ -125,13 +125,13 @@ func (k *linux) put(l link, p netip.Prefix, lifetime time.Duration) error {
 func (k *linux) remove(l link, p netip.Prefix) error {
 	err := k.netlink.AddrDel(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: l.index}}, netlinkAddr(l, p))
 	if errors.Is(err, unix.EADDRNOTAVAIL) {
-		return nil // the kernel has been faster
+		return nil // it has already expired
 	}
 	return err
 }
 
 func (k *linux) send(l link, etherType uint16, to [6]byte, packet []byte) error {
-	var proto [2]byte // in the network's order, whatever this machine's is
+	var proto [2]byte // in network byte order
 	binary.BigEndian.PutUint16(proto[:], etherType)
 	sa := &unix.SockaddrLinklayer{Protocol: binary.NativeEndian.Uint16(proto[:]), Ifindex: l.index, Halen: 6}
 	copy(sa.Addr[:], to[:])

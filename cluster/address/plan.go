@@ -12,7 +12,7 @@ type link struct {
 	index    int
 	name     string
 	mac      [6]byte
-	ethernet bool // has neighbours that can be told of an address
+	ethernet bool // its neighbours can receive announcements
 	loopback bool
 	up       bool
 	addrs    []linkAddr
@@ -21,20 +21,19 @@ type link struct {
 // A linkAddr is an address of a link.
 type linkAddr struct {
 	prefix netip.Prefix  // not masked
-	valid  time.Duration // until the kernel drops it; forever: never
+	valid  time.Duration // remaining lifetime, or forever
 }
 
-// forever is the lifetime of an address that stays.
+// forever is the lifetime of a static address.
 const forever time.Duration = 1<<63 - 1
 
-// place says on which link an address belongs and with which prefix. That is
-// the link named, or else the one in whose subnet it is, the narrowest if
-// there are several.
+// place chooses the link and the prefix for an address. The link is the named one, or else the
+// one with the narrowest subnet that contains the address.
 //
-// A floating address should never be the source of this machine's connections, which would
-// hang when it moves. An IPv4 address therefore takes the prefix length of the static address
-// beside it. That makes it a secondary address, and Linux then uses the static one as the source
-// even of connections to the floating address itself. IPv6 has no such rule, so there it is a /128.
+// A floating address should never be the source of this machine's connections, which would hang
+// when it moves. An IPv4 address therefore takes the prefix length of the static address beside
+// it. That makes it a secondary address, and Linux then uses the static one as the source even
+// of connections to the floating address itself. IPv6 has no such rule, so there it is a /128.
 // Without a static address in the subnet, its own prefix makes the subnet reachable.
 func place(links []link, name string, p netip.Prefix, lifetime time.Duration) (l link, as netip.Prefix, err error) {
 	bits := -1
@@ -46,8 +45,7 @@ func place(links []link, name string, p netip.Prefix, lifetime time.Duration) (l
 			l, as, bits = x, p, 0
 		}
 		for _, a := range x.addrs {
-			// A host's, and one that may go at any time, such as another
-			// floating one, says nothing.
+			// Ignore host prefixes and short-lived addresses, such as other floating ones.
 			if a.valid > lifetime && !a.prefix.IsSingleIP() && a.prefix.Contains(p.Addr()) && a.prefix.Bits() > bits {
 				l, as, bits = x, hostPrefix(p.Addr()), a.prefix.Bits()
 				if p.Addr().Is4() {
@@ -84,7 +82,7 @@ type found struct {
 	addr linkAddr
 }
 
-// find returns where an address is on the links. Its prefix does not matter.
+// find returns every occurrence of an address on the links, with any prefix length.
 func find(links []link, addr netip.Addr) (all []found) {
 	for _, l := range links {
 		for _, a := range l.addrs {
@@ -96,6 +94,6 @@ func find(links []link, addr netip.Addr) (all []found) {
 	return all
 }
 
-// ours tells an address that an earlier process of this program left from one
-// that somebody gave the machine: nobody else's lives for so short a time.
+// ours reports whether a Hawser process added the address. No other address has so short a
+// lifetime.
 func (f found) ours(lifetime time.Duration) bool { return f.addr.valid <= lifetime }

@@ -1,7 +1,7 @@
-// Package background keeps watch over what Pebble does in the background of a
-// store. Pebble tries again at once, and for ever, what failed there, and who
-// waits for a flush waits as long. Here it pauses before it tries again, and who
-// waits is told.
+// Package background handles the errors of a Pebble store's flushes and compactions. By itself,
+// Pebble retries a failure immediately and indefinitely, and a caller that waits for a flush
+// blocks as long. A Watch adds a pause before each retry, and returns the error to such a
+// caller.
 package background
 
 import (
@@ -15,21 +15,21 @@ import (
 )
 
 const (
-	// Pause is how long Pebble waits before it tries again what failed.
+	// Pause is the delay before Pebble retries after an error.
 	Pause = 200 * time.Millisecond
-	// tellEvery is how often an error is worth a line in the log.
-	tellEvery = time.Minute
+	// logEvery is the minimum interval between logged errors.
+	logEvery = time.Minute
 	// errorLifetime is how long an error counts as current without a repetition.
 	errorLifetime = 5 * Pause
 )
 
-// A Watch is the file system of one Pebble store. Files are made in it some time
-// after an error only.
+// A Watch wraps the file system of one Pebble store. After an error, it delays the creation of
+// the next file.
 type Watch struct {
 	vfs.FS
-	failed chan error // the last error, for who waits for a flush
+	failed chan error // passes an error to Flush
 	again  atomic.Bool
-	told   atomic.Int64 // when, in ns since 1970
+	logged atomic.Int64 // when an error was last logged, in Unix nanoseconds
 	last   atomic.Pointer[failure]
 }
 
@@ -38,11 +38,10 @@ type failure struct {
 	at  time.Time
 }
 
-// New returns a Watch over a store in fs. The store's BackgroundError has to
-// call Failed.
+// New returns a Watch for a store in fs. The store's BackgroundError callback must call Failed.
 func New(fs vfs.FS) *Watch { return &Watch{FS: fs, failed: make(chan error, 1)} }
 
-// Create implements vfs.FS.
+// Create creates a file. After an error, it first sleeps for Pause.
 func (w *Watch) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	if w.again.CompareAndSwap(true, false) {
 		time.Sleep(Pause)
@@ -53,7 +52,7 @@ func (w *Watch) Create(name string, category vfs.DiskWriteCategory) (vfs.File, e
 // Unwrap implements vfs.FS.
 func (w *Watch) Unwrap() vfs.FS { return w.FS }
 
-// Failed takes an error of the background. It does not block.
+// Failed records a background error. It does not block.
 func (w *Watch) Failed(err error) {
 	w.again.Store(true)
 	w.last.Store(&failure{err, time.Now()})
@@ -71,18 +70,17 @@ func (w *Watch) Err() error {
 	return nil
 }
 
-// Tell reports whether an error is to be logged: the first one, and one a minute
-// after that.
+// Tell reports whether to log an error. It returns true at most once a minute.
 func (w *Watch) Tell() bool {
-	now, told := time.Now().UnixNano(), w.told.Load()
-	return now-told >= int64(tellEvery) && w.told.CompareAndSwap(told, now)
+	now, logged := time.Now().UnixNano(), w.logged.Load()
+	return now-logged >= int64(logEvery) && w.logged.CompareAndSwap(logged, now)
 }
 
-// Flush makes durable what db, the store in w, holds in memory. If that fails, it
-// returns the error, and Pebble goes on trying.
+// Flush makes the memtables of db, the store that uses w, durable. If that fails, it returns the
+// error while Pebble keeps retrying.
 func (w *Watch) Flush(db *pebble.DB) error {
 	select {
-	case <-w.failed: // some time ago
+	case <-w.failed: // discard an earlier error
 	default:
 	}
 	done, err := db.AsyncFlush()
@@ -97,9 +95,9 @@ func (w *Watch) Flush(db *pebble.DB) error {
 	}
 }
 
-// Passes reports whether a store can go on after an error of the background: a
-// disk that is full may get room again, and of a store that is damaged most can
-// be read. After any other the disk has failed.
+// Passes reports whether a store can continue after a background error. A full disk may get free
+// space again, and most of a corrupt store is still readable. Any other error means that the
+// disk has failed.
 func Passes(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || pebble.IsCorruptionError(err)
 }

@@ -1,5 +1,4 @@
-// Package meter counts how long things take: histograms that are cheap enough
-// for each operation.
+// Package meter provides latency histograms that are cheap enough to update for every operation.
 package meter
 
 import (
@@ -8,15 +7,15 @@ import (
 	"time"
 )
 
-// The buckets' upper ends are 2^firstBit ns, and four times as much each time:
-// 8.2 µs to 8.6 s. One more has what took longer.
+// The first bucket's upper bound is 2^firstBit ns, and each further bound is four times the
+// previous one, from 8.2 µs to 8.6 s. The last bucket has no bound.
 const (
 	firstBit = 13
-	// Buckets is how many there are.
+	// Buckets is the number of buckets.
 	Buckets = 12
 )
 
-// Bounds are the upper ends of all buckets but the last, in seconds.
+// Bounds are the upper bounds of all buckets but the last, in seconds.
 var Bounds = func() (b [Buckets - 1]float64) {
 	for i := range b {
 		b[i] = time.Duration(1 << (firstBit + 2*i)).Seconds()
@@ -37,7 +36,7 @@ func (h *Histogram) Observe(d time.Duration) {
 	h.sum.Add(int64(d))
 }
 
-// bucket returns the first bucket whose upper end is not below d.
+// bucket returns the first bucket whose upper bound is at least d.
 func bucket(d time.Duration) int {
 	if d <= 1<<firstBit {
 		return 0
@@ -45,13 +44,13 @@ func bucket(d time.Duration) int {
 	return min((bits.Len64(uint64(d-1))-firstBit+1)/2, Buckets-1)
 }
 
-// A Snapshot is what a Histogram has counted.
+// A Snapshot is a copy of a Histogram's counters.
 type Snapshot struct {
-	Buckets [Buckets]uint64 // each on its own
+	Buckets [Buckets]uint64 // not cumulative
 	Sum     time.Duration
 }
 
-// Snapshot returns what was counted until now.
+// Snapshot returns the current counters.
 func (h *Histogram) Snapshot() (s Snapshot) {
 	for i := range h.buckets {
 		s.Buckets[i] = h.buckets[i].Load()
@@ -60,7 +59,7 @@ func (h *Histogram) Snapshot() (s Snapshot) {
 	return s
 }
 
-// Count returns how many durations there are.
+// Count returns the number of observations.
 func (s *Snapshot) Count() (n uint64) {
 	for _, b := range s.Buckets {
 		n += b

@@ -35,7 +35,7 @@ func newBuffer(n int) *Buffer {
 	return b
 }
 
-// Release gives the buffer back. Its bytes must not be used any more. It does
+// Release returns the buffer to its pool, after which its bytes must not be used. It does
 // nothing on a nil buffer.
 func (b *Buffer) Release() {
 	if b == nil {

@@ -36,22 +36,23 @@ func (r *remote) slot(s Service) *connSlot {
 	return &r.small
 }
 
-// A connSlot holds a connection, which it makes again when it was lost.
+// A connSlot holds a connection, and redials after it is lost.
 type connSlot struct {
 	cur atomic.Pointer[clientConn]
 
 	mu       sync.Mutex
-	dialing  chan struct{} // closed when the attempt under way has ended; nil if none is
+	dialing  chan struct{} // closed when the current dial ends; nil if there is none
 	failures int
 	retryAt  time.Time
 	err      error
 }
 
-// Call calls service s of group g at addr and waits for the answer. body is
-// not copied and not used after Call returns. The context's deadline travels
-// with the call. The error is a cluster.Errno (or a RemoteError around one) from
-// the other side, the context's, or one that wraps ErrUnreachable (the call was
-// not sent), ErrConnection (its outcome is not known), ErrTooLarge or ErrClosed.
+// Call calls service s of group g at addr and waits for the response. body is not copied, and is
+// not used after Call returns. The context's deadline is sent with the call.
+//
+// The error is the handler's cluster.Errno or RemoteError, the context's error, or one that
+// wraps ErrUnreachable (the call was not sent), ErrConnection (its outcome is unknown),
+// ErrTooLarge or ErrClosed.
 func (e *Endpoint) Call(ctx context.Context, addr string, s Service, g cluster.GroupID, head []byte, body ...[]byte) (*Response, error) {
 	return e.CallUntil(ctx, nil, addr, s, g, head, body...)
 }
@@ -76,7 +77,7 @@ func (e *Endpoint) CallUntil(ctx context.Context, stop <-chan struct{}, addr str
 	return c.call(ctx, stop, &h, nil, head, body, size)
 }
 
-// connection returns a live connection to addr, and makes one if need be.
+// connection returns a live connection to addr, and dials one if necessary.
 func (e *Endpoint) connection(ctx context.Context, stop <-chan struct{}, addr string, s Service) (*clientConn, error) {
 	v, ok := e.peers.Load(addr)
 	if !ok {
@@ -126,8 +127,8 @@ func (e *Endpoint) connection(ctx context.Context, stop <-chan struct{}, addr st
 	return nil, err
 }
 
-// connect makes a slot's connection. Until the pause after a failure is over,
-// calls fail with its error.
+// connect dials a slot's connection. After a failure, calls return its error until the backoff
+// ends.
 func (e *Endpoint) connect(slot *connSlot, addr string, dialing chan struct{}) {
 	conn, a, err := e.dial(e.ctx, addr, useCalls, 0)
 	var c *clientConn

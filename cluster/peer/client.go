@@ -16,41 +16,40 @@ import (
 
 const (
 	readBuffer = 64 << 10 // bytes of a connection's read buffer
-	// windowed is the size from which request bodies count against a
-	// connection's bytes under way.
+	// windowed is the size from which a request body counts against the connection's limit of
+	// bytes in flight.
 	windowed = 64 << 10
-	// stuckAfter is how long a call that ends while its body is being written
-	// waits for progress before it gives up the connection.
+	// stuckAfter is how long a cancelled call whose body is in transfer waits for progress
+	// before it closes the connection.
 	stuckAfter = 250 * time.Millisecond
-	// silentTicks of PingInterval without a byte make a connection dead.
+	// silentTicks is how many PingIntervals a connection may go without receiving a byte.
 	silentTicks = 3
 )
 
-// A Response is the answer to a call.
+// A Response is the result of a call.
 type Response struct {
-	From cluster.NodeID // who answered: an address can have changed hands
+	From cluster.NodeID // the responding node, since another node may have taken over the address
 	Head []byte         // valid until Release
 	Body []byte         // valid until Release
 
 	buf *Buffer
 }
 
-// Release gives the response's memory back. It may be called more than once.
+// Release returns the response's memory to its pool. It may be called more than once.
 func (r *Response) Release() {
 	buf := r.buf
 	r.buf, r.Head, r.Body = nil, nil, nil
 	buf.Release()
 }
 
-// A call is under way on a connection. The connection's mutex guards it until
-// done is signalled.
+// A call is a request in flight. The connection's mutex guards it until done is signalled.
 type call struct {
 	id        uint32
-	weight    int64 // in the connection's window
-	abandoned bool  // nobody waits
+	weight    int64 // bytes that it holds of the connection's window
+	abandoned bool  // the caller has stopped waiting
 	done      chan struct{}
 
-	// into, if not nil, is where the last bytes of an answer's body go.
+	// into, if not nil, receives the end of the response body.
 	into *Into
 
 	status cluster.Errno
@@ -68,25 +67,25 @@ type clientConn struct {
 	node   cluster.NodeID
 	conn   net.Conn
 	w      frameWriter
-	free   chan uint32 // free slots of calls
+	free   chan uint32 // unused indexes of calls
 	window *semaphore.Weighted
 	stop   chan struct{} // closed by fail
 	once   sync.Once
 	read   atomic.Int64 // bytes
 
-	// Of the keeper.
+	// Only Endpoint.keeper uses these fields.
 	lastRead, lastSent int64
 	missed             int
 	draining           int // ticks
 
 	mu      sync.Mutex
 	calls   []*call
-	filling *call // readLoop puts bytes where this call wants them
+	filling *call // the call into whose memory readLoop is reading
 	gen     uint32
 	err     error
 }
 
-// newClientConn makes a connection of a greeted one and starts its goroutines.
+// newClientConn wraps a connection that has exchanged hellos, and starts its goroutines.
 func newClientConn(e *Endpoint, slot *connSlot, addr string, conn net.Conn, a *hello) (*clientConn, bool) {
 	calls := min(int(a.calls), e.cfg.MaxCalls)
 	c := &clientConn{
@@ -203,7 +202,7 @@ func readPayload(r *bufio.Reader, h *header) (head, body []byte, buf *Buffer, er
 	return head, body, buf, nil
 }
 
-// readLoop reads answers until the connection ends.
+// readLoop reads responses until the connection ends.
 func (c *clientConn) readLoop() {
 	r := bufio.NewReaderSize(meter{c.conn, &c.read}, readBuffer)
 	for {
@@ -250,7 +249,7 @@ func (c *clientConn) readLoop() {
 	}
 }
 
-// take ends the call of an answer, and returns it unless it was abandoned.
+// take removes the call that a response belongs to, and returns it unless it was abandoned.
 func (c *clientConn) take(id uint32) (k *call, ok bool) {
 	slot := id & (1<<slotBits - 1)
 	c.mu.Lock()
@@ -270,7 +269,7 @@ func (c *clientConn) take(id uint32) (k *call, ok bool) {
 	return k, true
 }
 
-// release gives a call's slot and weight back.
+// release frees a call's slot and its part of the window.
 func (c *clientConn) release(slot uint32, weight int64) {
 	if weight > 0 {
 		c.window.Release(weight)
@@ -278,7 +277,7 @@ func (c *clientConn) release(slot uint32, weight int64) {
 	c.free <- slot
 }
 
-// call sends a request and waits for the answer.
+// call sends a request and waits for the response.
 func (c *clientConn) call(ctx context.Context, stop <-chan struct{}, h *header, into *Into, head []byte, body [][]byte, size int) (*Response, error) {
 	var slot uint32
 	select {
@@ -384,11 +383,11 @@ func (c *clientConn) failure() error {
 	return c.err
 }
 
-// abandon ends a call whose caller gave up. It reports false if the answer came
-// first. Afterwards the request's body is not used any more.
+// abandon ends a call whose caller has given up. It returns false if the call completed first.
+// Once it returns true, the request's body is no longer used.
 func (c *clientConn) abandon(k *call, slot uint32, f *outFrame, refers bool) bool {
 	c.mu.Lock()
-	if c.filling == k { // until then readLoop writes to the caller's memory
+	if c.filling == k { // readLoop is still writing to the caller's memory
 		c.mu.Unlock()
 		c.await(k.done, &c.read)
 		return false
@@ -417,9 +416,9 @@ func (c *clientConn) abandon(k *call, slot uint32, f *outFrame, refers bool) boo
 	return true
 }
 
-// await waits for what readLoop or the writer signals at the end of a frame. A
-// connection whose bytes, which moved counts, make no progress is given up, so
-// that this takes stuckAfter, not for ever.
+// await waits for done, which readLoop or the writer signals at the end of a frame. It closes
+// the connection if the byte counter moved does not advance for stuckAfter, so it cannot block
+// indefinitely.
 func (c *clientConn) await(done <-chan struct{}, moved *atomic.Int64) {
 	select {
 	case <-done:

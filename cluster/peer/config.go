@@ -10,7 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// Config says who an endpoint is and what it may use.
+// Config holds an endpoint's identity and limits.
 type Config struct {
 	Self      cluster.NodeID
 	ClusterID string // sent in the hello; "" (not yet a member) accepts and is accepted by any
@@ -20,12 +20,12 @@ type Config struct {
 	Security  Security    // mutual TLS among members; nil: an open cluster
 	Network   Network     // nil: TCP
 
-	MaxCalls       int           // calls under way on a connection; default 256, at most 65536
-	MaxBytes       int64         // bytes of request bodies under way on a connection; default 32 MiB
-	BulkConns      int           // connections an address for ServiceBlob; default 2
+	MaxCalls       int           // calls in flight on a connection; default 256, at most 65536
+	MaxBytes       int64         // bytes of request bodies in flight on a connection; default 32 MiB
+	BulkConns      int           // connections per address for ServiceBlob; default 2
 	MaxConnections int           // accepted connections; default 4096
 	DialTimeout    time.Duration // connect and hello; default 3 s
-	PingInterval   time.Duration // a connection silent for three of them is dead; default 1 s
+	PingInterval   time.Duration // a connection that receives nothing for three intervals is closed; default 1 s
 }
 
 // Limits of a frame, in bytes.
@@ -40,7 +40,7 @@ const (
 	maxNodeID    = 128
 )
 
-// withDefaults returns the configuration with its zero members filled in.
+// withDefaults validates the configuration and fills in its zero fields.
 func (c Config) withDefaults() (Config, error) {
 	if c.Self == "" {
 		return c, errors.New("peer: the node has no name: set Config.Self")

@@ -1,13 +1,13 @@
-// Package peer is the connection between nodes: one TCP listener a node, and
-// on it framed, pipelined remote calls (Endpoint.Call, Endpoint.Handle) and raw
-// streams for Raft (Endpoint.DialStream, Endpoint.Streams).
+// Package peer connects the nodes of a cluster. Each node has one Endpoint with one TCP
+// listener. It carries framed, pipelined remote calls (Endpoint.Call and Endpoint.Handle), and
+// raw streams for Raft (Endpoint.DialStream and Endpoint.Streams).
 //
-// The first bytes of a connection (the hello, see hello.go) name its use, the
-// cluster and the node. Calls to one address share a few connections, those
-// with bulk data apart from the small ones. Every queue is bounded: a
-// connection carries so many calls and so many bytes of requests at a time,
-// and Call waits for its turn.
+// A connection starts with a TLS handshake if the cluster is secure (security.go). Both sides
+// then send a hello (hello.go), which names the connection's use, the cluster and the node.
+// Calls to one address share a few connections, and bulk data has its own, so that small calls
+// do not wait behind it. Every queue is bounded: a connection limits the calls and request bytes
+// in flight, and Call blocks until there is capacity.
 //
-// A frame's header and head are protected by a crc32c. Bodies are too, except
-// those of ServiceBlob, which carries a checksum of every 4 KiB end to end.
+// A CRC32C protects each frame's header, head and body (frame.go). The bodies of ServiceBlob are
+// exempt, because they have an end-to-end checksum for every 4 KiB.
 package peer

@@ -42,8 +42,8 @@ type Endpoint struct {
 	streams  map[cluster.GroupID]*streamListener
 }
 
-// A liveConn is a connection that the endpoint closes with itself and watches
-// for silence.
+// A liveConn is an open connection. The endpoint calls tick every PingInterval, and fail when it
+// closes.
 type liveConn interface {
 	fail(err error)
 	tick()
@@ -193,7 +193,7 @@ func (e *Endpoint) spawn(f func()) bool {
 	return true
 }
 
-// keeper looks for silent connections.
+// keeper calls tick on every connection, which detects unresponsive peers.
 func (e *Endpoint) keeper() {
 	defer e.wg.Done()
 	t := time.NewTicker(e.cfg.PingInterval)
@@ -227,7 +227,7 @@ func (e *Endpoint) acceptLoop() {
 			if e.ctx.Err() != nil {
 				return
 			}
-			// Out of file descriptors, most likely: it passes.
+			// The process has probably run out of file descriptors, which is temporary.
 			e.cfg.Logger.Warn("failed to accept a peer connection", "err", err)
 			select {
 			case <-time.After(50 * time.Millisecond):
@@ -256,13 +256,13 @@ func (e *Endpoint) released() {
 	e.mu.Unlock()
 }
 
-// accept greets a dialer and serves its connection.
+// accept exchanges hellos with a dialer and serves its connection.
 func (e *Endpoint) accept(raw net.Conn, ok bool) {
 	conn := raw
 	if e.cfg.TLS != nil {
 		conn = tls.Server(raw, e.cfg.TLS)
 	}
-	// A connection that says nothing is closed with the endpoint, too.
+	// Close must also interrupt a connection that has not sent its hello.
 	stop := context.AfterFunc(e.ctx, func() { _ = raw.Close() })
 	_ = conn.SetDeadline(time.Now().Add(e.cfg.DialTimeout))
 	conn, r, err := e.acceptTLS(e.ctx, conn)
@@ -279,7 +279,7 @@ func (e *Endpoint) accept(raw net.Conn, ok bool) {
 		if denied = e.authenticate(conn, h.node); denied != nil {
 			a.deny(denied)
 		} else {
-			e.compare(&h, raw.RemoteAddr().String())
+			e.noteRecovery(&h, raw.RemoteAddr().String())
 		}
 		_, err = conn.Write(a.append(nil))
 	}
@@ -352,7 +352,7 @@ func tune(conn net.Conn) {
 	}
 }
 
-// dial connects to addr and greets.
+// dial connects to addr and exchanges hellos.
 func (e *Endpoint) dial(ctx context.Context, addr string, use connUse, g cluster.GroupID) (net.Conn, hello, error) {
 	ctx, cancel := context.WithTimeout(ctx, e.cfg.DialTimeout)
 	defer cancel()

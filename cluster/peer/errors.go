@@ -20,7 +20,7 @@ var (
 	errSilent      = errors.New("peer is unresponsive")
 )
 
-// A RemoteError is an error of a handler with more to say than a number.
+// A RemoteError is a handler's error that has a message as well as a number.
 type RemoteError struct {
 	Errno cluster.Errno
 	Text  string
@@ -35,7 +35,7 @@ func (e *RemoteError) Unwrap() error { return e.Errno }
 // maxErrorText bounds the text of an error on the wire, in bytes.
 const maxErrorText = 1024
 
-// errorStatus returns how a handler's error travels.
+// errorStatus returns the wire form of a handler's error.
 func errorStatus(err error) (status cluster.Errno, text string) {
 	if err == nil {
 		return cluster.OK, ""
@@ -70,9 +70,9 @@ func statusError(status cluster.Errno, text []byte) error {
 }
 
 // lost describes why a connection ended.
-func lost(addr string, why error) error {
-	if errors.Is(why, ErrClosed) {
-		return why
+func lost(addr string, reason error) error {
+	if errors.Is(reason, ErrClosed) {
+		return reason
 	}
-	return fmt.Errorf("%w: %s: %w", ErrConnection, addr, why)
+	return fmt.Errorf("%w: %s: %w", ErrConnection, addr, reason)
 }

@@ -6,9 +6,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A FileRange is a part of a file that is sent without coming to this process:
-// the kernel gives its pages to the socket. What the file has when they are sent is
-// sent, and zeros for what can't be read.
+// A FileRange is a part of a file that is sent with sendfile where possible, without a copy in
+// this process. The receiver gets the file's contents at the time of sending, and zeros for any
+// part that cannot be read.
 type FileRange struct {
 	FD  int   // open until Reply.Done is called
 	Off int64 // in the file, bytes
@@ -18,7 +18,7 @@ type FileRange struct {
 // writeFile writes a part of a file.
 func (w *frameWriter) writeFile(r FileRange) error {
 	conn, ok := w.conn.(*net.TCPConn)
-	if !ok { // bytes have to be encrypted
+	if !ok { // TLS or a simulated network
 		return w.copyFile(r)
 	}
 	raw, err := conn.SyscallConn()
@@ -38,7 +38,7 @@ func (w *frameWriter) writeFile(r FileRange) error {
 			continue
 		}
 		if fault != nil || sent <= 0 {
-			// It is the file or the connection: writing says which.
+			// Either the file or the connection has failed. Copying tells them apart.
 			return w.copyFile(r)
 		}
 		r.Len -= sent
@@ -47,7 +47,7 @@ func (w *frameWriter) writeFile(r FileRange) error {
 	return nil
 }
 
-// copyFile is writeFile by way of this process's memory.
+// copyFile is like writeFile, but copies through a buffer.
 func (w *frameWriter) copyFile(r FileRange) error {
 	buf := newBuffer(min(r.Len, writeBatch))
 	defer buf.Release()
@@ -58,7 +58,7 @@ func (w *frameWriter) copyFile(r FileRange) error {
 			continue
 		}
 		if n = max(n, 0); err != nil || n == 0 {
-			clear(b) // the receiver's checksums tell
+			clear(b) // the receiver's checksums detect this
 			n = len(b)
 		}
 		if _, err := w.conn.Write(b[:n]); err != nil {

@@ -40,8 +40,8 @@ const (
 
 const flagBodySum = 1 // the sum covers the body
 
-// slotBits is how many bits of a call's id are its slot in the caller's table.
-// The others tell successive calls in one slot apart.
+// slotBits is the number of low bits in a call's id that hold its slot in the caller's table.
+// The other bits distinguish successive calls in one slot.
 const slotBits = 16
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)

@@ -12,8 +12,8 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// A connection begins with a hello from the dialer, which is answered by one
-// from the listener. A hello is, big-endian,
+// A connection begins with a hello from the dialer, to which the listener replies with its own.
+// A hello is, big-endian,
 //
 //	 0 "HAWS"          4 version u8      5 use u8         6 status u16
 //	 8 group u32      12 calls u32      16 bytes u64
@@ -21,9 +21,8 @@ import (
 //	28 cluster id, node id
 //	   crc32c u32 of all before it
 //
-// The answer's calls and bytes bound what the dialer may have under way. level is
-// the highest feature level that the sender supports; the first release sends 0 and
-// ignores the field.
+// The reply's calls and bytes bound what the dialer may have in flight. level is the highest
+// feature level that the sender supports; the first release sends 0 and ignores the field.
 const (
 	helloMagic   = "HAWS"
 	helloVersion = 1
@@ -115,7 +114,7 @@ func (h *hello) deny(reason error) {
 	}
 }
 
-// readHello reads a hello and not a byte more.
+// readHello reads a hello without reading beyond it.
 func readHello(r io.Reader) (h hello, err error) {
 	var b [helloFixed + maxClusterID + maxNodeID + sumSize]byte
 	if _, err := io.ReadFull(r, b[:helloFixed]); err != nil {
@@ -166,7 +165,7 @@ func (e *Endpoint) greet(conn net.Conn, use connUse, g cluster.GroupID) (hello, 
 	case a.use != useAnswer:
 		return hello{}, fmt.Errorf("%w: no handshake reply", errProtocol)
 	case a.status != helloOK:
-		e.compare(&a, conn.RemoteAddr().String())
+		e.noteRecovery(&a, conn.RemoteAddr().String())
 		return a, fmt.Errorf("node %s refused the connection: %v", a.node, a.status)
 	case use == useCalls && (a.calls == 0 || a.bytes < MaxBody):
 		return hello{}, fmt.Errorf("%w: invalid limits of %d calls and %d bytes", errProtocol, a.calls, a.bytes)

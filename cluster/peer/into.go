@@ -9,23 +9,23 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// An Into says where the bytes of an answer belong. They are read from the
-// connection to there, without being copied once more.
+// An Into is the destination for the end of a response body, which is read from the connection
+// directly into it.
 type Into struct {
-	// Before is how many bytes of the body come before them.
+	// Before is the number of bytes of the body that precede those for Dst.
 	Before int
-	// Dst is where the others go, if there are exactly as many.
+	// Dst receives the rest of the body, if that has exactly its length.
 	Dst []byte
-	// Done reports that they did. The response's body is what comes before them,
-	// then; else it is the whole.
+	// Done reports whether Dst was filled. If so, Response.Body has only the first Before bytes;
+	// otherwise it has the whole body.
 	Done bool
 }
 
-// CallInto is Call without a request body; but an answer's body that has the
-// lengths of into goes there. Only services whose bodies their user checks have
-// such answers. If an error is returned, Dst may have any bytes; it is not
-// written to after CallInto has returned. So it may take a moment, where an
-// answer that is arriving has to be stopped.
+// CallInto is like Call without a request body, but reads a response body of the expected length
+// into into.Dst. That applies only to services whose callers verify the bodies themselves.
+//
+// After an error, the contents of Dst are undefined. Dst is never written after CallInto
+// returns, so a cancelled call may wait briefly for a response that is arriving.
 func (e *Endpoint) CallInto(ctx context.Context, addr string, s Service, g cluster.GroupID, into *Into, head []byte) (*Response, error) {
 	into.Done = false
 	if len(head) > MaxHead {
@@ -42,8 +42,8 @@ func (e *Endpoint) CallInto(ctx context.Context, addr string, s Service, g clust
 	return c.call(ctx, nil, &h, into, head, nil, 0)
 }
 
-// fills returns the call whose answer begins with h, if its bytes are to go where
-// the caller wants them. From then on the caller waits for fill.
+// fills returns the call whose response has the header h, if the body is to be read into the
+// caller's memory. From then on the caller waits for fill.
 func (c *clientConn) fills(h *header) *call {
 	if h.typ != frameResponse || cluster.Errno(h.status) != cluster.OK || h.flags&flagBodySum != 0 || h.bodyLen == 0 {
 		return nil
@@ -62,8 +62,8 @@ func (c *clientConn) fills(h *header) *call {
 	return k
 }
 
-// fill reads the rest of an answer to where its caller wants it, and ends the call,
-// also where it returns an error.
+// fill reads the rest of a response into the caller's memory. It completes the call even if it
+// returns an error.
 func (c *clientConn) fill(r *bufio.Reader, h *header, k *call) error {
 	rest := *h
 	rest.bodyLen = uint32(k.into.Before)

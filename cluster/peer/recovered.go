@@ -13,22 +13,20 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// A cluster that was recovered from one node is another cluster from then on:
-// its id is the first one's with ".", the time of the recovery in seconds and
-// ".", both in hexadecimal, and a random number. Nodes of before the recovery, and
-// of another recovery, are refused: together they might have a majority of their
-// own, or more of the log.
+// A cluster that is recovered from one node gets a new id, ORIGINAL.TIME.NONCE, where TIME is
+// the Unix time of the recovery and both are hexadecimal. Nodes from before the recovery, or
+// from another recovery, are refused, because they might form a majority of their own or have a
+// longer log.
 
-// RecoveredID returns the id of a cluster that is recovered at a time, from one
-// that may have been recovered before. nonce is random. The time is later than
-// that of the recovery before.
+// RecoveredID returns the new id of a cluster that is recovered at a given time. id may be that
+// of an earlier recovery, and the new id then always has a later time. nonce must be random.
 func RecoveredID(id string, at time.Time, nonce [4]byte) string {
 	first, before, _ := splitID(id)
 	return first + "." + strconv.FormatInt(max(at.Unix(), before+1), 16) + "." + hex.EncodeToString(nonce[:])
 }
 
-// splitID returns a cluster's first id, and when it was recovered last; ok is
-// false if it never was.
+// splitID returns a cluster's original id and the time of its last recovery. ok is false if it
+// was never recovered.
 func splitID(id string) (first string, at int64, ok bool) {
 	first, rest, ok := strings.Cut(id, ".")
 	if !ok {
@@ -42,16 +40,15 @@ func splitID(id string) (first string, at int64, ok bool) {
 	return first, at, true
 }
 
-// SameOrigin reports whether two ids are of one cluster, or were before one of
-// them was recovered.
+// SameOrigin reports whether two cluster ids are equal apart from recoveries.
 func SameOrigin(a, b string) bool {
 	x, _, _ := splitID(a)
 	y, _, _ := splitID(b)
 	return x == y
 }
 
-// RecoveredSince returns when the cluster id was recovered, if that was after
-// it had the id old.
+// RecoveredSince returns the time of the recovery in id, if id belongs to the same cluster as
+// old and is more recent.
 func RecoveredSince(old, id string) (at time.Time, ok bool) {
 	_, before, _ := splitID(old)
 	_, now, _ := splitID(id)
@@ -61,37 +58,35 @@ func RecoveredSince(old, id string) (at time.Time, ok bool) {
 	return time.Unix(now, 0), true
 }
 
-// A Recovered says that this node is of before its cluster's recovery.
+// A Recovered reports that the cluster was recovered without this node.
 type Recovered struct {
-	Node cluster.NodeID // who said so
-	Addr string         // of Node, as far as it is known
+	Node cluster.NodeID // the node that reported it
+	Addr string         // its address, if known
 	At   time.Time
 }
 
-// OnRecovered sets what is called when another node of the cluster turns out to
-// be of after a recovery of it that this node had no part in. fn must not block.
+// OnRecovered sets the function to call when a peer's hello shows a later recovery of the
+// cluster, which excluded this node. fn must not block.
 func (e *Endpoint) OnRecovered(fn func(Recovered)) { e.recovered.Store(&fn) }
 
-// compare tells OnRecovered's function, if the other node is of a later
-// recovery.
-func (e *Endpoint) compare(h *hello, addr string) {
+// noteRecovery calls the function of OnRecovered if h shows a later recovery.
+func (e *Endpoint) noteRecovery(h *hello, addr string) {
 	at, later := RecoveredSince(e.clusterID(), h.cluster)
 	if fn := e.recovered.Load(); later && fn != nil {
 		(*fn)(Recovered{Node: h.node, Addr: addr, At: at})
 	}
 }
 
-// A Presence is who answers at an address.
+// A Presence describes what responds at an address.
 type Presence struct {
-	// Connected says that a program accepts connections there, also if it says
-	// nothing.
+	// Connected reports whether a program accepts connections there, even if it sends no hello.
 	Connected bool
-	Node      cluster.NodeID // "": it did not say
+	Node      cluster.NodeID // empty if it sent no hello
 	Cluster   string
 }
 
-// Probe looks who is at an address. An error comes with what was found out
-// until then.
+// Probe finds out which node listens at an address. With an error, it returns what it has
+// learned so far.
 func (e *Endpoint) Probe(ctx context.Context, addr string) (Presence, error) {
 	conn, a, err := e.dial(ctx, addr, useCalls, 0)
 	if conn != nil {

@@ -12,10 +12,10 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// A Handler serves one request. It runs in its own goroutine. ctx ends with the
-// caller's deadline, when the caller gave up, and with the connection. An error
-// that is (or wraps) a cluster.Errno travels as that, others as EINTERNAL with
-// their text.
+// A Handler serves one request, in its own goroutine. ctx ends at the caller's deadline, when
+// the caller cancels, or when the connection ends. An error that is or wraps a cluster.Errno is
+// sent with that number, a context's error as EAGAIN, and any other as EINTERNAL. The caller
+// also receives its text.
 type Handler func(ctx context.Context, req *Request) (Reply, error)
 
 // A Request is a call as its handler sees it.
@@ -28,21 +28,21 @@ type Request struct {
 	buf *Buffer
 }
 
-// Keep takes the request's memory over from the handler: Head and Body stay
-// valid until the returned buffer, which may be nil, is released. It is to be
-// called once, before the handler returns.
+// Keep transfers ownership of the request's memory to the caller. Head and Body stay valid until
+// the returned buffer, which may be nil, is released. Call it at most once, before the handler
+// returns.
 func (r *Request) Keep() *Buffer {
 	b := r.buf
 	r.buf = nil
 	return b
 }
 
-// A Reply is a handler's answer.
+// A Reply is a handler's response.
 type Reply struct {
 	Head []byte   // copied when the handler returns; at most MaxHead bytes
 	Body [][]byte // sent without being copied if large; must not change until Done is called; at most MaxBody bytes
-	// File comes after Body, and counts as a part of it. Only services whose bodies
-	// their user checks may have one: nothing here looks at the bytes.
+	// File is sent after Body, as a part of it. This package does not checksum its bytes, so
+	// only services whose callers verify the bodies may use it.
 	File FileRange
 	Done func() // called once, when Body and File were written or never will be; may be nil
 }
@@ -59,12 +59,12 @@ type serverConn struct {
 	wg   sync.WaitGroup // handlers and writer
 	read atomic.Int64   // bytes
 
-	// Of the keeper.
+	// Only Endpoint.keeper uses these fields.
 	lastRead int64
 	missed   int
 
-	calls atomic.Int32 // under way
-	bytes atomic.Int64 // of their bodies
+	calls atomic.Int32 // in flight
+	bytes atomic.Int64 // in the bodies of those calls
 
 	mu      sync.Mutex
 	cancels map[uint32]context.CancelFunc
@@ -104,8 +104,8 @@ func (s *serverConn) fail(err error) {
 
 func (s *serverConn) transport() net.Conn { return s.conn }
 
-// tick is called each PingInterval. The dialer pings when it is idle, so that
-// silence means that it, or the network, is gone.
+// tick is called each PingInterval. An idle dialer sends pings, so a connection that receives
+// nothing has lost its peer or its network.
 func (s *serverConn) tick() {
 	read := s.read.Load()
 	if read != s.lastRead {
@@ -117,8 +117,8 @@ func (s *serverConn) tick() {
 	}
 }
 
-// readLoop reads requests until the connection ends. It never waits for a
-// handler: the dialer keeps to the limits of the hello.
+// readLoop reads requests until the connection ends. It never waits for a handler, because the
+// dialer observes the limits in the hello.
 func (s *serverConn) readLoop() error {
 	r := bufio.NewReaderSize(meter{s.conn, &s.read}, readBuffer)
 	for {
@@ -199,7 +199,7 @@ func (s *serverConn) start(h *header, req *Request) error {
 
 func unserved(context.Context, *Request) (Reply, error) { return Reply{}, cluster.EAGAIN }
 
-// reply sends an answer and releases the request, which it may refer to.
+// reply sends a response and then releases the request, to which the response may refer.
 func (s *serverConn) reply(id uint32, service Service, req *Request, reply Reply, err error) {
 	h := header{typ: frameResponse, service: service, id: id}
 	size := reply.File.Len

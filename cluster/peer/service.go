@@ -10,10 +10,10 @@ const (
 	ServiceReadIndex Service = 2  // cluster/group: the leader's read index
 	ServiceBlob      Service = 3  // datastore/blob: store, read and delete blobs
 	ServiceMember    Service = 4  // cluster/member: join, heartbeats, health
-	ServiceAdmin     Service = 5  // administration that another node must do
+	ServiceAdmin     Service = 5  // administrative requests for another node
 	ServiceTerm      Service = 6  // cluster/group: a voter's current term
 	ServiceScrub     Service = 7  // the scrub of another node's stores
-	ServiceRepair    Service = 8  // how the repair of a volume that another node leads stands
+	ServiceRepair    Service = 8  // the repair status of a volume that another node leads
 	ServiceReplica   Service = 12 // cluster/member: compare the replicas of a group
 	ServiceCache     Service = 14 // preload or inspect another node's data caches
 	ServiceReadLease Service = 16 // cluster/group: request a read lease from the leader
@@ -27,7 +27,6 @@ const (
 	ServiceDirtyFiles Service = 41 // the files of a volume with uncommitted data on another node
 )
 
-// bulk reports whether the service's calls carry bulk data. They have
-// connections of their own, so that small calls never wait behind them, and
-// their bodies are checksummed end to end by their user.
+// bulk reports whether the service's calls carry bulk data. They have their own connections, so
+// that small calls never wait behind them, and the service checksums their bodies end to end.
 func (s Service) bulk() bool { return s == ServiceBlob }

@@ -25,8 +25,8 @@ func newStreamConn(e *Endpoint, conn net.Conn, node cluster.NodeID, accepted boo
 	return &streamConn{Conn: conn, node: node, e: e, accepted: accepted}
 }
 
-// StreamNode returns which node is on the other side of a stream that
-// DialStream or a Streams listener returned: an address can have changed hands.
+// StreamNode returns the node at the other end of a stream from DialStream or a Streams
+// listener. Callers need it because another node may have taken over an address.
 func StreamNode(conn net.Conn) cluster.NodeID {
 	if c, ok := conn.(*streamConn); ok {
 		return c.node
@@ -50,8 +50,8 @@ func (c *streamConn) fail(error) { _ = c.Close() }
 
 func (c *streamConn) transport() net.Conn { return c.Conn }
 
-// tick closes a plaintext stream once its user can redial with TLS. It ignores silence:
-// streams' users have deadlines and heartbeats of their own.
+// tick closes a plaintext stream once its user can redial with TLS. It does not time out idle
+// streams, whose users have their own deadlines and heartbeats.
 func (c *streamConn) tick() {
 	if !c.accepted && c.e.needsTLS(c.Conn) {
 		_ = c.Close()
@@ -81,8 +81,8 @@ type streamListener struct {
 	once  sync.Once
 }
 
-// Streams returns the listener for raw streams to group g, of which there is
-// one at a time: until it is closed, Streams returns the same one.
+// Streams returns the listener for raw streams to group g. It returns the same listener until
+// that is closed.
 func (e *Endpoint) Streams(g cluster.GroupID) net.Listener {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -134,7 +134,7 @@ func (s *streamListener) Accept() (net.Conn, error) {
 	}
 }
 
-// Close stops accepting streams and closes those that nobody took.
+// Close stops accepting streams and closes those that still wait for Accept.
 func (s *streamListener) Close() error {
 	s.once.Do(func() {
 		s.e.mu.Lock()

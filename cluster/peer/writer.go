@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	copyBelow  = 4 << 10 // bodies of up to so many bytes are copied into the frame
+	copyBelow  = 4 << 10 // bodies up to this size are copied into the frame
 	writeBatch = 1 << 20 // bytes in a writev
 	maxIovecs  = 512     // slices in a writev
 )
@@ -78,10 +78,10 @@ func newFileFrame(h *header, head []byte, body [][]byte, file FileRange) *outFra
 	return f
 }
 
-// refers reports whether the frame refers to what its sender gave it.
+// refers reports whether the frame refers to its sender's memory or file.
 func (f *outFrame) refers() bool { return len(f.bodies) > 0 || f.file.Len > 0 }
 
-// recycle gives the frame back to the pool.
+// recycle returns the frame to the pool.
 func (f *outFrame) recycle() {
 	clear(f.bodies)
 	if cap(f.small) > MaxHead {
@@ -103,21 +103,20 @@ func (f *outFrame) finish() {
 	f.recycle()
 }
 
-// A frameWriter writes frames to a connection. A sender that finds it idle
-// writes at once, without another goroutine; what gathers meanwhile is
-// written by run in few large writes. The connection's limits of calls bound
-// the queue.
+// A frameWriter writes frames to a connection. A sender that finds it idle writes directly,
+// without a goroutine switch. run writes the frames that are queued meanwhile, in a few large
+// writes. The connection's limit of calls bounds the queue.
 type frameWriter struct {
 	conn net.Conn
-	wake chan struct{} // capacity 1: run takes over as the one who writes
+	wake chan struct{} // capacity 1; passes the writing to run
 	sent atomic.Int64  // bytes
 
 	mu    sync.Mutex
 	queue []*outFrame
-	busy  bool // someone writes
+	busy  bool // a goroutine is writing
 	err   error
 
-	// Of the one who writes.
+	// Only the goroutine that is writing uses these fields.
 	batch []*outFrame
 	segs  [][]byte
 	iov   net.Buffers
@@ -128,7 +127,7 @@ func (w *frameWriter) init(conn net.Conn) {
 	w.wake = make(chan struct{}, 1)
 }
 
-// run writes what others hand over until stop is closed.
+// run writes the queue whenever it is woken, until stop is closed.
 func (w *frameWriter) run(stop <-chan struct{}) {
 	for {
 		select {
@@ -140,8 +139,8 @@ func (w *frameWriter) run(stop <-chan struct{}) {
 	}
 }
 
-// send queues a frame and writes it, or leaves that to whoever writes already.
-// On an error the frame is finished.
+// send queues a frame and writes it, unless another goroutine is already writing and will do so.
+// If it returns an error, the frame is finished.
 func (w *frameWriter) send(f *outFrame) error {
 	w.mu.Lock()
 	if err := w.err; err != nil {
@@ -178,7 +177,7 @@ func (w *frameWriter) sendLater(f *outFrame) {
 	w.wake <- struct{}{}
 }
 
-// drop takes a frame back, if no byte of it was written.
+// drop removes a frame from the queue, and reports false if its write has begun.
 func (w *frameWriter) drop(f *outFrame) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -211,8 +210,8 @@ func (w *frameWriter) fail(err error) {
 	}
 }
 
-// flush writes one batch of the queue, or everything, and then lets busy go or
-// hands it to run.
+// flush writes one batch of the queue, or all of it. It then clears busy, or wakes run if frames
+// remain.
 func (w *frameWriter) flush(all bool) {
 	for {
 		w.mu.Lock()
@@ -284,7 +283,8 @@ func (w *frameWriter) writeAll(frames []*outFrame) error {
 	return w.writeOut(&size)
 }
 
-// gather adds a segment to the next write, after writing what is full.
+// gather adds a segment to the next write. If that is full, it first writes the earlier
+// segments.
 func (w *frameWriter) gather(b []byte, size *int) error {
 	if len(w.segs) == maxIovecs || len(w.segs) > 0 && *size+len(b) > writeBatch {
 		if err := w.writeOut(size); err != nil {

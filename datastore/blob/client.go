@@ -10,15 +10,14 @@ import (
 	"github.com/hawserfs/hawser/datastore/segment"
 )
 
-// A Client puts blobs to and gets them from stores, wherever they are.
-// Its methods may be called concurrently.
+// A Client stores and reads blobs on local and remote stores. It is safe for concurrent use.
 type Client struct {
 	transport Transport
 	local     *Server
 }
 
-// NewClient returns a client that calls the stores of local directly (nil: it
-// has none) and all others over transport.
+// NewClient returns a client that calls the stores of local directly and all others over
+// transport. local may be nil.
 func NewClient(transport Transport, local *Server) *Client {
 	return &Client{transport: transport, local: local}
 }
@@ -40,11 +39,10 @@ func (c *Client) store(id cluster.StoreID) Store {
 	return st
 }
 
-// Put stores a blob durably in a store of the node at addr and returns how full
-// the store is then. sums are the checksums of data. The same blob again
-// succeeds; another content under its key is ECONFLICT. Neither data nor sums
-// are referred to any more after Put has returned. A store beyond its server's
-// mark is ENOSPC.
+// Put stores a blob durably in a store of the node at addr and returns the store's new usage.
+// sums are the checksums of data. Repeating a put succeeds, but different content under the same
+// key is ECONFLICT. A store above its watermark returns ENOSPC. Put does not retain data or
+// sums.
 func (c *Client) Put(ctx context.Context, addr string, id cluster.StoreID, key cluster.BlobKey, meta segment.Meta, sums checksum.Sums, data [][]byte) (segment.Usage, error) {
 	return c.PutWith(ctx, addr, id, key, PutOptions{Meta: meta, Upkeep: IsUpkeep(ctx)}, sums, data)
 }
@@ -77,16 +75,16 @@ func (c *Client) PutWith(ctx context.Context, addr string, id cluster.StoreID, k
 	return parseUsage(r.Head)
 }
 
-// A Buf is the bytes that Get returns.
+// A Buf holds the bytes that Get returns.
 type Buf struct {
 	Bytes []byte
-	// Sums are the checksums by which the blocks that hold Bytes were checked.
+	// Sums are the verified checksums of the blocks that contain Bytes.
 	Sums   checksum.Sums
 	blocks segment.Blocks
 	free   func()
 }
 
-// Release gives the memory of Bytes and Sums back.
+// Release frees the memory of Bytes and Sums.
 func (b *Buf) Release() {
 	if b == nil {
 		return
@@ -99,10 +97,9 @@ func (b *Buf) Release() {
 	b.Bytes, b.Sums = nil, nil
 }
 
-// Get reads n bytes from off on of a blob. Every byte was checked against its
-// checksum on this node. A range that is not within the blob is EINVAL; ENOBLOB
-// and ECORRUPT are the store's, or ECORRUPT says that the bytes were damaged on
-// the way.
+// Get reads n bytes of a blob at offset off, and verifies their checksums on this node. It
+// returns EINVAL for a range outside the blob, ENOBLOB if the store lacks the blob, and ECORRUPT
+// if the bytes were corrupted in the store or in transit.
 func (c *Client) Get(ctx context.Context, addr string, id cluster.StoreID, key cluster.BlobKey, off, n uint32) (*Buf, error) {
 	if st := c.store(id); st != nil {
 		b, err := st.Read(ctx, key, off, n)
@@ -124,9 +121,9 @@ func (c *Client) Get(ctx context.Context, addr string, id cluster.StoreID, key c
 	return nil, damagedOnTheWay(addr, id, key)
 }
 
-// getHeads returns the requests for a part of a blob, the second one for when what
-// came is wrong: then the store looks at it, which knows whether its copy is damaged or was
-// moved meanwhile.
+// getHeads returns the two requests for a range of a blob. The second is sent if the first reply
+// fails verification. It makes the store verify the data, because only the store can tell a
+// corrupt copy from one that was moved during the read.
 func getHeads(id cluster.StoreID, key cluster.BlobKey, off, n uint32) [2]head {
 	h := head{op: opGet, store: id, blob: key.Blob, shard: key.Shard, off: off, n: n}
 	first := h
@@ -138,13 +135,11 @@ func damagedOnTheWay(addr string, id cluster.StoreID, key cluster.BlobKey) error
 	return fmt.Errorf("blob %v of store %d at %s: %w", key.Blob, id, addr, cluster.ECORRUPT)
 }
 
-// GetInto is Get into dst. Where the bytes that were asked for are whole blocks,
-// or end with the blob, they are read from the connection or disk to there. If an error is
-// returned, dst may have any bytes. It is not written to after GetInto has returned,
-// so that a cancelled GetInto may have to wait for a moment, and for a store of this
-// node as long as that hangs.
+// GetInto is like Get, but reads into dst. It makes no copy if the range consists of whole
+// blocks or ends with the blob. After an error, dst may contain any bytes.
 //
-// Errors: as Get.
+// GetInto never writes to dst after it returns. A cancelled call may therefore block briefly, or
+// for as long as a local store hangs.
 func (c *Client) GetInto(ctx context.Context, addr string, id cluster.StoreID, key cluster.BlobKey, off uint32, dst []byte) error {
 	if st, ok := c.store(id).(directReader); ok {
 		return st.ReadInto(ctx, key, off, dst)
@@ -179,8 +174,8 @@ func (c *Client) GetInto(ctx context.Context, addr string, id cluster.StoreID, k
 	return damagedOnTheWay(addr, id, key)
 }
 
-// rangeOf returns which bytes of the blob a get's reply has, and whether it is one
-// that has the n bytes from off on.
+// rangeOf returns the range of the blob in a get's reply, and whether it is the expected one for
+// n bytes at off.
 func rangeOf(r *Response, off, n uint32) (start, end int, ok bool) {
 	if len(r.Head) != 8 {
 		return 0, 0, false
@@ -192,8 +187,8 @@ func rangeOf(r *Response, off, n uint32) (start, end int, ok bool) {
 	return start, end, start == first && int(off)+int(n) <= length && end > start
 }
 
-// checkGet verifies a get's reply and returns the bytes that were asked for, and the
-// checksums of their blocks.
+// checkGet verifies a get's reply and returns the requested bytes and the checksums of their
+// blocks.
 func checkGet(r *Response, off, n uint32) (data []byte, sums checksum.Sums, ok bool) {
 	start, end, ok := rangeOf(r, off, n)
 	if !ok {
@@ -216,8 +211,7 @@ func checkFilled(r *Response, off uint32, dst []byte) bool {
 	return ok && start == int(off) && end == int(off)+len(dst) && checksum.Sums(r.Body).Verify(dst) < 0
 }
 
-// Delete deletes blobs of one group, at most MaxDelete. One that is not there
-// is no error.
+// Delete deletes up to MaxDelete blobs of one group. Missing blobs are ignored.
 func (c *Client) Delete(ctx context.Context, addr string, id cluster.StoreID, g cluster.GroupID, keys []cluster.BlobKey) error {
 	if len(keys) > MaxDelete {
 		return cluster.EINVAL
@@ -240,8 +234,8 @@ func (c *Client) Delete(ctx context.Context, addr string, id cluster.StoreID, g 
 	return nil
 }
 
-// List returns up to n ≤ MaxList blobs of a group after the key after, in
-// order. Fewer than n says that there are no more.
+// List returns up to n ≤ MaxList blobs of a group that follow the key after, in order. A shorter
+// result ends the list.
 func (c *Client) List(ctx context.Context, addr string, id cluster.StoreID, g cluster.GroupID, after cluster.BlobKey, n int) ([]segment.Info, error) {
 	if n <= 0 || n > MaxList {
 		return nil, cluster.EINVAL
@@ -280,7 +274,7 @@ func (c *Client) Stat(ctx context.Context, addr string, id cluster.StoreID, key 
 	return parseInfo(r.Head, key.Group), nil
 }
 
-// Usage returns how full a store is, or EDISK if it is out of service.
+// Usage returns a store's usage, or EDISK if it is out of service.
 func (c *Client) Usage(ctx context.Context, addr string, id cluster.StoreID) (segment.Usage, error) {
 	if st := c.store(id); st != nil {
 		if st.Failed() != nil {

@@ -1,8 +1,12 @@
-// Package blob moves blobs between nodes: the server serves a node's stores on
-// the peer connection, the client puts to and gets from any node's stores. A
-// store of the client's own node is called directly.
+// Package blob transfers blobs between nodes.
 //
-// The payload of a put and of a get's reply is the checksum of each 4 KiB of
-// the data, then the data. The store checks them when it stores and when it
-// reads, the client when it receives; the sender of a put makes them once.
+// A Server exposes a node's stores on the peer connection, and refuses new blobs above the
+// watermarks (Marks). A Client puts, gets, lists and deletes blobs on any store, and calls the
+// stores of its own node directly. A Relay forwards an arriving put to the next member of a
+// replica set. A pull makes a store fetch a blob or a shard from other stores, which is how
+// repair copies data.
+//
+// The payload of a put, and of the reply to a get, is the checksum of each 4 KiB block followed
+// by the data. The sender of a put computes the checksums once. The store verifies them when it
+// writes, and the client verifies them when it receives data.
 package blob

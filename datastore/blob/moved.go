@@ -9,11 +9,9 @@ import (
 	"github.com/hawserfs/hawser/datastore/segment"
 )
 
-// DeleteMoved deletes copies of one group that are not needed any more where
-// they are, at most MaxDelete, and returns how many: those that still are what
-// they were when they were listed. One that was put anew since, since its store
-// is to be a member of its set again, has another Meta and stays. So it does no
-// harm however late it comes.
+// DeleteMoved deletes up to MaxDelete obsolete copies of one group, and returns how many it
+// deleted. It skips a copy that has changed since it was listed. A copy that was rewritten
+// because its store is rejoining the set has a different Meta, so a delayed request is harmless.
 func (c *Client) DeleteMoved(ctx context.Context, addr string, id cluster.StoreID, g cluster.GroupID, copies []segment.Info) (int, error) {
 	if len(copies) > MaxDelete {
 		return 0, cluster.EINVAL

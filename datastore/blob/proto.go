@@ -7,7 +7,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/segment"
 )
 
-// The operations. Numbers travel: append only.
+// The operations. Their numbers are part of the wire format, so only append.
 const (
 	opPut byte = iota + 1
 	opGet
@@ -29,7 +29,7 @@ const (
 	MaxDelete = segment.MaxDelete // blobs in a Delete
 )
 
-// A head is the fixed part of each request, big-endian.
+// A head is the fixed-size part of a request. It is encoded big-endian.
 type head struct {
 	op     byte
 	store  cluster.StoreID
@@ -45,9 +45,9 @@ const headLen = 35
 
 // Flags.
 const (
-	putUpkeep    = 1 // a put that is upkeep
-	pullUrgent   = 1 // a pull that gives clients no way
-	getUnchecked = 1 // a get of which the client checks the bytes, and comes again without the flag if they are wrong
+	putUpkeep    = 1 // the put may use the upkeep reserve
+	pullUrgent   = 1 // the pull is not throttled for clients
+	getUnchecked = 1 // only the client verifies the data; on a mismatch it retries without the flag
 )
 
 func putHead(id cluster.StoreID, key cluster.BlobKey, o PutOptions, n uint32) head {
@@ -94,9 +94,8 @@ func parseHead(b []byte) (h head, err error) {
 	}, nil
 }
 
-// A get's reply has a head of off and length; put's and usage's replies have
-// the store's usage; stat's and list's have infos; pull's has a byte that is 1 if
-// the blob was copied, and the usage.
+// appendUsage encodes a store's usage. It is the head of the reply to a put or a usage request.
+// In the reply to a pull it follows a byte that is 1 if the blob was copied.
 
 func appendUsage(dst []byte, u segment.Usage) []byte {
 	dst = binary.BigEndian.AppendUint64(dst, u.Capacity)

@@ -18,7 +18,7 @@ import (
 // A Source is a store that a blob can be fetched from.
 type Source struct {
 	Store cluster.StoreID
-	Addr  string // of its node; at most MaxAddr bytes
+	Addr  string // address of its node; at most MaxAddr bytes
 }
 
 // Limits of a pull.
@@ -27,56 +27,55 @@ const (
 	MaxAddr    = 255
 )
 
-// A PullRequest tells a store to fetch a blob from others.
+// A PullRequest asks a store to fetch a blob from other stores.
 type PullRequest struct {
 	Key     cluster.BlobKey
-	Meta    segment.Meta // that the copy is put with
-	Len     uint32       // of the blob, as its volume says
-	CRC     uint32       // crc32c of the whole, likewise
-	Sources []Source     // are asked in order; at most MaxSources
-	// Verify reads a copy that is there already, and replaces it if it is
-	// damaged or is another content. Without it a copy of the right length and
-	// checksum, as the store's index has them, is left alone, and one of
-	// another content is ECONFLICT.
+	Meta    segment.Meta // stored with the new copy
+	Len     uint32       // the blob's length in the volume's metadata
+	CRC     uint32       // the blob's crc32c in the volume's metadata
+	Sources []Source     // tried in order; at most MaxSources
+	// Verify reads an existing copy, and replaces it if it is corrupt or has different content.
+	// Otherwise only the length and checksum in the store's index are compared: a matching copy
+	// is kept, and a mismatch is ECONFLICT.
 	Verify bool
-	// Renew fetches also a copy that is there and was put at an earlier epoch, and
-	// puts it anew: what DeleteMoved was told of the old one does not hurt it. One
-	// of this epoch or a later one stays: this request is late, and the store may
-	// be a member by now.
+	// Renew also replaces an existing copy from an earlier epoch, so that a pending DeleteMoved
+	// cannot remove it. A copy from this epoch or a later one is kept, because the request may
+	// be delayed and the store may already be a member.
 	Renew bool
-	// Urgent: clients are not given way (see PullLimits.Busy).
+	// Urgent exempts the pull from throttling; see PullLimits.Busy.
 	Urgent bool
 }
 
-// A PullResult says what a pull did.
+// A PullResult is the outcome of a pull.
 type PullResult struct {
-	Copied bool          // false: a right copy was there
-	Usage  segment.Usage // of the store, then
+	Copied bool          // false if the store already had a good copy
+	Usage  segment.Usage // the store's usage after the pull
 }
 
-// PullLimits bound what a server pulls.
+// PullLimits limit a server's pulls.
 type PullLimits struct {
-	Concurrent int   // pulls of the largest blobs at a time; 0: 4
-	Waiting    int   // more that wait for their turn, beyond which a pull is EAGAIN; 0: 256
-	Rate       int64 // bytes per second, over all stores of the server; 0: unbounded
-	// Busy says whether there are clients, to whom pulls give way (see pace.Yielding). Nil: there are none.
+	Concurrent int   // concurrent pulls of maximum-size blobs; default 4
+	Waiting    int   // queued pulls, beyond which a pull returns EAGAIN; default 256
+	Rate       int64 // bytes per second for all of the server's stores; 0 is unlimited
+	// Busy reports whether clients are active, in which case pulls are throttled (see
+	// pace.Yielding). It may be nil.
 	Busy func() bool
 }
 
 // A puller fetches blobs for the stores of a server.
 type puller struct {
 	client  *Client
-	running *semaphore.Weighted // bytes of those that run
-	turns   chan struct{}       // of those that run and those that wait
+	running *semaphore.Weighted // bytes of the running pulls
+	turns   chan struct{}       // one slot for each running or queued pull
 	rate    *pace.Yielding
 }
 
-// smallPulls is how many pulls of small blobs run in the place of one of a large
-// one: they take the disk's time for a sync each, not that of their bytes.
+// smallPulls is how many pulls of small blobs count as one large pull. Their cost is a sync
+// each, regardless of their size.
 const smallPulls = 4
 
-// Pulls lets the server's stores fetch blobs from others over c, which is a
-// client of this node. Until then a pull is ENOTSUP.
+// Pulls enables pulls, which fetch blobs through c, a client of this node. Until it is called,
+// pulls return ENOTSUP.
 func (s *Server) Pulls(c *Client, l PullLimits) {
 	if l.Concurrent <= 0 {
 		l.Concurrent = 4
@@ -90,7 +89,7 @@ func (s *Server) Pulls(c *Client, l PullLimits) {
 	})
 }
 
-// pull runs a pull, within the limits.
+// pull executes a PullRequest within the limits.
 func (s *Server) pull(ctx context.Context, st Store, q *PullRequest) (PullResult, error) {
 	p := s.pulls.Load()
 	if p == nil {
@@ -103,7 +102,7 @@ func (s *Server) pull(ctx context.Context, st Store, q *PullRequest) (PullResult
 		return PullResult{}, cluster.EINVAL
 	}
 	quick := *q
-	quick.Verify = false // it was verified before it was put
+	quick.Verify = false // the new copy was verified before it was stored
 	return s.pulling(ctx, st, p, q.Len, func() (bool, bool, error) { return present(ctx, st, q) },
 		func() (bool, bool, error) { return present(ctx, st, &quick) },
 		func() (*fetched, func(), error) {
@@ -120,7 +119,7 @@ func (s *Server) pull(ctx context.Context, st Store, q *PullRequest) (PullResult
 		})
 }
 
-// pay waits until the rate lets n more bytes be fetched for f.
+// pay waits until the rate limit allows n more bytes to be fetched for f.
 func (p *puller) pay(ctx context.Context, f *fetched, n int) error {
 	begun := time.Now()
 	err := p.rate.Wait(ctx, n, f.urgent)
@@ -129,9 +128,9 @@ func (p *puller) pay(ctx context.Context, f *fetched, n int) error {
 	return err
 }
 
-// pulling gets a store what it is to have, in its turn, unless that is there and
-// right: look says so, and after, once it was put (see renew). release gives back
-// what was fetched. n is how many bytes are in memory meanwhile.
+// pulling waits for a slot, then fetches and stores a copy unless look finds a good one. after
+// checks the store again once the copy is written (see renew). release frees the fetched data,
+// and n is the memory that the pull needs, in bytes.
 func (s *Server) pulling(ctx context.Context, st Store, p *puller, n uint32, look, after func() (there, replace bool, err error),
 	fetch func() (f *fetched, release func(), err error),
 ) (PullResult, error) {
@@ -165,7 +164,7 @@ func (s *Server) pulling(ctx context.Context, st Store, p *puller, n uint32, loo
 	return r, err
 }
 
-// begin waits for the turn of a pull of n bytes, until end is called.
+// begin waits until a pull of n bytes may run. The caller must call end when it finishes.
 func (p *puller) begin(ctx context.Context, n uint32) (end func(), err error) {
 	select {
 	case p.turns <- struct{}{}:
@@ -183,8 +182,8 @@ func (p *puller) begin(ctx context.Context, n uint32) (end func(), err error) {
 	}, nil
 }
 
-// present looks at what the store itself has of the blob, and says whether that
-// is to be replaced.
+// present reports whether the store has a copy of the blob, and whether that copy must be
+// replaced.
 func present(ctx context.Context, st Store, q *PullRequest) (there, replace bool, err error) {
 	info, err := st.Stat(q.Key)
 	switch {
@@ -216,8 +215,8 @@ func present(ctx context.Context, st Store, q *PullRequest) (there, replace bool
 	return true, replace, nil
 }
 
-// fetch gets the blob from the first source that has it whole and right:
-// what it has passes its checksums, and they make up that of the blob.
+// fetch reads the blob from the first source whose copy matches both its block checksums and the
+// blob's CRC.
 func (p *puller) fetch(ctx context.Context, q *PullRequest) (*Buf, error) {
 	missing, unreached := 0, 0
 	var errs []error
@@ -249,17 +248,17 @@ func (p *puller) fetch(ctx context.Context, q *PullRequest) (*Buf, error) {
 	case missing == len(errs):
 		e = cluster.ENOBLOB
 	}
-	// The sources' own errors are text: their EDISK is not this store's.
+	// Do not wrap the sources' errors, because their EDISK would be attributed to this store.
 	return nil, fmt.Errorf("blob: no source has an intact replica of %v (%v): %w", q.Key.Blob, errors.Join(errs...), e)
 }
 
-// Pull makes a store fetch a blob from others, verified, and returns when it is
-// durable there. Again, it finds the copy and does nothing.
+// Pull makes a store fetch and verify a blob from other stores, and returns when the copy is
+// durable. It is idempotent.
 //
-// Errors: ENOBLOB (no source has it), ECORRUPT (every copy that a source has is
-// damaged), EAGAIN (a source that could not be reached may have it, or too many
-// pulls wait), ECONFLICT (another content is stored under the key), ENOSPC,
-// EDISK (of the store itself), ENOTSUP (its node does not pull), EINVAL.
+// Errors: ENOBLOB (no source has the blob), ECORRUPT (every copy found is corrupt), EAGAIN (an
+// unreachable source may have it, or too many pulls are queued), ECONFLICT (the key has
+// different content), ENOSPC, EDISK (the pulling store has failed), ENOTSUP (pulls are not
+// enabled), EINVAL.
 func (c *Client) Pull(ctx context.Context, addr string, id cluster.StoreID, q *PullRequest) (PullResult, error) {
 	if st := c.store(id); st != nil {
 		return c.local.pull(ctx, st, q)
@@ -296,10 +295,10 @@ func (c *Client) pulled(ctx context.Context, addr string, g cluster.GroupID, h *
 	return PullResult{Copied: r.Head[0] == 1, Usage: u}, err
 }
 
-// The body of a pull: flags, the number of sources, each source's store and
-// address, and a crc32c of all that, since the connection has none for bodies.
+// The body of a pull holds these flags, the number of sources, and each source's store and
+// address. It ends with a crc32c, because the connection does not checksum bodies.
 const (
-	pullVerify = 1 << iota // flags
+	pullVerify = 1 << iota
 	pullRenew
 )
 

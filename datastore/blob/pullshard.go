@@ -12,30 +12,29 @@ import (
 	"github.com/hawserfs/hawser/datastore/segment"
 )
 
-// A ShardRequest tells a store to get a shard of a coded blob.
+// A ShardRequest asks a store to obtain a shard of an erasure-coded blob.
 type ShardRequest struct {
-	Key  cluster.BlobKey // with the shard, of which the first one is 1
-	Meta segment.Meta    // that the shard is put with
+	Key  cluster.BlobKey // includes the shard number, which starts at 1
+	Meta segment.Meta    // stored with the shard
 	Code cluster.Code
-	Len  uint32 // of the whole blob, as its volume says
-	CRC  uint32 // crc32c of the whole blob, likewise
-	// From[i] has shard i+1; 0: it can't be had. One may have the very shard that is
-	// asked for.
+	Len  uint32 // the whole blob's length in the volume's metadata
+	CRC  uint32 // the whole blob's crc32c in the volume's metadata
+	// From[i] is the store that has shard i+1, or 0 if none is available. It may include the
+	// requested shard.
 	From []cluster.StoreID
-	// Urgent: clients are not given way (see PullLimits.Busy).
+	// Urgent exempts the pull from throttling; see PullLimits.Busy.
 	Urgent bool
 }
 
-// A Maker gets the shard that a request asks for, whole and right, into dst. It
-// calls pay before it reads anything, with how many bytes. Where it returns an
-// error, dst does not matter.
+// A Maker copies or rebuilds the requested shard into dst. Before each read it calls pay with
+// the number of bytes. After an error, dst is undefined.
 type Maker func(ctx context.Context, q *ShardRequest, dst []byte, pay func(bytes int) error) error
 
-// Makes lets the server's stores get shards by m, within the limits of Pulls.
-// Until then a pull of a shard is ENOTSUP.
+// Makes enables shard pulls, which use m and share the limits of Pulls. Until it is called, they
+// return ENOTSUP.
 func (s *Server) Makes(m Maker) { s.maker.Store(&m) }
 
-// pullShard runs a pull of a shard, within the limits.
+// pullShard executes a ShardRequest within the limits.
 func (s *Server) pullShard(ctx context.Context, st Store, q *ShardRequest) (PullResult, error) {
 	p, makeShard := s.pulls.Load(), s.maker.Load()
 	if p == nil || makeShard == nil {
@@ -67,9 +66,8 @@ func (q *ShardRequest) valid() bool {
 		q.Key.Shard > 0 && int(q.Key.Shard) <= len(q.From)
 }
 
-// presentShard looks at what the store itself has of the shard, and says whether
-// that is to be replaced: it was put to another set or at an earlier epoch, so
-// that it may be about to be deleted.
+// presentShard reports whether the store has the shard, and whether it must be replaced. A shard
+// from another set or an earlier epoch must be, because it may be about to be deleted.
 func presentShard(st Store, q *ShardRequest) (there, replace bool, err error) {
 	info, err := st.Stat(q.Key)
 	switch {
@@ -83,15 +81,14 @@ func presentShard(st Store, q *ShardRequest) (there, replace bool, err error) {
 	return true, info.Meta.Set != q.Meta.Set || info.Meta.Epoch < q.Meta.Epoch, nil
 }
 
-// PullShard makes a store get a shard of a coded blob, and returns when it is
-// durable there: from the store that has it, or made of others. Again, it finds the
-// shard and does nothing. One that was put to another set, or at an earlier epoch,
-// is put anew.
+// PullShard makes a store copy or rebuild a shard of a coded blob, and returns when the shard is
+// durable. It is idempotent. An existing shard from another set or an earlier epoch is
+// rewritten.
 //
-// Errors: ENOBLOB (there are too few shards), ECORRUPT (those that there are are
-// damaged), EAGAIN (stores that could not be reached may have enough, or too many
-// pulls wait), ECONFLICT (another content is stored under the key), ENOSPC, EDISK (of the
-// store itself), ENOTSUP (its node does not pull), EINVAL.
+// Errors: ENOBLOB (too few shards exist), ECORRUPT (too few are intact), EAGAIN (unreachable
+// stores may have enough, or too many pulls are queued), ECONFLICT (the key has different
+// content), ENOSPC, EDISK (the pulling store has failed), ENOTSUP (pulls are not enabled),
+// EINVAL.
 func (c *Client) PullShard(ctx context.Context, addr string, id cluster.StoreID, q *ShardRequest) (PullResult, error) {
 	if st := c.store(id); st != nil {
 		return c.local.pullShard(ctx, st, q)
@@ -103,7 +100,7 @@ func (c *Client) PullShard(ctx context.Context, addr string, id cluster.StoreID,
 		op: opPullShard, store: id, blob: q.Key.Blob, shard: q.Key.Shard, set: q.Meta.Set, epoch: q.Meta.Epoch,
 		off: q.CRC, n: q.Len, flags: urgency(q.Urgent),
 	}
-	// The body: the code, the store of each shard, and a crc32c of that.
+	// The body holds the code, the store of each shard, and a crc32c.
 	body := append(make([]byte, 0, 2+4*len(q.From)+4), q.Code.K, q.Code.M)
 	for _, s := range q.From {
 		body = binary.BigEndian.AppendUint32(body, uint32(s))

@@ -10,28 +10,27 @@ import (
 	"github.com/hawserfs/hawser/datastore/segment"
 )
 
-// fetched is what a pull has in its hands for its store.
+// fetched is the data that a pull has read and is about to store.
 type fetched struct {
 	key    cluster.BlobKey
 	meta   segment.Meta
 	sums   checksum.Sums
 	data   []byte
 	urgent bool
-	paid   int           // bytes that the rate was asked for
-	wait   time.Duration // for that
+	paid   int           // bytes charged to the rate limit
+	wait   time.Duration // time spent waiting for the rate limit
 }
 
-// renewTries is how often a pull puts its copy until that is the one that is there.
+// renewTries is how many times a pull tries to store its copy.
 const renewTries = 4
 
-// renew puts what a pull has fetched. replace says that there was something to be
-// replaced before it was fetched; look says what there is now; and after, what
-// there is once the copy was put.
+// renew stores what a pull has fetched. replace is true if a copy needed replacing before the
+// fetch. look checks the store before a replacement, and after checks it once the copy is
+// written.
 //
-// To put a blob that is there already changes nothing: a late pull of an earlier
-// epoch may have put it since this one has looked, and what was told to be
-// deleted may be that copy. So what counts is the epoch of what is there after
-// the put, not that the put succeeded.
+// A put of an existing blob changes nothing. A delayed pull from an earlier epoch may have
+// stored the blob since the first check, and that copy may be scheduled for deletion. Success
+// therefore depends on the epoch of the stored copy, not on the put's result.
 func (s *Server) renew(ctx context.Context, st Store, f *fetched, replace bool, look, after func() (there, replace bool, err error)) (PullResult, error) {
 	copied := false
 	for range renewTries {
@@ -58,17 +57,16 @@ func (s *Server) renew(ctx context.Context, st Store, f *fetched, replace bool, 
 	return PullResult{}, fmt.Errorf("blob: %v changed during every attempt to store it: %w", f.key.Blob, cluster.EAGAIN)
 }
 
-// replace puts a copy in the place of another one, unless one that is right is
-// there meanwhile.
+// replace replaces the store's copy, unless a good one has appeared in the meantime.
 func (s *Server) replace(ctx context.Context, st Store, f *fetched, look func() (there, replace bool, err error)) (bool, error) {
 	s.moved.Lock()
 	defer s.moved.Unlock()
-	// Another pull may have put it anew meanwhile, and be counted on already.
+	// Another pull may have rewritten the copy, and repair may already rely on it.
 	there, again, err := look()
 	if err != nil || there && !again {
 		return false, err
 	}
-	// Only now: what replaces it is in our hands, and another store has it.
+	// Deleting is safe now, because the replacement is in memory and on another store.
 	if err := st.Delete(ctx, []cluster.BlobKey{f.key}); err != nil {
 		return false, err
 	}

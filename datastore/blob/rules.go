@@ -2,13 +2,13 @@ package blob
 
 import "github.com/hawserfs/hawser/internal/mutation"
 
-// A rule is one of the checks that the safety of data rests on. Tests switch
-// rules off, one at a time, to show that they would notice.
+// A rule is a check that protects data. Tests disable one rule at a time to show that they
+// detect its absence.
 type rule uint32
 
 // The rules.
 const (
-	ruleRenewed rule = 1 << iota // a pull ends only when the copy that is there has its epoch, or a later one
+	ruleRenewed rule = 1 << iota // a pull succeeds only if the stored copy has its epoch or a later one
 )
 
 // rulesOff has the rules that a test has switched off.

@@ -15,7 +15,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/segment"
 )
 
-// A Store is what the server serves; *segment.Store is one.
+// A Store holds the blobs of one disk. *segment.Store implements it.
 type Store interface {
 	Put(ctx context.Context, key cluster.BlobKey, meta segment.Meta, sums checksum.Sums, data ...[]byte) error
 	Read(ctx context.Context, key cluster.BlobKey, off, n uint32) (segment.Blocks, error)
@@ -31,24 +31,24 @@ type directReader interface {
 	ReadInto(ctx context.Context, key cluster.BlobKey, off uint32, dst []byte) error
 }
 
-// A sectioned Store can have its blobs sent from where they lie.
+// A sectioned Store can expose a blob's location in a file, for sendfile.
 type sectioned interface {
 	Section(key cluster.BlobKey, off, n uint32) (segment.Section, bool)
 }
 
-// leastSection is from how many bytes on that is worth it.
+// leastSection is the smallest read, in bytes, that uses sendfile.
 const leastSection = 64 << 10
 
 // A Server serves a node's stores.
 type Server struct {
 	log    *slog.Logger
-	mu     sync.Mutex // of changes to stores
+	mu     sync.Mutex // serializes changes to stores
 	stores atomic.Pointer[map[cluster.StoreID]Store]
-	pulls  atomic.Pointer[puller]                     // nil: none
-	maker  atomic.Pointer[Maker]                      // nil: none
-	marks  atomic.Pointer[Marks]                      // nil: none
-	gone   atomic.Pointer[func(cluster.GroupID) bool] // nil: nothing is
-	moved  sync.Mutex                                 // of looking at a copy and deleting or replacing it
+	pulls  atomic.Pointer[puller]                     // nil until Pulls is called
+	maker  atomic.Pointer[Maker]                      // nil until Makes is called
+	marks  atomic.Pointer[Marks]                      // nil until Marks is called
+	gone   atomic.Pointer[func(cluster.GroupID) bool] // nil until Refuses is called
+	moved  sync.Mutex                                 // makes checking a copy atomic with deleting or replacing it
 
 	arrivals *arrivals
 }
@@ -72,7 +72,7 @@ func (s *Server) Add(id cluster.StoreID, st Store) {
 	s.stores.Store(&m)
 }
 
-// Remove stops serving a store. Requests under way go on.
+// Remove stops serving a store. Requests in flight continue.
 func (s *Server) Remove(id cluster.StoreID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -97,8 +97,8 @@ func (s *Server) Stores() []cluster.StoreID {
 	return ids
 }
 
-// Refuses says of which groups the stores take nothing any more, because their volume is
-// purged: such a put or pull is ESTALE.
+// Refuses sets the function that identifies the groups of purged volumes. Puts and pulls for
+// them return ESTALE.
 func (s *Server) Refuses(gone func(cluster.GroupID) bool) { s.gone.Store(&gone) }
 
 func (s *Server) refuses(g cluster.GroupID) bool {
@@ -224,12 +224,12 @@ func (s *Server) serve(ctx context.Context, st Store, h *head, req *Request) (Re
 	return Reply{}, cluster.ENOTSUP
 }
 
-// rangeHead is the head of a get's reply: where its bytes begin, and the blob's length.
+// rangeHead returns the head of a get's reply: the offset of its data and the blob's length.
 func rangeHead(off, length uint32) []byte {
 	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(make([]byte, 0, 8), off), length)
 }
 
-// put stores a blob and returns how full the store is then.
+// put stores a blob and returns the store's new usage.
 func (s *Server) put(ctx context.Context, st Store, key cluster.BlobKey, meta segment.Meta, sums checksum.Sums, upkeep bool, data ...[]byte) (segment.Usage, error) {
 	if s.refuses(key.Group) {
 		return segment.Usage{}, cluster.ESTALE
@@ -243,8 +243,8 @@ func (s *Server) put(ctx context.Context, st Store, key cluster.BlobKey, meta se
 	return st.Usage(), nil
 }
 
-// errnoOf returns the Errno that err wraps; anything else is EINTERNAL, or
-// EAGAIN where the request ran out of time.
+// errnoOf returns the Errno that err wraps. Otherwise it returns EAGAIN for a timeout or
+// cancellation, and EINTERNAL for any other error.
 func errnoOf(err error) cluster.Errno {
 	if e, ok := errors.AsType[cluster.Errno](err); ok {
 		return e

@@ -8,16 +8,16 @@ import (
 	"github.com/hawserfs/hawser/datastore/segment"
 )
 
-// Marks say how full a server's stores may become by puts and pulls, in percent
-// of their capacity. What lies between the two is room that clients can't take:
-// repair needs it to make lost copies anew, and compacting to give space back.
-// Deletes are bound by neither; segment.Options.Reserve is what they live on.
+// Marks are the watermarks above which a store refuses puts and pulls, in percent of its
+// capacity. Clients cannot use the space between the two, which repair needs to replace lost
+// copies and compaction needs to free space. Deletes ignore both and rely on
+// segment.Options.Reserve.
 type Marks struct {
-	Data   uint8 // for what clients write
-	Upkeep uint8 // for upkeep: see PutOptions
+	Data   uint8 // limit for client writes
+	Upkeep uint8 // limit for upkeep; see PutOptions
 }
 
-// Kept returns how many bytes of a store's capacity lie beyond the mark.
+// Kept returns how many bytes of a store's capacity are above the watermark.
 func (m Marks) Kept(capacity uint64, upkeep bool) uint64 {
 	mark := uint64(m.Data)
 	if upkeep {
@@ -26,17 +26,16 @@ func (m Marks) Kept(capacity uint64, upkeep bool) uint64 {
 	return (100 - min(mark, 100)) * (capacity / 100)
 }
 
-// Full reports whether a store that is so full is to take no more. The zero Usage
-// is that of an unavailable store, which is not full.
+// Full reports whether a store with usage u has reached the watermark. The zero Usage belongs to
+// an unavailable store, which is not full.
 func (m Marks) Full(u segment.Usage, upkeep bool) bool {
 	return u != segment.Usage{} && u.Free < max(m.Kept(u.Capacity, upkeep), cluster.MaxBlob)
 }
 
-// Marks bounds what the server's stores take from now on. Before, a store's own
-// end is the only one.
+// Marks sets the watermarks. Until it is called, only a store's capacity limits it.
 func (s *Server) Marks(m Marks) { s.marks.Store(&m) }
 
-// admit returns ENOSPC if the store is to take no more.
+// admit returns ENOSPC if the store has reached its watermark.
 func (s *Server) admit(st Store, upkeep bool) error {
 	m := s.marks.Load()
 	if m == nil || st.Failed() != nil {
@@ -50,9 +49,8 @@ func (s *Server) admit(st Store, upkeep bool) error {
 
 type upkeepKey struct{}
 
-// Upkeep says that the puts of a context are upkeep: data that was acknowledged
-// already, or is moved so that there is more space or safety then. They go
-// beyond the mark of what clients write.
+// Upkeep returns a context whose puts may exceed the watermark for client writes. It is for data
+// that was already acknowledged, or that is moved to gain space or redundancy.
 //
 // Deprecated: Set PutOptions.Upkeep or placement.Options.Upkeep.
 func Upkeep(ctx context.Context) context.Context { return context.WithValue(ctx, upkeepKey{}, true) }

@@ -19,28 +19,26 @@ type Reply struct {
 	Head []byte
 	Body [][]byte
 	File peer.FileRange // comes after Body
-	Done func()         // to be called once, when Body and File were sent or are given up; nil: nothing to do
+	Done func()         // if not nil, must be called once after Body and File are sent or discarded
 }
 
-// A Response is a reply as it arrives. Free gives Body's memory back.
+// A Response is a reply as the client receives it. Free releases the memory of Body.
 type Response struct {
 	Head []byte
 	Body []byte
 	Free func()
 }
 
-// A Transport carries requests to the server of the node at addr. The error is
-// the one that Serve returned, or says why there is no answer. body is not
-// referred to any more after Call has returned, whether ctx was cancelled or
-// not, and a cancelled Call returns soon.
+// A Transport carries requests to the server of the node at addr. Call returns the error from
+// Serve, or the reason why there was no reply. It returns promptly when ctx is cancelled, and
+// never uses body after it returns.
 type Transport interface {
 	Call(ctx context.Context, addr string, g cluster.GroupID, head []byte, body ...[]byte) (Response, error)
 }
 
-// A Filler is a Transport that puts the last len(dst) bytes of an answer's body
-// into dst, if before bytes come before them, and reports whether it did. The
-// response's body is what comes before them, then. dst is not written to any more
-// after CallInto has returned.
+// A Filler is a Transport that can receive directly into the caller's memory. If the reply's
+// body has before+len(dst) bytes, CallInto puts the last len(dst) of them into dst, returns the
+// rest as the response's body, and sets filled. It never writes to dst after it returns.
 type Filler interface {
 	Transport
 	CallInto(ctx context.Context, addr string, g cluster.GroupID, head []byte, before int, dst []byte) (r Response, filled bool, err error)

@@ -13,16 +13,14 @@ import (
 const (
 	minShift = 12
 	classes  = 11
-	// A blob with its checksums, header and alignment.
+	// largest fits a blob with its checksums, header and padding.
 	largest = cluster.MaxBlob + 64<<10
 )
 
-// Align is what the memory of buffers is aligned to, so that it can be written
-// to disks past the page cache.
+// Align is the memory alignment of buffers, which direct I/O requires.
 const Align = 4 << 10
 
-// A Buffer is a buffer of the pool. B may be resliced and replaced by a part
-// of itself; Release gives back what Get made.
+// A Buffer is a pooled buffer. B may be resliced; Release still returns the whole allocation.
 type Buffer struct {
 	B     []byte
 	full  []byte
@@ -49,7 +47,7 @@ func Get(n int) *Buffer {
 	return b
 }
 
-// Release gives the buffer back. Nothing may refer to its bytes any more.
+// Release returns the buffer to the pool. Its bytes must not be used afterwards.
 func (b *Buffer) Release() {
 	if b == nil || b.class < 0 {
 		return
@@ -70,8 +68,8 @@ func classOf(n int) int {
 	return bits.Len(uint(n-1)) - minShift
 }
 
-// aligned returns n bytes whose first has an aligned address. The runtime puts
-// allocations of such sizes there by itself, but does not promise it.
+// aligned allocates n bytes at an aligned address. The runtime usually aligns allocations of
+// these sizes, but does not guarantee it.
 func aligned(n int) []byte {
 	b := make([]byte, n)
 	if off := misaligned(b); off > 0 {

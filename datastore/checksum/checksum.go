@@ -1,6 +1,6 @@
-// Package checksum computes the checksums that go with a blob from the
-// front-end to the disk and back: the crc32c of each ChecksumBlock bytes, and,
-// derived from those without another pass over the data, of the whole.
+// Package checksum computes the checksums that accompany a blob from the front-end to the disk
+// and back: a crc32c for each block, and the crc32c of the whole blob, which is derived from
+// them without reading the data again.
 package checksum
 
 import (
@@ -28,8 +28,8 @@ func Count(n int) int { return (n + Block - 1) / Block }
 // Size is how many bytes the checksums of n bytes take.
 func Size(n int) int { return 4 * Count(n) }
 
-// Sums are the checksums of a run of blocks, 4 bytes each, little-endian: as
-// they are on the disk and on the wire.
+// Sums are the checksums of consecutive blocks in their disk and wire format: 4 bytes each,
+// little-endian.
 type Sums []byte
 
 // Len returns the number of checksums.
@@ -59,9 +59,9 @@ func (s Sums) Append(data ...[]byte) Sums {
 	return s
 }
 
-// Verify returns the index of the first block of the concatenated data that
-// does not match its checksum, or -1 if all do. Where there are too many or
-// too few checksums, that is the first block that lacks one or the other.
+// Verify returns the index of the first block of the concatenated data that does not match its
+// checksum, or -1 if all match. A block without a checksum, or a checksum without a block, is a
+// mismatch.
 func (s Sums) Verify(data ...[]byte) int {
 	var crc uint32
 	have, i, n := 0, 0, s.Len()
@@ -94,7 +94,7 @@ func (s Sums) Verify(data ...[]byte) int {
 	return -1
 }
 
-// Whole returns the crc32c of the n bytes that s are the checksums of.
+// Whole returns the crc32c of all n bytes that s covers.
 func (s Sums) Whole(n int) uint32 {
 	var crc uint32
 	for i := range s.Len() {

@@ -14,9 +14,9 @@ import (
 // A Set is a replica set of the volume.
 type Set struct {
 	ID      cluster.ReplicaSetID
-	Epoch   uint32 // another one after each change
+	Epoch   uint32 // increases with each change
 	Members []cluster.StoreID
-	// Code, if it is one, says that member i has shard i+1 of the set's blobs.
+	// Code is set if the set is erasure-coded. Member i then has shard i+1 of each blob.
 	Code cluster.Code
 }
 
@@ -32,26 +32,26 @@ func (s *Set) key(g cluster.GroupID, b cluster.BlobID, i int) cluster.BlobKey {
 // A Freed blob is in a delete queue.
 type Freed struct {
 	Blob  cluster.BlobID
-	Index uint64 // Raft index of the command that put it there
+	Index uint64 // Raft index of the command that queued it
 }
 
-// A Copy is what a store has of a blob.
+// A Copy is one store's replica or shard of a blob.
 type Copy struct {
 	Key   cluster.BlobKey
-	Set   cluster.ReplicaSetID // that it was put to
-	Epoch uint32               // of the set then
+	Set   cluster.ReplicaSetID // the set that it was written to
+	Epoch uint32               // the set's epoch at that time
 	Len   uint32               // bytes
-	CRC   uint32               // crc32c of the whole
+	CRC   uint32               // crc32c of the whole copy
 }
 
 // A Home says where the copies of a blob belong.
 type Home struct {
 	Members []cluster.StoreID
-	// Code, if it is one, says that member i has shard i+1.
+	// Code is set if the blob is erasure-coded. Member i then has shard i+1.
 	Code cluster.Code
 	Len  uint32 // bytes
-	CRC  uint32 // crc32c of the whole
-	// Settled says that no store is being filled to become a member.
+	CRC  uint32 // crc32c of the whole blob
+	// Settled is true if repair is not filling a new member of the set.
 	Settled bool
 }
 
@@ -63,78 +63,76 @@ type Volume interface {
 	Applied() uint64
 	// Sets returns all replica sets, also those that are not writable.
 	Sets() []Set
-	// Garbage returns up to n blobs of a set's delete queue, in order, with ids
-	// from `from` on.
+	// Garbage returns up to n blobs of a set's delete queue in id order, starting at from.
 	Garbage(set cluster.ReplicaSetID, from cluster.BlobID, n int) []Freed
 	// Deletable reports whether no record names the blob, and none can in the
 	// future. It may be in a delete queue.
 	Deletable(b cluster.BlobID) bool
-	// Home returns where a blob belongs that a record names and of which every
-	// member of its set has a full copy; ok is false for any other blob.
+	// Home returns where the copies of a referenced blob belong. ok is false if the blob is not
+	// referenced or is not stored on a replica set.
 	Home(b cluster.BlobID) (h Home, ok bool)
-	// Collected takes blobs off a set's delete queue.
+	// Collected removes blobs from a set's delete queue.
 	Collected(ctx context.Context, set cluster.ReplicaSetID, blobs []cluster.BlobID) error
 }
 
-// Stores reaches the stores of all nodes.
+// Stores gives access to the stores of all nodes.
 type Stores interface {
 	// All returns the stores of the cluster.
 	All() []cluster.StoreID
 	// Up reports whether a store is thought to be reachable.
 	Up(id cluster.StoreID) bool
-	// List returns up to n copies that a store has of a group's blobs, after a key.
+	// List returns up to n of a store's copies in a group that follow a key.
 	List(ctx context.Context, id cluster.StoreID, g cluster.GroupID, after cluster.BlobKey, n int) ([]Copy, error)
-	// Has reports whether a store has a copy of that length and checksum; that of a
-	// shard is not known, and does not count.
+	// Has reports whether a store has a copy with the given length and checksum. The checksum is
+	// ignored for a shard, because the metadata does not record it.
 	Has(ctx context.Context, id cluster.StoreID, key cluster.BlobKey, length, crc uint32) bool
-	// DeleteMoved deletes copies from a store that are still what they were when
-	// they were listed.
+	// DeleteMoved deletes those of the copies that have not changed since they were listed.
 	DeleteMoved(ctx context.Context, id cluster.StoreID, g cluster.GroupID, copies []Copy) error
 	// Delete deletes blobs of a group from a store.
 	Delete(ctx context.Context, id cluster.StoreID, g cluster.GroupID, keys []cluster.BlobKey) error
 }
 
-// Config says what is collected and how gently.
+// Config configures a Collector.
 type Config struct {
 	Group  cluster.GroupID
 	Volume Volume
 	Stores Stores
-	// Delay is how long a blob stays in the delete queue. 0: 60 s.
+	// Delay is how long a blob stays in the delete queue. The default is 60 s.
 	Delay time.Duration
-	// Batch is how many blobs are deleted or listed at a time. 0: 1000.
+	// Batch is how many blobs are deleted or listed at a time. The default is 1000.
 	Batch  int
 	Logger *slog.Logger
 }
 
-// Counters count since New.
+// Counters holds the totals since New.
 type Counters struct {
-	Garbage uint64 // blobs taken off the delete queues
-	Orphans uint64 // copies deleted that nothing referred to
-	Moved   uint64 // copies deleted that others were made for elsewhere
-	Listed  uint64 // copies looked at for that
+	Garbage uint64 // blobs removed from the delete queues
+	Orphans uint64 // unreferenced copies deleted
+	Moved   uint64 // copies deleted after their blob moved to other stores
+	Listed  uint64 // copies examined in the search for orphans
 	Errors  uint64
 }
 
-// A Collector collects one volume. Its steps are called one at a time.
+// A Collector collects the garbage of one volume. Its steps must not run concurrently.
 type Collector struct {
 	cfg     Config
 	samples []sample                            // oldest first
-	next    map[cluster.StoreID]cluster.BlobKey // where the search for orphans goes on
-	// The delete queue of a set has nothing below this index, as far as a look
-	// at all of it could tell. A look goes over what was taken off lately, too.
+	next    map[cluster.StoreID]cluster.BlobKey // where the search for orphans resumes
+	// none is, for each set, an index below which the last full scan found no entry in its
+	// delete queue. It avoids scans, which must also skip recently removed entries.
 	none map[cluster.ReplicaSetID]uint64
 
 	garbage, orphans, moved, listed, errors atomic.Uint64
 }
 
-// A sample says that the applied index was index at a time.
+// A sample records the applied index at a point in time.
 type sample struct {
 	at    time.Time
 	index uint64
 }
 
-// New returns a collector. It starts with no memory: what is in the delete
-// queues now stays for Delay.
+// New returns a collector. It does not know the age of the blobs that are already queued, so
+// they stay for a full Delay.
 func New(cfg Config) *Collector {
 	if cfg.Delay == 0 {
 		cfg.Delay = 60 * time.Second
@@ -148,15 +146,15 @@ func New(cfg Config) *Collector {
 	return &Collector{cfg: cfg, next: map[cluster.StoreID]cluster.BlobKey{}, none: map[cluster.ReplicaSetID]uint64{}}
 }
 
-// Counters returns what was done so far. It may be called at any time.
+// Counters returns the current totals. It may be called concurrently with a step.
 func (c *Collector) Counters() Counters {
 	return Counters{c.garbage.Load(), c.orphans.Load(), c.moved.Load(), c.listed.Load(), c.errors.Load()}
 }
 
-// maxSamples bounds how finely Delay is kept.
+// maxSamples is the number of samples per Delay, which sets its resolution.
 const maxSamples = 64
 
-// old returns the index up to which the delete queues are older than Delay.
+// old returns the index up to which queued blobs are older than Delay.
 func (c *Collector) old(now time.Time) uint64 {
 	limit := now.Add(-c.cfg.Delay)
 	index := uint64(0)
@@ -174,8 +172,8 @@ func (c *Collector) old(now time.Time) uint64 {
 	return index
 }
 
-// StepGarbage deletes a batch of each set's garbage that is old enough. more
-// says that there is more of it now.
+// StepGarbage deletes a batch of each set's expired garbage. more reports whether further
+// garbage is already due.
 func (c *Collector) StepGarbage(ctx context.Context, now time.Time) (more bool, err error) {
 	upTo := c.old(now)
 	var errs []error
@@ -198,10 +196,10 @@ func (c *Collector) stepSet(ctx context.Context, set Set, upTo uint64) (more boo
 		return false, nil
 	}
 	var blobs []cluster.BlobID
-	// What comes into the queue from now on has a higher index. What is in it and
-	// not listed, since its writer is not past it, waits until then as well.
+	// Later additions to the queue have a higher index. Entries that are not listed yet, because
+	// their writer has not passed them, wait until then too.
 	none := c.cfg.Volume.Applied() + 1
-	// The queue is in the order of the ids, not of the time.
+	// The queue is ordered by id, not by time.
 	for from := cluster.BlobID(0); ; {
 		freed := c.cfg.Volume.Garbage(set.ID, from, c.cfg.Batch)
 		for _, f := range freed {
@@ -235,7 +233,7 @@ func (c *Collector) stepSet(ctx context.Context, set Set, upTo uint64) (more boo
 			keys[j] = set.key(c.cfg.Group, b, i)
 		}
 		if err := c.cfg.Stores.Delete(ctx, id, c.cfg.Group, keys); err != nil {
-			// Not up, as it turns out: its copies are orphans from now on.
+			// The store is unreachable after all, so its copies become orphans.
 			c.cfg.Logger.Debug("failed to delete garbage", "store", id, "blobs", len(keys), "err", err)
 			c.errors.Add(1)
 			if ctx.Err() != nil {
@@ -250,8 +248,8 @@ func (c *Collector) stepSet(ctx context.Context, set Set, upTo uint64) (more boo
 	return more, nil
 }
 
-// StepOrphans looks at the next batch of a store's blobs and deletes the orphans
-// among them. done says that the store was gone through to the end.
+// StepOrphans examines the next batch of a store's blobs and deletes the orphans. done reports
+// that it reached the end of the store.
 func (c *Collector) StepOrphans(ctx context.Context, id cluster.StoreID) (done bool, err error) {
 	done, err = c.stepOrphans(ctx, id)
 	if err != nil {
@@ -273,8 +271,8 @@ func (c *Collector) stepOrphans(ctx context.Context, id cluster.StoreID) (done b
 	if len(copies) == 0 {
 		return done, nil
 	}
-	// After the list was made: a blob in it that is committed later has a
-	// writer that is not past it now.
+	// Sync after listing. If a listed blob is committed later, its writer cannot have passed it
+	// yet.
 	if err := c.cfg.Volume.Sync(ctx); err != nil {
 		return false, err
 	}
@@ -310,11 +308,10 @@ func (c *Collector) stepOrphans(ctx context.Context, id cluster.StoreID) (done b
 	return done, nil
 }
 
-// elsewhere reports whether a copy of a blob that is in use is not needed where
-// it is: its store is no member of the blob's set that has this shard, nor is it being filled to
-// become one, and all members have theirs. A set may begin to be moved to this
-// very store after that was asked; then the copy is put anew, at another epoch,
-// and DeleteMoved leaves it alone.
+// elsewhere reports whether a copy of a live blob is obsolete: its store is neither the member
+// for this copy or shard nor being filled to become one, and all members have theirs. If repair
+// starts to move the set to this store afterwards, it rewrites the copy at a new epoch, and
+// DeleteMoved skips it.
 func (c *Collector) elsewhere(ctx context.Context, id cluster.StoreID, x *Copy) bool {
 	h, ok := c.cfg.Volume.Home(x.Key.Blob)
 	if !ok || on(ruleSettled) && !h.Settled {
@@ -331,7 +328,7 @@ func (c *Collector) elsewhere(ctx context.Context, id cluster.StoreID, x *Copy) 
 	}
 	for i, m := range h.Members {
 		if on(ruleEverywhere) && (!c.cfg.Stores.Up(m) || !c.cfg.Stores.Has(ctx, m, set.key(c.cfg.Group, x.Key.Blob, i), n, h.CRC)) {
-			return false // it may be the last one
+			return false // this may be the last copy
 		}
 	}
 	return len(h.Members) > 0
@@ -347,8 +344,8 @@ func setsOf(all []Set, id cluster.StoreID) (sets []Set) {
 	return sets
 }
 
-// queued reports whether the blob is garbage that has its time still: reads
-// that have looked up the old map find it.
+// queued reports whether the blob is still in a delete queue. It must stay there for reads that
+// looked up the old extents.
 func (c *Collector) queued(sets []Set, b cluster.BlobID) bool {
 	for _, s := range sets {
 		if g := c.cfg.Volume.Garbage(s.ID, b, 1); len(g) > 0 && g[0].Blob == b {

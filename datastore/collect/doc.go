@@ -1,17 +1,25 @@
-// Package collect deletes the copies of blobs that nothing refers to. The
-// leader of a volume's group runs it.
+// Package collect is the garbage collector for blobs. It runs on the leader of a volume's group.
+// A Collector performs single steps, and a Schedule decides when they are due. It deletes three
+// kinds of copies.
 //
-// Garbage is a blob whose last reference went away: it is in its replica set's
-// delete queue. Its copies are deleted once it has been there for a while, so
-// that a read that has just looked up the old map still finds it, and then it
-// is taken off the queue. A member that is down keeps its copy, as an orphan.
+// Garbage is a blob that lost its last reference and entered its replica set's delete queue. Its
+// copies are deleted after a delay, so that a read that has just looked up the old extents still
+// succeeds. The blob then leaves the queue. A member that is down keeps its copy, which becomes
+// an orphan.
 //
-// An orphan is a copy of a blob that was never committed, or that is garbage no
-// more. It may be deleted if no record names the blob and none ever will: its
-// writer is fenced, or says that it is past it. That is asked at a read index
-// which is newer than the list of the store's blobs. No clock decides.
+// An orphan is a copy of a blob that was never committed, or that has left the delete queue. The
+// collector finds orphans by listing each store.
 //
-// A copy that was moved is one of a blob that is in use, on a store that is no
-// member of the blob's set any more: another one took its place. It is deleted
-// when all members have theirs.
+// A moved copy belongs to a live blob, but is on a store that has been replaced in the blob's
+// set. The same listing finds it.
+//
+// # Invariants
+//
+// A blob is deleted only if no record names it and its writer is fenced, has passed it, or was
+// skipped by a recovery. No clock decides this. stepOrphans asks Volume.Deletable at a read
+// index that is newer than the store's listing.
+//
+// A copy of a live blob is deleted only from a non-member of a settled set whose members all
+// have their copies (elsewhere), and only if it is still the copy that was listed
+// (Stores.DeleteMoved).
 package collect

@@ -2,14 +2,14 @@ package collect
 
 import "github.com/hawserfs/hawser/internal/mutation"
 
-// A rule is one of the checks that the safety of data rests on. Tests switch
-// rules off, one at a time, to show that they would notice.
+// A rule is a check that protects data. Tests disable one rule at a time to show that they
+// detect its absence.
 type rule uint32
 
 // The rules.
 const (
-	ruleSettled    rule = 1 << iota // a copy on a store that may be being filled stays
-	ruleEverywhere                  // a copy that was moved goes only when all members have theirs
+	ruleSettled    rule = 1 << iota // a copy is kept while its store may be becoming a member
+	ruleEverywhere                  // a moved copy is deleted only if all members have theirs
 )
 
 // rulesOff has the rules that a test has switched off.

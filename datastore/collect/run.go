@@ -58,12 +58,12 @@ type Schedule struct {
 	more   bool   // the delete queues have more garbage that is due
 	epochs uint64 // the sum of the replica sets' epochs, which changes with any set
 
-	due       time.Time // of the search's next batch
+	due       time.Time // when the search's next batch is due
 	turn      int       // the store that is being searched
 	searching bool
 	again     bool  // the next search should begin soon
-	failure   error // the last one of the current search
-	failed    error // the last one of the previous search
+	failure   error // the last error of the current search
+	failed    error // the last error of the previous search
 }
 
 // Schedule returns the schedule for a node that has just become the leader. Its first

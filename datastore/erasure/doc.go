@@ -1,10 +1,10 @@
-// Package erasure makes shards of blobs, and blobs of shards.
+// Package erasure encodes blobs into shards and reconstructs missing shards.
 //
-// A blob of n bytes is cut into k runs of the same length (cluster.Code's
-// ShardLen), so that reading a range of it takes few of them; the last ones are
-// filled up with zeros. The parity shards are Reed-Solomon's over these, with
-// the Vandermonde matrix of klauspost/reedsolomon over GF(2^8): any k of the
-// k+m shards make up the others, byte by byte, so that a range of a lost shard
-// takes only that range of k others. The encoding is stored, and so never
-// changes: TestGolden holds it.
+// A blob is split into k contiguous data shards of equal length (cluster.Code.ShardLen), so that
+// reading a range touches few of them. The last ones are padded with zeros. The m parity shards
+// are a Reed-Solomon code over GF(2^8), with the Vandermonde matrix of klauspost/reedsolomon.
+// Any k shards determine the others byte by byte, so a range of a lost shard needs only the same
+// range of k others.
+//
+// The encoding is a stored format and must never change. TestGolden checks it.
 package erasure

@@ -18,15 +18,15 @@ type Shard struct {
 	Sums checksum.Sums
 }
 
-// A Coded is a blob's shards: the data shards first. They refer to the blob's
-// bytes. Release gives the memory of the others back.
+// A Coded holds a blob's shards, with the data shards first. The data shards alias the blob's
+// bytes.
 type Coded struct {
 	Code   cluster.Code
 	Shards []Shard
 	bufs   []*bufpool.Buffer
 }
 
-// Release ends the use of the shards.
+// Release frees the memory that Encode allocated. The shards must not be used afterwards.
 func (c *Coded) Release() {
 	for _, b := range c.bufs {
 		b.Release()
@@ -34,7 +34,7 @@ func (c *Coded) Release() {
 	c.Shards, c.bufs = nil, nil
 }
 
-// encoders has a reedsolomon.Encoder for each code that was used.
+// encoders caches an encoder for each code.
 var encoders sync.Map // cluster.Code -> reedsolomon.Encoder
 
 func encoder(c cluster.Code) (reedsolomon.Encoder, error) {
@@ -44,8 +44,8 @@ func encoder(c cluster.Code) (reedsolomon.Encoder, error) {
 	if !c.Valid() {
 		return nil, fmt.Errorf("erasure: unsupported erasure code %v: %w", c, cluster.EINVAL)
 	}
-	// One goroutine: many blobs are under way at a time, and a core encodes
-	// faster than disks write.
+	// One goroutine is enough, because many blobs are in flight and a core encodes faster than
+	// disks write.
 	e, err := reedsolomon.New(int(c.K), int(c.M), reedsolomon.WithMaxGoroutines(1))
 	if err != nil {
 		return nil, fmt.Errorf("erasure: code %v: %w", c, err)
@@ -56,8 +56,8 @@ func encoder(c cluster.Code) (reedsolomon.Encoder, error) {
 
 var zeros [64 << 10]byte
 
-// Encode makes the shards of a blob, whose bytes are the pieces of data and
-// whose checksums are sums. EINVAL if there are none, or too many.
+// Encode encodes the concatenation of data, whose checksums are sums. It returns EINVAL if the
+// blob is empty or too large.
 func Encode(code cluster.Code, data [][]byte, sums checksum.Sums) (*Coded, error) {
 	enc, err := encoder(code)
 	if err != nil {
@@ -72,7 +72,7 @@ func Encode(code cluster.Code, data [][]byte, sums checksum.Sums) (*Coded, error
 	}
 	size := int(code.ShardLen(uint32(n)))
 	c := &Coded{Code: code, Shards: make([]Shard, code.Shards())}
-	whole := make([][]byte, code.Shards()) // each shard in one piece
+	whole := make([][]byte, code.Shards()) // each shard as a contiguous slice
 	for i := range int(code.K) {
 		s := &c.Shards[i]
 		s.Data = cut(data, i*size, size)
@@ -108,14 +108,14 @@ func Encode(code cluster.Code, data [][]byte, sums checksum.Sums) (*Coded, error
 	return c, nil
 }
 
-// get returns n bytes that are c's until Release.
+// get allocates n bytes that stay valid until Release.
 func (c *Coded) get(n int) []byte {
 	b := bufpool.Get(n)
 	c.bufs = append(c.bufs, b)
 	return b.B
 }
 
-// join returns the n bytes of pieces in one piece.
+// join concatenates pieces, which have n bytes in total.
 func (c *Coded) join(pieces [][]byte, n int) []byte {
 	if len(pieces) == 1 {
 		return pieces[0]
@@ -128,7 +128,7 @@ func (c *Coded) join(pieces [][]byte, n int) []byte {
 	return b
 }
 
-// cut returns what there is of bytes [off, off+n) of the concatenated data.
+// cut returns bytes [off, off+n) of the concatenated data, or fewer at its end.
 func cut(data [][]byte, off, n int) (out [][]byte) {
 	for _, p := range data {
 		if n == 0 {
@@ -147,11 +147,10 @@ func cut(data [][]byte, off, n int) (out [][]byte) {
 	return out
 }
 
-// Reconstruct makes the shards, or the same range of all of them, that are
-// asked for: shards has k+m entries, of which at least k have their bytes, all
-// of one length, and the others none. A shard i that has none, and for which
-// dst[i] is not nil, is made in dst[i], which has room for it.
-// EINVAL if there are too few, or they do not fit together.
+// Reconstruct rebuilds missing shards, or the same range of each. shards has k+m entries: at
+// least k of equal length, and the rest empty. A missing shard i is rebuilt into dst[i] if that
+// is not nil, and dst[i] must be large enough. Reconstruct returns EINVAL if there are too few
+// shards or their lengths differ.
 func Reconstruct(code cluster.Code, shards, dst [][]byte) error {
 	enc, err := encoder(code)
 	if err != nil {
@@ -181,9 +180,8 @@ func Reconstruct(code cluster.Code, shards, dst [][]byte) error {
 	return nil
 }
 
-// Sum returns the crc32c of a blob of n bytes from its data shards, and whether
-// zeros follow it in them: what fills the last ones up is part of what the parity
-// shards are made of.
+// Sum returns the crc32c of a blob of n bytes from its data shards, and whether their padding is
+// all zeros. The padding matters because the parity shards depend on it.
 func Sum(data [][]byte, n int) (crc uint32, padded bool) {
 	padded = true
 	for _, s := range data {
@@ -195,8 +193,8 @@ func Sum(data [][]byte, n int) (crc uint32, padded bool) {
 	return crc, padded
 }
 
-// Consistent reports whether all k+m shards, or the same range of each, fit
-// together.
+// Consistent reports whether the parity shards match the data shards. It accepts all k+m shards,
+// or the same range of each.
 func Consistent(code cluster.Code, shards [][]byte) (bool, error) {
 	enc, err := encoder(code)
 	if err != nil {

@@ -1,4 +1,4 @@
-// Package pace bounds how many bytes a second the jobs in the background move.
+// Package pace limits the throughput of background jobs.
 package pace
 
 import (
@@ -13,8 +13,8 @@ import (
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
-// A Limit bounds a rate. What is taken may exceed what is there: the next one
-// waits for it. Its methods may be called concurrently.
+// A Limit is a rate limiter. A caller may take more than is available, and the next caller then
+// waits for the debt. It is safe for concurrent use.
 type Limit struct {
 	rate int64 // bytes per second; 0: unbounded
 
@@ -22,11 +22,11 @@ type Limit struct {
 	bucket *rate.Limiter
 }
 
-// New returns a limit of so many bytes a second; 0 or less: none.
+// New returns a limit of rate bytes per second. A rate of 0 or less is unlimited.
 func New(rate int64) *Limit { return &Limit{rate: rate} }
 
-// burst is how much may be taken at once after a rest. It is short since clients wait
-// meanwhile: with 100 ms, repair made the slowest of their reads a third slower still.
+// burst is how much unused rate can accumulate. It is short because a burst delays clients: with
+// 100 ms, repair made their slowest reads a third slower.
 const burst = 10 * time.Millisecond
 
 // Wait takes n bytes and blocks until the bytes taken earlier are paid for. It returns

@@ -6,40 +6,41 @@ import (
 	"time"
 )
 
-// How a Yielding limit gives way.
+// Parameters of a Yielding limit. The slowdown is an operation's duration divided by the best
+// duration seen for its size.
 const (
 	yieldEvery = 100 * time.Millisecond // how often the rate changes
-	lowest     = 8                      // the lowest rate is that part of the highest
-	crowded    = 2                      // times what a piece took at best: above it the rate falls
-	free       = 1.4                    // and below it rises
+	lowest     = 8                      // ratio of the maximum rate to the minimum
+	crowded    = 2                      // slowdown above which the rate falls
+	free       = 1.4                    // slowdown below which the rate rises
 )
 
-// A Yielding limit gives way to others. While they are there, it lowers its rate as long as
-// pieces of work take much longer than they do at best: something that they need, a disk, the
-// network or a processor, here or where they come from, is short then, and the others need the same.
+// A Yielding limit throttles background work while clients are active. It lowers its rate while
+// operations take much longer than their best time, because a local or remote disk, network or
+// CPU that clients also need is then saturated.
 type Yielding struct {
 	Limit
 	most   int64
 	others func() bool
 
-	// With Limit's lock.
-	best  [33]time.Duration // by the length of a piece, in powers of two
-	since time.Time         // of what follows
-	ratio float64           // sum over pieces of what one took by what it takes at best
+	// Limit.mu guards the following fields.
+	best  [33]time.Duration // best duration for each size, in powers of two
+	since time.Time         // start of the current interval
+	ratio float64           // sum of the slowdowns of the interval's n operations
 	n     int
 }
 
-// NewYielding returns a limit of at most so many bytes a second; 0 or less: none, and it
-// gives no way. others says whether others are there; nil: nobody is.
+// NewYielding returns a limit of at most rate bytes per second. A rate of 0 or less is unlimited
+// and never throttles. others reports whether clients are active, and may be nil.
 func NewYielding(rate int64, others func() bool) *Yielding {
 	y := &Yielding{Limit: Limit{rate: rate}, most: rate, others: others}
 	if rate > 0 && others != nil {
-		y.rate = max(1, rate/lowest) // who is there should not be hit by all of it at once
+		y.rate = max(1, rate/lowest) // start slowly, to spare active clients
 	}
 	return y
 }
 
-// Wait is Limit's. What is urgent gives no way, and takes what is not along.
+// Wait is like Limit.Wait. An urgent call restores the full rate, for the other callers too.
 func (y *Yielding) Wait(ctx context.Context, n int, urgent bool) error {
 	if y.others != nil && (urgent || !y.others()) {
 		y.mu.Lock()
@@ -49,7 +50,7 @@ func (y *Yielding) Wait(ctx context.Context, n int, urgent bool) error {
 	return y.Limit.Wait(ctx, n)
 }
 
-// Took says how long a piece of n bytes took, without what it waited in Wait.
+// Took records that an operation on n bytes took d, not counting its time in Wait.
 func (y *Yielding) Took(n int, d time.Duration) {
 	if y.most <= 0 || y.others == nil || d <= 0 {
 		return
@@ -60,7 +61,7 @@ func (y *Yielding) Took(n int, d time.Duration) {
 	if *best == 0 || d < *best {
 		*best = d
 	} else {
-		*best += (d - *best) / 4096 // the machine may have changed
+		*best += (d - *best) / 4096 // drift upwards, in case the machine has changed
 	}
 	y.ratio += float64(d) / float64(*best)
 	y.n++

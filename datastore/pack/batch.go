@@ -11,18 +11,17 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// batches are the blobs that a pass is filling, one for each class, and the
-// marks that go.
+// batches holds the blobs that a pass is filling, one for each class, and the marks to remove.
 type batches struct {
 	p          *Packer
 	now        time.Time
 	compacting bool
 	open       map[Class]*batch
-	marks      []Mark         // that go with no move
-	unripe     uint64         // files that wait for others
-	made       Striped        // of stripe units
-	err        error          // of a blob that could not be read or made
-	bad        map[Class]bool // classes for which no blob can be made now
+	marks      []Mark         // marks to remove without a move
+	unripe     uint64         // files that wait for a fuller batch
+	made       Striped        // totals that Stripe reports
+	err        error          // the last failure to read or write a blob
+	bad        map[Class]bool // classes whose blobs cannot be written now
 }
 
 // errNotLeading ends a pass.
@@ -34,8 +33,8 @@ type batch struct {
 	data   []byte
 	moves  []Move
 	done   []Mark
-	oldest time.Time       // when the file was changed that waits longest
-	placed map[Move]uint32 // where a part of a blob is that several files share
+	oldest time.Time       // the earliest change time among its files
+	placed map[Move]uint32 // offsets of source ranges, so that shared ones are copied once
 
 	packed, joined uint64 // bytes
 }
@@ -44,11 +43,11 @@ func (p *Packer) newBatches(now time.Time) *batches {
 	return &batches{p: p, now: now, open: make(map[Class]*batch), bad: make(map[Class]bool)}
 }
 
-// done takes a mark away for which there is nothing to be moved.
+// done schedules the removal of a mark whose file has nothing to move.
 func (b *batches) done(m Mark) { b.marks = append(b.marks, m) }
 
-// add puts a file's pieces into the blob of its class. last says that the mark
-// goes with them.
+// add appends a file's pieces to the batch of its class. If last is set, the file's mark is
+// removed with them.
 func (b *batches) add(ctx context.Context, f *File, pieces []piece, m Mark, last bool) error {
 	if len(pieces) == 0 {
 		if last {
@@ -56,7 +55,7 @@ func (b *batches) add(ctx context.Context, f *File, pieces []piece, m Mark, last
 		}
 		return nil
 	}
-	whole := last // all of its moves are in one command
+	whole := last // all of the file's moves fit in one command
 	for len(pieces) > 0 && !b.bad[f.Class.common()] {
 		x := b.open[f.Class]
 		if x == nil {
@@ -69,22 +68,22 @@ func (b *batches) add(ctx context.Context, f *File, pieces []piece, m Mark, last
 			n++
 		}
 		if n < len(pieces) && len(x.moves) > 0 {
-			// A file is not divided where it need not be.
+			// Start a new blob to avoid splitting the file.
 			if err := b.flush(ctx, x); err != nil {
 				return err
 			}
 			continue
 		}
 		if n == 0 {
-			return nil // longer than a blob may be: it is of one already
+			return nil // the piece exceeds the maximum size, so it is already in a large blob
 		}
 		whole = whole && n == len(pieces)
 		if err := x.fill(ctx, b.p.cfg.Mover, pieces[:n]); err != nil {
 			if ctx.Err() != nil {
 				return err
 			}
-			// It was written or moved meanwhile; or it can't be read, which is for
-			// others to repair.
+			// The data was overwritten or moved meanwhile, or it is unreadable, which is left to
+			// repair.
 			if !errors.Is(err, cluster.ENOBLOB) {
 				b.err = err
 				b.p.errors.Add(1)
@@ -109,7 +108,7 @@ func (b *batches) add(ctx context.Context, f *File, pieces []piece, m Mark, last
 	return nil
 }
 
-// fill appends pieces, which fit.
+// fill appends pieces to the batch. The caller has checked that they fit.
 func (x *batch) fill(ctx context.Context, mover Mover, pieces []piece) error {
 	from, moves := len(x.data), len(x.moves)
 	for i := range pieces {
@@ -145,7 +144,7 @@ func (x *batch) fill(ctx context.Context, mover Mover, pieces []piece) error {
 	return nil
 }
 
-// flush puts a blob and moves what is in it.
+// flush writes a batch's blob and proposes its moves.
 func (b *batches) flush(ctx context.Context, x *batch) error {
 	p := b.p
 	delete(b.open, x.class)
@@ -182,7 +181,7 @@ func (b *batches) flush(ctx context.Context, x *batch) error {
 	return nil
 }
 
-// failed leaves a class alone for the rest of the pass: the others go on.
+// failed skips a class for the rest of the pass. Other classes continue.
 func (b *batches) failed(ctx context.Context, class Class, err error) error {
 	if ctx.Err() != nil {
 		return err
@@ -193,7 +192,7 @@ func (b *batches) failed(ctx context.Context, class Class, err error) error {
 	return nil
 }
 
-// flushMarks takes away marks that go with no move.
+// flushMarks removes the marks that have no moves.
 func (b *batches) flushMarks(ctx context.Context) error {
 	for len(b.marks) > 0 {
 		n := min(len(b.marks), MaxMoves)
@@ -208,7 +207,8 @@ func (b *batches) flushMarks(ctx context.Context) error {
 	return nil
 }
 
-// end puts what is left: with all set, also what is little and may wait for more.
+// end flushes the remaining batches. Unless all is set, it leaves small, recent ones for a later
+// pass.
 func (b *batches) end(ctx context.Context, all bool) error {
 	classes := slices.SortedFunc(maps.Keys(b.open), func(a, b Class) int {
 		return cmp.Or(cmp.Compare(a.Copies, b.Copies), cmp.Compare(a.MinCopies, b.MinCopies), cmp.Compare(a.Code.K, b.Code.K), cmp.Compare(a.Code.M, b.Code.M))

@@ -1,15 +1,16 @@
-// Package pack puts bytes together that belong together. Whoever leads a
-// volume's group runs it.
+// Package pack rewrites small and fragmented data into large blobs. A Packer runs on the leader
+// of a volume's group, and does four things:
 //
-// Packing moves the bytes that small writes have left in the state machine into
-// blobs of some MiB, which many files share. Defragmentation, in the same pass,
-// makes one extent of many short ones. Compaction moves what is left out of
-// blobs of which less than half is referred to, so that they go.
+//   - Packing moves the inline data of small writes from the state machine into blobs of a few
+//     MiB, which many files share.
+//   - Defragmentation, in the same pass, merges many short extents into one.
+//   - Compaction moves the live data out of blobs that are less than half referenced ("thin"
+//     blobs), so that they can be deleted.
+//   - Striping moves a file's data to the replica sets of its stripe units.
 //
-// All three read what is there, put it into a new blob, and ask for moves that
-// are done only where the file has not changed meanwhile. So nothing is lost by
-// a crash at any point, by two nodes that do the same, or by files that are
-// written, truncated, cloned or removed in between: the worst is a blob that
-// nothing refers to, which the collector deletes. What a reader sees is the same
-// before and after, and readers with the old map find the old blob for a while.
+// Each reads the current data, writes a new blob, and proposes moves that the state machine
+// applies only to unchanged extents. Crashes, concurrent packers, and concurrent writes,
+// truncations, clones or removals therefore lose nothing. At worst they leave an unreferenced
+// blob for the garbage collector. Readers see the same bytes before and after, and the old blob
+// remains for a while for reads in flight.
 package pack

@@ -9,28 +9,28 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// A Mark says that a file got extents that may be better elsewhere, by the
-// command of an index last.
+// A Mark identifies a file with extents that may need packing. Index is the Raft index of the
+// last command that added some.
 type Mark struct {
 	Ino   cluster.Ino
 	Index uint64
 }
 
-// A File is what matters of an inode.
+// A File holds the attributes of an inode that packing needs.
 type File struct {
 	Size    uint64
-	Changed time.Time // when it was changed last
+	Changed time.Time // time of the last change
 	Class   Class
 	Unit    cluster.StripeUnit
 }
 
-// A Class says how blobs are kept: those of one blob's files are the same.
+// A Class says how blobs are stored. Only files of the same Class share a blob.
 type Class struct {
 	Copies uint8
 	Code   cluster.Code
 	Disk   cluster.DiskClass
-	// Stripe is the unit of a file that a blob is of alone. Without one it may be of
-	// many files.
+	// Stripe, if set, dedicates the blob to one stripe of one file. Otherwise many files may
+	// share the blob.
 	Stripe Stripe
 	// MinCopies is cluster.Class.MinCopies.
 	MinCopies uint8
@@ -39,23 +39,23 @@ type Class struct {
 	RemoteAfter uint32
 }
 
-// An Extent is a run of a file's bytes: in a blob, or the bytes themselves.
+// An Extent is a range of a file, stored in a blob or inline.
 type Extent struct {
 	Off     uint64
 	Len     uint32
-	Blob    cluster.BlobID // 0: the bytes are in Bytes
+	Blob    cluster.BlobID // 0 if the data is inline, in Bytes
 	BlobOff uint32
-	Bytes   []byte // valid during the call that it was given to
+	Bytes   []byte // valid only during the callback
 }
 
-// A Blob is what matters of a blob's record.
+// A Blob holds the fields of a blob's record that packing needs.
 type Blob struct {
 	Len   uint32
-	Bytes uint64      // of extents that refer to it
-	Only  cluster.Ino // the only file that may refer to it; 0: there may be others
-	Fixed bool        // it can't be read here, or not all that refers to it is known
+	Bytes uint64      // total length of the extents that refer to it
+	Only  cluster.Ino // the only file that can refer to it, or 0 if there may be several
+	Fixed bool        // it cannot be read here, or some of its references are unknown
 	Set   cluster.ReplicaSetID
-	Coded bool // it is shards
+	Coded bool // it is erasure-coded
 }
 
 // A Placed blob is durable on the members of its set.
@@ -67,8 +67,8 @@ type Placed struct {
 	CRC   uint32
 }
 
-// A Move puts a part of the new blob in place of a part of a file, if that is
-// what it says still: a part of Blob, or bytes of the file's own (Blob 0) with
+// A Move points a range of a file to offset NewOff of the new blob. It applies only if the range
+// is unchanged: it still refers to Blob at BlobOff or, if Blob is 0, is still inline data with
 // the crc32c Sum.
 type Move struct {
 	Ino     cluster.Ino
@@ -80,18 +80,18 @@ type Move struct {
 	NewOff  uint32
 }
 
-// A Volume is the state of the volume as this node has it.
+// A Volume is this node's replica of the volume's state.
 type Volume interface {
-	// Marks returns up to n marked files from an inode on, by inode.
+	// Marks returns up to n marks in inode order, starting at from.
 	Marks(from cluster.Ino, n int) []Mark
-	// File returns a regular file, and whether it is there.
+	// File returns a regular file, and whether it exists.
 	File(ino cluster.Ino) (File, bool)
-	// Extents calls fn for each extent of a file from off on until it returns false.
+	// Extents calls fn for each extent of a file, starting at off, until fn returns false.
 	Extents(ino cluster.Ino, off uint64, fn func(e *Extent) bool)
 	// Blob returns a blob's record, and whether there is one.
 	Blob(id cluster.BlobID) (Blob, bool)
-	// Thin returns up to n blobs from an id on of which less than half is
-	// referred to, by id.
+	// Thin returns up to n blobs that are less than half referenced, in id order, starting at
+	// from.
 	Thin(from cluster.BlobID, n int) []cluster.BlobID
 	// Owners returns the files that may refer to a blob.
 	Owners(id cluster.BlobID) []cluster.Ino
@@ -99,13 +99,13 @@ type Volume interface {
 
 // A Mover reads and puts blobs and proposes moves.
 type Mover interface {
-	// Read fills dst with the bytes of a blob from off on.
+	// Read fills dst from a blob at offset off.
 	Read(ctx context.Context, id cluster.BlobID, off uint32, dst []byte) error
-	// Put makes a blob of a class.
+	// Put writes a new blob of a class.
 	Put(ctx context.Context, class Class, data []byte) (Placed, error)
-	// Relocate proposes moves into a blob that Put has made, and returns how many
-	// were done. It ends the use of the blob, whatever comes of it. There is none if
-	// there are no moves.
+	// Relocate proposes moves into a blob that Put returned, removes the marks in done, and
+	// returns how many moves were applied. The blob cannot be used again, whatever the result.
+	// blobs is empty if there are no moves.
 	Relocate(ctx context.Context, blobs []Placed, moves []Move, done []Mark) (did int, err error)
 }
 
@@ -113,61 +113,63 @@ type Mover interface {
 type Config struct {
 	Volume Volume
 	Mover  Mover
-	// After is how long a file stays as it is before it is touched. 0: a minute.
+	// After is how long a file must be unchanged before it is packed. The default is one minute.
 	After time.Duration
-	// Linger is how long a file is written on before its bytes are moved
-	// nonetheless, and how long little waits for more. 0: ten times After.
+	// Linger is how long a file that keeps changing waits before it is packed anyway, and how
+	// long a small batch waits for more data. The default is ten times After.
 	Linger time.Duration
-	// Min and Max are the sizes of blobs that small files are packed into, in
-	// bytes. 0: 1 MiB and cluster.MaxBlob.
+	// Min and Max bound the size of packed blobs, in bytes. The defaults are 1 MiB and
+	// cluster.MaxBlob.
 	Min, Max int
-	// Wait is called before n bytes are put, and returns when that is not too
-	// fast, or with an error. nil: it never is.
+	// Wait blocks until the rate limit allows n bytes to be written. If it is nil, there is no
+	// limit.
 	Wait func(ctx context.Context, n int) error
-	// Home returns the replica set that Put goes to with a class that has a stripe, and
-	// whether that can be told. nil: it never can.
+	// Home returns the replica set that Put would use for a class with a stripe, and whether it
+	// is known. It may be nil.
 	Home func(ctx context.Context, class Class) (cluster.ReplicaSetID, bool)
-	// Lead reports whether this node is to go on. nil: it is.
+	// Lead reports whether this node should continue packing. If it is nil, the node always
+	// does.
 	Lead   func() bool
 	Logger *slog.Logger
 }
 
 const (
-	// InlineLimit is the size of files that stay in the state machine.
+	// InlineLimit is the largest size of a file that stays inline in the state machine.
 	InlineLimit = 1 << 10
-	// MaxMoves is how many moves one command has at most: others wait for it.
+	// MaxMoves bounds the moves in one command, because other commands wait while it is applied.
 	MaxMoves = 1024
 	// window is the part of a file that is defragmented at a time.
 	window = 4 << 20
-	// manyExtents in a window are too many, where they are short.
+	// A window with more than manyExtents is fragmented. Only extents below shortExtent are
+	// merged.
 	manyExtents = 16
 	shortExtent = 256 << 10
-	// maxSeen bounds the files that are known to be written on all the time.
+	// maxSeen bounds the number of continuously written files that are tracked.
 	maxSeen = 1 << 16
-	// maxThin is how many thin blobs one pass takes up, and how many it looks at.
+	// One pass compacts up to maxThin underused blobs, and examines up to lookThin.
 	maxThin, lookThin = 64, 4096
 )
 
-// Counters count since New.
+// Counters holds the totals since New.
 type Counters struct {
 	Packed      uint64 // bytes moved out of the state machine
-	Compacted   uint64 // bytes moved out of blobs of which little was left
-	Joined      uint64 // bytes of short extents that were joined
-	Blobs       uint64 // made
-	Moves       uint64 // done
-	LeftOut     uint64 // moves of what had changed meanwhile
+	Compacted   uint64 // bytes moved out of underused blobs
+	Joined      uint64 // bytes of short extents merged
+	Blobs       uint64 // blobs written
+	Moves       uint64 // moves applied
+	LeftOut     uint64 // moves skipped because the file had changed
 	Waiting     uint64 // marked files that the last pass left for later
-	Thin        uint64 // thin blobs that the last pass left for later
+	Thin        uint64 // underused blobs that the last pass left for later
 	Errors      uint64
-	PassSeconds float64 // what the last pass took
+	PassSeconds float64 // duration of the last pass
 }
 
-// A Packer packs one volume. Its passes are one at a time.
+// A Packer packs one volume. Its passes must not run concurrently.
 type Packer struct {
 	cfg  Config
-	seen map[cluster.Ino]time.Time // since when a file is written on
-	late []pass                    // passes since which less than After has gone by, the first one first
-	thin cluster.BlobID            // where Compact goes on
+	seen map[cluster.Ino]time.Time // when each file was first seen being written
+	late []pass                    // passes that began less than After ago, oldest first
+	thin cluster.BlobID            // where Compact resumes
 
 	packed, compacted, joined, blobs, moves, leftOut, waiting, thinLeft, errors atomic.Uint64
 	pass                                                                        atomic.Int64
@@ -202,7 +204,7 @@ func New(cfg Config) *Packer {
 	return &Packer{cfg: cfg, seen: make(map[cluster.Ino]time.Time)}
 }
 
-// Counters returns what was done so far. It may be called at any time.
+// Counters returns the current totals. It may be called during a pass.
 func (p *Packer) Counters() Counters {
 	return Counters{
 		Packed: p.packed.Load(), Compacted: p.compacted.Load(), Joined: p.joined.Load(), Blobs: p.blobs.Load(),
@@ -211,32 +213,32 @@ func (p *Packer) Counters() Counters {
 	}
 }
 
-// A pass is when one began, and the last command whose mark it has seen.
+// A pass records when a pass began, and the highest mark index that it saw.
 type pass struct {
 	at    time.Time
 	index uint64
 }
 
-// begin forgets passes of which nothing is to be told any more.
+// begin forgets the passes that are older than After.
 func (p *Packer) begin(now time.Time) {
 	for len(p.late) > 0 && now.Sub(p.late[0].at) >= p.cfg.After {
 		p.late = p.late[1:]
 	}
 }
 
-// end notes a pass. A few are as good as all.
+// end records a pass. A sample of the passes is enough for fresh.
 func (p *Packer) end(x pass) {
 	if n := len(p.late); n == 0 || x.at.Sub(p.late[n-1].at) >= p.cfg.After/8 {
 		p.late = append(p.late, x)
 	}
 }
 
-// fresh reports whether a file surely was written less than After ago: a pass since
-// then has not seen its mark. So most files that are to wait are not read for it.
+// fresh reports whether a file was certainly written less than After ago, because its mark is
+// newer than a pass of that period. This avoids reading the inodes of most files that must wait.
 func (p *Packer) fresh(m Mark) bool { return len(p.late) > 0 && m.Index > p.late[0].index }
 
-// lingers reports whether a file, which was written just now, has been for so long
-// that it is not waited for.
+// lingers reports whether a recently written file has kept changing for Linger, and must be
+// packed anyway.
 func (p *Packer) lingers(ino cluster.Ino, now time.Time) bool {
 	since, known := p.seen[ino]
 	if !known && len(p.seen) < maxSeen {
@@ -245,7 +247,7 @@ func (p *Packer) lingers(ino cluster.Ino, now time.Time) bool {
 	return known && now.Sub(since) >= p.cfg.Linger
 }
 
-// Pack goes over the marked files once.
+// Pack makes one pass over the marked files.
 func (p *Packer) Pack(ctx context.Context, now time.Time) error {
 	b := p.newBatches(now)
 	p.begin(now)
@@ -301,8 +303,8 @@ func (p *Packer) failed(err error) error {
 	return err
 }
 
-// packFile adds what is to be moved of a marked file. left says that not all
-// of it could be.
+// packFile adds the movable pieces of a marked file to the batches. left reports that the file
+// stays marked for another pass.
 func (p *Packer) packFile(ctx context.Context, b *batches, m Mark, f *File) (left bool, err error) {
 	pl := planner{volume: p.cfg.Volume, ino: m.Ino, window: window}
 	if f.Unit != cluster.NoUnit {
@@ -313,14 +315,12 @@ func (p *Packer) packFile(ctx context.Context, b *batches, m Mark, f *File) (lef
 	if err != nil {
 		return false, err
 	}
-	// What is behind is for the next pass, and so is the mark where the moves are in
-	// several commands.
+	// Keep the mark if extents remain unplanned, or if the moves span several commands.
 	left = pl.full || own
 	return left, b.add(ctx, f, rest, m, !left)
 }
 
-// Compact goes on through the thin blobs and moves what is left in some of them
-// elsewhere.
+// Compact moves the live data out of the next underused blobs.
 func (p *Packer) Compact(ctx context.Context, now time.Time) error {
 	take := make(map[cluster.BlobID]bool)
 	var owners []cluster.Ino
@@ -343,7 +343,7 @@ func (p *Packer) Compact(ctx context.Context, now time.Time) error {
 		quiet := true
 		for _, ino := range of {
 			if f, ok := p.cfg.Volume.File(ino); ok && now.Sub(f.Changed) < p.cfg.After {
-				quiet = false // it may be being overwritten: then the blob goes by itself
+				quiet = false // an overwrite in progress may free the blob anyway
 			}
 		}
 		if !quiet {

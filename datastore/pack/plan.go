@@ -9,29 +9,29 @@ import (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// A piece is a run of a file that is to be moved.
+// A piece is a range of a file that is to be moved.
 type piece struct {
 	Move
-	bytes  []byte // of the file's own; nil: they are in Blob
-	joined bool   // it is moved to be joined with others
+	bytes  []byte // inline data, or nil if the data is in Blob
+	joined bool   // it is moved for defragmentation
 }
 
-// maxPieces bounds what one look at a file plans, as what it reads is held.
+// maxPieces bounds one plan for a file, because the plan holds inline data in memory.
 const maxPieces = 8 * MaxMoves
 
-// A planner says what is to be moved of a file.
+// A planner selects the pieces of a file to move.
 type planner struct {
 	volume Volume
 	ino    cluster.Ino
-	window uint64 // bytes that are looked at together
+	window uint64 // size of a defragmentation window, in bytes
 	pieces []piece
-	full   bool // there is more
+	full   bool // planning stopped at maxPieces
 
-	win   []piece // short extents and own bytes of the present window
-	at    uint64  // its number
-	count int     // extents in it
-	runs  int     // that they are, where they follow each other without a hole
-	end   uint64  // of the last of them
+	win   []piece // short and inline extents of the current window
+	at    uint64  // number of the current window
+	count int     // all extents in the window
+	runs  int     // contiguous runs in win
+	end   uint64  // end offset of the last run
 }
 
 func unique(inos []cluster.Ino) []cluster.Ino {
@@ -48,7 +48,7 @@ func (pl *planner) piece(e *Extent) piece {
 	return piece{Move: m, bytes: append([]byte(nil), e.Bytes...)}
 }
 
-// plan picks the file's own bytes, and short extents where there are too many.
+// plan selects the file's inline data, and the short extents of fragmented windows.
 func (pl *planner) plan() {
 	pl.volume.Extents(pl.ino, 0, func(e *Extent) bool {
 		if w := e.Off / pl.window; w != pl.at {
@@ -72,8 +72,8 @@ func (pl *planner) plan() {
 	pl.close()
 }
 
-// close ends a window. Parts of blobs move only if that makes far fewer of
-// them, and if no other file refers to the blob: it would not share any more.
+// close finishes a window. Extents in blobs move only if merging at least halves their number,
+// and only if no other file refers to the blob, because moving would undo the sharing.
 func (pl *planner) close() {
 	join := pl.count > manyExtents && pl.runs*2 <= len(pl.win)
 	for i := range pl.win {
@@ -93,7 +93,7 @@ func (pl *planner) close() {
 	pl.win, pl.count, pl.runs, pl.end = pl.win[:0], 0, 0, 0
 }
 
-// pick picks what is in some blobs.
+// pick selects the extents that refer to the given blobs.
 func (pl *planner) pick(blobs map[cluster.BlobID]bool) {
 	pl.volume.Extents(pl.ino, 0, func(e *Extent) bool {
 		if e.Blob != 0 && blobs[e.Blob] {

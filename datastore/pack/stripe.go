@@ -6,7 +6,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// A Stripe is a unit of a file, of so many bytes, by its number. Without a Unit it is none.
+// A Stripe identifies one stripe of a file. A Stripe without a Unit means none.
 type Stripe struct {
 	Unit   cluster.StripeUnit
 	Ino    cluster.Ino
@@ -23,23 +23,22 @@ func (f *File) stripeAt(ino cluster.Ino, off uint64) Stripe {
 	return Stripe{Unit: unit, Ino: ino, Number: off / unit.Bytes(), Default: f.Unit == cluster.NoUnit}
 }
 
-// common returns the class of blobs that may be of many files.
+// common returns the class without its stripe, for blobs that files may share.
 func (c Class) common() Class {
 	c.Stripe = Stripe{}
 	return c
 }
 
-// leastOwn is how many bytes there are to be moved around one place of a striped file
-// for a blob of their own. Less of them go with those of other files: nobody reads them
-// faster for being spread, and there would be a blob for each.
+// leastOwn is the least data, in bytes, for which a stripe gets its own blob. Smaller amounts
+// are packed with other files, because spreading them would create many blobs without speeding
+// up reads.
 const leastOwn = 256 << 10
 
 // largeFile is the size, in bytes, from which a file without a stripe unit keeps its stripes apart.
 const largeFile = 16 << 20
 
-// stripe moves what is to have blobs of its own, as its file is striped: so
-// that no blob of a unit is joined with another unit's. own says that there was any;
-// rest is what has not.
+// stripe moves the pieces of a striped file that need their own blobs, so that data of different
+// stripes is never merged. It returns the other pieces, and whether it moved any.
 func (b *batches) stripe(ctx context.Context, ino cluster.Ino, f *File, pieces []piece) (rest []piece, own bool, err error) {
 	if f.Unit == cluster.NoUnit && f.Size < largeFile {
 		return pieces, false, nil
@@ -55,7 +54,7 @@ func (b *batches) stripe(ctx context.Context, ino cluster.Ino, f *File, pieces [
 		}
 		var here []piece
 		for _, w := range pieces[:n] {
-			// What files share they are to share still.
+			// Data that files share must stay shared.
 			if (joined || bytes >= leastOwn) && b.sole(ino, w.Blob) {
 				here = append(here, w)
 			} else {
@@ -73,7 +72,8 @@ func (b *batches) stripe(ctx context.Context, ino cluster.Ino, f *File, pieces [
 	return rest, own, nil
 }
 
-// sole reports whether only one file refers to a blob; 0 are its own bytes.
+// sole reports whether ino is the only file that refers to a blob. Id 0 stands for its inline
+// data.
 func (b *batches) sole(ino cluster.Ino, id cluster.BlobID) bool {
 	if id == 0 {
 		return true
@@ -103,7 +103,7 @@ func (b *batches) put(ctx context.Context, ino cluster.Ino, f *File, pieces []pi
 	return nil
 }
 
-// cut divides pieces where a blob of a unit ends. A file's own bytes move as they are.
+// cut splits pieces at the blob boundaries of a stripe unit. Inline data is not split.
 func cut(pieces []piece, unit cluster.StripeUnit) []piece {
 	size := uint64(unit.Blob())
 	out := make([]piece, 0, len(pieces))
@@ -120,20 +120,20 @@ func cut(pieces []piece, unit cluster.StripeUnit) []piece {
 	return out
 }
 
-// Striped is what Stripe has done.
+// Striped is the result of Packer.Stripe.
 type Striped struct {
-	Blobs, Bytes uint64 // made
-	Kept         uint64 // blobs that stay where they are, as other files refer to them
+	Blobs, Bytes uint64 // written
+	Kept         uint64 // blobs that were not moved because other files refer to them
 }
 
-// Stripe puts the bytes of a file where they would be if they were written now: blobs
-// that are in several units are divided, and what is not on its unit's replica set moves
-// there. What is right stays, and what is little. With a code, it is enough that a
-// unit's shards are on one set, and so are its copies, which become shards when they
-// are cold. It may be called by several goroutines, also beside Pack and Compact.
+// Stripe moves a file's data to where a new write would put it. It splits blobs that span
+// several stripes, and moves data to its stripe's replica set. Well placed data and small pieces
+// stay. In an erasure-coded class it is enough that a stripe's shards are on one set, and
+// likewise its replicas, which are encoded later. Stripe is safe for concurrent use, also with
+// Pack and Compact.
 //
-// going is asked at each unit whether it is to go on, and ends it with its error. Else an
-// error is that of ctx, or of a blob that could not be read or made; the others are.
+// going is called before each stripe, and its error stops the work, as does the end of ctx. If a
+// blob cannot be read or written, Stripe continues with the others and then returns that error.
 func (p *Packer) Stripe(ctx context.Context, ino cluster.Ino, going func() error) (Striped, error) {
 	f, ok := p.cfg.Volume.File(ino)
 	if !ok || f.Unit == cluster.NoUnit {
@@ -181,19 +181,18 @@ func within(w piece, off, end uint64) piece {
 	return w
 }
 
-// astray returns those of a unit's pieces that are not where they belong, and adds
-// blobs that are shared to kept.
+// astray returns the misplaced pieces of one stripe, and adds shared blobs to kept.
 func (b *batches) astray(ctx context.Context, ino cluster.Ino, f *File, pieces []piece, kept map[cluster.BlobID]bool) (out []piece) {
 	if len(pieces) == 0 {
 		return nil
 	}
-	here := map[cluster.BlobID]uint64{} // bytes of the unit
+	here := map[cluster.BlobID]uint64{} // bytes of this stripe in each blob
 	for i := range pieces {
 		here[pieces[i].Blob] += uint64(pieces[i].Len)
 	}
 	class := f.Class
 	class.Stripe = f.stripeAt(ino, pieces[0].Off)
-	var home [2]cluster.ReplicaSetID // of copies and of shards
+	var home [2]cluster.ReplicaSetID // the sets for replicas and for shards
 	if f.Class.Code.IsZero() {
 		home[0], _ = b.p.cfg.Home(ctx, class)
 	}
@@ -210,7 +209,7 @@ func (b *batches) astray(ctx context.Context, ino cluster.Ino, f *File, pieces [
 		if x.Coded {
 			kind = 1
 		}
-		// It has nothing of other units, and is not mostly what these have left.
+		// The blob has no data of other stripes, and is at least half referenced.
 		alone := x.Bytes == here[w.Blob] && 2*x.Bytes >= uint64(x.Len)
 		if alone && home[kind] == 0 {
 			home[kind] = x.Set

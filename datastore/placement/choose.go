@@ -6,13 +6,13 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// A rank says how much a set is wanted: the lower the better.
+// A rank orders replica sets by preference. Lower is better.
 type rank int
 
 // What each drawback adds to a rank. Each outweighs any number of those before it.
 const (
 	remoteRank  rank = 1       // no member is on this node
-	suspectRank rank = 1 << 1  // a member was slow, or returned an error, a moment ago
+	suspectRank rank = 1 << 1  // a member was recently slow or returned an error
 	missingRank rank = 1 << 10 // a copy is missing
 	failedRank  rank = 1 << 20 // a member is unreachable or has failed
 )
@@ -97,7 +97,7 @@ func (p *Placement) up(id cluster.StoreID) bool {
 	return p.cfg.Down != nil && !p.cfg.Down(id) && !p.stores.get(id).failed.isSet()
 }
 
-// full reports whether a store is to take no more.
+// full reports whether a store has reached its watermark.
 func (p *Placement) full(id cluster.StoreID, upkeep bool) bool {
 	return p.stores.get(id).isFull(p.cfg.Suspect, upkeep) || !upkeep && p.cfg.Full(id)
 }
@@ -132,10 +132,10 @@ func (p *Placement) rank(s *SetInfo, upkeep bool) (rank, bool) {
 	return r, true
 }
 
-// why returns why none of sets can be chosen: ENOSPC if there is none, or one
-// whose members are up is full. Otherwise stores are down, which passes: to say
-// that there is no space would have the client's data lost for nothing. So does that
-// there are no sets on disks of a class yet, where there are such disks.
+// why returns the reason why none of sets can be chosen. It is ENOSPC if there are no sets, or
+// if a set whose members are all up is full. It is EAGAIN if stores are down, or if the sets of
+// an existing disk class have not been created yet. Both are temporary, and ENOSPC would make
+// the client discard its data needlessly.
 func (p *Placement) why(sets []SetInfo, disk cluster.DiskClass, upkeep bool) cluster.Errno {
 	if len(sets) == 0 {
 		if disk != cluster.AnyDisk && p.cfg.Has(disk) {
@@ -156,8 +156,7 @@ func (p *Placement) why(sets []SetInfo, disk cluster.DiskClass, upkeep bool) clu
 	return cluster.EAGAIN
 }
 
-// loadOf is that of the set's most loaded member: the slowest one decides when
-// a put is done.
+// loadOf returns the load of the set's busiest member, because a put waits for the slowest one.
 func (p *Placement) loadOf(s *SetInfo) (l int64) {
 	for _, id := range s.Members {
 		l = max(l, p.stores.get(id).load())

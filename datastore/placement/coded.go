@@ -19,7 +19,7 @@ func (w *put) encode() error {
 		r, ok := w.p.rank(&s, w.opts.Upkeep)
 		return ok && r < failedRank
 	}
-	if !slices.ContainsFunc(w.sets, usable) { // known without encoding anything
+	if !slices.ContainsFunc(w.sets, usable) { // fail before the cost of encoding
 		return w.noSet()
 	}
 	coded, err := erasure.Encode(w.opts.Code, w.data, w.sums)
@@ -37,20 +37,19 @@ func (w *put) encode() error {
 
 // A Coded says where the shards of a blob are.
 type Coded struct {
-	Blob    cluster.BlobID // as stores know it
+	Blob    cluster.BlobID // the id under which the stores hold it
 	Len     uint32
 	Code    cluster.Code
 	Members []cluster.StoreID // member i has shard i+1
 }
 
-// GetCoded reads len(dst) bytes from off on of a coded blob into dst. Only the
-// data shards that have them are read; where one of those is missing, damaged
-// or slow, the same range of others, from which it is made.
+// GetCoded fills dst from a coded blob at offset off. It reads only the data shards that contain
+// the range. If one is missing, corrupt or slow, it reconstructs it from the same range of other
+// shards.
 //
-// Errors: ENOBLOB if more shards are missing than the code makes up for (the
-// caller's map is old, then: read it again), EAGAIN if members that could not
-// be reached may have enough, EIO if what is there is damaged, EINVAL for a
-// range outside the blob.
+// Errors: ENOBLOB if more shards are missing than the code tolerates (the caller's extents are
+// stale and must be read again), EAGAIN if unreachable members may have enough, EIO if too many
+// shards are corrupt, EINVAL for a range outside the blob.
 func (p *Placement) GetCoded(ctx context.Context, g cluster.GroupID, c Coded, off uint32, dst []byte) error {
 	if !c.Code.Valid() || len(c.Members) != c.Code.Shards() || len(dst) == 0 || uint64(off)+uint64(len(dst)) > uint64(c.Len) {
 		return fmt.Errorf("placement: reading [%d, %d) of blob %v of %d bytes, code %v: %w",
@@ -69,53 +68,52 @@ func (p *Placement) newCodedGet(g cluster.GroupID, c *Coded, off uint32, dst []b
 	}
 }
 
-// A codedGet is one call of GetCoded. Shards of other nodes are read from the
-// connection to their place in dst; so nothing else is written there, and
-// GetCoded does not return, before that has ended.
+// A codedGet is one call of GetCoded. Remote shards are received directly into dst, so such a
+// read must end before anything else writes to its range and before GetCoded returns.
 type codedGet struct {
 	p    *Placement
 	c    *Coded
 	key  cluster.BlobKey
-	size uint32 // of a shard
+	size uint32 // length of a shard
 	off  uint32
 	dst  []byte
 
 	shards  []shardGet
-	enough  int              // of them that are asked for where some are lost
-	answers chan shardAnswer // has room for all: two for each shard
+	enough  int              // number of shards to request for reconstruction
+	answers chan shardAnswer // buffered for two answers per shard, so senders never block
 	running int
-	left    int // shards that are wanted
+	left    int // shards that are still wanted
 }
 
-// A shardGet is what is known of one shard.
+// A shardGet is the state of one shard in a codedGet.
 type shardGet struct {
-	wanted bool      // it has bytes that are asked for, and they are not in dst yet
-	stop   func()    // ends the reading of it into dst; nil: it is not being read into dst
-	skip   bool      // it is not to be asked for
-	slow   bool      // it was asked for and has not answered in time
-	err    error     // its member does not have it, or can't be reached
-	asked  bool      // the lost range of it was asked for
-	part   []byte    // that range
-	buf    *blob.Buf // what part is in
+	wanted bool      // it has requested bytes that are not in dst yet
+	stop   func()    // cancels its direct read into dst; nil if there is none
+	skip   bool      // it must not be requested
+	slow   bool      // it has not answered in time
+	err    error     // why its member could not deliver it
+	asked  bool      // its lostRange was requested
+	part   []byte    // its lostRange, once received
+	buf    *blob.Buf // the buffer that holds part
 }
 
 type shardAnswer struct {
 	i      int
-	placed bool   // it is in dst, or would be
-	lo     uint32 // of what buf has
+	placed bool   // the read went directly into dst
+	lo     uint32 // offset of buf in the shard
 	buf    *blob.Buf
 	err    error
 }
 
-// within returns which bytes of shard i are asked for, by their place in it.
+// within returns the part of shard i that the caller requested, as offsets in the shard.
 func (r *codedGet) within(i int) (lo, hi uint32) {
 	begin := uint32(i) * r.size
 	lo, hi = max(r.off, begin), min(r.off+uint32(len(r.dst)), begin+r.size)
 	return lo - begin, hi - begin
 }
 
-// lostRange returns the range of shards from which what is missing is made: all
-// of them, unless what is asked for is within one.
+// lostRange returns the range of each shard that reconstruction needs: the whole shard, unless
+// the request lies within a single one.
 func (r *codedGet) lostRange() (lo, hi uint32) {
 	if len(r.dst) == 0 {
 		return 0, r.size
@@ -127,7 +125,7 @@ func (r *codedGet) lostRange() (lo, hi uint32) {
 	return 0, r.size
 }
 
-// ask asks for bytes [lo, hi) of shard i.
+// ask starts a read of bytes [lo, hi) of shard i.
 func (r *codedGet) ask(ctx context.Context, i int, lo, hi uint32) {
 	if first, end := r.lostRange(); lo <= first && end <= hi {
 		r.shards[i].asked = true
@@ -136,7 +134,8 @@ func (r *codedGet) ask(ctx context.Context, i int, lo, hi uint32) {
 	key := r.key
 	key.Shard = uint8(i + 1)
 	s, id := &r.shards[i], r.c.Members[i]
-	// One of this node would be waited for as long as its disk hangs.
+	// Do not read a local shard directly into dst, because a hung disk would then block the
+	// call.
 	if s.wanted && s.stop == nil && s.part == nil && !r.p.cfg.Client.Local(id) {
 		if first, end := r.within(i); first == lo && end == hi {
 			dst := r.into(i)
@@ -155,7 +154,7 @@ func (r *codedGet) ask(ctx context.Context, i int, lo, hi uint32) {
 	}()
 }
 
-// settle ends what is being read into dst.
+// settle cancels the direct reads into dst and waits for them.
 func (r *codedGet) settle() {
 	reading := 0
 	for i := range r.shards {
@@ -174,7 +173,7 @@ func (r *codedGet) settle() {
 	}
 }
 
-// end gives back what is left.
+// end cancels the remaining reads and releases their buffers.
 func (r *codedGet) end(cancel context.CancelFunc) {
 	cancel()
 	r.settle()
@@ -195,7 +194,7 @@ func (r *codedGet) run(ctx context.Context) error {
 	for i := int(r.off / r.size); uint32(i)*r.size < end; i++ {
 		lo, hi := r.within(i)
 		if end == r.c.Len && lo == 0 {
-			hi = r.size // with what fills it up: others are made of it, too
+			hi = r.size // include the padding, which reconstruction needs
 		}
 		r.shards[i].wanted = true
 		r.shards[i].slow = r.doubtful(r.c.Members[i])
@@ -203,7 +202,7 @@ func (r *codedGet) run(ctx context.Context) error {
 		r.ask(ctx, i, lo, hi)
 	}
 	lost := r.isLost()
-	if lost { // the others are asked at once
+	if lost { // request the other shards at once
 		r.askParts(ctx)
 	}
 	hedge := r.p.gets.hedge(r.p.cfg.Hedge)
@@ -236,7 +235,7 @@ func (r *codedGet) run(ctx context.Context) error {
 	return nil
 }
 
-// late notes that what has not answered by now is slow.
+// late marks the shards that have not answered as slow.
 func (r *codedGet) late() {
 	for i := range r.shards {
 		if s := &r.shards[i]; s.wanted || s.asked && s.part == nil {
@@ -249,7 +248,7 @@ func (r *codedGet) interrupted(ctx context.Context) error {
 	return &failure{"reading blob " + r.c.Blob.String(), cluster.EAGAIN, errors.Join(append(r.problems(), ctx.Err())...)}
 }
 
-// take puts an answer where it belongs.
+// take records an answer and copies its requested bytes to dst.
 func (r *codedGet) take(a *shardAnswer) {
 	s := &r.shards[a.i]
 	if a.placed {
@@ -260,7 +259,7 @@ func (r *codedGet) take(a *shardAnswer) {
 		if s.part == nil {
 			s.err = a.err
 		} else if s.wanted && s.stop == nil {
-			r.place(a.i) // that had to wait
+			r.place(a.i) // this had to wait for the direct read to end
 		}
 		return
 	}
@@ -274,7 +273,7 @@ func (r *codedGet) take(a *shardAnswer) {
 		}
 		return
 	}
-	// What was asked for begins where what is wanted does, or is the lost range.
+	// The answer starts at the wanted range or is the lostRange.
 	if s.wanted && s.stop == nil && a.lo <= lo && hi-a.lo <= uint32(len(a.buf.Bytes)) {
 		copy(r.into(a.i), a.buf.Bytes[lo-a.lo:hi-a.lo])
 		s.wanted = false
@@ -287,7 +286,7 @@ func (r *codedGet) take(a *shardAnswer) {
 	}
 }
 
-// place copies what is wanted of shard i from its part.
+// place copies the wanted bytes of shard i from its part to dst.
 func (r *codedGet) place(i int) {
 	s := &r.shards[i]
 	lo, hi := r.within(i)
@@ -297,14 +296,14 @@ func (r *codedGet) place(i int) {
 	r.left--
 }
 
-// into returns where the bytes of data shard i belong.
+// into returns the slice of dst that data shard i fills.
 func (r *codedGet) into(i int) []byte {
 	begin := uint32(i) * r.size
 	lo, hi := r.within(i)
 	return r.dst[begin+lo-r.off : begin+hi-r.off]
 }
 
-// doubtful reports whether a store is down, or failed a moment ago.
+// doubtful reports whether a store is down or has recently failed.
 func (r *codedGet) doubtful(id cluster.StoreID) bool {
 	if r.p.cfg.Client.Local(id) {
 		return false
@@ -322,8 +321,8 @@ func (r *codedGet) isLost() bool {
 	return false
 }
 
-// askParts asks for the lost range of as many shards as it takes: enough, mostly
-// k, that have it, or were asked and may answer soon.
+// askParts requests the lostRange of further shards until r.enough of them, usually k, have
+// delivered it or are expected to soon.
 func (r *codedGet) askParts(ctx context.Context) {
 	lo, hi := r.lostRange()
 	have := 0
@@ -347,7 +346,7 @@ func (r *codedGet) askParts(ctx context.Context) {
 	}
 }
 
-// decode makes what is missing once the lost range of k shards is there.
+// decode reconstructs the missing data once the lostRange of k shards has arrived.
 func (r *codedGet) decode() (done bool, err error) {
 	if r.parts() == nil && !r.arrived() {
 		return false, nil
@@ -381,7 +380,7 @@ func (r *codedGet) decode() (done bool, err error) {
 	return true, nil
 }
 
-// arrived reports whether all that is wanted is there, though not yet in dst.
+// arrived reports whether every wanted shard has been received, even if it is not in dst yet.
 func (r *codedGet) arrived() bool {
 	for i := range r.shards {
 		if s := &r.shards[i]; s.wanted && s.part == nil {
@@ -391,8 +390,7 @@ func (r *codedGet) arrived() bool {
 	return true
 }
 
-// parts returns the lost range of all shards of which it is there, by shard, or
-// nil if they are too few.
+// parts returns the received lostRange of each shard, or nil if fewer than k have arrived.
 func (r *codedGet) parts() [][]byte {
 	parts := make([][]byte, len(r.shards))
 	have := 0
@@ -417,7 +415,7 @@ func (r *codedGet) problems() (errs []error) {
 	return errs
 }
 
-// verdict is the error that the shards' errors amount to.
+// verdict combines the shards' errors into one.
 func (r *codedGet) verdict() error {
 	errs := r.problems()
 	missing, bad, invalid := tally(errs)
@@ -425,7 +423,7 @@ func (r *codedGet) verdict() error {
 		return fmt.Errorf("placement: reading blob %v: %w", r.c.Blob, cluster.EINVAL)
 	}
 	for i := range r.shards {
-		if r.shards[i].skip { // it is lost: that is why it is made again
+		if r.shards[i].skip { // the shard is being rebuilt, or has no store
 			missing++
 		}
 	}

@@ -2,9 +2,8 @@ package placement
 
 import "github.com/hawserfs/hawser/cluster"
 
-// onDisk returns the sets that are for disks of a class: of AnyDisk those that are
-// for all disks alike, which writers of a class leave alone, and not those of
-// classes, whose room is others'.
+// onDisk returns the sets of a disk class. AnyDisk is matched exactly too: writers without a
+// class do not use the sets of a class, and writers with one do not use the general sets.
 func onDisk(sets []SetInfo, disk cluster.DiskClass) []SetInfo {
 	if !on(ruleDisk) {
 		return sets

@@ -1,18 +1,26 @@
-// Package placement decides which stores a blob is put to, and from which of
-// them it is read.
+// Package placement chooses the stores that a blob is written to and read from.
 //
-// A put goes to all members of one replica set in parallel. It may make further
-// attempts, each on another set and under another blob id. The first attempt to
-// complete wins; the others leave orphans that nothing refers to.
+// A put first chooses a replica set: the one of its stripe (stripe.go, cycle.go), or else the
+// best ranked one (choose.go). It then writes to all members in parallel, or through a
+// forwarding chain if the blob is large (chain.go). It may make further attempts, each on
+// another set and under another blob id. The first attempt to complete wins, and the others
+// leave orphans.
 //
-// A slow store makes the put wait. After 200 ms, or four times the usual latency,
-// the put may hedge once, within a budget, to a set of the same size.
+// A slow store makes the put wait. After 200 ms, or four times the usual latency, the put may
+// hedge once, within a budget, to a set of the same size (hedge.go).
 //
-// An unavailable store makes the put fail over. A store is unavailable if it is
-// confirmed down, it returns an error, its node does not respond to pings, or it
-// has stopped completing puts. Only then may a put use a reduced set, which has
-// fewer members than Options.Copies but never fewer than Options.MinCopies.
+// An unavailable store makes the put fail over. A store is unavailable if it is confirmed down,
+// it returns an error, its node does not respond to pings, or it has stopped completing puts
+// (health.go).
 //
-// A read asks the nearest member. If that has no good copy, or is slow, the
-// next one is asked as well.
+// A read asks the nearest member, and also the next one if that has no good copy or is slow
+// (get.go). A read of a coded blob reconstructs missing shards (coded.go).
+//
+// # Invariants
+//
+// A put uses a set with fewer members than Options.Copies only if no larger one is usable and
+// stores are unavailable or missing (mayReduce). It never writes fewer than Options.MinCopies
+// (Options.eligible). A failed hop of a chain never makes a store unavailable (put.forward).
+//
+// A shard is rebuilt only from shards that decode to the recorded blob (rebuild.try).
 package placement

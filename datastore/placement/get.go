@@ -12,13 +12,13 @@ import (
 	"github.com/hawserfs/hawser/datastore/blob"
 )
 
-// Get reads n bytes from off on of a blob that the stores members hold. The
-// nearest is asked first; where it has no good copy, the next one; where it
-// does not answer within the hedge time, the next one as well.
+// Get reads n bytes at offset off of a blob that is replicated on members. It asks the nearest
+// member first, and the next one whenever a member has no good copy or does not answer within
+// the hedge delay.
 //
-// Errors: ENOBLOB if no member has the blob (the caller's map is old, then:
-// read it again), EAGAIN if a member that could not be reached may have it, EIO
-// if every copy that is there is damaged, EINVAL for a range outside the blob.
+// Errors: ENOBLOB if no member has the blob (the caller's extents are stale and must be read
+// again), EAGAIN if an unreachable member may have it, EIO if every existing copy is corrupt,
+// EINVAL for a range outside the blob.
 func (p *Placement) Get(ctx context.Context, g cluster.GroupID, id cluster.BlobID, members []cluster.StoreID, off, n uint32) (*blob.Buf, error) {
 	if len(members) == 0 {
 		return nil, fmt.Errorf("placement: blob %v has no members: %w", id, cluster.EINVAL)
@@ -26,7 +26,7 @@ func (p *Placement) Get(ctx context.Context, g cluster.GroupID, id cluster.BlobI
 	key := cluster.BlobKey{Group: g, Blob: id}
 	order := p.nearest(members)
 	if p.cfg.Client.Local(order[0]) {
-		// A store of this node needs no goroutine; the others are for when it fails.
+		// Read a local store without a goroutine, and use the others only if it fails.
 		buf, err := p.getFrom(ctx, order[0], key, off, n)
 		if err == nil {
 			return buf, nil
@@ -39,16 +39,14 @@ func (p *Placement) Get(ctx context.Context, g cluster.GroupID, id cluster.BlobI
 	return p.race(ctx, key, order, nil, off, n)
 }
 
-// A Reader reads blobs of copies and of shards; *Placement is one.
+// A Reader reads replicated and erasure-coded blobs. *Placement implements it.
 type Reader interface {
 	Get(ctx context.Context, g cluster.GroupID, id cluster.BlobID, members []cluster.StoreID, off, n uint32) (*blob.Buf, error)
 	GetCoded(ctx context.Context, g cluster.GroupID, c Coded, off uint32, dst []byte) error
 }
 
-// Fill reads len(dst) bytes from off on of a blob into dst, whichever form it has:
-// c with no code is a blob of copies.
-//
-// Errors: as Get and GetCoded.
+// Fill fills dst from a blob at offset off. The blob is replicated if c has no code. The errors
+// are those of Get and GetCoded.
 func Fill(ctx context.Context, r Reader, g cluster.GroupID, c Coded, off uint32, dst []byte) error {
 	if !c.Code.IsZero() {
 		return r.GetCoded(ctx, g, c, off, dst)
@@ -162,7 +160,8 @@ func (p *Placement) getInto(ctx context.Context, id cluster.StoreID, key cluster
 	})
 }
 
-// learn gets a blob of a store, and what there is to be learned of it.
+// learn runs get against a store, records the store's latency or failure, and reports a bad
+// copy.
 func (p *Placement) learn(ctx context.Context, id cluster.StoreID, key cluster.BlobKey, get func(addr string) error) error {
 	addr, _ := p.cfg.Map.Addr(id)
 	st := p.stores.get(id)
@@ -183,8 +182,7 @@ func (p *Placement) learn(ctx context.Context, id cluster.StoreID, key cluster.B
 	return err
 }
 
-// nearest sorts members: those of this node, then by latency those that are
-// up, then those that failed a moment ago, then those that are down.
+// nearest sorts members into local, healthy, recently failed and down stores, each by latency.
 func (p *Placement) nearest(members []cluster.StoreID) []cluster.StoreID {
 	type near struct {
 		id    cluster.StoreID
@@ -205,7 +203,7 @@ func (p *Placement) nearest(members []cluster.StoreID) []cluster.StoreID {
 		case st.suspect(p.cfg.Suspect):
 			v.class = 2
 		}
-		// Equals take turns, so that the same member is not asked by all.
+		// Break ties at random, to spread the reads.
 		v.ns = v.ns<<8 | int64(p.cfg.Rand(256))
 		order = append(order, v)
 	}
@@ -223,7 +221,7 @@ func damaged(err error) bool {
 	return errors.Is(err, cluster.ECORRUPT) || errors.Is(err, cluster.EIO)
 }
 
-// verdict is the error that the members' errors amount to.
+// verdict combines the members' errors into one.
 func verdict(id cluster.BlobID, errs []error) error {
 	all := errors.Join(errs...)
 	missing, bad, invalid := tally(errs)
@@ -240,8 +238,8 @@ func verdict(id cluster.BlobID, errs []error) error {
 	return &failure{"no copy of blob " + id.String() + " could be read", e, all}
 }
 
-// tally counts the members that have nothing, and those of which what they have is
-// damaged. invalid: one says that the request makes no sense.
+// tally counts the missing and the corrupt copies. invalid reports that a member rejected the
+// request with EINVAL.
 func tally(errs []error) (missing, bad int, invalid bool) {
 	for _, err := range errs {
 		switch {

@@ -7,18 +7,17 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// Where disks are full, each write may leave copies on those that had room still: of
-// blobs that will never be used, and whose room others need. The collector finds them,
-// but only when it next goes over all stores. So an attempt that finds no room on one
-// store goes on with the others, which tells what has arrived there, and that is deleted.
-// One that fails for another reason is cut short, and leaves to the collector what is
-// not known.
+// When disks are nearly full, each failed attempt can leave unused copies on the stores that
+// still had space, and the garbage collector finds them only in its next search. So an attempt
+// that gets ENOSPC from one member lets the other puts finish, and then deletes the copies that
+// were stored. An attempt that fails for another reason is cancelled, and leaves copies with an
+// unknown outcome to the collector.
 
-// linger is how long the copies of an attempt that found no room may go on when its
-// blob is elsewhere, or nowhere.
+// linger is how long the remaining puts of an attempt that ran out of space may continue after
+// Place has its result.
 const linger = time.Second
 
-// end ends the attempts that still go on.
+// end cancels the attempts that are still running.
 func (w *put) end() {
 	for _, a := range w.attempts {
 		if a.full.Load() {
@@ -29,8 +28,8 @@ func (w *put) end() {
 	}
 }
 
-// takeBack deletes the copy of member i, if it is known to be there. The attempt is
-// lost, so that no command will ever name its blob.
+// takeBack deletes the copy of member i if it is known to be stored. The attempt has failed, so
+// no command will ever name its blob.
 func (w *put) takeBack(ctx context.Context, a *attempt, i int) {
 	if !a.there[i].CompareAndSwap(true, false) {
 		return

@@ -18,57 +18,55 @@ type SetInfo struct {
 	ID      cluster.ReplicaSetID
 	Epoch   uint32
 	Members []cluster.StoreID
-	Copies  uint8 // what the class asks for; there may be fewer members
-	// Code, if it is one, says that member i gets shard i+1 of a blob.
+	Copies  uint8 // replicas that the class requires; there may be fewer members
+	// Code is set if the set is erasure-coded. Member i then gets shard i+1.
 	Code cluster.Code
-	// Disk is the class of the disks that its blobs are for.
+	// Disk is the set's disk class.
 	Disk cluster.DiskClass
-	// Place is the set's among the Places that there are for stripe units: of its kind,
-	// counting those that can't be written to now, so that the others' stay. Places 0:
-	// it has none.
+	// Place is the set's position among the Places sets of its kind that stripes rotate over.
+	// Sets that are not writable now are counted too, so that positions are stable. Places is 0
+	// if the set takes no stripes.
 	Place, Places uint32
 }
 
-// A Map says which sets there are and where stores are. Its methods are called
-// for each blob: they must be quick, and safe for concurrent use.
+// A Map lists the replica sets and locates the stores. Its methods are called for each blob, so
+// they must be fast and safe for concurrent use.
 type Map interface {
-	// Sets returns the writable sets of a group for a number of copies, on disks of
-	// whichever class, with those of fewer members, too. The result is not changed afterwards.
+	// Sets returns a group's writable sets for a number of copies, including reduced sets and
+	// all disk classes. The result is immutable.
 	Sets(g cluster.GroupID, copies uint8) []SetInfo
-	// CodedSets returns the writable sets of a group for a code, likewise. The
-	// result is not changed afterwards.
+	// CodedSets is like Sets, for an erasure code.
 	CodedSets(g cluster.GroupID, code cluster.Code) []SetInfo
 	// Addr returns where a store is, and whether it is thought to be up.
 	Addr(id cluster.StoreID) (addr string, up bool)
 }
 
-// A Client moves one copy; *blob.Client is one.
+// A Client transfers single copies. *blob.Client implements it.
 type Client interface {
 	Local(id cluster.StoreID) bool
 	Put(ctx context.Context, addr string, id cluster.StoreID, key cluster.BlobKey, meta segment.Meta, sums checksum.Sums, data [][]byte) (segment.Usage, error)
 	Get(ctx context.Context, addr string, id cluster.StoreID, key cluster.BlobKey, off, n uint32) (*blob.Buf, error)
-	// GetInto is Get into dst, which it does not write to after it has returned. For
-	// a store of another node it returns soon after ctx has ended.
+	// GetInto is like Get, but reads into dst, which it never writes after returning. For a
+	// remote store it returns promptly when ctx ends.
 	GetInto(ctx context.Context, addr string, id cluster.StoreID, key cluster.BlobKey, off uint32, dst []byte) error
 	Delete(ctx context.Context, addr string, id cluster.StoreID, g cluster.GroupID, keys []cluster.BlobKey) error
 }
 
-// Config is what a Placer and a Reader work with.
+// Config configures a Placement.
 type Config struct {
 	Map    Map
 	Client Client
 	// Relay lets the members of a set forward large blobs to each other. nil: this
 	// node sends every replica.
 	Relay Relay
-	// Hedge is how long a put or a get may take at least before a second one
-	// is started: it is longer where most take long, so that slow disks do
-	// not get more to do. 0: 200 ms.
+	// Hedge is the minimum delay before a second put or get is started. The delay grows with the
+	// average latency, so that slow disks get no extra load. The default is 200 ms.
 	Hedge time.Duration
-	// Suspect is how long a store that failed is only used where there is no
-	// other. 0: 3 s.
+	// Suspect is how long a store is used only as a last resort after a failure. The default is
+	// 3 s.
 	Suspect time.Duration
-	// Timeout bounds the time that one copy may take. A store that completes no put
-	// at all for half of it has failed. 0: 20 s.
+	// Timeout bounds the transfer of one copy. A store that completes no put for half of it has
+	// failed. The default is 20 s.
 	Timeout time.Duration
 	// Ping returns nil if the node at addr responds before ctx ends. It must not
 	// queue behind puts. Without it, a store that completes no put for 500 ms (more
@@ -81,18 +79,18 @@ type Config struct {
 	// Stores returns how many stores of a disk class are neither lost nor draining.
 	// Without it, Options.MinCopies defaults to one.
 	Stores func(cluster.DiskClass) int
-	// Attempts is how many sets one put tries at most. 0: 4.
+	// Attempts is the most sets that one put tries. The default is 4.
 	Attempts int
-	// Full, if not nil, says whether a store is to take no more of what clients
-	// write, as far as is known. It is called for each blob.
+	// Full, if not nil, reports whether a store is known to have reached the watermark for
+	// client writes. It is called for each blob.
 	Full func(id cluster.StoreID) bool
-	// Has, if not nil, says whether there is a store on a disk of a class, as far as
-	// is known: if there is one, sets of its class come in a moment.
+	// Has, if not nil, reports whether a store of a disk class is known to exist, in which case
+	// sets of that class will be created shortly.
 	Has func(cluster.DiskClass) bool
-	// Report is called, if not nil, with each copy that was asked for and was
-	// not there or was damaged. It must not block.
+	// Report, if not nil, is called for each copy that a read finds missing or corrupt. It must
+	// not block.
 	Report func(Problem)
-	// Rand returns a number in [0, n). nil: the runtime's generator.
+	// Rand returns a number in [0, n). The default is rand.IntN.
 	Rand   func(n int) int
 	Logger *slog.Logger
 }
@@ -136,9 +134,8 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// A Placement puts and gets blobs. Its methods may be called concurrently.
-// It is both the Placer and the Reader: they learn from each other which stores
-// fail and which are near.
+// A Placement writes and reads blobs. Reads and writes share their observations of each store's
+// health and latency. It is safe for concurrent use.
 type Placement struct {
 	cfg    Config
 	stores stores
@@ -173,7 +170,7 @@ type Placed struct {
 	Set   cluster.ReplicaSetID
 	Epoch uint32
 	Len   uint32
-	CRC   uint32 // crc32c of the whole
+	CRC   uint32 // crc32c of the whole blob
 	// Abandoned is an earlier attempt that failed or was too slow, or 0. Only the function
 	// Place sets it, also with an error.
 	Abandoned cluster.BlobID

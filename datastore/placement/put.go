@@ -17,7 +17,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/segment"
 )
 
-// maxTries bounds the sets that one put is sent to, those that are full, too.
+// maxTries bounds the sets that one put tries, including those that turn out to be full.
 const maxTries = 32
 
 // reconnects is the number of attempts of one put in which a lost connection to a
@@ -107,17 +107,17 @@ type put struct {
 	data    [][]byte
 	sums    checksum.Sums
 	len     int
-	coded   *erasure.Coded // nil: each member gets all of data
+	coded   *erasure.Coded // nil for a replicated blob
 	alloc   func() (cluster.BlobID, error)
 	results chan result
-	refs    atomic.Int32 // who refers to data and sums: Put itself, and each copy under way
+	refs    atomic.Int32 // users of data and sums: Place, and each copy in flight
 	release func()
 
 	opts     Options
-	sets     []SetInfo // that opts allows
+	sets     []SetInfo // the sets that opts allows
 	attempts []*attempt
-	running  []*attempt // whose result has not been received
-	refused  int        // attempts that found no room
+	running  []*attempt // attempts whose result has not been received
+	refused  int        // attempts that ran out of space
 	hedged   bool
 	tried    []cluster.ReplicaSetID
 }
@@ -126,11 +126,11 @@ type put struct {
 type attempt struct {
 	id      cluster.BlobID
 	set     SetInfo
-	left    atomic.Int32  // copies that are not there yet
-	failed  atomic.Bool   // a copy failed: the attempt is lost
-	full    atomic.Bool   // for want of room
+	left    atomic.Int32  // copies that are not stored yet
+	failed  atomic.Bool   // a copy failed, so the attempt cannot win
+	full    atomic.Bool   // the failure was ENOSPC
 	done    []atomic.Bool // by member
-	there   []atomic.Bool // by member: its copy has arrived, and nobody takes it back yet
+	there   []atomic.Bool // by member: the copy is stored, and takeBack has not claimed it
 	hops    []*hop        // by member; nil: a direct put
 	begun   int64
 	cancel  context.CancelFunc
@@ -139,7 +139,7 @@ type attempt struct {
 
 func (a *attempt) age() time.Duration { return time.Duration(now() - a.begun) }
 
-// A result is that of a whole attempt.
+// A result is the outcome of an attempt.
 type result struct {
 	a   *attempt
 	err error
@@ -174,7 +174,7 @@ func (w *put) run(ctx context.Context) (*attempt, error) {
 			}
 			w.running = slices.DeleteFunc(w.running, func(a *attempt) bool { return a == r.a })
 			if errors.Is(r.err, cluster.ENOSPC) {
-				w.refused++ // at once: there may be room elsewhere
+				w.refused++ // does not count against Config.Attempts, since another set may have space
 			}
 			last = worse(last, r.err)
 			if ctx.Err() != nil {
@@ -233,8 +233,8 @@ func (w *put) begin(ctx context.Context, set SetInfo) error {
 	return nil
 }
 
-// copyTo puts the copy of member i. Whoever puts the last one, or is the first
-// to fail, sends the attempt's result.
+// copyTo stores the copy of member i. The last copy to succeed, or the first to fail, sends the
+// attempt's result.
 func (w *put) copyTo(ctx context.Context, a *attempt, i int) {
 	id := a.set.Members[i]
 	st := w.p.stores.get(id)
@@ -281,7 +281,7 @@ func (w *put) copyTo(ctx context.Context, a *attempt, i int) {
 	}
 }
 
-// send sends member i its copy, and is done with the data then.
+// send sends member i its copy, and then drops its reference to the data.
 func (w *put) send(ctx context.Context, a *attempt, i int) (segment.Usage, error) {
 	defer w.drop()
 	id := a.set.Members[i]
@@ -316,7 +316,7 @@ func (w *put) placed(a *attempt) Placed {
 	return Placed{Blob: a.id, Set: a.set.ID, Epoch: a.set.Epoch, Len: uint32(w.len), CRC: w.sums.Whole(w.len)}
 }
 
-// ids returns those of all attempts but the one that won.
+// ids returns the blob ids of all attempts except won.
 func (w *put) ids(won *attempt) (ids []cluster.BlobID) {
 	for _, a := range w.attempts {
 		if a != won {
@@ -326,8 +326,7 @@ func (w *put) ids(won *attempt) (ids []cluster.BlobID) {
 	return ids
 }
 
-// worse returns the error to report of two: out of space only if nothing else
-// went wrong.
+// worse returns which of two errors to report. It is ENOSPC only if nothing else went wrong.
 func worse(a, b error) error {
 	if !errors.Is(b, cluster.ENOSPC) {
 		b = &failure{"no replica set took the blob", cluster.EAGAIN, b}

@@ -10,12 +10,11 @@ import (
 	"github.com/hawserfs/hawser/datastore/erasure"
 )
 
-// Shard leaves shard i+1 of a coded blob in dst, which has room for all of it:
-// as member i has it, or rebuilt where that can't be reached or does not have it
-// right. crc is that of the whole blob, as its record says. pay is called before
-// anything is read, with how many bytes, to wait for them to be allowed.
+// Shard fills dst with the whole shard i+1 of a coded blob. It copies the shard from member i,
+// and rebuilds it if that fails. crc is the recorded checksum of the whole blob. Before each
+// read, pay is called with its size and may block to limit the rate.
 //
-// Errors: as Rebuild, and those of pay.
+// The errors are those of Rebuild and pay.
 func (p *Placement) Shard(ctx context.Context, g cluster.GroupID, c Coded, crc uint32, i int, dst []byte, pay func(bytes int) error) error {
 	if err := c.check(i, dst); err != nil {
 		return err
@@ -45,17 +44,15 @@ func (p *Placement) Shard(ctx context.Context, g cluster.GroupID, c Coded, crc u
 	return p.Rebuild(ctx, g, c, crc, i, dst)
 }
 
-// Rebuild makes shard i+1 of a coded blob, that of member i, of the shards that
-// other members have, and leaves it in dst, which has room for all of it. It is
-// for making a lost shard again, on whatever store: member i is not asked, nor
-// is a member 0.
+// Rebuild reconstructs the whole shard i+1 of a coded blob into dst, from the shards of the
+// other members. It reads neither member i nor members whose id is 0.
 //
-// The shards that it is made of were found to make up the blob: crc is that of
-// the whole, as its record says. Where they do not, one of them is not what it
-// should be in spite of its checksums; then others take the place of each in
-// turn. Without that a shard that is wrong would make another one wrong.
+// It uses only shards that decode to a blob with the recorded checksum crc. If they do not, one
+// of them is wrong despite its block checksums, and Rebuild substitutes other shards for each in
+// turn. This keeps a bad shard from corrupting the new one.
 //
-// Errors: as GetCoded; and ECORRUPT if no shards that can be had make it up.
+// The errors are those of GetCoded, and ECORRUPT if no combination of the available shards
+// matches crc.
 func (p *Placement) Rebuild(ctx context.Context, g cluster.GroupID, c Coded, crc uint32, i int, dst []byte) error {
 	if err := c.check(i, dst); err != nil {
 		return err
@@ -80,7 +77,7 @@ func (p *Placement) Rebuild(ctx context.Context, g cluster.GroupID, c Coded, crc
 				if done, err := b.from(parts); done || err != nil {
 					return err
 				}
-				if r.running == 0 { // what there is does not make it up
+				if r.running == 0 { // the shards so far do not match the checksum
 					r.enough++
 				}
 			}
@@ -99,7 +96,7 @@ func (p *Placement) Rebuild(ctx context.Context, g cluster.GroupID, c Coded, crc
 	return r.verdict()
 }
 
-// check reports whether shard i+1 can be made in dst.
+// check validates the arguments for rebuilding shard i+1 into dst.
 func (c *Coded) check(i int, dst []byte) error {
 	if !c.Code.Valid() || len(c.Members) != c.Code.Shards() || i < 0 || i >= len(c.Members) ||
 		c.Len == 0 || len(dst) != int(c.Code.ShardLen(c.Len)) {
@@ -109,20 +106,20 @@ func (c *Coded) check(i int, dst []byte) error {
 	return nil
 }
 
-// A rebuild is the making of one shard from others.
+// A rebuild reconstructs one shard from others.
 type rebuild struct {
 	c     *Coded
 	crc   uint32
 	i     int
 	dst   []byte
-	tried map[uint32]bool // sets of shards that do not make up the blob
+	tried map[uint32]bool // bit masks of the combinations already tried
 }
 
-// maxTried bounds how many sets of shards are tried.
+// maxTried bounds the combinations of shards that are tried.
 const maxTried = 64
 
-// from makes the shard of k of those that are there, if any make up the blob:
-// the first ones, or these with one of the others in the place of each.
+// from looks for k of parts that decode to the blob, and rebuilds the shard from them. It tries
+// the first k, and then every substitution of one of those.
 func (b *rebuild) from(parts [][]byte) (done bool, err error) {
 	k := int(b.c.Code.K)
 	var first, others []int
@@ -150,7 +147,7 @@ func (b *rebuild) from(parts [][]byte) (done bool, err error) {
 	return false, nil
 }
 
-// try makes the shard of k others, if they make up the blob.
+// try rebuilds the shard from the k parts listed in of, if they decode to the blob.
 func (b *rebuild) try(parts [][]byte, of []int) (done bool, err error) {
 	mask := uint32(0)
 	use := make([][]byte, len(parts))
@@ -186,7 +183,7 @@ func (b *rebuild) try(parts [][]byte, of []int) (done bool, err error) {
 		return false, nil
 	}
 	if b.i < int(b.c.Code.K) {
-		return true, nil // it is one of those
+		return true, nil // a data shard has already been decoded into dst
 	}
 	clear(into)
 	into[b.i] = b.dst

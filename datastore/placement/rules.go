@@ -2,13 +2,13 @@ package placement
 
 import "github.com/hawserfs/hawser/internal/mutation"
 
-// A rule is one of the checks that the safety of data rests on. Tests switch
-// rules off, one at a time, to show that they would notice.
+// A rule is a check that protects data. Tests disable one rule at a time to show that they
+// detect its absence.
 type rule uint32
 
 // The rules.
 const (
-	ruleRebuilt rule = 1 << iota // a shard is made only of shards that make up the blob
+	ruleRebuilt rule = 1 << iota // a shard is rebuilt only from shards that decode to the blob
 	ruleDisk                     // a blob goes to disks of its class only
 )
 

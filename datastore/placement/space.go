@@ -8,13 +8,13 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// NoSpace reports whether a put of so many copies on disks of a class would be
-// ENOSPC, as far as is known. It is quick where there is space.
+// NoSpace reports whether a put with the given copies and disk class is known to fail with
+// ENOSPC. It is fast when there is space.
 func (p *Placement) NoSpace(g cluster.GroupID, copies uint8, disk cluster.DiskClass) bool {
 	sets := onDisk(p.cfg.Map.Sets(g, copies), disk)
 	for i := range sets {
 		if s := &sets[i]; !s.reduced() && !slices.ContainsFunc(s.Members, func(id cluster.StoreID) bool { return p.full(id, false) }) {
-			return false // there is room, whether it can be reached now or not
+			return false // there is space, even if it is unreachable now
 		}
 	}
 	if _, ok := p.choose(sets, nil, false); ok {
@@ -23,7 +23,7 @@ func (p *Placement) NoSpace(g cluster.GroupID, copies uint8, disk cluster.DiskCl
 	return p.why(sets, disk, false) == cluster.ENOSPC
 }
 
-// A Disk is a store, as far as the room on it goes.
+// A Disk describes a store for capacity calculations.
 type Disk struct {
 	Node  cluster.NodeID
 	Rack  string // may be empty
@@ -31,9 +31,9 @@ type Disk struct {
 	Class cluster.DiskClass
 }
 
-// Fit returns how many bytes of files fit on disks in a class: the disk, node or
-// rack with the least room can decide, since the copies of a blob, or its shards,
-// are on different ones, and on such of the class's own where it has one. It is the one place that knows what a class costs.
+// Fit returns how many bytes of files of a class fit on disks. A blob's copies or shards go to
+// different failure domains of its disk class, so the smallest disk, node or rack can be the
+// limit. This is the only calculation of a class's storage overhead.
 func Fit(disks []Disk, class cluster.Class) uint64 {
 	if class.Disk != cluster.AnyDisk {
 		disks = slices.DeleteFunc(slices.Clone(disks), func(d Disk) bool { return !class.Disk.Suits(d.Class) })
@@ -45,8 +45,8 @@ func Fit(disks []Disk, class cluster.Class) uint64 {
 	return deepest(domains(disks, width), width)
 }
 
-// domains returns the room of each failure domain, at the highest level that has
-// n of them.
+// domains returns the space in each failure domain, at the highest level that has at least n
+// domains.
 func domains(disks []Disk, n int) []uint64 {
 	racks, nodes := map[string]uint64{}, map[cluster.NodeID]uint64{}
 	single := make([]uint64, len(disks))
@@ -66,9 +66,8 @@ func domains(disks []Disk, n int) []uint64 {
 	return single
 }
 
-// deepest returns the most bytes that can be put into each of width different
-// domains, whichever they are each time: the greatest t with
-// sum(min(room, t)) >= width*t.
+// deepest returns the most bytes that fit if each byte is stored in width different domains: the
+// greatest t with sum(min(room, t)) >= width*t.
 func deepest(rooms []uint64, width int) uint64 {
 	if width == 0 || len(rooms) < width {
 		return 0
@@ -78,7 +77,8 @@ func deepest(rooms []uint64, width int) uint64 {
 	for _, r := range rooms {
 		rest += r
 	}
-	// The i largest take part in everything; the others share the rest of the width.
+	// The i largest domains hold a copy of everything, and the others share the remaining
+	// copies.
 	for i := range width - 1 {
 		t := rest / uint64(width-i)
 		if rooms[i] <= t {

@@ -9,19 +9,19 @@ import (
 	"github.com/hawserfs/hawser/datastore/segment"
 )
 
-// stores is what this node has seen of each store.
+// stores holds this node's observations of each store.
 type stores struct {
 	m      sync.Map // cluster.StoreID -> *store
 	routes sync.Map // [2]cluster.StoreID -> *route
 }
 
-// A store is what is known of one store. All times are nanoseconds of the
-// monotonic clock's reading since start.
+// A store holds the observations of one store. Times are monotonic nanoseconds since start.
 type store struct {
-	busy    atomic.Int64  // bytes under way to it
-	latency atomic.Int64  // of small gets, exponentially averaged, ns
-	free    atomic.Uint64 // per mille of its capacity, plus 1; 0: unknown
-	// When it was last out of space for what clients write and for upkeep; 0: never.
+	busy    atomic.Int64  // bytes in flight to it
+	latency atomic.Int64  // moving average of gets, in ns
+	free    atomic.Uint64 // free space in thousandths of its capacity, plus 1; 0 if unknown
+	// full holds when the store last refused a client write and an upkeep write for lack of
+	// space, or 0.
 	full [2]atomic.Int64
 
 	suspected stamp       // it was slow or returned an error: other stores are preferred
@@ -66,7 +66,7 @@ func (s *store) succeed() {
 	s.stalled.Store(false)
 }
 
-// purpose is the index in store.full.
+// purpose returns an index into store.full.
 func purpose(upkeep bool) int {
 	if upkeep {
 		return 1
@@ -79,8 +79,8 @@ func (s *store) isFull(d time.Duration, upkeep bool) bool {
 	return t != 0 && now()-t < int64(d)
 }
 
-// fill notes that a put found no room. What upkeep finds no room for, clients
-// don't either.
+// fill records that a put ran out of space. A store that is full for upkeep is also full for
+// clients.
 func (s *store) fill(upkeep bool) {
 	t := now()
 	for i := range purpose(upkeep) + 1 {
@@ -88,7 +88,7 @@ func (s *store) fill(upkeep bool) {
 	}
 }
 
-// A pace is how long something takes, exponentially averaged, ns.
+// A pace is an exponential moving average of latency, in nanoseconds.
 type pace struct{ ns atomic.Int64 }
 
 func (p *pace) observe(d time.Duration) {
@@ -96,10 +96,10 @@ func (p *pace) observe(d time.Duration) {
 	p.ns.Store(old + (int64(d)-old)/8)
 }
 
-// maxHedge bounds how long the time before a hedge gets.
+// maxHedge is the longest hedge delay.
 const maxHedge = 5 * time.Second
 
-// hedge returns how long to wait for one before another is started.
+// hedge returns how long to wait for an operation before starting a second one.
 func (p *pace) hedge(least time.Duration) time.Duration {
 	return max(least, min(4*time.Duration(p.ns.Load()), maxHedge))
 }
@@ -113,7 +113,7 @@ func (s *store) observe(d time.Duration) {
 	s.latency.Store(old + (int64(d)-old)/8)
 }
 
-// setUsage notes what a put was answered.
+// setUsage records the usage from the reply to a successful put.
 func (s *store) setUsage(u segment.Usage, upkeep bool) {
 	if u.Capacity > 0 {
 		s.free.Store(min(u.Free, u.Capacity)/(u.Capacity/1000+1) + 1)
@@ -123,8 +123,8 @@ func (s *store) setUsage(u segment.Usage, upkeep bool) {
 	}
 }
 
-// load is how much one would rather not use the store for a put: bytes under
-// way, and what is free below a quarter, so that disks fill evenly in the end.
+// load returns the cost of using the store for a put: its bytes in flight, plus a penalty that
+// grows once less than a quarter is free, so that disks fill evenly.
 func (s *store) load() int64 {
 	l := s.busy.Load()
 	if f := s.free.Load(); f != 0 && f < 251 {

@@ -6,27 +6,26 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// A Stripe is a unit of a file whose bytes are to lie on one replica set, and those
-// of the next unit on the next one.
+// A Stripe is one stripe unit of a file. Its bytes belong on one replica set, and those of the
+// next unit on the next set.
 type Stripe struct {
-	Of   uint64 // whose unit it is: others begin with another set
-	Unit uint64 // its number there
+	Of   uint64 // identifies the file, and determines its first set
+	Unit uint64 // the unit's number in the file
 }
 
-// slot is the number of the unit's set, counted on beyond the last one.
+// slot returns the position of the unit's set, before it is reduced modulo the number of sets.
 func (s Stripe) slot() uint64 {
-	// The mixer of splitmix64: files that were made one after the other begin anywhere.
+	// The splitmix64 mixer makes consecutive files start on unrelated sets.
 	h := s.Of + 0x9e3779b97f4a7c15
 	h = (h ^ h>>30) * 0xbf58476d1ce4e5b9
 	h = (h ^ h>>27) * 0x94d049bb133111eb
 	return (h^h>>31)>>1 + s.Unit
 }
 
-// home returns the set of a unit, and whether there is one. It follows from which
-// sets there are, so that front-ends need not tell each other: where so many sets
-// are written to, so many units in a row are on different ones, and sets with
-// neighbouring numbers are on different disks (datastore/repair). A unit whose set
-// can't be written to now shares that of another one, and no other unit moves for it.
+// home returns the replica set of a stripe unit, and whether there is one. It depends only on
+// the list of sets, so front-ends need no coordination. Consecutive units go to consecutive
+// sets, which package repair puts on different disks. If a unit's set is not writable, the unit
+// uses another set, and no other unit is affected.
 func (p *Placement) home(sets []SetInfo, s Stripe, tried []cluster.ReplicaSetID, upkeep bool) (SetInfo, bool) {
 	slot := s.slot()
 	usable := make([]*SetInfo, 0, len(sets))

@@ -13,15 +13,15 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// A Conversion gives what is below a directory another class, as far as that
-// says how blobs are kept.
+// A Conversion changes the storage settings of the class of a directory tree, and rewrites its
+// blobs to match.
 type Conversion struct {
 	Dir    cluster.Ino
 	Copies uint8
 	Code   cluster.Code
 	Disk   cluster.DiskClass
 	Unit   cluster.StripeUnit
-	Begun  cluster.Time // blobs that were listed later are left to be coded when they are cold
+	Begun  cluster.Time // blobs queued after this are encoded later, when they are cold
 
 	MinCopies uint8             // of the new class
 	ReadAhead cluster.ReadAhead // of the new class
@@ -40,37 +40,36 @@ type Entry struct {
 	Cookie uint64
 }
 
-// A Tree is the files of the volume.
+// A Tree gives access to the volume's files.
 type Tree interface {
-	// Entries returns up to n entries of a directory behind a cookie, by cookie.
+	// Entries returns up to n entries of a directory that follow a cookie, in cookie order.
 	Entries(dir cluster.Ino, after uint64, n int) []Entry
-	// Class returns the class of a file or directory, and whether it is there.
+	// Class returns the class of a file or directory, and whether it exists.
 	Class(ino cluster.Ino) (cluster.Class, bool)
 	SetClass(ctx context.Context, ino cluster.Ino, class cluster.Class) error
-	// Blobs returns up to n blobs that a file refers to from an offset on, and
-	// the offset behind them.
+	// Blobs returns up to n blobs that a file refers to, starting at off, and the offset at
+	// which to continue.
 	Blobs(ino cluster.Ino, off uint64, n int) (ids []cluster.BlobID, next uint64)
-	// Listed returns what the list of blobs to be coded says of one.
+	// Listed returns a blob's entry in the encoding queue, if it has one.
 	Listed(b cluster.BlobID) (Listed, bool)
 }
 
-// Progress is how far a conversion is.
+// Progress describes the progress of a conversion.
 type Progress struct {
-	Pass          uint32 // walks that were begun
-	Walked, Files uint64 // files that this pass has come by, and that there are
-	Blobs, Bytes  uint64 // that were given another form
-	Kept          uint64 // blobs that stay as they are, as another file needs them so, in this pass
+	Pass          uint32 // passes started
+	Walked, Files uint64 // files visited in this pass, and files in total
+	Blobs, Bytes  uint64 // converted
+	Kept          uint64 // blobs that this pass left unchanged because another file needs their form
 	Errors        uint64
 }
 
-// A Converter carries a conversion out. It remembers nothing that another one
-// would need: what has its class and its form already is passed by, so that who
-// takes over begins at the beginning.
+// A Converter executes a Conversion. It skips files and blobs that are already converted, so a
+// new leader needs no saved state and simply starts again.
 type Converter struct {
 	r    *Recoder
 	c    Conversion
 	tree Tree
-	// going is asked at each file whether the conversion goes on.
+	// going is called for each file, and stops the conversion by returning an error.
 	going    func() error
 	excluded func(Entry) bool
 
@@ -78,12 +77,12 @@ type Converter struct {
 	walked, files, blobs, bytes, kept, failures atomic.Uint64
 
 	mu      sync.Mutex
-	seen    map[cluster.BlobID]struct{} // by this pass
-	failure atomic.Pointer[error]       // the last one of the current pass
+	seen    map[cluster.BlobID]struct{} // blobs visited in this pass
+	failure atomic.Pointer[error]       // the last error of the current pass
 }
 
-// Convert returns a converter that uses what r does, at its pace. going, if it
-// is not nil, is asked now and then, and ends a pass with its error.
+// Convert returns a converter that shares r's configuration and rate limit. going, if not nil,
+// is called periodically, and its error ends the pass.
 func (r *Recoder) Convert(c Conversion, tree Tree, going func() error) *Converter {
 	if going == nil {
 		going = func() error { return nil }
@@ -96,7 +95,7 @@ func (r *Recoder) Convert(c Conversion, tree Tree, going func() error) *Converte
 // Exclude must not be called during a pass.
 func (x *Converter) Exclude(excluded func(Entry) bool) { x.excluded = excluded }
 
-// Progress may be called at any time.
+// Progress returns the current progress. It may be called during a pass.
 func (x *Converter) Progress() Progress {
 	return Progress{x.pass.Load(), x.walked.Load(), x.files.Load(), x.blobs.Load(), x.bytes.Load(), x.kept.Load(), x.failures.Load()}
 }
@@ -104,19 +103,18 @@ func (x *Converter) Progress() Progress {
 const (
 	// convertPage is how many entries, or blobs of a file, are looked up at a time.
 	convertPage = 256
-	// maxSeen bounds the blobs that a pass remembers: others are looked at again
-	// for each file that refers to them.
+	// maxSeen bounds the blobs that a pass remembers. A forgotten blob is examined again for the
+	// next file that refers to it.
 	maxSeen = 1 << 16
 )
 
-// Pass walks over the directory: first everything gets the class, then every blob
-// its form, so that a blob which several files below the directory share is not
-// kept as it is for the sake of one that will get the class, too. done says that
-// there was nothing left of the former to do, and that nothing of the latter has
-// failed: what was moved into the directory meanwhile is for the next pass.
+// Pass walks the tree twice. It first sets the class of every inode and then converts the blobs,
+// so that a shared blob is not held back by a file that is about to get the class too. done
+// reports that no class had to change and no blob failed. Files that are moved into the tree
+// during a pass are left to the next one.
 //
-// An error is one of ctx, of going, or of a command; blobs that can't be given
-// their form now are counted, and do not keep others from it.
+// Errors come from ctx, going or a command. A blob that cannot be converted is counted, and does
+// not stop the pass.
 func (x *Converter) Pass(ctx context.Context) (done bool, err error) {
 	x.pass.Add(1)
 	x.walked.Store(0)
@@ -200,7 +198,7 @@ func (x *Converter) walk(fn func(e Entry, excluded bool) error) error {
 				return err
 			}
 			if e.Type == cluster.TypeDirectory {
-				open = append(open, dir{ino: e.Ino, excluded: excluded}) // the rest of at comes after it
+				open = append(open, dir{ino: e.Ino, excluded: excluded}) // the rest of at follows this subdirectory
 				break
 			}
 		}
@@ -208,8 +206,8 @@ func (x *Converter) walk(fn func(e Entry, excluded bool) error) error {
 	return nil
 }
 
-// setClass gives a file or directory the class, but for its consistency, and
-// reports whether it had another one.
+// setClass gives a file or directory the new class, keeping its consistency mode, and reports
+// whether that was a change.
 func (x *Converter) setClass(ctx context.Context, e Entry) (bool, error) {
 	old, ok := x.tree.Class(e.Ino)
 	c := old
@@ -225,12 +223,12 @@ func (x *Converter) setClass(ctx context.Context, e Entry) (bool, error) {
 	return err == nil, err
 }
 
-// file gives the blobs of a file their form. slots bounds how many are under way
-// in all. Of an excluded file, it only copies the imported blobs.
+// file converts the blobs of a file. slots bounds the conversions in flight across all files.
+// For an excluded file, it only copies the imported blobs.
 func (x *Converter) file(ctx context.Context, ino cluster.Ino, excluded bool, slots chan struct{}) error {
 	cold := !excluded && x.c.Remote != 0 && x.r.cfg.Tier.Cold(ino)
 	if x.c.Unit != cluster.NoUnit && !cold && !excluded {
-		x.stripe(ctx, ino) // before its blobs get their form: new ones have it
+		x.stripe(ctx, ino) // first, because the blobs that it writes need no conversion
 		if err := x.going(); err != nil {
 			return err
 		}
@@ -263,7 +261,7 @@ func (x *Converter) file(ctx context.Context, ino cluster.Ino, excluded bool, sl
 	}
 }
 
-// stripe has a file's stripe units where they belong.
+// stripe moves a file's stripe units to their replica sets.
 func (x *Converter) stripe(ctx context.Context, ino cluster.Ino) {
 	blobs, bytes, kept, err := x.r.cfg.Stripe(ctx, ino, x.going)
 	x.blobs.Add(blobs)
@@ -279,7 +277,7 @@ func (x *Converter) imported(b cluster.BlobID) bool {
 	return f.Imported
 }
 
-// first reports whether the pass has not met a blob yet.
+// first reports whether this is the pass's first visit to a blob.
 func (x *Converter) first(b cluster.BlobID) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -293,7 +291,7 @@ func (x *Converter) first(b cluster.BlobID) bool {
 	return true
 }
 
-// blob gives a blob its form. cold means that its file belongs in the remote.
+// blob converts one blob. cold means that its file belongs in the remote.
 func (x *Converter) blob(ctx context.Context, b cluster.BlobID, cold bool) {
 	f, ok := x.r.cfg.Volume.Form(b)
 	if !ok {
@@ -317,7 +315,7 @@ func (x *Converter) blob(ctx context.Context, b cluster.BlobID, cold bool) {
 		switch {
 		case !listed:
 		case f.Disk == disk && l.Code == code && l.Since > x.c.Begun:
-			return // written since: it is coded when it is cold
+			return // written after the conversion began; it is encoded when it is cold
 		case code.IsZero() && right && f.wanted(l.Code):
 			return // another file's class has that code
 		}
@@ -329,7 +327,7 @@ func (x *Converter) blob(ctx context.Context, b cluster.BlobID, cold bool) {
 		if f.Disk == disk {
 			return
 		}
-		code, copies = f.Code, f.Copies // it moves as it is
+		code, copies = f.Code, f.Copies // change only the disk class
 	}
 	n, err := x.r.RecodeTo(ctx, b, code, copies, disk)
 	x.count(b, n, err)
@@ -359,7 +357,7 @@ func (x *Converter) count(b cluster.BlobID, n uint64, err error) {
 	}
 }
 
-// String says how far it is, for logs.
+// String formats the progress for logs.
 func (p Progress) String() string {
 	return fmt.Sprintf("pass %d: %d of %d files; %d blobs, %d bytes converted; %d kept; %d errors", p.Pass, p.Walked, p.Files, p.Blobs, p.Bytes, p.Kept, p.Errors)
 }

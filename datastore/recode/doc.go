@@ -1,12 +1,16 @@
-// Package recode gives blobs another form: copies become shards when they are
-// cold, and shards copies again, while their files are in use.
+// Package recode changes the form of blobs while their files are in use: between replicas and
+// shards, between disk classes, and back from a remote.
 //
-// A blob is read whole, and verified against the checksum that its record has;
-// its new form is put under a new blob id; and one command makes it the blob's.
-// What stores have of the old form is garbage from then on. Whatever is
-// interrupted leaves either form, and at most a new one that nothing refers to,
-// which the collector finds: so each step may be repeated, by anyone.
+// A Recoder encodes the blobs in the volume's encoding queue once they are cold. The queue is in
+// the state machine, so a new leader continues it. A Converter applies a new class to a
+// directory tree.
 //
-// The state machine lists the blobs that are to be coded, so that the list is
-// what a new leader goes on with.
+// To recode a blob, the Recoder reads it whole, verifies it against its recorded checksum,
+// writes the new form under a new blob id, and switches to it with one command. The old form
+// then becomes garbage. An interruption leaves one of the two forms in use, and at worst an
+// unreferenced blob for the garbage collector, so any node may repeat any step.
+//
+// # Invariants
+//
+// Recoding never leaves a blob less redundant than any file that uses it requires (Form.weaker).
 package recode

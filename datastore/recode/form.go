@@ -8,17 +8,17 @@ import (
 
 // A Form is how a blob is stored.
 type Form struct {
-	Stored  cluster.BlobID    // as stores know it
+	Stored  cluster.BlobID    // the id under which the stores hold it
 	Len     uint32            // bytes
-	CRC     uint32            // crc32c of the whole
-	Code    cluster.Code      // none: copies
-	Copies  uint8             // that its replica set is for
-	Disk    cluster.DiskClass // the class of disks that its replica set is for
+	CRC     uint32            // crc32c of the whole blob
+	Code    cluster.Code      // zero if the blob is replicated
+	Copies  uint8             // replicas that its set is meant to have
+	Disk    cluster.DiskClass // the disk class of its set
 	Set     cluster.ReplicaSetID
 	Members []cluster.StoreID
-	Queued  bool // it is in the list of blobs to be coded
-	// Classes are those of the files that refer to it, as far as they are known;
-	// Known says that all of them are.
+	Queued  bool // it is in the encoding queue
+	// Classes are the classes of the files that are known to refer to the blob. Known reports
+	// that the list is complete.
 	Classes []cluster.Class
 	Known   bool
 	// Remote, unless 0, holds the blob in place of a replica set. An Imported blob has no CRC.
@@ -27,12 +27,12 @@ type Form struct {
 	Unverified bool // imported, and without checksums
 }
 
-// is reports whether a blob has a form already.
+// is reports whether the blob already has the given form.
 func (f *Form) is(code cluster.Code, copies uint8) bool {
 	return f.Remote == 0 && f.Code == code && (!code.IsZero() || copies == 0 || f.Copies == copies)
 }
 
-// wanted reports whether the class of a file that is known has the code.
+// wanted reports whether the class of a known file asks for the code.
 func (f *Form) wanted(code cluster.Code) bool {
 	return slices.ContainsFunc(f.Classes, func(c cluster.Class) bool { return c.Code == code })
 }
@@ -56,9 +56,8 @@ func (f *Form) minCopies(copies uint8) (n uint8) {
 	return min(n, copies)
 }
 
-// pinned reports whether the blob is on disks of a class for the sake of a file that
-// refers to it: by another file's class it is not to be moved to others, then. Where
-// not all of the files are known, one of them may have it so.
+// pinned reports whether the blob must stay on its disk class, because one of its files asks for
+// that class or because some of its files are unknown.
 func (f *Form) pinned() bool {
 	if f.Disk == cluster.AnyDisk || !on(rulePinned) {
 		return false
@@ -66,22 +65,21 @@ func (f *Form) pinned() bool {
 	return !f.Known || slices.ContainsFunc(f.Classes, func(c cluster.Class) bool { return c.Disk == f.Disk })
 }
 
-// weaker reports whether another form would survive fewer losses than one of the
-// files that refer to the blob asks for by its class: a blob that files of
-// several classes share is as safe as the most demanding of them says.
+// weaker reports whether the given form would survive fewer losses than one of the blob's files
+// requires. A shared blob must satisfy the most demanding class.
 func (f *Form) weaker(code cluster.Code, copies uint8) bool {
 	if !on(ruleWeaker) {
 		return false
 	}
 	to := survives(code, copies)
 	if !f.Known && to < survives(f.Code, f.Copies) {
-		return true // others may ask for what it has
+		return true // an unknown file may need the current redundancy
 	}
 	return slices.ContainsFunc(f.Classes, func(c cluster.Class) bool { return to < survives(FormOf(c, f.Len)) })
 }
 
-// FormOf returns the form that blobs of n bytes of a class are to have when they
-// are cold: shards of a code, or, if that is none, a number of copies.
+// FormOf returns the form of a cold blob of n bytes in class c: an erasure code or, if that is
+// zero, a number of copies.
 func FormOf(c cluster.Class, n uint32) (cluster.Code, uint8) {
 	if n < cluster.MinCoded {
 		return cluster.Code{}, max(1, c.Copies)
@@ -89,7 +87,7 @@ func FormOf(c cluster.Class, n uint32) (cluster.Code, uint8) {
 	return c.Code, max(1, c.Copies)
 }
 
-// survives is how many stores a blob in some form can lose.
+// survives returns how many stores a blob of the given form can lose.
 func survives(code cluster.Code, copies uint8) int {
 	if !code.IsZero() {
 		return int(code.M)

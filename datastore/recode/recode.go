@@ -17,60 +17,58 @@ import (
 	"github.com/hawserfs/hawser/datastore/placement"
 )
 
-// A Listed blob is to be coded.
+// A Listed blob is an entry of the encoding queue.
 type Listed struct {
 	Blob  cluster.BlobID
-	Since cluster.Time // when a file of such a class got it
+	Since cluster.Time // when a file of an erasure-coded class gained the blob
 	Code  cluster.Code
 }
 
 // A Volume is the state machine of the volume's group.
 type Volume interface {
-	// ToCode returns up to n blobs that are to be coded, with ids above after,
-	// in order.
+	// ToCode returns up to n entries of the encoding queue with ids above after, in order.
 	ToCode(after cluster.BlobID, n int) []Listed
 	// Form returns how a blob is stored, and whether anything refers to it.
 	Form(b cluster.BlobID) (Form, bool)
-	// Writer returns who numbers the new blobs.
+	// Writer returns the writer that allocates the new blob ids.
 	Writer(ctx context.Context) (Writer, error)
 }
 
 // A Writer is one incarnation of a front-end in the group.
 type Writer interface {
-	// Alloc returns a new blob id, which is final only after Finish.
+	// Alloc returns a new blob id, which stays outstanding until Finish.
 	Alloc() (cluster.BlobID, error)
 	Finish(ids ...cluster.BlobID)
-	// Recode makes to the form of b in place of from (volume.Recode). If to has
-	// no blob, b is only taken off the list. finished says that the outcome is
-	// known: if it is not, the blob may still become b's form.
+	// Recode replaces the stored form from of blob b with to (see volume.Recode). If to has no
+	// blob, it only removes b from the queue. finished reports that the outcome is known;
+	// otherwise the command may still take effect.
 	Recode(ctx context.Context, b, from cluster.BlobID, to placement.Placed) (finished bool, err error)
 }
 
-// Blobs reads and puts blobs; *placement.Placement is one.
+// Blobs reads and writes blobs. *placement.Placement implements it.
 type Blobs interface {
 	placement.Reader
 	Put(ctx context.Context, g cluster.GroupID, copies uint8, alloc func() (cluster.BlobID, error), data [][]byte) (placement.Placed, []cluster.BlobID, error)
 	PutCoded(ctx context.Context, g cluster.GroupID, code cluster.Code, alloc func() (cluster.BlobID, error), data [][]byte, release func()) (placement.Placed, []cluster.BlobID, error)
 }
 
-// Config says what is recoded.
+// Config configures a Recoder.
 type Config struct {
 	Group  cluster.GroupID
 	Volume Volume
 	Blobs  Blobs
-	// After is how long a blob is left as copies. 0: 1 h.
+	// After is how long a blob stays replicated before it is encoded. The default is 1 h.
 	After time.Duration
-	// Batch is how many listed blobs are looked at in one step. 0: 64.
+	// Batch is how many queued blobs one step examines. The default is 64.
 	Batch int
-	// Parallel is how many blobs are given another form at a time. 0: 1.
+	// Parallel is how many blobs are recoded concurrently. The default is 1.
 	Parallel int
-	// Wait is called before n bytes are moved, and returns when that is not too
-	// fast, or with an error. nil: it never is.
+	// Wait blocks until the rate limit allows n bytes to be moved. If it is nil, there is no
+	// limit.
 	Wait func(ctx context.Context, n int) error
-	// Stripe puts the bytes of a file where its stripe unit has them, and returns how
-	// many blobs and bytes it has moved, and how many blobs others keep where they are.
-	// It ends with the error of going, if that has one. Conversions to a class with a
-	// unit need it.
+	// Stripe moves a file's data to the replica sets of its stripe units. It returns the blobs
+	// and bytes moved, and the number of blobs that stay because they are shared. It stops if
+	// going returns an error. Only conversions to a class with a stripe unit need it.
 	Stripe func(ctx context.Context, ino cluster.Ino, going func() error) (blobs, bytes, kept uint64, err error)
 	Logger *slog.Logger
 	// Upkeep is placement.Options.Upkeep for the new blobs.
@@ -81,25 +79,24 @@ type Config struct {
 	NoSpace func(cluster.Class) bool
 }
 
-// Counters count since New.
+// Counters holds the totals since New.
 type Counters struct {
-	Blobs, Bytes uint64 // that were given another form
-	Gone         uint64 // that were freed, or recoded by others, meanwhile
-	Kept         uint64 // that stay as they are, as their files' classes say
+	Blobs, Bytes uint64 // recoded
+	Gone         uint64 // blobs that were freed or recoded concurrently
+	Kept         uint64 // blobs left unchanged because their files' classes require it
 	Errors       uint64
-	Waiting      uint64 // listed blobs that the last walk through the list has left: not cold, or failed
+	Waiting      uint64 // queued blobs that the last scan left, because they were not cold or failed
 }
 
-// A Recoder recodes the blobs of one volume. Step is called by one goroutine at
-// a time; the others by any.
+// A Recoder recodes the blobs of one volume. Only one goroutine at a time may call Step; the
+// other methods are safe for concurrent use.
 type Recoder struct {
 	cfg   Config
-	after cluster.BlobID // where the list goes on
-	// first is since when the oldest blob is listed that the walk under way has
-	// found not to be cold, and ripe when the first that the last walk has left
-	// will be.
+	after cluster.BlobID // where the scan of the queue resumes
+	// first is the queueing time of the oldest blob that the current scan found not yet cold.
+	// ripe is when the first blob that the previous scan left becomes cold.
 	first, ripe cluster.Time
-	failed      bool // a blob of the walk under way could not be coded
+	failed      bool // the current scan failed to encode a blob
 	left        uint64
 
 	blobs, bytes, gone, kept, errors, waiting atomic.Uint64
@@ -123,27 +120,26 @@ func New(cfg Config) *Recoder {
 	return &Recoder{cfg: cfg}
 }
 
-// Counters returns what was done so far.
+// Counters returns the current totals.
 func (r *Recoder) Counters() Counters {
 	return Counters{r.blobs.Load(), r.bytes.Load(), r.gone.Load(), r.kept.Load(), r.errors.Load(), r.waiting.Load()}
 }
 
-// Idle reports whether nothing of the list can have become cold yet, by what
-// the last walk through it has found.
+// Idle reports whether, according to the last scan, no queued blob can be cold yet.
 func (r *Recoder) Idle(now cluster.Time) bool { return r.after == 0 && now < r.ripe }
 
-// Step codes what is cold of the next blobs of the list. n is how many bytes it
-// has moved; done says that the list was gone through to its end. A blob that
-// can't be coded now stays in the list, and does not keep others from it.
+// Step encodes the cold blobs in the next batch of the queue. It returns the bytes moved, and
+// whether it reached the end of the queue. A blob that fails stays queued and does not block the
+// others.
 func (r *Recoder) Step(ctx context.Context, now cluster.Time) (n uint64, done bool, err error) {
 	if r.after == 0 {
-		// What is listed from now on is not cold before that.
+		// Blobs that are queued from now on become cold after now+After.
 		r.first, r.failed, r.left = now, false, 0
 	}
 	list := r.cfg.Volume.ToCode(r.after, r.cfg.Batch)
 	var g errgroup.Group
 	g.SetLimit(r.cfg.Parallel)
-	var mu sync.Mutex // of n and errs
+	var mu sync.Mutex // guards n and errs
 	var errs []error
 	for _, x := range list {
 		if ctx.Err() != nil {
@@ -167,7 +163,7 @@ func (r *Recoder) Step(ctx context.Context, now cluster.Time) (n uint64, done bo
 			return nil
 		})
 	}
-	_ = g.Wait() // its functions return none
+	_ = g.Wait() // the goroutines always return nil
 	if ctx.Err() != nil {
 		return n, false, ctx.Err()
 	}
@@ -183,7 +179,7 @@ func (r *Recoder) Step(ctx context.Context, now cluster.Time) (n uint64, done bo
 	return n, done, errors.Join(errs...)
 }
 
-// code codes a blob of the list, unless no file asks for that any more.
+// code encodes a queued blob, unless no file asks for the code any more.
 func (r *Recoder) code(ctx context.Context, x Listed) (n uint64, err error) {
 	if form, ok := r.cfg.Volume.Form(x.Blob); ok && form.Known && !form.wanted(x.Code) {
 		return 0, r.unlist(ctx, x.Blob, &form)
@@ -191,7 +187,7 @@ func (r *Recoder) code(ctx context.Context, x Listed) (n uint64, err error) {
 	return r.Recode(ctx, x.Blob, x.Code, 0)
 }
 
-// unlist takes a blob off the list, as it stays what it is.
+// unlist removes a blob from the queue without changing its form.
 func (r *Recoder) unlist(ctx context.Context, b cluster.BlobID, form *Form) error {
 	r.kept.Add(1)
 	if !form.Queued {
@@ -207,22 +203,22 @@ func (r *Recoder) unlist(ctx context.Context, b cluster.BlobID, form *Form) erro
 	return err
 }
 
-// tries is how often a blob is put again because a replica set has changed.
+// tries bounds the attempts to write a blob whose replica set keeps changing.
 const tries = 3
 
-// Recode gives a blob another form: shards of code, or, if that is none, the
-// number of copies; copies 0: whatever it has. It stays on disks of the class that it
-// is on. n is how many bytes it has moved:
-// 0 if there was nothing to do, or if a file that refers to it needs more.
+// Recode converts a blob to shards of code or, if code is zero, to the given number of copies.
+// If copies is 0 too, any replicated form is accepted. The blob stays on its disk class. n is
+// the number of bytes moved, which is 0 if nothing had to change or a file needs more
+// redundancy.
 //
-// Errors: EIO if its bytes are not those that its record tells of, and those of
-// reading and putting.
+// It returns EIO if the data does not match the recorded checksum, and any error from reading or
+// writing.
 func (r *Recoder) Recode(ctx context.Context, b cluster.BlobID, code cluster.Code, copies uint8) (n uint64, err error) {
 	return r.recode(ctx, b, code, copies, nil, false)
 }
 
-// RecodeTo is Recode that moves the blob to disks of a class, unless another file
-// has it on those where it is.
+// RecodeTo is like Recode, but also moves the blob to a disk class, unless another file pins it
+// to its current one.
 func (r *Recoder) RecodeTo(ctx context.Context, b cluster.BlobID, code cluster.Code, copies uint8, disk cluster.DiskClass) (n uint64, err error) {
 	return r.recode(ctx, b, code, copies, &disk, false)
 }
@@ -257,7 +253,7 @@ func (r *Recoder) recode(ctx context.Context, b cluster.BlobID, code cluster.Cod
 			if !form.Queued {
 				return 0, nil
 			}
-			// It has that form already: it may be in the list still.
+			// The blob already has the form, but is still queued.
 			_, err := w.Recode(ctx, b, form.Stored, placement.Placed{})
 			return 0, r.settled(err)
 		}
@@ -269,7 +265,7 @@ func (r *Recoder) recode(ctx context.Context, b cluster.BlobID, code cluster.Cod
 		}
 		o := placement.Options{Copies: max(1, copies), MinCopies: form.minCopies(copies), Code: code, Disk: disk, Upkeep: r.cfg.Upkeep && !recall}
 		if form.Remote == 0 && form.striped() {
-			// What was on one set is on one again, and on the next what was on the next.
+			// Map each old set to one new set, and consecutive sets to consecutive ones.
 			o.Stripe, o.Striped = placement.Stripe{Unit: uint64(form.Set)}, true
 		}
 		err = r.move(ctx, w, b, form, o)
@@ -287,7 +283,7 @@ func (r *Recoder) recode(ctx context.Context, b cluster.BlobID, code cluster.Cod
 	return 0, fmt.Errorf("recode: blob %v: its replica set changed during every attempt: %w", b, cluster.EAGAIN)
 }
 
-// settled is err without what says that others were there first.
+// settled returns err, or nil if it means that the blob was freed or recoded concurrently.
 func (r *Recoder) settled(err error) error {
 	if errors.Is(err, cluster.ENOENT) || errors.Is(err, cluster.ECONFLICT) {
 		r.gone.Add(1)

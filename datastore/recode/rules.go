@@ -2,13 +2,13 @@ package recode
 
 import "github.com/hawserfs/hawser/internal/mutation"
 
-// A rule is one of the checks that the safety of data rests on. Tests switch
-// rules off, one at a time, to show that they would notice.
+// A rule is a check that protects data. Tests disable one rule at a time to show that they
+// detect its absence.
 type rule uint8
 
 const (
-	ruleVerify  rule = 1 << iota // what is put is what the record tells of
-	ruleUnknown                  // a blob whose command has no known outcome is not given up
+	ruleVerify  rule = 1 << iota // the data is verified against the blob's record before it is written
+	ruleUnknown                  // a new blob is not finished while its command's outcome is unknown
 	rulePinned                   // a blob stays on the disks that one of its files asks for
 	ruleWeaker                   // a blob survives as many losses as each of its files asks for
 )

@@ -7,14 +7,13 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// even is by how much of their capacity stores may differ in the end.
+// even is the difference in utilization, as a fraction of capacity, that balancing tolerates.
 const even = 0.04
 
-// balance returns the exchanges that bring the fullest stores and the emptiest
-// ones nearer to each other, by what this volume's sets have on them. Sets that
-// need something else are left alone.
+// balance returns the moves that narrow the gap between the fullest and the emptiest stores,
+// counting only this volume's data. It skips sets that have other needs.
 func (p *planner) balance(needs []need) (moves []need) {
-	level := map[cluster.StoreID]float64{} // of this volume's bytes, by capacity
+	level := map[cluster.StoreID]float64{} // this volume's bytes as a fraction of capacity
 	var sets []*Set
 	for i := range p.in.Sets {
 		s := &p.in.Sets[i]
@@ -57,8 +56,8 @@ func (p *planner) balance(needs []need) (moves []need) {
 	return moves
 }
 
-// evenOut returns the exchange between the fullest store and the emptiest that
-// has one, which brings them nearest without changing places.
+// evenOut finds the fullest and emptiest pair of stores between which a set can move, and
+// returns the largest move that does not overshoot.
 func (p *planner) evenOut(stores []*disk, sets []*Set, level map[cluster.StoreID]float64) (best need, ok bool) {
 	for hi := len(stores) - 1; hi > 0; hi-- {
 		for lo := range hi {
@@ -77,7 +76,7 @@ func (p *planner) evenOut(stores []*disk, sets []*Set, level map[cluster.StoreID
 				}
 				after := float64(s.Bytes)/float64(from.Capacity) + float64(s.Bytes)/float64(to.Capacity)
 				if after >= gap*1.5 || after <= most {
-					continue // it would only be the other way round then
+					continue // it would reverse the imbalance, or a larger move is known
 				}
 				keep := slices.DeleteFunc(p.members(s), func(d *disk) bool { return d == p.stores[from.ID] })
 				share, _, same := sharesWith(keep, to)

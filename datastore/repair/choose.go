@@ -11,19 +11,19 @@ import (
 // maxCopies is the largest number of copies of a class.
 const maxCopies = 3
 
-// setsPerStore is how many full sets of one width each store is in. Where there
-// are not that many combinations, several sets have the same members: so a part
-// of the data can be moved at a time. More would spread the work of a repair
-// further, and raise the chance that some set loses all its members.
+// setsPerStore is how many full sets of one width each store belongs to. If there are too few
+// combinations, several sets have the same members, so that data can still be moved in parts.
+// More sets would spread repair more widely, but raise the chance that some set loses all its
+// members.
 const setsPerStore = 8
 
-// reservePerStore is that of sets of two beside those of three.
+// reservePerStore is like setsPerStore, for the reduced sets that are kept in reserve.
 const reservePerStore = 8
 
-// A disk is a store that sets can be made of.
+// A disk is a candidate member of a set.
 type disk = Store
 
-// A chosen set is one that should be there.
+// A chosenSet is an existing or planned set.
 type chosenSet struct {
 	members []cluster.StoreID // sorted
 	copies  uint8
@@ -31,7 +31,8 @@ type chosenSet struct {
 
 func (c chosenSet) key() string { return fmt.Sprint(c.copies, c.members) }
 
-// domain returns the highest level at which disks have at least n domains.
+// domain returns a function that names a disk's failure domain, at the highest level (rack, node
+// or disk) that has at least n domains.
 func domain(disks []disk, n int) func(*disk) string {
 	levels := []func(*disk) string{
 		func(d *disk) string { return "rack " + d.Rack },
@@ -52,8 +53,8 @@ func domain(disks []disk, n int) func(*disk) string {
 	return func(d *disk) string { return fmt.Sprint("disk ", d.ID) }
 }
 
-// shared is how much two members of a set have in common: the lower, the
-// better. To share a node is worse than to share a rack.
+// shared returns the penalty for two members that share a failure domain. Sharing a node is much
+// worse than sharing a rack.
 func shared(a, b *disk) int {
 	switch {
 	case a.Node == b.Node:
@@ -64,7 +65,7 @@ func shared(a, b *disk) int {
 	return 0
 }
 
-// sharing is how much a set's members have in common.
+// sharing returns the sum of shared over all pairs of members.
 func sharing(members []*disk) (n int) {
 	for i, a := range members {
 		for _, b := range members[i+1:] {
@@ -74,9 +75,9 @@ func sharing(members []*disk) (n int) {
 	return n
 }
 
-// choose makes sets of width members, beside those that there are, so that each
-// store is in about perStore of them, preferring pairs of stores that share few
-// sets yet. again allows sets with members that another one has.
+// choose plans sets of width members, in addition to the existing ones in there, until each
+// store is in about perStore sets. It prefers pairs of stores that share few sets. again allows
+// several sets to have the same members.
 func choose(disks []disk, width int, copies uint8, there []chosenSet, perStore int, again bool) []chosenSet {
 	level := domain(disks, width)
 	uses := map[cluster.StoreID]int{}
@@ -94,7 +95,7 @@ func choose(disks []disk, width int, copies uint8, there []chosenSet, perStore i
 	for _, s := range there {
 		count(s)
 	}
-	most := 1 // sets with the same members
+	most := 1 // how many sets may have the same members
 	var sets []chosenSet
 	full := map[cluster.StoreID]bool{}
 	for {
@@ -129,8 +130,8 @@ func choose(disks []disk, width int, copies uint8, there []chosenSet, perStore i
 	}
 }
 
-// extend adds disks of other domains to chosen, cheapest first, until there
-// are width of them that accept takes; nil if there is no such combination.
+// extend adds disks from other failure domains to chosen, cheapest first, until it has width
+// disks that accept approves. It returns nil if there is no such combination.
 func extend(disks []disk, chosen []*disk, width int, level func(*disk) string, cost func([]*disk, *disk) int, accept func([]*disk) bool) []*disk {
 	if len(chosen) == width {
 		if accept(chosen) {

@@ -8,11 +8,9 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// CodeFits returns nil if sets of a code can be made of the stores as they are:
-// of k+m stores of which no node has more than m, so that the loss of a node
-// leaves k shards. Stores that are lost or to be emptied do not count, those
-// that are away for a moment do. Otherwise the error, EINVAL, says what is
-// missing.
+// CodeFits returns nil if the stores can form a set for a code: k+m stores with at most m on any
+// node, so that k shards survive the loss of a node. Lost and draining stores do not count;
+// stores that are briefly down do. Otherwise it returns an EINVAL that explains what is missing.
 func CodeFits(stores []Store, code cluster.Code) error {
 	if !code.Valid() {
 		return fmt.Errorf("unsupported erasure code %v: %w", code, cluster.EINVAL)
@@ -28,7 +26,7 @@ func CodeFits(stores []Store, code cluster.Code) error {
 	if spread(disks, code, nil, nil) != nil {
 		return nil
 	}
-	can := 0 // shards that there is room for
+	can := 0 // shards that the stores can hold
 	for _, n := range nodes {
 		can += min(n, int(code.M))
 	}
@@ -37,15 +35,12 @@ func CodeFits(stores []Store, code cluster.Code) error {
 		code, code.Shards(), code.M, len(disks), len(nodes), can, cluster.EINVAL)
 }
 
-// spread chooses the stores of a set of a code, first among them if that is not
-// nil: they share as little as any can, no node has more than the code makes up
-// for, and of those that are as good in that the ones that cost least are taken.
-// nil if there are not enough.
+// spread chooses the members of a coded set, including first if it is not nil. It minimizes
+// their sharing, puts at most m on a node, and breaks ties by cost. It returns nil if there are
+// too few stores.
 //
-// One store after the other is added that shares least with those before. That
-// finds the best there is from any first one: what a set shares is a sum over
-// racks and their nodes, each part of which grows faster the more of them are in
-// the set.
+// It greedily adds the store that shares least with those already chosen. That is optimal for
+// any first store, because sharing is a sum of convex terms for each rack and node.
 func spread(disks []disk, code cluster.Code, first *disk, cost func(chosen []*disk, d *disk) int) []*disk {
 	chosen := make([]*disk, 0, code.Shards())
 	if first != nil {
@@ -76,8 +71,8 @@ func spread(disks []disk, code cluster.Code, first *disk, cost func(chosen []*di
 	return chosen
 }
 
-// sharesWith returns how much a disk shares with those of a set, whether it is
-// one of them, and how many of them are on its node.
+// sharesWith returns d's sharing penalty with the chosen disks, whether it is one of them, and
+// how many of them are on its node.
 func sharesWith(chosen []*disk, d *disk) (share int, there bool, same int) {
 	for _, c := range chosen {
 		there = there || c.ID == d.ID
@@ -89,8 +84,7 @@ func sharesWith(chosen []*disk, d *disk) (share int, there bool, same int) {
 	return share, there, same
 }
 
-// codes returns the codes that there are to be sets for, and then those of sets
-// that are there all the same.
+// codes returns the requested codes, followed by those of the other existing sets.
 func (p *planner) codes() []cluster.Code {
 	codes := slices.Clone(p.in.Codes)
 	for i := range p.in.Sets {
@@ -101,14 +95,14 @@ func (p *planner) codes() []cluster.Code {
 	return codes
 }
 
-// A coding is a code, and the class of the disks that its shards are to be on.
+// A coding is an erasure code together with a disk class.
 type coding struct {
 	cluster.Code
 	disk cluster.DiskClass
 }
 
-// makeCoded plans the sets of a code that writers go to. A set without blobs that
-// is of no use any more gets other members, and stays one of its code.
+// makeCoded plans the writable sets of a code. An empty set that no longer fits is reused with
+// other members, and keeps its code.
 func (p *planner) makeCoded(code coding) {
 	var up []disk
 	pool := p.pool(code.disk)
@@ -127,7 +121,7 @@ func (p *planner) makeCoded(code coding) {
 		}
 	}
 	m.cover(pool, setsPerStore, m.best)
-	// One without each node, so that writing goes on at once while it is down.
+	// Keep a set without each node, so that writes continue at once if it goes down.
 	nodes := map[cluster.NodeID]bool{}
 	for i := range pool {
 		if node := pool[i].Node; !nodes[node] {
@@ -136,19 +130,19 @@ func (p *planner) makeCoded(code coding) {
 		}
 	}
 	if !m.writable {
-		clear(m.uses) // by sets that can't be written to
+		clear(m.uses) // these counted sets that are not writable
 		clear(m.pairs)
 		m.cover(up, setsPerStoreDown, m.bestUp)
 	}
 	p.idle(m.spare)
 }
 
-// setsPerStoreDown is how many sets of a code each store is in that are made since
-// some of the others have a member that is down.
+// setsPerStoreDown replaces setsPerStore for the coded sets that are created because no existing
+// one has all its members up.
 const setsPerStoreDown = 2
 
-// least is how little the members of a set of a code can share, of all stores
-// that may be any; -1: there can be none.
+// least returns the lowest possible sharing of a set of a code among all eligible stores, or -1
+// if no set is possible. It caches the result.
 func (p *planner) least(code coding) int {
 	n, ok := p.shares[code]
 	if !ok {
@@ -158,7 +152,8 @@ func (p *planner) least(code coding) int {
 	return n
 }
 
-// least is how little the stores of a set of a code can share; -1: there is none.
+// least returns the lowest possible sharing of a coded set of disks, or -1 if no set is
+// possible.
 func least(disks []disk, code cluster.Code) int {
 	if members := spread(disks, code, nil, nil); members != nil {
 		return sharing(members)
@@ -170,17 +165,17 @@ func least(disks []disk, code cluster.Code) int {
 type codedSets struct {
 	*planner
 	code   coding
-	best   int // what the members of a set share, at the least; -1: there can be none
-	bestUp int // likewise of those that are up and not full
+	best   int // the lowest possible sharing, or -1 if no set is possible
+	bestUp int // the same, among the stores that are up and not full
 	uses   map[cluster.StoreID]int
 	pairs  map[[2]cluster.StoreID]int
-	sets   [][]cluster.StoreID // that there are, and that are made
+	sets   [][]cluster.StoreID // existing and planned sets
 	spare  []*Set
 	// writable says that there is a set whose members are all up.
 	writable bool
 }
 
-// look takes account of a set that is there.
+// look adds an existing set to the plan's counts, or to the spare sets.
 func (m *codedSets) look(s *Set) {
 	idle := !s.Used && !m.busy[s.ID]
 	if !m.fits(s) {
@@ -198,9 +193,8 @@ func (m *codedSets) look(s *Set) {
 	}
 }
 
-// fits reports whether a set is one that writers may go to: none of its members
-// is to go, and they share as little as any; or as those that are up, while some
-// are not.
+// fits reports whether a set is suitable for writes: none of its members must be replaced, and
+// its sharing is the lowest possible among all stores, or among those that are up.
 func (m *codedSets) fits(s *Set) bool {
 	members := m.members(s)
 	if m.best < 0 || len(members) != m.code.Shards() || slices.ContainsFunc(members, func(d *disk) bool { return !d.takes() || !suits(m.code.disk, d) }) {
@@ -229,8 +223,8 @@ func (m *codedSets) count(members []cluster.StoreID) {
 	}
 }
 
-// cover makes sets of some stores, whose members share no more than that, until
-// each of these is in perStore of them.
+// cover plans sets of disks, with a sharing of at most share, until each disk is in perStore
+// sets.
 func (m *codedSets) cover(disks []disk, perStore, share int) {
 	for {
 		first := m.leastUsed(disks)
@@ -240,8 +234,8 @@ func (m *codedSets) cover(disks []disk, perStore, share int) {
 	}
 }
 
-// without makes a set that has no store of a node, if there is none yet and one
-// can be that is as good as others.
+// without plans a set that avoids a node, if none exists and one with the lowest sharing is
+// possible.
 func (m *codedSets) without(node cluster.NodeID) {
 	if slices.ContainsFunc(m.sets, func(members []cluster.StoreID) bool {
 		return !slices.ContainsFunc(members, func(id cluster.StoreID) bool { return m.stores[id].Node == node })
@@ -261,8 +255,8 @@ func (m *codedSets) leastUsed(disks []disk) (first *disk) {
 	return first
 }
 
-// make makes a set with first whose members do not share more than that, and
-// reports whether there is one.
+// make plans a set that includes first and has a sharing of at most share. It reports whether
+// that was possible.
 func (m *codedSets) make(disks []disk, first *disk, share int) bool {
 	if first == nil {
 		return false
@@ -278,7 +272,7 @@ func (m *codedSets) make(disks []disk, first *disk, share int) bool {
 		return false
 	}
 	members := newSet(chosen, 1).members
-	// Reads take the data shards, which the first ones have: each has its turn.
+	// Rotate the members, because the first ones hold the data shards and serve the reads.
 	turn := len(m.sets) % len(members)
 	put := Set{Members: slices.Concat(members[turn:], members[:turn]), Copies: 1, Code: m.code.Code, Disk: m.code.disk}
 	m.spare = m.planner.make(put, m.spare)

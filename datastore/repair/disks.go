@@ -11,10 +11,10 @@ func suits(disk cluster.DiskClass, s *Store) bool {
 	return !on(ruleDisk) || disk.Suits(s.Disk)
 }
 
-// DisksFit returns nil if there are stores on disks of a class for so many copies,
-// on as many nodes as copies on all disks would be: a class is not to make data
-// less safe. Stores that are lost or to be emptied do not count, those that are away
-// for a moment do. Otherwise the error, EINVAL, says what is missing.
+// DisksFit returns nil if a disk class can spread the copies over as many stores and nodes as
+// all disks could, so that choosing the class does not make data less safe. Lost and draining
+// stores do not count; stores that are briefly down do. Otherwise it returns an EINVAL that
+// explains what is missing.
 func DisksFit(stores []Store, disk cluster.DiskClass, copies uint8) error {
 	if disk == cluster.AnyDisk {
 		return nil
@@ -48,7 +48,7 @@ func DisksFit(stores []Store, disk cluster.DiskClass, copies uint8) error {
 	return nil
 }
 
-// OfClass returns the stores that sets for a class of disks can be made of.
+// OfClass returns the stores that are eligible for sets of a disk class.
 func OfClass(stores []Store, disk cluster.DiskClass) (of []Store) {
 	for i := range stores {
 		if suits(disk, &stores[i]) {

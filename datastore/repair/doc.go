@@ -1,19 +1,23 @@
-// Package repair keeps the replica sets of a volume as they should be: it makes
-// them, puts other stores in the place of members that are lost or are to be
-// emptied, gives members to sets that have too few, moves members so that they
-// differ in rack, node and disk, and evens the stores out. The leader of the
-// volume's group runs it, and nobody else changes replica sets.
+// Package repair maintains the replica sets of a volume. It creates sets, replaces lost and
+// draining members, widens sets that have too few, spreads members over racks, nodes and disks,
+// and balances the stores. It runs on the leader of the volume's group.
 //
-// What is to be done is decided by Plan, which is pure, from the sets and
-// stores as they are. A member is exchanged in three steps, each of which can be
-// repeated by this or another leader: the set is made read-only, which gives it
-// a new epoch, so that no blob is added any more; each blob of the set is copied
-// to the new member, verified and durable, with that epoch; and one command
-// makes it a member and the set writable again, if the epoch is still the same.
-// So every blob that is referred to is durable on every member of its set, at
-// any time, and never on fewer stores than before.
+// NewPlan is a pure function that derives the next steps from the current sets and stores. A
+// Runner plans periodically and executes the moves. A move replaces a member in three steps,
+// each of which this or another leader can repeat:
 //
-// Nothing but the sets' records is remembered: a set that is read-only is one
-// that is being moved, and a leader that finds one takes it up or makes it
-// writable again.
+//  1. The set becomes read-only at a new epoch, so that no more blobs are added.
+//  2. The new store pulls, verifies and syncs every blob of the set, at that epoch.
+//  3. If the epoch is unchanged, one command makes the store a member and the set writable.
+//
+// Every referenced blob is therefore durable on every member of its set at all times, and never
+// on fewer stores than before.
+//
+// The set records are the only persistent state. A leader that finds a read-only set resumes its
+// move or makes it writable again.
+//
+// # Invariants
+//
+// Only this package changes replica sets. A member changes only in a read-only set, after the
+// new member has every blob at the current epoch (mover.move).
 package repair

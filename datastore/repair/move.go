@@ -16,20 +16,19 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// A Blob is a blob of a set, as its volume has it.
+// A Blob is the volume's record of a blob in a set.
 type Blob struct {
 	ID  cluster.BlobID
 	Len uint32 // bytes
-	CRC uint32 // crc32c of the whole
+	CRC uint32 // crc32c of the whole blob
 }
 
-// A Copy is what a store has of a blob: of a shard, if it is one, length and
-// checksum.
+// A Copy is one store's replica or shard of a blob. For a shard, Len and CRC describe the shard.
 type Copy struct {
 	Blob
-	Shard uint8                // 0: all of it
-	Set   cluster.ReplicaSetID // that it was put to
-	Epoch uint32               // of the set then
+	Shard uint8                // 0 for a full replica
+	Set   cluster.ReplicaSetID // the set that it was written to
+	Epoch uint32               // the set's epoch at that time
 }
 
 // A Volume is the state machine of the volume's group.
@@ -40,60 +39,58 @@ type Volume interface {
 	Sets() []Set
 	// Blobs returns up to n blobs of a set that have ids above after, by id.
 	Blobs(set cluster.ReplicaSetID, after cluster.BlobID, n int) []Blob
-	// PutSet makes or changes a set, if it is at its epoch still, and returns it
-	// as it is then, applied here.
+	// PutSet creates a set, or changes it if its epoch still matches. It returns the new record
+	// once that is applied locally.
 	PutSet(ctx context.Context, s Set) (Set, error)
 }
 
-// Stores reaches the stores of all nodes.
+// Stores gives access to the stores of all nodes.
 type Stores interface {
-	// List returns up to n copies that a store has of the volume's blobs above
-	// after, of which the group does not count, by id and shard.
+	// List returns up to n of a store's copies in this volume that follow after, ordered by id
+	// and shard. The group of after is ignored.
 	List(ctx context.Context, id cluster.StoreID, after cluster.BlobKey, n int) ([]Copy, error)
-	// Pull makes a store fetch a blob from the first of others that has it right,
-	// verified, and put it durably with the set and its epoch; one that it has with
-	// these is left alone. ENOBLOB or ECORRUPT: none of them has it right.
+	// Pull makes a store fetch a blob from the first store in from that has a good copy, and
+	// store it durably with the set's id and epoch. An existing copy with that id and epoch is
+	// kept. ENOBLOB or ECORRUPT means that no source has a good copy.
 	Pull(ctx context.Context, to cluster.StoreID, b Blob, set Set, from []cluster.StoreID) (copied bool, err error)
-	// PullShard makes a store get shard n of a blob of a set with a code and put it
-	// durably with the set and its epoch: a copy of that of from[n-1] if that has it,
-	// else made of the others' shards, which then were found to make up the blob. from[i]
-	// has shard i+1, or is 0: it can't be had. A shard that the store has with this
-	// set and epoch is left alone. ENOBLOB or ECORRUPT: there are too few right ones.
+	// PullShard is like Pull for shard n of a coded blob. from[i] is the store that has shard
+	// i+1, or 0. The shard is copied from from[n-1] if possible, and otherwise rebuilt from
+	// shards that decode to the blob. ENOBLOB or ECORRUPT means that there are too few good
+	// shards.
 	PullShard(ctx context.Context, to cluster.StoreID, b Blob, set Set, n uint8, from []cluster.StoreID) (copied bool, err error)
 }
 
 // Limits of a move.
 const (
-	page        = 512             // blobs looked at at a time
-	pullTimeout = 5 * time.Minute // of one blob: there is a rate to be kept
+	page        = 512             // blobs listed at a time
+	pullTimeout = 5 * time.Minute // for one blob; long because pulls are rate-limited
 )
 
-// A mover carries moves out.
+// A mover executes moves.
 type mover struct {
 	volume Volume
 	stores Stores
-	// others are stores beside a set's members that may have copies of its blobs,
-	// for when no member has one.
+	// others returns further stores to search when no member has a copy of a blob.
 	others func(Set) []cluster.StoreID
-	// pulls is how many of the largest blobs a move copies at a time.
+	// pulls is how many maximum-size blobs a move copies concurrently.
 	pulls int
 }
 
-// smallPulls is how many small blobs a move copies in the place of a large one:
-// they take the disk's time for a sync each, not that of their bytes.
+// smallPulls is how many small blobs count as one large blob. Their cost is a sync each,
+// regardless of their size.
 const smallPulls = 4
 
-// Progress is how far a move has come. It may be read while the move goes on.
+// Progress counts the work of a move. It may be read while the move runs.
 type Progress struct {
-	Blobs, Bytes           atomic.Uint64 // that the new member has
-	AllBlobs, AllBytes     atomic.Uint64 // of the set; 0: not counted yet
-	CopiedBlobs, CopiedByt atomic.Uint64 // that were copied by this leader
+	Blobs, Bytes           atomic.Uint64 // present on the new member
+	AllBlobs, AllBytes     atomic.Uint64 // in the set; 0 until counted
+	CopiedBlobs, CopiedByt atomic.Uint64 // copied by this leader
 }
 
-// A lostError says that there are blobs of which no right copy was found.
+// A lostError reports blobs of which no good copy was found.
 type lostError struct {
 	set   cluster.ReplicaSetID
-	blobs []cluster.BlobID // some of them
+	blobs []cluster.BlobID // up to someLost of them
 	count int
 	err   error
 }
@@ -104,15 +101,14 @@ func (e *lostError) Error() string {
 
 func (e *lostError) Unwrap() error { return e.err }
 
-// Carry carries out a move by itself, one blob after the other, as a Runner does.
-// others are stores that may have copies of the set's blobs beside its members.
+// Carry executes one move without a Runner, one blob at a time. others returns further stores
+// that may have copies of the set's blobs.
 func Carry(ctx context.Context, v Volume, s Stores, others func(Set) []cluster.StoreID, x Move) error {
 	m := mover{volume: v, stores: s, others: others, pulls: 1}
 	return m.move(ctx, x, &Progress{})
 }
 
-// move carries a move out, from wherever an earlier one was left. ECONFLICT says
-// that somebody else has changed the set meanwhile.
+// move executes or resumes a move. It returns ECONFLICT if the set was changed concurrently.
 func (m *mover) move(ctx context.Context, x Move, p *Progress) error {
 	set := x.Set
 	if set.State == Writable {
@@ -122,8 +118,8 @@ func (m *mover) move(ctx context.Context, x Move, p *Progress) error {
 			return fmt.Errorf("making set %d read-only: %w", set.ID, err)
 		}
 	}
-	// What an earlier epoch has let in is applied here from now on, and nothing
-	// is added to the set as long as it has this one.
+	// After this, every blob committed at an earlier epoch is visible locally, and none can be
+	// added at this epoch.
 	if err := m.volume.Sync(ctx); err != nil {
 		return err
 	}
@@ -141,7 +137,7 @@ func (m *mover) move(ctx context.Context, x Move, p *Progress) error {
 	return nil
 }
 
-// fill copies every blob of a read-only set to a store, or that shard of it.
+// fill copies every blob of a read-only set to a store, or the given shard of each.
 func (m *mover) fill(ctx context.Context, set Set, shard uint8, to cluster.StoreID, p *Progress) error {
 	held := &walker{shard: shard, list: func(after cluster.BlobKey) ([]Copy, error) { return m.stores.List(ctx, to, after, page) }}
 	var gone lostError
@@ -153,8 +149,8 @@ func (m *mover) fill(ctx context.Context, set Set, shard uint8, to cluster.Store
 			if err != nil {
 				return fmt.Errorf("listing store %d: %w", to, err)
 			}
-			// One that was put at another epoch may be about to be deleted, as one
-			// that is not needed any more.
+			// A copy from another epoch does not count, because it may be about to be deleted as
+			// obsolete.
 			if there && c.Len == set.copyLen(b.Len) && (shard > 0 || c.CRC == b.CRC) && c.Set == set.ID && c.Epoch == set.Epoch {
 				p.Blobs.Add(1)
 				p.Bytes.Add(uint64(c.Len))
@@ -191,7 +187,7 @@ func (m *mover) pullAll(ctx context.Context, set Set, shard uint8, to cluster.St
 	for _, b := range blobs {
 		n := max(int64(b.Len), cluster.MaxBlob/smallPulls)
 		if room.Acquire(pulling, n) != nil {
-			break // one has failed, or all is to end
+			break // a pull has failed, or ctx has ended
 		}
 		g.Go(func() error {
 			defer room.Release(n)
@@ -204,7 +200,7 @@ func (m *mover) pullAll(ctx context.Context, set Set, shard uint8, to cluster.St
 	return ctx.Err()
 }
 
-// someLost is how many blobs without a right copy are named.
+// someLost is how many lost blobs an error names.
 const someLost = 8
 
 func (m *mover) pullOne(ctx context.Context, set Set, shard uint8, to cluster.StoreID, b Blob, p *Progress, gone *lostError, mu *sync.Mutex) error {
@@ -239,15 +235,15 @@ func (m *mover) pullOne(ctx context.Context, set Set, shard uint8, to cluster.St
 	return nil
 }
 
-// pull copies a blob from a member, else from whichever store has it; or makes a
-// shard of it.
+// pull copies a blob from a member, or else from any store that has it. In a coded set it pulls
+// a shard.
 func (m *mover) pull(ctx context.Context, set Set, shard uint8, to cluster.StoreID, b Blob) (copied bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, pullTimeout)
 	defer cancel()
 	if shard > 0 {
 		return m.pullShard(ctx, set, shard, to, b)
 	}
-	// Not all from the first one.
+	// Rotate the sources to spread the load.
 	turn := int(uint64(b.ID) % uint64(len(set.Members)))
 	from := slices.Concat(set.Members[turn:], set.Members[:turn])
 	if copied, err = m.stores.Pull(ctx, to, b, set, from); err == nil || ctx.Err() != nil || m.others == nil {
@@ -268,8 +264,8 @@ func (m *mover) pull(ctx context.Context, set Set, shard uint8, to cluster.Store
 	return false, err
 }
 
-// pullShard makes a shard from what the members have, else from what any store
-// has that was a member once.
+// pullShard obtains a shard from the members, or else with the help of shards that former
+// members still have.
 func (m *mover) pullShard(ctx context.Context, set Set, shard uint8, to cluster.StoreID, b Blob) (copied bool, err error) {
 	copied, err = m.stores.PullShard(ctx, to, b, set, shard, set.Members)
 	if !errors.Is(err, cluster.ENOBLOB) && !errors.Is(err, cluster.ECORRUPT) && !errors.Is(err, cluster.EAGAIN) || ctx.Err() != nil || m.others == nil {
@@ -282,8 +278,8 @@ func (m *mover) pullShard(ctx context.Context, set Set, shard uint8, to cluster.
 	return m.stores.PullShard(ctx, to, b, set, shard, from)
 }
 
-// holders returns which store has each shard of a blob, of those that can be
-// reached: the member, or another one. more says that there are others.
+// holders returns a reachable store for each shard of a blob, preferring the member. more
+// reports whether any of them is not the shard's member.
 func (m *mover) holders(ctx context.Context, set Set, b Blob) (from []cluster.StoreID, more bool) {
 	from = make([]cluster.StoreID, len(set.Members))
 	for _, id := range m.others(set) {
@@ -303,8 +299,7 @@ func (m *mover) holders(ctx context.Context, set Set, b Blob) (from []cluster.St
 	return from, more
 }
 
-// A walker walks the copies that a store has: those of whole blobs, or those
-// shards.
+// A walker iterates over a store's replicas, or over its shards with one number.
 type walker struct {
 	shard  uint8
 	list   func(after cluster.BlobKey) ([]Copy, error)
@@ -313,8 +308,8 @@ type walker struct {
 	done   bool
 }
 
-// find returns what the store has of a blob. Blobs must be asked for in the
-// order of their ids. What is below the first one is not listed.
+// find returns the store's copy of a blob. It must be called with increasing ids, and does not
+// list copies below id.
 func (w *walker) find(id cluster.BlobID) (Copy, bool, error) {
 	for {
 		if i, found := slices.BinarySearchFunc(w.copies, id, func(c Copy, id cluster.BlobID) int {

@@ -12,27 +12,27 @@ import (
 type planner struct {
 	in     *Input
 	stores map[cluster.StoreID]*Store
-	disks  []disk                      // that may be members of new sets, by id
-	pools  [cluster.DiskClasses][]disk // those of them that sets for a class of disks may have
+	disks  []disk                      // stores eligible for new sets, by id
+	pools  [cluster.DiskClasses][]disk // the eligible stores of each disk class
 	used   map[cluster.StoreID]int
 	plan   Plan
 	busy   map[cluster.ReplicaSetID]bool
 	filled map[cluster.StoreID]int // moves to each store
-	shares map[coding]int          // what least has found
+	shares map[coding]int          // cached results of least
 	begun  int
 }
 
-// A need is a member of a set that should be exchanged or added.
+// A need is a member of a set that should be replaced or added.
 type need struct {
 	set    *Set
 	reason Reason
 	from   cluster.StoreID
-	to     cluster.StoreID // chosen already; 0: not
-	up     int             // members that can be reached
-	spare  int             // that of these may still be lost before data is; below 0: some can't be read now
+	to     cluster.StoreID // 0 if not chosen yet
+	up     int             // reachable members
+	spare  int             // how many more members the set can lose; negative if data is unreadable now
 }
 
-// NewPlan returns the next steps. It depends on nothing but its argument.
+// NewPlan returns the next steps. It is a pure function.
 func NewPlan(in *Input) Plan {
 	p := newPlanner(in)
 	needs := p.look()
@@ -75,16 +75,16 @@ func newPlanner(in *Input) *planner {
 	return p
 }
 
-// pool returns the stores that sets for a class of disks are made of.
+// pool returns the eligible stores of a disk class.
 func (p *planner) pool(disk cluster.DiskClass) []disk { return p.pools[disk] }
 
-// width is how many members a set for so many copies should have now.
+// width returns how many members a set for a number of copies can have now.
 func (p *planner) width(copies uint8, disk cluster.DiskClass) int {
 	return min(int(copies), len(p.pool(disk)))
 }
 
-// look finds what the sets with blobs need. One that needs nothing and is not
-// being moved is writable.
+// look returns the needs of the sets that hold blobs, most urgent first. It makes a set writable
+// if it has no need and is not being moved.
 func (p *planner) look() (needs []need) {
 	for i := range p.in.Sets {
 		s := &p.in.Sets[i]
@@ -107,14 +107,14 @@ func (p *planner) look() (needs []need) {
 	return needs
 }
 
-// become plans another state of a set.
+// become plans a change of a set's state.
 func (p *planner) become(s *Set, state SetState) {
 	put := *s
 	put.State = state
 	p.plan.Put = append(p.plan.Put, put)
 }
 
-// urgency: data that has fewer copies than it should comes first.
+// urgency returns the need's priority. Missing copies come first.
 func (n *need) urgency() Reason {
 	if n.reason == Widen {
 		return Lost
@@ -161,8 +161,7 @@ func (p *planner) needOf(s *Set) (n need, ok bool) {
 	return n, true
 }
 
-// apart returns the exchange of a member that makes a set's members share least,
-// if any makes them share less.
+// apart returns the replacement that most reduces a set's sharing, or zeros if none does.
 func (p *planner) apart(s *Set) (from, to cluster.StoreID) {
 	members := p.members(s)
 	best := sharing(members)
@@ -188,14 +187,14 @@ func (p *planner) members(s *Set) (members []*disk) {
 	return members
 }
 
-// target returns the best new member for a set beside those that it keeps, and
-// how much they share then; 0 if there is none.
+// target returns the best new member for a set that keeps the given members, and the resulting
+// sharing. best is 0 if there is no candidate.
 func (p *planner) target(s *Set, keep []*disk) (best cluster.StoreID, sharedThen int) {
 	type choice struct {
 		id    cluster.StoreID
 		avoid int
 		share int
-		begun int // 0: an earlier leader began there
+		begun int // 0 if an earlier leader began to fill this store
 		busy  int
 		used  int
 	}
@@ -209,7 +208,7 @@ func (p *planner) target(s *Set, keep []*disk) (best cluster.StoreID, sharedThen
 		}
 		share, _, same := sharesWith(keep, d)
 		if !s.Code.IsZero() && same >= int(s.Code.M) {
-			continue // the loss of its node could not be made up for
+			continue // the set would not survive the loss of that node
 		}
 		c := choice{d.ID, 0, kept + share, 1, p.filled[d.ID], p.used[d.ID]}
 		if d.ID == s.Avoid {
@@ -226,7 +225,7 @@ func (p *planner) target(s *Set, keep []*disk) (best cluster.StoreID, sharedThen
 	return best, least.share
 }
 
-// move begins what there is room for.
+// move plans as many moves as the concurrency limit allows. The other needs wait.
 func (p *planner) move(needs []need) {
 	room := p.in.Parallel
 	if room <= 0 {
@@ -261,7 +260,7 @@ func (p *planner) move(needs []need) {
 	}
 }
 
-// unreachable says why nothing can be copied to a new member; empty: it can.
+// unreachable returns the reason why the set's data cannot be read for a move, or "".
 func (p *planner) unreachable(n *need) string {
 	switch from := p.stores[n.from]; {
 	case n.set.Code.IsZero() && n.up == 0:
@@ -272,9 +271,9 @@ func (p *planner) unreachable(n *need) string {
 	return ""
 }
 
-// wait notes that a set can't be changed now. Meanwhile it is written to: it may be
-// the only one whose members are all up. One that has a member on a disk of another
-// class is not.
+// wait records that a set cannot be moved now. The set stays writable meanwhile, because it may
+// be the only one whose members are all up, unless a member is lost, draining or of the wrong
+// disk class.
 func (p *planner) wait(n need, why string) {
 	p.plan.Waits = append(p.plan.Waits, Wait{n.set.ID, n.set.Code, n.reason, n.from, why})
 	if why != "" && n.set.State == ReadOnly && n.reason != Lost && n.reason != Drain && !p.misplaced(n.set) {
@@ -282,7 +281,7 @@ func (p *planner) wait(n need, why string) {
 	}
 }
 
-// whyNot says why there is no new member for a set beside those that it keeps.
+// whyNot explains why target found no new member.
 func (p *planner) whyNot(s *Set, keep []*disk) string {
 	full, down, apart := 0, 0, 0
 	pool := p.pool(s.Disk)
@@ -310,12 +309,12 @@ func (p *planner) whyNot(s *Set, keep []*disk) string {
 	return why + "; add a node or a disk"
 }
 
-// Needed reports whether a move under way still has its reason, and a member to
-// move to: what it goes by is the set with the members that it has now.
+// Needed reports whether a running move is still necessary and its target still usable, given
+// the set's current members.
 func Needed(in *Input, m *Move) bool {
 	i := slices.IndexFunc(in.Sets, func(s Set) bool { return s.ID == m.Set.ID })
 	if i < 0 || !slices.Equal(in.Sets[i].Members, m.Set.Members) {
-		return true // it is at its end
+		return true // the move is finishing
 	}
 	p := newPlanner(&Input{Stores: in.Stores})
 	to := p.stores[m.To]

@@ -2,8 +2,8 @@ package repair
 
 import "github.com/hawserfs/hawser/internal/mutation"
 
-// A rule is one of the checks that what users rely on rests on. Tests switch rules
-// off, one at a time, to show that they would notice.
+// A rule is a safety check. Tests disable one rule at a time to show that they detect its
+// absence.
 type rule uint8
 
 const (

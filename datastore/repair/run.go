@@ -14,25 +14,25 @@ import (
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
-// Config says what is kept in repair.
+// Config configures a Runner.
 type Config struct {
 	Volume Volume
 	Stores Stores
-	// Look returns the stores of the cluster as they are now; ok is false while
-	// that is not known, and then nothing is begun.
+	// Look returns the cluster's current stores. While ok is false, they are unknown and no work
+	// starts.
 	Look func() (stores []Store, ok bool)
-	// Codes returns those that there are to be sets for. nil: none.
+	// Codes, if not nil, returns the erasure codes that need sets.
 	Codes func() []cluster.Code
-	// Disks returns the classes of disks that there are to be sets for. nil: none.
+	// Disks, if not nil, returns the disk classes that need sets.
 	Disks func() []cluster.DiskClass
-	// Balance reports whether the stores are to be evened out. nil: never.
+	// Balance, if not nil, reports whether the stores should be balanced.
 	Balance func() bool
-	// Parallel is how many moves there are at a time. 0: 2.
+	// Parallel is the number of concurrent moves. The default is 2.
 	Parallel int
-	// Pulls is how many blobs a move copies at a time. 0: 4.
+	// Pulls is how many blobs a move copies concurrently. The default is 4.
 	Pulls int
-	// Retry is how long a set rests after a move of it has failed: doubled each
-	// time, up to 30 times as long. 0: 10 s.
+	// Retry is the delay before a failed move is retried. It doubles with each failure, up to 30
+	// times its value. The default is 10 s.
 	Retry  time.Duration
 	Logger *slog.Logger
 	// Minimums returns Input.Minimums. nil: none.
@@ -42,7 +42,7 @@ type Config struct {
 	Version func() uint64
 }
 
-// A Runner keeps one volume in repair.
+// A Runner repairs one volume.
 type Runner struct {
 	cfg   Config
 	mover mover
@@ -60,7 +60,7 @@ type Runner struct {
 	wake    wait.Signal // makes Run plan
 }
 
-// running is a move under way.
+// running is a move in progress.
 type running struct {
 	Move
 	cancel   context.CancelFunc
@@ -68,7 +68,7 @@ type running struct {
 	progress Progress
 }
 
-// failure is why a set's last move has failed, and until when it rests.
+// A failure records why a set's last move failed, and its backoff.
 type failure struct {
 	why   string
 	to    cluster.StoreID
@@ -76,13 +76,13 @@ type failure struct {
 	until time.Time
 }
 
-// size is how much a set has, as of a time.
+// A size is a cached count of a set's blobs and bytes.
 type size struct {
 	blobs, bytes uint64
 	at           time.Time
 }
 
-// begun is where an earlier leader began to move a set, found at an epoch.
+// begun is the target of a move that an earlier leader started at an epoch.
 type begun struct {
 	epoch uint32
 	store cluster.StoreID
@@ -109,7 +109,7 @@ func New(cfg Config) *Runner {
 	return r
 }
 
-// forget drops what a leader remembers.
+// forget resets the state that lasts for one term of leadership.
 func (r *Runner) forget() {
 	r.moves = map[cluster.ReplicaSetID]*running{}
 	r.failed = map[cluster.ReplicaSetID]failure{}
@@ -117,7 +117,7 @@ func (r *Runner) forget() {
 	r.begun = map[cluster.ReplicaSetID]begun{}
 }
 
-// others returns the stores that can be reached, for blobs that no member has.
+// others returns all reachable stores, which are searched for blobs that no member has.
 func (r *Runner) others(Set) (ids []cluster.StoreID) {
 	stores, _ := r.cfg.Look()
 	for i := range stores {
@@ -128,13 +128,13 @@ func (r *Runner) others(Set) (ids []cluster.StoreID) {
 	return ids
 }
 
-// Run looks every so often what is to be done, and whenever a move is done, while
-// lead reports that this node leads the volume's group, until ctx ends.
+// Run plans and starts repairs at an interval and after each completed move, while lead reports
+// that this node leads the volume's group. It returns when ctx ends.
 func (r *Runner) Run(ctx context.Context, lead func() bool, every time.Duration) {
 	defer r.workers.Wait()
 	for {
 		if r.look(ctx, lead()) {
-			r.look(ctx, lead()) // what was put may make moves possible
+			r.look(ctx, lead()) // the changed sets may allow moves
 		}
 		select {
 		case <-wait.Tick(every):
@@ -145,8 +145,8 @@ func (r *Runner) Run(ctx context.Context, lead func() bool, every time.Duration)
 	}
 }
 
-// look takes the next steps. It reports whether sets were put; then it leaves the
-// moves for the next time.
+// look plans and starts the next steps. If it changed sets, it returns true and leaves the moves
+// to the next call.
 func (r *Runner) look(ctx context.Context, leads bool) (put bool) {
 	r.mu.Lock()
 	led := r.leads
@@ -193,7 +193,7 @@ func (r *Runner) look(ctx context.Context, leads bool) (put bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if put {
-		return true // the moves go by what is there then
+		return true // plan the moves from the changed sets
 	}
 	if len(plan.Put)+len(plan.Moves)+len(in.Busy)+len(in.Pause) == 0 {
 		r.settled = now
@@ -204,7 +204,7 @@ func (r *Runner) look(ctx context.Context, leads bool) (put bool) {
 	return false
 }
 
-// input gathers what a plan goes by.
+// input gathers the input for a plan.
 func (r *Runner) input(ctx context.Context, stores []Store) Input {
 	in := r.localInput(stores)
 	if r.balancing() {
@@ -249,7 +249,7 @@ func (r *Runner) localInput(stores []Store) Input {
 	return in
 }
 
-// weigh asks for stores to be evened out, by what the sets have.
+// weigh enables balancing in the input and fills in the sets' sizes.
 func (r *Runner) weigh(in *Input) {
 	in.Balance = true
 	for i := range in.Sets {
@@ -259,8 +259,8 @@ func (r *Runner) weigh(in *Input) {
 	}
 }
 
-// whereBegun finds the store that an earlier leader has begun to move a set to:
-// it has a copy of the first blob, or a shard, put at this epoch.
+// whereBegun finds the store to which an earlier leader began to move a set. That store has a
+// copy or shard of the set's first blob at the current epoch.
 func (r *Runner) whereBegun(ctx context.Context, s *Set, stores []Store) (cluster.StoreID, uint8) {
 	r.mu.Lock()
 	known, ok := r.begun[s.ID]
@@ -293,8 +293,8 @@ func (r *Runner) whereBegun(ctx context.Context, s *Set, stores []Store) (cluste
 	return known.store, known.shard
 }
 
-// abandon ends the moves that are not needed any more: their member has come
-// back, or is not to be emptied after all.
+// abandon cancels the moves that are no longer needed, for example because a member has returned
+// or is no longer draining.
 func (r *Runner) abandon(in *Input) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -305,7 +305,7 @@ func (r *Runner) abandon(in *Input) {
 	}
 }
 
-// begin starts a move, with mu held.
+// begin starts a move. The caller holds mu.
 func (r *Runner) begin(ctx context.Context, m Move) {
 	ctx, cancel := context.WithCancel(ctx)
 	x := &running{Move: m, cancel: cancel, since: time.Now()}

@@ -6,7 +6,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// makeSets plans the sets that writers go to.
+// makeSets plans the writable sets.
 func (p *planner) makeSets() {
 	for _, disk := range p.classes() {
 		put := len(p.plan.Put)
@@ -20,8 +20,7 @@ func (p *planner) makeSets() {
 	}
 }
 
-// classes returns the classes of disks that there are to be sets for: those of
-// sets that are there all the same, too.
+// classes returns the requested disk classes and those of existing sets.
 func (p *planner) classes() []cluster.DiskClass {
 	classes := []cluster.DiskClass{cluster.AnyDisk}
 	add := func(c cluster.DiskClass) {
@@ -38,8 +37,8 @@ func (p *planner) classes() []cluster.DiskClass {
 	return classes
 }
 
-// leave has nobody write to sets of a class that have a member on a disk of
-// another one. It comes after the sets that are there in their stead.
+// leave makes the sets of a class read-only if they have a member of another class. It runs only
+// once their replacements exist.
 func (p *planner) leave(disk cluster.DiskClass) {
 	for i := range p.in.Sets {
 		s := &p.in.Sets[i]
@@ -54,8 +53,8 @@ func (p *planner) misplaced(s *Set) bool {
 	return slices.ContainsFunc(p.members(s), func(m *disk) bool { return !suits(s.Disk, m) })
 }
 
-// makeCopies plans the sets of copies on disks of a class: what is missing is made
-// of sets without blobs that are of no use any more, or anew.
+// makeCopies plans the replicated sets of a disk class. It reuses empty sets that no longer fit
+// before it creates new ones.
 func (p *planner) makeCopies(disk cluster.DiskClass) {
 	type kind struct {
 		copies uint8
@@ -75,8 +74,8 @@ func (p *planner) makeCopies(disk cluster.DiskClass) {
 			}
 			continue
 		}
-		// One of two that is being widened is none that can be written to while the
-		// third is down: there has to be another one.
+		// A reduced set that is being widened is not writable, so it does not count as a
+		// reserve.
 		if len(s.Members) == p.width(s.Copies, disk) || s.State == Writable && !p.busy[s.ID] {
 			there[k] = append(there[k], chosenSet{slices.Sorted(slices.Values(s.Members)), s.Copies})
 		}
@@ -111,7 +110,8 @@ func (p *planner) minWidth(copies uint8, disk cluster.DiskClass) int {
 	return 2
 }
 
-// make plans a set, of the first of the spare ones if there is any, and returns the rest of these.
+// make plans a set, reusing the first spare set if there is one, and returns the remaining
+// spares.
 func (p *planner) make(put Set, spare []*Set) []*Set {
 	if len(spare) > 0 {
 		put.ID, put.Epoch = spare[0].ID, spare[0].Epoch
@@ -121,7 +121,7 @@ func (p *planner) make(put Set, spare []*Set) []*Set {
 	return spare
 }
 
-// idle has nobody write to spare sets until they are of use again.
+// idle makes spare sets read-only until they are reused.
 func (p *planner) idle(spare []*Set) {
 	for _, s := range spare {
 		if s.State == Writable {
@@ -130,8 +130,8 @@ func (p *planner) idle(spare []*Set) {
 	}
 }
 
-// fits reports whether a set is one that writers may go to: all its members may
-// be, they are on disks of its class, and they differ in what they can.
+// fits reports whether a set is suitable for writes: it has a valid width, and its members are
+// eligible, of its disk class, and in distinct failure domains.
 func (p *planner) fits(s *Set) bool {
 	members := p.members(s)
 	width := p.width(s.Copies, s.Disk)

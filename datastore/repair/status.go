@@ -9,30 +9,30 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// Totals count since the runner was made.
+// Totals holds the counts since New.
 type Totals struct {
 	Begun  uint64 `json:"begun"`  // moves
 	Done   uint64 `json:"done"`   // moves
-	Failed uint64 `json:"failed"` // moves; they are tried again
+	Failed uint64 `json:"failed"` // moves, which are retried
 	Blobs  uint64 `json:"blobs"`  // copied
 	Bytes  uint64 `json:"bytes"`  // copied
 }
 
-// A Status says what is done, and what is to be done.
+// A Status lists the running and pending moves.
 type Status struct {
-	Leads  bool         `json:"leads"` // else the rest says nothing
+	Leads  bool         `json:"leads"` // if false, the other fields are meaningless
 	Moves  []MoveStatus `json:"moves,omitempty"`
 	Waits  []WaitStatus `json:"waits,omitempty"`
 	Totals Totals       `json:"totals"`
 }
 
-// A MoveStatus is a move under way.
+// A MoveStatus describes a move in progress.
 type MoveStatus struct {
 	Set    cluster.ReplicaSetID `json:"set"`
 	Reason string               `json:"reason"`
 	From   cluster.StoreID      `json:"from,omitempty"`
 	To     cluster.StoreID      `json:"to"`
-	// What the new member has, of what it is to have.
+	// Blobs and Bytes are on the new member so far, out of AllBlobs and AllBytes.
 	Blobs    uint64    `json:"blobs"`
 	AllBlobs uint64    `json:"all_blobs"`
 	Bytes    uint64    `json:"bytes"`
@@ -41,18 +41,18 @@ type MoveStatus struct {
 	Since    time.Time `json:"since"`
 }
 
-// A WaitStatus is a set that should be changed and is not being changed yet.
+// A WaitStatus describes a set that needs a move which has not started.
 type WaitStatus struct {
 	Set    cluster.ReplicaSetID `json:"set"`
 	Reason string               `json:"reason"`
 	From   cluster.StoreID      `json:"from,omitempty"`
-	Why    string               `json:"why,omitempty"` // it can't be; empty: it waits for its turn
+	Why    string               `json:"why,omitempty"` // why the move is blocked; empty if it is only queued
 	Blobs  uint64               `json:"blobs"`
 	Bytes  uint64               `json:"bytes"`
 }
 
-// ETA estimates how long what is under way and what waits for its turn takes; 0
-// if there is nothing by which to tell.
+// ETA estimates the time until the running and queued moves finish. It returns 0 if no rate is
+// known.
 func (s *Status) ETA() time.Duration {
 	var left, rate float64
 	for _, m := range s.Moves {
@@ -127,8 +127,8 @@ func pending(in *Input) (waits []Wait) {
 	return append(waits, p.plan.Waits...)
 }
 
-// sizeOf counts the blobs of a set, and the bytes that each member has of them,
-// unless that was done in the last maxAge.
+// sizeOf returns the number of blobs in a set and their bytes on each member. It reuses a count
+// that is younger than maxAge.
 func (r *Runner) sizeOf(id cluster.ReplicaSetID, code cluster.Code, maxAge time.Duration) size {
 	set := Set{Code: code}
 	now := time.Now()
@@ -156,14 +156,14 @@ func (r *Runner) sizeOf(id cluster.ReplicaSetID, code cluster.Code, maxAge time.
 	return n
 }
 
-// count finds out how much a move is.
+// count stores the size of a set in its move's progress.
 func (r *Runner) count(s *Set, p *Progress) {
 	n := r.sizeOf(s.ID, s.Code, time.Second)
 	p.AllBlobs.Store(n.blobs)
 	p.AllBytes.Store(n.bytes)
 }
 
-// Preview returns the moves that would even the stores out, as things are now.
+// Preview returns the moves that would balance the stores now.
 func (r *Runner) Preview(ctx context.Context) (moves []Move) {
 	stores, ok := r.cfg.Look()
 	if !ok {

@@ -6,27 +6,26 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// A Store is a disk of a node, as far as planning goes.
+// A Store describes a disk for planning.
 type Store struct {
 	ID   cluster.StoreID
 	Node cluster.NodeID
 	Rack string // may be empty
-	// Up says that it can be reached now.
+	// Up means that the store is reachable.
 	Up bool
-	// Lost says that its copies are not counted on any more: its disk failed, it
-	// or its node was removed, or it has been down for long.
+	// Lost means that its copies no longer count: its disk failed, it or its node was removed,
+	// or it has been down for too long.
 	Lost bool
-	// Draining says that it is to be emptied.
+	// Draining means that the store must be emptied.
 	Draining bool
-	// Full says that it is to get nothing more.
+	// Full means that the store must not receive more data.
 	Full     bool
 	Capacity uint64 // bytes
-	// Disk is the class of its disk; AnyDisk: it is not known.
+	// Disk is the store's disk class, or AnyDisk if that is unknown.
 	Disk cluster.DiskClass
 }
 
-// takes reports whether the store may be a member of new sets: also one that is
-// away for a moment.
+// takes reports whether the store is eligible for new sets. A store that is briefly down is.
 func (s *Store) takes() bool { return !s.Lost && !s.Draining }
 
 // A SetState says what may be done with a set.
@@ -41,26 +40,25 @@ const (
 
 // A Set is a replica set.
 type Set struct {
-	ID      cluster.ReplicaSetID // 0: to be made
+	ID      cluster.ReplicaSetID // 0 for a set that is to be created
 	Members []cluster.StoreID
-	Copies  uint8 // that are asked for
-	// Code, if it is one, says that member i has shard i+1 of the set's blobs, and
+	Copies  uint8 // replicas that the class requires
+	// Code is set if the set is erasure-coded. Member i then has shard i+1 of each blob, and
 	// Copies is 1.
 	Code cluster.Code
-	// Disk is the class of the disks that its members are to be on.
+	// Disk is the disk class that the members should have.
 	Disk  cluster.DiskClass
 	Epoch uint32
 	State SetState
-	// Used says that there are blobs on it.
+	// Used means that the set holds blobs.
 	Used bool
-	// Bytes that each member has of its blobs, where that matters.
+	// Bytes is the size of its blobs on each member. It is filled in only for balancing.
 	Bytes uint64
-	// Begun is a store that holds blobs put at this epoch and is no member: an
-	// earlier leader has begun to move there. 0: none is known. For a set of a
-	// code BegunShard is the shard that it holds.
+	// Begun is the target of an earlier leader's move: a non-member that has copies from this
+	// epoch. It is 0 if none is known. In a coded set, BegunShard is the shard that it holds.
 	Begun      cluster.StoreID
 	BegunShard uint8
-	// Avoid is a store that the last move to it failed for: another one is better.
+	// Avoid is the target of the last failed move. Other stores are preferred.
 	Avoid cluster.StoreID
 }
 
@@ -82,17 +80,17 @@ func (s *Set) shard(member cluster.StoreID) uint8 {
 	return uint8(slices.Index(s.Members, member) + 1)
 }
 
-// A Reason says why a member is exchanged. The lower, the more urgent.
+// A Reason says why a member is replaced or added. Lower values are more urgent.
 type Reason uint8
 
 // The reasons.
 const (
 	Lost    Reason = iota + 1 // a member is lost
-	Widen                     // there are fewer members than copies are asked for
-	Domain                    // members share a rack or node, and need not
-	Drain                     // a member is to be emptied
+	Widen                     // the set has fewer members than Copies
+	Domain                    // members share a rack or node unnecessarily
+	Drain                     // a member is draining
 	Class                     // a member's disk is not of the set's class
-	Balance                   // stores differ in how full they are
+	Balance                   // the stores are unevenly filled
 )
 
 // String returns the reason as a word.
@@ -100,11 +98,11 @@ func (r Reason) String() string {
 	return [...]string{"", "repair", "widen", "domain", "drain", "class", "balance"}[r]
 }
 
-// A Move exchanges a member of a set, or adds one.
+// A Move replaces a member of a set, or adds one.
 type Move struct {
 	Set    Set
 	Reason Reason
-	From   cluster.StoreID // 0: one is added
+	From   cluster.StoreID // 0 if a member is added
 	To     cluster.StoreID
 }
 
@@ -119,44 +117,41 @@ func (m *Move) Members() []cluster.StoreID {
 	return append(members, m.To)
 }
 
-// A Wait is a set that should be changed and can't be now.
+// A Wait is a set that needs a move which cannot start now.
 type Wait struct {
 	Set    cluster.ReplicaSetID
 	Code   cluster.Code // of the set
 	Reason Reason
 	From   cluster.StoreID
-	Why    string // empty: it waits for its turn
+	Why    string // why the move is blocked; empty if it is only queued
 }
 
-// An Input is what Plan goes by.
+// An Input is the state from which NewPlan plans.
 type Input struct {
 	Sets   []Set
 	Stores []Store
-	// Codes are those that there are to be sets for.
+	// Codes are the erasure codes that need sets.
 	Codes []cluster.Code
-	// Disks are the classes of disks that there are to be sets for, beside those for
-	// all disks.
+	// Disks are the disk classes that need sets, in addition to AnyDisk.
 	Disks []cluster.DiskClass
-	// Busy are the moves under way.
+	// Busy lists the moves in progress.
 	Busy []Move
-	// Pause has sets that are left alone for now, since a move of theirs has
-	// failed, with why.
+	// Pause maps the sets that are backing off after a failed move to the error's text.
 	Pause map[cluster.ReplicaSetID]string
-	// Balance asks for stores to be evened out.
+	// Balance enables moves that balance the stores.
 	Balance bool
-	// Parallel is how many moves there are at a time. 0: 2.
+	// Parallel is the number of concurrent moves. The default is 2.
 	Parallel int
 	// Minimums are the policies with an explicit MinCopies that need replica sets.
 	Minimums []cluster.Replication
 }
 
-// A Plan is what is to be done next.
+// A Plan lists the next steps.
 type Plan struct {
-	// Put has the sets to be made or changed at once: they have no blobs, or
-	// become writable again.
+	// Put lists the sets to create or change at once, without copying data.
 	Put []Set
-	// Moves are to be begun after that, the most urgent first: writers need sets
-	// to go to meanwhile.
+	// Moves lists the moves to start, most urgent first. They follow Put, because writers need
+	// writable sets in the meantime.
 	Moves []Move
 	// Waits are the sets that have to wait, the most urgent first.
 	Waits []Wait

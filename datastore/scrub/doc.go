@@ -1,17 +1,19 @@
-// Package scrub reads every copy that a store has, verifies it, and makes whole
-// what is damaged or missing, from another member of the blob's replica set.
-// Each node scrubs its own stores.
+// Package scrub verifies every copy in a store, and repairs corrupt or missing ones from the
+// other members of their replica sets. Each node scrubs its own stores. A Scrubber performs
+// single steps, and a Runner schedules them.
 //
-// A pass goes over a store in the order of the blobs' keys, side by side with
-// what the store should have by the state of the volumes on this node. What looks
-// damaged or missing is looked at again at a read index: a blob that no file uses
-// any more, or that has moved, is left alone. Else a copy is fetched from another
-// member, held against the length and the checksum in the blob's record, and
-// takes the place of the damaged one once it is durable. So nothing is lost by a
-// scrub that was not lost before, whatever it is interrupted by.
+// A pass walks the store in key order, alongside the Catalog's list of the copies that the store
+// should have. A copy that seems corrupt or missing is looked up again at a read index, and is
+// skipped if its blob has been freed or moved. Otherwise the Scrubber fetches a replacement,
+// verifies it, stores it and reads it back.
 //
-// A pass takes a share of a long period, so that it is hardly felt, and is bounded
-// in its rate; its position is kept on the disk. What reads have met as damaged or
-// missing is looked at soon. What could not be repaired is remembered, tried again
-// and shown.
+// A pass is spread over most of a long period and is rate-limited, so that clients hardly notice
+// it. Its position is saved on the disk. Copies that reads found corrupt or missing ("doubts")
+// are checked ahead of the pass. Failed repairs are recorded, reported and retried.
+//
+// # Invariants
+//
+// A corrupt copy is replaced only by a durable one that matches the blob's record
+// (Scrubber.repair), so an interrupted scrub loses nothing. A readable copy that matches the
+// record is never replaced (Scrubber.heal and segment.Store.Replace).
 package scrub

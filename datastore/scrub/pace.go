@@ -2,23 +2,22 @@ package scrub
 
 import "time"
 
-// A Pace spreads a pass over a part of its period. It has no memory.
+// A Pace spreads a pass over part of its period. It is stateless.
 type Pace struct {
-	Every time.Duration // from the beginning of a pass to that of the next
-	Rate  uint64        // bytes a second, at most
+	Every time.Duration // time between the starts of two passes
+	Rate  uint64        // maximum bytes per second
 }
 
 const (
-	// share is how much of the period a pass may take, so that there is room for
-	// times when the store can't be read.
+	// A pass aims to take shareNum/shareDen of the period, which leaves slack for times when the
+	// store cannot be read.
 	shareNum, shareDen = 4, 5
-	// leastRate is how slow a pass gets at most: 1/64 of Rate. A pass over a
-	// store with little is over soon.
+	// A pass reads at least Rate/leastShare, so that a nearly empty store finishes soon.
 	leastShare = 64
 )
 
-// RateAt returns how many bytes a second are to be read at now, in a pass that
-// began at began and has left bytes to go.
+// RateAt returns the rate in bytes per second, at time now, for a pass that started at began and
+// has left bytes remaining.
 func (p Pace) RateAt(began, now time.Time, left uint64) uint64 {
 	end := began.Add(p.Every / shareDen * shareNum)
 	rest := end.Sub(now)
@@ -33,7 +32,7 @@ func (p Pace) RateAt(began, now time.Time, left uint64) uint64 {
 	return max(uint64(need), least)
 }
 
-// Wait returns how long to wait after n bytes were read in took, at a rate.
+// Wait returns the pause that keeps to rate after reading n bytes took the given time.
 func Wait(n, rate uint64, took time.Duration) time.Duration {
 	if rate == 0 {
 		return 0
@@ -41,11 +40,11 @@ func Wait(n, rate uint64, took time.Duration) time.Duration {
 	return max(0, time.Duration(float64(n)/float64(rate)*float64(time.Second))-took)
 }
 
-// A Tally counts the damaged copies of a disk in a window of time, to tell a disk
-// that is failing. It counts each copy once. It is not safe for concurrent use.
+// A Tally detects a failing disk by counting its distinct corrupt copies in a window of time. It
+// is not safe for concurrent use.
 type Tally[K comparable] struct {
-	Max    int           // copies in Window that are too many; 0: none ever is
-	Window time.Duration // 0: for ever
+	Max    int           // copies in Window at which the disk is failing; 0 disables the tally
+	Window time.Duration // 0 is unlimited
 	seen   map[K]time.Time
 }
 

@@ -6,15 +6,15 @@ import (
 	"github.com/hawserfs/hawser/internal/mutation"
 )
 
-// A rule is one of those that the safety of a repair rests on. Tests switch rules
-// off, one at a time, to show that they would notice.
+// A rule is a check that keeps repairs safe. Tests disable one rule at a time to show that they
+// detect its absence.
 type rule uint32
 
 // The rules.
 const (
-	ruleFresh  rule = 1 << iota // what looks wrong is judged again at a read index
-	ruleVerify                  // what is fetched is held against the blob's record
-	ruleAgain                   // what was stored is read before it counts as repaired
+	ruleFresh  rule = 1 << iota // a suspected fault is confirmed at a read index
+	ruleVerify                  // a fetched copy is verified against the blob's record
+	ruleAgain                   // a repaired copy is read back before it counts as repaired
 )
 
 // rulesOff has the rules that a test has switched off.

@@ -16,23 +16,22 @@ import (
 type RunConfig struct {
 	Scrubber *Scrubber
 	Pace     Pace
-	// FS and Dir are where the position is kept: the folder of the store.
+	// FS and Dir name the store's directory, where the position is saved.
 	FS  vfs.FS
 	Dir string
-	// Used is how many bytes the store has, for the pace.
+	// Used returns the bytes in the store, from which the rate is computed.
 	Used func() uint64
-	// Failed reports that the store is out of service: then there is nothing to
-	// be repaired, and its disk is left in peace.
+	// Failed reports whether the store is out of service. Scrubbing pauses while it is.
 	Failed func() bool
-	// Retry is how often what could not be repaired is tried again. 0: 10 min.
+	// Retry is the interval between retries of failed repairs. The default is 10 min.
 	Retry time.Duration
-	// Save is how often the position is kept, at most. 0: 30 s.
+	// Save is the minimum interval between saves of the position. The default is 30 s.
 	Save   time.Duration
 	Logger *slog.Logger
 }
 
-// MaxDoubts bounds the copies that wait to be looked at after a read has met
-// them. More are forgotten: the next pass finds them.
+// MaxDoubts bounds the queue of suspect copies. Further ones are dropped and left to the next
+// pass.
 const MaxDoubts = 4096
 
 // A Runner scrubs one store in the background, and on demand.
@@ -40,21 +39,21 @@ type Runner struct {
 	cfg Config
 	RunConfig
 
-	turn sync.Mutex // the scrubber's: one step at a time
-	next time.Time  // when the pass may take its next step; Run's
+	turn sync.Mutex // serializes the Scrubber's steps
+	next time.Time  // when the pass may take its next step; only Run uses it
 
 	mu      sync.Mutex
 	state   State
-	dirty   bool // state is not what is on the disk
+	dirty   bool // state has unsaved changes
 	savedAt time.Time
 	queue   []cluster.BlobKey // doubts, oldest first
 	queued  map[cluster.BlobKey]bool
-	dropped uint64 // doubts that found no room
-	fault   error  // of the last step
+	dropped uint64 // doubts dropped because the queue was full
+	fault   error  // the error of the last step
 	wake    chan struct{}
 }
 
-// NewRunner returns a runner that goes on where the one before it was.
+// NewRunner returns a runner that resumes from the saved position.
 func NewRunner(c RunConfig) *Runner {
 	if c.Retry == 0 {
 		c.Retry = 10 * time.Minute
@@ -68,14 +67,14 @@ func NewRunner(c RunConfig) *Runner {
 	r := &Runner{cfg: c.Scrubber.cfg, RunConfig: c, queued: map[cluster.BlobKey]bool{}, wake: make(chan struct{}, 1)}
 	var err error
 	if r.state, err = load(c.FS, c.Dir); err != nil {
-		// It costs a pass that begins sooner.
+		// The only cost is that a new pass starts early.
 		c.Logger.Warn("failed to load the scrub position; restarting the scrub", "store", uint32(r.cfg.ID), "err", err)
 	}
 	return r
 }
 
-// Doubt asks for a copy to be looked at soon: a read has found it damaged or
-// missing. It does not block.
+// Doubt queues copies that a read found corrupt or missing, to be checked soon. It does not
+// block.
 func (r *Runner) Doubt(keys ...cluster.BlobKey) {
 	r.mu.Lock()
 	for _, k := range keys {
@@ -95,13 +94,13 @@ func (r *Runner) Doubt(keys ...cluster.BlobKey) {
 	}
 }
 
-// Step takes a step of a scrub that was asked for, at the full rate: it returns
-// once that much time has passed. Its position is the caller's.
+// Step performs one step of an on-demand scrub, and then pauses to keep to the maximum rate. The
+// caller tracks the position.
 func (r *Runner) Step(ctx context.Context, after cluster.BlobKey) (Result, error) {
 	return r.demand(ctx, func() (Result, error) { return r.Scrubber.Step(ctx, after) })
 }
 
-// Check looks at some copies now, at the full rate.
+// Check verifies and repairs the given copies now, at the maximum rate.
 func (r *Runner) Check(ctx context.Context, keys []cluster.BlobKey) (Result, error) {
 	return r.demand(ctx, func() (Result, error) { return r.Scrubber.Check(ctx, keys) })
 }
@@ -118,7 +117,7 @@ func (r *Runner) demand(ctx context.Context, do func() (Result, error)) (Result,
 	return res, err
 }
 
-// noted remembers what came of a step that is not the pass's.
+// noted records the problems from a step outside the background pass.
 func (r *Runner) noted(res *Result) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -127,18 +126,18 @@ func (r *Runner) noted(res *Result) {
 	}
 }
 
-// Status is how the scrub of a store stands.
+// Status describes the scrub of a store.
 type Status struct {
 	Store   cluster.StoreID `json:"store"`
-	Running bool            `json:"running"` // a pass is under way
-	Done    float64         `json:"done"`    // share of the pass, 0 to 1
-	Rate    uint64          `json:"rate"`    // bytes a second, now
-	Doubts  int             `json:"doubts"`  // copies that wait to be looked at
+	Running bool            `json:"running"` // a pass is in progress
+	Done    float64         `json:"done"`    // completed fraction of the pass, 0 to 1
+	Rate    uint64          `json:"rate"`    // current bytes per second
+	Doubts  int             `json:"doubts"`  // suspect copies in the queue
 	State   State           `json:"state"`
-	Fault   string          `json:"fault,omitempty"` // why it does not go on now
+	Fault   string          `json:"fault,omitempty"` // why the scrub is stalled
 }
 
-// Status returns how the scrub stands.
+// Status returns the current status.
 func (r *Runner) Status() Status {
 	used := r.Used()
 	r.mu.Lock()
@@ -166,7 +165,7 @@ func (r *Runner) Run(ctx context.Context) {
 		switch {
 		case r.Failed():
 			pause(ctx, idlePause, nil)
-			r.settle(r.takeDoubts(MaxDoubts)) // nothing is written to it any more
+			r.settle(r.takeDoubts(MaxDoubts)) // a failed store cannot be repaired
 		case r.doubts(ctx):
 		case now.Sub(retried) >= r.Retry:
 			retried = now
@@ -178,7 +177,7 @@ func (r *Runner) Run(ctx context.Context) {
 	}
 }
 
-// checkBatch is how many doubts are looked at in one turn.
+// checkBatch is how many suspect copies are checked at a time.
 const checkBatch = 16
 
 func (r *Runner) takeDoubts(n int) []cluster.BlobKey {
@@ -190,8 +189,8 @@ func (r *Runner) takeDoubts(n int) []cluster.BlobKey {
 	return keys
 }
 
-// settle forgets doubts that were looked at. Until then they are not queued
-// again: looking at a damaged copy raises a doubt itself.
+// settle allows checked keys to be queued again. They are blocked until then, because reading a
+// corrupt copy reports it as a doubt.
 func (r *Runner) settle(keys []cluster.BlobKey) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -200,7 +199,7 @@ func (r *Runner) settle(keys []cluster.BlobKey) {
 	}
 }
 
-// doubts looks at some copies that reads have met, and reports whether there were any.
+// doubts checks a batch of suspect copies, and reports whether there were any.
 func (r *Runner) doubts(ctx context.Context) bool {
 	keys := r.takeDoubts(checkBatch)
 	if len(keys) == 0 {
@@ -211,7 +210,7 @@ func (r *Runner) doubts(ctx context.Context) bool {
 	return true
 }
 
-// retry tries again what could not be repaired.
+// retry retries the failed repairs.
 func (r *Runner) retry(ctx context.Context) {
 	r.mu.Lock()
 	keys := make([]cluster.BlobKey, len(r.state.Problems))
@@ -228,7 +227,7 @@ func (r *Runner) retry(ctx context.Context) {
 	}
 }
 
-// check looks at copies one by one, and reports false if that can't be done now.
+// check checks copies one by one. It returns false if that is not possible now.
 func (r *Runner) check(ctx context.Context, keys []cluster.BlobKey) bool {
 	for _, k := range keys {
 		if _, err := r.Check(ctx, []cluster.BlobKey{k}); err != nil {
@@ -236,8 +235,8 @@ func (r *Runner) check(ctx context.Context, keys []cluster.BlobKey) bool {
 			if ctx.Err() == nil {
 				r.cfg.Logger.Debug("failed to verify a suspect replica", "store", uint32(r.cfg.ID), "blob", k.Blob, "err", err)
 			}
-			// The group has no leader, or the disk does not answer: the next one
-			// would fare no better. The next pass comes by it.
+			// The group has no leader or the disk is unresponsive, so the other keys would fail
+			// too. The next pass covers them.
 			return false
 		}
 	}
@@ -253,7 +252,7 @@ func (r *Runner) stuck(err error) {
 // faultPause is how long the pass waits after a step that failed.
 const faultPause = 10 * time.Second
 
-// idlePause is how often a scrub that has nothing to do looks whether it is due.
+// idlePause is how often an idle runner checks whether a pass is due.
 const idlePause = time.Minute
 
 // passOn takes the pass's next step, or waits for a pass to be due.
@@ -282,7 +281,7 @@ func (r *Runner) passOn(ctx context.Context, now time.Time) {
 	if err == nil {
 		r.state.step(&res, time.Now())
 	} else {
-		r.state.note(&res) // what was found before is not lost
+		r.state.note(&res) // keep the findings from before the error
 	}
 	r.dirty = true
 	counts := r.state.Counts
@@ -300,7 +299,7 @@ func (r *Runner) passOn(ctx context.Context, now time.Time) {
 	}
 }
 
-// keep writes the state down, now and then.
+// keep saves a changed state, at most once per Save interval unless now is set.
 func (r *Runner) keep(now bool) {
 	r.mu.Lock()
 	if !r.dirty || !now && time.Since(r.savedAt) < r.Save {
@@ -316,7 +315,7 @@ func (r *Runner) keep(now bool) {
 	}
 }
 
-// pause waits for d, or less if ctx ends or wake has something.
+// pause waits for d, or until ctx ends or wake is signalled.
 func pause(ctx context.Context, d time.Duration, wake <-chan struct{}) {
 	if d <= 0 {
 		return

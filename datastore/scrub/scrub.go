@@ -18,12 +18,11 @@ type Want struct {
 	Key   cluster.BlobKey
 	Set   cluster.ReplicaSetID
 	Epoch uint32 // of the set
-	Len   uint32 // bytes of the copy
+	Len   uint32 // length of the copy
 	CRC   uint32 // crc32c of the whole copy
-	// Members are the stores of the replica set, by place, with this one.
+	// Members lists the stores of the replica set in order, including this one.
 	Members []cluster.StoreID
-	// Coded: the copy is a shard of an erasure-coded blob. Its Len and CRC are
-	// not known.
+	// Coded means that the copy is a shard, whose Len and CRC are unknown.
 	Coded bool
 }
 
@@ -31,75 +30,75 @@ type Want struct {
 type Store interface {
 	// ListAll returns up to n blobs with keys after a key, in order.
 	ListAll(after cluster.BlobKey, n int) ([]segment.Info, error)
-	// Verify reads a whole copy: ENOBLOB, ECORRUPT or EIO say that it is missing,
-	// damaged or unreadable.
+	// Verify reads a whole copy. It returns ENOBLOB if the copy is missing, ECORRUPT if it is
+	// corrupt, and EIO if it is unreadable.
 	Verify(ctx context.Context, key cluster.BlobKey) (segment.Info, error)
-	// Replace stores a copy durably if the one that is there is damaged or
-	// missing: ECONFLICT if it is good and of another content.
+	// Replace durably stores a copy if the existing one is corrupt or missing. It returns
+	// ECONFLICT if the existing one is intact but has different content.
 	Replace(ctx context.Context, key cluster.BlobKey, meta segment.Meta, sums checksum.Sums, data []byte) (written bool, err error)
 }
 
-// A Map is what this node knows of the volumes.
+// A Map is this node's view of the volumes' metadata.
 type Map interface {
 	// Groups returns the groups of the volumes, in order.
 	Groups() []cluster.GroupID
-	// Wanted returns up to n copies that the store should have of a group, behind
-	// a key, in order, by the state that this node has.
+	// Wanted returns up to n copies of a group that the store should have after a key, in order,
+	// according to the local replica.
 	Wanted(store cluster.StoreID, g cluster.GroupID, after cluster.BlobKey, n int) []Want
-	// Sync waits until this node has all of a group that was committed before.
+	// Sync waits until the local replica has applied the group's earlier commits.
 	Sync(ctx context.Context, g cluster.GroupID) error
-	// Want returns what the store should have under a key, if anything. A key
-	// without a shard stands for whichever the store has.
+	// Want returns the copy that the store should have under a key, if any. A key without a
+	// shard number matches whichever shard belongs on the store.
 	Want(store cluster.StoreID, key cluster.BlobKey) (Want, bool)
 }
 
-// A Fetched is a copy from elsewhere. Release, if not nil, gives its memory back.
+// A Fetched is a copy read from other stores. Release, if not nil, frees its memory.
 type Fetched struct {
 	Data    []byte
 	Sums    checksum.Sums
 	Release func()
 }
 
-// A Source has the copies of other stores.
+// A Source reads copies from other stores.
 type Source interface {
-	// Fetch returns what the store should have, from the other members.
+	// Fetch obtains the copy that the store should have from the other members.
 	Fetch(ctx context.Context, store cluster.StoreID, w Want) (Fetched, error)
 }
 
-// Config says what is scrubbed.
+// Config configures a Scrubber.
 type Config struct {
 	ID     cluster.StoreID
 	Store  Store
 	Map    Map
 	Source Source
-	// Page is how many copies one Step looks at, at most. 0: 256.
+	// Page is how many copies one Step lists. The default is 256.
 	Page int
-	// Bytes is how many bytes one Step reads, about. 0: 16 MiB.
+	// Bytes is roughly how many bytes one Step reads. The default is 16 MiB.
 	Bytes  int64
 	Logger *slog.Logger
 	// Catalog, if set, is used instead of Map.
 	Catalog Catalog
 }
 
-// A Problem is a copy that could not be made whole.
+// A Problem is a copy that could not be repaired.
 type Problem struct {
 	Key  cluster.BlobKey `json:"key"`
 	Text string          `json:"text"`
-	// Missing tells a copy that is not there from one that is damaged.
+	// Missing distinguishes a missing copy from a corrupt one.
 	Missing bool `json:"missing,omitempty"`
 }
 
-// Counts say what was looked at and what came of it.
+// Counts summarizes the copies that were checked.
 type Counts struct {
 	Copies   uint64 `json:"copies"`
 	Bytes    uint64 `json:"bytes"`    // read
-	Bad      uint64 `json:"bad"`      // copies that were damaged or could not be read
-	Missing  uint64 `json:"missing"`  // copies that were not there
-	Repaired uint64 `json:"repaired"` // of both
-	Failed   uint64 `json:"failed"`   // of both: could not be repaired
+	Bad      uint64 `json:"bad"`      // corrupt or unreadable copies
+	Missing  uint64 `json:"missing"`  // missing copies
+	Repaired uint64 `json:"repaired"` // bad or missing copies that were repaired
+	Failed   uint64 `json:"failed"`   // bad or missing copies that could not be repaired
 }
 
-// Add adds what d counts.
+// Add adds d to c.
 func (c *Counts) Add(d Counts) {
 	c.Copies += d.Copies
 	c.Bytes += d.Bytes
@@ -109,16 +108,16 @@ func (c *Counts) Add(d Counts) {
 	c.Failed += d.Failed
 }
 
-// A Result is what came of a step.
+// A Result is the outcome of a step.
 type Result struct {
 	Counts
 	After    cluster.BlobKey   `json:"after"` // everything up to here is verified
-	Done     bool              `json:"done"`  // there is nothing behind it
+	Done     bool              `json:"done"`  // the step reached the end of the store
 	Problems []Problem         `json:"problems,omitempty"`
-	Well     []cluster.BlobKey `json:"-"` // copies that were repaired, or need not be
+	Well     []cluster.BlobKey `json:"-"` // copies that were repaired or need no repair
 }
 
-// A Scrubber scrubs one store. Its methods are called one at a time.
+// A Scrubber scrubs one store. It is not safe for concurrent use.
 type Scrubber struct{ cfg Config }
 
 // New returns a scrubber.
@@ -143,16 +142,15 @@ func Compare(a, b cluster.BlobKey) int {
 	return cmp.Or(cmp.Compare(a.Group, b.Group), cmp.Compare(a.Blob, b.Blob), cmp.Compare(a.Shard, b.Shard))
 }
 
-// maxKey is behind all keys.
+// maxKey sorts after all other keys.
 var maxKey = cluster.BlobKey{Group: ^cluster.GroupID(0), Blob: ^cluster.BlobID(0), Shard: ^uint8(0)}
 
-// Step looks at the next copies behind a key: at those that are there, and at
-// those that should be. The zero key begins a pass. After an error, the same step
-// may be taken again.
+// Step checks the next copies after a key, both those that exist and those that should. The zero
+// key starts a pass. A step that failed may be repeated.
 func (s *Scrubber) Step(ctx context.Context, after cluster.BlobKey) (Result, error) {
 	r := Result{After: after}
-	// What should be there is looked up first: what is put meanwhile is found
-	// there then, and what is deleted is judged again.
+	// List the expected copies first. A blob that is written in between then does not seem
+	// missing, and one that is deleted is looked up again.
 	want, upto, err := s.wanted(ctx, after)
 	if err != nil {
 		return r, err
@@ -196,7 +194,7 @@ func (s *Scrubber) Step(ctx context.Context, after cluster.BlobKey) (Result, err
 	return r, nil
 }
 
-// Check looks at the copies of some keys, now.
+// Check verifies and repairs the copies with the given keys.
 func (s *Scrubber) Check(ctx context.Context, keys []cluster.BlobKey) (Result, error) {
 	r := Result{}
 	for _, key := range keys {
@@ -219,8 +217,8 @@ func (s *Scrubber) Check(ctx context.Context, keys []cluster.BlobKey) (Result, e
 	return r, nil
 }
 
-// wanted returns the next copies that should be there, and up to which key they
-// are all that should.
+// wanted returns the next copies that the store should have, and the key up to which that list
+// is complete.
 func (s *Scrubber) wanted(ctx context.Context, after cluster.BlobKey) (all []Want, upto cluster.BlobKey, err error) {
 	for _, g := range s.cfg.Catalog.Groups() {
 		if g < after.Group {
@@ -243,9 +241,8 @@ func (s *Scrubber) wanted(ctx context.Context, after cluster.BlobKey) (all []Wan
 	return all, maxKey, nil
 }
 
-// look verifies a copy, and makes it whole if it must be. w is what should be
-// there, by the state that this node has; nil: nothing. An error says that no
-// judgement is possible now.
+// look verifies a copy and repairs it if necessary. w is the expected copy according to possibly
+// stale metadata, or nil. An error means that the copy cannot be judged now.
 func (s *Scrubber) look(ctx context.Context, r *Result, key cluster.BlobKey, w *Want) error {
 	info, err := s.cfg.Store.Verify(ctx, key)
 	switch {
@@ -276,15 +273,14 @@ func damaged(err error) bool {
 	return errors.Is(err, cluster.ECORRUPT) || errors.Is(err, cluster.EIO)
 }
 
-// heal makes a copy whole that looks damaged or missing, or seems to be of
-// another content.
+// heal confirms that a copy is corrupt, missing or has the wrong content, and then repairs it.
 func (s *Scrubber) heal(ctx context.Context, r *Result, key cluster.BlobKey) error {
 	w, ok, err := s.cfg.Catalog.Lookup(ctx, s.cfg.ID, key, on(ruleFresh))
 	if err != nil {
 		return err
 	}
 	if !ok {
-		// No file uses it, or it has moved: it is collected in time.
+		// The blob was freed or has moved, and garbage collection will remove the copy.
 		r.Well = append(r.Well, key)
 		return nil
 	}
@@ -292,7 +288,7 @@ func (s *Scrubber) heal(ctx context.Context, r *Result, key cluster.BlobKey) err
 	switch {
 	case why == nil && w.matches(info):
 		r.Well = append(r.Well, key)
-		return nil // it came meanwhile
+		return nil // it has arrived in the meantime
 	case why != nil && !damaged(why) && !errors.Is(why, cluster.ENOBLOB):
 		return why
 	}
@@ -329,7 +325,7 @@ func describe(why error) string {
 	return "is damaged"
 }
 
-// repair fetches a copy, holds it against the blob's record and stores it.
+// repair fetches a copy, verifies it against the blob's record, stores it and reads it back.
 func (s *Scrubber) repair(ctx context.Context, w Want) error {
 	f, err := s.cfg.Source.Fetch(ctx, s.cfg.ID, w)
 	if err != nil {
@@ -356,7 +352,7 @@ func (s *Scrubber) repair(ctx context.Context, w Want) error {
 	return err
 }
 
-// verify holds a fetched copy against the blob's record.
+// verify checks a fetched copy against the blob's record.
 func (w *Want) verify(f Fetched) error {
 	n := len(f.Data)
 	switch {
@@ -369,7 +365,7 @@ func (w *Want) verify(f Fetched) error {
 	return nil
 }
 
-// Others returns the members but the store itself.
+// Others returns the members other than self.
 func (w *Want) Others(self cluster.StoreID) []cluster.StoreID {
 	return slices.DeleteFunc(slices.Clone(w.Members), func(id cluster.StoreID) bool { return id == self })
 }

@@ -16,24 +16,24 @@ import (
 )
 
 const (
-	// MaxProblems bounds the problems that are remembered of a store. More are
-	// counted, and found again by the next pass.
+	// MaxProblems bounds the problems recorded for a store. Further ones are only counted, and
+	// the next pass finds them again.
 	MaxProblems = 1000
 	fileName    = "scrub"
 	fileVersion = 1
 )
 
-// A State is how far the scrub of a store is. It outlives the node's process.
+// A State is the progress of a store's scrub. It persists across restarts.
 type State struct {
-	Began  time.Time       `json:"began"`           // of the pass; zero: there was none yet
-	Ended  time.Time       `json:"ended,omitzero"`  // zero: the pass goes on
+	Began  time.Time       `json:"began"`           // start of the pass; zero before the first one
+	Ended  time.Time       `json:"ended,omitzero"`  // zero while the pass is running
 	After  cluster.BlobKey `json:"after"`           // everything up to here is verified
-	Counts Counts          `json:"counts"`          // of the pass
-	Last   time.Time       `json:"last,omitzero"`   // when the last whole pass ended
-	Before Counts          `json:"before,omitzero"` // of the last whole pass
-	// Problems are copies that could not be made whole, by key.
+	Counts Counts          `json:"counts"`          // totals of this pass
+	Last   time.Time       `json:"last,omitzero"`   // when the last complete pass ended
+	Before Counts          `json:"before,omitzero"` // totals of the last complete pass
+	// Problems lists the copies that could not be repaired, in key order.
 	Problems []Problem `json:"problems,omitempty"`
-	// Lost is how many more there were than are remembered.
+	// Lost counts the problems beyond MaxProblems.
 	Lost uint64 `json:"lost,omitempty"`
 }
 
@@ -42,14 +42,14 @@ func (s *State) due(now time.Time, every time.Duration) bool {
 	return s.Began.IsZero() || !s.Ended.IsZero() && now.Sub(s.Began) >= every || s.Began.After(now)
 }
 
-// running reports whether a pass is under way.
+// running reports whether a pass is in progress.
 func (s *State) running() bool { return !s.Began.IsZero() && s.Ended.IsZero() }
 
 func (s *State) begin(now time.Time) {
 	s.Began, s.Ended, s.After, s.Counts, s.Lost = now, time.Time{}, cluster.BlobKey{}, Counts{}, 0
 }
 
-// step takes over what came of a step of the pass.
+// step advances the pass by the result of one step.
 func (s *State) step(r *Result, now time.Time) {
 	s.Counts.Add(r.Counts)
 	s.note(r)
@@ -59,7 +59,7 @@ func (s *State) step(r *Result, now time.Time) {
 	}
 }
 
-// note remembers the problems of a result, and forgets those that are none now.
+// note records the problems of a result, and removes those that it resolved.
 func (s *State) note(r *Result) (changed bool) {
 	for _, k := range r.Well {
 		if i, there := s.find(k); there {
@@ -88,15 +88,14 @@ func (s *State) find(k cluster.BlobKey) (int, bool) {
 	return slices.BinarySearchFunc(s.Problems, k, func(p Problem, k cluster.BlobKey) int { return Compare(p.Key, k) })
 }
 
-// file is what is in the file: the state with a checksum.
+// file is the stored format: the state with a version and a checksum.
 type file struct {
 	Version int             `json:"version"`
 	CRC     uint32          `json:"crc32c"` // of State
 	State   json.RawMessage `json:"state"`
 }
 
-// load reads a store's state. One that is not there is that of a store which was
-// never scrubbed.
+// load reads a store's state. A missing file means that the store was never scrubbed.
 func load(fs vfs.FS, dir string) (s State, err error) {
 	f, err := fs.Open(fs.PathJoin(dir, fileName))
 	if oserror.IsNotExist(err) {

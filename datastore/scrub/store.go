@@ -9,7 +9,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/segment"
 )
 
-// OnStore returns a segment store as the one that is scrubbed.
+// OnStore adapts a segment store to the Store interface.
 func OnStore(s *segment.Store) Store { return onStore{s} }
 
 type onStore struct{ *segment.Store }

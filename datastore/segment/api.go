@@ -14,7 +14,7 @@ import (
 
 // Sizes of the format.
 const (
-	// Align is what records and segment headers are aligned to.
+	// Align is the alignment of records and segment headers.
 	Align = 4 << 10
 	// DefaultSegmentSize is the size of a segment, in bytes.
 	DefaultSegmentSize = 256 << 20
@@ -24,35 +24,33 @@ const (
 	MaxDelete = 4096
 )
 
-// Options say how a store is opened. The zero value is right for a disk.
+// Options configures a store. The zero value suits a real disk.
 type Options struct {
-	// FS is the file system; nil is the machine's. On one whose files have no
-	// descriptor, holes are written as zeros.
+	// FS is the file system, by default the operating system's. If its files have no
+	// descriptors, holes are written as zeros.
 	FS vfs.FS
-	// ClusterID is checked against the store's, and becomes it if the store
-	// has none. "" accepts any.
+	// ClusterID must match the store's, and is recorded if the store has none. An empty one
+	// matches any.
 	ClusterID string
-	// UUID is given to a new store. It must be random and never used before.
-	// Zero: made from the system's random source.
+	// UUID is given to a new store. It must be random and unique. If it is zero, one is
+	// generated.
 	UUID [16]byte
-	// SegmentSize is that of a new store, in bytes, a multiple of Align.
+	// SegmentSize is the segment size of a new store, in bytes. It must be a multiple of Align.
 	SegmentSize int64
-	// Capacity bounds the bytes that the store takes, 0: what the file system
-	// has. It is for stores that share a disk.
+	// Capacity limits the store's size in bytes, for stores that share a disk. If it is 0, only
+	// the file system limits it.
 	Capacity uint64
-	// Reserve is how many bytes of the file system are left alone, for the
-	// index and for whatever else lives there. 0: 1 %, at least 64 MiB and at
-	// most 4 GiB.
+	// Reserve is how many bytes of the file system are left for the index and other files. The
+	// default is 1 %, but between 64 MiB and 4 GiB.
 	Reserve uint64
-	// IndexCache is the size of the index's block cache in bytes. 0: 32 MiB.
+	// IndexCache is the size of the index's block cache in bytes. The default is 32 MiB.
 	IndexCache int64
-	// Buffered writes through the page cache, also where the file system can do
-	// without.
+	// Buffered writes through the page cache even if the file system supports direct I/O.
 	Buffered bool
 	// MustExist makes Open fail with ErrNoStore, and write nothing, if the
 	// directory holds no store.
 	MustExist bool
-	// Manual leaves upkeep to calls of Maintain: no goroutine is started.
+	// Manual disables the background goroutine. The caller must then call Prepare and Reclaim.
 	Manual bool
 	// Damaged is called, if not nil, by each Read that finds its copy damaged
 	// (ECORRUPT) or unreadable (EIO). It must be quick.
@@ -60,10 +58,10 @@ type Options struct {
 	Logger  *slog.Logger
 }
 
-// Meta is what is known of a blob beside its key and content.
+// Meta records where a blob was placed.
 type Meta struct {
-	Set   cluster.ReplicaSetID // the replica set that it was put to
-	Epoch uint32               // of the set, at that time
+	Set   cluster.ReplicaSetID // the replica set that it was written to
+	Epoch uint32               // the set's epoch at that time
 }
 
 // Info describes a blob in the store.
@@ -71,14 +69,14 @@ type Info struct {
 	Key  cluster.BlobKey
 	Meta Meta
 	Len  uint32 // bytes
-	CRC  uint32 // crc32c of the whole
+	CRC  uint32 // crc32c of the whole blob
 }
 
-// Blocks is a part of a blob: whole checksum blocks, of which the blob's last
-// may be shorter. Release gives its memory back.
+// Blocks is a range of a blob that consists of whole checksum blocks. Only the blob's last block
+// may be short. The caller must call Release.
 type Blocks struct {
-	Off  uint32 // of Data in the blob; a multiple of checksum.Block
-	Len  uint32 // of the blob
+	Off  uint32 // offset of Data in the blob; a multiple of checksum.Block
+	Len  uint32 // length of the blob
 	Data []byte
 	Sums checksum.Sums // one for each block of Data
 	buf  *bufpool.Buffer
@@ -89,21 +87,21 @@ func NewBlocks(off, length uint32, data []byte, sums checksum.Sums, buf *bufpool
 	return Blocks{Off: off, Len: length, Data: data, Sums: sums, buf: buf}
 }
 
-// Release gives the memory of Data and Sums back.
+// Release frees the memory of Data and Sums.
 func (b *Blocks) Release() {
 	b.buf.Release()
 	*b = Blocks{}
 }
 
-// Counters count since the store was opened.
+// Counters holds the totals since the store was opened.
 type Counters struct {
-	Syncs   meter.Snapshot // of the log, and how long they took
+	Syncs   meter.Snapshot // number and duration of log syncs
 	Written uint64         // bytes of blobs
 	Read    uint64         // bytes of blobs
 	Damaged uint64         // reads that found their copy damaged or unreadable
 }
 
-// Counters returns what was counted until now.
+// Counters returns the current totals.
 func (s *Store) Counters() Counters {
 	return Counters{Syncs: s.syncs.Snapshot(), Written: s.written.Load(), Read: s.read.Load(), Damaged: s.badGet.Load()}
 }
@@ -113,8 +111,8 @@ func (s *Store) IOLog() *optrace.IOLog { return &s.ioLog }
 
 // Usage is how full a store is, in bytes.
 type Usage struct {
-	Capacity uint64 // what the store may take
-	Used     uint64 // by blobs that are there
-	Free     uint64 // that can still be put
+	Capacity uint64 // the most that the store may occupy
+	Used     uint64 // occupied by live blobs
+	Free     uint64 // available for new blobs
 	Blobs    uint64
 }

@@ -9,16 +9,16 @@ import (
 	"github.com/hawserfs/hawser/cluster/background"
 )
 
-// An indexing is what goes on in the background of the index.
+// indexing is the state of the index's background work.
 type indexing struct {
 	*background.Watch
-	open atomic.Bool // the index is
-	lost atomic.Bool // it can't be closed
+	open atomic.Bool // the index is open
+	lost atomic.Bool // the index has failed and cannot be closed
 
-	corrupt atomic.Bool // it must be rebuilt
+	corrupt atomic.Bool // the index must be rebuilt
 }
 
-// indexFailed hears of an error in the background of the index.
+// indexFailed handles a background error from Pebble.
 func (s *Store) indexFailed(err error) {
 	s.indexing.Failed(err)
 	if pebble.IsCorruptionError(err) {
@@ -30,14 +30,14 @@ func (s *Store) indexFailed(err error) {
 	}
 }
 
-// indexLost hears of an error after which Pebble can't go on with the index, whatever the disk
-// does then: it would have to be opened anew. The goroutine that met it ends, and gives back the
-// locks that it holds; what it was about to do counts as under way for ever, so that the
-// index is never written again, and is not closed (see unload). It can be read. While the index
-// is opened, the error is returned from there.
+// indexLost handles an error after which Pebble cannot continue without being reopened. It ends
+// the calling goroutine, which releases its locks. That goroutine's work stays in progress
+// forever, so the index is never written again and cannot be closed (see unload), but it can
+// still be read. If the index is still being opened, indexLost returns, and the error surfaces
+// there.
 func (s *Store) indexLost(err error) {
 	opened := s.indexing.open.Load()
-	s.indexing.lost.Store(opened) // first: who finds the store failed may close it
+	s.indexing.lost.Store(opened) // before fail, because whoever sees the failure may close the store
 	_ = s.fail("writing the index", err)
 	if !opened {
 		return
@@ -46,8 +46,8 @@ func (s *Store) indexLost(err error) {
 	runtime.Goexit()
 }
 
-// flushIndex makes the index durable, unless that fails. Nothing is lost then: what it
-// lacks is in the log.
+// flushIndex makes the index durable. A failure loses nothing, because the log has all unflushed
+// updates.
 func (s *Store) flushIndex() error {
 	// Pebble is already retrying; each further request would queue a memtable.
 	if err := s.idx.flushError(); err != nil {

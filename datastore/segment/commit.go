@@ -10,23 +10,23 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// An entry is a record that has its place in the log and is not committed yet.
+// An entry is an uncommitted record that has a reserved position in the log.
 type entry struct {
 	rec     record
 	f       *file
-	keys    []cluster.BlobKey // of a tombstone
-	written bool              // under Store.mu
-	// replaces: a damaged copy of the blob may be there, which the record takes
-	// the place of.
+	keys    []cluster.BlobKey // the blobs that a tombstone deletes
+	written bool              // guarded by Store.mu
+	// replaces means that the record may supersede a corrupt copy of the blob.
 	replaces bool
 	err      error // its result
-	// wake says true to the entry whose caller is to commit next, and false to
-	// one that is committed.
+	// wake receives true if the entry's caller must commit the next batch, and false once the
+	// entry is committed.
 	wake chan bool
-	done chan struct{} // of a blob: closed when it is in the index, or failed
+	done chan struct{} // closed when a blob is in the index or has failed
 }
 
-// reserve gives the entry its place in the log. Its rec has kind, head and info.
+// reserve assigns the entry a position in the log. The kind, head and info of its record must be
+// set.
 func (s *Store) reserve(e *entry) error {
 	n := e.rec.span()
 	limit := s.segSize
@@ -51,7 +51,7 @@ func (s *Store) reserve(e *entry) error {
 	}
 }
 
-// tryReserve reports false if there is no room and no next segment.
+// tryReserve returns false if the active segment is full and no next segment is ready.
 func (s *Store) tryReserve(e *entry, n, limit int64) (bool, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -85,9 +85,9 @@ func (s *Store) tryReserve(e *entry, n, limit int64) (bool, error) {
 	return true, nil
 }
 
-// behind reports whether a record of a segment before the active one is not
-// durable yet. The next segment has to wait for it, so that a search of the
-// whole log knows that only the last two have records that may be torn.
+// behind reports whether a record before the active segment is not durable yet. The log must not
+// roll over until it is, so that replay can assume that only the last two segments have torn
+// records.
 func (s *Store) behind() bool {
 	oldest := s.batchSeg
 	if oldest == 0 && len(s.queue) > 0 {
@@ -106,8 +106,8 @@ func (s *Store) roll() {
 	s.wakeUp()
 }
 
-// commit is called by each entry's caller once it has written the record, or
-// has failed to. It returns when the record is durable and in the index.
+// commit waits until the entry's record is durable and in the index. The caller must call it
+// after writing the record, even if the write failed.
 func (s *Store) commit(e *entry) error {
 	s.mu.Lock()
 	e.written = true
@@ -118,7 +118,7 @@ func (s *Store) commit(e *entry) error {
 		}
 		s.mu.Lock()
 	}
-	// This caller commits: all that is written, up to the first that is not.
+	// This caller commits the longest prefix of the queue that has been written.
 	s.committing = true
 	n := 1
 	for n < len(s.queue) && s.queue[n].written {
@@ -152,7 +152,7 @@ func (s *Store) commit(e *entry) error {
 	return e.err
 }
 
-// commitBatch syncs the batch's segments and brings the index up to it.
+// commitBatch syncs the batch's segments and applies it to the index.
 func (s *Store) commitBatch(batch []*entry) error {
 	if err := s.Failed(); err != nil {
 		return err
@@ -177,8 +177,7 @@ func (s *Store) commitBatch(batch []*entry) error {
 	return err
 }
 
-// apply brings the index up to the entries, which are the next of the log.
-// Only one goroutine applies at a time.
+// apply adds the next entries of the log to the index. Only one goroutine at a time calls it.
 func (s *Store) apply(batch []*entry) error {
 	b := s.idx.db.NewBatch()
 	defer func() { b.Close() }()
@@ -274,7 +273,7 @@ func (s *Store) applyTombstone(b *pebble.Batch, e *entry) error {
 	return nil
 }
 
-// kill takes a blob out of the index and remembers the hole to be punched.
+// kill removes a blob from the index and records the hole to punch.
 func (s *Store) kill(b *pebble.Batch, info Info, loc location) error {
 	n := spanLen(int(info.Len))
 	k := blobKey(info.Key)

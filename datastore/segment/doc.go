@@ -1,35 +1,37 @@
-// Package segment is one disk's store of blobs.
+// Package segment stores the blobs of one disk. A Store is a directory:
 //
-// A store is a folder:
+//	super          the store's UUID, cluster and segment size
+//	seg-XXXXXXXX   fixed-size segments, numbered from 1
+//	free-XXXXXXXX  empty segments that are ready for reuse
+//	idx/           a Pebble index of the segments, which can be rebuilt
 //
-//	super          what the store is: its UUID, cluster and segment size
-//	seg-XXXXXXXX   segments, a fixed size each, numbered from 1 up
-//	free-XXXXXXXX  segments that are wholly free, to be used again
-//	idx/           an index of the segments, in Pebble; it can be lost
+// The segments form one log in the order of their numbers, and a segment is written only after
+// the previous one is full. A segment has a 4 KiB header, followed by records at multiples of 4
+// KiB. A record has a 64-byte header, the crc32c of each 4 KiB of its payload, padding, the
+// payload, and padding. The header names the store, segment and offset that it was written for,
+// so that a record from the segment's earlier use, or a misdirected write, is not mistaken for
+// part of the log.
 //
-// The segments are one log, in the order of their numbers: a segment is only
-// added to once the one before is full. A segment has a header of 4 KiB, then
-// records, each at a multiple of 4 KiB: a header of 64 bytes, the crc32c of
-// each 4 KiB of the payload, padding, the payload, padding. The record's header
-// names the store, the segment and the place that it was written for, so that a
-// record left behind by the segment's earlier use, or one that the disk put in
-// the wrong place, is not taken for one of the log's.
+// A blob record stores a blob, and a tombstone record deletes blobs. Concurrent callers each
+// reserve a position in the log and write there. One of them then syncs the longest written
+// prefix, updates the index and wakes the others (commit.go). The acknowledged records are
+// therefore always a prefix of the log, which can be read from header to header.
 //
-// A blob is stored by a blob record, and deleted by naming it in a tombstone
-// record. Many callers put at the same time: each takes its place in the log,
-// writes there, and one of them syncs for all whose predecessors are written
-// too, updates the index, and wakes the others. So what is acknowledged is
-// always a prefix of the log, and the log can be read by going from header to
-// header.
+// The index has no write-ahead log. Each of its batches records the log position that it covers,
+// and Pebble preserves a prefix of the batches in a crash, so Open replays the log from that
+// position (recover.go). A corrupt index is deleted and rebuilt from the whole log (rebuild.go).
 //
-// The index has no log of its own. Each of its batches holds the place in the
-// log that it goes up to, and Pebble keeps a prefix of the batches through a
-// crash; Open reads the log from there on. Space is given back (holes, free
-// segments) only after the index that no longer refers to it is durable.
-// While the disk is too full for that, dead blobs are punched but their
-// tombstones stay, so that replay deletes them from the older index again.
-// A corrupt index is deleted and rebuilt from the whole log.
+// Space is reclaimed, by punching holes or freeing segments, only after an index that no longer
+// refers to it is durable (maintain.go). While the disk is too full for that, dead blobs are
+// punched but their tombstones stay, so that replay deletes them from the older index again.
 //
-// A sync that fails takes the store out of service: the kernel may have dropped
-// the pages, and a second sync would lie. Its blobs can still be read.
+// A failed sync takes the store out of service, because the kernel may have dropped the pages
+// and a second sync would falsely succeed. Its blobs can still be read. A Salvage reads the
+// segments without an index, for disaster recovery.
+//
+// # Invariants
+//
+// A blob id is written once, with one content: Put refuses different content under an existing
+// key (Store.same). Every 4 KiB has a CRC32C, which is verified on write (gather) and on read
+// (Store.readAt, or the receiver of a Section).
 package segment

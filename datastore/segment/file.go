@@ -13,20 +13,16 @@ import (
 	"github.com/hawserfs/hawser/datastore/bufpool"
 )
 
-// A file is a segment's file. It is closed when the last of those who hold it
-// lets go.
+// A file is a reference-counted segment file.
 //
-// It is written past the page cache where the file system can: data that comes
-// by the stream would be copied into pages that the kernel has to find first,
-// and be written from there by the sync, with all writers of the segment
-// waiting for one lock. All writes go that way, the small ones as well, so that
-// there is never a dirty page that could be in the way of one. Reads go through
-// the page cache.
+// It is written with direct I/O where possible. Buffered writes would allocate pages, copy the
+// data, and make all writers of the segment contend for one lock. Small writes are direct too,
+// so that no dirty page can conflict with a direct write. Reads use the page cache.
 type file struct {
 	vfs.File
-	fd       int         // -1: the file system has no descriptors
-	direct   int         // descriptor that writes past the page cache, -1: none
-	buffered atomic.Bool // direct does not work
+	fd       int         // -1 if the file system has no descriptors
+	direct   int         // descriptor for direct writes, or -1
+	buffered atomic.Bool // direct writes have failed with EINVAL
 	refs     atomic.Int32
 
 	advising sync.Mutex  // serializes changes of random
@@ -55,8 +51,7 @@ func newFile(f vfs.File) *file {
 	return r
 }
 
-// openDirect opens an open file again, to be written past the page cache, and
-// returns -1 if that cannot be.
+// openDirect reopens a file for direct I/O, or returns -1 if that is not possible.
 func openDirect(fd int) int {
 	name := fmt.Sprintf("/proc/self/fd/%d", fd)
 	for {
@@ -95,15 +90,14 @@ func (f *file) write(off int64, b []byte) error {
 		if err != unix.EINVAL {
 			return err
 		}
-		// The file system takes no such writes after all, or wants them to be
-		// aligned to more than Align.
+		// The file system does not support direct writes after all, or needs a larger alignment.
 		f.buffered.Store(true)
 	}
 	return pwrite(f.fd, off, b)
 }
 
-// writeDirect is write past the page cache. The kernel wants memory that is
-// aligned as well, as that of bufpool is.
+// writeDirect writes b with direct I/O. That needs aligned memory, so an unaligned b is copied
+// first.
 func writeDirect(fd int, off int64, b []byte) error {
 	if bufpool.Aligned(b) {
 		return pwrite(fd, off, b)
@@ -131,7 +125,7 @@ func pwrite(fd int, off int64, b []byte) error {
 	return nil
 }
 
-// readFull reads len(p) bytes at off; what is beyond the file's end is zeros.
+// readFull reads len(p) bytes at off. Bytes beyond the end of the file read as zeros.
 func (f *file) readFull(p []byte, off int64) error {
 	n, err := f.ReadAt(p, off)
 	if errors.Is(err, io.EOF) {
@@ -172,8 +166,8 @@ func (f *file) adviseRandom(random bool) {
 	f.random.Store(random)
 }
 
-// allocate makes the file size bytes long, with the space for them reserved
-// where the file system can.
+// allocate extends the file to size bytes, and reserves the space if the file system supports
+// it.
 func (f *file) allocate(size int64) error {
 	if f.fd < 0 {
 		return nil
@@ -187,7 +181,7 @@ func (f *file) allocate(size int64) error {
 
 var errNoHoles = errors.New("the file system cannot punch holes")
 
-// punch makes [off, off+n) a hole, that reads as zeros.
+// punch turns [off, off+n) into a hole, which reads as zeros.
 func (f *file) punch(off, n int64) error {
 	if f.fd < 0 {
 		for n > 0 {
@@ -206,7 +200,7 @@ func (f *file) punch(off, n int64) error {
 	return err
 }
 
-// nextData returns the first place at or after off that may hold data, up to end.
+// nextData returns the first offset in [off, end) that may hold data, or end.
 func (f *file) nextData(off, end int64) int64 {
 	if f.fd < 0 {
 		return off

@@ -17,12 +17,12 @@ import (
 // kernel's read-ahead.
 const smallRead = 64 << 10
 
-// Read reads the checksum blocks that hold n bytes from off on of a blob, and
-// checks them. The caller releases the result.
+// Read reads and verifies the checksum blocks that contain n bytes of a blob at offset off. The
+// caller releases the result.
 //
-// Errors: ENOBLOB, ECORRUPT (the copy is damaged), EIO, EINVAL (the range is
-// empty or not within the blob), EDISK (the store is closed or rebuilding its
-// index), EAGAIN (the process is out of file descriptors).
+// Errors: ENOBLOB, ECORRUPT (the copy is corrupt), EIO, EINVAL (the range is empty or outside
+// the blob), EDISK (the store is closed or rebuilding its index), EAGAIN (the process is out of
+// file descriptors).
 func (s *Store) Read(ctx context.Context, key cluster.BlobKey, off, n uint32) (Blocks, error) {
 	return s.readBlocks(ctx, key, off, n, nil)
 }
@@ -64,7 +64,7 @@ func (s *Store) readBlocks(ctx context.Context, key cluster.BlobKey, off, n uint
 			s.read.Add(uint64(len(b.Data)))
 			return b, nil
 		}
-		// The record's place may have been given to another one meanwhile.
+		// The record's space may have been reclaimed and reused during the read.
 		info2, loc2, err2 := s.idx.lookup(key)
 		if err2 != nil {
 			return Blocks{}, err2
@@ -127,20 +127,20 @@ func (s *Store) readAt(key cluster.BlobKey, info Info, loc location, off, n uint
 	return NewBlocks(uint32(start), info.Len, data, sums, buf), nil
 }
 
-// blocksOf returns the first and last checksum block of n bytes from off on.
+// blocksOf returns the first and last checksum block of n bytes at off.
 func blocksOf(off, n uint32) (first, last int) {
 	return int(off) / checksum.Block, (int(off) + int(n) - 1) / checksum.Block
 }
 
-// decodeAt returns the checksums of the blob whose record begins with head, if it is
-// the one that the index has there.
+// decodeAt decodes a record's head and returns its checksums, and whether it is the record that
+// the index describes.
 func (s *Store) decodeAt(head []byte, info Info, loc location) (checksum.Sums, bool) {
 	var r record
 	sums, ok := r.decode(head, &s.super.uuid, loc.seg, loc.off)
 	return sums, ok && r.kind == kindBlob && r.info == info && r.seq == loc.seq
 }
 
-// Get appends n bytes from off on of a blob to dst; see Read.
+// Get appends n bytes of a blob at offset off to dst; see Read.
 func (s *Store) Get(ctx context.Context, key cluster.BlobKey, off, n uint32, dst []byte) ([]byte, error) {
 	b, err := s.Read(ctx, key, off, n)
 	if err != nil {
@@ -178,8 +178,8 @@ func (s *Store) List(group cluster.GroupID, after cluster.BlobKey, n int) ([]Inf
 	return infos, err
 }
 
-// ascend calls fn for each blob, of one group or of all, whose key is from on,
-// until it returns false.
+// ascend calls fn for each blob with a key of at least from, until fn returns false. If group is
+// not nil, it stops at the end of that group.
 func (s *Store) ascend(from []byte, group *cluster.GroupID, fn func(Info, location) bool) error {
 	upper := []byte{keyBlob + 1}
 	if group != nil && *group != ^cluster.GroupID(0) {
@@ -203,8 +203,8 @@ func (s *Store) ascend(from []byte, group *cluster.GroupID, fn func(Info, locati
 	return s.idx.readError(it.Close())
 }
 
-// Verify reads every blob and calls fn with the result of each, until fn
-// returns false or ctx ends. Blobs that come or go meanwhile may be left out.
+// Verify reads every blob and calls fn with each result, until fn returns false or ctx ends. It
+// may skip blobs that are added or deleted concurrently.
 func (s *Store) Verify(ctx context.Context, fn func(Info, error) bool) error {
 	from := []byte{keyBlob}
 	for {

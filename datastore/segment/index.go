@@ -14,13 +14,13 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// The index's keys, big-endian:
+// The index's keys, big-endian. Offsets and lengths are in units of Align.
 //
-//	b group blob shard   a blob: where it is and what it is
-//	h segment place      a blob record that is dead: its length in Align, to be punched
-//	t segment place      a tombstone whose holes are not punched yet: its length in Align
-//	s segment            a segment that is full: where its records end, in Align
-//	p                    the place in the log that the index goes up to
+//	b group blob shard  a blob's location and Info
+//	h segment offset    the length of a dead blob record that is to be punched
+//	t segment offset    the length of a tombstone whose holes are not punched yet
+//	s segment           the end of the records in a full segment
+//	p                   the log position that the index covers
 const (
 	keyBlob     = 'b'
 	keyHole     = 'h'
@@ -29,11 +29,11 @@ const (
 	keyPosition = 'p'
 )
 
-// A position is a place in the log: everything before it is in the index.
+// A position is a point in the log. The index covers everything before it.
 type position struct {
 	seg uint32
 	off int64
-	seq uint64 // that the next record has at least
+	seq uint64 // lower bound for the next record's sequence number
 }
 
 // A location is where a blob's record is.
@@ -62,7 +62,7 @@ type index struct {
 	unflushed atomic.Int64          // updates since the last successful flush
 }
 
-// openIndex opens the index, or starts a new one where it cannot be read.
+// openIndex opens the index, or creates a new one if it is unreadable.
 func (s *Store) openIndex() (*index, error) {
 	dir := s.indexDir()
 	x := &index{cache: pebble.NewCache(s.opts.IndexCache), corrupt: s.indexCorrupt}
@@ -84,7 +84,7 @@ func (s *Store) openIndex() (*index, error) {
 			},
 		}
 		for i := range o.Levels {
-			// Each put asks for a blob that is not there.
+			// Every put looks up a key that does not exist.
 			o.Levels[i].FilterPolicy = bloom.FilterPolicy(10)
 		}
 		return pebble.Open(dir, o)
@@ -150,9 +150,9 @@ func (x *index) close() error {
 	return err
 }
 
-// pebbleLog passes on what matters. A Fatalf of Pebble means that it can't go on. If that
-// is for want of the disk, failed is told, which must not return once the index is open:
-// Pebble's state is not right any more. Else it is a bug, and ends the process.
+// pebbleLog logs Pebble's errors. Pebble calls Fatalf when it cannot continue. If a system call
+// failed, Fatalf calls failed, which must not return once the index is open, because Pebble's
+// state is then inconsistent. Any other cause is a bug and panics.
 type pebbleLog struct {
 	log    *slog.Logger
 	failed func(error)
@@ -275,13 +275,13 @@ func (x *index) position() (position, error) {
 	return position{binary.BigEndian.Uint32(v), int64(binary.BigEndian.Uint32(v[4:])) * Align, binary.BigEndian.Uint64(v[8:])}, nil
 }
 
-// A span is a run of bytes of a segment.
+// A span is a byte range of a segment.
 type span struct {
 	seg    uint32
 	off, n int64
 }
 
-// each calls fn for each entry whose key begins with prefix, of a reader.
+// each calls fn for each entry of r whose key begins with prefix.
 func each(r pebble.Reader, prefix byte, fn func(key, value []byte) error) error {
 	it, err := r.NewIter(&pebble.IterOptions{LowerBound: []byte{prefix}, UpperBound: []byte{prefix + 1}})
 	if err != nil {

@@ -15,11 +15,11 @@ import (
 
 const (
 	reclaimEvery = 10 * time.Second
-	reclaimBytes = 64 << 20 // of dead bytes, that are reclaimed at once
-	maxHoles     = 1 << 16  // in one Maintain
+	reclaimBytes = 64 << 20 // dead bytes that trigger reclamation at once
+	maxHoles     = 1 << 16  // holes punched by one Reclaim
 )
 
-// wakeUp makes the upkeep look for work.
+// wakeUp wakes the maintenance goroutine.
 func (s *Store) wakeUp() {
 	select {
 	case s.wake <- struct{}{}:
@@ -27,7 +27,7 @@ func (s *Store) wakeUp() {
 	}
 }
 
-// maintain is the store's goroutine.
+// maintain is the store's maintenance goroutine.
 func (s *Store) maintain() {
 	defer s.stopped.Done()
 	timer := time.NewTimer(0)
@@ -53,13 +53,14 @@ func (s *Store) maintain() {
 	}
 }
 
-// upkeep does what there is to do, and reclaims what is little only if due.
+// upkeep prepares a segment, flushes the index and reclaims space. Small amounts are reclaimed
+// only if due is set.
 func (s *Store) upkeep(due bool) {
 	if err := s.Prepare(); err != nil {
 		s.log.Warn("failed to prepare a spare segment", "err", err)
 	}
 	if no := s.applied.Load(); no != s.flushed && s.idx.flushError() == nil {
-		// So that little of the log is to be read by the next Open.
+		// Flush after each segment, so that the next Open has little to replay.
 		s.flushed = no
 		if _, err := s.idx.db.AsyncFlush(); err != nil {
 			s.log.Warn("failed to flush the index", "err", err)
@@ -82,8 +83,8 @@ func (s *Store) short() bool {
 	return s.next == nil
 }
 
-// Prepare makes the segment after the active one, so that no put waits for it.
-// Without space for one it does nothing.
+// Prepare creates the next segment in advance, so that no put waits for it. It does nothing if
+// there is no space.
 func (s *Store) Prepare() error {
 	if err := s.enter(); err != nil {
 		return nil
@@ -95,11 +96,10 @@ func (s *Store) Prepare() error {
 	return nil
 }
 
-// Reclaim gives the space of deleted blobs back: segments without anything that
-// counts become free, the rest get holes. It reports how many bytes it gave
-// back. The index is made durable first, so that nothing refers to them. If
-// the disk is too full for that, Reclaim frees what it safely can and returns
-// ENOSPC; a later call completes the work.
+// Reclaim frees the space of deleted blobs and returns the number of bytes. It frees segments
+// without live records, and punches holes in the others. It first makes the index durable, so
+// that nothing refers to that space. If the disk is too full for that, Reclaim frees what it
+// safely can and returns ENOSPC; a later call completes the work.
 func (s *Store) Reclaim() (int64, error) {
 	if err := s.enter(); err != nil {
 		return 0, err
@@ -142,10 +142,10 @@ func (s *Store) punchDeadBlobs(w *reclaim) error {
 	return nil
 }
 
-// A reclaim is what one Reclaim gives back.
+// A reclaim lists the space that one call of Reclaim frees.
 type reclaim struct {
 	holes []span
-	tombs []span // those whose holes are all among holes
+	tombs []span // tombstones whose holes are all in holes
 	segs  map[uint32]*reclaimSeg
 }
 
@@ -155,13 +155,13 @@ type reclaimSeg struct {
 	holes []span
 	dead  int64 // bytes of holes
 	tombs int64
-	whole bool // nothing in the segment counts any more
+	whole bool // the whole segment can be freed
 }
 
-// order returns the segments so that no tombstone goes away before the records
-// that it is for, were the index to be lost: holes come first, and of the
-// segments that become free, which may have tombstones, the older ones, as a
-// tombstone is never in an older segment than what it is for.
+// order sorts the segments so that no tombstone disappears before the records that it deletes,
+// which a rebuild of the index would otherwise resurrect. Holes are punched first. Whole
+// segments follow, oldest first, because a tombstone is never in an older segment than its
+// records.
 func (w *reclaim) order() []*reclaimSeg {
 	return slices.SortedFunc(maps.Values(w.segs), func(a, b *reclaimSeg) int {
 		if a.whole != b.whole {
@@ -174,7 +174,7 @@ func (w *reclaim) order() []*reclaimSeg {
 	})
 }
 
-// reclaimable collects what can be given back now.
+// reclaimable collects the space that can be freed now.
 func (s *Store) reclaimable() (*reclaim, error) {
 	w := &reclaim{segs: map[uint32]*reclaimSeg{}}
 	snap := s.idx.db.NewSnapshot()
@@ -220,7 +220,7 @@ func (s *Store) reclaimable() (*reclaim, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for no, g := range s.segs {
-		// Once the index is past a segment, it gets no more of anything.
+		// A segment that the index has passed receives no more records.
 		if no >= s.applied.Load() || !g.sealed || g.live != 0 {
 			continue
 		}
@@ -265,7 +265,8 @@ func (s *Store) reclaimSegment(r *reclaimSeg) error {
 	return nil
 }
 
-// punch makes a hole of a record that is dead; where that cannot be, a pad.
+// punch replaces a dead record with a hole, or with a pad record if the file system has no
+// holes.
 func (s *Store) punch(f *file, h span) error {
 	if !s.noHoles.Load() {
 		err := f.punch(h.off, h.n)
@@ -275,15 +276,14 @@ func (s *Store) punch(f *file, h span) error {
 		s.noHoles.Store(true)
 		s.log.Warn("the file system cannot punch holes: only whole segments are reclaimed")
 	}
-	// The lowest number of all: the log's order of numbers is for those that
-	// come after it.
+	// The pad has sequence number 0, so that it does not invalidate the records after it.
 	r := record{kind: kindPad, head: h.n, seg: h.seg, off: h.off}
 	var b [Align]byte
 	r.encode(b[:], &s.super.uuid, nil)
 	return f.write(h.off, b[:])
 }
 
-// forget takes what was given back out of the index and the books.
+// forget removes reclaimed space from the index and the segments' counters.
 func (s *Store) forget(w *reclaim) error {
 	b := s.idx.db.NewBatch()
 	defer b.Close()
@@ -313,8 +313,7 @@ func (s *Store) forget(w *reclaim) error {
 	for _, r := range w.segs {
 		s.dead.Add(-r.dead)
 	}
-	// Holes of tombstones need not be durable: one that is read again deletes
-	// what is not there.
+	// These holes need not be durable, because replaying an obsolete tombstone is harmless.
 	err := s.punchTombstones(w)
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -13,13 +13,12 @@ import (
 
 var entries = sync.Pool{New: func() any { return &entry{wake: make(chan bool, 1)} }}
 
-// Put stores a blob and returns when it is durable. sums are the checksums of
-// data and are checked. The same blob again succeeds. Neither data nor sums are
-// kept. ctx is looked at before the blob has its place in the log, not after.
+// Put stores a blob and returns when it is durable. It verifies data against its checksums,
+// sums, and retains neither. Repeating a put succeeds. ctx can cancel the put only before it has
+// a position in the log.
 //
-// Errors: ECONFLICT (another content is stored under the key), ECORRUPT (data
-// does not match sums), ENOSPC, EDISK (the store is out of service), EINVAL,
-// EFBIG.
+// Errors: ECONFLICT (the key has different content), ECORRUPT (data does not match sums),
+// ENOSPC, EDISK (the store is out of service), EINVAL, EFBIG.
 func (s *Store) Put(ctx context.Context, key cluster.BlobKey, meta Meta, sums checksum.Sums, data ...[]byte) error {
 	n := 0
 	for _, p := range data {
@@ -62,7 +61,7 @@ func (s *Store) Put(ctx context.Context, key cluster.BlobKey, meta Meta, sums ch
 	return err
 }
 
-// claimKey makes e the put of the key, once no other is.
+// claimKey waits until no other put of the key is in flight, and registers e.
 func (s *Store) claimKey(ctx context.Context, key cluster.BlobKey, e *entry) error {
 	for {
 		if err := ctx.Err(); err != nil {
@@ -87,7 +86,7 @@ func (s *Store) claimKey(ctx context.Context, key cluster.BlobKey, e *entry) err
 	}
 }
 
-// claim makes e the put of the key, or reports that the blob is there.
+// claim registers e as the key's put, unless the blob is already stored.
 func (s *Store) claim(ctx context.Context, key cluster.BlobKey, e *entry) (found bool, err error) {
 	if err := s.claimKey(ctx, key, e); err != nil {
 		return false, err
@@ -103,7 +102,7 @@ func (s *Store) claim(ctx context.Context, key cluster.BlobKey, e *entry) (found
 	return err == nil, err
 }
 
-// same says whether the blob that is stored is the one to be stored.
+// same returns nil if the stored blob has the length and checksum in info.
 func (s *Store) same(info Info) error {
 	have, _, err := s.idx.lookup(info.Key)
 	if err == cluster.ENOBLOB {
@@ -119,10 +118,9 @@ func (s *Store) same(info Info) error {
 	return nil
 }
 
-// gather copies a payload to where it is written from, pads it with zeros, and
-// returns the first block that does not match its checksum, or -1. The blocks
-// are checked there, so that nothing that happens to data later goes unnoticed,
-// and while the processor's cache has them.
+// gather copies a payload into the write buffer, pads it with zeros, and returns the first block
+// that does not match its checksum, or -1. It verifies the copy, so that a concurrent change of
+// data cannot go unnoticed, and does so in steps that fit the CPU cache.
 func gather(dst []byte, sums checksum.Sums, data [][]byte) int {
 	n := 0
 	checked := 0 // whole blocks
@@ -158,7 +156,7 @@ const gatherStep = 8 * checksum.Block
 const (
 	// bulkWindow bounds the bytes of large records in the disk's queue. Reads, small records
 	// and the syncs of a Raft log on the same disk wait behind them.
-	bulkWindow = 9 << 20 // two of the largest
+	bulkWindow = 9 << 20 // two maximum-size records
 	minBulk    = 256 << 10
 )
 
@@ -172,8 +170,8 @@ func (s *Store) admitWrite(n int64) (written func()) {
 	return func() { s.bulk.Release(n) }
 }
 
-// put writes the entry's record and commits it. b has the length of the record,
-// its payload, and room for its head.
+// put writes the entry's record and commits it. b has the record's length, and holds the payload
+// after space for the head.
 func (s *Store) put(e *entry, sums checksum.Sums, b []byte) error {
 	written := s.admitWrite(int64(len(b)))
 	if err := s.reserve(e); err != nil {
@@ -193,8 +191,8 @@ func (s *Store) put(e *entry, sums checksum.Sums, b []byte) error {
 	return err
 }
 
-// voidRecord makes a record that could not be written a pad, so that the log
-// goes on behind it.
+// voidRecord replaces a record that could not be written with a pad, so that the log can
+// continue after it.
 func (s *Store) voidRecord(e *entry, cause error) error {
 	err := s.ioError("writing", cause)
 	n := e.rec.span()
@@ -207,8 +205,8 @@ func (s *Store) voidRecord(e *entry, cause error) error {
 	return err
 }
 
-// Delete deletes blobs, at most MaxDelete; those that are not there are skipped.
-// The deletes are durable when it returns; the space is given back later.
+// Delete durably deletes up to MaxDelete blobs, and ignores missing ones. Their space is
+// reclaimed later.
 func (s *Store) Delete(ctx context.Context, keys []cluster.BlobKey) error {
 	if len(keys) > MaxDelete {
 		return fmt.Errorf("segment: deleting %d blobs at once: at most %d: %w", len(keys), MaxDelete, cluster.EINVAL)
@@ -231,7 +229,7 @@ func (s *Store) Delete(ctx context.Context, keys []cluster.BlobKey) error {
 		}
 		there = append(there, k)
 	}
-	// As many at a time as fit in the part of a segment that is left for them.
+	// Each tombstone must fit in the space that a segment reserves for tombstones.
 	for most := int(s.spare-Align) / keySize; len(there) > 0; {
 		n := min(most, len(there))
 		if err := s.deleteSome(there[:n]); err != nil {

@@ -12,16 +12,16 @@ import (
 const (
 	kindBlob      = 1
 	kindTombstone = 2 // the payload names blobs that are deleted
-	kindPad       = 3 // nothing: the place of a write that failed, or of a blob that is gone
+	kindPad       = 3 // filler in place of a failed write or a deleted blob
 )
 
 const (
 	recordMagic   = 0x31525348 // "HSR1"
 	segmentMagic  = 0x31475348 // "HSG1": a segment that is part of the log
-	freeMagic     = 0x46475348 // "HSGF": a segment to be used again
+	freeMagic     = 0x46475348 // "HSGF": a segment that is ready for reuse
 	formatVersion = 1
 	headerSize    = 64
-	keySize       = 16 // of a key in a tombstone
+	keySize       = 16 // size of a key in a tombstone
 )
 
 // A record is the header of a record. Little-endian on disk:
@@ -36,7 +36,7 @@ const (
 type record struct {
 	kind byte
 	head int64
-	info Info // of a blob; Len and CRC are those of the payload of any kind
+	info Info // describes a blob; Len and CRC also describe a tombstone's payload
 	seg  uint32
 	off  int64
 	seq  uint64
@@ -87,8 +87,8 @@ func headerSum(b []byte, uuid *[16]byte, sums int) uint32 {
 	return checksum.Update(c, b[headerSize:headerSize+sums])
 }
 
-// sumsLen returns how many bytes of checksums the header at the start of b says
-// that there are, and false if b does not start with a header.
+// sumsLen returns the length of the checksums that follow the header at the start of b, or false
+// if there is no header.
 func sumsLen(b []byte) (int, bool) {
 	le := binary.LittleEndian
 	if len(b) < headerSize || le.Uint32(b) != recordMagic || b[4] != formatVersion || b[7] != 0 || le.Uint32(b[28:]) != checksum.Block {
@@ -104,8 +104,8 @@ func sumsLen(b []byte) (int, bool) {
 	return checksum.Size(int(n)), true
 }
 
-// decode reads a header with its checksums and checks that it is one of the
-// store's, written for this place.
+// decode parses a header and its checksums, and verifies that it was written for this store,
+// segment and offset.
 func (r *record) decode(b []byte, uuid *[16]byte, seg uint32, off int64) (checksum.Sums, bool) {
 	n, ok := sumsLen(b)
 	if !ok || len(b) < headerSize+n {
@@ -138,7 +138,7 @@ func (r *record) decode(b []byte, uuid *[16]byte, seg uint32, off int64) (checks
 	return checksum.Sums(b[headerSize:][:n:n]), true
 }
 
-// A tombstone's payload is the keys of the blobs that it deletes.
+// appendTombstone encodes a tombstone's payload, which lists the keys that it deletes.
 
 func appendTombstone(dst []byte, keys []cluster.BlobKey) []byte {
 	for _, k := range keys {
@@ -161,7 +161,7 @@ func parseTombstone(b []byte) []cluster.BlobKey {
 	return keys
 }
 
-// A segment's header: magic, version, number, UUID, crc32c of them.
+// encodeSegmentHeader encodes a segment's magic, version, number and UUID, and their crc32c.
 
 func encodeSegmentHeader(b []byte, magic, no uint32, uuid *[16]byte) {
 	clear(b[:Align])
@@ -173,7 +173,7 @@ func encodeSegmentHeader(b []byte, magic, no uint32, uuid *[16]byte) {
 	le.PutUint32(b[28:], checksum.Sum(b[:28]))
 }
 
-// checkSegmentVersion refuses a segment that a later program has written.
+// checkSegmentVersion refuses a segment from a newer release.
 func checkSegmentVersion(b []byte, uuid *[16]byte) error {
 	if magic, _ := decodeSegmentHeader(b, uuid); magic == 0 {
 		return nil
@@ -184,8 +184,8 @@ func checkSegmentVersion(b []byte, uuid *[16]byte) error {
 	return nil
 }
 
-// decodeSegmentHeader reports what a segment's header says: magic is 0 if it is
-// damaged or another store's.
+// decodeSegmentHeader parses a segment's header. magic is 0 if the header is corrupt or belongs
+// to another store.
 func decodeSegmentHeader(b []byte, uuid *[16]byte) (magic, no uint32) {
 	le := binary.LittleEndian
 	if len(b) < 32 || le.Uint32(b[28:]) != checksum.Sum(b[:28]) || [16]byte(b[12:28]) != *uuid {

@@ -35,8 +35,8 @@ func (s *Store) recover() error {
 		nos = append(nos, no)
 	}
 	slices.Sort(nos)
-	// What is read below must not be lost by the next crash once the index
-	// refers to it.
+	// Sync the segments to replay, so that another crash cannot lose records that the index
+	// refers to.
 	for _, no := range nos {
 		if no >= pos.seg {
 			if err := s.syncSegment(no); err != nil {
@@ -72,9 +72,9 @@ func (s *Store) recover() error {
 		}
 	}
 	s.applied.Store(s.pos.seg)
-	// A record that was written before a crash and not found now, because one
-	// before it is torn, must not turn up in front of one that is written from
-	// now on: those have much higher numbers.
+	// Skip far ahead in the sequence. A record from before the crash that replay did not find,
+	// because an earlier one was torn, must never be accepted after the records that are written
+	// from now on.
 	s.seq = s.pos.seq + 1<<32
 	return nil
 }
@@ -135,7 +135,7 @@ func (s *Store) listSegments() error {
 			continue
 		}
 		if magic != segmentMagic || has != no {
-			// The records say themselves whether they are this segment's.
+			// Each record's header names its segment, so the records can still be validated.
 			s.log.Warn("segment header is corrupt; scanning its records", "segment", name)
 		}
 		s.segs[no] = &seg{no: no, end: Align}
@@ -143,7 +143,7 @@ func (s *Store) listSegments() error {
 	return nil
 }
 
-// loadIndex counts what the index has, by segment.
+// loadIndex computes each segment's counters from the index.
 func (s *Store) loadIndex() (err error) {
 	if s.pos, err = s.idx.position(); err != nil {
 		return err
@@ -245,8 +245,8 @@ func (s *Store) replay(g *seg, unsynced bool) error {
 	return flush()
 }
 
-// applyReplayed applies records that were found. A blob that is there already
-// (put again after the index forgot that it had been) makes the older dead.
+// applyReplayed applies replayed records. If the index already has an older record of the same
+// blob, that record becomes dead.
 func (s *Store) applyReplayed(batch []*entry) error {
 	for _, e := range batch {
 		if e.rec.kind == kindBlob {
@@ -290,14 +290,14 @@ func (s *Store) arrange(nos []uint32) {
 		case i < last:
 			g.sealed = true
 		case i == last:
-			// A segment that the index has as full was followed by another.
+			// The segment cannot be active if the index records it as full.
 			if !g.sealed {
 				s.active = g
 			}
 		case s.next == nil:
 			s.next = g
 		default:
-			// Empty, and one is enough.
+			// The segment is empty, and one spare is enough.
 			delete(s.segs, no)
 			s.free = append(s.free, fileName(segPrefix, no))
 		}
@@ -308,10 +308,10 @@ func (s *Store) arrange(nos []uint32) {
 type scanner struct {
 	s     *Store
 	g     *seg
-	check bool // the payloads, too
+	check bool // also verify the payloads of blobs
 	seq   uint64
 	buf   *bufpool.Buffer
-	at    int64 // of buf in the segment
+	at    int64 // offset of buf in the segment
 	have  int
 }
 
@@ -340,8 +340,8 @@ func (sc *scanner) bytes(off int64, n int) ([]byte, error) {
 	return sc.buf.B[off-sc.at : min(off-sc.at+int64(n), int64(sc.have))], nil
 }
 
-// next returns the first good record at or after off, or nil at the segment's
-// end. Behind a hole, or a damaged record, the search goes on.
+// next returns the first valid record at or after off, or nil at the end of the segment. It
+// skips holes and corrupt records.
 func (sc *scanner) next(off int64) (*entry, error) {
 	for ; off+Align <= sc.s.segSize; off += Align {
 		b, err := sc.bytes(off, Align)
@@ -365,7 +365,7 @@ func (sc *scanner) next(off int64) (*entry, error) {
 		if !ok || e.rec.end() > sc.s.segSize {
 			continue
 		}
-		// A pad in the place of a dead blob has the number 0.
+		// A pad that replaces a dead blob has sequence number 0.
 		if e.rec.seq < sc.seq && (e.rec.kind != kindPad || e.rec.seq != 0) {
 			continue
 		}
@@ -386,7 +386,7 @@ func (sc *scanner) next(off int64) (*entry, error) {
 	return nil, nil
 }
 
-// payload checks the record's payload, if that is wanted, and reads a tombstone's.
+// payload verifies the record's payload if required, and parses a tombstone's keys.
 func (sc *scanner) payload(e *entry, sums checksum.Sums) (bool, error) {
 	r := &e.rec
 	if r.kind == kindPad || r.kind == kindBlob && !sc.check {
@@ -406,8 +406,8 @@ func (sc *scanner) payload(e *entry, sums checksum.Sums) (bool, error) {
 	return true, nil
 }
 
-// void wipes the header of a record that is not to be found again, also not by
-// a later search that does not look at payloads.
+// void erases a corrupt record's header, so that a later scan that does not verify payloads
+// cannot accept it.
 func (sc *scanner) void(off int64) error {
 	sc.have = 0
 	err := sc.g.f.write(off, zeros[:Align])

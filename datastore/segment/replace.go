@@ -10,11 +10,10 @@ import (
 	"github.com/hawserfs/hawser/datastore/checksum"
 )
 
-// Replace makes a blob's copy whole: data, whose checksums are sums, is stored
-// under the key if what is there is damaged, or if nothing is there. It returns
-// when that is durable; until then the damaged one stays. A copy that can be
-// read is never replaced: if it has this content, nothing is done, and else the
-// error is ECONFLICT. written says whether data was stored.
+// Replace repairs a copy. If the blob is missing or corrupt, it stores data, whose checksums are
+// sums, and sets written. The corrupt copy stays until the new one is durable. A readable copy
+// is never replaced: Replace does nothing if it has the same content, and returns ECONFLICT
+// otherwise.
 //
 // The errors are those of Put.
 func (s *Store) Replace(ctx context.Context, key cluster.BlobKey, meta Meta, sums checksum.Sums, data []byte) (written bool, err error) {
@@ -46,8 +45,8 @@ func (s *Store) Replace(ctx context.Context, key cluster.BlobKey, meta Meta, sum
 		s.inflightMu.Unlock()
 		close(done)
 	}()
-	// Nobody else puts this key now. It may be deleted: then this is a copy that
-	// nothing refers to, and which is collected as one.
+	// No other put of this key can run now. If the blob is deleted concurrently, the new copy
+	// becomes an orphan for the garbage collector.
 	have, loc, err := s.idx.lookup(key)
 	switch {
 	case err == nil:
@@ -70,8 +69,7 @@ func (s *Store) Replace(ctx context.Context, key cluster.BlobKey, meta Meta, sum
 	return true, nil
 }
 
-// whole reports whether the copy at a place can be read from end to end, and is
-// what its header says.
+// whole reports whether the copy at loc is fully readable and matches its header.
 func (s *Store) whole(key cluster.BlobKey, info Info, loc location) (bool, error) {
 	b, err := s.readAt(key, info, loc, 0, info.Len, nil)
 	if err == nil {
@@ -107,8 +105,8 @@ func (s *Store) ListAll(after cluster.BlobKey, n int) ([]Info, error) {
 	return infos, err
 }
 
-// Retire takes the store out of service for a reason that its user has seen:
-// it takes no more blobs, and those that it has can still be read.
+// Retire takes the store out of service for the given reason. It accepts no more blobs, but the
+// existing ones can still be read.
 func (s *Store) Retire(why string) {
 	_ = s.fail("retired", errors.New(why))
 }

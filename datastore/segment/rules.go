@@ -6,14 +6,14 @@ import (
 	"github.com/hawserfs/hawser/internal/mutation"
 )
 
-// A rule is one of those that copies are made whole by. Tests switch rules off,
-// one at a time, to show that they would notice.
+// A rule is a check that keeps Replace safe. Tests disable one rule at a time to show that they
+// detect its absence.
 type rule uint32
 
 // The rules.
 const (
 	ruleReplaceBad   rule = 1 << iota // a copy that can be read is not replaced
-	ruleReplaceBooks                  // a copy that is replaced leaves the books with its record
+	ruleReplaceBooks                  // a replaced copy is accounted as dead
 )
 
 // rulesOff has the rules that a test has switched off.

@@ -15,9 +15,8 @@ import (
 	"github.com/hawserfs/hawser/datastore/checksum"
 )
 
-// A Salvage reads the blobs of a store's segments without its index, and without
-// writing anything: for the day when nothing else is left. It has everything that
-// is in the segments, also what was deleted since and is not overwritten yet.
+// A Salvage reads blobs from a store's segments for disaster recovery. It needs no index and
+// writes nothing. It also finds deleted blobs that have not been overwritten yet.
 type Salvage struct {
 	uuid    [16]byte
 	files   *fileCache                     // by position in the sorted directory
@@ -30,8 +29,8 @@ type salvaged struct {
 	rec  record
 }
 
-// OpenSalvage reads the headers of all records in the folder of a store. It
-// calls progress, if not nil, before each segment.
+// OpenSalvage reads the headers of all records in a store's directory. It calls progress, if not
+// nil, before each segment.
 func OpenSalvage(fs vfs.FS, dir string, progress func(segment, of int)) (_ *Salvage, err error) {
 	if fs == nil {
 		fs = vfs.Default
@@ -66,7 +65,7 @@ func OpenSalvage(fs vfs.FS, dir string, progress func(segment, of int)) (_ *Salv
 	if ok && err == nil {
 		s.uuid, known = sb.uuid, true
 	}
-	// If the superblock is lost, each segment says whose it is.
+	// If the superblock is lost, take the UUID from a segment's header.
 	for i := 0; !known && i < len(names); i++ {
 		f, err := s.files.get(uint32(i))
 		if err != nil {
@@ -106,7 +105,7 @@ func (s *Salvage) learn(f vfs.File) bool {
 	return true
 }
 
-// scan notes the records of a segment.
+// scan collects the blob records of a segment.
 func (s *Salvage) scan(i uint32, name string) error {
 	no, ok := parseName(name, segPrefix)
 	if !ok {
@@ -137,7 +136,7 @@ func (s *Salvage) scan(i uint32, name string) error {
 			}
 		}
 		if err := readFullAt(f, head[:], off); err != nil {
-			s.skipped++ // a bad sector: what is behind it counts
+			s.skipped++ // a bad sector; continue after it
 			continue
 		}
 		n, ok := sumsLen(head[:])
@@ -177,11 +176,11 @@ func readFullAt(f vfs.File, p []byte, off int64) error {
 // Blobs returns how many blobs were found.
 func (s *Salvage) Blobs() int { return len(s.records) }
 
-// Has reports whether a blob was found, whole or not.
+// Has reports whether a record of the blob was found, even a corrupt one.
 func (s *Salvage) Has(key cluster.BlobKey) bool { return len(s.records[key]) > 0 }
 
-// Read reads a whole blob, verified: ENOBLOB if it was not found, ECORRUPT or EIO
-// if no record of it can be read.
+// Read reads and verifies a whole blob. It returns ENOBLOB if the blob was not found, and
+// ECORRUPT or EIO if none of its records is readable.
 func (s *Salvage) Read(key cluster.BlobKey) (Blocks, error) {
 	err := error(cluster.ENOBLOB)
 	for _, c := range s.records[key] {
@@ -220,7 +219,7 @@ func (s *Salvage) Close() error {
 	return nil
 }
 
-// IsStore reports whether a folder looks like that of a store.
+// IsStore reports whether a directory appears to hold a store.
 func IsStore(fs vfs.FS, dir string) bool {
 	if fs == nil {
 		fs = vfs.Default

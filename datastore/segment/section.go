@@ -8,30 +8,30 @@ import (
 	"github.com/hawserfs/hawser/datastore/checksum"
 )
 
-// A Section is where a part of a blob lies in a file: whole checksum blocks, which
-// nobody has checked. Release lets the file go.
+// A Section locates whole checksum blocks of a blob in a file. The data has not been verified.
+// The caller must call Release.
 type Section struct {
-	Off  uint32 // of the section in the blob; a multiple of checksum.Block
-	Len  uint32 // of the blob
+	Off  uint32 // offset of the section in the blob; a multiple of checksum.Block
+	Len  uint32 // length of the blob
 	Sums checksum.Sums
 	FD   int
-	At   int64 // in the file
+	At   int64 // offset in the file
 	N    int   // bytes
 	file *file
 	buf  *bufpool.Buffer
 }
 
-// Release ends the use of Sums and FD.
+// Release releases Sums and FD.
 func (s *Section) Release() {
 	s.file.drop()
 	s.buf.Release()
 	*s = Section{}
 }
 
-// Section is Read for who sends the bytes to somebody who checks them, and who has
-// Read look at them if they are wrong: the place may be given to other blobs before
-// they are sent. It reports false where Read is the way: if they are not in the
-// kernel's page cache, or anything else is not as it is as a rule.
+// Section is an alternative to Read for sendfile. The space may be reused before the data is
+// sent, so the receiver must verify it and fall back to Read on a mismatch. Section returns
+// false if the data is not in the page cache or anything fails, and the caller must then use
+// Read.
 func (s *Store) Section(key cluster.BlobKey, off, n uint32) (Section, bool) {
 	if s.enter() != nil {
 		return Section{}, false

@@ -29,8 +29,8 @@ func parseName(name, prefix string) (uint32, bool) {
 	return uint32(n), err == nil
 }
 
-// prepare makes the segment after the active one, from a free one if there is
-// one. force goes beyond the store's capacity.
+// prepare creates the next segment, reusing a free one if possible. force allows it to exceed
+// the store's capacity.
 func (s *Store) prepare(force bool) error {
 	s.makeMu.Lock()
 	defer s.makeMu.Unlock()
@@ -66,7 +66,8 @@ func (s *Store) prepare(force bool) error {
 	return nil
 }
 
-// newSegment makes a segment's file durable: a new one, or the free one named from.
+// newSegment durably creates a segment's file. It reuses the free file from, unless that is
+// empty.
 func (s *Store) newSegment(no uint32, from string) (*file, error) {
 	name := s.segmentPath(no)
 	if from != "" {
@@ -78,20 +79,20 @@ func (s *Store) newSegment(no uint32, from string) (*file, error) {
 	if err != nil {
 		return nil, s.ioError("making a segment", err)
 	}
-	// The old name must be gone for good before the mark that the segment is
-	// free is: under that name, its old records would be the log's again.
+	// The rename must be durable before the free marker is overwritten. Under its old name, the
+	// file's old records would be part of the log again.
 	if err = fsync.DirOn(s.fs, s.dir); err != nil {
 		f.drop()
 		return nil, s.fail("syncing the folder", err)
 	}
-	// A free segment has holes, so it is allocated as well.
+	// A reused segment has holes, so it needs allocating too.
 	if err = f.allocate(s.segSize); err == nil {
 		var h [Align]byte
 		encodeSegmentHeader(h[:], segmentMagic, no, &s.super.uuid)
 		err = f.write(0, h[:])
 	}
 	if err != nil {
-		// It has no records; what is left of the file goes away.
+		// The file has no records, so it can be removed.
 		f.drop()
 		_ = s.fs.Remove(name)
 		return nil, s.ioError("making a segment", err)
@@ -107,8 +108,8 @@ func (s *Store) fullError() error {
 	return fmt.Errorf("segment: store %s is full: %w", s.dir, cluster.ENOSPC)
 }
 
-// ioError makes an error of the file system the store's: out of space is
-// ENOSPC, out of descriptors EAGAIN; anything else takes the store out of service.
+// ioError classifies a file system error. Lack of space becomes ENOSPC and lack of descriptors
+// EAGAIN. Any other error takes the store out of service.
 func (s *Store) ioError(what string, err error) error {
 	if outOfSpace(err) {
 		return fmt.Errorf("segment: store %s: %s: %w: %w", s.dir, what, err, cluster.ENOSPC)
@@ -127,8 +128,8 @@ func outOfSpace(err error) bool {
 	return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT)
 }
 
-// disk returns the size of the file system, and how much of it is available to
-// the store beyond what it has. The caller holds mu.
+// disk returns the store's capacity and the file system's available bytes, both without the
+// reserve. The caller holds mu.
 func (s *Store) disk() (capacity, avail uint64) {
 	const unknown = 1 << 60
 	capacity, avail = unknown, unknown
@@ -146,15 +147,15 @@ func (s *Store) disk() (capacity, avail uint64) {
 	return capacity, avail
 }
 
-// room returns how many bytes of new segments the store may make.
+// room returns how many bytes are available for new segments.
 func (s *Store) room() uint64 {
 	capacity, avail := s.disk()
 	have := s.allocated()
 	return min(avail, capacity-min(capacity, have))
 }
 
-// over reports whether the segments, and more bytes, are more than the store
-// may have.
+// over reports whether the store would exceed its capacity with more additional bytes, or the
+// disk is full.
 func (s *Store) over(more int64) bool {
 	capacity, avail := s.disk()
 	return avail == 0 || s.allocated()+uint64(more) > capacity

@@ -23,7 +23,7 @@ import (
 	"github.com/hawserfs/hawser/internal/optrace"
 )
 
-// A Store is one disk's store of blobs. Its methods may be called concurrently.
+// A Store holds the blobs of one disk. It is safe for concurrent use.
 type Store struct {
 	dir      string
 	fs       vfs.FS
@@ -51,21 +51,21 @@ type Store struct {
 	inflightMu sync.Mutex
 	inflight   map[cluster.BlobKey]*entry // puts that are not in the index yet
 
-	mu         sync.Mutex // what follows
+	mu         sync.Mutex // guards the following fields
 	segs       map[uint32]*seg
 	active     *seg
-	next       *seg     // the one after active, ready
-	free       []string // names of the files to be used again
+	next       *seg     // the prepared successor of active
+	free       []string // names of the files that are ready for reuse
 	lastNo     uint32
 	seq        uint64
-	queue      []*entry // records in the order of the log that are not committed
+	queue      []*entry // uncommitted records, in log order
 	committing bool
-	batchSeg   uint32     // of the first record that is being committed; 0: none
-	drained    *sync.Cond // on mu: a batch was committed
+	batchSeg   uint32     // segment of the first record being committed, or 0
+	drained    *sync.Cond // uses mu; signalled when a batch is committed
 
-	pos position // of the index; the committer's
+	pos position // the position that the index covers; owned by the committer
 
-	syncs                 meter.Histogram // of the log
+	syncs                 meter.Histogram // durations of log syncs
 	ioLog                 optrace.IOLog
 	written, read, badGet atomic.Uint64 // see Counters
 
@@ -73,16 +73,16 @@ type Store struct {
 	dead        atomic.Int64 // bytes of holes that are not punched yet
 	noHoles     atomic.Bool
 
-	applied    atomic.Uint32 // segment that the index goes up to
+	applied    atomic.Uint32 // the segment that the index has reached
 	maintainMu sync.Mutex
-	makeMu     sync.Mutex // of new segments; before mu
-	flushed    uint32     // segment that the index was flushed at; the upkeep's
+	makeMu     sync.Mutex // serializes the creation of segments; locked before mu
+	flushed    uint32     // value of applied at the last flush; owned by upkeep
 	wake       chan struct{}
 	stop       chan struct{}
 	stopped    sync.WaitGroup
 }
 
-// A seg is a segment of the log. Its numbers are under Store.mu.
+// A seg is a segment of the log. Store.mu guards its counters.
 type seg struct {
 	no     uint32
 	f      *file // open for writing; nil unless active, next or being replayed
@@ -90,7 +90,7 @@ type seg struct {
 	sealed bool
 	live   int64 // bytes of blobs
 	dead   int64 // bytes of holes that are not punched yet
-	tombs  int64 // bytes of tombstones that still count
+	tombs  int64 // bytes of tombstones that are still needed
 	forced bool  // beyond the store's capacity, for tombstones only
 }
 
@@ -104,8 +104,8 @@ func (g *seg) closeFile() {
 // ErrNoStore reports that a directory holds no store; see Options.MustExist.
 var ErrNoStore = errors.New("no store found")
 
-// Open opens the store in folder dir, making one if there is none. It reads the
-// end of the log into the index, or the whole log if the index is lost or corrupt.
+// Open opens or creates the store in dir. It replays the end of the log into the index, or the
+// whole log if the index is lost or corrupt.
 func Open(dir string, opts Options) (_ *Store, err error) {
 	if opts.FS == nil {
 		opts.FS = vfs.Default
@@ -203,7 +203,7 @@ func (s *Store) openSuper() error {
 		}
 	}
 	if !ok {
-		// The folder may be new, too.
+		// The directory may be new too.
 		if err := fsync.DirOn(s.fs, s.fs.PathDir(s.dir)); err != nil {
 			return err
 		}
@@ -212,7 +212,7 @@ func (s *Store) openSuper() error {
 	return nil
 }
 
-// Dir returns the store's folder.
+// Dir returns the store's directory.
 func (s *Store) Dir() string { return s.dir }
 
 // UUID returns the store's UUID. A store that was wiped has another one.
@@ -237,8 +237,8 @@ func (s *Store) SetClusterID(id string) error {
 	return nil
 }
 
-// Failed returns why the store takes no more blobs, or nil. It does not heal:
-// the store must be opened again, on a disk that works.
+// Failed returns the reason why the store is out of service, or nil. The failure lasts until the
+// store is reopened.
 func (s *Store) Failed() error {
 	if p := s.failure.Load(); p != nil {
 		return *p
@@ -273,9 +273,9 @@ func (s *Store) enter() error {
 
 func (s *Store) leave() { s.ops.RUnlock() }
 
-// Close waits for the operations under way, makes the index durable and closes
-// the store. One that is out of service ends well: that was said when it failed, and there
-// is nothing that could be saved.
+// Close waits for the operations in flight, flushes the index and closes the store. It returns
+// nil for a store that is out of service, because that failure was already reported and nothing
+// can be saved.
 func (s *Store) Close() error {
 	s.ops.Lock()
 	if s.closed {
@@ -304,7 +304,7 @@ func (s *Store) Close() error {
 	return errors.Join(err, s.release())
 }
 
-// release closes what is open.
+// release closes the segments, the index and the lock file.
 func (s *Store) release() error { return errors.Join(s.unload(), s.lock.Close()) }
 
 func (s *Store) indexDir() string { return s.fs.PathJoin(s.dir, "idx") }

@@ -19,11 +19,11 @@ const (
 	maxClusterIDLen = 256
 )
 
-// errNewerFormat says that a store was written by a later program.
+// errNewerFormat reports a store that a newer release has written.
 var errNewerFormat = errors.New("upgrade the program")
 
-// super is what the store's file "super" holds: magic, version u32, UUID,
-// segment size u64, length of the cluster's id u16, that id, crc32c u32.
+// super is the content of the file "super": magic, version u32, UUID, segment size u64, length
+// of the cluster id u16, the cluster id, and crc32c u32.
 type super struct {
 	uuid        [16]byte
 	segmentSize int64

@@ -15,7 +15,7 @@ type ACLFS interface {
 // SupportsACLs implements ACLFS.
 func (s *System) SupportsACLs() bool { return s.cfg.Level() >= cluster.Level3 }
 
-// admitACL keeps what the feature level does not allow out of a command's attributes.
+// admitACL removes or refuses the attributes that the feature level does not allow in a command.
 func (s *System) admitACL(set *SetAttr) error {
 	supported := s.SupportsACLs()
 	if !supported {

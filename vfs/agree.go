@@ -10,7 +10,8 @@ import (
 	"github.com/hawserfs/hawser/internal/optrace"
 )
 
-// again makes the error of an operation that the group did not answer.
+// again converts an error for the client. It keeps an Errno other than EFENCED and ERETRY, and
+// turns anything else into EAGAIN.
 func again(doing string, err error) error {
 	switch e, ok := errors.AsType[cluster.Errno](err); {
 	case ok && e != cluster.EFENCED && e != cluster.ERETRY:
@@ -19,7 +20,8 @@ func again(doing string, err error) error {
 	return fmt.Errorf("vfs: %s: %v: %w", doing, err, cluster.EAGAIN)
 }
 
-// strict makes what this node has applied good for a linearizable read by r.
+// strict waits until the local replica can serve linearizable reads for r. It obtains at most
+// one read index per request.
 func (m *mount) strict(r *Request) error {
 	a := r.on(m.ID)
 	if a.strict {
@@ -39,8 +41,7 @@ func (m *mount) strict(r *Request) error {
 	return nil
 }
 
-// settleOwn makes what this node has applied good for a read that sees what
-// this front-end and r itself have done.
+// settleOwn waits until the local replica has applied the changes of this front-end and of r.
 func (m *mount) settleOwn(r *Request) error {
 	if r.rightsOnly {
 		return m.strictFor(r, noInode)
@@ -52,8 +53,8 @@ func (m *mount) settleOwn(r *Request) error {
 	return m.wait(r, a)
 }
 
-// relaxed makes what this node has applied good for a read that may be a
-// little old, but not older than what this front-end or r itself has done.
+// relaxed waits until the local replica lags by at most Config.Stale, and has applied the
+// changes of this front-end and of r.
 func (m *mount) relaxed(r *Request) error {
 	a := r.on(m.ID)
 	if own := m.own.Load(); own > a.index {
@@ -82,7 +83,7 @@ func (m *mount) wait(r *Request, a *agreed) error {
 	return nil
 }
 
-// peek returns a live inode as this node has it.
+// peek returns a live inode from the local replica, without waiting.
 func (m *mount) peek(f File) (Attr, bool) {
 	a, ok := m.View.Inode(f.Ino)
 	return a, ok && a.Gen == f.Gen && f.Live()
@@ -130,9 +131,8 @@ func (m *mount) inodeForRead(r *Request, f File) (Attr, error) {
 	return m.inode(r, f)
 }
 
-// open reports whether a file without a name is there for its clients still: it
-// is open here, an open of it is recorded, or a front-end that is gone may have
-// had it open. If not, it is about to be freed.
+// open reports whether an unlinked file is still accessible: it is open here, it has a recorded
+// open, or a fenced front-end may have had it open. Otherwise it is about to be freed.
 func (m *mount) open(a *Attr) bool {
 	open := a.Type != cluster.TypeRegular || m.opens.has(a.Ino)
 	if !open {
@@ -144,7 +144,7 @@ func (m *mount) open(a *Attr) bool {
 	return open || m.View.HeldOver(a.Ino)
 }
 
-// attr is inode, or what r's own last command left behind.
+// attr is like inode, but prefers the attributes that r's last command returned.
 func (m *mount) attr(r *Request, f File) (Attr, error) {
 	if a := r.remembered(m.ID, f.Ino); a != nil && m.file(a) == f {
 		return *a, nil
@@ -152,12 +152,12 @@ func (m *mount) attr(r *Request, f File) (Attr, error) {
 	return m.inode(r, f)
 }
 
-// changeShift makes room in the change attribute for the writes held here.
+// changeShift is the number of low bits of the change attribute that count buffered writes.
 const changeShift = 16
 
-// show returns stored attributes as clients see them: with what is held here.
-// h must have been got before a was read, so that what is not held any more is
-// in a: otherwise the file would be seen going back.
+// show returns stored attributes as clients see them, including this front-end's dirty data. h
+// must be obtained before a is read, so that data which was flushed in between is in a.
+// Otherwise the attributes could go backwards.
 func (m *mount) show(a Attr, h *heldFile) Attr {
 	a.Change <<= changeShift
 	if h != nil {
@@ -194,7 +194,7 @@ func (m *mount) shown(r *Request, f File) (Attr, error) {
 	return m.show(a, h), nil
 }
 
-// showInfo returns a change of a directory as clients see it.
+// showInfo converts a stored ChangeInfo to the values that clients see.
 func showInfo(c ChangeInfo) ChangeInfo {
 	return ChangeInfo{Before: c.Before << changeShift, After: c.After << changeShift}
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
-// rootFSID is the file system of the list of volumes.
+// rootFSID is the FSID of Root, the directory that lists the volumes.
 var rootFSID = FSID{}
 
 // rootAttr returns the attributes of the list of volumes.
@@ -52,7 +52,7 @@ func (s *System) Getattr(r *Request, f File) (Attr, error) {
 	return m.shown(r, f)
 }
 
-// rights says which mode bits each access right needs, of files and of directories.
+// rights maps each access right to the mode bits that it needs on a file and on a directory.
 var rights = [...]struct{ right, file, dir uint32 }{
 	{AccessRead, volume.MayRead, volume.MayRead},
 	{AccessLookup, 0, volume.MayExec},
@@ -119,8 +119,7 @@ func (s *System) Setattr(r *Request, f File, set SetAttr, opened bool) (Attr, er
 		opt.checkCtime = false // the flush changes the ctime
 		m.held.put(h)
 	}
-	// What was written before must not come after: neither its bytes behind
-	// the new end, nor its time.
+	// Flush first, so that earlier writes cannot later extend the file or change its times.
 	if err := m.flush(r, f.Ino); err != nil {
 		return Attr{}, err
 	}
@@ -182,8 +181,8 @@ func (m *mount) attrCommand(c *call, ino Ino, b fsm.Body) (Attr, error) {
 	return m.attrResult(c, h, body)
 }
 
-// attrResult returns the attributes of a command's result. h is what is held
-// of the file, got before the command.
+// attrResult returns the attributes in a command's result. h is the file's dirty state, obtained
+// before the command.
 func (m *mount) attrResult(c *call, h *heldFile, body []byte) (Attr, error) {
 	res, err := volume.DecodeAttrResult(body)
 	if err != nil {

@@ -41,7 +41,7 @@ func (s *System) Create(r *Request, dir File, name string, args CreateArgs) (Cre
 		}
 	}
 	if h != nil && args.Attr.Mask&cluster.SetSize != 0 {
-		// It may empty a file: what was written before must not come after.
+		// The create may truncate the file, so earlier writes must be committed first.
 		if err := exceptQuota(m.flushFile(r, h, false)); err != nil {
 			return Created{}, err
 		}
@@ -54,8 +54,8 @@ func (s *System) Create(r *Request, dir File, name string, args CreateArgs) (Cre
 	return m.created(&c, &cmd, body, h)
 }
 
-// created returns what the result of a Create says. h is what is held of a file
-// that may be the one, got before the command.
+// created decodes the result of a Create. h is the dirty state of the file that had the name
+// before the command, if any.
 func (m *mount) created(c *call, cmd *volume.Create, body []byte, h *heldFile) (Created, error) {
 	res, err := volume.DecodeCreateResult(body)
 	if err != nil {
@@ -68,7 +68,7 @@ func (m *mount) created(c *call, cmd *volume.Create, body []byte, h *heldFile) (
 	c.remember(&res.Attr)
 	m.noteParent(res.Attr.Ino, cmd.Dir)
 	if h != nil && h.ino != res.Attr.Ino {
-		h = nil // another file has the name by now
+		h = nil // the name now belongs to another file
 	}
 	return m.sys.finishCreate(c.r, m, cmd, Created{
 		File: m.file(&res.Attr), Attr: m.show(res.Attr, h), Dir: showInfo(res.Dir), Created: res.Created, Set: res.Set,

@@ -6,21 +6,18 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// A ClientRecord is what is kept of a client: an opaque record of its
-// front-end, by clientid4.
+// A ClientRecord is a front-end's opaque record of a client, keyed by clientid4.
 type ClientRecord = cluster.ClientRecord
 
-// A ClientStore keeps the client records of one identity, replicated, so that
-// whichever front-end serves the identity next goes on where this one was. It
-// is of one epoch: every method fails with EFENCED once the identity is served
-// elsewhere, and then nothing was changed.
+// A ClientStore replicates the client records of one identity, so that the next front-end to
+// serve the identity can continue with them. It is bound to one epoch: once the identity has
+// moved, every method fails with EFENCED and has no effect.
 type ClientStore interface {
-	// Load returns all records, by id, as of now.
+	// Load returns all current records, ordered by id.
 	Load(ctx context.Context) ([]ClientRecord, error)
-	// Put records a client durably, and in the same step forgets the one that
-	// it replaces, 0 for none. EINVAL for a record of more than 64 KiB, ENOSPC
-	// if there are too many clients.
+	// Put durably records a client and atomically deletes the client replaces, unless that is 0.
+	// It returns EINVAL for a record above 64 KiB, and ENOSPC if there are too many clients.
 	Put(ctx context.Context, id uint64, record []byte, replaces uint64) error
-	// Delete forgets a client, if it is there.
+	// Delete deletes a client's record if it exists.
 	Delete(ctx context.Context, id uint64) error
 }

@@ -13,10 +13,10 @@ import (
 	"github.com/hawserfs/hawser/vfs/blobcache"
 )
 
-// A Group is a volume's Raft group as System uses it; *group.Group is one.
+// A Group is a volume's Raft group. *group.Group implements it.
 type Group interface {
-	// Propose commits a command and returns its index and result. An error
-	// says that its outcome is unknown.
+	// Propose commits a command and returns its index and result. After an error, the outcome is
+	// unknown.
 	Propose(ctx context.Context, cmd []byte) (index uint64, result []byte, err error)
 	// ReadIndex returns an index at which a read is linearizable.
 	ReadIndex(ctx context.Context) (uint64, error)
@@ -33,16 +33,16 @@ type Mount struct {
 	Volume
 	Group Group
 	Lease ReadLease   // nil: every linearizable read takes a read index from Group
-	View  volume.View // of what this node has applied
-	// Snapshot returns the present state, which the caller closes, or nil if
-	// the state is closed; *fsm.Machine has it. Without it, reads of a file
-	// that is written all the time may fail with EAGAIN.
+	View  volume.View // the local replica's applied state
+	// Snapshot is fsm.Machine.Snapshot. It returns the current state, which the caller closes,
+	// or nil if the machine is closed. Without it, reads of a continuously written file may fail
+	// with EAGAIN.
 	Snapshot func() *fsm.Snapshot
-	// Changes counts how often clients were shown the volume, or not any more, but for the
-	// first time: the list's change attribute, which is the same on all nodes, grows by it.
+	// Changes counts how often the volume was deleted or restored. It contributes to the change
+	// attribute of Root, which must be the same on all nodes.
 	Changes uint64
-	// Subscribe makes fn be called with the events of each batch that is
-	// applied; *fsm.Machine has it.
+	// Subscribe is fsm.Machine.Subscribe. It registers fn to receive the events of each applied
+	// batch.
 	Subscribe func(fn func(index uint64, events []any)) (cancel func())
 }
 
@@ -56,32 +56,31 @@ type Placer interface {
 // A BlobReader reads blobs from any of their members; *placement.Placement is one.
 type BlobReader = placement.Reader
 
-// Config says what a System is made of. Key, Node, Placer, Blobs, Now and
-// Nonce must be set.
+// Config configures a System. Key, Node, Placer, Blobs, Now and Nonce are required.
 type Config struct {
 	Key    HandleKey
 	Node   cluster.NodeID
 	Placer Placer
 	Blobs  BlobReader
 	Now    func() cluster.Time
-	Nonce  func() uint64 // a random number, another one each time
+	Nonce  func() uint64 // returns a new random number
 	// Objects reads remote blobs, and must bound the time that it takes. nil: such reads fail.
 	Objects ObjectReader
 	// ThrottleWarm, if not nil, delays Warm after it has fetched n bytes from a remote.
 	ThrottleWarm func(ctx context.Context, remote cluster.RemoteID, n int) error
-	// Space returns how many bytes of files of a class fit on the disks in all, how
-	// many more on what is free, and how many more clients may write. nil: not known.
+	// Space returns the total, free and client-writable capacity for files of a class, in bytes
+	// of file data. If it is nil, the capacity is unknown.
 	Space func(VolumeID, cluster.Class) (total, free, avail uint64)
-	// NoSpace reports whether there is no room for what clients write to files of a
-	// class. It is called for each WRITE. nil: there always is.
+	// NoSpace, if not nil, reports whether the disks are too full for client writes to files of
+	// a class. It is called for each WRITE.
 	NoSpace func(VolumeID, cluster.Class) bool
 	// MetadataFull reports whether a volume has no space for more metadata, so that writes
 	// and new names get ENOSPC. It must not block. nil: there always is space.
 	MetadataFull func(VolumeID) bool
 	// Locator lets Striping find the nodes of a file. nil: every Striping is empty.
 	Locator Locator
-	// Fenced is called when this front-end's writer of a volume was fenced:
-	// the locks of its clients there are gone. It must not block. nil: not told.
+	// Fenced, if not nil, is called when this front-end's writer in a volume is fenced, which
+	// means that its clients' locks there are gone. It must not block.
 	Fenced func(VolumeID)
 	// AwaitLease waits until it is certain that no other node has taken over any of this
 	// front-end's clients, and returns false if it cannot be. It is called before a new
@@ -97,14 +96,14 @@ type Config struct {
 
 	CacheBytes int64          // blob cache; 0: 256 MiB
 	DiskCache  blobcache.Tier // below the blob cache; nil: none
-	HeldFile   int64          // unstable bytes held of one file; 0: 64 MiB
-	HeldTotal  int64          // unstable bytes held in all; 0: 1 GiB
+	HeldFile   int64          // dirty bytes of one file; 0: 64 MiB
+	HeldTotal  int64          // dirty bytes of all files; 0: 1 GiB
 	ReadAhead  int64          // bytes read ahead of a sequential reader; 0: 8 MiB, below 0: none
 
-	HoldFor      time.Duration // how long unstable data is held at most; 0: 5 s
+	HoldFor      time.Duration // longest time that dirty data is buffered; 0: 5 s
 	TouchEvery   time.Duration // how often access times are committed; 0: 10 s
-	ReleaseEvery time.Duration // how often unlinked files are let go, and the janitor looks; 0: 1 s
-	Stale        time.Duration // how old a relaxed read may be at most; 0: 2 s
+	ReleaseEvery time.Duration // how often unlinked files are released and freed; 0: 1 s
+	Stale        time.Duration // maximum staleness of a relaxed read; 0: 2 s
 
 	// SealLease is how long sealed trees are read without contact to a quorum. It must
 	// be the same on all nodes. 0: 3 s.

@@ -30,7 +30,7 @@ func (m *mount) sync(r *Request, ino Ino) error {
 	return m.flushFile(r, h, false)
 }
 
-// A batch is what a flush has taken up of a file.
+// A batch is the dirty data of a file that one flush commits.
 type batch struct {
 	ino     Ino
 	session *writer.Session
@@ -43,8 +43,8 @@ type batch struct {
 	trace   *optrace.Trace
 }
 
-// flushFile is flush of h. Once it has begun it goes on without r. behind:
-// nobody waits for it, so that an error that may go away is not the end.
+// flushFile commits the dirty data of h. Once started, it continues even if r is cancelled.
+// behind marks a background flush, which keeps the data after ENOSPC and retries later.
 func (m *mount) flushFile(r *Request, h *heldFile, behind bool) error {
 	defer r.trace.Enter(r.trace.Enter(optrace.Queue))
 	if err := h.acquire(r.ctx); err != nil {
@@ -79,21 +79,21 @@ func (m *mount) flushAcquired(r *Request, h *heldFile, behind bool) error {
 
 	index, err := m.commit(&b)
 	if err == nil {
-		// Readers take what is held first and the stored state then: that must
-		// have it before this has not.
+		// Readers look at the dirty data before the stored state, so the data must be applied
+		// locally before it leaves the buffer.
 		err = m.Group.WaitApplied(m.base, index)
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.killing = killNone
 	if transient(err, behind) && !b.session.Fenced() {
-		// Nothing is lost: it is tried again later.
+		// Return the data to the buffer for a later retry.
 		h.flushing.Cover(h.active)
 		h.active, h.flushing, h.taken = h.flushing, nil, 0
 		h.kill, h.writes = max(h.kill, b.kill), h.writes+b.writes
 		for i := range h.active.Runs() {
 			if r := &h.active.Runs()[i]; r.Piece != nil && !holds(h.pieces, r.Piece) {
-				r.Piece = nil // put again
+				r.Piece = nil // it must be stored again
 			}
 		}
 		return again("committing unstable data", err)
@@ -103,14 +103,14 @@ func (m *mount) flushAcquired(r *Request, h *heldFile, behind bool) error {
 	h.flushing, h.taken = nil, 0
 	if err != nil {
 		if errors.Is(err, cluster.ESTALE) {
-			return cluster.ESTALE // nothing is lost that anyone could look at
+			return cluster.ESTALE // the file is gone, so nobody can observe the loss
 		}
 		h.lost = true
 		if b.session.Fenced() {
 			return cluster.EAGAIN
 		}
-		// What was acknowledged is gone: clients that hear of it write again,
-		// and are told then why it can't be.
+		// Acknowledged data is lost. The new verifier makes clients resend it, and those writes
+		// then get the error.
 		m.losses.add(m.sys.cfg.Logger, m.sys.cfg.Now(), m.Name, h.ino, err)
 	}
 	return err
@@ -136,8 +136,8 @@ func transient(err error, behind bool) bool {
 	return !ok || e == cluster.EAGAIN || e == cluster.ERETRY || behind && e == cluster.ENOSPC
 }
 
-// moveOn makes a file's change attribute grow beyond what was shown of data
-// that is lost.
+// moveOn touches a file whose dirty data was lost, so that its change attribute exceeds every
+// value shown for that data.
 func (m *mount) moveOn(h *heldFile) error {
 	s, err := m.writer.Session(m.base)
 	if err != nil {
@@ -157,10 +157,9 @@ func (m *mount) moveOn(h *heldFile) error {
 	return nil
 }
 
-// A unit is a run of a batch as it is committed: a blob with the extents that
-// refer to it, or inline bytes.
+// A unit is a part of a batch that is committed as one blob with its extents, or as inline data.
 type unit struct {
-	runs   []dirty.Run // they touch, or are parts of one piece
+	runs   []dirty.Run // contiguous, or parts of one piece
 	n      int         // bytes in runs
 	piece  *piece
 	placed placement.Placed
@@ -223,8 +222,8 @@ func (m *mount) store(b *batch, runs []dirty.Run) (units []unit) {
 	return units
 }
 
-// plan divides runs into units, none of which is in two stripe units. Pieces that were
-// put away are as they are.
+// plan divides runs into units that do not cross a stripe boundary. A piece that was already
+// stored becomes one unit.
 func plan(runs []dirty.Run, s *writer.Session, stripe cluster.StripeUnit) []unit {
 	var units []unit
 	byPiece := make(map[*piece]int)
@@ -267,21 +266,21 @@ func (u *unit) add(r dirty.Run) {
 	u.n += len(r.Bytes)
 }
 
-// room returns how many bytes can follow in the same blob.
+// room returns how many more bytes fit in the unit's blob.
 func (u *unit) room(stripe cluster.StripeUnit) int {
 	return stripe.Cut(u.runs[0].Off, cluster.MaxBlob) - u.n
 }
 
 func (u *unit) end() uint64 { return u.runs[len(u.runs)-1].End() }
 
-// abandon says that u's blob will not be committed.
+// abandon finishes the id of u's blob, which will not be committed.
 func (u *unit) abandon(s *writer.Session) {
 	if !u.inline && u.piece == nil && u.err == nil {
 		s.Finish(u.placed.Blob)
 	}
 }
 
-// putUnits puts the blobs of units that have none yet, several at a time.
+// putUnits stores, in parallel, the blobs of the units that have none yet.
 func (m *mount) putUnits(b *batch, units []unit) {
 	const parallel = 8
 	var g errgroup.Group
@@ -296,7 +295,7 @@ func (m *mount) putUnits(b *batch, units []unit) {
 			data[j] = u.runs[j].Bytes
 		}
 		g.Go(func() error {
-			// It was taken when there was room: it goes beyond the mark.
+			// The data was already acknowledged, so it may exceed the watermark.
 			o := upkeepOptions(b.class, b.ino, u.runs[0].Off, u.n)
 			u.placed, u.err = m.put(m.base, b.session, b.class, o, data, func() {})
 			return nil
@@ -345,7 +344,8 @@ func (m *mount) replacesFew(ino Ino, units []unit) int {
 	return len(units)
 }
 
-// commitUnits commits units in one command. again is what has to be put anew.
+// commitUnits commits units in one command. again lists the runs that must be stored again
+// because a replica set has changed.
 func (m *mount) commitUnits(b *batch, units []unit, unused map[*piece]struct{}) (index uint64, again []dirty.Run, err error) {
 	c := volume.CommitExtents{Ino: b.ino, Mtime: b.mtime, KillPriv: b.kill.priv(), KillSetGID: b.kill.setGID()}
 	var ids []cluster.BlobID
@@ -402,7 +402,7 @@ func (m *mount) commitUnits(b *batch, units []unit, unused map[*piece]struct{}) 
 	return index, nil, err
 }
 
-// join returns the bytes of a unit in one piece.
+// join concatenates the bytes of a unit.
 func join(u *unit) []byte {
 	if len(u.runs) == 1 {
 		return u.runs[0].Bytes
@@ -414,8 +414,8 @@ func join(u *unit) []byte {
 	return p
 }
 
-// flushOld commits what has been held for long, or everything if there is no
-// room for more.
+// flushOld commits dirty data that is older than Config.HoldFor, or all of it if the buffer is
+// nearly full.
 func (m *mount) flushOld() {
 	full := !m.sys.held.TryAcquire(m.sys.cfg.HeldTotal / 4)
 	if !full {
@@ -444,7 +444,7 @@ func (m *mount) flushOld() {
 	_ = g.Wait()
 }
 
-// flushAll commits all that is held.
+// flushAll commits all of the volume's dirty data.
 func (m *mount) flushAll(ctx context.Context) error {
 	var first error
 	for _, h := range m.held.all() {
@@ -456,7 +456,7 @@ func (m *mount) flushAll(ctx context.Context) error {
 	return first
 }
 
-// flushSoon makes the next look at what is held commit the file.
+// flushSoon makes the background flusher commit a file at once.
 func (m *mount) flushSoon(ino Ino) {
 	h := m.held.get(ino, false)
 	if h == nil {

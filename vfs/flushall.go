@@ -5,11 +5,10 @@ import (
 	"fmt"
 )
 
-// Flush commits all unstable data that is held, of every client, and drops the
-// states that were given up. A front-end that hands an address over calls it when
-// that address's requests have ended: what it committed later could overwrite
-// what its clients write elsewhere, and what it did not drop would be taken for
-// theirs still. Opens that were being recorded are so when it returns.
+// Flush commits all dirty data, deletes the states that are queued for deletion, and waits for
+// the opens that are being recorded. A front-end calls it during a handoff, once the address's
+// requests have ended. Data committed later could overwrite what the clients write through the
+// next node, and leftover states would still count as theirs.
 func (s *System) Flush(ctx context.Context) error {
 	err := s.flush(ctx)
 	for _, m := range s.list() {

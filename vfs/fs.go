@@ -2,13 +2,12 @@ package vfs
 
 import "context"
 
-// FS is the file system that front-ends serve. All methods are safe for
-// concurrent use. Errors are Errno values (or wrap one); any other error is a
-// failure of the cluster, to be reported as "try again".
+// FS is the file system that front-ends serve. All methods are safe for concurrent use. Errors
+// are Errno values or wrap one. Any other error is a failure of the cluster, and should be
+// reported as "try again".
 //
-// Every method checks the Request's credential as POSIX asks, but for Read,
-// Write and Commit, whose callers hold an open file (or use ReadOpen's and
-// WriteOpen's checks through Access).
+// Every method checks the Request's credential as POSIX requires, except Read, Write and Commit,
+// whose callers must hold the file open or check with Access.
 type FS interface {
 	HandleFS
 	VolumeFS
@@ -47,12 +46,12 @@ type VolumeFS interface {
 
 // AttrFS is the part of FS that reads and sets attributes and checks permissions.
 type AttrFS interface {
-	// Getattr returns the attributes: ESTALE if the file is gone.
+	// Getattr returns f's attributes, or ESTALE if f no longer exists.
 	Getattr(r *Request, f File) (Attr, error)
 	// Access returns the subset of want that the credential is granted.
 	Access(r *Request, f File, want uint32) (uint32, error)
-	// Setattr changes attributes. opened: the caller holds the file open for
-	// writing, so a change of size needs no further right.
+	// Setattr changes attributes. opened means that the caller has the file open for writing, so
+	// a change of size needs no further permission.
 	Setattr(r *Request, f File, set SetAttr, opened bool) (Attr, error)
 }
 
@@ -60,7 +59,7 @@ type AttrFS interface {
 type NamespaceFS interface {
 	// Lookup finds name in dir. A volume's root is found in Root.
 	Lookup(r *Request, dir File, name string) (File, Attr, error)
-	// LookupParent returns dir's parent: ENOENT for Root.
+	// LookupParent returns dir's parent, or ENOENT for Root.
 	LookupParent(r *Request, dir File) (File, Attr, error)
 	// Readlink returns the target of a symbolic link, or EINVAL if f is not one.
 	Readlink(r *Request, f File) (string, error)
@@ -72,9 +71,9 @@ type NamespaceFS interface {
 	Remove(r *Request, dir File, name string) (ChangeInfo, error)
 	// Rename moves fromDir/fromName to toDir/toName, replacing what may be replaced.
 	Rename(r *Request, fromDir File, fromName string, toDir File, toName string) (from, to ChangeInfo, err error)
-	// ReadDir calls fn for each entry after cookie (0: from the start), in
-	// cookie order, until it returns false. eof: there are no more. Entries
-	// have Attr if attrs is set. There are no "." and "..".
+	// ReadDir calls fn for each entry after cookie, in cookie order, until fn returns false.
+	// Cookie 0 starts at the beginning, and eof reports that no entries remain. Entries include
+	// Attr if attrs is set. "." and ".." are not listed.
 	ReadDir(r *Request, dir File, cookie uint64, attrs bool, fn func(*Dirent) bool) (eof bool, err error)
 }
 
@@ -100,7 +99,7 @@ type DataFS interface {
 	Prefetch(r *Request, f File, off, n uint64) error
 	// Write writes p at off with at least the requested stability. It does not retain p.
 	Write(r *Request, f File, off uint64, p []byte, how Stability) (Stability, Verifier, error)
-	// Commit makes what was written Unstable durable and visible.
+	// Commit makes earlier Unstable writes durable and visible.
 	Commit(r *Request, f File) (Verifier, error)
 }
 
@@ -119,7 +118,7 @@ type ExtentFS interface {
 
 // LockFS is the part of FS that manages cluster-wide byte-range locks.
 type LockFS interface {
-	// Lock takes a lock: ELOCKED, with the conflicting lock, if it can't.
+	// Lock takes a lock. On a conflict it returns ELOCKED and the conflicting lock.
 	Lock(r *Request, f File, l Lock) (conflict *Lock, err error)
 	// Unlock releases the owner's locks in l's range.
 	Unlock(r *Request, f File, l Lock) error
@@ -140,15 +139,14 @@ type StateFS interface {
 	DropState(r *Request, f File, other StateID, wait bool) error
 	// States returns the states of f, by Other.
 	States(r *Request, f File) ([]State, error)
-	// ClientStates calls fn for each state of a client, in every volume, by
-	// volume, file and Other, until it returns false. It is for take-over and
-	// for TEST_STATEID (RFC 8881 §18.48), which names no file.
+	// ClientStates calls fn for each state of a client in every volume, ordered by volume, file
+	// and Other, until fn returns false. It serves failover and TEST_STATEID (RFC 8881 §18.48),
+	// which names no file.
 	ClientStates(r *Request, client uint64, fn func(f File, s State) bool) error
-	// Denied returns ELOCKED if a state of f other than self denies the access
-	// (AccessRead and AccessModify count): for READ and WRITE with a special
-	// stateid or under an open that is not replicated (RFC 8881 §9.1.2). It
-	// asks what this node has applied, and costs next to nothing while no
-	// open of the volume denies anything.
+	// Denied returns ELOCKED if a state of f other than self denies the access; see
+	// State.Denies. It serves READ and WRITE with a special stateid or an unreplicated open (RFC
+	// 8881 §9.1.2). It reads the local replica, and is very cheap while no open in the volume
+	// has a deny mode.
 	Denied(r *Request, f File, self StateID, access uint32) error
 }
 
@@ -167,8 +165,8 @@ type DelegationFS interface {
 
 // CleanupFS is the part of FS that releases the state of clients and sessions that have ended.
 type CleanupFS interface {
-	// ReleaseClient drops all locks and states of a client, in every volume,
-	// through whatever front-end it got them.
+	// ReleaseClient drops all locks and states of a client in every volume, whichever front-end
+	// created them.
 	ReleaseClient(ctx context.Context, client uint64) error
 	// DropSessions forgets the results stored for sessions that are gone.
 	DropSessions(ctx context.Context, sessions [][16]byte) error

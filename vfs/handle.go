@@ -9,8 +9,8 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// handleVersion is the first byte of a file handle. Handles live for ever in
-// clients, so a format, once used, is understood by all later programs.
+// handleVersion is the first byte of a file handle. Clients keep handles indefinitely, so every
+// later release must understand each format.
 const handleVersion = 1
 
 // A handle of version 1, big-endian: version (1 byte), volume (4), inode (8),
@@ -20,8 +20,8 @@ const (
 	handleSize = handleBody + 16
 )
 
-// A HandleKey authenticates file handles: a client can present only handles
-// that the cluster gave out. It is the same on all nodes, for ever.
+// A HandleKey authenticates file handles, so that clients cannot forge them. It is the same on
+// all nodes and never changes.
 type HandleKey [32]byte
 
 // Append appends f's file handle to dst.
@@ -37,8 +37,8 @@ func (k *HandleKey) Append(dst []byte, f File) []byte {
 	return binary.BigEndian.AppendUint64(dst, lo)
 }
 
-// Parse decodes a handle made by Append with the same key: EBADHANDLE for
-// anything else.
+// Parse decodes a handle that Append made with the same key. It returns EBADHANDLE for anything
+// else.
 func (k *HandleKey) Parse(handle []byte) (File, error) {
 	if len(handle) != handleSize || handle[0] != handleVersion {
 		return File{}, cluster.EBADHANDLE

@@ -12,40 +12,38 @@ import (
 	"github.com/hawserfs/hawser/vfs/writer"
 )
 
-// maxHeldWrites is how many writes to a file may come between two flushes. It
-// is half of what the low bits of the change attribute can count: writes are
-// held while a flush is under way, too.
+// maxHeldWrites bounds the writes to a file between two flushes. It is half of what the low bits
+// of the change attribute can count, because more writes are buffered during a flush.
 const maxHeldWrites = 1<<(changeShift-1) - 1
 
-// A heldFile is a relaxed file with data that was written Unstable and is not
-// committed yet. All of it is held under one session of the writer: if that is
-// fenced the data is dropped, as its client may have written it again, and
-// more, through another front-end.
+// A heldFile holds the uncommitted Unstable writes of a relaxed file. All of them belong to one
+// writer session. If that is fenced, the data is discarded, because the client may have written
+// it again, and more, through another front-end.
 type heldFile struct {
 	ino  Ino
-	refs int           // of those who use it; guarded by heldTable.mu
-	busy chan struct{} // holds a token while a flush is under way
+	refs int           // number of users; guarded by heldTable.mu
+	busy chan struct{} // holds a token during a flush
 
 	mu       sync.Mutex
 	session  *writer.Session
-	active   *dirty.Map // what no flush has taken up
-	flushing *dirty.Map // what one has: below active
-	pieces   []*piece   // of active
+	active   *dirty.Map // data that no flush has taken
+	flushing *dirty.Map // data being flushed; active overrides it
+	pieces   []*piece   // the pieces of active
 	charged  int64      // bytes counted in System.held
-	taken    int64      // of charged, what the flush has taken up
-	writes   int        // since the last flush took up
-	change   uint64     // that was shown last, or is above it
+	taken    int64      // the part of charged that is being flushed
+	writes   int        // writes since the last flush began
+	change   uint64     // at least the last change attribute shown
 	mtime    cluster.Time
-	since    cluster.Time // when the oldest of active was written
-	kill     setIDKill    // what the writes of active clear
-	killing  setIDKill    // what those of flushing clear
-	lost     bool         // data that was shown is gone: the change attribute must move on
+	since    cluster.Time // time of the oldest write in active
+	kill     setIDKill    // set-id bits that the writes in active clear
+	killing  setIDKill    // set-id bits that the writes in flushing clear
+	lost     bool         // visible data was discarded, so the change attribute must advance
 
-	quota    volume.QuotaKey // with the least headroom at the last write
+	quota    volume.QuotaKey // the quota with the least headroom at the last write
 	admitted int64           // bytes of writes in progress that admitQuota allowed to be buffered
 }
 
-// A piece is a run of held data that was put away as a blob before its commit.
+// A piece is a range of dirty data that is stored as a blob ahead of its commit.
 type piece struct {
 	session *writer.Session
 	done    chan struct{}
@@ -53,18 +51,18 @@ type piece struct {
 	err     error
 }
 
-// heldTable has a volume's held files.
+// A heldTable lists a volume's files with dirty data.
 type heldTable struct {
 	count atomic.Int32
 	mu    sync.Mutex
 	files map[Ino]*heldFile
 }
 
-// any reports whether any file is held.
+// any reports whether the table has any file.
 func (t *heldTable) any() bool { return t.count.Load() > 0 }
 
-// get returns the held file of ino for use until put. create: makes it if it
-// is not there; nil otherwise.
+// get returns the entry of ino, which the caller must release with put. If there is none, it
+// creates one if create is set, and otherwise returns nil.
 func (t *heldTable) get(ino Ino, create bool) *heldFile {
 	if !create && !t.any() {
 		return nil
@@ -84,7 +82,7 @@ func (t *heldTable) get(ino Ino, create bool) *heldFile {
 	return h
 }
 
-// put ends the use of h, if it is not nil, which is forgotten if it holds nothing any more.
+// put releases h, which may be nil. An unused entry without data is removed.
 func (t *heldTable) put(h *heldFile) {
 	if h == nil {
 		return
@@ -103,7 +101,7 @@ func (t *heldTable) put(h *heldFile) {
 	}
 }
 
-// all returns all held files, for use until put.
+// all returns every entry. The caller must release each with put.
 func (t *heldTable) all() []*heldFile {
 	if !t.any() {
 		return nil
@@ -118,12 +116,12 @@ func (t *heldTable) all() []*heldFile {
 	return list
 }
 
-// overlay makes a, which is shown, what it is with the data held.
+// overlay adds the effect of the dirty data to a, whose change attribute is already shifted.
 func (h *heldFile) overlay(a *Attr, view volume.View) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	// A flush may have moved data from here to the state since a was read, and
-	// a write may have seen a newer state.
+	// Since a was read, a flush may have committed data, and a write may have seen a newer
+	// state.
 	if n, ok := view.Inode(a.Ino); ok && n.Change<<changeShift > a.Change {
 		*a = n
 		a.Change <<= changeShift
@@ -134,7 +132,7 @@ func (h *heldFile) overlay(a *Attr, view volume.View) {
 		return
 	}
 	a.Size = max(a.Size, end)
-	// Nobody may run what a user wrote with the rights of the file's owner.
+	// Clear the set-id bits now, so that nobody can run the new content with the owner's rights.
 	a.Mode = max(h.kill, h.killing).apply(a.Mode)
 	a.Used += uint64(h.charged)
 	a.Mtime = max(a.Mtime, h.mtime)
@@ -148,7 +146,7 @@ func (h *heldFile) fits(n, limit int64) bool {
 	return h.charged == 0 || h.charged+n <= limit && h.writes < maxHeldWrites
 }
 
-// acquire waits until no flush of h is under way.
+// acquire waits until no flush of h is in progress, and excludes others until release.
 func (h *heldFile) acquire(ctx context.Context) error {
 	select {
 	case h.busy <- struct{}{}:
@@ -160,7 +158,7 @@ func (h *heldFile) acquire(ctx context.Context) error {
 
 func (h *heldFile) release() { <-h.busy }
 
-// drop gives up what is held under session s.
+// drop discards the dirty data of session s.
 func (t *heldTable) drop(m *mount, s *writer.Session) {
 	for _, h := range t.all() {
 		h.mu.Lock()
@@ -172,7 +170,7 @@ func (t *heldTable) drop(m *mount, s *writer.Session) {
 	}
 }
 
-// abandon drops all that no flush has taken up. h.mu is held.
+// abandon discards the data that is not being flushed. The caller holds h.mu.
 func (h *heldFile) abandon(m *mount) {
 	if !h.active.Empty() {
 		h.lost = true

@@ -11,12 +11,12 @@ import (
 	"github.com/hawserfs/hawser/vfs/writer"
 )
 
-// put puts data as one blob under an id of session s, which is final only
-// after Finish; the ids of attempts that failed are. If release is not nil the
-// data is given away, and released when nothing refers to it any more.
+// put stores data as one blob under a new id of session s. The caller must Finish that id; put
+// finishes those of failed attempts. If release is not nil, put takes ownership of data and
+// calls release when it is no longer used.
 //
-// A blob of the largest size that the class has is put as shards at once, where the
-// class has a code and there are stores for it; else it is copies, and coded later.
+// In an erasure-coded class, a full-size blob is written as shards at once if enough stores are
+// available. Any other blob is replicated, and encoded later.
 func (m *mount) put(ctx context.Context, s *writer.Session, class cluster.Class, o placement.Options, data [][]byte, release func()) (placement.Placed, error) {
 	if !class.Code.IsZero() && length(data) == class.Unit.Blob() {
 		placed, err := m.putCoded(ctx, s, class.Code, o, data, release)
@@ -35,8 +35,8 @@ func (m *mount) put(ctx context.Context, s *writer.Session, class cluster.Class,
 	return placed, err
 }
 
-// putCoded is put of shards. If it fails no store refers to data any more, and
-// it was not released: copies can be made of it.
+// putCoded is like put, but writes shards. After an error, data is neither in use nor released,
+// so the caller can write replicas instead.
 func (m *mount) putCoded(ctx context.Context, s *writer.Session, code cluster.Code, o placement.Options, data [][]byte, release func()) (placement.Placed, error) {
 	unused := make(chan struct{})
 	o.Code = code
@@ -49,7 +49,7 @@ func (m *mount) putCoded(ctx context.Context, s *writer.Session, code cluster.Co
 	select {
 	case <-unused:
 		release()
-	default: // a store that hangs holds on to it
+	default: // a put to a hung store still uses the data
 		m.sys.tasks.Go(func() {
 			<-unused
 			release()
@@ -65,7 +65,7 @@ func length(data [][]byte) (n int) {
 	return n
 }
 
-// hold keeps a copy of p as unstable data of the file.
+// hold buffers a copy of p as dirty data of the file.
 func (m *mount) hold(r *Request, s *writer.Session, a *Attr, off uint64, p []byte) error {
 	if err := m.checkUnsealed(r, s, a.Ino); err != nil {
 		return err
@@ -84,7 +84,7 @@ func (m *mount) hold(r *Request, s *writer.Session, a *Attr, off uint64, p []byt
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.session != s && h.session != nil {
-		// The old session is fenced, though nobody has noticed yet.
+		// The old session is fenced, but its data has not been discarded yet.
 		h.abandon(m)
 	}
 	// A seal may have marked the file, and flushed it, since checkUnsealed.
@@ -99,8 +99,8 @@ func (m *mount) hold(r *Request, s *writer.Session, a *Attr, off uint64, p []byt
 	h.active.Write(off, own)
 	h.charged += int64(len(p))
 	h.writes++
-	// The stored change is read here, where no flush can be forgetting what
-	// it has committed: the new value is above all that was shown without p.
+	// Read the stored change attribute under h.mu, where no flush can finish, so that the new
+	// value exceeds every value shown without p.
 	h.change = max(h.change, m.storedChange(a)) + 1
 	h.mtime = max(h.mtime, now)
 	h.kill = max(h.kill, m.sys.killFor(&r.cred, a))
@@ -133,7 +133,7 @@ func (m *mount) makeSpace(r *Request, h *heldFile, n int64) error {
 	return nil
 }
 
-// storedChange returns the change attribute that the file has without what is held.
+// storedChange returns the file's change attribute without its dirty data.
 func (m *mount) storedChange(a *Attr) uint64 {
 	if now, ok := m.View.Inode(a.Ino); ok {
 		return unsealedChange(&now)
@@ -141,7 +141,7 @@ func (m *mount) storedChange(a *Attr) uint64 {
 	return unsealedChange(a)
 }
 
-// reserve waits until n more bytes may be held.
+// reserve waits for n bytes of space in the write buffer.
 func (m *mount) reserve(r *Request, n int64) error {
 	if n > m.sys.cfg.HeldTotal {
 		return fmt.Errorf("vfs: write of %d bytes exceeds the write buffer; increase Config.HeldTotal: %w", n, cluster.EINVAL)
@@ -161,13 +161,12 @@ func (m *mount) reserve(r *Request, n int64) error {
 	return nil
 }
 
-// stream puts away full blobs around off, so that the commit has less to wait
-// for. It does so in the background as long as there is not too much of that.
-// h.mu is held.
+// stream starts to store the full blobs around off in the background, so that the commit has
+// less to wait for. It stops at maxBackground transfers. The caller holds h.mu.
 func (m *mount) stream(h *heldFile, class cluster.Class, off uint64) {
 	lo, hi := h.active.Around(off)
 	size := uint64(class.Unit.Blob())
-	lo = (lo + size - 1) / size * size // a stripe is whole blobs
+	lo = (lo + size - 1) / size * size // align to the blobs of a stripe
 	for ; lo+size <= hi && m.sys.ahead.TryAcquire(1); lo += size {
 		p := &piece{session: h.session, done: make(chan struct{})}
 		data := h.active.Mark(lo, lo+size, p)
@@ -181,7 +180,7 @@ func (m *mount) stream(h *heldFile, class cluster.Class, off uint64) {
 	}
 }
 
-// finishPieces makes the ids of pieces final that no command will name.
+// finishPieces finishes the blob ids of pieces that no command will name.
 func (m *mount) finishPieces(pieces []*piece) {
 	for _, p := range pieces {
 		select {

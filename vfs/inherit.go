@@ -9,8 +9,8 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
-// Inherit implements FS. It asks nobody, and looks at no file: there can be very many, and
-// their clients wait.
+// Inherit implements FS. It contacts no node and reads no inode, because there can be very many
+// files and their clients are waiting.
 func (s *System) Inherit(files []File) (settled func(context.Context) error) {
 	inos := map[VolumeID][]Ino{}
 	for _, f := range files {
@@ -29,7 +29,7 @@ func (s *System) Inherit(files []File) (settled func(context.Context) error) {
 		for id, list := range inos {
 			m := mounts[id]
 			if _, deleted := (*s.deleted.Load())[id]; m == nil && deleted {
-				continue // nobody reads its files any more
+				continue // a deleted volume needs no opens
 			}
 			if m == nil {
 				faults = append(faults, fmt.Errorf("vfs: inheriting open files: volume %d was not open on this node at handoff: %w", id, cluster.EAGAIN))
@@ -49,9 +49,9 @@ func (t *openTable) inherit(inos []Ino) {
 	}
 }
 
-// settleInherited records the opens of those of the files that have no name: this
-// front-end may have said before that it has them not open. Of what is unlinked later it
-// is asked, since it has a writer now.
+// settleInherited records the opens of the inherited files that are already unlinked, because
+// this front-end may have reported earlier that it did not have them open. It has a writer from
+// now on, so later unlinks wait for its report.
 func (m *mount) settleInherited(ctx context.Context, inos []Ino) error {
 	session, err := m.writer.Session(ctx)
 	if err != nil {
@@ -69,7 +69,7 @@ func (m *mount) settleInherited(ctx context.Context, inos []Ino) error {
 		if _, ok := mine[u.Ino]; ok && !u.Ready && m.opens.has(u.Ino) {
 			gone = append(gone, u.Ino)
 		}
-		return !u.Ready // those come last
+		return !u.Ready // ready files are listed last
 	})
 	left, err := m.recordOpens(ctx, session, gone)
 	if err == nil && left > 0 {

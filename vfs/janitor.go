@@ -9,36 +9,33 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
-// A reaper says when to look for unlinked files that can be freed: a look goes
-// over all that were freed since the state machine's memory was last written
-// out, so it is not taken each second for nothing.
+// A reaper decides when to scan for unlinked files that can be freed. A scan must skip every
+// file freed since the state machine last flushed its memtable, so it is too costly to repeat
+// each second without cause.
 type reaper struct {
-	looked cluster.Time // when reap last looked; the janitor's
-	clean  cluster.Time // when it last found nothing, since this node leads; 0: never
-	all    cluster.Time // when it last looked at all that is held
-	// anew: what is held is to be looked at, whatever was found before.
+	looked cluster.Time // when reap last scanned; only reap uses it
+	clean  cluster.Time // when a scan last found nothing under this leadership, or 0
+	all    cluster.Time // when reap last examined all unlinked files
+	// anew requests a full scan, regardless of earlier results.
 	anew atomic.Bool
-	// idle: nothing has become reapable since a look of this node found
-	// nothing. Events say when that ends, on followers as well, so that a node
-	// that comes to lead knows.
+	// idle means that nothing has become reapable since a scan found nothing. Events clear it on
+	// followers too, so that a new leader can rely on it.
 	idle atomic.Bool
 }
 
-// lookAnyway is how long no look is taken while nothing happens. Some files can
-// be freed because of the time alone: those that a writer held that was fenced
-// long ago.
+// lookAnyway is the interval between scans while there are no events. Time alone can make a file
+// reapable, if a fenced writer had it open.
 const lookAnyway = cluster.Time(30 * time.Second)
 
-// wake is called by events: something may be reapable.
+// wake records that a file may have become reapable.
 func (r *reaper) wake() { r.idle.Store(false) }
 
-// reap frees unlinked files that nobody holds, step by step, while this node
-// leads the group.
+// reap frees unused unlinked files in bounded steps, while this node leads the group.
 func (m *mount) reap() {
 	const step = 4096
 	now := m.sys.cfg.Now()
 	if !m.Group.IsLeader() {
-		m.reaper.clean = 0 // what this node has may be old
+		m.reaper.clean = 0 // a follower's state may be stale
 		return
 	}
 	if m.reaper.anew.Swap(false) || now > m.reaper.all+volume.HoldTime {
@@ -48,7 +45,7 @@ func (m *mount) reap() {
 		return
 	}
 	m.reaper.looked = now
-	// Before the look: what comes during it is for the next one.
+	// Set idle before the scan, so that an event during the scan causes another.
 	m.reaper.idle.Store(true)
 	for more := true; more; {
 		now := m.sys.cfg.Now()
@@ -56,8 +53,7 @@ func (m *mount) reap() {
 			m.reaper.clean = now
 			return
 		}
-		// Until a look finds nothing there may be more: a step is bounded in
-		// what it looks at, too.
+		// A step also bounds how many files it examines, so continue until a scan finds nothing.
 		m.reaper.wake()
 		if m.base.Err() != nil || !m.Group.IsLeader() {
 			return
@@ -72,19 +68,19 @@ func (m *mount) reap() {
 	}
 }
 
-// touchSet has the files whose access times are to be set, at the next round.
+// A touchSet holds the files whose access times the next round updates.
 type touchSet struct {
 	mu   sync.Mutex
 	inos map[Ino]struct{}
 }
 
 const (
-	maxTouch   = 8192 // per round and command; what is beyond is left out
+	maxTouch   = 8192 // files per round and command; further ones are skipped
 	atimeOlder = cluster.Time(24 * time.Hour)
 )
 
-// touch notes that a file was read, if its access time should show it: as
-// relatime has it, when it is not after the last change, or is a day old.
+// touch schedules an access time update for a file that was read. As with relatime, it does so
+// only if the access time is not after the last change, or is a day old.
 func (m *mount) touch(a *Attr) {
 	if m.sealed.covers(a) {
 		return

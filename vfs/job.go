@@ -11,9 +11,9 @@ import (
 	"github.com/hawserfs/hawser/vfs/writer"
 )
 
-// A Job writes to a volume in the background, as this front-end: with its
-// writer, so that there is no second one that files would be held for. It is
-// good until the writer is fenced (EFENCED) or the front-end stops (EAGAIN).
+// A Job lets a background job write to a volume. It shares the front-end's writer, because
+// unlinked files would have to wait for a second one too. It is valid until the writer is fenced
+// (EFENCED) or the front-end stops (EAGAIN).
 type Job struct {
 	m *mount
 	s *writer.Session
@@ -32,7 +32,8 @@ func (s *System) Job(ctx context.Context, id VolumeID) (*Job, error) {
 	return &Job{m, session}, nil
 }
 
-// Put puts a blob of a class, as upkeep (see placement.Options). Propose, or Abandon, ends its use.
+// Put stores a blob of a class as upkeep (see placement.Options). The caller must pass the
+// result to Propose or Abandon.
 func (j *Job) Put(ctx context.Context, class cluster.Class, data [][]byte) (volume.NewBlob, error) {
 	return j.PutWith(ctx, class, placement.Replicas(class.Replication()), data)
 }
@@ -70,15 +71,15 @@ func (j *Job) Propose(ctx context.Context, b fsm.Body, blobs []volume.NewBlob) (
 	return body, err
 }
 
-// Abandon says that no command will name blobs any more.
+// Abandon declares that no command will name the blobs.
 func (j *Job) Abandon(blobs []volume.NewBlob) {
 	for i := range blobs {
 		j.s.Finish(blobs[i].ID)
 	}
 }
 
-// Alloc returns a new blob id, which is final only after Finish. With Finish and
-// Recode, a job is a recode.Writer.
+// Alloc returns a new blob id, which stays outstanding until Finish. Alloc, Finish and Recode
+// implement recode.Writer.
 func (j *Job) Alloc() (cluster.BlobID, error) {
 	id, err := j.s.Alloc()
 	if errors.Is(err, cluster.EFENCED) {
@@ -87,12 +88,12 @@ func (j *Job) Alloc() (cluster.BlobID, error) {
 	return id, err
 }
 
-// Finish says that no command will name blobs any more.
+// Finish declares that no further command will name the blobs.
 func (j *Job) Finish(ids ...cluster.BlobID) { j.s.Finish(ids...) }
 
-// Recode makes to the form of blob b in place of from; without a blob in it, b is
-// only taken off the list of those to be coded. finished says that the outcome is
-// known: if it is not, as this front-end stops, to may be in use.
+// Recode replaces the stored form from of blob b with to. If to has no blob, it only removes b
+// from the encoding queue. finished is false if the front-end stopped before the outcome was
+// known, in which case to may be in use.
 func (j *Job) Recode(ctx context.Context, b, from cluster.BlobID, to placement.Placed) (finished bool, err error) {
 	_, _, err = j.m.proposeBy(j.s, NewRequest(ctx, Cred{}), volume.Recode{Blob: b, From: from, To: newBlob(&to)})
 	return !errors.Is(err, cluster.EAGAIN) || j.m.base.Err() == nil, err

@@ -38,7 +38,7 @@ func (s *System) Lock(r *Request, f File, l Lock) (*Lock, error) {
 	if l.Start > l.End {
 		return nil, cluster.EINVAL
 	}
-	// Whoever locks wants to see, and to be seen.
+	// A lock synchronizes clients, so earlier writes must become visible.
 	if err := m.flush(r, f.Ino); err != nil {
 		return nil, err
 	}
@@ -48,7 +48,7 @@ func (s *System) Lock(r *Request, f File, l Lock) (*Lock, error) {
 	}))
 }
 
-// lockResult returns the lock that has kept one from being taken.
+// lockResult decodes the conflicting lock from an ELOCKED result.
 func lockResult(body []byte, err error) (*Lock, error) {
 	if !errors.Is(err, cluster.ELOCKED) {
 		return nil, err

@@ -11,27 +11,28 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// tellLosses is how often a volume's losses of unstable data are logged.
+// tellLosses is the minimum interval between log messages about a volume's lost dirty data.
 const tellLosses = cluster.Time(10 * time.Second)
 
-// losses are those of a volume's unstable data. Its number is part of the verifier, by
-// which clients hear of them and write again what they have; they are told then why it
-// can't be committed, if that is still so.
+// losses counts how often a volume's dirty data was discarded. The count is part of the write
+// verifier, so clients notice a loss and resend their data. If the cause persists, those writes
+// get the error.
 type losses struct {
 	atomic.Uint32
 
-	mu             sync.Mutex // of what follows
+	mu             sync.Mutex // guards the following fields
 	refused, other lossLine
 }
 
-// A lossLine is when something may be logged next, and what was not.
+// A lossLine limits the rate of one log message, and counts the suppressed ones.
 type lossLine struct {
 	next cluster.Time
 	more int
 }
 
-// add counts one, of a file. Many files are in it together, so it is logged now and then
-// only. That there is no room is refused as every other write is then, and no fault.
+// add records the loss of a file's data. Many files tend to fail together, so logging is
+// rate-limited. Lack of space or quota is only a warning, because it is an ordinary refusal and
+// not a fault.
 func (l *losses) add(log *slog.Logger, now cluster.Time, volume string, ino Ino, err error) {
 	l.Add(1)
 	l.mu.Lock()

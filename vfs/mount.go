@@ -25,7 +25,7 @@ type mount struct {
 	cancel func() // ends the subscription
 
 	own    atomic.Uint64 // index of this front-end's last command
-	synced syncPoint     // of the last read index that was applied here
+	synced syncPoint     // when the last applied read index was requested
 	losses losses        // how often unstable data was lost: part of the verifier
 
 	fencedID atomic.Uint32 // the last session known to be fenced
@@ -49,10 +49,10 @@ type mount struct {
 	snapshots snapshotSeals
 
 	drops   dropQueue
-	woken   fileSet // locks or states of theirs were released
-	changes fileSet // they are open here and were changed: no more than are open
-	grants  fileSet // they are open here and were delegated to write
-	recalls fileSet // they are open here, and such delegations are in somebody's way
+	woken   fileSet // files whose locks or states were released
+	changes fileSet // open files that changed; bounded by the number of opens
+	grants  fileSet // open files that got a write delegation
+	recalls fileSet // open files whose write delegations must be recalled
 }
 
 func newMount(s *System, v Mount) *mount {
@@ -72,14 +72,14 @@ func newMount(s *System, v Mount) *mount {
 	m.changes.init(math.MaxInt)
 	m.grants.init(math.MaxInt)
 	m.recalls.init(math.MaxInt)
-	m.grants.wake = m.recalls.wake // one tells both
+	m.grants.wake = m.recalls.wake // one goroutine sends both notifications
 	m.touches.inos = make(map[Ino]struct{})
 	return m
 }
 
 // start begins the background work.
 func (m *mount) start() {
-	// Events first: a writer that is told of no unlinked file would hold it for ever.
+	// Subscribe first, because a writer that missed an unlink would keep the file alive forever.
 	m.cancel = m.Subscribe(m.event)
 	m.mirror.refresh(m)
 	s := m.sys
@@ -97,9 +97,9 @@ func (m *mount) start() {
 	m.every(time.Minute, m.snapshots.wake, m.snapshots.recallDeleted)
 }
 
-// propose executes a command for r. EAGAIN if it had no effect because this
-// front-end was fenced: whoever asked may have gone elsewhere and have changed
-// the same there meanwhile, so it is for him to ask again.
+// propose executes a command for r. It returns EAGAIN if the command had no effect because this
+// front-end was fenced. It does not retry, because the client may have made newer changes
+// through another node.
 func (m *mount) propose(r *Request, b fsm.Body) ([]byte, error) {
 	s, err := m.leasedSession(r)
 	if err != nil {
@@ -135,7 +135,7 @@ func (m *mount) proposeFrom(s *writer.Session, r *Request, o *fsm.Origin, b fsm.
 	return body, index, err
 }
 
-// executed notes the index of an own command.
+// executed records the index of one of this front-end's commands.
 func (m *mount) executed(index uint64) {
 	for {
 		old := m.own.Load()
@@ -145,8 +145,8 @@ func (m *mount) executed(index uint64) {
 	}
 }
 
-// fenced gives up all that was done under session s and is not committed: the
-// clients see it by the verifier, which names the session.
+// fenced discards the uncommitted data of session s. Clients notice, because the write verifier
+// includes the session.
 func (m *mount) fenced(s *writer.Session) {
 	s.Fence()
 	m.held.drop(m, s)
@@ -161,12 +161,13 @@ func (m *mount) fenced(s *writer.Session) {
 	}
 }
 
-// verifier tells whether unstable data held under session s may be lost.
+// verifier returns the write verifier for session s, which changes whenever dirty data may be
+// lost.
 func (m *mount) verifier(s *writer.Session) Verifier {
 	return Verifier(s.ID())<<32 | Verifier(m.losses.Load())
 }
 
-// event is called in the apply goroutine, with what a batch of commands did.
+// event handles the events of an applied batch. It runs in the apply goroutine.
 func (m *mount) event(_ uint64, events []any) {
 	for _, e := range events {
 		switch e := e.(type) {

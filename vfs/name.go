@@ -6,9 +6,9 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// CheckName returns why name can't be a file name, or OK: EINVAL if it is empty,
-// ENAMETOOLONG, EBADNAME if it has a slash or NUL, or is a dot name. Names are
-// bytes in any encoding.
+// CheckName validates a file name. It returns EINVAL for an empty name, ENAMETOOLONG for a long
+// one, EBADNAME for ".", ".." or a name with a slash or NUL, and otherwise OK. Names are bytes
+// in any encoding.
 func CheckName(name string) Errno {
 	switch {
 	case name == "":

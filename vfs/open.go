@@ -11,22 +11,21 @@ import (
 	"github.com/hawserfs/hawser/vfs/writer"
 )
 
-// An unlinked file lives on while a state of it is recorded, and until every
-// front-end has said whether it has it open: it records the opens that it has,
-// or lets the file go. openTable knows what this one has open, and what it has
-// yet to answer for.
+// An openTable tracks this front-end's open files, and the unlinked files that it must still
+// report on. An unlinked file lives while it has a recorded state, and until every front-end has
+// either recorded its opens or released the file.
 type openTable struct {
-	wake wait.Signal   // there is something to answer
+	wake wait.Signal   // signals that there are files to report on
 	busy chan struct{} // holds a token while opens are recorded
 
 	mu      sync.Mutex
 	open    map[Ino]int
-	gone    map[Ino]struct{} // unlinked and open here: its opens are to be recorded
-	release map[Ino]struct{} // unlinked and not open here: to be let go, or being so
+	gone    map[Ino]struct{} // unlinked and open here: the opens must be recorded
+	release map[Ino]struct{} // unlinked and not open here: queued for release, or being released
 	look    bool             // events may have been missed
 }
 
-// maxRelease is how many files one command lets go.
+// maxRelease is how many files one command releases.
 const maxRelease = 1000
 
 func (t *openTable) init() {
@@ -37,7 +36,7 @@ func (t *openTable) init() {
 	t.look = true
 }
 
-// unlinked notes that the last name of a file is gone.
+// unlinked records that a file has lost its last name.
 func (t *openTable) unlinked(ino Ino) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -49,7 +48,7 @@ func (t *openTable) unlinked(ino Ino) {
 	t.letGo(ino)
 }
 
-// letGo queues a file to be let go. t.mu is held.
+// letGo queues a file for release. The caller holds t.mu.
 func (t *openTable) letGo(ino Ino) {
 	t.release[ino] = struct{}{}
 	if len(t.release) >= maxRelease {
@@ -57,7 +56,7 @@ func (t *openTable) letGo(ino Ino) {
 	}
 }
 
-// answered says that the opens of a file were recorded.
+// answered removes the files whose opens have been recorded.
 func (t *openTable) answered(inos []volume.FileStates) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -72,8 +71,8 @@ func (t *openTable) lookAll() {
 	t.mu.Unlock()
 }
 
-// add counts one more open, and reports whether the file is being let go: not if it is
-// open here, as it can be where its clients were handed over.
+// add counts an open, unless the file is being released. A file that is already open here, as
+// after a handoff, does not count as released.
 func (t *openTable) add(ino Ino) (released, first bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -84,8 +83,8 @@ func (t *openTable) add(ino Ino) (released, first bool) {
 	return false, t.open[ino] == 1
 }
 
-// readd counts one more open of a file that is being let go, which is recorded,
-// and reports whether it is the first.
+// readd counts an open of a file that is being released but is kept alive otherwise, and reports
+// whether it is the first.
 func (t *openTable) readd(ino Ino) (first bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -140,12 +139,11 @@ func (s *System) Open(r *Request, f File) error {
 	if err != nil {
 		return err
 	}
-	// Counted first: if the last name goes meanwhile, the event finds it open.
+	// Count the open first, so that a concurrent unlink finds the file open.
 	released, first := m.opens.add(f.Ino)
 	if released {
-		// An open that was recorded as the file was created keeps it, although
-		// its name was removed before it was counted here; and so does a front-end
-		// that is gone, whose clients come with their opens.
+		// The file was unlinked before this open was counted. It survives if its creation
+		// recorded an open, or if it is kept for the clients of a fenced front-end.
 		kept := m.View.HeldOver(f.Ino)
 		m.View.States(f.Ino, func(s *volume.State) bool {
 			kept = kept || s.Kind == volume.StateOpen
@@ -161,9 +159,9 @@ func (s *System) Open(r *Request, f File) error {
 		err = isRegular(&a)
 	}
 	if err == nil && a.Nlink == 0 {
-		// It lives, so somebody has it open: a client that comes back to its
-		// own open, which its front-end had no time to record. Now it is, also
-		// if those of others have been.
+		// The unlinked file still exists, so somebody has it open. This may be a client that
+		// returns to an open which its previous front-end did not record. Record it now, even if
+		// other opens already are.
 		switch {
 		case m.View.Held(f.Ino):
 			m.opens.unlinked(f.Ino)
@@ -188,8 +186,8 @@ func (s *System) Close(f File) {
 	}
 }
 
-// releaseUnlinked lets go of unlinked files that are not open here, and
-// records the opens of those that are.
+// releaseUnlinked releases the unlinked files that are not open here, and records the opens of
+// those that are.
 func (m *mount) releaseUnlinked() {
 	session, err := m.writer.Session(m.base)
 	if err != nil {
@@ -240,13 +238,13 @@ func (m *mount) recordGone(session *writer.Session) {
 		gone = append(gone, ino)
 	}
 	m.opens.mu.Unlock()
-	// What fails is tried again.
+	// Files that fail stay in the table and are retried.
 	_, _ = m.recordOpens(m.base, session, gone)
 }
 
-// recordOpens records the opens of unlinked files, which ends this front-end's hold of
-// them. It returns how many it has left out, because they are being handed over: as
-// long as it says nothing of a file, that stays.
+// recordOpens records the opens of unlinked files, which ends this front-end's hold on them. It
+// skips the files that are being handed off and returns their number. They stay alive as long as
+// this front-end does not report on them.
 func (m *mount) recordOpens(ctx context.Context, session *writer.Session, inos []Ino) (left int, err error) {
 	if len(inos) == 0 {
 		return 0, nil
@@ -291,7 +289,7 @@ func (m *mount) recordOpens(ctx context.Context, session *writer.Session, inos [
 	return left, nil
 }
 
-// begin waits until no opens are being recorded, and keeps others from that until end.
+// begin waits until no opens are being recorded, and excludes others until end.
 func (t *openTable) begin(ctx context.Context) error {
 	select {
 	case t.busy <- struct{}{}:
@@ -303,8 +301,8 @@ func (t *openTable) begin(ctx context.Context) error {
 
 func (t *openTable) end() { <-t.busy }
 
-// recorded waits until the opens are recorded that are being so: what is dropped of them
-// before that would come back, and nobody would drop it again.
+// recorded waits for the opens that are being recorded. A state that was dropped before then
+// would reappear, and never be dropped again.
 func (t *openTable) recorded(ctx context.Context) error {
 	err := t.begin(ctx)
 	if err == nil {
@@ -313,8 +311,8 @@ func (t *openTable) recorded(ctx context.Context) error {
 	return err
 }
 
-// lookForUnlinked finds files that wait for this front-end, whose events it
-// may not have seen: before it began, or when its state was replaced.
+// lookForUnlinked scans for unlinked files that wait for this front-end, if it may have missed
+// their events: at startup, or after a Raft snapshot replaced its state.
 func (m *mount) lookForUnlinked(session *writer.Session) {
 	m.opens.mu.Lock()
 	look := m.opens.look

@@ -2,33 +2,30 @@ package vfs
 
 import "github.com/hawserfs/hawser/cluster/fsm"
 
-// An Origin names the request of a client that a command is part of, the same
-// for every attempt at the request and on whatever node it is made: what a
-// command with an origin did is done once, and told again.
+// An Origin identifies a client's request. It is the same for every retransmission, on any node,
+// so a command with an origin executes once and later attempts get its stored result.
 type Origin struct {
-	Session   [16]byte // sessionid4; NFSv4.0: made of the client's address or id
+	Session   [16]byte // sessionid4; in NFSv4.0, derived from the client's address or id
 	Slot, Seq uint32
-	// Sum is a checksum of the request, if there is one: another Sum is
-	// another request.
+	// Sum is an optional checksum of the request. A different Sum means a different request.
 	Sum uint32
-	// Ordered says that Seq counts up, as in a session (RFC 8881 §2.10.6.1): an
-	// older one is refused with EREPLAY. Otherwise (NFSv4.0: Slot is xid%1024,
-	// Seq the xid) another Seq is another request.
+	// Ordered means that Seq increases, as in a session (RFC 8881 §2.10.6.1), so an older one is
+	// refused with EREPLAY. Otherwise any different Seq is a new request. NFSv4.0 uses the xid
+	// as Seq, and xid%1024 as Slot.
 	Ordered bool
 }
 
-// SetOrigin says which request r is. replay: an earlier front-end may have
-// executed it, in whole or in part; each mutating call then asks first for what
-// it had for a result, before anything that could be different by now.
+// SetOrigin sets the origin of r. replay means that an earlier front-end may have executed all
+// or part of it. Each mutating call then looks for its stored result before it checks anything
+// that may have changed since.
 func (r *Request) SetOrigin(o Origin, replay bool) {
 	r.origin, r.replay = o, replay
 	r.SetOp(0)
 }
 
-// SetOp says that operation i of the request comes next (below fsm.MaxOps). A
-// replay must make the same mutating calls in each operation as the first
-// execution did, in the same order, whatever it finds otherwise: they are
-// told apart by their number.
+// SetOp starts operation i of the request, which must be below fsm.MaxOps. Mutating calls are
+// identified by their position, so a replay must make the same ones in each operation as the
+// first execution, in the same order.
 func (r *Request) SetOp(i uint32) { r.op, r.calls = uint16(min(i, fsm.MaxOps)), 0 }
 
 // A Call is one mutating call on behalf of a request, for implementations of FS.

@@ -30,7 +30,7 @@ func (s *System) Seek(r *Request, f File, off uint64, what SeekWhat) (uint64, er
 	if err != nil {
 		return 0, err
 	}
-	next, data := off, false // up to next all is data; data: next is in an extent
+	next, data := off, false // everything before next is data; data means that next is in an extent
 	view.Extents(f.Ino, off, a.Size, func(e *volume.Extent) bool {
 		if what == SeekData {
 			next, data = e.Off, true
@@ -76,12 +76,13 @@ func (s *System) Allocate(r *Request, f File, off, n uint64) error {
 	}
 	kill := s.killFor(&r.cred, &a)
 	if n > 0 && off+n <= a.Size && kill.apply(a.Mode) != a.Mode {
-		// The size stays, but set-id bits go. A hole beyond any file's end does just that.
+		// Only the set-id bits change. A punch beyond the maximum file size has just that
+		// effect.
 		return m.punch(&c, volume.Punch{Ino: f.Ino, Off: cluster.MaxFileSize, Len: 1}, kill)
 	}
 	if off+n <= a.Size && c.origin.IsZero() {
-		// With an origin it is asked of the group, which remembers the answer:
-		// made again, it must not come behind the rest of its request.
+		// A request with an origin needs a command even so, to store its result. Otherwise a
+		// replay could extend the file after the request's later operations.
 		return nil
 	}
 	return m.punch(&c, volume.Punch{Ino: f.Ino, Off: off, Len: n, Extend: true}, kill)
@@ -118,7 +119,7 @@ func (s *System) Deallocate(r *Request, f File, off, n uint64) error {
 	return m.punch(&c, volume.Punch{Ino: f.Ino, Off: off, Len: n}, s.killFor(&r.cred, &a))
 }
 
-// punch repeats a Punch, which is bounded, until all is done.
+// punch repeats a bounded Punch until the whole range is done.
 func (m *mount) punch(c *call, p volume.Punch, kill setIDKill) error {
 	p.KillPriv, p.KillSetGID = kill.priv(), kill.setGID()
 	p.CountReserved = m.sys.cfg.Level() >= cluster.Level5
@@ -130,14 +131,13 @@ func (m *mount) punch(c *call, p volume.Punch, kill setIDKill) error {
 		if res.Done <= p.Off || res.Done-p.Off >= p.Len {
 			return cluster.EINTERNAL
 		}
-		// From Done on it is done: looking there again would cost as much as
-		// all steps before.
+		// Everything from Done on is finished. Scanning it again would cost as much as all
+		// earlier steps.
 		p.Len = res.Done - p.Off
 	}
 }
 
-// step executes one step of a bounded command, and remembers what the last one
-// left behind.
+// step executes one step of a bounded command, and remembers the attributes after the last step.
 func (m *mount) step(c *call, b fsm.Body) (volume.AttrResult, error) {
 	body, err := c.propose(b)
 	if err != nil {
@@ -228,9 +228,9 @@ func (s *System) Clone(r *Request, src File, srcOff uint64, dst File, dstOff, n 
 	return nil
 }
 
-// cloneNothing clones what is behind the end of the source, for the group to
-// remember that it was nothing: made again, it must not come behind the rest of
-// its request. If there is something by now, it is cloned.
+// cloneNothing executes a clone of an empty range, so that its result is stored. Otherwise a
+// replay could clone data after the request's later operations. If the source has grown in the
+// meantime, the new data is cloned.
 func (m *mount) cloneNothing(c *call, b volume.Clone) error {
 	if c.origin.IsZero() {
 		return nil

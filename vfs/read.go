@@ -18,10 +18,11 @@ import (
 const (
 	// MaxRead is the most that one Read returns, in bytes.
 	MaxRead = 4 << 20
-	// settles is how often a map is read while the file changes, before a
-	// snapshot is taken, which costs more.
+	// settles is how often the extents of a changing file are read before the more expensive
+	// snapshot is used.
 	settles = 2
-	// remaps is how often a map is agreed on again because a blob is gone.
+	// remaps is how often the extents are read again, at a new read index, because a blob is
+	// gone.
 	remaps = 3
 	// loadTimeout bounds the loading of a part of a blob.
 	loadTimeout = time.Minute
@@ -29,7 +30,7 @@ const (
 
 var zeros [64 << 10]byte
 
-// A reading is the memory of one Read: what its result refers to.
+// A reading owns the memory that the result of one Read refers to.
 type reading struct {
 	segs  []segment
 	over  []segment
@@ -58,7 +59,7 @@ func newReading() *reading {
 	return rd
 }
 
-// free gives back all that the reading refers to.
+// free releases the reading's cache references and returns it to the pool.
 func (rd *reading) free() {
 	rd.reset()
 	rd.trace = nil
@@ -108,8 +109,8 @@ func (s *System) Read(r *Request, f File, off uint64, n int) (Data, error) {
 			rd.free()
 			return Data{}, err
 		}
-		// No member has a blob that the map names: the map was old. The file
-		// was written again and the blob deleted since.
+		// No member has the blob, so the extents were stale: the file was overwritten and the
+		// blob deleted.
 		if try == remaps {
 			rd.free()
 			s.cfg.Logger.Error("failed to read file: data is missing or corrupt; run hawser check --data", "volume", m.Name, "inode", f.Ino, "offset", off, "err", err)
@@ -129,7 +130,7 @@ func (m *mount) read(r *Request, rd *reading, f File, off uint64, n int) (Data, 
 		return m.readSnapshot(r, rd, f, off, n)
 	}
 	end := off + uint64(n)
-	// What is held comes first: it is dropped only after it is in the state.
+	// Read the dirty data first. It leaves the buffer only after it is in the stored state.
 	heldEnd := uint64(0)
 	if h := m.held.get(f.Ino, false); h != nil {
 		rd.over, heldEnd = h.snapshot(rd.over, off, end)
@@ -164,11 +165,11 @@ func (m *mount) read(r *Request, rd *reading, f File, off uint64, n int) (Data, 
 	return Data{Bufs: rd.bufs, N: int(end - off), EOF: end == size, Holes: rd.holes, Release: rd.release}, nil
 }
 
-// mapOf fills rd.segs with what is stored of [off, end), and returns the
-// attributes of the same state; a is what they were a moment ago. ENOBLOB if
-// the map names a blob that is gone.
+// mapOf fills rd.segs with the stored extents of [off, end), and returns the attributes from the
+// same state. a holds recently read attributes. It returns ENOBLOB if an extent names a blob
+// that is gone.
 func (m *mount) mapOf(rd *reading, f File, a Attr, off, end uint64) (Attr, error) {
-	// If the file did not change meanwhile, all was read of one state.
+	// If the change attribute is still the same afterwards, the extents are consistent.
 	for range settles {
 		if m.switching(&a) {
 			return Attr{}, cluster.EAGAIN
@@ -187,7 +188,7 @@ func (m *mount) mapOf(rd *reading, f File, a Attr, off, end uint64) (Attr, error
 		}
 		a = now
 	}
-	// It changes all the time.
+	// The file keeps changing, so read from a snapshot of the state.
 	if _, mirror := m.View.Mirror(); mirror || m.Snapshot == nil {
 		return Attr{}, cluster.EAGAIN
 	}
@@ -229,7 +230,7 @@ func (m *mount) acquireCached(rd *reading) bool {
 
 // fetch fills rd.bufs with the bytes of [off, end), which segs describe.
 func (m *mount) fetch(ctx context.Context, rd *reading, segs []segment, off, end uint64, b breadth) error {
-	// All that is missing is loaded at once, the last of it in this goroutine.
+	// Load all missing parts in parallel, the last one in this goroutine.
 	defer rd.loads.Wait()
 	for i := range segs {
 		if s := &segs[i]; s.blob != 0 && s.parts == nil {

@@ -9,19 +9,19 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
-// A call is a mutating call of a request, in one volume. Its commands carry
-// its origin, so that each is executed once, whatever front-ends send it.
+// A call is one mutating call of a request, in one volume. Its commands carry its origin, so
+// that each executes once, whichever front-ends send it.
 type call struct {
 	m      *mount
 	r      *Request
-	origin fsm.Origin // of the next command; zero: none
+	origin fsm.Origin // origin of the next command; zero if there is none
 	replay bool       // it may have been executed
 
 	reserved bool // it writes to a reservation
 }
 
-// begin begins a mutating call. It comes before anything that could differ
-// when the call is repeated, for calls are told apart by their number.
+// begin starts a mutating call. Calls are identified by their number, so it must precede
+// anything that could differ in a replay.
 func (s *System) begin(r *Request, f File) (call, error) {
 	n := r.NextCall()
 	m, err := s.mount(f)
@@ -35,15 +35,14 @@ func (s *System) begin(r *Request, f File) (call, error) {
 	return c, err
 }
 
-// stored returns what the call's last command has left, if the call was
-// executed before, in whole or in part. It does not depend on anything but the
-// origin: what the command was about may be gone.
+// stored returns the result of the call's last command, if all or part of the call was executed
+// before. It depends only on the origin, because the command's file may no longer exist.
 func (c *call) stored() (s fsm.StoredResult, ok bool, err error) {
 	if !c.replay {
 		return s, false, nil
 	}
-	// What an earlier front-end did is below the index: it was fenced before
-	// this one began to serve its clients.
+	// The read index covers every command of an earlier front-end, which was fenced before this
+	// one began to serve its clients.
 	if err := c.m.strict(c.r); err != nil {
 		return s, false, err
 	}
@@ -51,10 +50,9 @@ func (c *call) stored() (s fsm.StoredResult, ok bool, err error) {
 	return s, ok, nil
 }
 
-// executed returns the result of the call's last command, which is of a kind,
-// if it was executed before; done says so, or that it can't be known (err). If
-// only one of the steps before it was, which are of kind steps, the call goes
-// on behind that.
+// executed returns the stored result of the call's final command, which has the given kind. done
+// is true if there is one, or if err prevents knowing. If only a preparatory command of a kind
+// in steps was executed, the call resumes after it.
 func (c *call) executed(kind fsm.Kind, steps ...fsm.Kind) (body []byte, done bool, err error) {
 	s, ok, err := c.stored()
 	if err != nil || !ok {
@@ -68,11 +66,11 @@ func (c *call) executed(kind fsm.Kind, steps ...fsm.Kind) (body []byte, done boo
 		c.origin.Step = s.Step + 1
 		return nil, false, nil
 	}
-	return nil, true, cluster.EREPLAY // the request was another one
+	return nil, true, cluster.EREPLAY // the origin belongs to a different request
 }
 
-// resume is executed for a call of several steps. done: there are no more to
-// make; res is what the last one left.
+// resume is like executed, for a call of several steps. res is the result of the last executed
+// step, and done reports that none remain.
 func (c *call) resume(kind fsm.Kind) (res volume.AttrResult, done bool, err error) {
 	s, ok, err := c.stored()
 	if err != nil || !ok {
@@ -90,9 +88,9 @@ func (c *call) resume(kind fsm.Kind) (res volume.AttrResult, done bool, err erro
 	return res, err != nil || !res.More, err
 }
 
-// propose executes the call's next command. EAGAIN if it had no effect because
-// this front-end was fenced: whoever asked may have gone elsewhere and have
-// changed the same there meanwhile, so it is for him to ask again.
+// propose executes the call's next command. It returns EAGAIN if the command had no effect
+// because this front-end was fenced. It does not retry, because the client may have made newer
+// changes through another node.
 func (c *call) propose(b fsm.Body) ([]byte, error) {
 	if volume.HasByteNames(b.Kind()) && c.m.sys.cfg.Level() < cluster.Level2 {
 		return nil, cluster.EINVAL // RFC 8881 §14.5
@@ -120,8 +118,8 @@ func (c *call) once(b fsm.Body) ([]byte, error) {
 	return c.propose(b)
 }
 
-// remember keeps attributes that the call's command left behind: not those of
-// a command that may have been executed long ago.
+// remember caches the attributes from the call's command in the request, except in a replay,
+// where they may be old.
 func (c *call) remember(a *Attr) {
 	if !c.replay {
 		c.r.remember(c.m.ID, a)

@@ -11,7 +11,7 @@ type Request struct {
 	ctx   context.Context
 	cred  Cred
 	trace *optrace.Trace // may be nil
-	fresh bool           // nothing older than the request may be read
+	fresh bool           // reads must see everything committed before the request
 
 	export     File // see SetExport
 	rightsOnly bool
@@ -26,16 +26,16 @@ type Request struct {
 	op     uint16
 	calls  uint16 // mutating calls of this operation so far
 
-	// What has been agreed for this request so far; kept by the implementation.
+	// reads holds the request's state for each volume that it has used.
 	reads []agreed
 }
 
-// agreed is a volume's index at which this request reads, and what its own
-// changes left behind.
+// agreed is a request's state in one volume: the index at which it reads, and the attributes
+// that its last command returned.
 type agreed struct {
 	volume VolumeID
 	index  uint64
-	strict bool   // index is at or above all that was done before the request began
+	strict bool   // index covers everything that completed before the request began
 	here   bool   // this node has applied index
 	attrs  []Attr // as of index
 }
@@ -48,7 +48,7 @@ func NewRequest(ctx context.Context, cred Cred) *Request {
 // Context returns the request's context.
 func (r *Request) Context() context.Context { return r.ctx }
 
-// Cred returns who asks.
+// Cred returns the caller's credential.
 func (r *Request) Cred() *Cred { return &r.cred }
 
 // Fresh makes r's later reads of file data see everything that was committed before r
@@ -83,7 +83,7 @@ func (r *Request) Reset(ctx context.Context, cred Cred) {
 	*r = Request{ctx: ctx, cred: cred, reads: r.reads[:0]}
 }
 
-// on returns what has been agreed with volume v.
+// on returns the request's state for volume v, creating it if necessary.
 func (r *Request) on(v VolumeID) *agreed {
 	for i := range r.reads {
 		if r.reads[i].volume == v {
@@ -99,27 +99,27 @@ func (r *Request) on(v VolumeID) *agreed {
 	return &r.reads[len(r.reads)-1]
 }
 
-// changed says that the request's own command has index index, so that all
-// before it is in the state there, too. What was remembered is old.
+// changed records the index of the request's own command, which also serves as a read index. It
+// discards the remembered attributes.
 func (r *Request) changed(v VolumeID, index uint64) {
 	a := r.on(v)
 	a.index, a.strict, a.here = max(a.index, index), true, false
 	a.attrs = a.attrs[:0]
 }
 
-// remember keeps attributes that the last command left behind.
+// remember caches attributes that the last command returned.
 func (r *Request) remember(v VolumeID, attr *Attr) {
 	a := r.on(v)
 	a.attrs = append(a.attrs, *attr)
 }
 
-// forget drops the attributes remembered of volume v: data of a file changed.
+// forget discards the remembered attributes of volume v, after file data has changed.
 func (r *Request) forget(v VolumeID) {
 	a := r.on(v)
 	a.attrs = a.attrs[:0]
 }
 
-// remembered returns attributes that the request's last command left behind.
+// remembered returns the attributes of ino from the request's last command, or nil.
 func (r *Request) remembered(v VolumeID, ino Ino) *Attr {
 	for i := range r.reads {
 		if a := &r.reads[i]; a.volume == v {

@@ -9,8 +9,7 @@ import (
 	"github.com/hawserfs/hawser/vfs/dirty"
 )
 
-// A segment is a run of a file's bytes as a read finds it: in a blob, in
-// memory, or a hole.
+// A segment is a range of a file that a read has found, in a blob or in memory.
 type segment struct {
 	off     uint64
 	n       uint32
@@ -18,11 +17,11 @@ type segment struct {
 	blob    cluster.BlobID // in a blob, if not 0
 	blobOff uint32
 	parts   []blobcache.Part // its bytes in the cache, once a read has acquired them
-	// Of the blob:
+	// The remaining fields describe the blob, and are set by locate.
 	blobLen uint32
-	stored  cluster.BlobID // what stores know it by
+	stored  cluster.BlobID // the id under which the stores hold it
 	members []cluster.StoreID
-	code    cluster.Code   // if it is one, the members have shards
+	code    cluster.Code   // set if the members hold shards
 	object  *volume.Object // if not nil, it is in a remote and has no members
 }
 
@@ -40,8 +39,8 @@ func (s segment) cut(off, end uint64) segment {
 	return s
 }
 
-// stored appends what is stored in [off, end) to dst: no holes, just gaps. The
-// bytes of extents that carry them are copied.
+// stored appends the stored extents of [off, end) to dst. Holes get no segment, and inline data
+// is copied.
 func stored(view volume.View, dst []segment, ino Ino, off, end uint64) []segment {
 	return storedIn(nil, view, dst, ino, off, end)
 }
@@ -67,8 +66,8 @@ func storedIn(scratch []byte, view volume.View, dst []segment, ino Ino, off, end
 	return dst
 }
 
-// locate finds where the blobs of segments are. It reports whether all were
-// found: if not, the segments are of a state that is gone.
+// locate fills in the locations of the segments' blobs. It returns false if one is missing,
+// which means that the segments are stale.
 func locate(view volume.View, segs []segment) bool {
 	var b volume.Blob
 	var set volume.ReplicaSet
@@ -101,8 +100,8 @@ func locate(view volume.View, segs []segment) bool {
 	return true
 }
 
-// snapshot appends what is held of [off, end) to dst, and returns the end of
-// all that is held.
+// snapshot appends the dirty data in [off, end) to dst, and returns the end offset of all the
+// file's dirty data.
 func (h *heldFile) snapshot(dst []segment, off, end uint64) ([]segment, uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -14,7 +14,7 @@ import (
 	"github.com/hawserfs/hawser/internal/optrace"
 )
 
-// storedState returns a state as commands have it; nil stays nil.
+// storedState converts a state to its form in commands. It returns nil for nil.
 func storedState(s *State) *volume.State {
 	if s == nil {
 		return nil
@@ -56,8 +56,8 @@ func (s *System) PutState(r *Request, f File, st State) error {
 	return err
 }
 
-// beforeShare has the states dropped that are to be, before one is put that
-// denies something: it must not conflict with what was closed.
+// beforeShare deletes the queued states before a state with a deny mode is recorded, so that it
+// cannot conflict with opens that are already closed.
 func (m *mount) beforeShare(r *Request, st *State) {
 	if st != nil && st.Deny != 0 {
 		defer r.trace.Enter(r.trace.Enter(optrace.Raft))
@@ -74,8 +74,8 @@ func (s *System) DropState(r *Request, f File, other StateID, wait bool) error {
 	if err != nil {
 		return err
 	}
-	// If this node died before it was dropped, the client would count as having the
-	// file open for as long as it lives: one without names would never be freed.
+	// Drop the state of an unlinked file synchronously. If this node died first, the file would
+	// count as open, and not be freed, for as long as the client lives.
 	a, ok := c.m.View.Inode(f.Ino)
 	wait = wait || ok && a.Nlink == 0
 	ref := volume.StateRef{Ino: f.Ino, Other: other}
@@ -144,8 +144,8 @@ func (s *System) Denied(r *Request, f File, self StateID, access uint32) error {
 	if err := m.settleOwn(r); err != nil {
 		return err
 	}
-	// What denies access may have ended, or begun, at another front-end. Whoever
-	// asks reads the attributes, too, so this costs no more rounds.
+	// Another front-end may have added or removed a deny mode. The caller also reads the
+	// attributes, so this costs no extra read index.
 	if _, err := m.inode(r, f); err != nil && !errors.Is(err, cluster.ESTALE) {
 		return err
 	}
@@ -194,11 +194,11 @@ func (s *System) DropSessions(ctx context.Context, sessions [][16]byte) error {
 
 const (
 	dropEvery = 100 * time.Millisecond // how often states are dropped
-	maxDrops  = 65536                  // states that wait to be dropped
-	dropBatch = 1000                   // of one command
+	maxDrops  = 65536                  // states in the queue
+	dropBatch = 1000                   // states in one command
 )
 
-// A dropQueue has the states that are to be dropped, but not at once.
+// A dropQueue holds the states whose deletion is deferred.
 type dropQueue struct {
 	wake chan struct{} // the queue has its first state, or a full batch
 
@@ -211,7 +211,7 @@ func (q *dropQueue) init() {
 	q.refs = make(map[volume.StateRef]struct{})
 }
 
-// add queues a state, if there is room.
+// add queues a state, and returns false if the queue is full.
 func (q *dropQueue) add(ref volume.StateRef) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -291,8 +291,8 @@ func (m *mount) dropAll(ctx context.Context) {
 			m.sys.cfg.Logger.Debug("failed to delete state records; will retry", "volume", m.Name, "err", err)
 			return
 		}
-		// They are queued until this node has applied it, so that they are
-		// never shown again.
+		// Keep the states queued until the deletion is applied locally, so that they never
+		// reappear.
 		if m.settle(r) != nil {
 			return
 		}

@@ -5,7 +5,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/placement"
 )
 
-// writeOptions returns the placement of a blob that holds n bytes of a file from off on.
+// writeOptions returns the placement of a blob that holds n bytes of a file at offset off.
 func writeOptions(class cluster.Class, ino Ino, off uint64, n int) placement.Options {
 	o := placement.Replicas(class.Replication())
 	stripe := placement.Stripe{Of: uint64(ino), Unit: off / class.Unit.OrDefault().Bytes()}

@@ -19,11 +19,10 @@ import (
 
 // System implements FS over the volumes' groups and the datastore.
 //
-// The change attribute that it shows is the inode's, which is the Raft index
-// of the last command that touched it, times 2^16. The low bits count the
-// writes to a relaxed file that this front-end holds and shows but has not
-// committed: what readers see here never changes without the change attribute,
-// and the commit, which has a higher index, makes it grow once more.
+// The change attribute that clients see is the Raft index of the last command that changed the
+// inode, times 2^16. The low bits count the writes to a relaxed file that this front-end has
+// buffered but not committed. Visible content therefore never changes without the change
+// attribute, and the commit, which has a higher index, increases it again.
 type System struct {
 	cfg   Config
 	cache *blobcache.Cache
@@ -38,11 +37,11 @@ type System struct {
 	watchers watchList
 	reserved reservedCache
 
-	mu      sync.Mutex // of changes to what follows
+	mu      sync.Mutex // serializes changes to the following fields
 	mounts  atomic.Pointer[map[VolumeID]*mount]
-	deleted atomic.Pointer[map[VolumeID]uint64] // Mount.Changes of the volumes that were
+	deleted atomic.Pointer[map[VolumeID]uint64] // Mount.Changes of each deleted volume
 	listed  atomic.Uint64                       // the change attribute of the list of volumes
-	ending  map[VolumeID]*ending                // who was unmounted last
+	ending  map[VolumeID]*ending                // each volume's last unmounted mount
 }
 
 var _ FS = (*System)(nil)
@@ -69,8 +68,8 @@ func New(cfg Config) (*System, error) {
 // maxBackground bounds the blobs that are read ahead or streamed at a time.
 const maxBackground = 32
 
-// Shutdown commits what is held, as far as it can within ctx, and stops. No
-// other method may be called during or after it.
+// Shutdown commits as much dirty data as ctx allows, and stops the System. No other method may
+// be called during or after it.
 func (s *System) Shutdown(ctx context.Context) error {
 	defer context.AfterFunc(ctx, s.Abort)()
 	err := s.flush(ctx)
@@ -82,9 +81,9 @@ func (s *System) Shutdown(ctx context.Context) error {
 	return err
 }
 
-// Abort ends all waiting for the outcome of commands, which are repeated until it is
-// known: never, without a majority. Clients must not be told what their calls return
-// then, since a command may still be executed. Only Shutdown may be called afterwards.
+// Abort stops waiting for commands. They are otherwise retried until their outcome is known,
+// which never happens without a quorum. The results of interrupted calls must not reach clients,
+// because their commands may still execute. Only Shutdown may be called afterwards.
 func (s *System) Abort() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -96,8 +95,8 @@ func (s *System) list() []*mount {
 	return slices.SortedFunc(maps.Values(*s.mounts.Load()), func(a, b *mount) int { return cmp.Compare(a.ID, b.ID) })
 }
 
-// mount returns the volume of f. This cluster made f's handle, so a volume
-// that is not here is one that this node has yet to open.
+// mount returns the volume of f. Handles are authenticated, so a volume that is neither mounted
+// nor deleted is one that this node has not opened yet.
 func (s *System) mount(f File) (*mount, error) {
 	if m := (*s.mounts.Load())[f.Volume]; m != nil {
 		return m, nil
@@ -108,8 +107,8 @@ func (s *System) mount(f File) (*mount, error) {
 	return nil, fmt.Errorf("vfs: volume %d is not open on this node yet: %w", f.Volume, cluster.EAGAIN)
 }
 
-// every runs fn now and then until the volume is not served any more. An early wake-up
-// comes through wake, which may be nil.
+// every runs fn at interval d, and whenever wake is signalled, until the volume is unmounted.
+// wake may be nil.
 func (m *mount) every(d time.Duration, wake <-chan struct{}, fn func()) {
 	m.everyWhile(func() bool { return true }, d, wake, fn)
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
-// lookups is how often a look-up is repeated because what it found was gone.
+// lookups bounds the attempts of a lookup whose result keeps disappearing.
 const lookups = 4
 
 // dir returns the attributes of directory f, if r's user has the rights want there.
@@ -49,7 +49,8 @@ func (s *System) Lookup(r *Request, dir File, name string) (File, Attr, error) {
 
 // lookup finds a name in a directory that the user may search.
 func (m *mount) lookup(r *Request, dir File, name string) (File, Attr, error) {
-	// The directory's attributes may be what the request remembers.
+	// The directory's attributes may have come from the request's last command, which the local
+	// replica must apply first.
 	if err := m.settle(r); err != nil {
 		return File{}, Attr{}, err
 	}
@@ -75,7 +76,7 @@ func (m *mount) lookup(r *Request, dir File, name string) (File, Attr, error) {
 	return File{}, Attr{}, cluster.EAGAIN
 }
 
-// settle waits for the index at which r reads, if it has one by now.
+// settle waits until the local replica has applied the index at which r reads.
 func (m *mount) settle(r *Request) error { return m.wait(r, r.on(m.ID)) }
 
 func (s *System) lookupVolume(r *Request, name string) (File, Attr, error) {

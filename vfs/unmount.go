@@ -8,17 +8,17 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// unmountWait bounds how long what is held of a deleted volume is committed.
+// unmountWait bounds the time spent committing the dirty data of a deleted volume.
 const unmountWait = 10 * time.Second
 
-// ending is a mount that is on its way out.
+// An ending is a mount that is shutting down.
 type ending struct {
 	*mount
 	done chan struct{}
 }
 
-// Mount serves a volume from now on. A volume that is mounted already stays as it is,
-// unless it was deleted and came back meanwhile.
+// Mount starts to serve a volume. It does nothing if the volume is already mounted, unless it
+// has been deleted and restored since.
 func (s *System) Mount(v Mount) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -29,7 +29,8 @@ func (s *System) Mount(v Mount) {
 		s.unmount(v.ID, v.Changes)
 	}
 	if e := s.ending[v.ID]; e != nil {
-		// Its writer must not be taken for one that was fenced by this one.
+		// Wait for the old mount, so that it does not report its writer as fenced by the new
+		// one.
 		e.end()
 		<-e.done
 		delete(s.ending, v.ID)
@@ -42,9 +43,9 @@ func (s *System) Mount(v Mount) {
 	m.start()
 }
 
-// Unmount says that a volume was deleted: whoever names a file of it is told ESTALE.
-// What is held of it is committed in the background, as far as that is possible within a
-// moment, for the volume may come back: by Mount. changes is as in Mount.
+// Unmount stops serving a deleted volume, whose files then return ESTALE. It briefly tries to
+// commit the dirty data in the background, because the volume may be restored and mounted again.
+// changes is the new Mount.Changes.
 func (s *System) Unmount(id VolumeID, changes uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -71,7 +72,7 @@ func (s *System) unmount(id VolumeID, changes uint64) {
 	})
 }
 
-// show makes these the volumes that there are, with s.mu held.
+// show publishes the mounted and deleted volumes. The caller holds s.mu.
 func (s *System) show(mounts map[VolumeID]*mount, deleted map[VolumeID]uint64) {
 	change := uint64(1)
 	for _, m := range mounts {
@@ -85,7 +86,7 @@ func (s *System) show(mounts map[VolumeID]*mount, deleted map[VolumeID]uint64) {
 	s.listed.Store(change)
 }
 
-// gone reports whether f is of a volume that was deleted, or of none.
+// gone reports whether f belongs to a deleted volume, or to no volume.
 func (s *System) gone(f File) bool {
 	if f.Volume == cluster.ClusterGroup {
 		return true
@@ -94,7 +95,7 @@ func (s *System) gone(f File) bool {
 	return deleted
 }
 
-// finish ends a mount that nobody can find any more.
+// finish shuts down a mount that is no longer published.
 func (m *mount) finish() {
 	ctx, cancel := context.WithTimeout(m.base, unmountWait)
 	defer cancel()

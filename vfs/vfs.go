@@ -1,12 +1,3 @@
-// Package vfs is the file system as front-ends see it. It declares the FS
-// interface, its types and its errors, and implements it over the cluster's
-// state machines and the datastore.
-//
-// A front-end makes one Request per compound operation and passes it to each
-// call. The Request remembers what has been agreed on its behalf: one read
-// index for each volume that it touches, and the attributes that its own
-// changes left behind, so that a compound sees its own effects and pays for
-// one round of agreement, however many operations it has.
 package vfs
 
 import (
@@ -69,20 +60,19 @@ type CreateArgs struct {
 	Attr         SetAttr
 	Target       string
 	Major, Minor uint32
-	// Open, if it is not nil, is recorded with the file in the same command. A
-	// file that exists is then opened only if its mode allows Open.Access
-	// (EACCES; who may execute it may read it) and no open there conflicts
-	// (ESHARE): otherwise nothing changes.
+	// Open, if not nil, is recorded in the same command as the file. For an existing file,
+	// Create then fails without effect with EACCES if the permissions do not allow Open.Access,
+	// or with ESHARE if another open conflicts. Execute permission allows reading.
 	Open *State
 }
 
-// Created is what Create made, or found.
+// Created describes the file that Create made or found.
 type Created struct {
 	File    File
 	Attr    Attr
 	Dir     ChangeInfo
 	Created bool
-	Set     SetMask // which of the asked attributes were set
+	Set     SetMask // the requested attributes that were set
 }
 
 // A Dirent is an entry of a directory. Attr is set when ReadDir was asked for it.
@@ -107,8 +97,8 @@ const (
 	AccessExecute uint32 = 0x20
 )
 
-// A Stability says how durable a write is asked to be, or was made.
-// The numbers are stable_how4's (RFC 8881 §18.32.1).
+// A Stability is the requested or achieved durability of a write. The values are those of
+// stable_how4 (RFC 8881 §18.32.1).
 type Stability uint32
 
 // The stabilities.
@@ -118,34 +108,33 @@ const (
 	FileSync
 )
 
-// A Verifier tells a client whether unstable data may have been lost (RFC
-// 8881 §18.32.3): it changes whenever it may.
+// A Verifier changes whenever unstable data may have been lost (RFC 8881 §18.32.3).
 type Verifier uint64
 
-// Data is what Read returned: slices that alias caches. Release must be called
-// once they have been sent; they must not be changed.
+// Data is the result of Read. Its slices alias caches and must not be modified. Release must be
+// called once they have been sent.
 type Data struct {
 	Bufs [][]byte
 	N    int  // bytes in Bufs
 	EOF  bool // the read reached the end of the file
-	// Holes are the holes that were read, in order and apart; in Bufs they are
-	// zeros. They are good until Release.
+	// Holes lists the holes in the range, sorted and not adjacent. Bufs has zeros for them. The
+	// slice is valid until Release.
 	Holes   []Hole
 	Release func() // may be nil
 }
 
-// A Hole is a run of bytes of a file that nothing is stored of: they read as zeros.
+// A Hole is a range of a file that has no stored data and reads as zeros.
 type Hole struct{ Off, Len uint64 }
 
-// Statfs is the space and inodes of a volume, for the class of the directory asked.
+// Statfs describes the space and inodes of a volume, for the class of the given file.
 type Statfs struct {
-	TotalBytes, FreeBytes, AvailBytes uint64 // of files: copies are divided out. Available is what clients may write
+	TotalBytes, FreeBytes, AvailBytes uint64 // file data, net of redundancy; AvailBytes is what clients may write
 	TotalFiles, FreeFiles, AvailFiles uint64
-	UsedBytes                         uint64 // by the volume's files: one copy, holes not
+	UsedBytes                         uint64 // the volume's file data, without redundancy or holes
 	OverSoftBytes                     uint64 // the part of AvailBytes that lies beyond a tree's soft limit
 }
 
-// A LockOwner names who holds a byte-range lock, across front-ends and their restarts.
+// A LockOwner identifies the holder of a byte-range lock, across front-ends and their restarts.
 type LockOwner [16]byte
 
 // A Lock is a byte-range lock on [Start, End], inclusive.

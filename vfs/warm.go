@@ -35,7 +35,7 @@ func (s *System) Warm(ctx context.Context, k blobcache.Key, off uint32, pinUntil
 		if o, n := segs[0].object, fetched.Load(); err == nil && o != nil && n > 0 && s.cfg.ThrottleWarm != nil {
 			return s.cfg.ThrottleWarm(ctx, o.Remote, int(n))
 		}
-		if !errors.Is(err, cluster.ENOBLOB) { // else it was moved or deleted meanwhile
+		if !errors.Is(err, cluster.ENOBLOB) { // ENOBLOB means that it was moved or deleted meanwhile
 			break
 		}
 	}

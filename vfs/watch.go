@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// watchList has the watchers of a System.
+// A watchList holds the watchers of a System.
 type watchList struct {
-	changes atomic.Int32 // watchers of changes
+	changes atomic.Int32 // number of ChangeWatchers
 
-	mu   sync.RWMutex // held while watchers are called, for reading
+	mu   sync.RWMutex // held for reading while watchers are called
 	list []*Watcher
 
 	sealWatcherLeft time.Time // when a SealWatcher was last cancelled
@@ -40,12 +40,11 @@ func (s *System) Watch(w Watcher) (cancel func()) {
 	}
 }
 
-// maxWoken bounds the files whose locks or states were released that wait for
-// watchers to be told. What is beyond is not told: who waits for a lock asks now
-// and then by himself.
+// maxWoken bounds the files with a pending Unlocked notification. Further ones are dropped,
+// which is safe because lock waiters also poll.
 const maxWoken = 65536
 
-// A fileSet has files of which the watchers must be told something.
+// A fileSet holds the files with a pending notification.
 type fileSet struct {
 	wake  chan struct{}
 	limit int
@@ -54,14 +53,14 @@ type fileSet struct {
 	inos map[Ino]struct{}
 }
 
-// init makes it one of at most limit files.
+// init prepares a set of at most limit files.
 func (s *fileSet) init(limit int) {
 	s.limit = limit
 	s.wake = make(chan struct{}, 1)
 	s.inos = make(map[Ino]struct{})
 }
 
-// add is called in the apply goroutine.
+// add queues a file. It runs in the apply goroutine and does not block.
 func (s *fileSet) add(ino Ino) {
 	s.mu.Lock()
 	if len(s.inos) < s.limit {
@@ -78,14 +77,14 @@ func (s *fileSet) take() map[Ino]struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.inos) == 0 {
-		return nil // and not the map that add goes on writing to
+		return nil // do not return the map that add still writes to
 	}
 	inos := s.inos
 	s.inos = make(map[Ino]struct{})
 	return inos
 }
 
-// tell calls fn for each watcher and each file of a set, which is empty then.
+// tell empties a set, and calls fn for each of its files and each watcher.
 func (m *mount) tell(set *fileSet, fn func(w Watcher, f File)) {
 	for ino := range set.take() {
 		a, ok := m.View.Inode(ino)
@@ -101,10 +100,10 @@ func (m *mount) tell(set *fileSet, fn func(w Watcher, f File)) {
 	}
 }
 
-// tellUnlocked tells the watchers that locks or states were released.
+// tellUnlocked notifies the watchers of released locks and states.
 func (m *mount) tellUnlocked() { m.tell(&m.woken, Watcher.Unlocked) }
 
-// tellChanged tells the watchers of changes.
+// tellChanged notifies the watchers of changes.
 func (m *mount) tellChanged() {
 	m.tell(&m.changes, func(w Watcher, f File) {
 		if w, ok := w.(ChangeWatcher); ok {
@@ -113,7 +112,7 @@ func (m *mount) tellChanged() {
 	})
 }
 
-// tellDelegations tells the watchers of delegations.
+// tellDelegations notifies the watchers of granted and recalled delegations.
 func (m *mount) tellDelegations() {
 	m.tell(&m.grants, func(w Watcher, f File) {
 		if w, ok := w.(DelegationWatcher); ok {
@@ -127,14 +126,14 @@ func (m *mount) tellDelegations() {
 	})
 }
 
-// delegation is called in the apply goroutine, of what tellDelegations tells.
+// delegation queues a delegation event if the file is open here. It runs in the apply goroutine.
 func (m *mount) delegation(set *fileSet, ino Ino) {
 	if m.opens.has(ino) {
 		set.add(ino)
 	}
 }
 
-// changed is called in the apply goroutine, of every file that is changed.
+// changed queues a change event if the file is open here. It runs in the apply goroutine.
 func (m *mount) changed(ino Ino) {
 	if m.sys.watchers.changes.Load() == 0 || !m.opens.has(ino) {
 		return
@@ -142,7 +141,7 @@ func (m *mount) changed(ino Ino) {
 	m.changes.add(ino)
 }
 
-// changedAll is changed of all files: it is not known which were.
+// changedAll queues a change event for every open file, when it is unknown which ones changed.
 func (m *mount) changedAll() {
 	if m.sys.watchers.changes.Load() == 0 {
 		return
@@ -152,8 +151,8 @@ func (m *mount) changedAll() {
 	}
 }
 
-// openStates asks the watchers for their opens of an unlinked file, unless one of them
-// is handing the file over.
+// openStates asks the watchers for their opens of an unlinked file, unless one of them is
+// handing the file off.
 func (m *mount) openStates(f File) (states []State, leaving bool) {
 	s := &m.sys.watchers
 	s.mu.RLock()

@@ -15,8 +15,8 @@ import (
 // between the put and the commit.
 const retries = 6
 
-// regular returns the attributes of the regular file f. Its type and class
-// never change, so that those that this node has will do.
+// regular returns the attributes of the regular file f. They may be stale, which is enough for
+// callers that need only its type and class.
 func (m *mount) regular(r *Request, f File) (Attr, error) {
 	a, ok := m.peek(f)
 	if !ok && f.Live() && m.opens.has(f.Ino) {
@@ -91,7 +91,7 @@ func (s *System) Write(r *Request, f File, off uint64, p []byte, how Stability) 
 	if err != nil {
 		return 0, 0, err
 	}
-	// The verifier from before: if the data is lost later, it is another one then.
+	// Take the verifier before the write, so that any later loss changes it.
 	v := m.verifier(session)
 	relaxed := a.Class.Consistency == cluster.Relaxed && !admitted.direct
 	switch {
@@ -116,8 +116,7 @@ func (s *System) Write(r *Request, f File, off uint64, p []byte, how Stability) 
 		if how == Unstable {
 			return Unstable, v, nil
 		}
-		// All that was written before comes with it, so that nothing older
-		// can be committed on top of it.
+		// Commit all earlier dirty data too, so that nothing older can be committed on top of p.
 		if err := m.sync(r, f.Ino); err != nil {
 			return 0, 0, err
 		}
@@ -150,7 +149,7 @@ func (s *System) Commit(r *Request, f File) (Verifier, error) {
 	if err := m.sync(r, f.Ino); err != nil {
 		return 0, err
 	}
-	// The verifier from after: it tells of all losses up to here.
+	// Take the verifier after the flush, so that it reflects every loss so far.
 	session, err := m.writer.Session(r.ctx)
 	if err != nil {
 		return 0, err
@@ -158,7 +157,7 @@ func (s *System) Commit(r *Request, f File) (Verifier, error) {
 	return m.verifier(session), nil
 }
 
-// written answers a strict write that was executed before.
+// written returns the reply to a replayed strict write.
 func (c *call) written(err error) (Stability, Verifier, error) {
 	if err != nil {
 		return 0, 0, err
@@ -170,8 +169,8 @@ func (c *call) written(err error) (Stability, Verifier, error) {
 	return FileSync, c.m.verifier(session), nil
 }
 
-// writeThrough writes p and commits it. If an earlier front-end has committed
-// the same call, the blobs made here are given up.
+// writeThrough stores p and commits it. If an earlier front-end has already committed the same
+// call, the new blobs are abandoned.
 func (m *mount) writeThrough(k *call, s *writer.Session, a *Attr, off uint64, p []byte) error {
 	r := k.r
 	kill := m.sys.killFor(&r.cred, a)

@@ -6,8 +6,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
-// attributed returns the volume of f, which the user may read the extended
-// attributes of.
+// attributed returns the volume of f, if the user may read f's extended attributes.
 func (s *System) attributed(r *Request, f File) (*mount, error) {
 	if f == Root {
 		return nil, cluster.ENOTSUP
@@ -87,7 +86,7 @@ func (s *System) changeXattr(r *Request, f File, c fsm.Body) (ChangeInfo, error)
 		res, err := volume.DecodeXattrResult(body)
 		return showInfo(res.Change), err
 	}
-	// The change attribute before is the stored one only if nothing is held.
+	// Flush first, so that the stored change attribute is the one that clients have seen.
 	if err := k.m.flush(r, f.Ino); err != nil {
 		return ChangeInfo{}, err
 	}

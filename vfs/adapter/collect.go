@@ -41,7 +41,7 @@ func (v CollectView) Home(b cluster.BlobID) (h collect.Home, ok bool) {
 	view := v()
 	record, ok := view.StoredBlob(b)
 	if !ok || record.Kind != volume.Copies && record.Kind != volume.Coded {
-		return h, false // of a later version
+		return h, false // a remote blob, or a kind from a newer release
 	}
 	set, ok := view.ReplicaSet(record.Set)
 	return collect.Home{Members: set.Members, Code: set.Code, Len: record.Len, CRC: record.CRC, Settled: set.State == volume.Writable}, ok

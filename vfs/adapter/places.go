@@ -7,7 +7,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
-// A setKind is which blobs a replica set is for.
+// A setKind identifies the kind of blobs that a replica set is for.
 type setKind struct {
 	copies uint8
 	code   cluster.Code
@@ -16,15 +16,15 @@ type setKind struct {
 
 func kindOf(r *volume.ReplicaSet) setKind { return setKind{r.Copies, r.Code, r.Disk} }
 
-// A ring is the sets of one kind that stripe units go around, by number: those that
-// can't be written to now, too, so that the places of the others stay what they are.
-// Sets with fewer members than others have no place: they are for when a store is down.
+// A ring lists the sets of one kind that stripe units rotate over, by id. It includes sets that
+// are not writable now, so that the others keep their positions. It excludes reduced sets, which
+// are used only while a store is down.
 type ring struct {
-	members int // of each
+	members int // members in each set
 	sets    []cluster.ReplicaSetID
 }
 
-// ringsOf returns the rings of all sets, which are in the order of their numbers.
+// ringsOf returns the ring of each kind. all must be sorted by id.
 func ringsOf(all []volume.ReplicaSet) map[setKind]ring {
 	rings := map[setKind]ring{}
 	for i := range all {
@@ -44,7 +44,7 @@ func ringsOf(all []volume.ReplicaSet) map[setKind]ring {
 	return rings
 }
 
-// of returns the place of a set, and how many there are; 0, 0 if it has none.
+// of returns a set's position and the ring's size, or zeros if the set is not in the ring.
 func (x ring) of(id cluster.ReplicaSetID) (place, places uint32) {
 	i, ok := slices.BinarySearch(x.sets, id)
 	if !ok {

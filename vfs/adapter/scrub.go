@@ -29,7 +29,7 @@ func Want(view volume.View, g cluster.GroupID, id cluster.StoreID, stored cluste
 	case volume.Coded:
 		w.Coded, w.Key.Shard, w.Len, w.CRC = true, uint8(i+1), set.Code.ShardLen(blob.Len), 0
 	default:
-		return scrub.Want{}, false // of a later version
+		return scrub.Want{}, false // a kind from a newer release
 	}
 	return w, true
 }
@@ -48,7 +48,7 @@ func Wanted(view volume.View, g cluster.GroupID, id cluster.StoreID, after clust
 			continue
 		}
 		some := 0
-		// With the blob of after itself: that may be another shard of it.
+		// Include the blob of after, because the store may have a later shard of it.
 		view.SetBlobs(set.ID, max(after.Blob, 1)-1, func(b cluster.BlobID) bool {
 			blobs = append(blobs, b)
 			some++
@@ -77,7 +77,7 @@ func ShardSource(view volume.View, w scrub.Want) (c placement.Coded, crc uint32,
 	return placement.Coded{Blob: w.Key.Blob, Code: set.Code, Members: set.Members, Len: b.Len}, b.CRC, true
 }
 
-// FileBlobs returns the blobs that a file's extents are in, each once, in order.
+// FileBlobs returns the distinct blobs that a file's extents refer to, sorted by id.
 func FileBlobs(view volume.View, ino cluster.Ino) (ids []cluster.BlobID) {
 	view.Extents(ino, 0, ^uint64(0), func(e *volume.Extent) bool {
 		if e.Blob != 0 {

@@ -9,27 +9,27 @@ import (
 	"github.com/hawserfs/hawser/datastore/placement"
 )
 
-// A SetCache has a volume's writable replica sets: each blob that is put asks for them, and they hardly
-// ever change.
+// A SetCache caches a volume's writable replica sets, which every put needs and which rarely
+// change.
 type SetCache struct {
 	view    func() volume.View
-	version atomic.Uint64 // of what is stored: moved on by events
+	version atomic.Uint64 // incremented by each event that changes the sets
 	cached  atomic.Pointer[cachedSets]
 }
 
-// NewSetCache returns the SetCache of the volume that view shows, whose machine must tell it of its events.
+// NewSetCache returns a cache for the volume that view shows. The caller must subscribe Event to
+// the volume's state machine.
 func NewSetCache(view func() volume.View) *SetCache { return &SetCache{view: view} }
 
-// cachedSets are the writable sets by what copies they are for. They are not
-// changed.
+// cachedSets is an immutable index of the writable sets, by number of copies and by code.
 type cachedSets struct {
 	version  uint64
 	byCopies map[uint8][]placement.SetInfo
 	byCode   map[cluster.Code][]placement.SetInfo
 }
 
-// Event is for fsm.Machine.Subscribe: it is called in the apply goroutine, once what it tells of can
-// be read.
+// Event invalidates the cache when the sets change. It is a callback for fsm.Machine.Subscribe,
+// and runs in the apply goroutine once the change is readable.
 func (c *SetCache) Event(_ uint64, events []any) {
 	for _, e := range events {
 		switch e.(type) {
@@ -39,15 +39,15 @@ func (c *SetCache) Event(_ uint64, events []any) {
 	}
 }
 
-// Writable returns the writable sets for a number of copies. A set that changes
-// meanwhile has another epoch, and the commit is refused then.
+// Writable returns the writable sets for a number of copies. A stale result is safe, because a
+// changed set has a new epoch and the commit is refused.
 func (c *SetCache) Writable(copies uint8) []placement.SetInfo { return c.now().byCopies[copies] }
 
 // Coded returns the writable sets for a code.
 func (c *SetCache) Coded(code cluster.Code) []placement.SetInfo { return c.now().byCode[code] }
 
 func (c *SetCache) now() *cachedSets {
-	// The version from before the read: what changes during it is read again.
+	// Load the version first, so that a change during the read invalidates the result.
 	version := c.version.Load()
 	s := c.cached.Load()
 	if s == nil || s.version != version {

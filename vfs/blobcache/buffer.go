@@ -2,7 +2,7 @@ package blobcache
 
 import "sync"
 
-// buffers has the memory of evicted frames, by their number of blocks.
+// buffers pools the memory of evicted frames, indexed by size in blocks.
 var buffers [Frame/Block + 1]sync.Pool
 
 // bufferSize returns the memory that a buffer of n bytes occupies.

@@ -32,7 +32,7 @@ type Key struct {
 	Blob  cluster.BlobID
 }
 
-// A Load fills dst with the bytes of a blob from off on.
+// A Load fills dst from a blob at offset off.
 type Load func(ctx context.Context, dst []byte, off uint32) error
 
 // A Cache keeps parts of blobs up to a number of bytes, bookkeeping included.
@@ -70,8 +70,7 @@ func (c *Cache) Stats() (hits, misses uint64, bytes int64) {
 }
 
 func (c *Cache) shard(k Key, off uint32) *shard {
-	// Blobs are numbered one after the other, so that all bits of the number
-	// must be mixed: the finalizer of SplitMix64.
+	// Blob ids are consecutive, so mix all their bits with the SplitMix64 finalizer.
 	h := uint64(k.Blob) + uint64(k.Group)<<48 + uint64(off/Frame)*0x9e3779b97f4a7c15
 	h = (h ^ h>>30) * 0xbf58476d1ce4e5b9
 	h = (h ^ h>>27) * 0x94d049bb133111eb

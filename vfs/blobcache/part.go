@@ -26,20 +26,20 @@ func release(f *frame) {
 	}
 }
 
-// A Ref is a part of a blob in the cache.
+// A Ref is a reference to a cached part of a blob.
 type Ref struct{ f *frame }
 
-// Release gives the part's memory back.
+// Release drops the reference.
 func (r Ref) Release() { release(r.f) }
 
 // A Part is a pending part of a read: Wait for it before using it.
 type Part struct {
 	f      *frame
-	lo, hi uint32 // in the blob
+	lo, hi uint32 // offsets in the blob
 }
 
-// Wait waits until the part is there and returns its bytes. The reference is
-// kept either way.
+// Wait waits until the part is loaded and returns its bytes. The reference must be released even
+// after an error.
 func (p *Part) Wait(ctx context.Context) ([]byte, error) {
 	d := &p.f.Value
 	if !d.ready.Load() {

@@ -8,7 +8,7 @@ import (
 // A Tier is a cache below the memory cache. Its ranges start at a multiple of Block and
 // lie within one frame. It must be safe for concurrent use and retain no caller's slice.
 type Tier interface {
-	// Get fills dst with the blob's bytes from off on, and reports whether it could.
+	// Get fills dst from a blob at offset off, and reports whether it could.
 	Get(k Key, off uint32, dst []byte) bool
 	// Offer passes bytes that Get missed. It must not block.
 	Offer(k Key, off uint32, p []byte)

@@ -1,20 +1,20 @@
-// Package dirty keeps what was written to a file and is not committed yet: runs
-// of bytes by offset, where a later write covers earlier ones.
+// Package dirty holds a file's uncommitted writes as runs of bytes, sorted by offset. A later
+// write replaces the bytes of earlier ones.
 package dirty
 
 import "sort"
 
-// A Run is a run of bytes of the file. Its bytes are never changed.
+// A Run is a contiguous range of dirty bytes. The bytes are immutable.
 type Run struct {
 	Off   uint64
 	Bytes []byte
-	// Piece is what the run was put away with by Mark, and Skip where in it
-	// the run begins; nil if it was not.
+	// Piece is the value that Mark attached to the run, or nil. Skip is the run's offset within
+	// that piece.
 	Piece any
 	Skip  uint32
 }
 
-// End returns the offset behind the run.
+// End returns the offset after the run's last byte.
 func (r *Run) End() uint64 { return r.Off + uint64(len(r.Bytes)) }
 
 // cut returns the part of r in [off, end), which lies within it.
@@ -23,9 +23,9 @@ func (r Run) cut(off, end uint64) Run {
 	return Run{Off: off, Bytes: r.Bytes[skip : end-r.Off : end-r.Off], Piece: r.Piece, Skip: r.Skip + uint32(skip)}
 }
 
-// A Map is what is dirty in a file. The zero Map is empty.
+// A Map holds the dirty data of a file. The zero Map is empty.
 type Map struct {
-	runs []Run // by offset; they don't overlap
+	runs []Run // sorted by offset, without overlaps
 }
 
 // Empty reports whether nothing is dirty.
@@ -39,7 +39,7 @@ func (m *Map) Runs() []Run {
 	return m.runs
 }
 
-// End returns the offset behind the last run, 0 if there is none.
+// End returns the end of the last run, or 0 if there is none.
 func (m *Map) End() uint64 {
 	if m.Empty() {
 		return 0
@@ -47,12 +47,12 @@ func (m *Map) End() uint64 {
 	return m.runs[len(m.runs)-1].End()
 }
 
-// find returns the first run that ends behind off.
+// find returns the index of the first run that ends after off.
 func (m *Map) find(off uint64) int {
 	return sort.Search(len(m.runs), func(i int) bool { return m.runs[i].End() > off })
 }
 
-// Write makes [off, off+len(p)) dirty. It keeps p.
+// Write makes [off, off+len(p)) dirty. It retains p.
 func (m *Map) Write(off uint64, p []byte) {
 	if len(p) > 0 {
 		m.insert(Run{Off: off, Bytes: p})
@@ -96,14 +96,14 @@ func splice(s []Run, i, j int, with []Run) []Run {
 	return s
 }
 
-// Cover writes all that is dirty in over on top of m.
+// Cover writes all runs of over on top of m.
 func (m *Map) Cover(over *Map) {
 	for _, r := range over.Runs() {
 		m.insert(r)
 	}
 }
 
-// Slice calls fn for what is dirty in [off, end), by offset.
+// Slice calls fn for the dirty data in [off, end), in order.
 func (m *Map) Slice(off, end uint64, fn func(r Run)) {
 	if m.Empty() {
 		return
@@ -114,8 +114,8 @@ func (m *Map) Slice(off, end uint64, fn func(r Run)) {
 	}
 }
 
-// Around returns the longest range of runs without holes and without pieces
-// that has off in it; lo == hi if there is none.
+// Around returns the longest contiguous range of unmarked runs that contains off. lo equals hi
+// if there is none.
 func (m *Map) Around(off uint64) (lo, hi uint64) {
 	i := m.find(off)
 	if i == len(m.runs) || m.runs[i].Off > off || m.runs[i].Piece != nil {
@@ -131,8 +131,8 @@ func (m *Map) Around(off uint64) (lo, hi uint64) {
 	return lo, hi
 }
 
-// Mark makes piece the piece of all in [off, end), which must have no holes,
-// and returns its bytes.
+// Mark attaches piece to the runs in [off, end), which must have no holes, and returns their
+// bytes.
 func (m *Map) Mark(off, end uint64, piece any) [][]byte {
 	m.split(off)
 	m.split(end)
@@ -145,7 +145,7 @@ func (m *Map) Mark(off, end uint64, piece any) [][]byte {
 	return data
 }
 
-// split makes a run end at off, if one has off inside.
+// split splits the run that contains off at that offset.
 func (m *Map) split(off uint64) {
 	i := m.find(off)
 	if i < len(m.runs) && m.runs[i].Off < off {

@@ -29,7 +29,7 @@ func (fs *FS) regular(f vfs.File) (*volume, *node, vfs.Errno) {
 	return v, n, cluster.OK
 }
 
-// readAt reads what the pages have, and zeros between them.
+// readAt reads from the pages. Holes read as zeros.
 func (n *node) readAt(p []byte, off uint64) {
 	for len(p) > 0 {
 		in := off % pageSize
@@ -43,7 +43,7 @@ func (n *node) readAt(p []byte, off uint64) {
 	}
 }
 
-// writeAt writes p; the size is the caller's business.
+// writeAt writes p. The caller updates the size.
 func (n *node) writeAt(p []byte, off uint64) {
 	for len(p) > 0 {
 		in := off % pageSize
@@ -135,7 +135,7 @@ func (fs *FS) Read(_ *vfs.Request, f vfs.File, off uint64, count int) (vfs.Data,
 	}, nil
 }
 
-// holes returns what there is no page of in [off, end).
+// holes returns the ranges in [off, end) that have no page.
 func (n *node) holes(off, end uint64) (holes []vfs.Hole) {
 	for off < end {
 		next := min(end, (off/pageSize+1)*pageSize)

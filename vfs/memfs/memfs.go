@@ -1,6 +1,5 @@
-// Package memfs is a naive file system in memory: one mutex, maps, and the
-// rules of vfs.FS in the plainest form. It is the yardstick for vfs.System and
-// what the protocol's tests run on.
+// Package memfs is a simple in-memory vfs.FS, built from maps under one mutex. It is the
+// reference implementation for vfs.System, and the protocol tests run on it.
 package memfs
 
 import (
@@ -15,8 +14,8 @@ import (
 type Options struct {
 	// Volumes are the names of the volumes; none: "main".
 	Volumes []string
-	// Class is the class of the volumes' roots. In a strict one each write is
-	// FILE_SYNC, in a relaxed one it is what was asked for.
+	// Class is the class of the volumes' roots. In a strict class every write is FILE_SYNC; in a
+	// relaxed one it has the requested stability.
 	Class cluster.Class
 	// Now is the clock; nil: the system's.
 	Now func() cluster.Time
@@ -30,17 +29,17 @@ type FS struct {
 	now func() cluster.Time
 
 	mu       sync.Mutex
-	change   uint64 // the last change; as a Raft index, it only grows
+	change   uint64 // the latest change attribute; it only grows, like a Raft index
 	verifier vfs.Verifier
 	volumes  map[vfs.VolumeID]*volume
 	slots    map[slotKey]*slot
-	gone     []vfs.File // unlinked while open, of which the watchers must hear
-	free     []vfs.File // whose locks or states were released, likewise
-	changed  []vfs.File // of those that are open
-	// Files that were delegated to write, and whose delegations are in the way.
+	gone     []vfs.File // files unlinked while open, pending notification
+	free     []vfs.File // files whose locks or states were released, pending notification
+	changed  []vfs.File // open files that changed, pending notification
+	// Files whose write delegations were granted or recalled, pending notification.
 	delegated, recalled []vfs.File
 
-	watchMu  sync.Mutex // before mu
+	watchMu  sync.Mutex // locked before mu
 	watchers map[*vfs.Watcher]vfs.Watcher
 }
 
@@ -113,8 +112,8 @@ func (v *volume) newNode(fs *FS, t vfs.FileType, mode uint32) *node {
 	return n
 }
 
-// LoseUnstable changes the write verifier, as a server does that may have lost
-// unstable data (it does not lose any).
+// LoseUnstable changes the write verifier, as if unstable data had been lost. It discards no
+// data.
 func (fs *FS) LoseUnstable() {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
@@ -149,7 +148,7 @@ func (v *volume) file(n *node) vfs.File {
 	return vfs.File{Volume: v.id, Ino: n.attr.Ino, Gen: n.attr.Gen}
 }
 
-// touch says that n changed now.
+// touch updates n's times and change attribute.
 func (fs *FS) touch(n *node, data bool) {
 	n.attr.Ctime = fs.now()
 	if data {
@@ -159,7 +158,7 @@ func (fs *FS) touch(n *node, data bool) {
 	fs.tellChanged(n)
 }
 
-// tellChanged has the watchers of changes told of n, if it is open.
+// tellChanged queues a change notification for n, if it is open.
 func (fs *FS) tellChanged(n *node) {
 	if n.opens > 0 {
 		fs.changed = append(fs.changed, vfs.File{Volume: n.volume, Ino: n.attr.Ino, Gen: n.attr.Gen})

@@ -25,8 +25,8 @@ type result[T any] struct {
 	err   error
 }
 
-// once returns what fn does for the present call of r: now, or when it was
-// called for the same origin before.
+// once runs fn for the current call of r, or returns the stored result if the same origin has
+// already run it.
 func once[T any](fs *FS, r *vfs.Request, fn func() (T, error)) (T, error) {
 	value, err := func() (T, error) {
 		fs.mu.Lock()
@@ -49,7 +49,7 @@ func once[T any](fs *FS, r *vfs.Request, fn func() (T, error)) (T, error) {
 		if old, ok := s.results[call]; ok {
 			r, ok := old.(result[T])
 			if !ok {
-				return r.value, cluster.EREPLAY // another call than the first time
+				return r.value, cluster.EREPLAY // the first execution made a different call
 			}
 			return r.value, r.err
 		}

@@ -194,8 +194,8 @@ func apply(a *vfs.Attr, cred *vfs.Cred, set *vfs.SetAttr, now cluster.Time) {
 	}
 }
 
-// mayOpen reports whether cred may open a file for access. Who may execute it
-// may read it, to execute it.
+// mayOpen reports whether cred may open a file for access. Execute permission allows reading,
+// which a client needs to run the file.
 func mayOpen(a *vfs.Attr, cred *vfs.Cred, access uint8) bool {
 	if access&vfs.ShareRead != 0 && !allowed(a, cred, mayRead) && !allowed(a, cred, mayExec) {
 		return false

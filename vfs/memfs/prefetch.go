@@ -5,7 +5,7 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// Prefetch implements vfs.FS: all is in memory.
+// Prefetch only validates f, because all data is already in memory.
 func (fs *FS) Prefetch(_ *vfs.Request, f vfs.File, _, _ uint64) error {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()

@@ -40,7 +40,8 @@ func (fs *FS) putState(n *node, s *vfs.State) vfs.Errno {
 	return cluster.OK
 }
 
-// others reports whether anything that others have of n keeps a delegation out.
+// others reports whether another client's state or lock, or another delegation, conflicts with
+// delegation d.
 func (n *node) others(d *vfs.State) bool {
 	for i := range n.states {
 		if o := &n.states[i]; o.Client != d.Client || o.Kind == vfs.StateDelegation && o.Other != d.Other {
@@ -50,7 +51,7 @@ func (n *node) others(d *vfs.State) bool {
 	return slices.ContainsFunc(n.locks, func(l vfs.Lock) bool { return l.Client != d.Client })
 }
 
-// delegated reports whether another client than `client` has n delegated.
+// delegated reports whether n is delegated to a client other than client.
 func (n *node) delegated(client uint64) bool {
 	return slices.ContainsFunc(n.states, func(s vfs.State) bool {
 		return s.Kind == vfs.StateDelegation && s.Client != client
@@ -204,7 +205,8 @@ func (fs *FS) Watch(w vfs.Watcher) (cancel func()) {
 	}
 }
 
-// tell tells the watchers what has happened. fs.mu is not held: they may ask.
+// tell sends the pending notifications. The caller must not hold fs.mu, because watchers may
+// call back.
 func (fs *FS) tell() {
 	fs.mu.Lock()
 	gone, free, changed, delegated, recalled := fs.gone, fs.free, fs.changed, fs.delegated, fs.recalled
@@ -247,7 +249,8 @@ func (fs *FS) tell() {
 	}
 }
 
-// leaving reports whether somebody hands f over: it is asked again. fs.watchMu is held.
+// leaving reports whether a watcher is handing f off, and if so queues f again. The caller holds
+// fs.watchMu.
 func (fs *FS) leaving(f vfs.File) bool {
 	for _, w := range fs.watchers {
 		if w, ok := w.(vfs.LeavingWatcher); ok && w.Leaving(f) {

@@ -37,7 +37,7 @@ func (fs *FS) searched(r *vfs.Request, f vfs.File) (*volume, *node, vfs.Errno) {
 	return v, n, errno
 }
 
-// child returns what name is in dir.
+// child looks up name in dir.
 func (v *volume) child(dir *node, name string) (*node, vfs.Errno) {
 	if errno := vfs.CheckName(name); errno != cluster.OK {
 		return nil, errno
@@ -49,7 +49,7 @@ func (v *volume) child(dir *node, name string) (*node, vfs.Errno) {
 	return v.nodes[e.ino], cluster.OK
 }
 
-// enter gives n the name dir/name, and changes dir.
+// enter adds an entry for n to dir.
 func (fs *FS) enter(dir *node, name string, n *node) {
 	h := fnv.New64a()
 	h.Write([]byte(name))
@@ -71,7 +71,7 @@ func (fs *FS) enter(dir *node, name string, n *node) {
 	fs.touch(dir, true)
 }
 
-// leave takes the name dir/name away from n, and changes dir.
+// leave removes an entry for n from dir.
 func (fs *FS) leave(dir *node, name string, n *node) {
 	delete(dir.entries, name)
 	if n.attr.Type == cluster.TypeDirectory {
@@ -203,7 +203,7 @@ func (fs *FS) create(r *vfs.Request, dir vfs.File, name string, args vfs.CreateA
 	n.verifier = args.Verifier
 	apply(&n.attr, cred, &set, fs.now())
 	if set.Mask&(cluster.SetMode|cluster.SetACL) == cluster.SetMode && set.Mode&0o010 == 0 {
-		// The bit that apply may have taken says nothing of rights.
+		// Restore the set-group-id bit, which grants nothing without group execute permission.
 		n.attr.Mode = set.Mode & cluster.ModeMask
 	}
 	acl.Inherit(&n.attr, &d.attr, &set, args.How == vfs.Exclusive)
@@ -226,7 +226,7 @@ func (fs *FS) create(r *vfs.Request, dir vfs.File, name string, args vfs.CreateA
 	}, nil
 }
 
-// existing is Create of a name that is there.
+// existing handles a Create of a name that exists.
 func (fs *FS) existing(r *vfs.Request, v *volume, d, n *node, args *vfs.CreateArgs) (vfs.Created, error) {
 	c := vfs.Created{File: v.file(n), Dir: vfs.ChangeInfo{Before: d.attr.Change, After: d.attr.Change}}
 	open := func() vfs.Errno {
@@ -338,7 +338,7 @@ func (fs *FS) remove(r *vfs.Request, dir vfs.File, name string) (vfs.ChangeInfo,
 	return vfs.ChangeInfo{Before: before, After: d.attr.Change}, nil
 }
 
-// unlinked takes one name from n's count.
+// unlinked decrements n's link count.
 func (fs *FS) unlinked(v *volume, n *node) {
 	n.attr.Nlink--
 	if n.attr.Type == cluster.TypeDirectory {
@@ -391,8 +391,8 @@ func (fs *FS) rename(r *vfs.Request, fromDir vfs.File, fromName string, toDir vf
 	return from, to, nil
 }
 
-// mayRename says whether cred may move n, of fd, to td, in the place of old,
-// which may be nil. Where several errors apply it is Linux' first one.
+// mayRename checks whether cred may move n from fd to td, replacing old, which may be nil. If
+// several errors apply, it returns the one that Linux would.
 func (v *volume) mayRename(cred *vfs.Cred, fd, td, n, old *node) vfs.Errno {
 	isDir := n.attr.Type == cluster.TypeDirectory
 	oldDir := old != nil && old.attr.Type == cluster.TypeDirectory

@@ -1,5 +1,5 @@
-// Package packing shows datastore/pack a volume's state machine, and makes
-// commands of what it asks for.
+// Package packing adapts a volume's state machine to package datastore/pack, and converts the
+// packer's moves into commands.
 package packing
 
 import (
@@ -10,7 +10,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/pack"
 )
 
-// A View is a volume as the packer sees it: pack.Volume.
+// A View implements pack.Volume.
 type View struct{ volume.View }
 
 // Marks implements pack.Volume.
@@ -78,12 +78,12 @@ func (v View) Owners(id cluster.BlobID) []cluster.Ino {
 	return inos
 }
 
-// Placed is a blob that was put, as the packer has it.
+// Placed converts a stored blob to the packer's type.
 func Placed(b volume.NewBlob) pack.Placed {
 	return pack.Placed{ID: b.ID, Set: b.Set, Epoch: b.Epoch, Len: b.Len, CRC: b.CRC}
 }
 
-// Command returns the command of moves into blobs, of which there is one at most.
+// Command returns the command for moves into blobs, which has at most one element.
 func Command(blobs []pack.Placed, moves []pack.Move, done []pack.Mark) volume.Relocate {
 	c := volume.Relocate{Moves: make([]volume.Move, len(moves)), Done: make([]volume.Mark, len(done))}
 	for _, b := range blobs {
@@ -101,7 +101,7 @@ func Command(blobs []pack.Placed, moves []pack.Move, done []pack.Mark) volume.Re
 	return c
 }
 
-// Did returns how many of n moves were done, by the command's result.
+// Did decodes a command's result and returns how many of its n moves were applied.
 func Did(body []byte, n int) (int, error) {
 	r, err := volume.DecodeRelocateResult(body)
 	did := 0

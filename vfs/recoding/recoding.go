@@ -1,4 +1,4 @@
-// Package recoding shows datastore/recode a volume's state machine.
+// Package recoding adapts a volume's state machine to package datastore/recode.
 package recoding
 
 import (
@@ -9,8 +9,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/recode"
 )
 
-// A View is a volume as recoding sees it: what recode.Volume and recode.Tree
-// read.
+// A View implements the queries of recode.Volume and recode.Tree.
 type View struct{ volume.View }
 
 // ToCode implements recode.Volume.

@@ -21,7 +21,7 @@ import (
 // The limits of FirstReads.
 const (
 	maxFirstReads = 1024      // objects; the one that was read least recently is forgotten
-	maxSpans      = 1024      // separate ranges that were read of one object
+	maxSpans      = 1024      // separate ranges read from one object
 	maxEarly      = 128 << 20 // bytes that wait for earlier ones, of all objects
 	// earlyReach is how far ahead of the checked bytes others may wait. It covers read-ahead.
 	earlyReach = 96 << 20
@@ -66,13 +66,13 @@ type firstRead struct {
 	have chan struct{} // closed when the request for the digest has ended
 
 	mu     sync.Mutex
-	spans  []span // that were read, in order and apart
+	spans  []span // the ranges read so far, sorted and disjoint
 	blobs  map[BlobAt]bool
 	early  map[int64][]byte // by offset
-	asked  bool             // for the digest
+	asked  bool             // the digest was requested
 	summer *Summer          // nil until the digest is known, and after the end
 	ended  bool
-	err    error // of a mismatch
+	err    error // set on a mismatch
 }
 
 // ObserveRead implements vfs.ImportVerifier.

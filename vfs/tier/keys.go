@@ -1,5 +1,3 @@
-// Package tier reads blobs that are in object storage, moves cold blobs there, and deletes
-// the objects that are no longer needed. Package recode brings blobs back.
 package tier
 
 import (

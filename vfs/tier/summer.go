@@ -31,8 +31,8 @@ type Summer struct {
 	store objstore.Store
 	src   volume.ObjectSource
 	check *objstore.Check
-	off   int64    // of the next byte
-	sums  []uint32 // of each chunk; the last one may be unfinished
+	off   int64    // offset of the next byte
+	sums  []uint32 // checksum of each chunk; the last one may be unfinished
 }
 
 // NewSummer asks the server for the size and digest of an object.

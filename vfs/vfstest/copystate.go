@@ -7,8 +7,8 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// testCopyState: the record of a copy is in nobody's way, is found by its client, and
-// goes with it.
+// testCopyState checks that the state of a copy conflicts with nothing, is listed for its
+// client, and is released with it.
 func testCopyState(t *T) {
 	f := t.file("f")
 	copying := vfs.State{Other: vfs.StateID{0x40, 1}, Kind: vfs.StateCopy, Client: 77, Owner: []byte("what of")}

@@ -64,7 +64,7 @@ func testSizes(t *T) {
 	}
 }
 
-// testModel does random things to a file and to an array.
+// testModel applies random operations to a file and to a byte slice, and compares them.
 func testModel(t *T) {
 	const maxSize = 3 << 20
 	for seed := range uint64(4) {
@@ -121,7 +121,7 @@ func testModel(t *T) {
 	}
 }
 
-// testChange: what can be seen of a file never changes without its change attribute.
+// testChange checks that every visible change to a file advances its change attribute.
 func testChange(t *T) {
 	f := t.file("f")
 	for _, how := range []vfs.Stability{vfs.FileSync, vfs.Unstable, vfs.Unstable} {
@@ -186,7 +186,7 @@ func testTruncate(t *T) {
 			want = want[:size]
 			t.content(f, want)
 		}
-		// What was cut off does not come back.
+		// Truncated data does not reappear.
 		t.setSize(f, 50_000)
 		long := append(bytes.Clone(want), make([]byte, 50_000-1)...)
 		t.content(f, long)
@@ -256,7 +256,7 @@ func testSparse(t *T) {
 			d.Release()
 		}
 	}
-	// A file of which next to nothing is there.
+	// A very sparse file.
 	g := t.file("g")
 	const far = 1 << 50
 	t.write(g, far, []byte("far"), vfs.FileSync)
@@ -279,7 +279,7 @@ func testAllocate(t *T) {
 	t.ok(t.FS.Deallocate(req(Root), f, 1000, 2<<20))
 	clear(p[1000 : 1000+2<<20])
 	t.content(f, p)
-	t.ok(t.FS.Deallocate(req(Root), f, 3<<20, 1<<40)) // behind the end
+	t.ok(t.FS.Deallocate(req(Root), f, 3<<20, 1<<40)) // beyond the end
 	t.content(f, p)
 	t.fails(t.FS.Allocate(req(Root), f, 1<<63-1, 10), cluster.EFBIG)
 }
@@ -291,7 +291,7 @@ func testClone(t *T) {
 	t.write(b, 0, []byte("old"), vfs.Unstable)
 	t.ok(t.FS.Clone(req(Root), a, 0, b, 0, 0))
 	t.content(b, p)
-	// Each has its own from here on.
+	// Later writes affect only one of the files.
 	t.write(a, 100, []byte("changed in a"), vfs.FileSync)
 	t.content(b, p)
 	t.write(b, 1<<20, []byte("changed in b"), vfs.FileSync)
@@ -309,8 +309,8 @@ func testClone(t *T) {
 	}
 }
 
-// testConcurrent: writes by many at once to one file; each block is whole, and
-// of the last write to it that any later write saw finished.
+// testConcurrent checks that concurrent writes to one file tear no block, and that each writer's
+// last write wins.
 func testConcurrent(t *T) {
 	f := t.file("f")
 	const writers, rounds, block = 8, 12, 20_000
@@ -421,7 +421,7 @@ func testWriteTimes(t *T) {
 		if m := t.attr(f).Mtime; m == 1000 {
 			t.Errorf("write %d: mtime stays", how)
 		}
-		// A time that is set stays set, whatever was written before.
+		// An explicit time is not overwritten by the commit of earlier writes.
 		_, err := t.FS.Setattr(req(Root), f, vfs.SetAttr{Mask: cluster.SetMtime, Mtime: 1000}, false)
 		t.ok(err)
 		t.commit(f)

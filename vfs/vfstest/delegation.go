@@ -7,7 +7,7 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// A delegationWatcher counts what it is told of delegations of one file.
+// A delegationWatcher counts the delegation notifications for one file.
 type delegationWatcher struct {
 	watcher
 	delegated, recalled atomic.Int32
@@ -25,9 +25,8 @@ func (w *delegationWatcher) Recalled(f vfs.File) {
 	}
 }
 
-// testDelegations: a delegation to write keeps others out that are recorded, and is kept
-// out by them; front-ends that have the file open hear that there is one, and that
-// somebody wants it back.
+// testDelegations checks that a write delegation and other clients' recorded states exclude each
+// other, and that front-ends with the file open are notified of grants and recalls.
 func testDelegations(t *T) {
 	f, g := t.file("f"), t.file("g")
 	w := &delegationWatcher{watcher: watcher{f: f}}

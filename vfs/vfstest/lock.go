@@ -21,7 +21,7 @@ func testLocks(t *T) {
 		owner      byte
 		start, end uint64
 		exclusive  bool
-		blocker    byte // who has the lock that conflicts; 0: none
+		blocker    byte // owner of the conflicting lock, or 0
 	}
 	for name, script := range map[string][]step{
 		"exclusive": {

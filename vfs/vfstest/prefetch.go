@@ -5,7 +5,7 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// testPrefetch: it is a hint, and changes nothing.
+// testPrefetch checks that Prefetch changes nothing.
 func testPrefetch(t *T) {
 	f := t.file("f")
 	p := pattern(3, 3<<20)

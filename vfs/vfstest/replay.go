@@ -21,9 +21,8 @@ func from(slot, seq uint32, replay bool) *vfs.Request {
 	return r
 }
 
-// testReplay: each call that changes something is made once, and its result
-// told again, though in between something has come that would make it fail,
-// or succeed where it had failed.
+// testReplay checks that each mutating call executes once, and that a replay returns the stored
+// result even if a new execution would have a different one.
 func testReplay(t *T) {
 	const owner = 7
 	lock := vfs.Lock{Owner: vfs.LockOwner{owner}, Client: owner, Start: 0, End: 9, Exclusive: true}
@@ -119,7 +118,7 @@ func testReplay(t *T) {
 	t.ok(t.FS.DropSessions(context.Background(), [][16]byte{{1, 2, 3}, {9}}))
 }
 
-// world returns what a call can change of the test's directory and a file.
+// world returns the state of the test's directory and of f that a call can change.
 func (t *T) world(f vfs.File) any {
 	t.Helper()
 	a, d := t.attr(f), t.attr(t.Dir)
@@ -136,9 +135,9 @@ func (t *T) world(f vfs.File) any {
 	return []any{a.Change, a.Size, a.Nlink, d.Change, len(names), states, locks}
 }
 
-// testReplayOrder: what a compound has done in part goes on where it stopped;
-// a later request of the slot makes the earlier one too old; calls of one
-// operation are told apart.
+// testReplayOrder checks that a partly executed compound resumes where it stopped, that a later
+// request in the slot makes an earlier one stale, and that the calls of one operation are
+// distinguished.
 func testReplayOrder(t *T) {
 	mkdir := func(r *vfs.Request, name string) error {
 		_, err := t.FS.Create(r, t.Dir, name, vfs.CreateArgs{Type: cluster.TypeDirectory, How: vfs.Guarded})
@@ -161,11 +160,11 @@ func testReplayOrder(t *T) {
 	if _, err := t.lookup(t.Dir, "a"); err == nil {
 		t.Error("made twice")
 	}
-	t.ok(mkdir(from(90, 2, true), "d")) // may be a replay, but is none
+	t.ok(mkdir(from(90, 2, true), "d")) // marked as a possible replay, but new
 	t.fails(mkdir(from(90, 1, true), "a"), cluster.EREPLAY)
 	t.fails(mkdir(from(90, 1, false), "a"), cluster.EREPLAY)
 	_, err = t.FS.Remove(from(90, 2, true), t.Dir, "d")
-	t.fails(err, cluster.EREPLAY) // another call than the first time
+	t.fails(err, cluster.EREPLAY) // the first execution made a different call
 	t.ok(t.FS.DropSessions(context.Background(), [][16]byte{{1, 2, 3}}))
 	t.ok(mkdir(from(90, 1, true), "a"))
 }

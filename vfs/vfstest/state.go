@@ -22,8 +22,8 @@ func share(other byte, client uint64, access, deny uint8) vfs.State {
 	return vfs.State{Other: vfs.StateID{other}, Client: client, Access: access, Deny: deny, Owner: []byte{other}}
 }
 
-// testShares: opens exclude each other as they say (RFC 8881 §9.7), and nothing
-// of the file changes if one is refused.
+// testShares checks share reservations (RFC 8881 §9.7), and that a refused open leaves the file
+// unchanged.
 func testShares(t *T) {
 	const r, w, rw = vfs.ShareRead, vfs.ShareWrite, vfs.ShareRead | vfs.ShareWrite
 	for _, c := range []struct {
@@ -70,7 +70,7 @@ func testShares(t *T) {
 	}
 	t.fails(t.FS.PutState(req(Root), t.Dir, share(1, 1, r, 0)), cluster.EISDIR)
 
-	// What was dropped without waiting for it denies nothing, and keeps nobody from denying.
+	// A state whose deletion is deferred causes no conflict in either direction.
 	f, g := t.file("f"), t.file("g")
 	for i, f := range []vfs.File{f, g} {
 		t.ok(t.FS.PutState(req(Root), f, share(1, 1, rw, 0)))
@@ -85,8 +85,8 @@ func testShares(t *T) {
 	}
 }
 
-// testStates: what is put is there until it is dropped, by name or with its
-// client; putting it again changes it.
+// testStates checks that a state lasts until it is dropped or its client is released, and that
+// putting it again replaces it.
 func testStates(t *T) {
 	f, g := t.file("f"), t.file("g")
 	list := func(f vfs.File) []vfs.State {
@@ -122,12 +122,12 @@ func testStates(t *T) {
 	}
 	a.Access |= vfs.ShareWrite
 	t.ok(t.FS.PutState(req(Root), f, a))
-	t.ok(t.FS.DropState(req(Root), f, b.Other, false)) // not shown any more at once
+	t.ok(t.FS.DropState(req(Root), f, b.Other, false)) // hidden at once
 	t.ok(t.FS.DropState(req(Root), f, vfs.StateID{77}, false))
 	if got := list(f); !reflect.DeepEqual(got, []vfs.State{a, locked}) {
 		t.Fatalf("%+v", got)
 	}
-	t.ok(t.FS.PutState(req(Root), f, b)) // not dropped after all
+	t.ok(t.FS.PutState(req(Root), f, b)) // cancels the deferred drop
 	t.drain()
 	if got := list(f); !reflect.DeepEqual(got, []vfs.State{a, b, locked}) {
 		t.Fatalf("%+v", got)
@@ -146,7 +146,7 @@ func testStates(t *T) {
 	t.ok(t.FS.ReleaseClient(context.Background(), 52))
 }
 
-// gone reports whether f is gone within a while.
+// gone waits for f to be freed, and reports whether it was.
 func (t *T) gone(f vfs.File) bool {
 	return eventually(func() bool {
 		_, err := t.FS.Getattr(req(Root), f)
@@ -154,7 +154,7 @@ func (t *T) gone(f vfs.File) bool {
 	})
 }
 
-// testStateUnlinked: a state keeps a file whose names are gone.
+// testStateUnlinked checks that a state keeps an unlinked file alive.
 func testStateUnlinked(t *T) {
 	for name, drop := range map[string]func(f vfs.File){
 		"drop":       func(f vfs.File) { t.ok(t.FS.DropState(req(Root), f, vfs.StateID{1}, true)) },
@@ -177,7 +177,7 @@ func testStateUnlinked(t *T) {
 	}
 }
 
-// A watcher has the opens of one file, and counts what it is told.
+// A watcher holds the opens of one file and counts its notifications.
 type watcher struct {
 	mu       sync.Mutex
 	f        vfs.File
@@ -217,8 +217,8 @@ func (w *watcher) told() (unlocked, changed int) {
 	return w.unlocked, w.changed
 }
 
-// testWatchChanges: front-ends hear of what is changed, or opened to be, of what is open
-// there, and of nothing else.
+// testWatchChanges checks that a front-end is notified of changes and write opens of its open
+// files, and of nothing else.
 func testWatchChanges(t *T) {
 	f := t.file("f")
 	w := &watcher{f: f}
@@ -267,8 +267,8 @@ func testWatchChanges(t *T) {
 	quiet("change of what is closed", func() { change(0o600) })
 }
 
-// testWatch: front-ends hear that locks are free, and are asked for their opens
-// of a file that loses its last name.
+// testWatch checks that front-ends are notified of released locks, and are asked for their opens
+// of an unlinked file.
 func testWatch(t *T) {
 	f := t.file("f")
 	w := &watcher{f: f, states: []vfs.State{share(1, 71, vfs.ShareRead, 0)}}

@@ -96,7 +96,7 @@ func testVolumes(t *T) {
 	if err != nil || have != vfs.AccessRead|vfs.AccessLookup {
 		t.Errorf("access to root: %x, %v", have, err)
 	}
-	// What was removed before may be freed meanwhile, but once it is gone.
+	// Files that earlier tests removed may be freed concurrently, so retry.
 	more := int64(0)
 	for i := 0; more != 1<<20 && i < 20; i++ {
 		before, err := t.FS.Statfs(req(Root), t.Vol)
@@ -262,8 +262,8 @@ func testReadDir(t *T) {
 			}
 		}
 	}
-	// Every second name goes while the directory is being read: the others
-	// are seen once, and a cookie goes on being good when its name is gone.
+	// Remove every second name while reading the directory. Each name is seen once, and a cookie
+	// stays valid after its entry is removed.
 	seen := map[string]int{}
 	var cookie uint64
 	i := 0
@@ -509,7 +509,7 @@ func testParents(t *T) {
 	}
 }
 
-// testRequest: a request sees its own effects, and those of earlier ones.
+// testRequest checks that a request sees its own effects and those of earlier requests.
 func testRequest(t *T) {
 	r := req(Root)
 	c, err := t.FS.Create(r, t.Dir, "d", vfs.CreateArgs{Type: cluster.TypeDirectory, Attr: mode(0o755)})

@@ -1,5 +1,4 @@
-// Package vfstest says what a vfs.FS must do: one suite that every
-// implementation passes.
+// Package vfstest is the conformance suite that every vfs.FS must pass.
 package vfstest
 
 import (
@@ -12,7 +11,7 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// Users that are not root.
+// The users that the tests act as.
 var (
 	Root  = vfs.Cred{}
 	Alice = vfs.Cred{UID: 1000, GID: 100, GIDs: []uint32{200}}
@@ -25,11 +24,10 @@ type T struct {
 	*testing.T
 	FS  vfs.FS
 	Vol vfs.File // root of the first volume
-	Dir vfs.File // of this test alone; everybody may write in it
+	Dir vfs.File // private to this test; writable by everyone
 }
 
-// Run runs the suite on fs, which must have at least one volume, whose root
-// root may write.
+// Run runs the suite on fs. Its first volume must be writable by root.
 func Run(t *testing.T, fs vfs.FS) {
 	var vol vfs.File
 	_, err := fs.ReadDir(req(Root), vfs.Root, 0, false, func(d *vfs.Dirent) bool {
@@ -127,7 +125,7 @@ func (t *T) write(f vfs.File, off uint64, p []byte, how vfs.Stability) vfs.Verif
 	own := bytes.Clone(p)
 	got, v, err := t.FS.Write(req(Root), f, off, own, how)
 	t.ok(err)
-	clear(own) // the caller's again
+	clear(own) // the FS must not retain the buffer
 	if got < how {
 		t.Fatalf("written with stability %d, asked for %d", got, how)
 	}
@@ -176,8 +174,8 @@ func (t *T) read(f vfs.File, off uint64, n int) []byte {
 	return got
 }
 
-// holes fails the test if the holes that a read shows are not in order and apart in
-// its last n bytes, or are not zeros; got is what was read from off on.
+// holes fails the test unless the holes are sorted, not adjacent, all zeros, and within the last
+// n bytes of got, which was read at off.
 func (t *T) holes(off uint64, got []byte, n int, holes []vfs.Hole) {
 	t.Helper()
 	end := off + uint64(len(got))
@@ -209,7 +207,7 @@ func (t *T) content(f vfs.File, want []byte) {
 	}
 }
 
-// names returns what is in dir, read by pages of page entries.
+// names lists dir, reading page entries at a time.
 func (t *T) names(dir vfs.File, page int) []vfs.Dirent {
 	t.Helper()
 	var list []vfs.Dirent

@@ -1,12 +1,10 @@
 package writer
 
-// counters hands out the numbers of blobs and knows below which all of them
-// are final.
+// counters allocates blob numbers, and tracks the low-water mark below which all are final.
 type counters struct {
-	next uint32 // not handed out yet
-	low  uint32 // all below are final
-	// done says of low, low+1 … whether they are final. The first one, if
-	// there is one, is not.
+	next uint32 // the next number to allocate
+	low  uint32 // all lower numbers are final
+	// done[i] reports whether low+i is final. done[0], if it exists, is false.
 	done []bool
 }
 
@@ -17,7 +15,7 @@ func (c *counters) alloc() uint32 {
 	return n
 }
 
-// finish makes n final. It may be repeated.
+// finish makes n final. It is idempotent.
 func (c *counters) finish(n uint32) {
 	if n < c.low || n >= c.next {
 		return

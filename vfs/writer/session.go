@@ -12,14 +12,13 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 )
 
-// A Session is one incarnation of a writer. Once it is fenced none of its
-// commands has an effect any more.
+// A Session is one incarnation of a writer. Once it is fenced, its commands have no effect.
 type Session struct {
 	cfg    *Config
 	id     cluster.WriterID
 	opened uint64
 	fenced atomic.Bool
-	slots  chan struct{} // one for each command under way
+	slots  chan struct{} // one token for each command in flight
 
 	mu    sync.Mutex
 	free  []uint16 // lanes that were used and are free
@@ -37,20 +36,19 @@ func (s *Session) ID() cluster.WriterID { return s.id }
 // Fenced reports whether the session is known to be fenced.
 func (s *Session) Fenced() bool { return s.fenced.Load() }
 
-// Fence notes that the session is of no use any more.
+// Fence marks the session as unusable on this node.
 func (s *Session) Fence() { s.fenced.Store(true) }
 
-// Propose executes a command exactly once and returns its index and the body
-// of its result. It gives up with ctx only before the command is under way
-// (EAGAIN); then it waits until the outcome is known, or the front-end stops.
-// EFENCED says that the command had no effect and that another session is needed.
+// Propose executes a command exactly once, and returns its index and the body of its result. ctx
+// can cancel it, with EAGAIN, only before it is sent. After that, Propose waits until the
+// outcome is known or the front-end stops. EFENCED means that the command had no effect and a
+// new session is needed.
 func (s *Session) Propose(ctx context.Context, b fsm.Body) (index uint64, body []byte, err error) {
 	return s.ProposeFrom(ctx, &fsm.Origin{}, b)
 }
 
-// ProposeFrom is Propose of a command with an origin, unless that is zero: if
-// it was executed for the same origin before, by whatever writer, it is not
-// executed again, and has the result that it had.
+// ProposeFrom is like Propose, with an origin that may be zero. If any writer has already
+// executed the command for that origin, it returns the stored result instead.
 func (s *Session) ProposeFrom(ctx context.Context, o *fsm.Origin, b fsm.Body) (index uint64, body []byte, err error) {
 	select {
 	case s.slots <- struct{}{}:
@@ -78,8 +76,8 @@ func (s *Session) ProposeFrom(ctx context.Context, o *fsm.Origin, b fsm.Body) (i
 			s.release(env.Lane)
 			return 0, nil, err
 		}
-		// The front-end stops. The lane stays taken: its command may still be
-		// executed, and must not be overtaken by another one.
+		// The front-end is stopping. Keep the lane reserved, because its command may still
+		// execute and must not be overtaken.
 		return 0, nil, err
 	}
 	s.release(env.Lane)
@@ -109,7 +107,7 @@ func (s *Session) release(lane uint16) {
 	s.mu.Unlock()
 }
 
-// Alloc returns a new blob id. It holds the low-water mark down until Finish.
+// Alloc returns a new blob id. The low-water mark cannot pass it until Finish.
 func (s *Session) Alloc() (cluster.BlobID, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -117,14 +115,14 @@ func (s *Session) Alloc() (cluster.BlobID, error) {
 		return 0, cluster.EFENCED
 	}
 	if s.blobs.next == math.MaxUint32 {
-		s.Fence() // all used: the next session has new ones
+		s.Fence() // the ids are exhausted; the next session has new ones
 		return 0, cluster.EFENCED
 	}
 	return cluster.MakeBlobID(s.id, s.blobs.alloc()), nil
 }
 
-// Finish says that the blobs are final: committed by a command whose result is
-// known, or given up, so that no command will ever name them again.
+// Finish declares blobs final: they were committed by a command whose result is known, or were
+// abandoned. No later command may name them.
 func (s *Session) Finish(ids ...cluster.BlobID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

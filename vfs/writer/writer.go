@@ -1,6 +1,3 @@
-// Package writer is a front-end's pen in a group: the incarnation that numbers
-// its commands and blobs, so that every command is executed exactly once and
-// no blob id is ever used twice.
 package writer
 
 import (
@@ -15,32 +12,32 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 )
 
-// A Group is what commands are proposed to.
+// A Group is the Raft group that executes the commands.
 type Group interface {
-	// Propose commits cmd and returns its index and result. An error says
-	// that the outcome is unknown. It keeps cmd.
+	// Propose commits cmd and returns its index and result. After an error, the outcome is
+	// unknown. It retains cmd.
 	Propose(ctx context.Context, cmd []byte) (index uint64, result []byte, err error)
 }
 
-// Config says for whom a Writer writes.
+// Config configures a Writer.
 type Config struct {
 	Group  Group
 	Node   cluster.NodeID
-	Nonce  func() uint64 // a random number, another one each time
+	Nonce  func() uint64 // returns a new random number
 	Now    func() cluster.Time
 	Logger *slog.Logger
-	// Base ends when the front-end stops: until then a command under way is
-	// repeated until its outcome is known.
+	// Base ends when the front-end stops. Until then, a command in flight is retried until its
+	// outcome is known.
 	Base context.Context
-	// Lanes is how many commands may be under way; 0: fsm.MaxLanes.
+	// Lanes is how many commands may be in flight. The default is fsm.MaxLanes.
 	Lanes int
 }
 
-// A Writer opens sessions: one, and another one when that is fenced.
+// A Writer keeps one session open, and opens a new one when it is fenced.
 type Writer struct {
 	cfg Config
 
-	mu      sync.Mutex // of session; opening is a mutex that can be waited for with a context
+	mu      sync.Mutex // guards session; opening is a mutex whose wait can be cancelled
 	session *Session
 	opening chan struct{}
 }
@@ -53,8 +50,7 @@ func New(cfg Config) *Writer {
 	return &Writer{cfg: cfg, opening: make(chan struct{}, 1)}
 }
 
-// Current returns the present session, or nil if there is none that is not
-// known to be fenced.
+// Current returns the current session, or nil if there is none or it is known to be fenced.
 func (w *Writer) Current() *Session {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -64,8 +60,8 @@ func (w *Writer) Current() *Session {
 	return nil
 }
 
-// Session returns the present session. It opens one if there is none, or if
-// the last one is fenced, which fences all earlier ones of this node.
+// Session returns the current session, and opens one if there is none or the last one is fenced.
+// Opening a session fences all earlier ones of this node.
 func (w *Writer) Session(ctx context.Context) (*Session, error) {
 	if s := w.Current(); s != nil {
 		return s, nil
@@ -79,7 +75,7 @@ func (w *Writer) Session(ctx context.Context) (*Session, error) {
 	if s := w.Current(); s != nil {
 		return s, nil
 	}
-	// One nonce for all attempts, so that a repeated one opens no second session.
+	// All attempts use one nonce, so that a retry does not open a second session.
 	open := &fsm.OpenWriter{Node: w.cfg.Node, Nonce: w.cfg.Nonce()}
 	cmd := fsm.AppendCommand(nil, fsm.Envelope{Time: w.cfg.Now()}, open)
 	index, result, err := w.cfg.propose(cmd)

@@ -40,7 +40,7 @@ func (m *mount) admitCapacity(r *Request, a *Attr, off, n uint64) (reserved bool
 // A quotaAdmission is the decision of admitQuota. It must be released after the write.
 type quotaAdmission struct {
 	direct bool // the write must be committed before its reply
-	file   *heldFile
+	file   *dirtyFile
 	bytes  int64
 }
 
@@ -49,7 +49,7 @@ func (q quotaAdmission) release(m *mount) {
 		h.mu.Lock()
 		h.admitted -= q.bytes
 		h.mu.Unlock()
-		m.held.put(h)
+		m.dirty.put(h)
 	}
 }
 
@@ -62,7 +62,7 @@ func (m *mount) admitQuota(r *Request, a *Attr, off, n uint64) (quotaAdmission, 
 		return quotaAdmission{}, nil
 	}
 	if a.Class.Consistency == cluster.Relaxed {
-		h := m.held.get(a.Ino, true)
+		h := m.dirty.get(a.Ino, true)
 		h.mu.Lock()
 		h.quota = quota
 		h.admitted += int64(n)
@@ -73,7 +73,7 @@ func (m *mount) admitQuota(r *Request, a *Attr, off, n uint64) (quotaAdmission, 
 		}
 		buffered.release(m)
 		// Acknowledged data has the first claim, and must not be committed over this write.
-		m.held.under(quota, func(h *heldFile, _ int64) { _ = m.flushFile(r, h, true) })
+		m.dirty.under(quota, func(h *dirtyFile, _ int64) { _ = m.flushFile(r, h, true) })
 		if err := m.flush(r, a.Ino); err != nil {
 			return quotaAdmission{}, err
 		}
@@ -94,13 +94,13 @@ func (m *mount) admitQuota(r *Request, a *Attr, off, n uint64) (quotaAdmission, 
 // dirtyFits reports whether this node's dirty data under a file's quota fits into it.
 func (m *mount) dirtyFits(ino Ino, quota volume.QuotaKey) bool {
 	var sum int64
-	m.held.under(quota, func(_ *heldFile, bytes int64) { sum += bytes })
+	m.dirty.under(quota, func(_ *dirtyFile, bytes int64) { sum += bytes })
 	left, _ := m.headroom(ino) // last: a flush turns dirty data into usage
 	return uint64(sum) <= left
 }
 
 // under calls fn for the files that a quota limits, with their dirty and admitted bytes.
-func (t *heldTable) under(quota volume.QuotaKey, fn func(h *heldFile, bytes int64)) {
+func (t *dirtyTable) under(quota volume.QuotaKey, fn func(h *dirtyFile, bytes int64)) {
 	for _, h := range t.all() {
 		h.mu.Lock()
 		match, bytes := h.quota == quota, h.charged+h.admitted

@@ -115,9 +115,9 @@ func (s *System) Setattr(r *Request, f File, set SetAttr, opened bool) (Attr, er
 		return Attr{}, err
 	}
 	opt := s.atomicOptions(r)
-	if h := m.held.get(f.Ino, false); h != nil {
+	if h := m.dirty.get(f.Ino, false); h != nil {
 		opt.checkCtime = false // the flush changes the ctime
-		m.held.put(h)
+		m.dirty.put(h)
 	}
 	// Flush first, so that earlier writes cannot later extend the file or change its times.
 	if err := m.flush(r, f.Ino); err != nil {
@@ -172,8 +172,8 @@ func (s *System) Statfs(r *Request, f File) (Statfs, error) {
 
 // attrCommand executes a command whose result is attributes.
 func (m *mount) attrCommand(c *call, ino Ino, b fsm.Body) (Attr, error) {
-	h := m.held.get(ino, false)
-	defer m.held.put(h)
+	h := m.dirty.get(ino, false)
+	defer m.dirty.put(h)
 	body, err := c.propose(b)
 	if err != nil {
 		return Attr{}, err
@@ -183,7 +183,7 @@ func (m *mount) attrCommand(c *call, ino Ino, b fsm.Body) (Attr, error) {
 
 // attrResult returns the attributes in a command's result. h is the file's dirty state, obtained
 // before the command.
-func (m *mount) attrResult(c *call, h *heldFile, body []byte) (Attr, error) {
+func (m *mount) attrResult(c *call, h *dirtyFile, body []byte) (Attr, error) {
 	res, err := volume.DecodeAttrResult(body)
 	if err != nil {
 		return Attr{}, err

@@ -33,11 +33,11 @@ func (s *System) Create(r *Request, dir File, name string, args CreateArgs) (Cre
 	if err := s.admitACL(&cmd.Attr); err != nil {
 		return Created{}, err
 	}
-	var h *heldFile
-	if args.How != Guarded && m.held.any() {
+	var h *dirtyFile
+	if args.How != Guarded && m.dirty.any() {
 		if e, ok := m.View.Lookup(dir.Ino, name); ok {
-			h = m.held.get(e.Ino, false)
-			defer m.held.put(h)
+			h = m.dirty.get(e.Ino, false)
+			defer m.dirty.put(h)
 		}
 	}
 	if h != nil && args.Attr.Mask&cluster.SetSize != 0 {
@@ -56,7 +56,7 @@ func (s *System) Create(r *Request, dir File, name string, args CreateArgs) (Cre
 
 // created decodes the result of a Create. h is the dirty state of the file that had the name
 // before the command, if any.
-func (m *mount) created(c *call, cmd *volume.Create, body []byte, h *heldFile) (Created, error) {
+func (m *mount) created(c *call, cmd *volume.Create, body []byte, h *dirtyFile) (Created, error) {
 	res, err := volume.DecodeCreateResult(body)
 	if err != nil {
 		return Created{}, err
@@ -97,8 +97,8 @@ func (s *System) Link(r *Request, f, dir File, name string) (Attr, ChangeInfo, e
 		return Attr{}, ChangeInfo{}, err
 	}
 	m := c.m
-	h := m.held.get(f.Ino, false)
-	defer m.held.put(h)
+	h := m.dirty.get(f.Ino, false)
+	defer m.dirty.put(h)
 	body, err := c.once(volume.Link{Cred: r.cred, Ino: f.Ino, Dir: dir.Ino, Name: name})
 	if err != nil {
 		return Attr{}, ChangeInfo{}, err

@@ -8,9 +8,9 @@ func (s *System) DirtyFiles(id VolumeID) ([]Ino, error) {
 		return nil, err
 	}
 	inos := m.steps.all()
-	for _, h := range m.held.all() {
+	for _, h := range m.dirty.all() {
 		inos = append(inos, h.ino)
-		m.held.put(h)
+		m.dirty.put(h)
 	}
 	return inos, nil
 }

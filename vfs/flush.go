@@ -22,11 +22,11 @@ func (m *mount) flush(r *Request, ino Ino) error { return exceptQuota(m.sync(r, 
 
 // sync commits all dirty data of a file that was acknowledged before.
 func (m *mount) sync(r *Request, ino Ino) error {
-	h := m.held.get(ino, false)
+	h := m.dirty.get(ino, false)
 	if h == nil {
 		return nil
 	}
-	defer m.held.put(h)
+	defer m.dirty.put(h)
 	return m.flushFile(r, h, false)
 }
 
@@ -45,7 +45,7 @@ type batch struct {
 
 // flushFile commits the dirty data of h. Once started, it continues even if r is cancelled.
 // behind marks a background flush, which keeps the data after ENOSPC and retries later.
-func (m *mount) flushFile(r *Request, h *heldFile, behind bool) error {
+func (m *mount) flushFile(r *Request, h *dirtyFile, behind bool) error {
 	defer r.trace.Enter(r.trace.Enter(optrace.Queue))
 	if err := h.acquire(r.ctx); err != nil {
 		return err
@@ -55,12 +55,12 @@ func (m *mount) flushFile(r *Request, h *heldFile, behind bool) error {
 }
 
 // flushAcquired is flushFile for a caller that has acquired h.
-func (m *mount) flushAcquired(r *Request, h *heldFile, behind bool) error {
+func (m *mount) flushAcquired(r *Request, h *dirtyFile, behind bool) error {
 	defer r.trace.Enter(r.trace.Enter(optrace.Raft))
 	h.mu.Lock()
 	if h.lost {
 		h.mu.Unlock()
-		if err := m.moveOn(h); err != nil {
+		if err := m.advanceChange(h); err != nil {
 			return err
 		}
 		h.mu.Lock()
@@ -98,7 +98,7 @@ func (m *mount) flushAcquired(r *Request, h *heldFile, behind bool) error {
 		}
 		return again("committing unstable data", err)
 	}
-	m.sys.held.Release(h.taken)
+	m.sys.dirtyBytes.Release(h.taken)
 	h.charged -= h.taken
 	h.flushing, h.taken = nil, 0
 	if err != nil {
@@ -136,9 +136,9 @@ func transient(err error, behind bool) bool {
 	return !ok || e == cluster.EAGAIN || e == cluster.ERETRY || behind && e == cluster.ENOSPC
 }
 
-// moveOn touches a file whose dirty data was lost, so that its change attribute exceeds every
+// advanceChange touches a file whose dirty data was lost, so that its change attribute exceeds every
 // value shown for that data.
-func (m *mount) moveOn(h *heldFile) error {
+func (m *mount) advanceChange(h *dirtyFile) error {
 	s, err := m.writer.Session(m.base)
 	if err != nil {
 		return err
@@ -417,24 +417,24 @@ func join(u *unit) []byte {
 // flushOld commits dirty data that is older than Config.HoldFor, or all of it if the buffer is
 // nearly full.
 func (m *mount) flushOld() {
-	full := !m.sys.held.TryAcquire(m.sys.cfg.HeldTotal / 4)
+	full := !m.sys.dirtyBytes.TryAcquire(m.sys.cfg.HeldTotal / 4)
 	if !full {
-		m.sys.held.Release(m.sys.cfg.HeldTotal / 4)
+		m.sys.dirtyBytes.Release(m.sys.cfg.HeldTotal / 4)
 	}
 	now := m.sys.cfg.Now()
 	const parallel = 8
 	var g errgroup.Group
 	g.SetLimit(parallel)
-	for _, h := range m.held.all() {
+	for _, h := range m.dirty.all() {
 		h.mu.Lock()
 		old := h.lost || !h.active.Empty() && (full || now-h.since >= cluster.Time(m.sys.cfg.HoldFor))
 		h.mu.Unlock()
 		if !old {
-			m.held.put(h)
+			m.dirty.put(h)
 			continue
 		}
 		g.Go(func() error {
-			defer m.held.put(h)
+			defer m.dirty.put(h)
 			if err := m.flushFile(NewRequest(m.base, Cred{}), h, true); err != nil {
 				m.sys.cfg.Logger.Debug("failed to commit unstable data", "volume", m.Name, "inode", h.ino, "err", err)
 			}
@@ -447,24 +447,24 @@ func (m *mount) flushOld() {
 // flushAll commits all of the volume's dirty data.
 func (m *mount) flushAll(ctx context.Context) error {
 	var first error
-	for _, h := range m.held.all() {
+	for _, h := range m.dirty.all() {
 		if err := exceptQuota(m.flushFile(NewRequest(ctx, Cred{}), h, false)); err != nil && first == nil && !errors.Is(err, cluster.ESTALE) {
 			first = err
 		}
-		m.held.put(h)
+		m.dirty.put(h)
 	}
 	return first
 }
 
 // flushSoon makes the background flusher commit a file at once.
 func (m *mount) flushSoon(ino Ino) {
-	h := m.held.get(ino, false)
+	h := m.dirty.get(ino, false)
 	if h == nil {
 		return
 	}
 	h.mu.Lock()
 	h.since = 0
 	h.mu.Unlock()
-	m.held.put(h)
+	m.dirty.put(h)
 	m.flusher.Notify()
 }

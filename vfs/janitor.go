@@ -16,16 +16,16 @@ type reaper struct {
 	looked cluster.Time // when reap last scanned; only reap uses it
 	clean  cluster.Time // when a scan last found nothing under this leadership, or 0
 	all    cluster.Time // when reap last examined all unlinked files
-	// anew requests a full scan, regardless of earlier results.
-	anew atomic.Bool
+	// rescan requests a full scan, regardless of earlier results.
+	rescan atomic.Bool
 	// idle means that nothing has become reapable since a scan found nothing. Events clear it on
 	// followers too, so that a new leader can rely on it.
 	idle atomic.Bool
 }
 
-// lookAnyway is the interval between scans while there are no events. Time alone can make a file
+// idleScanInterval is the interval between scans while there are no events. Time alone can make a file
 // reapable, if a fenced writer had it open.
-const lookAnyway = cluster.Time(30 * time.Second)
+const idleScanInterval = cluster.Time(30 * time.Second)
 
 // wake records that a file may have become reapable.
 func (r *reaper) wake() { r.idle.Store(false) }
@@ -38,10 +38,10 @@ func (m *mount) reap() {
 		m.reaper.clean = 0 // a follower's state may be stale
 		return
 	}
-	if m.reaper.anew.Swap(false) || now > m.reaper.all+volume.HoldTime {
+	if m.reaper.rescan.Swap(false) || now > m.reaper.all+volume.HoldTime {
 		m.reaper.clean, m.reaper.all = 0, now
 	}
-	if m.reaper.idle.Load() && now < m.reaper.looked+lookAnyway {
+	if m.reaper.idle.Load() && now < m.reaper.looked+idleScanInterval {
 		return
 	}
 	m.reaper.looked = now

@@ -11,8 +11,8 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// tellLosses is the minimum interval between log messages about a volume's lost dirty data.
-const tellLosses = cluster.Time(10 * time.Second)
+// lossLogInterval is the minimum interval between log messages about a volume's lost dirty data.
+const lossLogInterval = cluster.Time(10 * time.Second)
 
 // losses counts how often a volume's dirty data was discarded. The count is part of the write
 // verifier, so clients notice a loss and resend their data. If the cause persists, those writes
@@ -47,5 +47,5 @@ func (l *losses) add(log *slog.Logger, now cluster.Time, volume string, ino Ino,
 	}
 	log.Log(context.Background(), level, "failed to commit unstable data; discarding it and changing the write verifier so that clients resend it",
 		"volume", volume, "inode", ino, "suppressed", line.more, "err", err)
-	*line = lossLine{next: now + tellLosses}
+	*line = lossLine{next: now + lossLogInterval}
 }

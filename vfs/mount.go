@@ -31,7 +31,7 @@ type mount struct {
 	fencedID atomic.Uint32 // the last session known to be fenced
 	leasedID atomic.Uint32 // the last session that Config.AwaitLease has confirmed
 
-	held     heldTable
+	dirty    dirtyTable
 	flusher  wait.Signal // runs flushOld
 	opens    openTable
 	touches  touchSet
@@ -61,7 +61,7 @@ func newMount(s *System, v Mount) *mount {
 	m.writer = writer.New(writer.Config{
 		Group: v.Group, Node: s.cfg.Node, Nonce: s.cfg.Nonce, Now: s.cfg.Now, Logger: s.cfg.Logger, Base: m.base,
 	})
-	m.held.files = make(map[Ino]*heldFile)
+	m.dirty.files = make(map[Ino]*dirtyFile)
 	m.opens.init()
 	m.drops.init()
 	m.sealer = sealer{m: m, wake: make(chan struct{}, 1)}
@@ -88,9 +88,9 @@ func (m *mount) start() {
 	m.every(s.cfg.ReleaseEvery, m.opens.wake, m.releaseUnlinked)
 	m.every(s.cfg.ReleaseEvery, nil, m.reap)
 	s.tasks.Go(m.dropLoop)
-	m.every(time.Minute, m.woken.wake, m.tellUnlocked)
-	m.every(time.Minute, m.changes.wake, m.tellChanged)
-	m.every(time.Minute, m.recalls.wake, m.tellDelegations)
+	m.every(time.Minute, m.woken.wake, m.notifyUnlocked)
+	m.every(time.Minute, m.changes.wake, m.notifyChanged)
+	m.every(time.Minute, m.recalls.wake, m.notifyDelegations)
 	m.everyWhile(m.sealer.hasSeals, s.cfg.SealLease/3+1, m.sealer.wake, m.sealer.run)
 	m.everyWhile(m.sealed.needed, s.cfg.SealLease/3+1, m.sealed.wake, m.sealed.renew)
 	m.everyWhile(m.quotas.counting, resumeCountEvery, m.quotas.wake, m.quotas.run)
@@ -149,7 +149,7 @@ func (m *mount) executed(index uint64) {
 // includes the session.
 func (m *mount) fenced(s *writer.Session) {
 	s.Fence()
-	m.held.drop(m, s)
+	m.dirty.drop(m, s)
 	if m.fencedID.Swap(uint32(s.ID())) != uint32(s.ID()) {
 		if m.base.Err() != nil {
 			return // the volume is not served any more
@@ -194,7 +194,7 @@ func (m *mount) event(_ uint64, events []any) {
 		case volume.EventReserved:
 			m.sys.reserved.version.Add(1)
 		case fsm.WriterFenced:
-			m.reaper.anew.Store(true)
+			m.reaper.rescan.Store(true)
 			m.reaper.wake() // it may have had unlinked files open
 			if s := m.writer.Current(); s != nil && s.ID() == e.Writer.ID {
 				m.fenced(s)
@@ -204,7 +204,7 @@ func (m *mount) event(_ uint64, events []any) {
 		case fsm.Restored:
 			m.mirror.refresh(m)
 			m.sys.reserved.version.Add(1)
-			m.reaper.anew.Store(true)
+			m.reaper.rescan.Store(true)
 			m.reaper.wake()
 			m.opens.lookAll()
 			m.changedAll()

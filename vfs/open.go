@@ -45,11 +45,11 @@ func (t *openTable) unlinked(ino Ino) {
 		t.wake.Notify()
 		return
 	}
-	t.letGo(ino)
+	t.queueRelease(ino)
 }
 
-// letGo queues a file for release. The caller holds t.mu.
-func (t *openTable) letGo(ino Ino) {
+// queueRelease queues a file for release. The caller holds t.mu.
+func (t *openTable) queueRelease(ino Ino) {
 	t.release[ino] = struct{}{}
 	if len(t.release) >= maxRelease {
 		t.wake.Notify()
@@ -122,7 +122,7 @@ func (t *openTable) remove(ino Ino) (last bool) {
 	delete(t.open, ino)
 	if _, ok := t.gone[ino]; ok {
 		delete(t.gone, ino)
-		t.letGo(ino)
+		t.queueRelease(ino)
 	}
 	return true
 }
@@ -181,7 +181,7 @@ func (s *System) Close(f File) {
 	if err != nil || !f.Live() {
 		return
 	}
-	if m.opens.remove(f.Ino) && m.held.any() {
+	if m.opens.remove(f.Ino) && m.dirty.any() {
 		m.flushSoon(f.Ino)
 	}
 }

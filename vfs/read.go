@@ -131,10 +131,10 @@ func (m *mount) read(r *Request, rd *reading, f File, off uint64, n int) (Data, 
 	}
 	end := off + uint64(n)
 	// Read the dirty data first. It leaves the buffer only after it is in the stored state.
-	heldEnd := uint64(0)
-	if h := m.held.get(f.Ino, false); h != nil {
-		rd.over, heldEnd = h.snapshot(rd.over, off, end)
-		m.held.put(h)
+	dirtyEnd := uint64(0)
+	if h := m.dirty.get(f.Ino, false); h != nil {
+		rd.over, dirtyEnd = h.snapshot(rd.over, off, end)
+		m.dirty.put(h)
 	}
 	a, err := m.inodeForRead(r, f)
 	if err == nil {
@@ -146,7 +146,7 @@ func (m *mount) read(r *Request, rd *reading, f File, off uint64, n int) (Data, 
 	if a, err = m.mapOf(rd, f, a, off, end); err != nil {
 		return Data{}, err
 	}
-	size := max(a.Size, heldEnd)
+	size := max(a.Size, dirtyEnd)
 	if off >= size {
 		m.touch(&a)
 		rd.free()

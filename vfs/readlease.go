@@ -44,5 +44,5 @@ func (m *mount) syncWithQuorum(ctx context.Context) error {
 	if err != nil {
 		return again("obtaining a read index", err)
 	}
-	return m.wait(NewRequest(ctx, Cred{}), &agreed{index: index})
+	return m.wait(NewRequest(ctx, Cred{}), &readState{index: index})
 }

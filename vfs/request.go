@@ -27,12 +27,12 @@ type Request struct {
 	calls  uint16 // mutating calls of this operation so far
 
 	// reads holds the request's state for each volume that it has used.
-	reads []agreed
+	reads []readState
 }
 
-// agreed is a request's state in one volume: the index at which it reads, and the attributes
+// A readState is a request's state in one volume: the index at which it reads, and the attributes
 // that its last command returned.
-type agreed struct {
+type readState struct {
 	volume VolumeID
 	index  uint64
 	strict bool   // index covers everything that completed before the request began
@@ -84,7 +84,7 @@ func (r *Request) Reset(ctx context.Context, cred Cred) {
 }
 
 // on returns the request's state for volume v, creating it if necessary.
-func (r *Request) on(v VolumeID) *agreed {
+func (r *Request) on(v VolumeID) *readState {
 	for i := range r.reads {
 		if r.reads[i].volume == v {
 			return &r.reads[i]
@@ -92,9 +92,9 @@ func (r *Request) on(v VolumeID) *agreed {
 	}
 	if n := len(r.reads); n < cap(r.reads) {
 		r.reads = r.reads[:n+1]
-		r.reads[n] = agreed{volume: v, attrs: r.reads[n].attrs[:0]}
+		r.reads[n] = readState{volume: v, attrs: r.reads[n].attrs[:0]}
 	} else {
-		r.reads = append(r.reads, agreed{volume: v})
+		r.reads = append(r.reads, readState{volume: v})
 	}
 	return &r.reads[len(r.reads)-1]
 }

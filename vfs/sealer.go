@@ -90,15 +90,15 @@ func (x *sealer) flushStep(s *volume.Seal, confirmed bool) fsm.Body {
 }
 
 // flush commits the dirty data of a marked tree, and reports whether none is left. No more
-// can arrive: hold checks the mark under the lock that flushFile takes.
+// can arrive: bufferWrite checks the mark under the lock that flushFile takes.
 func (x *sealer) flush(s *volume.Seal) bool {
 	m := x.m
 	var err error
-	for _, h := range m.held.all() {
+	for _, h := range m.dirty.all() {
 		if a, _ := m.View.Inode(h.ino); a.Seal == s.ID {
 			err = errors.Join(err, m.flushFile(NewRequest(m.base, Cred{}), h, true))
 		}
-		m.held.put(h)
+		m.dirty.put(h)
 	}
 	if err != nil {
 		m.sys.cfg.Logger.Warn("failed to flush dirty data before sealing; will retry", "volume", m.Name, "path", s.Path, "err", err)

@@ -102,7 +102,7 @@ func locate(view volume.View, segs []segment) bool {
 
 // snapshot appends the dirty data in [off, end) to dst, and returns the end offset of all the
 // file's dirty data.
-func (h *heldFile) snapshot(dst []segment, off, end uint64) ([]segment, uint64) {
+func (h *dirtyFile) snapshot(dst []segment, off, end uint64) ([]segment, uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	add := func(r dirty.Run) {

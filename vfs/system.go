@@ -30,9 +30,9 @@ type System struct {
 	stop  context.CancelFunc
 	tasks sync.WaitGroup
 
-	held  *semaphore.Weighted // bytes of unstable data
-	ahead *semaphore.Weighted // blobs being read ahead or streamed
-	gates sync.Map            // cluster.RemoteID -> *remoteGate
+	dirtyBytes *semaphore.Weighted // bytes of unstable data
+	ahead      *semaphore.Weighted // blobs being read ahead or streamed
+	gates      sync.Map            // cluster.RemoteID -> *remoteGate
 
 	watchers watchList
 	reserved reservedCache
@@ -53,10 +53,10 @@ func New(cfg Config) (*System, error) {
 	}
 	cfg = cfg.withDefaults()
 	s := &System{
-		cfg:   cfg,
-		cache: blobcache.NewTiered(cfg.CacheBytes, cfg.DiskCache),
-		held:  semaphore.NewWeighted(cfg.HeldTotal),
-		ahead: semaphore.NewWeighted(maxBackground),
+		cfg:        cfg,
+		cache:      blobcache.NewTiered(cfg.CacheBytes, cfg.DiskCache),
+		dirtyBytes: semaphore.NewWeighted(cfg.HeldTotal),
+		ahead:      semaphore.NewWeighted(maxBackground),
 	}
 	s.base, s.stop = context.WithCancel(context.Background())
 	s.ending = map[VolumeID]*ending{}

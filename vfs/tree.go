@@ -196,13 +196,13 @@ func (s *System) ReadDir(r *Request, dir File, cookie uint64, attrs bool, fn fun
 			File: File{Volume: m.ID, Ino: e.Ino, Gen: e.Gen},
 		}
 		if attrs {
-			h := m.held.get(e.Ino, false)
+			h := m.dirty.get(e.Ino, false)
 			stored, ok := m.peek(d.File)
 			if ok {
 				a = m.show(stored, h)
 				d.Attr = &a
 			}
-			m.held.put(h)
+			m.dirty.put(h)
 			if !ok {
 				return true // removed while the directory is being read
 			}

@@ -106,7 +106,7 @@ func (m *mount) finish() {
 	m.cancel()
 	if s := m.writer.Current(); s != nil {
 		s.Fence()
-		m.held.drop(m, s)
+		m.dirty.drop(m, s)
 	}
 	l := &m.sys.watchers
 	l.mu.RLock()

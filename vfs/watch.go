@@ -84,8 +84,8 @@ func (s *fileSet) take() map[Ino]struct{} {
 	return inos
 }
 
-// tell empties a set, and calls fn for each of its files and each watcher.
-func (m *mount) tell(set *fileSet, fn func(w Watcher, f File)) {
+// notify empties a set, and calls fn for each of its files and each watcher.
+func (m *mount) notify(set *fileSet, fn func(w Watcher, f File)) {
 	for ino := range set.take() {
 		a, ok := m.View.Inode(ino)
 		if !ok {
@@ -100,26 +100,26 @@ func (m *mount) tell(set *fileSet, fn func(w Watcher, f File)) {
 	}
 }
 
-// tellUnlocked notifies the watchers of released locks and states.
-func (m *mount) tellUnlocked() { m.tell(&m.woken, Watcher.Unlocked) }
+// notifyUnlocked notifies the watchers of released locks and states.
+func (m *mount) notifyUnlocked() { m.notify(&m.woken, Watcher.Unlocked) }
 
-// tellChanged notifies the watchers of changes.
-func (m *mount) tellChanged() {
-	m.tell(&m.changes, func(w Watcher, f File) {
+// notifyChanged notifies the watchers of changes.
+func (m *mount) notifyChanged() {
+	m.notify(&m.changes, func(w Watcher, f File) {
 		if w, ok := w.(ChangeWatcher); ok {
 			w.Changed(f)
 		}
 	})
 }
 
-// tellDelegations notifies the watchers of granted and recalled delegations.
-func (m *mount) tellDelegations() {
-	m.tell(&m.grants, func(w Watcher, f File) {
+// notifyDelegations notifies the watchers of granted and recalled delegations.
+func (m *mount) notifyDelegations() {
+	m.notify(&m.grants, func(w Watcher, f File) {
 		if w, ok := w.(DelegationWatcher); ok {
 			w.Delegated(f)
 		}
 	})
-	m.tell(&m.recalls, func(w Watcher, f File) {
+	m.notify(&m.recalls, func(w Watcher, f File) {
 		if w, ok := w.(DelegationWatcher); ok {
 			w.Recalled(f)
 		}

@@ -110,7 +110,7 @@ func (s *System) Write(r *Request, f File, off uint64, p []byte, how Stability) 
 		}
 	case relaxed:
 		r.forget(m.ID)
-		if err := m.hold(r, session, &a, off, p); err != nil {
+		if err := m.bufferWrite(r, session, &a, off, p); err != nil {
 			return 0, 0, err
 		}
 		if how == Unstable {

@@ -141,14 +141,14 @@ func (a *attempt) cancelHopsFrom(i int) {
 var errRouteStalled = errors.New("forwarding has stalled")
 
 // bypassStalled ends each hop whose source has its copy but whose route delivers nothing.
-// A hop gets four times the time that its source needed, and at least silence.
-func (a *attempt) bypassStalled(silence time.Duration) {
+// A hop gets four times the time that its source needed, and at least timeout.
+func (a *attempt) bypassStalled(timeout time.Duration) {
 	for _, h := range a.hops {
 		if !h.active() || !a.done[h.source].Load() {
 			continue
 		}
 		h.sourceDone = cmp.Or(h.sourceDone, a.age())
-		limit := max(silence, min(4*h.sourceDone, maxHedge))
+		limit := max(timeout, min(4*h.sourceDone, maxHedge))
 		if a.age()-h.sourceDone >= limit && !h.route.completed.within(limit) {
 			h.cancel(errRouteStalled)
 		}

@@ -222,7 +222,7 @@ func TestChainRetriesRoute(t *testing.T) {
 		m.cut(2, 3)
 		m.mustPut(t, m.p)
 		begin := time.Now()
-		if m.mustPut(t, m.p); time.Since(begin) >= minSilence {
+		if m.mustPut(t, m.p); time.Since(begin) >= minResponseTimeout {
 			t.Error("the second put waited for the broken route too")
 		}
 		m.nodes[2].cut.Clear()

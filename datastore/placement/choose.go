@@ -132,11 +132,11 @@ func (p *Placement) rank(s *SetInfo, upkeep bool) (rank, bool) {
 	return r, true
 }
 
-// why returns the reason why none of sets can be chosen. It is ENOSPC if there are no sets, or
+// noSetReason returns the reason why none of sets can be chosen. It is ENOSPC if there are no sets, or
 // if a set whose members are all up is full. It is EAGAIN if stores are down, or if the sets of
 // an existing disk class have not been created yet. Both are temporary, and ENOSPC would make
 // the client discard its data needlessly.
-func (p *Placement) why(sets []SetInfo, disk cluster.DiskClass, upkeep bool) cluster.Errno {
+func (p *Placement) noSetReason(sets []SetInfo, disk cluster.DiskClass, upkeep bool) cluster.Errno {
 	if len(sets) == 0 {
 		if disk != cluster.AnyDisk && p.cfg.Has(disk) {
 			return cluster.EAGAIN

@@ -147,7 +147,7 @@ func (p *Placement) race(ctx context.Context, key cluster.BlobKey, order []clust
 }
 
 func (p *Placement) getFrom(ctx context.Context, id cluster.StoreID, key cluster.BlobKey, off, n uint32) (buf *blob.Buf, err error) {
-	err = p.learn(ctx, id, key, func(addr string) error {
+	err = p.observeGet(ctx, id, key, func(addr string) error {
 		buf, err = p.cfg.Client.Get(ctx, addr, id, key, off, n)
 		return err
 	})
@@ -155,14 +155,14 @@ func (p *Placement) getFrom(ctx context.Context, id cluster.StoreID, key cluster
 }
 
 func (p *Placement) getInto(ctx context.Context, id cluster.StoreID, key cluster.BlobKey, off uint32, dst []byte) error {
-	return p.learn(ctx, id, key, func(addr string) error {
+	return p.observeGet(ctx, id, key, func(addr string) error {
 		return p.cfg.Client.GetInto(ctx, addr, id, key, off, dst)
 	})
 }
 
-// learn runs get against a store, records the store's latency or failure, and reports a bad
+// observeGet runs get against a store, records the store's latency or failure, and reports a bad
 // copy.
-func (p *Placement) learn(ctx context.Context, id cluster.StoreID, key cluster.BlobKey, get func(addr string) error) error {
+func (p *Placement) observeGet(ctx context.Context, id cluster.StoreID, key cluster.BlobKey, get func(addr string) error) error {
 	addr, _ := p.cfg.Map.Addr(id)
 	st := p.stores.get(id)
 	begin := now()
@@ -258,11 +258,11 @@ func tally(errs []error) (missing, bad int, invalid bool) {
 type failure struct {
 	what  string
 	errno cluster.Errno
-	why   error
+	cause error
 }
 
 func (e *failure) Error() string {
-	return fmt.Sprintf("placement: %s: %v (%v)", e.what, e.errno, e.why)
+	return fmt.Sprintf("placement: %s: %v (%v)", e.what, e.errno, e.cause)
 }
 
 func (e *failure) Unwrap() error { return e.errno }

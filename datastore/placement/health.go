@@ -8,16 +8,18 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// minSilence is the shortest time without a response after which a node is
+// minResponseTimeout is the shortest time without a response after which a node is
 // unreachable. It allows for a TCP retransmission.
-const minSilence = 500 * time.Millisecond
+const minResponseTimeout = 500 * time.Millisecond
 
-// busySilence replaces minSilence for a store with a backlog whose heartbeats are on
+// busyResponseTimeout replaces minResponseTimeout for a store with a backlog whose heartbeats are on
 // time: a burst can starve a node before any completed put has raised the latency.
-const busySilence = 2 * time.Second
+const busyResponseTimeout = 2 * time.Second
 
-// silence returns how long a node may fail to respond. It grows with put latency.
-func (p *Placement) silence() time.Duration { return max(minSilence, p.puts.hedge(p.cfg.Hedge)) }
+// responseTimeout returns how long a node may fail to respond. It grows with put latency.
+func (p *Placement) responseTimeout() time.Duration {
+	return max(minResponseTimeout, p.puts.hedge(p.cfg.Hedge))
+}
 
 // unavailable reports whether a store is down, unreachable or failed. Only that
 // justifies writing fewer copies.
@@ -34,7 +36,7 @@ func (p *Placement) diagnose(ctx context.Context, id cluster.StoreID, waited tim
 	st := p.stores.get(id)
 	limit := p.cfg.Timeout / 2
 	if p.cfg.Ping == nil || st.stalled.Load() {
-		limit = min(limit, p.silence())
+		limit = min(limit, p.responseTimeout())
 	}
 	if waited >= limit && !st.completed.within(limit) {
 		st.stalled.Store(true)
@@ -62,10 +64,10 @@ func (p *Placement) probe(ctx context.Context, id cluster.StoreID) (err error) {
 	st, begun := p.stores.get(id), time.Now()
 	overloaded := func() bool {
 		_, heard := p.cfg.Map.Addr(id)
-		return heard && st.busy.Load() > cluster.MaxBlob && errors.Is(err, context.DeadlineExceeded) && time.Since(begun) < busySilence
+		return heard && st.busy.Load() > cluster.MaxBlob && errors.Is(err, context.DeadlineExceeded) && time.Since(begun) < busyResponseTimeout
 	}
 	for i := 0; i < pings || overloaded(); i++ {
-		ctx, cancel := context.WithTimeout(ctx, p.silence()/pings)
+		ctx, cancel := context.WithTimeout(ctx, p.responseTimeout()/pings)
 		err = p.cfg.Ping(ctx, addr)
 		cancel()
 		if err == nil || st.completed.within(time.Since(begun)) {

@@ -227,7 +227,7 @@ func TestBurstKeepsCopies(t *testing.T) {
 				})
 			}
 			wg.Wait()
-			time.Sleep(busySilence) // the last probe ends
+			time.Sleep(busyResponseTimeout) // the last probe ends
 		})
 	}
 }

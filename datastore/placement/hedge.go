@@ -59,7 +59,7 @@ func (w *put) viable() (list []*attempt) {
 // unavailable store, and may hedge otherwise. An error ends the put.
 func (w *put) review(ctx context.Context) error {
 	for _, a := range w.running {
-		a.bypassStalled(w.p.silence())
+		a.bypassStalled(w.p.responseTimeout())
 		for i, id := range a.set.Members {
 			if !a.done[i].Load() {
 				w.p.diagnose(ctx, id, a.directWait(i))
@@ -102,7 +102,7 @@ func (w *put) congested(a *attempt) bool {
 	case b.completed.within(age):
 		return age < min(4*time.Duration(b.latency.Load()), maxHedge)
 	}
-	return b.inFlight.Load() > 1 && age < busySilence
+	return b.inFlight.Load() > 1 && age < busyResponseTimeout
 }
 
 // hedge starts a second attempt beside a slow one, if the budget allows it and a

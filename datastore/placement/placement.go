@@ -140,8 +140,8 @@ type Placement struct {
 	cfg    Config
 	stores stores
 	cycles cycleCache
-	puts   pace
-	gets   pace
+	puts   latencyAverage
+	gets   latencyAverage
 	budget hedgeBudget
 	bulk   bulkLoad
 

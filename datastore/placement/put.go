@@ -130,7 +130,7 @@ type attempt struct {
 	failed  atomic.Bool   // a copy failed, so the attempt cannot win
 	full    atomic.Bool   // the failure was ENOSPC
 	done    []atomic.Bool // by member
-	there   []atomic.Bool // by member: the copy is stored, and takeBack has not claimed it
+	there   []atomic.Bool // by member: the copy is stored, and deleteCopy has not claimed it
 	hops    []*hop        // by member; nil: a direct put
 	begun   int64
 	cancel  context.CancelFunc
@@ -209,7 +209,7 @@ func (w *put) next(sets []SetInfo) (SetInfo, bool) {
 
 // noSet returns the error for a put that has no set to go to.
 func (w *put) noSet() error {
-	return fmt.Errorf("placement: none of the group's %d replica sets can be written: %w", len(w.sets), w.p.why(w.sets, w.opts.Disk, w.opts.Upkeep))
+	return fmt.Errorf("placement: none of the group's %d replica sets can be written: %w", len(w.sets), w.p.noSetReason(w.sets, w.opts.Disk, w.opts.Upkeep))
 }
 
 // begin starts an attempt on a set.
@@ -247,7 +247,7 @@ func (w *put) copyTo(ctx context.Context, a *attempt, i int) {
 		st.setUsage(u, w.opts.Upkeep)
 		a.there[i].Store(true)
 		if a.failed.Load() {
-			w.takeBack(ctx, a, i)
+			w.deleteCopy(ctx, a, i)
 		} else if a.left.Add(-1) == 0 {
 			a.cancel()
 			w.results <- result{a: a}
@@ -276,7 +276,7 @@ func (w *put) copyTo(ctx context.Context, a *attempt, i int) {
 		}
 		w.results <- result{a, err}
 		for i := range a.there {
-			w.takeBack(ctx, a, i)
+			w.deleteCopy(ctx, a, i)
 		}
 	}
 }

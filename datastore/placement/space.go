@@ -20,7 +20,7 @@ func (p *Placement) NoSpace(g cluster.GroupID, copies uint8, disk cluster.DiskCl
 	if _, ok := p.choose(sets, nil, false); ok {
 		return false
 	}
-	return p.why(sets, disk, false) == cluster.ENOSPC
+	return p.noSetReason(sets, disk, false) == cluster.ENOSPC
 }
 
 // A Disk describes a store for capacity calculations.

@@ -88,10 +88,10 @@ func (s *store) fill(upkeep bool) {
 	}
 }
 
-// A pace is an exponential moving average of latency, in nanoseconds.
-type pace struct{ ns atomic.Int64 }
+// A latencyAverage is an exponential moving average of latency, in nanoseconds.
+type latencyAverage struct{ ns atomic.Int64 }
 
-func (p *pace) observe(d time.Duration) {
+func (p *latencyAverage) observe(d time.Duration) {
 	old := p.ns.Load()
 	p.ns.Store(old + (int64(d)-old)/8)
 }
@@ -100,7 +100,7 @@ func (p *pace) observe(d time.Duration) {
 const maxHedge = 5 * time.Second
 
 // hedge returns how long to wait for an operation before starting a second one.
-func (p *pace) hedge(least time.Duration) time.Duration {
+func (p *latencyAverage) hedge(least time.Duration) time.Duration {
 	return max(least, min(4*time.Duration(p.ns.Load()), maxHedge))
 }
 

@@ -139,13 +139,13 @@ func (m *mover) move(ctx context.Context, x Move, p *Progress) error {
 
 // fill copies every blob of a read-only set to a store, or the given shard of each.
 func (m *mover) fill(ctx context.Context, set Set, shard uint8, to cluster.StoreID, p *Progress) error {
-	held := &walker{shard: shard, list: func(after cluster.BlobKey) ([]Copy, error) { return m.stores.List(ctx, to, after, page) }}
+	stored := &walker{shard: shard, list: func(after cluster.BlobKey) ([]Copy, error) { return m.stores.List(ctx, to, after, page) }}
 	var gone lostError
 	for after := cluster.BlobID(0); ; {
 		blobs := m.volume.Blobs(set.ID, after, page)
 		var missing []Blob
 		for _, b := range blobs {
-			c, there, err := held.find(b.ID)
+			c, there, err := stored.find(b.ID)
 			if err != nil {
 				return fmt.Errorf("listing store %d: %w", to, err)
 			}

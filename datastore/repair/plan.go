@@ -248,7 +248,7 @@ func (p *planner) move(needs []need) {
 		}
 		switch {
 		case to == 0:
-			p.wait(n, p.whyNot(n.set, keep))
+			p.wait(n, p.noTargetReason(n.set, keep))
 		case room <= 0 || p.filled[to] > 0 && n.set.State == Writable:
 			p.wait(n, "") // a store is filled by one move at a time
 		default:
@@ -281,8 +281,8 @@ func (p *planner) wait(n need, why string) {
 	}
 }
 
-// whyNot explains why target found no new member.
-func (p *planner) whyNot(s *Set, keep []*disk) string {
+// noTargetReason explains why target found no new member.
+func (p *planner) noTargetReason(s *Set, keep []*disk) string {
 	full, down, apart := 0, 0, 0
 	pool := p.pool(s.Disk)
 	for i := range pool {

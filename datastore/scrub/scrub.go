@@ -155,28 +155,28 @@ func (s *Scrubber) Step(ctx context.Context, after cluster.BlobKey) (Result, err
 	if err != nil {
 		return r, err
 	}
-	held, err := s.cfg.Store.ListAll(after, s.cfg.Page)
+	stored, err := s.cfg.Store.ListAll(after, s.cfg.Page)
 	if err != nil {
 		return r, err
 	}
-	if len(held) == s.cfg.Page {
-		if last := held[len(held)-1].Key; Compare(last, upto) < 0 {
+	if len(stored) == s.cfg.Page {
+		if last := stored[len(stored)-1].Key; Compare(last, upto) < 0 {
 			upto = last
 		}
 	}
 	r.Done = upto == maxKey
-	for len(held) > 0 || len(want) > 0 {
+	for len(stored) > 0 || len(want) > 0 {
 		if int64(r.Bytes) >= s.cfg.Bytes {
 			r.Done = false
 			return r, nil
 		}
-		here := len(held) > 0 && (len(want) == 0 || Compare(held[0].Key, want[0].Key) <= 0)
-		should := len(want) > 0 && (len(held) == 0 || Compare(want[0].Key, held[0].Key) <= 0)
+		here := len(stored) > 0 && (len(want) == 0 || Compare(stored[0].Key, want[0].Key) <= 0)
+		should := len(want) > 0 && (len(stored) == 0 || Compare(want[0].Key, stored[0].Key) <= 0)
 		var key cluster.BlobKey
 		var w *Want
 		if here {
-			key = held[0].Key
-			held = held[1:]
+			key = stored[0].Key
+			stored = stored[1:]
 		}
 		if should {
 			w = &want[0]
@@ -284,15 +284,15 @@ func (s *Scrubber) heal(ctx context.Context, r *Result, key cluster.BlobKey) err
 		r.Well = append(r.Well, key)
 		return nil
 	}
-	info, why := s.cfg.Store.Verify(ctx, key)
+	info, cause := s.cfg.Store.Verify(ctx, key)
 	switch {
-	case why == nil && w.matches(info):
+	case cause == nil && w.matches(info):
 		r.Well = append(r.Well, key)
 		return nil // it has arrived in the meantime
-	case why != nil && !damaged(why) && !errors.Is(why, cluster.ENOBLOB):
-		return why
+	case cause != nil && !damaged(cause) && !errors.Is(cause, cluster.ENOBLOB):
+		return cause
 	}
-	missing := errors.Is(why, cluster.ENOBLOB)
+	missing := errors.Is(cause, cluster.ENOBLOB)
 	if missing {
 		r.Missing++
 	} else {
@@ -305,21 +305,21 @@ func (s *Scrubber) heal(ctx context.Context, r *Result, key cluster.BlobKey) err
 		r.Bytes += uint64(w.Len)
 		r.Well = append(r.Well, key)
 		s.cfg.Logger.Warn("repaired a replica from another store", "store", uint32(s.cfg.ID),
-			"volume", uint32(key.Group), "blob", key.Blob, "shard", key.Shard, "was", describe(why))
+			"volume", uint32(key.Group), "blob", key.Blob, "shard", key.Shard, "was", describe(cause))
 	case ctx.Err() != nil:
 		return ctx.Err()
 	default:
 		r.Failed++
-		r.Problems = append(r.Problems, Problem{Key: key, Missing: missing, Text: fmt.Sprintf("%s, and could not be repaired: %v", describe(why), err)})
+		r.Problems = append(r.Problems, Problem{Key: key, Missing: missing, Text: fmt.Sprintf("%s, and could not be repaired: %v", describe(cause), err)})
 	}
 	return nil
 }
 
-func describe(why error) string {
+func describe(cause error) string {
 	switch {
-	case why == nil:
+	case cause == nil:
 		return "does not match the volume's checksum"
-	case errors.Is(why, cluster.ENOBLOB):
+	case errors.Is(cause, cluster.ENOBLOB):
 		return "is missing"
 	}
 	return "is damaged"

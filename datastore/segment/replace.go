@@ -50,7 +50,7 @@ func (s *Store) Replace(ctx context.Context, key cluster.BlobKey, meta Meta, sum
 	have, loc, err := s.idx.lookup(key)
 	switch {
 	case err == nil:
-		good, err := s.whole(key, have, loc)
+		good, err := s.intact(key, have, loc)
 		switch {
 		case err != nil:
 			return false, err
@@ -69,8 +69,8 @@ func (s *Store) Replace(ctx context.Context, key cluster.BlobKey, meta Meta, sum
 	return true, nil
 }
 
-// whole reports whether the copy at loc is fully readable and matches its header.
-func (s *Store) whole(key cluster.BlobKey, info Info, loc location) (bool, error) {
+// intact reports whether the copy at loc is fully readable and matches its header.
+func (s *Store) intact(key cluster.BlobKey, info Info, loc location) (bool, error) {
 	b, err := s.readAt(key, info, loc, 0, info.Len, nil)
 	if err == nil {
 		good := b.Sums.Whole(int(info.Len)) == info.CRC
@@ -107,6 +107,6 @@ func (s *Store) ListAll(after cluster.BlobKey, n int) ([]Info, error) {
 
 // Retire takes the store out of service for the given reason. It accepts no more blobs, but the
 // existing ones can still be read.
-func (s *Store) Retire(why string) {
-	_ = s.fail("retired", errors.New(why))
+func (s *Store) Retire(reason string) {
+	_ = s.fail("retired", errors.New(reason))
 }

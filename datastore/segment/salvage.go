@@ -71,7 +71,7 @@ func OpenSalvage(fs vfs.FS, dir string, progress func(segment, of int)) (_ *Salv
 		if err != nil {
 			return nil, fmt.Errorf("segment: %w", err)
 		}
-		known = s.learn(f)
+		known = s.readUUID(f)
 		f.drop()
 	}
 	if !known {
@@ -91,8 +91,8 @@ func OpenSalvage(fs vfs.FS, dir string, progress func(segment, of int)) (_ *Salv
 	return s, nil
 }
 
-// learn takes the store's UUID from a segment's header.
-func (s *Salvage) learn(f vfs.File) bool {
+// readUUID takes the store's UUID from a segment's header.
+func (s *Salvage) readUUID(f vfs.File) bool {
 	var h [Align]byte
 	if readFullAt(f, h[:], 0) != nil {
 		return false

@@ -47,7 +47,7 @@ func (s *Store) prepare(force bool) error {
 	forced := false
 	if n := len(s.free); n > 0 {
 		from, s.free = s.free[n-1], s.free[:n-1]
-	} else if forced = s.room() < uint64(s.segSize); forced && !force {
+	} else if forced = s.freeSpace() < uint64(s.segSize); forced && !force {
 		s.mu.Unlock()
 		return s.fullError()
 	}
@@ -147,8 +147,8 @@ func (s *Store) disk() (capacity, avail uint64) {
 	return capacity, avail
 }
 
-// room returns how many bytes are available for new segments.
-func (s *Store) room() uint64 {
+// freeSpace returns how many bytes are available for new segments.
+func (s *Store) freeSpace() uint64 {
 	capacity, avail := s.disk()
 	have := s.allocated()
 	return min(avail, capacity-min(capacity, have))
@@ -188,7 +188,7 @@ func (s *Store) Usage() Usage {
 		return u
 	}
 	size := uint64(s.segSize)
-	u.Free = s.room()/size*size + uint64(len(s.free))*size
+	u.Free = s.freeSpace()/size*size + uint64(len(s.free))*size
 	if g := s.active; g != nil {
 		u.Free += uint64(max(0, s.segSize-s.spare-g.end))
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/hawserfs/hawser/vfs/writer"
 )
 
-// A heldFile has what was written Unstable and is not committed (vfs: heldFile).
+// A heldFile has what was written Unstable and is not committed (vfs: dirtyFile).
 type heldFile struct {
 	ino      cluster.Ino
 	busy     bool // a flush is under way
@@ -39,7 +39,7 @@ func (fe *frontEnd) heldInos() []cluster.Ino {
 	return inos
 }
 
-// hold keeps p (vfs: mount.hold).
+// hold keeps p (vfs: mount.bufferWrite).
 func (fe *frontEnd) hold(s *writer.Session, ino cluster.Ino, off uint64, p []byte) error {
 	h := fe.held[ino]
 	if h == nil {

@@ -155,11 +155,11 @@ func (fs *FS) touch(n *node, data bool) {
 		n.attr.Mtime = n.attr.Ctime
 	}
 	n.attr.Change = fs.change
-	fs.tellChanged(n)
+	fs.notifyChanged(n)
 }
 
-// tellChanged queues a change notification for n, if it is open.
-func (fs *FS) tellChanged(n *node) {
+// notifyChanged queues a change notification for n, if it is open.
+func (fs *FS) notifyChanged(n *node) {
 	if n.opens > 0 {
 		fs.changed = append(fs.changed, vfs.File{Volume: n.volume, Ino: n.attr.Ino, Gen: n.attr.Gen})
 	}

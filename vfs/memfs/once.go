@@ -57,7 +57,7 @@ func once[T any](fs *FS, r *vfs.Request, fn func() (T, error)) (T, error) {
 		s.results[call] = result[T]{value, err}
 		return value, err
 	}()
-	fs.tell()
+	fs.notify()
 	return value, err
 }
 

@@ -30,7 +30,7 @@ func (fs *FS) putState(n *node, s *vfs.State) vfs.Errno {
 		}
 	}
 	if s.Disturbs() {
-		fs.tellChanged(n)
+		fs.notifyChanged(n)
 	}
 	n.dropState(s.Other)
 	c := *s
@@ -74,7 +74,7 @@ func (fs *FS) RecallDelegations(_ *vfs.Request, f vfs.File) error {
 	fs.mu.Lock()
 	fs.recalled = append(fs.recalled, f)
 	fs.mu.Unlock()
-	fs.tell()
+	fs.notify()
 	return nil
 }
 
@@ -189,7 +189,7 @@ func (fs *FS) ReleaseClient(_ context.Context, client uint64) error {
 		}
 	}
 	fs.mu.Unlock()
-	fs.tell()
+	fs.notify()
 	return nil
 }
 
@@ -205,9 +205,9 @@ func (fs *FS) Watch(w vfs.Watcher) (cancel func()) {
 	}
 }
 
-// tell sends the pending notifications. The caller must not hold fs.mu, because watchers may
+// notify sends the pending notifications. The caller must not hold fs.mu, because watchers may
 // call back.
-func (fs *FS) tell() {
+func (fs *FS) notify() {
 	fs.mu.Lock()
 	gone, free, changed, delegated, recalled := fs.gone, fs.free, fs.changed, fs.delegated, fs.recalled
 	fs.gone, fs.free, fs.changed, fs.delegated, fs.recalled = nil, nil, nil, nil, nil

@@ -12,16 +12,16 @@ import (
 	"github.com/hawserfs/hawser/vfs/writer"
 )
 
-// maxHeldWrites bounds the writes to a file between two flushes. It is half of what the low bits
+// maxDirtyWrites bounds the writes to a file between two flushes. It is half of what the low bits
 // of the change attribute can count, because more writes are buffered during a flush.
-const maxHeldWrites = 1<<(changeShift-1) - 1
+const maxDirtyWrites = 1<<(changeShift-1) - 1
 
-// A heldFile holds the uncommitted Unstable writes of a relaxed file. All of them belong to one
+// A dirtyFile holds the uncommitted Unstable writes of a relaxed file. All of them belong to one
 // writer session. If that is fenced, the data is discarded, because the client may have written
 // it again, and more, through another front-end.
-type heldFile struct {
+type dirtyFile struct {
 	ino  Ino
-	refs int           // number of users; guarded by heldTable.mu
+	refs int           // number of users; guarded by dirtyTable.mu
 	busy chan struct{} // holds a token during a flush
 
 	mu       sync.Mutex
@@ -29,7 +29,7 @@ type heldFile struct {
 	active   *dirty.Map // data that no flush has taken
 	flushing *dirty.Map // data being flushed; active overrides it
 	pieces   []*piece   // the pieces of active
-	charged  int64      // bytes counted in System.held
+	charged  int64      // bytes counted in System.dirtyBytes
 	taken    int64      // the part of charged that is being flushed
 	writes   int        // writes since the last flush began
 	change   uint64     // at least the last change attribute shown
@@ -51,19 +51,19 @@ type piece struct {
 	err     error
 }
 
-// A heldTable lists a volume's files with dirty data.
-type heldTable struct {
+// A dirtyTable lists a volume's files with dirty data.
+type dirtyTable struct {
 	count atomic.Int32
 	mu    sync.Mutex
-	files map[Ino]*heldFile
+	files map[Ino]*dirtyFile
 }
 
 // any reports whether the table has any file.
-func (t *heldTable) any() bool { return t.count.Load() > 0 }
+func (t *dirtyTable) any() bool { return t.count.Load() > 0 }
 
 // get returns the entry of ino, which the caller must release with put. If there is none, it
 // creates one if create is set, and otherwise returns nil.
-func (t *heldTable) get(ino Ino, create bool) *heldFile {
+func (t *dirtyTable) get(ino Ino, create bool) *dirtyFile {
 	if !create && !t.any() {
 		return nil
 	}
@@ -74,7 +74,7 @@ func (t *heldTable) get(ino Ino, create bool) *heldFile {
 		if !create {
 			return nil
 		}
-		h = &heldFile{ino: ino, busy: make(chan struct{}, 1), active: &dirty.Map{}}
+		h = &dirtyFile{ino: ino, busy: make(chan struct{}, 1), active: &dirty.Map{}}
 		t.files[ino] = h
 		t.count.Add(1)
 	}
@@ -83,7 +83,7 @@ func (t *heldTable) get(ino Ino, create bool) *heldFile {
 }
 
 // put releases h, which may be nil. An unused entry without data is removed.
-func (t *heldTable) put(h *heldFile) {
+func (t *dirtyTable) put(h *dirtyFile) {
 	if h == nil {
 		return
 	}
@@ -102,13 +102,13 @@ func (t *heldTable) put(h *heldFile) {
 }
 
 // all returns every entry. The caller must release each with put.
-func (t *heldTable) all() []*heldFile {
+func (t *dirtyTable) all() []*dirtyFile {
 	if !t.any() {
 		return nil
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	list := make([]*heldFile, 0, len(t.files))
+	list := make([]*dirtyFile, 0, len(t.files))
 	for _, h := range t.files {
 		h.refs++
 		list = append(list, h)
@@ -117,7 +117,7 @@ func (t *heldTable) all() []*heldFile {
 }
 
 // overlay adds the effect of the dirty data to a, whose change attribute is already shifted.
-func (h *heldFile) overlay(a *Attr, view volume.View) {
+func (h *dirtyFile) overlay(a *Attr, view volume.View) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	// Since a was read, a flush may have committed data, and a write may have seen a newer
@@ -140,14 +140,14 @@ func (h *heldFile) overlay(a *Attr, view volume.View) {
 }
 
 // fits reports whether a write of n bytes keeps the file's dirty data within limit bytes.
-func (h *heldFile) fits(n, limit int64) bool {
+func (h *dirtyFile) fits(n, limit int64) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.charged == 0 || h.charged+n <= limit && h.writes < maxHeldWrites
+	return h.charged == 0 || h.charged+n <= limit && h.writes < maxDirtyWrites
 }
 
 // acquire waits until no flush of h is in progress, and excludes others until release.
-func (h *heldFile) acquire(ctx context.Context) error {
+func (h *dirtyFile) acquire(ctx context.Context) error {
 	select {
 	case h.busy <- struct{}{}:
 		return nil
@@ -156,10 +156,10 @@ func (h *heldFile) acquire(ctx context.Context) error {
 	}
 }
 
-func (h *heldFile) release() { <-h.busy }
+func (h *dirtyFile) release() { <-h.busy }
 
 // drop discards the dirty data of session s.
-func (t *heldTable) drop(m *mount, s *writer.Session) {
+func (t *dirtyTable) drop(m *mount, s *writer.Session) {
 	for _, h := range t.all() {
 		h.mu.Lock()
 		if h.session == s {
@@ -171,14 +171,14 @@ func (t *heldTable) drop(m *mount, s *writer.Session) {
 }
 
 // abandon discards the data that is not being flushed. The caller holds h.mu.
-func (h *heldFile) abandon(m *mount) {
+func (h *dirtyFile) abandon(m *mount) {
 	if !h.active.Empty() {
 		h.lost = true
 	}
 	h.active, h.session = &dirty.Map{}, nil
 	m.finishPieces(h.pieces)
 	h.pieces = nil
-	m.sys.held.Release(h.charged - h.taken)
+	m.sys.dirtyBytes.Release(h.charged - h.taken)
 	h.charged = h.taken
 	h.writes = 0
 }

@@ -69,7 +69,7 @@ func (m *mount) relaxed(r *Request) error {
 // recent reports whether the local replica lags by at most Config.Stale.
 func (m *mount) recent() bool { return m.synced.within(m.sys.cfg.Stale, m.sys.cfg.instant()) }
 
-func (m *mount) wait(r *Request, a *agreed) error {
+func (m *mount) wait(r *Request, a *readState) error {
 	if a.here {
 		return nil
 	}
@@ -158,7 +158,7 @@ const changeShift = 16
 // show returns stored attributes as clients see them, including this front-end's dirty data. h
 // must be obtained before a is read, so that data which was flushed in between is in a.
 // Otherwise the attributes could go backwards.
-func (m *mount) show(a Attr, h *heldFile) Attr {
+func (m *mount) show(a Attr, h *dirtyFile) Attr {
 	a.Change <<= changeShift
 	if h != nil {
 		h.overlay(&a, m.View)
@@ -185,8 +185,8 @@ func (m *mount) shown(r *Request, f File) (Attr, error) {
 		a, err := m.snapshotInode(r, f)
 		return m.showPast(a), err
 	}
-	h := m.held.get(f.Ino, false)
-	defer m.held.put(h)
+	h := m.dirty.get(f.Ino, false)
+	defer m.dirty.put(h)
 	a, err := m.attr(r, f)
 	if err != nil {
 		return Attr{}, err

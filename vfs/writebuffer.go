@@ -65,13 +65,13 @@ func length(data [][]byte) (n int) {
 	return n
 }
 
-// hold buffers a copy of p as dirty data of the file.
-func (m *mount) hold(r *Request, s *writer.Session, a *Attr, off uint64, p []byte) error {
+// bufferWrite buffers a copy of p as dirty data of the file.
+func (m *mount) bufferWrite(r *Request, s *writer.Session, a *Attr, off uint64, p []byte) error {
 	if err := m.checkUnsealed(r, s, a.Ino); err != nil {
 		return err
 	}
-	h := m.held.get(a.Ino, true)
-	defer m.held.put(h)
+	h := m.dirty.get(a.Ino, true)
+	defer m.dirty.put(h)
 	if err := m.makeSpace(r, h, int64(len(p))); err != nil {
 		return err
 	}
@@ -89,7 +89,7 @@ func (m *mount) hold(r *Request, s *writer.Session, a *Attr, off uint64, p []byt
 	}
 	// A seal may have marked the file, and flushed it, since checkUnsealed.
 	if s.Fenced() || m.immutable(a.Ino) {
-		m.sys.held.Release(int64(len(p)))
+		m.sys.dirtyBytes.Release(int64(len(p)))
 		return cluster.EAGAIN
 	}
 	h.session = s
@@ -110,7 +110,7 @@ func (m *mount) hold(r *Request, s *writer.Session, a *Attr, off uint64, p []byt
 
 // makeSpace waits until the file's buffer can take n more bytes. The write that finds it half
 // full flushes it while other writes fill the second half, so that the links do not go idle.
-func (m *mount) makeSpace(r *Request, h *heldFile, n int64) error {
+func (m *mount) makeSpace(r *Request, h *dirtyFile, n int64) error {
 	limit := m.sys.cfg.HeldFile
 	for !h.fits(n, limit/2) {
 		if len(h.busy) > 0 && h.fits(n, limit) {
@@ -146,16 +146,16 @@ func (m *mount) reserve(r *Request, n int64) error {
 	if n > m.sys.cfg.HeldTotal {
 		return fmt.Errorf("vfs: write of %d bytes exceeds the write buffer; increase Config.HeldTotal: %w", n, cluster.EINVAL)
 	}
-	if m.sys.held.TryAcquire(n) {
+	if m.sys.dirtyBytes.TryAcquire(n) {
 		return nil
 	}
 	for _, v := range m.sys.list() { // the volumes share the buffer
-		if v.held.any() {
+		if v.dirty.any() {
 			v.flusher.Notify()
 		}
 	}
 	defer r.trace.Enter(r.trace.Enter(optrace.Queue))
-	if err := m.sys.held.Acquire(r.ctx, n); err != nil {
+	if err := m.sys.dirtyBytes.Acquire(r.ctx, n); err != nil {
 		return again("waiting for write buffer space", err)
 	}
 	return nil
@@ -163,7 +163,7 @@ func (m *mount) reserve(r *Request, n int64) error {
 
 // stream starts to store the full blobs around off in the background, so that the commit has
 // less to wait for. It stops at maxBackground transfers. The caller holds h.mu.
-func (m *mount) stream(h *heldFile, class cluster.Class, off uint64) {
+func (m *mount) stream(h *dirtyFile, class cluster.Class, off uint64) {
 	lo, hi := h.active.Around(off)
 	size := uint64(class.Unit.Blob())
 	lo = (lo + size - 1) / size * size // align to the blobs of a stripe

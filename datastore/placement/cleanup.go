@@ -28,9 +28,9 @@ func (w *put) end() {
 	}
 }
 
-// takeBack deletes the copy of member i if it is known to be stored. The attempt has failed, so
+// deleteCopy deletes the copy of member i if it is known to be stored. The attempt has failed, so
 // no command will ever name its blob.
-func (w *put) takeBack(ctx context.Context, a *attempt, i int) {
+func (w *put) deleteCopy(ctx context.Context, a *attempt, i int) {
 	if !a.there[i].CompareAndSwap(true, false) {
 		return
 	}

@@ -30,7 +30,7 @@ func (c *compound) offered(b bitmap) bitmap {
 // minACESize is the size in bytes of an nfsace4 with an empty name.
 const minACESize = 16
 
-// decodeACL takes the acl attribute (RFC 8881 §6.2.1). It consumes all of an ACL that it
+// decodeACL decodes the acl attribute (RFC 8881 §6.2.1). It consumes all of an ACL that it
 // refuses, but looks up no name after the first error.
 func (n *naming) decodeACL(d *xdr.Decoder, l *cluster.ACL) proto.Status {
 	st := proto.OK

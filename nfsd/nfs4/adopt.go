@@ -10,9 +10,8 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// adopt brings in the delegations to write of the clients that were taken over: their
-// records are with the files, and they go on as if nothing had happened. Until that is
-// done their stateids are answered with DELAY; what fails is tried again by Tick.
+// adopt restores the write delegations of the clients that were taken over, from the records
+// stored with the files. Until then their stateids get DELAY. Tick retries after a failure.
 func (p *Program) adopt(ctx context.Context) {
 	clients := p.state.Unadopted()
 	if len(clients) == 0 {
@@ -49,17 +48,17 @@ func (p *Program) adopt(ctx context.Context) {
 	}
 }
 
-// adoptWait is how long it is waited for the volumes' groups at a take-over.
+// adoptWait limits how long adopt waits for the volumes' Raft groups.
 const adoptWait = 2 * time.Second
 
-// A droppedState is a record that is to be deleted.
+// A droppedState identifies a record that must be deleted.
 type droppedState struct {
 	file  vfs.File
 	other vfs.StateID
 }
 
-// dropRecord deletes what is recorded of a delegation to write that has ended, at once
-// or as soon as that is possible: until then it is in everybody's way.
+// dropRecord deletes the record of a write delegation that has ended. The record blocks other
+// clients, so a failed deletion is queued for dropLater.
 func (p *Program) dropRecord(ctx context.Context, d *state.Delegation) {
 	if !d.Write() {
 		return
@@ -80,7 +79,7 @@ func (p *Program) dropOne(ctx context.Context, s droppedState) {
 	}
 }
 
-// dropLater deletes the records that could not be.
+// dropLater retries the deletions that have failed.
 func (p *Program) dropLater(ctx context.Context) {
 	p.mu.Lock()
 	list := p.undropped

@@ -9,7 +9,7 @@ import (
 // A bitmap is a bitmap4 of attributes. All attributes are below 96.
 type bitmap [3]uint32
 
-// maxBitmap is how many words a bitmap4 of a client can have.
+// maxBitmap bounds the words in a bitmap4 from a client.
 const maxBitmap = 64
 
 func (b *bitmap) set(attr int)      { b[attr/32] |= 1 << (attr % 32) }
@@ -34,8 +34,7 @@ func attrSet(attrs ...int) (b bitmap) {
 	return b
 }
 
-// decodeBitmap takes a bitmap4. extra: it has attributes beyond those that
-// there are numbers for here.
+// decodeBitmap decodes a bitmap4. extra reports bits that do not fit into a bitmap.
 func decodeBitmap(d *xdr.Decoder) (b bitmap, extra bool) {
 	n := d.Count(maxBitmap, 4)
 	for i := range n {
@@ -49,7 +48,7 @@ func decodeBitmap(d *xdr.Decoder) (b bitmap, extra bool) {
 	return b, extra
 }
 
-// encodeBitmap appends a bitmap4 without empty words at its end.
+// encodeBitmap appends a bitmap4, omitting trailing zero words.
 func encodeBitmap(e *xdr.Encoder, b bitmap) {
 	n := len(b)
 	for n > 0 && b[n-1] == 0 {
@@ -61,7 +60,7 @@ func encodeBitmap(e *xdr.Encoder, b bitmap) {
 	}
 }
 
-// What there is, by minor version (RFC 8881 §5.6, §5.7; RFC 7862 §12.1).
+// The supported attributes, by minor version (RFC 8881 §5.6, §5.7; RFC 7862 §12.1).
 var (
 	supported41 = attrSet(
 		proto.AttrSupportedAttrs, proto.AttrType, proto.AttrFHExpireType, proto.AttrChange,
@@ -80,19 +79,19 @@ var (
 		proto.AttrSuppattrExclcreat, proto.AttrFSCharsetCap, proto.AttrOpenArguments,
 		proto.AttrFSLayoutTypes, proto.AttrMdsthreshold,
 	)
-	// RFC 9754 is of 4.2, and who asks for open_arguments in 4.1 gets an answer all the same.
+	// open_arguments (RFC 9754) extends NFSv4.2, but is also answered in 4.1.
 	since41 = or(layoutAttrs, attrSet(proto.AttrSuppattrExclcreat, proto.AttrFSCharsetCap, proto.AttrOpenArguments))
 	only42  = attrSet(
 		proto.AttrCloneBlksize, proto.AttrChangeAttrType, proto.AttrModeUmask, proto.AttrXattrSupport,
 	)
-	// settable can be set, at creation too: EXCLUSIVE4_1 needs no attribute
-	// for its verifier.
+	// All settable attributes can also be set at creation, because the verifier of EXCLUSIVE4_1
+	// is not stored in any of them.
 	settable41 = attrSet(
 		proto.AttrSize, proto.AttrACL, proto.AttrMode, proto.AttrOwner, proto.AttrOwnerGroup,
 		proto.AttrTimeAccessSet, proto.AttrTimeModifySet,
 	)
 	settable42 = attrSet(proto.AttrModeUmask)
-	// writeOnly can't be read (RFC 8881 §5.5).
+	// The writeOnly attributes cannot be read (RFC 8881 §5.5).
 	writeOnly = attrSet(proto.AttrTimeAccessSet, proto.AttrTimeModifySet, proto.AttrModeUmask)
 
 	ofStatfs = attrSet(
@@ -100,7 +99,7 @@ var (
 		proto.AttrSpaceAvail, proto.AttrSpaceFree, proto.AttrSpaceTotal,
 		proto.AttrQuotaAvailHard, proto.AttrQuotaAvailSoft, proto.AttrQuotaUsed,
 	)
-	// ofEntry is what READDIR can tell of an entry without its inode.
+	// ofEntry holds the attributes that READDIR can return without reading an entry's inode.
 	ofEntry = attrSet(
 		proto.AttrType, proto.AttrFsid, proto.AttrRdattrError, proto.AttrFilehandle,
 		proto.AttrFileid, proto.AttrMountedOnFileid,
@@ -126,7 +125,7 @@ func settable(minor uint32) bitmap {
 
 func or(a, b bitmap) bitmap { return bitmap{a[0] | b[0], a[1] | b[1], a[2] | b[2]} }
 
-// wireType is a file type as nfs_ftype4.
+// wireType maps file types to nfs_ftype4.
 var wireType = [...]uint32{
 	cluster.TypeRegular:   proto.TypeReg,
 	cluster.TypeDirectory: proto.TypeDir,

@@ -14,11 +14,11 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// A subject is what attributes are encoded of.
+// A subject holds the data from which one file's attributes are encoded.
 type subject struct {
 	file      vfs.File
-	scope     vfs.File  // in its handle
-	attr      *vfs.Attr // nil: only attributes of ofEntry are asked for
+	scope     vfs.File  // the export scope in its handle
+	attr      *vfs.Attr // nil if only attributes in ofEntry were requested
 	ftype     vfs.FileType
 	mountedOn vfs.Ino
 	fsid      vfs.FSID
@@ -26,7 +26,7 @@ type subject struct {
 	rdattrErr proto.Status
 }
 
-// subject makes the current file a subject for the attributes asked.
+// subject loads the data for the requested attributes of the current file.
 func (c *compound) subject(asked bitmap) (s subject, st proto.Status) {
 	a, st := c.getattr()
 	if st != proto.OK {
@@ -53,8 +53,7 @@ func (c *compound) subject(asked bitmap) (s subject, st proto.Status) {
 	return s, proto.OK
 }
 
-// getattrOp is GETATTR (RFC 8881 §18.7): of what was asked for, what there is,
-// and nothing else.
+// getattrOp is GETATTR (RFC 8881 §18.7). It omits the attributes that are not supported.
 func (c *compound) getattrOp() proto.Status {
 	asked, _ := decodeBitmap(c.d)
 	if c.d.Err() != nil {
@@ -78,7 +77,7 @@ func (c *compound) getattrOp() proto.Status {
 	return proto.OK
 }
 
-// verify is VERIFY, nverify NVERIFY (RFC 8881 §18.31, §18.15).
+// verify is VERIFY, and nverify is NVERIFY (RFC 8881 §18.31, §18.15).
 func (c *compound) verify() proto.Status {
 	same, st := c.compare()
 	if st == proto.OK && !same {
@@ -120,7 +119,7 @@ func (c *compound) compare() (same bool, st proto.Status) {
 	return bytes.Equal(values, d.Opaque(d.Remaining())), proto.OK
 }
 
-// encodeAttrs appends a fattr4 of s: asked must be supported.
+// encodeAttrs appends a fattr4 for s. All attributes in asked must be supported.
 func (c *compound) encodeAttrs(asked bitmap, s *subject) {
 	e := c.e
 	encodeBitmap(e, asked)
@@ -135,7 +134,7 @@ func (c *compound) encodeAttrs(asked bitmap, s *subject) {
 
 const (
 	maxLink    = 1<<31 - 1
-	cloneBlock = 4096 // what CLONE can share is aligned to, in bytes
+	cloneBlock = 4096 // the alignment of CLONE ranges, in bytes
 )
 
 func (c *compound) encodeAttr(e *xdr.Encoder, n int, s *subject) {
@@ -182,8 +181,8 @@ func (c *compound) encodeAttr(e *xdr.Encoder, n int, s *subject) {
 	case proto.AttrFilesTotal:
 		e.Uint64(s.space.TotalFiles)
 	case proto.AttrFSLocations:
-		e.Uint32(0) // the root of the server's tree
-		e.Uint32(0) // and nowhere else
+		e.Uint32(0) // fs_root: the root of the server's tree
+		e.Uint32(0) // no other locations
 	case proto.AttrMaxfilesize:
 		e.Uint64(cluster.MaxFileSize)
 	case proto.AttrMaxlink:

@@ -10,16 +10,16 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// A change is the attributes that a client wants to set.
+// A change holds the attributes that a client wants to set.
 type change struct {
 	set    vfs.SetAttr
 	umask  bool // the mode came as mode_umask
 	names  naming
-	status proto.Status // why they can't be set
+	status proto.Status // the reason why they cannot be set, or OK
 }
 
-// decodeAttrs takes a fattr4 of attributes to set. create: of something new,
-// which mode_umask is for.
+// decodeAttrs decodes a fattr4 of attributes to set. create says that they are for a new file,
+// which allows mode_umask.
 func (c *compound) decodeAttrs(create bool) (a change) {
 	asked, extra := decodeBitmap(c.d)
 	values := c.d.Opaque(c.d.Remaining())
@@ -90,8 +90,7 @@ func (a *change) decode(d *xdr.Decoder, n int) proto.Status {
 	return proto.OK
 }
 
-// decodeSetTime takes a settime4. What is beyond the years that can be stored
-// becomes the first or last of them.
+// decodeSetTime decodes a settime4, clamping it to the range that can be stored.
 func decodeSetTime(d *xdr.Decoder, s *vfs.SetAttr, t *vfs.Time, set, now vfs.SetMask) proto.Status {
 	switch d.Uint32() {
 	case proto.SetToServerTime:
@@ -111,7 +110,7 @@ func decodeSetTime(d *xdr.Decoder, s *vfs.SetAttr, t *vfs.Time, set, now vfs.Set
 	return proto.OK
 }
 
-// done returns the attributes that were set, of those wanted.
+// done returns the bitmap of the attributes that were set.
 func (a *change) done(set vfs.SetMask) (b bitmap) {
 	if set&cluster.SetMode != 0 {
 		if a.umask {
@@ -138,8 +137,8 @@ func (a *change) done(set vfs.SetMask) (b bitmap) {
 	return b
 }
 
-// setattr is SETATTR (RFC 8881 §18.30). The stateid matters for the size alone:
-// clients send the anonymous one, or one of a deleted open, with the rest.
+// setattr is SETATTR (RFC 8881 §18.30). The stateid is checked only if the size changes. With
+// other attributes, clients send the anonymous stateid or that of a closed open.
 func (c *compound) setattr() proto.Status {
 	sid := c.stateid()
 	attrs := c.decodeAttrs(false)

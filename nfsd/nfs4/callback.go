@@ -17,16 +17,16 @@ import (
 // A callbackOp is an operation of a CB_COMPOUND.
 type callbackOp struct {
 	Op   proto.CBOp
-	Args func(e *xdr.Encoder) // appends the arguments; nil: none
-	// Result takes the result after the status, which is OK. nil: there is none.
+	Args func(e *xdr.Encoder) // appends the arguments; nil if there are none
+	// Result decodes the result that follows an OK status. It is nil if there is none.
 	Result func(d *xdr.Decoder)
 }
 
-// A caller calls a client back.
+// A caller sends callbacks to a client.
 type caller interface {
-	// Call has the client execute ops. Its status is that of the last that was. The
-	// error is errNoPath if the client can't be reached now, or ctx's; whether it
-	// has executed them is unknown then.
+	// Call sends ops to the client, and returns the status of the last one executed. The error
+	// is errNoPath if the client is unreachable, or that of ctx. After an error, the operations
+	// may or may not have been executed.
 	Call(ctx context.Context, ops ...callbackOp) (proto.Status, error)
 }
 
@@ -35,8 +35,8 @@ var (
 	errCallback = errors.New("nfs4: invalid callback reply from the client")
 )
 
-// caller returns what calls a client back, or nil if there is no path to it: then
-// nothing may be promised to the client that needs one.
+// caller returns a caller for c, or nil if there is no callback path. A client without one must
+// not be promised anything that needs a callback.
 func (p *Program) caller(c *state.Client) caller {
 	if c.Minor == 0 {
 		if p.v40 == nil {
@@ -57,12 +57,12 @@ func channelOf(s *state.Session) *backChannel { return s.Attached.(*backChannel)
 
 // Limits of back channels.
 const (
-	maxBackConns = 16               // connections bound to one
-	maxBackSlots = 16               // of those that a client offers, in use
-	callTimeout  = 10 * time.Second // until a callback that is not answered counts as lost
+	maxBackConns = 16               // connections bound to one channel
+	maxBackSlots = 16               // slots in use, however many the client offers
+	callTimeout  = 10 * time.Second // after which an unanswered callback counts as lost
 	retryDelay   = 100 * time.Millisecond
-	maxDelays    = 20 // times that a client may answer DELAY, or that it has executed this before
-	maxFaults    = 3  // callbacks in a row that fail before the client is left in peace
+	maxDelays    = 20 // retries after DELAY or an uncached reply
+	maxFaults    = 3  // consecutive failures before we stop asking for a new connection
 )
 
 // A backChannel calls the client of a session over the connections that are bound to
@@ -71,15 +71,15 @@ type backChannel struct {
 	p *Program
 	s *state.Session
 
-	up    atomic.Bool   // there is a connection
-	flags atomic.Uint32 // what SEQUENCE says of it
+	up    atomic.Bool   // there is a connection and a usable slot
+	flags atomic.Uint32 // status flags for SEQUENCE
 	slots backSlots
 
 	mu     sync.Mutex
 	conns  []*oncrpc.Conn // the last is preferred
-	wanted bool           // the client has asked for one
-	faults int            // callbacks in a row that have failed
-	usable int            // slots that are not given up
+	wanted bool           // the client has asked for a back channel
+	faults int            // consecutive failed callbacks
+	usable int            // slots that have not been abandoned
 }
 
 func newBackChannel(p *Program, s *state.Session) *backChannel {
@@ -89,26 +89,26 @@ func newBackChannel(p *Program, s *state.Session) *backChannel {
 	}
 	b := &backChannel{p: p, s: s, wanted: s.BackAsked && n > 0, usable: n}
 	b.slots.init(n, p.cfg.Epoch)
-	b.say()
+	b.updateStatus()
 	return b
 }
 
-// say sets up and flags. b.mu is held, or b is not shared yet.
-func (b *backChannel) say() {
+// updateStatus recomputes b.up and b.flags. b.mu is held, or b is not shared yet.
+func (b *backChannel) updateStatus() {
 	b.up.Store(len(b.conns) > 0 && b.usable > 0)
 	var f uint32
 	switch {
 	case !b.wanted:
 	case b.usable == 0:
-		f = proto.Seq4StatusBackchannelFault // the client makes a new session
+		f = proto.Seq4StatusBackchannelFault // makes the client create a new session
 	case len(b.conns) == 0 && b.faults < maxFaults:
-		// A client that binds, and does not answer, is not asked to bind for ever.
+		// Stop asking for a new connection if the client keeps binding one but never answers.
 		f = proto.Seq4StatusCBPathDownSession
 	}
 	b.flags.Store(f)
 }
 
-// status returns the flags of SEQUENCE that are about callbacks (RFC 8881 §18.46.3).
+// status returns the SEQUENCE flags that concern callbacks (RFC 8881 §18.46.3).
 func (b *backChannel) status() uint32 {
 	f := b.flags.Load()
 	if f != 0 && b.p.caller(b.s.Client) == nil {
@@ -130,7 +130,7 @@ func (b *backChannel) bind(conn *oncrpc.Conn) {
 			b.conns = slices.Delete(b.conns, 0, 1)
 		}
 		b.conns = append(b.conns, conn)
-		b.say()
+		b.updateStatus()
 	}
 	b.mu.Unlock()
 	if !known {
@@ -139,12 +139,12 @@ func (b *backChannel) bind(conn *oncrpc.Conn) {
 	}
 }
 
-// unbind says that a connection is of no use for callbacks.
+// unbind stops using a connection for callbacks.
 func (b *backChannel) unbind(conn *oncrpc.Conn) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.conns = slices.DeleteFunc(b.conns, func(c *oncrpc.Conn) bool { return c == conn })
-	b.say()
+	b.updateStatus()
 }
 
 // conn returns the connection to use, or nil.
@@ -167,7 +167,7 @@ func (b *backChannel) close() {
 	}
 }
 
-// outcome counts a failure, or a success.
+// outcome records whether a callback succeeded.
 func (b *backChannel) outcome(ok bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -176,20 +176,21 @@ func (b *backChannel) outcome(ok bool) {
 	} else {
 		b.faults++
 	}
-	b.say()
+	b.updateStatus()
 }
 
-// giveUp gives a slot up.
+// giveUp permanently abandons a slot that the caller has taken.
 func (b *backChannel) giveUp() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.usable--; b.usable == 0 {
 		close(b.slots.none)
 	}
-	b.say()
+	b.updateStatus()
 }
 
-// Call is as in caller. It uses one slot, and another connection if one is lost.
+// Call implements caller. It switches to another connection if one is lost, and to another slot
+// if one is out of sequence.
 func (b *backChannel) Call(ctx context.Context, ops ...callbackOp) (proto.Status, error) {
 	for {
 		if !b.up.Load() {
@@ -212,10 +213,10 @@ func (b *backChannel) Call(ctx context.Context, ops ...callbackOp) (proto.Status
 	}
 }
 
-// errBadSlot says that the client and we do not agree on a slot.
+// errBadSlot means that client and server disagree about the state of a slot.
 var errBadSlot = errors.New("nfs4: back channel slot is out of sequence")
 
-// callOn calls on a slot until the client has answered.
+// callOn sends ops on a slot, retrying until the client answers.
 func (b *backChannel) callOn(ctx context.Context, slot *backSlot, ops []callbackOp) (proto.Status, error) {
 	for delays := 0; ; {
 		conn := b.conn()
@@ -225,11 +226,11 @@ func (b *backChannel) callOn(ctx context.Context, slot *backSlot, ops []callback
 		head, st, err := b.send(ctx, conn, slot, ops)
 		switch {
 		case err != nil && ctx.Err() != nil:
-			// The client may still execute it: the next call on the slot finds out.
+			// The client may still execute the call. The next call on the slot finds out.
 			return 0, ctx.Err()
 		case err != nil:
 			b.unbind(conn)
-			if !errors.Is(err, oncrpc.ErrClosed) { // it is there, and does not do what it should
+			if !errors.Is(err, oncrpc.ErrClosed) { // the client is connected but misbehaves
 				b.outcome(false)
 			}
 			continue
@@ -249,8 +250,8 @@ func (b *backChannel) callOn(ctx context.Context, slot *backSlot, ops []callback
 				return 0, ctx.Err()
 			}
 		case proto.ErrRetryUncachedRep, proto.ErrSeqFalseRetry:
-			// The client has executed what was sent before, whose answer was lost, and
-			// has not kept it. Callbacks may be executed twice.
+			// The client executed an earlier call whose reply was lost, and did not cache it.
+			// Send again with the next sequence id, since callbacks are safe to repeat.
 			slot.seq++
 			slot.used = true
 			if delays++; delays > maxDelays {
@@ -262,7 +263,7 @@ func (b *backChannel) callOn(ctx context.Context, slot *backSlot, ops []callback
 			}
 		case proto.ErrBadslot:
 			return 0, errBadSlot
-		default: // BADSESSION and others: nothing can be said to this session
+		default: // BADSESSION and others: the session takes no callbacks
 			b.unbind(conn)
 			b.outcome(false)
 			return 0, errNoPath
@@ -270,8 +271,8 @@ func (b *backChannel) callOn(ctx context.Context, slot *backSlot, ops []callback
 	}
 }
 
-// send sends a CB_COMPOUND once. head is the status of CB_SEQUENCE, st that of the
-// last operation executed.
+// send sends a CB_COMPOUND once. head is the status of CB_SEQUENCE, and st is that of the last
+// operation executed.
 func (b *backChannel) send(ctx context.Context, conn *oncrpc.Conn, slot *backSlot, ops []callbackOp) (head, st proto.Status, err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -281,14 +282,14 @@ func (b *backChannel) send(ctx context.Context, conn *oncrpc.Conn, slot *backSlo
 		Encode: func(e *xdr.Encoder) {
 			e.Opaque(nil) // tag
 			e.Uint32(b.s.Client.Minor)
-			e.Uint32(0) // callback_ident: of 4.0
+			e.Uint32(0) // callback_ident: used only by NFSv4.0
 			e.Uint32(uint32(len(ops)) + 1)
 			e.Uint32(uint32(proto.CBSequence))
 			e.FixedOpaque(b.s.ID[:])
 			e.Uint32(slot.seq + 1)
 			e.Uint32(slot.id)
 			e.Uint32(uint32(b.slots.count()) - 1) // csa_highest_slotid
-			e.Bool(false)                         // csa_cachethis: Linux refuses others
+			e.Bool(false)                         // csa_cachethis: Linux refuses true
 			e.Uint32(0)                           // no referring calls
 			encodeCallbacks(e, ops)
 		},
@@ -300,8 +301,7 @@ func (b *backChannel) send(ctx context.Context, conn *oncrpc.Conn, slot *backSlo
 	return b.decode(&rep.Results, slot, ops)
 }
 
-// decode takes the reply to a CB_COMPOUND: the status of its CB_SEQUENCE, and that of the
-// last operation behind it.
+// decode decodes the reply to a CB_COMPOUND. Its results are those of send.
 func (b *backChannel) decode(d *xdr.Decoder, slot *backSlot, ops []callbackOp) (head, st proto.Status, err error) {
 	whole := proto.Status(d.Uint32())
 	d.Opaque(maxTag)
@@ -324,16 +324,16 @@ func (b *backChannel) decode(d *xdr.Decoder, slot *backSlot, ops []callbackOp) (
 		return 0, 0, errCallback
 	}
 	if st, err = decodeCallbacks(d, ops, int(n)-1); st == proto.ErrRetryUncachedRep && err == nil {
-		head = st // Linux says so of what follows the CB_SEQUENCE that it is about
+		head = st // Linux reports this on the operation after CB_SEQUENCE
 	}
 	return head, st, err
 }
 
-// minCallback is the least that a usable back channel has for a message, in bytes.
+// minCallback is the lowest usable limit on a back channel's messages, in bytes.
 const minCallback = 512
 
-// callbackCred is the credential of callbacks: a Linux client obeys none but the one
-// that it has offered.
+// callbackCred returns the RPC credential for callbacks. A Linux client accepts only the one
+// that it offered.
 func callbackCred(c *state.CallbackCred) oncrpc.Cred {
 	if !c.Sys {
 		return oncrpc.Cred{Flavor: oncrpc.AuthNone}
@@ -343,7 +343,7 @@ func callbackCred(c *state.CallbackCred) oncrpc.Cred {
 	}}
 }
 
-// encodeCallbacks appends operations.
+// encodeCallbacks appends ops with their arguments.
 func encodeCallbacks(e *xdr.Encoder, ops []callbackOp) {
 	for i := range ops {
 		e.Uint32(uint32(ops[i].Op))
@@ -353,8 +353,8 @@ func encodeCallbacks(e *xdr.Encoder, ops []callbackOp) {
 	}
 }
 
-// decodeCallbacks takes the results of the first n operations, of which only the
-// last can have failed. It returns the status of the last.
+// decodeCallbacks decodes the results of the first n operations, of which only the last may have
+// failed. It returns the status of the last.
 func decodeCallbacks(d *xdr.Decoder, ops []callbackOp, n int) (st proto.Status, err error) {
 	for i := range n {
 		if i >= len(ops) || st != proto.OK {

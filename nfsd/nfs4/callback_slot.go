@@ -5,34 +5,34 @@ import (
 	"sync"
 )
 
-// A backSlot is a slot of a back channel: the client has its reply cache. Whoever took it
-// uses it alone.
+// A backSlot is a slot of a back channel, whose reply cache is on the client. The goroutine that
+// took it has exclusive use.
 type backSlot struct {
 	id    uint32
-	order int    // among those that are free the lowest is taken
-	seq   uint32 // the last that was answered
-	used  bool   // the client has answered here, so that seq is right
+	order int    // the free slot with the lowest order is taken first
+	seq   uint32 // the last sequence id that was answered
+	used  bool   // the client has answered this front-end, so seq is correct
 }
 
 // maxSearch is how many sequence numbers are tried on a slot.
 const maxSearch = 64
 
-// search takes the next sequence number, after the client has refused one. An earlier
-// front-end may have used the slot, how often is not known. It reports false if the slot is
-// to be given up.
+// search advances to the next sequence id after the client has refused one, because a previous
+// front-end may have used the slot any number of times. It returns false if the slot must be
+// abandoned.
 func (s *backSlot) search() bool {
 	s.seq++
 	return !s.used && s.seq < maxSearch
 }
 
-// backSlots are the slots of a back channel. As few of them are used as will do, and other
-// ones by the next front-end, so that it finds most of them new.
+// backSlots holds the slots of a back channel. A front-end uses as few as possible, and starts
+// at one that depends on its epoch, so that the next front-end finds most of them unused.
 type backSlots struct {
-	free chan struct{} // one for each in list
-	none chan struct{} // closed when all are given up
+	free chan struct{} // one token for each slot in list
+	none chan struct{} // closed when all slots are abandoned
 
 	mu   sync.Mutex
-	list []*backSlot // that nobody uses
+	list []*backSlot // the idle slots
 }
 
 func (l *backSlots) init(n int, epoch uint32) {
@@ -42,10 +42,10 @@ func (l *backSlots) init(n int, epoch uint32) {
 	}
 }
 
-// count returns how many there are, also those that were given up.
+// count returns the number of slots, including abandoned ones.
 func (l *backSlots) count() int { return cap(l.free) }
 
-// take waits for a slot. The error is errNoPath if there will be none, or ctx's.
+// take waits for an idle slot. It returns errNoPath if all are abandoned, or the error of ctx.
 func (l *backSlots) take(ctx context.Context) (*backSlot, error) {
 	select {
 	case <-l.free:
@@ -68,7 +68,7 @@ func (l *backSlots) take(ctx context.Context) (*backSlot, error) {
 	return s, nil
 }
 
-// put gives a slot back.
+// put returns a slot to the idle list.
 func (l *backSlots) put(s *backSlot) {
 	l.mu.Lock()
 	l.list = append(l.list, s)

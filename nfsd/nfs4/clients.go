@@ -14,9 +14,9 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// Start takes the identity over: it loads the client records, after which the
-// Program can be served. The file system must have fenced those who may still serve
-// it. Clients that lose nothing are not told.
+// Start takes over the identity by loading its client records. The Program can be served
+// afterwards. The file system must already have fenced any front-end that may still serve the
+// identity. Clients that lose no state are not notified.
 func (p *Program) Start(ctx context.Context) error {
 	if p.cfg.Clients != nil {
 		records, err := p.cfg.Clients.Load(ctx)
@@ -43,7 +43,7 @@ func (p *Program) Start(ctx context.Context) error {
 	return nil
 }
 
-// stopWatching ends what Start began. It may be repeated.
+// stopWatching cancels the watcher that Start registered. It is idempotent.
 func (p *Program) stopWatching() {
 	p.mu.Lock()
 	cancel := p.unwatch
@@ -54,28 +54,28 @@ func (p *Program) stopWatching() {
 	}
 }
 
-// A watcher is told what other front-ends do to files.
+// A watcher receives the file system's notices of what other front-ends do.
 type watcher struct{ p *Program }
 
-// Unlinked has the opens of a file recorded that are known here only.
+// Unlinked returns the opens of f that only this front-end knows, to be recorded.
 func (w watcher) Unlinked(f vfs.File) []vfs.State { return w.p.state.Unrecorded(f) }
 
-// Unlocked tells those who wait for locks.
+// Unlocked wakes the lock waiters of f.
 func (w watcher) Unlocked(f vfs.File) { w.p.waiters.Released(lockwait.File(f)) }
 
 // Unmounted drops what clients hold in a volume that was deleted.
 func (w watcher) Unmounted(id vfs.VolumeID) { w.p.state.DropVolume(id) }
 
-// tick is how often Run looks for what is due.
+// tick is how often Run calls Tick.
 const tick = time.Second
 
-// Run drops clients that have been silent for too long and does what could not be
-// done at once, until ctx ends.
+// Run does the background work until ctx ends: it expires clients, recalls delegations, runs
+// asynchronous copies and retries failed cleanups.
 func (p *Program) Run(ctx context.Context) {
 	var waiting sync.WaitGroup
 	defer waiting.Wait()
 	waiting.Go(func() { p.waiters.Run(ctx) })
-	waiting.Go(func() { p.recallAll(ctx) }) // also of what a front-end with other settings has granted
+	waiting.Go(func() { p.recallAll(ctx) }) // even if delegations are off: a previous front-end may have granted some
 	waiting.Go(func() { p.refreshProbes(ctx) })
 	p.copies.open(ctx)
 	defer p.copies.close()
@@ -94,10 +94,10 @@ func (p *Program) Run(ctx context.Context) {
 	}
 }
 
-// Tick does what is due at the time now; Run calls it.
+// Tick does the periodic work that is due at the time now. Run calls it.
 func (p *Program) Tick(ctx context.Context, now cluster.Time) {
 	if !p.gate.IsOpen() {
-		return // what is due is the next front-end's business
+		return // the work is left to the next front-end
 	}
 	p.mu.Lock()
 	again, ended := p.pending, p.ended
@@ -123,8 +123,7 @@ func (p *Program) Tick(ctx context.Context, now cluster.Time) {
 	}
 }
 
-// maxEnded bounds the ended sessions that are remembered until the file system has
-// forgotten their results.
+// maxEnded bounds the ended sessions for which Tick retries deleting the stored results.
 const maxEnded = 64 << 10
 
 func (p *Program) expired(gone []state.Gone) {
@@ -135,19 +134,19 @@ func (p *Program) expired(gone []state.Gone) {
 	}
 }
 
-// ExpireClient expires a client of this identity if its lease has ended, because
-// what it holds is needed. It reports whether the client holds nothing any more.
+// ExpireClient expires a client of this identity whose state conflicts with a request, if its
+// lease has ended. It reports whether the client was expired and all its state released.
 func (p *Program) ExpireClient(ctx context.Context, clientID uint64) bool {
 	if !p.gate.IsOpen() {
-		return false // it is the next front-end's business
+		return false // the decision is left to the next front-end
 	}
 	gone := p.state.ExpireClient(clientID, p.cfg.Now())
 	p.expired(gone)
 	return len(gone) > 0 && p.release(ctx, gone)
 }
 
-// yield has the client that holds what is needed expire, wherever it is served, if its
-// lease has ended. It reports whether it has.
+// yield asks the front-end that serves a conflicting client to expire it if its lease has ended.
+// It reports whether the client was expired.
 func (p *Program) yield(ctx context.Context, holder uint64) bool {
 	switch {
 	case cluster.ClientIdentity(holder) == p.cfg.Identity:
@@ -158,9 +157,8 @@ func (p *Program) yield(ctx context.Context, holder uint64) bool {
 	return false
 }
 
-// release does to the file system and to the client store what follows from the
-// end of clients. What fails is tried again at the next tick. It reports whether
-// nothing is left to do.
+// release removes the state and records of dropped clients from the file system and the client
+// store. It reports whether all of that succeeded. The next Tick retries the rest.
 func (p *Program) release(ctx context.Context, gone []state.Gone) bool {
 	p.fences.expiring(gone)
 	all := true
@@ -180,8 +178,8 @@ func (p *Program) release(ctx context.Context, gone []state.Gone) bool {
 	return all
 }
 
-// releaseOne releases what a client holds, and then deletes its record: as long as
-// that is there, whoever serves the identity knows that there is something to release.
+// releaseOne releases a client's state and only then deletes its record, so that after a
+// failover the record shows that state may remain.
 func (p *Program) releaseOne(ctx context.Context, g *state.Gone) error {
 	if g.Client != 0 {
 		if err := p.fs.ReleaseClient(ctx, g.Client); err != nil {
@@ -203,7 +201,7 @@ func (p *Program) releaseOne(ctx context.Context, g *state.Gone) error {
 	return err
 }
 
-// forgetSessions has the results of sessions forgotten, some time.
+// forgetSessions queues the deletion of the sessions' stored results.
 func (p *Program) forgetSessions(ids []state.SessionID) {
 	if len(ids) == 0 {
 		return
@@ -216,8 +214,8 @@ func (p *Program) forgetSessions(ids []state.SessionID) {
 	p.wake()
 }
 
-// record stores a client's record, if it has changed. It must have returned OK
-// before the client is told of the change.
+// record stores a client's record if it has changed. It must return OK before a reply reveals
+// the change.
 func (p *Program) record(ctx context.Context, id uint64) proto.Status {
 	mu := p.recordLock(id)
 	mu.Lock()
@@ -247,13 +245,13 @@ func (p *Program) store(ctx context.Context, r state.Record) proto.Status {
 
 func (p *Program) recordLock(id uint64) *sync.Mutex { return &p.records[id%uint64(len(p.records))] }
 
-// fileLock is held while something is opened, downgraded or closed for a client.
+// fileLock returns the mutex that serializes one client's opens, downgrades and closes of f.
 func (p *Program) fileLock(client uint64, f vfs.File) *sync.Mutex {
 	h := (uint64(f.Ino)*0x9e3779b97f4a7c15 ^ client*0xbf58476d1ce4e5b9) + uint64(f.Volume)
 	return &p.files[h>>32%uint64(len(p.files))]
 }
 
-// wake makes Run look at once.
+// wake makes Run call Tick at once.
 func (p *Program) wake() {
 	select {
 	case p.kick <- struct{}{}:

@@ -38,7 +38,7 @@ func (p *Program) ServeRPC(call *oncrpc.Call, reply *xdr.Encoder) oncrpc.AcceptS
 	return oncrpc.ProcUnavail
 }
 
-// nobody is the user and group of those who do not say who they are.
+// nobody is the user and group id of anonymous callers.
 const nobody = 65534
 
 // A compound is a COMPOUND being executed.
@@ -50,14 +50,14 @@ type compound struct {
 	e     *xdr.Encoder
 	req   vfs.Request
 	minor uint32
-	ops   uint32 // in the request
+	ops   uint32 // the number of operations in the request
 	index uint32 // of the operation being executed
 
 	cur, saved          vfs.File
 	hasCur, hasSaved    bool
 	sid, savedSid       state.Stateid // current and saved stateid (RFC 8881 §16.2.3.1.2)
 	hasSid, hasSavedSid bool
-	attr                vfs.Attr // of cur, if attrOK: what an operation has just returned
+	attr                vfs.Attr // the attributes of cur; valid if attrOK
 	attrOK              bool
 
 	exportState
@@ -66,26 +66,26 @@ type compound struct {
 	unpublished []vfs.File    // see noteSize
 	arrived     time.Duration // since lapEpoch, before any wait for the serving lease
 
-	keepBody bool // the operation's result has a body although it failed
-	fenced   bool // an operation was refused since another front-end serves the identity
-	weak     bool // the credential's flavor is none that is allowed
-	fresh    bool // a file was opened: its attributes are not withheld
-	learned  bool // the operation has brought in what its stateid may stand for
+	keepBody     bool // the operation's result has a body although it failed
+	fenced       bool // an operation was refused since another front-end serves the identity
+	weak         bool // the credential's flavor is not allowed
+	fresh        bool // a file was opened: its attributes are not withheld
+	restoreTried bool // the operation has already tried to restore its stateid
 
-	// origin names the request for the file system; replay: an earlier front-end
-	// may have executed it.
+	// origin is the request's idempotency key in the file system. replay says that a previous
+	// front-end may have executed the request.
 	origin vfs.Origin
 	replay bool
 	salt   [36]byte
 
-	four request40 // of NFSv4.0
+	four request40 // NFSv4.0 only
 
 	client  *state.Client
 	session *state.Session
 	slot    uint32
-	inSlot  bool // Begin was called, and End was not
+	inSlot  bool // between Session.Begin and Session.End
 	cache   bool // sa_cachethis
-	limit   int  // bytes in the reply
+	limit   int  // the maximum size of the reply, in bytes
 
 	handle [vfs.MaxHandle]byte
 	flat   func() []byte
@@ -93,11 +93,11 @@ type compound struct {
 
 func newCompound(p *Program) *compound {
 	c := &compound{p: p, fs: p.fs}
-	c.flat = c.flatten // once: a method value is an allocation
+	c.flat = c.flatten // cached, because a method value allocates
 	return c
 }
 
-// flatten returns the whole reply as it goes over the wire.
+// flatten returns a contiguous copy of the encoded reply, without the RPC header.
 func (c *compound) flatten() []byte {
 	return c.e.AppendTo(nil)[len(c.e.Prefix()):]
 }
@@ -105,7 +105,7 @@ func (c *compound) flatten() []byte {
 // maxTag bounds a COMPOUND's tag, in bytes.
 const maxTag = 1024
 
-// serve executes a COMPOUND. fenced: another front-end serves the identity.
+// serve executes a COMPOUND. fenced reports that another front-end serves the identity.
 func (c *compound) serve(call *oncrpc.Call, reply *xdr.Encoder) (stat oncrpc.AcceptStat, pause time.Duration, fenced bool) {
 	defer c.done()
 	c.call, c.d, c.e = call, call.Args, reply
@@ -135,7 +135,7 @@ func (c *compound) serve(call *oncrpc.Call, reply *xdr.Encoder) (stat oncrpc.Acc
 			var again bool
 			if st, again = c.sequence(); again {
 				lap.end(op, st)
-				return oncrpc.Success, 0, false // the reply is there already, whole
+				return oncrpc.Success, 0, false // the whole cached reply is already encoded
 			}
 			lap.end(op, st)
 			continue
@@ -158,10 +158,10 @@ func (c *compound) serve(call *oncrpc.Call, reply *xdr.Encoder) (stat oncrpc.Acc
 	return oncrpc.Success, c.pause, false
 }
 
-// minReply is how much a reply outside of a session may have, in bytes.
+// minReply limits the size of a reply outside a session, in bytes.
 const minReply = 4096
 
-// credential takes over who asks.
+// credential initializes the request's user and its view of the exports from the call.
 func (c *compound) credential() {
 	cred := vfs.Cred{UID: nobody, GID: nobody}
 	if a := c.call.Cred.Sys; a != nil {
@@ -191,7 +191,7 @@ func (c *compound) operation(op proto.Op) proto.Status {
 	c.e.Uint32(uint32(op))
 	mark := c.e.Reserve32()
 	body := c.e.Len()
-	c.keepBody, c.learned = false, false
+	c.keepBody, c.restoreTried = false, false
 	st := c.allowed(o)
 	if c.weak && st == proto.OK && c.tooWeak(op) {
 		st = proto.ErrWrongsec
@@ -239,7 +239,7 @@ func (c *compound) operation(op proto.Op) proto.Status {
 	return st
 }
 
-// lookup returns how an operation is executed in a minor version, nil if it is illegal.
+// lookup returns the table entry of an operation, or nil if it is illegal in the minor version.
 func (p *Program) lookup(op proto.Op, minor uint32) *operation {
 	if minor == 0 {
 		return p.v40.operation(op)
@@ -247,11 +247,11 @@ func (p *Program) lookup(op proto.Op, minor uint32) *operation {
 	return lookupOp(op, minor)
 }
 
-// plain has the file system execute what comes next in this operation whatever it
-// has executed before: for what is as good done twice.
+// plain clears the origin for the rest of this operation, so that the file system executes its
+// calls without looking for stored results. Those calls must be idempotent.
 func (c *compound) plain() { c.req.SetOrigin(vfs.Origin{}, false) }
 
-// newSalt returns what names the request and operation, for stateids made by it.
+// newSalt returns bytes that identify the request and the operation, for deriving stateids.
 func (c *compound) newSalt() []byte {
 	b := append(c.salt[:0], c.origin.Session[:]...)
 	for _, v := range [...]uint32{c.origin.Slot, c.origin.Seq, c.origin.Sum, c.index} {
@@ -271,7 +271,8 @@ func (c *compound) tooBig() proto.Status {
 	return proto.ErrRepTooBig
 }
 
-// allowed says whether the operation may be executed where it is.
+// allowed checks the operation's position in the COMPOUND, the file handles that it needs, and
+// the space for its result.
 func (c *compound) allowed(o *operation) proto.Status {
 	switch {
 	case o.do == nil:
@@ -303,11 +304,11 @@ func (c *compound) allowed(o *operation) proto.Status {
 	return proto.OK
 }
 
-// changeReply is more than the result of any operation that changes something has.
+// changeReply exceeds the size in bytes of any result of an operation with the changes flag.
 const changeReply = 256
 
-// done makes c ready for reuse. If the request ended in a panic, or is not to be
-// answered, its slot is given up, so that a retry is not parked for ever.
+// done resets c and returns it to the pool. If the request panicked or gets no reply, done
+// abandons its slot, so that a retry is not parked forever.
 func (c *compound) done() {
 	if c.inSlot {
 		c.inSlot = false
@@ -316,12 +317,12 @@ func (c *compound) done() {
 	c.giveUp()
 	p, flat := c.p, c.flat
 	req := c.req
-	req.Reset(context.Background(), vfs.Cred{}) // nothing of the request is kept
+	req.Reset(context.Background(), vfs.Cred{}) // keep no references to the request
 	*c = compound{p: p, fs: p.fs, flat: flat, req: req}
 	p.pool.Put(c)
 }
 
-// end ends the request's use of its slot, and leaves the reply there for a retry.
+// end releases the request's slot, and caches the reply there for a retry.
 func (c *compound) end() {
 	if !c.inSlot {
 		return
@@ -329,8 +330,8 @@ func (c *compound) end() {
 	c.inSlot = false
 	var keep []byte
 	if !c.e.HasRefs() {
-		// Small replies are kept also where the client did not ask for it: a
-		// retry of what changed something is then never executed twice.
+		// Cache small replies even without sa_cachethis, so that a retry of a change is never
+		// executed twice.
 		if b := c.e.Bytes(); len(b) <= smallReply || c.cache && len(b) <= c.limit {
 			keep = b
 		}
@@ -350,7 +351,7 @@ func (c *compound) setCur(f vfs.File) {
 	c.attrOK = false
 }
 
-// setCurAttr is setCur of a file whose attributes are known.
+// setCurAttr is setCur for a file whose attributes are known.
 func (c *compound) setCurAttr(f vfs.File, a *vfs.Attr) {
 	if a.Type == cluster.TypeDirectory && f != c.at.File {
 		c.at = c.view.Entry(&c.at, f, a.Type)
@@ -372,7 +373,7 @@ func (c *compound) getattr() (*vfs.Attr, proto.Status) {
 	return &c.attr, proto.OK
 }
 
-// name takes a component4 that names an entry of a directory.
+// name decodes and validates the name of a directory entry (component4).
 func (c *compound) name() (string, proto.Status) {
 	b := c.d.Opaque(c.d.Remaining())
 	switch {
@@ -388,8 +389,7 @@ func (c *compound) name() (string, proto.Status) {
 	return string(b), proto.OK
 }
 
-// changeInfo appends a change_info4 (RFC 8881 §3.3.5): before and after are of one
-// atomic change, in the numbers of the change attribute.
+// changeInfo appends an atomic change_info4 (RFC 8881 §3.3.5).
 func (c *compound) changeInfo(i vfs.ChangeInfo) {
 	c.e.Bool(true)
 	c.e.Uint64(i.Before)

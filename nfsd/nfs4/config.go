@@ -23,44 +23,45 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// Config says what a Program serves. Zero members mean the defaults.
+// Config configures a Program. Zero fields select the defaults.
 type Config struct {
 	FS vfs.FS // required
-	// Identity is whose clients are served, and Epoch counts who served it: another
-	// Program of the identity has another one. Default 1 and 1: the only one there is.
+	// Identity is the virtual server whose clients are served. Epoch differs between all
+	// Programs of an identity. Both default to 1, which suits a single server.
 	Identity cluster.IdentityID
 	Epoch    uint32
-	// StateKey proves stateids: the same on all nodes, and secret. Default random.
+	// StateKey authenticates stateids. It must be secret and equal on all nodes. It is required
+	// with Clients, and otherwise defaults to a random key.
 	StateKey [32]byte
-	// Clients keeps the client records, for whoever serves the identity next; nil:
-	// they are lost with this Program.
+	// Clients stores the client records for the next front-end. If it is nil, they end with this
+	// Program.
 	Clients vfs.ClientStore
-	// Level returns the feature level of the cluster that stores them; nil: the newest.
+	// Level returns the feature level of the cluster. If it is nil, the newest level applies.
 	Level func() cluster.Level
-	// Opens is what Program.Opens has returned at whoever served the identity before and
-	// has handed it over in order. nil: nothing is known of them.
+	// Opens is the result of Program.Opens on the previous front-end after a graceful handoff,
+	// and otherwise nil.
 	Opens [][]byte
-	// Valid says whether the identity is certainly served here: replies are held
-	// while it is not. nil: always.
+	// Valid reports whether this node holds its serving lease. Replies are held back while it
+	// does not. If Valid is nil, they never are.
 	Valid func() bool
-	// Lost is called once, in a goroutine, when it turns out that the identity is
-	// served elsewhere (EFENCED). The Program has been abandoned then.
+	// Lost is called once, in its own goroutine, when the Program finds that another node serves
+	// the identity (EFENCED). The Program has been abandoned by then.
 	Lost func()
-	// Conflict asks whoever serves the identity of another client to expire it, if its
-	// lease has ended, since it holds what is needed. It reports whether it was. nil: no.
+	// Conflict asks the front-end of another identity to expire a client with conflicting state
+	// if its lease has ended, and reports whether it did. It may be nil.
 	Conflict func(ctx context.Context, clientID uint64) bool
-	// TellWaiter tells whoever may serve the identity next of a lock-owner that waits, for
-	// Program.Waited, and returns when they know, or soon. nil: after this front-end's death
-	// waiters get their locks when they ask by themselves.
+	// TellWaiter sends a lock waiter to the nodes that may serve the identity next, which pass
+	// it to Program.Waited. It returns when they have it, or after a short time. If it is nil,
+	// waiters get their locks after a crash only by polling.
 	TellWaiter func(ctx context.Context, who []byte)
 	// Waiters is the node's table of lock waiters, shared by all its servers. nil: the
 	// Program orders only its own clients' waiters.
 	Waiters *lockwait.Table
-	// Names finds the number of a user or group named name@domain. nil: clients have
-	// to send numbers.
+	// Names resolves name@domain to a user or group id. If it is nil, clients must send numeric
+	// ids.
 	Names func(ctx context.Context, owner string, group bool) (uint32, bool)
-	// Delegate says of which volumes files in relaxed directories may be delegated, to
-	// read, and with DelegateWrite to write, too. nil: of none.
+	// Delegate reports whether files in a volume's relaxed directories may get read delegations,
+	// and with DelegateWrite also write delegations. If it is nil, none do.
 	Delegate      func(vfs.Volume) bool
 	DelegateWrite bool
 	// DelegateSealed grants read and directory delegations in sealed trees, if FS
@@ -68,8 +69,8 @@ type Config struct {
 	DelegateSealed bool
 	// HideACLs withholds the acl attribute from clients. Stored ACLs are still enforced.
 	HideACLs bool
-	// Flavors are those that clients may use, the preferred one first; default Sys.
-	// Where there is Sys alone, oncrpc.Config.Security is nil.
+	// Flavors lists the flavors that clients may use, in order of preference. The default is
+	// Sys. If that is the only one, oncrpc.Config.Security should be nil.
 	Flavors []Flavor
 	// Exports decides what each client may reach; nil: everything. StateKey also
 	// authenticates the handles of subdirectory exports, so it must never change.
@@ -84,25 +85,26 @@ type Config struct {
 	// or from the address that it has mounted. An error means that this is unknown. If it is nil,
 	// an unreachable data server is detected only after the client has timed out.
 	ProbeClient func(ctx context.Context, server netip.AddrPort, client netip.Addr) (bool, error)
-	// ServerOwner is so_major_id: the same wherever the identity is served, and
-	// different from those of other identities.
+	// ServerOwner is so_major_id. It must be unique to the identity, and equal on all nodes that
+	// serve it.
 	ServerOwner string
-	// Scope is the server scope: the same for the whole cluster.
+	// Scope is the server scope, which is equal throughout the cluster.
 	Scope string
 
 	Lease    time.Duration // default 90 s
-	Courtesy time.Duration // how long a silent client keeps what nobody wants; default 30 min
+	Courtesy time.Duration // how long uncontended state outlives the lease; default 30 min
 
 	MaxIO       int // bytes in a READ or WRITE; default 1 MiB
-	MaxSlots    int // of a session; default 256
+	MaxSlots    int // per session; default 256
 	MaxOps      int // in a COMPOUND; default 64
 	MaxClients  int // client records; default 16384
-	MaxSessions int // of a client; default 64
-	MaxHoldings int // opens and lock owners of a client; default 1 Mi
-	// MaxDelegations is of a client; default 16384, with Delegate or DelegateSealed.
+	MaxSessions int // per client; default 64
+	MaxHoldings int // opens and lock-owners per client; default 1 Mi
+	// MaxDelegations bounds the delegations of a client. It defaults to 16384, and applies only
+	// with Delegate or DelegateSealed.
 	MaxDelegations int
 
-	// Meter counts the operations. nil: they are not.
+	// Meter, if not nil, counts the operations.
 	Meter *Meter
 
 	Now    func() cluster.Time // must not go backwards; default the monotonic clock
@@ -168,18 +170,18 @@ func (c *Config) defaults() error {
 	return nil
 }
 
-// overhead is what a request or reply has around the data of a READ or WRITE, at
-// most, in bytes. The transport has to let at least that through.
+// overhead is the allowance, in bytes, for everything in a request or reply except the data of a
+// READ or WRITE. The transport must accept at least MaxIO plus this.
 const overhead = 16 << 10
 
-// A Program is NFS version 4 as package oncrpc serves it, for one identity.
+// A Program serves NFSv4 for one identity. It is an oncrpc.Handler.
 type Program struct {
 	cfg   Config
 	fs    vfs.FS
 	guard *guard.Guard
 	log   *slog.Logger
 	state *state.Manager
-	// flavors are cfg.Flavors.
+	// flavors is the union of cfg.Flavors.
 	flavors Flavor
 	v40     v40Handler // nil: there is no NFSv4.0
 	pool    sync.Pool  // *compound
@@ -197,25 +199,24 @@ type Program struct {
 	probes  *pnfs.Probes
 	fences  layoutFences
 
-	// records orders the writing of one client's record, and files what opens and
-	// closes for one client and file.
+	// records serializes the writes of each client's record. For files, see fileLock.
 	records  [64]sync.Mutex
 	files    [4096]sync.Mutex
 	lostOnce sync.Once
 
 	mu      sync.Mutex
-	pending []state.Gone // whose release failed, to be tried again
-	ended   [][16]byte   // sessions whose results are to be forgotten
+	pending []state.Gone // clients whose release failed and must be retried
+	ended   [][16]byte   // sessions whose stored results must be deleted
 	unwatch func()
-	leaving func() // cancels the watcher of leave
+	leaving func() // cancels the watcher that leave registered
 
-	settled func(context.Context) error // of FS.Inherit; set by Start
+	settled func(context.Context) error // the result of FS.Inherit; set by Start
 
-	undropped []droppedState // of delegations that have ended
+	undropped []droppedState // records of ended delegations, for dropLater
 }
 
-// New returns a Program. Start must have returned before it is served, and Run
-// must run as long as it is.
+// New returns a Program. The caller must call Start before serving it, and keep Run running
+// while it is served.
 func New(cfg Config) (*Program, error) {
 	if err := cfg.defaults(); err != nil {
 		return nil, err
@@ -269,8 +270,8 @@ func New(cfg Config) (*Program, error) {
 // for several KiB, the size of its largest reply to OPEN.
 const maxCached = 16 << 10
 
-// digest names a lock-owner in the file system: the same wherever the identity is
-// served, different for each client.
+// digest returns a lock-owner's id in the file system. It is equal on all nodes that serve the
+// identity, and differs between clients.
 func (p *Program) digest(client, owner string) (d vfs.LockOwner) {
 	h := sha256.New()
 	var n [8]byte

@@ -7,12 +7,13 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// A pair is what CLONE and COPY work on: from the saved to the current file.
+// A pair holds the arguments that CLONE and COPY share. The source is the saved file, and the
+// destination is the current file.
 type pair struct {
 	src, dst state.Stateid
 	srcOff   uint64
 	dstOff   uint64
-	n        uint64 // 0: to the end
+	n        uint64 // 0 means up to the end of the source
 }
 
 func (c *compound) decodePair() pair {
@@ -22,8 +23,8 @@ func (c *compound) decodePair() pair {
 	}
 }
 
-// checkPair checks the stateids and the range, and makes n the number of bytes. What
-// a client has seen of the source's size is seen here, too.
+// checkPair checks the stateids and the range, and replaces a zero n with the actual length. Its
+// read of the source's size is linearizable, so it is as recent as any that the client has seen.
 func (c *compound) checkPair(p *pair) (srcSize uint64, st proto.Status) {
 	c.req.Fresh()
 	if p.srcOff > cluster.MaxFileSize || p.dstOff > cluster.MaxFileSize || p.n > cluster.MaxFileSize-max(p.srcOff, p.dstOff) {
@@ -44,7 +45,7 @@ func (c *compound) checkPair(p *pair) (srcSize uint64, st proto.Status) {
 	if st := c.checkSource(p); st != proto.OK {
 		return 0, st
 	}
-	c.learned = false // of the other file
+	c.restoreTried = false // the destination may need restoring too
 	if st := c.checkIO(p.dst, c.cur, proto.ShareAccessWrite); st != proto.OK {
 		return 0, st
 	}
@@ -52,7 +53,7 @@ func (c *compound) checkPair(p *pair) (srcSize uint64, st proto.Status) {
 	switch {
 	case p.srcOff <= src.Size && p.n <= src.Size-p.srcOff:
 		left = src.Size - p.srcOff
-	case !c.replay: // what was copied before may be shorter by now
+	case !c.replay: // on a retry, the source may have shrunk since the first execution
 		return 0, proto.ErrInval
 	case p.srcOff <= src.Size:
 		left = src.Size - p.srcOff
@@ -87,28 +88,28 @@ func (c *compound) clone() proto.Status {
 	return status(c.fs.Clone(&c.req, c.saved, p.srcOff, c.cur, p.dstOff, asked))
 }
 
-// Limits of COPY where the data can't be shared, in bytes.
+// Limits for a COPY that cannot share the data, in bytes.
 const (
-	// maxCopy is how much is copied before the answer. The client asks again for the rest.
+	// maxCopy bounds a synchronous copy. The client asks again for the rest.
 	maxCopy = 32 << 20
-	// minOffload is the least that goes on after the answer.
+	// minOffload is the size of the smallest asynchronous copy.
 	minOffload = 8 << 20
 )
 
-// copyRange is COPY within this server (RFC 7862 §15.2). Within a volume the data is
-// shared. Between volumes it is copied: after the answer, if that takes long and the
-// client lets us. Copies within one file, which the RFC refuses, are made unless they
-// overlap: Linux asks for them.
+// copyRange is intra-server COPY (RFC 7862 §15.2). Within a volume, it shares the data.
+// Otherwise it copies the data, asynchronously if the range is large and the client allows it.
+// The RFC forbids a copy within one file, but Linux sends them, so only overlapping ranges are
+// refused.
 func (c *compound) copyRange() proto.Status {
 	p := c.decodePair()
-	c.d.Bool() // ca_consecutive: all are
+	c.d.Bool() // ca_consecutive: every copy is
 	synchronous := c.d.Bool()
 	servers := c.d.Count(64, 4)
 	switch {
 	case c.d.Err() != nil:
 		return proto.ErrBadxdr
 	case servers > 0:
-		return proto.ErrNotsupp // from another server
+		return proto.ErrNotsupp // an inter-server copy
 	}
 	if _, st := c.checkPair(&p); st != proto.OK {
 		return st
@@ -132,7 +133,7 @@ func (c *compound) copyRange() proto.Status {
 	if st != proto.OK {
 		return st
 	}
-	c.e.Uint32(0) // no wr_callback_id: it is done
+	c.e.Uint32(0) // no wr_callback_id: the copy is complete
 	c.copied(n, v, true)
 	return proto.OK
 }
@@ -146,7 +147,7 @@ func (c *compound) copied(n uint64, v vfs.Verifier, synchronous bool) {
 	c.e.Bool(synchronous)
 }
 
-// share copies within a volume: both files refer to the same data afterwards.
+// share clones a range within a volume, and appends the result of COPY.
 func (c *compound) share(p *pair) proto.Status {
 	if err := c.fs.Clone(&c.req, c.saved, p.srcOff, c.cur, p.dstOff, p.n); err != nil {
 		return status(err)
@@ -160,7 +161,7 @@ func (c *compound) share(p *pair) proto.Status {
 	return proto.OK
 }
 
-// copyData copies data, at most maxCopy, and makes it durable.
+// copyData copies at most maxCopy bytes and makes them durable.
 func (c *compound) copyData(p *pair) (done uint64, v vfs.Verifier, st proto.Status) {
 	k := copier{fs: c.fs, src: c.saved, dst: c.cur}
 	total := min(p.n, maxCopy)
@@ -188,10 +189,10 @@ type copier struct {
 	sparse   bool // a step ends where a hole begins
 	buf      []byte
 	wrote    bool
-	verifier vfs.Verifier // of what was written
+	verifier vfs.Verifier // the verifier of the unstable writes; valid if wrote
 }
 
-// step copies up to n bytes, and returns how many: 0 at the end of the source.
+// step copies up to n bytes and returns their number, which is 0 at the end of the source.
 func (k *copier) step(r *vfs.Request, srcOff, dstOff, n uint64) (uint64, error) {
 	data, err := k.fs.Read(r, k.src, srcOff, int(n))
 	if err != nil {
@@ -216,14 +217,14 @@ func (k *copier) step(r *vfs.Request, srcOff, dstOff, n uint64) (uint64, error) 
 	}
 	if how != vfs.FileSync {
 		if k.wrote && v != k.verifier {
-			return 0, cluster.EAGAIN // some of what was written is lost: all over again
+			return 0, cluster.EAGAIN // earlier unstable writes were lost, so the copy must restart
 		}
 		k.wrote, k.verifier = true, v
 	}
 	return uint64(len(k.buf)), nil
 }
 
-// commit makes what was copied durable: EAGAIN if some of it is lost.
+// commit makes the copied data durable. It returns EAGAIN if some of it was lost.
 func (k *copier) commit(r *vfs.Request) (vfs.Verifier, error) {
 	v, err := k.fs.Commit(r, k.dst)
 	if err == nil && k.wrote && v != k.verifier {

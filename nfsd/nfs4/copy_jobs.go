@@ -11,45 +11,44 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// Limits of copies that go on after their answer. What is beyond is copied before it.
+// Limits of asynchronous copies. A copy that would exceed a limit on jobs runs synchronously.
 const (
-	maxJobs       = 256 // of all clients
-	maxClientJobs = 16  // of one
-	copyWorkers   = 4   // under way
+	maxJobs       = 256 // for all clients
+	maxClientJobs = 16  // for one client
+	copyWorkers   = 4   // jobs that run at a time
 )
 
 // kindCopy is the kind of the stateids of copies (RFC 7862 §4.8).
 const kindCopy state.Kind = 4
 
-// A copyJob is a COPY that goes on after its answer.
+// A copyJob is an asynchronous COPY.
 type copyJob struct {
-	id       vfs.StateID // of its stateid
+	id       vfs.StateID // the "other" field of its stateid
 	client   uint64
 	src, dst vfs.File
 	scope    vfs.File // in the client's handle of dst
 	srcOff   uint64
 	dstOff   uint64
 	n        uint64
-	uid, gid uint32   // who copies
+	uid, gid uint32   // the user who requested the copy
 	gids     []uint32 // supplementary groups, which are not recorded
 
-	done   atomic.Uint64 // bytes
+	done   atomic.Uint64 // bytes copied
 	cancel context.CancelFunc
 	ctx    context.Context
-	idle   chan struct{} // closed when nothing is done for it any more
+	idle   chan struct{} // closed when its goroutine has finished
 
 	mu       sync.Mutex
-	ended    bool // and recorded so
+	ended    bool // status and verifier are valid
 	status   proto.Status
 	verifier vfs.Verifier
 }
 
-// jobFormat is the version of what is recorded of a job.
+// jobFormat is the version of a job's record.
 const jobFormat = 1
 
-// record returns the job as it is recorded with its destination, so that whoever
-// serves the client next goes on with it: a client that waits for CB_OFFLOAD waits
-// for ever otherwise.
+// record returns the state that is stored with the job's destination, so that the next front-end
+// resumes the job. Otherwise the client would wait forever for CB_OFFLOAD.
 func (j *copyJob) record() vfs.State {
 	var e xdr.Encoder
 	e.Uint32(jobFormat)
@@ -65,7 +64,7 @@ func (j *copyJob) record() vfs.State {
 	e.Uint32(uint32(j.status))
 	e.Uint64(j.done.Load())
 	e.Uint64(uint64(j.verifier))
-	if j.scope.Ino != 0 || !j.src.Live() { // only with exports or snapshots, which older releases lack
+	if j.scope.Ino != 0 || !j.src.Live() { // omitted when unused, because older releases lack exports and snapshots
 		e.Uint64(uint64(j.scope.Ino))
 		e.Uint32(j.scope.Gen)
 	}
@@ -75,7 +74,7 @@ func (j *copyJob) record() vfs.State {
 	return vfs.State{Other: j.id, Kind: vfs.StateCopy, Client: j.client, Owner: e.Bytes()}
 }
 
-// recordedJob makes a job of its record, with the file that has it.
+// recordedJob decodes a job from a record of the file dst.
 func recordedJob(dst vfs.File, s *vfs.State) (*copyJob, bool) {
 	d := xdr.NewDecoder(s.Owner)
 	if s.Kind != vfs.StateCopy || d.Uint32() != jobFormat {
@@ -87,7 +86,7 @@ func recordedJob(dst vfs.File, s *vfs.State) (*copyJob, bool) {
 	j.uid, j.gid = d.Uint32(), d.Uint32()
 	j.ended, j.status = d.Bool(), proto.Status(d.Uint32())
 	if done := d.Uint64(); j.ended {
-		j.done.Store(done) // one under way begins anew: how far it had come, nobody knows
+		j.done.Store(done) // an unfinished job restarts, because its progress is unknown
 	}
 	j.verifier = vfs.Verifier(d.Uint64())
 	if d.Remaining() > 0 {
@@ -101,37 +100,37 @@ func recordedJob(dst vfs.File, s *vfs.State) (*copyJob, bool) {
 	return j, d.Err() == nil
 }
 
-// end says how the job has ended.
+// end sets the job's result.
 func (j *copyJob) end(st proto.Status, v vfs.Verifier) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.ended, j.status, j.verifier = true, st, v
 }
 
-// result returns how the job has ended, if it has.
+// result returns the job's result, if it has ended.
 func (j *copyJob) result() (ended bool, st proto.Status, v vfs.Verifier) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.ended, j.status, j.verifier
 }
 
-// copies are the copies that go on after their answer.
+// copies is the table of asynchronous copies.
 type copies struct {
 	mu      sync.Mutex
-	ctx     context.Context // of Run; nil: nothing goes on after its answer
+	ctx     context.Context // the context of Run; no job starts while it is nil
 	jobs    map[vfs.StateID]*copyJob
 	clients map[uint64]int
-	room    chan struct{} // has one for each that may be under way
+	workers chan struct{} // a semaphore for the running jobs
 	wg      sync.WaitGroup
 }
 
 func (l *copies) init() {
 	l.jobs = make(map[vfs.StateID]*copyJob)
 	l.clients = make(map[uint64]int)
-	l.room = make(chan struct{}, copyWorkers)
+	l.workers = make(chan struct{}, copyWorkers)
 }
 
-// open has jobs accepted until ctx ends; close waits for what is under way.
+// open accepts jobs until ctx ends or close is called. close waits for the running jobs.
 func (l *copies) open(ctx context.Context) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -145,9 +144,9 @@ func (l *copies) close() {
 	l.wg.Wait()
 }
 
-// reserve makes room for a job, which is started then, or removed. It reports false if
-// there are too many, or if it is there already. recorded: it was taken on by another
-// front-end, so that it is too late to refuse it.
+// reserve adds a job, which the caller must then start or remove. It returns false if jobs are
+// not being accepted, there are too many, or this one exists. recorded bypasses the limits for a
+// job that another front-end may already have accepted.
 func (l *copies) reserve(j *copyJob, recorded bool) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -164,8 +163,7 @@ func (l *copies) reserve(j *copyJob, recorded bool) bool {
 	return true
 }
 
-// start has run called in a goroutine for a job that was reserved. It reports false if
-// nothing is started any more.
+// start calls run for a reserved job in a new goroutine. It returns false after close.
 func (l *copies) start(j *copyJob, run func(*copyJob)) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -195,15 +193,15 @@ func (l *copies) remove(j *copyJob) {
 	}
 }
 
-// has reports whether a job is there.
+// has reports whether a job exists.
 func (l *copies) has(id vfs.StateID) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.jobs[id] != nil
 }
 
-// find returns the job that a client's stateid names, with its destination. A seqid
-// of 0 names none (RFC 7862 §4.8).
+// find returns a client's job by its stateid and destination, or nil. A seqid of 0 matches no
+// job (RFC 7862 §4.8).
 func (l *copies) find(client uint64, sid state.Stateid, dst vfs.File) *copyJob {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -16,14 +16,15 @@ import (
 )
 
 const (
-	copyStep   = 4 << 20 // bytes of one step, between which a copy can be cancelled
-	copyPause  = 200 * time.Millisecond
-	tellPause  = time.Second // between attempts to tell a client
-	copyStalls = 300         // attempts at one step, before the copy fails
-	copyKeep   = 256 << 20   // bytes after which a copy is made durable
+	copyStep    = 4 << 20 // bytes per step; a copy can be cancelled between steps
+	copyPause   = 200 * time.Millisecond
+	notifyPause = time.Second // between attempts to send CB_OFFLOAD
+	copyStalls  = 300         // attempts at one step, before the copy fails
+	copyKeep    = 256 << 20   // bytes after which a copy is made durable
 )
 
-// offload has a COPY go on after its answer. OFFLOAD_DENIED: it is to be done before.
+// offload starts an asynchronous COPY. It returns OFFLOAD_DENIED if the caller must copy
+// synchronously.
 func (c *compound) offload(p *pair) (state.Stateid, proto.Status) {
 	j := &copyJob{
 		id:     c.p.state.NewOther(c.client, kindCopy, 0, nil, c.cur, c.newSalt()),
@@ -33,11 +34,11 @@ func (c *compound) offload(p *pair) (state.Stateid, proto.Status) {
 	sid := state.Stateid{Seq: copySeq, Other: j.id}
 	if !c.p.copies.reserve(j, c.replay) {
 		if c.p.copies.has(j.id) {
-			return sid, proto.OK // this very request was executed before a take-over
+			return sid, proto.OK // a retry of a request that was executed before a failover
 		}
 		return sid, proto.ErrOffloadDenied
 	}
-	// The files stay while they are copied, whatever becomes of their names.
+	// Hold both files open, so that they outlive their names during the copy.
 	if st := c.p.holdPair(&c.req, j); st != proto.OK {
 		c.p.copies.remove(j)
 		return sid, st
@@ -52,8 +53,8 @@ func (c *compound) offload(p *pair) (state.Stateid, proto.Status) {
 	return sid, proto.OK
 }
 
-// startCopy starts a job whose files are held. If this front-end is stopping, whoever
-// serves the client next does.
+// startCopy starts a job whose files are held open. If this front-end is stopping, it leaves the
+// job to the next one.
 func (p *Program) startCopy(j *copyJob) {
 	if !p.copies.start(j, p.runCopy) {
 		p.copies.remove(j)
@@ -61,17 +62,18 @@ func (p *Program) startCopy(j *copyJob) {
 	}
 }
 
-// putJob records a job with its destination. It reports false if it was recorded before
-// a take-over, and is not any more: then it has ended, and the client was told, so that
-// nothing must be copied again over what came later. OFFLOAD_DENIED: the request
-// was executed before, and copied the data before its answer.
+// putJob records a job with its destination.
+//
+// It returns false if the job was recorded before a failover and its record is gone. The job has
+// then ended and the client knows, so copying again could overwrite newer data. It returns
+// OFFLOAD_DENIED if an earlier execution of the request copied synchronously.
 func (c *compound) putJob(j *copyJob) (bool, proto.Status) {
 	err := c.fs.PutState(&c.req, j.dst, j.record())
 	switch {
 	case c.replay && errno(err) == cluster.EREPLAY:
-		c.req.SetOp(c.index) // what follows is the first call of the operation
+		c.req.SetOp(c.index) // restart the numbering of the operation's calls
 		if j.src.Volume == j.dst.Volume {
-			c.req.NextCall() // except for the refused clone
+			c.req.NextCall() // skip the refused clone
 		}
 		return false, proto.ErrOffloadDenied
 	case err != nil:
@@ -91,7 +93,7 @@ func (c *compound) recorded(j *copyJob) (bool, proto.Status) {
 	return slices.ContainsFunc(states, func(s vfs.State) bool { return s.Other == j.id }), proto.OK
 }
 
-// holdPair holds the files of a job; releasePair lets them go.
+// holdPair holds a job's files open until releasePair.
 func (p *Program) holdPair(r *vfs.Request, j *copyJob) proto.Status {
 	if err := p.fs.Open(r, j.src); err != nil {
 		return status(err)
@@ -108,7 +110,7 @@ func (p *Program) releasePair(j *copyJob) {
 	p.fs.Close(j.dst)
 }
 
-// resumeCopies goes on with what an earlier front-end was copying for the clients.
+// resumeCopies resumes the copies that a previous front-end left unfinished.
 func (p *Program) resumeCopies(ctx context.Context) {
 	r := vfs.NewRequest(ctx, vfs.Cred{})
 	for _, id := range p.state.LoadedClients() {
@@ -125,7 +127,7 @@ func (p *Program) resumeCopies(ctx context.Context) {
 		}
 		for _, j := range jobs {
 			if st := p.holdPair(r, j); st != proto.OK {
-				// One of the files is gone: so the copy fails.
+				// One of the files cannot be opened, so the copy fails.
 				j.end(st, 0)
 				if p.copies.reserve(j, true) {
 					p.copies.start(j, func(j *copyJob) { p.settleCopy(j, j.record()) })
@@ -135,25 +137,25 @@ func (p *Program) resumeCopies(ctx context.Context) {
 			if p.copies.reserve(j, true) {
 				p.startCopy(j)
 			} else {
-				p.releasePair(j) // its request has come again, and taken it on
+				p.releasePair(j) // a retry of its request has already resumed it
 			}
 		}
 	}
 }
 
-// runCopy copies, and tells the client.
+// runCopy runs a job and sends the result to the client.
 func (p *Program) runCopy(j *copyJob) {
 	defer p.releasePair(j)
 	if ended, _, _ := j.result(); !ended {
 		select {
-		case p.copies.room <- struct{}{}:
+		case p.copies.workers <- struct{}{}:
 		case <-j.ctx.Done():
 			p.copies.remove(j)
 			return
 		}
 		st, v, err := p.copyAll(j)
-		<-p.copies.room
-		if err != nil { // cancelled, or somebody else's business by now
+		<-p.copies.workers
+		if err != nil { // cancelled, or no longer this front-end's job
 			p.dropCopy(j, err)
 			return
 		}
@@ -166,7 +168,7 @@ func (p *Program) runCopy(j *copyJob) {
 func (p *Program) dropCopy(j *copyJob, err error) {
 	p.copies.remove(j)
 	if err != errNobody {
-		return // it is recorded for whoever serves the client, or who cancels it drops it
+		return // the record stays for the next front-end, or OFFLOAD_CANCEL deletes it
 	}
 	if err := p.fs.DropState(vfs.NewRequest(j.ctx, vfs.Cred{}), j.dst, j.id, false); err != nil {
 		p.log.Warn("failed to delete the COPY record of a removed client", "client", j.client, "err", err)
@@ -178,9 +180,9 @@ var (
 	errNobody = errors.New("nfs4: client no longer exists")
 )
 
-// within does one step of a job as if it were a request of the client: a hand-over of
-// the identity waits for it, and none is begun after one. The error is that the job
-// ends here.
+// within runs one step of a job like a request of the client: a handoff waits for the step, and
+// none starts afterwards. The first result is the error from do. The second, if not nil, says
+// why this front-end must stop the job.
 func (p *Program) within(j *copyJob, do func(r *vfs.Request) error) (error, error) {
 	for {
 		switch {
@@ -205,10 +207,11 @@ func (p *Program) within(j *copyJob, do func(r *vfs.Request) error) (error, erro
 	}
 }
 
-// copyAll copies what a job is to copy. err: the job ends here.
+// copyAll copies a job's range and returns its result. An error means that this front-end must
+// stop the job without a result.
 func (p *Program) copyAll(j *copyJob) (st proto.Status, v vfs.Verifier, err error) {
 	k := copier{fs: p.fs, src: j.src, dst: j.dst, sparse: true}
-	kept := uint64(0) // the first bytes, that are durable
+	kept := uint64(0) // the length of the durable prefix
 	for stalls := 0; ; {
 		var n uint64
 		done := j.done.Load()
@@ -228,7 +231,7 @@ func (p *Program) copyAll(j *copyJob) (st proto.Status, v vfs.Verifier, err erro
 		case failed == nil && done-kept >= copyKeep:
 			kept, k.wrote = done, false
 		case failed == nil && n == 0:
-			// The source has become shorter: what is there is copied.
+			// The source has shrunk, so the copy ends here.
 			j.n = done
 		case failed == nil:
 			j.done.Store(done + n)
@@ -250,8 +253,8 @@ func (p *Program) copyAll(j *copyJob) (st proto.Status, v vfs.Verifier, err erro
 	}
 }
 
-// copyNext copies what follows the first done bytes of a job: up to copyStep of data, or
-// all of a hole.
+// copyNext copies the next part of a job after its first done bytes: up to copyStep bytes of
+// data, or a whole hole.
 func (p *Program) copyNext(r *vfs.Request, k *copier, j *copyJob, done uint64) (uint64, error) {
 	left := j.n - done
 	from, to := j.srcOff+done, j.dstOff+done
@@ -264,7 +267,7 @@ func (p *Program) copyNext(r *vfs.Request, k *copier, j *copyJob, done uint64) (
 		hole = min(left, next-from)
 	case errno(err) != cluster.ENXIO:
 		return 0, err
-	default: // a hole up to the end, or the end
+	default: // the source has no more data
 		a, err := p.fs.Getattr(r, j.src)
 		if err != nil {
 			return 0, err
@@ -276,11 +279,11 @@ func (p *Program) copyNext(r *vfs.Request, k *copier, j *copyJob, done uint64) (
 	if err := p.fs.Deallocate(r, j.dst, to, hole); err != nil {
 		return 0, err
 	}
-	return hole, p.fs.Allocate(r, j.dst, to, hole) // the file is that long
+	return hole, p.fs.Allocate(r, j.dst, to, hole) // extend the file over the hole
 }
 
-// settleCopy records how a job has ended, and then tells the client: whoever takes the
-// client over does not copy again over what the client has written since.
+// settleCopy records a job's result before it notifies the client, so that the next front-end
+// never repeats the copy over data that the client has written since.
 func (p *Program) settleCopy(j *copyJob, record vfs.State) {
 	for {
 		failed, err := p.within(j, func(r *vfs.Request) error { return p.fs.PutState(r, j.dst, record) })
@@ -289,7 +292,7 @@ func (p *Program) settleCopy(j *copyJob, record vfs.State) {
 			p.dropCopy(j, err)
 			return
 		case failed == nil || errno(failed) == cluster.ESTALE:
-			p.dropCopy(j, p.tellCopied(j))
+			p.dropCopy(j, p.notifyCopied(j))
 			return
 		}
 		if !wait.Sleep(j.ctx, copyPause) {
@@ -299,9 +302,9 @@ func (p *Program) settleCopy(j *copyJob, record vfs.State) {
 	}
 }
 
-// tellCopied tells the client how a copy has ended, until it has answered
-// (CB_OFFLOAD). The error is errNobody if nobody needs the copy's stateid any more.
-func (p *Program) tellCopied(j *copyJob) error {
+// notifyCopied sends CB_OFFLOAD until the client answers. It returns errNobody once the client
+// has answered or is gone, because the job's record is then obsolete.
+func (p *Program) notifyCopied(j *copyJob) error {
 	for {
 		c := p.state.Client(j.client)
 		switch {
@@ -315,7 +318,7 @@ func (p *Program) tellCopied(j *copyJob) error {
 				return errNobody
 			}
 		}
-		if !wait.Sleep(j.ctx, tellPause) {
+		if !wait.Sleep(j.ctx, notifyPause) {
 			return j.ctx.Err()
 		}
 	}
@@ -339,7 +342,7 @@ func cbOffload(handle []byte, j *copyJob) callbackOp {
 	}}
 }
 
-// copyOf takes the stateid of a copy into the current file.
+// copyOf decodes a stateid and returns its job, whose destination must be the current file.
 func (c *compound) copyOf() (*copyJob, proto.Status) {
 	sid := c.stateid()
 	if c.d.Err() != nil {
@@ -369,8 +372,7 @@ func (c *compound) offloadStatus() proto.Status {
 	return proto.OK
 }
 
-// offloadCancel is OFFLOAD_CANCEL (RFC 7862 §15.8): when it is answered, nothing is
-// copied any more.
+// offloadCancel is OFFLOAD_CANCEL (RFC 7862 §15.8). It replies only after the copy has stopped.
 func (c *compound) offloadCancel() proto.Status {
 	j, st := c.copyOf()
 	if st != proto.OK {

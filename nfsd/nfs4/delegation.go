@@ -7,25 +7,27 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// Delegations are of files in relaxed directories, and of volumes for which they are
-// switched on. Those in sealed trees follow other rules: see delegation_sealed.go.
+// This file grants delegations of files in relaxed directories, in volumes that enable them.
+// Sealed trees follow other rules; see delegation_sealed.go.
 //
-// Those to read a front-end grants by itself: it hears of every change that it applies
-// (vfs.ChangeWatcher), whoever made it, and has them recalled then. Before it changes
-// such a file for a client itself, it has those of other clients returned. A take-over
-// ends all of them: see state.Manager.Revoked.
+// A front-end grants read delegations locally. It is notified of every change that it applies,
+// whoever made it (vfs.ChangeWatcher), and recalls them then. Before it changes a file for one
+// of its own clients, it waits for the others to return theirs. A failover ends all read
+// delegations; see state.Manager.Revoked.
 //
-// Those to write are recorded with the file: what others open to write, or lock, is
-// refused in the state machine until they are returned; what others open to read is put
-// off by whatever front-end, which sees the record at the read index of the OPEN. It has
-// the holder's front-end told through the same log (vfs.FS.RecallDelegations). What is
-// open for reading elsewhere when one is granted, nobody knows: the front-end that has it
-// open has the delegation recalled when it applies the record. A holder has to write what
-// it has back when it closes the file (space_limit is 0), so that whoever opens it next,
-// or reads it without having it recalled, sees what was closed; and what is lost with a
-// client is what would be without. They go on after a take-over: see adopt.
+// Write delegations are recorded with the file, and survive a failover; see adopt. The state
+// machine refuses other clients' write opens and locks until the delegation is returned. A
+// read-only OPEN on any front-end sees the record at its read index, requests a recall through
+// the log (vfs.FS.RecallDelegations), and is delayed. Read-only opens that already exist on
+// other front-ends are unknown at the time of the grant, so those front-ends request a recall
+// when they apply the record.
+//
+// The holder must flush when it closes the file, because space_limit is 0. The next opener, or a
+// reader that causes no recall, therefore sees the file as it was closed, and a client that
+// crashes loses no more data than it would without a delegation.
 
-// delegate answers what OPEN says of delegations (RFC 8881 §18.16.3).
+// delegate grants a delegation if possible, and appends that part of OPEN's result (RFC 8881
+// §18.16.3).
 func (c *compound) delegate(a *openArgs, o *foundFile) {
 	c.fresh = true
 	if o.delegation != nil {
@@ -49,7 +51,7 @@ func (c *compound) delegate(a *openArgs, o *foundFile) {
 	}
 	why, may := c.mayDelegate(a, f, attr)
 	if c.replay && a.access&proto.ShareAccessWrite != 0 {
-		// What this very request was granted, before it was answered, is recorded.
+		// An earlier execution of this request may have granted and recorded a delegation.
 		other := c.p.state.NewOther(c.client, state.KindDelegation, a.access, nil, f, c.newSalt())
 		if d := c.p.state.Again(c.client, other, f); d != nil {
 			c.encodeDelegation(d)
@@ -82,30 +84,30 @@ func (c *compound) encodeDelegation(d *state.Delegation) {
 	d.Stateid().Encode(c.e)
 	c.e.Bool(false) // it is not being recalled
 	if d.Write() {
-		// Nothing that is not written back may be left when the file is closed.
+		// A space limit of 0 makes the client flush on close.
 		c.e.Uint32(proto.LimitSize)
 		c.e.Uint64(0)
 	}
-	// An nfsace4 that saves nobody an ACCESS: it allows nothing to nobody.
+	// An nfsace4 that allows nothing, so the client must still send ACCESS.
 	c.e.Uint32(0)
 	c.e.Uint32(0)
 	c.e.Uint32(0)
 	c.e.String("")
 }
 
-// mayDelegate says whether an open may get a delegation, as far as it is easily known,
-// or why not.
+// mayDelegate makes the cheap checks of whether an open may get a delegation. If it may not, why
+// is the why_no_delegation4.
 func (c *compound) mayDelegate(a *openArgs, f vfs.File, attr *vfs.Attr) (why uint32, may bool) {
 	write := a.access&proto.ShareAccessWrite != 0
 	switch a.wants & proto.ShareAccessWantDelegMask {
 	case proto.ShareAccessWantNoPreference, proto.ShareAccessWantAnyDeleg:
 	case proto.ShareAccessWantReadDeleg:
 		if write {
-			return proto.WNDWriteDelegNotSuppFtype, false // it could not be to read only
+			return proto.WNDWriteDelegNotSuppFtype, false // a read delegation would not cover the open
 		}
 	case proto.ShareAccessWantWriteDeleg:
 		if !write {
-			return proto.WNDWriteDelegNotSuppFtype, false // who may not write gets none
+			return proto.WNDWriteDelegNotSuppFtype, false // a write delegation needs an open for writing
 		}
 	default:
 		return proto.WNDNotWanted, false
@@ -131,14 +133,15 @@ func (c *compound) mayDelegate(a *openArgs, f vfs.File, attr *vfs.Attr) (why uin
 	return 0, true
 }
 
-// offer delegates f, opened with the access, to the client, or says why it does not.
+// offer delegates f, which the client has opened with the given access. If it cannot, it returns
+// nil and the why_no_delegation4.
 func (c *compound) offer(f vfs.File, attr *vfs.Attr, access uint32) (*state.Delegation, uint32) {
 	m := c.p.state
 	write := access&proto.ShareAccessWrite != 0
 	if !c.recordDelegating(write) {
 		return nil, proto.WNDResource
 	}
-	// The file stays while it is delegated, and its changes are told of.
+	// Holding the file open keeps it alive, and subscribes to its changes.
 	if c.fs.Open(&c.req, f) != nil {
 		return nil, proto.WNDResource
 	}
@@ -172,16 +175,16 @@ func (c *compound) recordDelegating(write bool) bool {
 	return true
 }
 
-// recordDelegation records a delegation to write with the file, unless something that is
-// recorded of others speaks against it.
+// recordDelegation records a write delegation with its file. It fails if another client's
+// recorded state conflicts.
 func (c *compound) recordDelegation(d *state.Delegation) bool {
 	c.plain()
 	return c.fs.PutState(&c.req, d.File(), d.Record()) == nil
 }
 
-// quiet reports whether nobody else writes the file, or keeps others from reading it, and
-// whether it still is what the client is shown. What changes from now on recalls the offer,
-// or is refused until it has been returned.
+// quiet reports whether no other client writes the file or denies reading it, and whether its
+// change attribute is still the one that the client is sent. Any later change recalls the offer,
+// or is refused until the delegation is returned.
 func (c *compound) quiet(d *state.Delegation) bool {
 	return (d.Write() || c.noWriters(d.File())) && c.unchanged(d.File(), d.Change())
 }
@@ -204,13 +207,14 @@ func (c *compound) noWriters(f vfs.File) bool {
 
 // unchanged reports whether f still has the change attribute.
 func (c *compound) unchanged(f vfs.File, change uint64) bool {
-	// Not as this request has agreed to see it, but as it is, the record included.
+	// Use a new request, because this one's read index predates the delegation's record.
 	now, err := c.fs.Getattr(vfs.NewRequest(c.call.Context(), *c.req.Cred()), f)
 	return err == nil && now.Change == change
 }
 
-// withhold leaves out of what is asked of s what the client must not see yet, since it has,
-// or may believe to have, the file delegated. What it opens, it has not.
+// withhold hides changes to s from a client that has the file delegated, or may believe that it
+// has. It can replace s.attr, and returns the attributes to send. The change attribute is not
+// omitted after an OPEN in the same request.
 func (c *compound) withhold(asked bitmap, s *subject) bitmap {
 	c.noteDirectory(asked, s)
 	if c.client == nil || s.attr == nil || s.ftype != cluster.TypeRegular {
@@ -227,8 +231,8 @@ func (c *compound) withhold(asked bitmap, s *subject) bitmap {
 	return asked
 }
 
-// noDelegation appends that there is none, and why, to a client that has said
-// what it wants.
+// noDelegation appends a result without a delegation. It includes the reason if the client
+// stated a preference.
 func (c *compound) noDelegation(wants, why uint32) {
 	switch wants & proto.ShareAccessWantDelegMask {
 	case proto.ShareAccessWantNoPreference:
@@ -242,7 +246,7 @@ func (c *compound) noDelegation(wants, why uint32) {
 	c.e.Uint32(proto.OpenDelegateNoneExt)
 	c.e.Uint32(why)
 	if why == proto.WNDContention || why == proto.WNDResource {
-		c.e.Bool(false) // the client will not be told when that changes
+		c.e.Bool(false) // the server will neither push nor signal a delegation later
 	}
 }
 
@@ -253,7 +257,7 @@ func (c *compound) delegreturn() proto.Status {
 	case c.d.Err() != nil:
 		return proto.ErrBadxdr
 	case c.minor == 0:
-		return proto.ErrBadStateid // there are none
+		return proto.ErrBadStateid // NFSv4.0 clients get no delegations
 	}
 	sid = c.resolve(sid)
 	d := c.p.state.Returning(c.client, sid, c.cur)
@@ -261,7 +265,7 @@ func (c *compound) delegreturn() proto.Status {
 		defer c.p.recalls.Wake() // the next one can be recalled
 	}
 	if d != nil && d.Write() {
-		// If nobody waits for it, it goes with others, within 100 ms.
+		// Unless it was recalled, the deletion is batched with others, within 100 ms.
 		c.plain()
 		if err := c.fs.DropState(&c.req, c.cur, sid.Other, d.Recalled()); err != nil && errno(err) != cluster.ESTALE {
 			return status(err)

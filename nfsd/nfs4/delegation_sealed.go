@@ -7,7 +7,8 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// Unsealing implements vfs.SealWatcher.
+// Unsealing starts to recall the delegations under a seal, and returns the number that may still
+// be in use.
 func (w watcher) Unsealing(id vfs.SealID) int {
 	defer w.p.recalls.Wake()
 	return w.p.state.Unseal(id, w.p.cfg.Now())

@@ -1,7 +1,38 @@
-// Package nfs4 serves NFSv4.1 and NFSv4.2 (RFC 8881, RFC 7862, RFC 8276) over a
-// vfs.FS: it decodes COMPOUND requests, executes their operations and encodes the
-// results. What it remembers about clients is in package state; the truth
-// about files is in the file system.
+// Package nfs4 serves NFSv4.0, 4.1 and 4.2 (RFC 7530, RFC 8881, RFC 7862, RFC 8276) over a
+// vfs.FS. A Program serves one identity. Package state holds its clients' state, and the file
+// system holds everything about files, including the state that must survive a failover.
 //
-// Each file here is about one family of operations; ops.go has the table of all.
+// A COMPOUND passes through these stages:
+//
+//  1. The identity's gate admits it (Program.ServeRPC).
+//  2. SEQUENCE claims a session slot, or answers a retry from the slot (sequence.go). NFSv4.0
+//     uses a reply cache instead (v40_handler.go). Either way the request gets an origin, the
+//     idempotency key under which the file system stores its results.
+//  3. Each operation is looked up in ops.go, checked against the exports (exports.go), and
+//     executed. Most other files implement one family of operations.
+//  4. The reply is cached for retries, and is sent once the node holds its serving lease.
+//
+// Program.Start loads the client records after a failover, and restore.go restores opens and
+// locks on first use. Program.Run expires clients, sends callbacks and runs asynchronous
+// copies. lifecycle.go and handoff.go move an identity gracefully. The layout files implement
+// the pNFS metadata server, and dataserver.go the data server.
+//
+// # Invariants
+//
+// A client's record is stored before the reply that reveals the change (Program.record), and
+// is deleted only after the client's state has been released (Program.releaseOne). The
+// vfs.ClientStore accepts writes only in the identity's newest epoch.
+//
+// The holder of a delegation sees no other client's changes before it returns the delegation,
+// because Linux would take them for its own and keep its cache (compound.withhold).
+//
+// A delegation in a sealed tree is granted, or restored after a failover, only while its own
+// seal is in force (Program.grantSealed). Its stateid names the inode and authenticates the
+// seal.
+//
+// A pNFS data server buffers no WRITE (compound.writeDirect), and accepts one only under a
+// replicated open, lock or delegation (compound.checkDirectIO).
+//
+// A front-end commits a file's dirty data before it grants a layout (compound.beginLayout),
+// and buffers no WRITE of a client that may hold a write layout (compound.writeMounted).
 package nfs4

@@ -58,7 +58,7 @@ func (c *compound) lookupp() proto.Status {
 	return c.enterFound(c.view.Parent(&c.req, &c.at))
 }
 
-// xattrRights are the rights of RFC 8276 §8.5, and what they amount to.
+// xattrRights maps the access bits of RFC 8276 §8.5 to the file rights that they need.
 var xattrRights = [...]struct{ asked, need uint32 }{
 	{proto.AccessXaread, vfs.AccessRead},
 	{proto.AccessXawrite, vfs.AccessModify},
@@ -79,9 +79,9 @@ func (c *compound) access() proto.Status {
 	case st != proto.OK:
 		return st
 	case a.Type == cluster.TypeDirectory:
-		supported &^= vfs.AccessExecute // it has no meaning there
+		supported &^= vfs.AccessExecute // meaningless for a directory
 	default:
-		supported &^= vfs.AccessLookup | vfs.AccessDelete // both are of directory entries
+		supported &^= vfs.AccessLookup | vfs.AccessDelete // both apply only to directories
 	}
 	want := supported
 	if c.minor >= 2 {

@@ -8,11 +8,11 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// stateid takes a stateid4.
+// stateid decodes a stateid4.
 func (c *compound) stateid() state.Stateid { return state.DecodeStateid(c.d) }
 
-// resolve replaces the special stateid that means the current one (RFC 8881
-// §16.2.3.1.2). Its seqid is not compared: that of the request is 1, always.
+// resolve replaces the special stateid that stands for the current one (RFC 8881 §16.2.3.1.2).
+// The result has seqid 0, which matches any.
 func (c *compound) resolve(sid state.Stateid) state.Stateid {
 	if c.minor > 0 && sid == state.Current && c.hasSid {
 		sid = c.sid
@@ -24,9 +24,9 @@ func (c *compound) resolve(sid state.Stateid) state.Stateid {
 // setStateid makes sid the current stateid.
 func (c *compound) setStateid(sid state.Stateid) { c.sid, c.hasSid = sid, true }
 
-// checkIO says whether the stateid, or for a special one the user, has access to
-// f's data: proto.ShareAccessRead or proto.ShareAccessWrite. What is to be written is
-// delegated to nobody else then.
+// checkIO checks that the stateid, or the user if the stateid is special, has the given access
+// to f's data: proto.ShareAccessRead or proto.ShareAccessWrite. It also recalls other clients'
+// conflicting delegations.
 func (c *compound) checkIO(sid state.Stateid, f vfs.File, access uint32) proto.Status {
 	if c.layout != nil {
 		return c.checkDirectIO(sid, access)
@@ -61,8 +61,8 @@ func (c *compound) checkRight(sid state.Stateid, f vfs.File, access uint32) prot
 		case st != proto.ErrOpenmode || access != proto.ShareAccessRead:
 			return st
 		}
-		// A client may have to read around what it writes (RFC 8881 §9.1.2):
-		// it can, as far as the user can.
+		// A client may need to read around the range that it writes (RFC 8881 §9.1.2). Allow
+		// that if the user has read permission.
 		if st := c.permitted(f, want); st != proto.OK {
 			return proto.ErrOpenmode
 		}
@@ -74,8 +74,8 @@ func (c *compound) checkRight(sid state.Stateid, f vfs.File, access uint32) prot
 	return c.permitted(f, want)
 }
 
-// opened says whether a stateid, not a special one, has access to f's data, and
-// whether it is another user's.
+// opened checks that a stateid, which must not be special, gives access to f's data. If other is
+// true, the caller must check the user's permission.
 func (c *compound) opened(sid state.Stateid, f vfs.File, access uint32) (other bool, st proto.Status) {
 	if st := c.holder(sid); st != proto.OK {
 		return false, st
@@ -88,10 +88,10 @@ func (c *compound) opened(sid state.Stateid, f vfs.File, access uint32) (other b
 	}
 	uid := c.req.Cred().UID
 	other, st = c.p.state.CheckIO(c.client, sid, f, access, uid)
-	if c.learn(&st, sid, f) {
+	if c.restoreUnknown(&st, sid, f) {
 		other, st = c.p.state.CheckIO(c.client, sid, f, access, uid)
 	}
-	return other, c.settle(st)
+	return other, c.wireStatus(st)
 }
 
 // authorize checks the permission of a user who is not known to have opened f for access.
@@ -120,7 +120,7 @@ func (c *compound) mayAccessOrOwns(f vfs.File, access uint32) proto.Status {
 	return st
 }
 
-// denyStatus is the status for an error of Denied: denied, if that is what it says.
+// denyStatus converts an error from FS.Denied. A conflict yields the status denied.
 func denyStatus(err error, denied proto.Status) proto.Status {
 	if errno(err) == cluster.ELOCKED {
 		return denied
@@ -128,7 +128,7 @@ func denyStatus(err error, denied proto.Status) proto.Status {
 	return status(err)
 }
 
-// permitted says whether the user has a right on f.
+// permitted checks that the user has all the wanted rights on f.
 func (c *compound) permitted(f vfs.File, want uint32) proto.Status {
 	got, err := c.fs.Access(&c.req, f, want)
 	switch {
@@ -140,7 +140,8 @@ func (c *compound) permitted(f vfs.File, want uint32) proto.Status {
 	return proto.OK
 }
 
-// copyBelow is the size, in bytes, from which on data goes out by reference.
+// copyBelow is the size in bytes below which data is copied into the reply instead of
+// referenced.
 const copyBelow = 1024
 
 // read is READ (RFC 8881 §18.22).
@@ -164,7 +165,7 @@ func (c *compound) read() proto.Status {
 		}
 	} else {
 		for _, b := range data.Bufs {
-			c.e.Ref(b, release) // the first releases all: after the whole reply was sent
+			c.e.Ref(b, release) // one release covers all buffers, and runs after the whole reply is sent
 			release = nil
 		}
 	}
@@ -175,8 +176,8 @@ func (c *compound) read() proto.Status {
 	return proto.OK
 }
 
-// readData reads the current file: no more than count, MaxIO and what fits into the
-// reply beside around bytes.
+// readData reads from the current file. It reads at most count bytes, MaxIO, and what fits into
+// the reply beside around bytes of overhead.
 func (c *compound) readData(sid state.Stateid, off uint64, count uint32, around int) (vfs.Data, proto.Status) {
 	if st := c.checkIO(sid, c.cur, proto.ShareAccessRead); st != proto.OK {
 		return vfs.Data{}, st
@@ -186,7 +187,7 @@ func (c *compound) readData(sid state.Stateid, off uint64, count uint32, around 
 	if n < 0 {
 		return vfs.Data{}, c.tooBig()
 	}
-	// No file reaches there, so that reading from there on finds the end.
+	// No file extends beyond MaxFileSize, so a clamped offset still yields EOF.
 	data, err := c.fs.Read(&c.req, c.cur, min(off, cluster.MaxFileSize), int(n))
 	switch {
 	case err == nil:
@@ -243,7 +244,7 @@ func (c *compound) writeData(off uint64, p []byte, how vfs.Stability) (vfs.Stabi
 	return c.writeMounted(off, p, how)
 }
 
-// commit is COMMIT (RFC 8881 §18.3), of the whole file whatever the range.
+// commit is COMMIT (RFC 8881 §18.3). It ignores the range and commits the whole file.
 func (c *compound) commit() proto.Status {
 	c.d.Uint64()
 	c.d.Uint32()

@@ -2,8 +2,8 @@ package nfs4
 
 import "github.com/hawserfs/hawser/nfsd/proto"
 
-// ioAdvise is IO_ADVISE (RFC 7862 §15.5): what will be needed is read ahead. It answers
-// with what it does; contradictions and what is not honoured are no errors.
+// ioAdvise is IO_ADVISE (RFC 7862 §15.5). It prefetches data that the client expects to read,
+// and returns the hint that it followed. Contradictory or unsupported hints are not errors.
 func (c *compound) ioAdvise() proto.Status {
 	sid := c.stateid()
 	off, n := c.d.Uint64(), c.d.Uint64()
@@ -14,7 +14,7 @@ func (c *compound) ioAdvise() proto.Status {
 	if st := c.checkIO(sid, c.cur, proto.ShareAccessRead); st != proto.OK {
 		return st
 	}
-	// Reads that go on where others ended are read ahead without being told.
+	// Sequential reads are prefetched even without a hint.
 	honoured := attrSet(proto.IOAdviseNormal)
 	switch {
 	case hints.has(proto.IOAdviseWillneed):

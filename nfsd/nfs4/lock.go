@@ -11,8 +11,8 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// lockRange takes nothing; it makes a range of offset and length (RFC 8881
-// §18.10.3): a length of all ones means to the end of the file, however long.
+// lockRange converts an offset and a length to an inclusive range (RFC 8881 §18.10.3). A length
+// of all ones extends to any end of the file.
 func lockRange(off, length uint64) (start, end uint64, st proto.Status) {
 	switch {
 	case length == 0:
@@ -25,9 +25,8 @@ func lockRange(off, length uint64) (start, end uint64, st proto.Status) {
 	return off, off + length - 1, proto.OK
 }
 
-// exclusive decodes an nfs_lock_type4. Those of clients that will wait (READW_LT,
-// WRITEW_LT) are as the others: the client asks again, maybe after it was told that
-// it should (see lockOrWait).
+// exclusive reports whether an nfs_lock_type4 is a write lock. The blocking types READW_LT and
+// WRITEW_LT request the same locks as the others; see lockOrWait.
 func exclusive(t uint32) (bool, proto.Status) {
 	switch t {
 	case proto.ReadLt, proto.ReadwLt:
@@ -38,7 +37,7 @@ func exclusive(t uint32) (bool, proto.Status) {
 	return false, proto.ErrBadxdr
 }
 
-// wireOwner is a lock owner as other clients are shown it: client id and owner.
+// wireOwner encodes a lock-owner as other clients see it: the client id, then the owner.
 func wireOwner(client uint64, owner string) []byte {
 	return append(binary.BigEndian.AppendUint64(make([]byte, 0, 8+len(owner)), client), owner...)
 }
@@ -93,7 +92,7 @@ func (c *compound) lock() proto.Status {
 	if st != proto.OK {
 		return st
 	}
-	// The holder of a delegation to write may have locks that nobody else knows of.
+	// The holder of a write delegation may have locks that the server does not know of.
 	if st := c.undelegate(c.cur, recall.Read); st != proto.OK {
 		return st
 	}
@@ -111,11 +110,11 @@ func (c *compound) lock() proto.Status {
 	}
 	la.Digest = c.p.digest(c.client.LockName(), string(owner))
 	l, st := c.lockState(&la, fresh)
-	if c.learn(&st, la.Open, c.cur) {
+	if c.restoreUnknown(&st, la.Open, c.cur) {
 		l, st = c.lockState(&la, fresh)
 	}
 	if st != proto.OK {
-		return c.settle(st)
+		return c.wireStatus(st)
 	}
 	if reclaim {
 		if st := c.mayReclaim(l, start, end, excl); st != proto.OK {
@@ -135,23 +134,23 @@ func (c *compound) lock() proto.Status {
 	return proto.OK
 }
 
-// lockState finds or makes what a LOCK is by.
+// lockState finds or creates the lock state for a LOCK.
 func (c *compound) lockState(a *state.LockArgs, fresh bool) (*state.Lock, proto.Status) {
 	if !fresh {
 		return c.p.state.LockMore(c.client, a.Open, a.File, a.Write)
 	}
-	if c.client.Loaded() && !c.learned {
-		// The owner may have locks, of which the open's stateid says nothing.
-		c.learned = true
-		if st := c.lesson(a.File, a.Open); st != proto.OK {
+	if c.client.Loaded() && !c.restoreTried {
+		// The owner may have locks from before the failover, even if the open is already known.
+		c.restoreTried = true
+		if st := c.restoreFile(a.File, a.Open); st != proto.OK {
 			return nil, st
 		}
 	}
 	return c.p.state.LockOpen(c.client, a)
 }
 
-// takeLock takes a lock, and records it. A failed one leaves nothing behind, but that
-// its owner waits for it.
+// takeLock takes a lock and records it. A failure leaves no state behind, except that the owner
+// may be queued as a waiter.
 func (c *compound) takeLock(l *state.Lock, want vfs.Lock, wait bool) (state.Stateid, proto.Status) {
 	want.State = l.Record()
 	var conflict *vfs.Lock
@@ -169,7 +168,7 @@ func (c *compound) takeLock(l *state.Lock, want vfs.Lock, wait bool) (state.Stat
 		return state.Stateid{}, c.lockStatus(err)
 	}
 	sid, st := c.p.state.Locked(l, want.Start, want.End)
-	if st != proto.OK { // the state went meanwhile, and so must the lock
+	if st != proto.OK { // the lock state was dropped meanwhile, so release the lock
 		c.plain()
 		if err := c.fs.Unlock(&c.req, c.cur, want); err != nil {
 			c.p.log.Warn("failed to release a lock of a removed client", "client", c.client.Owner, "err", err)
@@ -196,10 +195,9 @@ func (c *compound) tryLock(want vfs.Lock) (*vfs.Lock, error) {
 	return conflict, err
 }
 
-// lockStatus is status, for an operation that changes locks. A file that has as many as it
-// may is nothing that such a one can answer with, but for RESOURCE in 4.0 (RFC 7530 §13.2);
-// RFC 8881 §15.1.1.9 has SERVERFAULT for what has no error of its own. DELAY would have a
-// process wait for what may never be.
+// lockStatus is status for an operation that changes locks. These operations have no error for a
+// file with too many locks, except RESOURCE in NFSv4.0 (RFC 7530 §13.2). Later versions get
+// SERVERFAULT (RFC 8881 §15.1.1.9), because DELAY could make a process wait forever.
 func (c *compound) lockStatus(err error) proto.Status {
 	if errno(err) != cluster.ENOSPC {
 		return status(err)
@@ -210,8 +208,8 @@ func (c *compound) lockStatus(err error) proto.Status {
 	return proto.ErrServerfault
 }
 
-// mayReclaim says whether a lock may be reclaimed: if it is held already, since
-// no lock is ever lost.
+// mayReclaim allows a lock to be reclaimed only if the owner already holds it, since a failover
+// loses no locks.
 func (c *compound) mayReclaim(l *state.Lock, start, end uint64, excl bool) proto.Status {
 	held, err := c.fs.Locks(&c.req, c.cur, c.client.ID)
 	if err != nil {
@@ -282,11 +280,11 @@ func (c *compound) locku() proto.Status {
 		return c.relockInherited(sid, false)
 	}
 	l, st := c.p.state.LockFind(c.client, sid, c.cur)
-	if c.learn(&st, sid, c.cur) {
+	if c.restoreUnknown(&st, sid, c.cur) {
 		l, st = c.p.state.LockFind(c.client, sid, c.cur)
 	}
 	if st != proto.OK {
-		return c.settle(st)
+		return c.wireStatus(st)
 	}
 	if err := c.fs.Unlock(&c.req, c.cur, vfs.Lock{Owner: l.Digest(), Client: c.client.ID, Start: start, End: end}); err != nil {
 		return c.lockStatus(err)

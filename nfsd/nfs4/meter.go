@@ -9,19 +9,19 @@ import (
 	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
-// A Meter counts what Programs execute, by operation: how long it took, and how
-// often it failed. Several Programs may share one. The zero Meter is empty.
+// A Meter records the latency and failures of each operation. Several Programs may share one.
+// The zero value is ready for use.
 type Meter struct {
-	ops    [proto.MaxOp42 + 1]meter.Histogram // 0: illegal ones
+	ops    [proto.MaxOp42 + 1]meter.Histogram // index 0 counts illegal operations
 	failed [proto.MaxOp42 + 1]atomic.Uint64
 
 	directRead, directWritten, directRefused atomic.Uint64
 }
 
-// A lap is when the operation before ended.
+// A lap times the consecutive operations of a COMPOUND.
 type lap struct {
 	m    *Meter
-	last time.Duration // since lapEpoch
+	last time.Duration // the end of the previous operation, since lapEpoch
 
 	slowest proto.Op // so far
 	longest time.Duration
@@ -65,8 +65,8 @@ func (c *compound) trace(slowest proto.Op) {
 	c.call.Trace.Describe(protocols, slowest, optrace.File{Volume: c.cur.Volume, Ino: c.cur.Ino})
 }
 
-// OnFiles returns how many COMPOUNDs have named a file with PUTFH. A client that does
-// nothing but keep its lease sends none.
+// OnFiles returns the number of PUTFH operations. A client that only renews its lease sends
+// none.
 func (m *Meter) OnFiles() uint64 {
 	s := m.ops[proto.OpPutfh].Snapshot()
 	return s.Count()

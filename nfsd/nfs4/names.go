@@ -7,7 +7,7 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// create is CREATE (RFC 8881 §18.4): anything but a regular file.
+// create is CREATE (RFC 8881 §18.4), which creates all types except regular files.
 func (c *compound) create() proto.Status {
 	args := vfs.CreateArgs{How: vfs.Guarded}
 	st := proto.OK

@@ -22,21 +22,21 @@ type openArgs struct {
 	claim               uint32
 	name                string
 	nameSt              proto.Status
-	delegation          state.Stateid // of CLAIM_DELEGATE_CUR
+	delegation          state.Stateid // for CLAIM_DELEGATE_CUR and CLAIM_DELEG_CUR_FH
 
-	other    vfs.StateID // with what the open was recorded, if recorded
+	other    vfs.StateID // the stateid under which Create recorded the open; valid if recorded
 	recorded bool
 }
 
-// decodeOpen takes the arguments of OPEN (RFC 8881 §18.16.1). Its status is of
-// what no OPEN can have; bad names and attributes are left in the arguments.
+// decodeOpen decodes the arguments of OPEN (RFC 8881 §18.16.1). It fails for malformed or
+// unsupported arguments, but leaves errors in the name and attributes in a.
 func (c *compound) decodeOpen(a *openArgs) proto.Status {
 	c.d.Uint32() // seqid: sessions have replaced it
 	access := c.d.Uint32()
 	a.access, a.wants = access&proto.ShareAccessBoth, access&^proto.ShareAccessBoth
 	a.deny = c.d.Uint32()
 	if c.minor == 0 && a.wants != 0 {
-		a.access = 0 // there are no wishes yet: it is none of the values that there are
+		a.access = 0 // NFSv4.0 has no WANT flags, so the value is invalid
 	}
 	c.d.Uint64() // the client id is the session's
 	a.owner = c.d.Opaque(proto.OpaqueLimit)
@@ -68,7 +68,7 @@ func (c *compound) decodeOpen(a *openArgs) proto.Status {
 	case proto.ClaimNull:
 		a.name, a.nameSt = c.name()
 	case proto.ClaimPrevious:
-		c.d.Uint32() // the type of a delegation: those of before a take-over have ended
+		c.d.Uint32() // delegate_type: delegations are not reclaimed
 	case proto.ClaimFH:
 	case proto.ClaimDelegateCur:
 		a.delegation = c.stateid()
@@ -88,13 +88,13 @@ func (c *compound) decodeOpen(a *openArgs) proto.Status {
 	case a.create && a.claim != proto.ClaimNull:
 		return proto.ErrInval
 	case c.minor == 0 && a.claim == proto.ClaimDelegateCur:
-		return proto.ErrBadStateid // there are no delegations
+		return proto.ErrBadStateid // NFSv4.0 clients get no delegations
 	}
 	return proto.OK
 }
 
-// open is OPEN (RFC 8881 §18.16). INVAL would make Linux give up CLAIM_FH for the
-// whole mount: it is only for arguments that no correct client sends.
+// open is OPEN (RFC 8881 §18.16). It returns INVAL only for arguments that no correct client
+// sends, because Linux would stop using CLAIM_FH on the whole mount.
 func (c *compound) open() proto.Status {
 	var a openArgs
 	if st := c.decodeOpen(&a); st != proto.OK {
@@ -131,7 +131,7 @@ func (c *compound) open() proto.Status {
 	return proto.OK
 }
 
-// find finds or makes the file, and checks that the user may open it so.
+// find looks up or creates the file, and checks that the user may open it.
 func (c *compound) find(a *openArgs) (f vfs.File, attr vfs.Attr, change vfs.ChangeInfo, set bitmap, st proto.Status) {
 	if a.create {
 		return c.findOrCreate(a)
@@ -172,12 +172,12 @@ func (c *compound) find(a *openArgs) (f vfs.File, attr vfs.Attr, change vfs.Chan
 	return f, attr, change, set, st
 }
 
-// disturbs reports whether nobody else may have the file delegated.
+// disturbs reports whether the open conflicts with other clients' read delegations.
 func (a *openArgs) disturbs() bool {
 	return a.access&proto.ShareAccessWrite != 0 || a.deny&proto.ShareDenyRead != 0 || a.attrs.set.Mask&cluster.SetSize != 0
 }
 
-// conflict says which delegations are in the way of the open.
+// conflict returns the access that selects the delegations to recall for the open.
 func (a *openArgs) conflict() recall.Access {
 	if a.disturbs() {
 		return recall.Modify
@@ -185,8 +185,8 @@ func (a *openArgs) conflict() recall.Access {
 	return recall.Read
 }
 
-// openable says whether files of a type can be opened. SYMLINK, for anything that
-// is neither file nor directory, is what makes Linux look again and open it by itself.
+// openable checks that a file type can be opened. All special files get SYMLINK, which makes
+// Linux look the file up again and open it locally.
 func openable(t vfs.FileType) proto.Status {
 	switch t {
 	case cluster.TypeRegular:
@@ -197,8 +197,8 @@ func openable(t vfs.FileType) proto.Status {
 	return proto.ErrSymlink
 }
 
-// mayAccess says whether the user may open f with the share access. Who may
-// execute a file may read it, to execute it.
+// mayAccess checks that the user may open f with the given share access. Execute permission
+// allows reading, because a client must read a file to execute it.
 func (c *compound) mayAccess(f vfs.File, access uint32) proto.Status {
 	var want uint32
 	if access&proto.ShareAccessRead != 0 {
@@ -218,7 +218,7 @@ func (c *compound) mayAccess(f vfs.File, access uint32) proto.Status {
 	return proto.OK
 }
 
-// createHow is createmode4 as the file system knows it.
+// createHow maps createmode4 to the file system's modes.
 var createHow = [...]vfs.CreateHow{
 	proto.Unchecked: vfs.Unchecked, proto.Guarded: vfs.Guarded,
 	proto.Exclusive: vfs.Exclusive, proto.Exclusive41: vfs.Exclusive,
@@ -251,8 +251,8 @@ func (c *compound) findOrCreate(a *openArgs) (f vfs.File, attr vfs.Attr, change 
 	}
 	made, err := c.fs.Create(&c.req, c.cur, a.name, args)
 	if errno(err) == cluster.ESHARE {
-		// Whether another try is worth it may look different now from when this
-		// request was first executed: then it is.
+		// A retry always tries again, because its first execution may have expired the
+		// conflicting client before the failover.
 		if c.yieldShares(a) || c.replay {
 			made, err = c.fs.Create(&c.req, c.cur, a.name, args)
 		}
@@ -320,25 +320,25 @@ func (c *compound) expireHolders(f vfs.File) bool {
 	return len(gone) > 0
 }
 
-// isRecorded reports whether the open is there that was recorded as its file was found or
-// made. If that was before a take-over, it may have been dropped since: its owner had the
-// file open already.
+// isRecorded reports whether f has a record under the stateid other, and assumes so after an
+// error. A record from before a failover may have been dropped because its owner already had the
+// file open.
 func (c *compound) isRecorded(f vfs.File, other vfs.StateID) bool {
 	states, err := c.fs.States(&c.req, f)
 	return err != nil || slices.ContainsFunc(states, func(s vfs.State) bool { return s.Other == other })
 }
 
-// mustRecord says whether an open has to outlive this front-end.
+// mustRecord reports whether an open must be replicated.
 func mustRecord(a *openArgs) bool { return a.access&proto.ShareAccessWrite != 0 || a.deny != 0 }
 
-// yieldShares has those expire who keep a file that is to be opened by name from
-// being opened so, and whose leases have ended.
+// yieldShares is yieldFile for the file that an OPEN names.
 func (c *compound) yieldShares(a *openArgs) bool {
 	f, _, err := c.fs.Lookup(&c.req, c.cur, a.name)
 	return err == nil && c.yieldFile(f, a.access, a.deny)
 }
 
-// yieldFile is yieldShares of a file. It reports whether it is worth trying again.
+// yieldFile expires the clients whose recorded opens of f conflict with access and deny, and
+// whose leases have ended. It reports whether the caller should retry.
 func (c *compound) yieldFile(f vfs.File, access, deny uint32) bool {
 	states, err := c.fs.States(&c.req, f)
 	if err != nil {
@@ -355,8 +355,8 @@ func (c *compound) yieldFile(f vfs.File, access, deny uint32) bool {
 	return some
 }
 
-// dropState deletes what is recorded of a state; who is told so has nothing to do
-// about a failure, and its client's end deletes it, too.
+// dropState deletes the record of a state. It only logs a failure, because the client could do
+// nothing about it, and the record is deleted with the client at the latest.
 func (c *compound) dropState(f vfs.File, other vfs.StateID, wait bool) {
 	c.plain()
 	if err := c.fs.DropState(&c.req, f, other, wait); err != nil {
@@ -364,10 +364,9 @@ func (c *compound) dropState(f vfs.File, other vfs.StateID, wait bool) {
 	}
 }
 
-// exclusive returns the verifier of an exclusive create as the file system
-// keeps it: the client's own, made different from every other client's. Linux
-// makes them of the time since boot and a process id, so those of two clients
-// can be equal, and both would believe that they had made the file.
+// exclusive returns the verifier that the file system stores for an exclusive create: a hash of
+// the client's verifier and its name. Linux derives verifiers from the uptime and a process id,
+// so two clients can send the same one, and both would believe that they had created the file.
 func (c *compound) exclusive(a *openArgs) uint64 {
 	if createHow[a.mode] != vfs.Exclusive {
 		return 0
@@ -376,8 +375,8 @@ func (c *compound) exclusive(a *openArgs) uint64 {
 	return binary.BigEndian.Uint64(d[:])
 }
 
-// hold records the open, here, in the file system so that the file stays when its
-// last name is removed, and with the file if it has to outlive this front-end.
+// hold registers an open. It holds the file open in the file system, so that the file survives
+// the removal of its last name, and records the open with the file if it must be replicated.
 func (c *compound) hold(a *openArgs, f vfs.File) (state.Stateid, proto.Status) {
 	mu := c.p.fileLock(c.client.ID, f)
 	mu.Lock()
@@ -391,7 +390,7 @@ func (c *compound) hold(a *openArgs, f vfs.File) (state.Stateid, proto.Status) {
 	}
 	o, st := c.holdAs(&args, a.claim == proto.ClaimPrevious)
 	if st != proto.OK || !o.Fresh {
-		c.fs.Close(f) // not held, or held already
+		c.fs.Close(f) // the open failed, or already holds the file
 	}
 	if st != proto.OK && args.Recorded {
 		c.dropState(f, args.Other, a.deny != 0)
@@ -405,12 +404,12 @@ func (c *compound) hold(a *openArgs, f vfs.File) (state.Stateid, proto.Status) {
 func (c *compound) holdAs(a *state.OpenArgs, reclaim bool) (o state.Opened, st proto.Status) {
 	m := c.p.state
 	if c.client.Loaded() && !m.HasOpen(c.client, a.Owner, a.File) {
-		if st := c.lesson(a.File, state.Stateid{}); st != proto.OK {
+		if st := c.restoreFile(a.File, state.Stateid{}); st != proto.OK {
 			return o, st
 		}
 	}
 	if reclaim && !m.Reclaimable(c.client, a) {
-		return o, proto.ErrNoGrace // nothing was lost: what it does not hold, others may
+		return o, proto.ErrNoGrace // no state was lost, and others may hold what this client does not
 	}
 	if !a.Recorded {
 		a.Other = m.NewOther(c.client, state.KindOpen, a.Access, a.Owner, a.File, c.newSalt())
@@ -434,7 +433,7 @@ func (c *compound) tryHold(a *state.OpenArgs) (o state.Opened, st proto.Status) 
 		return o, st
 	}
 	if !needed && !a.Recorded {
-		// Nobody else is asked, so it is looked at what others deny.
+		// No command will check the open, so check the recorded deny modes here.
 		var want uint32
 		if a.Access&proto.ShareAccessRead != 0 {
 			want = vfs.AccessRead
@@ -459,7 +458,7 @@ func (c *compound) tryHold(a *state.OpenArgs) (o state.Opened, st proto.Status) 
 	return o, st
 }
 
-// undo takes back what was recorded for an OPEN that was refused after that.
+// undo rolls back the record of an OPEN that failed after it was stored.
 func (c *compound) undo(a *state.OpenArgs, record vfs.State) {
 	had, ok := c.p.state.Undo(c.client, a.Owner, a.File, record)
 	if !ok {
@@ -489,32 +488,32 @@ func (c *compound) openDowngrade() proto.Status {
 	mu.Lock()
 	defer mu.Unlock()
 	ch, st := c.p.state.PlanDowngrade(c.client, sid, c.cur, access, deny)
-	if c.learn(&st, sid, c.cur) {
+	if c.restoreUnknown(&st, sid, c.cur) {
 		ch, st = c.p.state.PlanDowngrade(c.client, sid, c.cur, access, deny)
 	}
 	if st != proto.OK {
-		return c.settle(st)
+		return c.wireStatus(st)
 	}
 	if ch.Regain && c.permitted(c.cur, vfs.AccessRead) != proto.OK {
 		return proto.ErrInval
 	}
 	switch st := c.apply(&ch); st {
 	case proto.OK:
-	case proto.ErrShareDenied: // what it would regain, another one denies
+	case proto.ErrShareDenied: // another open denies the access that it would regain
 		return proto.ErrInval
 	default:
 		return st
 	}
 	sid, st = c.p.state.Downgrade(c.client, sid, c.cur, access, deny, ch.Put != nil)
 	if st != proto.OK {
-		return c.settle(st)
+		return c.wireStatus(st)
 	}
 	c.setStateid(sid)
 	sid.Encode(c.e)
 	return proto.OK
 }
 
-// apply does to the file system what a change of an open of the current file asks for.
+// apply executes a Change of an open of the current file in the file system.
 func (c *compound) apply(ch *state.Change) proto.Status {
 	c.plain()
 	for _, l := range ch.Unlock {
@@ -535,7 +534,7 @@ func (c *compound) apply(ch *state.Change) proto.Status {
 	return proto.OK
 }
 
-// close is CLOSE (RFC 8881 §18.2). The stateid returned is one that is never valid.
+// close is CLOSE (RFC 8881 §18.2). It returns the special invalid stateid.
 func (c *compound) close() proto.Status {
 	c.d.Uint32() // seqid
 	sid := c.stateid()
@@ -550,7 +549,7 @@ func (c *compound) close() proto.Status {
 	mu.Lock()
 	defer mu.Unlock()
 	ch, st := c.p.state.PlanClose(c.client, sid, c.cur)
-	if c.learn(&st, sid, c.cur) {
+	if c.restoreUnknown(&st, sid, c.cur) {
 		ch, st = c.p.state.PlanClose(c.client, sid, c.cur)
 	}
 	switch {
@@ -568,14 +567,14 @@ func (c *compound) close() proto.Status {
 			return st
 		}
 		if st := c.p.state.Close(c.client, sid, c.cur); st != proto.OK {
-			return c.settle(st)
+			return c.wireStatus(st)
 		}
 		c.fs.Close(c.cur)
 	case (st == state.Unknown || st == proto.ErrStale) && c.replay && c.p.state.Genuine(c.client, sid, c.cur):
-		// This very request has closed it, and was not answered; a file without
-		// names is gone with that.
+		// An earlier execution of this request closed the file before a failover. If the file
+		// was unlinked, that also deleted it.
 	default:
-		return c.settle(st)
+		return c.wireStatus(st)
 	}
 	c.setStateid(state.Invalid)
 	state.Invalid.Encode(c.e)

@@ -2,7 +2,7 @@ package nfs4
 
 import "github.com/hawserfs/hawser/nfsd/proto"
 
-// What an operation needs and does.
+// Flags that describe an operation's requirements and effects.
 const (
 	needCur     = 1 << iota // the current file handle
 	needSaved               // the saved file handle
@@ -13,14 +13,15 @@ const (
 	alone                   // must be the only one
 )
 
-// An operation is how one is executed: do decodes the arguments, executes it, and
-// encodes the result after the status, which it returns. nil: NOTSUPP.
+// An operation is an entry in the dispatch table. do decodes the arguments, executes the
+// operation, encodes the result that follows the status, and returns the status. A nil do yields
+// NOTSUPP.
 type operation struct {
 	do    func(*compound) proto.Status
 	flags int
 }
 
-// operations are all legal ones; those without a function are not supported.
+// operations is the dispatch table of NFSv4.1 and 4.2.
 var operations = [proto.MaxOp42 + 1]operation{
 	proto.OpAccess:            {(*compound).access, needCur},
 	proto.OpClose:             {(*compound).close, needCur | changes},
@@ -83,7 +84,7 @@ var operations = [proto.MaxOp42 + 1]operation{
 	proto.OpRemovexattr:       {(*compound).removexattr, needCur | changes | modifies},
 }
 
-// lookupOp returns the operation of a number, or nil if the minor version has none.
+// lookupOp returns the table entry of op, or nil if it is illegal in the minor version.
 func lookupOp(op proto.Op, minor uint32) *operation {
 	last := proto.MaxOp41
 	if minor >= 2 {

@@ -8,14 +8,14 @@ import (
 	"github.com/hawserfs/hawser/nfsd/xdr"
 )
 
-// A naming finds the numbers of users and groups that clients name.
+// A naming resolves the user and group names that clients send.
 type naming struct {
 	ctx  context.Context
-	find func(ctx context.Context, owner string, group bool) (uint32, bool) // nil: none
+	find func(ctx context.Context, owner string, group bool) (uint32, bool) // may be nil
 }
 
-// decode takes an owner or owner_group (RFC 8881 §5.9): a decimal number without
-// leading zeros, "nobody", or name@domain.
+// decode decodes an owner or owner_group (RFC 8881 §5.9): a decimal number without leading
+// zeros, "nobody", or name@domain.
 func (n *naming) decode(d *xdr.Decoder, id *uint32, group bool) proto.Status {
 	b := d.Opaque(proto.OpaqueLimit)
 	if d.Err() != nil {

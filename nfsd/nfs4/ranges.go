@@ -6,8 +6,8 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// seek is SEEK (RFC 7862 §15.11). Beyond the last data, it is NXIO: a result that
-// says "end of file" would give Linux a wrong offset.
+// seek is SEEK (RFC 7862 §15.11). Seeking data beyond the last data returns NXIO, because a
+// result with sr_eof would give Linux a wrong offset.
 func (c *compound) seek() proto.Status {
 	sid := c.stateid()
 	off := c.d.Uint64()
@@ -34,7 +34,7 @@ func (c *compound) seek() proto.Status {
 	return proto.OK
 }
 
-// typeStatus is status, where arguments can't be wrong but by the file's type.
+// typeStatus is status for a call in which EINVAL can only mean a wrong file type.
 func typeStatus(err error) proto.Status {
 	if errno(err) == cluster.EINVAL {
 		return proto.ErrWrongType
@@ -42,7 +42,7 @@ func typeStatus(err error) proto.Status {
 	return status(err)
 }
 
-// fileRange takes the arguments of ALLOCATE and DEALLOCATE.
+// fileRange decodes and checks the arguments of ALLOCATE and DEALLOCATE.
 func (c *compound) fileRange() (off, n uint64, st proto.Status) {
 	sid := c.stateid()
 	off, n = c.d.Uint64(), c.d.Uint64()
@@ -69,18 +69,17 @@ func (c *compound) allocate() proto.Status {
 			return typeStatus(err)
 		}
 	}
-	if !c.replay { // what was done before is not undone because there is less room by now
-		if st := c.roomFor(n); st != proto.OK {
+	if !c.replay { // a retry must not fail because space has shrunk since it succeeded
+		if st := c.checkSpace(n); st != proto.OK {
 			return st
 		}
 	}
 	return typeStatus(c.fs.Allocate(&c.req, c.cur, off, n))
 }
 
-// roomFor says whether n bytes of the current file can ever be written. Nothing is
-// set aside, but who asks for more than there is hears of it now, not in the
-// middle of writing it.
-func (c *compound) roomFor(n uint64) proto.Status {
+// checkSpace checks that there is space for n bytes of the current file. It reserves nothing,
+// but a request that cannot fit fails now rather than in the middle of writing.
+func (c *compound) checkSpace(n uint64) proto.Status {
 	a, st := c.getattr()
 	if st != proto.OK {
 		return st

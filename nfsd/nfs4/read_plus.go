@@ -6,14 +6,13 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// minHole is the shortest hole that READ_PLUS shows between data, in bytes: what is
-// shorter is cheaper as zeros, for clients have to move what follows it in memory. It
-// is longer than what a hole takes in the reply, so that no reply with holes is longer
-// than one of data alone.
+// minHole is the shortest hole, in bytes, that READ_PLUS reports beside data. Shorter ones are
+// cheaper as zeros, because the client must move the following data in memory. minHole exceeds
+// the encoded size of a hole, so holes never make a reply longer.
 const minHole = 32 << 10
 
-// readPlus is READ_PLUS (RFC 7862 §15.10). Holes end where the request does, although
-// they may be longer: so they never exceed a locked range, which they must not.
+// readPlus is READ_PLUS (RFC 7862 §15.10). It clips holes to the requested range, so that they
+// never extend beyond a range that the client has locked.
 func (c *compound) readPlus() proto.Status {
 	sid := c.stateid()
 	off := c.d.Uint64()
@@ -21,7 +20,7 @@ func (c *compound) readPlus() proto.Status {
 	if c.d.Err() != nil {
 		return proto.ErrBadxdr
 	}
-	// rpr_eof, the number of contents, one of data, and its padding.
+	// The overhead is rpr_eof, the count of contents, and one data header with its padding.
 	data, st := c.readData(sid, off, count, 4+4+4+8+4+3)
 	if st != proto.OK {
 		return st
@@ -31,8 +30,8 @@ func (c *compound) readPlus() proto.Status {
 	return proto.OK
 }
 
-// encodeContents appends rpr_contents: what was read at off. Release is called when
-// the reply was sent, or at once if nothing refers to the data.
+// encodeContents appends rpr_contents for data, which was read at off. data.Release is called
+// after the reply is sent, or at once if the reply does not reference the data.
 func encodeContents(e *xdr.Encoder, off uint64, data *vfs.Data) {
 	count := e.Reserve32()
 	n := uint32(0)
@@ -69,15 +68,15 @@ func encodeContents(e *xdr.Encoder, off uint64, data *vfs.Data) {
 	}
 }
 
-// A reader takes bytes from buffers.
+// A reader consumes a list of buffers.
 type reader struct {
 	bufs    [][]byte
-	at      int // in the first
+	at      int // the offset in bufs[0]
 	copy    bool
-	release func() // goes with the first reference
+	release func() // attached to the first reference
 }
 
-// take appends the next n bytes to e, by reference, or skips them if e is nil.
+// take appends the next n bytes to e, or skips them if e is nil.
 func (r *reader) take(n uint64, e *xdr.Encoder) {
 	for n > 0 {
 		b := r.bufs[0][r.at:]

@@ -7,11 +7,12 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// The cookies of "." and "..", which clients make themselves (RFC 8881 §18.23.3).
+// maxReserved is the highest of the cookies that clients use for "." and ".." (RFC 8881
+// §18.23.3).
 const maxReserved = 2
 
-// readdir is READDIR (RFC 8881 §18.23). Cookies are good for ever, so that the
-// cookie verifier is constant and none is refused.
+// readdir is READDIR (RFC 8881 §18.23). Cookies never expire, so the cookie verifier is constant
+// and is not checked.
 func (c *compound) readdir() proto.Status {
 	cookie := c.d.Uint64()
 	c.d.Uint64() // cookieverf
@@ -27,7 +28,7 @@ func (c *compound) readdir() proto.Status {
 		return proto.ErrInval
 	}
 	asked = c.offered(asked)
-	// The result counts from the verifier on, with the end of the list.
+	// maxcount covers everything from the verifier to the end of the list.
 	const listEnd = 8
 	room := min(maxcount, c.limit-c.e.Len()) - listEnd
 	start := c.e.Len()
@@ -110,7 +111,7 @@ func (c *compound) entryAttrs(asked bitmap, d *vfs.Dirent, o *guard.Object, fsid
 	return proto.OK
 }
 
-// fsidCache has the fsid of the last entry's volume: mostly that of the next.
+// fsidCache holds the fsid of the previous entry's volume, which the next entry usually shares.
 type fsidCache struct {
 	volume vfs.VolumeID
 	fsid   vfs.FSID

@@ -49,12 +49,11 @@ func (w watcher) Recalled(f vfs.File) { w.p.recalls.Start(f, nil, recall.Read) }
 // Delegated checks a new write delegation of f against this identity's opens.
 func (w watcher) Delegated(f vfs.File) { w.p.recalls.Granted(f) }
 
-// recallAll tells clients of delegations that are recalled, and revokes those that are
-// not returned, until ctx ends.
+// recallAll sends the CB_RECALLs that are due, and revokes overdue delegations, until ctx ends.
 func (p *Program) recallAll(ctx context.Context) {
 	var calls sync.WaitGroup
 	defer calls.Wait()
-	room := make(chan struct{}, maxRecalling)
+	inFlight := make(chan struct{}, maxRecalling)
 	for {
 		select {
 		case <-p.recalls.Pending():
@@ -62,18 +61,18 @@ func (p *Program) recallAll(ctx context.Context) {
 			return
 		}
 		if !p.gate.IsOpen() {
-			continue // whoever serves the identity next ends them all
+			continue // the recalls are left to the next front-end
 		}
 		p.recalls.CheckGrants(ctx)
 		p.dropLater(ctx)
-		tell, revoked := p.state.Recalls(p.cfg.Now())
+		due, revoked := p.state.Recalls(p.cfg.Now())
 		p.releaseRevoked(ctx, revoked)
-		for _, d := range tell {
-			room <- struct{}{} // each call ends
+		for _, d := range due {
+			inFlight <- struct{}{} // calls time out, so this cannot block forever
 			calls.Go(func() {
 				p.recall(ctx, d)
-				<-room
-				p.recalls.Wake() // there may be more to tell the client
+				<-inFlight
+				p.recalls.Wake() // the client may have more recalls waiting
 			})
 		}
 	}
@@ -97,7 +96,7 @@ func (p *Program) releaseRevoked(ctx context.Context, revoked []*state.Delegatio
 	}
 }
 
-// recall tells a client that a delegation is recalled (CB_RECALL, RFC 8881 §20.2).
+// recall sends CB_RECALL for a delegation (RFC 8881 §20.2).
 func (p *Program) recall(ctx context.Context, d *state.Delegation) {
 	var st proto.Status
 	err := errNoPath

@@ -14,7 +14,7 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// A Flavor is a way for clients to say who asks, and to protect what they say.
+// A Flavor is a way to authenticate and protect calls.
 type Flavor uint8
 
 // The flavors. Sys includes AUTH_NONE, whose callers are nobody.
@@ -25,12 +25,12 @@ const (
 	Krb5p                    // with rpc_gss_svc_privacy
 )
 
-// gssServices are those of the flavors that have one.
+// gssServices maps the Kerberos flavors to their RPCSEC_GSS services.
 var gssServices = map[Flavor]oncrpc.GSSService{
 	Krb5: oncrpc.GSSNone, Krb5i: oncrpc.GSSIntegrity, Krb5p: oncrpc.GSSPrivacy,
 }
 
-// flavorOf returns that of a call.
+// flavorOf returns the Flavor of a credential.
 func flavorOf(cred *oncrpc.Cred) Flavor {
 	g := cred.GSS
 	if g == nil {
@@ -45,9 +45,9 @@ func flavorOf(cred *oncrpc.Cred) Flavor {
 	return Krb5
 }
 
-// principal returns who makes or uses a client record. That of RPCSEC_GSS is the
-// one of the context, whose name has a number of 56 bits here, and not the user that it is in
-// the file system: all machines' are nobody.
+// principal identifies the caller as the creator or user of a client record. With RPCSEC_GSS it
+// holds 56 bits of the Kerberos principal's id. The mapped user would not do, because all
+// machine principals map to nobody.
 func (c *compound) principal() state.Principal {
 	cred := &c.call.Cred
 	p := state.Principal{Flavor: uint32(cred.Flavor)}
@@ -61,10 +61,10 @@ func (c *compound) principal() state.Principal {
 	return p
 }
 
-// tooWeak reports whether an operation must not be executed for one whose
-// credential is not of a flavor that is allowed (RFC 8881 §2.6.3.1). OPEN counts as one by
-// name whatever it claims, so that the operation that puts the file handle in
-// front of it succeeds. A lookup may lead to an export that allows the flavor.
+// tooWeak reports whether op must fail with WRONGSEC before it executes, given that the call's
+// flavor is not allowed (RFC 8881 §2.6.3.1). Every OPEN counts as an open by name, whatever its
+// claim, so that the PUTFH before it succeeds. A lookup may lead to an export that allows the
+// flavor.
 func (c *compound) tooWeak(op proto.Op) bool {
 	return op == proto.OpOpen || (op == proto.OpLookup || op == proto.OpLookupp) && !c.flavorEnabled()
 }
@@ -72,13 +72,13 @@ func (c *compound) tooWeak(op proto.Op) bool {
 // flavorEnabled reports whether the server accepts the call's flavor at all.
 func (c *compound) flavorEnabled() bool { return c.p.flavors&flavorOf(&c.call.Cred) != 0 }
 
-// wrongSec says whether an operation that has gone well may have, by one whose
-// credential is not of a flavor that is allowed: what follows must not use the
-// file handle that it has put to read or change a file.
+// wrongSec checks an operation that has succeeded although the call's flavor is not allowed.
+// Setting a file handle fails with WRONGSEC if the next operation would use it to read or change
+// a file.
 func (c *compound) wrongSec(op proto.Op) proto.Status {
 	switch op {
 	case proto.OpSecinfo:
-		c.hasCur = false // NFSv4.0's keeps it for what comes then
+		c.hasCur = false // NFSv4.0's SECINFO would leave the handle to the next operation
 	case proto.OpPutfh, proto.OpPutrootfh, proto.OpPutpubfh, proto.OpRestorefh:
 		switch c.following() {
 		case 0, proto.OpPutfh, proto.OpPutrootfh, proto.OpPutpubfh, proto.OpRestorefh,
@@ -90,8 +90,8 @@ func (c *compound) wrongSec(op proto.Op) proto.Status {
 	return proto.OK
 }
 
-// following returns the operation after this one, whose arguments were decoded, as if there were
-// no SAVEFH; 0: there is none.
+// following returns the next operation other than SAVEFH, or 0 if there is none. The current
+// operation's arguments must have been decoded.
 func (c *compound) following() proto.Op {
 	at := c.d.Offset()
 	for i := c.index + 1; i < c.ops && c.d.Offset()+c.d.Remaining()-at >= 4; i++ {
@@ -131,7 +131,8 @@ func (c *compound) secinfoOf(o guard.Object, _ vfs.Attr, err error) proto.Status
 	return proto.OK
 }
 
-// appendFlavors appends what SECINFO and SECINFO_NO_NAME answer (RFC 8881 §18.29).
+// appendFlavors appends the server's flavors as the result of SECINFO or SECINFO_NO_NAME (RFC
+// 8881 §18.29).
 func (c *compound) appendFlavors() {
 	c.e.Uint32(uint32(len(c.p.cfg.Flavors)))
 	for _, f := range c.p.cfg.Flavors {
@@ -156,9 +157,9 @@ func (c *compound) unresolvedUser() bool {
 	return g != nil && g.Unresolved
 }
 
-// delayForUser reports whether op must be retried once the caller is resolved.
-// NFSv4.0 has no SEQUENCE to delay, so the operations that set a file handle are:
-// without one, nothing reaches a file or advances an owner's sequence number.
+// delayForUser reports whether op must get DELAY because the caller is not resolved yet. NFSv4.0
+// has no SEQUENCE to delay, so the operations that set a file handle are delayed instead.
+// Without a handle, nothing reaches a file or advances an owner's sequence number.
 func (c *compound) delayForUser(op proto.Op) bool {
 	return c.unresolvedUser() && (op == proto.OpPutfh || op == proto.OpPutrootfh || op == proto.OpPutpubfh)
 }

@@ -13,8 +13,8 @@ const rpcHeader = 24
 // sequenceResult is the size of SEQUENCE's result after its status, in bytes.
 const sequenceResult = 16 + 5*4
 
-// sequence executes SEQUENCE as the first operation (RFC 8881 §18.46). again: the
-// request is a retry, and the reply to it has been encoded, whole.
+// sequence executes SEQUENCE as the first operation (RFC 8881 §18.46). again reports that the
+// request is a retry, and that its whole reply has been encoded.
 func (c *compound) sequence() (st proto.Status, again bool) {
 	c.e.Uint32(uint32(proto.OpSequence))
 	mark := c.e.Reserve32()
@@ -56,8 +56,8 @@ func (c *compound) sequence() (st proto.Status, again bool) {
 	return proto.OK, false
 }
 
-// begin takes up the request on its slot, waiting while the slot is busy with
-// the same request or the one before.
+// begin starts the request on its slot. It waits while the slot is busy with the same request or
+// the previous one.
 func (c *compound) begin(id *state.SessionID, slot, seq uint32, cache bool) (proto.Status, bool) {
 	s := c.p.state.Session(id)
 	switch {
@@ -75,7 +75,7 @@ func (c *compound) begin(id *state.SessionID, slot, seq uint32, cache bool) (pro
 	if err := c.view.ActFor(s.Client.Peer); err != nil {
 		return status(err), false
 	}
-	// Its own result has to fit, or the slot stays as it is (RFC 8881 §18.46.3).
+	// If the result of SEQUENCE does not fit, the slot must not change (RFC 8881 §18.46.3).
 	switch size := rpcHeader + c.e.Len() + sequenceResult; {
 	case size > int(s.Fore.MaxResponse):
 		return proto.ErrRepTooBig, false
@@ -84,7 +84,7 @@ func (c *compound) begin(id *state.SessionID, slot, seq uint32, cache bool) (pro
 	}
 	print := state.Fingerprint{UID: c.req.Cred().UID, Ops: c.ops, Security: c.view.Security()}
 	if c.call.Cred.GSS != nil {
-		print.UID = c.principal().UID // nobody is told what another principal was answered
+		print.UID = c.principal().UID // never replay another principal's reply
 	}
 	for {
 		outcome, st, reply, wait := s.Begin(slot, seq, print)
@@ -114,5 +114,5 @@ func (c *compound) begin(id *state.SessionID, slot, seq uint32, cache bool) (pro
 	}
 }
 
-// sequenceLate is SEQUENCE where it must not be; allowed refuses it before.
+// sequenceLate is SEQUENCE in any position but the first. allowed normally refuses it earlier.
 func (c *compound) sequenceLate() proto.Status { return proto.ErrSequencePos }

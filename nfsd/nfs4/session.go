@@ -12,7 +12,7 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// peer names the machine at the connection's other end, for the log.
+// peer returns the client's address without the port.
 func (c *compound) peer() string {
 	if c.call.Conn == nil {
 		return ""
@@ -96,12 +96,12 @@ func (c *compound) exchangeID() proto.Status {
 	return proto.OK
 }
 
-// refuseSSV takes an ssv_sp_parms4, and says that none of the algorithms is
-// supported, or that there are none (RFC 8881 §18.35.3).
+// refuseSSV decodes an ssv_sp_parms4 and refuses it, because no algorithm is supported (RFC 8881
+// §18.35.3).
 func (c *compound) refuseSSV() proto.Status {
 	skipBitmap(c.d)
 	skipBitmap(c.d)
-	var algorithms [2]int // of hashing, of encryption
+	var algorithms [2]int // the numbers of hash and encryption algorithms
 	for i := range algorithms {
 		algorithms[i] = c.d.Count(maxAlgorithms, 4)
 		for range algorithms[i] {
@@ -150,14 +150,14 @@ func encodeChannel(e *xdr.Encoder, a *state.ChannelAttrs) {
 	e.Uint32(0) // no ca_rdma_ird
 }
 
-// A callbackSecurity is what a client offers callbacks to be sent with.
+// A callbackSecurity summarizes the credentials that a client offers for callbacks.
 type callbackSecurity struct {
-	cred  state.CallbackCred // the first that can be used
-	plain bool               // there is one that can be used
-	gss   bool               // one names an RPCSEC_GSS context
+	cred  state.CallbackCred // the first AUTH_SYS credential, if any
+	plain bool               // AUTH_NONE or AUTH_SYS is offered
+	gss   bool               // RPCSEC_GSS is offered
 }
 
-// callbackSec takes the callback_sec_parms4 of CREATE_SESSION or BACKCHANNEL_CTL.
+// callbackSec decodes the callback_sec_parms4 of CREATE_SESSION or BACKCHANNEL_CTL.
 func callbackSec(d *xdr.Decoder) (s callbackSecurity) {
 	for range d.Count(16, 4) {
 		switch oncrpc.Flavor(d.Uint32()) {
@@ -200,7 +200,7 @@ func (c *compound) createSession() proto.Status {
 	case c.d.Err() != nil:
 		return proto.ErrBadxdr
 	case sec.gss && !sec.plain:
-		return proto.ErrNoent // there are no RPCSEC_GSS contexts here, and nothing else to use
+		return proto.ErrNoent // callbacks cannot use RPCSEC_GSS, and nothing else is offered
 	}
 	if st := c.p.state.MayManage(a.ClientID, c.machineCred()); st != proto.OK {
 		return st
@@ -210,8 +210,8 @@ func (c *compound) createSession() proto.Status {
 	ctx := c.call.Context()
 	old := c.p.state.Superseded(a)
 	if old != 0 {
-		// The client has restarted: what its last incarnation held goes first, while
-		// the record still says that there may be something.
+		// The client has restarted. Release its previous incarnation's state first, while the
+		// old record still shows that state may remain.
 		if err := c.fs.ReleaseClient(ctx, old); err != nil {
 			return status(err)
 		}
@@ -241,8 +241,8 @@ func (c *compound) createSession() proto.Status {
 	return proto.OK
 }
 
-// restarted logs that clients have come back as new incarnations, and warns if
-// that may be two machines with one name, which evict each other for ever.
+// restarted logs the clients that a new incarnation has replaced. It warns if the address
+// differs, because two machines with one name would keep evicting each other.
 func (p *Program) restarted(gone []state.Gone, from string) {
 	for i := range gone {
 		g := &gone[i]
@@ -255,8 +255,8 @@ func (p *Program) restarted(gone []state.Gone, from string) {
 	}
 }
 
-// bindConnToSession is BIND_CONN_TO_SESSION (RFC 8881 §18.34). Connections are bound
-// to the fore channel by using it, too.
+// bindConnToSession is BIND_CONN_TO_SESSION (RFC 8881 §18.34). The fore channel needs no
+// explicit binding: any connection can use it.
 func (c *compound) bindConnToSession() proto.Status {
 	var id state.SessionID
 	copy(id[:], c.d.FixedOpaque(len(id)))
@@ -297,7 +297,7 @@ func (c *compound) backchannelCtl() proto.Status {
 	case c.d.Err() != nil:
 		return proto.ErrBadxdr
 	case sec.gss:
-		return proto.ErrNoent // as it must be here, whatever else is offered (RFC 8881 §18.33.3)
+		return proto.ErrNoent // required even if other flavors are offered (RFC 8881 §18.33.3)
 	}
 	c.p.state.SetCallback(c.session, program, sec.cred)
 	return c.p.record(c.call.Context(), c.client.ID)
@@ -379,14 +379,14 @@ func (c *compound) testStateid() proto.Status {
 		}
 		st := c.p.state.Test(c.client, sid)
 		if st == proto.ErrDelay {
-			return st // it is not known yet
+			return st // the client's write delegations are not restored yet
 		}
 		c.e.Uint32(uint32(st))
 	}
 	return proto.OK
 }
 
-// maxTest is how many stateids TEST_STATEID can have.
+// maxTest bounds the stateids in a TEST_STATEID.
 const maxTest = 4096
 
 // freeStateid is FREE_STATEID (RFC 8881 §18.38).
@@ -398,11 +398,11 @@ func (c *compound) freeStateid() proto.Status {
 	f, drop, st := c.p.state.Free(c.client, c.resolve(sid))
 	if st == state.Unknown {
 		if f, drop, st = c.freeUnknown(c.resolve(sid)); st == state.Unknown && c.replay {
-			return proto.OK // it may have been freed by this very request
+			return proto.OK // an earlier execution of this request may have freed it
 		}
 	}
 	if st != proto.OK {
-		return c.settle(st)
+		return c.wireStatus(st)
 	}
 	c.plain()
 	for _, id := range drop {
@@ -413,8 +413,8 @@ func (c *compound) freeStateid() proto.Status {
 	return proto.OK
 }
 
-// freeUnknown is FREE_STATEID of what a taken-over client has not used since: the
-// operation does not say of which file it is, so that is looked up.
+// freeUnknown frees a stateid that has not been restored since a failover. FREE_STATEID names no
+// file, so it searches the client's records.
 func (c *compound) freeUnknown(sid state.Stateid) (f vfs.File, drop []vfs.StateID, st proto.Status) {
 	found := false
 	c.req.Fresh()
@@ -428,7 +428,7 @@ func (c *compound) freeUnknown(sid state.Stateid) (f vfs.File, drop []vfs.StateI
 	case !found:
 		return f, nil, state.Unknown
 	}
-	if st := c.lesson(f, state.Stateid{}); st != proto.OK {
+	if st := c.restoreFile(f, state.Stateid{}); st != proto.OK {
 		return f, nil, st
 	}
 	return c.p.state.Free(c.client, sid)
@@ -457,7 +457,7 @@ func (c *compound) secinfoNoName() proto.Status {
 	return c.flavors(c.at, vfs.Attr{}, nil)
 }
 
-// flavors appends what credentials are accepted, and consumes the current file handle.
+// flavors appends the flavors that o accepts, and consumes the current file handle.
 func (c *compound) flavors(o guard.Object, attr vfs.Attr, err error) proto.Status {
 	c.hasCur, c.hasSid, c.attrOK = false, false, false
 	return c.secinfoOf(o, attr, err)

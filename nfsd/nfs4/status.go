@@ -12,8 +12,7 @@ import (
 // not be answered. It is never sent.
 const statusFenced = proto.Status(1<<32 - 3)
 
-// statusOf maps the errors of the file system to NFS statuses. What is missing
-// is SERVERFAULT.
+// statusOf maps the file system's errors to NFS statuses. All others become SERVERFAULT.
 var statusOf = map[cluster.Errno]proto.Status{
 	cluster.OK:           proto.OK,
 	cluster.EPERM:        proto.ErrPerm,
@@ -36,7 +35,7 @@ var statusOf = map[cluster.Errno]proto.Status{
 	cluster.EBADHANDLE:   proto.ErrBadhandle,
 	cluster.ENOTSUP:      proto.ErrNotsupp,
 	cluster.ELOCKED:      proto.ErrDenied,
-	cluster.ELOOP:        proto.ErrInval, // as rename(2) says it
+	cluster.ELOOP:        proto.ErrInval, // as in rename(2)
 	cluster.ENXIO:        proto.ErrNxio,
 	cluster.ENODATA:      proto.ErrNoxattr,
 	cluster.EBADNAME:     proto.ErrBadchar,
@@ -52,8 +51,8 @@ var statusOf = map[cluster.Errno]proto.Status{
 	cluster.EDISK:        proto.ErrIO,
 }
 
-// status returns the status for an error of the file system. Errors that are
-// no Errno are failures of the cluster, which pass: the client tries again.
+// status converts an error from the file system. An error that is not an Errno is a transient
+// failure of the cluster, and makes the client retry.
 func status(err error) proto.Status {
 	if err == nil {
 		return proto.OK

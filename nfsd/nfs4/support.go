@@ -2,18 +2,18 @@ package nfs4
 
 import "github.com/hawserfs/hawser/nfsd/proto"
 
-// Support says what becomes of an operation.
+// Support says how the server handles an operation.
 type Support uint8
 
-// What becomes of an operation.
+// The values of Support.
 const (
-	Illegal      Support = iota // the minor version has none of that number: NFS4ERR_OP_ILLEGAL
+	Illegal      Support = iota // not in the minor version: NFS4ERR_OP_ILLEGAL
 	NotSupported                // NFS4ERR_NOTSUPP
 	Supported                   // it is executed
 )
 
-// OpSupport returns what becomes of an operation in NFSv4.0 (0), 4.1 (1) or 4.2 (2), as
-// the tables say by which requests are executed.
+// OpSupport returns how an operation is handled in NFSv4.0 (0), 4.1 (1) or 4.2 (2), according to
+// the dispatch tables.
 func OpSupport(op proto.Op, minor uint32) Support {
 	o := lookupOp(op, minor)
 	if minor == 0 {

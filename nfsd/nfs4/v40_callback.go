@@ -18,13 +18,13 @@ import (
 
 const (
 	probeTimeout = 3 * time.Second
-	maxProbing   = 8   // at the same time
-	maxProbes    = 256 // that wait; the client makes do without callbacks beyond
+	maxProbing   = 8   // probes in flight
+	maxProbes    = 256 // queued probes; further clients get no callbacks
 	callbackSize = 64 << 10
 )
 
-// probes finds out which NFSv4.0 clients can be called back: CB_NULL over a new
-// connection (RFC 7530 §15.1 of the callback program; §10.2.1), after each SETCLIENTID_CONFIRM.
+// probes tests which NFSv4.0 clients can be called back. After each SETCLIENTID_CONFIRM it sends
+// CB_NULL over a new connection (RFC 7530 §15.1 of the callback program; §10.2.1).
 type probes struct {
 	p *Program
 
@@ -36,7 +36,7 @@ type probes struct {
 
 func (x *probes) init(p *Program) { x.p, x.up = p, make(map[uint64]bool) }
 
-// add has a client probed, whose path counts as down until then.
+// add queues a probe of a client. Its callback path counts as down until the probe succeeds.
 func (x *probes) add(id uint64, cb state.Callback) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -48,7 +48,7 @@ func (x *probes) add(id uint64, cb state.Callback) {
 	x.p.wake()
 }
 
-// run begins what waits, and forgets clients that are gone.
+// run starts queued probes, up to maxProbing.
 func (x *probes) run(ctx context.Context) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -78,7 +78,7 @@ func (x *probes) probe(ctx context.Context, id uint64) {
 	}
 }
 
-// isUp reports whether a client could be called.
+// isUp reports whether a client answered its probe.
 func (x *probes) isUp(id uint64) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -96,7 +96,7 @@ func (x *probes) keep(there func(id uint64) bool) {
 	}
 }
 
-// callbackAddr reads a universal address (RFC 5665 §5.2.3.3).
+// callbackAddr parses a universal address (RFC 5665 §5.2.3.3).
 func callbackAddr(cb state.Callback) (netip.AddrPort, error) {
 	bad := fmt.Errorf("nfs4: invalid callback address: netid %q, address %q", cb.Netid, cb.Addr)
 	if cb.Netid != "tcp" && cb.Netid != "tcp6" {
@@ -121,9 +121,9 @@ func cutLast(s string) (before, after string, ok bool) {
 	return s[:i], s[i+1:], true
 }
 
-// callback40 makes a call to a client over a new connection: CB_NULL if encode is nil,
-// otherwise CB_COMPOUND. It connects to nobody but the machine that the client speaks
-// from: others would be made to look like attacked by this server.
+// callback40 calls a client over a new connection. The call is CB_NULL if encode is nil, and
+// otherwise CB_COMPOUND. It connects only to the client's own address, so that a client cannot
+// direct the server's traffic at other hosts.
 func callback40(ctx context.Context, cb state.Callback, peer string, encode func(*xdr.Encoder), take func(*xdr.Decoder) error) error {
 	to, err := callbackAddr(cb)
 	if err != nil {
@@ -166,13 +166,13 @@ func callback40(ctx context.Context, cb state.Callback, peer string, encode func
 // cbVersion40 is the version of the callback program (RFC 7531).
 const cbVersion40 = 1
 
-// A caller40 calls an NFSv4.0 client back.
+// A caller40 sends callbacks to an NFSv4.0 client.
 type caller40 struct {
 	p *Program
 	c *state.Client
 }
 
-// caller is as in v40Handler.
+// caller implements v40Handler.
 func (h *handler40) caller(c *state.Client) caller {
 	if !h.probes.isUp(c.ID) {
 		return nil
@@ -180,7 +180,7 @@ func (h *handler40) caller(c *state.Client) caller {
 	return &caller40{h.p, c}
 }
 
-// Call is as in caller.
+// Call implements caller.
 func (x *caller40) Call(ctx context.Context, ops ...callbackOp) (st proto.Status, err error) {
 	cb := x.p.state.Callback40(x.c)
 	err = callback40(ctx, cb, x.c.Peer, func(e *xdr.Encoder) {
@@ -204,8 +204,8 @@ func (x *caller40) Call(ctx context.Context, ops ...callbackOp) (st proto.Status
 	return st, err
 }
 
-// decodeReply40 takes the reply to a CB_COMPOUND of NFSv4.0, and returns the status of
-// the last operation that was executed.
+// decodeReply40 decodes the reply to an NFSv4.0 CB_COMPOUND, and returns the status of the last
+// operation executed.
 func decodeReply40(d *xdr.Decoder, ops []callbackOp) (proto.Status, error) {
 	whole := proto.Status(d.Uint32())
 	d.Opaque(maxTag)

@@ -47,8 +47,8 @@ func (c *compound) setclientid() proto.Status {
 	return st
 }
 
-// setclientidConfirm is SETCLIENTID_CONFIRM (RFC 7530 §16.34). The record is stored
-// before the reply: another front-end then knows the client.
+// setclientidConfirm is SETCLIENTID_CONFIRM (RFC 7530 §16.34). It stores the client's record
+// before the reply, so that the next front-end knows the client.
 func (c *compound) setclientidConfirm() proto.Status {
 	id, confirm := c.d.Uint64(), c.d.Uint64()
 	if c.d.Err() != nil {
@@ -57,8 +57,8 @@ func (c *compound) setclientidConfirm() proto.Status {
 	ctx, p := c.call.Context(), c.principal()
 	old := c.p.state.Confirming(id, confirm, p)
 	if old != 0 {
-		// The client has restarted: what its last incarnation held goes first, while
-		// the record still says that there may be something.
+		// The client has restarted. Release its previous incarnation's state first, while the
+		// old record still shows that state may remain.
 		if err := c.fs.ReleaseClient(ctx, old); err != nil {
 			return status(err)
 		}
@@ -101,7 +101,7 @@ func (c *compound) releaseLockowner() proto.Status {
 		return st
 	}
 	if c.client.Loaded() {
-		if st := c.learnOwner(name); st != proto.OK {
+		if st := c.restoreOwner(name); st != proto.OK {
 			return st
 		}
 	}
@@ -116,8 +116,8 @@ func (c *compound) releaseLockowner() proto.Status {
 	return st
 }
 
-// learnOwner brings in the lock states of a lock-owner of before a take-over.
-func (c *compound) learnOwner(name []byte) proto.Status {
+// restoreOwner restores the lock states that a lock-owner had before a failover.
+func (c *compound) restoreOwner(name []byte) proto.Status {
 	digest := c.p.digest(c.client.LockName(), string(name))
 	files := make(map[vfs.File]bool)
 	err := c.fs.ClientStates(&c.req, c.client.ID, func(f vfs.File, s vfs.State) bool {
@@ -130,7 +130,7 @@ func (c *compound) learnOwner(name []byte) proto.Status {
 		return status(err)
 	}
 	for f := range files {
-		if st := c.lesson(f, state.Stateid{}); st != proto.OK {
+		if st := c.restoreFile(f, state.Stateid{}); st != proto.OK {
 			return st
 		}
 	}
@@ -158,7 +158,7 @@ func (c *compound) delegreturn40() proto.Status {
 	return proto.ErrBadStateid
 }
 
-// secinfo40 is SECINFO (RFC 7530 §16.31), which leaves the current file handle.
+// secinfo40 is SECINFO (RFC 7530 §16.31), which keeps the current file handle.
 func (c *compound) secinfo40() proto.Status {
 	name, st := c.name()
 	if st != proto.OK {

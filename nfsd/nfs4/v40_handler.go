@@ -28,17 +28,16 @@ func newHandler40(p *Program) *handler40 {
 	return h
 }
 
-// A request40 is what NFSv4.0 keeps with a COMPOUND.
+// A request40 is the state of a COMPOUND that only NFSv4.0 needs.
 type request40 struct {
-	replay  *replay.Entry // taken up, and not ended
+	replay  *replay.Entry // the request's entry in the reply cache, until the request ends
 	changed bool          // an operation that changes something was executed
 }
 
 // maxOps40 bounds the operations of a COMPOUND.
 const maxOps40 = 1024
 
-// begin is as in v40Handler. A request that is being executed already is parked, and
-// answered by that.
+// begin implements v40Handler. A retransmission of a request in flight waits for its reply.
 func (h *handler40) begin(c *compound) bool {
 	k := replay.KeyOf(c.call, h.p.shared.HasLevel(cluster.Level4)) // all nodes must derive the same key
 	reply, entry, err := h.replays.Begin(c.call.Context(), k, h.p.cfg.Now)
@@ -56,7 +55,7 @@ func (h *handler40) begin(c *compound) bool {
 	return false
 }
 
-// end is as in v40Handler.
+// end implements v40Handler.
 func (h *handler40) end(c *compound) {
 	x := c.four.replay
 	if x == nil {
@@ -79,7 +78,7 @@ func (h *handler40) end(c *compound) {
 	h.replays.End(x, h.p.cfg.Now(), keep, whole)
 }
 
-// giveUp ends a request that was not answered: a retransmission is executed.
+// giveUp abandons an NFSv4.0 request that got no reply, so that a retransmission is executed.
 func (c *compound) giveUp() {
 	if x := c.four.replay; x != nil {
 		c.four.replay = nil
@@ -87,13 +86,13 @@ func (c *compound) giveUp() {
 	}
 }
 
-// holder is as in v40Handler.
+// holder implements v40Handler.
 func (h *handler40) holder(c *compound, sid state.Stateid) (st proto.Status) {
 	c.client, st = h.p.state.Holder40(sid, h.p.cfg.Now())
 	return c.checkClient40(st)
 }
 
-// client sets c.client to whom an id belongs.
+// client40 sets c.client to the NFSv4.0 client with the given id.
 func (c *compound) client40(id uint64) (st proto.Status) {
 	c.client, st = c.p.state.Client40(id, c.p.cfg.Now())
 	return c.checkClient40(st)
@@ -103,7 +102,7 @@ func (h *handler40) extend(c *state.Client, record []byte) (state.Extension, err
 	return state.ExtendV40(c, record)
 }
 
-// operation is as in v40Handler.
+// operation implements v40Handler.
 func (h *handler40) operation(op proto.Op) *operation {
 	if op > proto.MaxOp40 {
 		return nil
@@ -121,8 +120,8 @@ type operation40 struct {
 	legal bool
 }
 
-// operations40 are those that NFSv4.0 has: its own, and the others' whose statuses are
-// translated.
+// operations40 is the dispatch table of NFSv4.0. It reuses the entries of later versions where
+// it can, and translates their statuses.
 var operations40 = func() (all [proto.MaxOp40 + 1]operation40) {
 	own := map[proto.Op]operation{
 		proto.OpClose:              {(*compound).close40, needCur | changes},
@@ -157,8 +156,7 @@ var operations40 = func() (all [proto.MaxOp40 + 1]operation40) {
 	return all
 }()
 
-// status40 makes a status of what NFSv4.0 has: RFC 7530 §13.1 lists the errors, and
-// which operation can have which.
+// status40 translates a status into one that NFSv4.0 allows for op (RFC 7530 §13.1).
 func status40(op proto.Op, st proto.Status) proto.Status {
 	switch st {
 	case proto.ErrRepTooBig, proto.ErrRepTooBigToCache, proto.ErrReqTooBig, proto.ErrTooManyOps:

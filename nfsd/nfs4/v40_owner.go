@@ -7,15 +7,15 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// A sequenced is the part that one owner has in a request.
+// A sequenced is an owner and its sequence id in a request.
 type sequenced struct {
 	o   *state.Owner
 	seq uint32
 }
 
-// ordered executes a request of owners, in whose turn it is, or answers it as the
-// first time if it is a retransmission (RFC 7530 §9.1.7 and §9.1.9). It ends the
-// owners' use. do executes it, with the arguments at c.d.
+// ordered takes the owners' turns and executes a request with do, which reads its arguments from
+// c.d. A retransmission gets the cached reply instead (RFC 7530 §9.1.7 and §9.1.9). ordered
+// calls Leave on all owners.
 func (c *compound) ordered(op proto.Op, do func() proto.Status, owners ...sequenced) (st proto.Status) {
 	taken := 0
 	defer func() {
@@ -31,7 +31,7 @@ func (c *compound) ordered(op proto.Op, do func() proto.Status, owners ...sequen
 		case <-s.o.Turn:
 			taken++
 		case <-c.call.Context().Done():
-			return proto.ErrDelay // which is not sent: the client uses the numbers again
+			return proto.ErrDelay // never sent, so the client reuses the sequence ids
 		}
 	}
 	switch owners[0].o.Check(op, owners[0].seq) {
@@ -41,9 +41,9 @@ func (c *compound) ordered(op proto.Op, do func() proto.Status, owners ...sequen
 		return c.replayed(op, owners[0].o.Last())
 	}
 	for _, s := range owners[1:] {
-		// The first owner says that this is a new request. The number of one that holds
-		// nothing is as good as any: Linux forgets a lock-owner that got no lock, and
-		// uses its name again from 0 on (RFC 7530 §9.1.10).
+		// The first owner has shown that this is a new request. A lock-owner without state may
+		// use any sequence id: Linux forgets one that got no lock, and reuses its name starting
+		// from 0 (RFC 7530 §9.1.10).
 		if s.o.Check(op, s.seq) != state.Execute && s.o.Holds() {
 			return proto.ErrBadSeqid
 		}
@@ -69,7 +69,7 @@ func (c *compound) ordered(op proto.Op, do func() proto.Status, owners ...sequen
 	return st
 }
 
-// replayed answers as the first time.
+// replayed answers a retransmission with the cached reply.
 func (c *compound) replayed(op proto.Op, r state.Reply) proto.Status {
 	if op == proto.OpOpen && r.Status == proto.OK {
 		if c.at.Pseudo() || r.File.Volume != c.cur.Volume || r.Export != c.at.Subdirectory() {
@@ -82,30 +82,31 @@ func (c *compound) replayed(op proto.Op, r state.Reply) proto.Status {
 	return r.Status
 }
 
-// ownerOf returns the owner of a stateid of the current file. Unknown: there is none
-// any more, and the client was taken over.
+// ownerOf returns the owner of a stateid of the current file. It returns state.Unknown if the
+// client was taken over and the state could not be restored.
 func (c *compound) ownerOf(sid state.Stateid) (*state.Owner, proto.Status) {
 	if st := c.holder(sid); st != proto.OK {
 		return nil, st
 	}
 	o, st := c.p.state.OwnerOf(c.client, sid, c.p.cfg.Now())
-	if c.learn(&st, sid, c.cur) {
+	if c.restoreUnknown(&st, sid, c.cur) {
 		o, st = c.p.state.OwnerOf(c.client, sid, c.p.cfg.Now())
 	}
 	return o, st
 }
 
-// notOrdered answers a request of whose stateid ownerOf has said st: if the client takes
-// that for the use of a number (RFC 7530 §9.1.7), so does the owner, if it is known.
+// notOrdered answers a request for which ownerOf failed with st. If that status consumes the
+// client's sequence id (RFC 7530 §9.1.7), it also advances that of the owner, if the owner is
+// known.
 func (c *compound) notOrdered(op proto.Op, sid state.Stateid, seq uint32, st proto.Status) proto.Status {
-	if st = c.settle(st); !state.Advances(st) {
+	if st = c.wireStatus(st); !state.Advances(st) {
 		return st
 	}
 	return c.orderedAnyway(op, sid, seq, func() proto.Status { return st })
 }
 
-// orderedAnyway is ordered of a request whose stateid stands for nothing that is known
-// here.
+// orderedAnyway is ordered for a request whose stateid refers to no known state. If the owner is
+// unknown too, it just calls do.
 func (c *compound) orderedAnyway(op proto.Op, sid state.Stateid, seq uint32, do func() proto.Status) proto.Status {
 	if c.client != nil {
 		if o := c.p.state.GivenTo(c.client, sid, c.cur, c.p.cfg.Now()); o != nil {
@@ -126,7 +127,7 @@ func (c *compound) close40() proto.Status {
 	o, st := c.ownerOf(sid)
 	switch st {
 	case proto.OK:
-	case state.Unknown, proto.ErrStale: // it may have been closed, and not answered
+	case state.Unknown, proto.ErrStale: // it may have been closed just before a failover
 		return c.orderedAnyway(proto.OpClose, sid, seq, func() proto.Status {
 			*c.d = args
 			return c.close()
@@ -163,8 +164,8 @@ func (c *compound) openDowngrade40() proto.Status {
 	}, sequenced{o, seq})
 }
 
-// lock40 is LOCK (RFC 7530 §16.10). A new lock-owner's first request is numbered by
-// the open-owner, too.
+// lock40 is LOCK (RFC 7530 §16.10). A new lock-owner's first request also carries a sequence id
+// of the open-owner.
 func (c *compound) lock40() proto.Status {
 	args := *c.d
 	c.d.Skip(4 + 4 + 8 + 8)
@@ -187,7 +188,7 @@ func (c *compound) lock40() proto.Status {
 		return proto.ErrBadxdr
 	}
 	if fresh && sid.Kind() == state.KindLock {
-		return proto.ErrBadStateid // or its owner would be both owners, and wait for itself
+		return proto.ErrBadStateid // otherwise one owner would fill both roles and wait for itself
 	}
 	do := func() proto.Status {
 		*c.d = args
@@ -255,7 +256,7 @@ func (c *compound) locku40() proto.Status {
 	return c.ordered(proto.OpLocku, do, sequenced{o, seq})
 }
 
-// rflagsAt is where OPEN's result has its flags: after the stateid and change_info4.
+// rflagsAt is the offset of the flags in OPEN's result, after the stateid and change_info4.
 const rflagsAt = 16 + 4 + 8 + 8
 
 // open40 is OPEN (RFC 7530 §16.16).
@@ -271,7 +272,7 @@ func (c *compound) open40() proto.Status {
 	if st := c.client40(id); st != proto.OK {
 		return st
 	}
-	var a openArgs // for the decoder to be behind it, if it is a retransmission
+	var a openArgs // decoded here so that a retransmission also consumes the arguments
 	*c.d = args
 	if st := c.decodeOpen(&a); st == proto.ErrBadxdr {
 		return st
@@ -283,7 +284,7 @@ func (c *compound) open40() proto.Status {
 	return c.ordered(proto.OpOpen, func() proto.Status {
 		*c.d = args
 		if sid, f, ok := o.Pending(); ok {
-			c.cancel(sid, f) // it was a stray one (RFC 7530 §16.18.5)
+			c.cancel(sid, f) // the earlier OPEN was a stray one (RFC 7530 §16.18.5)
 			o.Cancelled()
 		}
 		at := xdr.Mark(len(c.e.Buffer()))
@@ -313,7 +314,7 @@ func (c *compound) openConfirm40() proto.Status {
 	}
 	o, st := c.ownerOf(sid)
 	if st != proto.OK {
-		return c.settle(st)
+		return c.wireStatus(st)
 	}
 	return c.ordered(proto.OpOpenConfirm, func() proto.Status {
 		sid, st := c.p.state.ConfirmOpen(o, sid, c.cur)
@@ -324,8 +325,8 @@ func (c *compound) openConfirm40() proto.Status {
 	}, sequenced{o, seq})
 }
 
-// cancel closes an open of the client that was not confirmed. What fails goes with the
-// client.
+// cancel closes an unconfirmed open. If that fails, the open remains until the client is
+// dropped.
 func (c *compound) cancel(sid state.Stateid, f vfs.File) {
 	cur, attr, ok := c.cur, c.attr, c.attrOK
 	c.cur, c.attrOK = f, false

@@ -7,7 +7,7 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// tick does what is due for NFSv4.0; Program.Tick calls it.
+// tick does the periodic work of NFSv4.0. Program.Tick calls it.
 func (h *handler40) tick(ctx context.Context, now cluster.Time) {
 	h.probes.run(ctx)
 	last := cluster.Time(h.swept.Load())

@@ -9,7 +9,7 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// xattrKey takes an xattrkey4: a name without its namespace (RFC 8276 §6).
+// xattrKey decodes an xattrkey4, which is a name without its namespace (RFC 8276 §6).
 func (c *compound) xattrKey() (string, proto.Status) {
 	b := c.d.Opaque(c.d.Remaining())
 	switch {
@@ -23,7 +23,7 @@ func (c *compound) xattrKey() (string, proto.Status) {
 	return string(b), proto.OK
 }
 
-// xattrStatus is status, for operations on extended attributes.
+// xattrStatus is status for operations on extended attributes.
 func xattrStatus(err error) proto.Status {
 	if errno(err) == cluster.EFBIG {
 		return proto.ErrXattr2big
@@ -44,7 +44,7 @@ func (c *compound) getxattr() proto.Status {
 	return proto.OK
 }
 
-// xattrHow is setxattr_option4 as the file system knows it.
+// xattrHow maps setxattr_option4 to the file system's modes.
 var xattrHow = [...]vfs.CreateHow{
 	proto.SetxattrEither: vfs.Unchecked, proto.SetxattrCreate: vfs.Guarded, proto.SetxattrReplace: vfs.Exclusive,
 }
@@ -86,7 +86,7 @@ func (c *compound) removexattr() proto.Status {
 	return proto.OK
 }
 
-// listxattrs is LISTXATTRS (RFC 8276 §8.4.3). A cookie is the number of names before.
+// listxattrs is LISTXATTRS (RFC 8276 §8.4.3). A cookie is an index into the sorted names.
 func (c *compound) listxattrs() proto.Status {
 	cookie := c.d.Uint64()
 	maxcount := int(c.d.Uint32())

@@ -9,7 +9,8 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// A Principal is who made a client record: the flavor and user of the RPC credential.
+// A Principal identifies the creator of a client record by the flavor and user of its RPC
+// credential.
 type Principal struct {
 	Flavor, UID uint32
 }
@@ -17,12 +18,12 @@ type Principal struct {
 // A Client is a client record (RFC 8881 §2.4).
 type Client struct {
 	ID        uint64
-	Slot      uint16 // its number among the identity's clients now; stateids name it
+	Slot      uint16 // unique among the identity's current clients; part of each stateid
 	Minor     uint32 // 0 for NFSv4.0; otherwise that of the EXCHANGE_ID
 	Owner     string // co_ownerid
-	Verifier  uint64 // co_verifier: another one is another incarnation of the client
+	Verifier  uint64 // co_verifier; differs between incarnations of the client
 	Principal Principal
-	Peer      string // where it came from, for the log
+	Peer      string // the client's address, for the log
 
 	machine MachineCred // set at creation; zero without SP4_MACH_CRED
 
@@ -33,28 +34,29 @@ type Client struct {
 	sessions     map[SessionID]*Session
 	complete     bool // has sent RECLAIM_COMPLETE
 	ext          Extension
-	delegating   uint32 // the version of its record: whether it may have delegations, and to write
-	changes      uint64 // of the record
-	recorded     uint64 // up to which of them it has been recorded
-	replaces     uint64 // the client whose record goes with the next one
+	delegating   uint32 // the record version, which says what delegations the client may have
+	changes      uint64 // counts changes to the record
+	recorded     uint64 // the value of changes that was last stored
+	replaces     uint64 // the client whose record the next write deletes
 
-	// lost: an earlier front-end may have granted delegations. They have ended with it,
-	// which the client has yet to hear: nobody could tell it of changes meanwhile.
+	// lost is set while the client has not learned that the read delegations of a previous
+	// front-end have ended. They cannot continue, because nobody could recall them during the
+	// failover.
 	lost               atomic.Bool
-	hidden             atomic.Int64  // cluster.Time until which it is looking for them; 0: it is not
-	revoked            atomic.Int32  // delegations that the client has to free
-	delegatingRecorded atomic.Uint32 // the delegating that has been recorded
-	unadopted          atomic.Bool   // taken over, with delegations to write that may not be known here yet
-	told               told          // that they are lost; under mu
+	hidden             atomic.Int64  // cluster.Time until which it may be testing those delegations, or 0
+	revoked            atomic.Int32  // revoked delegations that the client has not freed
+	delegatingRecorded atomic.Uint32 // the stored value of delegating
+	unadopted          atomic.Bool   // taken over, and its write delegations are not yet restored
+	lossNotices        lossNotices   // replies that reported the loss; under mu
 
-	loaded   bool         // taken over: it may hold what is not known here yet
-	loadedAt cluster.Time // if loaded
-	renewed  atomic.Int64 // cluster.Time of the last sign of life
+	loaded   bool         // taken over, so it may hold state that is not yet restored
+	loadedAt cluster.Time // valid if loaded
+	renewed  atomic.Int64 // cluster.Time of the last lease renewal
 
 	mu   sync.Mutex
 	dead bool
-	// dropped: something of it was dropped with its volume, which may come back with what
-	// was recorded there.
+	// dropped is set if some state was dropped with a deleted volume. The volume may be
+	// restored, and its records of that state with it.
 	dropped bool
 	opens   map[openKey]*Open
 	locks   map[lockKey]*Lock
@@ -67,10 +69,9 @@ type Client struct {
 	layouts atomic.Uint32 // the share access of all layouts ever granted here
 }
 
-// A clientName is what a client calls itself. Clients of NFSv4.0 and of later minor
-// versions have names apart: a machine that mounts by both under one name would
-// otherwise end its own other client with each mount, or be given its id, which it can't
-// use. (RFC 8881 §2.4.1 allows a server to compare them.)
+// A clientName is a client's owner string. NFSv4.0 has a name space of its own, although RFC
+// 8881 §2.4.1 allows a shared one. Otherwise, a machine that mounts both 4.0 and 4.1 under one
+// name would end its other client with each mount, or be given a client id that it cannot use.
 type clientName struct {
 	v40   bool
 	owner string
@@ -78,8 +79,8 @@ type clientName struct {
 
 func (c *Client) name() clientName { return clientName{c.v40() != nil, c.Owner} }
 
-// LockName returns what tells c's lock-owners from other clients', also after a
-// take-over or a restart of the client.
+// LockName returns a string that distinguishes c's lock-owners from those of other clients. It
+// is stable across failovers and restarts of the client.
 func (c *Client) LockName() string {
 	if c.v40() != nil {
 		return "NFSv4.0\x00" + c.Owner
@@ -90,13 +91,13 @@ func (c *Client) LockName() string {
 // Renew renews the client's lease.
 func (c *Client) Renew(now cluster.Time) { c.renewed.Store(int64(now)) }
 
-// Delegating reports whether it is recorded that c may have delegations, or those to
-// write: see SetDelegating.
+// Delegating reports whether c's stored record says that it may have delegations, or write
+// delegations if write is set. See SetDelegating.
 func (c *Client) Delegating(write bool) bool {
 	return c.delegatingRecorded.Load() >= delegatingVersion(write)
 }
 
-// DelegatingRecorded says that it is.
+// DelegatingRecorded notes that the change made by SetDelegating has been stored.
 func (c *Client) DelegatingRecorded(write bool) {
 	for v := delegatingVersion(write); ; {
 		old := c.delegatingRecorded.Load()
@@ -106,11 +107,11 @@ func (c *Client) DelegatingRecorded(write bool) {
 	}
 }
 
-// Revoked reports whether Manager.Revoked has anything to say.
+// Revoked reports whether Manager.Revoked may return a flag for c.
 func (c *Client) Revoked() bool { return c.revoked.Load() > 0 || c.lost.Load() }
 
-// Loaded reports whether the client was taken over, so that it may hold states
-// that are not known here: see Learn.
+// Loaded reports whether the client was taken over from another front-end, and so may hold state
+// that Learn has not restored yet.
 func (c *Client) Loaded() bool { return c.loaded }
 
 // lapsed reports whether the client's lease has ended.
@@ -118,10 +119,11 @@ func (m *Manager) lapsed(c *Client, now cluster.Time) bool {
 	return now-cluster.Time(c.renewed.Load()) > m.cfg.Lease
 }
 
-// busy reports whether c holds sessions or state. What it has not named since it was
-// taken over does not count: it may have closed that just before, and the record is
-// there still, since those of closed files are deleted some time after the answer. m.mu
-// is held.
+// busy reports whether c holds sessions or state. m.mu is held.
+//
+// State that c has not used since it was taken over does not count. The record of an open is
+// deleted some time after the reply to CLOSE, so the client may have closed it just before the
+// failover.
 func (c *Client) busy() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -143,15 +145,16 @@ func (c *Client) busy() bool {
 	return len(c.sessions) > 0
 }
 
-// newClient makes a client, unconfirmed, with an id and a slot. m.mu is held, and
-// there are fewer than MaxClients.
+// newClient creates an unconfirmed client with an id and a slot. m.mu is held, and there are
+// fewer than MaxClients.
 func (m *Manager) newClient(owner string, verifier uint64, p Principal, peer string, ext Extension) *Client {
 	m.nextClient++
 	c := &Client{
 		ID:    cluster.MakeClientID(m.cfg.Identity, m.cfg.Epoch, m.nextClient),
 		Owner: owner, Verifier: verifier, Principal: p, Peer: peer, ext: ext,
 	}
-	// The number that was free for longest: what still has an older client's does not fit.
+	// Slots are assigned in rotation, so that a former client's stateids do not soon match a new
+	// client.
 	for m.nextSlot++; m.nextSlot == 0 || m.slots[m.nextSlot] != nil; m.nextSlot++ {
 	}
 	c.Slot = m.nextSlot
@@ -182,23 +185,23 @@ func (m *Manager) Client(id uint64) *Client {
 	return m.clients[id]
 }
 
-// ClientOf returns the client that a stateid names, or nil.
+// ClientOf returns the client whose slot is in a stateid, or nil.
 func (m *Manager) ClientOf(sid Stateid) *Client {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.slots[otherSlot(sid.Other)]
 }
 
-// Gone is a client whose state has been dropped. The caller has to do to the file
-// system and the store what follows from it: close the files, release the client's
-// locks and states, forget the results of its sessions, and delete its record.
+// Gone describes a client whose state has been dropped. The caller must close its files, release
+// its locks and states in the file system, forget the results of its sessions, and delete its
+// record.
 type Gone struct {
-	Client   uint64 // whose locks and states there may be; 0: none
-	Record   uint64 // whose record is to be deleted, after the release; 0: none
+	Client   uint64 // the client whose locks and states to release, or 0
+	Record   uint64 // the record to delete after the release, or 0
 	Owner    string
-	Peer     string      // where it came from
-	Files    []vfs.File  // each was open once for each time it is listed
-	Sessions []SessionID // that it had
+	Peer     string      // the client's address
+	Files    []vfs.File  // close once for each occurrence
+	Sessions []SessionID // the client's sessions
 }
 
 // remove drops c with all its state. m.mu is held.
@@ -245,9 +248,9 @@ func (m *Manager) remove(c *Client) Gone {
 	return g
 }
 
-// DestroyClientid drops a client that holds nothing (RFC 8881 §18.50). What a
-// taken-over client has not named since goes with it: it says that it has nothing
-// left, and asking it to close what it does not know of would keep that for ever.
+// DestroyClientid drops a client that holds no state (RFC 8881 §18.50). State that a client has
+// not used since it was taken over is dropped with it: the client does not know of that state,
+// and would never close it.
 func (m *Manager) DestroyClientid(id uint64) ([]Gone, proto.Status) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -261,8 +264,8 @@ func (m *Manager) DestroyClientid(id uint64) ([]Gone, proto.Status) {
 	return []Gone{m.remove(c)}, proto.OK
 }
 
-// Expire drops the clients that have been silent for longer than lease and
-// courtesy, and unconfirmed records older than a lease.
+// Expire drops the clients that have not renewed for Lease plus Courtesy, and the unconfirmed
+// records that are older than Lease.
 func (m *Manager) Expire(now cluster.Time) []Gone {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -276,8 +279,8 @@ func (m *Manager) Expire(now cluster.Time) []Gone {
 	return gone
 }
 
-// ExpireClient drops a client whose lease has ended, because somebody needs what
-// it holds. It reports nothing dropped if the lease runs, or there is no such client.
+// ExpireClient drops a client whose lease has ended, because its state conflicts with a request.
+// It returns nil if the lease is still valid or the client is unknown.
 func (m *Manager) ExpireClient(id uint64, now cluster.Time) []Gone {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -298,7 +301,7 @@ func (m *Manager) ExpireHolders(f vfs.File, now cluster.Time) []Gone {
 	return gone
 }
 
-// expireLapsed drops all clients whose lease has ended, to make room. m.mu is held.
+// expireLapsed drops all clients whose lease has ended. m.mu is held.
 func (m *Manager) expireLapsed(now cluster.Time) []Gone {
 	var gone []Gone
 	for _, c := range m.clients {

@@ -7,41 +7,41 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// Config says how a Manager behaves. All members must be set but those that may be nil.
+// Config configures a Manager. All fields are required unless they say otherwise.
 type Config struct {
-	// Identity is whose clients these are, and Epoch counts who served it: client
-	// and session ids name both, so that they are never given twice.
+	// Identity is the virtual server of these clients, and Epoch the version of its assignment.
+	// Client and session ids contain both, so they are never reused.
 	Identity cluster.IdentityID
 	Epoch    uint32
-	// Key is what stateids prove themselves with: the same for all front-ends that
-	// may serve the identity, and secret.
+	// Key authenticates stateids. It is secret, and equal on all front-ends that may serve the
+	// identity.
 	Key [32]byte
-	// Lease is how long a client may be silent, in nanoseconds.
+	// Lease is the time within which a client must renew, in nanoseconds.
 	Lease cluster.Time
-	// Courtesy is how long a silent client keeps its state after the lease,
-	// as long as nobody needs what it holds; nanoseconds.
+	// Courtesy is how long, in nanoseconds, a client keeps its state after its lease has ended,
+	// provided that nothing conflicts with that state.
 	Courtesy cluster.Time
-	// Fore is the most that a session's fore channel gets.
+	// Fore holds the upper limits for a session's fore channel.
 	Fore ChannelAttrs
 	// MaxClients (at most 65535) and MaxSessions (of one client) bound the tables.
 	MaxClients, MaxSessions int
 	// MaxHoldings bounds the opens and lock owners of one client.
 	MaxHoldings int
-	// MaxDelegations bounds the delegations of one client; 0: there are none.
+	// MaxDelegations bounds the delegations of one client. Zero disables delegations.
 	MaxDelegations int
-	// Attach, if it is not nil, makes what the caller keeps with a session.
+	// Attach, if not nil, creates the value of Session.Attached.
 	Attach func(*Session) any
-	// Extend, if it is not nil, decodes what AppendRecord of a client's Extension made.
+	// Extend, if not nil, decodes the output of Extension.AppendRecord.
 	Extend func(*Client, []byte) (Extension, error)
 }
 
-// An Extension is what another minor version keeps with a client.
+// An Extension is the part of a client's state that is specific to a minor version.
 type Extension interface {
-	// AppendRecord appends what another front-end has to know of it.
+	// AppendRecord appends the data that must survive a failover.
 	AppendRecord(b []byte) []byte
 }
 
-// A Manager has the state of all clients of an identity.
+// A Manager holds the state of all clients of an identity.
 type Manager struct {
 	cfg      Config
 	table    table
@@ -52,7 +52,7 @@ type Manager struct {
 	delegations delegations
 	unseals     unseals
 
-	mu          sync.Mutex // the members below, and the members of Client that say so
+	mu          sync.Mutex // guards the fields below, and the marked fields of Client
 	clients     map[uint64]*Client
 	slots       map[uint16]*Client // by Client.Slot
 	confirmed   map[clientName]*Client
@@ -62,7 +62,7 @@ type Manager struct {
 	nextSession uint32
 }
 
-// New returns a Manager without any client.
+// New returns a Manager with no clients.
 func New(cfg Config) *Manager {
 	cfg.MaxClients = min(cfg.MaxClients, 1<<16-1)
 	return &Manager{

@@ -10,52 +10,51 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// KindDelegation is a delegation. Those to write are recorded with the file, and go on
-// after a take-over: see Adopt. Those to read that an earlier front-end has granted are not
-// known here, and have ended with it: see Client.lost. For sealed trees, see sealedTag.
+// KindDelegation is the Kind of a delegation. Write delegations are recorded with the file and
+// survive a failover (see Adopt). Read delegations end with the front-end that granted them (see
+// Client.lost), except in sealed trees (see sealedTag).
 const KindDelegation Kind = 5
 
-// A Delegation is a promise to a client that it hears of it before it has to when
-// others change a file (RFC 8881 §10.2, §10.4), if it is to read: a file can have several
-// of these. One to write is the only one of its file, and others that read have it
-// recalled, too.
+// A Delegation is a promise to notify a client when others change a file (RFC 8881 §10.2,
+// §10.4). A file can have several read delegations or one write delegation. A write delegation
+// is also recalled when others read the file.
 type Delegation struct {
 	other  vfs.StateID
 	client *Client
 	file   vfs.File
-	access uint32      // proto.ShareAccess…, with which the file was opened
-	uid    uint32      // who opened the file
-	attr   *vfs.Attr   // what the client was shown of it; nil if Sealed
-	seal   vfs.SealID  // if Sealed
+	access uint32      // the share access with which the file was opened
+	uid    uint32      // the user who opened the file
+	attr   *vfs.Attr   // the attributes sent with the grant; nil if Sealed
+	seal   vfs.SealID  // set if Sealed
 	scope  vfs.File    // see Scope; under client.mu
 	phase  phase       // under client.mu
-	own    bool        // the client itself has changed the file, or may; under client.mu
-	idle   bool        // taken over, and not named since; under client.mu
-	wrote  atomic.Bool // it was used to write since it was recalled, or looked at for that
-	holds  Holds       // what the client has said it has made of it; under client.mu
+	own    bool        // the holder has changed the file or may do so; under client.mu
+	idle   bool        // not used since the takeover; under client.mu
+	wrote  atomic.Bool // used for a write since Recalls last checked
+	holds  Holds       // the holder's last report; under client.mu
 	heldAt cluster.Time
-	ended  chan struct{} // closed when it is in nobody's way any more
+	ended  chan struct{} // closed when the delegation no longer blocks others
 
-	// Under recalls.mu, if it is being recalled.
-	until    cluster.Time // when it is revoked
-	extended int          // times that this was put off
-	next     cluster.Time // when the client is told (again)
-	telling  bool         // it is being told
-	heard    bool         // it knows, and will return it
-	refusals int          // times that the client said that it does not have it
+	// The progress of a recall, under recalls.mu.
+	until        cluster.Time // the deadline for returning it
+	extended     int          // how often the deadline was extended
+	next         cluster.Time // when to send the next CB_RECALL
+	sending      bool         // a CB_RECALL is in flight
+	acknowledged bool         // the client accepted the recall
+	refusals     int          // how often the client denied having it
 }
 
-// A phase is how far a delegation has come.
+// A phase is a stage in the life of a delegation.
 type phase uint8
 
 const (
-	offered  phase = iota // the client has not been told of it
+	offered  phase = iota // not yet sent to the client
 	granted               //
-	recalled              // the client has, or will be, asked to return it
-	revoked               // it has not: the client has to hear that it has ended
+	recalled              // the client has been or will be asked to return it
+	revoked               // not returned in time; the client must free it
 )
 
-// File returns the file.
+// File returns the delegated file.
 func (d *Delegation) File() vfs.File { return d.file }
 
 // Scope returns the exported subdirectory in the client's handle of the file, or the zero File.
@@ -72,10 +71,10 @@ func (d *Delegation) SetScope(scope vfs.File) {
 	d.scope = scope
 }
 
-// Write reports whether it is to write.
+// Write reports whether d is a write delegation.
 func (d *Delegation) Write() bool { return d.access&proto.ShareAccessWrite != 0 }
 
-// Change returns the change attribute that the client was shown with it. d must not be Sealed.
+// Change returns the change attribute that was sent with the grant. d must not be Sealed.
 func (d *Delegation) Change() uint64 { return d.attr.Change }
 
 // Recalled reports whether its client has been asked to return it.
@@ -85,10 +84,11 @@ func (d *Delegation) Recalled() bool {
 	return d.phase == recalled
 }
 
-// Holds is what the holder of a delegation has made of the file, as it says.
+// Holds is the change attribute and size that the holder of a delegation reports for the file.
 type Holds struct{ Change, Size uint64 }
 
-// Made notes that. It reports whether it is news, or the last news are older than every.
+// Made records the holder's report and returns true, unless it repeats one that was recorded
+// less than every ago.
 func (d *Delegation) Made(h Holds, now, every cluster.Time) bool {
 	d.client.mu.Lock()
 	defer d.client.mu.Unlock()
@@ -99,30 +99,29 @@ func (d *Delegation) Made(h Holds, now, every cluster.Time) bool {
 	return true
 }
 
-// Client returns whose it is.
+// Client returns the holder.
 func (d *Delegation) Client() *Client { return d.client }
 
-// Stateid returns the delegation stateid: its seqid never grows.
+// Stateid returns the delegation's stateid, whose seqid is always 1.
 func (d *Delegation) Stateid() Stateid { return Stateid{Seq: 1, Other: d.other} }
 
 const (
 	// contended is how long after a recall a file is not delegated again.
 	contended = cluster.Time(30e9)
-	// maxContended bounds the files of a shard that are remembered for that.
+	// maxContended bounds the recently recalled files that a shard remembers.
 	maxContended = 256
 )
 
-// delegations has the delegations of all files by file. They are entered in the table
-// of their client, too.
+// delegations indexes delegations by file. Each is also in its client's map.
 type delegations struct {
-	n      atomic.Int64 // in shards
+	n      atomic.Int64 // the total in all shards
 	shards [tableShards]delegShard
 }
 
 type delegShard struct {
 	mu       sync.Mutex
 	m        map[vfs.File][]*Delegation
-	recalled map[vfs.File]cluster.Time // when, last
+	recalled map[vfs.File]cluster.Time // the time of the last recall
 	_        [24]byte
 }
 
@@ -131,8 +130,8 @@ func (t *delegations) shard(f vfs.File) *delegShard {
 	return &t.shards[h>>58%tableShards]
 }
 
-// enter enters a delegation, unless its client has one of the file, or others wanted
-// to change it a moment ago.
+// enter adds a delegation. It returns false if the client already has one of the file, another
+// one conflicts, or the file was recalled recently.
 func (t *delegations) enter(d *Delegation, now cluster.Time) bool {
 	sh := t.shard(d.file)
 	sh.mu.Lock()
@@ -167,7 +166,7 @@ func (sh *delegShard) put(d *Delegation) {
 	sh.m[d.file] = append(sh.m[d.file], d)
 }
 
-// leave takes a delegation out, if it is in.
+// leave removes d if it is present.
 func (t *delegations) leave(d *Delegation) {
 	sh := t.shard(d.file)
 	sh.mu.Lock()
@@ -180,14 +179,14 @@ func (t *delegations) leave(d *Delegation) {
 				delete(sh.m, d.file)
 				return
 			}
-			left := make([]*Delegation, 0, len(list)-1) // others may be reading the old one
+			left := make([]*Delegation, 0, len(list)-1) // others may be reading the old slice
 			sh.m[d.file] = append(append(left, list[:i]...), list[i+1:]...)
 			return
 		}
 	}
 }
 
-// of returns the delegations of a file. It must not be changed.
+// of returns the delegations of a file. The caller must not modify the slice.
 func (t *delegations) of(f vfs.File) []*Delegation {
 	if t.n.Load() == 0 {
 		return nil
@@ -213,7 +212,7 @@ func (t *delegations) contend(f vfs.File, now cluster.Time) {
 			}
 		}
 		if len(sh.recalled) >= maxContended {
-			clear(sh.recalled) // what is forgotten may be delegated once too often
+			clear(sh.recalled) // at worst, a contended file is delegated again
 		}
 	}
 	sh.recalled[f] = now
@@ -222,10 +221,11 @@ func (t *delegations) contend(f vfs.File, now cluster.Time) {
 // Delegated reports whether any file is delegated, other than under a seal.
 func (m *Manager) Delegated() bool { return m.delegations.n.Load() > 0 }
 
-// Offer begins to delegate f, which c has opened with the access; attr is what c is shown
-// of it. From then on the delegation is found by Recall; the caller then looks whether
-// anything speaks against it that is not known here, and calls Grant, or Withdraw. Without a delegation, why is the
-// why_no_delegation4: proto.WNDContention or WNDResource.
+// Offer starts to delegate f, which c has opened with the given access. attr holds the
+// attributes that c is sent. From now on Recall finds the delegation. The caller must then check
+// for conflicts that the Manager cannot see, and call Grant or Withdraw.
+//
+// If d is nil, why is the why_no_delegation4: proto.WNDContention or proto.WNDResource.
 func (m *Manager) Offer(c *Client, f vfs.File, attr *vfs.Attr, access, uid uint32, other vfs.StateID, now cluster.Time) (d *Delegation, why uint32) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -244,7 +244,7 @@ func (m *Manager) Offer(c *Client, f vfs.File, attr *vfs.Attr, access, uid uint3
 	return d, 0
 }
 
-// quiet reports whether no open here writes f or denies reading.
+// quiet reports whether no local open writes f or denies reading.
 func (s *shares) quiet(f vfs.File) bool {
 	sh := &s.shards[s.shard(f)]
 	sh.mu.Lock()
@@ -253,19 +253,20 @@ func (s *shares) quiet(f vfs.File) bool {
 	return c.write == 0 && c.denyRead == 0
 }
 
-// besides reports whether a client other than c has f open here.
+// besides reports whether a client other than c has f open on this front-end.
 func (s *shares) besides(f vfs.File, c uint64) (has bool) {
 	s.each(f, func(o *Open) { has = has || o.client.ID != c })
 	return has
 }
 
-// OpenBesides reports whether another client than c has f open here.
+// OpenBesides reports whether a client other than c has f open on this front-end.
 func (m *Manager) OpenBesides(f vfs.File, c uint64) bool { return m.shares.besides(f, c) }
 
-// Grant makes an offer a delegation. If it was recalled meanwhile, or its client has
-// gone, or others have opened what it is to write, there is none: Grant has withdrawn it.
-// Who opens the file looks for delegations after that, too, so that of two that begin at
-// once at least one finds the other.
+// Grant turns an offer into a delegation. It withdraws the offer and returns false if the offer
+// was recalled, its client is gone, or it is for writing and another client has opened the file.
+//
+// OPEN checks for delegations after it has registered its open, so when the two race, at least
+// one sees the other.
 func (m *Manager) Grant(d *Delegation) bool {
 	c := d.client
 	c.mu.Lock()
@@ -281,11 +282,11 @@ func (m *Manager) Grant(d *Delegation) bool {
 	return true
 }
 
-// Record returns a delegation to write as it is to be recorded with the file.
+// Record returns the state that records a write delegation with its file.
 func (d *Delegation) Record() vfs.State {
 	owner := binary.BigEndian.AppendUint32(nil, d.uid)
 	owner = binary.BigEndian.AppendUint64(owner, d.attr.Change)
-	if scope := d.Scope(); scope.Ino != 0 { // only with exports, which older releases lack
+	if scope := d.Scope(); scope.Ino != 0 { // omitted when unused, because older releases cannot decode it
 		owner = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(owner, uint64(scope.Ino)), scope.Gen)
 	}
 	return vfs.State{
@@ -294,8 +295,8 @@ func (d *Delegation) Record() vfs.State {
 	}
 }
 
-// Adopt brings in a delegation to write that an earlier front-end has granted and
-// recorded: it goes on. It reports whether it is new, so that the caller has to hold the file.
+// Adopt restores a write delegation that a previous front-end granted and recorded. It reports
+// whether the delegation is new, in which case the caller must hold the file open.
 func (m *Manager) Adopt(c *Client, f vfs.File, s *vfs.State) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -314,8 +315,8 @@ func (m *Manager) Adopt(c *Client, f vfs.File, s *vfs.State) bool {
 	return true
 }
 
-// Unadopted returns the clients that were taken over and may have delegations to write
-// that were not brought in yet. Adopted is to be called when they were.
+// Unadopted returns the clients that were taken over and whose write delegations may not be
+// restored yet. The caller restores them and calls Adopted.
 func (m *Manager) Unadopted() (list []*Client) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -327,11 +328,11 @@ func (m *Manager) Unadopted() (list []*Client) {
 	return list
 }
 
-// Adopted says that all of c's delegations to write were brought in.
+// Adopted notes that all of c's write delegations have been restored.
 func (c *Client) Adopted() { c.unadopted.Store(false) }
 
-// Again returns a delegation to write that c was granted by the same request, which is
-// executed again after a take-over; nil: none.
+// Again returns the write delegation that an earlier execution of the same request granted to c
+// before a failover, or nil.
 func (m *Manager) Again(c *Client, other vfs.StateID, f vfs.File) *Delegation {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -341,7 +342,7 @@ func (m *Manager) Again(c *Client, other vfs.StateID, f vfs.File) *Delegation {
 	return nil
 }
 
-// Writer returns the delegation to write that another client than c has of f; nil: none.
+// Writer returns the write delegation of f that a client other than c holds, or nil.
 func (m *Manager) Writer(f vfs.File, c *Client) *Delegation {
 	for _, d := range m.delegations.of(f) {
 		if d.Write() && d.client != c {
@@ -356,9 +357,9 @@ func (m *Manager) Writer(f vfs.File, c *Client) *Delegation {
 	return nil
 }
 
-// Shown returns what c is to be shown of f while f is delegated to it, also if it has
-// been changed: nil if that is how it is. A Linux client that holds a delegation takes new
-// attributes for its own doing, and would go on to believe the data that it has cached.
+// Shown returns the attributes that c must be sent while it holds a delegation of f, or nil if
+// it may see the current ones. A Linux client that holds a delegation attributes any change to
+// itself, and would keep its stale cached data.
 func (m *Manager) Shown(c *Client, f vfs.File) *vfs.Attr {
 	for _, d := range m.delegations.of(f) {
 		if d.client != c {
@@ -374,7 +375,7 @@ func (m *Manager) Shown(c *Client, f vfs.File) *vfs.Attr {
 	return nil
 }
 
-// Withdraw ends an offer.
+// Withdraw cancels an offer.
 func (m *Manager) Withdraw(d *Delegation) {
 	c := d.client
 	c.mu.Lock()
@@ -384,7 +385,7 @@ func (m *Manager) Withdraw(d *Delegation) {
 	}
 }
 
-// forgetDelegation takes d out of all tables. c.mu is held.
+// forgetDelegation removes d from all tables. Its client's mu is held.
 func (m *Manager) forgetDelegation(d *Delegation) {
 	delete(d.client.delegations, d.other)
 	if d.Sealed() {
@@ -399,8 +400,8 @@ func (m *Manager) forgetDelegation(d *Delegation) {
 	close(d.ended)
 }
 
-// delegation finds what c's delegation stateid stands for. Unknown: an earlier
-// front-end may have granted it. c.mu is held.
+// delegation looks up a delegation stateid of c. It returns Unknown if a previous front-end may
+// have granted it. c.mu is held.
 func (m *Manager) delegation(c *Client, sid Stateid) (*Delegation, proto.Status) {
 	d := c.delegations[sid.Other]
 	switch {
@@ -419,8 +420,8 @@ func (m *Manager) delegation(c *Client, sid Stateid) (*Delegation, proto.Status)
 	return d, proto.OK
 }
 
-// delegationOf is delegation of file f. What an earlier front-end has granted is
-// revoked.
+// delegationOf is like delegation, but requires the file to be f, and reports a delegation from
+// a previous front-end as revoked.
 func (m *Manager) delegationOf(c *Client, sid Stateid, f vfs.File) (*Delegation, proto.Status) {
 	d, st := m.delegation(c, sid)
 	switch {
@@ -445,7 +446,8 @@ func (m *Manager) Returning(c *Client, sid Stateid, f vfs.File) *Delegation {
 	return nil
 }
 
-// Return is DELEGRETURN (RFC 8881 §18.6), after what is recorded of it was deleted. held: the file is not needed for it any more.
+// Return executes DELEGRETURN (RFC 8881 §18.6). The caller must have deleted the delegation's
+// record, and must release its hold on the file if held is true.
 func (m *Manager) Return(c *Client, sid Stateid, f vfs.File) (held bool, st proto.Status) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -458,15 +460,15 @@ func (m *Manager) Return(c *Client, sid Stateid, f vfs.File) (held bool, st prot
 		m.forgetDelegation(d)
 		return !d.Sealed(), proto.OK
 	case d == nil && st == proto.ErrDelegRevoked:
-		return false, proto.OK // it has ended with the front-end that granted it
+		return false, proto.OK // it ended with the front-end that granted it
 	}
 	return false, st
 }
 
-// Claim says whether c may open f with the share access because of a delegation, as
-// it does before it returns that (CLAIM_DELEGATE_CUR, RFC 8881 §18.16.3). It may also
-// because of one that has ended with an earlier front-end. other: the file was
-// delegated to another user than uid, as far as is known, who must be permitted himself.
+// Claim checks whether c may open f with the given share access under a delegation, as it does
+// before returning one (CLAIM_DELEGATE_CUR, RFC 8881 §18.16.3). A delegation that ended with a
+// previous front-end also qualifies. If other is true, uid is not known to have this access, and
+// the caller must check its permission.
 func (m *Manager) Claim(c *Client, sid Stateid, f vfs.File, access, uid uint32) (other bool, st proto.Status) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -483,7 +485,7 @@ func (m *Manager) Claim(c *Client, sid Stateid, f vfs.File, access, uid uint32) 
 	return d == nil || d.uid != uid || access&^d.access != 0, proto.OK
 }
 
-// ioByDelegation is CheckIO of a delegation stateid. c.mu is held.
+// ioByDelegation is CheckIO for a delegation stateid. c.mu is held.
 func (m *Manager) ioByDelegation(c *Client, sid Stateid, f vfs.File, access, uid uint32) (other bool, st proto.Status) {
 	d, st := m.delegationOf(c, sid, f)
 	switch {
@@ -498,7 +500,7 @@ func (m *Manager) ioByDelegation(c *Client, sid Stateid, f vfs.File, access, uid
 	return d.uid != uid || access&^d.access != 0, proto.OK
 }
 
-// testDelegation is Test of one. c.mu is held.
+// testDelegation is Test for a delegation stateid. c.mu is held.
 func (m *Manager) testDelegation(c *Client, sid Stateid) proto.Status {
 	_, st := m.delegation(c, sid)
 	if st == Unknown {
@@ -507,7 +509,8 @@ func (m *Manager) testDelegation(c *Client, sid Stateid) proto.Status {
 	return st
 }
 
-// freeDelegation is Free of one: the client knows that it was revoked. c.mu is held.
+// freeDelegation is Free for a delegation stateid, with which the client acknowledges a
+// revocation. c.mu is held.
 func (m *Manager) freeDelegation(c *Client, sid Stateid) proto.Status {
 	d, st := m.delegation(c, sid)
 	switch st {

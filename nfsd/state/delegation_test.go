@@ -289,7 +289,7 @@ func TestTold(t *testing.T) {
 		delegate(m, a, theFile, 0)
 		m.Recall(theFile, nil, All, 0)
 		for i := 1; i < 10; i++ {
-			now := cluster.Time(i) * retell
+			now := cluster.Time(i) * recallRetry
 			if i > 1 {
 				if early, _ := m.Recalls(now - 1); len(early) > 0 {
 					t.Fatalf("%s: told again at once", name)
@@ -324,13 +324,13 @@ func TestTellingIsBounded(t *testing.T) {
 	delegate(m, b, theFile, 0)
 	m.Recall(theFile, nil, All, 0)
 	tell, _ := m.Recalls(0)
-	if len(tell) != maxTelling+1 {
+	if len(tell) != maxRecallsInFlight+1 {
 		t.Fatalf("%d at a time", len(tell))
 	}
 	for _, d := range tell {
 		m.Told(d, true, proto.OK, 0)
 	}
-	if tell, _ := m.Recalls(0); len(tell) != maxTelling {
+	if tell, _ := m.Recalls(0); len(tell) != maxRecallsInFlight {
 		t.Fatalf("then %d", len(tell))
 	}
 }

@@ -1,17 +1,27 @@
-// Package state is what an NFSv4 server remembers about its clients: client ids,
-// sessions with their slots and cached replies, opens, share reservations and
-// byte-range locks, and leases (RFC 8881 §2.4, §2.10, §8, §9).
+// Package state holds what an NFSv4 server knows about its clients: client ids, leases,
+// sessions with their slots and cached replies, opens, share reservations, byte-range locks
+// and delegations (RFC 8881 §2.4, §2.10, §8, §9, §10).
 //
-// A Manager has the clients of one identity, for as long as this front-end
-// serves it. What another front-end needs to go on is not only here: a client's
-// record, with its sessions, goes to a vfs.ClientStore; opens for writing, deny modes
-// and locks are recorded as vfs.States with the file. After a take-over Load makes
-// the clients of the records; Learn brings in a file's states when a client first
-// uses one; and an open for reading, which is recorded nowhere, is made again of its
-// own stateid, which proves itself. So there is no grace period.
+// A Manager holds the clients of one identity for as long as this front-end serves it. Each
+// Client owns its Sessions, Opens, Locks and Delegations, and a Stateid refers to one of the
+// last three. NFSv4.0 has no sessions, and orders requests by Owner instead.
 //
-// The package is a pure core: it has no goroutine, clock, socket or random source.
-// Time is passed in; what has to be done to the file system is returned to the
-// caller. All methods are safe for concurrent use. The hot paths lock no more than
-// a shard of a table and the client or slot at hand.
+// The package has no goroutines, clocks, sockets or random sources. The caller passes in the
+// time, and applies the changes to the file system that methods return. A change that must
+// be replicated takes three steps: the caller plans it (for example with PlanOpen), stores
+// it, and then registers it (with Open). All methods are safe for concurrent use, and the hot
+// paths lock only a table shard and one client or slot.
+//
+// # Failover
+//
+// A failover needs no grace period, because the next front-end can restore the state:
+//
+//   - Clients and sessions are stored as records in a vfs.ClientStore. Load restores them.
+//   - Opens that write or deny, and locks, are recorded with their files as vfs.States.
+//     Learn restores them when the client first uses the file.
+//   - Read-only opens are not recorded. Their stateids carry a MAC, from which Learn restores
+//     them. In a graceful handoff, Opens and Inherit transfer them as well.
+//   - Write delegations are recorded with their files. Adopt restores them.
+//   - Read delegations end, and Revoked reports that to the client. Those in sealed trees are
+//     the exception: RestoreSealed restores them from their stateids.
 package state

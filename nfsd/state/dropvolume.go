@@ -2,10 +2,10 @@ package state
 
 import "github.com/hawserfs/hawser/vfs"
 
-// DropVolume drops what clients hold of the files of a volume that was deleted: opens,
-// locks and delegations. Sessions, and what they hold elsewhere, stay. The file system has
-// dropped its part already, and answers for the files themselves (STALE). Of delegations the
-// clients have to hear, for they need to ask nobody as long as they believe in them.
+// DropVolume drops all opens and locks in a deleted volume, and revokes its delegations.
+// Sessions and other volumes are unaffected. The file system has already dropped its own part
+// and returns ESTALE for the files, but a client that holds a delegation would not ask, so it
+// must be notified.
 func (m *Manager) DropVolume(id vfs.VolumeID) {
 	m.mu.Lock()
 	clients := make([]*Client, 0, len(m.clients))

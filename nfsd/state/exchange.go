@@ -5,20 +5,20 @@ import (
 	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
-// ExchangeArgs is what EXCHANGE_ID asks for.
+// ExchangeArgs holds the arguments of EXCHANGE_ID.
 type ExchangeArgs struct {
 	Owner     []byte
 	Verifier  uint64
 	Principal Principal
 	Minor     uint32
 	Update    bool   // EXCHGID4_FLAG_UPD_CONFIRMED_REC_A
-	Peer      string // where it comes from, for the log
+	Peer      string // the client's address, for the log
 
 	Machine MachineCred // the caller
 	Protect bool        // a new client gets SP4_MACH_CRED, unless Machine is zero
 }
 
-// ExchangeResult is the client id, and the sequence that CREATE_SESSION shall have.
+// ExchangeResult holds the client id and the sequence id for the next CREATE_SESSION.
 type ExchangeResult struct {
 	ClientID  uint64
 	Sequence  uint32
@@ -26,7 +26,7 @@ type ExchangeResult struct {
 	Protected bool // by SP4_MACH_CRED
 }
 
-// ExchangeID makes or finds a client record: the cases of RFC 8881 §18.35.4.
+// ExchangeID creates or finds a client record, following the cases of RFC 8881 §18.35.4.
 func (m *Manager) ExchangeID(now cluster.Time, a ExchangeArgs) (ExchangeResult, []Gone, proto.Status) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -51,7 +51,7 @@ func (m *Manager) ExchangeID(now cluster.Time, a ExchangeArgs) (ExchangeResult, 
 			return ExchangeResult{}, nil, proto.ErrClidInuse
 		}
 		gone = append(gone, m.remove(conf))
-	case conf.Verifier == a.Verifier: // asked again
+	case conf.Verifier == a.Verifier: // a repeated request
 		conf.Renew(now)
 		return conf.exchanged(), nil, proto.OK
 	}
@@ -60,7 +60,7 @@ func (m *Manager) ExchangeID(now cluster.Time, a ExchangeArgs) (ExchangeResult, 
 	if old := m.unconfirmed[name]; old != nil {
 		m.remove(old)
 	}
-	more, ok := m.room(now)
+	more, ok := m.ensureCapacity(now)
 	gone = append(gone, more...)
 	if !ok {
 		return ExchangeResult{}, gone, proto.ErrDelay
@@ -74,8 +74,9 @@ func (m *Manager) ExchangeID(now cluster.Time, a ExchangeArgs) (ExchangeResult, 
 	return c.exchanged(), gone, proto.OK
 }
 
-// room makes room for one more client, if need be. m.mu is held.
-func (m *Manager) room(now cluster.Time) ([]Gone, bool) {
+// ensureCapacity reports whether another client fits, and expires lapsed clients if the table is
+// full. m.mu is held.
+func (m *Manager) ensureCapacity(now cluster.Time) ([]Gone, bool) {
 	if len(m.clients) < m.cfg.MaxClients {
 		return nil, true
 	}

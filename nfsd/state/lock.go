@@ -8,40 +8,40 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// lockKey names a lock state: a lock-owner has one for each open that it locks through.
+// lockKey identifies a lock state. A lock-owner has one for each open through which it locks.
 type lockKey struct {
 	open   *Open
 	digest vfs.LockOwner
 }
 
-// A Lock is the locks that a lock-owner holds through an open.
+// A Lock is a lock state: the byte ranges that a lock-owner holds through one open.
 type Lock struct {
-	holding
+	stateEntry
 	key      lockKey
 	owner    string
 	digest   vfs.LockOwner
-	recorded bool          // with the file; under client.mu
-	before   []vfs.StateID // recorded names that it had; under client.mu
-	held     []span        // sorted, apart; under client.mu
-	taking   int           // LOCKs that are under way; under client.mu
+	recorded bool          // stored with the file; under client.mu
+	before   []vfs.StateID // earlier stateids that have records; under client.mu
+	held     []span        // sorted and disjoint; under client.mu
+	taking   int           // LOCK operations in flight; under client.mu
 }
 
-// A span is a range of bytes, its end included.
+// A span is an inclusive range of bytes.
 type span struct{ start, end uint64 }
 
-// A LockArgs says who locks through an open.
+// LockArgs identifies a lock-owner and the open through which it locks.
 type LockArgs struct {
 	Open   Stateid
 	File   vfs.File
 	Owner  []byte
-	Digest vfs.LockOwner // the owner as the file system names it
+	Digest vfs.LockOwner // the owner's id in the file system
 	Write  bool          // the open must allow writing, as a write lock needs
 	Salt   []byte        // as for NewOther
 }
 
-// LockOpen starts a LOCK by an owner that may be new to the open (RFC 8881
-// §18.10): it returns the owner's lock state, which is made if need be. Locked or
-// Refused ends the LOCK; until then the state can't be freed.
+// LockOpen starts a LOCK by an owner that may be new to the open (RFC 8881 §18.10). It returns
+// the owner's lock state, creating it if necessary. The state cannot be freed until Locked or
+// Refused ends the LOCK.
 func (m *Manager) LockOpen(c *Client, a *LockArgs) (*Lock, proto.Status) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -56,7 +56,7 @@ func (m *Manager) LockOpen(c *Client, a *LockArgs) (*Lock, proto.Status) {
 	other := m.NewOther(c, KindLock, o.access, a.Owner, a.File, a.Salt)
 	if l := c.locks[k]; l != nil {
 		l.idle = false
-		if l.unknown && l.other == other { // this very request made it, and was not answered
+		if l.unknown && l.other == other { // a retry of the request that created it
 			l.seq, l.unknown = 0, false
 		}
 		l.taking++
@@ -66,9 +66,9 @@ func (m *Manager) LockOpen(c *Client, a *LockArgs) (*Lock, proto.Status) {
 		return nil, proto.ErrDelay
 	}
 	l := &Lock{key: k, owner: string(a.Owner), digest: a.Digest, taking: 1}
-	l.holding = holding{other: other, client: c, file: a.File, open: o, lock: l}
+	l.stateEntry = stateEntry{other: other, client: c, file: a.File, open: o, lock: l}
 	c.locks[k] = l
-	m.table.put(l.other, &l.holding)
+	m.table.put(l.other, &l.stateEntry)
 	return l, proto.OK
 }
 
@@ -83,7 +83,7 @@ func (o *Open) lockable(write bool) proto.Status {
 	return proto.OK
 }
 
-// LockMore starts a LOCK as LockOpen does, by the stateid of the lock state.
+// LockMore is like LockOpen, but takes the stateid of an existing lock state.
 func (m *Manager) LockMore(c *Client, sid Stateid, f vfs.File, write bool) (*Lock, proto.Status) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -115,17 +115,17 @@ func (m *Manager) LockFind(c *Client, sid Stateid, f vfs.File) (*Lock, proto.Sta
 	return h.lock, proto.OK
 }
 
-// Owner returns the lock-owner, as the client names it.
+// Owner returns the client's name for the lock-owner.
 func (l *Lock) Owner() string { return l.owner }
 
-// Digest returns the lock-owner, as the file system names it.
+// Digest returns the lock-owner's id in the file system.
 func (l *Lock) Digest() vfs.LockOwner { return l.digest }
 
 // maxStateOwner is the longest Owner of a vfs.State, in bytes.
 const maxStateOwner = 1024
 
-// Record returns the lock state as it is to be recorded with its first lock, or nil
-// if it is recorded. Its Owner is the open's "other" and the lock-owner.
+// Record returns the state to store with the first lock, or nil if it is already stored. Its
+// Owner is the "other" field of the open's stateid, followed by the lock-owner.
 func (l *Lock) Record() *vfs.State {
 	c := l.client
 	c.mu.Lock()
@@ -140,9 +140,9 @@ func (l *Lock) Record() *vfs.State {
 	}
 }
 
-// Locked records that the file system has granted [start, end], and recorded what
-// Record returned. EXPIRED or BAD_STATEID: the state was dropped meanwhile, and
-// the caller has to release it again.
+// Locked notes that the file system has granted [start, end] and stored the result of Record. It
+// returns EXPIRED or BAD_STATEID if the state was dropped meanwhile, and the caller must then
+// release the range.
 func (m *Manager) Locked(l *Lock, start, end uint64) (Stateid, proto.Status) {
 	return m.relock(l, span{start, end}, 1, (*Lock).add)
 }
@@ -169,8 +169,8 @@ func (m *Manager) relock(l *Lock, s span, took int, change func(*Lock, span)) (S
 	return l.stateid(), proto.OK
 }
 
-// Refused ends a LOCK that was refused: a lock state that has never held
-// anything and whose stateid was never given out is dropped.
+// Refused ends a LOCK that was denied. It drops the lock state if that has never held a range
+// and its stateid was never sent.
 func (m *Manager) Refused(l *Lock) {
 	c := l.client
 	c.mu.Lock()
@@ -182,11 +182,12 @@ func (m *Manager) Refused(l *Lock) {
 	}
 }
 
-// Free is FREE_STATEID (RFC 8881 §18.38): it drops a lock state without locks, or a
-// delegation that was revoked. The caller deletes what is recorded of it with the file.
-// LOCKS_HELD also if a LOCK is under way: Linux frees a lock-owner's stateid after its
-// last unlock without waiting, and has the owner lock again meanwhile. A LOCK that is
-// answered BAD_STATEID for that makes Linux look for what it has lost.
+// Free executes FREE_STATEID (RFC 8881 §18.38): it drops a lock state that has no locks, or a
+// revoked delegation. The caller must delete the records in drop from f.
+//
+// Free also returns LOCKS_HELD while a LOCK is in flight. Linux frees a lock-owner's stateid
+// asynchronously after the last unlock, and the owner may lock again meanwhile. If that LOCK
+// failed with BAD_STATEID, Linux would start state recovery.
 func (m *Manager) Free(c *Client, sid Stateid) (f vfs.File, drop []vfs.StateID, st proto.Status) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -218,7 +219,7 @@ func (m *Manager) forgetLock(l *Lock) {
 	}
 }
 
-// add makes s held, as one span with what it touches.
+// add marks s as held, merging it with overlapping and adjacent spans.
 func (l *Lock) add(s span) {
 	i := 0
 	for i < len(l.held) && l.held[i].end != math.MaxUint64 && l.held[i].end+1 < s.start {
@@ -233,7 +234,7 @@ func (l *Lock) add(s span) {
 	l.held = slices.Replace(l.held, i, j, s)
 }
 
-// sub makes s not held.
+// sub removes s from the held spans.
 func (l *Lock) sub(s span) {
 	var left []span
 	for _, h := range l.held {

@@ -1,11 +1,11 @@
 package state
 
-// modes is a set of pairs of share access and deny mode, with which an owner has
-// opened a file: it can be downgraded to what some of them make together (RFC 8881
-// §18.18.3), as if the others had been closed.
+// modes is the set of (share access, deny) pairs with which an owner has opened a file. The open
+// can be downgraded only to the union of some of them (RFC 8881 §18.18.3), as if the others had
+// been closed.
 type modes uint16
 
-// anyModes stands for the pairs of an open of before a take-over, which are not known.
+// anyModes is used for an open from before a failover, whose pairs are unknown.
 const anyModes = ^modes(0)
 
 func mode(access, deny uint32) modes { return 1 << (access&3 | deny&3<<2) }
@@ -20,7 +20,7 @@ func (s modes) within(access, deny uint32) (in modes) {
 	return in
 }
 
-// make reports whether some pairs together are access and deny.
+// make reports whether the union of some pairs equals access and deny.
 func (s modes) make(access, deny uint32) bool {
 	var a, d uint32
 	for i := range uint32(16) {

@@ -7,36 +7,37 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// openKey names an open: an open-owner has one of a file. Owners are named by a
-// hash, since that is all that a stateid of before a take-over says of its owner.
+// openKey identifies an open. An open-owner has at most one for each file. The owner is a hash,
+// because a stateid from before a failover reveals nothing more.
 type openKey struct {
 	owner [3]byte
 	file  vfs.File
 }
 
-// An Open is what an open-owner has open of a file.
+// An Open is the state of one open-owner on one file.
 type Open struct {
-	holding
+	stateEntry
 	key          openKey
-	owner        string // if named
+	owner        string // valid if named
 	named        bool
 	access, deny uint32 // under client.mu
-	asked        modes  // for what each OPEN asked; under client.mu
-	// What has been recorded of it with the file: under its own name, if with is
-	// not 0, and under names that it had before.
+	asked        modes  // the modes of each OPEN; under client.mu
+	// The modes that are recorded with the file: under the current stateid if with is not 0, and
+	// under the earlier stateids in before.
 	with, without uint32 // access and deny
 	before        []earlier
-	unconfirmed   bool // NFSv4.0: OPEN_CONFIRM has not come
+	unconfirmed   bool // NFSv4.0: awaits OPEN_CONFIRM
 	users         grants
-	// Its client was taken over, and what it had open only for reading is not
-	// known here before it is used: that may be part of this open.
+	// inherits is set if the client was taken over. Its read-only opens are unknown until it
+	// uses them, so this open may include read access from before the failover.
 	inherits bool
-	// given: an OPEN here was answered with this name, so that those before are older.
+	// given is set once this front-end has answered an OPEN with the current stateid, which
+	// proves that those in before are older.
 	given bool
 	// unlinkedByClient: the open's own client removed the file's last name. Under client.mu.
 	unlinkedByClient bool
 
-	next, prev *Open // of the same file, under the shard's lock
+	next, prev *Open // other opens of the file; under the shard's lock
 }
 
 // grant gives the user of an OPEN its access. A reclaim is not checked for
@@ -47,30 +48,30 @@ func (o *Open) grant(a *OpenArgs) {
 	}
 }
 
-// An earlier name of an open, with what is recorded under it.
+// An earlier is a previous stateid of an open, with the access and deny modes recorded under it.
 type earlier struct {
 	other         vfs.StateID
 	with, without uint32
 }
 
-// OpenArgs says what is opened.
+// OpenArgs describes an OPEN.
 type OpenArgs struct {
 	Owner        []byte
 	File         vfs.File
 	Access, Deny uint32 // proto.ShareAccess…, proto.ShareDeny…
-	UID          uint32 // who opens it
-	// Other is the name that it gets unless the owner has the file open already.
+	UID          uint32 // the user who opens the file
+	// Other is the stateid for the open, unless the owner already has the file open.
 	Other vfs.StateID
-	// Reclaim says that the owner claims what it has: own opens don't conflict.
+	// Reclaim marks a reclaim, which does not conflict with the owner's own open.
 	Reclaim bool
 	// Recorded says that Other, with Access and Deny, has been recorded already.
 	Recorded bool
-	// Repeated says that an earlier front-end may have executed the request: what its
-	// owner denies himself may have come of it.
+	// Repeated says that a previous front-end may have executed the request, so the owner's deny
+	// modes may result from this same request.
 	Repeated bool
 }
 
-// opener finds the owner's open of a file, or the key that it shall have. c.mu is held.
+// opener returns the owner's open of a file, or nil and the key for a new one. c.mu is held.
 func (m *Manager) opener(c *Client, owner []byte, f vfs.File) (*Open, openKey) {
 	for try := byte(0); ; try++ {
 		k := openKey{m.ownerHash(c, owner, try), f}
@@ -78,7 +79,7 @@ func (m *Manager) opener(c *Client, owner []byte, f vfs.File) (*Open, openKey) {
 		switch {
 		case o == nil:
 			return nil, k
-		case !o.named: // whoever holds a stateid with this hash is this owner
+		case !o.named: // a restored open belongs to the first owner with its hash
 			o.owner, o.named = string(owner), true
 			return o, k
 		case o.owner == string(owner):
@@ -87,7 +88,7 @@ func (m *Manager) opener(c *Client, owner []byte, f vfs.File) (*Open, openKey) {
 	}
 }
 
-// HasOpen reports whether an owner has a file open, as far as is known here.
+// HasOpen reports whether this front-end knows of an open of f by the owner.
 func (m *Manager) HasOpen(c *Client, owner []byte, f vfs.File) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -102,8 +103,8 @@ func (m *Manager) Full(c *Client) bool {
 	return len(c.opens)+len(c.locks) >= m.cfg.MaxHoldings
 }
 
-// Reclaimable reports whether an owner has a file open with at least that access
-// and deny mode: CLAIM_PREVIOUS is granted for what is there already.
+// Reclaimable reports whether an owner has a file open with at least the given access and deny
+// modes. CLAIM_PREVIOUS is granted only for existing state.
 func (m *Manager) Reclaimable(c *Client, a *OpenArgs) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -111,9 +112,9 @@ func (m *Manager) Reclaimable(c *Client, a *OpenArgs) bool {
 	return o != nil && a.Access&^o.access == 0 && a.Deny&^o.deny == 0
 }
 
-// PlanOpen says what has to be recorded with the file before Open, if anything. The
-// caller sees to it that nothing else opens, downgrades or closes for that
-// client and file between the two.
+// PlanOpen returns the state, if any, that must be recorded with the file before Open. Between
+// the two calls, the caller must exclude other opens, downgrades and closes of that file by that
+// client.
 func (m *Manager) PlanOpen(c *Client, a *OpenArgs) (record vfs.State, needed bool, st proto.Status) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -127,8 +128,8 @@ func (m *Manager) PlanOpen(c *Client, a *OpenArgs) (record vfs.State, needed boo
 	} else if len(c.opens)+len(c.locks) >= m.cfg.MaxHoldings {
 		return record, false, proto.ErrDelay
 	}
-	// This very request was executed, or may have been: the owner has all of it, so that
-	// nothing is granted that he had not.
+	// A retry must not conflict with its own first execution. The owner already has all that it
+	// asks for, so it gains nothing.
 	again := was.unknown && was.other == a.Other || a.Repeated && o != nil && a.Access&^was.access == 0 && a.Deny&^was.deny == 0
 	if (a.Access&was.deny != 0 || a.Deny&was.access != 0) && !again && !a.Reclaim {
 		return record, false, proto.ErrShareDenied // also by the same owner (RFC 8881 §18.16.3)
@@ -149,8 +150,8 @@ func (m *Manager) PlanOpen(c *Client, a *OpenArgs) (record vfs.State, needed boo
 	return record, mustRecord(access, deny) && !covered, proto.OK
 }
 
-// Undo says what is to be recorded again, if anything, after record was for an OPEN
-// that was refused in the end: what the owner has had under that name before.
+// Undo is called when an OPEN fails after record was stored. It returns the state that the owner
+// previously had under that stateid, if any, for the caller to store again.
 func (m *Manager) Undo(c *Client, owner []byte, f vfs.File, record vfs.State) (vfs.State, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -162,10 +163,10 @@ func (m *Manager) Undo(c *Client, owner []byte, f vfs.File, record vfs.State) (v
 	return record, true
 }
 
-// mustRecord says whether an open has to outlive this front-end.
+// mustRecord reports whether an open must be replicated.
 func mustRecord(access, deny uint32) bool { return access&proto.ShareAccessWrite != 0 || deny != 0 }
 
-// covers reports whether the open has been recorded with that much.
+// covers reports whether the open's record includes access and deny.
 func (o *Open) covers(access, deny uint32) bool {
 	return o.with != 0 && access&^o.with == 0 && deny&^o.without == 0
 }
@@ -173,14 +174,15 @@ func (o *Open) covers(access, deny uint32) bool {
 // Opened is the result of Open.
 type Opened struct {
 	Stateid
-	Fresh bool          // the owner had not had the file open; else the caller's own hold on it is one too many
-	Drop  []vfs.StateID // records that are not needed
+	Fresh bool          // the open is new; otherwise the caller must release its extra hold on the file
+	Drop  []vfs.StateID // obsolete records
 }
 
-// Open records an OPEN, after what PlanOpen asked for was done: recorded says
-// that it was. All opens of one owner and file have one stateid, whose seqid grows.
-// The first OPEN after a take-over gives an open another stateid, since the seqid
-// of the old one is known to the client only; the old one stays good.
+// Open registers an OPEN after PlanOpen. recorded says that the planned record was stored.
+//
+// All opens of one file by one owner share a stateid, whose seqid grows. The first OPEN after a
+// failover issues a new stateid, because only the client knows the seqid of the old one. The old
+// one stays valid.
 func (m *Manager) Open(c *Client, a *OpenArgs, recorded bool) (r Opened, st proto.Status) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -193,7 +195,7 @@ func (m *Manager) Open(c *Client, a *OpenArgs, recorded bool) (r Opened, st prot
 			return r, proto.ErrShareDenied
 		}
 		o = &Open{key: k, owner: string(a.Owner), named: true, access: a.Access, deny: a.Deny, asked: mode(a.Access, a.Deny)}
-		o.holding = holding{other: a.Other, client: c, file: a.File, seq: 1, open: o}
+		o.stateEntry = stateEntry{other: a.Other, client: c, file: a.File, seq: 1, open: o}
 		o.given = true
 		o.grant(a)
 		if o.inherits = c.loaded; o.inherits {
@@ -215,7 +217,7 @@ func (m *Manager) Open(c *Client, a *OpenArgs, recorded bool) (r Opened, st prot
 	switch {
 	case o.unknown:
 		o.rename(a.Other)
-		m.table.put(o.other, &o.holding)
+		m.table.put(o.other, &o.stateEntry)
 		o.seq, o.unknown = 1, false
 		if a.Recorded && !recorded {
 			o.with, o.without = a.Access, a.Deny
@@ -234,14 +236,15 @@ func (m *Manager) Open(c *Client, a *OpenArgs, recorded bool) (r Opened, st prot
 	return r, proto.OK
 }
 
-// enter puts a new open into the tables; its share was taken. c.mu is held.
+// enter adds a new open, whose share reservation is already counted, to the tables. c.mu is
+// held.
 func (m *Manager) enter(o *Open) {
 	o.client.opens[o.key] = o
-	m.table.put(o.other, &o.holding)
+	m.table.put(o.other, &o.stateEntry)
 	m.shares.link(o)
 }
 
-// forget takes an open out of the tables that are not its client's.
+// forget removes an open from all tables except its client's.
 func (m *Manager) forget(o *Open) {
 	m.table.drop(o.other)
 	for _, e := range o.before {
@@ -251,7 +254,7 @@ func (m *Manager) forget(o *Open) {
 	m.shares.change(o.file, o.access, o.deny, 0, 0)
 }
 
-// records returns what has been recorded of o. c.mu is held.
+// records returns the stateids under which o is recorded. c.mu is held.
 func (o *Open) records() (all []vfs.StateID) {
 	if o.with != 0 {
 		all = append(all, o.other)
@@ -264,12 +267,12 @@ func (o *Open) records() (all []vfs.StateID) {
 	return all
 }
 
-// outdated reports whether the client has been given another name for the open since it
-// was given sid's. What comes by that was sent before: had no front-end died, it would have
-// an old seqid.
+// outdated reports whether the client has been given a newer stateid for the open than sid. A
+// request that carries sid was sent before that reply, and without a failover it would have an
+// old seqid.
 func (o *Open) outdated(sid Stateid) bool { return o.given && sid.Other != o.other }
 
-// rename gives the open another name, which may be one that it had. c.mu is held.
+// rename changes the open's current stateid, possibly to an earlier one. c.mu is held.
 func (o *Open) rename(to vfs.StateID) {
 	if to == o.other {
 		return
@@ -285,7 +288,7 @@ func (o *Open) rename(to vfs.StateID) {
 	e.without, o.without = o.without, e.without
 }
 
-// findOpen returns the open that a stateid stands for. c.mu is held.
+// findOpen returns the open that a stateid refers to. c.mu is held.
 func (m *Manager) findOpen(c *Client, sid Stateid, f vfs.File) (*Open, proto.Status) {
 	h, st := m.findOn(c, sid, f)
 	if st != proto.OK {
@@ -297,22 +300,22 @@ func (m *Manager) findOpen(c *Client, sid Stateid, f vfs.File) (*Open, proto.Sta
 	return h.open, proto.OK
 }
 
-// A Change is what a downgrade or a close does to what is recorded with the file.
+// A Change describes how a downgrade or a close alters the file's recorded state.
 type Change struct {
-	Put    *vfs.State    // to be recorded
-	Unlock []vfs.Lock    // to be released
-	Drop   []vfs.StateID // to be deleted
-	Wait   bool          // before the answer, for others are kept out by it
-	// Outdated: the CLOSE was sent before an OPEN was answered with another name of the
-	// open, which stays.
+	Put    *vfs.State    // the record to store
+	Unlock []vfs.Lock    // the locks to release
+	Drop   []vfs.StateID // the records to delete
+	Wait   bool          // finish before replying, because the old state blocks others
+	// Outdated says that the CLOSE was sent before an OPEN returned a newer stateid, so the open
+	// must remain.
 	Outdated bool
-	// Regain: a right to read that the client says it has had before it was
-	// taken over. The user must be permitted to.
+	// Regain says that the client claims read access from before a failover. The caller must
+	// check the user's permission.
 	Regain bool
 }
 
-// PlanDowngrade says what an OPEN_DOWNGRADE does to what is recorded (RFC 8881
-// §18.18): to less than there is. As with PlanOpen, Downgrade follows.
+// PlanDowngrade returns the Change for an OPEN_DOWNGRADE (RFC 8881 §18.18). The caller applies
+// it and calls Downgrade, with the same exclusion as for PlanOpen.
 func (m *Manager) PlanDowngrade(c *Client, sid Stateid, f vfs.File, access, deny uint32) (ch Change, st proto.Status) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -336,10 +339,11 @@ func (m *Manager) PlanDowngrade(c *Client, sid Stateid, f vfs.File, access, deny
 	if len(all) == 0 || same && o.covers(access, deny) && len(all) == 1 {
 		return ch, proto.OK
 	}
-	ch.Wait = true // older names have more, and keep others out by it
-	// What is recorded stays so until it is closed, also if it is only for reading now: its
-	// stateid need not say that it may be revived to read, and a file without names may live
-	// by the record alone. It is so by the name that the client uses: by that it asks again.
+	ch.Wait = true // the old records have more modes, which block others
+	// A recorded open stays recorded until it is closed, even if it is now read-only: its
+	// stateid may lack the read bit that revive needs, and the record may be all that keeps an
+	// unlinked file alive. It is stored under the stateid that the client uses, because a retry
+	// will carry that one.
 	ch.Put = &vfs.State{
 		Other: sid.Other, Kind: vfs.StateOpen, Client: c.ID,
 		Access: uint8(access), Deny: uint8(deny), Owner: []byte(o.owner),
@@ -352,7 +356,7 @@ func (m *Manager) PlanDowngrade(c *Client, sid Stateid, f vfs.File, access, deny
 	return ch, proto.OK
 }
 
-// Downgrade records an OPEN_DOWNGRADE, after what PlanDowngrade asked for was done.
+// Downgrade registers an OPEN_DOWNGRADE after the Change from PlanDowngrade has been applied.
 func (m *Manager) Downgrade(c *Client, sid Stateid, f vfs.File, access, deny uint32, put bool) (Stateid, proto.Status) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -361,7 +365,7 @@ func (m *Manager) Downgrade(c *Client, sid Stateid, f vfs.File, access, deny uin
 		return Stateid{}, st
 	}
 	if !m.shares.change(f, o.access, o.deny, access, deny) {
-		return Stateid{}, proto.ErrInval // another one denies what it would regain
+		return Stateid{}, proto.ErrInval // another open denies the access that it would regain
 	}
 	o.access, o.deny = access, deny
 	o.users.restrict(access)
@@ -380,8 +384,9 @@ func (m *Manager) Downgrade(c *Client, sid Stateid, f vfs.File, access, deny uin
 	return o.stateid(), proto.OK
 }
 
-// PlanClose says what a CLOSE does to what is recorded (RFC 8881 §18.2): the locks
-// held through the open go with it. As with PlanOpen, Close follows.
+// PlanClose returns the Change for a CLOSE (RFC 8881 §18.2), which also releases the locks held
+// through the open. The caller applies it and calls Close, with the same exclusion as for
+// PlanOpen.
 func (m *Manager) PlanClose(c *Client, sid Stateid, f vfs.File) (ch Change, st proto.Status) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -405,7 +410,7 @@ func (m *Manager) PlanClose(c *Client, sid Stateid, f vfs.File) (ch Change, st p
 		}
 	}
 	names := o.records()
-	if i := slices.Index(names, sid.Other); i >= 0 { // last: by that it asks again, if not all is done
+	if i := slices.Index(names, sid.Other); i >= 0 { // drop it last, so that a retry still finds the open
 		names = append(slices.Delete(names, i, i+1), sid.Other)
 	}
 	ch.Drop = append(ch.Drop, names...)
@@ -413,7 +418,7 @@ func (m *Manager) PlanClose(c *Client, sid Stateid, f vfs.File) (ch Change, st p
 	return ch, proto.OK
 }
 
-// Close records a CLOSE.
+// Close registers a CLOSE.
 func (m *Manager) Close(c *Client, sid Stateid, f vfs.File) proto.Status {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -432,8 +437,8 @@ func (m *Manager) Close(c *Client, sid Stateid, f vfs.File) proto.Status {
 	return proto.OK
 }
 
-// Unrecorded returns the opens of a file that are recorded nowhere, as they are to be
-// recorded now: the file has lost its last name, and has to live while they do.
+// Unrecorded marks the unrecorded opens of f as recorded, and returns the states for the caller
+// to store. The file has lost its last link, and must live as long as these opens.
 func (m *Manager) Unrecorded(f vfs.File) (all []vfs.State) {
 	var opens []*Open
 	m.shares.each(f, func(o *Open) { opens = append(opens, o) })

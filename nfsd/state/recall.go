@@ -10,13 +10,13 @@ import (
 
 // Limits of recalls.
 const (
-	retell      = cluster.Time(1e9) // until a client that was not reached is told again
-	maxTelling  = 8                 // recalls of one client under way
-	maxRefusals = 5                 // times that a client says that it has no such delegation
-	maxExtended = 20                // times that one who writes on gets half a lease more
+	recallRetry        = cluster.Time(1e9) // the delay before CB_RECALL is sent again
+	maxRecallsInFlight = 8                 // per client
+	maxRefusals        = 5                 // how often a client must deny having a delegation
+	maxExtended        = 20                // how often a holder that keeps writing gets another half lease
 )
 
-// recalls has the delegations that are being recalled.
+// recalls holds the delegations that are being recalled.
 type recalls struct {
 	mu sync.Mutex
 	m  map[*Delegation]struct{}
@@ -38,10 +38,10 @@ func (r *recalls) leave(d *Delegation) {
 	delete(r.m, d)
 }
 
-// Which delegations Recall is about: bits.
+// These bits select the delegations for Recall.
 const (
-	ToRead  = 1 << iota // those to read
-	ToWrite             // those to write
+	ToRead  = 1 << iota // read delegations
+	ToWrite             // write delegations
 	All     = ToRead | ToWrite
 )
 
@@ -52,10 +52,11 @@ func (d *Delegation) is(which int) bool {
 	return which&ToRead != 0
 }
 
-// Recall has the delegations of f recalled that others than the client except have: f
-// is to be changed, or was, by except, or to be opened by it. fresh: there is something that Recalls returns now. ended,
-// unless it is nil, is closed when one of them is in nobody's way any more; then there
-// may be others.
+// Recall starts to recall the delegations of f that which selects, other than those of except,
+// the client that is changing or opening f.
+//
+// fresh reports that Recalls has new work. ended, if not nil, is closed when one of the
+// delegations ends. Others may remain, so the caller must then call Recall again.
 func (m *Manager) Recall(f vfs.File, except *Client, which int, now cluster.Time) (fresh bool, ended <-chan struct{}) {
 	for _, d := range m.delegations.of(f) {
 		if !d.is(which) {
@@ -70,7 +71,7 @@ func (m *Manager) Recall(f vfs.File, except *Client, which int, now cluster.Time
 		}
 		if c.delegations[d.other] == d && d.phase != revoked {
 			if d.phase != recalled {
-				// An offer is not made, and the client need not be told.
+				// An offer is simply not granted, so it needs no callback.
 				if d.phase == granted {
 					m.recalls.enter(d, now, now+m.cfg.Lease)
 					fresh = true
@@ -85,18 +86,20 @@ func (m *Manager) Recall(f vfs.File, except *Client, which int, now cluster.Time
 	return fresh, ended
 }
 
-// Recalls returns the delegations whose clients are to be told now that they are
-// recalled: Told says how that went. It revokes those that should have been returned
-// by now, and returns these; their clients are told by SEQUENCE. The lease time is what
-// RFC 8881 §10.4.6 grants at least; who writes by a delegation all the time gets more.
-func (m *Manager) Recalls(now cluster.Time) (tell, revoked []*Delegation) {
+// Recalls returns the delegations for which a CB_RECALL is due. The caller reports each outcome
+// with Told. Recalls also revokes and returns the overdue delegations, whose clients find out
+// from SEQUENCE.
+//
+// A holder has one lease time, the minimum in RFC 8881 §10.4.6, and longer while it keeps
+// writing under the delegation.
+func (m *Manager) Recalls(now cluster.Time) (due, revoked []*Delegation) {
 	revoked = m.advanceUnseals(now)
 	var late []*Delegation
-	telling := make(map[*Client]int)
+	sending := make(map[*Client]int)
 	m.recalls.mu.Lock()
 	for d := range m.recalls.m {
-		if d.telling {
-			telling[d.client]++
+		if d.sending {
+			sending[d.client]++
 		}
 	}
 	for d := range m.recalls.m {
@@ -106,10 +109,10 @@ func (m *Manager) Recalls(now cluster.Time) (tell, revoked []*Delegation) {
 			d.until = now + m.cfg.Lease/2
 		case now >= d.until || m.lapsed(d.client, now):
 			late = append(late, d)
-		case !d.telling && !d.heard && now >= d.next && telling[d.client] < maxTelling:
-			d.telling = true
-			telling[d.client]++
-			tell = append(tell, d)
+		case !d.sending && !d.acknowledged && now >= d.next && sending[d.client] < maxRecallsInFlight:
+			d.sending = true
+			sending[d.client]++
+			due = append(due, d)
 		}
 	}
 	m.recalls.mu.Unlock()
@@ -118,10 +121,11 @@ func (m *Manager) Recalls(now cluster.Time) (tell, revoked []*Delegation) {
 			revoked = append(revoked, d)
 		}
 	}
-	return tell, revoked
+	return due, revoked
 }
 
-// revoke ends a delegation without its client.
+// revoke ends a delegation without the client's consent. It reports whether the delegation was
+// still in force.
 func (m *Manager) revoke(d *Delegation) bool {
 	d.client.mu.Lock()
 	defer d.client.mu.Unlock()
@@ -142,14 +146,16 @@ func (m *Manager) revokeLocked(d *Delegation) bool {
 	return true
 }
 
-// Told says how CB_RECALL of a delegation went: reached with the client's status, or
-// not. gone: the client does not have it, and has said so often enough for that not to
-// be because of a reply that is under way; its file is not needed for it any more.
+// Told records the outcome of a CB_RECALL. st is the client's status if it was reached.
+//
+// gone reports that the client has denied having the delegation too often for a reply in flight
+// to be the cause. The delegation is then dropped, and the caller must release its hold on the
+// file.
 func (m *Manager) Told(d *Delegation, reached bool, st proto.Status, now cluster.Time) (gone bool) {
 	m.recalls.mu.Lock()
-	d.telling, d.next = false, now+retell
+	d.sending, d.next = false, now+recallRetry
 	if reached {
-		d.heard = st == proto.OK
+		d.acknowledged = st == proto.OK
 		if st == proto.ErrBadStateid || st == proto.ErrBadhandle {
 			d.refusals++
 		}
@@ -169,9 +175,9 @@ func (m *Manager) Told(d *Delegation, reached bool, st proto.Status, now cluster
 	return true
 }
 
-// SetDelegating notes that c may have delegations from now on, maybe to write: whoever
-// takes it over has to tell it that those to read have ended, and to go on with the
-// others. The record changes.
+// SetDelegating changes c's record to say that it may have delegations, or write delegations if
+// write is set. The next front-end then reports the read delegations as revoked and restores the
+// write delegations.
 func (m *Manager) SetDelegating(c *Client, write bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -181,10 +187,10 @@ func (m *Manager) SetDelegating(c *Client, write bool) {
 	}
 }
 
-// A told lists the requests whose replies say that delegations have ended.
-type told struct {
+// lossNotices lists the requests whose replies reported that delegations have ended.
+type lossNotices struct {
 	seqs map[sessionSlot]uint32
-	at   cluster.Time // of the first
+	at   cluster.Time // the time of the first reply
 }
 
 type sessionSlot struct {
@@ -198,13 +204,13 @@ type sessionSlot struct {
 func (m *Manager) Recovering(s *Session, slot uint32) {
 	s.Client.mu.Lock()
 	defer s.Client.mu.Unlock()
-	delete(s.Client.told.seqs, sessionSlot{s.ID, slot})
+	delete(s.Client.lossNotices.seqs, sessionSlot{s.ID, slot})
 }
 
-// Revoked returns what SEQUENCE says of c's delegations (RFC 8881 §18.46.3):
-// proto.Seq4StatusRecallableStateRevoked while some are revoked that the client has
-// not freed. After a take-over it is said until the client has certainly heard it: it
-// has ended all of them.
+// Revoked returns the SEQUENCE status flags for the client's delegations (RFC 8881 §18.46.3).
+// proto.Seq4StatusRecallableStateRevoked is set while the client has revoked delegations that it
+// has not freed. After a failover, which ends read delegations, it is set until the client has
+// certainly received it.
 func (m *Manager) Revoked(s *Session, slot, seq uint32, now cluster.Time) uint32 {
 	c := s.Client
 	switch {
@@ -215,9 +221,9 @@ func (m *Manager) Revoked(s *Session, slot, seq uint32, now cluster.Time) uint32
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	t, key := &c.told, sessionSlot{s.ID, slot}
+	t, key := &c.lossNotices, sessionSlot{s.ID, slot}
 	if t.seqs == nil {
-		*t = told{make(map[sessionSlot]uint32), now}
+		*t = lossNotices{make(map[sessionSlot]uint32), now}
 	}
 	// A slot's next request acknowledges its previous reply.
 	if last, ok := t.seqs[key]; ok && last != seq || now-t.at > m.cfg.Lease {
@@ -229,13 +235,13 @@ func (m *Manager) Revoked(s *Session, slot, seq uint32, now cluster.Time) uint32
 	return proto.Seq4StatusRecallableStateRevoked
 }
 
-// hideFor is how long a client is given to find out which delegations have ended, in
-// nanoseconds, when it has heard that some have.
+// hideFor is the time, in nanoseconds, that a client gets to test its delegations after it
+// learns that some have ended.
 const hideFor = cluster.Time(5e9)
 
-// Hides reports whether c may believe that it has delegations which have ended with an
-// earlier front-end: then it is not told that files have changed, as by Shown. now is
-// called if need be.
+// Hides reports whether c may still rely on delegations that ended with a previous front-end.
+// Changes to files must then be hidden from it, for the reason given at Shown. now is called
+// only if the time is needed.
 func (c *Client) Hides(now func() cluster.Time) bool {
 	if c.lost.Load() {
 		return true

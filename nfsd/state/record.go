@@ -12,10 +12,9 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// The formats of client records. A front-end reads those of its own version and older
-// ones. The second says that the client may have delegations, the third that it may have
-// some to write, and they are used for such clients only, so that without delegations
-// earlier programs can take clients over.
+// The versions of a client record. A front-end reads all that it knows. Version 2 says that the
+// client may have delegations, and version 3 that it may have write delegations. Only such
+// clients use them, so that older releases can take over all other clients.
 const (
 	recordPlain   = 1
 	recordReads   = 2
@@ -33,7 +32,7 @@ func delegatingVersion(write bool) uint32 {
 	return recordReads
 }
 
-// Bounds of what is in a record.
+// Limits on the contents of a record.
 const (
 	maxRecordSessions = 1024
 	maxRecordSlots    = 1 << 16
@@ -41,16 +40,16 @@ const (
 	maxRecordExt      = 16 << 10
 )
 
-// A Record is a client's record as it is to be stored.
+// A Record is an encoded client record, ready to be stored.
 type Record struct {
 	ID       uint64
 	Bytes    []byte
-	Replaces uint64 // whose record goes in the same step, 0: nobody's
+	Replaces uint64 // the client whose record is deleted atomically with this write, or 0
 	change   uint64
 }
 
-// Record returns a client's record, if it has changed since Recorded was told.
-// Clients that are not confirmed have none.
+// Record returns a client's record if it has changed since the last call to Recorded.
+// Unconfirmed clients have no record.
 func (m *Manager) Record(id uint64) (r Record, changed bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -61,7 +60,7 @@ func (m *Manager) Record(id uint64) (r Record, changed bool) {
 	return Record{ID: id, Bytes: c.encode(nil), Replaces: c.replaces, change: c.changes}, true
 }
 
-// RecordWithout returns the record as it is without a session.
+// RecordWithout returns the record of s's client, with s omitted.
 func (m *Manager) RecordWithout(s *Session) Record {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -69,7 +68,7 @@ func (m *Manager) RecordWithout(s *Session) Record {
 	return Record{ID: c.ID, Bytes: c.encode(s), Replaces: c.replaces, change: c.changes}
 }
 
-// Recorded says that the record was stored.
+// Recorded notes that r has been stored.
 func (m *Manager) Recorded(r Record) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -79,14 +78,14 @@ func (m *Manager) Recorded(r Record) {
 	}
 }
 
-// Extension returns what another minor version keeps with the client, or nil.
+// Extension returns the client's Extension, or nil.
 func (m *Manager) Extension(c *Client) Extension {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return c.ext
 }
 
-// SetExtension sets it: the record changes.
+// SetExtension sets the client's Extension and marks its record as changed.
 func (m *Manager) SetExtension(c *Client, x Extension) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -94,7 +93,7 @@ func (m *Manager) SetExtension(c *Client, x Extension) {
 	c.changes++
 }
 
-// encode returns c's record, without a session. Manager.mu is held.
+// encode returns c's record, omitting the session without. Manager.mu is held.
 func (c *Client) encode(without *Session) []byte {
 	e := xdr.NewEncoder(make([]byte, 0, 512))
 	if v := max(c.delegating, recordPlain); c.protected() {
@@ -161,7 +160,7 @@ func decodeChannel(d *xdr.Decoder) ChannelAttrs {
 
 var errRecord = errors.New("state: corrupt client record")
 
-// decode makes a client of its record.
+// decode parses a client record.
 func decode(id uint64, record []byte) (c *Client, sessions []*Session, ext []byte, err error) {
 	d := xdr.NewDecoder(record)
 	v := d.Uint32()
@@ -215,10 +214,10 @@ func decode(id uint64, record []byte) (c *Client, sessions []*Session, ext []byt
 	return c, sessions, ext, nil
 }
 
-// Load makes the clients of the records, as an earlier front-end has left them: their
-// leases begin anew, their sessions' slots take whatever seqid comes first, and what
-// they hold is learned when it is used. Records that can't be used are left out, and
-// the error says why. Nothing else was done with m before.
+// Load creates clients from the records that a previous front-end stored. It must be the first
+// call on m. The clients' leases restart, each session slot accepts any first sequence id, and
+// opens and locks are restored when they are used. Unusable records are skipped and reported in
+// the error.
 func (m *Manager) Load(now cluster.Time, records []vfs.ClientRecord) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -246,7 +245,7 @@ func (m *Manager) load(now cluster.Time, r vfs.ClientRecord) error {
 			return err
 		}
 	case c.Minor == 0:
-		return errRecord // whoever serves NFSv4.0 relies on what is kept with its clients
+		return errRecord // the NFSv4.0 code requires the Extension
 	}
 	if m.confirmed[c.name()] != nil {
 		return fmt.Errorf("state: duplicate client name %q", c.Owner)

@@ -14,18 +14,17 @@ type SessionID [proto.SessionIDSize]byte
 // ChannelAttrs are the limits of a channel (channel_attrs4); sizes in bytes.
 type ChannelAttrs struct {
 	MaxRequest, MaxResponse uint32
-	MaxCached               uint32 // of a reply in the cache
+	MaxCached               uint32 // the size of a cached reply
 	MaxOps                  uint32 // in a COMPOUND
 	MaxRequests             uint32 // slots
 }
 
-// minChannelSize is the largest request and reply that a usable channel has at
-// the least, in bytes: there is room for a credential and a SEQUENCE or CB_SEQUENCE
-// with an operation.
+// minChannelSize is the lowest usable limit on a channel's requests and replies, in bytes. It
+// fits a credential, a SEQUENCE or CB_SEQUENCE, and one operation.
 const minChannelSize = 256
 
-// minCallbackOps is how many operations a usable back channel takes: a CB_SEQUENCE
-// and another.
+// minCallbackOps is the number of operations that a back channel must allow: CB_SEQUENCE and one
+// more.
 const minCallbackOps = 2
 
 // A Session is a session (RFC 8881 §2.10).
@@ -36,20 +35,20 @@ type Session struct {
 	Back      ChannelAttrs
 	BackAsked bool // CREATE_SESSION4_FLAG_CONN_BACK_CHAN
 	CBProgram uint32
-	CBCred    CallbackCred // what callbacks are sent with; under Manager.mu, see CallbackCred
-	Attached  any          // what Config.Attach made
+	CBCred    CallbackCred // the credential for callbacks; under Manager.mu
+	Attached  any          // the result of Config.Attach
 	slots     []slot
 }
 
-// A CallbackCred is the AUTH_SYS credential of callbacks (RFC 8881 §18.36.3), or
-// none. A Linux client obeys only the one that it has offered.
+// A CallbackCred is the AUTH_SYS credential for callbacks (RFC 8881 §18.36.3), or AUTH_NONE if
+// Sys is false. A Linux client accepts only the credential that it offered.
 type CallbackCred struct {
 	Sys      bool
 	UID, GID uint32
 	Machine  string
 }
 
-// CreateSessionArgs is what CREATE_SESSION asks for.
+// CreateSessionArgs holds the arguments of CREATE_SESSION.
 type CreateSessionArgs struct {
 	ClientID   uint64
 	Sequence   uint32
@@ -60,7 +59,7 @@ type CreateSessionArgs struct {
 	Principal  Principal
 }
 
-// CreateSessionResult is what CREATE_SESSION grants. It is kept to answer a retry.
+// CreateSessionResult is the result of CREATE_SESSION. It is cached to answer a retry.
 type CreateSessionResult struct {
 	Status     proto.Status
 	ID         SessionID
@@ -69,9 +68,9 @@ type CreateSessionResult struct {
 	Fore, Back ChannelAttrs
 }
 
-// CreateSession makes a session, and confirms its client if need be (RFC 8881
-// §18.36.4). The result, also a failure, is kept for a retry with the same
-// sequence: answering that with SEQ_MISORDERED would make the client drop all its state.
+// CreateSession creates a session and, if necessary, confirms its client (RFC 8881 §18.36.4).
+// Even a failure is cached for a retry with the same sequence id, because SEQ_MISORDERED would
+// make the client drop all its state.
 func (m *Manager) CreateSession(now cluster.Time, a CreateSessionArgs) (CreateSessionResult, []Gone) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -106,8 +105,8 @@ func (m *Manager) CreateSession(now cluster.Time, a CreateSessionArgs) (CreateSe
 	return r, gone
 }
 
-// confirm confirms a client, if it is not. An older incarnation is dropped, and its
-// record goes when c's is first written. m.mu is held.
+// confirm confirms a client if necessary. It drops any older incarnation, whose record is
+// deleted when c's is first written. m.mu is held.
 func (m *Manager) confirm(c *Client) (gone []Gone) {
 	if c.confirmedRec {
 		return nil
@@ -135,9 +134,9 @@ func (m *Manager) addSession(c *Client, s *Session) {
 	m.sessions.put(s)
 }
 
-// mayCreate says whether a is the next CREATE_SESSION of c, which may be nil, or a
-// retry of the last: phases 1 to 3 of RFC 8881 §18.36.4. A client is confirmed by
-// the principal that made it only; once it is, others may add sessions to it.
+// mayCreate checks that a is the next CREATE_SESSION of c, or a retry of the last one (phases 1
+// to 3 of RFC 8881 §18.36.4). c may be nil. Only the principal that created a client can confirm
+// it, but others may add sessions afterwards.
 func (c *Client) mayCreate(a *CreateSessionArgs) proto.Status {
 	switch {
 	case c == nil:
@@ -147,21 +146,21 @@ func (c *Client) mayCreate(a *CreateSessionArgs) proto.Status {
 	case a.Sequence != c.seq+1 && (a.Sequence != c.seq || c.cached == nil):
 		return proto.ErrSeqMisordered
 	case c.Principal != a.Principal && !c.confirmedRec:
-		return proto.ErrClidInuse // and the slot is left to the one whose record it is
+		return proto.ErrClidInuse // the sequence id stays available to the record's creator
 	}
 	return proto.OK
 }
 
-// repeats reports whether a is to be answered as the last CREATE_SESSION. One whose
-// channels were too small is looked at again: a retry is too small again, and a client
-// that does not count what has failed can do better.
+// repeats reports whether a gets the cached result of the last CREATE_SESSION. A request that
+// failed with TOOSMALL is evaluated again: a true retry fails again, and a client that reuses
+// the sequence id with larger limits succeeds.
 func (c *Client) repeats(a *CreateSessionArgs) bool {
 	return c.cached != nil && a.Sequence == c.seq && c.cached.Status != proto.ErrToosmall
 }
 
-// Superseded returns the client that a successful CREATE_SESSION with these
-// arguments would drop, an older incarnation, or 0: what that one holds in the file
-// system is to be released before.
+// Superseded returns the id of the older incarnation that a successful CREATE_SESSION with these
+// arguments would drop, or 0. The caller must first release that client's state in the file
+// system.
 func (m *Manager) Superseded(a CreateSessionArgs) uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -177,10 +176,10 @@ func (m *Manager) Superseded(a CreateSessionArgs) uint64 {
 	return old.ID
 }
 
-// knownFlags are the flags that CREATE_SESSION can have.
+// knownFlags are the valid flags of CREATE_SESSION.
 const knownFlags = proto.CreateSessionFlagPersist | proto.CreateSessionFlagConnBackChan | proto.CreateSessionFlagConnRDMA
 
-// negotiate fills in what a session gets: never more than was asked for.
+// negotiate sets the session's flags and limits in r, which never exceed those requested.
 func (m *Manager) negotiate(c *Client, a *CreateSessionArgs, r *CreateSessionResult) proto.Status {
 	f := a.Fore
 	if a.Flags&^uint32(knownFlags) != 0 {
@@ -219,7 +218,7 @@ func (m *Manager) negotiate(c *Client, a *CreateSessionArgs, r *CreateSessionRes
 // Session returns a session, or nil.
 func (m *Manager) Session(id *SessionID) *Session { return m.sessions.get(id) }
 
-// SetCallback changes what callbacks are sent with (BACKCHANNEL_CTL, RFC 8881 §18.33).
+// SetCallback sets the program and credential for callbacks (BACKCHANNEL_CTL, RFC 8881 §18.33).
 func (m *Manager) SetCallback(s *Session, program uint32, cred CallbackCred) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -227,14 +226,14 @@ func (m *Manager) SetCallback(s *Session, program uint32, cred CallbackCred) {
 	s.Client.changes++
 }
 
-// Callback returns what callbacks are sent with.
+// Callback returns the program and credential for callbacks.
 func (m *Manager) Callback(s *Session) (program uint32, cred CallbackCred) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return s.CBProgram, s.CBCred
 }
 
-// Sessions returns a client's sessions, in no order.
+// Sessions returns a client's sessions, in no particular order.
 func (m *Manager) Sessions(c *Client) []*Session {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -256,9 +255,8 @@ func (m *Manager) EachSession(fn func(*Session)) {
 	}
 }
 
-// DestroySession ends a session (RFC 8881 §18.37), whose client's record without it
-// has been written. Requests that are under way in it still end; the client's
-// other state stays.
+// DestroySession ends a session (RFC 8881 §18.37). The caller must have stored the result of
+// RecordWithout. Requests in flight still complete, and the client's other state remains.
 func (m *Manager) DestroySession(id *SessionID) proto.Status {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -271,8 +269,8 @@ func (m *Manager) DestroySession(id *SessionID) proto.Status {
 	return proto.OK
 }
 
-// ReclaimComplete is RECLAIM_COMPLETE for all file systems (RFC 8881 §18.51). again:
-// it may have been executed, and not answered.
+// ReclaimComplete executes RECLAIM_COMPLETE for all file systems (RFC 8881 §18.51). again says
+// that the request may be a retry of one that was executed but not answered.
 func (m *Manager) ReclaimComplete(c *Client, again bool) proto.Status {
 	m.mu.Lock()
 	defer m.mu.Unlock()

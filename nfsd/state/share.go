@@ -7,15 +7,15 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// sharing has the opens of a file, and counts them by what they access and deny.
+// sharing lists the opens of a file, and counts them by access and deny mode.
 type sharing struct {
 	read, write, denyRead, denyWrite int32
 	first                            *Open
 }
 
-// shares has the opens of all files by file, and their share reservations (RFC
-// 8881 §9.7) among this front-end's opens: those for reading are known nowhere
-// else. The file system decides between all that are recorded.
+// shares indexes opens by file, and enforces share reservations (RFC 8881 §9.7) among this
+// front-end's opens. Read-only opens are known only here. The file system checks for conflicts
+// between recorded opens.
 type shares struct {
 	shards [tableShards]shareShard
 }
@@ -60,7 +60,7 @@ func (c *sharing) conflicts(access, deny uint32) bool {
 		deny&proto.ShareDenyWrite != 0 && c.write > 0
 }
 
-// possible reports whether change would be.
+// possible reports whether change would succeed.
 func (s *shares) possible(f vfs.File, access, deny, newAccess, newDeny uint32) bool {
 	sh := &s.shards[s.shard(f)]
 	sh.mu.Lock()
@@ -70,8 +70,8 @@ func (s *shares) possible(f vfs.File, access, deny, newAccess, newDeny uint32) b
 	return (newAccess|access) == access && (newDeny|deny) == deny || !c.conflicts(newAccess, newDeny)
 }
 
-// change replaces what one open of f has by what it shall have, if no other open
-// conflicts with that. Having less never conflicts.
+// change replaces the modes of one open of f, unless the new modes conflict with another open. A
+// downgrade never conflicts.
 func (s *shares) change(f vfs.File, access, deny, newAccess, newDeny uint32) bool {
 	sh := &s.shards[s.shard(f)]
 	sh.mu.Lock()
@@ -91,7 +91,8 @@ func (s *shares) change(f vfs.File, access, deny, newAccess, newDeny uint32) boo
 	return true
 }
 
-// force is change of what was granted already, by another front-end.
+// force is change without the conflict check, for modes that another front-end has already
+// granted.
 func (s *shares) force(f vfs.File, access, deny, newAccess, newDeny uint32) {
 	sh := &s.shards[s.shard(f)]
 	sh.mu.Lock()
@@ -105,7 +106,7 @@ func (s *shares) force(f vfs.File, access, deny, newAccess, newDeny uint32) {
 	sh.put(f, c)
 }
 
-// link enters an open under its file; unlink takes it out.
+// link adds an open to the list of its file.
 func (s *shares) link(o *Open) {
 	sh := &s.shards[s.shard(o.file)]
 	sh.mu.Lock()
@@ -135,7 +136,7 @@ func (s *shares) unlink(o *Open) {
 	o.next, o.prev = nil, nil
 }
 
-// each calls fn for each open of f. It must not change any.
+// each calls fn for each open of f. fn must not modify any open.
 func (s *shares) each(f vfs.File, fn func(*Open)) {
 	sh := &s.shards[s.shard(f)]
 	sh.mu.Lock()

@@ -6,22 +6,23 @@ import (
 	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
-// A Fingerprint tells a retry from another request under the same sequence id:
-// who asks, and the number of operations. More would refuse true retries.
+// A Fingerprint distinguishes a retry from a different request with the same sequence id. It
+// covers only the caller and the number of operations, because a stricter check would refuse
+// true retries.
 type Fingerprint struct {
 	UID, Ops uint32
 	Security uint8 // how the caller is authenticated
 }
 
-// maxParked bounds the requests that wait for the one that a slot is busy with.
+// maxParked bounds the requests that wait for a busy slot.
 const maxParked = 4
 
-// A slot has the last request of a slot and its reply (RFC 8881 §2.10.6.1).
+// A slot holds the last request on a session slot and its reply (RFC 8881 §2.10.6.1).
 type slot struct {
 	mu  sync.Mutex
 	seq uint32
-	// unknown: an earlier front-end used the slot, up to which seqid only the
-	// client knows; or a request was given up.
+	// unknown is set if only the client knows the slot's sequence id, because a previous
+	// front-end used the slot or a request was abandoned.
 	unknown bool
 	busy    bool
 	cached  bool // reply holds the reply to seq
@@ -31,7 +32,7 @@ type slot struct {
 }
 
 type parked struct {
-	same bool // a retry: it is sent the reply. Otherwise the next request.
+	same bool // a retry, which gets the reply; otherwise the next request
 	ch   chan []byte
 }
 
@@ -40,19 +41,18 @@ type Outcome uint8
 
 // The outcomes of Begin.
 const (
-	Refuse Outcome = iota // answer with the status
-	Fresh                 // execute, then End
-	Maybe                 // execute as what may have been executed by an earlier front-end, then End
-	Replay                // answer with the reply
-	Park                  // wait for the channel: a reply, or nil: Begin again
+	Refuse Outcome = iota // reply with the status
+	Fresh                 // execute, then call End
+	Maybe                 // like Fresh, but the request may already have been executed
+	Replay                // send the cached reply
+	Park                  // receive the reply from the channel; if it is nil, call Begin again
 )
 
-// Begin takes up a request on a slot.
+// Begin starts a request on a slot.
 //
-// A retry of what is under way is parked and answered by the first execution:
-// NFS4ERR_DELAY would stall a Linux client for 15 s, and executing it twice is what
-// slots are there to avoid. The next request, when its predecessor is still under
-// way because its caller gave up, is parked likewise.
+// A retry of a request in flight is parked and gets the reply of the first execution. It must
+// not execute twice, and NFS4ERR_DELAY would stall a Linux client for 15 s. The next request is
+// also parked if the client has abandoned its predecessor while that is still in flight.
 func (s *Session) Begin(slotid, seq uint32, p Fingerprint) (Outcome, proto.Status, []byte, <-chan []byte) {
 	if slotid >= uint32(len(s.slots)) {
 		return Refuse, proto.ErrBadslot, nil, nil
@@ -62,8 +62,8 @@ func (s *Session) Begin(slotid, seq uint32, p Fingerprint) (Outcome, proto.Statu
 	defer l.mu.Unlock()
 	switch {
 	case l.unknown:
-		// It may be the last request again, or any later one: those that only read
-		// left no trace with the file system.
+		// This may be a retry of the last request or any later one, because read-only requests
+		// leave no trace in the file system.
 		l.unknown = false
 		l.seq, l.print = seq, p
 		l.busy, l.cached = true, false
@@ -93,10 +93,9 @@ func (s *Session) Begin(slotid, seq uint32, p Fingerprint) (Outcome, proto.Statu
 	return Replay, proto.OK, append([]byte(nil), l.reply...), nil
 }
 
-// End ends the request that a slot is busy with. reply is kept for a retry,
-// unless it is nil; flat makes the whole reply for parked retries, and is called
-// only if there are any. Nothing that they get is the caller's memory, which is used
-// for the next reply before they have it.
+// End completes the slot's current request, and caches reply unless it is nil. If there is no
+// reply to cache and requests are parked, it calls flat to get a copy of the whole reply. Parked
+// retries never get the caller's buffer, which may be reused before they read it.
 func (s *Session) End(slotid uint32, reply []byte, flat func() []byte) {
 	l := &s.slots[slotid]
 	l.mu.Lock()
@@ -104,7 +103,7 @@ func (s *Session) End(slotid uint32, reply []byte, flat func() []byte) {
 	l.busy = false
 	if l.cached = reply != nil; l.cached {
 		if cap(l.reply) > 4*len(reply) && cap(l.reply) > 4096 {
-			l.reply = nil // a rare large reply does not hold its memory for ever
+			l.reply = nil // do not keep the memory of a rare large reply
 		}
 		l.reply = append(l.reply[:0], reply...)
 	} else if cap(l.reply) > 4096 {
@@ -120,7 +119,7 @@ func (s *Session) End(slotid uint32, reply []byte, flat func() []byte) {
 	l.wake(whole)
 }
 
-// wake has those who are parked go on. l.mu is held.
+// wake resumes the parked requests. l.mu is held.
 func (l *slot) wake(reply []byte) {
 	for _, p := range l.parked {
 		if p.same {
@@ -132,8 +131,8 @@ func (l *slot) wake(reply []byte) {
 	l.parked = nil
 }
 
-// GiveUp ends a request that has no reply, and of which nobody knows how much of it
-// was done: whatever comes next may be it.
+// GiveUp abandons a request whose outcome is unknown. The next request on the slot is treated as
+// a possible retry.
 func (s *Session) GiveUp(slotid uint32) {
 	l := &s.slots[slotid]
 	l.mu.Lock()
@@ -142,5 +141,5 @@ func (s *Session) GiveUp(slotid uint32) {
 	l.wake(nil)
 }
 
-// HighestSlot returns the highest slot id: it never shrinks.
+// HighestSlot returns the highest slot id, which never changes.
 func (s *Session) HighestSlot() uint32 { return uint32(len(s.slots)) - 1 }

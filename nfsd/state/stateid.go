@@ -9,28 +9,28 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// A Stateid is a stateid4 (RFC 8881 §8.2). Other is made so that whoever serves
-// the client next can tell what it stands for:
+// A Stateid is a stateid4 (RFC 8881 §8.2). Other describes the state, so that the next front-end
+// can interpret it:
 //
 //	kind 4 bits | share access 4 bits | client slot 2 bytes | nonce 3 | owner hash 3 | MAC 3
 //
-// The nonce is made of the request that it was made for, so that the same request,
-// executed again elsewhere, gives the same stateid.
+// The nonce is derived from the request, so a retry on another front-end yields the same
+// stateid.
 type Stateid struct {
 	Seq   uint32
 	Other vfs.StateID
 }
 
-// A Kind says what a stateid is of.
+// A Kind is the type of state that a stateid refers to.
 type Kind uint8
 
-// The kinds, with KindDelegation. 4, and those from 6 on, are not this package's.
+// The kinds of stateid, besides KindDelegation. Other packages use 4 and the values from 6.
 const (
 	KindOpen Kind = 1
 	KindLock Kind = 2
-	// KindCreate is an open that was recorded together with the creation of its
-	// file, whose number was not known before: the MAC is without the file, so it
-	// counts only while its record is there.
+	// KindCreate is an open that was recorded by the command that created its file. The inode
+	// number was not yet known, so the MAC omits the file, and the stateid can be restored only
+	// from its record.
 	KindCreate Kind = 3
 )
 
@@ -44,17 +44,17 @@ var (
 	allOnes = vfs.StateID{255, 255, 255, 255, 255, 255, 255, 255, 255, 255, 255, 255}
 )
 
-// Unknown says that a taken-over client's stateid stands for nothing that is
-// known here yet: Learn of the file, and ask again. It is never sent.
+// Unknown is the status for a stateid that may refer to state from before a failover. The caller
+// must call Learn for the file and retry. Unknown is never sent to a client.
 const Unknown = proto.Status(1<<32 - 2)
 
-// Special reports whether s stands for no state: Anonymous or Bypass.
+// Special reports whether s is Anonymous or Bypass, which refer to no state.
 func (s Stateid) Special() bool { return s == Anonymous || s == Bypass }
 
-// Kind returns what s is of.
+// Kind returns the type of state that s refers to.
 func (s Stateid) Kind() Kind { return Kind(s.Other[0] >> 4) }
 
-// DecodeStateid takes a stateid4.
+// DecodeStateid decodes a stateid4.
 func DecodeStateid(d *xdr.Decoder) Stateid {
 	s := Stateid{Seq: d.Uint32()}
 	copy(s.Other[:], d.FixedOpaque(len(s.Other)))
@@ -91,7 +91,7 @@ func (m *Manager) keyed(domain byte, client uint64, b ...[]byte) (v [3]byte) {
 	return v
 }
 
-// mac returns the MAC of an "other" whose first bytes are there.
+// mac returns the MAC of the bytes of o before macAt.
 func (m *Manager) mac(c *Client, o *vfs.StateID, f vfs.File) [3]byte {
 	var b [16]byte
 	binary.BigEndian.PutUint32(b[:], uint32(f.Volume))
@@ -112,13 +112,13 @@ func (m *Manager) genuine(c *Client, o vfs.StateID, f vfs.File) bool {
 	return otherSlot(o) == c.Slot && [3]byte(o[macAt:]) == mac
 }
 
-// Genuine reports whether sid was once given to c for f, whatever has become of it.
+// Genuine reports whether sid was issued to c for f, even if the state has since ended.
 func (m *Manager) Genuine(c *Client, sid Stateid, f vfs.File) bool {
 	return m.genuine(c, sid.Other, f)
 }
 
-// NewOther makes the "other" of a new state of c: of kind and access, for an
-// owner. salt names the request and the operation. For KindCreate f is not used.
+// NewOther returns the "other" field of a stateid for new state of c, with the given kind,
+// access and owner. salt identifies the request and the operation. KindCreate ignores f.
 func (m *Manager) NewOther(c *Client, kind Kind, access uint32, owner []byte, f vfs.File, salt []byte) vfs.StateID {
 	if kind == KindCreate {
 		f = vfs.File{}
@@ -133,7 +133,8 @@ func (m *Manager) NewOther(c *Client, kind Kind, access uint32, owner []byte, f 
 		copy(o[nonceAt:], nonce[:])
 		mac := m.mac(c, &o, f)
 		copy(o[macAt:], mac[:])
-		// Two of 2^48 can be equal. The same request again makes the same.
+		// Try another nonce after a collision in the 48 bits, but let a retry get the same
+		// stateid.
 		if h := m.table.get(o); h == nil || try == 255 || h.client == c && (h.file == f || kind == KindCreate) {
 			return o
 		}

@@ -7,34 +7,34 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// A holding is what a stateid stands for: an open, or the locks of an owner.
-type holding struct {
+// A stateEntry is the part that an Open and a Lock have in common. A stateid refers to one.
+type stateEntry struct {
 	other   vfs.StateID
 	client  *Client
 	file    vfs.File
 	seq     uint32 // under client.mu
-	unknown bool   // seq was given by another front-end; under client.mu
-	// idle: a record says that there is such a state, and the client has not named it
-	// since the take-over. It may have given it up before: see Client.busy. Under client.mu.
+	unknown bool   // only the client knows seq, after a failover; under client.mu
+	// idle is set if the state was restored and the client has not used it since. The client may
+	// have released it before the failover; see Client.busy. Under client.mu.
 	idle bool
-	open *Open // the open itself, or that which the locks belong to
+	open *Open // the open itself, or the one that the locks belong to
 	lock *Lock // nil for an open
 }
 
 const tableShards = 64
 
-// table finds holdings by what names them.
+// table indexes opens and lock states by stateid.
 type table struct {
 	shards [tableShards]struct {
 		mu sync.RWMutex
-		m  map[vfs.StateID]*holding
-		_  [24]byte // shards don't share cache lines
+		m  map[vfs.StateID]*stateEntry
+		_  [24]byte // keeps shards on separate cache lines
 	}
 }
 
 func shardOf(o vfs.StateID) int { return int(o[nonceAt] % tableShards) }
 
-func (t *table) get(o vfs.StateID) *holding {
+func (t *table) get(o vfs.StateID) *stateEntry {
 	s := &t.shards[shardOf(o)]
 	s.mu.RLock()
 	h := s.m[o]
@@ -42,12 +42,12 @@ func (t *table) get(o vfs.StateID) *holding {
 	return h
 }
 
-// put enters h under the name o, which is its own or one that it had.
-func (t *table) put(o vfs.StateID, h *holding) {
+// put indexes h under o, which is its current or an earlier stateid.
+func (t *table) put(o vfs.StateID, h *stateEntry) {
 	s := &t.shards[shardOf(o)]
 	s.mu.Lock()
 	if s.m == nil {
-		s.m = make(map[vfs.StateID]*holding)
+		s.m = make(map[vfs.StateID]*stateEntry)
 	}
 	s.m[o] = h
 	s.mu.Unlock()
@@ -60,10 +60,9 @@ func (t *table) drop(o vfs.StateID) {
 	s.mu.Unlock()
 }
 
-// find returns what c's stateid stands for, with c.mu held. A stateid of another
-// client, or of torn-down state, is BAD_STATEID, never STALE_STATEID, which NFSv4.1
-// clients can't recover from.
-func (m *Manager) find(c *Client, sid Stateid) (*holding, proto.Status) {
+// find looks up a stateid of c. c.mu is held. A stateid of another client or of released state
+// yields BAD_STATEID, never STALE_STATEID, from which NFSv4.1 clients cannot recover.
+func (m *Manager) find(c *Client, sid Stateid) (*stateEntry, proto.Status) {
 	h := m.table.get(sid.Other)
 	switch {
 	case c.dead:
@@ -77,12 +76,12 @@ func (m *Manager) find(c *Client, sid Stateid) (*holding, proto.Status) {
 	}
 	h.idle, h.open.idle = false, false
 	switch {
-	case sid.Other != h.other: // a name that it had before the take-over
+	case sid.Other != h.other: // a stateid from before the failover
 		return h, proto.OK
-	case h.unknown && sid.Seq != 0: // the client knows
+	case h.unknown && sid.Seq != 0: // trust the client's seqid
 		h.seq, h.unknown = sid.Seq, false
 		return h, proto.OK
-	case sid.Seq == 0 || sid.Seq == h.seq: // 0: whatever it is now
+	case sid.Seq == 0 || sid.Seq == h.seq: // 0 means the current seqid
 		return h, proto.OK
 	case int32(sid.Seq-h.seq) < 0:
 		return nil, proto.ErrOldStateid
@@ -90,8 +89,8 @@ func (m *Manager) find(c *Client, sid Stateid) (*holding, proto.Status) {
 	return nil, proto.ErrBadStateid
 }
 
-// findOn is find of a stateid that must be of file f.
-func (m *Manager) findOn(c *Client, sid Stateid, f vfs.File) (*holding, proto.Status) {
+// findOn is like find, but requires the stateid to belong to f.
+func (m *Manager) findOn(c *Client, sid Stateid, f vfs.File) (*stateEntry, proto.Status) {
 	h, st := m.find(c, sid)
 	if st == proto.OK && h.file != f {
 		return nil, proto.ErrBadStateid
@@ -99,13 +98,13 @@ func (m *Manager) findOn(c *Client, sid Stateid, f vfs.File) (*holding, proto.St
 	return h, st
 }
 
-func (h *holding) stateid() Stateid { return Stateid{Seq: h.seq, Other: h.other} }
+func (h *stateEntry) stateid() Stateid { return Stateid{Seq: h.seq, Other: h.other} }
 
-// farSeq is a seqid beyond all that an earlier front-end can have given out.
+// farSeq exceeds any seqid that a previous front-end can have issued.
 const farSeq = 1 << 28
 
-// bump gives h its next seqid; 0 is left out (RFC 8881 §8.2.2).
-func (h *holding) bump() {
+// bump advances h's seqid, skipping 0 (RFC 8881 §8.2.2).
+func (h *stateEntry) bump() {
 	if h.unknown {
 		h.seq, h.unknown = farSeq, false
 	}
@@ -114,9 +113,9 @@ func (h *holding) bump() {
 	}
 }
 
-// Test says what TEST_STATEID says of a stateid (RFC 8881 §18.48). What a taken-over
-// client asks about, and is not known here, is good: it names no file, and
-// nothing is lost in a take-over.
+// Test returns the result of TEST_STATEID for a stateid (RFC 8881 §18.48). An open or lock
+// stateid that has not been restored after a failover counts as valid: the operation names no
+// file to restore it from, and a failover loses no such state.
 func (m *Manager) Test(c *Client, sid Stateid) proto.Status {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -134,10 +133,12 @@ func (m *Manager) Test(c *Client, sid Stateid) proto.Status {
 	return st
 }
 
-// CheckIO checks the stateid of a READ, WRITE or other use of a file's data:
-// access is proto.ShareAccessRead or proto.ShareAccessWrite. OPENMODE: the open
-// does not have that right. Unknown: see Learn. other: uid is not known to have opened
-// the file for that access, so the caller must check its permission: a stateid is no secret.
+// CheckIO checks the stateid of a READ, WRITE or other use of a file's data. access is
+// proto.ShareAccessRead or proto.ShareAccessWrite. It returns OPENMODE if the open lacks that
+// access, and may return Unknown.
+//
+// If other is true, uid is not known to have opened the file with that access. A stateid is not
+// secret, so the caller must then check the user's permission.
 func (m *Manager) CheckIO(c *Client, sid Stateid, f vfs.File, access, uid uint32) (other bool, st proto.Status) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

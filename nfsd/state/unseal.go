@@ -25,8 +25,8 @@ type bulkRecall struct {
 	queued    []*Delegation
 	window    []*Delegation // recalled
 	revoked   []*Delegation // the client may still rely on them
-	progress  cluster.Time  // of the start or the last return
-	revokedAt cluster.Time  // of the last revocation
+	progress  cluster.Time  // the time of the start or the last return
+	revokedAt cluster.Time  // the time of the last revocation
 }
 
 // Unseal starts to recall the delegations under a seal, and returns the number that

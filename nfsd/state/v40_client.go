@@ -7,8 +7,8 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// A Callback says where an NFSv4.0 client is reached (cb_client4 and
-// callback_ident, RFC 7530 §16.33).
+// A Callback is the callback address of an NFSv4.0 client (cb_client4 and callback_ident, RFC
+// 7530 §16.33).
 type Callback struct {
 	Program     uint32
 	Netid, Addr string // a universal address
@@ -18,21 +18,21 @@ type Callback struct {
 // maxCallback bounds the parts of a universal address, in bytes.
 const maxCallback = 128
 
-// A V40 is what is kept with an NFSv4.0 client.
+// A V40 is the Extension of an NFSv4.0 client.
 type V40 struct {
 	// Under Manager.mu.
 	confirm  uint64 // setclientid_confirm of the record
 	callback Callback
-	update   *callbackUpdate // a SETCLIENTID of the confirmed client that is not confirmed
+	update   *callbackUpdate // a later SETCLIENTID that awaits confirmation
 
 	// Under Client.mu.
 	opens, locks map[string]*Owner
-	orphans      map[[3]byte]*Owner     // open-owners of a taken-over client, by the hash of their names, known or not
+	orphans      map[[3]byte]*Owner     // open-owners after a failover, by name hash; the name may be unknown
 	closed       map[vfs.StateID]*Owner // by the stateid of the last CLOSE
 }
 
-// A callbackUpdate is a record { v, x, c, k, t } beside a confirmed one of the same
-// client id (RFC 7530 §16.33.5).
+// A callbackUpdate is an unconfirmed record { v, x, c, k, t } that coexists with a confirmed one
+// for the same client id (RFC 7530 §16.33.5).
 type callbackUpdate struct {
 	confirm  uint64
 	callback Callback
@@ -46,11 +46,11 @@ func newV40(confirm uint64, cb Callback) *V40 {
 	}
 }
 
-// v40Version is the format of what AppendRecord makes.
+// v40Version is the version of the encoding that AppendRecord produces.
 const v40Version = 1
 
-// AppendRecord appends what another front-end has to know of the client. It knows
-// nothing of the owners' sequences: the first number of each is then as good as any.
+// AppendRecord appends the data that must survive a failover. It omits the owners' sequence ids,
+// so the next front-end accepts any first one from each owner.
 func (x *V40) AppendRecord(b []byte) []byte {
 	e := xdr.NewEncoder(nil)
 	e.Uint32(v40Version)
@@ -62,7 +62,7 @@ func (x *V40) AppendRecord(b []byte) []byte {
 	return append(b, e.Bytes()...)
 }
 
-// ExtendV40 decodes what AppendRecord made: it is for Config.Extend.
+// ExtendV40 decodes the output of V40.AppendRecord. It is meant for Config.Extend.
 func ExtendV40(c *Client, b []byte) (Extension, error) {
 	d := xdr.NewDecoder(b)
 	if v := d.Uint32(); c.Minor != 0 || d.Err() == nil && v != v40Version {
@@ -76,26 +76,27 @@ func ExtendV40(c *Client, b []byte) (Extension, error) {
 	return newV40(confirm, cb), nil
 }
 
-// v40 returns what is kept with c, or nil if it is no client of NFSv4.0. The
-// Extension is set once, before the client is in any table.
+// v40 returns c's Extension, or nil if c is not an NFSv4.0 client. It needs no lock, because the
+// Extension is set before the client enters any table.
 func (c *Client) v40() *V40 {
 	x, _ := c.ext.(*V40)
 	return x
 }
 
-// SetClientIDArgs is what SETCLIENTID asks for.
+// SetClientIDArgs holds the arguments of SETCLIENTID.
 type SetClientIDArgs struct {
 	ID        []byte
 	Verifier  uint64
 	Callback  Callback
 	Principal Principal
-	Peer      string // where it comes from, for the log
-	// Confirm is the new setclientid_confirm: unpredictable, and never the same.
+	Peer      string // the client's address, for the log
+	// Confirm is the new setclientid_confirm. It must be unpredictable and unique.
 	Confirm uint64
 }
 
-// SetClientID makes a client record, or another for the callback of one that is
-// confirmed: the cases of RFC 7530 §16.33.5. CLID_INUSE comes with who uses it.
+// SetClientID creates a client record, or prepares a new callback address for a confirmed one,
+// following the cases of RFC 7530 §16.33.5. With CLID_INUSE, using is the address of the client
+// that has the name.
 func (m *Manager) SetClientID(now cluster.Time, a *SetClientIDArgs) (id uint64, using Callback, gone []Gone, st proto.Status) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -117,7 +118,7 @@ func (m *Manager) SetClientID(now cluster.Time, a *SetClientIDArgs) (id uint64, 
 	if old := m.unconfirmed[name]; old != nil {
 		m.remove(old)
 	}
-	more, ok := m.room(now)
+	more, ok := m.ensureCapacity(now)
 	gone = append(gone, more...)
 	if !ok {
 		return 0, using, gone, proto.ErrDelay
@@ -127,8 +128,8 @@ func (m *Manager) SetClientID(now cluster.Time, a *SetClientIDArgs) (id uint64, 
 	return c.ID, using, gone, proto.OK
 }
 
-// Confirming returns the client that a SETCLIENTID_CONFIRM would drop, an older
-// incarnation, or 0: what that one holds in the file system is to be released before.
+// Confirming returns the id of the older incarnation that a SETCLIENTID_CONFIRM would drop, or
+// 0. The caller must first release that client's state in the file system.
 func (m *Manager) Confirming(id, confirm uint64, p Principal) (old uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -142,8 +143,8 @@ func (m *Manager) Confirming(id, confirm uint64, p Principal) (old uint64) {
 	return 0
 }
 
-// ConfirmClientID confirms a record: the cases of RFC 7530 §16.34.5. The caller
-// stores the client's record before it answers.
+// ConfirmClientID confirms a record, following the cases of RFC 7530 §16.34.5. The caller must
+// store the client's record before it replies.
 func (m *Manager) ConfirmClientID(now cluster.Time, id, confirm uint64, p Principal) (cb Callback, gone []Gone, st proto.Status) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -171,8 +172,8 @@ func (m *Manager) ConfirmClientID(now cluster.Time, id, confirm uint64, p Princi
 	return x.callback, gone, proto.OK
 }
 
-// Client40 returns the NFSv4.0 client of an id, whose lease it renews (RFC 7530
-// §9.5). EXPIRED: there was one, and it is gone. STALE_CLIENTID: there was none.
+// Client40 returns the NFSv4.0 client with an id, and renews its lease (RFC 7530 §9.5). It
+// returns EXPIRED if the client is gone, and STALE_CLIENTID if it never existed.
 func (m *Manager) Client40(id uint64, now cluster.Time) (*Client, proto.Status) {
 	m.mu.Lock()
 	c := m.clients[id]
@@ -194,15 +195,15 @@ func (m *Manager) given(id uint64) bool {
 	if cluster.ClientIdentity(id) != m.cfg.Identity || uint32(id) == 0 {
 		return false
 	}
-	// All of this epoch are up to nextClient, and ids of later ones do not exist.
+	// The ids of this epoch end at nextClient, and no later epoch exists.
 	first, last := cluster.MakeClientID(m.cfg.Identity, m.cfg.Epoch, 0), cluster.MakeClientID(m.cfg.Identity, m.cfg.Epoch, m.nextClient)
 	return id < first || id <= last
 }
 
-// Holder40 returns the NFSv4.0 client that a stateid names, whose lease it renews.
-// Whether the stateid is good is not looked at, so that it is renewed by some that are
-// not (RFC 7530 §9.5 asks for a valid one): they were its own, once. STALE_STATEID:
-// no front-end made it. EXPIRED: its client is gone.
+// Holder40 returns the NFSv4.0 client that a stateid names, and renews its lease. RFC 7530 §9.5
+// asks for a valid stateid, but Holder40 does not validate it, so one that the client once held
+// renews the lease too. It returns STALE_STATEID if no front-end issued the stateid, and EXPIRED
+// if its client is gone.
 func (m *Manager) Holder40(sid Stateid, now cluster.Time) (*Client, proto.Status) {
 	switch {
 	case sid.Other == Anonymous.Other, sid.Other == allOnes:
@@ -224,7 +225,7 @@ func (m *Manager) Holder40(sid Stateid, now cluster.Time) (*Client, proto.Status
 	return c, proto.OK
 }
 
-// Callback40 returns where an NFSv4.0 client is reached.
+// Callback40 returns the callback address of an NFSv4.0 client.
 func (m *Manager) Callback40(c *Client) Callback {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -6,36 +6,36 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// An Owner is an open-owner or lock-owner of an NFSv4.0 client. Its requests are
-// numbered, and the reply to the last is kept (RFC 7530 §9.1.7).
+// An Owner is an open-owner or lock-owner of an NFSv4.0 client. Its requests have sequence ids,
+// and the last reply is cached (RFC 7530 §9.1.7).
 //
-// Who executes a request of it holds its turn: it takes the token from Turn before,
-// and calls Done after.
+// Its requests execute one at a time. A request takes its turn by receiving the token from Turn,
+// and sends the token back when it has finished.
 type Owner struct {
 	Client *Client
 	Name   string
-	Turn   chan struct{} // has the token while no request is executed
+	Turn   chan struct{} // holds the token while no request is executing
 
-	// Under the turn.
-	known bool // last is: an owner from before a take-over may go on with any number
+	// Guarded by the turn.
+	known bool // last is valid; otherwise any sequence id is accepted
 	last  numbered
 
 	// Under Client.mu.
 	confirmed bool
 	used      cluster.Time
 	users     int         // requests that hold the turn, or wait for it
-	closed    vfs.StateID // of the last CLOSE, by which a retransmission finds its owner
+	closed    vfs.StateID // the stateid of the last CLOSE, by which a retransmission finds the owner
 	pending   *Open       // waits for OPEN_CONFIRM
 }
 
-// A numbered is a request of an owner, and its reply.
+// A numbered is an owner's request and its reply.
 type numbered struct {
 	seq   uint32
 	op    proto.Op
 	reply Reply
 }
 
-// A Reply is what an owner's request was answered.
+// A Reply is the cached result of an owner's request.
 type Reply struct {
 	Status proto.Status
 	Body   []byte   // the result after its status
@@ -49,24 +49,24 @@ func newOwner(c *Client, name string) *Owner {
 	return o
 }
 
-// A Verdict says what to do with a numbered request.
+// A Verdict says what to do with an owner's request.
 type Verdict uint8
 
 // The verdicts of Check.
 const (
-	BadSeqid Verdict = iota // answer BAD_SEQID
-	Execute                 // then Record
-	Again                   // a retransmission: answer what Last returns
+	BadSeqid Verdict = iota // reply with BAD_SEQID
+	Execute                 // execute, then call Record
+	Again                   // a retransmission: reply with the result of Last
 )
 
-// Check says what to do with a request of the owner whose turn the caller has. A
-// number that was used for another operation is bad (RFC 7530 §9.1.9).
+// Check classifies a request by its sequence id. The caller holds the turn. Reusing a sequence
+// id for another operation is an error (RFC 7530 §9.1.9).
 func (o *Owner) Check(op proto.Op, seq uint32) Verdict {
 	confirmed := o.Confirmed()
 	switch {
 	case !o.known:
 		return Execute
-	case seq == next(o.last.seq), seq == o.last.seq+1: // Linux does not leave 0 out
+	case seq == next(o.last.seq), seq == o.last.seq+1: // Linux does not skip 0
 		return Execute
 	case seq == o.last.seq && op == o.last.op:
 		return Again
@@ -77,7 +77,7 @@ func (o *Owner) Check(op proto.Op, seq uint32) Verdict {
 	return BadSeqid
 }
 
-// next returns the number after seq: 0 is left out when it wraps (RFC 7530 §9.1.3).
+// next returns the sequence id after seq, skipping 0 (RFC 7530 §9.1.3).
 func next(seq uint32) uint32 {
 	if seq++; seq == 0 {
 		return 1
@@ -88,8 +88,8 @@ func next(seq uint32) uint32 {
 // Last returns the reply to the last request.
 func (o *Owner) Last() Reply { return o.last.reply }
 
-// Record keeps the reply to a request that was executed, unless it is one of those
-// after which the client uses the number again (RFC 7530 §9.1.7).
+// Record caches the reply to an executed request, unless its status makes the client reuse the
+// sequence id (RFC 7530 §9.1.7).
 func (o *Owner) Record(op proto.Op, seq uint32, r Reply) {
 	if !Advances(r.Status) {
 		return
@@ -98,7 +98,7 @@ func (o *Owner) Record(op proto.Op, seq uint32, r Reply) {
 	o.last = numbered{seq, op, r}
 }
 
-// Advances reports whether a request that was answered so uses its number up (RFC 7530 §9.1.7).
+// Advances reports whether a reply with status st consumes the sequence id (RFC 7530 §9.1.7).
 func Advances(st proto.Status) bool {
 	switch st {
 	case proto.ErrStaleClientid, proto.ErrStaleStateid, proto.ErrBadStateid, proto.ErrBadSeqid,
@@ -108,28 +108,28 @@ func Advances(st proto.Status) bool {
 	return true
 }
 
-// enter counts a request that is about to wait for the turn, so that the owner
-// stays. c.mu is held.
+// enter counts a request that is about to wait for the turn, so that the owner is not dropped.
+// The client's mu is held.
 func (o *Owner) enter(now cluster.Time) *Owner {
 	o.users++
 	o.used = now
 	return o
 }
 
-// Leave ends what one of the functions that return an Owner has begun.
+// Leave releases an Owner that a method of Manager returned.
 func (o *Owner) Leave() {
 	o.Client.mu.Lock()
 	o.users--
 	o.Client.mu.Unlock()
 }
 
-// full reports whether c may have no more owners. c.mu is held.
+// full reports whether c has reached its limit of owners. c.mu is held.
 func (m *Manager) full(c *Client, x *V40) bool {
 	return len(c.opens)+len(c.locks)+len(x.opens)+len(x.locks)+len(x.orphans) >= 2*m.cfg.MaxHoldings
 }
 
-// add makes an owner. One of a client that was taken over counts as confirmed: it may
-// be older than that. c.mu is held.
+// add creates an owner. If the client was taken over, the owner may predate the failover, so it
+// counts as confirmed. c.mu is held.
 func (x *V40) add(c *Client, all map[string]*Owner, name string) *Owner {
 	o := newOwner(c, name)
 	o.confirmed = c.loaded
@@ -137,8 +137,8 @@ func (x *V40) add(c *Client, all map[string]*Owner, name string) *Owner {
 	return o
 }
 
-// OpenOwner returns an open-owner, which is made if need be. Leave ends its use.
-// RESOURCE: there are too many.
+// OpenOwner returns an open-owner, creating it if necessary, or RESOURCE if there are too many.
+// The caller must call Leave.
 func (m *Manager) OpenOwner(c *Client, name []byte, now cluster.Time) (*Owner, proto.Status) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -155,8 +155,8 @@ func (m *Manager) OpenOwner(c *Client, name []byte, now cluster.Time) (*Owner, p
 	return m.named(c, x, string(name)).enter(now), proto.OK
 }
 
-// named makes an open-owner, or finds out that it is one whose name was not known until
-// now. c.mu is held.
+// named creates an open-owner, or gives the name to a restored owner that was known only by its
+// hash. c.mu is held.
 func (m *Manager) named(c *Client, x *V40, name string) *Owner {
 	h := m.ownerHash(c, []byte(name), 0)
 	o := x.orphans[h]
@@ -167,12 +167,12 @@ func (m *Manager) named(c *Client, x *V40, name string) *Owner {
 	}
 	n := x.add(c, x.opens, name)
 	if c.loaded && o == nil {
-		x.orphans[h] = n // it may have opens of before
+		x.orphans[h] = n // it may have opens from before the failover
 	}
 	return n
 }
 
-// LockOwner returns a lock-owner, which is made if need be. Leave ends its use.
+// LockOwner returns a lock-owner, creating it if necessary. The caller must call Leave.
 func (m *Manager) LockOwner(c *Client, name []byte, now cluster.Time) (*Owner, proto.Status) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -189,8 +189,8 @@ func (m *Manager) LockOwner(c *Client, name []byte, now cluster.Time) (*Owner, p
 	return x.add(c, x.locks, string(name)).enter(now), proto.OK
 }
 
-// OwnerOf returns the owner of a stateid, of whatever seqid, or of the last one that it
-// has closed. Leave ends its use. Unknown: Learn of the file, and ask again.
+// OwnerOf returns the owner that holds a stateid, or closed it last, regardless of the seqid.
+// The caller must call Leave. The status may be Unknown.
 func (m *Manager) OwnerOf(c *Client, sid Stateid, now cluster.Time) (*Owner, proto.Status) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -228,9 +228,9 @@ func (m *Manager) OwnerOf(c *Client, sid Stateid, now cluster.Time) (*Owner, pro
 	return x.add(c, all, name).enter(now), proto.OK
 }
 
-// GivenTo returns the owner that a stateid of file f was given to by an earlier
-// front-end, if requests of it came since, although what it stood for is not known. Leave
-// ends its use.
+// GivenTo returns the owner to which a previous front-end issued a stateid for f, even though
+// the state itself is unknown. It returns nil unless the owner has sent a request since the
+// failover. The caller must call Leave.
 func (m *Manager) GivenTo(c *Client, sid Stateid, f vfs.File, now cluster.Time) *Owner {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -252,8 +252,8 @@ func (m *Manager) GivenTo(c *Client, sid Stateid, f vfs.File, now cluster.Time) 
 	return nil
 }
 
-// Closed says that the owner has closed an open: a retransmission of that CLOSE finds
-// the owner by its stateid. The turn is held.
+// Closed notes that the owner has closed an open, so that a retransmission of the CLOSE finds
+// the owner by its stateid. The caller holds the turn.
 func (o *Owner) Closed(sid Stateid) {
 	o.Client.mu.Lock()
 	defer o.Client.mu.Unlock()
@@ -275,22 +275,22 @@ func (o *Owner) Confirmed() bool {
 	return o.confirmed
 }
 
-// Confirm makes the owner confirmed: it has reclaimed something.
+// Confirm marks the owner as confirmed, which a reclaim implies.
 func (o *Owner) Confirm() {
 	o.Client.mu.Lock()
 	defer o.Client.mu.Unlock()
 	o.confirmed = true
 }
 
-// Cancelled says that the open that waited for OPEN_CONFIRM was closed.
+// Cancelled notes that the open that awaited OPEN_CONFIRM has been closed.
 func (o *Owner) Cancelled() {
 	o.Client.mu.Lock()
 	defer o.Client.mu.Unlock()
 	o.pending = nil
 }
 
-// Opened says that an unconfirmed owner has opened something: it waits for OPEN_CONFIRM,
-// and its stateid is good for nothing else before (RFC 7530 §16.18.5).
+// Opened notes an open by an unconfirmed owner. Its stateid is valid only for OPEN_CONFIRM until
+// it is confirmed (RFC 7530 §16.18.5).
 func (m *Manager) Opened(o *Owner, sid Stateid) {
 	c := o.Client
 	c.mu.Lock()
@@ -301,19 +301,19 @@ func (m *Manager) Opened(o *Owner, sid Stateid) {
 	}
 }
 
-// Pending returns the open of an owner that waits for OPEN_CONFIRM, if there is one:
-// another OPEN cancels it.
+// Pending returns the owner's open that awaits OPEN_CONFIRM, if any, for the caller to close.
+// Another OPEN cancels such an open.
 func (o *Owner) Pending() (sid Stateid, f vfs.File, ok bool) {
 	o.Client.mu.Lock()
 	defer o.Client.mu.Unlock()
 	if o.pending == nil {
 		return sid, f, false
 	}
-	o.pending.unconfirmed = false // it can be closed
+	o.pending.unconfirmed = false // so that it can be closed
 	return o.pending.stateid(), o.pending.file, true
 }
 
-// ConfirmOpen is OPEN_CONFIRM (RFC 7530 §16.18) by the owner whose turn the caller has.
+// ConfirmOpen executes OPEN_CONFIRM (RFC 7530 §16.18). The caller holds o's turn.
 func (m *Manager) ConfirmOpen(o *Owner, sid Stateid, f vfs.File) (Stateid, proto.Status) {
 	c := o.Client
 	c.mu.Lock()
@@ -325,8 +325,8 @@ func (m *Manager) ConfirmOpen(o *Owner, sid Stateid, f vfs.File) (Stateid, proto
 	case h == nil || h.client != c || h.file != f || h.lock != nil:
 		return sid, proto.ErrBadStateid
 	case c.loaded && !o.known && h.unknown:
-		// An earlier front-end has asked for it, and may have been answered: whether the
-		// owner is confirmed already, only the client knows.
+		// A previous front-end asked for the confirmation and may have received it. Only the
+		// client knows whether the owner is already confirmed.
 		h.open.rename(sid.Other)
 		h.seq, h.unknown, h.idle = sid.Seq, sid.Seq == 0, false
 	case h.open != o.pending || o.confirmed:
@@ -343,8 +343,8 @@ func (m *Manager) ConfirmOpen(o *Owner, sid Stateid, f vfs.File) (Stateid, proto
 	return h.stateid(), proto.OK
 }
 
-// Holds reports whether the lock-owner has locking state: of one that has none, nothing
-// needs to be known (RFC 7530 §9.1.10).
+// Holds reports whether the lock-owner has any lock state. The server may forget an owner that
+// has none (RFC 7530 §9.1.10).
 func (o *Owner) Holds() bool {
 	o.Client.mu.Lock()
 	defer o.Client.mu.Unlock()
@@ -356,8 +356,8 @@ func (o *Owner) Holds() bool {
 	return false
 }
 
-// ReleaseOwner is RELEASE_LOCKOWNER (RFC 7530 §16.37). It returns which of its lock
-// states, by file, are recorded: they are to be deleted.
+// ReleaseOwner executes RELEASE_LOCKOWNER (RFC 7530 §16.37). It returns the owner's recorded
+// lock states by file, for the caller to delete.
 func (m *Manager) ReleaseOwner(c *Client, name []byte) (drop map[vfs.File][]vfs.StateID, st proto.Status) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -387,17 +387,17 @@ func (m *Manager) ReleaseOwner(c *Client, name []byte) (drop map[vfs.File][]vfs.
 	return drop, proto.OK
 }
 
-// An Unconfirmed is an open that was not confirmed within a lease: it is to be
-// closed (RFC 7530 §16.18.5).
+// An Unconfirmed is an open that was not confirmed within a lease time, and must be closed (RFC
+// 7530 §16.18.5).
 type Unconfirmed struct {
 	Owner *Owner
 	Stateid
 	File vfs.File
 }
 
-// SweepOwners drops the owners that have nothing open and were not heard of for two
-// leases (RFC 7530 §16.18.5), and returns the opens that were not confirmed within
-// one. The caller calls it about once a lease.
+// SweepOwners drops the owners that have no state and have been idle for two lease times (RFC
+// 7530 §16.18.5). It returns the opens that were not confirmed within one. Call it about once
+// per lease time.
 func (m *Manager) SweepOwners(now cluster.Time) (stray []Unconfirmed) {
 	m.mu.Lock()
 	all := make([]*Client, 0, len(m.clients))

@@ -10,15 +10,15 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// openFormat is the version of what Opens makes.
+// openFormat is the version of the encoding that Opens produces.
 const openFormat = 1
 
-// maxOpenSize is the most bytes of one open in it.
+// maxOpenSize bounds one encoded open, in bytes.
 const maxOpenSize = 64 + maxRecordText
 
-// Opens returns the opens that are known here only, for Inherit of whoever serves the
-// clients next: those for reading of which nothing is recorded with their files. They
-// are in parts of at most size bytes, of which there is at least one. Nothing is opened or closed meanwhile.
+// Opens encodes the read-only opens that are not recorded with their files, for the next
+// front-end to Inherit. It returns at least one part, each of at most size bytes. No file may be
+// opened or closed meanwhile.
 func (m *Manager) Opens(size int) (parts [][]byte) {
 	m.mu.Lock()
 	all := make([]*Client, 0, len(m.clients))
@@ -61,8 +61,8 @@ func newPart() *xdr.Encoder {
 	return e
 }
 
-// lockedThrough returns the opens through which something is locked, as is recorded: they
-// are learned with that. c.mu is held.
+// lockedThrough returns the opens that have a recorded lock state, which is enough for Learn to
+// restore them. c.mu is held.
 func (c *Client) lockedThrough() map[*Open]bool {
 	has := map[*Open]bool{}
 	for _, l := range c.locks {
@@ -73,11 +73,12 @@ func (c *Client) lockedThrough() map[*Open]bool {
 	return has
 }
 
-// Inherit brings in a part of what Opens has returned at the front-end that served the
-// clients before, after Load and before anything else. It returns the files that are
-// open: the caller has to hold each once for each time that it is listed. The opens count
-// as others that were taken over: the client may have no use for them any more. Those of
-// clients that are gone are left out.
+// Inherit restores one part that Opens returned on the previous front-end. It must be called
+// after Load and before any request. The caller must hold each returned file open once for each
+// occurrence.
+//
+// Like other restored opens, these count as idle until the client uses them. Opens of clients
+// that no longer exist are skipped.
 func (m *Manager) Inherit(part []byte) (files []vfs.File, err error) {
 	type open struct {
 		client uint64
@@ -111,7 +112,8 @@ func (m *Manager) Inherit(part []byte) (files []vfs.File, err error) {
 
 var errOpens = errors.New("state: corrupt open-state handoff")
 
-// inherit reports whether it has made an open, and not given a name to one that is there.
+// inherit restores one open. It reports whether the open is new, rather than another stateid of
+// an existing one.
 func (m *Manager) inherit(c *Client, f vfs.File, other vfs.StateID, owner []byte) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -122,7 +124,7 @@ func (m *Manager) inherit(c *Client, f vfs.File, other vfs.StateID, owner []byte
 	if len(owner) > 0 {
 		o, _ = m.opener(c, owner, f)
 	}
-	return m.learnOpen(c, o, f, other, proto.ShareAccessRead, 0, owner, false)
+	return m.restoreOpen(c, o, f, other, proto.ShareAccessRead, 0, owner, false)
 }
 
 // Has reports whether a client has f open.
@@ -131,8 +133,8 @@ func (m *Manager) Has(f vfs.File) (has bool) {
 	return has
 }
 
-// Clear drops all clients, whom somebody else serves. It returns the files that they
-// had open or delegated: each was held once for each time that it is listed.
+// Clear drops all clients after another front-end has taken them over. It returns their open and
+// delegated files, which the caller must close once for each occurrence.
 func (m *Manager) Clear() (files []vfs.File) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

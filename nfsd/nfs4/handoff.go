@@ -8,24 +8,23 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// Opens for reading are known to their front-end only. Handing an identity over, that
-// one tells the next of them, and keeps the files open until the next one has answered
-// for those that were removed meanwhile. So no file is without anybody who knows of its
-// opens, and nothing has to be recorded of the many that are never removed.
+// Read-only opens are known only to their front-end. In a handoff, the old front-end sends them
+// to the new one, and keeps the files open until the new one has taken responsibility for those
+// that were unlinked meanwhile. Some front-end therefore always knows a file's opens, and the
+// many files that are never unlinked need no record.
 //
-//	old one: Quiesce, Opens … Abandon … LetGo
-//	new one:                New with Config.Opens, Start … Settle
+//	old: Quiesce, Opens … Abandon … LetGo
+//	new: New with Config.Opens, Start … Settle
 
-// maxOpensPart is the most bytes of what Opens returns at a time.
+// maxOpensPart bounds each part that Opens returns, in bytes.
 const maxOpensPart = 1 << 20
 
-// Opens returns what Config.Opens of the Program is to be told that serves the identity
-// next. Quiesce must have returned, and then FS.Flush or what else waits for the opens that
-// are being recorded.
+// Opens returns the value for Config.Opens of the identity's next Program. The caller must first
+// call Quiesce, and then wait for the opens that are being recorded, for example with FS.Flush.
 func (p *Program) Opens() [][]byte { return p.state.Opens(maxOpensPart) }
 
-// inherit brings in what the front-end before has told. What can't be read is as if it had
-// not been told; that one then keeps the files for a while.
+// inherit restores the opens from Config.Opens. If a part is unreadable, Settle fails, and the
+// previous front-end keeps its files open for a while.
 func (p *Program) inherit() {
 	var files []vfs.File
 	var fault error
@@ -42,11 +41,12 @@ func (p *Program) inherit() {
 	p.settled = func(ctx context.Context) error { return errors.Join(fault, settled(ctx)) }
 }
 
-// Settle returns when the front-end that has told Config.Opens may let the files go. After
-// an error it is to be called again.
+// Settle returns when the front-end that sent Config.Opens may close its files. The caller
+// should retry after an error.
 func (p *Program) Settle(ctx context.Context) error { return p.settled(ctx) }
 
-// LetGo closes what the clients have open here, after Abandon: another one serves them.
+// LetGo closes the clients' files on this front-end. It follows Abandon, once another front-end
+// serves the clients.
 func (p *Program) LetGo() {
 	files := p.state.Clear()
 	p.stay()
@@ -55,7 +55,7 @@ func (p *Program) LetGo() {
 	}
 }
 
-// leave has nobody asked for the opens of the clients' files any more.
+// leave tells the file system that the opens of the clients' files are being handed off.
 func (p *Program) leave() {
 	p.stay()
 	cancel := p.fs.Watch(leaver{p})
@@ -75,7 +75,7 @@ func (p *Program) stay() {
 	}
 }
 
-// A leaver is the watcher of a Program whose clients are being handed over.
+// A leaver is the watcher of a Program during a handoff.
 type leaver struct{ p *Program }
 
 var _ vfs.LeavingWatcher = leaver{}

@@ -5,16 +5,17 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// A Lesson is what the file system has recorded of a file.
+// A Lesson is the persisted state of a file, from which Learn restores opens and locks.
 type Lesson struct {
 	File   vfs.File
 	States []vfs.State // of all clients
-	Locks  []vfs.Lock  // of the client
+	Locks  []vfs.Lock  // of the client being restored
 }
 
-// Learn brings in what a taken-over client holds of a file, and then the open that
-// sid, unless it is zero, stands for, if it was one for reading and proves itself.
-// It returns how many opens are new: the caller has to hold the file once for each.
+// Learn restores the opens and locks that a client held on a file before it was taken over. If
+// sid is the authentic stateid of a read-only open, which has no record, Learn restores that
+// open too. It returns the number of new opens, and the caller must hold the file open once for
+// each.
 func (m *Manager) Learn(c *Client, l *Lesson, sid Stateid) (opens int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -27,10 +28,10 @@ func (m *Manager) Learn(c *Client, l *Lesson, sid Stateid) (opens int) {
 			continue
 		}
 		h, _ := m.opener(c, s.Owner, l.File)
-		if len(s.Owner) == 0 { // it was taken over before, and its owner not known either
+		if len(s.Owner) == 0 { // recorded after an earlier takeover, when its owner was unknown
 			h = c.opens[openKey{[3]byte(s.Other[ownerAt:macAt]), l.File}]
 		}
-		if m.learnOpen(c, h, l.File, s.Other, uint32(s.Access), uint32(s.Deny), s.Owner, true) {
+		if m.restoreOpen(c, h, l.File, s.Other, uint32(s.Access), uint32(s.Deny), s.Owner, true) {
 			opens++
 		}
 	}
@@ -42,7 +43,7 @@ func (m *Manager) Learn(c *Client, l *Lesson, sid Stateid) (opens int) {
 		parent := vfs.StateID(s.Owner)
 		if m.table.get(parent) == nil {
 			if o := c.opens[openKey{[3]byte(parent[ownerAt:macAt]), l.File}]; o != nil {
-				m.learnOpen(c, o, l.File, parent, 0, 0, nil, false) // it has got another name since
+				m.restoreOpen(c, o, l.File, parent, 0, 0, nil, false) // the open has had a new stateid since
 			} else if m.revive(c, parent, l.File) {
 				opens++
 			}
@@ -51,7 +52,7 @@ func (m *Manager) Learn(c *Client, l *Lesson, sid Stateid) (opens int) {
 		if h == nil || h.client != c || h.file != l.File || h.lock != nil {
 			continue
 		}
-		m.learnLock(c, h.open, s, l.Locks)
+		m.restoreLock(c, h.open, s, l.Locks)
 	}
 	if sid != (Stateid{}) && m.table.get(sid.Other) == nil && sid.Kind() == KindOpen && m.genuine(c, sid.Other, l.File) {
 		if m.revive(c, sid.Other, l.File) {
@@ -61,21 +62,21 @@ func (m *Manager) Learn(c *Client, l *Lesson, sid Stateid) (opens int) {
 	return opens
 }
 
-// revive makes an open for reading of its stateid: what more it may once have
-// had was recorded, and is no more. It reports whether it is a new open, and not an
-// earlier name of one. c.mu is held.
+// revive restores a read-only open from its stateid. Any further access would have had a record,
+// so it has been given up. revive reports whether the open is new, rather than an earlier
+// stateid of an existing one. c.mu is held.
 func (m *Manager) revive(c *Client, other vfs.StateID, f vfs.File) bool {
 	access := otherAccess(other) & proto.ShareAccessRead
 	if access == 0 {
 		return false
 	}
 	o := c.opens[openKey{[3]byte(other[ownerAt:macAt]), f}]
-	return m.learnOpen(c, o, f, other, access, 0, nil, false)
+	return m.restoreOpen(c, o, f, other, access, 0, nil, false)
 }
 
-// learnOpen makes an open that another front-end has granted, or gives o one more
-// name. c.mu is held.
-func (m *Manager) learnOpen(c *Client, o *Open, f vfs.File, other vfs.StateID, access, deny uint32, owner []byte, recorded bool) bool {
+// restoreOpen creates an open that another front-end granted, and returns true. If o is not nil,
+// it adds the stateid and its access to o instead. c.mu is held.
+func (m *Manager) restoreOpen(c *Client, o *Open, f vfs.File, other vfs.StateID, access, deny uint32, owner []byte, recorded bool) bool {
 	if o != nil {
 		m.shares.force(f, o.access, o.deny, o.access|access, o.deny|deny)
 		o.access, o.deny = o.access|access, o.deny|deny
@@ -84,7 +85,7 @@ func (m *Manager) learnOpen(c *Client, o *Open, f vfs.File, other vfs.StateID, a
 			e.with, e.without = access, deny
 		}
 		o.before = append(o.before, e)
-		m.table.put(other, &o.holding)
+		m.table.put(other, &o.stateEntry)
 		return false
 	}
 	k := openKey{[3]byte(other[ownerAt:macAt]), f}
@@ -93,7 +94,7 @@ func (m *Manager) learnOpen(c *Client, o *Open, f vfs.File, other vfs.StateID, a
 	}
 	m.shares.force(f, 0, 0, access, deny)
 	o = &Open{key: k, owner: string(owner), named: len(owner) > 0, access: access, deny: deny, asked: anyModes, inherits: true}
-	o.holding = holding{other: other, client: c, file: f, unknown: true, idle: true, open: o}
+	o.stateEntry = stateEntry{other: other, client: c, file: f, unknown: true, idle: true, open: o}
 	if recorded {
 		o.with, o.without = access, deny
 	}
@@ -101,24 +102,25 @@ func (m *Manager) learnOpen(c *Client, o *Open, f vfs.File, other vfs.StateID, a
 	return true
 }
 
-func (m *Manager) learnLock(c *Client, o *Open, s *vfs.State, locks []vfs.Lock) {
+func (m *Manager) restoreLock(c *Client, o *Open, s *vfs.State, locks []vfs.Lock) {
 	l := &Lock{
 		key: lockKey{o, s.Digest}, owner: string(s.Owner[len(s.Other):]), digest: s.Digest, recorded: true,
 	}
-	l.holding = holding{other: s.Other, client: c, file: o.file, unknown: true, idle: true, open: o, lock: l}
+	l.stateEntry = stateEntry{other: s.Other, client: c, file: o.file, unknown: true, idle: true, open: o, lock: l}
 	for i := range locks {
 		if locks[i].Owner == s.Digest {
 			l.add(span{locks[i].Start, locks[i].End})
 		}
 	}
 	if old := c.locks[l.key]; old != nil {
-		// It was made anew meanwhile: one lock-owner's locks, and both names are good.
-		m.table.put(s.Other, &old.holding)
+		// The owner has locked again since the failover. Both stateids refer to its one lock
+		// state.
+		m.table.put(s.Other, &old.stateEntry)
 		old.before = append(old.before, s.Other)
 		return
 	}
 	c.locks[l.key] = l
-	m.table.put(l.other, &l.holding)
+	m.table.put(l.other, &l.stateEntry)
 }
 
 // InheritedLock reports whether sid is a lock stateid that a previous front-end gave to c for

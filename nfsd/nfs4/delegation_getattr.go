@@ -13,19 +13,19 @@ import (
 )
 
 const (
-	// holderWait is how long a GETATTR waits for what the holder of a delegation knows.
+	// holderWait limits how long a GETATTR waits for CB_GETATTR.
 	holderWait = time.Second
-	// touchEvery is how often the times of a file that its holder goes on changing are set,
-	// because others look at it.
+	// touchEvery is the interval at which other clients' GETATTRs advance the times of a
+	// modified file while its holder's report stays the same.
 	touchEvery = cluster.Time(1e9)
 )
 
-// askHolder asks the client that has the file delegated to write, and is served here,
-// what it has made of it (RFC 8881 §10.4.3), before another one is shown size and times.
-// If it has changed what it has not yet written back, the file gets another change
-// attribute and time, so that whoever has looked at it looks again. Holders that are
-// served elsewhere are not asked: what they have written back at the last close is what
-// others see there.
+// askHolder asks the holder of a write delegation for the file's size and change attribute (RFC
+// 8881 §10.4.3), before another client is sent them. If the holder has dirty data, the file gets
+// a new change attribute and mtime, so that other clients revalidate.
+//
+// A holder that another front-end serves is not asked. Clients here then see the file as of the
+// holder's last flush.
 func (c *compound) askHolder(asked bitmap, s *subject) {
 	if s.attr == nil || s.ftype != cluster.TypeRegular || !c.p.state.Delegated() ||
 		!asked.and(ofHolder).any() {
@@ -38,8 +38,8 @@ func (c *compound) askHolder(asked bitmap, s *subject) {
 	}
 }
 
-// asHolder returns the attributes of the file of d, which are a here, as the holder
-// says that they are; nil: as they are here, or it does not say.
+// asHolder returns a, the attributes of d's file, updated with the holder's report. It returns
+// nil if the holder reports no change or does not answer.
 func (c *compound) asHolder(d *state.Delegation, a *vfs.Attr) *vfs.Attr {
 	to := c.p.caller(d.Client())
 	if to == nil {
@@ -57,7 +57,7 @@ func (c *compound) asHolder(d *state.Delegation, a *vfs.Attr) *vfs.Attr {
 	}
 	shown := *a
 	if d.Made(state.Holds{Change: got.change, Size: got.size}, c.p.cfg.Now(), touchEvery) {
-		// As root: nobody is asked for rights to what a client that may write does.
+		// Act as root, because the change is the holder's, who may write.
 		now, err := c.fs.Setattr(vfs.NewRequest(c.call.Context(), vfs.Cred{}), d.File(),
 			vfs.SetAttr{Mask: cluster.SetMtimeNow}, true)
 		if err == nil {
@@ -68,7 +68,7 @@ func (c *compound) asHolder(d *state.Delegation, a *vfs.Attr) *vfs.Attr {
 	return &shown
 }
 
-// ofHolder are the attributes that the holder of a delegation to write knows best.
+// ofHolder holds the attributes that the holder of a write delegation may have changed.
 var ofHolder = attrSet(proto.AttrChange, proto.AttrSize, proto.AttrTimeModify, proto.AttrTimeMetadata)
 
 // holderAttrs is the result of CB_GETATTR (RFC 8881 §20.1).
@@ -77,7 +77,7 @@ type holderAttrs struct {
 	ok           bool
 }
 
-// decode takes a fattr4. It may have other attributes than were asked for, behind these.
+// decode decodes a fattr4, ignoring any attributes after the size.
 func (h *holderAttrs) decode(d *xdr.Decoder) {
 	b, _ := decodeBitmap(d)
 	v := xdr.NewDecoder(d.Opaque(maxHolderAttrs))
@@ -95,7 +95,7 @@ func (h *holderAttrs) decode(d *xdr.Decoder) {
 		case proto.AttrSize:
 			h.size = v.Uint64()
 		default:
-			return // it was not asked for, and what is behind it can't be found
+			return // an unexpected attribute hides the offsets of the rest
 		}
 		has.set(n)
 	}
@@ -104,8 +104,8 @@ func (h *holderAttrs) decode(d *xdr.Decoder) {
 
 const maxHolderAttrs = 1024 // bytes
 
-// encodeOpenArguments appends open_arguments4 (RFC 9754 §3): which arguments of OPEN
-// there are.
+// encodeOpenArguments appends open_arguments4 (RFC 9754 §3), which lists the supported arguments
+// of OPEN.
 func encodeOpenArguments(e *xdr.Encoder) {
 	for _, m := range openArguments {
 		n := (bits.Len32(m) + 31) / 32
@@ -120,7 +120,7 @@ func encodeOpenArguments(e *xdr.Encoder) {
 var openArguments = [...]uint32{
 	1<<proto.ShareAccessRead | 1<<proto.ShareAccessWrite | 1<<proto.ShareAccessBoth,
 	1<<proto.ShareDenyNone | 1<<proto.ShareDenyRead | 1<<proto.ShareDenyWrite | 1<<proto.ShareDenyBoth,
-	1<<3 | 1<<4 | 1<<5 | 1<<21, // want any delegation, none, to cancel; OPEN_XOR_DELEGATION
+	1<<3 | 1<<4 | 1<<5 | 1<<21, // WANT_ANY_DELEG, WANT_NO_DELEG, WANT_CANCEL, OPEN_XOR_DELEGATION
 	1<<proto.ClaimNull | 1<<proto.ClaimPrevious | 1<<proto.ClaimDelegateCur | 1<<proto.ClaimFH | 1<<proto.ClaimDelegCurFH,
 	1<<proto.Unchecked | 1<<proto.Guarded | 1<<proto.Exclusive | 1<<proto.Exclusive41,
 }

@@ -6,32 +6,32 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// learn brings in what a taken-over client's stateid may stand for, if st says that
-// it is not known here. It reports whether it has, so that it is worth asking
-// again; otherwise st is what to answer.
-func (c *compound) learn(st *proto.Status, sid state.Stateid, f vfs.File) bool {
-	if *st != state.Unknown || c.learned {
+// restoreUnknown restores the client's state of f if *st is state.Unknown, at most once per
+// operation. It reports whether the caller should retry. Otherwise *st is the status to return.
+func (c *compound) restoreUnknown(st *proto.Status, sid state.Stateid, f vfs.File) bool {
+	if *st != state.Unknown || c.restoreTried {
 		return false
 	}
-	c.learned = true
-	if got := c.lesson(f, sid); got != proto.OK {
+	c.restoreTried = true
+	if got := c.restoreFile(f, sid); got != proto.OK {
 		*st = got
 		return false
 	}
 	return true
 }
 
-// settle makes a status of the state that can be sent.
-func (c *compound) settle(st proto.Status) proto.Status {
+// wireStatus replaces state.Unknown with a status that can be sent.
+func (c *compound) wireStatus(st proto.Status) proto.Status {
 	if st == state.Unknown {
 		return proto.ErrBadStateid
 	}
 	return st
 }
 
-// lesson has the Manager learn of f, and of sid unless it is zero.
-func (c *compound) lesson(f vfs.File, sid state.Stateid) proto.Status {
-	c.req.Fresh() // as of now, not of before the take-over
+// restoreFile restores the client's recorded state of f, and the read-only open sid unless that
+// is zero.
+func (c *compound) restoreFile(f vfs.File, sid state.Stateid) proto.Status {
+	c.req.Fresh() // the read must include all changes from before the failover
 	states, err := c.fs.States(&c.req, f)
 	if err != nil {
 		return status(err)
@@ -45,8 +45,8 @@ func (c *compound) lesson(f vfs.File, sid state.Stateid) proto.Status {
 			break
 		}
 	}
-	// The file is held before its opens are known, so that it is there if one of
-	// them is closed at once.
+	// Hold the file before its opens become visible, because another request may close one at
+	// once.
 	if err := c.fs.Open(&c.req, f); err != nil {
 		return status(err)
 	}
@@ -62,6 +62,6 @@ func (c *compound) lesson(f vfs.File, sid state.Stateid) proto.Status {
 	return proto.OK
 }
 
-// yield has whoever holds what this request needs expire, if its lease has ended. It
-// reports whether it is worth trying again.
+// yield expires a conflicting client if its lease has ended. It reports whether the caller
+// should retry.
 func (c *compound) yield(holder uint64) bool { return c.p.yield(c.call.Context(), holder) }

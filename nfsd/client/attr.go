@@ -17,8 +17,8 @@ var StatAttrs = []int{
 	proto.AttrMountedOnFileid,
 }
 
-// Attrs are attributes that a server returned. Those that it did not are zero;
-// Has tells.
+// Attrs holds the attributes that a server returned. The others are zero; use Has to distinguish
+// them.
 type Attrs struct {
 	mask [3]uint32
 
@@ -65,13 +65,13 @@ func (a *Attrs) Has(attr int) bool {
 	return attr/32 < len(a.mask) && a.mask[attr/32]&(1<<(attr%32)) != 0
 }
 
-// getTime takes an nfstime4.
+// getTime decodes an nfstime4.
 func getTime(d *xdr.Decoder) time.Time {
 	s := d.Int64()
 	return time.Unix(s, int64(d.Uint32()))
 }
 
-// decode takes attribute n. It returns false if n, and so its length, is unknown.
+// decode decodes attribute n. It returns false if n, and therefore its length, is unknown.
 func (a *Attrs) decode(d *xdr.Decoder, n int) bool {
 	switch n {
 	case proto.AttrSupportedAttrs:
@@ -160,7 +160,7 @@ func (a *Attrs) decode(d *xdr.Decoder, n int) bool {
 	return true
 }
 
-// getAttrs takes an fattr4.
+// getAttrs decodes an fattr4.
 func getAttrs(d *xdr.Decoder, a *Attrs) error {
 	*a = Attrs{}
 	for i := range d.Count(len(a.mask), 4) {
@@ -198,7 +198,7 @@ func putBitmap(e *xdr.Encoder, attrs []int) {
 	}
 }
 
-// getBitmap takes a bitmap4.
+// getBitmap decodes a bitmap4.
 func getBitmap(d *xdr.Decoder) (attrs []int) {
 	for i := range d.Count(3, 4) {
 		w := d.Uint32()
@@ -211,8 +211,8 @@ func getBitmap(d *xdr.Decoder) (attrs []int) {
 	return attrs
 }
 
-// A SetAttr says which attributes to set. Nil ones are left alone; a zero time
-// means the server's.
+// A SetAttr holds the attributes to set. Nil fields stay unchanged, and a zero time selects the
+// server's time.
 type SetAttr struct {
 	Size       *uint64
 	Mode       *uint32

@@ -8,21 +8,21 @@ import (
 	"github.com/hawserfs/hawser/nfsd/xdr"
 )
 
-// cbSlots is how many callbacks may be under way in a session.
+// cbSlots bounds the callbacks in flight in a session.
 const cbSlots = 16
 
 // A lockKey names a lock owner of a file.
 type lockKey struct{ fh, owner string }
 
-// A callbackService answers a server's callbacks, as Linux does: it checks the
-// credential and the slots' sequence numbers (RFC 8881 §20.9), and keeps no replies.
+// A callbackService answers a server's callbacks. Like Linux, it checks the credential and the
+// slots' sequence ids (RFC 8881 §20.9), and caches no replies.
 type callbackService struct {
 	mu       sync.Mutex
 	sessions map[string]*[cbSlots]uint32 // the last sequence of each slot
-	waiting  map[lockKey]chan struct{}   // each has room for one
-	offloads map[Stateid]Offload         // that have ended, and nobody has asked about
-	ended    chan struct{}               // closed when offloads has one more
-	executed map[proto.CBOp]int          // counted before anybody notices that they are
+	waiting  map[lockKey]chan struct{}   // each has capacity 1
+	offloads map[Stateid]Offload         // results that Copying.Wait has not collected
+	ended    chan struct{}               // closed and replaced when offloads grows
+	executed map[proto.CBOp]int          // incremented before a callback's effect is visible
 	recalled map[Stateid]struct{}        // delegations
 }
 
@@ -51,7 +51,7 @@ func (s *callbackService) program() oncrpc.Program {
 	}
 }
 
-// open says that there is a session.
+// open registers a session.
 func (s *callbackService) open(id []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -78,7 +78,7 @@ func (s *callbackService) serve(call *oncrpc.Call, e *xdr.Encoder) oncrpc.Accept
 		return oncrpc.GarbageArgs
 	}
 	if call.Cred.Sys == nil {
-		return oncrpc.SystemErr // not who the callbacks were to be from
+		return oncrpc.SystemErr // not the credential that the client offered
 	}
 	status := e.Reserve32()
 	e.Opaque(tag)
@@ -173,7 +173,7 @@ func (s *callbackService) notifyLock(d *xdr.Decoder) proto.Status {
 	return proto.OK
 }
 
-// wait says that an owner waits for a lock, until done is called.
+// wait registers an owner for CB_NOTIFY_LOCK until done is called.
 func (s *callbackService) wait(fh FH, owner string) (told <-chan struct{}, done func()) {
 	k := lockKey{string(fh), owner}
 	ch := make(chan struct{}, 1)

@@ -19,26 +19,27 @@ import (
 	"github.com/hawserfs/hawser/nfsd/xdr"
 )
 
-// Options say how a Client behaves. Zero fields mean the defaults.
+// Options configure a Client. Zero fields select the defaults.
 type Options struct {
 	Minor    uint32          // minor version: 1 or 2 (default 2)
-	V40      bool            // NFSv4.0 instead: no session, and owners whose requests are numbered
+	V40      bool            // use NFSv4.0 instead, which has no sessions
 	Conns    int             // TCP connections (default 1)
-	Slots    int             // requests under way (default 64)
+	Slots    int             // requests in flight (default 64)
 	MaxIO    int             // bytes of data in a READ or WRITE (default 1 MiB)
-	Owner    []byte          // co_ownerid (default: one of its own for each Client)
+	Owner    []byte          // co_ownerid (default: unique to the Client)
 	Verifier uint64          // co_verifier: this incarnation of the owner (default random)
 	UID, GID uint32          // of the AUTH_SYS credential
 	GIDs     []uint32        // its supplementary groups, at most 16
-	Callback *oncrpc.Program // serves the back channel; nil: none is asked for
-	// Callbacks has the client answer the callbacks of a session itself, which
-	// LockWait and Copies profit from.
+	Callback *oncrpc.Program // serves the back channel; may be nil
+	// Callbacks makes the client answer its session's callbacks itself. LockWait and
+	// asynchronous copies use them.
 	Callbacks bool
-	// CallbackAddr is where an NFSv4.0 server reaches the client (default: nowhere).
+	// CallbackAddr is where an NFSv4.0 server can call the client. By default it cannot.
 	CallbackAddr CallbackAddr
-	// Dial connects (default: TCP, from a privileged port if possible; with NFSv4.0, from the same port again).
+	// Dial opens a connection. The default uses TCP, from a privileged port if possible. With
+	// NFSv4.0, it reconnects from the same port.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
-	// NoRetry has DELAY and GRACE returned instead of waited out.
+	// NoRetry returns DELAY and GRACE to the caller instead of retrying.
 	NoRetry bool
 	// TLS requires RPC-with-TLS (RFC 9289) on every connection. Its ServerName
 	// defaults to the host of the server's address.
@@ -78,49 +79,49 @@ func random64() uint64 {
 	return binary.BigEndian.Uint64(b[:])
 }
 
-// ioOverhead is what a message may have beyond the data of a READ or WRITE.
+// ioOverhead is the allowance in a message, in bytes, beyond the data of a READ or WRITE.
 const ioOverhead = 16 << 10
 
-// A Client is one NFSv4 client: one client id, and one session but for NFSv4.0.
+// A Client is an NFSv4 client. It has one client id and, except in NFSv4.0, one session.
 type Client struct {
 	opt   Options
 	addr  string
 	cred  oncrpc.Cred
-	rpc   *oncrpc.Server // its connections, and the callbacks on them
+	rpc   *oncrpc.Server // owns the connections and serves their callbacks
 	conns []*link
-	names atomic.Uint64 // numbers owners
-	xid   atomic.Uint32 // numbers the calls of NFSv4.0
+	names atomic.Uint64 // a counter for owner names
+	xid   atomic.Uint32 // the last XID of an NFSv4.0 call
 	stats struct{ retries, sessions, reboots atomic.Uint64 }
 
-	state sync.Mutex // making sessions
+	state sync.Mutex // serializes the creation of sessions
 	mu    sync.Mutex
 	sess  *session
 	id    clientID
-	files map[*File]struct{} // to be reclaimed
+	files map[*File]struct{} // open files, to reclaim after a server restart
 
-	owners map[string]*owner // of NFSv4.0
+	owners map[string]*owner // NFSv4.0 only
 
 	cb      *callbackService
 	binding atomic.Bool // a connection is being bound for callbacks
 }
 
-// A clientID is what EXCHANGE_ID gave.
+// A clientID is the result of EXCHANGE_ID.
 type clientID struct {
 	id       uint64
 	sequence uint32 // of the next CREATE_SESSION
 }
 
-// A link is a connection that is made again when it is lost.
+// A link is a connection that is redialed when it is lost.
 type link struct {
 	c  *Client
 	mu sync.Mutex
 	cn *oncrpc.Conn
 
-	local net.Addr // of the connection before
-	same  bool     // this one is from there, too
+	local net.Addr // the local address of the latest connection
+	same  bool     // that connection reused its predecessor's address
 }
 
-// Dial connects to a server and makes a session. ctx is for that alone.
+// Dial connects to a server and creates a session. ctx applies only to this call.
 func Dial(ctx context.Context, addr string, opt Options) (*Client, error) {
 	c := DialRaw(addr, opt)
 	establish := c.establish40
@@ -134,8 +135,7 @@ func Dial(ctx context.Context, addr string, opt Options) (*Client, error) {
 	return c, nil
 }
 
-// DialRaw returns a Client without a session, for Raw alone. It connects when
-// it is used.
+// DialRaw returns a Client without a session, for use with Raw. It connects on first use.
 func DialRaw(addr string, opt Options) *Client {
 	opt.defaults()
 	cfg := oncrpc.Config{MaxRecord: opt.MaxIO + 1<<20, IdleTimeout: -1}
@@ -171,7 +171,7 @@ func (c *Client) ID() uint64 {
 	return c.id.id
 }
 
-// Slots returns how many requests the session may have under way, 0 without a session.
+// Slots returns how many requests the session may have in flight, or 0 without a session.
 func (c *Client) Slots() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -181,21 +181,19 @@ func (c *Client) Slots() int {
 	return c.sess.n
 }
 
-// Stats returns how often a request was sent again, a session was made, and the
-// server was found restarted.
+// Stats returns the numbers of retried requests, created sessions and detected server restarts.
 func (c *Client) Stats() (retries, sessions, reboots uint64) {
 	return c.stats.retries.Load(), c.stats.sessions.Load(), c.stats.reboots.Load()
 }
 
-// Abort closes the connections and leaves all state behind at the server, like
-// a client that dies.
+// Abort closes the connections and leaves all state on the server, like a client that crashes.
 func (c *Client) Abort() error {
 	c.rpc.Close()
 	return nil
 }
 
-// Close closes the files that are open, gives the session and the client id
-// back, and closes the connections.
+// Close closes the open files, destroys the session and the client id, and closes the
+// connections.
 func (c *Client) Close(ctx context.Context) error {
 	defer c.rpc.Close()
 	c.mu.Lock()
@@ -223,7 +221,7 @@ func (c *Client) Close(ctx context.Context) error {
 	return c.rawOK(ctx, forget, proto.OpDestroyClientid)
 }
 
-// get returns the connection, made anew if it was lost.
+// get returns the connection, redialing it if it was lost.
 func (l *link) get(ctx context.Context) (*oncrpc.Conn, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -262,7 +260,7 @@ func (l *link) get(ctx context.Context) (*oncrpc.Conn, error) {
 	return cn, nil
 }
 
-// Drop closes connection i, as a network would; it is made again when needed.
+// Drop closes connection i, as a network failure would. It is redialed when needed.
 func (c *Client) Drop(i int) {
 	l := c.conns[i]
 	l.mu.Lock()
@@ -290,14 +288,12 @@ func (c *Client) Null(ctx context.Context) error {
 	return err
 }
 
-// Raw sends a compound as it is over connection i, without SEQUENCE or
-// anything else of the session, once.
+// Raw sends a compound once over connection i, unchanged and without SEQUENCE.
 func (c *Client) Raw(ctx context.Context, i int, minor uint32, ops *Compound) (*Results, error) {
 	return c.send(ctx, i, minor, ops, nil)
 }
 
-// rawOK sends a compound of one operation, over the first connection, again
-// after a lost connection.
+// rawOK sends a compound of one operation with rawRetry, and checks that it succeeded.
 func (c *Client) rawOK(ctx context.Context, ops *Compound, op proto.Op) error {
 	r, err := c.rawRetry(ctx, ops)
 	if err != nil {
@@ -308,8 +304,7 @@ func (c *Client) rawOK(ctx context.Context, ops *Compound, op proto.Op) error {
 	return err
 }
 
-// rawRetry is Raw on the first connection, again after a lost connection and
-// while the server says DELAY.
+// rawRetry is Raw on the first connection. It retries after a lost connection or DELAY.
 func (c *Client) rawRetry(ctx context.Context, ops *Compound) (*Results, error) {
 	for b := (backoff{}); ; {
 		r, err := c.Raw(ctx, 0, c.opt.Minor, ops)
@@ -331,7 +326,7 @@ func (c *Client) rawRetry(ctx context.Context, ops *Compound) (*Results, error) 
 	}
 }
 
-// send sends a compound, with sequence's operation before it if it is not nil.
+// send sends a compound. If sequence is not nil, it encodes a first operation.
 func (c *Client) send(ctx context.Context, i int, minor uint32, ops *Compound, sequence func(*xdr.Encoder)) (*Results, error) {
 	cn, err := c.conns[i].get(ctx)
 	if err != nil {

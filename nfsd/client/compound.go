@@ -17,8 +17,8 @@ type Stateid struct {
 	Other [proto.OtherSize]byte
 }
 
-// CurrentStateid stands for the stateid that the operations before left behind
-// (RFC 8881 §16.2.3.1.2).
+// CurrentStateid stands for the stateid that an earlier operation of the compound has set (RFC
+// 8881 §16.2.3.1.2).
 var CurrentStateid = Stateid{Seqid: 1}
 
 // A Compound is a request under construction. Its methods append operations
@@ -26,11 +26,11 @@ var CurrentStateid = Stateid{Seqid: 1}
 type Compound struct {
 	enc   xdr.Encoder
 	n     int
-	cache bool // it changes something: the server is asked to keep its reply
-	// sequenced: an operation has a sequence number of an NFSv4.0 owner, so that
-	// the compound can't be sent anew.
+	cache bool // sa_cachethis
+	// sequenced is set if an operation carries an NFSv4.0 owner's sequence id, so the compound
+	// cannot be resent as a new request.
 	sequenced bool
-	room      [256]byte // for enc: most compounds need no more
+	room      [256]byte // the initial buffer of enc, which most compounds fit
 }
 
 // NewCompound returns an empty Compound.
@@ -47,8 +47,8 @@ func (c *Compound) Op(op proto.Op) *xdr.Encoder {
 	return &c.enc
 }
 
-// Cached asks the server to keep the reply for a retry, or not to. Operations
-// that change something, but for WRITE, ask for it themselves.
+// Cached sets whether the server is asked to cache the reply for a retry. Operations that make
+// changes, except WRITE, set it themselves.
 func (c *Compound) Cached(cache bool) *Compound {
 	c.cache = cache
 	return c
@@ -57,10 +57,10 @@ func (c *Compound) Cached(cache bool) *Compound {
 // Len returns the number of operations.
 func (c *Compound) Len() int { return c.n }
 
-// keepInline is the size from which parts of a request are sent from where they are.
+// keepInline is the size in bytes from which parts of a request are sent by reference.
 const keepInline = 4 << 10
 
-// appendTo appends the compound, with sequence's operation first if it is not nil.
+// appendTo appends the compound. If sequence is not nil, it encodes a first operation.
 func (c *Compound) appendTo(e *xdr.Encoder, minor uint32, sequence func(*xdr.Encoder)) {
 	e.String("")
 	e.Uint32(minor)
@@ -94,16 +94,16 @@ func (e *OpError) Error() string { return fmt.Sprintf("nfs: %v: %v", e.Op, e.Sta
 // Unwrap returns the status, for errors.Is.
 func (e *OpError) Unwrap() error { return e.Status }
 
-// Results are the results of a compound, taken one after the other.
+// Results holds the results of a compound, which are read in order.
 type Results struct {
 	Status proto.Status // of the compound: that of the last operation executed
-	N      int          // results there are, without SEQUENCE's
+	N      int          // the number of results, excluding SEQUENCE
 
 	reply *oncrpc.Reply
 	taken int
 }
 
-// parse takes the head of a COMPOUND's reply.
+// parse decodes the header of a COMPOUND's reply.
 func parse(reply *oncrpc.Reply) (*Results, error) {
 	d := &reply.Results
 	r := &Results{reply: reply, Status: proto.Status(d.Uint32())}
@@ -116,9 +116,8 @@ func parse(reply *oncrpc.Reply) (*Results, error) {
 	return r, nil
 }
 
-// Next takes the head of the next result, which must be op's, and returns the
-// decoder at the rest of it and its status. If there is none, the compound
-// ended before it; the error says how.
+// Next reads the status of the next result, which must be op's, and returns a decoder positioned
+// at the rest. If the compound ended earlier, the error wraps its status.
 func (r *Results) Next(op proto.Op) (*xdr.Decoder, proto.Status, error) {
 	d := &r.reply.Results
 	if r.taken == r.N {
@@ -135,10 +134,9 @@ func (r *Results) Next(op proto.Op) (*xdr.Decoder, proto.Status, error) {
 	return d, status, nil
 }
 
-// OK takes the heads of the next results, which must be those of ops and
-// successful, and returns the decoder at the rest of the last one; those before
-// must have no more than a status. Otherwise the error is an *OpError, or says
-// what is malformed.
+// OK reads the next results, which must be successful results of ops, and returns a decoder
+// positioned at the body of the last. The others must have no body. A failed operation yields an
+// *OpError.
 func (r *Results) OK(ops ...proto.Op) (*xdr.Decoder, error) {
 	var d *xdr.Decoder
 	for _, op := range ops {
@@ -154,8 +152,7 @@ func (r *Results) OK(ops ...proto.Op) (*xdr.Decoder, error) {
 	return d, nil
 }
 
-// Err returns the error of the compound's failed operation if it is the next
-// one's, whatever that is, and nil if all before succeeded.
+// Err returns the status of the compound's failed operation, or nil if all succeeded.
 func (r *Results) Err() error {
 	if r.Status == proto.OK {
 		return nil
@@ -163,7 +160,7 @@ func (r *Results) Err() error {
 	return r.Status
 }
 
-// Release gives back the memory of the results and of all that aliases them.
+// Release frees the results, and invalidates everything that aliases them.
 func (r *Results) Release() {
 	if r != nil && r.reply != nil {
 		r.reply.Release()

@@ -8,19 +8,19 @@ import (
 	"github.com/hawserfs/hawser/nfsd/xdr"
 )
 
-// A Delegation is what OPEN's result says of delegations (RFC 8881 §18.16.2).
+// A Delegation is the delegation part of OPEN's result (RFC 8881 §18.16.2).
 type Delegation struct {
 	Type    uint32  // proto.OpenDelegate…
-	Stateid Stateid // if there is one
-	Why     uint32  // why there is none: proto.WND…, with OpenDelegateNoneExt
+	Stateid Stateid // valid if Held
+	Why     uint32  // with OpenDelegateNoneExt, the reason: proto.WND…
 }
 
-// Held reports whether there is one.
+// Held reports whether a delegation was granted.
 func (d Delegation) Held() bool {
 	return d.Type == proto.OpenDelegateRead || d.Type == proto.OpenDelegateWrite
 }
 
-// getDelegation takes an open_delegation4.
+// getDelegation decodes an open_delegation4.
 func getDelegation(d *xdr.Decoder) (g Delegation, err error) {
 	switch g.Type = d.Uint32(); g.Type {
 	case proto.OpenDelegateNone:
@@ -32,7 +32,7 @@ func getDelegation(d *xdr.Decoder) (g Delegation, err error) {
 		g.Stateid = getStateid(d)
 		d.Bool() // recall
 		if g.Type == proto.OpenDelegateWrite {
-			d.Uint32() // nfs_space_limit4: as many bytes, or blocks of a size
+			d.Uint32() // nfs_space_limit4: both variants have the same size
 			d.Uint64()
 		}
 		d.Skip(3 * 4) // nfsace4
@@ -43,7 +43,7 @@ func getDelegation(d *xdr.Decoder) (g Delegation, err error) {
 	return g, d.Err()
 }
 
-// Delegation returns what was said of delegations when the file was opened.
+// Delegation returns the delegation part of the result of the file's OPEN.
 func (f *File) Delegation() Delegation {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -68,8 +68,8 @@ func (c *Compound) Delegreturn(s Stateid) *Compound {
 	return c
 }
 
-// Recalled reports whether the server has recalled a delegation, which is for the
-// caller to return. Options.Callbacks must be set.
+// Recalled reports whether the server has recalled a delegation, which the caller must then
+// return. Options.Callbacks must be set.
 func (c *Client) Recalled(s Stateid) bool {
 	c.cb.mu.Lock()
 	defer c.cb.mu.Unlock()

@@ -1,11 +1,12 @@
-// Package client is an NFSv4.1 and 4.2 client for tests and benchmarks. It
-// pipelines compounds over the slots of one session and over several
-// connections, repeats what was under way after a lost connection on the same
-// slot with the same sequence number (RFC 8881 §2.10.6), makes a new session
-// when the server asks for one, and reclaims opens and locks when the server
-// has restarted.
+// Package client is an NFSv4 client for tests, benchmarks and package billyfs. It speaks NFSv4.1
+// and 4.2, and optionally NFSv4.0.
 //
-// There are three ways in: methods that do what a user wants (Open, Rename, …),
-// Do with a Compound built operation by operation, and Raw, which sends what it
-// is given and nothing around it.
+// A Client pipelines compounds over the slots of one session and over several connections. After
+// a lost connection, it resends the requests in flight with the same slots and sequence ids (RFC
+// 8881 §2.10.6). It creates a new session when the server requires one, and reclaims its opens
+// and locks after a server restart.
+//
+// The API has three levels. Methods such as Open and Rename each perform one task. Do sends a
+// Compound that the caller has built, within the session. Raw sends exactly the operations that
+// it is given.
 package client

@@ -35,8 +35,7 @@ func (f *File) Stateid() Stateid {
 	return f.state
 }
 
-// with calls do with the open stateid, again if it turns out that the file has
-// been reclaimed meanwhile and has another.
+// with calls do with the open stateid, and retries if a reclaim has replaced that meanwhile.
 func (f *File) with(do func(Stateid) error) error {
 	for {
 		s := f.Stateid()
@@ -80,7 +79,7 @@ func (c *Client) open(ctx context.Context, at FH, name string, how OpenHow) (*Fi
 		how.Owner = c.newOwner("open")
 	}
 	if c.opt.Callbacks && how.Access&proto.ShareAccessWantDelegMask == 0 && how.Claim != proto.ClaimPrevious {
-		// Who does not know of delegations must not be given any.
+		// Decline delegations unless the caller has asked for one.
 		how.Access = max(how.Access, proto.ShareAccessRead) | proto.ShareAccessWantNoDeleg
 	}
 	f := &File{c: c, how: how, locks: make(map[string]*lockState)}
@@ -121,25 +120,25 @@ func (c *Client) open(ctx context.Context, at FH, name string, how OpenHow) (*Fi
 	return f, a, nil
 }
 
-// newOwner returns a name for an open or lock owner that no other has.
+// newOwner returns a unique name for an open-owner or lock-owner.
 func (c *Client) newOwner(kind string) []byte {
 	return strconv.AppendUint(append(append(make([]byte, 0, 16), kind...), ' '), c.names.Add(1), 10)
 }
 
-// getOpen takes OPEN's result, of which a delegation, that was not asked for, is left out.
+// getOpen decodes OPEN's result, ignoring any delegation.
 func getOpen(d *xdr.Decoder) (Stateid, error) {
 	s, _, err := getOpenDelegation(d)
 	return s, err
 }
 
-// getOpenDelegation takes OPEN's result.
+// getOpenDelegation decodes OPEN's result.
 func getOpenDelegation(d *xdr.Decoder) (s Stateid, g Delegation, err error) {
 	s, _ = getOpenHead(d)
 	g, err = getDelegation(d)
 	return s, g, err
 }
 
-// getOpenFlags is getOpen, with the flags.
+// getOpenFlags decodes OPEN's result with its flags. A delegation is an error.
 func getOpenFlags(d *xdr.Decoder) (s Stateid, flags uint32, err error) {
 	s, flags = getOpenHead(d)
 	g, err := getDelegation(d)
@@ -149,7 +148,7 @@ func getOpenFlags(d *xdr.Decoder) (s Stateid, flags uint32, err error) {
 	return s, flags, err
 }
 
-// getOpenHead takes OPEN's result up to the delegation.
+// getOpenHead decodes OPEN's result up to the delegation.
 func getOpenHead(d *xdr.Decoder) (s Stateid, flags uint32) {
 	s = getStateid(d)
 	getChangeInfo(d)
@@ -174,7 +173,7 @@ func (f *File) Close(ctx context.Context) error {
 	return err
 }
 
-// forget has the file not be reclaimed.
+// forget removes the file from those to reclaim.
 func (f *File) forget() {
 	f.c.mu.Lock()
 	delete(f.c.files, f)
@@ -194,7 +193,7 @@ func (f *File) Read(ctx context.Context, off uint64, p []byte) (n int, eof bool,
 	return n, eof, err
 }
 
-// ReadDiscard reads n bytes at off, in one READ, and looks at none of them.
+// ReadDiscard reads n bytes at off in one READ, and discards them.
 func (f *File) ReadDiscard(ctx context.Context, off uint64, n int) (got int, err error) {
 	err = f.with(func(s Stateid) error {
 		return f.c.one(ctx, NewCompound().PutFH(f.fh).Read(s, off, n), func(d *xdr.Decoder) error {
@@ -223,7 +222,7 @@ func (f *File) ReadAll(ctx context.Context) ([]byte, error) {
 	}
 }
 
-// Written is what a WRITE did.
+// Written is the result of a WRITE.
 type Written struct {
 	Count     int
 	Committed uint32 // proto.Unstable, DataSync or FileSync
@@ -273,7 +272,7 @@ func (f *File) Truncate(ctx context.Context, size uint64) error {
 	})
 }
 
-// Allocate has n bytes at off be there.
+// Allocate allocates n bytes at off.
 func (f *File) Allocate(ctx context.Context, off, n uint64) error {
 	return f.space(ctx, proto.OpAllocate, off, n)
 }

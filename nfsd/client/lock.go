@@ -15,7 +15,7 @@ import (
 type Range struct {
 	Type   uint32 // proto.ReadLt or WriteLt
 	Offset uint64
-	Length uint64 // ^0: to the end, wherever that is
+	Length uint64 // ^0 extends to any end of the file
 }
 
 // A Denied is the error of a lock that conflicts with another.
@@ -25,7 +25,7 @@ type Denied struct {
 	Owner  []byte
 }
 
-// Error describes the lock that is in the way.
+// Error describes the conflicting lock.
 func (d *Denied) Error() string {
 	return fmt.Sprintf("nfs: locked by %q: type %d, offset %d, length %d", d.Owner, d.Type, d.Offset, d.Length)
 }
@@ -47,11 +47,10 @@ func getDenied(d *xdr.Decoder) error {
 // A lockState is what a lock owner has locked in a file.
 type lockState struct {
 	state Stateid
-	held  []Range // as asked for; unlocking removes those that it covers
+	held  []Range // as requested; an unlock removes those that it covers entirely
 }
 
-// Lock locks a range for an owner, without waiting: the error is a *Denied if
-// another has it.
+// Lock locks a range for an owner without waiting. A conflict yields a *Denied.
 func (f *File) Lock(ctx context.Context, owner string, l Range) error {
 	if f.c.opt.V40 {
 		s, err := f.lock40(ctx, owner, l)
@@ -73,11 +72,11 @@ func (f *File) Lock(ctx context.Context, owner string, l Range) error {
 	})
 }
 
-// pollLock is how often who waits for a lock asks, if he is not told.
+// pollLock is how often a lock waiter retries without a notification.
 const pollLock = 10 * time.Second
 
-// LockWait is Lock, but waits for the lock until ctx ends, as fcntl(F_SETLKW) does: it
-// asks when the server says that the lock may be free, and now and then.
+// LockWait is like Lock, but waits until ctx ends, as fcntl(F_SETLKW) does. It retries after
+// each CB_NOTIFY_LOCK, and periodically.
 func (f *File) LockWait(ctx context.Context, owner string, l Range) error {
 	want := l
 	switch l.Type {
@@ -126,7 +125,7 @@ func (f *File) lockStateid(owner string) *Stateid {
 	return nil
 }
 
-// lockResult takes the results of PUTFH and LOCK.
+// lockResult decodes the results of PUTFH and LOCK.
 func lockResult(r *Results) (Stateid, error) {
 	if _, err := r.OK(proto.OpPutfh); err != nil {
 		return Stateid{}, err
@@ -183,7 +182,7 @@ func (ls *lockState) unlocked(l Range) {
 	})
 }
 
-// TestLock returns a lock that is in the way of another, or nil.
+// TestLock returns a lock that conflicts with l, or nil.
 func (c *Client) TestLock(ctx context.Context, fh FH, owner string, l Range) (conflict *Denied, err error) {
 	ops := NewCompound().PutFH(fh).TestLock(c.ID(), &l, []byte(owner))
 	err = c.run(ctx, ops, func(r *Results) error {
@@ -221,7 +220,7 @@ func (c *Client) reclaim(ctx context.Context, s *session) error {
 		case err == nil:
 		case errors.Is(err, proto.ErrStale), errors.Is(err, proto.ErrNoGrace),
 			errors.Is(err, proto.ErrReclaimBad), errors.Is(err, proto.ErrReclaimConflict):
-			f.forget() // the next use of it says BAD_STATEID
+			f.forget() // its next use fails with BAD_STATEID
 		default:
 			return err
 		}

@@ -35,9 +35,8 @@ func (c *Client) run(ctx context.Context, ops *Compound, get func(*Results) erro
 	return nil
 }
 
-// one sends ops, checks that the operations done succeeded, of which only the
-// last one's result has more than a status, and hands the decoder at that to
-// get, which may be nil.
+// one sends ops and checks that the operations in done succeeded. Only the last may have a
+// result body, which get decodes unless it is nil.
 func (c *Client) one(ctx context.Context, ops *Compound, get func(*xdr.Decoder) error, done ...proto.Op) error {
 	return c.run(ctx, ops, func(r *Results) error {
 		d, err := r.OK(done...)
@@ -114,7 +113,7 @@ func (c *Client) Getattr(ctx context.Context, fh FH, attrs ...int) (a Attrs, err
 	return a, err
 }
 
-// Setattr sets attributes under a stateid, the zero one for what needs no open file.
+// Setattr sets attributes under a stateid. Use the zero Stateid if no open is needed.
 func (c *Client) Setattr(ctx context.Context, fh FH, s Stateid, set *SetAttr) error {
 	return c.one(ctx, NewCompound().PutFH(fh).Setattr(s, set), func(d *xdr.Decoder) error {
 		getBitmap(d)
@@ -122,7 +121,7 @@ func (c *Client) Setattr(ctx context.Context, fh FH, s Stateid, set *SetAttr) er
 	}, proto.OpPutfh, proto.OpSetattr)
 }
 
-// Access returns which of the rights that the server knows are granted.
+// Access returns which of the given rights the server can check, and which it grants.
 func (c *Client) Access(ctx context.Context, fh FH, rights uint32) (supported, granted uint32, err error) {
 	err = c.one(ctx, NewCompound().PutFH(fh).Access(rights), func(d *xdr.Decoder) error {
 		supported, granted = d.Uint32(), d.Uint32()
@@ -131,7 +130,7 @@ func (c *Client) Access(ctx context.Context, fh FH, rights uint32) (supported, g
 	return supported, granted, err
 }
 
-// create sends ops, which end with CREATE, and returns what that made.
+// create sends ops, which end with CREATE, and returns the new file's handle.
 func (c *Client) create(ctx context.Context, ops *Compound) (fh FH, err error) {
 	err = c.run(ctx, ops.Plain(proto.OpGetfh), func(r *Results) error {
 		d, err := r.OK(proto.OpPutfh, proto.OpCreate)
@@ -182,7 +181,7 @@ func (c *Client) Remove(ctx context.Context, dir FH, name string) (ci ChangeInfo
 	return ci, err
 }
 
-// Rename renames.
+// Rename moves from/name to to/newName.
 func (c *Client) Rename(ctx context.Context, from FH, name string, to FH, newName string) (source, target ChangeInfo, err error) {
 	ops := NewCompound().PutFH(from).Plain(proto.OpSavefh).PutFH(to).Rename(name, newName)
 	err = c.one(ctx, ops, func(d *xdr.Decoder) error {
@@ -209,8 +208,8 @@ type Dirent struct {
 	Attrs  Attrs
 }
 
-// Readdir returns the entries after a cookie that go into one reply of at most
-// maxCount bytes, the verifier to go on with, and whether there are no more.
+// Readdir returns the entries after cookie that fit into one reply of at most maxCount bytes,
+// the verifier for the next call, and whether the directory has ended.
 func (c *Client) Readdir(ctx context.Context, dir FH, cookie, verifier uint64, maxCount int, attrs ...int) (all []Dirent, next uint64, eof bool, err error) {
 	return c.AppendReaddir(ctx, nil, dir, cookie, verifier, maxCount, attrs...)
 }

@@ -7,11 +7,11 @@ import (
 	"github.com/hawserfs/hawser/nfsd/xdr"
 )
 
-// An Offload is how an asynchronous copy has ended.
+// An Offload is the result of a copy.
 type Offload struct {
 	Status proto.Status
 	Count  uint64 // bytes that were copied
-	// If Status is OK:
+	// These fields are valid if Status is OK.
 	Committed uint32
 	Verifier  uint64
 }
@@ -41,20 +41,20 @@ func (s *callbackService) offload(d *xdr.Decoder) proto.Status {
 	return proto.OK
 }
 
-// Copied is what a COPY has done.
+// Copied is the result of a COPY.
 type Copied struct {
 	Offload
-	Copy *Copying // goes on; nil: all that is to be done is done
+	Copy *Copying // not nil if the copy continues asynchronously
 }
 
-// A Copying is a copy that goes on after COPY was answered.
+// A Copying is an asynchronous copy.
 type Copying struct {
 	f  *File
 	id Stateid
 }
 
-// CopyRange copies n bytes (0: all to the end) of src at srcOff to f at off, in one COPY
-// that may be answered before it is done, if it is not to be synchronous.
+// CopyRange copies n bytes of src at srcOff to f at off, in one COPY. A zero n copies to the end
+// of src. Unless synchronous is set, the server may reply before it has finished.
 func (f *File) CopyRange(ctx context.Context, off uint64, src *File, srcOff, n uint64, synchronous bool) (c Copied, err error) {
 	err = f.with(func(s Stateid) error {
 		ops := NewCompound().PutFH(src.fh).Plain(proto.OpSavefh).PutFH(f.fh)
@@ -67,7 +67,7 @@ func (f *File) CopyRange(ctx context.Context, off uint64, src *File, srcOff, n u
 		e.Uint64(n)
 		e.Bool(true) // consecutive
 		e.Bool(synchronous)
-		e.Uint32(0) // from this server
+		e.Uint32(0) // no source servers: an intra-server copy
 		return f.c.one(ctx, ops, func(d *xdr.Decoder) error {
 			c = Copied{}
 			for range d.Count(1, 16) {
@@ -83,7 +83,7 @@ func (f *File) CopyRange(ctx context.Context, off uint64, src *File, srcOff, n u
 // Of returns a Copying with the same stateid, and another destination.
 func (c *Copying) Of(f *File) *Copying { return &Copying{f, c.id} }
 
-// Wait waits until the server says that the copy has ended, and how.
+// Wait waits for the server's CB_OFFLOAD, and returns the result of the copy.
 func (c *Copying) Wait(ctx context.Context) (Offload, error) {
 	s := c.f.c.cb
 	for {
@@ -103,8 +103,8 @@ func (c *Copying) Wait(ctx context.Context) (Offload, error) {
 	}
 }
 
-// Status asks how far the copy has come (OFFLOAD_STATUS): ended says that st is how it
-// has ended.
+// Status returns the progress of the copy (OFFLOAD_STATUS). If ended is true, st is its final
+// status.
 func (c *Copying) Status(ctx context.Context) (done uint64, ended bool, st proto.Status, err error) {
 	ops := NewCompound().PutFH(c.f.fh)
 	putStateid(ops.Op(proto.OpOffloadStatus), c.id)
@@ -118,7 +118,7 @@ func (c *Copying) Status(ctx context.Context) (done uint64, ended bool, st proto
 	return done, ended, st, err
 }
 
-// Cancel ends the copy (OFFLOAD_CANCEL): nothing is copied after it.
+// Cancel stops the copy (OFFLOAD_CANCEL). Nothing is copied after it returns.
 func (c *Copying) Cancel(ctx context.Context) error {
 	ops := NewCompound().PutFH(c.f.fh).Cached(true)
 	putStateid(ops.Op(proto.OpOffloadCancel), c.id)

@@ -99,25 +99,25 @@ func (c *Compound) Create(name string, kind uint32, target string, major, minor 
 
 // An OpenHow says what OPEN opens, and how.
 type OpenHow struct {
-	// Access is proto.ShareAccess…, with what is wanted of delegations; 0: ShareAccessRead.
+	// Access is proto.ShareAccess…, with any delegation preference. Zero means ShareAccessRead.
 	Access uint32
 	Deny   uint32
-	Owner  []byte // nil: a new one
+	Owner  []byte // nil selects a new owner
 	Seqid  uint32 // of the owner, for NFSv4.0
-	// Create has the file created: with Mode proto.Unchecked, Guarded, or,
-	// with a verifier, Exclusive or Exclusive41.
+	// Create creates the file. Mode is then proto.Unchecked, Guarded or, with a Verifier,
+	// Exclusive or Exclusive41.
 	Create   bool
 	Mode     uint32
 	Verifier uint64
 	Set      SetAttr
-	// Claim is proto.Claim…: ClaimNull opens a name in a directory, ClaimFH
-	// the current file, ClaimPrevious reclaims it; ClaimDelegateCur and ClaimDelegCurFH
-	// open a name or the current file because of a Delegation.
+	// Claim is proto.Claim…. ClaimNull opens a name in a directory, ClaimFH opens the current
+	// file, and ClaimPrevious reclaims it. ClaimDelegateCur and ClaimDelegCurFH open a name or
+	// the current file under Delegation.
 	Claim      uint32
 	Delegation Stateid
 }
 
-// Open appends OPEN. name is looked at with ClaimNull only.
+// Open appends OPEN. Only ClaimNull and ClaimDelegateCur use name.
 func (c *Compound) Open(client uint64, name string, how *OpenHow) *Compound {
 	c.cache, c.sequenced = true, how.Seqid != 0
 	e := c.Op(proto.OpOpen)
@@ -174,7 +174,7 @@ func (c *Compound) Read(s Stateid, off uint64, n int) *Compound {
 	return c
 }
 
-// Write appends WRITE. p is not copied: it must not change until the reply is there.
+// Write appends WRITE. p is not copied, so it must not change until the reply arrives.
 func (c *Compound) Write(s Stateid, off uint64, p []byte, stable uint32) *Compound {
 	e := c.Op(proto.OpWrite)
 	putStateid(e, s)

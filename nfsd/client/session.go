@@ -14,15 +14,15 @@ import (
 // A session is an NFSv4.1 session (RFC 8881 §2.10).
 type session struct {
 	id    [proto.SessionIDSize]byte
-	slots chan *slot // those not in use
+	slots chan *slot // the idle slots
 	n     int
-	free  chan struct{} // closed when the session is of no more use
+	free  chan struct{} // closed when the session has been replaced
 }
 
 // A slot carries one request at a time.
 type slot struct {
 	id, seq uint32
-	unsure  bool // whether the request with seq has been executed is not known
+	unsure  bool // the request with seq may or may not have been executed
 }
 
 // acquire takes a slot. It reports false if the session has ended meanwhile.
@@ -145,9 +145,9 @@ func (c *Client) current() (*session, error) {
 	return c.sess, nil
 }
 
-// establish makes a session in place of old, which is nil at first: with the
-// client id there is, if the server still knows it, and with a new one
-// otherwise. In that case the server has lost our state, which is reclaimed.
+// establish creates a session to replace old, which is nil the first time. It keeps the client
+// id if the server still knows it. Otherwise the server has lost the client's state, so
+// establish gets a new id and reclaims that state.
 func (c *Client) establish(ctx context.Context, old *session) error {
 	c.state.Lock()
 	defer c.state.Unlock()
@@ -155,7 +155,7 @@ func (c *Client) establish(ctx context.Context, old *session) error {
 	id, now := c.id, c.sess
 	c.mu.Unlock()
 	if now != old {
-		return nil // somebody else has done it
+		return nil // another goroutine has replaced it
 	}
 	var s *session
 	var err error
@@ -204,13 +204,12 @@ func (c *Client) establish(ctx context.Context, old *session) error {
 	return nil
 }
 
-// errNewSession: the session is of no more use.
+// errNewSession means that the session must be replaced.
 var errNewSession = errors.New("nfs: the session has ended")
 
-// Do sends a compound in the session and returns its results, which may be
-// those of a failed operation. It repeats the request, as the protocol allows,
-// until it has been executed once or ctx ends; and, unless NoRetry is set, when
-// an operation was answered DELAY or GRACE, as a user would.
+// Do sends a compound in the session and returns its results, which may include a failed
+// operation. It retransmits the request until it has been executed once or ctx ends. Unless
+// NoRetry is set, it also retries after DELAY or GRACE.
 func (c *Client) Do(ctx context.Context, ops *Compound) (*Results, error) {
 	if c.opt.V40 {
 		return c.do40(ctx, ops)
@@ -250,8 +249,8 @@ func (c *Client) doOn(ctx context.Context, s *session, ops *Compound) (*Results,
 	}
 	defer func() { s.slots <- sl }()
 	if sl.unsure {
-		// The request that was given up may come to the server yet or have
-		// been executed: a lone SEQUENCE with its number settles that.
+		// The abandoned request may have been executed, or may still arrive. A lone SEQUENCE
+		// with its sequence id resolves that.
 		r, err := c.sequence(ctx, s, sl, NewCompound())
 		if err != nil {
 			return nil, err
@@ -319,7 +318,7 @@ func (c *Client) sequence(ctx context.Context, s *session, sl *slot, ops *Compou
 		case proto.ErrBadsession, proto.ErrDeadsession, proto.ErrBadslot, proto.ErrStaleClientid:
 			return nil, errNewSession
 		case proto.ErrRetryUncachedRep, proto.ErrSeqFalseRetry:
-			sl.seq++ // it was executed, and its reply is lost: what is not cached may be done again
+			sl.seq++ // executed, but not cached; such a request is safe to repeat
 			again = false
 		case proto.ErrConnNotBoundToSession:
 			if err := c.bind(ctx, s, at); err != nil {
@@ -329,7 +328,7 @@ func (c *Client) sequence(ctx context.Context, s *session, sl *slot, ops *Compou
 			if c.opt.NoRetry && !again {
 				return nil, &OpError{Op: proto.OpSequence, Status: status}
 			}
-			// If it was sent before, it is that which is being executed.
+			// After a retransmission, DELAY means that the original is still executing.
 			if err := b.wait(ctx); err != nil {
 				sl.unsure = again
 				return nil, err
@@ -357,8 +356,8 @@ func (c *Client) checkSequence(d *xdr.Decoder, s *session, sl *slot) (flags uint
 	return flags, nil
 }
 
-// rebind binds connection i to the session, as the server has no path for callbacks. If
-// that fails, the next reply says so again.
+// rebind binds connection i to the session after the server has reported that it has no callback
+// path. If that fails, the next reply reports it again.
 func (c *Client) rebind(ctx context.Context, s *session, i int) {
 	if c.opt.Callbacks && c.binding.CompareAndSwap(false, true) {
 		_ = c.bind(ctx, s, i)

@@ -17,15 +17,14 @@ import (
 	"github.com/hawserfs/hawser/nfsd/xdr"
 )
 
-// An owner is an open-owner or lock-owner of NFSv4.0: its requests are
-// numbered (RFC 7530 §9.1.7), and there is one under way at a time.
+// An owner is an NFSv4.0 open-owner or lock-owner. Its requests have sequence ids (RFC 7530
+// §9.1.7), and only one is in flight at a time.
 type owner struct {
 	mu  sync.Mutex
 	seq uint32 // of the next request
 }
 
-// advances reports whether a request that was answered so has used its
-// sequence number up (RFC 7530 §9.1.7).
+// advances reports whether a reply with status st consumes the sequence id (RFC 7530 §9.1.7).
 func advances(st proto.Status) bool {
 	switch st {
 	case proto.ErrStaleClientid, proto.ErrStaleStateid, proto.ErrBadStateid, proto.ErrBadSeqid,
@@ -35,11 +34,10 @@ func advances(st proto.Status) bool {
 	return true
 }
 
-// SeqAdvances reports whether a request of an NFSv4.0 owner that was answered so
-// has used its sequence number up.
+// SeqAdvances reports whether a reply with status st consumes an NFSv4.0 owner's sequence id.
 func SeqAdvances(st proto.Status) bool { return advances(st) }
 
-// owner40 returns the owner of a kind, "open" or "lock", and a name.
+// owner40 returns the owner with a name. kind is "open" or "lock".
 func (c *Client) owner40(kind string, name []byte) *owner {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -55,7 +53,7 @@ func (c *Client) owner40(kind string, name []byte) *owner {
 	return o
 }
 
-// establish40 makes a client id: SETCLIENTID and SETCLIENTID_CONFIRM (RFC 7530 §16.33).
+// establish40 obtains a client id with SETCLIENTID and SETCLIENTID_CONFIRM (RFC 7530 §16.33).
 func (c *Client) establish40(ctx context.Context) error {
 	ops := NewCompound().Setclientid(c.opt.Verifier, c.opt.Owner, c.opt.CallbackAddr)
 	r, err := c.do40(ctx, ops)
@@ -87,9 +85,9 @@ func (c *Client) establish40(ctx context.Context) error {
 	return nil
 }
 
-// do40 sends a compound of NFSv4.0, again with the same number after a lost
-// connection, and with a new one, unless an owner's sequence has moved on with
-// it, when it was answered DELAY or GRACE.
+// do40 sends an NFSv4.0 compound. After a lost connection, it retransmits with the same XID.
+// After DELAY or GRACE, it retries with a new XID, unless the compound carries an owner's
+// sequence id.
 func (c *Client) do40(ctx context.Context, ops *Compound) (*Results, error) {
 	for b := (backoff{}); ; {
 		xid := c.xid.Add(1)
@@ -118,8 +116,8 @@ func (c *Client) do40(ctx context.Context, ops *Compound) (*Results, error) {
 	}
 }
 
-// SendXID sends a compound of NFSv4.0 once, over connection i, under a number of the
-// caller's: the same number again is a retransmission.
+// SendXID sends an NFSv4.0 compound once over connection i, with the given XID. Reusing an XID
+// makes a retransmission.
 func (c *Client) SendXID(ctx context.Context, i int, xid uint32, ops *Compound) (*Results, error) {
 	cn, err := c.conns[i].get(ctx)
 	if err != nil {
@@ -136,9 +134,9 @@ func (c *Client) SendXID(ctx context.Context, i int, xid uint32, ops *Compound) 
 	return parse(reply)
 }
 
-// samePort connects over TCP from the port that the connection before had, if that is
-// still free: servers tell retransmissions by it, as they do for Linux. The first
-// connection takes one that the kernel gives to nobody by itself.
+// samePort connects over TCP from the previous connection's port if that is still free, as Linux
+// does, because servers recognize retransmissions by it. The first connection uses a port
+// outside the kernel's ephemeral range.
 func samePort(ctx context.Context, addr string, before net.Addr) (net.Conn, error) {
 	if before == nil {
 		if nc, ok, err := dialReserved(ctx, addr); ok {
@@ -167,7 +165,7 @@ func samePort(ctx context.Context, addr string, before net.Addr) (net.Conn, erro
 	}
 }
 
-// dialFrom connects from an address; nil: from any.
+// dialFrom connects from an address, or from any if that is nil.
 func dialFrom(ctx context.Context, addr string, from net.Addr) (net.Conn, error) {
 	d := net.Dialer{LocalAddr: from, Control: func(_, _ string, rc syscall.RawConn) error {
 		var err error
@@ -181,15 +179,15 @@ func dialFrom(ctx context.Context, addr string, from net.Addr) (net.Conn, error)
 	return d.DialContext(ctx, "tcp", addr)
 }
 
-// taken reports whether somebody else has the port that was to be connected from.
+// taken reports whether err means that the source port is in use.
 func taken(err error) bool {
 	return errors.Is(err, syscall.EADDRINUSE) || errors.Is(err, syscall.EADDRNOTAVAIL)
 }
 
 const (
-	// portWait is how long a port that is taken is waited for.
+	// portWait is how long to wait for a source port that is in use.
 	portWait = 2 * time.Second
-	// Ports below those that Linux gives to who asks for any, and how many are tried.
+	// The source ports below Linux's ephemeral range, and how many a connection tries.
 	firstOwn, endOwn = 20_000, 32_768
 	ownTries         = 8
 )
@@ -199,8 +197,8 @@ func (c *Client) Renew(ctx context.Context) error {
 	return c.one(ctx, NewCompound().Renew(c.ID()), nil, proto.OpRenew)
 }
 
-// numbered sends a request of an owner until it is answered with something else
-// than DELAY or GRACE: make builds it for a sequence number, and take takes its results.
+// numbered sends an owner's request until the reply is neither DELAY nor GRACE. make builds the
+// request for a sequence id, and take decodes its results.
 func (c *Client) numbered(ctx context.Context, o *owner, make func(seq uint32) *Compound, take func(*Results) error) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -228,7 +226,7 @@ func (c *Client) numbered(ctx context.Context, o *owner, make func(seq uint32) *
 	}
 }
 
-// open40 opens as open does, and confirms the owner if the server wants that.
+// open40 is open for NFSv4.0. It confirms the owner if the server requires that.
 func (c *Client) open40(ctx context.Context, at FH, name string, f *File, a *Attrs) error {
 	o := c.owner40("open", f.how.Owner)
 	var flags uint32
@@ -278,8 +276,8 @@ func (f *File) close40(ctx context.Context) error {
 	})
 }
 
-// lock40 locks a range for an owner: the first lock of an owner in a file is
-// numbered by the open-owner too.
+// lock40 locks a range for an owner. The owner's first lock in a file also carries a sequence id
+// of the open-owner.
 func (f *File) lock40(ctx context.Context, name string, l Range) (s Stateid, err error) {
 	take := func(r *Results) (err error) {
 		s, err = lockResult(r)
@@ -351,7 +349,7 @@ func (f *File) LockStateid(owner string) (Stateid, bool) {
 	return *s, true
 }
 
-// SamePort reports whether connection i is from the port that the one before it had.
+// SamePort reports whether connection i has the same source port as its predecessor.
 func (c *Client) SamePort(i int) bool {
 	l := c.conns[i]
 	l.mu.Lock()

@@ -5,9 +5,8 @@ import (
 	"github.com/hawserfs/hawser/nfsd/xdr"
 )
 
-// A CallbackAddr says where an NFSv4.0 server reaches the client: a universal
-// address (RFC 5665 §5.2.3.3), such as "tcp" and "192.0.2.5.3.2". The zero one means
-// nowhere.
+// A CallbackAddr is where an NFSv4.0 server can call the client: a universal address (RFC 5665
+// §5.2.3.3), such as "tcp" and "192.0.2.5.3.2". The zero value disables callbacks.
 type CallbackAddr struct {
 	Program     uint32
 	Netid, Addr string
@@ -60,7 +59,7 @@ func (c *Compound) OpenConfirm(s Stateid, seq uint32) *Compound {
 	return c
 }
 
-// OpenDowngrade appends OPEN_DOWNGRADE; seq is looked at by NFSv4.0 alone.
+// OpenDowngrade appends OPEN_DOWNGRADE. Only NFSv4.0 uses seq.
 func (c *Compound) OpenDowngrade(s Stateid, seq, access, deny uint32) *Compound {
 	c.sequenced, c.cache = true, true
 	e := c.Op(proto.OpOpenDowngrade)
@@ -115,23 +114,23 @@ func (c *Compound) UnlockSeq(l *Range, seq uint32, s Stateid) *Compound {
 	return c
 }
 
-// GetStateid takes a stateid4.
+// GetStateid decodes a stateid4.
 func GetStateid(d *xdr.Decoder) Stateid { return getStateid(d) }
 
 // PutStateid appends a stateid4.
 func PutStateid(e *xdr.Encoder, s Stateid) { putStateid(e, s) }
 
-// GetAttrs takes an fattr4.
+// GetAttrs decodes an fattr4.
 func GetAttrs(d *xdr.Decoder) (a Attrs, err error) {
 	err = getAttrs(d, &a)
 	return a, err
 }
 
-// GetBitmap takes a bitmap4.
+// GetBitmap decodes a bitmap4.
 func GetBitmap(d *xdr.Decoder) []int { return getBitmap(d) }
 
-// GetChangeInfo takes a change_info4.
+// GetChangeInfo decodes a change_info4.
 func GetChangeInfo(d *xdr.Decoder) ChangeInfo { return getChangeInfo(d) }
 
-// GetOpen takes OPEN's result: the stateid and the flags.
+// GetOpen decodes OPEN's result, and returns its stateid and flags.
 func GetOpen(d *xdr.Decoder) (s Stateid, flags uint32, err error) { return getOpenFlags(d) }

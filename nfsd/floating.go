@@ -12,7 +12,7 @@ import (
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 )
 
-// handlers returns the handlers of programs, with groups looked up.
+// handlers returns the handlers of programs, wrapped with the group lookup if there is one.
 func (s *Server) handlers(programs []oncrpc.Program) []oncrpc.Handler {
 	all := make([]oncrpc.Handler, len(programs))
 	for i := range programs {
@@ -24,9 +24,9 @@ func (s *Server) handlers(programs []oncrpc.Program) []oncrpc.Handler {
 	return all
 }
 
-// ServeAddress has connections to a floating address served by handlers, one
-// for each of Config.Programs, from now on. The address need not be on an
-// interface yet. What served it before is dropped, as by RefuseAddress.
+// ServeAddress routes connections to a floating address to handlers, one for each of
+// Config.Programs. The address need not be on an interface yet. Any previous handlers are
+// dropped, as by RefuseAddress.
 func (s *Server) ServeAddress(addr netip.Addr, handlers ...oncrpc.Handler) error {
 	if len(handlers) != len(s.routes.own.handlers) {
 		return fmt.Errorf("nfsd: got %d handlers for %d programs, want one per program", len(handlers), len(s.routes.own.handlers))
@@ -44,7 +44,7 @@ func (s *Server) ServeAddress(addr netip.Addr, handlers ...oncrpc.Handler) error
 		}
 	}
 	if old := s.routes.set(addr, x); old != nil {
-		s.end(old) // another call has been faster
+		s.end(old) // a concurrent call came first
 	}
 	if x.ln != nil {
 		s.side.Add(addr)
@@ -57,9 +57,9 @@ func (s *Server) ServeAddress(addr netip.Addr, handlers ...oncrpc.Handler) error
 	return nil
 }
 
-// RefuseAddress says that a floating address is not served here, or no more:
-// its connections are closed at once, no reply is sent on them any more, and a
-// connection that is made to it is not taken for one of another address.
+// RefuseAddress marks a floating address as not served by this node. Its connections are closed
+// at once and get no further replies. A new connection to it never reaches the programs of
+// another address.
 func (s *Server) RefuseAddress(addr netip.Addr) {
 	s.side.Remove(addr)
 	if old := s.routes.set(addr, nil); old != nil {
@@ -67,7 +67,7 @@ func (s *Server) RefuseAddress(addr netip.Addr) {
 	}
 }
 
-// ForgetAddress says that an address is no floating one any more.
+// ForgetAddress closes the connections to addr and stops treating it as a floating address.
 func (s *Server) ForgetAddress(addr netip.Addr) {
 	s.RefuseAddress(addr)
 	s.routes.mu.Lock()
@@ -82,8 +82,8 @@ func (s *Server) end(x *service) {
 	s.routes.drop(x)
 }
 
-// Clients returns the client ends of the connections to a floating address that
-// have made a call; those of all other addresses for the zero Addr.
+// Clients returns the remote ends of the TCP connections to a floating address that have made a
+// call. The zero Addr selects the node's own addresses.
 func (s *Server) Clients(addr netip.Addr) (all []netip.AddrPort) {
 	s.routes.mu.Lock()
 	defer s.routes.mu.Unlock()
@@ -104,12 +104,11 @@ func (s *Server) Clients(addr netip.Addr) (all []netip.AddrPort) {
 // Port returns the port on which floating addresses are served.
 func (s *Server) Port() uint16 { return addrPort(s.lns[0].Addr()).Port() }
 
-// covers reports whether one of Config.Listen takes connections to all
-// addresses, and so to this one.
+// covers reports whether a wildcard listener from Config.Listen accepts connections to addr.
 func (s *Server) covers(addr netip.Addr) bool {
 	for _, ln := range s.lns {
 		p := addrPort(ln.Addr())
-		// An IPv6 socket for all addresses takes IPv4 too.
+		// An IPv6 wildcard socket also accepts IPv4.
 		t, ok := ln.Addr().(*net.TCPAddr)
 		all6 := ok && t.IP.To4() == nil
 		if p.Addr().IsUnspecified() && (all6 || addr.Is4()) && p.Port() == s.Port() {
@@ -119,8 +118,8 @@ func (s *Server) covers(addr netip.Addr) bool {
 	return false
 }
 
-// listenFloating listens on an address that need not be here yet: a client
-// must not find the address without anybody who listens.
+// listenFloating listens on an address that may not be configured yet, so that a client never
+// reaches the address before it has a listener.
 func (s *Server) listenFloating(addr netip.Addr) (net.Listener, error) {
 	lc := net.ListenConfig{KeepAliveConfig: keepAlive, Control: func(_, _ string, c syscall.RawConn) error {
 		var fault error

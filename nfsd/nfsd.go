@@ -1,5 +1,3 @@
-// Package nfsd is the NFS front-end of a node: the listeners, the programs that
-// are served on them, and their orderly end.
 package nfsd
 
 import (
@@ -19,27 +17,27 @@ import (
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 )
 
-// recordOverhead is what a message may have beyond the data of a READ or WRITE:
-// the RPC header, the credential and the other operations of the COMPOUND.
+// recordOverhead is the allowance in a message, beyond the data of a READ or WRITE, for the RPC
+// header, the credential and the other operations of the COMPOUND.
 const recordOverhead = 64 << 10
 
-// A Config says where a front-end listens and what it serves. Zero fields mean
-// the defaults, which are those of oncrpc.Config.
+// A Config says where a front-end listens and what it serves. Zero fields select the defaults of
+// oncrpc.Config.
 type Config struct {
-	// Listen has host:port of each address; there must be one. If it has none
-	// that stands for all of the machine's, the server listens on floating
-	// addresses too, on the port of the first, while it serves them.
+	// Listen holds at least one host:port. If no wildcard address covers a floating address, the
+	// server opens a separate listener for it, on the port of the first entry, while it serves
+	// that address.
 	Listen []string
 	// Listener, if not nil, opens the listeners instead of the machine's TCP stack.
 	// Nothing is then served over UDP.
 	Listener func(addr string) (net.Listener, error)
-	// Programs are NFSv4 and what else is served, on all but floating addresses.
+	// Programs are the RPC programs served on all addresses except the floating ones.
 	Programs []oncrpc.Program
-	Groups   *ids.Groups     // looks users' groups up; nil: as clients send them
+	Groups   *ids.Groups     // looks up users' groups; nil trusts the client's list
 	Security oncrpc.Security // serves RPCSEC_GSS; nil: it is refused
 	TLS      *tls.Config     // offers RPC-with-TLS; nil: it is refused
-	// Hold, if not nil, is called with each connection to a floating address. What
-	// it returns, if not nil, is called once that is closed.
+	// Hold, if not nil, is called for each connection to a floating address. The function that
+	// it returns, if not nil, is called after the connection closes.
 	Hold func(net.Conn) (release func())
 	// Portmapper advertises Programs: on port 111 if that can be bound, and otherwise
 	// through the system's rpcbind.
@@ -48,16 +46,16 @@ type Config struct {
 	Observe func(*optrace.Trace)
 
 	MaxIO         int           // bytes of data in a READ or WRITE (default 1 MiB)
-	MaxConns      int           // connections
+	MaxConns      int           // open connections
 	MaxInFlight   int           // calls being served on one connection
 	RequestMemory int           // bytes of requests being served
 	ReplyMemory   int           // bytes of replies not yet written
-	IdleTimeout   time.Duration // after which a connection without calls is closed
+	IdleTimeout   time.Duration // time after which a connection without calls is closed
 
 	Logger *slog.Logger
 }
 
-// A Server is a front-end.
+// A Server accepts client connections and routes their calls to RPC programs.
 type Server struct {
 	rpc    *oncrpc.Server
 	listen func(addr string) (net.Listener, error) // Config.Listener
@@ -70,7 +68,7 @@ type Server struct {
 	wg sync.WaitGroup // listeners of floating addresses
 }
 
-// keepAlive notices within two minutes a client that is gone without a word.
+// keepAlive detects a vanished client within two minutes.
 var keepAlive = net.KeepAliveConfig{Enable: true, Idle: time.Minute, Interval: 20 * time.Second, Count: 3}
 
 // Listen binds all addresses of cfg. Nothing is served until Serve is called;
@@ -144,7 +142,7 @@ func (s *Server) closeListeners() {
 	}
 }
 
-// Addrs returns the addresses that are listened on, in the order of Config.Listen.
+// Addrs returns the listeners' addresses, in the order of Config.Listen.
 func (s *Server) Addrs() []net.Addr {
 	all := make([]net.Addr, len(s.lns))
 	for i, ln := range s.lns {
@@ -171,19 +169,19 @@ func (s *Server) Serve() error {
 	return errors.Join(errs...)
 }
 
-// Shutdown stops taking calls, lets those under way end and be answered, and
-// closes everything; at once when ctx ends, whose error it then returns.
+// Shutdown stops accepting calls, waits until those in flight are answered, and closes the
+// server. If ctx ends first, it closes the server at once and returns ctx's error.
 func (s *Server) Shutdown(ctx context.Context) error {
 	defer s.wg.Wait()
 	defer s.side.Close()
-	defer s.closeListeners() // those that were never served
+	defer s.closeListeners() // in case Serve was never called
 	return s.rpc.Shutdown(ctx)
 }
 
-// Abort closes all connections at once. When it returns, no call is answered any more.
+// Abort closes all connections at once. No reply is sent after it returns.
 func (s *Server) Abort() { s.rpc.Abort() }
 
-// Close closes everything at once, and waits for the calls under way.
+// Close closes all listeners and connections at once, and waits for the calls in flight.
 func (s *Server) Close() {
 	s.rpc.Close()
 	s.closeListeners()
@@ -194,5 +192,5 @@ func (s *Server) Close() {
 // Notices describes failures of UDP and the portmapper, which do not stop the server.
 func (s *Server) Notices() []string { return s.side.Notices() }
 
-// Stats returns the numbers of the RPC layer.
+// Stats returns the statistics of the RPC layer.
 func (s *Server) Stats() oncrpc.Stats { return s.rpc.Stats() }

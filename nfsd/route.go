@@ -9,20 +9,19 @@ import (
 	"github.com/hawserfs/hawser/nfsd/xdr"
 )
 
-// routes says which programs a connection gets. A client that connects to a
-// floating address is served by that address's programs, which know its client
-// ids and sessions, and never by those of another address, to which they would
-// mean nothing: the client would take its state for lost.
+// routes selects the programs for a connection by its local address. Only a floating address's
+// own programs know its client ids and sessions. If those of another address answered, the
+// client would conclude that its state was lost.
 type routes struct {
-	byConn sync.Map                        // *oncrpc.Conn -> *service: reading takes no lock
+	byConn sync.Map                        // *oncrpc.Conn -> *service; read without mu
 	hold   func(net.Conn) (release func()) // Config.Hold
 
 	mu       sync.Mutex
-	own      *service                // of all addresses but the floating ones
-	floating map[netip.Addr]*service // nil: not served here
+	own      *service                // serves all addresses except the floating ones
+	floating map[netip.Addr]*service // a nil value refuses the address
 }
 
-// A service is what is served on an address.
+// A service holds the handlers and connections of an address.
 type service struct {
 	handlers []oncrpc.Handler // in the order of Config.Programs
 	conns    map[*oncrpc.Conn]struct{}
@@ -37,17 +36,17 @@ func (r *routes) init(own []oncrpc.Handler) {
 	r.own, r.floating = newService(own), map[netip.Addr]*service{}
 }
 
-// A router serves the program at an index by handing its calls on.
+// A router passes each call of one program to the handler in its connection's service.
 type router struct {
 	routes *routes
 	i      int
 }
 
-// ServeRPC implements oncrpc.Handler.
+// ServeRPC dispatches a call, or closes the connection if its address is refused.
 func (h *router) ServeRPC(call *oncrpc.Call, reply *xdr.Encoder) oncrpc.AcceptStat {
 	v, ok := h.routes.byConn.Load(call.Conn)
 	if !ok {
-		// The connection's first call, or one that was late: it is closed.
+		// This is the connection's first call, or a late call on a closed connection.
 		x := h.routes.join(call.Conn)
 		if x == nil {
 			call.Conn.Close() // the reply is not sent
@@ -58,13 +57,13 @@ func (h *router) ServeRPC(call *oncrpc.Call, reply *xdr.Encoder) oncrpc.AcceptSt
 	return v.(*service).handlers[h.i].ServeRPC(call, reply)
 }
 
-// accepted has the kernel keep nothing of a connection to a floating address when
-// it is closed, by us or with the process. Closing it in the usual way leaves it
-// there until the client has acknowledged that; but the client may be another
-// node's by then. If the address came back meanwhile, what the client sends on
-// the connection that it has there would find what was kept, which answers it
-// with acknowledgements of its own, instead of nothing, which resets it: the
-// client would be stuck for seconds, and no tickle would wake it.
+// accepted disables lingering on a connection to a floating address, so that the kernel keeps no
+// state after the connection is closed or the process exits.
+//
+// A normal close keeps the socket until the client acknowledges it, but by then the client may
+// be talking to another node. If the address came back, the leftover socket would answer the
+// client's segments with ACKs instead of a reset. The client would stall for seconds, and no
+// tickle ACK would wake it.
 func (r *routes) accepted(nc net.Conn) (closed func()) {
 	t, ok := nc.(*net.TCPConn)
 	if !ok {
@@ -83,8 +82,8 @@ func (r *routes) accepted(nc net.Conn) (closed func()) {
 	return r.hold(t)
 }
 
-// join finds the service of a connection; nil if it was made to a floating
-// address that is not served here.
+// join adds a connection to its service and returns the service, or nil if the connection is to
+// a refused floating address.
 func (r *routes) join(c *oncrpc.Conn) *service {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -111,8 +110,8 @@ func (r *routes) leave(c *oncrpc.Conn, x *service) {
 	r.byConn.CompareAndDelete(c, x)
 }
 
-// set has a floating address served by x, or by nobody here if x is nil, and
-// returns what served it before.
+// set assigns a floating address to x, or refuses it if x is nil, and returns the previous
+// service.
 func (r *routes) set(addr netip.Addr, x *service) (old *service) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -121,7 +120,7 @@ func (r *routes) set(addr netip.Addr, x *service) (old *service) {
 	return old
 }
 
-// drop closes the connections of a service that is in r no more.
+// drop closes the connections of a service that has been removed from r.
 func (r *routes) drop(x *service) {
 	r.mu.Lock()
 	conns := make([]*oncrpc.Conn, 0, len(x.conns))
@@ -135,7 +134,7 @@ func (r *routes) drop(x *service) {
 	}
 }
 
-// addrPort is a TCP or UDP address as netip has it.
+// addrPort converts a TCP or UDP address, dropping its zone and IPv4 mapping.
 func addrPort(a net.Addr) netip.AddrPort {
 	t, ok := a.(interface{ AddrPort() netip.AddrPort })
 	if !ok {

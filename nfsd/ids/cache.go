@@ -11,11 +11,11 @@ import (
 	"golang.org/x/sync/singleflight"
 )
 
-// Limits bound what is remembered, and the lookups. Zero fields mean the defaults.
+// Limits bounds a cache and its lookups. Zero fields select the defaults.
 type Limits struct {
-	TTL     time.Duration // how long an answer is good (default 5 min)
+	TTL     time.Duration // how long an answer is cached (default 5 min)
 	Wait    time.Duration // how long a call waits for an answer (default 5 s)
-	Max     int           // answers remembered (default 65536)
+	Max     int           // cached answers (default 65536)
 	MaxBusy int           // lookups in flight; further ones wait (default 16)
 	Logger  *slog.Logger
 }
@@ -38,14 +38,14 @@ func (l *Limits) defaults() {
 	}
 }
 
-// failTTL is how long a failed lookup is not tried again.
+// failTTL is the time before a failed lookup is retried.
 const failTTL = 10 * time.Second
 
-// A cache remembers the answers of lookups that may hang. Reading takes no lock.
+// A cache holds the answers of lookups that may hang. A hit takes no lock.
 type cache[K comparable, V any] struct {
 	Limits
 	lookup func(K) (V, error)
-	flight func(K) string // a key's name: lookups of one name are one
+	flight func(K) string // returns the key that deduplicates concurrent lookups
 	known  sync.Map       // K -> *answer[V]
 	n      atomic.Int64
 	one    singleflight.Group
@@ -53,7 +53,7 @@ type cache[K comparable, V any] struct {
 	now    func() time.Time
 }
 
-// An answer is what is known of a key: whether there is a value, and it.
+// An answer is the cached result of a lookup. value is valid if ok is set.
 type answer[V any] struct {
 	value    V
 	ok       bool
@@ -66,8 +66,8 @@ func newCache[K comparable, V any](l Limits, lookup func(K) (V, error), flight f
 	return &cache[K, V]{Limits: l, lookup: lookup, flight: flight, busy: make(chan struct{}, l.MaxBusy), now: time.Now}
 }
 
-// get returns the value of a key. It reports false if it is not to be had: there
-// is none, or the answer takes too long and none is known from before.
+// get returns the value of a key. It returns false if there is none, or if the lookup fails or
+// times out and no earlier value is cached.
 func (c *cache[K, V]) get(ctx context.Context, k K) (V, bool) {
 	a := c.resolve(ctx, k)
 	return a.value, a.ok
@@ -95,8 +95,7 @@ func (c *cache[K, V]) resolve(ctx context.Context, k K) answer[V] {
 	return old
 }
 
-// ask looks k up and remembers the answer. When the lookup fails, what was known
-// stays for a while.
+// ask looks k up and caches the answer. If the lookup fails, the old answer stays for failTTL.
 func (c *cache[K, V]) ask(k K, old answer[V]) answer[V] {
 	select {
 	case c.busy <- struct{}{}:
@@ -119,7 +118,7 @@ func (c *cache[K, V]) ask(k K, old answer[V]) answer[V] {
 		a.expires = c.now().Add(failTTL)
 	}
 	if c.n.Load() >= int64(c.Max) {
-		// Forgetting all is crude and rare; each is asked for once more.
+		// Clearing the whole cache is crude, but rare, and costs one more lookup per key.
 		c.known.Clear()
 		c.n.Store(0)
 	}

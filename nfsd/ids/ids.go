@@ -1,6 +1,8 @@
-// Package ids finds the groups of a user. AUTH_SYS can name 16 groups at most,
-// and a Linux client leaves out the rest without a word; who is in more gets
-// the right permissions only if the server looks them up by user id.
+// Package ids looks up users and groups in the system's user database, and caches the results.
+//
+// Groups finds the groups of a user. AUTH_SYS carries at most 16, and a Linux client silently
+// omits the rest, so a user with more gets the right permissions only if the server looks them
+// up. Names resolves NFSv4 owner names, and Principals maps Kerberos principals to users.
 package ids
 
 import (
@@ -14,11 +16,10 @@ import (
 	"github.com/hawserfs/hawser/nfsd/xdr"
 )
 
-// ErrUnknown is a Lookup's answer that there is no such user.
+// ErrUnknown is the error of a lookup for a user or group that does not exist.
 var ErrUnknown = errors.New("ids: no such user")
 
-// A Lookup returns all groups of a user, supplementary and primary:
-// ErrUnknown if there is no such user.
+// A Lookup returns the primary and supplementary groups of a user, or ErrUnknown.
 type Lookup func(uid uint32) ([]uint32, error)
 
 // System looks users up in this machine's name services (NSS).
@@ -46,16 +47,16 @@ func System(uid uint32) ([]uint32, error) {
 	return gids, nil
 }
 
-// A Config says how groups are looked up. Zero fields mean the defaults.
+// A Config configures Groups. Zero fields select the defaults.
 type Config struct {
 	Lookup Lookup // default System
 	Limits
 }
 
-// Groups remembers the groups of users. Reading takes no lock.
+// Groups looks up and caches the groups of users. A cache hit takes no lock.
 type Groups struct{ *cache[uint32, []uint32] }
 
-// New returns Groups.
+// New returns a Groups with an empty cache.
 func New(cfg Config) *Groups {
 	if cfg.Lookup == nil {
 		cfg.Lookup = System
@@ -63,14 +64,12 @@ func New(cfg Config) *Groups {
 	return &Groups{newCache(cfg.Limits, cfg.Lookup, func(uid uint32) string { return strconv.FormatUint(uint64(uid), 10) })}
 }
 
-// Of returns the groups of a user. It reports false if they are not to be had:
-// the user is not known here, or the answer takes too long. The slice must
-// not be changed.
+// Of returns the groups of a user. It returns false if the user is unknown or no answer is
+// available in time. The caller must not modify the slice.
 func (g *Groups) Of(ctx context.Context, uid uint32) ([]uint32, bool) { return g.get(ctx, uid) }
 
-// Handler returns a handler that serves calls by h, after it has replaced the
-// groups in their AUTH_SYS credentials by those looked up. The superuser's, and
-// those of users not known, stay as the client sent them.
+// Handler returns a handler that replaces the groups in each AUTH_SYS credential with those that
+// Of returns, and then calls h. Root and unknown users keep the groups that the client sent.
 func (g *Groups) Handler(h oncrpc.Handler) oncrpc.Handler {
 	return oncrpc.HandlerFunc(func(call *oncrpc.Call, reply *xdr.Encoder) oncrpc.AcceptStat {
 		if a := call.Cred.Sys; a != nil && a.UID != 0 {

@@ -11,11 +11,10 @@ import (
 	"github.com/hawserfs/hawser/internal/userdb"
 )
 
-// A NameLookup returns the number of a user or group: ErrUnknown if there is none of
-// that name.
+// A NameLookup returns the id of a user or group, or ErrUnknown.
 type NameLookup func(name string, group bool) (uint32, error)
 
-// SystemName looks a name up as this machine does, like System.
+// SystemName is the NameLookup that uses this machine's name services.
 func SystemName(name string, group bool) (uint32, error) {
 	var id string
 	var unknown bool
@@ -43,15 +42,15 @@ func SystemName(name string, group bool) (uint32, error) {
 	return uint32(n), err
 }
 
-// A NamesConfig says how names are looked up. Zero fields mean the defaults.
+// A NamesConfig configures Names. Zero fields select the defaults.
 type NamesConfig struct {
-	Domains []string   // required: those of the names
+	Domains []string   // required: the accepted domains
 	Lookup  NameLookup // default SystemName
 	Limits
 }
 
-// Names finds the numbers of the users and groups that clients name, as name@domain
-// (RFC 8881 §5.9). It remembers them.
+// Names resolves and caches the names of users and groups, which clients send as name@domain
+// (RFC 8881 §5.9).
 type Names struct {
 	*cache[nameKey, uint32]
 	domains []string
@@ -70,7 +69,7 @@ func (k nameKey) flight() string {
 	return "u" + k.name
 }
 
-// NewNames returns Names.
+// NewNames returns a Names with an empty cache.
 func NewNames(cfg NamesConfig) *Names {
 	if cfg.Lookup == nil {
 		cfg.Lookup = SystemName
@@ -79,8 +78,8 @@ func NewNames(cfg NamesConfig) *Names {
 	return &Names{newCache(cfg.Limits, lookup, nameKey.flight), cfg.Domains}
 }
 
-// ID returns the number of a user or group that is named name@domain. It reports
-// false if it is not to be had: another domain, no such name, or no answer in time.
+// ID returns the id of the user or group name@domain. It returns false for a foreign domain or
+// an unknown name, or if no answer is available in time.
 func (n *Names) ID(ctx context.Context, owner string, group bool) (uint32, bool) {
 	name, domain, found := strings.Cut(owner, "@")
 	ours := func(d string) bool { return strings.EqualFold(d, domain) }

@@ -11,19 +11,19 @@ import (
 	"github.com/hawserfs/hawser/internal/userdb"
 )
 
-// Nobody is the user and group of those who are not known.
+// Nobody is the user and group id of unknown principals.
 const Nobody = 65534
 
-// A User is what a user database says of one.
+// A User is an entry of the user database.
 type User struct {
 	UID, GID uint32
 	GIDs     []uint32 // all groups; must not be changed
 }
 
-// A UserLookup returns the user of a name: ErrUnknown if there is none.
+// A UserLookup returns the user with a name, or ErrUnknown.
 type UserLookup func(name string) (User, error)
 
-// SystemUser looks a user up as this machine does, like System.
+// SystemUser is the UserLookup that uses this machine's name services.
 func SystemUser(name string) (User, error) {
 	found, err := userdb.System().Lookup(name)
 	var unknown user.UnknownUserError
@@ -45,20 +45,20 @@ func SystemUser(name string) (User, error) {
 	return User{UID: uint32(uid), GID: uint32(gid), GIDs: gids}, err
 }
 
-// A PrincipalsConfig says who Kerberos principals are. Zero fields mean the defaults.
+// A PrincipalsConfig configures Principals. Zero fields select the defaults.
 type PrincipalsConfig struct {
-	Realms []string   // required: those whose principals are users here
+	Realms []string   // required: the realms whose principals map to local users
 	Lookup UserLookup // default SystemUser
 	Limits
 }
 
-// Principals finds the users that Kerberos principals are. It remembers them.
+// Principals maps Kerberos principals to users, and caches the results.
 type Principals struct {
 	*cache[string, User]
 	realms []string
 }
 
-// NewPrincipals returns Principals.
+// NewPrincipals returns a Principals with an empty cache.
 func NewPrincipals(cfg PrincipalsConfig) *Principals {
 	if cfg.Lookup == nil {
 		cfg.Lookup = SystemUser
@@ -67,11 +67,12 @@ func NewPrincipals(cfg PrincipalsConfig) *Principals {
 	return &Principals{newCache(cfg.Limits, cfg.Lookup, same), cfg.Realms}
 }
 
-// User returns who a principal is: NAME@REALM is the user NAME of this machine. All others
-// are nobody: those of other realms; services, and so the machines that clients
-// run on (nfs/HOST, host/HOST, HOST$), since whoever is root there acts as them;
-// and users that are not known here. User also returns nobody while the user
-// database does not answer; Resolve tells that case apart.
+// User maps the principal NAME@REALM to the local user NAME. Unknown users and principals of
+// other realms map to nobody. So do service and machine principals (nfs/HOST, host/HOST, HOST$),
+// because root on a client can act as them.
+//
+// User also returns nobody while the user database does not answer. Resolve distinguishes that
+// case.
 func (p *Principals) User(ctx context.Context, principal string) User {
 	u, _ := p.Resolve(ctx, principal)
 	return u

@@ -12,27 +12,26 @@ const callCost = 4 << 10
 // smallCall is the highest cost of a call that need not queue behind bulk writes.
 const smallCall = callCost + readSize
 
-// A budget is a number of bytes that the requests of all connections share.
-// Taking from it is one atomic operation while there is enough; those who must
-// wait are served in turn. Small calls skip the queue, and a sixteenth of the
-// bytes is reserved for them.
+// A budget limits the memory that the requests of all connections use. Acquiring is one atomic
+// operation while enough is free; otherwise callers wait in FIFO order. Small calls skip the
+// queue, and a sixteenth of the bytes is reserved for them.
 type budget struct {
 	max  int64
 	used atomic.Int64
-	wait atomic.Int32 // how many wait
+	wait atomic.Int32 // the length of queue
 
 	mu    sync.Mutex
 	queue []*claim
 }
 
-// A claim is someone waiting for n bytes.
+// A claim is a request that waits for n bytes.
 type claim struct {
 	n     int64
 	ready chan struct{}
 }
 
-// acquire takes n bytes (at most their limit), waiting
-// for them. It returns how many were taken, and false if stop was closed first.
+// acquire waits for n bytes, capped at the limit, and returns how many it took. It returns false
+// if stop is closed first.
 func (b *budget) acquire(n int, stop <-chan struct{}) (int, bool) {
 	need := min(int64(n), b.limit(int64(n)))
 	if (n <= smallCall || b.wait.Load() == 0) && b.take(need) {
@@ -73,7 +72,7 @@ func (b *budget) limit(n int64) int64 {
 	return b.max - b.max/16
 }
 
-// take takes n bytes if there are as many.
+// take takes n bytes if they are available.
 func (b *budget) take(n int64) bool {
 	for {
 		u := b.used.Load()
@@ -97,7 +96,7 @@ func (b *budget) release(n int) {
 	b.mu.Unlock()
 }
 
-// grant serves those who wait, first come first. b.mu is held.
+// grant satisfies the queued claims in order. b.mu is held.
 func (b *budget) grant() {
 	for len(b.queue) > 0 && b.take(b.queue[0].n) {
 		close(b.queue[0].ready)

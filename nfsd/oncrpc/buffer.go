@@ -4,12 +4,12 @@ import "sync"
 
 // A buffer is pooled memory for one record.
 type buffer struct {
-	b     []byte // the whole of it
-	class int8   // its pool; -1: none
+	b     []byte // at its full length
+	class int8   // the index of its pool, or -1
 }
 
-// The sizes of pooled buffers: a call without data, one with a small write, a
-// large one, a WRITE of 1 MiB with its compound around it, one of 4 MiB.
+// classes holds the sizes of pooled buffers. They fit a call without data, a small write, a
+// large write, and COMPOUNDs that write 1 MiB and 4 MiB.
 var classes = [...]int{1 << 10, 16 << 10, 128 << 10, 1<<20 + 16<<10, 4<<20 + 16<<10}
 
 var pools [len(classes)]sync.Pool
@@ -28,7 +28,7 @@ func getBuffer(n int) *buffer {
 	return &buffer{b: make([]byte, n), class: -1}
 }
 
-// free returns b to its pool. A nil buffer is free already.
+// free returns b to its pool. b may be nil.
 func (b *buffer) free() {
 	if b != nil && b.class >= 0 {
 		pools[b.class].Put(b)

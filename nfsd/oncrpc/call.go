@@ -9,18 +9,17 @@ import (
 
 // A Handler serves the calls of a program.
 type Handler interface {
-	// ServeRPC executes the call and appends its results to reply; the header
-	// is not its business. Results are dropped unless it returns Success.
+	// ServeRPC executes the call and appends its results, without the RPC header, to reply. The
+	// results are dropped unless it returns Success.
 	//
-	// It runs in a goroutine of its own, concurrently with others of the same
-	// connection. The call, its arguments and everything that aliases them
-	// are valid until it returns; payload of the reply (Encoder.Ref) until
-	// its release function is called, which happens exactly once, after the
-	// reply was written or given up. A release function must not call the Conn.
+	// It runs concurrently with other calls of the same connection. The call, its arguments and
+	// everything that aliases them are valid until it returns. Data added with Encoder.Ref must
+	// stay valid until its release function is called, which happens exactly once, after the
+	// reply is written or discarded. A release function must not call the Conn.
 	ServeRPC(call *Call, reply *xdr.Encoder) AcceptStat
 }
 
-// HandlerFunc is a function that is a Handler.
+// HandlerFunc adapts a function to Handler.
 type HandlerFunc func(call *Call, reply *xdr.Encoder) AcceptStat
 
 // ServeRPC calls f.
@@ -51,17 +50,16 @@ type Call struct {
 	ctx context.Context
 }
 
-// Context ends when the server is closed. It does not end with the
-// connection: an operation once begun is completed, since its result may be
-// asked for on another connection.
+// Context returns a context that ends when the server is closed. It outlives the connection,
+// because a client may ask for the result of an operation again on another connection.
 func (c *Call) Context() context.Context {
 	if c.ctx == nil {
-		return context.Background() // a call made by hand
+		return context.Background() // the call was not created by a Server
 	}
 	return c.ctx
 }
 
-// WithContext has a call that is made by hand end with ctx, and returns it.
+// WithContext sets the context of a call that was not created by a Server, and returns the call.
 func (c *Call) WithContext(ctx context.Context) *Call {
 	c.ctx = ctx
 	return c
@@ -71,7 +69,7 @@ func (c *Call) WithContext(ctx context.Context) *Call {
 type Cred struct {
 	Flavor Flavor
 	Sys    *AuthSys // not nil if and only if Flavor is AuthSysF
-	GSS    *GSSCred // not nil if and only if Flavor is RPCSecGSS, in a call that is served
+	GSS    *GSSCred // in a served call, not nil if and only if Flavor is RPCSecGSS
 }
 
 // Limits of AUTH_SYS (RFC 5531 appendix A).
@@ -89,10 +87,10 @@ type AuthSys struct {
 	GID     uint32
 	GIDs    []uint32 // at most MaxGroups
 
-	groups [MaxGroups]uint32 // behind GIDs when decoded
+	groups [MaxGroups]uint32 // backs GIDs after decoding
 }
 
-// decode takes the body of a credential. It reports whether it is well-formed.
+// decode parses the body of a credential, and reports whether it is well-formed.
 func (a *AuthSys) decode(body []byte) bool {
 	var d xdr.Decoder
 	d.Init(body)

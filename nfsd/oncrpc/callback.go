@@ -14,11 +14,11 @@ const maxPending = 4096
 type Request struct {
 	Program, Version, Procedure uint32
 	Cred                        Cred
-	// XID numbers the call; 0: the connection numbers it. A call that is sent
-	// again, on another connection, has the number of the first.
+	// XID identifies the call. If it is 0, the connection assigns one. A retransmission on
+	// another connection must reuse the original XID.
 	XID uint32
-	// Encode appends the arguments; nil means none. Payload by reference must
-	// stay as it is until its release function is called.
+	// Encode, if not nil, appends the arguments. Data added by reference must not change until
+	// its release function is called.
 	Encode func(*xdr.Encoder)
 }
 
@@ -38,11 +38,11 @@ type result struct {
 
 // A Reply is the reply to a call that was accepted with SUCCESS.
 type Reply struct {
-	Results xdr.Decoder // at the results
+	Results xdr.Decoder // positioned at the results
 	buf     *buffer
 }
 
-// Release gives back the memory that Results is in.
+// Release frees the memory behind Results.
 func (r *Reply) Release() {
 	r.Results.Init(nil)
 	r.buf.free()
@@ -59,11 +59,11 @@ func putEncoder(e *xdr.Encoder) {
 	}
 }
 
-// pendings are those that nobody waits for, and nobody will answer.
+// pendings pools the Pendings that have no waiter and can receive no reply.
 var pendings = sync.Pool{New: func() any { return &Pending{reply: make(chan result, 1)} }}
 
-// Start sends a call to the peer and returns without waiting for the reply.
-// Wait must be called on what it returns, once.
+// Start sends a call to the peer without waiting for the reply. The caller must call Wait on the
+// result exactly once.
 func (c *Conn) Start(r *Request) (*Pending, error) {
 	c.mu.Lock()
 	switch {
@@ -96,11 +96,11 @@ func (c *Conn) Start(r *Request) (*Pending, error) {
 		r.Encode(e)
 	}
 	putMark(e)
-	c.send(nil, e) // if it is closed, close has answered, or answers, the call
+	c.send(nil, e) // if the connection is closed, close fails the call
 	return p, nil
 }
 
-// nextXID returns a number that no call under way has. c.mu is held.
+// nextXID returns an XID that no call in flight has. c.mu is held.
 func (c *Conn) nextXID() uint32 {
 	for {
 		c.xid++
@@ -110,9 +110,9 @@ func (c *Conn) nextXID() uint32 {
 	}
 }
 
-// Wait waits for the reply. Its error is a *CallError if the peer answered
-// with anything but SUCCESS, ErrClosed if the connection was closed, or ctx's.
-// Whatever it is but a *CallError, the call may have been executed.
+// Wait waits for the reply. It returns a *CallError if the peer answered with anything but
+// SUCCESS, ErrClosed if the connection was closed, or the error of ctx. After any error other
+// than a *CallError, the call may have been executed.
 func (p *Pending) Wait(ctx context.Context) (*Reply, error) {
 	var r result
 	select {
@@ -144,13 +144,13 @@ func (p *Pending) Wait(ctx context.Context) (*Reply, error) {
 	return reply, nil
 }
 
-// free gives p back: its answer was taken, or will not come.
+// free returns p to the pool. Its reply must have been received, or be certain not to arrive.
 func (p *Pending) free() {
 	p.c = nil
 	pendings.Put(p)
 }
 
-// Call sends a call to the peer and waits for its reply: Start and Wait.
+// Call sends a call to the peer and waits for its reply, like Start followed by Wait.
 func (c *Conn) Call(ctx context.Context, r *Request) (*Reply, error) {
 	p, err := c.Start(r)
 	if err != nil {
@@ -159,8 +159,8 @@ func (c *Conn) Call(ctx context.Context, r *Request) (*Reply, error) {
 	return p.Wait(ctx)
 }
 
-// readReply reads a reply whose mark, for n bytes, is at the source, and
-// delivers it. A reply that nobody waits for takes no memory.
+// readReply reads and delivers a reply whose first record mark, for n bytes, is next in the
+// source. An unexpected reply is skipped without allocating memory.
 func (c *Conn) readReply(xid uint32, n int, last bool) error {
 	c.mu.Lock()
 	p := c.pending[xid]

@@ -19,31 +19,31 @@ type Conn struct {
 	s      *Server
 	nc     net.Conn
 	client netip.Addr // for traces
-	src    source     // the read loop's
-	out    sink       // the writer's
+	src    source     // owned by the read loop
+	out    sink       // owned by the writer
 	closed chan struct{}
-	done   chan struct{} // closed when nothing of the connection runs any more
+	done   chan struct{} // closed when all work for the connection has ended
 
 	transport TransportSecurity // set by the read loop while no call is in flight
 
-	// Coarse times, for Server.expire. 0: not so.
-	readSince  atomic.Int64 // a record has begun to arrive
-	writeSince atomic.Int64 // a write has begun
-	active     atomic.Int64 // the last call
+	// Coarse timestamps for Server.expire. Zero means that nothing is in progress.
+	readSince  atomic.Int64 // when the current record began to arrive
+	writeSince atomic.Int64 // when the current write began
+	active     atomic.Int64 // when the last call arrived
 	draining   atomic.Bool
 	throttled  atomic.Int32 // calls in Throttle
 
 	answered atomic.Int32 // our calls whose reply has arrived and that Wait has not returned yet
 
 	mu       sync.Mutex
-	room     sync.Cond // inflight, unsent or isClosed has changed
+	changed  sync.Cond // signalled when inflight, unsent or isClosed changes
 	isClosed bool
 	readDone bool
 	err      error
 	onClose  []func()
 	inflight int        // calls received and not yet answered
 	queue    []outgoing // to be written
-	batch    []outgoing // the writer's
+	batch    []outgoing // owned by the writer
 	segs     net.Buffers
 	unsent   int // bytes in queue and batch
 	writing  bool
@@ -70,7 +70,7 @@ func newConn(s *Server, nc net.Conn) *Conn {
 	if a, ok := nc.RemoteAddr().(*net.TCPAddr); ok {
 		c.client = a.AddrPort().Addr().Unmap()
 	}
-	c.room.L = &c.mu
+	c.changed.L = &c.mu
 	c.src.init(nc)
 	c.out.init(nc)
 	c.active.Store(s.tick.Load())
@@ -86,8 +86,8 @@ func (c *Conn) RemoteAddr() net.Addr { return c.nc.RemoteAddr() }
 // LocalAddr returns our address.
 func (c *Conn) LocalAddr() net.Addr { return c.nc.LocalAddr() }
 
-// OnClose has fn called, in a goroutine of this package, once the connection
-// is closed; at once if it is already.
+// OnClose arranges for fn to be called, in a goroutine of this package, after the connection
+// closes. If it is already closed, fn starts at once.
 func (c *Conn) OnClose(fn func()) {
 	c.mu.Lock()
 	if !c.readDone {
@@ -99,11 +99,11 @@ func (c *Conn) OnClose(fn func()) {
 	go fn()
 }
 
-// Close closes the connection. Calls being served end on their own; their
-// replies are dropped.
+// Close closes the connection. Calls in flight run to completion, but their replies are dropped.
 func (c *Conn) Close() { c.close(ErrClosed) }
 
-// Done is closed when the connection is closed and none of its calls runs.
+// Done returns a channel that is closed when the connection is closed and all its calls have
+// ended.
 func (c *Conn) Done() <-chan struct{} { return c.done }
 
 // Err returns why the connection was closed, or nil if it is open.
@@ -125,7 +125,7 @@ func (c *Conn) close(err error) {
 	pending := c.pending
 	c.pending = nil
 	close(c.closed)
-	c.room.Broadcast()
+	c.changed.Broadcast()
 	if !c.writing {
 		c.dropQueue()
 	}
@@ -143,7 +143,7 @@ func (c *Conn) close(err error) {
 	}
 }
 
-// finish marks the end of the connection if nothing of it runs. c.mu is held.
+// finish closes c.done if all work for the connection has ended. c.mu is held.
 func (c *Conn) finish() {
 	if c.isClosed && c.readDone && c.inflight == 0 && !c.writing {
 		select {
@@ -155,7 +155,7 @@ func (c *Conn) finish() {
 	}
 }
 
-// drain stops reading calls; the connection is closed when the last reply was written.
+// drain stops reading calls. The connection closes after the last reply is written.
 func (c *Conn) drain() {
 	c.draining.Store(true)
 	_ = c.nc.SetReadDeadline(time.Unix(1, 0))
@@ -185,7 +185,7 @@ func (c *Conn) readLoop() {
 	c.mu.Lock()
 	if c.draining.Load() {
 		for !c.isClosed && (c.inflight > 0 || len(c.queue) > 0 || c.writing) {
-			c.room.Wait()
+			c.changed.Wait()
 		}
 		err = errDrained
 	}
@@ -209,15 +209,15 @@ func (c *Conn) endReading(err error) {
 	c.mu.Unlock()
 }
 
-// waitForRoom waits until another call may be begun. It reports false if the
-// connection is closed.
-func (c *Conn) waitForRoom() bool {
+// waitForCapacity waits until another call may start, and counts it as in flight. It returns
+// false if the connection is closed.
+func (c *Conn) waitForCapacity() bool {
 	s := c.s
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for !c.isClosed && (c.inflight >= c.maxInFlight() || c.unsent > maxBatch ||
 		c.unsent > 0 && s.unsent.Load() > int64(s.cfg.ReplyMemory)) {
-		c.room.Wait()
+		c.changed.Wait()
 	}
 	if c.isClosed {
 		return false
@@ -226,8 +226,7 @@ func (c *Conn) waitForRoom() bool {
 	return true
 }
 
-// readRecord reads one record (RFC 5531 §11) and starts serving the call, or
-// delivers the reply, in it.
+// readRecord reads one record (RFC 5531 §11). It starts serving a call, or delivers a reply.
 func (c *Conn) readRecord() error {
 	src := &c.src
 	if err := src.fill(markSize); err != nil {
@@ -239,7 +238,7 @@ func (c *Conn) readRecord() error {
 		return errBigRecord
 	}
 	if n >= 8 {
-		// The XID and the type say what to do before there is a buffer for the rest.
+		// Check the XID and the message type before allocating a buffer for the rest.
 		if src.buffered() < markSize+8 {
 			c.readSince.Store(c.s.tick.Load())
 			if err := src.fill(markSize + 8); err != nil {
@@ -257,14 +256,14 @@ func (c *Conn) readRecord() error {
 		x.trace = &x.traced
 		x.trace.Start(c.client)
 	}
-	if !c.waitForRoom() {
+	if !c.waitForCapacity() {
 		x.free()
 		return ErrClosed
 	}
 	cost := n + callCost
 	if !last {
-		// It may grow to the limit. All of it is taken now, since two that
-		// wait for more while they hold some could wait for ever.
+		// A fragmented record may grow to the limit. Acquire all of that now, because two
+		// readers that each hold some and wait for more could deadlock.
 		cost = c.s.cfg.MaxRecord + callCost
 	}
 	cost, ok := c.s.requests.acquire(cost, c.closed)
@@ -305,7 +304,7 @@ func (c *Conn) readRecord() error {
 	return nil
 }
 
-// readBody reads a record whose first mark is at the source, for n bytes.
+// readBody reads a record whose first mark, for n bytes, is next in the source.
 func (c *Conn) readBody(n int, last bool) (*buffer, int, error) {
 	src := &c.src
 	src.r += markSize
@@ -340,7 +339,7 @@ func (c *Conn) readBody(n int, last bool) (*buffer, int, error) {
 		src.r += markSize
 		n, last = int(mark&^lastFrag), mark&lastFrag != 0
 		if n == 0 && !last {
-			return buf, 0, errBadRecord // would go on for ever without getting anywhere
+			return buf, 0, errBadRecord // empty fragments could continue forever
 		}
 		if size+n > c.s.cfg.MaxRecord {
 			return buf, 0, errBigRecord

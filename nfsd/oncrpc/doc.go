@@ -1,17 +1,25 @@
-// Package oncrpc speaks ONC RPC version 2 (RFC 5531) over stream connections.
+// Package oncrpc implements ONC RPC version 2 (RFC 5531) over stream connections and
+// datagrams, with optional TLS (RFC 9289) and RPCSEC_GSS (RFC 2203).
 //
-// A Server serves programs on the connections it accepts or is given with
-// Attach. Calls of one connection run concurrently; their replies go out in
-// any order, several in one write where they wait for each other, and payload
-// goes from where it is to the socket. A connection carries calls both ways:
-// Conn.Call sends one to the peer, which is the back channel of a server and
-// all there is to a client.
+// A Server serves Programs on the connections that it accepts or is given with Attach. A Conn
+// carries calls in both directions: a server uses Conn.Call for its back channel, and a
+// client uses it for all requests.
 //
-// Memory is bounded. An idle connection holds no buffer: one is taken when a
-// record has begun to arrive. Requests of all connections share a budget, and
-// a peer that does not read its replies, or sends a record too slowly, is cut off.
-// A call on an open connection is never dropped: it is answered, or the
-// connection is closed (a Linux client never repeats a call on an open one).
-// The one exception is a call whose RPCSEC_GSS sequence number has been used
-// before, which is a replay (RFC 2203 §5.3.3.1).
+// An incoming call passes through these stages:
+//
+//  1. The connection's read loop charges it to a memory budget that all connections share,
+//     and reads it into a pooled buffer (conn.go).
+//  2. A worker goroutine authenticates it and runs the program's Handler (serve.go). The calls
+//     of one connection run concurrently.
+//  3. The reply joins the connection's queue (write.go). Replies leave in any order, queued
+//     ones share a write, and referenced payload reaches the socket without being copied.
+//
+// Memory is bounded. An idle connection holds no buffer, and a peer that does not read its
+// replies, or sends a record too slowly, is disconnected.
+//
+// # Invariants
+//
+// A call on a connection is either answered or the connection is closed, because a Linux
+// client never retransmits on an open one (exchange.serve). The only exception is a call whose
+// RPCSEC_GSS sequence number is a replay or is below the window (RFC 2203 §5.3.3.1).
 package oncrpc

@@ -18,20 +18,20 @@ const replyHeader = markSize + 6*4
 
 var blankReply [replyHeader]byte
 
-// A verdict is what the header of a call leads to.
+// A verdict classifies a call by its header.
 type verdict uint8
 
 const (
 	malformed   verdict = iota // no reply is possible
 	badVersion                 // RPC version is not 2
 	badCred                    // credential refused
-	dispatch                   // to be served, if there is such a program
+	dispatch                   // can be dispatched to its program
 	secured                    // has an RPCSEC_GSS credential
 	wrongObject                // a reply where a call was expected
 )
 
-// decodeCall decodes a call's header into c, whose Args then are at the
-// arguments (RFC 5531 §9). sys is where an AUTH_SYS credential goes.
+// decodeCall decodes a call's header into c (RFC 5531 §9), and leaves c.Args at the arguments.
+// An AUTH_SYS credential is stored in sys.
 func decodeCall(c *Call, sys *AuthSys) (verdict, AuthStat) {
 	d := c.Args
 	c.XID = d.Uint32()
@@ -51,7 +51,7 @@ func decodeCall(c *Call, sys *AuthSys) (verdict, AuthStat) {
 	c.Procedure = d.Uint32()
 	flavor := Flavor(d.Uint32())
 	body := d.Opaque(maxAuthBody)
-	d.Uint32() // the verifier's flavor; its body says nothing for the flavors served
+	d.Uint32() // the verifier, which AUTH_NONE and AUTH_SYS do not use
 	d.Opaque(maxAuthBody)
 	if d.Err() != nil {
 		return malformed, 0
@@ -67,11 +67,12 @@ func decodeCall(c *Call, sys *AuthSys) (verdict, AuthStat) {
 		c.Cred.Sys = sys
 		return dispatch, AuthOK
 	case AuthShort:
-		return badCred, AuthRejectedCred // this server has handed out none
+		return badCred, AuthRejectedCred // this server issues no short credentials
 	case RPCSecGSS:
-		return secured, AuthBadCred // which is what it gets where there is no Security
+		return secured, AuthBadCred // the status applies if Config.Security is nil
 	}
-	// An unknown flavor, or AUTH_TLS that acceptTLS did not take: refused at once, so that the client falls back.
+	// Refuse an unknown flavor, or an AUTH_TLS that acceptTLS did not handle, so that the client
+	// falls back at once.
 	return badCred, AuthBadCred
 }
 
@@ -87,13 +88,13 @@ func putReplyHeader(h []byte, size int, xid uint32, stat AcceptStat) {
 	binary.BigEndian.PutUint32(h[24:], uint32(stat))
 }
 
-// putMark fills in the mark of a record of one fragment.
+// putMark fills in the mark of a single-fragment record.
 func putMark(e *xdr.Encoder) {
 	binary.BigEndian.PutUint32(e.Prefix(), lastFrag|uint32(e.Len()))
 }
 
-// encodeDenied makes e, which has room for a mark before it, a reply that
-// rejects the call (MSG_DENIED).
+// encodeDenied encodes a reply that rejects the call (MSG_DENIED). The prefix of e is reserved
+// for the record mark.
 func encodeDenied(e *xdr.Encoder, xid uint32, v verdict, auth AuthStat) {
 	e.Uint32(xid)
 	e.Uint32(msgReply)
@@ -147,7 +148,7 @@ func decodeReply(d *xdr.Decoder) error {
 	return e
 }
 
-// encodeCall appends a call's header to e, which has room for a mark before it.
+// encodeCall appends a call's header to e.
 func encodeCall(e *xdr.Encoder, xid uint32, r *Request) {
 	e.Uint32(xid)
 	e.Uint32(msgCall)

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// These use ordinary system calls, whose effects the race detector knows.
+// These functions use ordinary system calls, whose effects the race detector can see.
 
 func quickRead(fd uintptr, p []byte) (int, error) { return syscall.Read(int(fd), p) }
 

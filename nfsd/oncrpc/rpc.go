@@ -6,7 +6,7 @@ import (
 	"strconv"
 )
 
-// Numbers of RFC 5531 §9.
+// Constants from RFC 5531 §9.
 const (
 	rpcVersion = 2
 
@@ -59,7 +59,7 @@ func (s AcceptStat) String() string {
 // An AuthStat says why a credential was refused (auth_stat, RFC 5531 §9).
 type AuthStat uint32
 
-// The reasons that this package gives or that matter to a caller.
+// The statuses that this package returns or that its callers need.
 const (
 	AuthOK           AuthStat = 0
 	AuthBadCred      AuthStat = 1
@@ -68,16 +68,17 @@ const (
 	AuthRejectedVerf AuthStat = 4
 	AuthTooWeak      AuthStat = 5
 
-	GSSCredProblem AuthStat = 13 // RPCSEC_GSS_CREDPROBLEM (RFC 2203 §5.3.3.3): the client makes a new context
-	GSSCtxProblem  AuthStat = 14 // RPCSEC_GSS_CTXPROBLEM: the same
+	GSSCredProblem AuthStat = 13 // RPCSEC_GSS_CREDPROBLEM (RFC 2203 §5.3.3.3): the client creates a new context
+	GSSCtxProblem  AuthStat = 14 // RPCSEC_GSS_CTXPROBLEM: likewise
 )
 
 // The errors of connections and calls.
 var (
-	// ErrClosed: the connection or the server is closed. A call that was
-	// under way may have been executed.
+	// ErrClosed means that the connection or the server is closed. A call that was in flight may
+	// have been executed.
 	ErrClosed = errors.New("oncrpc: the connection is closed")
-	// ErrTooManyCalls: as many calls as a connection may have wait for a reply.
+	// ErrTooManyCalls means that the connection has reached its limit of calls that await a
+	// reply.
 	ErrTooManyCalls = errors.New("oncrpc: too many calls in flight on this connection")
 
 	errSameXID    = errors.New("oncrpc: a call with this XID is already in flight; use a different Request.XID")
@@ -95,8 +96,8 @@ var (
 // A CallError is a reply other than SUCCESS.
 type CallError struct {
 	Denied    bool       // the call was rejected (MSG_DENIED), not accepted
-	Stat      AcceptStat // if not Denied
-	Auth      AuthStat   // if Denied for the credential; AuthOK: for the RPC version
+	Stat      AcceptStat // valid if not Denied
+	Auth      AuthStat   // valid if Denied; AuthOK means a wrong RPC version
 	Low, High uint32     // the versions supported, after a mismatch
 }
 

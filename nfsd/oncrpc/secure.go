@@ -13,14 +13,14 @@ type GSSService uint32
 // The services.
 const (
 	GSSNone      GSSService = 1 // rpc_gss_svc_none: headers only
-	GSSIntegrity GSSService = 2 // rpc_gss_svc_integrity: arguments and results, too
-	GSSPrivacy   GSSService = 3 // rpc_gss_svc_privacy: and nobody else can read them
+	GSSIntegrity GSSService = 2 // rpc_gss_svc_integrity: also signs arguments and results
+	GSSPrivacy   GSSService = 3 // rpc_gss_svc_privacy: also encrypts them
 )
 
-// A GSSCred is who makes a call with RPCSEC_GSS.
+// A GSSCred identifies a caller that RPCSEC_GSS has authenticated.
 type GSSCred struct {
-	Principal string  // its name, that of its realm included
-	ID        [8]byte // a digest of the name, for comparing
+	Principal string  // including the realm
+	ID        [8]byte // a digest of Principal, for comparisons
 	Service   GSSService
 	UID, GID  uint32
 	GIDs      []uint32
@@ -29,10 +29,10 @@ type GSSCred struct {
 	Unresolved bool
 }
 
-// A Security serves the calls of a Server that have RPCSEC_GSS credentials
-// (RFC 2203). Its methods are called from several goroutines.
+// A Security authenticates a Server's calls that have RPCSEC_GSS credentials (RFC 2203). It must
+// be safe for concurrent use.
 type Security interface {
-	// Admit examines a call, and says what becomes of it.
+	// Admit examines a call and decides how the Server handles it.
 	Admit(call *SecuredCall) Admission
 }
 
@@ -41,47 +41,46 @@ type Security interface {
 type SecuredCall struct {
 	Call       *Call
 	Peer       net.Addr
-	Header     []byte // from the XID to the end of the credential, which is what the verifier vouches for
+	Header     []byte // the bytes that the verifier signs: from the XID through the credential
 	Cred       []byte // rpc_gss_cred_t
 	VerfFlavor Flavor
 	Verf       []byte
 	Body       []byte // what follows the verifier
 }
 
-// An Action is what becomes of a call with an RPCSEC_GSS credential.
+// An Action says how a Server handles a call with an RPCSEC_GSS credential.
 type Action uint8
 
 // The actions.
 const (
-	Drop    Action = iota // there is no reply
-	Deny                  // Admission.Auth is the answer
-	Answer                // Admission.Stat and Results are
-	Execute               // it is executed
+	Drop    Action = iota // send no reply
+	Deny                  // reject the call with Admission.Auth
+	Answer                // reply with Admission.Stat and Results
+	Execute               // dispatch the call to its program
 )
 
-// An Admission says what becomes of a call.
+// An Admission is a Security's decision about a call.
 type Admission struct {
 	Action  Action
-	Auth    AuthStat   // if denied
-	Stat    AcceptStat // if answered
-	Results []byte     // if answered with Success: XDR
-	Verf    []byte     // the reply's RPCSEC_GSS verifier, if it is accepted; nil: AUTH_NONE
-	Cred    *GSSCred   // if executed
-	Args    []byte     // the arguments, if executed
-	Seal    Sealer     // protects the results, if executed; nil: they go as they are
+	Auth    AuthStat   // for Deny
+	Stat    AcceptStat // for Answer
+	Results []byte     // for Answer with Success; XDR-encoded
+	Verf    []byte     // the RPCSEC_GSS verifier of an accepted reply; nil means AUTH_NONE
+	Cred    *GSSCred   // for Execute
+	Args    []byte     // for Execute: the unwrapped arguments
+	Seal    Sealer     // for Execute: protects the results, unless nil
 }
 
 // A Sealer protects the results of one call.
 type Sealer interface {
-	// Lead says how many bytes go between the reply's header and its results.
+	// Lead returns the number of bytes to reserve between the reply's header and its results.
 	Lead() int
-	// Seal makes the results what goes over the wire. The lead is the end of
-	// the reply's prefix, and is filled in by it. After an error there is no reply.
+	// Seal signs or encrypts the results in reply, and fills in the lead, which is the end of
+	// the reply's prefix. After an error, no reply is sent.
 	Seal(reply *xdr.Encoder) error
 }
 
-// serveSecured is serve for a call with an RPCSEC_GSS credential, whose header
-// was decoded before.
+// serveSecured is serve for a call with an RPCSEC_GSS credential, whose header has been decoded.
 func (x *exchange) serveSecured() {
 	c, call := x.conn, &x.call
 	xid := call.XID
@@ -127,13 +126,14 @@ func (x *exchange) serveSecured() {
 	switch {
 	case a.Seal == nil:
 	case stat != Success:
-		// Nothing but results is protected. All there may be is two numbers.
+		// Only results are protected. An error carries at most a range of versions.
 		rest := append([]byte(nil), x.enc.Bytes()...)
 		x.prefix(a.Verf, 0)
 		x.enc.Raw(rest)
 	default:
 		if err := a.Seal.Seal(&x.enc); err != nil {
-			// RFC 2203 §5.3.3.4: no reply. The client would wait for ever on this connection.
+			// RFC 2203 §5.3.3.4 forbids a reply. Close the connection, or the client would wait
+			// forever.
 			c.s.cfg.Logger.Error("failed to sign or encrypt reply; closing the connection", "peer", c.RemoteAddr(), "err", err)
 			c.close(errUnsealed)
 			x.drop()
@@ -143,10 +143,10 @@ func (x *exchange) serveSecured() {
 	x.reply(xid, a.Verf, stat)
 }
 
-// callFixed is what a call's header has before the length of the credential, in bytes.
+// callFixed is the offset of the credential's length in a call, in bytes.
 const callFixed = 7 * 4
 
-// prefix empties the encoder but for the room for mark, header and lead.
+// prefix resets the encoder, reserving space for the record mark, the header and the lead.
 func (x *exchange) prefix(verf []byte, lead int) {
 	n := replyHeader + (len(verf)+3)&^3 + lead
 	buf := x.enc.Buffer()[:0]
@@ -157,7 +157,7 @@ func (x *exchange) prefix(verf []byte, lead int) {
 	x.enc.Init(append(buf, blankReply[:n]...))
 }
 
-// reply fills in mark and header of an accepted reply, and sends it.
+// reply fills in the record mark and the header of an accepted reply, and sends it.
 func (x *exchange) reply(xid uint32, verf []byte, stat AcceptStat) {
 	h := x.enc.Prefix()
 	size := x.enc.Len() + len(h) - markSize

@@ -9,11 +9,11 @@ import (
 	"github.com/hawserfs/hawser/nfsd/xdr"
 )
 
-// An exchange is a call being served, and its reply until that is written.
+// An exchange holds a call and its reply until the reply is written.
 type exchange struct {
 	conn *Conn
 	buf  *buffer // the call
-	cost int     // what was taken from the budget for it
+	cost int     // bytes acquired from the request budget
 	call Call
 	args xdr.Decoder
 	sys  AuthSys
@@ -38,7 +38,7 @@ func getExchange() *exchange {
 	return x
 }
 
-// freeRequest gives back the call's buffer and budget.
+// freeRequest releases the call's buffer and budget.
 func (x *exchange) freeRequest() {
 	if x.worker != nil { // it may go on to write the replies of other calls
 		x.worker.conn.Store(nil)
@@ -68,7 +68,7 @@ func (x *exchange) free() {
 	exchanges.Put(x)
 }
 
-// abandon ends x without a reply, and the connection with it.
+// abandon closes the connection and ends x without a reply.
 func (x *exchange) abandon(err error) {
 	x.conn.close(err)
 	x.drop()
@@ -82,12 +82,12 @@ func (x *exchange) drop() {
 	x.free()
 	c.mu.Lock()
 	c.inflight--
-	c.room.Broadcast()
+	c.changed.Broadcast()
 	c.finish()
 	c.mu.Unlock()
 }
 
-// serve decodes the call's header, has the program execute it, and sends the reply.
+// serve decodes the call's header, dispatches the call, and sends the reply.
 func (x *exchange) serve() {
 	c := x.conn
 	call := &x.call
@@ -127,7 +127,8 @@ func (x *exchange) deny(xid uint32, v verdict, auth AuthStat) {
 	c.send(x, &x.enc)
 }
 
-// dispatch has the call executed. The reply has results only for Success and ProgMismatch.
+// dispatch passes a call to its program. The reply has results only for Success and
+// ProgMismatch.
 func (s *Server) dispatch(call *Call, reply *xdr.Encoder) AcceptStat {
 	p := s.programs[call.Program]
 	if p == nil {
@@ -151,7 +152,7 @@ func (s *Server) dispatch(call *Call, reply *xdr.Encoder) AcceptStat {
 	return stat
 }
 
-// handle calls the handler, and survives it.
+// handle calls the handler, and turns a panic into SYSTEM_ERR.
 func (s *Server) handle(h Handler, call *Call, reply *xdr.Encoder) (stat AcceptStat) {
 	defer func() {
 		if e := recover(); e != nil {

@@ -14,21 +14,20 @@ import (
 	"github.com/hawserfs/hawser/internal/tcpopt"
 )
 
-// A Config says what a Server serves and how much it lets its peers take.
-// Zero fields mean the defaults.
+// A Config holds a Server's programs and resource limits. Zero fields select the defaults.
 type Config struct {
 	Programs []Program
 
-	MaxRecord     int           // bytes in a message (default 1 MiB + 64 KiB); more closes the connection
-	MaxInFlight   int           // calls being served on one connection (default 128); more are not read yet
-	RequestMemory int           // bytes of requests being served, all connections (default 256 MiB); more are not read yet
-	ReplyMemory   int           // bytes of replies not yet written, all connections (default 1 GiB)
+	MaxRecord     int           // bytes in a message (default 1 MiB + 64 KiB); a larger one closes the connection
+	MaxInFlight   int           // calls being served on one connection (default 128); reading pauses at the limit
+	RequestMemory int           // bytes of all requests being served (default 256 MiB); reading pauses at the limit
+	ReplyMemory   int           // bytes of all replies not yet written (default 1 GiB)
 	MaxConns      int           // connections (default 16384); more are closed at once
-	WriteTimeout  time.Duration // for the peer to take some replies (default 30 s)
+	WriteTimeout  time.Duration // for writing one batch of replies (default 30 s)
 	ReadTimeout   time.Duration // for the rest of a record that has begun to arrive (default 30 s)
 	IdleTimeout   time.Duration // without a call (default 15 min; negative: none)
 
-	// Security serves calls with RPCSEC_GSS credentials; nil: they are refused,
+	// Security authenticates calls with RPCSEC_GSS credentials. If it is nil, they are refused
 	// at once, so that clients fall back.
 	Security Security
 
@@ -41,17 +40,17 @@ type Config struct {
 	// the reply is written or dropped. It must not block or retain the trace.
 	Observe func(*optrace.Trace)
 
-	// Accepted is called, if it is not nil, with each connection that Serve takes.
-	// What it returns, if not nil, is called once the connection is closed.
+	// Accepted, if not nil, is called for each connection that Serve accepts. The function that
+	// it returns, if not nil, is called after the connection closes.
 	Accepted func(net.Conn) (closed func())
 	Logger   *slog.Logger
 }
 
-// maxBatch is how much of replies goes into one write, and beyond how much of
-// unwritten replies no call of a connection is begun.
+// maxBatch bounds the bytes in one write. A connection with more unwritten bytes than this
+// starts no new call.
 const maxBatch = 4 << 20
 
-// tickLen is the resolution of time-outs.
+// tickLen is the resolution of timeouts.
 const tickLen = 250 * time.Millisecond
 
 func (c *Config) defaults() {
@@ -78,8 +77,8 @@ func (c *Config) defaults() {
 	}
 }
 
-// A Server serves programs on connections. A client is one that serves its
-// callbacks, on connections that it dialed.
+// A Server serves programs on connections. A client also uses one, to make calls and serve
+// callbacks on the connections that it has dialed.
 type Server struct {
 	cfg      Config
 	programs map[uint32]*Program
@@ -88,7 +87,7 @@ type Server struct {
 
 	requests budget
 	unsent   atomic.Int64 // bytes of replies not yet written
-	tick     atomic.Int64 // coarse time: one more each tickLen
+	tick     atomic.Int64 // coarse time, in units of tickLen
 	nextID   atomic.Uint64
 	stats    counters
 	workers  workers
@@ -151,8 +150,8 @@ func (s *Server) Serve(ln net.Listener) error {
 			if errors.Is(err, net.ErrClosed) {
 				return err
 			}
-			// Out of file descriptors, or a connection gone before it was
-			// taken: it will pass.
+			// The error is transient: there are no free file descriptors, or the peer left
+			// before it was accepted.
 			delay = min(max(2*delay, 5*time.Millisecond), time.Second)
 			s.cfg.Logger.Warn("failed to accept connection; will retry", "addr", ln.Addr(), "err", err, "delay", delay)
 			select {
@@ -179,8 +178,8 @@ func (s *Server) Serve(ln net.Listener) error {
 	}
 }
 
-// Attach serves calls on nc, a connection made elsewhere, and returns it for
-// calls in the other direction. If it fails, nc is still the caller's.
+// Attach serves calls on an existing connection, and returns a Conn for calls in the other
+// direction. After an error, the caller still owns nc.
 func (s *Server) Attach(nc net.Conn) (*Conn, error) {
 	if tc, ok := nc.(*net.TCPConn); ok {
 		tcpopt.LowLatency(tc)
@@ -224,7 +223,7 @@ func (s *Server) snapshot() []*Conn {
 	return all
 }
 
-// stop ends accepting.
+// stop closes the listeners and refuses new connections.
 func (s *Server) stop() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -234,9 +233,9 @@ func (s *Server) stop() {
 	}
 }
 
-// Shutdown stops accepting connections and reading calls, lets the calls that
-// are under way end and their replies be written, and closes everything. When
-// ctx ends it closes at once and returns ctx's error.
+// Shutdown stops accepting connections and reading calls, waits until the calls in flight are
+// answered, and closes the server. If ctx ends first, it closes the server at once and returns
+// ctx's error.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.stop()
 	for _, c := range s.snapshot() {
@@ -260,8 +259,8 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	return err
 }
 
-// Abort closes all listeners and connections at once, and ends the context of all
-// calls. When it returns, none of them is answered any more.
+// Abort closes all listeners and connections at once, and cancels the context of all calls. No
+// reply is sent after it returns.
 func (s *Server) Abort() {
 	s.stop()
 	defer s.cancel() // last, so that a canceled call cannot send its error as a reply
@@ -270,14 +269,14 @@ func (s *Server) Abort() {
 	}
 }
 
-// Close is Abort, and waits for the calls.
+// Close is like Abort, but also waits for the calls in flight.
 func (s *Server) Close() {
 	s.Abort()
 	s.wg.Wait()
 	s.workers.close()
 }
 
-// clock advances the coarse time and applies the time-outs.
+// clock advances the coarse time and applies the timeouts.
 func (s *Server) clock() {
 	defer s.wg.Done()
 	t := time.NewTicker(tickLen)
@@ -297,11 +296,11 @@ func (s *Server) clock() {
 	}
 }
 
-// ticks returns how many ticks are at least d.
+// ticks converts d to ticks, rounding up.
 func ticks(d time.Duration) int64 { return int64((d + tickLen - 1) / tickLen) }
 
-// expire closes the connections whose time is up, and, if unwritten replies
-// fill the memory kept for them, the one that holds most of it.
+// expire closes the connections that have timed out. If unwritten replies exceed
+// Config.ReplyMemory, it also closes the stalled connection that holds the most.
 func (s *Server) expire(now int64) {
 	write, read, idle := ticks(s.cfg.WriteTimeout), ticks(s.cfg.ReadTimeout), ticks(s.cfg.IdleTimeout)
 	over := s.unsent.Load() > int64(s.cfg.ReplyMemory)

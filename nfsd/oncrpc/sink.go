@@ -6,8 +6,8 @@ import (
 	"syscall"
 )
 
-// maxQuickWrite is the size of the largest write that is too short to be worth
-// reporting to the scheduler: see quickRead.
+// maxQuickWrite is the size in bytes of the largest write that bypasses the scheduler; see
+// quickRead.
 const maxQuickWrite = 128 << 10
 
 // A sink writes to a connection. One goroutine uses it at a time.

@@ -6,19 +6,19 @@ import (
 	"syscall"
 )
 
-// A source reads from a connection ahead of what is asked for, through a
-// buffer that it holds only while there is something in it.
+// A source is a buffered reader for a connection. It holds no buffer while the connection is
+// idle.
 type source struct {
 	nc   net.Conn
-	raw  syscall.RawConn // nil: not to be had from this kind of connection
+	raw  syscall.RawConn // nil if nc does not provide one
 	buf  *buffer
 	r, w int // buf.b[r:w] was read and not consumed
 
-	// What attempt left behind; attempt is kept since a method value allocates.
+	// attempt caches tryRead, because a method value allocates. n and err are its results.
 	attempt func(fd uintptr) bool
 	n       int
 	err     error
-	small   [16]byte // where the first bytes go without raw
+	small   [16]byte // receives the first bytes if raw is nil
 }
 
 // init makes s read from nc.
@@ -108,7 +108,7 @@ func (s *source) tryRead(fd uintptr) bool {
 	}
 }
 
-// read fills p, with what is buffered first.
+// read fills p, starting with the buffered bytes.
 func (s *source) read(p []byte) error {
 	n := copy(p, s.buf.b[s.r:s.w])
 	s.r += n
@@ -134,7 +134,7 @@ func (s *source) skip(n int) error {
 	}
 }
 
-// release gives the buffer back. It must be empty, or of no more use.
+// release frees the buffer, and discards any bytes in it.
 func (s *source) release() {
 	s.buf.free()
 	s.buf, s.r, s.w = nil, 0, 0

@@ -2,20 +2,20 @@ package oncrpc
 
 import "sync/atomic"
 
-// counters are those of a Server's life.
+// counters holds the totals since a Server started.
 type counters struct {
 	calls, replies, rejected, refused, closed, panics atomic.Uint64
 
 	stuck atomic.Int64 // at the last check
 }
 
-// Stats are a Server's numbers.
+// Stats holds a Server's counters and gauges.
 type Stats struct {
 	Conns         int    // connections open
 	Calls         uint64 // calls received
 	Rejected      uint64 // calls refused for their RPC version, credential, program or version
 	Refused       uint64 // connections refused because there were too many
-	Closed        uint64 // connections closed for what the peer did or did not do
+	Closed        uint64 // connections closed because the peer misbehaved or stalled
 	Panics        uint64 // handlers that panicked
 	IdleWorkers   int    // goroutines kept for the next call
 	RequestMemory int64  // bytes of requests being served
@@ -23,7 +23,7 @@ type Stats struct {
 	Stuck         int    // calls whose handlers have run for over a minute
 }
 
-// Stats returns the numbers of now.
+// Stats returns the current statistics.
 func (s *Server) Stats() Stats {
 	s.mu.Lock()
 	n := len(s.conns)

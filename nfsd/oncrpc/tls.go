@@ -63,7 +63,7 @@ func (c *Conn) acceptTLS(x *exchange) error {
 	// Taking the writer's role then queues callbacks until the handshake is over.
 	c.mu.Lock()
 	for !c.isClosed && (c.inflight > 0 || c.writing) {
-		c.room.Wait()
+		c.changed.Wait()
 	}
 	if c.isClosed {
 		c.mu.Unlock()
@@ -83,7 +83,7 @@ func (c *Conn) acceptTLS(x *exchange) error {
 	defer c.mu.Unlock()
 	c.flush()
 	c.writing = false
-	c.room.Broadcast()
+	c.changed.Broadcast()
 	return err
 }
 

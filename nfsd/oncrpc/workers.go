@@ -5,48 +5,45 @@ import (
 	"sync/atomic"
 )
 
-// Calls are served by goroutines that are kept for the next call: what a
-// handler needs of stack, and that is several times what a goroutine starts
-// with, is grown once and not for each call. A call never waits for a worker:
-// if none is idle another is started, so that only Config.MaxInFlight and the
-// memory of requests bound how many there are.
+// Worker goroutines are reused, because a handler needs several times the initial stack, and
+// growing it for each call is expensive. A call never waits for a worker: if none is idle, a new
+// one starts. Only Config.MaxInFlight and Config.RequestMemory bound their number.
 
 const (
-	// workerShards is among how many locks the idle workers are divided, by connection.
+	// workerShards is the number of idle lists. A connection always uses the same one.
 	workerShards = 16
-	// maxIdleWorkers is how many a shard keeps: all together hold some tens of
-	// megabytes of stack at most. Who finds it full ends.
+	// maxIdleWorkers bounds the idle workers of a shard, so that all stacks together take at
+	// most some tens of megabytes. Further workers exit.
 	maxIdleWorkers = 64
-	// trimEvery is after how many ticks those end that were not needed since
-	// the last time: 5 s.
+	// trimEvery is the number of ticks (5 s) between calls to trim.
 	trimEvery = 20
 )
 
 // A worker is a goroutine that serves calls, one after the other.
 type worker struct {
-	next chan *exchange // nil ends it; there is room for one
+	next chan *exchange // capacity 1; nil stops the worker
 
 	conn  atomic.Pointer[Conn] // of the call being handled, or nil
 	since atomic.Int64         // the tick at which that began; stored before conn
 }
 
-// workers are those of a Server.
+// workers is a Server's pool of workers.
 type workers struct {
 	wg     sync.WaitGroup // all, idle or not
 	all    sync.Map       // the set of *worker
 	shards [workerShards]workerShard
 }
 
-// A workerShard has idle workers.
+// A workerShard holds idle workers.
 type workerShard struct {
 	mu     sync.Mutex
-	idle   []*worker // the last one to have become idle is the next to work: its stack is warm
-	least  int       // the fewest there were since the last trim
+	idle   []*worker // LIFO, because the latest worker's stack is warm
+	least  int       // the minimum length of idle since the last trim
 	closed bool
-	_      [64]byte // each its own cache line
+	_      [64]byte // keeps shards on separate cache lines
 }
 
-// serve has x served by an idle worker, or by a new one.
+// serve passes x to an idle worker, or starts a new one.
 func (p *workers) serve(x *exchange) {
 	s := &p.shards[x.conn.id%workerShards]
 	if w := s.take(); w != nil {
@@ -57,7 +54,7 @@ func (p *workers) serve(x *exchange) {
 	go p.work(s, x)
 }
 
-// work serves x, and then what comes while the shard keeps this worker.
+// work serves x, and then further calls for as long as the shard keeps this worker.
 func (p *workers) work(s *workerShard, x *exchange) {
 	defer p.wg.Done()
 	w := &worker{next: make(chan *exchange, 1)}
@@ -75,7 +72,7 @@ func (p *workers) work(s *workerShard, x *exchange) {
 	}
 }
 
-// take takes an idle worker out, if there is one.
+// take removes and returns an idle worker, or returns nil.
 func (s *workerShard) take() *worker {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -90,7 +87,7 @@ func (s *workerShard) take() *worker {
 	return w
 }
 
-// keep puts w among the idle ones. It reports false if w is to end.
+// keep adds w to the idle list. It returns false if w must exit.
 func (s *workerShard) keep(w *worker) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -101,14 +98,14 @@ func (s *workerShard) keep(w *worker) bool {
 	return true
 }
 
-// trim ends the workers that were idle all the time since the last trim.
+// trim stops the workers that have been idle since the last trim.
 func (p *workers) trim() {
 	for i := range p.shards {
 		p.shards[i].end(false)
 	}
 }
 
-// close ends all workers, and waits for them. No call comes any more.
+// close stops all workers and waits for them. No further call may arrive.
 func (p *workers) close() {
 	for i := range p.shards {
 		p.shards[i].end(true)
@@ -116,8 +113,8 @@ func (p *workers) close() {
 	p.wg.Wait()
 }
 
-// end ends the workers that were not needed, the longest idle first, or all of
-// them for good.
+// end stops the workers that have been idle since the last trim. If all is set, it stops every
+// idle worker and closes the shard.
 func (s *workerShard) end(all bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

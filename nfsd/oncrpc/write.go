@@ -6,9 +6,8 @@ import (
 	"github.com/hawserfs/hawser/nfsd/xdr"
 )
 
-// send writes a message, now or, if another is being written, by whoever
-// writes that. The encoder, and the exchange, are no longer the caller's. It
-// reports false if the connection is closed.
+// send queues a message, and flushes the queue unless another goroutine is already writing. It
+// takes ownership of the encoder and the exchange. It returns false if the connection is closed.
 func (c *Conn) send(x *exchange, enc *xdr.Encoder) bool {
 	o := outgoing{x: x, enc: enc, size: enc.Len() + len(enc.Prefix())}
 	c.mu.Lock()
@@ -32,14 +31,14 @@ func (c *Conn) send(x *exchange, enc *xdr.Encoder) bool {
 		}
 		c.flush()
 		c.writing = false
-		c.room.Broadcast() // for drain
+		c.changed.Broadcast() // for drain
 		c.finish()
 	}
 	c.mu.Unlock()
 	return true
 }
 
-// drop gives up a message. c.mu is held.
+// drop discards a message. c.mu is held.
 func (c *Conn) drop(o outgoing) {
 	o.free()
 	if o.x != nil {
@@ -47,7 +46,7 @@ func (c *Conn) drop(o outgoing) {
 	}
 }
 
-// free ends what the message holds.
+// free releases the message's resources.
 func (o *outgoing) free() {
 	o.enc.Release()
 	if o.x != nil {
@@ -57,7 +56,7 @@ func (o *outgoing) free() {
 	}
 }
 
-// dropQueue gives up all that is queued. c.mu is held.
+// dropQueue discards all queued messages. c.mu is held.
 func (c *Conn) dropQueue() {
 	for i, o := range c.queue {
 		c.unsent -= o.size
@@ -108,7 +107,7 @@ func (c *Conn) flush() {
 		c.mu.Lock()
 		c.unsent -= size
 		c.inflight -= calls
-		c.room.Broadcast()
+		c.changed.Broadcast()
 	}
 	if c.isClosed {
 		c.dropQueue()

@@ -41,7 +41,7 @@ const (
 	TypeNamedAttr = 9
 )
 
-// Who sets a time (time_how4).
+// Sources of a time in SETATTR (time_how4).
 const (
 	SetToServerTime = 0
 	SetToClientTime = 1
@@ -69,7 +69,7 @@ const (
 	FHVolRename        = 0x00000008
 )
 
-// What aclsupport says.
+// Flags of the aclsupport attribute.
 const (
 	ACLSupportAllowACL = 0x00000001
 	ACLSupportDenyACL  = 0x00000002
@@ -93,7 +93,7 @@ const (
 	FileSync = 2
 )
 
-// What a range of a file is (data_content4).
+// Types of content in a file (data_content4).
 const (
 	ContentData = 0
 	ContentHole = 1
@@ -121,7 +121,7 @@ const (
 	OpenCreate   = 1
 )
 
-// Share reservations and wishes of OPEN (RFC 8881 §18.16).
+// Share reservations and delegation preferences of OPEN (RFC 8881 §18.16).
 const (
 	ShareAccessRead                          = 0x00000001
 	ShareAccessWrite                         = 0x00000002
@@ -143,10 +143,10 @@ const (
 	ShareAccessWantOpenXorDelegation         = 0x200000
 )
 
-// LimitSize is the limit of nfs_space_limit4 that is a size, in bytes.
+// LimitSize selects a limit in bytes in nfs_space_limit4.
 const LimitSize = 1
 
-// Delegation types (open_delegation_type4; the last two are of RFC 9754).
+// Delegation types (open_delegation_type4; the last two are from RFC 9754).
 const (
 	OpenDelegateNone            = 0
 	OpenDelegateRead            = 1
@@ -204,7 +204,7 @@ const (
 	CDFSBoth = 0x3
 )
 
-// Flags of EXCHANGE_ID (RFC 8881 §18.35; the third is of RFC 7862 §14.1).
+// Flags of EXCHANGE_ID (RFC 8881 §18.35; the third is from RFC 7862 §14.1).
 const (
 	ExchgIDFlagSuppMovedRefer   = 0x00000001
 	ExchgIDFlagSuppMovedMigr    = 0x00000002

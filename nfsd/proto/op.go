@@ -5,8 +5,8 @@ import "strconv"
 // An Op is the number of an operation in a COMPOUND (nfs_opnum4: RFC 7863, RFC 8276 §8.6).
 type Op uint32
 
-// The operations. Those from OpBackchannelCtl on are of NFSv4.1, those from
-// OpAllocate on of NFSv4.2.
+// The operations. NFSv4.1 added those from OpBackchannelCtl on, and NFSv4.2 those from
+// OpAllocate on.
 const (
 	OpAccess             Op = 3
 	OpClose              Op = 4

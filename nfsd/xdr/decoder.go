@@ -12,21 +12,20 @@ var (
 	ErrBool  = errors.New("xdr: a bool is neither 0 nor 1")
 )
 
-// A Decoder takes XDR values from a byte slice. Once a value is bad, the error
-// stays, all further values are zero and nothing more is consumed, so that
-// Err need be looked at only once.
+// A Decoder reads XDR values from a byte slice. Its error is sticky: after a bad value, all
+// further values are zero and nothing more is consumed, so the caller need check Err only once.
 //
-// The zero Decoder has nothing to decode.
+// The zero Decoder has no input.
 type Decoder struct {
 	b   []byte
 	off int
 	err error
 }
 
-// NewDecoder returns a Decoder of b.
+// NewDecoder returns a Decoder that reads b.
 func NewDecoder(b []byte) *Decoder { return &Decoder{b: b} }
 
-// Init makes d a Decoder of b.
+// Init resets d to read b.
 func (d *Decoder) Init(b []byte) { *d = Decoder{b: b} }
 
 // Err returns the first error, or nil.
@@ -62,9 +61,9 @@ func (d *Decoder) take(n int) []byte {
 	return p
 }
 
-// Uint32 takes an unsigned int, an enum or a length.
+// Uint32 decodes an unsigned int, an enum or a length.
 func (d *Decoder) Uint32() uint32 {
-	if d.err != nil || len(d.b)-d.off < 4 { // without take, so that it is inlined
+	if d.err != nil || len(d.b)-d.off < 4 { // avoids take, so that Uint32 can be inlined
 		d.Fail(ErrShort)
 		return 0
 	}
@@ -72,7 +71,7 @@ func (d *Decoder) Uint32() uint32 {
 	return binary.BigEndian.Uint32(d.b[d.off-4:])
 }
 
-// Uint64 takes an unsigned hyper.
+// Uint64 decodes an unsigned hyper.
 func (d *Decoder) Uint64() uint64 {
 	if d.err != nil || len(d.b)-d.off < 8 {
 		d.Fail(ErrShort)
@@ -82,13 +81,13 @@ func (d *Decoder) Uint64() uint64 {
 	return binary.BigEndian.Uint64(d.b[d.off-8:])
 }
 
-// Int32 takes an int.
+// Int32 decodes an int.
 func (d *Decoder) Int32() int32 { return int32(d.Uint32()) }
 
-// Int64 takes a hyper.
+// Int64 decodes a hyper.
 func (d *Decoder) Int64() int64 { return int64(d.Uint64()) }
 
-// Bool takes a bool. Anything but 0 and 1 is ErrBool (RFC 4506 §4.4).
+// Bool decodes a bool. Any value other than 0 or 1 fails with ErrBool (RFC 4506 §4.4).
 func (d *Decoder) Bool() bool {
 	v := d.Uint32()
 	if v > 1 {
@@ -98,7 +97,7 @@ func (d *Decoder) Bool() bool {
 	return v == 1
 }
 
-// Length takes a length, ErrLong if it is more than max.
+// Length decodes a length. It fails with ErrLong if that exceeds max.
 func (d *Decoder) Length(max int) int {
 	n := d.Uint32()
 	if uint64(n) > uint64(max) {
@@ -108,9 +107,9 @@ func (d *Decoder) Length(max int) int {
 	return int(n)
 }
 
-// Count takes the number of elements of an array whose elements are at least
-// size (> 0) bytes each: ErrLong if it is more than max, ErrShort if the rest of the
-// data can't hold that many. So a slice of that many can be made safely.
+// Count decodes the length of an array whose elements take at least size (> 0) bytes each. It
+// fails with ErrLong if the length exceeds max, and with ErrShort if the remaining input is too
+// short, so it is safe to allocate that many elements.
 func (d *Decoder) Count(max, size int) int {
 	n := d.Length(max)
 	if n > d.Remaining()/size {
@@ -120,14 +119,14 @@ func (d *Decoder) Count(max, size int) int {
 	return n
 }
 
-// Opaque takes variable-length opaque data of at most max bytes. The result
-// aliases the input; it is nil after an error and not nil otherwise.
+// Opaque decodes variable-length opaque data of at most max bytes. The result aliases the input,
+// and is nil after an error.
 func (d *Decoder) Opaque(max int) []byte {
 	return d.FixedOpaque(d.Length(max))
 }
 
-// FixedOpaque takes n bytes and their padding. The result aliases the input;
-// it is nil after an error and not nil otherwise.
+// FixedOpaque decodes n bytes and their padding. The result aliases the input, and is nil after
+// an error.
 func (d *Decoder) FixedOpaque(n int) []byte {
 	p := d.take(n + padding(n))
 	if p == nil {
@@ -136,7 +135,7 @@ func (d *Decoder) FixedOpaque(n int) []byte {
 	return p[:n:n]
 }
 
-// String takes a string of at most max bytes.
+// String decodes a string of at most max bytes.
 func (d *Decoder) String(max int) string { return string(d.Opaque(max)) }
 
 // Skip consumes n bytes.

@@ -1,5 +1,4 @@
-// Package xdr encodes and decodes XDR (RFC 4506) by hand: an Encoder that
-// appends to a byte slice and can carry payload that it does not copy, and a
-// Decoder over a byte slice with a sticky error. There is no reflection and no
-// allocation beyond the buffers.
+// Package xdr encodes and decodes XDR (RFC 4506). An Encoder appends to a byte slice, and can
+// reference large payloads without copying them. A Decoder reads from a byte slice and has a
+// sticky error. Neither uses reflection, or allocates anything but buffers and strings.
 package xdr

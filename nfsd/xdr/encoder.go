@@ -6,13 +6,13 @@ import (
 	"slices"
 )
 
-// An Encoder appends XDR values to a buffer. Payload can be put in by
-// reference, so that it goes from where it is to the socket without a copy.
+// An Encoder appends XDR values to a buffer. Payload can be added by reference, so that it
+// reaches the socket without being copied.
 //
-// An Encoder is used by one goroutine. The zero Encoder is ready to use.
+// An Encoder is not safe for concurrent use. The zero value is ready to use.
 type Encoder struct {
 	buf  []byte // everything but the payload of refs
-	base int    // where the values begin in buf: what NewEncoder was given stays before
+	base int    // the length of the prefix in buf
 	refs []ref
 	refd int // bytes in refs
 	segs net.Buffers
@@ -25,17 +25,17 @@ type ref struct {
 	release func()
 }
 
-// A Mark is a place that Reserve32 kept.
+// A Mark is the position of a word that Reserve32 has reserved.
 type Mark int
 
-// NewEncoder returns an Encoder that appends to buf. What buf holds is a
-// prefix: Segments sends it, while Len, Truncate and Bytes do not count it.
+// NewEncoder returns an Encoder that appends to buf. The existing contents of buf become the
+// prefix, which Segments includes but Len, Truncate and Bytes do not.
 func NewEncoder(buf []byte) *Encoder {
 	return &Encoder{buf: buf, base: len(buf)}
 }
 
-// Init makes e like NewEncoder(buf), keeping its other memory. It does not
-// release: call Release before.
+// Init resets e like NewEncoder(buf), but keeps its other memory. It does not release referenced
+// payload, so call Release first.
 func (e *Encoder) Init(buf []byte) {
 	e.buf, e.base = buf, len(buf)
 	e.refs, e.refd = e.refs[:0], 0
@@ -101,18 +101,18 @@ func (e *Encoder) Extend(n int) []byte {
 	return e.buf[l : l+n : l+n]
 }
 
-// Reserve32 appends a place for a uint32 that PutUint32At fills in later.
+// Reserve32 reserves space for a uint32 that PutUint32At fills in later.
 func (e *Encoder) Reserve32() Mark {
 	m := Mark(len(e.buf))
 	e.Uint32(0)
 	return m
 }
 
-// PutUint32At fills in what Reserve32 kept. Appending may follow it or come between.
+// PutUint32At fills in the word at m. More values may be appended before and after the call.
 func (e *Encoder) PutUint32At(m Mark, v uint32) { binary.BigEndian.PutUint32(e.buf[m:], v) }
 
-// Since returns the number of bytes appended after the place m, payload
-// included: what a length in front of them says.
+// Since returns the number of bytes after the word at m, including referenced payload. That is
+// the value for a length field at m.
 func (e *Encoder) Since(m Mark) int {
 	n := len(e.buf) - int(m) - 4
 	for i := len(e.refs) - 1; i >= 0 && e.refs[i].at > int(m); i-- {
@@ -121,19 +121,18 @@ func (e *Encoder) Since(m Mark) int {
 	return n
 }
 
-// Ref appends p without copying it: neither length nor padding, which are the
-// caller's. p must not change until release (which may be nil) is called, by
-// Release or Truncate. Release is called exactly once.
+// Ref appends p without copying it. The caller appends any length and padding. p must not change
+// until Release or Truncate calls release, which happens exactly once. release may be nil.
 func (e *Encoder) Ref(p []byte, release func()) {
 	e.refs = append(e.refs, ref{at: len(e.buf), p: p, release: release})
 	e.refd += len(p)
 }
 
-// Len returns the number of bytes encoded, payload included and the prefix not.
+// Len returns the number of bytes encoded, including referenced payload but not the prefix.
 func (e *Encoder) Len() int { return len(e.buf) - e.base + e.refd }
 
-// Truncate cuts what was encoded to n bytes, a value that Len has returned.
-// Payload beyond is released.
+// Truncate shortens the encoding to n bytes, which must be a value that Len has returned. It
+// releases the payload beyond that.
 func (e *Encoder) Truncate(n int) {
 	for i := len(e.refs) - 1; i >= 0; i-- {
 		r := &e.refs[i]
@@ -152,11 +151,11 @@ func (e *Encoder) Truncate(n int) {
 	e.buf = e.buf[:n-e.refd+e.base]
 }
 
-// HasRefs reports whether there is payload that Bytes can't show.
+// HasRefs reports whether e holds payload by reference, in which case Bytes would panic.
 func (e *Encoder) HasRefs() bool { return len(e.refs) > 0 }
 
-// Bytes returns what was encoded, without the prefix. It panics if there is
-// payload by reference. The bytes are the Encoder's, until the next append.
+// Bytes returns the encoding without the prefix. It panics if e holds payload by reference. The
+// result aliases e's buffer, and is valid until the next append.
 func (e *Encoder) Bytes() []byte {
 	if len(e.refs) > 0 {
 		panic("xdr: Bytes called on an Encoder that holds payload by reference")
@@ -199,14 +198,14 @@ func (e *Encoder) AppendSegments(dst net.Buffers) net.Buffers {
 	return dst
 }
 
-// Segments returns everything, prefix included, for net.Buffers.WriteTo. The
-// slice is the Encoder's and good until the next call.
+// Segments returns everything, including the prefix, for net.Buffers.WriteTo. The slice belongs
+// to e and is valid until the next call.
 func (e *Encoder) Segments() net.Buffers {
 	e.segs = e.AppendSegments(e.segs[:0])
 	return e.segs
 }
 
-// Release calls the release functions of all payload, which is then gone.
+// Release drops all referenced payload and calls its release functions.
 func (e *Encoder) Release() {
 	for i := range e.refs {
 		p := e.refs[i].release
@@ -225,5 +224,5 @@ func (e *Encoder) Reset() {
 	e.buf, e.base = e.buf[:0], 0
 }
 
-// Buffer returns the memory behind e, for its reuse.
+// Buffer returns e's underlying buffer, so that it can be reused.
 func (e *Encoder) Buffer() []byte { return e.buf }

@@ -1,9 +1,3 @@
-// Package guard enforces exports, independently of the NFS version.
-//
-// A server takes a View for each call and reaches files only through it. The View returns
-// Objects: files together with the export that governs them. Before it uses an Object, the
-// server calls its ActAs method and checks ReadOnly and Pseudo. RENAME and LINK also
-// need SameExport.
 package guard
 
 import (

@@ -5,7 +5,8 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// copyBelow is the size in bytes from which READ sends data by reference.
+// copyBelow is the size in bytes below which READ copies data into the reply instead of
+// referencing it.
 const copyBelow = 1024
 
 func (r *request) isOwner() bool { return r.obj.known && r.obj.attr.UID == r.req.Cred().UID }

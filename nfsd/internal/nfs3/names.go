@@ -65,7 +65,7 @@ func (r *request) create() error {
 	}
 	made, err := r.fs.Create(&r.req, r.obj.File, r.args.name, args)
 	if errors.Is(err, cluster.EISDIR) || errors.Is(err, cluster.ESYMLINK) {
-		return errExist // and is not a regular file
+		return errExist // the name exists and is not a regular file
 	}
 	if err != nil {
 		return err

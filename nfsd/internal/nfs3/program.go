@@ -1,8 +1,3 @@
-// Package nfs3 serves NFS version 3 (RFC 1813) for one identity.
-//
-// A call is decoded in full (args.go), admitted by the identity's gate and the exports
-// (request.go), and executed by its procedure (procedures.go). Retransmitted changes are
-// answered from a reply cache, or after a failover from the results that the volume stores.
 package nfs3
 
 import (

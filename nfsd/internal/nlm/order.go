@@ -28,10 +28,11 @@ import (
 const (
 	// xidWindow is the most calls that a client is taken to make while one is in flight.
 	xidWindow = 4096
-	// maxHistory calls of an owner on a file are remembered, for historyAge.
+	// The server remembers up to maxHistory calls of an owner on a file, for historyAge.
 	maxHistory = 16
 	historyAge = 10 * time.Minute
-	// trendCalls calls with falling XIDs show that a client counts down.
+	// trendCalls is the number of calls without a rising XID after which a client is taken to
+	// count down.
 	trendCalls = 4
 )
 

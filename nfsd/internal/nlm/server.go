@@ -1,10 +1,3 @@
-// Package nlm serves the Network Lock Manager, version 4 (RFC 1813 §6), and the part of
-// the Network Status Monitor that reports client reboots.
-//
-// Locks are stored in the volume's lock table and waiters in the lockwait table, both
-// shared with NFSv4. A Server has no state that a failover needs, so there is no grace
-// period and clients are never asked to reclaim. The next node executes an unanswered
-// request again, unless a stored result shows that it has run or was overtaken (see order.go).
 package nlm
 
 import (
@@ -41,7 +34,7 @@ type Server struct {
 	owners    ownerMutex
 	history   recent[ownerKey, []pastCall] // under the owner's mutex
 	trends    recent[netip.AddrPort, *xidTrend]
-	boots     recent[nlmhost.Host, struct{}]    // whose earlier boots hold nothing
+	boots     recent[nlmhost.Host, struct{}]    // the hosts whose earlier boots hold no locks
 	limit     int                               // see maxHoldings
 	credits   recent[netip.Addr, *atomic.Int32] // requests until the next count
 

@@ -20,14 +20,15 @@ const (
 	ProbeEvery = 20 * time.Second
 	// probeTimeout bounds one probe, including the call to its node.
 	probeTimeout = 2 * time.Second
-	// idleRounds without a new layout end the probes of a client that reaches every server.
+	// idleRounds is the number of rounds without a new layout after which a client that reaches
+	// every server is no longer probed.
 	idleRounds = 30
-	// refreshWorkers clients are probed at a time.
+	// refreshWorkers is the number of clients that are probed at a time.
 	refreshWorkers = 16
 )
 
-// A Prober reports whether a client answers packets from a server's address and port. After an
-// error that is unknown.
+// A Prober reports whether a client answers packets from a server's address and port. An error
+// means that the answer is unknown.
 type Prober func(ctx context.Context, server netip.AddrPort, client netip.Addr) (bool, error)
 
 // A Route is a client's connection to the metadata server.

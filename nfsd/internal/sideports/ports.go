@@ -18,7 +18,7 @@ import (
 // Config describes the server that Ports accompanies.
 type Config struct {
 	RPC      *oncrpc.Server
-	Programs []oncrpc.Program // of RPC
+	Programs []oncrpc.Program // the programs that RPC serves
 	Addrs    []netip.AddrPort // of its TCP listeners; floating addresses use the first one's port
 
 	MapperPort uint16 // 0: no portmapper and no registration
@@ -26,7 +26,7 @@ type Config struct {
 	Logger     *slog.Logger
 }
 
-// Ports is safe for concurrent use.
+// Ports holds the UDP sockets and the portmapper of a server. It is safe for concurrent use.
 type Ports struct {
 	cfg     Config
 	mapper  *oncrpc.Server // nil unless this process is the portmapper
@@ -39,7 +39,7 @@ type Ports struct {
 	mu       sync.Mutex
 	own      []socket
 	floating map[netip.Addr][]socket
-	bindErr  error // of MapperPort
+	bindErr  error // the error from binding MapperPort
 }
 
 // Listen binds the sockets for cfg.Addrs. They are served after Start.

@@ -13,7 +13,7 @@ import (
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 )
 
-// A socket is bound. Its serve function returns when it is closed.
+// A socket is a bound TCP or UDP socket. Its serve function returns when it is closed.
 type socket struct {
 	io.Closer
 	serve func()

@@ -10,8 +10,8 @@ import (
 // maxMIC bounds the checksum of a body, in bytes.
 const maxMIC = 256
 
-// open returns the arguments in a call's body. It reports false if they are not
-// what the credential's service says, or were tampered with (RFC 2203 §5.3.2).
+// open returns the arguments in a call's body. It returns false if the body does not match the
+// credential's service or fails verification (RFC 2203 §5.3.2).
 func (e *entry) open(c *credential, body []byte) ([]byte, bool) {
 	if c.service == oncrpc.GSSNone {
 		return body, true
@@ -39,8 +39,7 @@ func (e *entry) open(c *credential, body []byte) ([]byte, bool) {
 	return plain[4:], true
 }
 
-// An integrity makes results rpc_gss_integ_data (RFC 2203 §5.3.2.2). Payload
-// stays where it is.
+// An integrity seals results as rpc_gss_integ_data (RFC 2203 §5.3.2.2), without copying them.
 type integrity struct {
 	ctx Context
 	seq uint32
@@ -56,7 +55,7 @@ func (i *integrity) Seal(e *xdr.Encoder) error {
 	binary.BigEndian.PutUint32(lead, uint32(4+e.Len()))
 	binary.BigEndian.PutUint32(lead[4:], i.seq)
 	parts := e.Segments()
-	parts[0] = parts[0][len(prefix)-4:] // the prefix is never empty, so it begins the first
+	parts[0] = parts[0][len(prefix)-4:] // the first segment always starts with the prefix
 	mic, err := i.ctx.MIC(parts...)
 	if err != nil {
 		return err
@@ -65,7 +64,7 @@ func (i *integrity) Seal(e *xdr.Encoder) error {
 	return nil
 }
 
-// A privacy makes results rpc_gss_priv_data (RFC 2203 §5.3.2.3).
+// A privacy seals results as rpc_gss_priv_data (RFC 2203 §5.3.2.3).
 type privacy struct {
 	ctx Context
 	seq uint32

@@ -1,10 +1,8 @@
-// Package gss serves RPCSEC_GSS version 1 (RFC 2203): it keeps the contexts that
-// clients have made, and examines, opens and protects calls that belong to one.
-// It knows no cryptography: a Mechanism does, such as package krb5.
+// Package gss serves RPCSEC_GSS version 1 (RFC 2203). A Server stores the security contexts that
+// clients create, verifies and unwraps their calls, and protects the replies. All cryptography
+// is left to a Mechanism, such as that of package krb5.
 //
-// Contexts are in memory, and their number is bounded; the least recently used
-// one goes. A client whose context is gone, also because another front-end
-// serves its address now, is told so with RPCSEC_GSS_CREDPROBLEM, and makes
-// another one by itself. Nothing but contexts is lost with them: sessions and
-// client records name principals.
+// Contexts are kept in memory, in a bounded LRU table. A client whose context was evicted, or
+// lost in a failover, gets RPCSEC_GSS_CREDPROBLEM and creates a new one. No other state is lost
+// with a context, because sessions and client records refer to principals.
 package gss

@@ -12,7 +12,7 @@ import (
 	"github.com/hawserfs/hawser/nfsd/xdr"
 )
 
-// What a credential's gss_proc can be (RFC 2203 §5).
+// The values of a credential's gss_proc (RFC 2203 §5).
 const (
 	procData         = 0
 	procInit         = 1
@@ -22,14 +22,14 @@ const (
 
 const version1 = 1 // RPCSEC_GSS_VERS_1
 
-// maxToken bounds a client's first token, in bytes. Tickets with many
-// authorization data have a few tens of KiB.
+// maxToken bounds a client's first token, in bytes. A ticket with much authorization data takes
+// a few tens of KiB.
 const maxToken = 64 << 10
 
-// procNull is NULLPROC, the procedure of all calls but those with data.
+// procNull is NULLPROC, which all control messages use.
 const procNull = 0
 
-// A Config says what a Server serves. Zero fields mean the defaults, where there are some.
+// A Config configures a Server. Zero fields select the defaults unless they are required.
 type Config struct {
 	Mechanism Mechanism // required
 	Users     Users     // required unless Resolve is set
@@ -41,7 +41,7 @@ type Config struct {
 	Resolve func(ctx context.Context, principal string) (User, error)
 }
 
-// A Server has the contexts of a front-end. It is an oncrpc.Security.
+// A Server holds the contexts of a front-end. It implements oncrpc.Security.
 type Server struct {
 	cfg   Config
 	table *table
@@ -108,7 +108,7 @@ func (s *Server) Admit(call *oncrpc.SecuredCall) oncrpc.Admission {
 	return s.data(call, &c)
 }
 
-// create makes a context (RFC 2203 §5.2).
+// create handles a context creation request (RFC 2203 §5.2).
 func (s *Server) create(call *oncrpc.SecuredCall, c *credential) oncrpc.Admission {
 	switch {
 	case call.Call.Procedure != procNull:
@@ -116,8 +116,8 @@ func (s *Server) create(call *oncrpc.SecuredCall, c *credential) oncrpc.Admissio
 	case call.VerfFlavor != oncrpc.AuthNone || len(call.Verf) != 0:
 		return deny(oncrpc.AuthBadVerf)
 	case c.proc == procContinueInit, len(c.handle) != 0:
-		// No mechanism here asks for more than one token, so there is nothing to
-		// continue, and CREDPROBLEM is no answer to a creation request (§5.2.3.2).
+		// A Mechanism needs only one token, so there is nothing to continue. CREDPROBLEM is not
+		// allowed in reply to a creation request (§5.2.3.2).
 		return deny(oncrpc.AuthBadCred)
 	}
 	var d xdr.Decoder

@@ -11,32 +11,32 @@ import (
 // and length: 1.2.840.113554.1.2.2 (RFC 4121 §3).
 const OIDKerberos = "\x2a\x86\x48\x86\xf7\x12\x01\x02\x02"
 
-// A Mechanism makes contexts of what clients send.
+// A Mechanism establishes security contexts from clients' tokens.
 type Mechanism interface {
-	// Accept takes the first token of a client at peer. There is no second one. Its error
-	// is an *Error if it has GSS-API's codes; otherwise the client is told
-	// GSS_S_FAILURE. No client token may have it panic.
+	// Accept establishes a context from the first and only token of the client at peer. An
+	// *Error carries the GSS-API status for the client; any other error is reported as
+	// GSS_S_FAILURE. Accept must not panic on any token.
 	Accept(token []byte, peer net.Addr) (Established, error)
 }
 
-// Established is what a mechanism has made.
+// Established is the result of Mechanism.Accept.
 type Established struct {
 	Context   Context
-	Principal string    // who the client is, its realm included
-	Expires   time.Time // when its ticket ends
+	Principal string    // the client's name, including the realm
+	Expires   time.Time // when the client's ticket expires
 	Token     []byte    // for the client; may be nil
 }
 
-// A Context protects messages with the keys that client and server share (RFC
-// 2743). Its methods are called from several goroutines.
+// A Context protects messages with the keys that client and server share (RFC 2743). It must be
+// safe for concurrent use.
 type Context interface {
-	// MIC returns the token that vouches for the concatenation of message's parts.
+	// MIC returns the message integrity code for the concatenation of message's parts.
 	MIC(message ...[]byte) ([]byte, error)
-	// VerifyMIC says what is wrong with a client's token for message, or nil.
+	// VerifyMIC checks a client's message integrity code for message.
 	VerifyMIC(token, message []byte) error
-	// Wrap returns the token that has message, for nobody else to read.
+	// Wrap returns a token that holds message, encrypted.
 	Wrap(message []byte) ([]byte, error)
-	// Unwrap returns the message in a client's token. One that others can read is an error.
+	// Unwrap decrypts a client's token. An unencrypted token is an error.
 	Unwrap(token []byte) ([]byte, error)
 }
 
@@ -53,7 +53,7 @@ const (
 	StatusFailure        = 13 << 16
 )
 
-// An Error is why a context is not made.
+// An Error is the reason why a context could not be established.
 type Error struct {
 	Major, Minor uint32
 	Err          error
@@ -65,11 +65,12 @@ func (e *Error) Error() string { return fmt.Sprintf("gss: status %#x/%d: %v", e.
 // Unwrap returns the cause.
 func (e *Error) Unwrap() error { return e.Err }
 
-// A User is what a principal is to the file system.
+// A User is the file system credential of a principal.
 type User struct {
 	UID, GID uint32
 	GIDs     []uint32
 }
 
-// Users says which user a principal is. It is called for each request: it remembers.
+// Users maps a principal to its user. It is called for each request, so it should cache its
+// results.
 type Users func(ctx context.Context, principal string) User

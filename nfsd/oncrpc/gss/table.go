@@ -7,23 +7,22 @@ import (
 	"time"
 )
 
-// windowSize is how many sequence numbers below the highest one are told apart
-// from those seen before. A client has no more requests under way than slots, of
-// which a session has 1024 at most (nfs.max_slots); beyond the window, its
-// requests would be dropped without a word.
+// windowSize is the size of the sequence window. Requests below the window are dropped silently,
+// so it exceeds the requests that a client can have in flight: at most 1024 per session
+// (nfs.max_slots).
 const windowSize = 2048
 
-// maxSeq is the first sequence number that is none (MAXSEQ, RFC 2203 §5.3.3.1, is the last).
+// maxSeq is MAXSEQ (RFC 2203 §5.3.3.1). Higher sequence numbers are refused.
 const maxSeq = 0x80000000
 
-// A window says which sequence numbers were used (RFC 2203 §5.3.3.1).
+// A window records which recent sequence numbers have been used (RFC 2203 §5.3.3.1).
 type window struct {
 	any     bool
 	highest uint32
-	seen    [windowSize / 64]uint64 // ring: bit n%windowSize is n's, for n within the window
+	seen    [windowSize / 64]uint64 // a ring; sequence number n has bit n%windowSize
 }
 
-// use marks seq as used. It reports false if it was before, or is too old to know.
+// use marks seq as used. It returns false if seq was already used or is below the window.
 func (w *window) use(seq uint32) bool {
 	switch {
 	case !w.any:
@@ -46,9 +45,8 @@ func (w *window) use(seq uint32) bool {
 	return true
 }
 
-// handleSize is the length of a context's handle, in bytes. It is random: nothing
-// that was sent under another server's handle, or one of before a restart, is
-// good under this one.
+// handleSize is the length of a context's handle, in bytes. Handles are random, so that one from
+// another server or from before a restart matches no context here.
 const handleSize = 16
 
 type handle [handleSize]byte
@@ -65,13 +63,12 @@ type entry struct {
 	win window
 }
 
-// shards is how many locks the table has.
+// shards is the number of independently locked parts of a table.
 const shards = 16
 
-// A table has the contexts, at most max of them: the least recently used goes
-// first. The bound is that of each shard.
+// A table is a sharded LRU cache of contexts.
 type table struct {
-	max   int // in a shard
+	max   int // contexts per shard
 	shard [shards]shard
 }
 
@@ -89,7 +86,7 @@ func newTable(limit int) *table {
 	return t
 }
 
-// add gives e a handle and keeps it.
+// add assigns a handle to e and stores it.
 func (t *table) add(e *entry) error {
 	if _, err := rand.Read(e.handle[:]); err != nil {
 		return err

@@ -27,7 +27,7 @@ import (
 	"github.com/hawserfs/hawser/nfsd/oncrpc/gss"
 )
 
-// Service is the first part of the principals whose keys are used: nfs/HOST@REALM.
+// Service is the first component of the server's principals: nfs/HOST@REALM.
 const Service = "nfs"
 
 // skew is how far clocks may be apart (RFC 4120 §3.2.3).
@@ -36,27 +36,26 @@ const skew = 5 * time.Minute
 // checksumGSS is the type of an authenticator's checksum (RFC 4121 §4.1.1).
 const checksumGSS = 0x8003
 
-// What a client asks for in it.
+// Context flags in that checksum.
 const (
 	wantMutual   = 1 << 1
 	wantDCEStyle = 1 << 12
 )
 
-// An Acceptor makes contexts of clients' tickets, with the keys of a keytab. It is
-// a gss.Mechanism.
+// An Acceptor verifies clients' tickets with the keys in a keytab. It implements gss.Mechanism.
 type Acceptor struct {
 	path   string
 	replay replayCache
 
 	mu     sync.Mutex
 	keys   *keytab.Keytab
-	loaded time.Time // the file's time of modification
-	size   int64     // the file's
+	loaded time.Time // the file's modification time when keys was loaded
+	size   int64     // the file's size at that time
 }
 
 var _ gss.Mechanism = (*Acceptor)(nil)
 
-// Open reads a keytab. It is an error if it has no key of Service that can be used.
+// Open reads a keytab, which must have a usable key for Service.
 func Open(path string) (*Acceptor, error) {
 	a := &Acceptor{path: path, replay: replayCache{max: maxReplay}}
 	if _, err := a.table(); err != nil {
@@ -104,8 +103,8 @@ func keytabName(keys *keytab.Keytab, t *messages.Ticket) *types.PrincipalName {
 	return &t.SName
 }
 
-// table returns the keys, those of now: a keytab gets new ones while the server runs.
-// If they can't be read the ones of before are good.
+// table returns the current keys, reloading the keytab if it has changed. If that fails, the
+// previous keys stay in use.
 func (a *Acceptor) table() (*keytab.Keytab, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -129,8 +128,8 @@ func (a *Acceptor) table() (*keytab.Keytab, error) {
 
 var errKeytabFormat = errors.New("the file is truncated, corrupt or not a keytab")
 
-// load reads a keytab that has a key that can be used. The library may panic on a
-// damaged one.
+// load reads a keytab and checks that it has a usable key. The library may panic on a corrupt
+// file.
 func load(path string) (keys *keytab.Keytab, err error) {
 	defer func() {
 		if e := recover(); e != nil {
@@ -153,15 +152,15 @@ func load(path string) (keys *keytab.Keytab, err error) {
 	return nil, errKeyTable
 }
 
-// failure returns the error that tells a client why.
+// failure returns an error with the GSS-API status for the client.
 func failure(major uint32, minor int32, err error) error {
 	return &gss.Error{Major: major, Minor: uint32(minor), Err: err}
 }
 
-// Accept implements gss.Mechanism: it verifies a KRB_AP_REQ (RFC 4120 §3.2.3), and
-// answers it with a KRB_AP_REP that has a key of this server's choice.
+// Accept implements gss.Mechanism. It verifies a KRB_AP_REQ (RFC 4120 §3.2.3). If the client
+// requests mutual authentication, it replies with a KRB_AP_REP that carries a new subkey.
 func (a *Acceptor) Accept(token []byte, peer net.Addr) (made gss.Established, err error) {
-	// The library indexes what it is sent without looking whether it is there.
+	// The library lacks bounds checks, and can panic on a malformed token.
 	defer func() {
 		if e := recover(); e != nil {
 			made, err = gss.Established{}, failure(gss.StatusDefectiveToken, 0, fmt.Errorf("%w: %v", errToken, e))
@@ -181,7 +180,7 @@ func (a *Acceptor) Accept(token []byte, peer net.Addr) (made gss.Established, er
 	return accept(&req)
 }
 
-// verify says whether a request is from who it says, now, and for the first time.
+// verify checks that a request is authentic, current and not a replay.
 func (a *Acceptor) verify(req *messages.APReq, peer net.Addr) error {
 	keys, err := a.table()
 	if err != nil {
@@ -226,7 +225,7 @@ func (a *Acceptor) verify(req *messages.APReq, peer net.Addr) error {
 	return nil
 }
 
-// hostAddress is who sends, for tickets that name addresses.
+// hostAddress returns the sender's address, for tickets that are bound to addresses.
 func hostAddress(peer net.Addr) types.HostAddress {
 	t, ok := peer.(*net.TCPAddr)
 	if !ok {
@@ -235,7 +234,7 @@ func hostAddress(peer net.Addr) types.HostAddress {
 	return types.HostAddressFromNetIP(t.IP)
 }
 
-// accept makes the context of a request that was verified.
+// accept creates the context for a verified request.
 func accept(req *messages.APReq) (made gss.Established, err error) {
 	auth, ticket := &req.Authenticator, &req.Ticket.DecryptedEncPart
 	sum := auth.Cksum
@@ -253,7 +252,7 @@ func accept(req *messages.APReq) (made gss.Established, err error) {
 			return made, failure(gss.StatusFailure, errorcode.KDC_ERR_ETYPE_NOSUPP, err)
 		}
 	}
-	seq := uint64(auth.SeqNumber) // where no answer of ours says otherwise
+	seq := uint64(auth.SeqNumber) // unless the KRB_AP_REP sets another
 	mutual := want&wantMutual != 0
 	if mutual {
 		var s [4]byte
@@ -278,7 +277,7 @@ func accept(req *messages.APReq) (made gss.Established, err error) {
 	return made, nil
 }
 
-// answer returns the token with the KRB_AP_REP to an authenticator (RFC 4120 §5.5.2).
+// answer returns the token with the KRB_AP_REP for an authenticator (RFC 4120 §5.5.2).
 func answer(auth *types.Authenticator, session, subkey types.EncryptionKey, seq int64) ([]byte, error) {
 	part, err := asn1.Marshal(messages.EncAPRepPart{CTime: auth.CTime, Cusec: auth.Cusec, Subkey: subkey, SequenceNumber: seq})
 	if err != nil {

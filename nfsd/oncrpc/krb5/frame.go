@@ -7,17 +7,17 @@ import (
 	"github.com/hawserfs/hawser/nfsd/oncrpc/gss"
 )
 
-// Kinds of tokens that make a context (RFC 4121 §4.1).
+// The types of context establishment tokens (RFC 4121 §4.1).
 const (
 	kindAPReq = 0x0100
 	kindAPRep = 0x0200
 )
 
-// mechanism is what comes first in a frame.
+// mechanism is the DER-encoded OID at the start of a frame.
 var mechanism = append([]byte{0x06, byte(len(gss.OIDKerberos))}, gss.OIDKerberos...)
 
-// unframe takes the frame off a token that makes a context (RFC 2743 §3.1), and
-// returns its kind and what is in it.
+// unframe strips the framing from a context establishment token (RFC 2743 §3.1), and returns its
+// type and contents.
 func unframe(b []byte) (kind uint16, inner []byte, ok bool) {
 	if len(b) < 2 || b[0] != 0x60 {
 		return 0, nil, false
@@ -41,7 +41,7 @@ func unframe(b []byte) (kind uint16, inner []byte, ok bool) {
 	return binary.BigEndian.Uint16(b), b[2:], true
 }
 
-// frame puts inner into a frame.
+// frame is the inverse of unframe.
 func frame(kind uint16, inner []byte) []byte {
 	n := len(mechanism) + 2 + len(inner)
 	b := make([]byte, 0, n+5)

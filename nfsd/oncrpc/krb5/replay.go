@@ -6,12 +6,11 @@ import (
 	"time"
 )
 
-// maxReplay is how many authenticators are remembered. More in the time that one
-// is good push the oldest out, which does little harm: each context has a key that this
-// server has chosen, so that who replays an authenticator can't use what he gets.
+// maxReplay bounds the replay cache. Evicting an authenticator that is still valid does little
+// harm, because a replay yields a context whose key the attacker does not know.
 const maxReplay = 1 << 16
 
-// A replayCache has the authenticators that were accepted while they would be again.
+// A replayCache holds the accepted authenticators until they expire.
 type replayCache struct {
 	max   int // authenticators
 	mu    sync.Mutex
@@ -24,8 +23,8 @@ type replay struct {
 	until time.Time
 }
 
-// use remembers an authenticator until it would be refused anyway. It reports
-// false if it is known.
+// use records an authenticator that is valid until the given time. It returns false for a
+// replay.
 func (c *replayCache) use(authenticator []byte, now, until time.Time) bool {
 	sum := sha256.Sum256(authenticator)
 	c.mu.Lock()

@@ -54,7 +54,7 @@ func keySize(etype int32) int {
 	return 0
 }
 
-// checkKey returns errEncType or errToken if a key can't be used.
+// checkKey returns errEncType or errToken if a key is unusable.
 func checkKey(k types.EncryptionKey) error {
 	switch n := keySize(k.KeyType); {
 	case n == 0:
@@ -65,14 +65,14 @@ func checkKey(k types.EncryptionKey) error {
 	return nil
 }
 
-// A side is one of the two that have a context.
+// A side is the initiator or the acceptor of a context.
 type side struct {
-	flag       byte   // of the tokens that it sends
+	flag       byte   // set in the tokens that it sends
 	sign, seal uint32 // its key usages
 	signKey    []byte // derived for sign
 }
 
-// A keyring has the keys of a context, as one of the two sides sees it. It is a gss.Context.
+// A keyring holds the keys of a context for one side. It implements gss.Context.
 type keyring struct {
 	enc    etype.EType
 	key    []byte
@@ -84,7 +84,8 @@ type keyring struct {
 	seq    atomic.Uint64 // of the next token that we send
 }
 
-// newKeyring returns the keys of the acceptor, or the initiator.
+// newKeyring returns the keyring of the acceptor if acceptor is set, and otherwise that of the
+// initiator.
 func newKeyring(key types.EncryptionKey, acceptorChose, acceptor bool, seq uint64) (*keyring, error) {
 	if err := checkKey(key); err != nil {
 		return nil, err
@@ -113,7 +114,7 @@ func newKeyring(key types.EncryptionKey, acceptorChose, acceptor bool, seq uint6
 	return k, nil
 }
 
-// header returns the beginning of a token that we send, with room for more.
+// header returns the header of an outgoing token, with spare capacity for room bytes.
 func (k *keyring) header(id uint16, flags byte, room int) []byte {
 	h := make([]byte, tokenHeader, tokenHeader+room)
 	binary.BigEndian.PutUint16(h, id)
@@ -125,7 +126,7 @@ func (k *keyring) header(id uint16, flags byte, room int) []byte {
 	return h
 }
 
-// checksum appends that of message and a token's header to dst.
+// checksum appends the checksum of message and a token's header to dst.
 func (k *keyring) checksum(dst []byte, s *side, header []byte, message ...[]byte) []byte {
 	m := hmac.New(k.hash, s.signKey)
 	for _, part := range message {
@@ -142,8 +143,8 @@ func (k *keyring) MIC(message ...[]byte) ([]byte, error) {
 	return k.checksum(h, &k.us, h, message...), nil
 }
 
-// VerifyMIC implements gss.Context. It does not look at the token's sequence
-// number: RPCSEC_GSS has its own (RFC 2203 §5.2.2).
+// VerifyMIC implements gss.Context. It ignores the token's sequence number, because RPCSEC_GSS
+// has its own (RFC 2203 §5.2.2).
 func (k *keyring) VerifyMIC(token, message []byte) error {
 	switch {
 	case len(token) != tokenHeader+k.size, binary.BigEndian.Uint16(token) != tokenMIC,
@@ -184,13 +185,13 @@ func (k *keyring) Unwrap(token []byte) ([]byte, error) {
 		return nil, errInClear
 	}
 	header, sealed := token[:tokenHeader], token[tokenHeader:]
-	// Confounder, at least no message, the header again, checksum.
+	// Even an empty message has a confounder, a copy of the header and a checksum.
 	if len(sealed) < k.enc.GetConfounderByteSize()+tokenHeader+k.size {
 		return nil, errToken
 	}
 	ec, rrc := int(binary.BigEndian.Uint16(header[4:])), int(binary.BigEndian.Uint16(header[6:]))
 	if rrc %= len(sealed); rrc != 0 {
-		// Whoever sent it has rotated it to the right by that many (§4.2.5).
+		// Undo the sender's right rotation by rrc bytes (§4.2.5).
 		sealed = append(append(make([]byte, 0, len(sealed)), sealed[rrc:]...), sealed[:rrc]...)
 	}
 	plain, err := k.enc.DecryptMessage(k.key, sealed, k.peer.seal)
@@ -204,7 +205,7 @@ func (k *keyring) Unwrap(token []byte) ([]byte, error) {
 	inner := plain[n:]
 	for i, b := range header {
 		if i == 6 || i == 7 {
-			b = 0 // RRC is 0 in what is encrypted
+			b = 0 // RRC is 0 in the encrypted copy
 		}
 		if inner[i] != b {
 			return nil, errDamaged

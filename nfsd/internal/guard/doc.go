@@ -1,0 +1,20 @@
+// Package guard enforces exports, independently of the NFS version.
+//
+// A server takes a View from the Guard for each call, and reaches files only through it. The
+// View returns Objects: files together with the export that governs them. Before it uses an
+// Object, the server calls its ActAs method and checks ReadOnly and Pseudo. RENAME and LINK
+// also need SameExport.
+//
+// # Invariants
+//
+// A request reaches a file through exactly one export. A directory's location selects that
+// export, and for any other file its authenticated handle does (View.Enter and View.anchor).
+//
+// A directory's handle does not depend on the current exports (identity.go).
+//
+// No operation or stored result carries a file into another export (Object.SameExport and
+// Object.Origin).
+//
+// A directory in a snapshot belongs to the export that enclosed it in that snapshot
+// (snapshot.go).
+package guard

@@ -40,6 +40,8 @@ type reply struct {
 	Ack   *ack   `json:"ack,omitempty"`
 	// Every node answers a heartbeat with its own health.
 	nodeHealth
+	// Conns answers a connsRequest without an epoch.
+	Conns []byte `json:"conns,omitempty"`
 	// Leader is where to ask instead, if this node does not lead group 0.
 	Leader string `json:"leader,omitempty"`
 	// Cluster and Peers answer a Join.
@@ -156,7 +158,7 @@ func (n *Node) serve(ctx context.Context, req *peer.Request) (peer.Reply, error)
 	case q.Replica != nil:
 		a.Replica = n.opener.replicaState(q.Replica.Group)
 	case q.Conns != nil:
-		n.sharer.conns.hear(*q.Conns)
+		a.Conns = n.sharer.conns.serve(*q.Conns)
 	case !zero.group.IsLeader():
 		if id, ok := zero.group.Leader(); ok {
 			a.Leader, _ = n.locator.resolve(id)

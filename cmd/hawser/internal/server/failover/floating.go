@@ -230,7 +230,11 @@ func (x *floatingIP) addAddress(id cluster.IdentityID) error {
 	}
 	f.configureWatchdog()
 	f.holder.Announce(x.prefix)
-	f.holder.Tickle(netip.AddrPortFrom(x.prefix.Addr(), f.server.Port()), f.cfg.Member.Conns(id))
+	local, known := netip.AddrPortFrom(x.prefix.Addr(), f.server.Port()), f.cfg.Member.Conns(id)
+	f.holder.Tickle(local, known)
+	f.wg.Go(func() {
+		f.cfg.Member.AskConns(f.ctx, id, known, func(more []netip.AddrPort) { f.holder.Tickle(local, more) })
+	})
 	return nil
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/testutil/memnet"
 )
 
 // endings are the ways in which a node goes down.
@@ -37,6 +38,21 @@ func TestRestart(t *testing.T) {
 			c.observe(watchFor)
 		})
 	}
+}
+
+// TestRestartUnderRequest restarts a node so quickly that it keeps its address, while a
+// client waits for its reply. Only the other nodes still know that client's connection.
+func TestRestartUnderRequest(t *testing.T) {
+	single(t, func(c *testCluster) {
+		c.form(3)
+		m := c.arrange(false)[1]
+		c.isolate(m, memnet.Lose)
+		time.Sleep(450 * time.Millisecond) // the longest pause of a client
+		m.kill()
+		c.repairLinks()
+		m.start()
+		c.observe(watchFor)
+	})
 }
 
 // TestRestartAll cuts the power of all nodes at once, and starts two of them.

@@ -60,6 +60,7 @@ var gate = []string{
 	"TestReplyLostAfterSnapshot/three",
 	"TestLostReplies/kill/volume-leader",
 	"TestRestartAll/three",
+	"TestRestartUnderRequest/three",
 	"TestOneFullStoreIsCritical/three-nodes",
 	"TestRepairStatusShowsMissingCopies/three-nodes",
 	"TestStoreFaults/failing/follower",

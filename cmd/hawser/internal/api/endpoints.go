@@ -113,6 +113,10 @@ type Endpoints struct {
 	BeginRestore      func(context.Context, RestoreRequest) (Restore, error)                 `route:"POST /v1/snapshots/restore"`
 	CancelRestore     func(context.Context, RestoreRef) (Restore, error)                     `route:"POST /v1/snapshots/restore/cancel"`
 
+	// Rollbacks. RollBack stops if its request is cancelled, and repeating it does the rest.
+	PreviewRollback func(context.Context, RollbackRequest) (Rollback, error)                         `route:"POST /v1/snapshots/rollback/preview readonly"`
+	RollBack        func(context.Context, RollbackRequest, func(RollbackProgress)) (Rollback, error) `route:"POST /v1/snapshots/rollback" events:"progress"`
+
 	// Datasets. Seal, Unseal and BeginImport only start the work, and Dataset reports its progress.
 	Dataset      func(ctx context.Context, path string) (Dataset, error)     `route:"GET /v1/dataset" query:"path"`
 	Datasets     func(ctx context.Context, volume string) ([]Dataset, error) `route:"GET /v1/datasets" query:"volume"`

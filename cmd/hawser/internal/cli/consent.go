@@ -45,16 +45,24 @@ func (s *shared) askBeforeLoss(cmd *cobra.Command, confirmed *bool, describe los
 			fmt.Fprintln(out, "warning:", loss)
 		}
 		if len(losses) > 0 && !*confirmed && interactive(in, out) {
-			fmt.Fprint(out, "Continue? [y/N] ")
-			line, _ := bufio.NewReader(in).ReadString('\n') // the end of the input means no
-			if answer := strings.ToLower(strings.TrimSpace(line)); answer != "y" && answer != "yes" {
-				return errors.New("not confirmed, nothing was changed (--yes skips the prompt)")
+			if err := askToContinue(in, out); err != nil {
+				return err
 			}
 			*confirmed = true
 		}
 		return run(cmd, args)
 	}
 	return cmd
+}
+
+// askToContinue returns an error unless the user answers yes.
+func askToContinue(in io.Reader, out io.Writer) error {
+	fmt.Fprint(out, "Continue? [y/N] ")
+	line, _ := bufio.NewReader(in).ReadString('\n') // the end of the input means no
+	if answer := strings.ToLower(strings.TrimSpace(line)); answer != "y" && answer != "yes" {
+		return errors.New("not confirmed, nothing was changed (--yes skips the prompt)")
+	}
+	return nil
 }
 
 // interactive reports whether a person can both see a question and answer it.

@@ -19,7 +19,7 @@ func (s *shared) snapshot() *cobra.Command {
 		Use: "snapshot", Short: "Take snapshots of volumes and restore files from them",
 		Example: "  hawser snapshot create /main monday\n  hawser snapshot restore /main/projects monday",
 	}
-	cmd.AddCommand(s.snapshotCreate(), s.snapshotList(), s.snapshotDelete(), s.snapshotDiff(), s.snapshotRestore(), s.snapshotCancel(), s.snapshotSchedule())
+	cmd.AddCommand(s.snapshotCreate(), s.snapshotList(), s.snapshotDelete(), s.snapshotDiff(), s.snapshotRestore(), s.snapshotRollback(), s.snapshotCancel(), s.snapshotSchedule())
 	return cmd
 }
 

@@ -1,0 +1,98 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+)
+
+func (s *shared) snapshotRollback() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "rollback PATH NAME", Short: "Roll a directory back to a snapshot, in place", Args: cobra.ExactArgs(2),
+		Long: "Make the directory PATH equal to its state in snapshot NAME, which removes or replaces everything newer in it.\n" +
+			"The command shows the changes and asks. It then takes a snapshot of the present state, with which you can undo it.\n" +
+			"Stop the programs that write to PATH first. If the command is interrupted, run it again.",
+		Example: "  hawser snapshot rollback /main/projects monday --dry-run\n  hawser snapshot rollback /main/projects monday",
+	}
+	client := s.admin(cmd)
+	yes := cmd.Flags().Bool("yes", false, "do not ask for confirmation")
+	dryRun := cmd.Flags().Bool("dry-run", false, "only show what would change")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		c, err := client()
+		if err != nil {
+			return err
+		}
+		req, in, out := api.RollbackRequest{FilePath: api.NewFilePath(args[0]), Snapshot: args[1]}, cmd.InOrStdin(), cmd.ErrOrStderr()
+		preview, err := c.PreviewRollback(cmd.Context(), req)
+		if err != nil {
+			return err
+		}
+		if *dryRun {
+			return s.print(cmd.OutOrStdout(), preview, func(w io.Writer) { writeRollbackPreview(w, req, preview) })
+		}
+		// Even an empty preview needs consent, because it does not show uncommitted writes.
+		writeRollbackPreview(out, req, preview)
+		if !*yes && !interactive(in, out) {
+			return errors.New("nothing was changed: a rollback deletes data, so it needs --yes when there is no terminal to ask on")
+		}
+		if !*yes {
+			if err := askToContinue(in, out); err != nil {
+				return err
+			}
+		}
+		result, err := runRollback(cmd, c, req)
+		if err != nil {
+			return err
+		}
+		return s.print(cmd.OutOrStdout(), result, func(w io.Writer) { writeRollback(w, req, result) })
+	}
+	return s.outputFlag(cmd)
+}
+
+// runRollback shows a rollback's progress, and says after a failure how to go on.
+func runRollback(cmd *cobra.Command, c *api.Client, req api.RollbackRequest) (api.Rollback, error) {
+	var undo string
+	result, err := c.RollBack(cmd.Context(), req, func(p api.RollbackProgress) {
+		if undo == "" {
+			undo = p.Undo
+			fmt.Fprintf(cmd.ErrOrStderr(), "saved the present state as snapshot %s\n", undo)
+		} else {
+			fmt.Fprintf(cmd.ErrOrStderr(), "%d of %d steps done\n", p.Done, p.Total)
+		}
+	})
+	if err != nil && undo != "" {
+		err = fmt.Errorf("%w; the rollback is incomplete: repeat the command to finish it, or roll back to snapshot %s to undo it", err, undo)
+	}
+	return result, err
+}
+
+func rollbackCounts(r api.Rollback) string {
+	return fmt.Sprintf("%d removed, %d replaced, %d restored, %d with attributes reset", r.Removed, r.Replaced, r.Restored, r.Reset)
+}
+
+func writeRollbackPreview(w io.Writer, req api.RollbackRequest, r api.Rollback) {
+	fmt.Fprintf(w, "changes to roll %s back to snapshot %q: %s\n", quoteUnprintable(req.Exact()), req.Snapshot, rollbackCounts(r))
+	for _, p := range r.Losses {
+		fmt.Fprintln(w, "  discards", quoteUnprintable(p.Exact()))
+	}
+	if len(r.Losses) > 0 && r.Removed+r.Replaced > uint64(len(r.Losses)) {
+		fmt.Fprintln(w, "  `hawser snapshot diff` lists all changes")
+	}
+	if r.Writing > 0 {
+		fmt.Fprintf(w, "warning: files that are open for writing: %d; stop the programs that use them first\n", r.Writing)
+	}
+}
+
+func writeRollback(w io.Writer, req api.RollbackRequest, r api.Rollback) {
+	dir := quoteUnprintable(req.Exact())
+	if r.Undo == "" {
+		fmt.Fprintf(w, "%s already equals snapshot %q\n", dir, req.Snapshot)
+		return
+	}
+	fmt.Fprintf(w, "rolled %s back to snapshot %q: %s\n", dir, req.Snapshot, rollbackCounts(r))
+	fmt.Fprintf(w, "to undo this, roll back to snapshot %s; it holds the discarded data until you delete it\n", r.Undo)
+}

@@ -1,0 +1,77 @@
+package rollback
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/dustin/go-humanize"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+)
+
+// ownQuota returns the quota of which dir is the root. Its Dir is 0 if there is none.
+func ownQuota(live volume.View, dir cluster.Ino) volume.Quota {
+	if dir == 0 {
+		return volume.Quota{}
+	}
+	return live.Quota(volume.QuotaTarget{Kind: volume.QuotaTree, ID: uint64(dir)})
+}
+
+// quotaTree returns the root of the innermost quota tree that contains dir, or 0.
+func quotaTree(live volume.View, dir cluster.Ino) cluster.Ino {
+	for a, ok := live.Inode(dir); ok; a, ok = live.Inode(a.Parent) {
+		if own := ownQuota(live, a.Ino); own.Dir != 0 || a.Ino == cluster.RootIno {
+			return own.Dir
+		}
+	}
+	return 0
+}
+
+// A usageChange sums up what a plan adds to each quota, so that a rollback whose result
+// cannot fit is refused before it removes anything. The state machine enforces the limits.
+type usageChange struct {
+	live   volume.View
+	quotas map[volume.QuotaKey]*quotaChange
+}
+
+type quotaChange struct {
+	volume.Quota
+	bytes, inodes int64
+}
+
+// add adds sign × a to the quotas of its owners, and to the trees that contain the inode at.
+func (u usageChange) add(at cluster.Ino, a *cluster.Attr, sign int64) {
+	quotas := []volume.Quota{
+		u.live.Quota(volume.QuotaTarget{Kind: volume.QuotaUser, ID: uint64(a.UID)}),
+		u.live.Quota(volume.QuotaTarget{Kind: volume.QuotaGroup, ID: uint64(a.GID)}),
+	}
+	for _, q := range u.live.QuotasOf(at) {
+		if q.Kind == volume.QuotaTree {
+			quotas = append(quotas, q)
+		}
+	}
+	for _, q := range quotas {
+		if u.quotas[q.QuotaKey] == nil {
+			u.quotas[q.QuotaKey] = &quotaChange{Quota: q}
+		}
+		u.quotas[q.QuotaKey].bytes += sign * int64(a.Used)
+		u.quotas[q.QuotaKey].inodes += sign
+	}
+}
+
+// check returns EDQUOT if the change exceeds a hard limit.
+func (u usageChange) check() error {
+	for _, q := range u.quotas {
+		left, bytes, inodes := q.Headroom(), uint64(max(q.bytes, 0)), uint64(max(q.inodes, 0))
+		if bytes <= left.Bytes && inodes <= left.Inodes {
+			continue
+		}
+		owner := fmt.Sprintf("%v %d", q.Kind, q.ID)
+		if q.Kind == volume.QuotaTree {
+			owner = fmt.Sprintf("the volume's directory %q", "/"+strings.TrimPrefix(u.live.DirPaths([]cluster.Ino{q.Dir})[q.Dir], "/"))
+		}
+		return cluster.EDQUOT.Errorf("the rollback would add %s and %d files, which exceeds the quota of %s: raise it with `hawser quota set`", humanize.IBytes(bytes), inodes, owner)
+	}
+	return nil
+}

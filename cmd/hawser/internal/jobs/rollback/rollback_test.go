@@ -1,0 +1,273 @@
+package rollback
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"path"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/acl"
+)
+
+// mutate applies random commands inside and outside /d. Many of them fail.
+func (f *fixture) mutate(rng *rand.Rand, n int) {
+	for range n {
+		all := f.list(".")
+		names := slices.Sorted(maps.Keys(all))
+		pick := func() string { return names[rng.IntN(len(names))] }
+		old, dir, name := pick(), all[pick()], []string{"a", "b", "c", "\xff"}[rng.IntN(4)]
+		if a, _ := f.View().Inode(dir); a.Type != cluster.TypeDirectory {
+			dir = all["d"]
+		}
+		if old == "." || old == "d" {
+			old = "d/a"
+		}
+		ino, parent := all[pick()], all[path.Dir(old)]
+		rename := volume.Rename{FromDir: parent, FromName: path.Base(old), ToDir: dir, ToName: name}
+		commands := []fsm.Body{
+			volume.Create{Dir: dir, Name: name, Type: cluster.TypeDirectory, Gen: 1},
+			volume.Create{Dir: dir, Name: name, Type: cluster.TypeDirectory, Gen: 1},
+			volume.Create{Dir: dir, Name: name, Type: cluster.TypeRegular, Gen: 1},
+			volume.Create{Dir: dir, Name: name, Type: cluster.TypeRegular, Gen: 1},
+			volume.Create{Dir: dir, Name: name, Type: cluster.TypeSymlink, Gen: 1, Target: old},
+			volume.Create{Dir: dir, Name: name, Type: cluster.TypeChar, Gen: 1, Major: rng.Uint32N(3)},
+			volume.Link{Ino: ino, Dir: dir, Name: name},
+			volume.Remove{Dir: parent, Name: path.Base(old)},
+			rename, rename, rename,
+			f.blobWrite(ino, rng.Uint64N(300_000)),
+			volume.CommitExtents{Ino: ino, Extents: []volume.NewExtent{{Len: 1, Bytes: []byte{byte(rng.Uint32())}}}},
+			volume.SetAttr{Ino: ino, Attr: cluster.SetAttr{Mask: cluster.SetSize, Size: rng.Uint64N(500_000)}},
+			volume.SetAttr{Ino: ino, Attr: cluster.SetAttr{Mask: cluster.SetUID | cluster.SetGID, UID: rng.Uint32N(3), GID: rng.Uint32N(3)}},
+			volume.SetAttr{Ino: ino, Attr: permissions(&cluster.Attr{Type: cluster.TypeRegular, Mode: rng.Uint32N(0o10000)})},
+			volume.SetAttr{Ino: ino, Attr: cluster.SetAttr{Mask: cluster.SetACL, ACL: acl.New(acl.Entry{Who: acl.User, ID: rng.Uint32N(9), Rights: acl.Read})}},
+			volume.SetXattr{Ino: ino, Name: name, Value: []byte(old)},
+			volume.RemoveXattr{Ino: ino, Name: name},
+		}
+		_, _ = f.apply(1, commands[rng.IntN(len(commands))])
+	}
+}
+
+// TestRandomTrees interrupts rollbacks at random commands, finishes them, and undoes them.
+func TestRandomTrees(t *testing.T) {
+	for seed := range uint64(60) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			f, rng := newFixture(t, "out/x=x"), rand.New(rand.NewPCG(seed, 0))
+			f.mutate(rng, 100)
+			old := f.snapshot("s")
+			f.mutate(rng, 60)
+			present, outside, first := f.describe("d"), "", ""
+			if f.ino("out") != 0 {
+				outside = f.describe("out")
+			}
+			for attempt := 0; ; attempt++ {
+				left := 5 + rng.IntN(20) + attempt
+				f.before = func(fsm.Body) error {
+					if left--; left < 0 && seed%3 != 0 {
+						return cluster.EFENCED
+					}
+					return nil
+				}
+				undo, err := f.attempt("s")
+				if first == "" {
+					first = undo
+				}
+				if !errors.Is(err, cluster.EFENCED) {
+					f.check(err)
+					break
+				}
+			}
+			f.before = nil
+			if f.expect("d", old); outside != "" {
+				f.expect("out", outside)
+			}
+			if undo := f.rollBack("s", old); undo != "" {
+				t.Errorf("a repeated rollback found work, and took snapshot %s", undo)
+			}
+			f.rollBack(first, present)
+		})
+	}
+}
+
+func TestUnchangedInodesStay(t *testing.T) {
+	f := newFixture(t, "d/same=1", "d/a/b/deep=2", "d/x=3", "d/y=4", "d/chmod=5", "d/edited=6", "d/gone=7")
+	f.link("d/same", "d/link1")
+	f.link("d/same", "d/link2")
+	want, inodes := f.snapshot("s"), f.list("d")
+	f.remove("d/same")
+	f.remove("d/link1")
+	f.rename("d/a/b", "d/b")
+	f.rename("d/a", "d/b/a")
+	f.write("d/a/new=8", "d/edited=9")
+	f.rename("d/x", "d/new/x")
+	f.rename("d/y", "d/x")
+	f.must(volume.SetAttr{Ino: f.ino("d/chmod"), Attr: cluster.SetAttr{Mask: cluster.SetMode, Mode: 0o777}})
+	f.remove("d/gone")
+	got, err := Preview(t.Context(), f.View(), f.target("s"))
+	if slices.Sort(got.Losses); err != nil || strings.Join(got.Losses, " ") != "/d/a /d/a/new /d/edited /d/new" {
+		t.Errorf("preview: got %+v, %v", got, err)
+	}
+	f.rollBack("s", want)
+	for name, ino := range inodes {
+		if kept := f.ino(name) == ino; kept == (name == "d/edited" || name == "d/gone") {
+			t.Errorf("%s kept its inode: %t", name, kept)
+		}
+	}
+}
+
+func TestLinksOutsideAreNotChanged(t *testing.T) {
+	f := newFixture(t, "d/chmod=1", "d/edited=2", "d/moved=3")
+	f.link("d/chmod", "out/chmod")
+	f.link("d/edited", "out/edited")
+	want := f.snapshot("s")
+	f.must(volume.SetAttr{Ino: f.ino("d/chmod"), Attr: cluster.SetAttr{Mask: cluster.SetMode, Mode: 0o400}})
+	f.write("d/edited=4")
+	f.rename("d/moved", "out/moved")
+	outside := f.describe("out")
+	f.rollBack("s", want)
+	if f.expect("out", outside); f.ino("d/moved") == f.ino("out/moved") {
+		t.Error("the file that was moved out is now linked into the tree")
+	}
+}
+
+func TestFileOfManyExtents(t *testing.T) {
+	f := newFixture(t)
+	c := f.blobWrite(f.create("d/f", cluster.TypeRegular), 0)
+	for i := range uint64(volume.MaxClone/512 + 1) {
+		c.Extents = nil
+		for j := range uint64(512) {
+			c.Extents = append(c.Extents, volume.NewExtent{Off: 2 * (512*i + j), Len: 1, Blob: c.Blobs[0].ID})
+		}
+		f.must(c)
+		c.Blobs = f.blobWrite(c.Ino, 0).Blobs
+	}
+	want := f.snapshot("s")
+	f.remove("d/f")
+	f.rollBack("s", want)
+}
+
+func TestRefusalsChangeNothing(t *testing.T) {
+	seal := func(dir string) func(*fixture) {
+		return func(f *fixture) {
+			f.must(volume.BeginSeal{Dir: f.ino(dir), Path: dir})
+			f.must(volume.AdvanceSeal{ID: f.View().Seals()[0].ID})
+		}
+	}
+	for name, c := range map[string]struct {
+		prepare func(*fixture)
+		want    error
+	}{
+		"sealed above":     {seal("."), cluster.EROFS},
+		"sealed below":     {seal("d/sub"), cluster.EROFS},
+		"sealed hard link": {func(f *fixture) { f.link("d/new", "out/link"); seal("out")(f) }, cluster.EROFS},
+		"quota":            {func(f *fixture) { f.setQuota("d", volume.Usage{Bytes: 10}) }, cluster.EDQUOT},
+		"link across quotas": {func(f *fixture) {
+			f.remove("d/sub/link")
+			f.setQuota("d/sub", volume.Usage{Bytes: 1000})
+		}, cluster.EXDEV},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t, "d/big=0123456789", "d/f=1")
+			f.link("d/f", "d/sub/link")
+			f.snapshot("s")
+			f.remove("d/big")
+			f.write("d/new=2")
+			c.prepare(f)
+			want := f.describe(".")
+			if _, err := f.attempt("s"); !errors.Is(err, c.want) || len(f.View().Snapshots()) != 1 {
+				t.Errorf("got %v and %d snapshots, want %v and 1", err, len(f.View().Snapshots()), c.want)
+			}
+			f.expect(".", want)
+		})
+	}
+}
+
+func TestMirrorIsRefused(t *testing.T) {
+	f := newVolume(t)
+	f.must(volume.BeginMirror{Job: volume.PutJob{Job: volume.Job{JobKey: volume.JobKey{Type: "backup", Name: "restore"}}}})
+	if _, err := f.attempt("s"); !errors.Is(err, cluster.EROFS) {
+		t.Errorf("got %v, want EROFS", err)
+	}
+}
+
+func TestFullAndNestedQuotas(t *testing.T) {
+	f := newFixture(t, "d/f=12345", "d/u/dir/g=67")
+	want := f.snapshot("s")
+	f.remove("d/f")
+	f.write("d/new=abcde")
+	f.rename("d/u/dir", "d/dir")
+	f.setQuota("d", volume.Usage{Bytes: 7, Inodes: 5})
+	f.setQuota("d/u", volume.Usage{Bytes: 2})
+	f.rollBack("s", want)
+	if q := ownQuota(f.View(), f.ino("d/u")); q.Hard.Bytes != 2 || q.Used.Bytes != 2 {
+		t.Errorf("the inner quota is %+v", q)
+	}
+}
+
+func TestConcurrentWritesSurvive(t *testing.T) {
+	f := newFixture(t, "d/gone=1", "d/moved=2")
+	want := f.snapshot("s")
+	f.remove("d/gone")
+	f.rename("d/moved", "d/elsewhere")
+	f.write("d/written=3", "d/replaced=4")
+	inodes := map[string]cluster.Ino{}
+	w := Worker{Volume: f, Dirty: noDirtyFiles, Propose: f.propose, Report: func(p Progress) {
+		if p.Done == 0 { // just after the undo snapshot
+			f.remove("d/replaced")
+			for _, name := range []string{"d/written", "d/replaced", "d/gone", "d/moved"} {
+				f.write(name + "=late")
+				inodes[name] = f.ino(name)
+			}
+		}
+	}}
+	if _, _, err := w.Run(t.Context(), f.target("s")); !errors.Is(err, cluster.ECONFLICT) {
+		t.Errorf("got %v, want a conflict", err)
+	}
+	for name, ino := range inodes {
+		if f.ino(name) != ino {
+			t.Errorf("%s is lost, although no snapshot has it", name)
+		}
+	}
+	f.rollBack("s", want)
+}
+
+func TestDeletedUndoSnapshotStopsIt(t *testing.T) {
+	f := newFixture(t)
+	f.snapshot("s")
+	f.mkdir("d/a/b")
+	f.once(func() { f.must(volume.DeleteSnapshot{ID: f.View().Snapshots()[1].ID}) })
+	if _, err := f.attempt("s"); !errors.Is(err, errDeleted) || f.ino("d/a") == 0 {
+		t.Errorf("got %v and\n%s", err, f.describe("d"))
+	}
+}
+
+// TestUndoHasDelegatedWrites follows a write from a client's cache through a node's dirty data.
+func TestUndoHasDelegatedWrites(t *testing.T) {
+	f := newFixture(t, "d/f=old")
+	want, ino := f.snapshot("s"), f.ino("d/f")
+	state := volume.State{Other: volume.StateID{1}, Kind: volume.StateDelegation, Client: 1, Access: volume.ShareWrite, Deny: volume.ShareRead | volume.ShareWrite}
+	f.must(volume.PutState{Ino: ino, State: state})
+	var written string
+	f.once(func() {
+		f.must(volume.DropStates{Refs: []volume.StateRef{{Ino: ino, Other: state.Other}}})
+		polls := 0
+		f.dirty = func() map[cluster.Ino]bool {
+			if polls++; polls == 3 {
+				f.write("d/f=new")
+				written = f.describe("d")
+			}
+			return map[cluster.Ino]bool{ino: polls < 3}
+		}
+	})
+	undo := f.rollBack("s", want)
+	if written == "" {
+		t.Fatal("the rollback did not wait for the write")
+	}
+	f.rollBack(undo, written)
+}

@@ -1,0 +1,82 @@
+package backend
+
+import (
+	"context"
+	"path"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/rollback"
+)
+
+// PreviewRollback returns what RollBack would change now.
+func (b *Backend) PreviewRollback(ctx context.Context, req api.RollbackRequest) (api.Rollback, error) {
+	v, target, err := b.rollbackTarget(ctx, req)
+	if err != nil {
+		return api.Rollback{}, err
+	}
+	summary, err := rollback.Preview(ctx, v.View(), target)
+	return describeRollback(summary, ""), err
+}
+
+// RollBack makes a directory equal to its state in a snapshot.
+func (b *Backend) RollBack(ctx context.Context, req api.RollbackRequest, progress func(api.RollbackProgress)) (api.Rollback, error) {
+	v, target, err := b.rollbackTarget(ctx, req)
+	if err != nil {
+		return api.Rollback{}, err
+	}
+	ctx, end := v.While(ctx)
+	defer end()
+	var reported time.Time
+	worker, err := b.cfg.Jobs.RollbackWorker(ctx, v, func(p rollback.Progress) {
+		if time.Since(reported) >= progressEvery {
+			reported = time.Now()
+			progress(api.RollbackProgress(p))
+		}
+	})
+	if err != nil {
+		return api.Rollback{}, err
+	}
+	summary, undo, err := worker.Run(ctx, target)
+	return describeRollback(summary, undo), err
+}
+
+// rollbackTarget finds a directory in a snapshot by its path, or else by its inode.
+func (b *Backend) rollbackTarget(ctx context.Context, req api.RollbackRequest) (_ *member.Volume, t rollback.Target, _ error) {
+	t.Path = path.Clean("/" + req.Exact())
+	v, dir, err := b.Lookup(ctx, t.Path)
+	switch {
+	case err != nil:
+		return nil, t, err
+	case b.cfg.Member.Level() < cluster.Level5:
+		return nil, t, cluster.EINVAL.Errorf("rollbacks need feature level 5: upgrade every node, then run `hawser upgrade finish`")
+	case dir.Type != cluster.TypeDirectory:
+		return nil, t, cluster.ENOTDIR.Errorf("%q is not a directory: copy a single file from .snapshot, or use `hawser snapshot restore`", t.Path)
+	}
+	s, err := findSnapshot(v.View(), req.Snapshot)
+	if err != nil {
+		return nil, t, err
+	}
+	old, err := v.View().At(s.ID)
+	if err != nil {
+		return nil, t, err
+	}
+	_, rest := splitVolume(t.Path)
+	for _, ino := range []cluster.Ino{inodeAt(old.View, rest), dir.Ino} {
+		if a, _ := old.Inode(ino); a.Type == cluster.TypeDirectory {
+			t.Dir, t.Snapshot, t.Source = dir.Ino, s.ID, ino
+			return v, t, nil
+		}
+	}
+	return nil, t, cluster.ENOENT.Errorf("snapshot %q does not contain the directory %q", s.Name, t.Path)
+}
+
+func describeRollback(s rollback.Summary, undo string) api.Rollback {
+	out := api.Rollback{Removed: s.Removed, Replaced: s.Replaced, Restored: s.Restored, Reset: s.Reset, Writing: s.Writing, Losses: []api.FilePath{}, Undo: undo}
+	for _, p := range s.Losses {
+		out.Losses = append(out.Losses, api.NewFilePath(p))
+	}
+	return out
+}

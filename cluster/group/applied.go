@@ -8,21 +8,20 @@ import (
 	"sync/atomic"
 )
 
-// applied is the index that the state machine has reached, and those who wait
-// for one.
+// applied tracks the state machine's applied index and the goroutines that wait for it.
 type applied struct {
 	index atomic.Uint64
-	next  atomic.Uint64 // least index that is waited for
+	next  atomic.Uint64 // lowest index that has a waiter
 
 	mu      sync.Mutex
 	waiters waiterHeap
 	closed  bool
 }
 
-// A waiter waits for an index.
+// A waiter is a goroutine that waits until an index is applied.
 type waiter struct {
 	index uint64
-	at    int // in the heap; -1 if not in it
+	at    int // position in the heap, or -1
 	woken chan struct{}
 }
 
@@ -31,8 +30,7 @@ func (a *applied) init(index uint64) {
 	a.next.Store(math.MaxUint64)
 }
 
-// set raises the index and wakes those who wait for it. It costs two atomic
-// operations when nobody does.
+// set raises the index and wakes its waiters. It takes no lock if there are none.
 func (a *applied) set(index uint64) {
 	if index <= a.index.Load() {
 		return
@@ -74,8 +72,8 @@ func (a *applied) wait(ctx context.Context, index uint64) error {
 	}
 	heap.Push(&a.waiters, w)
 	a.updateNext()
-	// set stores the index before it looks at next, so one of the two sees the
-	// other's.
+	// set stores the index before it loads next, so either set sees this waiter or this check
+	// sees the new index.
 	if a.index.Load() >= index {
 		heap.Remove(&a.waiters, w.at)
 		a.updateNext()
@@ -105,7 +103,7 @@ func (a *applied) wait(ctx context.Context, index uint64) error {
 	return nil
 }
 
-// close wakes everyone.
+// close wakes all waiters and refuses new ones.
 func (a *applied) close() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -116,7 +114,7 @@ func (a *applied) close() {
 	a.updateNext()
 }
 
-// A waiterHeap has the least index first.
+// A waiterHeap is a min-heap of waiters, ordered by index.
 type waiterHeap []*waiter
 
 func (h waiterHeap) Len() int           { return len(h) }

@@ -14,13 +14,14 @@ import (
 	"github.com/hawserfs/hawser/internal/fsync"
 )
 
-// A checkpoint travels as an archive of its files:
+// A checkpoint is sent as an archive of its files:
 //
 //	"HWSNAP01"
-//	'F' nameLen u16 size u64 name content crc32c u32     for each file; the sum is of all before it
-//	'E' files u32 crc32c u32
+//	'F' nameLen u16  size u64  name  content  crc32c u32    once for each file
+//	'E' files u32  crc32c u32
 //
-// Names are relative, with slashes; numbers are big-endian.
+// Each checksum covers the preceding bytes of its section. Names are relative and use slashes.
+// Numbers are big-endian.
 const (
 	archiveMagic = "HWSNAP01"
 	fileFixed    = 1 + 2 + 8
@@ -30,15 +31,15 @@ const (
 
 var errArchive = errors.New("received a corrupt snapshot")
 
-// An archiveReader makes the archive of a folder, which it removes on Close.
+// An archiveReader streams a directory as an archive, and removes the directory on Close.
 type archiveReader struct {
 	dir   string
-	size  int64 // bytes
+	size  int64 // total bytes of the archive
 	names []string
 	sizes []int64
 
-	next int    // file
-	buf  []byte // what is to be read before the file
+	next int    // index of the next file
+	buf  []byte // framing bytes to return before more content
 	file *os.File
 	left int64
 	sum  uint32
@@ -126,7 +127,7 @@ func (r *archiveReader) open(name string, size int64) error {
 	return nil
 }
 
-// Close removes the folder.
+// Close removes the directory.
 func (r *archiveReader) Close() error {
 	if r.file != nil {
 		_ = r.file.Close()
@@ -135,15 +136,14 @@ func (r *archiveReader) Close() error {
 	return os.RemoveAll(r.dir)
 }
 
-// An archiveWriter unpacks an archive into a new folder. The bytes may come in
-// pieces of any size.
+// An archiveWriter unpacks an archive into a new directory. It accepts writes of any size.
 type archiveWriter struct {
 	dir   string
-	buf   []byte // of the part that is being gathered
-	need  int    // bytes of that part
+	buf   []byte // the framing field that is being received
+	need  int    // full length of that field
 	step  func(*archiveWriter) error
 	file  *os.File
-	left  int64 // bytes of the file's content
+	left  int64 // remaining bytes of the file's content
 	sum   uint32
 	files uint32
 	end   bool
@@ -156,7 +156,7 @@ func newArchiveWriter(dir string) (*archiveWriter, error) {
 	return &archiveWriter{dir: dir, need: len(archiveMagic), step: (*archiveWriter).magic}, nil
 }
 
-// Write takes the next bytes.
+// Write unpacks the next bytes of the archive.
 func (w *archiveWriter) Write(p []byte) (int, error) {
 	n := len(p)
 	for len(p) > 0 {
@@ -185,7 +185,7 @@ func (w *archiveWriter) Write(p []byte) (int, error) {
 	return n, nil
 }
 
-// expect gathers the next part, of n bytes, for step.
+// expect arranges for step to run once the next n bytes have arrived.
 func (w *archiveWriter) expect(n int, step func(*archiveWriter) error) {
 	w.buf, w.need, w.step = w.buf[:0], n, step
 }
@@ -262,7 +262,7 @@ func (w *archiveWriter) finish() error {
 	return nil
 }
 
-// Close completes the folder and makes it durable.
+// Close checks that the archive is complete and syncs its directories.
 func (w *archiveWriter) Close() error {
 	if !w.end {
 		w.abort()

@@ -14,7 +14,7 @@ const (
 	maxBatchDelay    = 2 * time.Millisecond
 )
 
-// A proposal is a sealed command and, once its batch is done, its outcome.
+// A proposal is a command with its checksum and, once its batch is done, its outcome.
 type proposal struct {
 	data, sum []byte
 
@@ -31,7 +31,7 @@ type batcher struct {
 
 	mu   sync.Mutex
 	open *batch        // accepts proposals; may be nil
-	last chan struct{} // done of the newest batch
+	last chan struct{} // the done channel of the newest batch
 }
 
 type batch struct {
@@ -43,8 +43,8 @@ type batch struct {
 	done      chan struct{}
 }
 
-// do runs proposals in one batch and returns them with their outcomes. It returns
-// nil if ctx ends or abort is closed first; they are passed to run all the same.
+// do runs proposals in one batch and returns them with their outcomes. It returns nil if ctx
+// ends or abort is closed first, but the proposals are still passed to run.
 func (b *batcher) do(ctx context.Context, abort <-chan struct{}, proposals ...proposal) []proposal {
 	t, first := b.add(proposals)
 	select {
@@ -92,7 +92,7 @@ func (b *batcher) closeBatch(t *batch) {
 	}
 }
 
-// start runs t when its turn has come.
+// start runs t once the previous batch is done, t is full, or maxBatchDelay has passed.
 func (b *batcher) start(ctx context.Context, t *batch, previous <-chan struct{}) {
 	defer t.cancel()
 	if previous != nil {

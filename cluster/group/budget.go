@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 )
 
-// minShare is the size up to which a log is never compacted for its bytes. A log
-// preallocates as much anyway.
+// minShare is the size up to which the budget never compacts a log. A log preallocates that much
+// anyway.
 const minShare = 1 << 20
 
 // A LogBudget bounds the total size of the Raft logs of a node. At three quarters of the
@@ -41,7 +41,7 @@ func (b *LogBudget) SetLimit(limit int64) {
 	b.wakeLocked()
 }
 
-// segmentSize returns a size of segments at which a compaction frees enough files.
+// segmentSize returns a segment size that is small enough for compaction to free whole files.
 func (b *LogBudget) segmentSize() int {
 	const most = 64 << 20
 	if b == nil {

@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	bootstrapTerm = 1 // of a member that has bootstrapped and seen no election
+	bootstrapTerm = 1 // the term between Bootstrap and the first election
 	campaignPoll  = 5 * time.Millisecond
 )
 
@@ -22,7 +22,7 @@ func (g *Group) Campaign(ctx context.Context) {
 	for g.raft.CurrentTerm() == bootstrapTerm && g.votes.mayVote() == nil {
 		// A request for a vote would keep a voter from bootstrapping.
 		if elected := g.Watch(); g.bootstrapped(ctx) && g.raft.CurrentTerm() == bootstrapTerm {
-			g.trans.stand()
+			g.trans.startElection()
 			select {
 			case <-elected:
 			case <-ctx.Done():

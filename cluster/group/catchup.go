@@ -69,11 +69,11 @@ func (s *logStore) lastTerm() uint64 {
 	return l.Term
 }
 
-// A logCheck is the result of reading the entries that a state machine lacks.
+// A logCheck is the result of verifying the entries that a state machine has not applied.
 type logCheck struct {
 	intact  uint64   // the log is usable up to this index; 0 if not at all
-	last    uint64   // of the log
-	lost    error    // about the first corrupt entry that the state machine lacks
+	last    uint64   // last index of the log
+	lost    error    // the error of the first corrupt entry that is not applied
 	members []Member // in the latest readable configuration; nil if there is none
 }
 
@@ -104,9 +104,8 @@ func (s *logStore) verify(applied uint64) (c logCheck, err error) {
 	return c, nil
 }
 
-// repair truncates a corrupt log at start and returns the loss that the member
-// has yet to make up for, or nil. An only voter has no peer to catch up from, so
-// its log is left for the operator to decide on.
+// repair truncates a corrupt log at start and returns the recorded loss, or nil. A sole voter
+// has no peer to catch up from, so its log is left unchanged and the operator must decide.
 func (s *logStore) repair(cfg *Config, applied uint64) (*disklog.Loss, error) {
 	c, err := s.verify(applied)
 	if err != nil {
@@ -134,7 +133,8 @@ func (s *logStore) repair(cfg *Config, applied uint64) (*disklog.Loss, error) {
 	return disklog.ReadLoss(logDir(cfg.Dir))
 }
 
-// catchUp lets the member vote again once it has made up for a loss.
+// catchUp waits until the member has regained the entries that it lost, and then lets it vote
+// again.
 func (g *Group) catchUp() {
 	loss := g.votes.loss.Load()
 	if loss == nil {

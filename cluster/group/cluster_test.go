@@ -88,7 +88,7 @@ func patient(t *testing.T, change ...func(*Config)) (c *testCluster, leader *tes
 func (c *testCluster) elect(n *testNode) *testNode {
 	c.t.Helper()
 	term := n.group.raft.CurrentTerm()
-	n.group.trans.stand()
+	n.group.trans.startElection()
 	soon(c.t, string(n.id)+" is not elected", func() bool {
 		s := n.group.serving.Load()
 		return s != nil && s.term > term

@@ -18,12 +18,12 @@ const (
 	compactPause = 50 * time.Millisecond
 )
 
-// A compactor makes the state machine durable and removes the start of the log: after
+// A compactor makes the state machine durable and removes the start of the log. It runs after
 // Config.SnapshotThreshold entries, and when the node's LogBudget asks for it.
 //
-// The library's own snapshots are switched off. They know no sizes, need its main
-// goroutine, and can overlap the installation of a newer snapshot. The library does not
-// miss them, because the log keeps the entry at the durable index.
+// The library's own snapshots are disabled, because they ignore sizes, need its main goroutine,
+// and can overlap the installation of a newer snapshot. The library works without them because
+// the log keeps the entry at the durable index.
 type compactor struct {
 	cfg *Config
 	log *logStore
@@ -49,7 +49,8 @@ func (c *compactor) request(size int64) {
 	c.wake.Notify()
 }
 
-// throttle delays an append while the budget is exceeded and waits for this log.
+// throttle delays an append while the budget is exceeded and a compaction of this log is
+// pending.
 func (c *compactor) throttle() {
 	round := *c.round.Load()
 	if !c.cfg.Budget.exceeded() || c.target.Load() == 0 {
@@ -161,7 +162,7 @@ func (c *compactor) cutTo(size int64) (pinned bool, _ error) {
 	return high < wanted, nil
 }
 
-// Snapshot makes the state durable and cuts the log.
+// Snapshot makes the state machine durable and compacts the log.
 func (g *Group) Snapshot() error {
 	g.mu.Lock()
 	if g.closed {

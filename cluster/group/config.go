@@ -16,51 +16,50 @@ type LogStore string
 
 // The log stores.
 const (
-	LogWAL    LogStore = "wal"    // segment files: one sync an append
-	LogBoltDB LogStore = "boltdb" // raft-boltdb: two syncs an append
+	LogWAL    LogStore = "wal"    // segment files, with one sync per append
+	LogBoltDB LogStore = "boltdb" // raft-boltdb, with two syncs per append
 )
 
-// Config says what a group's member on this node is.
+// Config configures this node's member of a group.
 type Config struct {
 	ID      cluster.GroupID
 	Self    cluster.NodeID
-	Dir     string   // the log and snapshots under way; on the state machine's file system
-	Log     LogStore // "" is LogWAL
+	Dir     string   // holds the log and snapshots in transit; must be on the state machine's file system
+	Log     LogStore // default LogWAL
 	Peer    *peer.Endpoint
-	Resolve func(cluster.NodeID) (addr string, ok bool) // where a node's peer endpoint is
-	Machine cluster.StateMachine                        // stays the caller's: Close does not close it
+	Resolve func(cluster.NodeID) (addr string, ok bool) // returns the address of a node's peer endpoint
+	Machine cluster.StateMachine                        // owned by the caller; Close does not close it
 	Logger  *slog.Logger
-	Level   func() cluster.Level   // the cluster's feature level; nil: cluster.Level1
+	Level   func() cluster.Level   // returns the cluster's feature level; nil means cluster.Level1
 	Admit   func(cmd []byte) error // an error makes Propose fail at once; nil admits every command
-	Leases  *LeaseConfig           // nil: no read leases
+	Leases  *LeaseConfig           // nil disables read leases
 
-	Heartbeats *Heartbeats // shared by the groups on Peer; nil: an idle group sends its own
-	Budget     *LogBudget  // shared by the groups on one disk; nil: only entries are counted
+	Heartbeats *Heartbeats // shared by the groups on Peer; if nil, an idle group sends its own heartbeats
+	Budget     *LogBudget  // shared by the groups on one disk; if nil, only the number of entries is limited
 
-	HeartbeatTimeout  time.Duration // silence after which a follower stands for election; default 1 s
+	HeartbeatTimeout  time.Duration // time without a heartbeat after which a follower campaigns; default 1 s
 	ElectionTimeout   time.Duration // default HeartbeatTimeout
-	CommitTimeout     time.Duration // a leader tells followers what is committed after so long; default 2 ms
-	SnapshotInterval  time.Duration // how often the log's length is looked at; default 30 s
-	SnapshotThreshold uint64        // log entries since the last snapshot that make a new one; default 20,000
+	CommitTimeout     time.Duration // delay before a leader sends followers a new commit index; default 2 ms
+	SnapshotInterval  time.Duration // how often the log's length is checked; default 30 s
+	SnapshotThreshold uint64        // number of new log entries that triggers a compaction; default 20,000
 	TrailingLogs      uint64        // log entries kept for lagging members; default 50,000
-	SegmentSize       int           // bytes in a segment of the wal; default 64 MiB, or less under a small Budget
-	MaxProposalBytes  int64         // bytes of commands under way on a leader; default 64 MiB
+	SegmentSize       int           // bytes in a WAL segment; default 64 MiB, or less under a small Budget
+	MaxProposalBytes  int64         // limit for the commands in flight on a leader; default 64 MiB
 
 	// WriteFault, if not nil, is called before each write of the log, term or vote. An error
 	// fails that write. It lets tests of whole nodes inject disk faults.
 	WriteFault func() error
 
-	openDisk  func() (diskLog, error)                          // a test's disk; nil: the log is in Dir
-	clock     func() time.Duration                             // times read leases; nil: leaseclock.Now
-	idlePause time.Duration                                    // between Raft's requests to a follower that has everything
+	openDisk  func() (diskLog, error)                          // replaces the log in Dir, for tests
+	clock     func() time.Duration                             // the clock of read leases; default leaseclock.Now
+	idlePause time.Duration                                    // interval of Raft's requests to a follower that is up to date
 	turnTimer func(begun time.Time, turn int) <-chan time.Time // fires at a turn of a fast election
 }
 
-// maxAppendEntries is the most log entries in one append, on disk and to a
-// follower.
+// maxAppendEntries limits the entries in one append, both to the disk and to a follower.
 const maxAppendEntries = 512
 
-// withDefaults returns the configuration with its zero members filled in.
+// withDefaults validates the configuration and fills in its defaults.
 func (c Config) withDefaults() (Config, error) {
 	switch {
 	case c.Self == "":

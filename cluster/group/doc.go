@@ -1,23 +1,47 @@
-// Package group is a Raft group: it puts a cluster.StateMachine under
-// hashicorp/raft and hides that behind Propose, ReadIndex and WaitApplied.
+// Package group runs one node's member of a Raft group. It connects a cluster.StateMachine to
+// hashicorp/raft, and offers Propose, ReadIndex and WaitApplied on every member.
 //
-// What it adds to the library:
+// # Proposals
 //
-//   - Commands are proposed from any member, and again with the same bytes when
-//     the outcome is not known: the state machine makes them exactly-once.
-//   - The applied index is the state machine's own. Raft's runs ahead of it, and
-//     counts entries (no-ops, barriers) that no state machine sees.
-//   - Reads are linearizable by a quorum of terms (readindex.go), not by
-//     Raft.VerifyLeader, which counts answers to heartbeats that were sent
-//     before the read began: a leader that was paused could serve an old state.
-//   - The state machine is the snapshot. Raft's snapshot store is built over its
-//     checkpoints, and the log is never cut beyond what it has made durable.
-//   - The leader's disk and the followers' write an entry at the same time, not
-//     one after the other (tail.go, which says why nothing can be lost by that).
-//   - An idle leader does not tell its followers every few milliseconds what
-//     they know; one that waits for a commit index is told it at once
-//     (pipeline.go).
-//   - Log entries carry a crc32c, checked when they are stored and read.
-//   - Nodes are known to Raft by their names; addresses are looked up at each
-//     connect, so that a node may move.
+// A follower forwards a command to the leader (forward.go), which appends commands in batches
+// (batch.go). The leader writes its own log while the followers write theirs; tail.go explains
+// why that is safe. Each command carries a CRC32C, which is verified when the entry is stored
+// and when it is read. If the outcome is unknown, Propose sends the same bytes again, and the
+// state machine ensures that they execute once.
+//
+// # Reads
+//
+// The applied index is the state machine's own. The library's runs ahead of it, and counts
+// no-ops and barriers, which the state machine never sees. The leader confirms a read index by
+// asking a quorum for its term (readindex.go). Raft.VerifyLeader is not used, because it counts
+// replies to heartbeats that were sent before the read began, so a leader that was paused could
+// serve stale state. A member with a read lease can skip the round (leaseread.go).
+//
+// # Log and snapshots
+//
+// The state machine serves as the snapshot: a lagging member receives one of its checkpoints
+// (snapshot.go). A compactor removes the start of the log (compact.go), within a budget that a
+// node's groups share (budget.go).
+//
+// # Transport
+//
+// Raft knows nodes by name. Their addresses are resolved for each connection, so a node may
+// move. The leader suppresses appends that carry nothing new, but sends the commit index at once
+// to a follower that waits for it (pipeline.go). Idle groups share their heartbeats
+// (quiesce.go). Followers campaign as soon as the leader's process exits (fastelection.go).
+//
+// # Invariants
+//
+// The log is never compacted beyond the state machine's durable state (logStore.removable).
+//
+// No visible commit index exceeds the leader's durable log (Group.commitIndex, transport.clamp).
+// A former leader acknowledges only durable entries (transport.prepareAppend). A leader uses
+// only configurations that are in its log, and its disk lacks at most the last one
+// (tailLog.storeConfiguration).
+//
+// A replica that lost acknowledged entries neither votes nor campaigns until it has caught up,
+// even across restarts (catchup.go).
+//
+// No replica applies an entry that the holder of a valid read lease has not received
+// (leaseGate).
 package group

@@ -20,7 +20,7 @@ import (
 // The second uses uvarints and needs feature level 3. If it fails, the outcome of all
 // its commands is unknown.
 
-// proposeThere asks the leader to propose.
+// proposeThere forwards a command to the leader.
 func (g *Group) proposeThere(ctx context.Context, cmd []byte) (uint64, []byte, error) {
 	if g.cfg.Level() < cluster.Level3 {
 		return g.forwardOne(ctx, cmd)
@@ -32,7 +32,8 @@ func (g *Group) proposeThere(ctx context.Context, cmd []byte) (uint64, []byte, e
 	return done[0].index, done[0].result, done[0].err
 }
 
-// sendToLeader calls another node that leads, and gives up when the leader changes.
+// sendToLeader calls the leader, which must be another node, and gives up when the leader
+// changes.
 func (g *Group) sendToLeader(ctx context.Context, s peer.Service, head, body []byte) (*peer.Response, error) {
 	l := g.lead.Load()
 	if l.leader == "" || l.leader == g.cfg.Self {
@@ -101,7 +102,7 @@ func (g *Group) proposeFor(ctx context.Context, from cluster.NodeID, cmds ...[]b
 		err = cluster.EAGAIN
 	}
 	if err == nil {
-		g.trans.tell(raft.ServerID(from)) // it may wait until it has applied them
+		g.trans.notifyCommit(raft.ServerID(from)) // the follower may be waiting to apply them
 	}
 	return done, err
 }

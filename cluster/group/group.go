@@ -21,8 +21,7 @@ import (
 // ErrClosed is returned by operations on a closed group.
 var ErrClosed = errors.New("raft group is closed")
 
-// A Group is this node's member of a Raft group. Its methods may be called at
-// any time from any goroutine.
+// A Group is this node's member of a Raft group. It is safe for concurrent use.
 type Group struct {
 	cfg       Config
 	lock      *os.File
@@ -33,27 +32,27 @@ type Group struct {
 	trans     *transport
 	raft      *raft.Raft
 	applied   applied
-	commits   meter.Histogram // what Propose took
+	commits   meter.Histogram // latency of Propose
 
 	lead    atomic.Pointer[leadership]
 	serving atomic.Pointer[service]
-	notify  chan bool             // from Raft: leadership gained or lost
-	observe chan raft.Observation // from Raft: another leader is known
-	local   coalescer             // read indexes as the leader
-	remote  coalescer             // read indexes asked of the leader
+	notify  chan bool             // Raft reports that this member gained or lost leadership
+	observe chan raft.Observation // Raft reports a change of leader
+	local   coalescer             // read index rounds that this member runs as the leader
+	remote  coalescer             // read index requests to the leader
 	voters  voterCalls
 	reads   LeasedReads
 	gate    *leaseGate // nil without Config.Leases
 
-	succeeding atomic.Bool // a leader that may have ended is looked at
-	endedAgain atomic.Bool // another of its connections ended meanwhile
+	probingLeader atomic.Bool // a check for the leader's exit is running
+	endedAgain    atomic.Bool // another of the leader's connections closed during that check
 
-	room      *semaphore.Weighted // bytes of commands under way
-	appends   batcher             // proposals as the leader
-	forwards  batcher             // proposals sent to the leader
-	proposals sync.WaitGroup      // futures of Raft's that are waited for
-	halted    chan struct{}       // closed once Raft has shut down
-	haltOnce  sync.Once
+	proposalBytes *semaphore.Weighted // limits the bytes of commands in flight
+	appends       batcher             // proposals as the leader
+	forwards      batcher             // proposals sent to the leader
+	proposals     sync.WaitGroup      // counts the Raft futures that are outstanding
+	halted        chan struct{}       // closed once Raft has shut down
+	haltOnce      sync.Once
 
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
@@ -61,15 +60,15 @@ type Group struct {
 
 	mu     sync.Mutex
 	closed bool
-	served uint64 // the last term that serve began
+	served uint64 // the last term for which serve was started
 }
 
-// idleRounds is how many requests Raft sends a follower in a heartbeat timeout
-// at most when there is nothing to send. They notice a broken pipeline.
+// idleRounds limits the empty requests that Raft sends to a follower in one heartbeat timeout.
+// These requests detect a broken pipeline.
 const idleRounds = 10
 
-// Open starts the member from what is on disk. It does not bootstrap: a member
-// without state waits to be added by the leader of an existing group.
+// Open starts the member from its state on disk. It does not bootstrap: a member without state
+// waits until the leader of an existing group adds it.
 func Open(cfg Config) (*Group, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -101,7 +100,7 @@ func Open(cfg Config) (*Group, error) {
 	g := &Group{
 		cfg: cfg, lock: lock, log: log,
 		notify: make(chan bool, 16), observe: make(chan raft.Observation, 16),
-		room: semaphore.NewWeighted(cfg.MaxProposalBytes), halted: make(chan struct{}),
+		proposalBytes: semaphore.NewWeighted(cfg.MaxProposalBytes), halted: make(chan struct{}),
 	}
 	if err := g.start(); err != nil {
 		_ = log.Close()
@@ -160,7 +159,7 @@ func (g *Group) start() error {
 		SnapshotThreshold:        math.MaxUint64, // never; see compactor
 		NotifyCh:                 g.notify,
 		Logger:                   logger,
-		NoSnapshotRestoreOnStart: true, // the state machine is at its index
+		NoSnapshotRestoreOnStart: true, // the state machine keeps its own state
 		NoLegacyTelemetry:        true,
 	}, fsm, g.log, g.votes, snaps, g.trans)
 	if err != nil {
@@ -200,7 +199,7 @@ func (g *Group) start() error {
 	return nil
 }
 
-// handlers are the remote services that members call.
+// handlers returns the peer services that the other members call.
 func (g *Group) handlers() map[peer.Service]peer.Handler {
 	return map[peer.Service]peer.Handler{
 		peer.ServicePropose:      g.servePropose,
@@ -214,9 +213,8 @@ func (g *Group) handlers() map[peer.Service]peer.Handler {
 // ID returns the group's number.
 func (g *Group) ID() cluster.GroupID { return g.cfg.ID }
 
-// Bootstrap starts a new group with the given voters, this node among them.
-// Every voter may do so, with the same voters. It does nothing if the group has
-// state here already.
+// Bootstrap starts a new group with the given voters, which must include this node. Every voter
+// may call it with the same list. It does nothing if this member already has state.
 func (g *Group) Bootstrap(voters []Member) error {
 	var c raft.Configuration
 	for _, m := range voters {
@@ -242,15 +240,14 @@ func (g *Group) WaitApplied(ctx context.Context, index uint64) error {
 	return g.applied.wait(ctx, index)
 }
 
-// Applied returns the index of the last entry that the state machine has.
+// Applied returns the index of the last entry that the state machine has applied.
 func (g *Group) Applied() uint64 { return g.applied.index.Load() }
 
-// closeTimeout bounds each of the steps of Close that depend on others.
+// closeTimeout bounds each step of Close that depends on other members.
 const closeTimeout = 3 * time.Second
 
-// Close hands leadership over if this node has it, and stops the member. The
-// state machine is not used any more when it returns, and is the caller's to
-// close.
+// Close transfers leadership if this node has it, and stops the member. Once it returns, the
+// state machine is no longer in use and the caller must close it.
 func (g *Group) Close() error {
 	g.mu.Lock()
 	if g.closed {
@@ -269,7 +266,7 @@ func (g *Group) Close() error {
 	return g.stop()
 }
 
-// stop ends the member at once.
+// stop stops the member without transferring leadership.
 func (g *Group) stop() error {
 	g.reads.stopped.Store(true)
 	for s := range g.handlers() {
@@ -278,8 +275,8 @@ func (g *Group) stop() error {
 	g.cancel()
 	g.applied.close()
 	g.log.tail.end()
-	// Raft forgets the futures of entries that are on their way to the state
-	// machine when it is shut down, so that is let run dry first.
+	// At shutdown, Raft abandons the futures of entries that are queued for the state machine,
+	// so let them drain first.
 	drained := make(chan struct{})
 	go func() {
 		g.proposals.Wait()

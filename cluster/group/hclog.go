@@ -11,9 +11,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// An hcLog is an hclog.Logger on slog. The libraries say much at their levels
-// info and warning that is no concern of an operator: those become debug. So do
-// errors that repeat while a peer is away, which cluster/member reports once.
+// An hcLog adapts slog to hclog.Logger. The library's info and warning messages do not concern
+// an operator, so they are logged at debug level. So are the errors that repeat while a peer is
+// down, which cluster/member reports once.
 type hcLog struct {
 	log  *slog.Logger
 	name string
@@ -24,7 +24,7 @@ var _ hclog.Logger = (*hcLog)(nil)
 
 func newHCLog(l *slog.Logger) *hcLog { return &hcLog{log: l} }
 
-// repeated begins the messages of errors that are logged as debug.
+// repeated lists the prefixes of the error messages that are logged at debug level.
 var repeated = []string{
 	"failed to appendEntries to", "failed to heartbeat to", "failed to pipeline appendEntries",
 	"failed to make requestVote RPC", "failed to start pipeline replication", "failed to get log",
@@ -112,10 +112,10 @@ func (h *hcLog) ResetNamed(name string) hclog.Logger {
 	return &hcLog{log: h.log, name: name, args: h.args}
 }
 
-// SetLevel does nothing: the level is slog's.
+// SetLevel does nothing, because slog controls the level.
 func (h *hcLog) SetLevel(hclog.Level) {}
 
-// GetLevel returns the least level that is emitted.
+// GetLevel returns the lowest level that is emitted.
 func (h *hcLog) GetLevel() hclog.Level {
 	if h.debug() {
 		return hclog.Debug
@@ -123,7 +123,7 @@ func (h *hcLog) GetLevel() hclog.Level {
 	return hclog.Error
 }
 
-// StandardLogger returns a standard logger onto this one.
+// StandardLogger returns a standard logger that writes to this one.
 func (h *hcLog) StandardLogger(o *hclog.StandardLoggerOptions) *log.Logger {
 	return log.New(h.StandardWriter(o), "", 0)
 }

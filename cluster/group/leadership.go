@@ -10,24 +10,24 @@ import (
 	"github.com/hawserfs/hawser/internal/event"
 )
 
-// A leadership is what this node knows about the leader.
+// A leadership is this node's view of who leads the group.
 type leadership struct {
 	leader  cluster.NodeID // "" if not known
-	last    cluster.NodeID // the leader, or the one before there was none
+	last    cluster.NodeID // the leader, or the previous one while there is none
 	self    bool           // this node leads
-	changed chan struct{}  // closed when this is no longer so
+	changed chan struct{}  // closed when this view is replaced
 }
 
 // A service is a term in which this node leads and may answer reads.
 type service struct {
 	term    uint64
-	barrier uint64 // index of the barrier that began it
+	barrier uint64 // index of the term's barrier
 	floor   uint64 // applied index after the barrier
 }
 
-// readIndex returns the applied index that covers the log up to index. Entries of
-// earlier terms and the barrier itself may be ones that no state machine sees and so no
-// Applied reaches; what they cover is in the floor.
+// readIndex returns the applied index that covers the log up to index. The barrier and some
+// earlier entries never reach the state machine, so Applied may never equal their indexes. The
+// floor covers them instead.
 func (s *service) readIndex(index uint64) uint64 {
 	if index <= s.barrier {
 		return s.floor
@@ -44,12 +44,12 @@ func (g *Group) Leader() (cluster.NodeID, bool) {
 // IsLeader reports whether this node leads the group, as far as it knows.
 func (g *Group) IsLeader() bool { return g.raft.State() == raft.Leader }
 
-// Watch returns a channel that is closed at the next change of the leader, or
-// when the group is closed. Call Watch first, then look at Leader, then wait.
+// Watch returns a channel that is closed when the leader changes or the group is closed. To miss
+// no change, call Watch before Leader.
 func (g *Group) Watch() <-chan struct{} { return g.lead.Load().changed }
 
-// watchLeadership follows the leader until Close, and opens the service of each
-// term in which this node leads.
+// watchLeadership tracks the leader until Close, and starts serving each term in which this node
+// leads.
 func (g *Group) watchLeadership() {
 	defer g.wg.Done()
 	defer func() { close(g.lead.Load().changed) }()
@@ -67,8 +67,8 @@ func (g *Group) watchLeadership() {
 // stepDownEvery is the pause between attempts to give up leadership.
 const stepDownEvery = 10 * time.Millisecond
 
-// watchLog gives up leadership when the log cannot be written. Raft sees it at
-// the next entry only, and there need not be one.
+// watchLog gives up leadership when the log cannot be written. Raft would notice only at the
+// next entry, which may never come.
 func (g *Group) watchLog() {
 	defer g.wg.Done()
 	reported := false
@@ -84,7 +84,7 @@ func (g *Group) watchLog() {
 			g.cfg.Logger.Error("cannot write the Raft log; giving up leadership until writes succeed", event.Leader.Attr(), "err", err)
 		}
 		if reported = err != nil; reported && g.IsLeader() {
-			_, _ = g.barrier() // fails, and so ends leadership
+			_, _ = g.barrier() // its failure makes Raft step down
 		}
 		select {
 		case <-time.After(stepDownEvery):
@@ -94,8 +94,8 @@ func (g *Group) watchLog() {
 	}
 }
 
-// commitIndex returns the index up to which entries are known to be committed:
-// on a leader, Raft's own may be of entries that its disk or a lease holder lacks.
+// commitIndex returns the commit index that may be exposed. On a leader, Raft's own index may
+// include entries that its disk or a lease holder lacks.
 func (g *Group) commitIndex() uint64 {
 	return g.gate.limit(min(g.raft.CommitIndex(), g.log.tail.synced.Load()))
 }
@@ -129,9 +129,9 @@ func (g *Group) updateLeadership() {
 	}
 }
 
-// serve begins the service of a term: with one barrier, so that everything that
-// was acknowledged in earlier terms is applied here. It must be the only one:
-// no state machine sees barriers, so a read index must not be one's.
+// serve starts serving reads in a term. It commits one barrier, so that everything acknowledged
+// in earlier terms is applied here. There must be no later barrier: the state machine never sees
+// barriers, so a read index that pointed at one would not be reached.
 func (g *Group) serve(term uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -151,7 +151,7 @@ func (g *Group) serve(term uint64) {
 				}
 				return
 			}
-			select { // a leadership transfer is under way
+			select { // a leadership transfer is in progress
 			case <-time.After(10 * time.Millisecond):
 			case <-g.ctx.Done():
 			}
@@ -159,8 +159,8 @@ func (g *Group) serve(term uint64) {
 	}()
 }
 
-// serveAgain ends the attempt to serve a term. If it has failed, because this
-// node did not lead in that term, it may come to.
+// serveAgain finishes an attempt to serve a term. If the attempt failed because this node did
+// not lead in that term, it allows another, since the node may still win the term.
 func (g *Group) serveAgain(term uint64) {
 	if s := g.serving.Load(); s != nil && s.term >= term {
 		return
@@ -175,8 +175,8 @@ func (g *Group) serveAgain(term uint64) {
 	}
 }
 
-// leads reports whether this node leads in the term. Terms only grow, so that it
-// has led from when the term was read until now.
+// leads reports whether this node leads in term. Terms only grow, so a node that led in term
+// earlier has led without interruption since.
 func (g *Group) leads(term uint64) bool {
 	return g.raft.State() == raft.Leader && g.raft.CurrentTerm() == term
 }

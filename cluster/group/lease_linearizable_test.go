@@ -181,7 +181,7 @@ func leasesAreLinearizable(t *testing.T, seed uint64, faults int) bool {
 			host.process.Lock()
 		}
 		if rng.IntN(2) == 0 {
-			c.nodes[(victim+1)%len(c.nodes)].group.trans.stand()
+			c.nodes[(victim+1)%len(c.nodes)].group.trans.startElection()
 		}
 		time.Sleep(time.Duration(rng.Int64N(int64(3 * readlease.Duration))))
 		if pause {

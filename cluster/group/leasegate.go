@@ -80,7 +80,7 @@ func (g *leaseGate) acknowledge(id raft.ServerID, req *raft.AppendEntriesRequest
 		return
 	}
 	g.mu.Lock()
-	g.grants.Acknowledge(string(id), req.Term, says(req).index)
+	g.grants.Acknowledge(string(id), req.Term, stateAfter(req).index)
 	g.mu.Unlock()
 	select {
 	case g.acked <- struct{}{}:

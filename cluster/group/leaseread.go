@@ -25,7 +25,7 @@ type LeaseConfig struct {
 type LeaseStats struct {
 	Local    uint64        // checks that needed no message
 	Fallback uint64        // checks that needed the leader or a quorum
-	Delay    time.Duration // for which committed entries waited for lease holders
+	Delay    time.Duration // total time that committed entries waited for lease holders
 }
 
 // LeasedReads orders reads with a read lease, which it renews while reads continue.
@@ -68,8 +68,9 @@ func (r *LeasedReads) Stats() LeaseStats {
 	return s
 }
 
-// Current reports whether the local replica can serve linearizable reads as it is: those
-// that depend on no scoped command other than key's, and all reads. It does not block.
+// Current reports whether the local replica can serve linearizable reads now. forKey covers the
+// reads that depend on no scoped command other than those of key, and forAll covers every read.
+// It does not block.
 func (r *LeasedReads) Current(key uint64) (forKey, forAll bool) {
 	l, applied := r.lease(), r.g.Applied()
 	if !r.holder.CurrentFor(l, applied, key) {

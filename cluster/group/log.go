@@ -21,11 +21,11 @@ import (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// errLogCorrupt is what reading a damaged log entry returns.
+// errLogCorrupt is the error for reading a corrupt log entry.
 var errLogCorrupt = disklog.ErrCorrupt
 
-// seal returns a copy of cmd and its checksum, which travels as the entry's
-// Extensions. Raft keeps both for as long as it likes.
+// seal returns a copy of cmd and its checksum, which is stored in the entry's Extensions. Raft
+// may retain both indefinitely.
 func seal(cmd []byte) (data, sum []byte) {
 	b := make([]byte, len(cmd), len(cmd)+4)
 	copy(b, cmd)
@@ -61,7 +61,7 @@ type diskLog interface {
 	Size() int64 // bytes on disk; it does not block
 }
 
-// lockDir makes sure that no other process uses dir. Closing the file unlocks.
+// lockDir locks dir against other processes. Closing the file releases the lock.
 func lockDir(dir string) (*os.File, error) {
 	f, err := os.OpenFile(filepath.Join(dir, "LOCK"), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -114,16 +114,16 @@ const (
 	cacheBytes   = 16 << 20
 )
 
-// A logStore is the log as Raft sees it: a disk log with checksums, a cache of
-// the newest entries (each follower reads each entry), and a guard that keeps
-// what the state machine has not made durable.
+// A logStore is the log that Raft uses. To a disk log it adds checksums, a cache of the newest
+// entries (each is read once for every follower), and a guard against removing entries that the
+// state machine has not made durable.
 type logStore struct {
 	diskLog
-	tail    *tailLog      // the diskLog of a member that runs
+	tail    *tailLog      // the same as diskLog while the member runs
 	durable atomic.Uint64 // the state machine's durable index
-	first   atomic.Uint64 // of the log; 0 if it is empty
+	first   atomic.Uint64 // first index of the log; 0 if it is empty
 
-	monitor    *monitoredLog // below the tail
+	monitor    *monitoredLog // the layer between the tail and the disk
 	pins       retention
 	appending  func(last uint64) // runs before each append; may be nil
 	received   func([]*raft.Log) // sees entries before StoreLogs returns; may be nil
@@ -135,11 +135,11 @@ type logStore struct {
 	mu    sync.RWMutex
 	ring  [cacheEntries]*raft.Log // by index modulo cacheEntries
 	low   uint64                  // no entry below it is cached
-	high  uint64                  // nor above it
+	high  uint64                  // no entry above it is cached
 	bytes int
 }
 
-// newLogStore puts a log with a tail over a disk log.
+// newLogStore wraps a disk log in a monitor and an in-memory tail.
 func newLogStore(disk diskLog) (*logStore, error) {
 	monitor := &monitoredLog{diskLog: disk}
 	tail, err := newTailLog(monitor)
@@ -149,10 +149,9 @@ func newLogStore(disk diskLog) (*logStore, error) {
 	return &logStore{diskLog: tail, tail: tail, monitor: monitor}, nil
 }
 
-// IsMonotonic says that entries have no gaps, so that Raft removes all older
-// entries after installing a snapshot. For a log that may have gaps it would
-// leave them, among them entries of dead terms, and a later leader would
-// replicate those.
+// IsMonotonic tells Raft that the log has no gaps, so that it removes all older entries after
+// installing a snapshot. Otherwise it would keep them, including uncommitted entries of old
+// terms, and a later leader would replicate those.
 func (s *logStore) IsMonotonic() bool { return true }
 
 // GetLog reads an entry. An unreadable one that the state machine has made durable
@@ -234,8 +233,8 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-// append writes entries, and makes up for the failures that Raft does not handle
-// (see retry.go).
+// append writes entries, and compensates for the failures that Raft does not handle (see
+// retry.go).
 func (s *logStore) append(logs []*raft.Log) error {
 	if s.retry.stopped.Load() {
 		return errTailClosed
@@ -266,7 +265,7 @@ func (s *logStore) dropObsolete() error {
 
 func entryBytes(l *raft.Log) int { return len(l.Data) + 256 }
 
-// cache remembers an entry and forgets the oldest ones beyond the bounds.
+// cache adds an entry to the cache and evicts the oldest ones beyond its bounds.
 func (s *logStore) cache(l *raft.Log) {
 	slot := &s.ring[l.Index%cacheEntries]
 	if *slot != nil {
@@ -293,8 +292,8 @@ func (s *logStore) forget(index uint64) {
 	}
 }
 
-// DeleteRange cuts the log's head or its tail. Of the head it removes only what is
-// removable, whatever Raft asks for.
+// DeleteRange removes a prefix or a suffix of the log. It limits a prefix to what is removable,
+// even if Raft asks for more.
 func (s *logStore) DeleteRange(low, high uint64) error {
 	first, err := s.FirstIndex()
 	if err != nil {
@@ -324,7 +323,7 @@ func (s *logStore) removable(high uint64) uint64 {
 	return s.pins.limit(min(high, max(s.durable.Load(), 1)-1))
 }
 
-// cut deletes entries and sees where the log begins now.
+// cut deletes entries and updates the log's first index.
 func (s *logStore) cut(low, high uint64) error {
 	if low > high {
 		return nil
@@ -346,9 +345,9 @@ func (s *logStore) cut(low, high uint64) error {
 	return err
 }
 
-// checkStart refuses a log that does not continue the state machine's state, and
-// removes one that ends before it (a crash came between the installation of a
-// snapshot and the removal of the log before it).
+// checkStart refuses a log that does not continue from the state machine's applied index. It
+// removes a log that ends before that index, which a crash just after the installation of a
+// snapshot leaves behind.
 func (s *logStore) checkStart(applied uint64) error {
 	first, err := s.FirstIndex()
 	if err != nil {

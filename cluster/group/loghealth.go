@@ -29,7 +29,7 @@ type monitoredLog struct {
 
 	mu       sync.Mutex
 	inFlight []time.Time // start times, oldest first
-	lastErr  error       // of the latest write
+	lastErr  error       // error of the latest write
 	// appendErr is the error of the latest append, which began at appendIndex. Other
 	// writes do not clear it: they overwrite in place and succeed on a full disk.
 	appendErr   error

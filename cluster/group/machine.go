@@ -10,8 +10,7 @@ import (
 	"github.com/hawserfs/hawser/internal/readlease"
 )
 
-// A machine puts the state machine under Raft. Raft calls it from one
-// goroutine.
+// A machine adapts the state machine to Raft, which calls it from one goroutine.
 type machine struct {
 	sm        cluster.StateMachine
 	log       *logStore
@@ -19,10 +18,10 @@ type machine struct {
 	applied   *applied
 	gate      *leaseGate
 	holder    *readlease.Holder
-	committed func()          // there are new entries
+	committed func()          // called when new entries are committed
 	last      uint64          // index of the last entry that was seen
 	entries   []cluster.Entry // reused
-	refused   error           // why nothing is applied any more
+	refused   error           // once set, no more entries are applied
 }
 
 var _ raft.BatchingFSM = (*machine)(nil)
@@ -30,12 +29,11 @@ var _ raft.BatchingFSM = (*machine)(nil)
 // Apply applies one entry.
 func (m *machine) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l})[0] }
 
-// ApplyBatch applies commands and configurations and returns the commands'
-// results. Raft leaves out entries that are not for the state machine, so
-// indexes rise, but not by one.
+// ApplyBatch applies commands and configurations and returns the commands' results. Raft omits
+// the entries that are not for the state machine, so the indexes may have gaps.
 //
-// Entries are applied when they are on this member's disk (see tail.go). If the
-// disk fails until the member stops, they never are: the results are errors.
+// Entries are applied only once they are on this member's disk (see tail.go). If the disk keeps
+// failing until the member stops, they are not applied and their results are errors.
 func (m *machine) ApplyBatch(logs []*raft.Log) []any {
 	results := make([]any, len(logs))
 	if m.refused == nil && on(ruleGate) {
@@ -90,10 +88,9 @@ func (m *machine) run(results []any) {
 // Snapshot is never called: the compactor replaces the library's snapshots.
 func (m *machine) Snapshot() (raft.FSMSnapshot, error) { return nil, errors.ErrUnsupported }
 
-// Restore replaces the state by the received snapshot that snapshotStore.Open
-// was called for just before. One that is not newer than the state is refused:
-// the leader may have sent it long ago, and to go back would lose what has been
-// acknowledged since.
+// Restore replaces the state with the received snapshot that Raft has just opened with
+// snapshotStore.Open. It refuses a snapshot that is not newer than the state: the leader may
+// have sent it long ago, and going back would lose entries that were acknowledged since.
 func (m *machine) Restore(r io.ReadCloser) error {
 	defer r.Close()
 	in := m.snaps.takeOpened()

@@ -9,7 +9,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// A Member is a node's part in a group.
+// A Member is a node in a group's configuration.
 type Member struct {
 	ID    cluster.NodeID
 	Voter bool
@@ -50,7 +50,7 @@ func decodeConfiguration(index uint64, configuration []byte) (c raft.Configurati
 	return raft.DecodeConfiguration(configuration), nil
 }
 
-// changeTimeout bounds how long a change of members waits for the one before.
+// changeTimeout returns how long a membership change may wait for the previous one.
 func changeTimeout(ctx context.Context) time.Duration {
 	if d, ok := ctx.Deadline(); ok {
 		return max(time.Until(d), time.Millisecond)
@@ -58,8 +58,8 @@ func changeTimeout(ctx context.Context) time.Duration {
 	return 10 * time.Second
 }
 
-// AddMember makes id a voter or a non-voter, whatever it was before. A node that
-// does not lead returns EAGAIN.
+// AddMember adds id as a voter or a non-voter, or changes the role of an existing member. A node
+// that does not lead returns EAGAIN.
 func (g *Group) AddMember(ctx context.Context, id cluster.NodeID, voter bool) error {
 	members, err := g.Members()
 	if err != nil {
@@ -83,8 +83,7 @@ func (g *Group) AddMember(ctx context.Context, id cluster.NodeID, voter bool) er
 	})
 }
 
-// RemoveMember takes id out of the group. A node that does not lead returns
-// EAGAIN.
+// RemoveMember removes id from the group. A node that does not lead returns EAGAIN.
 func (g *Group) RemoveMember(ctx context.Context, id cluster.NodeID) error {
 	return g.change(ctx, func(timeout time.Duration) raft.IndexFuture {
 		return g.raft.RemoveServer(raft.ServerID(id), 0, timeout)

@@ -8,90 +8,86 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Bounds of the pause between requests that tell a follower nothing new: how
-// long it may be, and how soon after one such request was left out another is
-// sent all the same. A leader that hands leadership over asks in a loop whether
-// all was sent, and only the pipeline, when it is full, slows that down.
+// These bound the suppression of requests that carry nothing new. Such a request is sent anyway
+// after maxQuiet, or if it comes within minQuiet of a suppressed one. The latter is needed
+// because a leadership transfer polls the follower in a loop, which only a full pipeline slows
+// down.
 const (
 	maxQuiet = 25 * time.Millisecond
 	minQuiet = time.Millisecond
 )
 
-// A pipeline is the library's pipeline of requests to one follower, but it
-// cannot get stuck, and leaves out what the follower knows.
+// A pipeline wraps the library's pipeline of requests to one follower, and changes it in three
+// ways.
 //
-// The library's hands each answer to a consumer before it takes the next
-// request. Raft's consumer stops at the first answer that is not a success; its
-// sender may be in the pipeline at that moment, and would wait there for ever:
-// the follower gets nothing any more, and the member cannot be shut down. So
-// here answers are taken whether they are wanted or not. How many requests are
-// under way is bounded in the library.
+// It cannot deadlock. The library's pipeline passes each reply to a consumer before it accepts
+// the next request, and Raft's consumer stops at the first unsuccessful reply. A sender that is
+// in the pipeline at that moment would block forever, so the follower would receive nothing more
+// and the member could not shut down. This pipeline therefore queues replies whether or not they
+// are consumed. The library bounds the requests in flight.
 //
-// The library tells a new commit index with the next entries, or after a pause
-// that all leaders would spend in waking up if it were as short as followers need
-// it. So here followers are told (tell): at once one that has had a command
-// committed or asks for a read index, and is about to wait for it, and all of them
-// a little later (transport.announce).
+// It sends the commit index promptly. The library sends it with the next entries or after a
+// pause, and a pause as short as followers need would keep every idle leader busy. Instead,
+// notifyCommit sends it at once to a follower that forwarded a command or requested a read
+// index, and transport.announce sends it to all followers shortly afterwards.
 //
-// A request without entries that says what the one before has said is left out.
-// No answer to it is made up, so that the leader's lease counts only what the
-// follower said, as it does to heartbeats, which have a connection of their own.
+// It suppresses a request without entries that repeats the previous one. No reply is fabricated,
+// so the leader's lease counts only the follower's real replies, including those to heartbeats,
+// which use their own connection.
 type pipeline struct {
 	raft.AppendPipeline
-	clamp  func(*raft.AppendEntriesRequest)
-	commit func() uint64                    // up to where entries are committed, and on this leader's disk
-	acked  func(*raft.AppendEntriesRequest) // the follower accepted the request
-	closed func(*pipeline)
-	quiet  time.Duration // after which a request is sent that has nothing new
-	out    chan raft.AppendFuture
-	news   chan struct{} // the follower is to hear the commit index
-	stop   chan struct{}
-	once   sync.Once
+	clamp        func(*raft.AppendEntriesRequest)
+	commit       func() uint64                    // returns the highest index that is committed and on this leader's disk
+	acked        func(*raft.AppendEntriesRequest) // the follower accepted the request
+	closed       func(*pipeline)
+	quiet        time.Duration // time after which a request is sent even if it carries nothing new
+	out          chan raft.AppendFuture
+	commitWanted chan struct{} // asks for the commit index to be sent
+	stop         chan struct{}
+	once         sync.Once
 
 	// quiesce may block while the follower needs nothing, and reports whether it did.
-	quiesce   func(said, chan<- raft.AppendFuture) bool
-	idleAfter time.Duration // 0: never
+	quiesce   func(followerState, chan<- raft.AppendFuture) bool
+	idleAfter time.Duration // idle time before quiesce is called; 0 means never
 	idleSince time.Time     // zero while busy; for Raft's replication goroutine only
 
-	flying atomic.Int32 // requests without an answer
-	owed   atomic.Bool  // it is to hear it, but requests are under way
+	flying    atomic.Int32 // number of requests in flight
+	commitDue atomic.Bool  // the commit index is due once no request is in flight
 
-	mu      sync.Mutex // held while sending
-	last    said       // what was sent last
-	head    raft.AppendEntriesRequest
-	lastAt  time.Time
-	leftOut time.Time // when a request was left out
+	mu           sync.Mutex    // held while sending
+	last         followerState // the follower's state after the last request
+	head         raft.AppendEntriesRequest
+	lastAt       time.Time
+	suppressedAt time.Time // when a request was last suppressed
 }
 
-// said is what a follower knows after a request.
-type said struct{ term, index, indexTerm, commit uint64 }
+// A followerState is what a follower knows after it has accepted a request.
+type followerState struct{ term, index, indexTerm, commit uint64 }
 
-// open starts a pipeline that has all of its settings.
+// open starts a pipeline whose settings are filled in.
 func (p *pipeline) open() *pipeline {
-	p.out, p.news, p.stop = make(chan raft.AppendFuture), make(chan struct{}, 1), make(chan struct{})
+	p.out, p.commitWanted, p.stop = make(chan raft.AppendFuture), make(chan struct{}, 1), make(chan struct{})
 	go p.pump()
-	go p.newsLoop()
+	go p.commitLoop()
 	return p
 }
 
-// AppendEntries sends a request, if it has something new: entries or a commit
-// index. The follower gets the requests of one pipeline in their order, and
-// when one is lost or refused, the pipeline ends, and the next sends anew what
-// there is; so what was sent last need not be sent again, answered or not. Raft
-// does not look at the future that it returns, which is nil for one that is not
-// sent.
+// AppendEntries sends a request if it has entries or a new commit index. The last request need
+// not be repeated, even if it is unanswered: the follower receives a pipeline's requests in
+// order, and a lost or rejected one ends the pipeline, after which Raft resends what is missing.
+// The future of a suppressed request is nil, which is safe because Raft ignores it.
 func (p *pipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	p.clamp(req)
-	if p.idle(req) && p.quiesce(says(req), p.out) {
+	if p.idle(req) && p.quiesce(stateAfter(req), p.out) {
 		p.idleSince = time.Time{}
 		return nil, nil
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
-	s := says(req)
-	if len(req.Entries) == 0 && s == p.last && now.Sub(p.lastAt) < p.quiet && now.Sub(p.leftOut) >= minQuiet {
-		p.leftOut = now
+	s := stateAfter(req)
+	if len(req.Entries) == 0 && s == p.last && now.Sub(p.lastAt) < p.quiet && now.Sub(p.suppressedAt) >= minQuiet {
+		p.suppressedAt = now
 		return nil, nil
 	}
 	p.last, p.lastAt = s, now
@@ -100,11 +96,11 @@ func (p *pipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.Appe
 	return p.AppendPipeline.AppendEntries(req, resp)
 }
 
-// idle reports whether the follower has had all that req says for idleAfter.
+// idle reports whether the follower has known everything in req for idleAfter.
 func (p *pipeline) idle(req *raft.AppendEntriesRequest) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if s := says(req); len(req.Entries) > 0 || s != p.last || s.commit != s.index || p.flying.Load() > 0 {
+	if s := stateAfter(req); len(req.Entries) > 0 || s != p.last || s.commit != s.index || p.flying.Load() > 0 {
 		p.idleSince = time.Time{}
 		return false
 	}
@@ -114,49 +110,49 @@ func (p *pipeline) idle(req *raft.AppendEntriesRequest) bool {
 	return p.idleAfter > 0 && time.Since(p.idleSince) >= p.idleAfter
 }
 
-// head returns what all requests of a leader's term have in common.
+// head returns the fields that all requests of a leader's term have in common.
 func head(req *raft.AppendEntriesRequest) raft.AppendEntriesRequest {
 	return raft.AppendEntriesRequest{RPCHeader: req.RPCHeader, Term: req.Term}
 }
 
-// says returns what a follower knows when it has taken a request.
-func says(req *raft.AppendEntriesRequest) said {
-	s := said{term: req.Term, index: req.PrevLogEntry, indexTerm: req.PrevLogTerm, commit: req.LeaderCommitIndex}
+// stateAfter returns what a follower knows after it has accepted req.
+func stateAfter(req *raft.AppendEntriesRequest) followerState {
+	s := followerState{term: req.Term, index: req.PrevLogEntry, indexTerm: req.PrevLogTerm, commit: req.LeaderCommitIndex}
 	if n := len(req.Entries); n > 0 {
 		s.index, s.indexTerm = req.Entries[n-1].Index, req.Entries[n-1].Term
 	}
 	return s
 }
 
-// tell tells the follower the commit index, if that is news. It does not wait.
-func (p *pipeline) tell() {
+// notifyCommit sends the commit index to the follower if it has advanced. It does not block.
+func (p *pipeline) notifyCommit() {
 	select {
-	case p.news <- struct{}{}:
+	case p.commitWanted <- struct{}{}:
 	default:
 	}
 }
 
-// newsLoop tells commit indexes until the pipeline is closed.
-func (p *pipeline) newsLoop() {
+// commitLoop serves notifyCommit until the pipeline is closed.
+func (p *pipeline) commitLoop() {
 	for {
 		select {
-		case <-p.news:
-			p.sendNews()
+		case <-p.commitWanted:
+			p.sendCommit()
 		case <-p.stop:
 			return
 		}
 	}
 }
 
-// sendNews sends the request that Raft would send next, if it had no entries.
-// Raft's sender sees an error by itself. While requests are under way it waits:
-// few can be, the next may have entries, and that says it too.
-func (p *pipeline) sendNews() {
-	p.owed.Store(true)
+// sendCommit sends an empty append with the current commit index. It is deferred while requests
+// are in flight, because only a few may be, and the next one with entries carries the index too.
+// Errors are ignored, since Raft's own sender sees them as well.
+func (p *pipeline) sendCommit() {
+	p.commitDue.Store(true)
 	if p.flying.Load() > 0 {
 		return
 	}
-	p.owed.Store(false)
+	p.commitDue.Store(false)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	commit := min(p.commit(), p.last.index)
@@ -170,7 +166,7 @@ func (p *pipeline) sendNews() {
 	_, _ = p.AppendPipeline.AppendEntries(&req, new(raft.AppendEntriesResponse))
 }
 
-// pump hands answers on in their order until the pipeline is closed.
+// pump forwards replies to Raft, in order, until the pipeline is closed.
 func (p *pipeline) pump() {
 	var queue []raft.AppendFuture
 	for {
@@ -185,8 +181,8 @@ func (p *pipeline) pump() {
 				p.acked(f.Request())
 			}
 			queue = append(queue, f)
-			if p.flying.Add(-1) == 0 && p.owed.Load() {
-				p.tell()
+			if p.flying.Add(-1) == 0 && p.commitDue.Load() {
+				p.notifyCommit()
 			}
 		case out <- first:
 			queue = queue[1:]
@@ -196,7 +192,7 @@ func (p *pipeline) pump() {
 	}
 }
 
-// Consumer returns the channel of answers.
+// Consumer returns the channel of replies.
 func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.out }
 
 // Close closes the pipeline and its connection.

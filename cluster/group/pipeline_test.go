@@ -151,7 +151,7 @@ func TestPipelineTellsTheCommitIndex(t *testing.T) {
 		w := &wire{strictPipeline: strictPipeline{make(chan raft.AppendFuture)}}
 		p := testPipeline(w, time.Hour)
 		defer p.Close()
-		p.tell() // nothing was sent, so it is not known what the follower has
+		p.notifyCommit() // nothing was sent, so it is not known what the follower has
 		synctest.Wait()
 		req := &raft.AppendEntriesRequest{
 			RPCHeader: raft.RPCHeader{ID: []byte("n1")}, Term: 3, PrevLogEntry: 10, PrevLogTerm: 2, LeaderCommitIndex: 10,
@@ -160,14 +160,14 @@ func TestPipelineTellsTheCommitIndex(t *testing.T) {
 		if _, err := p.AppendEntries(req, nil); err != nil {
 			t.Fatal(err)
 		}
-		p.tell()
+		p.notifyCommit()
 		synctest.Wait()
 		if n := len(w.requests()); n != 1 {
 			t.Fatalf("%d requests while one is under way", n)
 		}
 		w.done <- refusal{}
 		soon(t, "not told", func() bool { return len(w.requests()) > 1 })
-		p.tell()
+		p.notifyCommit()
 		synctest.Wait()
 		got := w.requests()
 		if len(got) != 2 {
@@ -203,12 +203,12 @@ func TestFollowerHearsAtOnceWhatItWaitsFor(t *testing.T) {
 // TestPipelineBeginsWithWhatWasCommittedBefore: the first entries of a leader go
 // out before there is a pipeline, and so does no news of their commit.
 func TestPipelineBeginsWithWhatWasCommittedBefore(t *testing.T) {
-	tr := &transport{tail: &tailLog{}, heard: make(map[raft.ServerID]heard), pipelines: make(map[raft.ServerID]*pipeline)}
+	tr := &transport{tail: &tailLog{}, accepted: make(map[raft.ServerID]acceptedAppend), pipelines: make(map[raft.ServerID]*pipeline)}
 	tr.tail.synced.Store(12)
 	commit := func() uint64 { return 12 }
 	tr.commit.Store(&commit)
-	tr.took("n2", &raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 11, PrevLogTerm: 2, Entries: []*raft.Log{{Index: 12, Term: 3}}})
-	tr.took("n2", &raft.AppendEntriesRequest{Term: 3}) // a heartbeat says nothing about the log
+	tr.recordAccepted("n2", &raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 11, PrevLogTerm: 2, Entries: []*raft.Log{{Index: 12, Term: 3}}})
+	tr.recordAccepted("n2", &raft.AppendEntriesRequest{Term: 3}) // a heartbeat says nothing about the log
 	w := &wire{strictPipeline: strictPipeline{make(chan raft.AppendFuture)}}
 	defer tr.open("n2", w).Close()
 	soon(t, "not told", func() bool { return len(w.requests()) == 1 })

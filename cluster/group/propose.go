@@ -13,14 +13,14 @@ import (
 	"github.com/hawserfs/hawser/cluster/peer"
 )
 
-// Bounds of the pause before the next attempt, if the leader does not change.
+// These bound the backoff between attempts while the leader does not change.
 const (
 	minPause = 2 * time.Millisecond
 	maxPause = 100 * time.Millisecond
 )
 
-// raftError maps Raft's errors: EAGAIN for those after which another node, or
-// the same one later, may do better.
+// raftError translates Raft's errors. It returns EAGAIN where a retry, here or on another node,
+// may succeed.
 func raftError(err error) error {
 	switch {
 	case err == nil:
@@ -34,8 +34,7 @@ func raftError(err error) error {
 	return err
 }
 
-// pause waits before another attempt: until the leader changes, or a little
-// longer each time.
+// pause backs off exponentially before another attempt, and returns early if the leader changes.
 func (g *Group) pause(ctx context.Context, l *leadership, attempt int) error {
 	t := time.NewTimer(min(minPause<<min(attempt, 10), maxPause))
 	defer t.Stop()
@@ -50,11 +49,10 @@ func (g *Group) pause(ctx context.Context, l *leadership, attempt int) error {
 	return nil
 }
 
-// Propose commits a command, from any member, and returns its index and result
-// when it is applied on the leader. While the outcome is not known, because a
-// leader or a connection was lost, it proposes the same bytes again, until ctx
-// ends: commands must be such that the state machine applies them once. When
-// ctx ends first, the command may still be committed.
+// Propose commits a command and returns its index and result once the leader has applied it. Any
+// member may call it. While the outcome is unknown, because the leader or a connection was lost,
+// it proposes the same bytes again, so the state machine must recognize duplicates. If ctx ends
+// first, the command may still be committed.
 func (g *Group) Propose(ctx context.Context, cmd []byte) (index uint64, result []byte, err error) {
 	if len(cmd) > cluster.MaxCommand {
 		return 0, nil, cluster.EINVAL.Errorf("invalid command size of %d bytes", len(cmd))
@@ -105,7 +103,7 @@ func (g *Group) proposeHere(ctx context.Context, cmd []byte) (uint64, []byte, er
 	return done[0].index, done[0].result, nil
 }
 
-// proposalWeight is what a command counts against Config.MaxProposalBytes.
+// proposalWeight returns the bytes that a command counts against Config.MaxProposalBytes.
 func proposalWeight(cmd []byte) int64 { return int64(len(cmd)) + 512 }
 
 // commit proposes commands as the leader, and fails if any of them does. They are
@@ -118,13 +116,13 @@ func (g *Group) commit(ctx context.Context, cmds ...[]byte) ([]proposal, error) 
 	for _, cmd := range cmds {
 		weight += proposalWeight(cmd)
 	}
-	if !g.room.TryAcquire(weight) {
-		if err := g.room.Acquire(ctx, weight); err != nil {
+	if !g.proposalBytes.TryAcquire(weight) {
+		if err := g.proposalBytes.Acquire(ctx, weight); err != nil {
 			return nil, err
 		}
 	}
 	if !g.track(len(cmds)) {
-		g.room.Release(weight)
+		g.proposalBytes.Release(weight)
 		return nil, ErrClosed
 	}
 	proposals := make([]proposal, len(cmds))
@@ -163,7 +161,7 @@ func (g *Group) appendBatch(_ context.Context, proposals []proposal) {
 		futures[i] = g.raft.ApplyLog(raft.Log{Data: proposals[i].data, Extensions: proposals[i].sum}, 0)
 	}
 	var weight int64
-	for i, f := range slices.Backward(futures) { // the last one first: one wake-up
+	for i, f := range slices.Backward(futures) { // waiting for the last one first needs only one wake-up
 		p := &proposals[i]
 		weight += proposalWeight(p.data)
 		if p.err = raftError(g.outcome(f)); p.err != nil {
@@ -178,7 +176,7 @@ func (g *Group) appendBatch(_ context.Context, proposals []proposal) {
 		}
 	}
 	g.proposals.Add(-len(proposals))
-	g.room.Release(weight)
+	g.proposalBytes.Release(weight)
 }
 
 // barrier commits a barrier and returns its index. It gives up when the group stops,
@@ -199,7 +197,7 @@ func (g *Group) barrier() (uint64, error) {
 	return f.(raft.IndexFuture).Index(), nil
 }
 
-// await runs a step of Raft's that knows nothing of contexts.
+// await runs a Raft call that takes no context, and stops waiting for it when ctx ends.
 func await(ctx context.Context, wg *sync.WaitGroup, step func() error) error {
 	done := make(chan error, 1)
 	wg.Add(1)

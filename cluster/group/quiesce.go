@@ -49,9 +49,9 @@ func (q *quiescer) appending(last uint64) {
 
 // holdReplication blocks while shared heartbeats serve a follower that knows s.
 // It reports whether it blocked.
-func (q *quiescer) holdReplication(id raft.ServerID, s said, replies chan<- raft.AppendFuture) bool {
+func (q *quiescer) holdReplication(id raft.ServerID, s followerState, replies chan<- raft.AppendFuture) bool {
 	g := q.g
-	// The service of a term also shows that Open has finished with g.
+	// A non-nil serving also shows that Open has finished initializing g.
 	if g.serving.Load() == nil || g.cfg.Level() < cluster.Level4 {
 		return false
 	}

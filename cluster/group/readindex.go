@@ -12,14 +12,13 @@ import (
 	"github.com/hawserfs/hawser/cluster/peer"
 )
 
-// A linearizable read needs an index that covers every command that was
-// acknowledged before the read began. The leader of term T, after its barrier,
-// takes its commit index and then asks the voters for their current term. If a
-// majority, itself included, is at T, no later leader had been elected when the
-// first of them answered: its majority would have shared a voter with this one,
-// and that voter's term would be higher. So nothing had been acknowledged but by
-// this leader, up to the index taken. Answers count only if they were asked for
-// after the index was taken; no clock is involved.
+// A linearizable read needs an index that covers every command acknowledged before the read
+// began. After its barrier, the leader of term T reads its commit index and then asks the voters
+// for their current terms. Suppose that a majority, including the leader, is in T. Then no later
+// leader had been elected when the first of them replied, because its majority would share a
+// voter with this one, and that voter's term would be higher. So the commit index covers every
+// acknowledged command. Only replies to requests sent after the index was read count, and no
+// clock is involved.
 
 // ReadIndex returns an index such that a read of a state machine that has
 // applied it is linearizable. Concurrent calls share rounds.
@@ -27,7 +26,7 @@ func (g *Group) ReadIndex(ctx context.Context) (uint64, error) {
 	return g.readIndex(ctx, &g.remote)
 }
 
-// readIndex retries rounds until one succeeds. A follower joins those of remote.
+// readIndex retries rounds until one succeeds. A follower joins the rounds of remote.
 func (g *Group) readIndex(ctx context.Context, remote *coalescer) (uint64, error) {
 	for attempt := 0; ; attempt++ {
 		l := g.lead.Load()
@@ -71,7 +70,7 @@ func (g *Group) readAsLeader() (uint64, error) {
 // read lease instead of a quorum.
 const allowLease = 1
 
-// askLeader runs one round on another member.
+// askLeader runs one round on a follower, by asking the leader for a read index.
 func (g *Group) askLeader(head []byte) (index uint64, err error) {
 	if g.ctx.Err() != nil {
 		return 0, ErrClosed
@@ -118,21 +117,21 @@ func (g *Group) serveReadIndex(ctx context.Context, req *peer.Request) (peer.Rep
 		}
 		return peer.Reply{}, err
 	}
-	g.trans.tell(raft.ServerID(req.From)) // which will wait until it has applied it
+	g.trans.notifyCommit(raft.ServerID(req.From)) // the follower is about to wait for this index
 	return peer.Reply{Head: binary.BigEndian.AppendUint64(nil, index)}, nil
 }
 
-// serveTerm tells the leader this member's current term. Raft raises it before
-// it grants a vote.
+// serveTerm replies with this member's current term. Raft raises the term before it grants a
+// vote.
 func (g *Group) serveTerm(context.Context, *peer.Request) (peer.Reply, error) {
 	return peer.Reply{Head: binary.BigEndian.AppendUint64(nil, g.raft.CurrentTerm())}, nil
 }
 
-// maxVoterCalls bounds the calls under way to one voter. A voter that does not
-// answer is then left out of the rounds.
+// maxVoterCalls limits the calls in flight to one voter, so that further rounds skip a voter
+// that does not respond.
 const maxVoterCalls = 4
 
-// voterCalls counts the calls under way to each voter.
+// voterCalls counts the calls in flight to each voter.
 type voterCalls struct {
 	wg sync.WaitGroup
 
@@ -198,13 +197,14 @@ func (g *Group) confirm(term uint64) error {
 			asked--
 		}
 	}
-	if !g.leads(term) { // this node's own term, asked for last
+	if !g.leads(term) { // this node's own term is checked last
 		return cluster.EAGAIN
 	}
 	return nil
 }
 
-// askTerm asks a voter, and sends whether it is in the term.
+// askTerm asks a voter in the background whether it is in term, and sends the result to answers.
+// It reports whether the call was started.
 func (g *Group) askTerm(id cluster.NodeID, term uint64, answers chan<- bool) bool {
 	addr, ok := g.cfg.Resolve(id)
 	if !ok || !g.voters.begin(id) {
@@ -229,8 +229,8 @@ func (g *Group) inTerm(ctx context.Context, id cluster.NodeID, addr string, term
 	return r.From == id && len(r.Head) == 8 && binary.BigEndian.Uint64(r.Head) == term
 }
 
-// A coalescer lets concurrent callers share a round. A caller takes part in a
-// round that begins after it has come.
+// A coalescer lets concurrent callers share a round. A caller only joins a round that begins
+// after its arrival.
 type coalescer struct {
 	run func() (uint64, error)
 
@@ -240,14 +240,14 @@ type coalescer struct {
 	wg      sync.WaitGroup
 }
 
-// A round is one run for all who wait for it.
+// A round is one call of run, whose result all its waiters share.
 type round struct {
 	done  chan struct{}
 	index uint64
 	err   error
 }
 
-// join takes part in the next round.
+// join waits for the result of the next round.
 func (c *coalescer) join(ctx context.Context) (uint64, error) {
 	c.mu.Lock()
 	if c.next == nil {
@@ -268,7 +268,7 @@ func (c *coalescer) join(ctx context.Context) (uint64, error) {
 	}
 }
 
-// loop runs rounds while there is someone to wait for them.
+// loop runs rounds while callers are waiting.
 func (c *coalescer) loop() {
 	defer c.wg.Done()
 	for {
@@ -286,7 +286,7 @@ func (c *coalescer) loop() {
 	}
 }
 
-// wait waits until no round runs. Rounds must fail at once by now.
+// wait waits until no round is running. The caller must first make new rounds fail immediately.
 func (c *coalescer) wait() {
 	for {
 		c.wg.Wait()

@@ -12,11 +12,11 @@ import (
 	"github.com/hawserfs/hawser/cluster/group/internal/disklog"
 )
 
-// readBatch is how many entries ReadLog hands over at a time.
+// readBatch is the number of entries that ReadLog passes to its callback at a time.
 const readBatch = 256
 
-// LastLog returns the index and term of the last intact entry in the log of a
-// stopped member whose folder is dir; 0 for an empty log.
+// LastLog returns the index and term of the last intact entry in the log of the stopped member
+// in dir. Both are 0 for an empty log.
 func LastLog(dir string, kind LogStore) (index, term uint64, err error) {
 	s, err := openStopped(dir, kind)
 	if err != nil {
@@ -36,9 +36,9 @@ func LastLog(dir string, kind LogStore) (index, term uint64, err error) {
 	return index, l.Term, nil
 }
 
-// ReadLog calls fn with the commands from index from to the end of the log of
-// a stopped member, some at a time. Those at the end may never have been
-// committed: what is made of them must not be taken for the group's state.
+// ReadLog calls fn with batches of the commands in a stopped member's log, starting at index
+// from. The last ones may never have been committed, so a state built from them must not be used
+// as the group's state.
 func ReadLog(dir string, kind LogStore, from uint64, fn func([]cluster.Entry) error) (err error) {
 	s, err := openStopped(dir, kind)
 	if err != nil {
@@ -78,7 +78,7 @@ func ReadLog(dir string, kind LogStore, from uint64, fn func([]cluster.Entry) er
 	return nil
 }
 
-// StoppedLogStore returns which log store the folder of a stopped member has.
+// StoppedLogStore returns the kind of log store that the stopped member in dir uses.
 func StoppedLogStore(dir string) LogStore {
 	if _, err := os.Stat(filepath.Join(logDir(dir), disklog.BoltName)); err == nil {
 		return LogBoltDB
@@ -86,18 +86,16 @@ func StoppedLogStore(dir string) LogStore {
 	return LogWAL
 }
 
-// stoppedSegment is the size of a segment that ReadLog would begin, if the log
-// has none.
+// stoppedSegment is the size of any segment that is created while the member is stopped.
 const stoppedSegment = 1 << 20
 
-// A stoppedLog is the log of a member that does not run.
+// A stoppedLog is the log of a member that is not running.
 type stoppedLog struct {
 	*logStore
 	lock *os.File
 }
 
-// openStopped opens a stopped member's log. While the member runs, that is an
-// error.
+// openStopped opens a stopped member's log. It fails if the member is running.
 func openStopped(dir string, kind LogStore) (*stoppedLog, error) {
 	lock, err := lockDir(dir)
 	if err != nil {

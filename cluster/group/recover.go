@@ -10,21 +10,21 @@ import (
 	"github.com/hawserfs/hawser/cluster/group/internal/disklog"
 )
 
-// A Position is how far a stopped member has come.
+// A Position describes the progress of a stopped member.
 type Position struct {
-	Applied  uint64 // by the state machine
-	Last     uint64 // entry of the log, or Applied if that is beyond it
+	Applied  uint64 // the state machine's applied index
+	Last     uint64 // the log's last intact index, or Applied if that is higher
 	LastTerm uint64
-	Term     uint64 // the member's present one
-	Command  []byte // the newest one in the log; nil if it has none
-	Damage   string // why the log may lack entries that the member acknowledged; "" if it has all
+	Term     uint64 // the member's current term
+	Command  []byte // the newest command in the log, or nil
+	Damage   string // the reason why the log may lack acknowledged entries; "" if it is complete
 }
 
-// commandWithin is how many entries from the log's end Command is looked for.
+// commandWithin is the number of entries at the end of the log that are searched for
+// Position.Command.
 const commandWithin = 1000
 
-// StoppedAt returns how far the stopped member in folder dir has come, whose
-// state is m.
+// StoppedAt returns the position of the stopped member in dir, whose state machine is m.
 func StoppedAt(dir string, kind LogStore, m cluster.StateMachine) (p Position, err error) {
 	s, err := openStopped(dir, kind)
 	if err != nil {
@@ -73,21 +73,20 @@ func StoppedAt(dir string, kind LogStore, m cluster.StateMachine) (p Position, e
 	return p, nil
 }
 
-// recoveredTerms is how far a recovery takes the term on: beyond all that the
-// members that were left out will ever have agreed on.
+// recoveredTerms is the amount by which a recovery raises the term, so that it exceeds any term
+// in which the excluded members could have committed entries.
 const recoveredTerms = 1000
 
-// RecoveredTerm is the term that a recovery of the member begins.
+// RecoveredTerm returns the term in which a recovery of the member starts.
 func (p Position) RecoveredTerm() uint64 { return max(p.Term, p.LastTerm) + recoveredTerms }
 
-// A Recovery makes a stopped member the only one of its group. What is in its
-// log beyond what was known to be committed is kept: a majority may have had it.
-// The log before the recovery is cut off when the state has it, so that who joins
-// gets that state, and never a log with the members of before, a majority of which
-// might begin to agree with each other.
+// A Recovery makes a stopped member the only member of its group. It keeps the entries beyond
+// the known commit index, because a majority may have had them. Once the state machine has
+// applied the old log, that log is removed. A joining member therefore receives a snapshot, and
+// never a log with the old configuration, whose members could form a majority of their own.
 //
-// Each step is durable before the next one begins, and finds out whether it was
-// done: it may be interrupted and run again with the same Base and Term.
+// Each step is durable before the next begins, and detects whether it is already done. An
+// interrupted recovery can be run again with the same Base and Term.
 type Recovery struct {
 	Dir     string
 	Log     LogStore
@@ -95,9 +94,9 @@ type Recovery struct {
 	Machine cluster.StateMachine
 	Base    uint64 // Position.Last before the first run
 	Term    uint64 // Position.RecoveredTerm before the first run
-	// Commands are applied after all of the log.
+	// Commands returns the commands to apply after the whole log.
 	Commands func() ([][]byte, error)
-	// Step is called before each write; an error ends the run. nil: nothing.
+	// Step, if not nil, is called before each write. An error ends the run.
 	Step func(what string) error
 }
 
@@ -159,13 +158,13 @@ func (r *Recovery) step(what string) error {
 	return r.Step(what)
 }
 
-// begin appends the configuration with this member alone, and the commands.
+// begin appends a configuration that contains only this member, followed by the commands.
 func (r *Recovery) begin(s *stoppedLog, last uint64) error {
 	if err := s.replay(r.Machine); err != nil {
 		return err
 	}
 	if last > 0 && last < r.Base {
-		// A snapshot was installed, and the log before it was to go.
+		// A snapshot was installed, but the log before it was not yet removed.
 		first, err := s.FirstIndex()
 		if err != nil {
 			return err
@@ -204,9 +203,8 @@ func (r *Recovery) begin(s *stoppedLog, last uint64) error {
 	return s.StoreLogs(logs)
 }
 
-// Replay brings the state m to the end of the log of the stopped member in folder
-// dir. What is at the end may never have been committed: m must not become the
-// member's state.
+// Replay applies the rest of the log of the stopped member in dir to m. The last entries may
+// never have been committed, so m must not become the member's state.
 func Replay(dir string, kind LogStore, m cluster.StateMachine) error {
 	s, err := openStopped(dir, kind)
 	if err != nil {
@@ -215,7 +213,7 @@ func Replay(dir string, kind LogStore, m cluster.StateMachine) error {
 	return closing(s, s.replay(m))
 }
 
-// replay brings a state to the end of the log.
+// replay applies the rest of the intact log to m.
 func (s *stoppedLog) replay(m cluster.StateMachine) error {
 	applied, _ := m.Applied()
 	first, err := s.FirstIndex()

@@ -33,7 +33,7 @@ func TestRecovery(t *testing.T) {
 		if err := c.proposeUntil(n1, "nobody heard of this", func() bool { return n1.group.Stats().LastLog > before }); err == nil {
 			t.Fatal("one of three commits")
 		}
-		n1.group.trans.stand() // gives up the command, which stopping would wait for
+		n1.group.trans.startElection() // gives up the command, which stopping would wait for
 		c.kill(n1)
 		dir := filepath.Join(n1.dir, "raft")
 		m, err := openTestMachine(n1.dir)

@@ -35,7 +35,7 @@ type retention struct {
 type pin struct {
 	index    uint64
 	follower raft.ServerID // set once it has installed the snapshot
-	active   time.Time     // of the last progress
+	active   time.Time     // time of the last progress
 	budget   int64         // value of retention.appended at which the pin ends
 }
 

@@ -43,7 +43,7 @@ import (
 // Raft's main goroutine meanwhile, so the transport neither accepts nor sends requests.
 type retrier struct {
 	waiting atomic.Int32
-	stopped atomic.Bool // set once the member can send nothing any more
+	stopped atomic.Bool // set once the member can no longer send anything
 }
 
 // do calls write until it succeeds or the member has stopped.

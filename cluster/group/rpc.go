@@ -11,9 +11,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A transport is Raft's network transport with what this package adds: commit
-// indexes that are on the leader's disk and soon with the followers, a settled log
-// before entries are acknowledged, and pipelines that cannot get stuck.
+// A transport wraps Raft's network transport. It limits commit indexes to the leader's durable
+// log and sends them promptly, syncs the log before entries are acknowledged, and uses pipelines
+// that cannot deadlock.
 type transport struct {
 	*raft.NetworkTransport
 	log       *logStore
@@ -22,7 +22,7 @@ type transport struct {
 	votes     *voteStore
 	gate      *leaseGate
 	idle      *quiescer     // nil without Config.Heartbeats
-	heartbeat time.Duration // after which a follower misses the leader
+	heartbeat time.Duration // Config.HeartbeatTimeout
 	state     atomic.Pointer[func() raft.RaftState]
 	commit    atomic.Pointer[func() uint64]
 
@@ -33,18 +33,18 @@ type transport struct {
 	stopped chan struct{}
 	once    sync.Once
 
-	delay     time.Duration // between a commit and its announcement
-	announced atomic.Bool   // one is under way
-	herald    *time.Timer
+	delay         time.Duration // between a commit and its announcement
+	announced     atomic.Bool   // an announcement is scheduled
+	announceTimer *time.Timer
 
 	mu        sync.Mutex
-	pipelines map[raft.ServerID]*pipeline // open ones, by follower
-	heard     map[raft.ServerID]heard     // what followers without one have taken
+	pipelines map[raft.ServerID]*pipeline      // the open pipelines, by follower
+	accepted  map[raft.ServerID]acceptedAppend // for the followers that have no pipeline
 }
 
-// heard is what a follower has taken outside of a pipeline.
-type heard struct {
-	said
+// An acceptedAppend is the last append that a follower accepted outside a pipeline.
+type acceptedAppend struct {
+	followerState
 	head raft.AppendEntriesRequest
 }
 
@@ -52,10 +52,10 @@ func newTransport(n *raft.NetworkTransport, log *logStore, votes *voteStore, hea
 	t := &transport{
 		NetworkTransport: n, log: log, tail: log.tail, pins: &log.pins, votes: votes, heartbeat: heartbeat, delay: delay,
 		rpcs: make(chan raft.RPC), stop: make(chan struct{}), stopped: make(chan struct{}),
-		pipelines: make(map[raft.ServerID]*pipeline), heard: make(map[raft.ServerID]heard),
+		pipelines: make(map[raft.ServerID]*pipeline), accepted: make(map[raft.ServerID]acceptedAppend),
 	}
-	t.herald = time.AfterFunc(time.Hour, t.tellAll)
-	t.herald.Stop()
+	t.announceTimer = time.AfterFunc(time.Hour, t.notifyAll)
+	t.announceTimer.Stop()
 	go t.forward()
 	return t
 }
@@ -63,7 +63,7 @@ func newTransport(n *raft.NetworkTransport, log *logStore, votes *voteStore, hea
 // Consumer returns the channel of other members' requests.
 func (t *transport) Consumer() <-chan raft.RPC { return t.rpcs }
 
-// forward hands other members' requests to Raft.
+// forward passes other members' requests to Raft.
 func (t *transport) forward() {
 	defer close(t.stopped)
 	for {
@@ -127,11 +127,10 @@ func respond(rpc raft.RPC, resp any, err error) {
 	rpc.Respond(resp, err)
 }
 
-// SetHeartbeatHandler sets what answers heartbeats aside of Raft's main
-// goroutine. It raises the term and makes a leader a follower. If that came
-// while the main goroutine gives new entries their term, they would be entries
-// of another leader's term, so a member that does not follow answers in the
-// main goroutine, unless that is stuck.
+// SetHeartbeatHandler sets the handler that answers heartbeats outside Raft's main goroutine.
+// That handler can raise the term and make a leader a follower. If it did so while the main
+// goroutine was assigning a term to new entries, they would get another leader's term. So a
+// member that is not a follower passes heartbeats to the main goroutine, unless that is blocked.
 func (t *transport) SetHeartbeatHandler(answer func(raft.RPC)) {
 	t.answerHeartbeat = answer
 	t.NetworkTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
@@ -154,9 +153,9 @@ func (t *transport) SetHeartbeatHandler(answer func(raft.RPC)) {
 	})
 }
 
-// AppendEntries sends a request to a member and waits for the answer.
+// AppendEntries sends a request to a member and waits for the reply.
 func (t *transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if t.idle != nil && says(req).index == 0 && t.idle.holdHeartbeat(id, req.Term) {
+	if t.idle != nil && stateAfter(req).index == 0 && t.idle.holdHeartbeat(id, req.Term) {
 		// Raft no longer uses the result, but would log an error.
 		*resp = raft.AppendEntriesResponse{}
 		return nil
@@ -164,7 +163,7 @@ func (t *transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req
 	t.clamp(req)
 	err := t.NetworkTransport.AppendEntries(id, addr, req, resp)
 	if err == nil && resp.Success {
-		t.took(id, req)
+		t.recordAccepted(id, req)
 		t.acked(id, req)
 	}
 	return err
@@ -173,34 +172,32 @@ func (t *transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req
 // acked records that a follower accepted a request.
 func (t *transport) acked(id raft.ServerID, req *raft.AppendEntriesRequest) {
 	t.gate.acknowledge(id, req)
-	t.pins.advance(id, says(req).index)
+	t.pins.advance(id, stateAfter(req).index)
 }
 
-// took notes what a follower has taken outside of a pipeline.
-func (t *transport) took(id raft.ServerID, req *raft.AppendEntriesRequest) {
-	s := says(req)
+// recordAccepted records an append that a follower accepted outside a pipeline.
+func (t *transport) recordAccepted(id raft.ServerID, req *raft.AppendEntriesRequest) {
+	s := stateAfter(req)
 	if s.index == 0 { // a heartbeat
 		return
 	}
 	t.mu.Lock()
-	t.heard[id] = heard{s, head(req)}
+	t.accepted[id] = acceptedAppend{s, head(req)}
 	t.mu.Unlock()
 }
 
-// clamp takes back the commit index of a request to what is on this leader's
-// disk, to what lease holders have, and to what the follower has with this request:
-// what its log has behind
-// that may be of a dead term. Requests have one goroutine each that may change
-// them.
+// clamp lowers a request's commit index to what is on this leader's disk, what the lease holders
+// have, and what the follower has after this request. The follower's later entries may be
+// uncommitted ones of an old term. Modifying req is safe, because only one goroutine uses it.
 func (t *transport) clamp(req *raft.AppendEntriesRequest) {
 	if synced := t.tail.synced.Load(); req.LeaderCommitIndex > synced && on(ruleClamp) {
 		req.LeaderCommitIndex = synced
 	}
-	req.LeaderCommitIndex = t.gate.limit(min(req.LeaderCommitIndex, says(req).index))
+	req.LeaderCommitIndex = t.gate.limit(min(req.LeaderCommitIndex, stateAfter(req).index))
 }
 
-// AppendEntriesPipeline opens a pipeline to a member. Raft does so when a request
-// outside of one has succeeded.
+// AppendEntriesPipeline opens a pipeline to a member. Raft calls it after an ordinary request
+// has succeeded.
 func (t *transport) AppendEntriesPipeline(id raft.ServerID, addr raft.ServerAddress) (raft.AppendPipeline, error) {
 	inner, err := t.NetworkTransport.AppendEntriesPipeline(id, addr)
 	if err != nil {
@@ -209,16 +206,17 @@ func (t *transport) AppendEntriesPipeline(id raft.ServerID, addr raft.ServerAddr
 	return t.open(id, inner), nil
 }
 
-// open opens a pipeline, and tells what was committed since that request.
+// open opens a pipeline, and sends the commit index if it has advanced since the last ordinary
+// request.
 func (t *transport) open(id raft.ServerID, inner raft.AppendPipeline) *pipeline {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	h := t.heard[id]
-	delete(t.heard, id)
+	h := t.accepted[id]
+	delete(t.accepted, id)
 	p := (&pipeline{
 		AppendPipeline: inner, clamp: t.clamp, commit: t.committed, quiet: min(maxQuiet, t.heartbeat/40),
-		last: h.said, head: h.head, idleAfter: t.heartbeat,
-		quiesce: func(s said, replies chan<- raft.AppendFuture) bool {
+		last: h.followerState, head: h.head, idleAfter: t.heartbeat,
+		quiesce: func(s followerState, replies chan<- raft.AppendFuture) bool {
 			return t.idle != nil && t.idle.holdReplication(id, s, replies)
 		},
 		acked: func(req *raft.AppendEntriesRequest) { t.acked(id, req) },
@@ -231,12 +229,11 @@ func (t *transport) open(id raft.ServerID, inner raft.AppendPipeline) *pipeline 
 		},
 	}).open()
 	t.pipelines[id] = p
-	p.tell()
+	p.notifyCommit()
 	return p
 }
 
-// committed returns the index up to which entries are committed as far as this
-// member knows.
+// committed returns this member's commit index, or 0 before Raft has started.
 func (t *transport) committed() uint64 {
 	if commit := t.commit.Load(); commit != nil {
 		return (*commit)()
@@ -244,37 +241,37 @@ func (t *transport) committed() uint64 {
 	return 0
 }
 
-// tell tells a member the commit index soon, if it is a follower of this leader.
-func (t *transport) tell(id raft.ServerID) {
+// notifyCommit sends the commit index to a follower, if this leader has a pipeline to it.
+func (t *transport) notifyCommit(id raft.ServerID) {
 	t.mu.Lock()
 	p := t.pipelines[id]
 	t.mu.Unlock()
 	if p != nil {
-		p.tell()
+		p.notifyCommit()
 	}
 }
 
-// announce has all followers told the commit index before long, so that one
-// telling serves many commits. It does not wait.
+// announce schedules sending the commit index to all followers after a short delay, so that one
+// message covers many commits. It does not block.
 func (t *transport) announce() {
 	if state := t.state.Load(); state != nil && (*state)() == raft.Leader && t.announced.CompareAndSwap(false, true) {
-		t.herald.Reset(t.delay)
+		t.announceTimer.Reset(t.delay)
 	}
 }
 
-// tellAll tells every follower the commit index.
-func (t *transport) tellAll() {
-	t.announced.Store(false) // first: what is committed from now on needs another
+// notifyAll sends the commit index to every follower.
+func (t *transport) notifyAll() {
+	t.announced.Store(false) // cleared first, so that a later commit schedules another announcement
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, p := range t.pipelines {
-		p.tell()
+		p.notifyCommit()
 	}
 }
 
-// Close ends the transport and its connections.
+// Close closes the transport and its connections.
 func (t *transport) Close() error {
-	t.herald.Stop()
+	t.announceTimer.Stop()
 	err := t.NetworkTransport.Close()
 	t.once.Do(func() { close(t.stop) })
 	<-t.stopped

@@ -13,14 +13,13 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// liveID is the id of the snapshot that the state machine is. Received ones have
-// ids of their own until they are restored.
+// liveID is the id of the snapshot that stands for the live state machine. A received snapshot
+// has its own id until it is restored.
 const liveID = "live"
 
-// A snapshotStore is Raft's snapshot store over a state machine: nothing is
-// stored but what the state machine has. A snapshot for a lagging member is a
-// checkpoint, sent as an archive; one that is received is unpacked beside the
-// state machine and handed to its Restore.
+// A snapshotStore implements Raft's snapshot store on the state machine, and keeps no snapshots
+// of its own. A lagging member is sent a checkpoint as an archive. A received archive is
+// unpacked beside the state machine and passed to its Restore.
 type snapshotStore struct {
 	dir     string // for checkpoints that are sent or received; emptied at start
 	sm      cluster.StateMachine
@@ -30,7 +29,7 @@ type snapshotStore struct {
 	mu       sync.Mutex
 	seq      uint64
 	received map[string]*receivedSnapshot
-	opened   *receivedSnapshot // by Raft's state machine goroutine
+	opened   *receivedSnapshot // opened by Raft's state machine goroutine, for Restore
 }
 
 // A receivedSnapshot is complete and waits for Restore.
@@ -41,7 +40,7 @@ type receivedSnapshot struct {
 
 func (r *receivedSnapshot) remove() { _ = os.RemoveAll(r.dir) }
 
-// newSnapshotStore makes a store with an empty dir.
+// newSnapshotStore empties dir and returns a store that uses it.
 func newSnapshotStore(dir string, sm cluster.StateMachine, log *logStore, a *applied) (*snapshotStore, error) {
 	if err := os.RemoveAll(dir); err != nil {
 		return nil, err
@@ -52,7 +51,7 @@ func newSnapshotStore(dir string, sm cluster.StateMachine, log *logStore, a *app
 	return &snapshotStore{dir: dir, sm: sm, log: log, applied: a, received: make(map[string]*receivedSnapshot)}, nil
 }
 
-// newDir returns a name for a new folder.
+// newDir returns the id and path of an unused directory.
 func (s *snapshotStore) newDir(prefix string) (id, dir string) {
 	s.mu.Lock()
 	s.seq++
@@ -61,9 +60,9 @@ func (s *snapshotStore) newDir(prefix string) (id, dir string) {
 	return id, filepath.Join(s.dir, id)
 }
 
-// acceptable refuses a snapshot that would take the state back or ends within the log.
-// The transport passes no such snapshot to Raft (see resync.go); this is the last check
-// before the state is replaced.
+// acceptable refuses a snapshot that is not newer than the state, or that ends within the log.
+// The transport passes no such snapshot to Raft (see resync.go); this is the last check before
+// the state is replaced.
 func (s *snapshotStore) acceptable(index uint64) error {
 	last, err := s.log.LastIndex()
 	if err != nil {
@@ -75,7 +74,7 @@ func (s *snapshotStore) acceptable(index uint64) error {
 	return nil
 }
 
-// List returns the state machine as the one snapshot, if it has a state.
+// List returns the state machine as the only snapshot, unless it is empty.
 func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
 	index, term := s.sm.Applied()
 	if index == 0 {
@@ -159,7 +158,7 @@ func (s *snapshotStore) takeOpened() *receivedSnapshot {
 	return in
 }
 
-// Create begins to receive a snapshot from the leader.
+// Create starts receiving a snapshot from the leader.
 func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration,
 	confIndex uint64, _ raft.Transport,
 ) (raft.SnapshotSink, error) {
@@ -180,7 +179,7 @@ type sink struct {
 // ID returns the snapshot's id.
 func (k *sink) ID() string { return k.meta.ID }
 
-// Write takes the next bytes of the archive.
+// Write unpacks the next bytes of the archive.
 func (k *sink) Write(p []byte) (int, error) {
 	if k.done {
 		return 0, errors.New("snapshot is closed")
@@ -218,7 +217,7 @@ func (k *sink) Close() error {
 	return nil
 }
 
-// Cancel gives the snapshot up.
+// Cancel discards the snapshot.
 func (k *sink) Cancel() error {
 	if k.done {
 		return nil

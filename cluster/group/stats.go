@@ -8,7 +8,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/meter"
 )
 
-// A Role is what a member is at the moment.
+// A Role is a member's current Raft state.
 type Role string
 
 // The roles.
@@ -19,23 +19,22 @@ const (
 	Stopped   Role = "stopped"
 )
 
-// Stats describe a group's member at a moment.
+// Stats describes the current state of a member.
 type Stats struct {
 	ID          cluster.GroupID
 	Role        Role
 	Term        uint64
 	Leader      cluster.NodeID // "" if not known
-	Applied     uint64         // index of the last entry that the state machine has
+	Applied     uint64         // index of the last applied entry
 	Commit      uint64         // as far as this member knows; at least Applied
 	FirstLog    uint64         // 0 if the log is empty
-	LastLog     uint64         // or, if that is empty, the last one applied
-	Durable     uint64         // index up to which the log may be cut
-	LastContact time.Duration  // since the leader was heard of last; 0 on the leader, -1 if never
+	LastLog     uint64         // Applied if the log is empty
+	Durable     uint64         // index up to which the log may be compacted
+	LastContact time.Duration  // time since the last contact with the leader; 0 on the leader, -1 if there was none
 	Members     []Member
 }
 
-// Commits returns how long commands that were proposed here took until they were
-// executed.
+// Commits returns the latency histogram of this member's successful Propose calls.
 func (g *Group) Commits() meter.Snapshot { return g.commits.Snapshot() }
 
 // Stats describes the member.

@@ -18,10 +18,10 @@ import (
 
 var errSteppedAside = errors.New("this node is sick and sends no Raft requests")
 
-// A mute says whether a member may send requests.
+// A mute decides whether a member may send requests.
 type mute struct {
-	from    atomic.Pointer[time.Time] // when it steps aside; nil if it does not
-	blocked *retrier                  // it also sends none while this blocks Raft
+	from    atomic.Pointer[time.Time] // when the member steps aside; nil if it does not
+	blocked *retrier                  // no requests are sent while this blocks Raft either
 }
 
 func (m *mute) active() bool {

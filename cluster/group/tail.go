@@ -10,82 +10,69 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A commit costs the time of one write to a disk, not of two: the leader's own
-// write and those of the followers go on side by side. Raft's library writes the
-// leader's log first (dispatchLogs) and wakes the replicators when StoreLogs has
-// returned. So on a leader StoreLogs returns at once, and a tailLog keeps the
-// entries in memory, its tail, until its own goroutine has written them. All that
-// are there go to disk in one write.
+// The leader writes its log in parallel with the followers, so a commit takes one disk write
+// instead of two. The library writes the leader's log first (dispatchLogs), and wakes the
+// replicators only when StoreLogs returns. So on a leader, StoreLogs returns at once, and a
+// tailLog keeps the entries in memory (the tail) until its own goroutine has written them. The
+// whole tail goes to disk in one write.
 //
-// For the library an entry counts on this member as soon as StoreLogs has
-// returned; its commit index may be of entries that the leader's disk does not
-// have, and then a majority does not have them. So nobody may see that index.
-// What everybody sees is the lesser of it and the last index on the leader's own
-// disk (synced): up to there the entries are on the disks of a majority, the
-// leader's among them. Where the library's commit index goes:
+// The library counts an entry as stored once StoreLogs returns. Its commit index may therefore
+// include entries that are not on the leader's disk, and so not on a majority of disks. That
+// index must never be exposed. The visible commit index is the lower of it and the last index on
+// the leader's disk (synced). The library's index is used in these places:
 //
-//   - To the followers, with AppendEntries. transport.clamp makes it the lesser.
-//   - To the state machine, and by its results to those who proposed. The
-//     machine waits in waitSynced. So nothing that is applied, is in a snapshot
-//     or is the answer to a read can be lost by this member's crash, and the
-//     state on disk never is ahead of the log on disk.
-//   - To readers and Stats: Group.commitIndex.
-//   - To the library's own rules about changes of members. One change must be
-//     committed before the next is begun, or two majorities could exist that
-//     share no member. So only commands stay in memory: a configuration is on
-//     this member's disk, with all before it, when StoreLogs returns (for a disk
-//     that fails, see storeConfiguration). So are the no-op that begins a term
-//     and barriers, on which reads rest.
-//   - A leadership transfer, TimeoutNow and InstallSnapshot do not use it: the
-//     first two compare logs, the last sends the state machine's own state.
+//   - AppendEntries carries it to the followers. transport.clamp lowers it.
+//   - It releases entries to the state machine, and their results to the proposers. The machine
+//     waits in waitSynced, so this member's crash cannot lose anything that was applied,
+//     included in a snapshot or read, and the state on disk is never ahead of the log on disk.
+//   - Readers and Stats get it through Group.commitIndex.
+//   - A membership change must commit before the next begins, or there could be two disjoint
+//     majorities. So only commands stay in memory: a configuration and everything before it are
+//     on disk when StoreLogs returns (see storeConfiguration for a failing disk). The same holds
+//     for the no-op that starts a term and for barriers, on which reads depend.
+//   - Leadership transfer, TimeoutNow and InstallSnapshot do not use it. The first two compare
+//     logs, and the last sends the state machine's own state.
 //
-// For elections the log is what is in memory. A vote is refused to a candidate
-// whose log is shorter than that, which is never wrong, and a candidate that wins
-// with a tail begins its term with a no-op that waits for the disk. If this
-// member crashes it is one that has been slower: it was leader in that term
-// before the crash, so it is not after it, and nobody else has other entries of
-// that term. Entries up to the library's commit index are in this member's memory
-// and on the disks of others, together a majority, so that as long as this
-// process lives no leader is elected without them; therefore an entry that waits
-// for its disk on its way to the state machine is never replaced by another.
+// Elections use the log including its tail. Refusing a vote to a candidate with a shorter log is
+// always safe, and a candidate that wins with a tail starts its term with a no-op, which waits
+// for the disk. After a crash, this member merely looks like a slow follower: it cannot lead the
+// same term again, and no other member has different entries of that term. The entries up to the
+// library's commit index are in this member's memory and on other members' disks, which together
+// form a majority. While this process lives, no leader is elected without them, so an entry that
+// waits for the disk on its way to the state machine is never replaced.
 //
-// Acknowledging to another leader is another matter: that leader counts what is
-// acknowledged as being on this member's disk. New entries are: if this member
-// does not lead, StoreLogs writes the tail and then them. Of entries that are
-// there already the library only compares terms. So the transport makes the tail
-// durable before it hands on an AppendEntries with entries (transport.forward).
-// Entries that the sender has and that are in the tail when the library looks
-// were there when the request came, for the sender has them from this member.
+// Another leader counts whatever this member acknowledges as durable. That holds for new
+// entries, because a follower's StoreLogs writes the tail and then them. For entries that it
+// already has, the library only compares terms, so the transport syncs the tail before it passes
+// on an AppendEntries with entries (transport.prepareAppend). If the sender has an entry of the
+// tail, it got it from this member, so the entry was there before the request arrived.
 //
-// If the disk refuses: the entries stay in the tail, for the library and other
-// members know them. Everything that waits for them goes on waiting, but Group
-// tells those who propose that the outcome is unknown, and makes this member
-// step down: as long as the tail cannot be written, a leader's StoreLogs returns
-// the error, and what is not a leader must write the tail first. The tail is
-// tried again from time to time.
+// If a write fails, the entries stay in the tail, because the library and other members know of
+// them, and the write is retried periodically. The state machine keeps waiting, but Group tells
+// the proposers that the outcome is unknown and makes this member step down. Until the tail is
+// written, a leader's StoreLogs returns the error, and a follower must write the tail before
+// anything else.
 
-// maxTailBytes bounds the entries in memory that are not on disk; when it is
-// reached, StoreLogs waits.
+// maxTailBytes limits the size of the tail. At the limit, StoreLogs waits.
 const maxTailBytes = 16 << 20
 
-// pace is how long a batch waits for the one before to be on disk. While it does,
-// more commands gather in it: to hand on each as it comes would cost messages and
-// writes, on this member and the followers, of one command each. A disk that is
-// slower than this is not waited for.
-const pace = 2 * time.Millisecond
+// maxTailWait is how long a batch waits for the previous one to reach the disk. More commands
+// accumulate meanwhile, which saves messages and writes on the leader and the followers. A
+// slower disk does not delay the batch further.
+const maxTailWait = 2 * time.Millisecond
 
-// tailRetry is the pause before a tail that could not be written is tried again.
+// tailRetry is the pause before a failed write is retried.
 const tailRetry = 250 * time.Millisecond
 
 // errTailClosed is returned by a closed tailLog.
 var errTailClosed = errors.New("the Raft log is closed")
 
-// A tailLog is a log whose newest entries may be in memory only, while this
-// member leads. Raft writes to it from one goroutine, but for cutting its head.
+// A tailLog is a log whose newest entries may be only in memory while this member leads. All
+// changes come from one Raft goroutine, except for compaction.
 type tailLog struct {
 	diskLog
 	synced atomic.Uint64                 // entries up to this index are on disk
-	leads  atomic.Pointer[func() bool]   // whether this member leads; nil: it does not
+	leads  atomic.Pointer[func() bool]   // reports whether this member leads; nil means that it does not
 	down   atomic.Pointer[chan struct{}] // closed while writing fails
 
 	// disk is a lock, held while the disk log is changed and taken before mu. It is
@@ -93,20 +80,20 @@ type tailLog struct {
 	disk chan struct{}
 
 	mu      sync.Mutex
-	changed sync.Cond // synced, room, err or ending have changed
+	changed sync.Cond // signals a change of synced, bytes, err or ending
 	entries []*raft.Log
 	bytes   int
-	err     error // why the tail cannot be written
-	ending  bool  // nobody may wait for a disk that fails
+	err     error // the error of the last attempt to write the tail
+	ending  bool  // waiters give up if the disk is failing
 	closed  bool
-	drained chan struct{} // closed when the tail is written; there while there is one
+	drained chan struct{} // closed when the tail has been written; nil while it is empty
 
 	wake    chan struct{} // there are entries to write
 	stop    chan struct{}
 	stopped chan struct{}
 }
 
-// newTailLog begins with an empty tail.
+// newTailLog wraps disk with an empty tail and starts its writer.
 func newTailLog(disk diskLog) (*tailLog, error) {
 	last, err := disk.LastIndex()
 	if err != nil {
@@ -126,8 +113,8 @@ func (t *tailLog) leading() bool {
 	return leads != nil && (*leads)()
 }
 
-// failing returns a channel that is closed when the tail cannot be written. It
-// is another one when it could be written again.
+// failing returns a channel that is closed when the tail cannot be written. A new channel
+// replaces it once a write succeeds.
 func (t *tailLog) failing() <-chan struct{} { return *t.down.Load() }
 
 func commandsOnly(logs []*raft.Log) bool {
@@ -142,8 +129,7 @@ func commandsOnly(logs []*raft.Log) bool {
 // StoreLog appends an entry.
 func (t *tailLog) StoreLog(l *raft.Log) error { return t.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs appends entries: commands of a leader to the tail, all others to the
-// disk.
+// StoreLogs appends a leader's commands to the tail, and writes all other entries to disk.
 func (t *tailLog) StoreLogs(logs []*raft.Log) error {
 	leading := t.leading()
 	if leading && isMembershipChange(logs) && on(ruleWait) {
@@ -157,7 +143,7 @@ func (t *tailLog) StoreLogs(logs []*raft.Log) error {
 	if !leading || !commandsOnly(logs) {
 		return t.settle(logs)
 	}
-	t.pace()
+	t.awaitDrain()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for t.bytes >= maxTailBytes && t.err == nil && !t.closed {
@@ -212,15 +198,15 @@ func (t *tailLog) storeConfiguration(l *raft.Log) error {
 	return nil
 }
 
-// pace waits a little while there is a tail.
-func (t *tailLog) pace() {
+// awaitDrain waits until the tail is empty, for at most maxTailWait.
+func (t *tailLog) awaitDrain() {
 	t.mu.Lock()
 	drained := t.drained
 	t.mu.Unlock()
 	if drained == nil {
 		return
 	}
-	timer := time.NewTimer(pace)
+	timer := time.NewTimer(maxTailWait)
 	defer timer.Stop()
 	select {
 	case <-drained:
@@ -229,7 +215,7 @@ func (t *tailLog) pace() {
 	}
 }
 
-// settle writes the tail, and more entries behind it.
+// settle writes the tail to disk, followed by more.
 func (t *tailLog) settle(more []*raft.Log) error {
 	t.disk <- struct{}{}
 	defer func() { <-t.disk }()
@@ -278,7 +264,7 @@ func (t *tailLog) settleLocked(more []*raft.Log) error {
 	return nil
 }
 
-// failed notes that the tail could not be written. The caller holds mu.
+// failed records that the tail could not be written. The caller holds mu.
 func (t *tailLog) failed(err error) {
 	if t.err == nil {
 		close(*t.down.Load())
@@ -287,14 +273,14 @@ func (t *tailLog) failed(err error) {
 	t.changed.Broadcast()
 }
 
-// failure returns why the tail cannot be written; nil if it can.
+// failure returns the error that keeps the tail from being written, or nil.
 func (t *tailLog) failure() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.err
 }
 
-// write writes what comes to the tail, until the log is closed.
+// write writes the tail in the background until the log is closed.
 func (t *tailLog) write() {
 	defer close(t.stopped)
 	for {
@@ -320,8 +306,8 @@ func (t *tailLog) pending() bool {
 	return len(t.entries) > 0
 }
 
-// waitSynced waits until the entries up to index are on disk. It fails only when
-// the log is closed first.
+// waitSynced waits until the entries up to index are on disk. It fails only if the log is closed
+// first, or if the disk is failing after end was called.
 func (t *tailLog) waitSynced(index uint64) error {
 	if t.synced.Load() >= index {
 		return nil
@@ -337,7 +323,7 @@ func (t *tailLog) waitSynced(index uint64) error {
 	return nil
 }
 
-// end lets nobody wait any longer for a disk that fails.
+// end makes waitSynced give up on a failing disk.
 func (t *tailLog) end() {
 	t.mu.Lock()
 	t.ending = true
@@ -345,7 +331,7 @@ func (t *tailLog) end() {
 	t.mu.Unlock()
 }
 
-// first and last index of the tail; 0 if it is empty.
+// bounds returns the first and last index of the tail, or zeros if it is empty.
 func (t *tailLog) bounds() (first, last uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -357,7 +343,7 @@ func (t *tailLog) bounds() (first, last uint64) {
 
 // FirstIndex returns the first entry's index; 0 if there is none.
 func (t *tailLog) FirstIndex() (uint64, error) {
-	tail, _ := t.bounds() // first, for entries only go from there to the disk
+	tail, _ := t.bounds() // read first, because entries only move from the tail to the disk
 	first, err := t.diskLog.FirstIndex()
 	if err == nil && first == 0 {
 		first = tail
@@ -387,7 +373,7 @@ func (t *tailLog) GetLog(index uint64, l *raft.Log) error {
 	return t.diskLog.GetLog(index, l)
 }
 
-// DeleteRange removes entries at the log's head or end.
+// DeleteRange removes a prefix or a suffix of the log.
 func (t *tailLog) DeleteRange(low, high uint64) error {
 	t.disk <- struct{}{}
 	defer func() { <-t.disk }()
@@ -397,8 +383,7 @@ func (t *tailLog) DeleteRange(low, high uint64) error {
 		}
 	}
 	if low <= t.synced.Load() && high >= t.synced.Load() {
-		// Before it is done, for what is in their place later is not what was
-		// there.
+		// Lower synced before the deletion, because different entries will take these indexes.
 		t.synced.Store(low - min(low, 1))
 	}
 	return t.diskLog.DeleteRange(low, high)

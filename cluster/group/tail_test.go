@@ -419,7 +419,7 @@ func TestBatchesArePaced(t *testing.T) {
 			t.Fatal(err)
 		}
 		began := time.Now()
-		if err := tail.StoreLogs(commands(2, 2)); err != nil || time.Since(began) != pace {
+		if err := tail.StoreLogs(commands(2, 2)); err != nil || time.Since(began) != maxTailWait {
 			t.Fatalf("a batch waited %v for a disk that does nothing: %v", time.Since(began), err)
 		}
 		d.set(false, false)

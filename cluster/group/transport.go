@@ -14,12 +14,11 @@ import (
 	"github.com/hawserfs/hawser/cluster/peer"
 )
 
-// transportTimeout bounds one of Raft's calls; one that sends a snapshot gets
-// as much for each 256 KiB.
+// transportTimeout bounds one Raft call. A snapshot transfer gets this long for each 256 KiB.
 const transportTimeout = 10 * time.Second
 
-// A streamLayer carries Raft's connections over the node's peer endpoint. To
-// Raft, a node's address is its name.
+// A streamLayer carries Raft's connections over the node's peer endpoint. Raft uses a node's
+// name as its address.
 type streamLayer struct {
 	net.Listener
 	group   cluster.GroupID
@@ -28,7 +27,7 @@ type streamLayer struct {
 	resolve func(cluster.NodeID) (string, bool)
 
 	ended chan struct{}                             // closed by Close
-	gone  atomic.Pointer[func(from cluster.NodeID)] // called when a member's connection has ended
+	gone  atomic.Pointer[func(from cluster.NodeID)] // called when an incoming connection has closed
 
 	mute mute
 
@@ -44,11 +43,11 @@ func newStreamLayer(cfg *Config) *streamLayer {
 	}
 }
 
-// A trackedConn is closed with its layer: Raft leaves idle connections open.
+// A trackedConn is closed together with its layer, because Raft leaves idle connections open.
 type trackedConn struct {
 	net.Conn
 	layer *streamLayer
-	from  cluster.NodeID // that has opened it; "": this one
+	from  cluster.NodeID // the node that dialed; "" for an outgoing connection
 }
 
 // Close closes the connection.
@@ -86,9 +85,9 @@ func (l *streamLayer) Accept() (net.Conn, error) {
 	return l.track(conn, peer.StreamNode(conn))
 }
 
-// Dial connects to another member. It goes on trying while the other is not
-// there: after a failed call Raft waits up to ten seconds before the next, and
-// a member that returns would be without the leader for as long.
+// Dial connects to another member, and keeps trying until the timeout. After a failed call Raft
+// backs off for up to ten seconds, which would leave a restarted member without a leader for
+// that long.
 func (l *streamLayer) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
@@ -119,8 +118,8 @@ func (l *streamLayer) dial(ctx context.Context, to cluster.NodeID) (net.Conn, er
 	if err != nil {
 		return nil, err
 	}
-	// A node that took over another's address must not vote and acknowledge in
-	// the other's name: it has not the other's log.
+	// A node that took over another's address lacks the other's log, so it must not vote or
+	// acknowledge in its name.
 	if node := peer.StreamNode(conn); node != to {
 		_ = conn.Close()
 		return nil, fmt.Errorf("expected node %s at %s, but found node %s", to, addr, node)

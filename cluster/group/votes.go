@@ -33,7 +33,7 @@ type voteStore struct {
 	mu   sync.Mutex    // held while the term is written
 	term atomic.Uint64 // durable; never decreases
 
-	voteTerm uint64 // of the vote that Raft's main goroutine is storing
+	voteTerm uint64 // term of the vote that Raft's main goroutine is storing
 }
 
 func newVoteStore(log *logStore, loss *disklog.Loss) (*voteStore, error) {
@@ -120,7 +120,7 @@ func (v *voteStore) tryTerm(term uint64) error {
 	return v.raiseTerm(term)
 }
 
-// rewriteTerm tests the disk by storing the term again. LogHealth has the result.
+// rewriteTerm tests the disk by storing the term again. LogHealth reports the result.
 func (v *voteStore) rewriteTerm() {
 	if v.mu.TryLock() {
 		defer v.mu.Unlock()

@@ -10,15 +10,15 @@ import (
 	"github.com/hawserfs/hawser/cluster/meter"
 )
 
-// Init makes a new cluster with this node as its first, and the volume main of
-// the given class. After a crash in the middle it may be called again.
+// Init creates a cluster with this node as its first member, and the volume "main" with the
+// given class. It can be repeated after a crash.
 func (n *Node) Init(ctx context.Context, name string, class cluster.Class) error {
 	return n.membership.Init(ctx, name, class, false)
 }
 
-// Join makes this node a member of the cluster that the node at addr belongs
-// to. It may be called again, after a crash in the middle and when it is done.
-// A member whose peer address has changed uses it to find the cluster again.
+// Join makes this node a member of the cluster that the node at addr belongs to. It can be
+// repeated, after a crash or after success. A member whose peer address has changed uses it to
+// find the cluster again.
 func (n *Node) Join(ctx context.Context, addr string) error {
 	return n.membership.join(ctx, addr, false)
 }
@@ -32,14 +32,15 @@ func (n *Node) Ready(ctx context.Context) error {
 	return n.exports.Refresh() // a copy from before Init finished may be the wrong default
 }
 
-// DrainNode empties a node: its floating addresses go to others, and its stores'
-// data does. With drain false it may have them again; what was moved stays where
-// it is. ENOENT if there is no such node.
+// DrainNode moves a node's floating addresses and the data of its stores to other nodes. If
+// drain is false, it cancels the drain; what has already moved stays where it is. It returns
+// ENOENT for an unknown node.
 func (n *Node) DrainNode(ctx context.Context, id cluster.NodeID, drain bool) error {
 	return n.membership.DrainNode(ctx, id, drain)
 }
 
-// DrainStore empties a store, or ends that. ENOENT if there is no such store.
+// DrainStore starts or cancels moving a store's data to other stores. It returns ENOENT for an
+// unknown store.
 func (n *Node) DrainStore(ctx context.Context, id cluster.StoreID, drain bool) error {
 	return n.membership.DrainStore(ctx, id, drain)
 }
@@ -60,9 +61,9 @@ func (n *Node) Rebalance(ctx context.Context, d time.Duration) error {
 	return n.membership.Rebalance(ctx, d)
 }
 
-// DrainFrontEnd says that a node is to be given no floating address any more,
-// or that it may again. What it has is handed over in order, if there is
-// another node that can serve it. ENOENT if there is no such node.
+// DrainFrontEnd excludes a node from serving floating addresses, or admits it again if drain is
+// false. Its addresses are handed off gracefully if another node can serve them. It returns
+// ENOENT for an unknown node.
 func (n *Node) DrainFrontEnd(ctx context.Context, node cluster.NodeID, drain bool) error {
 	return n.membership.DrainFrontEnd(ctx, node, drain)
 }
@@ -84,20 +85,20 @@ func (n *Node) RegistryAt(ctx context.Context) (registry.View, error) {
 	return n.groups.RegistryAt(ctx)
 }
 
-// Purged reports whether this node has applied that a volume is purged.
+// Purged reports whether this node has applied the purge of a volume.
 func (n *Node) Purged(id cluster.VolumeID) bool { return n.groups.Purged(id) }
 
 // Replica returns this node's copy of group 0 or of a volume's group.
 func (n *Node) Replica(id cluster.GroupID) (*Replica, error) { return n.groups.Replica(id) }
 
-// Volume returns a volume that is open here: ENOENT if there is none.
+// Volume returns a volume that is open on this node, or ENOENT.
 func (n *Node) Volume(id cluster.VolumeID) (*Volume, error) { return n.groups.Volume(id) }
 
 // EachCommits calls fn for each open group with the commit latency of this node's
 // proposals.
 func (n *Node) EachCommits(fn func(cluster.GroupID, meter.Snapshot)) { n.groups.EachCommits(fn) }
 
-// Volumes returns the volumes that are open here, by id.
+// Volumes returns the volumes that are open on this node, ordered by id.
 func (n *Node) Volumes() []*Volume { return n.groups.Volumes() }
 
 // OnVolume calls fn for each volume that is open here, and for each that opens
@@ -105,16 +106,16 @@ func (n *Node) Volumes() []*Volume { return n.groups.Volumes() }
 // a volume that opens meanwhile.
 func (n *Node) OnVolume(fn func(*Volume)) (cancel func()) { return n.groups.OnVolume(fn) }
 
-// DeleteVolume takes a volume from the clients, and keeps its data for a time, in which
-// UndeleteVolume brings it back. It returns once all nodes that are up know of it. ENOENT
-// if there is no such volume; EAGAIN as long as a node may run a version that does not know
-// of it.
+// DeleteVolume hides a volume from clients and retains its data for the duration keep, during
+// which UndeleteVolume can restore it. It waits briefly for all nodes that are up to apply the
+// change. It returns ENOENT for an unknown volume, and EAGAIN while a node may be running a
+// release without volume deletion.
 func (n *Node) DeleteVolume(ctx context.Context, id cluster.VolumeID, keep time.Duration) (registry.Volume, error) {
 	return n.lifecycle.DeleteVolume(ctx, id, keep)
 }
 
-// UndeleteVolume gives a deleted volume back to the clients, as it was, and under its old
-// name if name is empty. ESTALE if it is purged, EEXIST if another volume has the name.
+// UndeleteVolume restores a deleted volume, under its old name if name is empty. It returns
+// ESTALE if the volume is purged, and EEXIST if another volume has the name.
 func (n *Node) UndeleteVolume(ctx context.Context, id cluster.VolumeID, name string) (registry.Volume, error) {
 	return n.lifecycle.UndeleteVolume(ctx, id, name)
 }
@@ -125,15 +126,15 @@ func (n *Node) PurgeVolume(ctx context.Context, id cluster.VolumeID) (registry.V
 	return n.lifecycle.PurgeVolume(ctx, id)
 }
 
-// OnVolumeRecord calls fn with the number of each volume that there is, whatever its
-// state, and of each whose record changes later, until cancel is called. Calls come one
-// at a time. fn must not block, nor call OnVolumeRecord or cancel.
+// OnVolumeRecord calls fn with the id of every existing volume, in any state, and then whenever
+// a volume's record changes, until cancel is called. Calls are serialized. fn must not block, or
+// call OnVolumeRecord or cancel.
 func (n *Node) OnVolumeRecord(fn func(cluster.VolumeID)) (cancel func()) {
 	return n.lifecycle.OnVolumeRecord(fn)
 }
 
-// CreateVolume makes a volume and waits until it can be used here. EEXIST if
-// there is one of that name.
+// CreateVolume creates a volume and waits until this node can use it. It returns EEXIST if the
+// name is taken.
 func (n *Node) CreateVolume(ctx context.Context, name string, class cluster.Class) (registry.Volume, error) {
 	return n.lifecycle.CreateVolume(ctx, name, class)
 }
@@ -141,15 +142,14 @@ func (n *Node) CreateVolume(ctx context.Context, name string, class cluster.Clas
 // Busy reports whether any node has client activity.
 func (n *Node) Busy() bool { return n.health.Busy() }
 
-// StoreViews returns all stores, as of now. One that is down for longer than
-// lostAfter is lost. ok is false while this node has not heard from the leader
-// of group 0 how the nodes are.
+// StoreViews returns the current state of all stores. A store counts as lost once it has been
+// down for longer than lostAfter. ok is false until this node has received the nodes' states
+// from the leader of group 0.
 func (n *Node) StoreViews(lostAfter time.Duration) (views []StoreView, ok bool) {
 	return n.health.StoreViews(lostAfter)
 }
 
-// Addr returns where the store's node is reached, and whether the store is
-// thought to be up.
+// Addr returns the peer address of a store's node, and whether the store is believed to be up.
 func (n *Node) Addr(id cluster.StoreID) (addr string, up bool) { return n.health.Addr(id) }
 
 // Know reports whether all nodes support f, according to the leader of group 0.
@@ -164,30 +164,28 @@ func (n *Node) Valid() bool { return n.lease.Valid() }
 // lease may have expired again by the time the caller runs.
 func (n *Node) Revalidated() <-chan struct{} { return n.lease.Revalidated() }
 
-// AddAddress adds a floating address, which is served by a node of the
-// cluster's choice soon after. group spreads it with others of that name; home
-// is where it belongs, "" for anywhere. The error says what is wrong: EINVAL
-// for no address, or one that is some node's own; EEXIST if it is there; ENOENT
-// for a home that is none.
+// AddAddress adds a floating address, which the cluster soon assigns to a node. Addresses with
+// the same group are spread over the nodes. home is the preferred node, or "" for any. It
+// returns EINVAL for an invalid address or a node's static address, EEXIST for a duplicate, and
+// ENOENT for an unknown home.
 func (n *Node) AddAddress(ctx context.Context, address, group string, home cluster.NodeID) (registry.Identity, error) {
 	return n.failover.AddAddress(ctx, address, group, home)
 }
 
-// RemoveAddress removes a floating address, written with or without its prefix
-// length, and waits until it is gone: the node that serves it stops, the locks
-// and opens of its clients are released, and its clients find no server. If ctx
-// ends before that, it goes on by itself.
+// RemoveAddress removes a floating address, given with or without its prefix length. It waits
+// until the address is no longer served and its clients' locks and opens are released. If ctx
+// ends first, the removal continues in the background.
 func (n *Node) RemoveAddress(ctx context.Context, s string) error {
 	return n.failover.RemoveAddress(ctx, s)
 }
 
-// MoveAddress has a floating address, written with or without its prefix
-// length, served by another node; "" is one of the cluster's choice. See Handover.
+// MoveAddress moves a floating address, given with or without its prefix length, to another
+// node. If to is "", the cluster chooses the node. See Handover.
 func (n *Node) MoveAddress(ctx context.Context, s string, to cluster.NodeID) error {
 	return n.failover.MoveAddress(ctx, s, to)
 }
 
-// Addresses returns the floating addresses, by number.
+// Addresses returns the floating addresses, ordered by identity id.
 func (n *Node) Addresses(ctx context.Context) ([]registry.Identity, error) {
 	return n.failover.Addresses(ctx)
 }
@@ -199,54 +197,52 @@ func (n *Node) Addresses(ctx context.Context) ([]registry.Identity, error) {
 // new epoch.
 func (n *Node) OnRelease(fn releaseFunc) (cancel func()) { return n.failover.OnRelease(fn) }
 
-// Handover moves a floating address in order: the node that serves it stops
-// first, with everything done that it began, so that nothing of it needs
-// fencing. to is the node that serves it then; "" is the one that has the
-// fewest addresses. It returns when it is assigned; that node takes it over by
-// itself. ENOENT if there is no such identity or node; EINVAL for a node's own
-// identity, or a node that can't serve; EAGAIN if there is no other node that
-// can, or the one that serves it does not answer: if it is lost, the address
-// moves without it soon.
+// Handover moves a floating address gracefully: its current node finishes all requests and stops
+// serving first, so no fencing is needed. If to is "", the address goes to its home or else to
+// the node with the fewest addresses. Handover returns once the address is assigned, and the new
+// node completes the takeover by itself.
+//
+// It returns ENOENT for an unknown identity or node, and EINVAL for a node's own identity or a
+// target that may not serve. It returns EAGAIN if no other node can serve the address now, or if
+// the current node does not respond. If that node is lost, the address soon fails over without
+// it.
 func (n *Node) Handover(ctx context.Context, id cluster.IdentityID, to cluster.NodeID) error {
 	return n.failover.Handover(ctx, id, to)
 }
 
-// ClaimOwnIdentity makes this node, with a front-end that is about to start,
-// the server of the identity of its own addresses, and again of the floating
-// addresses that it has, all in new epochs: an earlier incarnation of it can do
-// nothing in their names any more. It fences that one's writers in every
-// volume, so the new incarnation must not have opened one before it returns.
-// It goes on trying until ctx ends. What it returns, and what OnIdentity tells
-// of the others, is then to be taken over.
+// ClaimOwnIdentity prepares for the start of this node's front-end. It assigns the identity of
+// the node's own addresses, and the floating addresses that the node already has, to this node
+// in new epochs, so that an earlier incarnation can no longer act for them. It also fences that
+// incarnation's writers in every volume, retrying until ctx ends, so the new front-end must not
+// open a writer before it returns. The caller must then take over the returned identity, and the
+// others that OnIdentity reports.
 func (n *Node) ClaimOwnIdentity(ctx context.Context) (registry.Identity, error) {
 	return n.failover.ClaimOwnIdentity(ctx)
 }
 
-// Takeover makes this node, to which id was assigned, its server: it fences the
-// writers that the nodes of id.Fence may still have in every volume, so that
-// nothing that they have begun happens any more, and says so. It goes on trying
-// until that is done or ctx ends; EFENCED when the identity was assigned anew
-// meanwhile. If Fence has this node itself, for programs of earlier epochs,
-// the caller has seen to it that those have ended.
+// Takeover completes the takeover of an identity that was assigned to this node. It fences the
+// writers of the nodes in id.Fence in every volume, so that none of their operations in flight
+// can take effect, and then marks the identity as served. It retries until it succeeds or ctx
+// ends, and returns EFENCED if the identity was reassigned meanwhile. If id.Fence includes this
+// node, the caller must have stopped its servers of earlier epochs.
 func (n *Node) Takeover(ctx context.Context, id registry.Identity) error {
 	return n.failover.Takeover(ctx, id)
 }
 
-// OnIdentity calls fn for each identity that there is, and for each that
-// changes later, in order, until cancel is called. An identity that was removed
-// is told once more, Retired and without a node. fn must not block, nor call
-// OnIdentity or cancel. When it returns, the node must not begin anything more
-// in the name of an epoch that has passed.
+// OnIdentity calls fn for every existing identity, and then for each change, in order, until
+// cancel is called. A removed identity is reported a last time, as Retired and without a node.
+// fn must not block, or call OnIdentity or cancel. Once fn returns, the node must start no more
+// work in an earlier epoch.
 func (n *Node) OnIdentity(fn func(registry.Identity)) (cancel func()) { return n.front.OnIdentity(fn) }
 
-// OnMessage has fn take the messages of other front-ends until cancel is called.
+// OnMessage passes the messages of other front-ends to fn until cancel is called.
 func (n *Node) OnMessage(fn func(context.Context, Message) error) (cancel func()) {
 	return n.front.OnMessage(fn)
 }
 
-// Tell gives a message to the front-end of a node, which may be this one, and returns
-// its error. EVERSION if that node knows no such messages yet; EAGAIN if it has no
-// front-end, or its address is not known.
+// Tell sends a message to the front-end of a node, which may be this one, and returns the
+// handler's error. It returns EVERSION if that node's release does not support messages, and
+// EAGAIN if the node has no front-end or its address is unknown.
 func (n *Node) Tell(ctx context.Context, to cluster.NodeID, m Message) error {
 	return n.front.Tell(ctx, to, m)
 }
@@ -255,28 +251,28 @@ func (n *Node) Tell(ctx context.Context, to cluster.NodeID, m Message) error {
 // and returns when all have replied or ctx ends. Delivery is best effort.
 func (n *Node) TellOthers(ctx context.Context, m Message) { n.front.TellOthers(ctx, m) }
 
-// OnExpire sets what ExpireClient calls on this node, until cancel is called:
-// fn expires a client of an identity that is served here if its lease has
-// lapsed, with all its state, and reports whether it is gone.
+// OnExpire registers the handler of ExpireClient on this node, until cancel is called. fn
+// expires a client of a locally served identity, with all its state, if its lease has lapsed. It
+// reports whether the client is gone.
 func (n *Node) OnExpire(fn func(ctx context.Context, clientID uint64) bool) (cancel func()) {
 	return n.front.OnExpire(fn)
 }
 
-// ExpireClient asks the node that serves the client's identity to expire the
-// client if its lease has lapsed: another one wants what it holds (RFC 8881
-// §8.4.2.4, courtesy to clients that were silent). It reports whether the client
-// is gone. EAGAIN if nobody serves the identity now, or the node does not answer.
+// ExpireClient asks the node that serves a client's identity to expire the client if its lease
+// has lapsed. It is used when another client's request conflicts with that client's state
+// (courtesy locks, RFC 8881 §8.4.2.4). It reports whether the client is gone, and returns EAGAIN
+// if the identity is not being served or its node does not respond.
 func (n *Node) ExpireClient(ctx context.Context, clientID uint64) (bool, error) {
 	return n.front.ExpireClient(ctx, clientID)
 }
 
-// SetConns says which client ends the connections of an identity have that this
-// node serves. The other nodes are told, so that whoever takes the identity
-// over can wake its clients. Beyond MaxConns they are cut off.
+// SetConns records the client addresses of the connections to an identity that this node serves.
+// They are sent to the other nodes, so that the identity's next node can wake its clients. Only
+// the first MaxConns are kept.
 func (n *Node) SetConns(id cluster.IdentityID, conns []netip.AddrPort) { n.sharer.SetConns(id, conns) }
 
-// Conns returns the client ends of an identity's connections, as this node has
-// heard last from the node that serves it, or has set itself. It may be old, or empty.
+// Conns returns the client addresses of an identity's connections, as last set here or received
+// from the node that serves it. The list may be stale or empty.
 func (n *Node) Conns(id cluster.IdentityID) []netip.AddrPort { return n.sharer.Conns(id) }
 
 // LeftOut returns a channel that is closed when this node must stop because the cluster

@@ -26,17 +26,17 @@ type balancer struct {
 	membership *membership
 
 	last    time.Time
-	healthy map[cluster.NodeID]time.Time // since when
+	healthy map[cluster.NodeID]time.Time // when each node became healthy
 	tenures map[cluster.GroupID]tenure
 }
 
-// A tenure is a group's leader, and since when this node has known it.
+// A tenure is a group's leader and the time at which this node first saw it lead.
 type tenure struct {
 	leader cluster.NodeID
 	since  time.Time
 }
 
-// balance takes the next step if it is due and falls to this node.
+// balance takes the next step if it is due and this node leads the group concerned.
 func (b *balancer) balance() {
 	now := time.Now()
 	if now.Sub(b.last) < balanceEvery || !b.cfg.Roles.Has(registry.RoleMeta) {

@@ -8,7 +8,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/group"
 )
 
-// A seating says who votes in and who leads a volume's group.
+// A seating lists the voters and the leader of a volume's group.
 type seating struct {
 	id     cluster.GroupID
 	leader cluster.NodeID

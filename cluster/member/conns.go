@@ -22,46 +22,46 @@ type connSharer struct {
 	conns connTable
 }
 
-// MaxConns is the most client ends that are remembered of an identity; of more,
-// those that come first.
+// MaxConns is the number of client addresses that are kept for an identity. Further ones are
+// dropped.
 const MaxConns = 16384
 
-// Timing of telling client ends.
+// These control how connection lists are sent.
 const (
-	connsEvery   = 250 * time.Millisecond // at most so often
-	connsAgain   = 2 * time.Second        // also if nothing changed: a node may have restarted
+	connsEvery   = 250 * time.Millisecond // minimum interval between broadcasts
+	connsAgain   = 2 * time.Second        // an unchanged list is resent after this, in case a node restarted
 	connsTimeout = time.Second
 )
 
-// connTable has the client ends of the connections of identities: what is known
-// here, and what each other node was told. It is soft state: whoever takes an
-// identity over wakes its clients with it, and without it they take longer.
+// connTable holds the client addresses of each identity's connections, and which version was
+// sent to each node. It is soft state: a node that takes over an identity uses it to wake the
+// clients, which otherwise take longer to reconnect.
 type connTable struct {
 	mu    sync.Mutex
 	lists map[cluster.IdentityID]connList
 	wake  chan struct{}
-	told  map[toldConns]toldAt
+	sent  map[sentKey]sentList
 }
 
 type connList struct {
 	epoch   uint32
 	version uint64 // within the epoch
 	packed  []byte
-	own     bool // set here
+	own     bool // set by this node
 }
 
-type toldConns struct {
+type sentKey struct {
 	node     cluster.NodeID
 	identity cluster.IdentityID
 }
 
-type toldAt struct {
+type sentList struct {
 	epoch   uint32
 	version uint64
 	at      time.Time
 }
 
-// connsRequest tells a node the client ends of an identity.
+// A connsRequest carries the client addresses of an identity.
 type connsRequest struct {
 	ID      cluster.IdentityID `json:"id"`
 	Epoch   uint32             `json:"epoch"`
@@ -69,7 +69,7 @@ type connsRequest struct {
 	Packed  []byte             `json:"conns"`
 }
 
-// hear takes what another node tells, unless something newer is known.
+// hear stores another node's list, unless a newer one is known.
 func (c *connTable) hear(q connsRequest) {
 	if _, err := unpackConns(q.Packed); err != nil {
 		return
@@ -127,7 +127,7 @@ func (cs *connSharer) Conns(id cluster.IdentityID) []netip.AddrPort {
 	return conns
 }
 
-// run tells the other front-ends the client ends of what this node serves.
+// run sends the lists of this node's identities to the other front-ends.
 func (cs *connSharer) run() {
 	for {
 		cs.broadcast()
@@ -150,7 +150,7 @@ func (cs *connSharer) broadcast() {
 	}
 	cs.conns.drop(r)
 	var wg sync.WaitGroup
-	room := make(chan struct{}, maxParallel)
+	slots := make(chan struct{}, maxParallel)
 	for _, node := range r.Nodes() {
 		if node.ID == cs.cfg.Self || node.State == registry.NodeRemoved || !node.Roles.Has(registry.RoleNFS) {
 			continue
@@ -159,9 +159,9 @@ func (cs *connSharer) broadcast() {
 		if len(due) == 0 {
 			continue
 		}
-		room <- struct{}{}
+		slots <- struct{}{}
 		wg.Go(func() {
-			defer func() { <-room }()
+			defer func() { <-slots }()
 			for _, q := range due {
 				ctx, cancel := context.WithTimeout(cs.ctx, connsTimeout)
 				_, err := cs.ask(ctx, node.PeerAddr, request{Conns: &q})
@@ -169,14 +169,14 @@ func (cs *connSharer) broadcast() {
 				if err != nil {
 					return
 				}
-				cs.conns.tell(time.Now(), node.ID, q)
+				cs.conns.markSent(time.Now(), node.ID, q)
 			}
 		})
 	}
 	wg.Wait()
 }
 
-// drop forgets identities that are gone.
+// drop forgets the identities that no longer exist.
 func (c *connTable) drop(r registry.View) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -185,14 +185,14 @@ func (c *connTable) drop(r registry.View) {
 			delete(c.lists, id)
 		}
 	}
-	for t := range c.told {
+	for t := range c.sent {
 		if _, ok := c.lists[t.identity]; !ok {
-			delete(c.told, t)
+			delete(c.sent, t)
 		}
 	}
 }
 
-// due returns what a node has not been told, or not for long.
+// due returns the lists that have changed, or are due to be resent, for a node.
 func (c *connTable) due(now time.Time, node cluster.NodeID) (due []connsRequest) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -200,7 +200,7 @@ func (c *connTable) due(now time.Time, node cluster.NodeID) (due []connsRequest)
 		if !l.own {
 			continue
 		}
-		t := c.told[toldConns{node, id}]
+		t := c.sent[sentKey{node, id}]
 		if t.epoch != l.epoch || t.version != l.version || now.Sub(t.at) >= connsAgain {
 			due = append(due, connsRequest{ID: id, Epoch: l.epoch, Version: l.version, Packed: l.packed})
 		}
@@ -208,17 +208,16 @@ func (c *connTable) due(now time.Time, node cluster.NodeID) (due []connsRequest)
 	return due
 }
 
-func (c *connTable) tell(now time.Time, node cluster.NodeID, q connsRequest) {
+func (c *connTable) markSent(now time.Time, node cluster.NodeID, q connsRequest) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.told == nil {
-		c.told = map[toldConns]toldAt{}
+	if c.sent == nil {
+		c.sent = map[sentKey]sentList{}
 	}
-	c.told[toldConns{node, q.ID}] = toldAt{epoch: q.Epoch, version: q.Version, at: now}
+	c.sent[sentKey{node, q.ID}] = sentList{epoch: q.Epoch, version: q.Version, at: now}
 }
 
-// packConns writes client ends: for each the length of its address, that, and
-// its port.
+// packConns encodes each client address as its length, its bytes and its port.
 func packConns(conns []netip.AddrPort) []byte {
 	packed := make([]byte, 0, 8*len(conns))
 	for _, c := range conns[:min(len(conns), MaxConns)] {
@@ -235,7 +234,7 @@ func packConns(conns []netip.AddrPort) []byte {
 
 var errConns = errors.New("malformed connection list")
 
-// unpackConns reads what packConns wrote.
+// unpackConns decodes the result of packConns.
 func unpackConns(b []byte) ([]netip.AddrPort, error) {
 	var conns []netip.AddrPort
 	for len(b) > 0 {

@@ -91,11 +91,11 @@ func TestConnsDue(t *testing.T) {
 	}
 	is("new", due(0), 1)
 	is("not told", due(time.Second), 1)
-	c.tell(start.Add(time.Second), "n2", connsRequest{ID: 1, Epoch: 1, Version: 1})
+	c.markSent(start.Add(time.Second), "n2", connsRequest{ID: 1, Epoch: 1, Version: 1})
 	is("told", due(time.Second))
 	c.set(1, connList{epoch: 1, version: 2, own: true})
 	is("changed", due(time.Second), 1)
-	c.tell(start.Add(2*time.Second), "n2", connsRequest{ID: 1, Epoch: 1, Version: 2})
+	c.markSent(start.Add(2*time.Second), "n2", connsRequest{ID: 1, Epoch: 1, Version: 2})
 	is("told again", due(3*time.Second))
 	is("after a while", due(4*time.Second), 1)
 }

@@ -35,7 +35,7 @@ func (e *env) ask(ctx context.Context, addr string, q request) (reply, error) {
 	return e.askUntil(ctx, nil, addr, q)
 }
 
-// askUntil is ask, and gives up when until is closed.
+// askUntil is like ask, but gives up when until is closed.
 func (e *env) askUntil(ctx context.Context, until <-chan struct{}, addr string, q request) (reply, error) {
 	return askFrom(ctx, until, e.cfg.Peer, addr, q)
 }
@@ -50,7 +50,7 @@ func (e *env) step(what string, do func(context.Context) error) {
 	}
 }
 
-// retry does something until it succeeds, ctx ends, or it fails with EFENCED.
+// retry calls do until it succeeds, it fails with EFENCED, or ctx ends.
 func (e *env) retry(ctx context.Context, what string, do func() error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -13,15 +13,15 @@ import (
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
-// An Obituary says that a node's process has ended, so that its floating addresses
-// are taken over at once and not when its silence is noticed. It is written while
-// the process runs, and sent by one that knows for certain that nothing of it runs
-// any more: the other nodes believe that it answers no client.
+// An Obituary is a process-exit notice. It lets a node's floating addresses fail over at once,
+// without waiting for missed heartbeats. It is prepared while the process runs. Its sender must
+// be certain that the process has exited, because the other nodes then assume that it answers no
+// client.
 type Obituary struct {
 	Node    cluster.NodeID `json:"node"`
 	Process string         `json:"process"` // as in its heartbeats
-	Cluster string         `json:"cluster"` // as its endpoint says it
-	Peers   []string       `json:"peers"`   // where the other nodes are reached
+	Cluster string         `json:"cluster"` // the cluster id that its endpoint presents
+	Peers   []string       `json:"peers"`   // addresses of the other nodes
 	// Dir is the node's data directory. The sender reads its credentials there, since
 	// the cluster may have been secured after the notice was written.
 	Dir string `json:"dir,omitempty"`
@@ -42,7 +42,7 @@ func (n *Node) Obituary() Obituary {
 	return o
 }
 
-// An endedRequest is what the leader of group 0 is told.
+// An endedRequest reports a process's exit to the leader of group 0.
 type endedRequest struct {
 	Node    cluster.NodeID `json:"node"`
 	Process string         `json:"process"`
@@ -50,10 +50,10 @@ type endedRequest struct {
 
 var errKnown = errors.New("exit notice delivered")
 
-// obituaryEvery is how often a node is told that does not lead group 0, yet.
-const obituaryEvery = 50 * time.Millisecond
+// exitNoticeEvery is the interval at which a notice is resent until a leader confirms it.
+const exitNoticeEvery = 50 * time.Millisecond
 
-// Send tells all nodes until the one that leads group 0 knows, or ctx ends.
+// Send sends the notice to all nodes until the leader of group 0 confirms it or ctx ends.
 func (o *Obituary) Send(ctx context.Context) error { return o.send(ctx, nil) }
 
 // credentialsTimeout bounds the wait for a disk that may be the reason for the exit.
@@ -79,7 +79,8 @@ func (o *Obituary) credentials() (peer.Security, error) {
 }
 
 func (o *Obituary) send(ctx context.Context, network peer.Network) error {
-	// Without credentials, an open cluster still takes the notice; a secure one refuses the connection.
+	// Without credentials, an open cluster still accepts the notice; a secure one refuses the
+	// connection.
 	security, unreadable := o.credentials()
 	e, err := peer.Listen(peer.Config{Self: o.Node, ClusterID: o.Cluster, Listen: "127.0.0.1:0", Network: network, Security: security})
 	if err != nil {
@@ -90,7 +91,7 @@ func (o *Obituary) send(ctx context.Context, network peer.Network) error {
 	var wg sync.WaitGroup
 	for _, addr := range o.Peers {
 		wg.Go(func() {
-			for again := true; again; again = wait.Sleep(ctx, obituaryEvery) {
+			for again := true; again; again = wait.Sleep(ctx, exitNoticeEvery) {
 				if a, err := askFrom(ctx, nil, e, addr, q); err == nil && a.Done {
 					known(errKnown)
 				}
@@ -99,8 +100,8 @@ func (o *Obituary) send(ctx context.Context, network peer.Network) error {
 	}
 	wg.Wait()
 	known(nil)
-	if why := context.Cause(ctx); len(o.Peers) > 0 && why != errKnown {
-		err = fmt.Errorf("failed to notify the leader that node %s exited: %w", o.Node, errors.Join(why, unreadable))
+	if cause := context.Cause(ctx); len(o.Peers) > 0 && cause != errKnown {
+		err = fmt.Errorf("failed to notify the leader that node %s exited: %w", o.Node, errors.Join(cause, unreadable))
 	}
 	return errors.Join(err, e.Close())
 }

@@ -65,8 +65,8 @@ func (fo *failover) reconcile(zero *groupMember) {
 		return
 	}
 	if fo.leader.pending(r) {
-		// Before anything is taken from anyone: if nobody is heard it may be this
-		// node that can't hear.
+		// Confirm the leadership before a forced failover. If no heartbeats arrive, this node
+		// may be the one that is cut off.
 		if _, err := fo.leader.confirm(fo.ctx, zero); err != nil {
 			return
 		}
@@ -85,8 +85,8 @@ func (fo *failover) reconcile(zero *groupMember) {
 	fo.retire(r)
 }
 
-// force assigns an identity, which nobody serves or a lost node does, to a node.
-// decide has withheld the old one.
+// force assigns an identity that is unserved, or whose node is lost, to another node. The caller
+// must already be withholding the old node's acknowledgements.
 func (fo *failover) force(i registry.Identity, to cluster.NodeID) {
 	nonce := fo.leader.nonce()
 	if i.Node == "" {
@@ -100,17 +100,17 @@ func (fo *failover) force(i registry.Identity, to cluster.NodeID) {
 	fo.leader.decided(i.Node, nonce, err)
 }
 
-// releasing are the identities that something slow is done for in the
-// background: handed over, or the state of their clients released.
+// releasing tracks the identities that have a background task, such as a handoff or the release
+// of their clients' state.
 type releasing struct {
 	mu   sync.Mutex
-	busy map[cluster.IdentityID]time.Time // until when: the zero Time is until it is done
+	busy map[cluster.IdentityID]time.Time // when the next task may start; zero while one is running
 }
 
-// pauseAfter is how long a background step that failed is not tried again.
+// pauseAfter is the delay before a failed background task is retried.
 const pauseAfter = 2 * time.Second
 
-// begin reports whether something is to be done now for an identity.
+// begin reports whether a task for the identity may start now, and if so marks it as running.
 func (b *releasing) begin(id cluster.IdentityID) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()

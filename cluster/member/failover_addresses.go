@@ -11,12 +11,12 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 )
 
-// ParseAddress reads a floating address with the length of its subnet's prefix,
-// like 10.0.0.50/24 or 2001:db8::50/64. EINVAL, with what is wrong, for
-// anything that can't be a server's address.
+// ParseAddress parses a floating address with its subnet's prefix length, such as 10.0.0.50/24
+// or 2001:db8::50/64. It returns EINVAL, with the reason, for anything that cannot be a server's
+// address.
 func ParseAddress(s string) (netip.Prefix, error) {
-	bad := func(why string) (netip.Prefix, error) {
-		return netip.Prefix{}, cluster.EINVAL.Errorf("%q %s", s, why)
+	bad := func(reason string) (netip.Prefix, error) {
+		return netip.Prefix{}, cluster.EINVAL.Errorf("%q %s", s, reason)
 	}
 	if _, err := netip.ParseAddr(s); err == nil {
 		return bad("has no prefix length: use ADDRESS/PREFIX, such as 10.0.0.50/24 or 2001:db8::50/64")
@@ -96,7 +96,7 @@ func (fo *failover) AddAddress(ctx context.Context, address, group string, home 
 	return i, malformed
 }
 
-// exists says that an address is there.
+// exists returns the error for adding an address that already exists.
 func exists(i registry.Identity) error {
 	if i.Retired {
 		return cluster.EEXIST.Errorf("address %s is still being removed: try again in a moment", i.Addr)
@@ -104,7 +104,7 @@ func exists(i registry.Identity) error {
 	return cluster.EEXIST.Errorf("floating address %s already exists", i.Addr)
 }
 
-// ownedBy returns the node that has an address as its own.
+// ownedBy returns the node that has a as a static address.
 func ownedBy(r registry.View, a netip.Addr) (cluster.NodeID, bool) {
 	for _, node := range r.Nodes() {
 		if node.State == registry.NodeRemoved {
@@ -129,8 +129,8 @@ func findAddress(r registry.View, a netip.Addr) (registry.Identity, bool) {
 	return registry.Identity{}, false
 }
 
-// address returns the identity of a floating address that is written with or
-// without its prefix length, as of now.
+// address returns the current identity of a floating address, given with or without its prefix
+// length.
 func (fo *failover) address(ctx context.Context, s string) (registry.Identity, error) {
 	r, err := fo.currentRegistry(ctx)
 	if err != nil {

@@ -11,13 +11,13 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 )
 
-// releaseRequest asks the node that serves an identity to hand it over.
+// A releaseRequest asks the node that serves an identity to hand it off.
 type releaseRequest struct {
 	ID cluster.IdentityID `json:"id"`
-	To cluster.NodeID     `json:"to"` // "": nobody
+	To cluster.NodeID     `json:"to"` // "" leaves it unserved
 }
 
-// A releaseFunc makes an identity fit to be handed over to a node.
+// A releaseFunc prepares an identity for handoff to a node.
 type releaseFunc = func(ctx context.Context, id registry.Identity, to cluster.NodeID) (resume func(), err error)
 
 // OnRelease implements [Node.OnRelease].
@@ -84,7 +84,7 @@ func (fo *failover) currentRegistry(ctx context.Context) (registry.View, error) 
 	return r, err
 }
 
-// canServe returns why a node can't be given an address, if so.
+// canServe returns an error if a node cannot be given an address.
 func (fo *failover) canServe(r registry.View, to cluster.NodeID) error {
 	node, ok := r.Node(to)
 	t := fo.health.view()
@@ -105,8 +105,7 @@ func (fo *failover) canServe(r registry.View, to cluster.NodeID) error {
 	return nil
 }
 
-// bestPlace returns the node, other than the one that has it, that an identity
-// should be given to.
+// bestPlace returns the best node for an identity, other than its current one.
 func (fo *failover) bestPlace(r registry.View, i registry.Identity) (cluster.NodeID, error) {
 	t := fo.health.view()
 	// The choice is among the others, even if the holder has better links: it may be stopping.
@@ -124,7 +123,7 @@ func (fo *failover) bestPlace(r registry.View, i registry.Identity) (cluster.Nod
 	return to, nil
 }
 
-// handOff has an identity handed over by the node that serves it.
+// handOff asks the node that serves an identity to hand it off.
 func (fo *failover) handOff(ctx context.Context, i registry.Identity, to cluster.NodeID) error {
 	switch i.Node {
 	case "":
@@ -143,7 +142,7 @@ func (fo *failover) handOff(ctx context.Context, i registry.Identity, to cluster
 	return nil
 }
 
-// serveRelease hands over an identity that this node serves.
+// serveRelease hands off an identity that this node serves.
 func (fo *failover) serveRelease(ctx context.Context, q releaseRequest) error {
 	r, err := fo.groups.RegistryAt(ctx)
 	if err != nil {
@@ -164,7 +163,7 @@ func (fo *failover) serveRelease(ctx context.Context, q releaseRequest) error {
 			return fmt.Errorf("node %s cannot hand off identity %d: %w", fo.cfg.Self, q.ID, err)
 		}
 	}
-	// What an earlier epoch left to be fenced still is: Clean is of this epoch.
+	// Clean covers only this epoch. Fences that are pending from earlier epochs remain.
 	body, err := fo.groups.propose0(ctx, &registry.AssignIdentity{ID: i.ID, Node: q.To, Epoch: i.Epoch, Clean: true})
 	if err == nil {
 		return nil
@@ -173,7 +172,7 @@ func (fo *failover) serveRelease(ctx context.Context, q releaseRequest) error {
 		if now.Epoch == i.Epoch+1 && now.Node == q.To {
 			return nil // the command was repeated
 		}
-		return err // it is another's already
+		return err // it has already been reassigned
 	}
 	if resume != nil {
 		resume()

@@ -8,18 +8,20 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 )
 
-// A place is a node as one that may serve floating addresses.
+// A place describes a node as a candidate for floating addresses.
 type place struct {
 	id cluster.NodeID
-	// ready: it has a front-end and was heard lately, so that it may be given
+	// ready means that the node has a front-end and sent a recent heartbeat, so it may be given
 	// an address.
 	ready bool
-	// lost: it, or its front-end, was not heard for so long that its addresses
-	// may be taken away by force. Between the two nothing is done.
+	// lost means that the node or its front-end has been unresponsive for so long that its
+	// addresses may be reassigned by force. A node that is neither ready nor lost keeps what it
+	// has.
 	lost bool
-	// steady: it was ready for a while, so that an address may go home to it.
+	// steady means that the node has been ready long enough for its addresses to fail back to
+	// it.
 	steady bool
-	// draining: its addresses go elsewhere.
+	// draining means that the node must give up its addresses.
 	draining bool
 }
 
@@ -27,15 +29,14 @@ type place struct {
 type move struct {
 	identity cluster.IdentityID
 	to       cluster.NodeID
-	// force: without asking the node that has it, which is lost.
+	// force means that the current node is lost, and is not asked.
 	force bool
 }
 
-// planIdentities returns which floating addresses are to be served elsewhere
-// than now. One that is served by a node that is not lost stays, unless that
-// node drains, or failback says that the address goes back to its home. One
-// that nobody serves, or a lost node, goes to its home or to the node that has
-// the fewest of its group. Nothing moves only to be spread more evenly.
+// planIdentities returns the floating addresses that must move. An address on a working node
+// stays, unless that node is draining or failback returns the address to its home. An address
+// that is unserved or on a lost node goes to its home, or else to the node with the fewest
+// addresses of its group. Nothing moves merely to even out the load.
 func planIdentities(identities []registry.Identity, places []place, failback bool) []move {
 	places = slices.SortedFunc(slices.Values(places), func(a, b place) int { return cmp.Compare(a.id, b.id) })
 	at := map[cluster.NodeID]place{}
@@ -49,7 +50,7 @@ func planIdentities(identities []registry.Identity, places []place, failback boo
 			continue
 		}
 		holder, known := at[i.Node]
-		lost := !known || holder.lost // nobody, or a node that is gone
+		lost := !known || holder.lost // unserved, or its node no longer exists
 		home, to := at[i.Home], cluster.NodeID("")
 		homeFree := home.ready && !home.draining
 		switch {
@@ -99,9 +100,9 @@ func (l load) move(group string, from, to cluster.NodeID) {
 	l.all[to]++
 }
 
-// best returns the node that may be given an address and has the fewest of the
-// group, then the fewest of all; "" if there is none. places is sorted, so that
-// every leader chooses the same.
+// best returns the eligible node with the fewest addresses of the group, and then the fewest in
+// total. It returns "" if there is none. places must be sorted, so that every leader makes the
+// same choice.
 func (l load) best(group string, places []place, not cluster.NodeID) cluster.NodeID {
 	best := cluster.NodeID("")
 	for _, p := range places {

@@ -245,7 +245,7 @@ func TestWatcherPlaces(t *testing.T) {
 			for k, s := range x.steps {
 				now := start.Add(s.at)
 				if s.hear != "" {
-					w.heard(now, heartbeat{Node: "n1", Process: s.by, FrontEnd: s.hear == "front"})
+					w.record(now, heartbeat{Node: "n1", Process: s.by, FrontEnd: s.hear == "front"})
 				}
 				if s.missed != 0 {
 					w.missed(now, "n1", s.by, now.Add(s.missed))

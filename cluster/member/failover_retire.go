@@ -10,10 +10,9 @@ import (
 	"github.com/hawserfs/hawser/internal/event"
 )
 
-// retire releases what nobody will serve again: the clients of addresses that
-// are being removed, and those of a lost node's own addresses, which can't be
-// reached elsewhere. Clients of floating addresses keep what they have however
-// long a node is gone.
+// retire releases the clients that will never be served again: those of addresses that are being
+// removed, and those of a lost node's static addresses, which cannot fail over. Clients of
+// floating addresses keep their state however long a node is down.
 func (fo *failover) retire(r registry.View) {
 	for _, i := range r.Identities() {
 		switch {
@@ -25,7 +24,7 @@ func (fo *failover) retire(r registry.View) {
 	}
 }
 
-// lost reports whether a node was down for so long that it is fenced.
+// lost reports whether a node has been down long enough to be fenced.
 func (fo *failover) lost(r registry.View, id cluster.NodeID) bool {
 	node, ok := r.Node(id)
 	return ok && lost(node, cluster.Time(time.Now().UnixNano()), fo.cfg.FenceAfter)
@@ -36,8 +35,8 @@ func lost(node registry.Node, now cluster.Time, fenceAfter time.Duration) bool {
 	return node.State == registry.NodeRemoved || node.State == registry.NodeDown && now-node.Since > cluster.Time(fenceAfter)
 }
 
-// purge removes a retired identity: its node stops, its clients' state is
-// released, and then it is forgotten.
+// purge removes a retired identity. It stops its server, releases its clients' state, and then
+// deletes its record.
 func (fo *failover) purge(ctx context.Context, i registry.Identity) error {
 	if i.Node != "" {
 		err := fo.stopServing(ctx, i)
@@ -75,7 +74,7 @@ func (fo *failover) dropV3Results(ctx context.Context, id cluster.IdentityID) er
 	if err != nil {
 		return err
 	}
-	c, _ := r.Cluster() // it is older than any identity
+	c, _ := r.Cluster() // the record predates every identity
 	prefix := cluster.V3SessionPrefix(id.ServerOwner(c.ID()))
 	return fo.groups.eachVolume(ctx, r, func(ctx context.Context, v *Volume) error {
 		for {
@@ -98,8 +97,8 @@ func (fo *failover) dropV3Results(ctx context.Context, id cluster.IdentityID) er
 	})
 }
 
-// stopServing makes a retired identity nobody's: in order if its node answers,
-// by force if it is lost.
+// stopServing unassigns a retired identity, gracefully if its node responds and by force if that
+// is lost.
 func (fo *failover) stopServing(ctx context.Context, i registry.Identity) error {
 	ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
 	defer cancel()
@@ -110,13 +109,12 @@ func (fo *failover) stopServing(ctx context.Context, i registry.Identity) error 
 	return nil
 }
 
-// releaseLost releases what the clients of a lost node's own addresses have.
-// The node, should it return, can do nothing in the present epoch's name any
-// more, and its writers are fenced.
+// releaseLost releases the state of the clients of a lost node's static addresses. It first ends
+// the identity's epoch and fences the node's writers, in case the node returns.
 func (fo *failover) releaseLost(ctx context.Context, i registry.Identity) error {
 	if i.Node != "" {
 		if !fo.leader.withholdIfLost(i.Node) {
-			return nil // it is heard again
+			return nil // its heartbeats have resumed
 		}
 		fo.log.Warn("releasing the clients of a lost node's static addresses", event.Failover.Attr(), "peer", i.Home)
 		fo.force(i, "")
@@ -126,7 +124,7 @@ func (fo *failover) releaseLost(ctx context.Context, i registry.Identity) error 
 		}
 		now, ok := r.Identity(i.ID)
 		if !ok || now.Node != "" {
-			return nil // it claimed it
+			return nil // the node has claimed it again
 		}
 		i = now
 	}
@@ -136,9 +134,8 @@ func (fo *failover) releaseLost(ctx context.Context, i registry.Identity) error 
 	return fo.releaseClients(ctx, i)
 }
 
-// releaseClients releases the locks and opens of an identity's clients in every
-// volume, and forgets each after that. It stops with EFENCED if the identity is
-// assigned to somebody.
+// releaseClients releases the locks and opens of an identity's clients in every volume, and then
+// deletes their records. It stops with EFENCED if the identity is reassigned.
 func (fo *failover) releaseClients(ctx context.Context, i registry.Identity) error {
 	for {
 		r, err := fo.groups.RegistryAt(ctx)
@@ -171,5 +168,5 @@ func (fo *failover) releaseClients(ctx context.Context, i registry.Identity) err
 	}
 }
 
-// releaseAtOnce is how many clients are released before their records go.
+// releaseAtOnce is the number of clients that are released before their records are deleted.
 const releaseAtOnce = 64

@@ -41,9 +41,9 @@ func (fo *failover) ClaimOwnIdentity(ctx context.Context) (registry.Identity, er
 	return own, nil
 }
 
-// claim assigns to this node what is its own.
+// claim reassigns this node's own identity and its floating addresses to it, in new epochs.
 func (fo *failover) claim(ctx context.Context) (own registry.Identity, err error) {
-	// The first one is 0: made if it is missing.
+	// The node's own identity comes first. Id 0 creates it if it is missing.
 	mine := []registry.Identity{{}}
 	r, err := fo.groups.RegistryAt(ctx)
 	if err != nil {
@@ -62,7 +62,7 @@ func (fo *failover) claim(ctx context.Context) (own registry.Identity, err error
 			body, err := fo.groups.propose0(ctx, &registry.AssignIdentity{ID: i.ID, Node: fo.cfg.Self, Epoch: i.Epoch})
 			now, malformed := registry.DecodeIdentity(body)
 			if errors.Is(err, cluster.EFENCED) && malformed == nil && (k == 0 || now.Node == fo.cfg.Self) {
-				i = now // a repetition of ours, or a change just now: once more
+				i = now // our command was repeated, or raced with a change; retry
 				continue
 			}
 			switch {

@@ -5,12 +5,12 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 )
 
-// Features are what this version of hawser knows of and earlier ones do not: a bit each. No
-// command may speak of one before all nodes know of it, since an earlier version would
-// refuse the command, and have another state then than the others.
+// Features is a bit set of capabilities that earlier releases lack. No command may use one
+// before all nodes support it, because an earlier release would refuse the command and its state
+// would diverge.
 type Features uint64
 
-// The features, in the order in which they came. Their bits are never used again.
+// The features, in the order of their introduction. Bits are never reused.
 const (
 	DiskClasses Features = 1 << iota
 	StripeUnits
@@ -18,8 +18,7 @@ const (
 	allFeatures Features = 1<<iota - 1
 )
 
-// know returns the features that all nodes know of, as far as was heard of each since
-// this node leads.
+// know returns the features that every node has reported to this leader.
 func (w *watcher) know(nodes []registry.Node) Features {
 	f := allFeatures
 	for _, node := range nodes {
@@ -34,8 +33,7 @@ func (w *watcher) know(nodes []registry.Node) Features {
 	return f
 }
 
-// unaware returns the nodes that have not said, since this node leads, that their
-// version knows of the features.
+// unaware returns the nodes that have not reported support for f to this leader.
 func (w *watcher) unaware(nodes []registry.Node, f Features) (ids []cluster.NodeID) {
 	for _, node := range nodes {
 		if n := w.nodes[node.ID]; node.State != registry.NodeRemoved && (n == nil || !n.seen || n.beat.Knows&f != f) {

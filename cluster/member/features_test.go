@@ -25,7 +25,7 @@ func TestKnow(t *testing.T) {
 	} {
 		w := newWatcher(time.Second, time.Second)
 		for id, knows := range c.heard {
-			w.heard(time.Now(), heartbeat{Node: id, Knows: knows})
+			w.record(time.Now(), heartbeat{Node: id, Knows: knows})
 		}
 		w.node(time.Now(), "n2") // known of, at least
 		if got := w.know(nodes); got != c.want {

@@ -22,11 +22,11 @@ type frontEnd struct {
 	release []*releaseFunc
 	expire  []*func(context.Context, uint64) bool
 	message []*func(context.Context, Message) error
-	handing map[cluster.IdentityID]bool // being released
+	handing map[cluster.IdentityID]bool // identities whose handoff is in progress
 
-	tell       chanMutex // of onIdentity and told: calls come one at a time
+	notifying  chanMutex // guards onIdentity and notified, and serializes the callbacks
 	onIdentity []*func(registry.Identity)
-	told       map[cluster.IdentityID]registry.Identity
+	notified   map[cluster.IdentityID]registry.Identity
 }
 
 // A chanMutex is a mutex that lets virtual time advance while goroutines wait for it
@@ -43,7 +43,8 @@ func (fe *frontEnd) present() bool {
 	return len(fe.release) > 0
 }
 
-// beginRelease reports whether an identity may be released: once at a time.
+// beginRelease starts the handoff of an identity. It returns false if one is already in
+// progress.
 func (fe *frontEnd) beginRelease(id cluster.IdentityID) bool {
 	fe.mu.Lock()
 	defer fe.mu.Unlock()
@@ -63,7 +64,7 @@ func (fe *frontEnd) endRelease(id cluster.IdentityID) {
 	delete(fe.handing, id)
 }
 
-// add appends a hook to a list, and returns what takes it out again.
+// add appends a hook to a list, and returns a function that removes it.
 func add[F any](mu *sync.Mutex, list *[]*F, fn F) (cancel func()) {
 	hook := &fn
 	mu.Lock()
@@ -76,7 +77,7 @@ func add[F any](mu *sync.Mutex, list *[]*F, fn F) (cancel func()) {
 	}
 }
 
-// latest returns the hook that was added last, nil if there is none.
+// latest returns the most recently added hook, or nil.
 func latest[F any](mu *sync.Mutex, list *[]*F) *F {
 	mu.Lock()
 	defer mu.Unlock()
@@ -89,26 +90,25 @@ func latest[F any](mu *sync.Mutex, list *[]*F) *F {
 // OnIdentity implements [Node.OnIdentity].
 func (fe *frontEnd) OnIdentity(fn func(registry.Identity)) (cancel func()) {
 	fe.notifyIdentities()
-	fe.tell.Lock()
-	defer fe.tell.Unlock()
-	for _, id := range slices.Sorted(maps.Keys(fe.told)) {
-		fn(fe.told[id])
+	fe.notifying.Lock()
+	defer fe.notifying.Unlock()
+	for _, id := range slices.Sorted(maps.Keys(fe.notified)) {
+		fn(fe.notified[id])
 	}
 	hook := &fn
 	fe.onIdentity = append(slices.Clone(fe.onIdentity), hook)
 	return func() {
-		fe.tell.Lock()
-		defer fe.tell.Unlock()
+		fe.notifying.Lock()
+		defer fe.notifying.Unlock()
 		fe.onIdentity = slices.DeleteFunc(slices.Clone(fe.onIdentity), func(o *func(registry.Identity)) bool { return o == hook })
 	}
 }
 
-// notifyIdentities calls the hooks for what has changed since they were called
-// last. When it returns they know all that this node's registry had when it
-// was called.
+// notifyIdentities calls the hooks for the identities that changed since the last call. When it
+// returns, they have seen every change that this node had applied when it was called.
 func (fe *frontEnd) notifyIdentities() {
-	fe.tell.Lock()
-	defer fe.tell.Unlock()
+	fe.notifying.Lock()
+	defer fe.notifying.Unlock()
 	r, err := fe.groups.Registry()
 	if err != nil {
 		return
@@ -117,18 +117,18 @@ func (fe *frontEnd) notifyIdentities() {
 	changed := []registry.Identity{}
 	for _, i := range r.Identities() {
 		now[i.ID] = i
-		if old, ok := fe.told[i.ID]; !ok || !old.Equal(&i) {
+		if old, ok := fe.notified[i.ID]; !ok || !old.Equal(&i) {
 			changed = append(changed, i)
 		}
 	}
-	for _, id := range slices.Sorted(maps.Keys(fe.told)) {
+	for _, id := range slices.Sorted(maps.Keys(fe.notified)) {
 		if _, ok := now[id]; !ok {
-			gone := fe.told[id]
+			gone := fe.notified[id]
 			gone.Node, gone.Retired, gone.Serving = "", true, false
 			changed = append(changed, gone)
 		}
 	}
-	fe.told = now
+	fe.notified = now
 	for _, i := range changed {
 		for _, fn := range fe.onIdentity {
 			(*fn)(i)

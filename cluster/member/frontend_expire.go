@@ -26,7 +26,7 @@ func (fe *frontEnd) ExpireClient(ctx context.Context, clientID uint64) (bool, er
 		return false, err
 	}
 	i, ok := r.Identity(cluster.ClientIdentity(clientID))
-	if !ok { // not here yet, or purged, and its clients' state before it
+	if !ok { // either not applied here yet, or purged along with its clients' state
 		if r, err = fe.groups.RegistryAt(ctx); err != nil {
 			return false, err
 		}

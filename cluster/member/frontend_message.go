@@ -12,16 +12,16 @@ import (
 	"github.com/hawserfs/hawser/cluster/peer"
 )
 
-// A Message is what one front-end tells another of an identity. A Node carries it, and
-// knows nothing of what it says.
+// A Message is sent between front-ends and concerns one identity. Node delivers it without
+// interpreting it.
 type Message struct {
 	Identity cluster.IdentityID `json:"id"`
 	Epoch    uint32             `json:"epoch"`
 	Kind     string             `json:"kind"`
-	From     cluster.NodeID     `json:"from,omitempty"`  // whom it is about, if not who sends it
-	Of       uint32             `json:"of,omitempty"`    // the epoch in which that one served the identity
-	Part     int                `json:"part,omitempty"`  // the first one is 0
-	Parts    int                `json:"parts,omitempty"` // how many there are
+	From     cluster.NodeID     `json:"from,omitempty"`  // the node that it concerns, if that is not the sender
+	Of       uint32             `json:"of,omitempty"`    // the epoch in which From served the identity
+	Part     int                `json:"part,omitempty"`  // counted from 0
+	Parts    int                `json:"parts,omitempty"` // total number of parts
 	Body     []byte             `json:"-"`               // at most peer.MaxBody bytes; valid while OnMessage's fn runs
 }
 
@@ -44,7 +44,7 @@ func (fe *frontEnd) Tell(ctx context.Context, to cluster.NodeID, m Message) erro
 		return err
 	}
 	response, err := fe.cfg.Peer.Call(ctx, addr, peer.ServiceMember, cluster.ClusterGroup, head, m.Body)
-	if errors.Is(err, cluster.EINVAL) { // to nodes of before, a request without JSON in its body is malformed
+	if errors.Is(err, cluster.EINVAL) { // older releases reject a request without a JSON body as malformed
 		return cluster.EVERSION.Errorf("node %s does not support %q messages: upgrade it", to, m.Kind)
 	}
 	if err != nil {
@@ -69,7 +69,7 @@ func (fe *frontEnd) TellOthers(ctx context.Context, m Message) {
 	wg.Wait()
 }
 
-// serveMessage takes a message of another node. Other requests have no head.
+// serveMessage delivers another node's message. Only messages have a request header.
 func (fe *frontEnd) serveMessage(ctx context.Context, req *peer.Request) error {
 	var m Message
 	if err := json.Unmarshal(req.Head, &m); err != nil {

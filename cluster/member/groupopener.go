@@ -98,8 +98,8 @@ func (op *groupOpener) startRaft(id cluster.GroupID, machine *fsm.Machine, found
 	})
 	silence := op.cfg.HeartbeatTimeout
 	if id == cluster.ClusterGroup && op.cfg.TakeoverAfter/2 < silence {
-		// Its followers wait once or twice as long for another leader. That one
-		// is to be there when the addresses of the last one are due.
+		// Followers campaign after one to two timeouts. A new leader should be in place when the
+		// old leader's addresses are due to fail over.
 		silence = op.cfg.TakeoverAfter / 2
 	}
 	heartbeats := op.heartbeats

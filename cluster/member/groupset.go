@@ -30,7 +30,7 @@ type groupSet struct {
 	opened   chan struct{} // closed and replaced when a group opens
 }
 
-// groupMember is a group that runs here.
+// A groupMember is a group that is open on this node.
 type groupMember struct {
 	group   *group.Group
 	machine *fsm.Machine
@@ -39,7 +39,7 @@ type groupMember struct {
 
 func (g *groupMember) close() error { return errors.Join(g.group.Close(), g.machine.Close()) }
 
-// announceLocked wakes those who wait for a group to open.
+// announceLocked wakes the goroutines that wait for a group to open.
 func (gs *groupSet) announceLocked() {
 	close(gs.opened)
 	gs.opened = make(chan struct{})
@@ -53,7 +53,7 @@ func (gs *groupSet) wakeReconciler() {
 	}
 }
 
-// group0 returns group 0 here.
+// group0 returns this node's member of group 0, or ErrNotMember.
 func (gs *groupSet) group0() (*groupMember, error) {
 	gs.mu.RLock()
 	defer gs.mu.RUnlock()
@@ -88,7 +88,8 @@ func (gs *groupSet) RegistryAt(ctx context.Context) (registry.View, error) {
 	return registry.View{Reader: zero.machine.Reader()}, nil
 }
 
-// propose commits a command that may be repeated, and returns its result's body.
+// propose commits an idempotent command, waits until it is applied locally, and returns its
+// result's body.
 func propose(ctx context.Context, g *group.Group, body fsm.Body) ([]byte, error) {
 	return proposeAt(ctx, cluster.Time(time.Now().UnixNano()), g, body)
 }
@@ -105,7 +106,7 @@ func proposeAt(ctx context.Context, now cluster.Time, g *group.Group, body fsm.B
 	return fsm.SplitResult(result)
 }
 
-// propose0 commits a command that may be repeated in group 0.
+// propose0 is propose for group 0.
 func (gs *groupSet) propose0(ctx context.Context, body fsm.Body) ([]byte, error) {
 	zero, err := gs.group0()
 	if err != nil {
@@ -136,7 +137,7 @@ func (gs *groupSet) closeAll() error {
 	volumes, zero := gs.volumes, gs.zero
 	gs.volumes, gs.zero = map[cluster.VolumeID]*Volume{}, nil
 	gs.mu.Unlock()
-	// Handing over takes a moment each, so the groups do it side by side.
+	// Each leadership transfer takes a moment, so close the groups in parallel.
 	var wg sync.WaitGroup
 	faults := make([]error, len(volumes)+1)
 	next := 1
@@ -170,11 +171,11 @@ func (gs *groupSet) until(ctx context.Context, what string, cond func() bool) er
 	return nil
 }
 
-// maxParallel is how many volumes are worked on at a time.
+// maxParallel limits how many volumes or nodes are processed concurrently.
 const maxParallel = 16
 
-// eachVolume calls do for every volume that r has and that is not purged, some at a
-// time; one that is not open here yet is waited for.
+// eachVolume calls do concurrently for every volume in r that is not purged. It waits for those
+// that are not yet open on this node.
 func (gs *groupSet) eachVolume(ctx context.Context, r registry.View, do func(context.Context, *Volume) error) error {
 	return gs.forVolumes(ctx, r.Kept(), maxParallel, do)
 }
@@ -182,12 +183,12 @@ func (gs *groupSet) eachVolume(ctx context.Context, r registry.View, do func(con
 // forVolumes is eachVolume for the given volumes and concurrency.
 func (gs *groupSet) forVolumes(ctx context.Context, infos []registry.Volume, parallel int, do func(context.Context, *Volume) error) error {
 	var wg sync.WaitGroup
-	room := make(chan struct{}, parallel)
+	slots := make(chan struct{}, parallel)
 	faults := make([]error, len(infos))
 	for k, info := range infos {
-		room <- struct{}{}
+		slots <- struct{}{}
 		wg.Go(func() {
-			defer func() { <-room }()
+			defer func() { <-slots }()
 			err := gs.until(ctx, fmt.Sprintf("volume %s to open on this node", info.Name), func() bool {
 				_, err := gs.Volume(info.ID)
 				return err == nil || gs.Purged(info.ID)
@@ -244,18 +245,17 @@ func (gs *groupSet) Replica(id cluster.GroupID) (*Replica, error) {
 	return v.replica, nil
 }
 
-// A Volume is a volume's group as it runs on this node.
+// A Volume is this node's replica of a volume.
 type Volume struct {
-	// Info is the volume's record as it was when it opened here: what has
-	// changed since is told by Record.
+	// Info is the volume's record at the time it was opened. Record returns the current one.
 	Info    registry.Volume
 	Group   *group.Group
 	Machine *fsm.Machine
 
 	replica *Replica
 	gate    *fenceGate
-	cluster registry.View   // where the record is
-	open    context.Context // ends when the volume is purged, before its group does
+	cluster registry.View   // holds the current record
+	open    context.Context // ends when the volume is purged, before its group closes
 	end     context.CancelFunc
 	backoff reconcileBackoff // owned by reconcileLoop
 }
@@ -312,7 +312,7 @@ func (gs *groupSet) OnVolume(fn func(*Volume)) (cancel func()) {
 	}
 }
 
-// A volumeHook is what OnVolume was given.
+// A volumeHook is a callback that was registered with OnVolume.
 type volumeHook struct{ fn func(*Volume) }
 
 // addVolume publishes an open volume and calls the OnVolume hooks.

@@ -28,7 +28,7 @@ type health struct {
 
 	beatNow   chan struct{} // requests an early heartbeat
 	turn      uint32        // counts replies; for run only
-	outranked time.Time     // since when this node has addresses that belong elsewhere; for run only
+	outranked time.Time     // when this node began to hold addresses that belong elsewhere; for run only
 
 	mu    sync.RWMutex
 	table table // from the latest reply of the leader of group 0
@@ -36,8 +36,8 @@ type health struct {
 
 const maxHeartbeatEvery = 300 * time.Millisecond
 
-// heartbeatEvery is how often a node is heard: some six times before it is
-// thought to be lost.
+// heartbeatEvery returns the heartbeat interval. A node misses at least about six heartbeats
+// before it counts as lost.
 func (hc *health) heartbeatEvery() time.Duration {
 	return min(max(hc.cfg.TakeoverAfter/6, 20*time.Millisecond), maxHeartbeatEvery)
 }
@@ -55,14 +55,14 @@ func (hc *health) run() {
 		select {
 		case <-tick.C:
 		case <-hc.beatNow:
-		case <-led: // another leader must hear of this node soon
+		case <-led: // a new leader needs a heartbeat soon
 		case <-hc.ctx.Done():
 			return
 		}
 	}
 }
 
-// heartbeat sends one heartbeat, and gives up when there is another leader.
+// heartbeat sends one heartbeat, and gives up if the leader changes.
 func (hc *health) heartbeat(zero *groupMember, led <-chan struct{}) {
 	ctx, cancel := context.WithTimeout(hc.ctx, max(hc.cfg.TakeoverAfter/3, 200*time.Millisecond))
 	defer cancel()
@@ -106,7 +106,7 @@ func (hc *health) heartbeat(zero *groupMember, led <-chan struct{}) {
 		hc.setView(base.merged(*a.Table, b.Applied))
 	}
 	if a.Ack != nil && !aside {
-		// This node may be behind; the next heartbeat does not wait for that.
+		// The renewal waits if this node is behind, which must not delay the next heartbeat.
 		hc.wg.Go(func() { hc.renewLease(zero, sent, a.Ack) })
 	}
 }
@@ -180,7 +180,7 @@ func (hc *health) Know(f Features) bool {
 	return hc.view().Know&f == f
 }
 
-// beatSoon makes the next heartbeat come at once.
+// beatSoon triggers a heartbeat immediately.
 func (hc *health) beatSoon() {
 	select {
 	case hc.beatNow <- struct{}{}:

@@ -205,7 +205,7 @@ func healthyQuorum(members []group.Member, healthy func(cluster.NodeID) bool) (q
 	return quorum
 }
 
-// cause returns why a node is sick, or "" if it is not known to be.
+// cause returns the reason why a node is sick, or "" if it is not known to be.
 func (m *monitor) cause(id cluster.NodeID) string {
 	if id == m.cfg.Self {
 		return m.faults.Cause()

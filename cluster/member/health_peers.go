@@ -8,7 +8,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// reportLifetime is how long a node's last statement of its health counts.
+// reportLifetime is how long a node's last health report stays valid.
 const reportLifetime = 5 * time.Second
 
 // nodeHealth is a node's own view of its health, in heartbeats and in replies to them.
@@ -22,7 +22,7 @@ type nodeHealth struct {
 	Space *spaceReport `json:"space,omitempty"`
 }
 
-// peerHealth holds what other nodes last said of their own health.
+// peerHealth holds the latest health report of each other node.
 type peerHealth struct {
 	log *slog.Logger
 

@@ -7,18 +7,18 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 )
 
-// A StoreView is a store as it concerns the replica sets.
+// A StoreView is the state of a store, as placement and repair need it.
 type StoreView struct {
 	ID       cluster.StoreID
 	Node     cluster.NodeID
 	Rack     string
-	Up       bool // it can be reached
-	Lost     bool // it, or its node, failed, was removed, or is down for longer than it may
-	Draining bool // it is to be emptied
-	Full     bool // it takes no more of what clients write
+	Up       bool // it is reachable
+	Lost     bool // it or its node has failed, was removed, or has been down too long
+	Draining bool // its data is being moved away
+	Full     bool // it accepts no more client writes
 	Capacity uint64
 	Used     uint64
-	Free     uint64 // bytes that it could still take
+	Free     uint64 // bytes that it can still store
 	Disk     cluster.DiskClass
 	Removed  bool // it, or its node, was removed from the cluster
 	// Late says that Up is false only because a heartbeat is overdue: the node has not been declared down.
@@ -55,7 +55,7 @@ func storeViews(nodes []registry.Node, stores []registry.Store, t table, now clu
 			Capacity: max(soft.Capacity, s.Capacity), Used: max(soft.Used, s.Used), Free: soft.Free,
 			Removed: !known || node.State == registry.NodeRemoved || s.State == registry.StoreRemoved,
 		}
-		if soft.Capacity == 0 { // nothing was heard of it yet
+		if soft.Capacity == 0 { // no heartbeat has reported it yet
 			v.Free = s.Capacity - min(s.Capacity, s.Used)
 		}
 		switch {
@@ -64,7 +64,7 @@ func storeViews(nodes []registry.Node, stores []registry.Store, t table, now clu
 		case node.State == registry.NodeDown && long(node.Since), s.State == registry.StoreDown && long(s.Since):
 			v.Lost = true
 		}
-		// What is heard now does not make up for what was agreed on.
+		// A recent heartbeat does not override the state in group 0.
 		v.Up = !v.Lost && (!heard || soft.Up)
 		v.Late = !v.Up && !v.Lost && node.State == registry.NodeUp && !t.Up[s.Node]
 		v.Bypassed = !v.Lost && soft.Bypassed
@@ -73,7 +73,7 @@ func storeViews(nodes []registry.Node, stores []registry.Store, t table, now clu
 	return views
 }
 
-// diskName is how status shows a disk's class; empty: it is not known.
+// diskName returns a disk's class as status shows it, or "" if it is unknown.
 func diskName(c cluster.DiskClass) string {
 	if c == cluster.AnyDisk {
 		return ""

@@ -39,7 +39,7 @@ type leadership struct {
 func (ld *leadership) reports(r registry.View, stores map[string]registry.Store) ([]heartbeat, map[string]bool, bool) {
 	ld.mu.Lock()
 	var beats []heartbeat
-	there := map[string]bool{} // stores that are where they are known to be
+	there := map[string]bool{} // stores that are up on their recorded node
 	now := time.Now()
 	for id, w := range ld.watcher.nodes {
 		if !w.seen {
@@ -55,9 +55,9 @@ func (ld *leadership) reports(r registry.View, stores map[string]registry.Store)
 	return beats, there, knowDisks
 }
 
-// receive takes a heartbeat on the leader and returns the view of all nodes.
-// known is false for a node that is no member. A removed node still gets the view, which
-// it needs to promote its successor in the groups that it leads.
+// receive records a heartbeat on the leader and returns the view of all nodes. known is false
+// for a node that is not a member. A removed node still gets the view, which it needs to promote
+// its successor in the groups that it leads.
 func (ld *leadership) receive(b heartbeat) (t *table, known bool) {
 	r, err := ld.groups.Registry()
 	if err != nil {
@@ -75,7 +75,7 @@ func (ld *leadership) receive(b heartbeat) (t *table, known bool) {
 	ld.mu.Lock()
 	defer ld.mu.Unlock()
 	if known = node.State != registry.NodeRemoved; known {
-		ld.watcher.heard(now, b)
+		ld.watcher.record(now, b)
 	}
 	if ld.table == nil || len(ld.table.Up) <= viewWindow || now.Sub(ld.built) >= tableLifetime {
 		ld.table, ld.built = ld.buildTable(now, r), now
@@ -97,7 +97,7 @@ func (ld *leadership) buildTable(now time.Time, r registry.View) *table {
 	}
 	reports := map[string]StoreReport{}
 	for _, node := range r.Nodes() {
-		// One that was removed is not watched, and has been heard of never, maybe.
+		// A removed node is not watched, so the watcher would report it as up.
 		t.Up[node.ID] = node.State != registry.NodeRemoved && ld.watcher.up(now, node.ID)
 		if w := ld.watcher.nodes[node.ID]; w != nil && w.seen {
 			t.FrontEnds[node.ID] = t.Up[node.ID] && w.beat.FrontEnd && w.beat.Sick == ""
@@ -134,22 +134,21 @@ func (ld *leadership) buildTable(now time.Time, r registry.View) *table {
 
 // lead is the state of one term as the leader of group 0, guarded by leadership.mu.
 type lead struct {
-	term  uint64 // 0: not begun
-	nonce uint64 // of TakeLead
-	// withheld counts, for each node, the identities that are being taken from
-	// it: its heartbeats are not acknowledged until the outcome is known.
+	term  uint64 // 0 until beginLead completes
+	nonce uint64 // from the latest TakeLead command
+	// withheld counts, for each node, the forced reassignments of its identities that are in
+	// flight. Its heartbeats are not acknowledged until their outcomes are known.
 	withheld map[cluster.NodeID]int
-	looked   time.Time // when the nodes were looked at last
+	looked   time.Time // when pending last checked the nodes
 }
 
-// steadyAfter is how long a node's front-end is up before an address goes home
-// to it.
+// steadyAfter is how long a node's front-end must be up before an address fails back to it.
 const steadyAfter = 30 * time.Second
 
-// beginLead begins a term as the leader. First a majority says that it is, and
-// when an earlier leader was confirmed last, which bounds what that one can
-// have acknowledged. Then TakeLead voids what earlier ones have decided. From
-// then on heartbeats are acknowledged and identities taken.
+// beginLead starts a term as the leader. First a majority confirms the leadership, and reports
+// when it last confirmed an earlier leader, which bounds the leases that leader can have
+// renewed. Then TakeLead voids the earlier leaders' assignments that are still in flight. Only
+// then does this node acknowledge heartbeats and reassign identities.
 func (ld *leadership) beginLead(ctx context.Context, zero *groupMember) error {
 	round, err := ld.confirm(ctx, zero)
 	if err != nil {
@@ -166,16 +165,16 @@ func (ld *leadership) beginLead(ctx context.Context, zero *groupMember) error {
 	defer ld.mu.Unlock()
 	ld.watcher.reset()
 	ld.lead = lead{term: round.term, nonce: nonce, withheld: map[cluster.NodeID]int{}}
-	// Most often the earlier leader is gone. Nobody has acknowledged a heartbeat
-	// of it since a majority confirmed it last, so that is when it was heard.
-	// The others had nobody who could hear them, and get the whole time.
+	// Usually the previous leader has failed. None of its heartbeats was acknowledged after a
+	// majority last confirmed it, so its timeout starts there. The other nodes had no leader to
+	// send heartbeats to, and get the full timeout.
 	if round.leader != "" && round.leader != ld.cfg.Self {
 		ld.watcher.missed(time.Now(), round.leader, round.process, round.before)
 	}
 	return nil
 }
 
-// takeLead voids what leaders have decided before.
+// takeLead commits a new nonce, which voids all forced assignments that are still in flight.
 func (ld *leadership) takeLead(ctx context.Context) (nonce uint64, err error) {
 	var b [8]byte
 	// crypto/rand.Read never fails.
@@ -204,8 +203,8 @@ func (ld *leadership) pending(r registry.View) bool {
 	return false
 }
 
-// decide returns the moves that are due. The nodes that lose an identity by
-// force are withheld from then on.
+// decide returns the moves that are due. It starts withholding acknowledgements from the nodes
+// that lose an identity by force.
 func (ld *leadership) decide(r registry.View) []move {
 	identities := r.Identities()
 	ld.mu.Lock()
@@ -254,10 +253,10 @@ func (ld *leadership) decided(node cluster.NodeID, nonce uint64, err error) {
 		ld.mu.Lock()
 		defer ld.mu.Unlock()
 		if ld.lead.nonce != nonce {
-			return // another term, which knows nothing of it
+			return // a new term has reset the counts
 		}
 		if lost != nil {
-			ld.lead = lead{} // begins anew, with another TakeLead
+			ld.lead = lead{} // beginLead starts over, with another TakeLead
 			return
 		}
 		ld.lead.nonce = again
@@ -311,12 +310,13 @@ func (ld *leadership) lacking(nodes []registry.Node, f Features) []cluster.NodeI
 	return ld.watcher.unaware(nodes, f)
 }
 
-// serveEnded reports whether this node leads group 0 and knows now.
+// serveEnded records a process-exit notice. It returns false unless this node has begun its term
+// as the leader.
 func (ld *leadership) serveEnded(zero *groupMember, q endedRequest) bool {
 	ld.mu.Lock()
 	defer ld.mu.Unlock()
 	if ld.lead.term != zero.group.Stats().Term {
-		return false // what it knows of others is of an earlier term
+		return false // the watcher's state is from an earlier term
 	}
 	if ld.watcher.ended(q) {
 		ld.log.Warn("another node's process exited", event.Node.Attr(), "peer", q.Node)
@@ -324,7 +324,8 @@ func (ld *leadership) serveEnded(zero *groupMember, q endedRequest) bool {
 	return true
 }
 
-// withholdIfLost begins to take something from a node, if it is lost.
+// withholdIfLost reports whether a node is lost, and if so starts withholding its
+// acknowledgements.
 func (ld *leadership) withholdIfLost(id cluster.NodeID) bool {
 	r, err := ld.groups.Registry()
 	if err != nil {
@@ -343,8 +344,8 @@ func (ld *leadership) withholdIfLost(id cluster.NodeID) bool {
 	return true
 }
 
-// acknowledge returns the ack of a heartbeat that was heard, on the leader; nil
-// if it can't give one now.
+// acknowledge returns the leader's ack for a heartbeat that it has recorded, or nil if it cannot
+// give one now.
 func (ld *leadership) acknowledge(ctx context.Context, zero *groupMember, b *heartbeat) *ack {
 	round, err := ld.confirm(ctx, zero)
 	if err != nil {
@@ -352,8 +353,8 @@ func (ld *leadership) acknowledge(ctx context.Context, zero *groupMember, b *hea
 	}
 	ld.mu.Lock()
 	defer ld.mu.Unlock()
-	// Before lead.term is this one, assignments of earlier leaders may still be
-	// applied. What is withheld is being taken away from the node right now.
+	// Until beginLead completes for this term, earlier leaders' assignments may still be
+	// applied. A withheld node is losing an identity right now.
 	if ld.lead.term != round.term || ld.lead.withheld[b.Node] > 0 {
 		return nil
 	}

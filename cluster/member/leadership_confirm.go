@@ -8,28 +8,26 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// A confirmation is a voter's word that it is still in a leader's term: no later
-// leader had been elected with its vote when it was asked.
+// A confirmation is a voter's statement that it is still in a leader's term, and so had not
+// helped to elect a later leader when it was asked.
 type confirmation struct {
 	term    uint64
 	leader  cluster.NodeID
-	process string // of the leader
+	process string // the leader's process id
 	at      time.Time
 }
 
-// confirmations are what this node has confirmed: under the latest term, and
-// under any other before it.
+// confirmations holds this node's latest confirmation, and its latest one in an earlier term.
 type confirmations struct {
 	mu           sync.Mutex
 	last, before confirmation
 }
 
-// begin says that anything may have been confirmed up to now, by an earlier
-// process of this node.
+// begin assumes that an earlier process of this node may have confirmed any leader until now.
 func (c *confirmations) begin(now time.Time) { c.last = confirmation{at: now} }
 
-// confirm confirms the leader of a term, if the present term is that one, and
-// returns the last leader of another term that was confirmed, and when.
+// confirm confirms the leader in q if its term is the current one. It returns the last
+// confirmation of an earlier term.
 func (c *confirmations) confirm(now time.Time, q confirmRequest, present func() uint64) (before confirmation, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -43,23 +41,23 @@ func (c *confirmations) confirm(now time.Time, q confirmRequest, present func() 
 	return c.before, true
 }
 
-// confirmRequest asks a voter whether it is in the term still.
+// A confirmRequest asks a voter whether it is still in the leader's term.
 type confirmRequest struct {
 	Term    uint64         `json:"term"`
 	Leader  cluster.NodeID `json:"leader"`
 	Process string         `json:"process,omitempty"`
 }
 
-// confirmReply is a voter's answer. Before is the leader that it confirmed last
-// in another term, and Age how long ago that was (0 or more).
+// A confirmReply is a voter's answer. Before is the leader that it last confirmed in an earlier
+// term, and Age is how long ago that was. Age is never negative.
 type confirmReply struct {
 	Yes     bool           `json:"yes"`
 	Before  cluster.NodeID `json:"before,omitempty"`
-	Process string         `json:"process,omitempty"` // that of Before
+	Process string         `json:"process,omitempty"` // the process id of Before
 	Age     time.Duration  `json:"age,omitempty"`
 }
 
-// serveConfirm answers a leader.
+// serveConfirm answers a confirmRequest.
 func (ld *leadership) serveConfirm(zero *groupMember, q confirmRequest) confirmReply {
 	now := time.Now()
 	before, ok := ld.confirmed.confirm(now, q, func() uint64 { return zero.group.Stats().Term })
@@ -69,29 +67,29 @@ func (ld *leadership) serveConfirm(zero *groupMember, q confirmRequest) confirmR
 	return confirmReply{Yes: true, Before: before.leader, Process: before.process, Age: max(now.Sub(before.at), 0)}
 }
 
-// A confirmRound is a round of questions to a majority of the voters.
+// A confirmRound is the result of confirming the leadership with a majority of the voters.
 type confirmRound struct {
 	term  uint64
-	begun time.Time // the leader was the leader at some time after it
-	// before is when an earlier leader was confirmed last by a majority, at the
-	// latest; and who that may have been.
+	begun time.Time // this node was the leader at some point after this
+	// before is the latest time at which a majority can have confirmed an earlier leader, and
+	// leader is the node that this may have been.
 	before time.Time
 	leader cluster.NodeID
-	// process is the earlier leader's, if all who were asked name the same one: then
-	// nobody has led in between. Else it is "".
+	// process is the earlier leader's process id if all replies name the same one, which proves
+	// that no other leader came between. Otherwise it is "".
 	process string
 }
 
-// A confirmer runs rounds, one at a time. Those who ask meanwhile share the next.
+// A confirmer runs one round at a time. Callers that arrive during a round share the next.
 type confirmer struct {
-	turn chan struct{} // holds the right to run a round
+	turn chan struct{} // held while a round runs
 	last confirmRound
 }
 
 func newConfirmer() *confirmer { return &confirmer{turn: make(chan struct{}, 1)} }
 
-// confirm returns a round that began after the call and in which a majority of
-// the voters said that this node leads group 0.
+// confirm returns a round that began after the call, in which a majority of the voters confirmed
+// that this node leads group 0.
 func (ld *leadership) confirm(ctx context.Context, zero *groupMember) (confirmRound, error) {
 	asked := time.Now()
 	c := ld.confirmer
@@ -134,7 +132,7 @@ func (ld *leadership) runConfirm(ctx context.Context, zero *groupMember) (confir
 		} else if round.process != a.Process {
 			round.process = ""
 		}
-		// It was as long ago when the voter answered, or longer.
+		// The reply took time to arrive, so this is an upper bound for the real time.
 		if at := time.Now().Add(-a.Age); at.After(round.before) {
 			round.before, round.leader = at, a.Before
 		}

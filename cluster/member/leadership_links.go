@@ -77,12 +77,13 @@ func (s *steering) steerGroup(v *linkView, g *group.Group) {
 	})
 }
 
-// deafTimeouts is how many probe timeouts a leader that hears no quorum waits for its successor.
+// deafTimeouts is how many probe timeouts a leader without heartbeats from a quorum waits for
+// its successor.
 const deafTimeouts = 6
 
-// patience returns how much longer than usual a node must be silent before this leader gives up on
-// it. If the leader gets no heartbeats from a quorum, the fault is probably its own, and it is about
-// to be replaced. The caller holds mu.
+// patience returns how much longer than usual a node must be unresponsive before this leader
+// gives up on it. If the leader gets no heartbeats from a quorum, the fault is probably its own,
+// and it is about to be replaced. The caller holds mu.
 func (ld *leadership) patience(now time.Time) time.Duration {
 	zero, err := ld.groups.group0()
 	if err != nil {

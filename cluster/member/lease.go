@@ -8,12 +8,11 @@ import (
 	"github.com/hawserfs/hawser/internal/leaseclock"
 )
 
-// servingLease says whether this node may answer clients: whether no other node can
-// have been given its identities by force. The leader of group 0 takes them
-// away once it has not heard the node for Config.TakeoverAfter, so the node
-// stops after leaseFraction of that, counted from when it sent the last heartbeat
-// that was acknowledged. A node that was frozen, or is cut off, finds itself
-// invalid when it looks at its clock, before it knows anything else.
+// servingLease decides whether this node may answer clients. While it is valid, the node's
+// identities cannot have been reassigned by force. The leader of group 0 reassigns them after
+// Config.TakeoverAfter without a heartbeat, so the lease lasts leaseFraction of that time,
+// counted from when the last acknowledged heartbeat was sent. A node that was frozen or cut off
+// therefore learns from its clock alone that it must not reply.
 type servingLease struct {
 	until atomic.Int64 // on the lease clock, which also runs while the machine is suspended
 
@@ -22,8 +21,8 @@ type servingLease struct {
 	revoked bool
 }
 
-// leaseFraction is how much of TakeoverAfter an acknowledgement holds: the rest is
-// for clocks that run at different speeds.
+// leaseFraction is the part of TakeoverAfter for which an acknowledgement is valid. The rest
+// allows for clock drift.
 const leaseFraction = 0.8
 
 // Valid implements [Node.Valid].
@@ -50,8 +49,8 @@ var closedChan = func() chan struct{} {
 	return c
 }()
 
-// acknowledged notes that a heartbeat was acknowledged. sent is a reading of the lease clock
-// from before it was sent.
+// acknowledged extends the lease to hold after sent, which is a reading of the lease clock from
+// before the heartbeat was sent.
 func (v *servingLease) acknowledged(sent, hold time.Duration) {
 	until := int64(sent + hold)
 	v.mu.Lock()
@@ -73,9 +72,9 @@ func (v *servingLease) revoke() {
 	v.until.Store(0)
 }
 
-// An ack acknowledges a heartbeat. Applied is what the leader had applied of
-// group 0 then: the node counts the ack once it has applied as much, so that it
-// knows of everything that was taken from it before.
+// An ack acknowledges a heartbeat. Applied is the leader's applied index in group 0. The node
+// renews its lease only after applying that index, so that it knows of every identity that it
+// has lost.
 type ack struct {
 	Applied uint64 `json:"applied"`
 }

@@ -186,7 +186,7 @@ func testAcknowledged(t *testing.T) {
 	}
 	told := registry.Identity{}
 	defer n.OnIdentity(func(i registry.Identity) { told = i })()
-	n.front.tell.Lock() // what is told is told before
+	n.front.notifying.Lock() // what is told is told before
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -196,7 +196,7 @@ func testAcknowledged(t *testing.T) {
 	if n.Valid() {
 		t.Error("it is valid before it was told of what was assigned")
 	}
-	n.front.tell.Unlock()
+	n.front.notifying.Unlock()
 	<-done
 	if !n.Valid() {
 		t.Errorf("it is not valid; told %+v", told)
@@ -234,7 +234,7 @@ func testDecideWithholds(t *testing.T) {
 	e := &env{cfg: Config{TakeoverAfter: time.Second}}
 	n.leader = &leadership{env: e, groups: &groupSet{env: e}, links: newLinkMonitor(e, nil, nil, nil, nil), watcher: newWatcher(time.Second, 3*time.Second)}
 	n.leader.lead.withheld = map[cluster.NodeID]int{}
-	n.leader.watcher.heard(time.Now(), heartbeat{Node: "n1", FrontEnd: true})
+	n.leader.watcher.record(time.Now(), heartbeat{Node: "n1", FrontEnd: true})
 	n.leader.watcher.missed(time.Now(), "n9", "", time.Now().Add(-time.Minute))
 	r := registry.View{Reader: m.Reader()}
 	if !n.leader.pending(r) {

@@ -57,23 +57,23 @@ func (vl *volumeLifecycle) OnVolumeRecord(fn func(cluster.VolumeID)) (cancel fun
 	h := &vl.records
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for id := range h.told {
+	for id := range h.notified {
 		fn(id)
 	}
 	return add(&h.hooks, &h.list, fn)
 }
 
-// volumeRecords are who is told of the volumes' records.
+// volumeRecords holds the callbacks of OnVolumeRecord.
 type volumeRecords struct {
-	hooks sync.Mutex // of list
+	hooks sync.Mutex // guards list
 	list  []*func(cluster.VolumeID)
 
-	mu   sync.Mutex                  // calls come one at a time
-	told map[cluster.VolumeID]uint64 // what was told last of each
+	mu       sync.Mutex                  // serializes the callbacks
+	notified map[cluster.VolumeID]uint64 // the version of each record that was last reported
 }
 
-// notifyVolumes calls the hooks for what has changed since they were called last. When it
-// returns they know all that this node's registry had when it was called.
+// notifyVolumes calls the hooks for the records that changed since the last call. When it
+// returns, they have seen every change that this node had applied when it was called.
 func (vl *volumeLifecycle) notifyVolumes() {
 	r, err := vl.groups.Registry()
 	if err != nil {
@@ -85,23 +85,22 @@ func (vl *volumeLifecycle) notifyVolumes() {
 	h.hooks.Lock()
 	list := h.list
 	h.hooks.Unlock()
-	if h.told == nil {
-		h.told = map[cluster.VolumeID]uint64{}
+	if h.notified == nil {
+		h.notified = map[cluster.VolumeID]uint64{}
 	}
 	for _, v := range r.Volumes() {
 		now := uint64(v.Changes)<<8 | uint64(v.State)
-		if last, known := h.told[v.ID]; known && last == now {
+		if last, known := h.notified[v.ID]; known && last == now {
 			continue
 		}
-		h.told[v.ID] = now
+		h.notified[v.ID] = now
 		for _, fn := range list {
 			(*fn)(v.ID)
 		}
 	}
 }
 
-// openVolumes opens the groups of volumes that the registry has and this node
-// doesn't run yet.
+// openVolumes opens the groups of the registered volumes that are not yet open on this node.
 func (vl *volumeLifecycle) openVolumes() {
 	zero, err := vl.groups.group0()
 	if err != nil {
@@ -126,8 +125,8 @@ func (vl *volumeLifecycle) openVolumes() {
 		if _, err := vl.groups.Volume(info.ID); err == nil || remote && !vl.mayBeMember(info) {
 			continue
 		}
-		// Who was taken an identity from before the volume was made must know
-		// before it opens a writer there: Takeover does not look for one.
+		// A front-end that lost an identity before the volume was created must learn of that
+		// before it opens a writer there, because Takeover has not fenced this volume.
 		vl.front.notifyIdentities()
 		vl.reportOpen(info, vl.openVolume(r, info))
 	}
@@ -184,7 +183,7 @@ func (vl *volumeLifecycle) CreateVolume(ctx context.Context, name string, class 
 	now := cluster.Time(time.Now().UnixNano())
 	body, err := proposeAt(ctx, now, zero.group, &registry.CreateVolume{Name: name, Class: class, Voters: voters})
 	info, malformed := registry.DecodeVolume(body)
-	// A command whose answer was lost is repeated, and then finds its own volume.
+	// A command whose reply was lost is repeated, and then finds its own volume.
 	if err != nil && !(errors.Is(err, cluster.EEXIST) && malformed == nil && info.Created == now) {
 		return registry.Volume{}, createError(name, err)
 	}

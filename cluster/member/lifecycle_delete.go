@@ -11,8 +11,8 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 )
 
-// A lifecycleRequest asks the leader of group 0 to delete a volume, to bring it back, or to
-// purge it. The leader's clock says until when a volume can come back, and when that is over.
+// A lifecycleRequest asks the leader of group 0 to delete, undelete or purge a volume. The
+// leader's clock both starts and ends the retention period.
 type lifecycleRequest struct {
 	Do     string           `json:"do"`
 	Volume cluster.VolumeID `json:"volume"`
@@ -20,7 +20,7 @@ type lifecycleRequest struct {
 	Name   string           `json:"name,omitempty"`
 }
 
-// What can be asked for.
+// The values of lifecycleRequest.Do.
 const (
 	opDelete   = "delete"
 	opUndelete = "undelete"
@@ -57,7 +57,7 @@ func (vl *volumeLifecycle) submit(ctx context.Context, q lifecycleRequest) (v re
 	return v, nil
 }
 
-// propagationTimeout is how long it is waited for nodes that are up to hear of a change.
+// propagationTimeout bounds the wait for the nodes that are up to apply a change.
 const propagationTimeout = 3 * time.Second
 
 // waitPropagated waits briefly until every node that is up has applied group 0 as far as
@@ -81,7 +81,8 @@ func (vl *volumeLifecycle) waitPropagated(ctx context.Context) {
 	})
 }
 
-// everDeleted reports whether a volume was ever deleted, so that all nodes know of it.
+// everDeleted reports whether a volume was ever deleted, which implies that all nodes support
+// deletion.
 func everDeleted(r registry.View) bool {
 	for _, v := range r.Volumes() {
 		if v.Changes > 0 {
@@ -91,7 +92,7 @@ func everDeleted(r registry.View) bool {
 	return false
 }
 
-// serve is what the leader of group 0 does for a lifecycleRequest.
+// serve executes a lifecycleRequest on the leader of group 0.
 func (vl *volumeLifecycle) serve(ctx context.Context, q lifecycleRequest) error {
 	r, err := vl.groups.RegistryAt(ctx)
 	if err != nil {
@@ -127,8 +128,8 @@ func (vl *volumeLifecycle) serve(ctx context.Context, q lifecycleRequest) error 
 	return lifecycleError(r, &q, err)
 }
 
-// waitClientsReleased waits until no client holds anything in a deleted volume: nobody would ever
-// release that, once the volume is there again.
+// waitClientsReleased waits until no client has opens or locks in a deleted volume. Nothing
+// would release them after the volume is restored.
 func (vl *volumeLifecycle) waitClientsReleased(ctx context.Context, r registry.View, id cluster.VolumeID) error {
 	if v, ok := r.Volume(id); !ok || v.State != registry.VolumeDeleted {
 		return nil
@@ -143,7 +144,7 @@ func (vl *volumeLifecycle) waitClientsReleased(ctx context.Context, r registry.V
 	})
 }
 
-// lifecycleError says what to do about a refusal.
+// lifecycleError adds an explanation and a remedy to the error of a refused operation.
 func lifecycleError(r registry.View, q *lifecycleRequest, err error) error {
 	v, _ := r.Volume(q.Volume)
 	name := v.Name

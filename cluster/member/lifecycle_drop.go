@@ -81,8 +81,8 @@ func (vl *volumeLifecycle) hasLeft(id cluster.VolumeID) (left bool) {
 	return err == nil && left
 }
 
-// drop deletes a replica. After a crash at any step it is either whole or absent, and
-// its absence does not count as a loss.
+// drop deletes a replica. After a crash at any step it is either complete or absent, and its
+// absence does not count as a loss.
 func (vl *volumeLifecycle) drop(v *Volume) error {
 	id := v.Info.ID
 	zero, err := vl.groups.group0()

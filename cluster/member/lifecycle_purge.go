@@ -14,8 +14,8 @@ import (
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
-// purgeDue decides, as the leader of group 0, that the deleted volumes whose time is
-// over don't come back.
+// purgeDue purges the deleted volumes whose retention has ended. It runs on the leader of group
+// 0.
 func (vl *volumeLifecycle) purgeDue(r registry.View) {
 	now := cluster.Time(time.Now().UnixNano())
 	for _, v := range r.Volumes() {
@@ -30,8 +30,8 @@ func (vl *volumeLifecycle) purgeDue(r registry.View) {
 	}
 }
 
-// releaseDeleted drops the locks and opens that clients have in a deleted volume, as its
-// leader: nobody can give them back there.
+// releaseDeleted releases all locks and opens in a deleted volume, because its clients no longer
+// can. It runs on the volume's leader.
 func (vl *volumeLifecycle) releaseDeleted(v *Volume) {
 	if v.Record().State != registry.VolumeDeleted {
 		return
@@ -49,9 +49,9 @@ func (vl *volumeLifecycle) releaseDeleted(v *Volume) {
 	})
 }
 
-// removePurged ends the group of a purged volume here, and removes what this node has of
-// it. That the volume is purged is made durable first: otherwise a node that crashed now
-// could take it for one that it has yet to open, and begin its group anew.
+// removePurged closes a purged volume's group and deletes the local replica. It first makes the
+// purge durable in group 0. Otherwise, after a crash, the node could mistake the volume for a
+// new one and create its group again.
 func (vl *volumeLifecycle) removePurged(info registry.Volume) {
 	vl.mu.Lock()
 	begun := vl.removed[info.ID]

@@ -259,7 +259,7 @@ func (l *locator) introduce(ctx context.Context, r registry.View, addr string) (
 	return moved, l.save(r, false)
 }
 
-// resolve returns where a node's peer endpoint is.
+// resolve returns the address of a node's peer endpoint.
 func (l *locator) resolve(id cluster.NodeID) (string, bool) {
 	if id == l.cfg.Self {
 		return l.cfg.PeerAddr, true
@@ -276,8 +276,8 @@ func (l *locator) resolve(id cluster.NodeID) (string, bool) {
 	return addr, addr != ""
 }
 
-// askLeader sends a request to the leader of group 0, or does it here if that is this
-// node. While there is no leader it waits for one.
+// askLeader sends a request to the leader of group 0, or calls here if this node leads. It waits
+// while there is no leader.
 func (l *locator) askLeader(ctx context.Context, q request, here func() error) error {
 	for {
 		zero, err := l.groups.group0()

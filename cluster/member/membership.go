@@ -40,7 +40,7 @@ type membership struct {
 	removing  chan struct{} // admits one checked removal at a time
 }
 
-// VolumeMain is the volume that Init makes.
+// VolumeMain is the name of the volume that Init creates.
 const VolumeMain = "main"
 
 // Init implements [Node.Init] and [Security.Init].
@@ -86,7 +86,7 @@ func (ms *membership) Init(ctx context.Context, name string, class cluster.Class
 		return err
 	}
 	if c, ok := r.Cluster(); ok {
-		if len(r.Volumes()) > 0 { // main was made, whatever has become of it
+		if len(r.Volumes()) > 0 { // main was created, even if it was deleted since
 			return fmt.Errorf("this node is already a member of cluster %q", c.Name)
 		}
 	} else {
@@ -183,15 +183,15 @@ func (ms *membership) finishJoin(ctx context.Context, answer reply, trust cluste
 	return ms.Ready(ctx)
 }
 
-// joinAgain is Join of a node that has an identity of a cluster already: nothing is
-// left to be done, or an earlier Join got this far.
+// joinAgain is Join for a node whose node.json already names a cluster. Either it is a full
+// member, or an earlier Join was interrupted.
 func (ms *membership) joinAgain(ctx context.Context, addr string) error {
 	if r, err := ms.groups.Registry(); err == nil {
 		if done, err := ms.locator.introduce(ctx, r, addr); done || err != nil {
 			return err
 		}
 		if c, ok := r.Cluster(); ok {
-			// A node that is in another cluster, or in none, does not take in this one.
+			// The request fails if addr belongs to another cluster or to none.
 			if _, err := ms.requestJoin(ctx, addr, false); err != nil {
 				return fmt.Errorf("this node is already a member of cluster %q; failed to verify that %s belongs to it: %w", c.Name, addr, err)
 			}
@@ -208,18 +208,17 @@ func (ms *membership) joinAgain(ctx context.Context, addr string) error {
 	return ms.Ready(ctx)
 }
 
-// become makes this node a member: on disk first, so that a crash at any step
-// leaves a node that goes on from there.
+// become records the membership in node.json. This comes first, so that a node can resume after
+// a crash at any later step.
 func (ms *membership) become(id identity) error {
 	return ms.local.update(func(current *identity) { *current = id })
 }
 
-// askTimeout is how long a node may take to answer a node that joins.
+// askTimeout bounds a node's reply to a join or to another administrative request.
 const askTimeout = 15 * time.Second
 
-// requestJoin asks the node at addr, and then the leader that it names, to take
-// this node in. If the leader is not there it asks addr again: there may be
-// another one soon.
+// requestJoin asks the node at addr, and then the leader that it names, to admit this node. If
+// that leader is unreachable, it asks addr again, since a new one may be elected soon.
 func (ms *membership) requestJoin(ctx context.Context, addr string, replace bool) (reply, error) {
 	b := ms.health.beat()
 	at := addr
@@ -237,7 +236,7 @@ func (ms *membership) requestJoin(ctx context.Context, addr string, replace bool
 			at = answer.Leader
 			continue
 		case errors.As(err, &remote) && (at == addr || !errors.Is(err, cluster.EAGAIN)):
-			return reply{}, err // it was heard and refused
+			return reply{}, err // the request arrived and was refused
 		case err != nil && at == addr:
 			return reply{}, fmt.Errorf("%w: ADDRESS must be the listen.peer of a running member", err)
 		}
@@ -286,9 +285,9 @@ func (ms *membership) Ready(ctx context.Context) error {
 	return nil
 }
 
-// admit records a node, and its stores. A node of that name with another
-// incarnation is refused: it would vote with a log that it does not have. It may
-// take the name of one that was removed, once no group counts that any more.
+// admit records a node and its stores. It refuses a known name with a different incarnation,
+// because that node would vote without the log that it acknowledged. The name of a removed node
+// may be reused once no group lists it.
 func (ms *membership) admit(ctx context.Context, b heartbeat) error {
 	r, err := ms.groups.RegistryAt(ctx)
 	if err != nil {
@@ -338,9 +337,9 @@ func (ms *membership) checkRelease(r registry.View, b heartbeat) error {
 	return nil
 }
 
-// checkRemoved makes sure that no group has a removed node among its members any
-// more. As long as it is removed it is made none again, and what a group has
-// applied of its members is not taken back.
+// checkRemoved returns an error if any group still lists a removed node as a member. A nil
+// result stays true, because a removed node is never added to a group and applied configurations
+// are never undone.
 func (ms *membership) checkRemoved(ctx context.Context, id cluster.NodeID) error {
 	r, err := ms.groups.RegistryAt(ctx)
 	if err != nil {
@@ -368,7 +367,7 @@ func (ms *membership) checkRemoved(ctx context.Context, id cluster.NodeID) error
 	})
 }
 
-// nodeRecord is a node's record as it says itself.
+// nodeRecord returns the command that records a node as its heartbeat describes it.
 func nodeRecord(b heartbeat) (*registry.PutNode, error) {
 	incarnation, err := parseUUID(b.Incarnation)
 	return &registry.PutNode{

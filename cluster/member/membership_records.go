@@ -66,7 +66,7 @@ func (ms *membership) updateRecords(r registry.View) {
 				ms.step("registering a store", func(ctx context.Context) error { return ms.putStore(ctx, b.Node, s) })
 			case known.State == registry.StoreRemoved:
 			case known.Node != b.Node && there[s.UUID]:
-				// A copy of its folder, which its node does not serve.
+				// This is a copy of the store's directory, which this node does not serve.
 			case known.Node != b.Node && !s.Failed:
 				ms.log.Info("store moved to another node", event.Disk.Attr(), "store", uint32(known.ID), "from", known.Node, "to", b.Node)
 				ms.step("recording a store's new node", func(ctx context.Context) error { return ms.putStore(ctx, b.Node, s) })
@@ -90,7 +90,7 @@ func (ms *membership) updateRecords(r registry.View) {
 	}
 }
 
-// setStore agrees on the state of a store.
+// setStore commits the state of a store.
 func (ms *membership) setStore(id cluster.StoreID, state registry.StoreState) {
 	ms.step("updating a store's state", func(ctx context.Context) error {
 		_, err := ms.groups.propose0(ctx, &registry.SetStoreState{ID: id, State: state})
@@ -98,8 +98,7 @@ func (ms *membership) setStore(id cluster.StoreID, state registry.StoreState) {
 	})
 }
 
-// reconcile takes the next step towards the membership that a group that this
-// node leads should have.
+// reconcile takes the next step towards the desired membership of a group that this node leads.
 func (ms *membership) reconcile(g *group.Group, r registry.View) {
 	members, err := g.Members()
 	if err != nil {

@@ -18,7 +18,8 @@ type candidate struct {
 	up   bool // may become a voter now
 }
 
-// candidates returns the nodes that are not removed, for a group that is at applied here.
+// candidates returns the nodes that are not removed, for a group whose local applied index is
+// applied.
 func candidates(nodes []registry.Node, t table, id cluster.GroupID, applied uint64) (all []candidate) {
 	for _, n := range nodes {
 		if n.State != registry.NodeRemoved {
@@ -37,8 +38,8 @@ func votersOf(members []group.Member) (voters []cluster.NodeID) {
 	return voters
 }
 
-// quorumSize is how many voters a group has with n nodes that may vote: an
-// odd number, since an even one loses its majority with as few nodes and more easily.
+// quorumSize returns the number of voters for a group with n eligible nodes. It is odd, because
+// one more voter would tolerate no more failures and add a node that can fail.
 func quorumSize(n int) int {
 	switch {
 	case n >= 5:
@@ -51,9 +52,9 @@ func quorumSize(n int) int {
 	return 0
 }
 
-// planVoters returns which nodes should vote, sorted. Present voters stay as
-// long as they are candidates; new ones are up, and in racks that have the
-// fewest voters. Among equals, the earlier in nodes wins.
+// planVoters returns the nodes that should vote, sorted. Current voters stay while they are
+// candidates. New ones must be up, and come from the racks with the fewest voters. Ties go to
+// the earlier entry of nodes.
 func planVoters(nodes []candidate, present []cluster.NodeID) []cluster.NodeID {
 	var metas []candidate
 	for _, n := range nodes {
@@ -85,7 +86,7 @@ func planVoters(nodes []candidate, present []cluster.NodeID) []cluster.NodeID {
 		}
 		take(metas[best])
 	}
-	// One more than an odd number is worse than the odd number itself.
+	// Do not promote a node if that makes the number of voters even.
 	if len(voters)%2 == 0 && len(voters) > 0 {
 		drop := len(voters) - 1
 		if !slices.Contains(present, voters[drop]) {
@@ -108,16 +109,15 @@ const (
 	transferLead  = "transfer leadership"
 )
 
-// A memberStep is one change of a group's membership; none if what is empty.
+// A memberStep is one change of a group's membership. An empty what means no change.
 type memberStep struct {
 	what string
 	node cluster.NodeID
 }
 
-// planMembers returns the next step towards the membership that a group should
-// have. Each of nodes gets a copy; a node becomes a voter only if it runs the
-// group, has nearly all of its log, and is up: until then a majority that
-// counted it would be harder to reach, not easier.
+// planMembers returns the next step towards a group's desired membership. Each of nodes gets a
+// replica. A node becomes a voter only if it is up, runs the group and has nearly all of its
+// log; before that, counting it would make a quorum harder to reach.
 func planMembers(nodes []registry.Node, members []group.Member, t table, id cluster.GroupID, applied uint64) memberStep {
 	voter := map[cluster.NodeID]bool{}
 	for _, m := range members {

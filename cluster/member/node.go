@@ -19,7 +19,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/peer"
 )
 
-// Config says who a node is and what it may use.
+// Config configures a node.
 type Config struct {
 	Self     cluster.NodeID
 	Dir      string // the node's state; the Raft groups are below it
@@ -30,8 +30,8 @@ type Config struct {
 	Rack     string
 	// Stores reports the node's stores, and is called with every heartbeat.
 	Stores func() []StoreReport
-	// Busy says whether clients work with files on this node, and is called with
-	// every heartbeat. Nil: they don't.
+	// Busy, if not nil, reports whether clients are using files on this node. It is called with
+	// every heartbeat.
 	Busy func() bool
 	// HookFaults, if not nil, is called with every heartbeat and must not block.
 	HookFaults func() HookFaults
@@ -47,8 +47,8 @@ type Config struct {
 	// Restart restarts the process, without returning, so that Start rebuilds a damaged
 	// replica. If it is nil, the node stops serving until its owner restarts it.
 	Restart func()
-	// TakeoverAfter is the silence after which the floating addresses of a node
-	// are given to others; default 1.5 s, and less than DownAfter.
+	// TakeoverAfter is the time without heartbeats after which a node's floating addresses fail
+	// over. The default is 1.5 s, and it must be less than DownAfter.
 	TakeoverAfter time.Duration
 	DownAfter     time.Duration
 	FenceAfter    time.Duration
@@ -68,7 +68,7 @@ type Config struct {
 	ReserveBytes uint64
 	// DiskUsage returns the size and the free bytes of the disk of dir. Nil asks the kernel.
 	DiskUsage func(dir string) (size, free uint64, err error)
-	// Failback gives floating addresses back to their home once that is well.
+	// Failback returns floating addresses to their home node once that is healthy.
 	Failback bool
 	// DeferFences lets Takeover and ClaimOwnIdentity finish although a volume has no
 	// quorum, from feature level 4 on. Every front-end must then use Volume.Gated.
@@ -82,14 +82,14 @@ type Config struct {
 const (
 	reconcileEvery = 500 * time.Millisecond
 	suspectAfter   = time.Second
-	snapshotEvery  = 10 * time.Second // between looks at a log's length
+	snapshotEvery  = 10 * time.Second // between checks of a log's length
 	proposeTimeout = 10 * time.Second
 )
 
-// ErrNotMember says that the node belongs to no cluster yet.
+// ErrNotMember means that the node belongs to no cluster yet.
 var ErrNotMember = errors.New("this node is not a member of a cluster: run `hawser cluster init` on the first node, or `hawser cluster join ADDRESS`")
 
-// A Node is this node's part in the cluster. It connects the components below and
+// A Node is this node's membership in the cluster. It connects the components below and
 // delegates to them. Each component depends only on those listed before it.
 type Node struct {
 	*env
@@ -123,8 +123,8 @@ type Node struct {
 	upgrade    Upgrade
 }
 
-// Start opens what is on disk. A node that is not a member is idle until Init
-// or Join.
+// Start starts a node from its state on disk. A node that is not a member is idle until Init or
+// Join.
 func Start(cfg Config) (*Node, error) {
 	if err := recovering(cfg.Dir); err != nil {
 		return nil, err
@@ -198,7 +198,7 @@ func newNode(cfg Config, id identity, ledger *replica.Ledger) *Node {
 		env: e, faults: n.faults, replicas: n.replicas, lease: n.lease, local: n.local, groups: n.groups, locator: n.locator, recovery: n.recovery,
 		heartbeats: group.NewHeartbeats(cfg.Peer),
 	}
-	n.front = &frontEnd{env: e, lease: n.lease, groups: n.groups, locator: n.locator, tell: make(chanMutex, 1)}
+	n.front = &frontEnd{env: e, lease: n.lease, groups: n.groups, locator: n.locator, notifying: make(chanMutex, 1)}
 	n.monitor = &monitor{
 		env: e, faults: n.faults, groups: n.groups,
 		detector: diskwatch.Detector{Timeout: cmp.Or(cfg.DiskTimeout, defaultDiskTimeout)},
@@ -236,7 +236,7 @@ func newNode(cfg Config, id identity, ledger *replica.Ledger) *Node {
 	return n
 }
 
-// Close hands over what this node leads and closes its groups.
+// Close transfers this node's leaderships and closes its groups.
 func (n *Node) Close() error {
 	n.stopping.Lock()
 	n.cancel()

@@ -28,19 +28,19 @@ type nodeFile struct {
 	id identity
 }
 
-// identity is what a node must know before it has a state machine to read: it
-// is kept in one small file that is replaced whole.
+// identity is what a node must know before it can read a state machine. It is stored in
+// node.json, which is replaced atomically.
 type identity struct {
 	Format int `json:"format"`
-	// Incarnation tells this node's data folder from every other that ever had
-	// the node's name, so that a node that lost its Raft log is not mistaken for
-	// the one that voted with it.
+	// Incarnation distinguishes this data directory from all others that have had the node's
+	// name, so that a node that lost its Raft log is not mistaken for the one that voted with
+	// it.
 	Incarnation string         `json:"incarnation"`
 	Node        cluster.NodeID `json:"node"`
 	// Cluster is the cluster's UUID, empty until this node is a member.
 	Cluster string `json:"cluster,omitempty"`
-	// Recovery is what the cluster's recoveries added to its id among peers, empty
-	// if it never was recovered (peer.RecoveredID).
+	// Recovery is the suffix that recoveries have added to the cluster id among peers (see
+	// peer.RecoveredID). It is empty if there was none.
 	Recovery string `json:"recovery,omitempty"`
 	// Founder says that this node bootstraps group 0.
 	Founder bool `json:"founder,omitempty"`
@@ -48,8 +48,8 @@ type identity struct {
 	// here because the node is only a member for as long as this file exists, whereas the
 	// replicas and their ledger can be lost separately. Older releases ignore it.
 	Founded bool `json:"founded,omitempty"`
-	// Peers are addresses to reach other nodes by until group 0 is here, and when its
-	// records are outdated. The map is replaced, never changed.
+	// Peers holds the addresses of the other nodes, for use until group 0 has arrived and when
+	// its records are stale. The map is replaced, never changed.
 	Peers map[cluster.NodeID]string `json:"peers,omitempty"`
 	// Level is the highest feature level that the cluster is known to have reached.
 	Level cluster.Level `json:"level,omitempty"`
@@ -59,9 +59,8 @@ type identity struct {
 	Trust cluster.Trust `json:"trust,omitzero"`
 }
 
-// The formats of node.json: the second has Recovery, which programs that know
-// only the first must not leave out. The third keeps out programs that know no
-// feature levels, and the fourth those that would ignore Trust.
+// The formats of node.json. Each excludes the programs that would ignore a field: the second
+// adds Recovery, the third the feature levels, and the fourth Trust.
 const (
 	identityPlain     = 1
 	identityRecovered = 2
@@ -69,7 +68,7 @@ const (
 	identityFormat    = 4
 )
 
-// peerID is the cluster's id as nodes tell it each other when they connect.
+// peerID returns the cluster id that nodes present to each other when they connect.
 func (id *identity) peerID() string { return id.Cluster + id.Recovery }
 
 // mayFound reports whether the node has yet to bootstrap group 0. Saved peers and a recovery
@@ -125,7 +124,7 @@ func (nf *nodeFile) update(change func(*identity)) error {
 	return nil
 }
 
-// loadIdentity reads the node's identity in dir, or makes a new one.
+// loadIdentity reads the node's identity in dir, or creates one.
 func loadIdentity(dir string, self cluster.NodeID) (identity, error) {
 	id, err := readIdentity(dir, self)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -154,7 +153,7 @@ func readIdentity(dir string, self cluster.NodeID) (identity, error) {
 	return id, nil
 }
 
-// save writes the identity, durably.
+// save durably writes the identity.
 func (id *identity) save(dir string) error {
 	id.Format = identityPlain
 	if id.Recovery != "" {
@@ -181,7 +180,7 @@ func newUUID() string {
 	return hex.EncodeToString(b[:])
 }
 
-// parseUUID reads what newUUID wrote.
+// parseUUID parses the format of newUUID.
 func parseUUID(s string) (u registry.UUID, err error) {
 	if len(s) != 2*len(u) {
 		return u, cluster.EINVAL.Errorf("%q is not a UUID", s)

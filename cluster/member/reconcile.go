@@ -35,7 +35,7 @@ func (n *Node) reconcileLoop() {
 	}
 }
 
-// leadCluster is what the leader of group 0 does.
+// leadCluster runs one reconcile pass if this node leads group 0.
 func (n *Node) leadCluster() {
 	zero, err := n.groups.group0()
 	if err != nil {
@@ -55,7 +55,7 @@ func (n *Node) leadCluster() {
 	n.membership.reconcile(zero.group, r)
 }
 
-// leadVolume is what the leader of a volume's group does.
+// leadVolume runs one reconcile pass for a volume that this node leads.
 func (n *Node) leadVolume(v *Volume) {
 	r, err := n.Registry()
 	if err != nil {

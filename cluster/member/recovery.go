@@ -20,25 +20,25 @@ import (
 	"github.com/hawserfs/hawser/internal/fsync"
 )
 
-// A Recoverer makes a cluster of what one stopped node has, for the day when a
-// majority of its voters is lost for good: the node becomes the only member of
-// every group, all others count as removed, their front-ends are fenced, and the
-// cluster gets another id among peers, so that none of them can come back with
-// what it had. The caller holds the data folder.
+// A Recoverer rebuilds a cluster from one stopped node, after a majority of the voters is
+// permanently lost. The node becomes the only member of every group, all others are marked as
+// removed, and their front-ends are fenced. The cluster gets a new id among peers, so that no
+// excluded node can return with its old state. The caller must hold the lock of the data
+// directory.
 type Recoverer struct {
 	Self       cluster.NodeID
 	Dir        string
 	LogStore   group.LogStore
 	CacheBytes int64
 	Now        func() time.Time
-	// Step is called before each write; an error ends the run. nil: nothing.
+	// Step, if not nil, is called before each write. An error ends the run.
 	Step func(what string) error
 }
 
-// A RecoveryPlan is what a recovery from a node would go on with.
+// A RecoveryPlan describes the state from which a recovery would continue.
 type RecoveryPlan struct {
 	Self      cluster.NodeID
-	ClusterID string // as peers tell it each other
+	ClusterID string // the id among peers
 	Name      string
 	Begun     bool // an earlier run was interrupted
 	Dropped   []registry.Node
@@ -49,16 +49,16 @@ type RecoveryPlan struct {
 	lastRemote cluster.RemoteID
 }
 
-// A GroupPlan is a group as the node has it.
+// A GroupPlan describes the node's replica of one group.
 type GroupPlan struct {
 	ID     cluster.GroupID
-	Volume string // "": group 0
+	Volume string // "" for group 0
 	Voters []cluster.NodeID
 	group.Position
-	Empty  bool         // the node has nothing of it
-	Newest cluster.Time // of the newest command in its log; 0: not known
-	// Sets counts the replica sets with data, Unreadable those of which the
-	// node's own stores have too little to read it.
+	Empty  bool         // the replica is missing or has no entries
+	Newest cluster.Time // time of the newest command in its log; 0 if unknown
+	// Sets counts the replica sets that hold data. Unreadable counts those that have too few
+	// members on this node to be read.
 	Sets, Unreadable int
 	// RecordLost means that group 0 has lost the volume, which gets the new name Volume.
 	RecordLost bool
@@ -67,8 +67,8 @@ type GroupPlan struct {
 	LostRemotes []string
 }
 
-// A recoveryIntent is kept while a recovery is under way: what it has decided,
-// so that the next run decides the same.
+// A recoveryIntent stores the decisions of a recovery in progress, so that a run after an
+// interruption makes the same ones.
 type recoveryIntent struct {
 	Recovery string                             `json:"recovery"` // identity.Recovery
 	Time     cluster.Time                       `json:"time"`
@@ -114,7 +114,7 @@ func (in *recoveryIntent) save(dir string) error {
 	return fsync.WriteFile(filepath.Join(dir, recoveryFile), append(text, '\n'))
 }
 
-// recovering refuses a data folder whose recovery was interrupted.
+// recovering refuses a data directory whose recovery was interrupted.
 func recovering(dir string) error {
 	_, err := os.Stat(filepath.Join(dir, recoveryFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -130,7 +130,7 @@ func (r *Recoverer) step(what string) error {
 	return r.Step(what)
 }
 
-// identity returns who the node is: it must be a member.
+// identity loads node.json, and fails unless the node is a member of a cluster.
 func (r *Recoverer) identity() (identity, error) {
 	if _, err := os.Stat(filepath.Join(r.Dir, "node.json")); err != nil {
 		return identity{}, fmt.Errorf("%s is not a node's data directory: %w", r.Dir, err)
@@ -142,7 +142,7 @@ func (r *Recoverer) identity() (identity, error) {
 	return id, err
 }
 
-// Plan looks at what the node has. It changes nothing.
+// Plan inspects the node's state without changing it.
 func (r *Recoverer) Plan() (p RecoveryPlan, err error) {
 	id, err := r.identity()
 	if err != nil {
@@ -152,7 +152,7 @@ func (r *Recoverer) Plan() (p RecoveryPlan, err error) {
 	if err != nil {
 		return p, err
 	}
-	// The states are looked at in copies, brought up to the ends of the logs.
+	// Inspect copies of the states, with the rest of each log replayed into them.
 	scratch := filepath.Join(r.Dir, "recover.tmp")
 	if err := errors.Join(os.RemoveAll(scratch), os.Mkdir(scratch, 0o700)); err != nil {
 		return p, err
@@ -285,7 +285,7 @@ func (r *Recoverer) lostVolumes(v registry.View) (lost []registry.Volume, err er
 	}
 }
 
-// others returns the nodes that a recovery leaves out.
+// others returns the nodes that a recovery excludes.
 func (r *Recoverer) others(v registry.View) (nodes []registry.Node) {
 	for _, n := range v.Nodes() {
 		if n.ID != r.Self && n.State != registry.NodeRemoved {
@@ -353,7 +353,7 @@ func (r *Recoverer) with(id cluster.GroupID, core fsm.Core, fn func(*fsm.Machine
 	return errors.Join(fn(m), m.Close())
 }
 
-// Run recovers the cluster. After an interruption it is run again, and goes on.
+// Run recovers the cluster. After an interruption, running it again resumes the recovery.
 func (r *Recoverer) Run() error {
 	if err := checkIntact(r.Dir); err != nil {
 		return err

@@ -19,7 +19,7 @@ type recoveryGuard struct {
 	*env
 	local *nodeFile
 
-	started time.Time // of this process
+	started time.Time // when this process started
 
 	mu     sync.Mutex
 	err    error
@@ -27,8 +27,8 @@ type recoveryGuard struct {
 	left   chan struct{} // closed when the node must stop
 }
 
-// probeTimeout bounds how long a node that starts waits for others to say that
-// the cluster was recovered without it.
+// probeTimeout bounds how long a starting node waits for its peers to report a recovery that
+// excluded it.
 const probeTimeout = 300 * time.Millisecond
 
 func errRecovered(by peer.Recovered) error {
@@ -60,7 +60,7 @@ func (rg *recoveryGuard) checkRecovered(r registry.View) error {
 	for i, id := range ids {
 		addr := addrs[id]
 		wg.Go(func() {
-			p, _ := rg.cfg.Peer.Probe(ctx, addr) // who can't be reached says nothing
+			p, _ := rg.cfg.Peer.Probe(ctx, addr) // an unreachable peer reports no recovery
 			if at, later := peer.RecoveredSince(own, p.Cluster); later {
 				faults[i] = errRecovered(peer.Recovered{Node: p.Node, Addr: addr, At: at})
 			}

@@ -40,7 +40,7 @@ const (
 	shortReportEvery = reportLifetime / 3
 	// fullGrace is how long a full node waits for other nodes to say that they are not.
 	fullGrace = time.Second
-	// compactEvery is the least pause between compactions of a node that lacks space. Unless
+	// compactEvery is the minimum pause between compactions of a node that lacks space. Unless
 	// it is full, it also pauses compactRest times as long as the last one took.
 	compactEvery = 2 * time.Second
 	compactRest  = 9
@@ -56,9 +56,9 @@ type spaceReport struct {
 
 // A spaceWatch follows the free space under Config.Dir.
 type spaceWatch struct {
-	measured atomic.Pointer[diskwatch.Space]   // nil if it is not known
+	measured atomic.Pointer[diskwatch.Space]   // nil if unknown
 	report   atomic.Pointer[spaceReport]       // nil unless space is short
-	blocked  atomic.Pointer[[]cluster.GroupID] // by any node
+	blocked  atomic.Pointer[[]cluster.GroupID] // the groups that any node blocks
 
 	fullFor, unreported time.Duration // for the monitor's loop only
 }
@@ -139,8 +139,8 @@ func (m *monitor) compactWhileShort() {
 	}
 }
 
-// checkSpace updates this node's report, and the groups that any node blocks. It returns
-// whether the other nodes are due to hear the report.
+// checkSpace updates this node's report, and the groups that any node blocks. It returns whether
+// the report should be sent to the other nodes now.
 func (m *monitor) checkSpace(groups []*groupMember) (announce bool) {
 	w, now := &m.space, time.Now()
 	var report *spaceReport
@@ -169,8 +169,8 @@ func (m *monitor) checkSpace(groups []*groupMember) (announce bool) {
 	return announce
 }
 
-// neededBy reports whether this node votes in a group whose other voters with free space
-// are no quorum.
+// neededBy reports whether this node votes in a group whose other voters with free space do not
+// form a quorum.
 func (m *monitor) neededBy(g *group.Group, now time.Time) bool {
 	members, err := g.Members()
 	if err != nil || !slices.Contains(members, group.Member{ID: m.cfg.Self, Voter: true}) {

@@ -22,7 +22,7 @@ type Status struct {
 	Stores  []StoreStatus  `json:"stores,omitempty"`
 	Groups  []GroupStatus  `json:"groups,omitempty"`
 	Volumes []VolumeStatus `json:"volumes,omitempty"`
-	// Identities are the floating addresses and the nodes' own.
+	// Identities lists the floating addresses and the nodes' static ones.
 	Identities []IdentityStatus `json:"identities,omitempty"`
 	// PeerTLS is this node's cluster.TLSMode: "off" in an open cluster, "required" in a secure one.
 	PeerTLS string `json:"peer_tls,omitempty"`
@@ -32,7 +32,7 @@ type Status struct {
 	Details problem.List `json:"problem_details,omitempty"`
 }
 
-// A NodeStatus is a node.
+// A NodeStatus describes a node.
 type NodeStatus struct {
 	ID       cluster.NodeID `json:"id"`
 	PeerAddr string         `json:"peer_addr"`
@@ -42,21 +42,21 @@ type NodeStatus struct {
 	State    string         `json:"state"`
 	Since    time.Time      `json:"since"`
 	Draining bool           `json:"draining,omitempty"`  // it gets no floating address
-	FrontEnd bool           `json:"front_end,omitempty"` // as far as the leader has heard
+	FrontEnd bool           `json:"front_end,omitempty"` // as last reported to the leader
 	// Sick is the reason why the node cannot append, apply or serve; empty if it can.
 	// A sick node still sends heartbeats, so its State stays "up".
 	Sick string `json:"sick,omitempty"`
 }
 
-// An IdentityStatus is a floating address, or a node's own addresses.
+// An IdentityStatus describes a floating address, or a node's static addresses.
 type IdentityStatus struct {
 	ID      cluster.IdentityID `json:"id"`
-	Address string             `json:"address,omitempty"` // with the prefix's length; empty: those of node Home
+	Address string             `json:"address,omitempty"` // with its prefix length; empty for the static addresses of Home
 	Group   string             `json:"group,omitempty"`
 	Home    cluster.NodeID     `json:"home,omitempty"`
-	Node    cluster.NodeID     `json:"node,omitempty"` // that serves it
+	Node    cluster.NodeID     `json:"node,omitempty"` // the node that serves it
 	State   string             `json:"state"`          // serving, taking over, unserved or removing
-	Since   time.Time          `json:"since"`          // of the epoch
+	Since   time.Time          `json:"since"`          // start of the epoch
 	Epoch   uint32             `json:"epoch"`
 	Clients int                `json:"clients"`
 	Hook    HookFault          `json:"hook,omitempty"`
@@ -65,19 +65,19 @@ type IdentityStatus struct {
 	Connections int `json:"connections,omitempty"`
 }
 
-// A StoreStatus is a store: a disk of a node.
+// A StoreStatus describes a store, which is one disk of a node.
 type StoreStatus struct {
 	ID       cluster.StoreID `json:"id"`
 	Node     cluster.NodeID  `json:"node"`
 	UUID     string          `json:"uuid"`
 	State    string          `json:"state"`
 	Capacity uint64          `json:"capacity"` // bytes
-	Used     uint64          `json:"used"`     // bytes, by blobs that are there
-	Free     uint64          `json:"free"`     // bytes that it could still take
+	Used     uint64          `json:"used"`     // bytes of stored blobs
+	Free     uint64          `json:"free"`     // bytes that it can still store
 	Up       bool            `json:"-"`
-	Full     bool            `json:"full,omitempty"` // it takes no more of what clients write
-	Disk     string          `json:"disk,omitempty"` // class of its disk: ssd or hdd; empty: not known
-	Path     string          `json:"path,omitempty"` // directory on its node; empty: not known
+	Full     bool            `json:"full,omitempty"` // it accepts no more client writes
+	Disk     string          `json:"disk,omitempty"` // ssd or hdd; empty if unknown
+	Path     string          `json:"path,omitempty"` // directory on its node; empty if unknown
 }
 
 // A GroupStatus is a Raft group as its member on this node sees it.
@@ -90,42 +90,42 @@ type GroupStatus struct {
 	Members []MemberStatus  `json:"members"`
 }
 
-// A MemberStatus is a node's part in a group.
+// A MemberStatus describes one member of a group.
 type MemberStatus struct {
 	Node    cluster.NodeID `json:"node"`
 	Voter   bool           `json:"voter"`
-	Applied uint64         `json:"applied"` // as it said last
+	Applied uint64         `json:"applied"` // as last reported
 	// CatchingUp is the reason why the member does not vote until it has caught up; usually empty.
 	CatchingUp string `json:"catching_up,omitempty"`
 }
 
-// A VolumeStatus is a volume. Its class is its root's.
+// A VolumeStatus describes a volume. The class is that of its root directory.
 type VolumeStatus struct {
 	ID          cluster.VolumeID `json:"id"`
 	Name        string           `json:"name"`
 	Consistency string           `json:"consistency"`
 	Copies      uint8            `json:"copies"`
-	Code        string           `json:"ec,omitempty"`   // empty: copies only
-	Disk        string           `json:"disk,omitempty"` // empty: any
-	Unit        string           `json:"unit,omitempty"` // stripe unit; empty: none
+	Code        string           `json:"ec,omitempty"`   // empty without erasure coding
+	Disk        string           `json:"disk,omitempty"` // empty for any class of disk
+	Unit        string           `json:"unit,omitempty"` // stripe unit, if any
 	Files       uint64           `json:"files"`
-	Bytes       uint64           `json:"bytes"` // of data, one copy counted
+	Bytes       uint64           `json:"bytes"` // bytes of data, counting one copy
 	Sets        SetsStatus       `json:"replica_sets"`
-	MinCopies   uint8            `json:"min_copies,omitempty"` // 0: the default
+	MinCopies   uint8            `json:"min_copies,omitempty"` // 0 for the default
 }
 
-// SetsStatus counts a volume's replica sets by health. Those that hold no data
-// are healthy: their members don't matter to anyone.
+// SetsStatus counts a volume's replica sets by health. A set without data counts as healthy
+// whatever the state of its members.
 type SetsStatus struct {
 	Healthy  int `json:"healthy"`  // all members up
 	Degraded int `json:"degraded"` // some member down
-	Lost     int `json:"lost"`     // no member up, or fewer than it takes shards of a code
-	Reduced  int `json:"reduced"`  // hold data with fewer members than copies are asked for
-	Moving   int `json:"moving"`   // hold data and are read-only, while a member is exchanged
+	Lost     int `json:"lost"`     // no member up, or too few shards to decode
+	Reduced  int `json:"reduced"`  // hold data on fewer members than the requested copies
+	Moving   int `json:"moving"`   // hold data and are read-only while a member is replaced
 }
 
-// Status returns the cluster as this node sees it. It asks no other node, so
-// that it answers also when there is no majority.
+// Status returns the cluster as this node sees it. It asks no other node, so it also works
+// without a quorum.
 func (n *Node) Status() Status {
 	s := Status{Self: n.cfg.Self, Member: n.Member(), Problems: []string{}}
 	zero, err := n.groups.group0()
@@ -245,7 +245,7 @@ func (n *Node) volumeStatus(v *Volume) VolumeStatus {
 	return out
 }
 
-// count counts a set of which so many members are up. used says that it has blobs.
+// count adds a set that has up members available. used says whether it holds blobs.
 func (c *SetsStatus) count(s *volume.ReplicaSet, up int, used bool) {
 	switch {
 	case up == len(s.Members) || !used:

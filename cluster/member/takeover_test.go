@@ -266,7 +266,7 @@ func testVolumeKnowsIdentities(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer n.OnIdentity(func(registry.Identity) {})()
-	n.front.tell.Lock() // telling takes long
+	n.front.notifying.Lock() // telling takes long
 	zero, err := n.groups.group0()
 	if err != nil {
 		t.Fatal(err)
@@ -281,7 +281,7 @@ func testVolumeKnowsIdentities(t *testing.T) {
 	}
 	wait.Sleep(ctx, 500*time.Millisecond)
 	_, early := n.Volume(2)
-	n.front.tell.Unlock()
+	n.front.notifying.Unlock()
 	if early == nil {
 		t.Error("the volume was opened before the node knew")
 	}

@@ -70,7 +70,8 @@ func (ts *trustSync) sync(ctx context.Context) error {
 	return ts.keys.adopt(r.Trust())
 }
 
-// publish has the reachable nodes, but one, adopt group 0's record now. The others do so in follow.
+// publish makes all reachable nodes other than except adopt group 0's record now. The rest adopt
+// it in follow.
 func (ts *trustSync) publish(ctx context.Context, except cluster.NodeID) {
 	ctx, cancel := context.WithTimeout(ctx, announceTimeout)
 	defer cancel()

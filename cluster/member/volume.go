@@ -8,22 +8,22 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
-// Record returns the volume's record as this node has it.
+// Record returns the volume's record from the local replica of group 0.
 func (v *Volume) Record() registry.Volume {
 	if r, ok := v.cluster.Volume(v.Info.ID); ok {
 		return r
 	}
-	return v.Info // the node stops
+	return v.Info // the node is stopping
 }
 
-// Name returns what the volume is called now, as registry.Volume.Title.
+// Name returns the volume's current name, in the form of registry.Volume.Title.
 func (v *Volume) Name() string {
 	r := v.Record()
 	return r.Title()
 }
 
-// While returns a context that ends with ctx, and when the volume is purged: for what
-// works on the volume in the background.
+// While returns a context for background work on the volume. It ends with ctx, or when the
+// volume is purged.
 func (v *Volume) While(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	stop := context.AfterFunc(v.open, cancel)
@@ -33,11 +33,10 @@ func (v *Volume) While(ctx context.Context) (context.Context, context.CancelFunc
 	}
 }
 
-// View returns the volume's state as this node has it.
+// View returns the local, possibly stale, view of the volume's state.
 func (v *Volume) View() volume.View { return volume.View{Reader: v.Machine.Reader()} }
 
-// Class returns the class of the volume's root: the one that it was made with,
-// unless that was changed.
+// Class returns the current class of the volume's root directory.
 func (v *Volume) Class() cluster.Class {
 	if a, ok := v.View().Inode(cluster.RootIno); ok {
 		return a.Class
@@ -45,8 +44,8 @@ func (v *Volume) Class() cluster.Class {
 	return v.Info.Class // not formatted yet
 }
 
-// PutSet makes or changes a replica set, and returns it as it is then, applied
-// here: ECONFLICT if it is not at its epoch any more.
+// PutSet creates or changes a replica set, and returns the result once it is applied locally. It
+// returns ECONFLICT if the set is no longer at the given epoch.
 func (v *Volume) PutSet(ctx context.Context, s volume.ReplicaSet) (volume.ReplicaSet, error) {
 	body, err := propose(ctx, v.Group, &volume.PutReplicaSet{Set: s})
 	if err != nil {
@@ -56,8 +55,8 @@ func (v *Volume) PutSet(ctx context.Context, s volume.ReplicaSet) (volume.Replic
 	return r.Set, err
 }
 
-// Collected takes blobs off a replica set's delete queue: its members have
-// deleted them.
+// Collected removes blobs from a replica set's delete queue, after its members have deleted
+// them.
 func (v *Volume) Collected(ctx context.Context, set cluster.ReplicaSetID, blobs []cluster.BlobID) error {
 	_, err := propose(ctx, v.Group, &volume.Collected{Set: set, Blobs: blobs})
 	return err
@@ -69,8 +68,7 @@ func (v *Volume) SetClass(ctx context.Context, ino cluster.Ino, class cluster.Cl
 	return err
 }
 
-// PutConversion begins a conversion, or reports of one, and returns it as it is
-// stored.
+// PutConversion starts a conversion or records its progress, and returns the stored record.
 func (v *Volume) PutConversion(ctx context.Context, c volume.Conversion) (volume.Conversion, error) {
 	body, err := propose(ctx, v.Group, &volume.PutConversion{Conversion: c})
 	if err != nil {
@@ -80,8 +78,8 @@ func (v *Volume) PutConversion(ctx context.Context, c volume.Conversion) (volume
 	return r.Conversion, err
 }
 
-// Sync waits until this node has applied all that was committed before the call. Of a
-// volume that is purged meanwhile there is nothing to wait for: it is empty then.
+// Sync waits until this node has applied everything that was committed before the call. It also
+// succeeds if the volume is purged meanwhile, in which case the volume appears empty.
 func (v *Volume) Sync(ctx context.Context) error {
 	index, err := v.Group.ReadIndex(ctx)
 	if err == nil {

@@ -8,24 +8,24 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 )
 
-// A StoreReport is what a node says of one of its stores.
+// A StoreReport is a node's report on one of its stores.
 type StoreReport struct {
 	UUID     string `json:"uuid"`
 	Capacity uint64 `json:"capacity"` // bytes
 	Used     uint64 `json:"used"`     // bytes
 	Failed   bool   `json:"failed,omitempty"`
-	Free     uint64 `json:"free"`           // bytes that it could still take
-	Full     bool   `json:"full,omitempty"` // it takes no more of what clients write
-	// Disk is the class of its disk; AnyDisk: it is not known.
+	Free     uint64 `json:"free"`           // bytes that it can still store
+	Full     bool   `json:"full,omitempty"` // it accepts no more client writes
+	// Disk is the class of its disk, or AnyDisk if that is unknown.
 	Disk cluster.DiskClass `json:"disk,omitempty"`
 	// Path is its directory, for display only. Earlier releases omit and ignore it.
 	Path string `json:"path,omitempty"`
 }
 
-// A heartbeat is what a node tells the leader of group 0 several times a second.
+// A heartbeat is the report that a node sends to the leader of group 0 several times a second.
 type heartbeat struct {
 	Node        cluster.NodeID             `json:"node"`
-	Process     string                     `json:"process,omitempty"` // another one after each start
+	Process     string                     `json:"process,omitempty"` // changes at each start
 	Incarnation string                     `json:"incarnation"`
 	PeerAddr    string                     `json:"peer"`
 	NFSAddr     string                     `json:"nfs"`
@@ -33,7 +33,7 @@ type heartbeat struct {
 	Rack        string                     `json:"rack"`
 	Stores      []StoreReport              `json:"stores"`
 	Applied     map[cluster.GroupID]uint64 `json:"applied"`
-	// FrontEnd says that an NFS front-end runs there, which can be given identities.
+	// FrontEnd says that the node runs an NFS front-end and can be given identities.
 	FrontEnd bool `json:"front_end"`
 	nodeHealth
 	// Stalled says that its disk hangs. Its stores, which may share that disk and would
@@ -42,7 +42,7 @@ type heartbeat struct {
 	// Aside says that it is sick and has stepped aside. Its full stores count as down,
 	// so that writers use fewer copies instead of failing with ENOSPC.
 	Aside bool `json:"aside,omitempty"`
-	// Busy says that clients work with files there.
+	// Busy says that clients are using files on the node.
 	Busy  bool     `json:"busy,omitempty"`
 	Knows Features `json:"knows,omitempty"`
 	// Supported is the highest feature level of its program; the first release omits it.
@@ -53,19 +53,20 @@ type heartbeat struct {
 	Hooks HookFaults `json:"hooks,omitempty"`
 }
 
-// A table is what the leader of group 0 answers: who is up, as it sees it now.
+// A table is the reply of the leader of group 0: its current view of which nodes and stores are
+// up.
 type table struct {
 	Up map[cluster.NodeID]bool `json:"up"`
 	// FrontEnds are the nodes whose front-end is up.
 	FrontEnds map[cluster.NodeID]bool     `json:"front_ends"`
 	Stores    map[cluster.StoreID]storeUp `json:"stores"`
-	// Applied is how far each node has each group, as it said last.
+	// Applied holds each node's last reported applied index in each group.
 	Applied map[cluster.NodeID]map[cluster.GroupID]uint64 `json:"applied"`
-	// Busy says that clients work with files, on whichever node.
+	// Busy says that clients are using files on some node.
 	Busy bool `json:"busy,omitempty"`
 	// CatchingUp is each node's nodeHealth.CatchingUp, unless that is empty.
 	CatchingUp map[cluster.NodeID]map[cluster.GroupID]string `json:"catching_up,omitempty"`
-	// Know is what all nodes know of.
+	// Know holds the features that all nodes support.
 	Know Features `json:"know,omitempty"`
 	// Hooks has the nodes with a failing takeover hook, all of them even in a partial table.
 	Hooks map[cluster.NodeID]HookFaults `json:"hooks,omitempty"`
@@ -93,8 +94,7 @@ type storeUp struct {
 	Bypassed bool   `json:"bypassed,omitempty"` // see StoreView
 }
 
-// watcher is the leader's view of the nodes' health. It has no clock: now is
-// passed in.
+// watcher is the leader's view of the nodes' health. It reads no clock; callers pass the time.
 type watcher struct {
 	suspectAfter, downAfter time.Duration
 	nodes                   map[cluster.NodeID]*watched
@@ -103,11 +103,11 @@ type watcher struct {
 type watched struct {
 	last time.Time
 	beat heartbeat
-	seen bool   // a heartbeat came since this node leads
-	over string // the last of its processes that is known to have ended
+	seen bool   // a heartbeat has arrived since this node became the leader
+	over string // the node's latest process that is known to have exited
 
-	// front is when it was heard to have a front-end, last; ready since when it
-	// always was, the zero Time if it does not now.
+	// front is the time of the last heartbeat that reported a front-end. ready is the time since
+	// which the front-end has been up without interruption, or zero if it is not up.
 	front, ready time.Time
 }
 
@@ -115,15 +115,15 @@ func newWatcher(suspectAfter, downAfter time.Duration) *watcher {
 	return &watcher{suspectAfter: suspectAfter, downAfter: downAfter, nodes: map[cluster.NodeID]*watched{}}
 }
 
-// reset forgets all, when this node becomes the leader: each node gets the
-// whole time to be heard.
+// reset forgets all heartbeats when this node becomes the leader, so that each node gets a full
+// timeout.
 func (w *watcher) reset() { clear(w.nodes) }
 
-// heard takes a heartbeat.
-func (w *watcher) heard(now time.Time, b heartbeat) {
+// record records a heartbeat.
+func (w *watcher) record(now time.Time, b heartbeat) {
 	n := w.node(now, b.Node)
 	if b.Process != "" && b.Process == n.over {
-		return // it was on its way
+		return // it was in flight when the process exited
 	}
 	if !b.FrontEnd {
 		n.ready = time.Time{}
@@ -139,9 +139,9 @@ func (w *watcher) heard(now time.Time, b heartbeat) {
 	n.last, n.beat, n.seen = now, b, true
 }
 
-// ended notes that nothing of a node's process runs any more: its front-end counts
-// as silent for ever. Only of the one that this leader has heard last, or that has
-// led before it: any other may have been followed by one that answers clients.
+// ended records that a node's process has exited, so that its front-end counts as lost at once.
+// It accepts only the process that sent the latest heartbeat, or that was the previous leader.
+// Any other may have a successor that is answering clients.
 func (w *watcher) ended(q endedRequest) bool {
 	n := w.nodes[q.Node]
 	if n == nil || q.Process == "" || n.beat.Process != q.Process || n.over == q.Process {
@@ -151,17 +151,16 @@ func (w *watcher) ended(q endedRequest) bool {
 	return true
 }
 
-// missed notes, of a node that no longer leads, that it can't have been
-// acknowledged by anyone since at: it is as if it had been heard then. process is
-// the one that has led, if it is known.
+// missed backdates a former leader's last heartbeat to at, after which none can have been
+// acknowledged. process is the id of the process that led, if it is known.
 func (w *watcher) missed(now time.Time, id cluster.NodeID, process string, at time.Time) {
 	if n := w.node(now, id); !n.seen && at.Before(n.front) {
 		n.last, n.front, n.beat.Process = at, at, process
 	}
 }
 
-// slept notes that the watcher did not run for as long as gap: what was sent to
-// it meanwhile it has yet to hear.
+// slept excludes a pause of this process from all timeouts, because the heartbeats that were
+// sent meanwhile have yet to be received.
 func (w *watcher) slept(now time.Time, gap time.Duration) {
 	later := func(t time.Time) time.Time {
 		if t = t.Add(gap); t.After(now) {
@@ -174,8 +173,8 @@ func (w *watcher) slept(now time.Time, gap time.Duration) {
 	}
 }
 
-// place returns what to think of a node that may serve floating addresses, if
-// those of a node are taken that was not heard for takeoverAfter.
+// place returns a node's eligibility for floating addresses. The node is lost if it has reported
+// no front-end for takeoverAfter.
 func (w *watcher) place(now time.Time, id cluster.NodeID, takeoverAfter, steadyAfter time.Duration) place {
 	n := w.node(now, id)
 	silent := now.Sub(n.front)
@@ -192,13 +191,13 @@ func (w *watcher) node(now time.Time, id cluster.NodeID) *watched {
 	return n
 }
 
-// A verdict is a change of a node's state that the leader should agree on.
+// A verdict is a change of a node's state that the leader should commit.
 type verdict struct {
 	node cluster.NodeID
 	up   bool
 }
 
-// judge compares what was heard with what is agreed on, and returns the changes.
+// judge compares the heartbeats with the states in group 0, and returns the changes.
 func (w *watcher) judge(now time.Time, agreedUp map[cluster.NodeID]bool) []verdict {
 	var out []verdict
 	for id, up := range agreedUp {
@@ -214,7 +213,7 @@ func (w *watcher) judge(now time.Time, agreedUp map[cluster.NodeID]bool) []verdi
 	return out
 }
 
-// up says whether a node was heard lately: what placement goes by.
+// up reports whether a node has sent a recent heartbeat. Placement relies on this.
 func (w *watcher) up(now time.Time, id cluster.NodeID) bool {
 	n := w.nodes[id]
 	return n == nil || now.Sub(n.last) <= w.suspectAfter

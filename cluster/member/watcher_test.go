@@ -50,7 +50,7 @@ func TestWatcher(t *testing.T) {
 			for i, s := range x.steps {
 				now := start.Add(s.at)
 				if s.hear != "" {
-					w.heard(now, heartbeat{Node: cluster.NodeID(s.hear)})
+					w.record(now, heartbeat{Node: cluster.NodeID(s.hear)})
 					continue
 				}
 				agreed := map[cluster.NodeID]bool{}

@@ -32,7 +32,7 @@ type segmentFile struct {
 	types.SegmentInfo
 	file     *os.File   // nil if the file is missing
 	refs     []entryRef // from BaseIndex on
-	end      int64      // of the last batch
+	end      int64      // offset of the end of the last batch
 	dirty    int64      // bytes from end up to here may be nonzero
 	zeroed   int64      // zeroAhead has written up to here
 	reserved int64      // reserve has preallocated up to here
@@ -152,7 +152,7 @@ func (s *segmentFile) read(index uint64, l *raft.Log) error {
 	return fmt.Errorf("%w: entry %d in %s", ErrCorrupt, index, segment.FileName(s.SegmentInfo))
 }
 
-// write writes durably.
+// write writes b at offset and syncs the file.
 func (s *segmentFile) write(b []byte, offset int64) error {
 	s.dirty = max(s.dirty, offset+int64(len(b)))
 	if _, err := s.file.WriteAt(b, offset); err != nil {
@@ -168,7 +168,7 @@ func (s *segmentFile) write(b []byte, offset int64) error {
 	}
 }
 
-// withReserve returns the size of a file that has used bytes in use.
+// withReserve returns the preallocated size of a file that contains used bytes.
 func withReserve(used int64) int64 { return used + min(max(used, minReserve), maxReserve) }
 
 // reserve preallocates space for the next batch, which has n bytes, and for those after it.
@@ -202,8 +202,8 @@ func (s *segmentFile) zeroAhead(n int) {
 	_, _ = s.file.WriteAt(zeros[:s.zeroed-from], from) // the log works without them
 }
 
-// erase zeroes what a torn or failed write left after the last batch, so that
-// those bytes cannot be taken for frames after a shorter batch.
+// erase zeroes what a torn or failed write left after the last batch, so that those bytes cannot
+// be mistaken for frames after a shorter batch.
 func (s *segmentFile) erase() error {
 	if s.dirty <= s.end {
 		return nil

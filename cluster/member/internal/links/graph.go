@@ -128,7 +128,7 @@ func (g *Graph) Reaches(from, to cluster.NodeID) bool {
 	return !slices.Contains(g.reports[from].Unreachable, to)
 }
 
-// Silent reports whether nothing is heard of a node, not even through others. It may be down.
+// Silent reports whether no report of a node arrives, not even through others. It may be down.
 func (g *Graph) Silent(id cluster.NodeID) bool { return g.silent[id] }
 
 // Rank says how fit a node is to serve clients; higher is better. All running nodes have the

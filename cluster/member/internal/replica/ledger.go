@@ -21,7 +21,7 @@ import (
 // A Ledger is safe for concurrent use, and its readers never wait for the disk.
 type Ledger struct {
 	path   string
-	mu     sync.Mutex // of writers
+	mu     sync.Mutex // serializes updates
 	record atomic.Pointer[ledgerRecord]
 }
 

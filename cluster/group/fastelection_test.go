@@ -76,7 +76,7 @@ func TestTurnsAreOneStepApart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		begun := time.Now()
 		for turn := range 3 {
-			if got := (<-turnTimer(begun, turn)).Sub(begun); got != time.Duration(turn)*successionStep {
+			if got := (<-turnTimer(begun, turn)).Sub(begun); got != time.Duration(turn)*electionStep {
 				t.Errorf("turn %d came after %v", turn, got)
 			}
 		}
@@ -114,7 +114,7 @@ func TestNoSuccession(t *testing.T) {
 	for range 5 {
 		for _, f := range c.followers() {
 			f.hangUp()
-			soon(t, "the leader is still being probed", func() bool { return !f.group.succeeding.Load() })
+			soon(t, "the leader is still being probed", func() bool { return !f.group.probingLeader.Load() })
 		}
 		c.propose(leader, "a=1")
 		c.settle() // over new connections

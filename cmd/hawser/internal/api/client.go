@@ -145,7 +145,7 @@ func (c *Client) send(ctx context.Context, r *Route, args []reflect.Value) (io.R
 	return nil, f.err()
 }
 
-// explain says what to do about a request that had no answer.
+// explain adds the likely cause and a remedy to the error of a request that got no response.
 func (c *Client) explain(ctx context.Context, err error) error {
 	var op *net.OpError
 	switch dial := errors.As(err, &op) && op.Op == "dial"; {

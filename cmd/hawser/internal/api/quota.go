@@ -28,7 +28,7 @@ const (
 
 // A QuotaRequest selects a quota. In SetQuota, a nil limit stays as it is, and 0 removes it.
 type QuotaRequest struct {
-	Path      string    `json:"path"`           // of the volume, for a user or group
+	Path      string    `json:"path"`           // for a user or group, the path of the volume
 	Kind      QuotaKind `json:"kind,omitempty"` // default: QuotaTree
 	ID        uint32    `json:"id,omitempty"`   // of the user or group
 	Size      *uint64   `json:"size,omitempty"`

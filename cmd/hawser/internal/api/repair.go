@@ -5,31 +5,31 @@ import (
 	"github.com/hawserfs/hawser/datastore/repair"
 )
 
-// A VolumeRepair is the repair of a volume.
+// A VolumeRepair is the repair status of a volume.
 type VolumeRepair struct {
 	Volume string         `json:"volume"`
-	Leader cluster.NodeID `json:"leader,omitempty"` // that carries it out
-	Error  string         `json:"error,omitempty"`  // why it could not be asked
+	Leader cluster.NodeID `json:"leader,omitempty"` // the node that runs the repair
+	Error  string         `json:"error,omitempty"`  // set if the leader could not be queried
 	Status repair.Status  `json:"status"`
 	// Lacking describes data that lacks copies, whether or not repair has work for it yet.
 	Lacking []string `json:"lacking,omitempty"`
 }
 
-// A NodeRequest is about a node.
+// A NodeRequest drains or removes a node.
 type NodeRequest struct {
 	Node  string `json:"node"`
-	Undo  bool   `json:"undo,omitempty"`  // end its draining
-	Force bool   `json:"force,omitempty"` // whatever is lost by it
+	Undo  bool   `json:"undo,omitempty"`  // cancel the drain
+	Force bool   `json:"force,omitempty"` // remove it even if data or availability is lost
 }
 
-// A DiskRequest is about a disk, by its store's number.
+// A DiskRequest drains, checks or removes a disk, given by its store id.
 type DiskRequest struct {
 	Store cluster.StoreID `json:"store"`
 	Undo  bool            `json:"undo,omitempty"`
 	Force bool            `json:"force,omitempty"`
 }
 
-// A FolderRequest is about a folder of the node that is asked.
+// A FolderRequest adds a directory of the receiving node as a disk.
 type FolderRequest struct {
 	Folder string `json:"folder"`
 	// Replaces names the store that the disk replaces. It is required to create a
@@ -37,27 +37,27 @@ type FolderRequest struct {
 	Replaces cluster.StoreID `json:"replaces,omitempty"`
 }
 
-// A Disk is a disk of the node that is asked.
+// A Disk describes a disk that was added.
 type Disk struct {
 	Folder string          `json:"folder"`
 	Store  cluster.StoreID `json:"store"`
-	Before bool            `json:"before,omitempty"` // it was in use before
+	Before bool            `json:"before,omitempty"` // its store was already registered
 }
 
-// A RebalanceRequest asks for the stores to be evened out.
+// A RebalanceRequest starts or stops the rebalancing of the stores.
 type RebalanceRequest struct {
-	DryRun bool `json:"dry_run,omitempty"` // only say what would be moved
+	DryRun bool `json:"dry_run,omitempty"` // only list the moves
 	Stop   bool `json:"stop,omitempty"`
 }
 
-// VolumeMoves are the moves of a volume's replica sets.
+// VolumeMoves lists the planned moves of a volume's replica sets.
 type VolumeMoves struct {
 	Volume string        `json:"volume"`
 	Moves  []repair.Move `json:"moves"`
 }
 
-// Consequences says in a sentence each what would not go on, or would be lost.
-// None: nothing.
+// Consequences lists what an operation would interrupt or lose, in one sentence each. It is safe
+// if there are no reasons.
 type Consequences struct {
 	Reasons []string `json:"reasons"`
 	// Node and Path locate a removed store that was still open. They are empty for any other,

@@ -5,15 +5,15 @@ import (
 	"github.com/hawserfs/hawser/datastore/scrub"
 )
 
-// A ScrubRequest says what is scrubbed: what is at a path and below, the stores
-// of a node, one store, or, if it says nothing, all stores.
+// A ScrubRequest selects what to scrub: the files at and below a path, the stores of a node, or
+// one store. An empty request selects all stores.
 type ScrubRequest struct {
 	Path  string          `json:"path,omitempty"`
 	Node  cluster.NodeID  `json:"node,omitempty"`
 	Store cluster.StoreID `json:"store,omitempty"`
 }
 
-// A ScrubEvent is a line of a scrub's answer. One of its members is set.
+// A ScrubEvent is one line of a scrub's response. Exactly one field is set.
 type ScrubEvent struct {
 	Problem  string        `json:"problem,omitempty"`
 	Progress string        `json:"progress,omitempty"`
@@ -21,22 +21,22 @@ type ScrubEvent struct {
 	Error    string        `json:"error,omitempty"`
 }
 
-// A ScrubSummary ends a scrub.
+// A ScrubSummary is the result of a scrub.
 type ScrubSummary struct {
 	scrub.Counts
 	Stores []cluster.StoreID `json:"stores"`
-	// Skipped are stores that could not be scrubbed to their end.
+	// Skipped lists the stores whose scrub could not be completed.
 	Skipped []cluster.StoreID `json:"skipped,omitempty"`
 }
 
-// NodeScrubs are the scrubs of a node's stores.
+// NodeScrubs holds the scrub status of a node's stores.
 type NodeScrubs struct {
 	Node   cluster.NodeID `json:"node"`
 	Stores []scrub.Status `json:"stores"`
-	Error  string         `json:"error,omitempty"` // why it could not be asked
+	Error  string         `json:"error,omitempty"` // set if the node could not be queried
 }
 
-// A File is a file, with where its data is.
+// A File describes a file and the location of its data.
 type File struct {
 	Path    string         `json:"path"`
 	Volume  string         `json:"volume"`
@@ -50,23 +50,23 @@ type File struct {
 	Health  FileRedundancy `json:"health"`
 }
 
-// A FileRedundancy counts a file's blobs by how many of their copies are there.
+// A FileRedundancy counts a file's blobs by how many of their copies are usable.
 type FileRedundancy struct {
 	Whole    int `json:"whole"`    // all copies
-	Degraded int `json:"degraded"` // some
-	Lost     int `json:"lost"`     // none, or too few
+	Degraded int `json:"degraded"` // enough to read the blob
+	Lost     int `json:"lost"`     // too few to read the blob
 }
 
 // A FileExtent is a range of a file.
 type FileExtent struct {
 	Off    uint64 `json:"off"`
 	Len    uint64 `json:"len"`
-	Inline bool   `json:"inline,omitempty"` // the bytes are in the volume's state
+	Inline bool   `json:"inline,omitempty"` // the data is stored in the volume's metadata
 	Blob   string `json:"blob,omitempty"`
-	At     uint32 `json:"at,omitempty"` // where in the blob
+	At     uint32 `json:"at,omitempty"` // offset in the blob
 }
 
-// A FileBlob is a blob that a file's extents are in.
+// A FileBlob is a blob to which a file's extents refer.
 type FileBlob struct {
 	Blob   string               `json:"blob"`
 	Len    uint32               `json:"len"`
@@ -74,8 +74,8 @@ type FileBlob struct {
 	Refs   uint32               `json:"refs"`
 	Set    cluster.ReplicaSetID `json:"replica_set"`
 	State  string               `json:"state"`          // of the replica set
-	Code   string               `json:"code,omitempty"` // its copies are shards of this erasure code
-	Need   int                  `json:"need"`           // how many of the copies make up the blob
+	Code   string               `json:"code,omitempty"` // if set, the copies are shards of this erasure code
+	Need   int                  `json:"need"`           // copies or shards needed to read the blob
 	Copies []FileCopy           `json:"copies"`
 	// A blob in object storage has a remote and a key, no replica set, and one copy without
 	// a store. Its State is offloaded or imported.
@@ -88,8 +88,8 @@ type FileCopy struct {
 	Store  cluster.StoreID `json:"store"`
 	Node   cluster.NodeID  `json:"node"`
 	Shard  uint8           `json:"shard,omitempty"`
-	Health string          `json:"health"` // ok, verified, missing, damaged, down, or other
+	Health string          `json:"health"` // ok, verified, missing, damaged, down, not reached, or other
 	Why    string          `json:"why,omitempty"`
-	// There reports that the copy can be used, as far as was looked.
+	// There reports that the copy passed the checks that were made.
 	There bool `json:"there"`
 }

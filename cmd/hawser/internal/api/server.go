@@ -21,9 +21,9 @@ type Server struct {
 	stop context.CancelFunc // cancels the requests in progress
 	done chan struct{}
 
-	mu     sync.Mutex // of closed
+	mu     sync.Mutex // guards closed
 	closed bool
-	active sync.WaitGroup // requests
+	active sync.WaitGroup // requests in flight
 }
 
 // Listen serves e on the Unix socket at path, which only the node's own
@@ -70,8 +70,8 @@ func Listen(path string, e *Endpoints, log *slog.Logger, options ...Option) (*Se
 	return s, nil
 }
 
-// tracked counts the requests under way: http.Server's Close does not wait for
-// them, and they must not outlive what the backend is made of.
+// tracked counts the requests in flight. They must not outlive the backend's components, and
+// http.Server.Close does not wait for them.
 func (s *Server) tracked(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.mu.Lock()
@@ -89,11 +89,10 @@ func (s *Server) tracked(h http.Handler) http.Handler {
 	})
 }
 
-// stopTimeout is how long Close waits for clients to take their answers.
+// stopTimeout is how long Close waits for clients to read their responses.
 const stopTimeout = 2 * time.Second
 
-// Close ends the requests under way and waits until the backend is done with
-// them.
+// Close cancels the requests in flight and waits until their handlers have returned.
 func (s *Server) Close() error {
 	s.mu.Lock()
 	s.closed = true
@@ -103,7 +102,7 @@ func (s *Server) Close() error {
 	defer cancel()
 	err := s.http.Shutdown(ctx)
 	if errors.Is(err, context.DeadlineExceeded) {
-		err = s.http.Close() // a client that takes no answer
+		err = s.http.Close() // a client is not reading its response
 	}
 	s.active.Wait()
 	<-s.done

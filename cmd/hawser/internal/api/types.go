@@ -7,13 +7,13 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/check"
 )
 
-// A Status is what a node says of itself and of the cluster.
+// A Status is a node's report on itself and the cluster.
 type Status struct {
 	Version string        `json:"version"`
 	Serving []string      `json:"serving"` // addresses on which NFS clients are served
 	Cluster member.Status `json:"cluster"`
-	Packing []Packing     `json:"packing,omitempty"` // of volumes that this node packs, or has packed
-	// Recoding is of volumes whose cold data this node gives another form, or has.
+	Packing []Packing     `json:"packing,omitempty"` // for the volumes that this node has packed
+	// Recoding has an entry for each volume that this node has recoded.
 	Recoding []Recoding `json:"recoding,omitempty"`
 	// Backups lists the backup jobs that are unfinished or have a lag.
 	Backups []BackupJob `json:"backups,omitempty"`
@@ -23,25 +23,25 @@ type Status struct {
 	Notices []string `json:"notices,omitempty"`
 }
 
-// Packing is what a node has packed of a volume since it was started.
+// Packing counts the data of a volume that a node has packed since it started.
 type Packing = jobs.PackStatus
 
 // AddressRequest adds, moves or removes a floating address.
 type AddressRequest struct {
-	Address string `json:"address"` // with its prefix to add it; without is enough otherwise
+	Address string `json:"address"` // the prefix length is required only to add it
 	Group   string `json:"group,omitempty"`
 	Home    string `json:"home,omitempty"`
-	Node    string `json:"node,omitempty"`  // where to move it; empty: where there are the fewest
+	Node    string `json:"node,omitempty"`  // where to move it; if empty, the cluster chooses
 	Force   bool   `json:"force,omitempty"` // add it even if a host answers for it
 }
 
-// DrainRequest keeps floating addresses away from a node, or no longer.
+// DrainRequest moves the floating addresses off a node, or cancels that.
 type DrainRequest struct {
 	Node  string `json:"node"`
 	Drain bool   `json:"drain"`
 }
 
-// A Class is a directory's policy. In a request, empty members stay as they are.
+// A Class is a directory's storage policy. In a request, empty fields keep their values.
 type Class struct {
 	Path        string `json:"path"`
 	Consistency string `json:"consistency,omitempty"` // strict or relaxed
@@ -54,14 +54,14 @@ type Class struct {
 	MinCopies *uint8 `json:"min_copies,omitempty"`
 	// ReadAhead is adaptive, none, or 1MiB to 64MiB. Replies omit adaptive, the default.
 	ReadAhead string `json:"readahead,omitempty"`
-	// Convert asks for what is below the directory to get the class, too.
+	// Convert also applies the class to the existing files below the directory.
 	Convert bool `json:"convert,omitempty"`
-	// Conversion is the number of the conversion that was begun.
+	// Conversion is the id of the conversion that was started.
 	Conversion uint64 `json:"conversion,omitempty"`
 	Tier
 }
 
-// InitRequest makes a cluster.
+// InitRequest creates a cluster.
 type InitRequest struct {
 	Name  string `json:"name"`
 	Class Class  `json:"class"` // of the volume main

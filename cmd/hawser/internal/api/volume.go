@@ -10,7 +10,7 @@ type Volume struct {
 	ID          uint32 `json:"id"`
 	Consistency string `json:"consistency"`
 	Copies      uint8  `json:"copies"`
-	MinCopies   uint8  `json:"min_copies,omitempty"` // 0: the default
+	MinCopies   uint8  `json:"min_copies,omitempty"` // 0 for the default
 	Files       uint64 `json:"files"`
 	Bytes       uint64 `json:"bytes"`
 	State       string `json:"state"` // live, deleted or purged
@@ -18,11 +18,11 @@ type Volume struct {
 	Until *time.Time `json:"until,omitempty"`
 }
 
-// A VolumeRequest deletes a volume or brings one back.
+// A VolumeRequest deletes or undeletes a volume.
 type VolumeRequest struct {
-	Volume string `json:"volume"`       // its name, or its number
-	Now    bool   `json:"now"`          // delete it for good, also if it is deleted already
-	As     string `json:"as,omitempty"` // bring it back under another name
+	Volume string `json:"volume"`       // its name or id
+	Now    bool   `json:"now"`          // purge it at once, even if it is already deleted
+	As     string `json:"as,omitempty"` // undelete it under this name
 }
 
 // ExplicitMinCopies returns n as a value for Class.MinCopies: nil if n is 0.

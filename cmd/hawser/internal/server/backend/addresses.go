@@ -15,7 +15,7 @@ import (
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
-// Addresses implements api.Backend.
+// Addresses lists the floating addresses as this node sees them.
 func (b *Backend) Addresses(context.Context) ([]member.IdentityStatus, error) {
 	if !b.cfg.Member.Member() {
 		return nil, member.ErrNotMember
@@ -29,7 +29,8 @@ func (b *Backend) Addresses(context.Context) ([]member.IdentityStatus, error) {
 	return list, nil
 }
 
-// AddAddress implements api.Backend.
+// AddAddress adds a floating address. Unless req.Force is set, it first checks that no other
+// host uses it.
 func (b *Backend) AddAddress(ctx context.Context, req api.AddressRequest) error {
 	if !req.Force {
 		if err := b.checkUnused(ctx, req.Address); err != nil {
@@ -65,17 +66,18 @@ func (b *Backend) checkUnused(ctx context.Context, address string) error {
 	return fmt.Errorf("%w: %s has %s. Choose an address that no host uses, or run `hawser address add --force` if that is a router with proxy ARP", errAddressInUse, user, p.Addr())
 }
 
-// MoveAddress implements api.Backend.
+// MoveAddress hands a floating address off to another node.
 func (b *Backend) MoveAddress(ctx context.Context, req api.AddressRequest) error {
 	return b.cfg.Member.MoveAddress(ctx, req.Address, cluster.NodeID(req.Node))
 }
 
-// RemoveAddress implements api.Backend.
+// RemoveAddress removes a floating address and releases its clients' state.
 func (b *Backend) RemoveAddress(ctx context.Context, req api.AddressRequest) error {
 	return b.cfg.Member.RemoveAddress(ctx, req.Address)
 }
 
-// Drain implements api.Backend.
+// Drain moves a node's floating addresses to other nodes, or cancels that. The node's stores are
+// not affected.
 func (b *Backend) Drain(ctx context.Context, req api.DrainRequest) error {
 	return b.cfg.Member.DrainFrontEnd(ctx, cluster.NodeID(req.Node), req.Drain)
 }

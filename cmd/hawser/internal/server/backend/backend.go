@@ -1,4 +1,3 @@
-// Package backend executes the requests of the admin API on a running node.
 package backend
 
 import (
@@ -62,12 +61,12 @@ func (b *Backend) Endpoints() (*api.Endpoints, error) {
 	return e, nil
 }
 
-// Check implements api.Backend.
+// Check checks the running cluster, and passes its progress and findings to report.
 func (b *Backend) Check(ctx context.Context, req api.CheckRequest, report func(api.CheckEvent)) (api.CheckSummary, error) {
 	return check.Live(ctx, b.cfg.Member, b.cfg.Data, b.cfg.Remotes.OpenForJob, req, report)
 }
 
-// Init implements api.Backend.
+// Init creates a cluster on this node, and waits until its first volume is writable.
 func (b *Backend) Init(ctx context.Context, req api.InitRequest) error {
 	class, err := parseClass(req.Class, cluster.Class{Copies: 3})
 	if err != nil {
@@ -92,7 +91,7 @@ func (b *Backend) Init(ctx context.Context, req api.InitRequest) error {
 	return b.cfg.Data.WaitWritable(ctx)
 }
 
-// Join implements api.Backend.
+// Join adds this node to an existing cluster. A secure cluster needs req.Token.
 func (b *Backend) Join(ctx context.Context, req api.JoinRequest) error {
 	if req.Token != "" {
 		return b.cfg.Member.Security().Join(ctx, req.Address, req.Token)
@@ -100,7 +99,8 @@ func (b *Backend) Join(ctx context.Context, req api.JoinRequest) error {
 	return b.cfg.Member.Join(ctx, req.Address)
 }
 
-// Volumes implements api.Backend.
+// Volumes lists the volumes that are open on this node, including deleted ones that are not yet
+// purged.
 func (b *Backend) Volumes(context.Context) ([]api.Volume, error) {
 	if !b.cfg.Member.Member() {
 		return nil, member.ErrNotMember
@@ -112,7 +112,7 @@ func (b *Backend) Volumes(context.Context) ([]api.Volume, error) {
 	return list, nil
 }
 
-// CreateVolume implements api.Backend.
+// CreateVolume creates a volume and waits until it is writable.
 func (b *Backend) CreateVolume(ctx context.Context, req api.Volume) (api.Volume, error) {
 	class := api.Class{Consistency: req.Consistency, Copies: req.Copies, MinCopies: api.ExplicitMinCopies(req.MinCopies)}
 	c, err := parseClass(class, cluster.Class{Copies: 3})
@@ -145,7 +145,7 @@ func (b *Backend) CreateVolume(ctx context.Context, req api.Volume) (api.Volume,
 func describe(v *member.Volume) api.Volume {
 	record, u, class := v.Record(), v.View().Usage(), v.Class()
 	out := describeRecord(&record)
-	out.Consistency, out.Copies, out.MinCopies = class.Consistency.String(), class.Copies, class.MinCopies // as they are now
+	out.Consistency, out.Copies, out.MinCopies = class.Consistency.String(), class.Copies, class.MinCopies // the root's current class, not the initial one
 	out.Files, out.Bytes = u.Inodes, u.Bytes
 	return out
 }
@@ -183,7 +183,7 @@ func (b *Backend) Lookup(ctx context.Context, name string) (*member.Volume, clus
 	return v, a, nil
 }
 
-// parseClass reads a class; what it leaves out is as in def.
+// parseClass parses a class, and takes the settings that it omits from def.
 func parseClass(c api.Class, def cluster.Class) (cluster.Class, error) {
 	out := def
 	switch c.Consistency {

@@ -71,7 +71,8 @@ func (b *Backend) backupVolume(ctx context.Context, name string) (*member.Volume
 	return v, err
 }
 
-// BackupJobs implements api.Backups.
+// BackupJobs lists the backup, restore, verify and prune jobs of a volume, or of all live
+// volumes if name is empty.
 func (b *Backend) BackupJobs(ctx context.Context, name string) ([]api.BackupJob, error) {
 	list := []api.BackupJob{}
 	if name != "" {
@@ -93,7 +94,7 @@ func (b *Backend) BackupJobs(ctx context.Context, name string) ([]api.BackupJob,
 	return list, nil
 }
 
-// BackupLocation implements api.Backups.
+// BackupLocation checks a backup location and returns its canonical name.
 func (b *Backend) BackupLocation(ctx context.Context, location string) (string, error) {
 	l, err := b.backupLocation(ctx, location)
 	if err != nil {
@@ -102,7 +103,7 @@ func (b *Backend) BackupLocation(ctx context.Context, location string) (string, 
 	return l.Name, b.backupStores().Check(l)
 }
 
-// ListBackups implements api.Backups.
+// ListBackups lists up to limit backups at a location, and counts all of them.
 func (b *Backend) ListBackups(ctx context.Context, location string, limit int) (list api.BackupList, _ error) {
 	if limit < 1 || limit > maxBackupList {
 		return list, cluster.EINVAL.Errorf("the limit must be between 1 and %d", maxBackupList)
@@ -114,7 +115,7 @@ func (b *Backend) ListBackups(ctx context.Context, location string, limit int) (
 	return list, err
 }
 
-// ExpiredBackups implements api.Backups.
+// ExpiredBackups returns the backups at a location that a retention would not keep.
 func (b *Backend) ExpiredBackups(ctx context.Context, location string, keep backup.Retention) ([]uint64, error) {
 	r, err := b.backupRepository(ctx, location)
 	if errors.Is(err, cluster.ENOENT) {
@@ -125,7 +126,7 @@ func (b *Backend) ExpiredBackups(ctx context.Context, location string, keep back
 	return r.Expired(ctx, keep)
 }
 
-// CreateBackup implements api.Backups.
+// CreateBackup creates or updates the job that backs up a volume to a location.
 func (b *Backend) CreateBackup(ctx context.Context, req api.CreateBackupRequest) (job api.BackupJob, _ error) {
 	change := func(o *backup.Options) {
 		o.Rate, o.Every = *cmp.Or(req.Rate, &o.Rate), *cmp.Or(req.Every, &o.Every)
@@ -159,12 +160,13 @@ func (b *Backend) checkedRepository(ctx context.Context, req api.BackupRequest) 
 	return r, r.Check(ctx, req.Backup)
 }
 
-// VerifyBackups implements api.Backups.
+// VerifyBackups starts a job that verifies the backups at a location.
 func (b *Backend) VerifyBackups(ctx context.Context, req api.BackupRequest) (api.BackupJob, error) {
 	return b.maintainBackups(ctx, backup.TypeVerify, req)
 }
 
-// PruneBackups implements api.Backups.
+// PruneBackups starts a job that deletes the expired backups at a location. It first discards
+// the unfinished backups of cancelled jobs there.
 func (b *Backend) PruneBackups(ctx context.Context, req api.BackupRequest) (api.BackupJob, error) {
 	l, err := b.backupLocation(ctx, req.Location)
 	if err = cmp.Or(req.Check(), err); err != nil {
@@ -201,7 +203,7 @@ func (b *Backend) maintainBackups(ctx context.Context, jobType string, req api.B
 	return r.Maintain(ctx, v, jobType, req.Options)
 }
 
-// PromoteVolume implements api.Backups.
+// PromoteVolume turns a mirror into an ordinary, writable volume.
 func (b *Backend) PromoteVolume(ctx context.Context, req api.PromoteRequest) (api.BackupJob, error) {
 	v, err := b.backupVolume(ctx, req.Volume)
 	if err != nil {
@@ -210,7 +212,8 @@ func (b *Backend) PromoteVolume(ctx context.Context, req api.PromoteRequest) (ap
 	return b.backupStores().Promote(ctx, v, req.Now)
 }
 
-// CancelBackup implements api.Backups.
+// CancelBackup cancels the backup, verify and prune jobs of a location, and returns them. With
+// req.Forget it also deletes their records.
 func (b *Backend) CancelBackup(ctx context.Context, req api.CancelBackupRequest) ([]api.BackupJob, error) {
 	list, err := b.BackupJobs(ctx, "")
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 
 const cacheStatusTimeout = 3 * time.Second
 
-// Caches implements api.Caching.
+// Caches returns the cache usage of every node with the nfs role.
 func (b *Backend) Caches(ctx context.Context) ([]api.NodeCache, error) {
 	run, err := b.newCacheRun(nil)
 	if err != nil {
@@ -31,7 +31,8 @@ func (b *Backend) Caches(ctx context.Context) ([]api.NodeCache, error) {
 	return list, nil
 }
 
-// Warm implements api.Caching. A node that fails does not stop the others.
+// Warm loads a tree into the caches of the selected nodes, or unpins it. A node that fails does
+// not stop the others.
 func (b *Backend) Warm(ctx context.Context, req api.WarmRequest, progress func(api.WarmResult)) ([]api.WarmResult, error) {
 	run, err := b.newCacheRun(req.Nodes)
 	q := warm.Request{Op: warm.Load, PinFor: req.TTL}

@@ -15,7 +15,7 @@ import (
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
-// Class implements api.Backend.
+// Class returns the class of the file or directory at a path.
 func (b *Backend) Class(ctx context.Context, name string) (api.Class, error) {
 	_, a, err := b.Lookup(ctx, name)
 	if err != nil {
@@ -40,7 +40,8 @@ func explicitReadAhead(r cluster.ReadAhead) string {
 	return r.String()
 }
 
-// SetClass implements api.Backend.
+// SetClass changes the class of a directory. With class.Convert it also starts to convert the
+// existing files.
 func (b *Backend) SetClass(ctx context.Context, class api.Class) (api.Class, error) {
 	v, a, err := b.Lookup(ctx, class.Path)
 	if err != nil {
@@ -82,9 +83,8 @@ func (b *Backend) SetClass(ctx context.Context, class api.Class) (api.Class, err
 	return b.Class(ctx, class.Path)
 }
 
-// checkPlacement returns an error if blobs of a class cannot be placed, or if its disk
-// class would reduce their redundancy.
-// It also checks the feature level.
+// checkPlacement returns an error if a class needs a higher feature level, if its blobs cannot
+// be placed, or if its disk class would reduce their redundancy.
 func (b *Backend) checkPlacement(c cluster.Class) error {
 	if c.ReadAhead != cluster.AdaptiveReadAhead && b.cfg.Member.Level() < cluster.Level3 {
 		return cluster.EINVAL.Errorf("readahead needs feature level %d: upgrade every node, then run `hawser upgrade finish`", cluster.Level3)
@@ -126,8 +126,8 @@ func (b *Backend) waitForStripeSupport(ctx context.Context, c cluster.Class) err
 	return nil
 }
 
-// waitForSets waits until there are replica sets for a class of disks: they are made
-// when it is first asked for.
+// waitForSets waits until a volume has replica sets for the disk class of c. They are created
+// when the class is first used.
 func waitForSets(ctx context.Context, v *member.Volume, c cluster.Class) error {
 	for c.Disk != cluster.AnyDisk {
 		for _, s := range v.View().ReplicaSets() {
@@ -142,7 +142,7 @@ func waitForSets(ctx context.Context, v *member.Volume, c cluster.Class) error {
 	return nil
 }
 
-// Conversions implements api.Converting.
+// Conversions lists the conversions of all volumes.
 func (b *Backend) Conversions(ctx context.Context) ([]api.Conversion, error) {
 	if !b.cfg.Member.Member() {
 		return nil, member.ErrNotMember
@@ -185,9 +185,8 @@ func conversionState(s volume.ConversionState) string {
 	return "cancelled"
 }
 
-// CancelConversion implements api.Converting. The directory is looked up as it
-// is called now; one that was renamed, or is gone, is found by the path that the
-// conversion was begun with.
+// CancelConversion cancels the conversion of a directory, given by its current path. If the
+// directory was renamed or deleted, the path with which the conversion started also works.
 func (b *Backend) CancelConversion(ctx context.Context, req api.ConversionRequest) error {
 	var v *member.Volume
 	var c volume.Conversion

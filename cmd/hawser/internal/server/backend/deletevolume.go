@@ -13,7 +13,8 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
-// DeleteVolume implements api.Deleting.
+// DeleteVolume deletes a volume and retains its data for volumes.keep. With req.Now it purges
+// the volume at once, even one that was deleted earlier.
 func (b *Backend) DeleteVolume(ctx context.Context, req api.VolumeRequest) (api.Volume, error) {
 	r, err := b.cfg.Member.RegistryAt(ctx)
 	if err != nil {
@@ -45,7 +46,7 @@ func (b *Backend) DeleteVolume(ctx context.Context, req api.VolumeRequest) (api.
 	return describeRecord(&v), nil
 }
 
-// UndeleteVolume implements api.Deleting.
+// UndeleteVolume restores a deleted volume, under the name req.As if that is set.
 func (b *Backend) UndeleteVolume(ctx context.Context, req api.VolumeRequest) (api.Volume, error) {
 	r, err := b.cfg.Member.RegistryAt(ctx)
 	if err != nil {
@@ -64,7 +65,7 @@ func (b *Backend) UndeleteVolume(ctx context.Context, req api.VolumeRequest) (ap
 	return describeRecord(&v), nil
 }
 
-// pickVolume returns the volume in a state that has a name, or else a number.
+// pickVolume finds a volume in the given state by its name, or else by its id.
 func pickVolume(all []registry.Volume, word string, state registry.VolumeState) (v registry.Volume, err error) {
 	var named, numbered []registry.Volume
 	for _, v := range all {

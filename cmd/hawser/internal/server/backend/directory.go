@@ -16,7 +16,7 @@ import (
 
 const maxClassRoots = 20_000
 
-// Directory implements api.Directories.
+// Directory describes the directory at a path. It returns nil if the path does not exist.
 func (b *Backend) Directory(ctx context.Context, name string) (*api.Directory, error) {
 	v, a, err := b.Lookup(ctx, name)
 	switch {
@@ -35,7 +35,8 @@ func (b *Backend) Directory(ctx context.Context, name string) (*api.Directory, e
 	return d, nil
 }
 
-// CreateDirectory implements api.Directories.
+// CreateDirectory creates a directory in an existing parent. It succeeds if the directory
+// already exists.
 func (b *Backend) CreateDirectory(ctx context.Context, req api.DirectoryRequest) error {
 	parent, name := path.Split(path.Clean("/" + req.Exact()))
 	if err := api.CheckDirectoryName(name); err != nil {
@@ -69,7 +70,7 @@ func (b *Backend) SetPermissions(ctx context.Context, req api.DirectoryRequest) 
 	})
 }
 
-// ClassRoots implements api.Directories.
+// ClassRoots lists the directories of a volume whose class differs from their parent's.
 func (b *Backend) ClassRoots(ctx context.Context, name string) ([]api.FilePath, error) {
 	v, _, err := b.Lookup(ctx, name)
 	if err != nil {
@@ -97,7 +98,8 @@ func (b *Backend) ClassRoots(ctx context.Context, name string) ([]api.FilePath, 
 	return list, nil
 }
 
-// CheckClass implements api.Directories.
+// CheckClass returns a class in canonical form, with the reason why the cluster cannot use it
+// now, if there is one.
 func (b *Backend) CheckClass(ctx context.Context, class api.Class) (api.ClassCheck, error) {
 	c, err := parseClass(class, cluster.Class{Copies: 3})
 	if err != nil {

@@ -14,7 +14,8 @@ import (
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
-// AddDisk implements api.Backend.
+// AddDisk reloads the configuration, opens or creates the store in a directory of node.disks,
+// and waits until it is served.
 func (b *Backend) AddDisk(ctx context.Context, req api.FolderRequest) (api.Disk, error) {
 	if !b.cfg.Member.Member() {
 		return api.Disk{}, member.ErrNotMember
@@ -48,7 +49,7 @@ func (b *Backend) AddDisk(ctx context.Context, req api.FolderRequest) (api.Disk,
 	if err := d.Failed(); err != nil {
 		return api.Disk{}, fmt.Errorf("the disk in %s has failed (%w): use another directory, or restart the node with an empty disk there and run `hawser disk replace`", dir, err)
 	}
-	for ctx.Err() == nil { // the cluster numbers it within a heartbeat or two
+	for ctx.Err() == nil { // the cluster assigns its id within a heartbeat or two
 		if r, err := b.cfg.Member.Registry(); err == nil {
 			if record, ok := r.StoreByUUID(d.UUID()); ok {
 				if _, served := b.cfg.Disks.Server.Local(record.ID); served {

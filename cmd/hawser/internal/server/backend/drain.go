@@ -16,7 +16,7 @@ import (
 	"github.com/hawserfs/hawser/internal/problem"
 )
 
-// RepairStatus implements api.Backend.
+// RepairStatus asks each volume's leader for the state of its repairs.
 func (b *Backend) RepairStatus(ctx context.Context) ([]api.VolumeRepair, error) {
 	if !b.cfg.Member.Member() {
 		return nil, member.ErrNotMember
@@ -40,7 +40,8 @@ func (b *Backend) RepairStatus(ctx context.Context) ([]api.VolumeRepair, error) 
 	return list, nil
 }
 
-// Rebalance implements api.Backend.
+// Rebalance starts, stops or previews the rebalancing of the stores, and returns the planned
+// moves.
 func (b *Backend) Rebalance(ctx context.Context, req api.RebalanceRequest) ([]api.VolumeMoves, error) {
 	if !b.cfg.Member.Member() {
 		return nil, member.ErrNotMember
@@ -62,7 +63,7 @@ func (b *Backend) Rebalance(ctx context.Context, req api.RebalanceRequest) ([]ap
 	return list, b.cfg.Member.Rebalance(ctx, rebalanceFor)
 }
 
-// rebalanceFor is how long the stores are evened out, at most.
+// rebalanceFor limits how long a rebalance runs.
 const rebalanceFor = 7 * 24 * time.Hour
 
 // openWait is how long a safety check waits for this node to open every volume.
@@ -111,7 +112,7 @@ func (p *clusterState) node(name string) (member.NodeStatus, error) {
 	return member.NodeStatus{}, cluster.ENOENT.Errorf("there is no node %q: `hawser status` lists them", name)
 }
 
-// SafeToStop implements api.Backend.
+// SafeToStop lists what would become unavailable if a node stopped now.
 func (b *Backend) SafeToStop(ctx context.Context, name string) (api.Consequences, error) {
 	p, err := b.clusterState(ctx)
 	if err != nil {
@@ -135,7 +136,7 @@ func (b *Backend) mayDrain(ctx context.Context, drained replication.Selector) er
 	return err
 }
 
-// DrainNode implements api.Backend.
+// DrainNode starts or cancels moving a node's addresses and data to other nodes.
 func (b *Backend) DrainNode(ctx context.Context, req api.NodeRequest) error {
 	if !req.Undo {
 		if err := b.mayDrain(ctx, replication.OnNode(cluster.NodeID(req.Node))); err != nil {
@@ -145,7 +146,8 @@ func (b *Backend) DrainNode(ctx context.Context, req api.NodeRequest) error {
 	return b.cfg.Member.DrainNode(ctx, cluster.NodeID(req.Node), !req.Undo)
 }
 
-// RemoveNode implements api.Backend.
+// RemoveNode removes a node permanently. Unless req.Force is set, it refuses while the cluster
+// needs the node.
 func (b *Backend) RemoveNode(ctx context.Context, req api.NodeRequest) (c api.Consequences, err error) {
 	err = b.cfg.Member.RemoveNodeIf(ctx, cluster.NodeID(req.Node), func() (err error) {
 		if c, err = b.nodeNeeded(ctx, req); err != nil {
@@ -176,13 +178,13 @@ func (b *Backend) nodeNeeded(ctx context.Context, req api.NodeRequest) (c api.Co
 	}
 	c.Reasons = append(p.without(node.ID), blocked...)
 	if node.State == "up" {
-		// A dead one's copies are made anew sooner if it is removed.
+		// A dead node is exempt, because its removal starts re-replication sooner.
 		c.Reasons = append(c.Reasons, p.copiesOn(func(id cluster.StoreID) bool { return p.stores[id].Node == node.ID })...)
 	}
 	return c, nil
 }
 
-// DrainDisk implements api.Backend.
+// DrainDisk starts or cancels moving a store's data to other stores.
 func (b *Backend) DrainDisk(ctx context.Context, req api.DiskRequest) error {
 	if !req.Undo {
 		if err := b.mayDrain(ctx, replication.Store(req.Store)); err != nil {
@@ -192,7 +194,7 @@ func (b *Backend) DrainDisk(ctx context.Context, req api.DiskRequest) error {
 	return b.cfg.Member.DrainStore(ctx, req.Store, !req.Undo)
 }
 
-// DiskNeeded implements api.Backend.
+// DiskNeeded lists what the removal of a store would lose.
 func (b *Backend) DiskNeeded(ctx context.Context, req api.DiskRequest) (c api.Consequences, err error) {
 	p, err := b.clusterState(ctx)
 	if err != nil {
@@ -213,7 +215,8 @@ func (b *Backend) DiskNeeded(ctx context.Context, req api.DiskRequest) (c api.Co
 	return c, nil
 }
 
-// RemoveDisk implements api.Backend.
+// RemoveDisk removes a store permanently. Unless req.Force is set, it refuses while the cluster
+// needs the store.
 func (b *Backend) RemoveDisk(ctx context.Context, req api.DiskRequest) (c api.Consequences, err error) {
 	err = b.cfg.Member.RemoveStoreIf(ctx, req.Store, func() (err error) {
 		if c, err = b.DiskNeeded(ctx, req); err != nil {

@@ -58,7 +58,7 @@ func (b *Backend) exportDir(ctx context.Context, name string) (exports.Dir, erro
 	return exports.Dir{Volume: v.Info.ID, Ino: a.Ino, Gen: a.Gen}, nil
 }
 
-// Exports implements api.Exporting.
+// Exports lists the exports, and flags those whose directory was moved or deleted.
 func (b *Backend) Exports(ctx context.Context) ([]api.Export, error) {
 	ctx, cancel := context.WithTimeout(ctx, exportLookupTimeout)
 	defer cancel()
@@ -79,7 +79,7 @@ func (b *Backend) Exports(ctx context.Context) ([]api.Export, error) {
 	return list, nil
 }
 
-// ChangeExports implements api.Exporting.
+// ChangeExports edits the export table. It returns once no node serves by the previous one.
 func (b *Backend) ChangeExports(ctx context.Context, req api.ExportRequest) (api.ExportChange, error) {
 	if req.Exports == nil || !slices.Contains([]api.ExportAction{api.ExportAdd, api.ExportSet, api.ExportRemove, api.ExportApply}, req.Action) {
 		return api.ExportChange{}, cluster.EINVAL.Errorf("the request needs a list of exports and the action add, set, remove or apply")
@@ -190,7 +190,7 @@ func exportsOnlyIn(t, other *exports.Table) []api.Export {
 	return list
 }
 
-// CheckExport implements api.Exporting.
+// CheckExport explains, for each address of a client, whether the exports admit it to a path.
 func (b *Backend) CheckExport(ctx context.Context, client, name string) (list []api.ExportDecision, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, exportLookupTimeout)
 	defer cancel()

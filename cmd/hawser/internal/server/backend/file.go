@@ -14,13 +14,14 @@ import (
 	"github.com/hawserfs/hawser/vfs/adapter"
 )
 
-// fileReaders is how many copies are asked for at a time.
+// fileReaders is the number of copies that are checked concurrently.
 const fileReaders = 8
 
-// maxFileExtents bounds what File shows of a file.
+// maxFileExtents limits the extents of a file that File can describe.
 const maxFileExtents = 100_000
 
-// File implements api.Backend.
+// File describes a file's extents and blobs, and the health of each copy. With verify, it also
+// reads every copy.
 func (b *Backend) File(ctx context.Context, path string, verify bool) (api.File, error) {
 	v, a, err := b.Lookup(ctx, path)
 	if err != nil {
@@ -93,7 +94,7 @@ func (b *Backend) File(ctx context.Context, path string, verify bool) (api.File,
 			})
 		}
 	}
-	_ = asks.Wait() // its functions return none
+	_ = asks.Wait() // the functions never return an error
 	for i := range f.Blobs {
 		need, there := f.Blobs[i].Need, 0
 		for _, c := range f.Blobs[i].Copies {
@@ -113,7 +114,7 @@ func (b *Backend) File(ctx context.Context, path string, verify bool) (api.File,
 	return f, ctx.Err()
 }
 
-// className shows a class; its code, class of disks and stripe unit where it has one.
+// className formats a class, and omits the optional settings that have their defaults.
 func className(c cluster.Class) string {
 	s := fmt.Sprintf("%v, copies=%d", c.Consistency, c.Copies)
 	if c.MinCopies != 0 {

@@ -12,7 +12,7 @@ import (
 	"github.com/hawserfs/hawser/internal/bytename"
 )
 
-// BeginImport implements api.Importing.
+// BeginImport starts or refreshes the import of a remote's objects into a directory.
 func (b *Backend) BeginImport(ctx context.Context, req api.ImportRequest) (api.Dataset, error) {
 	name := path.Clean("/" + req.Exact())
 	if err := b.beginImport(ctx, name, req); err != nil {
@@ -54,7 +54,7 @@ func (b *Backend) checkImportSource(ctx context.Context, spec importer.Spec) err
 	return importer.CheckSource(ctx, store, spec)
 }
 
-// CancelImport implements api.Importing.
+// CancelImport stops the import into a directory.
 func (b *Backend) CancelImport(ctx context.Context, name api.FilePath) (api.Dataset, error) {
 	v, a, err := b.Lookup(ctx, name.Exact())
 	if err == nil {

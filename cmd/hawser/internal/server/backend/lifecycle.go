@@ -18,7 +18,7 @@ import (
 	"github.com/hawserfs/hawser/vfs/tier"
 )
 
-// LifecycleRules implements api.Lifecycles.
+// LifecycleRules lists the rules of a directory, or of all live volumes if name is empty.
 func (b *Backend) LifecycleRules(ctx context.Context, name string) ([]api.LifecycleStatus, error) {
 	if _, err := b.cfg.Member.RegistryAt(ctx); err != nil {
 		return nil, err
@@ -52,7 +52,8 @@ func describeRule(v *member.Volume, s lifecycle.Spec) api.LifecycleRule {
 	return api.LifecycleRule{Path: "/" + v.Name() + s.Dir, Rule: s.Rule}
 }
 
-// SetLifecycleRule implements api.Lifecycles.
+// SetLifecycleRule adds or replaces a rule. Unless the request is confirmed, the deletions that
+// a changed rule causes wait for a grace period.
 func (b *Backend) SetLifecycleRule(ctx context.Context, r api.LifecycleRule) (api.LifecycleRule, error) {
 	spec, err := b.resolveRule(ctx, r)
 	if err != nil {
@@ -68,7 +69,7 @@ func (b *Backend) SetLifecycleRule(ctx context.Context, r api.LifecycleRule) (ap
 	return describeRule(v, spec), lifecycle.SetWithGrace(ctx, v, spec, time.Now())
 }
 
-// PreviewLifecycleRule implements api.Lifecycles.
+// PreviewLifecycleRule lists what a rule would do, without storing it.
 func (b *Backend) PreviewLifecycleRule(ctx context.Context, r api.LifecycleRule) (api.LifecyclePreview, error) {
 	p := api.LifecyclePreview{LifecycleRule: r, Entries: []lifecycle.Entry{}}
 	spec, err := b.resolveRule(ctx, r)
@@ -89,7 +90,7 @@ func (b *Backend) PreviewLifecycleRule(ctx context.Context, r api.LifecycleRule)
 	return p, err
 }
 
-// RemoveLifecycleRule implements api.Lifecycles. The directory need not exist.
+// RemoveLifecycleRule removes a rule. The directory need not exist.
 func (b *Backend) RemoveLifecycleRule(ctx context.Context, r api.LifecycleRule) (api.LifecycleRule, error) {
 	root, dir := splitRulePath(r.Path)
 	v, _, err := b.Lookup(ctx, root)

@@ -25,7 +25,8 @@ const maxListedLocks = 20_000
 
 var errNotServing = cluster.EAGAIN.Errorf("this node is not serving NFS: run the command on one that is")
 
-// Locks implements api.Locking.
+// Locks lists the locks and NFSv3 shares of a file or a volume, or of all volumes if path is
+// empty.
 func (b *Backend) Locks(ctx context.Context, path string) (api.LockList, error) {
 	list := api.LockList{Locks: []api.Lock{}}
 	clients, err := b.clientRecords(ctx)
@@ -78,7 +79,7 @@ func (b *Backend) Locks(ctx context.Context, path string) (api.LockList, error) 
 type heldLock struct {
 	api.Lock
 	lock  vfs.Lock    // the owner and range, unless it is a share
-	share vfs.StateID // if it is one
+	share vfs.StateID // set only for a share
 }
 
 // heldLocks yields the locks and shares of one inode, or of all if only is 0.
@@ -160,7 +161,7 @@ func (h *heldLock) release(r *vfs.Request, fs vfs.FS, v *member.Volume) error {
 	return fs.Unlock(r, f, h.lock)
 }
 
-// BreakLocks implements api.Locking.
+// BreakLocks releases all locks, shares and opens of a client, given by its id from Locks.
 func (b *Backend) BreakLocks(ctx context.Context, id string) (holder api.LockHolder, _ error) {
 	client, err := strconv.ParseUint(id, 16, 64)
 	if err != nil || client == math.MaxUint64 {

@@ -84,7 +84,7 @@ func describeQuota(v volume.View, record *volume.Quota, kind volume.QuotaKind) (
 	return q, exists
 }
 
-// Quota implements api.Quotas.
+// Quota returns the limits and usage of one quota, or ENOENT.
 func (b *Backend) Quota(ctx context.Context, req api.QuotaRequest) (api.Quota, error) {
 	ref, err := b.resolveQuota(ctx, req)
 	if err != nil {
@@ -93,7 +93,7 @@ func (b *Backend) Quota(ctx context.Context, req api.QuotaRequest) (api.Quota, e
 	return ref.get()
 }
 
-// SetQuota implements api.Quotas.
+// SetQuota creates or changes a quota. The limits that the request omits keep their values.
 func (b *Backend) SetQuota(ctx context.Context, req api.QuotaRequest) (api.Quota, error) {
 	return retrySwap(ctx, req, b.trySetQuota)
 }
@@ -124,7 +124,7 @@ func (b *Backend) trySetQuota(ctx context.Context, req api.QuotaRequest) (api.Qu
 	return ref.get()
 }
 
-// RemoveQuota implements api.Quotas.
+// RemoveQuota removes a quota. It returns ENOENT if there is none.
 func (b *Backend) RemoveQuota(ctx context.Context, req api.QuotaRequest) error {
 	ref, err := b.resolveQuota(ctx, req)
 	if err == nil {
@@ -136,7 +136,7 @@ func (b *Backend) RemoveQuota(ctx context.Context, req api.QuotaRequest) error {
 	return ref.volume.RemoveQuota(ctx, ref.target)
 }
 
-// Quotas implements api.Quotas.
+// Quotas lists the quotas at and below a path, ordered by path.
 func (b *Backend) Quotas(ctx context.Context, name string) ([]api.Quota, error) {
 	if !b.cfg.Member.Member() {
 		return nil, member.ErrNotMember
@@ -183,7 +183,7 @@ func volumeQuotas(v volume.View, root string) (list []api.Quota) {
 	return list
 }
 
-// DiskUsage implements api.Quotas.
+// DiskUsage returns the usage of a quota tree or of a whole volume.
 func (b *Backend) DiskUsage(ctx context.Context, name string) (api.DiskUsage, error) {
 	ref, err := b.resolveQuota(ctx, api.QuotaRequest{Path: name})
 	if err != nil {

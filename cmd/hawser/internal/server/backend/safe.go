@@ -22,7 +22,7 @@ type usedSet struct {
 	volume  string
 	id      cluster.ReplicaSetID
 	members []cluster.StoreID
-	need    int // members without which nothing can be read
+	need    int // members that are needed to read it
 }
 
 // lostWith returns a node and those that broken links would cut off without it.
@@ -78,7 +78,7 @@ func (p *clusterState) without(node cluster.NodeID) (reasons []string) {
 	return reasons
 }
 
-// unreadable says which data could not be read without some stores.
+// unreadable describes the data that could not be read without the given stores.
 func (p *clusterState) unreadable(gone func(cluster.StoreID) bool) (reasons []string) {
 	type loss struct {
 		sets int
@@ -97,7 +97,7 @@ func (p *clusterState) unreadable(gone func(cluster.StoreID) bool) (reasons []st
 			}
 		}
 		if left >= s.need || there < s.need && !slices.ContainsFunc(s.members, gone) {
-			continue // it goes on; or it can't be read as it is, and that is not by this
+			continue // it stays readable, or is already unreadable for another reason
 		}
 		l := losses[s.volume]
 		if l.sets == 0 {
@@ -111,7 +111,7 @@ func (p *clusterState) unreadable(gone func(cluster.StoreID) bool) (reasons []st
 	return reasons
 }
 
-// copiesOn says which data has a copy on some stores.
+// copiesOn describes the data that has a copy on the given stores.
 func (p *clusterState) copiesOn(on func(cluster.StoreID) bool) (reasons []string) {
 	sets := map[string]int{}
 	var volumes []string

@@ -21,7 +21,7 @@ import (
 	"github.com/hawserfs/hawser/vfs/adapter"
 )
 
-// ScrubStatus implements api.Backend.
+// ScrubStatus asks every node with the data role for the scrub state of its stores.
 func (b *Backend) ScrubStatus(ctx context.Context) ([]api.NodeScrubs, error) {
 	if !b.cfg.Member.Member() {
 		return nil, member.ErrNotMember
@@ -55,7 +55,7 @@ func (b *Backend) ScrubStatus(ctx context.Context) ([]api.NodeScrubs, error) {
 			return nil
 		})
 	}
-	_ = g.Wait() // its functions return none
+	_ = g.Wait() // the functions never return an error
 	return out, ctx.Err()
 }
 
@@ -64,11 +64,12 @@ type scrubRun struct {
 	b      *Backend
 	report func(api.ScrubEvent)
 
-	mu  sync.Mutex // of report and sum
+	mu  sync.Mutex // guards sum and serializes report
 	sum api.ScrubSummary
 }
 
-// Scrub implements api.Backend.
+// Scrub verifies and repairs the copies of a path, a store, a node or the whole cluster. It
+// passes progress and problems to report.
 func (b *Backend) Scrub(ctx context.Context, req api.ScrubRequest, report func(api.ScrubEvent)) (api.ScrubSummary, error) {
 	if !b.cfg.Member.Member() {
 		return api.ScrubSummary{}, member.ErrNotMember
@@ -109,8 +110,8 @@ func (d *scrubRun) progress(format string, args ...any) {
 	d.report(api.ScrubEvent{Progress: fmt.Sprintf(format, args...)})
 }
 
-// take adds what came of a step.
-func (d *scrubRun) take(id cluster.StoreID, r *scrub.Result) {
+// record adds the result of a step to the summary, and reports its problems.
+func (d *scrubRun) record(id cluster.StoreID, r *scrub.Result) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.sum.Add(r.Counts)
@@ -132,14 +133,15 @@ func (d *scrubRun) skip(id cluster.StoreID, why error) {
 }
 
 const (
-	// stepTimeout bounds a step: some MiB at the rate, with repairs.
+	// stepTimeout bounds one step, which reads a few MiB under the rate limit and repairs what
+	// it finds.
 	stepTimeout = 10 * time.Minute
-	// progressEvery is how often a store's progress is told.
+	// progressEvery is the interval between progress reports.
 	progressEvery = 2 * time.Second
 )
 
-// store scrubs a store from its beginning to its end. The store's node does one
-// step after the other; it forgets about it when nobody asks for the next.
+// store scrubs a whole store by requesting one step at a time. The store's node keeps no state
+// between steps, so the scrub ends when the requests do.
 func (d *scrubRun) store(ctx context.Context, id cluster.StoreID) error {
 	var after cluster.BlobKey
 	var sum scrub.Counts
@@ -147,7 +149,7 @@ func (d *scrubRun) store(ctx context.Context, id cluster.StoreID) error {
 	for {
 		a, err := d.b.cfg.Jobs.Scrubs.Ask(ctx, id, jobs.ScrubRequest{Op: jobs.ScrubStep, Store: id, After: after}, stepTimeout)
 		if err == nil {
-			d.take(id, &a.Result)
+			d.record(id, &a.Result)
 			sum.Add(a.Result.Counts)
 			after = a.Result.After
 			if a.Stopped != "" {
@@ -171,13 +173,12 @@ func (d *scrubRun) store(ctx context.Context, id cluster.StoreID) error {
 }
 
 const (
-	// checkKeys and checkBytes are how many copies of a store are looked at in one
-	// request.
+	// checkKeys and checkBytes limit the copies that one request verifies.
 	checkKeys  = 256
 	checkBytes = 64 << 20
 )
 
-// path scrubs the files at a path and below.
+// path scrubs the files at and below a path.
 func (d *scrubRun) path(ctx context.Context, path string) error {
 	v, a, err := d.b.Lookup(ctx, path)
 	if err != nil {
@@ -187,7 +188,7 @@ func (d *scrubRun) path(ctx context.Context, path string) error {
 	var checks errgroup.Group
 	checks.SetLimit(8)
 	w.send = func(id cluster.StoreID, keys []cluster.BlobKey) {
-		checks.Go(func() error { return d.keys(ctx, id, keys) })
+		checks.Go(func() error { return d.verifyCopies(ctx, id, keys) })
 	}
 	err = w.walk(ctx, a)
 	w.flush()
@@ -200,14 +201,14 @@ func (d *scrubRun) path(ctx context.Context, path string) error {
 	return err
 }
 
-// keys looks at some copies of a store.
-func (d *scrubRun) keys(ctx context.Context, id cluster.StoreID, keys []cluster.BlobKey) error {
+// verifyCopies asks a store to verify the given blobs.
+func (d *scrubRun) verifyCopies(ctx context.Context, id cluster.StoreID, keys []cluster.BlobKey) error {
 	a, err := d.b.cfg.Jobs.Scrubs.Ask(ctx, id, jobs.ScrubRequest{Op: jobs.ScrubCheck, Store: id, Keys: keys}, stepTimeout)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
 	if err == nil {
-		d.take(id, &a.Result)
+		d.record(id, &a.Result)
 		if a.Stopped != "" {
 			err = errors.New(a.Stopped)
 		}
@@ -226,7 +227,7 @@ type pathScrub struct {
 	batches      map[cluster.StoreID]*keyBatch
 	send         func(cluster.StoreID, []cluster.BlobKey)
 	files, blobs uint64
-	remote       uint64 // blobs
+	remote       uint64 // number of remote blobs
 }
 
 type keyBatch struct {
@@ -234,7 +235,7 @@ type keyBatch struct {
 	bytes uint64
 }
 
-// walk goes through a file, or a directory and all below it.
+// walk visits a file, or every file below a directory.
 func (w *pathScrub) walk(ctx context.Context, a cluster.Attr) error {
 	dirs := []cluster.Ino{}
 	visit := func(a cluster.Attr) {

@@ -13,7 +13,7 @@ import (
 	"github.com/hawserfs/hawser/internal/bytename"
 )
 
-// Dataset implements api.Sealing.
+// Dataset returns the seal and import state of a path.
 func (b *Backend) Dataset(ctx context.Context, name string) (api.Dataset, error) {
 	v, a, err := b.Lookup(ctx, name)
 	if err != nil {
@@ -41,7 +41,7 @@ func sealOf(v volume.View, a *cluster.Attr) (volume.Seal, bool) {
 	return volume.Seal{}, false
 }
 
-// Seal implements api.Sealing.
+// Seal starts to seal a directory, and returns its state.
 func (b *Backend) Seal(ctx context.Context, name string) (api.Dataset, error) {
 	v, a, err := b.Lookup(ctx, name)
 	clean := path.Clean("/" + name)
@@ -74,7 +74,7 @@ func explainSeal(err error, v volume.View, dir cluster.Ino, name string) error {
 	return cluster.ECONFLICT.Errorf("%s is being unsealed or prepared for a refresh: retry when that has finished", name)
 }
 
-// Unseal implements api.Sealing.
+// Unseal starts to unseal a dataset, and returns its state.
 func (b *Backend) Unseal(ctx context.Context, name string) (api.Dataset, error) {
 	v, a, err := b.Lookup(ctx, name)
 	if err != nil {

@@ -7,7 +7,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
-// Secure implements api.Securing.
+// Secure converts an open cluster to TLS, and returns the nodes' certificates.
 func (b *Backend) Secure(ctx context.Context) ([]member.CertStatus, error) {
 	if err := b.cfg.Member.Security().Convert(ctx); err != nil {
 		return nil, err
@@ -15,18 +15,18 @@ func (b *Backend) Secure(ctx context.Context) ([]member.CertStatus, error) {
 	return b.Certificates(ctx)
 }
 
-// Token implements api.Securing.
+// Token returns a token with which nodes can join a secure cluster.
 func (b *Backend) Token(ctx context.Context, req api.TokenRequest) (t api.Token, err error) {
 	t.Token, t.Expires, err = b.cfg.Member.Security().Token(ctx, req.TTL, req.RevokeOthers)
 	return t, err
 }
 
-// Certificates implements api.Securing.
+// Certificates asks every node for its certificate.
 func (b *Backend) Certificates(ctx context.Context) ([]member.CertStatus, error) {
 	return b.cfg.Member.Security().Certificates(ctx)
 }
 
-// RenewCertificates implements api.Securing.
+// RenewCertificates makes every reachable node renew its certificate, and returns the results.
 func (b *Backend) RenewCertificates(ctx context.Context) ([]member.CertStatus, error) {
 	return b.cfg.Member.Security().Renew(ctx)
 }

@@ -50,7 +50,8 @@ func describeSnapshot(s volume.Snapshot) api.Snapshot {
 	}
 }
 
-// Snapshots implements api.Snapshots.
+// Snapshots lists the snapshots, schedule and restores of a volume, or of all volumes if name is
+// empty.
 func (b *Backend) Snapshots(ctx context.Context, name string) ([]api.VolumeSnapshots, error) {
 	if !b.cfg.Member.Member() {
 		return nil, member.ErrNotMember
@@ -88,7 +89,7 @@ func (b *Backend) Snapshots(ctx context.Context, name string) ([]api.VolumeSnaps
 	return list, nil
 }
 
-// CreateSnapshot implements api.Snapshots.
+// CreateSnapshot takes a snapshot of a volume.
 func (b *Backend) CreateSnapshot(ctx context.Context, req api.SnapshotRequest) (api.Snapshot, error) {
 	// JSON turns bytes that are not UTF-8 into the replacement character.
 	unprintable := func(r rune) bool { return !unicode.IsPrint(r) || r == unicode.ReplacementChar }
@@ -114,7 +115,7 @@ func (b *Backend) CreateSnapshot(ctx context.Context, req api.SnapshotRequest) (
 	return describeSnapshot(s), err
 }
 
-// DeleteSnapshot implements api.Snapshots.
+// DeleteSnapshot deletes a snapshot. Its space is freed in the background.
 func (b *Backend) DeleteSnapshot(ctx context.Context, req api.SnapshotRequest) (api.Snapshot, error) {
 	v, err := b.snapshotVolume(ctx, req.Volume)
 	if err != nil {
@@ -131,7 +132,7 @@ func (b *Backend) DeleteSnapshot(ctx context.Context, req api.SnapshotRequest) (
 	return describeSnapshot(s), err
 }
 
-// ScheduleSnapshots implements api.Snapshots.
+// ScheduleSnapshots changes a volume's snapshot schedule, and returns the result.
 func (b *Backend) ScheduleSnapshots(ctx context.Context, req api.ScheduleRequest) (api.SnapshotSchedule, error) {
 	return retrySwap(ctx, req, b.trySchedule)
 }

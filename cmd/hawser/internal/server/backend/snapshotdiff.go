@@ -14,7 +14,7 @@ import (
 // The bounds of a diff. It is buffered, so that a slow client cannot pin the metadata store.
 const (
 	maxDiffChanges = 250_000
-	maxDiffBytes   = 32 << 20 // of paths
+	maxDiffBytes   = 32 << 20 // total length of the paths
 )
 
 var errDiffFull = errors.New("too many changes")
@@ -28,7 +28,8 @@ func inodeAt(v volume.View, name string) cluster.Ino {
 	return ino
 }
 
-// DiffSnapshots implements api.Snapshots.
+// DiffSnapshots lists the changes below a path between two snapshots. If to is empty, it
+// compares with the live files.
 func (b *Backend) DiffSnapshots(ctx context.Context, name, from, to string) (out api.SnapshotDiff, err error) {
 	vol, rest := splitVolume(name)
 	v, err := b.snapshotVolume(ctx, vol)

@@ -45,7 +45,7 @@ func findRestore(v *member.Volume, id uint64) (api.Restore, error) {
 	return describeRestore(v, &r), nil
 }
 
-// BeginRestore implements api.Snapshots.
+// BeginRestore starts to copy a file or tree from a snapshot to a new path in the same volume.
 func (b *Backend) BeginRestore(ctx context.Context, req api.RestoreRequest) (api.Restore, error) {
 	vol, _ := splitVolume(req.Source.Exact())
 	v, err := b.snapshotVolume(ctx, vol)
@@ -93,7 +93,7 @@ func planRestore(v volume.View, req api.RestoreRequest) (c volume.BeginRestore, 
 	return c, err
 }
 
-// CancelRestore implements api.Snapshots.
+// CancelRestore stops a restore from a snapshot, and returns its state.
 func (b *Backend) CancelRestore(ctx context.Context, req api.RestoreRef) (api.Restore, error) {
 	v, err := b.snapshotVolume(ctx, req.Volume)
 	if err == nil {

@@ -17,8 +17,8 @@ import (
 // moveTimeout limits a handoff, and the wait for addresses to be served.
 const moveTimeout = 30 * time.Second
 
-// SpreadAddresses implements api.Spreading. It moves one address at a time, and stops at
-// the first failure.
+// SpreadAddresses distributes the floating addresses evenly over the healthy front-ends. It
+// moves one address at a time, and stops at the first failure.
 func (b *Backend) SpreadAddresses(ctx context.Context, req api.SpreadRequest) (api.Spread, error) {
 	out := api.Spread{SpreadRequest: req}
 	addresses, err := b.servedAddresses(ctx)

@@ -6,12 +6,12 @@ import (
 	"github.com/hawserfs/hawser/cluster/member"
 )
 
-// UpgradeStatus implements api.Upgrading.
+// UpgradeStatus asks every node for its feature levels.
 func (b *Backend) UpgradeStatus(ctx context.Context) (member.UpgradeStatus, error) {
 	return b.cfg.Member.Upgrade().Status(ctx)
 }
 
-// FinishUpgrade implements api.Upgrading.
+// FinishUpgrade raises the cluster to the newest feature level, if every node supports it.
 func (b *Backend) FinishUpgrade(ctx context.Context) (member.UpgradeStatus, error) {
 	return b.cfg.Member.Upgrade().Finish(ctx)
 }

@@ -56,7 +56,7 @@ func New(cfg Config) *Path {
 		Map: p, Client: p.Client, Relay: blob.NewRelay(ep, cfg.Local, m.Level), Logger: cfg.Logger,
 		Report: cfg.Report, Full: p.Space.isFull, Has: p.Space.has, Stores: p.Space.stores, Down: p.Space.isDown, Ping: ep.Ping, Hedge: cfg.Hedge,
 	})
-	// For as long as the volumes are open.
+	// The callback is never cancelled, because volumes can open at any time.
 	m.OnVolume(func(v *member.Volume) {
 		c := adapter.NewSetCache(v.View)
 		if _, loaded := p.sets.LoadOrStore(v.Info.ID, c); !loaded {
@@ -112,7 +112,7 @@ func (p *Path) Up(id cluster.StoreID) bool {
 func (p *Path) MakeShard(ctx context.Context, q *blob.ShardRequest, dst []byte, pay func(int) error) error {
 	c := placement.Coded{Blob: q.Key.Blob, Len: q.Len, Code: q.Code, Members: q.From}
 	err := p.Placement.Shard(ctx, q.Key.Group, c, q.CRC, int(q.Key.Shard)-1, dst, pay)
-	if errors.Is(err, cluster.EIO) { // others are damaged: this store is not
+	if errors.Is(err, cluster.EIO) { // other stores' shards are corrupt; EIO would blame this store
 		return fmt.Errorf("%v: %w", err, cluster.ECORRUPT)
 	}
 	return err

@@ -21,21 +21,21 @@ type Space struct {
 	views func() ([]member.StoreView, bool)
 
 	mu     sync.Mutex
-	at     time.Time                   // of what follows; zero: there is nothing
-	places [numPlaces][]placement.Disk // see below
+	at     time.Time                   // when places was computed; zero if never
+	places [numPlaces][]placement.Disk // indexed by the constants below
 
 	cached atomic.Pointer[storeSummary]
 }
 
-// What is summed up.
+// The quantities that Fit reports for the disks.
 const (
-	placeTotal = iota // the disks
-	placeFree         // what is free there
-	placeAvail        // what clients may take of it
+	placeTotal = iota // capacity
+	placeFree         // free bytes
+	placeAvail        // free bytes that clients may use
 	numPlaces
 )
 
-// spaceAge is how old the numbers are at most that statfs returns.
+// spaceAge is the maximum age of the numbers that statfs returns.
 const spaceAge = time.Second
 
 // Fit returns the total, free and available bytes for files of a class, at most spaceAge
@@ -79,7 +79,7 @@ func (s *Space) has(disk cluster.DiskClass) bool {
 type storeSummary struct {
 	at     time.Time
 	nodes  map[cluster.StoreID]cluster.NodeID
-	full   map[cluster.StoreID]bool // take no more client writes
+	full   map[cluster.StoreID]bool // accept no more client writes
 	down   map[cluster.StoreID]bool // are confirmed down
 	usable [cluster.DiskClasses]int // are neither lost nor draining
 }

@@ -13,19 +13,18 @@ import (
 	"github.com/hawserfs/hawser/conf"
 )
 
-// ClassOf returns the class of the disk that a folder is on: what the configuration
-// says, or what the kernel does.
+// ClassOf returns the class of the disk that holds a directory, from the configuration or else
+// from the kernel.
 func ClassOf(c conf.Config, folder string) cluster.DiskClass {
 	if s := c.Node.DiskClass(folder); s != "" {
-		class, _ := cluster.ParseDiskClass(s) // Load takes no others
+		class, _ := cluster.ParseDiskClass(s) // conf.Load has validated it
 		return class
 	}
 	return detectClass("/sys/dev/block", folder)
 }
 
-// detectClass asks the kernel, in its folder of block devices by number, whether a
-// disk rotates. AnyDisk: it does not say, as of file systems that are on no disk, or
-// on several.
+// detectClass reads from the sysfs directory devices whether a directory's disk rotates. It
+// returns AnyDisk if the kernel does not say, as for a file system on no disk or on several.
 func detectClass(devices, folder string) cluster.DiskClass {
 	info, err := os.Stat(folder)
 	if err != nil {
@@ -40,7 +39,7 @@ func detectClass(devices, folder string) cluster.DiskClass {
 	if err != nil {
 		return cluster.AnyDisk
 	}
-	// A partition has none of its own, and is in its disk's folder.
+	// A partition has no queue directory; its parent, the whole disk, has.
 	for _, at := range []string{dir, filepath.Dir(dir)} {
 		text, err := os.ReadFile(filepath.Join(at, "queue", "rotational"))
 		if err != nil {

@@ -1,5 +1,3 @@
-// Package disk opens the disks of a node: the store in each one's folder, with the class that
-// the disk has and a watch on how it wears.
 package disk
 
 import (
@@ -15,12 +13,12 @@ import (
 	"github.com/hawserfs/hawser/datastore/segment"
 )
 
-// A Disk is a store and how it wears.
+// A Disk is a store with its disk class and error tracker.
 type Disk struct {
 	*segment.Store
 	Class cluster.DiskClass
 
-	wear *wear
+	tracker *errorTracker
 }
 
 // Open opens the store in a directory. It returns segment.ErrNoStore if there is none.
@@ -29,7 +27,7 @@ func Open(c conf.Config, dir string, log *slog.Logger) (Disk, error) {
 }
 
 func open(c conf.Config, fsys vfs.FS, dir string, log *slog.Logger, create bool) (Disk, error) {
-	w := newWear(c.Scrub, log)
+	w := newErrorTracker(c.Scrub, log)
 	s, err := segment.Open(dir, segment.Options{
 		SegmentSize: int64(c.Store.SegmentSize), Reserve: uint64(c.Store.Reserve), Logger: log.With("disk", dir),
 		FS: fsys, Damaged: w.damaged, MustExist: !create,
@@ -38,10 +36,10 @@ func open(c conf.Config, fsys vfs.FS, dir string, log *slog.Logger, create bool)
 		return Disk{}, err
 	}
 	w.store.Store(s)
-	return Disk{Store: s, Class: ClassOf(c, dir), wear: w}, nil
+	return Disk{Store: s, Class: ClassOf(c, dir), tracker: w}, nil
 }
 
-// Find returns which of the disks has its store in a folder, -1 if none does.
+// Find returns the index of the disk whose store is in dir, or -1.
 func Find(all []Disk, dir string) int {
 	return slices.IndexFunc(all, func(d Disk) bool { return SameDir(d.Dir(), dir) })
 }
@@ -55,9 +53,9 @@ func CloseAll(all []Disk) error {
 	return errors.Join(faults...)
 }
 
-// ScrubbedBy says who looks at the copies on the disk that are found damaged.
-func (d Disk) ScrubbedBy(r *scrub.Runner) { d.wear.scrub.Store(r) }
+// ScrubbedBy sets the scrubber that rechecks the copies that are found to be corrupt.
+func (d Disk) ScrubbedBy(r *scrub.Runner) { d.tracker.scrub.Store(r) }
 
-// Damaged notes that a copy was found damaged, as the store does by itself: the scrub
-// looks at it, and with too many of them the disk is taken out of service.
-func (d Disk) Damaged(key cluster.BlobKey, err error) { d.wear.damaged(key, err) }
+// Damaged records a corrupt copy, as the store does when it finds one. The scrubber rechecks the
+// copy, and too many of them take the disk out of service.
+func (d Disk) Damaged(key cluster.BlobKey, err error) { d.tracker.damaged(key, err) }

@@ -68,7 +68,8 @@ func (d *Service) Annotate(st *member.Status) {
 
 // Reports returns the state of the stores for heartbeats.
 func (d *Service) Reports() []member.StoreReport {
-	// An unreported store counts as down, which ends; a failed one never returns.
+	// A rebuilding store is omitted, so that it counts as down. That is temporary, whereas
+	// failed is permanent.
 	stores := slices.DeleteFunc(d.All(), Disk.Rebuilding)
 	out := make([]member.StoreReport, len(stores))
 	for i, s := range stores {
@@ -150,7 +151,7 @@ func (d *Service) serve(s Disk, self cluster.NodeID, m *member.Node, f *fault.Ta
 	}
 	part := fmt.Sprintf("store %d of this node is not served", record.ID)
 	if record.Node != self {
-		// It becomes this node's in a moment, if it was moved here.
+		// If the disk was moved here, its record is about to be updated.
 		f.Set(part, fmt.Sprintf("it belongs to node %s: if the disk's directory was copied from there, give this node an empty one", record.Node))
 		return false
 	}

@@ -42,10 +42,10 @@ type Registered map[string]cluster.StoreID
 // concurrent use.
 type Set struct {
 	conf    conf.Config
-	fs      vfs.FS // of the stores; nil: the machine's
+	fs      vfs.FS // holds the stores; nil means the real file system
 	log     *slog.Logger
 	changed chan struct{}
-	saving  sync.Mutex // orders the writes of the inventory; before mu
+	saving  sync.Mutex // orders the writes of the inventory; taken before mu
 
 	mu          sync.Mutex // not held during I/O, since heartbeats need it
 	closed      bool

@@ -1,5 +1,10 @@
 // Package diskcache is the blob cache's tier on a local disk. Its contents are disposable:
 // whatever goes wrong, a read falls back to the stores.
+//
+// # Invariants
+//
+// The cache returns a block only if its checksum matches (files.read). That checksum also covers
+// the cluster id, the last recovery, the blob and the offset (checksums).
 package diskcache
 
 import (

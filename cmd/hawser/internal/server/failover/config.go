@@ -1,6 +1,3 @@
-// Package failover runs the NFS front-end of a cluster node. It serves the identities
-// that the cluster assigns to the node, takes them over from failed nodes, and hands
-// them off with their open files and lock waiters.
 package failover
 
 import (

@@ -31,11 +31,11 @@ type FrontEnd struct {
 	server  *nfsd.Server
 	holder  *address.Holder // nil if holderErr is set
 	nfs4    nfs4.Config     // settings shared by all identities
-	// holderErr says why this process can't have floating addresses.
+	// holderErr is the reason why this process cannot configure floating addresses.
 	holderErr error
 	ctx       context.Context
 	cancel    context.CancelFunc
-	unhook    []func() // in the order in which they were hooked
+	unhook    []func() // cancel the callbacks; in the order of registration
 	wg        sync.WaitGroup
 
 	mountMu sync.Mutex // serializes syncMount
@@ -47,7 +47,7 @@ type FrontEnd struct {
 	closing     bool
 	epochs      identityEpochs
 	floatingIPs map[cluster.IdentityID]*floatingIP
-	leaving     map[leavingKey]*servedIdentity // handed over, or being so
+	leaving     map[leavingKey]*servedIdentity // identities whose handoff is in progress or unconfirmed
 
 	once     sync.Once
 	reason   string
@@ -95,8 +95,7 @@ func Start(ctx context.Context, cfg Config) (_ *FrontEnd, err error) {
 			err = errors.Join(err, f.Close())
 		}
 	}()
-	// What an earlier front-end of this node has begun must have ended before
-	// this one begins anything.
+	// Fence this node's previous front-end before this one starts any work.
 	own, err := cfg.Member.ClaimOwnIdentity(f.ctx)
 	if err != nil {
 		return nil, err
@@ -137,7 +136,7 @@ func (f *FrontEnd) syncMount(id cluster.VolumeID) {
 	}
 	info, ok := r.Volume(id)
 	if !ok {
-		return // the node stops
+		return // the node is stopping
 	}
 	if info.State != registry.VolumeLive {
 		f.fs.Unmount(id, uint64(info.Changes))
@@ -158,7 +157,7 @@ func (f *FrontEnd) syncMount(id cluster.VolumeID) {
 	})
 }
 
-// listen takes the node's own identity over and serves it.
+// listen takes over the node's own identity and opens the listeners.
 func (f *FrontEnd) listen(id registry.Identity) error {
 	server, program, err := f.cfg.Protocol()
 	if err != nil {
@@ -179,7 +178,7 @@ func (f *FrontEnd) listen(id registry.Identity) error {
 // partAddresses names floating addresses as a whole among a node's faults.
 const partAddresses = "this node cannot serve floating addresses"
 
-// follow serves clients, and floating addresses as the cluster assigns them.
+// follow starts serving clients, and follows the cluster's assignments of floating addresses.
 func (f *FrontEnd) follow() {
 	m := f.cfg.Member
 	var addrs []netip.Prefix
@@ -211,7 +210,7 @@ func (f *FrontEnd) follow() {
 			}
 		})
 	}
-	f.wg.Go(func() { _ = f.server.Serve() }) // it logs an error of a listener
+	f.wg.Go(func() { _ = f.server.Serve() }) // Serve logs a listener's error itself
 }
 
 // watchdogEvery is how often the watchdog's configuration is refreshed, because the list
@@ -244,8 +243,9 @@ func (f *FrontEnd) Close() error {
 	f.mu.Lock()
 	f.closing = true
 	f.mu.Unlock()
-	// Calls wait for the outcome of their commands, and the server for its calls. The
-	// connections go first: a client that was answered would not ask again elsewhere.
+	// The server waits for its calls, and those wait for their commands, so abort both at the
+	// timeout. Close the connections first: a client that got an error reply would not retry on
+	// another node.
 	defer context.AfterFunc(ctx, func() {
 		if f.server != nil {
 			f.server.Abort()
@@ -286,8 +286,8 @@ func (f *FrontEnd) Close() error {
 	return errors.Join(faults...)
 }
 
-// stateKey is the key of the MACs in stateids, which every front-end of the
-// cluster checks.
+// stateKey derives the key of the MACs in stateids, which every front-end of the cluster can
+// verify.
 func stateKey(clusterKey [32]byte) [32]byte {
 	return sha256.Sum256(append([]byte("hawser stateid\x00"), clusterKey[:]...))
 }

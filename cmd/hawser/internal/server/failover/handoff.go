@@ -29,7 +29,7 @@ const (
 	maxParts = 64
 	// sendTimeout bounds how long clients wait while the open state is sent.
 	sendTimeout = 2 * time.Second
-	// takeoverWait is how long a hand-over waits for a take-over that is under way.
+	// takeoverWait is how long a handoff waits for a takeover in progress.
 	takeoverWait = 2 * time.Second
 	// unclaimedTTL is how long received open state is kept if no assignment follows.
 	unclaimedTTL = time.Minute
@@ -201,8 +201,8 @@ func (f *FrontEnd) retainOpens(s *servedIdentity) {
 	case <-confirmed:
 	case <-t.C:
 	case <-f.ctx.Done():
-		// The writers of this front-end will be fenced, and the files be kept a while. To let
-		// them go now could be too early.
+		// Releasing the files now could be too early. This front-end's writers will be fenced,
+		// which keeps them for a while.
 		return
 	}
 	s.program.LetGo()

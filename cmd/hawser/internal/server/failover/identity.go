@@ -13,19 +13,19 @@ import (
 	"github.com/hawserfs/hawser/nfsd/nfs4"
 )
 
-// A servedIdentity is an identity that this front-end serves in one epoch: its program,
-// with its clients' state.
+// A servedIdentity is an identity that this front-end serves in one epoch, with its programs and
+// its clients' state.
 type servedIdentity struct {
 	id      registry.Identity
 	program *nfs4.Program
 	rpc     *nfsd.Identity // all programs
-	// current ends with the epoch: from then on nothing is answered.
+	// current is cleared when the epoch ends. No reply is sent after that.
 	current atomic.Bool
-	// released: this node has agreed to hand it over.
+	// released is set once this node has agreed to a handoff.
 	released atomic.Bool
-	// ready: clients have been served, or may have been.
+	// ready is set once clients may have been served.
 	ready atomic.Bool
-	// complete: the next node received all the open state. Set before released.
+	// complete says that the next node received all the open state. It is set before released.
 	complete    bool
 	confirmed   chan struct{} // closed when the next node confirms the handoff
 	confirmOnce sync.Once

@@ -1,9 +1,14 @@
-// Package hook runs the program that routes a floating address to this node, for networks
-// in which ARP cannot move it.
+// Package hook runs the program that routes a floating address to this node, for networks in
+// which ARP cannot move it.
 //
-// A node cannot fence the hook of the previous holder: that node may be frozen, or its
-// request may still be queued in a cloud's API. So the holder keeps repeating its own hook.
-// A wrong route only stalls clients, because the previous holder sends no replies.
+// A node cannot fence the hook of the previous holder: that node may be frozen, or its request
+// may still be queued in a cloud's API. So the holder keeps repeating its own hook. A wrong
+// route only stalls clients, because the previous holder sends no replies.
+//
+// # Invariants
+//
+// A node starts the hook only while it has the address's current epoch and its serving lease, as
+// Takeover.Held reports, and kills it on losing either (Runner.Run, Runner.runOnce).
 package hook
 
 import (
@@ -54,7 +59,7 @@ type Takeover struct {
 type State struct {
 	Address netip.Prefix
 	Routed  bool   // a run has succeeded since the takeover
-	Failure string // of the last run; empty if it succeeded
+	Failure string // error of the last run; empty if it succeeded
 }
 
 // A Runner runs a node's hook. It is safe for concurrent use.

@@ -87,7 +87,8 @@ func (n *Node) protocol() (server nfsd.Config, program nfs4.Config, err error) {
 	return server, program, nil
 }
 
-// delegate returns what says of which volumes files may be delegated; nil: of none.
+// delegate returns a function that reports whether a volume's files may be delegated, or nil if
+// delegations are off.
 func delegate(c *conf.NFS) func(vfs.Volume) bool {
 	if c.Delegations != "read" && c.Delegations != "write" {
 		return nil

@@ -1,5 +1,3 @@
-// Package node wires a server together: it creates the components from the configuration,
-// starts them, and stops them in the right order.
 package node
 
 import (
@@ -56,8 +54,8 @@ type Node struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
-	lock    *os.File           // of the data folder
-	beside  *watchdog.Sentinel // nil: none
+	lock    *os.File           // locks the data directory
+	beside  *watchdog.Sentinel // may be nil
 	faults  fault.Table
 	events  *eventlog.Log
 	monitor *monitor.Monitor
@@ -65,22 +63,22 @@ type Node struct {
 	disks   *disk.Service
 	member  *member.Node
 	data    *datapath.Path
-	ssd     *diskcache.Cache // nil: none
+	ssd     *diskcache.Cache // may be nil
 	jobs    *jobs.Jobs
 	remotes *remotes.Pool
 	exports *exports.Service
 	backend *backend.Backend
 	admin   *api.Server
-	metrics *metrics.Server // nil: none
-	web     *web.Server     // nil: none
-	nfs     nfs4.Meter      // of all front-ends that this process had
+	metrics *metrics.Server // may be nil
+	web     *web.Server     // may be nil
+	nfs     nfs4.Meter      // shared by all front-ends of this process
 	nfs3    nfsd.V3Meter
 	hook    *hook.Runner
 
 	mu      sync.Mutex
 	front   *failover.FrontEnd // nil while this node does not serve
 	closing bool
-	load    func() (conf.Config, error) // reads the configuration again; nil: it can't be
+	load    func() (conf.Config, error) // reloads the configuration; may be nil
 }
 
 // An Option changes how Start starts a node.
@@ -93,8 +91,9 @@ func WithRestart(restart func()) Option { return func(n *Node) { n.restart = res
 // a process of its own.
 func WithPortmapper() Option { return func(n *Node) { n.portmapper = true } }
 
-// Start starts a node. A node that is not a member of a cluster waits for
-// `hawser cluster init` or join. beside may be nil; it is the caller's.
+// Start starts a node. A node that is not a member of a cluster waits for `hawser cluster init`
+// or `hawser cluster join`. beside is the watchdog process. It may be nil, and the caller closes
+// it.
 func Start(c conf.Config, version string, beside *watchdog.Sentinel, log *slog.Logger, options ...Option) (_ *Node, err error) {
 	events := eventlog.New(cluster.NodeID(c.Node.Name))
 	log = events.Tee(log)
@@ -184,7 +183,7 @@ func (n *Node) listenAdmin() (err error) {
 	return nil
 }
 
-// listenMetrics serves the node's metrics, if it is to.
+// listenMetrics serves the node's metrics, if they are enabled.
 func (n *Node) listenMetrics() (err error) {
 	addr := n.conf.Listen.Metrics
 	if addr == "" {
@@ -219,29 +218,28 @@ func (n *Node) reload() (conf.Config, error) {
 	return c, nil
 }
 
-// Configured says how the configuration is read again, for a disk that was added to it.
+// Configured sets the function that reloads the configuration when a disk is added.
 func (n *Node) Configured(load func() (conf.Config, error)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.load = load
 }
 
-// LeftOut is closed when this node must end, since the cluster was recovered
-// without it while it was away.
+// LeftOut returns a channel that is closed when this node must stop, because the cluster was
+// recovered without it.
 func (n *Node) LeftOut() <-chan struct{} { return n.member.LeftOut() }
 
-// LeftOutBy says why LeftOut was closed.
+// LeftOutBy describes the recovery that excluded this node, or returns nil.
 func (n *Node) LeftOutBy() error { return n.member.LeftOutBy() }
 
-// Sickness returns why this node cannot append, apply or serve; "" if it can.
+// Sickness returns the reason why this node cannot append, apply or serve, or "" if it can.
 func (n *Node) Sickness() string { return n.member.Faults().Cause() }
 
-// handoverTimeout bounds how long a node that stops waits for others to take
-// its floating addresses.
+// handoverTimeout bounds how long a stopping node tries to hand off its floating addresses.
 const handoverTimeout = 5 * time.Second
 
-// Close stops the node in order: its floating addresses go to other nodes, then
-// clients are served no more, then the groups that it leads and its stores end.
+// Close stops the node gracefully. It hands off the floating addresses, stops serving clients,
+// transfers its leaderships, and closes its groups and stores.
 func (n *Node) Close() error {
 	if n.monitor != nil && n.ctx.Err() == nil {
 		n.log.Info("hawser is stopping", event.Node.Attr())
@@ -252,7 +250,7 @@ func (n *Node) Close() error {
 	n.mu.Unlock()
 	if front != nil {
 		ctx, cancel := context.WithTimeout(n.ctx, handoverTimeout)
-		// Without it the others take them by force, a second later.
+		// If this fails, the addresses fail over about a second later.
 		if err := front.HandOff(ctx); err != nil {
 			n.log.Warn("failed to hand off some floating addresses", "err", err)
 		}
@@ -317,9 +315,8 @@ func roles(names []string) (r registry.Roles) {
 	return r
 }
 
-// run serves clients whenever this node is ready to, and keeps the stores'
-// ids. A front-end that was fenced is replaced by a new one, which takes over
-// what the old one's clients had.
+// run serves the stores, and runs a front-end whenever this node is ready. A front-end that was
+// fenced is replaced by a new one, which takes over its clients' state.
 func (n *Node) run() {
 	n.wg.Go(func() { n.disks.Run(n.ctx, cluster.NodeID(n.conf.Node.Name), n.member, &n.faults, n.startScrub) })
 	n.wg.Go(func() { n.backend.AddConfiguredAddresses(n.ctx) })
@@ -361,7 +358,7 @@ func (n *Node) run() {
 	}
 }
 
-// frontEnd returns the front-end that serves now, nil if none does.
+// frontEnd returns the running front-end, or nil.
 func (n *Node) frontEnd() *failover.FrontEnd {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -12,7 +12,7 @@ import (
 	"github.com/hawserfs/hawser/nfsd/oncrpc/krb5"
 )
 
-// flavors returns what nfs.sec says.
+// flavors returns the security flavors in nfs.sec.
 func flavors(nc *conf.NFS) (all []nfs4.Flavor) {
 	known := map[string]nfs4.Flavor{"sys": nfs4.Sys, "krb5": nfs4.Krb5, "krb5i": nfs4.Krb5i, "krb5p": nfs4.Krb5p}
 	for _, s := range nc.Sec {
@@ -21,8 +21,8 @@ func flavors(nc *conf.NFS) (all []nfs4.Flavor) {
 	return all
 }
 
-// security returns what serves RPCSEC_GSS, and the realms whose users are this
-// machine's; nil if clients may not use it.
+// security returns the RPCSEC_GSS implementation, and the realms whose principals map to local
+// users. Both are nil if Kerberos is off.
 func security(nc *conf.NFS, log *slog.Logger) (oncrpc.Security, []string, error) {
 	if !nc.UsesKerberos() {
 		return nil, nil, nil
@@ -40,12 +40,12 @@ func security(nc *conf.NFS, log *slog.Logger) (oncrpc.Security, []string, error)
 	return s, realms, err
 }
 
-// A nameFinder finds the number of an owner or group that a client names.
+// A nameFinder maps the name of an owner or group to its numeric id.
 type nameFinder = func(ctx context.Context, owner string, group bool) (uint32, bool)
 
-// names returns what finds owners; nil if clients give numbers only. With Kerberos Linux
-// gives names, and has no other way when they are refused: chown fails. Its
-// domain is the realm's in small letters unless somebody has set another one.
+// names returns the mapping of owner names, or nil if only numeric ids are accepted. With
+// Kerberos, Linux sends names and does not fall back to numbers, so chown would fail without it.
+// A client's default domain is its realm in lower case.
 func names(nc *conf.NFS, realms []string, log *slog.Logger) nameFinder {
 	domains := realms
 	if nc.Domain != "" {

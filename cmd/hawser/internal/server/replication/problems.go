@@ -23,7 +23,7 @@ type Volume struct {
 	*member.Volume
 	Stores    []member.StoreView
 	Placement *placement.Placement
-	Repair    *repair.Runner // nil until it runs
+	Repair    *repair.Runner // nil until repair has started
 }
 
 // Problems describes under-replicated data, degraded writes and blocked moves.

@@ -1,17 +1,16 @@
-// Package watchdog is a small process beside the server that outlives it.
+// Package watchdog runs a small process that outlives the server and speeds up failover after a
+// crash. The command line calls it the sentinel.
 //
-// When a server is killed or crashes, its kernel goes on: it ends the clients'
-// connections and refuses new ones, upon which Linux waits 3 s before it asks
-// again, and rpc.gssd tells users that they have no permission. A client that
-// hears nothing is better off: whoever takes the address over wakes it at once
-// (cluster/address).
+// When a server is killed or crashes, its kernel closes the clients' connections and refuses new
+// ones. Linux then waits 3 s before it reconnects, and rpc.gssd reports permission errors to
+// users. A client that receives nothing recovers sooner, because the address's next node wakes
+// it at once (cluster/address).
 //
-// So the sentinel has a duplicate of each connection to a floating address, and
-// the server's last orders. When the kernel closes the server's end of the socket
-// between them, which it does when nothing of the server runs any more, the
-// sentinel takes the addresses off, closes the connections, of which no client
-// hears without the address, and tells the other nodes, which need not wait for
-// health.takeover_after then.
+// The watchdog therefore holds a duplicate of each connection to a floating address, and the
+// server's latest Orders. The kernel closes the server's end of the socket between them only
+// once the server has fully exited. The watchdog then removes the addresses and closes the
+// connections, which no client can notice without the address. Finally it sends the process-exit
+// notice, so that the other nodes need not wait for health.takeover_after.
 //
-// Where the sentinel dies with its server, or before it, all is as without one.
+// If the watchdog dies before or with the server, failover works as it does without one.
 package watchdog

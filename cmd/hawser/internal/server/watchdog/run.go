@@ -19,17 +19,18 @@ const maxMessage = 64 << 10
 // server is the file descriptor of the socket to the server.
 const server = 3
 
-// Duties are what the sentinel does when its server has ended.
+// Duties are the watchdog's actions after the server has exited: removing the addresses, and
+// sending the process-exit notice.
 type Duties struct {
 	TakeOff func([]netip.Prefix) error
 	Tell    func(member.Obituary) error
 }
 
-// Run is the sentinel's process. It returns when the server has ended and all is
-// done, or if no Sentinel has started it.
+// Run is the main function of the watchdog process. It returns once the server has exited and
+// the duties are done, or with an error if no Sentinel started the process.
 func Run(d Duties, log *slog.Logger) error {
-	// Who stops a service signals all of its processes. This one is ended by the
-	// server, or ends after it.
+	// A service manager signals all processes of a service. This one must live until the server
+	// kills it or has exited.
 	signal.Ignore(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	var orders Orders
 	held := map[uint64]int{}
@@ -51,7 +52,7 @@ func Run(d Duties, log *slog.Logger) error {
 		}
 		switch {
 		case m.Hold != 0:
-			// Without one there are too many open files.
+			// The descriptor is missing if this process has too many open files.
 			if fd, ok := received(oob[:rights]); ok {
 				held[m.Hold] = fd
 			}
@@ -72,7 +73,7 @@ func Run(d Duties, log *slog.Logger) error {
 	return errors.Join(append(faults, d.Tell(orders.Obituary))...)
 }
 
-// received returns the file that came with a message.
+// received returns the file descriptor that accompanied a message.
 func received(oob []byte) (fd int, ok bool) {
 	all, err := unix.ParseSocketControlMessage(oob)
 	if err != nil || len(all) != 1 {

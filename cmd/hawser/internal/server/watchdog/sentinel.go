@@ -18,24 +18,24 @@ import (
 	"github.com/hawserfs/hawser/cluster/member"
 )
 
-// Orders are what is to be done when the server ends without a word.
+// Orders is the watchdog's configuration, on which it acts if the server exits unexpectedly.
 type Orders struct {
-	Addresses []netip.Prefix  `json:"addresses"` // to be taken off
-	Obituary  member.Obituary `json:"obituary"`  // for the other nodes
+	Addresses []netip.Prefix  `json:"addresses"` // to remove from their interfaces
+	Obituary  member.Obituary `json:"obituary"`  // to send to the other nodes
 }
 
-// A message goes from the server to its sentinel.
+// A message is sent from the server to its watchdog.
 type message struct {
-	Hold   uint64  `json:"hold,omitempty"` // a connection, which comes with it
-	Drop   uint64  `json:"drop,omitempty"` // one that was held
+	Hold   uint64  `json:"hold,omitempty"` // id of a connection whose descriptor accompanies the message
+	Drop   uint64  `json:"drop,omitempty"` // id of a held connection to close
 	Orders *Orders `json:"orders,omitempty"`
 }
 
-// sendTimeout bounds how long the server waits for its sentinel to read.
+// sendTimeout bounds how long the server waits for its watchdog to read.
 var sendTimeout = unix.Timeval{Sec: 1}
 
-// A Sentinel is the server's end of one. The process runs once there is an address
-// to take off. A nil Sentinel does nothing.
+// A Sentinel is the server's handle on its watchdog process, which starts once the node has a
+// floating address. A nil Sentinel does nothing.
 type Sentinel struct {
 	log     *slog.Logger
 	command []string
@@ -43,10 +43,10 @@ type Sentinel struct {
 
 	mu      sync.Mutex
 	closed  bool
-	socket  int // to the process; -1: there is none
+	socket  int // connected to the process; -1 if none is running
 	process *os.Process
-	last    uint64 // connection
-	orders  []byte // as the process has them
+	last    uint64 // the latest connection id
+	orders  []byte // as last sent to the process
 }
 
 // New returns a Sentinel whose process is command, which must call Run.
@@ -54,7 +54,7 @@ func New(log *slog.Logger, command ...string) *Sentinel {
 	return &Sentinel{log: log, command: command, socket: -1}
 }
 
-// start starts the process. s.mu is held.
+// start starts the process. The caller holds mu.
 func (s *Sentinel) start() error {
 	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -75,20 +75,20 @@ func (s *Sentinel) start() error {
 	}
 	s.socket, s.process, s.orders = pair[0], cmd.Process, nil
 	s.wg.Go(func() {
-		_ = cmd.Wait() // it was killed, here or by somebody else
+		_ = cmd.Wait() // it was killed, by giveUp or from outside
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if s.socket == pair[0] {
 			s.giveUp(errors.New("watchdog process exited"))
 		}
-		// Not before it is dead: this would tell it that the server is.
+		// Close the socket only now. A running watchdog would conclude that the server has
+		// exited.
 		_ = unix.Close(pair[0])
 	})
 	return nil
 }
 
-// giveUp ends the process, with which its duplicates of connections are closed.
-// s.mu is held.
+// giveUp kills the process, which closes its duplicates of the connections. The caller holds mu.
 func (s *Sentinel) giveUp(why error) {
 	if s.socket < 0 {
 		return
@@ -100,7 +100,7 @@ func (s *Sentinel) giveUp(why error) {
 	_ = s.process.Kill()
 }
 
-// Close ends the process: the server ends in order.
+// Close stops the watchdog process without triggering its duties, for a graceful shutdown.
 func (s *Sentinel) Close() {
 	if s == nil {
 		return
@@ -112,8 +112,8 @@ func (s *Sentinel) Close() {
 	s.wg.Wait()
 }
 
-// Hold has the sentinel keep a connection open beyond this process's end, until
-// release is called, which must follow upon closing it. It may return nil.
+// Hold makes the watchdog keep a connection open even if this process exits. The caller must
+// call release after closing the connection. release is nil if the connection is not held.
 func (s *Sentinel) Hold(c net.Conn) (release func()) {
 	if s == nil {
 		return nil
@@ -143,7 +143,7 @@ func (s *Sentinel) Hold(c net.Conn) (release func()) {
 	}
 }
 
-// Instruct gives the sentinel its orders, in place of those of before.
+// Instruct replaces the watchdog's configuration, and starts the process if it is needed.
 func (s *Sentinel) Instruct(o Orders) {
 	if s == nil {
 		return
@@ -164,7 +164,7 @@ func (s *Sentinel) Instruct(o Orders) {
 	}
 }
 
-// send reports whether the sentinel has a message. s.mu is held.
+// send sends a message to the watchdog and reports whether that succeeded. The caller holds mu.
 func (s *Sentinel) send(m message, files ...int) bool {
 	if s.socket < 0 {
 		return false

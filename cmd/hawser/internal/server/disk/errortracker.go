@@ -14,9 +14,9 @@ import (
 	"github.com/hawserfs/hawser/internal/event"
 )
 
-// A wear watches a disk for damaged copies: each is looked at by the scrub, and a
-// disk with too many of them is taken out of service.
-type wear struct {
+// An errorTracker counts the corrupt copies on a disk. It passes each one to the scrubber, and
+// takes the disk out of service if there are too many.
+type errorTracker struct {
 	log   *slog.Logger
 	store atomic.Pointer[segment.Store]
 	scrub atomic.Pointer[scrub.Runner]
@@ -25,12 +25,12 @@ type wear struct {
 	tally scrub.Tally[cluster.BlobKey]
 }
 
-func newWear(c conf.Scrub, log *slog.Logger) *wear {
-	return &wear{log: log, tally: scrub.Tally[cluster.BlobKey]{Max: c.MaxErrors, Window: c.ErrorWindow}}
+func newErrorTracker(c conf.Scrub, log *slog.Logger) *errorTracker {
+	return &errorTracker{log: log, tally: scrub.Tally[cluster.BlobKey]{Max: c.MaxErrors, Window: c.ErrorWindow}}
 }
 
-// damaged is segment.Options.Damaged.
-func (w *wear) damaged(key cluster.BlobKey, _ error) {
+// damaged implements segment.Options.Damaged.
+func (w *errorTracker) damaged(key cluster.BlobKey, _ error) {
 	if r := w.scrub.Load(); r != nil {
 		r.Doubt(key)
 	}

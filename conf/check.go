@@ -53,7 +53,8 @@ func splitDisks(items []string) (folders []string, classes map[string]string) {
 // DiskClass returns the class configured for a directory in node.disks: ssd, hdd or "".
 func (n *Node) DiskClass(folder string) string { return n.Classes[filepath.Clean(folder)] }
 
-// MaxSocketPath is how long listen.admin may be, in bytes: what sun_path holds on Linux, less its final NUL.
+// MaxSocketPath is the maximum length of listen.admin in bytes: the size of sun_path on Linux,
+// less the final NUL.
 const MaxSocketPath = 107
 
 // check validates the constraints between settings.
@@ -141,7 +142,7 @@ func (c *Config) check(where func(path string) string) (faults []error) {
 func (c *Config) CheckFolders() error {
 	var faults []error
 	for _, dir := range append([]string{c.Node.Data}, c.Node.Disks...) {
-		if err := tryFolder(dir); errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+		if err := checkWritable(dir); errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 			faults = append(faults, fmt.Errorf("directory %s is full (%w): free some space or raise the quota", dir, err))
 		} else if err != nil {
 			faults = append(faults, fmt.Errorf("directory %s is not writable (%w): create it and give the user running hawser write access", dir, err))
@@ -150,7 +151,7 @@ func (c *Config) CheckFolders() error {
 	return errors.Join(faults...)
 }
 
-func tryFolder(dir string) error {
+func checkWritable(dir string) error {
 	if err := os.MkdirAll(dir, 0o750); err != nil {
 		return err
 	}

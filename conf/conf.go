@@ -1,9 +1,3 @@
-// Package conf is a node's configuration: its types, defaults and rules, read
-// from one YAML file and overridden by HAWSER_… environment variables.
-//
-// Every setting is a field of Config with a description beside it; the
-// reference in docs/configuration.md and `hawser config defaults` are made
-// from these, so they can't disagree.
 package conf
 
 import (
@@ -13,8 +7,8 @@ import (
 	"time"
 )
 
-// Config is all that a node is told. The cluster's own settings (volumes,
-// classes) are not here: they are agreed on through Raft.
+// Config holds all settings of one node. Cluster-wide state, such as volumes and classes, is
+// replicated through Raft instead.
 type Config struct {
 	Node   Node   `conf:"node" desc:"node identity and directories"`
 	Listen Listen `conf:"listen" desc:"network addresses"`
@@ -27,7 +21,7 @@ type Config struct {
 	Scrub  Scrub  `conf:"scrub" desc:"background data verification"`
 	Cache  Cache  `conf:"cache" desc:"memory and disk caches"`
 	NFS    NFS    `conf:"nfs" desc:"NFS front-end"`
-	// Addresses comes before Health, whose takeover_after says when they move.
+	// Addresses comes before Health, whose takeover_after decides when they fail over.
 	Addresses Addresses `conf:"addresses" desc:"floating IP addresses"`
 	Health    Health    `conf:"health" desc:"failure detection"`
 	Volumes   Volumes   `conf:"volumes" desc:"volume retention"`
@@ -38,19 +32,20 @@ type Config struct {
 	Warnings []string `conf:"-"`
 }
 
-// Node says what this node is.
+// Node holds the node's name, roles and directories.
 type Node struct {
 	Name  string   `conf:"name" desc:"permanent name, unique in the cluster; empty: the host name"`
 	Rack  string   `conf:"rack" desc:"failure domain; replicas are spread across racks first"`
 	Roles []string `conf:"roles" desc:"meta may vote in Raft groups, data stores file data, nfs serves clients" oneof:"meta,data,nfs"`
 	Data  string   `conf:"data" kind:"path" desc:"directory for Raft logs, state machines and the admin socket"`
 	Disks []string `conf:"disks" kind:"path" desc:"directories for file data, one per disk; DIR@ssd or DIR@hdd overrides the disk class reported by the kernel; empty: disk in node.data"`
-	// Classes are those of the folders in Disks that have one there, which Load takes off them.
+	// Classes maps directories in Disks to their @ssd or @hdd suffixes, which Load removes from
+	// Disks.
 	Classes map[string]string `conf:"-"`
 }
 
-// Listen says where the node listens. Who reaches the peer address can join
-// the cluster, who reaches an NFS address has access to every file.
+// Listen holds the node's network addresses. In an open cluster, any host that reaches the peer
+// address can join, and by default any host that reaches an NFS address can access every file.
 type Listen struct {
 	Peer      string   `conf:"peer" kind:"address" desc:"address for traffic between nodes; default port 7420"`
 	Advertise string   `conf:"advertise" kind:"address" desc:"address that other nodes connect to; the port defaults to that of listen.peer; empty: listen.peer"`
@@ -60,7 +55,7 @@ type Listen struct {
 	Admin     string   `conf:"admin" kind:"path" desc:"Unix socket of the admin API; empty: admin.sock in node.data"`
 }
 
-// Raft says how the node takes part in agreement.
+// Raft configures the node's Raft groups.
 type Raft struct {
 	Log               string        `conf:"log" desc:"log store: wal syncs once per append, boltdb twice" oneof:"wal,boltdb"`
 	HeartbeatTimeout  time.Duration `conf:"heartbeat_timeout" desc:"time without contact from the leader before an election" min:"100ms" max:"1m"`
@@ -83,7 +78,7 @@ type Cache struct {
 	DiskIndex Size   `conf:"disk_index" desc:"memory limit for the index of cache.disk; a cached range of up to 1 MiB takes 400 bytes" min:"1MiB" max:"64GiB"`
 }
 
-// NFS says how the front-end serves its clients.
+// NFS configures the NFS front-end.
 type NFS struct {
 	Versions   []string `conf:"versions" desc:"NFS versions to serve, the same on all nodes; 3 includes MOUNT, NLM and NSM; 4 is 4.0, 4.1 and 4.2" oneof:"3,4"`
 	Portmapper bool     `conf:"portmapper" desc:"with version 3, answer on port 111, or register with the system's rpcbind if that has the port"`
@@ -114,8 +109,8 @@ type NFS struct {
 	TLSClientCA string `conf:"tls_client_ca" kind:"path" desc:"PEM file with the CAs that sign client certificates, for xprtsec=mtls; reloaded when it changes; empty: client certificates are ignored"`
 }
 
-// Addresses says which floating addresses the cluster is to have, and how this
-// node puts them on.
+// Addresses lists the floating addresses to add to the cluster, and sets how this node
+// configures them.
 type Addresses struct {
 	Floating  []string `conf:"floating" desc:"addresses to add to the cluster if missing, as ADDRESS/PREFIX or ADDRESS/PREFIX@GROUP; a group is spread across nodes; remove one with hawser address remove"`
 	Interface string   `conf:"interface" desc:"network interface for floating addresses; empty: the one whose subnet contains the address"`
@@ -157,7 +152,7 @@ func ParseFloating(s string) (a FloatingAddress, err error) {
 	return FloatingAddress{p, group}, nil
 }
 
-// broadcast is the last address of an IPv4 subnet.
+// broadcast returns the last address of an IPv4 subnet.
 func broadcast(p netip.Prefix) netip.Addr {
 	ip := p.Addr().As4()
 	host := uint32(1)<<(32-p.Bits()) - 1
@@ -167,9 +162,8 @@ func broadcast(p netip.Prefix) netip.Addr {
 	return netip.AddrFrom4(ip)
 }
 
-// Health says how the nodes watch each other. It decides where new data is
-// placed and when addresses and locks of a lost node are taken over, never what
-// is true.
+// Health configures failure detection. It affects where new data is placed and when a lost
+// node's addresses and locks are taken over, but not consistency.
 type Health struct {
 	TakeoverAfter time.Duration `conf:"takeover_after" desc:"time without heartbeats before a node's floating addresses fail over; a node cut off from the cluster leader for most of this time stops serving clients; less than health.down_after" min:"500ms" max:"1m"`
 
@@ -179,7 +173,7 @@ type Health struct {
 	DiskTimeout time.Duration `conf:"disk_timeout" desc:"time without a completed write under node.data before the node gives up its floating addresses and Raft leaderships" min:"1s" max:"10m"`
 }
 
-// Log says what the node writes to standard error.
+// Log configures what the node logs to standard error.
 type Log struct {
 	Level  string `conf:"level" desc:"minimum log level" oneof:"debug,info,warn,error"`
 	Format string `conf:"format" desc:"log format" oneof:"text,json"`
@@ -187,7 +181,7 @@ type Log struct {
 	SlowOps time.Duration `conf:"slow_ops" desc:"latency from which an NFS request is logged, with where its time went; 0s: never" min:"0s" max:"1h"`
 }
 
-// Default returns the configuration of a node that is told nothing.
+// Default returns the configuration in which every setting has its default.
 func Default() Config {
 	return Config{
 		Node:   Node{Roles: []string{"meta", "data", "nfs"}, Data: "/var/lib/hawser"},

@@ -2,15 +2,14 @@ package conf
 
 import "time"
 
-// EC says when and how fast blobs of classes with an erasure code become shards,
-// and how fast conversions to other classes go.
+// EC sets when and how fast blobs are erasure-coded, and the rate of class conversions.
 type EC struct {
 	After time.Duration `conf:"after" desc:"time before a replicated blob in an erasure-coded class is encoded; full blobs of a sequential write are encoded immediately" min:"1s" max:"720h"`
 	Every time.Duration `conf:"every" desc:"interval between scans for data to encode or convert" min:"100ms" max:"1h"`
 	Rate  Size          `conf:"rate" kind:"rate" desc:"conversion limit per volume, in bytes per second, before replication and parity" min:"1MiB" max:"100GiB"`
 }
 
-// defaultEC codes a terabyte in three hours.
+// defaultEC returns settings that encode a terabyte in three hours.
 func defaultEC() EC {
 	return EC{After: time.Hour, Every: 10 * time.Second, Rate: 100 << 20}
 }

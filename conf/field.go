@@ -13,21 +13,21 @@ import (
 
 // A Field is one setting.
 type Field struct {
-	Path    string // dotted: nfs.lease
+	Path    string // dotted, such as nfs.lease
 	Desc    string
 	Default string
-	Allowed string // range or choices, in words; empty: anything
+	Allowed string // the range or choices in words; empty if any value is allowed
 	section bool
 	value   reflect.Value
 	tag     reflect.StructTag
 }
 
-// Env is the environment variable that overrides the field.
+// Env returns the name of the environment variable that overrides the field.
 func (f *Field) Env() string {
 	return "HAWSER_" + strings.ToUpper(strings.ReplaceAll(f.Path, ".", "_"))
 }
 
-// fields returns c's settings and, before those of each section, the section.
+// fields returns the sections and settings of c, each section before its settings.
 func fields(c *Config) []*Field {
 	var out []*Field
 	var walk func(v reflect.Value, prefix string)
@@ -35,7 +35,7 @@ func fields(c *Config) []*Field {
 		for i := range v.NumField() {
 			t := v.Type().Field(i)
 			if t.Tag.Get("conf") == "-" {
-				continue // made of another one
+				continue // derived, not a setting
 			}
 			f := &Field{Path: prefix + t.Tag.Get("conf"), Desc: t.Tag.Get("desc"), value: v.Field(i), tag: t.Tag}
 			out = append(out, f)
@@ -52,7 +52,7 @@ func fields(c *Config) []*Field {
 	return out
 }
 
-// text writes the field's value as YAML has it.
+// text formats the field's value as YAML.
 func (f *Field) text() string {
 	switch v := f.value.Interface().(type) {
 	case []string:
@@ -95,7 +95,7 @@ func (f *Field) allowed() string {
 	return ""
 }
 
-// checkRange returns what is wrong with the field's value, or nil.
+// checkRange returns an error if the field's value is not allowed.
 func (f *Field) checkRange() error {
 	if one := f.tag.Get("oneof"); one != "" {
 		values, ok := f.value.Interface().([]string)
@@ -118,7 +118,7 @@ func (f *Field) checkRange() error {
 	return nil
 }
 
-// number is a field's value for comparing.
+// number converts a numeric field's value for comparison.
 func number(v any) float64 {
 	r := reflect.ValueOf(v)
 	if r.CanInt() {
@@ -127,8 +127,8 @@ func number(v any) float64 {
 	return float64(r.Uint())
 }
 
-// bound reads a min or max tag in the field's own unit. The tags are part of
-// the program, and a test reads each, so one that can't be read is a bug.
+// bound parses a min or max tag in the field's own unit. It panics on a malformed tag, which a
+// test rules out.
 func bound(f *Field, tag string) float64 {
 	v, err := f.parse(f.tag.Get(tag))
 	if err != nil {

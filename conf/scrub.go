@@ -2,8 +2,7 @@ package conf
 
 import "time"
 
-// Scrub says how the node verifies what is on its disks, and when it gives a
-// disk up.
+// Scrub configures how the node verifies its disks, and when it takes one out of service.
 type Scrub struct {
 	Every       time.Duration `conf:"every" desc:"period in which every replica on this node is verified once" min:"1h" max:"8760h"`
 	Rate        Size          `conf:"rate" kind:"rate" desc:"read limit per disk, in bytes per second" min:"64KiB" max:"100GiB"`
@@ -11,7 +10,7 @@ type Scrub struct {
 	ErrorWindow time.Duration `conf:"error_window" desc:"time window for scrub.max_errors" min:"1m" max:"8760h"`
 }
 
-// defaultScrub reads 30 TiB in a period, at most.
+// defaultScrub returns settings that can verify a disk of over 30 TiB in each period.
 func defaultScrub() Scrub {
 	return Scrub{Every: 14 * 24 * time.Hour, Rate: 32 << 20, MaxErrors: 50, ErrorWindow: 24 * time.Hour}
 }

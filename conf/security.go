@@ -12,7 +12,7 @@ func (n *NFS) UsesKerberos() bool {
 	return false
 }
 
-// checkSec returns what is wrong with nfs.sec, or nil.
+// checkSec validates nfs.sec.
 func (n *NFS) checkSec() error {
 	seen := map[string]bool{}
 	for _, s := range n.Sec {

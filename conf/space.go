@@ -8,10 +8,10 @@ import (
 	"github.com/hawserfs/hawser/internal/parse"
 )
 
-// A Percent is a part of a whole, written with its sign: 92%.
+// A Percent is a percentage, written as in 92%.
 type Percent uint64
 
-// ParsePercent reads a percentage of 0 to 100. The sign may be left out.
+// ParsePercent parses a percentage from 0 to 100. The percent sign is optional.
 func ParsePercent(s string) (Percent, error) {
 	n, err := parse.Percent(s)
 	if err != nil {
@@ -23,7 +23,7 @@ func ParsePercent(s string) (Percent, error) {
 // String returns the percentage with its sign.
 func (p Percent) String() string { return strconv.Itoa(int(p)) + "%" }
 
-// Store says how blobs are kept on the node's disks.
+// Store configures the blob stores on the node's disks.
 type Store struct {
 	SegmentSize Size          `conf:"segment_size" desc:"size of a segment file" min:"16MiB" max:"4GiB"`
 	Reserve     Size          `conf:"reserve" desc:"space kept free on each disk so that deletion always works; not counted as capacity" min:"16MiB" max:"1TiB"`

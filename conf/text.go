@@ -38,7 +38,7 @@ func YAMLWithSources(c Config, sources Sources) string {
 //go:embed reference_intro.txt
 var referenceIntro string
 
-// Reference writes docs/configuration.md.
+// Reference returns the contents of docs/configuration.md.
 func Reference() string {
 	var b strings.Builder
 	b.WriteString(referenceIntro)

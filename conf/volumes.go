@@ -2,7 +2,7 @@ package conf
 
 import "time"
 
-// Volumes says what becomes of volumes that are deleted.
+// Volumes configures the retention of deleted volumes.
 type Volumes struct {
 	Keep time.Duration `conf:"keep_deleted" desc:"time during which hawser volume undelete can restore a volume; the value on the node that deletes it applies" min:"0s" max:"8760h"`
 }

@@ -1,4 +1,4 @@
-// Command hawser is the whole of Hawser: the server and its administration.
+// Command hawser runs and administers a clustered NFS server.
 package main
 
 import (
@@ -31,7 +31,7 @@ func buildVersion() string {
 func main() {
 	gctune.Start()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	// The first signal asks for an orderly end, a second one ends the program.
+	// The first signal requests a graceful stop, and a second one kills the program.
 	context.AfterFunc(ctx, stop)
 	err := cli.Root(buildVersion()).ExecuteContext(ctx)
 	stop()

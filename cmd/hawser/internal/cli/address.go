@@ -25,7 +25,7 @@ func (s *shared) address() *cobra.Command {
 			"addresses.",
 	}
 	client := s.admin(cmd)
-	// verb makes a verb that does something and says so.
+	// verb builds a subcommand that makes one request and prints a confirmation.
 	verb := func(use, short string, args cobra.PositionalArgs, do func(context.Context, *api.Client, []string) (string, error)) *cobra.Command {
 		return &cobra.Command{Use: use, Short: short, Args: args, RunE: func(cmd *cobra.Command, args []string) error {
 			return with(cmd.Context(), time.Minute, client, func(ctx context.Context, c *api.Client) error {
@@ -102,7 +102,7 @@ func warnMounted(w io.Writer, all []member.IdentityStatus, address string) {
 	address, _, _ = strings.Cut(address, "/")
 	addr, err := netip.ParseAddr(address)
 	if err != nil {
-		return // the server says what is wrong
+		return // the server reports the error
 	}
 	for _, i := range all {
 		if p, err := netip.ParsePrefix(i.Address); err == nil && p.Addr() == addr && i.Clients+i.Connections > 0 {
@@ -118,7 +118,7 @@ func writeAddresses(w io.Writer, list []member.IdentityStatus) {
 	t.flush()
 }
 
-// tabulate writes the floating ones among identities.
+// tabulate writes a table of the floating addresses in list.
 func tabulate(w io.Writer, list []member.IdentityStatus) {
 	fmt.Fprintln(w, "ADDRESS\tGROUP\tNODE\tSTATE\tSINCE\tHOME\tCLIENTS")
 	for _, i := range list {

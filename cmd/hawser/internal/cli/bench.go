@@ -88,7 +88,7 @@ func (s *shared) benchNFS() *cobra.Command {
 	return s.outputFlag(cmd)
 }
 
-// dropCaches returns what runs a shell command that makes a server's caches cold.
+// dropCaches returns a function that runs a shell command to empty a server's caches.
 func dropCaches(command string, out io.Writer) func(context.Context, bench.Server) error {
 	return func(ctx context.Context, server bench.Server) error {
 		sh := exec.CommandContext(ctx, "sh", "-c", command)
@@ -101,8 +101,8 @@ func dropCaches(command string, out io.Writer) func(context.Context, bench.Serve
 	}
 }
 
-// progressBar returns what shows how far it is, if out is a terminal, and what
-// ends that.
+// progressBar returns functions that update and remove a progress bar. show is nil unless out is
+// a terminal.
 func progressBar(ctx context.Context, out io.Writer) (show func(bench.Progress), stop func()) {
 	if !isTerminal(fileOf(out)) {
 		return nil, func() {}
@@ -128,7 +128,7 @@ func progressBar(ctx context.Context, out io.Writer) (show func(bench.Progress),
 		default:
 		}
 		what <- at.What
-		// The bar is whole only when it is stopped.
+		// Keep the bar short of complete until it is stopped.
 		bar.SetCurrent(min(int64(at.Done*whole), whole-1))
 	}
 	return show, func() {

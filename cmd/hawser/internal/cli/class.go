@@ -129,7 +129,7 @@ func (s *shared) class() *cobra.Command {
 	return cmd
 }
 
-// awaitConversion shows how far a conversion is until it is over.
+// awaitConversion shows the progress of a conversion until it ends.
 func awaitConversion(ctx context.Context, c *api.Client, class api.Class, w io.Writer) error {
 	last := ""
 	for {
@@ -161,7 +161,7 @@ func awaitConversion(ctx context.Context, c *api.Client, class api.Class, w io.W
 	}
 }
 
-// conversionOf returns the conversion that was begun with a class.
+// conversionOf returns the conversion that setting a class has started.
 func conversionOf(ctx context.Context, c *api.Client, class api.Class) (api.Conversion, bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
@@ -276,8 +276,7 @@ func parseClass(path string, words []string) (api.Class, error) {
 	return class, nil
 }
 
-// where shows a class of disks and a stripe unit behind the rest of a class, if it has
-// them.
+// where formats the disk class and stripe unit as a suffix of a class, and omits their defaults.
 func where(disk, unit string) (s string) {
 	if disk != "" && disk != cluster.AnyDisk.String() {
 		s = " disk=" + disk

@@ -63,7 +63,7 @@ func (s *shared) cluster() *cobra.Command {
 	return cmd
 }
 
-// with calls fn with a client and a limit of time.
+// with calls fn with an admin client and a timeout.
 func with(ctx context.Context, limit time.Duration, client func() (*api.Client, error), fn func(context.Context, *api.Client) error) error {
 	c, err := client()
 	if err != nil {

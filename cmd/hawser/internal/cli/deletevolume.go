@@ -23,7 +23,7 @@ func deleteVolume(client func() (*api.Client, error)) *cobra.Command {
 			"command asks for confirmation unless you pass --yes.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			w := cmd.OutOrStdout()
-			// The time that it takes somebody to type does not count.
+			// The prompt does not count against the timeout.
 			if !yes {
 				if err := with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *api.Client) error {
 					return describeLoss(ctx, c, w, args[0], now)
@@ -53,8 +53,7 @@ func deleteVolume(client func() (*api.Client, error)) *cobra.Command {
 	return cmd
 }
 
-// describeLoss says what is about to be deleted: a live volume, or, for good, one that is
-// deleted already.
+// describeLoss describes the volume that is about to be deleted or purged.
 func describeLoss(ctx context.Context, c *api.Client, w io.Writer, name string, now bool) error {
 	all, err := c.Volumes(ctx)
 	if err != nil {

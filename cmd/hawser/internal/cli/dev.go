@@ -19,8 +19,8 @@ import (
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
-// A devCluster is a cluster on this machine: a process for each node, their
-// data in one folder.
+// A devCluster is a cluster on this machine, with one process for each node and all data in one
+// directory.
 type devCluster struct {
 	dir   string
 	nodes int
@@ -67,15 +67,15 @@ func (s *shared) dev() *cobra.Command {
 	return cmd
 }
 
-// A nodeEnd says that a node's process has ended.
+// A nodeEnd reports that a node's process has exited.
 type nodeEnd struct {
 	node int
 	err  error
 }
 
-// run starts the nodes, makes them a cluster if they are none yet, and waits.
+// run starts the nodes, forms a cluster if there is none yet, and runs until ctx ends.
 func (d *devCluster) run(ctx context.Context, limit time.Duration) error {
-	// The nodes get a signal when the thread that started them ends.
+	// The nodes receive Pdeathsig when the thread that started them exits.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	ended := make(chan nodeEnd, d.nodes)
@@ -83,7 +83,7 @@ func (d *devCluster) run(ctx context.Context, limit time.Duration) error {
 	var wg sync.WaitGroup
 	defer func() {
 		for _, p := range processes {
-			// It may have ended already.
+			// It may have exited already.
 			_ = p.Process.Signal(syscall.SIGTERM)
 		}
 		killer := time.AfterFunc(devStop, func() {
@@ -122,7 +122,7 @@ func (d *devCluster) run(ctx context.Context, limit time.Duration) error {
 		case o := <-ready:
 			switch {
 			case ctx.Err() != nil:
-				continue // and say so above
+				continue // the first case reports the stop
 			case o.err != nil:
 				return o.err
 			}
@@ -147,7 +147,7 @@ func (d *devCluster) run(ctx context.Context, limit time.Duration) error {
 	}
 }
 
-// exitError is how a process ended, also if it said that all went well.
+// exitError returns a process's exit as an error, even for status 0.
 func exitError(err error) error {
 	if err == nil {
 		return errors.New("exit status 0")
@@ -155,7 +155,8 @@ func exitError(err error) error {
 	return err
 }
 
-// form makes the nodes one cluster, if they are none yet, and waits until all is well.
+// form creates the cluster and joins the nodes that are not yet members, and then waits until it
+// is healthy.
 func (d *devCluster) form(ctx context.Context) (problem string, err error) {
 	for i := 1; i <= d.nodes; i++ {
 		c, err := d.client(i)
@@ -185,11 +186,10 @@ func (d *devCluster) form(ctx context.Context) (problem string, err error) {
 	return d.healthy(ctx)
 }
 
-// healthy waits until every node serves and sees nothing wrong. What is still
-// wrong when all have served for a while is there to stay, like a lost disk,
-// and is returned.
+// healthy waits until every node serves and reports no problem. It returns a problem that
+// persists for devPatience after all nodes serve, such as a lost disk.
 func (d *devCluster) healthy(ctx context.Context) (problem string, err error) {
-	var serving time.Time // since when all nodes do
+	var serving time.Time // when all nodes began to serve
 	for {
 		all, last := true, ""
 		for i := 1; i <= d.nodes; i++ {
@@ -223,7 +223,7 @@ func (d *devCluster) healthy(ctx context.Context) (problem string, err error) {
 	}
 }
 
-// devPatience is how long a problem of nodes that all serve may take to pass.
+// devPatience is how long a problem may take to clear once all nodes serve.
 const devPatience = 15 * time.Second
 
 func (d *devCluster) announce() {

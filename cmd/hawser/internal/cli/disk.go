@@ -74,7 +74,7 @@ func storeNumber(arg string) (cluster.StoreID, error) {
 	return cluster.StoreID(id), nil
 }
 
-// addDisk makes the node use a folder, and says so.
+// addDisk adds a directory to the node as a disk, and prints the result.
 func addDisk(ctx context.Context, c *api.Client, w io.Writer, folder string, replaces cluster.StoreID) error {
 	folder, err := filepath.Abs(folder)
 	if err != nil {
@@ -92,7 +92,7 @@ func addDisk(ctx context.Context, c *api.Client, w io.Writer, folder string, rep
 	return nil
 }
 
-// replaceDisk is the verb that puts one disk in the place of another.
+// replaceDisk returns the subcommand that replaces one disk with another.
 func (s *shared) replaceDisk(client func() (*api.Client, error)) *cobra.Command {
 	var every time.Duration
 	cmd := &cobra.Command{
@@ -121,7 +121,7 @@ func (s *shared) replaceDisk(client func() (*api.Client, error)) *cobra.Command 
 func replaceDisk(ctx context.Context, c *api.Client, w io.Writer, id cluster.StoreID, folder string, every time.Duration) error {
 	req := api.DiskRequest{Store: id}
 	if _, err := c.DiskNeeded(ctx, req); err != nil {
-		return err // nothing is begun for a number that is wrong
+		return err // change nothing if the store id is wrong
 	}
 	if err := addDisk(ctx, c, w, folder, id); err != nil {
 		return err

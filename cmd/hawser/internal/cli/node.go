@@ -15,7 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
-// adminVerb makes a verb that asks the server for something and says so.
+// adminVerb builds a subcommand that makes a request to the server and prints the result.
 func adminVerb(use, short, long string, args cobra.PositionalArgs, client func() (*api.Client, error), do func(context.Context, *api.Client, io.Writer, []string) error) *cobra.Command {
 	return &cobra.Command{
 		Use: use, Short: short, Long: long, Args: args,

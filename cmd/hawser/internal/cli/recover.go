@@ -85,10 +85,10 @@ func (s *shared) recover() *cobra.Command {
 	return s.outputFlag(cmd)
 }
 
-// confirm asks for the name of what is at stake.
+// confirm makes the user type the name of the object that is affected.
 func confirm(w io.Writer, r io.Reader, what, name string) error {
 	fmt.Fprintf(w, "To continue, type the name of %s: ", what)
-	line, _ := bufio.NewReader(r).ReadString('\n') // what ends early is no name
+	line, _ := bufio.NewReader(r).ReadString('\n') // incomplete input fails the comparison
 	fmt.Fprintln(w)
 	if strings.TrimSpace(line) != name {
 		return errors.New("not confirmed, nothing was changed (--yes skips the prompt)")
@@ -139,7 +139,7 @@ func writeRecovery(w io.Writer, p member.RecoveryPlan) {
 	}
 }
 
-// writeBest says which of several nodes has the longest log.
+// writeBest prints which of several nodes has the longest log.
 func writeBest(w io.Writer, plans []member.RecoveryPlan) {
 	longer := func(a, b group.Position) bool {
 		return a.LastTerm > b.LastTerm || a.LastTerm == b.LastTerm && a.Last > b.Last

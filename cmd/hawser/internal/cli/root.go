@@ -15,10 +15,10 @@ import (
 	"github.com/hawserfs/hawser/conf"
 )
 
-// defaultConfig is where a node's configuration is looked for.
+// defaultConfig is the default path of a node's configuration file.
 const defaultConfig = "/etc/hawser/hawser.yaml"
 
-// A shared is what all verbs have in common.
+// shared holds the state that all subcommands have in common.
 type shared struct {
 	version   string
 	config    string
@@ -27,7 +27,7 @@ type shared struct {
 	output    string
 }
 
-// Root returns the program's command line.
+// Root returns the program's root command.
 func Root(version string) *cobra.Command {
 	s := &shared{version: version}
 	cmd := &cobra.Command{
@@ -83,7 +83,8 @@ func (s *shared) load() (conf.Config, error) {
 	return c, err
 }
 
-// admin adds the flags of a verb that asks the server, and returns what finds it.
+// admin adds the flags of a subcommand that calls the server, and returns a function that
+// creates the client.
 func (s *shared) admin(cmd *cobra.Command) func() (*api.Client, error) {
 	cmd.PersistentFlags().StringVar(&s.socket, "socket", "", "admin socket of the server (default: listen.admin from the configuration)")
 	return s.dial
@@ -101,7 +102,7 @@ func (s *shared) dial() (*api.Client, error) {
 	return api.Dial(c.Listen.Admin), nil
 }
 
-// outputFlag adds -o to a verb that can answer in JSON.
+// outputFlag adds -o to a subcommand that can print JSON.
 func (s *shared) outputFlag(cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().StringVarP(&s.output, "output", "o", "text", "output format: text or json")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
@@ -113,7 +114,7 @@ func (s *shared) outputFlag(cmd *cobra.Command) *cobra.Command {
 	return cmd
 }
 
-// print writes v as JSON if asked for, and otherwise lets text write.
+// print writes v as JSON if that was requested, and otherwise calls text.
 func (s *shared) print(w io.Writer, v any, text func(io.Writer)) error {
 	if s.output != "json" {
 		text(w)

@@ -13,12 +13,12 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/watchdog"
 )
 
-// sentinelVerb is what the server runs beside itself.
+// sentinelVerb is the subcommand that runs the watchdog process.
 const sentinelVerb = "sentinel"
 
-// obituaryTimeout bounds how long the other nodes are told of the server's end.
-// A service is started again only when all of its processes have ended.
-const obituaryTimeout = 2 * time.Second
+// exitNoticeTimeout bounds the delivery of the process-exit notice. It is short, because a
+// service restarts only after all of its processes have exited.
+const exitNoticeTimeout = 2 * time.Second
 
 func (s *shared) sentinel() *cobra.Command {
 	return s.setFlag(&cobra.Command{
@@ -31,7 +31,8 @@ func (s *shared) sentinel() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			// Who kills all processes of the name hawser means the servers.
+			// Use another process name, so that killing every process named hawser spares the
+			// watchdog.
 			_ = os.WriteFile("/proc/self/comm", []byte(sentinelVerb), 0)
 			log := logging.New(c.Log, os.Stderr)
 			holder, err := address.New(address.Config{Interface: c.Addresses.Interface, Logger: log})
@@ -41,7 +42,7 @@ func (s *shared) sentinel() *cobra.Command {
 			return watchdog.Run(watchdog.Duties{
 				TakeOff: holder.Clean,
 				Tell: func(o member.Obituary) error {
-					ctx, cancel := context.WithTimeout(context.Background(), obituaryTimeout)
+					ctx, cancel := context.WithTimeout(context.Background(), exitNoticeTimeout)
 					defer cancel()
 					return o.Send(ctx)
 				},

@@ -34,7 +34,7 @@ func (t *table) Write(p []byte) (int, error) {
 // flush writes the table, without the spaces that empty cells leave at the
 // ends of lines.
 func (t *table) flush() {
-	// A bytes.Buffer takes all; who reads the output may have gone.
+	// Writes to a bytes.Buffer cannot fail, and the reader of the output may have gone.
 	_ = t.Flush()
 	for line := range bytes.Lines(t.text.Bytes()) {
 		_, _ = t.to.Write(append(bytes.TrimRight(line, " \n"), '\n'))

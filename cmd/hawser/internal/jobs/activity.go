@@ -14,7 +14,7 @@ type Activity struct {
 
 	mu   sync.Mutex
 	seen uint64
-	at   time.Time // when seen grew last
+	at   time.Time // when seen last grew
 }
 
 // Busy reports whether clients are active. Call it regularly: operations between two calls

@@ -113,8 +113,8 @@ func packOptions(c pack.Class) placement.Options {
 	return o
 }
 
-// Relocate implements pack.Mover. A blob of a front-end before this one is
-// refused, as its writer is fenced.
+// Relocate implements pack.Mover. It refuses a blob that an earlier front-end wrote, because
+// that writer is fenced.
 func (p *packer) Relocate(ctx context.Context, blobs []pack.Placed, moves []pack.Move, done []pack.Mark) (int, error) {
 	job, err := p.cfg.writer(ctx, p.v.Info.ID)
 	if err != nil {

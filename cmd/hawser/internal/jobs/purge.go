@@ -20,7 +20,7 @@ type purger struct {
 	member *member.Node
 	server *blob.Server
 	log    *slog.Logger
-	// clean is when a store was found to have nothing of a volume, first.
+	// clean records when a store was first found to have no blobs of a volume.
 	clean map[leftover]time.Time
 }
 
@@ -31,8 +31,8 @@ type leftover struct {
 
 const (
 	purgeEvery = 5 * time.Second
-	// purgeAgain is how long it is looked again for puts that were under way when the
-	// volume was purged; later ones are refused.
+	// purgeAgain is how long a clean store is still rechecked, for puts that were in flight at
+	// the purge. Later puts are refused.
 	purgeAgain = 2 * time.Minute
 	purgeBatch = 1000 // blobs
 )
@@ -76,7 +76,7 @@ func (p *purger) pass(ctx context.Context) (failure error) {
 	return failure
 }
 
-// purge deletes all that a store has of a volume's group, and returns how many blobs.
+// purge deletes all of a volume's blobs from a store, and returns their number.
 func (p *purger) purge(ctx context.Context, k leftover) (n int, err error) {
 	st, ok := p.server.Local(k.store)
 	if !ok {

@@ -46,17 +46,16 @@ type recoder struct {
 	cfg   *Config
 	ctx   context.Context // lasts until the node stops
 	v     *member.Volume
-	cold  *recode.Recoder // of the list of blobs to be coded
-	walks *recode.Recoder // of conversions
+	cold  *recode.Recoder // for the queue of blobs to encode
+	walks *recode.Recoder // for conversions
 	tier  *tier.Mover
 	// uploading is set while a conversion moves data to a remote. It pauses the queue of cold files, which would upload the same blobs.
 	uploading atomic.Bool
-	// converters are those of the conversions that run here, by directory.
+	// converters holds the conversions that run on this node, by directory.
 	converters map[cluster.Ino]*converter
 }
 
-// run recodes a volume until ctx ends: what has become cold, and beside
-// it what is to be converted.
+// run encodes a volume's cold data and runs its conversions, concurrently, until ctx ends.
 func (rs *Recoders) run(ctx context.Context, v *member.Volume) {
 	cfg := rs.cfg
 	x := &recoder{View: recoding.View{View: v.View()}, cfg: cfg, ctx: rs.ctx, v: v, converters: map[cluster.Ino]*converter{}}
@@ -170,7 +169,7 @@ type converter struct {
 // errStopped ends a conversion on this node.
 var errStopped = errors.New("the conversion has ended or moved to another node")
 
-// convertAll makes a pass of each conversion that runs.
+// convertAll makes one pass of each running conversion.
 func (x *recoder) convertAll(ctx context.Context) (failure error) {
 	all := x.Conversions()
 	slices.SortFunc(all, func(a, b volume.Conversion) int { return cmp.Compare(a.ID, b.ID) })

@@ -29,7 +29,7 @@ type Repairs struct {
 // repairEvery is the interval between repair plans.
 const repairEvery = 250 * time.Millisecond
 
-// run keeps a volume's sets while this node leads it, until ctx ends.
+// run maintains a volume's replica sets while this node leads it, until ctx ends.
 func (r *Repairs) run(ctx context.Context, v *member.Volume) {
 	cfg := r.cfg
 	x := repair.New(repair.Config{
@@ -104,14 +104,14 @@ func (r *Repairs) Stores() (stores []repair.Store, ok bool) {
 	for _, v := range views {
 		stores = append(stores, repair.Store{
 			ID: v.ID, Node: v.Node, Rack: v.Rack, Up: v.Up, Lost: v.Lost, Draining: v.Draining,
-			// A store that is nearly full is for what its sets get anyway.
+			// A store above the client watermark can still receive repairs.
 			Full: r.cfg.Data.Space.FullForRepair(&v), Capacity: v.Capacity, Disk: v.Disk,
 		})
 	}
 	return stores, ok
 }
 
-// balance reports whether the stores are to be evened out now.
+// balance reports whether rebalancing is enabled now.
 func (r *Repairs) balance() bool {
 	reg, err := r.cfg.Member.Registry()
 	return err == nil && now() < reg.RebalanceUntil()
@@ -134,7 +134,7 @@ func (v repairVolume) PutSet(ctx context.Context, s repair.Set) (repair.Set, err
 	return adapter.RepairSet(put, s.Used), nil
 }
 
-// What another node is asked about the volume whose group it leads.
+// The queries that a node can send to a volume's leader.
 const (
 	QueryStatus  = 1
 	QueryPreview = 2
@@ -176,8 +176,8 @@ func (r *Repairs) answer(ctx context.Context, id cluster.VolumeID, what byte) (a
 	return a, nil
 }
 
-// leaderWait is how long a question waits for a volume's group to have a leader that
-// answers: elections take less.
+// leaderWait is how long a query waits for a volume's leader to respond. It is longer than an
+// election.
 const leaderWait = 10 * time.Second
 
 // Ask queries a volume's leader. It retries for up to leaderWait while no leader responds.

@@ -106,9 +106,8 @@ func keyOf(p placement.Problem) cluster.BlobKey {
 	return cluster.BlobKey{Group: p.Group, Blob: p.Blob}
 }
 
-// tellPause is how long reports are gathered, so that those of one store travel
-// together.
-const tellPause = 200 * time.Millisecond
+// reportPause is how long reports accumulate, so that those for one store share a call.
+const reportPause = 200 * time.Millisecond
 
 // ForwardReports sends queued reports to the stores' nodes until ctx ends.
 func (s *Scrubs) ForwardReports(ctx context.Context) {
@@ -119,7 +118,7 @@ func (s *Scrubs) ForwardReports(ctx context.Context) {
 			return
 		case first = <-s.doubts:
 		}
-		wait.Sleep(ctx, tellPause)
+		wait.Sleep(ctx, reportPause)
 		by := map[cluster.StoreID]map[cluster.BlobKey]bool{first.Store: {keyOf(first): true}}
 		for range len(s.doubts) {
 			p := <-s.doubts
@@ -143,11 +142,11 @@ type scrubSource struct {
 	catalog catalog
 }
 
-// FetchTimeout bounds how long a copy from one store may take.
+// FetchTimeout bounds the transfer of one copy from a store.
 const FetchTimeout = 20 * time.Second
 
-// Fetch implements scrub.Source: from the other members, and where none has it,
-// from any store that does, such as one that was a member before.
+// Fetch implements scrub.Source. It tries the other members, and then every other store, since a
+// former member may still have a copy.
 func (s scrubSource) Fetch(ctx context.Context, self cluster.StoreID, w scrub.Want) (scrub.Fetched, error) {
 	if w.Coded {
 		return s.shard(ctx, self, w)
@@ -167,7 +166,7 @@ func (s scrubSource) Fetch(ctx context.Context, self cluster.StoreID, w scrub.Wa
 		if ctx.Err() != nil {
 			return f, ctx.Err()
 		}
-		// What a store that is no member does not have is not worth a word.
+		// A missing copy on a non-member is expected, and is not reported.
 		if slices.Contains(w.Members, id) || !errors.Is(err, cluster.ENOBLOB) {
 			errs = append(errs, fmt.Errorf("store %d: %w", id, err))
 		}

@@ -12,12 +12,12 @@ import (
 	"github.com/hawserfs/hawser/datastore/scrub"
 )
 
-// What another node's scrub can be asked for.
+// The operations of a ScrubRequest.
 const (
-	scrubDoubt   = "doubt"   // look at some copies soon
-	ScrubCheck   = "check"   // look at some copies now
-	ScrubStep    = "step"    // look at the next copies of a store
-	ScrubStatus  = "status"  // how the scrubs of the node's stores stand
+	scrubDoubt   = "doubt"   // queue some copies for verification
+	ScrubCheck   = "check"   // verify some copies now
+	ScrubStep    = "step"    // verify the next copies of a store
+	ScrubStatus  = "status"  // return the scrub status of the node's stores
 	scrubCatalog = "catalog" // what a store should hold; from feature level 4 on
 )
 
@@ -36,9 +36,9 @@ type ScrubRequest struct {
 // ScrubReply is the response to a ScrubRequest.
 type ScrubReply struct {
 	Result scrub.Result   `json:"result,omitzero"`
-	Used   uint64         `json:"used,omitempty"` // bytes that the store has
+	Used   uint64         `json:"used,omitempty"` // bytes used in the store
 	Status []scrub.Status `json:"status,omitempty"`
-	// Stopped says why the step or the check ended before its end.
+	// Stopped is the reason why the step or check ended early.
 	Stopped string       `json:"stopped,omitempty"`
 	Catalog catalogReply `json:"catalog,omitzero"`
 }
@@ -86,13 +86,13 @@ func (s *Scrubs) do(ctx context.Context, q ScrubRequest) (a ScrubReply, err erro
 	}
 	a.Used = r.Used()
 	if err != nil {
-		// What was found before counts.
+		// The results so far remain valid.
 		a.Stopped = err.Error()
 	}
 	return a, nil
 }
 
-// Ask asks the node that has a store.
+// Ask sends a request to the node that has a store.
 func (s *Scrubs) Ask(ctx context.Context, id cluster.StoreID, q ScrubRequest, timeout time.Duration) (ScrubReply, error) {
 	if s.runner(id) != nil {
 		return s.do(ctx, q)
@@ -104,7 +104,7 @@ func (s *Scrubs) Ask(ctx context.Context, id cluster.StoreID, q ScrubRequest, ti
 	return s.Call(ctx, addr, q, timeout)
 }
 
-// Call asks the node at an address.
+// Call sends a request to the node at addr.
 func (s *Scrubs) Call(ctx context.Context, addr string, q ScrubRequest, timeout time.Duration) (a ScrubReply, err error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

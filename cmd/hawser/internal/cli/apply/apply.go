@@ -1,7 +1,12 @@
-// Package apply makes a cluster match a YAML file, and prints a cluster in that form.
-// It uses only the admin API.
+// Package apply makes a cluster match a YAML file, and prints a cluster in that form. It uses
+// only the admin API.
 //
 // To add a section, define it in a file of its own, like snapshots.go, and list it in sections.
+//
+// # Invariants
+//
+// Nothing is changed unless the whole file is valid (NewPlan). A plan starts no conversion
+// (planClass), and never lowers a retention below the existing snapshots (retentionRisk).
 package apply
 
 import (

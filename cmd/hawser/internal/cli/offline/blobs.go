@@ -19,7 +19,7 @@ type blobReader struct {
 	objects *objectReader
 }
 
-// read reads a blob from the first disk that has it whole.
+// read reads a blob from the first disk that has an intact copy.
 func (x *blobReader) read(id cluster.BlobID) (segment.Blocks, error) {
 	b, ok := x.view.Blob(id)
 	if !ok {
@@ -54,7 +54,7 @@ func (x *blobReader) read(id cluster.BlobID) (segment.Blocks, error) {
 	return segment.Blocks{}, why
 }
 
-// decode makes a coded blob of the shards that the disks have.
+// decode reconstructs an erasure-coded blob from the shards on the disks.
 func (x *blobReader) decode(b volume.Blob) (segment.Blocks, error) {
 	set, ok := x.view.ReplicaSet(b.Set)
 	if !ok || !set.Code.Valid() {

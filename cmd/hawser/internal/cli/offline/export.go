@@ -18,36 +18,33 @@ import (
 	"github.com/hawserfs/hawser/cluster/group"
 )
 
-// An ExportRequest says what is exported, from where and to where.
+// An ExportRequest selects the sources, contents and destination of an export.
 type ExportRequest struct {
-	// Volume is a volume's name, or its number where the registry is lost; empty:
-	// all volumes, each in a folder of its own.
+	// Volume is a volume's name, or its id if the registry is lost. Empty means all volumes,
+	// each in its own directory.
 	Volume string
-	// To is the folder that the files are written to. A run that was interrupted
-	// goes on in it.
+	// To is the destination directory. An interrupted run resumes in it.
 	To string
-	// Data and Disks are the data folders and the stores of stopped nodes: what
-	// is left of them.
+	// Data and Disks are the surviving data directories and stores of stopped nodes.
 	Data, Disks []string
-	// Path is the part of the volume that is exported; empty: all.
+	// Path is the part of the volume to export. Empty means all of it.
 	Path string
 	// Snapshot names the snapshot to export. Empty means the live files.
 	Snapshot string
 }
 
-// An ExportSummary ends an export.
+// An ExportSummary is the result of an export.
 type ExportSummary struct {
-	Files   uint64 `json:"files"`      // regular files that are whole, with those of an earlier run
-	Others  uint64 `json:"others"`     // directories, links and the like
+	Files   uint64 `json:"files"`      // complete regular files, including those of an earlier run
+	Others  uint64 `json:"others"`     // directories, links and special files
 	Bytes   uint64 `json:"bytes"`      // written by this run
-	Damaged uint64 `json:"incomplete"` // files of which a part is missing
-	Failed  uint64 `json:"failed"`     // of what could not be written as it was: problems of the target
+	Damaged uint64 `json:"incomplete"` // files with missing data
+	Failed  uint64 `json:"failed"`     // entries or attributes that could not be written
 }
 
-// Export writes a volume's files to a local folder, from the state machine and
-// the segments of stopped nodes. report is told of what could not be had,
-// progress of how far it is. What is in the nodes' folders stays as it is, but
-// that their state machines are opened.
+// Export writes a volume's files to a local directory, from the state machines and segments of
+// stopped nodes. It passes whatever it cannot read or write to report, and its progress to
+// progress. It does not change the nodes' data, although it opens their state machines.
 func Export(ctx context.Context, req ExportRequest, report, progress func(string)) (sum ExportSummary, err error) {
 	o, err := openSalvage(ctx, req.Data, req.Disks, filepath.Join(req.To, exportScratch), report, progress)
 	if err != nil {
@@ -82,7 +79,7 @@ func Export(ctx context.Context, req ExportRequest, report, progress func(string
 	return sum, nil
 }
 
-// exported returns the volumes that were asked for.
+// exported returns the volumes that name selects.
 func (s *salvage) exported(name string) ([]registry.Volume, error) {
 	if n, err := strconv.ParseUint(name, 10, 32); err == nil {
 		return []registry.Volume{{ID: cluster.VolumeID(n), Name: name}}, nil
@@ -95,7 +92,7 @@ func (s *salvage) exported(name string) ([]registry.Volume, error) {
 	if name == "" {
 		return all, nil
 	}
-	// A live one before a deleted one.
+	// Prefer a live volume to a deleted one of the same name.
 	slices.SortStableFunc(all, func(a, b registry.Volume) int { return cmp.Compare(a.State, b.State) })
 	i := slices.IndexFunc(all, func(v registry.Volume) bool { return v.Name == name })
 	if i < 0 {
@@ -104,14 +101,14 @@ func (s *salvage) exported(name string) ([]registry.Volume, error) {
 	return all[i : i+1], nil
 }
 
-// salvaged opens a copy of a group's state, from the folder that has the latest
-// that can be read.
+// salvaged opens a copy of a group's state, from the data directory with the newest readable
+// one.
 func (o *opened) salvaged(ctx context.Context, data []string, id cluster.GroupID, core func() fsm.Core, report func(string)) (*fsm.Machine, error) {
 	type candidate struct {
 		dir         string
 		kind        group.LogStore
 		term, index uint64
-		log         bool // can be read
+		log         bool // the log is readable
 	}
 	var all []candidate
 	for _, d := range data {

@@ -22,17 +22,16 @@ import (
 
 const (
 	exportScratch = ".hawser-export"
-	// exportPart begins the name of a file that is being written.
+	// exportPart is the name prefix of a file that is being written.
 	exportPart = ".hawser-part-"
-	// exportIncomplete ends the name of a file of which a part is missing.
+	// exportIncomplete is the name suffix of a file with missing data.
 	exportIncomplete = ".hawser-incomplete"
-	// progressEvery is how often an export's progress is told.
+	// progressEvery is the interval between progress reports.
 	progressEvery = 2 * time.Second
 )
 
-// An exporter writes a volume to a folder. A file gets its name when it is whole,
-// with everything that belongs to it: so what has its name, size and time is not
-// written again.
+// An exporter writes a volume to a directory. A file gets its final name only once its data and
+// attributes are complete, so a resumed run can skip any file whose name, size and mtime match.
 type exporter struct {
 	blobReader
 	ctx      context.Context
@@ -40,14 +39,14 @@ type exporter struct {
 	usage    volume.Usage
 	sum      *ExportSummary
 	links    map[cluster.Ino]string // first name of a file that has several
-	told     time.Time
+	reported time.Time
 	report   func(string)
 	progress func(string)
-	ownerOff bool // owners can't be set: told once
+	ownerOff bool // owners cannot be set, which was reported
 	savedACL bool // the destination refused an ACL, which was reported
 }
 
-// run exports what is at a path of the volume, and below.
+// run exports the file or tree at a path in the volume.
 func (x *exporter) run(path string) error {
 	ino := cluster.RootIno
 	for _, part := range strings.FieldsFunc(path, func(r rune) bool { return r == '/' }) {
@@ -70,16 +69,16 @@ func (x *exporter) run(path string) error {
 	return x.entry(a, filepath.Join(x.to, filepath.Base(path)))
 }
 
-// lack tells of something that could not be had or written.
+// lack reports something that could not be read or written.
 func (x *exporter) lack(format string, args ...any) { x.report(fmt.Sprintf(format, args...)) }
 
-// directory exports a directory: its own attributes come last, since what is
-// written into it changes them.
+// directory exports a directory. It sets the attributes last, because creating entries changes
+// them.
 func (x *exporter) directory(a cluster.Attr, path string) error {
 	if err := os.Mkdir(path, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	if err := os.Chmod(path, 0o700); err != nil { // of an earlier run
+	if err := os.Chmod(path, 0o700); err != nil { // an earlier run may have set its final mode
 		return err
 	}
 	var fault error
@@ -109,8 +108,8 @@ func (x *exporter) directory(a cluster.Attr, path string) error {
 	return x.attributes(a, path)
 }
 
-// entry exports what a name stands for. An error ends the export: the target is
-// full, or does not work.
+// entry exports a file of any type. An error ends the export, because it means that the
+// destination is full or failing.
 func (x *exporter) entry(a cluster.Attr, path string) error {
 	if a.Type == cluster.TypeDirectory {
 		return x.directory(a, path)
@@ -143,7 +142,7 @@ func incomplete(path string) string {
 	return dir + name[:cluster.MaxName-len(suffix)] + suffix
 }
 
-// link makes path another name of first.
+// link creates path as a hard link to first.
 func (x *exporter) link(first, path string) error {
 	if strings.HasSuffix(first, exportIncomplete) {
 		path = incomplete(path)
@@ -160,14 +159,14 @@ func (x *exporter) link(first, path string) error {
 	return os.Link(first, path)
 }
 
-// leaf exports what is no directory.
+// leaf exports anything other than a directory.
 func (x *exporter) leaf(a cluster.Attr, path string) error {
 	if a.Type == cluster.TypeRegular {
 		return x.file(a, path)
 	}
 	x.sum.Others++
 	if st, err := os.Lstat(path); err == nil && st.ModTime().UnixNano() == int64(a.Mtime) {
-		return nil // of an earlier run
+		return nil // exported by an earlier run
 	}
 	part := filepath.Join(filepath.Dir(path), fmt.Sprint(exportPart, a.Ino))
 	if err := os.Remove(part); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -209,7 +208,7 @@ func (x *exporter) leaf(a cluster.Attr, path string) error {
 func (x *exporter) file(a cluster.Attr, path string) error {
 	if st, err := os.Lstat(path); err == nil && st.Mode().IsRegular() && st.Size() == int64(a.Size) && st.ModTime().UnixNano() == int64(a.Mtime) {
 		x.sum.Files++
-		return nil // of an earlier run
+		return nil // exported by an earlier run
 	}
 	part := filepath.Join(filepath.Dir(path), fmt.Sprint(exportPart, a.Ino))
 	f, err := os.OpenFile(part, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o600)
@@ -231,14 +230,14 @@ func (x *exporter) file(a cluster.Attr, path string) error {
 	if err := os.Rename(part, path); err != nil {
 		return err
 	}
-	// Of an earlier run with fewer disks.
+	// An earlier run with fewer disks may have left an incomplete copy.
 	if err := os.Remove(incomplete(path)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
 }
 
-// data writes a file's bytes, and returns how many are missing: they are holes.
+// data writes a file's contents, and returns the number of missing bytes, which become holes.
 func (x *exporter) data(f *os.File, a cluster.Attr, path string) (lost uint64, err error) {
 	if err := f.Truncate(int64(a.Size)); err != nil {
 		return 0, err
@@ -271,7 +270,7 @@ func (x *exporter) data(f *os.File, a cluster.Attr, path string) (lost uint64, e
 		}
 		_, err = f.WriteAt(p, int64(e.Off))
 		x.sum.Bytes += uint64(len(p))
-		x.tell()
+		x.reportProgress()
 		return err == nil
 	})
 	return lost, err
@@ -300,7 +299,7 @@ func (x *exporter) attributes(a cluster.Attr, path string) error {
 		}
 	}
 	if a.Type != cluster.TypeSymlink {
-		if err := unix.Chmod(path, acl.SafeMode(&a)); err != nil { // with the bits that os.Chmod spells differently
+		if err := unix.Chmod(path, acl.SafeMode(&a)); err != nil { // os.Chmod encodes the setuid, setgid and sticky bits differently
 			if err := fault("its mode", err); err != nil {
 				return err
 			}
@@ -329,15 +328,15 @@ func (x *exporter) attributes(a cluster.Attr, path string) error {
 	return nil
 }
 
-// full reports whether an error means that the target takes nothing more.
+// full reports whether an error means that the destination accepts no more writes.
 func full(err error) bool {
 	return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) || errors.Is(err, unix.EROFS) || errors.Is(err, unix.EIO)
 }
 
-// tell tells of the progress, now and then.
-func (x *exporter) tell() {
-	if now := time.Now(); now.Sub(x.told) >= progressEvery {
-		x.told = now
+// reportProgress reports the progress, at most once per progressEvery.
+func (x *exporter) reportProgress() {
+	if now := time.Now(); now.Sub(x.reported) >= progressEvery {
+		x.reported = now
 		u := x.usage
 		x.progress(fmt.Sprintf("%d of %d inodes, %s written of %s", x.sum.Files+x.sum.Others, u.Inodes, humanize.IBytes(x.sum.Bytes), humanize.IBytes(u.Bytes)))
 	}

@@ -1,5 +1,6 @@
-// Package offline works on the folders of stopped nodes: it verifies what they have, exports the
-// files, and recovers a cluster from one node. No server can start in them meanwhile.
+// Package offline works on the directories of stopped nodes. It checks their data, exports their
+// files, and recovers a cluster from one node. It locks the data directories, so that no server
+// can start meanwhile.
 package offline
 
 import (
@@ -25,9 +26,9 @@ import (
 	"github.com/hawserfs/hawser/datastore/segment"
 )
 
-// Check verifies the data folders of stopped nodes. Each volume is taken
-// from the node with the longest log, whose state is brought up to that log's
-// end in a copy; stores of nodes that were not named are not looked at.
+// Check verifies the data directories of stopped nodes. For each volume it copies the state of
+// the node with the longest log, and replays that log into the copy. It skips the stores of
+// nodes that are not in configs.
 func Check(ctx context.Context, configs []conf.Config, req api.CheckRequest, report func(api.CheckEvent)) (sum api.CheckSummary, err error) {
 	for _, c := range configs {
 		lock, err := disk.LockDir(c.Node.Data)
@@ -40,7 +41,7 @@ func Check(ctx context.Context, configs []conf.Config, req api.CheckRequest, rep
 		}
 	}
 	scratch := filepath.Join(configs[0].Node.Data, "check.tmp")
-	// One of an earlier check that was killed may be there.
+	// An earlier check that was killed may have left it behind.
 	if err := errors.Join(os.RemoveAll(scratch), os.Mkdir(scratch, 0o700)); err != nil {
 		return sum, err
 	}
@@ -85,7 +86,7 @@ func Check(ctx context.Context, configs []conf.Config, req api.CheckRequest, rep
 	return c.Summary(), nil
 }
 
-// opened is what a check or an export has open.
+// opened holds the resources that a check or an export has open.
 type opened struct {
 	log      *slog.Logger
 	scratch  string
@@ -115,8 +116,7 @@ func (o *opened) latest(ctx context.Context, configs []conf.Config, id cluster.G
 	if dir == "" {
 		return nil, fmt.Errorf("group %d not found in any data directory: pass the configuration file of a cluster member with the meta or nfs role", id)
 	}
-	// The node's own state stays as it is: entries that were never committed
-	// must not get into it.
+	// Use a copy, because entries that were never committed must not reach the node's own state.
 	m, err := o.copyState(filepath.Join(dir, "state"), filepath.Join(o.scratch, fmt.Sprint(uint32(id))), core)
 	if err != nil {
 		return nil, err
@@ -129,7 +129,8 @@ func (o *opened) latest(ctx context.Context, configs []conf.Config, id cluster.G
 	})
 }
 
-// copyState opens a copy, made in folder to, of the state in folder from.
+// copyState copies the state machine in the directory from to the directory to, and opens the
+// copy.
 func (o *opened) copyState(from, to string, core func() fsm.Core) (*fsm.Machine, error) {
 	original, err := fsm.Open(fsm.Options{Dir: from, Core: core(), Logger: o.log})
 	if err != nil {

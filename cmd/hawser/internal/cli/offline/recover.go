@@ -20,8 +20,8 @@ import (
 	"github.com/hawserfs/hawser/conf"
 )
 
-// Recoverer returns what recovers a cluster from the folder of a stopped node, without the care
-// that Recover takes.
+// Recoverer returns the member.Recoverer of a stopped node. Unlike Recover, it takes no lock and
+// makes no safety checks.
 func Recoverer(c conf.Config) *member.Recoverer {
 	return &member.Recoverer{
 		Self: cluster.NodeID(c.Node.Name), Dir: c.Node.Data, LogStore: group.LogStore(c.Raft.Log),
@@ -29,8 +29,7 @@ func Recoverer(c conf.Config) *member.Recoverer {
 	}
 }
 
-// PlanRecovery returns what a recovery of the cluster from a stopped node would
-// go on with.
+// PlanRecovery describes the state from which a recovery on a stopped node would continue.
 func PlanRecovery(c conf.Config) (p member.RecoveryPlan, err error) {
 	lock, err := disk.LockDir(c.Node.Data)
 	if err != nil {
@@ -40,9 +39,8 @@ func PlanRecovery(c conf.Config) (p member.RecoveryPlan, err error) {
 	return p, errors.Join(err, lock.Close())
 }
 
-// Recover makes a cluster of what a stopped node has: see member.Recoverer. It
-// refuses while another node of the cluster answers, and asks confirm before it
-// changes anything.
+// Recover rebuilds a cluster from one stopped node; see member.Recoverer. It refuses while
+// another node of the cluster responds, and calls confirm before it changes anything.
 func Recover(ctx context.Context, c conf.Config, confirm func(member.RecoveryPlan) error) (err error) {
 	lock, err := disk.LockDir(c.Node.Data)
 	if err != nil {
@@ -68,7 +66,7 @@ func Recover(ctx context.Context, c conf.Config, confirm func(member.RecoveryPla
 	if err := confirm(p); err != nil {
 		return err
 	}
-	// Somebody may have been started while the question was on the screen.
+	// A node may have started while the prompt was waiting.
 	if err := refuseIfAlive(ctx, p, security); err != nil {
 		return err
 	}
@@ -86,8 +84,7 @@ func Recover(ctx context.Context, c conf.Config, confirm func(member.RecoveryPla
 // aliveTimeout bounds how long a node may take to answer.
 const aliveTimeout = 3 * time.Second
 
-// refuseIfAlive refuses a recovery while one of the nodes that it would leave out
-// answers.
+// refuseIfAlive returns an error if a node that the recovery would exclude is still running.
 func refuseIfAlive(ctx context.Context, p member.RecoveryPlan, security peer.Security) error {
 	e, err := peer.Listen(peer.Config{
 		Self: p.Self, ClusterID: p.ClusterID, Listen: "127.0.0.1:0", Logger: slog.New(slog.DiscardHandler), DialTimeout: aliveTimeout,
@@ -128,8 +125,7 @@ func refuseIfAlive(ctx context.Context, p member.RecoveryPlan, security peer.Sec
 	return fmt.Errorf("refused, nothing was changed: %s: %s", strings.Join(why, "; "), advice)
 }
 
-// majority returns a group in which the nodes that answer are a majority together
-// with the one that is recovered from.
+// majority names a group in which this node and the running ones form a quorum, if there is one.
 func majority(p member.RecoveryPlan, alive []bool) (string, bool) {
 	up := []cluster.NodeID{p.Self}
 	for i, n := range p.Dropped {

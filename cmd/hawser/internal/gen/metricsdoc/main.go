@@ -1,4 +1,4 @@
-// Command gen writes docs/metrics.md.
+// Command metricsdoc writes docs/metrics.md.
 package main
 
 import (

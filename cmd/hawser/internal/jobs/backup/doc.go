@@ -24,4 +24,20 @@
 //
 // A backup refers only to its own objects and to those that its predecessor refers to.
 // Prune relies on that instead of locks.
+//
+// # Invariants
+//
+// A manifest is uploaded only after its objects are durable and the job record holds it
+// (task.publish).
+//
+// Prune keeps the newest backup that it saw, and every object of a later one. It keeps the
+// newest complete backup, and deletes nothing unless it has read the metadata of all kept
+// backups (prune.go). A backup job deletes only objects that a fenced attempt uploaded after
+// its last checkpoint, or that it listed for an abandoned backup before it confirmed its own
+// record (uploads.go).
+//
+// A node uses a directory only within its own backup.directories (Stores.Check). A job writes
+// only to the repository that it was created for (Stores.reopen). After a recovery, or a newer
+// backup that is not its own, a backup job neither writes nor prunes until a full backup is
+// requested (diverged.go).
 package backup

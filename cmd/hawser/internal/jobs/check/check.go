@@ -1,5 +1,6 @@
-// Package check verifies volumes: each by itself, and what the stores have against what its
-// state says that they should have. It is the same for a running cluster and for stopped nodes.
+// Package check verifies volumes, in a running cluster or on stopped nodes. It first checks that
+// a volume's metadata is consistent, then compares each store's copies with that metadata, and
+// optionally reads all data.
 package check
 
 import (
@@ -19,47 +20,47 @@ import (
 	"github.com/hawserfs/hawser/vfs/tier"
 )
 
-// A Checker verifies volumes: first each volume's state by itself, then what
-// the stores hold against it.
+// A Checker verifies each volume's metadata, and then the stores' contents against it.
 type Checker struct {
-	// Remotes may be set before the first call. nil: remote blobs are reported as not checked.
+	// Remotes may be set before the first call. If it is nil, remote blobs are reported as not
+	// checked.
 	Remotes tier.Opener
 
 	req    Request
 	report func(Event)
 	stores Stores
 
-	mu  sync.Mutex // of report and sum
+	mu  sync.Mutex // guards sum and serializes report
 	sum Summary
 }
 
-// New returns a Checker that calls report with each problem, and with how far it is, one
-// call at a time.
+// New returns a Checker that passes each problem and its progress to report. The calls are
+// serialized.
 func New(req Request, stores Stores, report func(Event)) *Checker {
 	return &Checker{req: req, report: report, stores: stores}
 }
 
-// Stores is how a Checker reaches the stores.
+// Stores gives a Checker access to the stores.
 type Stores interface {
-	// All returns the stores of the cluster, as far as they can be looked at.
+	// All returns the known stores.
 	All() []cluster.StoreID
-	// Reachable says whether the store can be looked at.
+	// Reachable reports whether a store can be read.
 	Reachable(cluster.StoreID) bool
-	// Lost says whether an error means that the store can't be looked at any more.
+	// Lost reports whether an error means that the store has become unreachable.
 	Lost(error) bool
-	// List returns up to n of the copies that a store has of a group's blobs, in the order
-	// of their keys, from behind one.
+	// List returns up to n of a store's copies of a group's blobs, in key order, starting after
+	// the given key.
 	List(ctx context.Context, id cluster.StoreID, g cluster.GroupID, after cluster.BlobKey, n int) ([]segment.Info, error)
 	// Read reads a whole copy of n bytes and verifies its checksums.
 	Read(ctx context.Context, id cluster.StoreID, key cluster.BlobKey, n uint32) error
-	// Fetch is Read of a copy of len(dst) bytes into dst.
+	// Fetch is like Read, but stores the copy, which has len(dst) bytes, in dst.
 	Fetch(ctx context.Context, id cluster.StoreID, key cluster.BlobKey, dst []byte) error
 }
 
 // readers is how many copies of a store are read at a time.
 const readers = 4
 
-// Summary returns what was looked at and found so far.
+// Summary returns the counts so far.
 func (c *Checker) Summary() Summary {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -79,7 +80,7 @@ func (c *Checker) progress(format string, args ...any) {
 	c.report(Event{Progress: fmt.Sprintf(format, args...)})
 }
 
-// skip says that a store is not looked at, or not to its end.
+// skip records that a store was not checked completely.
 func (c *Checker) skip(volume string, id cluster.StoreID, why string) {
 	c.progress("volume %s: store %d %s", volume, id, why)
 	c.mu.Lock()
@@ -90,23 +91,23 @@ func (c *Checker) skip(volume string, id cluster.StoreID, why string) {
 	}
 }
 
-// A Volume is a volume that is verified.
+// A Volume is a volume to verify.
 type Volume struct {
 	ID   cluster.VolumeID
 	Name string
-	// At is a state at rest.
+	// At is a fixed snapshot of its state.
 	At volume.View
-	// Fresh returns the latest one, by which what looks wrong is judged again: the volume
-	// may be in use.
+	// Fresh returns the latest state. An apparent problem is checked against it again, because
+	// the volume may be in use.
 	Fresh func() (volume.View, error)
 }
 
-// Volume verifies one volume. What is wrong with it is reported; an error means that the
-// check could not go on.
+// Volume verifies one volume and reports its problems. An error means that the check could not
+// continue.
 func (c *Checker) Volume(ctx context.Context, v Volume) error {
 	c.progress("volume %s: verifying the state machine", v.Name)
 	result := volume.Check(volume.View{Reader: untilDone{v.At.Reader, ctx}}, func(p volume.Problem) {
-		if ctx.Err() == nil { // else it is what is missing because the check ends
+		if ctx.Err() == nil { // after a cancellation, the truncated scans look like missing records
 			c.problem("volume %s: %s", v.Name, p)
 		}
 	})
@@ -120,7 +121,7 @@ func (c *Checker) Volume(ctx context.Context, v Volume) error {
 	c.mu.Unlock()
 	sets := map[cluster.StoreID][]volume.ReplicaSet{}
 	for _, id := range c.stores.All() {
-		sets[id] = nil // one that should have nothing may have something
+		sets[id] = nil // a store in no replica set may still hold copies
 	}
 	for _, s := range v.At.ReplicaSets() {
 		for _, m := range s.Members {
@@ -162,7 +163,7 @@ func (c *Checker) Volume(ctx context.Context, v Volume) error {
 	return c.coded(whole, v)
 }
 
-// untilDone is a Reader whose walks end when ctx does.
+// untilDone is a Reader whose scans stop when ctx ends.
 type untilDone struct {
 	fsm.Reader
 	ctx context.Context
@@ -180,9 +181,9 @@ func (r untilDone) Ascend(lower, upper []byte, fn func(key, value []byte) bool) 
 	})
 }
 
-// store walks what a store should have of a volume and what it has side by
-// side, both in the order of the keys: a store that came back to a set in another
-// place has two shards of a blob until the old one is deleted.
+// store merges the copies that a store should have with those that it has. Both are ordered by
+// key rather than blob, because a store that rejoined a set at another position has two shards
+// of a blob until the old one is deleted.
 func (c *Checker) store(ctx context.Context, v Volume, id cluster.StoreID, sets []volume.ReplicaSet) (err error) {
 	reads, readCtx := errgroup.WithContext(ctx)
 	reads.SetLimit(readers)
@@ -191,7 +192,7 @@ func (c *Checker) store(ctx context.Context, v Volume, id cluster.StoreID, sets 
 	held := &heldBlobs{list: func(after cluster.BlobKey, n int) ([]segment.Info, error) {
 		return c.stores.List(ctx, id, v.ID, after, n)
 	}, after: cluster.BlobKey{Group: v.ID}}
-	// What is not expected is judged some at a time.
+	// Unexpected copies are classified in batches.
 	var unexpected []cluster.BlobKey
 	var failed error
 	judge := func() {
@@ -232,7 +233,7 @@ func (c *Checker) store(ctx context.Context, v Volume, id cluster.StoreID, sets 
 			complain("has no copy")
 		case info.Len != want.Len || !want.Coded && info.CRC != want.CRC:
 			complain("has a copy of %d bytes with checksum %08x, but the metadata records %d bytes with %08x", info.Len, info.CRC, want.Len, want.CRC)
-		case c.req.Data && !want.Coded: // shards are read later, all of a blob
+		case c.req.Data && !want.Coded: // coded reads the shards later, a whole blob at a time
 			reads.Go(func() error {
 				err := c.stores.Read(readCtx, id, info.Key, want.Len)
 				switch {
@@ -251,9 +252,9 @@ func (c *Checker) store(ctx context.Context, v Volume, id cluster.StoreID, sets 
 	return errors.Join(err, failed)
 }
 
-// judge counts the copies that a store has and the volume's state at rest does
-// not ask for, unless they were made since: those that no file uses, and those of
-// blobs that are elsewhere now, or of which another shard belongs here.
+// judge classifies a store's unexpected copies by the latest state. A copy is unused if no file
+// refers to its blob, and misplaced if the blob has moved or another shard belongs here. Copies
+// written since the snapshot are not counted.
 func (c *Checker) judge(v Volume, id cluster.StoreID, keys []cluster.BlobKey) error {
 	if len(keys) == 0 {
 		return nil

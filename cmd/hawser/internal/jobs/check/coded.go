@@ -13,10 +13,8 @@ import (
 	"github.com/hawserfs/hawser/vfs/adapter"
 )
 
-// coded reads all shards of each coded blob: each by itself must be what was
-// stored, all together must fit, and make up what the blob's record says. That
-// a store has no shard where it should is not said here: the walk over the store
-// has found it.
+// coded reads all shards of each erasure-coded blob. Each shard must pass its own checksums, and
+// together they must be consistent and decode to the recorded blob.
 func (c *Checker) coded(ctx context.Context, v Volume) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(readers)
@@ -89,7 +87,7 @@ func (c *Checker) codedBlob(ctx context.Context, v Volume, set *volume.ReplicaSe
 		complain("only %d of the %d shards needed to decode it are readable", have, k)
 		return nil
 	case have < k:
-		return nil // it depends on stores that are not looked at
+		return nil // the result depends on unreachable stores
 	}
 	all := make([][]byte, len(shards))
 	copy(all, shards)
@@ -113,7 +111,7 @@ func (c *Checker) codedBlob(ctx context.Context, v Volume, set *volume.ReplicaSe
 	return nil
 }
 
-// now is the latest state, or the one at rest where there is none.
+// now returns the latest state, or the snapshot if that is unavailable.
 func (v *Volume) now() volume.View {
 	if now, err := v.Fresh(); err == nil {
 		return now

@@ -2,12 +2,12 @@ package check
 
 import "github.com/hawserfs/hawser/cluster"
 
-// Request says how much a check looks at.
+// Request selects how thorough a check is.
 type Request struct {
 	Data bool `json:"data"` // read every copy and verify its checksums
 }
 
-// A Event is a line of a check's answer. One of its members is set.
+// An Event is one line of a check's response. Exactly one field is set.
 type Event struct {
 	Problem  string   `json:"problem,omitempty"`
 	Progress string   `json:"progress,omitempty"`
@@ -15,20 +15,20 @@ type Event struct {
 	Error    string   `json:"error,omitempty"`
 }
 
-// A Summary ends a check.
+// A Summary is the result of a check.
 type Summary struct {
 	Volumes  int    `json:"volumes"`
 	Inodes   uint64 `json:"inodes"`
 	Blobs    uint64 `json:"blobs"`
 	Copies   uint64 `json:"copies"`
 	Problems uint64 `json:"problems"`
-	// Unused counts copies of blobs that no file uses. They are no problem: the
-	// leader of the volume's group deletes them in time.
+	// Unused counts the copies of blobs that no file uses. They are not a problem, because
+	// garbage collection deletes them.
 	Unused uint64 `json:"unused"`
-	// Misplaced counts copies on stores that the blob has moved away from. They
-	// are no problem either, and go in time.
+	// Misplaced counts the copies left on stores from which the blob has moved. Garbage
+	// collection deletes these too.
 	Misplaced uint64 `json:"misplaced,omitempty"`
-	// Skipped are the stores that could not be looked at.
+	// Skipped lists the stores that could not be checked.
 	Skipped []cluster.StoreID `json:"skipped,omitempty"`
 	// Replicas counts the metadata replicas that were compared, over all groups.
 	Replicas int `json:"replicas,omitempty"`
@@ -36,6 +36,6 @@ type Summary struct {
 	NotCompared []string `json:"not_compared,omitempty"`
 	// RemoteBlobs counts the blobs that were checked in object storage.
 	RemoteBlobs uint64 `json:"remote_blobs,omitempty"`
-	// SkippedRemotes says which were not, each with the reason.
+	// SkippedRemotes names the remotes that were not checked, each with the reason.
 	SkippedRemotes []string `json:"skipped_remotes,omitempty"`
 }

@@ -10,19 +10,19 @@ import (
 // walkPage is how many blobs of a set or a store are looked up at a time.
 const walkPage = 1000
 
-// expected walks the blobs that a store should have, in the order of their
-// ids, over all replica sets that it is a member of.
+// expected iterates over the blobs that a store should have, in id order, across all its replica
+// sets.
 type expected struct {
 	at   volume.View
 	sets []*setWalk
 }
 
-// A setWalk is one replica set's part of it.
+// A setWalk is the position of expected in one replica set.
 type setWalk struct {
 	set   cluster.ReplicaSetID
-	ids   []cluster.BlobID // not yet walked
+	ids   []cluster.BlobID // not yet visited
 	after cluster.BlobID
-	more  bool // there may be some behind ids
+	more  bool // more may follow ids
 }
 
 func newExpected(at volume.View, sets []volume.ReplicaSet) *expected {
@@ -63,16 +63,16 @@ func (e *expected) fill(s *setWalk) {
 	}
 }
 
-// heldBlobs walks what a store holds of a volume.
+// heldBlobs iterates over a store's copies of a volume's blobs.
 type heldBlobs struct {
 	list  func(after cluster.BlobKey, n int) ([]segment.Info, error)
 	after cluster.BlobKey
-	infos []segment.Info // not yet walked
-	done  bool           // there is nothing behind infos
+	infos []segment.Info // not yet visited
+	done  bool           // nothing follows infos
 }
 
-// find returns what the store has under a key, and calls pass for each key before
-// it. Keys must be asked for in their order.
+// find returns the store's copy with a key, and calls pass for each key that it skips.
+// Successive calls must use ascending keys.
 func (h *heldBlobs) find(key cluster.BlobKey, pass func(cluster.BlobKey)) (segment.Info, bool, error) {
 	for {
 		for len(h.infos) > 0 && scrub.Compare(h.infos[0].Key, key) < 0 {

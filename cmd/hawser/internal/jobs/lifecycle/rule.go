@@ -1,8 +1,3 @@
-// Package lifecycle copies, moves and deletes the entries of a directory according to rules.
-// Each rule is a repeating durable job, which scans the directory (scan.go), decides
-// (plan.go) and acts (run.go). An entry with everything below it is one unit. A path with
-// wildcards covers several directories (scope.go). Expired entries stay if they are protected
-// (protect.go) or a recent change of the rule is in its grace period (grace.go).
 package lifecycle
 
 import (

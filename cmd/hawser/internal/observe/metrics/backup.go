@@ -1,6 +1,6 @@
 package metrics
 
-// Of backups, on every node that has the volume's metadata.
+// Metrics of backups, on every node that has the volume's metadata.
 var (
 	BackupLag     = gauge("hawser_backup_lag_seconds", "Age of the last complete backup that a volume has sent (type backup) or follows (type restore).", "volume", "type", "location")
 	BackupFailing = gauge("hawser_backup_failing", "1 if the last attempt of a backup, restore, verify or prune job failed.", "volume", "type", "location")

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// Docs writes docs/metrics.md.
+// Docs returns the contents of docs/metrics.md.
 func Docs() string {
 	var b strings.Builder
 	b.WriteString("# Metrics\n\n" +
@@ -29,10 +29,10 @@ func Docs() string {
 	return b.String()
 }
 
-// An Alert is an alert rule of Prometheus.
+// An Alert is a Prometheus alerting rule.
 type Alert struct{ Name, Expr, For, Summary string }
 
-// Alerts are the rules to begin with.
+// Alerts are the suggested rules.
 var Alerts = []Alert{
 	{"HawserNodeSilent", `up{job="hawser"} == 0`, "1m", "A node is unresponsive: docs/recovery.md#a-node-is-down"},
 	{"HawserNodeDown", "min by (node) (hawser_cluster_node_up) == 0", "1m", "A node is down"},

@@ -1,6 +1,6 @@
 package metrics
 
-// Of the node.
+// Metrics of the node.
 var (
 	Info     = gauge("hawser_node_info", "Always 1.", "node", "version")
 	Member   = gauge("hawser_node_member", "1 if in a cluster.")
@@ -8,7 +8,7 @@ var (
 	Problems = gauge("hawser_cluster_problems", "Problems listed by hawser status.")
 )
 
-// Of the cluster, as this node sees it.
+// Metrics of the cluster, as this node sees it.
 var (
 	NodeUp          = gauge("hawser_cluster_node_up", "1 if the node is up.", "node")
 	NodeSick        = gauge("hawser_cluster_node_sick", "1 if sick. Reasons: no_space, quota, io_error, read_only, hang, other.", "node", "reason")
@@ -28,7 +28,7 @@ var (
 	HedgedPuts      = counter("hawser_placement_hedged_puts_total", "Blobs also sent to a second set.")
 )
 
-// Of the Raft groups that this node takes part in.
+// Metrics of this node's Raft groups.
 var (
 	RaftTerm    = gauge("hawser_raft_term", "Current term.", "group")
 	RaftApplied = counter("hawser_raft_applied_total", "Applied index.", "group")
@@ -41,7 +41,7 @@ var (
 	RaftLeaseWait   = counter("hawser_raft_lease_wait_seconds_total", "Time that commits waited for holders of read leases.", "group")
 )
 
-// Of the NFS front-end. Counters begin with the process.
+// Metrics of the NFS front-end. Counters start with the process.
 var (
 	NFSOps       = histogram("hawser_nfs_operation_duration_seconds", "Operation latency. NFSv3 procedures have the prefix V3_, and lock requests V3_NLM_.", "operation")
 	NFSErrors    = counter("hawser_nfs_operation_errors_total", "Results other than NFS4_OK, NFS3_OK or NLM4_GRANTED.", "operation")
@@ -58,7 +58,7 @@ var (
 	NFSOpens     = gauge("hawser_nfs_opens", "Opens.", "identity")
 )
 
-// Of caches.
+// Metrics of the caches.
 var (
 	CacheHits   = counter("hawser_cache_hits_total", "Memory cache hits, in ranges of up to 1 MiB.")
 	CacheMisses = counter("hawser_cache_misses_total", "Memory cache misses.")
@@ -73,7 +73,8 @@ var (
 	DiskCachePinned = gauge("hawser_cache_disk_pinned_bytes", "Pinned data in the disk cache.")
 )
 
-// Of this node's own stores, by number; "" before the cluster has given one.
+// Metrics of this node's stores, by store id. The label is empty until the cluster has assigned
+// one.
 var (
 	DiskSyncs    = histogram("hawser_store_sync_duration_seconds", "Sync latency per batch.", "store", "dir")
 	DiskWritten  = counter("hawser_store_written_bytes_total", "Blob bytes written.", "store", "dir")
@@ -89,7 +90,8 @@ var (
 	ScrubDoubts  = gauge("hawser_scrub_queue_copies", "Suspect copies queued by reads.", "store")
 )
 
-// Of the jobs of volumes, on the node that does them; elsewhere what it did before.
+// Metrics of the volumes' jobs, on the node that runs them. A node that ran them earlier keeps
+// its last counts.
 var (
 	RepairMoves   = gauge("hawser_repair_moves", "Replica sets being moved.", "volume")
 	RepairWaiting = gauge("hawser_repair_waiting", "Sets waiting to move.", "volume", "reason")

@@ -1,5 +1,5 @@
-// Package metrics shows a node's numbers in the text format of Prometheus. All
-// that there are stand in list.go; the node fills them in when it is asked.
+// Package metrics declares a node's metrics and serves them in the Prometheus text format. Most
+// are declared in list.go. The node supplies their values at each scrape.
 package metrics
 
 import (
@@ -17,16 +17,16 @@ import (
 	"github.com/hawserfs/hawser/cluster/meter"
 )
 
-// A Metric is a family of numbers.
+// A Metric is a family of time series.
 type Metric struct {
 	Name   string
 	Help   string
 	Labels []string
-	kind   prometheus.ValueType // 0: a histogram
+	kind   prometheus.ValueType // 0 for a histogram
 	desc   *prometheus.Desc
 }
 
-// Kind returns the metric's type in a word.
+// Kind returns the name of the metric's type.
 func (m *Metric) Kind() string {
 	switch m.kind {
 	case prometheus.CounterValue:
@@ -37,7 +37,7 @@ func (m *Metric) Kind() string {
 	return "histogram"
 }
 
-// All are all metrics, in the order in which they are declared.
+// All lists the metrics in the order of their declaration.
 var All []*Metric
 
 func declare(kind prometheus.ValueType, name, help string, labels []string) *Metric {
@@ -56,15 +56,15 @@ func gauge(name, help string, labels ...string) *Metric {
 
 func histogram(name, help string, labels ...string) *Metric { return declare(0, name, help, labels) }
 
-// A Sink takes the numbers of one scrape.
+// A Sink receives the values of one scrape.
 type Sink struct{ ch chan<- prometheus.Metric }
 
-// Set gives the value of a counter or gauge for the values of its labels.
+// Set sets a counter or gauge for the given label values.
 func (s Sink) Set(m *Metric, v float64, labels ...string) {
 	s.ch <- prometheus.MustNewConstMetric(m.desc, m.kind, v, labels...)
 }
 
-// Flag gives a gauge 1 or 0.
+// Flag sets a gauge to 1 or 0.
 func (s Sink) Flag(m *Metric, on bool, labels ...string) {
 	v := 0.0
 	if on {
@@ -73,7 +73,7 @@ func (s Sink) Flag(m *Metric, on bool, labels ...string) {
 	s.Set(m, v, labels...)
 }
 
-// Histogram gives what a histogram has counted.
+// Histogram sets a histogram for the given label values.
 func (s Sink) Histogram(m *Metric, h meter.Snapshot, labels ...string) {
 	upTo, n := make(map[float64]uint64, meter.Buckets), uint64(0)
 	for i, b := range meter.Bounds {
@@ -83,7 +83,7 @@ func (s Sink) Histogram(m *Metric, h meter.Snapshot, labels ...string) {
 	s.ch <- prometheus.MustNewConstHistogram(m.desc, h.Count(), h.Sum.Seconds(), upTo, labels...)
 }
 
-// A collector asks the node at each scrape.
+// A collector reads the node's values at each scrape.
 type collector func(Sink)
 
 // Describe implements prometheus.Collector.
@@ -96,8 +96,8 @@ func (collector) Describe(ch chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector.
 func (c collector) Collect(ch chan<- prometheus.Metric) { c(Sink{ch}) }
 
-// Registry returns a registry of what fill gives, and of what the process itself
-// takes. fill may be called concurrently.
+// Registry returns a registry with the values from fill and the process's own resource usage.
+// fill may be called concurrently.
 func Registry(fill func(Sink)) *prometheus.Registry {
 	r := prometheus.NewRegistry()
 	r.MustRegister(collector(fill), collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
@@ -111,7 +111,7 @@ type Server struct {
 	done chan struct{}
 }
 
-// Listen serves what fill gives at http://addr/metrics.
+// Listen serves the values from fill at http://addr/metrics.
 func Listen(addr string, fill func(Sink), log *slog.Logger) (*Server, error) {
 	l, err := net.Listen("tcp", addr)
 	if err != nil {
@@ -137,10 +137,10 @@ func Listen(addr string, fill func(Sink), log *slog.Logger) (*Server, error) {
 	return s, nil
 }
 
-// Addr returns where the server listens.
+// Addr returns the address on which the server listens.
 func (s *Server) Addr() net.Addr { return s.l.Addr() }
 
-// Close stops the server; who is being answered has a second to hear the rest.
+// Close stops the server, and gives the scrapes in flight a second to finish.
 func (s *Server) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()

@@ -3,7 +3,7 @@ package metrics
 // MaxQuotaSeries is how many quotas of a volume have series of their own.
 const MaxQuotaSeries = 50
 
-// Of quotas, on the leader of their volume.
+// Metrics of quotas, on the leader of their volume.
 var (
 	Quotas         = gauge("hawser_quotas", "Quotas that are ok, over_soft_limit or full. Only a volume's leader reports quotas.", "volume", "state")
 	QuotaBytes     = gauge("hawser_quota_bytes", "The used, soft and hard values of the 50 fullest quotas of a volume. The name is a path, user:ID or group:ID.", "volume", "name", "value")

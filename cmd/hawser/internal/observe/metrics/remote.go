@@ -1,6 +1,6 @@
 package metrics
 
-// Of remotes.
+// Metrics of remotes.
 var (
 	RemoteRequests = counter("hawser_remote_requests_total", "S3 requests, including retries: read, put, stat, list or delete.", "remote", "op")
 	RemoteErrors   = counter("hawser_remote_errors_total", "S3 requests that failed or were refused. A missing or changed object does not count.", "remote", "op")

@@ -1,6 +1,6 @@
 package metrics
 
-// Of clients' requests, unless nfs.activity is off, and of events.
+// Metrics of events, and of clients' requests unless nfs.activity is off.
 var (
 	NFSVolumeBytes    = counter("hawser_nfs_bytes_total", "File data that clients read or write here, with any protocol.", "volume", "direction")
 	NFSVolumeRequests = counter("hawser_nfs_requests_total", "NFSv3 calls and NFSv4 COMPOUNDs on a volume.", "volume")

@@ -1,5 +1,5 @@
-// Package checktest makes a volume whose one file is in a blob of shards, for tests of what looks at
-// such blobs.
+// Package checktest builds a volume with one erasure-coded file, for tests of the code that
+// checks such blobs.
 package checktest
 
 import (
@@ -15,7 +15,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/erasure"
 )
 
-// Coded is volume 1 with its file, in one blob of a code 2+1.
+// Coded is volume 1, whose only file is in one blob with the code 2+1.
 type Coded struct {
 	View    volume.View
 	Blob    cluster.BlobID
@@ -30,7 +30,7 @@ func (c *Coded) Key(shard int) cluster.BlobKey {
 	return cluster.BlobKey{Group: 1, Blob: c.Blob, Shard: uint8(shard)}
 }
 
-// NewCoded returns a Coded that is there until the test ends.
+// NewCoded returns a Coded that lasts until the test ends.
 func NewCoded(t *testing.T) *Coded {
 	t.Helper()
 	c := &Coded{

@@ -17,7 +17,8 @@ import (
 	"github.com/hawserfs/hawser/conf"
 )
 
-// file is a file or folder of node i; of all nodes, for a reader, if i is 0.
+// file returns a path in the directory of node i. For 0, it returns a pattern that covers all
+// nodes, for messages.
 func (d *devCluster) file(i int, what string) string {
 	node := fmt.Sprintf("n%d", i)
 	if i == 0 {
@@ -35,8 +36,8 @@ func (d *devCluster) webAddr(i int) string {
 	return fmt.Sprintf("127.0.0.1:%d", d.port+webOffset+i-1)
 }
 
-// prepare takes the folder for this process, and decides on nodes and ports: a
-// cluster that is there keeps its own.
+// prepare locks the directory and chooses the number of nodes and the ports. An existing cluster
+// keeps its own.
 func (d *devCluster) prepare(clean, nodesGiven, portGiven bool) (err error) {
 	if d.nodes < 1 || d.nodes > maxDevNodes {
 		return fmt.Errorf("--nodes is %d: a cluster on one machine has 1 to %d", d.nodes, maxDevNodes)
@@ -44,7 +45,7 @@ func (d *devCluster) prepare(clean, nodesGiven, portGiven bool) (err error) {
 	if last := 65535 - peerOffset - maxDevNodes; d.port < 1 || d.port > last {
 		return fmt.Errorf("--port is %d: it must be 1 to %d", d.port, last)
 	}
-	// The nodes are told all in their files: one variable can't say it for each.
+	// Each node needs its own settings, so variables must not override their files.
 	for _, e := range os.Environ() {
 		if name, _, _ := strings.Cut(e, "="); strings.HasPrefix(name, "HAWSER_") {
 			if err := os.Unsetenv(name); err != nil {
@@ -83,7 +84,7 @@ func (d *devCluster) prepare(clean, nodesGiven, portGiven bool) (err error) {
 	return d.tryPorts()
 }
 
-// adopt takes nodes and ports over from a cluster that is in the folder.
+// adopt takes the number of nodes and the ports from an existing cluster in the directory.
 func (d *devCluster) adopt(nodesGiven, portGiven bool) error {
 	there := 0
 	for there < maxDevNodes {
@@ -108,7 +109,7 @@ func (d *devCluster) adopt(nodesGiven, portGiven bool) error {
 	port := 0
 	for _, a := range c.Listen.NFS {
 		_, text, _ := net.SplitHostPort(a)
-		// A port that is no number is caught by the node.
+		// conf.Load has validated the address.
 		_, _ = fmt.Sscan(text, &port)
 	}
 	if portGiven && d.port != port {
@@ -121,7 +122,8 @@ func (d *devCluster) adopt(nodesGiven, portGiven bool) error {
 	return nil
 }
 
-// tryPorts finds out at once what the nodes would only write to their logs.
+// tryPorts checks that the ports are free, because the nodes would report a conflict only in
+// their logs.
 func (d *devCluster) tryPorts() error {
 	for i := 1; i <= d.nodes; i++ {
 		addrs := []string{d.nfsAddr(i), d.peerAddr(i)}
@@ -161,7 +163,7 @@ func (d *devCluster) configure(i int) error {
 	// Several nodes share this machine's memory and one disk.
 	c.Cache.Data, c.Cache.Metadata, c.Cache.Dirty = 128<<20, 64<<20, 64<<20
 	c.Store.SegmentSize, c.Store.Reserve = 64<<20, 256<<20
-	c.Store.HighWater, c.Repair.HighWater = 100, 100 // a tenth of the disk may be all that is free on it
+	c.Store.HighWater, c.Repair.HighWater = 100, 100 // the disk may already be over 90% full
 	if err := os.MkdirAll(c.Node.Data, 0o750); err != nil {
 		return err
 	}
@@ -181,7 +183,8 @@ func (d *devCluster) start(i int) (*exec.Cmd, error) {
 	p := exec.Command(d.exe, "server", "--config", d.file(i, "hawser.yaml"))
 	p.Stdout, p.Stderr = log, log
 	p.Env = append(p.Environ(), "HAWSER_NFS_PORTMAPPER=false") // also for a file from an older release
-	// Ctrl-C reaches the whole group of processes; the nodes are stopped in order by us.
+	// Ctrl-C signals the whole process group. The nodes get their own, so that run can stop them
+	// gracefully.
 	p.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM}
 	return p, p.Start()
 }
@@ -192,7 +195,7 @@ func (d *devCluster) client(i int) (*api.Client, error) {
 	return api.Dial(c.Listen.Admin), err
 }
 
-// lastLog is the end of node i's log, as an addition to an error.
+// lastLog returns the end of node i's log, to append to an error.
 func (d *devCluster) lastLog(i int) string {
 	const lines, size = 3, 4096
 	s := "; its log is " + d.file(i, "log")

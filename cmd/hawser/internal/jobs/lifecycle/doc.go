@@ -1,0 +1,13 @@
+// Package lifecycle copies, moves and deletes the entries of a directory according to rules.
+// Each rule is a repeating durable job, which scans the directory (scan.go), decides
+// (plan.go) and acts (run.go). An entry with everything below it is one unit. A path with
+// wildcards covers several directories (scope.go). Expired entries stay if they are protected
+// (protect.go) or a recent change of the rule is in its grace period (grace.go).
+//
+// # Invariants
+//
+// An entry that a rule copies is deleted only after each object was compared with that version
+// of its file (copier.verify), and still has the same ETag (copier.checkManifest). A copy
+// replaces only objects that its manifest or claim records for the same file (survey.go), and
+// frees only claimed objects that no manifest has listed (claim.go).
+package lifecycle

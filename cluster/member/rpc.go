@@ -10,13 +10,13 @@ import (
 	"github.com/hawserfs/hawser/cluster/peer"
 )
 
-// A request to another node's member service. One of its fields is set.
+// A request is a call to another node's member service. Exactly one of its operations is set.
 type request struct {
 	Heartbeat *heartbeat `json:"heartbeat,omitempty"`
-	Join      *heartbeat `json:"join,omitempty"` // a node says the same of itself when it joins
+	Join      *heartbeat `json:"join,omitempty"` // a joining node describes itself as in a heartbeat
 	// Replace accompanies Join. A leader that ignores it refuses the name as taken.
 	Replace bool `json:"replace,omitempty"`
-	// These are for any node, not only for the leader of group 0.
+	// Any node answers these, not only the leader of group 0.
 	Confirm *confirmRequest `json:"confirm,omitempty"`
 	Release *releaseRequest `json:"release,omitempty"`
 	Expire  *expireRequest  `json:"expire,omitempty"`
@@ -30,11 +30,11 @@ type request struct {
 	Replica *replicaRequest `json:"replica,omitempty"`
 	// Lifecycle is for the leader of group 0.
 	Lifecycle *lifecycleRequest `json:"fate,omitempty"`
-	// So is Ended.
+	// Ended is also for the leader of group 0.
 	Ended *endedRequest `json:"ended,omitempty"`
 }
 
-// A reply to a request.
+// A reply is the response to a request.
 type reply struct {
 	Table *table `json:"table,omitempty"`
 	Ack   *ack   `json:"ack,omitempty"`
@@ -63,7 +63,7 @@ type reply struct {
 	Done    bool          `json:"done,omitempty"` // a Lifecycle, Ended or Exports request was carried out; yes to Left
 }
 
-// askFrom is askUntil, from an endpoint.
+// askFrom is like askUntil, but calls from the given endpoint.
 func askFrom(ctx context.Context, until <-chan struct{}, e *peer.Endpoint, addr string, q request) (reply, error) {
 	body, err := json.Marshal(q)
 	if err != nil {

@@ -78,7 +78,7 @@ type Endpoints struct {
 	Conversions      func(context.Context) ([]Conversion, error)                  `route:"GET /v1/conversions"`
 	CancelConversion func(context.Context, ConversionRequest) error               `route:"POST /v1/conversions/cancel"`
 
-	// Verification. The streams report each problem, and now and then their progress.
+	// Verification. The streams report each problem, and their progress periodically.
 	Check       func(context.Context, CheckRequest, func(CheckEvent)) (CheckSummary, error) `route:"POST /v1/check readonly"`
 	Scrub       func(context.Context, ScrubRequest, func(ScrubEvent)) (ScrubSummary, error) `route:"POST /v1/scrub"`
 	ScrubStatus func(context.Context) ([]NodeScrubs, error)                                 `route:"GET /v1/scrub"`

@@ -25,16 +25,16 @@ type floatingIP struct {
 	mu       sync.Mutex
 	latest   registry.Identity  // the latest registry record
 	lapsed   bool               // the kernel has dropped the address
-	now      *servedIdentity    // nil: not served here
+	now      *servedIdentity    // nil unless it is served here
 	taking   uint32             // the epoch that is being taken over
 	abort    context.CancelFunc // cancels that takeover
-	received *openState         // nil: there is none
+	received *openState         // from a handoff to this node, or nil
 }
 
-// Timing.
+// The timing of floating addresses.
 const (
-	retryFloating    = 100 * time.Millisecond // after a take-over that failed
-	passOnAfter      = 3 * time.Second        // of failures, before the address is offered to another node
+	retryFloating    = 100 * time.Millisecond // pause after a failed takeover
+	passOnAfter      = 3 * time.Second        // how long takeovers may fail before the address is offered to another node
 	reportConnsEvery = 250 * time.Millisecond
 )
 
@@ -286,8 +286,7 @@ func (x *floatingIP) stopServing() {
 // localError is a failure specific to this machine: another node may succeed.
 type localError struct{ error }
 
-// passOn offers the address, which this node can't serve, to another one, if it
-// is this node's still.
+// passOn hands off an address that this node cannot serve, if it is still assigned to it.
 func (x *floatingIP) passOn(id registry.Identity) {
 	ctx, cancel := context.WithTimeout(x.f.ctx, 5*time.Second)
 	defer cancel()
@@ -303,7 +302,7 @@ func (x *floatingIP) passOn(id registry.Identity) {
 	}
 }
 
-// forget ends a floater whose address was removed from the cluster.
+// forget drops the state of an address that was removed from the cluster.
 func (f *FrontEnd) forget(id cluster.IdentityID, x *floatingIP) {
 	f.server.ForgetAddress(x.prefix.Addr())
 	f.mu.Lock()
@@ -313,7 +312,7 @@ func (f *FrontEnd) forget(id cluster.IdentityID, x *floatingIP) {
 	}
 }
 
-// serving returns an identity that this front-end serves, nil if it does not.
+// serving returns an identity if this front-end serves it, or else nil.
 func (f *FrontEnd) serving(id cluster.IdentityID) *servedIdentity {
 	if own := f.own.Load(); own != nil && own.id.ID == id {
 		return own

@@ -135,6 +135,10 @@ func TestStatesModel(t *testing.T) {
 			if rapid.Bool().Draw(t, "reap") {
 				e.must("a", Reap{Max: 100})
 			}
+			held := slices.ContainsFunc(model[:], func(m map[StateID]State) bool { return len(m) > 0 })
+			if _, ok := e.view.AnyClient(); held && !ok {
+				t.Fatal("AnyClient finds no client, although there are states")
+			}
 			denying := false
 			for j := range model {
 				var want []State

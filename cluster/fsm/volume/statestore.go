@@ -179,7 +179,7 @@ func (v View) AnyClient() (client uint64, ok bool) {
 			d.Uint8()
 			d.Uint64()
 			client, ok = d.Uint64(), d.Err() == nil
-			return false
+			return !ok // the count of share reservations sorts first, and names no client
 		})
 		if ok {
 			return client, true

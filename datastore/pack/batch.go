@@ -85,8 +85,7 @@ func (b *batches) add(ctx context.Context, f *File, pieces []piece, m Mark, last
 			// The data was overwritten or moved meanwhile, or it is unreadable, which is left to
 			// repair.
 			if !errors.Is(err, cluster.ENOBLOB) {
-				b.err = err
-				b.p.errors.Add(1)
+				b.skip(err)
 				b.p.cfg.Logger.Debug("failed to read data for packing", "inode", uint64(m.Ino), "err", err)
 			}
 			return nil
@@ -186,8 +185,8 @@ func (b *batches) failed(ctx context.Context, class Class, err error) error {
 	if ctx.Err() != nil {
 		return err
 	}
-	b.bad[class.common()], b.err = true, err
-	b.p.errors.Add(1)
+	b.bad[class.common()] = true
+	b.skip(err)
 	b.p.cfg.Logger.Debug("failed to write a packed blob", "copies", class.Copies, "err", err)
 	return nil
 }
@@ -224,4 +223,11 @@ func (b *batches) end(ctx context.Context, all bool) error {
 		}
 	}
 	return b.flushMarks(ctx)
+}
+
+// skip records a failure that leaves some data for a later pass.
+func (b *batches) skip(err error) {
+	b.err = err
+	b.p.errors.Add(1)
+	b.p.skipped.Store(&err)
 }

@@ -173,6 +173,8 @@ type Packer struct {
 
 	packed, compacted, joined, blobs, moves, leftOut, waiting, thinLeft, errors atomic.Uint64
 	pass                                                                        atomic.Int64
+
+	skipped atomic.Pointer[error] // why data was last skipped, until Pass returns it
 }
 
 // New returns a packer.

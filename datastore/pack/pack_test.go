@@ -560,6 +560,22 @@ func TestDefragment(t *testing.T) {
 	}
 }
 
+func TestPassReportsSkippedData(t *testing.T) {
+	w := newWorld(t)
+	defer w.close()
+	w.now = time.Now().Add(-time.Hour)
+	w.write(w.create("f"), 0, data(1, 5000))
+	p := w.packer(nil)
+	w.putting = func() error { return cluster.ENOSPC }
+	if err := p.Pass(t.Context()); !errors.Is(err, cluster.ENOSPC) {
+		t.Errorf("while no blob can be written: got %v", err)
+	}
+	w.putting = nil
+	if err := p.Pass(t.Context()); err != nil || w.inline() != 0 {
+		t.Errorf("afterwards: got %v, and %d bytes are inline", err, w.inline())
+	}
+}
+
 // TestPackErrors: where no blob can be made, the files stay as they are, and
 // what can be done is.
 func TestPackErrors(t *testing.T) {

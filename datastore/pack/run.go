@@ -20,10 +20,14 @@ func (p *Packer) Run(ctx context.Context, every time.Duration) {
 	}
 }
 
-// Pass packs small files and compacts underused blobs once.
+// Pass packs small files and compacts underused blobs once. Unlike Pack and Compact, it
+// also fails if it had to skip data that could not be read or written.
 func (p *Packer) Pass(ctx context.Context) error {
 	now := time.Now()
 	err := errors.Join(p.Pack(ctx, now), p.Compact(ctx, now))
 	p.pass.Store(int64(time.Since(now)))
+	if skipped := p.skipped.Swap(nil); err == nil && skipped != nil {
+		return *skipped
+	}
 	return err
 }

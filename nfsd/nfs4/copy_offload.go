@@ -115,12 +115,20 @@ func (p *Program) resumeCopies(ctx context.Context) {
 	r := vfs.NewRequest(ctx, vfs.Cred{})
 	for _, id := range p.state.LoadedClients() {
 		var jobs []*copyJob
-		err := p.fs.ClientStates(r, id, func(f vfs.File, s vfs.State) bool {
-			if j, ok := recordedJob(f, &s); ok {
-				jobs = append(jobs, j)
-			}
-			return true
-		})
+		load := func() error {
+			jobs = nil
+			return p.fs.ClientStates(r, id, func(f vfs.File, s vfs.State) bool {
+				if j, ok := recordedJob(f, &s); ok {
+					jobs = append(jobs, j)
+				}
+				return true
+			})
+		}
+		// The client waits for CB_OFFLOAD without a timeout, so a temporary failure must not lose a copy.
+		err := load()
+		for errors.Is(err, cluster.EAGAIN) && wait.Sleep(ctx, time.Second) {
+			err = load()
+		}
 		if err != nil {
 			p.log.Warn("failed to load a client's asynchronous COPY operations after failover", "client", id, "err", err)
 			continue

@@ -22,6 +22,7 @@ var drills = map[string]func(*drill){
 	"A disk failed or is missing":         drillDisks,
 	"Replacing a dead node":               drillReplaceNode,
 	"A node or rack is lost permanently":  drillLostNode,
+	"A node is out of space":              drillAfterFullNode,
 	"A floating address is not served":    drillAddress,
 	"File data is corrupt":                drillCorruptData,
 	"Metadata is corrupt or has diverged": drillCorruptMetadata,
@@ -116,6 +117,13 @@ func drillAfterBrokenLink(d *drill) {
 	d.form(3)
 	d.do(d.nodes[0], "hawser address rebalance")
 	d.wantOutput(d.do(d.nodes[0], "hawser safe-to-stop", "n3"), "can be stopped safely")
+}
+
+// drillAfterFullNode runs the step that confirms the remedy. Filling node.data needs a file
+// system of its own, so the tests of cluster/member simulate that.
+func drillAfterFullNode(d *drill) {
+	d.form(3)
+	d.wantOutput(d.do(d.nodes[0], "hawser health"), "OK")
 }
 
 func drillDisks(d *drill) {

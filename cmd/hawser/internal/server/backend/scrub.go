@@ -79,7 +79,8 @@ func (b *Backend) Scrub(ctx context.Context, req api.ScrubRequest, report func(a
 		if req.Node != "" || req.Store != 0 {
 			return d.sum, cluster.EINVAL.Errorf("cannot combine a path with a node or store: specify only one")
 		}
-		return d.sum, d.path(ctx, req.Path)
+		err := d.path(ctx, req.Path)
+		return d.sum, err
 	}
 	r, err := b.cfg.Member.RegistryAt(ctx)
 	if err != nil {
@@ -101,7 +102,8 @@ func (b *Backend) Scrub(ctx context.Context, req api.ScrubRequest, report func(a
 	for _, id := range ids {
 		g.Go(func() error { return d.store(ctx, id) })
 	}
-	return d.sum, g.Wait()
+	err = g.Wait()
+	return d.sum, err
 }
 
 func (d *scrubRun) progress(format string, args ...any) {

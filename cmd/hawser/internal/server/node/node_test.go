@@ -344,8 +344,15 @@ func TestOneNode(t *testing.T) {
 	})
 
 	t.Run("a missing disk", func(t *testing.T) {
-		c := conf
-		c.Node.Disks = []string{filepath.Join(t.TempDir(), "disk")}
+		c, away := conf, conf.Node.Disks[0]+".away"
+		if err := os.Rename(c.Node.Disks[0], away); err != nil {
+			t.Fatal(err)
+		}
+		defer func() {
+			if err := os.Rename(away, c.Node.Disks[0]); err != nil {
+				t.Error(err)
+			}
+		}()
 		sum, f := offlineCheck(t, true, c)
 		if len(f) > 0 || sum.Copies != 0 || fmt.Sprint(sum.Skipped) != "[1]" {
 			t.Errorf("got %+v, %q", sum, f)

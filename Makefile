@@ -104,14 +104,14 @@ lint: compat $(BIN)/staticcheck $(BIN)/gofumpt
 	$(GO) mod tidy -diff
 
 # compat fails if a name of a released baseline is gone or has changed, or if the
-# binary contains a switch for a safety check.
+# binary contains a switch for a safety check. Only NewestLevel changes with each release.
 BASELINES := testdata/api/v1 testdata/api/v5
 compat: packages build $(BIN)/apidiff
 	$(BIN)/apidiff -m -w $(BIN)/new.apidiff $$($(GO) list -m)
 	$(GO) run ./cmd/hawser/internal/gen/surface >$(BIN)/names.txt
 	for b in $(BASELINES); do \
 		xz -dc $$b/go.apidiff.xz >$(BIN)/old.apidiff || exit; \
-		$(BIN)/apidiff -m -incompatible $(BIN)/old.apidiff $(BIN)/new.apidiff 2> >(grep -v '^Ignoring internal' >&2) | { ! grep .; } || exit; \
+		$(BIN)/apidiff -m -incompatible $(BIN)/old.apidiff $(BIN)/new.apidiff 2> >(grep -v '^Ignoring internal' >&2) | { ! grep -v 'cluster.NewestLevel: value changed'; } || exit; \
 		LC_ALL=C comm -13 $(BIN)/names.txt $$b/names.txt | sed 's/^/removed: /' | { ! grep .; } || exit; \
 	done
 	$(GO) tool nm $(BIN)/hawser | { ! grep rulesOff; }

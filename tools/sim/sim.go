@@ -17,34 +17,39 @@ type Break uint32
 
 // The rules that can be switched off outside of the state machine.
 const (
-	BreakCopies      Break = 1 << iota // a commit does not wait for all members; with Code: to have their shards
-	BreakSync                          // a store answers before a copy is durable; with Code: a shard
-	BreakNewID                         // a blob id is used again
-	BreakSequence                      // a command whose outcome is unknown is sent under a new number
-	BreakAck                           // a write is acknowledged before its commit
-	BreakFence                         // a writer that is taken for fenced is not
-	BreakVerifier                      // the verifier does not tell of lost data
-	BreakCollect                       // orphans are deleted though their writer may still commit them
-	BreakLogCut                        // the log is cut beyond what is flushed
-	BreakReadIndex                     // strict reads take the local state as it is
-	BreakWhole                         // a write is committed in parts
-	BreakFinish                        // blobs are said to be final before the outcome is known
-	BreakChoose                        // blobs are put to sets that are not writable
-	BreakScrub                         // copies that are damaged or missing are not made whole
-	BreakScrubVerify                   // what a scrub fetches is not held against its checksums
-	BreakScrubOrder                    // a scrub deletes a damaged copy before there is another
-	BreakFill                          // a new member is said to have what it has not
-	BreakMoved                         // copies are deleted though they were put anew since they were listed
-	BreakLate                          // a late pull puts a copy anew that was put at a later epoch
-	BreakTwice                         // a pull replaces what another one has put meanwhile
-	BreakRecode                        // what is recoded is damaged where no checksum of the way shows it
-	BreakGivenUp                       // the id of shards that were given up is that of copies then
+	BreakCopies    Break = 1 << iota // a commit does not wait for all members; with Code: to have their shards
+	BreakSync                        // a store answers before a copy is durable; with Code: a shard
+	BreakNewID                       // a blob id is used again
+	BreakSequence                    // a command whose outcome is unknown is sent under a new number
+	BreakAck                         // a write is acknowledged before its commit
+	BreakFence                       // a writer that is taken for fenced is not
+	BreakVerifier                    // the verifier does not tell of lost data
+	BreakCollect                     // orphans are deleted though their writer may still commit them
+	BreakLogCut                      // the log is cut beyond what is flushed
+	BreakReadIndex                   // strict reads take the local state as it is
+	BreakWhole                       // a write is committed in parts
+	BreakFinish                      // blobs are said to be final before the outcome is known
+	BreakChoose                      // blobs are put to sets that are not writable
+	// Deprecated: BreakOrigin has no effect. The fault test of whole nodes repeats requests at other nodes.
+	BreakOrigin
+	BreakScrub       // copies that are damaged or missing are not made whole
+	BreakScrubVerify // what a scrub fetches is not held against its checksums
+	BreakScrubOrder  // a scrub deletes a damaged copy before there is another
+	BreakFill        // a new member is said to have what it has not
+	BreakMoved       // copies are deleted though they were put anew since they were listed
+	BreakLate        // a late pull puts a copy anew that was put at a later epoch
+	BreakTwice       // a pull replaces what another one has put meanwhile
+	BreakRecode      // what is recoded is damaged where no checksum of the way shows it
+	BreakGivenUp     // the id of shards that were given up is that of copies then
 )
 
 // Config says what is simulated.
 type Config struct {
 	Seed  uint64
 	Steps uint64 // until the world comes to rest; 0: some thousand, as the seed has it
+	// Deprecated: Segments and TakeOver have no effect. The fault test of whole nodes runs
+	// real stores and real failovers.
+	Segments, TakeOver bool
 	// Repair has the sets kept by datastore/repair: members that are away for long
 	// are exchanged and come back, and stores are emptied.
 	Repair bool

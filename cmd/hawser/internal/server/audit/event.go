@@ -69,6 +69,8 @@ func appendSettings(list []string, key string, value any) []string {
 			key, value = name, parse.FormatDuration(time.Duration(n))
 		} else if (strings.HasSuffix(key, "size") || key == "rate") && err == nil {
 			value = conf.Size(n)
+		} else if key == "mode" && err == nil {
+			value = fmt.Sprintf("%04o", n)
 		}
 	}
 	if value == nil || value == "" || value == false {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"strings"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
@@ -96,7 +97,8 @@ func forgetDeleted(ctx context.Context, v Volume) error {
 }
 
 // Cancel stops an import and its copy. The files stay as they are, and sealed if they were.
-func Cancel(ctx context.Context, v Volume, root cluster.Ino) error {
+// sleep is as in Importer.
+func Cancel(ctx context.Context, v Volume, root cluster.Ino, sleep func(context.Context, time.Duration) bool) error {
 	_, err := durable.Update(ctx, v, jobKey(root), func(j *volume.Job) error {
 		x, err := decode(*j)
 		if j.Version == 0 || x.Phase == Done {
@@ -105,8 +107,8 @@ func Cancel(ctx context.Context, v Volume, root cluster.Ino) error {
 		j.State, j.Error, j.Failures = volume.JobDone, "", 0
 		return err
 	})
-	if s, _ := ownSeal(v.View(), root); err == nil && s.Dir == root && s.State == volume.SealRefreshing {
-		err = v.Commit(ctx, volume.BeginSeal{Dir: root, Path: s.Path})
+	if err == nil {
+		err = endRefresh(ctx, v, root, sleep)
 	}
 	if c, _ := v.View().Conversion(root); err == nil && c.CopyImported && c.State == volume.Converting {
 		c.State = volume.ConversionCancelled

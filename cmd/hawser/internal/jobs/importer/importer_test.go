@@ -179,7 +179,7 @@ func TestCancelAndBeginAgain(t *testing.T) {
 	f := newFixture(t, "f=1")
 	f.begin()
 	stale := volume.ImportObjects{ImportPass: f.pass(), Remote: 1, Gen: 1, Objects: []volume.ImportedObject{{Path: "late", ETag: "e"}}}
-	if err := Cancel(t.Context(), f, f.spec.Root); err != nil {
+	if err := Cancel(t.Context(), f, f.spec.Root, f.sleep); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := f.apply(stale); !errors.Is(err, cluster.ECONFLICT) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
@@ -61,4 +62,19 @@ func (r *run) seal(ctx context.Context) error {
 		}
 		return s.State >= volume.Sealed, err
 	})
+}
+
+// endRefresh begins to seal a tree again whose refresh was cancelled. A seal that is still being
+// reopened cannot turn back, so it first waits for the front-ends to finish that.
+func endRefresh(ctx context.Context, v Volume, root cluster.Ino, sleep func(context.Context, time.Duration) bool) error {
+	for {
+		switch s, _ := ownSeal(v.View(), root); {
+		case s.Dir == root && s.State == volume.SealRefreshing:
+			return v.Commit(ctx, volume.BeginSeal{Dir: root, Path: s.Path})
+		case s.Dir != root || !s.Reopening:
+			return nil
+		case !sleep(ctx, pollEvery):
+			return cluster.EAGAIN.Errorf("the import has stopped, but its dataset is not sealed again yet: run the command again")
+		}
+	}
 }

@@ -1,9 +1,11 @@
 package importer
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
@@ -49,7 +51,7 @@ func TestRefreshNeverLiftsTheSeal(t *testing.T) {
 					t.Errorf("crash at %d: got %+v, want a new seal of 3 files", n, s)
 				}
 			case then == "cancel" && f.record().Phase != Done:
-				if err := Cancel(t.Context(), f, f.spec.Root); err != nil {
+				if err := Cancel(t.Context(), f, f.spec.Root, f.sleep); err != nil {
 					t.Fatal(err)
 				}
 				f.expectReadOnly()
@@ -61,5 +63,27 @@ func TestRefreshNeverLiftsTheSeal(t *testing.T) {
 				f.must(volume.Remove{Dir: f.spec.Root, Name: "same"})
 			}
 		}
+	}
+}
+
+func TestCancelWhileTheSealIsReopened(t *testing.T) {
+	f := newFixture(t, "same=1")
+	f.refresh("same=1")
+	f.begin()
+	first, _ := ownSeal(f.View(), f.spec.Root)
+	f.must(volume.ReopenSeal{Fence: f.record().Job.Fence(), ID: first.ID})
+	giveUp := func(context.Context, time.Duration) bool { return false }
+	if err := Cancel(t.Context(), f, f.spec.Root, giveUp); !errors.Is(err, cluster.EAGAIN) {
+		t.Errorf("an interrupted cancellation: got %v, want EAGAIN", err)
+	}
+	if err := Cancel(t.Context(), f, f.spec.Root, f.sleep); err != nil {
+		t.Fatal(err)
+	}
+	for range 3 {
+		f.sleep(t.Context(), 0)
+		f.expectReadOnly()
+	}
+	if s, _ := ownSeal(f.View(), f.spec.Root); s.State != volume.Sealed {
+		t.Errorf("the seal is in state %d, want Sealed", s.State)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/importer"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 func (f *fixture) symlink(name, target string) {
@@ -74,7 +75,7 @@ func TestUnfinishedImportIsSkipped(t *testing.T) {
 		f.check(err)
 		f.check(importer.Begin(t.Context(), f, spec, true))
 		f.run(want)
-		f.check(importer.Cancel(t.Context(), f, spec.Root))
+		f.check(importer.Cancel(t.Context(), f, spec.Root, wait.Sleep))
 		f.run(want)
 	}
 }

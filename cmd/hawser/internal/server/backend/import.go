@@ -10,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/importer"
 	"github.com/hawserfs/hawser/internal/bytename"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // BeginImport starts or refreshes the import of a remote's objects into a directory.
@@ -58,7 +59,7 @@ func (b *Backend) checkImportSource(ctx context.Context, spec importer.Spec) err
 func (b *Backend) CancelImport(ctx context.Context, name api.FilePath) (api.Dataset, error) {
 	v, a, err := b.Lookup(ctx, name.Exact())
 	if err == nil {
-		err = importer.Cancel(ctx, v, a.Ino)
+		err = importer.Cancel(ctx, v, a.Ino, wait.Sleep)
 	}
 	if err != nil {
 		return api.Dataset{}, err

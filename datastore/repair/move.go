@@ -112,6 +112,13 @@ func Carry(ctx context.Context, v Volume, s Stores, others func(Set) []cluster.S
 func (m *mover) move(ctx context.Context, x Move, p *Progress) error {
 	set := x.Set
 	if set.State == Writable {
+		// Clients write to a reduced set as soon as a store stops answering, which is seconds
+		// before that store counts as down. Closing the set would leave them with none.
+		if x.Reason == Widen {
+			if _, err := m.stores.List(ctx, x.To, cluster.BlobKey{}, 1); err != nil {
+				return fmt.Errorf("listing store %d: %w", x.To, err)
+			}
+		}
 		set.State = ReadOnly
 		var err error
 		if set, err = m.volume.PutSet(ctx, set); err != nil {

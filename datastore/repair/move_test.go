@@ -556,3 +556,30 @@ func TestLeads(t *testing.T) {
 		}
 	})
 }
+
+// A deadStore is a world in which one store fails to answer, although it still counts as up.
+type deadStore struct {
+	*world
+	id cluster.StoreID
+}
+
+func (d deadStore) List(ctx context.Context, id cluster.StoreID, after cluster.BlobKey, n int) ([]Copy, error) {
+	if id == d.id {
+		return nil, cluster.EAGAIN
+	}
+	return d.world.List(ctx, id, after, n)
+}
+
+func TestReducedSetStaysWritableWhileItsNewMemberIsDead(t *testing.T) {
+	w := newWorld(t, "1 n1\n2 n2\n3 n3", "1: 1 2 copies=3", 2)
+	widen := Move{Set: *w.set(1), Reason: Widen, To: 3}
+	if err := Carry(bg, w, deadStore{w, 3}, nil, widen); !errors.Is(err, cluster.EAGAIN) {
+		t.Fatalf("got %v, want EAGAIN", err)
+	}
+	if !w.commit(1, 7) {
+		t.Fatal("the failed move closed the set to writers")
+	}
+	if err := Carry(bg, w, w, nil, widen); err != nil || len(w.set(1).Members) != 3 {
+		t.Errorf("got %v and the members %v, want three members", err, w.set(1).Members)
+	}
+}

@@ -19,12 +19,26 @@ import (
 // minRequestCost is the least that a request counts against a rate limit, in bytes.
 const minRequestCost = 64 << 10
 
-// Dial returns a client of a remote that belongs to no Pool. The caller closes it.
-func Dial(r registry.Remote) (*s3.Store, error) { return dial(r, nil) }
+// A Client sends requests to one remote.
+type Client interface {
+	objstore.Versioned
+	objstore.Digester
+	Close()
+}
 
-func dial(r registry.Remote, observe func(objstore.Op, int64, error)) (*s3.Store, error) {
+// A Connector returns a client of a remote. Unless observe is nil, the client passes it the
+// payload size and the outcome of every request.
+type Connector func(r registry.Remote, observe func(objstore.Op, int64, error)) (Client, error)
+
+// Dial returns a client with the given settings, which the pool does not track. The caller closes it.
+func (p *Pool) Dial(r registry.Remote) (Client, error) { return p.dial(r, nil) }
+
+func (p *Pool) dial(r registry.Remote, observe func(objstore.Op, int64, error)) (Client, error) {
 	if r.Removed {
 		return nil, fmt.Errorf("%w: remote %s was removed: add %s at %s again", objstore.ErrDenied, r.Name, r.URL(), r.Endpoint)
+	}
+	if p.Connect != nil {
+		return p.Connect(r, observe)
 	}
 	return s3.New(s3.Config{
 		Endpoint: r.Endpoint, Region: r.Region, Bucket: r.Bucket, Prefix: r.Prefix, CA: r.CA, VirtualHost: r.VirtualHost, OpaqueETags: r.OpaqueETags,
@@ -34,6 +48,9 @@ func dial(r registry.Remote, observe func(objstore.Op, int64, error)) (*s3.Store
 
 // A Pool holds a node's clients of the remotes. It is safe for concurrent use.
 type Pool struct {
+	// Connect replaces the S3 client in tests. It must be set before the pool is used.
+	Connect Connector
+
 	registry func() (registry.View, error)
 	log      *slog.Logger
 	failed   chan struct{} // wakes Run
@@ -47,7 +64,7 @@ type Pool struct {
 
 // A client serves one version of a remote's settings.
 type client struct {
-	*s3.Store
+	Client
 	version uint64
 	limit   *pace.Limit
 }
@@ -108,13 +125,13 @@ func (p *Pool) client(id cluster.RemoteID) (*client, error) {
 		old.Close()
 		delete(p.clients, id)
 	}
-	s, err := dial(r, t.observe)
+	s, err := p.dial(r, t.observe)
 	if err != nil {
 		t.reportData(err)
 		return nil, err
 	}
 	t.reset()
-	p.clients[id] = &client{Store: s, version: r.Version, limit: pace.New(int64(r.Rate))}
+	p.clients[id] = &client{Client: s, version: r.Version, limit: pace.New(int64(r.Rate))}
 	return p.clients[id], nil
 }
 

@@ -148,7 +148,7 @@ func (b *Backend) checkRemoteHasData(ctx context.Context, r registry.Remote) err
 	}); err != nil {
 		return err
 	}
-	s, err := remotes.Dial(r)
+	s, err := b.cfg.Remotes.Dial(r)
 	if err != nil {
 		return err
 	}
@@ -165,7 +165,7 @@ func (b *Backend) checkRemoteHasData(ctx context.Context, r registry.Remote) err
 }
 
 func (b *Backend) saveRemote(ctx context.Context, r registry.Remote, req api.RemoteRequest) (api.Remote, error) {
-	if err := validateRemote(ctx, r, !req.NoCheck); err != nil {
+	if err := b.validateRemote(ctx, r, !req.NoCheck); err != nil {
 		return api.Remote{}, err
 	}
 	out := describeRemote(r)
@@ -175,11 +175,11 @@ func (b *Backend) saveRemote(ctx context.Context, r registry.Remote, req api.Rem
 	return out, b.commitRemote(ctx, r)
 }
 
-func validateRemote(ctx context.Context, r registry.Remote, list bool) error {
+func (b *Backend) validateRemote(ctx context.Context, r registry.Remote, list bool) error {
 	if len((&registry.PutRemote{Remote: r}).AppendTo(nil)) >= registry.MaxRemoteBytes {
 		return cluster.EINVAL.Errorf("the settings exceed %d bytes: put only the server's CA in the CA file", registry.MaxRemoteBytes)
 	}
-	s, err := remotes.Dial(r)
+	s, err := b.cfg.Remotes.Dial(r)
 	if err != nil {
 		return cluster.EINVAL.Errorf("%w", err)
 	}

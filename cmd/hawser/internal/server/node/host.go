@@ -6,10 +6,11 @@ import (
 	"github.com/hawserfs/hawser/cluster/address"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/backend"
 )
 
-// A Host replaces the machine's network and disks, for tests of whole nodes. The zero
+// A Host replaces the machine's network, disks and object stores, for tests of whole nodes. The zero
 // value is the real machine.
 type Host struct {
 	// Network carries the peer and NFS connections. If it is set, the node opens no
@@ -19,6 +20,8 @@ type Host struct {
 	Stores  vfs.FS         // holds node.disks
 	// WriteFault fails the writes of the Raft logs and the test write in node.data.
 	WriteFault func() error
+	// Remotes replaces the S3 client.
+	Remotes remotes.Connector
 }
 
 // WithHost runs the node on h.

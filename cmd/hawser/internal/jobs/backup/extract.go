@@ -46,7 +46,7 @@ func (t *rawText) UnmarshalText(text []byte) error {
 type staging struct {
 	Name string      `json:"name"` // saved before the directory is created
 	Ino  cluster.Ino `json:"ino,omitempty"`
-	Copy cluster.Ino `json:"copy,omitempty"` // set when the copy is complete
+	Copy cluster.Ino `json:"copy,omitempty"` // set when the copy is complete, and kept afterwards
 }
 
 // Extract starts to copy one file or tree of a backup to the new path target, whose parent
@@ -88,6 +88,16 @@ func (r *Repository) Extract(ctx context.Context, v Volume, o Options, source st
 
 func (s staging) path(spec *Spec) string { return path.Join(path.Dir(spec.Extraction.Target), s.Name) }
 
+// Extracted returns the roots of the copies that recent extractions have completed.
+func Extracted(v volume.View) (roots []cluster.Ino) {
+	for _, j := range v.Jobs(TypeExtract) {
+		if _, c, _ := decodeJob(&j); c.Staging.Copy != 0 {
+			roots = append(roots, c.Staging.Copy)
+		}
+	}
+	return roots
+}
+
 // forgetExtractions deletes the records of the extractions that finished more than an hour ago.
 func forgetExtractions(ctx context.Context, v Volume) error {
 	for _, j := range v.View().Jobs(TypeExtract) {
@@ -124,7 +134,7 @@ func (t *task) extract(ctx context.Context) error {
 	}
 	t.Logger.Info("restored files from a backup", event.Backup.Attr(), "backup", c.Target.Number, "path", t.spec.Extraction.Target)
 	c.Target.Gaps = c.Gaps
-	*c = cursor{Reached: c.Target}
+	*c = cursor{Reached: c.Target, Staging: staging{Copy: c.Staging.Copy}}
 	return t.save(ctx)
 }
 

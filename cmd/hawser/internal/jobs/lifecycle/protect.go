@@ -11,6 +11,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/importer"
 	"github.com/hawserfs/hawser/internal/event"
 )
@@ -79,11 +80,38 @@ func (u *unit) fingerprint() uint32 {
 	return uint32(siphash.Hash(uint64(u.Time.Unix()), u.Bytes, []byte(u.Name)))
 }
 
-// wasRestored reports whether a restore from a snapshot created a unit, or a client has
-// brought back one that this rule deleted.
+// wasRestored reports whether a restore from a snapshot or a backup created a unit, or a
+// client has brought back one that this rule deleted.
 func (p *pass) wasRestored(u *unit) bool {
 	return slices.Contains(p.Restored, u.ref.Ino) || slices.Contains(p.Fingerprints, u.fingerprint()) ||
-		slices.ContainsFunc(p.restores, func(r volume.Restore) bool { return r.Begun == u.born })
+		p.restores[u.born] || p.restoredWithParent(u)
+}
+
+// recentRestores returns when the roots of the restores that still have records were created.
+func recentRestores(v volume.View) map[cluster.Time]bool {
+	times := map[cluster.Time]bool{}
+	for _, r := range v.Restores() {
+		times[r.Begun] = true
+	}
+	for _, root := range backup.Extracted(v) {
+		if a, ok := v.Inode(root); ok {
+			times[a.Btime] = true
+		}
+	}
+	return times
+}
+
+// restoredWithParent reports whether a unit is a part of a larger restored tree. Unlike an
+// entry that was written there later, it has a modification time from before the restore.
+func (p *pass) restoredWithParent(u *unit) bool {
+	a := u.dir.attr
+	for depth := strings.Count(u.dir.path, "/"); depth >= 0 && u.ref.Mtime < u.born && len(p.restores) > 0; depth-- {
+		if p.restores[a.Btime] && u.ref.Mtime < a.Btime && a.Btime <= u.born {
+			return true
+		}
+		a, _ = p.view.Inode(a.Parent)
+	}
+	return false
 }
 
 // rememberRestored records the restored units, because the evidence for them expires.

@@ -107,3 +107,15 @@ func TestRulesDoNotFightOverLinkedFile(t *testing.T) {
 		t.Errorf("got %+v, want a conversion of b only", all)
 	}
 }
+
+func TestEntriesOfRestoredDirectoryStay(t *testing.T) {
+	f := newFixture(t, Rule{DeleteAfter: time.Minute}, "a/f=1", "b=1")
+	f.must(volume.CreateSnapshot{Name: "s"})
+	f.rename(cluster.RootIno, "run", "old")
+	f.must(volume.BeginRestore{Snapshot: 1, Source: f.dir, Dir: cluster.RootIno, Name: "run"})
+	f.must(volume.StepRestore{ID: f.index})
+	f.dir = f.create(cluster.RootIno, "run", cluster.TypeDirectory)
+	f.write("c/f=1")
+	f.sleep(time.Hour)
+	f.run("a b")
+}

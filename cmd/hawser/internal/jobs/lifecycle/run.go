@@ -50,8 +50,8 @@ type pass struct {
 	now      cluster.Time // these five are as of the last refresh
 	dirty    map[cluster.Ino]bool
 	rules    []Record
-	imports  map[cluster.Ino]bool // the roots of unfinished imports
-	restores []volume.Restore
+	imports  map[cluster.Ino]bool  // the roots of unfinished imports
+	restores map[cluster.Time]bool // when the roots of recent restores were created
 
 	missing bool  // the rule has no directory
 	backlog bool  // a move is waiting for other conversions

@@ -91,7 +91,7 @@ func (p *pass) scan(ctx context.Context) (units []*unit, _ error) {
 func (p *pass) refresh(ctx context.Context) (err error) {
 	p.now = cluster.Time(p.Now().UnixNano())
 	p.dirty, err = p.Dirty(ctx)
-	p.rules, p.imports, p.restores = All(p.view), unfinishedImports(p.view), p.view.Restores()
+	p.rules, p.imports, p.restores = All(p.view), unfinishedImports(p.view), recentRestores(p.view)
 	p.fatal = cmp.Or(p.fatal, err)
 	return err
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/health"
+	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/internal/testutil/memnet"
 )
@@ -40,6 +41,8 @@ type testCluster struct {
 	began time.Time
 	// volatile makes the stores of new machines lose unsynced data in a power cut.
 	volatile bool
+	tune     func(*conf.Config) // changes the configuration of new machines; may be nil
+	bucket   *bucket            // behind every remote; may be nil
 
 	machines   []*machine // the members, running or not
 	built      []*machine // all machines, also those that are not members
@@ -97,9 +100,8 @@ func (c *testCluster) await(pending func() string) {
 	}
 }
 
-// form creates a cluster with a floating address on each node, and starts the clients.
-// The seed chooses the founder, which leads every group.
-func (c *testCluster) form(nodes int) {
+// found creates a cluster. The seed chooses the founder, which leads every group.
+func (c *testCluster) found(nodes int) *machine {
 	for range nodes {
 		m := c.newMachine()
 		c.machines = append(c.machines, m)
@@ -111,6 +113,12 @@ func (c *testCluster) form(nodes int) {
 		c.must(m.node.Backend().Join(c.ctx(), api.JoinRequest{Address: founder.peerAddr()}))
 	}
 	c.awaitWell()
+	return founder
+}
+
+// form creates a cluster with a floating address on each node, and starts the clients.
+func (c *testCluster) form(nodes int) {
+	founder := c.found(nodes)
 	for i := range c.machines {
 		addr := netip.AddrFrom4([4]byte{10, 0, 0, byte(101 + i)})
 		c.must(founder.node.Backend().AddAddress(c.ctx(), api.AddressRequest{Address: addr.String() + "/24"}))

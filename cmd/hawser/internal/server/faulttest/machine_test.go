@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"testing/synctest"
 	"time"
 
@@ -30,7 +31,8 @@ type machine struct {
 	node    *node.Node // nil while it does not run
 	host    *memnet.Host
 	store   *storeDisk
-	data    *diskFault // of node.data; it ends with the process
+	data    *diskFault   // of node.data; it ends with the process
+	crashed *atomic.Bool // cuts the latest process off from the bucket
 	started time.Time
 	dirs    int // data directories used so far
 }
@@ -52,6 +54,9 @@ func (c *testCluster) newMachine() *machine {
 	// Short logs make a node that was away for some seconds need a Raft snapshot.
 	cfg.Raft.SnapshotThreshold, cfg.Raft.TrailingLogs = 64, 16
 	cfg.Raft.Reserve = 0 // each simulated crash would copy it
+	if c.tune != nil {
+		c.tune(&cfg)
+	}
 	m.conf = cfg
 	m.wipeData()
 	m.wipeStore()
@@ -78,6 +83,9 @@ func (m *machine) start() {
 	m.host = m.c.lan.Boot(m.addr)
 	m.data = &diskFault{}
 	host := node.Host{Network: m.host, Device: device{m.host}, Stores: m.store, WriteFault: m.data.err}
+	if m.crashed = new(atomic.Bool); m.c.bucket != nil {
+		host.Remotes = m.c.bucket.connector(m.crashed)
+	}
 	n, err := node.Start(m.conf, "test", nil, m.c.log.With("on", m.name), node.WithHost(host))
 	m.c.must(err)
 	m.node, m.started = n, time.Now()
@@ -116,6 +124,7 @@ func (m *machine) crash(powerCut bool) {
 	store, err := m.store.afterCrash(m.conf.Node.Disks[0], powerCut)
 	m.c.must(err)
 	m.store = store
+	m.crashed.Store(true)
 	if powerCut {
 		m.host.PowerOff()
 	} else {

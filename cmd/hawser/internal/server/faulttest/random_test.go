@@ -1,36 +1,18 @@
 package faulttest
 
 import (
-	"os"
 	"strconv"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // TestRandom combines faults at random. It runs a fixed series of seeds, or only
 // HAWSER_SEED, or, with HAWSER_SIM, consecutive seeds for that long.
 func TestRandom(t *testing.T) {
-	testtier.FullOnly(t)
-	first, count := testtier.Seed(t), uint64(20)
-	if os.Getenv("HAWSER_SEED") != "" {
-		count = 1
-	}
-	more := func(i uint64) bool { return i < count }
-	if v := os.Getenv("HAWSER_SIM"); v != "" {
-		length, err := time.ParseDuration(v)
-		if err != nil {
-			t.Fatalf("HAWSER_SIM: %v", err)
-		}
-		end := time.Now().Add(length)
-		more = func(uint64) bool { return time.Now().Before(end) }
-	}
-	for i := uint64(0); more(i); i++ {
-		scenario(t, strconv.FormatUint(first+i, 10), first+i, (*testCluster).playRandom)
-	}
+	seeds(t, 20, func(seed uint64) { scenario(t, strconv.FormatUint(seed, 10), seed, (*testCluster).playRandom) })
 }
 
 // playRandom plays a few episodes, each of which begins with a cluster that is well.

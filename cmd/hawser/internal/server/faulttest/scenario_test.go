@@ -67,6 +67,7 @@ var gate = []string{
 	"TestNodeDataFaults/full/both-leader",
 	"TestWipedReplica/group1/volume-leader",
 	"TestRecover/three",
+	"TestAllFeatures/all",
 }
 
 // single runs a test that is one scenario.

@@ -1,0 +1,169 @@
+package faulttest
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/backend"
+)
+
+const (
+	backupPrefix   = "vault/"
+	backupLocation = remoteName + ":" + backupPrefix
+	// standbyVolume stands for a second site. It is in the same cluster, but knows only the bucket.
+	standbyVolume = "/standby"
+)
+
+func backUp(w *world) bool {
+	w.beginBackup(w.rng.IntN(4) == 0, 2)
+	return true
+}
+
+// beginBackup returns when the backup has its snapshot. Further actions run during the upload.
+func (w *world) beginBackup(full bool, keep uint32) {
+	w.awaitJobs(backupJob)
+	w.note("back up with full=%v", full)
+	newest := func() (id uint32) {
+		for _, s := range w.mainSnapshots().Snapshots {
+			if strings.HasPrefix(s.Name, "hawser-backup-") {
+				id = max(id, s.ID)
+			}
+		}
+		return id
+	}
+	before := newest()
+	w.backup = w.capture()
+	administer(w, (*backend.Backend).CreateBackup, api.CreateBackupRequest{Volume: "/main", Location: backupLocation, Full: full, Keep: &keep, Confirmed: true})
+	w.await(func() string {
+		if newest() == before {
+			return fmt.Sprintf("the backup has no snapshot: %+v", w.backupJob("/main", backup.TypeBackup, ""))
+		}
+		return ""
+	})
+	w.expect(backupJob, func() string { return w.unlessDone("/main", backup.TypeBackup, "") })
+	if w.standby {
+		w.expectStandby()
+	}
+}
+
+// needBackup waits until there is a finished backup, and nothing else uses it.
+func (w *world) needBackup() {
+	if w.backup == nil {
+		backUp(w)
+	}
+	w.awaitJobs(backupJob)
+}
+
+func (w *world) backupJob(volume, jobType, target string) (job api.BackupJob) {
+	jobs := administer(w, (*backend.Backend).BackupJobs, volume)
+	if i := slices.IndexFunc(jobs, func(j api.BackupJob) bool { return j.Type == jobType && j.Target == target }); i >= 0 {
+		job = jobs[i]
+	}
+	return job
+}
+
+func (w *world) unlessDone(volume, jobType, target string) string {
+	if j := w.backupJob(volume, jobType, target); j.State != backup.Done {
+		return fmt.Sprintf("the %s job of %s is unfinished: %+v", jobType, volume, j)
+	}
+	return ""
+}
+
+func (w *world) purgeVolume(name string) {
+	w.note("purge %s", name)
+	administer(w, (*backend.Backend).DeleteVolume, api.VolumeRequest{Volume: name[1:], Now: true}, cluster.ENOENT)
+}
+
+// restoreVolume restores the newest backup, compares it with the model, and purges it.
+func restoreVolume(w *world) bool {
+	w.needBackup()
+	name, want := w.newName("/restored"), w.backup
+	w.note("restore the backup to %s", name)
+	administer(w, (*backend.Backend).RestoreBackup, api.BackupRequest{Location: backupLocation, Volume: name})
+	w.expect(backupJob, func() string {
+		if missing := w.unlessDone(name, backup.TypeRestore, ""); missing != "" {
+			return missing
+		}
+		w.checkTree(name, want)
+		w.purgeVolume(name)
+		return ""
+	})
+	return true
+}
+
+// extractEntry restores one entry of the newest backup into any area.
+func extractEntry(w *world) bool {
+	w.needBackup()
+	from, ok := oneOf(w.rng, w.backup.names(isSteady))
+	if !ok {
+		return false
+	}
+	to := w.newEntryName(w.someArea())
+	w.note("restore %s of the backup to %s", from, to)
+	administer(w, (*backend.Backend).RestoreBackup, api.BackupRequest{
+		Location: backupLocation, Source: new(api.NewFilePath(inMain(from))), Target: new(api.NewFilePath(inMain(to))),
+	}, cluster.EEXIST)
+	w.live[to] = w.backup.restoredCopy(from)
+	w.expect(backupJob, func() string {
+		missing := w.unlessDone("/main", backup.TypeExtract, inMain(to))
+		if missing == "" {
+			w.live[to].state = steady
+		}
+		return missing
+	})
+	return true
+}
+
+// updateStandby creates the follower, or makes a backup for it to fetch.
+func updateStandby(w *world) bool {
+	if w.standby {
+		return backUp(w)
+	}
+	w.needBackup()
+	w.note("follow the backups")
+	administer(w, (*backend.Backend).RestoreBackup, api.BackupRequest{Location: backupLocation, Volume: standbyVolume, Options: backup.Options{Follow: true}})
+	w.standby = true
+	w.expectStandby()
+	return true
+}
+
+// expectStandby expects the follower to reach the newest backup.
+func (w *world) expectStandby() {
+	w.expect(backupJob, func() string {
+		source, follower := w.backupJob("/main", backup.TypeBackup, ""), w.backupJob(standbyVolume, backup.TypeRestore, "")
+		if source.State != backup.Done || follower.State != backup.Following || follower.Last.Number != source.Last.Number {
+			return fmt.Sprintf("the follower lacks the newest backup: %+v", follower)
+		}
+		w.checkTree(standbyVolume, w.backup)
+		return ""
+	})
+}
+
+// promoteStandby checks that the promoted follower has the newest backup and is writable.
+func promoteStandby(w *world) bool {
+	if !w.standby || w.rng.IntN(2) == 0 {
+		return false
+	}
+	w.awaitJobs(backupJob)
+	w.note("promote the follower")
+	administer(w, (*backend.Backend).PromoteVolume, api.PromoteRequest{Volume: standbyVolume})
+	w.disturb()
+	w.await(func() string { return w.unlessDone(standbyVolume, backup.TypeRestore, "") })
+	w.checkTree(standbyVolume, w.backup)
+	nfs := w.nfs()
+	_, err := nfs.Mkdir(w.ctx(), w.handle(nfs, standbyVolume), "new", 0o755)
+	w.must(err)
+	removeStandby(w)
+	return true
+}
+
+func removeStandby(w *world) {
+	if w.standby {
+		w.purgeVolume(standbyVolume)
+		w.standby = false
+	}
+}

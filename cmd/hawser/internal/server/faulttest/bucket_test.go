@@ -1,0 +1,142 @@
+package faulttest
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
+	"github.com/hawserfs/hawser/internal/objstore"
+	"github.com/hawserfs/hawser/internal/testutil/objtest"
+	"github.com/hawserfs/hawser/internal/wait"
+)
+
+// requestTime is the latency of the bucket. It makes jobs last long enough for faults to hit them.
+const requestTime = 40 * time.Millisecond
+
+// A bucket is the object store of a cluster.
+type bucket struct {
+	*objtest.Fake
+
+	mu    sync.Mutex
+	rng   *rand.Rand
+	fault bucketFault
+	until time.Time
+}
+
+// A bucketFault makes a share of the requests of one kind, or of all kinds, fail.
+type bucketFault struct {
+	name    string
+	op      objstore.Op
+	percent int
+	err     error
+}
+
+var errOutage = fmt.Errorf("%w: injected outage", objstore.ErrUnavailable)
+
+var bucketFaults = []bucketFault{
+	{"is down", "", 100, errOutage},
+	{"fails some requests", "", 30, errOutage},
+	{"loses some replies", "", 30, objtest.ErrLostReply},
+	{"loses the replies to uploads", objstore.OpPut, 100, objtest.ErrLostReply},
+	{"fails reads", objstore.OpRead, 100, errOutage},
+	{"fails deletions", objstore.OpDelete, 100, errOutage},
+}
+
+func newBucket(seed uint64) *bucket {
+	b := &bucket{Fake: objtest.New(), rng: rand.New(rand.NewPCG(seed, 0))}
+	b.SetFault(func(r objtest.Request) error {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		if f := b.fault; time.Now().Before(b.until) && (f.op == "" || f.op == r.Op) && b.rng.IntN(100) < f.percent {
+			return f.err
+		}
+		return nil
+	})
+	return b
+}
+
+// failFor replaces the current fault.
+func (b *bucket) failFor(d time.Duration, f bucketFault) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.fault, b.until = f, time.Now().Add(d)
+}
+
+func (b *bucket) keysBelow(prefix string) []string {
+	return slices.DeleteFunc(b.Keys(), func(key string) bool { return !strings.HasPrefix(key, prefix) })
+}
+
+// connector returns one process's access to the bucket, which ends when crashed is set.
+func (b *bucket) connector(crashed *atomic.Bool) remotes.Connector {
+	return func(_ registry.Remote, observe func(objstore.Op, int64, error)) (remotes.Client, error) {
+		return &bucketClient{b.Fake, crashed, observe}, nil
+	}
+}
+
+// A bucketClient adds latency to the requests of a node, and reports them to its pool.
+type bucketClient struct {
+	*objtest.Fake
+	crashed *atomic.Bool
+	observe func(objstore.Op, int64, error) // may be nil
+}
+
+func (c *bucketClient) Close() {}
+
+// send loses the request or the reply if the node crashes meanwhile.
+func (c *bucketClient) send(ctx context.Context, op objstore.Op, request func() error) error {
+	err := errOutage
+	if wait.Sleep(ctx, requestTime/2) && !c.crashed.Load() {
+		err = request()
+	}
+	if !wait.Sleep(ctx, requestTime/2) {
+		return ctx.Err()
+	}
+	if c.observe != nil {
+		c.observe(op, 0, err)
+	}
+	return err
+}
+
+func (c *bucketClient) Read(ctx context.Context, key, etag string, off int64, p []byte) error {
+	return c.send(ctx, objstore.OpRead, func() error { return c.Fake.Read(ctx, key, etag, off, p) })
+}
+
+func (c *bucketClient) Put(ctx context.Context, key string, src io.ReaderAt, size int64) (info objstore.Info, err error) {
+	err = c.send(ctx, objstore.OpPut, func() (err error) {
+		info, err = c.Fake.Put(ctx, key, src, size)
+		return err
+	})
+	return info, err
+}
+
+func (c *bucketClient) Stat(ctx context.Context, key string) (info objstore.Info, err error) {
+	err = c.send(ctx, objstore.OpStat, func() (err error) {
+		info, err = c.Fake.Stat(ctx, key)
+		return err
+	})
+	return info, err
+}
+
+func (c *bucketClient) List(ctx context.Context, prefix string, from objstore.Position, limit int) (page objstore.Page, err error) {
+	err = c.send(ctx, objstore.OpList, func() (err error) {
+		page, err = c.Fake.List(ctx, prefix, from, limit)
+		return err
+	})
+	return page, err
+}
+
+func (c *bucketClient) Delete(ctx context.Context, key string) error {
+	return c.send(ctx, objstore.OpDelete, func() error { return c.Fake.Delete(ctx, key) })
+}
+
+func (c *bucketClient) Erase(ctx context.Context, key string) error {
+	return c.send(ctx, objstore.OpDelete, func() error { return c.Fake.Erase(ctx, key) })
+}

@@ -1,0 +1,261 @@
+package faulttest
+
+import (
+	"errors"
+	"path"
+
+	"github.com/hawserfs/hawser/nfsd/client"
+	"github.com/hawserfs/hawser/nfsd/proto"
+)
+
+// This file has the actions of NFS clients. Their paths are relative to the main volume.
+
+func (w *world) handle(nfs *client.Client, absolute string) client.FH {
+	w.t.Helper()
+	fh, err := nfs.Walk(w.ctx(), absolute)
+	if err != nil {
+		w.fail("looking up %s: %v", absolute, err)
+	}
+	return fh
+}
+
+func (w *world) parent(nfs *client.Client, name string) client.FH {
+	w.t.Helper()
+	return w.handle(nfs, inMain(path.Dir(name)))
+}
+
+func (w *world) mkdir(name string) {
+	nfs := w.nfs()
+	_, err := nfs.Mkdir(w.ctx(), w.parent(nfs, name), path.Base(name), 0o755)
+	w.must(err)
+}
+
+func (w *world) remove(name string) error {
+	nfs := w.nfs()
+	_, err := nfs.Remove(w.ctx(), w.parent(nfs, name), path.Base(name))
+	return err
+}
+
+func (w *world) rename(from, to string) error {
+	nfs := w.nfs()
+	_, _, err := nfs.Rename(w.ctx(), w.parent(nfs, from), path.Base(from), w.parent(nfs, to), path.Base(to))
+	return err
+}
+
+// modify opens or creates a file for the duration of change.
+func (w *world) modify(nfs *client.Client, name string, change func(*client.File) error) error {
+	f, err := nfs.CreateFile(w.ctx(), w.parent(nfs, name), path.Base(name), 0o644)
+	if err != nil {
+		return err
+	}
+	return errors.Join(change(f), f.Close(w.ctx()))
+}
+
+func (w *world) write(name string, off int, data []byte) error {
+	return w.modify(w.nfs(), name, func(f *client.File) error { return f.WriteAll(w.ctx(), uint64(off), data) })
+}
+
+// succeeded checks that a change has failed if and only if a seal forbids it.
+func (w *world) succeeded(err error, sealed bool) bool {
+	w.t.Helper()
+	if !sealed {
+		w.must(err)
+	} else if !errors.Is(err, proto.ErrRofs) {
+		w.fail("a change in a sealed tree has the result %v", err)
+	}
+	return !sealed
+}
+
+func (w *world) entryOf(name string) *entry { return w.live[path.Dir(name)] }
+
+func (w *world) addFile(name string, f *file) { w.entryOf(name).files[path.Base(name)] = f }
+
+func (w *world) createFile(name string) {
+	data := w.someData()
+	w.note("create %s with %d bytes", name, len(data))
+	w.must(w.write(name, 0, data))
+	w.addFile(name, &file{data: data})
+}
+
+func createEntry(w *world) bool {
+	w.createEntryIn(w.someArea())
+	return true
+}
+
+func (w *world) createEntryIn(area string) {
+	name := w.newEntryName(area)
+	w.mkdir(name)
+	w.live[name] = &entry{files: map[string]*file{}}
+	for range 2 {
+		w.createFile(path.Join(name, w.newName("f")))
+	}
+}
+
+func writeFile(w *world) bool {
+	name, f := w.someFile()
+	if f == nil {
+		return false
+	}
+	off, data := w.rng.IntN(2)*w.rng.IntN(len(f.data)+8<<10), w.someData()
+	w.note("write %d bytes at %d of %s", len(data), off, name)
+	if w.succeeded(w.write(name, off, data), w.live.holds(f, isSealed)) {
+		f.data = overwritten(f.data, off, data)
+	}
+	return true
+}
+
+func truncateFile(w *world) bool {
+	name, f := w.someFile()
+	if f == nil {
+		return false
+	}
+	size := 1 + w.rng.IntN(len(f.data)+8<<10)
+	w.note("truncate %s to %d bytes", name, size)
+	err := w.modify(w.nfs(), name, func(f *client.File) error { return f.Truncate(w.ctx(), uint64(size)) })
+	if w.succeeded(err, w.live.holds(f, isSealed)) {
+		f.data = resized(f.data, size)
+	}
+	return true
+}
+
+// someNewPath returns an unused name in some entry, or "".
+func (w *world) someNewPath() string {
+	if dir, e := w.someEntry(anyEntry); e != nil {
+		return path.Join(dir, w.newName("f"))
+	}
+	return ""
+}
+
+// crossesQuota reports whether err is the refusal to move or link a file out of a quota's
+// tree. A file that is older than the quota may be charged to any area that it was in.
+func (w *world) crossesQuota(err error) bool {
+	return errors.Is(err, proto.ErrXdev) && len(w.quotas) > 0
+}
+
+func renameFile(w *world) bool {
+	from, f := w.someFile()
+	to := w.someNewPath()
+	if f == nil {
+		return false
+	}
+	w.note("rename %s to %s", from, to)
+	if err := w.rename(from, to); !w.crossesQuota(err) && w.succeeded(err, w.live.holds(f, isSealed) || w.entryOf(to).sealed) {
+		delete(w.entryOf(from).files, path.Base(from))
+		w.addFile(to, f)
+		f.copies = 0 // a conversion may or may not have reached it
+	}
+	return true
+}
+
+func linkFile(w *world) bool {
+	from, f := w.someFile()
+	to := w.someNewPath()
+	if f == nil {
+		return false
+	}
+	w.note("link %s to %s", from, to)
+	nfs := w.nfs()
+	_, err := nfs.Link(w.ctx(), w.handle(nfs, inMain(from)), w.parent(nfs, to), path.Base(to))
+	if !w.crossesQuota(err) && w.succeeded(err, w.live.holds(f, isSealed) || w.entryOf(to).sealed) {
+		w.addFile(to, f)
+		f.copies = 0
+	}
+	return true
+}
+
+func removeFile(w *world) bool {
+	name, f := w.someFile()
+	if f == nil {
+		return false
+	}
+	w.note("remove %s", name)
+	if w.succeeded(w.remove(name), w.live.holds(f, isSealed)) {
+		delete(w.entryOf(name).files, path.Base(name))
+		f.copies = 0
+	}
+	return true
+}
+
+func removeEntry(w *world) bool {
+	name, e := w.someEntry(func(e *entry) bool { return !w.live.touches(e, isSealed) })
+	if e == nil || len(w.live) < 5 {
+		return false
+	}
+	w.removeTree(name)
+	return true
+}
+
+func (w *world) removeTree(name string) {
+	w.note("remove %s", name)
+	for _, base := range sortedKeys(w.live[name].files) {
+		w.must(w.remove(path.Join(name, base)))
+	}
+	w.must(w.remove(name))
+	w.forget(name)
+}
+
+// forget removes an entry from the model.
+func (w *world) forget(name string) {
+	w.live[name].expectCopies(0)
+	delete(w.live, name)
+}
+
+func readEntry(w *world) bool {
+	name, e := w.someEntry(anyEntry)
+	if e != nil {
+		w.note("read %s", name)
+		w.checkEntry(w.nfs(), inMain(name), e, map[*file]uint64{})
+	}
+	return e != nil
+}
+
+// copyRange copies like cp: it clones, and writes the bytes if they are imported.
+func (w *world) copyRange(source string, f *file, off, n int, to string, at int) error {
+	nfs := w.nfs()
+	src, _, err := nfs.OpenFH(w.ctx(), w.handle(nfs, source), proto.ShareAccessRead)
+	w.must(err)
+	defer func() { w.must(src.Close(w.ctx())) }()
+	return w.modify(nfs, to, func(dst *client.File) error {
+		err := dst.Clone(w.ctx(), uint64(at), src, uint64(off), uint64(n))
+		if f.imported && errors.Is(err, proto.ErrXdev) {
+			return dst.WriteAll(w.ctx(), uint64(at), f.data[off:off+n])
+		}
+		return err
+	})
+}
+
+// cloneFile clones a live file, or one in a snapshot, to a new name.
+func cloneFile(w *world) bool {
+	from, f := w.someFile()
+	to := w.someNewPath()
+	if f == nil {
+		return false
+	}
+	if snapshot, ok := oneOf(w.rng, sortedKeys(w.snapshots)); ok && w.rng.IntN(2) == 0 {
+		if old := w.snapshots[snapshot][path.Dir(from)]; old != nil && isSteady(old) && old.files[path.Base(from)] != nil {
+			from, f = path.Join(".snapshot", snapshot, from), old.files[path.Base(from)]
+		}
+	}
+	w.note("clone %s to %s", from, to)
+	if w.succeeded(w.copyRange(inMain(from), f, 0, len(f.data), to, 0), w.entryOf(to).sealed) {
+		w.addFile(to, &file{data: f.data})
+	}
+	return true
+}
+
+// cloneRange clones some blocks of one file into another.
+func cloneRange(w *world) bool {
+	const block = 4 << 10
+	from, src := w.someFile()
+	to, dst := w.someFile()
+	if src == nil || dst == nil || src == dst || len(src.data) < block {
+		return false
+	}
+	first := w.rng.IntN(len(src.data) / block)
+	off, n, at := first*block, (1+w.rng.IntN(len(src.data)/block-first))*block, w.rng.IntN(len(dst.data)/block+1)*block
+	w.note("clone %d bytes at %d of %s to %d of %s", n, off, from, at, to)
+	if w.succeeded(w.copyRange(inMain(from), src, off, n, to, at), w.live.holds(dst, isSealed)) {
+		dst.data = overwritten(dst.data, at, src.data[off:off+n])
+	}
+	return true
+}

@@ -1,0 +1,134 @@
+package faulttest
+
+import (
+	"bytes"
+	"fmt"
+	"path"
+	"strings"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/backend"
+)
+
+// The rules act only on entries that have a marker file, so the model knows what they delete.
+const (
+	marker     = "done"
+	pinName    = "best" // the symbolic link that keeps an entry
+	copyPrefix = "copies/"
+)
+
+// setRule gives an area a rule that copies and deletes finished entries, and may first move them.
+func setRule(w *world) bool {
+	w.setRuleOf(w.someArea())
+	return true
+}
+
+func (w *world) setRuleOf(area string) {
+	rule := lifecycle.Rule{Match: "e*", Marker: marker, Settle: time.Second, DeleteAfter: time.Second, CopyTo: remoteName + ":" + copyPrefix + area}
+	if w.rng.IntN(2) == 0 {
+		rule.Remote, rule.RemoteAfter, rule.DeleteAfter = remoteName, time.Second, 8*time.Second
+	}
+	w.note("set the rule of %s with remote=%q", area, rule.Remote)
+	administer(w, (*backend.Backend).SetLifecycleRule, api.LifecycleRule{Path: inMain(area), Rule: rule, Confirmed: true})
+	w.rules[area] = true
+}
+
+func removeRules(w *world) {
+	for _, area := range sortedKeys(w.rules) {
+		administer(w, (*backend.Backend).RemoveLifecycleRule, api.LifecycleRule{Path: inMain(area), Rule: lifecycle.Rule{Match: "e*"}, Confirmed: true}, cluster.ENOENT)
+	}
+	clear(w.rules)
+}
+
+// finishEntry writes an entry's marker, in an area with a rule.
+func finishEntry(w *world) bool {
+	name, e := w.someEntry(func(e *entry) bool { return !e.sealed && e.files[marker] == nil })
+	if e == nil {
+		return false
+	}
+	if area := path.Dir(name); !w.rules[area] {
+		w.setRuleOf(area)
+	}
+	w.createFile(path.Join(name, marker))
+	return true
+}
+
+// pinEntry points the symbolic link of an area to another entry.
+func pinEntry(w *world) bool {
+	name, e := w.someEntry(anyEntry)
+	if e == nil {
+		return false
+	}
+	w.note("point %s to %s", pinName, name)
+	area, nfs := path.Dir(name), w.nfs()
+	_, err := nfs.Symlink(w.ctx(), w.parent(nfs, name), "new", path.Base(name))
+	w.must(err)
+	w.must(w.rename(path.Join(area, "new"), path.Join(area, pinName)))
+	w.pinned[area] = name
+	return true
+}
+
+// expired reports whether a rule must delete an entry.
+func (w *world) expired(name string) bool {
+	e, area := w.live[name], path.Dir(name)
+	return w.rules[area] && e.files[marker] != nil && !e.restored && w.pinned[area] != name && !w.live.touches(e, isSealed)
+}
+
+// applyRules expects the deletion of each entry that has expired.
+func (w *world) applyRules() {
+	for _, name := range w.live.names(isSteady) {
+		if !w.expired(name) {
+			continue
+		}
+		w.note("%s has expired", name)
+		w.live[name].state = vanishing
+		w.expect(entryJob, func() string {
+			if w.remains(name) {
+				rules, _ := w.admin().LifecycleRules(w.ctx(), inMain(path.Dir(name)))
+				return fmt.Sprintf("%s is not deleted by %+v", name, rules)
+			}
+			w.checkCopy(name)
+			w.forget(name)
+			return ""
+		})
+	}
+}
+
+// remains reports whether an entry exists, or may be the one that its rule has hidden and can still bring back.
+func (w *world) remains(name string) bool {
+	nfs := w.nfs()
+	for base := range w.list(nfs, w.parent(nfs, name)) {
+		if base == path.Base(name) || strings.HasPrefix(base, ".hawser-deleting-") {
+			return true
+		}
+	}
+	return false
+}
+
+// copyNames returns the names of the complete copies of an area's entries.
+func (w *world) copyNames(area string) (names []string) {
+	for _, key := range w.bucket.keysBelow(copyPrefix + area + "/.hawser-manifests/") {
+		names = append(names, strings.TrimSuffix(path.Base(key), ".json"))
+	}
+	return names
+}
+
+// checkCopy checks that the bucket has a complete copy of an entry as it was last.
+func (w *world) checkCopy(name string) {
+	w.t.Helper()
+	for _, copyName := range w.copyNames(path.Dir(name)) {
+		base, _, _ := strings.Cut(copyName, "~")
+		equal := base == path.Base(name)
+		for fileName, f := range w.live[name].files {
+			data, ok := w.bucket.Get(copyPrefix + path.Join(path.Dir(name), copyName, fileName))
+			equal = equal && ok && bytes.Equal(data, f.data)
+		}
+		if equal {
+			return
+		}
+	}
+	w.fail("%s was deleted without a copy; the bucket has %q", name, w.bucket.keysBelow(copyPrefix))
+}

@@ -1,0 +1,85 @@
+package faulttest
+
+import (
+	"fmt"
+	"path"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/backend"
+)
+
+// capture returns what a snapshot that is taken now must contain.
+func (w *world) capture() tree {
+	for _, e := range w.live {
+		if e.state == importing {
+			e.dataset.needed = true
+		}
+	}
+	return w.live.clone()
+}
+
+func takeSnapshot(w *world) bool {
+	name := w.newName("s")
+	w.note("take the snapshot %s", name)
+	w.snapshots[name] = w.capture()
+	administer(w, (*backend.Backend).CreateSnapshot, api.SnapshotRequest{Volume: "main", Name: name}, cluster.EEXIST)
+	return true
+}
+
+func readSnapshot(w *world) bool {
+	name, ok := oneOf(w.rng, sortedKeys(w.snapshots))
+	if ok {
+		w.checkTree(inMain(".snapshot/"+name), w.snapshots[name])
+	}
+	return ok
+}
+
+func deleteSnapshot(w *world) bool {
+	name, _ := oneOf(w.rng, sortedKeys(w.snapshots))
+	if len(w.snapshots) < 2 {
+		return false
+	}
+	w.dropSnapshot(name)
+	return true
+}
+
+// dropSnapshot waits for the restores that read a snapshot, and starts to delete it.
+func (w *world) dropSnapshot(name string) {
+	w.note("delete the snapshot %s", name)
+	administer(w, (*backend.Backend).DeleteSnapshot, api.SnapshotRequest{Volume: "main", Name: name}, cluster.ENOENT)
+	delete(w.snapshots, name)
+}
+
+// mainSnapshots describes the snapshots and restores of the main volume.
+func (w *world) mainSnapshots() api.VolumeSnapshots {
+	return administer(w, (*backend.Backend).Snapshots, "main")[0]
+}
+
+// restoreEntry restores an entry of a snapshot into any area.
+func restoreEntry(w *world) bool {
+	if len(w.snapshots) == 0 {
+		return takeSnapshot(w) && restoreEntry(w)
+	}
+	snapshot, _ := oneOf(w.rng, sortedKeys(w.snapshots))
+	from, ok := oneOf(w.rng, w.snapshots[snapshot].names(isSteady))
+	if !ok {
+		return false
+	}
+	to := w.newEntryName(w.someArea())
+	w.note("restore %s of %s to %s", from, snapshot, to)
+	administer(w, (*backend.Backend).BeginRestore, api.RestoreRequest{
+		Snapshot: snapshot, Source: api.NewFilePath(inMain(from)), Destination: api.NewFilePath(inMain(to)),
+	}, cluster.EEXIST)
+	w.live[to] = w.snapshots[snapshot].restoredCopy(from)
+	w.expect(entryJob, func() string {
+		for _, r := range w.mainSnapshots().Restores {
+			if path.Base(r.Path) == path.Base(to) && r.State == api.RestoreDone {
+				w.live[to].state = steady
+				return ""
+			}
+		}
+		return fmt.Sprintf("the restore to %s is unfinished: %+v", to, w.mainSnapshots().Restores)
+	})
+	return true
+}

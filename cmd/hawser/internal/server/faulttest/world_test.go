@@ -1,0 +1,221 @@
+package faulttest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/netip"
+	"path"
+	"slices"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/backend"
+	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/nfsd/client"
+)
+
+// remoteName is the name of the bucket in the cluster.
+const remoteName = "lake"
+
+// areaClasses has the areas, with the classes that they begin with.
+var areaClasses = map[string]api.Class{"one": {Copies: 1}, "two": {Copies: 2, Consistency: "relaxed"}, "three": {Copies: 3}}
+
+// A world is a cluster together with the model of what it must contain. Only the scenario's
+// goroutine uses it, so the cluster's background jobs are the only source of concurrency.
+type world struct {
+	*testCluster
+	sessions map[*machine]*client.Client
+	pending  []outcome
+	serial   int // makes names unique
+	steps    int
+
+	live      tree
+	snapshots map[string]tree
+	backup    tree // the newest, which may be unfinished
+	standby   bool // the volume that follows the backups exists
+	quotas    map[string]bool
+	rules     map[string]bool
+	pinned    map[string]string // by area, the entry that its symbolic link points to
+}
+
+// An outcome is what a background job must achieve.
+type outcome struct {
+	kind    jobKind
+	missing func() string // describes what has not happened yet, or returns ""
+}
+
+// A jobKind lets an action wait for the outcomes that it depends on.
+type jobKind int
+
+const (
+	entryJob  jobKind = iota // changes an entry
+	backupJob                // writes or reads the newest backup
+)
+
+// newWorld forms a cluster whose jobs act within seconds, and creates some entries.
+func newWorld(c *testCluster, nodes int) *world {
+	c.bucket = newBucket(c.rng.Uint64())
+	if c.rng.IntN(2) == 0 {
+		c.bucket.EnableVersioning()
+	}
+	c.tune = func(cfg *conf.Config) {
+		cfg.EC.After, cfg.EC.Every, cfg.Pack.After, cfg.Pack.Every = 2*time.Second, time.Second, 4*time.Second, 2*time.Second
+		cfg.Store.FreeDelay, cfg.NFS.Lease = 2*time.Second, 10*time.Second
+	}
+	founder := c.found(nodes)
+	c.clients = c.lan.Boot(netip.MustParseAddr("10.0.0.200"))
+	c.load = &workload{c: c, cancel: func() {}} // it has no clients
+	w := &world{
+		testCluster: c, sessions: map[*machine]*client.Client{}, live: tree{}, snapshots: map[string]tree{},
+		quotas: map[string]bool{}, rules: map[string]bool{}, pinned: map[string]string{},
+	}
+	_, err := founder.node.Backend().AddRemote(c.ctx(), api.RemoteRequest{
+		Name: remoteName, URL: "s3://bucket", Endpoint: new("https://bucket.invalid"), Keys: &api.RemoteKeys{},
+	})
+	c.must(err)
+	for _, area := range sortedKeys(areaClasses) {
+		w.mkdir(area)
+		class := areaClasses[area]
+		class.Path = inMain(area)
+		administer(w, (*backend.Backend).SetClass, class)
+		w.createEntryIn(area)
+		w.createEntryIn(area)
+	}
+	return w
+}
+
+func inMain(name string) string { return path.Join("/main", name) }
+
+// admin returns the backend of a random node.
+func (w *world) admin() *backend.Backend { return w.pick(w.running()).node.Backend() }
+
+// administer repeats an admin call until it succeeds. After a failed attempt, which may have
+// had its effect, the errors in repeated count as success.
+func administer[Request, Reply any](w *world, call func(*backend.Backend, context.Context, Request) (Reply, error), req Request, repeated ...cluster.Errno) (reply Reply) {
+	w.t.Helper()
+	first := true
+	w.retry(fmt.Sprintf("the request %+v", req), func() (err error) {
+		reply, err = call(w.admin(), w.ctx(), req)
+		if !first && slices.ContainsFunc(repeated, func(e cluster.Errno) bool { return errors.Is(err, e) }) {
+			return nil
+		}
+		first = false
+		return err
+	})
+	return reply
+}
+
+// nfs returns a client of a random node.
+func (w *world) nfs() *client.Client {
+	m := w.pick(w.running())
+	if w.sessions[m] == nil {
+		w.retry("mount", func() (err error) {
+			w.sessions[m], err = client.Dial(w.ctx(), netip.AddrPortFrom(m.addr, nfsPort).String(), client.Options{Slots: 2, MaxIO: 128 << 10, Dial: w.clients.Dial})
+			return err
+		})
+	}
+	return w.sessions[m]
+}
+
+func (w *world) unmount() {
+	for m, nfs := range w.sessions {
+		if nfs != nil {
+			_ = nfs.Abort() // never fails
+		}
+		delete(w.sessions, m)
+	}
+}
+
+// expect records the outcome of a job that has been started.
+func (w *world) expect(kind jobKind, missing func() string) {
+	w.pending = append(w.pending, outcome{kind, missing})
+}
+
+// poll forgets the outcomes that have been reached.
+func (w *world) poll() {
+	w.pending = slices.DeleteFunc(w.pending, func(o outcome) bool { return o.missing() == "" })
+}
+
+// awaitJobs waits for the outcomes of some kinds of jobs.
+func (w *world) awaitJobs(kinds ...jobKind) {
+	w.t.Helper()
+	w.await(func() (missing string) {
+		w.pending = slices.DeleteFunc(w.pending, func(o outcome) bool {
+			if missing != "" || !slices.Contains(kinds, o.kind) {
+				return false
+			}
+			missing = o.missing()
+			return missing == ""
+		})
+		return missing
+	})
+}
+
+// disturb lets some time pass after an action, and regularly injects a fault.
+func (w *world) disturb() {
+	if w.steps++; w.steps%5 == 0 {
+		f, _ := oneOf(w.rng, bucketFaults)
+		d := time.Duration(1+w.rng.IntN(5)) * time.Second
+		w.note("the bucket %s for %v", f.name, d)
+		w.bucket.failFor(d, f)
+	}
+	w.runUpTo([]time.Duration{10 * time.Millisecond, 200 * time.Millisecond, time.Second}[w.rng.IntN(3)])
+	if w.steps%9 != 0 {
+		return
+	}
+	victim := w.leader(mainVolume) // it runs the jobs
+	if w.rng.IntN(4) == 0 {
+		victim = w.pick(w.machines)
+	}
+	w.unmountFrom(victim)
+	[]func(){victim.kill, victim.powerOff}[w.rng.IntN(2)]()
+	w.runUpTo(4 * time.Second) // the others may or may not replace it meanwhile
+	victim.start()
+}
+
+// unmountFrom precedes the crash of a node. A crash can lose a batch of closes, and
+// those files would then count as open for as long as the client exists.
+func (w *world) unmountFrom(m *machine) {
+	if nfs := w.sessions[m]; nfs != nil {
+		w.must(nfs.Close(w.ctx()))
+		delete(w.sessions, m)
+	}
+}
+
+func (w *world) newName(prefix string) string {
+	w.serial++
+	return fmt.Sprint(prefix, w.serial)
+}
+
+func (w *world) someArea() string {
+	area, _ := oneOf(w.rng, sortedKeys(areaClasses))
+	return area
+}
+
+func (w *world) newEntryName(area string) string { return path.Join(area, w.newName("e")) }
+
+// someEntry returns an entry that matches, and in which no job is changing anything.
+func (w *world) someEntry(match func(*entry) bool) (string, *entry) {
+	name, _ := oneOf(w.rng, w.live.names(func(e *entry) bool { return match(e) && !w.live.touches(e, isBusy) }))
+	return name, w.live[name]
+}
+
+// someFile returns the path of a file in such an entry, or nil. It never picks a marker.
+func (w *world) someFile() (string, *file) {
+	dir, e := w.someEntry(anyEntry)
+	if e == nil {
+		return "", nil
+	}
+	name, _ := oneOf(w.rng, slices.DeleteFunc(sortedKeys(e.files), func(name string) bool { return name == marker }))
+	return path.Join(dir, name), e.files[name]
+}
+
+// someData returns bytes that are stored inline, in a blob that gets packed, or in a larger one.
+func (w *world) someData() []byte {
+	data := make([]byte, []int{1, 20 << 10, 70 << 10, 280 << 10}[w.rng.IntN(4)]+w.rng.IntN(8<<10))
+	_, _ = rand.NewChaCha8([32]byte{byte(w.rng.Uint32()), byte(w.rng.Uint32()), byte(w.rng.Uint32())}).Read(data) // never fails
+	return data
+}

@@ -59,7 +59,10 @@ type Client struct {
 	// restored, and its records of that state with it.
 	dropped bool
 	opens   map[openKey]*Open
-	locks   map[lockKey]*Lock
+	// opened is set once it has opened a file. The records of closed files are deleted in
+	// batches, which a crash can lose, so the client's own record must outlast them.
+	opened bool
+	locks  map[lockKey]*Lock
 
 	delegations map[vfs.StateID]*Delegation
 	sealed      map[vfs.File]bool // files of the sealed delegations
@@ -227,7 +230,7 @@ func (m *Manager) remove(c *Client) Gone {
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.loaded || c.dropped || len(c.opens) > 0 || len(c.locks) > 0 || len(c.delegations) > 0 {
+	if c.loaded || c.dropped || c.opened || len(c.locks) > 0 || len(c.delegations) > 0 {
 		g.Client = c.ID
 	}
 	c.dead = true

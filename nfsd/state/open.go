@@ -241,6 +241,7 @@ func (m *Manager) Open(c *Client, a *OpenArgs, recorded bool) (r Opened, st prot
 func (m *Manager) enter(o *Open) {
 	o.client.opens[o.key] = o
 	m.table.put(o.other, &o.stateEntry)
+	o.client.opened = true
 	m.shares.link(o)
 }
 

@@ -89,8 +89,10 @@ func markWeak(tx *fsm.Tx, b *Blob, class cluster.Class) {
 // noteReferences maintains the lists for a blob whose references have changed.
 func (l *ledger) noteReferences(b *Blob, gained bool) {
 	weak := gained && View{Reader: l.tx}.weakerThan(b, l.class)
+	// A file's own snapshot can have data from before a change of its remote or disk class.
+	misplaced := gained && (b.Remote != 0 && l.class.Remote == 0 || l.class.Disk != cluster.AnyDisk)
 	switch {
-	case !weak && b.Shares == 0 || !level6Rules(l.tx):
+	case !weak && !misplaced && b.Shares == 0 || !level6Rules(l.tx):
 	case weak:
 		markWeak(l.tx, b, l.class)
 	default:

@@ -381,3 +381,21 @@ func TestCloneDuringAReviewStaysAnOwner(t *testing.T) {
 	e.settle()
 	e.wantOwners(id, b, c)
 }
+
+// The blob has only one owner here, so it does not count as shared.
+func TestCloneFromOwnSnapshotRecallsOffloadedData(t *testing.T) {
+	e := newEnv(t)
+	f := e.create("f", cold)
+	id := e.write(f)
+	if err := e.offload(id); err != nil {
+		t.Fatal(err)
+	}
+	e.do(volume.CreateSnapshot{Name: "s"})
+	e.write(f)
+	e.do(volume.SetClass{Ino: f, Class: safe})
+	e.settle()
+	e.do(volume.Clone{Snapshot: 1, Src: f, Dst: f})
+	if e.settle(); e.blob(id).Remote != 0 || e.blob(id).Set != 3 {
+		t.Errorf("got %+v, want three local copies", e.blob(id))
+	}
+}

@@ -224,6 +224,16 @@ func (w *world) copyRange(source string, f *file, off, n int, to string, at int)
 	})
 }
 
+// someVersion returns a live file, or the one that had its path in a snapshot.
+func (w *world) someVersion(name string, f *file) (string, *file) {
+	if snapshot, ok := oneOf(w.rng, sortedKeys(w.snapshots)); ok && w.rng.IntN(2) == 0 {
+		if old := w.snapshots[snapshot][path.Dir(name)]; old != nil && isSteady(old) && old.files[path.Base(name)] != nil {
+			return path.Join(".snapshot", snapshot, name), old.files[path.Base(name)]
+		}
+	}
+	return name, f
+}
+
 // cloneFile clones a live file, or one in a snapshot, to a new name.
 func cloneFile(w *world) bool {
 	from, f := w.someFile()
@@ -231,11 +241,7 @@ func cloneFile(w *world) bool {
 	if f == nil {
 		return false
 	}
-	if snapshot, ok := oneOf(w.rng, sortedKeys(w.snapshots)); ok && w.rng.IntN(2) == 0 {
-		if old := w.snapshots[snapshot][path.Dir(from)]; old != nil && isSteady(old) && old.files[path.Base(from)] != nil {
-			from, f = path.Join(".snapshot", snapshot, from), old.files[path.Base(from)]
-		}
-	}
+	from, f = w.someVersion(from, f)
 	w.note("clone %s to %s", from, to)
 	if w.succeeded(w.copyRange(inMain(from), f, 0, len(f.data), to, 0), w.entryOf(to).sealed) {
 		w.addFile(to, &file{data: f.data})
@@ -243,11 +249,14 @@ func cloneFile(w *world) bool {
 	return true
 }
 
-// cloneRange clones some blocks of one file into another.
+// cloneRange clones some blocks into a file, from another file or from its own past.
 func cloneRange(w *world) bool {
 	const block = 4 << 10
 	from, src := w.someFile()
 	to, dst := w.someFile()
+	if past, old := w.someVersion(to, dst); old != dst {
+		from, src = past, old
+	}
 	if src == nil || dst == nil || src == dst || len(src.data) < block {
 		return false
 	}

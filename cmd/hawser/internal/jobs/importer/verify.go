@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -32,7 +31,7 @@ const (
 func (r *run) verify(ctx context.Context) error {
 	workers, workCtx := errgroup.WithContext(ctx)
 	workers.SetLimit(parallelObjects)
-	v, before := verifier{run: r, workers: workers}, r.Verified
+	v, before := verifier{run: r, workers: workers, turn: make(chan struct{}, 1)}, r.Verified
 	walkErr := v.walk(workCtx, r.Root)
 	err := cmp.Or(workers.Wait(), walkErr)
 	if err == nil && v.bad > 0 {
@@ -59,7 +58,9 @@ type verifier struct {
 	*run
 	workers *errgroup.Group
 
-	mu          sync.Mutex // also guards the run's cursor
+	// turn guards the fields below and the run's cursor. It is held across a commit, during
+	// which a mutex would stop the virtual time of the fault test.
+	turn        chan struct{}
 	saved       time.Time
 	bad         int
 	firstBad    error
@@ -115,8 +116,8 @@ func (v *verifier) check(ctx context.Context, src volume.ObjectSource, o unverif
 // object verifies an object and counts the result. It returns an error only if the others would fail too.
 func (v *verifier) object(ctx context.Context, src volume.ObjectSource, o unverifiedObject) error {
 	digest, err := v.check(ctx, src, o)
-	v.mu.Lock()
-	defer v.mu.Unlock()
+	v.turn <- struct{}{}
+	defer func() { <-v.turn }()
 	if v.unavailable++; !errors.Is(err, objstore.ErrUnavailable) {
 		v.unavailable = 0
 	}

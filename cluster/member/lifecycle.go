@@ -194,12 +194,13 @@ func (vl *volumeLifecycle) CreateVolume(ctx context.Context, name string, class 
 }
 
 // waitVolume waits until a volume is open here, formatted, and has a leader, unless this
-// node does not replicate it. After giveUp, if that is set, it accepts one without a leader.
+// node does not replicate it or it has been purged. After giveUp, if that is set, it accepts
+// one without a leader.
 func (vl *volumeLifecycle) waitVolume(ctx context.Context, id cluster.VolumeID, giveUp time.Time) error {
 	return vl.groups.until(ctx, fmt.Sprintf("volume %d to be ready", id), func() bool {
 		v, err := vl.groups.Volume(id)
 		if err != nil {
-			return vl.metadata.Remote()
+			return vl.metadata.Remote() || vl.groups.Purged(id)
 		}
 		if _, led := v.Group.Leader(); led {
 			return v.View().Formatted()

@@ -210,6 +210,10 @@ func testPurgeInterrupted(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "the group is gone", func() bool { return !n.hasGroup(1) })
+	// A node that is starting may have listed the volume before the purge.
+	if err := n.lifecycle.waitVolume(ctx, 1, time.Time{}); err != nil {
+		t.Error(err)
+	}
 	if err := v.Sync(ctx); err != nil || v.View().Formatted() {
 		t.Errorf("who was looking at the volume does not find it empty: %v", err)
 	}

@@ -17,6 +17,10 @@
 // served is harmed. Finally, finish repairs all faults and checks that the cluster becomes
 // well, that the clients' history is linearizable, and that every acknowledged write is there.
 //
+// The model-based test in features_test.go uses the same nodes for another purpose. It
+// interleaves the actions of the data features under crashes and a failing bucket, and
+// compares the results with a model.
+//
 // The seed determines the faults, the workload and the latencies. It does not determine
 // how goroutines are scheduled, nor Raft's election timeouts, so a replay may need -count.
 package faulttest

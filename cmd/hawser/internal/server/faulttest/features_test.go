@@ -34,6 +34,7 @@ var features = []feature{
 	{name: "cold", actions: []action{offload, offload, recall}},
 	{name: "snapshots", actions: []action{takeSnapshot, readSnapshot, deleteSnapshot}},
 	{name: "restore", actions: []action{restoreEntry, restoreEntry}},
+	{name: "rollback", actions: []action{rollBackEntry, rollBackEntry}},
 	{name: "backups", actions: []action{backUp, restoreVolume, extractEntry}},
 	{name: "standby", actions: []action{updateStandby, updateStandby, promoteStandby}, remove: removeStandby},
 	{name: "lifecycle", actions: []action{setRule, finishEntry, finishEntry, pinEntry}, remove: removeRules},

@@ -83,6 +83,11 @@ func (t tree) touches(e *entry, match func(*entry) bool) bool {
 	return match(e)
 }
 
+// sharesFiles reports whether another entry has a name for a file of e.
+func (t tree) sharesFiles(e *entry) bool {
+	return t.touches(e, func(other *entry) bool { return other != e })
+}
+
 func isSteady(e *entry) bool { return e.state == steady }
 func isBusy(e *entry) bool   { return e.state != steady }
 func isSealed(e *entry) bool { return e.sealed }

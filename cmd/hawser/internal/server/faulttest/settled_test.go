@@ -143,10 +143,29 @@ func (w *world) unlessOffloaded() string {
 	})
 	for blob, name := range cold {
 		if !needed[blob] {
-			return fmt.Sprintf("the blob %s of %s does not move to the cold tier", blob, name)
+			return fmt.Sprintf("the blob %s of %s does not move to the cold tier: %s", blob, name, w.describeQueues(name))
 		}
 	}
 	return ""
+}
+
+// describeQueues shows the records that decide whether the blobs of a file move.
+func (w *world) describeQueues(name string) string {
+	v, a, err := w.admin().Lookup(w.ctx(), inMain(name))
+	w.must(err)
+	view := v.View()
+	text := fmt.Sprintf("inode %d, cold files %+v, reviews %+v", a.Ino, view.ColdFiles(0, 20), view.Reviews(0, 20))
+	view.Extents(a.Ino, 0, a.Size, func(e *volume.Extent) bool {
+		b, _ := view.Blob(e.Blob)
+		owners, _ := view.Owners(&b)
+		text += fmt.Sprintf(", blob %+v", b)
+		for _, ino := range owners {
+			owner, _ := view.Inode(ino)
+			text += fmt.Sprintf(" owner %d with %d links and remote %d", ino, owner.Nlink, owner.Class.Remote)
+		}
+		return true
+	})
+	return text
 }
 
 // checkData runs `hawser check --data`, which also recounts references and quotas.

@@ -83,3 +83,26 @@ func restoreEntry(w *world) bool {
 	})
 	return true
 }
+
+// rollBackEntry returns an entry to its state in a snapshot. It leaves out entries with
+// hard links to others, because the model does not know which of those links survive.
+func rollBackEntry(w *world) bool {
+	if len(w.snapshots) == 0 {
+		takeSnapshot(w)
+	}
+	snapshot, _ := oneOf(w.rng, sortedKeys(w.snapshots))
+	name, e := w.someEntry(func(e *entry) bool { return !e.sealed })
+	past := w.snapshots[snapshot][name]
+	if past == nil || isBusy(past) || w.live.sharesFiles(e) {
+		return false
+	}
+	w.note("roll %s back to %s", name, snapshot)
+	before := w.capture()
+	result, err := w.admin().RollBack(w.ctx(), api.RollbackRequest{FilePath: api.NewFilePath(inMain(name)), Snapshot: snapshot}, func(api.RollbackProgress) {})
+	w.must(err)
+	if result.Undo != "" {
+		w.snapshots[result.Undo] = before
+	}
+	e.files = w.snapshots[snapshot].restoredCopy(name).files
+	return true
+}

@@ -111,7 +111,8 @@ func noteRecoded(tx *fsm.Tx, before, after *Blob) {
 		tx.Delete(auditBlobKey(auditWeak, after.ID))
 	}
 	// A file may have cloned the blob after the proposer chose the form.
-	if after.Shares > 0 && (before.Remote != 0 || to.survives() < from.survives()) {
+	// The cold tier passes over imported data, so it must look again once that has been copied.
+	if before.Kind == Imported || after.Shares > 0 && (before.Remote != 0 || to.survives() < from.survives()) {
 		queueReview(tx, after.ID)
 	}
 }

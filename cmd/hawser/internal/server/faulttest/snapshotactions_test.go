@@ -98,8 +98,14 @@ func rollBackEntry(w *world) bool {
 	}
 	w.note("roll %s back to %s", name, snapshot)
 	before := w.capture()
-	result, err := w.admin().RollBack(w.ctx(), api.RollbackRequest{FilePath: api.NewFilePath(inMain(name)), Snapshot: snapshot}, func(api.RollbackProgress) {})
-	w.must(err)
+	var result api.Rollback
+	w.retry("rollback", func() (err error) {
+		req, begun := api.RollbackRequest{FilePath: api.NewFilePath(inMain(name)), Snapshot: snapshot}, false
+		if result, err = w.admin().RollBack(w.ctx(), req, func(api.RollbackProgress) { begun = true }); begun {
+			w.must(err) // no fault is injected meanwhile
+		}
+		return err
+	})
 	if result.Undo != "" {
 		w.snapshots[result.Undo] = before
 	}

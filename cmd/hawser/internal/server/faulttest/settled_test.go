@@ -189,7 +189,7 @@ func (w *world) deleteEverything() {
 		w.dropSnapshot(name)
 	}
 	w.forgetBackupJob()
-	w.skipHoldTime()
+	w.skipHour()
 	w.await(w.unlessOffloaded)
 	sealed := w.live.names(isSealed)
 	for _, name := range sealed {
@@ -206,14 +206,14 @@ func (w *world) deleteEverything() {
 		w.awaitJobs(backupJob)
 		w.forgetBackupJob()
 	}
-	w.skipHoldTime()
+	w.skipHour()
 	w.await(w.leftovers)
 }
 
-// skipHoldTime switches the cluster off for as long as removed files are kept for the clients
-// of a crashed node, because simulating that time is slow. The new leaders then search for
-// what crashes have left, which they would otherwise do only after hours.
-func (w *world) skipHoldTime() {
+// skipHour switches the cluster off for an hour, because simulating that time is slow. By then
+// removed files are no longer kept for the clients of a crashed node, and data that a rule has
+// left to the default remote_after is due. The new leaders also search for what crashes have left.
+func (w *world) skipHour() {
 	for _, m := range w.machines {
 		w.unmountFrom(m)
 	}
@@ -221,7 +221,7 @@ func (w *world) skipHoldTime() {
 	for _, m := range w.machines {
 		m.powerOff()
 	}
-	time.Sleep(time.Duration(volume.HoldTime))
+	time.Sleep(time.Hour)
 	for _, m := range w.machines {
 		m.start()
 	}

@@ -63,7 +63,7 @@ type Raft struct {
 	TrailingLogs      uint64        `conf:"trailing_logs" desc:"log entries retained after a snapshot, so that a lagging node can catch up without a full state transfer" min:"16" max:"100000000"`
 	LogLimit          Size          `conf:"log_limit" desc:"total size of the Raft logs of this node, beyond which fewer entries are retained; at most a tenth of the disk of node.data is used, and less when it is nearly full" min:"16MiB" max:"1TiB"`
 	Reserve           Size          `conf:"reserve" desc:"space held in a file in node.data, so that a full node can start and delete; at most an eighth of the disk; 0: none, and no reports of low space" min:"0" max:"64GiB"`
-	ReadLeases        bool          `conf:"read_leases" desc:"serve linearizable reads from the local replica under a lease, which assumes that clock rates differ by less than 20%; if false on every node, each read asks a quorum; needs feature level 3"`
+	ReadLeases        bool          `conf:"read_leases" desc:"serve linearizable reads from the local replica under a lease, which assumes that clock rates differ by less than 20%; if false on every node, each read asks a quorum"`
 	CompareEvery      time.Duration `conf:"compare_every" desc:"interval between comparisons of each group's replicas; every node reads all its metadata" min:"1s" max:"8760h"`
 }
 

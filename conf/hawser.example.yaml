@@ -38,7 +38,7 @@ raft:
   log_limit: 8GiB
   # space held in a file in node.data, so that a full node can start and delete; at most an eighth of the disk; 0: none, and no reports of low space (0 to 64GiB)
   reserve: 64MiB
-  # serve linearizable reads from the local replica under a lease, which assumes that clock rates differ by less than 20%; if false on every node, each read asks a quorum; needs feature level 3
+  # serve linearizable reads from the local replica under a lease, which assumes that clock rates differ by less than 20%; if false on every node, each read asks a quorum
   read_leases: true
   # interval between comparisons of each group's replicas; every node reads all its metadata (1s to 8760h)
   compare_every: 1h

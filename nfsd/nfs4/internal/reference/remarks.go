@@ -4,7 +4,7 @@ import "github.com/hawserfs/hawser/nfsd/proto"
 
 // remarks describes each operation's limits, or what clients do without it.
 var remarks = map[proto.Op]string{
-	proto.OpAllocate:           "[reserves space](quotas.md#reservations), from feature level 4",
+	proto.OpAllocate:           "[reserves space](quotas.md#reservations)",
 	proto.OpClone:              "within a volume; offsets and length are multiples of 4 KiB, but the range may end at the source's end",
 	proto.OpCommit:             "covers the whole file",
 	proto.OpCopy:               "shares data within a volume, at any alignment. Between volumes: asynchronous from 8 MiB if the client allows it and has a back channel, otherwise 32 MiB per call",

@@ -31,7 +31,7 @@ func describeRemote(r registry.Remote) api.Remote {
 	}
 }
 
-// Remotes implements api.Remotes.
+// Remotes lists the remotes with their current problems, and without their keys.
 func (b *Backend) Remotes(ctx context.Context) ([]api.Remote, error) {
 	v, err := b.cfg.Member.RegistryAt(ctx)
 	if err != nil {
@@ -56,7 +56,8 @@ func (b *Backend) namedRemote(ctx context.Context, name string) (registry.Remote
 	return b.cfg.Remotes.Named(name)
 }
 
-// AddRemote implements api.Remotes.
+// AddRemote adds a remote. Unless req.NoCheck is set, it first tests that the bucket can be
+// listed.
 func (b *Backend) AddRemote(ctx context.Context, req api.RemoteRequest) (api.Remote, error) {
 	v, err := b.cfg.Member.RegistryAt(ctx)
 	if err != nil {
@@ -117,7 +118,7 @@ func setIfGiven[T any](field, value *T) {
 	}
 }
 
-// SetRemote implements api.Remotes.
+// SetRemote changes the settings of a remote. Its bucket and prefix cannot change.
 func (b *Backend) SetRemote(ctx context.Context, req api.RemoteRequest) (api.Remote, error) {
 	if req.URL != "" {
 		return api.Remote{}, cluster.EINVAL.Errorf("the bucket and prefix of a remote cannot change: add another remote")
@@ -204,7 +205,7 @@ func (b *Backend) commitRemote(ctx context.Context, r registry.Remote) error {
 	return err
 }
 
-// RemoveRemote implements api.Remotes.
+// RemoveRemote removes a remote that nothing uses, and erases its keys.
 func (b *Backend) RemoveRemote(ctx context.Context, req api.RemoteRequest) (api.Remote, error) {
 	r, err := b.namedRemote(ctx, req.Name)
 	if err == nil {
@@ -280,7 +281,7 @@ func remoteUsers(v *member.Volume, id cluster.RemoteID) (users []string) {
 	return users
 }
 
-// CheckRemote implements api.Remotes.
+// CheckRemote tests this node's access to a remote, including writes if req.Write is set.
 func (b *Backend) CheckRemote(ctx context.Context, req api.RemoteCheckRequest) (api.RemoteCheck, error) {
 	r, err := b.namedRemote(ctx, req.Name)
 	if err != nil {

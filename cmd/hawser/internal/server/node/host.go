@@ -27,8 +27,8 @@ type Host struct {
 // WithHost runs the node on h.
 func WithHost(h Host) Option { return func(n *Node) { n.host = h } }
 
-// Backend returns what executes the node's admin requests.
+// Backend returns the component that executes the node's admin requests.
 func (n *Node) Backend() *backend.Backend { return n.backend }
 
-// Member returns the node's part in the cluster.
+// Member returns the node's cluster membership.
 func (n *Node) Member() *member.Node { return n.member }

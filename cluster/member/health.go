@@ -68,13 +68,12 @@ func (hc *health) heartbeat(zero *groupMember, led <-chan struct{}) {
 	defer cancel()
 	b := hc.beat()
 	m, r := hc.monitor, registry.View{Reader: zero.machine.Reader()}
+	stranded := hc.stranded(r)
+	b.FrontEnd = b.FrontEnd && !stranded
 	m.latest.Store(&heartbeatCopy{beat: b, nodes: r.Nodes()})
 	// The leader reassigns the addresses of a node that has stepped aside although it
 	// acknowledges its heartbeats. These must therefore not renew the serving lease.
-	aside := m.stamp(&b)
-	if hc.stranded(r) {
-		aside, b.FrontEnd = true, false
-	}
+	aside := m.stamp(&b) || stranded
 	sent := leaseclock.Now()
 	if zero.group.IsLeader() {
 		t, known := hc.leader.receive(b)

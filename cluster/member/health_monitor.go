@@ -31,6 +31,7 @@ type monitor struct {
 	*env
 	faults   *Faults
 	groups   *groupSet
+	lease    *servingLease
 	takeView func(*table) // adopts the cluster view in a reply
 	changed  func()       // called when the node steps aside or resumes
 
@@ -123,6 +124,9 @@ func (m *monitor) broadcast() {
 	}
 	b := latest.beat
 	m.stamp(&b)
+	// These heartbeats reach the leader even if this node knows none, but do not renew the serving
+	// lease. They must not keep addresses on a front-end that cannot reply.
+	b.FrontEnd = b.FrontEnd && m.lease.Valid()
 	for _, node := range latest.nodes {
 		if node.ID == m.cfg.Self || node.State == registry.NodeRemoved {
 			continue

@@ -200,7 +200,7 @@ func newNode(cfg Config, id identity, ledger *replica.Ledger) *Node {
 	}
 	n.front = &frontEnd{env: e, lease: n.lease, groups: n.groups, locator: n.locator, notifying: make(chanMutex, 1)}
 	n.monitor = &monitor{
-		env: e, faults: n.faults, groups: n.groups,
+		env: e, faults: n.faults, groups: n.groups, lease: n.lease,
 		detector: diskwatch.Detector{Timeout: cmp.Or(cfg.DiskTimeout, defaultDiskTimeout)},
 		peers:    peerHealth{log: e.log, reports: map[cluster.NodeID]healthReport{}},
 	}

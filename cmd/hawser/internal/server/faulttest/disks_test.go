@@ -3,10 +3,12 @@ package faulttest
 import (
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/testutil/memnet"
 )
 
 var diskFaults = []struct {
@@ -34,6 +36,24 @@ func TestNodeDataFaults(t *testing.T) {
 			c.stopIfSafe()
 		})
 	}
+}
+
+// TestSickNodeWithBrokenLink fails node.data on a node that cannot reach one of the others.
+// It sees no healthy quorum and does not step aside, but must still lose its address. The
+// leaders then change, and it cannot store their terms, so it knows no leader.
+func TestSickNodeWithBrokenLink(t *testing.T) {
+	single(t, func(c *testCluster) {
+		c.form(3)
+		order := c.arrange(false)
+		leader, sick := order[0], order[1]
+		sick.breakData(syscall.EIO)
+		c.setLink(leader, sick, memnet.Refuse)
+		c.setLink(sick, leader, memnet.Refuse)
+		leader.stop()
+		c.run(2 * time.Second)
+		leader.start()
+		c.observe(watchFor)
+	})
 }
 
 func (m *machine) breakData(errno syscall.Errno) {

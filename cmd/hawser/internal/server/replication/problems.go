@@ -43,6 +43,9 @@ func (v Volume) Problems() (list problem.List) {
 		switch n := v.width(root, noStore); {
 		case n == 0:
 			add(problem.WritesBlocked, "writes with %s are blocked: too few stores are available", describe(root))
+		case !v.fits(root, noStore) && !v.Placement.NoSpace(v.Info.ID, root.Copies, root.Disk):
+			// Some set has space, so withoutSpace omits the policy, but that set is unavailable.
+			add(problem.NoSpace, "writes with %s fail: every replica set for them has a store that is full or down", describe(root))
 		case n < v.target(root.Copies, root.Disk):
 			add(problem.UnderReplicated, "new data gets only %d of %d copies: stores are down, draining or joining", n, root.Copies)
 		}

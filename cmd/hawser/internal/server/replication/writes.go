@@ -38,26 +38,49 @@ func Usable(stores []member.StoreView, disk cluster.DiskClass) int {
 // width returns the copies that a write would get without some stores, whether
 // or not the others have free space.
 func (v Volume) width(r cluster.Replication, gone Selector) int {
+	o := placement.Replicas(r)
+	o.Upkeep = true
+	return v.widthOf(o, gone)
+}
+
+// fits reports whether a client's write would find enough stores with free space without some stores.
+func (v Volume) fits(r cluster.Replication, gone Selector) bool {
+	return v.widthOf(placement.Replicas(r), gone) > 0
+}
+
+func (v Volume) widthOf(o placement.Options, gone Selector) int {
 	down := map[cluster.StoreID]bool{}
 	for _, s := range v.Stores {
 		down[s.ID] = !s.Up || gone(s)
 	}
-	o := placement.Replicas(r)
-	o.Upkeep = true
 	return v.Placement.Width(v.Info.ID, o, func(id cluster.StoreID) bool { return down[id] })
 }
 
-// BlockedByStop describes the writes that would block while some stores are down.
+// What would happen to the writes of a policy.
+const (
+	tooFewStores = "would block: too few stores would remain for min_copies"
+	onlyFull     = "would fail: every remaining replica set has a full store"
+)
+
+// BlockedByStop describes the writes that would block, or begin to fail for lack of space,
+// while some stores are down.
 func BlockedByStop(ctx context.Context, volumes []Volume, gone Selector) ([]string, error) {
-	return blocked(ctx, volumes, func(v Volume, r cluster.Replication) bool {
+	reasons, err := blocked(ctx, volumes, tooFewStores, func(v Volume, r cluster.Replication) bool {
 		return count(v.Stores, r.Disk, func(s member.StoreView) bool { return s.Up && gone(s) }) > 0 && v.width(r, gone) == 0
 	})
+	if err != nil {
+		return nil, err
+	}
+	failing, err := blocked(ctx, volumes, onlyFull, func(v Volume, r cluster.Replication) bool {
+		return v.fits(r, noStore) && !v.fits(r, gone) && v.width(r, gone) > 0
+	})
+	return append(reasons, failing...), err
 }
 
 // BlockedByRemoval describes the writes that would stay blocked after some running
 // stores are drained or removed and the replica sets are rebuilt from the others.
 func BlockedByRemoval(ctx context.Context, volumes []Volume, gone Selector) ([]string, error) {
-	return blocked(ctx, volumes, func(v Volume, r cluster.Replication) bool {
+	return blocked(ctx, volumes, tooFewStores, func(v Volume, r cluster.Replication) bool {
 		lost := count(v.Stores, r.Disk, func(s member.StoreView) bool { return s.Up && !s.Draining && gone(s) })
 		return lost > 0 && Usable(v.Stores, r.Disk)-lost < int(r.MinCopies)
 	})
@@ -65,7 +88,7 @@ func BlockedByRemoval(ctx context.Context, volumes []Volume, gone Selector) ([]s
 
 // blocked names, for each volume, one policy that is in use and would block. It
 // scans the inodes only of volumes that may have such a policy.
-func blocked(ctx context.Context, volumes []Volume, blocks func(Volume, cluster.Replication) bool) (reasons []string, err error) {
+func blocked(ctx context.Context, volumes []Volume, effect string, blocks func(Volume, cluster.Replication) bool) (reasons []string, err error) {
 	for _, v := range volumes {
 		bad := slices.DeleteFunc(v.policies(), func(r cluster.Replication) bool { return !blocks(v, r) })
 		if len(bad) == 0 || !v.live() {
@@ -76,7 +99,7 @@ func blocked(ctx context.Context, volumes []Volume, blocks func(Volume, cluster.
 				return nil, fmt.Errorf("volume %s: searching for files with %s, whose writes would block: %w", v.Name(), describe(bad[0]), ctx.Err())
 			}
 			if r := a.Class.Replication(); slices.Contains(bad, r) && (a.Type == cluster.TypeDirectory || a.Type == cluster.TypeRegular) {
-				reasons = append(reasons, fmt.Sprintf("volume %s: writes with %s would block: too few stores would remain for min_copies", v.Name(), describe(r)))
+				reasons = append(reasons, fmt.Sprintf("volume %s: writes with %s %s", v.Name(), describe(r), effect))
 				break
 			}
 		}

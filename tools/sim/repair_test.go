@@ -36,7 +36,7 @@ func TestBrokenRepair(t *testing.T) {
 		want    string
 	}{
 		{"a member is added before it has all", BreakFill, 0, 0, 0, "not durable"},
-		{"copies go from a store that is being filled", 0, 0, collectSettled, 0, "deletes its copy"},
+		{"copies go from a store that is being filled", 0, 0, collectSettled, 0, "not durable"},
 		{"a late or second pull replaces a copy", BreakLate | BreakTwice, 0, 0, 254, "not durable"},
 		{"a set is moved while it is written to", 0, coreSetEpoch | coreQuiet, 0, 68, "not durable"},
 	} {

@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -140,7 +141,7 @@ func (c *Client) send(ctx context.Context, r *Route, args []reflect.Value) (io.R
 	defer response.Body.Close()
 	var f failure
 	if err := json.NewDecoder(response.Body).Decode(&f); err != nil || f.Error == "" {
-		return nil, fmt.Errorf("unexpected response from the server: %s; check that it runs the same version as this command", response.Status)
+		return nil, cluster.ENOTSUP.Errorf("unexpected response from the server: %s; check that it runs the same version as this command", response.Status)
 	}
 	return nil, f.err()
 }

@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -10,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/eventlog"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
@@ -91,5 +93,12 @@ func TestQueryParameters(t *testing.T) {
 	}
 	if _, err := c.Events(t.Context(), events); err != nil || !reflect.DeepEqual(got, events) {
 		t.Errorf("got %+v, %v", got, err)
+	}
+}
+
+func TestCallThatTheServerLacks(t *testing.T) {
+	c := newClient("", direct{newHandler(&Endpoints{})})
+	if _, err := c.Datasets(t.Context(), "main"); !errors.Is(err, cluster.ENOTSUP) {
+		t.Errorf("got %v, want ENOTSUP", err)
 	}
 }

@@ -3,6 +3,7 @@ package apply
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 
 	"go.yaml.in/yaml/v3"
@@ -45,6 +46,9 @@ func protected(d api.Dataset) bool {
 func dumpSeals(ctx context.Context, d *dumper) (list []record, _ error) {
 	for _, volume := range d.volumes {
 		datasets, err := d.client.Datasets(ctx, volume)
+		if errors.Is(err, cluster.ENOTSUP) {
+			return nil, nil // the server has not been restarted since an upgrade, and cannot list seals
+		}
 		if err != nil {
 			return nil, err
 		}

@@ -32,6 +32,7 @@ type monitor struct {
 	faults   *Faults
 	groups   *groupSet
 	lease    *servingLease
+	links    *linkMonitor
 	takeView func(*table) // adopts the cluster view in a reply
 	changed  func()       // called when the node steps aside or resumes
 
@@ -214,6 +215,10 @@ func (m *monitor) cause(id cluster.NodeID) string {
 	if id == m.cfg.Self {
 		return m.faults.Cause()
 	}
-	h, _ := m.peers.get(time.Now(), id)
+	h, known := m.peers.get(time.Now(), id)
+	// The heartbeats that carry the reason do not cross a broken link, but others relay the fact.
+	if v := m.links.view(); !known && v.Sick(id) && !v.Reaches(id, m.cfg.Self) {
+		return "it cannot reach this node; run `hawser status` there for the cause"
+	}
 	return h.Sick
 }

@@ -205,6 +205,7 @@ func newNode(cfg Config, id identity, ledger *replica.Ledger) *Node {
 		peers:    peerHealth{log: e.log, reports: map[cluster.NodeID]healthReport{}},
 	}
 	n.links = newLinkMonitor(e, n.local, n.groups, n.locator, n.monitor)
+	n.monitor.links = n.links
 	n.leader = &leadership{
 		env: e, groups: n.groups, locator: n.locator, links: n.links,
 		watcher: newWatcher(suspectAfter, cfg.DownAfter), confirmer: newConfirmer(),

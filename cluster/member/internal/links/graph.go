@@ -131,6 +131,9 @@ func (g *Graph) Reaches(from, to cluster.NodeID) bool {
 // Silent reports whether no report of a node arrives, not even through others. It may be down.
 func (g *Graph) Silent(id cluster.NodeID) bool { return g.silent[id] }
 
+// Sick reports whether a node says that it is sick, directly or through others.
+func (g *Graph) Sick(id cluster.NodeID) bool { return g.reports[id].Sick }
+
 // Rank says how fit a node is to serve clients; higher is better. All running nodes have the
 // same rank unless a link between two of them is broken.
 func (g *Graph) Rank(id cluster.NodeID) int { return g.rank[id] }

@@ -8,6 +8,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/internal/testutil/memnet"
 )
 
@@ -53,6 +54,26 @@ func TestSickNodeWithBrokenLink(t *testing.T) {
 		c.run(2 * time.Second)
 		leader.start()
 		c.observe(watchFor)
+	})
+}
+
+// TestSickNodeOutOfReach fails node.data on a node that cannot tell one of the others. That
+// one must still know, because the quorum now depends on it.
+func TestSickNodeOutOfReach(t *testing.T) {
+	single(t, func(c *testCluster) {
+		c.form(3)
+		order := c.arrange(false)
+		sick, other := order[1], order[2]
+		c.setLink(sick, other, memnet.Lose)
+		c.setLink(other, sick, memnet.Lose)
+		sick.breakData(syscall.EIO)
+		c.observe(time.Second)
+		if r := other.health(); !r.Details.Has(problem.NodeSick) {
+			c.fail("%s does not report that %s is sick", other, sick)
+		}
+		if asked := c.askSafeToStop()[other]; asked != nil {
+			c.fail("safe-to-stop on %s approves %s, although %s is sick", asked, other, sick)
+		}
 	})
 }
 

@@ -57,7 +57,8 @@ func TestImport(t *testing.T) {
 	run("sealed (files: 6,", "dataset", "import", "s3://bucket/set", "/main/set")
 	run("in use", "remote", "remove", "lake")
 	a.run(testtier.Guard, verify("dir/large", "dir/a b+é", "empty")+"head -c 1 changes; touch new 2>&1 | grep Read-only")
-	run("verified: 15 MiB, skipped: 0", "dataset", "import", "lake:set", "/main/set", "--verify")
+	// The complete read of dir/large has recorded its checksums, so only "changes" remains.
+	run("verified: 6.0 MiB, skipped: 0", "dataset", "import", "lake:set", "/main/set", "--verify")
 	a.run(testtier.Guard, "cd /mnt/nfs/main; cp set/dir/large mine; cmp set/dir/large mine; sync")
 	if out := c.must(first, "file", "/main/mine"); strings.Contains(out, "imported") {
 		t.Errorf("a client's copy depends on the bucket:\n%s", out)
@@ -88,7 +89,7 @@ func TestImport(t *testing.T) {
 	c.waitOutput(first, "the object has changed", "health")
 
 	c.must(first, "dataset", "import", "lake:set", "/main/set", "--refresh", "--copy", "--no-wait")
-	c.waitOutput(first, "unsealing", "dataset", "status", "/main/set")
+	c.waitOutput(first, "refreshing", "dataset", "status", "/main/set")
 	c.kill(leader)
 	c.start(leader)
 	c.waitOutput(first, ": done", "dataset", "status", "/main/set")

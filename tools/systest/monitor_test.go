@@ -48,7 +48,7 @@ func TestMonitoring(t *testing.T) {
 
 	c.must(1, "quota", "set", "/main", "--size", "1MiB")
 	v3.run(testtier.Guard, "while dd if=/dev/zero bs=32k count=1 conv=fsync >>/mnt/nfs/three; do sleep 0.2; done")
-	c.awaitOutput(3, "events --kind quota", `set quota: path=`, `n2 .*hard quota limit`)
+	c.awaitOutput(3, "events --kind quota", `set quota: .*path=/main size=1MiB`, `n2 .*hard quota limit.* path=/main `)
 
 	c.must(3, "snapshot", "create", "/main", "first")
 	c.wait(testtier.Guard, "node 1 saves node 3's event", func() error {

@@ -140,11 +140,13 @@ func testRollingUpgrade(t *testing.T, from release) {
 	c.roll(old, 3, 2, 1)
 	c.roll(hawser, 1, 2, 3)
 	t.Log(c.must(2, "upgrade", "status"))
-	identity := c.path(3, "data/node.json")
-	before, err := os.ReadFile(identity)
-	if err != nil {
-		t.Fatal(err)
+	data, before := c.path(3, "data"), c.path(3, "data.before")
+	c.stop(3)
+	if out, err := exec.Command("cp", "-a", data, before).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
 	}
+	c.start(3)
+	c.waitHealthy(testtier.Guard)
 	t.Log(c.must(2, "upgrade", "finish"))
 	c.roll(hawser, 1)
 	c.wantFeatureLevel(1, 6)
@@ -170,7 +172,7 @@ func testRollingUpgrade(t *testing.T, from release) {
 	c.wantRefusal(3, "use a newer hawser", "server")
 
 	t.Log("it cannot connect as a member that missed the upgrade")
-	if err := os.WriteFile(identity, before, 0o600); err != nil {
+	if err := errors.Join(os.RemoveAll(data), os.Rename(before, data)); err != nil {
 		t.Fatal(err)
 	}
 	c.start(3)

@@ -4,5 +4,5 @@
 // [Endpoints] is the only list of calls. The server's routes, the client's functions, the
 // relay of a data-only node, the audit log and the compatibility check are all derived
 // from it. To add a call, add a field there, write a method of the same name and type in
-// the backend, and call it from a command.
+// a service of the backend, and call it from a command.
 package api

@@ -62,19 +62,23 @@ func (r *Route) in(e *Endpoints) reflect.Value { return reflect.ValueOf(e).Elem(
 
 func (r *Route) hasBody() bool { return len(r.params) > 0 && len(r.query) == 0 }
 
-// Bind sets each function that is still nil to the method of the same name in service, if
-// there is one. It returns the names that remain unset, which a server does not route.
+// Bind sets each function that is still nil to the method of the same name in one of the
+// services. It returns the names that remain unset, which a server does not route.
 // It panics if a method has the wrong type.
-func (e *Endpoints) Bind(service any) (unset []string) {
+func (e *Endpoints) Bind(services ...any) (unset []string) {
 	for _, r := range Routes {
-		switch field, method := r.in(e), reflect.ValueOf(service).MethodByName(r.Name); {
-		case !field.IsNil():
-		case !method.IsValid():
+		field := r.in(e)
+		for _, service := range services {
+			switch method := reflect.ValueOf(service).MethodByName(r.Name); {
+			case !field.IsNil() || !method.IsValid():
+			case method.Type() != r.Type:
+				panic(fmt.Sprintf("api: %T.%s has type %v, but the endpoint has %v", service, r.Name, method.Type(), r.Type))
+			default:
+				field.Set(method)
+			}
+		}
+		if field.IsNil() {
 			unset = append(unset, r.Name)
-		case method.Type() != r.Type:
-			panic(fmt.Sprintf("api: %T.%s has type %v, but the endpoint has %v", service, r.Name, method.Type(), r.Type))
-		default:
-			field.Set(method)
 		}
 	}
 	return unset

@@ -4,14 +4,11 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"path"
-	"strings"
+	"slices"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/check"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/warm"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
@@ -45,195 +42,57 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// A Backend handles the calls of api.Endpoints, each in the method of the same name.
-type Backend struct{ cfg Config }
+// A Backend has the handlers of all admin calls of a node.
+type Backend struct {
+	api.Endpoints
 
-// New returns the backend of a node.
-func New(c Config) *Backend { return &Backend{c} }
+	status    *statusService
+	addresses *addressService
+}
 
-// Endpoints returns the handlers of all calls.
-func (b *Backend) Endpoints() (*api.Endpoints, error) {
-	e := &api.Endpoints{Status: func(context.Context) (api.Status, error) { return b.Status(), nil }}
-	e.ServeMonitor(b.cfg.Monitor)
-	if unset := e.Bind(b); len(unset) > 0 {
+// New builds the services, and binds each call to the service that has a method of its name.
+func New(c Config) (*Backend, error) {
+	m, servesNFS := c.Member, slices.Contains(c.Conf.Node.Roles, "nfs")
+	b := &Backend{
+		status: &statusService{
+			version: c.Version, servesNFS: servesNFS, member: m, faults: c.Faults, jobs: c.Jobs,
+			remotes: c.Remotes, disks: c.Disks, hook: c.Hook, frontEnd: c.FrontEnd,
+		},
+		addresses: &addressService{member: m, conf: c.Conf.Addresses, servesNFS: servesNFS, frontEnd: c.FrontEnd, faults: c.Faults, log: c.Logger},
+	}
+	placement := &placementCheck{member: m, repairs: c.Jobs.Repairs}
+	volumes := &volumeService{member: m, data: c.Data, placement: placement, keep: c.Conf.Volumes.Keep}
+	removals := &removalService{member: m, repairs: c.Jobs.Repairs, lostAfter: c.Conf.Repair.After}
+	buckets := &remoteService{member: m, remotes: c.Remotes, purge: c.Jobs.PurgeRemote}
+
+	b.ServeMonitor(c.Monitor)
+	unset := b.Bind(
+		b.status, b.addresses, volumes, removals, buckets,
+		&clusterService{member: m, data: c.Data},
+		&diskService{member: m, conf: c.Conf, reload: c.Reload, disks: c.Disks, removeDisk: removals.RemoveDisk},
+		&repairService{member: m, repairs: c.Jobs.Repairs},
+		&scrubService{member: m, scrubs: c.Jobs.Scrubs},
+		&inspectionService{member: m, data: c.Data, remotes: c.Remotes},
+		&exportService{member: m, exports: c.Exports},
+		&lockService{member: m, frontEnd: c.FrontEnd, log: c.Logger},
+		&cacheService{member: m, caches: c.Caches},
+		&directoryService{member: m},
+		&classService{member: m, placement: placement, namedRemote: buckets.namedRemote},
+		&quotaService{member: m},
+		&snapshotService{member: m},
+		&rollbackService{member: m, newWorker: c.Jobs.RollbackWorker},
+		&datasetService{member: m, remotes: c.Remotes},
+		&lifecycleService{member: m, remotes: c.Remotes, placement: placement, preview: c.Jobs.PreviewLifecycle},
+		&backupService{member: m, remotes: c.Remotes, directories: c.Conf.Backup.Directories, createVolume: volumes.CreateVolume},
+	)
+	if len(unset) > 0 {
 		return nil, fmt.Errorf("the backend lacks the methods %v", unset)
 	}
-	return e, nil
+	return b, nil
 }
 
-// Check checks the running cluster, and passes its progress and findings to report.
-func (b *Backend) Check(ctx context.Context, req api.CheckRequest, report func(api.CheckEvent)) (api.CheckSummary, error) {
-	return check.Live(ctx, b.cfg.Member, b.cfg.Data, b.cfg.Remotes.OpenForJob, req, report)
-}
+// LocalStatus returns the result of the Status call, which cannot fail on the node itself.
+func (b *Backend) LocalStatus() api.Status { return b.status.current() }
 
-// Init creates a cluster on this node, and waits until its first volume is writable.
-func (b *Backend) Init(ctx context.Context, req api.InitRequest) error {
-	class, err := parseClass(req.Class, cluster.Class{Copies: 3})
-	if err != nil {
-		return err
-	}
-	if class.Disk != cluster.AnyDisk {
-		return cluster.EINVAL.Errorf("cannot use disk=%v before any store exists: create the cluster, then run `hawser class set`", class.Disk)
-	}
-	if class.ReadAhead != cluster.AdaptiveReadAhead {
-		return cluster.EINVAL.Errorf("cannot use readahead=%v yet: create the cluster, then run `hawser class set`", class.ReadAhead)
-	}
-	if req.Class.Tier != (api.Tier{}) {
-		return cluster.EINVAL.Errorf("cannot use a remote yet: create the cluster, then run `hawser remote add` and `hawser class set`")
-	}
-	create := b.cfg.Member.Init
-	if req.Secure {
-		create = b.cfg.Member.Security().Init
-	}
-	if err := create(ctx, req.Name, class); err != nil {
-		return err
-	}
-	return b.cfg.Data.WaitWritable(ctx)
-}
-
-// Join adds this node to an existing cluster. A secure cluster needs req.Token.
-func (b *Backend) Join(ctx context.Context, req api.JoinRequest) error {
-	if req.Token != "" {
-		return b.cfg.Member.Security().Join(ctx, req.Address, req.Token)
-	}
-	return b.cfg.Member.Join(ctx, req.Address)
-}
-
-// Volumes lists the volumes that are open on this node, including deleted ones that are not yet
-// purged.
-func (b *Backend) Volumes(context.Context) ([]api.Volume, error) {
-	if !b.cfg.Member.Member() {
-		return nil, member.ErrNotMember
-	}
-	list := []api.Volume{}
-	for _, v := range b.cfg.Member.Volumes() {
-		list = append(list, describe(v))
-	}
-	return list, nil
-}
-
-// CreateVolume creates a volume and waits until it is writable.
-func (b *Backend) CreateVolume(ctx context.Context, req api.Volume) (api.Volume, error) {
-	class := api.Class{Consistency: req.Consistency, Copies: req.Copies, MinCopies: api.ExplicitMinCopies(req.MinCopies)}
-	c, err := parseClass(class, cluster.Class{Copies: 3})
-	if err != nil {
-		return api.Volume{}, err
-	}
-	if err := b.checkPlacement(c); err != nil {
-		return api.Volume{}, err
-	}
-	if err := b.waitForStripeSupport(ctx, c); err != nil {
-		return api.Volume{}, err
-	}
-	info, err := b.cfg.Member.CreateVolume(ctx, req.Name, c)
-	if err != nil {
-		return api.Volume{}, err
-	}
-	v, err := b.cfg.Member.Volume(info.ID)
-	if err == nil {
-		err = b.cfg.Data.WaitWritable(ctx)
-	}
-	if err == nil {
-		err = waitForSets(ctx, v, c)
-	}
-	if err != nil {
-		return api.Volume{}, err
-	}
-	return describe(v), nil
-}
-
-func describe(v *member.Volume) api.Volume {
-	record, u, class := v.Record(), v.View().Usage(), v.Class()
-	out := describeRecord(&record)
-	out.Consistency, out.Copies, out.MinCopies = class.Consistency.String(), class.Copies, class.MinCopies // the root's current class, not the initial one
-	out.Files, out.Bytes = u.Inodes, u.Bytes
-	return out
-}
-
-// Lookup resolves a path as clients see it, starting with the volume's name.
-func (b *Backend) Lookup(ctx context.Context, name string) (*member.Volume, cluster.Attr, error) {
-	parts := strings.Split(strings.Trim(path.Clean("/"+name), "/"), "/")
-	r, err := b.cfg.Member.RegistryAt(ctx)
-	if err != nil {
-		return nil, cluster.Attr{}, err
-	}
-	info, ok := r.VolumeByName(parts[0])
-	if !ok {
-		return nil, cluster.Attr{}, cluster.ENOENT.Errorf("%s: there is no volume %q: a path starts with a volume name, such as /main/data", name, parts[0])
-	}
-	v, err := b.cfg.Member.Volume(info.ID)
-	if err != nil {
-		return nil, cluster.Attr{}, err
-	}
-	if err := v.Sync(ctx); err != nil {
-		return nil, cluster.Attr{}, err
-	}
-	ino := cluster.RootIno
-	for i, part := range parts[1:] {
-		e, ok := v.View().Lookup(ino, part)
-		if !ok {
-			return nil, cluster.Attr{}, cluster.ENOENT.Errorf("%s: there is no /%s", name, strings.Join(parts[:i+2], "/"))
-		}
-		ino = e.Ino
-	}
-	a, ok := v.View().Inode(ino)
-	if !ok {
-		return nil, a, cluster.ENOENT.Errorf("%s was removed during the lookup", name)
-	}
-	return v, a, nil
-}
-
-// parseClass parses a class, and takes the settings that it omits from def.
-func parseClass(c api.Class, def cluster.Class) (cluster.Class, error) {
-	out := def
-	switch c.Consistency {
-	case "":
-	case "strict":
-		out.Consistency = cluster.Strict
-	case "relaxed":
-		out.Consistency = cluster.Relaxed
-	default:
-		return out, cluster.EINVAL.Errorf("unknown consistency %q: use strict or relaxed", c.Consistency)
-	}
-	if c.Copies > 3 {
-		return out, cluster.EINVAL.Errorf("copies is %d: it must be 1, 2 or 3", c.Copies)
-	}
-	if c.Copies > 0 {
-		out.Copies = c.Copies
-	}
-	if c.MinCopies != nil {
-		out.MinCopies = *c.MinCopies
-	}
-	if out.MinCopies > out.Copies {
-		return out, cluster.EINVAL.Errorf("min_copies=%d is more than copies=%d: lower min_copies or raise copies", out.MinCopies, out.Copies)
-	}
-	if c.Code != "" {
-		code, err := cluster.ParseCode(c.Code)
-		if err != nil {
-			return out, err
-		}
-		out.Code = code
-	}
-	if c.Disk != "" {
-		class, err := cluster.ParseDiskClass(c.Disk)
-		if err != nil {
-			return out, err
-		}
-		out.Disk = class
-	}
-	if c.Unit != "" {
-		unit, err := cluster.ParseStripeUnit(c.Unit)
-		if err != nil {
-			return out, err
-		}
-		out.Unit = unit
-	}
-	if c.ReadAhead != "" {
-		ahead, err := cluster.ParseReadAhead(c.ReadAhead)
-		if err != nil {
-			return out, err
-		}
-		out.ReadAhead = ahead
-	}
-	return out, nil
-}
+// AddConfiguredAddresses adds addresses.floating to the cluster, retrying until ctx ends.
+func (b *Backend) AddConfiguredAddresses(ctx context.Context) { b.addresses.addAllConfigured(ctx) }

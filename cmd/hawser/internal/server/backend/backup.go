@@ -11,30 +11,38 @@ import (
 	"unicode"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
 	"github.com/hawserfs/hawser/internal/objstore"
 	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/vfs/tier"
 )
+
+// backupService starts and lists the jobs that write, read and maintain backups.
+type backupService struct {
+	member       *member.Node
+	remotes      *remotes.Pool
+	directories  []string // where this node may keep backups
+	createVolume func(context.Context, api.Volume) (api.Volume, error)
+}
 
 const (
 	maxBackupLocation = 800 // bytes; an S3 key has at most 1024
 	maxBackupList     = 10000
 )
 
-func (b *Backend) backupStores() backup.Stores {
-	return backup.Stores{Node: b.cfg.Member.Self(), Cluster: b.cfg.Member.Obituary().Cluster, Remote: b.cfg.Remotes.Open, Directories: b.cfg.Conf.Backup.Directories}
+func (svc *backupService) stores() backup.Stores {
+	return backup.Stores{Node: svc.member.Self(), Cluster: svc.member.Obituary().Cluster, Remote: svc.remotes.Open, Directories: svc.directories}
 }
 
-// backupLocation resolves a location, if the feature level allows backups.
-func (b *Backend) backupLocation(ctx context.Context, name string) (l backup.Location, err error) {
-	switch _, err = b.cfg.Member.RegistryAt(ctx); {
+// resolveLocation resolves a location, if the feature level allows backups.
+func (svc *backupService) resolveLocation(ctx context.Context, name string) (l backup.Location, err error) {
+	switch _, err = svc.member.RegistryAt(ctx); {
 	case err != nil:
 		return l, err
-	case b.cfg.Member.Level() < cluster.Level5:
+	case svc.member.Level() < cluster.Level5:
 		return l, cluster.EINVAL.Errorf("backups need feature level %d: upgrade every node, then run `hawser upgrade finish`", cluster.Level5)
 	case len(name) > maxBackupLocation || strings.ContainsFunc(name, unicode.IsControl) || strings.ContainsRune(name, unicode.ReplacementChar):
 		return l, cluster.EINVAL.Errorf("a backup location must be printable UTF-8 of up to %d bytes", maxBackupLocation)
@@ -43,49 +51,44 @@ func (b *Backend) backupLocation(ctx context.Context, name string) (l backup.Loc
 	case !strings.Contains(name, ":"):
 		return l, cluster.EINVAL.Errorf("invalid backup location %q: use s3://BUCKET/PREFIX, REMOTE:PREFIX or an absolute directory", name)
 	}
-	r, prefix, err := b.cfg.Remotes.Resolve(name)
+	r, prefix, err := svc.remotes.Resolve(name)
 	if err == nil && strings.HasPrefix(prefix, tier.Root) {
 		err = cluster.EINVAL.Errorf("the prefix %s is reserved for the cold tier: choose another", tier.Root)
 	}
 	return backup.Location{Name: r.Name + ":" + strings.TrimSuffix(prefix, "/"), Remote: r.ID, Path: prefix}, err
 }
 
-func (b *Backend) backupRepository(ctx context.Context, location string) (*backup.Repository, error) {
-	l, err := b.backupLocation(ctx, location)
+func (svc *backupService) repository(ctx context.Context, location string) (*backup.Repository, error) {
+	l, err := svc.resolveLocation(ctx, location)
 	if err != nil {
 		return nil, err
 	}
-	return b.backupStores().Open(ctx, l)
+	return svc.stores().Open(ctx, l)
 }
 
-// liveVolumes returns the volumes that are not deleted. Only their jobs run.
-func (b *Backend) liveVolumes() []*member.Volume {
-	return slices.DeleteFunc(slices.Clone(b.cfg.Member.Volumes()), func(v *member.Volume) bool { return v.Record().State != registry.VolumeLive })
-}
-
-func (b *Backend) backupVolume(ctx context.Context, name string) (*member.Volume, error) {
+func (svc *backupService) wholeVolume(ctx context.Context, name string) (*member.Volume, error) {
 	if _, rest := splitVolume(name); rest != "" {
 		return nil, cluster.EINVAL.Errorf("%q is not a volume: a backup covers a whole volume, such as /main", name)
 	}
-	v, _, err := b.Lookup(ctx, name)
+	v, _, err := Lookup(ctx, svc.member, name)
 	return v, err
 }
 
 // BackupJobs lists the backup, restore, verify and prune jobs of a volume, or of all live
 // volumes if name is empty.
-func (b *Backend) BackupJobs(ctx context.Context, name string) ([]api.BackupJob, error) {
+func (svc *backupService) BackupJobs(ctx context.Context, name string) ([]api.BackupJob, error) {
 	list := []api.BackupJob{}
 	if name != "" {
-		v, err := b.backupVolume(ctx, name)
+		v, err := svc.wholeVolume(ctx, name)
 		if err != nil {
 			return nil, err
 		}
 		return append(list, backup.Statuses(v)...), nil
 	}
-	if !b.cfg.Member.Member() {
+	if !svc.member.Member() {
 		return nil, member.ErrNotMember
 	}
-	for _, v := range b.liveVolumes() {
+	for _, v := range liveVolumes(svc.member) {
 		if err := v.Sync(ctx); err != nil {
 			return nil, err
 		}
@@ -95,20 +98,20 @@ func (b *Backend) BackupJobs(ctx context.Context, name string) ([]api.BackupJob,
 }
 
 // BackupLocation checks a backup location and returns its canonical name.
-func (b *Backend) BackupLocation(ctx context.Context, location string) (string, error) {
-	l, err := b.backupLocation(ctx, location)
+func (svc *backupService) BackupLocation(ctx context.Context, location string) (string, error) {
+	l, err := svc.resolveLocation(ctx, location)
 	if err != nil {
 		return "", err
 	}
-	return l.Name, b.backupStores().Check(l)
+	return l.Name, svc.stores().Check(l)
 }
 
 // ListBackups lists up to limit backups at a location, and counts all of them.
-func (b *Backend) ListBackups(ctx context.Context, location string, limit int) (list api.BackupList, _ error) {
+func (svc *backupService) ListBackups(ctx context.Context, location string, limit int) (list api.BackupList, _ error) {
 	if limit < 1 || limit > maxBackupList {
 		return list, cluster.EINVAL.Errorf("the limit must be between 1 and %d", maxBackupList)
 	}
-	r, err := b.backupRepository(ctx, location)
+	r, err := svc.repository(ctx, location)
 	if err == nil {
 		list.Backups, list.Total, err = r.List(ctx, limit)
 	}
@@ -116,8 +119,8 @@ func (b *Backend) ListBackups(ctx context.Context, location string, limit int) (
 }
 
 // ExpiredBackups returns the backups at a location that a retention would not keep.
-func (b *Backend) ExpiredBackups(ctx context.Context, location string, keep backup.Retention) ([]uint64, error) {
-	r, err := b.backupRepository(ctx, location)
+func (svc *backupService) ExpiredBackups(ctx context.Context, location string, keep backup.Retention) ([]uint64, error) {
+	r, err := svc.repository(ctx, location)
 	if errors.Is(err, cluster.ENOENT) {
 		return []uint64{}, nil
 	} else if err != nil {
@@ -127,15 +130,15 @@ func (b *Backend) ExpiredBackups(ctx context.Context, location string, keep back
 }
 
 // CreateBackup creates or updates the job that backs up a volume to a location.
-func (b *Backend) CreateBackup(ctx context.Context, req api.CreateBackupRequest) (job api.BackupJob, _ error) {
+func (svc *backupService) CreateBackup(ctx context.Context, req api.CreateBackupRequest) (job api.BackupJob, _ error) {
 	change := func(o *backup.Options) {
 		o.Rate, o.Every = *cmp.Or(req.Rate, &o.Rate), *cmp.Or(req.Every, &o.Every)
 		o.Keep, o.Within = *cmp.Or(req.Keep, &o.Keep), *cmp.Or(req.KeepWithin, &o.Within)
 	}
 	var requested backup.Options
 	change(&requested)
-	v, volumeErr := b.backupVolume(ctx, req.Volume)
-	l, err := b.backupLocation(ctx, req.Location)
+	v, volumeErr := svc.wholeVolume(ctx, req.Volume)
+	l, err := svc.resolveLocation(ctx, req.Location)
 	if err = cmp.Or(requested.Check(), volumeErr, err); err != nil {
 		return job, err
 	}
@@ -146,14 +149,14 @@ func (b *Backend) CreateBackup(ctx context.Context, req api.CreateBackupRequest)
 		when = backup.OnSchedule
 	}
 	if req.Confirmed {
-		return b.backupStores().Create(ctx, v, l, when, change)
+		return svc.stores().Create(ctx, v, l, when, change)
 	}
-	return b.backupStores().CreateWithGrace(ctx, v, l, when, change)
+	return svc.stores().CreateWithGrace(ctx, v, l, when, change)
 }
 
 // checkedRepository opens the repository of a request whose options and backup are valid.
-func (b *Backend) checkedRepository(ctx context.Context, req api.BackupRequest) (*backup.Repository, error) {
-	r, err := b.backupRepository(ctx, req.Location)
+func (svc *backupService) checkedRepository(ctx context.Context, req api.BackupRequest) (*backup.Repository, error) {
+	r, err := svc.repository(ctx, req.Location)
 	if err = cmp.Or(req.Check(), err); err != nil {
 		return nil, err
 	}
@@ -161,25 +164,25 @@ func (b *Backend) checkedRepository(ctx context.Context, req api.BackupRequest) 
 }
 
 // VerifyBackups starts a job that verifies the backups at a location.
-func (b *Backend) VerifyBackups(ctx context.Context, req api.BackupRequest) (api.BackupJob, error) {
-	return b.maintainBackups(ctx, backup.TypeVerify, req)
+func (svc *backupService) VerifyBackups(ctx context.Context, req api.BackupRequest) (api.BackupJob, error) {
+	return svc.maintainBackups(ctx, backup.TypeVerify, req)
 }
 
 // PruneBackups starts a job that deletes the expired backups at a location. It first discards
 // the unfinished backups of cancelled jobs there.
-func (b *Backend) PruneBackups(ctx context.Context, req api.BackupRequest) (api.BackupJob, error) {
-	l, err := b.backupLocation(ctx, req.Location)
+func (svc *backupService) PruneBackups(ctx context.Context, req api.BackupRequest) (api.BackupJob, error) {
+	l, err := svc.resolveLocation(ctx, req.Location)
 	if err = cmp.Or(req.Check(), err); err != nil {
 		return api.BackupJob{}, err
 	}
 	discarded := false
-	for _, v := range b.liveVolumes() {
-		found, err := b.backupStores().Discard(ctx, v, l.Name)
+	for _, v := range liveVolumes(svc.member) {
+		found, err := svc.stores().Discard(ctx, v, l.Name)
 		if discarded = discarded || found; err != nil {
 			return api.BackupJob{}, err
 		}
 	}
-	job, err := b.maintainBackups(ctx, backup.TypePrune, req)
+	job, err := svc.maintainBackups(ctx, backup.TypePrune, req)
 	if discarded && errors.Is(err, cluster.ENOENT) { // the destination had only that unfinished backup
 		return api.BackupJob{Type: backup.TypePrune, Location: l.Name, Options: req.Options, State: backup.Done}, nil
 	}
@@ -187,12 +190,12 @@ func (b *Backend) PruneBackups(ctx context.Context, req api.BackupRequest) (api.
 }
 
 // maintainBackups records a job in the oldest live volume, because the repository's own may be elsewhere.
-func (b *Backend) maintainBackups(ctx context.Context, jobType string, req api.BackupRequest) (job api.BackupJob, _ error) {
-	r, err := b.checkedRepository(ctx, req)
+func (svc *backupService) maintainBackups(ctx context.Context, jobType string, req api.BackupRequest) (job api.BackupJob, _ error) {
+	r, err := svc.checkedRepository(ctx, req)
 	if err != nil {
 		return job, err
 	}
-	volumes := b.liveVolumes()
+	volumes := liveVolumes(svc.member)
 	if len(volumes) == 0 {
 		return job, cluster.EINVAL.Errorf("the job needs a volume to record its progress: run `hawser volume create`")
 	}
@@ -204,22 +207,22 @@ func (b *Backend) maintainBackups(ctx context.Context, jobType string, req api.B
 }
 
 // PromoteVolume turns a mirror into an ordinary, writable volume.
-func (b *Backend) PromoteVolume(ctx context.Context, req api.PromoteRequest) (api.BackupJob, error) {
-	v, err := b.backupVolume(ctx, req.Volume)
+func (svc *backupService) PromoteVolume(ctx context.Context, req api.PromoteRequest) (api.BackupJob, error) {
+	v, err := svc.wholeVolume(ctx, req.Volume)
 	if err != nil {
 		return api.BackupJob{}, err
 	}
-	return b.backupStores().Promote(ctx, v, req.Now)
+	return svc.stores().Promote(ctx, v, req.Now)
 }
 
 // CancelBackup cancels the backup, verify and prune jobs of a location, and returns them. With
 // req.Forget it also deletes their records.
-func (b *Backend) CancelBackup(ctx context.Context, req api.CancelBackupRequest) ([]api.BackupJob, error) {
-	list, err := b.BackupJobs(ctx, "")
+func (svc *backupService) CancelBackup(ctx context.Context, req api.CancelBackupRequest) ([]api.BackupJob, error) {
+	list, err := svc.BackupJobs(ctx, "")
 	if err != nil {
 		return nil, err
 	}
-	if l, err := b.backupLocation(ctx, req.Location); err == nil { // its remote may be gone
+	if l, err := svc.resolveLocation(ctx, req.Location); err == nil { // its remote may be gone
 		req.Location = l.Name
 	}
 	list = slices.DeleteFunc(list, func(j api.BackupJob) bool {
@@ -229,12 +232,12 @@ func (b *Backend) CancelBackup(ctx context.Context, req api.CancelBackupRequest)
 		return nil, cluster.ENOENT.Errorf("%q has no matching backup, verify or prune job: see `hawser backup status`; to end a restore, promote or delete its volume", req.Location)
 	}
 	for _, j := range list {
-		v, err := b.backupVolume(ctx, j.Volume)
+		v, err := svc.wholeVolume(ctx, j.Volume)
 		if err == nil {
 			err = backup.Cancel(ctx, v, j, req.Forget && j.Type != backup.TypeBackup)
 		}
 		if err == nil && req.Forget && j.Type == backup.TypeBackup {
-			err = b.forgetBackupJob(ctx, v, j)
+			err = svc.forgetBackupJob(ctx, v, j)
 		}
 		if err != nil {
 			return nil, err
@@ -245,16 +248,16 @@ func (b *Backend) CancelBackup(ctx context.Context, req api.CancelBackupRequest)
 
 // forgetBackupJob deletes a cancelled job with its snapshots and its unfinished backup. It also
 // works if the destination is gone.
-func (b *Backend) forgetBackupJob(ctx context.Context, v *member.Volume, j api.BackupJob) error {
-	if found, err := b.backupStores().Discard(ctx, v, j.Location); found && err != nil && !errors.Is(err, objstore.ErrDenied) {
+func (svc *backupService) forgetBackupJob(ctx context.Context, v *member.Volume, j api.BackupJob) error {
+	if found, err := svc.stores().Discard(ctx, v, j.Location); found && err != nil && !errors.Is(err, objstore.ErrDenied) {
 		return fmt.Errorf("the job is cancelled, but repeat the command: %w", err)
 	}
 	return backup.Cancel(ctx, v, j, true)
 }
 
 // addBackupStatus adds the jobs that are unfinished or have a lag.
-func (b *Backend) addBackupStatus(s *api.Status) {
-	for _, v := range b.liveVolumes() {
+func addBackupStatus(s *api.Status, m *member.Node) {
+	for _, v := range liveVolumes(m) {
 		for _, j := range backup.Statuses(v) {
 			if j.State != backup.Done || j.Lag > 0 {
 				s.Backups = append(s.Backups, j)

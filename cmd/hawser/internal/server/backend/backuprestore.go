@@ -14,24 +14,24 @@ import (
 )
 
 // RestoreBackup starts to restore a backup to a new volume, or one of its files or trees to a new path.
-func (b *Backend) RestoreBackup(ctx context.Context, req api.BackupRequest) (job api.BackupJob, _ error) {
-	r, err := b.checkedRepository(ctx, req)
+func (svc *backupService) RestoreBackup(ctx context.Context, req api.BackupRequest) (job api.BackupJob, _ error) {
+	r, err := svc.checkedRepository(ctx, req)
 	switch {
 	case err != nil:
 		return job, err
-	case (req.Partial || req.Source != nil) && b.cfg.Member.Level() < cluster.Level6:
+	case (req.Partial || req.Source != nil) && svc.member.Level() < cluster.Level6:
 		return job, fsm.LevelError{Feature: fsm.Feature{Name: "restores of parts of a backup", Level: cluster.Level6}}
 	case req.Source != nil:
-		return b.extractBackup(ctx, r, req)
+		return svc.extractBackup(ctx, r, req)
 	}
 	if _, rest := splitVolume(req.Volume); rest != "" {
 		return job, cluster.EINVAL.Errorf("%q is not a volume: to restore one file or tree there, name it with --path", req.Volume)
 	}
-	v, err := b.backupVolume(ctx, req.Volume)
+	v, err := svc.wholeVolume(ctx, req.Volume)
 	if errors.Is(err, cluster.ENOENT) {
 		name, _ := splitVolume(req.Volume)
-		if _, err = b.CreateVolume(ctx, api.Volume{Name: name}); err == nil {
-			v, err = b.backupVolume(ctx, name)
+		if _, err = svc.createVolume(ctx, api.Volume{Name: name}); err == nil {
+			v, err = svc.wholeVolume(ctx, name)
 		}
 	}
 	if err != nil {
@@ -40,7 +40,7 @@ func (b *Backend) RestoreBackup(ctx context.Context, req api.BackupRequest) (job
 	return r.Restore(ctx, v, req.Options)
 }
 
-func (b *Backend) extractBackup(ctx context.Context, r *backup.Repository, req api.BackupRequest) (job api.BackupJob, _ error) {
+func (svc *backupService) extractBackup(ctx context.Context, r *backup.Repository, req api.BackupRequest) (job api.BackupJob, _ error) {
 	if req.Target == nil || req.Follow {
 		return job, cluster.EINVAL.Errorf("a file or tree is restored once, to a new path: give that path, and do not use --follow")
 	}
@@ -51,7 +51,7 @@ func (b *Backend) extractBackup(ctx context.Context, r *backup.Repository, req a
 	if max(len(bytename.Escape(target)), len(req.Source.Exact())) > volume.MaxJobText {
 		return job, cluster.ENAMETOOLONG.Errorf("a path is limited to %d bytes", volume.MaxJobText)
 	}
-	v, dir, err := b.Lookup(ctx, path.Dir(target))
+	v, dir, err := Lookup(ctx, svc.member, path.Dir(target))
 	if err != nil {
 		return job, err
 	}

@@ -13,11 +13,17 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/warm"
 )
 
+// cacheService reports and warms the front-ends' caches.
+type cacheService struct {
+	member *member.Node
+	caches *warm.Service
+}
+
 const cacheStatusTimeout = 3 * time.Second
 
 // Caches returns the cache usage of every node with the nfs role.
-func (b *Backend) Caches(ctx context.Context) ([]api.NodeCache, error) {
-	run, err := b.newCacheRun(nil)
+func (svc *cacheService) Caches(ctx context.Context) ([]api.NodeCache, error) {
+	run, err := svc.newCacheRun(nil)
 	if err != nil {
 		return nil, err
 	}
@@ -33,8 +39,8 @@ func (b *Backend) Caches(ctx context.Context) ([]api.NodeCache, error) {
 
 // Warm loads a tree into the caches of the selected nodes, or unpins it. A node that fails does
 // not stop the others.
-func (b *Backend) Warm(ctx context.Context, req api.WarmRequest, progress func(api.WarmResult)) ([]api.WarmResult, error) {
-	run, err := b.newCacheRun(req.Nodes)
+func (svc *cacheService) Warm(ctx context.Context, req api.WarmRequest, progress func(api.WarmResult)) ([]api.WarmResult, error) {
+	run, err := svc.newCacheRun(req.Nodes)
 	q := warm.Request{Op: warm.Load, PinFor: req.TTL}
 	switch {
 	case err != nil:
@@ -53,7 +59,7 @@ func (b *Backend) Warm(ctx context.Context, req api.WarmRequest, progress func(a
 	case req.Pin && req.TTL == 0:
 		q.PinFor = warm.Forever
 	}
-	tree, err := b.lookupVersion(ctx, req.Path)
+	tree, err := lookupVersion(ctx, svc.member, req.Path)
 	if err != nil {
 		return nil, err
 	}
@@ -89,15 +95,15 @@ type cacheRun struct {
 }
 
 // newCacheRun selects the named nodes, or all with the nfs role.
-func (b *Backend) newCacheRun(names []string) (*cacheRun, error) {
-	if !b.cfg.Member.Member() {
+func (svc *cacheService) newCacheRun(names []string) (*cacheRun, error) {
+	if !svc.member.Member() {
 		return nil, member.ErrNotMember
 	}
-	r, err := b.cfg.Member.Registry()
+	r, err := svc.member.Registry()
 	if err != nil {
 		return nil, err
 	}
-	run := &cacheRun{service: b.cfg.Caches}
+	run := &cacheRun{service: svc.caches}
 	for _, n := range r.Nodes() {
 		if n.Roles.Has(registry.RoleNFS) && n.State != registry.NodeRemoved && (len(names) == 0 || slices.Contains(names, string(n.ID))) {
 			run.nodes = append(run.nodes, n)

@@ -4,21 +4,23 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"maps"
 	"math/rand/v2"
 	"path"
-	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
-const maxClassRoots = 20_000
+// directoryService creates directories and sets their permissions.
+type directoryService struct {
+	member *member.Node
+}
 
 // Directory describes the directory at a path. It returns nil if the path does not exist.
-func (b *Backend) Directory(ctx context.Context, name string) (*api.Directory, error) {
-	v, a, err := b.Lookup(ctx, name)
+func (svc *directoryService) Directory(ctx context.Context, name string) (*api.Directory, error) {
+	v, a, err := Lookup(ctx, svc.member, name)
 	switch {
 	case errors.Is(err, cluster.ENOENT):
 		return nil, nil
@@ -37,12 +39,12 @@ func (b *Backend) Directory(ctx context.Context, name string) (*api.Directory, e
 
 // CreateDirectory creates a directory in an existing parent. It succeeds if the directory
 // already exists.
-func (b *Backend) CreateDirectory(ctx context.Context, req api.DirectoryRequest) error {
+func (svc *directoryService) CreateDirectory(ctx context.Context, req api.DirectoryRequest) error {
 	parent, name := path.Split(path.Clean("/" + req.Exact()))
 	if err := api.CheckDirectoryName(name); err != nil {
 		return err
 	}
-	v, dir, err := b.Lookup(ctx, parent)
+	v, dir, err := Lookup(ctx, svc.member, parent)
 	if err != nil {
 		return err
 	}
@@ -51,71 +53,21 @@ func (b *Backend) CreateDirectory(ctx context.Context, req api.DirectoryRequest)
 		Attr: cluster.SetAttr{Mask: cluster.SetMode | cluster.SetUID | cluster.SetGID, Mode: req.Mode, UID: req.UID, GID: req.GID},
 	})
 	if errors.Is(err, cluster.EEXIST) { // also after a lost reply
-		_, err = b.Directory(ctx, parent+name)
+		_, err = svc.Directory(ctx, parent+name)
 	}
 	return err
 }
 
 // SetPermissions sets the mode and the owners of an empty directory.
-func (b *Backend) SetPermissions(ctx context.Context, req api.DirectoryRequest) error {
-	v, a, err := b.Lookup(ctx, req.Exact())
+func (svc *directoryService) SetPermissions(ctx context.Context, req api.DirectoryRequest) error {
+	v, a, err := Lookup(ctx, svc.member, req.Exact())
 	if err != nil {
 		return err
 	}
-	if d, err := b.Directory(ctx, req.Exact()); err != nil || d == nil || !d.Empty {
+	if d, err := svc.Directory(ctx, req.Exact()); err != nil || d == nil || !d.Empty {
 		return cmp.Or(err, cluster.EINVAL.Errorf("%q is not an empty directory: use chmod or chown on a client", req.Exact()))
 	}
 	return v.Commit(ctx, &volume.SetAttr{
 		Ino: a.Ino, Attr: cluster.SetAttr{Mask: cluster.SetMode | cluster.SetUID | cluster.SetGID, Mode: req.Mode, UID: req.UID, GID: req.GID},
 	})
-}
-
-// ClassRoots lists the directories of a volume whose class differs from their parent's.
-func (b *Backend) ClassRoots(ctx context.Context, name string) ([]api.FilePath, error) {
-	v, _, err := b.Lookup(ctx, name)
-	if err != nil {
-		return nil, err
-	}
-	var dirs []cluster.Ino
-	view := v.View()
-	for a := range view.Inodes {
-		if err := ctx.Err(); err != nil {
-			return nil, err
-		}
-		if a.Type != cluster.TypeDirectory {
-			continue
-		}
-		if parent, ok := view.Inode(a.Parent); ok && parent.Class != a.Class {
-			if dirs = append(dirs, a.Ino); len(dirs) > maxClassRoots {
-				return nil, cluster.EFBIG.Errorf("more than %d directories of volume %s differ in class from their parent", maxClassRoots, v.Name())
-			}
-		}
-	}
-	list := []api.FilePath{}
-	for _, p := range slices.Sorted(maps.Values(view.DirPaths(dirs))) {
-		list = append(list, api.NewFilePath("/"+v.Name()+p))
-	}
-	return list, nil
-}
-
-// CheckClass returns a class in canonical form, with the reason why the cluster cannot use it
-// now, if there is one.
-func (b *Backend) CheckClass(ctx context.Context, class api.Class) (api.ClassCheck, error) {
-	c, err := parseClass(class, cluster.Class{Copies: 3})
-	if err != nil {
-		return api.ClassCheck{}, err
-	}
-	if class.Remote != "none" { // remote_after may be left over from the old class
-		if err := b.applyTier(ctx, class.Tier, &c); err != nil {
-			return api.ClassCheck{}, err
-		}
-	}
-	check := api.ClassCheck{Class: b.describeClass("", c)}
-	if err = b.checkPlacement(c); err == nil {
-		err = b.waitForStripeSupport(ctx, c)
-	}
-	if err != nil {
-		check.Problem = err.Error()
-	}
-	return check, nil
 }

@@ -2,7 +2,9 @@ package backend
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -11,16 +13,26 @@ import (
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/disk"
+	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
+// diskService brings this node's own disks into the cluster.
+type diskService struct {
+	member     *member.Node
+	conf       conf.Config // the configuration at startup
+	reload     func() (conf.Config, error)
+	disks      *disk.Service
+	removeDisk func(context.Context, api.DiskRequest) (api.Consequences, error)
+}
+
 // AddDisk reloads the configuration, opens or creates the store in a directory of node.disks,
 // and waits until it is served.
-func (b *Backend) AddDisk(ctx context.Context, req api.FolderRequest) (api.Disk, error) {
-	if !b.cfg.Member.Member() {
+func (svc *diskService) AddDisk(ctx context.Context, req api.FolderRequest) (api.Disk, error) {
+	if !svc.member.Member() {
 		return api.Disk{}, member.ErrNotMember
 	}
-	c, err := b.cfg.Reload()
+	c, err := svc.reload()
 	if err != nil {
 		return api.Disk{}, err
 	}
@@ -33,15 +45,15 @@ func (b *Backend) AddDisk(ctx context.Context, req api.FolderRequest) (api.Disk,
 			c.Node.Name, strings.Join(c.Node.Disks, ", "), req.Folder)
 	}
 	dir := c.Node.Disks[at]
-	b.cfg.Disks.Retain(c.Node.Disks)
-	current, err := b.cfg.Member.RegistryAt(ctx)
+	svc.disks.Retain(c.Node.Disks)
+	current, err := svc.member.RegistryAt(ctx)
 	if err != nil {
 		return api.Disk{}, err
 	}
-	own := disk.RegisteredOn(current, cluster.NodeID(b.cfg.Conf.Node.Name))
-	as := b.cfg.Conf
+	own := disk.RegisteredOn(current, svc.member.Self())
+	as := svc.conf
 	as.Node.Classes = c.Node.Classes
-	d, err := b.cfg.Disks.Add(as, dir, req.Replaces, own)
+	d, err := svc.disks.Add(as, dir, req.Replaces, own)
 	if err != nil {
 		return api.Disk{}, err
 	}
@@ -50,9 +62,9 @@ func (b *Backend) AddDisk(ctx context.Context, req api.FolderRequest) (api.Disk,
 		return api.Disk{}, fmt.Errorf("the disk in %s has failed (%w): use another directory, or restart the node with an empty disk there and run `hawser disk replace`", dir, err)
 	}
 	for ctx.Err() == nil { // the cluster assigns its id within a heartbeat or two
-		if r, err := b.cfg.Member.Registry(); err == nil {
+		if r, err := svc.member.Registry(); err == nil {
 			if record, ok := r.StoreByUUID(d.UUID()); ok {
-				if _, served := b.cfg.Disks.Server.Local(record.ID); served {
+				if _, served := svc.disks.Server.Local(record.ID); served {
 					return api.Disk{Folder: dir, Store: record.ID, Before: before}, nil
 				}
 			}
@@ -60,4 +72,52 @@ func (b *Backend) AddDisk(ctx context.Context, req api.FolderRequest) (api.Disk,
 		wait.Sleep(ctx, 50*time.Millisecond)
 	}
 	return api.Disk{}, cluster.EAGAIN.Errorf("the disk is open, but the cluster has not assigned its store id yet: see `hawser status`")
+}
+
+// ReplaceNode joins this node in the place of the dead node of the same name. It then removes
+// the stores of that node which this one has never had, so that repair starts at once, but
+// keeps those whose removal would lose data. It can be repeated.
+func (svc *diskService) ReplaceNode(ctx context.Context, req api.JoinRequest) (done api.Replacement, err error) {
+	if err := svc.member.Replace(ctx, req.Address, req.Token); err != nil {
+		return done, err
+	}
+	r, err := svc.member.RegistryAt(ctx)
+	if err != nil {
+		return done, err
+	}
+	// A disk that is still opening, or that cannot be opened, may hold one of the old stores.
+	unavailable := svc.disks.Problems(nil)
+	missing := disk.RegisteredOn(r, svc.member.Self())
+	maps.DeleteFunc(missing, func(uuid string, _ cluster.StoreID) bool { return svc.disks.Path(uuid) != "" })
+	for _, id := range slices.Sorted(maps.Values(missing)) {
+		if len(unavailable) > 0 {
+			done.Kept = append(done.Kept, api.KeptStore{Store: id, Reasons: unavailable})
+			continue
+		}
+		if err := svc.awaitStoreDown(ctx, id); err != nil {
+			return done, err
+		}
+		switch c, err := svc.removeDisk(ctx, api.DiskRequest{Store: id}); {
+		case err == nil:
+			done.Removed = append(done.Removed, id)
+		case errors.Is(err, cluster.ENOTEMPTY):
+			done.Kept = append(done.Kept, api.KeptStore{Store: id, Reasons: c.Reasons})
+		default:
+			return done, fmt.Errorf("this node has joined, but store %d of its predecessor is not removed yet; run the command again: %w", id, err)
+		}
+	}
+	return done, nil
+}
+
+// awaitStoreDown waits until the cluster has learned from this node's heartbeats that it lacks a store.
+func (svc *diskService) awaitStoreDown(ctx context.Context, id cluster.StoreID) error {
+	for {
+		views, ok := svc.member.StoreViews(svc.conf.Repair.After)
+		if ok && !slices.ContainsFunc(views, func(v member.StoreView) bool { return v.ID == id && v.Up }) {
+			return nil
+		}
+		if !wait.Sleep(ctx, 50*time.Millisecond) {
+			return cluster.EAGAIN.Errorf("this node has joined, but store %d of its predecessor still counts as up: run the command again", id)
+		}
+	}
 }

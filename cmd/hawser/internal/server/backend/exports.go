@@ -10,17 +10,24 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/internal/bytename"
 	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/internal/problem"
 )
 
+// exportService edits and explains the export table.
+type exportService struct {
+	member  *member.Node
+	exports *exports.Service
+}
+
 // exportLookupTimeout bounds the path and name lookups of a report.
 const exportLookupTimeout = 20 * time.Second
 
-func (b *Backend) addExportStatus(s *api.Status) {
-	store := b.cfg.Member.Exports()
+func addExportStatus(s *api.Status, m *member.Node) {
+	store := m.Exports()
 	if err := store.Refresh(); err == nil {
 		s.Notices = append(s.Notices, exportNotices(store.Table())...)
 	} else if s.Cluster.Member {
@@ -44,11 +51,11 @@ func describeExport(e exports.Export) api.Export {
 }
 
 // exportDir returns the directory at a clean path. It follows no symbolic links.
-func (b *Backend) exportDir(ctx context.Context, name string) (exports.Dir, error) {
+func (svc *exportService) exportDir(ctx context.Context, name string) (exports.Dir, error) {
 	if name == "/" {
 		return exports.Root, nil
 	}
-	v, a, err := b.Lookup(ctx, name)
+	v, a, err := Lookup(ctx, svc.member, name)
 	if err != nil {
 		return exports.Dir{}, err
 	}
@@ -59,10 +66,10 @@ func (b *Backend) exportDir(ctx context.Context, name string) (exports.Dir, erro
 }
 
 // Exports lists the exports, and flags those whose directory was moved or deleted.
-func (b *Backend) Exports(ctx context.Context) ([]api.Export, error) {
+func (svc *exportService) Exports(ctx context.Context) ([]api.Export, error) {
 	ctx, cancel := context.WithTimeout(ctx, exportLookupTimeout)
 	defer cancel()
-	t, err := b.cfg.Member.Exports().Latest(ctx)
+	t, err := svc.member.Exports().Latest(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -70,7 +77,7 @@ func (b *Backend) Exports(ctx context.Context) ([]api.Export, error) {
 	for i, e := range t.Exports {
 		list[i] = describeExport(e)
 		list[i].Notice = t.NestingNotice(e)
-		if dir, err := b.exportDir(ctx, e.Path); err != nil && !errors.Is(err, cluster.ENOENT) && !errors.Is(err, cluster.ENOTDIR) {
+		if dir, err := svc.exportDir(ctx, e.Path); err != nil && !errors.Is(err, cluster.ENOENT) && !errors.Is(err, cluster.ENOTDIR) {
 			list[i].Problem = "failed to check the path: " + bytename.Escape(err.Error())
 		} else if dir != e.Dir {
 			list[i].Problem = "the exported directory was moved or deleted: set or remove this export"
@@ -80,20 +87,20 @@ func (b *Backend) Exports(ctx context.Context) ([]api.Export, error) {
 }
 
 // ChangeExports edits the export table. It returns once no node serves by the previous one.
-func (b *Backend) ChangeExports(ctx context.Context, req api.ExportRequest) (api.ExportChange, error) {
+func (svc *exportService) ChangeExports(ctx context.Context, req api.ExportRequest) (api.ExportChange, error) {
 	if req.Exports == nil || !slices.Contains([]api.ExportAction{api.ExportAdd, api.ExportSet, api.ExportRemove, api.ExportApply}, req.Action) {
 		return api.ExportChange{}, cluster.EINVAL.Errorf("the request needs a list of exports and the action add, set, remove or apply")
 	}
 	for {
 		// After a concurrent change, start again from its result.
-		if change, err := b.changeExports(ctx, req); !errors.Is(err, cluster.ECONFLICT) {
+		if change, err := svc.changeExports(ctx, req); !errors.Is(err, cluster.ECONFLICT) {
 			return change, err
 		}
 	}
 }
 
-func (b *Backend) changeExports(ctx context.Context, req api.ExportRequest) (change api.ExportChange, _ error) {
-	store := b.cfg.Member.Exports()
+func (svc *exportService) changeExports(ctx context.Context, req api.ExportRequest) (change api.ExportChange, _ error) {
+	store := svc.member.Exports()
 	old, err := store.Latest(ctx)
 	if err != nil {
 		return change, err
@@ -107,7 +114,7 @@ func (b *Backend) changeExports(ctx context.Context, req api.ExportRequest) (cha
 		if e.Line > 0 {
 			where = fmt.Sprintf("line %d: ", e.Line)
 		}
-		notices, err := b.editExport(ctx, next, req.Action, e)
+		notices, err := svc.editExport(ctx, next, req.Action, e)
 		if err != nil {
 			return change, fmt.Errorf("%s%w", where, err)
 		}
@@ -126,7 +133,7 @@ func (b *Backend) changeExports(ctx context.Context, req api.ExportRequest) (cha
 }
 
 // editExport applies one export of a request to a table that is not published yet.
-func (b *Backend) editExport(ctx context.Context, t *exports.Table, action api.ExportAction, e api.Export) (notices []string, err error) {
+func (svc *exportService) editExport(ctx context.Context, t *exports.Table, action api.ExportAction, e api.Export) (notices []string, err error) {
 	if e.Path, err = exports.CleanPath(e.Path); err != nil {
 		return nil, cluster.EINVAL.Errorf("%w", err)
 	}
@@ -138,7 +145,7 @@ func (b *Backend) editExport(ctx context.Context, t *exports.Table, action api.E
 	if err != nil {
 		return nil, cluster.EINVAL.Errorf("%w", err)
 	}
-	dir, err := b.exportDir(ctx, e.Path)
+	dir, err := svc.exportDir(ctx, e.Path)
 	if err != nil {
 		return nil, err
 	}
@@ -191,23 +198,23 @@ func exportsOnlyIn(t, other *exports.Table) []api.Export {
 }
 
 // CheckExport explains, for each address of a client, whether the exports admit it to a path.
-func (b *Backend) CheckExport(ctx context.Context, client, name string) (list []api.ExportDecision, _ error) {
+func (svc *exportService) CheckExport(ctx context.Context, client, name string) (list []api.ExportDecision, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, exportLookupTimeout)
 	defer cancel()
-	t, err := b.cfg.Member.Exports().Latest(ctx)
+	t, err := svc.member.Exports().Latest(ctx)
 	if err != nil {
 		return nil, err
 	}
-	dirs, err := b.enclosingDirs(ctx, name)
+	dirs, err := svc.enclosingDirs(ctx, name)
 	if err != nil {
 		return nil, err
 	}
-	addrs, err := b.cfg.Exports.Resolve(ctx, client)
+	addrs, err := svc.exports.Resolve(ctx, client)
 	if err != nil {
 		return nil, cluster.EINVAL.Errorf("%w", err)
 	}
 	for _, addr := range addrs {
-		x := b.cfg.Exports.Explain(ctx, t, addr, dirs)
+		x := svc.exports.Explain(ctx, t, addr, dirs)
 		d := api.ExportDecision{Address: addr, Steps: x.Steps}
 		if x.Export != nil {
 			d.Export, d.Undecided = bytename.Escape(x.Export.Path), x.Rule == nil
@@ -222,12 +229,12 @@ func (b *Backend) CheckExport(ctx context.Context, client, name string) (list []
 }
 
 // enclosingDirs returns the directories of a path, from the innermost to the root.
-func (b *Backend) enclosingDirs(ctx context.Context, name string) (dirs []exports.Dir, err error) {
+func (svc *exportService) enclosingDirs(ctx context.Context, name string) (dirs []exports.Dir, err error) {
 	if name, err = exports.CleanPath(name); err != nil {
 		return nil, cluster.EINVAL.Errorf("%w", err)
 	}
 	for ; name != "/"; name = path.Dir(name) {
-		if dir, err := b.exportDir(ctx, name); err == nil {
+		if dir, err := svc.exportDir(ctx, name); err == nil {
 			dirs = append(dirs, dir)
 		} else if !errors.Is(err, cluster.ENOTDIR) {
 			return nil, err

@@ -14,18 +14,27 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
 	"github.com/hawserfs/hawser/internal/bytename"
 	"github.com/hawserfs/hawser/vfs/tier"
 )
 
+// lifecycleService validates, previews and stores lifecycle rules.
+type lifecycleService struct {
+	member    *member.Node
+	remotes   *remotes.Pool
+	placement *placementCheck
+	preview   func(context.Context, *member.Volume, lifecycle.Spec) ([]lifecycle.Entry, error)
+}
+
 // LifecycleRules lists the rules of a directory, or of all live volumes if name is empty.
-func (b *Backend) LifecycleRules(ctx context.Context, name string) ([]api.LifecycleStatus, error) {
-	if _, err := b.cfg.Member.RegistryAt(ctx); err != nil {
+func (svc *lifecycleService) LifecycleRules(ctx context.Context, name string) ([]api.LifecycleStatus, error) {
+	if _, err := svc.member.RegistryAt(ctx); err != nil {
 		return nil, err
 	}
 	list := []api.LifecycleStatus{}
 	root, dir := splitRulePath(name)
-	for _, v := range b.cfg.Member.Volumes() {
+	for _, v := range svc.member.Volumes() {
 		if v.Record().State != registry.VolumeLive || name != "" && root != "/"+v.Name() {
 			continue
 		}
@@ -54,12 +63,12 @@ func describeRule(v *member.Volume, s lifecycle.Spec) api.LifecycleRule {
 
 // SetLifecycleRule adds or replaces a rule. Unless the request is confirmed, the deletions that
 // a changed rule causes wait for a grace period.
-func (b *Backend) SetLifecycleRule(ctx context.Context, r api.LifecycleRule) (api.LifecycleRule, error) {
-	spec, err := b.resolveRule(ctx, r)
+func (svc *lifecycleService) SetLifecycleRule(ctx context.Context, r api.LifecycleRule) (api.LifecycleRule, error) {
+	spec, err := svc.resolveRule(ctx, r)
 	if err != nil {
 		return r, err
 	}
-	v, err := b.ruleVolume(ctx, r.Path, &spec)
+	v, err := svc.ruleVolume(ctx, r.Path, &spec)
 	if err != nil {
 		return r, err
 	}
@@ -70,20 +79,20 @@ func (b *Backend) SetLifecycleRule(ctx context.Context, r api.LifecycleRule) (ap
 }
 
 // PreviewLifecycleRule lists what a rule would do, without storing it.
-func (b *Backend) PreviewLifecycleRule(ctx context.Context, r api.LifecycleRule) (api.LifecyclePreview, error) {
+func (svc *lifecycleService) PreviewLifecycleRule(ctx context.Context, r api.LifecycleRule) (api.LifecyclePreview, error) {
 	p := api.LifecyclePreview{LifecycleRule: r, Entries: []lifecycle.Entry{}}
-	spec, err := b.resolveRule(ctx, r)
+	spec, err := svc.resolveRule(ctx, r)
 	if err != nil {
 		return p, err
 	}
-	v, err := b.ruleVolume(ctx, r.Path, &spec)
+	v, err := svc.ruleVolume(ctx, r.Path, &spec)
 	if p.Missing = errors.Is(err, cluster.ENOENT); p.Missing {
-		return p, b.checkMoves(spec, cluster.Class{Copies: 1})
+		return p, svc.checkMoves(spec, cluster.Class{Copies: 1})
 	}
 	if err != nil {
 		return p, err
 	}
-	p.Entries, err = b.cfg.Jobs.PreviewLifecycle(ctx, v, spec)
+	p.Entries, err = svc.preview(ctx, v, spec)
 	for i := range p.Entries {
 		p.Entries[i].Name = bytename.Escape(p.Entries[i].Name)
 	}
@@ -91,9 +100,9 @@ func (b *Backend) PreviewLifecycleRule(ctx context.Context, r api.LifecycleRule)
 }
 
 // RemoveLifecycleRule removes a rule. The directory need not exist.
-func (b *Backend) RemoveLifecycleRule(ctx context.Context, r api.LifecycleRule) (api.LifecycleRule, error) {
+func (svc *lifecycleService) RemoveLifecycleRule(ctx context.Context, r api.LifecycleRule) (api.LifecycleRule, error) {
 	root, dir := splitRulePath(r.Path)
-	v, _, err := b.Lookup(ctx, root)
+	v, _, err := Lookup(ctx, svc.member, root)
 	if err != nil {
 		return r, err
 	}
@@ -107,20 +116,20 @@ func (b *Backend) RemoveLifecycleRule(ctx context.Context, r api.LifecycleRule) 
 }
 
 // resolveRule validates a rule and finds its remotes.
-func (b *Backend) resolveRule(ctx context.Context, r api.LifecycleRule) (lifecycle.Spec, error) {
+func (svc *lifecycleService) resolveRule(ctx context.Context, r api.LifecycleRule) (lifecycle.Spec, error) {
 	root, dir := splitRulePath(r.Path)
 	spec := lifecycle.Spec{Rule: r.Rule, Dir: dir}
 	if err := r.Check(r.Path); err != nil {
 		return spec, cluster.EINVAL.Errorf("%w", err)
 	}
-	if _, err := b.cfg.Member.RegistryAt(ctx); err != nil {
+	if _, err := svc.member.RegistryAt(ctx); err != nil {
 		return spec, err
 	}
-	if b.cfg.Member.Level() < cluster.Level5 {
+	if svc.member.Level() < cluster.Level5 {
 		return spec, cluster.EINVAL.Errorf("lifecycle rules need feature level %d: upgrade every node, then run `hawser upgrade finish`", cluster.Level5)
 	}
 	if r.Remote != "" {
-		remote, err := b.cfg.Remotes.Named(r.Remote)
+		remote, err := svc.remotes.Named(r.Remote)
 		if err != nil {
 			return spec, err
 		}
@@ -129,26 +138,26 @@ func (b *Backend) resolveRule(ctx context.Context, r api.LifecycleRule) (lifecyc
 	if r.CopyTo == "" {
 		return spec, nil
 	}
-	remote, prefix, err := b.cfg.Remotes.Resolve(r.CopyTo)
+	remote, prefix, err := svc.remotes.Resolve(r.CopyTo)
 	if err != nil {
 		return spec, err
 	}
 	spec.CopyRemote, spec.CopyPrefix = remote.ID, prefix
-	return spec, b.checkCopyDestination(root+dir, spec)
+	return spec, svc.checkCopyDestination(root+dir, spec)
 }
 
 // checkCopyDestination keeps the names that clients choose from overwriting the objects of
 // the cold tier, of a backup or of another directory's rule.
-func (b *Backend) checkCopyDestination(name string, spec lifecycle.Spec) error {
+func (svc *lifecycleService) checkCopyDestination(name string, spec lifecycle.Spec) error {
 	overlaps := func(prefix string) bool {
 		return strings.HasPrefix(prefix, spec.CopyPrefix) || strings.HasPrefix(spec.CopyPrefix, prefix)
 	}
 	if overlaps(tier.Root) {
 		return cluster.EINVAL.Errorf("cannot copy to %q: the copies need a prefix of their own within the remote, such as REMOTE:checkpoints", spec.CopyTo)
 	}
-	for _, v := range b.cfg.Member.Volumes() {
+	for _, v := range svc.member.Volumes() {
 		for _, j := range backup.Statuses(v) {
-			if remote, prefix, err := b.cfg.Remotes.Resolve(j.Location); err == nil && remote.ID == spec.CopyRemote && overlaps(prefix) {
+			if remote, prefix, err := svc.remotes.Resolve(j.Location); err == nil && remote.ID == spec.CopyRemote && overlaps(prefix) {
 				return cluster.EEXIST.Errorf("%q holds backups, which the copies could overwrite: choose a separate prefix", j.Location)
 			}
 		}
@@ -162,9 +171,9 @@ func (b *Backend) checkCopyDestination(name string, spec lifecycle.Spec) error {
 }
 
 // ruleVolume returns the volume of a path, if the path can have the rule. It sets spec.Glob.
-func (b *Backend) ruleVolume(ctx context.Context, name string, spec *lifecycle.Spec) (*member.Volume, error) {
+func (svc *lifecycleService) ruleVolume(ctx context.Context, name string, spec *lifecycle.Spec) (*member.Volume, error) {
 	root, _ := splitRulePath(name)
-	v, _, err := b.Lookup(ctx, root)
+	v, _, err := Lookup(ctx, svc.member, root)
 	if err == nil {
 		err = spec.ResolveGlob(v.View())
 	}
@@ -174,23 +183,23 @@ func (b *Backend) ruleVolume(ctx context.Context, name string, spec *lifecycle.S
 	if spec.Glob {
 		name = root + spec.Base()
 	}
-	_, a, err := b.Lookup(ctx, name)
+	_, a, err := Lookup(ctx, svc.member, name)
 	switch {
 	case err != nil:
 		return nil, err
 	case a.Type != cluster.TypeDirectory:
 		return nil, cluster.ENOTDIR.Errorf("%q is not a directory", name)
-	case spec.Glob && b.cfg.Member.Level() < cluster.Level6:
+	case spec.Glob && svc.member.Level() < cluster.Level6:
 		return nil, cluster.EINVAL.Errorf("wildcards in the path of a rule need feature level %d: upgrade every node, then run `hawser upgrade finish`", cluster.Level6)
 	}
-	return v, b.checkMoves(*spec, a.Class)
+	return v, svc.checkMoves(*spec, a.Class)
 }
 
 // checkMoves checks that the cluster has the disks for each class that a rule leads to.
-func (b *Backend) checkMoves(spec lifecycle.Spec, from cluster.Class) error {
+func (svc *lifecycleService) checkMoves(spec lifecycle.Spec, from cluster.Class) error {
 	for _, age := range []time.Duration{spec.CodeAfter, spec.DiskAfter} {
 		if to := spec.ClassAt(from, age); to != from {
-			if err := b.checkPlacement(to); err != nil {
+			if err := svc.placement.check(to); err != nil {
 				return err
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"iter"
+	"log/slog"
 	"maps"
 	"math"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/failover"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/pathfind"
 	"github.com/hawserfs/hawser/internal/bytename"
 	"github.com/hawserfs/hawser/nfsd/nlmhost"
@@ -21,21 +23,28 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
+// lockService lists and breaks the clients' locks.
+type lockService struct {
+	member   *member.Node
+	frontEnd func() *failover.FrontEnd
+	log      *slog.Logger
+}
+
 const maxListedLocks = 20_000
 
 var errNotServing = cluster.EAGAIN.Errorf("this node is not serving NFS: run the command on one that is")
 
 // Locks lists the locks and NFSv3 shares of a file or a volume, or of all volumes if path is
 // empty.
-func (b *Backend) Locks(ctx context.Context, path string) (api.LockList, error) {
+func (svc *lockService) Locks(ctx context.Context, path string) (api.LockList, error) {
 	list := api.LockList{Locks: []api.Lock{}}
-	clients, err := b.clientRecords(ctx)
+	clients, err := svc.clientRecords(ctx)
 	if err != nil {
 		return list, err
 	}
-	volumes, only := b.cfg.Member.Volumes(), cluster.Ino(0)
+	volumes, only := svc.member.Volumes(), cluster.Ino(0)
 	if path != "" && path != "/" {
-		v, a, err := b.Lookup(ctx, path)
+		v, a, err := Lookup(ctx, svc.member, path)
 		switch {
 		case err != nil:
 			return list, err
@@ -122,21 +131,21 @@ func heldLocks(vol *member.Volume, only cluster.Ino, clients clientRecords) iter
 }
 
 // BreakLock releases the lock or share with an id from Locks. Its holder is not notified.
-func (b *Backend) BreakLock(ctx context.Context, id string) (api.Lock, error) {
-	clients, err := b.clientRecords(ctx)
+func (svc *lockService) BreakLock(ctx context.Context, id string) (api.Lock, error) {
+	clients, err := svc.clientRecords(ctx)
 	if err != nil {
 		return api.Lock{}, err
 	}
-	front := b.cfg.FrontEnd()
+	front := svc.frontEnd()
 	if front == nil {
 		return api.Lock{}, errNotServing
 	}
-	for _, v := range b.cfg.Member.Volumes() {
+	for _, v := range svc.member.Volumes() {
 		if err := v.Sync(ctx); err != nil {
 			return api.Lock{}, err
 		}
 		if h, ok := findLock(heldLocks(v, 0, clients), id); ok {
-			b.cfg.Logger.Warn("breaking a lock", "client", h.Name, "addr", h.Address, "id", id, "volume", h.Volume, "inode", h.Inode)
+			svc.log.Warn("breaking a lock", "client", h.Name, "addr", h.Address, "id", id, "volume", h.Volume, "inode", h.Inode)
 			return h.Lock, h.release(vfs.NewRequest(ctx, vfs.Cred{}), front.FS(), v)
 		}
 	}
@@ -162,17 +171,17 @@ func (h *heldLock) release(r *vfs.Request, fs vfs.FS, v *member.Volume) error {
 }
 
 // BreakLocks releases all locks, shares and opens of a client, given by its id from Locks.
-func (b *Backend) BreakLocks(ctx context.Context, id string) (holder api.LockHolder, _ error) {
+func (svc *lockService) BreakLocks(ctx context.Context, id string) (holder api.LockHolder, _ error) {
 	client, err := strconv.ParseUint(id, 16, 64)
 	if err != nil || client == math.MaxUint64 {
 		return holder, cluster.EINVAL.Errorf("%q is not a client id: use the CLIENT column of `hawser locks list`", id)
 	}
-	clients, err := b.clientRecords(ctx)
-	front := b.cfg.FrontEnd()
+	clients, err := svc.clientRecords(ctx)
+	front := svc.frontEnd()
 	switch {
 	case err != nil:
 		return holder, err
-	case b.cfg.Member.Level() < cluster.Level3:
+	case svc.member.Level() < cluster.Level3:
 		return holder, cluster.EINVAL.Errorf("breaking locks needs feature level %d: upgrade every node, then run `hawser upgrade finish`", cluster.Level3)
 	case front == nil:
 		return holder, errNotServing
@@ -185,15 +194,15 @@ func (b *Backend) BreakLocks(ctx context.Context, id string) (holder api.LockHol
 		return holder, cluster.ENOENT.Errorf("client %s holds no locks: see `hawser locks list`", id)
 	}
 	holder = clients.describe(client, owners[client])
-	b.cfg.Logger.Warn("breaking a client's locks", "client", holder.Name, "addr", holder.Address, "id", holder.Client)
+	svc.log.Warn("breaking a client's locks", "client", holder.Name, "addr", holder.Address, "id", holder.Client)
 	return holder, front.BreakLocks(ctx, client)
 }
 
 // clientRecords holds the records of NFSv4 clients by id.
 type clientRecords map[uint64]cluster.ClientRecord
 
-func (b *Backend) clientRecords(ctx context.Context) (clientRecords, error) {
-	r, err := b.cfg.Member.RegistryAt(ctx)
+func (svc *lockService) clientRecords(ctx context.Context) (clientRecords, error) {
+	r, err := svc.member.RegistryAt(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -16,6 +16,11 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
+// quotaService manages quotas and reports usage.
+type quotaService struct {
+	member *member.Node
+}
+
 var quotaKinds = map[api.QuotaKind]volume.QuotaKind{
 	"": volume.QuotaTree, api.QuotaTree: volume.QuotaTree, api.QuotaEachChild: volume.QuotaEachChild,
 	api.QuotaUser: volume.QuotaUser, api.QuotaGroup: volume.QuotaGroup,
@@ -28,8 +33,8 @@ type quotaRef struct {
 	path   string
 }
 
-func (b *Backend) resolveQuota(ctx context.Context, req api.QuotaRequest) (quotaRef, error) {
-	v, a, err := b.Lookup(ctx, req.Path)
+func (svc *quotaService) resolveQuota(ctx context.Context, req api.QuotaRequest) (quotaRef, error) {
+	v, a, err := Lookup(ctx, svc.member, req.Path)
 	ref := quotaRef{v, volume.QuotaTarget{Kind: quotaKinds[req.Kind], ID: uint64(a.Ino)}, path.Clean("/" + req.Path)}
 	owner := req.Kind == api.QuotaUser || req.Kind == api.QuotaGroup
 	switch {
@@ -85,8 +90,8 @@ func describeQuota(v volume.View, record *volume.Quota, kind volume.QuotaKind) (
 }
 
 // Quota returns the limits and usage of one quota, or ENOENT.
-func (b *Backend) Quota(ctx context.Context, req api.QuotaRequest) (api.Quota, error) {
-	ref, err := b.resolveQuota(ctx, req)
+func (svc *quotaService) Quota(ctx context.Context, req api.QuotaRequest) (api.Quota, error) {
+	ref, err := svc.resolveQuota(ctx, req)
 	if err != nil {
 		return api.Quota{}, err
 	}
@@ -94,12 +99,12 @@ func (b *Backend) Quota(ctx context.Context, req api.QuotaRequest) (api.Quota, e
 }
 
 // SetQuota creates or changes a quota. The limits that the request omits keep their values.
-func (b *Backend) SetQuota(ctx context.Context, req api.QuotaRequest) (api.Quota, error) {
-	return retrySwap(ctx, req, b.trySetQuota)
+func (svc *quotaService) SetQuota(ctx context.Context, req api.QuotaRequest) (api.Quota, error) {
+	return retrySwap(ctx, req, svc.trySetQuota)
 }
 
-func (b *Backend) trySetQuota(ctx context.Context, req api.QuotaRequest) (api.Quota, error) {
-	ref, err := b.resolveQuota(ctx, req)
+func (svc *quotaService) trySetQuota(ctx context.Context, req api.QuotaRequest) (api.Quota, error) {
+	ref, err := svc.resolveQuota(ctx, req)
 	if err != nil {
 		return api.Quota{}, err
 	}
@@ -113,7 +118,7 @@ func (b *Backend) trySetQuota(ctx context.Context, req api.QuotaRequest) (api.Qu
 		err = cluster.EINVAL.Errorf("the soft limit of %d files exceeds the hard limit of %d", soft.Inodes, hard.Inodes)
 	case req.Kind == api.QuotaEachChild && limits == volume.Limits{}:
 		err = cluster.EINVAL.Errorf("an each-child quota needs a limit; to remove it, run `hawser quota remove --each-child`")
-	case b.cfg.Member.Level() < cluster.Level5:
+	case svc.member.Level() < cluster.Level5:
 		err = ref.volume.SetQuota(ctx, ref.target, limits)
 	default:
 		err = ref.volume.Commit(ctx, volume.SwapQuota{Target: ref.target, Old: old, New: limits})
@@ -125,8 +130,8 @@ func (b *Backend) trySetQuota(ctx context.Context, req api.QuotaRequest) (api.Qu
 }
 
 // RemoveQuota removes a quota. It returns ENOENT if there is none.
-func (b *Backend) RemoveQuota(ctx context.Context, req api.QuotaRequest) error {
-	ref, err := b.resolveQuota(ctx, req)
+func (svc *quotaService) RemoveQuota(ctx context.Context, req api.QuotaRequest) error {
+	ref, err := svc.resolveQuota(ctx, req)
 	if err == nil {
 		_, err = ref.get() // no quota exists below feature level 4
 	}
@@ -137,13 +142,13 @@ func (b *Backend) RemoveQuota(ctx context.Context, req api.QuotaRequest) error {
 }
 
 // Quotas lists the quotas at and below a path, ordered by path.
-func (b *Backend) Quotas(ctx context.Context, name string) ([]api.Quota, error) {
-	if !b.cfg.Member.Member() {
+func (svc *quotaService) Quotas(ctx context.Context, name string) ([]api.Quota, error) {
+	if !svc.member.Member() {
 		return nil, member.ErrNotMember
 	}
-	volumes, prefix := b.cfg.Member.Volumes(), path.Clean("/"+name)
+	volumes, prefix := svc.member.Volumes(), path.Clean("/"+name)
 	if prefix != "/" {
-		v, _, err := b.Lookup(ctx, name)
+		v, _, err := Lookup(ctx, svc.member, name)
 		if err != nil {
 			return nil, err
 		}
@@ -184,8 +189,8 @@ func volumeQuotas(v volume.View, root string) (list []api.Quota) {
 }
 
 // DiskUsage returns the usage of a quota tree or of a whole volume.
-func (b *Backend) DiskUsage(ctx context.Context, name string) (api.DiskUsage, error) {
-	ref, err := b.resolveQuota(ctx, api.QuotaRequest{Path: name})
+func (svc *quotaService) DiskUsage(ctx context.Context, name string) (api.DiskUsage, error) {
+	ref, err := svc.resolveQuota(ctx, api.QuotaRequest{Path: name})
 	if err != nil {
 		return api.DiskUsage{}, err
 	}

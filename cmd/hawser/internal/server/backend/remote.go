@@ -21,6 +21,14 @@ import (
 	"github.com/hawserfs/hawser/vfs/tier"
 )
 
+// remoteService manages the records of object stores.
+type remoteService struct {
+	member  *member.Node
+	remotes *remotes.Pool
+	// purge deletes the objects that purged volumes have left in a remote.
+	purge func(context.Context, registry.Remote) error
+}
+
 // remoteTestTimeout bounds the listing that precedes a change of a remote.
 const remoteTestTimeout = 20 * time.Second
 
@@ -32,8 +40,8 @@ func describeRemote(r registry.Remote) api.Remote {
 }
 
 // Remotes lists the remotes with their current problems, and without their keys.
-func (b *Backend) Remotes(ctx context.Context) ([]api.Remote, error) {
-	v, err := b.cfg.Member.RegistryAt(ctx)
+func (svc *remoteService) Remotes(ctx context.Context) ([]api.Remote, error) {
+	v, err := svc.member.RegistryAt(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -41,7 +49,7 @@ func (b *Backend) Remotes(ctx context.Context) ([]api.Remote, error) {
 	for _, r := range v.Remotes() {
 		if !r.Removed {
 			d := describeRemote(r)
-			d.Problem = b.cfg.Remotes.Problem(r.ID)
+			d.Problem = svc.remotes.Problem(r.ID)
 			list = append(list, d)
 		}
 	}
@@ -49,17 +57,17 @@ func (b *Backend) Remotes(ctx context.Context) ([]api.Remote, error) {
 }
 
 // namedRemote returns the current record of a remote.
-func (b *Backend) namedRemote(ctx context.Context, name string) (registry.Remote, error) {
-	if _, err := b.cfg.Member.RegistryAt(ctx); err != nil {
+func (svc *remoteService) namedRemote(ctx context.Context, name string) (registry.Remote, error) {
+	if _, err := svc.member.RegistryAt(ctx); err != nil {
 		return registry.Remote{}, err
 	}
-	return b.cfg.Remotes.Named(name)
+	return svc.remotes.Named(name)
 }
 
 // AddRemote adds a remote. Unless req.NoCheck is set, it first tests that the bucket can be
 // listed.
-func (b *Backend) AddRemote(ctx context.Context, req api.RemoteRequest) (api.Remote, error) {
-	v, err := b.cfg.Member.RegistryAt(ctx)
+func (svc *remoteService) AddRemote(ctx context.Context, req api.RemoteRequest) (api.Remote, error) {
+	v, err := svc.member.RegistryAt(ctx)
 	if err != nil {
 		return api.Remote{}, err
 	}
@@ -70,7 +78,7 @@ func (b *Backend) AddRemote(ctx context.Context, req api.RemoteRequest) (api.Rem
 	if old, _ := v.Remote(r.ID); old.Reserved() && v.Level() < cluster.Level6 {
 		return api.Remote{}, fsm.LevelError{Feature: fsm.Feature{Name: "remotes that a recovery has lost", Level: cluster.Level6}}
 	}
-	return b.saveRemote(ctx, r, req)
+	return svc.saveRemote(ctx, r, req)
 }
 
 // newRemote returns the record for a request. It has the id of a removed remote at the same
@@ -119,28 +127,28 @@ func setIfGiven[T any](field, value *T) {
 }
 
 // SetRemote changes the settings of a remote. Its bucket and prefix cannot change.
-func (b *Backend) SetRemote(ctx context.Context, req api.RemoteRequest) (api.Remote, error) {
+func (svc *remoteService) SetRemote(ctx context.Context, req api.RemoteRequest) (api.Remote, error) {
 	if req.URL != "" {
 		return api.Remote{}, cluster.EINVAL.Errorf("the bucket and prefix of a remote cannot change: add another remote")
 	}
-	r, err := b.namedRemote(ctx, req.Name)
+	r, err := svc.namedRemote(ctx, req.Name)
 	if err != nil {
 		return api.Remote{}, err
 	}
 	endpoint := r.Endpoint
 	if applyRemoteRequest(&r, req); r.Endpoint != endpoint && !req.NoCheck {
-		if err := b.checkRemoteHasData(ctx, r); err != nil {
+		if err := svc.checkRemoteHasData(ctx, r); err != nil {
 			return api.Remote{}, cluster.EINVAL.Errorf("%w; nothing was saved: the new endpoint must have the same objects, unless you use --no-check", err)
 		}
 	}
-	return b.saveRemote(ctx, r, req)
+	return svc.saveRemote(ctx, r, req)
 }
 
 // checkRemoteHasData looks up a few of each volume's objects with the settings of r.
-func (b *Backend) checkRemoteHasData(ctx context.Context, r registry.Remote) error {
+func (svc *remoteService) checkRemoteHasData(ctx context.Context, r registry.Remote) error {
 	const perVolume = 4
 	var sample []volume.Object
-	if err := b.eachPossibleUser(ctx, r, func(v *member.Volume) {
+	if err := svc.eachPossibleUser(ctx, r, func(v *member.Volume) {
 		limit := len(sample) + perVolume
 		v.View().Objects(r.ID, func(_ cluster.BlobID, o volume.Object) bool {
 			sample = append(sample, o)
@@ -149,7 +157,7 @@ func (b *Backend) checkRemoteHasData(ctx context.Context, r registry.Remote) err
 	}); err != nil {
 		return err
 	}
-	s, err := b.cfg.Remotes.Dial(r)
+	s, err := svc.remotes.Dial(r)
 	if err != nil {
 		return err
 	}
@@ -165,22 +173,22 @@ func (b *Backend) checkRemoteHasData(ctx context.Context, r registry.Remote) err
 	return nil
 }
 
-func (b *Backend) saveRemote(ctx context.Context, r registry.Remote, req api.RemoteRequest) (api.Remote, error) {
-	if err := b.validateRemote(ctx, r, !req.NoCheck); err != nil {
+func (svc *remoteService) saveRemote(ctx context.Context, r registry.Remote, req api.RemoteRequest) (api.Remote, error) {
+	if err := svc.validateRemote(ctx, r, !req.NoCheck); err != nil {
 		return api.Remote{}, err
 	}
 	out := describeRemote(r)
 	if req.Endpoint != nil && strings.HasPrefix(r.Endpoint, "http:") {
 		out.Notices = append(out.Notices, "the endpoint does not use TLS, so data can be read or altered in transit")
 	}
-	return out, b.commitRemote(ctx, r)
+	return out, svc.commitRemote(ctx, r)
 }
 
-func (b *Backend) validateRemote(ctx context.Context, r registry.Remote, list bool) error {
+func (svc *remoteService) validateRemote(ctx context.Context, r registry.Remote, list bool) error {
 	if len((&registry.PutRemote{Remote: r}).AppendTo(nil)) >= registry.MaxRemoteBytes {
 		return cluster.EINVAL.Errorf("the settings exceed %d bytes: put only the server's CA in the CA file", registry.MaxRemoteBytes)
 	}
-	s, err := b.cfg.Remotes.Dial(r)
+	s, err := svc.remotes.Dial(r)
 	if err != nil {
 		return cluster.EINVAL.Errorf("%w", err)
 	}
@@ -196,9 +204,9 @@ func (b *Backend) validateRemote(ctx context.Context, r registry.Remote, list bo
 	return nil
 }
 
-func (b *Backend) commitRemote(ctx context.Context, r registry.Remote) error {
+func (svc *remoteService) commitRemote(ctx context.Context, r registry.Remote) error {
 	r.Version++
-	err := b.cfg.Member.PutRemote(ctx, r)
+	err := svc.member.PutRemote(ctx, r)
 	if errors.Is(err, cluster.ECONFLICT) || errors.Is(err, cluster.EEXIST) {
 		return cluster.EAGAIN.Errorf("another command changed the remotes at the same time: retry")
 	}
@@ -206,42 +214,42 @@ func (b *Backend) commitRemote(ctx context.Context, r registry.Remote) error {
 }
 
 // RemoveRemote removes a remote that nothing uses, and erases its keys.
-func (b *Backend) RemoveRemote(ctx context.Context, req api.RemoteRequest) (api.Remote, error) {
-	r, err := b.namedRemote(ctx, req.Name)
+func (svc *remoteService) RemoveRemote(ctx context.Context, req api.RemoteRequest) (api.Remote, error) {
+	r, err := svc.namedRemote(ctx, req.Name)
 	if err == nil {
-		err = b.checkRemoteUnused(ctx, r)
+		err = svc.checkRemoteUnused(ctx, r)
 	}
 	if err == nil && !req.NoCheck {
-		err = b.purgeBeforeRemoval(ctx, r)
+		err = svc.purgeBeforeRemoval(ctx, r)
 	}
 	if err != nil {
 		return api.Remote{}, err
 	}
 	out := describeRemote(r)
 	r.Removed, r.Keys, r.CA = true, registry.RemoteKeys{}, ""
-	return out, b.commitRemote(ctx, r)
+	return out, svc.commitRemote(ctx, r)
 }
 
-func (b *Backend) purgeBeforeRemoval(ctx context.Context, r registry.Remote) error {
+func (svc *remoteService) purgeBeforeRemoval(ctx context.Context, r registry.Remote) error {
 	ctx, cancel := context.WithTimeout(ctx, remoteTestTimeout)
 	defer cancel()
-	if err := b.cfg.Jobs.PurgeRemote(ctx, r); err != nil {
+	if err := svc.purge(ctx, r); err != nil {
 		return cluster.ECONFLICT.Errorf("remote %s may still have objects of purged volumes (%v): repeat the command later, or use --no-check to leave them there", r.Name, err)
 	}
 	return nil
 }
 
 // eachPossibleUser visits the volumes that could use r. That includes deleted volumes, which can be restored.
-func (b *Backend) eachPossibleUser(ctx context.Context, r registry.Remote, visit func(*member.Volume)) error {
-	view, err := b.cfg.Member.Registry()
+func (svc *remoteService) eachPossibleUser(ctx context.Context, r registry.Remote, visit func(*member.Volume)) error {
+	view, err := svc.member.Registry()
 	if err != nil {
 		return err
 	}
 	for _, info := range view.Volumes() {
-		if b.cfg.Member.Purged(info.ID) {
+		if svc.member.Purged(info.ID) {
 			continue
 		}
-		v, err := b.cfg.Member.Volume(info.ID)
+		v, err := svc.member.Volume(info.ID)
 		if err == nil {
 			err = v.Sync(ctx)
 		}
@@ -253,9 +261,9 @@ func (b *Backend) eachPossibleUser(ctx context.Context, r registry.Remote, visit
 	return nil
 }
 
-func (b *Backend) checkRemoteUnused(ctx context.Context, r registry.Remote) error {
+func (svc *remoteService) checkRemoteUnused(ctx context.Context, r registry.Remote) error {
 	var users []string
-	if err := b.eachPossibleUser(ctx, r, func(v *member.Volume) {
+	if err := svc.eachPossibleUser(ctx, r, func(v *member.Volume) {
 		users = append(users, remoteUsers(v, r.ID)...)
 		users = append(users, backupUsers(v, r.ID)...)
 		users = append(users, lifecycleUsers(v, r.ID)...)
@@ -282,12 +290,12 @@ func remoteUsers(v *member.Volume, id cluster.RemoteID) (users []string) {
 }
 
 // CheckRemote tests this node's access to a remote, including writes if req.Write is set.
-func (b *Backend) CheckRemote(ctx context.Context, req api.RemoteCheckRequest) (api.RemoteCheck, error) {
-	r, err := b.namedRemote(ctx, req.Name)
+func (svc *remoteService) CheckRemote(ctx context.Context, req api.RemoteCheckRequest) (api.RemoteCheck, error) {
+	r, err := svc.namedRemote(ctx, req.Name)
 	if err != nil {
 		return api.RemoteCheck{}, err
 	}
-	s, err := b.cfg.Remotes.Open(r.ID)
+	s, err := svc.remotes.Open(r.ID)
 	if err != nil {
 		return api.RemoteCheck{}, err
 	}

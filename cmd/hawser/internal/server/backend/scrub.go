@@ -21,12 +21,18 @@ import (
 	"github.com/hawserfs/hawser/vfs/adapter"
 )
 
+// scrubService runs and reports scrubs.
+type scrubService struct {
+	member *member.Node
+	scrubs *jobs.Scrubs
+}
+
 // ScrubStatus asks every node with the data role for the scrub state of its stores.
-func (b *Backend) ScrubStatus(ctx context.Context) ([]api.NodeScrubs, error) {
-	if !b.cfg.Member.Member() {
+func (svc *scrubService) ScrubStatus(ctx context.Context) ([]api.NodeScrubs, error) {
+	if !svc.member.Member() {
 		return nil, member.ErrNotMember
 	}
-	r, err := b.cfg.Member.Registry()
+	r, err := svc.member.Registry()
 	if err != nil {
 		return nil, err
 	}
@@ -41,12 +47,12 @@ func (b *Backend) ScrubStatus(ctx context.Context) ([]api.NodeScrubs, error) {
 	g.SetLimit(16)
 	for i, node := range nodes {
 		out[i] = api.NodeScrubs{Node: node.ID, Stores: []scrub.Status{}}
-		if node.ID == cluster.NodeID(b.cfg.Conf.Node.Name) {
-			out[i].Stores = b.cfg.Jobs.Scrubs.Status()
+		if node.ID == svc.member.Self() {
+			out[i].Stores = svc.scrubs.Status()
 			continue
 		}
 		g.Go(func() error {
-			a, err := b.cfg.Jobs.Scrubs.Call(ctx, node.PeerAddr, jobs.ScrubRequest{Op: jobs.ScrubStatus}, 5*time.Second)
+			a, err := svc.scrubs.Call(ctx, node.PeerAddr, jobs.ScrubRequest{Op: jobs.ScrubStatus}, 5*time.Second)
 			if err != nil {
 				out[i].Error = err.Error()
 			} else if a.Status != nil {
@@ -61,7 +67,7 @@ func (b *Backend) ScrubStatus(ctx context.Context) ([]api.NodeScrubs, error) {
 
 // scrubRun is a scrub that an operator requested.
 type scrubRun struct {
-	b      *Backend
+	svc    *scrubService
 	report func(api.ScrubEvent)
 
 	mu  sync.Mutex // guards sum and serializes report
@@ -70,11 +76,11 @@ type scrubRun struct {
 
 // Scrub verifies and repairs the copies of a path, a store, a node or the whole cluster. It
 // passes progress and problems to report.
-func (b *Backend) Scrub(ctx context.Context, req api.ScrubRequest, report func(api.ScrubEvent)) (api.ScrubSummary, error) {
-	if !b.cfg.Member.Member() {
+func (svc *scrubService) Scrub(ctx context.Context, req api.ScrubRequest, report func(api.ScrubEvent)) (api.ScrubSummary, error) {
+	if !svc.member.Member() {
 		return api.ScrubSummary{}, member.ErrNotMember
 	}
-	d := &scrubRun{b: b, report: report, sum: api.ScrubSummary{Stores: []cluster.StoreID{}}}
+	d := &scrubRun{svc: svc, report: report, sum: api.ScrubSummary{Stores: []cluster.StoreID{}}}
 	if req.Path != "" {
 		if req.Node != "" || req.Store != 0 {
 			return d.sum, cluster.EINVAL.Errorf("cannot combine a path with a node or store: specify only one")
@@ -82,7 +88,7 @@ func (b *Backend) Scrub(ctx context.Context, req api.ScrubRequest, report func(a
 		err := d.path(ctx, req.Path)
 		return d.sum, err
 	}
-	r, err := b.cfg.Member.RegistryAt(ctx)
+	r, err := svc.member.RegistryAt(ctx)
 	if err != nil {
 		return d.sum, err
 	}
@@ -149,7 +155,7 @@ func (d *scrubRun) store(ctx context.Context, id cluster.StoreID) error {
 	var sum scrub.Counts
 	reported := time.Now()
 	for {
-		a, err := d.b.cfg.Jobs.Scrubs.Ask(ctx, id, jobs.ScrubRequest{Op: jobs.ScrubStep, Store: id, After: after}, stepTimeout)
+		a, err := d.svc.scrubs.Ask(ctx, id, jobs.ScrubRequest{Op: jobs.ScrubStep, Store: id, After: after}, stepTimeout)
 		if err == nil {
 			d.record(id, &a.Result)
 			sum.Add(a.Result.Counts)
@@ -182,7 +188,7 @@ const (
 
 // path scrubs the files at and below a path.
 func (d *scrubRun) path(ctx context.Context, path string) error {
-	v, a, err := d.b.Lookup(ctx, path)
+	v, a, err := Lookup(ctx, d.svc.member, path)
 	if err != nil {
 		return err
 	}
@@ -205,7 +211,7 @@ func (d *scrubRun) path(ctx context.Context, path string) error {
 
 // verifyCopies asks a store to verify the given blobs.
 func (d *scrubRun) verifyCopies(ctx context.Context, id cluster.StoreID, keys []cluster.BlobKey) error {
-	a, err := d.b.cfg.Jobs.Scrubs.Ask(ctx, id, jobs.ScrubRequest{Op: jobs.ScrubCheck, Store: id, Keys: keys}, stepTimeout)
+	a, err := d.svc.scrubs.Ask(ctx, id, jobs.ScrubRequest{Op: jobs.ScrubCheck, Store: id, Keys: keys}, stepTimeout)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}

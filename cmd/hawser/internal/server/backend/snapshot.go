@@ -3,7 +3,6 @@ package backend
 import (
 	"context"
 	"errors"
-	"path"
 	"strings"
 	"time"
 	"unicode"
@@ -16,16 +15,15 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
 )
 
-// splitVolume splits a path into its volume's name and the path within the volume.
-func splitVolume(name string) (vol, rest string) {
-	vol, rest, _ = strings.Cut(path.Clean("/" + name)[1:], "/")
-	return vol, rest
+// snapshotService takes, schedules, compares and restores snapshots.
+type snapshotService struct {
+	member *member.Node
 }
 
 // snapshotVolume returns a volume at a read index.
-func (b *Backend) snapshotVolume(ctx context.Context, name string) (*member.Volume, error) {
+func (svc *snapshotService) snapshotVolume(ctx context.Context, name string) (*member.Volume, error) {
 	vol, rest := splitVolume(name)
-	v, _, err := b.Lookup(ctx, "/"+vol)
+	v, _, err := Lookup(ctx, svc.member, "/"+vol)
 	switch {
 	case err != nil:
 		return nil, err
@@ -52,13 +50,13 @@ func describeSnapshot(s volume.Snapshot) api.Snapshot {
 
 // Snapshots lists the snapshots, schedule and restores of a volume, or of all volumes if name is
 // empty.
-func (b *Backend) Snapshots(ctx context.Context, name string) ([]api.VolumeSnapshots, error) {
-	if !b.cfg.Member.Member() {
+func (svc *snapshotService) Snapshots(ctx context.Context, name string) ([]api.VolumeSnapshots, error) {
+	if !svc.member.Member() {
 		return nil, member.ErrNotMember
 	}
-	volumes := b.cfg.Member.Volumes()
+	volumes := svc.member.Volumes()
 	if name != "" {
-		v, err := b.snapshotVolume(ctx, name)
+		v, err := svc.snapshotVolume(ctx, name)
 		if err != nil {
 			return nil, err
 		}
@@ -90,13 +88,13 @@ func (b *Backend) Snapshots(ctx context.Context, name string) ([]api.VolumeSnaps
 }
 
 // CreateSnapshot takes a snapshot of a volume.
-func (b *Backend) CreateSnapshot(ctx context.Context, req api.SnapshotRequest) (api.Snapshot, error) {
+func (svc *snapshotService) CreateSnapshot(ctx context.Context, req api.SnapshotRequest) (api.Snapshot, error) {
 	// JSON turns bytes that are not UTF-8 into the replacement character.
 	unprintable := func(r rune) bool { return !unicode.IsPrint(r) || r == unicode.ReplacementChar }
 	if volume.CheckName(req.Name) != cluster.OK || strings.ContainsFunc(req.Name, unprintable) {
 		return api.Snapshot{}, cluster.EINVAL.Errorf("invalid snapshot name %q: use a printable UTF-8 file name of up to %d bytes, without a slash", req.Name, cluster.MaxName)
 	}
-	v, err := b.snapshotVolume(ctx, req.Volume)
+	v, err := svc.snapshotVolume(ctx, req.Volume)
 	if err != nil {
 		return api.Snapshot{}, err
 	}
@@ -116,8 +114,8 @@ func (b *Backend) CreateSnapshot(ctx context.Context, req api.SnapshotRequest) (
 }
 
 // DeleteSnapshot deletes a snapshot. Its space is freed in the background.
-func (b *Backend) DeleteSnapshot(ctx context.Context, req api.SnapshotRequest) (api.Snapshot, error) {
-	v, err := b.snapshotVolume(ctx, req.Volume)
+func (svc *snapshotService) DeleteSnapshot(ctx context.Context, req api.SnapshotRequest) (api.Snapshot, error) {
+	v, err := svc.snapshotVolume(ctx, req.Volume)
 	if err != nil {
 		return api.Snapshot{}, err
 	}
@@ -133,12 +131,12 @@ func (b *Backend) DeleteSnapshot(ctx context.Context, req api.SnapshotRequest) (
 }
 
 // ScheduleSnapshots changes a volume's snapshot schedule, and returns the result.
-func (b *Backend) ScheduleSnapshots(ctx context.Context, req api.ScheduleRequest) (api.SnapshotSchedule, error) {
-	return retrySwap(ctx, req, b.trySchedule)
+func (svc *snapshotService) ScheduleSnapshots(ctx context.Context, req api.ScheduleRequest) (api.SnapshotSchedule, error) {
+	return retrySwap(ctx, req, svc.trySchedule)
 }
 
-func (b *Backend) trySchedule(ctx context.Context, req api.ScheduleRequest) (api.SnapshotSchedule, error) {
-	v, err := b.snapshotVolume(ctx, req.Volume)
+func (svc *snapshotService) trySchedule(ctx context.Context, req api.ScheduleRequest) (api.SnapshotSchedule, error) {
+	v, err := svc.snapshotVolume(ctx, req.Volume)
 	if err != nil {
 		return api.SnapshotSchedule{}, err
 	}
@@ -150,7 +148,7 @@ func (b *Backend) trySchedule(ctx context.Context, req api.ScheduleRequest) (api
 	next := req.Apply(current.Schedule)
 	swap := volume.SwapSnapshotSchedule{Old: old, New: volume.SnapshotSchedule(next)}
 	var c fsm.Body = swap
-	switch level := b.cfg.Member.Level(); {
+	switch level := svc.member.Level(); {
 	case level < cluster.Level5:
 		c = volume.SetSnapshotSchedule{Schedule: swap.New}
 	case level < cluster.Level6:

@@ -29,11 +29,11 @@ var (
 
 func TestSnapshotsNeedLevel4(t *testing.T) {
 	ctx, n := startMember(t, cluster.Level3)
-	b := New(Config{Member: n})
+	b := &snapshotService{member: n}
 	for _, err := range []error{
 		errOf(b.CreateSnapshot(ctx, someSnapshot)),
 		errOf(b.ScheduleSnapshots(ctx, api.ScheduleRequest{Volume: "main"})),
-		errOf(b.SetQuota(ctx, api.QuotaRequest{Path: "/main", Kind: api.QuotaTree})),
+		errOf((&quotaService{member: n}).SetQuota(ctx, api.QuotaRequest{Path: "/main", Kind: api.QuotaTree})),
 	} {
 		wantError(t, err, "need feature level 4: upgrade every node")
 	}
@@ -44,7 +44,7 @@ func TestSnapshotsNeedLevel4(t *testing.T) {
 func TestCancelRestore(t *testing.T) {
 	testtier.FullOnly(t)
 	ctx, n := startMember(t, cluster.NewestLevel)
-	b := New(Config{Member: n})
+	b := &snapshotService{member: n}
 	wantError(t, errOf(b.CreateSnapshot(ctx, someSnapshot)), "")
 	begun, err := b.BeginRestore(ctx, someRestore)
 	wantError(t, err, "")
@@ -61,7 +61,7 @@ func TestCancelRestore(t *testing.T) {
 func TestConcurrentPartialUpdates(t *testing.T) {
 	testtier.FullOnly(t)
 	ctx, n := startMember(t, cluster.NewestLevel)
-	b, v := New(Config{Member: n}), n.Volumes()[0].View()
+	b, v := &snapshotService{member: n}, n.Volumes()[0].View()
 	for keep := uint16(1); keep <= 10; keep++ {
 		limit := uint64(keep)
 		var wg sync.WaitGroup
@@ -71,7 +71,7 @@ func TestConcurrentPartialUpdates(t *testing.T) {
 		}
 		for _, req := range []api.QuotaRequest{{Size: &limit}, {Files: &limit}} {
 			req.Path = "/main"
-			wg.Go(func() { wantError(t, errOf(b.SetQuota(ctx, req)), "") })
+			wg.Go(func() { wantError(t, errOf((&quotaService{member: n}).SetQuota(ctx, req)), "") })
 		}
 		wg.Wait()
 		schedule, quota := v.SnapshotSchedule(), v.QuotasOf(cluster.RootIno)[0].Hard

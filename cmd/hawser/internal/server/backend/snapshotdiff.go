@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"path"
-	"strings"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
@@ -19,20 +18,11 @@ const (
 
 var errDiffFull = errors.New("too many changes")
 
-// inodeAt returns the inode at a path within a volume, or 0. It follows no symbolic links.
-func inodeAt(v volume.View, name string) cluster.Ino {
-	ino, missing := descend(v, cluster.RootIno, strings.FieldsFunc(name, func(r rune) bool { return r == '/' }))
-	if len(missing) > 0 {
-		return 0
-	}
-	return ino
-}
-
 // DiffSnapshots lists the changes below a path between two snapshots. If to is empty, it
 // compares with the live files.
-func (b *Backend) DiffSnapshots(ctx context.Context, name, from, to string) (out api.SnapshotDiff, err error) {
+func (svc *snapshotService) DiffSnapshots(ctx context.Context, name, from, to string) (out api.SnapshotDiff, err error) {
 	vol, rest := splitVolume(name)
-	v, err := b.snapshotVolume(ctx, vol)
+	v, err := svc.snapshotVolume(ctx, vol)
 	if err != nil {
 		return out, err
 	}

@@ -38,13 +38,13 @@ func (t *treeVersion) check() error {
 }
 
 // lookupVersion is like Lookup, but also follows .snapshot/NAME as clients do.
-func (b *Backend) lookupVersion(ctx context.Context, name string) (treeVersion, error) {
+func lookupVersion(ctx context.Context, m *member.Node, name string) (treeVersion, error) {
 	vol, rest := splitVolume(name)
-	v, root, liveErr := b.Lookup(ctx, name)
+	v, root, liveErr := Lookup(ctx, m, name)
 	if !errors.Is(liveErr, cluster.ENOENT) {
 		return treeVersion{volume: v, root: root}, liveErr
 	}
-	v, _, err := b.Lookup(ctx, vol)
+	v, _, err := Lookup(ctx, m, vol)
 	if err != nil {
 		return treeVersion{}, err
 	}
@@ -67,16 +67,4 @@ func (b *Backend) lookupVersion(ctx context.Context, name string) (treeVersion, 
 	}
 	t.root = root
 	return t, t.check()
-}
-
-// descend follows names from ino as far as they exist, and returns the remaining ones.
-func descend(v volume.View, ino cluster.Ino, names []string) (_ cluster.Ino, missing []string) {
-	for i, name := range names {
-		e, ok := v.Lookup(ino, name)
-		if !ok {
-			return ino, names[i:]
-		}
-		ino = e.Ino
-	}
-	return ino, nil
 }

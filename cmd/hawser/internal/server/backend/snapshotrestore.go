@@ -46,9 +46,9 @@ func findRestore(v *member.Volume, id uint64) (api.Restore, error) {
 }
 
 // BeginRestore starts to copy a file or tree from a snapshot to a new path in the same volume.
-func (b *Backend) BeginRestore(ctx context.Context, req api.RestoreRequest) (api.Restore, error) {
+func (svc *snapshotService) BeginRestore(ctx context.Context, req api.RestoreRequest) (api.Restore, error) {
 	vol, _ := splitVolume(req.Source.Exact())
-	v, err := b.snapshotVolume(ctx, vol)
+	v, err := svc.snapshotVolume(ctx, vol)
 	if err != nil {
 		return api.Restore{}, err
 	}
@@ -94,8 +94,8 @@ func planRestore(v volume.View, req api.RestoreRequest) (c volume.BeginRestore, 
 }
 
 // CancelRestore stops a restore from a snapshot, and returns its state.
-func (b *Backend) CancelRestore(ctx context.Context, req api.RestoreRef) (api.Restore, error) {
-	v, err := b.snapshotVolume(ctx, req.Volume)
+func (svc *snapshotService) CancelRestore(ctx context.Context, req api.RestoreRef) (api.Restore, error) {
+	v, err := svc.snapshotVolume(ctx, req.Volume)
 	if err == nil {
 		err = v.Commit(ctx, volume.CancelRestore{ID: req.ID})
 	}

@@ -11,9 +11,15 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/rollback"
 )
 
+// rollbackService returns directories to their state in a snapshot.
+type rollbackService struct {
+	member    *member.Node
+	newWorker func(context.Context, *member.Volume, func(rollback.Progress)) (rollback.Worker, error)
+}
+
 // PreviewRollback returns what RollBack would change now.
-func (b *Backend) PreviewRollback(ctx context.Context, req api.RollbackRequest) (api.Rollback, error) {
-	v, target, err := b.rollbackTarget(ctx, req)
+func (svc *rollbackService) PreviewRollback(ctx context.Context, req api.RollbackRequest) (api.Rollback, error) {
+	v, target, err := svc.rollbackTarget(ctx, req)
 	if err != nil {
 		return api.Rollback{}, err
 	}
@@ -22,15 +28,15 @@ func (b *Backend) PreviewRollback(ctx context.Context, req api.RollbackRequest) 
 }
 
 // RollBack makes a directory equal to its state in a snapshot.
-func (b *Backend) RollBack(ctx context.Context, req api.RollbackRequest, progress func(api.RollbackProgress)) (api.Rollback, error) {
-	v, target, err := b.rollbackTarget(ctx, req)
+func (svc *rollbackService) RollBack(ctx context.Context, req api.RollbackRequest, progress func(api.RollbackProgress)) (api.Rollback, error) {
+	v, target, err := svc.rollbackTarget(ctx, req)
 	if err != nil {
 		return api.Rollback{}, err
 	}
 	ctx, end := v.While(ctx)
 	defer end()
 	var reported time.Time
-	worker, err := b.cfg.Jobs.RollbackWorker(ctx, v, func(p rollback.Progress) {
+	worker, err := svc.newWorker(ctx, v, func(p rollback.Progress) {
 		if time.Since(reported) >= progressEvery {
 			reported = time.Now()
 			progress(api.RollbackProgress(p))
@@ -44,13 +50,13 @@ func (b *Backend) RollBack(ctx context.Context, req api.RollbackRequest, progres
 }
 
 // rollbackTarget finds a directory in a snapshot by its path, or else by its inode.
-func (b *Backend) rollbackTarget(ctx context.Context, req api.RollbackRequest) (_ *member.Volume, t rollback.Target, _ error) {
+func (svc *rollbackService) rollbackTarget(ctx context.Context, req api.RollbackRequest) (_ *member.Volume, t rollback.Target, _ error) {
 	t.Path = path.Clean("/" + req.Exact())
-	v, dir, err := b.Lookup(ctx, t.Path)
+	v, dir, err := Lookup(ctx, svc.member, t.Path)
 	switch {
 	case err != nil:
 		return nil, t, err
-	case b.cfg.Member.Level() < cluster.Level5:
+	case svc.member.Level() < cluster.Level5:
 		return nil, t, cluster.EINVAL.Errorf("rollbacks need feature level 5: upgrade every node, then run `hawser upgrade finish`")
 	case dir.Type != cluster.TypeDirectory:
 		return nil, t, cluster.ENOTDIR.Errorf("%q is not a directory: copy a single file from .snapshot, or use `hawser snapshot restore`", t.Path)

@@ -1,27 +1,49 @@
 package backend
 
 import (
-	"slices"
+	"context"
 
+	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/disk"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/failover"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/hook"
+	"github.com/hawserfs/hawser/internal/fault"
 	"github.com/hawserfs/hawser/internal/problem"
 )
 
+// statusService gathers the state and the problems of this node's components.
+type statusService struct {
+	version   string
+	servesNFS bool // this node has the nfs role
+	member    *member.Node
+	faults    *fault.Table
+	jobs      *jobs.Jobs
+	remotes   *remotes.Pool
+	disks     *disk.Service
+	hook      *hook.Runner
+	frontEnd  func() *failover.FrontEnd
+}
+
 // Status returns this node's view of the cluster, with the problems of all its components.
-// It asks no other node.
-func (b *Backend) Status() api.Status {
-	s := api.Status{Version: b.cfg.Version, Serving: []string{}, Cluster: b.cfg.Member.Status()}
+// It asks no other node, and never fails.
+func (svc *statusService) Status(context.Context) (api.Status, error) { return svc.current(), nil }
+
+func (svc *statusService) current() api.Status {
+	s := api.Status{Version: svc.version, Serving: []string{}, Cluster: svc.member.Status()}
 	c := &s.Cluster
-	c.Report(problem.Component.Each(string(c.Self), b.cfg.Faults.List())...)
-	c.Report(b.cfg.Jobs.Problems()...)
-	c.Report(b.cfg.Remotes.Problems()...)
-	b.addBackupStatus(&s)
-	b.cfg.Disks.Annotate(c)
-	c.Report(b.cfg.Hook.Problems()...)
-	s.Packing = b.cfg.Jobs.Packers.Status()
-	s.Recoding = b.cfg.Jobs.Recoders.Status()
-	b.addExportStatus(&s)
-	b.addFrontEndStatus(&s)
+	c.Report(problem.Component.Each(string(c.Self), svc.faults.List())...)
+	c.Report(svc.jobs.Problems()...)
+	c.Report(svc.remotes.Problems()...)
+	addBackupStatus(&s, svc.member)
+	svc.disks.Annotate(c)
+	c.Report(svc.hook.Problems()...)
+	s.Packing = svc.jobs.Packers.Status()
+	s.Recoding = svc.jobs.Recoders.Status()
+	addExportStatus(&s, svc.member)
+	svc.addFrontEndStatus(&s)
 	for _, p := range c.Details {
 		if p.Kind == problem.WritesBlocked {
 			s.WritesBlocked = append(s.WritesBlocked, p.Subject)
@@ -30,9 +52,9 @@ func (b *Backend) Status() api.Status {
 	return s
 }
 
-func (b *Backend) addFrontEndStatus(s *api.Status) {
+func (svc *statusService) addFrontEndStatus(s *api.Status) {
 	c, self := &s.Cluster, string(s.Cluster.Self)
-	if f := b.cfg.FrontEnd(); f != nil {
+	if f := svc.frontEnd(); f != nil {
 		s.Serving = f.Addrs()
 		s.Notices = append(s.Notices, f.Notices()...)
 		c.Report(f.DataServerProblems()...)
@@ -41,7 +63,7 @@ func (b *Backend) addFrontEndStatus(s *api.Status) {
 		}
 	}
 	explained := c.Details.Has(problem.NotMember) || c.Details.Has(problem.SelfSick)
-	if len(s.Serving) == 0 && slices.Contains(b.cfg.Conf.Node.Roles, "nfs") && !explained {
+	if len(s.Serving) == 0 && svc.servesNFS && !explained {
 		c.Report(problem.NotServing.New(self, "node %s is not serving NFS", self))
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/backend"
 )
 
 const (
@@ -37,7 +36,7 @@ func (w *world) beginBackup(full bool, keep uint32) {
 	}
 	before := newest()
 	w.backup = w.capture()
-	administer(w, (*backend.Backend).CreateBackup, api.CreateBackupRequest{Volume: "/main", Location: backupLocation, Full: full, Keep: &keep, Confirmed: true})
+	administer(w, w.admin().CreateBackup, api.CreateBackupRequest{Volume: "/main", Location: backupLocation, Full: full, Keep: &keep, Confirmed: true})
 	w.await(func() string {
 		if newest() == before {
 			return fmt.Sprintf("the backup has no snapshot: %+v", w.backupJob("/main", backup.TypeBackup, ""))
@@ -59,7 +58,7 @@ func (w *world) needBackup() {
 }
 
 func (w *world) backupJob(volume, jobType, target string) (job api.BackupJob) {
-	jobs := administer(w, (*backend.Backend).BackupJobs, volume)
+	jobs := administer(w, w.admin().BackupJobs, volume)
 	if i := slices.IndexFunc(jobs, func(j api.BackupJob) bool { return j.Type == jobType && j.Target == target }); i >= 0 {
 		job = jobs[i]
 	}
@@ -75,7 +74,7 @@ func (w *world) unlessDone(volume, jobType, target string) string {
 
 func (w *world) purgeVolume(name string) {
 	w.note("purge %s", name)
-	administer(w, (*backend.Backend).DeleteVolume, api.VolumeRequest{Volume: name[1:], Now: true}, cluster.ENOENT)
+	administer(w, w.admin().DeleteVolume, api.VolumeRequest{Volume: name[1:], Now: true}, cluster.ENOENT)
 }
 
 // restoreVolume restores the newest backup, compares it with the model, and purges it.
@@ -83,7 +82,7 @@ func restoreVolume(w *world) bool {
 	w.needBackup()
 	name, want := w.newName("/restored"), w.backup
 	w.note("restore the backup to %s", name)
-	administer(w, (*backend.Backend).RestoreBackup, api.BackupRequest{Location: backupLocation, Volume: name})
+	administer(w, w.admin().RestoreBackup, api.BackupRequest{Location: backupLocation, Volume: name})
 	w.expect(backupJob, func() string {
 		if missing := w.unlessDone(name, backup.TypeRestore, ""); missing != "" {
 			return missing
@@ -104,7 +103,7 @@ func extractEntry(w *world) bool {
 	}
 	to := w.newEntryName(w.someArea())
 	w.note("restore %s of the backup to %s", from, to)
-	administer(w, (*backend.Backend).RestoreBackup, api.BackupRequest{
+	administer(w, w.admin().RestoreBackup, api.BackupRequest{
 		Location: backupLocation, Source: new(api.NewFilePath(inMain(from))), Target: new(api.NewFilePath(inMain(to))),
 	}, cluster.EEXIST)
 	w.live[to] = w.backup.restoredCopy(from)
@@ -125,7 +124,7 @@ func updateStandby(w *world) bool {
 	}
 	w.needBackup()
 	w.note("follow the backups")
-	administer(w, (*backend.Backend).RestoreBackup, api.BackupRequest{Location: backupLocation, Volume: standbyVolume, Options: backup.Options{Follow: true}})
+	administer(w, w.admin().RestoreBackup, api.BackupRequest{Location: backupLocation, Volume: standbyVolume, Options: backup.Options{Follow: true}})
 	w.standby = true
 	w.expectStandby()
 	return true
@@ -150,7 +149,7 @@ func promoteStandby(w *world) bool {
 	}
 	w.awaitJobs(backupJob)
 	w.note("promote the follower")
-	administer(w, (*backend.Backend).PromoteVolume, api.PromoteRequest{Volume: standbyVolume})
+	administer(w, w.admin().PromoteVolume, api.PromoteRequest{Volume: standbyVolume})
 	w.disturb()
 	w.await(func() string { return w.unlessDone(standbyVolume, backup.TypeRestore, "") })
 	w.checkTree(standbyVolume, w.backup)

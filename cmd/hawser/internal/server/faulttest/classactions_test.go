@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/backend"
 	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
@@ -32,7 +31,7 @@ func (w *world) convertSomething(class api.Class) bool {
 	}
 	w.note("convert %s to copies=%d ec=%q remote=%q", dir, class.Copies, class.Code, class.Remote)
 	class.Path, class.Convert = inMain(dir), true
-	class = administer(w, (*backend.Backend).SetClass, class)
+	class = administer(w, w.admin().SetClass, class)
 	for name, e := range w.live {
 		switch {
 		case !strings.HasPrefix(name+"/", dir+"/"):
@@ -55,7 +54,7 @@ const ampleQuota = 1 << 30
 
 func (w *world) limit(area string, size uint64) {
 	w.note("limit %s to %d bytes", area, size)
-	administer(w, (*backend.Backend).SetQuota, api.QuotaRequest{Path: inMain(area), Size: &size})
+	administer(w, w.admin().SetQuota, api.QuotaRequest{Path: inMain(area), Size: &size})
 	w.quotas[area] = true
 }
 

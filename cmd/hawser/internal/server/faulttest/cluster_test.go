@@ -223,7 +223,7 @@ func voters(g member.GroupStatus) (all []cluster.NodeID) {
 	return all
 }
 
-func (m *machine) health() health.Report { return health.Assess(m.node.Backend().Status()) }
+func (m *machine) health() health.Report { return health.Assess(m.node.Backend().LocalStatus()) }
 
 func (m *machine) leaders() string {
 	var all []string

@@ -8,7 +8,6 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/importer"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/backend"
 )
 
 // sourcePrefix is where the bucket has the objects to import.
@@ -28,7 +27,7 @@ func sealEntry(w *world) bool {
 		return false
 	}
 	w.note("seal %s", name)
-	administer(w, (*backend.Backend).Seal, inMain(name))
+	administer(w, w.admin().Seal, inMain(name))
 	w.disturb()
 	w.await(func() string { return w.unlessInState(name, api.DatasetSealed) })
 	e.sealed = true
@@ -48,7 +47,7 @@ func unsealEntry(w *world) bool {
 
 func (w *world) unseal(name string) {
 	w.note("unseal %s", name)
-	administer(w, (*backend.Backend).Unseal, inMain(name))
+	administer(w, w.admin().Unseal, inMain(name))
 	w.live[name].sealed, w.live[name].dataset = false, nil
 }
 
@@ -100,7 +99,7 @@ func refreshDataset(w *world) bool {
 func (w *world) beginImport(name string, refresh bool) {
 	e := w.live[name]
 	w.note("import %s with copy=%v refresh=%v", name, e.dataset.copied, refresh)
-	administer(w, (*backend.Backend).BeginImport, api.ImportRequest{
+	administer(w, w.admin().BeginImport, api.ImportRequest{
 		Source: remoteName + ":" + e.dataset.prefix, FilePath: api.NewFilePath(inMain(name)), Copy: e.dataset.copied, Refresh: refresh,
 	}, cluster.EEXIST)
 	e.state, e.sealed = importing, true

@@ -10,7 +10,6 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/backend"
 )
 
 // The rules act only on entries that have a marker file, so the model knows what they delete.
@@ -32,13 +31,13 @@ func (w *world) setRuleOf(area string) {
 		rule.Remote, rule.RemoteAfter, rule.DeleteAfter = remoteName, time.Second, 8*time.Second
 	}
 	w.note("set the rule of %s with remote=%q", area, rule.Remote)
-	administer(w, (*backend.Backend).SetLifecycleRule, api.LifecycleRule{Path: inMain(area), Rule: rule, Confirmed: true})
+	administer(w, w.admin().SetLifecycleRule, api.LifecycleRule{Path: inMain(area), Rule: rule, Confirmed: true})
 	w.rules[area] = true
 }
 
 func removeRules(w *world) {
 	for _, area := range sortedKeys(w.rules) {
-		administer(w, (*backend.Backend).RemoveLifecycleRule, api.LifecycleRule{Path: inMain(area), Rule: lifecycle.Rule{Match: "e*"}, Confirmed: true}, cluster.ENOENT)
+		administer(w, w.admin().RemoveLifecycleRule, api.LifecycleRule{Path: inMain(area), Rule: lifecycle.Rule{Match: "e*"}, Confirmed: true}, cluster.ENOENT)
 	}
 	clear(w.rules)
 }

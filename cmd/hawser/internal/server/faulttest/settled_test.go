@@ -33,7 +33,7 @@ func (w *world) checkSettledState() {
 	w.checkRedundancy()
 	w.checkData()
 	if w.backup != nil {
-		administer(w, (*backend.Backend).VerifyBackups, api.BackupRequest{Location: backupLocation})
+		administer(w, w.admin().VerifyBackups, api.BackupRequest{Location: backupLocation})
 		w.await(func() string { return w.unlessDone("/main", backup.TypeVerify, "") })
 	}
 }
@@ -57,9 +57,7 @@ func (w *world) awaitQuiet() {
 }
 
 func (w *world) busyJob() string {
-	endpoints, err := w.admin().Endpoints()
-	w.must(err)
-	jobs, err := endpoints.Jobs(w.ctx())
+	jobs, err := w.admin().Jobs(w.ctx())
 	if err != nil || len(jobs.Missing) > 0 {
 		return fmt.Sprintf("the list of jobs lacks %v (error: %v)", jobs.Missing, err)
 	}
@@ -104,7 +102,7 @@ func (w *world) eachFile(visit func(name string, e *entry, f *file, got api.File
 }
 
 func (w *world) classOf(name string) api.Class {
-	return administer(w, (*backend.Backend).Class, inMain(name))
+	return administer(w, w.admin().Class, inMain(name))
 }
 
 // checkRedundancy checks that each file has its class, and that its data has reached that class.
@@ -151,7 +149,7 @@ func (w *world) unlessOffloaded() string {
 
 // describeQueues shows the records that decide whether the blobs of a file move.
 func (w *world) describeQueues(name string) string {
-	v, a, err := w.admin().Lookup(w.ctx(), inMain(name))
+	v, a, err := backend.Lookup(w.ctx(), w.pick(w.running()).node.Member(), inMain(name))
 	w.must(err)
 	view := v.View()
 	text := fmt.Sprintf("inode %d, cold files %+v, reviews %+v", a.Ino, view.ColdFiles(0, 20), view.Reviews(0, 20))
@@ -230,7 +228,7 @@ func (w *world) skipHour() {
 
 func (w *world) forgetBackupJob() {
 	if w.backup != nil {
-		administer(w, (*backend.Backend).CancelBackup, api.CancelBackupRequest{Location: backupLocation, Forget: true}, cluster.ENOENT)
+		administer(w, w.admin().CancelBackup, api.CancelBackupRequest{Location: backupLocation, Forget: true}, cluster.ENOENT)
 	}
 }
 
@@ -247,7 +245,7 @@ func (w *world) leftovers() string {
 		}
 	}
 	for _, area := range sortedKeys(w.quotas) {
-		if q := administer(w, (*backend.Backend).Quota, api.QuotaRequest{Path: inMain(area)}); q.UsedBytes > 0 {
+		if q := administer(w, w.admin().Quota, api.QuotaRequest{Path: inMain(area)}); q.UsedBytes > 0 {
 			return fmt.Sprintf("the quota of %s still counts %d bytes", area, q.UsedBytes)
 		}
 	}

@@ -6,7 +6,6 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/backend"
 )
 
 // capture returns what a snapshot that is taken now must contain.
@@ -23,7 +22,7 @@ func takeSnapshot(w *world) bool {
 	name := w.newName("s")
 	w.note("take the snapshot %s", name)
 	w.snapshots[name] = w.capture()
-	administer(w, (*backend.Backend).CreateSnapshot, api.SnapshotRequest{Volume: "main", Name: name}, cluster.EEXIST)
+	administer(w, w.admin().CreateSnapshot, api.SnapshotRequest{Volume: "main", Name: name}, cluster.EEXIST)
 	return true
 }
 
@@ -47,13 +46,13 @@ func deleteSnapshot(w *world) bool {
 // dropSnapshot waits for the restores that read a snapshot, and starts to delete it.
 func (w *world) dropSnapshot(name string) {
 	w.note("delete the snapshot %s", name)
-	administer(w, (*backend.Backend).DeleteSnapshot, api.SnapshotRequest{Volume: "main", Name: name}, cluster.ENOENT)
+	administer(w, w.admin().DeleteSnapshot, api.SnapshotRequest{Volume: "main", Name: name}, cluster.ENOENT)
 	delete(w.snapshots, name)
 }
 
 // mainSnapshots describes the snapshots and restores of the main volume.
 func (w *world) mainSnapshots() api.VolumeSnapshots {
-	return administer(w, (*backend.Backend).Snapshots, "main")[0]
+	return administer(w, w.admin().Snapshots, "main")[0]
 }
 
 // restoreEntry restores an entry of a snapshot into any area.
@@ -68,7 +67,7 @@ func restoreEntry(w *world) bool {
 	}
 	to := w.newEntryName(w.someArea())
 	w.note("restore %s of %s to %s", from, snapshot, to)
-	administer(w, (*backend.Backend).BeginRestore, api.RestoreRequest{
+	administer(w, w.admin().BeginRestore, api.RestoreRequest{
 		Snapshot: snapshot, Source: api.NewFilePath(inMain(from)), Destination: api.NewFilePath(inMain(to)),
 	}, cluster.EEXIST)
 	w.live[to] = w.snapshots[snapshot].restoredCopy(from)

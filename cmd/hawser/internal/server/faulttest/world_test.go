@@ -7,12 +7,12 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"path"
+	"reflect"
 	"slices"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/backend"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/nfsd/client"
 )
@@ -80,7 +80,7 @@ func newWorld(c *testCluster, nodes int) *world {
 		w.mkdir(area)
 		class := areaClasses[area]
 		class.Path = inMain(area)
-		administer(w, (*backend.Backend).SetClass, class)
+		administer(w, w.admin().SetClass, class)
 		w.createEntryIn(area)
 		w.createEntryIn(area)
 	}
@@ -89,16 +89,25 @@ func newWorld(c *testCluster, nodes int) *world {
 
 func inMain(name string) string { return path.Join("/main", name) }
 
-// admin returns the backend of a random node.
-func (w *world) admin() *backend.Backend { return w.pick(w.running()).node.Backend() }
+// admin returns the admin API. Each call goes to a random node.
+func (w *world) admin() *api.Endpoints {
+	var anyNode api.Endpoints
+	for _, r := range api.Routes {
+		in := func(e *api.Endpoints) reflect.Value { return reflect.ValueOf(e).Elem().FieldByName(r.Name) }
+		in(&anyNode).Set(reflect.MakeFunc(r.Type, func(args []reflect.Value) []reflect.Value {
+			return in(&w.pick(w.running()).node.Backend().Endpoints).Call(args)
+		}))
+	}
+	return &anyNode
+}
 
 // administer repeats an admin call until it succeeds. After a failed attempt, which may have
 // had its effect, the errors in repeated count as success.
-func administer[Request, Reply any](w *world, call func(*backend.Backend, context.Context, Request) (Reply, error), req Request, repeated ...cluster.Errno) (reply Reply) {
+func administer[Request, Reply any](w *world, call func(context.Context, Request) (Reply, error), req Request, repeated ...cluster.Errno) (reply Reply) {
 	w.t.Helper()
 	first := true
 	w.retry(fmt.Sprintf("the request %+v", req), func() (err error) {
-		reply, err = call(w.admin(), w.ctx(), req)
+		reply, err = call(w.ctx(), req)
 		if !first && slices.ContainsFunc(repeated, func(e cluster.Errno) bool { return errors.Is(err, e) }) {
 			return nil
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/backend"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
@@ -22,7 +23,7 @@ import (
 // which classes their members' are: "ssd on ssd".
 func (n *testNode) disksOf(t *testing.T, path string) string {
 	t.Helper()
-	v, a, err := n.backend.Lookup(within(t), path)
+	v, a, err := backend.Lookup(within(t), n.member, path)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -147,10 +147,13 @@ func Start(c conf.Config, version string, beside *watchdog.Sentinel, log *slog.L
 	n.startStorage()
 	n.exports = exports.NewService(exports.Config{Table: n.member.Exports().Table, Logger: log})
 	n.startMonitor(eventFile)
-	n.backend = backend.New(backend.Config{
+	n.backend, err = backend.New(backend.Config{
 		Conf: c, Version: version, Member: n.member, Monitor: n.monitor, Disks: n.disks, Data: n.data, Jobs: n.jobs, Remotes: n.remotes,
 		Caches: n.startCaches(), Exports: n.exports, Faults: &n.faults, Hook: n.hook, FrontEnd: n.frontEnd, Reload: n.reload, Logger: log,
 	})
+	if err != nil {
+		return nil, err
+	}
 	n.wg.Go(n.run)
 	if err := n.listenAdmin(); err != nil {
 		return nil, err
@@ -170,11 +173,7 @@ func (n *Node) listenAdmin() (err error) {
 	if n.host.Network != nil {
 		return nil
 	}
-	c, log := &n.conf, n.log
-	endpoints, err := n.backend.Endpoints()
-	if err != nil {
-		return err
-	}
+	c, log, endpoints := &n.conf, n.log, &n.backend.Endpoints
 	relay := api.WithRelay(n.member.Metadata(), n.peer, endpoints, log)
 	if n.admin, err = api.Listen(c.Listen.Admin, endpoints, log, relay, api.WithAudit(audit.New(c.Node.Data, log).WithEvents(log))); err != nil {
 		return err
@@ -198,7 +197,7 @@ func (n *Node) listenMetrics() (err error) {
 
 func (n *Node) exporter() *exporter.Exporter {
 	return &exporter.Exporter{
-		Version: n.version, Status: n.backend.Status, Member: n.member, Disks: n.disks, Data: n.data, Jobs: n.jobs, Remotes: n.remotes,
+		Version: n.version, Status: n.backend.LocalStatus, Member: n.member, Disks: n.disks, Data: n.data, Jobs: n.jobs, Remotes: n.remotes,
 		NFS: &n.nfs, NFS3: &n.nfs3, Hook: n.hook, Monitor: n.monitor, Events: n.events, FrontEnd: n.frontEnd,
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/backend"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
@@ -18,7 +19,7 @@ import (
 // formOf returns in which forms the blobs of a file are.
 func (n *testNode) formOf(t *testing.T, path string) string {
 	t.Helper()
-	v, a, err := n.backend.Lookup(within(t), path)
+	v, a, err := backend.Lookup(within(t), n.member, path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -239,7 +240,7 @@ func TestCompactCoded(t *testing.T) {
 		put(t, nc, root, "f", want)
 	})
 	n.becomes(t, "/main/f", "2+1")
-	v, a, err := n.backend.Lookup(within(t), "/main/f")
+	v, a, err := backend.Lookup(within(t), n.member, "/main/f")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/backend"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/nfsd/client"
@@ -86,7 +87,7 @@ func (n *testNode) lose(path string) (lost int) {
 
 func blobIDs(n *testNode, path string) []cluster.BlobID {
 	n.t.Helper()
-	v, a, err := n.backend.Lookup(within(n.t), path)
+	v, a, err := backend.Lookup(within(n.t), n.member, path)
 	if err != nil {
 		n.t.Fatal(err)
 	}

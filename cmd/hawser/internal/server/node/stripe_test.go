@@ -10,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/backend"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
@@ -19,7 +20,7 @@ import (
 // on one set alone and the next one on another.
 func (n *testNode) setsOf(t *testing.T, path string, unit cluster.StripeUnit) (sets []cluster.ReplicaSetID, striped bool) {
 	t.Helper()
-	v, a, err := n.backend.Lookup(within(t), path)
+	v, a, err := backend.Lookup(within(t), n.member, path)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,13 +10,74 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/datapath"
 )
+
+// volumeService creates, lists and deletes volumes.
+type volumeService struct {
+	member    *member.Node
+	data      *datapath.Path
+	placement *placementCheck
+	keep      time.Duration // how long a deleted volume is retained
+}
+
+// Volumes lists the volumes that are open on this node, including deleted ones that are not yet
+// purged.
+func (svc *volumeService) Volumes(context.Context) ([]api.Volume, error) {
+	if !svc.member.Member() {
+		return nil, member.ErrNotMember
+	}
+	list := []api.Volume{}
+	for _, v := range svc.member.Volumes() {
+		list = append(list, describe(v))
+	}
+	return list, nil
+}
+
+// CreateVolume creates a volume and waits until it is writable.
+func (svc *volumeService) CreateVolume(ctx context.Context, req api.Volume) (api.Volume, error) {
+	class := api.Class{Consistency: req.Consistency, Copies: req.Copies, MinCopies: api.ExplicitMinCopies(req.MinCopies)}
+	c, err := parseClass(class, cluster.Class{Copies: 3})
+	if err != nil {
+		return api.Volume{}, err
+	}
+	if err := svc.placement.check(c); err != nil {
+		return api.Volume{}, err
+	}
+	if err := svc.placement.waitForStripeSupport(ctx, c); err != nil {
+		return api.Volume{}, err
+	}
+	info, err := svc.member.CreateVolume(ctx, req.Name, c)
+	if err != nil {
+		return api.Volume{}, err
+	}
+	v, err := svc.member.Volume(info.ID)
+	if err == nil {
+		err = svc.data.WaitWritable(ctx)
+	}
+	if err == nil {
+		err = waitForSets(ctx, v, c)
+	}
+	if err != nil {
+		return api.Volume{}, err
+	}
+	return describe(v), nil
+}
+
+func describe(v *member.Volume) api.Volume {
+	record, u, class := v.Record(), v.View().Usage(), v.Class()
+	out := describeRecord(&record)
+	out.Consistency, out.Copies, out.MinCopies = class.Consistency.String(), class.Copies, class.MinCopies // the root's current class, not the initial one
+	out.Files, out.Bytes = u.Inodes, u.Bytes
+	return out
+}
 
 // DeleteVolume deletes a volume and retains its data for volumes.keep. With req.Now it purges
 // the volume at once, even one that was deleted earlier.
-func (b *Backend) DeleteVolume(ctx context.Context, req api.VolumeRequest) (api.Volume, error) {
-	r, err := b.cfg.Member.RegistryAt(ctx)
+func (svc *volumeService) DeleteVolume(ctx context.Context, req api.VolumeRequest) (api.Volume, error) {
+	r, err := svc.member.RegistryAt(ctx)
 	if err != nil {
 		return api.Volume{}, err
 	}
@@ -34,12 +95,12 @@ func (b *Backend) DeleteVolume(ctx context.Context, req api.VolumeRequest) (api.
 		return api.Volume{}, err
 	}
 	if v.State == registry.VolumeLive {
-		if v, err = b.cfg.Member.DeleteVolume(ctx, v.ID, b.cfg.Conf.Volumes.Keep); err != nil {
+		if v, err = svc.member.DeleteVolume(ctx, v.ID, svc.keep); err != nil {
 			return api.Volume{}, err
 		}
 	}
 	if req.Now {
-		if v, err = b.cfg.Member.PurgeVolume(ctx, v.ID); err != nil {
+		if v, err = svc.member.PurgeVolume(ctx, v.ID); err != nil {
 			return describeRecord(&v), err
 		}
 	}
@@ -47,8 +108,8 @@ func (b *Backend) DeleteVolume(ctx context.Context, req api.VolumeRequest) (api.
 }
 
 // UndeleteVolume restores a deleted volume, under the name req.As if that is set.
-func (b *Backend) UndeleteVolume(ctx context.Context, req api.VolumeRequest) (api.Volume, error) {
-	r, err := b.cfg.Member.RegistryAt(ctx)
+func (svc *volumeService) UndeleteVolume(ctx context.Context, req api.VolumeRequest) (api.Volume, error) {
+	r, err := svc.member.RegistryAt(ctx)
 	if err != nil {
 		return api.Volume{}, err
 	}
@@ -59,7 +120,7 @@ func (b *Backend) UndeleteVolume(ctx context.Context, req api.VolumeRequest) (ap
 		}
 		return api.Volume{}, err
 	}
-	if v, err = b.cfg.Member.UndeleteVolume(ctx, v.ID, req.As); err != nil {
+	if v, err = svc.member.UndeleteVolume(ctx, v.ID, req.As); err != nil {
 		return api.Volume{}, err
 	}
 	return describeRecord(&v), nil

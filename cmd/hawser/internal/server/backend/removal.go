@@ -13,82 +13,38 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/replication"
-	"github.com/hawserfs/hawser/internal/problem"
 )
 
-// RepairStatus asks each volume's leader for the state of its repairs.
-func (b *Backend) RepairStatus(ctx context.Context) ([]api.VolumeRepair, error) {
-	if !b.cfg.Member.Member() {
-		return nil, member.ErrNotMember
-	}
-	list, problems := []api.VolumeRepair{}, b.Status().Cluster.Details
-	for _, v := range b.cfg.Member.Volumes() {
-		x := api.VolumeRepair{Volume: v.Name()}
-		x.Leader, _ = v.Group.Leader()
-		for _, p := range problems {
-			if p.Subject == x.Volume && slices.Contains([]problem.Kind{problem.DataUnavailable, problem.DataDegraded, problem.UnderReplicated}, p.Kind) {
-				x.Lacking = append(x.Lacking, p.Text)
-			}
-		}
-		a, err := b.cfg.Jobs.Repairs.Ask(ctx, v, jobs.QueryStatus)
-		if err != nil {
-			x.Error = err.Error()
-		}
-		x.Status = a.Status
-		list = append(list, x)
-	}
-	return list, nil
+// removalService drains and removes nodes and stores, and predicts what their loss would do.
+type removalService struct {
+	member    *member.Node
+	repairs   *jobs.Repairs
+	lostAfter time.Duration // repair.after
 }
-
-// Rebalance starts, stops or previews the rebalancing of the stores, and returns the planned
-// moves.
-func (b *Backend) Rebalance(ctx context.Context, req api.RebalanceRequest) ([]api.VolumeMoves, error) {
-	if !b.cfg.Member.Member() {
-		return nil, member.ErrNotMember
-	}
-	list := []api.VolumeMoves{}
-	if req.Stop {
-		return list, b.cfg.Member.Rebalance(ctx, 0)
-	}
-	for _, v := range b.cfg.Member.Volumes() {
-		a, err := b.cfg.Jobs.Repairs.Ask(ctx, v, jobs.QueryPreview)
-		if err != nil {
-			return nil, err
-		}
-		list = append(list, api.VolumeMoves{Volume: v.Name(), Moves: a.Preview})
-	}
-	if req.DryRun {
-		return list, nil
-	}
-	return list, b.cfg.Member.Rebalance(ctx, rebalanceFor)
-}
-
-// rebalanceFor limits how long a rebalance runs.
-const rebalanceFor = 7 * 24 * time.Hour
 
 // openWait is how long a safety check waits for this node to open every volume.
 const openWait = 15 * time.Second
 
 // clusterState takes a current snapshot.
-func (b *Backend) clusterState(ctx context.Context) (*clusterState, error) {
-	if _, err := b.cfg.Member.RegistryAt(ctx); err != nil {
+func (svc *removalService) clusterState(ctx context.Context) (*clusterState, error) {
+	if _, err := svc.member.RegistryAt(ctx); err != nil {
 		return nil, err
 	}
 	// A volume that is not open yet would seem to need no store.
 	opening, cancel := context.WithTimeout(ctx, openWait)
 	defer cancel()
-	if err := b.cfg.Member.Ready(opening); err != nil {
+	if err := svc.member.Ready(opening); err != nil {
 		return nil, err
 	}
-	views, ok := b.cfg.Member.StoreViews(b.cfg.Conf.Repair.After)
+	views, ok := svc.member.StoreViews(svc.lostAfter)
 	if !ok {
 		return nil, cluster.EAGAIN.Errorf("the health of the other nodes is not known yet; retry shortly")
 	}
-	p := &clusterState{stores: map[cluster.StoreID]member.StoreView{}, cutOff: b.cfg.Member.CutOff}
+	p := &clusterState{stores: map[cluster.StoreID]member.StoreView{}, cutOff: svc.member.CutOff}
 	for _, v := range views {
 		p.stores[v.ID] = v
 	}
-	for _, v := range b.cfg.Member.Volumes() {
+	for _, v := range svc.member.Volumes() {
 		if err := v.Sync(ctx); err != nil {
 			return nil, fmt.Errorf("volume %s: %w", v.Name(), err)
 		}
@@ -99,7 +55,7 @@ func (b *Backend) clusterState(ctx context.Context) (*clusterState, error) {
 			}
 		}
 	}
-	p.status = b.cfg.Member.Status()
+	p.status = svc.member.Status()
 	return p, nil
 }
 
@@ -113,8 +69,8 @@ func (p *clusterState) node(name string) (member.NodeStatus, error) {
 }
 
 // SafeToStop lists what would become unavailable if a node stopped now.
-func (b *Backend) SafeToStop(ctx context.Context, name string) (api.Consequences, error) {
-	p, err := b.clusterState(ctx)
+func (svc *removalService) SafeToStop(ctx context.Context, name string) (api.Consequences, error) {
+	p, err := svc.clusterState(ctx)
 	if err != nil {
 		return api.Consequences{}, err
 	}
@@ -123,13 +79,13 @@ func (b *Backend) SafeToStop(ctx context.Context, name string) (api.Consequences
 		return api.Consequences{}, err
 	}
 	lost := p.lostWith(node.ID)
-	blocked, err := replication.BlockedByStop(ctx, b.cfg.Jobs.Repairs.Volumes(), func(s member.StoreView) bool { return slices.Contains(lost, s.Node) })
+	blocked, err := replication.BlockedByStop(ctx, svc.repairs.Volumes(), func(s member.StoreView) bool { return slices.Contains(lost, s.Node) })
 	return api.Consequences{Reasons: append(p.without(node.ID), blocked...)}, err
 }
 
 // mayDrain refuses a drain that would leave too few stores for min_copies.
-func (b *Backend) mayDrain(ctx context.Context, drained replication.Selector) error {
-	blocked, err := replication.BlockedByRemoval(ctx, b.cfg.Jobs.Repairs.Volumes(), drained)
+func (svc *removalService) mayDrain(ctx context.Context, drained replication.Selector) error {
+	blocked, err := replication.BlockedByRemoval(ctx, svc.repairs.Volumes(), drained)
 	if err == nil && len(blocked) > 0 {
 		err = cluster.EINVAL.Errorf("refused: %s. Add a node or a disk, or lower min_copies with `hawser class set --convert`", strings.Join(blocked, "; "))
 	}
@@ -137,20 +93,20 @@ func (b *Backend) mayDrain(ctx context.Context, drained replication.Selector) er
 }
 
 // DrainNode starts or cancels moving a node's addresses and data to other nodes.
-func (b *Backend) DrainNode(ctx context.Context, req api.NodeRequest) error {
+func (svc *removalService) DrainNode(ctx context.Context, req api.NodeRequest) error {
 	if !req.Undo {
-		if err := b.mayDrain(ctx, replication.OnNode(cluster.NodeID(req.Node))); err != nil {
+		if err := svc.mayDrain(ctx, replication.OnNode(cluster.NodeID(req.Node))); err != nil {
 			return err
 		}
 	}
-	return b.cfg.Member.DrainNode(ctx, cluster.NodeID(req.Node), !req.Undo)
+	return svc.member.DrainNode(ctx, cluster.NodeID(req.Node), !req.Undo)
 }
 
 // RemoveNode removes a node permanently. Unless req.Force is set, it refuses while the cluster
 // needs the node.
-func (b *Backend) RemoveNode(ctx context.Context, req api.NodeRequest) (c api.Consequences, err error) {
-	err = b.cfg.Member.RemoveNodeIf(ctx, cluster.NodeID(req.Node), func() (err error) {
-		if c, err = b.nodeNeeded(ctx, req); err != nil {
+func (svc *removalService) RemoveNode(ctx context.Context, req api.NodeRequest) (c api.Consequences, err error) {
+	err = svc.member.RemoveNodeIf(ctx, cluster.NodeID(req.Node), func() (err error) {
+		if c, err = svc.nodeNeeded(ctx, req); err != nil {
 			return err
 		}
 		return refused(c, req.Force, "hawser node drain "+req.Node)
@@ -160,8 +116,8 @@ func (b *Backend) RemoveNode(ctx context.Context, req api.NodeRequest) (c api.Co
 
 // nodeNeeded lists what the removal of a node would lose. A forced one goes ahead without
 // that list if the cluster's state cannot be read.
-func (b *Backend) nodeNeeded(ctx context.Context, req api.NodeRequest) (c api.Consequences, err error) {
-	p, err := b.clusterState(ctx)
+func (svc *removalService) nodeNeeded(ctx context.Context, req api.NodeRequest) (c api.Consequences, err error) {
+	p, err := svc.clusterState(ctx)
 	if err != nil {
 		if req.Force {
 			err = nil
@@ -172,7 +128,7 @@ func (b *Backend) nodeNeeded(ctx context.Context, req api.NodeRequest) (c api.Co
 	if err != nil {
 		return c, err
 	}
-	blocked, err := replication.BlockedByRemoval(ctx, b.cfg.Jobs.Repairs.Volumes(), replication.OnNode(node.ID))
+	blocked, err := replication.BlockedByRemoval(ctx, svc.repairs.Volumes(), replication.OnNode(node.ID))
 	if err != nil {
 		return c, err
 	}
@@ -185,18 +141,18 @@ func (b *Backend) nodeNeeded(ctx context.Context, req api.NodeRequest) (c api.Co
 }
 
 // DrainDisk starts or cancels moving a store's data to other stores.
-func (b *Backend) DrainDisk(ctx context.Context, req api.DiskRequest) error {
+func (svc *removalService) DrainDisk(ctx context.Context, req api.DiskRequest) error {
 	if !req.Undo {
-		if err := b.mayDrain(ctx, replication.Store(req.Store)); err != nil {
+		if err := svc.mayDrain(ctx, replication.Store(req.Store)); err != nil {
 			return err
 		}
 	}
-	return b.cfg.Member.DrainStore(ctx, req.Store, !req.Undo)
+	return svc.member.DrainStore(ctx, req.Store, !req.Undo)
 }
 
 // DiskNeeded lists what the removal of a store would lose.
-func (b *Backend) DiskNeeded(ctx context.Context, req api.DiskRequest) (c api.Consequences, err error) {
-	p, err := b.clusterState(ctx)
+func (svc *removalService) DiskNeeded(ctx context.Context, req api.DiskRequest) (c api.Consequences, err error) {
+	p, err := svc.clusterState(ctx)
 	if err != nil {
 		return c, err
 	}
@@ -204,7 +160,7 @@ func (b *Backend) DiskNeeded(ctx context.Context, req api.DiskRequest) (c api.Co
 		return c, cluster.ENOENT.Errorf("there is no store %d: `hawser status` lists them", req.Store)
 	}
 	it := func(id cluster.StoreID) bool { return id == req.Store }
-	blocked, err := replication.BlockedByRemoval(ctx, b.cfg.Jobs.Repairs.Volumes(), replication.Store(req.Store))
+	blocked, err := replication.BlockedByRemoval(ctx, svc.repairs.Volumes(), replication.Store(req.Store))
 	if err != nil {
 		return c, err
 	}
@@ -217,12 +173,12 @@ func (b *Backend) DiskNeeded(ctx context.Context, req api.DiskRequest) (c api.Co
 
 // RemoveDisk removes a store permanently. Unless req.Force is set, it refuses while the cluster
 // needs the store.
-func (b *Backend) RemoveDisk(ctx context.Context, req api.DiskRequest) (c api.Consequences, err error) {
-	err = b.cfg.Member.RemoveStoreIf(ctx, req.Store, func() (err error) {
-		if c, err = b.DiskNeeded(ctx, req); err != nil {
+func (svc *removalService) RemoveDisk(ctx context.Context, req api.DiskRequest) (c api.Consequences, err error) {
+	err = svc.member.RemoveStoreIf(ctx, req.Store, func() (err error) {
+		if c, err = svc.DiskNeeded(ctx, req); err != nil {
 			return err
 		}
-		c.Node, c.Path = openAt(b.cfg.Member.Status().Stores, req.Store)
+		c.Node, c.Path = openAt(svc.member.Status().Stores, req.Store)
 		return refused(c, req.Force, fmt.Sprint("hawser disk drain ", req.Store))
 	})
 	return c, err

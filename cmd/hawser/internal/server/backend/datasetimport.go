@@ -14,21 +14,21 @@ import (
 )
 
 // BeginImport starts or refreshes the import of a remote's objects into a directory.
-func (b *Backend) BeginImport(ctx context.Context, req api.ImportRequest) (api.Dataset, error) {
+func (svc *datasetService) BeginImport(ctx context.Context, req api.ImportRequest) (api.Dataset, error) {
 	name := path.Clean("/" + req.Exact())
-	if err := b.beginImport(ctx, name, req); err != nil {
+	if err := svc.beginImport(ctx, name, req); err != nil {
 		return api.Dataset{}, fmt.Errorf("cannot import to %q: %w", name, err)
 	}
-	return b.Dataset(ctx, name)
+	return svc.Dataset(ctx, name)
 }
 
-func (b *Backend) beginImport(ctx context.Context, name string, req api.ImportRequest) error {
+func (svc *datasetService) beginImport(ctx context.Context, name string, req api.ImportRequest) error {
 	vol, rest := splitVolume(name)
-	v, _, err := b.Lookup(ctx, "/"+vol)
+	v, _, err := Lookup(ctx, svc.member, "/"+vol)
 	if err != nil {
 		return err
 	}
-	r, prefix, err := b.cfg.Remotes.Resolve(req.Source) // a remote implies cluster.Level5
+	r, prefix, err := svc.remotes.Resolve(req.Source) // a remote implies cluster.Level5
 	if err != nil {
 		return err
 	}
@@ -36,7 +36,7 @@ func (b *Backend) beginImport(ctx context.Context, name string, req api.ImportRe
 	if len(spec.Path) > volume.MaxSealPath {
 		return cluster.EINVAL.Errorf("the path of a dataset is limited to %d bytes", volume.MaxSealPath)
 	}
-	if err := b.checkImportSource(ctx, spec); err != nil {
+	if err := svc.checkImportSource(ctx, spec); err != nil {
 		return err
 	}
 	if spec.Root, err = importer.MakeRoot(ctx, v, rest); err != nil {
@@ -45,8 +45,8 @@ func (b *Backend) beginImport(ctx context.Context, name string, req api.ImportRe
 	return importer.Begin(ctx, v, spec, req.Refresh)
 }
 
-func (b *Backend) checkImportSource(ctx context.Context, spec importer.Spec) error {
-	store, err := b.cfg.Remotes.Open(spec.Remote)
+func (svc *datasetService) checkImportSource(ctx context.Context, spec importer.Spec) error {
+	store, err := svc.remotes.Open(spec.Remote)
 	if err != nil {
 		return err
 	}
@@ -56,15 +56,15 @@ func (b *Backend) checkImportSource(ctx context.Context, spec importer.Spec) err
 }
 
 // CancelImport stops the import into a directory.
-func (b *Backend) CancelImport(ctx context.Context, name api.FilePath) (api.Dataset, error) {
-	v, a, err := b.Lookup(ctx, name.Exact())
+func (svc *datasetService) CancelImport(ctx context.Context, name api.FilePath) (api.Dataset, error) {
+	v, a, err := Lookup(ctx, svc.member, name.Exact())
 	if err == nil {
 		err = importer.Cancel(ctx, v, a.Ino, wait.Sleep)
 	}
 	if err != nil {
 		return api.Dataset{}, err
 	}
-	return b.Dataset(ctx, name.Exact())
+	return svc.Dataset(ctx, name.Exact())
 }
 
 // describeImport returns the import into a directory, or nil.

@@ -9,10 +9,28 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/check"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/datapath"
+	"github.com/hawserfs/hawser/internal/objstore"
 	"github.com/hawserfs/hawser/vfs/adapter"
+	"github.com/hawserfs/hawser/vfs/tier"
 )
+
+// inspectionService checks the cluster and the copies of single files. It changes nothing.
+type inspectionService struct {
+	member  *member.Node
+	data    *datapath.Path
+	remotes *remotes.Pool
+}
+
+// Check checks the running cluster, and passes its progress and findings to report.
+func (svc *inspectionService) Check(ctx context.Context, req api.CheckRequest, report func(api.CheckEvent)) (api.CheckSummary, error) {
+	return check.Live(ctx, svc.member, svc.data, svc.remotes.OpenForJob, req, report)
+}
 
 // fileReaders is the number of copies that are checked concurrently.
 const fileReaders = 8
@@ -22,15 +40,15 @@ const maxFileExtents = 100_000
 
 // File describes a file's extents and blobs, and the health of each copy. With verify, it also
 // reads every copy.
-func (b *Backend) File(ctx context.Context, path string, verify bool) (api.File, error) {
-	v, a, err := b.Lookup(ctx, path)
+func (svc *inspectionService) File(ctx context.Context, path string, verify bool) (api.File, error) {
+	v, a, err := Lookup(ctx, svc.member, path)
 	if err != nil {
 		return api.File{}, err
 	}
 	view := v.View()
 	f := api.File{
 		Path: path, Volume: v.Name(), Ino: uint64(a.Ino), Type: typeName(a.Type), Size: a.Size, Used: a.Used,
-		Class: className(a.Class) + b.describeTier(a.Class.Remote, a.Class.RemoteAfter).Settings(", "),
+		Class: className(a.Class) + describeTier(svc.member, a.Class.Remote, a.Class.RemoteAfter).Settings(", "),
 	}
 	if a.Type != cluster.TypeRegular {
 		return f, nil
@@ -46,7 +64,7 @@ func (b *Backend) File(ctx context.Context, path string, verify bool) (api.File,
 	if len(f.Extents) == maxFileExtents {
 		return f, cluster.EFBIG.Errorf("%s has more than %d extents", path, maxFileExtents)
 	}
-	r, err := b.cfg.Member.Registry()
+	r, err := svc.member.Registry()
 	if err != nil {
 		return f, err
 	}
@@ -66,12 +84,12 @@ func (b *Backend) File(ctx context.Context, path string, verify bool) (api.File,
 			fb.Code, fb.Need = set.Code.String(), int(set.Code.K)
 		}
 		if o, remote := view.Object(&blob); remote {
-			fb.Remote, fb.Key, fb.State, fb.Copies = b.describeTier(o.Remote, 0).Remote, o.Key, "offloaded", make([]api.FileCopy, 1)
+			fb.Remote, fb.Key, fb.State, fb.Copies = describeTier(svc.member, o.Remote, 0).Remote, o.Key, "offloaded", make([]api.FileCopy, 1)
 			if o.Imported() {
 				fb.State = "imported"
 			}
 			asks.Go(func() error {
-				b.checkObject(ctx, &fb.Copies[0], &o, verify)
+				svc.checkObject(ctx, &fb.Copies[0], &o, verify)
 				return nil
 			})
 		}
@@ -89,7 +107,7 @@ func (b *Backend) File(ctx context.Context, path string, verify bool) (api.File,
 			}
 			c.Shard = want.Key.Shard
 			asks.Go(func() error {
-				b.checkCopy(ctx, c, want.Key, want.Len, want.CRC, want.Coded, verify)
+				svc.checkCopy(ctx, c, want.Key, want.Len, want.CRC, want.Coded, verify)
 				return nil
 			})
 		}
@@ -136,22 +154,22 @@ func className(c cluster.Class) string {
 }
 
 // checkCopy fills in the health of a copy.
-func (b *Backend) checkCopy(ctx context.Context, c *api.FileCopy, key cluster.BlobKey, n, crc uint32, coded, verify bool) {
-	addr, up := b.cfg.Member.Addr(c.Store)
+func (svc *inspectionService) checkCopy(ctx context.Context, c *api.FileCopy, key cluster.BlobKey, n, crc uint32, coded, verify bool) {
+	addr, up := svc.member.Addr(c.Store)
 	if !up {
 		c.Health = "down"
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, jobs.FetchTimeout)
 	defer cancel()
-	info, err := b.cfg.Data.Client.Stat(ctx, addr, c.Store, key)
+	info, err := svc.data.Client.Stat(ctx, addr, c.Store, key)
 	if err == nil && !coded && (info.Len != n || info.CRC != crc) {
 		c.Health, c.Why = "other", fmt.Sprintf("%d bytes with checksum %08x", info.Len, info.CRC)
 		return
 	}
 	c.Health = "ok"
 	if err == nil && verify {
-		buf, e := b.cfg.Data.Client.Get(ctx, addr, c.Store, key, 0, info.Len)
+		buf, e := svc.data.Client.Get(ctx, addr, c.Store, key, 0, info.Len)
 		err = e
 		buf.Release()
 		c.Health = "verified"
@@ -186,4 +204,23 @@ func typeName(t cluster.FileType) string {
 		cluster.TypeChar: "character device", cluster.TypeFIFO: "FIFO", cluster.TypeSocket: "socket",
 	}
 	return names[t]
+}
+
+// checkObject fills in the health of a remote blob's only copy.
+func (svc *inspectionService) checkObject(ctx context.Context, c *api.FileCopy, o *volume.Object, verify bool) {
+	ctx, cancel := context.WithTimeout(ctx, jobs.FetchTimeout)
+	defer cancel()
+	err := tier.Reader{Open: svc.remotes.Open}.Verify(ctx, o, verify)
+	switch c.There = err == nil; {
+	case c.There && verify:
+		c.Health = "verified"
+	case c.There:
+		c.Health = "ok"
+	case errors.Is(err, objstore.ErrNotFound):
+		c.Health, c.Why = "missing", err.Error()
+	case tier.Damaged(err):
+		c.Health, c.Why = "damaged", err.Error()
+	default:
+		c.Health, c.Why = "not reached", err.Error()
+	}
 }

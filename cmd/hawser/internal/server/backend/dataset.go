@@ -1,31 +1,68 @@
 package backend
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"path"
+	"slices"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/importer"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
 	"github.com/hawserfs/hawser/internal/bytename"
 )
 
+// datasetService seals and imports datasets.
+type datasetService struct {
+	member  *member.Node
+	remotes *remotes.Pool
+}
+
 // Dataset returns the seal and import state of a path.
-func (b *Backend) Dataset(ctx context.Context, name string) (api.Dataset, error) {
-	v, a, err := b.Lookup(ctx, name)
+func (svc *datasetService) Dataset(ctx context.Context, name string) (api.Dataset, error) {
+	v, a, err := Lookup(ctx, svc.member, name)
 	if err != nil {
 		return api.Dataset{}, err
 	}
+	return describeDataset(name, v.View(), &a), nil
+}
+
+// Datasets lists the directories of a volume that are the root of a seal or of an import,
+// under their current paths.
+func (svc *datasetService) Datasets(ctx context.Context, name string) ([]api.Dataset, error) {
+	v, _, err := Lookup(ctx, svc.member, name)
+	if err != nil {
+		return nil, err
+	}
+	view := v.View()
+	roots := importer.Roots(view)
+	for _, s := range view.Seals() {
+		roots = append(roots, s.Dir)
+	}
+	list := []api.Dataset{}
+	for ino, dir := range view.DirPaths(roots) {
+		if a, ok := view.Inode(ino); ok && a.Type == cluster.TypeDirectory {
+			list = append(list, describeDataset("/"+v.Name()+dir, view, &a))
+		}
+	}
+	slices.SortFunc(list, func(a, b api.Dataset) int { return cmp.Compare(a.Path, b.Path) })
+	return list, nil
+}
+
+func describeDataset(name string, v volume.View, a *cluster.Attr) api.Dataset {
 	d := api.Dataset{Path: name, State: api.DatasetWritable}
-	imported := describeImport(v.View(), a.Ino) // first, so that a finished import shows its seal
-	if s, ok := sealOf(v.View(), &a); ok {
-		d = describeSeal(name, v.View(), &s)
+	imported := describeImport(v, a.Ino) // first, so that a finished import shows its seal
+	if s, ok := sealOf(v, a); ok {
+		d = describeSeal(name, v, &s)
 	}
 	d.Import = imported
-	return d, nil
+	return d
 }
 
 // sealOf returns the active seal that covers a, or else a failed seal of a itself.
@@ -42,8 +79,8 @@ func sealOf(v volume.View, a *cluster.Attr) (volume.Seal, bool) {
 }
 
 // Seal starts to seal a directory, and returns its state.
-func (b *Backend) Seal(ctx context.Context, name string) (api.Dataset, error) {
-	v, a, err := b.Lookup(ctx, name)
+func (svc *datasetService) Seal(ctx context.Context, name string) (api.Dataset, error) {
+	v, a, err := Lookup(ctx, svc.member, name)
 	clean := path.Clean("/" + name)
 	switch {
 	case err != nil:
@@ -57,7 +94,7 @@ func (b *Backend) Seal(ctx context.Context, name string) (api.Dataset, error) {
 	if err != nil {
 		return api.Dataset{}, err
 	}
-	return b.Dataset(ctx, name)
+	return svc.Dataset(ctx, name)
 }
 
 // explainSeal adds the cause and the remedy to an error of BeginSeal.
@@ -75,8 +112,8 @@ func explainSeal(err error, v volume.View, dir cluster.Ino, name string) error {
 }
 
 // Unseal starts to unseal a dataset, and returns its state.
-func (b *Backend) Unseal(ctx context.Context, name string) (api.Dataset, error) {
-	v, a, err := b.Lookup(ctx, name)
+func (svc *datasetService) Unseal(ctx context.Context, name string) (api.Dataset, error) {
+	v, a, err := Lookup(ctx, svc.member, name)
 	if err != nil {
 		return api.Dataset{}, err
 	}
@@ -92,7 +129,7 @@ func (b *Backend) Unseal(ctx context.Context, name string) (api.Dataset, error) 
 	if err != nil {
 		return api.Dataset{}, err
 	}
-	return b.Dataset(ctx, name)
+	return svc.Dataset(ctx, name)
 }
 
 func describeSeal(name string, v volume.View, s *volume.Seal) api.Dataset {

@@ -44,7 +44,7 @@ func startMember(t *testing.T, level cluster.Level) (context.Context, *member.No
 
 func TestSealNeedsLevel3(t *testing.T) {
 	ctx, n := startMember(t, cluster.Level2)
-	b := New(Config{Member: n})
+	b := &datasetService{member: n}
 	if _, err := b.Seal(ctx, "/main"); err == nil || !strings.Contains(err.Error(), "need feature level 3") {
 		t.Errorf("seal at level 2: got %v, want a refusal that names level 3", err)
 	}

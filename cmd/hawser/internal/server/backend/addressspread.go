@@ -19,14 +19,14 @@ const moveTimeout = 30 * time.Second
 
 // SpreadAddresses distributes the floating addresses evenly over the healthy front-ends. It
 // moves one address at a time, and stops at the first failure.
-func (b *Backend) SpreadAddresses(ctx context.Context, req api.SpreadRequest) (api.Spread, error) {
+func (svc *addressService) SpreadAddresses(ctx context.Context, req api.SpreadRequest) (api.Spread, error) {
 	out := api.Spread{SpreadRequest: req}
-	addresses, err := b.servedAddresses(ctx)
+	addresses, err := svc.servedAddresses(ctx)
 	if err != nil {
 		return out, err
 	}
 	var nodes []cluster.NodeID
-	for _, n := range b.cfg.Member.Status().Nodes {
+	for _, n := range svc.member.Status().Nodes {
 		switch {
 		case n.State == "removed" || !slices.Contains(strings.Split(n.Roles, ","), "nfs"):
 		case n.FrontEnd && n.Sick == "" && !n.Draining:
@@ -42,20 +42,20 @@ func (b *Backend) SpreadAddresses(ctx context.Context, req api.SpreadRequest) (a
 		return out, nil
 	}
 	for i, m := range out.Moves {
-		if err := b.moveAndWait(ctx, m); err != nil {
+		if err := svc.moveAndWait(ctx, m); err != nil {
 			return out, fmt.Errorf("failed to move %s to node %s, after %d of %d moves: %w", m.Address, m.To, i, len(out.Moves), err)
 		}
 	}
 	return out, nil
 }
 
-func (b *Backend) moveAndWait(ctx context.Context, m spread.Move) error {
+func (svc *addressService) moveAndWait(ctx context.Context, m spread.Move) error {
 	ctx, cancel := context.WithTimeout(ctx, moveTimeout)
 	defer cancel()
-	if err := b.cfg.Member.MoveAddress(ctx, m.Address, m.To); err != nil {
+	if err := svc.member.MoveAddress(ctx, m.Address, m.To); err != nil {
 		return err
 	}
-	addresses, err := b.servedAddresses(ctx)
+	addresses, err := svc.servedAddresses(ctx)
 	for _, a := range addresses {
 		if a.Address == m.Address && a.Node != m.To {
 			return fmt.Errorf("node %s has it instead: see the log of node %s", a.Node, m.To)
@@ -66,14 +66,14 @@ func (b *Backend) moveAndWait(ctx context.Context, m spread.Move) error {
 
 // servedAddresses waits until every floating address is served, and returns them. It fails
 // if a takeover hook does, because each further move could cut off more clients.
-func (b *Backend) servedAddresses(ctx context.Context) ([]member.IdentityStatus, error) {
+func (svc *addressService) servedAddresses(ctx context.Context) ([]member.IdentityStatus, error) {
 	ctx, cancel := context.WithTimeout(ctx, moveTimeout)
 	defer cancel()
-	if _, err := b.cfg.Member.RegistryAt(ctx); err != nil {
+	if _, err := svc.member.RegistryAt(ctx); err != nil {
 		return nil, fmt.Errorf("failed to read the addresses from a quorum: %w", err)
 	}
 	for {
-		list, err := b.Addresses(ctx)
+		list, err := svc.Addresses(ctx)
 		list = slices.DeleteFunc(list, func(a member.IdentityStatus) bool { return a.State == "removing" })
 		for _, a := range list {
 			if a.Hook != "" {

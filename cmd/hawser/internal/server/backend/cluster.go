@@ -1,0 +1,83 @@
+package backend
+
+import (
+	"context"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/datapath"
+)
+
+// clusterService creates, joins, secures and upgrades the cluster.
+type clusterService struct {
+	member *member.Node
+	data   *datapath.Path
+}
+
+// Init creates a cluster on this node, and waits until its first volume is writable.
+func (svc *clusterService) Init(ctx context.Context, req api.InitRequest) error {
+	class, err := parseClass(req.Class, cluster.Class{Copies: 3})
+	if err != nil {
+		return err
+	}
+	if class.Disk != cluster.AnyDisk {
+		return cluster.EINVAL.Errorf("cannot use disk=%v before any store exists: create the cluster, then run `hawser class set`", class.Disk)
+	}
+	if class.ReadAhead != cluster.AdaptiveReadAhead {
+		return cluster.EINVAL.Errorf("cannot use readahead=%v yet: create the cluster, then run `hawser class set`", class.ReadAhead)
+	}
+	if req.Class.Tier != (api.Tier{}) {
+		return cluster.EINVAL.Errorf("cannot use a remote yet: create the cluster, then run `hawser remote add` and `hawser class set`")
+	}
+	create := svc.member.Init
+	if req.Secure {
+		create = svc.member.Security().Init
+	}
+	if err := create(ctx, req.Name, class); err != nil {
+		return err
+	}
+	return svc.data.WaitWritable(ctx)
+}
+
+// Join adds this node to an existing cluster. A secure cluster needs req.Token.
+func (svc *clusterService) Join(ctx context.Context, req api.JoinRequest) error {
+	if req.Token != "" {
+		return svc.member.Security().Join(ctx, req.Address, req.Token)
+	}
+	return svc.member.Join(ctx, req.Address)
+}
+
+// Secure converts an open cluster to TLS, and returns the nodes' certificates.
+func (svc *clusterService) Secure(ctx context.Context) ([]member.CertStatus, error) {
+	if err := svc.member.Security().Convert(ctx); err != nil {
+		return nil, err
+	}
+	return svc.Certificates(ctx)
+}
+
+// Token returns a token with which nodes can join a secure cluster.
+func (svc *clusterService) Token(ctx context.Context, req api.TokenRequest) (t api.Token, err error) {
+	t.Token, t.Expires, err = svc.member.Security().Token(ctx, req.TTL, req.RevokeOthers)
+	return t, err
+}
+
+// Certificates asks every node for its certificate.
+func (svc *clusterService) Certificates(ctx context.Context) ([]member.CertStatus, error) {
+	return svc.member.Security().Certificates(ctx)
+}
+
+// RenewCertificates makes every reachable node renew its certificate, and returns the results.
+func (svc *clusterService) RenewCertificates(ctx context.Context) ([]member.CertStatus, error) {
+	return svc.member.Security().Renew(ctx)
+}
+
+// UpgradeStatus asks every node for its feature levels.
+func (svc *clusterService) UpgradeStatus(ctx context.Context) (member.UpgradeStatus, error) {
+	return svc.member.Upgrade().Status(ctx)
+}
+
+// FinishUpgrade raises the cluster to the newest feature level, if every node supports it.
+func (svc *clusterService) FinishUpgrade(ctx context.Context) (member.UpgradeStatus, error) {
+	return svc.member.Upgrade().Finish(ctx)
+}

@@ -1,0 +1,78 @@
+package backend
+
+import (
+	"context"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cluster/member"
+)
+
+// Lookup resolves a path as clients see it, starting with the volume's name.
+func Lookup(ctx context.Context, m *member.Node, name string) (*member.Volume, cluster.Attr, error) {
+	parts := strings.Split(strings.Trim(path.Clean("/"+name), "/"), "/")
+	r, err := m.RegistryAt(ctx)
+	if err != nil {
+		return nil, cluster.Attr{}, err
+	}
+	info, ok := r.VolumeByName(parts[0])
+	if !ok {
+		return nil, cluster.Attr{}, cluster.ENOENT.Errorf("%s: there is no volume %q: a path starts with a volume name, such as /main/data", name, parts[0])
+	}
+	v, err := m.Volume(info.ID)
+	if err != nil {
+		return nil, cluster.Attr{}, err
+	}
+	if err := v.Sync(ctx); err != nil {
+		return nil, cluster.Attr{}, err
+	}
+	ino := cluster.RootIno
+	for i, part := range parts[1:] {
+		e, ok := v.View().Lookup(ino, part)
+		if !ok {
+			return nil, cluster.Attr{}, cluster.ENOENT.Errorf("%s: there is no /%s", name, strings.Join(parts[:i+2], "/"))
+		}
+		ino = e.Ino
+	}
+	a, ok := v.View().Inode(ino)
+	if !ok {
+		return nil, a, cluster.ENOENT.Errorf("%s was removed during the lookup", name)
+	}
+	return v, a, nil
+}
+
+// splitVolume splits a path into its volume's name and the path within the volume.
+func splitVolume(name string) (vol, rest string) {
+	vol, rest, _ = strings.Cut(path.Clean("/" + name)[1:], "/")
+	return vol, rest
+}
+
+// liveVolumes returns the volumes that are not deleted. Only their jobs run.
+func liveVolumes(m *member.Node) []*member.Volume {
+	return slices.DeleteFunc(slices.Clone(m.Volumes()), func(v *member.Volume) bool { return v.Record().State != registry.VolumeLive })
+}
+
+// descend follows names from ino as far as they exist, and returns the remaining ones.
+func descend(v volume.View, ino cluster.Ino, names []string) (_ cluster.Ino, missing []string) {
+	for i, name := range names {
+		e, ok := v.Lookup(ino, name)
+		if !ok {
+			return ino, names[i:]
+		}
+		ino = e.Ino
+	}
+	return ino, nil
+}
+
+// inodeAt returns the inode at a path within a volume, or 0. It follows no symbolic links.
+func inodeAt(v volume.View, name string) cluster.Ino {
+	ino, missing := descend(v, cluster.RootIno, strings.FieldsFunc(name, func(r rune) bool { return r == '/' }))
+	if len(missing) > 0 {
+		return 0
+	}
+	return ino
+}

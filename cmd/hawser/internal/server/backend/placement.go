@@ -1,0 +1,79 @@
+package backend
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs"
+	"github.com/hawserfs/hawser/datastore/repair"
+	"github.com/hawserfs/hawser/internal/wait"
+)
+
+// placementCheck decides whether the nodes and their stores can serve a class.
+type placementCheck struct {
+	member  *member.Node
+	repairs *jobs.Repairs
+}
+
+// check returns an error if a class needs a higher feature level, if its blobs cannot
+// be placed, or if its disk class would reduce their redundancy.
+func (p *placementCheck) check(c cluster.Class) error {
+	if c.ReadAhead != cluster.AdaptiveReadAhead && p.member.Level() < cluster.Level3 {
+		return cluster.EINVAL.Errorf("readahead needs feature level %d: upgrade every node, then run `hawser upgrade finish`", cluster.Level3)
+	}
+	if c.Code.IsZero() && c.Disk == cluster.AnyDisk && c.MinCopies == 0 {
+		return nil
+	}
+	if c.MinCopies != 0 && p.member.Level() < cluster.Level2 {
+		return cluster.EINVAL.Errorf("min_copies needs feature level %d: upgrade every node, then run `hawser upgrade finish`", cluster.Level2)
+	}
+	stores, ok := p.repairs.Stores()
+	if !ok {
+		return cluster.EAGAIN.Errorf("the state of the stores is not known yet; retry shortly")
+	}
+	if err := repair.MinCopiesFit(stores, c.Replication()); err != nil {
+		return err
+	}
+	if err := repair.DisksFit(stores, c.Disk, c.Copies); err != nil || c.Code.IsZero() {
+		return err
+	}
+	err := repair.CodeFits(repair.OfClass(stores, c.Disk), c.Code)
+	if err != nil && c.Disk != cluster.AnyDisk {
+		err = fmt.Errorf("on disks of class %v: %w", c.Disk, err)
+	}
+	return err
+}
+
+// waitForStripeSupport waits a moment until all nodes are known to understand a class with a
+// stripe unit.
+func (p *placementCheck) waitForStripeSupport(ctx context.Context, c cluster.Class) error {
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+	defer cancel()
+	for c.Unit != cluster.NoUnit && !p.member.Know(member.StripeUnits) {
+		if !wait.Sleep(ctx, 20*time.Millisecond) {
+			return cluster.EAGAIN.Errorf("unit=%v needs stripe unit support, which some nodes have not reported: "+
+				"start, upgrade or remove them (see `hawser status`)", c.Unit)
+		}
+	}
+	return nil
+}
+
+// waitForSets waits until a volume has replica sets for the disk class of c. They are created
+// when the class is first used.
+func waitForSets(ctx context.Context, v *member.Volume, c cluster.Class) error {
+	for c.Disk != cluster.AnyDisk {
+		for _, s := range v.View().ReplicaSets() {
+			if s.Disk == c.Disk && s.Copies == max(1, c.Copies) && s.Code.IsZero() && s.State == volume.Writable {
+				return nil
+			}
+		}
+		if !wait.Sleep(ctx, 10*time.Millisecond) {
+			return fmt.Errorf("waiting for replica sets on disks of class %v: the leader of volume %s and stores of that class must be up: %w", c.Disk, v.Name(), ctx.Err())
+		}
+	}
+	return nil
+}

@@ -1,0 +1,68 @@
+package backend
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs"
+	"github.com/hawserfs/hawser/internal/problem"
+)
+
+// repairService reports repairs and controls rebalancing.
+type repairService struct {
+	member  *member.Node
+	repairs *jobs.Repairs
+}
+
+// RepairStatus asks each volume's leader for the state of its repairs.
+func (svc *repairService) RepairStatus(ctx context.Context) ([]api.VolumeRepair, error) {
+	if !svc.member.Member() {
+		return nil, member.ErrNotMember
+	}
+	list, problems := []api.VolumeRepair{}, append(svc.member.Status().Details, svc.repairs.Problems()...)
+	for _, v := range svc.member.Volumes() {
+		x := api.VolumeRepair{Volume: v.Name()}
+		x.Leader, _ = v.Group.Leader()
+		for _, p := range problems {
+			if p.Subject == x.Volume && slices.Contains([]problem.Kind{problem.DataUnavailable, problem.DataDegraded, problem.UnderReplicated}, p.Kind) {
+				x.Lacking = append(x.Lacking, p.Text)
+			}
+		}
+		a, err := svc.repairs.Ask(ctx, v, jobs.QueryStatus)
+		if err != nil {
+			x.Error = err.Error()
+		}
+		x.Status = a.Status
+		list = append(list, x)
+	}
+	return list, nil
+}
+
+// Rebalance starts, stops or previews the rebalancing of the stores, and returns the planned
+// moves.
+func (svc *repairService) Rebalance(ctx context.Context, req api.RebalanceRequest) ([]api.VolumeMoves, error) {
+	if !svc.member.Member() {
+		return nil, member.ErrNotMember
+	}
+	list := []api.VolumeMoves{}
+	if req.Stop {
+		return list, svc.member.Rebalance(ctx, 0)
+	}
+	for _, v := range svc.member.Volumes() {
+		a, err := svc.repairs.Ask(ctx, v, jobs.QueryPreview)
+		if err != nil {
+			return nil, err
+		}
+		list = append(list, api.VolumeMoves{Volume: v.Name(), Moves: a.Preview})
+	}
+	if req.DryRun {
+		return list, nil
+	}
+	return list, svc.member.Rebalance(ctx, rebalanceFor)
+}
+
+// rebalanceFor limits how long a rebalance runs.
+const rebalanceFor = 7 * 24 * time.Hour

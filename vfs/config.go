@@ -41,9 +41,26 @@ type Mount struct {
 	// Changes counts how often the volume was deleted or restored. It contributes to the change
 	// attribute of Root, which must be the same on all nodes.
 	Changes uint64
-	// Subscribe is fsm.Machine.Subscribe. It registers fn to receive the events of each applied
-	// batch.
+	// Listen is fsm.Machine.Listen. It registers fn to receive the events of each applied batch.
+	Listen func(fn fsm.Listener) (cancel func())
+	// Subscribe is used if Listen is nil.
+	//
+	// Deprecated: Set Listen.
 	Subscribe func(fn func(index uint64, events []any)) (cancel func())
+}
+
+// listen registers fn with Listen, or with Subscribe if only that is set.
+func (v *Mount) listen(fn fsm.Listener) (cancel func()) {
+	if v.Listen != nil {
+		return v.Listen(fn)
+	}
+	return v.Subscribe(func(index uint64, values []any) {
+		for _, value := range values {
+			if e, ok := value.(fsm.Event); ok {
+				fn(index, []fsm.Event{e})
+			}
+		}
+	})
 }
 
 // A Placer puts blobs on replica sets; *placement.Placement is one.

@@ -18,10 +18,10 @@ import (
 // of unlinked files, and what events it hears.
 type watched struct {
 	*group
-	follows atomic.Bool                        // this node does not lead
-	deaf    atomic.Bool                        // events that wake the janitor are not heard
-	looks   atomic.Int64                       // at the unlinked files that can be freed
-	tell    atomic.Pointer[func(events []any)] // makes the front-end hear events
+	follows atomic.Bool                              // this node does not lead
+	deaf    atomic.Bool                              // events that wake the janitor are not heard
+	looks   atomic.Int64                             // at the unlinked files that can be freed
+	tell    atomic.Pointer[func(events []fsm.Event)] // makes the front-end hear events
 }
 
 func (w *watched) IsLeader() bool { return !w.follows.Load() }
@@ -36,10 +36,10 @@ func (w *watched) Ascend(lower, upper []byte, fn func(key, value []byte) bool) {
 
 func (w *watched) Get(dst, key []byte) ([]byte, bool) { return w.machine.Reader().Get(dst, key) }
 
-func (w *watched) subscribe(fn func(index uint64, events []any)) (cancel func()) {
-	told := func(events []any) { fn(0, events) }
+func (w *watched) listen(fn fsm.Listener) (cancel func()) {
+	told := func(events []fsm.Event) { fn(0, events) }
 	w.tell.Store(&told)
-	return w.machine.Subscribe(func(index uint64, events []any) {
+	return w.machine.Listen(func(index uint64, events []fsm.Event) {
 		for _, e := range events {
 			switch e.(type) {
 			case volume.EventReapable, fsm.WriterFenced:
@@ -47,7 +47,7 @@ func (w *watched) subscribe(fn func(index uint64, events []any)) (cancel func())
 					continue
 				}
 			}
-			fn(index, []any{e})
+			fn(index, []fsm.Event{e})
 		}
 	})
 }
@@ -62,7 +62,7 @@ func (w *watched) open(t *testing.T, b *blobs) *env {
 	}
 	s.Mount(vfs.Mount{
 		Volume: vfs.Volume{ID: 1, Name: "main", FSID: vfs.FSID{Major: 1, Minor: 1}},
-		Group:  w, View: volume.View{Reader: w}, Subscribe: w.subscribe, Snapshot: w.machine.Snapshot,
+		Group:  w, View: volume.View{Reader: w}, Listen: w.listen, Snapshot: w.machine.Snapshot,
 	})
 	e := &env{T: t, System: s, group: w.group, blobs: b}
 	t.Cleanup(e.close)
@@ -161,7 +161,7 @@ func TestJanitorMissesNothing(t *testing.T) {
 		}},
 		{"state replaced", func(_ *testing.T, w *watched, _ *env) {
 			w.follows.Store(false)
-			(*w.tell.Load())([]any{fsm.Restored{}})
+			(*w.tell.Load())([]fsm.Event{fsm.Restored{}})
 		}},
 	} {
 		bubble.Run(t, c.name, func(t *testing.T) {

@@ -79,8 +79,8 @@ func newMount(s *System, v Mount) *mount {
 
 // start begins the background work.
 func (m *mount) start() {
-	// Subscribe first, because a writer that missed an unlink would keep the file alive forever.
-	m.cancel = m.Subscribe(m.event)
+	// Listen first, because a writer that missed an unlink would keep the file alive forever.
+	m.cancel = m.listen(m.event)
 	m.mirror.refresh(m)
 	s := m.sys
 	m.every(min(s.cfg.HoldFor/4+1, time.Second), m.flusher, m.flushOld)
@@ -168,7 +168,7 @@ func (m *mount) verifier(s *writer.Session) Verifier {
 }
 
 // event handles the events of an applied batch. It runs in the apply goroutine.
-func (m *mount) event(_ uint64, events []any) {
+func (m *mount) event(_ uint64, events []fsm.Event) {
 	for _, e := range events {
 		switch e := e.(type) {
 		case volume.EventReapable:

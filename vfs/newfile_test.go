@@ -23,7 +23,7 @@ func TestNewFileNeedsNoReadIndex(t *testing.T) {
 	e := newEnv(t, strict, func(c *vfs.Config) { c.TouchEvery, c.ReleaseEvery = time.Hour, time.Hour })
 	e.Mount(vfs.Mount{
 		Volume: vfs.Volume{ID: 2, Name: "lagging"}, Group: g,
-		View: volume.View{Reader: g.machine.Reader()}, Subscribe: g.machine.Subscribe,
+		View: volume.View{Reader: g.machine.Reader()}, Listen: g.machine.Listen,
 	})
 	dir, _, err := e.Lookup(req(), vfs.Root, "lagging")
 	if err != nil {

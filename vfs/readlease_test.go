@@ -41,7 +41,7 @@ func TestLeaseSkipsOnlyUnrelatedWrites(t *testing.T) {
 	e := newEnv(t, strict, func(c *vfs.Config) { c.TouchEvery, c.ReleaseEvery = time.Hour, time.Hour })
 	e.Mount(vfs.Mount{
 		Volume: vfs.Volume{ID: 2, Name: "leased"}, Group: g, Lease: l,
-		View: volume.View{Reader: g.machine.Reader()}, Subscribe: g.machine.Subscribe,
+		View: volume.View{Reader: g.machine.Reader()}, Listen: g.machine.Listen,
 	})
 	lookup := func(r *vfs.Request, dir vfs.File, name string) vfs.File {
 		f, _, err := e.Lookup(r, dir, name)

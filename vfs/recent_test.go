@@ -52,7 +52,7 @@ func TestRelaxedReadIsBounded(t *testing.T) {
 			})
 			e.Mount(vfs.Mount{
 				Volume: vfs.Volume{ID: 2, Name: "lagging"}, Group: g,
-				View: volume.View{Reader: g.machine.Reader()}, Subscribe: g.machine.Subscribe,
+				View: volume.View{Reader: g.machine.Reader()}, Listen: g.machine.Listen,
 			})
 			dir, _, err := e.Lookup(req(), vfs.Root, "lagging")
 			if err != nil {

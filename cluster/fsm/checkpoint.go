@@ -122,6 +122,6 @@ func (m *Machine) Restore(dir string) error {
 	old.retire()
 	old.release()
 	index, _ := m.Applied()
-	m.notify(index, []any{Restored{}})
+	m.notify(index, []Event{Restored{}})
 	return nil
 }

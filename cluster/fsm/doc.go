@@ -11,7 +11,7 @@
 //     the command fails.
 //  3. It commits the overlay to Pebble without a sync, because the Raft log is the
 //     write-ahead log. Flush makes the state durable.
-//  4. It delivers the commands' events to the subscribers.
+//  4. It delivers the commands' events to the listeners.
 //
 // A Core must be deterministic: no clock, random source, configuration or map order may
 // affect a result or a key. Commands carry the times and random numbers that they need.

@@ -61,19 +61,11 @@ type Machine struct {
 	confIndex     uint64
 	configuration []byte
 
-	subMu       sync.Mutex
-	subscribers atomic.Pointer[[]*subscriber]
+	listenMu  sync.Mutex
+	listeners atomic.Pointer[[]*Listener]
 }
 
 var _ cluster.StateMachine = (*Machine)(nil)
-
-type subscriber struct {
-	fn func(index uint64, events []any)
-}
-
-// A Restored event reports that the whole state was replaced, so anything cached from it is
-// stale.
-type Restored struct{}
 
 // A fatalError is a panic value that must stop the program.
 type fatalError struct{ error }
@@ -94,32 +86,6 @@ func (m *Machine) Writers() []Writer { return m.writers.all() }
 
 // Writer returns a writer.
 func (m *Machine) Writer(id cluster.WriterID) (Writer, bool) { return m.writers.get(id) }
-
-// Subscribe registers fn to be called with the events of each batch once that is readable, and
-// with a Restored event after Restore. fn runs in the apply goroutine, and must neither block
-// nor keep the slice. Entries that are replayed after a restart emit their events again.
-func (m *Machine) Subscribe(fn func(index uint64, events []any)) (cancel func()) {
-	s := &subscriber{fn: fn}
-	m.subMu.Lock()
-	defer m.subMu.Unlock()
-	list := append(slices.Clone(*m.subscribers.Load()), s)
-	m.subscribers.Store(&list)
-	return func() {
-		m.subMu.Lock()
-		defer m.subMu.Unlock()
-		list := slices.DeleteFunc(slices.Clone(*m.subscribers.Load()), func(o *subscriber) bool { return o == s })
-		m.subscribers.Store(&list)
-	}
-}
-
-func (m *Machine) notify(index uint64, events []any) {
-	if len(events) == 0 {
-		return
-	}
-	for _, s := range *m.subscribers.Load() {
-		s.fn(index, events)
-	}
-}
 
 // Applied returns the last applied index and its term.
 func (m *Machine) Applied() (index, term uint64) {

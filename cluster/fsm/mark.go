@@ -13,7 +13,7 @@ func (*Mark) Kind() Kind { return KindMark }
 func (*Mark) AppendTo(dst []byte) []byte { return dst }
 
 // Marked is the event of a Mark. It ends its batch, so that a Snapshot taken by a
-// subscriber is at exactly the Mark's index.
+// listener is at exactly the Mark's index.
 type Marked struct{}
 
 // marked reports whether the last command was a Mark.

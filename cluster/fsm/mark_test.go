@@ -18,7 +18,7 @@ func TestMarkEndsBatch(t *testing.T) {
 	stopped.Apply(entries[:2])
 	m := openFilled(t, Options{Dir: "group", FS: vfs.NewMem()}, 0)
 	var s *Snapshot
-	m.Subscribe(func(uint64, []any) { s = m.Snapshot() })
+	m.Listen(func(uint64, []Event) { s = m.Snapshot() })
 	m.Apply(entries)
 	defer s.Close()
 	got, err := s.Hash(func(uint64) error { return nil })

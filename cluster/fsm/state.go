@@ -113,7 +113,7 @@ func Open(o Options) (*Machine, error) {
 		o.exit = func() { os.Exit(1) }
 	}
 	m := &Machine{opts: o, log: o.Logger}
-	m.subscribers.Store(new([]*subscriber))
+	m.listeners.Store(new([]*Listener))
 	if err := mkdirSynced(o.FS, o.Dir); err != nil {
 		return nil, fmt.Errorf("fsm: create directory %s: %w", o.Dir, err)
 	}

@@ -25,7 +25,7 @@ type Tx struct {
 	writers *writerTable
 	index   uint64
 	env     Envelope
-	events  []any
+	events  []Event
 	mark    int // number of events before the current command
 	result  []byte
 	keyBuf  []byte
@@ -54,10 +54,6 @@ func (tx *Tx) Time() cluster.Time { return tx.env.Time }
 
 // Envelope returns the command's envelope.
 func (tx *Tx) Envelope() *Envelope { return &tx.env }
-
-// Emit delivers event to the machine's subscribers once the batch is readable, unless the
-// command fails.
-func (tx *Tx) Emit(event any) { tx.events = append(tx.events, event) }
 
 // Result returns a buffer with the header of a result for e. The Core appends the body and
 // returns it. The buffer is reused, so the Core must not keep it.

@@ -155,7 +155,7 @@ func (m *Machine) applyEngine(kind Kind, body []byte) []byte {
 		if !tx.Decoded(&d) {
 			return tx.Result(cluster.EINVAL)
 		}
-		tx.Emit(Marked{})
+		tx.Publish(Marked{})
 		return tx.Result(cluster.OK)
 	}
 	return tx.UnknownKind()
@@ -183,7 +183,7 @@ func (m *Machine) openWriter(node cluster.NodeID, nonce uint64) cluster.WriterID
 	m.writers.add(w)
 	m.storeWriter(w)
 	m.tx.overlay.put(keyNextWriter, codec.AppendUint32(m.tx.keyBuf[:0], uint32(m.writers.next)), ovSet)
-	m.tx.Emit(WriterOpened{w.Writer})
+	m.tx.Publish(WriterOpened{w.Writer})
 	return w.ID
 }
 
@@ -193,7 +193,7 @@ func (m *Machine) fence(w *writerState) {
 	}
 	w.Fenced, w.FencedAt = true, m.tx.Time()
 	m.storeWriter(w)
-	m.tx.Emit(WriterFenced{w.Writer})
+	m.tx.Publish(WriterFenced{w.Writer})
 }
 
 func (m *Machine) dropLanes(w *writerState) {

@@ -91,7 +91,7 @@ func (op *groupOpener) startRaft(id cluster.GroupID, machine *fsm.Machine, found
 			return nil, err
 		}
 	}
-	machine.Subscribe(func(_ uint64, events []any) {
+	machine.Listen(func(_ uint64, events []fsm.Event) {
 		if slices.ContainsFunc(events, needsReconcile) {
 			op.groups.wakeReconciler()
 		}
@@ -137,7 +137,7 @@ func (op *groupOpener) checkLevel(machine *fsm.Machine, cmd []byte) error {
 }
 
 // needsReconcile is false for the events that ordinary file operations emit.
-func needsReconcile(event any) bool {
+func needsReconcile(event fsm.Event) bool {
 	switch event.(type) {
 	case volume.EventChanged, volume.EventUnlinked, volume.EventUnlocked, volume.EventReapable:
 		return false

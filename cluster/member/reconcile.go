@@ -3,6 +3,7 @@ package member
 import (
 	"time"
 
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/internal/wait"
 )
@@ -80,7 +81,7 @@ func (n *Node) notifyLoop() {
 		zero, opened := n.groups.watch()
 		if zero != nil && !subscribed {
 			subscribed = true
-			defer zero.machine.Subscribe(func(uint64, []any) {
+			defer zero.machine.Listen(func(uint64, []fsm.Event) {
 				select {
 				case changed <- struct{}{}:
 				default:

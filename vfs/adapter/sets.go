@@ -17,7 +17,7 @@ type SetCache struct {
 	cached  atomic.Pointer[cachedSets]
 }
 
-// NewSetCache returns a cache for the volume that view shows. The caller must subscribe Event to
+// NewSetCache returns a cache for the volume that view shows. The caller must register Event with
 // the volume's state machine.
 func NewSetCache(view func() volume.View) *SetCache { return &SetCache{view: view} }
 
@@ -28,9 +28,9 @@ type cachedSets struct {
 	byCode   map[cluster.Code][]placement.SetInfo
 }
 
-// Event invalidates the cache when the sets change. It is a callback for fsm.Machine.Subscribe,
+// Event invalidates the cache when the sets change. It is a callback for fsm.Machine.Listen,
 // and runs in the apply goroutine once the change is readable.
-func (c *SetCache) Event(_ uint64, events []any) {
+func (c *SetCache) Event(_ uint64, events []fsm.Event) {
 	for _, e := range events {
 		switch e.(type) {
 		case volume.EventReplicaSets, fsm.Restored:

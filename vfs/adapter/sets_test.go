@@ -36,7 +36,7 @@ func newSetMachine(t *testing.T) *setMachine {
 		m.reads++
 		return volume.View{Reader: m.Reader()}
 	})
-	m.Subscribe(m.cache.Event)
+	m.Listen(m.cache.Event)
 	return m
 }
 

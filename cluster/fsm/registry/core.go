@@ -91,7 +91,7 @@ func (c *PutNode) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
 		n.State, n.Since, n.Joined = NodeUp, tx.Time(), tx.Time()
 	}
 	if !there || n != old {
-		tx.Emit(NodeChanged{n})
+		tx.Publish(NodeChanged{n})
 	}
 	return cluster.OK, putNode(tx, &n)
 }
@@ -107,7 +107,7 @@ func (c *RemoveNode) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
 	n.State, n.Since = NodeRemoved, tx.Time()
 	putNode(tx, &n)
 	retireOwn(tx, c.ID)
-	tx.Emit(NodeChanged{n})
+	tx.Publish(NodeChanged{n})
 	return cluster.OK, nil
 }
 
@@ -121,7 +121,7 @@ func (c *SetNodeState) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
 	}
 	n.State, n.Since = c.State, tx.Time()
 	putNode(tx, &n)
-	tx.Emit(NodeChanged{n})
+	tx.Publish(NodeChanged{n})
 	return cluster.OK, nil
 }
 
@@ -167,7 +167,7 @@ func (c *PutStore) run(tx *fsm.Tx, h *head) (cluster.Errno, []byte) {
 	v := appendStore(nil, &s)
 	tx.Set(storeKey(nil, s.ID), v)
 	if s != old {
-		tx.Emit(StoreChanged{s})
+		tx.Publish(StoreChanged{s})
 	}
 	return cluster.OK, v
 }
@@ -186,7 +186,7 @@ func (c *SetStoreState) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
 		}
 		s.State, s.Since = c.State, tx.Time()
 		tx.Set(storeKey(nil, s.ID), appendStore(nil, &s))
-		tx.Emit(StoreChanged{s})
+		tx.Publish(StoreChanged{s})
 	}
 	return cluster.OK, nil
 }
@@ -215,6 +215,6 @@ func (c *CreateVolume) run(tx *fsm.Tx, h *head) (cluster.Errno, []byte) {
 	value := appendVolume(nil, &v)
 	tx.Set(volumeKey(nil, v.ID), value)
 	tx.Set(nameKey(nil, v.Name), codec.AppendUint32(nil, uint32(v.ID)))
-	tx.Emit(VolumeCreated{v})
+	tx.Publish(VolumeCreated{v})
 	return cluster.OK, value
 }

@@ -147,6 +147,6 @@ func setVolumeState(tx *fsm.Tx, v *Volume, s VolumeState) []byte {
 	v.State, v.Since = s, tx.Time()
 	value := appendVolume(nil, v)
 	tx.Set(volumeKey(nil, v.ID), value)
-	tx.Emit(VolumeChanged{*v})
+	tx.Publish(VolumeChanged{*v})
 	return value
 }

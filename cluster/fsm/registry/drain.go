@@ -39,7 +39,7 @@ func (c *DrainStore) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
 	}
 	s.Draining = c.Drain
 	tx.Set(storeKey(nil, s.ID), appendStore(nil, &s))
-	tx.Emit(StoreChanged{s})
+	tx.Publish(StoreChanged{s})
 	return cluster.OK, nil
 }
 

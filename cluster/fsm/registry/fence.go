@@ -122,7 +122,7 @@ func putFence(tx *fsm.Tx, f DeferredFence) {
 		value = codec.AppendString(value, string(node))
 	}
 	tx.Set(fenceKey(f.Volume), value)
-	tx.Emit(FencesChanged{})
+	tx.Publish(FencesChanged{})
 }
 
 func decodeFence(value []byte) (f DeferredFence, ok bool) {

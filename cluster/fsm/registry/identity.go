@@ -62,7 +62,7 @@ type IdentityChanged struct{ Identity Identity }
 func putIdentity(tx *fsm.Tx, i *Identity) []byte {
 	v := appendIdentity(nil, i)
 	tx.Set(identityKey(nil, i.ID), v)
-	tx.Emit(IdentityChanged{*i})
+	tx.Publish(IdentityChanged{*i})
 	return v
 }
 
@@ -147,7 +147,7 @@ func (c *PurgeIdentity) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
 		deleteOwn(tx, &i)
 	}
 	dropClients(tx, i.ID)
-	tx.Emit(IdentityChanged{i})
+	tx.Publish(IdentityChanged{i})
 	return cluster.OK, nil
 }
 
@@ -278,6 +278,6 @@ func (c *DrainNode) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
 	}
 	n.Draining = c.Drain
 	putNode(tx, &n)
-	tx.Emit(NodeChanged{n})
+	tx.Publish(NodeChanged{n})
 	return cluster.OK, nil
 }

@@ -30,7 +30,7 @@ func (c *RaiseLevel) decode(d *codec.Dec) {
 func (c *RaiseLevel) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
 	if c.Level > (View{tx}).Level() {
 		tx.Set(keyLevel, codec.AppendUint16(nil, uint16(c.Level)))
-		tx.Emit(LevelRaised{c.Level})
+		tx.Publish(LevelRaised{c.Level})
 	}
 	return cluster.OK, nil
 }

@@ -29,7 +29,7 @@ func open(t testing.TB) *fixture {
 		t.Fatal(err)
 	}
 	f := &fixture{m: m}
-	m.Subscribe(func(_ uint64, events []any) {
+	m.Listen(func(_ uint64, events []fsm.Event) {
 		for _, e := range events {
 			f.events = append(f.events, fmt.Sprintf("%T", e))
 		}

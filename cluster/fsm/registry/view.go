@@ -11,7 +11,7 @@ import (
 )
 
 // A View reads the registry through a Reader. Each call decodes records, so a caller on a hot
-// path should cache what it needs and subscribe to the events.
+// path should cache what it needs and listen to the events.
 type View struct{ fsm.Reader }
 
 // Cluster returns the cluster's identity, once InitCluster has been applied.

@@ -15,13 +15,13 @@ type EventChanged struct {
 // emitChanged emits EventChanged if n is an existing regular file.
 func (n *inode) emitChanged(tx *fsm.Tx) {
 	if n.Type == cluster.TypeRegular && n.Ino != 0 { // 0 while it is being created
-		tx.Emit(EventChanged{Ino: n.Ino})
+		tx.Publish(EventChanged{Ino: n.Ino})
 	}
 }
 
 // emitOpened emits EventChanged if s is an open that writes or denies reading.
 func (s *State) emitOpened(tx *fsm.Tx, ino cluster.Ino) {
 	if s.Kind == StateOpen && (s.Access&ShareWrite != 0 || s.Deny&ShareRead != 0) {
-		tx.Emit(EventChanged{Ino: ino})
+		tx.Publish(EventChanged{Ino: ino})
 	}
 }

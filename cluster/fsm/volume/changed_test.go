@@ -59,7 +59,7 @@ func TestEventChanged(t *testing.T) {
 			f, g := e.create("f"), e.create("g")
 			e.takeEvents()
 			e.must("a", c.do(f, g))
-			if told := slices.Contains(e.takeEvents(), any(EventChanged{f})); told != c.told {
+			if told := slices.Contains(e.takeEvents(), fsm.Event(EventChanged{f})); told != c.told {
 				t.Errorf("told: %v", told)
 			}
 		})

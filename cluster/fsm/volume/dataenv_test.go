@@ -24,7 +24,7 @@ type dataEnv struct {
 	view    View
 	index   uint64
 	now     cluster.Time // added to the index
-	events  []any
+	events  []fsm.Event
 	origin  fsm.Origin // of commands
 	writers map[string]*testWriter
 	log     []cluster.Entry // every command
@@ -77,7 +77,7 @@ func newDataSized(t fataler, memTable uint64) *dataEnv {
 // newDataOn is newData on an empty machine.
 func newDataOn(t fataler, m *fsm.Machine) *dataEnv {
 	e := &dataEnv{t: t, m: m, view: View{m.Reader()}, writers: make(map[string]*testWriter)}
-	m.Subscribe(func(_ uint64, events []any) { e.events = append(e.events, events...) })
+	m.Listen(func(_ uint64, events []fsm.Event) { e.events = append(e.events, events...) })
 	e.must("", Format{HashKey: [16]byte{1, 2, 3}, Mode: 0o777, Class: cluster.Class{Copies: 2}})
 	return e
 }

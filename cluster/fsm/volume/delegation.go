@@ -18,7 +18,7 @@ type EventRecall struct {
 
 // applyRecallDelegations runs RecallDelegations.
 func applyRecallDelegations(tx *fsm.Tx, _ *fsm.Envelope, c *RecallDelegations, dst []byte) ([]byte, cluster.Errno) {
-	tx.Emit(EventRecall(*c))
+	tx.Publish(EventRecall(*c))
 	return dst, cluster.OK
 }
 

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 )
 
 // A delegation to write and what others have recorded keep each other out, whichever was
@@ -72,7 +73,7 @@ func TestDelegationEvents(t *testing.T) {
 	e.must("a", PutState{Ino: ino, State: State{Other: StateID{1}, Kind: StateDelegation, Client: 1, Access: 3, Deny: 3}})
 	e.must("a", RecallDelegations{Ino: ino})
 	got := e.takeEvents()
-	for _, want := range []any{EventDelegated{ino}, EventRecall{ino}} {
+	for _, want := range []fsm.Event{EventDelegated{ino}, EventRecall{ino}} {
 		if !slices.Contains(got, want) {
 			t.Errorf("%v is missing: %v", want, got)
 		}

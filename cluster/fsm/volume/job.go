@@ -108,14 +108,14 @@ func applyPutJob(tx *fsm.Tx, _ *fsm.Envelope, c *PutJob, dst []byte) ([]byte, cl
 	j.previous, j.Version, j.Updated = old.Version, tx.Index(), tx.Time()
 	val := appendJob(nil, &j)
 	tx.Set(j.stored(), val)
-	tx.Emit(EventJobs{})
+	tx.Publish(EventJobs{})
 	return append(dst, val...), cluster.OK
 }
 
 func applyDeleteJob(tx *fsm.Tx, _ *fsm.Envelope, c *DeleteJob, dst []byte) ([]byte, cluster.Errno) {
 	if j, ok := (View{Reader: tx}).Job(c.JobKey); ok && j.ID == c.ID {
 		tx.Delete(c.stored())
-		tx.Emit(EventJobs{})
+		tx.Publish(EventJobs{})
 	}
 	return dst, cluster.OK
 }

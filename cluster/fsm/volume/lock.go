@@ -112,10 +112,10 @@ func applyLock(tx *fsm.Tx, env *fsm.Envelope, c *Lock, dst []byte) ([]byte, clus
 	}
 	putLock(tx, &l)
 	if l.Exclusive && cluster.IsNLMClient(l.Client) {
-		tx.Emit(EventChanged{Ino: c.Ino}) // no write open has recalled the read delegations
+		tx.Publish(EventChanged{Ino: c.Ino}) // no write open has recalled the read delegations
 	}
 	if freed {
-		tx.Emit(EventUnlocked{Ino: c.Ino})
+		tx.Publish(EventUnlocked{Ino: c.Ino})
 	}
 	return dst, cluster.OK
 }
@@ -137,7 +137,7 @@ func applyUnlock(tx *fsm.Tx, _ *fsm.Envelope, c *Unlock, dst []byte) ([]byte, cl
 		}
 	}
 	if freed {
-		tx.Emit(EventUnlocked{Ino: c.Ino})
+		tx.Publish(EventUnlocked{Ino: c.Ino})
 	}
 	return dst, cluster.OK
 }

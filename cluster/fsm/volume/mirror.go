@@ -142,7 +142,7 @@ func applyBeginMirror(tx *fsm.Tx, env *fsm.Envelope, c *BeginMirror, dst []byte)
 		rec.HashKey = c.HashKey
 		storeRecord(tx, &rec)
 		tx.Set(mirrorKey, appendMirror(nil, &Mirror{}))
-		tx.Emit(EventMirror{})
+		tx.Publish(EventMirror{})
 	}
 	return applyPutJob(tx, env, &c.Job, dst)
 }
@@ -186,7 +186,7 @@ func applyStepMirror(tx *fsm.Tx, _ *fsm.Envelope, c *StepMirror, dst []byte) (_ 
 		return dst, cluster.ECONFLICT
 	case c.Action == MirrorPromote && m.Complete() && m.Staged == 0:
 		tx.Delete(mirrorKey)
-		tx.Emit(EventMirror{})
+		tx.Publish(EventMirror{})
 		return dst, cluster.OK
 	case c.Action == MirrorDiscard && m.Switch == 0:
 		errno = m.drain(tx, func(u *Update, tx *fsm.Tx) (bool, cluster.Errno) { return true, u.unpinBlob(tx) })

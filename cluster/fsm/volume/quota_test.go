@@ -69,7 +69,7 @@ func TestQuotaLimits(t *testing.T) {
 	e.expect(cluster.EDQUOT, writeZeros(f, 0, 101))
 	e.expect(cluster.OK, writeZeros(f, 0, 80))
 	e.expect(cluster.OK, reserveRange(f, 0, 100))
-	if n := len(slices.DeleteFunc(e.events, func(x any) bool { _, ok := x.(EventSoftLimit); return !ok })); n != 1 {
+	if n := len(slices.DeleteFunc(e.events, func(x fsm.Event) bool { _, ok := x.(EventSoftLimit); return !ok })); n != 1 {
 		t.Errorf("got %d soft limit events, want 1", n)
 	}
 

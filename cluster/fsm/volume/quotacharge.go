@@ -110,7 +110,7 @@ func (l quotaChanges) store(tx *fsm.Tx, enforce bool) {
 			tx.Refuse(cluster.EDQUOT)
 		}
 		if e.OverSoft() && !e.previous.grewPast(Usage{}, e.Soft) {
-			tx.Emit(EventSoftLimit{e.Quota})
+			tx.Publish(EventSoftLimit{e.Quota})
 		}
 		storeQuota(tx, &e.Quota)
 	}

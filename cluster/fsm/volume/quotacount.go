@@ -21,7 +21,7 @@ func queueCount(tx *fsm.Tx, dir cluster.Ino) {
 	if !loadNumbers(tx, usageUncounted, uint64(dir), new(uint64)) {
 		state := loadQuotaState(tx)
 		if state.queued++; state.queued == 1 {
-			tx.Emit(EventUncounted{})
+			tx.Publish(EventUncounted{})
 		}
 		state.store(tx)
 	}

@@ -88,7 +88,7 @@ func applyPutReplicaSet(tx *fsm.Tx, _ *fsm.Envelope, c *PutReplicaSet, dst []byt
 		set.Epoch++
 	}
 	storeSet(tx, &set)
-	tx.Emit(EventReplicaSets{})
+	tx.Publish(EventReplicaSets{})
 	return PutReplicaSetResult{Set: set}.AppendTo(dst), cluster.OK
 }
 

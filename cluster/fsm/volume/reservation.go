@@ -182,6 +182,6 @@ func addFootprint(tx *fsm.Tx, disk cluster.DiskClass, delta int64) {
 	if delta != 0 {
 		total := addClamped(View{Reader: tx}.Reserved(disk), delta)
 		storeNumbers(tx, usageReserved, uint64(disk), &total)
-		tx.Emit(EventReserved{})
+		tx.Publish(EventReserved{})
 	}
 }

@@ -83,7 +83,7 @@ func restoreLinkKey(id uint64, source cluster.Ino) []byte {
 
 func storeRestore(tx *fsm.Tx, r *Restore) {
 	tx.Set(restoreKey(r.ID), appendRestore(nil, r))
-	tx.Emit(EventSnapshots{})
+	tx.Publish(EventSnapshots{})
 }
 
 // Restore returns a restore, and whether its record exists.

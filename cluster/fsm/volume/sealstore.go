@@ -12,12 +12,12 @@ func sealKey(id uint64) []byte { return codec.AppendUint64([]byte{prefixSeal}, i
 
 func storeSeal(tx *fsm.Tx, s *Seal) {
 	tx.Set(sealKey(s.ID), appendSeal(nil, s))
-	tx.Emit(EventSeal{})
+	tx.Publish(EventSeal{})
 }
 
 func deleteSeal(tx *fsm.Tx, id uint64) {
 	tx.Delete(sealKey(id))
-	tx.Emit(EventSeal{})
+	tx.Publish(EventSeal{})
 }
 
 // sealState returns the state of a seal, or 0 if it does not exist.

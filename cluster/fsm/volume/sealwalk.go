@@ -69,7 +69,7 @@ func (s *Seal) visit(tx *fsm.Tx, e *Dirent) bool {
 func awaitWriters(tx *fsm.Tx, ino cluster.Ino) (busy bool) {
 	ascendStates(tx, ino, func(s *State) bool {
 		if s.Kind == StateDelegation {
-			tx.Emit(EventRecall{Ino: ino})
+			tx.Publish(EventRecall{Ino: ino})
 		}
 		busy = s.excludesSeal()
 		return !busy

@@ -52,6 +52,6 @@ func applySkipIDs(tx *fsm.Tx, _ *fsm.Envelope, c *SkipIDs, dst []byte) ([]byte, 
 	head := loadSnapshotHead(tx)
 	head.lastID = skip32(head.lastID, c.Snapshots)
 	head.store(tx)
-	tx.Emit(EventReplicaSets{})
+	tx.Publish(EventReplicaSets{})
 	return dst, cluster.OK
 }

@@ -178,7 +178,7 @@ func applySweepSnapshot(tx *fsm.Tx, _ *fsm.Envelope, c *SweepSnapshot, dst []byt
 	})
 	if resume == nil {
 		tx.Delete(snapshotKey(s.ID))
-		tx.Emit(EventSnapshots{})
+		tx.Publish(EventSnapshots{})
 	} else {
 		s.cursor, s.Swept = string(resume), s.Swept+uint64(visited)
 		storeSnapshot(tx, &s)

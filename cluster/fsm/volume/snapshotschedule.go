@@ -87,7 +87,7 @@ func loadSchedule(r fsm.Reader) scheduleState {
 
 func storeSchedule(tx *fsm.Tx, s *scheduleState) {
 	tx.Set(snapshotScheduleKey, appendScheduleState(nil, s))
-	tx.Emit(EventSnapshots{})
+	tx.Publish(EventSnapshots{})
 }
 
 // SnapshotSchedule returns the volume's schedule.

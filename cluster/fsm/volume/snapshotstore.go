@@ -107,7 +107,7 @@ func (v View) PredatesSnapshots(ino cluster.Ino) bool {
 
 func storeSnapshot(tx *fsm.Tx, s *Snapshot) {
 	tx.Set(snapshotKey(s.ID), appendSnapshot(nil, s))
-	tx.Emit(EventSnapshots{})
+	tx.Publish(EventSnapshots{})
 }
 
 func loadSnapshot(r fsm.Reader, key []byte) (Snapshot, bool) {

@@ -68,7 +68,7 @@ func recordState(tx *fsm.Tx, ino cluster.Ino, s *State) cluster.Errno {
 	}
 	s.emitOpened(tx, ino)
 	if s.Kind == StateDelegation {
-		tx.Emit(EventDelegated{Ino: ino})
+		tx.Publish(EventDelegated{Ino: ino})
 	}
 	old, had := getState(tx, ino, &s.Other)
 	if had {
@@ -84,7 +84,7 @@ func replaceState(tx *fsm.Tx, ino cluster.Ino, old, s *State) {
 	deleteState(tx, ino, old)
 	putState(tx, ino, s)
 	if old.Access&^s.Access != 0 || old.Deny&^s.Deny != 0 {
-		tx.Emit(EventUnlocked{Ino: ino})
+		tx.Publish(EventUnlocked{Ino: ino})
 	}
 }
 
@@ -130,7 +130,7 @@ func applyDropStates(tx *fsm.Tx, _ *fsm.Envelope, c *DropStates, dst []byte) ([]
 func dropState(tx *fsm.Tx, ino cluster.Ino, s *State) {
 	deleteState(tx, ino, s)
 	releaseLayouts(tx, ino, s.Client)
-	tx.Emit(EventUnlocked{Ino: ino})
+	tx.Publish(EventUnlocked{Ino: ino})
 	settleHeld(tx, ino)
 }
 
@@ -153,7 +153,7 @@ func applyReleaseClient(tx *fsm.Tx, _ *fsm.Envelope, c *ReleaseClient, dst []byt
 			left--
 			if ino := fn(key); ino != notified {
 				notified = ino
-				tx.Emit(EventUnlocked{Ino: ino})
+				tx.Publish(EventUnlocked{Ino: ino})
 			}
 			return true
 		})

@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 )
 
 func (e *dataEnv) states(ino cluster.Ino) []State {
@@ -263,7 +264,7 @@ func TestPutStates(t *testing.T) {
 	}
 	e.takeEvents()
 	e.releaseClient(1, 0)
-	if ev := e.takeEvents(); !slices.Contains(ev, any(EventUnlocked{Ino: ino})) {
+	if ev := e.takeEvents(); !slices.Contains(ev, fsm.Event(EventUnlocked{Ino: ino})) {
 		t.Errorf("events %v", ev)
 	}
 	if e.reap(10).Freed != 1 {

@@ -45,7 +45,7 @@ func unlink(tx *fsm.Tx, a *cluster.Attr) cluster.Errno {
 		holders = append(holders, w.ID)
 	}
 	setHolders(tx, a.Ino, holders)
-	tx.Emit(EventUnlinked{Ino: a.Ino})
+	tx.Publish(EventUnlinked{Ino: a.Ino})
 	return cluster.OK
 }
 
@@ -81,7 +81,7 @@ func isHeld(r fsm.Reader, ino cluster.Ino) bool {
 
 // setReady adds an unlinked inode to the list of those that can be reaped.
 func setReady(tx *fsm.Tx, ino cluster.Ino) {
-	tx.Emit(EventReapable{})
+	tx.Publish(EventReapable{})
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
 	tx.Set(appendUnlinkedKey(s.key[:0], unlinkedReady, ino), nil)

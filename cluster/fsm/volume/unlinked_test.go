@@ -21,7 +21,7 @@ func (e *dataEnv) holders(ino cluster.Ino) (h []cluster.WriterID, ok bool) {
 	return h, ok
 }
 
-func (e *dataEnv) takeEvents() []any {
+func (e *dataEnv) takeEvents() []fsm.Event {
 	ev := e.events
 	e.events = nil
 	return ev
@@ -53,7 +53,7 @@ func TestUnlinkedOpen(t *testing.T) {
 	e.must("a", Lock{Ino: ino, End: 9})
 	e.takeEvents()
 	e.remove("a", "f")
-	if ev := e.takeEvents(); !slices.Equal(ev, []any{EventChanged{ino}, EventUnlinked{Ino: ino}}) {
+	if ev := e.takeEvents(); !slices.Equal(ev, []fsm.Event{EventChanged{ino}, EventUnlinked{Ino: ino}}) {
 		t.Errorf("events %v", ev)
 	}
 	if h, ok := e.holders(ino); !ok || !slices.Equal(h, []cluster.WriterID{a.id, b.id}) {
@@ -94,7 +94,7 @@ func TestUnlinkedRename(t *testing.T) {
 	old := e.create("g")
 	e.takeEvents()
 	e.must("a", Rename{FromDir: 1, FromName: "f", ToDir: 1, ToName: "g"})
-	if ev := e.takeEvents(); !slices.Contains(ev, any(EventUnlinked{Ino: old})) {
+	if ev := e.takeEvents(); !slices.Contains(ev, fsm.Event(EventUnlinked{Ino: old})) {
 		t.Errorf("events %v", ev)
 	}
 	e.check()

@@ -44,13 +44,13 @@ type job struct {
 // start follows m's marks. stop releases all snapshots.
 func (d *digests) start(ctx context.Context, m *fsm.Machine) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	unsubscribe := m.Subscribe(func(index uint64, events []any) {
+	stopListening := m.Listen(func(index uint64, events []fsm.Event) {
 		if _, ok := events[len(events)-1].(fsm.Marked); ok {
 			d.add(ctx, m, index)
 		}
 	})
 	return func() {
-		unsubscribe()
+		stopListening()
 		d.mu.Lock()
 		cancel()
 		d.mu.Unlock()

@@ -21,7 +21,7 @@ func (j *Jobs) Handle(jobType string, h Handler) { j.durable.handlers[jobType] =
 
 func (d durableJobs) run(ctx context.Context, v *member.Volume) {
 	runner := durable.Runner{
-		Records: v, Subscribe: v.Machine.Subscribe, Leads: func() bool { return d.cfg.maintains(v) },
+		Records: v, Listen: v.Machine.Listen, Leads: func() bool { return d.cfg.maintains(v) },
 		Handlers: map[string]durable.Handler{}, Logger: d.cfg.Logger.With("volume", v.Name()),
 	}
 	for jobType, h := range d.handlers {

@@ -28,7 +28,7 @@ const (
 func (cfg *Config) runSnapshots(ctx context.Context, v *member.Volume) {
 	wake := wait.NewSignal()
 	wake.Notify()
-	defer v.Machine.Subscribe(func(_ uint64, events []any) {
+	defer v.Machine.Listen(func(_ uint64, events []fsm.Event) {
 		for _, e := range events {
 			switch e.(type) {
 			case volume.EventSnapshots, fsm.Restored:

@@ -19,11 +19,11 @@ const (
 
 // A Runner runs one volume's jobs while this node leads. It has no timer unless a job is active.
 type Runner struct {
-	Records   Records
-	Subscribe func(func(index uint64, events []any)) (cancel func()) // see fsm.Machine
-	Leads     func() bool
-	Handlers  map[string]Handler // by job type
-	Logger    *slog.Logger
+	Records  Records
+	Listen   func(fsm.Listener) (cancel func()) // see fsm.Machine
+	Leads    func() bool
+	Handlers map[string]Handler // by job type
+	Logger   *slog.Logger
 
 	running map[volume.JobKey]attempt
 	ended   chan volume.JobKey
@@ -40,7 +40,7 @@ func (r *Runner) Run(ctx context.Context) {
 	r.running, r.ended = map[volume.JobKey]attempt{}, make(chan volume.JobKey)
 	defer r.wg.Wait()
 	changed := wait.NewSignal()
-	defer r.Subscribe(func(_ uint64, events []any) {
+	defer r.Listen(func(_ uint64, events []fsm.Event) {
 		for _, e := range events {
 			switch e.(type) {
 			case volume.EventJobs, fsm.Restored:

@@ -89,7 +89,7 @@ func TestRunnerInterruptsAndResumes(t *testing.T) {
 	var deposed atomic.Bool
 	started, stopped := make(chan *Run, 2), make(chan struct{}, 2)
 	runner := Runner{
-		Records: r, Subscribe: r.Subscribe, Leads: func() bool { return !deposed.Load() }, Logger: slog.New(slog.DiscardHandler),
+		Records: r, Listen: r.Listen, Leads: func() bool { return !deposed.Load() }, Logger: slog.New(slog.DiscardHandler),
 		Handlers: map[string]Handler{"job": func(ctx context.Context, run *Run) error {
 			err := run.Save(ctx, append(run.Job().Cursor, 'x'), volume.JobProgress{})
 			started <- run

@@ -60,7 +60,7 @@ func New(cfg Config) *Path {
 	m.OnVolume(func(v *member.Volume) {
 		c := adapter.NewSetCache(v.View)
 		if _, loaded := p.sets.LoadOrStore(v.Info.ID, c); !loaded {
-			v.Machine.Subscribe(c.Event)
+			v.Machine.Listen(c.Event)
 		}
 	})
 	return p

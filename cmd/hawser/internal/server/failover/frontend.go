@@ -147,13 +147,13 @@ func (f *FrontEnd) syncMount(id cluster.VolumeID) {
 		return // it opens later
 	}
 	f.fs.Mount(vfs.Mount{
-		Volume:    vfs.Volume{ID: id, Name: info.Name, FSID: vfs.FSID(info.FSID)},
-		Group:     v.Gated(),
-		Lease:     v.Gated().LeasedReads(),
-		View:      v.View(),
-		Subscribe: v.Machine.Subscribe,
-		Snapshot:  v.Machine.Snapshot,
-		Changes:   uint64(info.Changes),
+		Volume:   vfs.Volume{ID: id, Name: info.Name, FSID: vfs.FSID(info.FSID)},
+		Group:    v.Gated(),
+		Lease:    v.Gated().LeasedReads(),
+		View:     v.View(),
+		Listen:   v.Machine.Listen,
+		Snapshot: v.Machine.Snapshot,
+		Changes:  uint64(info.Changes),
 	})
 }
 

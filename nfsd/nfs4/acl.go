@@ -5,12 +5,11 @@ import (
 	"github.com/hawserfs/hawser/internal/acl"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/xdr"
-	"github.com/hawserfs/hawser/vfs"
 )
 
 // aclSupport returns the aclsupport attribute.
 func (p *Program) aclSupport() uint32 {
-	if fs, ok := p.cfg.FS.(vfs.ACLFS); ok && !p.cfg.HideACLs && fs.SupportsACLs() {
+	if fs := p.fs.ACLs; fs != nil && !p.cfg.HideACLs && fs.SupportsACLs() {
 		return proto.ACLSupportAllowACL | proto.ACLSupportDenyACL
 	}
 	return 0

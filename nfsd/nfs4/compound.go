@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/nfsd/internal/capability"
 	"github.com/hawserfs/hawser/nfsd/internal/pnfs"
 	"github.com/hawserfs/hawser/nfsd/internal/shared"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
@@ -44,7 +45,7 @@ const nobody = 65534
 // A compound is a COMPOUND being executed.
 type compound struct {
 	p     *Program
-	fs    vfs.FS
+	fs    *capability.FS
 	call  *oncrpc.Call
 	d     *xdr.Decoder
 	e     *xdr.Encoder

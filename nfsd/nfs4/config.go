@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/internal/lockwait"
+	"github.com/hawserfs/hawser/nfsd/internal/capability"
 	"github.com/hawserfs/hawser/nfsd/internal/fence"
 	"github.com/hawserfs/hawser/nfsd/internal/guard"
 	"github.com/hawserfs/hawser/nfsd/internal/pnfs"
@@ -177,7 +178,7 @@ const overhead = 16 << 10
 // A Program serves NFSv4 for one identity. It is an oncrpc.Handler.
 type Program struct {
 	cfg   Config
-	fs    vfs.FS
+	fs    *capability.FS
 	guard *guard.Guard
 	log   *slog.Logger
 	state *state.Manager
@@ -221,20 +222,19 @@ func New(cfg Config) (*Program, error) {
 	if err := cfg.defaults(); err != nil {
 		return nil, err
 	}
-	p := &Program{cfg: cfg, fs: cfg.FS, log: cfg.Logger, kick: make(chan struct{}, 1)}
+	p := &Program{cfg: cfg, fs: capability.Resolve(cfg.FS), log: cfg.Logger, kick: make(chan struct{}, 1)}
 	for _, f := range cfg.Flavors {
 		p.flavors |= f
 	}
 	if cfg.DelegateSealed {
-		p.seals, _ = cfg.FS.(vfs.SealFinder)
+		p.seals = p.fs.SealFinder
 	}
 	if cfg.DataServers != nil {
-		p.striper, _ = cfg.FS.(vfs.Striper)
-		p.fences.fs, _ = cfg.FS.(vfs.LayoutFencer)
+		p.striper, p.fences.fs = p.fs.Striper, p.fs.Fencer
 	}
 	p.devices = pnfs.NewDevices()
 	p.reach, p.probes = pnfs.NewReach(p.devices), p.newProbes()
-	p.guard = guard.New(cfg.FS, cfg.Exports, cfg.StateKey)
+	p.guard = guard.New(p.fs, cfg.Exports, cfg.StateKey)
 	p.gate.Init()
 	p.waiters = cfg.Waiters.Queue(p.lockServer(), lockBackend{p})
 	p.copies.init()

@@ -105,7 +105,7 @@ func (c *compound) restoreSealed(sid state.Stateid) proto.Status {
 
 // findSealed completes the file that the stateid of a sealed delegation names.
 func (c *compound) findSealed(f vfs.File) (vfs.File, vfs.SealID, error) {
-	if fs, ok := c.p.seals.(vfs.SnapshotFinder); ok && !f.Live() {
+	if fs := c.fs.Snapshots; fs != nil && !f.Live() {
 		return fs.FindInSnapshot(&c.req, f.Volume, f.Snapshot, f.Ino)
 	}
 	return c.p.seals.FindSealed(&c.req, f.Volume, f.Ino)

@@ -63,7 +63,7 @@ func (c *compound) allocate() proto.Status {
 	if st != proto.OK {
 		return st
 	}
-	if fs, ok := c.fs.(vfs.ReserveFS); ok {
+	if fs := c.fs.Reserver; fs != nil {
 		if err := fs.Reserve(&c.req, c.cur, off, n); err == nil || errno(err) != cluster.ENOTSUP {
 			c.attrOK = false
 			return typeStatus(err)

@@ -43,7 +43,7 @@ func (v *View) anchor(r *vfs.Request, h Handle, in volumeGrants) (vfs.File, erro
 }
 
 func (g *Guard) peek(volume vfs.VolumeID, ino vfs.Ino) (vfs.Attr, bool) {
-	if fs, ok := g.fs.(vfs.PeekFS); ok {
+	if fs := g.fs.Peeker; fs != nil {
 		return fs.Peek(volume, ino)
 	}
 	return vfs.Attr{}, false

@@ -62,7 +62,7 @@ func (o *Object) Child(f vfs.File) Object {
 // Access answers ACCESS for o, which has attributes a. It returns those of the wanted vfs.Access
 // bits that the permissions allow, without the rights to change anything that is read-only.
 func (v *View) Access(r *vfs.Request, o *Object, a *vfs.Attr, want uint32) (uint32, error) {
-	if fs, ok := v.guard.fs.(vfs.ImmutableFS); o.ReadOnly() || ok && fs.Immutable(o.File, a) {
+	if fs := v.guard.fs.Immutables; o.ReadOnly() || fs != nil && fs.Immutable(o.File, a) {
 		want &^= vfs.AccessModify | vfs.AccessExtend | vfs.AccessDelete
 	}
 	return v.guard.fs.Access(r, o.File, want)

@@ -51,7 +51,7 @@ func (r *request) access() error {
 		return err
 	}
 	// Clients send ACCESS when they first open a file.
-	if fs, ok := r.fs.(vfs.Preloader); ok && rights&vfs.AccessRead != 0 && r.obj.attr.Type == cluster.TypeRegular {
+	if fs := r.fs.Preloader; fs != nil && rights&vfs.AccessRead != 0 && r.obj.attr.Type == cluster.TypeRegular {
 		fs.Preload(r.obj.File, r.obj.attr)
 	}
 	r.putOperand(&r.obj)

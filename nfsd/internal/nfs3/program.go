@@ -21,7 +21,6 @@ const sweepInterval = 5 * time.Minute
 // A Program is an oncrpc.Handler for NFSv3. It is safe for concurrent use.
 type Program struct {
 	id       *shared.Identity
-	results  vfs.ResultFS // nil: the file system cannot be asked for stored results
 	meter    *Meter
 	replies  replay.Cache
 	requests sync.Pool // *request
@@ -30,7 +29,6 @@ type Program struct {
 // New returns the NFSv3 program of an identity. meter may be nil.
 func New(id *shared.Identity, meter *Meter) *Program {
 	p := &Program{id: id, meter: meter}
-	p.results, _ = id.FS.(vfs.ResultFS)
 	p.requests.New = func() any { return new(request) }
 	return p
 }
@@ -64,7 +62,7 @@ func (p *Program) recycle(r *request) {
 func (p *Program) Run(ctx context.Context) {
 	ticker := time.NewTicker(sweepInterval)
 	defer ticker.Stop()
-	for p.results != nil {
+	for p.id.FS.Results != nil {
 		select {
 		case <-ticker.C:
 			p.sweep(ctx)
@@ -79,7 +77,7 @@ func (p *Program) sweep(ctx context.Context) {
 	if !p.id.Gate.AwaitLease(ctx, p.id.Valid) || !p.id.Gate.IsOpen() {
 		return
 	}
-	idle := p.id.Sessions.Idle(p.results.Sessions(p.id.Sessions.Prefix()), p.id.Now())
+	idle := p.id.Sessions.Idle(p.id.FS.Results.Sessions(p.id.Sessions.Prefix()), p.id.Now())
 	if len(idle) == 0 {
 		return
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/wait"
+	"github.com/hawserfs/hawser/nfsd/internal/capability"
 	"github.com/hawserfs/hawser/nfsd/internal/guard"
 	"github.com/hawserfs/hawser/nfsd/internal/replay"
 	"github.com/hawserfs/hawser/nfsd/internal/shared"
@@ -31,7 +32,7 @@ type operand struct {
 // A request is a call being executed.
 type request struct {
 	p    *Program
-	fs   vfs.FS
+	fs   *capability.FS
 	call *oncrpc.Call
 	e    *xdr.Encoder
 	proc *procedure
@@ -213,10 +214,10 @@ func (r *request) unlessExecuted(check error) error {
 }
 
 func (r *request) executed() (bool, error) {
-	if r.p.results == nil {
+	if r.fs.Results == nil {
 		return false, nil
 	}
-	return r.p.results.Executed(&r.req, r.obj.File, r.origin)
+	return r.fs.Results.Executed(&r.req, r.obj.File, r.origin)
 }
 
 // mayRetryAsNew reports whether NFS3ERR_JUKEBOX is safe. The client then uses a new XID,

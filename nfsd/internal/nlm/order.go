@@ -155,8 +155,8 @@ func (r *request) useStoredOrder() error {
 	}
 	r.req.SetOrigin(own, tookOver)
 
-	fs, ok := r.cfg.FS.(vfs.SlotFS)
-	if !ok || !tookOver || r.direction == notUp {
+	fs := r.cfg.FS.Slots
+	if fs == nil || !tookOver || r.direction == notUp {
 		return nil
 	}
 	last, found, err := fs.LastInSlot(r.req, r.file, opposite)

@@ -168,7 +168,7 @@ func (r *request) authorize(rights uint32, exclusive bool) error {
 }
 
 func (r *request) sealed() (is bool) {
-	if fs, ok := r.cfg.FS.(vfs.SealFS); ok {
+	if fs := r.cfg.FS.Seals; fs != nil {
 		_, is = fs.Sealed(r.file)
 	}
 	return is

@@ -45,11 +45,10 @@ type Server struct {
 
 // New returns a Server. It grants locks to waiters only while Run runs. meter may be nil.
 func New(cfg *shared.Identity, dial Dialer, meter *Meter) (*Server, error) {
-	holders, ok := cfg.FS.(vfs.HolderFS)
-	if !ok {
+	if cfg.FS.Holders == nil {
 		return nil, errors.New("NFSv3 locks need a file system that implements vfs.HolderFS")
 	}
-	s := &Server{cfg: cfg, meter: meter, fenced: fencedFS{cfg}, holders: holders, key: cfg.Key, callbacks: newCallbacks(dial), limit: maxHoldings}
+	s := &Server{cfg: cfg, meter: meter, fenced: fencedFS{cfg}, holders: cfg.FS.Holders, key: cfg.Key, callbacks: newCallbacks(dial), limit: maxHoldings}
 	s.warnSecurity.Interval, s.warnLimit.Interval = time.Minute, time.Minute
 	s.queue = cfg.Waiters.Queue(s.waitServer(), granter{s})
 	return s, nil

@@ -82,9 +82,9 @@ func (s server) ServeRPC(call *oncrpc.Call, reply *xdr.Encoder) oncrpc.AcceptSta
 // lookup uses only the path's first component, the volume, so it reveals no names. A
 // volume that is not exported to the caller looks like one that does not exist.
 func (s server) lookup(call *oncrpc.Call, q query) (none vfs.Quota, _ error) {
-	fs, ok := s.FS.(vfs.QuotaFS)
+	fs := s.FS.Quotas
 	user, err := s.User(call)
-	if err != nil || !ok || q.kind > typeGroup {
+	if err != nil || fs == nil || q.kind > typeGroup {
 		return none, err
 	}
 	if call.Cred.Sys == nil && call.Cred.GSS == nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/internal/lockwait"
 	"github.com/hawserfs/hawser/internal/optrace"
+	"github.com/hawserfs/hawser/nfsd/internal/capability"
 	"github.com/hawserfs/hawser/nfsd/internal/fence"
 	"github.com/hawserfs/hawser/nfsd/internal/guard"
 	"github.com/hawserfs/hawser/nfsd/internal/recall"
@@ -27,7 +28,7 @@ type Identity struct {
 	Name  string   // unique to the identity, and equal on all nodes
 	Key   [32]byte // secret, permanent, and equal for all identities
 
-	FS      vfs.FS
+	FS      *capability.FS
 	Guard   *guard.Guard
 	Exports *exports.Service // nil: everything is exported
 	Flavors []exports.Flavor // enabled, the preferred one first; Sys includes None

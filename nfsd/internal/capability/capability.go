@@ -1,0 +1,49 @@
+// Package capability finds the optional interfaces of a vfs.FS, once for all protocols.
+package capability
+
+import "github.com/hawserfs/hawser/vfs"
+
+// An FS is a file system together with its optional interfaces. A field is nil if the file
+// system does not implement it. The fields never change.
+type FS struct {
+	vfs.FS
+
+	ACLs       vfs.ACLFS
+	Fencer     vfs.LayoutFencer
+	Holders    vfs.HolderFS
+	Immutables vfs.ImmutableFS
+	Peeker     vfs.PeekFS
+	Preloader  vfs.Preloader
+	Quotas     vfs.QuotaFS
+	Reserver   vfs.ReserveFS
+	Results    vfs.ResultFS
+	SealFinder vfs.SealFinder
+	Seals      vfs.SealFS
+	Slots      vfs.SlotFS
+	Snapshots  vfs.SnapshotFinder
+	Striper    vfs.Striper
+}
+
+// The cluster's file system must have every capability, or a feature would be switched off
+// silently. The literal has no keys, so that it does not compile if it omits a field.
+var _ = func(s *vfs.System) FS { return FS{s, s, s, s, s, s, s, s, s, s, s, s, s, s, s} }
+
+// Resolve finds the optional interfaces of fs.
+func Resolve(fs vfs.FS) *FS {
+	c := &FS{FS: fs}
+	c.ACLs, _ = fs.(vfs.ACLFS)
+	c.Fencer, _ = fs.(vfs.LayoutFencer)
+	c.Holders, _ = fs.(vfs.HolderFS)
+	c.Immutables, _ = fs.(vfs.ImmutableFS)
+	c.Peeker, _ = fs.(vfs.PeekFS)
+	c.Preloader, _ = fs.(vfs.Preloader)
+	c.Quotas, _ = fs.(vfs.QuotaFS)
+	c.Reserver, _ = fs.(vfs.ReserveFS)
+	c.Results, _ = fs.(vfs.ResultFS)
+	c.SealFinder, _ = fs.(vfs.SealFinder)
+	c.Seals, _ = fs.(vfs.SealFS)
+	c.Slots, _ = fs.(vfs.SlotFS)
+	c.Snapshots, _ = fs.(vfs.SnapshotFinder)
+	c.Striper, _ = fs.(vfs.Striper)
+	return c
+}

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
+	"math"
 	"time"
 
 	"github.com/hawserfs/hawser/nfsd/proto"
@@ -47,7 +47,7 @@ func getDenied(d *xdr.Decoder) error {
 // A lockState is what a lock owner has locked in a file.
 type lockState struct {
 	state Stateid
-	held  []Range // as requested; an unlock removes those that it covers entirely
+	held  []Range // disjoint
 }
 
 // Lock locks a range for an owner without waiting. A conflict yields a *Denied.
@@ -112,6 +112,7 @@ func (f *File) locked(owner string, s Stateid, l Range) {
 		f.locks[owner] = ls
 	}
 	ls.state = s
+	ls.unlocked(l) // a lock replaces the owner's earlier ones in its range
 	ls.held = append(ls.held, l)
 }
 
@@ -174,12 +175,34 @@ func (f *File) released(owner string, s Stateid, l Range) {
 	}
 }
 
-// unlocked drops the ranges that l covers.
+// unlocked cuts l out of the held ranges.
 func (ls *lockState) unlocked(l Range) {
-	ls.held = slices.DeleteFunc(ls.held, func(h Range) bool {
-		return h.Offset >= l.Offset && (l.Length == ^uint64(0) ||
-			h.Offset-l.Offset <= l.Length && h.Length <= l.Length-(h.Offset-l.Offset))
-	})
+	var kept []Range
+	for _, h := range ls.held {
+		if h.Offset < l.Offset {
+			kept = append(kept, h.between(h.Offset, min(h.last(), l.Offset-1)))
+		}
+		if h.last() > l.last() {
+			kept = append(kept, h.between(max(h.Offset, l.last()+1), h.last()))
+		}
+	}
+	ls.held = kept
+}
+
+// last returns the offset of the last byte of l, which the server has accepted.
+func (l Range) last() uint64 {
+	if l.Length == math.MaxUint64 {
+		return math.MaxUint64
+	}
+	return l.Offset + l.Length - 1
+}
+
+// between returns a range of l's type with the given first and last bytes.
+func (l Range) between(first, last uint64) Range {
+	if last == math.MaxUint64 {
+		return Range{l.Type, first, math.MaxUint64}
+	}
+	return Range{l.Type, first, last - first + 1}
 }
 
 // TestLock returns a lock that conflicts with l, or nil.

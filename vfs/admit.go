@@ -5,86 +5,123 @@ import (
 	"fmt"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
-// admitCapacity refuses a write for which the disks have no space, before it is buffered.
+// An admission refuses a change for which the disks or the quotas have no space, before the
+// change has any effect.
+type admission struct {
+	*env
+	replica  *replica
+	buffer   *writeBuffer
+	dirty    *dirtyTable
+	quotaLog *quotaLog
+	space    *spaceLedger
+}
+
+var errMetadataFull = fmt.Errorf("vfs: node.data is full; delete files or enlarge it: %w", cluster.ENOSPC)
+
+func (ad *admission) metadataFull() bool {
+	full := ad.cfg.MetadataFull
+	return full != nil && full(ad.ID)
+}
+
+// growth refuses a command that adds a name or an extended attribute while there is
+// no space for metadata. What space remains is for the commands that free some.
+func (ad *admission) growth(b fsm.Body) error {
+	if !ad.metadataFull() {
+		return nil
+	}
+	switch cmd := b.(type) {
+	case volume.Create:
+		// A client truncates an existing file by opening it with O_CREAT and O_TRUNC.
+		if _, exists := ad.View.Lookup(cmd.Dir, cmd.Name); !exists {
+			return errMetadataFull
+		}
+	case volume.Link, volume.SetXattr:
+		return errMetadataFull
+	}
+	return nil
+}
+
+// capacity refuses a write for which the disks have no space, before it is buffered.
 // It reports whether the write goes to a reservation, and so may exceed the watermark.
-func (m *mount) admitCapacity(r *Request, a *Attr, off, n uint64) (reserved bool, _ error) {
-	s := m.sys
+func (ad *admission) capacity(r *Request, a *Attr, off, n uint64) (reserved bool, _ error) {
 	if n == 0 {
 		return false, nil
 	}
-	if m.metadataFull() {
+	if ad.metadataFull() {
 		return false, errMetadataFull
 	}
 	// Small files stay in the metadata, like names.
 	full := func() bool {
-		return off+n > volume.InlineLimit && (s.cfg.NoSpace != nil && s.cfg.NoSpace(m.ID, a.Class) || s.reservedAway(m.ID, a.Class, n))
+		return off+n > volume.InlineLimit && (ad.cfg.NoSpace != nil && ad.cfg.NoSpace(ad.ID, a.Class) || ad.space.reservedAway(ad.ID, a.Class, n))
 	}
 	wasFull := full()
 	if wasFull {
-		if err := m.strict(r); err != nil { // another node may have changed the reservations
+		if err := ad.replica.strict(r); err != nil { // another node may have changed the reservations
 			return false, err
 		}
-	} else if s.reservedFor(a.Class.Disk) == 0 {
+	} else if ad.space.reservedFor(a.Class.Disk) == 0 {
 		return false, nil
 	}
-	reserved = m.View.ReservedIn(a.Ino, off, off+n) > 0 && m.View.Unallocated(a.Ino, off, off+n) == 0
+	reserved = ad.View.ReservedIn(a.Ino, off, off+n) > 0 && ad.View.Unallocated(a.Ino, off, off+n) == 0
 	if wasFull && !reserved && full() { // the read index may have released reservations
 		return false, fmt.Errorf("vfs: disks are full; delete files or add disks: %w", cluster.ENOSPC)
 	}
 	return reserved, nil
 }
 
-// A quotaAdmission is the decision of admitQuota. It must be released after the write.
+// A quotaAdmission is the decision of admission.quota. It must be released after the write.
 type quotaAdmission struct {
 	direct bool // the write must be committed before its reply
+	table  *dirtyTable
 	file   *dirtyFile
 	bytes  int64
 }
 
-func (q quotaAdmission) release(m *mount) {
+func (q quotaAdmission) release() {
 	if h := q.file; h != nil {
 		h.mu.Lock()
 		h.admitted -= q.bytes
 		h.mu.Unlock()
-		m.dirty.put(h)
+		q.table.put(h)
 	}
 }
 
-// admitQuota anticipates the state machine, which alone enforces quotas. It refuses a write
+// quota anticipates the state machine, which alone enforces quotas. It refuses a write
 // that cannot fit before its blobs are stored. In a relaxed file, it allows buffering only
 // while this node's dirty data fits, so that WRITE normally gets the error and not COMMIT.
-func (m *mount) admitQuota(r *Request, a *Attr, off, n uint64) (quotaAdmission, error) {
-	left, quota := m.headroom(a.Ino)
+func (ad *admission) quota(r *Request, a *Attr, off, n uint64) (quotaAdmission, error) {
+	left, quota := ad.replica.headroom(a.Ino)
 	if n == 0 || quota == (volume.QuotaKey{}) {
 		return quotaAdmission{}, nil
 	}
 	if a.Class.Consistency == cluster.Relaxed {
-		h := m.dirty.get(a.Ino, true)
+		h := ad.dirty.get(a.Ino, true)
 		h.mu.Lock()
 		h.quota = quota
 		h.admitted += int64(n)
 		h.mu.Unlock()
-		buffered := quotaAdmission{file: h, bytes: int64(n)}
-		if left/2 > uint64(m.sys.cfg.HeldTotal) || m.dirtyFits(a.Ino, quota) {
+		buffered := quotaAdmission{table: ad.dirty, file: h, bytes: int64(n)}
+		if left/2 > uint64(ad.cfg.HeldTotal) || ad.dirtyFits(a.Ino, quota) {
 			return buffered, nil
 		}
-		buffered.release(m)
+		buffered.release()
 		// Acknowledged data has the first claim, and must not be committed over this write.
-		m.dirty.under(quota, func(h *dirtyFile, _ int64) { _ = m.flushFile(r, h, true) })
-		if err := m.flush(r, a.Ino); err != nil {
+		ad.dirty.under(quota, func(h *dirtyFile, _ int64) { _ = ad.buffer.flushFile(r, h, true) })
+		if err := ad.buffer.flush(r, a.Ino); err != nil {
 			return quotaAdmission{}, err
 		}
-		left, _ = m.headroom(a.Ino)
+		left, _ = ad.replica.headroom(a.Ino)
 	}
 	if n > left {
-		if err := m.strict(r); err != nil {
+		if err := ad.replica.strict(r); err != nil {
 			return quotaAdmission{}, err
 		}
-		if left, _ = m.headroom(a.Ino); m.View.Unallocated(a.Ino, off, off+n) > left {
-			m.quotas.refused(r, a.Ino)
+		if left, _ = ad.replica.headroom(a.Ino); ad.View.Unallocated(a.Ino, off, off+n) > left {
+			ad.quotaLog.refused(r, a.Ino)
 			return quotaAdmission{}, cluster.EDQUOT
 		}
 	}
@@ -92,24 +129,11 @@ func (m *mount) admitQuota(r *Request, a *Attr, off, n uint64) (quotaAdmission, 
 }
 
 // dirtyFits reports whether this node's dirty data under a file's quota fits into it.
-func (m *mount) dirtyFits(ino Ino, quota volume.QuotaKey) bool {
+func (ad *admission) dirtyFits(ino Ino, quota volume.QuotaKey) bool {
 	var sum int64
-	m.dirty.under(quota, func(_ *dirtyFile, bytes int64) { sum += bytes })
-	left, _ := m.headroom(ino) // last: a flush turns dirty data into usage
+	ad.dirty.under(quota, func(_ *dirtyFile, bytes int64) { sum += bytes })
+	left, _ := ad.replica.headroom(ino) // last: a flush turns dirty data into usage
 	return uint64(sum) <= left
-}
-
-// under calls fn for the files that a quota limits, with their dirty and admitted bytes.
-func (t *dirtyTable) under(quota volume.QuotaKey, fn func(h *dirtyFile, bytes int64)) {
-	for _, h := range t.all() {
-		h.mu.Lock()
-		match, bytes := h.quota == quota, h.charged+h.admitted
-		h.mu.Unlock()
-		if match {
-			fn(h, bytes)
-		}
-		t.put(h)
-	}
 }
 
 // exceptQuota drops EDQUOT from the result of a flush that only orders another operation,
@@ -119,4 +143,42 @@ func exceptQuota(err error) error {
 		return nil
 	}
 	return err
+}
+
+// clone fails with EDQUOT if the whole of a clone does not fit into the quotas of dst.
+// The state machine checks one step at a time, so it would refuse a large clone only after
+// a part of dst has been overwritten.
+func (ad *admission) clone(r *Request, src File, srcOff uint64, dst File, dstOff, n uint64) error {
+	if room, _ := ad.replica.headroom(dst.Ino); n <= room {
+		return nil
+	}
+	if err := ad.replica.strict(r); err != nil {
+		return err
+	}
+	from, err := ad.replica.viewOf(src)
+	if err != nil {
+		return err
+	}
+	if a, _ := from.Inode(src.Ino); srcOff > a.Size || n > a.Size-srcOff || dstOff > cluster.MaxFileSize-n {
+		return nil // the first step fails with the right error
+	}
+	var added, freed uint64
+	target, _ := ad.View.Inode(dst.Ino)
+	reserved := ad.View.CountReservations(dst.Ino, dstOff, dstOff+n, 0) > 0
+	from.Extents(src.Ino, srcOff, srcOff+n, func(e *volume.Extent) bool {
+		added += uint64(e.Len)
+		if off := e.Off - srcOff + dstOff; reserved {
+			freed += ad.View.ReservedIn(dst.Ino, off, off+uint64(e.Len))
+		}
+		return true
+	})
+	ad.View.Extents(dst.Ino, dstOff, min(dstOff+n, target.Size), func(e *volume.Extent) bool {
+		freed += uint64(e.Len)
+		return true
+	})
+	if room, _ := ad.replica.headroom(dst.Ino); added > freed && added-freed > room {
+		ad.quotaLog.refused(r, dst.Ino)
+		return cluster.EDQUOT
+	}
+	return nil
 }

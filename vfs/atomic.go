@@ -43,8 +43,8 @@ func (r *Request) Transition() (before Stamp, after Attr, ok bool) {
 }
 
 // atomicOptions returns the options of r that the feature level allows.
-func (s *System) atomicOptions(r *Request) atomicOptions {
-	if r.atomic == (atomicOptions{}) || s.cfg.Level() < cluster.Level3 {
+func (c *Config) atomicOptions(r *Request) atomicOptions {
+	if r.atomic == (atomicOptions{}) || c.Level() < cluster.Level3 {
 		return atomicOptions{}
 	}
 	return r.atomic
@@ -53,6 +53,6 @@ func (s *System) atomicOptions(r *Request) atomicOptions {
 // recordTransition keeps the result of a command on a file without dirty data.
 func (c *call) recordTransition(res *volume.AttrResult) {
 	if res.HasBefore {
-		c.r.transition = transition{res.Before, c.m.show(res.Attr, nil), true}
+		c.r.transition = transition{res.Before, c.m.inodes.show(res.Attr, nil), true}
 	}
 }

@@ -49,7 +49,7 @@ func (s *System) Getattr(r *Request, f File) (Attr, error) {
 	if err != nil {
 		return Attr{}, err
 	}
-	return m.shown(r, f)
+	return m.inodes.shown(r, f)
 }
 
 // rights maps each access right to the mode bits that it needs on a file and on a directory.
@@ -69,7 +69,7 @@ func (s *System) Access(r *Request, f File, want uint32) (uint32, error) {
 		return 0, err
 	}
 	if m := (*s.mounts.Load())[f.Volume]; m != nil {
-		if err := m.checkPastPath(r, f, &a); errors.Is(err, cluster.EACCES) {
+		if err := m.names.checkPastPath(r, f, &a); errors.Is(err, cluster.EACCES) {
 			return 0, nil
 		} else if err != nil {
 			return 0, err
@@ -109,34 +109,34 @@ func (s *System) Setattr(r *Request, f File, set SetAttr, opened bool) (Attr, er
 	case err != nil:
 		return Attr{}, err
 	case done:
-		return m.attrResult(&c, nil, body)
+		return c.attrResult(nil, body)
 	}
 	if err := s.admitACL(&set); err != nil {
 		return Attr{}, err
 	}
-	opt := s.atomicOptions(r)
+	opt := s.cfg.atomicOptions(r)
 	if h := m.dirty.get(f.Ino, false); h != nil {
 		opt.checkCtime = false // the flush changes the ctime
 		m.dirty.put(h)
 	}
 	// Flush first, so that earlier writes cannot later extend the file or change its times.
-	if err := m.flush(r, f.Ino); err != nil {
+	if err := m.buffer.flush(r, f.Ino); err != nil {
 		return Attr{}, err
 	}
-	cmd := volume.SetAttr{Cred: r.cred, Ino: f.Ino, Attr: set, Open: opened, Level2: s.level2Rules()}
+	cmd := volume.SetAttr{Cred: r.cred, Ino: f.Ino, Attr: set, Open: opened, Level2: s.cfg.level2Rules()}
 	cmd.ReportBefore, cmd.CheckCtime, cmd.Ctime = opt.track, opt.checkCtime, opt.ctime
 	if c.origin.Step > 0 { // an earlier attempt passed the check, and its steps changed the ctime
 		cmd.ReportBefore, cmd.CheckCtime = false, false
 	}
-	cmd.VisibleMode = set.Mask&(cluster.SetMode|cluster.SetACL) == cluster.SetMode && s.level6Rules()
+	cmd.VisibleMode = set.Mask&(cluster.SetMode|cluster.SetACL) == cluster.SetMode && s.cfg.level6Rules()
 	if set.Mask&cluster.SetSize != 0 {
-		if err := m.beginSteps(r, f.Ino); err != nil {
+		if err := m.steps.begin(r, f.Ino); err != nil {
 			return Attr{}, err
 		}
-		defer m.endSteps(f.Ino)
-		return m.truncate(&c, f, cmd)
+		defer m.steps.end(f.Ino)
+		return c.truncate(f, cmd)
 	}
-	return m.attrCommand(&c, f.Ino, cmd)
+	return c.attrCommand(f.Ino, cmd)
 }
 
 // Statfs implements FS.
@@ -149,16 +149,16 @@ func (s *System) Statfs(r *Request, f File) (Statfs, error) {
 		if err != nil {
 			return Statfs{}, err
 		}
-		a, err := m.attr(r, f)
+		a, err := m.inodes.attr(r, f)
 		if err != nil {
 			return Statfs{}, err
 		}
-		if err := m.strict(r); err != nil { // every write changes the usage
+		if err := m.replica.strict(r); err != nil { // every write changes the usage
 			return Statfs{}, err
 		}
 		u := m.View.Usage()
 		inodes, used = min(maxFiles, u.Inodes), u.Bytes
-		total, free, avail = s.space(m.ID, a.Class)
+		total, free, avail = s.space.available(m.ID, a.Class)
 		quotas = m.View.QuotasOf(f.Ino)
 	}
 	st := Statfs{
@@ -171,19 +171,19 @@ func (s *System) Statfs(r *Request, f File) (Statfs, error) {
 }
 
 // attrCommand executes a command whose result is attributes.
-func (m *mount) attrCommand(c *call, ino Ino, b fsm.Body) (Attr, error) {
-	h := m.dirty.get(ino, false)
-	defer m.dirty.put(h)
+func (c *call) attrCommand(ino Ino, b fsm.Body) (Attr, error) {
+	h := c.m.dirty.get(ino, false)
+	defer c.m.dirty.put(h)
 	body, err := c.propose(b)
 	if err != nil {
 		return Attr{}, err
 	}
-	return m.attrResult(c, h, body)
+	return c.attrResult(h, body)
 }
 
 // attrResult returns the attributes in a command's result. h is the file's dirty state, obtained
 // before the command.
-func (m *mount) attrResult(c *call, h *dirtyFile, body []byte) (Attr, error) {
+func (c *call) attrResult(h *dirtyFile, body []byte) (Attr, error) {
 	res, err := volume.DecodeAttrResult(body)
 	if err != nil {
 		return Attr{}, err
@@ -192,5 +192,5 @@ func (m *mount) attrResult(c *call, h *dirtyFile, body []byte) (Attr, error) {
 	if h == nil {
 		c.recordTransition(&res)
 	}
-	return m.show(res.Attr, h), nil
+	return c.m.inodes.show(res.Attr, h), nil
 }

@@ -21,14 +21,14 @@ func (s *System) Create(r *Request, dir File, name string, args CreateArgs) (Cre
 	cmd := volume.Create{
 		Cred: r.cred, Dir: dir.Ino, Name: name, Type: args.Type, How: volume.CreateHow(args.How),
 		Verifier: args.Verifier, Attr: args.Attr, Gen: max(gen, 1), Target: args.Target, Major: args.Major, Minor: args.Minor,
-		Open: storedState(args.Open), Level2: s.level2Rules(),
+		Open: storedState(args.Open), Level2: s.cfg.level2Rules(),
 	}
 	body, done, err := c.executed(cmd.Kind())
 	if err != nil {
 		return Created{}, err
 	}
 	if done {
-		return m.created(&c, &cmd, body, nil)
+		return s.created(&c, &cmd, body, nil)
 	}
 	if err := s.admitACL(&cmd.Attr); err != nil {
 		return Created{}, err
@@ -42,45 +42,46 @@ func (s *System) Create(r *Request, dir File, name string, args CreateArgs) (Cre
 	}
 	if h != nil && args.Attr.Mask&cluster.SetSize != 0 {
 		// The create may truncate the file, so earlier writes must be committed first.
-		if err := exceptQuota(m.flushFile(r, h, false)); err != nil {
+		if err := exceptQuota(m.buffer.flushFile(r, h, false)); err != nil {
 			return Created{}, err
 		}
 	}
-	m.beforeShare(r, args.Open)
+	m.drops.beforeShare(r, args.Open)
 	body, err = c.propose(cmd)
 	if err != nil {
 		return Created{}, err
 	}
-	return m.created(&c, &cmd, body, h)
+	return s.created(&c, &cmd, body, h)
 }
 
 // created decodes the result of a Create. h is the dirty state of the file that had the name
 // before the command, if any.
-func (m *mount) created(c *call, cmd *volume.Create, body []byte, h *dirtyFile) (Created, error) {
+func (s *System) created(c *call, cmd *volume.Create, body []byte, h *dirtyFile) (Created, error) {
+	m := c.m
 	res, err := volume.DecodeCreateResult(body)
 	if err != nil {
 		return Created{}, err
 	}
 	if cmd.How == volume.Exclusive && res.Attr.UID != cmd.Owner() {
 		// At feature level 1 the state machine accepts the verifier from any user.
-		return Created{}, cmp.Or(m.dropOpen(c.r, cmd, res.Attr.Ino), error(cluster.EEXIST))
+		return Created{}, cmp.Or(c.dropOpen(cmd, res.Attr.Ino), error(cluster.EEXIST))
 	}
 	c.remember(&res.Attr)
-	m.noteParent(res.Attr.Ino, cmd.Dir)
+	m.names.noteParent(res.Attr.Ino, cmd.Dir)
 	if h != nil && h.ino != res.Attr.Ino {
 		h = nil // the name now belongs to another file
 	}
-	return m.sys.finishCreate(c.r, m, cmd, Created{
-		File: m.file(&res.Attr), Attr: m.show(res.Attr, h), Dir: showInfo(res.Dir), Created: res.Created, Set: res.Set,
+	return s.finishCreate(c, cmd, Created{
+		File: m.file(&res.Attr), Attr: m.inodes.show(res.Attr, h), Dir: showInfo(res.Dir), Created: res.Created, Set: res.Set,
 	})
 }
 
 // dropOpen deletes the open that cmd has recorded, if any, because its request fails.
-func (m *mount) dropOpen(r *Request, cmd *volume.Create, ino Ino) error {
+func (c *call) dropOpen(cmd *volume.Create, ino Ino) error {
 	if cmd.Open == nil {
 		return nil
 	}
-	_, err := m.propose(r, volume.DropStates{Refs: []volume.StateRef{{Ino: ino, Other: cmd.Open.Other}}})
+	_, err := c.m.proposer.propose(c.r, volume.DropStates{Refs: []volume.StateRef{{Ino: ino, Other: cmd.Open.Other}}})
 	return err
 }
 
@@ -108,7 +109,7 @@ func (s *System) Link(r *Request, f, dir File, name string) (Attr, ChangeInfo, e
 		return Attr{}, ChangeInfo{}, err
 	}
 	c.remember(&res.Attr)
-	return m.show(res.Attr, h), showInfo(res.Dir), nil
+	return m.inodes.show(res.Attr, h), showInfo(res.Dir), nil
 }
 
 // Remove implements FS.
@@ -120,10 +121,10 @@ func (s *System) Remove(r *Request, dir File, name string) (ChangeInfo, error) {
 	if err != nil {
 		return ChangeInfo{}, err
 	}
-	opt := s.atomicOptions(r)
+	opt := s.cfg.atomicOptions(r)
 	body, err := c.once(volume.Remove{Cred: r.cred, Dir: dir.Ino, Name: name, OnlyDirectory: opt.directory, NoDirectory: opt.nonDirectory})
 	if err != nil {
-		return ChangeInfo{}, snapshotDir{c.m, dir}.removalError(r, name, err)
+		return ChangeInfo{}, snapshotDir{c.m.inodes, dir}.removalError(r, name, err)
 	}
 	res, err := volume.DecodeRemoveResult(body)
 	if err == nil && res.Attr.Nlink == 0 {
@@ -148,7 +149,7 @@ func (s *System) Rename(r *Request, fromDir File, fromName string, toDir File, t
 		Cred: r.cred, FromDir: fromDir.Ino, FromName: fromName, ToDir: toDir.Ino, ToName: toName,
 	})
 	if err != nil {
-		return from, to, snapshotDir{c.m, fromDir}.removalError(r, fromName, err)
+		return from, to, snapshotDir{c.m.inodes, fromDir}.removalError(r, fromName, err)
 	}
 	res, err := volume.DecodeRenameResult(body)
 	return showInfo(res.From), showInfo(res.To), err

@@ -161,3 +161,13 @@ func (c Config) withDefaults() Config {
 	}
 	return c
 }
+
+// A ReadLease orders a volume's reads without a quorum round; *group.LeasedReads is one.
+type ReadLease interface {
+	// Current reports whether the local replica can serve linearizable reads as it is.
+	// forInode covers names, opens, locks, and the attributes and data of ino; forAll
+	// covers the whole volume. It does not block.
+	Current(ino uint64) (forInode, forAll bool)
+	// ReadIndex is like Group.ReadIndex, but may rely on the lease.
+	ReadIndex(ctx context.Context) (uint64, error)
+}

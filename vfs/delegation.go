@@ -11,7 +11,7 @@ func (s *System) Delegated(r *Request, f File, client uint64) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	if err := m.settleOwn(r); err != nil {
+	if err := m.replica.settleOwn(r); err != nil {
 		return false, err
 	}
 	if !m.View.Denying() {
@@ -40,6 +40,6 @@ func (s *System) RecallDelegations(r *Request, f File) error {
 	if err != nil || !f.Live() {
 		return err
 	}
-	_, err = m.propose(r, volume.RecallDelegations{Ino: f.Ino})
+	_, err = m.proposer.propose(r, volume.RecallDelegations{Ino: f.Ino})
 	return err
 }

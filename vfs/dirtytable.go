@@ -29,7 +29,7 @@ type dirtyFile struct {
 	active   *dirty.Map // data that no flush has taken
 	flushing *dirty.Map // data being flushed; active overrides it
 	pieces   []*piece   // the pieces of active
-	charged  int64      // bytes counted in System.dirtyBytes
+	charged  int64      // bytes counted in writeBuffer.space
 	taken    int64      // the part of charged that is being flushed
 	writes   int        // writes since the last flush began
 	change   uint64     // at least the last change attribute shown
@@ -40,7 +40,7 @@ type dirtyFile struct {
 	lost     bool         // visible data was discarded, so the change attribute must advance
 
 	quota    volume.QuotaKey // the quota with the least headroom at the last write
-	admitted int64           // bytes of writes in progress that admitQuota allowed to be buffered
+	admitted int64           // bytes of writes in progress that admission.quota allowed to be buffered
 }
 
 // A piece is a range of dirty data that is stored as a blob ahead of its commit.
@@ -158,27 +158,15 @@ func (h *dirtyFile) acquire(ctx context.Context) error {
 
 func (h *dirtyFile) release() { <-h.busy }
 
-// drop discards the dirty data of session s.
-func (t *dirtyTable) drop(m *mount, s *writer.Session) {
+// under calls fn for the files that a quota limits, with their dirty and admitted bytes.
+func (t *dirtyTable) under(quota volume.QuotaKey, fn func(h *dirtyFile, bytes int64)) {
 	for _, h := range t.all() {
 		h.mu.Lock()
-		if h.session == s {
-			h.abandon(m)
-		}
+		match, bytes := h.quota == quota, h.charged+h.admitted
 		h.mu.Unlock()
+		if match {
+			fn(h, bytes)
+		}
 		t.put(h)
 	}
-}
-
-// abandon discards the data that is not being flushed. The caller holds h.mu.
-func (h *dirtyFile) abandon(m *mount) {
-	if !h.active.Empty() {
-		h.lost = true
-	}
-	h.active, h.session = &dirty.Map{}, nil
-	m.finishPieces(h.pieces)
-	h.pieces = nil
-	m.sys.dirtyBytes.Release(h.charged - h.taken)
-	h.charged = h.taken
-	h.writes = 0
 }

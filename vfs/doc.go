@@ -8,41 +8,49 @@
 // command returned. A compound therefore sees its own effects, and normally needs only one read
 // index, however many operations it has.
 //
+// # The parts of a mount
+//
+// System has one mount for each volume (mount.go). A mount only builds and connects the parts
+// below, and the methods of System combine them into operations. Each part owns its state and
+// locks, and has a field for each part that it uses. All share an env, which never changes.
+//
 // # Reads
 //
-// A read first waits until the local replica is recent enough (consistency.go). A read lease
-// (readlease.go) or a seal lease (seallease.go) can save the read index. The read then looks up
-// the extents, overlays this front-end's dirty data, and loads the bytes through the blob cache
-// (read.go). Sequential readers trigger read-ahead (stream.go, readahead.go).
+// The replica waits until this node's copy of the volume is recent enough for a request; a
+// ReadLease or the sealLease can save the read index. The inodeReader then returns attributes,
+// and the namespace finds names. The fileReader looks up extents and overlays this front-end's
+// dirty data, and the blobLoader brings the bytes into the cache. The prefetcher reads ahead of
+// sequential readers.
 //
 // # Changes
 //
-// Every change is a command of this front-end's session in the volume (package writer). The
-// command carries the Origin of its request, so a retransmission gets the stored result on any
-// node (replay.go). A large truncation, hole or clone is split into bounded commands
-// (truncate.go, range.go).
+// The proposer executes every change as a command of this front-end's session in the volume
+// (package writer). A call gives the command the Origin of its request, so a retransmission gets
+// the stored result on any node (replay.go). It also splits a large truncation, hole or clone into
+// bounded commands (truncate.go, range.go). The admission first refuses what cannot fit.
 //
-// A write to a strict file stores its blobs and commits them before it returns (write.go). A write
-// to a relaxed file is buffered as dirty data (writebuffer.go, dirtytable.go). A flush commits
-// that data on Commit, before an operation that must follow it, or when it is old or the buffer
+// A write to a strict file stores its blobs and commits them before it returns (write.go). The
+// writeBuffer keeps a write to a relaxed file in the dirtyTable. It passes that data to the
+// committer on Commit, before an operation that must follow it, or when it is old or the buffer
 // is full (flush.go).
 //
 // # Background work
 //
-// Each mounted volume receives the events of its state machine and notifies the Watchers
-// (mount.go, watch.go). It also reports on unlinked files (open.go), frees them and updates access
-// times (janitor.go), advances seals (sealer.go), and counts quotas (quota.go).
+// The mount receives the events of its state machine and wakes the parts that they concern. The
+// notifier calls the Watchers. The unlinkReporter reports which unlinked files are in the
+// openTable, and the reaper frees the others. The dropQueue deletes closed opens in batches, the
+// touchSet updates access times, the sealer advances seals, and the quotaWorker counts usage.
 //
 // # Invariants
 //
-// Discarding dirty data changes the write verifier (mount.verifier), and fails every stable write
-// that may have been part of it (System.Write).
+// Discarding dirty data changes the write verifier (writeBuffer.verifier), and fails every stable
+// write that may have been part of it (System.Write).
 //
-// An operation of several commands makes all its checks before its first effect (mount.shrink,
-// mount.admitClone).
+// An operation of several commands makes all its checks before its first effect (call.shrink,
+// admission.clone).
 //
 // A new writer session makes no change for a client until the front-end has held its serving
-// lease since the session opened (mount.leasedSession).
+// lease since the session opened (proposer.leasedSession).
 //
 // A sealed tree becomes writable only after all seal leases have expired, every live writer has
 // recalled its delegations, and a client lease has passed since the last fencing or handoff

@@ -22,10 +22,19 @@ func (s *System) Flush(ctx context.Context) error {
 func (s *System) flush(ctx context.Context) error {
 	var first error
 	for _, m := range s.list() {
-		if err := m.flushAll(ctx); err != nil && first == nil {
+		if err := m.buffer.flushAll(ctx); err != nil && first == nil {
 			first = fmt.Errorf("vfs: committing unstable data of volume %s: %w", m.Name, err)
 		}
-		m.dropAll(ctx)
+		m.drops.flush(ctx)
 	}
 	return first
+}
+
+// flushSoon wakes the flusher of every volume that has dirty data.
+func (s *System) flushSoon() {
+	for _, m := range s.list() {
+		if m.dirty.any() {
+			m.buffer.flusher.Notify()
+		}
+	}
 }

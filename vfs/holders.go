@@ -28,7 +28,7 @@ func (s *System) OwnerLocks(r *Request, f File, owner LockOwner) ([]Lock, error)
 func (s *System) Holders(r *Request, first, last uint64) (map[uint64][]byte, error) {
 	all := map[uint64][]byte{}
 	return all, s.everywhere(func(m *mount) error {
-		err := m.strict(r)
+		err := m.replica.strict(r)
 		if err == nil {
 			maps.Copy(all, m.View.Holders(first, last))
 		}
@@ -39,7 +39,7 @@ func (s *System) Holders(r *Request, first, last uint64) (map[uint64][]byte, err
 // CountHoldings implements HolderFS. It may miss other front-ends' latest changes.
 func (s *System) CountHoldings(r *Request, first, last uint64) (n int, _ error) {
 	for _, m := range s.list() {
-		if err := m.settleOwn(r); err != nil {
+		if err := m.replica.settleOwn(r); err != nil {
 			return 0, err
 		}
 		n += m.View.CountHoldings(first, last)

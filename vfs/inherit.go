@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
 // Inherit implements FS. It contacts no node and reads no inode, because there can be very many
@@ -35,45 +34,8 @@ func (s *System) Inherit(files []File) (settled func(context.Context) error) {
 				faults = append(faults, fmt.Errorf("vfs: inheriting open files: volume %d was not open on this node at handoff: %w", id, cluster.EAGAIN))
 				continue
 			}
-			faults = append(faults, m.settleInherited(ctx, list))
+			faults = append(faults, m.unlinks.settleInherited(ctx, list))
 		}
 		return errors.Join(faults...)
 	}
-}
-
-func (t *openTable) inherit(inos []Ino) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for _, ino := range inos {
-		t.open[ino]++
-	}
-}
-
-// settleInherited records the opens of the inherited files that are already unlinked, because
-// this front-end may have reported earlier that it did not have them open. It has a writer from
-// now on, so later unlinks wait for its report.
-func (m *mount) settleInherited(ctx context.Context, inos []Ino) error {
-	session, err := m.writer.Session(ctx)
-	if err != nil {
-		return err
-	}
-	if err := m.syncWithQuorum(ctx); err != nil {
-		return err
-	}
-	mine := make(map[Ino]struct{}, len(inos))
-	for _, ino := range inos {
-		mine[ino] = struct{}{}
-	}
-	var gone []Ino
-	m.View.Unlinked(func(u volume.Unlinked) bool {
-		if _, ok := mine[u.Ino]; ok && !u.Ready && m.opens.has(u.Ino) {
-			gone = append(gone, u.Ino)
-		}
-		return !u.Ready // ready files are listed last
-	})
-	left, err := m.recordOpens(ctx, session, gone)
-	if err == nil && left > 0 {
-		err = fmt.Errorf("vfs: inheriting open files of volume %s: %d unlinked files are not recorded yet: %w", m.Name, left, cluster.EAGAIN)
-	}
-	return err
 }

@@ -25,7 +25,7 @@ func (s *System) Job(ctx context.Context, id VolumeID) (*Job, error) {
 	if err != nil {
 		return nil, err
 	}
-	session, err := m.writer.Session(ctx)
+	session, err := m.proposer.writer.Session(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -51,10 +51,10 @@ func (j *Job) PutData(ctx context.Context, class cluster.Class, ino Ino, off uin
 }
 
 func (j *Job) put(ctx context.Context, class cluster.Class, o placement.Options, data [][]byte) (volume.NewBlob, error) {
-	placed, err := j.m.put(ctx, j.s, class, o, data, nil)
+	placed, err := j.m.committer.put(ctx, j.s, class, o, data, nil)
 	if err != nil {
 		if errors.Is(err, cluster.EFENCED) {
-			j.m.fenced(j.s)
+			j.m.proposer.fenced(j.s)
 		}
 		return volume.NewBlob{}, err
 	}
@@ -63,7 +63,7 @@ func (j *Job) put(ctx context.Context, class cluster.Class, o placement.Options,
 
 // Propose executes a command that names blobs, and returns the body of its result.
 func (j *Job) Propose(ctx context.Context, b fsm.Body, blobs []volume.NewBlob) ([]byte, error) {
-	body, _, err := j.m.proposeBy(j.s, NewRequest(ctx, Cred{}), b)
+	body, _, err := j.m.proposer.proposeBy(j.s, NewRequest(ctx, Cred{}), b)
 	if errors.Is(err, cluster.EAGAIN) && j.m.base.Err() != nil {
 		return nil, err // stopping: the blobs may still be committed
 	}
@@ -83,7 +83,7 @@ func (j *Job) Abandon(blobs []volume.NewBlob) {
 func (j *Job) Alloc() (cluster.BlobID, error) {
 	id, err := j.s.Alloc()
 	if errors.Is(err, cluster.EFENCED) {
-		j.m.fenced(j.s)
+		j.m.proposer.fenced(j.s)
 	}
 	return id, err
 }
@@ -95,6 +95,6 @@ func (j *Job) Finish(ids ...cluster.BlobID) { j.s.Finish(ids...) }
 // from the encoding queue. finished is false if the front-end stopped before the outcome was
 // known, in which case to may be in use.
 func (j *Job) Recode(ctx context.Context, b, from cluster.BlobID, to placement.Placed) (finished bool, err error) {
-	_, _, err = j.m.proposeBy(j.s, NewRequest(ctx, Cred{}), volume.Recode{Blob: b, From: from, To: newBlob(&to)})
+	_, _, err = j.m.proposer.proposeBy(j.s, NewRequest(ctx, Cred{}), volume.Recode{Blob: b, From: from, To: newBlob(&to)})
 	return !errors.Is(err, cluster.EAGAIN) || j.m.base.Err() == nil, err
 }

@@ -33,12 +33,12 @@ func (s *System) GrantLayout(r *Request, f File, client uint64) (WriteLayout, er
 	if err != nil {
 		return WriteLayout{}, err
 	}
-	body, err := m.propose(r, volume.GrantLayout{Ino: f.Ino, Client: client})
+	body, err := m.proposer.propose(r, volume.GrantLayout{Ino: f.Ino, Client: client})
 	if err != nil {
 		return WriteLayout{}, err
 	}
 	// FenceLayouts must find the layout in the local replica.
-	if err := m.wait(r, r.on(m.ID)); err != nil {
+	if err := m.replica.wait(r, r.on(m.ID)); err != nil {
 		return WriteLayout{}, err
 	}
 	return volume.DecodeWriteLayout(body)
@@ -48,7 +48,7 @@ func (s *System) GrantLayout(r *Request, f File, client uint64) (WriteLayout, er
 func (s *System) FenceLayouts(r *Request, f File, client, start, end uint64) error {
 	m, err := s.mount(f)
 	if err == nil && f.Live() && m.View.HasWriteLayout(f.Ino, client) {
-		_, err = m.propose(r, volume.FenceLayouts{Ino: f.Ino, Client: client, Start: start, End: end})
+		_, err = m.proposer.propose(r, volume.FenceLayouts{Ino: f.Ino, Client: client, Start: start, End: end})
 	}
 	return err
 }

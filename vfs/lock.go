@@ -39,7 +39,7 @@ func (s *System) Lock(r *Request, f File, l Lock) (*Lock, error) {
 		return nil, cluster.EINVAL
 	}
 	// A lock synchronizes clients, so earlier writes must become visible.
-	if err := m.flush(r, f.Ino); err != nil {
+	if err := m.buffer.flush(r, f.Ino); err != nil {
 		return nil, err
 	}
 	return lockResult(c.propose(volume.Lock{
@@ -76,7 +76,7 @@ func (s *System) Unlock(r *Request, f File, l Lock) error {
 	if l.Start > l.End {
 		return cluster.EINVAL
 	}
-	if err := c.m.flush(r, f.Ino); err != nil && !errors.Is(err, cluster.ESTALE) {
+	if err := c.m.buffer.flush(r, f.Ino); err != nil && !errors.Is(err, cluster.ESTALE) {
 		return err
 	}
 	_, err = c.propose(volume.Unlock{Ino: f.Ino, Owner: volume.LockOwner(l.Owner), Start: l.Start, End: l.End})
@@ -95,7 +95,7 @@ func (s *System) TestLock(r *Request, f File, l Lock) (*Lock, error) {
 	if l.Start > l.End {
 		return nil, cluster.EINVAL
 	}
-	if err := m.strict(r); err != nil {
+	if err := m.replica.strict(r); err != nil {
 		return nil, err
 	}
 	h, ok := m.View.Conflict(f.Ino, volume.LockOwner(l.Owner), l.Start, l.End, l.Exclusive)
@@ -116,7 +116,7 @@ func (s *System) locks(r *Request, f File, match func(*volume.LockInfo) bool) ([
 	if err != nil || !f.Live() {
 		return nil, err
 	}
-	if err := m.strict(r); err != nil {
+	if err := m.replica.strict(r); err != nil {
 		return nil, err
 	}
 	var list []Lock
@@ -133,11 +133,11 @@ func (s *System) locks(r *Request, f File, match func(*volume.LockInfo) bool) ([
 func (s *System) ReleaseClient(ctx context.Context, client uint64) error {
 	return s.everywhere(func(m *mount) error {
 		r := NewRequest(ctx, Cred{})
-		if err := m.strict(r); err != nil {
+		if err := m.replica.strict(r); err != nil {
 			return err
 		}
 		for m.View.HasClient(client) {
-			body, err := m.propose(r, volume.ReleaseClient{Client: client})
+			body, err := m.proposer.propose(r, volume.ReleaseClient{Client: client})
 			if err != nil {
 				return err
 			}

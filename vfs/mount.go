@@ -2,78 +2,114 @@ package vfs
 
 import (
 	"context"
-	"errors"
-	"math"
-	"sync/atomic"
 	"time"
 
-	"github.com/hawserfs/hawser/cluster"
+	"golang.org/x/time/rate"
+
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
-	"github.com/hawserfs/hawser/internal/optrace"
 	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/vfs/writer"
 )
 
-// A mount is a volume as a System serves it.
+// A mount is a volume as a System serves it. It builds the parts that do the work, starts them,
+// and passes events to them. Each part refers only to parts that are listed before it, except
+// that the proposer tells the write buffer when a session is fenced.
 type mount struct {
-	Mount
-	sys    *System
-	writer *writer.Writer
-	base   context.Context // ends with Unmount or Shutdown
-	end    context.CancelFunc
-	cancel func() // ends the subscription
+	*env
+	end    context.CancelFunc // ends env.base
+	cancel func()             // stops the events
 
-	own    atomic.Uint64 // index of this front-end's last command
-	synced syncPoint     // when the last applied read index was requested
-	losses losses        // how often unstable data was lost: part of the verifier
+	// Access to the volume's Raft group.
+	mirror   *mirrorGate
+	replica  *replica
+	quotaLog *quotaLog
+	proposer *proposer
 
-	fencedID atomic.Uint32 // the last session known to be fenced
-	leasedID atomic.Uint32 // the last session that Config.AwaitLease has confirmed
+	// Writing.
+	dirty     *dirtyTable
+	committer *committer
+	buffer    *writeBuffer
+	space     *spaceLedger
+	admission *admission
 
-	dirty    dirtyTable
-	flusher  wait.Signal // runs flushOld
-	opens    openTable
-	touches  touchSet
-	reaper   reaper
-	streams  streamTable
-	near     neighbours
-	preloads preloadBudget
+	// Open files and the state of clients.
+	opens    *openTable
+	unlinks  *unlinkReporter
+	drops    *dropQueue
+	notifier *notifier
 
-	sealer sealer
-	sealed sealLease
-	steps  stepTable
-	quotas quotaWorker
-	mirror mirrorGate
+	// Seals.
+	sealed    *sealLease
+	steps     *stepTable
+	sealer    *sealer
+	snapshots *snapshotSeals
 
-	snapshots snapshotSeals
+	// Maintenance.
+	touches *touchSet
+	reaper  *reaper
+	quotas  *quotaWorker
 
-	drops   dropQueue
-	woken   fileSet // files whose locks or states were released
-	changes fileSet // open files that changed; bounded by the number of opens
-	grants  fileSet // open files that got a write delegation
-	recalls fileSet // open files whose write delegations must be recalled
+	// Reading.
+	inodes     *inodeReader
+	names      *namespace
+	loader     *blobLoader
+	prefetcher *prefetcher
+	reader     *fileReader
 }
 
 func newMount(s *System, v Mount) *mount {
-	m := &mount{Mount: v, sys: s, flusher: wait.NewSignal()}
-	m.base, m.end = context.WithCancel(s.base)
-	m.writer = writer.New(writer.Config{
-		Group: v.Group, Node: s.cfg.Node, Nonce: s.cfg.Nonce, Now: s.cfg.Now, Logger: s.cfg.Logger, Base: m.base,
-	})
-	m.dirty.files = make(map[Ino]*dirtyFile)
-	m.opens.init()
-	m.drops.init()
-	m.sealer = sealer{m: m, wake: make(chan struct{}, 1)}
-	m.sealed = sealLease{m: m, wake: make(chan struct{}, 1)}
-	m.snapshots = snapshotSeals{m: m, wake: wait.NewSignal(), used: map[SnapshotID]SealID{}}
-	m.quotas = newQuotaWorker(m)
-	m.woken.init(maxWoken)
-	m.changes.init(math.MaxInt)
-	m.grants.init(math.MaxInt)
-	m.recalls.init(math.MaxInt)
-	m.grants.wake = m.recalls.wake // one goroutine sends both notifications
-	m.touches.inos = make(map[Ino]struct{})
+	base, end := context.WithCancel(s.base)
+	e := &env{Mount: v, cfg: &s.cfg, base: base, tasks: &s.tasks}
+	m := &mount{env: e, end: end, space: &s.space}
+
+	m.mirror = &mirrorGate{env: e}
+	m.replica = &replica{env: e, mirror: m.mirror}
+	m.quotaLog = &quotaLog{env: e, refusals: rate.Sometimes{Interval: time.Minute}}
+	m.proposer = &proposer{env: e, replica: m.replica, quotaLog: m.quotaLog, writer: writer.New(writer.Config{
+		Group: v.Group, Node: s.cfg.Node, Nonce: s.cfg.Nonce, Now: s.cfg.Now, Logger: s.cfg.Logger, Base: base,
+	})}
+
+	m.dirty = &dirtyTable{files: map[Ino]*dirtyFile{}}
+	m.committer = &committer{env: e, replica: m.replica, proposer: m.proposer}
+	m.buffer = &writeBuffer{
+		env: e, replica: m.replica, mirror: m.mirror, proposer: m.proposer, committer: m.committer, dirty: m.dirty,
+		space: s.dirtyBytes, transfers: s.ahead, flushVolumes: s.flushSoon, flusher: wait.NewSignal(),
+	}
+	m.proposer.discard = m.buffer.discard
+	m.admission = &admission{env: e, replica: m.replica, buffer: m.buffer, dirty: m.dirty, quotaLog: m.quotaLog, space: m.space}
+
+	m.opens = newOpenTable()
+	m.unlinks = &unlinkReporter{env: e, replica: m.replica, proposer: m.proposer, opens: m.opens, watchers: &s.watchers}
+	m.drops = &dropQueue{
+		env: e, replica: m.replica, proposer: m.proposer, opens: m.opens,
+		wake: wait.NewSignal(), refs: map[volume.StateRef]struct{}{},
+	}
+	m.notifier = newNotifier(e, m.opens, &s.watchers)
+
+	m.sealed = &sealLease{env: e, replica: m.replica, proposer: m.proposer, wake: wait.NewSignal()}
+	m.steps = &stepTable{env: e, replica: m.replica, proposer: m.proposer}
+	m.sealer = &sealer{
+		env: e, proposer: m.proposer, buffer: m.buffer, dirty: m.dirty, steps: m.steps, sealed: m.sealed,
+		watchers: &s.watchers, wake: wait.NewSignal(),
+	}
+	m.snapshots = &snapshotSeals{env: e, watchers: &s.watchers, wake: wait.NewSignal(), used: map[SnapshotID]SealID{}}
+
+	m.touches = &touchSet{env: e, proposer: m.proposer, sealed: m.sealed, inos: map[Ino]struct{}{}}
+	m.reaper = &reaper{env: e, proposer: m.proposer}
+	m.quotas = &quotaWorker{
+		env: e, proposer: m.proposer, quotaLog: m.quotaLog,
+		wake: wait.NewSignal(), overSoft: make(chan Quota, softLimitBurst), logRate: rate.NewLimiter(1, softLimitBurst),
+	}
+
+	m.inodes = &inodeReader{env: e, replica: m.replica, mirror: m.mirror, sealed: m.sealed, opens: m.opens, drops: m.drops, dirty: m.dirty}
+	m.names = &namespace{env: e, replica: m.replica, inodes: m.inodes}
+	m.loader = &blobLoader{env: e, cache: s.cache, gates: &s.gates}
+	m.prefetcher = &prefetcher{env: e, replica: m.replica, loader: m.loader, cache: s.cache, transfers: s.ahead}
+	m.reader = &fileReader{
+		env: e, replica: m.replica, mirror: m.mirror, inodes: m.inodes, dirty: m.dirty,
+		loader: m.loader, prefetcher: m.prefetcher, touches: m.touches,
+	}
 	return m
 }
 
@@ -81,90 +117,36 @@ func newMount(s *System, v Mount) *mount {
 func (m *mount) start() {
 	// Listen first, because a writer that missed an unlink would keep the file alive forever.
 	m.cancel = m.listen(m.event)
-	m.mirror.refresh(m)
-	s := m.sys
-	m.every(min(s.cfg.HoldFor/4+1, time.Second), m.flusher, m.flushOld)
-	m.every(s.cfg.TouchEvery, nil, m.touchAll)
-	m.every(s.cfg.ReleaseEvery, m.opens.wake, m.releaseUnlinked)
-	m.every(s.cfg.ReleaseEvery, nil, m.reap)
-	s.tasks.Go(m.dropLoop)
-	m.every(time.Minute, m.woken.wake, m.notifyUnlocked)
-	m.every(time.Minute, m.changes.wake, m.notifyChanged)
-	m.every(time.Minute, m.recalls.wake, m.notifyDelegations)
-	m.everyWhile(m.sealer.hasSeals, s.cfg.SealLease/3+1, m.sealer.wake, m.sealer.run)
-	m.everyWhile(m.sealed.needed, s.cfg.SealLease/3+1, m.sealed.wake, m.sealed.renew)
+	m.mirror.refresh()
+	cfg, n := m.cfg, m.notifier
+	m.every(min(cfg.HoldFor/4+1, time.Second), m.buffer.flusher, m.buffer.flushOld)
+	m.every(cfg.TouchEvery, nil, m.touches.commit)
+	m.every(cfg.ReleaseEvery, m.opens.wake, m.unlinks.run)
+	m.every(cfg.ReleaseEvery, nil, m.reaper.reap)
+	m.tasks.Go(m.drops.run)
+	m.every(time.Minute, n.woken.wake, n.notifyUnlocked)
+	m.every(time.Minute, n.changes.wake, n.notifyChanged)
+	m.every(time.Minute, n.recalls.wake, n.notifyDelegations)
+	m.everyWhile(m.sealer.hasSeals, cfg.SealLease/3+1, m.sealer.wake, m.sealer.run)
+	m.everyWhile(m.sealed.needed, cfg.SealLease/3+1, m.sealed.wake, m.sealed.renew)
 	m.everyWhile(m.quotas.counting, resumeCountEvery, m.quotas.wake, m.quotas.run)
 	m.every(time.Minute, m.snapshots.wake, m.snapshots.recallDeleted)
 }
 
-// propose executes a command for r. It returns EAGAIN if the command had no effect because this
-// front-end was fenced. It does not retry, because the client may have made newer changes
-// through another node.
-func (m *mount) propose(r *Request, b fsm.Body) ([]byte, error) {
-	s, err := m.leasedSession(r)
-	if err != nil {
-		return nil, err
+// finish shuts down a mount that is no longer published.
+func (m *mount) finish() {
+	ctx, cancel := context.WithTimeout(m.base, unmountWait)
+	defer cancel()
+	if err := m.buffer.flushAll(ctx); err != nil {
+		m.cfg.Logger.Warn("failed to commit unstable data of a deleted volume; restoring the volume will not recover those writes", "volume", m.Name, "err", err)
 	}
-	body, _, err := m.proposeBy(s, r, b)
-	if errors.Is(err, cluster.EFENCED) {
-		err = cluster.EAGAIN
+	m.end()
+	m.cancel()
+	if s := m.proposer.writer.Current(); s != nil {
+		s.Fence()
+		m.buffer.discard(s)
 	}
-	return body, err
-}
-
-// proposeBy executes a command of session s, for r.
-func (m *mount) proposeBy(s *writer.Session, r *Request, b fsm.Body) ([]byte, uint64, error) {
-	return m.proposeFrom(s, r, &fsm.Origin{}, b)
-}
-
-// proposeFrom executes a command of session s with an origin, for r.
-func (m *mount) proposeFrom(s *writer.Session, r *Request, o *fsm.Origin, b fsm.Body) ([]byte, uint64, error) {
-	defer r.trace.Enter(r.trace.Enter(optrace.Raft))
-	index, body, err := s.ProposeFrom(r.ctx, o, b)
-	if errors.Is(err, cluster.EDQUOT) {
-		m.quotas.refused(r, chargedInode(b))
-	}
-	if errors.Is(err, cluster.EFENCED) {
-		m.fenced(s)
-		return nil, 0, err
-	}
-	if index > 0 {
-		m.executed(index)
-		r.changed(m.ID, index)
-	}
-	return body, index, err
-}
-
-// executed records the index of one of this front-end's commands.
-func (m *mount) executed(index uint64) {
-	for {
-		old := m.own.Load()
-		if old >= index || m.own.CompareAndSwap(old, index) {
-			break
-		}
-	}
-}
-
-// fenced discards the uncommitted data of session s. Clients notice, because the write verifier
-// includes the session.
-func (m *mount) fenced(s *writer.Session) {
-	s.Fence()
-	m.dirty.drop(m, s)
-	if m.fencedID.Swap(uint32(s.ID())) != uint32(s.ID()) {
-		if m.base.Err() != nil {
-			return // the volume is not served any more
-		}
-		m.sys.cfg.Logger.Warn("writer fenced", "volume", m.Name, "writer", s.ID())
-		if m.sys.cfg.Fenced != nil {
-			m.sys.cfg.Fenced(m.ID)
-		}
-	}
-}
-
-// verifier returns the write verifier for session s, which changes whenever dirty data may be
-// lost.
-func (m *mount) verifier(s *writer.Session) Verifier {
-	return Verifier(s.ID())<<32 | Verifier(m.losses.Load())
+	m.notifier.notifyUnmounted()
 }
 
 // event handles the events of an applied batch. It runs in the apply goroutine.
@@ -176,13 +158,13 @@ func (m *mount) event(_ uint64, events []fsm.Event) {
 		case volume.EventUnlinked:
 			m.opens.unlinked(e.Ino)
 		case volume.EventUnlocked:
-			m.woken.add(e.Ino)
+			m.notifier.woken.add(e.Ino)
 		case volume.EventChanged:
-			m.changed(e.Ino)
+			m.notifier.changed(e.Ino)
 		case volume.EventDelegated:
-			m.delegation(&m.grants, e.Ino)
+			m.notifier.delegation(m.notifier.grants, e.Ino)
 		case volume.EventRecall:
-			m.delegation(&m.recalls, e.Ino)
+			m.notifier.delegation(m.notifier.recalls, e.Ino)
 		case volume.EventSeal:
 			m.sealsChanged()
 		case volume.EventSnapshots:
@@ -192,25 +174,29 @@ func (m *mount) event(_ uint64, events []fsm.Event) {
 		case volume.EventSoftLimit:
 			m.quotas.warn(e.Quota)
 		case volume.EventReserved:
-			m.sys.reserved.version.Add(1)
+			m.space.version.Add(1)
 		case fsm.WriterFenced:
-			m.reaper.rescan.Store(true)
-			m.reaper.wake() // it may have had unlinked files open
-			if s := m.writer.Current(); s != nil && s.ID() == e.Writer.ID {
-				m.fenced(s)
+			m.reaper.wakeAll() // it may have had unlinked files open
+			if s := m.proposer.writer.Current(); s != nil && s.ID() == e.Writer.ID {
+				m.proposer.fenced(s)
 			}
 		case volume.EventMirror:
-			m.mirror.refresh(m)
+			m.mirror.refresh()
 		case fsm.Restored:
-			m.mirror.refresh(m)
-			m.sys.reserved.version.Add(1)
-			m.reaper.rescan.Store(true)
-			m.reaper.wake()
+			m.mirror.refresh()
+			m.space.version.Add(1)
+			m.reaper.wakeAll()
 			m.opens.lookAll()
-			m.changedAll()
+			m.notifier.changedAll()
 			m.sealsChanged()
 			m.quotas.wake.Notify()
 			m.snapshots.wake.Notify()
 		}
 	}
+}
+
+// sealsChanged wakes the sealer and the lease. It does not block.
+func (m *mount) sealsChanged() {
+	m.sealer.wake.Notify()
+	m.sealed.wake.Notify()
 }

@@ -2,13 +2,13 @@ package vfs
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/wait"
-	"github.com/hawserfs/hawser/vfs/writer"
 )
 
 // An openTable tracks this front-end's open files, and the unlinked files that it must still
@@ -28,12 +28,11 @@ type openTable struct {
 // maxRelease is how many files one command releases.
 const maxRelease = 1000
 
-func (t *openTable) init() {
-	t.wake, t.busy = wait.NewSignal(), make(chan struct{}, 1)
-	t.open = make(map[Ino]int)
-	t.gone = make(map[Ino]struct{})
-	t.release = make(map[Ino]struct{})
-	t.look = true
+func newOpenTable() *openTable {
+	return &openTable{
+		wake: wait.NewSignal(), busy: make(chan struct{}, 1), look: true,
+		open: map[Ino]int{}, gone: map[Ino]struct{}{}, release: map[Ino]struct{}{},
+	}
 }
 
 // unlinked records that a file has lost its last name.
@@ -103,11 +102,7 @@ func (t *openTable) has(ino Ino) bool {
 func (t *openTable) all() []Ino {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	inos := make([]Ino, 0, len(t.open))
-	for ino := range t.open {
-		inos = append(inos, ino)
-	}
-	return inos
+	return slices.Collect(maps.Keys(t.open))
 }
 
 // remove ends one open, and reports whether it was the last.
@@ -125,6 +120,79 @@ func (t *openTable) remove(ino Ino) (last bool) {
 		t.queueRelease(ino)
 	}
 	return true
+}
+
+// begin waits until no opens are being recorded, and excludes others until end.
+func (t *openTable) begin(ctx context.Context) error {
+	select {
+	case t.busy <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return again("waiting for opens to be recorded", ctx.Err())
+	}
+}
+
+func (t *openTable) end() { <-t.busy }
+
+// recorded waits for the opens that are being recorded. A state that was dropped before then
+// would reappear, and never be dropped again.
+func (t *openTable) recorded(ctx context.Context) error {
+	err := t.begin(ctx)
+	if err == nil {
+		t.end()
+	}
+	return err
+}
+
+func (t *openTable) inherit(inos []Ino) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, ino := range inos {
+		t.open[ino]++
+	}
+}
+
+// releasable returns at most maxRelease of the files that are queued for release.
+func (t *openTable) releasable() []Ino {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return someKeys(t.release, maxRelease)
+}
+
+// released removes files whose release has been applied.
+func (t *openTable) released(inos []Ino) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, ino := range inos {
+		delete(t.release, ino)
+	}
+}
+
+// unrecorded returns the unlinked files whose opens must be recorded.
+func (t *openTable) unrecorded() []Ino {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.Collect(maps.Keys(t.gone))
+}
+
+// takeLook reports whether events may have been missed since its last call.
+func (t *openTable) takeLook() (look bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	look, t.look = t.look, false
+	return look
+}
+
+// someKeys returns at most n arbitrary members of a set.
+func someKeys[K comparable](set map[K]struct{}, n int) []K {
+	keys := make([]K, 0, min(len(set), n))
+	for k := range set {
+		if len(keys) == n {
+			break
+		}
+		keys = append(keys, k)
+	}
+	return keys
 }
 
 // Open implements FS.
@@ -154,7 +222,7 @@ func (s *System) Open(r *Request, f File) error {
 		}
 		first = m.opens.readd(f.Ino)
 	}
-	a, err := m.attr(r, f)
+	a, err := m.inodes.attr(r, f)
 	if err == nil {
 		err = isRegular(&a)
 	}
@@ -182,151 +250,6 @@ func (s *System) Close(f File) {
 		return
 	}
 	if m.opens.remove(f.Ino) && m.dirty.any() {
-		m.flushSoon(f.Ino)
+		m.buffer.flushSoon(f.Ino)
 	}
-}
-
-// releaseUnlinked releases the unlinked files that are not open here, and records the opens of
-// those that are.
-func (m *mount) releaseUnlinked() {
-	session, err := m.writer.Session(m.base)
-	if err != nil {
-		return
-	}
-	m.lookForUnlinked(session)
-	m.recordGone(session)
-	for m.base.Err() == nil {
-		m.opens.mu.Lock()
-		inos := make([]Ino, 0, min(len(m.opens.release), maxRelease))
-		for ino := range m.opens.release {
-			if len(inos) == maxRelease {
-				break
-			}
-			inos = append(inos, ino)
-		}
-		m.opens.mu.Unlock()
-		if len(inos) == 0 {
-			return
-		}
-		slices.Sort(inos) // key order is cheaper to apply
-		index, _, err := session.Propose(m.base, volume.ReleaseUnlinked{Inos: inos})
-		if err != nil {
-			if session.Fenced() {
-				m.fenced(session)
-			}
-			m.opens.lookAll()
-			return
-		}
-		m.executed(index)
-		// Until this node has applied it, an Open could still find the file.
-		if m.Group.WaitApplied(m.base, index) != nil {
-			return
-		}
-		m.opens.mu.Lock()
-		for _, ino := range inos {
-			delete(m.opens.release, ino)
-		}
-		m.opens.mu.Unlock()
-	}
-}
-
-// recordGone records the opens of unlinked files that are open here.
-func (m *mount) recordGone(session *writer.Session) {
-	m.opens.mu.Lock()
-	gone := make([]Ino, 0, len(m.opens.gone))
-	for ino := range m.opens.gone {
-		gone = append(gone, ino)
-	}
-	m.opens.mu.Unlock()
-	// Files that fail stay in the table and are retried.
-	_, _ = m.recordOpens(m.base, session, gone)
-}
-
-// recordOpens records the opens of unlinked files, which ends this front-end's hold on them. It
-// skips the files that are being handed off and returns their number. They stay alive as long as
-// this front-end does not report on them.
-func (m *mount) recordOpens(ctx context.Context, session *writer.Session, inos []Ino) (left int, err error) {
-	if len(inos) == 0 {
-		return 0, nil
-	}
-	if err := m.opens.begin(ctx); err != nil {
-		return 0, err
-	}
-	defer m.opens.end()
-	for part := range slices.Chunk(inos, maxRelease) {
-		var files []volume.FileStates
-		for _, ino := range part {
-			a, ok := m.View.Inode(ino)
-			if !ok {
-				continue
-			}
-			states, leaving := m.openStates(m.file(&a))
-			if leaving {
-				left++
-				continue
-			}
-			fs := volume.FileStates{Ino: ino}
-			for _, st := range states {
-				fs.States = append(fs.States, *storedState(&st))
-			}
-			if len(fs.States) > 0 {
-				files = append(files, fs)
-			}
-		}
-		if len(files) == 0 {
-			continue
-		}
-		index, _, err := session.Propose(m.base, volume.PutStates{Files: files})
-		if err != nil {
-			if session.Fenced() {
-				m.fenced(session)
-			}
-			return left, err
-		}
-		m.executed(index)
-		m.opens.answered(files)
-	}
-	return left, nil
-}
-
-// begin waits until no opens are being recorded, and excludes others until end.
-func (t *openTable) begin(ctx context.Context) error {
-	select {
-	case t.busy <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return again("waiting for opens to be recorded", ctx.Err())
-	}
-}
-
-func (t *openTable) end() { <-t.busy }
-
-// recorded waits for the opens that are being recorded. A state that was dropped before then
-// would reappear, and never be dropped again.
-func (t *openTable) recorded(ctx context.Context) error {
-	err := t.begin(ctx)
-	if err == nil {
-		t.end()
-	}
-	return err
-}
-
-// lookForUnlinked scans for unlinked files that wait for this front-end, if it may have missed
-// their events: at startup, or after a Raft snapshot replaced its state.
-func (m *mount) lookForUnlinked(session *writer.Session) {
-	m.opens.mu.Lock()
-	look := m.opens.look
-	m.opens.look = false
-	m.opens.mu.Unlock()
-	if !look {
-		return
-	}
-	m.View.Unlinked(func(u volume.Unlinked) bool {
-		for _, id := range u.Holders {
-			if id == session.ID() {
-				m.opens.unlinked(u.Ino)
-			}
-		}
-		return true
-	})
 }

@@ -12,7 +12,7 @@ func (s *System) Prefetch(r *Request, f File, off, n uint64) error {
 	if err != nil || s.cfg.ReadAhead < 0 {
 		return err
 	}
-	a, err := m.inodeForRead(r, f)
+	a, err := m.inodes.forRead(r, f)
 	if err != nil {
 		return err
 	}
@@ -21,7 +21,7 @@ func (s *System) Prefetch(r *Request, f File, off, n uint64) error {
 	}
 	n = min(n, cmp.Or(s.cfg.window(a.Class.ReadAhead).bytes, uint64(s.cfg.ReadAhead)))
 	if off < a.Size {
-		m.readAhead(f, off, off+min(n, a.Size-off), exact)
+		m.prefetcher.readAhead(f, off, off+min(n, a.Size-off), exact)
 	}
 	return nil
 }

@@ -15,8 +15,8 @@ func (s *System) Preload(f File, a Attr) {
 	if a.Size == 0 || !w.small(a.Size) {
 		return
 	}
-	if m, err := s.mount(f); err == nil && (w.fixed || m.preloads.spend()) {
-		m.readAhead(f, 0, a.Size, packed)
+	if m, err := s.mount(f); err == nil && (w.fixed || m.prefetcher.preloads.spend()) {
+		m.prefetcher.readAhead(f, 0, a.Size, packed)
 	}
 }
 

@@ -2,6 +2,7 @@ package vfs
 
 import (
 	"math"
+	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
@@ -15,18 +16,18 @@ func (s *System) Seek(r *Request, f File, off uint64, what SeekWhat) (uint64, er
 		return 0, err
 	}
 	if f.Live() {
-		if err := m.flush(r, f.Ino); err != nil {
+		if err := m.buffer.flush(r, f.Ino); err != nil {
 			return 0, err
 		}
 	}
-	a, err := m.inode(r, f)
+	a, err := m.inodes.get(r, f)
 	if err != nil {
 		return 0, err
 	}
 	if off >= a.Size {
 		return 0, cluster.ENXIO
 	}
-	view, err := m.viewOf(f)
+	view, err := m.replica.viewOf(f)
 	if err != nil {
 		return 0, err
 	}
@@ -42,7 +43,7 @@ func (s *System) Seek(r *Request, f File, off uint64, what SeekWhat) (uint64, er
 		next = e.End()
 		return true
 	})
-	if err := m.confirm(f, nil); err != nil {
+	if err := m.replica.confirm(f, nil); err != nil {
 		return 0, err
 	}
 	if what == SeekData && !data {
@@ -67,25 +68,25 @@ func (s *System) Allocate(r *Request, f File, off, n uint64) error {
 	if off > cluster.MaxFileSize || n > cluster.MaxFileSize-off {
 		return cluster.EFBIG
 	}
-	if err := m.flush(r, f.Ino); err != nil {
+	if err := m.buffer.flush(r, f.Ino); err != nil {
 		return err
 	}
-	a, err := m.inode(r, f)
+	a, err := m.inodes.get(r, f)
 	if err != nil {
 		return err
 	}
-	kill := s.killFor(&r.cred, &a)
+	kill := s.cfg.killFor(&r.cred, &a)
 	if n > 0 && off+n <= a.Size && kill.apply(a.Mode) != a.Mode {
 		// Only the set-id bits change. A punch beyond the maximum file size has just that
 		// effect.
-		return m.punch(&c, volume.Punch{Ino: f.Ino, Off: cluster.MaxFileSize, Len: 1}, kill)
+		return c.punch(volume.Punch{Ino: f.Ino, Off: cluster.MaxFileSize, Len: 1}, kill)
 	}
 	if off+n <= a.Size && c.origin.IsZero() {
 		// A request with an origin needs a command even so, to store its result. Otherwise a
 		// replay could extend the file after the request's later operations.
 		return nil
 	}
-	return m.punch(&c, volume.Punch{Ino: f.Ino, Off: off, Len: n, Extend: true}, kill)
+	return c.punch(volume.Punch{Ino: f.Ino, Off: off, Len: n, Extend: true}, kill)
 }
 
 // Deallocate implements FS.
@@ -102,7 +103,7 @@ func (s *System) Deallocate(r *Request, f File, off, n uint64) error {
 	if err != nil {
 		return err
 	}
-	if err := m.flush(r, f.Ino); err != nil {
+	if err := m.buffer.flush(r, f.Ino); err != nil {
 		return err
 	}
 	if n == 0 {
@@ -112,19 +113,19 @@ func (s *System) Deallocate(r *Request, f File, off, n uint64) error {
 	if before.More && before.Done > off {
 		n = min(n, before.Done-off)
 	}
-	if err := m.beginSteps(r, f.Ino); err != nil {
+	if err := m.steps.begin(r, f.Ino); err != nil {
 		return err
 	}
-	defer m.endSteps(f.Ino)
-	return m.punch(&c, volume.Punch{Ino: f.Ino, Off: off, Len: n}, s.killFor(&r.cred, &a))
+	defer m.steps.end(f.Ino)
+	return c.punch(volume.Punch{Ino: f.Ino, Off: off, Len: n}, s.cfg.killFor(&r.cred, &a))
 }
 
 // punch repeats a bounded Punch until the whole range is done.
-func (m *mount) punch(c *call, p volume.Punch, kill setIDKill) error {
+func (c *call) punch(p volume.Punch, kill setIDKill) error {
 	p.KillPriv, p.KillSetGID = kill.priv(), kill.setGID()
-	p.CountReserved = m.sys.cfg.Level() >= cluster.Level5
+	p.CountReserved = c.m.cfg.Level() >= cluster.Level5
 	for {
-		res, err := m.step(c, p)
+		res, err := c.step(p)
 		if err != nil || !res.More {
 			return err
 		}
@@ -138,7 +139,7 @@ func (m *mount) punch(c *call, p volume.Punch, kill setIDKill) error {
 }
 
 // step executes one step of a bounded command, and remembers the attributes after the last step.
-func (m *mount) step(c *call, b fsm.Body) (volume.AttrResult, error) {
+func (c *call) step(b fsm.Body) (volume.AttrResult, error) {
 	body, err := c.propose(b)
 	if err != nil {
 		return volume.AttrResult{}, err
@@ -171,21 +172,21 @@ func (s *System) Clone(r *Request, src File, srcOff uint64, dst File, dstOff, n 
 	if err != nil {
 		return err
 	}
-	target, err := m.regular(r, dst)
+	target, err := m.inodes.regular(r, dst)
 	if err != nil {
 		return err
 	}
-	kill := s.killFor(&r.cred, &target)
+	kill := s.cfg.killFor(&r.cred, &target)
 	for _, f := range []File{src, dst} {
 		if !f.Live() {
 			continue
 		}
-		if err := m.flush(r, f.Ino); err != nil {
+		if err := m.buffer.flush(r, f.Ino); err != nil {
 			return err
 		}
 	}
 	if n == 0 {
-		a, err := m.inode(r, src)
+		a, err := m.inodes.get(r, src)
 		if err != nil {
 			return err
 		}
@@ -193,26 +194,26 @@ func (s *System) Clone(r *Request, src File, srcOff uint64, dst File, dstOff, n 
 			return cluster.EINVAL
 		}
 		if n = a.Size - srcOff; n == 0 {
-			return m.cloneNothing(&c, volume.Clone{
+			return c.cloneNothing(volume.Clone{
 				Snapshot: src.Snapshot, Src: src.Ino, Dst: dst.Ino, SrcOff: srcOff, DstOff: dstOff, KillPriv: kill.priv(), KillSetGID: kill.setGID(),
 			})
 		}
 	}
-	if before.Done == 0 && src != dst && m.hasImported(src, srcOff, n) {
+	if before.Done == 0 && src != dst && m.replica.hasImported(src, srcOff, n) {
 		return cluster.EXDEV // a clone would depend on someone else's object, whatever its class says
 	}
-	overwrites := before.Done > 0 || m.hasData(dst.Ino, dstOff, n)
+	overwrites := before.Done > 0 || m.replica.hasData(dst.Ino, dstOff, n)
 	if before.Done == 0 {
-		if err := m.admitClone(r, src, srcOff, dst, dstOff, n); err != nil {
+		if err := m.admission.clone(r, src, srcOff, dst, dstOff, n); err != nil {
 			return err
 		}
 	}
-	if err := m.beginSteps(r, dst.Ino); err != nil {
+	if err := m.steps.begin(r, dst.Ino); err != nil {
 		return err
 	}
-	defer m.endSteps(dst.Ino)
+	defer m.steps.end(dst.Ino)
 	for base := before.Done; base < n; {
-		res, err := m.step(&c, volume.Clone{
+		res, err := c.step(volume.Clone{
 			Snapshot: src.Snapshot, Src: src.Ino, Dst: dst.Ino, SrcOff: srcOff + base, DstOff: dstOff + base, Len: n - base,
 			KillPriv: kill.priv(), KillSetGID: kill.setGID(), Base: base,
 			OverQuota: base > 0 && overwrites && s.cfg.Level() >= cluster.Level6,
@@ -231,13 +232,47 @@ func (s *System) Clone(r *Request, src File, srcOff uint64, dst File, dstOff, n 
 // cloneNothing executes a clone of an empty range, so that its result is stored. Otherwise a
 // replay could clone data after the request's later operations. If the source has grown in the
 // meantime, the new data is cloned.
-func (m *mount) cloneNothing(c *call, b volume.Clone) error {
+func (c *call) cloneNothing(b volume.Clone) error {
 	if c.origin.IsZero() {
 		return nil
 	}
-	res, err := m.step(c, b)
+	res, err := c.step(b)
 	if err == nil && res.More {
 		err = cluster.EAGAIN
 	}
 	return err
+}
+
+// hasData reports whether a live file has an extent in the n bytes from off.
+func (rep *replica) hasData(ino Ino, off, n uint64) (found bool) {
+	if off < cluster.MaxFileSize {
+		rep.View.Extents(ino, off, off+min(n, cluster.MaxFileSize-off), func(*volume.Extent) bool {
+			found = true
+			return false
+		})
+	}
+	return found
+}
+
+// hasImported reports whether a range of a file has data that only an imported object holds.
+func (rep *replica) hasImported(f File, off, n uint64) (found bool) {
+	extents := rep.View.Extents
+	if off > cluster.MaxFileSize || !slices.ContainsFunc(rep.View.RemoteUsage(), func(u volume.RemoteUsage) bool { return u.Imported > 0 }) {
+		return false
+	}
+	if !f.Live() {
+		at, err := rep.View.At(f.Snapshot)
+		if err != nil {
+			return false // the snapshot is gone
+		}
+		extents = at.Extents
+	}
+	extents(f.Ino, off, off+min(n, cluster.MaxFileSize-off), func(e *volume.Extent) bool {
+		if volume.WasImported(e.Blob) {
+			b, _ := rep.View.Blob(e.Blob)
+			found = b.Kind == volume.Imported
+		}
+		return !found
+	})
+	return found
 }

@@ -2,7 +2,6 @@ package vfs
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"sync"
@@ -10,7 +9,6 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
-	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/internal/optrace"
 	"github.com/hawserfs/hawser/vfs/blobcache"
 )
@@ -86,6 +84,30 @@ func (rd *reading) reset() {
 	rd.parts, rd.segs, rd.over, rd.bufs = rd.parts[:0], rd.segs[:0], rd.over[:0], rd.bufs[:0]
 }
 
+// zero appends n zeros, for a hole at off.
+func (rd *reading) zero(off, n uint64) {
+	if n > 0 {
+		rd.holes = append(rd.holes, Hole{off, n})
+	}
+	for n > 0 {
+		k := min(n, uint64(len(zeros)))
+		rd.bufs = append(rd.bufs, zeros[:k:k])
+		n -= k
+	}
+}
+
+// A fileReader maps a range of a file to its extents and dirty data, and has their bytes loaded.
+type fileReader struct {
+	*env
+	replica    *replica
+	mirror     *mirrorGate
+	inodes     *inodeReader
+	dirty      *dirtyTable
+	loader     *blobLoader
+	prefetcher *prefetcher
+	touches    *touchSet
+}
+
 // Read implements FS. It returns at most MaxRead bytes.
 func (s *System) Read(r *Request, f File, off uint64, n int) (Data, error) {
 	if f == Root || n < 0 || off > cluster.MaxFileSize {
@@ -100,7 +122,7 @@ func (s *System) Read(r *Request, f File, off uint64, n int) (Data, error) {
 	rd := newReading()
 	rd.trace = r.trace
 	for try := 0; ; try++ {
-		d, err := m.read(r, rd, f, off, n)
+		d, err := m.reader.read(r, rd, f, off, n)
 		if err == nil {
 			return d, nil
 		}
@@ -117,7 +139,7 @@ func (s *System) Read(r *Request, f File, off uint64, n int) (Data, error) {
 			return Data{}, fmt.Errorf("vfs: reading inode %d: %v: %w", f.Ino, err, cluster.EIO)
 		}
 		r.on(m.ID).strict = false
-		if err := m.strict(r); err != nil {
+		if err := m.replica.strict(r); err != nil {
 			rd.free()
 			return Data{}, err
 		}
@@ -125,30 +147,30 @@ func (s *System) Read(r *Request, f File, off uint64, n int) (Data, error) {
 }
 
 // read is one attempt of Read.
-func (m *mount) read(r *Request, rd *reading, f File, off uint64, n int) (Data, error) {
+func (fr *fileReader) read(r *Request, rd *reading, f File, off uint64, n int) (Data, error) {
 	if !f.Live() {
-		return m.readSnapshot(r, rd, f, off, n)
+		return fr.readSnapshot(r, rd, f, off, n)
 	}
 	end := off + uint64(n)
 	// Read the dirty data first. It leaves the buffer only after it is in the stored state.
 	dirtyEnd := uint64(0)
-	if h := m.dirty.get(f.Ino, false); h != nil {
+	if h := fr.dirty.get(f.Ino, false); h != nil {
 		rd.over, dirtyEnd = h.snapshot(rd.over, off, end)
-		m.dirty.put(h)
+		fr.dirty.put(h)
 	}
-	a, err := m.inodeForRead(r, f)
+	a, err := fr.inodes.forRead(r, f)
 	if err == nil {
 		err = isRegular(&a)
 	}
 	if err != nil {
 		return Data{}, err
 	}
-	if a, err = m.mapOf(rd, f, a, off, end); err != nil {
+	if a, err = fr.mapOf(rd, f, a, off, end); err != nil {
 		return Data{}, err
 	}
 	size := max(a.Size, dirtyEnd)
 	if off >= size {
-		m.touch(&a)
+		fr.touches.add(&a)
 		rd.free()
 		return Data{EOF: true}, nil
 	}
@@ -156,27 +178,27 @@ func (m *mount) read(r *Request, rd *reading, f File, off uint64, n int) (Data, 
 	segs := compose(rd.segs, rd.over)
 	b := exact
 	if !r.striped {
-		b = m.noteRead(f, m.windowFor(&a, segs), off, end, size)
+		b = fr.prefetcher.noteRead(f, fr.prefetcher.windowFor(&a, segs), off, end, size)
 	}
-	if err := m.fetch(r.ctx, rd, segs, off, end, b); err != nil {
+	if err := fr.loader.fetch(r.ctx, rd, segs, off, end, b); err != nil {
 		return Data{}, err
 	}
-	m.touch(&a)
+	fr.touches.add(&a)
 	return Data{Bufs: rd.bufs, N: int(end - off), EOF: end == size, Holes: rd.holes, Release: rd.release}, nil
 }
 
 // mapOf fills rd.segs with the stored extents of [off, end), and returns the attributes from the
 // same state. a holds recently read attributes. It returns ENOBLOB if an extent names a blob
 // that is gone.
-func (m *mount) mapOf(rd *reading, f File, a Attr, off, end uint64) (Attr, error) {
+func (fr *fileReader) mapOf(rd *reading, f File, a Attr, off, end uint64) (Attr, error) {
 	// If the change attribute is still the same afterwards, the extents are consistent.
 	for range settles {
-		if m.switching(&a) {
+		if fr.mirror.switching(&a) {
 			return Attr{}, cluster.EAGAIN
 		}
-		rd.segs = storedIn(rd.inline[:], m.View, rd.segs[:0], f.Ino, off, min(end, a.Size))
-		located := m.acquireCached(rd) || locate(m.View, rd.segs)
-		now, ok := m.peek(f)
+		rd.segs = storedIn(rd.inline[:], fr.View, rd.segs[:0], f.Ino, off, min(end, a.Size))
+		located := fr.loader.acquireCached(rd) || locate(fr.View, rd.segs)
+		now, ok := fr.replica.peek(f)
 		if !ok {
 			return Attr{}, cluster.ESTALE
 		}
@@ -189,10 +211,10 @@ func (m *mount) mapOf(rd *reading, f File, a Attr, off, end uint64) (Attr, error
 		a = now
 	}
 	// The file keeps changing, so read from a snapshot of the state.
-	if _, mirror := m.View.Mirror(); mirror || m.Snapshot == nil {
+	if _, mirror := fr.View.Mirror(); mirror || fr.Snapshot == nil {
 		return Attr{}, cluster.EAGAIN
 	}
-	snap := m.Snapshot()
+	snap := fr.Snapshot()
 	if snap == nil {
 		return Attr{}, cluster.EAGAIN
 	}
@@ -214,101 +236,34 @@ func (m *mount) mapOf(rd *reading, f File, a Attr, off, end uint64) (Attr, error
 	return a, nil
 }
 
-// acquireCached reports whether the read is of one extent that the cache has, and if so
-// acquires its parts. Its blob then need not be located.
-func (m *mount) acquireCached(rd *reading) bool {
-	if len(rd.segs) != 1 || len(rd.over) > 0 || rd.segs[0].blob == 0 {
-		return false
+// readSnapshot is read for a file that is not live.
+func (fr *fileReader) readSnapshot(r *Request, rd *reading, f File, off uint64, n int) (Data, error) {
+	a, err := fr.inodes.regular(r, f)
+	if err != nil {
+		return Data{}, err
 	}
-	s, first := &rd.segs[0], len(rd.parts)
-	parts, ok := m.sys.cache.Lookup(rd.parts, blobcache.Key{Group: m.ID, Blob: s.blob}, s.blobOff, s.n)
-	if ok {
-		rd.parts, s.parts = parts, parts[first:]
+	if off >= a.Size {
+		rd.free()
+		return Data{EOF: true}, nil
 	}
-	return ok
-}
-
-// fetch fills rd.bufs with the bytes of [off, end), which segs describe.
-func (m *mount) fetch(ctx context.Context, rd *reading, segs []segment, off, end uint64, b breadth) error {
-	// Load all missing parts in parallel, the last one in this goroutine.
-	defer rd.loads.Wait()
-	for i := range segs {
-		if s := &segs[i]; s.blob != 0 && s.parts == nil {
-			first := len(rd.parts)
-			if s.object != nil {
-				rd.parts = m.acquireRemote(rd.parts, s, b)
-			} else {
-				rd.parts = m.sys.cache.Acquire(rd.parts, blobcache.Key{Group: m.ID, Blob: s.blob}, s.blobLen, s.blobOff, s.n,
-					m.widen(s, b), m.loader(s), rd.start)
-			}
-			s.parts = rd.parts[first:]
-		}
+	view, err := fr.replica.viewOf(f)
+	if err != nil {
+		return Data{}, err
 	}
-	if rd.traceLoads(segs) {
-		defer rd.endLoads(segs)
+	end := min(off+uint64(n), a.Size)
+	rd.segs = storedIn(rd.inline[:], view, rd.segs[:0], f.Ino, off, end)
+	if !fr.loader.acquireCached(rd) && !locate(fr.View, rd.segs) {
+		err = cluster.ENOBLOB
 	}
-	if load := rd.last; load != nil {
-		rd.last = nil
-		load()
+	if err := fr.replica.confirm(f, err); err != nil { // swept extents would read as holes
+		return Data{}, err
 	}
-	at := off
-	for i := range segs {
-		s := &segs[i]
-		rd.zero(at, s.off-at)
-		at = s.end()
-		if s.blob == 0 {
-			rd.bufs = append(rd.bufs, s.bytes)
-			continue
-		}
-		got := 0
-		for j := range s.parts {
-			b, err := m.await(ctx, s, &s.parts[j])
-			if err != nil {
-				return m.readError(s, err)
-			}
-			got += len(b)
-			rd.bufs = append(rd.bufs, b)
-		}
-		if got != int(s.n) {
-			return m.readError(s, cluster.EIO)
-		}
+	b := exact
+	if !r.striped {
+		b = fr.prefetcher.noteRead(f, fr.prefetcher.windowFor(&a, rd.segs), off, end, a.Size)
 	}
-	rd.zero(at, end-at)
-	return nil
-}
-
-// zero appends n zeros, for a hole at off.
-func (rd *reading) zero(off, n uint64) {
-	if n > 0 {
-		rd.holes = append(rd.holes, Hole{off, n})
+	if err := fr.loader.fetch(r.ctx, rd, rd.segs, off, end, b); err != nil {
+		return Data{}, err
 	}
-	for n > 0 {
-		k := min(n, uint64(len(zeros)))
-		rd.bufs = append(rd.bufs, zeros[:k:k])
-		n -= k
-	}
-}
-
-func (m *mount) readError(s *segment, err error) error {
-	if e, ok := errors.AsType[cluster.Errno](err); ok && (e == cluster.ENOBLOB || e == cluster.EIO) {
-		return fmt.Errorf("vfs: blob %v of volume %s: %w", s.blob, m.Name, e)
-	}
-	return again("reading data", err)
-}
-
-// loader returns the function that loads parts of s's blob.
-func (m *mount) loader(s *segment) blobcache.Load {
-	if s.object != nil {
-		return m.objectLoader(s)
-	}
-	c := placement.Coded{Blob: s.stored, Len: s.blobLen, Code: s.code, Members: s.members}
-	return func(ctx context.Context, dst []byte, off uint32) error {
-		// A Placement has its own timeouts, and a local read is cheaper without a timer.
-		if _, ok := m.sys.cfg.Blobs.(*placement.Placement); !ok {
-			var cancel context.CancelFunc
-			ctx, cancel = context.WithTimeout(ctx, loadTimeout)
-			defer cancel()
-		}
-		return placement.Fill(ctx, m.sys.cfg.Blobs, m.ID, c, off, dst)
-	}
+	return Data{Bufs: rd.bufs, N: int(end - off), EOF: end == a.Size, Holes: rd.holes, Release: rd.release}, nil
 }

@@ -1,6 +1,8 @@
 package vfs
 
 import (
+	"golang.org/x/sync/semaphore"
+
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/vfs/blobcache"
@@ -40,77 +42,102 @@ const (
 	wide                  // to the end of the frame
 )
 
-// widen reports whether a miss in s loads the rest of its frame.
-func (m *mount) widen(s *segment, b breadth) bool {
-	return b == wide || b == packed && m.near.read(m.ID, s.blob, s.blobOff, s.n)
+// A prefetcher recognizes how a volume's files are being read, and loads what will be read next.
+type prefetcher struct {
+	*env
+	replica   *replica
+	loader    *blobLoader
+	cache     *blobcache.Cache
+	transfers *semaphore.Weighted // blobs being read ahead or streamed, in all volumes
+
+	streams  streamTable
+	preloads preloadBudget
+}
+
+// maxRemoteWindow is the most that is read ahead of a reader of remote blobs, in bytes.
+const maxRemoteWindow = 64 << 20
+
+// windowFor returns the read-ahead window for a read of segs. A remote's latency needs a larger one.
+func (pf *prefetcher) windowFor(a *Attr, segs []segment) window {
+	w := pf.cfg.window(a.Class.ReadAhead)
+	if w.bytes == 0 || len(segs) == 0 {
+		return w
+	}
+	// Cached reads of ordinary files must not pay for a lookup.
+	s := &segs[0]
+	w.remote = (s.object != nil || a.Class.Remote != 0 || volume.WasImported(s.blob)) && pf.loader.remoteOf(s) != 0
+	if w.remote && !w.fixed {
+		w.bytes = max(w.bytes, uint64(min(max(0, pf.cfg.CacheBytes/16), maxRemoteWindow)))
+	}
+	return w
 }
 
 // noteRead records a read of [off, end) of a file of size bytes, and starts the
 // read-ahead that it calls for. It returns how the read itself is to be loaded.
-func (m *mount) noteRead(f File, w window, off, end, size uint64) breadth {
+func (pf *prefetcher) noteRead(f File, w window, off, end, size uint64) breadth {
 	switch {
 	case w.bytes == 0 || off == end:
 		return exact
 	case off == 0 && w.remote && size <= cluster.MaxBlob:
-		m.readAhead(f, 0, size, exact) // one request instead of several in a row
+		pf.readAhead(f, 0, size, exact) // one request instead of several in a row
 		return exact
 	case off == 0 && w.small(size):
-		m.preloads.earn()
-		m.readAhead(f, end, size, exact)
+		pf.preloads.earn()
+		pf.readAhead(f, end, size, exact)
 		return packed
 	case off == 0 && end == size:
 		return exact
 	}
-	p, b := m.streams.advance(f.ID(), w, off, end, size), exact
+	p, b := pf.streams.advance(f.ID(), w, off, end, size), exact
 	if p.wide {
 		b = wide
 	}
-	m.readAhead(f, p.from, p.to, b)
+	pf.readAhead(f, p.from, p.to, b)
 	return b
 }
 
 // readAhead loads [from, to) of a file into the cache, in the background. It stops
 // early if maxBackground loads are in flight.
-func (m *mount) readAhead(f File, from, to uint64, b breadth) {
+func (pf *prefetcher) readAhead(f File, from, to uint64, b breadth) {
 	if from >= to {
 		return
 	}
-	view, err := m.viewOf(f)
+	view, err := pf.replica.viewOf(f)
 	if err != nil {
 		return
 	}
 	var missing []segment
 	view.Extents(f.Ino, from, to, func(e *volume.Extent) bool {
-		if e.Blob != 0 && !m.sys.cache.Contains(blobcache.Key{Group: m.ID, Blob: e.Blob}, e.BlobOff, e.Len) {
+		if e.Blob != 0 && !pf.cache.Contains(blobcache.Key{Group: pf.ID, Blob: e.Blob}, e.BlobOff, e.Len) {
 			missing = append(missing, segment{off: e.Off, n: e.Len, blob: e.Blob, blobOff: e.BlobOff})
 		}
 		return true
 	})
 	for i := range missing {
 		s := &missing[i]
-		if !locate(m.View, missing[i:i+1]) {
+		if !locate(pf.View, missing[i:i+1]) {
 			return
 		}
 		if s.object != nil {
-			m.prefetchRemote(s)
+			pf.loader.prefetchRemote(s)
 			continue
 		}
-		if !m.sys.ahead.TryAcquire(1) {
+		if !pf.transfers.TryAcquire(1) {
 			return
 		}
-		m.sys.ahead.Release(1)
-		m.sys.cache.Prefetch(blobcache.Key{Group: m.ID, Blob: s.blob}, s.blobLen, s.blobOff, s.n, m.widen(s, b), m.loader(s), m.sys.loadAhead)
+		pf.transfers.Release(1)
+		pf.cache.Prefetch(blobcache.Key{Group: pf.ID, Blob: s.blob}, s.blobLen, s.blobOff, s.n, pf.loader.widen(s, b), pf.loader.loadFunc(s), pf.background)
 	}
 }
 
-// loadAhead runs a load in the background. It does so even beyond maxBackground, because
+// background runs a load in the background. It does so even beyond maxBackground, because
 // readers may already be waiting for it.
-func (s *System) loadAhead(load func()) {
-	counted := s.ahead.TryAcquire(1)
-	s.tasks.Go(func() {
+func (pf *prefetcher) background(load func()) {
+	counted := pf.transfers.TryAcquire(1)
+	pf.tasks.Go(func() {
 		load()
 		if counted {
-			s.ahead.Release(1)
+			pf.transfers.Release(1)
 		}
 	})
 }

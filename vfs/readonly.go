@@ -1,9 +1,6 @@
 package vfs
 
-import (
-	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/internal/leaseclock"
-)
+import "github.com/hawserfs/hawser/cluster"
 
 // An ImmutableFS is an FS with files that nobody can change, whatever their permissions.
 type ImmutableFS interface {
@@ -14,38 +11,15 @@ type ImmutableFS interface {
 	Immutable(f File, a *Attr) bool
 }
 
-var _ ImmutableFS = (*System)(nil)
-
 // Immutable implements ImmutableFS.
 func (s *System) Immutable(f File, a *Attr) bool {
 	m := (*s.mounts.Load())[f.Volume]
-	return !f.Live() || m != nil && s.level6Rules() && (m.underSeal(a) || m.mirrored())
+	return !f.Live() || m != nil && s.cfg.level6Rules() && (m.sealed.underSeal(a) || m.mirror.mirrored())
 }
 
 // level6Rules reports whether all nodes show the attributes of feature level 6. Before that,
 // a failover would take a client back to the old ones.
-func (s *System) level6Rules() bool { return s.cfg.Level() >= cluster.Level6 }
-
-// underSeal reports whether the seal that has marked a is active.
-func (m *mount) underSeal(a *Attr) bool {
-	if a.Seal == 0 {
-		return false
-	}
-	if t := m.sealed.term.Load(); t != nil && t.seals[a.Seal] && leaseclock.Now() < t.expires {
-		return true
-	}
-	s, _ := m.View.Seal(a.Seal)
-	return s.State.Active()
-}
-
-// mirrored reports whether the volume is a mirror that has not been promoted.
-func (m *mount) mirrored() bool {
-	if !m.mirror.enabled.Load() {
-		return false
-	}
-	_, ok := m.View.Mirror()
-	return ok
-}
+func (c *Config) level6Rules() bool { return c.Level() >= cluster.Level6 }
 
 // unsealedChange returns the change attribute of a stored inode that is not under an active
 // seal. A seal's id is a log index, so the value grows with each seal and each later change.
@@ -60,8 +34,8 @@ func unsealedChange(a *Attr) uint64 {
 // the times when it is immutable and those when it is not. Unsealing and promotion change no
 // inode, so this is the only way in which clients can notice them. NFSv3 clients compare the
 // ctime. NFSv4 clients compare the change attribute, which must not decrease.
-func (m *mount) showImmutable(a *Attr) {
-	sealed, mirrored := m.underSeal(a), m.mirrored()
+func (in *inodeReader) showImmutable(a *Attr) {
+	sealed, mirrored := in.sealed.underSeal(a), in.mirror.mirrored()
 	if sealed || mirrored {
 		a.Ctime++
 	}

@@ -2,7 +2,7 @@ package vfs
 
 import (
 	"context"
-	"slices"
+	"fmt"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
@@ -25,118 +25,72 @@ type ImportVerifier interface {
 	ObserveRead(ctx context.Context, v cluster.VolumeID, blob cluster.BlobID, o *volume.Object, off uint32, data []byte) error
 }
 
-// maxRemoteWindow is the most that is read ahead of a reader of remote blobs, in bytes.
-const maxRemoteWindow = 64 << 20
-
-func (s *System) gate(id cluster.RemoteID) *remoteGate {
-	g, _ := s.gates.LoadOrStore(id, new(remoteGate))
-	return g.(*remoteGate)
-}
-
 // objectLoader returns the function that loads parts of a remote blob.
-func (m *mount) objectLoader(s *segment) blobcache.Load {
+func (l *blobLoader) objectLoader(s *segment) blobcache.Load {
 	blob, o := s.blob, s.object
 	return func(ctx context.Context, dst []byte, off uint32) error {
-		if m.sys.cfg.Objects == nil {
+		if l.cfg.Objects == nil {
 			return cluster.EIO
 		}
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
-		defer context.AfterFunc(m.base, cancel)()
-		err := m.sys.gate(o.Remote).observe(func() error { return m.readObject(ctx, o, off, dst) })
-		if v, ok := m.sys.cfg.Objects.(ImportVerifier); ok && err == nil && o.Imported() && len(o.Sums) == 0 && !wholeObject(o) {
-			return v.ObserveRead(ctx, m.ID, blob, o, off, dst)
+		defer context.AfterFunc(l.base, cancel)()
+		err := l.gates.of(o.Remote).observe(func() error { return l.readObject(ctx, o, off, dst) })
+		if v, ok := l.cfg.Objects.(ImportVerifier); ok && err == nil && o.Imported() && len(o.Sums) == 0 && !wholeObject(o) {
+			return v.ObserveRead(ctx, l.ID, blob, o, off, dst)
 		}
 		return err
 	}
 }
 
 // acquireRemote appends the parts of a remote segment to dst. Their loads outlive the read.
-func (m *mount) acquireRemote(dst []blobcache.Part, s *segment, b breadth) []blobcache.Part {
+func (l *blobLoader) acquireRemote(dst []blobcache.Part, s *segment, b breadth) []blobcache.Part {
 	if wholeObject(s.object) && (s.n < s.blobLen || s.n > blobcache.Frame) {
-		m.prefetchRemote(s)
+		l.prefetchRemote(s)
 		b = wide
 	}
-	load := m.sys.gate(s.object.Remote).limit(m.objectLoader(s))
-	return m.sys.cache.Acquire(dst, blobcache.Key{Group: m.ID, Blob: s.blob}, s.blobLen, s.blobOff, s.n, m.widen(s, b), load, m.sys.tasks.Go)
+	load := l.gates.of(s.object.Remote).limit(l.objectLoader(s))
+	return l.cache.Acquire(dst, blobcache.Key{Group: l.ID, Blob: s.blob}, s.blobLen, s.blobOff, s.n, l.widen(s, b), load, l.tasks.Go)
 }
 
 // await returns the bytes of a part of s.
-func (m *mount) await(ctx context.Context, s *segment, p *blobcache.Part) ([]byte, error) {
+func (l *blobLoader) await(ctx context.Context, s *segment, p *blobcache.Part) ([]byte, error) {
 	if !p.Ready() {
-		if remote := m.remoteOf(s); remote != 0 {
-			return m.sys.gate(remote).wait(ctx, p)
+		if remote := l.remoteOf(s); remote != 0 {
+			return l.gates.of(remote).wait(ctx, p)
 		}
 	}
 	return p.Wait(ctx)
 }
 
 // remoteOf returns the remote of a segment's blob, or 0. The segment need not be located.
-func (m *mount) remoteOf(s *segment) cluster.RemoteID {
+func (l *blobLoader) remoteOf(s *segment) cluster.RemoteID {
 	switch {
 	case s.object != nil:
 		return s.object.Remote
 	case s.blob == 0 || s.members != nil:
 		return 0
 	}
-	b, _ := m.View.Blob(s.blob)
+	b, _ := l.View.Blob(s.blob)
 	return b.Remote
-}
-
-// hasImported reports whether a range of a file has data that only an imported object holds.
-func (m *mount) hasImported(f File, off, n uint64) (found bool) {
-	extents := m.View.Extents
-	if off > cluster.MaxFileSize || !slices.ContainsFunc(m.View.RemoteUsage(), func(u volume.RemoteUsage) bool { return u.Imported > 0 }) {
-		return false
-	}
-	if !f.Live() {
-		at, err := m.View.At(f.Snapshot)
-		if err != nil {
-			return false // the snapshot is gone
-		}
-		extents = at.Extents
-	}
-	extents(f.Ino, off, off+min(n, cluster.MaxFileSize-off), func(e *volume.Extent) bool {
-		if volume.WasImported(e.Blob) {
-			b, _ := m.View.Blob(e.Blob)
-			found = b.Kind == volume.Imported
-		}
-		return !found
-	})
-	return found
-}
-
-// windowFor returns the read-ahead window for a read of segs. A remote's latency needs a larger one.
-func (m *mount) windowFor(a *Attr, segs []segment) window {
-	w := m.sys.cfg.window(a.Class.ReadAhead)
-	if w.bytes == 0 || len(segs) == 0 {
-		return w
-	}
-	// Cached reads of ordinary files must not pay for a lookup.
-	s := &segs[0]
-	w.remote = (s.object != nil || a.Class.Remote != 0 || volume.WasImported(s.blob)) && m.remoteOf(s) != 0
-	if w.remote && !w.fixed {
-		w.bytes = max(w.bytes, uint64(min(max(0, m.sys.cfg.CacheBytes/16), maxRemoteWindow)))
-	}
-	return w
 }
 
 // prefetchRemote loads a remote segment in the background, with one request for all its
 // frames, if the remote has capacity for that.
-func (m *mount) prefetchRemote(s *segment) {
+func (l *blobLoader) prefetchRemote(s *segment) {
 	if wholeObject(s.object) {
 		s = &segment{n: s.blobLen, blob: s.blob, blobLen: s.blobLen, object: s.object}
 	}
-	g, cost := m.sys.gate(s.object.Remote), int64(max(s.n, blobcache.Frame))
+	g, cost := l.gates.of(s.object.Remote), int64(max(s.n, blobcache.Frame))
 	if g.failing() || !g.ahead.take(cost, remoteAheadBytes) {
 		return
 	}
-	key, load := blobcache.Key{Group: m.ID, Blob: s.blob}, m.objectLoader(s)
+	key, load := blobcache.Key{Group: l.ID, Blob: s.blob}, l.objectLoader(s)
 	start, end := s.blobOff/blobcache.Block*blobcache.Block, min(s.blobLen, (s.blobOff+s.n+blobcache.Block-1)/blobcache.Block*blobcache.Block)
 	var fills []func()
 	span := spanLoader{load: load, end: end}
-	m.sys.cache.Prefetch(key, s.blobLen, start, end-start, false, span.fill, func(fill func()) { fills = append(fills, fill) })
-	m.sys.tasks.Go(func() {
+	l.cache.Prefetch(key, s.blobLen, start, end-start, false, span.fill, func(fill func()) { fills = append(fills, fill) })
+	l.tasks.Go(func() {
 		defer g.ahead.give(cost)
 		for _, fill := range fills {
 			fill()
@@ -164,4 +118,25 @@ func (l *spanLoader) fill(ctx context.Context, dst []byte, off uint32) error {
 	}
 	copy(dst, l.buf.B[off-l.start:][:len(dst)])
 	return l.err
+}
+
+// wholeObject reports whether a blob is known to be all of an imported object. It is then
+// always fetched whole, because only that can be verified against its ETag.
+func wholeObject(o *volume.Object) bool {
+	return o.Imported() && o.Offset == 0 && o.Len < cluster.MaxBlob
+}
+
+// readObject fills dst from offset off of a remote blob. Concurrent reads of parts of a
+// whole object share one request.
+func (l *blobLoader) readObject(ctx context.Context, o *volume.Object, off uint32, dst []byte) error {
+	if !wholeObject(o) || len(dst) == int(o.Len) {
+		return l.cfg.Objects.ReadObject(ctx, o, off, dst)
+	}
+	key := fmt.Sprintf("%q %q %d %v %v", o.Key, o.ETag, o.Len, o.Sums, o.Corrupt) // another import may be unverified
+	data, err, _ := l.gates.of(o.Remote).whole.Do(key, func() (any, error) {
+		data := make([]byte, o.Len)
+		return data, l.cfg.Objects.ReadObject(ctx, o, 0, data)
+	})
+	copy(dst, data.([]byte)[off:])
+	return err
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -37,7 +38,7 @@ type remoteGate struct {
 	overdue               atomic.Int32              // loads in flight for longer than remoteOverdue
 	failedAt              atomic.Pointer[time.Time] // nil unless the last load found the remote unavailable
 
-	whole singleflight.Group // see mount.readObject
+	whole singleflight.Group // see blobLoader.readObject
 }
 
 // A budget is a semaphore that never blocks, with a limit that can vary.
@@ -112,4 +113,14 @@ func (g *remoteGate) wait(ctx context.Context, p *blobcache.Part) ([]byte, error
 		return nil, errRemoteBusy
 	}
 	return p.Wait(ctx)
+}
+
+// remoteGates holds the gate of each remote, for all volumes.
+type remoteGates struct {
+	gates sync.Map // cluster.RemoteID -> *remoteGate
+}
+
+func (t *remoteGates) of(id cluster.RemoteID) *remoteGate {
+	g, _ := t.gates.LoadOrStore(id, new(remoteGate))
+	return g.(*remoteGate)
 }

@@ -43,7 +43,7 @@ func (c *call) stored() (s fsm.StoredResult, ok bool, err error) {
 	}
 	// The read index covers every command of an earlier front-end, which was fenced before this
 	// one began to serve its clients.
-	if err := c.m.strict(c.r); err != nil {
+	if err := c.m.replica.strict(c.r); err != nil {
 		return s, false, err
 	}
 	s, ok = fsm.LoadResult(c.m.View.Reader, &c.origin)
@@ -92,17 +92,17 @@ func (c *call) resume(kind fsm.Kind) (res volume.AttrResult, done bool, err erro
 // because this front-end was fenced. It does not retry, because the client may have made newer
 // changes through another node.
 func (c *call) propose(b fsm.Body) ([]byte, error) {
-	if volume.HasByteNames(b.Kind()) && c.m.sys.cfg.Level() < cluster.Level2 {
+	if volume.HasByteNames(b.Kind()) && c.m.cfg.Level() < cluster.Level2 {
 		return nil, cluster.EINVAL // RFC 8881 §14.5
 	}
-	if err := c.m.admitGrowth(b); err != nil {
+	if err := c.m.admission.growth(b); err != nil {
 		return nil, err
 	}
-	s, err := c.m.leasedSession(c.r)
+	s, err := c.m.proposer.leasedSession(c.r)
 	if err != nil {
 		return nil, err
 	}
-	body, _, err := c.m.proposeFrom(s, c.r, &c.origin, b)
+	body, _, err := c.m.proposer.proposeFrom(s, c.r, &c.origin, b)
 	if errors.Is(err, cluster.EFENCED) {
 		err = cluster.EAGAIN
 	}

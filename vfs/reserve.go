@@ -32,50 +32,34 @@ func (s *System) Reserve(r *Request, f File, off, n uint64) error {
 	if err != nil {
 		return err
 	}
-	if err := m.flush(r, f.Ino); err != nil {
+	if err := m.buffer.flush(r, f.Ino); err != nil {
 		return err
 	}
-	a, err := m.inode(r, f)
+	a, err := m.inodes.get(r, f)
 	if err != nil {
 		return err
 	}
 	if before.More && before.Done > off {
 		n = min(n, before.Done-off)
 	}
-	if err := m.beginSteps(r, f.Ino); err != nil {
+	if err := m.steps.begin(r, f.Ino); err != nil {
 		return err
 	}
-	defer m.endSteps(f.Ino)
+	defer m.steps.end(f.Ino)
 	p := volume.Punch{Ino: f.Ino, Off: off, Len: n, Extend: true, Reserve: true, Capacity: math.MaxUint64}
 	own := m.View.Reserved(a.Class.Disk)
-	if total, _, avail := s.space(m.ID, a.Class); total > 0 {
+	if total, _, avail := s.space.available(m.ID, a.Class); total > 0 {
 		p.Capacity = own + volume.Footprint(a.Class, min(avail, volume.MaxReserved))
 	}
-	return m.punch(&c, p, s.killFor(&r.cred, &a))
+	return c.punch(p, s.cfg.killFor(&r.cred, &a))
 }
 
-// space is Config.Space less the reservations. The total is 0 if it is unknown.
-func (s *System) space(id VolumeID, class cluster.Class) (total, free, avail uint64) {
-	if s.cfg.Space == nil {
-		return 0, 0, 0
-	}
-	total, free, avail = s.cfg.Space(id, class)
-	const unit = 1 << 20
-	reserved := uint64(float64(s.reservedFor(class.Disk)) * unit / float64(max(unit, volume.Footprint(class, unit))))
-	return total, free - min(free, reserved), avail - min(avail, reserved)
-}
+// A spaceLedger subtracts the reservations of all volumes from the free space. It caches their
+// sums, so that a write need not read every volume.
+type spaceLedger struct {
+	cfg    *Config
+	mounts *atomic.Pointer[map[VolumeID]*mount]
 
-// reservedAway reports whether writing n bytes would take space from reservations.
-func (s *System) reservedAway(id VolumeID, class cluster.Class, n uint64) bool {
-	if s.reservedFor(class.Disk) == 0 {
-		return false
-	}
-	total, _, avail := s.space(id, class)
-	return total > 0 && n > avail
-}
-
-// A reservedCache saves writes from reading the reservations of every volume.
-type reservedCache struct {
 	version atomic.Uint64 // incremented after any reservation has changed
 	sums    atomic.Pointer[reservedSums]
 }
@@ -86,17 +70,37 @@ type reservedSums struct {
 	footprint [cluster.DiskClasses]uint64
 }
 
+// available is Config.Space less the reservations. The total is 0 if it is unknown.
+func (l *spaceLedger) available(id VolumeID, class cluster.Class) (total, free, avail uint64) {
+	if l.cfg.Space == nil {
+		return 0, 0, 0
+	}
+	total, free, avail = l.cfg.Space(id, class)
+	const unit = 1 << 20
+	reserved := uint64(float64(l.reservedFor(class.Disk)) * unit / float64(max(unit, volume.Footprint(class, unit))))
+	return total, free - min(free, reserved), avail - min(avail, reserved)
+}
+
+// reservedAway reports whether writing n bytes would take space from reservations.
+func (l *spaceLedger) reservedAway(id VolumeID, class cluster.Class, n uint64) bool {
+	if l.reservedFor(class.Disk) == 0 {
+		return false
+	}
+	total, _, avail := l.available(id, class)
+	return total > 0 && n > avail
+}
+
 // reservedFor returns the footprint of all reservations that may use the disks of a class.
-func (s *System) reservedFor(disk cluster.DiskClass) (n uint64) {
-	sums := s.reserved.sums.Load()
-	if version, mounts := s.reserved.version.Load(), s.mounts.Load(); sums == nil || sums.version != version || sums.mounts != mounts {
+func (l *spaceLedger) reservedFor(disk cluster.DiskClass) (n uint64) {
+	sums := l.sums.Load()
+	if version, mounts := l.version.Load(), l.mounts.Load(); sums == nil || sums.version != version || sums.mounts != mounts {
 		sums = &reservedSums{version: version, mounts: mounts}
 		for _, m := range *mounts {
 			for d := range cluster.DiskClass(cluster.DiskClasses) {
 				sums.footprint[d] += m.View.Reserved(d)
 			}
 		}
-		s.reserved.sums.Store(sums)
+		l.sums.Store(sums)
 	}
 	for d := range cluster.DiskClass(cluster.DiskClasses) {
 		if d.Suits(disk) || disk.Suits(d) {

@@ -61,7 +61,7 @@ func (s *System) LastInSlot(r *Request, f File, o Origin) (_ Origin, found bool,
 	if m == nil || !f.Live() {
 		return Origin{}, false, nil
 	}
-	if err := m.strict(r); err != nil {
+	if err := m.replica.strict(r); err != nil {
 		return Origin{}, false, err
 	}
 	o.Seq, o.Sum, found = fsm.LoadSlot(m.View.Reader, o.Session, o.Slot)

@@ -15,8 +15,6 @@ type SealFinder interface {
 	FindSealed(r *Request, volume VolumeID, ino Ino) (File, SealID, error)
 }
 
-var _ SealFinder = (*System)(nil)
-
 // FindSealed implements SealFinder.
 func (s *System) FindSealed(r *Request, volume VolumeID, ino Ino) (File, SealID, error) {
 	m, err := s.mount(File{Volume: volume, Ino: ino})
@@ -28,7 +26,7 @@ func (s *System) FindSealed(r *Request, volume VolumeID, ino Ino) (File, SealID,
 			return m.file(&a), id, nil
 		}
 	}
-	if err := m.strict(r); err != nil {
+	if err := m.replica.strict(r); err != nil {
 		return File{}, SealID{}, err
 	}
 	m.sealed.refresh()

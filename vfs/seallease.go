@@ -10,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/leaseclock"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // A sealLease lets a front-end read sealed trees without a read index. It covers the
@@ -17,8 +18,11 @@ import (
 // index was requested. Unsealing takes longer, so a partitioned or lagging front-end
 // falls back to read indexes before the tree can change.
 type sealLease struct {
-	m    *mount
-	wake chan struct{}
+	*env
+	replica  *replica
+	proposer *proposer
+
+	wake wait.Signal
 
 	mu   sync.Mutex // orders reading the seals with publishing them
 	term atomic.Pointer[sealTerm]
@@ -31,30 +35,28 @@ type sealTerm struct {
 	seals   map[uint64]bool
 }
 
-var _ SealFS = (*System)(nil)
-
 // Sealed implements SealFS.
 func (s *System) Sealed(f File) (SealID, bool) {
 	if m := (*s.mounts.Load())[f.Volume]; m != nil {
 		if !f.Live() {
 			return m.snapshots.sealOf(f.Snapshot)
 		}
-		if a, ok := m.sealed.leased(f); ok && (!s.cfg.NoSealLeaseReads || m.sealInForce(a.Seal)) {
+		if a, ok := m.sealed.leased(f); ok && (!s.cfg.NoSealLeaseReads || m.sealed.inForce(a.Seal)) {
 			return SealID{Volume: m.ID, Index: a.Seal}, true
 		}
 	}
 	return SealID{}, false
 }
 
-// sealInForce consults the local replica, which is as recent as the last read index.
-func (m *mount) sealInForce(id uint64) bool {
-	s, _ := m.View.Seal(id)
+// inForce consults the local replica, which is as recent as the last read index.
+func (l *sealLease) inForce(id uint64) bool {
+	s, _ := l.View.Seal(id)
 	return s.State == volume.Sealed
 }
 
 // inode returns the attributes of f if it may be read without a read index.
 func (l *sealLease) inode(f File) (Attr, bool) {
-	if l.m.sys.cfg.NoSealLeaseReads {
+	if l.cfg.NoSealLeaseReads {
 		return Attr{}, false
 	}
 	return l.leased(f)
@@ -67,7 +69,7 @@ func (l *sealLease) leased(f File) (Attr, bool) {
 	if t == nil {
 		return Attr{}, false
 	}
-	a, ok := l.m.peek(f)
+	a, ok := l.replica.peek(f)
 	return a, ok && t.seals[a.Seal] && leaseclock.Now() < t.expires
 }
 
@@ -85,16 +87,15 @@ func (l *sealLease) renew() {
 	if !l.refresh() {
 		return
 	}
-	m := l.m
-	session, err := m.writer.Session(m.base)
+	session, err := l.proposer.writer.Session(l.base)
 	if err != nil {
 		return
 	}
-	expires := leaseclock.Now() + m.sys.cfg.SealLease
-	ctx, cancel := context.WithTimeout(m.base, m.sys.cfg.SealLease)
+	expires := leaseclock.Now() + l.cfg.SealLease
+	ctx, cancel := context.WithTimeout(l.base, l.cfg.SealLease)
 	defer cancel()
-	index, err := m.Group.ReadIndex(ctx)
-	if err != nil || m.Group.WaitApplied(ctx, index) != nil {
+	index, err := l.Group.ReadIndex(ctx)
+	if err != nil || l.Group.WaitApplied(ctx, index) != nil {
 		return
 	}
 	l.extend(expires, session.ID())
@@ -113,14 +114,14 @@ func (l *sealLease) extend(expires time.Duration, writer cluster.WriterID) bool 
 		expires, writer = old.expires, old.writer
 	}
 	t := &sealTerm{expires: expires, writer: writer, seals: map[uint64]bool{}}
-	for _, s := range l.m.View.Seals() {
+	for _, s := range l.View.Seals() {
 		if s.State == volume.Sealed {
 			t.seals[s.ID] = true
 		}
 	}
 	// Unsealing does not wait for the delegations of a writer that was fenced before the
 	// tree was sealed. Reading the writer after the seals finds every such fence.
-	if w, ok := fsm.LoadWriter(l.m.View.Reader, writer); !ok || w.Fenced {
+	if w, ok := fsm.LoadWriter(l.View.Reader, writer); !ok || w.Fenced {
 		t.expires = 0
 	}
 	if len(t.seals) == 0 {
@@ -128,4 +129,16 @@ func (l *sealLease) extend(expires time.Duration, writer cluster.WriterID) bool 
 	}
 	l.term.Store(t)
 	return t != nil
+}
+
+// underSeal reports whether the seal that has marked a is active.
+func (l *sealLease) underSeal(a *Attr) bool {
+	if a.Seal == 0 {
+		return false
+	}
+	if t := l.term.Load(); t != nil && t.seals[a.Seal] && leaseclock.Now() < t.expires {
+		return true
+	}
+	s, _ := l.View.Seal(a.Seal)
+	return s.State.Active()
 }

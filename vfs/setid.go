@@ -16,7 +16,8 @@ const (
 )
 
 // priv and setGID return the KillPriv and KillSetGID fields of a command.
-func (k setIDKill) priv() bool   { return k >= killPriv }
+func (k setIDKill) priv() bool { return k >= killPriv }
+
 func (k setIDKill) setGID() bool { return k == killSetGID }
 
 // apply returns mode without the bits that k clears.
@@ -24,15 +25,15 @@ func (k setIDKill) apply(mode uint32) uint32 { return volume.ClearSetID(mode, k.
 
 // killFor returns what a change by cred clears in the file with attributes a.
 // Membership is decided here, so that writes need not carry the user's groups.
-func (s *System) killFor(cred *Cred, a *Attr) setIDKill {
+func (c *Config) killFor(cred *Cred, a *Attr) setIDKill {
 	switch {
 	case cred.Root():
 		return killNone
-	case !cred.InGroup(a.GID) && s.level2Rules():
+	case !cred.InGroup(a.GID) && c.level2Rules():
 		return killSetGID
 	}
 	return killPriv
 }
 
 // level2Rules reports whether commands may select the permission rules of feature level 2.
-func (s *System) level2Rules() bool { return s.cfg.Level() >= cluster.Level2 }
+func (c *Config) level2Rules() bool { return c.Level() >= cluster.Level2 }

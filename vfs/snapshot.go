@@ -11,50 +11,22 @@ import (
 // deleted, so every method checks Err after it has read.
 type snapshotTree struct {
 	volume.SnapshotView
-	m *mount
+	env *env
 }
 
 // snapshotTree opens a snapshot. Only its existence can change, so it takes a read index
 // only if the snapshot is unknown here, or to notice a deletion within Config.Stale.
-func (m *mount) snapshotTree(r *Request, id SnapshotID) (snapshotTree, error) {
-	if !m.sys.cfg.NoSealLeaseReads && m.recent() {
-		if view, err := m.View.At(id); err == nil {
-			return snapshotTree{view, m}, nil
+func (rep *replica) snapshotTree(r *Request, id SnapshotID) (snapshotTree, error) {
+	if !rep.cfg.NoSealLeaseReads && rep.recent() {
+		if view, err := rep.View.At(id); err == nil {
+			return snapshotTree{view, rep.env}, nil
 		}
 	}
-	if err := m.strict(r); err != nil {
+	if err := rep.strict(r); err != nil {
 		return snapshotTree{}, err
 	}
-	view, err := m.View.At(id)
-	return snapshotTree{view, m}, err
-}
-
-// snapshotInode is mount.inode for a file that is not live.
-func (m *mount) snapshotInode(r *Request, f File) (Attr, error) {
-	if f.Snapshot == SnapshotList {
-		return snapshotDir{m, f.At(0)}.attr(r)
-	}
-	t, err := m.snapshotTree(r, f.Snapshot)
-	if err != nil {
-		return Attr{}, err
-	}
-	return t.attr(f)
-}
-
-// viewOf returns the view that has f's records, or ESTALE if this node lacks f's snapshot.
-// What is read from it must pass confirm before it reaches a client.
-func (m *mount) viewOf(f File) (volume.View, error) {
-	if f.Live() {
-		return m.View, nil
-	}
-	view, err := m.View.At(f.Snapshot)
-	return view.View, err
-}
-
-// confirm returns ESTALE if f's snapshot has been deleted, and otherwise err.
-func (m *mount) confirm(f File, err error) error {
-	_, deleted := m.viewOf(f)
-	return cmp.Or(deleted, err)
+	view, err := rep.View.At(id)
+	return snapshotTree{view, rep.env}, err
 }
 
 // find returns an inode with its stored attributes. Unlinked files are not part of a snapshot.
@@ -64,7 +36,7 @@ func (t *snapshotTree) find(ino Ino) (File, Attr, error) {
 		return File{}, Attr{}, cluster.ESTALE
 	}
 	a.Seal = 0
-	return t.m.file(&a).At(t.Info.ID), a, nil
+	return t.env.file(&a).At(t.Info.ID), a, nil
 }
 
 func (t *snapshotTree) attr(f File) (Attr, error) {
@@ -78,15 +50,15 @@ func (t *snapshotTree) attr(f File) (Attr, error) {
 // shown is find with the attributes that clients see.
 func (t *snapshotTree) shown(ino Ino) (File, Attr, error) {
 	f, a, err := t.find(ino)
-	return f, t.m.showPast(a), err
+	return f, t.env.showPast(a), err
 }
 
 // lookupSnapshot finds a name in a directory that is not live and that the user may search.
-func (m *mount) lookupSnapshot(r *Request, dir File, name string) (File, Attr, error) {
+func (ns *namespace) lookupSnapshot(r *Request, dir File, name string) (File, Attr, error) {
 	if dir.Snapshot == SnapshotList {
-		return snapshotDir{m, dir.At(0)}.lookup(r, name)
+		return snapshotDir{ns.inodes, dir.At(0)}.lookup(r, name)
 	}
-	t, err := m.snapshotTree(r, dir.Snapshot)
+	t, err := ns.replica.snapshotTree(r, dir.Snapshot)
 	if err != nil {
 		return File{}, Attr{}, err
 	}
@@ -98,20 +70,20 @@ func (m *mount) lookupSnapshot(r *Request, dir File, name string) (File, Attr, e
 }
 
 // snapshotParent returns the parent that dir had in its snapshot.
-func (m *mount) snapshotParent(r *Request, dir File) (File, Attr, error) {
-	a, err := m.dir(r, dir, volume.MayExec)
+func (ns *namespace) snapshotParent(r *Request, dir File) (File, Attr, error) {
+	a, err := ns.dir(r, dir, volume.MayExec)
 	if err != nil {
 		return File{}, Attr{}, err
 	}
 	switch {
 	case dir.Snapshot == SnapshotList:
-		a, err = m.shown(r, dir.At(0))
+		a, err = ns.inodes.shown(r, dir.At(0))
 		return dir.At(0), a, err
 	case dir.Ino == cluster.RootIno:
-		a, err = m.shown(r, dir.At(SnapshotList))
+		a, err = ns.inodes.shown(r, dir.At(SnapshotList))
 		return dir.At(SnapshotList), a, err
 	}
-	t, err := m.snapshotTree(r, dir.Snapshot)
+	t, err := ns.replica.snapshotTree(r, dir.Snapshot)
 	if err != nil {
 		return File{}, Attr{}, err
 	}
@@ -119,18 +91,18 @@ func (m *mount) snapshotParent(r *Request, dir File) (File, Attr, error) {
 }
 
 // listSnapshot is ReadDir of a directory that is not live and that the user may read.
-func (m *mount) listSnapshot(r *Request, dir File, cookie uint64, attrs bool, fn func(*Dirent) bool) (bool, error) {
+func (ns *namespace) listSnapshot(r *Request, dir File, cookie uint64, attrs bool, fn func(*Dirent) bool) (bool, error) {
 	if dir.Snapshot == SnapshotList {
-		return snapshotDir{m, dir.At(0)}.list(r, cookie, attrs, fn)
+		return snapshotDir{ns.inodes, dir.At(0)}.list(r, cookie, attrs, fn)
 	}
-	t, err := m.snapshotTree(r, dir.Snapshot)
+	t, err := ns.replica.snapshotTree(r, dir.Snapshot)
 	if err != nil {
 		return false, err
 	}
 	var d Dirent
 	var a Attr
 	eof := t.ReadDir(dir.Ino, cookie, func(e *volume.Dirent) bool {
-		f := File{Volume: m.ID, Ino: e.Ino, Gen: e.Gen, Snapshot: dir.Snapshot}
+		f := File{Volume: ns.ID, Ino: e.Ino, Gen: e.Gen, Snapshot: dir.Snapshot}
 		d = Dirent{Cookie: e.Cookie, Name: e.Name, Type: e.Type, File: f, MountedOn: f.ID()}
 		if attrs {
 			_, a, err = t.shown(e.Ino)
@@ -139,38 +111,6 @@ func (m *mount) listSnapshot(r *Request, dir File, cookie uint64, attrs bool, fn
 		return err == nil && fn(&d)
 	})
 	return eof, cmp.Or(t.Err(), err)
-}
-
-// readSnapshot is mount.read for a file that is not live.
-func (m *mount) readSnapshot(r *Request, rd *reading, f File, off uint64, n int) (Data, error) {
-	a, err := m.regular(r, f)
-	if err != nil {
-		return Data{}, err
-	}
-	if off >= a.Size {
-		rd.free()
-		return Data{EOF: true}, nil
-	}
-	view, err := m.viewOf(f)
-	if err != nil {
-		return Data{}, err
-	}
-	end := min(off+uint64(n), a.Size)
-	rd.segs = storedIn(rd.inline[:], view, rd.segs[:0], f.Ino, off, end)
-	if !m.acquireCached(rd) && !locate(m.View, rd.segs) {
-		err = cluster.ENOBLOB
-	}
-	if err := m.confirm(f, err); err != nil { // swept extents would read as holes
-		return Data{}, err
-	}
-	b := exact
-	if !r.striped {
-		b = m.noteRead(f, m.windowFor(&a, rd.segs), off, end, a.Size)
-	}
-	if err := m.fetch(r.ctx, rd, rd.segs, off, end, b); err != nil {
-		return Data{}, err
-	}
-	return Data{Bufs: rd.bufs, N: int(end - off), EOF: end == a.Size, Holes: rd.holes, Release: rd.release}, nil
 }
 
 // admitReader answers an open or lock of a file that is not live. Readers cannot conflict

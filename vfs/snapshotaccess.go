@@ -15,18 +15,18 @@ func (r *Request) SetExport(dir File) { r.export = dir }
 // r's user could not reach when the snapshot was taken. A SnapshotDir leads there through today's
 // path, which can be more open. The check applies to each use of the directory and not to its
 // lookup, because the users of a client share its cached names.
-func (m *mount) checkPastPath(r *Request, f File, a *Attr) error {
+func (ns *namespace) checkPastPath(r *Request, f File, a *Attr) error {
 	if f.Live() || f.Snapshot == SnapshotList || a.Type != cluster.TypeDirectory || r.cred.Root() {
 		return nil
 	}
-	t, err := m.snapshotTree(r, f.Snapshot)
+	t, err := ns.replica.snapshotTree(r, f.Snapshot)
 	if err != nil {
 		return err
 	}
 	var exempt map[Ino]bool
 	for dir := *a; dir.Ino != cluster.RootIno; {
-		if m.file(&dir) == r.export {
-			exempt = m.liveAncestors(dir.Ino)
+		if ns.file(&dir) == r.export {
+			exempt = ns.liveAncestors(dir.Ino)
 		}
 		var ok bool
 		if dir, ok = t.Inode(dir.Parent); !ok || t.Err() != nil {
@@ -41,9 +41,9 @@ func (m *mount) checkPastPath(r *Request, f File, a *Attr) error {
 
 // liveAncestors returns a directory and those that are above it now. An export overrides only
 // these, so exporting a directory that has left a private one does not publish its past.
-func (m *mount) liveAncestors(dir Ino) map[Ino]bool {
+func (ns *namespace) liveAncestors(dir Ino) map[Ino]bool {
 	set := map[Ino]bool{}
-	for a, ok := m.View.Inode(dir); ok && !set[a.Ino]; a, ok = m.View.Inode(a.Parent) {
+	for a, ok := ns.View.Inode(dir); ok && !set[a.Ino]; a, ok = ns.View.Inode(a.Parent) {
 		set[a.Ino] = true
 	}
 	return set

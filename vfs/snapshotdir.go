@@ -8,24 +8,24 @@ import (
 
 // A snapshotDir is the SnapshotDir of a live directory. Reads of it are linearizable.
 type snapshotDir struct {
-	m      *mount
+	*inodeReader
 	parent File
 }
 
 // find answers a lookup of SnapshotDir that found no real entry. Clients look a name up
 // before they create it, so it stays free in directories that no snapshot has contained.
 func (d snapshotDir) find(r *Request) (File, Attr, error) {
-	if d.m.sys.cfg.Level() < cluster.Level5 { // older nodes reject the handles
+	if d.cfg.Level() < cluster.Level5 { // older nodes reject the handles
 		return File{}, Attr{}, cluster.ENOENT
 	}
 	a, err := d.attr(r)
 	if err != nil {
 		return File{}, Attr{}, err
 	}
-	if !d.m.View.PredatesSnapshots(d.parent.Ino) {
+	if !d.View.PredatesSnapshots(d.parent.Ino) {
 		return File{}, Attr{}, cluster.ENOENT
 	}
-	return d.parent.At(SnapshotList), d.m.showPast(a), nil
+	return d.parent.At(SnapshotList), d.showPast(a), nil
 }
 
 // removalError returns the error for a failed removal or rename of name in the parent.
@@ -40,14 +40,14 @@ func (d snapshotDir) removalError(r *Request, name string, err error) error {
 }
 
 func (d snapshotDir) attr(r *Request) (Attr, error) {
-	if err := d.m.strict(r); err != nil {
+	if err := d.replica.strict(r); err != nil {
 		return Attr{}, err
 	}
-	parent, err := d.m.inode(r, d.parent)
+	parent, err := d.get(r, d.parent)
 	if err != nil {
 		return Attr{}, err
 	}
-	index, at := d.m.View.SnapshotsChanged()
+	index, at := d.View.SnapshotsChanged()
 	return Attr{
 		Ino: parent.Ino, Gen: parent.Gen, Parent: parent.Ino, Class: parent.Class,
 		Type: cluster.TypeDirectory, Mode: 0o555, Size: 4096,
@@ -58,9 +58,9 @@ func (d snapshotDir) attr(r *Request) (Attr, error) {
 
 // lookup returns the parent as it was in a snapshot. It must follow attr.
 func (d snapshotDir) lookup(r *Request, name string) (File, Attr, error) {
-	if s, ok := d.m.View.SnapshotNamed(name); ok {
+	if s, ok := d.View.SnapshotNamed(name); ok {
 		f := d.parent.At(s.ID)
-		if a, err := d.m.shown(r, f); !errors.Is(err, cluster.ESTALE) {
+		if a, err := d.shown(r, f); !errors.Is(err, cluster.ESTALE) {
 			return f, a, err
 		}
 	}
@@ -69,13 +69,13 @@ func (d snapshotDir) lookup(r *Request, name string) (File, Attr, error) {
 
 // list lists the snapshots that contain the parent, oldest first. It must follow attr.
 func (d snapshotDir) list(r *Request, cookie uint64, attrs bool, fn func(*Dirent) bool) (eof bool, _ error) {
-	for _, s := range d.m.View.Snapshots() {
+	for _, s := range d.View.Snapshots() {
 		f := d.parent.At(s.ID)
 		e := Dirent{Cookie: uint64(s.ID) + 2, Name: s.Name, File: f, Type: cluster.TypeDirectory, MountedOn: f.ID()}
 		if e.Cookie <= cookie {
 			continue
 		}
-		switch a, err := d.m.shown(r, f); {
+		switch a, err := d.shown(r, f); {
 		case errors.Is(err, cluster.ESTALE):
 			continue
 		case err != nil:

@@ -11,7 +11,9 @@ import (
 // snapshotSeals presents a volume's snapshots as sealed trees, so that their files are
 // delegated, and recalls the delegations of deleted ones.
 type snapshotSeals struct {
-	m    *mount
+	*env
+	watchers *watchList
+
 	wake wait.Signal
 
 	mu   sync.Mutex
@@ -20,11 +22,11 @@ type snapshotSeals struct {
 
 // sealOf returns the seal of a snapshot, if it is readable on this node.
 func (x *snapshotSeals) sealOf(id SnapshotID) (SealID, bool) {
-	s, ok := x.m.View.Snapshot(id)
+	s, ok := x.View.Snapshot(id)
 	if !ok {
 		return SealID{}, false
 	}
-	seal := SealID{Volume: x.m.ID, Index: s.Index}
+	seal := SealID{Volume: x.ID, Index: s.Index}
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.used[id] = seal
@@ -36,8 +38,8 @@ func (x *snapshotSeals) recallDeleted() {
 	used := maps.Clone(x.used)
 	x.mu.Unlock()
 	for id, seal := range used {
-		if _, ok := x.m.View.Snapshot(id); !ok {
-			x.m.sys.watchers.recalled(seal, 0)
+		if _, ok := x.View.Snapshot(id); !ok {
+			x.watchers.recalled(seal, 0)
 			x.mu.Lock()
 			delete(x.used, id)
 			x.mu.Unlock()
@@ -45,15 +47,13 @@ func (x *snapshotSeals) recallDeleted() {
 	}
 }
 
-var _ SnapshotFinder = (*System)(nil)
-
 // FindInSnapshot implements SnapshotFinder.
 func (s *System) FindInSnapshot(r *Request, volume VolumeID, snapshot SnapshotID, ino Ino) (File, SealID, error) {
 	m, err := s.mount(File{Volume: volume, Ino: ino})
 	if err != nil {
 		return File{}, SealID{}, err
 	}
-	t, err := m.snapshotTree(r, snapshot)
+	t, err := m.replica.snapshotTree(r, snapshot)
 	if err != nil {
 		return File{}, SealID{}, err
 	}

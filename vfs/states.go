@@ -1,12 +1,9 @@
 package vfs
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
-	"sync"
-	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
@@ -47,22 +44,13 @@ func (s *System) PutState(r *Request, f File, st State) error {
 	if _, done, err := c.executed(volume.KindPutState); done {
 		return err
 	}
-	if _, err := c.m.regular(r, f); err != nil {
+	if _, err := c.m.inodes.regular(r, f); err != nil {
 		return err
 	}
 	c.m.drops.remove(f.Ino, st.Other)
-	c.m.beforeShare(r, &st)
+	c.m.drops.beforeShare(r, &st)
 	_, err = c.propose(volume.PutState{Ino: f.Ino, State: *storedState(&st)})
 	return err
-}
-
-// beforeShare deletes the queued states before a state with a deny mode is recorded, so that it
-// cannot conflict with opens that are already closed.
-func (m *mount) beforeShare(r *Request, st *State) {
-	if st != nil && st.Deny != 0 {
-		defer r.trace.Enter(r.trace.Enter(optrace.Raft))
-		m.dropAll(r.ctx)
-	}
 }
 
 // DropState implements FS.
@@ -96,7 +84,7 @@ func (s *System) States(r *Request, f File) ([]State, error) {
 	if err != nil || !f.Live() {
 		return nil, err
 	}
-	if err := m.strict(r); err != nil {
+	if err := m.replica.strict(r); err != nil {
 		return nil, err
 	}
 	var list []State
@@ -112,7 +100,7 @@ func (s *System) States(r *Request, f File) ([]State, error) {
 // ClientStates implements FS.
 func (s *System) ClientStates(r *Request, client uint64, fn func(File, State) bool) error {
 	for _, m := range s.list() {
-		if err := m.strict(r); err != nil {
+		if err := m.replica.strict(r); err != nil {
 			return err
 		}
 		more := true
@@ -141,12 +129,12 @@ func (s *System) Denied(r *Request, f File, self StateID, access uint32) error {
 	if err != nil {
 		return err
 	}
-	if err := m.settleOwn(r); err != nil {
+	if err := m.replica.settleOwn(r); err != nil {
 		return err
 	}
 	// Another front-end may have added or removed a deny mode. The caller also reads the
 	// attributes, so this costs no extra read index.
-	if _, err := m.inode(r, f); err != nil && !errors.Is(err, cluster.ESTALE) {
+	if _, err := m.inodes.get(r, f); err != nil && !errors.Is(err, cluster.ESTALE) {
 		return err
 	}
 	if !m.View.Denying() {
@@ -168,7 +156,7 @@ func (s *System) Denied(r *Request, f File, self StateID, access uint32) error {
 func (s *System) DropSessions(ctx context.Context, sessions [][16]byte) error {
 	return s.everywhere(func(m *mount) error {
 		r := NewRequest(ctx, Cred{})
-		if err := m.strict(r); err != nil {
+		if err := m.replica.strict(r); err != nil {
 			return err
 		}
 		var has [][16]byte
@@ -179,7 +167,7 @@ func (s *System) DropSessions(ctx context.Context, sessions [][16]byte) error {
 		}
 		for part := range slices.Chunk(has, fsm.MaxDropSessions) {
 			for more := true; more; {
-				body, err := m.propose(r, &fsm.DropSessions{Sessions: part})
+				body, err := m.proposer.propose(r, &fsm.DropSessions{Sessions: part})
 				if err != nil {
 					return err
 				}
@@ -190,116 +178,4 @@ func (s *System) DropSessions(ctx context.Context, sessions [][16]byte) error {
 		}
 		return nil
 	})
-}
-
-const (
-	dropEvery = 100 * time.Millisecond // how often states are dropped
-	maxDrops  = 65536                  // states in the queue
-	dropBatch = 1000                   // states in one command
-)
-
-// A dropQueue holds the states whose deletion is deferred.
-type dropQueue struct {
-	wake chan struct{} // the queue has its first state, or a full batch
-
-	mu   sync.Mutex
-	refs map[volume.StateRef]struct{}
-}
-
-func (q *dropQueue) init() {
-	q.wake = make(chan struct{}, 1)
-	q.refs = make(map[volume.StateRef]struct{})
-}
-
-// add queues a state, and returns false if the queue is full.
-func (q *dropQueue) add(ref volume.StateRef) bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if len(q.refs) >= maxDrops {
-		return false
-	}
-	q.refs[ref] = struct{}{}
-	if len(q.refs) == 1 || len(q.refs) == dropBatch {
-		select {
-		case q.wake <- struct{}{}:
-		default:
-		}
-	}
-	return true
-}
-
-func (q *dropQueue) has(ino Ino, other StateID) bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	_, ok := q.refs[volume.StateRef{Ino: ino, Other: other}]
-	return ok
-}
-
-func (q *dropQueue) remove(ino Ino, other StateID) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	delete(q.refs, volume.StateRef{Ino: ino, Other: other})
-}
-
-func (q *dropQueue) size() int {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return len(q.refs)
-}
-
-// dropLoop drops queued states in batches. It runs no timer while the queue is empty.
-func (m *mount) dropLoop() {
-	var due <-chan time.Time
-	for {
-		if due == nil && m.drops.size() > 0 {
-			due = time.After(dropEvery)
-		}
-		select {
-		case <-due:
-			due = nil
-		case <-m.drops.wake:
-			if m.drops.size() < dropBatch {
-				continue
-			}
-		case <-m.base.Done():
-			return
-		}
-		m.dropAll(m.base)
-	}
-}
-
-// dropAll drops the states that are queued, until ctx ends.
-func (m *mount) dropAll(ctx context.Context) {
-	for {
-		q := &m.drops
-		q.mu.Lock()
-		refs := make([]volume.StateRef, 0, min(len(q.refs), dropBatch))
-		for ref := range q.refs {
-			if len(refs) == dropBatch {
-				break
-			}
-			refs = append(refs, ref)
-		}
-		q.mu.Unlock()
-		if len(refs) == 0 || m.opens.recorded(ctx) != nil {
-			return
-		}
-		// Key order is cheaper to apply.
-		slices.SortFunc(refs, func(a, b volume.StateRef) int { return cmp.Compare(a.Ino, b.Ino) })
-		r := NewRequest(ctx, Cred{})
-		if _, err := m.propose(r, volume.DropStates{Refs: refs}); err != nil {
-			m.sys.cfg.Logger.Debug("failed to delete state records; will retry", "volume", m.Name, "err", err)
-			return
-		}
-		// Keep the states queued until the deletion is applied locally, so that they never
-		// reappear.
-		if m.settle(r) != nil {
-			return
-		}
-		q.mu.Lock()
-		for _, ref := range refs {
-			delete(q.refs, ref)
-		}
-		q.mu.Unlock()
-	}
 }

@@ -57,7 +57,7 @@ func (s *System) Striping(r *Request, f File, q StripingQuery) (Striping, error)
 	if err != nil || s.cfg.Locator == nil || len(q.Servers) == 0 {
 		return Striping{}, err
 	}
-	stripe, sample := a.Class.Unit.OrDefault(), m.segmentAt(f, a.Size/2)
+	stripe, sample := a.Class.Unit.OrDefault(), m.replica.segmentAt(f, a.Size/2)
 	if sample.object != nil && !q.Write {
 		return Striping{}, nil // no node is nearer, and data servers do not read ahead
 	}
@@ -85,7 +85,7 @@ func (s *System) Striping(r *Request, f File, q StripingQuery) (Striping, error)
 	for u := start; u < start+count; u++ {
 		holders := pattern.Members[(first+u)/perStripe%uint64(len(pattern.Members))]
 		if u*unit < a.Size {
-			if seg := m.segmentAt(f, min(u*unit+unit/2, a.Size-1)); seg.blob != 0 {
+			if seg := m.replica.segmentAt(f, min(u*unit+unit/2, a.Size-1)); seg.blob != 0 {
 				holders = seg.holders()
 			}
 		}
@@ -95,8 +95,8 @@ func (s *System) Striping(r *Request, f File, q StripingQuery) (Striping, error)
 }
 
 // segmentAt locates one byte of a file. The result is zero unless the byte is in a blob.
-func (m *mount) segmentAt(f File, off uint64) segment {
-	view, err := m.viewOf(f)
+func (rep *replica) segmentAt(f File, off uint64) segment {
+	view, err := rep.viewOf(f)
 	if err != nil {
 		return segment{}
 	}
@@ -105,7 +105,7 @@ func (m *mount) segmentAt(f File, off uint64) segment {
 		seg[0] = segment{blob: e.Blob, blobOff: e.BlobOff}
 		return false
 	})
-	if !locate(m.View, seg[:]) {
+	if !locate(rep.View, seg[:]) {
 		return segment{}
 	}
 	return seg[0]

@@ -8,12 +8,10 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"golang.org/x/sync/semaphore"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/vfs/blobcache"
 )
 
@@ -32,10 +30,10 @@ type System struct {
 
 	dirtyBytes *semaphore.Weighted // bytes of unstable data
 	ahead      *semaphore.Weighted // blobs being read ahead or streamed
-	gates      sync.Map            // cluster.RemoteID -> *remoteGate
+	gates      remoteGates
 
 	watchers watchList
-	reserved reservedCache
+	space    spaceLedger
 
 	mu      sync.Mutex // serializes changes to the following fields
 	mounts  atomic.Pointer[map[VolumeID]*mount]
@@ -59,6 +57,7 @@ func New(cfg Config) (*System, error) {
 		ahead:      semaphore.NewWeighted(maxBackground),
 	}
 	s.base, s.stop = context.WithCancel(context.Background())
+	s.space = spaceLedger{cfg: &s.cfg, mounts: &s.mounts}
 	s.ending = map[VolumeID]*ending{}
 	s.deleted.Store(&map[VolumeID]uint64{})
 	s.show(map[VolumeID]*mount{}, map[VolumeID]uint64{})
@@ -105,33 +104,6 @@ func (s *System) mount(f File) (*mount, error) {
 		return nil, cluster.ESTALE
 	}
 	return nil, fmt.Errorf("vfs: volume %d is not open on this node yet: %w", f.Volume, cluster.EAGAIN)
-}
-
-// every runs fn at interval d, and whenever wake is signalled, until the volume is unmounted.
-// wake may be nil.
-func (m *mount) every(d time.Duration, wake <-chan struct{}, fn func()) {
-	m.everyWhile(func() bool { return true }, d, wake, fn)
-}
-
-// everyWhile is like every, but stops its timer while active is false. Whatever makes
-// active true must send to wake.
-func (m *mount) everyWhile(active func() bool, d time.Duration, wake <-chan struct{}, fn func()) {
-	m.sys.tasks.Go(func() {
-		for tick := wait.Tick(d); ; {
-			select {
-			case <-tick:
-				tick = nil
-			case <-wake:
-			case <-m.base.Done():
-				return
-			}
-			start := time.Now()
-			fn()
-			if tick == nil && active() {
-				tick = wait.TickFrom(start, d)
-			}
-		}
-	})
 }
 
 // AppendHandle implements FS.

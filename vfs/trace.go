@@ -9,11 +9,6 @@ import (
 // SetTrace makes r record its waits in t, which may be nil, until Reset.
 func (r *Request) SetTrace(t *optrace.Trace) { r.trace = t }
 
-// noteParent remembers a file's directory, so that `hawser top` can name the file.
-func (m *mount) noteParent(ino, dir Ino) {
-	m.sys.cfg.Parents.Set(optrace.File{Volume: m.ID, Ino: ino}, dir)
-}
-
 // traceLoads starts to time a wait if a part of segs is still loading, and reports
 // whether it did. endLoads must then follow the wait.
 func (rd *reading) traceLoads(segs []segment) bool {

@@ -5,14 +5,23 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/optrace"
 )
+
+// A namespace finds names in a volume's directories, live or in a snapshot, and checks that a
+// user may use those directories.
+type namespace struct {
+	*env
+	replica *replica
+	inodes  *inodeReader
+}
 
 // lookups bounds the attempts of a lookup whose result keeps disappearing.
 const lookups = 4
 
 // dir returns the attributes of directory f, if r's user has the rights want there.
-func (m *mount) dir(r *Request, f File, want uint32) (Attr, error) {
-	a, err := m.attr(r, f)
+func (ns *namespace) dir(r *Request, f File, want uint32) (Attr, error) {
+	a, err := ns.inodes.attr(r, f)
 	switch {
 	case err != nil:
 		return Attr{}, err
@@ -23,7 +32,7 @@ func (m *mount) dir(r *Request, f File, want uint32) (Attr, error) {
 	case !volume.Allowed(&a, &r.cred, want):
 		return Attr{}, cluster.EACCES
 	}
-	return a, m.checkPastPath(r, f, &a)
+	return a, ns.checkPastPath(r, f, &a)
 }
 
 // Lookup implements FS.
@@ -35,36 +44,36 @@ func (s *System) Lookup(r *Request, dir File, name string) (File, Attr, error) {
 	if err != nil {
 		return File{}, Attr{}, err
 	}
-	if _, err := m.dir(r, dir, volume.MayExec); err != nil {
+	if _, err := m.names.dir(r, dir, volume.MayExec); err != nil {
 		return File{}, Attr{}, err
 	}
 	if errno := CheckName(name); errno != cluster.OK {
 		return File{}, Attr{}, errno
 	}
 	if !dir.Live() {
-		return m.lookupSnapshot(r, dir, name)
+		return m.names.lookupSnapshot(r, dir, name)
 	}
-	return m.lookup(r, dir, name)
+	return m.names.lookup(r, dir, name)
 }
 
 // lookup finds a name in a directory that the user may search.
-func (m *mount) lookup(r *Request, dir File, name string) (File, Attr, error) {
+func (ns *namespace) lookup(r *Request, dir File, name string) (File, Attr, error) {
 	// The directory's attributes may have come from the request's last command, which the local
 	// replica must apply first.
-	if err := m.settle(r); err != nil {
+	if err := ns.replica.settle(r); err != nil {
 		return File{}, Attr{}, err
 	}
 	for range lookups {
-		e, ok := m.View.Lookup(dir.Ino, name)
+		e, ok := ns.View.Lookup(dir.Ino, name)
 		if !ok && name == SnapshotDir {
-			return snapshotDir{m, dir}.find(r)
+			return snapshotDir{ns.inodes, dir}.find(r)
 		}
 		if !ok {
 			return File{}, Attr{}, cluster.ENOENT
 		}
-		m.noteParent(e.Ino, dir.Ino)
-		f := File{Volume: m.ID, Ino: e.Ino, Gen: e.Gen}
-		a, err := m.shown(r, f)
+		ns.noteParent(e.Ino, dir.Ino)
+		f := File{Volume: ns.ID, Ino: e.Ino, Gen: e.Gen}
+		a, err := ns.inodes.shown(r, f)
 		if errors.Is(err, cluster.ESTALE) {
 			continue // removed between the two reads
 		}
@@ -76,34 +85,31 @@ func (m *mount) lookup(r *Request, dir File, name string) (File, Attr, error) {
 	return File{}, Attr{}, cluster.EAGAIN
 }
 
-// settle waits until the local replica has applied the index at which r reads.
-func (m *mount) settle(r *Request) error { return m.wait(r, r.on(m.ID)) }
-
 func (s *System) lookupVolume(r *Request, name string) (File, Attr, error) {
 	if errno := CheckName(name); errno != cluster.OK {
 		return File{}, Attr{}, errno
 	}
 	for _, m := range s.list() {
 		if m.Name == name {
-			return m.root(r)
+			return m.names.root(r)
 		}
 	}
 	return File{}, Attr{}, cluster.ENOENT
 }
 
 // root returns the volume's root directory.
-func (m *mount) root(r *Request) (File, Attr, error) {
-	a, ok := m.View.Inode(cluster.RootIno)
+func (ns *namespace) root(r *Request) (File, Attr, error) {
+	a, ok := ns.View.Inode(cluster.RootIno)
 	if !ok {
-		if err := m.strict(r); err != nil {
+		if err := ns.replica.strict(r); err != nil {
 			return File{}, Attr{}, err
 		}
-		if a, ok = m.View.Inode(cluster.RootIno); !ok {
+		if a, ok = ns.View.Inode(cluster.RootIno); !ok {
 			return File{}, Attr{}, cluster.EAGAIN // not formatted yet
 		}
 	}
-	f := m.file(&a)
-	a, err := m.shown(r, f)
+	f := ns.file(&a)
+	a, err := ns.inodes.shown(r, f)
 	return f, a, err
 }
 
@@ -117,20 +123,20 @@ func (s *System) LookupParent(r *Request, dir File) (File, Attr, error) {
 		return File{}, Attr{}, err
 	}
 	if !dir.Live() {
-		return m.snapshotParent(r, dir)
+		return m.names.snapshotParent(r, dir)
 	}
 	if dir.Ino == cluster.RootIno {
-		if _, err := m.dir(r, dir, volume.MayExec); err != nil {
+		if _, err := m.names.dir(r, dir, volume.MayExec); err != nil {
 			return File{}, Attr{}, err
 		}
 		return Root, s.rootAttr(), nil
 	}
 	for range lookups {
-		d, err := m.dir(r, dir, volume.MayExec)
+		d, err := m.names.dir(r, dir, volume.MayExec)
 		if err != nil {
 			return File{}, Attr{}, err
 		}
-		if err := m.settle(r); err != nil {
+		if err := m.replica.settle(r); err != nil {
 			return File{}, Attr{}, err
 		}
 		p, ok := m.View.Inode(d.Parent)
@@ -138,7 +144,7 @@ func (s *System) LookupParent(r *Request, dir File) (File, Attr, error) {
 			continue // moved meanwhile
 		}
 		f := m.file(&p)
-		a, err := m.shown(r, f)
+		a, err := m.inodes.shown(r, f)
 		return f, a, err
 	}
 	return File{}, Attr{}, cluster.EAGAIN
@@ -153,15 +159,15 @@ func (s *System) Readlink(r *Request, f File) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if _, err := m.inode(r, f); err != nil {
+	if _, err := m.inodes.get(r, f); err != nil {
 		return "", err
 	}
-	view, err := m.viewOf(f)
+	view, err := m.replica.viewOf(f)
 	if err != nil {
 		return "", err
 	}
 	target, err := view.Readlink(f.Ino)
-	return target, m.confirm(f, err)
+	return target, m.replica.confirm(f, err)
 }
 
 // ReadDir implements FS.
@@ -173,33 +179,33 @@ func (s *System) ReadDir(r *Request, dir File, cookie uint64, attrs bool, fn fun
 	if err != nil {
 		return false, err
 	}
-	if _, err := m.dir(r, dir, volume.MayRead); err != nil {
+	if _, err := m.names.dir(r, dir, volume.MayRead); err != nil {
 		return false, err
 	}
 	if !dir.Live() {
-		return m.listSnapshot(r, dir, cookie, attrs, fn)
+		return m.names.listSnapshot(r, dir, cookie, attrs, fn)
 	}
 	if _, sealed := m.sealed.inode(dir); attrs && !sealed { // any entry may have a write in flight
-		if err := m.strict(r); err != nil {
+		if err := m.replica.strict(r); err != nil {
 			return false, err
 		}
 	}
-	if err := m.settle(r); err != nil {
+	if err := m.replica.settle(r); err != nil {
 		return false, err
 	}
 	var d Dirent
 	var a Attr
 	eof := m.View.ReadDir(dir.Ino, cookie, func(e *volume.Dirent) bool {
-		m.noteParent(e.Ino, dir.Ino)
+		m.names.noteParent(e.Ino, dir.Ino)
 		d = Dirent{
 			Cookie: e.Cookie, Name: e.Name, Type: e.Type, MountedOn: e.Ino,
 			File: File{Volume: m.ID, Ino: e.Ino, Gen: e.Gen},
 		}
 		if attrs {
 			h := m.dirty.get(e.Ino, false)
-			stored, ok := m.peek(d.File)
+			stored, ok := m.replica.peek(d.File)
 			if ok {
-				a = m.show(stored, h)
+				a = m.inodes.show(stored, h)
 				d.Attr = &a
 			}
 			m.dirty.put(h)
@@ -219,7 +225,7 @@ func (s *System) readVolumes(r *Request, cookie uint64, attrs bool, fn func(*Dir
 		if c <= cookie {
 			continue
 		}
-		f, a, err := m.root(r)
+		f, a, err := m.names.root(r)
 		if err != nil {
 			return false, err
 		}
@@ -232,4 +238,9 @@ func (s *System) readVolumes(r *Request, cookie uint64, attrs bool, fn func(*Dir
 		}
 	}
 	return true, nil
+}
+
+// noteParent remembers a file's directory, so that `hawser top` can name the file.
+func (ns *namespace) noteParent(ino, dir Ino) {
+	ns.cfg.Parents.Set(optrace.File{Volume: ns.ID, Ino: ino}, dir)
 }

@@ -10,22 +10,22 @@ import (
 
 // truncate executes a SetAttr that includes the size. If the state machine accepts cmd but
 // finds too many records to free, truncate frees them in bounded steps and repeats cmd.
-func (m *mount) truncate(c *call, f File, cmd volume.SetAttr) (Attr, error) {
+func (c *call) truncate(f File, cmd volume.SetAttr) (Attr, error) {
 	cred := cmd.Cred
-	if err := m.shrink(c, f, &cmd); err != nil {
+	if err := c.shrink(f, &cmd); err != nil {
 		return Attr{}, err
 	}
 	for {
-		a, err := m.attrCommand(c, f.Ino, cmd)
+		a, err := c.attrCommand(f.Ino, cmd)
 		if !errors.Is(err, cluster.ERETRY) {
 			return a, err
 		}
-		if a, err = m.inode(c.r, f); err != nil {
+		if a, err = c.m.inodes.get(c.r, f); err != nil {
 			return Attr{}, err
 		}
 		cmd.ReportBefore, cmd.CheckCtime = false, false // the steps change the ctime
 		tail := volume.Punch{Ino: f.Ino, Off: cmd.Attr.Size, Len: cluster.MaxFileSize - cmd.Attr.Size}
-		if err := m.punch(c, tail, m.sys.killFor(&cred, &a)); err != nil {
+		if err := c.punch(tail, c.m.cfg.killFor(&cred, &a)); err != nil {
 			return Attr{}, err
 		}
 	}
@@ -33,15 +33,15 @@ func (m *mount) truncate(c *call, f File, cmd volume.SetAttr) (Attr, error) {
 
 // finishCreate empties an existing file that had too many records for its Create to free.
 // The state machine has checked the permission, and has recorded the open.
-func (s *System) finishCreate(r *Request, m *mount, cmd *volume.Create, res Created) (Created, error) {
+func (s *System) finishCreate(c *call, cmd *volume.Create, res Created) (Created, error) {
 	if res.Created || cmd.Attr.Mask&^res.Set&cluster.SetSize == 0 || cmd.Attr.Size != 0 {
 		return res, nil
 	}
-	a, err := s.Setattr(r, res.File, SetAttr{Mask: cluster.SetSize | cluster.SetMtimeNow}, true)
+	a, err := s.Setattr(c.r, res.File, SetAttr{Mask: cluster.SetSize | cluster.SetMtimeNow}, true)
 	if err != nil {
 		// After EAGAIN the request may be replayed elsewhere, and then needs its open.
 		if !errors.Is(err, cluster.EAGAIN) {
-			err = cmp.Or(m.dropOpen(r, cmd, res.File.Ino), err)
+			err = cmp.Or(c.dropOpen(cmd, res.File.Ino), err)
 		}
 		return Created{}, err
 	}
@@ -55,7 +55,8 @@ func (s *System) finishCreate(r *Request, m *mount, cmd *volume.Create, res Crea
 //
 // If the front-end dies between the steps, the file keeps its size and ends in a hole
 // until the client retries.
-func (m *mount) shrink(c *call, f File, cmd *volume.SetAttr) error {
+func (c *call) shrink(f File, cmd *volume.SetAttr) error {
+	m := c.m
 	if cmd.CheckCtime {
 		return nil // any step would change the ctime
 	}
@@ -65,40 +66,40 @@ func (m *mount) shrink(c *call, f File, cmd *volume.SetAttr) error {
 		// So cmd can always be refused, and must be the first command.
 		return nil
 	}
-	a, err := m.attr(c.r, f)
-	if err != nil || !m.manyExtents(&a, set.Size) {
+	a, err := m.inodes.attr(c.r, f)
+	if err != nil || !m.replica.manyExtents(&a, set.Size) {
 		return err
 	}
-	if err := m.strict(c.r); err != nil {
+	if err := m.replica.strict(c.r); err != nil {
 		return err
 	}
-	if a, err = m.inode(c.r, f); err != nil {
+	if a, err = m.inodes.get(c.r, f); err != nil {
 		return err
 	}
 	if cmd.Check(&a) != cluster.OK || set.Size >= a.Size {
 		return nil // the state machine decides, and stores the result for a retry
 	}
-	kill := m.sys.killFor(&cmd.Cred, &a)
+	kill := m.cfg.killFor(&cmd.Cred, &a)
 	cmd.Cred, cmd.ReportBefore = Cred{}, false
-	return m.punch(c, volume.Punch{Ino: f.Ino, Off: set.Size, Len: a.Size - set.Size}, kill)
+	return c.punch(volume.Punch{Ino: f.Ino, Off: set.Size, Len: a.Size - set.Size}, kill)
 }
 
 // manyExtents reports whether a file has more extents and reservations from off on than
 // one command frees.
-func (m *mount) manyExtents(a *Attr, off uint64) bool {
+func (rep *replica) manyExtents(a *Attr, off uint64) bool {
 	if a.Type != cluster.TypeRegular || off >= a.Size || a.Size-off <= volume.MaxPunch {
 		return false
 	}
-	return m.countRecords(a.Ino, off, a.Size) > volume.MaxPunch
+	return rep.countRecords(a.Ino, off, a.Size) > volume.MaxPunch
 }
 
 // countRecords returns how many extents and reservations overlap [off, end) of a file. It
 // stops counting above volume.MaxPunch.
-func (m *mount) countRecords(ino Ino, off, end uint64) (n int) {
-	if m.sys.cfg.Level() >= cluster.Level5 {
-		n = m.View.CountReservations(ino, off, end, volume.MaxPunch)
+func (rep *replica) countRecords(ino Ino, off, end uint64) (n int) {
+	if rep.cfg.Level() >= cluster.Level5 {
+		n = rep.View.CountReservations(ino, off, end, volume.MaxPunch)
 	}
-	m.View.Extents(ino, off, end, func(*volume.Extent) bool {
+	rep.View.Extents(ino, off, end, func(*volume.Extent) bool {
 		n++
 		return n <= volume.MaxPunch
 	})

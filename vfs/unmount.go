@@ -1,7 +1,6 @@
 package vfs
 
 import (
-	"context"
 	"maps"
 	"time"
 
@@ -93,27 +92,4 @@ func (s *System) gone(f File) bool {
 	}
 	_, deleted := (*s.deleted.Load())[f.Volume]
 	return deleted
-}
-
-// finish shuts down a mount that is no longer published.
-func (m *mount) finish() {
-	ctx, cancel := context.WithTimeout(m.base, unmountWait)
-	defer cancel()
-	if err := m.flushAll(ctx); err != nil {
-		m.sys.cfg.Logger.Warn("failed to commit unstable data of a deleted volume; restoring the volume will not recover those writes", "volume", m.Name, "err", err)
-	}
-	m.end()
-	m.cancel()
-	if s := m.writer.Current(); s != nil {
-		s.Fence()
-		m.dirty.drop(m, s)
-	}
-	l := &m.sys.watchers
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	for _, w := range l.list {
-		if w, ok := (*w).(UnmountWatcher); ok {
-			w.Unmounted(m.ID)
-		}
-	}
 }

@@ -26,7 +26,7 @@ func (s *System) Warm(ctx context.Context, k blobcache.Key, off uint32, pinUntil
 			return nil
 		}
 		var fetched atomic.Int64
-		load := m.loader(&segs[0])
+		load := m.loader.loadFunc(&segs[0])
 		err = s.cache.Warm(ctx, k, off, min(segs[0].blobLen-off, blobcache.Frame), pinUntil, func(ctx context.Context, dst []byte, off uint32) error {
 			fetched.Add(int64(len(dst)))
 			return load(ctx, dst, off)

@@ -15,7 +15,7 @@ func (s *System) attributed(r *Request, f File) (*mount, error) {
 	if err != nil {
 		return nil, err
 	}
-	a, err := m.inode(r, f)
+	a, err := m.inodes.get(r, f)
 	switch {
 	case err != nil:
 		return nil, err
@@ -24,7 +24,7 @@ func (s *System) attributed(r *Request, f File) (*mount, error) {
 	case !volume.Allowed(&a, &r.cred, volume.MayRead):
 		return nil, cluster.EACCES
 	}
-	return m, m.checkPastPath(r, f, &a)
+	return m, m.names.checkPastPath(r, f, &a)
 }
 
 // Getxattr implements FS.
@@ -36,12 +36,12 @@ func (s *System) Getxattr(r *Request, f File, name string) ([]byte, error) {
 	if f.Snapshot == SnapshotList {
 		return nil, cluster.ENODATA
 	}
-	view, err := m.viewOf(f)
+	view, err := m.replica.viewOf(f)
 	if err != nil {
 		return nil, err
 	}
 	value, err := view.Xattr(f.Ino, name)
-	return value, m.confirm(f, err)
+	return value, m.replica.confirm(f, err)
 }
 
 // Listxattr implements FS.
@@ -50,12 +50,12 @@ func (s *System) Listxattr(r *Request, f File) ([]string, error) {
 	if err != nil || f.Snapshot == SnapshotList {
 		return nil, err
 	}
-	view, err := m.viewOf(f)
+	view, err := m.replica.viewOf(f)
 	if err != nil {
 		return nil, err
 	}
 	names, err := view.Xattrs(f.Ino)
-	return names, m.confirm(f, err)
+	return names, m.replica.confirm(f, err)
 }
 
 // Setxattr implements FS.
@@ -87,7 +87,7 @@ func (s *System) changeXattr(r *Request, f File, c fsm.Body) (ChangeInfo, error)
 		return showInfo(res.Change), err
 	}
 	// Flush first, so that the stored change attribute is the one that clients have seen.
-	if err := k.m.flush(r, f.Ino); err != nil {
+	if err := k.m.buffer.flush(r, f.Ino); err != nil {
 		return ChangeInfo{}, err
 	}
 	body, err = k.propose(c)

@@ -1,0 +1,57 @@
+package vfs
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/hawserfs/hawser/internal/acl"
+	"github.com/hawserfs/hawser/internal/wait"
+)
+
+// An env is what every part of a mount knows: its volume, the settings, and how long it lives.
+// It never changes.
+type env struct {
+	Mount
+	cfg   *Config
+	base  context.Context // ends with Unmount or Shutdown
+	tasks *sync.WaitGroup // the goroutines that Shutdown waits for
+}
+
+func (e *env) file(a *Attr) File { return File{Volume: e.ID, Ino: a.Ino, Gen: a.Gen} }
+
+// showPast is show for a file that is not live.
+func (e *env) showPast(a Attr) Attr {
+	a.Change <<= changeShift
+	if a.ACL != "" && e.cfg.level6Rules() {
+		a.Mode = acl.VisibleMode(&a)
+	}
+	return a
+}
+
+// every runs fn at interval d, and whenever wake is signalled, until the volume is unmounted.
+// wake may be nil.
+func (e *env) every(d time.Duration, wake <-chan struct{}, fn func()) {
+	e.everyWhile(func() bool { return true }, d, wake, fn)
+}
+
+// everyWhile is like every, but stops its timer while active is false. Whatever makes
+// active true must send to wake.
+func (e *env) everyWhile(active func() bool, d time.Duration, wake <-chan struct{}, fn func()) {
+	e.tasks.Go(func() {
+		for tick := wait.Tick(d); ; {
+			select {
+			case <-tick:
+				tick = nil
+			case <-wake:
+			case <-e.base.Done():
+				return
+			}
+			start := time.Now()
+			fn()
+			if tick == nil && active() {
+				tick = wait.TickFrom(start, d)
+			}
+		}
+	})
+}

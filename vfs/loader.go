@@ -1,0 +1,113 @@
+package vfs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/datastore/placement"
+	"github.com/hawserfs/hawser/vfs/blobcache"
+)
+
+// A blobLoader brings the bytes of a volume's blobs into the cache, from the stores or from a
+// remote (remote.go).
+type blobLoader struct {
+	*env
+	cache *blobcache.Cache
+	gates *remoteGates
+
+	near neighbours
+}
+
+// acquireCached reports whether the read is of one extent that the cache has, and if so
+// acquires its parts. Its blob then need not be located.
+func (l *blobLoader) acquireCached(rd *reading) bool {
+	if len(rd.segs) != 1 || len(rd.over) > 0 || rd.segs[0].blob == 0 {
+		return false
+	}
+	s, first := &rd.segs[0], len(rd.parts)
+	parts, ok := l.cache.Lookup(rd.parts, blobcache.Key{Group: l.ID, Blob: s.blob}, s.blobOff, s.n)
+	if ok {
+		rd.parts, s.parts = parts, parts[first:]
+	}
+	return ok
+}
+
+// fetch fills rd.bufs with the bytes of [off, end), which segs describe.
+func (l *blobLoader) fetch(ctx context.Context, rd *reading, segs []segment, off, end uint64, b breadth) error {
+	// Load all missing parts in parallel, the last one in this goroutine.
+	defer rd.loads.Wait()
+	for i := range segs {
+		if s := &segs[i]; s.blob != 0 && s.parts == nil {
+			first := len(rd.parts)
+			if s.object != nil {
+				rd.parts = l.acquireRemote(rd.parts, s, b)
+			} else {
+				rd.parts = l.cache.Acquire(rd.parts, blobcache.Key{Group: l.ID, Blob: s.blob}, s.blobLen, s.blobOff, s.n,
+					l.widen(s, b), l.loadFunc(s), rd.start)
+			}
+			s.parts = rd.parts[first:]
+		}
+	}
+	if rd.traceLoads(segs) {
+		defer rd.endLoads(segs)
+	}
+	if load := rd.last; load != nil {
+		rd.last = nil
+		load()
+	}
+	at := off
+	for i := range segs {
+		s := &segs[i]
+		rd.zero(at, s.off-at)
+		at = s.end()
+		if s.blob == 0 {
+			rd.bufs = append(rd.bufs, s.bytes)
+			continue
+		}
+		got := 0
+		for j := range s.parts {
+			b, err := l.await(ctx, s, &s.parts[j])
+			if err != nil {
+				return l.readError(s, err)
+			}
+			got += len(b)
+			rd.bufs = append(rd.bufs, b)
+		}
+		if got != int(s.n) {
+			return l.readError(s, cluster.EIO)
+		}
+	}
+	rd.zero(at, end-at)
+	return nil
+}
+
+// widen reports whether a miss in s loads the rest of its frame.
+func (l *blobLoader) widen(s *segment, b breadth) bool {
+	return b == wide || b == packed && l.near.read(l.ID, s.blob, s.blobOff, s.n)
+}
+
+func (l *blobLoader) readError(s *segment, err error) error {
+	if e, ok := errors.AsType[cluster.Errno](err); ok && (e == cluster.ENOBLOB || e == cluster.EIO) {
+		return fmt.Errorf("vfs: blob %v of volume %s: %w", s.blob, l.Name, e)
+	}
+	return again("reading data", err)
+}
+
+// loadFunc returns the function that loads parts of s's blob.
+func (l *blobLoader) loadFunc(s *segment) blobcache.Load {
+	if s.object != nil {
+		return l.objectLoader(s)
+	}
+	c := placement.Coded{Blob: s.stored, Len: s.blobLen, Code: s.code, Members: s.members}
+	return func(ctx context.Context, dst []byte, off uint32) error {
+		// A Placement has its own timeouts, and a local read is cheaper without a timer.
+		if _, ok := l.cfg.Blobs.(*placement.Placement); !ok {
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithTimeout(ctx, loadTimeout)
+			defer cancel()
+		}
+		return placement.Fill(ctx, l.cfg.Blobs, l.ID, c, off, dst)
+	}
+}

@@ -1,0 +1,97 @@
+package vfs
+
+import (
+	"errors"
+	"sync/atomic"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/internal/optrace"
+	"github.com/hawserfs/hawser/vfs/writer"
+)
+
+// A proposer executes this front-end's commands in a volume, and notices when its writer is
+// fenced.
+type proposer struct {
+	*env
+	replica  *replica
+	quotaLog *quotaLog
+	discard  func(*writer.Session) // drops the dirty data of a fenced session
+
+	writer   *writer.Writer
+	fencedID atomic.Uint32 // the last session known to be fenced
+	leasedID atomic.Uint32 // the last session that Config.AwaitLease has confirmed
+}
+
+// leasedSession returns the writer session for a client's change.
+//
+// A takeover fences only the sessions that are open at the time. A request that stalled
+// across it could use a later one, and undo what its client has since done elsewhere.
+// So the serving lease must hold after a session has opened: any takeover then fences it.
+func (p *proposer) leasedSession(r *Request) (*writer.Session, error) {
+	defer r.trace.Enter(r.trace.Enter(optrace.Raft))
+	s, err := p.writer.Session(r.ctx)
+	if err != nil || p.leasedID.Load() == uint32(s.ID()) {
+		return s, err
+	}
+	r.trace.Enter(optrace.Queue)
+	if await := p.cfg.AwaitLease; await != nil && !await(r.ctx) {
+		return nil, cluster.EAGAIN.Errorf("the front-end has no serving lease")
+	}
+	p.leasedID.Store(uint32(s.ID()))
+	return s, nil
+}
+
+// propose executes a command for r. It returns EAGAIN if the command had no effect because this
+// front-end was fenced. It does not retry, because the client may have made newer changes
+// through another node.
+func (p *proposer) propose(r *Request, b fsm.Body) ([]byte, error) {
+	s, err := p.leasedSession(r)
+	if err != nil {
+		return nil, err
+	}
+	body, _, err := p.proposeBy(s, r, b)
+	if errors.Is(err, cluster.EFENCED) {
+		err = cluster.EAGAIN
+	}
+	return body, err
+}
+
+// proposeBy executes a command of session s, for r.
+func (p *proposer) proposeBy(s *writer.Session, r *Request, b fsm.Body) ([]byte, uint64, error) {
+	return p.proposeFrom(s, r, &fsm.Origin{}, b)
+}
+
+// proposeFrom executes a command of session s with an origin, for r.
+func (p *proposer) proposeFrom(s *writer.Session, r *Request, o *fsm.Origin, b fsm.Body) ([]byte, uint64, error) {
+	defer r.trace.Enter(r.trace.Enter(optrace.Raft))
+	index, body, err := s.ProposeFrom(r.ctx, o, b)
+	if errors.Is(err, cluster.EDQUOT) {
+		p.quotaLog.refused(r, chargedInode(b))
+	}
+	if errors.Is(err, cluster.EFENCED) {
+		p.fenced(s)
+		return nil, 0, err
+	}
+	if index > 0 {
+		p.replica.executed(index)
+		r.changed(p.ID, index)
+	}
+	return body, index, err
+}
+
+// fenced discards the uncommitted data of session s. Clients notice, because the write verifier
+// includes the session.
+func (p *proposer) fenced(s *writer.Session) {
+	s.Fence()
+	p.discard(s)
+	if p.fencedID.Swap(uint32(s.ID())) != uint32(s.ID()) {
+		if p.base.Err() != nil {
+			return // the volume is not served any more
+		}
+		p.cfg.Logger.Warn("writer fenced", "volume", p.Name, "writer", s.ID())
+		if p.cfg.Fenced != nil {
+			p.cfg.Fenced(p.ID)
+		}
+	}
+}

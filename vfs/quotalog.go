@@ -1,0 +1,76 @@
+package vfs
+
+import (
+	"cmp"
+	"log/slog"
+	"slices"
+
+	"golang.org/x/time/rate"
+
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/event"
+)
+
+// A quotaLog names quotas in log messages, and reports the requests that they refuse.
+type quotaLog struct {
+	*env
+	refusals rate.Sometimes
+}
+
+// refused reports that a request for an inode, which may be 0, has hit a hard limit.
+func (w *quotaLog) refused(r *Request, ino Ino) {
+	w.refusals.Do(func() {
+		view := w.View
+		candidates := append(view.QuotasOf(ino),
+			view.Quota(volume.QuotaTarget{Kind: volume.QuotaUser, ID: uint64(r.cred.UID)}),
+			view.Quota(volume.QuotaTarget{Kind: volume.QuotaGroup, ID: uint64(r.cred.GID)}))
+		log := w.cfg.Logger.With("volume", w.Name)
+		if q := slices.MaxFunc(candidates, func(a, b Quota) int { return cmp.Compare(fullness(a), fullness(b)) }); q.Hard != (volume.Usage{}) {
+			log = w.logger(q).With("bytes", q.Used.Bytes, "files", q.Used.Inodes, "hard_bytes", q.Hard.Bytes, "hard_files", q.Hard.Inodes)
+		}
+		log.Warn("hard quota limit reached; see `hawser quota list`", event.Quota.Attr(), "uid", r.cred.UID)
+	})
+}
+
+// logger returns a logger that names a quota.
+func (w *quotaLog) logger(q Quota) *slog.Logger {
+	log := w.cfg.Logger.With("volume", w.Name)
+	if q.Kind == volume.QuotaTree {
+		return log.With("path", "/"+w.Name+w.View.DirPaths([]Ino{q.Dir})[q.Dir])
+	}
+	return log.With(q.Kind.String(), q.ID)
+}
+
+// fullness returns the largest share that a quota has used of a hard limit, or -1 if it has none.
+func fullness(q Quota) float64 {
+	share := -1.0
+	if q.Hard.Bytes != 0 {
+		share = float64(q.Used.Bytes) / float64(q.Hard.Bytes)
+	}
+	if q.Hard.Inodes != 0 {
+		share = max(share, float64(q.Used.Inodes)/float64(q.Hard.Inodes))
+	}
+	return share
+}
+
+// chargedInode returns the inode whose quotas a command is charged to, or 0.
+func chargedInode(b fsm.Body) Ino {
+	switch c := b.(type) {
+	case volume.Create:
+		return c.Dir
+	case volume.Link:
+		return c.Dir
+	case volume.Rename:
+		return c.ToDir
+	case volume.Clone:
+		return c.Dst
+	case volume.CommitExtents:
+		return c.Ino
+	case volume.Punch:
+		return c.Ino
+	case volume.SetAttr:
+		return c.Ino
+	}
+	return 0
+}

@@ -1,0 +1,77 @@
+package vfs
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+)
+
+// A reaper frees unlinked files, and decides when to scan for them. A scan must skip every
+// file freed since the state machine last flushed its memtable, so it is too costly to repeat
+// each second without cause.
+type reaper struct {
+	*env
+	proposer *proposer
+
+	looked cluster.Time // when reap last scanned; only reap uses it
+	clean  cluster.Time // when a scan last found nothing under this leadership, or 0
+	all    cluster.Time // when reap last examined all unlinked files
+	// rescan requests a full scan, regardless of earlier results.
+	rescan atomic.Bool
+	// idle means that nothing has become reapable since a scan found nothing. Events clear it on
+	// followers too, so that a new leader can rely on it.
+	idle atomic.Bool
+}
+
+// idleScanInterval is the interval between scans while there are no events. Time alone can make a file
+// reapable, if a fenced writer had it open.
+const idleScanInterval = cluster.Time(30 * time.Second)
+
+// wake records that a file may have become reapable.
+func (r *reaper) wake() { r.idle.Store(false) }
+
+// wakeAll records that any unlinked file may have become reapable.
+func (r *reaper) wakeAll() {
+	r.rescan.Store(true)
+	r.wake()
+}
+
+// reap frees unused unlinked files in bounded steps, while this node leads the group.
+func (r *reaper) reap() {
+	const step = 4096
+	now := r.cfg.Now()
+	if !r.Group.IsLeader() {
+		r.clean = 0 // a follower's state may be stale
+		return
+	}
+	if r.rescan.Swap(false) || now > r.all+volume.HoldTime {
+		r.clean, r.all = 0, now
+	}
+	if r.idle.Load() && now < r.looked+idleScanInterval {
+		return
+	}
+	r.looked = now
+	// Set idle before the scan, so that an event during the scan causes another.
+	r.idle.Store(true)
+	for more := true; more; {
+		now := r.cfg.Now()
+		if !r.View.ReapableSince(now, r.clean) {
+			r.clean = now
+			return
+		}
+		// A step also bounds how many files it examines, so continue until a scan finds nothing.
+		r.wake()
+		if r.base.Err() != nil || !r.Group.IsLeader() {
+			return
+		}
+		body, err := r.proposer.propose(NewRequest(r.base, Cred{}), volume.Reap{Max: step})
+		if err != nil {
+			r.cfg.Logger.Warn("failed to free unlinked files", "volume", r.Name, "err", err)
+			return
+		}
+		res, err := volume.DecodeReapResult(body)
+		more = err == nil && res.More
+	}
+}

@@ -9,15 +9,14 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
-// These bound the backoff between attempts while the leader does not change.
-const (
-	minPause = 2 * time.Millisecond
-	maxPause = 100 * time.Millisecond
-)
+// proposeBackoff spaces the attempts while the leader does not change.
+var proposeBackoff = wait.Backoff{First: 2 * time.Millisecond, Max: 100 * time.Millisecond}
 
 // raftError translates Raft's errors. It returns EAGAIN where a retry, here or on another node,
 // may succeed.
@@ -36,7 +35,7 @@ func raftError(err error) error {
 
 // pause backs off exponentially before another attempt, and returns early if the leader changes.
 func (g *Group) pause(ctx context.Context, l *leadership, attempt int) error {
-	t := time.NewTimer(min(minPause<<min(attempt, 10), maxPause))
+	t := time.NewTimer(proposeBackoff.Delay(attempt))
 	defer t.Stop()
 	select {
 	case <-t.C:

@@ -8,6 +8,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/group"
 	"github.com/hawserfs/hawser/internal/event"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // steering transfers this node's leaderships to voters with better links. Raft does not: a
@@ -68,7 +69,7 @@ func (s *steering) steerGroup(v *linkView, g *group.Group) {
 		best++
 	}
 	to := successors[(int(g.ID())%best+t.attempts)%len(successors)]
-	t.next = now.Add(s.probeTimeout() << min(t.attempts, maxTransferDoublings))
+	t.next = now.Add(wait.Backoff{First: s.probeTimeout(), Max: s.probeTimeout() << maxTransferDoublings}.Delay(t.attempts))
 	t.attempts++
 	s.log.Warn("transferring leadership to a node with better links", event.Leader.Attr(), "group", uint32(g.ID()), "to", to)
 	s.wg.Go(func() {

@@ -9,13 +9,11 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
-// Bounds of the pause between attempts to connect.
-const (
-	minBackoff = 50 * time.Millisecond
-	maxBackoff = time.Second
-)
+// dialBackoff spaces the attempts to connect.
+var dialBackoff = wait.Backoff{First: 50 * time.Millisecond, Max: time.Second}
 
 // A remote is a peer's address and the connections to it.
 type remote struct {
@@ -146,7 +144,7 @@ func (e *Endpoint) connect(slot *connSlot, addr string, dialing chan struct{}) {
 			err = fmt.Errorf("%w: %s: %w", ErrUnreachable, addr, err)
 		}
 		slot.err = err
-		slot.retryAt = time.Now().Add(min(minBackoff<<min(slot.failures, 10), maxBackoff))
+		slot.retryAt = time.Now().Add(dialBackoff.Delay(slot.failures))
 		slot.failures++
 	} else {
 		slot.failures, slot.err = 0, nil

@@ -72,7 +72,7 @@ type running struct {
 type failure struct {
 	why   string
 	to    cluster.StoreID
-	rest  time.Duration
+	count int // of failures in a row
 	until time.Time
 }
 
@@ -337,8 +337,9 @@ func (r *Runner) begin(ctx context.Context, m Move) {
 			r.cfg.Logger.Debug("replica set changed during its move", "set", uint32(m.Set.ID), "err", err)
 		default:
 			r.total.Failed++
-			rest := min(max(2*r.failed[m.Set.ID].rest, r.cfg.Retry), 30*r.cfg.Retry)
-			r.failed[m.Set.ID] = failure{why: err.Error(), to: m.To, rest: rest, until: time.Now().Add(rest)}
+			earlier := r.failed[m.Set.ID].count
+			rest := wait.Backoff{First: r.cfg.Retry, Max: 30 * r.cfg.Retry}.Delay(earlier)
+			r.failed[m.Set.ID] = failure{why: err.Error(), to: m.To, count: earlier + 1, until: time.Now().Add(rest)}
 			r.cfg.Logger.Warn("failed to move replica set; will retry", event.Repair.Attr(), "set", uint32(m.Set.ID), "reason", m.Reason.String(), "err", err)
 		}
 	})

@@ -1,4 +1,4 @@
-// Package wait provides interruptible sleeps, and timers for pollers.
+// Package wait provides interruptible sleeps, backoff, and timers for pollers.
 package wait
 
 import (

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/tls"
@@ -14,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/xdr"
@@ -306,7 +308,7 @@ func (c *Client) rawOK(ctx context.Context, ops *Compound, op proto.Op) error {
 
 // rawRetry is Raw on the first connection. It retries after a lost connection or DELAY.
 func (c *Client) rawRetry(ctx context.Context, ops *Compound) (*Results, error) {
-	for b := (backoff{}); ; {
+	for backoff := retryBackoff; ; {
 		r, err := c.Raw(ctx, 0, c.opt.Minor, ops)
 		switch {
 		case err == nil && (r.Status != proto.ErrDelay || c.opt.NoRetry):
@@ -317,11 +319,8 @@ func (c *Client) rawRetry(ctx context.Context, ops *Compound) (*Results, error) 
 			return nil, err
 		}
 		c.stats.retries.Add(1)
-		if werr := b.wait(ctx); werr != nil {
-			if err != nil {
-				return nil, err
-			}
-			return nil, werr
+		if !backoff.Sleep(ctx) {
+			return nil, cmp.Or(err, ctx.Err())
 		}
 	}
 }
@@ -343,18 +342,5 @@ func (c *Client) send(ctx context.Context, i int, minor uint32, ops *Compound, s
 	return parse(reply)
 }
 
-// A backoff waits longer each time: 5 ms, doubling to 1 s.
-type backoff struct{ d time.Duration }
-
-// wait waits, or returns ctx's error.
-func (b *backoff) wait(ctx context.Context) error {
-	b.d = min(max(2*b.d, 5*time.Millisecond), time.Second)
-	t := time.NewTimer(b.d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
+// retryBackoff spaces the attempts at a request. Each request uses a copy.
+var retryBackoff = wait.Backoff{First: 5 * time.Millisecond, Max: time.Second}

@@ -214,7 +214,7 @@ func (c *Client) Do(ctx context.Context, ops *Compound) (*Results, error) {
 	if c.opt.V40 {
 		return c.do40(ctx, ops)
 	}
-	for b := (backoff{}); ; {
+	for backoff := retryBackoff; ; {
 		s, err := c.current()
 		if err != nil {
 			return nil, err
@@ -232,8 +232,8 @@ func (c *Client) Do(ctx context.Context, ops *Compound) (*Results, error) {
 		}
 		r.Release()
 		c.stats.retries.Add(1)
-		if err := b.wait(ctx); err != nil {
-			return nil, err
+		if !backoff.Sleep(ctx) {
+			return nil, ctx.Err()
 		}
 	}
 }
@@ -273,7 +273,7 @@ func (c *Client) sequence(ctx context.Context, s *session, sl *slot, ops *Compou
 	}
 	at := int(sl.id) % len(c.conns)
 	again := false // it has been sent before
-	for b := (backoff{}); ; c.stats.retries.Add(1) {
+	for backoff := retryBackoff; ; c.stats.retries.Add(1) {
 		r, err := c.send(ctx, at, c.opt.Minor, ops, encode)
 		if err != nil {
 			if !lost(err) || ctx.Err() != nil {
@@ -281,9 +281,9 @@ func (c *Client) sequence(ctx context.Context, s *session, sl *slot, ops *Compou
 				return nil, err
 			}
 			again = true
-			if werr := b.wait(ctx); werr != nil {
+			if !backoff.Sleep(ctx) {
 				sl.unsure = true
-				return nil, fmt.Errorf("%w (last: %w)", werr, err)
+				return nil, fmt.Errorf("%w (last: %w)", ctx.Err(), err)
 			}
 			continue
 		}
@@ -329,9 +329,9 @@ func (c *Client) sequence(ctx context.Context, s *session, sl *slot, ops *Compou
 				return nil, &OpError{Op: proto.OpSequence, Status: status}
 			}
 			// After a retransmission, DELAY means that the original is still executing.
-			if err := b.wait(ctx); err != nil {
+			if !backoff.Sleep(ctx) {
 				sl.unsure = again
-				return nil, err
+				return nil, ctx.Err()
 			}
 		default:
 			return nil, &OpError{Op: proto.OpSequence, Status: status}

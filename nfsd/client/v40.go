@@ -89,7 +89,7 @@ func (c *Client) establish40(ctx context.Context) error {
 // After DELAY or GRACE, it retries with a new XID, unless the compound carries an owner's
 // sequence id.
 func (c *Client) do40(ctx context.Context, ops *Compound) (*Results, error) {
-	for b := (backoff{}); ; {
+	for backoff := retryBackoff; ; {
 		xid := c.xid.Add(1)
 		var r *Results
 		for {
@@ -101,7 +101,7 @@ func (c *Client) do40(ctx context.Context, ops *Compound) (*Results, error) {
 				return nil, err
 			}
 			c.stats.retries.Add(1)
-			if werr := b.wait(ctx); werr != nil {
+			if !backoff.Sleep(ctx) {
 				return nil, err
 			}
 		}
@@ -110,8 +110,8 @@ func (c *Client) do40(ctx context.Context, ops *Compound) (*Results, error) {
 		}
 		r.Release()
 		c.stats.retries.Add(1)
-		if err := b.wait(ctx); err != nil {
-			return nil, err
+		if !backoff.Sleep(ctx) {
+			return nil, ctx.Err()
 		}
 	}
 }
@@ -202,7 +202,7 @@ func (c *Client) Renew(ctx context.Context) error {
 func (c *Client) numbered(ctx context.Context, o *owner, make func(seq uint32) *Compound, take func(*Results) error) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for b := (backoff{}); ; {
+	for backoff := retryBackoff; ; {
 		r, err := c.do40(ctx, make(o.seq))
 		if err != nil {
 			return err
@@ -220,8 +220,8 @@ func (c *Client) numbered(ctx context.Context, o *owner, make func(seq uint32) *
 		}
 		r.Release()
 		c.stats.retries.Add(1)
-		if err := b.wait(ctx); err != nil {
-			return err
+		if !backoff.Sleep(ctx) {
+			return ctx.Err()
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hawserfs/hawser/internal/optrace"
 	"github.com/hawserfs/hawser/internal/tcpopt"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // A Config holds a Server's programs and resource limits. Zero fields select the defaults.
@@ -137,7 +138,7 @@ func (s *Server) Serve(ln net.Listener) error {
 		delete(s.listeners, ln)
 		s.mu.Unlock()
 	}()
-	var delay time.Duration
+	backoff := wait.Backoff{First: 5 * time.Millisecond, Max: time.Second}
 	for {
 		nc, err := ln.Accept()
 		if err != nil {
@@ -152,15 +153,12 @@ func (s *Server) Serve(ln net.Listener) error {
 			}
 			// The error is transient: there are no free file descriptors, or the peer left
 			// before it was accepted.
-			delay = min(max(2*delay, 5*time.Millisecond), time.Second)
+			delay := backoff.Next()
 			s.cfg.Logger.Warn("failed to accept connection; will retry", "addr", ln.Addr(), "err", err, "delay", delay)
-			select {
-			case <-time.After(delay):
-			case <-s.ctx.Done():
-			}
+			wait.Sleep(s.ctx, delay)
 			continue
 		}
-		delay = 0
+		backoff.Reset()
 		closed := func() {}
 		if s.cfg.Accepted != nil {
 			if fn := s.cfg.Accepted(nc); fn != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // A Group is the Raft group that executes the commands.
@@ -105,8 +106,7 @@ func (w *Writer) Session(ctx context.Context) (*Session, error) {
 
 // propose proposes the same bytes until the outcome is known.
 func (c *Config) propose(cmd []byte) (uint64, []byte, error) {
-	const first, most = 10 * time.Millisecond, time.Second
-	for wait := first; ; wait = min(2*wait, most) {
+	for backoff := (wait.Backoff{First: 10 * time.Millisecond, Max: time.Second}); ; {
 		index, result, err := c.Group.Propose(c.Base, cmd)
 		if err == nil {
 			return index, result, nil
@@ -118,12 +118,7 @@ func (c *Config) propose(cmd []byte) (uint64, []byte, error) {
 			return 0, nil, fmt.Errorf("writer: stopping: %w", cluster.EAGAIN)
 		}
 		c.Logger.Debug("retrying metadata command", "err", err)
-		t := time.NewTimer(wait)
-		select {
-		case <-t.C:
-		case <-c.Base.Done():
-			t.Stop()
-		}
+		backoff.Sleep(c.Base)
 	}
 }
 

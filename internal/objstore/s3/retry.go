@@ -43,12 +43,13 @@ type request struct {
 
 // retry calls send until it succeeds, fails permanently or has used its attempts.
 func (s *Store) retry(ctx context.Context, r request, send func(context.Context) error) error {
-	for n, backoff := 1, firstBackoff; ; n, backoff = n+1, 3*backoff {
+	backoff := wait.Backoff{First: firstBackoff, Max: time.Minute, Factor: 3}
+	for n := 1; ; n++ {
 		err := s.attempt(ctx, r, send)
 		if err == nil {
 			return nil
 		}
-		if n == attempts || !errors.Is(err, objstore.ErrUnavailable) || !wait.Sleep(ctx, backoff+rand.N(backoff)) {
+		if delay := backoff.Next(); n == attempts || !errors.Is(err, objstore.ErrUnavailable) || !wait.Sleep(ctx, delay+rand.N(delay)) {
 			return fmt.Errorf("%s %q: %w", r.op, "s3://"+s.cfg.Bucket+"/"+s.cfg.Prefix+r.key, err)
 		}
 	}

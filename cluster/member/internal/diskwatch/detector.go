@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // Interval is how often a Detector expects samples. It measures time by counting them,
@@ -48,6 +50,7 @@ type Detector struct {
 	idle       time.Duration // since any activity made progress
 	clean      time.Duration // since the last symptom of a fault
 	hold       time.Duration
+	faults     int // since the disk was last clean for forgetAfter
 	fault      error
 }
 
@@ -64,9 +67,10 @@ func (d *Detector) Observe(samples []Sample) error {
 	}
 	if d.fault == nil {
 		if d.clean >= forgetAfter {
-			d.hold = 0
+			d.faults = 0
 		}
-		d.hold = min(max(2*d.hold, minHold), maxHold)
+		d.hold = wait.Backoff{First: minHold, Max: maxHold}.Delay(d.faults)
+		d.faults++
 	}
 	d.fault, d.clean = symptom, 0
 	return d.fault

@@ -144,7 +144,7 @@ func (r *Replica) accept(report Report) {
 // comparePeriodically compares as the leader every CompareEvery, and sooner while a
 // problem is unresolved. A rebuilt or damaged replica starts comparisons itself.
 func (r *Replica) comparePeriodically(ctx context.Context) {
-	retry := firstRetry
+	retry, attempts := wait.Backoff{First: firstRetry, Max: r.cfg.CompareEvery}, 0
 	var attempted time.Time
 	for wait.NextTick(ctx, min(firstRetry, r.cfg.CompareEvery)) {
 		r.mu.Lock()
@@ -153,11 +153,11 @@ func (r *Replica) comparePeriodically(ctx context.Context) {
 		r.mu.Unlock()
 		due := age >= r.cfg.CompareEvery
 		if !suspect && !unresolved && !due {
-			retry = firstRetry
+			attempts = 0
 			continue
 		}
 		leader, known := r.Group.Leader()
-		if !known || leader != r.cfg.Self && !suspect || r.cfg.Level() < cluster.Level2 || time.Since(attempted) < retry {
+		if !known || leader != r.cfg.Self && !suspect || r.cfg.Level() < cluster.Level2 || time.Since(attempted) < retry.Delay(attempts) {
 			continue
 		}
 		report, err := r.Compare(ctx, nil)
@@ -166,7 +166,7 @@ func (r *Replica) comparePeriodically(ctx context.Context) {
 		} else if ctx.Err() == nil {
 			r.cfg.Logger.Warn("failed to compare replicas; will retry", "err", err)
 		}
-		attempted, retry = time.Now(), min(2*retry, r.cfg.CompareEvery)
+		attempted, attempts = time.Now(), attempts+1
 	}
 }
 

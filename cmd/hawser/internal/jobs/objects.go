@@ -12,6 +12,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/runner"
 	"github.com/hawserfs/hawser/internal/objstore"
+	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/vfs/tier"
 )
 
@@ -23,14 +24,15 @@ const maxListingPause = 24 * time.Hour
 type listingSchedule struct {
 	next  time.Time
 	pause time.Duration
+	count int // of listings
 }
 
 func (s listingSchedule) due() bool { return !time.Now().Before(s.next) }
 
 // done returns the schedule after a listing.
 func (s listingSchedule) done(first time.Duration) listingSchedule {
-	pause := min(8*max(s.pause, first), maxListingPause)
-	return listingSchedule{time.Now().Add(pause), pause}
+	pause := wait.Backoff{First: first, Max: maxListingPause, Factor: 8}.Delay(s.count + 1)
+	return listingSchedule{time.Now().Add(pause), pause, s.count + 1}
 }
 
 // blobs returns the reader for background jobs.

@@ -13,12 +13,13 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
-const (
-	saveTimeout = 30 * time.Second
-	maxBackoff  = time.Minute
-)
+const saveTimeout = 30 * time.Second
+
+// backoff spaces the attempts at a job that fails.
+var backoff = wait.Backoff{First: time.Second, Max: time.Minute}
 
 // Records holds a volume's job records. PutJob returns after View shows its effect.
 type Records interface {
@@ -124,7 +125,7 @@ func (r *Run) Do(ctx context.Context, h Handler) error {
 func recordFailure(j *volume.Job, err error) {
 	text := err.Error()
 	j.Error = strings.ToValidUTF8(text[:min(len(text), volume.MaxJobText)], "?")
-	j.Due = cluster.Time(time.Now().Add(min(time.Second<<min(j.Failures, 16), maxBackoff)).UnixNano())
+	j.Due = cluster.Time(time.Now().Add(backoff.Delay(int(j.Failures))).UnixNano())
 	j.Failures++
 	if _, ok := errors.AsType[permanentError](err); ok {
 		j.State = volume.JobFailed

@@ -127,12 +127,12 @@ func (x *floatingIP) inherited(epoch uint32) *openState {
 func (f *FrontEnd) confirmHandoff(s *servedIdentity, from cluster.NodeID, fromEpoch uint32) {
 	ctx, cancel := context.WithTimeout(f.ctx, time.Duration(volume.HoldTime))
 	defer cancel()
-	for delay := 50 * time.Millisecond; ; delay = min(2*delay, 5*time.Second) {
+	for backoff := (wait.Backoff{First: 50 * time.Millisecond, Max: 5 * time.Second}); ; {
 		err := s.program.Settle(ctx)
 		if err == nil {
 			err = f.cfg.Member.Tell(ctx, from, member.Message{Kind: msgReleaseOpens, Identity: s.id.ID, Epoch: s.id.Epoch, From: from, Of: fromEpoch})
 		}
-		if err == nil || !wait.Sleep(ctx, delay) {
+		if err == nil || !backoff.Sleep(ctx) {
 			return
 		}
 		f.cfg.Logger.Debug("failed to confirm open-state handoff; will retry", "from", from, "err", err)

@@ -82,7 +82,8 @@ func (r *Runner) Run(ctx context.Context, t Takeover) {
 	}
 	state := &State{Address: t.Address}
 	defer r.track(state)()
-	for pause, retry := time.Duration(0), firstRetry; wait.Sleep(ctx, pause); {
+	retry := wait.Backoff{First: firstRetry, Max: maxRetry}
+	for pause := time.Duration(0); wait.Sleep(ctx, pause); {
 		if pause = pollHeld; !t.Held() {
 			continue
 		}
@@ -95,13 +96,15 @@ func (r *Runner) Run(ctx context.Context, t Takeover) {
 			r.log(t, before, res)
 			switch {
 			case res.err != nil:
-				pause, retry = retry, min(2*retry, maxRetry)
+				pause = retry.Next()
 			case before.Routed:
-				pause, retry = r.cfg.Interval, firstRetry
+				pause = r.cfg.Interval
+				retry.Reset()
 			default:
 				t.Routed()
 				// By then, a run that the previous holder started has used up its time.
-				pause, retry = min(r.cfg.Timeout, r.cfg.Interval), firstRetry
+				pause = min(r.cfg.Timeout, r.cfg.Interval)
+				retry.Reset()
 			}
 		}
 		if res.lingering != nil {

@@ -3,7 +3,6 @@ package member
 import (
 	"context"
 	"crypto/tls"
-	"encoding/json"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member/internal/links"
@@ -65,18 +64,7 @@ type reply struct {
 
 // askFrom is like askUntil, but calls from the given endpoint.
 func askFrom(ctx context.Context, until <-chan struct{}, e *peer.Endpoint, addr string, q request) (reply, error) {
-	body, err := json.Marshal(q)
-	if err != nil {
-		return reply{}, err
-	}
-	response, err := e.CallUntil(ctx, until, addr, peer.ServiceMember, cluster.ClusterGroup, nil, body)
-	if err != nil {
-		return reply{}, err
-	}
-	defer response.Release()
-	var a reply
-	err = json.Unmarshal(response.Body, &a)
-	return a, err
+	return peer.CallJSON[reply](ctx, e, peer.Target{Addr: addr, Service: peer.ServiceMember, Stop: until}, q)
 }
 
 // beginRequest keeps the groups open until end is called. The context that it returns
@@ -112,49 +100,37 @@ func (n *Node) serve(ctx context.Context, req *peer.Request) (peer.Reply, error)
 	if len(req.Head) > 0 {
 		return peer.Reply{}, n.front.serveMessage(ctx, req)
 	}
-	var q request
-	if err := json.Unmarshal(req.Body, &q); err != nil {
-		return peer.Reply{}, cluster.EINVAL.Errorf("malformed request from %s", req.From)
-	}
-	var a reply
+	return peer.ServeJSON(ctx, req, n.answer)
+}
+
+// answer executes the one request that q contains.
+func (n *Node) answer(ctx context.Context, q request) (a reply, _ error) {
 	if q.Heartbeat != nil {
 		n.monitor.exchange(q.Heartbeat, &a)
 	}
 	zero, err := n.groups.group0()
 	switch {
 	case err != nil:
-		return peer.Reply{}, cluster.EAGAIN.Errorf("node %s is not a member of a cluster: use a node that is, or run `hawser cluster init` there", n.cfg.Self)
+		return a, cluster.EAGAIN.Errorf("node %s is not a member of a cluster: use a node that is, or run `hawser cluster init` there", n.cfg.Self)
 	case q.Confirm != nil:
 		c := n.leader.serveConfirm(zero, *q.Confirm)
 		a.Confirm = &c
 	case q.Links != nil:
 		a.Links = n.links.serve(q.Links)
 	case q.Release != nil:
-		if err := n.failover.serveRelease(ctx, *q.Release); err != nil {
-			return peer.Reply{}, err
-		}
+		err = n.failover.serveRelease(ctx, *q.Release)
 	case q.Expire != nil:
-		if a.Expired, err = n.front.serveExpire(ctx, *q.Expire); err != nil {
-			return peer.Reply{}, err
-		}
+		a.Expired, err = n.front.serveExpire(ctx, *q.Expire)
 	case q.Levels != nil:
-		if a.Levels, err = n.upgrade.serve(ctx, *q.Levels); err != nil {
-			return peer.Reply{}, err
-		}
+		a.Levels, err = n.upgrade.serve(ctx, *q.Levels)
 	case q.Locate != nil:
-		if a, err = n.locator.serve(ctx, *q.Locate); err != nil {
-			return peer.Reply{}, err
-		}
+		a, err = n.locator.serve(ctx, *q.Locate)
 	case q.Exports != nil:
 		a.Done = n.exports.serve(ctx, *q.Exports)
 	case q.Trust != nil:
-		if a.Trust, err = n.trust.serve(ctx, *q.Trust); err != nil {
-			return peer.Reply{}, err
-		}
+		a.Trust, err = n.trust.serve(ctx, *q.Trust)
 	case q.Left != nil:
-		if a.Done, err = n.lifecycle.serveLeft(ctx, *q.Left); err != nil {
-			return peer.Reply{}, err
-		}
+		a.Done, err = n.lifecycle.serveLeft(ctx, *q.Left)
 	case q.Replica != nil:
 		a.Replica = n.opener.replicaState(q.Replica.Group)
 	case q.Conns != nil:
@@ -166,10 +142,8 @@ func (n *Node) serve(ctx context.Context, req *peer.Request) (peer.Reply, error)
 	case q.Ended != nil:
 		a.Done = n.leader.serveEnded(zero, *q.Ended)
 	case q.Lifecycle != nil:
-		if err := n.lifecycle.serve(ctx, *q.Lifecycle); err != nil {
-			return peer.Reply{}, err
-		}
-		a.Done = true
+		err = n.lifecycle.serve(ctx, *q.Lifecycle)
+		a.Done = err == nil
 	case q.Heartbeat != nil:
 		var known bool
 		if a.Table, known = n.leader.receive(*q.Heartbeat); known {
@@ -177,10 +151,7 @@ func (n *Node) serve(ctx context.Context, req *peer.Request) (peer.Reply, error)
 		}
 		a.Table = a.Table.partial(q.Heartbeat.View)
 	case q.Join != nil:
-		if err := n.membership.serveJoin(ctx, *q.Join, q.Replace, &a); err != nil {
-			return peer.Reply{}, err
-		}
+		err = n.membership.serveJoin(ctx, *q.Join, q.Replace, &a)
 	}
-	body, err := json.Marshal(a)
-	return peer.Reply{Body: [][]byte{body}}, err
+	return a, err
 }

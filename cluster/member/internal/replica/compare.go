@@ -2,7 +2,6 @@ package replica
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"sync"
 	"time"
@@ -178,36 +177,14 @@ func (r *Replica) call(ctx context.Context, node cluster.NodeID, q request) (rep
 	if !ok {
 		return reply{}, fmt.Errorf("no known address for node %s", node)
 	}
-	body, err := json.Marshal(q)
-	if err != nil {
-		return reply{}, err
-	}
 	ctx, cancel := context.WithTimeout(ctx, stallTimeout)
 	defer cancel()
-	response, err := r.cfg.Peer.Call(ctx, addr, peer.ServiceReplica, r.cfg.ID, nil, body)
-	if err != nil {
-		return reply{}, err
-	}
-	defer response.Release()
-	if response.From != node { // its digest would count twice
-		return reply{}, fmt.Errorf("node %s answered at %s", response.From, addr)
-	}
-	var a reply
-	err = json.Unmarshal(response.Body, &a)
-	return a, err
+	// If another node answered at the address, its digest would count twice.
+	return peer.CallJSON[reply](ctx, r.cfg.Peer, peer.Target{Addr: addr, Service: peer.ServiceReplica, Group: r.cfg.ID, Node: node}, q)
 }
 
 func (r *Replica) serve(ctx context.Context, req *peer.Request) (peer.Reply, error) {
-	var q request
-	if err := json.Unmarshal(req.Body, &q); err != nil {
-		return peer.Reply{}, cluster.EINVAL.Errorf("malformed request from %s", req.From)
-	}
-	a, err := r.handle(ctx, q)
-	if err != nil {
-		return peer.Reply{}, err
-	}
-	body, err := json.Marshal(a)
-	return peer.Reply{Body: [][]byte{body}}, err
+	return peer.ServeJSON(ctx, req, r.handle)
 }
 
 func (r *Replica) handle(ctx context.Context, q request) (reply, error) {

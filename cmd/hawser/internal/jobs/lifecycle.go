@@ -2,7 +2,6 @@ package jobs
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"time"
 
@@ -80,7 +79,7 @@ func (cfg *Config) dirtyFiles(ctx context.Context, v *member.Volume) (map[cluste
 	return dirty, v.Sync(ctx) // a node may have flushed just before it responded
 }
 
-func (cfg *Config) dirtyFilesOn(ctx context.Context, node cluster.NodeID, id cluster.VolumeID) (inos []cluster.Ino, _ error) {
+func (cfg *Config) dirtyFilesOn(ctx context.Context, node cluster.NodeID, id cluster.VolumeID) ([]cluster.Ino, error) {
 	if node == cfg.Member.Self() {
 		return cfg.localDirtyFiles(id)
 	}
@@ -92,13 +91,7 @@ func (cfg *Config) dirtyFilesOn(ctx context.Context, node cluster.NodeID, id clu
 	if !ok {
 		return nil, cluster.EAGAIN
 	}
-	r, err := cfg.Peer.Call(ctx, n.PeerAddr, peer.ServiceDirtyFiles, id, nil)
-	if err != nil {
-		return nil, err
-	}
-	defer r.Release()
-	err = json.Unmarshal(r.Body, &inos)
-	return inos, err
+	return peer.CallJSON[[]cluster.Ino](ctx, cfg.Peer, peer.Target{Addr: n.PeerAddr, Service: peer.ServiceDirtyFiles, Group: id}, peer.NoBody{})
 }
 
 func (cfg *Config) localDirtyFiles(id cluster.VolumeID) ([]cluster.Ino, error) {
@@ -109,11 +102,12 @@ func (cfg *Config) localDirtyFiles(id cluster.VolumeID) ([]cluster.Ino, error) {
 	return fs.DirtyFiles(id)
 }
 
-func (cfg *Config) serveDirtyFiles(_ context.Context, req *peer.Request) (peer.Reply, error) {
-	inos, err := cfg.localDirtyFiles(req.Group)
-	if err != nil || len(inos) > maxDirtyFiles {
-		return peer.Reply{}, cluster.EAGAIN
-	}
-	body, err := json.Marshal(inos)
-	return peer.Reply{Body: [][]byte{body}}, err
+func (cfg *Config) serveDirtyFiles(ctx context.Context, req *peer.Request) (peer.Reply, error) {
+	return peer.ServeJSON(ctx, req, func(context.Context, peer.NoBody) ([]cluster.Ino, error) {
+		inos, err := cfg.localDirtyFiles(req.Group)
+		if err != nil || len(inos) > maxDirtyFiles {
+			return nil, cluster.EAGAIN
+		}
+		return inos, nil
+	})
 }

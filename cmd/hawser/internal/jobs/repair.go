@@ -2,7 +2,6 @@ package jobs
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"sync"
@@ -145,12 +144,9 @@ func (r *Repairs) Handle(ctx context.Context, req *peer.Request) (peer.Reply, er
 	if len(req.Head) != 1 {
 		return peer.Reply{}, cluster.EINVAL
 	}
-	a, err := r.answer(ctx, req.Group, req.Head[0])
-	if err != nil {
-		return peer.Reply{}, err
-	}
-	body, err := json.Marshal(a)
-	return peer.Reply{Body: [][]byte{body}}, err
+	return peer.ServeJSON(ctx, req, func(ctx context.Context, _ peer.NoBody) (RepairReply, error) {
+		return r.answer(ctx, req.Group, req.Head[0])
+	})
 }
 
 // RepairReply is a leader's response to QueryStatus or QueryPreview.
@@ -182,19 +178,15 @@ const leaderWait = 10 * time.Second
 
 // Ask queries a volume's leader. It retries for up to leaderWait while no leader responds.
 func (r *Repairs) Ask(ctx context.Context, v *member.Volume, what byte) (a RepairReply, err error) {
-	wait, cancel := context.WithTimeout(ctx, leaderWait)
+	retrying, cancel := context.WithTimeout(ctx, leaderWait)
 	defer cancel()
 	for {
 		a, err = r.askOnce(ctx, v, what)
 		if err == nil && !a.Status.Leads {
 			err = cluster.EAGAIN.Errorf("the leader of volume %s has not started repair yet", v.Name())
 		}
-		if !errors.Is(err, cluster.EAGAIN) && !errors.Is(err, peer.ErrUnreachable) && !errors.Is(err, peer.ErrConnection) {
-			return a, err
-		}
-		select {
-		case <-time.After(50 * time.Millisecond):
-		case <-wait.Done():
+		transient := errors.Is(err, cluster.EAGAIN) || errors.Is(err, peer.ErrUnreachable) || errors.Is(err, peer.ErrConnection)
+		if !transient || !wait.Sleep(retrying, 50*time.Millisecond) {
 			return a, err
 		}
 	}
@@ -210,10 +202,9 @@ func (r *Repairs) askOnce(ctx context.Context, v *member.Volume, what byte) (a R
 		return a, cluster.EAGAIN.Errorf("volume %s has no leader: a majority of its voters must be up", v.Name())
 	}
 	node, _ := reg.Node(id)
-	resp, err := r.cfg.Peer.Call(ctx, node.PeerAddr, peer.ServiceRepair, v.Info.ID, []byte{what})
+	a, err = peer.CallJSON[RepairReply](ctx, r.cfg.Peer, peer.Target{Addr: node.PeerAddr, Service: peer.ServiceRepair, Group: v.Info.ID, Head: []byte{what}}, peer.NoBody{})
 	if err != nil {
 		return a, fmt.Errorf("querying node %s, the leader of volume %s: %w", id, v.Name(), err)
 	}
-	defer resp.Release()
-	return a, json.Unmarshal(resp.Body, &a)
+	return a, nil
 }

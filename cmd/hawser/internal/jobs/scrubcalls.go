@@ -2,7 +2,6 @@ package jobs
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
@@ -45,23 +44,14 @@ type ScrubReply struct {
 
 // Handle serves peer.ServiceScrub.
 func (s *Scrubs) Handle(ctx context.Context, req *peer.Request) (peer.Reply, error) {
-	var q ScrubRequest
-	if err := json.Unmarshal(req.Body, &q); err != nil || len(q.Keys) > maxScrubKeys {
-		return peer.Reply{}, cluster.EINVAL
-	}
-	a, err := s.do(ctx, q)
-	if err != nil {
-		return peer.Reply{}, err
-	}
-	body, err := json.Marshal(a)
-	if err != nil {
-		return peer.Reply{}, cluster.EINTERNAL
-	}
-	return peer.Reply{Body: [][]byte{body}}, nil
+	return peer.ServeJSON(ctx, req, s.do)
 }
 
 // do executes a request on this node.
 func (s *Scrubs) do(ctx context.Context, q ScrubRequest) (a ScrubReply, err error) {
+	if len(q.Keys) > maxScrubKeys {
+		return a, cluster.EINVAL
+	}
 	if q.Op == ScrubStatus {
 		return ScrubReply{Status: s.Status()}, nil
 	}
@@ -105,20 +95,12 @@ func (s *Scrubs) Ask(ctx context.Context, id cluster.StoreID, q ScrubRequest, ti
 }
 
 // Call sends a request to the node at addr.
-func (s *Scrubs) Call(ctx context.Context, addr string, q ScrubRequest, timeout time.Duration) (a ScrubReply, err error) {
+func (s *Scrubs) Call(ctx context.Context, addr string, q ScrubRequest, timeout time.Duration) (ScrubReply, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	body, err := json.Marshal(q)
-	if err != nil {
-		return a, err
-	}
-	r, err := s.cfg.Peer.Call(ctx, addr, peer.ServiceScrub, cluster.ClusterGroup, nil, body)
+	a, err := peer.CallJSON[ScrubReply](ctx, s.cfg.Peer, peer.Target{Addr: addr, Service: peer.ServiceScrub}, q)
 	if errors.Is(err, cluster.EDISK) {
 		err = fmt.Errorf("the store is not served by its node: %w", err)
 	}
-	if err != nil {
-		return a, err
-	}
-	defer r.Release()
-	return a, json.Unmarshal(r.Body, &a)
+	return a, err
 }

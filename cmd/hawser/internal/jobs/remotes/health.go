@@ -2,7 +2,6 @@ package remotes
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -87,11 +86,12 @@ func (p *Pool) Problems() (list problem.List) {
 }
 
 // Handle serves peer.ServiceRemotes.
-func (p *Pool) Handle(_ context.Context, req *peer.Request) (peer.Reply, error) {
-	r := report{received: time.Now()}
-	if json.Unmarshal(req.Body, &r) != nil {
-		return peer.Reply{}, cluster.EINVAL
-	}
+func (p *Pool) Handle(ctx context.Context, req *peer.Request) (peer.Reply, error) {
+	return peer.ServeJSON(ctx, req, p.receive)
+}
+
+func (p *Pool) receive(_ context.Context, r report) (peer.NoBody, error) {
+	r.received = time.Now()
 	for _, id := range r.Refreshed {
 		p.tracker(id).reportData(nil)
 	}
@@ -99,7 +99,7 @@ func (p *Pool) Handle(_ context.Context, req *peer.Request) (peer.Reply, error) 
 	defer p.mu.Unlock()
 	maps.DeleteFunc(p.peers, func(_ cluster.NodeID, r report) bool { return time.Since(r.received) >= reportAge })
 	p.peers[r.Node] = r
-	return peer.Reply{}, nil
+	return peer.NoBody{}, nil
 }
 
 // Run probes the remotes that fail on this node and reports them to the other nodes, until
@@ -157,15 +157,11 @@ func (p *Pool) probe(ctx context.Context, wg *sync.WaitGroup, all []registry.Rem
 }
 
 func broadcast(ctx context.Context, wg *sync.WaitGroup, e *peer.Endpoint, nodes []registry.Node, r report) {
-	body, _ := json.Marshal(r) // strings always encode
 	for _, n := range nodes {
-		if n.ID == r.Node || n.State != registry.NodeUp {
-			continue
+		if n.ID != r.Node && n.State == registry.NodeUp {
+			wg.Go(func() {
+				_, _ = peer.CallJSON[peer.NoBody](ctx, e, peer.Target{Addr: n.PeerAddr, Service: peer.ServiceRemotes}, r)
+			})
 		}
-		wg.Go(func() {
-			if response, err := e.Call(ctx, n.PeerAddr, peer.ServiceRemotes, cluster.ClusterGroup, nil, body); err == nil {
-				response.Release()
-			}
-		})
 	}
 }

@@ -3,7 +3,6 @@ package warm
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -83,17 +82,8 @@ func (s *Service) Call(ctx context.Context, node registry.Node, q Request) (Tier
 	if s.Member.Level() < cluster.Level3 {
 		return Tiers{}, errors.New("access to another node's cache needs feature level 3: run `hawser upgrade finish`")
 	}
-	body, err := json.Marshal(q)
-	if err != nil {
-		return Tiers{}, err
-	}
-	response, err := s.Peer.Call(ctx, node.PeerAddr, peer.ServiceCache, cluster.ClusterGroup, nil, body)
-	if err != nil {
-		return Tiers{}, err
-	}
-	defer response.Release()
-	var r reply
-	if err = json.Unmarshal(response.Body, &r); err == nil && r.Error != "" {
+	r, err := peer.CallJSON[reply](ctx, s.Peer, peer.Target{Addr: node.PeerAddr, Service: peer.ServiceCache}, q)
+	if err == nil && r.Error != "" {
 		err = errors.New(r.Error)
 	}
 	return r.Tiers, err
@@ -101,17 +91,16 @@ func (s *Service) Call(ctx context.Context, node registry.Node, q Request) (Tier
 
 // Handle serves peer.ServiceCache.
 func (s *Service) Handle(ctx context.Context, req *peer.Request) (peer.Reply, error) {
-	var q Request
-	if err := json.Unmarshal(req.Body, &q); err != nil || len(q.Frames) > maxFrames {
-		return peer.Reply{}, cluster.EINVAL
-	}
-	tiers, err := s.execute(ctx, q)
-	r := reply{Tiers: tiers}
-	if err != nil {
-		r.Error = err.Error()
-	}
-	body, err := json.Marshal(r)
-	return peer.Reply{Body: [][]byte{body}}, err
+	return peer.ServeJSON(ctx, req, func(ctx context.Context, q Request) (reply, error) {
+		if len(q.Frames) > maxFrames {
+			return reply{}, cluster.EINVAL
+		}
+		tiers, err := s.execute(ctx, q)
+		if err != nil {
+			return reply{tiers, err.Error()}, nil
+		}
+		return reply{Tiers: tiers}, nil
+	})
 }
 
 func (s *Service) execute(ctx context.Context, q Request) (t Tiers, err error) {

@@ -32,7 +32,7 @@ type hostReply struct {
 	Now   time.Time `json:"now"`
 }
 
-var hostMethod = method[struct{}, hostReply]{"host", (*Monitor).localHost}
+var hostMethod = newMethod("host", (*Monitor).localHost)
 
 func (m *Monitor) localHost(struct{}) (hostReply, error) {
 	return hostReply{m.cfg.Host(), time.Now()}, nil

@@ -21,7 +21,7 @@ type Job struct {
 	runner.Status
 }
 
-var jobsMethod = method[struct{}, []runner.Status]{"jobs", func(m *Monitor, _ struct{}) ([]runner.Status, error) { return m.cfg.Jobs(), nil }}
+var jobsMethod = newMethod("jobs", func(m *Monitor, _ struct{}) ([]runner.Status, error) { return m.cfg.Jobs(), nil })
 
 // Jobs returns the cluster's jobs, sorted by subject, name and node.
 func (m *Monitor) Jobs(ctx context.Context) Jobs {

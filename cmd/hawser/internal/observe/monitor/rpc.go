@@ -3,7 +3,6 @@ package monitor
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -12,7 +11,6 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/peer"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/eventlog"
 )
 
 // callTimeout limits how long an unresponsive node delays a report.
@@ -31,50 +29,38 @@ type method[Q, R any] struct {
 }
 
 var (
-	topMethod     = method[topRequest, topReply]{"top", (*Monitor).localTop}
-	clientsMethod = method[struct{}, []clientTotals]{"clients", (*Monitor).localClients}
-	historyMethod = method[time.Time, []Point]{"history", (*Monitor).localHistory}
-	eventsMethod  = method[eventlog.Query, eventlog.Page]{"events", (*Monitor).localEvents}
-	shareMethod   = method[[]eventlog.Event, struct{}]{"share", (*Monitor).receiveEvents}
-	diskMethod    = method[diskRequest, diskReply]{"disk", (*Monitor).localDisk}
+	topMethod     = newMethod("top", (*Monitor).localTop)
+	clientsMethod = newMethod("clients", (*Monitor).localClients)
+	historyMethod = newMethod("history", (*Monitor).localHistory)
+	eventsMethod  = newMethod("events", (*Monitor).localEvents)
+	shareMethod   = newMethod("share", (*Monitor).receiveEvents)
+	diskMethod    = newMethod("disk", (*Monitor).localDisk)
 )
 
 var errActivityOff = errors.New("nfs.activity is off")
 
-func (m *Monitor) handle(_ context.Context, req *peer.Request) (peer.Reply, error) {
-	switch string(req.Head) {
-	case topMethod.name:
-		return topMethod.serve(m, req.Body)
-	case clientsMethod.name:
-		return clientsMethod.serve(m, req.Body)
-	case historyMethod.name:
-		return historyMethod.serve(m, req.Body)
-	case eventsMethod.name:
-		return eventsMethod.serve(m, req.Body)
-	case shareMethod.name:
-		return shareMethod.serve(m, req.Body)
-	case hostMethod.name:
-		return hostMethod.serve(m, req.Body)
-	case jobsMethod.name:
-		return jobsMethod.serve(m, req.Body)
-	case diskMethod.name:
-		return diskMethod.serve(m, req.Body)
+// handlers serves the methods, by name.
+var handlers = map[string]func(context.Context, *Monitor, *peer.Request) (peer.Reply, error){}
+
+// newMethod registers a method. It must be called while the package is initialized.
+func newMethod[Q, R any](name string, execute func(*Monitor, Q) (R, error)) method[Q, R] {
+	handlers[name] = func(ctx context.Context, m *Monitor, req *peer.Request) (peer.Reply, error) {
+		return peer.ServeJSON(ctx, req, func(_ context.Context, q Q) (R, error) {
+			r, err := execute(m, q)
+			if err != nil {
+				return r, peer.TextError(err.Error())
+			}
+			return r, nil
+		})
 	}
-	return peer.Reply{}, cluster.ENOTSUP
+	return method[Q, R]{name, execute}
 }
 
-// serve executes a call. The reply's head is the error, if any.
-func (f method[Q, R]) serve(m *Monitor, body []byte) (peer.Reply, error) {
-	var q Q
-	if json.Unmarshal(body, &q) != nil {
-		return peer.Reply{}, cluster.EINVAL
+func (m *Monitor) handle(ctx context.Context, req *peer.Request) (peer.Reply, error) {
+	if serve := handlers[string(req.Head)]; serve != nil {
+		return serve(ctx, m, req)
 	}
-	r, err := f.execute(m, q)
-	if err != nil {
-		return peer.Reply{Head: []byte(err.Error())}, nil
-	}
-	body, err = json.Marshal(r)
-	return peer.Reply{Body: [][]byte{body}}, err
+	return peer.Reply{}, cluster.ENOTSUP
 }
 
 func (f method[Q, R]) call(ctx context.Context, m *Monitor, node Node, q Q) (r R, _ error) {
@@ -84,24 +70,12 @@ func (f method[Q, R]) call(ctx context.Context, m *Monitor, node Node, q Q) (r R
 	if m.cfg.Catalog.Level() < cluster.Level5 {
 		return r, errors.New("asking another node needs feature level 5: upgrade every node, then run `hawser upgrade finish`")
 	}
-	body, err := json.Marshal(q)
-	if err != nil {
-		return r, err
-	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	reply, err := m.cfg.Peer.Call(ctx, node.Addr, peer.ServiceMonitor, cluster.ClusterGroup, []byte(f.name), body)
+	r, err := peer.CallJSON[R](ctx, m.cfg.Peer, peer.Target{Addr: node.Addr, Service: peer.ServiceMonitor, Head: []byte(f.name)}, q)
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = fmt.Errorf("no answer within %v", callTimeout)
 	}
-	if err != nil {
-		return r, err
-	}
-	defer reply.Release()
-	if len(reply.Head) > 0 {
-		return r, errors.New(string(reply.Head))
-	}
-	err = json.Unmarshal(reply.Body, &r)
 	return r, err
 }
 

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/treewalk"
 )
 
 // A Conversion changes the storage settings of the class of a directory tree, and rewrites its
@@ -122,7 +123,7 @@ func (x *Converter) Pass(ctx context.Context) (done bool, err error) {
 	x.failure.Store(nil)
 	x.seen = map[cluster.BlobID]struct{}{}
 	files, changed, before := uint64(0), 0, x.failures.Load()
-	err = x.walk(func(e Entry, excluded bool) error {
+	err = x.walk(ctx, func(e Entry, excluded bool) error {
 		if e.Type == cluster.TypeRegular {
 			files++
 		}
@@ -141,7 +142,7 @@ func (x *Converter) Pass(ctx context.Context) (done bool, err error) {
 	}
 	g, blobs := errgroup.Group{}, make(chan struct{}, cmp.Or(x.c.Parallel, x.r.cfg.Parallel))
 	g.SetLimit(cap(blobs))
-	err = x.walk(func(e Entry, excluded bool) error {
+	err = x.walk(ctx, func(e Entry, excluded bool) error {
 		if e.Type != cluster.TypeRegular {
 			return ctx.Err()
 		}
@@ -158,52 +159,40 @@ func (x *Converter) Pass(ctx context.Context) (done bool, err error) {
 
 // walk calls fn for the directory and for each file and directory below it. It leaves
 // out the excluded ones, unless their imported data is to be copied.
-func (x *Converter) walk(fn func(e Entry, excluded bool) error) error {
-	type dir struct {
-		ino      cluster.Ino
-		after    uint64
-		excluded bool
-	}
-	root := Entry{Ino: x.c.Dir, Type: cluster.TypeDirectory}
+func (x *Converter) walk(ctx context.Context, fn func(e Entry, excluded bool) error) error {
+	root := treewalk.Dir(x.c.Dir)
 	if x.c.File {
 		root.Type = cluster.TypeRegular
 	}
-	excluded := x.excluded(root)
-	if excluded && !x.c.CopyImported {
-		return nil
-	}
-	if err := fn(root, excluded); err != nil || x.c.File {
-		return err
-	}
-	for open := []dir{{ino: x.c.Dir, excluded: excluded}}; len(open) > 0; {
-		at := &open[len(open)-1]
-		page := x.tree.Entries(at.ino, at.after, convertPage)
-		if len(page) == 0 {
-			open = open[:len(open)-1]
-			continue
+	above := []bool{false} // by depth, whether the current directory above that depth is excluded
+	return treewalk.Walk(ctx, x.readDir, root, treewalk.Rules{Reread: true}, func(n *treewalk.Node) error {
+		if n.Type != cluster.TypeRegular && !n.IsDir() {
+			return nil
 		}
-		for _, e := range page {
-			at.after = e.Cookie
-			if e.Type != cluster.TypeRegular && e.Type != cluster.TypeDirectory {
-				continue
-			}
+		if n.Depth > 0 {
 			if err := x.going(); err != nil {
 				return err
 			}
-			excluded := at.excluded || x.excluded(e)
-			if excluded && !x.c.CopyImported {
-				continue
-			}
-			if err := fn(e, excluded); err != nil {
-				return err
-			}
-			if e.Type == cluster.TypeDirectory {
-				open = append(open, dir{ino: e.Ino, excluded: excluded}) // the rest of at follows this subdirectory
-				break
-			}
+		}
+		e := Entry{Ino: n.Ino, Type: n.Type, Cookie: n.Cookie}
+		excluded := above[n.Depth] || x.excluded(e)
+		if excluded && !x.c.CopyImported {
+			return treewalk.ErrSkip
+		}
+		above = append(above[:n.Depth+1], excluded)
+		return fn(e, excluded)
+	})
+}
+
+// readDir is the treewalk.ReadDir of the tree.
+func (x *Converter) readDir(dir cluster.Ino, after uint64, fn func(*treewalk.Entry) bool) (eof bool) {
+	page := x.tree.Entries(dir, after, convertPage)
+	for _, e := range page {
+		if !fn(&treewalk.Entry{Cookie: e.Cookie, Ino: e.Ino, Type: e.Type}) {
+			break
 		}
 	}
-	return nil
+	return len(page) == 0
 }
 
 // setClass gives a file or directory the new class, keeping its consistency mode, and reports

@@ -1,11 +1,13 @@
 package recoding
 
 import (
+	"context"
 	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/datastore/recode"
+	"github.com/hawserfs/hawser/internal/treewalk"
 )
 
 // maxLinked bounds how many files with several names an Overlap remembers for one conversion.
@@ -78,19 +80,19 @@ func (o *Overlap) convertedElsewhere(a *cluster.Attr) bool {
 
 // sharedFiles returns the files below a directory that this conversion may reach too.
 func (o *Overlap) sharedFiles(root cluster.Ino) map[cluster.Ino]bool {
-	const page = 256
 	found := map[cluster.Ino]bool{}
-	for dirs := []cluster.Ino{root}; len(dirs) > 0 && len(found) < maxLinked; dirs = dirs[1:] {
-		for entries := o.view.Entries(dirs[0], 0, page); len(entries) > 0 && len(found) < maxLinked; {
-			for _, e := range entries {
-				if e.Type == cluster.TypeDirectory {
-					dirs = append(dirs, e.Ino)
-				} else if a, _ := o.view.Inode(e.Ino); a.Nlink > 1 || e.Ino == o.own.Dir {
-					found[e.Ino] = true
-				}
-			}
-			entries = o.view.Entries(dirs[0], entries[len(entries)-1].Cookie, page)
+	// A walk fails only if its visit does or its context ends.
+	_ = treewalk.Walk(context.Background(), o.view.ReadDir, treewalk.Dir(root), treewalk.Rules{}, func(n *treewalk.Node) error {
+		if n.IsDir() {
+			return nil
 		}
-	}
+		if a, _ := o.view.Inode(n.Ino); a.Nlink > 1 || n.Ino == o.own.Dir {
+			found[n.Ino] = true
+		}
+		if len(found) >= maxLinked {
+			return treewalk.ErrStop
+		}
+		return nil
+	})
 	return found
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/treewalk"
 )
 
 // A Diff compares two states of a volume. Changes to the access time alone, and moves of
@@ -106,7 +107,6 @@ func (d *Diff) Inodes(ctx context.Context, first cluster.Ino, fn func(*Change) e
 const (
 	maxDiffInodes = 4 << 20 // rewritten inodes in memory; later ones are all compared
 	maxDiffPath   = 16 << 10
-	diffPage      = 256 // entries
 )
 
 // Paths compares the file or tree from in From with to in To; 0 stands for an absent one.
@@ -164,24 +164,13 @@ func (w *pathDiff) walk(ctx context.Context, at string, from, to Dirent) error {
 
 // eachEntry calls fn for the entries of dir, if it is a directory, with no iterator open.
 func eachEntry(v View, dir Dirent, fn func(Dirent) error) error {
-	for cookie, more := uint64(0), dir.Type == cluster.TypeDirectory; more; {
-		page := dirPage(v, dir.Ino, cookie, diffPage)
-		for _, e := range page {
-			if err := fn(e); err != nil {
-				return err
-			}
-			cookie = e.Cookie
+	if dir.Type != cluster.TypeDirectory {
+		return nil
+	}
+	for e := range treewalk.Entries(v.ReadDir, dir.Ino) {
+		if err := fn(e); err != nil {
+			return err
 		}
-		more = len(page) == diffPage
 	}
 	return nil
-}
-
-// dirPage returns up to n entries of dir after cookie.
-func dirPage(v View, dir cluster.Ino, cookie uint64, n int) (page []Dirent) {
-	v.ReadDir(dir, cookie, func(e *Dirent) bool {
-		page = append(page, *e)
-		return len(page) < n
-	})
-	return page
 }

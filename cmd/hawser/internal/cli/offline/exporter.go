@@ -18,6 +18,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/datastore/segment"
 	"github.com/hawserfs/hawser/internal/acl"
+	"github.com/hawserfs/hawser/internal/treewalk"
 )
 
 const (
@@ -61,7 +62,7 @@ func (x *exporter) run(path string) error {
 		return cluster.ENOENT.Errorf("inode %d not found: the volume's metadata is corrupt or empty", ino)
 	}
 	if a.Type == cluster.TypeDirectory {
-		return x.directory(a, x.to)
+		return treewalk.Walk(x.ctx, x.view.ReadDir, treewalk.Dir(ino), treewalk.Rules{Leave: x.finishDirectory}, x.visit)
 	}
 	if err := os.MkdirAll(x.to, 0o700); err != nil {
 		return err
@@ -72,48 +73,42 @@ func (x *exporter) run(path string) error {
 // lack reports something that could not be read or written.
 func (x *exporter) lack(format string, args ...any) { x.report(fmt.Sprintf(format, args...)) }
 
-// directory exports a directory. It sets the attributes last, because creating entries changes
-// them.
-func (x *exporter) directory(a cluster.Attr, path string) error {
+// destination returns the path to which a node of the tree is exported.
+func (x *exporter) destination(n *treewalk.Node) string { return filepath.Join(x.to, n.Path()) }
+
+// visit exports a file, or creates a directory. It reports and skips a corrupt entry.
+func (x *exporter) visit(n *treewalk.Node) error {
+	if name := n.Name; n.Depth > 0 && (name == "" || name == "." || name == ".." || strings.ContainsAny(name, "/\x00")) {
+		x.sum.Failed++
+		x.lack("%s: invalid entry name %q", x.destination(n.Parent), name)
+		return treewalk.ErrSkip
+	}
+	path := x.destination(n)
+	a, ok := x.view.Inode(n.Ino)
+	if !ok {
+		x.sum.Failed++
+		x.lack("%s: inode %d not found", path, n.Ino)
+		return treewalk.ErrSkip
+	}
+	if n.Type = a.Type; !n.IsDir() { // the inode decides, even if a corrupt entry disagrees
+		return x.entry(a, path)
+	}
 	if err := os.Mkdir(path, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	if err := os.Chmod(path, 0o700); err != nil { // an earlier run may have set its final mode
-		return err
-	}
-	var fault error
-	x.view.ReadDir(a.Ino, 0, func(e *volume.Dirent) bool {
-		if fault = x.ctx.Err(); fault != nil {
-			return false
-		}
-		name := string(e.Name)
-		if name == "" || name == "." || name == ".." || strings.ContainsAny(name, "/\x00") {
-			x.sum.Failed++
-			x.lack("%s: invalid entry name %q", path, name)
-			return true
-		}
-		child, ok := x.view.Inode(e.Ino)
-		if !ok {
-			x.sum.Failed++
-			x.lack("%s: inode %d not found", filepath.Join(path, name), e.Ino)
-			return true
-		}
-		fault = x.entry(child, filepath.Join(path, name))
-		return fault == nil
-	})
-	if fault != nil {
-		return fault
-	}
-	x.sum.Others++
-	return x.attributes(a, path)
+	return os.Chmod(path, 0o700) // an earlier run may have set its final mode
 }
 
-// entry exports a file of any type. An error ends the export, because it means that the
+// finishDirectory sets a directory's attributes. That comes last, because creating entries changes them.
+func (x *exporter) finishDirectory(n *treewalk.Node) error {
+	a, _ := x.view.Inode(n.Ino)
+	x.sum.Others++
+	return x.attributes(a, x.destination(n))
+}
+
+// entry exports one name of anything other than a directory. An error ends the export, because it means that the
 // destination is full or failing.
 func (x *exporter) entry(a cluster.Attr, path string) error {
-	if a.Type == cluster.TypeDirectory {
-		return x.directory(a, path)
-	}
 	if a.Nlink > 1 {
 		if first, ok := x.links[a.Ino]; ok {
 			return x.link(first, path)

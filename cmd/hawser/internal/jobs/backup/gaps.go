@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"path"
 	"slices"
 	"strings"
 	"unicode"
@@ -14,6 +13,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/bytename"
+	"github.com/hawserfs/hawser/internal/treewalk"
 )
 
 // These limits keep a cursor with two backups below volume.MaxJobData.
@@ -96,18 +96,16 @@ func (g *Gaps) name(ctx context.Context, v volume.View, root cluster.Ino) {
 		return
 	}
 	unnamed := func(f Gap) bool { return f.Path == "" }
-	var walk func(dir cluster.Ino, name string)
-	walk = func(dir cluster.Ino, name string) {
-		entries := dirReader{view: v, dir: dir}
-		for e := entries.after(0); e.Ino != 0 && ctx.Err() == nil && slices.ContainsFunc(g.First, unnamed); e = entries.after(e.Cookie) {
-			if e.Type == cluster.TypeDirectory {
-				walk(e.Ino, path.Join(name, e.Name))
-			} else if i := slices.IndexFunc(g.First, func(f Gap) bool { return f.Ino == e.Ino && unnamed(f) }); i >= 0 {
-				g.First[i].Path = gapText(bytename.Escape(path.Join(name, e.Name)))
-			}
+	// If ctx ends, the remaining files are shown by their inode numbers.
+	_ = treewalk.Walk(ctx, v.ReadDir, treewalk.Dir(root), treewalk.Rules{}, func(n *treewalk.Node) error {
+		if i := slices.IndexFunc(g.First, func(f Gap) bool { return f.Ino == n.Ino && unnamed(f) }); i >= 0 && !n.IsDir() {
+			g.First[i].Path = gapText(bytename.Escape(n.Path()))
 		}
-	}
-	walk(root, "")
+		if !slices.ContainsFunc(g.First, unnamed) {
+			return treewalk.ErrStop
+		}
+		return nil
+	})
 }
 
 // missing returns the records of the chunks that a backup lacks. Each has one hole, as long as the chunk's data.

@@ -11,9 +11,10 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/treewalk"
 )
 
-// scanPage is how many inodes or entries are read at a time. No database iterator stays
+// scanPage is how many inodes are read at a time. No database iterator stays
 // open during a transfer.
 const scanPage = 256
 
@@ -147,41 +148,29 @@ func (s *scanner) xattrs(c *volume.Change, emit func(volume.Update) bool) bool {
 	return true
 }
 
-// A dirReader reads a directory in pages.
-type dirReader struct {
-	view volume.View
-	dir  cluster.Ino
-	page []volume.Dirent
-	eof  bool
-}
-
-// after returns the first entry after a cookie, or one with the highest cookie at the end.
-func (r *dirReader) after(cookie uint64) volume.Dirent {
-	if len(r.page) > 0 && r.page[0].Cookie <= cookie {
-		r.page = r.page[1:]
+// nextEntry returns the next entry, or one with the highest cookie at the end.
+func nextEntry(r *treewalk.Reader[volume.Dirent]) volume.Dirent {
+	if e, ok := r.Next(); ok {
+		return e
 	}
-	if len(r.page) == 0 && !r.eof && r.dir != 0 {
-		r.eof = r.view.ReadDir(r.dir, cookie, func(e *volume.Dirent) bool {
-			r.page = append(r.page, *e)
-			return len(r.page) < scanPage
-		})
-	}
-	if len(r.page) == 0 {
-		return volume.Dirent{Cookie: math.MaxUint64}
-	}
-	return r.page[0]
+	return volume.Dirent{Cookie: math.MaxUint64}
 }
 
 func (s *scanner) entries(c *volume.Change, cookie uint64, emit func(volume.Update) bool) bool {
-	from, to := dirReader{view: s.from, dir: c.From.Ino}, dirReader{view: s.to, dir: c.To.Ino}
-	for {
-		old, e := from.after(cookie), to.after(cookie)
+	from, to := treewalk.NewReader(s.from.ReadDir, c.From.Ino, cookie), treewalk.NewReader(s.to.ReadDir, c.To.Ino, cookie)
+	for old, e := nextEntry(from), nextEntry(to); ; {
 		if cookie = min(old.Cookie, e.Cookie); cookie == math.MaxUint64 {
 			return true
 		}
 		u := volume.Update{UpdateKey: volume.UpdateKey{Kind: volume.UpdateEntry, Pos: cookie}, Remove: e.Cookie != cookie, Value: e.Name, Child: e.Ino}
 		if old != e && !emit(u) {
 			return false
+		}
+		if old.Cookie == cookie {
+			old = nextEntry(from)
+		}
+		if e.Cookie == cookie {
+			e = nextEntry(to)
 		}
 	}
 }

@@ -2,10 +2,9 @@ package importer
 
 import (
 	"context"
-	"path"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/treewalk"
 )
 
 // prune removes the imported files and directories that the listing did not contain.
@@ -17,7 +16,17 @@ func (r *run) prune(ctx context.Context) error {
 		return err
 	}
 	p := pruner{run: r}
-	if err := p.walk(ctx, r.Root, ""); err != nil {
+	// A directory is examined after its entries, which must be removed first.
+	examine := func(n *treewalk.Node) error { return p.examine(ctx, n) }
+	if err := treewalk.Walk(ctx, r.Volume.View().ReadDir, treewalk.Dir(r.Root), treewalk.Rules{Leave: examine}, func(n *treewalk.Node) error {
+		switch {
+		case len(n.Path()) > volume.MaxImportPath:
+			return treewalk.ErrSkip
+		case n.IsDir():
+			return nil
+		}
+		return examine(n)
+	}); err != nil {
 		return err
 	}
 	if err := p.flush(ctx); err != nil {
@@ -37,22 +46,15 @@ type pruner struct {
 	files  uint64   // among paths
 }
 
-// walk visits a directory's entries, children first.
-func (p *pruner) walk(ctx context.Context, dir cluster.Ino, name string) error {
-	return p.eachEntry(ctx, dir, func(e volume.Dirent) error { return p.visit(ctx, e, path.Join(name, e.Name)) })
-}
-
-func (p *pruner) visit(ctx context.Context, e volume.Dirent, name string) error {
-	if len(name) > volume.MaxImportPath {
+// examine counts an entry, and queues it for removal if its object is gone.
+func (p *pruner) examine(ctx context.Context, n *treewalk.Node) error {
+	if n.Depth == 0 {
 		return nil
 	}
-	pass := p.pass()
-	imported, listed := pass.Listed(p.Volume.View(), e.Ino, name)
+	pass, name := p.pass(), n.Path()
+	imported, listed := pass.Listed(p.Volume.View(), n.Ino, name)
 	switch {
-	case e.Type == cluster.TypeDirectory:
-		if err := p.walk(ctx, e.Ino, name); err != nil {
-			return err
-		}
+	case n.IsDir():
 	case listed:
 		p.listed++
 	case imported:

@@ -108,20 +108,3 @@ func (r *run) poll(ctx context.Context, check func() (done bool, _ error)) error
 		}
 	}
 }
-
-// eachEntry visits the entries of a directory. No iterator stays open during a visit.
-func (r *run) eachEntry(ctx context.Context, dir cluster.Ino, visit func(volume.Dirent) error) error {
-	for cookie, end := uint64(0), false; !end && ctx.Err() == nil; {
-		var entries []volume.Dirent
-		end = r.Volume.View().ReadDir(dir, cookie, func(e *volume.Dirent) bool {
-			entries, cookie = append(entries, *e), e.Cookie
-			return len(entries) < volume.MaxImportBatch
-		})
-		for _, e := range entries {
-			if err := visit(e); err != nil {
-				return err
-			}
-		}
-	}
-	return ctx.Err()
-}

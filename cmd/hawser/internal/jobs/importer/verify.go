@@ -12,6 +12,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/objstore"
+	"github.com/hawserfs/hawser/internal/treewalk"
 	"github.com/hawserfs/hawser/vfs/tier"
 )
 
@@ -31,8 +32,13 @@ const (
 func (r *run) verify(ctx context.Context) error {
 	workers, workCtx := errgroup.WithContext(ctx)
 	workers.SetLimit(parallelObjects)
-	v, before := verifier{run: r, workers: workers, turn: make(chan struct{}, 1)}, r.Verified
-	walkErr := v.walk(workCtx, r.Root)
+	v, before := verifier{run: r, turn: make(chan struct{}, 1)}, r.Verified
+	walkErr := treewalk.Walk(workCtx, r.Volume.View().ReadDir, treewalk.Dir(r.Root), treewalk.Rules{}, func(n *treewalk.Node) error {
+		for src, o := range v.unverified(n.Ino) {
+			workers.Go(func() error { return v.object(workCtx, src, o) })
+		}
+		return nil
+	})
 	err := cmp.Or(workers.Wait(), walkErr)
 	if err == nil && v.bad > 0 {
 		err = fmt.Errorf("%w (bad objects: %d): repair them in the bucket, then use --refresh", v.firstBad, v.bad)
@@ -56,7 +62,6 @@ func (r *run) verify(ctx context.Context) error {
 
 type verifier struct {
 	*run
-	workers *errgroup.Group
 
 	// turn guards the fields below and the run's cursor. It is held across a commit, during
 	// which a mutex would stop the virtual time of the fault test.
@@ -65,18 +70,6 @@ type verifier struct {
 	bad         int
 	firstBad    error
 	unavailable int // objects in a row
-}
-
-func (v *verifier) walk(ctx context.Context, dir cluster.Ino) error {
-	return v.eachEntry(ctx, dir, func(e volume.Dirent) error {
-		if e.Type == cluster.TypeDirectory {
-			return v.walk(ctx, e.Ino)
-		}
-		for src, o := range v.unverified(e.Ino) {
-			v.workers.Go(func() error { return v.object(ctx, src, o) })
-		}
-		return ctx.Err()
-	})
 }
 
 // unverified returns a file's blobs without checksums, by object.

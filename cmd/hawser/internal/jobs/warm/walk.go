@@ -5,11 +5,12 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/treewalk"
 	"github.com/hawserfs/hawser/vfs/blobcache"
 )
 
 const (
-	// page is how many records are read at a time, so that no iterator stays open during a call.
+	// page is how many extents are read at a time, so that no iterator stays open during a call.
 	page = 256
 	// maxSeen bounds the frames that a walk remembers. Repeating one is harmless.
 	maxSeen = 1 << 18
@@ -27,7 +28,7 @@ type Counts struct {
 // Request, with the counts so far. The last batch may be empty.
 func Walk(ctx context.Context, view func() volume.View, root cluster.Attr, send func([]Frame, Counts) error) error {
 	w := walker{view: view, send: send, seen: map[Frame]bool{}}
-	if err := w.visit(ctx, root.Ino, root.Type); err != nil {
+	if err := treewalk.Walk(ctx, view().ReadDir, treewalk.Entry{Ino: root.Ino, Type: root.Type}, treewalk.Rules{}, w.visit); err != nil {
 		return err
 	}
 	return w.flush()
@@ -41,40 +42,13 @@ type walker struct {
 	counts Counts
 }
 
-func (w *walker) visit(ctx context.Context, ino cluster.Ino, typ cluster.FileType) error {
-	switch {
-	case ctx.Err() != nil:
-		return ctx.Err()
-	case typ == cluster.TypeDirectory:
-		return w.directory(ctx, ino)
-	case typ == cluster.TypeRegular:
-		return w.file(ino)
+func (w *walker) visit(n *treewalk.Node) error {
+	if n.Type != cluster.TypeRegular {
+		return nil
 	}
-	return nil
-}
-
-func (w *walker) directory(ctx context.Context, ino cluster.Ino) error {
-	for cookie := uint64(0); ; {
-		var entries []volume.Dirent
-		w.view().ReadDir(ino, cookie, func(e *volume.Dirent) bool {
-			entries, cookie = append(entries, *e), e.Cookie
-			return len(entries) < page
-		})
-		for _, e := range entries {
-			if err := w.visit(ctx, e.Ino, e.Type); err != nil {
-				return err
-			}
-		}
-		if len(entries) < page {
-			return nil
-		}
-	}
-}
-
-func (w *walker) file(ino cluster.Ino) error {
 	for off := uint64(0); ; {
 		var extents []volume.Extent
-		w.view().Extents(ino, off, ^uint64(0), func(e *volume.Extent) bool {
+		w.view().Extents(n.Ino, off, ^uint64(0), func(e *volume.Extent) bool {
 			extents, off = append(extents, *e), e.Off+uint64(e.Len)
 			return len(extents) < page
 		})

@@ -3,8 +3,11 @@
 package pathfind
 
 import (
+	"context"
+
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/treewalk"
 )
 
 const (
@@ -23,29 +26,29 @@ type Tree interface {
 // Search fills in the empty values of paths, breadth-first, with paths that start with root.
 // It reads at most budget entries, and returns how many it read.
 func Search(t Tree, root string, paths map[cluster.Ino]string, budget int) (read int) {
-	type dir struct {
-		ino  cluster.Ino
-		path string
-	}
+	path := func(n *treewalk.Node) string { return root + "/" + n.Path() }
 	missing := 0
-	for _, path := range paths {
-		if path == "" {
+	for _, found := range paths {
+		if found == "" {
 			missing++
 		}
 	}
-	for queue := []dir{{cluster.RootIno, root}}; len(queue) > 0 && missing > 0 && read < budget; queue = queue[1:] {
-		d := queue[0]
-		t.ReadDir(d.ino, 0, func(e *volume.Dirent) bool {
-			if found, wanted := paths[e.Ino]; wanted && found == "" {
-				paths[e.Ino] = d.path + "/" + e.Name
-				missing--
-			}
-			if e.Type == cluster.TypeDirectory && len(d.path) < maxPath {
-				queue = append(queue, dir{e.Ino, d.path + "/" + e.Name})
-			}
-			read++
-			return missing > 0 && read < budget
-		})
+	budgeted := func(dir cluster.Ino, after uint64, fn func(*volume.Dirent) bool) (eof bool) {
+		return read >= budget || t.ReadDir(dir, after, func(e *volume.Dirent) bool { read++; return fn(e) && read < budget })
 	}
+	// A walk fails only if its visit does or its context ends.
+	_ = treewalk.Walk(context.Background(), budgeted, treewalk.Dir(cluster.RootIno), treewalk.Rules{BreadthFirst: true}, func(n *treewalk.Node) error {
+		if found, wanted := paths[n.Ino]; wanted && found == "" && n.Depth > 0 {
+			paths[n.Ino] = path(n)
+			missing--
+		}
+		switch {
+		case missing == 0:
+			return treewalk.ErrStop
+		case n.IsDir() && n.Depth > 0 && len(path(n))-len("/"+n.Name) >= maxPath:
+			return treewalk.ErrSkip
+		}
+		return nil
+	})
 	return read
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -17,84 +18,73 @@ import (
 	"github.com/hawserfs/hawser/conf"
 )
 
-func (s *shared) address() *cobra.Command {
+func addressCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "address", Short: "Manage floating IP addresses",
 		Long: "One node at a time serves a floating address. When that node fails, stops or is drained, the address\n" +
 			"fails over to another node, with its clients' open files and locks. Clients should mount floating\n" +
 			"addresses.",
 	}
-	client := s.admin(cmd)
-	// verb builds a subcommand that makes one request and prints a confirmation.
-	verb := func(use, short string, args cobra.PositionalArgs, do func(context.Context, *api.Client, []string) (string, error)) *cobra.Command {
-		return &cobra.Command{Use: use, Short: short, Args: args, RunE: func(cmd *cobra.Command, args []string) error {
-			return with(cmd.Context(), time.Minute, client, func(ctx context.Context, c *api.Client) error {
-				said, err := do(ctx, c, args)
-				if err == nil {
-					fmt.Fprintln(cmd.OutOrStdout(), said)
-				}
-				return err
-			})
-		}}
-	}
-	var added api.AddressRequest
-	add := verb("add ADDRESS/PREFIX", "Add a floating address: an unused IP address in the clients' subnet", cobra.ExactArgs(1),
-		func(ctx context.Context, c *api.Client, args []string) (string, error) {
-			added.Address = args[0]
-			return "Added address " + args[0] + ". `hawser address list` shows which node serves it.", c.AddAddress(ctx, added)
-		})
-	add.PreRunE = func(_ *cobra.Command, args []string) error {
-		text := args[0]
-		if added.Group != "" {
-			text += "@" + added.Group
+	cmd.AddCommand(addressAdd(), addressList(), addressRebalance(), addressMove(), addressRemove(), addressDrain(), addressUndrain())
+	return withSocket(cmd)
+}
+
+func addressAdd() *cobra.Command {
+	cmd := &cobra.Command{Use: "add ADDRESS/PREFIX", Short: "Add a floating address: an unused IP address in the clients' subnet", Args: cobra.ExactArgs(1)}
+	var req api.AddressRequest
+	cmd.Flags().StringVar(&req.Group, "group", "", "address group; each group is balanced across the nodes")
+	cmd.Flags().StringVar(&req.Home, "home", "", "preferred node; the address returns to it if addresses.failback is auto")
+	cmd.Flags().BoolVar(&req.Force, "force", false, "add the address even if a host answers for it, as a router with proxy ARP does")
+	return action(cmd, time.Minute, func(ctx context.Context, c *call) error {
+		req.Address = c.args[0]
+		text := req.Address
+		if req.Group != "" {
+			text += "@" + req.Group
 		}
-		_, err := conf.ParseFloating(text)
-		return err
-	}
-	add.Flags().StringVar(&added.Group, "group", "", "address group; each group is balanced across the nodes")
-	add.Flags().StringVar(&added.Home, "home", "", "preferred node; the address returns to it if addresses.failback is auto")
-	add.Flags().BoolVar(&added.Force, "force", false, "add the address even if a host answers for it, as a router with proxy ARP does")
-	list := &cobra.Command{
-		Use: "list", Short: "List the floating addresses", Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *api.Client) error {
-				all, err := c.Addresses(ctx)
-				if err != nil {
-					return err
-				}
-				return s.print(cmd.OutOrStdout(), all, func(w io.Writer) { writeAddresses(w, all) })
-			})
-		},
-	}
-	cmd.AddCommand(add, s.outputFlag(list), s.addressRebalance(client),
-		verb("move ADDRESS [NODE]", "Move an address to NODE, or to the node with the fewest addresses", cobra.RangeArgs(1, 2),
-			func(ctx context.Context, c *api.Client, args []string) (string, error) {
-				req := api.AddressRequest{Address: args[0]}
-				if len(args) > 1 {
-					req.Node = args[1]
-				}
-				return "The address " + args[0] + " has moved.", c.MoveAddress(ctx, req)
-			}),
-		verb("remove ADDRESS", "Remove an address; clients that still mount it will hang", cobra.ExactArgs(1),
-			func(ctx context.Context, c *api.Client, args []string) (string, error) {
-				all, err := c.Addresses(ctx)
-				if err != nil {
-					return "", err
-				}
-				warnMounted(cmd.ErrOrStderr(), all, args[0])
-				return "Removed address " + args[0] + ".", c.RemoveAddress(ctx, api.AddressRequest{Address: args[0]})
-			}),
-		verb("drain NODE", "Move all addresses off a node until it is undrained", cobra.ExactArgs(1),
-			func(ctx context.Context, c *api.Client, args []string) (string, error) {
-				return "Node " + args[0] + " is handing off its addresses and gets none until `hawser address undrain " + args[0] + "`.",
-					c.Drain(ctx, api.DrainRequest{Node: args[0], Drain: true})
-			}),
-		verb("undrain NODE", "Allow addresses on a node again; they move back only if addresses.failback is auto", cobra.ExactArgs(1),
-			func(ctx context.Context, c *api.Client, args []string) (string, error) {
-				return "Node " + args[0] + " can serve addresses again.", c.Drain(ctx, api.DrainRequest{Node: args[0]})
-			}),
-	)
-	return cmd
+		if _, err := conf.ParseFloating(text); err != nil {
+			return err
+		}
+		return c.announce(c.AddAddress(ctx, req), "Added address %s. `hawser address list` shows which node serves it.", req.Address)
+	})
+}
+
+func addressList() *cobra.Command {
+	cmd := &cobra.Command{Use: "list", Short: "List the floating addresses", Args: cobra.NoArgs}
+	return report(cmd, shortTimeout, func(ctx context.Context, c *call) ([]member.IdentityStatus, error) { return c.Addresses(ctx) }, asTable(addressRows))
+}
+
+func addressMove() *cobra.Command {
+	cmd := &cobra.Command{Use: "move ADDRESS [NODE]", Short: "Move an address to NODE, or to the node with the fewest addresses", Args: cobra.RangeArgs(1, 2)}
+	return action(cmd, time.Minute, func(ctx context.Context, c *call) error {
+		return c.announce(c.MoveAddress(ctx, api.AddressRequest{Address: c.args[0], Node: c.optionalArg(1)}), "The address %s has moved.", c.args[0])
+	})
+}
+
+func addressRemove() *cobra.Command {
+	cmd := &cobra.Command{Use: "remove ADDRESS", Short: "Remove an address; clients that still mount it will hang", Args: cobra.ExactArgs(1)}
+	return action(cmd, time.Minute, func(ctx context.Context, c *call) error {
+		all, err := c.Addresses(ctx)
+		if err != nil {
+			return err
+		}
+		warnMounted(c.errOut, all, c.args[0])
+		return c.announce(c.RemoveAddress(ctx, api.AddressRequest{Address: c.args[0]}), "Removed address %s.", c.args[0])
+	})
+}
+
+func addressDrain() *cobra.Command {
+	cmd := &cobra.Command{Use: "drain NODE", Short: "Move all addresses off a node until it is undrained", Args: cobra.ExactArgs(1)}
+	return action(cmd, time.Minute, func(ctx context.Context, c *call) error {
+		err := c.Drain(ctx, api.DrainRequest{Node: c.args[0], Drain: true})
+		return c.announce(err, "Node %s is handing off its addresses and gets none until `hawser address undrain %[1]s`.", c.args[0])
+	})
+}
+
+func addressUndrain() *cobra.Command {
+	cmd := &cobra.Command{Use: "undrain NODE", Short: "Allow addresses on a node again; they move back only if addresses.failback is auto", Args: cobra.ExactArgs(1)}
+	return action(cmd, time.Minute, func(ctx context.Context, c *call) error {
+		return c.announce(c.Drain(ctx, api.DrainRequest{Node: c.args[0]}), "Node %s can serve addresses again.", c.args[0])
+	})
 }
 
 // warnMounted warns if clients use an address, which is written with or without its prefix length.
@@ -112,23 +102,41 @@ func warnMounted(w io.Writer, all []member.IdentityStatus, address string) {
 	}
 }
 
-func writeAddresses(w io.Writer, list []member.IdentityStatus) {
-	t := newTable(w)
-	tabulate(t, list)
-	t.flush()
-}
-
-// tabulate writes a table of the floating addresses in list.
-func tabulate(w io.Writer, list []member.IdentityStatus) {
+// addressRows writes a table of the floating addresses in list.
+func addressRows(w io.Writer, list []member.IdentityStatus) {
 	fmt.Fprintln(w, "ADDRESS\tGROUP\tNODE\tSTATE\tSINCE\tHOME\tCLIENTS")
 	for _, i := range list {
 		if i.Address == "" {
 			continue
 		}
-		node := string(i.Node)
-		if node == "" {
-			node = "none"
-		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%d\n", i.Address, i.Group, node, i.State, humanize.Time(i.Since), i.Home, i.Clients)
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%d\n", i.Address, i.Group, cmp.Or(i.Node, "none"), i.State, humanize.Time(i.Since), i.Home, i.Clients)
+	}
+}
+
+func addressRebalance() *cobra.Command {
+	var req api.SpreadRequest
+	cmd := &cobra.Command{
+		Use: "rebalance", Short: "Spread the addresses evenly, for example after a rolling restart", Args: cobra.NoArgs,
+		Long: "Return addresses to their home nodes, and spread the others evenly, within each group and in total.\n" +
+			"It makes the fewest moves, gracefully and one at a time. If it is interrupted, run it again.",
+		Example: "  hawser address rebalance --dry-run\n  hawser address rebalance",
+	}
+	cmd.Flags().BoolVar(&req.DryRun, "dry-run", false, "show the moves without making them")
+	return report(cmd, 10*time.Minute, func(ctx context.Context, c *call) (api.Spread, error) { return c.SpreadAddresses(ctx, req) }, writeSpread)
+}
+
+func writeSpread(w io.Writer, s api.Spread) {
+	verb := "Moved"
+	if s.DryRun {
+		verb = "Would move"
+	}
+	for _, m := range s.Moves {
+		fmt.Fprintf(w, "%s %s from %s to %s (%s).\n", verb, m.Address, m.From, m.To, english.Plural(m.Clients, "client", ""))
+	}
+	if len(s.Moves) == 0 {
+		fmt.Fprintln(w, "No address needs to move.")
+	}
+	for _, node := range s.Skipped {
+		fmt.Fprintf(w, "notice: node %s gets no address, because it is drained, sick or not serving\n", node)
 	}
 }

@@ -6,17 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"time"
 
 	"github.com/dustin/go-humanize/english"
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/apply"
 )
 
-func (s *shared) applyCommand() *cobra.Command {
+func applyCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "apply", Short: "Make volumes, classes, quotas, schedules, exports and addresses match a file", Args: cobra.NoArgs,
 		Long: "Validate a YAML file, show how the cluster differs from it, and make those changes. It creates missing\n" +
@@ -31,42 +29,24 @@ func (s *shared) applyCommand() *cobra.Command {
 			"  addresses:   [{address: 10.0.0.50/24}]",
 		Example: "  hawser apply -f cluster.yaml --dry-run\n  hawser apply -f cluster.yaml",
 	}
-	client := s.admin(cmd)
 	var options apply.Options
 	file := cmd.Flags().StringP("file", "f", "", "the cluster file, or - for standard input (required)")
 	cmd.Flags().BoolVar(&options.DryRun, "dry-run", false, "validate and show the changes without making them")
 	cmd.Flags().BoolVar(&options.AllowRisk, "allow-reduced-protection", false, "accept less redundancy or durability for new files, and fewer future snapshots")
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		c, err := client()
+	return withJSON(action(cmd, noTimeout, func(ctx context.Context, c *call) error {
+		if *file == "" {
+			return usageError(cmd, errors.New("missing flag -f FILE"))
+		}
+		plan, err := readInput(cmd, *file, func(name string, r io.Reader) (*apply.Plan, error) { return apply.NewPlan(ctx, c.Client, name, r) })
 		if err != nil {
 			return err
 		}
-		plan, err := planFile(cmd, c, *file)
-		if err != nil {
-			return err
+		if wantsJSON(cmd) {
+			err := plan.Run(ctx, options)
+			return cmp.Or(err, writeJSON(c.out, plan))
 		}
-		if s.output == "json" {
-			err := plan.Run(cmd.Context(), options)
-			return cmp.Or(err, s.print(cmd.OutOrStdout(), plan, nil))
-		}
-		return runPlan(cmd.Context(), cmd.OutOrStdout(), plan, options)
-	}
-	return s.outputFlag(cmd)
-}
-
-func planFile(cmd *cobra.Command, c *api.Client, file string) (*apply.Plan, error) {
-	switch file {
-	case "":
-		return nil, usageError(cmd, errors.New("missing flag -f FILE"))
-	case "-":
-		return apply.NewPlan(cmd.Context(), c, "standard input", cmd.InOrStdin())
-	}
-	f, err := os.Open(file)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	return apply.NewPlan(cmd.Context(), c, file, f)
+		return runPlan(ctx, c.out, plan, options)
+	}))
 }
 
 // runPlan prints the whole diff before it makes the first change.
@@ -85,9 +65,7 @@ func runPlan(ctx context.Context, w io.Writer, plan *apply.Plan, options apply.O
 		}
 	}
 	err := plan.Run(ctx, options)
-	for _, notice := range plan.Notices {
-		fmt.Fprintln(w, "notice:", notice)
-	}
+	writeEach(w, "notice:", plan.Notices)
 	switch count := english.Plural(len(plan.Changes), "change", ""); {
 	case err != nil:
 	case len(plan.Changes) == 0:
@@ -100,23 +78,21 @@ func runPlan(ctx context.Context, w io.Writer, plan *apply.Plan, options apply.O
 	return err
 }
 
-func (s *shared) clusterDump(client func() (*api.Client, error), limit *time.Duration) *cobra.Command {
-	return s.outputFlag(&cobra.Command{
+func clusterDump() *cobra.Command {
+	cmd := &cobra.Command{
 		Use: "dump", Short: "Print the cluster's configuration as a file for `hawser apply`", Args: cobra.NoArgs,
 		Long: "Print the cluster's configuration as a file for `hawser apply`. To find the directories that have\n" +
 			"their own class, it reads every inode: raise --timeout for large volumes.",
 		Example: "  hawser cluster dump",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return with(cmd.Context(), *limit, client, func(ctx context.Context, c *api.Client) error {
-				doc, err := apply.Dump(ctx, c)
-				if err != nil {
-					return err
-				}
-				if s.output == "json" {
-					return s.print(cmd.OutOrStdout(), doc, nil)
-				}
-				return doc.WriteYAML(cmd.OutOrStdout())
-			})
-		},
-	})
+	}
+	return withJSON(action(cmd, flagTimeout, func(ctx context.Context, c *call) error {
+		doc, err := apply.Dump(ctx, c.Client)
+		if err != nil {
+			return err
+		}
+		if wantsJSON(cmd) {
+			return writeJSON(c.out, doc)
+		}
+		return doc.WriteYAML(c.out)
+	}))
 }

@@ -10,14 +10,14 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/audit"
 )
 
-func (s *shared) audit() *cobra.Command {
-	return s.outputFlag(&cobra.Command{
+func auditCommand() *cobra.Command {
+	return withJSON(&cobra.Command{
 		Use: "audit", Short: "List the administrative changes requested on this node", Args: cobra.NoArgs,
 		Long: "List the changes in this node's audit log, oldest first. The server need not be running. A change\n" +
 			"shown as started is still running or was interrupted.",
 		Example: "  hawser audit\n  hawser audit -o json",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := s.load()
+			c, err := configOf(cmd).load()
 			if err != nil {
 				return err
 			}
@@ -28,7 +28,7 @@ func (s *shared) audit() *cobra.Command {
 			if corrupt > 0 {
 				fmt.Fprintf(cmd.ErrOrStderr(), "warning: corrupt lines skipped: %d\n", corrupt)
 			}
-			return s.print(cmd.OutOrStdout(), changes, func(w io.Writer) { writeAudit(w, changes) })
+			return printResult(cmd, changes, func(w io.Writer) { writeAudit(w, changes) })
 		},
 	})
 }

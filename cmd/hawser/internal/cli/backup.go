@@ -15,7 +15,7 @@ import (
 	"github.com/hawserfs/hawser/internal/parse"
 )
 
-func (s *shared) backup() *cobra.Command {
+func backupCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "backup", Short: "Back up volumes, restore them, and keep a copy at a second site",
 		Long: "Back up volumes, restore them, and keep a copy at a second site. DEST holds the backups of one volume.\n" +
@@ -23,7 +23,7 @@ func (s *shared) backup() *cobra.Command {
 			"Jobs run in the cluster, and continue if you interrupt the command.",
 		Example: "  hawser backup create /main s3://vault/main --every 1h --keep 48\n  hawser backup restore s3://vault/main /restored",
 	}
-	cmd.AddCommand(s.backupCreate(), s.backupRestore(), s.backupPromote(), s.backupList(), s.backupStatus(), s.backupVerify(), s.backupPrune(), s.backupCancel())
+	cmd.AddCommand(backupCreate(), backupRestore(), backupPromote(), backupList(), backupStatus(), backupVerify(), backupPrune(), backupCancel())
 	return cmd
 }
 
@@ -39,7 +39,7 @@ func retentionFlags(cmd *cobra.Command, o *backup.Options) {
 	cmd.Flags().DurationVar(&o.Within, "keep-within", 0, "keep the backups taken within this time of the newest")
 }
 
-func (s *shared) backupCreate() *cobra.Command {
+func backupCreate() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "create VOLUME DEST", Short: "Back up a volume, once or on a schedule", Args: cobra.ExactArgs(2),
 		Long: "Take a snapshot, and send what has changed since the last backup to DEST. The schedule, retention and\n" +
@@ -58,17 +58,17 @@ func (s *shared) backupCreate() *cobra.Command {
 			Keep: ifChanged(cmd, "keep", o.Keep), KeepWithin: ifChanged(cmd, "keep-within", o.Within), Confirmed: confirmed,
 		}
 	}
-	s.backupJobCommand(cmd, s.admin(cmd), func(ctx context.Context, c *api.Client, args []string) (api.BackupJob, error) {
-		job, err := c.CreateBackup(ctx, request(args))
+	backupJobCommand(cmd, func(ctx context.Context, c *call) (api.BackupJob, error) {
+		job, err := c.CreateBackup(ctx, request(c.args))
 		writeGrace(cmd.ErrOrStderr(), job.GraceUntil)
 		return job, err
 	})
-	return s.askBeforeLoss(cmd, &confirmed, func(ctx context.Context, c *api.Client, args []string) []string {
-		return retentionLosses(ctx, c, request(args))
+	return askBeforeLoss(cmd, &confirmed, func(ctx context.Context, c *call) []string {
+		return retentionLosses(ctx, c.Client, request(c.args))
 	})
 }
 
-func (s *shared) backupRestore() *cobra.Command {
+func backupRestore() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "restore DEST NEWVOLUME|NEWPATH", Short: "Restore a volume, file or tree from a backup, or follow backups", Args: cobra.ExactArgs(2),
 		Long: "Restore a backup to a new volume, which is empty and read-only until it is complete.\n" +
@@ -84,27 +84,27 @@ func (s *shared) backupRestore() *cobra.Command {
 	cmd.Flags().BoolVar(&o.Follow, "follow", false, "keep the volume read-only and at the newest backup until it is promoted")
 	cmd.Flags().DurationVar(&o.MaxLag, "max-lag", 0, "lag at which health warns (default: three intervals of the source's schedule, at least 5m)")
 	backupRateFlag(cmd, &o)
-	return s.backupJobCommand(cmd, s.admin(cmd), func(ctx context.Context, c *api.Client, args []string) (api.BackupJob, error) {
+	return backupJobCommand(cmd, func(ctx context.Context, c *call) (api.BackupJob, error) {
 		if cmd.Flags().Changed("path") {
-			return c.RestoreBackup(ctx, api.BackupRequest{Location: args[0], Source: new(api.NewFilePath(*source)), Target: new(api.NewFilePath(args[1])), Options: o})
+			return c.RestoreBackup(ctx, api.BackupRequest{Location: c.args[0], Source: new(api.NewFilePath(*source)), Target: new(api.NewFilePath(c.args[1])), Options: o})
 		}
-		return c.RestoreBackup(ctx, api.BackupRequest{Location: args[0], Volume: args[1], Options: o})
+		return c.RestoreBackup(ctx, api.BackupRequest{Location: c.args[0], Volume: c.args[1], Options: o})
 	})
 }
 
-func (s *shared) backupPromote() *cobra.Command {
+func backupPromote() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "promote VOLUME", Short: "Make a volume that follows backups writable", Args: cobra.ExactArgs(1),
 		Long:    "Bring a volume to the newest complete backup and make it writable. It cannot follow backups again.",
 		Example: "  hawser backup promote /standby",
 	}
 	now := cmd.Flags().Bool("now", false, "stay at the last backup that has arrived in full; works while DEST is unreachable")
-	return s.backupJobCommand(cmd, s.admin(cmd), func(ctx context.Context, c *api.Client, args []string) (api.BackupJob, error) {
-		return c.PromoteVolume(ctx, api.PromoteRequest{Volume: args[0], Now: *now})
+	return backupJobCommand(cmd, func(ctx context.Context, c *call) (api.BackupJob, error) {
+		return c.PromoteVolume(ctx, api.PromoteRequest{Volume: c.args[0], Now: *now})
 	})
 }
 
-func (s *shared) backupVerify() *cobra.Command {
+func backupVerify() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "verify DEST", Short: "Read backups and verify their checksums", Args: cobra.ExactArgs(1),
 		Example: "  hawser backup verify s3://vault/main",
@@ -112,12 +112,12 @@ func (s *shared) backupVerify() *cobra.Command {
 	var o backup.Options
 	cmd.Flags().Uint64Var(&o.Backup, "backup", 0, "`number` of the backup (default: all)")
 	backupRateFlag(cmd, &o)
-	return s.backupJobCommand(cmd, s.admin(cmd), func(ctx context.Context, c *api.Client, args []string) (api.BackupJob, error) {
-		return c.VerifyBackups(ctx, api.BackupRequest{Location: args[0], Options: o})
+	return backupJobCommand(cmd, func(ctx context.Context, c *call) (api.BackupJob, error) {
+		return c.VerifyBackups(ctx, api.BackupRequest{Location: c.args[0], Options: o})
 	})
 }
 
-func (s *shared) backupPrune() *cobra.Command {
+func backupPrune() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "prune DEST", Short: "Delete old backups permanently", Args: cobra.ExactArgs(1),
 		Long:    "Delete the backups that no --keep flag selects, and the data that only they need. The newest always stays,\nand so does the newest complete one. An unfinished backup goes if its job was cancelled.",
@@ -127,9 +127,8 @@ func (s *shared) backupPrune() *cobra.Command {
 	retentionFlags(cmd, &o)
 	backupRateFlag(cmd, &o)
 	dryRun := cmd.Flags().Bool("dry-run", false, "only list the backups that would be deleted")
-	client := s.admin(cmd)
-	prune := s.backupJobCommand(cmd, client, func(ctx context.Context, c *api.Client, args []string) (api.BackupJob, error) {
-		return c.PruneBackups(ctx, api.BackupRequest{Location: args[0], Options: o})
+	prune := backupJobCommand(cmd, func(ctx context.Context, c *call) (api.BackupJob, error) {
+		return c.PruneBackups(ctx, api.BackupRequest{Location: c.args[0], Options: o})
 	}).RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if o.Retention == (backup.Retention{}) {
@@ -138,7 +137,7 @@ func (s *shared) backupPrune() *cobra.Command {
 		if !*dryRun {
 			return prune(cmd, args)
 		}
-		return with(cmd.Context(), backupTimeout, client, func(ctx context.Context, c *api.Client) error {
+		return callServer(cmd, args, backupTimeout, func(ctx context.Context, c *call) error {
 			numbers, err := c.ExpiredBackups(ctx, args[0], o.Retention)
 			if err == nil {
 				_, err = c.ListBackups(ctx, args[0], 1) // reports a wrong location
@@ -146,17 +145,17 @@ func (s *shared) backupPrune() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return s.print(cmd.OutOrStdout(), numbers, func(w io.Writer) { fmt.Fprintf(w, "backups to delete: %d %v\n", len(numbers), numbers) })
+			return printResult(cmd, numbers, func(w io.Writer) { fmt.Fprintf(w, "backups to delete: %d %v\n", len(numbers), numbers) })
 		})
 	}
 	return cmd
 }
 
-func (s *shared) backupList() *cobra.Command {
+func backupList() *cobra.Command {
 	cmd := &cobra.Command{Use: "list DEST", Short: "List finished backups", Args: cobra.ExactArgs(1), Example: "  hawser backup list s3://vault/main"}
 	limit := cmd.Flags().Int("limit", 100, "list this `number` of the newest backups")
-	return snapshotCommand(s, cmd, func(ctx context.Context, c *api.Client, args []string) (api.BackupList, error) {
-		return c.ListBackups(ctx, args[0], *limit)
+	return report(cmd, shortTimeout, func(ctx context.Context, c *call) (api.BackupList, error) {
+		return c.ListBackups(ctx, c.args[0], *limit)
 	}, func(w io.Writer, list api.BackupList) {
 		t := newTable(w)
 		fmt.Fprintln(t, "BACKUP\tTAKEN\tVOLUME\tKIND\tFILES\tDATA\tSENT")
@@ -179,16 +178,14 @@ func (s *shared) backupList() *cobra.Command {
 	})
 }
 
-func (s *shared) backupStatus() *cobra.Command {
-	return snapshotCommand(s, &cobra.Command{
+func backupStatus() *cobra.Command {
+	return report(&cobra.Command{
 		Use: "status [VOLUME]", Short: "Show jobs with their schedule, progress and lag", Args: cobra.MaximumNArgs(1),
 		Example: "  hawser backup status",
-	}, func(ctx context.Context, c *api.Client, args []string) ([]api.BackupJob, error) {
-		return c.BackupJobs(ctx, append(args, "")[0])
+	}, shortTimeout, func(ctx context.Context, c *call) ([]api.BackupJob, error) {
+		return c.BackupJobs(ctx, c.optionalArg(0))
 	}, func(w io.Writer, jobs []api.BackupJob) {
-		t := newTable(w)
-		tabulateBackups(t, jobs)
-		t.flush()
+		asTable(backupRows)(w, jobs)
 		for _, j := range jobs {
 			if j.Error != "" || j.Gaps() != nil {
 				fmt.Fprintln(w, describeBackupJob(j))
@@ -201,7 +198,7 @@ func (s *shared) backupStatus() *cobra.Command {
 	})
 }
 
-func (s *shared) backupCancel() *cobra.Command {
+func backupCancel() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "cancel DEST", Short: "Stop the schedule and the backup, verify and prune jobs of DEST", Args: cobra.ExactArgs(1),
 		Long:    "Stop the schedule and the backup, verify and prune jobs of DEST. The backups stay, and `backup create` resumes.",
@@ -210,8 +207,8 @@ func (s *shared) backupCancel() *cobra.Command {
 	var req api.CancelBackupRequest
 	cmd.Flags().StringVar(&req.Type, "job", "", "stop only this `type` of job: backup, verify, prune or extract (restore --path)")
 	cmd.Flags().BoolVar(&req.Forget, "forget", false, "also delete the snapshots kept for DEST and an unfinished backup there; the next backup there then needs --full")
-	return snapshotCommand(s, cmd, func(ctx context.Context, c *api.Client, args []string) ([]api.BackupJob, error) {
-		req.Location = args[0]
+	return report(cmd, shortTimeout, func(ctx context.Context, c *call) ([]api.BackupJob, error) {
+		req.Location = c.args[0]
 		return c.CancelBackup(ctx, req)
 	}, func(w io.Writer, jobs []api.BackupJob) {
 		for _, j := range jobs {

@@ -16,7 +16,6 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/internal/parse"
-	"github.com/hawserfs/hawser/internal/wait"
 )
 
 const (
@@ -26,16 +25,12 @@ const (
 )
 
 // backupJobCommand makes cmd start a job and wait for it.
-func (s *shared) backupJobCommand(cmd *cobra.Command, client func() (*api.Client, error), start func(context.Context, *api.Client, []string) (api.BackupJob, error)) *cobra.Command {
+func backupJobCommand(cmd *cobra.Command, start func(context.Context, *call) (api.BackupJob, error)) *cobra.Command {
 	noWait := cmd.Flags().Bool("no-wait", false, "do not wait for the job")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		var j api.BackupJob
-		err := with(cmd.Context(), backupTimeout, client, func(ctx context.Context, c *api.Client) (err error) {
-			j, err = start(ctx, c, args)
-			return err
-		})
+	return withJSON(action(cmd, backupTimeout, func(ctx context.Context, c *call) error {
+		j, err := start(ctx, c)
 		if err == nil && !*noWait {
-			err = awaitBackupJob(cmd, client, &j)
+			err = awaitBackupJob(c, &j)
 		}
 		if err != nil {
 			return err
@@ -44,17 +39,16 @@ func (s *shared) backupJobCommand(cmd *cobra.Command, client func() (*api.Client
 		if (j.Waiting || j.Gaps() != nil && !j.Options.Follow) && !*noWait {
 			failure = errors.New(describeBackupJob(j))
 		}
-		return errors.Join(failure, s.print(cmd.OutOrStdout(), j, func(w io.Writer) {
+		return errors.Join(failure, printResult(cmd, j, func(w io.Writer) {
 			if failure == nil {
 				fmt.Fprintln(w, describeBackupJob(j))
 			}
 		}))
-	}
-	return s.outputFlag(cmd)
+	}))
 }
 
-func awaitBackupJob(cmd *cobra.Command, client func() (*api.Client, error), j *api.BackupJob) error {
-	refresh := func(ctx context.Context, c *api.Client) error {
+func awaitBackupJob(c *call, j *api.BackupJob) error {
+	refresh := func(ctx context.Context) error {
 		jobs, err := c.BackupJobs(ctx, j.Volume)
 		if i := slices.IndexFunc(jobs, func(x api.BackupJob) bool { return x.ID == j.ID }); i >= 0 {
 			*j = jobs[i]
@@ -63,16 +57,10 @@ func awaitBackupJob(cmd *cobra.Command, client func() (*api.Client, error), j *a
 		}
 		return err
 	}
-	shown := ""
-	for pause := 50 * time.Millisecond; j.Waiting && !j.Ended() && j.Failures < backupPatience; pause = min(2*pause, time.Second) {
-		if line := describeBackupJob(*j); pause == time.Second && line != shown {
-			fmt.Fprintln(cmd.ErrOrStderr(), line)
-			shown = line
-		}
-		wait.Sleep(cmd.Context(), pause) // if it is interrupted, the request fails
-		if err := with(cmd.Context(), backupTimeout, client, refresh); err != nil {
-			return fmt.Errorf("stopped waiting for the job without cancelling it (see `hawser backup status`): %w", err)
-		}
+	pending := func() bool { return j.Waiting && !j.Ended() && j.Failures < backupPatience }
+	progress := progressLog{w: c.errOut}
+	if err := c.await(pending, func() { progress.show(describeBackupJob(*j)) }, refresh); err != nil {
+		return fmt.Errorf("stopped waiting for the job without cancelling it (see `hawser backup status`): %w", err)
 	}
 	return nil
 }
@@ -137,7 +125,7 @@ func backupSettings(o backup.Options) string {
 	return strings.Join(parts, ", ")
 }
 
-func tabulateBackups(t io.Writer, jobs []api.BackupJob) {
+func backupRows(t io.Writer, jobs []api.BackupJob) {
 	fmt.Fprintln(t, "JOB\tVOLUME\tDEST\tSTATE\tBACKUP\tLAG\tPROGRESS\tSETTINGS")
 	for _, j := range jobs {
 		last, lag := "-", "-"

@@ -17,13 +17,13 @@ import (
 	"github.com/hawserfs/hawser/tools/bench"
 )
 
-func (s *shared) bench() *cobra.Command {
+func benchCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "bench", Short: "Run benchmarks"}
-	cmd.AddCommand(s.benchNFS(), s.benchTrain())
+	cmd.AddCommand(benchNFS(), benchTrain())
 	return cmd
 }
 
-func (s *shared) benchNFS() *cobra.Command {
+func benchNFS() *cobra.Command {
 	cfg := bench.Default()
 	var dir, compare, drop string
 	cmd := &cobra.Command{
@@ -80,12 +80,12 @@ func (s *shared) benchNFS() *cobra.Command {
 			return fmt.Errorf("benchmark interrupted; its files on %s were removed", args[0])
 		case err != nil:
 			return err
-		case s.output == "json":
-			return s.print(cmd.OutOrStdout(), report, nil)
+		case wantsJSON(cmd):
+			return writeJSON(cmd.OutOrStdout(), report)
 		}
 		return report.WriteText(cmd.OutOrStdout())
 	}
-	return s.outputFlag(cmd)
+	return withJSON(cmd)
 }
 
 // dropCaches returns a function that runs a shell command to empty a server's caches.

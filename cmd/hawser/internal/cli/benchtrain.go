@@ -13,7 +13,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/trainbench"
 )
 
-func (s *shared) benchTrain() *cobra.Command {
+func benchTrain() *cobra.Command {
 	cfg := trainbench.Default()
 	var prepare bool
 	cmd := &cobra.Command{
@@ -54,7 +54,7 @@ func (s *shared) benchTrain() *cobra.Command {
 			if err != nil {
 				return withResumeHint(err)
 			}
-			return s.print(cmd.OutOrStdout(), m, func(w io.Writer) {
+			return printResult(cmd, m, func(w io.Writer) {
 				fmt.Fprintf(w, "prepared %s in %s\n", humanize.IBytes(uint64(m.Bytes)), cfg.Dir)
 			})
 		}
@@ -65,9 +65,9 @@ func (s *shared) benchTrain() *cobra.Command {
 		} else if err != nil {
 			return err
 		}
-		return s.print(cmd.OutOrStdout(), report, func(w io.Writer) { writeTrainReport(w, report) })
+		return printResult(cmd, report, func(w io.Writer) { writeTrainReport(w, report) })
 	}
-	return s.outputFlag(cmd)
+	return withJSON(cmd)
 }
 
 // withResumeHint explains the cancellation of a command that can resume.

@@ -11,10 +11,9 @@ import (
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/offline"
-	"github.com/hawserfs/hawser/conf"
 )
 
-func (s *shared) check() *cobra.Command {
+func checkCommand() *cobra.Command {
 	var req api.CheckRequest
 	stopped := false
 	cmd := &cobra.Command{
@@ -26,34 +25,22 @@ func (s *shared) check() *cobra.Command {
 			"With --offline, check the data directories of stopped nodes on this machine, named by their\n" +
 			"configuration files. The exit status is 1 if problems are found, or if --data could not read every copy.",
 	}
-	client := s.admin(cmd)
 	cmd.Flags().BoolVar(&req.Data, "data", false, "read every copy of the data and verify its checksums")
 	cmd.Flags().BoolVar(&stopped, "offline", false, "check the data directories of stopped nodes")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
 		case !stopped && len(args) > 0:
 			return fmt.Errorf("unexpected argument %s: add --offline to check stopped nodes, or select a running node with --config", args[0])
-		case stopped && s.socket != "":
+		case stopped && flagText(cmd, "socket") != "":
 			return errors.New("--socket and --offline cannot be combined: choose one")
 		}
-		found := s.newFindings(cmd, "problem:")
-		report := func(e api.CheckEvent) {
-			if e.Problem != "" {
-				found.add(e.Problem)
-			} else {
-				fmt.Fprintln(cmd.ErrOrStderr(), e.Progress)
-			}
-		}
-		var sum api.CheckSummary
-		var err error
+		found := newFindings(cmd, "problem:")
+		show := func(e api.CheckEvent) { found.event(e.Problem, e.Progress) }
+		check := checkOnline
 		if stopped {
-			sum, err = s.checkOffline(cmd.Context(), args, req, report)
-		} else {
-			var c *api.Client
-			if c, err = client(); err == nil {
-				sum, err = c.Check(cmd.Context(), req, report)
-			}
+			check = checkOffline
 		}
+		sum, err := check(cmd, args, req, show)
 		if err != nil {
 			return found.abort(err)
 		}
@@ -61,12 +48,12 @@ func (s *shared) check() *cobra.Command {
 			api.CheckSummary
 			*findings
 		}{sum, found}
-		if err := s.print(cmd.OutOrStdout(), result, func(w io.Writer) { writeSummary(w, sum) }); err != nil {
+		if err := printResult(cmd, result, func(w io.Writer) { writeSummary(w, sum) }); err != nil {
 			return err
 		}
 		return checkOutcome(req, sum)
 	}
-	return s.outputFlag(cmd)
+	return withJSON(withSocket(cmd))
 }
 
 // checkOutcome returns the error that sets the exit status of a finished check.
@@ -80,35 +67,16 @@ func checkOutcome(req api.CheckRequest, sum api.CheckSummary) error {
 	return nil
 }
 
-func (s *shared) checkOffline(ctx context.Context, files []string, req api.CheckRequest, report func(api.CheckEvent)) (api.CheckSummary, error) {
-	if len(files) == 0 {
-		files = []string{s.configFile()}
-	}
-	var configs []conf.Config
-	for _, f := range files {
-		c, err := conf.Load(f)
-		if err != nil {
-			return api.CheckSummary{}, err
-		}
-		configs = append(configs, c)
-	}
-	return offline.Check(ctx, configs, req, report)
-}
-
 func writeSummary(w io.Writer, s api.CheckSummary) {
 	fmt.Fprintf(w, "%d volumes, %d inodes, %d blobs, %d copies checked: %d problems\n", s.Volumes, s.Inodes, s.Blobs, s.Copies, s.Problems)
 	if s.Replicas > 0 {
 		fmt.Fprintf(w, "%d metadata replicas compared\n", s.Replicas)
 	}
-	for _, what := range s.NotCompared {
-		fmt.Fprintln(w, "NOT COMPARED:", what)
-	}
+	writeEach(w, "NOT COMPARED:", s.NotCompared)
 	if s.RemoteBlobs > 0 {
 		fmt.Fprintf(w, "%d blobs checked in remotes\n", s.RemoteBlobs)
 	}
-	for _, what := range s.SkippedRemotes {
-		fmt.Fprintln(w, "NOT CHECKED:", what)
-	}
+	writeEach(w, "NOT CHECKED:", s.SkippedRemotes)
 	if s.Unused > 0 {
 		fmt.Fprintf(w, "%d copies are unreferenced and await garbage collection\n", s.Unused)
 	}
@@ -118,4 +86,20 @@ func writeSummary(w io.Writer, s api.CheckSummary) {
 	if len(s.Skipped) > 0 {
 		fmt.Fprintf(w, "NOT CHECKED (unreachable): stores %s\n", strings.Trim(fmt.Sprint(s.Skipped), "[]"))
 	}
+}
+
+func checkOnline(cmd *cobra.Command, args []string, req api.CheckRequest, show func(api.CheckEvent)) (sum api.CheckSummary, err error) {
+	err = callServer(cmd, args, noTimeout, func(ctx context.Context, c *call) error {
+		sum, err = c.Check(ctx, req, show)
+		return err
+	})
+	return sum, err
+}
+
+func checkOffline(cmd *cobra.Command, files []string, req api.CheckRequest, show func(api.CheckEvent)) (api.CheckSummary, error) {
+	configs, err := configOf(cmd).loadAll(files)
+	if err != nil {
+		return api.CheckSummary{}, err
+	}
+	return offline.Check(cmd.Context(), configs, req, show)
 }

@@ -2,13 +2,17 @@ package cli
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/conf"
 )
 
 // classKeys are the settings of a class. Each can be given as KEY=VALUE or as a flag.
@@ -23,8 +27,6 @@ var classKeys = []struct{ key, usage string }{
 	{"remote", "remote for the data of cold files, or none"},
 	{"remote_after", "time without a change that makes a file cold, or default"},
 }
-
-func flagName(key string) string { return strings.ReplaceAll(key, "_", "-") }
 
 // addClassFlags adds a flag for each setting that cmd has none for.
 func addClassFlags(cmd *cobra.Command) {
@@ -73,4 +75,78 @@ func newVolumeFlags(cmd *cobra.Command) func(words []string) (api.Class, error) 
 		class.Consistency, class.Copies = cmp.Or(class.Consistency, *consistency), cmp.Or(class.Copies, *copies)
 		return class, err
 	}
+}
+
+// parseClass reads "consistency=relaxed copies=2 ec=4+2".
+func parseClass(path string, words []string) (api.Class, error) {
+	class := api.Class{Path: path}
+	for _, w := range words {
+		key, value, ok := strings.Cut(strings.ToLower(w), "=")
+		switch {
+		case !ok:
+			return class, fmt.Errorf("%q is not KEY=VALUE: write consistency=strict|relaxed, copies=1|2|3, min_copies=default|1|2|3, ec=none|K+M, disk=any|ssd|hdd, remote=none|NAME, unit=none|1MiB|...|16MiB or readahead=adaptive|none|1MiB|...|64MiB", w)
+		case key == "consistency":
+			if value != "strict" && value != "relaxed" {
+				return class, fmt.Errorf("consistency is %q: it must be strict or relaxed", value)
+			}
+			class.Consistency = value
+		case key == "copies":
+			n, err := strconv.ParseUint(value, 10, 8)
+			if err != nil || n < 1 || n > 3 {
+				return class, fmt.Errorf("copies is %q: it must be 1, 2 or 3", value)
+			}
+			class.Copies = uint8(n)
+		case key == "min_copies":
+			n := slices.Index([]string{"default", "1", "2", "3"}, value)
+			if n < 0 {
+				return class, fmt.Errorf("min_copies is %q: it must be 1, 2, 3 or default", value)
+			}
+			class.MinCopies = new(uint8(n))
+		case key == "ec":
+			code, err := cluster.ParseCode(value)
+			if err != nil {
+				return class, err
+			}
+			class.Code = code.String()
+		case key == "disk":
+			disk, err := cluster.ParseDiskClass(value)
+			if err != nil {
+				return class, err
+			}
+			class.Disk = disk.String()
+		case key == "unit":
+			if size, err := conf.ParseSize(value); err == nil {
+				value = size.String()
+			} else if value != "none" {
+				return class, fmt.Errorf("unit: %w", err)
+			}
+			unit, err := cluster.ParseStripeUnit(value)
+			if err != nil {
+				return class, err
+			}
+			class.Unit = unit.String()
+		case key == "readahead":
+			if size, err := conf.ParseSize(value); err == nil {
+				value = size.String()
+			}
+			ahead, err := cluster.ParseReadAhead(value)
+			if err != nil {
+				return class, err
+			}
+			class.ReadAhead = ahead.String()
+		case key == "remote":
+			if _, class.Remote, _ = strings.Cut(w, "="); value == "" { // a name keeps its case
+				return class, errors.New("remote is empty: it must be a name from `hawser remote list`, or none")
+			}
+		case key == "remote_after":
+			after, err := api.ParseRemoteAfter(value)
+			if err != nil {
+				return class, err
+			}
+			class.RemoteAfter = after.String()
+		default:
+			return class, fmt.Errorf("unknown class key %q: use consistency, copies, min_copies, ec, disk, unit, readahead, remote or remote_after", key)
+		}
+	}
+	return class, nil
 }

@@ -129,7 +129,7 @@ func TestOtherText(t *testing.T) {
 	writeSummary(&b, api.CheckSummary{Volumes: 1, Inodes: 2, Blobs: 3, Copies: 9})
 	writeSummary(&b, api.CheckSummary{Volumes: 1, Inodes: 2, Blobs: 3, Copies: 9, Problems: 4, Unused: 5, Skipped: []cluster.StoreID{2, 7}})
 	fmt.Fprintln(&b)
-	writeAddresses(&b, sample().Cluster.Identities)
+	asTable(addressRows)(&b, sample().Cluster.Identities)
 	golden(t, "other.txt", b.String())
 }
 

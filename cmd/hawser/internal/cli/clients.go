@@ -6,30 +6,24 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
 )
 
-func (s *shared) clients() *cobra.Command {
+func clientsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "clients", Short: "List the cluster's NFS clients", Args: cobra.NoArgs,
 		Long: "List the addresses that hold an NFSv4 lease or sent a request in the last hour. Each node counts\n" +
 			"from when it first saw the client.",
 		Example: "  hawser clients\n  hawser clients -o json",
 	}
-	return s.reportCommand(cmd, func(ctx context.Context, c *api.Client, w io.Writer, _ []string) error {
-		list, err := c.Clients(ctx)
-		if err != nil {
-			return err
-		}
-		return s.print(w, list, func(w io.Writer) {
-			writeClients(w, list.Clients)
-			writeMissing(cmd.ErrOrStderr(), list.Missing)
-		})
+	return report(cmd, time.Minute, func(ctx context.Context, c *call) (monitor.Clients, error) { return c.Clients(ctx) }, func(w io.Writer, list monitor.Clients) {
+		writeClients(w, list.Clients)
+		writeMissing(cmd.ErrOrStderr(), list.Missing)
 	})
 }
 

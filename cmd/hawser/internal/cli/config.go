@@ -18,59 +18,52 @@ type configReport struct {
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-func (s *shared) configVerb() *cobra.Command {
+func configCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "config", Short: "Check and show configuration files"}
 	cmd.AddCommand(
-		s.setFlag(s.outputFlag(&cobra.Command{
+		withOverrides(withJSON(&cobra.Command{
 			Use: "check [FILE]", Short: "Validate a configuration", Args: cobra.MaximumNArgs(1),
-			RunE: s.checkConfig,
+			RunE: checkConfig,
 		})),
-		s.setFlag(s.outputFlag(&cobra.Command{
+		withOverrides(withJSON(&cobra.Command{
 			Use: "show [FILE]", Short: "Show the effective configuration, and where each value came from", Args: cobra.MaximumNArgs(1),
 			RunE: func(cmd *cobra.Command, args []string) error {
-				c, sources, err := s.loadConfigArg(cmd, args)
+				c, sources, err := loadConfigArg(cmd, args)
 				if err != nil {
 					return fmt.Errorf("invalid configuration:\n%w", err)
 				}
-				return s.printConfig(cmd.OutOrStdout(), c, sources)
+				return printConfig(cmd, c, sources)
 			},
 		})),
-		s.outputFlag(&cobra.Command{
+		withJSON(&cobra.Command{
 			Use: "defaults", Short: "Print a commented configuration file with every default", Args: cobra.NoArgs,
 			RunE: func(cmd *cobra.Command, _ []string) error {
-				return s.printConfig(cmd.OutOrStdout(), conf.Default(), nil)
+				return printConfig(cmd, conf.Default(), nil)
 			},
 		}),
 	)
 	return cmd
 }
 
-// setFlag adds --set to a command that loads the configuration.
-func (s *shared) setFlag(cmd *cobra.Command) *cobra.Command {
-	cmd.Flags().StringArrayVar(&s.overrides, "set", nil, "override a setting of the file and the environment, as `KEY=VALUE`; can be repeated")
-	return cmd
-}
-
 // loadConfigArg loads the optional FILE argument and prints its warnings.
-func (s *shared) loadConfigArg(cmd *cobra.Command, args []string) (conf.Config, conf.Sources, error) {
-	file := s.configFile()
+func loadConfigArg(cmd *cobra.Command, args []string) (conf.Config, conf.Sources, error) {
+	source := configOf(cmd)
+	file := source.file()
 	if len(args) > 0 {
 		file = args[0]
 	}
-	c, sources, err := conf.LoadWith(file, s.overrides)
-	for _, warning := range c.Warnings {
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
-	}
+	c, sources, err := conf.LoadWith(file, source.overrides)
+	writeEach(cmd.ErrOrStderr(), "warning:", c.Warnings)
 	return c, sources, err
 }
 
-func (s *shared) checkConfig(cmd *cobra.Command, args []string) error {
-	c, _, invalid := s.loadConfigArg(cmd, args)
+func checkConfig(cmd *cobra.Command, args []string) error {
+	c, _, invalid := loadConfigArg(cmd, args)
 	report := configReport{Valid: invalid == nil, Warnings: c.Warnings}
 	if invalid != nil {
 		report.Errors = strings.Split(invalid.Error(), "\n")
 	}
-	err := s.print(cmd.OutOrStdout(), report, func(w io.Writer) {
+	err := printResult(cmd, report, func(w io.Writer) {
 		if report.Valid {
 			fmt.Fprintln(w, "the configuration is valid")
 		}
@@ -82,7 +75,7 @@ func (s *shared) checkConfig(cmd *cobra.Command, args []string) error {
 }
 
 // printConfig writes c as YAML or JSON. Both forms load as a configuration file.
-func (s *shared) printConfig(w io.Writer, c conf.Config, sources conf.Sources) error {
+func printConfig(cmd *cobra.Command, c conf.Config, sources conf.Sources) error {
 	text := conf.YAMLWithSources(c, sources)
 	var sections map[string]map[string]any
 	if err := yaml.Unmarshal([]byte(text), &sections); err != nil {
@@ -94,5 +87,5 @@ func (s *shared) printConfig(w io.Writer, c conf.Config, sources conf.Sources) e
 			sections["x-sources"][path] = source
 		}
 	}
-	return s.print(w, sections, func(w io.Writer) { fmt.Fprint(w, text) })
+	return printResult(cmd, sections, func(w io.Writer) { fmt.Fprint(w, text) })
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/hawserfs/hawser/tools/conformance"
 )
 
-func (s *shared) conformance() *cobra.Command {
+func conformanceCommand() *cobra.Command {
 	cfg := conformance.Config{}
 	var minors []int
 	var run string
@@ -40,7 +40,7 @@ func (s *shared) conformance() *cobra.Command {
 			}
 		}
 		if list {
-			return s.listRules(cmd.OutOrStdout(), cfg.Run)
+			return listRules(cmd, cfg.Run)
 		}
 		if len(args) == 0 {
 			return fmt.Errorf("missing argument SERVER: use HOST/DIR or HOST:PORT/DIR")
@@ -57,7 +57,7 @@ func (s *shared) conformance() *cobra.Command {
 			cfg.Minors = append(cfg.Minors, uint32(m))
 		}
 		out := cmd.OutOrStdout()
-		if s.output != "json" {
+		if !wantsJSON(cmd) {
 			cfg.Report = func(r conformance.Result) {
 				if r.Outcome != conformance.Passed {
 					fmt.Fprintln(out, r.String())
@@ -68,7 +68,7 @@ func (s *shared) conformance() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		err = s.print(out, rep, func(w io.Writer) {
+		err = printResult(cmd, rep, func(w io.Writer) {
 			fmt.Fprintf(w, "%d passed, %d failed, %d skipped\n", rep.Passed, rep.Failed, rep.Skipped)
 		})
 		if err == nil && rep.Failed > 0 {
@@ -76,11 +76,11 @@ func (s *shared) conformance() *cobra.Command {
 		}
 		return err
 	}
-	return s.outputFlag(cmd)
+	return withJSON(cmd)
 }
 
 // listRules writes the rules that match.
-func (s *shared) listRules(w io.Writer, run *regexp.Regexp) error {
+func listRules(cmd *cobra.Command, run *regexp.Regexp) error {
 	type rule struct {
 		Name     string   `json:"name"`
 		Section  string   `json:"section"`
@@ -99,7 +99,7 @@ func (s *shared) listRules(w io.Writer, run *regexp.Regexp) error {
 		}
 		rules = append(rules, r)
 	}
-	return s.print(w, rules, func(w io.Writer) {
+	return printResult(cmd, rules, func(w io.Writer) {
 		for _, r := range rules {
 			fmt.Fprintf(w, "%s (%s) %v\n", r.Name, r.Section, r.Versions)
 		}

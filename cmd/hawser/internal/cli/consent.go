@@ -12,8 +12,6 @@ import (
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
-
-	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
 // maxNamedLosses is how many names a description of deletions lists.
@@ -24,26 +22,24 @@ const graceHelp = "A change that deletes existing data lists it, and asks on a t
 
 // A lossFunc describes the data or redundancy that a command would give up. It returns
 // nothing if the request is invalid, because the command itself reports that.
-type lossFunc func(ctx context.Context, c *api.Client, args []string) []string
+type lossFunc func(ctx context.Context, c *call) []string
 
 // askBeforeLoss makes cmd show its losses before it runs, and ask on a terminal. Elsewhere
 // the command proceeds without a question. It adds --yes, and sets confirmed if that flag
 // was given or the user agreed.
-func (s *shared) askBeforeLoss(cmd *cobra.Command, confirmed *bool, describe lossFunc) *cobra.Command {
+func askBeforeLoss(cmd *cobra.Command, confirmed *bool, describe lossFunc) *cobra.Command {
 	cmd.Flags().BoolVar(confirmed, "yes", false, "confirm that the change may delete data or reduce redundancy at once")
 	run := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var losses []string
-		if err := with(cmd.Context(), time.Minute, s.dial, func(ctx context.Context, c *api.Client) error {
-			losses = describe(ctx, c, args)
+		if err := callServer(cmd, args, time.Minute, func(ctx context.Context, c *call) error {
+			losses = describe(ctx, c)
 			return nil
 		}); err != nil {
 			return err
 		}
 		in, out := cmd.InOrStdin(), cmd.ErrOrStderr()
-		for _, loss := range losses {
-			fmt.Fprintln(out, "warning:", loss)
-		}
+		writeEach(out, "warning:", losses)
 		if len(losses) > 0 && !*confirmed && interactive(in, out) {
 			if err := askToContinue(in, out); err != nil {
 				return err

@@ -9,8 +9,6 @@ import (
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
-
-	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
 // terminalWith returns a pseudo-terminal on which a user has typed some text.
@@ -50,9 +48,8 @@ func TestAskBeforeLoss(t *testing.T) {
 			var ran, confirmed bool
 			var shown strings.Builder
 			cmd := &cobra.Command{SilenceUsage: true, RunE: func(*cobra.Command, []string) error { ran = true; return nil }}
-			s := &shared{socket: t.TempDir() + "/unused"}
-			s.askBeforeLoss(cmd, &confirmed, func(context.Context, *api.Client, []string) []string { return x.losses })
-			cmd.SetArgs(append([]string{}, x.args...))
+			askBeforeLoss(withSocket(cmd), &confirmed, func(context.Context, *call) []string { return x.losses })
+			cmd.SetArgs(append([]string{"--socket", t.TempDir() + "/unused"}, x.args...))
 			cmd.SetIn(strings.NewReader("y\n"))
 			cmd.SetErr(&shown)
 			if x.typed != "" {

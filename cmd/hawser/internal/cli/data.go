@@ -14,13 +14,13 @@ import (
 	"github.com/hawserfs/hawser/conf"
 )
 
-func (s *shared) data() *cobra.Command {
+func dataCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "data", Short: "Access the data of stopped nodes"}
-	cmd.AddCommand(s.export(), s.serveData())
+	cmd.AddCommand(dataExport(), dataServe())
 	return cmd
 }
 
-func (s *shared) export() *cobra.Command {
+func dataExport() *cobra.Command {
 	var req offline.ExportRequest
 	cmd := &cobra.Command{
 		Use: "export --to DIR [CONFIG...]", Short: "Export files from stopped nodes to a local directory",
@@ -46,7 +46,7 @@ func (s *shared) export() *cobra.Command {
 		if req.Path != "" && req.Volume == "" {
 			return errors.New("--path requires --volume")
 		}
-		found := s.newFindings(cmd, "missing:")
+		found := newFindings(cmd, "missing:")
 		sum, err := offline.Export(cmd.Context(), req, found.add, func(line string) {
 			fmt.Fprintln(cmd.ErrOrStderr(), line)
 		})
@@ -54,7 +54,7 @@ func (s *shared) export() *cobra.Command {
 			offline.ExportSummary
 			*findings
 		}{sum, found}
-		err = errors.Join(err, s.print(cmd.OutOrStdout(), result, func(w io.Writer) {
+		err = errors.Join(err, printResult(cmd, result, func(w io.Writer) {
 			fmt.Fprintf(w, "%d files complete, %d incomplete, %d directories, links and others; %s written by this run\n",
 				sum.Files, sum.Damaged, sum.Others, humanize.IBytes(sum.Bytes))
 		}))
@@ -66,7 +66,7 @@ func (s *shared) export() *cobra.Command {
 		}
 		return nil
 	}
-	return s.outputFlag(cmd)
+	return withJSON(cmd)
 }
 
 // stoppedNodeFlags defines --data and --disk. The returned function adds the directories

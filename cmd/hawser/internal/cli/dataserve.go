@@ -20,7 +20,7 @@ type serveReport struct {
 	Mount   string   `json:"mount"`
 }
 
-func (s *shared) serveData() *cobra.Command {
+func dataServe() *cobra.Command {
 	var req offline.OpenRequest
 	cmd := &cobra.Command{
 		Use: "serve [CONFIG...]", Short: "Serve the files of stopped nodes read-only over NFSv3",
@@ -60,7 +60,7 @@ func (s *shared) serveData() *cobra.Command {
 			for _, v := range volumes {
 				r.Volumes = append(r.Volumes, v.Name)
 			}
-			err := s.print(cmd.OutOrStdout(), r, func(w io.Writer) {
+			err := printResult(cmd, r, func(w io.Writer) {
 				fmt.Fprintf(w, "Serving %s read-only on %s. Mount with:\n\n    %s\n\nTo stop, unmount and press Ctrl-C.\n",
 					strings.Join(r.Volumes, ", "), r.Address, r.Mount)
 			})
@@ -70,7 +70,7 @@ func (s *shared) serveData() *cobra.Command {
 			return rescue.Serve(cmd.Context(), ln, volumes, missing)
 		})
 	}
-	return s.outputFlag(cmd)
+	return withJSON(cmd)
 }
 
 // rescueMountCommand returns a mount command that needs no portmapper or lock manager.

@@ -6,7 +6,7 @@ import (
 )
 
 func TestDataServeDefaultsToLoopback(t *testing.T) {
-	listen := new(shared).serveData().Flag("listen").DefValue
+	listen := dataServe().Flag("listen").DefValue
 	if addr, err := netip.ParseAddrPort(listen); err != nil || !addr.Addr().IsLoopback() {
 		t.Errorf("got %q, %v; want a loopback address", listen, err)
 	}

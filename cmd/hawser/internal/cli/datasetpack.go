@@ -12,7 +12,7 @@ import (
 	"github.com/hawserfs/hawser/tools/bench"
 )
 
-func (s *shared) datasetPack() *cobra.Command {
+func datasetPack() *cobra.Command {
 	o := webdataset.Options{ShardSize: 256 << 20}
 	cmd := &cobra.Command{
 		Use: "pack SRC DST", Short: "Pack small files into WebDataset tar shards", Args: cobra.ExactArgs(2),
@@ -38,7 +38,7 @@ func (s *shared) datasetPack() *cobra.Command {
 		if err != nil {
 			return withResumeHint(err)
 		}
-		return s.print(cmd.OutOrStdout(), r, func(w io.Writer) {
+		return printResult(cmd, r, func(w io.Writer) {
 			fmt.Fprintf(w, "packed %d samples (%d files, %s) into %s/shard-{000000..%06d}.tar\n",
 				r.Samples, r.Files, humanize.IBytes(uint64(r.Bytes)), strings.TrimRight(o.Dest, "/"), len(r.Shards)-1)
 			if r.Reused > 0 {
@@ -49,5 +49,5 @@ func (s *shared) datasetPack() *cobra.Command {
 			}
 		})
 	}
-	return s.outputFlag(cmd)
+	return withJSON(cmd)
 }

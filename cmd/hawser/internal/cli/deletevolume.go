@@ -13,7 +13,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
-func deleteVolume(client func() (*api.Client, error)) *cobra.Command {
+func volumeDelete() *cobra.Command {
 	var now, yes bool
 	cmd := &cobra.Command{
 		Use: "delete NAME", Short: "Delete a volume; it can be restored until it is purged", Args: cobra.ExactArgs(1),
@@ -21,36 +21,27 @@ func deleteVolume(client func() (*api.Client, error)) *cobra.Command {
 			"volumes are unaffected. Until volumes.keep_deleted has passed, `hawser volume undelete` restores it.\n\n" +
 			"--now purges the data immediately and permanently, even if the volume is already deleted. The\n" +
 			"command asks for confirmation unless you pass --yes.",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			w := cmd.OutOrStdout()
-			// The prompt does not count against the timeout.
-			if !yes {
-				if err := with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *api.Client) error {
-					return describeLoss(ctx, c, w, args[0], now)
-				}); err != nil {
-					return err
-				}
-				if err := confirm(w, cmd.InOrStdin(), "the volume", args[0]); err != nil {
-					return err
-				}
-			}
-			return with(cmd.Context(), time.Minute, client, func(ctx context.Context, c *api.Client) error {
-				v, err := c.DeleteVolume(ctx, api.VolumeRequest{Volume: args[0], Now: now})
-				if err != nil {
-					return err
-				}
-				if v.Until == nil {
-					fmt.Fprintf(w, "Volume %s is permanently deleted. Its space is reclaimed in the background.\n", v.Name)
-					return nil
-				}
-				fmt.Fprintf(w, "Volume %s is deleted. Until %s, `hawser volume undelete %d` restores it.\n", v.Name, v.Until.Format(time.RFC3339), v.ID)
-				return nil
-			})
-		},
 	}
 	cmd.Flags().BoolVar(&now, "now", false, "purge the data immediately; this cannot be undone")
 	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
-	return cmd
+	return action(cmd, time.Minute, func(ctx context.Context, c *call) error {
+		if !yes {
+			if err := describeLoss(ctx, c.Client, c.out, c.args[0], now); err != nil {
+				return err
+			}
+			if err := confirm(c.out, cmd.InOrStdin(), "the volume", c.args[0]); err != nil {
+				return err
+			}
+		}
+		// The prompt does not count against the timeout.
+		return c.bounded(func(ctx context.Context) error {
+			v, err := c.DeleteVolume(ctx, api.VolumeRequest{Volume: c.args[0], Now: now})
+			if v.Until == nil {
+				return c.announce(err, "Volume %s is permanently deleted. Its space is reclaimed in the background.", v.Name)
+			}
+			return c.announce(err, "Volume %s is deleted. Until %s, `hawser volume undelete %d` restores it.", v.Name, v.Until.Format(time.RFC3339), v.ID)
+		})
+	})
 }
 
 // describeLoss describes the volume that is about to be deleted or purged.
@@ -77,18 +68,14 @@ func describeLoss(ctx context.Context, c *api.Client, w io.Writer, name string, 
 	return nil
 }
 
-func undeleteVolume(client func() (*api.Client, error)) *cobra.Command {
-	var as string
-	cmd := adminVerb("undelete NAME", "Restore a deleted volume",
-		"If several deleted volumes have the same name, pass the ID from `hawser volume list` as NAME.",
-		cobra.ExactArgs(1), client, func(ctx context.Context, c *api.Client, w io.Writer, args []string) error {
-			v, err := c.UndeleteVolume(ctx, api.VolumeRequest{Volume: args[0], As: volumeName(as)})
-			if err != nil {
-				return err
-			}
-			fmt.Fprintf(w, "Volume %s is restored.\n", v.Name)
-			return nil
-		})
-	cmd.Flags().StringVar(&as, "as", "", "restore the volume under this name")
-	return cmd
+func volumeUndelete() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "undelete NAME", Short: "Restore a deleted volume", Args: cobra.ExactArgs(1),
+		Long: "If several deleted volumes have the same name, pass the ID from `hawser volume list` as NAME.",
+	}
+	as := cmd.Flags().String("as", "", "restore the volume under this name")
+	return action(cmd, time.Minute, func(ctx context.Context, c *call) error {
+		v, err := c.UndeleteVolume(ctx, api.VolumeRequest{Volume: c.args[0], As: volumeName(*as)})
+		return c.announce(err, "Volume %s is restored.", v.Name)
+	})
 }

@@ -39,7 +39,7 @@ const maxDevNodes = 9
 // devStop is how long a node may take to stop before it is killed.
 const devStop = 20 * time.Second
 
-func (s *shared) dev() *cobra.Command {
+func devCommand() *cobra.Command {
 	d := &devCluster{}
 	clean := false
 	limit := 90 * time.Second

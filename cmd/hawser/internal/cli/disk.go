@@ -14,87 +14,84 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
-func (s *shared) disk() *cobra.Command {
+func diskCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "disk", Short: "List, add, replace, drain and remove disks"}
-	client := s.admin(cmd)
-	one := cobra.ExactArgs(1)
-	drain := func(use, short, done string, undo bool) *cobra.Command {
-		return adminVerb(use, short, "", one, client, func(ctx context.Context, c *api.Client, w io.Writer, args []string) error {
-			id, err := storeNumber(args[0])
-			if err == nil {
-				err = c.DrainDisk(ctx, api.DiskRequest{Store: id, Undo: undo})
-			}
-			if err != nil {
-				return err
-			}
-			fmt.Fprintf(w, done, id)
-			return nil
-		})
-	}
-	var force bool
-	remove := adminVerb("remove STORE", "Permanently remove a disk from the cluster", "The command refuses if data or a replica would be lost; --force overrides that and reports the loss.", one, client,
-		func(ctx context.Context, c *api.Client, w io.Writer, args []string) error {
-			id, err := storeNumber(args[0])
-			if err != nil {
-				return err
-			}
-			lost, err := c.RemoveDisk(ctx, api.DiskRequest{Store: id, Force: force})
-			if err != nil {
-				return err
-			}
-			writeLost(w, lost)
-			writeRemoved(w, id, lost)
-			return nil
-		})
-	remove.Flags().BoolVar(&force, "force", false, "remove the disk even if data is lost")
 	cmd.AddCommand(
-		listCommand(s, "List the disks, with the STORE number that identifies each", client, func(c member.Status) []member.StoreStatus { return c.Stores }, storeRows),
-		adminVerb("add DIR", "Add a disk to this node without a restart",
-			"Add DIR to node.disks, then run this command on that node. The server rereads its configuration and\n"+
-				"opens the store in DIR, or creates one. Use it also for a disk that was mounted after the node\n"+
-				"started.", one, client,
-			func(ctx context.Context, c *api.Client, w io.Writer, args []string) error {
-				return addDisk(ctx, c, w, args[0], 0)
-			}),
-		s.replaceDisk(client),
-		drain("drain STORE", "Move all data off a disk", "Store %d is draining. `hawser repair status` shows the progress.\n", false),
-		drain("undrain STORE", "Allow data on a drained disk again", "Store %d accepts data again.\n", true),
-		remove,
+		listCommand("List the disks, with the STORE number that identifies each", func(c member.Status) []member.StoreStatus { return c.Stores }, storeRows),
+		diskAdd(), diskReplace(), diskDrain(), diskUndrain(), diskRemove(),
 	)
-	return cmd
+	return withSocket(cmd)
 }
 
-func storeNumber(arg string) (cluster.StoreID, error) {
-	id, err := strconv.ParseUint(arg, 10, 32)
-	if err != nil || id == 0 {
-		return 0, fmt.Errorf("invalid store ID %q: use a number from `hawser disk list`", arg)
+// storeAction is action for a command whose first argument is a store.
+func storeAction(cmd *cobra.Command, timeout time.Duration, run func(context.Context, *call, cluster.StoreID) error) *cobra.Command {
+	return action(cmd, timeout, func(ctx context.Context, c *call) error {
+		id, err := strconv.ParseUint(c.args[0], 10, 32)
+		if err != nil || id == 0 {
+			return fmt.Errorf("invalid store ID %q: use a number from `hawser disk list`", c.args[0])
+		}
+		return run(ctx, c, cluster.StoreID(id))
+	})
+}
+
+func diskDrain() *cobra.Command {
+	cmd := &cobra.Command{Use: "drain STORE", Short: "Move all data off a disk", Args: cobra.ExactArgs(1)}
+	return storeAction(cmd, time.Minute, func(ctx context.Context, c *call, id cluster.StoreID) error {
+		return c.announce(c.DrainDisk(ctx, api.DiskRequest{Store: id}), "Store %d is draining. `hawser repair status` shows the progress.", id)
+	})
+}
+
+func diskUndrain() *cobra.Command {
+	cmd := &cobra.Command{Use: "undrain STORE", Short: "Allow data on a drained disk again", Args: cobra.ExactArgs(1)}
+	return storeAction(cmd, time.Minute, func(ctx context.Context, c *call, id cluster.StoreID) error {
+		return c.announce(c.DrainDisk(ctx, api.DiskRequest{Store: id, Undo: true}), "Store %d accepts data again.", id)
+	})
+}
+
+func diskRemove() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "remove STORE", Short: "Permanently remove a disk from the cluster", Args: cobra.ExactArgs(1),
+		Long: "The command refuses if data or a replica would be lost; --force overrides that and reports the loss.",
 	}
-	return cluster.StoreID(id), nil
+	force := cmd.Flags().Bool("force", false, "remove the disk even if data is lost")
+	return storeAction(cmd, time.Minute, func(ctx context.Context, c *call, id cluster.StoreID) error {
+		lost, err := c.RemoveDisk(ctx, api.DiskRequest{Store: id, Force: *force})
+		if err != nil {
+			return err
+		}
+		writeEach(c.out, "accepted:", lost.Reasons)
+		writeRemoved(c.out, id, lost)
+		return nil
+	})
+}
+
+func diskAdd() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "add DIR", Short: "Add a disk to this node without a restart", Args: cobra.ExactArgs(1),
+		Long: "Add DIR to node.disks, then run this command on that node. The server rereads its configuration and\n" +
+			"opens the store in DIR, or creates one. Use it also for a disk that was mounted after the node\n" +
+			"started.",
+	}
+	return action(cmd, time.Minute, func(ctx context.Context, c *call) error { return addDisk(ctx, c, c.args[0], 0) })
 }
 
 // addDisk adds a directory to the node as a disk, and prints the result.
-func addDisk(ctx context.Context, c *api.Client, w io.Writer, folder string, replaces cluster.StoreID) error {
+func addDisk(ctx context.Context, c *call, folder string, replaces cluster.StoreID) error {
 	folder, err := filepath.Abs(folder)
 	if err != nil {
 		return err
 	}
 	d, err := c.AddDisk(ctx, api.FolderRequest{Folder: folder, Replaces: replaces})
-	switch {
-	case err != nil:
-		return err
-	case d.Before:
-		fmt.Fprintf(w, "%s is in use as store %d.\n", d.Folder, d.Store)
-	default:
-		fmt.Fprintf(w, "%s is store %d. It accepts new data; run `hawser rebalance` to move existing data to it.\n", d.Folder, d.Store)
+	if d.Before {
+		return c.announce(err, "%s is in use as store %d.", d.Folder, d.Store)
 	}
-	return nil
+	return c.announce(err, "%s is store %d. It accepts new data; run `hawser rebalance` to move existing data to it.", d.Folder, d.Store)
 }
 
-// replaceDisk returns the subcommand that replaces one disk with another.
-func (s *shared) replaceDisk(client func() (*api.Client, error)) *cobra.Command {
-	var every time.Duration
+func diskReplace() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "replace STORE DIR", Short: "Replace a disk with a new disk of this node", Args: cobra.ExactArgs(2),
 		Long: "Add DIR, drain STORE, and remove STORE when it is empty. A failed store is removed immediately. If\n" +
@@ -102,34 +99,25 @@ func (s *shared) replaceDisk(client func() (*api.Client, error)) *cobra.Command 
 			"DIR may be the path of the old disk. A node never creates a store automatically in a path that has\n" +
 			"held one, because an unmounted disk looks like an empty one: check that the new disk is mounted\n" +
 			"first.",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			id, err := storeNumber(args[0])
-			if err != nil {
-				return err
-			}
-			c, err := client()
-			if err != nil {
-				return err
-			}
-			return replaceDisk(cmd.Context(), c, cmd.OutOrStdout(), id, args[1], every)
-		},
 	}
-	cmd.Flags().DurationVar(&every, "every", 2*time.Second, "interval between progress checks")
-	return cmd
+	every := cmd.Flags().Duration("every", 2*time.Second, "interval between progress checks")
+	return storeAction(cmd, noTimeout, func(ctx context.Context, c *call, id cluster.StoreID) error {
+		return replaceDisk(ctx, c, id, c.args[1], *every)
+	})
 }
 
-func replaceDisk(ctx context.Context, c *api.Client, w io.Writer, id cluster.StoreID, folder string, every time.Duration) error {
+func replaceDisk(ctx context.Context, c *call, id cluster.StoreID, folder string, every time.Duration) error {
 	req := api.DiskRequest{Store: id}
 	if _, err := c.DiskNeeded(ctx, req); err != nil {
 		return err // change nothing if the store id is wrong
 	}
-	if err := addDisk(ctx, c, w, folder, id); err != nil {
+	if err := addDisk(ctx, c, folder, id); err != nil {
 		return err
 	}
 	if err := c.DrainDisk(ctx, req); err != nil {
 		return err
 	}
-	for said := ""; ; {
+	for progress := (progressLog{w: c.out}); ; {
 		needed, err := c.DiskNeeded(ctx, req)
 		if err != nil {
 			return err
@@ -137,19 +125,14 @@ func replaceDisk(ctx context.Context, c *api.Client, w io.Writer, id cluster.Sto
 		if len(needed.Reasons) == 0 {
 			break
 		}
-		if now := strings.Join(needed.Reasons, "; "); now != said {
-			fmt.Fprintf(w, "Store %d is draining: %s.\n", id, now)
-			said = now
-		}
-		select {
-		case <-time.After(every):
-		case <-ctx.Done():
+		progress.show(fmt.Sprintf("Store %d is draining: %s.", id, strings.Join(needed.Reasons, "; ")))
+		if !wait.Sleep(ctx, every) {
 			return fmt.Errorf("store %d is still draining; rerun this command to finish, or cancel with `hawser disk undrain %d`: %w", id, id, ctx.Err())
 		}
 	}
 	removed, err := c.RemoveDisk(ctx, req)
 	if err == nil {
-		writeRemoved(w, id, removed)
+		writeRemoved(c.out, id, removed)
 	}
 	return err
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/doctor"
 )
 
-func (s *shared) doctor() *cobra.Command {
+func doctorCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "doctor", Short: "Check a node's setup or a client's mount, and say what to change", Args: cobra.NoArgs,
 		Long: "Check this node's disks, sync latency, clock, ports, limits and security settings. If its server is\n" +
@@ -30,12 +30,12 @@ func (s *shared) doctor() *cobra.Command {
 		case cmd.Flags().Changed("mount"):
 			return usageError(cmd, errors.New("--mount needs a path"))
 		default:
-			report = doctor.Node(cmd.Context(), s.configFile(), s.version)
+			report = doctor.Node(cmd.Context(), configOf(cmd).file(), cmd.Root().Version)
 		}
 		if err := cmd.Context().Err(); err != nil {
 			return fmt.Errorf("interrupted: %w", err)
 		}
-		err := s.print(cmd.OutOrStdout(), report, func(w io.Writer) { writeDoctor(w, report) })
+		err := printResult(cmd, report, func(w io.Writer) { writeDoctor(w, report) })
 		switch report.Status {
 		case doctor.Error:
 			return ExitStatus(2)
@@ -44,7 +44,7 @@ func (s *shared) doctor() *cobra.Command {
 		}
 		return err
 	}
-	return s.outputFlag(cmd)
+	return withJSON(cmd)
 }
 
 func writeDoctor(w io.Writer, r doctor.Report) {

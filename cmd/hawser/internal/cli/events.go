@@ -21,7 +21,7 @@ import (
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
-func (s *shared) events() *cobra.Command {
+func eventsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "events", Short: "List failures, failovers, slow operations and changes", Args: cobra.NoArgs,
 		Long: "List the latest events of all nodes, oldest first. It needs no quorum, and includes the events of\n" +
@@ -33,8 +33,7 @@ func (s *shared) events() *cobra.Command {
 	since := cmd.Flags().String("since", "", "an age such as 2h, or a time such as '2026-01-31 14:00'")
 	kinds := cmd.Flags().StringSlice("kind", nil, "only these kinds: "+nameList(event.Kinds()))
 	follow := cmd.Flags().BoolP("follow", "f", false, "keep printing new events")
-	client := s.admin(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
+	return withJSON(action(cmd, shortTimeout, func(_ context.Context, c *call) (err error) {
 		if q.Since, err = parseSince(*since, time.Now()); err != nil {
 			return err
 		}
@@ -42,7 +41,7 @@ func (s *shared) events() *cobra.Command {
 			q.Kinds = append(q.Kinds, event.Kind(strings.TrimSpace(kind)))
 		}
 		fetch := func() (page monitor.Events, err error) {
-			err = with(cmd.Context(), monitorTimeout, client, func(ctx context.Context, c *api.Client) error {
+			err = c.bounded(func(ctx context.Context) error {
 				if page, err = c.Events(ctx, q); err == nil {
 					q.After, q.Limit = page.Cursor, eventlog.Keep
 				}
@@ -51,7 +50,7 @@ func (s *shared) events() *cobra.Command {
 			return page, err
 		}
 		page, err := fetch()
-		p := eventPrinter{out: cmd.OutOrStdout(), notes: cmd.ErrOrStderr(), json: s.output == "json"}
+		p := eventPrinter{out: cmd.OutOrStdout(), notes: cmd.ErrOrStderr(), json: wantsJSON(cmd)}
 		switch {
 		case err != nil:
 			return err
@@ -60,13 +59,12 @@ func (s *shared) events() *cobra.Command {
 			p.follow(cmd.Context(), fetch)
 			return nil
 		}
-		return s.print(p.out, page, func(w io.Writer) {
+		return printResult(cmd, page, func(w io.Writer) {
 			if p.print(page); len(page.Events) == 0 {
 				fmt.Fprintln(w, "no events")
 			}
 		})
-	}
-	return s.outputFlag(cmd)
+	}))
 }
 
 // parseSince reads an age or a time, which is in now's zone unless it names one.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -41,21 +40,21 @@ Options, with the default first:
 
 Other options of exports(5), such as sync and fsid=, are accepted and have no effect.`
 
-func (s *shared) exportCommand() *cobra.Command {
+func exportCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "export", Short: "Control which clients may use which directories", Long: exportHelp,
 		Example: "  hawser export add /main '192.0.2.0/24(rw)'\n  hawser export list",
 	}
-	cmd.AddCommand(s.exportList(), s.exportApply(), s.exportCheck())
-	cmd.AddCommand(s.exportChange(api.ExportAdd, exportArgs, &cobra.Command{
+	cmd.AddCommand(exportList(), exportApply(), exportCheck())
+	cmd.AddCommand(exportChange(api.ExportAdd, exportArgs, &cobra.Command{
 		Use: "add PATH CLIENT(OPTIONS)...", Short: "Export a directory, or add clients to its export", Args: cobra.MinimumNArgs(2),
 		Example: "  hawser export add /main '192.0.2.0/24(rw)' '*.example.com(ro)'",
 	}))
-	cmd.AddCommand(s.exportChange(api.ExportSet, exportArgs, &cobra.Command{
+	cmd.AddCommand(exportChange(api.ExportSet, exportArgs, &cobra.Command{
 		Use: "set PATH CLIENT(OPTIONS)...", Short: "Export a directory to exactly these clients", Args: cobra.MinimumNArgs(2),
 		Example: "  hawser export set /main/data '@trainers(ro,max_bandwidth=500MiB)'",
 	}))
-	cmd.AddCommand(s.exportChange(api.ExportRemove, exportArgs, &cobra.Command{
+	cmd.AddCommand(exportChange(api.ExportRemove, exportArgs, &cobra.Command{
 		Use: "remove PATH [CLIENT...]", Short: "Remove an export, or some of its clients", Args: cobra.MinimumNArgs(1),
 		Example: "  hawser export remove /main/data\n  hawser export remove /main 192.0.2.0/24",
 	}))
@@ -66,7 +65,7 @@ func exportArgs(args []string) ([]api.Export, error) {
 	return []api.Export{{Path: args[0], Clients: args[1:]}}, nil
 }
 
-func (s *shared) exportApply() *cobra.Command {
+func exportApply() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "apply", Short: "Replace all exports with those in a file", Args: cobra.NoArgs,
 		Long: "Replace all exports with those in a file. If the file has an error, nothing changes.\n" +
@@ -75,19 +74,11 @@ func (s *shared) exportApply() *cobra.Command {
 		Example: "  hawser export apply -f /etc/exports --dry-run\n  hawser export apply -f exports.yaml",
 	}
 	file := cmd.Flags().StringP("file", "f", "", "the exports file, or - for standard input (required)")
-	return s.exportChange(api.ExportApply, func([]string) ([]api.Export, error) {
-		switch *file {
-		case "":
+	return exportChange(api.ExportApply, func([]string) ([]api.Export, error) {
+		if *file == "" {
 			return nil, usageError(cmd, errors.New("missing flag -f FILE"))
-		case "-":
-			return readExports("standard input", cmd.InOrStdin())
 		}
-		f, err := os.Open(*file)
-		if err != nil {
-			return nil, err
-		}
-		defer f.Close()
-		return readExports(*file, f)
+		return readInput(cmd, *file, readExports)
 	}, cmd)
 }
 
@@ -108,40 +99,32 @@ func readExports(name string, r io.Reader) ([]api.Export, error) {
 }
 
 // exportChange makes cmd request an action on the exports that input returns.
-func (s *shared) exportChange(action api.ExportAction, input func(args []string) ([]api.Export, error), cmd *cobra.Command) *cobra.Command {
-	client := s.admin(cmd)
+func exportChange(action api.ExportAction, input func(args []string) ([]api.Export, error), cmd *cobra.Command) *cobra.Command {
 	dryRun := cmd.Flags().Bool("dry-run", false, "show the changes without making them")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		list, err := input(args)
+	return report(cmd, noTimeout, func(ctx context.Context, c *call) (api.ExportChange, error) {
+		list, err := input(c.args)
 		if err != nil {
-			return err
+			return api.ExportChange{}, err
 		}
 		// An unreachable node costs health.takeover_after, which is at most a minute.
-		return with(cmd.Context(), 90*time.Second, client, func(ctx context.Context, c *api.Client) error {
-			change, err := c.ChangeExports(ctx, api.ExportRequest{Action: action, Exports: list, DryRun: *dryRun})
-			if err != nil {
-				return err
-			}
-			return s.print(cmd.OutOrStdout(), change, func(w io.Writer) { writeExportChange(w, &change) })
-		})
-	}
-	return s.outputFlag(cmd)
+		ctx, cancel := context.WithTimeout(ctx, 90*time.Second)
+		defer cancel()
+		return c.ChangeExports(ctx, api.ExportRequest{Action: action, Exports: list, DryRun: *dryRun})
+	}, writeExportChange)
 }
 
 func exportLine(e api.Export) string {
 	return exports.QuotePath(e.Path) + " " + strings.Join(e.Clients, " ")
 }
 
-func writeExportChange(w io.Writer, c *api.ExportChange) {
+func writeExportChange(w io.Writer, c api.ExportChange) {
 	for _, e := range c.Removed {
 		fmt.Fprintln(w, "-", exportLine(e))
 	}
 	for _, e := range c.Added {
 		fmt.Fprintln(w, "+", exportLine(e))
 	}
-	for _, notice := range c.Notices {
-		fmt.Fprintln(w, "notice:", notice)
-	}
+	writeEach(w, "notice:", c.Notices)
 	for _, node := range c.Unconfirmed {
 		fmt.Fprintf(w, "notice: node %s did not respond; it serves no client until it has the change\n", node)
 	}
@@ -152,22 +135,12 @@ func writeExportChange(w io.Writer, c *api.ExportChange) {
 	}
 }
 
-func (s *shared) exportList() *cobra.Command {
+func exportList() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "list", Short: "List the exports in the format of /etc/exports", Args: cobra.NoArgs,
 		Example: "  hawser export list",
 	}
-	client := s.admin(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *api.Client) error {
-			list, err := c.Exports(ctx)
-			if err != nil {
-				return err
-			}
-			return s.print(cmd.OutOrStdout(), list, func(w io.Writer) { writeExports(w, list) })
-		})
-	}
-	return s.outputFlag(cmd)
+	return report(cmd, shortTimeout, func(ctx context.Context, c *call) ([]api.Export, error) { return c.Exports(ctx) }, writeExports)
 }
 
 func writeExports(w io.Writer, list []api.Export) {
@@ -186,23 +159,23 @@ func writeExports(w io.Writer, list []api.Export) {
 	}
 }
 
-func (s *shared) exportCheck() *cobra.Command {
+func exportCheck() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "check CLIENT PATH", Short: "Explain whether a client may use a path", Args: cobra.ExactArgs(2),
 		Long: "Show which export and rule apply to a client, given by address or host name. This node looks\n" +
 			"up the names. The exit status is 0 only if every address of the client is allowed.",
 		Example: "  hawser export check 192.0.2.7 /main/data",
 	}
-	return s.reportCommand(cmd, func(ctx context.Context, c *api.Client, w io.Writer, args []string) error {
-		list, err := c.CheckExport(ctx, args[0], args[1])
+	return withJSON(action(cmd, time.Minute, func(ctx context.Context, c *call) error {
+		list, err := c.CheckExport(ctx, c.args[0], c.args[1])
 		if err == nil {
-			err = s.print(w, list, func(w io.Writer) { writeExportDecisions(w, list) })
+			err = printResult(cmd, list, func(w io.Writer) { writeExportDecisions(w, list) })
 		}
 		if i := slices.IndexFunc(list, func(d api.ExportDecision) bool { return !d.Allowed }); err == nil && i >= 0 {
-			return fmt.Errorf("%s has no access to %s", list[i].Address, args[1])
+			return fmt.Errorf("%s has no access to %s", list[i].Address, c.args[1])
 		}
 		return err
-	})
+	}))
 }
 
 func writeExportDecisions(w io.Writer, list []api.ExportDecision) {
@@ -215,9 +188,7 @@ func writeExportDecisions(w io.Writer, list []api.ExportDecision) {
 		default:
 			fmt.Fprintf(w, "%s: denied\n", d.Address)
 		}
-		for _, step := range d.Steps {
-			fmt.Fprintln(w, " ", step)
-		}
+		writeEach(w, " ", d.Steps)
 		if d.Notice != "" {
 			fmt.Fprintln(w, "notice:", d.Notice)
 		}

@@ -12,34 +12,30 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
-func (s *shared) file() *cobra.Command {
+func fileCommand() *cobra.Command {
 	verify := false
 	cmd := &cobra.Command{
 		Use: "file PATH", Short: "Show a file's extents and the location and health of its replicas", Args: cobra.ExactArgs(1),
 		Long: "PATH starts with the volume name. The exit status is 0 if all replicas are present.",
 	}
-	client := s.admin(cmd)
 	cmd.Flags().BoolVar(&verify, "verify", false, "read every copy and verify its checksums")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		limit := 30 * time.Second
+		limit := shortTimeout
 		if verify {
 			limit = time.Hour
 		}
-		return with(cmd.Context(), limit, client, func(ctx context.Context, c *api.Client) error {
+		return callServer(cmd, args, limit, func(ctx context.Context, c *call) error {
 			f, err := c.File(ctx, args[0], verify)
-			if err != nil {
-				return err
+			if err == nil {
+				err = printResult(cmd, f, func(w io.Writer) { writeFile(w, f) })
 			}
-			if err := s.print(cmd.OutOrStdout(), f, func(w io.Writer) { writeFile(w, f) }); err != nil {
-				return err
-			}
-			if h := f.Health; h.Degraded+h.Lost > 0 {
+			if h := f.Health; err == nil && h.Degraded+h.Lost > 0 {
 				return fmt.Errorf("%d of the file's blobs lack a copy, %d are unreadable: check `hawser status`, then run `hawser scrub` on the file", h.Degraded, h.Lost)
 			}
-			return nil
+			return err
 		})
 	}
-	return s.outputFlag(cmd)
+	return withJSON(withSocket(cmd))
 }
 
 func writeFile(w io.Writer, f api.File) {

@@ -21,8 +21,8 @@ type findings struct {
 	json  bool
 }
 
-func (s *shared) newFindings(cmd *cobra.Command, label string) *findings {
-	return &findings{Findings: []string{}, cmd: cmd, label: label, json: s.output == "json"}
+func newFindings(cmd *cobra.Command, label string) *findings {
+	return &findings{Findings: []string{}, cmd: cmd, label: label, json: wantsJSON(cmd)}
 }
 
 func (f *findings) add(problem string) {
@@ -34,6 +34,15 @@ func (f *findings) add(problem string) {
 	default:
 		f.Omitted++
 		fmt.Fprintln(f.cmd.ErrOrStderr(), f.label, oneLine(problem))
+	}
+}
+
+// event takes an event of a stream, which has either a problem or progress.
+func (f *findings) event(problem, progress string) {
+	if problem != "" {
+		f.add(problem)
+	} else {
+		fmt.Fprintln(f.cmd.ErrOrStderr(), progress)
 	}
 }
 

@@ -3,6 +3,9 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"io"
+	"os"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -49,4 +52,40 @@ func (f parsedFlag[T]) Set(text string) error {
 		return errors.New("out of range")
 	}
 	return nil
+}
+
+// flagText returns the value of a flag, or "" if cmd does not have the flag.
+func flagText(cmd *cobra.Command, name string) string {
+	if f := cmd.Flag(name); f != nil {
+		return f.Value.String()
+	}
+	return ""
+}
+
+// ifChanged returns value if the flag was given, and otherwise nil.
+func ifChanged[T any](cmd *cobra.Command, flag string, value T) *T {
+	if !cmd.Flags().Changed(flag) {
+		return nil
+	}
+	return &value
+}
+
+func flagName(key string) string { return strings.ReplaceAll(key, "_", "-") }
+
+// readInput passes read the file that a flag names, or standard input for "-".
+func readInput[T any](cmd *cobra.Command, file string, read func(name string, r io.Reader) (T, error)) (result T, _ error) {
+	if file == "-" {
+		return read("standard input", cmd.InOrStdin())
+	}
+	f, err := os.Open(file)
+	if err != nil {
+		return result, err
+	}
+	defer f.Close()
+	return read(file, f)
+}
+
+// readUpTo returns a function for readInput that reads at most limit bytes.
+func readUpTo(limit int64) func(string, io.Reader) ([]byte, error) {
+	return func(_ string, r io.Reader) ([]byte, error) { return io.ReadAll(io.LimitReader(r, limit)) }
 }

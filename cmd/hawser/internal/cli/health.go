@@ -9,7 +9,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/health"
 	"github.com/hawserfs/hawser/internal/problem"
 )
@@ -21,7 +20,7 @@ type ExitStatus int
 // Error implements error.
 func (e ExitStatus) Error() string { return fmt.Sprintf("exit status %d", int(e)) }
 
-func (s *shared) health() *cobra.Command {
+func healthCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "health", Short: "Check health for monitoring: exit 0 (OK), 1 (warning) or 2 (critical)", Args: cobra.NoArgs,
 		Long: "Check this node and its view of the cluster. The exit status is:\n\n" +
@@ -31,19 +30,17 @@ func (s *shared) health() *cobra.Command {
 			"               leader; data is unreadable; a volume's writes are blocked or have no space;\n" +
 			"               or a floating address is unserved, or the takeover hook has failed to route it",
 	}
-	client := s.admin(cmd)
-	limit := 8 * time.Second
-	cmd.Flags().DurationVar(&limit, "timeout", limit, "how long to wait for the server")
+	cmd.Flags().Duration("timeout", 8*time.Second, "how long to wait for the server")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		var report health.Report
-		if err := with(cmd.Context(), limit, client, func(ctx context.Context, c *api.Client) error {
+		if err := callServer(cmd, nil, flagTimeout, func(ctx context.Context, c *call) error {
 			st, err := c.Status(ctx)
 			report = health.Assess(st)
 			return err
 		}); err != nil {
 			report = health.Unknown(err)
 		}
-		err := s.print(cmd.OutOrStdout(), report, func(w io.Writer) { writeHealth(w, report) })
+		err := printResult(cmd, report, func(w io.Writer) { writeHealth(w, report) })
 		switch report.Status {
 		case problem.Critical:
 			return ExitStatus(2)
@@ -52,7 +49,7 @@ func (s *shared) health() *cobra.Command {
 		}
 		return err
 	}
-	return s.outputFlag(cmd)
+	return withJSON(withSocket(cmd))
 }
 
 // writeHealth puts the summary on the first line, which monitoring systems display.
@@ -67,7 +64,5 @@ func writeHealth(w io.Writer, r health.Report) {
 	case problem.Critical:
 		fmt.Fprintln(w, "CRITICAL:", strings.Join(r.Critical, "; "))
 	}
-	for _, p := range details {
-		fmt.Fprintln(w, "problem:", p)
-	}
+	writeEach(w, "problem:", details)
 }

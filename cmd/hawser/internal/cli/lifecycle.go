@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"strings"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -15,22 +14,22 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
 )
 
-func (s *shared) lifecycle() *cobra.Command {
+func lifecycleCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "lifecycle", Short: "Copy, move and delete old checkpoints by rule",
 		Long:    "A rule covers the entries of one directory that match a pattern. A subdirectory is one entry.\nEntries that are still being written are neither touched nor counted.",
 		Example: "  hawser lifecycle set /main/run1 --match 'step-*' --keep 3 --dry-run\n  hawser lifecycle list",
 	}
-	cmd.AddCommand(s.lifecycleSet(), s.lifecycleList(), s.lifecycleShow(), s.lifecycleRemove())
+	cmd.AddCommand(lifecycleSet(), lifecycleList(), lifecycleShow(), lifecycleRemove())
 	return cmd
 }
 
 const matchHelp = "the rule's `pattern` for names, such as 'step-*'; optional if the directory has one rule"
 
-func lifecycleFlag(x lifecycle.Setting) string { return strings.ReplaceAll(x.Key, "_", "-") }
-
-// findLifecycleRule returns a directory's rule for a pattern, which has no settings if it is new.
-func findLifecycleRule(ctx context.Context, c *api.Client, path, match string) (api.LifecycleRule, error) {
+// findLifecycleRule returns the rule for a pattern in the directory that is the command's
+// argument. The rule has no settings if it is new.
+func findLifecycleRule(ctx context.Context, c *call, match string) (api.LifecycleRule, error) {
+	path := c.args[0]
 	list, err := c.LifecycleRules(ctx, cmp.Or(path, "/"))
 	for _, r := range list {
 		if r.Match == match || match == "" && len(list) == 1 {
@@ -43,7 +42,7 @@ func findLifecycleRule(ctx context.Context, c *api.Client, path, match string) (
 	return api.LifecycleRule{Path: path, Rule: lifecycle.Rule{Match: match}}, err
 }
 
-func (s *shared) lifecycleSet() *cobra.Command {
+func lifecycleSet() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "set PATH", Short: "Create or change a rule", Args: cobra.ExactArgs(1),
 		Long: "Change the given settings and keep the others; the value none turns one off. A new rule applies\n" +
@@ -57,15 +56,15 @@ func (s *shared) lifecycleSet() *cobra.Command {
 	dryRun := cmd.Flags().Bool("dry-run", false, "show what the rule would do now, and change nothing")
 	for _, x := range new(lifecycle.Rule).Settings() {
 		if x.Bool {
-			cmd.Flags().Bool(lifecycleFlag(x), false, x.Help)
+			cmd.Flags().Bool(flagName(x.Key), false, x.Help)
 		} else {
-			cmd.Flags().String(lifecycleFlag(x), "", x.Help)
+			cmd.Flags().String(flagName(x.Key), "", x.Help)
 		}
 	}
 	var confirmed bool
 	var graceUntil time.Time
-	s.reportCommand(cmd, func(ctx context.Context, c *api.Client, w io.Writer, args []string) error {
-		r, err := findLifecycleRule(ctx, c, args[0], *match)
+	withJSON(action(cmd, time.Minute, func(ctx context.Context, c *call) error {
+		r, err := findLifecycleRule(ctx, c, *match)
 		if err != nil {
 			return err
 		}
@@ -73,7 +72,7 @@ func (s *shared) lifecycleSet() *cobra.Command {
 			return err
 		}
 		if *dryRun {
-			return s.previewLifecycle(ctx, c, w, r, "dry run: nothing was changed\n")
+			return previewLifecycle(ctx, c, r, "dry run: nothing was changed\n")
 		}
 		r.Confirmed = confirmed
 		if r, err = c.SetLifecycleRule(ctx, r); err != nil {
@@ -82,16 +81,16 @@ func (s *shared) lifecycleSet() *cobra.Command {
 		if !confirmed {
 			writeGrace(cmd.ErrOrStderr(), graceUntil)
 		}
-		return s.print(w, r, func(w io.Writer) { fmt.Fprintln(w, "set", describeLifecycleRule(r)) })
-	})
-	return s.askBeforeLoss(cmd, &confirmed, func(ctx context.Context, c *api.Client, args []string) (losses []string) {
+		return printResult(cmd, r, func(w io.Writer) { fmt.Fprintln(w, "set", describeLifecycleRule(r)) })
+	}))
+	return askBeforeLoss(cmd, &confirmed, func(ctx context.Context, c *call) (losses []string) {
 		if *dryRun {
 			return nil
 		}
-		old, err := findLifecycleRule(ctx, c, args[0], *match)
+		old, err := findLifecycleRule(ctx, c, *match)
 		next := old
 		if err == nil && old.Describe() != "" && readLifecycleFlags(cmd, &next) == nil {
-			losses, graceUntil = ruleChangeLosses(ctx, c, old, next)
+			losses, graceUntil = ruleChangeLosses(ctx, c.Client, old, next)
 		}
 		return losses
 	})
@@ -99,7 +98,7 @@ func (s *shared) lifecycleSet() *cobra.Command {
 
 func readLifecycleFlags(cmd *cobra.Command, r *api.LifecycleRule) error {
 	for _, x := range r.Settings() {
-		if f := cmd.Flag(lifecycleFlag(x)); f.Changed {
+		if f := cmd.Flag(flagName(x.Key)); f.Changed {
 			if err := x.Set(f.Value.String()); err != nil {
 				return fmt.Errorf("--%s is %q: %w", f.Name, f.Value, err)
 			}
@@ -112,25 +111,25 @@ func describeLifecycleRule(r api.LifecycleRule) string {
 	return fmt.Sprintf("rule for %q in %s: %s", r.Match, quoteUnprintable(r.Path), quoteUnprintable(r.Describe()))
 }
 
-func (s *shared) lifecycleShow() *cobra.Command {
+func lifecycleShow() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "show PATH", Short: "Show what a rule does with each entry, and why", Args: cobra.ExactArgs(1),
 		Example: "  hawser lifecycle show /main/run1",
 	}
 	match := cmd.Flags().String("match", "", matchHelp)
-	return s.reportCommand(cmd, func(ctx context.Context, c *api.Client, w io.Writer, args []string) error {
-		r, err := findLifecycleRule(ctx, c, args[0], *match)
+	return withJSON(action(cmd, time.Minute, func(ctx context.Context, c *call) error {
+		r, err := findLifecycleRule(ctx, c, *match)
 		if err != nil {
 			return err
 		}
 		if r.Describe() == "" {
 			return fmt.Errorf("%q has no rule for %q: see `hawser lifecycle list`", r.Path, r.Match)
 		}
-		return s.previewLifecycle(ctx, c, w, r, "")
-	})
+		return previewLifecycle(ctx, c, r, "")
+	}))
 }
 
-func (s *shared) previewLifecycle(ctx context.Context, c *api.Client, w io.Writer, r api.LifecycleRule, footer string) error {
+func previewLifecycle(ctx context.Context, c *call, r api.LifecycleRule, footer string) error {
 	p, err := c.PreviewLifecycleRule(ctx, r)
 	if err != nil {
 		return err
@@ -138,7 +137,7 @@ func (s *shared) previewLifecycle(ctx context.Context, c *api.Client, w io.Write
 	if p.Missing {
 		return fmt.Errorf("there is no directory %q", r.Path)
 	}
-	return s.print(w, p, func(w io.Writer) {
+	return printResult(c.cmd, p, func(w io.Writer) {
 		fmt.Fprintln(w, describeLifecycleRule(r))
 		t := newTable(w)
 		fmt.Fprintln(t, "ENTRY\tMODIFIED\tFILES\tSIZE\tACTION\tREASON")
@@ -168,35 +167,31 @@ func lifecycleAction(e lifecycle.Entry) (action string) {
 	return action + "keep"
 }
 
-func (s *shared) lifecycleList() *cobra.Command {
-	return s.reportCommand(&cobra.Command{
+func lifecycleList() *cobra.Command {
+	return report(&cobra.Command{
 		Use: "list", Short: "List the rules and their progress", Args: cobra.NoArgs, Example: "  hawser lifecycle list",
-	}, func(ctx context.Context, c *api.Client, w io.Writer, _ []string) error {
-		list, err := c.LifecycleRules(ctx, "")
-		if err != nil {
-			return err
+	}, time.Minute, func(ctx context.Context, c *call) ([]api.LifecycleStatus, error) {
+		return c.LifecycleRules(ctx, "")
+	}, func(w io.Writer, list []api.LifecycleStatus) {
+		if len(list) == 0 {
+			fmt.Fprintln(w, "no lifecycle rules")
 		}
-		return s.print(w, list, func(w io.Writer) {
-			if len(list) == 0 {
-				fmt.Fprintln(w, "no lifecycle rules")
+		for _, r := range list {
+			state := "waiting for the first scan"
+			if !r.Scanned.IsZero() {
+				state = "last scan: " + humanize.Time(r.Scanned)
 			}
-			for _, r := range list {
-				state := "waiting for the first scan"
-				if !r.Scanned.IsZero() {
-					state = "last scan: " + humanize.Time(r.Scanned)
-				}
-				fmt.Fprintf(w, "%s\n  matched: %d, skipped: %d; in total copied: %d, moved: %d, deleted: %d (%s)\n  %s\n", describeLifecycleRule(r.LifecycleRule),
-					r.Entries, r.Skipped, r.Copied, r.Moved, r.Deleted, humanize.IBytes(r.DeletedBytes), quoteUnprintable(cmp.Or(r.Error, r.Activity, state)))
-				if r.Postponed > 0 {
-					fmt.Fprintf(w, "  to delete: %d; ", r.Postponed)
-					writeGrace(w, r.GraceUntil)
-				}
+			fmt.Fprintf(w, "%s\n  matched: %d, skipped: %d; in total copied: %d, moved: %d, deleted: %d (%s)\n  %s\n", describeLifecycleRule(r.LifecycleRule),
+				r.Entries, r.Skipped, r.Copied, r.Moved, r.Deleted, humanize.IBytes(r.DeletedBytes), quoteUnprintable(cmp.Or(r.Error, r.Activity, state)))
+			if r.Postponed > 0 {
+				fmt.Fprintf(w, "  to delete: %d; ", r.Postponed)
+				writeGrace(w, r.GraceUntil)
 			}
-		})
+		}
 	})
 }
 
-func (s *shared) lifecycleRemove() *cobra.Command {
+func lifecycleRemove() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "remove PATH", Short: "Remove a rule; the entries and their copies stay", Args: cobra.ExactArgs(1),
 		Long:    "Remove a rule. Other rules then apply to the entries that they skipped because of it.\n\n" + graceHelp,
@@ -204,22 +199,19 @@ func (s *shared) lifecycleRemove() *cobra.Command {
 	}
 	match := cmd.Flags().String("match", "", matchHelp)
 	var confirmed bool
-	s.reportCommand(cmd, func(ctx context.Context, c *api.Client, w io.Writer, args []string) error {
-		r, err := findLifecycleRule(ctx, c, args[0], *match)
+	report(cmd, time.Minute, func(ctx context.Context, c *call) (api.LifecycleRule, error) {
+		r, err := findLifecycleRule(ctx, c, *match)
 		if err != nil {
-			return err
+			return r, err
 		}
 		r.Confirmed = confirmed
-		if r, err = c.RemoveLifecycleRule(ctx, r); err != nil {
-			return err
-		}
-		return s.print(w, r, func(w io.Writer) { fmt.Fprintln(w, "removed", describeLifecycleRule(r)) })
-	})
-	return s.askBeforeLoss(cmd, &confirmed, func(ctx context.Context, c *api.Client, args []string) []string {
-		r, err := findLifecycleRule(ctx, c, args[0], *match)
+		return c.RemoveLifecycleRule(ctx, r)
+	}, func(w io.Writer, r api.LifecycleRule) { fmt.Fprintln(w, "removed", describeLifecycleRule(r)) })
+	return askBeforeLoss(cmd, &confirmed, func(ctx context.Context, c *call) []string {
+		r, err := findLifecycleRule(ctx, c, *match)
 		if err != nil {
 			return nil
 		}
-		return ruleRemovalLosses(ctx, c, r)
+		return ruleRemovalLosses(ctx, c.Client, r)
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
@@ -11,10 +12,26 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
-// volumeNames returns the volume that args names, or else all live volumes.
-func volumeNames(ctx context.Context, c *api.Client, args []string) (names []string, _ error) {
-	if len(args) > 0 {
-		return []string{volumeName(args[0])}, nil
+// listByVolume concatenates the lists of the volume that the command names, or of all live volumes.
+func listByVolume[T any](ctx context.Context, c *call, listOf func(ctx context.Context, volume string) ([]T, error)) ([]T, error) {
+	names, err := volumeNames(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	list := []T{}
+	for _, name := range names {
+		more, err := listOf(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		list = append(list, more...)
+	}
+	return list, nil
+}
+
+func volumeNames(ctx context.Context, c *call) (names []string, _ error) {
+	if len(c.args) > 0 {
+		return []string{volumeName(c.args[0])}, nil
 	}
 	all, err := c.Volumes(ctx)
 	for _, v := range all {
@@ -25,59 +42,47 @@ func volumeNames(ctx context.Context, c *api.Client, args []string) (names []str
 	return names, err
 }
 
-func (s *shared) classList(client func() (*api.Client, error)) *cobra.Command {
-	cmd := adminVerb("list [VOLUME]", "List each volume's class, and the directories whose class differs from their parent's",
-		"List each volume's class, and the directories whose class differs from their parent's. This reads\nall of a volume's inodes.",
-		cobra.MaximumNArgs(1), client, func(ctx context.Context, c *api.Client, w io.Writer, args []string) error {
-			volumes, err := volumeNames(ctx, c, args)
-			if err != nil {
-				return err
-			}
-			list := []api.Class{}
-			for _, v := range volumes {
-				roots, err := c.ClassRoots(ctx, v)
-				if err != nil {
-					return err
-				}
-				for _, dir := range append([]api.FilePath{api.NewFilePath("/" + v)}, roots...) {
-					class, err := c.Class(ctx, dir.Exact())
-					if err != nil {
-						return err
-					}
-					list = append(list, class)
-				}
-			}
-			return s.print(w, list, func(w io.Writer) {
-				for _, class := range list {
-					class.Path = quoteUnprintable(class.Path)
-					writeClass(w, class)
-				}
-			})
+func classList() *cobra.Command {
+	const short = "List each volume's class, and the directories whose class differs from their parent's"
+	cmd := &cobra.Command{
+		Use: "list [VOLUME]", Short: short, Args: cobra.MaximumNArgs(1),
+		Long:    short + ". This reads\nall of a volume's inodes.",
+		Example: "  hawser class list\n  hawser class list main",
+	}
+	return report(cmd, time.Minute, func(ctx context.Context, c *call) ([]api.Class, error) {
+		return listByVolume(ctx, c, func(ctx context.Context, volume string) ([]api.Class, error) {
+			return volumeClasses(ctx, c.Client, volume)
 		})
-	cmd.Example = "  hawser class list\n  hawser class list main"
-	return s.outputFlag(cmd)
+	}, func(w io.Writer, list []api.Class) {
+		for _, class := range list {
+			class.Path = quoteUnprintable(class.Path)
+			writeClass(w, class)
+		}
+	})
 }
 
-func (s *shared) datasetList() *cobra.Command {
+// volumeClasses returns the classes of a volume's root and of the directories that differ from their parents.
+func volumeClasses(ctx context.Context, c *api.Client, volume string) (list []api.Class, _ error) {
+	roots, err := c.ClassRoots(ctx, volume)
+	if err != nil {
+		return nil, err
+	}
+	for _, dir := range append([]api.FilePath{api.NewFilePath("/" + volume)}, roots...) {
+		class, err := c.Class(ctx, dir.Exact())
+		if err != nil {
+			return nil, err
+		}
+		list = append(list, class)
+	}
+	return list, nil
+}
+
+func datasetList() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "list [VOLUME]", Short: "List the sealed and imported datasets", Args: cobra.MaximumNArgs(1),
 		Example: "  hawser dataset list\n  hawser dataset list main",
 	}
-	return s.reportCommand(cmd, func(ctx context.Context, c *api.Client, w io.Writer, args []string) error {
-		volumes, err := volumeNames(ctx, c, args)
-		if err != nil {
-			return err
-		}
-		list := []api.Dataset{}
-		for _, v := range volumes {
-			more, err := c.Datasets(ctx, v)
-			if err != nil {
-				return err
-			}
-			list = append(list, more...)
-		}
-		return s.print(w, list, func(w io.Writer) { writeDatasets(w, list) })
-	})
+	return report(cmd, time.Minute, func(ctx context.Context, c *call) ([]api.Dataset, error) { return listByVolume(ctx, c, c.Datasets) }, writeDatasets)
 }
 
 func writeDatasets(w io.Writer, list []api.Dataset) {

@@ -11,32 +11,25 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
-	"github.com/hawserfs/hawser/internal/bytename"
 )
 
-func (s *shared) locks() *cobra.Command {
+func locksCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "locks", Short: "List and break clients' file locks",
 		Example: "  hawser locks list\n  hawser locks break 000c41d27be0a913",
 	}
-	cmd.AddCommand(s.locksList(), s.locksBreak())
+	cmd.AddCommand(locksList(), locksBreak())
 	return cmd
 }
 
-func (s *shared) locksList() *cobra.Command {
+func locksList() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "list [PATH]", Short: "List the locks of a file, a volume or the cluster", Args: cobra.MaximumNArgs(1),
 		Long: "List the locks that NFSv3 and NFSv4 clients hold. PATH is a file or a volume. In a large\n" +
 			"volume, some files are shown by inode number; `find -inum` on a client finds their names.",
 		Example: "  hawser locks list\n  hawser locks list /main/results.db",
 	}
-	return s.reportCommand(cmd, func(ctx context.Context, c *api.Client, w io.Writer, args []string) error {
-		list, err := c.Locks(ctx, strings.Join(args, ""))
-		if err != nil {
-			return err
-		}
-		return s.print(w, list, func(w io.Writer) { writeLocks(w, list) })
-	})
+	return report(cmd, time.Minute, func(ctx context.Context, c *call) (api.LockList, error) { return c.Locks(ctx, c.optionalArg(0)) }, writeLocks)
 }
 
 func writeLocks(w io.Writer, list api.LockList) {
@@ -62,10 +55,7 @@ func writeLocks(w io.Writer, list api.LockList) {
 	}
 }
 
-// quoteUnprintable keeps text that a client chose from controlling the terminal.
-func quoteUnprintable(s string) string { return bytename.QuoteUnprintable(s) }
-
-func (s *shared) locksBreak() *cobra.Command {
+func locksBreak() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "break LOCK|CLIENT", Short: "Release one lock, or all locks of a client that will not return", Args: cobra.ExactArgs(1),
 		Long: "Release one lock, or all locks of a client. Both ids come from `hawser locks list`.\n\n" +
@@ -74,30 +64,26 @@ func (s *shared) locksBreak() *cobra.Command {
 			"as if it held them. An NFSv4 client is expired, so its I/O under a lost lock fails.",
 		Example: "  hawser locks break 000c41d27be0a913-5be1f0c2a7d4\n  hawser locks break 000c41d27be0a913",
 	}
-	client := s.admin(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return with(cmd.Context(), time.Minute, client, func(ctx context.Context, c *api.Client) error {
-			if strings.Contains(args[0], "-") {
-				return s.breakLock(ctx, c, cmd.OutOrStdout(), args[0])
-			}
-			h, err := c.BreakLocks(ctx, args[0])
-			if err != nil {
-				return err
-			}
-			return s.print(cmd.OutOrStdout(), h, func(w io.Writer) {
-				fmt.Fprintf(w, "released the locks of %s client %q at %s\n", h.Protocol, h.Name, h.Address)
-			})
+	return withJSON(action(cmd, time.Minute, func(ctx context.Context, c *call) error {
+		if strings.Contains(c.args[0], "-") {
+			return breakLock(ctx, c, c.args[0])
+		}
+		h, err := c.BreakLocks(ctx, c.args[0])
+		if err != nil {
+			return err
+		}
+		return printResult(cmd, h, func(w io.Writer) {
+			fmt.Fprintf(w, "released the locks of %s client %q at %s\n", h.Protocol, h.Name, h.Address)
 		})
-	}
-	return s.outputFlag(cmd)
+	}))
 }
 
-func (s *shared) breakLock(ctx context.Context, c *api.Client, w io.Writer, id string) error {
+func breakLock(ctx context.Context, c *call, id string) error {
 	l, err := c.BreakLock(ctx, id)
 	if err != nil {
 		return err
 	}
-	return s.print(w, l, func(w io.Writer) {
+	return printResult(c.cmd, l, func(w io.Writer) {
 		fmt.Fprintf(w, "released a %s lock of %s client %q at %s\n", l.Type, l.Protocol, l.Name, l.Address)
 	})
 }

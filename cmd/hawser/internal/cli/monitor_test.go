@@ -24,7 +24,7 @@ func TestMonitorNamesStayText(t *testing.T) {
 		(&eventPrinter{out: &w}).print(page)
 		(&eventPrinter{out: &w, json: true}).print(page)
 		start, decoded := w.Len(), ""
-		err := (&shared{output: "json"}).print(&w, name, nil)
+		err := writeJSON(&w, name)
 		if err := errors.Join(err, json.Unmarshal([]byte(w.String()[start:]), &decoded)); err != nil || decoded != name && utf8.ValidString(name) {
 			t.Errorf("JSON turned %q into %q: %v", name, decoded, err)
 		}

@@ -1,13 +1,77 @@
 package cli
 
 import (
+	"bytes"
+	"encoding/json"
+	"fmt"
 	"io"
 	"os"
 
 	"github.com/spf13/cobra"
 
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/audit"
 	"github.com/hawserfs/hawser/internal/bytename"
 )
+
+// withJSON adds -o to a command that can print its result as JSON.
+func withJSON(cmd *cobra.Command) *cobra.Command {
+	format := cmd.Flags().StringP("output", "o", "text", "output format: text or json")
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		if *format != "text" && *format != "json" {
+			return fmt.Errorf("unknown output format %q: use text or json", *format)
+		}
+		return nil
+	}
+	return cmd
+}
+
+func wantsJSON(cmd *cobra.Command) bool { return flagText(cmd, "output") == "json" }
+
+// printResult writes v as JSON if that was requested, and otherwise calls text.
+func printResult(cmd *cobra.Command, v any, text func(io.Writer)) error {
+	if wantsJSON(cmd) {
+		return writeJSON(cmd.OutOrStdout(), v)
+	}
+	text(cmd.OutOrStdout())
+	return nil
+}
+
+func writeJSON(w io.Writer, v any) error {
+	compact, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	// The encoder leaves C1 controls and bidirectional overrides in names as they are.
+	var indented bytes.Buffer
+	if err := json.Indent(&indented, []byte(audit.Printable(string(compact))), "", "  "); err != nil {
+		return err
+	}
+	_, err = fmt.Fprintln(w, &indented)
+	return err
+}
+
+// writeEach writes each line after a label, such as "notice:".
+func writeEach(w io.Writer, label string, lines []string) {
+	for _, line := range lines {
+		fmt.Fprintln(w, label, line)
+	}
+}
+
+// A progressLog writes lines of progress, and omits one that repeats the last.
+type progressLog struct {
+	w    io.Writer
+	last string
+}
+
+func (p *progressLog) show(line string) {
+	if line != p.last {
+		fmt.Fprintln(p.w, line)
+		p.last = line
+	}
+}
+
+// quoteUnprintable keeps text that a client chose from controlling the terminal.
+func quoteUnprintable(s string) string { return bytename.QuoteUnprintable(s) }
 
 // A safeWriter escapes everything that a terminal would interpret, except newlines and
 // tabs. All output passes through one, because it can contain names that users chose.

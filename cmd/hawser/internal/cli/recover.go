@@ -14,10 +14,9 @@ import (
 	"github.com/hawserfs/hawser/cluster/group"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/offline"
-	"github.com/hawserfs/hawser/conf"
 )
 
-func (s *shared) recover() *cobra.Command {
+func clusterRecover() *cobra.Command {
 	dryRun, yes := false, false
 	cmd := &cobra.Command{
 		Use: "recover [CONFIG]", Short: "Recover a cluster from one node after permanent loss of quorum",
@@ -32,16 +31,9 @@ func (s *shared) recover() *cobra.Command {
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show the recovery plan and change nothing")
 	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if len(args) == 0 {
-			args = []string{s.configFile()}
-		}
-		var configs []conf.Config
-		for _, f := range args {
-			c, err := conf.Load(f)
-			if err != nil {
-				return err
-			}
-			configs = append(configs, c)
+		configs, err := configOf(cmd).loadAll(args)
+		if err != nil {
+			return err
 		}
 		w := cmd.OutOrStdout()
 		if dryRun {
@@ -53,7 +45,7 @@ func (s *shared) recover() *cobra.Command {
 				}
 				plans = append(plans, p)
 			}
-			return s.print(w, recoveryReports(plans), func(w io.Writer) {
+			return printResult(cmd, recoveryReports(plans), func(w io.Writer) {
 				for _, p := range plans {
 					writeRecovery(w, p)
 				}
@@ -62,13 +54,13 @@ func (s *shared) recover() *cobra.Command {
 				}
 			})
 		}
-		if s.output == "json" {
+		if wantsJSON(cmd) {
 			return errors.New("-o json requires --dry-run")
 		}
 		if len(configs) > 1 {
 			return errors.New("a cluster is recovered from one node: name one configuration, or use --dry-run to compare several")
 		}
-		err := offline.Recover(cmd.Context(), configs[0], func(p member.RecoveryPlan) error {
+		err = offline.Recover(cmd.Context(), configs[0], func(p member.RecoveryPlan) error {
 			writeRecovery(w, p)
 			if yes {
 				return nil
@@ -82,7 +74,7 @@ func (s *shared) recover() *cobra.Command {
 			configs[0].Node.Name, configs[0].Listen.Advertise)
 		return nil
 	}
-	return s.outputFlag(cmd)
+	return withJSON(cmd)
 }
 
 // confirm makes the user type the name of the object that is affected.

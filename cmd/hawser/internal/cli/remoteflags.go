@@ -4,7 +4,6 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 
 	"github.com/spf13/cobra"
@@ -41,14 +40,6 @@ func addRemoteFlags(cmd *cobra.Command) *remoteFlags {
 	f.BoolVar(&r.noCheck, "no-check", false, "save the settings without contacting the server")
 	cmd.MarkFlagsMutuallyExclusive("credentials-file", "credentials-env", "anonymous")
 	return r
-}
-
-// ifChanged returns value if the flag was given, and otherwise nil.
-func ifChanged[T any](cmd *cobra.Command, flag string, value T) *T {
-	if !cmd.Flags().Changed(flag) {
-		return nil
-	}
-	return &value
 }
 
 func (r *remoteFlags) request(name string) (req api.RemoteRequest, err error) {
@@ -118,16 +109,7 @@ func (r *remoteFlags) certificates() (string, error) {
 }
 
 func (r *remoteFlags) readFile(name string) ([]byte, error) {
-	in := r.cmd.InOrStdin()
-	if name != "-" {
-		f, err := os.Open(name)
-		if err != nil {
-			return nil, err
-		}
-		defer f.Close()
-		in = f
-	}
-	text, err := io.ReadAll(io.LimitReader(in, maxSettingsFile+1))
+	text, err := readInput(r.cmd, name, readUpTo(maxSettingsFile+1))
 	if len(text) > maxSettingsFile {
 		return nil, fmt.Errorf("%s is larger than %d bytes", name, maxSettingsFile)
 	}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -12,23 +13,11 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
-func (s *shared) repair() *cobra.Command {
+func repairCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "repair", Short: "Inspect re-replication and data moves"}
-	client := s.admin(cmd)
-	status := &cobra.Command{
-		Use: "status", Short: "Show running, queued and blocked repairs and moves", Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *api.Client) error {
-				list, err := c.RepairStatus(ctx)
-				if err != nil {
-					return err
-				}
-				return s.print(cmd.OutOrStdout(), list, func(w io.Writer) { writeRepair(w, list) })
-			})
-		},
-	}
-	cmd.AddCommand(s.outputFlag(status))
-	return cmd
+	status := &cobra.Command{Use: "status", Short: "Show running, queued and blocked repairs and moves", Args: cobra.NoArgs}
+	cmd.AddCommand(report(status, shortTimeout, func(ctx context.Context, c *call) ([]api.VolumeRepair, error) { return c.RepairStatus(ctx) }, writeRepair))
+	return withSocket(cmd)
 }
 
 func writeRepair(w io.Writer, list []api.VolumeRepair) {
@@ -59,11 +48,7 @@ func writeRepair(w io.Writer, list []api.VolumeRepair) {
 				m.Blobs, m.AllBlobs, humanize.IBytes(m.Bytes), humanize.IBytes(m.AllBytes), humanize.IBytes(uint64(m.Rate)))
 		}
 		for _, x := range v.Status.Waits {
-			why := x.Why
-			if why == "" {
-				why = "queued"
-			}
-			fmt.Fprintf(t, "%d\t%s\t%s\t\t%d\t%s\t%s\n", x.Set, x.Reason, storeName(uint32(x.From)), x.Blobs, humanize.IBytes(x.Bytes), why)
+			fmt.Fprintf(t, "%d\t%s\t%s\t\t%d\t%s\t%s\n", x.Set, x.Reason, storeName(uint32(x.From)), x.Blobs, humanize.IBytes(x.Bytes), cmp.Or(x.Why, "queued"))
 		}
 		t.flush()
 	}
@@ -74,4 +59,45 @@ func storeName(id uint32) string {
 		return ""
 	}
 	return fmt.Sprint(id)
+}
+
+func rebalanceCommand() *cobra.Command {
+	var req api.RebalanceRequest
+	cmd := &cobra.Command{
+		Use: "rebalance", Short: "Balance disk usage across the cluster", Args: cobra.NoArgs,
+		Long: "Move existing data, online, from the fullest disks to the emptiest until their usage is similar. New\n" +
+			"disks receive new data without a rebalance.",
+	}
+	cmd.Flags().BoolVar(&req.DryRun, "dry-run", false, "only show what would be moved")
+	cmd.Flags().BoolVar(&req.Stop, "stop", false, "stop rebalancing after the moves in progress")
+	return report(cmd, time.Minute, func(ctx context.Context, c *call) ([]api.VolumeMoves, error) {
+		return c.Rebalance(ctx, req)
+	}, func(w io.Writer, list []api.VolumeMoves) { writeMoves(w, list, req) })
+}
+
+func writeMoves(w io.Writer, list []api.VolumeMoves, req api.RebalanceRequest) {
+	if req.Stop {
+		fmt.Fprintln(w, "Rebalance stopped. Moves in progress will finish.")
+		return
+	}
+	n, bytes := 0, uint64(0)
+	t := newTable(w)
+	for _, v := range list {
+		for _, m := range v.Moves {
+			if n++; n == 1 {
+				fmt.Fprintln(t, "VOLUME\tSET\tREASON\tFROM\tTO\tDATA")
+			}
+			bytes += m.Set.Bytes
+			fmt.Fprintf(t, "%s\t%d\t%s\t%d\t%d\t%s\n", v.Volume, m.Set.ID, m.Reason, m.From, m.To, humanize.IBytes(m.Set.Bytes))
+		}
+	}
+	t.flush()
+	switch {
+	case n == 0:
+		fmt.Fprintln(w, "Nothing to move: disk usage is balanced.")
+	case req.DryRun:
+		fmt.Fprintf(w, "%d replica sets with %s would be moved.\n", n, humanize.IBytes(bytes))
+	default:
+		fmt.Fprintf(w, "%d replica sets with %s are being moved: see `hawser repair status`.\n", n, humanize.IBytes(bytes))
+	}
 }

@@ -6,18 +6,15 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"time"
 
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
-func (s *shared) scrub() *cobra.Command {
+func scrubCommand() *cobra.Command {
 	var req api.ScrubRequest
-	var store uint32
 	cmd := &cobra.Command{
 		Use: "scrub [PATH]", Short: "Verify stored data and repair corrupt or missing replicas", Args: cobra.MaximumNArgs(1),
 		Long: "Scrub the files under PATH, the stores of a node, one store, or everything, without waiting for the\n" +
@@ -25,26 +22,12 @@ func (s *shared) scrub() *cobra.Command {
 			"repairs are kept.\n\n" +
 			"The exit status is 0 if the scrub finished and repaired all damage.",
 	}
-	client := s.admin(cmd)
 	cmd.Flags().StringVar((*string)(&req.Node), "node", "", "scrub only the stores of this node")
-	cmd.Flags().Uint32Var(&store, "store", 0, "scrub only the store with this ID (see 'hawser disk list')")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		req.Store = cluster.StoreID(store)
-		if len(args) > 0 {
-			req.Path = args[0]
-		}
-		c, err := client()
-		if err != nil {
-			return err
-		}
-		found := s.newFindings(cmd, "problem:")
-		sum, err := c.Scrub(cmd.Context(), req, func(e api.ScrubEvent) {
-			if e.Problem != "" {
-				found.add(e.Problem)
-			} else {
-				fmt.Fprintln(cmd.ErrOrStderr(), e.Progress)
-			}
-		})
+	cmd.Flags().Uint32Var((*uint32)(&req.Store), "store", 0, "scrub only the store with this ID (see 'hawser disk list')")
+	action(cmd, noTimeout, func(ctx context.Context, c *call) error {
+		req.Path = c.optionalArg(0)
+		found := newFindings(cmd, "problem:")
+		sum, err := c.Scrub(ctx, req, func(e api.ScrubEvent) { found.event(e.Problem, e.Progress) })
 		// A mistyped subcommand is indistinguishable from a volume name until the server rejects it.
 		if err != nil && req.Path != "" && len(cmd.SuggestionsFor(req.Path)) > 0 {
 			err = errors.Join(err, unknownCommand(cmd, req.Path))
@@ -56,28 +39,17 @@ func (s *shared) scrub() *cobra.Command {
 			api.ScrubSummary
 			*findings
 		}{sum, found}
-		if err := s.print(cmd.OutOrStdout(), result, func(w io.Writer) { writeScrub(w, sum) }); err != nil {
+		if err := printResult(cmd, result, func(w io.Writer) { writeScrub(w, sum) }); err != nil {
 			return err
 		}
 		if sum.Failed > 0 || len(sum.Skipped) > 0 {
 			return fmt.Errorf("scrub incomplete: %d copies could not be repaired, %d stores were not fully scrubbed; see `hawser scrub status`", sum.Failed, len(sum.Skipped))
 		}
 		return nil
-	}
-	status := &cobra.Command{
-		Use: "status", Short: "Show scrub progress and the replicas that could not be repaired", Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *api.Client) error {
-				list, err := c.ScrubStatus(ctx)
-				if err != nil {
-					return err
-				}
-				return s.print(cmd.OutOrStdout(), list, func(w io.Writer) { writeScrubStatus(w, list) })
-			})
-		},
-	}
-	cmd.AddCommand(s.outputFlag(status))
-	return s.outputFlag(cmd)
+	})
+	status := &cobra.Command{Use: "status", Short: "Show scrub progress and the replicas that could not be repaired", Args: cobra.NoArgs}
+	cmd.AddCommand(report(status, shortTimeout, func(ctx context.Context, c *call) ([]api.NodeScrubs, error) { return c.ScrubStatus(ctx) }, writeScrubStatus))
+	return withJSON(cmd)
 }
 
 func writeScrub(w io.Writer, s api.ScrubSummary) {

@@ -15,69 +15,48 @@ import (
 
 const openClusterNotice = "notice: " + health.OpenClusterNotice
 
-func (s *shared) clusterSecure(client func() (*api.Client, error), limit *time.Duration) *cobra.Command {
-	return s.outputFlag(&cobra.Command{
+func clusterSecure() *cobra.Command {
+	cmd := &cobra.Command{
 		Use: "secure", Short: "Require mutual TLS between the nodes of a running cluster", Args: cobra.NoArgs,
 		Long: "Create the cluster's CA and move all peer traffic to mutual TLS. Every node must be up. Clients keep\n" +
 			"working, and exports do not change. If the command is interrupted, run it again. It cannot be undone.",
 		Example: "  hawser cluster secure",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return with(cmd.Context(), *limit, client, func(ctx context.Context, c *api.Client) error {
-				certs, err := c.Secure(ctx)
-				if err != nil {
-					return err
-				}
-				return s.print(cmd.OutOrStdout(), certs, func(w io.Writer) {
-					writeCerts(w, certs)
-					fmt.Fprintln(w, "\nAll peer traffic uses mutual TLS. New nodes need a token from `hawser cluster token`.\nExports have not changed: review them with `hawser export list`.")
-				})
-			})
-		},
+	}
+	return report(cmd, flagTimeout, func(ctx context.Context, c *call) ([]member.CertStatus, error) {
+		return c.Secure(ctx)
+	}, func(w io.Writer, certs []member.CertStatus) {
+		writeCerts(w, certs)
+		fmt.Fprintln(w, "\nAll peer traffic uses mutual TLS. New nodes need a token from `hawser cluster token`.\nExports have not changed: review them with `hawser export list`.")
 	})
 }
 
-func (s *shared) clusterToken(client func() (*api.Client, error), limit *time.Duration) *cobra.Command {
+func clusterToken() *cobra.Command {
 	var req api.TokenRequest
 	cmd := &cobra.Command{
 		Use: "token", Short: "Print a token that lets nodes join a secure cluster", Args: cobra.NoArgs,
 		Long:    "Print a token for `hawser cluster join`. Keep it secret: it admits any number of nodes until it expires\nor a node is removed.",
 		Example: "  hawser cluster token --ttl 10m",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return with(cmd.Context(), *limit, client, func(ctx context.Context, c *api.Client) error {
-				t, err := c.Token(ctx, req)
-				if err != nil {
-					return err
-				}
-				return s.print(cmd.OutOrStdout(), t, func(w io.Writer) { fmt.Fprintln(w, t.Token) })
-			})
-		},
 	}
 	cmd.Flags().DurationVar(&req.TTL, "ttl", time.Hour, "how long the token is valid, at most 30 days")
 	cmd.Flags().BoolVar(&req.RevokeOthers, "revoke-others", false, "revoke all earlier tokens")
-	return s.outputFlag(cmd)
+	return report(cmd, flagTimeout, func(ctx context.Context, c *call) (api.Token, error) {
+		return c.Token(ctx, req)
+	}, func(w io.Writer, t api.Token) { fmt.Fprintln(w, t.Token) })
 }
 
-func (s *shared) cert() *cobra.Command {
+func certCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "cert", Short: "Show and renew the nodes' certificates",
 		Long:    "Nodes of a secure cluster renew their certificates at every start, and 30 days before they expire.",
 		Example: "  hawser cert status\n  hawser cert renew",
 	}
-	client := s.admin(cmd)
-	add := func(name, short string, call func(context.Context, *api.Client) ([]member.CertStatus, error)) {
-		sub := adminVerb(name, short, "", cobra.NoArgs, client, func(ctx context.Context, c *api.Client, w io.Writer, _ []string) error {
-			certs, err := call(ctx, c)
-			if err != nil {
-				return err
-			}
-			return s.print(w, certs, func(w io.Writer) { writeCerts(w, certs) })
-		})
-		sub.Example = "  hawser cert " + name
-		cmd.AddCommand(s.outputFlag(sub))
-	}
-	add("status", "Show the certificate of every node", func(ctx context.Context, c *api.Client) ([]member.CertStatus, error) { return c.Certificates(ctx) })
-	add("renew", "Renew the certificate of every reachable node now", func(ctx context.Context, c *api.Client) ([]member.CertStatus, error) { return c.RenewCertificates(ctx) })
-	return cmd
+	status := &cobra.Command{Use: "status", Short: "Show the certificate of every node", Args: cobra.NoArgs, Example: "  hawser cert status"}
+	renew := &cobra.Command{Use: "renew", Short: "Renew the certificate of every reachable node now", Args: cobra.NoArgs, Example: "  hawser cert renew"}
+	cmd.AddCommand(
+		report(status, time.Minute, func(ctx context.Context, c *call) ([]member.CertStatus, error) { return c.Certificates(ctx) }, writeCerts),
+		report(renew, time.Minute, func(ctx context.Context, c *call) ([]member.CertStatus, error) { return c.RenewCertificates(ctx) }, writeCerts),
+	)
+	return withSocket(cmd)
 }
 
 func writeCerts(w io.Writer, certs []member.CertStatus) {

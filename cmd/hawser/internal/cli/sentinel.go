@@ -20,14 +20,14 @@ const sentinelVerb = "sentinel"
 // service restarts only after all of its processes have exited.
 const exitNoticeTimeout = 2 * time.Second
 
-func (s *shared) sentinel() *cobra.Command {
-	return s.setFlag(&cobra.Command{
+func sentinelCommand() *cobra.Command {
+	return withOverrides(&cobra.Command{
 		Use:    sentinelVerb,
 		Short:  "Run the watchdog process of a server (internal)",
 		Hidden: true,
 		Args:   cobra.NoArgs,
-		RunE: func(*cobra.Command, []string) error {
-			c, err := s.load()
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			c, err := configOf(cmd).load()
 			if err != nil {
 				return err
 			}

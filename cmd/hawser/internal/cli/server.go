@@ -13,13 +13,14 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/watchdog"
 )
 
-func (s *shared) server() *cobra.Command {
-	return s.setFlag(&cobra.Command{
+func serverCommand() *cobra.Command {
+	return withOverrides(&cobra.Command{
 		Use:   "server",
 		Short: "Run a node in the foreground until SIGTERM or Ctrl-C",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := s.load()
+			source := configOf(cmd)
+			c, err := source.load()
 			if err != nil {
 				return fmt.Errorf("invalid configuration:\n%w", err)
 			}
@@ -36,18 +37,18 @@ func (s *shared) server() *cobra.Command {
 			for _, warning := range c.Warnings {
 				log.Warn("check the configuration", "reason", warning)
 			}
-			args := []string{"/proc/self/exe", sentinelVerb, "--config", s.configFile()}
-			for _, o := range s.overrides {
+			args := []string{"/proc/self/exe", sentinelVerb, "--config", source.file()}
+			for _, o := range source.overrides {
 				args = append(args, "--set="+o)
 			}
 			// /proc/self/exe is this program, even if an upgrade has replaced its file.
 			beside := watchdog.New(log, args...)
-			n, err := node.Start(c, s.version, beside, log, node.WithPortmapper(), node.WithRestart(func() { restartProcess(log) }))
+			n, err := node.Start(c, cmd.Root().Version, beside, log, node.WithPortmapper(), node.WithRestart(func() { restartProcess(log) }))
 			if err != nil {
 				beside.Close()
 				return err
 			}
-			n.Configured(s.load)
+			n.Configured(source.load)
 			var fault error
 			select {
 			case <-cmd.Context().Done():

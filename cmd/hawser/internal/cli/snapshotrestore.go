@@ -8,51 +8,39 @@ import (
 	"io"
 	"path"
 	"strconv"
-	"time"
 
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
-	"github.com/hawserfs/hawser/internal/wait"
 )
 
-func (s *shared) snapshotRestore() *cobra.Command {
+func snapshotRestore() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "restore PATH NAME", Short: "Restore a file or tree from a snapshot", Args: cobra.ExactArgs(2),
 		Long: "Restore PATH from snapshot NAME. The destination must not exist, and appears when it is complete.\n" +
 			"The restore continues in the background if you interrupt the command.",
 		Example: "  hawser snapshot restore /main/projects monday\n  hawser snapshot restore /main monday --to /main/restored",
 	}
-	client := s.admin(cmd)
 	to := cmd.Flags().String("to", "", "new `path` in the same volume (default: PATH)")
 	noWait := cmd.Flags().Bool("no-wait", false, "do not wait for the restore to finish")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		var r api.Restore
-		req := api.RestoreRequest{Snapshot: args[1], Source: api.NewFilePath(args[0]), Destination: api.NewFilePath(cmp.Or(*to, args[0]))}
-		if err := with(cmd.Context(), snapshotTimeout, client, func(ctx context.Context, c *api.Client) (err error) {
-			r, err = c.BeginRestore(ctx, req)
-			return err
-		}); err != nil {
+	return withJSON(action(cmd, shortTimeout, func(ctx context.Context, c *call) error {
+		source := c.args[0]
+		r, err := c.BeginRestore(ctx, api.RestoreRequest{Snapshot: c.args[1], Source: api.NewFilePath(source), Destination: api.NewFilePath(cmp.Or(*to, source))})
+		if err != nil {
 			return err
 		}
-		refresh := func(ctx context.Context, c *api.Client) error { return refreshRestore(ctx, c, &r) }
-		for pause := 50 * time.Millisecond; r.State == api.RestoreRunning && !*noWait; pause = min(2*pause, time.Second) {
-			if pause == time.Second {
-				writeRestore(cmd.ErrOrStderr(), r)
-			}
-			wait.Sleep(cmd.Context(), pause) // if it is interrupted, the request fails
-			if err := with(cmd.Context(), snapshotTimeout, client, refresh); err != nil {
-				return fmt.Errorf("stopped waiting for restore %d without cancelling it (see `hawser snapshot list`): %w", r.ID, err)
-			}
+		pending := func() bool { return r.State == api.RestoreRunning && !*noWait }
+		refresh := func(ctx context.Context) error { return refreshRestore(ctx, c.Client, &r) }
+		if err := c.await(pending, func() { writeRestore(c.errOut, r) }, refresh); err != nil {
+			return fmt.Errorf("stopped waiting for restore %d without cancelling it (see `hawser snapshot list`): %w", r.ID, err)
 		}
-		err := s.print(cmd.OutOrStdout(), r, func(w io.Writer) { writeRestore(w, r) })
+		err = printResult(cmd, r, func(w io.Writer) { writeRestore(w, r) })
 		if r.State == api.RestoreFailed || r.State == api.RestoreCancelled {
 			return fmt.Errorf("the restore did not complete: %s", cmp.Or(r.Reason, string(r.State)))
 		}
 		return err
-	}
-	return s.outputFlag(cmd)
+	}))
 }
 
 func refreshRestore(ctx context.Context, c *api.Client, r *api.Restore) error {
@@ -71,16 +59,16 @@ func refreshRestore(ctx context.Context, c *api.Client, r *api.Restore) error {
 	return errors.New("it has ended, and newer restores have replaced its result: check the destination")
 }
 
-func (s *shared) snapshotCancel() *cobra.Command {
-	return snapshotCommand(s, &cobra.Command{
+func snapshotCancel() *cobra.Command {
+	return report(&cobra.Command{
 		Use: "cancel VOLUME ID", Short: "Stop a restore; its partial copy stays", Args: cobra.ExactArgs(2),
 		Example: "  hawser snapshot cancel /main 1042",
-	}, func(ctx context.Context, c *api.Client, args []string) (api.Restore, error) {
-		id, err := strconv.ParseUint(args[1], 10, 64)
+	}, shortTimeout, func(ctx context.Context, c *call) (api.Restore, error) {
+		id, err := strconv.ParseUint(c.args[1], 10, 64)
 		if err != nil {
-			return api.Restore{}, fmt.Errorf("%q is not a restore id: see `hawser snapshot list`", args[1])
+			return api.Restore{}, fmt.Errorf("%q is not a restore id: see `hawser snapshot list`", c.args[1])
 		}
-		return c.CancelRestore(ctx, api.RestoreRef{Volume: args[0], ID: id})
+		return c.CancelRestore(ctx, api.RestoreRef{Volume: c.args[0], ID: id})
 	}, writeRestore)
 }
 

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -10,7 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
-func (s *shared) snapshotRollback() *cobra.Command {
+func snapshotRollback() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "rollback PATH NAME", Short: "Roll a directory back to a snapshot, in place", Args: cobra.ExactArgs(2),
 		Long: "Make the directory PATH equal to its state in snapshot NAME, which removes or replaces everything newer in it.\n" +
@@ -18,21 +19,16 @@ func (s *shared) snapshotRollback() *cobra.Command {
 			"Stop the programs that write to PATH first. If the command is interrupted, run it again.",
 		Example: "  hawser snapshot rollback /main/projects monday --dry-run\n  hawser snapshot rollback /main/projects monday",
 	}
-	client := s.admin(cmd)
 	yes := cmd.Flags().Bool("yes", false, "do not ask for confirmation")
 	dryRun := cmd.Flags().Bool("dry-run", false, "only show what would change")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		c, err := client()
-		if err != nil {
-			return err
-		}
-		req, in, out := api.RollbackRequest{FilePath: api.NewFilePath(args[0]), Snapshot: args[1]}, cmd.InOrStdin(), cmd.ErrOrStderr()
-		preview, err := c.PreviewRollback(cmd.Context(), req)
+	return withJSON(action(cmd, noTimeout, func(ctx context.Context, c *call) error {
+		req, in, out := api.RollbackRequest{FilePath: api.NewFilePath(c.args[0]), Snapshot: c.args[1]}, cmd.InOrStdin(), c.errOut
+		preview, err := c.PreviewRollback(ctx, req)
 		if err != nil {
 			return err
 		}
 		if *dryRun {
-			return s.print(cmd.OutOrStdout(), preview, func(w io.Writer) { writeRollbackPreview(w, req, preview) })
+			return printResult(cmd, preview, func(w io.Writer) { writeRollbackPreview(w, req, preview) })
 		}
 		// Even an empty preview needs consent, because it does not show uncommitted writes.
 		writeRollbackPreview(out, req, preview)
@@ -44,24 +40,23 @@ func (s *shared) snapshotRollback() *cobra.Command {
 				return err
 			}
 		}
-		result, err := runRollback(cmd, c, req)
+		result, err := runRollback(ctx, c, req)
 		if err != nil {
 			return err
 		}
-		return s.print(cmd.OutOrStdout(), result, func(w io.Writer) { writeRollback(w, req, result) })
-	}
-	return s.outputFlag(cmd)
+		return printResult(cmd, result, func(w io.Writer) { writeRollback(w, req, result) })
+	}))
 }
 
 // runRollback shows a rollback's progress, and says after a failure how to go on.
-func runRollback(cmd *cobra.Command, c *api.Client, req api.RollbackRequest) (api.Rollback, error) {
+func runRollback(ctx context.Context, c *call, req api.RollbackRequest) (api.Rollback, error) {
 	var undo string
-	result, err := c.RollBack(cmd.Context(), req, func(p api.RollbackProgress) {
+	result, err := c.RollBack(ctx, req, func(p api.RollbackProgress) {
 		if undo == "" {
 			undo = p.Undo
-			fmt.Fprintf(cmd.ErrOrStderr(), "saved the present state as snapshot %s\n", undo)
+			fmt.Fprintf(c.errOut, "saved the present state as snapshot %s\n", undo)
 		} else {
-			fmt.Fprintf(cmd.ErrOrStderr(), "%d of %d steps done\n", p.Done, p.Total)
+			fmt.Fprintf(c.errOut, "%d of %d steps done\n", p.Done, p.Total)
 		}
 	})
 	if err != nil && undo != "" {

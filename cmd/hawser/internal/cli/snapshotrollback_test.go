@@ -41,7 +41,7 @@ func TestRollbackNeedsConsent(t *testing.T) {
 		{flags: "--yes", ran: true, fails: "roll back to snapshot saved"},
 	} {
 		var shown strings.Builder
-		cmd := (&shared{}).snapshotRollback()
+		cmd := withSocket(snapshotRollback())
 		cmd.SetArgs(append([]string{"/main", "s", "--socket", socket}, strings.Fields(x.flags)...))
 		cmd.SetIn(strings.NewReader("y\n"))
 		cmd.SetOut(&shown)

@@ -17,21 +17,10 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
-func (s *shared) status() *cobra.Command {
+func statusCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "status", Short: "Show nodes, groups, capacity and health", Args: cobra.NoArgs}
-	client := s.admin(cmd)
-	limit := 30 * time.Second
-	cmd.Flags().DurationVar(&limit, "timeout", limit, "how long to wait for the server")
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return with(cmd.Context(), limit, client, func(ctx context.Context, c *api.Client) error {
-			st, err := c.Status(ctx)
-			if err != nil {
-				return err
-			}
-			return s.print(cmd.OutOrStdout(), st, func(w io.Writer) { writeStatus(w, st) })
-		})
-	}
-	return s.outputFlag(cmd)
+	cmd.Flags().Duration("timeout", shortTimeout, "how long to wait for the server")
+	return report(withSocket(cmd), flagTimeout, func(ctx context.Context, c *call) (api.Status, error) { return c.Status(ctx) }, writeStatus)
 }
 
 func writeStatus(w io.Writer, st api.Status) {
@@ -60,11 +49,7 @@ func writeStatus(w io.Writer, st api.Status) {
 			}
 			members = append(members, fmt.Sprintf("%s:%d", name, m.Applied))
 		}
-		leader := string(g.Leader)
-		if leader == "" {
-			leader = "none"
-		}
-		fmt.Fprintf(t, "%d\t%s\t%d\t%d\t%s\t\t\n", g.ID, leader, g.Term, g.Applied, strings.Join(members, " "))
+		fmt.Fprintf(t, "%d\t%s\t%d\t%d\t%s\t\t\n", g.ID, cmp.Or(g.Leader, "none"), g.Term, g.Applied, strings.Join(members, " "))
 	}
 	fmt.Fprintln(t, "\nVOLUME\tCLASS\tFILES\tDATA\tREPLICA SETS\t\t")
 	for _, v := range c.Volumes {
@@ -93,7 +78,7 @@ func writeStatus(w io.Writer, st api.Status) {
 	}
 	if len(st.Backups) > 0 {
 		fmt.Fprintln(t)
-		tabulateBackups(t, st.Backups)
+		backupRows(t, st.Backups)
 	}
 	if len(st.Recoding) > 0 {
 		fmt.Fprintln(t, "\nRECODING\tBLOBS\tDATA\tWAITING TO BE COLD\tKEPT\tERRORS")
@@ -103,27 +88,21 @@ func writeStatus(w io.Writer, st api.Status) {
 	}
 	if slices.ContainsFunc(c.Identities, func(i member.IdentityStatus) bool { return i.Address != "" }) {
 		fmt.Fprintln(t)
-		tabulate(t, c.Identities)
+		addressRows(t, c.Identities)
 	}
 	t.flush()
-	for _, notice := range st.Notices {
-		fmt.Fprintln(w, "\nnotice:", notice)
-	}
+	writeEach(w, "\nnotice:", st.Notices)
 	if c.PeerTLS == cluster.TLSOff.String() {
 		fmt.Fprintln(w, "\n"+openClusterNotice)
 	}
+	fmt.Fprintln(w)
 	if len(c.Problems) == 0 {
-		fmt.Fprintln(w, "\nall is well")
+		fmt.Fprintln(w, "all is well")
 	}
-	for i, p := range c.Problems {
-		if i == 0 {
-			fmt.Fprintln(w)
-		}
-		fmt.Fprintln(w, "problem:", p)
-	}
+	writeEach(w, "problem:", c.Problems)
 }
 
-func nodeRows(t *table, nodes []member.NodeStatus) {
+func nodeRows(t io.Writer, nodes []member.NodeStatus) {
 	fmt.Fprintln(t, "NODE\tSTATE\tSINCE\tROLES\tRACK\tPEERS\tNFS")
 	for _, n := range nodes {
 		state := n.State
@@ -137,7 +116,7 @@ func nodeRows(t *table, nodes []member.NodeStatus) {
 	}
 }
 
-func storeRows(t *table, stores []member.StoreStatus) {
+func storeRows(t io.Writer, stores []member.StoreStatus) {
 	fmt.Fprintln(t, "STORE\tNODE\tSTATE\tUSED\tCAPACITY\tFREE\tFULL\tDISK\tPATH")
 	for _, x := range stores {
 		// USED counts only blobs. FREE and FULL also reflect whatever else is on the disk.
@@ -150,20 +129,12 @@ func storeRows(t *table, stores []member.StoreStatus) {
 }
 
 // listCommand returns a list subcommand that prints one table of the status.
-func listCommand[T any](s *shared, short string, client func() (*api.Client, error), items func(member.Status) []T, rows func(*table, []T)) *cobra.Command {
-	return s.outputFlag(adminVerb("list", short, "", cobra.NoArgs, client, func(ctx context.Context, c *api.Client, w io.Writer, _ []string) error {
+func listCommand[T any](short string, items func(member.Status) []T, rows func(io.Writer, []T)) *cobra.Command {
+	return report(&cobra.Command{Use: "list", Short: short, Args: cobra.NoArgs}, time.Minute, func(ctx context.Context, c *call) ([]T, error) {
 		st, err := c.Status(ctx)
-		if err != nil {
-			return err
+		if err == nil && !st.Cluster.Member {
+			err = fmt.Errorf("node %s is not a member of a cluster: run `hawser cluster init` or `hawser cluster join ADDRESS`", st.Cluster.Self)
 		}
-		if !st.Cluster.Member {
-			return fmt.Errorf("node %s is not a member of a cluster: run `hawser cluster init` or `hawser cluster join ADDRESS`", st.Cluster.Self)
-		}
-		list := append([]T{}, items(st.Cluster)...) // never null in JSON
-		return s.print(w, list, func(w io.Writer) {
-			t := newTable(w)
-			rows(t, list)
-			t.flush()
-		})
-	}))
+		return append([]T{}, items(st.Cluster)...), err // never null in JSON
+	}, asTable(rows))
 }

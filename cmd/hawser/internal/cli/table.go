@@ -40,3 +40,12 @@ func (t *table) flush() {
 		_, _ = t.to.Write(append(bytes.TrimRight(line, " \n"), '\n'))
 	}
 }
+
+// asTable returns a function that lines up what rows writes.
+func asTable[T any](rows func(io.Writer, T)) func(io.Writer, T) {
+	return func(w io.Writer, v T) {
+		t := newTable(w)
+		rows(t, v)
+		t.flush()
+	}
+}

@@ -17,7 +17,7 @@ import (
 	"github.com/hawserfs/hawser/internal/activity"
 )
 
-func (s *shared) top() *cobra.Command {
+func topCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "top", Short: "Show throughput and latency by node, volume, client and file", Args: cobra.NoArgs,
 		Long: "Show the NFS requests of the last 2 seconds in the whole cluster. On a terminal the view refreshes\n" +
@@ -28,11 +28,10 @@ func (s *shared) top() *cobra.Command {
 	cmd.Flags().StringVar((*string)(&q.Sort), "sort", string(monitor.ByLoad), "order of the rows: load (bytes and requests), read, write, ops or latency")
 	cmd.Flags().IntVar(&q.Limit, "limit", api.DefaultTopLimit, fmt.Sprint("volumes, clients and files to show, up to ", monitor.MaxTopLimit))
 	once := cmd.Flags().Bool("once", false, "print one report and exit")
-	client := s.admin(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+	return withJSON(action(cmd, shortTimeout, func(_ context.Context, c *call) error {
 		var top monitor.Top
 		fetch := func() error {
-			return with(cmd.Context(), monitorTimeout, client, func(ctx context.Context, c *api.Client) (err error) {
+			return c.bounded(func(ctx context.Context) (err error) {
 				top, err = c.Top(ctx, q)
 				return err
 			})
@@ -41,8 +40,8 @@ func (s *shared) top() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if _, height := terminalSize(w); *once || s.output == "json" || height == 0 {
-			return s.print(w, top, func(w io.Writer) { writeTop(w, top, max(q.Limit, len(top.Nodes))) })
+		if _, height := terminalSize(w); *once || wantsJSON(cmd) || height == 0 {
+			return printResult(cmd, top, func(w io.Writer) { writeTop(w, top, max(q.Limit, len(top.Nodes))) })
 		}
 		ctx, restore := quitOnKey(cmd.Context(), cmd.InOrStdin())
 		defer restore()
@@ -60,12 +59,8 @@ func (s *shared) top() *cobra.Command {
 			}
 		}
 		return nil
-	}
-	return s.outputFlag(cmd)
+	}))
 }
-
-// monitorTimeout limits one request of a command that repeats it.
-const monitorTimeout = 30 * time.Second
 
 // fitTop shortens the longest tables until the report has at most height lines.
 func fitTop(top monitor.Top, height int) string {

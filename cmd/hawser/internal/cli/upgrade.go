@@ -9,44 +9,31 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cluster/member"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
-func (s *shared) upgrade() *cobra.Command {
+func upgradeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "upgrade", Short: "Show and raise the cluster's feature level",
 		Long: "The feature level decides which commands and storage formats the cluster uses. To upgrade,\n" +
 			"restart one node at a time with the new release, then run `hawser upgrade finish`.\n" +
 			"Until then, every node can be rolled back to the previous release.",
 	}
-	client := s.admin(cmd)
-	limit := time.Minute
-	cmd.PersistentFlags().DurationVar(&limit, "timeout", limit, "how long to wait")
-	run := func(call func(context.Context, *api.Client) (member.UpgradeStatus, error)) func(*cobra.Command, []string) error {
-		return func(cmd *cobra.Command, _ []string) error {
-			return with(cmd.Context(), limit, client, func(ctx context.Context, c *api.Client) error {
-				status, err := call(ctx, c)
-				if err != nil {
-					return err
-				}
-				return s.print(cmd.OutOrStdout(), status, func(w io.Writer) { printUpgrade(w, status) })
-			})
-		}
-	}
-	cmd.AddCommand(s.outputFlag(&cobra.Command{
-		Use: "status", Short: "Show the feature level of the cluster and of each node", Args: cobra.NoArgs,
-		RunE: run(func(ctx context.Context, c *api.Client) (member.UpgradeStatus, error) { return c.UpgradeStatus(ctx) }),
-	}), s.outputFlag(&cobra.Command{
+	cmd.PersistentFlags().Duration("timeout", time.Minute, "how long to wait")
+	status := &cobra.Command{Use: "status", Short: "Show the feature level of the cluster and of each node", Args: cobra.NoArgs}
+	finish := &cobra.Command{
 		Use: "finish", Short: "Raise the cluster to the newest feature level; this cannot be undone", Args: cobra.NoArgs,
 		Long: "Raise the cluster to the newest feature level. Every node must be up and run the new release.\n" +
 			"Afterwards, older releases can neither start on a node's data nor connect to the cluster.\n" +
 			"If the command is interrupted, run it again on any node.",
-		RunE: run(func(ctx context.Context, c *api.Client) (member.UpgradeStatus, error) { return c.FinishUpgrade(ctx) }),
-	}))
-	return cmd
+	}
+	cmd.AddCommand(
+		report(status, flagTimeout, func(ctx context.Context, c *call) (member.UpgradeStatus, error) { return c.UpgradeStatus(ctx) }, writeUpgrade),
+		report(finish, flagTimeout, func(ctx context.Context, c *call) (member.UpgradeStatus, error) { return c.FinishUpgrade(ctx) }, writeUpgrade),
+	)
+	return withSocket(cmd)
 }
 
-func printUpgrade(w io.Writer, s member.UpgradeStatus) {
+func writeUpgrade(w io.Writer, s member.UpgradeStatus) {
 	fmt.Fprintf(w, "Cluster feature level: %d (this node supports %d)\n\n", s.Level, s.Target)
 	t := newTable(w)
 	fmt.Fprintln(t, "NODE\tUSES\tSUPPORTS\t")
@@ -68,7 +55,5 @@ func printUpgrade(w io.Writer, s member.UpgradeStatus) {
 	default:
 		fmt.Fprintln(w, "\nThe upgrade cannot be finished yet:")
 	}
-	for _, reason := range s.Blockers {
-		fmt.Fprintln(w, " ", reason)
-	}
+	writeEach(w, " ", s.Blockers)
 }

@@ -16,7 +16,7 @@ var synonyms = map[string][]string{
 	"undelete": {"restore"}, "check": {"fsck"},
 }
 
-// applyConventions gives cmd and its descendants examples, aliases, usage errors and escaped output.
+// applyConventions gives cmd and its descendants examples, aliases, --socket, usage errors and escaped output.
 func applyConventions(cmd *cobra.Command) {
 	cmd.Aliases, cmd.SuggestFor = aliases[cmd.Name()], synonyms[cmd.Name()]
 	cmd.SuggestionsMinimumDistance = 2
@@ -27,6 +27,9 @@ func applyConventions(cmd *cobra.Command) {
 		// Cobra does not validate the arguments of a command that cannot run.
 		cmd.Args = cobra.NoArgs
 		cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
+	}
+	if _, ok := cmd.Annotations[needsSocket]; ok && cmd.Flag("socket") == nil {
+		withSocket(cmd)
 	}
 	escapeOutput(cmd)
 	if valid := cmd.Args; valid != nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-func (s *shared) versionCommand() *cobra.Command {
-	return s.outputFlag(&cobra.Command{
+func versionCommand() *cobra.Command {
+	return withJSON(&cobra.Command{
 		Use: "version", Short: "Show the version of this program", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			v := struct {
@@ -19,8 +19,8 @@ func (s *shared) versionCommand() *cobra.Command {
 				Level    cluster.Level `json:"feature_level"` // the newest one supported
 				Go       string        `json:"go"`
 				Platform string        `json:"platform"`
-			}{s.version, cluster.NewestLevel, runtime.Version(), runtime.GOOS + "/" + runtime.GOARCH}
-			return s.print(cmd.OutOrStdout(), v, func(w io.Writer) {
+			}{cmd.Root().Version, cluster.NewestLevel, runtime.Version(), runtime.GOOS + "/" + runtime.GOARCH}
+			return printResult(cmd, v, func(w io.Writer) {
 				fmt.Fprintf(w, "hawser version %s (feature level %d, %s, %s)\n", v.Version, v.Level, v.Go, v.Platform)
 			})
 		},

@@ -15,61 +15,46 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
-func (s *shared) volume() *cobra.Command {
+func volumeCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "volume", Short: "Manage volumes, the file systems exported under server:/"}
-	client := s.admin(cmd)
-	create := &cobra.Command{Use: "create NAME [KEY=VALUE...]", Short: "Create a volume, with the class settings of `hawser class set`", Args: cobra.MinimumNArgs(1)}
-	classOf := newVolumeFlags(create)
-	create.RunE = func(cmd *cobra.Command, args []string) error {
-		class, err := classOf(args[1:])
-		if err != nil {
-			return err
-		}
-		return with(cmd.Context(), time.Minute, client, func(ctx context.Context, c *api.Client) error {
-			v, err := createVolume(ctx, c, args[0], class)
-			if err != nil {
-				return err
-			}
-			return s.print(cmd.OutOrStdout(), v, func(w io.Writer) { writeVolumes(w, []api.Volume{v}) })
-		})
-	}
 	// The first argument of every subcommand is a volume.
 	cmd.PersistentPreRun = func(_ *cobra.Command, args []string) {
 		if len(args) > 0 {
 			args[0] = volumeName(args[0])
 		}
 	}
-	list := &cobra.Command{
-		Use: "list", Short: "List volumes, including deleted ones that can be restored", Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *api.Client) error {
-				all, err := c.Volumes(ctx)
-				if err != nil {
-					return err
-				}
-				return s.print(cmd.OutOrStdout(), all, func(w io.Writer) { writeVolumes(w, all) })
-			})
-		},
-	}
-	show := &cobra.Command{
-		Use: "show NAME", Short: "Show a volume", Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return with(cmd.Context(), 30*time.Second, client, func(ctx context.Context, c *api.Client) error {
-				all, err := c.Volumes(ctx)
-				if err != nil {
-					return err
-				}
-				for _, v := range all {
-					if v.Name == args[0] {
-						return s.print(cmd.OutOrStdout(), v, func(w io.Writer) { writeVolumes(w, []api.Volume{v}) })
-					}
-				}
-				return fmt.Errorf("there is no volume %q: `hawser volume list` lists them", args[0])
-			})
-		},
-	}
-	cmd.AddCommand(s.outputFlag(create), s.outputFlag(list), s.outputFlag(show), deleteVolume(client), undeleteVolume(client))
-	return cmd
+	cmd.AddCommand(volumeCreate(), volumeList(), volumeShow(), volumeDelete(), volumeUndelete())
+	return withSocket(cmd)
+}
+
+func volumeCreate() *cobra.Command {
+	cmd := &cobra.Command{Use: "create NAME [KEY=VALUE...]", Short: "Create a volume, with the class settings of `hawser class set`", Args: cobra.MinimumNArgs(1)}
+	classOf := newVolumeFlags(cmd)
+	return report(cmd, time.Minute, func(ctx context.Context, c *call) (api.Volume, error) {
+		class, err := classOf(c.args[1:])
+		if err != nil {
+			return api.Volume{}, err
+		}
+		return createVolume(ctx, c.Client, c.args[0], class)
+	}, writeVolume)
+}
+
+func volumeList() *cobra.Command {
+	cmd := &cobra.Command{Use: "list", Short: "List volumes, including deleted ones that can be restored", Args: cobra.NoArgs}
+	return report(cmd, shortTimeout, func(ctx context.Context, c *call) ([]api.Volume, error) { return c.Volumes(ctx) }, writeVolumes)
+}
+
+func volumeShow() *cobra.Command {
+	cmd := &cobra.Command{Use: "show NAME", Short: "Show a volume", Args: cobra.ExactArgs(1)}
+	return report(cmd, shortTimeout, func(ctx context.Context, c *call) (api.Volume, error) {
+		all, err := c.Volumes(ctx)
+		for _, v := range all {
+			if v.Name == c.args[0] {
+				return v, err
+			}
+		}
+		return api.Volume{}, cmp.Or(err, fmt.Errorf("there is no volume %q: `hawser volume list` lists them", c.args[0]))
+	}, writeVolume)
 }
 
 // volumeName accepts a volume's name with or without slashes, as in /main.
@@ -100,6 +85,8 @@ func createVolume(ctx context.Context, c *api.Client, name string, class api.Cla
 	}
 	return v, nil
 }
+
+func writeVolume(w io.Writer, v api.Volume) { writeVolumes(w, []api.Volume{v}) }
 
 func writeVolumes(w io.Writer, list []api.Volume) {
 	t := newTable(w)

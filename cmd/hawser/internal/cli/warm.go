@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -14,7 +15,7 @@ import (
 	"github.com/hawserfs/hawser/vfs/blobcache"
 )
 
-func (s *shared) datasetWarm() *cobra.Command {
+func datasetWarm() *cobra.Command {
 	var req api.WarmRequest
 	cmd := &cobra.Command{
 		Use: "warm PATH", Short: "Preload a dataset into the nodes' caches", Args: cobra.ExactArgs(1),
@@ -24,7 +25,7 @@ func (s *shared) datasetWarm() *cobra.Command {
 	}
 	cmd.Flags().BoolVar(&req.Pin, "pin", false, "protect the data from eviction until 'hawser dataset unpin'")
 	cmd.Flags().DurationVar(&req.TTL, "ttl", 0, "pin the data for this long, such as 12h or 7d")
-	return s.cacheCommand(cmd, &req, func() error {
+	return cacheCommand(cmd, &req, func() error {
 		if cmd.Flags().Changed("ttl") && req.TTL < time.Second {
 			return fmt.Errorf("--ttl is %v: must be at least 1s", req.TTL)
 		}
@@ -32,11 +33,11 @@ func (s *shared) datasetWarm() *cobra.Command {
 	})
 }
 
-func (s *shared) datasetUnpin() *cobra.Command {
+func datasetUnpin() *cobra.Command {
 	req := api.WarmRequest{Unpin: true}
 	cmd := &cobra.Command{Use: "unpin [PATH]", Short: "Allow the caches to evict a pinned dataset", Args: cobra.MaximumNArgs(1)}
 	all := cmd.Flags().Bool("all", false, "remove every pin, including those of deleted or rewritten files")
-	return s.cacheCommand(cmd, &req, func() error {
+	return cacheCommand(cmd, &req, func() error {
 		if *all == (req.Path != "") {
 			return errors.New("specify either PATH or --all")
 		}
@@ -45,35 +46,27 @@ func (s *shared) datasetUnpin() *cobra.Command {
 }
 
 // cacheCommand makes cmd validate and send req.
-func (s *shared) cacheCommand(cmd *cobra.Command, req *api.WarmRequest, validate func() error) *cobra.Command {
-	client := s.admin(cmd)
+func cacheCommand(cmd *cobra.Command, req *api.WarmRequest, validate func() error) *cobra.Command {
 	cmd.Flags().StringSliceVar(&req.Nodes, "node", nil, "use only these nodes, separated by commas (default: all that serve NFS)")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if len(args) > 0 {
-			req.Path = args[0]
-		}
+	return withJSON(action(cmd, noTimeout, func(ctx context.Context, c *call) error {
+		req.Path = c.optionalArg(0)
 		if err := validate(); err != nil {
 			return err
 		}
-		c, err := client()
-		if err != nil {
-			return err
-		}
-		results, err := c.Warm(cmd.Context(), *req, func(r api.WarmResult) {
+		results, err := c.Warm(ctx, *req, func(r api.WarmResult) {
 			fmt.Fprintf(cmd.ErrOrStderr(), "%s: %s\n", r.Node, cmp.Or(r.Error, fmt.Sprintf("%d files, %s so far", r.Files, humanize.IBytes(r.Bytes))))
 		})
 		if err != nil {
 			return err
 		}
-		err = s.print(cmd.OutOrStdout(), results, func(w io.Writer) { writeWarmResults(w, results, req.Unpin) })
+		err = printResult(cmd, results, func(w io.Writer) { writeWarmResults(w, results, req.Unpin) })
 		for _, r := range results {
 			if r.Error != "" {
 				err = errors.Join(err, fmt.Errorf("%s incomplete on node %s: %s", cmd.Name(), r.Node, r.Error))
 			}
 		}
 		return err
-	}
-	return s.outputFlag(cmd)
+	}))
 }
 
 func writeWarmResults(w io.Writer, results []api.WarmResult, unpin bool) {

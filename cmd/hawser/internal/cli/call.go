@@ -1,0 +1,120 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/internal/wait"
+)
+
+// Timeouts of commands that call the server.
+const (
+	// shortTimeout suits a request that only reads or commits metadata.
+	shortTimeout = 30 * time.Second
+	// noTimeout is for a command whose duration depends on the data or on the user.
+	noTimeout time.Duration = 0
+	// flagTimeout stands for the value of the command's --timeout flag.
+	flagTimeout time.Duration = -1
+)
+
+// A call is one run of a command that uses the admin API.
+type call struct {
+	*api.Client
+	cmd         *cobra.Command
+	args        []string
+	out, errOut io.Writer
+	timeout     time.Duration
+}
+
+// action makes cmd call the server. The context of run ends after the timeout.
+func action(cmd *cobra.Command, timeout time.Duration, run func(context.Context, *call) error) *cobra.Command {
+	cmd.RunE = func(cmd *cobra.Command, args []string) error { return callServer(cmd, args, timeout, run) }
+	cmd.Annotations = map[string]string{needsSocket: ""}
+	return cmd
+}
+
+// report makes cmd fetch a result from the server, and print it as text or as JSON.
+func report[T any](cmd *cobra.Command, timeout time.Duration, fetch func(context.Context, *call) (T, error), text func(io.Writer, T)) *cobra.Command {
+	return withJSON(action(cmd, timeout, func(ctx context.Context, c *call) error {
+		result, err := fetch(ctx, c)
+		if err != nil {
+			return err
+		}
+		return printResult(c.cmd, result, func(w io.Writer) { text(w, result) })
+	}))
+}
+
+// needsSocket annotates a command that gets a --socket flag of its own unless it inherits one.
+const needsSocket = "needs-socket"
+
+// withSocket adds --socket to cmd and its subcommands.
+func withSocket(cmd *cobra.Command) *cobra.Command {
+	cmd.PersistentFlags().String("socket", "", "admin socket of the server (default: listen.admin from the configuration)")
+	return cmd
+}
+
+// callServer passes run a client of the admin socket that the flags or the configuration name.
+func callServer(cmd *cobra.Command, args []string, timeout time.Duration, run func(context.Context, *call) error) error {
+	socket := flagText(cmd, "socket")
+	if socket == "" {
+		c, err := configOf(cmd).load()
+		if err != nil {
+			return err
+		}
+		socket = c.Listen.Admin
+	}
+	c := &call{Client: api.Dial(socket), cmd: cmd, args: args, out: cmd.OutOrStdout(), errOut: cmd.ErrOrStderr(), timeout: timeout}
+	return c.bounded(func(ctx context.Context) error { return run(ctx, c) })
+}
+
+// bounded runs fn with a timeout that starts now.
+func (c *call) bounded(fn func(context.Context) error) (err error) {
+	timeout := c.timeout
+	switch timeout {
+	case noTimeout:
+		return fn(c.cmd.Context())
+	case flagTimeout:
+		if timeout, err = c.cmd.Flags().GetDuration("timeout"); err != nil {
+			return err
+		}
+	}
+	ctx, cancel := context.WithTimeout(c.cmd.Context(), timeout)
+	defer cancel()
+	return fn(ctx)
+}
+
+// optionalArg returns argument i, or "" if it was omitted.
+func (c *call) optionalArg(i int) string {
+	if i < len(c.args) {
+		return c.args[i]
+	}
+	return ""
+}
+
+// announce prints a line unless err reports that the request failed. It returns err.
+func (c *call) announce(err error, format string, args ...any) error {
+	if err == nil {
+		fmt.Fprintln(c.out, fmt.Sprintf(format, args...))
+	}
+	return err
+}
+
+// await follows a background job. While pending returns true, it pauses and calls refresh,
+// each time with a new timeout. It calls showProgress only for a job that takes over a second.
+func (c *call) await(pending func() bool, showProgress func(), refresh func(context.Context) error) error {
+	for pause := 50 * time.Millisecond; pending(); pause = min(2*pause, time.Second) {
+		if pause == time.Second {
+			showProgress()
+		}
+		wait.Sleep(c.cmd.Context(), pause) // if it is interrupted, the request fails
+		if err := c.bounded(refresh); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,65 @@
+package cli
+
+import (
+	"cmp"
+	"os"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/hawserfs/hawser/conf"
+)
+
+// defaultConfig is the default path of a node's configuration file.
+const defaultConfig = "/etc/hawser/hawser.yaml"
+
+// A configSource locates the node's configuration.
+type configSource struct {
+	flag      string   // the value of --config
+	overrides []string // the values of --set
+}
+
+func configOf(cmd *cobra.Command) configSource {
+	source := configSource{flag: flagText(cmd, "config")}
+	if f := cmd.Flag("set"); f != nil {
+		source.overrides = f.Value.(pflag.SliceValue).GetSlice()
+	}
+	return source
+}
+
+// withOverrides adds --set to a command that loads the configuration.
+func withOverrides(cmd *cobra.Command) *cobra.Command {
+	cmd.Flags().StringArray("set", nil, "override a setting of the file and the environment, as `KEY=VALUE`; can be repeated")
+	return cmd
+}
+
+// file returns the configuration file to read, or "" if there is none.
+func (s configSource) file() string {
+	if named := cmp.Or(s.flag, os.Getenv("HAWSER_CONFIG")); named != "" {
+		return named
+	}
+	if _, err := os.Stat(defaultConfig); err == nil {
+		return defaultConfig
+	}
+	return ""
+}
+
+func (s configSource) load() (conf.Config, error) {
+	c, _, err := conf.LoadWith(s.file(), s.overrides)
+	return c, err
+}
+
+// loadAll loads the configuration files of several nodes, or this node's if none is named.
+func (s configSource) loadAll(files []string) (configs []conf.Config, _ error) {
+	if len(files) == 0 {
+		files = []string{s.file()}
+	}
+	for _, f := range files {
+		c, err := conf.Load(f)
+		if err != nil {
+			return nil, err
+		}
+		configs = append(configs, c)
+	}
+	return configs, nil
+}

@@ -53,7 +53,8 @@ func (s *Store) Digest(ctx context.Context, key, etag string) (objstore.Digest, 
 func (s *Store) bestChecksum(etag string, h http.Header) (best checksum, ok bool) {
 	all := storedChecksums(etag, h)
 	text, parts, valid := cutParts(etag)
-	if sum, isDigest := s.digest(text, h); valid && isDigest {
+	// The ETag of a part that SeaweedFS has copied is not its MD5 digest, and nothing tells such parts from others.
+	if sum, isDigest := s.digest(text, h); valid && isDigest && (parts == 0 || !isSeaweed(h)) {
 		all = append(all, checksum{md5.New, sum[:], parts})
 	}
 	for _, c := range all {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"strings"
 
 	"github.com/minio/minio-go/v7"
@@ -47,17 +48,25 @@ func (s *Store) listOnce(ctx context.Context, prefix string, from objstore.Posit
 	if token == "" && from.After != "" {
 		after = s.cfg.Prefix + from.After
 	}
+	var h http.Header
 	// The library's only call that takes a token takes no context.
-	core, err := s.newCore(boundTransport{ctx, plainS3{s.transport}})
+	core, err := s.newCore(boundTransport{keepHeader(ctx, &h), plainS3{s.transport}})
 	if err != nil {
 		return page, err
 	}
-	result, err := core.ListObjectsV2(s.cfg.Bucket, s.cfg.Prefix+prefix, after, token, "", limit)
+	slack := int(s.slack.Load())
+	result, err := core.ListObjectsV2(s.cfg.Bucket, s.cfg.Prefix+prefix, after, token, "", limit+slack)
 	if err != nil {
 		return page, err
 	}
 	if result.Name == "" { // the library takes any XML or HTML document for an empty listing
 		return page, errNotS3
+	}
+	if slack > 0 {
+		dropSlack(&result, s.cfg.Prefix+from.After, limit)
+	} else if omitsKeys(h) {
+		s.slack.Store(listingSlack)
+		return s.listOnce(ctx, prefix, from, limit)
 	}
 	page.More, page.Next.After = result.IsTruncated, from.After
 	if page.More && len(result.NextContinuationToken) <= maxToken {

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/hawserfs/hawser/internal/objstore"
@@ -53,6 +55,50 @@ func TestListing(t *testing.T) {
 				t.Errorf("%s: got %q, %v, want %q, %v", name, got, last, c.want, c.err)
 			}
 		})
+	}
+}
+
+// oldSeaweed lists one directory as SeaweedFS 4.18 does. It has the given stored names, in order.
+func oldSeaweed(names ...string) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		room, _ := strconv.Atoi(r.FormValue("max-keys"))
+		marker := r.FormValue("continuation-token") + r.FormValue("start-after")
+		window := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name <= marker })
+		window = slices.DeleteFunc(window[:min(len(window), room+2)], func(name string) bool { return strings.Contains(name, "deleted") })
+		page := []string{""}
+		if len(window) > room {
+			window, page[0] = window[:room], window[room-1]
+		}
+		for _, name := range window {
+			page = append(page, strings.TrimSuffix(name, ".versions"))
+		}
+		w.Header().Set("Server", "SeaweedFS 30GB 4.18")
+		listing(map[string][]string{marker: page})(w, r)
+	}
+}
+
+func TestListingOfOldSeaweed(t *testing.T) {
+	server := oldSeaweed("a.versions", "b", "b-1", "c-1.versions", "c-2.versions", "c.versions", "deleted-1", "deleted-2", "deleted-3", "deleted-4", "e.versions")
+	want := []string{"a", "b", "b-1", "c-1", "c-2", "c", "e"}
+	for limit := 1; limit <= len(want); limit++ {
+		withServer(t, server, func(t *testing.T, s *Store) {
+			var got []string
+			for page := (objstore.Page{More: true}); page.More && len(got) <= len(want); {
+				var err error
+				if page, err = s.List(t.Context(), "", page.Next, limit); err != nil {
+					t.Fatal(err)
+				}
+				for _, o := range page.Objects {
+					got = append(got, o.Key)
+				}
+			}
+			if !slices.Equal(got, want) {
+				t.Errorf("pages of %d: got %q, want %q", limit, got, want)
+			}
+		})
+	}
+	if omitsKeys(http.Header{"Server": {"SeaweedFS 30GB 4.39"}}) {
+		t.Error("a corrected version gets the slack too")
 	}
 }
 

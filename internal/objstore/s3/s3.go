@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -43,6 +44,9 @@ type Store struct {
 	endpoint  *url.URL
 	core      *minio.Core
 	transport *http.Transport
+
+	slack     atomic.Int32 // 0, or listingSlack once the server is known to need it
+	versioned atomic.Bool  // the bucket is known to keep versions
 }
 
 // New checks c and returns its store. It sends no request.

@@ -3,6 +3,7 @@ package s3_test
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -38,11 +39,16 @@ func TestServers(t *testing.T) {
 				t.Fatalf("%s: got %+v, %v, want two parts only above 32 MiB", key, info, err)
 			}
 			d, err := s.Digest(t.Context(), key, info.ETag)
-			check := d.Check()
-			known := key == "medium" || server.Program == s3test.MinIO // SeaweedFS does not report the sizes of parts
-			if check.Add(data); err != nil || known && !d.Known() || !check.Matches() {
+			known := key == "medium" || server.Program == s3test.MinIO // SeaweedFS's multipart ETags are not always digests
+			if err != nil || d.Known() != known || !matchesDigest(d, data) {
 				t.Errorf("%s: got %+v, %v, want the digest of the data", key, d, err)
 			}
+		}
+		server.CopyAsPart("p/medium", "p/copy")
+		if info, err := s.Stat(t.Context(), "copy"); err != nil {
+			t.Error(err)
+		} else if d, err := s.Digest(t.Context(), "copy", info.ETag); err != nil || !matchesDigest(d, data[:20<<20]) {
+			t.Errorf("an intact copy does not match its digest %+v: %v", d, err)
 		}
 		if _, err := open(t, server, "p/", "wrong").Stat(t.Context(), "large"); !errors.Is(err, objstore.ErrDenied) {
 			t.Errorf("with a wrong secret: %v", err)
@@ -51,6 +57,10 @@ func TestServers(t *testing.T) {
 			t.Errorf("keeps versions: got %v, %v", keeps, err)
 		}
 		testErase(t, server, open(t, server, "e/", server.SecretKey))
+		testListingPassesDeletedKeys(t, open(t, server, "l/", server.SecretKey))
+		if server.Versioned {
+			testEraseWhileSuspended(t, server, open(t, server, "s/", server.SecretKey))
+		}
 		server.Stop()
 		if _, err := s.Stat(t.Context(), "large"); !errors.Is(err, objstore.ErrUnavailable) {
 			t.Errorf("with the server down: %v", err)
@@ -80,5 +90,63 @@ func testErase(t *testing.T, server *s3test.Server, s *s3.Store) {
 	}
 	if got := server.Versions("e/"); !slices.Equal(got, []string{"e/ab"}) {
 		t.Errorf("the bucket has versions of %q, want only e/ab", got)
+	}
+}
+
+func matchesDigest(d objstore.Digest, data []byte) bool {
+	check := d.Check()
+	check.Add(data)
+	return check.Matches()
+}
+
+// testListingPassesDeletedKeys lists directories that have more deleted keys than a page has keys.
+func testListingPassesDeletedKeys(t *testing.T, s *s3.Store) {
+	ctx := t.Context()
+	var want []string
+	for _, dir := range []string{"a/", "b/"} {
+		for i := range 8 {
+			key := fmt.Sprint(dir, i)
+			_, err := objstore.PutBytes(ctx, s, key, nil)
+			if i >= 1 && i <= 5 {
+				err = errors.Join(err, s.Delete(ctx, key))
+			} else {
+				want = append(want, key)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	for limit := 1; limit <= len(want); limit++ {
+		var got []string
+		for page := (objstore.Page{More: true}); page.More && len(got) <= len(want); {
+			var err error
+			if page, err = s.List(ctx, "", page.Next, limit); err != nil {
+				t.Fatal(err)
+			}
+			for _, o := range page.Objects {
+				got = append(got, o.Key)
+			}
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("pages of %d: got %q, want %q", limit, got, want)
+		}
+	}
+}
+
+// testEraseWhileSuspended frees a version from before the suspension, as the cold tier's sweep does.
+func testEraseWhileSuspended(t *testing.T, server *s3test.Server, s *s3.Store) {
+	ctx := t.Context()
+	if _, err := objstore.PutBytes(ctx, s, "a", []byte("a")); err != nil {
+		t.Fatal(err)
+	}
+	server.SuspendVersioning()
+	err := s.Erase(ctx, "a")
+	keys, _, listErr := s.Deleted(ctx, "", "")
+	for _, key := range keys {
+		err = errors.Join(err, s.Erase(ctx, key))
+	}
+	if got := server.Versions("s/"); err != nil || listErr != nil || len(got) > 0 {
+		t.Errorf("the bucket still has versions of %q: %v, %v", got, err, listErr)
 	}
 }

@@ -21,13 +21,17 @@ func (s *Store) KeepsVersions(ctx context.Context) (keeps bool, err error) {
 		keeps = c.Enabled() || c.Suspended()
 		return err
 	})
+	if keeps {
+		s.versioned.Store(true)
+	}
 	return keeps, err
 }
 
 // Erase implements objstore.Versioned. In a bucket without versions it sends one request.
 func (s *Store) Erase(ctx context.Context, key string) error {
 	var h http.Header
-	if err := s.Delete(keepHeader(ctx, &h), key); err != nil || h.Get("X-Amz-Delete-Marker") != "true" {
+	// While versioning is suspended, MinIO adds a delete marker without saying so.
+	if err := s.Delete(keepHeader(ctx, &h), key); err != nil || h.Get("X-Amz-Delete-Marker") != "true" && !s.versioned.Load() {
 		return err
 	}
 	err := s.deleteVersions(ctx, key)
@@ -70,6 +74,7 @@ func (s *Store) Deleted(ctx context.Context, prefix, after string) (keys []strin
 		key := v.Key[len(s.cfg.Prefix):]
 		if v.IsLatest && v.IsDeleteMarker && key != after {
 			keys = append(keys, key)
+			s.versioned.Store(true)
 		}
 		if more && key != after {
 			next = key

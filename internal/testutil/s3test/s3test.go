@@ -134,6 +134,24 @@ func (s *Server) Versions(prefix string) (keys []string) {
 	return keys
 }
 
+// SuspendVersioning makes the bucket keep no further versions. The existing ones stay.
+func (s *Server) SuspendVersioning() {
+	s.t.Helper()
+	s.must(s.admin.SuspendVersioning(s.t.Context(), s.Bucket))
+}
+
+// CopyAsPart makes the server copy an object as the only part of a multipart upload.
+func (s *Server) CopyAsPart(key, to string) {
+	s.t.Helper()
+	ctx, core := s.t.Context(), minio.Core{Client: s.admin}
+	upload, err := core.NewMultipartUpload(ctx, s.Bucket, to, minio.PutObjectOptions{})
+	s.must(err)
+	part, err := core.CopyObjectPart(ctx, s.Bucket, key, s.Bucket, to, upload, 1, 0, -1, nil)
+	s.must(err)
+	_, err = core.CompleteMultipartUpload(ctx, s.Bucket, to, upload, []minio.CompletePart{part}, minio.PutObjectOptions{})
+	s.must(err)
+}
+
 // Duplicate gives an object of a few bytes a second key, far faster than a request would.
 // MinIO keeps such an object in one file, which does not contain the key.
 func (s *Server) Duplicate(key, to string) {

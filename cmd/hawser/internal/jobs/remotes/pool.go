@@ -174,7 +174,11 @@ func (s store) Read(ctx context.Context, key, etag string, off int64, p []byte) 
 	if err != nil {
 		return err
 	}
-	return c.Read(ctx, key, etag, off, p)
+	err = c.Read(ctx, key, etag, off, p)
+	if !s.limited { // a job reports its own failures
+		s.pool.tracker(s.id).observeRead(place{key, off}, err)
+	}
+	return err
 }
 
 func (s store) Put(ctx context.Context, key string, src io.ReaderAt, size int64) (objstore.Info, error) {

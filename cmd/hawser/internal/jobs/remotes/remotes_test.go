@@ -122,6 +122,32 @@ func TestTracker(t *testing.T) {
 	})
 }
 
+// A reader waits for as long as its object is unavailable, however well the others can be read.
+func TestFailingObjectIsAProblemAmongGoodOnes(t *testing.T) {
+	p, put := newPool(t)
+	bucket := objtest.New()
+	bucket.Set("good", []byte{1})
+	bucket.Set("bad", []byte{1})
+	p.Connect = func(registry.Remote, func(objstore.Op, int64, error)) (Client, error) { return fakeClient{bucket}, nil }
+	put(&registry.Remote{ID: 1, Name: "lake"})
+	s, _ := p.Open(1)
+	for _, fault := range []error{objstore.ErrUnavailable, nil, objstore.ErrDenied, nil} {
+		bucket.SetFault(func(r objtest.Request) error { return map[string]error{"bad": fault}[r.Key] })
+		for range failureThreshold {
+			if err := errors.Join(s.Read(t.Context(), "bad", "", 0, []byte{0}), s.Read(t.Context(), "good", "", 0, []byte{0})); !errors.Is(err, fault) {
+				t.Fatalf("got %v, want %v", err, fault)
+			}
+		}
+		if text := p.Problem(1); (text != "") != (fault != nil) {
+			t.Errorf("with the fault %v, the problem is %q", fault, text)
+		}
+	}
+}
+
+type fakeClient struct{ *objtest.Fake }
+
+func (fakeClient) Close() {}
+
 func TestCheckFindsWrongBytes(t *testing.T) {
 	s := objtest.New()
 	s.SetFault(func(r objtest.Request) error { return map[objstore.Op]error{objstore.OpRead: objtest.ErrCorrupt}[r.Op] })

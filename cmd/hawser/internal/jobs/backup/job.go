@@ -82,6 +82,8 @@ type cursor struct {
 	Backups uint64   `json:"backups,omitempty"` // verified or pruned
 	Next    uint64   `json:"next,omitempty"`    // the backup to verify after one with damaged metadata
 	Damage  []string `json:"damage,omitempty"`  // that verify has found
+	// Incomplete counts the verified backups that have gaps.
+	Incomplete uint64 `json:"incomplete,omitempty"`
 }
 
 func decodeJob(j *volume.Job) (s Spec, c cursor, err error) {

@@ -175,7 +175,9 @@ func TestUnreadableFileMakesTheBackupIncomplete(t *testing.T) {
 	if bytes.HasPrefix(manifest, []byte(magic)) {
 		t.Error("an older release would take the backup for a complete one")
 	}
-	must(0, s.maintain(TypeVerify, Options{}))
+	if must(0, s.maintain(TypeVerify, Options{})); s.status(TypeVerify).Backups != 3 || s.status(TypeVerify).Incomplete != 2 {
+		t.Errorf("got %+v, want three verified backups, two of them incomplete", s.status(TypeVerify))
+	}
 	s.restored(1).wantTree(complete) // the retention keeps the last copy of the file
 	d := s.restored(0)
 	if st := d.status(TypeRestore); st.State != Incomplete || len(d.blockSums(bad)) > 0 || fmt.Sprint(d.blockSums(good)) != fmt.Sprint(s.blockSums(good)) {

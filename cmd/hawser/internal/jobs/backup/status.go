@@ -47,6 +47,8 @@ type Status struct {
 	Bytes      uint64 `json:"bytes"`
 	TotalBytes uint64 `json:"total_bytes,omitempty"`
 	Backups    uint64 `json:"backups,omitempty"` // verified or pruned
+	// Incomplete counts the verified backups that have always lacked some file data.
+	Incomplete uint64 `json:"incomplete,omitempty"`
 
 	Last *Backup `json:"last,omitempty"` // created or restored
 	// Lag is the age of Last's snapshot, for a backup job or a follower.
@@ -93,7 +95,7 @@ func describe(v Volume, j *volume.Job) Status {
 	s := Status{
 		Volume: v.Name(), ID: j.ID, Type: j.Type, Location: spec.Location.Name, Remote: spec.Location.Remote, Options: spec.Options,
 		State: Running, Error: j.Error, Failures: j.Failures, Waiting: j.State != volume.JobDone,
-		Files: p.Files, TotalFiles: p.TotalFiles, Bytes: p.Bytes, TotalBytes: p.TotalBytes, Backups: c.Backups,
+		Files: p.Files, TotalFiles: p.TotalFiles, Bytes: p.Bytes, TotalBytes: p.TotalBytes, Backups: c.Backups, Incomplete: c.Incomplete,
 	}
 	if spec.retentionAt(time.Now()) != spec.Retention {
 		s.GraceUntil = spec.Grace.Until

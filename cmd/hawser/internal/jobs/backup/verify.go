@@ -111,8 +111,11 @@ func (t *task) verifyBackup(ctx context.Context, id backupID) error {
 			return err
 		}
 	}
-	if *c = (cursor{Reached: c.Target, Backups: c.Backups, Damage: c.Damage}); len(c.Damage) == 0 {
+	if *c = (cursor{Reached: c.Target, Backups: c.Backups, Incomplete: c.Incomplete, Damage: c.Damage}); len(c.Damage) == 0 {
 		c.Backups++ // after damage, a backup may share it
+		if c.Reached.Gaps != nil {
+			c.Incomplete++
+		}
 	}
 	return t.save(ctx)
 }

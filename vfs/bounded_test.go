@@ -2,6 +2,7 @@ package vfs_test
 
 import (
 	"bytes"
+	"strings"
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -41,8 +42,14 @@ func (e *env) before(kind fsm.Kind, fn func()) {
 	})
 }
 
-func TestEveryTruncationTakesSteps(t *testing.T) {
+func TestTruncationOfManyExtents(t *testing.T) {
 	for name, truncate := range map[string]func(e *env, r *vfs.Request, f vfs.File) (vfs.Attr, error){
+		"to one byte": func(e *env, r *vfs.Request, f vfs.File) (vfs.Attr, error) {
+			return e.Setattr(r, f, vfs.SetAttr{Mask: cluster.SetSize, Size: 1}, false)
+		},
+		"to one byte with a mode": func(e *env, r *vfs.Request, f vfs.File) (vfs.Attr, error) {
+			return e.Setattr(r, f, vfs.SetAttr{Mask: cluster.SetSize | cluster.SetMode, Size: 1, Mode: 0o644}, false)
+		},
 		"create": func(e *env, r *vfs.Request, _ vfs.File) (vfs.Attr, error) {
 			res, err := e.Create(r, e.root(), "f", vfs.CreateArgs{Type: cluster.TypeRegular, Attr: vfs.SetAttr{Mask: cluster.SetSize}})
 			if err == nil && res.Set != cluster.SetSize {
@@ -50,13 +57,13 @@ func TestEveryTruncationTakesSteps(t *testing.T) {
 			}
 			return res.Attr, err
 		},
-		"with a mode": func(e *env, r *vfs.Request, f vfs.File) (vfs.Attr, error) {
-			return e.Setattr(r, f, vfs.SetAttr{Mask: cluster.SetSize | cluster.SetMode, Mode: 0o644}, false)
+		"to nothing": func(e *env, r *vfs.Request, f vfs.File) (vfs.Attr, error) {
+			return e.Setattr(r, f, vfs.SetAttr{Mask: cluster.SetSize}, false)
 		},
-		"with a guard": func(e *env, r *vfs.Request, f vfs.File) (vfs.Attr, error) {
+		"to one byte with a guard": func(e *env, r *vfs.Request, f vfs.File) (vfs.Attr, error) {
 			a, _ := e.view().Inode(f.Ino)
 			r.RequireCtime(a.Ctime)
-			return e.Setattr(r, f, vfs.SetAttr{Mask: cluster.SetSize}, false)
+			return e.Setattr(r, f, vfs.SetAttr{Mask: cluster.SetSize, Size: 1}, false)
 		},
 	} {
 		e := newBoundedEnv(t)
@@ -69,8 +76,9 @@ func TestEveryTruncationTakesSteps(t *testing.T) {
 			t.Errorf("%s without permission: got %v after %d steps, want an error and no step", name, err, steps)
 		}
 		a, err := truncate(e, vfs.NewRequest(t.Context(), vfstest.Alice), f)
-		if err != nil || a.Size != 0 || a.Used != 0 || a.Mode != 0o644 || steps < 3 {
-			t.Errorf("%s: got %v and %+v after %d steps, want an empty file of mode 644 after at least 3", name, err, a, steps)
+		size := uint64(strings.Count(name, "one byte"))
+		if err != nil || a.Size != size || a.Used != size || a.Mode != 0o644 || (steps == 0) != (size == 0) {
+			t.Errorf("%s: got %v and %+v after %d steps, want %d bytes, mode 644, and steps only if a byte is left", name, err, a, steps, size)
 		}
 	}
 }

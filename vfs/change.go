@@ -71,9 +71,9 @@ func (s *System) created(c *call, cmd *volume.Create, body []byte, h *dirtyFile)
 	if h != nil && h.ino != res.Attr.Ino {
 		h = nil // the name now belongs to another file
 	}
-	return s.finishCreate(c, cmd, Created{
+	return Created{
 		File: m.file(&res.Attr), Attr: m.inodes.show(res.Attr, h), Dir: showInfo(res.Dir), Created: res.Created, Set: res.Set,
-	})
+	}, nil
 }
 
 // dropOpen deletes the open that cmd has recorded, if any, because its request fails.

@@ -1,7 +1,6 @@
 package vfs
 
 import (
-	"cmp"
 	"errors"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -31,24 +30,6 @@ func (c *call) truncate(f File, cmd volume.SetAttr) (Attr, error) {
 	}
 }
 
-// finishCreate empties an existing file that had too many records for its Create to free.
-// The state machine has checked the permission, and has recorded the open.
-func (s *System) finishCreate(c *call, cmd *volume.Create, res Created) (Created, error) {
-	if res.Created || cmd.Attr.Mask&^res.Set&cluster.SetSize == 0 || cmd.Attr.Size != 0 {
-		return res, nil
-	}
-	a, err := s.Setattr(c.r, res.File, SetAttr{Mask: cluster.SetSize | cluster.SetMtimeNow}, true)
-	if err != nil {
-		// After EAGAIN the request may be replayed elsewhere, and then needs its open.
-		if !errors.Is(err, cluster.EAGAIN) {
-			err = cmp.Or(c.dropOpen(cmd, res.File.Ino), err)
-		}
-		return Created{}, err
-	}
-	res.Attr, res.Set = a, cluster.SetSize
-	return res, nil
-}
-
 // shrink prepares a truncation that frees more extents than one command should: it
 // checks all of cmd, frees the extents in bounded steps, and then changes cmd so that
 // a concurrent chmod or chown cannot refuse it.
@@ -61,6 +42,9 @@ func (c *call) shrink(f File, cmd *volume.SetAttr) error {
 		return nil // any step would change the ctime
 	}
 	set := &cmd.Attr
+	if set.Size == 0 && m.View.Audited() {
+		return nil // the state machine empties the file at once, and Reap frees the extents
+	}
 	if set.Mask&(cluster.SetMode|cluster.SetACL|cluster.SetUID|cluster.SetGID) != 0 && !cmd.Cred.Root() {
 		// The file's owner and ACL when cmd is applied decide who may set these.
 		// So cmd can always be refused, and must be the first command.

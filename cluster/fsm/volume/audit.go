@@ -205,9 +205,9 @@ func (v View) ScanExtents(position string, fn func(BlobUse) bool) (next string) 
 	return next
 }
 
-// ScanFile is like ScanExtents for all extents of one file.
+// ScanFile is like ScanExtents for all extents of one file, including stale ones.
 func (v View) ScanFile(ino cluster.Ino, fn func(BlobUse) bool) {
-	lower, upper := appendExtentBound(nil, ino, 0), appendExtentBound(nil, ino+1, 0)
+	lower, upper := appendExtentBound(nil, fileMap{ino: ino}, 0), appendExtentBound(nil, fileMap{ino: ino + 1}, 0)
 	if v.scanUses(lower, upper, fn) == "" {
 		v.scanUses(historyBound(lower), historyBound(upper), fn)
 	}
@@ -219,12 +219,7 @@ func (v View) scanUses(lower, upper []byte, fn func(BlobUse) bool) (next string)
 		if stored[0] == prefixHistory {
 			key, _, _ = parseHistoryKey(stored)
 		}
-		ino, end, ok := parseExtentKey(key)
-		e, whole := decodeExtent(end, val)
-		if !ok || !whole {
-			damaged("an extent of inode", uint64(ino))
-		}
-		if !fn(BlobUse{e.Blob, ino}) {
+		if f, e := mustParseExtent(key, val); !fn(BlobUse{e.Blob, f.ino}) {
 			next = string(stored) + "\x00"
 		}
 		return next == ""

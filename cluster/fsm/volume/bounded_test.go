@@ -180,7 +180,8 @@ func (w *world) measureData() {
 	for _, name := range []string{"big", "reserved"} {
 		ino := w.named(name)
 		w.try("truncating "+name, Create{Dir: cluster.RootIno, Name: name, Type: cluster.TypeRegular, Gen: 1, Attr: empty})
-		w.try("truncating "+name, SetAttr{Ino: ino, Attr: empty}, cluster.ERETRY)
+		w.try("truncating "+name, SetAttr{Ino: ino, Attr: empty})
+		w.try("shortening "+name, SetAttr{Ino: ino, Attr: cluster.SetAttr{Mask: cluster.SetSize, Size: 1}}, cluster.ERETRY)
 		w.try(name, Punch{Ino: ino, Len: cluster.MaxFileSize})
 		w.try("reserving "+name, reserveRange(ino, 0, uint64(w.n)*worldStride))
 		w.try("a hole over "+name, Clone{Src: w.sparse, Dst: ino})
@@ -283,6 +284,11 @@ func (w *world) measureSnapshots() {
 		w.try(name, AdvanceRestore{ID: id})
 		w.try(name, StepRestore{ID: id})
 		w.run("", CancelRestore{ID: id})
+	}
+	w.run("", emptying(w.reserved))
+	w.run("stale records", Reap{Max: 1024})
+	for w.view.Reapable(0) {
+		w.must("", Reap{Max: maxReap})
 	}
 	w.run("", Remove{Dir: cluster.RootIno, Name: "big"})
 	w.run("", ReleaseUnlinked{Inos: []cluster.Ino{w.big}})

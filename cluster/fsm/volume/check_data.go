@@ -35,7 +35,7 @@ func (c *checker) checkSets() {
 // to its usage.
 func (c *checker) checkExtents() {
 	var ino cluster.Ino
-	var used, last, inline uint64
+	var used, stale, last, inline uint64
 	finish := func() {
 		if ino == 0 {
 			return
@@ -48,6 +48,8 @@ func (c *checker) checkExtents() {
 			c.inodef(ino, "has an extent up to %d, beyond its end at %d", last, n.Size)
 		case n.Used-n.Reserved != used:
 			c.inodef(ino, "records a usage of %d bytes, its extents have %d", n.Used-n.Reserved, used)
+		case n.stale != stale:
+			c.inodef(ino, "records %d bytes that await deletion, but has %d", n.stale, stale)
 		case inline > InlineLimit && !hasMark(c.Reader, ino):
 			c.inodef(ino, "has %d bytes of inline data, but is not marked for packing", inline)
 		}
@@ -57,12 +59,17 @@ func (c *checker) checkExtents() {
 		of, end, ok := parseExtentKey(key)
 		e, whole := decodeExtent(end, val)
 		if !ok || !whole {
-			c.inodef(of, "the extent that ends at %d is damaged", end)
+			c.inodef(of.ino, "the extent that ends at %d is damaged", end)
 			return
 		}
-		if of != ino {
+		if of.ino != ino {
 			finish()
-			ino, used, last, inline = of, 0, 0, 0
+			ino, used, stale, last, inline = of.ino, 0, 0, 0, 0
+		}
+		if n, _ := c.inode(ino); of.epoch != n.epoch {
+			c.checkStale(n, of, key)
+			stale += uint64(e.Len)
+			return
 		}
 		if e.Off < last {
 			c.inodef(ino, "the extent [%d, %d) overlaps the one that ends at %d", e.Off, end, last)
@@ -79,15 +86,10 @@ func (c *checker) checkExtents() {
 	finish()
 	c.each(prefixInode, func(_, val []byte) {
 		n, err := decodeInode(val)
-		if err != nil || n.Used == n.Reserved {
+		if err != nil || n.Used == n.Reserved && n.stale == 0 {
 			return
 		}
-		has := false
-		c.Ascend(appendExtentBound(nil, n.Ino, 0), appendExtentBound(nil, n.Ino+1, 0), func(_, _ []byte) bool {
-			has = true
-			return false
-		})
-		if !has {
+		if !c.has(appendExtentBound(nil, fileMap{ino: n.Ino}, 0), appendExtentBound(nil, n.fileMap(), maxOffset)) {
 			c.inodef(n.Ino, "records a usage of %d bytes, but has no extent", n.Used)
 		}
 	})
@@ -259,7 +261,7 @@ func (c *checker) checkUnlinked() {
 		}
 		c.Unlinked++
 		list, ino, ok := parseUnlinkedKey(key)
-		if !ok || list > unlinkedReady {
+		if !ok || list > unlinkedReady && list != unlinkedStale {
 			c.inodef(ino, "the unlinked list's key %x is damaged", key)
 			return
 		}

@@ -20,7 +20,7 @@ func (c *checker) checkOwners() {
 	var known bool
 	var owners []cluster.Ino // sorted
 	c.eachVersion(prefixExtent, func(key []byte, _ SnapshotID, val []byte) {
-		ino, end, _ := parseExtentKey(key)
+		f, end, _ := parseExtentKey(key)
 		e, ok := decodeExtent(end, val)
 		if !ok || e.inline() {
 			return
@@ -37,8 +37,8 @@ func (c *checker) checkOwners() {
 		if !known {
 			return
 		}
-		if _, found := slices.BinarySearch(owners, ino); !found {
-			c.problem(Problem{Ino: ino, Blob: e.Blob, Text: "is not known to refer to it"})
+		if _, found := slices.BinarySearch(owners, f.ino); !found {
+			c.problem(Problem{Ino: f.ino, Blob: e.Blob, Text: "is not known to refer to it"})
 		}
 	})
 	var at cluster.BlobID

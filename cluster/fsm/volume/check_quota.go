@@ -56,9 +56,9 @@ func (k *quotaCheck) load(key, val []byte) (ok bool) {
 	case usageReserved:
 		ok = id < cluster.DiskClasses && parseNumbers(val, &k.footprint[id])
 	case usageReservation:
-		ino, r, ok := parseReservation(key, val)
+		f, r, ok := parseReservation(key, val)
 		if ok {
-			k.checkReservation(ino, r)
+			k.checkReservation(key, f, r)
 		}
 		return ok
 	default:
@@ -69,17 +69,21 @@ func (k *quotaCheck) load(key, val []byte) (ok bool) {
 	return ok && d.Done() == nil
 }
 
-func (k *quotaCheck) checkReservation(ino cluster.Ino, r byteRange) {
-	k.reserved[ino] += r.end - r.off
-	n, valid := k.inode(ino)
-	k.Ascend(appendExtentBound(nil, ino, r.off+1), appendExtentBound(nil, ino+1, 0), func(key, val []byte) bool {
+func (k *quotaCheck) checkReservation(key []byte, f fileMap, r byteRange) {
+	n, valid := k.inode(f.ino)
+	if f.epoch != n.epoch {
+		k.checkStale(n, f, key)
+		return
+	}
+	k.reserved[f.ino] += r.end - r.off
+	k.Ascend(appendExtentBound(nil, f, r.off+1), appendExtentBound(nil, f, maxOffset), func(key, val []byte) bool {
 		_, end, _ := parseExtentKey(key)
 		e, _ := decodeExtent(end, val)
 		valid = valid && e.Off >= r.end
 		return false
 	})
 	if !valid || r.end > n.Size {
-		k.inodef(ino, "the reservation [%d, %d) is not a hole in the file", r.off, r.end)
+		k.inodef(f.ino, "the reservation [%d, %d) is not a hole in the file", r.off, r.end)
 	}
 }
 

@@ -121,7 +121,7 @@ func recordTotals(key, val []byte) (t totals, ok bool) {
 	switch key[0] {
 	case prefixInode:
 		n, err := decodeInode(val)
-		t[totalInodes], t[totalBytes] = 1, -int64(n.Used-n.Reserved)
+		t[totalInodes], t[totalBytes] = 1, -int64(n.Used-n.Reserved+n.stale)
 		t[totalEntries], t[totalXattrs] = -int64(n.Entries), -int64(n.XattrNames+n.XattrBytes)
 		return t, err == nil && n.Ino == keyIno(key)
 	case prefixDirent:

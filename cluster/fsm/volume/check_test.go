@@ -125,16 +125,16 @@ func TestCheckFinds(t *testing.T) {
 		{"size", func(e *dataEnv) raw { return edit(e, file, func(n *inode) { n.Size = 50 }) }, "beyond its end"},
 		{"used", func(e *dataEnv) raw { return edit(e, file, func(n *inode) { n.Used++ }) }, "its extents have"},
 		{"used without extents", func(e *dataEnv) raw { return edit(e, linked, func(n *inode) { n.Used++ }) }, "has no extent"},
-		{"extent gone", func(*dataEnv) raw { return raw{key(appendExtentKey(nil, file, 100)): nil} }, "records 2 references, but has 1"},
+		{"extent gone", func(*dataEnv) raw { return raw{key(appendExtentKey(nil, fileMap{ino: file}, 100)): nil} }, "records 2 references, but has 1"},
 		{"extents overlap", func(*dataEnv) raw {
-			return raw{key(appendExtentKey(nil, file, 99)): appendExtent(nil, &Extent{Len: 9, Bytes: []byte("overlaps!")})}
+			return raw{key(appendExtentKey(nil, fileMap{ino: file}, 99)): appendExtent(nil, &Extent{Len: 9, Bytes: []byte("overlaps!")})}
 		}, "overlaps"},
 		{"extent of nothing", func(*dataEnv) raw {
-			return raw{key(appendExtentKey(nil, 88, 5)): appendExtent(nil, &Extent{Len: 1, Bytes: []byte("x")})}
+			return raw{key(appendExtentKey(nil, fileMap{ino: 88}, 5)): appendExtent(nil, &Extent{Len: 1, Bytes: []byte("x")})}
 		}, "has extents, but is not a file"},
-		{"extent record", func(*dataEnv) raw { return raw{key(appendExtentKey(nil, file, 100)): {9}} }, "is damaged"},
+		{"extent record", func(*dataEnv) raw { return raw{key(appendExtentKey(nil, fileMap{ino: file}, 100)): {9}} }, "is damaged"},
 		{"extent beyond its blob", func(*dataEnv) raw {
-			return raw{key(appendExtentKey(nil, file, 100)): appendExtent(nil, &Extent{Len: 100, Blob: blob, BlobOff: 1})}
+			return raw{key(appendExtentKey(nil, fileMap{ino: file}, 100)): appendExtent(nil, &Extent{Len: 100, Blob: blob, BlobOff: 1})}
 		}, "an extent reaches to 101"},
 		{"references", func(e *dataEnv) raw { return record(e, func(b *Blob) { b.Refs++ }) }, "records 3 references"},
 		{"no references", func(e *dataEnv) raw { return record(e, func(b *Blob) { b.Refs = 0 }) }, "has no references"},

@@ -65,10 +65,10 @@ func cloneFrom(tx *fsm.Tx, from fsm.Reader, src, to inode, c *Clone, dst []byte)
 	}
 	step := length
 	if tx.Kind() == KindClone && level6Rules(tx) { // a restore has chosen its own step
-		step = c.stepLength(tx, &to, length)
+		step = c.stepLength(tx, src.fileMap(), &to, length)
 	}
-	exts, done := sourceExtents(from, c.Src, c.SrcOff, c.SrcOff+step)
-	m := beginMap(tx, &to.Attr)
+	exts, done := sourceExtents(from, src.fileMap(), c.SrcOff, c.SrcOff+step)
+	m := beginMap(tx, &to)
 	m.hole(c.DstOff, c.DstOff+done)
 	for i := range exts {
 		e := &exts[i]
@@ -98,16 +98,16 @@ func cloneFrom(tx *fsm.Tx, from fsm.Reader, src, to inode, c *Clone, dst []byte)
 
 // stepLength returns how many of length bytes one command clones, so that it meets at most
 // MaxPunch extents of each file, old versions of the source and reservations of the target.
-func (c *Clone) stepLength(tx *fsm.Tx, to *inode, length uint64) uint64 {
+func (c *Clone) stepLength(tx *fsm.Tx, src fileMap, to *inode, length uint64) uint64 {
 	if c.Snapshot != 0 {
 		// The source's reader also visits the versions that are not in the snapshot.
-		length = (&restoreScan{Reader: tx}).extentWindow(c.Src, c.SrcOff, c.SrcOff+length) - c.SrcOff
+		length = (&restoreScan{Reader: tx}).extentWindow(src, c.SrcOff, c.SrcOff+length) - c.SrcOff
 	} else {
-		length = extentsEnd(tx, c.Src, c.SrcOff, c.SrcOff+length) - c.SrcOff
+		length = extentsEnd(tx, src, c.SrcOff, c.SrcOff+length) - c.SrcOff
 	}
-	end := extentsEnd(tx, c.Dst, c.DstOff, c.DstOff+length)
+	end := extentsEnd(tx, to.fileMap(), c.DstOff, c.DstOff+length)
 	if to.Reserved > 0 {
-		if list := reservations(tx, c.Dst, c.DstOff, end, MaxPunch+1); len(list) > MaxPunch {
+		if list := reservations(tx, to.fileMap(), c.DstOff, end, MaxPunch+1); len(list) > MaxPunch {
 			end = list[MaxPunch].off
 		}
 	}
@@ -115,9 +115,9 @@ func (c *Clone) stepLength(tx *fsm.Tx, to *inode, length uint64) uint64 {
 }
 
 // extentsEnd returns the end of the longest start of [off, end) with at most MaxPunch extents.
-func extentsEnd(r fsm.Reader, ino cluster.Ino, off, end uint64) uint64 {
+func extentsEnd(r fsm.Reader, f fileMap, off, end uint64) uint64 {
 	n := 0
-	ascendExtents(r, ino, off, end, func(e *Extent) bool {
+	ascendExtents(r, f, off, end, func(e *Extent) bool {
 		if n++; n > MaxPunch {
 			end = min(end, e.Off)
 		}
@@ -126,13 +126,13 @@ func extentsEnd(r fsm.Reader, ino cluster.Ino, off, end uint64) uint64 {
 	return end
 }
 
-// sourceExtents returns the extents of ino in [off, end), clipped to that range and limited to
+// sourceExtents returns the extents of f in [off, end), clipped to that range and limited to
 // what one command clones. done is the length of the range from off that they cover, including
 // holes.
-func sourceExtents(r fsm.Reader, ino cluster.Ino, off, end uint64) (exts []Extent, done uint64) {
+func sourceExtents(r fsm.Reader, f fileMap, off, end uint64) (exts []Extent, done uint64) {
 	done = end - off
 	inline := 0
-	ascendExtents(r, ino, off, end, func(e *Extent) bool {
+	ascendExtents(r, f, off, end, func(e *Extent) bool {
 		if e.Off >= end {
 			return false
 		}

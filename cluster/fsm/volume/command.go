@@ -65,9 +65,6 @@ const (
 // Create makes a file, directory, symbolic link or special file. Owner and
 // group are the credential's, or the directory's group where that has the
 // set-group-id bit; Attr overrides them where its mask says so.
-//
-// If an existing file has too many records to empty in one command, Create checks the
-// permission and opens it, but leaves SetSize out of the result. The caller then truncates it.
 type Create struct {
 	Cred         cluster.Cred
 	Dir          cluster.Ino
@@ -143,9 +140,9 @@ type RenameResult struct {
 	Replaced cluster.Ino  // the replaced inode, or 0
 }
 
-// SetAttr changes attributes; a new size truncates or extends. If all checks pass, but the
-// truncation would free more than MaxPunch records, it fails with ERETRY. The caller then
-// frees them with Punch and repeats it.
+// SetAttr changes attributes; a new size truncates or extends. If all checks pass, but a
+// truncation to a size other than 0 would free more than MaxPunch records, it fails with ERETRY.
+// The caller then frees them with Punch and repeats it.
 type SetAttr struct {
 	Cred cluster.Cred
 	Ino  cluster.Ino
@@ -420,7 +417,7 @@ type ReleaseUnlinked struct {
 	Inos []cluster.Ino
 }
 
-// Reap frees up to Max extents of unlinked inodes that no live writer holds.
+// Reap frees up to Max extents of emptied files, and of unlinked inodes that no live writer holds.
 type Reap struct {
 	Max uint32
 }

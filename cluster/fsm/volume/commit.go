@@ -25,7 +25,7 @@ func applyCommit(tx *fsm.Tx, env *fsm.Envelope, c *CommitExtents, dst []byte) ([
 		}
 	}
 	res := AttrResult{Before: n.Stamp(), HasBefore: c.ReportBefore}
-	m := beginMap(tx, &n.Attr)
+	m := beginMap(tx, &n)
 	if !m.led.enter(c.Blobs) {
 		m.abandon()
 		return dst, cluster.EINVAL

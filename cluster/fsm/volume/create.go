@@ -120,10 +120,6 @@ func createExisting(tx *fsm.Tx, c *Create, dir *inode, e *Dirent, dst []byte) ([
 		if !Allowed(&n.Attr, &c.Cred, MayWrite) {
 			return dst, cluster.EACCES
 		}
-		if n.truncatesTooMuch(tx, 0) {
-			res.Attr = n.Attr
-			return res.AppendTo(dst), cluster.OK
-		}
 		if errno := truncate(tx, &n, 0); errno != cluster.OK {
 			return dst, errno
 		}

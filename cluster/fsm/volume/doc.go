@@ -22,6 +22,9 @@
 // Recode needs the same length and checksum, and a new id that the proposer has made durable on a
 // writable set at its current epoch (applyRecode).
 //
+// A file consists of the extents and reservations of its current epoch. Those of earlier epochs
+// keep their blob references, and their inode, until Reap has deleted them (truncate.go).
+//
 // An open that conflicts with a recorded one is refused (recordState).
 //
 // An inode's stored permission bits are those that its ACL yields (SetAttr.setPermissions); the

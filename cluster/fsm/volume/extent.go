@@ -81,35 +81,36 @@ func decodeExtent(end uint64, val []byte) (e Extent, ok bool) {
 	return e, d.Done() == nil && e.Len > 0 && uint64(e.Len) <= end
 }
 
-// ascendExtents calls fn for the extents of ino that end after from, in order, until it returns
+// mustParseExtent decodes the record of an extent, or panics like damaged.
+func mustParseExtent(key, val []byte) (fileMap, Extent) {
+	f, end, ok := parseExtentKey(key)
+	e, whole := decodeExtent(end, val)
+	if !ok || !whole {
+		damaged("an extent of inode", uint64(f.ino))
+	}
+	return f, e
+}
+
+// ascendExtents calls fn for the extents of f that end after from, in order, until it returns
 // false or an extent begins after to.
 //
 // The scan stops at the highest offset at which such an extent can end, because stepping over
 // the tombstones beyond it would cost time.
-func ascendExtents(r fsm.Reader, ino cluster.Ino, from, to uint64, fn func(e *Extent) bool) {
-	scanExtents(r, ino, from, to, nil, fn)
+func ascendExtents(r fsm.Reader, f fileMap, from, to uint64, fn func(e *Extent) bool) {
+	scanExtents(r, f, from, to, nil, fn)
 }
 
 // scanExtents is ascendExtents that also lowers *oldest, if not nil, to each extent's birth.
-func scanExtents(r fsm.Reader, ino cluster.Ino, from, to uint64, oldest *SnapshotID, fn func(e *Extent) bool) {
+func scanExtents(r fsm.Reader, f fileMap, from, to uint64, oldest *SnapshotID, fn func(e *Extent) bool) {
 	if from == maxOffset {
 		return
 	}
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
-	lower := appendExtentBound(s.key[:0], ino, from+1)
-	upper := s.key[len(lower):len(lower)]
-	if to < maxOffset-cluster.MaxBlob {
-		upper = appendExtentBound(upper, ino, to+cluster.MaxBlob+1)
-	} else {
-		upper = appendExtentBound(upper, ino+1, 0)
-	}
+	lower := appendExtentBound(s.key[:0], f, from+1)
+	upper := appendExtentBound(s.key[len(lower):len(lower)], f, min(to, cluster.MaxFileSize)+cluster.MaxBlob+1)
 	r.Ascend(lower, upper, func(key, val []byte) bool {
-		_, end, ok := parseExtentKey(key)
-		e, whole := decodeExtent(end, val)
-		if !ok || !whole {
-			damaged("an extent of inode", uint64(ino))
-		}
+		_, e := mustParseExtent(key, val)
 		if oldest != nil {
 			birth, _ := unstamp(val)
 			*oldest = min(*oldest, birth)
@@ -123,21 +124,21 @@ func (m *mapper) putExtent(e *Extent) {
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
 	s.val = appendExtent(s.val[:0], e)
-	setVersioned(m.tx, &m.led, m.oldest, appendExtentKey(s.key[:0], m.ino, e.End()), s.val)
+	setVersioned(m.tx, &m.led, m.oldest, appendExtentKey(s.key[:0], m.fileMap, e.End()), s.val)
 }
 
 // deleteExtent deletes the record of the extent that ends at end.
 func (m *mapper) deleteExtent(end uint64) {
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
-	deleteVersioned(m.tx, &m.led, m.oldest, appendExtentKey(s.key[:0], m.ino, end))
+	deleteVersioned(m.tx, &m.led, m.oldest, appendExtentKey(s.key[:0], m.fileMap, end))
 }
 
 // wasteExtent reports n bytes of the inline extent that ends at end as reclaimable.
-func wasteExtent(tx *fsm.Tx, ino cluster.Ino, end uint64, n int) {
+func wasteExtent(tx *fsm.Tx, f fileMap, end uint64, n int) {
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
-	tx.Waste(appendExtentKey(s.key[:0], ino, end), n)
+	tx.Waste(appendExtentKey(s.key[:0], f, end), n)
 }
 
 // damaged panics for a record that cannot be decoded. Pebble has verified its checksum, so a bug

@@ -18,8 +18,8 @@ const (
 
 // A mapper changes the extents of one file within a command.
 type mapper struct {
+	fileMap
 	tx    *fsm.Tx
-	ino   cluster.Ino
 	size  uint64 // no extent ends after it
 	delta int64  // change in mapped bytes
 	freed uint32 // extents removed entirely
@@ -33,13 +33,12 @@ type mapper struct {
 
 var mappers = sync.Pool{New: func() any { return new(mapper) }}
 
-// beginMap returns a mapper for the file with attributes a. The caller releases it with end or
-// abandon.
-func beginMap(tx *fsm.Tx, a *cluster.Attr) *mapper {
+// beginMap returns a mapper for the file n. The caller releases it with end or abandon.
+func beginMap(tx *fsm.Tx, n *inode) *mapper {
 	m := mappers.Get().(*mapper)
-	m.tx, m.ino, m.size = tx, a.Ino, a.Size
+	m.tx, m.fileMap, m.size = tx, n.fileMap(), n.Size
 	m.delta, m.freed = 0, 0
-	m.led.begin(tx, a.Class)
+	m.led.begin(tx, n.Class)
 	return m
 }
 
@@ -76,7 +75,7 @@ func (m *mapper) collect(off, end uint64, near bool) (whole bool) {
 		from--
 	}
 	whole = true
-	scanExtents(m.tx, m.ino, from, end, &m.oldest, func(e *Extent) bool {
+	scanExtents(m.tx, m.fileMap, from, end, &m.oldest, func(e *Extent) bool {
 		if e.Off == end && !near {
 			return false
 		}
@@ -117,7 +116,7 @@ func (m *mapper) drop(e *Extent, off, end uint64) (left, right Extent) {
 		m.freed++
 	}
 	if e.inline() {
-		wasteExtent(m.tx, m.ino, e.End(), int(cutEnd-cutOff))
+		wasteExtent(m.tx, m.fileMap, e.End(), int(cutEnd-cutOff))
 	} else {
 		m.led.add(e.Blob, pieces, -int64(cutEnd-cutOff))
 	}

@@ -24,6 +24,8 @@ type inode struct {
 	XattrNames uint32 // bytes in the names of extended attributes, plus one for each
 	XattrBytes uint32 // bytes in their values
 	Reserved   uint64 // the part of Used that is in reservations
+	epoch      uint64 // of its extents and reservations; see truncate.go
+	stale      uint64 // bytes in extents of earlier epochs, which Used omits
 	quota      quotaMark
 	imported   importMark
 

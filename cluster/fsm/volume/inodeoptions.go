@@ -10,12 +10,13 @@ const (
 	inodeHasQuota
 	inodeHasReserved
 	inodeHasImport
+	inodeHasEpoch
 
 	knownInodeOptions = 1<<iota - 1
 )
 
 func appendInodeOptions(dst []byte, n *inode) []byte {
-	if n.Seal == 0 && n.quota == (quotaMark{}) && n.Reserved == 0 && n.imported == (importMark{}) {
+	if n.Seal == 0 && n.quota == (quotaMark{}) && n.Reserved == 0 && n.imported == (importMark{}) && n.epoch == 0 {
 		return dst
 	}
 	present := len(dst)
@@ -35,6 +36,10 @@ func appendInodeOptions(dst []byte, n *inode) []byte {
 	if n.imported != (importMark{}) {
 		dst[present] |= inodeHasImport
 		dst = appendImportMark(dst, n.imported)
+	}
+	if n.epoch != 0 {
+		dst[present] |= inodeHasEpoch
+		dst = appendNumbers(dst, &n.epoch, &n.stale)
 	}
 	return dst
 }
@@ -59,5 +64,8 @@ func decodeInodeOptions(d *codec.Dec, n *inode) {
 	}
 	if present&inodeHasImport != 0 {
 		n.imported = decodeImportMark(d)
+	}
+	if present&inodeHasEpoch != 0 {
+		n.epoch, n.stale = d.Uvarint(), d.Uvarint()
 	}
 }

@@ -15,7 +15,7 @@ const (
 	prefixInode      = 'I' // ino gen
 	prefixDirent     = 'D' // parent cookie gen
 	prefixXattr      = 'X' // ino name gen
-	prefixExtent     = 'E' // ino endOffset gen
+	prefixExtent     = 'E' // ino [epoch] endOffset gen
 	prefixBlob       = 'B' // blob
 	prefixSetBlob    = 'R' // set blob
 	prefixGarbage    = 'G' // set blob

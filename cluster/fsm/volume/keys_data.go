@@ -7,25 +7,23 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// appendExtentBound appends the smallest key of an extent of ino that ends at or after end, as a
+// appendExtentBound appends the smallest key of an extent of f that ends at or after end, as a
 // bound for Ascend.
-func appendExtentBound(dst []byte, ino cluster.Ino, end uint64) []byte {
-	dst = codec.AppendUint64(append(dst, prefixExtent), uint64(ino))
-	return codec.AppendUint64(dst, end)
+func appendExtentBound(dst []byte, f fileMap, end uint64) []byte {
+	return f.appendOffset(append(dst, prefixExtent), end)
 }
 
-func appendExtentKey(dst []byte, ino cluster.Ino, end uint64) []byte {
-	return appendGen(appendExtentBound(dst, ino, end))
+func appendExtentKey(dst []byte, f fileMap, end uint64) []byte {
+	return appendGen(appendExtentBound(dst, f, end))
 }
 
-func parseExtentKey(key []byte) (ino cluster.Ino, end uint64, ok bool) {
-	d := codec.NewDec(key)
-	if d.Uint8() != prefixExtent {
-		return 0, 0, false
+func parseExtentKey(key []byte) (f fileMap, end uint64, ok bool) {
+	if len(key) == 0 || key[0] != prefixExtent {
+		return f, 0, false
 	}
-	ino, end = cluster.Ino(d.Uint64()), d.Uint64()
+	f, end, d := parseOffset(key[1:])
 	d.Uint32()
-	return ino, end, d.Done() == nil
+	return f, end, d.Done() == nil
 }
 
 func appendBlobKey(dst []byte, id cluster.BlobID) []byte {
@@ -85,11 +83,12 @@ func parseHolderKey(key []byte) (l LockInfo, ok bool) {
 }
 
 // The unlinked inodes come in two lists: those that live writers may have
-// open, and those that can be reaped.
+// open, and those that can be reaped. A third list has the files with stale records.
 const (
 	unlinkedHeld   byte = 0
 	unlinkedReady  byte = 1
 	unlinkedCursor byte = 2 // not a list: the key of the reapCursor
+	unlinkedStale  byte = 3
 )
 
 func appendUnlinkedBound(dst []byte, list byte) []byte {

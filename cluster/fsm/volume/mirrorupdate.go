@@ -167,8 +167,11 @@ func (u *Update) setInode(tx *fsm.Tx, n *inode, exists bool) (done bool, _ clust
 		keep = 0
 	}
 	if n.Used > 0 && keep < n.Size {
-		from := (&Punch{Ino: n.Ino, Off: keep}).stepStart(tx, n, n.Size)
-		u.replaced = n.countRecords(tx, from, n.Size, false)
+		from := keep
+		if keep > 0 || !level6Rules(tx) {
+			from = (&Punch{Ino: n.Ino, Off: keep}).stepStart(tx, n, n.Size)
+		}
+		u.replaced = n.countRecords(tx, from, n.Size, false, MaxPunch)
 		if errno := truncate(tx, n, from); errno != cluster.OK || from > keep {
 			return false, errno
 		}
@@ -235,7 +238,7 @@ func (u *Update) setEntry(tx *fsm.Tx, dir *inode) cluster.Errno {
 }
 
 func (u *Update) setData(tx *fsm.Tx, n *inode) cluster.Errno {
-	m := beginMap(tx, &n.Attr)
+	m := beginMap(tx, n)
 	for _, x := range u.Extents {
 		switch e := Extent(x); {
 		case e.inline() && len(e.Bytes) == 0:

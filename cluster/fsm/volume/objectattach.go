@@ -22,7 +22,7 @@ func attachObject(tx *fsm.Tx, n *inode, src ObjectSource, size uint64, maxBlobs 
 	if val, ok := tx.Get(nil, counter); ok && !parseNumbers(val, &count) {
 		damaged("the imported blob counter", 0)
 	}
-	m := beginMap(tx, &n.Attr)
+	m := beginMap(tx, n)
 	for ; n.Size < size && blobs < maxBlobs; blobs++ {
 		o := Object{ObjectSource: src, Offset: n.Size, Len: uint32(min(size-n.Size, cluster.MaxBlob))}
 		if !o.valid() {

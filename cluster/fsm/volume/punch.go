@@ -41,7 +41,7 @@ func applyPunch(tx *fsm.Tx, _ *fsm.Envelope, c *Punch, dst []byte) ([]byte, clus
 		if from > c.Off {
 			r.More, r.Done = true, from
 		}
-		m := beginMap(tx, &n.Attr)
+		m := beginMap(tx, &n)
 		m.hole(from, end)
 		n.unreserve(tx, from, end)
 		if errno := m.end(&n.Attr); errno != cluster.OK {
@@ -51,40 +51,12 @@ func applyPunch(tx *fsm.Tx, _ *fsm.Envelope, c *Punch, dst []byte) ([]byte, clus
 	return written(tx, &n, 0, ClearSetID(n.Mode, c.KillPriv, c.KillSetGID), r, dst)
 }
 
-// truncate sets the size of a file. It frees the data beyond that size, so that the range reads
-// as zeros if the file grows again, and adjusts a.Used. The caller checks the bound with
-// truncatesTooMuch, and stores a.
-func truncate(tx *fsm.Tx, a *inode, size uint64) cluster.Errno {
-	if size > cluster.MaxFileSize {
-		return cluster.EFBIG
-	}
-	if size < a.Size {
-		m := beginMap(tx, &a.Attr)
-		m.hole(size, maxOffset)
-		a.unreserve(tx, size, maxOffset)
-		if errno := m.end(&a.Attr); errno != cluster.OK {
-			return errno
-		}
-	}
-	a.Size = size
-	return cluster.OK
-}
-
-// truncatesTooMuch reports whether cutting n to size would free more records than one
-// command may. The front-end must then free them with Punch.
-func (n *inode) truncatesTooMuch(tx *fsm.Tx, size uint64) bool {
-	if size >= n.Size || min(n.Size-size, n.Used) <= MaxPunch || !level6Rules(tx) {
-		return false
-	}
-	return n.countRecords(tx, size, n.Size, true) > MaxPunch
-}
-
 // countRecords returns how many extents, and optionally reservations, overlap [off, end).
-// It stops counting each kind above MaxPunch.
-func (n *inode) countRecords(r fsm.Reader, off, end uint64, reserved bool) int {
-	records := countExtents(r, n.Ino, off, end, MaxPunch)
+// It stops counting each kind above limit.
+func (n *inode) countRecords(r fsm.Reader, off, end uint64, reserved bool, limit int) int {
+	records := countExtents(r, n.fileMap(), off, end, limit)
 	if reserved && n.Reserved > 0 {
-		records += View{Reader: r}.CountReservations(n.Ino, off, end, MaxPunch)
+		records += len(reservations(r, n.fileMap(), off, end, limit+1))
 	}
 	return records
 }
@@ -93,7 +65,7 @@ func (n *inode) countRecords(r fsm.Reader, off, end uint64, reserved bool) int {
 // the range has at most MaxPunch records. Keys can only be scanned upwards, so it bisects.
 func (c *Punch) stepStart(r fsm.Reader, n *inode, end uint64) uint64 {
 	const limit = MaxPunch
-	count := func(from uint64) int { return n.countRecords(r, from, end, c.CountReserved) }
+	count := func(from uint64) int { return n.countRecords(r, from, end, c.CountReserved, limit) }
 	// Only a file with very many records needs the bisection.
 	if count(c.Off) <= limit {
 		return c.Off
@@ -117,9 +89,9 @@ func (c *Punch) stepStart(r fsm.Reader, n *inode, end uint64) uint64 {
 
 // countExtents returns how many extents overlap [off, end), or limit+1 if they
 // are more than limit.
-func countExtents(r fsm.Reader, ino cluster.Ino, off, end uint64, limit int) int {
+func countExtents(r fsm.Reader, f fileMap, off, end uint64, limit int) int {
 	n := 0
-	ascendExtents(r, ino, off, end, func(e *Extent) bool {
+	ascendExtents(r, f, off, end, func(e *Extent) bool {
 		if e.Off >= end {
 			return false
 		}

@@ -10,7 +10,7 @@ import (
 const (
 	usageQuotaState  uint8 = 4 // id 0
 	usageUncounted   uint8 = 5 // id: a directory; value: the last cookie that was counted
-	usageReservation uint8 = 6 // id: a file, followed by the range's end; value: its start
+	usageReservation uint8 = 6 // id: a file, followed by its epoch and the range's end; value: its start
 	usageReserved    uint8 = 7 // id: a disk class; value: the footprint of all reservations
 )
 

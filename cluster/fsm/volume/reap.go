@@ -25,16 +25,21 @@ func storeReapCursor(tx *fsm.Tx, c reapCursor) {
 	tx.Set(appendUnlinkedBound(nil, unlinkedCursor), val)
 }
 
-// applyReap runs Reap, a bounded step of freeing unlinked inodes. It resumes where the last step
-// stopped, even in the middle of a file.
+// applyReap runs Reap, a bounded step of freeing stale records (see truncate.go) and unlinked
+// inodes. It resumes where the last step stopped, even in the middle of a file.
 func applyReap(tx *fsm.Tx, _ *fsm.Envelope, c *Reap, dst []byte) ([]byte, cluster.Errno) {
 	at := loadReapCursor(tx)
 	was := at
 	more := !hasReady(tx, at.ready) && scanHeld(tx, &at.held)
 	left := int(min(c.Max, maxReap))
-	var r ReapResult
+	// Stale records go first, so that no inode is deleted before them.
+	freed, errno := reapStale(tx, left)
+	if errno != cluster.OK {
+		return dst, errno
+	}
+	left -= freed
+	r := ReapResult{Freed: uint32(freed)}
 	for _, from := range [...]cluster.Ino{at.ready, 0} {
-		var errno cluster.Errno
 		ascendReady(tx, from, func(ino cluster.Ino, off uint64) bool {
 			if left == 0 {
 				return false
@@ -63,7 +68,8 @@ func applyReap(tx *fsm.Tx, _ *fsm.Envelope, c *Reap, dst []byte) ([]byte, cluste
 		storeReapCursor(tx, at)
 	}
 	// If some budget is left, the step has freed everything that was ready.
-	r.More = more || left == 0 && hasReady(tx, at.ready)
+	_, _, stale := firstStale(tx)
+	r.More = more || stale || left == 0 && hasReady(tx, at.ready)
 	return r.AppendTo(dst), cluster.OK
 }
 
@@ -106,9 +112,9 @@ func reapInode(tx *fsm.Tx, ino cluster.Ino, off uint64, limit int) (freed int, d
 		return 0, false, cluster.EINTERNAL
 	}
 	freed = n.unreserveFirst(tx, 0, maxOffset, limit)
-	m := beginMap(tx, &n.Attr)
+	m := beginMap(tx, &n)
 	done = true
-	ascendExtents(tx, ino, off, maxOffset, func(e *Extent) bool {
+	ascendExtents(tx, n.fileMap(), off, maxOffset, func(e *Extent) bool {
 		if freed == limit {
 			done = false
 			return false

@@ -32,7 +32,7 @@ func applyRelocate(tx *fsm.Tx, env *fsm.Envelope, c *Relocate, dst []byte) ([]by
 			return dst, errno
 		}
 	}
-	r := relocation{mapper: beginMap(tx, &cluster.Attr{}), moved: make([]byte, (len(c.Moves)+7)/8)}
+	r := relocation{mapper: beginMap(tx, &inode{}), moved: make([]byte, (len(c.Moves)+7)/8)}
 	if !r.led.enter(c.Blobs) {
 		r.abandon()
 		return dst, cluster.EINVAL
@@ -101,7 +101,7 @@ func (r *relocation) wellFormed(mv *Move) bool {
 func (r *relocation) move(mv *Move) bool {
 	if r.ino != mv.Ino {
 		n, errno := loadFile(r.tx, mv.Ino)
-		r.ino, r.there = mv.Ino, errno == cluster.OK
+		r.fileMap, r.there = fileMap{mv.Ino, n.epoch}, errno == cluster.OK
 		if r.there {
 			r.led.class = n.Class // the files of one blob have one class
 			n.queueWritten(r.tx)
@@ -150,7 +150,7 @@ func (r *relocation) move(mv *Move) bool {
 func (r *relocation) repoint(from, to *Extent) bool {
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
-	h, key := newestHorizon(r.tx), appendExtentKey(s.key[:0], r.ino, from.End())
+	h, key := newestHorizon(r.tx), appendExtentKey(s.key[:0], r.fileMap, from.End())
 	if !h.coversInode(key) {
 		return false
 	}
@@ -179,7 +179,7 @@ func (r *relocation) continues(x *Extent) bool {
 // move.
 func (r *relocation) find(mv *Move) (found Extent, same bool) {
 	end := mv.Off + uint64(mv.Len)
-	ascendExtents(r.tx, r.ino, mv.Off, mv.Off, func(e *Extent) bool {
+	ascendExtents(r.tx, r.fileMap, mv.Off, mv.Off, func(e *Extent) bool {
 		if e.Off > mv.Off || e.End() < end {
 			return false
 		}

@@ -39,7 +39,7 @@ func (v View) Reserved(disk cluster.DiskClass) (n uint64) {
 
 // Unallocated returns how many bytes in [off, end) of a file are neither written nor reserved.
 func (v View) Unallocated(ino cluster.Ino, off, end uint64) (n uint64) {
-	for _, g := range gaps(v.Reader, ino, off, end) {
+	for _, g := range gaps(v.Reader, loadFileMap(v.Reader, ino), off, end) {
 		n += g.end - g.off
 	}
 	return n
@@ -47,7 +47,7 @@ func (v View) Unallocated(ino cluster.Ino, off, end uint64) (n uint64) {
 
 // ReservedIn returns how many bytes in [off, end) of a file are reserved.
 func (v View) ReservedIn(ino cluster.Ino, off, end uint64) (n uint64) {
-	for _, r := range reservations(v.Reader, ino, off, end, math.MaxInt) {
+	for _, r := range reservations(v.Reader, loadFileMap(v.Reader, ino), off, end, math.MaxInt) {
 		n += min(r.end, end) - max(r.off, off)
 	}
 	return n
@@ -56,32 +56,32 @@ func (v View) ReservedIn(ino cluster.Ino, off, end uint64) (n uint64) {
 // CountReservations returns how many reservations overlap [off, end) of a file, or limit+1
 // if there are more than limit.
 func (v View) CountReservations(ino cluster.Ino, off, end uint64, limit int) int {
-	return len(reservations(v.Reader, ino, off, end, limit+1))
+	return len(reservations(v.Reader, loadFileMap(v.Reader, ino), off, end, limit+1))
 }
 
-func reservationKey(ino cluster.Ino, end uint64) []byte {
-	return codec.AppendUint64(appendUsageKey(nil, usageReservation, uint64(ino)), end)
+func reservationKey(f fileMap, end uint64) []byte {
+	return f.appendOffset([]byte{prefixUsage, usageReservation}, end)
 }
 
-func parseReservation(key, val []byte) (ino cluster.Ino, r byteRange, ok bool) {
-	d := codec.NewDec(key[2:])
-	ino, r.end = cluster.Ino(d.Uint64()), d.Uint64()
+func parseReservation(key, val []byte) (f fileMap, r byteRange, ok bool) {
+	f, end, d := parseOffset(key[2:])
+	r.end = end
 	ok = parseNumbers(val, &r.off) && d.Done() == nil && r.off < r.end
-	return ino, r, ok
+	return f, r, ok
 }
 
-func putReservation(tx *fsm.Tx, ino cluster.Ino, r byteRange) {
+func putReservation(tx *fsm.Tx, f fileMap, r byteRange) {
 	if r.off < r.end {
-		tx.Set(reservationKey(ino, r.end), codec.AppendUvarint(nil, r.off))
+		tx.Set(reservationKey(f, r.end), codec.AppendUvarint(nil, r.off))
 	}
 }
 
 // reservations returns the first limit reservations that overlap [off, end).
-func reservations(r fsm.Reader, ino cluster.Ino, off, end uint64, limit int) (list []byteRange) {
-	r.Ascend(reservationKey(ino, off+1), reservationKey(ino+1, 0), func(key, val []byte) bool {
+func reservations(r fsm.Reader, f fileMap, off, end uint64, limit int) (list []byteRange) {
+	r.Ascend(reservationKey(f, off+1), reservationKey(f, maxOffset), func(key, val []byte) bool {
 		_, x, ok := parseReservation(key, val)
 		if !ok {
-			damaged("a reservation of inode", uint64(ino))
+			damaged("a reservation of inode", uint64(f.ino))
 		}
 		if x.off < end {
 			list = append(list, x)
@@ -92,10 +92,10 @@ func reservations(r fsm.Reader, ino cluster.Ino, off, end uint64, limit int) (li
 }
 
 // gaps returns the parts of [off, end) that are neither written nor reserved.
-func gaps(r fsm.Reader, ino cluster.Ino, off, end uint64) (list []byteRange) {
+func gaps(r fsm.Reader, f fileMap, off, end uint64) (list []byteRange) {
 	// Reservations first: a concurrent write turns them into extents.
-	taken := append(reservations(r, ino, off, end, math.MaxInt), byteRange{end, end})
-	ascendExtents(r, ino, off, end, func(e *Extent) bool {
+	taken := append(reservations(r, f, off, end, math.MaxInt), byteRange{end, end})
+	ascendExtents(r, f, off, end, func(e *Extent) bool {
 		taken = append(taken, byteRange{e.Off, e.End()})
 		return true
 	})
@@ -121,13 +121,13 @@ func applyReserve(tx *fsm.Tx, c *Punch, n *inode, dst []byte) ([]byte, cluster.E
 		res.More, res.Done = true, from
 	}
 	var added uint64
-	for _, g := range gaps(tx, n.Ino, from, end) {
+	for _, g := range gaps(tx, n.fileMap(), from, end) {
 		added += g.end - g.off
-		for _, neighbor := range reservations(tx, n.Ino, max(g.off, 1)-1, g.end+1, 2) {
-			tx.Delete(reservationKey(n.Ino, neighbor.end))
+		for _, neighbor := range reservations(tx, n.fileMap(), max(g.off, 1)-1, g.end+1, 2) {
+			tx.Delete(reservationKey(n.fileMap(), neighbor.end))
 			g = byteRange{min(g.off, neighbor.off), max(g.end, neighbor.end)}
 		}
-		putReservation(tx, n.Ino, g)
+		putReservation(tx, n.fileMap(), g)
 	}
 	n.addReserved(tx, int64(added))
 	if added > 0 && (View{Reader: tx}).Reserved(n.Class.Disk) > min(c.Capacity, MaxReserved) {
@@ -151,11 +151,11 @@ func (n *inode) unreserveFirst(tx *fsm.Tx, off, end uint64, limit int) int {
 		return 0
 	}
 	var freed uint64
-	list := reservations(tx, n.Ino, off, end, limit)
+	list := reservations(tx, n.fileMap(), off, end, limit)
 	for _, r := range list {
-		tx.Delete(reservationKey(n.Ino, r.end))
-		putReservation(tx, n.Ino, byteRange{r.off, off})
-		putReservation(tx, n.Ino, byteRange{end, r.end})
+		tx.Delete(reservationKey(n.fileMap(), r.end))
+		putReservation(tx, n.fileMap(), byteRange{r.off, off})
+		putReservation(tx, n.fileMap(), byteRange{end, r.end})
 		freed += min(r.end, end) - max(r.off, off)
 	}
 	n.addReserved(tx, -int64(freed))

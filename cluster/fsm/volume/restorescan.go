@@ -84,9 +84,9 @@ func (s *restoreScan) entryWindow(dir cluster.Ino, after uint64) uint64 {
 
 // extentWindow returns how far to search [off, end) of a file. A search for extents looks
 // one blob ahead in any case, so a shorter window would only repeat work.
-func (s *restoreScan) extentWindow(ino cluster.Ino, off, end uint64) uint64 {
+func (s *restoreScan) extentWindow(f fileMap, off, end uint64) uint64 {
 	if s != nil && end-off > cluster.MaxBlob {
-		s.nthKeys(appendExtentBound(nil, ino, off+1), appendExtentBound(nil, ino, end), restoreExtentWindow, func(key []byte) {
+		s.nthKeys(appendExtentBound(nil, f, off+1), appendExtentBound(nil, f, end), restoreExtentWindow, func(key []byte) {
 			if _, at, ok := parseExtentKey(key); ok {
 				end = min(end, max(at, off+cluster.MaxBlob))
 			}

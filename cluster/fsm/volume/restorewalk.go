@@ -131,7 +131,7 @@ func (w *restoreWalk) copyXattrs(source, target *inode) {
 
 // cloneExtents clones as many of a file's remaining extents as the step allows.
 func (w *restoreWalk) cloneExtents(l *restoreLevel, source, target *inode) cluster.Errno {
-	end := w.scan.extentWindow(l.source, l.position, source.Size)
+	end := w.scan.extentWindow(source.fileMap(), l.position, source.Size)
 	w.from.Extents(l.source, l.position, end, func(e *Extent) bool {
 		if w.work += 1 + len(e.Bytes)/restoreUnit; w.work >= restoreStep {
 			end = e.End()

@@ -43,8 +43,8 @@ func applySetAttr(tx *fsm.Tx, _ *fsm.Envelope, c *SetAttr, dst []byte) ([]byte, 
 	if errno := c.allowed(&n.Attr); errno != cluster.OK {
 		return dst, errno
 	}
-	if c.Attr.Mask&cluster.SetSize != 0 && n.truncatesTooMuch(tx, c.Attr.Size) {
-		return dst, cluster.ERETRY
+	if c.Attr.Mask&cluster.SetSize != 0 && c.Attr.Size > 0 && n.truncatesTooMuch(tx, c.Attr.Size) {
+		return dst, cluster.ERETRY // the front-end frees the records with Punch
 	}
 	if errno := c.apply(tx, &n); errno != cluster.OK {
 		return dst, errno

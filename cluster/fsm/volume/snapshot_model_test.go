@@ -114,7 +114,7 @@ func (m *snapshotModel) command() fsm.Body {
 	file := func() cluster.Ino { return m.inode(m.view, cluster.TypeRegular) }
 	dir := func() cluster.Ino { return m.inode(m.view, cluster.TypeDirectory) }
 	name, off, n := oneOf(m.rnd, modelNames), m.rnd.Uint64N(12)*100, 50+m.rnd.Uint32N(6)*50
-	switch m.rnd.IntN(22) {
+	switch m.rnd.IntN(24) {
 	case 0, 1, 2:
 		typ := oneOf(m.rnd, []cluster.FileType{cluster.TypeRegular, cluster.TypeRegular, cluster.TypeRegular, cluster.TypeDirectory, cluster.TypeSymlink})
 		return Create{Dir: dir(), Name: name, Type: typ, Gen: n, Target: name, Attr: cluster.SetAttr{Mask: cluster.SetSize | cluster.SetUID, UID: n}}
@@ -147,6 +147,8 @@ func (m *snapshotModel) command() fsm.Body {
 	case 16:
 		b, _ := m.view.Blob(cluster.MakeBlobID(m.writers["a"].id, m.rnd.Uint32N(m.writers["a"].counter+1)))
 		return Recode{Blob: b.ID, From: b.Stored, To: m.blob("a", m.set, b.Len)}
+	case 22, 23:
+		return emptying(file())
 	case 17, 18:
 		return CommitExtents{Ino: file(), Extents: []NewExtent{inline(off, page(byte(m.index), int(n)))}}
 	}
@@ -260,6 +262,10 @@ func TestSnapshotModel(t *testing.T) {
 				hashName = func(_, _ uint64, name []byte) uint64 { return uint64(crc32.ChecksumIEEE(name[1:])) << 8 }
 			}
 			e, set := newSnapshotEnv(t)
+			if seed%2 == 1 { // every emptied file begins a new epoch
+				lowerLimit(t, &maxTruncate, 0)
+				e.must("", StepAudit{})
+			}
 			m := snapshotModel{e, rand.New(rand.NewPCG(seed, 0)), set, map[SnapshotID]treeCopy{}}
 			for range 250 {
 				m.step()

@@ -194,7 +194,7 @@ func TestSnapshotReadDuringRemoval(t *testing.T) {
 				e.removeAndReap("f")
 			}
 		}}}.At(e.snapshot(fmt.Sprint(turn)))
-		if got := countExtents(v.Reader, ino, 0, maxOffset, 100); got != 30 || e.named("f") != 0 {
+		if got := countExtents(v.Reader, fileMap{ino: ino}, 0, maxOffset, 100); got != 30 || e.named("f") != 0 {
 			t.Fatalf("removal before scan %d of %d: read %d extents, want 30", turn, scans, got)
 		}
 	}
@@ -316,8 +316,8 @@ func TestSnapshotCheck(t *testing.T) {
 	for want, key := range map[string][]byte{
 		"-1 inodes":                 old(appendInodeKey(nil, ino)),
 		"-1 directory entries":      old(appendDirentKey(nil, cluster.RootIno, entry.Cookie)),
-		"-1 bytes of data":          old(appendExtentKey(nil, ino, 1)),
-		"references from snapshots": old(appendExtentKey(nil, ino, 1)),
+		"-1 bytes of data":          old(appendExtentKey(nil, fileMap{ino: ino}, 1)),
+		"references from snapshots": old(appendExtentKey(nil, fileMap{ino: ino}, 1)),
 		"-2 bytes of extended":      old(appendXattrKey(nil, ino, "x")),
 		"from the history index":    appendDeathKey(nil, id, appendInodeKey(nil, ino)),
 		"belongs to no snapshot":    snapshotKey(id),

@@ -110,10 +110,7 @@ func countVersion(tx *fsm.Tx, led *ledger, key, val []byte, sign int64) {
 	if key[0] != prefixExtent {
 		return
 	}
-	ino, end, _ := parseExtentKey(key)
-	if e, ok := decodeExtent(end, val); !ok {
-		damaged("an extent of inode", uint64(ino))
-	} else if !e.inline() {
+	if _, e := mustParseExtent(key, val); !e.inline() {
 		led.entry(e.Blob, 0, 0).history += sign
 	}
 }

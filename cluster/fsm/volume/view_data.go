@@ -8,7 +8,7 @@ import (
 // Extents calls fn for each extent of ino in [off, end), clipped to that range, in order, until
 // it returns false. The gaps between extents are holes. Bytes is valid during the call.
 func (v View) Extents(ino cluster.Ino, off, end uint64, fn func(e *Extent) bool) {
-	ascendExtents(v.Reader, ino, off, end, func(e *Extent) bool {
+	ascendExtents(v.Reader, loadFileMap(v.Reader, ino), off, end, func(e *Extent) bool {
 		if e.Off >= end {
 			return false
 		}
@@ -160,13 +160,13 @@ func (v View) HeldOver(ino cluster.Ino) bool {
 }
 
 // Reapable reports whether a Reap at the time now would find work: an inode that can be reaped,
-// or an expired hold.
+// the data of a truncated file, or an expired hold.
 func (v View) Reapable(now cluster.Time) bool { return v.ReapableSince(now, 0) }
 
 // ReapableSince is like Reapable, given that it was false at the time clean, which is 0 if
 // unknown. It scans the held inodes only if a writer's hold has expired since then.
 func (v View) ReapableSince(now, clean cluster.Time) bool {
-	if hasReady(v.Reader, loadReapCursor(v.Reader).ready) {
+	if _, _, stale := firstStale(v.Reader); stale || hasReady(v.Reader, loadReapCursor(v.Reader).ready) {
 		return true
 	}
 	expired := make(map[cluster.WriterID]bool)

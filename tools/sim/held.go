@@ -39,7 +39,7 @@ func (fe *frontEnd) heldInos() []cluster.Ino {
 	return inos
 }
 
-// hold keeps p (vfs: mount.bufferWrite).
+// hold keeps p (vfs: writeBuffer.write).
 func (fe *frontEnd) hold(s *writer.Session, ino cluster.Ino, off uint64, p []byte) error {
 	h := fe.held[ino]
 	if h == nil {
@@ -99,7 +99,7 @@ func (fe *frontEnd) finishPieces(pieces []*piece) {
 	}
 }
 
-// flush commits what is held of a file (vfs: mount.flushFile).
+// flush commits what is held of a file (vfs: writeBuffer.flushFile).
 func (fe *frontEnd) flush(t *task, ino cluster.Ino) error {
 	h := fe.held[ino]
 	if h == nil {
@@ -164,7 +164,7 @@ func (u *unit) join() []byte {
 	return p
 }
 
-// commit makes a batch visible (vfs: mount.commit).
+// commit makes a batch visible (vfs: committer.commit).
 func (fe *frontEnd) commit(t *task, s *writer.Session, ino cluster.Ino, data *dirty.Map, pieces []*piece) error {
 	unused := slices.Clone(pieces)
 	defer func() { fe.finishPieces(unused) }()
@@ -240,7 +240,7 @@ func (fe *frontEnd) plan(t *task, runs []dirty.Run, s *writer.Session) []unit {
 	return units
 }
 
-// commitUnits commits units in one command (vfs: mount.commitUnits).
+// commitUnits commits units in one command (vfs: committer.commitUnits).
 func (fe *frontEnd) commitUnits(s *writer.Session, ino cluster.Ino, units []unit, unused *[]*piece) (again []dirty.Run, err error) {
 	c := volume.CommitExtents{Ino: ino, Mtime: cluster.Time(fe.w.nextOp())}
 	var ids []cluster.BlobID

@@ -34,7 +34,7 @@ func (p *placed) newBlob() volume.NewBlob {
 	return volume.NewBlob{ID: p.id, Set: p.set, Epoch: p.epoch, Len: uint32(len(p.data)), CRC: checksum.Sum(p.data)}
 }
 
-// writeThrough writes p and commits it (vfs: mount.writeThrough).
+// writeThrough writes p and commits it (vfs: call.writeThrough).
 func (fe *frontEnd) writeThrough(t *task, s *writer.Session, ino cluster.Ino, off uint64, p []byte, op uint64, early func()) error {
 	for range retries {
 		c := volume.CommitExtents{Ino: ino, Mtime: cluster.Time(op)}
@@ -86,7 +86,7 @@ func (fe *frontEnd) writeThrough(t *task, s *writer.Session, ino cluster.Ino, of
 const leastPatience = time.Second
 
 // put puts data as one blob: a full one as shards at once, where there are sets
-// for that, or else copies (vfs: mount.put).
+// for that, or else copies (vfs: committer.put).
 func (fe *frontEnd) put(t *task, s *writer.Session, data []byte) (placed, error) {
 	alloc := s.Alloc
 	if fe.w.cfg.Code && len(data) == maxBlob {

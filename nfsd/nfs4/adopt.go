@@ -60,10 +60,9 @@ type droppedState struct {
 // dropRecord deletes the record of a write delegation that has ended. The record blocks other
 // clients, so a failed deletion is queued for dropLater.
 func (p *Program) dropRecord(ctx context.Context, d *state.Delegation) {
-	if !d.Write() {
-		return
+	if d.Write() {
+		p.dropOne(ctx, droppedState{d.File(), d.Stateid().Other})
 	}
-	p.dropOne(ctx, droppedState{d.File(), d.Stateid().Other})
 }
 
 func (p *Program) dropOne(ctx context.Context, s droppedState) {

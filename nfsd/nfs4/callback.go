@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
@@ -39,9 +40,6 @@ var (
 // not be promised anything that needs a callback.
 func (p *Program) caller(c *state.Client) caller {
 	if c.Minor == 0 {
-		if p.v40 == nil {
-			return nil
-		}
 		return p.v40.caller(c)
 	}
 	for _, s := range p.state.Sessions(c) {
@@ -244,9 +242,7 @@ func (b *backChannel) callOn(ctx context.Context, slot *backSlot, ops []callback
 			if delays++; delays > maxDelays {
 				return 0, errNoPath
 			}
-			select {
-			case <-time.After(retryDelay):
-			case <-ctx.Done():
+			if !wait.Sleep(ctx, retryDelay) {
 				return 0, ctx.Err()
 			}
 		case proto.ErrRetryUncachedRep, proto.ErrSeqFalseRetry:

@@ -1,7 +1,9 @@
 package nfs4
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"sync"
 )
 
@@ -56,15 +58,8 @@ func (l *backSlots) take(ctx context.Context) (*backSlot, error) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	best := 0
-	for i, s := range l.list {
-		if s.order < l.list[best].order {
-			best = i
-		}
-	}
-	s, last := l.list[best], len(l.list)-1
-	l.list[best] = l.list[last]
-	l.list = l.list[:last]
+	s := slices.MinFunc(l.list, func(a, b *backSlot) int { return cmp.Compare(a.order, b.order) })
+	l.list = slices.DeleteFunc(l.list, func(o *backSlot) bool { return o == s })
 	return s, nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -36,21 +37,23 @@ func (p *Program) Start(ctx context.Context) error {
 	if p.cfg.Delegate != nil {
 		w = changeWatcher{watcher{p}}
 	}
-	cancel := p.fs.Watch(w)
-	p.mu.Lock()
-	p.unwatch = cancel
-	p.mu.Unlock()
+	p.watching.start(p.fs, w)
 	return nil
 }
 
-// stopWatching cancels the watcher that Start registered. It is idempotent.
-func (p *Program) stopWatching() {
-	p.mu.Lock()
-	cancel := p.unwatch
-	p.unwatch = nil
-	p.mu.Unlock()
-	if cancel != nil {
-		cancel()
+// A watchSlot holds at most one registered watcher.
+type watchSlot struct{ cancel atomic.Pointer[func()] }
+
+// start registers w in place of the previous watcher.
+func (s *watchSlot) start(fs vfs.WatchFS, w vfs.Watcher) {
+	s.stop()
+	s.cancel.Store(new(fs.Watch(w)))
+}
+
+// stop cancels the watcher, if there is one.
+func (s *watchSlot) stop() {
+	if cancel := s.cancel.Swap(nil); cancel != nil {
+		(*cancel)()
 	}
 }
 
@@ -85,7 +88,7 @@ func (p *Program) Run(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
-			p.stopWatching()
+			p.watching.stop()
 			return
 		case <-t.C:
 		case <-p.kick:
@@ -114,24 +117,21 @@ func (p *Program) Tick(ctx context.Context, now cluster.Time) {
 	p.adopt(ctx)
 	p.recalls.Wake()
 	p.release(ctx, again)
-	if gone := p.state.Expire(now); len(gone) > 0 {
-		p.expired(gone)
-		p.release(ctx, gone)
-	}
-	if p.v40 != nil {
-		p.v40.tick(ctx, now)
-	}
+	p.expire(ctx, p.state.Expire(now))
+	p.v40.tick(ctx, now)
 }
 
 // maxEnded bounds the ended sessions for which Tick retries deleting the stored results.
 const maxEnded = 64 << 10
 
-func (p *Program) expired(gone []state.Gone) {
+// expire logs and releases clients that have expired. Its result is that of release.
+func (p *Program) expire(ctx context.Context, gone []state.Gone) bool {
 	for i := range gone {
 		if gone[i].Record != 0 {
 			p.log.Info("client expired", event.Client.Attr(), "client", gone[i].Owner, "opens", len(gone[i].Files))
 		}
 	}
+	return p.release(ctx, gone)
 }
 
 // ExpireClient expires a client of this identity whose state conflicts with a request, if its
@@ -141,8 +141,7 @@ func (p *Program) ExpireClient(ctx context.Context, clientID uint64) bool {
 		return false // the decision is left to the next front-end
 	}
 	gone := p.state.ExpireClient(clientID, p.cfg.Now())
-	p.expired(gone)
-	return len(gone) > 0 && p.release(ctx, gone)
+	return len(gone) > 0 && p.expire(ctx, gone)
 }
 
 // yield asks the front-end that serves a conflicting client to expire it if its lease has ended.
@@ -211,7 +210,7 @@ func (p *Program) forgetSessions(ids []state.SessionID) {
 		p.ended = append(p.ended, id)
 	}
 	p.mu.Unlock()
-	p.wake()
+	p.kick.Notify()
 }
 
 // record stores a client's record if it has changed. It must return OK before a reply reveals
@@ -251,10 +250,30 @@ func (p *Program) fileLock(client uint64, f vfs.File) *sync.Mutex {
 	return &p.files[h>>32%uint64(len(p.files))]
 }
 
-// wake makes Run call Tick at once.
-func (p *Program) wake() {
-	select {
-	case p.kick <- struct{}{}:
-	default:
+// releasePrevious releases the state of a restarted client's previous incarnation, unless old is
+// 0. It comes first, while the old record still shows that state may remain.
+func (p *Program) releasePrevious(ctx context.Context, old uint64) error {
+	if old == 0 {
+		return nil
 	}
+	return p.fs.ReleaseClient(ctx, old)
+}
+
+// restarted logs and releases the clients that a new incarnation has replaced, after
+// releasePrevious of old. It warns if the address differs, because two machines with one name
+// would keep evicting each other.
+func (p *Program) restarted(ctx context.Context, gone []state.Gone, old uint64, from string) {
+	for i := range gone {
+		g := &gone[i]
+		if g.Client == old {
+			g.Client = 0 // already released
+		}
+		if g.Peer == from {
+			p.log.Info("client restarted", event.Client.Attr(), "client", g.Owner, "from", from, "dropped_opens", len(g.Files))
+			continue
+		}
+		p.log.Warn("client restarted with a different address; if these are two machines, give each a distinct nfs4_unique_id", event.Client.Attr(),
+			"client", g.Owner, "from", from, "previous", g.Peer, "dropped_opens", len(g.Files))
+	}
+	p.release(ctx, gone)
 }

@@ -119,7 +119,7 @@ func (c *compound) serve(call *oncrpc.Call, reply *xdr.Encoder) (stat oncrpc.Acc
 	final := c.e.Reserve32()
 	c.e.Opaque(tag)
 	count := c.e.Reserve32()
-	if c.minor > 2 || c.minor == 0 && c.p.v40 == nil {
+	if c.minor > 2 {
 		c.e.PutUint32At(final, uint32(proto.ErrMinorVersMismatch))
 		return oncrpc.Success, 0, false
 	}
@@ -134,11 +134,11 @@ func (c *compound) serve(call *oncrpc.Call, reply *xdr.Encoder) (stat oncrpc.Acc
 		op := proto.Op(c.d.Uint32())
 		if c.index == 0 && op == proto.OpSequence && c.minor > 0 && c.d.Err() == nil {
 			var again bool
-			if st, again = c.sequence(); again {
-				lap.end(op, st)
+			st, again = c.sequence()
+			lap.end(op, st)
+			if again {
 				return oncrpc.Success, 0, false // the whole cached reply is already encoded
 			}
-			lap.end(op, st)
 			continue
 		}
 		c.req.SetOrigin(c.at.Origin(c.origin), c.replay)
@@ -183,7 +183,7 @@ func (c *compound) operation(op proto.Op) proto.Status {
 		c.e.Uint32(uint32(proto.ErrBadxdr))
 		return proto.ErrBadxdr
 	}
-	o := c.p.lookup(op, c.minor)
+	o := lookupOp(op, c.minor)
 	if o == nil {
 		c.e.Uint32(uint32(proto.OpIllegal))
 		c.e.Uint32(uint32(proto.ErrOpIllegal))
@@ -238,14 +238,6 @@ func (c *compound) operation(op proto.Op) proto.Status {
 	}
 	c.e.PutUint32At(mark, uint32(st))
 	return st
-}
-
-// lookup returns the table entry of an operation, or nil if it is illegal in the minor version.
-func (p *Program) lookup(op proto.Op, minor uint32) *operation {
-	if minor == 0 {
-		return p.v40.operation(op)
-	}
-	return lookupOp(op, minor)
 }
 
 // plain clears the origin for the rest of this operation, so that the file system executes its
@@ -376,18 +368,11 @@ func (c *compound) getattr() (*vfs.Attr, proto.Status) {
 
 // name decodes and validates the name of a directory entry (component4).
 func (c *compound) name() (string, proto.Status) {
-	b := c.d.Opaque(c.d.Remaining())
-	switch {
-	case c.d.Err() != nil:
-		return "", proto.ErrBadxdr
-	case len(b) == 0:
-		return "", proto.ErrInval
-	case len(b) > 255:
-		return "", proto.ErrNametoolong
-	case len(b) == 1 && b[0] == '.', len(b) == 2 && b[0] == '.' && b[1] == '.':
+	name, st := c.component()
+	if name == "." || name == ".." {
 		return "", proto.ErrBadname
 	}
-	return string(b), proto.OK
+	return name, st
 }
 
 // changeInfo appends an atomic change_info4 (RFC 8881 §3.3.5).
@@ -395,4 +380,19 @@ func (c *compound) changeInfo(i vfs.ChangeInfo) {
 	c.e.Bool(true)
 	c.e.Uint64(i.Before)
 	c.e.Uint64(i.After)
+}
+
+// component decodes the name of a directory entry, or that of an extended attribute without its
+// namespace (RFC 8276 §6).
+func (c *compound) component() (string, proto.Status) {
+	b := c.d.Opaque(c.d.Remaining())
+	switch {
+	case c.d.Err() != nil:
+		return "", proto.ErrBadxdr
+	case len(b) == 0:
+		return "", proto.ErrInval
+	case len(b) > cluster.MaxName:
+		return "", proto.ErrNametoolong
+	}
+	return string(b), proto.OK
 }

@@ -1,6 +1,7 @@
 package nfs4
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -14,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/internal/lockwait"
+	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/nfsd/internal/capability"
 	"github.com/hawserfs/hawser/nfsd/internal/fence"
 	"github.com/hawserfs/hawser/nfsd/internal/guard"
@@ -119,25 +121,15 @@ func (c *Config) defaults() error {
 	if c.ServerOwner == "" || c.Scope == "" {
 		return errors.New("nfs4: Config.ServerOwner and Config.Scope must be set: clients use them to identify the server")
 	}
-	dur := func(p *time.Duration, v time.Duration) {
-		if *p == 0 {
-			*p = v
-		}
-	}
-	num := func(p *int, v int) {
-		if *p == 0 {
-			*p = v
-		}
-	}
-	dur(&c.Lease, 90*time.Second)
-	dur(&c.Courtesy, 30*time.Minute)
-	num(&c.MaxIO, 1<<20)
-	num(&c.MaxSlots, 256)
-	num(&c.MaxOps, 64)
-	num(&c.MaxClients, 16384)
-	num(&c.MaxSessions, 64)
-	num(&c.MaxHoldings, 1<<20)
-	num(&c.MaxDelegations, 16384)
+	c.Lease = cmp.Or(c.Lease, 90*time.Second)
+	c.Courtesy = cmp.Or(c.Courtesy, 30*time.Minute)
+	c.MaxIO = cmp.Or(c.MaxIO, 1<<20)
+	c.MaxSlots = cmp.Or(c.MaxSlots, 256)
+	c.MaxOps = cmp.Or(c.MaxOps, 64)
+	c.MaxClients = cmp.Or(c.MaxClients, 16384)
+	c.MaxSessions = cmp.Or(c.MaxSessions, 64)
+	c.MaxHoldings = cmp.Or(c.MaxHoldings, 1<<20)
+	c.MaxDelegations = cmp.Or(c.MaxDelegations, 16384)
 	if c.Delegate == nil && !c.DelegateSealed {
 		c.MaxDelegations = 0
 	}
@@ -154,9 +146,7 @@ func (c *Config) defaults() error {
 		if c.Clients != nil {
 			return errors.New("nfs4: Config.StateKey is missing: stateids would be rejected after a failover")
 		}
-		if _, err := rand.Read(c.StateKey[:]); err != nil {
-			return err
-		}
+		rand.Read(c.StateKey[:])
 	}
 	if c.Now == nil {
 		start := time.Now()
@@ -184,9 +174,9 @@ type Program struct {
 	state *state.Manager
 	// flavors is the union of cfg.Flavors.
 	flavors Flavor
-	v40     v40Handler // nil: there is no NFSv4.0
-	pool    sync.Pool  // *compound
-	kick    chan struct{}
+	v40     *handler40
+	pool    sync.Pool // *compound
+	kick    wait.Signal
 	gate    fence.Gate
 	shared  *shared.Identity
 
@@ -205,11 +195,12 @@ type Program struct {
 	files    [4096]sync.Mutex
 	lostOnce sync.Once
 
+	watching watchSlot // from Start until Abandon
+	leaving  watchSlot // during a handoff
+
 	mu      sync.Mutex
 	pending []state.Gone // clients whose release failed and must be retried
 	ended   [][16]byte   // sessions whose stored results must be deleted
-	unwatch func()
-	leaving func() // cancels the watcher that leave registered
 
 	settled func(context.Context) error // the result of FS.Inherit; set by Start
 
@@ -222,7 +213,7 @@ func New(cfg Config) (*Program, error) {
 	if err := cfg.defaults(); err != nil {
 		return nil, err
 	}
-	p := &Program{cfg: cfg, fs: capability.Resolve(cfg.FS), log: cfg.Logger, kick: make(chan struct{}, 1)}
+	p := &Program{cfg: cfg, fs: capability.Resolve(cfg.FS), log: cfg.Logger, kick: wait.NewSignal()}
 	for _, f := range cfg.Flavors {
 		p.flavors |= f
 	}
@@ -253,12 +244,10 @@ func New(cfg Config) (*Program, error) {
 		MaxSessions:    cfg.MaxSessions,
 		MaxHoldings:    cfg.MaxHoldings,
 		MaxDelegations: cfg.MaxDelegations,
+		Extend:         state.ExtendV40,
 		Attach:         func(s *state.Session) any { return newBackChannel(p, s) },
 	}
-	if newV40 != nil {
-		p.v40 = newV40(p)
-		sc.Extend = p.v40.extend
-	}
+	p.v40 = newHandler40(p)
 	p.state = state.New(sc)
 	p.recalls = recall.New(p.fs, p.state, cfg.Now, p.log)
 	p.shared = p.newShared()

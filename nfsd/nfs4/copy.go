@@ -1,6 +1,8 @@
 package nfs4
 
 import (
+	"cmp"
+
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
@@ -49,18 +51,12 @@ func (c *compound) checkPair(p *pair) (srcSize uint64, st proto.Status) {
 	if st := c.checkIO(p.dst, c.cur, proto.ShareAccessWrite); st != proto.OK {
 		return 0, st
 	}
-	left := uint64(0)
-	switch {
-	case p.srcOff <= src.Size && p.n <= src.Size-p.srcOff:
-		left = src.Size - p.srcOff
-	case !c.replay: // on a retry, the source may have shrunk since the first execution
+	left := src.Size - min(src.Size, p.srcOff)
+	// On a retry, the source may have shrunk since the first execution.
+	if (p.srcOff > src.Size || p.n > left) && !c.replay {
 		return 0, proto.ErrInval
-	case p.srcOff <= src.Size:
-		left = src.Size - p.srcOff
 	}
-	if p.n == 0 {
-		p.n = left
-	}
+	p.n = cmp.Or(p.n, left)
 	if p.n > cluster.MaxFileSize-p.dstOff {
 		return 0, proto.ErrFbig
 	}

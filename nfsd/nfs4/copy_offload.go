@@ -79,18 +79,15 @@ func (c *compound) putJob(j *copyJob) (bool, proto.Status) {
 	case err != nil:
 		return false, status(err)
 	case c.replay:
-		return c.recorded(j)
+		return c.hasRecord(j.dst, j.id)
 	}
 	return true, proto.OK
 }
 
-// recorded reports whether a job is recorded with its destination.
-func (c *compound) recorded(j *copyJob) (bool, proto.Status) {
-	states, err := c.fs.States(&c.req, j.dst)
-	if err != nil {
-		return false, status(err)
-	}
-	return slices.ContainsFunc(states, func(s vfs.State) bool { return s.Other == j.id }), proto.OK
+// hasRecord reports whether f has a record under the stateid other.
+func (c *compound) hasRecord(f vfs.File, other vfs.StateID) (bool, proto.Status) {
+	states, err := c.fs.States(&c.req, f)
+	return err == nil && slices.ContainsFunc(states, func(s vfs.State) bool { return s.Other == other }), status(err)
 }
 
 // holdPair holds a job's files open until releasePair.
@@ -393,8 +390,5 @@ func (c *compound) offloadCancel() proto.Status {
 		return proto.ErrDelay
 	}
 	c.plain()
-	if err := c.fs.DropState(&c.req, j.dst, j.id, true); err != nil {
-		return status(err)
-	}
-	return proto.OK
+	return status(c.fs.DropState(&c.req, j.dst, j.id, true))
 }

@@ -1,6 +1,8 @@
 package nfs4
 
 import (
+	"slices"
+
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
@@ -192,13 +194,11 @@ func (c *compound) quiet(d *state.Delegation) bool {
 // noWriters reports whether no replicated state writes f or denies reading it.
 func (c *compound) noWriters(f vfs.File) bool {
 	states, err := c.fs.States(&c.req, f)
-	if err != nil {
-		return false
+	writes := func(s vfs.State) bool {
+		return s.Kind == vfs.StateCopy || s.Kind == vfs.StateDelegation || s.Disturbs()
 	}
-	for i := range states {
-		if s := &states[i]; s.Kind == vfs.StateCopy || s.Kind == vfs.StateDelegation || s.Disturbs() {
-			return false
-		}
+	if err != nil || slices.ContainsFunc(states, writes) {
+		return false
 	}
 	// An NFSv3 client can hold an exclusive lock without an open.
 	locked, err := c.fs.TestLock(&c.req, f, vfs.Lock{End: ^uint64(0)})

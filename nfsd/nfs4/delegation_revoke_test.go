@@ -38,7 +38,7 @@ func TestDelegationRevoked(t *testing.T) {
 				t.Fatalf("%v within the lease time", st)
 			}
 			r.advance(2 * time.Second)
-			r.p.wake()
+			r.p.kick.Notify()
 			until(t, "revoked", func() bool { return write() == proto.OK })
 			const told = proto.Seq4StatusRecallableStateRevoked
 			if f := s.flags() &^ pathDown; f != told {
@@ -91,7 +91,7 @@ func testDelegationUnknownToClient(t *testing.T) {
 	cb.mu.Unlock()
 	until(t, "gone", func() bool {
 		r.advance(time.Second)
-		r.p.wake()
+		r.p.kick.Notify()
 		s.do()
 		return b.do(putfh(fh), writeOp(state.Anonymous, 0, proto.FileSync, []byte("x"))).status == proto.OK
 	})

@@ -192,7 +192,7 @@ func testWriteDelegationRevoked(t *testing.T) {
 	r.advance(9 * time.Second)
 	s.do(putfh(fh), writeOp(sid, 0, proto.FileSync, []byte("flushing"))).is(proto.OK)
 	r.advance(2 * time.Second)
-	r.p.wake()
+	r.p.kick.Notify()
 	synctest.Wait()
 	if st := open(); st != proto.ErrDelay {
 		t.Fatalf("%v while it writes back", st)
@@ -200,7 +200,7 @@ func testWriteDelegationRevoked(t *testing.T) {
 	s.down = true
 	r.advance(6 * time.Second)
 	s.wait(s.start()) // its lease goes on
-	r.p.wake()
+	r.p.kick.Notify()
 	until(t, "revoked", func() bool { e.advance(time.Second); return open() == proto.OK })
 	if len(r.recorded(fh)) != 0 {
 		t.Error("it is recorded still")

@@ -14,8 +14,7 @@ func (p *Program) EvictClient(ctx context.Context, clientID uint64) error {
 	}
 	defer p.gate.Leave()
 	gone := p.state.Evict(clientID)
-	p.expired(gone)
-	if !p.release(ctx, gone) || p.Lost() {
+	if !p.expire(ctx, gone) || p.Lost() {
 		return cluster.EAGAIN.Errorf("failed to release the client's state: retry")
 	}
 	return nil

@@ -384,9 +384,8 @@ func TestFuzzSeeds(t *testing.T) {
 			}
 			seen[s.op] = true
 		}
-		w := newFuzzWorld(t, minor)
 		for o := proto.OpAccess; o <= proto.MaxOp42; o++ {
-			if how := w.p.lookup(o, minor); how != nil && how.do != nil && !seen[o] {
+			if how := lookupOp(o, minor); how != nil && how.do != nil && !seen[o] {
 				t.Errorf("4.%d: nothing begins with %v", minor, o)
 			}
 		}

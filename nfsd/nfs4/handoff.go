@@ -49,37 +49,20 @@ func (p *Program) Settle(ctx context.Context) error { return p.settled(ctx) }
 // serves the clients.
 func (p *Program) LetGo() {
 	files := p.state.Clear()
-	p.stay()
+	p.leaving.stop()
 	for _, f := range files {
 		p.fs.Close(f)
 	}
 }
 
-// leave tells the file system that the opens of the clients' files are being handed off.
-func (p *Program) leave() {
-	p.stay()
-	cancel := p.fs.Watch(leaver{p})
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.leaving = cancel
-}
-
-// stay undoes leave.
-func (p *Program) stay() {
-	p.mu.Lock()
-	cancel := p.leaving
-	p.leaving = nil
-	p.mu.Unlock()
-	if cancel != nil {
-		cancel()
-	}
-}
-
-// A leaver is the watcher of a Program during a handoff.
+// A leaver is the watcher of a Program during a handoff. It tells the file system that the
+// opens of the clients' files are being handed off.
 type leaver struct{ p *Program }
 
 var _ vfs.LeavingWatcher = leaver{}
 
 func (leaver) Unlinked(vfs.File) []vfs.State { return nil }
-func (leaver) Unlocked(vfs.File)             {}
-func (l leaver) Leaving(f vfs.File) bool     { return l.p.state.Has(f) }
+
+func (leaver) Unlocked(vfs.File) {}
+
+func (l leaver) Leaving(f vfs.File) bool { return l.p.state.Has(f) }

@@ -24,6 +24,13 @@ func (c *compound) resolve(sid state.Stateid) state.Stateid {
 // setStateid makes sid the current stateid.
 func (c *compound) setStateid(sid state.Stateid) { c.sid, c.hasSid = sid, true }
 
+// returnStateid ends an operation whose result is a stateid, which becomes the current one.
+func (c *compound) returnStateid(sid state.Stateid) proto.Status {
+	c.setStateid(sid)
+	sid.Encode(c.e)
+	return proto.OK
+}
+
 // checkIO checks that the stateid, or the user if the stateid is special, has the given access
 // to f's data: proto.ShareAccessRead or proto.ShareAccessWrite. It also recalls other clients'
 // conflicting delegations.

@@ -14,7 +14,7 @@ func (p *Program) Quiesce(ctx context.Context) error {
 	err := p.gate.Drain(ctx)
 	if err == nil {
 		p.waiters.WakeAll() // their retries go to the next front-end
-		p.leave()
+		p.leaving.start(p.fs, leaver{p})
 	}
 	return err
 }
@@ -22,7 +22,7 @@ func (p *Program) Quiesce(ctx context.Context) error {
 // Resume undoes Quiesce after a failed handoff.
 func (p *Program) Resume() {
 	if p.gate.IsPaused() {
-		p.stay()
+		p.leaving.stop()
 		p.gate.Resume()
 	}
 }
@@ -34,7 +34,7 @@ func (p *Program) Abandon() {
 	if !p.gate.Close() {
 		return
 	}
-	p.stopWatching()
+	p.watching.stop()
 	p.state.EachSession(func(s *state.Session) { channelOf(s).close() })
 }
 

@@ -11,30 +11,20 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// lockRange converts an offset and a length to an inclusive range (RFC 8881 §18.10.3). A length
-// of all ones extends to any end of the file.
-func lockRange(off, length uint64) (start, end uint64, st proto.Status) {
+// requestedLock checks the decoded arguments of LOCK, LOCKT or LOCKU, and returns a lock with their
+// type and range (RFC 8881 §18.10.3). A length of all ones extends to any end of the file. The
+// blocking types READW_LT and WRITEW_LT request the same locks as the others; see lockOrWait.
+func (c *compound) requestedLock(kind uint32, off, length uint64) (vfs.Lock, proto.Status) {
+	l := vfs.Lock{Start: off, End: off + length - 1, Exclusive: kind == proto.WriteLt || kind == proto.WritewLt}
 	switch {
-	case length == 0:
-		return 0, 0, proto.ErrInval
+	case c.d.Err() != nil, !l.Exclusive && kind != proto.ReadLt && kind != proto.ReadwLt:
+		return l, proto.ErrBadxdr
 	case length == math.MaxUint64:
-		return off, math.MaxUint64, proto.OK
-	case length > math.MaxUint64-off:
-		return 0, 0, proto.ErrInval
+		l.End = math.MaxUint64
+	case length == 0, length > math.MaxUint64-off:
+		return l, proto.ErrInval
 	}
-	return off, off + length - 1, proto.OK
-}
-
-// exclusive reports whether an nfs_lock_type4 is a write lock. The blocking types READW_LT and
-// WRITEW_LT request the same locks as the others; see lockOrWait.
-func exclusive(t uint32) (bool, proto.Status) {
-	switch t {
-	case proto.ReadLt, proto.ReadwLt:
-		return false, proto.OK
-	case proto.WriteLt, proto.WritewLt:
-		return true, proto.OK
-	}
-	return false, proto.ErrBadxdr
+	return l, proto.OK
 }
 
 // wireOwner encodes a lock-owner as other clients see it: the client id, then the owner.
@@ -84,11 +74,7 @@ func (c *compound) lock() proto.Status {
 		sid = c.stateid()
 		c.d.Uint32()
 	}
-	excl, st := exclusive(kind)
-	if c.d.Err() != nil || st != proto.OK {
-		return proto.ErrBadxdr
-	}
-	start, end, st := lockRange(off, length)
+	want, st := c.requestedLock(kind, off, length)
 	if st != proto.OK {
 		return st
 	}
@@ -97,7 +83,7 @@ func (c *compound) lock() proto.Status {
 		return st
 	}
 	la := state.LockArgs{
-		Open: c.resolve(sid), File: c.cur, Owner: owner, Write: excl, Salt: c.newSalt(),
+		Open: c.resolve(sid), File: c.cur, Owner: owner, Write: want.Exclusive, Salt: c.newSalt(),
 	}
 	if st := c.holder(sid); st != proto.OK {
 		return st
@@ -106,7 +92,7 @@ func (c *compound) lock() proto.Status {
 		return proto.ErrNoGrace
 	}
 	if !fresh && c.inheritedLock(la.Open) {
-		return c.relockInherited(la.Open, excl)
+		return c.relockInherited(la.Open, want.Exclusive)
 	}
 	la.Digest = c.p.digest(c.client.LockName(), string(owner))
 	l, st := c.lockState(&la, fresh)
@@ -117,21 +103,17 @@ func (c *compound) lock() proto.Status {
 		return c.wireStatus(st)
 	}
 	if reclaim {
-		if st := c.mayReclaim(l, start, end, excl); st != proto.OK {
+		if st := c.mayReclaim(l, want); st != proto.OK {
 			c.p.state.Refused(l)
 			return st
 		}
 	}
-	sid, st = c.takeLock(l, vfs.Lock{
-		Owner: l.Digest(), Client: c.client.ID, Wire: wireOwner(c.client.ID, l.Owner()),
-		Start: start, End: end, Exclusive: excl,
-	}, kind == proto.ReadwLt || kind == proto.WritewLt)
+	want.Owner, want.Client, want.Wire = l.Digest(), c.client.ID, wireOwner(c.client.ID, l.Owner())
+	sid, st = c.takeLock(l, want, kind == proto.ReadwLt || kind == proto.WritewLt)
 	if st != proto.OK {
 		return st
 	}
-	c.setStateid(sid)
-	sid.Encode(c.e)
-	return proto.OK
+	return c.returnStateid(sid)
 }
 
 // lockState finds or creates the lock state for a LOCK.
@@ -210,14 +192,14 @@ func (c *compound) lockStatus(err error) proto.Status {
 
 // mayReclaim allows a lock to be reclaimed only if the owner already holds it, since a failover
 // loses no locks.
-func (c *compound) mayReclaim(l *state.Lock, start, end uint64, excl bool) proto.Status {
+func (c *compound) mayReclaim(l *state.Lock, want vfs.Lock) proto.Status {
 	held, err := c.fs.Locks(&c.req, c.cur, c.client.ID)
 	if err != nil {
 		return status(err)
 	}
 	for i := range held {
 		h := &held[i]
-		if h.Owner == l.Digest() && h.Start <= start && end <= h.End && (h.Exclusive || !excl) {
+		if h.Owner == l.Digest() && h.Start <= want.Start && want.End <= h.End && (h.Exclusive || !want.Exclusive) {
 			return proto.OK
 		}
 	}
@@ -230,24 +212,17 @@ func (c *compound) lockt() proto.Status {
 	off, length := c.d.Uint64(), c.d.Uint64()
 	c.d.Uint64() // the client id is the session's
 	owner := c.d.Opaque(proto.OpaqueLimit)
-	excl, st := exclusive(kind)
-	if c.d.Err() != nil || st != proto.OK {
-		return proto.ErrBadxdr
-	}
-	start, end, st := lockRange(off, length)
+	want, st := c.requestedLock(kind, off, length)
 	if st != proto.OK {
 		return st
 	}
-	l := vfs.Lock{
-		Owner: c.p.digest(c.client.LockName(), string(owner)), Client: c.client.ID,
-		Start: start, End: end, Exclusive: excl,
-	}
+	want.Owner, want.Client = c.p.digest(c.client.LockName(), string(owner)), c.client.ID
 	if st := c.undelegate(c.cur, recall.Read); st != proto.OK {
 		return st
 	}
-	conflict, err := c.fs.TestLock(&c.req, c.cur, l)
+	conflict, err := c.fs.TestLock(&c.req, c.cur, want)
 	if conflict != nil && c.yield(conflict.Client) {
-		conflict, err = c.fs.TestLock(&c.req, c.cur, l)
+		conflict, err = c.fs.TestLock(&c.req, c.cur, want)
 	}
 	if err != nil {
 		return status(err)
@@ -264,11 +239,7 @@ func (c *compound) locku() proto.Status {
 	c.d.Uint32() // seqid
 	sid := c.stateid()
 	off, length := c.d.Uint64(), c.d.Uint64()
-	_, st := exclusive(kind)
-	if c.d.Err() != nil || st != proto.OK {
-		return proto.ErrBadxdr
-	}
-	start, end, st := lockRange(off, length)
+	want, st := c.requestedLock(kind, off, length)
 	if st != proto.OK {
 		return st
 	}
@@ -286,13 +257,11 @@ func (c *compound) locku() proto.Status {
 	if st != proto.OK {
 		return c.wireStatus(st)
 	}
-	if err := c.fs.Unlock(&c.req, c.cur, vfs.Lock{Owner: l.Digest(), Client: c.client.ID, Start: start, End: end}); err != nil {
+	if err := c.fs.Unlock(&c.req, c.cur, vfs.Lock{Owner: l.Digest(), Client: c.client.ID, Start: want.Start, End: want.End}); err != nil {
 		return c.lockStatus(err)
 	}
-	if sid, st = c.p.state.Unlocked(l, start, end); st != proto.OK {
+	if sid, st = c.p.state.Unlocked(l, want.Start, want.End); st != proto.OK {
 		return st
 	}
-	c.setStateid(sid)
-	sid.Encode(c.e)
-	return proto.OK
+	return c.returnStateid(sid)
 }

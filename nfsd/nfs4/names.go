@@ -1,6 +1,8 @@
 package nfs4
 
 import (
+	"cmp"
+
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/nfsd/internal/recall"
 	"github.com/hawserfs/hawser/nfsd/proto"
@@ -40,15 +42,11 @@ func (c *compound) create() proto.Status {
 	}
 	name, nameSt := c.name()
 	attrs := c.decodeAttrs(true)
-	switch {
-	case c.d.Err() != nil:
+	if c.d.Err() != nil {
 		return proto.ErrBadxdr
-	case st != proto.OK:
+	}
+	if st = cmp.Or(st, nameSt, attrs.status); st != proto.OK {
 		return st
-	case nameSt != proto.OK:
-		return nameSt
-	case attrs.status != proto.OK:
-		return attrs.status
 	}
 	args.Attr = attrs.set
 	made, err := c.fs.Create(&c.req, c.cur, name, args)

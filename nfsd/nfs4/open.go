@@ -2,7 +2,6 @@ package nfs4
 
 import (
 	"encoding/binary"
-	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/nfsd/internal/recall"
@@ -132,7 +131,7 @@ func (c *compound) open() proto.Status {
 }
 
 // find looks up or creates the file, and checks that the user may open it.
-func (c *compound) find(a *openArgs) (f vfs.File, attr vfs.Attr, change vfs.ChangeInfo, set bitmap, st proto.Status) {
+func (c *compound) find(a *openArgs) (o foundFile, st proto.Status) {
 	if a.create {
 		return c.findOrCreate(a)
 	}
@@ -140,36 +139,36 @@ func (c *compound) find(a *openArgs) (f vfs.File, attr vfs.Attr, change vfs.Chan
 	case a.claim != proto.ClaimNull && a.claim != proto.ClaimDelegateCur:
 		now, st := c.getattr()
 		if st != proto.OK {
-			return f, attr, change, set, st
+			return o, st
 		}
-		f, attr = c.cur, *now
-		change = vfs.ChangeInfo{Before: attr.Change, After: attr.Change}
+		o.file, o.attr = c.cur, *now
+		o.change = vfs.ChangeInfo{Before: now.Change, After: now.Change}
 	case a.nameSt != proto.OK:
-		return f, attr, change, set, a.nameSt
+		return o, a.nameSt
 	default:
 		dir, err := c.fs.Getattr(&c.req, c.cur)
 		if err != nil {
-			return f, attr, change, set, status(err)
+			return o, status(err)
 		}
-		change = vfs.ChangeInfo{Before: dir.Change, After: dir.Change}
-		if f, attr, err = c.fs.Lookup(&c.req, c.cur, a.name); err != nil {
-			return f, attr, change, set, status(err)
+		o.change = vfs.ChangeInfo{Before: dir.Change, After: dir.Change}
+		if o.file, o.attr, err = c.fs.Lookup(&c.req, c.cur, a.name); err != nil {
+			return o, status(err)
 		}
 	}
-	switch st = openable(attr.Type); {
+	switch st = openable(o.attr.Type); {
 	case st != proto.OK || a.claim == proto.ClaimPrevious:
-		return f, attr, change, set, st
+		return o, st
 	case a.claim == proto.ClaimDelegateCur || a.claim == proto.ClaimDelegCurFH:
-		other, st := c.p.state.Claim(c.client, c.resolve(a.delegation), f, a.access, c.req.Cred().UID)
+		other, st := c.p.state.Claim(c.client, c.resolve(a.delegation), o.file, a.access, c.req.Cred().UID)
 		if other {
-			st = c.mayAccess(f, a.access)
+			st = c.mayAccess(o.file, a.access)
 		}
-		return f, attr, change, set, st
+		return o, st
 	}
-	if st = c.mayAccess(f, a.access); st == proto.OK {
-		st = c.undelegate(f, a.conflict())
+	if st = c.mayAccess(o.file, a.access); st == proto.OK {
+		st = c.undelegate(o.file, a.conflict())
 	}
-	return f, attr, change, set, st
+	return o, st
 }
 
 // disturbs reports whether the open conflicts with other clients' read delegations.
@@ -224,19 +223,19 @@ var createHow = [...]vfs.CreateHow{
 	proto.Exclusive: vfs.Exclusive, proto.Exclusive41: vfs.Exclusive,
 }
 
-func (c *compound) findOrCreate(a *openArgs) (f vfs.File, attr vfs.Attr, change vfs.ChangeInfo, set bitmap, st proto.Status) {
+func (c *compound) findOrCreate(a *openArgs) (o foundFile, st proto.Status) {
 	switch {
 	case a.nameSt != proto.OK:
-		return f, attr, change, set, a.nameSt
+		return o, a.nameSt
 	case a.attrs.status != proto.OK:
-		return f, attr, change, set, a.attrs.status
+		return o, a.attrs.status
 	case !c.replay:
 		if st := c.checkCreate(a); st != proto.OK {
-			return f, attr, change, set, st
+			return o, st
 		}
 	}
 	if st := c.undelegateName(c.cur, a.name, a.conflict()); st != proto.OK {
-		return f, attr, change, set, st
+		return o, st
 	}
 	args := vfs.CreateArgs{
 		Type: cluster.TypeRegular, How: createHow[a.mode], Verifier: c.exclusive(a), Attr: a.attrs.set,
@@ -258,7 +257,7 @@ func (c *compound) findOrCreate(a *openArgs) (f vfs.File, attr vfs.Attr, change 
 		}
 	}
 	if err != nil {
-		return f, attr, change, set, a.attrs.failure(err)
+		return o, a.attrs.failure(err)
 	}
 	if a.recorded && c.replay {
 		a.recorded = c.isRecorded(made.File, a.other)
@@ -272,7 +271,7 @@ func (c *compound) findOrCreate(a *openArgs) (f vfs.File, attr vfs.Attr, change 
 	if st != proto.OK && a.recorded {
 		c.dropState(made.File, a.other, a.deny != 0)
 	}
-	return made.File, made.Attr, made.Dir, a.attrs.done(made.Set), st
+	return foundFile{file: made.File, attr: made.Attr, change: made.Dir, set: a.attrs.done(made.Set)}, st
 }
 
 // checkCreate makes the checks that Create cannot, before it creates or truncates the
@@ -315,8 +314,7 @@ func (a *openArgs) truncates() bool {
 // It reports whether there were any.
 func (c *compound) expireHolders(f vfs.File) bool {
 	gone := c.p.state.ExpireHolders(f, c.p.cfg.Now())
-	c.p.expired(gone)
-	c.p.release(c.call.Context(), gone)
+	c.p.expire(c.call.Context(), gone)
 	return len(gone) > 0
 }
 
@@ -324,8 +322,8 @@ func (c *compound) expireHolders(f vfs.File) bool {
 // error. A record from before a failover may have been dropped because its owner already had the
 // file open.
 func (c *compound) isRecorded(f vfs.File, other vfs.StateID) bool {
-	states, err := c.fs.States(&c.req, f)
-	return err != nil || slices.ContainsFunc(states, func(s vfs.State) bool { return s.Other == other })
+	has, st := c.hasRecord(f, other)
+	return has || st != proto.OK
 }
 
 // mustRecord reports whether an open must be replicated.
@@ -508,9 +506,7 @@ func (c *compound) openDowngrade() proto.Status {
 	if st != proto.OK {
 		return c.wireStatus(st)
 	}
-	c.setStateid(sid)
-	sid.Encode(c.e)
-	return proto.OK
+	return c.returnStateid(sid)
 }
 
 // apply executes a Change of an open of the current file in the file system.
@@ -558,10 +554,8 @@ func (c *compound) close() proto.Status {
 		// Other nodes must see a closed file's data even if the client sent no COMMIT.
 		// Every open for writing is recorded. A permanent failure does not keep the
 		// file open: the write verifier reports the loss.
-		if len(ch.Drop) > 0 {
-			if _, err := c.fs.Commit(&c.req, c.cur); err != nil && status(err) == proto.ErrDelay {
-				return proto.ErrDelay
-			}
+		if len(ch.Drop) > 0 && c.publish(c.cur) != proto.OK {
+			return proto.ErrDelay
 		}
 		if st := c.apply(&ch); st != proto.OK {
 			return st
@@ -576,7 +570,5 @@ func (c *compound) close() proto.Status {
 	default:
 		return c.wireStatus(st)
 	}
-	c.setStateid(state.Invalid)
-	state.Invalid.Encode(c.e)
-	return proto.OK
+	return c.returnStateid(state.Invalid)
 }

@@ -13,7 +13,7 @@ const openAttempts = 8
 // the file was replaced between the two steps.
 func (c *compound) findAndHold(a *openArgs) (o foundFile, sid state.Stateid, st proto.Status) {
 	for range openAttempts {
-		o.file, o.attr, o.change, o.set, st = c.find(a)
+		o, st = c.find(a)
 		switch {
 		case st != proto.OK:
 		case a.claim == proto.ClaimFH && o.attr.Nlink == 0:

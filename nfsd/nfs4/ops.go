@@ -86,12 +86,15 @@ var operations = [proto.MaxOp42 + 1]operation{
 
 // lookupOp returns the table entry of op, or nil if it is illegal in the minor version.
 func lookupOp(op proto.Op, minor uint32) *operation {
-	last := proto.MaxOp41
-	if minor >= 2 {
-		last = proto.MaxOp42
+	table := operations[:]
+	switch minor {
+	case 0:
+		table = operations40[:]
+	case 1:
+		table = operations[:proto.MaxOp41+1]
 	}
-	if op < proto.OpAccess || op > last {
+	if op < proto.OpAccess || op >= proto.Op(len(table)) {
 		return nil
 	}
-	return &operations[op]
+	return &table[op]
 }

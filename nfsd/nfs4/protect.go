@@ -9,6 +9,7 @@ import (
 
 // enforcedOps is the second word of spo_must_enforce. Linux accepts no other operation in it.
 const enforcedOps = 1<<(proto.OpBindConnToSession-32) | 1<<(proto.OpExchangeID-32) | 1<<(proto.OpCreateSession-32) |
+
 	1<<(proto.OpDestroySession-32) | 1<<(proto.OpDestroyClientid-32)
 
 // machineCred returns the caller's credential for SP4_MACH_CRED.
@@ -30,7 +31,7 @@ func decodeProtectOps(d *xdr.Decoder) (first uint32) {
 			first = word & (1 << proto.OpDelegpurge)
 		}
 	}
-	skipBitmap(d)
+	decodeBitmap(d)
 	return first
 }
 

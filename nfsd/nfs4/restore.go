@@ -1,6 +1,8 @@
 package nfs4
 
 import (
+	"slices"
+
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
 	"github.com/hawserfs/hawser/vfs"
@@ -37,12 +39,9 @@ func (c *compound) restoreFile(f vfs.File, sid state.Stateid) proto.Status {
 		return status(err)
 	}
 	l := state.Lesson{File: f, States: states}
-	for i := range states {
-		if states[i].Client == c.client.ID && states[i].Kind == vfs.StateLock {
-			if l.Locks, err = c.fs.Locks(&c.req, f, c.client.ID); err != nil {
-				return status(err)
-			}
-			break
+	if slices.ContainsFunc(states, func(s vfs.State) bool { return s.Client == c.client.ID && s.Kind == vfs.StateLock }) {
+		if l.Locks, err = c.fs.Locks(&c.req, f, c.client.ID); err != nil {
+			return status(err)
 		}
 	}
 	// Hold the file before its opens become visible, because another request may close one at

@@ -3,7 +3,6 @@ package nfs4
 import (
 	"net"
 
-	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/nfsd/internal/guard"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
@@ -69,8 +68,7 @@ func (c *compound) exchangeID() proto.Status {
 	a.Minor = c.minor
 	a.Update = flags&proto.ExchgIDFlagUpdConfirmedRecA != 0
 	r, gone, st := c.p.state.ExchangeID(c.p.cfg.Now(), a)
-	c.p.expired(gone)
-	c.p.release(c.call.Context(), gone)
+	c.p.expire(c.call.Context(), gone)
 	if st != proto.OK {
 		if st == proto.ErrClidInuse {
 			c.p.log.Warn("client name is in use by another principal; give each client a distinct nfs4_unique_id",
@@ -99,8 +97,8 @@ func (c *compound) exchangeID() proto.Status {
 // refuseSSV decodes an ssv_sp_parms4 and refuses it, because no algorithm is supported (RFC 8881
 // §18.35.3).
 func (c *compound) refuseSSV() proto.Status {
-	skipBitmap(c.d)
-	skipBitmap(c.d)
+	decodeBitmap(c.d)
+	decodeBitmap(c.d)
 	var algorithms [2]int // the numbers of hash and encryption algorithms
 	for i := range algorithms {
 		algorithms[i] = c.d.Count(maxAlgorithms, 4)
@@ -121,12 +119,6 @@ func (c *compound) refuseSSV() proto.Status {
 
 // maxAlgorithms bounds the algorithms that a client can offer.
 const maxAlgorithms = 64
-
-func skipBitmap(d *xdr.Decoder) {
-	for range d.Count(maxBitmap, 4) {
-		d.Uint32()
-	}
-}
 
 func decodeChannel(d *xdr.Decoder) state.ChannelAttrs {
 	d.Uint32() // ca_headerpadsize: none is used
@@ -209,21 +201,11 @@ func (c *compound) createSession() proto.Status {
 	a.Principal = c.principal()
 	ctx := c.call.Context()
 	old := c.p.state.Superseded(a)
-	if old != 0 {
-		// The client has restarted. Release its previous incarnation's state first, while the
-		// old record still shows that state may remain.
-		if err := c.fs.ReleaseClient(ctx, old); err != nil {
-			return status(err)
-		}
+	if err := c.p.releasePrevious(ctx, old); err != nil {
+		return status(err)
 	}
 	r, gone := c.p.state.CreateSession(c.p.cfg.Now(), a)
-	for i := range gone {
-		if gone[i].Client == old {
-			gone[i].Client = 0 // just released
-		}
-	}
-	c.p.restarted(gone, c.peer())
-	c.p.release(ctx, gone)
+	c.p.restarted(ctx, gone, old, c.peer())
 	if st := c.p.record(ctx, a.ClientID); st != proto.OK {
 		return st
 	}
@@ -239,20 +221,6 @@ func (c *compound) createSession() proto.Status {
 	encodeChannel(c.e, &r.Fore)
 	encodeChannel(c.e, &r.Back)
 	return proto.OK
-}
-
-// restarted logs the clients that a new incarnation has replaced. It warns if the address
-// differs, because two machines with one name would keep evicting each other.
-func (p *Program) restarted(gone []state.Gone, from string) {
-	for i := range gone {
-		g := &gone[i]
-		if g.Peer == from {
-			p.log.Info("client restarted", event.Client.Attr(), "client", g.Owner, "from", from, "dropped_opens", len(g.Files))
-			continue
-		}
-		p.log.Warn("client restarted with a different address; if these are two machines, give each a distinct nfs4_unique_id", event.Client.Attr(),
-			"client", g.Owner, "from", from, "previous", g.Peer, "dropped_opens", len(g.Files))
-	}
 }
 
 // bindConnToSession is BIND_CONN_TO_SESSION (RFC 8881 §18.34). The fore channel needs no

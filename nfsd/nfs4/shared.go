@@ -13,7 +13,7 @@ func (p *Program) Shared() *shared.Identity { return p.shared }
 func (p *Program) newShared() *shared.Identity {
 	c := &p.cfg
 	id := &shared.Identity{
-		ID: c.Identity, Epoch: c.Epoch, Name: c.ServerOwner, Key: c.StateKey,
+		ID: c.Identity, Key: c.StateKey,
 		FS: p.fs, Guard: p.guard, Exports: c.Exports, MaxIO: c.MaxIO,
 		Gate: &p.gate, Valid: c.Valid, Lose: p.lose,
 		Recalls: p.recalls, Waiters: c.Waiters, Expire: p.yield,

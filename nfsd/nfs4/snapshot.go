@@ -21,7 +21,5 @@ func (c *compound) relockInherited(sid state.Stateid, exclusive bool) proto.Stat
 		return proto.ErrOpenmode
 	}
 	sid.Seq = max(sid.Seq+1, 1)
-	c.setStateid(sid)
-	sid.Encode(c.e)
-	return proto.OK
+	return c.returnStateid(sid)
 }

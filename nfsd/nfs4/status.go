@@ -60,8 +60,8 @@ func status(err error) proto.Status {
 	if errors.Is(err, guard.ErrFlavor) {
 		return proto.ErrWrongsec
 	}
-	var errno cluster.Errno
-	if !errors.As(err, &errno) {
+	errno, ok := errors.AsType[cluster.Errno](err)
+	if !ok {
 		return proto.ErrDelay
 	}
 	if st, ok := statusOf[errno]; ok {
@@ -72,7 +72,6 @@ func status(err error) proto.Status {
 
 // errno returns err's Errno, or OK if it has none.
 func errno(err error) cluster.Errno {
-	var e cluster.Errno
-	errors.As(err, &e)
+	e, _ := errors.AsType[cluster.Errno](err)
 	return e
 }

@@ -15,11 +15,7 @@ const (
 // OpSupport returns how an operation is handled in NFSv4.0 (0), 4.1 (1) or 4.2 (2), according to
 // the dispatch tables.
 func OpSupport(op proto.Op, minor uint32) Support {
-	o := lookupOp(op, minor)
-	if minor == 0 {
-		o = new(handler40).operation(op)
-	}
-	switch {
+	switch o := lookupOp(op, minor); {
 	case o == nil:
 		return Illegal
 	case o.do == nil:

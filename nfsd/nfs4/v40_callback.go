@@ -3,6 +3,7 @@ package nfs4
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net"
 	"net/netip"
 	"strconv"
@@ -34,8 +35,6 @@ type probes struct {
 	up      map[uint64]bool
 }
 
-func (x *probes) init(p *Program) { x.p, x.up = p, make(map[uint64]bool) }
-
 // add queues a probe of a client. Its callback path counts as down until the probe succeeds.
 func (x *probes) add(id uint64, cb state.Callback) {
 	x.mu.Lock()
@@ -45,7 +44,7 @@ func (x *probes) add(id uint64, cb state.Callback) {
 		return
 	}
 	x.waiting = append(x.waiting, id)
-	x.p.wake()
+	x.p.kick.Notify()
 }
 
 // run starts queued probes, up to maxProbing.
@@ -71,7 +70,7 @@ func (x *probes) probe(ctx context.Context, id uint64) {
 	defer x.mu.Unlock()
 	x.running--
 	if len(x.waiting) > 0 {
-		x.p.wake()
+		x.p.kick.Notify()
 	}
 	if up {
 		x.up[id] = true
@@ -89,11 +88,7 @@ func (x *probes) isUp(id uint64) bool {
 func (x *probes) keep(there func(id uint64) bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	for id := range x.up {
-		if !there(id) {
-			delete(x.up, id)
-		}
-	}
+	maps.DeleteFunc(x.up, func(id uint64, _ bool) bool { return !there(id) })
 }
 
 // callbackAddr parses a universal address (RFC 5665 §5.2.3.3).
@@ -172,7 +167,7 @@ type caller40 struct {
 	c *state.Client
 }
 
-// caller implements v40Handler.
+// caller returns a caller for c, or nil if there is no callback path.
 func (h *handler40) caller(c *state.Client) caller {
 	if !h.probes.isUp(c.ID) {
 		return nil
@@ -188,12 +183,7 @@ func (x *caller40) Call(ctx context.Context, ops ...callbackOp) (st proto.Status
 		e.Uint32(0) // minor version
 		e.Uint32(cb.Ident)
 		e.Uint32(uint32(len(ops)))
-		for _, o := range ops {
-			e.Uint32(uint32(o.Op))
-			if o.Args != nil {
-				o.Args(e)
-			}
-		}
+		encodeCallbacks(e, ops)
 	}, func(d *xdr.Decoder) error {
 		st, err = decodeReply40(d, ops)
 		return err

@@ -24,15 +24,12 @@ func (c *compound) setclientid() proto.Status {
 	}
 	var b [8]byte
 	for a.Confirm == 0 {
-		if _, err := rand.Read(b[:]); err != nil {
-			return proto.ErrDelay
-		}
+		rand.Read(b[:])
 		a.Confirm = binary.BigEndian.Uint64(b[:])
 	}
 	a.Principal, a.Peer = c.principal(), c.peer()
 	id, using, gone, st := c.p.state.SetClientID(c.p.cfg.Now(), &a)
-	c.p.expired(gone)
-	c.p.release(c.call.Context(), gone)
+	c.p.expire(c.call.Context(), gone)
 	switch st {
 	case proto.OK:
 		c.e.Uint64(id)
@@ -56,28 +53,18 @@ func (c *compound) setclientidConfirm() proto.Status {
 	}
 	ctx, p := c.call.Context(), c.principal()
 	old := c.p.state.Confirming(id, confirm, p)
-	if old != 0 {
-		// The client has restarted. Release its previous incarnation's state first, while the
-		// old record still shows that state may remain.
-		if err := c.fs.ReleaseClient(ctx, old); err != nil {
-			return status(err)
-		}
+	if err := c.p.releasePrevious(ctx, old); err != nil {
+		return status(err)
 	}
 	cb, gone, st := c.p.state.ConfirmClientID(c.p.cfg.Now(), id, confirm, p)
-	for i := range gone {
-		if gone[i].Client == old {
-			gone[i].Client = 0 // just released
-		}
-	}
-	c.p.restarted(gone, c.peer())
-	c.p.release(ctx, gone)
+	c.p.restarted(ctx, gone, old, c.peer())
 	if st != proto.OK {
 		return st
 	}
 	if st := c.p.record(ctx, id); st != proto.OK {
 		return st
 	}
-	c.p.v40.(*handler40).probes.add(id, cb)
+	c.p.v40.probes.add(id, cb)
 	return proto.OK
 }
 

@@ -9,9 +9,9 @@ import (
 	"github.com/hawserfs/hawser/nfsd/state"
 )
 
-func init() { newV40 = func(p *Program) v40Handler { return newHandler40(p) } }
-
-// A handler40 serves NFSv4.0 in a Program.
+// A handler40 implements the parts in which NFSv4.0 (RFC 7530) differs from later minor
+// versions. It has no sessions, so each operation finds its client from its arguments, and
+// owners number their requests.
 type handler40 struct {
 	p       *Program
 	swept   atomic.Int64
@@ -24,7 +24,7 @@ func newHandler40(p *Program) *handler40 {
 	now := p.cfg.Now()
 	h := &handler40{p: p, origins: replay.NewOrigins("v4.0 "+p.cfg.ServerOwner, p.cfg.Epoch > 1, now)}
 	h.swept.Store(int64(now))
-	h.probes.init(p)
+	h.probes = probes{p: p, up: map[uint64]bool{}}
 	return h
 }
 
@@ -37,7 +37,8 @@ type request40 struct {
 // maxOps40 bounds the operations of a COMPOUND.
 const maxOps40 = 1024
 
-// begin implements v40Handler. A retransmission of a request in flight waits for its reply.
+// begin starts a request, and sets its limits and origin. It returns true if the request is a
+// retransmission, whose whole reply it has encoded; one of a request in flight waits for that.
 func (h *handler40) begin(c *compound) bool {
 	k := replay.KeyOf(c.call, h.p.shared.HasLevel(cluster.Level4)) // all nodes must derive the same key
 	reply, entry, err := h.replays.Begin(c.call.Context(), k, h.p.cfg.Now)
@@ -55,7 +56,7 @@ func (h *handler40) begin(c *compound) bool {
 	return false
 }
 
-// end implements v40Handler.
+// end completes a request that begin started. Its reply is in c.e.
 func (h *handler40) end(c *compound) {
 	x := c.four.replay
 	if x == nil {
@@ -82,14 +83,8 @@ func (h *handler40) end(c *compound) {
 func (c *compound) giveUp() {
 	if x := c.four.replay; x != nil {
 		c.four.replay = nil
-		c.p.v40.(*handler40).replays.Abort(x)
+		c.p.v40.replays.Abort(x)
 	}
-}
-
-// holder implements v40Handler.
-func (h *handler40) holder(c *compound, sid state.Stateid) (st proto.Status) {
-	c.client, st = h.p.state.Holder40(sid, h.p.cfg.Now())
-	return c.checkClient40(st)
 }
 
 // client40 sets c.client to the NFSv4.0 client with the given id.
@@ -98,31 +93,9 @@ func (c *compound) client40(id uint64) (st proto.Status) {
 	return c.checkClient40(st)
 }
 
-func (h *handler40) extend(c *state.Client, record []byte) (state.Extension, error) {
-	return state.ExtendV40(c, record)
-}
-
-// operation implements v40Handler.
-func (h *handler40) operation(op proto.Op) *operation {
-	if op > proto.MaxOp40 {
-		return nil
-	}
-	o := &operations40[op]
-	if !o.legal {
-		return nil
-	}
-	return &o.operation
-}
-
-// An operation40 is an operation of NFSv4.0.
-type operation40 struct {
-	operation
-	legal bool
-}
-
 // operations40 is the dispatch table of NFSv4.0. It reuses the entries of later versions where
 // it can, and translates their statuses.
-var operations40 = func() (all [proto.MaxOp40 + 1]operation40) {
+var operations40 = func() (all [proto.MaxOp40 + 1]operation) {
 	own := map[proto.Op]operation{
 		proto.OpClose:              {(*compound).close40, needCur | changes},
 		proto.OpDelegpurge:         {(*compound).delegpurge40, 0},
@@ -144,7 +117,7 @@ var operations40 = func() (all [proto.MaxOp40 + 1]operation40) {
 		if !mine {
 			o = operations[op]
 		}
-		all[op] = operation40{operation{nil, o.flags}, true}
+		all[op].flags = o.flags
 		if o.do == nil {
 			continue
 		}
@@ -173,4 +146,13 @@ func status40(op proto.Op, st proto.Status) proto.Status {
 		}
 	}
 	return st
+}
+
+// holder sets c.client from a stateid in NFSv4.0. In later versions SEQUENCE has already set it.
+func (c *compound) holder(sid state.Stateid) (st proto.Status) {
+	if c.minor != 0 {
+		return proto.OK
+	}
+	c.client, st = c.p.state.Holder40(sid, c.p.cfg.Now())
+	return c.checkClient40(st)
 }

@@ -218,7 +218,7 @@ func TestCallbackPath40(t *testing.T) {
 	id = other.client40("b", 1, fmt.Sprintf("127.0.0.1.%d.%d", port>>8, port&255))
 	r.p.Tick(context.Background(), cluster.Time(r.clock.Load()))
 	until(t, "the probe has ended", func() bool {
-		x := &r.p.v40.(*handler40).probes
+		x := &r.p.v40.probes
 		x.mu.Lock()
 		defer x.mu.Unlock()
 		return x.running == 0

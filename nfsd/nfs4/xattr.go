@@ -9,20 +9,6 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// xattrKey decodes an xattrkey4, which is a name without its namespace (RFC 8276 §6).
-func (c *compound) xattrKey() (string, proto.Status) {
-	b := c.d.Opaque(c.d.Remaining())
-	switch {
-	case c.d.Err() != nil:
-		return "", proto.ErrBadxdr
-	case len(b) == 0:
-		return "", proto.ErrInval
-	case len(b) > cluster.MaxName:
-		return "", proto.ErrNametoolong
-	}
-	return string(b), proto.OK
-}
-
 // xattrStatus is status for operations on extended attributes.
 func xattrStatus(err error) proto.Status {
 	if errno(err) == cluster.EFBIG {
@@ -32,7 +18,7 @@ func xattrStatus(err error) proto.Status {
 }
 
 func (c *compound) getxattr() proto.Status {
-	name, st := c.xattrKey()
+	name, st := c.component()
 	if st != proto.OK {
 		return st
 	}
@@ -51,7 +37,7 @@ var xattrHow = [...]vfs.CreateHow{
 
 func (c *compound) setxattr() proto.Status {
 	how := c.d.Uint32()
-	name, st := c.xattrKey()
+	name, st := c.component()
 	value := c.d.Opaque(c.d.Remaining())
 	switch {
 	case c.d.Err() != nil || int(how) >= len(xattrHow):
@@ -71,7 +57,7 @@ func (c *compound) setxattr() proto.Status {
 }
 
 func (c *compound) removexattr() proto.Status {
-	name, st := c.xattrKey()
+	name, st := c.component()
 	if st != proto.OK {
 		return st
 	}

@@ -23,10 +23,8 @@ import (
 
 // An Identity is one epoch of an identity on this node. Its fields never change.
 type Identity struct {
-	ID    cluster.IdentityID
-	Epoch uint32
-	Name  string   // unique to the identity, and equal on all nodes
-	Key   [32]byte // secret, permanent, and equal for all identities
+	ID  cluster.IdentityID
+	Key [32]byte // secret, permanent, and equal for all identities
 
 	FS      *capability.FS
 	Guard   *guard.Guard

@@ -20,11 +20,7 @@ func (n clientCount) fits(before clientCount) bool {
 }
 
 func loadCount(r fsm.Reader, id cluster.IdentityID) clientCount {
-	value, ok := r.Get(nil, countKey(nil, id))
-	if !ok {
-		return clientCount{}
-	}
-	n, _ := decodeCount(value)
+	n, _ := load(r, countKey(id), decodeCount)
 	return n
 }
 
@@ -52,7 +48,7 @@ func (c *PutClient) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
 	if c.Replaces != 0 && c.Replaces != c.ID {
 		dropClient(tx, &n, c.Identity, c.Replaces)
 	}
-	key := clientKey(nil, c.Identity, c.ID)
+	key := clientKey(c.Identity, c.ID)
 	old, there := tx.Get(nil, key)
 	if there {
 		n.bytes -= uint64(len(old))
@@ -68,7 +64,7 @@ func (c *PutClient) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
 		tx.Set(key, value)
 	}
 	if n != before {
-		tx.Set(countKey(nil, c.Identity), appendCount(nil, n))
+		tx.Set(countKey(c.Identity), appendCount(nil, n))
 	}
 	return cluster.OK, nil
 }
@@ -81,13 +77,13 @@ func (c *DeleteClient) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
 	before := n
 	dropClient(tx, &n, c.Identity, c.ID)
 	if n != before {
-		tx.Set(countKey(nil, c.Identity), appendCount(nil, n))
+		tx.Set(countKey(c.Identity), appendCount(nil, n))
 	}
 	return cluster.OK, nil
 }
 
 func dropClient(tx *fsm.Tx, n *clientCount, identity cluster.IdentityID, id uint64) {
-	key := clientKey(nil, identity, id)
+	key := clientKey(identity, id)
 	if old, ok := tx.Get(nil, key); ok {
 		tx.Delete(key)
 		n.records--
@@ -97,7 +93,7 @@ func dropClient(tx *fsm.Tx, n *clientCount, identity cluster.IdentityID, id uint
 
 // dropClients deletes all client records of an identity.
 func dropClients(tx *fsm.Tx, id cluster.IdentityID) {
-	prefix := clientPrefix(nil, id)
+	prefix := clientPrefix(id)
 	tx.DeleteRange(prefix, codec.AppendUpper(nil, prefix), MaxClients)
-	tx.Delete(countKey(nil, id))
+	tx.Delete(countKey(id))
 }

@@ -44,11 +44,7 @@ func (core) Apply(tx *fsm.Tx, _ uint64, env *fsm.Envelope, body []byte) []byte {
 }
 
 func loadHead(r fsm.Reader) (head, bool) {
-	v, ok := r.Get(nil, keyCluster)
-	if !ok {
-		return head{}, false
-	}
-	return decodeHead(v)
+	return load(r, keyCluster, decodeHead)
 }
 
 func (c *InitCluster) run(tx *fsm.Tx, h *head) (cluster.Errno, []byte) {
@@ -67,7 +63,7 @@ func (c *InitCluster) run(tx *fsm.Tx, h *head) (cluster.Errno, []byte) {
 
 func putNode(tx *fsm.Tx, n *Node) []byte {
 	v := appendNode(nil, n)
-	tx.Set(nodeKey(nil, n.ID), v)
+	tx.Set(nodeKey(n.ID), v)
 	return v
 }
 
@@ -162,10 +158,10 @@ func (c *PutStore) run(tx *fsm.Tx, h *head) (cluster.Errno, []byte) {
 		s.ID = h.nextStore
 		h.nextStore++
 		tx.Set(keyCluster, appendHead(nil, h))
-		tx.Set(uuidKey(nil, &s.UUID), codec.AppendUint32(nil, uint32(s.ID)))
+		tx.Set(uuidKey(&s.UUID), codec.AppendUint32(nil, uint32(s.ID)))
 	}
 	v := appendStore(nil, &s)
-	tx.Set(storeKey(nil, s.ID), v)
+	tx.Set(storeKey(s.ID), v)
 	if s != old {
 		tx.Publish(StoreChanged{s})
 	}
@@ -185,7 +181,7 @@ func (c *SetStoreState) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
 			return cluster.EPERM, nil
 		}
 		s.State, s.Since = c.State, tx.Time()
-		tx.Set(storeKey(nil, s.ID), appendStore(nil, &s))
+		tx.Set(storeKey(s.ID), appendStore(nil, &s))
 		tx.Publish(StoreChanged{s})
 	}
 	return cluster.OK, nil
@@ -213,8 +209,8 @@ func (c *CreateVolume) run(tx *fsm.Tx, h *head) (cluster.Errno, []byte) {
 	h.nextVolume++
 	tx.Set(keyCluster, appendHead(nil, h))
 	value := appendVolume(nil, &v)
-	tx.Set(volumeKey(nil, v.ID), value)
-	tx.Set(nameKey(nil, v.Name), codec.AppendUint32(nil, uint32(v.ID)))
+	tx.Set(volumeKey(v.ID), value)
+	tx.Set(nameKey(v.Name), codec.AppendUint32(nil, uint32(v.ID)))
 	tx.Publish(VolumeCreated{v})
 	return cluster.OK, value
 }

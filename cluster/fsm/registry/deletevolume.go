@@ -42,7 +42,7 @@ func (c *DeleteVolume) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
 	case v.State == VolumeDeleted:
 		return cluster.OK, appendVolume(nil, &v)
 	}
-	tx.Delete(nameKey(nil, v.Name))
+	tx.Delete(nameKey(v.Name))
 	v.Until = tx.Time() + cluster.Time(c.Keep)
 	v.Changes++
 	return cluster.OK, setVolumeState(tx, &v, VolumeDeleted)
@@ -87,7 +87,7 @@ func (c *UndeleteVolume) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
 	if _, taken := (View{tx}).VolumeByName(v.Name); taken {
 		return cluster.EEXIST, nil
 	}
-	tx.Set(nameKey(nil, v.Name), codec.AppendUint32(nil, uint32(v.ID)))
+	tx.Set(nameKey(v.Name), codec.AppendUint32(nil, uint32(v.ID)))
 	v.Until = 0
 	v.Changes++
 	return cluster.OK, setVolumeState(tx, &v, VolumeLive)
@@ -146,7 +146,7 @@ func unpurged(tx *fsm.Tx, id cluster.VolumeID) (Volume, cluster.Errno) {
 func setVolumeState(tx *fsm.Tx, v *Volume, s VolumeState) []byte {
 	v.State, v.Since = s, tx.Time()
 	value := appendVolume(nil, v)
-	tx.Set(volumeKey(nil, v.ID), value)
+	tx.Set(volumeKey(v.ID), value)
 	tx.Publish(VolumeChanged{*v})
 	return value
 }

@@ -38,7 +38,7 @@ func (c *DrainStore) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
 		return cluster.OK, nil
 	}
 	s.Draining = c.Drain
-	tx.Set(storeKey(nil, s.ID), appendStore(nil, &s))
+	tx.Set(storeKey(s.ID), appendStore(nil, &s))
 	tx.Publish(StoreChanged{s})
 	return cluster.OK, nil
 }

@@ -61,7 +61,7 @@ type IdentityChanged struct{ Identity Identity }
 
 func putIdentity(tx *fsm.Tx, i *Identity) []byte {
 	v := appendIdentity(nil, i)
-	tx.Set(identityKey(nil, i.ID), v)
+	tx.Set(identityKey(i.ID), v)
 	tx.Publish(IdentityChanged{*i})
 	return v
 }
@@ -142,7 +142,7 @@ func (c *PurgeIdentity) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
 	case i.Epoch != c.Epoch:
 		return cluster.EFENCED, nil
 	}
-	tx.Delete(identityKey(nil, i.ID))
+	tx.Delete(identityKey(i.ID))
 	if !i.Floating() {
 		deleteOwn(tx, &i)
 	}
@@ -157,7 +157,7 @@ func deleteOwn(tx *fsm.Tx, i *Identity) {
 	if own, ok := (View{tx}).OwnIdentity(i.Home); ok && own.ID != i.ID {
 		return
 	}
-	tx.Delete(ownKey(nil, i.Home))
+	tx.Delete(ownKey(i.Home))
 }
 
 // retireOwn takes a removed node's own identity out of service. A node of that
@@ -167,7 +167,7 @@ func retireOwn(tx *fsm.Tx, node cluster.NodeID) {
 	if !ok {
 		return
 	}
-	tx.Delete(ownKey(nil, node))
+	tx.Delete(ownKey(node))
 	i.assign(tx, "", false)
 	i.Retired = true
 	putIdentity(tx, &i)
@@ -240,7 +240,7 @@ func (c *AssignIdentity) identity(tx *fsm.Tx, h *head) (Identity, cluster.Errno)
 		return i, e
 	}
 	i.Home = c.Node
-	tx.Set(ownKey(nil, c.Node), identityKey(nil, i.ID)[1:])
+	tx.Set(ownKey(c.Node), identityKey(i.ID)[1:])
 	return i, cluster.OK
 }
 

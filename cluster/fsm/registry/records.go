@@ -27,38 +27,38 @@ var (
 	keyLevel     = []byte{'F'}
 )
 
-func nodeKey(dst []byte, id cluster.NodeID) []byte { return append(append(dst, 'N'), id...) }
+func nodeKey(id cluster.NodeID) []byte { return append([]byte{'N'}, id...) }
 
-func storeKey(dst []byte, id cluster.StoreID) []byte {
-	return codec.AppendUint32(append(dst, 'S'), uint32(id))
+func storeKey(id cluster.StoreID) []byte {
+	return codec.AppendUint32([]byte{'S'}, uint32(id))
 }
 
-func uuidKey(dst []byte, id *UUID) []byte { return append(append(dst, 'U'), id[:]...) }
+func uuidKey(id *UUID) []byte { return append([]byte{'U'}, id[:]...) }
 
-func volumeKey(dst []byte, id cluster.VolumeID) []byte {
-	return codec.AppendUint32(append(dst, 'V'), uint32(id))
+func volumeKey(id cluster.VolumeID) []byte {
+	return codec.AppendUint32([]byte{'V'}, uint32(id))
 }
 
-func nameKey(dst []byte, name string) []byte { return append(append(dst, 'M'), name...) }
+func nameKey(name string) []byte { return append([]byte{'M'}, name...) }
 
-func identityKey(dst []byte, id cluster.IdentityID) []byte {
-	return codec.AppendUint16(append(dst, 'I'), uint16(id))
+func identityKey(id cluster.IdentityID) []byte {
+	return codec.AppendUint16([]byte{'I'}, uint16(id))
 }
 
-// ownKey appends the key that maps a node to its own identity.
-func ownKey(dst []byte, node cluster.NodeID) []byte { return append(append(dst, 'O'), node...) }
+// ownKey returns the key that maps a node to its own identity.
+func ownKey(node cluster.NodeID) []byte { return append([]byte{'O'}, node...) }
 
-func clientPrefix(dst []byte, id cluster.IdentityID) []byte {
-	return codec.AppendUint16(append(dst, 'T'), uint16(id))
+func clientPrefix(id cluster.IdentityID) []byte {
+	return codec.AppendUint16([]byte{'T'}, uint16(id))
 }
 
-func clientKey(dst []byte, id cluster.IdentityID, client uint64) []byte {
-	return codec.AppendUint64(clientPrefix(dst, id), client)
+func clientKey(id cluster.IdentityID, client uint64) []byte {
+	return codec.AppendUint64(clientPrefix(id), client)
 }
 
-// countKey appends the key of an identity's clientCount.
-func countKey(dst []byte, id cluster.IdentityID) []byte {
-	return codec.AppendUint16(append(dst, 'Q'), uint16(id))
+// countKey returns the key of an identity's clientCount.
+func countKey(id cluster.IdentityID) []byte {
+	return codec.AppendUint16([]byte{'Q'}, uint16(id))
 }
 
 func appendHead(dst []byte, h *head) []byte {

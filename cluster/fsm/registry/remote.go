@@ -117,11 +117,7 @@ func decodeRemote(value []byte) (Remote, bool) {
 
 // Remote returns a remote, even a removed one.
 func (v View) Remote(id cluster.RemoteID) (Remote, bool) {
-	value, ok := v.Get(nil, remoteKey(id))
-	if !ok {
-		return Remote{}, false
-	}
-	return decodeRemote(value)
+	return load(v.Reader, remoteKey(id), decodeRemote)
 }
 
 // Remotes returns all remotes by id, including the removed ones.

@@ -22,11 +22,7 @@ func (v View) Cluster() (Cluster, bool) {
 
 // Node returns a node, even a removed one.
 func (v View) Node(id cluster.NodeID) (Node, bool) {
-	value, ok := v.Get(nil, nodeKey(nil, id))
-	if !ok {
-		return Node{}, false
-	}
-	return decodeNode(value)
+	return load(v.Reader, nodeKey(id), decodeNode)
 }
 
 // Nodes returns all nodes by name, including the removed ones.
@@ -36,16 +32,12 @@ func (v View) Nodes() []Node {
 
 // Store returns a store.
 func (v View) Store(id cluster.StoreID) (Store, bool) {
-	value, ok := v.Get(nil, storeKey(nil, id))
-	if !ok {
-		return Store{}, false
-	}
-	return decodeStore(value)
+	return load(v.Reader, storeKey(id), decodeStore)
 }
 
 // StoreByUUID returns the store that has the UUID.
 func (v View) StoreByUUID(id UUID) (Store, bool) {
-	value, ok := v.Get(nil, uuidKey(nil, &id))
+	value, ok := v.Get(nil, uuidKey(&id))
 	if !ok || len(value) != 4 {
 		return Store{}, false
 	}
@@ -59,16 +51,12 @@ func (v View) Stores() []Store {
 
 // Volume returns a volume, even a deleted or purged one.
 func (v View) Volume(id cluster.VolumeID) (Volume, bool) {
-	value, ok := v.Get(nil, volumeKey(nil, id))
-	if !ok {
-		return Volume{}, false
-	}
-	return decodeVolume(value)
+	return load(v.Reader, volumeKey(id), decodeVolume)
 }
 
 // VolumeByName returns the live volume that has the name.
 func (v View) VolumeByName(name string) (Volume, bool) {
-	value, ok := v.Get(nil, nameKey(nil, name))
+	value, ok := v.Get(nil, nameKey(name))
 	if !ok || len(value) != 4 {
 		return Volume{}, false
 	}
@@ -88,16 +76,12 @@ func (v View) Kept() []Volume {
 
 // Identity returns an identity.
 func (v View) Identity(id cluster.IdentityID) (Identity, bool) {
-	value, ok := v.Get(nil, identityKey(nil, id))
-	if !ok {
-		return Identity{}, false
-	}
-	return decodeIdentity(value)
+	return load(v.Reader, identityKey(id), decodeIdentity)
 }
 
 // OwnIdentity returns the identity of a node's own addresses.
 func (v View) OwnIdentity(node cluster.NodeID) (Identity, bool) {
-	value, ok := v.Get(nil, ownKey(nil, node))
+	value, ok := v.Get(nil, ownKey(node))
 	if !ok || len(value) != 2 {
 		return Identity{}, false
 	}
@@ -112,7 +96,7 @@ func (v View) Identities() []Identity {
 // Clients returns the client records of an identity, by id.
 func (v View) Clients(id cluster.IdentityID) []ClientRecord {
 	var records []ClientRecord
-	prefix := clientPrefix(nil, id)
+	prefix := clientPrefix(id)
 	v.Ascend(prefix, codec.AppendUpper(nil, prefix), func(key, value []byte) bool {
 		if len(key) == len(prefix)+8 && len(value) > 0 {
 			records = append(records, ClientRecord{ID: binary.BigEndian.Uint64(key[len(prefix):]), Record: bytes.Clone(value[1:])})
@@ -137,4 +121,12 @@ func list[T any](v View, prefix byte, decode func([]byte) (T, bool)) []T {
 		return true
 	})
 	return all
+}
+
+// load returns the record under a key, if it exists and is well-formed.
+func load[T any](r fsm.Reader, key []byte, decode func([]byte) (T, bool)) (record T, ok bool) {
+	if value, ok := r.Get(nil, key); ok {
+		return decode(value)
+	}
+	return record, false
 }

@@ -121,3 +121,26 @@ func TestFlushOverManyExtentsTakesSteps(t *testing.T) {
 		t.Errorf("got %v after %d commits, want 3", err, commits)
 	}
 }
+
+func TestWriteOverTinyExtentsIsCommittedInPieces(t *testing.T) {
+	for _, class := range []cluster.Class{strict, relaxed} {
+		e := newEnv(t, class, nil)
+		e.group.do(t, volume.StepAudit{})
+		f := e.create("f")
+		e.write(f, 0, []byte{1}, vfs.FileSync)
+		const size = 2 * cluster.MaxInline
+		for n := uint64(1); n < size; n *= 2 {
+			e.wantErrno(e.Clone(req(), f, 0, f, n, n), cluster.OK)
+		}
+		want := make([]byte, size+100)
+		for i := range want {
+			want[i] = byte(i % 251)
+		}
+		commits := 0
+		e.before(volume.KindCommitExtents, func() { commits++ })
+		e.write(f, 0, want, vfs.FileSync)
+		if !bytes.Equal(e.read(f, 0, 2*size), want) || commits != 4 {
+			t.Errorf("%v: after %d commits, want the new data after a refusal and 3 pieces", class, commits)
+		}
+	}
+}

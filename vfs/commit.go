@@ -132,8 +132,8 @@ func (w *committer) commit(b *batch) (index uint64, err error) {
 		}
 	}()
 	runs := b.data.Runs()
-	for range retries {
-		units := w.store(b, runs)
+	for try := range retries {
+		units := w.store(b, runs, try > 0)
 		runs = nil
 		for len(units) > 0 {
 			n := w.replacesFew(b.ino, units[:bounded(units)])
@@ -156,12 +156,16 @@ func (w *committer) commit(b *batch) (index uint64, err error) {
 }
 
 // store puts runs into blobs and returns their units in file order. It begins with the runs
-// that were not streamed, so that their puts overlap with those of the pieces.
-func (w *committer) store(b *batch, runs []dirty.Run) (units []unit) {
+// that were not streamed, so that their puts overlap with those of the pieces. refused
+// says that the state machine has refused the runs before.
+func (w *committer) store(b *batch, runs []dirty.Run, refused bool) (units []unit) {
 	defer b.trace.Enter(b.trace.Enter(optrace.Stores))
 	for _, streamed := range []bool{false, true} {
 		part := slices.DeleteFunc(slices.Clone(runs), func(r dirty.Run) bool { return (r.Piece != nil) != streamed })
 		planned := plan(part, b.session, b.class.Unit.OrDefault())
+		if refused {
+			planned = w.splitOverFragments(b.ino, planned)
+		}
 		w.putUnits(b, planned)
 		units = append(units, planned...)
 	}
@@ -206,6 +210,23 @@ func plan(runs []dirty.Run, s *writer.Session, stripe cluster.StripeUnit) []unit
 		units[i].inline = units[i].piece == nil && units[i].n <= cluster.MaxInline
 	}
 	return units
+}
+
+// splitOverFragments turns each contiguous unit that would replace too many extents into inline
+// units, which the state machine never refuses for that reason.
+func (w *committer) splitOverFragments(ino Ino, units []unit) (split []unit) {
+	for _, u := range units {
+		off := u.runs[0].Off
+		if !w.replica.fragmented(ino, off, u.end()) {
+			split = append(split, u)
+			continue
+		}
+		for p := range slices.Chunk(join(&u), cluster.MaxInline) {
+			split = append(split, unit{runs: []dirty.Run{{Off: off, Bytes: p}}, n: len(p), inline: true})
+			off += uint64(len(p))
+		}
+	}
+	return split
 }
 
 func (u *unit) add(r dirty.Run) {
@@ -292,7 +313,7 @@ func (w *committer) replacesFew(ino Ino, units []unit) int {
 }
 
 // commitUnits commits units in one command. again lists the runs that must be stored again
-// because a replica set has changed.
+// because a replica set has changed, or because they would replace too many extents.
 func (w *committer) commitUnits(b *batch, units []unit, unused map[*piece]struct{}) (index uint64, again []dirty.Run, err error) {
 	c := volume.CommitExtents{Ino: b.ino, Mtime: b.mtime, KillPriv: b.kill.priv(), KillSetGID: b.kill.setGID()}
 	var ids []cluster.BlobID

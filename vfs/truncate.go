@@ -74,7 +74,12 @@ func (rep *replica) manyExtents(a *Attr, off uint64) bool {
 	if a.Type != cluster.TypeRegular || off >= a.Size || a.Size-off <= volume.MaxPunch {
 		return false
 	}
-	return rep.countRecords(a.Ino, off, a.Size) > volume.MaxPunch
+	return rep.fragmented(a.Ino, off, a.Size)
+}
+
+// fragmented reports whether [off, end) of a file has more than volume.MaxPunch records.
+func (rep *replica) fragmented(ino Ino, off, end uint64) bool {
+	return rep.countRecords(ino, off, end) > volume.MaxPunch
 }
 
 // countRecords returns how many extents and reservations overlap [off, end) of a file. It

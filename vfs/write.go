@@ -177,6 +177,9 @@ func (c *call) writeThrough(s *writer.Session, a *Attr, off uint64, p []byte) er
 		s.Finish(ids...)
 		switch {
 		case errors.Is(err, cluster.ERETRY):
+			if len(p) > cluster.MaxInline && m.replica.fragmented(a.Ino, off, off+uint64(len(p))) {
+				return c.writeInPieces(s, a, off, p)
+			}
 			last = err
 			continue
 		case errors.Is(err, cluster.EFENCED):
@@ -193,4 +196,16 @@ func (c *call) writeThrough(s *writer.Session, a *Attr, off uint64, p []byte) er
 		return nil
 	}
 	return fmt.Errorf("vfs: writing %d bytes of inode %d: %v: %w", len(p), a.Ino, last, cluster.EAGAIN)
+}
+
+// writeInPieces is writeThrough for a write that would replace too many extents for one command.
+// Only the last piece stores its result, so a replay repeats an unfinished write from its start.
+func (c *call) writeInPieces(s *writer.Session, a *Attr, off uint64, p []byte) error {
+	earlier := call{m: c.m, r: c.r, reserved: c.reserved}
+	for ; len(p) > cluster.MaxInline; off, p = off+cluster.MaxInline, p[cluster.MaxInline:] {
+		if err := earlier.writeThrough(s, a, off, p[:cluster.MaxInline]); err != nil {
+			return err
+		}
+	}
+	return c.writeThrough(s, a, off, p)
 }

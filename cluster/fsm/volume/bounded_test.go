@@ -151,7 +151,7 @@ func (w *world) fence(name string) JobFence {
 // can meet in a world. Add a new command to the case of its feature, or add a case.
 var boundedCases = []func(w *world){
 	(*world).measureTree, (*world).measureData, (*world).measureState, (*world).measureTier, (*world).measureImport,
-	(*world).measureLifecycle, (*world).measureAudit, (*world).measureQuotas, (*world).measureSeals, (*world).measureSnapshots,
+	(*world).measureCrowds, (*world).measureLifecycle, (*world).measureAudit, (*world).measureQuotas, (*world).measureSeals, (*world).measureSnapshots,
 	(*world).measureMirror,
 }
 
@@ -211,6 +211,24 @@ func (w *world) measureState() {
 	w.try("", FenceLayouts{Ino: ino, Client: worldClient, End: math.MaxUint64})
 }
 
+// measureCrowds puts more records into one place than a limit allows.
+func (w *world) measureCrowds() {
+	dense, _ := w.fragmented("dense", w.set, uint32(4*w.n))
+	w.try("over tiny extents", commitOf(dense, w.blob("a", w.set, cluster.MaxBlob)), cluster.ERETRY)
+	w.try("inline over tiny extents", writeZeros(dense, 0, cluster.MaxInline))
+
+	defer func(n int) { maxStates = n }(maxStates)
+	maxStates = MaxPunch
+	open := worldState(w.n)
+	open.Deny = ShareWrite
+	w.must("", Remove{Dir: cluster.RootIno, Name: "dense"})
+	w.batch(w.n, func(i int) fsm.Body {
+		return PutStates{Files: []FileStates{{Ino: dense, States: []State{worldState(i)}}}}
+	})
+	w.try("among many opens", PutState{Ino: dense, State: open}, cluster.ENOSPC)
+	w.try("among many opens", Lock{Ino: dense, Client: worldClient}, cluster.ENOSPC)
+}
+
 func (w *world) measureTier() {
 	w.try("with too many owners", w.offloadOf("a", w.shared.ID), cluster.ECONFLICT)
 	w.try("", ObjectsDeleted{Remote: 1, Blobs: []cluster.BlobID{w.shared.ID}})
@@ -253,9 +271,15 @@ func (w *world) measureAudit() {
 
 func (w *world) measureQuotas() {
 	limits := Limits{Hard: Usage{Bytes: 1 << 50}}
+	w.batch(50, func(i int) fsm.Body { return Link{Ino: w.file(i), Dir: w.deep, Name: fmt.Sprint(i)} })
 	w.try("", SwapQuota{Target: treeAt(w.dir), New: limits})
 	w.run("", SetQuota{Target: treeAt(w.dir), Limits: limits})
-	w.run("", CountQuotas{})
+	w.try("from a deep directory during a count", Rename{FromDir: w.deep, FromName: "0", ToDir: cluster.RootIno, ToName: "0"}, cluster.EXDEV)
+	for w.view.Uncounted() > 0 {
+		w.run("", CountQuotas{})
+	}
+	w.must("", SetQuota{Target: treeAt(w.deep), Limits: limits})
+	w.run("of links in a deep directory", CountQuotas{})
 	w.try("", RemoveQuota{treeAt(w.dir)})
 }
 
@@ -307,18 +331,36 @@ func (w *world) measureMirror() {
 		attr := cluster.Attr{Gen: 1, Type: cluster.TypeRegular, Nlink: 1, Size: size}
 		return Update{UpdateKey: UpdateKey{Ino: cluster.Ino(i + 2), Kind: UpdateInode}, Attr: attr}
 	}
-	m.batch(w.n/extents, func(i int) fsm.Body {
+	contents := func(i int) fsm.Body {
 		data := Update{UpdateKey: UpdateKey{Ino: cluster.Ino(i + 2), Kind: UpdateData}}
 		for k := range uint64(extents) {
 			data.Extents = append(data.Extents, inline(2*k, []byte{1}))
 		}
 		return StageUpdates{Fence: j.Fence(), Updates: []Update{file(i, 2*extents), data}}
-	})
-	m.run("", StepMirror{Fence: j.Fence(), To: MirrorPoint{Number: 1}})
+	}
+	m.batch(w.n/extents, contents)
+	shrink := StageUpdates{Fence: j.Fence()}
+	for i := range w.n / extents {
+		shrink.Updates = append(shrink.Updates, file(i, 1))
+	}
+	m.run("before the first switch", shrink)
+	// This update is cheap, but must not overtake the staged one of its file.
+	last := file(w.n/extents-1, 2*extents)
+	m.must("a", StageUpdates{Fence: j.Fence(), Updates: []Update{last}})
+	for at := (Mirror{}); at.At.Number == 0 && !w.t.Failed(); at, _ = m.view.Mirror() {
+		m.run("", StepMirror{Fence: j.Fence(), To: MirrorPoint{Number: 1}})
+	}
+	if a := m.attrOf(last.Ino); a.Size != 2*extents || a.Used != 1 {
+		w.t.Errorf("the last file has %d bytes and uses %d, want %d and 1", a.Size, a.Used, 2*extents)
+	}
+	m.batch(w.n/extents, contents)
+	for at := (Mirror{}); at.At.Number != 2 && !w.t.Failed(); at, _ = m.view.Mirror() {
+		m.run("", StepMirror{Fence: j.Fence(), To: MirrorPoint{Number: 2}})
+	}
 	stage := func(i int) fsm.Body { return StageUpdates{Fence: j.Fence(), Updates: []Update{file(i, 0)}} }
 	m.batch(w.n, stage)
 	m.try("", stage(w.n))
-	m.try("switch", StepMirror{Fence: j.Fence(), To: MirrorPoint{Number: 2}})
+	m.try("switch", StepMirror{Fence: j.Fence(), To: MirrorPoint{Number: 3}})
 	m.try("discard", StepMirror{Fence: j.Fence(), Action: MirrorDiscard})
 }
 
@@ -327,6 +369,16 @@ const maxTouched = 150_000
 
 // TestEveryCommandIsBounded runs every kind in the command table in two worlds, both larger
 // than any step. A command whose work grows with the world touches 2.5 times as many records.
+//
+// Some work is bounded by a constant that no world reaches:
+//   - A file has at most maxLocks (16,384) locks and maxStates (32,768) states. Seals, imports and
+//     lifecycle rules read them for each file of a step, up to the first one of a writer.
+//   - A lifecycle rule's unit has at most MaxUnitInodes (32,768) inodes.
+//   - An UpdateData covers at most cluster.MaxBlob bytes of a mirror, whose extents consist of
+//     the blocks of backups.
+//
+// Two costs have no such bound. A change of usage updates each quota that encloses the file, and
+// the first scan of a range steps over its tombstones (see TestWorkAfterDeletionsIsLinear).
 func TestEveryCommandIsBounded(t *testing.T) {
 	const n = MaxPunch + 400
 	small, large := newWorld(t, n), newWorld(t, n*5/2)

@@ -202,6 +202,8 @@ type NewExtent struct {
 }
 
 // CommitExtents makes written data visible. No other command commits a client's writes.
+// It fails with ERETRY if it would replace more than cluster.MaxInline extents and reservations.
+// The caller then commits the data in inline pieces.
 type CommitExtents struct {
 	Ino   cluster.Ino
 	Mtime cluster.Time // 0: the envelope's time
@@ -375,7 +377,8 @@ type State struct {
 }
 
 // PutState records a state of a file, replacing any with the same Other. It fails with ESHARE if
-// another state conflicts, or with EDELEG if that is a delegation.
+// another state conflicts, with EDELEG if that is a delegation, or with ENOSPC if the file has
+// too many states.
 type PutState struct {
 	Ino   cluster.Ino
 	State State

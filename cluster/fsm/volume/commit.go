@@ -24,6 +24,9 @@ func applyCommit(tx *fsm.Tx, env *fsm.Envelope, c *CommitExtents, dst []byte) ([
 			return dst, errno
 		}
 	}
+	if n.replacesTooMuch(tx, c.Extents) {
+		return dst, cluster.ERETRY
+	}
 	res := AttrResult{Before: n.Stamp(), HasBefore: c.ReportBefore}
 	m := beginMap(tx, &n)
 	if !m.led.enter(c.Blobs) {
@@ -51,6 +54,30 @@ func applyCommit(tx *fsm.Tx, env *fsm.Envelope, c *CommitExtents, dst []byte) ([
 		}
 	}
 	return written(tx, &n, c.Mtime, ClearSetID(n.Mode, c.KillPriv, c.KillSetGID), res, dst)
+}
+
+// maxReplace is the most extents and reservations that one CommitExtents replaces. Each has at
+// least one byte, so a single inline extent is always within it.
+const maxReplace = cluster.MaxInline
+
+// replacesTooMuch reports whether extents overlap more than maxReplace records of n.
+func (n *inode) replacesTooMuch(tx *fsm.Tx, extents []NewExtent) bool {
+	var overwritten uint64
+	for _, x := range extents {
+		if x.Off < n.Size {
+			overwritten += uint64(x.Len)
+		}
+	}
+	if min(overwritten, n.Used) <= maxReplace || !level6Rules(tx) {
+		return false
+	}
+	left := maxReplace
+	for _, x := range extents {
+		if x.Off < n.Size && left >= 0 {
+			left -= n.countRecords(tx, x.Off, x.Off+uint64(x.Len), true, left)
+		}
+	}
+	return left < 0
 }
 
 // checkNewBlob checks whether a blob may be committed. ERETRY makes the front-end write its

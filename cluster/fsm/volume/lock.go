@@ -64,8 +64,10 @@ func applyLock(tx *fsm.Tx, env *fsm.Envelope, c *Lock, dst []byte) ([]byte, clus
 	if c.Start > c.End || len(c.Wire) > maxWire {
 		return dst, cluster.EINVAL
 	}
-	if _, errno := loadFile(tx, c.Ino); errno != cluster.OK {
+	if n, errno := loadFile(tx, c.Ino); errno != cluster.OK {
 		return dst, errno
+	} else if n.Nlink == 0 && hasMoreStates(tx, c.Ino, maxStates) {
+		return dst, cluster.ENOSPC
 	}
 	if delegated(tx, c.Ino, c.Client) {
 		return dst, cluster.EDELEG // the holder may have granted locks locally

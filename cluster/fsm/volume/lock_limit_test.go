@@ -58,3 +58,20 @@ func TestLocksOfAFileAreBounded(t *testing.T) {
 	}
 	e.replay()
 }
+
+func TestStatesOfAFileAreBounded(t *testing.T) {
+	lowerLimit(t, &maxStates, 3)
+	e, _ := newSnapshotEnv(t)
+	e.must("", StepAudit{})
+	f := e.create("f")
+	for i := range maxStates {
+		e.must("a", PutState{Ino: f, State: worldState(i)})
+	}
+	extra := worldState(maxStates)
+	e.wantErr(PutState{Ino: f, State: extra}, cluster.ENOSPC)
+	e.wantErr(Create{Dir: cluster.RootIno, Name: "f", Type: cluster.TypeRegular, Gen: 1, Open: &extra}, cluster.ENOSPC)
+	e.must("a", PutState{Ino: f, State: worldState(0)}) // an existing open can still change
+	e.must("a", DropStates{Refs: []StateRef{{Ino: f, Other: worldState(0).Other}}})
+	e.must("a", PutState{Ino: f, State: extra})
+	e.check()
+}

@@ -2,6 +2,7 @@ package volume
 
 import (
 	"bytes"
+	"math"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
@@ -59,7 +60,8 @@ type BeginMirror struct {
 }
 
 // StageUpdates adds to the next switch. Its blobs follow the rules of CommitExtents. Until
-// the first switch no file has a name, so the contents of inodes are applied at once.
+// the first switch no file has a name, so the contents of inodes are applied at once. If that
+// would replace too many extents, they and all later ones wait for the switch too.
 type StageUpdates struct {
 	Fence   JobFence
 	Updates []Update
@@ -153,28 +155,43 @@ func applyStageUpdates(tx *fsm.Tx, env *fsm.Envelope, c *StageUpdates, dst []byt
 		return dst, cluster.ECONFLICT
 	}
 	w, _ := tx.Writer(env.Writer)
+	budget := mirrorStepCost // for the extents that updates replace
+	switch {
+	case m.At.Number != 0 || hasStagedContents(tx):
+		budget = 0
+	case !level6Rules(tx):
+		budget = math.MaxInt
+	}
 	for i := range c.Updates {
 		u := &c.Updates[i]
 		if w.ID == 0 || !u.valid(tx) {
 			return dst, cluster.EINVAL
 		}
-		if errno := u.pinBlob(tx, &w); errno != cluster.OK {
+		errno, done := u.pinBlob(tx, &w), false
+		for errno == cluster.OK && !done && budget > 0 && u.phase() == phaseContents {
+			done, errno = u.apply(tx)
+			budget -= u.replaced
+		}
+		if errno != cluster.OK {
 			return dst, errno
 		}
-		if m.At.Number != 0 || u.phase() != phaseContents {
-			tx.Set(codec.AppendUint64(append(bytes.Clone(stagedPrefix), u.phase()), m.Staged), u.AppendTo(nil))
+		if !done {
+			tx.Set(codec.AppendUint64(stagedPhase(u.phase()), m.Staged), u.AppendTo(nil))
 			m.Staged++
-			continue
-		}
-		for done := false; !done; {
-			var errno cluster.Errno
-			if done, errno = u.apply(tx); errno != cluster.OK {
-				return dst, errno
-			}
 		}
 	}
 	tx.Set(mirrorKey, appendMirror(nil, &m))
 	return dst, cluster.OK
+}
+
+func stagedPhase(phase byte) []byte { return append(bytes.Clone(stagedPrefix), phase) }
+
+func hasStagedContents(r fsm.Reader) (found bool) {
+	r.Ascend(stagedPhase(phaseContents), stagedPhase(phaseContents+1), func(_, _ []byte) bool {
+		found = true
+		return false
+	})
+	return found
 }
 
 func applyStepMirror(tx *fsm.Tx, _ *fsm.Envelope, c *StepMirror, dst []byte) (_ []byte, errno cluster.Errno) {

@@ -16,6 +16,9 @@ type EventUncounted struct{}
 // it, so only tests may change it.
 var countStep = 256
 
+// ancestorsPerEntry is how many visited ancestors count as one entry towards countStep.
+const ancestorsPerEntry = 16
+
 // queueCount makes CountQuotas visit all entries of dir.
 func queueCount(tx *fsm.Tx, dir cluster.Ino) {
 	if !loadNumbers(tx, usageUncounted, uint64(dir), new(uint64)) {
@@ -58,9 +61,8 @@ func countEntries(tx *fsm.Tx, ino cluster.Ino, left *int) (finished bool) {
 	dir, _ := loadInode(tx, ino)
 	finished = ascendDirents(tx, ino, cookie, func(e *Dirent) bool {
 		n := mustInode(tx, e)
-		n.joinTree(tx, &dir)
+		*left -= 1 + n.joinTree(tx, &dir)/ancestorsPerEntry
 		cookie = e.Cookie
-		*left--
 		return *left > 0
 	})
 	if finished {

@@ -59,11 +59,11 @@ func (n *inode) moveToTree(tx *fsm.Tx, tree uint64, enforce bool) {
 }
 
 // joinTree establishes the rule for n, an existing inode with a name in dir. It does not
-// enforce limits.
-func (n *inode) joinTree(tx *fsm.Tx, dir *inode) {
+// enforce limits. It returns the depth of dir if it had to visit its ancestors.
+func (n *inode) joinTree(tx *fsm.Tx, dir *inode) (depth int) {
 	tree := dir.quota.tree
 	if n.quota.tree == tree {
-		return
+		return 0
 	}
 	if q, ok := n.ownTree(tx); ok {
 		if old := q.parent; old != tree {
@@ -72,17 +72,21 @@ func (n *inode) joinTree(tx *fsm.Tx, dir *inode) {
 			quotaChanges(nil).addTrees(tx, old, q.Used, -1).addTrees(tx, tree, q.Used, 1).store(tx, false)
 			moveTreeRef(tx, old, tree)
 		}
-		return
+		return 0
 	}
 	if n.quota.linked = n.Type != cluster.TypeDirectory && n.Nlink > 1; n.quota.linked {
 		// The file only moves inwards. The count may have passed its other names, so it
 		// must not take a tree from dir that is out of date.
-		tree = n.quota.tree
-		if root := loadTree(tx, tree).Dir; root == 0 || within(tx, dir, root) {
+		root := loadTree(tx, n.quota.tree).Dir
+		switch depth = ancestors(tx, dir); {
+		case depth <= maxAncestors && (root == 0 || within(tx, dir, root)):
 			tree = dir.finalTree(tx)
+		case root != 0: // in too deep a directory, only a file without a tree moves
+			tree = n.quota.tree
 		}
 	}
 	n.moveToTree(tx, tree, false)
+	return depth
 }
 
 // childLimits returns the limits for n as a new entry of dir.
@@ -117,6 +121,8 @@ func (n *inode) renameQuota(tx *fsm.Tx, from, to *inode) {
 	switch {
 	case from == to:
 		n.joinTree(tx, to)
+	case loadQuotaState(tx).queued > 0 && tooDeep(tx, from, to):
+		tx.Refuse(cluster.EXDEV)
 	case from.finalTree(tx) == to.finalTree(tx):
 		n.joinTree(tx, to)
 		if limits, ok := n.childLimits(tx, to); ok {

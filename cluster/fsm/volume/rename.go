@@ -27,17 +27,22 @@ func within(tx *fsm.Tx, dir *inode, top cluster.Ino) bool {
 	panic(fmt.Sprintf("volume: the parents of directory %d do not lead to the root: restore this replica from another", dir.Ino))
 }
 
-// maxRenameDepth bounds the ancestors that a Rename of a directory visits. A path of
-// PATH_MAX bytes has at most half as many. It must not change: logs replay with it.
-const maxRenameDepth = 4096
+// maxAncestors bounds the ancestors of a directory that a command visits. A path of PATH_MAX
+// bytes has at most half as many. It must not change: logs replay with it.
+const maxAncestors = 4096
 
-// tooDeep reports whether dir has more than maxRenameDepth ancestors.
-func tooDeep(tx *fsm.Tx, dir *inode) bool {
-	n, depth := *dir, 0
-	for ok := true; ok && n.Ino != cluster.RootIno && depth <= maxRenameDepth; depth++ {
+// ancestors counts the ancestors of dir, and stops above maxAncestors. It returns 0 if that
+// bound does not apply.
+func ancestors(tx *fsm.Tx, dir *inode) (depth int) {
+	for n, ok := *dir, level6Rules(tx); ok && n.Ino != cluster.RootIno && depth <= maxAncestors; depth++ {
 		n, ok = loadInode(tx, n.Parent)
 	}
-	return depth > maxRenameDepth
+	return depth
+}
+
+// tooDeep reports whether one of two directories has more than maxAncestors ancestors.
+func tooDeep(tx *fsm.Tx, a, b *inode) bool {
+	return max(ancestors(tx, a), ancestors(tx, b)) > maxAncestors
 }
 
 // A rename is the state of a running Rename. to equals from within one directory.
@@ -105,7 +110,7 @@ func (r *rename) loops(tx *fsm.Tx) cluster.Errno {
 		return cluster.OK
 	}
 	dirs := r.moved.Type == cluster.TypeDirectory || r.replaced.Type == cluster.TypeDirectory
-	if dirs && level6Rules(tx) && (tooDeep(tx, r.from) || tooDeep(tx, r.to)) {
+	if dirs && tooDeep(tx, r.from, r.to) {
 		return cluster.EXDEV // mv(1) then copies the directory
 	}
 	if r.moved.Type == cluster.TypeDirectory && within(tx, r.to, r.moved.Ino) {

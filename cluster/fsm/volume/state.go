@@ -55,6 +55,21 @@ func applyPutState(tx *fsm.Tx, _ *fsm.Envelope, c *PutState, dst []byte) ([]byte
 	return dst, recordState(tx, c.Ino, &c.State)
 }
 
+// maxStates bounds the states of one file, because a new state or lock is compared with all of
+// them. It leaves room for a state for each of maxLocks. Only PutStates may exceed it, for the
+// opens of an unlinked file, which then gets no new state or lock. Logs replay with it, so only
+// tests may change it.
+var maxStates = 32768
+
+// hasMoreStates reports whether a file has more than limit states, if maxStates applies.
+func hasMoreStates(tx *fsm.Tx, ino cluster.Ino, limit int) bool {
+	ascendStates(tx, ino, func(*State) bool {
+		limit--
+		return limit >= 0
+	})
+	return limit < 0 && level6Rules(tx)
+}
+
 // recordState checks and records a state of an existing file.
 func recordState(tx *fsm.Tx, ino cluster.Ino, s *State) cluster.Errno {
 	if !s.valid() {
@@ -63,6 +78,14 @@ func recordState(tx *fsm.Tx, ino cluster.Ino, s *State) cluster.Errno {
 	if s.excludesSeal() && (View{Reader: tx}).Immutable(ino) {
 		return cluster.EROFS
 	}
+	old, had := getState(tx, ino, &s.Other)
+	limit := maxStates - 1
+	if had {
+		limit++
+	}
+	if hasMoreStates(tx, ino, limit) {
+		return cluster.ENOSPC
+	}
 	if errno := shared(tx, ino, s); errno != cluster.OK {
 		return errno
 	}
@@ -70,7 +93,6 @@ func recordState(tx *fsm.Tx, ino cluster.Ino, s *State) cluster.Errno {
 	if s.Kind == StateDelegation {
 		tx.Publish(EventDelegated{Ino: ino})
 	}
-	old, had := getState(tx, ino, &s.Other)
 	if had {
 		replaceState(tx, ino, &old, s)
 		return cluster.OK

@@ -83,6 +83,12 @@ func (l *Log) emit(e Entry) {
 	if l.events == nil || e.Caller == nil { // a relayed change is an event where its caller is known
 		return
 	}
+	var request struct {
+		DryRun bool `json:"dry_run"`
+	}
+	if json.Unmarshal(e.Request, &request) == nil && request.DryRun { // it has changed nothing
+		return
+	}
 	kind := event.Admin
 	_, route, _ := strings.Cut(e.Action, " /v1/")
 	for _, k := range []event.Kind{event.Snapshot, event.Quota} {

@@ -27,3 +27,15 @@ func TestChangesAreDescribedInWords(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestDryRunIsNoEvent(t *testing.T) {
+	var text strings.Builder
+	log := slog.New(slog.NewTextHandler(&text, nil))
+	l := New(t.TempDir(), log).WithEvents(log)
+	for _, request := range []string{`{"dry_run":true}`, `{"dry_run":false}`} {
+		_ = l.Record(Self(), "POST /v1/exports", []byte(request), func() error { return nil })
+	}
+	if got := text.String(); strings.Count(got, "administrative change") != 1 || strings.Contains(got, "true") {
+		t.Errorf("want one event, for the real change, got %s", got)
+	}
+}

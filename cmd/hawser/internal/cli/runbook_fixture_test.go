@@ -2,7 +2,10 @@ package cli
 
 import (
 	"bytes"
+	"context"
 	"fmt"
+	"io"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -174,6 +177,45 @@ func (d *drill) await(n *drillNode, want string, args ...string) {
 		out, _, err := run(append(args, "--config", n.file)...)
 		return fmt.Sprintln(out, err), err == nil && strings.Contains(out, want)
 	})
+}
+
+// awaitRefusal repeats a command on a node until it fails, with want in its output or its error.
+func (d *drill) awaitRefusal(n *drillNode, want string, args ...string) {
+	d.Helper()
+	d.until(fmt.Sprintf("%q fails with %q", args, want), func() (string, bool) {
+		out, _, err := run(append(args, "--config", n.file)...)
+		text := fmt.Sprintln(out, err)
+		return text, err != nil && strings.Contains(text, want)
+	})
+}
+
+// forward relays the connections to one address to another, until block is called.
+func (d *drill) forward(from, to string) (block func()) {
+	ln, err := net.Listen("tcp", from)
+	d.must(err)
+	ctx, cancel := context.WithCancel(d.Context())
+	pipe := func(dst, src net.Conn) {
+		defer context.AfterFunc(ctx, func() { _ = src.Close() })()
+		_, _ = io.Copy(dst, src) // either side may hang up
+		_ = dst.Close()
+	}
+	go func() {
+		for in, err := ln.Accept(); err == nil; in, err = ln.Accept() {
+			out, err := net.Dial("tcp", to)
+			if err != nil {
+				_ = in.Close()
+				continue
+			}
+			go pipe(in, out)
+			go pipe(out, in)
+		}
+	}()
+	block = func() {
+		_ = ln.Close() // it may be closed already
+		cancel()
+	}
+	d.Cleanup(block)
+	return block
 }
 
 // awaitStatus waits until a node's status contains want, whatever its exit code.

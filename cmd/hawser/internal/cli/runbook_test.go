@@ -9,8 +9,11 @@ import (
 	"strings"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/hawserfs/hawser/internal/testutil/statetest"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
+	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/tools/loopback"
 )
 
@@ -18,11 +21,11 @@ import (
 var drills = map[string]func(*drill){
 	"Recovery":                            drillFirstLook,
 	"A node is down":                      drillNodeDown,
-	"A link is broken":                    drillAfterBrokenLink,
+	"A link is broken":                    drillBrokenLink,
 	"A disk failed or is missing":         drillDisks,
 	"Replacing a dead node":               drillReplaceNode,
 	"A node or rack is lost permanently":  drillLostNode,
-	"A node is out of space":              drillAfterFullNode,
+	"A node is out of space":              drillFullNode,
 	"A floating address is not served":    drillAddress,
 	"File data is corrupt":                drillCorruptData,
 	"Metadata is corrupt or has diverged": drillCorruptMetadata,
@@ -94,10 +97,12 @@ func (d *drill) wantOutput(out, want string) {
 func drillFirstLook(d *drill) {
 	d.form(3)
 	n1 := d.nodes[0]
-	d.wantOutput(d.do(n1, "hawser status"), "all is well")
-	d.do(n1, "hawser safe-to-stop", "n3")
 	d.stop(d.nodes[2])
+	for _, n := range d.nodes[:2] {
+		d.await(n, "problem: node n3 is down", d.documented("hawser status")...)
+	}
 	d.await(n1, "node is down", d.documented("hawser events")...)
+	d.awaitRefusal(n1, "would lose quorum", d.documented("hawser safe-to-stop", "n2")...)
 }
 
 func drillNodeDown(d *drill) {
@@ -112,18 +117,51 @@ func drillNodeDown(d *drill) {
 	d.wantFile(d.nodes[2], "main")
 }
 
-// drillAfterBrokenLink runs the steps that follow the repair of a link. The tests of whole nodes break links.
-func drillAfterBrokenLink(d *drill) {
-	d.form(3)
-	d.do(d.nodes[0], "hawser address rebalance")
-	d.wantOutput(d.do(d.nodes[0], "hawser safe-to-stop", "n3"), "can be stopped safely")
+// drillBrokenLink blocks the peer port of n3, as a firewall would. It can still call the others.
+func drillBrokenLink(d *drill) {
+	d.form(2)
+	n1, n3 := d.nodes[0], d.machine("n3")
+	n3.conf.Listen.Advertise = loopback.Addr(d)
+	block := d.forward(n3.conf.Listen.Advertise, n3.conf.Listen.Peer)
+	d.start(n3)
+	d.exec(n3, "cluster", "join", n1.conf.Listen.Peer)
+	d.await(n1, "can be stopped safely", "safe-to-stop", "n2")
+
+	block()
+	d.awaitStatus(n1, "cannot be reached at "+n3.conf.Listen.Advertise)
+	d.awaitRefusal(n1, "not safe", d.documented("hawser safe-to-stop", "n2")...)
+	d.wantFile(n1, "main")
+
+	d.forward(n3.conf.Listen.Advertise, n3.conf.Listen.Peer)
+	d.awaitWell(n1, n3)
+	d.do(n1, "hawser address rebalance")
+	d.await(n1, "can be stopped safely", "safe-to-stop", "n2")
 }
 
-// drillAfterFullNode runs the step that confirms the remedy. Filling node.data needs a file
-// system of its own, so the tests of cluster/member simulate that.
-func drillAfterFullNode(d *drill) {
-	d.form(3)
-	d.wantOutput(d.do(d.nodes[0], "hawser health"), "OK")
+// drillFullNode lets another program's file take the space of node.data, which is a small tmpfs.
+func drillFullNode(d *drill) {
+	d.form(2)
+	n1, n3 := d.nodes[0], d.machine("n3")
+	data := n3.conf.Node.Data
+	d.must(os.Mkdir(data, 0o700))
+	if err := unix.Mount("hawser-test", data, "tmpfs", 0, "size=256m,mode=700"); err != nil {
+		d.Skipf("mounting a tmpfs needs root: %v", err)
+	}
+	d.Cleanup(func() { d.must(unix.Unmount(data, unix.MNT_DETACH)) })
+	n3.conf.Raft.Reserve = 16 << 20
+	d.start(n3)
+	d.exec(n3, "cluster", "join", n1.conf.Listen.Peer)
+	d.awaitWell(n1, n3)
+
+	var fs unix.Statfs_t
+	d.must(unix.Statfs(data, &fs))
+	filler := filepath.Join(data, "core")
+	d.must(os.WriteFile(filler, make([]byte, int64(fs.Bavail)*fs.Bsize-40<<20), 0o600))
+	for _, n := range []*drillNode{n1, n3} {
+		d.awaitRefusal(n, "node.data of node n3 is short of space", d.documented("hawser health")...)
+	}
+	d.must(os.Remove(filler))
+	d.await(n1, "OK", "health")
 }
 
 func drillDisks(d *drill) {
@@ -216,10 +254,22 @@ func drillLostNode(d *drill) {
 	d.wantFile(n4, "main")
 }
 
+// drillAddress leaves an address without a node. The node's interface does not exist, so the
+// address never reaches a network.
 func drillAddress(d *drill) {
 	d.form(1)
-	d.do(d.nodes[0], "hawser address drain NODE", "NODE=n1")
-	d.awaitStatus(d.nodes[0], "drain")
+	n := d.nodes[0]
+	d.stop(n)
+	n.conf.Addresses.Interface = "absent0"
+	d.start(n)
+	d.awaitWell(n)
+	d.do(n, "hawser address drain NODE", "NODE=n1")
+	d.exec(n, "address", "add", "192.0.2.50/24", "--force")
+	d.awaitStatus(n, "no node serves address 192.0.2.50")
+	d.exec(n, "address", "undrain", "n1")
+	d.awaitStatus(n, "set addresses.interface")
+	d.exec(n, "address", "remove", "192.0.2.50")
+	d.awaitWell(n)
 }
 
 func drillCorruptData(d *drill) {
@@ -228,13 +278,18 @@ func drillCorruptData(d *drill) {
 	d.stop(n)
 	segments, err := filepath.Glob(filepath.Join(n.conf.Node.Disks[0], "seg-*"))
 	d.must(err)
+	damaged := false
 	for _, name := range segments {
 		data, err := os.ReadFile(name)
 		d.must(err)
 		if at := bytes.Index(data, drillData[:1000]); at >= 0 {
 			data[at] ^= 1
+			damaged = true
 			d.must(os.WriteFile(name, data, 0o600))
 		}
+	}
+	if !damaged {
+		d.Fatal("the disk has no copy of the file")
 	}
 	d.start(n)
 	d.awaitWell(d.nodes...)
@@ -260,12 +315,16 @@ func drillQuorumLost(d *drill) {
 	d.form(3)
 	n1, backups := d.nodes[0], filepath.Join(d.dir, "backups", "main")
 	d.exec(n1, "backup", "create", "main", backups)
-	d.stop(n1, d.nodes[1], d.nodes[2])
+	for _, n := range d.nodes[1:] {
+		d.stop(n)
+		d.must(os.RemoveAll(n.conf.Node.Data))
+	}
+	d.awaitStatus(n1, "group 0 has no leader")
+	d.stop(n1)
 	d.wantOutput(d.do(n1, "hawser cluster recover --dry-run"), "LAST INDEX")
 	d.do(n1, "hawser cluster recover", "--yes")
 	d.start(n1)
 	for _, n := range d.nodes[1:] {
-		d.must(os.RemoveAll(n.conf.Node.Data))
 		d.start(n)
 		d.do(n, "hawser cluster join ADDRESS", "ADDRESS="+n1.conf.Listen.Peer)
 	}
@@ -280,6 +339,10 @@ func drillRestore(d *drill) {
 	n, dest := d.nodes[0], filepath.Join(d.dir, "backups", "main")
 	d.exec(n, "backup", "create", "main", dest, "--every", "1h")
 	d.await(n, "\n1 ", d.documented("hawser backup list DEST", "DEST="+dest)...)
+	d.mount(n, "main", func(c *client.Client, dir client.FH) {
+		_, err := c.Remove(d.Context(), dir, "file")
+		d.must(err)
+	})
 	d.do(n, "hawser backup cancel DEST", "DEST="+dest)
 	d.do(n, "hawser backup restore DEST /NEW --backup N", "DEST="+dest, "/NEW=/restored", "N=1")
 	d.wantFile(n, "restored")
@@ -289,8 +352,15 @@ func drillRestore(d *drill) {
 func drillClone(d *drill) {
 	d.form(3)
 	n1, n3, n4 := d.nodes[0], d.nodes[2], d.machine("n4")
-	d.do(n1, "hawser safe-to-stop", "n3")
+	clone := d.machine("n3")
 	d.stop(n3)
+	d.must(os.CopyFS(clone.conf.Node.Data, os.DirFS(n3.conf.Node.Data)))
+	d.awaitStatus(n1, "node n3 is down")
+	d.start(clone) // nothing refuses it, because the original does not respond
+	d.awaitStatus(n1, clone.conf.Listen.Peer)
+
+	d.await(n1, "can be stopped safely", d.documented("hawser safe-to-stop", "n3")...)
+	d.stop(clone)
 	d.awaitStatus(n1, "node n3 is down")
 	d.exec(n1, "node", "remove", "n3")
 	n4.conf.Node.Disks = n3.conf.Node.Disks

@@ -41,6 +41,22 @@ type Dataset struct {
 	Caches []NodeCache `json:"caches,omitempty"`
 }
 
+// An UnsealRequest makes the dataset at Path writable.
+type UnsealRequest struct {
+	Path string
+	// Confirmed skips the grace period of the deletions that lifecycle rules then make.
+	Confirmed bool
+}
+
+// An Exposure lists the entries that a lifecycle rule deletes once a dataset is unsealed,
+// and those that it can delete later.
+type Exposure struct {
+	Rule        LifecycleRule `json:"rule"`
+	Deleted     []string      `json:"deleted"`
+	Unprotected []string      `json:"unprotected"`
+	Error       string        `json:"error,omitempty"` // why the entries are unknown
+}
+
 func (d *Dataset) extend() (extended, *string) {
 	type fields Dataset
 	return &struct {

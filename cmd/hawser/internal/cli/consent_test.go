@@ -9,6 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
 // terminalWith returns a pseudo-terminal on which a user has typed some text.
@@ -64,5 +66,30 @@ func TestAskBeforeLoss(t *testing.T) {
 				t.Errorf("the script was shown %q", &shown)
 			}
 		})
+	}
+}
+
+// An exposer is a backend whose dataset is exposed to a lifecycle rule.
+type exposer struct{ got api.UnsealRequest }
+
+func (*exposer) PreviewUnseal(context.Context, string) ([]api.Exposure, error) {
+	return []api.Exposure{{Deleted: []string{"step-1"}}}, nil
+}
+
+func (e *exposer) Unseal(_ context.Context, req api.UnsealRequest) (api.Dataset, error) {
+	e.got = req
+	return api.Dataset{Path: req.Path, State: api.DatasetWritable}, nil
+}
+
+func TestUnsealShowsLosses(t *testing.T) {
+	for _, yes := range []bool{false, true} {
+		var e exposer
+		_, shown, err := run("dataset", "unseal", "/main/step-1", fmt.Sprint("--yes=", yes), "--socket", serveAdmin(t, &e))
+		if err != nil || e.got != (api.UnsealRequest{Path: "/main/step-1", Confirmed: yes}) {
+			t.Errorf("--yes=%t: got %+v, %v", yes, e.got, err)
+		}
+		if !strings.Contains(shown, "then deletes step-1") || strings.Contains(shown, "grace period") == yes {
+			t.Errorf("--yes=%t: the script was shown %q", yes, shown)
+		}
 	}
 }

@@ -84,6 +84,24 @@ func ruleRemovalLosses(ctx context.Context, c *api.Client, removed api.Lifecycle
 	return losses
 }
 
+// unsealLosses describes the entries that lifecycle rules can delete once a dataset is unsealed.
+func unsealLosses(ctx context.Context, c *api.Client, path string) (losses []string) {
+	exposures, _ := c.PreviewUnseal(ctx, path)
+	for _, x := range exposures {
+		rule := describeLifecycleRule(x.Rule)
+		if x.Error != "" {
+			losses = append(losses, fmt.Sprintf("cannot tell which entries the %s then deletes: %s", rule, x.Error))
+		}
+		if len(x.Deleted) > 0 {
+			losses = append(losses, fmt.Sprintf("the %s then deletes %s", rule, listLosses(x.Deleted)))
+		}
+		if len(x.Unprotected) > 0 {
+			losses = append(losses, fmt.Sprintf("the %s can later delete %s", rule, listLosses(x.Unprotected)))
+		}
+	}
+	return losses
+}
+
 // scheduleLosses describes the snapshots that a change of schedule deletes.
 func scheduleLosses(ctx context.Context, c *api.Client, req api.ScheduleRequest) []string {
 	list, err := c.Snapshots(ctx, req.Volume)

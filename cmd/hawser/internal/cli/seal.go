@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -33,11 +34,22 @@ func datasetUnseal() *cobra.Command {
 		Use: "unseal PATH", Short: "Make a sealed tree writable again",
 		Long: "Recall the delegations in the sealed tree at PATH, then make it writable. This takes a few\n" +
 			"seconds, or longer if a node or client is unreachable. It continues in the background if you\n" +
-			"interrupt the command.",
+			"interrupt the command.\n\nLifecycle rules then apply to the entries that they skipped because of the seal.\n" + graceHelp,
 		Example: "  hawser dataset unseal /main/imagenet",
 	}
-	return datasetChange(cmd, api.DatasetUnsealing, api.DatasetWritable, func(ctx context.Context, c *call) (api.Dataset, error) {
-		return c.Unseal(ctx, c.args[0])
+	var confirmed, exposes bool
+	datasetChange(cmd, api.DatasetUnsealing, api.DatasetWritable, func(ctx context.Context, c *call) (api.Dataset, error) {
+		graceUntil := time.Now().Add(durable.GracePeriod)
+		d, err := c.Unseal(ctx, api.UnsealRequest{Path: c.args[0], Confirmed: confirmed})
+		if err == nil && exposes && !confirmed {
+			writeGrace(c.errOut, graceUntil)
+		}
+		return d, err
+	})
+	return askBeforeLoss(cmd, &confirmed, func(ctx context.Context, c *call) []string {
+		losses := unsealLosses(ctx, c.Client, c.args[0])
+		exposes = len(losses) > 0
+		return losses
 	})
 }
 

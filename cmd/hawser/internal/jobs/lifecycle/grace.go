@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
 )
 
@@ -17,9 +18,12 @@ const maxGraces = 2
 // would have been deleted without it.
 type grace struct {
 	Since time.Time `json:"since"`
-	// One of these is set, or neither if all deletions wait.
-	Rule    *Rule  `json:"rule,omitempty"`    // before the change
-	Removed *scope `json:"removed,omitempty"` // of another rule, whose entries this one skipped
+	// Dataset is the root of the dataset, if the change was to unseal it.
+	Dataset cluster.Ino `json:"dataset,omitempty"`
+	// One of these is set, or none if all deletions wait.
+	Rule     *Rule         `json:"rule,omitempty"`     // before the change
+	Removed  *scope        `json:"removed,omitempty"`  // of another rule, whose entries this one skipped
+	Unsealed []cluster.Ino `json:"unsealed,omitempty"` // the roots of the units that were sealed
 }
 
 func (g *grace) until() time.Time { return g.Since.Add(durable.GracePeriod) }
@@ -65,17 +69,24 @@ func RemoveWithGrace(ctx context.Context, v Volume, dir, match string, now time.
 		if i < 0 || !other.Deletes() || !rules[i].scope().mayClaim(other.scope()) {
 			continue
 		}
-		if _, err := update(ctx, v, other.key(), func(r *Record) error {
-			if r.Match == "" {
-				return cluster.EAGAIN.Errorf("another rule was removed at the same time: retry")
-			}
-			r.addGrace(grace{Since: now.UTC(), Removed: new(rules[i].scope())})
-			return nil
-		}); err != nil {
+		g := grace{Since: now.UTC(), Removed: new(rules[i].scope())}
+		if err := changeGraces(ctx, v, other.key(), func(s *Spec) { s.addGrace(g) }); err != nil {
 			return Record{}, err
 		}
 	}
 	return Remove(ctx, v, dir, match)
+}
+
+// changeGraces changes the graces of a rule that must still exist.
+func changeGraces(ctx context.Context, v Volume, key volume.JobKey, change func(*Spec)) error {
+	_, err := update(ctx, v, key, func(r *Record) error {
+		if r.Match == "" {
+			return cluster.EAGAIN.Errorf("another rule was removed at the same time: retry")
+		}
+		change(&r.Spec)
+		return nil
+	})
+	return err
 }
 
 // isMarker reports whether a path within a unit is the marker of the rule, or of an earlier version.
@@ -100,15 +111,21 @@ func (p *pass) postpone(d *directory, units []*unit) {
 
 // expiredBefore returns the units that could be deleted now without the change of g.
 func (p *pass) expiredBefore(g grace, d *directory, units []*unit) map[*unit]bool {
-	rule := g.Rule
-	if g.Removed != nil {
-		rule = &p.Rule
-	}
-	if rule == nil || p.dropsCopy(*rule) {
+	switch {
+	case g.Removed != nil:
+		return p.expiredWithout(&p.Rule, d, units, func(u *unit) bool { return g.Removed.claims(p.scope(), u) != "" })
+	case len(g.Unsealed) > 0:
+		return p.expiredWithout(&p.Rule, d, units, func(u *unit) bool { return slices.Contains(g.Unsealed, u.ref.Ino) })
+	case g.Rule == nil || p.dropsCopy(*g.Rule):
 		return nil
 	}
+	return p.expiredWithout(g.Rule, d, units, func(*unit) bool { return false })
+}
+
+// expiredWithout returns the units that a rule could delete now if it skipped some more.
+func (p *pass) expiredWithout(rule *Rule, d *directory, units []*unit, skip func(*unit) bool) map[*unit]bool {
 	counted := slices.DeleteFunc(slices.Clone(units), func(u *unit) bool {
-		return u.busy != "" || rule.unfinished(u, p.now) != "" || g.Removed != nil && g.Removed.claims(p.scope(), u) != ""
+		return u.busy != "" || rule.unfinished(u, p.now) != "" || skip(u)
 	})
 	r, expired := ranking{Rule: rule, dir: d, now: p.now}, map[*unit]bool{}
 	r.sort(counted)

@@ -30,6 +30,8 @@ type unit struct {
 	markers []string // those of the rule, and of its earlier versions, that it contains
 	isDir   bool
 	dirty   bool
+	sealed  bool   // wholly or in part, by a seal other than pass.liftedSeal
+	lifted  bool   // by that seal
 	dataset bool   // it contains the root of an unfinished import
 	busy    string // why no rule may touch it, whatever its settings
 
@@ -101,6 +103,7 @@ func (p *pass) since(t cluster.Time) time.Duration { return time.Duration(p.now 
 // inspect walks a unit and decides whether to skip it.
 func (p *pass) inspect(ctx context.Context, d *directory, name string, ino cluster.Ino) (*unit, error) {
 	u := &unit{Entry: Entry{Name: d.rel + name}, dir: d, ref: volume.UnitRef{Name: name, Ino: ino}}
+	p.noteSeal(u, &d.attr)
 	var largest uint64
 	u.tree = p.view.Unit(ino, func(path string, a *cluster.Attr) {
 		modified := time.Unix(0, int64(min(a.Mtime, a.Ctime)))
@@ -108,6 +111,7 @@ func (p *pass) inspect(ctx context.Context, d *directory, name string, ino clust
 			u.ref.Mtime, u.Time, u.owner, u.born = a.Mtime, modified, a.UID, a.Btime
 			u.isDir = a.Type == cluster.TypeDirectory
 		}
+		p.noteSeal(u, a)
 		u.changed = max(u.changed, a.Ctime)
 		u.dataset = u.dataset || p.imports[a.Ino]
 		if a.Type != cluster.TypeRegular {
@@ -136,7 +140,7 @@ func (p *pass) inspect(ctx context.Context, d *directory, name string, ino clust
 // obstacle returns why a unit is neither touched nor counted, or "".
 func (p *pass) obstacle(u *unit) string {
 	switch {
-	case u.tree.Sealed || p.view.Immutable(u.dir.attr.Ino):
+	case u.sealed || !u.lifted && (u.tree.Sealed || p.view.Immutable(u.dir.attr.Ino)):
 		return "sealed or read-only"
 	case u.dataset || p.insideImport(u.dir):
 		return "belongs to an unfinished import"

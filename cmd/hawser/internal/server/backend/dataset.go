@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/importer"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
 	"github.com/hawserfs/hawser/internal/bytename"
 )
@@ -111,25 +112,81 @@ func explainSeal(err error, v volume.View, dir cluster.Ino, name string) error {
 	return cluster.ECONFLICT.Errorf("%s is being unsealed or prepared for a refresh: retry when that has finished", name)
 }
 
-// Unseal starts to unseal a dataset, and returns its state.
-func (svc *datasetService) Unseal(ctx context.Context, name string) (api.Dataset, error) {
-	v, a, err := Lookup(ctx, svc.member, name)
-	if err != nil {
-		return api.Dataset{}, err
+// Unseal starts to unseal a dataset, and returns its state. Unless the request is confirmed,
+// the deletions that lifecycle rules can then make wait for a grace period.
+func (svc *datasetService) Unseal(ctx context.Context, req api.UnsealRequest) (api.Dataset, error) {
+	v, s, err := svc.sealAt(ctx, req.Path)
+	switch {
+	case err != nil:
+	case req.Confirmed:
+		err = lifecycle.ConfirmUnseal(ctx, v, s.Dir)
+	default:
+		err = lifecycle.PostponeExposed(ctx, v, s.Dir, exposures(ctx, v, &s), time.Now())
 	}
-	s, ok := sealOf(v.View(), &a)
-	if !ok {
-		s, ok = v.View().OverlappingSeal(a.Ino)
-	}
-	if ok && s.Dir != a.Ino {
-		err = cluster.EINVAL.Errorf("%s is not the root of a dataset: unseal %s instead", name, s.Path)
-	} else if ok {
+	if err == nil && s.ID != 0 {
 		err = v.BeginUnseal(ctx, s.ID)
 	}
 	if err != nil {
 		return api.Dataset{}, err
 	}
-	return svc.Dataset(ctx, name)
+	return svc.Dataset(ctx, req.Path)
+}
+
+// PreviewUnseal lists what lifecycle rules could delete if a dataset were unsealed.
+func (svc *datasetService) PreviewUnseal(ctx context.Context, name string) ([]api.Exposure, error) {
+	v, s, err := svc.sealAt(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	list := []api.Exposure{}
+	for _, x := range exposures(ctx, v, &s) {
+		out := api.Exposure{Rule: describeRule(v, x.Spec), Deleted: escapeAll(x.Deleted), Unprotected: escapeAll(x.Unprotected)}
+		if x.Err != nil {
+			out.Error = x.Err.Error()
+		}
+		list = append(list, out)
+	}
+	return list, nil
+}
+
+func escapeAll(names []string) []string {
+	escaped := make([]string, len(names))
+	for i, name := range names {
+		escaped[i] = bytename.Escape(name)
+	}
+	return escaped
+}
+
+// sealAt returns the seal whose root is at a path. If there is none, only its Dir is set.
+func (svc *datasetService) sealAt(ctx context.Context, name string) (*member.Volume, volume.Seal, error) {
+	v, a, err := Lookup(ctx, svc.member, name)
+	if err != nil {
+		return nil, volume.Seal{}, err
+	}
+	s, ok := sealOf(v.View(), &a)
+	if !ok {
+		s, ok = v.View().OverlappingSeal(a.Ino)
+	}
+	switch {
+	case !ok:
+		return v, volume.Seal{Dir: a.Ino}, nil
+	case s.Dir != a.Ino:
+		err = cluster.EINVAL.Errorf("%s is not the root of a dataset: unseal %s instead", name, s.Path)
+	}
+	return v, s, err
+}
+
+// exposureTimeout bounds the scans for exposed entries. A rule that is not scanned in time
+// counts as exposing all of its entries.
+const exposureTimeout = 10 * time.Second
+
+func exposures(ctx context.Context, v *member.Volume, s *volume.Seal) []lifecycle.Exposure {
+	if !s.State.Active() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, exposureTimeout)
+	defer cancel()
+	return lifecycle.Exposures(ctx, v, s.ID, time.Now())
 }
 
 func describeSeal(name string, v volume.View, s *volume.Seal) api.Dataset {

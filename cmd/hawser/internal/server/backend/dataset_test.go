@@ -4,15 +4,18 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/tools/loopback"
 )
@@ -56,5 +59,27 @@ func TestSealNeedsLevel3(t *testing.T) {
 	}
 	if d, err := b.Seal(ctx, "/main"); err != nil || d.State != api.DatasetSealing {
 		t.Errorf("after the upgrade: got %+v, %v; want sealing", d, err)
+	}
+}
+
+func TestUnsealPostponesDeletions(t *testing.T) {
+	ctx, n := startMember(t, cluster.NewestLevel)
+	datasets, v := &datasetService{member: n}, n.Volumes()[0]
+	wantError(t, (&directoryService{member: n}).CreateDirectory(ctx, api.DirectoryRequest{FilePath: api.NewFilePath("/main/d")}), "")
+	wantError(t, lifecycle.Set(ctx, v, lifecycle.Spec{Rule: lifecycle.Rule{Match: "*", DeleteAfter: time.Hour}}), "")
+	d, err := datasets.Seal(ctx, "/main/d")
+	wantError(t, err, "")
+	wantError(t, v.Commit(ctx, volume.AdvanceSeal{ID: d.ID}), "")
+	if list, err := datasets.PreviewUnseal(ctx, "/main/d"); err != nil || len(list) != 1 || !slices.Equal(list[0].Unprotected, []string{"d"}) {
+		t.Errorf("got the preview %+v, %v, want the rule to expose d", list, err)
+	}
+	for _, step := range []struct {
+		confirmed bool
+		graces    int
+	}{{false, 1}, {true, 0}} {
+		wantError(t, errOf(datasets.Unseal(ctx, api.UnsealRequest{Path: "/main/d", Confirmed: step.confirmed})), "")
+		if got := lifecycle.All(v.View())[0].Graces; len(got) != step.graces {
+			t.Errorf("%+v: got %+v", step, got)
+		}
 	}
 }

@@ -47,7 +47,7 @@ func unsealEntry(w *world) bool {
 
 func (w *world) unseal(name string) {
 	w.note("unseal %s", name)
-	administer(w, w.admin().Unseal, inMain(name))
+	administer(w, w.admin().Unseal, api.UnsealRequest{Path: inMain(name), Confirmed: true})
 	w.live[name].sealed, w.live[name].dataset = false, nil
 }
 

@@ -75,7 +75,7 @@ func getTime(d *xdr.Decoder) time.Time {
 func (a *Attrs) decode(d *xdr.Decoder, n int) bool {
 	switch n {
 	case proto.AttrSupportedAttrs:
-		a.Supported = getBitmap(d)
+		a.Supported = GetBitmap(d)
 	case proto.AttrType:
 		a.Type = d.Uint32()
 	case proto.AttrFHExpireType, proto.AttrAclsupport, proto.AttrLayoutBlksize:
@@ -147,7 +147,7 @@ func (a *Attrs) decode(d *xdr.Decoder, n int) bool {
 	case proto.AttrFSLayoutTypes:
 		d.Skip(4 * d.Count(64, 4))
 	case proto.AttrSuppattrExclcreat:
-		getBitmap(d)
+		GetBitmap(d)
 	case proto.AttrCloneBlksize:
 		a.CloneBlksize = d.Uint32()
 	case proto.AttrChangeAttrType:
@@ -198,8 +198,8 @@ func putBitmap(e *xdr.Encoder, attrs []int) {
 	}
 }
 
-// getBitmap decodes a bitmap4.
-func getBitmap(d *xdr.Decoder) (attrs []int) {
+// GetBitmap decodes a bitmap4.
+func GetBitmap(d *xdr.Decoder) (attrs []int) {
 	for i := range d.Count(3, 4) {
 		w := d.Uint32()
 		for b := range 32 {

@@ -3,6 +3,7 @@ package client
 import (
 	"sync"
 
+	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/xdr"
@@ -19,17 +20,17 @@ type lockKey struct{ fh, owner string }
 type callbackService struct {
 	mu       sync.Mutex
 	sessions map[string]*[cbSlots]uint32 // the last sequence of each slot
-	waiting  map[lockKey]chan struct{}   // each has capacity 1
-	offloads map[Stateid]Offload         // results that Copying.Wait has not collected
-	ended    chan struct{}               // closed and replaced when offloads grows
-	executed map[proto.CBOp]int          // incremented before a callback's effect is visible
-	recalled map[Stateid]struct{}        // delegations
+	waiting  map[lockKey]wait.Signal
+	offloads map[Stateid]Offload  // results that Copying.Wait has not collected
+	ended    chan struct{}        // closed and replaced when offloads grows
+	executed map[proto.CBOp]int   // incremented before a callback's effect is visible
+	recalled map[Stateid]struct{} // delegations
 }
 
 func newCallbackService() *callbackService {
 	return &callbackService{
 		sessions: make(map[string]*[cbSlots]uint32),
-		waiting:  make(map[lockKey]chan struct{}),
+		waiting:  make(map[lockKey]wait.Signal),
 		offloads: make(map[Stateid]Offload),
 		ended:    make(chan struct{}),
 		executed: make(map[proto.CBOp]int),
@@ -165,10 +166,7 @@ func (s *callbackService) notifyLock(d *xdr.Decoder) proto.Status {
 	defer s.mu.Unlock()
 	s.executed[proto.CBNotifyLock]++
 	if ch := s.waiting[lockKey{string(fh), string(owner)}]; ch != nil {
-		select {
-		case ch <- struct{}{}:
-		default:
-		}
+		ch.Notify()
 	}
 	return proto.OK
 }
@@ -176,7 +174,7 @@ func (s *callbackService) notifyLock(d *xdr.Decoder) proto.Status {
 // wait registers an owner for CB_NOTIFY_LOCK until done is called.
 func (s *callbackService) wait(fh FH, owner string) (told <-chan struct{}, done func()) {
 	k := lockKey{string(fh), owner}
-	ch := make(chan struct{}, 1)
+	ch := wait.NewSignal()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.waiting[k] = ch

@@ -55,15 +55,9 @@ func (o *Options) defaults() {
 	case o.Minor == 0:
 		o.Minor = 2
 	}
-	if o.Conns == 0 {
-		o.Conns = 1
-	}
-	if o.Slots == 0 {
-		o.Slots = 64
-	}
-	if o.MaxIO == 0 {
-		o.MaxIO = 1 << 20
-	}
+	o.Conns = cmp.Or(o.Conns, 1)
+	o.Slots = cmp.Or(o.Slots, 64)
+	o.MaxIO = cmp.Or(o.MaxIO, 1<<20)
 	if o.Verifier == 0 {
 		o.Verifier = random64()
 	}
@@ -292,7 +286,7 @@ func (c *Client) Null(ctx context.Context) error {
 
 // Raw sends a compound once over connection i, unchanged and without SEQUENCE.
 func (c *Client) Raw(ctx context.Context, i int, minor uint32, ops *Compound) (*Results, error) {
-	return c.send(ctx, i, minor, ops, nil)
+	return c.send(ctx, i, 0, minor, ops, nil)
 }
 
 // rawOK sends a compound of one operation with rawRetry, and checks that it succeeded.
@@ -325,15 +319,11 @@ func (c *Client) rawRetry(ctx context.Context, ops *Compound) (*Results, error) 
 	}
 }
 
-// send sends a compound. If sequence is not nil, it encodes a first operation.
-func (c *Client) send(ctx context.Context, i int, minor uint32, ops *Compound, sequence func(*xdr.Encoder)) (*Results, error) {
-	cn, err := c.conns[i].get(ctx)
-	if err != nil {
-		return nil, err
-	}
-	reply, err := cn.Call(ctx, &oncrpc.Request{
+// send sends a compound. An xid of 0 selects a new one. If sequence is not nil, it encodes a first operation.
+func (c *Client) send(ctx context.Context, i int, xid, minor uint32, ops *Compound, sequence func(*xdr.Encoder)) (*Results, error) {
+	reply, err := c.RPC(ctx, i, &oncrpc.Request{
 		Program: proto.Program, Version: proto.Version, Procedure: proto.ProcCompound,
-		Cred:   c.cred,
+		Cred: c.cred, XID: xid,
 		Encode: func(e *xdr.Encoder) { ops.appendTo(e, minor, sequence) },
 	})
 	if err != nil {

@@ -25,24 +25,27 @@ var CurrentStateid = Stateid{Seqid: 1}
 // (without SEQUENCE, which Do adds). It can be sent several times.
 type Compound struct {
 	enc   xdr.Encoder
-	n     int
+	ops   []proto.Op
 	cache bool // sa_cachethis
 	// sequenced is set if an operation carries an NFSv4.0 owner's sequence id, so the compound
 	// cannot be resent as a new request.
 	sequenced bool
-	room      [256]byte // the initial buffer of enc, which most compounds fit
+	// The initial buffers of enc and ops, which most compounds fit.
+	room    [256]byte
+	opsRoom [6]proto.Op
 }
 
 // NewCompound returns an empty Compound.
 func NewCompound() *Compound {
 	c := &Compound{}
 	c.enc.Init(c.room[:0])
+	c.ops = c.opsRoom[:0]
 	return c
 }
 
 // Op appends an operation and returns the encoder for its arguments.
 func (c *Compound) Op(op proto.Op) *xdr.Encoder {
-	c.n++
+	c.ops = append(c.ops, op)
 	c.enc.Uint32(uint32(op))
 	return &c.enc
 }
@@ -55,7 +58,7 @@ func (c *Compound) Cached(cache bool) *Compound {
 }
 
 // Len returns the number of operations.
-func (c *Compound) Len() int { return c.n }
+func (c *Compound) Len() int { return len(c.ops) }
 
 // keepInline is the size in bytes from which parts of a request are sent by reference.
 const keepInline = 4 << 10
@@ -64,7 +67,7 @@ const keepInline = 4 << 10
 func (c *Compound) appendTo(e *xdr.Encoder, minor uint32, sequence func(*xdr.Encoder)) {
 	e.String("")
 	e.Uint32(minor)
-	n := c.n
+	n := c.Len()
 	if sequence != nil {
 		n++
 	}
@@ -165,4 +168,29 @@ func (r *Results) Release() {
 	if r != nil && r.reply != nil {
 		r.reply.Release()
 	}
+}
+
+// consume hands the results to get, checks that it decoded them without error, and releases them.
+func (r *Results) consume(get func(*Results) error) error {
+	defer r.Release()
+	if err := get(r); err != nil {
+		return err
+	}
+	if err := r.reply.Results.Err(); err != nil {
+		return fmt.Errorf("nfs: malformed results: %w", err)
+	}
+	return nil
+}
+
+// handleAndAttrs reads the results of GETFH and GETATTR.
+func (r *Results) handleAndAttrs(fh *FH, a *Attrs) error {
+	d, err := r.OK(proto.OpGetfh)
+	if err != nil {
+		return err
+	}
+	*fh = getFH(d)
+	if d, err = r.OK(proto.OpGetattr); err != nil {
+		return err
+	}
+	return getAttrs(d, a)
 }

@@ -29,7 +29,7 @@ func getDelegation(d *xdr.Decoder) (g Delegation, err error) {
 			d.Bool()
 		}
 	case proto.OpenDelegateRead, proto.OpenDelegateWrite:
-		g.Stateid = getStateid(d)
+		g.Stateid = GetStateid(d)
 		d.Bool() // recall
 		if g.Type == proto.OpenDelegateWrite {
 			d.Uint32() // nfs_space_limit4: both variants have the same size
@@ -58,13 +58,13 @@ func (c *Client) OpenAs(ctx context.Context, at FH, name string, how *OpenHow) (
 
 // Delegreturn returns a delegation of a file.
 func (c *Client) Delegreturn(ctx context.Context, fh FH, s Stateid) error {
-	return c.one(ctx, NewCompound().PutFH(fh).Delegreturn(s), nil, proto.OpPutfh, proto.OpDelegreturn)
+	return c.exec(ctx, NewCompound().PutFH(fh).Delegreturn(s))
 }
 
 // Delegreturn appends DELEGRETURN.
 func (c *Compound) Delegreturn(s Stateid) *Compound {
 	c.cache = true
-	putStateid(c.Op(proto.OpDelegreturn), s)
+	PutStateid(c.Op(proto.OpDelegreturn), s)
 	return c
 }
 
@@ -82,7 +82,7 @@ const maxRecalled = 4096
 
 // recall is CB_RECALL.
 func (s *callbackService) recall(d *xdr.Decoder) proto.Status {
-	sid := getStateid(d)
+	sid := GetStateid(d)
 	d.Bool() // truncate
 	d.Opaque(proto.FHSize)
 	if d.Err() != nil {

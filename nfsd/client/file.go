@@ -84,34 +84,11 @@ func (c *Client) open(ctx context.Context, at FH, name string, how OpenHow) (*Fi
 	}
 	f := &File{c: c, how: how, locks: make(map[string]*lockState)}
 	var a Attrs
+	open := c.open41
 	if c.opt.V40 {
-		if err := c.open40(ctx, at, name, f, &a); err != nil {
-			return nil, Attrs{}, err
-		}
-		c.mu.Lock()
-		c.files[f] = struct{}{}
-		c.mu.Unlock()
-		return f, a, nil
+		open = c.open40
 	}
-	ops := NewCompound().PutFH(at).Open(c.ID(), name, &how).Plain(proto.OpGetfh).Getattr(StatAttrs...)
-	err := c.run(ctx, ops, func(r *Results) error {
-		d, err := r.OK(proto.OpPutfh, proto.OpOpen)
-		if err != nil {
-			return err
-		}
-		if f.state, f.delegation, err = getOpenDelegation(d); err != nil {
-			return err
-		}
-		if d, err = r.OK(proto.OpGetfh); err != nil {
-			return err
-		}
-		f.fh = getFH(d)
-		if d, err = r.OK(proto.OpGetattr); err != nil {
-			return err
-		}
-		return getAttrs(d, &a)
-	})
-	if err != nil {
+	if err := open(ctx, at, name, f, &a); err != nil {
 		return nil, Attrs{}, err
 	}
 	c.mu.Lock()
@@ -120,15 +97,24 @@ func (c *Client) open(ctx context.Context, at FH, name string, how OpenHow) (*Fi
 	return f, a, nil
 }
 
+// open41 sends the OPEN of f in a session.
+func (c *Client) open41(ctx context.Context, at FH, name string, f *File, a *Attrs) error {
+	ops := NewCompound().PutFH(at).Open(c.ID(), name, &f.how).Plain(proto.OpGetfh).Getattr(StatAttrs...)
+	return c.run(ctx, ops, func(r *Results) error {
+		d, err := r.OK(proto.OpPutfh, proto.OpOpen)
+		if err != nil {
+			return err
+		}
+		if f.state, f.delegation, err = getOpenDelegation(d); err != nil {
+			return err
+		}
+		return r.handleAndAttrs(&f.fh, a)
+	})
+}
+
 // newOwner returns a unique name for an open-owner or lock-owner.
 func (c *Client) newOwner(kind string) []byte {
 	return strconv.AppendUint(append(append(make([]byte, 0, 16), kind...), ' '), c.names.Add(1), 10)
-}
-
-// getOpen decodes OPEN's result, ignoring any delegation.
-func getOpen(d *xdr.Decoder) (Stateid, error) {
-	s, _, err := getOpenDelegation(d)
-	return s, err
 }
 
 // getOpenDelegation decodes OPEN's result.
@@ -138,8 +124,8 @@ func getOpenDelegation(d *xdr.Decoder) (s Stateid, g Delegation, err error) {
 	return s, g, err
 }
 
-// getOpenFlags decodes OPEN's result with its flags. A delegation is an error.
-func getOpenFlags(d *xdr.Decoder) (s Stateid, flags uint32, err error) {
+// GetOpen decodes OPEN's result with its flags. A delegation is an error.
+func GetOpen(d *xdr.Decoder) (s Stateid, flags uint32, err error) {
 	s, flags = getOpenHead(d)
 	g, err := getDelegation(d)
 	if err == nil && g.Held() {
@@ -150,10 +136,10 @@ func getOpenFlags(d *xdr.Decoder) (s Stateid, flags uint32, err error) {
 
 // getOpenHead decodes OPEN's result up to the delegation.
 func getOpenHead(d *xdr.Decoder) (s Stateid, flags uint32) {
-	s = getStateid(d)
-	getChangeInfo(d)
+	s = GetStateid(d)
+	GetChangeInfo(d)
 	flags = d.Uint32()
-	getBitmap(d)
+	GetBitmap(d)
 	return s, flags
 }
 
@@ -164,7 +150,7 @@ func (f *File) Close(ctx context.Context) error {
 		err = f.close40(ctx)
 	} else {
 		err = f.with(func(s Stateid) error {
-			return f.c.one(ctx, NewCompound().PutFH(f.fh).Close(s), nil, proto.OpPutfh, proto.OpClose)
+			return f.c.exec(ctx, NewCompound().PutFH(f.fh).Close(s))
 		})
 	}
 	if err == nil {
@@ -184,11 +170,10 @@ func (f *File) forget() {
 // and whether that is the end of the file.
 func (f *File) Read(ctx context.Context, off uint64, p []byte) (n int, eof bool, err error) {
 	err = f.with(func(s Stateid) error {
-		return f.c.one(ctx, NewCompound().PutFH(f.fh).Read(s, off, len(p)), func(d *xdr.Decoder) error {
+		return f.c.query(ctx, NewCompound().PutFH(f.fh).Read(s, off, len(p)), func(d *xdr.Decoder) {
 			eof = d.Bool()
 			n = copy(p, d.Opaque(len(p)))
-			return nil
-		}, proto.OpPutfh, proto.OpRead)
+		})
 	})
 	return n, eof, err
 }
@@ -196,11 +181,10 @@ func (f *File) Read(ctx context.Context, off uint64, p []byte) (n int, eof bool,
 // ReadDiscard reads n bytes at off in one READ, and discards them.
 func (f *File) ReadDiscard(ctx context.Context, off uint64, n int) (got int, err error) {
 	err = f.with(func(s Stateid) error {
-		return f.c.one(ctx, NewCompound().PutFH(f.fh).Read(s, off, n), func(d *xdr.Decoder) error {
+		return f.c.query(ctx, NewCompound().PutFH(f.fh).Read(s, off, n), func(d *xdr.Decoder) {
 			d.Bool()
 			got = len(d.Opaque(n))
-			return nil
-		}, proto.OpPutfh, proto.OpRead)
+		})
 	})
 	return got, err
 }
@@ -232,10 +216,9 @@ type Written struct {
 // Write writes p at off, in one WRITE.
 func (f *File) Write(ctx context.Context, off uint64, p []byte, stable uint32) (w Written, err error) {
 	err = f.with(func(s Stateid) error {
-		return f.c.one(ctx, NewCompound().PutFH(f.fh).Write(s, off, p, stable), func(d *xdr.Decoder) error {
+		return f.c.query(ctx, NewCompound().PutFH(f.fh).Write(s, off, p, stable), func(d *xdr.Decoder) {
 			w = Written{Count: int(d.Uint32()), Committed: d.Uint32(), Verifier: d.Uint64()}
-			return nil
-		}, proto.OpPutfh, proto.OpWrite)
+		})
 	})
 	return w, err
 }
@@ -258,10 +241,7 @@ func (f *File) WriteAll(ctx context.Context, off uint64, p []byte) error {
 
 // Commit makes what was written unstably durable, and returns the verifier.
 func (f *File) Commit(ctx context.Context) (verifier uint64, err error) {
-	err = f.c.one(ctx, NewCompound().PutFH(f.fh).Commit(0, 0), func(d *xdr.Decoder) error {
-		verifier = d.Uint64()
-		return nil
-	}, proto.OpPutfh, proto.OpCommit)
+	err = f.c.query(ctx, NewCompound().PutFH(f.fh).Commit(0, 0), func(d *xdr.Decoder) { verifier = d.Uint64() })
 	return verifier, err
 }
 
@@ -286,10 +266,10 @@ func (f *File) space(ctx context.Context, op proto.Op, off, n uint64) error {
 	return f.with(func(s Stateid) error {
 		ops := NewCompound().PutFH(f.fh)
 		e := ops.Op(op)
-		putStateid(e, s)
+		PutStateid(e, s)
 		e.Uint64(off)
 		e.Uint64(n)
-		return f.c.one(ctx, ops, nil, proto.OpPutfh, op)
+		return f.c.exec(ctx, ops)
 	})
 }
 
@@ -298,13 +278,10 @@ func (f *File) Seek(ctx context.Context, off uint64, what uint32) (at uint64, eo
 	err = f.with(func(s Stateid) error {
 		ops := NewCompound().PutFH(f.fh)
 		e := ops.Op(proto.OpSeek)
-		putStateid(e, s)
+		PutStateid(e, s)
 		e.Uint64(off)
 		e.Uint32(what)
-		return f.c.one(ctx, ops, func(d *xdr.Decoder) error {
-			eof, at = d.Bool(), d.Uint64()
-			return nil
-		}, proto.OpPutfh, proto.OpSeek)
+		return f.c.query(ctx, ops, func(d *xdr.Decoder) { eof, at = d.Bool(), d.Uint64() })
 	})
 	return at, eof, err
 }
@@ -314,12 +291,12 @@ func (f *File) Clone(ctx context.Context, off uint64, src *File, srcOff, n uint6
 	return f.with(func(s Stateid) error {
 		ops := NewCompound().PutFH(src.fh).Plain(proto.OpSavefh).PutFH(f.fh)
 		e := ops.Op(proto.OpClone)
-		putStateid(e, src.Stateid())
-		putStateid(e, s)
+		PutStateid(e, src.Stateid())
+		PutStateid(e, s)
 		e.Uint64(srcOff)
 		e.Uint64(off)
 		e.Uint64(n)
-		return f.c.one(ctx, ops, nil, proto.OpPutfh, proto.OpSavefh, proto.OpPutfh, proto.OpClone)
+		return f.c.exec(ctx, ops)
 	})
 }
 

@@ -45,9 +45,9 @@ func FuzzResults(f *testing.F) {
 			r.Release()
 		}
 		for _, take := range []func(*xdr.Decoder){
-			func(d *xdr.Decoder) { _, _ = getOpen(d) },
+			func(d *xdr.Decoder) { _, _, _ = getOpenDelegation(d) },
 			func(d *xdr.Decoder) { _ = getDenied(d) },
-			func(d *xdr.Decoder) { getBitmap(d) },
+			func(d *xdr.Decoder) { GetBitmap(d) },
 			func(d *xdr.Decoder) { getFH(d) },
 			func(d *xdr.Decoder) {
 				var a Attrs

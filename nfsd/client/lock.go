@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/hawserfs/hawser/nfsd/proto"
@@ -140,7 +142,7 @@ func lockResult(r *Results) (Stateid, error) {
 	case status != proto.OK:
 		return Stateid{}, &OpError{Op: proto.OpLock, Status: status}
 	}
-	return getStateid(d), nil
+	return GetStateid(d), nil
 }
 
 // Unlock unlocks a range for an owner that has locked something in the file.
@@ -158,10 +160,7 @@ func (f *File) Unlock(ctx context.Context, owner string, l Range) error {
 			return err
 		}
 		ops := NewCompound().PutFH(f.fh).Unlock(&l, *lock)
-		return f.c.one(ctx, ops, func(d *xdr.Decoder) error {
-			f.released(owner, getStateid(d), l)
-			return nil
-		}, proto.OpPutfh, proto.OpLocku)
+		return f.c.query(ctx, ops, func(d *xdr.Decoder) { f.released(owner, GetStateid(d), l) })
 	})
 }
 
@@ -232,10 +231,7 @@ func (c *Client) TestLock(ctx context.Context, fh FH, owner string, l Range) (co
 // server has lost them (RFC 8881 §8.4.2). A file that is gone is forgotten.
 func (c *Client) reclaim(ctx context.Context, s *session) error {
 	c.mu.Lock()
-	files := make([]*File, 0, len(c.files))
-	for f := range c.files {
-		files = append(files, f)
-	}
+	files := slices.Collect(maps.Keys(c.files))
 	c.mu.Unlock()
 	for _, f := range files {
 		err := f.reclaim(ctx, s)
@@ -265,14 +261,16 @@ func (f *File) reclaim(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
-	if f.state, err = getOpen(d); err != nil {
+	if f.state, _, err = getOpenDelegation(d); err != nil {
 		return err
 	}
 	for owner, ls := range f.locks {
-		first := true
+		if len(ls.held) == 0 {
+			delete(f.locks, owner)
+		}
 		for i := range ls.held {
 			ops := NewCompound().PutFH(f.fh)
-			if first {
+			if i == 0 {
 				ops.Lock(f.c.ID(), &ls.held[i], f.state, nil, []byte(owner), true)
 			} else {
 				ops.Lock(f.c.ID(), &ls.held[i], Stateid{}, &ls.state, nil, true)
@@ -286,10 +284,6 @@ func (f *File) reclaim(ctx context.Context, s *session) error {
 			if err != nil {
 				return err
 			}
-			first = false
-		}
-		if first {
-			delete(f.locks, owner)
 		}
 	}
 	return nil

@@ -15,7 +15,8 @@ type ChangeInfo struct {
 	Before, After uint64
 }
 
-func getChangeInfo(d *xdr.Decoder) ChangeInfo {
+// GetChangeInfo decodes a change_info4.
+func GetChangeInfo(d *xdr.Decoder) ChangeInfo {
 	return ChangeInfo{Atomic: d.Bool(), Before: d.Uint64(), After: d.Uint64()}
 }
 
@@ -25,34 +26,37 @@ func (c *Client) run(ctx context.Context, ops *Compound, get func(*Results) erro
 	if err != nil {
 		return err
 	}
-	defer r.Release()
-	if err := get(r); err != nil {
-		return err
-	}
-	if err := r.reply.Results.Err(); err != nil {
-		return fmt.Errorf("nfs: malformed results: %w", err)
-	}
-	return nil
+	return r.consume(get)
 }
 
-// one sends ops and checks that the operations in done succeeded. Only the last may have a
-// result body, which get decodes unless it is nil.
-func (c *Client) one(ctx context.Context, ops *Compound, get func(*xdr.Decoder) error, done ...proto.Op) error {
+// parseLast sends ops and checks that all succeeded. Only the last may have a result body, which
+// get decodes.
+func (c *Client) parseLast(ctx context.Context, ops *Compound, get func(*xdr.Decoder) error) error {
 	return c.run(ctx, ops, func(r *Results) error {
-		d, err := r.OK(done...)
-		if err != nil || get == nil {
+		d, err := r.OK(ops.ops...)
+		if err != nil {
 			return err
 		}
 		return get(d)
 	})
 }
 
+// query is parseLast for a body whose only errors are those of the decoder.
+func (c *Client) query(ctx context.Context, ops *Compound, get func(*xdr.Decoder)) error {
+	return c.parseLast(ctx, ops, func(d *xdr.Decoder) error {
+		get(d)
+		return nil
+	})
+}
+
+// exec is query without the body.
+func (c *Client) exec(ctx context.Context, ops *Compound) error {
+	return c.query(ctx, ops, func(*xdr.Decoder) {})
+}
+
 // Root returns the server's root.
 func (c *Client) Root(ctx context.Context) (fh FH, err error) {
-	err = c.one(ctx, NewCompound().Plain(proto.OpPutrootfh, proto.OpGetfh), func(d *xdr.Decoder) error {
-		fh = getFH(d)
-		return nil
-	}, proto.OpPutrootfh, proto.OpGetfh)
+	err = c.query(ctx, NewCompound().Plain(proto.OpPutrootfh, proto.OpGetfh), func(d *xdr.Decoder) { fh = getFH(d) })
 	return fh, err
 }
 
@@ -67,17 +71,12 @@ func (c *Client) Walk(ctx context.Context, path string) (FH, error) {
 	for err == nil && len(names) > 0 {
 		n := min(len(names), walkStep)
 		ops := NewCompound().PutFH(fh)
-		done := []proto.Op{proto.OpPutfh}
 		for _, name := range names[:n] {
 			ops.Lookup(name)
-			done = append(done, proto.OpLookup)
 		}
 		ops.Plain(proto.OpGetfh)
 		names = names[n:]
-		err = c.one(ctx, ops, func(d *xdr.Decoder) error {
-			fh = getFH(d)
-			return nil
-		}, append(done, proto.OpGetfh)...)
+		err = c.query(ctx, ops, func(d *xdr.Decoder) { fh = getFH(d) })
 	}
 	if err != nil {
 		return nil, err
@@ -89,15 +88,10 @@ func (c *Client) Walk(ctx context.Context, path string) (FH, error) {
 func (c *Client) Lookup(ctx context.Context, dir FH, name string) (fh FH, a Attrs, err error) {
 	ops := NewCompound().PutFH(dir).Lookup(name).Plain(proto.OpGetfh).Getattr(StatAttrs...)
 	err = c.run(ctx, ops, func(r *Results) error {
-		d, err := r.OK(proto.OpPutfh, proto.OpLookup, proto.OpGetfh)
-		if err != nil {
+		if _, err := r.OK(proto.OpPutfh, proto.OpLookup); err != nil {
 			return err
 		}
-		fh = getFH(d)
-		if d, err = r.OK(proto.OpGetattr); err != nil {
-			return err
-		}
-		return getAttrs(d, &a)
+		return r.handleAndAttrs(&fh, &a)
 	})
 	return fh, a, err
 }
@@ -107,26 +101,20 @@ func (c *Client) Getattr(ctx context.Context, fh FH, attrs ...int) (a Attrs, err
 	if len(attrs) == 0 {
 		attrs = StatAttrs
 	}
-	err = c.one(ctx, NewCompound().PutFH(fh).Getattr(attrs...), func(d *xdr.Decoder) error {
+	err = c.parseLast(ctx, NewCompound().PutFH(fh).Getattr(attrs...), func(d *xdr.Decoder) error {
 		return getAttrs(d, &a)
-	}, proto.OpPutfh, proto.OpGetattr)
+	})
 	return a, err
 }
 
 // Setattr sets attributes under a stateid. Use the zero Stateid if no open is needed.
 func (c *Client) Setattr(ctx context.Context, fh FH, s Stateid, set *SetAttr) error {
-	return c.one(ctx, NewCompound().PutFH(fh).Setattr(s, set), func(d *xdr.Decoder) error {
-		getBitmap(d)
-		return nil
-	}, proto.OpPutfh, proto.OpSetattr)
+	return c.query(ctx, NewCompound().PutFH(fh).Setattr(s, set), func(d *xdr.Decoder) { GetBitmap(d) })
 }
 
 // Access returns which of the given rights the server can check, and which it grants.
 func (c *Client) Access(ctx context.Context, fh FH, rights uint32) (supported, granted uint32, err error) {
-	err = c.one(ctx, NewCompound().PutFH(fh).Access(rights), func(d *xdr.Decoder) error {
-		supported, granted = d.Uint32(), d.Uint32()
-		return nil
-	}, proto.OpPutfh, proto.OpAccess)
+	err = c.query(ctx, NewCompound().PutFH(fh).Access(rights), func(d *xdr.Decoder) { supported, granted = d.Uint32(), d.Uint32() })
 	return supported, granted, err
 }
 
@@ -137,8 +125,8 @@ func (c *Client) create(ctx context.Context, ops *Compound) (fh FH, err error) {
 		if err != nil {
 			return err
 		}
-		getChangeInfo(d)
-		getBitmap(d)
+		GetChangeInfo(d)
+		GetBitmap(d)
 		if d, err = r.OK(proto.OpGetfh); err != nil {
 			return err
 		}
@@ -165,39 +153,27 @@ func (c *Client) Mknod(ctx context.Context, dir FH, name string, kind, mode, maj
 
 // Readlink returns a symbolic link's target.
 func (c *Client) Readlink(ctx context.Context, fh FH) (target string, err error) {
-	err = c.one(ctx, NewCompound().PutFH(fh).Plain(proto.OpReadlink), func(d *xdr.Decoder) error {
-		target = d.String(1 << 16)
-		return nil
-	}, proto.OpPutfh, proto.OpReadlink)
+	err = c.query(ctx, NewCompound().PutFH(fh).Plain(proto.OpReadlink), func(d *xdr.Decoder) { target = d.String(1 << 16) })
 	return target, err
 }
 
 // Remove removes a name.
 func (c *Client) Remove(ctx context.Context, dir FH, name string) (ci ChangeInfo, err error) {
-	err = c.one(ctx, NewCompound().PutFH(dir).Remove(name), func(d *xdr.Decoder) error {
-		ci = getChangeInfo(d)
-		return nil
-	}, proto.OpPutfh, proto.OpRemove)
+	err = c.query(ctx, NewCompound().PutFH(dir).Remove(name), func(d *xdr.Decoder) { ci = GetChangeInfo(d) })
 	return ci, err
 }
 
 // Rename moves from/name to to/newName.
 func (c *Client) Rename(ctx context.Context, from FH, name string, to FH, newName string) (source, target ChangeInfo, err error) {
 	ops := NewCompound().PutFH(from).Plain(proto.OpSavefh).PutFH(to).Rename(name, newName)
-	err = c.one(ctx, ops, func(d *xdr.Decoder) error {
-		source, target = getChangeInfo(d), getChangeInfo(d)
-		return nil
-	}, proto.OpPutfh, proto.OpSavefh, proto.OpPutfh, proto.OpRename)
+	err = c.query(ctx, ops, func(d *xdr.Decoder) { source, target = GetChangeInfo(d), GetChangeInfo(d) })
 	return source, target, err
 }
 
 // Link makes dir/name a hard link to fh.
 func (c *Client) Link(ctx context.Context, fh, dir FH, name string) (ci ChangeInfo, err error) {
 	ops := NewCompound().PutFH(fh).Plain(proto.OpSavefh).PutFH(dir).Link(name)
-	err = c.one(ctx, ops, func(d *xdr.Decoder) error {
-		ci = getChangeInfo(d)
-		return nil
-	}, proto.OpPutfh, proto.OpSavefh, proto.OpPutfh, proto.OpLink)
+	err = c.query(ctx, ops, func(d *xdr.Decoder) { ci = GetChangeInfo(d) })
 	return ci, err
 }
 
@@ -218,7 +194,7 @@ func (c *Client) Readdir(ctx context.Context, dir FH, cookie, verifier uint64, m
 func (c *Client) AppendReaddir(ctx context.Context, dst []Dirent, dir FH, cookie, verifier uint64, maxCount int, attrs ...int) (all []Dirent, next uint64, eof bool, err error) {
 	all = dst
 	ops := NewCompound().PutFH(dir).Readdir(cookie, verifier, maxCount, attrs...)
-	err = c.one(ctx, ops, func(d *xdr.Decoder) error {
+	err = c.parseLast(ctx, ops, func(d *xdr.Decoder) error {
 		next = d.Uint64()
 		for d.Bool() {
 			e := Dirent{Cookie: d.Uint64(), Name: d.String(1 << 16)}
@@ -229,7 +205,7 @@ func (c *Client) AppendReaddir(ctx context.Context, dst []Dirent, dir FH, cookie
 		}
 		eof = d.Bool()
 		return nil
-	}, proto.OpPutfh, proto.OpReaddir)
+	})
 	return all, next, eof, err
 }
 
@@ -257,10 +233,7 @@ func (c *Client) ReadAllDir(ctx context.Context, dir FH, attrs ...int) ([]Dirent
 func (c *Client) Getxattr(ctx context.Context, fh FH, name string) (value []byte, err error) {
 	ops := NewCompound().PutFH(fh)
 	ops.Op(proto.OpGetxattr).String(name)
-	err = c.one(ctx, ops, func(d *xdr.Decoder) error {
-		value = append([]byte{}, d.Opaque(1<<20)...)
-		return nil
-	}, proto.OpPutfh, proto.OpGetxattr)
+	err = c.query(ctx, ops, func(d *xdr.Decoder) { value = append([]byte{}, d.Opaque(1<<20)...) })
 	return value, err
 }
 
@@ -271,14 +244,14 @@ func (c *Client) Setxattr(ctx context.Context, fh FH, name string, value []byte,
 	e.Uint32(how)
 	e.String(name)
 	e.Opaque(value)
-	return c.one(ctx, ops, nil, proto.OpPutfh, proto.OpSetxattr)
+	return c.exec(ctx, ops)
 }
 
 // Removexattr removes an extended attribute.
 func (c *Client) Removexattr(ctx context.Context, fh FH, name string) error {
 	ops := NewCompound().PutFH(fh).Cached(true)
 	ops.Op(proto.OpRemovexattr).String(name)
-	return c.one(ctx, ops, nil, proto.OpPutfh, proto.OpRemovexattr)
+	return c.exec(ctx, ops)
 }
 
 // Listxattr returns the names of the extended attributes.
@@ -288,14 +261,13 @@ func (c *Client) Listxattr(ctx context.Context, fh FH) (names []string, err erro
 		e := ops.Op(proto.OpListxattrs)
 		e.Uint64(cookie)
 		e.Uint32(64 << 10)
-		err = c.one(ctx, ops, func(d *xdr.Decoder) error {
+		err = c.query(ctx, ops, func(d *xdr.Decoder) {
 			cookie = d.Uint64()
 			for range d.Count(1<<16, 4) {
 				names = append(names, d.String(1<<16))
 			}
 			eof = d.Bool()
-			return nil
-		}, proto.OpPutfh, proto.OpListxattrs)
+		})
 	}
 	return names, err
 }

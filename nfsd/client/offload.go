@@ -19,11 +19,11 @@ type Offload struct {
 // offload is CB_OFFLOAD (RFC 7862 §16.1).
 func (s *callbackService) offload(d *xdr.Decoder) proto.Status {
 	d.Opaque(proto.FHSize)
-	id := getStateid(d)
+	id := GetStateid(d)
 	o := Offload{Status: proto.Status(d.Uint32())}
 	if o.Status == proto.OK {
 		for range d.Count(1, 16) {
-			getStateid(d)
+			GetStateid(d)
 		}
 		o.Count, o.Committed, o.Verifier = d.Uint64(), d.Uint32(), d.Uint64()
 	} else {
@@ -60,22 +60,21 @@ func (f *File) CopyRange(ctx context.Context, off uint64, src *File, srcOff, n u
 		ops := NewCompound().PutFH(src.fh).Plain(proto.OpSavefh).PutFH(f.fh)
 		ops.Cached(true)
 		e := ops.Op(proto.OpCopy)
-		putStateid(e, src.Stateid())
-		putStateid(e, s)
+		PutStateid(e, src.Stateid())
+		PutStateid(e, s)
 		e.Uint64(srcOff)
 		e.Uint64(off)
 		e.Uint64(n)
 		e.Bool(true) // consecutive
 		e.Bool(synchronous)
 		e.Uint32(0) // no source servers: an intra-server copy
-		return f.c.one(ctx, ops, func(d *xdr.Decoder) error {
+		return f.c.query(ctx, ops, func(d *xdr.Decoder) {
 			c = Copied{}
 			for range d.Count(1, 16) {
-				c.Copy = &Copying{f, getStateid(d)}
+				c.Copy = &Copying{f, GetStateid(d)}
 			}
 			c.Count, c.Committed, c.Verifier = d.Uint64(), d.Uint32(), d.Uint64()
-			return nil
-		}, proto.OpPutfh, proto.OpSavefh, proto.OpPutfh, proto.OpCopy)
+		})
 	})
 	return c, err
 }
@@ -107,20 +106,19 @@ func (c *Copying) Wait(ctx context.Context) (Offload, error) {
 // status.
 func (c *Copying) Status(ctx context.Context) (done uint64, ended bool, st proto.Status, err error) {
 	ops := NewCompound().PutFH(c.f.fh)
-	putStateid(ops.Op(proto.OpOffloadStatus), c.id)
-	err = c.f.c.one(ctx, ops, func(d *xdr.Decoder) error {
+	PutStateid(ops.Op(proto.OpOffloadStatus), c.id)
+	err = c.f.c.query(ctx, ops, func(d *xdr.Decoder) {
 		done = d.Uint64()
 		for range d.Count(1, 4) {
 			ended, st = true, proto.Status(d.Uint32())
 		}
-		return nil
-	}, proto.OpPutfh, proto.OpOffloadStatus)
+	})
 	return done, ended, st, err
 }
 
 // Cancel stops the copy (OFFLOAD_CANCEL). Nothing is copied after it returns.
 func (c *Copying) Cancel(ctx context.Context) error {
 	ops := NewCompound().PutFH(c.f.fh).Cached(true)
-	putStateid(ops.Op(proto.OpOffloadCancel), c.id)
-	return c.f.c.one(ctx, ops, nil, proto.OpPutfh, proto.OpOffloadCancel)
+	PutStateid(ops.Op(proto.OpOffloadCancel), c.id)
+	return c.f.c.exec(ctx, ops)
 }

@@ -5,12 +5,14 @@ import (
 	"github.com/hawserfs/hawser/nfsd/xdr"
 )
 
-func putStateid(e *xdr.Encoder, s Stateid) {
+// PutStateid appends a stateid4.
+func PutStateid(e *xdr.Encoder, s Stateid) {
 	e.Uint32(s.Seqid)
 	e.FixedOpaque(s.Other[:])
 }
 
-func getStateid(d *xdr.Decoder) (s Stateid) {
+// GetStateid decodes a stateid4.
+func GetStateid(d *xdr.Decoder) (s Stateid) {
 	s.Seqid = d.Uint32()
 	copy(s.Other[:], d.FixedOpaque(proto.OtherSize))
 	return s
@@ -46,7 +48,7 @@ func (c *Compound) Getattr(attrs ...int) *Compound {
 func (c *Compound) Setattr(s Stateid, set *SetAttr) *Compound {
 	c.cache = true
 	e := c.Op(proto.OpSetattr)
-	putStateid(e, s)
+	PutStateid(e, s)
 	set.append(e)
 	return c
 }
@@ -148,10 +150,10 @@ func (c *Compound) Open(client uint64, name string, how *OpenHow) *Compound {
 	case proto.ClaimPrevious:
 		e.Uint32(proto.OpenDelegateNone)
 	case proto.ClaimDelegateCur:
-		putStateid(e, how.Delegation)
+		PutStateid(e, how.Delegation)
 		e.String(name)
 	case proto.ClaimDelegCurFH:
-		putStateid(e, how.Delegation)
+		PutStateid(e, how.Delegation)
 	}
 	return c
 }
@@ -161,14 +163,14 @@ func (c *Compound) Close(s Stateid) *Compound {
 	c.cache = true
 	e := c.Op(proto.OpClose)
 	e.Uint32(0)
-	putStateid(e, s)
+	PutStateid(e, s)
 	return c
 }
 
 // Read appends READ.
 func (c *Compound) Read(s Stateid, off uint64, n int) *Compound {
 	e := c.Op(proto.OpRead)
-	putStateid(e, s)
+	PutStateid(e, s)
 	e.Uint64(off)
 	e.Uint32(uint32(n))
 	return c
@@ -177,7 +179,7 @@ func (c *Compound) Read(s Stateid, off uint64, n int) *Compound {
 // Write appends WRITE. p is not copied, so it must not change until the reply arrives.
 func (c *Compound) Write(s Stateid, off uint64, p []byte, stable uint32) *Compound {
 	e := c.Op(proto.OpWrite)
-	putStateid(e, s)
+	PutStateid(e, s)
 	e.Uint64(off)
 	e.Uint32(stable)
 	e.Uint32(uint32(len(p)))
@@ -209,6 +211,10 @@ func (c *Compound) Readdir(cookie, verifier uint64, maxCount int, attrs ...int) 
 // Lock appends LOCK: by a new lock owner under the open stateid if lock is
 // nil, and under the lock stateid otherwise.
 func (c *Compound) Lock(client uint64, l *Range, open Stateid, lock *Stateid, owner []byte, reclaim bool) *Compound {
+	return c.appendLock(client, l, 0, open, lock, 0, owner, reclaim)
+}
+
+func (c *Compound) appendLock(client uint64, l *Range, openSeq uint32, open Stateid, lock *Stateid, lockSeq uint32, owner []byte, reclaim bool) *Compound {
 	c.cache = true
 	e := c.Op(proto.OpLock)
 	e.Uint32(l.Type)
@@ -216,16 +222,16 @@ func (c *Compound) Lock(client uint64, l *Range, open Stateid, lock *Stateid, ow
 	e.Uint64(l.Offset)
 	e.Uint64(l.Length)
 	e.Bool(lock == nil)
-	if lock == nil {
-		e.Uint32(0)
-		putStateid(e, open)
-		e.Uint32(0)
-		e.Uint64(client)
-		e.Opaque(owner)
-	} else {
-		putStateid(e, *lock)
-		e.Uint32(0)
+	if lock != nil {
+		PutStateid(e, *lock)
+		e.Uint32(lockSeq)
+		return c
 	}
+	e.Uint32(openSeq)
+	PutStateid(e, open)
+	e.Uint32(lockSeq)
+	e.Uint64(client)
+	e.Opaque(owner)
 	return c
 }
 
@@ -246,7 +252,7 @@ func (c *Compound) Unlock(l *Range, s Stateid) *Compound {
 	e := c.Op(proto.OpLocku)
 	e.Uint32(l.Type)
 	e.Uint32(0)
-	putStateid(e, s)
+	PutStateid(e, s)
 	e.Uint64(l.Offset)
 	e.Uint64(l.Length)
 	return c

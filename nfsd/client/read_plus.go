@@ -21,10 +21,10 @@ func (f *File) ReadPlus(ctx context.Context, off uint64, n int) (list []Content,
 		list = nil
 		ops := NewCompound().PutFH(f.fh)
 		e := ops.Op(proto.OpReadPlus)
-		putStateid(e, s)
+		PutStateid(e, s)
 		e.Uint64(off)
 		e.Uint32(uint32(n))
-		return f.c.one(ctx, ops, func(d *xdr.Decoder) error {
+		return f.c.parseLast(ctx, ops, func(d *xdr.Decoder) error {
 			eof = d.Bool()
 			for range d.Count(1<<16, 16) {
 				switch what := d.Uint32(); what {
@@ -40,7 +40,7 @@ func (f *File) ReadPlus(ctx context.Context, off uint64, n int) (list []Content,
 				}
 			}
 			return nil
-		}, proto.OpPutfh, proto.OpReadPlus)
+		})
 	})
 	return list, eof, err
 }

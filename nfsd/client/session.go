@@ -262,7 +262,7 @@ func (c *Client) doOn(ctx context.Context, s *session, ops *Compound) (*Results,
 
 // sequence sends a compound on a slot until it is known to have been executed.
 func (c *Client) sequence(ctx context.Context, s *session, sl *slot, ops *Compound) (*Results, error) {
-	probe := sl.unsure && ops.n == 0
+	probe := sl.unsure && ops.Len() == 0
 	encode := func(e *xdr.Encoder) {
 		e.Uint32(uint32(proto.OpSequence))
 		e.FixedOpaque(s.id[:])
@@ -274,7 +274,7 @@ func (c *Client) sequence(ctx context.Context, s *session, sl *slot, ops *Compou
 	at := int(sl.id) % len(c.conns)
 	again := false // it has been sent before
 	for backoff := retryBackoff; ; c.stats.retries.Add(1) {
-		r, err := c.send(ctx, at, c.opt.Minor, ops, encode)
+		r, err := c.send(ctx, at, 0, c.opt.Minor, ops, encode)
 		if err != nil {
 			if !lost(err) || ctx.Err() != nil {
 				sl.unsure = true

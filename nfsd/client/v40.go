@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"net"
 	"sync"
@@ -12,7 +11,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/xdr"
 )
@@ -24,8 +22,9 @@ type owner struct {
 	seq uint32 // of the next request
 }
 
-// advances reports whether a reply with status st consumes the sequence id (RFC 7530 §9.1.7).
-func advances(st proto.Status) bool {
+// SeqAdvances reports whether a reply with status st consumes an NFSv4.0 owner's sequence id
+// (RFC 7530 §9.1.7).
+func SeqAdvances(st proto.Status) bool {
 	switch st {
 	case proto.ErrStaleClientid, proto.ErrStaleStateid, proto.ErrBadStateid, proto.ErrBadSeqid,
 		proto.ErrBadxdr, proto.ErrResource, proto.ErrNofilehandle, proto.ErrMoved:
@@ -33,9 +32,6 @@ func advances(st proto.Status) bool {
 	}
 	return true
 }
-
-// SeqAdvances reports whether a reply with status st consumes an NFSv4.0 owner's sequence id.
-func SeqAdvances(st proto.Status) bool { return advances(st) }
 
 // owner40 returns the owner with a name. kind is "open" or "lock".
 func (c *Client) owner40(kind string, name []byte) *owner {
@@ -56,27 +52,11 @@ func (c *Client) owner40(kind string, name []byte) *owner {
 // establish40 obtains a client id with SETCLIENTID and SETCLIENTID_CONFIRM (RFC 7530 §16.33).
 func (c *Client) establish40(ctx context.Context) error {
 	ops := NewCompound().Setclientid(c.opt.Verifier, c.opt.Owner, c.opt.CallbackAddr)
-	r, err := c.do40(ctx, ops)
-	if err != nil {
+	var id, verifier uint64
+	if err := c.query(ctx, ops, func(d *xdr.Decoder) { id, verifier = d.Uint64(), d.Uint64() }); err != nil {
 		return err
 	}
-	d, err := r.OK(proto.OpSetclientid)
-	if err != nil {
-		r.Release()
-		return err
-	}
-	id, verifier := d.Uint64(), d.Uint64()
-	err = d.Err()
-	r.Release()
-	if err != nil {
-		return err
-	}
-	r, err = c.do40(ctx, NewCompound().SetclientidConfirm(id, verifier))
-	if err != nil {
-		return err
-	}
-	defer r.Release()
-	if _, err := r.OK(proto.OpSetclientidConfirm); err != nil {
+	if err := c.exec(ctx, NewCompound().SetclientidConfirm(id, verifier)); err != nil {
 		return err
 	}
 	c.mu.Lock()
@@ -119,19 +99,7 @@ func (c *Client) do40(ctx context.Context, ops *Compound) (*Results, error) {
 // SendXID sends an NFSv4.0 compound once over connection i, with the given XID. Reusing an XID
 // makes a retransmission.
 func (c *Client) SendXID(ctx context.Context, i int, xid uint32, ops *Compound) (*Results, error) {
-	cn, err := c.conns[i].get(ctx)
-	if err != nil {
-		return nil, err
-	}
-	reply, err := cn.Call(ctx, &oncrpc.Request{
-		Program: proto.Program, Version: proto.Version, Procedure: proto.ProcCompound,
-		Cred: c.cred, XID: xid,
-		Encode: func(e *xdr.Encoder) { ops.appendTo(e, 0, nil) },
-	})
-	if err != nil {
-		return nil, err
-	}
-	return parse(reply)
+	return c.send(ctx, i, xid, 0, ops, nil)
 }
 
 // samePort connects over TCP from the previous connection's port if that is still free, as Linux
@@ -194,7 +162,7 @@ const (
 
 // Renew renews the lease of an NFSv4.0 client (RFC 7530 §16.29).
 func (c *Client) Renew(ctx context.Context) error {
-	return c.one(ctx, NewCompound().Renew(c.ID()), nil, proto.OpRenew)
+	return c.exec(ctx, NewCompound().Renew(c.ID()))
 }
 
 // numbered sends an owner's request until the reply is neither DELAY nor GRACE. make builds the
@@ -207,16 +175,11 @@ func (c *Client) numbered(ctx context.Context, o *owner, make func(seq uint32) *
 		if err != nil {
 			return err
 		}
-		if advances(r.Status) {
+		if SeqAdvances(r.Status) {
 			o.seq++
 		}
 		if c.opt.NoRetry || r.Status != proto.ErrDelay && r.Status != proto.ErrGrace {
-			err = take(r)
-			if derr := r.reply.Results.Err(); err == nil && derr != nil {
-				err = fmt.Errorf("nfs: malformed results: %w", derr)
-			}
-			r.Release()
-			return err
+			return r.consume(take)
 		}
 		r.Release()
 		c.stats.retries.Add(1)
@@ -239,17 +202,10 @@ func (c *Client) open40(ctx context.Context, at FH, name string, f *File, a *Att
 		if err != nil {
 			return err
 		}
-		if f.state, flags, err = getOpenFlags(d); err != nil {
+		if f.state, flags, err = GetOpen(d); err != nil {
 			return err
 		}
-		if d, err = r.OK(proto.OpGetfh); err != nil {
-			return err
-		}
-		f.fh = getFH(d)
-		if d, err = r.OK(proto.OpGetattr); err != nil {
-			return err
-		}
-		return getAttrs(d, a)
+		return r.handleAndAttrs(&f.fh, a)
 	})
 	if err != nil || flags&proto.OpenResultConfirm == 0 {
 		return err
@@ -261,7 +217,7 @@ func (c *Client) open40(ctx context.Context, at FH, name string, f *File, a *Att
 		if err != nil {
 			return err
 		}
-		f.state = getStateid(d)
+		f.state = GetStateid(d)
 		return nil
 	})
 }
@@ -295,7 +251,7 @@ func (f *File) lock40(ctx context.Context, name string, l Range) (s Stateid, err
 	err = f.c.numbered(ctx, f.c.owner40("open", f.how.Owner), func(seq uint32) *Compound {
 		return NewCompound().PutFH(f.fh).LockSeq(f.c.ID(), &l, seq, f.Stateid(), nil, lo.seq, []byte(name), false)
 	}, func(r *Results) error {
-		if advances(r.Status) {
+		if SeqAdvances(r.Status) {
 			lo.seq++
 		}
 		return take(r)
@@ -310,7 +266,7 @@ func (f *File) unlock40(ctx context.Context, name string, l Range, held Stateid)
 	}, func(r *Results) error {
 		d, err := r.OK(proto.OpPutfh, proto.OpLocku)
 		if err == nil {
-			s = getStateid(d)
+			s = GetStateid(d)
 		}
 		return err
 	})
@@ -324,7 +280,7 @@ func (c *Client) Downgrade(ctx context.Context, f *File, owner []byte, access, d
 		if err != nil {
 			return err
 		}
-		s := getStateid(d)
+		s := GetStateid(d)
 		f.mu.Lock()
 		f.state = s
 		f.how.Access, f.how.Deny = access, deny

@@ -54,7 +54,7 @@ func (c *Compound) ReleaseLockowner(id uint64, owner []byte) *Compound {
 func (c *Compound) OpenConfirm(s Stateid, seq uint32) *Compound {
 	c.sequenced = true
 	e := c.Op(proto.OpOpenConfirm)
-	putStateid(e, s)
+	PutStateid(e, s)
 	e.Uint32(seq)
 	return c
 }
@@ -63,7 +63,7 @@ func (c *Compound) OpenConfirm(s Stateid, seq uint32) *Compound {
 func (c *Compound) OpenDowngrade(s Stateid, seq, access, deny uint32) *Compound {
 	c.sequenced, c.cache = true, true
 	e := c.Op(proto.OpOpenDowngrade)
-	putStateid(e, s)
+	PutStateid(e, s)
 	e.Uint32(seq)
 	e.Uint32(access)
 	e.Uint32(deny)
@@ -75,31 +75,15 @@ func (c *Compound) CloseSeq(seq uint32, s Stateid) *Compound {
 	c.sequenced, c.cache = true, true
 	e := c.Op(proto.OpClose)
 	e.Uint32(seq)
-	putStateid(e, s)
+	PutStateid(e, s)
 	return c
 }
 
 // LockSeq appends LOCK with sequence numbers, for NFSv4.0: of the open-owner and the
 // lock-owner if lock is nil, and of the lock-owner alone otherwise.
 func (c *Compound) LockSeq(client uint64, l *Range, openSeq uint32, open Stateid, lock *Stateid, lockSeq uint32, owner []byte, reclaim bool) *Compound {
-	c.sequenced, c.cache = true, true
-	e := c.Op(proto.OpLock)
-	e.Uint32(l.Type)
-	e.Bool(reclaim)
-	e.Uint64(l.Offset)
-	e.Uint64(l.Length)
-	e.Bool(lock == nil)
-	if lock != nil {
-		putStateid(e, *lock)
-		e.Uint32(lockSeq)
-		return c
-	}
-	e.Uint32(openSeq)
-	putStateid(e, open)
-	e.Uint32(lockSeq)
-	e.Uint64(client)
-	e.Opaque(owner)
-	return c
+	c.sequenced = true
+	return c.appendLock(client, l, openSeq, open, lock, lockSeq, owner, reclaim)
 }
 
 // UnlockSeq appends LOCKU with a sequence number of the lock-owner, for NFSv4.0.
@@ -108,29 +92,14 @@ func (c *Compound) UnlockSeq(l *Range, seq uint32, s Stateid) *Compound {
 	e := c.Op(proto.OpLocku)
 	e.Uint32(l.Type)
 	e.Uint32(seq)
-	putStateid(e, s)
+	PutStateid(e, s)
 	e.Uint64(l.Offset)
 	e.Uint64(l.Length)
 	return c
 }
-
-// GetStateid decodes a stateid4.
-func GetStateid(d *xdr.Decoder) Stateid { return getStateid(d) }
-
-// PutStateid appends a stateid4.
-func PutStateid(e *xdr.Encoder, s Stateid) { putStateid(e, s) }
 
 // GetAttrs decodes an fattr4.
 func GetAttrs(d *xdr.Decoder) (a Attrs, err error) {
 	err = getAttrs(d, &a)
 	return a, err
 }
-
-// GetBitmap decodes a bitmap4.
-func GetBitmap(d *xdr.Decoder) []int { return getBitmap(d) }
-
-// GetChangeInfo decodes a change_info4.
-func GetChangeInfo(d *xdr.Decoder) ChangeInfo { return getChangeInfo(d) }
-
-// GetOpen decodes OPEN's result, and returns its stateid and flags.
-func GetOpen(d *xdr.Decoder) (s Stateid, flags uint32, err error) { return getOpenFlags(d) }

@@ -27,9 +27,7 @@ func (c *Config) derive() {
 		c.Node.Disks = []string{filepath.Join(c.Node.Data, "disk")}
 	}
 	c.Node.Disks, c.Node.Classes = splitDisks(c.Node.Disks)
-	if c.Listen.Advertise == "" {
-		c.Listen.Advertise = c.Listen.Peer
-	}
+	c.Listen.Advertise = cmp.Or(c.Listen.Advertise, c.Listen.Peer)
 	if c.Listen.Admin == "" {
 		c.Listen.Admin = filepath.Join(c.Node.Data, "admin.sock")
 	}

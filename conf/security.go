@@ -1,15 +1,13 @@
 package conf
 
-import "errors"
+import (
+	"errors"
+	"slices"
+)
 
 // UsesKerberos reports whether clients may use RPCSEC_GSS.
 func (n *NFS) UsesKerberos() bool {
-	for _, s := range n.Sec {
-		if s != "sys" {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(n.Sec, func(s string) bool { return s != "sys" })
 }
 
 // checkSec validates nfs.sec.

@@ -1,6 +1,7 @@
 package nfsd
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -80,12 +81,8 @@ func Listen(cfg Config) (*Server, error) {
 	if len(cfg.Programs) == 0 {
 		return nil, errors.New("nfsd: no program to serve")
 	}
-	if cfg.MaxIO == 0 {
-		cfg.MaxIO = 1 << 20
-	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.MaxIO = cmp.Or(cfg.MaxIO, 1<<20)
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	s := &Server{listen: cfg.Listener, logger: cfg.Logger, groups: cfg.Groups}
 	s.routes.init(s.handlers(cfg.Programs))
 	s.routes.hold = cfg.Hold

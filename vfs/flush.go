@@ -3,6 +3,7 @@ package vfs
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"golang.org/x/sync/errgroup"
 
@@ -74,7 +75,8 @@ func (wb *writeBuffer) flushAcquired(r *Request, h *dirtyFile, behind bool) erro
 		h.active, h.flushing, h.taken = h.flushing, nil, 0
 		h.kill, h.writes = max(h.kill, b.kill), h.writes+b.writes
 		for i := range h.active.Runs() {
-			if r := &h.active.Runs()[i]; r.Piece != nil && !holds(h.pieces, r.Piece) {
+			r := &h.active.Runs()[i]
+			if p, _ := r.Piece.(*piece); !slices.Contains(h.pieces, p) {
 				r.Piece = nil // it must be stored again
 			}
 		}
@@ -96,15 +98,6 @@ func (wb *writeBuffer) flushAcquired(r *Request, h *dirtyFile, behind bool) erro
 		wb.losses.add(wb.cfg.Logger, wb.cfg.Now(), wb.Name, h.ino, err)
 	}
 	return err
-}
-
-func holds(pieces []*piece, p any) bool {
-	for _, q := range pieces {
-		if p == q {
-			return true
-		}
-	}
-	return false
 }
 
 // transient reports whether an error may go away by itself. Space may, but

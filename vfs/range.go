@@ -256,18 +256,14 @@ func (rep *replica) hasData(ino Ino, off, n uint64) (found bool) {
 
 // hasImported reports whether a range of a file has data that only an imported object holds.
 func (rep *replica) hasImported(f File, off, n uint64) (found bool) {
-	extents := rep.View.Extents
 	if off > cluster.MaxFileSize || !slices.ContainsFunc(rep.View.RemoteUsage(), func(u volume.RemoteUsage) bool { return u.Imported > 0 }) {
 		return false
 	}
-	if !f.Live() {
-		at, err := rep.View.At(f.Snapshot)
-		if err != nil {
-			return false // the snapshot is gone
-		}
-		extents = at.Extents
+	view, err := rep.viewOf(f)
+	if err != nil {
+		return false // the snapshot is gone
 	}
-	extents(f.Ino, off, off+min(n, cluster.MaxFileSize-off), func(e *volume.Extent) bool {
+	view.Extents(f.Ino, off, off+min(n, cluster.MaxFileSize-off), func(e *volume.Extent) bool {
 		if volume.WasImported(e.Blob) {
 			b, _ := rep.View.Blob(e.Blob)
 			found = b.Kind == volume.Imported

@@ -196,7 +196,7 @@ func (fr *fileReader) mapOf(rd *reading, f File, a Attr, off, end uint64) (Attr,
 		if fr.mirror.switching(&a) {
 			return Attr{}, cluster.EAGAIN
 		}
-		rd.segs = storedIn(rd.inline[:], fr.View, rd.segs[:0], f.Ino, off, min(end, a.Size))
+		rd.segs = stored(rd.inline[:], fr.View, rd.segs[:0], f.Ino, off, min(end, a.Size))
 		located := fr.loader.acquireCached(rd) || locate(fr.View, rd.segs)
 		now, ok := fr.replica.peek(f)
 		if !ok {
@@ -222,7 +222,7 @@ func (fr *fileReader) mapOf(rd *reading, f File, a Attr, off, end uint64) (Attr,
 	a, ok := view.Inode(f.Ino)
 	located := false
 	if ok {
-		rd.segs = stored(view, rd.segs[:0], f.Ino, off, min(end, a.Size))
+		rd.segs = stored(nil, view, rd.segs[:0], f.Ino, off, min(end, a.Size))
 		located = locate(view, rd.segs)
 	}
 	switch err := snap.Close(); {
@@ -251,7 +251,7 @@ func (fr *fileReader) readSnapshot(r *Request, rd *reading, f File, off uint64, 
 		return Data{}, err
 	}
 	end := min(off+uint64(n), a.Size)
-	rd.segs = storedIn(rd.inline[:], view, rd.segs[:0], f.Ino, off, end)
+	rd.segs = stored(rd.inline[:], view, rd.segs[:0], f.Ino, off, end)
 	if !fr.loader.acquireCached(rd) && !locate(fr.View, rd.segs) {
 		err = cluster.ENOBLOB
 	}

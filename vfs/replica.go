@@ -25,8 +25,7 @@ type replica struct {
 // again converts an error for the client. It keeps an Errno other than EFENCED and ERETRY, and
 // turns anything else into EAGAIN.
 func again(doing string, err error) error {
-	switch e, ok := errors.AsType[cluster.Errno](err); {
-	case ok && e != cluster.EFENCED && e != cluster.ERETRY:
+	if e, ok := errors.AsType[cluster.Errno](err); ok && e != cluster.EFENCED && e != cluster.ERETRY {
 		return e
 	}
 	return fmt.Errorf("vfs: %s: %v: %w", doing, err, cluster.EAGAIN)

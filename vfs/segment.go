@@ -39,14 +39,9 @@ func (s segment) cut(off, end uint64) segment {
 	return s
 }
 
-// stored appends the stored extents of [off, end) to dst. Holes get no segment, and inline data
-// is copied.
-func stored(view volume.View, dst []segment, ino Ino, off, end uint64) []segment {
-	return storedIn(nil, view, dst, ino, off, end)
-}
-
-// storedIn is stored, but copies inline bytes to scratch while they fit.
-func storedIn(scratch []byte, view volume.View, dst []segment, ino Ino, off, end uint64) []segment {
+// stored appends the stored extents of [off, end) to dst. Holes get no segment. Inline data is
+// copied, to scratch while it fits.
+func stored(scratch []byte, view volume.View, dst []segment, ino Ino, off, end uint64) []segment {
 	if off >= end {
 		return dst
 	}

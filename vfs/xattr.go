@@ -79,18 +79,13 @@ func (s *System) changeXattr(r *Request, f File, c fsm.Body) (ChangeInfo, error)
 		return ChangeInfo{}, err
 	}
 	body, done, err := k.executed(c.Kind())
-	if err != nil {
-		return ChangeInfo{}, err
+	if !done {
+		// Flush first, so that the stored change attribute is the one that clients have seen.
+		if err := k.m.buffer.flush(r, f.Ino); err != nil {
+			return ChangeInfo{}, err
+		}
+		body, err = k.propose(c)
 	}
-	if done {
-		res, err := volume.DecodeXattrResult(body)
-		return showInfo(res.Change), err
-	}
-	// Flush first, so that the stored change attribute is the one that clients have seen.
-	if err := k.m.buffer.flush(r, f.Ino); err != nil {
-		return ChangeInfo{}, err
-	}
-	body, err = k.propose(c)
 	if err != nil {
 		return ChangeInfo{}, err
 	}

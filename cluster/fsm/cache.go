@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"hash/maphash"
 	"sync"
 	"sync/atomic"
@@ -27,9 +28,7 @@ type Cache struct {
 
 // NewCache returns a cache of the given size; 0 means 64 MiB.
 func NewCache(bytes int64) *Cache {
-	if bytes == 0 {
-		bytes = 64 << 20
-	}
+	bytes = cmp.Or(bytes, 64<<20)
 	shardBytes := int(bytes / recordShare / recordShards)
 	return &Cache{
 		bytes:   bytes - 2*bytes/recordShare,

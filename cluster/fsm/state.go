@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -100,15 +101,9 @@ func Open(o Options) (*Machine, error) {
 	if o.Cache == nil {
 		o.Cache = NewCache(o.CacheBytes)
 	}
-	if o.leastWaste == 0 {
-		o.leastWaste = leastWaste
-	}
-	if o.MemTableBytes == 0 {
-		o.MemTableBytes = 64 << 20
-	}
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.leastWaste = cmp.Or(o.leastWaste, leastWaste)
+	o.MemTableBytes = cmp.Or(o.MemTableBytes, 64<<20)
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if o.exit == nil {
 		o.exit = func() { os.Exit(1) }
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -90,11 +91,7 @@ func (s *Server) Local(id cluster.StoreID) (Store, bool) {
 // Stores returns the ids that are served.
 func (s *Server) Stores() []cluster.StoreID {
 	m := *s.stores.Load()
-	ids := make([]cluster.StoreID, 0, len(m))
-	for id := range m {
-		ids = append(ids, id)
-	}
-	return ids
+	return slices.Collect(maps.Keys(m))
 }
 
 // Refuses sets the function that identifies the groups of purged volumes. Puts and pulls for

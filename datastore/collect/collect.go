@@ -1,6 +1,7 @@
 package collect
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -134,15 +135,9 @@ type sample struct {
 // New returns a collector. It does not know the age of the blobs that are already queued, so
 // they stay for a full Delay.
 func New(cfg Config) *Collector {
-	if cfg.Delay == 0 {
-		cfg.Delay = 60 * time.Second
-	}
-	if cfg.Batch == 0 {
-		cfg.Batch = 1000
-	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Delay = cmp.Or(cfg.Delay, 60*time.Second)
+	cfg.Batch = cmp.Or(cfg.Batch, 1000)
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	return &Collector{cfg: cfg, next: map[cluster.StoreID]cluster.BlobKey{}, none: map[cluster.ReplicaSetID]uint64{}}
 }
 

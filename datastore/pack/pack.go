@@ -1,6 +1,7 @@
 package pack
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync/atomic"
@@ -179,18 +180,10 @@ type Packer struct {
 
 // New returns a packer.
 func New(cfg Config) *Packer {
-	if cfg.After == 0 {
-		cfg.After = time.Minute
-	}
-	if cfg.Linger == 0 {
-		cfg.Linger = 10 * cfg.After
-	}
-	if cfg.Max == 0 {
-		cfg.Max = cluster.MaxBlob
-	}
-	if cfg.Min == 0 {
-		cfg.Min = 1 << 20
-	}
+	cfg.After = cmp.Or(cfg.After, time.Minute)
+	cfg.Linger = cmp.Or(cfg.Linger, 10*cfg.After)
+	cfg.Max = cmp.Or(cfg.Max, cluster.MaxBlob)
+	cfg.Min = cmp.Or(cfg.Min, 1<<20)
 	if cfg.Wait == nil {
 		cfg.Wait = func(context.Context, int) error { return nil }
 	}
@@ -200,9 +193,7 @@ func New(cfg Config) *Packer {
 	if cfg.Lead == nil {
 		cfg.Lead = func() bool { return true }
 	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	return &Packer{cfg: cfg, seen: make(map[cluster.Ino]time.Time)}
 }
 

@@ -1,6 +1,7 @@
 package placement
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"math/rand/v2"
@@ -104,18 +105,10 @@ type Problem struct {
 }
 
 func (c Config) withDefaults() Config {
-	if c.Hedge == 0 {
-		c.Hedge = 200 * time.Millisecond
-	}
-	if c.Suspect == 0 {
-		c.Suspect = 3 * time.Second
-	}
-	if c.Timeout == 0 {
-		c.Timeout = 20 * time.Second
-	}
-	if c.Attempts == 0 {
-		c.Attempts = 4
-	}
+	c.Hedge = cmp.Or(c.Hedge, 200*time.Millisecond)
+	c.Suspect = cmp.Or(c.Suspect, 3*time.Second)
+	c.Timeout = cmp.Or(c.Timeout, 20*time.Second)
+	c.Attempts = cmp.Or(c.Attempts, 4)
 	if c.Full == nil {
 		c.Full = func(cluster.StoreID) bool { return false }
 	}
@@ -128,9 +121,7 @@ func (c Config) withDefaults() Config {
 	if c.Rand == nil {
 		c.Rand = rand.IntN
 	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return c
 }
 

@@ -1,6 +1,7 @@
 package recode
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -104,19 +105,13 @@ type Recoder struct {
 
 // New returns a Recoder.
 func New(cfg Config) *Recoder {
-	if cfg.After == 0 {
-		cfg.After = time.Hour
-	}
-	if cfg.Batch == 0 {
-		cfg.Batch = 64
-	}
+	cfg.After = cmp.Or(cfg.After, time.Hour)
+	cfg.Batch = cmp.Or(cfg.Batch, 64)
 	if cfg.Wait == nil {
 		cfg.Wait = func(context.Context, int) error { return nil }
 	}
 	cfg.Parallel = max(1, cfg.Parallel)
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	return &Recoder{cfg: cfg}
 }
 

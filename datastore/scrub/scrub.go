@@ -122,15 +122,9 @@ type Scrubber struct{ cfg Config }
 
 // New returns a scrubber.
 func New(cfg Config) *Scrubber {
-	if cfg.Page == 0 {
-		cfg.Page = 256
-	}
-	if cfg.Bytes == 0 {
-		cfg.Bytes = 16 << 20
-	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Page = cmp.Or(cfg.Page, 256)
+	cfg.Bytes = cmp.Or(cfg.Bytes, 16<<20)
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	if cfg.Catalog == nil {
 		cfg.Catalog = mapCatalog{cfg.Map}
 	}

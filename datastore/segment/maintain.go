@@ -21,10 +21,7 @@ const (
 
 // wakeUp wakes the maintenance goroutine.
 func (s *Store) wakeUp() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	s.wake.Notify()
 }
 
 // maintain is the store's maintenance goroutine.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -30,11 +31,7 @@ func (s *Store) recover() error {
 		return err
 	}
 	pos := s.pos
-	nos := make([]uint32, 0, len(s.segs))
-	for no := range s.segs {
-		nos = append(nos, no)
-	}
-	slices.Sort(nos)
+	nos := slices.Sorted(maps.Keys(s.segs))
 	// Sync the segments to replay, so that another crash cannot lose records that the index
 	// refers to.
 	for _, no := range nos {

@@ -21,6 +21,7 @@ import (
 	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/fsync"
 	"github.com/hawserfs/hawser/internal/optrace"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // A Store holds the blobs of one disk. It is safe for concurrent use.
@@ -77,7 +78,7 @@ type Store struct {
 	maintainMu sync.Mutex
 	makeMu     sync.Mutex // serializes the creation of segments; locked before mu
 	flushed    uint32     // value of applied at the last flush; owned by upkeep
-	wake       chan struct{}
+	wake       wait.Signal
 	stop       chan struct{}
 	stopped    sync.WaitGroup
 }
@@ -110,21 +111,15 @@ func Open(dir string, opts Options) (_ *Store, err error) {
 	if opts.FS == nil {
 		opts.FS = vfs.Default
 	}
-	if opts.Logger == nil {
-		opts.Logger = slog.New(slog.DiscardHandler)
-	}
-	if opts.SegmentSize == 0 {
-		opts.SegmentSize = DefaultSegmentSize
-	}
-	if opts.IndexCache == 0 {
-		opts.IndexCache = 32 << 20
-	}
+	opts.Logger = cmp.Or(opts.Logger, slog.New(slog.DiscardHandler))
+	opts.SegmentSize = cmp.Or(opts.SegmentSize, DefaultSegmentSize)
+	opts.IndexCache = cmp.Or(opts.IndexCache, 32<<20)
 	s := &Store{
 		dir: dir, fs: opts.FS, opts: opts, log: opts.Logger.With("store", dir),
 		inflight: map[cluster.BlobKey]*entry{},
 		bulk:     semaphore.NewWeighted(bulkWindow),
 		segs:     map[uint32]*seg{},
-		wake:     make(chan struct{}, 1),
+		wake:     wait.NewSignal(),
 		stop:     make(chan struct{}),
 	}
 	s.drained = sync.NewCond(&s.mu)

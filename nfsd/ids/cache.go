@@ -1,6 +1,7 @@
 package ids
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -21,21 +22,11 @@ type Limits struct {
 }
 
 func (l *Limits) defaults() {
-	if l.TTL == 0 {
-		l.TTL = 5 * time.Minute
-	}
-	if l.Wait == 0 {
-		l.Wait = 5 * time.Second
-	}
-	if l.Max == 0 {
-		l.Max = 65536
-	}
-	if l.MaxBusy == 0 {
-		l.MaxBusy = 16
-	}
-	if l.Logger == nil {
-		l.Logger = slog.New(slog.DiscardHandler)
-	}
+	l.TTL = cmp.Or(l.TTL, 5*time.Minute)
+	l.Wait = cmp.Or(l.Wait, 5*time.Second)
+	l.Max = cmp.Or(l.Max, 65536)
+	l.MaxBusy = cmp.Or(l.MaxBusy, 16)
+	l.Logger = cmp.Or(l.Logger, slog.New(slog.DiscardHandler))
 }
 
 // failTTL is the time before a failed lookup is retried.

@@ -155,9 +155,7 @@ func (c *Config) defaults() error {
 	if c.Waiters == nil {
 		c.Waiters = lockwait.NewTable(c.Now, nil)
 	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return nil
 }
 

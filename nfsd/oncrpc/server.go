@@ -1,11 +1,14 @@
 package oncrpc
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
 	"log/slog"
+	"maps"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -73,9 +76,7 @@ func (c *Config) defaults() {
 	dur(&c.WriteTimeout, 30*time.Second)
 	dur(&c.ReadTimeout, 30*time.Second)
 	dur(&c.IdleTimeout, 15*time.Minute)
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 }
 
 // A Server serves programs on connections. A client also uses one, to make calls and serve
@@ -214,11 +215,7 @@ func (s *Server) forget(c *Conn) {
 func (s *Server) snapshot() []*Conn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	all := make([]*Conn, 0, len(s.conns))
-	for c := range s.conns {
-		all = append(all, c)
-	}
-	return all
+	return slices.Collect(maps.Keys(s.conns))
 }
 
 // stop closes the listeners and refuses new connections.

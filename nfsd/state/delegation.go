@@ -2,6 +2,8 @@ package state
 
 import (
 	"encoding/binary"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -172,17 +174,15 @@ func (t *delegations) leave(d *Delegation) {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	list := sh.m[d.file]
-	for i, o := range list {
-		if o == d {
-			t.n.Add(-1)
-			if len(list) == 1 {
-				delete(sh.m, d.file)
-				return
-			}
-			left := make([]*Delegation, 0, len(list)-1) // others may be reading the old slice
-			sh.m[d.file] = append(append(left, list[:i]...), list[i+1:]...)
-			return
-		}
+	i := slices.Index(list, d)
+	if i < 0 {
+		return
+	}
+	t.n.Add(-1)
+	if len(list) == 1 {
+		delete(sh.m, d.file)
+	} else {
+		sh.m[d.file] = slices.Concat(list[:i], list[i+1:]) // others may be reading the old slice
 	}
 }
 
@@ -206,11 +206,7 @@ func (t *delegations) contend(f vfs.File, now cluster.Time) {
 		sh.recalled = make(map[vfs.File]cluster.Time)
 	}
 	if len(sh.recalled) >= maxContended {
-		for f, at := range sh.recalled {
-			if now-at >= contended {
-				delete(sh.recalled, f)
-			}
-		}
+		maps.DeleteFunc(sh.recalled, func(_ vfs.File, at cluster.Time) bool { return now-at >= contended })
 		if len(sh.recalled) >= maxContended {
 			clear(sh.recalled) // at worst, a contended file is delegated again
 		}
@@ -253,14 +249,11 @@ func (s *shares) quiet(f vfs.File) bool {
 	return c.write == 0 && c.denyRead == 0
 }
 
-// besides reports whether a client other than c has f open on this front-end.
-func (s *shares) besides(f vfs.File, c uint64) (has bool) {
-	s.each(f, func(o *Open) { has = has || o.client.ID != c })
+// OpenBesides reports whether a client other than c has f open on this front-end.
+func (m *Manager) OpenBesides(f vfs.File, c uint64) (has bool) {
+	m.shares.each(f, func(o *Open) { has = has || o.client.ID != c })
 	return has
 }
-
-// OpenBesides reports whether a client other than c has f open on this front-end.
-func (m *Manager) OpenBesides(f vfs.File, c uint64) bool { return m.shares.besides(f, c) }
 
 // Grant turns an offer into a delegation. It withdraws the offer and returns false if the offer
 // was recalled, its client is gone, or it is for writing and another client has opened the file.
@@ -274,7 +267,7 @@ func (m *Manager) Grant(d *Delegation) bool {
 	if c.delegations[d.other] != d {
 		return false
 	}
-	if d.phase != offered || d.Write() && m.shares.besides(d.file, c.ID) {
+	if d.phase != offered || d.Write() && m.OpenBesides(d.file, c.ID) {
 		m.forgetDelegation(d)
 		return false
 	}

@@ -1,6 +1,11 @@
 package state
 
-import "github.com/hawserfs/hawser/vfs"
+import (
+	"maps"
+	"slices"
+
+	"github.com/hawserfs/hawser/vfs"
+)
 
 // DropVolume drops all opens and locks in a deleted volume, and revokes its delegations.
 // Sessions and other volumes are unaffected. The file system has already dropped its own part
@@ -8,10 +13,7 @@ import "github.com/hawserfs/hawser/vfs"
 // must be notified.
 func (m *Manager) DropVolume(id vfs.VolumeID) {
 	m.mu.Lock()
-	clients := make([]*Client, 0, len(m.clients))
-	for _, c := range m.clients {
-		clients = append(clients, c)
-	}
+	clients := slices.Collect(maps.Values(m.clients))
 	m.mu.Unlock()
 	for _, c := range clients {
 		for _, d := range m.dropFiles(c, id) {

@@ -2,6 +2,8 @@ package state
 
 import (
 	"encoding/binary"
+	"maps"
+	"slices"
 	"sync"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -237,11 +239,7 @@ func (m *Manager) Callback(s *Session) (program uint32, cred CallbackCred) {
 func (m *Manager) Sessions(c *Client) []*Session {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	all := make([]*Session, 0, len(c.sessions))
-	for _, s := range c.sessions {
-		all = append(all, s)
-	}
-	return all
+	return slices.Collect(maps.Values(c.sessions))
 }
 
 // EachSession calls fn for every session. fn must not call m.

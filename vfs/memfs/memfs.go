@@ -3,6 +3,7 @@
 package memfs
 
 import (
+	"cmp"
 	"sync"
 	"time"
 
@@ -78,9 +79,7 @@ func New(o Options) *FS {
 	if o.Now == nil {
 		o.Now = func() cluster.Time { return cluster.Time(time.Now().UnixNano()) }
 	}
-	if o.RootMode == 0 {
-		o.RootMode = 0o777
-	}
+	o.RootMode = cmp.Or(o.RootMode, 0o777)
 	fs := &FS{now: o.Now, verifier: 1, change: 1, volumes: map[vfs.VolumeID]*volume{}}
 	fs.slots, fs.watchers = map[slotKey]*slot{}, map[*vfs.Watcher]vfs.Watcher{}
 	copy(fs.key[:], "memfs: not a secret")

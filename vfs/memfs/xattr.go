@@ -1,7 +1,8 @@
 package memfs
 
 import (
-	"sort"
+	"maps"
+	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/vfs"
@@ -96,10 +97,5 @@ func (fs *FS) Listxattr(r *vfs.Request, f vfs.File) ([]string, error) {
 	if errno != cluster.OK {
 		return nil, errno
 	}
-	var names []string
-	for name := range n.xattrs {
-		names = append(names, name)
-	}
-	sort.Strings(names)
-	return names, nil
+	return slices.Sorted(maps.Keys(n.xattrs)), nil
 }

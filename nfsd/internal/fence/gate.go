@@ -10,6 +10,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // A Gate admits the requests of one identity and holds their replies while the serving
@@ -20,7 +22,7 @@ type Gate struct {
 	state    atomic.Int32
 	mu       sync.Mutex
 	changed  chan struct{} // closed when state changes; under mu
-	idle     chan struct{} // capacity 1; signaled when the last request leaves a gate that is not open
+	idle     wait.Signal   // capacity 1; signaled when the last request leaves a gate that is not open
 }
 
 // States of a Gate.
@@ -33,7 +35,7 @@ const (
 // Init prepares an open gate. Call it once, before any other method.
 func (g *Gate) Init() {
 	g.changed = make(chan struct{})
-	g.idle = make(chan struct{}, 1)
+	g.idle = wait.NewSignal()
 }
 
 // Enter admits a request, blocking while the gate is paused. It returns false if the
@@ -65,10 +67,7 @@ func (g *Gate) Enter(ctx context.Context) bool {
 // Leave ends a request that Enter admitted.
 func (g *Gate) Leave() {
 	if g.inFlight.Add(-1) == 0 && g.state.Load() != open {
-		select {
-		case g.idle <- struct{}{}:
-		default:
-		}
+		g.idle.Notify()
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/nfsd/state"
 	"github.com/hawserfs/hawser/vfs"
 )
@@ -49,7 +50,7 @@ type Coordinator struct {
 	now   func() cluster.Time
 	log   *slog.Logger
 
-	pending  chan struct{}
+	pending  wait.Signal
 	requests throttle
 
 	mu     sync.Mutex
@@ -58,7 +59,7 @@ type Coordinator struct {
 
 // New returns a Coordinator for the identity whose delegations m holds.
 func New(fs FS, m *state.Manager, now func() cluster.Time, log *slog.Logger) *Coordinator {
-	return &Coordinator{fs: fs, state: m, now: now, log: log, pending: make(chan struct{}, 1)}
+	return &Coordinator{fs: fs, state: m, now: now, log: log, pending: wait.NewSignal()}
 }
 
 // A Caller is the request on whose behalf delegations are recalled.
@@ -155,8 +156,5 @@ func (c *Coordinator) Pending() <-chan struct{} { return c.pending }
 
 // Wake signals Pending without blocking.
 func (c *Coordinator) Wake() {
-	select {
-	case c.pending <- struct{}{}:
-	default:
-	}
+	c.pending.Notify()
 }

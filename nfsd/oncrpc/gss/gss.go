@@ -1,6 +1,7 @@
 package gss
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -57,15 +58,11 @@ func New(cfg Config) (*Server, error) {
 	if cfg.Resolve == nil {
 		cfg.Resolve = func(ctx context.Context, principal string) (User, error) { return cfg.Users(ctx, principal), nil }
 	}
-	if cfg.Max == 0 {
-		cfg.Max = 16384
-	}
+	cfg.Max = cmp.Or(cfg.Max, 16384)
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	return &Server{cfg: cfg, table: newTable(cfg.Max)}, nil
 }
 

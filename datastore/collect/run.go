@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/hawserfs/hawser/internal/wait"
+	"github.com/hawserfs/hawser/internal/runner"
 )
 
 // Pace says how often a Schedule takes its steps.
@@ -33,20 +33,19 @@ func (p *Pace) defaults() {
 // Run collects while lead reports that this node leads the volume's group, until ctx ends.
 // It logs failures. Use a Schedule to handle them in another way.
 func (c *Collector) Run(ctx context.Context, lead func() bool, pace Pace) {
+	runner.New(c.cfg.Logger.With("group", c.cfg.Group)).Run(ctx, c.Job(lead, pace))
+}
+
+// Job returns what Run does as a job for a node's runner.
+func (c *Collector) Job(lead func() bool, pace Pace) runner.Job {
 	pace.defaults()
 	var s *Schedule
-	for pause := pace.Garbage; wait.NextTick(ctx, pause); {
-		if !lead() {
-			s, pause = nil, pace.Garbage
-			continue
-		}
-		if s == nil {
-			s = c.Schedule(pace)
-		}
-		if err := s.Step(ctx); err != nil && ctx.Err() == nil {
-			c.cfg.Logger.Warn("failed to collect garbage; will retry", "group", c.cfg.Group, "err", err)
-		}
-		pause = s.Pause()
+	return runner.Job{
+		Name: "garbage collection", Leads: lead, Every: pace.Garbage,
+		Begin:    func() { s = c.Schedule(pace) },
+		Step:     func(ctx context.Context) error { return s.Step(ctx) },
+		Pause:    func() time.Duration { return s.Pause() },
+		Progress: func() string { return fmt.Sprintf("%d blobs deleted", c.Counters().Garbage) },
 	}
 }
 

@@ -3,20 +3,25 @@ package pack
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
-	"github.com/hawserfs/hawser/internal/wait"
+	"github.com/hawserfs/hawser/internal/runner"
 )
 
 // Run calls Pass at an interval while Config.Lead reports true, until ctx ends. It logs failures.
 func (p *Packer) Run(ctx context.Context, every time.Duration) {
-	for wait.NextTick(ctx, every) {
-		if !p.cfg.Lead() {
-			continue
-		}
-		if err := p.Pass(ctx); err != nil && ctx.Err() == nil {
-			p.cfg.Logger.Warn("failed to pack; will retry", "err", err)
-		}
+	runner.New(p.cfg.Logger).Run(ctx, p.Job(every))
+}
+
+// Job returns what Run does as a job for a node's runner.
+func (p *Packer) Job(every time.Duration) runner.Job {
+	return runner.Job{
+		Name: "packing", Leads: p.cfg.Lead, Every: every, Step: p.Pass,
+		Progress: func() string {
+			c := p.Counters()
+			return fmt.Sprintf("%d blobs written, %d files waiting", c.Blobs, c.Waiting)
+		},
 	}
 }
 

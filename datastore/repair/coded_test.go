@@ -173,7 +173,7 @@ func TestCodedRescue(t *testing.T) {
 		r := w.runner()
 		r.cfg.Retry = time.Hour
 		w.lookUntil(r, func(s Status) bool { return s.Totals.Failed > 0 })
-		r.look(bg, true)
+		r.look(bg)
 		r.workers.Wait()
 		if w.set(1).State != ReadOnly || w.set(1).Members[1] != 2 {
 			t.Fatalf("%+v, %+v", w.set(1), r.Status())
@@ -202,7 +202,7 @@ func TestCodedComesBack(t *testing.T) {
 		r := w.runner()
 		w.lookUntil(r, func(s Status) bool { return len(s.Moves) > 0 })
 		w.store(3).Lost, w.store(3).Up = false, true
-		r.look(bg, true)
+		r.look(bg)
 		r.workers.Wait()
 		close(w.hang)
 		w.steps(r)

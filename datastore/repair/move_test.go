@@ -264,7 +264,7 @@ func (w *world) runner() *Runner {
 // steps lets a leader look and work until it has nothing to do, or dies.
 func (w *world) steps(r *Runner) {
 	for range 300 {
-		r.look(bg, true)
+		r.look(bg)
 		r.workers.Wait()
 		w.mu.Lock()
 		dead := w.dieAt > 0 && w.calls >= w.dieAt
@@ -292,7 +292,7 @@ const (
 func (w *world) lookUntil(r *Runner, cond func(Status) bool) {
 	w.t.Helper()
 	for range 1000 {
-		r.look(bg, true)
+		r.look(bg)
 		synctest.Wait()
 		if cond(r.Status()) {
 			return
@@ -419,7 +419,7 @@ func TestNoRightCopy(t *testing.T) {
 		r := w.runner()
 		r.cfg.Retry = time.Hour
 		w.lookUntil(r, func(s Status) bool { return s.Totals.Failed > 0 })
-		r.look(bg, true)
+		r.look(bg)
 		s := r.Status()
 		if len(s.Waits) != 1 || s.Waits[0].Why == "" || w.pulled != 9 || w.set(1).State != ReadOnly {
 			t.Fatalf("%+v, %d pulled, %+v", s, w.pulled, w.set(1))
@@ -456,7 +456,7 @@ func TestComesBack(t *testing.T) {
 			t.Fatalf("%+v", st)
 		}
 		w.store(3).Lost, w.store(3).Up = false, true
-		r.look(bg, true)
+		r.look(bg)
 		r.workers.Wait()
 		close(w.hang)
 		w.steps(r)
@@ -497,7 +497,7 @@ func TestFlapping(t *testing.T) {
 			w.store(3).Lost, w.store(3).Up = true, false
 			w.lookUntil(r, func(s Status) bool { return len(s.Moves) > 0 })
 			w.store(3).Lost, w.store(3).Up = false, true
-			r.look(bg, true)
+			r.look(bg)
 			r.workers.Wait()
 		}
 		close(w.hang)

@@ -3,6 +3,7 @@ package repair
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/event"
+	"github.com/hawserfs/hawser/internal/runner"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -131,36 +133,58 @@ func (r *Runner) others(Set) (ids []cluster.StoreID) {
 // Run plans and starts repairs at an interval and after each completed move, while lead reports
 // that this node leads the volume's group. It returns when ctx ends.
 func (r *Runner) Run(ctx context.Context, lead func() bool, every time.Duration) {
-	defer r.workers.Wait()
-	for {
-		if r.look(ctx, lead()) {
-			r.look(ctx, lead()) // the changed sets may allow moves
-		}
-		select {
-		case <-wait.Tick(every):
-		case <-r.wake:
-		case <-ctx.Done():
-			return
+	runner.New(r.cfg.Logger).Run(ctx, r.Job(lead, every))
+}
+
+// Job returns what Run does as a job for a node's runner.
+func (r *Runner) Job(lead func() bool, every time.Duration) runner.Job {
+	return runner.Job{
+		Name: "repair", Leads: lead, Every: every, Immediate: true, Wake: r.wake, End: r.resign, Close: r.workers.Wait, Report: r.report,
+		Step: func(ctx context.Context) error {
+			if r.look(ctx) && lead() {
+				r.look(ctx) // the changed sets may allow moves
+			}
+			return nil
+		},
+	}
+}
+
+// resign cancels the moves when this node stops leading.
+func (r *Runner) resign() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.leads = false
+	for _, m := range r.moves {
+		m.cancel()
+	}
+	r.forget()
+}
+
+// report implements runner.Job.Report.
+func (r *Runner) report() []runner.Status {
+	now := r.Status()
+	s := runner.Status{
+		Name: "repair", State: runner.Idle,
+		Progress: fmt.Sprintf("%d replica sets moved, %d moving, %d waiting", now.Totals.Done, len(now.Moves), len(now.Waits)),
+	}
+	for _, w := range now.Waits {
+		if w.Why != "" {
+			s.State, s.Error = runner.Retrying, w.Why
 		}
 	}
+	if len(now.Moves) > 0 {
+		s.State = runner.Running
+	}
+	return []runner.Status{s}
 }
 
 // look plans and starts the next steps. If it changed sets, it returns true and leaves the moves
 // to the next call.
-func (r *Runner) look(ctx context.Context, leads bool) (put bool) {
+func (r *Runner) look(ctx context.Context) (put bool) {
 	r.mu.Lock()
 	led := r.leads
-	r.leads = leads
-	if led && !leads {
-		for _, m := range r.moves {
-			m.cancel()
-		}
-		r.forget()
-	}
+	r.leads = true
 	r.mu.Unlock()
-	if !leads {
-		return false
-	}
 	if !led && r.cfg.Volume.Sync(ctx) != nil {
 		r.mu.Lock()
 		r.leads = false

@@ -2,6 +2,7 @@ package scrub
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"sync"
 	"time"
@@ -10,6 +11,8 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/event"
+	"github.com/hawserfs/hawser/internal/runner"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // RunConfig says how a store is scrubbed in the background.
@@ -50,7 +53,7 @@ type Runner struct {
 	queued  map[cluster.BlobKey]bool
 	dropped uint64 // doubts dropped because the queue was full
 	fault   error  // the error of the last step
-	wake    chan struct{}
+	wake    wait.Signal
 }
 
 // NewRunner returns a runner that resumes from the saved position.
@@ -64,7 +67,7 @@ func NewRunner(c RunConfig) *Runner {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	r := &Runner{cfg: c.Scrubber.cfg, RunConfig: c, queued: map[cluster.BlobKey]bool{}, wake: make(chan struct{}, 1)}
+	r := &Runner{cfg: c.Scrubber.cfg, RunConfig: c, queued: map[cluster.BlobKey]bool{}, wake: wait.NewSignal()}
 	var err error
 	if r.state, err = load(c.FS, c.Dir); err != nil {
 		// The only cost is that a new pass starts early.
@@ -88,10 +91,7 @@ func (r *Runner) Doubt(keys ...cluster.BlobKey) {
 		}
 	}
 	r.mu.Unlock()
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
+	r.wake.Notify()
 }
 
 // Step performs one step of an on-demand scrub, and then pauses to keep to the maximum rate. The
@@ -112,7 +112,7 @@ func (r *Runner) demand(ctx context.Context, do func() (Result, error)) (Result,
 	res, err := do()
 	r.noted(&res)
 	if err == nil {
-		pause(ctx, Wait(res.Bytes, r.Pace.Rate, time.Since(begun)), nil)
+		wait.Sleep(ctx, Wait(res.Bytes, r.Pace.Rate, time.Since(begun)))
 	}
 	return res, err
 }
@@ -157,24 +157,44 @@ func (r *Runner) Status() Status {
 func left(used, done uint64) uint64 { return used - min(used, done) }
 
 // Run scrubs until ctx ends.
-func (r *Runner) Run(ctx context.Context) {
-	defer r.keep(true)
-	retried := time.Now()
-	for ctx.Err() == nil {
-		now := time.Now()
-		switch {
-		case r.Failed():
-			pause(ctx, idlePause, nil)
-			r.settle(r.takeDoubts(MaxDoubts)) // a failed store cannot be repaired
-		case r.doubts(ctx):
-		case now.Sub(retried) >= r.Retry:
-			retried = now
-			r.retry(ctx)
-		default:
-			r.passOn(ctx, now)
-		}
-		r.keep(false)
+func (r *Runner) Run(ctx context.Context) { runner.New(r.Logger).Run(ctx, r.Job()) }
+
+// Job returns what Run does as a job for a node's runner.
+func (r *Runner) Job() runner.Job {
+	retried, pause := time.Now(), time.Duration(0)
+	return runner.Job{
+		Name: "scrub", Subject: func() string { return fmt.Sprint("store ", r.cfg.ID) }, Report: r.report,
+		Immediate: true, Exact: true, Wake: r.wake, Pause: func() time.Duration { return pause }, Close: func() { r.keep(true) },
+		Step: func(ctx context.Context) error {
+			now := time.Now()
+			switch pause = 0; {
+			case r.Failed():
+				r.settle(r.takeDoubts(MaxDoubts)) // a failed store cannot be repaired
+				pause = idlePause
+			case r.doubts(ctx):
+			case now.Sub(retried) >= r.Retry:
+				retried = now
+				r.retry(ctx)
+			default:
+				pause = r.passOn(ctx, now)
+			}
+			r.keep(false)
+			return nil
+		},
 	}
+}
+
+// report implements runner.Job.Report.
+func (r *Runner) report() []runner.Status {
+	now := r.Status()
+	s := runner.Status{Name: "scrub", State: runner.Idle, Error: now.Fault}
+	if now.Running {
+		s.State, s.Progress = runner.Running, fmt.Sprintf("%.0f%% of the pass", 100*now.Done)
+	}
+	if now.Fault != "" {
+		s.State = runner.Retrying
+	}
+	return []runner.Status{s}
 }
 
 // checkBatch is how many suspect copies are checked at a time.
@@ -255,8 +275,8 @@ const faultPause = 10 * time.Second
 // idlePause is how often an idle runner checks whether a pass is due.
 const idlePause = time.Minute
 
-// passOn takes the pass's next step, or waits for a pass to be due.
-func (r *Runner) passOn(ctx context.Context, now time.Time) {
+// passOn takes the pass's next step if one is due, and otherwise returns how long to wait.
+func (r *Runner) passOn(ctx context.Context, now time.Time) (pause time.Duration) {
 	r.mu.Lock()
 	if r.state.due(now, r.Pace.Every) {
 		r.state.begin(now)
@@ -265,12 +285,10 @@ func (r *Runner) passOn(ctx context.Context, now time.Time) {
 	running, after, began, done := r.state.running(), r.state.After, r.state.Began, r.state.Counts.Bytes
 	r.mu.Unlock()
 	if !running {
-		pause(ctx, min(idlePause, r.Retry, max(time.Millisecond, r.Pace.Every-now.Sub(began))), r.wake)
-		return
+		return min(idlePause, r.Retry, max(time.Millisecond, r.Pace.Every-now.Sub(began)))
 	}
-	if wait := r.next.Sub(now); wait > 0 {
-		pause(ctx, wait, r.wake)
-		return
+	if now.Before(r.next) {
+		return r.next.Sub(now)
 	}
 	r.turn.Lock()
 	res, err := r.Scrubber.Step(ctx, after)
@@ -297,6 +315,7 @@ func (r *Runner) passOn(ctx context.Context, now time.Time) {
 	default:
 		r.next = time.Now().Add(Wait(res.Bytes, r.Pace.RateAt(began, now, left(r.Used(), done)), took))
 	}
+	return 0
 }
 
 // keep saves a changed state, at most once per Save interval unless now is set.
@@ -312,19 +331,5 @@ func (r *Runner) keep(now bool) {
 	r.mu.Unlock()
 	if err := save(r.FS, r.Dir, &s); err != nil {
 		r.cfg.Logger.Warn("failed to save the scrub position", "store", uint32(r.cfg.ID), "err", err)
-	}
-}
-
-// pause waits for d, or until ctx ends or wake is signalled.
-func pause(ctx context.Context, d time.Duration, wake <-chan struct{}) {
-	if d <= 0 {
-		return
-	}
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	case <-wake:
 	}
 }

@@ -11,7 +11,7 @@ import (
 
 // HandleBackups registers the backup jobs, which may use the given directories.
 func (j *Jobs) HandleBackups(directories []string) {
-	cfg := j.durable.cfg
+	cfg := j.cfg
 	run := func(ctx context.Context, v *member.Volume, r *durable.Run) error {
 		writer, err := cfg.writer(ctx, v.Info.ID)
 		if err != nil {

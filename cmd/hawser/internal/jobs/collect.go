@@ -2,13 +2,11 @@ package jobs
 
 import (
 	"context"
-	"fmt"
 	"sync"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/runner"
 	"github.com/hawserfs/hawser/datastore/collect"
 	"github.com/hawserfs/hawser/vfs/adapter"
 )
@@ -27,14 +25,7 @@ func (cs *Collectors) run(ctx context.Context, v *member.Volume) {
 	cs.of.Store(v.Info.ID, c)
 	defer cs.of.Delete(v.Info.ID)
 	defer cfg.Data.Forget(v.Info.ID)
-	var s *collect.Schedule
-	cfg.runOn(ctx, v, runner.Job{
-		Name: "garbage collection", Leads: v.Group.IsLeader, Every: 5 * time.Second,
-		Begin:    func() { s = c.Schedule(collect.Pace{}) },
-		Step:     func(ctx context.Context) error { return s.Step(ctx) },
-		Pause:    func() time.Duration { return s.Pause() },
-		Progress: func() string { return fmt.Sprintf("%d blobs deleted", c.Counters().Garbage) },
-	})
+	cfg.runOn(ctx, v, c.Job(v.Group.IsLeader, collect.Pace{}))
 }
 
 // Counters returns the counters of a volume's collector, if the volume is open.

@@ -9,16 +9,18 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/importer"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/runner"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/datapath"
 	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/datastore/repair"
 	"github.com/hawserfs/hawser/datastore/scrub"
+	"github.com/hawserfs/hawser/internal/runner"
+	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/vfs"
 )
 
@@ -56,8 +58,8 @@ type Jobs struct {
 	Packers    *Packers
 	Recoders   *Recoders
 
-	cfg     *Config
-	durable durableJobs
+	cfg      *Config
+	handlers map[string]Handler // of job records, by type
 }
 
 // New returns the jobs without starting any. ctx must last until the node stops.
@@ -65,7 +67,7 @@ func New(ctx context.Context, c Config) *Jobs {
 	c.runner = runner.New(c.Logger)
 	return &Jobs{
 		cfg:        &c,
-		durable:    durableJobs{&c, map[string]Handler{importer.JobType: c.runImport}},
+		handlers:   map[string]Handler{importer.JobType: c.runImport},
 		Collectors: &Collectors{cfg: &c},
 		Repairs:    &Repairs{cfg: &c, runners: map[cluster.VolumeID]*repair.Runner{}},
 		Scrubs:     &Scrubs{cfg: &c, runners: map[cluster.StoreID]*scrub.Runner{}, doubts: make(chan placement.Problem, maxDoubts)},
@@ -76,7 +78,7 @@ func New(ctx context.Context, c Config) *Jobs {
 
 // StartVolume runs a volume's jobs in wg until ctx ends or the volume is purged.
 func (j *Jobs) StartVolume(ctx context.Context, wg *sync.WaitGroup, v *member.Volume) {
-	for _, run := range []func(context.Context, *member.Volume){j.Collectors.run, j.Repairs.run, j.Packers.run, j.Recoders.run, j.cfg.runSnapshots, j.durable.run} {
+	for _, run := range []func(context.Context, *member.Volume){j.Collectors.run, j.Repairs.run, j.Packers.run, j.Recoders.run, j.cfg.runSnapshots, j.runRecords} {
 		wg.Go(func() {
 			ctx, end := v.While(ctx)
 			defer end()
@@ -89,6 +91,18 @@ func (j *Jobs) StartVolume(ctx context.Context, wg *sync.WaitGroup, v *member.Vo
 func (cfg *Config) runOn(ctx context.Context, v *member.Volume, job runner.Job) {
 	job.Subject = v.Name
 	cfg.runner.Run(ctx, job)
+}
+
+// wakeOn notifies wake after each event of type E in a volume, and when its state is replaced.
+func wakeOn[E fsm.Event](v *member.Volume, wake wait.Signal) (cancel func()) {
+	return v.Machine.Listen(func(_ uint64, events []fsm.Event) {
+		for _, e := range events {
+			switch e.(type) {
+			case E, fsm.Restored:
+				wake.Notify()
+			}
+		}
+	})
 }
 
 // maintains reports whether this node packs and recodes a live volume. The volume's leader

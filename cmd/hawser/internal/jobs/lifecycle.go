@@ -24,7 +24,7 @@ const (
 
 // HandleLifecycle registers the job of lifecycle rules, and peer.ServiceDirtyFiles.
 func (j *Jobs) HandleLifecycle() {
-	cfg, limit := j.durable.cfg, pace.New(lifecycleRate)
+	cfg, limit := j.cfg, pace.New(lifecycleRate)
 	cfg.Peer.Handle(peer.ServiceDirtyFiles, cfg.serveDirtyFiles)
 	j.Handle(lifecycle.JobType, func(ctx context.Context, v *member.Volume, r *durable.Run) error {
 		return cfg.lifecycleWorker(v, limit).Run(ctx, r)
@@ -33,7 +33,7 @@ func (j *Jobs) HandleLifecycle() {
 
 // PreviewLifecycle returns what a rule would do now. It needs cluster.Level5.
 func (j *Jobs) PreviewLifecycle(ctx context.Context, v *member.Volume, spec lifecycle.Spec) ([]lifecycle.Entry, error) {
-	return j.durable.cfg.lifecycleWorker(v, pace.New(previewRate)).Preview(ctx, spec)
+	return j.cfg.lifecycleWorker(v, pace.New(previewRate)).Preview(ctx, spec)
 }
 
 func (cfg *Config) lifecycleWorker(v *member.Volume, limit *pace.Limit) lifecycle.Worker {

@@ -3,13 +3,11 @@ package jobs
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"sync"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/runner"
 	"github.com/hawserfs/hawser/datastore/pace"
 	"github.com/hawserfs/hawser/datastore/pack"
 	"github.com/hawserfs/hawser/datastore/placement"
@@ -42,13 +40,7 @@ func (ps *Packers) run(ctx context.Context, v *member.Volume) {
 	ps.mu.Lock()
 	ps.of[v.Info.ID] = p
 	ps.mu.Unlock()
-	cfg.runOn(ctx, v, runner.Job{
-		Name: "packing", Leads: p.leads, Every: cfg.Pack.Every, Step: p.Pass,
-		Progress: func() string {
-			c := p.Counters()
-			return fmt.Sprintf("%d blobs written, %d files waiting", c.Blobs, c.Waiting)
-		},
-	})
+	cfg.runOn(ctx, v, p.Job(cfg.Pack.Every))
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	delete(ps.of, v.Info.ID)

@@ -9,8 +9,8 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/runner"
 	"github.com/hawserfs/hawser/datastore/blob"
+	"github.com/hawserfs/hawser/internal/runner"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -41,9 +41,8 @@ const (
 func (j *Jobs) Purge(ctx context.Context, s *blob.Server) {
 	p := &purger{member: j.cfg.Member, server: s, log: j.cfg.Logger, clean: map[leftover]time.Time{}}
 	changed := wait.NewSignal()
-	changed.Notify()
 	defer p.member.OnVolumeRecord(func(cluster.VolumeID) { changed.Notify() })()
-	j.cfg.runner.Run(ctx, runner.Job{Name: "purge", Every: purgeEvery, Wake: changed, Step: p.pass})
+	j.cfg.runner.Run(ctx, runner.Job{Name: "purge", Every: purgeEvery, Immediate: true, Wake: changed, Step: p.pass})
 }
 
 // pass examines every store once.

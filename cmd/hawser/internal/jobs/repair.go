@@ -48,7 +48,7 @@ func (r *Repairs) run(ctx context.Context, v *member.Volume) {
 			break
 		}
 	}
-	x.Run(ctx, func() bool { return v.Group.IsLeader() && v.View().Formatted() }, time.Minute) // see Poll
+	cfg.runOn(ctx, v, x.Job(func() bool { return v.Group.IsLeader() && v.View().Formatted() }, time.Minute)) // see Poll
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.runners, v.Info.ID)

@@ -6,9 +6,8 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/review"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/runner"
 	"github.com/hawserfs/hawser/datastore/recode"
-	"github.com/hawserfs/hawser/internal/wait"
+	"github.com/hawserfs/hawser/internal/runner"
 )
 
 // reviewing is the job that keeps blobs at the classes of the files that share them.
@@ -19,8 +18,8 @@ func (x *recoder) reviewing(blobs *recode.Recoder) runner.Job {
 		return x.cfg.Member.Level() >= cluster.Level6 && (x.leads() || x.v.Group.IsLeader() && !x.Audited())
 	}
 	r := &review.Reviewer{Volume: x.v, Conform: blobs.Conform, Now: now, Proceed: leads}
-	job := runner.Job{
-		Name: "class review", Leads: leads, LeaderChanged: x.v.Group.Watch, Every: x.cfg.Recode.Every, Wake: wait.NewSignal(),
+	return runner.Job{
+		Name: "class review", Leads: leads, LeaderChanged: x.v.Group.Watch, Every: x.cfg.Recode.Every, Immediate: true,
 		Step: r.Pass,
 		Pause: func() time.Duration {
 			if !x.Audited() { // the volume is not formatted yet
@@ -30,6 +29,4 @@ func (x *recoder) reviewing(blobs *recode.Recoder) runner.Job {
 		},
 		Progress: func() string { return fmt.Sprintf("%d blobs rewritten", blobs.Counters().Blobs) },
 	}
-	job.Wake.Notify()
-	return job
 }

@@ -35,7 +35,7 @@ type Scrubs struct {
 // maxDoubts bounds the reports of reads that wait to be sent to other nodes.
 const maxDoubts = 1024
 
-// Add registers a local store. The caller runs the returned Runner.
+// Add registers a local store. The caller passes the returned Runner to Run.
 func (s *Scrubs) Add(id cluster.StoreID, st *segment.Store) *scrub.Runner {
 	r := s.newRunner(id, st)
 	s.mu.Lock()
@@ -43,6 +43,9 @@ func (s *Scrubs) Add(id cluster.StoreID, st *segment.Store) *scrub.Runner {
 	s.runners[id] = r
 	return r
 }
+
+// Run scrubs a store until ctx ends.
+func (s *Scrubs) Run(ctx context.Context, r *scrub.Runner) { s.cfg.runner.Run(ctx, r.Job()) }
 
 func (s *Scrubs) newRunner(id cluster.StoreID, st *segment.Store) *scrub.Runner {
 	return scrub.NewRunner(scrub.RunConfig{

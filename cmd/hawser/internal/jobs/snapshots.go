@@ -12,8 +12,8 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/runner"
 	"github.com/hawserfs/hawser/internal/event"
+	"github.com/hawserfs/hawser/internal/runner"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -27,17 +27,9 @@ const (
 // leaders at once are safe.
 func (cfg *Config) runSnapshots(ctx context.Context, v *member.Volume) {
 	wake := wait.NewSignal()
-	wake.Notify()
-	defer v.Machine.Listen(func(_ uint64, events []fsm.Event) {
-		for _, e := range events {
-			switch e.(type) {
-			case volume.EventSnapshots, fsm.Restored:
-				wake.Notify()
-			}
-		}
-	})()
+	defer wakeOn[volume.EventSnapshots](v, wake)()
 	cfg.runOn(ctx, v, runner.Job{
-		Name: "snapshot maintenance", Leads: v.Group.IsLeader, LeaderChanged: v.Group.Watch, Wake: wake, Every: schedulePoll,
+		Name: "snapshot maintenance", Leads: v.Group.IsLeader, LeaderChanged: v.Group.Watch, Wake: wake, Every: schedulePoll, Immediate: true,
 		Step: func(ctx context.Context) error {
 			progress, err := snapshotRound(ctx, v, cfg.Member.Level(), cfg.Logger)
 			if progress {

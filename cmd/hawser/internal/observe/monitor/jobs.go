@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/runner"
+	"github.com/hawserfs/hawser/internal/runner"
 )
 
 // Jobs lists the background jobs of all nodes.

@@ -61,7 +61,7 @@ func (n *Node) startStorage() {
 func (n *Node) startScrub(id cluster.StoreID, d disk.Disk) {
 	r := n.jobs.Scrubs.Add(id, d.Store)
 	d.ScrubbedBy(r)
-	n.wg.Go(func() { r.Run(n.ctx) })
+	n.wg.Go(func() { n.jobs.Scrubs.Run(n.ctx, r) })
 }
 
 // fileSystem implements jobs.Config.FS.

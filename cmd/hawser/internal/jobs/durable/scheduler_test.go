@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -14,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/runner"
 )
 
 // records applies every command twice, as after a lost reply.
@@ -84,12 +86,12 @@ func TestOutcomes(t *testing.T) {
 	}
 }
 
-func TestRunnerInterruptsAndResumes(t *testing.T) {
+func TestSchedulerInterruptsAndResumes(t *testing.T) {
 	r := newRecords(t)
 	var deposed atomic.Bool
 	started, stopped := make(chan *Run, 2), make(chan struct{}, 2)
-	runner := Runner{
-		Records: r, Listen: r.Listen, Leads: func() bool { return !deposed.Load() }, Logger: slog.New(slog.DiscardHandler),
+	s := Scheduler{
+		Records: r, Logger: slog.New(slog.DiscardHandler),
 		Handlers: map[string]Handler{"job": func(ctx context.Context, run *Run) error {
 			err := run.Save(ctx, append(run.Job().Cursor, 'x'), volume.JobProgress{})
 			started <- run
@@ -99,7 +101,9 @@ func TestRunnerInterruptsAndResumes(t *testing.T) {
 		}},
 	}
 	var wg sync.WaitGroup
-	wg.Go(func() { runner.Run(t.Context()) })
+	jobs, job := runner.New(s.Logger), s.Job(func() bool { return !deposed.Load() })
+	defer r.Listen(func(uint64, []fsm.Event) { job.Wake.Notify() })()
+	wg.Go(func() { jobs.Run(t.Context(), job) })
 	t.Cleanup(wg.Wait)
 	r.touch(t, "job")
 	first := <-started
@@ -108,6 +112,9 @@ func TestRunnerInterruptsAndResumes(t *testing.T) {
 	<-started
 	if err := first.Save(t.Context(), nil, volume.JobProgress{}); !errors.Is(err, cluster.ECONFLICT) {
 		t.Errorf("a superseded run saved: %v", err)
+	}
+	if list := jobs.List(); !slices.Equal(list, []runner.Status{{Name: "job ", State: runner.Running}}) {
+		t.Errorf("listed %+v", list)
 	}
 	deposed.Store(true)
 	r.touch(t, "other") // wakes the runner

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -90,6 +91,81 @@ func TestLeadership(t *testing.T) {
 		close(*watch.Load())
 		if synctest.Wait(); !ended.Load() {
 			t.Error("the job outlives its group")
+		}
+	})
+}
+
+func TestProblemsDoNotFormatProgress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := New(slog.New(slog.DiscardHandler))
+		go r.Run(t.Context(), Job{
+			Every: time.Second, Step: func(context.Context) error { return errors.New("fails") },
+			Progress: func() string { t.Error("the progress was formatted"); return "" },
+		})
+		if sleep(2 * problemAfter); len(r.Problems()) != 1 {
+			t.Errorf("got %v, want one problem", r.Problems())
+		}
+	})
+}
+
+func TestJobWithItsOwnTasks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var leads atomic.Bool
+		calls := make(chan string, 16)
+		note := func(call string) func() { return func() { calls <- call } }
+		want := func(when, want string) {
+			t.Helper()
+			sleep(time.Hour)
+			var got []string
+			for range len(calls) {
+				got = append(got, <-calls)
+			}
+			if strings.Join(got, " ") != want {
+				t.Errorf("%s: got the calls %q, want %q", when, got, want)
+			}
+		}
+		never := func() time.Duration { return Never }
+		ctx, stop := context.WithCancel(t.Context())
+		r, wake := New(slog.New(slog.DiscardHandler)), wait.NewSignal()
+		leads.Store(true)
+		go r.Run(ctx, Job{
+			Name: "records", Subject: func() string { return "main" }, Leads: leads.Load, Wake: wake, Every: time.Second, Immediate: true,
+			Begin: note("begin"), End: note("end"), Close: note("close"), Pause: never, Recheck: never,
+			Step:   func(context.Context) error { calls <- "step"; return nil },
+			Report: func() []Status { return []Status{{Name: "b", State: Done}, {Name: "a", State: Failed}} },
+		})
+		if synctest.Wait(); len(calls) != 2 {
+			t.Error("the first step was not immediate")
+		}
+		want("at first", "begin step")
+		leads.Store(false)
+		wake.Notify()
+		want("once deposed", "end")
+		if list := r.List(); len(list) != 0 {
+			t.Errorf("another node's job is listed: %+v", list)
+		}
+		leads.Store(true)
+		want("until it is woken", "")
+		if list := r.List(); !slices.Equal(list, []Status{{Name: "a", Subject: "main", State: Failed}, {Name: "b", Subject: "main", State: Done}}) {
+			t.Errorf("got %+v", list)
+		}
+		wake.Notify()
+		want("once woken", "begin step")
+		stop()
+		if want("once stopped", "end close"); len(r.List()) != 0 {
+			t.Errorf("a stopped job is listed: %+v", r.List())
+		}
+	})
+}
+
+func TestExactPauses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const pause = 170 * time.Millisecond
+		time.Sleep(time.Millisecond)
+		start, steps := time.Now(), make(chan time.Time, 1)
+		go New(slog.New(slog.DiscardHandler)).Run(t.Context(), Job{Every: pause, Exact: true, Step: func(context.Context) error { steps <- time.Now(); return nil }})
+		if got := (<-steps).Sub(start); got != pause {
+			t.Errorf("paused for %v", got)
 		}
 	})
 }

@@ -3,6 +3,10 @@
 // A job is a step that is repeated while this node is responsible for it. The runner wakes
 // it, backs off while it fails, logs the cause, and turns a lasting failure into a health
 // problem. `hawser jobs` lists its records.
+//
+// Some jobs consist of tasks that fail and are retried singly: the moves of a repair, the
+// copies of a scrub, and a volume's job records. Such a job's step returns no error. The job
+// keeps the failures of its tasks, and shows them through Job.Report.
 package runner
 
 import (
@@ -10,6 +14,7 @@ import (
 	"context"
 	"log/slog"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -32,28 +37,42 @@ const (
 	maxError = 500
 )
 
+// Never is a pause that only Wake or LeaderChanged ends.
+const Never = time.Duration(math.MaxInt64)
+
 // A Job describes background work. Only Name, Every and Step are required.
 type Job struct {
 	Name string
 	// Subject returns the current name of the volume or store that the job works on.
 	Subject func() string
 	// Leads reports whether this node is responsible for the job. If it is nil, every node is.
+	// It may be called during a step.
 	Leads func() bool
 	// LeaderChanged returns a channel that is closed when Leads may have changed. It
 	// returns the same closed channel again once the job can never run again.
 	LeaderChanged func() <-chan struct{}
-	// Begin is called before the first step each time that this node becomes responsible.
-	Begin func()
+	// Begin is called before the first step each time that this node becomes responsible, and
+	// End after the last one. Close is called last of all, before Run returns.
+	Begin, End, Close func()
 	// Every is the pause before each step, and between checks of Leads.
 	Every time.Duration
+	// Immediate omits the pause before the very first step.
+	Immediate bool
+	// Exact is for a job whose pauses limit its rate. Other pauses are rounded as by wait.Tick.
+	Exact bool
 	// Wake ends a pause early.
 	Wake wait.Signal
 	// Step does the work that is due. It is never called concurrently.
 	Step func(context.Context) error
-	// Pause, if set, replaces Every after a step.
+	// Pause, if set, replaces Every after a step. It may return Never.
 	Pause func() time.Duration
+	// Recheck, if set, replaces Every while another node is responsible. It may return Never.
+	Recheck func() time.Duration
 	// Progress describes what the job has done. It may be called during a step.
 	Progress func() string
+	// Report, if set, returns the lines that List shows instead of the runner's own record.
+	// List fills in their Subject. It may be called during a step.
+	Report func() []Status
 }
 
 // A State says what a job is doing.
@@ -84,7 +103,7 @@ type Status struct {
 type Runner struct {
 	log  *slog.Logger
 	mu   sync.Mutex
-	jobs map[*Job]Status // those for which this node is responsible
+	jobs map[*Job]Status
 }
 
 // New returns a runner without jobs.
@@ -93,7 +112,8 @@ func New(log *slog.Logger) *Runner { return &Runner{log: log, jobs: map[*Job]Sta
 // Run runs a job until ctx ends.
 func (r *Runner) Run(ctx context.Context, j Job) {
 	a := activity{Runner: r, job: &j}
-	defer a.resign()
+	a.publish(Idle)
+	defer a.close()
 	var closed <-chan struct{}
 	for first := true; ; first = false {
 		// Watch before Leads is checked, so that no change is missed.
@@ -104,13 +124,15 @@ func (r *Runner) Run(ctx context.Context, j Job) {
 			}
 		}
 		pause := j.Every
-		if !a.leads() {
-			a.resign()
-		} else if a.begin(); !first {
+		if !j.leads() {
+			if a.resign(); j.Recheck != nil {
+				pause = j.Recheck()
+			}
+		} else if a.begin(); !first || j.Immediate {
 			pause = a.step(ctx)
 		}
 		select {
-		case <-wait.Tick(pause):
+		case <-j.after(pause):
 		case <-j.Wake:
 		case <-changed:
 			closed = changed
@@ -122,29 +144,48 @@ func (r *Runner) Run(ctx context.Context, j Job) {
 	}
 }
 
+func (j *Job) leads() bool { return j.Leads == nil || j.Leads() }
+
+// after returns the timer of a pause.
+func (j *Job) after(pause time.Duration) <-chan time.Time {
+	switch {
+	case pause == Never:
+		return nil
+	case j.Exact:
+		return time.After(pause)
+	}
+	return wait.Tick(pause)
+}
+
 // An activity is the state of one call of Run.
 type activity struct {
 	*Runner
 	job    *Job
-	status Status // its State is empty while another node is responsible
+	begun  bool // Begin was called, and End has not been since
+	status Status
 	warned time.Time
 }
 
-func (a *activity) leads() bool { return a.job.Leads == nil || a.job.Leads() }
-
 func (a *activity) begin() {
-	if a.status.State != "" {
-		return
-	}
-	if a.job.Begin != nil {
+	if !a.begun && a.job.Begin != nil {
 		a.job.Begin()
 	}
-	a.publish(Idle)
+	a.begun = true
 }
 
 // resign forgets the job's failures, which are now for the next responsible node to report.
 func (a *activity) resign() {
-	a.status = Status{}
+	if a.begun && a.job.End != nil {
+		a.job.End()
+	}
+	a.begun, a.status = false, Status{}
+	a.publish(Idle)
+}
+
+func (a *activity) close() {
+	if a.resign(); a.job.Close != nil {
+		a.job.Close()
+	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	delete(a.jobs, a.job)
@@ -165,7 +206,7 @@ func (a *activity) step(ctx context.Context) time.Duration {
 	if a.job.Pause != nil {
 		pause = a.job.Pause()
 	}
-	if err == nil || ctx.Err() != nil || !a.leads() {
+	if err == nil || ctx.Err() != nil || !a.job.leads() {
 		a.status = Status{}
 		a.publish(Idle)
 		return pause
@@ -186,30 +227,47 @@ func (a *activity) step(ctx context.Context) time.Duration {
 
 // List returns the jobs for which this node is responsible, sorted by subject and name.
 func (r *Runner) List() []Status {
-	r.mu.Lock()
-	jobs := maps.Clone(r.jobs)
-	r.mu.Unlock()
-	list := make([]Status, 0, len(jobs))
-	for j, s := range jobs {
-		s.Name, s.Subject, s.Progress = j.Name, optional(j.Subject), optional(j.Progress)
-		list = append(list, s)
+	list := []Status{}
+	for j, own := range r.records() {
+		if !j.leads() {
+			continue
+		}
+		own.Name, own.Progress = j.Name, optional(j.Progress)
+		lines := []Status{own}
+		if j.Report != nil {
+			lines = j.Report()
+		}
+		for _, s := range lines {
+			s.Subject = optional(j.Subject)
+			list = append(list, s)
+		}
 	}
 	slices.SortFunc(list, func(a, b Status) int { return cmp.Or(cmp.Compare(a.Subject, b.Subject), cmp.Compare(a.Name, b.Name)) })
 	return list
 }
 
-// Problems describes the jobs that keep failing.
+// Problems describes the jobs that keep failing, sorted by subject. It is cheap while none does.
 func (r *Runner) Problems() (list problem.List) {
-	for _, s := range r.List() {
+	for j, s := range r.records() {
 		if s.Failures > 1 && time.Since(s.FailingSince) >= problemAfter {
-			name := s.Name
-			if s.Subject != "" {
-				name += " of " + s.Subject
+			name, subject := j.Name, optional(j.Subject)
+			if subject != "" {
+				name += " of " + subject
 			}
-			list.Add(problem.JobFailing, s.Subject, "%s has been failing since %s: %s", name, s.FailingSince.UTC().Format(time.RFC3339), s.Error)
+			list.Add(problem.JobFailing, subject, "%s has been failing since %s: %s", name, s.FailingSince.UTC().Format(time.RFC3339), s.Error)
 		}
 	}
+	slices.SortFunc(list, func(a, b problem.Problem) int {
+		return cmp.Or(cmp.Compare(a.Subject, b.Subject), cmp.Compare(a.Text, b.Text))
+	})
 	return list
+}
+
+// records returns a copy of the records, so that no job is called under the lock.
+func (r *Runner) records() map[*Job]Status {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return maps.Clone(r.jobs)
 }
 
 // optional returns the result of f, or "" if f is nil.

@@ -156,7 +156,7 @@ func (c *compound) takeLock(l *state.Lock, want vfs.Lock, wait bool) (state.Stat
 			c.p.log.Warn("failed to release a lock of a removed client", "client", c.client.Owner, "err", err)
 		}
 		if want.State != nil {
-			c.dropState(c.cur, want.State.Other, false)
+			c.dropState(c.cur, want.State.Other)
 		}
 	}
 	return sid, st

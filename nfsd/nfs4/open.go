@@ -269,7 +269,7 @@ func (c *compound) findOrCreate(a *openArgs) (o foundFile, st proto.Status) {
 		st = c.mayAccess(made.File, a.access)
 	}
 	if st != proto.OK && a.recorded {
-		c.dropState(made.File, a.other, a.deny != 0)
+		c.dropState(made.File, a.other)
 	}
 	return foundFile{file: made.File, attr: made.Attr, change: made.Dir, set: a.attrs.done(made.Set)}, st
 }
@@ -355,9 +355,9 @@ func (c *compound) yieldFile(f vfs.File, access, deny uint32) bool {
 
 // dropState deletes the record of a state. It only logs a failure, because the client could do
 // nothing about it, and the record is deleted with the client at the latest.
-func (c *compound) dropState(f vfs.File, other vfs.StateID, wait bool) {
+func (c *compound) dropState(f vfs.File, other vfs.StateID) {
 	c.plain()
-	if err := c.fs.DropState(&c.req, f, other, wait); err != nil {
+	if err := c.fs.DropState(&c.req, f, other, true); err != nil {
 		c.p.log.Warn("failed to delete the record of a rejected or closed open", "client", c.client.Owner, "err", err)
 	}
 }
@@ -391,10 +391,10 @@ func (c *compound) hold(a *openArgs, f vfs.File) (state.Stateid, proto.Status) {
 		c.fs.Close(f) // the open failed, or already holds the file
 	}
 	if st != proto.OK && args.Recorded {
-		c.dropState(f, args.Other, a.deny != 0)
+		c.dropState(f, args.Other)
 	}
 	for _, id := range o.Drop {
-		c.dropState(f, id, a.deny != 0)
+		c.dropState(f, id)
 	}
 	return o.Stateid, st
 }
@@ -460,7 +460,7 @@ func (c *compound) tryHold(a *state.OpenArgs) (o state.Opened, st proto.Status) 
 func (c *compound) undo(a *state.OpenArgs, record vfs.State) {
 	had, ok := c.p.state.Undo(c.client, a.Owner, a.File, record)
 	if !ok {
-		c.dropState(a.File, record.Other, record.Deny != 0)
+		c.dropState(a.File, record.Other)
 		return
 	}
 	c.plain()

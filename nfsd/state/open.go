@@ -415,7 +415,9 @@ func (m *Manager) PlanClose(c *Client, sid Stateid, f vfs.File) (ch Change, st p
 		names = append(slices.Delete(names, i, i+1), sid.Other)
 	}
 	ch.Drop = append(ch.Drop, names...)
-	ch.Wait = o.deny != 0
+	// The next front-end could not tell a closed file from an idle one, so a deletion that a crash
+	// loses would block seals and lifecycle rules for as long as the client exists.
+	ch.Wait = len(names) > 0
 	return ch, proto.OK
 }
 

@@ -106,6 +106,16 @@ func (v View) Clients(id cluster.IdentityID) []ClientRecord {
 	return records
 }
 
+// Client returns the record of a client, whichever identity serves it.
+func (v View) Client(client uint64) (ClientRecord, bool) {
+	for _, id := range v.Identities() {
+		if value, _ := v.Get(nil, clientKey(id.ID, client)); len(value) > 0 {
+			return ClientRecord{ID: client, Record: value[1:]}, true
+		}
+	}
+	return ClientRecord{}, false
+}
+
 // HasClients reports whether an identity has client records.
 func (v View) HasClients(id cluster.IdentityID) bool { return v.ClientCount(id) > 0 }
 

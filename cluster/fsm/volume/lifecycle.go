@@ -146,7 +146,8 @@ func applyReclaimUnit(tx *fsm.Tx, _ *fsm.Envelope, c *ReclaimUnit, dst []byte) (
 // remove deletes an entry, depth first, until the budget is spent.
 func (c *ReclaimUnit) remove(tx *fsm.Tx, parent cluster.Ino, name string, depth int, budget *int) cluster.Errno {
 	v, n := View{Reader: tx}, childInode(tx, parent, name)
-	if depth > MaxUnitDepth || n.Type != cluster.TypeDirectory && (lastWritten(&n.Attr) > c.Written || v.hasWriter(n.Ino)) {
+	_, open := v.writerOf(n.Ino)
+	if depth > MaxUnitDepth || n.Type != cluster.TypeDirectory && (lastWritten(&n.Attr) > c.Written || open) {
 		return cluster.ENOTEMPTY
 	}
 	if n.Entries > 0 {

@@ -77,6 +77,18 @@ func awaitWriters(tx *fsm.Tx, ino cluster.Ino) (busy bool) {
 	return busy
 }
 
+// AwaitedClient returns a client that has a seal's Obstacle open for writing, if there is one.
+func (v View) AwaitedClient(s *Seal) (client uint64, ok bool) {
+	if s.Obstacle == "" || len(s.walk) == 0 {
+		return 0, false
+	}
+	e, ok := v.Lookup(s.walk[len(s.walk)-1].dir, path.Base(s.Obstacle))
+	if !ok {
+		return 0, false
+	}
+	return v.writerOf(e.Ino)
+}
+
 // mark adds n to the seal. Its change attribute stays, so clients keep their caches.
 func (s *Seal) mark(tx *fsm.Tx, n *inode, name string) {
 	n.Seal = s.ID

@@ -26,6 +26,8 @@ type Unit struct {
 	Open     bool // a file is open for writing, delegated or locked exclusively
 	Sealed   bool // wholly or in part
 	TooLarge bool // the other fields cover only a part
+
+	OpenBy uint64 // if Open, the client that has the first such file
 }
 
 func (u *Unit) idle() bool { return !u.Open && !u.Sealed && !u.TooLarge }
@@ -61,7 +63,12 @@ func (w *unitWalk) add(ino cluster.Ino, path string, depth int) {
 		w.visit(path, &a)
 	}
 	if a.Type != cluster.TypeDirectory {
-		u.Open = u.Open || w.view.hasWriter(ino)
+		if u.Open {
+			return
+		}
+		if client, open := w.view.writerOf(ino); open {
+			u.Open, u.OpenBy = true, client
+		}
 		return
 	}
 	entries := w.view.firstEntries(ino, MaxUnitInodes-u.Inodes+1)
@@ -75,16 +82,19 @@ func (w *unitWalk) add(ino cluster.Ino, path string, depth int) {
 // lastWritten confines the modification time, which clients can set, to the inode's life.
 func lastWritten(a *cluster.Attr) cluster.Time { return max(a.Btime, min(a.Mtime, a.Ctime)) }
 
-func (v View) hasWriter(ino cluster.Ino) (found bool) {
+// writerOf returns a client that has a file open for writing, delegated or locked exclusively.
+func (v View) writerOf(ino cluster.Ino) (client uint64, found bool) {
 	v.States(ino, func(s *State) bool {
-		found = s.excludesSeal()
+		client, found = s.Client, s.excludesSeal()
 		return !found
 	})
-	v.Locks(ino, func(l *LockInfo) bool {
-		found = found || l.Exclusive
-		return !found
-	})
-	return found
+	if !found {
+		v.Locks(ino, func(l *LockInfo) bool {
+			client, found = l.Client, l.Exclusive
+			return !found
+		})
+	}
+	return client, found
 }
 
 func (v View) firstEntries(dir cluster.Ino, n int) (entries []Dirent) {

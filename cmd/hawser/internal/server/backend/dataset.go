@@ -16,6 +16,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/importer"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/clientname"
 	"github.com/hawserfs/hawser/internal/bytename"
 )
 
@@ -31,7 +32,7 @@ func (svc *datasetService) Dataset(ctx context.Context, name string) (api.Datase
 	if err != nil {
 		return api.Dataset{}, err
 	}
-	return describeDataset(name, v.View(), &a), nil
+	return svc.describeDataset(name, v.View(), &a), nil
 }
 
 // Datasets lists the directories of a volume that are the root of a seal or of an import,
@@ -49,18 +50,18 @@ func (svc *datasetService) Datasets(ctx context.Context, name string) ([]api.Dat
 	list := []api.Dataset{}
 	for ino, dir := range view.DirPaths(roots) {
 		if a, ok := view.Inode(ino); ok && a.Type == cluster.TypeDirectory {
-			list = append(list, describeDataset("/"+v.Name()+dir, view, &a))
+			list = append(list, svc.describeDataset("/"+v.Name()+dir, view, &a))
 		}
 	}
 	slices.SortFunc(list, func(a, b api.Dataset) int { return cmp.Compare(a.Path, b.Path) })
 	return list, nil
 }
 
-func describeDataset(name string, v volume.View, a *cluster.Attr) api.Dataset {
+func (svc *datasetService) describeDataset(name string, v volume.View, a *cluster.Attr) api.Dataset {
 	d := api.Dataset{Path: name, State: api.DatasetWritable}
 	imported := describeImport(v, a.Ino) // first, so that a finished import shows its seal
 	if s, ok := sealOf(v, a); ok {
-		d = describeSeal(name, v, &s)
+		d = svc.describeSeal(name, v, &s)
 	}
 	d.Import = imported
 	return d
@@ -189,7 +190,7 @@ func exposures(ctx context.Context, v *member.Volume, s *volume.Seal) []lifecycl
 	return lifecycle.Exposures(ctx, v, s.ID, time.Now())
 }
 
-func describeSeal(name string, v volume.View, s *volume.Seal) api.Dataset {
+func (svc *datasetService) describeSeal(name string, v volume.View, s *volume.Seal) api.Dataset {
 	d := api.Dataset{
 		Path: name, State: api.DatasetSealing, ID: s.ID, Root: bytename.Escape(s.Path), Since: time.Unix(0, int64(s.Since)),
 		Files: s.Files, Directories: s.Dirs, Bytes: s.Bytes,
@@ -197,8 +198,8 @@ func describeSeal(name string, v volume.View, s *volume.Seal) api.Dataset {
 	obstacle := path.Join(s.Path, s.Obstacle)
 	switch s.State {
 	case volume.SealMarking:
-		if s.Obstacle != "" {
-			d.Reason = fmt.Sprintf("waiting for a writer to close %q", obstacle)
+		if client, ok := v.AwaitedClient(s); ok {
+			d.Reason = fmt.Sprintf("waiting for %s to close %q", clientname.Of(svc.member, client), obstacle)
 		}
 	case volume.SealFlushing:
 		d.Reason, d.Unconfirmed = "waiting for nodes to flush buffered writes", v.Unconfirmed(s)

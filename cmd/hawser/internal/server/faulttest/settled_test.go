@@ -212,8 +212,11 @@ func (w *world) deleteEverything() {
 // removed files are no longer kept for the clients of a crashed node, and data that a rule has
 // left to the default remote_after is due. The new leaders also search for what crashes have left.
 func (w *world) skipHour() {
-	for _, m := range w.machines {
-		w.unmountFrom(m)
+	for m, nfs := range w.sessions { // their leases would expire
+		if nfs != nil {
+			w.must(nfs.Close(w.ctx()))
+		}
+		delete(w.sessions, m)
 	}
 	w.run(2 * time.Second) // the running nodes release the files
 	for _, m := range w.machines {

@@ -179,19 +179,9 @@ func (w *world) disturb() {
 	if w.rng.IntN(4) == 0 {
 		victim = w.pick(w.machines)
 	}
-	w.unmountFrom(victim)
 	[]func(){victim.kill, victim.powerOff}[w.rng.IntN(2)]()
 	w.runUpTo(4 * time.Second) // the others may or may not replace it meanwhile
 	victim.start()
-}
-
-// unmountFrom precedes the crash of a node. A crash can lose a batch of closes, and
-// those files would then count as open for as long as the client exists.
-func (w *world) unmountFrom(m *machine) {
-	if nfs := w.sessions[m]; nfs != nil {
-		w.must(nfs.Close(w.ctx()))
-		delete(w.sessions, m)
-	}
 }
 
 func (w *world) newName(prefix string) string {

@@ -1,0 +1,24 @@
+// Package clientname names NFS clients in messages for administrators.
+package clientname
+
+import (
+	"fmt"
+
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/nfsd/state"
+)
+
+// Of returns a client's id, as `hawser locks break` takes it. It adds the name and address of an
+// NFSv4 client if the node has its record.
+func Of(node *member.Node, client uint64) string {
+	text := fmt.Sprintf("client %016x", client)
+	r, err := node.Registry()
+	if err != nil {
+		return text
+	}
+	if record, ok := r.Client(client); ok {
+		name, address := state.Describe(record)
+		text += fmt.Sprintf(" (%.100q at %s)", name, address)
+	}
+	return text
+}

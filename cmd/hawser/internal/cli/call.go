@@ -104,14 +104,17 @@ func (c *call) announce(err error, format string, args ...any) error {
 	return err
 }
 
+// pollBackoff spaces the requests that follow a background job.
+var pollBackoff = wait.Backoff{First: 50 * time.Millisecond, Max: time.Second}
+
 // await follows a background job. While pending returns true, it pauses and calls refresh,
 // each time with a new timeout. It calls showProgress only for a job that takes over a second.
 func (c *call) await(pending func() bool, showProgress func(), refresh func(context.Context) error) error {
-	for pause := 50 * time.Millisecond; pending(); pause = min(2*pause, time.Second) {
-		if pause == time.Second {
+	for backoff := pollBackoff; pending(); {
+		if backoff.AtMax() {
 			showProgress()
 		}
-		wait.Sleep(c.cmd.Context(), pause) // if it is interrupted, the request fails
+		backoff.Sleep(c.cmd.Context()) // if it is interrupted, the request fails
 		if err := c.bounded(refresh); err != nil {
 			return err
 		}

@@ -12,7 +12,6 @@ import (
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
-	"github.com/hawserfs/hawser/internal/wait"
 )
 
 func datasetSeal() *cobra.Command {
@@ -98,9 +97,9 @@ func datasetChange(cmd *cobra.Command, pending, goal api.DatasetState, begin fun
 // awaitDataset shows progress until the state of d changes.
 func awaitDataset(c *call, d *api.Dataset) (err error) {
 	state, progress, ctx := d.State, progressLog{w: c.errOut}, c.cmd.Context()
-	for pause := 50 * time.Millisecond; err == nil && d.State == state; pause = min(2*pause, time.Second) {
+	for backoff := pollBackoff; err == nil && d.State == state; {
 		progress.show(datasetLine(*d))
-		if !wait.Sleep(ctx, pause) {
+		if !backoff.Sleep(ctx) {
 			return ctx.Err()
 		}
 		err = c.bounded(refreshDataset(c, d))

@@ -18,6 +18,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs"
 	"github.com/hawserfs/hawser/datastore/scrub"
+	"github.com/hawserfs/hawser/internal/treewalk"
 	"github.com/hawserfs/hawser/vfs/adapter"
 )
 
@@ -244,28 +245,13 @@ type keyBatch struct {
 }
 
 // walk visits a file, or every file below a directory.
-func (w *pathScrub) walk(ctx context.Context, a cluster.Attr) error {
-	dirs := []cluster.Ino{}
-	visit := func(a cluster.Attr) {
-		switch a.Type {
-		case cluster.TypeDirectory:
-			dirs = append(dirs, a.Ino)
-		case cluster.TypeRegular:
-			w.file(a.Ino)
+func (w *pathScrub) walk(ctx context.Context, root cluster.Attr) error {
+	return treewalk.Walk(ctx, w.view.ReadDir, treewalk.Entry{Ino: root.Ino, Type: root.Type}, treewalk.Rules{}, func(n *treewalk.Node) error {
+		if a, exists := w.view.Inode(n.Ino); exists && a.Type == cluster.TypeRegular {
+			w.file(n.Ino)
 		}
-	}
-	visit(a)
-	for len(dirs) > 0 && ctx.Err() == nil {
-		dir := dirs[len(dirs)-1]
-		dirs = dirs[:len(dirs)-1]
-		w.view.ReadDir(dir, 0, func(e *volume.Dirent) bool {
-			if a, ok := w.view.Inode(e.Ino); ok {
-				visit(a)
-			}
-			return ctx.Err() == nil
-		})
-	}
-	return ctx.Err()
+		return nil
+	})
 }
 
 func (w *pathScrub) file(ino cluster.Ino) {

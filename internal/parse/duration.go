@@ -90,3 +90,15 @@ func FormatDuration(d time.Duration) string {
 	}
 	return s
 }
+
+// FormatAge writes d in the largest of days, hours and minutes that is exact: 90m where
+// FormatDuration writes 1h30m. Lifecycle rules and classes have always shown their ages so,
+// also in JSON.
+func FormatAge(d time.Duration) string {
+	for i, unit := range []time.Duration{24 * time.Hour, time.Hour, time.Minute} {
+		if d%unit == 0 {
+			return fmt.Sprintf("%d%c", d/unit, "dhm"[i])
+		}
+	}
+	return d.String()
+}

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/hawserfs/hawser/internal/fault"
+	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 )
 
@@ -31,7 +31,7 @@ type Ports struct {
 	cfg     Config
 	mapper  *oncrpc.Server // nil unless this process is the portmapper
 	growth  *rate.Limiter
-	notices fault.Table
+	notices problem.Faults
 	ctx     context.Context // ends with Close
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup

@@ -45,10 +45,8 @@ func (a RemoteAfter) String() string {
 	if a == 0 {
 		return "default"
 	}
-	for i, unit := range []RemoteAfter{24 * 3600, 3600, 60} {
-		if a%unit == 0 {
-			return fmt.Sprintf("%d%c", a/unit, "dhm"[i])
-		}
+	if a%60 == 0 {
+		return parse.FormatAge(time.Duration(a) * time.Second)
 	}
 	return fmt.Sprintf("%ds", a)
 }

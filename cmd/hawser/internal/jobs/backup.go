@@ -3,7 +3,6 @@ package jobs
 import (
 	"context"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
@@ -19,10 +18,8 @@ func (j *Jobs) HandleBackups(directories []string) {
 		}
 		return backup.Worker{
 			Volume: v, Writer: writer, Logger: cfg.Logger, Level: cfg.Member.Level(),
-			Stores: backup.Stores{Node: cfg.Member.Self(), Cluster: cfg.Member.Obituary().Cluster, Remote: cfg.Remotes.OpenForJob, Directories: directories},
-			ReadBlob: func(ctx context.Context, id cluster.BlobID, off uint32, dst []byte) error {
-				return cfg.blobs().Read(ctx, v.View(), v.Info.ID, id, off, dst)
-			},
+			Stores:   backup.Stores{Node: cfg.Member.Self(), Cluster: cfg.Member.Obituary().Cluster, Remote: cfg.Remotes.OpenForJob, Directories: directories},
+			ReadBlob: cfg.blobsOf(v),
 		}.Run(ctx, r)
 	}
 	for _, jobType := range backup.Types {

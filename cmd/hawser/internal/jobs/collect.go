@@ -2,7 +2,6 @@ package jobs
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -14,7 +13,7 @@ import (
 // Collectors runs garbage collection for the volumes that this node leads.
 type Collectors struct {
 	cfg *Config
-	of  sync.Map // cluster.VolumeID -> *collect.Collector
+	of  active[cluster.VolumeID, collect.Collector]
 }
 
 func (cs *Collectors) run(ctx context.Context, v *member.Volume) {
@@ -22,19 +21,17 @@ func (cs *Collectors) run(ctx context.Context, v *member.Volume) {
 	c := collect.New(collect.Config{
 		Group: v.Info.ID, Volume: CollectVolume(v), Stores: cfg.Data, Delay: max(cfg.FreeDelay, time.Nanosecond), Logger: cfg.Logger,
 	})
-	cs.of.Store(v.Info.ID, c)
-	defer cs.of.Delete(v.Info.ID)
+	defer cs.of.add(v.Info.ID, c)()
 	defer cfg.Data.Forget(v.Info.ID)
 	cfg.runOn(ctx, v, c.Job(v.Group.IsLeader, collect.Pace{}))
 }
 
 // Counters returns the counters of a volume's collector, if the volume is open.
 func (cs *Collectors) Counters(id cluster.VolumeID) (collect.Counters, bool) {
-	c, ok := cs.of.Load(id)
-	if !ok {
-		return collect.Counters{}, false
+	if c := cs.of.get(id); c != nil {
+		return c.Counters(), true
 	}
-	return c.(*collect.Collector).Counters(), true
+	return collect.Counters{}, false
 }
 
 // CollectVolume adapts a volume for the garbage collector.

@@ -17,7 +17,6 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/datapath"
 	"github.com/hawserfs/hawser/datastore/placement"
-	"github.com/hawserfs/hawser/datastore/repair"
 	"github.com/hawserfs/hawser/datastore/scrub"
 	"github.com/hawserfs/hawser/internal/runner"
 	"github.com/hawserfs/hawser/internal/wait"
@@ -69,10 +68,10 @@ func New(ctx context.Context, c Config) *Jobs {
 		cfg:        &c,
 		handlers:   map[string]Handler{importer.JobType: c.runImport},
 		Collectors: &Collectors{cfg: &c},
-		Repairs:    &Repairs{cfg: &c, runners: map[cluster.VolumeID]*repair.Runner{}},
-		Scrubs:     &Scrubs{cfg: &c, runners: map[cluster.StoreID]*scrub.Runner{}, doubts: make(chan placement.Problem, maxDoubts)},
-		Packers:    &Packers{cfg: &c, of: map[cluster.VolumeID]*packer{}},
-		Recoders:   &Recoders{cfg: &c, ctx: ctx, of: map[cluster.VolumeID]*recoder{}},
+		Repairs:    &Repairs{cfg: &c},
+		Scrubs:     &Scrubs{cfg: &c, doubts: make(chan placement.Problem, maxDoubts)},
+		Packers:    &Packers{cfg: &c},
+		Recoders:   &Recoders{cfg: &c, ctx: ctx},
 	}
 }
 

@@ -41,9 +41,7 @@ func (cfg *Config) lifecycleWorker(v *member.Volume, limit *pace.Limit) lifecycl
 		Volume: v, Open: cfg.Remotes.OpenForJob, Wait: limit.Wait, Now: time.Now, Logger: cfg.Logger,
 		Dirty:    func(ctx context.Context) (map[cluster.Ino]bool, error) { return cfg.dirtyFiles(ctx, v) },
 		Imported: cfg.importedPrefixes,
-		ReadBlob: func(ctx context.Context, id cluster.BlobID, off uint32, dst []byte) error {
-			return cfg.blobs().Read(ctx, v.View(), v.Info.ID, id, off, dst)
-		},
+		ReadBlob: cfg.blobsOf(v),
 	}
 }
 

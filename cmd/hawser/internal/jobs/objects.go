@@ -10,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/internal/objstore"
 	"github.com/hawserfs/hawser/internal/runner"
 	"github.com/hawserfs/hawser/internal/wait"
@@ -38,6 +39,13 @@ func (s listingSchedule) done(first time.Duration) listingSchedule {
 // blobs returns the reader for background jobs.
 func (cfg *Config) blobs() tier.Reader {
 	return tier.Reader{Local: cfg.Data.Placement, Open: cfg.Remotes.OpenForJob, Report: cfg.Remotes.Report}
+}
+
+// blobsOf is blobs for one volume.
+func (cfg *Config) blobsOf(v *member.Volume) backup.BlobReader {
+	return func(ctx context.Context, id cluster.BlobID, off uint32, dst []byte) error {
+		return cfg.blobs().Read(ctx, v.View(), v.Info.ID, id, off, dst)
+	}
 }
 
 func (cfg *Config) tierPrefix(id cluster.VolumeID) tier.Prefix {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"sync"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member"
@@ -18,8 +17,7 @@ import (
 // Packers runs packing for the volumes that this node maintains.
 type Packers struct {
 	cfg *Config
-	mu  sync.Mutex
-	of  map[cluster.VolumeID]*packer
+	of  active[cluster.VolumeID, packer]
 }
 
 // packer packs one volume.
@@ -37,20 +35,13 @@ func (ps *Packers) run(ctx context.Context, v *member.Volume) {
 		Volume: packing.View{View: v.View()}, Mover: ps.Mover(v), After: cfg.Pack.After, Lead: p.leads,
 		Wait: pace.New(cfg.Pack.Rate).Wait, Logger: cfg.Logger.With("volume", v.Name()),
 	})
-	ps.mu.Lock()
-	ps.of[v.Info.ID] = p
-	ps.mu.Unlock()
+	defer ps.of.add(v.Info.ID, p)()
 	cfg.runOn(ctx, v, p.Job(cfg.Pack.Every))
-	ps.mu.Lock()
-	defer ps.mu.Unlock()
-	delete(ps.of, v.Info.ID)
 }
 
 // Status returns what the packers of this node have done.
 func (ps *Packers) Status() (out []PackStatus) {
-	ps.mu.Lock()
-	defer ps.mu.Unlock()
-	for _, p := range ps.of {
+	for _, p := range ps.of.all() {
 		if c := p.Counters(); p.leads() || c.Blobs > 0 {
 			out = append(out, PackStatus{Volume: p.v.Name(), Counters: c})
 		}

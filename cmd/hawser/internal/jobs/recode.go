@@ -36,8 +36,7 @@ const reportEvery = 2 * time.Second
 type Recoders struct {
 	cfg *Config
 	ctx context.Context // lasts until the node stops
-	mu  sync.Mutex
-	of  map[cluster.VolumeID]*recoder
+	of  active[cluster.VolumeID, recoder]
 }
 
 // recoder recodes one volume.
@@ -74,14 +73,7 @@ func (rs *Recoders) run(ctx context.Context, v *member.Volume) {
 	}
 	c.Tier, c.NoSpace = x.tier, func(class cluster.Class) bool { return cfg.Data.NoSpace(v.Info.ID, class) }
 	x.cold, x.walks = recode.New(c), recode.New(c)
-	rs.mu.Lock()
-	rs.of[v.Info.ID] = x
-	rs.mu.Unlock()
-	defer func() {
-		rs.mu.Lock()
-		defer rs.mu.Unlock()
-		delete(rs.of, v.Info.ID)
-	}()
+	defer rs.of.add(v.Info.ID, x)()
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for _, job := range []runner.Job{x.offloading(), x.coding(), x.converting(), x.reviewing(recode.New(c)), cfg.objectCollection(v)} {
@@ -91,9 +83,7 @@ func (rs *Recoders) run(ctx context.Context, v *member.Volume) {
 
 // Status returns what the recoders of this node have done.
 func (rs *Recoders) Status() (out []RecodeStatus) {
-	rs.mu.Lock()
-	defer rs.mu.Unlock()
-	for _, x := range rs.of {
+	for _, x := range rs.of.all() {
 		c, w := x.cold.Counters(), x.walks.Counters()
 		c.Blobs, c.Bytes, c.Gone, c.Kept, c.Errors = c.Blobs+w.Blobs, c.Bytes+w.Bytes, c.Gone+w.Gone, c.Kept+w.Kept, c.Errors+w.Errors
 		c.Blobs, c.Bytes = c.Blobs+x.tier.Moved.Load(), c.Bytes+x.tier.Bytes.Load()

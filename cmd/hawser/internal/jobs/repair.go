@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -21,8 +20,7 @@ import (
 // others.
 type Repairs struct {
 	cfg     *Config
-	mu      sync.Mutex
-	runners map[cluster.VolumeID]*repair.Runner
+	runners active[cluster.VolumeID, repair.Runner]
 }
 
 // repairEvery is the interval between repair plans.
@@ -39,9 +37,7 @@ func (r *Repairs) run(ctx context.Context, v *member.Volume) {
 		Minimums: func() []cluster.Replication { return v.View().Minimums() },
 		Parallel: cfg.RepairParallel, Logger: cfg.Logger.With("volume", v.Name()),
 	})
-	r.mu.Lock()
-	r.runners[v.Info.ID] = x
-	r.mu.Unlock()
+	defer r.runners.add(v.Info.ID, x)()
 	// Creating a volume waits for the first plan, so start it right after the format.
 	for range 100 {
 		if v.View().Formatted() || !wait.Sleep(ctx, 10*time.Millisecond) {
@@ -49,9 +45,6 @@ func (r *Repairs) run(ctx context.Context, v *member.Volume) {
 		}
 	}
 	cfg.runOn(ctx, v, x.Job(func() bool { return v.Group.IsLeader() && v.View().Formatted() }, time.Minute)) // see Poll
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	delete(r.runners, v.Info.ID)
 }
 
 // Poll wakes the runners that have work, until ctx ends. It reads the stores once for all.
@@ -68,11 +61,7 @@ func (r *Repairs) Poll(ctx context.Context) {
 }
 
 // Runner returns the runner of a volume, or nil if the volume is not open.
-func (r *Repairs) Runner(id cluster.VolumeID) *repair.Runner {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.runners[id]
-}
+func (r *Repairs) Runner(id cluster.VolumeID) *repair.Runner { return r.runners.get(id) }
 
 // Volumes returns the volumes for replication checks; none while the stores are unknown.
 func (r *Repairs) Volumes() (list []replication.Volume) {

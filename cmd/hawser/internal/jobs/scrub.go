@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -24,12 +23,9 @@ import (
 // Scrubs runs scrub on the local stores, and reports bad copies that reads find to the
 // nodes that hold them.
 type Scrubs struct {
-	cfg *Config
-
-	mu      sync.Mutex
-	runners map[cluster.StoreID]*scrub.Runner
-
-	doubts chan placement.Problem
+	cfg     *Config
+	runners active[cluster.StoreID, scrub.Runner]
+	doubts  chan placement.Problem
 }
 
 // maxDoubts bounds the reports of reads that wait to be sent to other nodes.
@@ -37,18 +33,7 @@ const maxDoubts = 1024
 
 // Add registers a local store. The caller passes the returned Runner to Run.
 func (s *Scrubs) Add(id cluster.StoreID, st *segment.Store) *scrub.Runner {
-	r := s.newRunner(id, st)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.runners[id] = r
-	return r
-}
-
-// Run scrubs a store until ctx ends.
-func (s *Scrubs) Run(ctx context.Context, r *scrub.Runner) { s.cfg.runner.Run(ctx, r.Job()) }
-
-func (s *Scrubs) newRunner(id cluster.StoreID, st *segment.Store) *scrub.Runner {
-	return scrub.NewRunner(scrub.RunConfig{
+	r := scrub.NewRunner(scrub.RunConfig{
 		Scrubber: scrub.New(scrub.Config{ID: id, Store: scrub.OnStore(st), Catalog: catalog{s}, Source: scrubSource{s.cfg, catalog{s}}, Logger: s.cfg.Logger}),
 		Pace:     s.cfg.Scrub,
 		FS:       vfs.Default, Dir: st.Dir(),
@@ -56,22 +41,18 @@ func (s *Scrubs) newRunner(id cluster.StoreID, st *segment.Store) *scrub.Runner 
 		Failed: func() bool { return st.Failed() != nil },
 		Logger: s.cfg.Logger,
 	})
+	s.runners.add(id, r) // a store is served until the node stops
+	return r
 }
 
-func (s *Scrubs) runner(id cluster.StoreID) *scrub.Runner {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.runners[id]
-}
+// Run scrubs a store until ctx ends.
+func (s *Scrubs) Run(ctx context.Context, r *scrub.Runner) { s.cfg.runner.Run(ctx, r.Job()) }
 
 // Status returns the scrub status of each local store.
 func (s *Scrubs) Status() []scrub.Status {
-	s.mu.Lock()
-	runners := maps.Clone(s.runners)
-	s.mu.Unlock()
 	out := []scrub.Status{}
-	for _, id := range slices.Sorted(maps.Keys(runners)) {
-		out = append(out, runners[id].Status())
+	for _, r := range s.runners.all() {
+		out = append(out, r.Status())
 	}
 	return out
 }
@@ -95,7 +76,7 @@ func (s *Scrubs) Problems() (out problem.List) {
 // report is dropped and the next scrub pass finds the copy.
 func (s *Scrubs) Report(p placement.Problem) {
 	s.cfg.Logger.Warn("failed to read a copy; used another", "volume", uint32(p.Group), "blob", p.Blob, "store", uint32(p.Store), "err", p.Err)
-	if r := s.runner(p.Store); r != nil {
+	if r := s.runners.get(p.Store); r != nil {
 		r.Doubt(keyOf(p))
 		return
 	}
@@ -193,15 +174,12 @@ func (s scrubSource) from(ctx context.Context, id cluster.StoreID, w scrub.Want)
 	}
 	memory := bufpool.Get(checksum.Size(len(buf.Bytes)))
 	sums := checksum.Sums(memory.B[:0]).Append(buf.Bytes)
+	release := func() { memory.Release(); buf.Release() }
 	if sums.Whole(len(buf.Bytes)) != w.CRC {
-		memory.Release()
-		buf.Release()
+		release()
 		return scrub.Fetched{}, cluster.ECORRUPT.Errorf("its copy does not match the recorded checksum")
 	}
-	return scrub.Fetched{Data: buf.Bytes, Sums: sums, Release: func() {
-		memory.Release()
-		buf.Release()
-	}}, nil
+	return scrub.Fetched{Data: buf.Bytes, Sums: sums, Release: release}, nil
 }
 
 // shard rebuilds a shard from the others and verifies them against the blob's record.

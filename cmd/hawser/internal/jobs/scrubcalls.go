@@ -59,7 +59,7 @@ func (s *Scrubs) do(ctx context.Context, q ScrubRequest) (a ScrubReply, err erro
 		a.Catalog, err = catalog{s}.answer(ctx, q.Query)
 		return a, err
 	}
-	r := s.runner(q.Store)
+	r := s.runners.get(q.Store)
 	if r == nil {
 		return a, cluster.EDISK
 	}
@@ -84,7 +84,7 @@ func (s *Scrubs) do(ctx context.Context, q ScrubRequest) (a ScrubReply, err erro
 
 // Ask sends a request to the node that has a store.
 func (s *Scrubs) Ask(ctx context.Context, id cluster.StoreID, q ScrubRequest, timeout time.Duration) (ScrubReply, error) {
-	if s.runner(id) != nil {
+	if s.runners.get(id) != nil {
 		return s.do(ctx, q)
 	}
 	addr, up := s.cfg.Member.Addr(id)

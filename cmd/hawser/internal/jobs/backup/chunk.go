@@ -93,22 +93,10 @@ func (c *chunkSide) load(ctx context.Context, read BlobReader, want func(i int) 
 	return nil
 }
 
-// fill reads the file from off on into dst, which holds zeros.
+// fill reads the file from off on into dst. It retries if the data has moved.
 func (c *chunkSide) fill(ctx context.Context, read BlobReader, off uint64, dst []byte) (err error) {
 	for range readAttempts {
-		var inBlobs []volume.Extent
-		c.view.Extents(c.attr.Ino, off, off+uint64(len(dst)), func(e *volume.Extent) bool {
-			if copy(dst[e.Off-off:], e.Bytes); e.Blob != 0 {
-				inBlobs = append(inBlobs, *e)
-			}
-			return true
-		})
-		for _, e := range inBlobs {
-			if err = read(ctx, e.Blob, e.BlobOff, dst[e.Off-off:][:e.Len]); err != nil {
-				break
-			}
-		}
-		if !errors.Is(err, cluster.ENOBLOB) {
+		if err = read.ReadFile(ctx, c.view, c.attr.Ino, off, dst); !errors.Is(err, cluster.ENOBLOB) {
 			break
 		}
 	}

@@ -111,6 +111,26 @@ type Volume interface {
 // A BlobReader fills dst from an offset of a blob. ENOBLOB can mean that the data has moved.
 type BlobReader func(ctx context.Context, id cluster.BlobID, off uint32, dst []byte) error
 
+// ReadFile fills dst from an offset of a file. Holes read as zeros.
+func (read BlobReader) ReadFile(ctx context.Context, v volume.View, ino cluster.Ino, off uint64, dst []byte) error {
+	clear(dst)
+	var inBlobs []volume.Extent // read afterwards, so that no iterator stays open during a transfer
+	v.Extents(ino, off, off+uint64(len(dst)), func(e *volume.Extent) bool {
+		if e.Blob == 0 {
+			copy(dst[e.Off-off:], e.Bytes)
+		} else {
+			inBlobs = append(inBlobs, *e)
+		}
+		return true
+	})
+	for _, e := range inBlobs {
+		if err := read(ctx, e.Blob, e.BlobOff, dst[e.Off-off:][:e.Len]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // A Writer stores a volume's data. See vfs.Job.
 type Writer interface {
 	PutData(ctx context.Context, class cluster.Class, ino cluster.Ino, off uint64, data [][]byte) (volume.NewBlob, error)

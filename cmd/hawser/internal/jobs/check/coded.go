@@ -3,6 +3,7 @@ package check
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"golang.org/x/sync/errgroup"
 
@@ -22,19 +23,10 @@ func (c *Checker) coded(ctx context.Context, v Volume) error {
 		if set.Code.IsZero() {
 			continue
 		}
-		for after, more := cluster.BlobID(0), true; more && ctx.Err() == nil; {
-			var ids []cluster.BlobID
-			v.At.SetBlobs(set.ID, after, func(id cluster.BlobID) bool {
-				ids = append(ids, id)
-				return len(ids) < walkPage
-			})
-			if more = len(ids) == walkPage; more {
-				after = ids[walkPage-1]
-			}
-			for _, id := range ids {
-				if b, ok := v.At.StoredBlob(id); ok && ctx.Err() == nil {
-					g.Go(func() error { return c.codedBlob(ctx, v, &set, &b) })
-				}
+		blobs := newExpected(v.At, []volume.ReplicaSet{set})
+		for id, _, more := blobs.next(); more && ctx.Err() == nil; id, _, more = blobs.next() {
+			if b, ok := v.At.StoredBlob(id); ok {
+				g.Go(func() error { return c.codedBlob(ctx, v, &set, &b) })
 			}
 		}
 	}
@@ -89,8 +81,7 @@ func (c *Checker) codedBlob(ctx context.Context, v Volume, set *volume.ReplicaSe
 	case have < k:
 		return nil // the result depends on unreachable stores
 	}
-	all := make([][]byte, len(shards))
-	copy(all, shards)
+	all := slices.Clone(shards)
 	if have < len(shards) {
 		if err := erasure.Reconstruct(code, shards, missing); err != nil {
 			complain("failed to decode its shards: %v", err)

@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 
-	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/objstore"
 )
 
@@ -72,7 +70,7 @@ func (c *copier) verify(ctx context.Context, o *object) error {
 // read fills dst from the scanned version of a file. It bypasses the caches.
 func (c *copier) read(ctx context.Context, o *object, dst []byte, off int64) (err error) {
 	for range readAttempts {
-		if err = c.readExtents(ctx, o.ino, dst, uint64(off)); err == nil {
+		if err = c.ReadBlob.ReadFile(ctx, c.view, o.ino, uint64(off), dst); err == nil {
 			break
 		}
 	}
@@ -80,23 +78,4 @@ func (c *copier) read(ctx context.Context, o *object, dst []byte, off int64) (er
 		return errChanged
 	}
 	return err
-}
-
-func (c *copier) readExtents(ctx context.Context, ino cluster.Ino, dst []byte, off uint64) error {
-	clear(dst)
-	var inBlobs []volume.Extent
-	c.view.Extents(ino, off, off+uint64(len(dst)), func(e *volume.Extent) bool {
-		if e.Blob == 0 {
-			copy(dst[e.Off-off:], e.Bytes)
-		} else {
-			inBlobs = append(inBlobs, *e)
-		}
-		return true
-	})
-	for _, e := range inBlobs {
-		if err := c.ReadBlob(ctx, e.Blob, e.BlobOff, dst[e.Off-off:e.End()-off]); err != nil {
-			return err
-		}
-	}
-	return nil
 }

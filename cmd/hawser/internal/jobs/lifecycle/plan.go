@@ -9,6 +9,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/parse"
 )
 
 // An Entry is a unit, and what its rule does with it now.
@@ -87,9 +88,9 @@ func (r *ranking) retention(u *unit) (expired bool, reason string) {
 		}
 		return false, "newer entries are smaller and may be incomplete"
 	case time.Duration(r.now-u.tree.Written) < r.DeleteAfter:
-		return false, "younger than " + formatAge(r.DeleteAfter)
+		return false, "younger than " + parse.FormatAge(r.DeleteAfter)
 	case r.Keep == 0:
-		return true, "older than " + formatAge(r.DeleteAfter)
+		return true, "older than " + parse.FormatAge(r.DeleteAfter)
 	}
 	return true, fmt.Sprintf("not among the newest %d", r.Keep)
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/parse"
 )
 
 const (
@@ -64,7 +65,7 @@ func (r *Rule) Check(dir string) error {
 	}
 	for _, d := range []time.Duration{r.Settle, r.DeleteAfter, r.CodeAfter, r.DiskAfter, r.RemoteAfter} {
 		if d != 0 && (d < time.Second || d > maxAge) {
-			return fmt.Errorf("the duration %v is not between 1s and %s", d, formatAge(maxAge))
+			return fmt.Errorf("the duration %v is not between 1s and %s", d, parse.FormatAge(maxAge))
 		}
 	}
 	switch _, err := path.Match(r.Match, ""); {

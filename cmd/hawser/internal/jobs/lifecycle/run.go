@@ -13,6 +13,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
 	"github.com/hawserfs/hawser/internal/objstore"
 )
@@ -34,7 +35,7 @@ type Worker struct {
 	Open  func(cluster.RemoteID) (objstore.Store, error)
 	// Imported returns the prefixes of a remote that datasets were imported from. It may be nil.
 	Imported func(cluster.RemoteID) []string
-	ReadBlob func(ctx context.Context, id cluster.BlobID, off uint32, dst []byte) error
+	ReadBlob backup.BlobReader
 	Wait     func(ctx context.Context, inodes int) error // the rate limit
 	Now      func() time.Time
 	Logger   *slog.Logger

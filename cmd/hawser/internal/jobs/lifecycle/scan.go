@@ -10,6 +10,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/parse"
 )
 
 const (
@@ -158,7 +159,7 @@ func (p *pass) obstacle(u *unit) string {
 func (r *Rule) unfinished(u *unit, now cluster.Time) string {
 	switch {
 	case time.Duration(now-u.changed) < r.settle():
-		return "changed in the last " + formatAge(r.settle())
+		return "changed in the last " + parse.FormatAge(r.settle())
 	case r.Marker != "" && !slices.Contains(u.markers, r.Marker):
 		return "has no " + r.Marker
 	case u.Bytes == 0 && r.Keep > 0:

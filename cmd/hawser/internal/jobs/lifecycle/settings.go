@@ -63,7 +63,7 @@ func setting[T comparable](key, help string, field *T, read func(string) (T, err
 }
 
 func age(key, help string, field *time.Duration) Setting {
-	return setting(key, help, field, parse.Duration, formatAge)
+	return setting(key, help, field, parse.Duration, parse.FormatAge)
 }
 
 func toggle(key, help string, field *bool) Setting {
@@ -82,13 +82,4 @@ func text(key, help string, field *string) Setting {
 	}, strings.Clone)
 	s.Text = true
 	return s
-}
-
-func formatAge(d time.Duration) string {
-	for i, unit := range []time.Duration{24 * time.Hour, time.Hour, time.Minute} {
-		if d%unit == 0 {
-			return fmt.Sprintf("%d%c", d/unit, "dhm"[i])
-		}
-	}
-	return d.String()
 }

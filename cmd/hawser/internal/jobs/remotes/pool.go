@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/pace"
 	"github.com/hawserfs/hawser/internal/objstore"
 	"github.com/hawserfs/hawser/internal/objstore/s3"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // minRequestCost is the least that a request counts against a rate limit, in bytes.
@@ -53,7 +54,7 @@ type Pool struct {
 
 	registry func() (registry.View, error)
 	log      *slog.Logger
-	failed   chan struct{} // wakes Run
+	failed   wait.Signal // wakes Run
 
 	mu        sync.Mutex
 	clients   map[cluster.RemoteID]*client
@@ -72,7 +73,7 @@ type client struct {
 // NewPool returns a pool of the remotes in the local replica of the registry.
 func NewPool(view func() (registry.View, error), log *slog.Logger) *Pool {
 	return &Pool{
-		registry: view, log: log, failed: make(chan struct{}, 1),
+		registry: view, log: log, failed: wait.NewSignal(),
 		clients: map[cluster.RemoteID]*client{}, trackers: map[cluster.RemoteID]*tracker{}, peers: map[cluster.NodeID]report{},
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/internal/objstore"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 const (
@@ -39,7 +40,7 @@ type place struct {
 // A tracker records the outcomes of one remote's requests. It keeps the kinds apart,
 // because a server can fail reads while it answers listings.
 type tracker struct {
-	wake chan<- struct{}
+	wake wait.Signal
 
 	mu       sync.Mutex
 	counters map[objstore.Op]Counters
@@ -48,7 +49,7 @@ type tracker struct {
 	data     failure
 }
 
-func newTracker(wake chan<- struct{}) *tracker {
+func newTracker(wake wait.Signal) *tracker {
 	return &tracker{wake: wake, counters: map[objstore.Op]Counters{}, failures: map[objstore.Op]failure{}, reads: map[place]failure{}}
 }
 
@@ -62,7 +63,7 @@ func (t *tracker) observe(op objstore.Op, bytes int64, err error) {
 	if isRequestFault(err) {
 		c.Errors++
 		t.failures[op] = failure{err, time.Now(), t.failures[op].count + 1}
-		t.notify()
+		t.wake.Notify()
 	} else if op == objstore.OpList && t.failures[op].count > 0 {
 		clear(t.failures) // the probe had failed too, so the whole server is back
 		clear(t.reads)
@@ -87,7 +88,7 @@ func (t *tracker) observeRead(at place, err error) {
 		maps.DeleteFunc(t.reads, func(_ place, f failure) bool { return time.Since(f.at) >= requestFaultAge })
 		if count := t.reads[at].count; count > 0 || len(t.reads) < maxFailedReads {
 			t.reads[at] = failure{err, time.Now(), count + 1}
-			t.notify()
+			t.wake.Notify()
 		}
 	}
 }
@@ -96,14 +97,7 @@ func (t *tracker) reportData(err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.data = failure{err: err, at: time.Now()}
-	t.notify()
-}
-
-func (t *tracker) notify() {
-	select {
-	case t.wake <- struct{}{}:
-	default:
-	}
+	t.wake.Notify()
 }
 
 func (t *tracker) reset() {

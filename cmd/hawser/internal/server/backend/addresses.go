@@ -14,7 +14,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/failover"
 	"github.com/hawserfs/hawser/conf"
-	"github.com/hawserfs/hawser/internal/fault"
+	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -24,7 +24,7 @@ type addressService struct {
 	conf      conf.Addresses
 	servesNFS bool // this node has the nfs role
 	frontEnd  func() *failover.FrontEnd
-	faults    *fault.Table
+	faults    *problem.Faults
 	log       *slog.Logger
 }
 

@@ -18,7 +18,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/hook"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/exports"
-	"github.com/hawserfs/hawser/internal/fault"
+	"github.com/hawserfs/hawser/internal/problem"
 )
 
 // Config holds the components of the node that a Backend administers.
@@ -33,7 +33,7 @@ type Config struct {
 	Remotes *remotes.Pool
 	Caches  *warm.Service
 	Exports *exports.Service
-	Faults  *fault.Table
+	Faults  *problem.Faults
 	Hook    *hook.Runner
 	// FrontEnd returns the running front-end, or nil if there is none.
 	FrontEnd func() *failover.FrontEnd

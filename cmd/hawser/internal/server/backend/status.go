@@ -10,7 +10,6 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/disk"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/failover"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/hook"
-	"github.com/hawserfs/hawser/internal/fault"
 	"github.com/hawserfs/hawser/internal/problem"
 )
 
@@ -19,7 +18,7 @@ type statusService struct {
 	version   string
 	servesNFS bool // this node has the nfs role
 	member    *member.Node
-	faults    *fault.Table
+	faults    *problem.Faults
 	jobs      *jobs.Jobs
 	remotes   *remotes.Pool
 	disks     *disk.Service

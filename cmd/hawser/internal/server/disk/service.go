@@ -16,7 +16,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/datastore/blob"
-	"github.com/hawserfs/hawser/internal/fault"
 	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/internal/wait"
 )
@@ -85,7 +84,7 @@ func (d *Service) Reports() []member.StoreReport {
 // Run serves each store once the cluster has assigned its id, marks it with the cluster's
 // id, and calls onServe. A store that another node also has is a copied directory and is
 // not served.
-func (d *Service) Run(ctx context.Context, self cluster.NodeID, m *member.Node, f *fault.Table, onServe func(cluster.StoreID, Disk)) {
+func (d *Service) Run(ctx context.Context, self cluster.NodeID, m *member.Node, f *problem.Faults, onServe func(cluster.StoreID, Disk)) {
 	for first := true; ctx.Err() == nil; {
 		if first && !d.opening() {
 			first = false
@@ -133,7 +132,7 @@ func (d *Service) decide(ctx context.Context, self cluster.NodeID, m *member.Nod
 }
 
 // serve serves a store, and reports whether it is served.
-func (d *Service) serve(s Disk, self cluster.NodeID, m *member.Node, f *fault.Table, onServe func(cluster.StoreID, Disk)) bool {
+func (d *Service) serve(s Disk, self cluster.NodeID, m *member.Node, f *problem.Faults, onServe func(cluster.StoreID, Disk)) bool {
 	r, err := m.Registry()
 	if err != nil {
 		return false

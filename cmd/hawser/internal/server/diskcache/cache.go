@@ -19,7 +19,7 @@ import (
 
 	"github.com/hawserfs/hawser/internal/cacheindex"
 	"github.com/hawserfs/hawser/internal/event"
-	"github.com/hawserfs/hawser/internal/fault"
+	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/vfs/blobcache"
 )
 
@@ -40,7 +40,7 @@ type Config struct {
 	Dir         string
 	Size        int64 // bytes on disk
 	IndexMemory int64 // bytes
-	Faults      *fault.Table
+	Faults      *problem.Faults
 	Logger      *slog.Logger
 }
 

@@ -16,7 +16,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/cacheindex"
-	"github.com/hawserfs/hawser/internal/fault"
+	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/vfs/blobcache"
 )
 
@@ -59,7 +59,7 @@ func (d *faultyDisk) write(r cacheindex.Range, p []byte) error {
 func (d *faultyDisk) nearlyFull() bool { return d.full.Load() }
 
 func open(t *testing.T, dir, clusterID string, blobs int64) rig {
-	c := New(Config{Dir: dir, Size: blobs * blobCost, IndexMemory: 200 * entryMemory, Faults: &fault.Table{}, Logger: slog.New(slog.DiscardHandler)})
+	c := New(Config{Dir: dir, Size: blobs * blobCost, IndexMemory: 200 * entryMemory, Faults: &problem.Faults{}, Logger: slog.New(slog.DiscardHandler)})
 	r := rig{c, t, &faultyDisk{files: newFiles(dir, clusterID)}}
 	c.start(r.disk)
 	t.Cleanup(c.Close)

@@ -8,7 +8,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/address"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/hook"
-	"github.com/hawserfs/hawser/internal/fault"
+	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/nfsd"
 	"github.com/hawserfs/hawser/nfsd/nfs4"
 	"github.com/hawserfs/hawser/vfs"
@@ -33,6 +33,6 @@ type Config struct {
 	Hook *hook.Runner
 	// Watchdog receives the addresses to remove if the process dies.
 	Watchdog func(held []netip.Prefix)
-	Faults   *fault.Table
+	Faults   *problem.Faults
 	Logger   *slog.Logger
 }

@@ -34,7 +34,7 @@ import (
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/exports"
-	"github.com/hawserfs/hawser/internal/fault"
+	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/nfsd"
 	"github.com/hawserfs/hawser/nfsd/nfs4"
@@ -56,7 +56,7 @@ type Node struct {
 
 	lock    *os.File           // locks the data directory
 	beside  *watchdog.Sentinel // may be nil
-	faults  fault.Table
+	faults  problem.Faults
 	events  *eventlog.Log
 	monitor *monitor.Monitor
 	peer    *peer.Endpoint

@@ -1,21 +1,20 @@
-// Package fault records the current failures of a node's components for its status.
-package fault
+package problem
 
 import (
 	"slices"
-	"strings"
 	"sync"
 )
 
-// Table holds at most one fault per component. The zero value is ready for concurrent use.
-type Table struct {
+// Faults records the current failures of a node's components for its status, at most one for
+// each. The zero value is ready for concurrent use.
+type Faults struct {
 	mu      sync.Mutex
 	reasons map[string]string // by component
 }
 
 // Set records a component's fault, or clears it if reason is empty. It reports whether
 // that changed the table.
-func (f *Table) Set(component, reason string) (changed bool) {
+func (f *Faults) Set(component, reason string) (changed bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.reasons[component] == reason {
@@ -33,13 +32,13 @@ func (f *Table) Set(component, reason string) (changed bool) {
 }
 
 // List returns the faults as sorted "component: reason" lines.
-func (f *Table) List() []string {
+func (f *Faults) List() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var out []string
 	for component, reason := range f.reasons {
 		out = append(out, component+": "+reason)
 	}
-	slices.SortFunc(out, strings.Compare)
+	slices.Sort(out)
 	return out
 }

@@ -28,9 +28,7 @@ func (c *Config) derive() {
 	}
 	c.Node.Disks, c.Node.Classes = splitDisks(c.Node.Disks)
 	c.Listen.Advertise = cmp.Or(c.Listen.Advertise, c.Listen.Peer)
-	if c.Listen.Admin == "" {
-		c.Listen.Admin = filepath.Join(c.Node.Data, "admin.sock")
-	}
+	c.Listen.Admin = cmp.Or(c.Listen.Admin, filepath.Join(c.Node.Data, "admin.sock"))
 }
 
 // diskClasses are the suffixes allowed after @ in node.disks.

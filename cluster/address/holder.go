@@ -1,6 +1,7 @@
 package address
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -89,21 +90,15 @@ const maxTickled = 65536
 // New returns a Holder in the network namespace of the calling thread. It
 // fails where the process may not change addresses.
 func New(cfg Config) (*Holder, error) {
-	if cfg.Lifetime == 0 {
-		cfg.Lifetime = 3 * time.Second
-	}
-	if cfg.Renew == 0 {
-		cfg.Renew = time.Second
-	}
+	cfg.Lifetime = cmp.Or(cfg.Lifetime, 3*time.Second)
+	cfg.Renew = cmp.Or(cfg.Renew, time.Second)
 	if cfg.Valid == nil {
 		cfg.Valid = func(netip.Addr) bool { return true }
 	}
 	if cfg.Lapsed == nil {
 		cfg.Lapsed = func(netip.Prefix) {}
 	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	k := cfg.kernel
 	if cfg.Device != nil {
 		k = deviceKernel{cfg.Device}

@@ -94,9 +94,7 @@ func (s *state) release() {
 // of an index at or above the last Flush. The error wraps ECORRUPT if the stored state is
 // corrupt.
 func Open(o Options) (*Machine, error) {
-	if o.FS == nil {
-		o.FS = vfs.Default
-	}
+	o.FS = cmp.Or(o.FS, vfs.Default)
 	o.FS = orderedFS{o.FS}
 	if o.Cache == nil {
 		o.Cache = NewCache(o.CacheBytes)

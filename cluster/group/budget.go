@@ -1,6 +1,7 @@
 package group
 
 import (
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -91,11 +92,7 @@ func (b *LogBudget) wakeLocked() {
 // shareLocked returns the size to which the larger logs must shrink so that all fit into
 // half of the limit.
 func (b *LogBudget) shareLocked() int64 {
-	sizes := make([]int64, 0, len(b.sizes))
-	for _, size := range b.sizes {
-		sizes = append(sizes, size)
-	}
-	slices.Sort(sizes)
+	sizes := slices.Sorted(maps.Values(b.sizes))
 	left := b.limit.Load() / 2
 	for i, size := range sizes {
 		if share := left / int64(len(sizes)-i); size > share {

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -76,9 +77,7 @@ func (c Config) withDefaults() (Config, error) {
 	default:
 		return c, fmt.Errorf("group: unknown log store %q: use %q or %q", c.Log, LogWAL, LogBoltDB)
 	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.Logger = c.Logger.With("group", uint32(c.ID))
 	if c.HeartbeatTimeout <= 0 {
 		c.HeartbeatTimeout = time.Second
@@ -102,12 +101,8 @@ func (c Config) withDefaults() (Config, error) {
 	if c.SnapshotInterval <= 0 {
 		c.SnapshotInterval = 30 * time.Second
 	}
-	if c.SnapshotThreshold == 0 {
-		c.SnapshotThreshold = 20_000
-	}
-	if c.TrailingLogs == 0 {
-		c.TrailingLogs = 50_000
-	}
+	c.SnapshotThreshold = cmp.Or(c.SnapshotThreshold, 20_000)
+	c.TrailingLogs = cmp.Or(c.TrailingLogs, 50_000)
 	if c.SegmentSize <= 0 {
 		c.SegmentSize = c.Budget.segmentSize()
 	}

@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // Raft's timers detect a failed leader after one to three heartbeat timeouts. If only the
@@ -110,9 +112,7 @@ func (g *Group) refuses(id cluster.NodeID) bool {
 		if errors.Is(err, syscall.ECONNREFUSED) {
 			return true
 		}
-		select {
-		case <-time.After(refusalEvery):
-		case <-g.ctx.Done():
+		if !wait.Sleep(g.ctx, refusalEvery) {
 			return false
 		}
 	}

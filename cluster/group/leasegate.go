@@ -10,6 +10,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/readlease"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // A leaseGate keeps committed entries from the state machine and from the followers'
@@ -18,8 +19,8 @@ import (
 type leaseGate struct {
 	now     func() time.Duration
 	log     *slog.Logger
-	acked   chan struct{} // wakes wait; capacity 1
-	delayed atomic.Int64  // total nanoseconds in wait
+	acked   wait.Signal  // wakes wait; capacity 1
+	delayed atomic.Int64 // total nanoseconds in wait
 
 	mu     sync.Mutex
 	grants readlease.Grants
@@ -82,10 +83,7 @@ func (g *leaseGate) acknowledge(id raft.ServerID, req *raft.AppendEntriesRequest
 	g.mu.Lock()
 	g.grants.Acknowledge(string(id), req.Term, stateAfter(req).index)
 	g.mu.Unlock()
-	select {
-	case g.acked <- struct{}{}:
-	default:
-	}
+	g.acked.Notify()
 }
 
 // inherit assumes that holder has a lease from before term.

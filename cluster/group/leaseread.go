@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/hawserfs/hawser/internal/readlease"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // LeaseConfig configures read leases. Either all members of a group have one or none does.
@@ -36,7 +37,7 @@ type LeasedReads struct {
 	holder  readlease.Holder
 	keys    []uint64     // scratch space of received
 	renewAt atomic.Int64 // a read from this time on triggers a renewal
-	wanted  chan struct{}
+	wanted  wait.Signal
 	stopped atomic.Bool
 	remote  coalescer // read indexes that the leader may take from its own lease
 
@@ -49,12 +50,12 @@ func (g *Group) LeasedReads() *LeasedReads { return &g.reads }
 // initLeases prepares read leases before Raft starts.
 func (g *Group) initLeases() {
 	r := &g.reads
-	r.g, r.wanted = g, make(chan struct{}, 1)
+	r.g, r.wanted = g, wait.NewSignal()
 	r.remote.run = func() (uint64, error) { return g.askLeader([]byte{allowLease}) }
 	if g.cfg.Leases == nil {
 		return
 	}
-	g.gate = &leaseGate{now: g.cfg.clock, log: g.cfg.Logger, acked: make(chan struct{}, 1)}
+	g.gate = &leaseGate{now: g.cfg.clock, log: g.cfg.Logger, acked: wait.NewSignal()}
 	g.trans.gate, g.log.received = g.gate, r.received
 	r.holder.Reconfigured(g.log.tail.synced.Load())
 }
@@ -117,10 +118,7 @@ func (r *LeasedReads) lease() *readlease.Lease {
 	}
 	now := r.g.cfg.clock()
 	if at := r.renewAt.Load(); int64(now) >= at && r.renewAt.CompareAndSwap(at, int64(now+readlease.RenewEvery)) {
-		select {
-		case r.wanted <- struct{}{}:
-		default:
-		}
+		r.wanted.Notify()
 	}
 	return r.holder.Lease(now, r.g.votes.term.Load())
 }

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // These bound the suppression of requests that carry nothing new. Such a request is sent anyway
@@ -42,7 +44,7 @@ type pipeline struct {
 	closed       func(*pipeline)
 	quiet        time.Duration // time after which a request is sent even if it carries nothing new
 	out          chan raft.AppendFuture
-	commitWanted chan struct{} // asks for the commit index to be sent
+	commitWanted wait.Signal // asks for the commit index to be sent
 	stop         chan struct{}
 	once         sync.Once
 
@@ -66,7 +68,7 @@ type followerState struct{ term, index, indexTerm, commit uint64 }
 
 // open starts a pipeline whose settings are filled in.
 func (p *pipeline) open() *pipeline {
-	p.out, p.commitWanted, p.stop = make(chan raft.AppendFuture), make(chan struct{}, 1), make(chan struct{})
+	p.out, p.commitWanted, p.stop = make(chan raft.AppendFuture), wait.NewSignal(), make(chan struct{})
 	go p.pump()
 	go p.commitLoop()
 	return p
@@ -126,10 +128,7 @@ func stateAfter(req *raft.AppendEntriesRequest) followerState {
 
 // notifyCommit sends the commit index to the follower if it has advanced. It does not block.
 func (p *pipeline) notifyCommit() {
-	select {
-	case p.commitWanted <- struct{}{}:
-	default:
-	}
+	p.commitWanted.Notify()
 }
 
 // commitLoop serves notifyCommit until the pipeline is closed.

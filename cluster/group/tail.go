@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // The leader writes its log in parallel with the followers, so a commit takes one disk write
@@ -88,7 +90,7 @@ type tailLog struct {
 	closed  bool
 	drained chan struct{} // closed when the tail has been written; nil while it is empty
 
-	wake    chan struct{} // there are entries to write
+	wake    wait.Signal // there are entries to write
 	stop    chan struct{}
 	stopped chan struct{}
 }
@@ -99,7 +101,7 @@ func newTailLog(disk diskLog) (*tailLog, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &tailLog{diskLog: disk, disk: make(chan struct{}, 1), wake: make(chan struct{}, 1), stop: make(chan struct{}), stopped: make(chan struct{})}
+	t := &tailLog{diskLog: disk, disk: make(chan struct{}, 1), wake: wait.NewSignal(), stop: make(chan struct{}), stopped: make(chan struct{})}
 	t.changed.L = &t.mu
 	t.synced.Store(last)
 	up := make(chan struct{})
@@ -168,10 +170,7 @@ func (t *tailLog) extend(logs ...*raft.Log) {
 		t.entries = append(t.entries, l)
 		t.bytes += entryBytes(l)
 	}
-	select {
-	case t.wake <- struct{}{}:
-	default:
-	}
+	t.wake.Notify()
 }
 
 // isMembershipChange reports whether logs may be a leader's append of a configuration.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sort"
 	"sync"
@@ -284,10 +285,7 @@ func (gs *groupSet) EachCommits(fn func(cluster.GroupID, meter.Snapshot)) {
 func (gs *groupSet) Volumes() []*Volume {
 	gs.mu.RLock()
 	defer gs.mu.RUnlock()
-	out := make([]*Volume, 0, len(gs.volumes))
-	for _, v := range gs.volumes {
-		out = append(out, v)
-	}
+	out := slices.Collect(maps.Values(gs.volumes))
 	sort.Slice(out, func(i, j int) bool { return out[i].Info.ID < out[j].Info.ID })
 	return out
 }
@@ -297,10 +295,7 @@ func (gs *groupSet) OnVolume(fn func(*Volume)) (cancel func()) {
 	hook := &volumeHook{fn}
 	gs.mu.Lock()
 	gs.onVolume = append(slices.Clone(gs.onVolume), hook)
-	open := make([]*Volume, 0, len(gs.volumes))
-	for _, v := range gs.volumes {
-		open = append(open, v)
-	}
+	open := slices.Collect(maps.Values(gs.volumes))
 	gs.mu.Unlock()
 	for _, v := range open {
 		fn(v)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -84,12 +85,7 @@ func (vl *volumeLifecycle) waitPropagated(ctx context.Context) {
 // everDeleted reports whether a volume was ever deleted, which implies that all nodes support
 // deletion.
 func everDeleted(r registry.View) bool {
-	for _, v := range r.Volumes() {
-		if v.Changes > 0 {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(r.Volumes(), func(v registry.Volume) bool { return v.Changes > 0 })
 }
 
 // serve executes a lifecycleRequest on the leader of group 0.

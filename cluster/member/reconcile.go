@@ -75,17 +75,14 @@ func (n *Node) leadVolume(v *Volume) {
 
 // notifyLoop notifies the front-end of changes to identities and volume records.
 func (n *Node) notifyLoop() {
-	changed := make(chan struct{}, 1)
+	changed := wait.NewSignal()
 	subscribed := false
 	for {
 		zero, opened := n.groups.watch()
 		if zero != nil && !subscribed {
 			subscribed = true
 			defer zero.machine.Listen(func(uint64, []fsm.Event) {
-				select {
-				case changed <- struct{}{}:
-				default:
-				}
+				changed.Notify()
 			})()
 		}
 		n.gate.refresh()

@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -51,9 +52,7 @@ func (c Config) withDefaults() (Config, error) {
 	if len(c.ClusterID) > maxClusterID {
 		return c, fmt.Errorf("peer: the cluster id is longer than %d bytes", maxClusterID)
 	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if c.MaxCalls <= 0 {
 		c.MaxCalls = 256
 	}

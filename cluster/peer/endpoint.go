@@ -14,6 +14,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/tcpopt"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // An Endpoint is this node's end of all connections to and from its peers. Its
@@ -132,12 +133,8 @@ func (e *Endpoint) changeHandlers(change func(*handlerTable)) {
 	defer e.mu.Unlock()
 	old := e.handlers.Load()
 	t := &handlerTable{services: make(map[Service]Handler), groups: make(map[handlerKey]Handler)}
-	for k, v := range old.services {
-		t.services[k] = v
-	}
-	for k, v := range old.groups {
-		t.groups[k] = v
-	}
+	maps.Copy(t.services, old.services)
+	maps.Copy(t.groups, old.groups)
 	change(t)
 	e.handlers.Store(t)
 }
@@ -229,9 +226,7 @@ func (e *Endpoint) acceptLoop() {
 			}
 			// The process has probably run out of file descriptors, which is temporary.
 			e.cfg.Logger.Warn("failed to accept a peer connection", "err", err)
-			select {
-			case <-time.After(50 * time.Millisecond):
-			case <-e.ctx.Done():
+			if !wait.Sleep(e.ctx, 50*time.Millisecond) {
 				return
 			}
 			continue
@@ -321,14 +316,8 @@ func (e *Endpoint) Close() error {
 		return nil
 	}
 	e.closed = true
-	conns := make([]liveConn, 0, len(e.conns))
-	for c := range e.conns {
-		conns = append(conns, c)
-	}
-	var streams []*streamListener
-	for _, s := range e.streams {
-		streams = append(streams, s)
-	}
+	conns := slices.Collect(maps.Keys(e.conns))
+	streams := slices.Collect(maps.Values(e.streams))
 	e.mu.Unlock()
 	e.cancel()
 	err := e.ln.Close()

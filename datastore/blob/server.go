@@ -1,6 +1,7 @@
 package blob
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -56,9 +57,7 @@ type Server struct {
 
 // NewServer returns a server without stores.
 func NewServer(log *slog.Logger) *Server {
-	if log == nil {
-		log = slog.New(slog.DiscardHandler)
-	}
+	log = cmp.Or(log, slog.New(slog.DiscardHandler))
 	s := &Server{log: log, arrivals: new(arrivals)}
 	s.stores.Store(&map[cluster.StoreID]Store{})
 	return s

@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -93,18 +94,10 @@ type begun struct {
 
 // New returns a runner.
 func New(cfg Config) *Runner {
-	if cfg.Parallel == 0 {
-		cfg.Parallel = 2
-	}
-	if cfg.Pulls == 0 {
-		cfg.Pulls = 4
-	}
-	if cfg.Retry == 0 {
-		cfg.Retry = 10 * time.Second
-	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Parallel = cmp.Or(cfg.Parallel, 2)
+	cfg.Pulls = cmp.Or(cfg.Pulls, 4)
+	cfg.Retry = cmp.Or(cfg.Retry, 10*time.Second)
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	r := &Runner{cfg: cfg, wake: wait.NewSignal()}
 	r.mover = mover{volume: cfg.Volume, stores: cfg.Stores, others: r.others, pulls: cfg.Pulls}
 	r.forget()

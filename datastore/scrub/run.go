@@ -1,6 +1,7 @@
 package scrub
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -58,15 +59,9 @@ type Runner struct {
 
 // NewRunner returns a runner that resumes from the saved position.
 func NewRunner(c RunConfig) *Runner {
-	if c.Retry == 0 {
-		c.Retry = 10 * time.Minute
-	}
-	if c.Save == 0 {
-		c.Save = 30 * time.Second
-	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Retry = cmp.Or(c.Retry, 10*time.Minute)
+	c.Save = cmp.Or(c.Save, 30*time.Second)
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	r := &Runner{cfg: c.Scrubber.cfg, RunConfig: c, queued: map[cluster.BlobKey]bool{}, wake: wait.NewSignal()}
 	var err error
 	if r.state, err = load(c.FS, c.Dir); err != nil {

@@ -32,9 +32,7 @@ type salvaged struct {
 // OpenSalvage reads the headers of all records in a store's directory. It calls progress, if not
 // nil, before each segment.
 func OpenSalvage(fs vfs.FS, dir string, progress func(segment, of int)) (_ *Salvage, err error) {
-	if fs == nil {
-		fs = vfs.Default
-	}
+	fs = cmp.Or(fs, vfs.Default)
 	names, err := fs.List(dir)
 	if err != nil {
 		return nil, fmt.Errorf("segment: %w", err)
@@ -221,9 +219,7 @@ func (s *Salvage) Close() error {
 
 // IsStore reports whether a directory appears to hold a store.
 func IsStore(fs vfs.FS, dir string) bool {
-	if fs == nil {
-		fs = vfs.Default
-	}
+	fs = cmp.Or(fs, vfs.Default)
 	names, err := fs.List(dir)
 	return err == nil && slices.ContainsFunc(names, isStoreFile)
 }

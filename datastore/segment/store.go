@@ -108,9 +108,7 @@ var ErrNoStore = errors.New("no store found")
 // Open opens or creates the store in dir. It replays the end of the log into the index, or the
 // whole log if the index is lost or corrupt.
 func Open(dir string, opts Options) (_ *Store, err error) {
-	if opts.FS == nil {
-		opts.FS = vfs.Default
-	}
+	opts.FS = cmp.Or(opts.FS, vfs.Default)
 	opts.Logger = cmp.Or(opts.Logger, slog.New(slog.DiscardHandler))
 	opts.SegmentSize = cmp.Or(opts.SegmentSize, DefaultSegmentSize)
 	opts.IndexCache = cmp.Or(opts.IndexCache, 32<<20)

@@ -146,7 +146,7 @@ func (q *Queue) scan(ctx context.Context, f File) (due []update, again bool) {
 				case e.notified, now-e.freeSince < probeAfter && slices.ContainsFunc(reserving, blocks):
 				case e.parked != nil:
 					e.notified = true
-					signal(e.parked)
+					e.parked.Notify()
 				default:
 					e.notified = true
 					due = append(due, e.update)

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // pollHold is how long Poll holds a request. It is short because an NFSv4.0 client's
@@ -30,8 +32,8 @@ type Queue struct {
 	table   *Table
 	server  Server
 	backend Backend
-	scanDue chan struct{}
-	wakeDue chan struct{}
+	scanDue wait.Signal
+	wakeDue wait.Signal
 	dirty   map[File]struct{} // to be scanned; under table.mu
 }
 
@@ -39,7 +41,7 @@ type Queue struct {
 func (t *Table) Queue(s Server, b Backend) *Queue {
 	return &Queue{
 		table: t, server: s, backend: b,
-		scanDue: make(chan struct{}, 1), wakeDue: make(chan struct{}, 1), dirty: map[File]struct{}{},
+		scanDue: wait.NewSignal(), wakeDue: wait.NewSignal(), dirty: map[File]struct{}{},
 	}
 }
 
@@ -139,11 +141,11 @@ func (q *Queue) Wait(ctx context.Context, w Waiter) (announce bool) {
 // up to pollHold and calls retry if the waiter's turn comes in that time.
 func (q *Queue) Poll(ctx context.Context, w Waiter, retry func()) {
 	t := q.table
-	var turn chan struct{}
+	var turn wait.Signal
 	t.change(ctx, func() []update {
 		s := suspended
 		if t.entries[w] != nil {
-			s, turn = active, make(chan struct{}, 1)
+			s, turn = active, wait.NewSignal()
 		}
 		e := t.set(w, s)
 		if e == nil {
@@ -210,26 +212,19 @@ func (q *Queue) Wake(callbacks []string) {
 			e.wake = true
 		}
 	}
-	signal(q.wakeDue)
+	q.wakeDue.Notify()
 }
 
 // WakeAll is Wake for all of the server's waiters.
 func (q *Queue) WakeAll() { q.Wake(q.table.Callbacks(q.server)) }
 
 // Reconnected reports that a client's callback path is back. It does not block.
-func (q *Queue) Reconnected() { signal(q.wakeDue) }
+func (q *Queue) Reconnected() { q.wakeDue.Notify() }
 
 // schedule requires table.mu.
 func (q *Queue) schedule(f File) {
 	if len(q.table.files[f]) > 0 {
 		q.dirty[f] = struct{}{}
-		signal(q.scanDue)
-	}
-}
-
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
+		q.scanDue.Notify()
 	}
 }

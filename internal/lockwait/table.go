@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // A request beyond these limits is not queued: its client has to poll.
@@ -106,10 +107,10 @@ type entry struct {
 	// The rest is local to this node, and by its clock.
 	refreshed cluster.Time
 	announced cluster.Time
-	freeSince cluster.Time  // since when the lock is seen to be free; 0 if it is not
-	notified  bool          // in the present turn
-	wake      bool          // to be notified whether or not the lock is free
-	parked    chan struct{} // set while Poll holds the request; replaces the callback
+	freeSince cluster.Time // since when the lock is seen to be free; 0 if it is not
+	notified  bool         // in the present turn
+	wake      bool         // to be notified whether or not the lock is free
+	parked    wait.Signal  // set while Poll holds the request; replaces the callback
 }
 
 // observe records whether the waiter's lock is free.

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 const (
@@ -28,12 +30,7 @@ type Probe struct {
 
 // Run calls write with a number of bytes once a second until ctx ends.
 func (p *Probe) Run(ctx context.Context, write func(size int) error) {
-	for size := probeBytes; ; {
-		select {
-		case <-time.After(probeEvery):
-		case <-ctx.Done():
-			return
-		}
+	for size := probeBytes; wait.Sleep(ctx, probeEvery); {
 		p.mu.Lock()
 		p.state.Pending = true
 		p.mu.Unlock()

@@ -33,7 +33,7 @@ type job struct {
 	index  uint64
 	cancel context.CancelFunc
 	expiry *time.Timer
-	wanted chan struct{}
+	wanted wait.Signal
 	bytes  atomic.Uint64 // hashed so far
 
 	done   chan struct{} // closed when digest and err are set
@@ -69,7 +69,7 @@ func (d *digests) add(ctx context.Context, m *fsm.Machine, index uint64) {
 		d.jobs[0].cancel()
 		d.jobs = slices.Delete(d.jobs, 0, 1)
 	}
-	j := &job{index: index, wanted: make(chan struct{}, 1), done: make(chan struct{})}
+	j := &job{index: index, wanted: wait.NewSignal(), done: make(chan struct{})}
 	ctx, j.cancel = context.WithCancel(ctx)
 	j.expiry = time.AfterFunc(jobTimeout, j.cancel)
 	d.jobs = append(d.jobs, j)
@@ -134,10 +134,7 @@ func (j *job) hash(ctx context.Context, s *fsm.Snapshot) (Digest, error) {
 // poll starts the job or keeps it alive. It returns a zero Digest if ctx ends first.
 func (j *job) poll(ctx context.Context) (Digest, error) {
 	j.expiry.Reset(jobTimeout)
-	select {
-	case j.wanted <- struct{}{}:
-	default:
-	}
+	j.wanted.Notify()
 	select {
 	case <-j.done:
 		return j.digest, j.err

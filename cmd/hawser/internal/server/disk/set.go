@@ -19,6 +19,7 @@ import (
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/datastore/segment"
 	"github.com/hawserfs/hawser/internal/event"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // startupWait limits how long a disk that hangs, or rebuilds its index, delays
@@ -44,7 +45,7 @@ type Set struct {
 	conf    conf.Config
 	fs      vfs.FS // holds the stores; nil means the real file system
 	log     *slog.Logger
-	changed chan struct{}
+	changed wait.Signal
 	saving  sync.Mutex // orders the writes of the inventory; taken before mu
 
 	mu          sync.Mutex // not held during I/O, since heartbeats need it
@@ -58,7 +59,7 @@ type Set struct {
 // OpenSet opens the configured disks in parallel. It fails only if a node that
 // has not joined a cluster yet cannot use any of them.
 func OpenSet(c conf.Config, fsys vfs.FS, log *slog.Logger) (*Set, error) {
-	s := &Set{conf: c, fs: fsys, log: log, changed: make(chan struct{}, 1), listed: listed(c), unavailable: map[string]error{}}
+	s := &Set{conf: c, fs: fsys, log: log, changed: wait.NewSignal(), listed: listed(c), unavailable: map[string]error{}}
 	var err error
 	if s.inventory, err = readInventory(c.Node.Data); err != nil {
 		log.Warn("failed to read the disk inventory; rebuilding it", "file", inventoryFile, "err", err)
@@ -137,10 +138,7 @@ func (s *Set) openDisk(c conf.Config, dir string, mayCreate func(path string) er
 			s.log.Error("disk is unavailable; continuing without it (see `hawser status`)", event.Disk.Attr(), "disk", path, "err", err)
 		}
 	}
-	select {
-	case s.changed <- struct{}{}:
-	default:
-	}
+	s.changed.Notify()
 	return d, err
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -291,14 +292,7 @@ func (n *Node) Close() error {
 	return errors.Join(faults...)
 }
 
-func (n *Node) role(name string) bool {
-	for _, r := range n.conf.Node.Roles {
-		if r == name {
-			return true
-		}
-	}
-	return false
-}
+func (n *Node) role(name string) bool { return slices.Contains(n.conf.Node.Roles, name) }
 
 func roles(names []string) (r registry.Roles) {
 	for _, name := range names {

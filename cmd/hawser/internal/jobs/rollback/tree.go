@@ -12,50 +12,30 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/acl"
+	"github.com/hawserfs/hawser/internal/treewalk"
 )
 
-const (
-	maxDepth = volume.MaxRestoreDepth
-	pageSize = 256 // entries
-)
+const maxDepth = volume.MaxRestoreDepth
 
 var errTooDeep = cluster.ELOOP.Errorf("the tree is more than %d levels deep: roll back its subdirectories", maxDepth)
 
 // entries yields the entries of a directory, with no iterator of the database open.
 func entries(v volume.View, dir cluster.Ino) iter.Seq[volume.Dirent] {
-	return func(yield func(volume.Dirent) bool) {
-		for cookie, more := uint64(0), dir != 0; more; {
-			var page []volume.Dirent
-			v.ReadDir(dir, cookie, func(e *volume.Dirent) bool {
-				page, cookie = append(page, *e), e.Cookie
-				return len(page) < pageSize
-			})
-			for _, e := range page {
-				if !yield(e) {
-					return
-				}
-			}
-			more = len(page) == pageSize
-		}
-	}
+	return treewalk.Entries(v.ReadDir, dir)
 }
 
-// walk calls fn for each entry below dir that is not a directory. The path of dir is at.
+// walk calls fn for each entry below dir that is not a directory. The path of dir is at,
+// and its depth counts towards maxDepth.
 func walk(ctx context.Context, v volume.View, dir cluster.Ino, at string, depth int, fn func(dir cluster.Ino, at string, e volume.Dirent)) error {
-	if depth > maxDepth {
-		return errTooDeep
-	}
-	for e := range entries(v, dir) {
-		if err := ctx.Err(); err != nil {
-			return err
+	return treewalk.Walk(ctx, v.ReadDir, treewalk.Dir(dir), treewalk.Rules{}, func(n *treewalk.Node) error {
+		switch {
+		case !n.IsDir():
+			fn(n.Parent.Ino, path.Join(at, n.Parent.Path()), n.Entry)
+		case depth+n.Depth > maxDepth:
+			return errTooDeep
 		}
-		if e.Type != cluster.TypeDirectory {
-			fn(dir, at, e)
-		} else if err := walk(ctx, v, e.Ino, path.Join(at, e.Name), depth+1, fn); err != nil {
-			return err
-		}
-	}
-	return nil
+		return nil
+	})
 }
 
 // below reports whether dir is a directory in the tree of top, other than top itself.

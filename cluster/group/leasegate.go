@@ -19,7 +19,7 @@ import (
 type leaseGate struct {
 	now     func() time.Duration
 	log     *slog.Logger
-	acked   wait.Signal  // wakes wait; capacity 1
+	acked   wait.Signal  // wakes wait
 	delayed atomic.Int64 // total nanoseconds in wait
 
 	mu     sync.Mutex

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/datastore/checksum"
+	"github.com/hawserfs/hawser/internal/fsync"
 )
 
 const (
@@ -146,9 +147,5 @@ func save(fs vfs.FS, dir string, s *State) error {
 	if err := fs.Rename(tmp, fs.PathJoin(dir, fileName)); err != nil {
 		return err
 	}
-	d, err := fs.OpenDir(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
+	return fsync.DirOn(fs, dir)
 }

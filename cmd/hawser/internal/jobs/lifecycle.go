@@ -12,6 +12,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/importer"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/clientname"
 	"github.com/hawserfs/hawser/datastore/pace"
 )
 
@@ -41,6 +42,7 @@ func (cfg *Config) lifecycleWorker(v *member.Volume, limit *pace.Limit) lifecycl
 		Volume: v, Open: cfg.Remotes.OpenForJob, Wait: limit.Wait, Now: time.Now, Logger: cfg.Logger,
 		Dirty:    func(ctx context.Context) (map[cluster.Ino]bool, error) { return cfg.dirtyFiles(ctx, v) },
 		Imported: cfg.importedPrefixes,
+		Client:   func(id uint64) string { return clientname.Of(cfg.Member, id) },
 		ReadBlob: cfg.blobsOf(v),
 	}
 }

@@ -33,6 +33,8 @@ type Worker struct {
 	// View shows all other writes that were acknowledged before the call.
 	Dirty func(context.Context) (map[cluster.Ino]bool, error)
 	Open  func(cluster.RemoteID) (objstore.Store, error)
+	// Client names an NFS client in a message. It may be nil.
+	Client func(id uint64) string
 	// Imported returns the prefixes of a remote that datasets were imported from. It may be nil.
 	Imported func(cluster.RemoteID) []string
 	ReadBlob backup.BlobReader

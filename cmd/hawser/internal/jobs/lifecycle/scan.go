@@ -147,6 +147,8 @@ func (p *pass) obstacle(u *unit) string {
 		return "belongs to an unfinished import"
 	case u.tree.TooLarge:
 		return fmt.Sprintf("exceeds %d files and directories, or %d levels", volume.MaxUnitInodes, volume.MaxUnitDepth)
+	case u.tree.Open && p.Client != nil:
+		return "open for writing or locked by " + p.Client(u.tree.OpenBy)
 	case u.tree.Open:
 		return "open for writing or locked"
 	case u.dirty:

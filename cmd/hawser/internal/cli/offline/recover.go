@@ -93,7 +93,7 @@ func refuseIfAlive(ctx context.Context, p member.RecoveryPlan, security peer.Sec
 	if err != nil {
 		return err
 	}
-	found := make([]error, len(p.Dropped))
+	found := make([]string, len(p.Dropped))
 	alive := make([]bool, len(p.Dropped))
 	var wg sync.WaitGroup
 	for i, n := range p.Dropped {
@@ -102,27 +102,22 @@ func refuseIfAlive(ctx context.Context, p member.RecoveryPlan, security peer.Sec
 			switch {
 			case !at.Connected:
 			case err != nil:
-				found[i] = fmt.Errorf("address %s of node %s accepts connections but does not respond: the node may be frozen; make sure that its process is stopped", n.PeerAddr, n.ID)
+				found[i] = fmt.Sprintf("address %s of node %s accepts connections but does not respond: the node may be frozen; make sure that its process is stopped", n.PeerAddr, n.ID)
 			case at.Cluster != "" && peer.SameOrigin(at.Cluster, p.ClusterID):
-				found[i], alive[i] = fmt.Errorf("node %s answers at %s", at.Node, n.PeerAddr), true
+				found[i], alive[i] = fmt.Sprintf("node %s answers at %s", at.Node, n.PeerAddr), true
 			}
 		})
 	}
 	wg.Wait()
-	if err := errors.Join(errors.Join(found...), e.Close()); err == nil {
-		return nil
-	}
-	why := []string{}
-	for _, err := range found {
-		if err != nil {
-			why = append(why, err.Error())
-		}
+	why, closeErr := slices.DeleteFunc(found, func(reason string) bool { return reason == "" }), e.Close()
+	if len(why) == 0 {
+		return closeErr
 	}
 	advice := "first stop the server of every node that recovery will exclude"
 	if g, ok := majority(p, alive); ok {
 		advice = fmt.Sprintf("these nodes and this one form a quorum in %s: start the server of this node and the cluster will resume; do not run recovery", g)
 	}
-	return fmt.Errorf("refused, nothing was changed: %s: %s", strings.Join(why, "; "), advice)
+	return errors.Join(fmt.Errorf("refused, nothing was changed: %s: %s", strings.Join(why, "; "), advice), closeErr)
 }
 
 // majority names a group in which this node and the running ones form a quorum, if there is one.

@@ -33,8 +33,9 @@ func auditCommand() *cobra.Command {
 	})
 }
 
-func writeAudit(w io.Writer, changes []audit.Entry) {
-	t := newTable(w)
+var writeAudit = asTable(auditRows)
+
+func auditRows(t io.Writer, changes []audit.Entry) {
 	fmt.Fprintln(t, "TIME\tUID\tOUTCOME\tCHANGE")
 	for _, e := range changes {
 		uid := "unknown"
@@ -50,5 +51,4 @@ func writeAudit(w io.Writer, changes []audit.Entry) {
 		}
 		fmt.Fprintf(t, "%s\t%s\t%s\t%s\n", e.Time.Format(time.RFC3339), uid, e.Outcome, audit.Printable(change))
 	}
-	t.flush()
 }

@@ -27,12 +27,9 @@ func clientsCommand() *cobra.Command {
 	})
 }
 
-func writeClients(w io.Writer, clients []monitor.Client) {
-	if len(clients) == 0 {
-		fmt.Fprintln(w, "no clients")
-		return
-	}
-	t := newTable(w)
+var writeClients = asList("no clients", clientRows)
+
+func clientRows(t io.Writer, clients []monitor.Client) {
 	fmt.Fprintln(t, "ADDRESS\tPROTOCOLS\tNODES\tREAD\tWRITTEN\tOPS\tIDLE\tNAME")
 	for _, c := range clients {
 		idle := "-"
@@ -42,7 +39,6 @@ func writeClients(w io.Writer, clients []monitor.Client) {
 		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%d\t%s\t%s\n", c.Address, cmp.Or(nameList(c.Protocols), "NFSv4"), cmp.Or(nameList(c.Nodes), "-"),
 			humanize.IBytes(c.Read), humanize.IBytes(c.Written), c.Ops, idle, nameList(c.Names))
 	}
-	t.flush()
 }
 
 func nameList[T ~string](names []T) string {

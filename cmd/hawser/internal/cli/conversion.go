@@ -75,12 +75,9 @@ func progressOf(x *api.Conversion) string {
 	return s
 }
 
-func writeConversions(w io.Writer, list []api.Conversion) {
-	if len(list) == 0 {
-		fmt.Fprintln(w, "no conversions")
-		return
-	}
-	t := newTable(w)
+var writeConversions = asList("no conversions", conversionRows)
+
+func conversionRows(t io.Writer, list []api.Conversion) {
 	fmt.Fprintln(t, "PATH\tCLASS\tSTATE\tSINCE\tPASS\tFILES\tBLOBS\tDATA\tKEPT\tERRORS")
 	for _, x := range list {
 		since := x.Begun
@@ -90,5 +87,4 @@ func writeConversions(w io.Writer, list []api.Conversion) {
 		fmt.Fprintf(t, "%s\tcopies=%d%s ec=%s%s\t%s\t%s\t%d\t%d of %d\t%d\t%s\t%d\t%d\n", x.Path, x.Copies, minCopies(" ", x.MinCopies), x.Code, where(x.Disk, x.Unit)+x.Settings(" "), x.State, humanize.Time(since),
 			x.Pass, x.Walked, x.Files, x.Blobs, humanize.IBytes(x.Bytes), x.Kept, x.Errors)
 	}
-	t.flush()
 }

@@ -85,12 +85,9 @@ func datasetList() *cobra.Command {
 	return report(cmd, time.Minute, func(ctx context.Context, c *call) ([]api.Dataset, error) { return listByVolume(ctx, c, c.Datasets) }, writeDatasets)
 }
 
-func writeDatasets(w io.Writer, list []api.Dataset) {
-	if len(list) == 0 {
-		fmt.Fprintln(w, "no datasets")
-		return
-	}
-	t := newTable(w)
+var writeDatasets = asList("no datasets", datasetRows)
+
+func datasetRows(t io.Writer, list []api.Dataset) {
 	fmt.Fprintln(t, "PATH\tSTATE\tFILES\tDATA\tSOURCE")
 	for _, d := range list {
 		source := "-"
@@ -99,5 +96,4 @@ func writeDatasets(w io.Writer, list []api.Dataset) {
 		}
 		fmt.Fprintf(t, "%s\t%s\t%d\t%s\t%s\n", quoteUnprintable(d.Path), d.State, d.Files, humanize.IBytes(d.Bytes), source)
 	}
-	t.flush()
 }

@@ -115,13 +115,9 @@ func quotaName(kind api.QuotaKind, id uint32) string {
 
 func writeQuota(w io.Writer, q api.Quota) { writeQuotas(w, []api.Quota{q}) }
 
-func writeQuotas(w io.Writer, list []api.Quota) {
-	if len(list) == 0 {
-		fmt.Fprintln(w, "no quotas")
-		return
-	}
-	t := newTable(w)
-	defer t.flush()
+var writeQuotas = asList("no quotas", quotaRows)
+
+func quotaRows(t io.Writer, list []api.Quota) {
 	fmt.Fprintln(t, "PATH\tQUOTA\tSIZE\tSOFT\tHARD\tFILES\tSOFT\tHARD\tSTATE")
 	for _, q := range list {
 		columns := func(format func(uint64) string, used, soft, hard uint64) {

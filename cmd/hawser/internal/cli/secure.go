@@ -59,8 +59,9 @@ func certCommand() *cobra.Command {
 	return withSocket(cmd)
 }
 
-func writeCerts(w io.Writer, certs []member.CertStatus) {
-	t := newTable(w)
+var writeCerts = asTable(certRows)
+
+func certRows(t io.Writer, certs []member.CertStatus) {
 	fmt.Fprintln(t, "NODE\tTLS\tEXPIRES\tSERIAL")
 	for _, c := range certs {
 		switch {
@@ -72,5 +73,4 @@ func writeCerts(w io.Writer, certs []member.CertStatus) {
 			fmt.Fprintf(t, "%s\t%s\t%s\t%s\n", c.Node, c.TLS, c.Expires.Format(time.RFC3339), c.Serial)
 		}
 	}
-	t.flush()
 }

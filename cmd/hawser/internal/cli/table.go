@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"fmt"
 	"io"
 	"strings"
 	"text/tabwriter"
@@ -47,5 +48,16 @@ func asTable[T any](rows func(io.Writer, T)) func(io.Writer, T) {
 		t := newTable(w)
 		rows(t, v)
 		t.flush()
+	}
+}
+
+// asList is like asTable, but writes a line such as "no clients" instead of an empty table.
+func asList[T any](none string, rows func(io.Writer, []T)) func(io.Writer, []T) {
+	return func(w io.Writer, list []T) {
+		if len(list) == 0 {
+			fmt.Fprintln(w, none)
+		} else {
+			asTable(rows)(w, list)
+		}
 	}
 }

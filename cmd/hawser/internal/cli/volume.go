@@ -88,8 +88,9 @@ func createVolume(ctx context.Context, c *api.Client, name string, class api.Cla
 
 func writeVolume(w io.Writer, v api.Volume) { writeVolumes(w, []api.Volume{v}) }
 
-func writeVolumes(w io.Writer, list []api.Volume) {
-	t := newTable(w)
+var writeVolumes = asTable(volumeRows)
+
+func volumeRows(t io.Writer, list []api.Volume) {
 	fmt.Fprintln(t, "VOLUME\tID\tCONSISTENCY\tCOPIES\tFILES\tDATA\tSTATE")
 	for _, v := range list {
 		state := v.State
@@ -98,5 +99,4 @@ func writeVolumes(w io.Writer, list []api.Volume) {
 		}
 		fmt.Fprintf(t, "%s\t%d\t%s\t%d%s\t%d\t%s\t%s\n", v.Name, v.ID, v.Consistency, v.Copies, minCopies(",", v.MinCopies), v.Files, humanize.IBytes(v.Bytes), state)
 	}
-	t.flush()
 }

@@ -17,11 +17,8 @@ import (
 var addressSection = section{name: "addresses", plan: planAddresses, dump: dumpAddresses}
 
 func planAddresses(ctx context.Context, p *planner, list *yaml.Node) {
-	var status api.Status
-	if !p.step(ctx, list.Line, func(ctx context.Context) (err error) {
-		status, err = p.client.Status(ctx)
-		return err
-	}) {
+	status, ok := load(ctx, p, list, p.client.Status)
+	if !ok {
 		return
 	}
 	current := status.Cluster.Identities

@@ -22,11 +22,8 @@ var backupSection = section{name: "backups", plan: planBackups, dump: dumpBackup
 const backupKind = "backup schedule"
 
 func planBackups(ctx context.Context, p *planner, list *yaml.Node) {
-	var jobs []api.BackupJob
-	if !p.step(ctx, list.Line, func(ctx context.Context) (err error) {
-		jobs, err = backupJobs(ctx, p.client)
-		return err
-	}) {
+	jobs, ok := load(ctx, p, list, func(ctx context.Context) ([]api.BackupJob, error) { return backupJobs(ctx, p.client) })
+	if !ok {
 		return
 	}
 	p.eachEntry(ctx, list, []string{"volume", "to", "every", "keep", "keep_within", "rate"}, func(ctx context.Context, e *entry) error {
@@ -50,12 +47,10 @@ func planBackup(ctx context.Context, p *planner, e *entry, jobs []api.BackupJob)
 	if err = cmp.Or(e.err, err, p.declare(e, backupKind, to), next.Check(), p.needDirectory(ctx, "/"+name)); err != nil {
 		return err
 	}
-	c := Change{Action: Create, Kind: backupKind, Name: to, To: backupRecord(name, next).String(), run: func(ctx context.Context) error {
-		_, err := p.client.CreateBackup(ctx, api.CreateBackupRequest{
-			Volume: name, Location: to, IfDue: true, Every: &next.Every, Rate: &next.Rate, Keep: &next.Keep, KeepWithin: &next.Within,
-		})
-		return err
-	}}
+	req := api.CreateBackupRequest{
+		Volume: name, Location: to, IfDue: true, Every: &next.Every, Rate: &next.Rate, Keep: &next.Keep, KeepWithin: &next.Within,
+	}
+	c := Change{Action: Create, Kind: backupKind, Name: to, To: backupRecord(name, next).String(), run: send(p.client.CreateBackup, req)}
 	var old backup.Options
 	if i := slices.IndexFunc(jobs, func(j api.BackupJob) bool { return j.Location == to }); i >= 0 {
 		if jobs[i].Volume != name {

@@ -43,10 +43,7 @@ func planClass(ctx context.Context, p *planner, e *entry) error {
 	if err != nil {
 		return err
 	}
-	c := Change{Action: Update, Kind: "class", Name: display(e.path), path: e.path, run: func(ctx context.Context) error {
-		_, err := p.client.SetClass(ctx, req)
-		return err
-	}}
+	c := Change{Action: Update, Kind: "class", Name: display(e.path), path: e.path, run: send(p.client.SetClass, req)}
 	if c.From, c.To = diffClasses(old, check.Class); c.To == "" {
 		return nil
 	}

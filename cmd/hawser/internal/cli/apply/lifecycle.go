@@ -20,11 +20,8 @@ const lifecycleKind = "lifecycle rule"
 func lifecycleName(r api.LifecycleRule) string { return display(r.Path + "/" + r.Match) }
 
 func planLifecycle(ctx context.Context, p *planner, list *yaml.Node) {
-	var rules []api.LifecycleStatus
-	if !p.step(ctx, list.Line, func(ctx context.Context) (err error) {
-		rules, err = p.client.LifecycleRules(ctx, "")
-		return err
-	}) {
+	rules, ok := load(ctx, p, list, func(ctx context.Context) ([]api.LifecycleStatus, error) { return p.client.LifecycleRules(ctx, "") })
+	if !ok {
 		return
 	}
 	keys := []string{"path", "match"}
@@ -43,10 +40,7 @@ func planLifecycleRule(ctx context.Context, p *planner, e *entry, rules []api.Li
 	for _, s := range next.Settings() {
 		value(e, s.Key, "", func(text string) (string, error) { return text, s.Set(text) })
 	}
-	c := Change{Action: Create, Kind: lifecycleKind, Name: lifecycleName(next), To: next.Describe(), run: func(ctx context.Context) error {
-		_, err := p.client.SetLifecycleRule(ctx, next)
-		return err
-	}}
+	c := Change{Action: Create, Kind: lifecycleKind, Name: lifecycleName(next), To: next.Describe()}
 	if err := cmp.Or(p.declare(e, c.Kind, c.Name), next.Check(e.path), p.needLevel(cluster.Level5, "lifecycle rules")); err != nil {
 		return err
 	}
@@ -64,6 +58,7 @@ func planLifecycleRule(ctx context.Context, p *planner, e *entry, rules []api.Li
 	preview, err := p.client.PreviewLifecycleRule(ctx, next)
 	c.Risk = lifecycleRisk(old, preview)
 	next.Confirmed = c.Risk != "" // a risky change runs only with --allow-reduced-protection
+	c.run = send(p.client.SetLifecycleRule, next)
 	p.add(c)
 	return err
 }

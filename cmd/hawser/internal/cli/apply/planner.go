@@ -134,6 +134,23 @@ func (p *planner) step(ctx context.Context, line int, fn func(context.Context) e
 	return err == nil
 }
 
+// load reads the part of the cluster that a section is compared with. It reports whether that succeeded.
+func load[T any](ctx context.Context, p *planner, list *yaml.Node, read func(context.Context) (T, error)) (current T, ok bool) {
+	ok = p.step(ctx, list.Line, func(ctx context.Context) (err error) {
+		current, err = read(ctx)
+		return err
+	})
+	return current, ok
+}
+
+// send returns a Change.run that makes one admin call and ignores its result.
+func send[Request, Result any](call func(context.Context, Request) (Result, error), req Request) func(context.Context) error {
+	return func(ctx context.Context) error {
+		_, err := call(ctx, req)
+		return err
+	}
+}
+
 // eachEntry calls plan for each mapping in list, a parent's path before its children's.
 // The first of the allowed keys is required.
 func (p *planner) eachEntry(ctx context.Context, list *yaml.Node, keys []string, plan func(context.Context, *entry) error) {

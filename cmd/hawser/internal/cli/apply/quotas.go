@@ -18,11 +18,8 @@ import (
 var quotaSection = section{name: "quotas", plan: planQuotas, dump: dumpQuotas}
 
 func planQuotas(ctx context.Context, p *planner, list *yaml.Node) {
-	var current quotaSet
-	if !p.step(ctx, list.Line, func(ctx context.Context) (err error) {
-		current, err = loadQuotas(ctx, p.client)
-		return err
-	}) {
+	current, ok := load(ctx, p, list, func(ctx context.Context) (quotaSet, error) { return loadQuotas(ctx, p.client) })
+	if !ok {
 		return
 	}
 	keys := []string{"path", "each_child", "user", "group", "size", "soft_size", "files", "soft_files"}
@@ -32,10 +29,8 @@ func planQuotas(ctx context.Context, p *planner, list *yaml.Node) {
 		if err := cmp.Or(p.declare(e, "quota", name), checkQuota(q), p.needLevel(cluster.Level4, "quotas"), p.needDirectory(ctx, q.Path)); err != nil {
 			return err
 		}
-		c := Change{Action: Create, Kind: "quota", Name: name, To: limitText(q), path: q.Path, run: func(ctx context.Context) error {
-			_, err := p.client.SetQuota(ctx, api.QuotaRequest{Path: q.Path, Kind: q.Kind, ID: q.ID, Size: &q.Size, Files: &q.Files, SoftSize: &q.SoftSize, SoftFiles: &q.SoftFiles})
-			return err
-		}}
+		req := api.QuotaRequest{Path: q.Path, Kind: q.Kind, ID: q.ID, Size: &q.Size, Files: &q.Files, SoftSize: &q.SoftSize, SoftFiles: &q.SoftFiles}
+		c := Change{Action: Create, Kind: "quota", Name: name, To: limitText(q), path: q.Path, run: send(p.client.SetQuota, req)}
 		if old, ok := current.byName[name]; ok {
 			c.Action, c.From = Update, limitText(old)
 			if q.Kind != api.QuotaEachChild && (exceeds(old.UsedBytes, q.Size) || exceeds(old.UsedFiles, q.Files)) {

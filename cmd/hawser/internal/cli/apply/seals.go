@@ -30,10 +30,7 @@ func planSeals(ctx context.Context, p *planner, list *yaml.Node) {
 		if p.creates(e.path) || p.dirs[e.path].Empty {
 			p.notice("%s is empty and will be sealed: fill it first, or run `hawser dataset unseal` later", name)
 		}
-		p.add(Change{Action: Create, Kind: "seal", Name: name, run: func(ctx context.Context) error {
-			_, err := p.client.Seal(ctx, e.path)
-			return err
-		}})
+		p.add(Change{Action: Create, Kind: "seal", Name: name, run: send(p.client.Seal, e.path)})
 		return nil
 	})
 }

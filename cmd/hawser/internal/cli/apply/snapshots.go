@@ -33,10 +33,8 @@ func planSchedules(ctx context.Context, p *planner, list *yaml.Node) {
 		if err != nil || old.Schedule == next {
 			return err
 		}
-		c := Change{Action: Create, Kind: kind, Name: name, To: scheduleRecord(next).String(), run: func(ctx context.Context) error {
-			_, err := p.client.ScheduleSnapshots(ctx, api.ScheduleRequest{Volume: name, Hourly: &next.Hourly, Daily: &next.Daily, Weekly: &next.Weekly})
-			return err
-		}}
+		req := api.ScheduleRequest{Volume: name, Hourly: &next.Hourly, Daily: &next.Daily, Weekly: &next.Weekly}
+		c := Change{Action: Create, Kind: kind, Name: name, To: scheduleRecord(next).String(), run: send(p.client.ScheduleSnapshots, req)}
 		if old.Schedule != (api.SnapshotSchedule{}) {
 			c.Action, c.From = Update, scheduleRecord(old.Schedule).String()
 		}

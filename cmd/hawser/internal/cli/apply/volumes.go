@@ -13,11 +13,8 @@ import (
 var volumeSection = section{name: "volumes", plan: planVolumes, dump: dumpVolumes}
 
 func planVolumes(ctx context.Context, p *planner, list *yaml.Node) {
-	var all []api.Volume
-	if !p.step(ctx, list.Line, func(ctx context.Context) (err error) {
-		all, err = p.client.Volumes(ctx)
-		return err
-	}) {
+	all, ok := load(ctx, p, list, p.client.Volumes)
+	if !ok {
 		return
 	}
 	p.eachEntry(ctx, list, withClassKeys("name"), func(ctx context.Context, e *entry) error {
@@ -59,10 +56,7 @@ func planNewVolume(ctx context.Context, p *planner, e *entry, name string) error
 	p.classes[e.path] = c
 	v := api.Volume{Name: name, Consistency: c.Consistency, Copies: c.Copies, MinCopies: explicitMinCopies(&c)}
 	_, to := diffClasses(api.Class{}, api.Class{Consistency: c.Consistency, Copies: c.Copies, MinCopies: c.MinCopies})
-	p.add(Change{Action: Create, Kind: "volume", Name: name, To: to, path: e.path, run: func(ctx context.Context) error {
-		_, err := p.client.CreateVolume(ctx, v)
-		return err
-	}})
+	p.add(Change{Action: Create, Kind: "volume", Name: name, To: to, path: e.path, run: send(p.client.CreateVolume, v)})
 	return nil
 }
 

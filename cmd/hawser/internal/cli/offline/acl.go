@@ -24,8 +24,7 @@ func (x *exporter) exportACL(a *cluster.Attr, path string) {
 	}
 	// ENOSPC does not end the export: it can mean that the value is too large.
 	if err := unix.Lsetxattr(path, savedACL, value, 0); err != nil {
-		x.sum.Failed++
-		x.lack("%s: failed to save its ACL: %v", path, err)
+		x.fail("%s: failed to save its ACL: %v", path, err)
 	} else if !x.savedACL {
 		x.savedACL = true
 		x.lack("the destination does not accept NFSv4 ACLs: they are saved in the extended attribute %s, and are not enforced", savedACL)

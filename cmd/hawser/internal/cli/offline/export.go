@@ -135,15 +135,10 @@ func (o *opened) salvaged(ctx context.Context, data []string, id cluster.GroupID
 			report(fmt.Sprintf("failed to read the metadata in %s: %v", c.dir, err))
 			continue
 		}
-		o.machines = append(o.machines, m)
 		if !c.log {
 			return m, nil
 		}
-		applied, _ := m.Applied()
-		err = group.ReadLog(c.dir, c.kind, applied+1, func(entries []cluster.Entry) error {
-			m.Apply(entries)
-			return errors.Join(m.Err(), ctx.Err())
-		})
+		err = replay(ctx, m, c.dir, c.kind)
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}

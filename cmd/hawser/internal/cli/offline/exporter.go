@@ -73,21 +73,25 @@ func (x *exporter) run(path string) error {
 // lack reports something that could not be read or written.
 func (x *exporter) lack(format string, args ...any) { x.report(fmt.Sprintf(format, args...)) }
 
+// fail counts and reports an entry or an attribute that could not be written.
+func (x *exporter) fail(format string, args ...any) {
+	x.sum.Failed++
+	x.lack(format, args...)
+}
+
 // destination returns the path to which a node of the tree is exported.
 func (x *exporter) destination(n *treewalk.Node) string { return filepath.Join(x.to, n.Path()) }
 
 // visit exports a file, or creates a directory. It reports and skips a corrupt entry.
 func (x *exporter) visit(n *treewalk.Node) error {
 	if name := n.Name; n.Depth > 0 && (name == "" || name == "." || name == ".." || strings.ContainsAny(name, "/\x00")) {
-		x.sum.Failed++
-		x.lack("%s: invalid entry name %q", x.destination(n.Parent), name)
+		x.fail("%s: invalid entry name %q", x.destination(n.Parent), name)
 		return treewalk.ErrSkip
 	}
 	path := x.destination(n)
 	a, ok := x.view.Inode(n.Ino)
 	if !ok {
-		x.sum.Failed++
-		x.lack("%s: inode %d not found", path, n.Ino)
+		x.fail("%s: inode %d not found", path, n.Ino)
 		return treewalk.ErrSkip
 	}
 	if n.Type = a.Type; !n.IsDir() { // the inode decides, even if a corrupt entry disagrees
@@ -148,7 +152,7 @@ func (x *exporter) link(first, path string) error {
 	if e1 == nil && e2 == nil && os.SameFile(a, b) {
 		return nil
 	}
-	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := removeIfExists(path); err != nil {
 		return err
 	}
 	return os.Link(first, path)
@@ -164,7 +168,7 @@ func (x *exporter) leaf(a cluster.Attr, path string) error {
 		return nil // exported by an earlier run
 	}
 	part := filepath.Join(filepath.Dir(path), fmt.Sprint(exportPart, a.Ino))
-	if err := os.Remove(part); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := removeIfExists(part); err != nil {
 		return err
 	}
 	var err error
@@ -189,8 +193,7 @@ func (x *exporter) leaf(a cluster.Attr, path string) error {
 		if full(err) {
 			return err
 		}
-		x.sum.Failed++
-		x.lack("failed to create %s: %v", path, err)
+		x.fail("failed to create %s: %v", path, err)
 		return nil
 	}
 	if err := x.attributes(a, part); err != nil {
@@ -226,10 +229,7 @@ func (x *exporter) file(a cluster.Attr, path string) error {
 		return err
 	}
 	// An earlier run with fewer disks may have left an incomplete copy.
-	if err := os.Remove(incomplete(path)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
+	return removeIfExists(incomplete(path))
 }
 
 // data writes a file's contents, and returns the number of missing bytes, which become holes.
@@ -273,52 +273,51 @@ func (x *exporter) data(f *os.File, a cluster.Attr, path string) (lost uint64, e
 
 // attributes sets owner, mode, extended attributes, ACL and times, in this order.
 func (x *exporter) attributes(a cluster.Attr, path string) error {
-	fault := func(what string, err error) error {
+	// check reports a failure, and returns it only if it ends the export.
+	check := func(what string, err error) error {
 		if full(err) {
 			return fmt.Errorf("%s: %w", path, err)
 		}
-		x.sum.Failed++
-		x.lack("%s: %s could not be set: %v", path, what, err)
+		if err != nil {
+			x.fail("%s: %s could not be set: %v", path, what, err)
+		}
 		return nil
 	}
 	if !x.ownerOff {
-		switch err := os.Lchown(path, int(a.UID), int(a.GID)); {
-		case errors.Is(err, fs.ErrPermission):
+		if err := os.Lchown(path, int(a.UID), int(a.GID)); errors.Is(err, fs.ErrPermission) {
 			x.ownerOff = true
-			x.sum.Failed++
-			x.lack("owners could not be set (%v): run this as root to keep them", err)
-		case err != nil:
-			if err := fault("its owner", err); err != nil {
-				return err
-			}
+			x.fail("owners could not be set (%v): run this as root to keep them", err)
+		} else if err := check("its owner", err); err != nil {
+			return err
 		}
 	}
 	if a.Type != cluster.TypeSymlink {
-		if err := unix.Chmod(path, acl.SafeMode(&a)); err != nil { // os.Chmod encodes the setuid, setgid and sticky bits differently
-			if err := fault("its mode", err); err != nil {
-				return err
-			}
+		// os.Chmod encodes the setuid, setgid and sticky bits differently.
+		if err := check("its mode", unix.Chmod(path, acl.SafeMode(&a))); err != nil {
+			return err
 		}
 	}
 	names, err := x.view.Xattrs(a.Ino)
 	if err != nil {
-		return fault("its extended attributes", err)
+		return check("its extended attributes", err)
 	}
 	for _, name := range names {
 		value, err := x.view.Xattr(a.Ino, name)
 		if err == nil {
 			err = unix.Lsetxattr(path, "user."+name, value, 0)
 		}
-		if err != nil {
-			if err := fault(fmt.Sprintf("its extended attribute %q", name), err); err != nil {
-				return err
-			}
+		if err := check(fmt.Sprintf("its extended attribute %q", name), err); err != nil {
+			return err
 		}
 	}
 	x.exportACL(&a, path)
 	times := []unix.Timespec{unix.NsecToTimespec(int64(a.Atime)), unix.NsecToTimespec(int64(a.Mtime))}
-	if err := unix.UtimesNanoAt(unix.AT_FDCWD, path, times, unix.AT_SYMLINK_NOFOLLOW); err != nil {
-		return fault("its times", err)
+	return check("its times", unix.UtimesNanoAt(unix.AT_FDCWD, path, times, unix.AT_SYMLINK_NOFOLLOW))
+}
+
+func removeIfExists(path string) error {
+	if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
+		return err
 	}
 	return nil
 }

@@ -121,16 +121,20 @@ func (o *opened) latest(ctx context.Context, configs []conf.Config, id cluster.G
 	if err != nil {
 		return nil, err
 	}
-	o.machines = append(o.machines, m)
+	return m, replay(ctx, m, dir, kind)
+}
+
+// replay applies the entries of the log in a group's directory that m lacks.
+func replay(ctx context.Context, m *fsm.Machine, dir string, kind group.LogStore) error {
 	applied, _ := m.Applied()
-	return m, group.ReadLog(dir, kind, applied+1, func(entries []cluster.Entry) error {
+	return group.ReadLog(dir, kind, applied+1, func(entries []cluster.Entry) error {
 		m.Apply(entries)
 		return errors.Join(m.Err(), ctx.Err())
 	})
 }
 
 // copyState copies the state machine in the directory from to the directory to, and opens the
-// copy.
+// copy until o is closed.
 func (o *opened) copyState(from, to string, core func() fsm.Core) (*fsm.Machine, error) {
 	original, err := fsm.Open(fsm.Options{Dir: from, Core: core(), Logger: o.log})
 	if err != nil {
@@ -147,6 +151,7 @@ func (o *opened) copyState(from, to string, core func() fsm.Core) (*fsm.Machine,
 	if err := m.Restore(to + ".checkpoint"); err != nil {
 		return nil, errors.Join(err, m.Close())
 	}
+	o.machines = append(o.machines, m)
 	return m, nil
 }
 

@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -164,33 +165,19 @@ func parseClass(c api.Class, def cluster.Class) (cluster.Class, error) {
 	if out.MinCopies > out.Copies {
 		return out, cluster.EINVAL.Errorf("min_copies=%d is more than copies=%d: lower min_copies or raise copies", out.MinCopies, out.Copies)
 	}
-	if c.Code != "" {
-		code, err := cluster.ParseCode(c.Code)
-		if err != nil {
-			return out, err
-		}
-		out.Code = code
+	err := cmp.Or(
+		parseIfGiven(&out.Code, c.Code, cluster.ParseCode),
+		parseIfGiven(&out.Disk, c.Disk, cluster.ParseDiskClass),
+		parseIfGiven(&out.Unit, c.Unit, cluster.ParseStripeUnit),
+		parseIfGiven(&out.ReadAhead, c.ReadAhead, cluster.ParseReadAhead),
+	)
+	return out, err
+}
+
+// parseIfGiven sets a field from its text, unless that is empty.
+func parseIfGiven[T any](field *T, text string, parse func(string) (T, error)) (err error) {
+	if text != "" {
+		*field, err = parse(text)
 	}
-	if c.Disk != "" {
-		class, err := cluster.ParseDiskClass(c.Disk)
-		if err != nil {
-			return out, err
-		}
-		out.Disk = class
-	}
-	if c.Unit != "" {
-		unit, err := cluster.ParseStripeUnit(c.Unit)
-		if err != nil {
-			return out, err
-		}
-		out.Unit = unit
-	}
-	if c.ReadAhead != "" {
-		ahead, err := cluster.ParseReadAhead(c.ReadAhead)
-		if err != nil {
-			return out, err
-		}
-		out.ReadAhead = ahead
-	}
-	return out, nil
+	return err
 }

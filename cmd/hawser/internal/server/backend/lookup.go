@@ -30,13 +30,9 @@ func Lookup(ctx context.Context, m *member.Node, name string) (*member.Volume, c
 	if err := v.Sync(ctx); err != nil {
 		return nil, cluster.Attr{}, err
 	}
-	ino := cluster.RootIno
-	for i, part := range parts[1:] {
-		e, ok := v.View().Lookup(ino, part)
-		if !ok {
-			return nil, cluster.Attr{}, cluster.ENOENT.Errorf("%s: there is no /%s", name, strings.Join(parts[:i+2], "/"))
-		}
-		ino = e.Ino
+	ino, missing := descend(v.View(), cluster.RootIno, parts[1:])
+	if len(missing) > 0 {
+		return nil, cluster.Attr{}, cluster.ENOENT.Errorf("%s: there is no /%s", name, strings.Join(parts[:len(parts)-len(missing)+1], "/"))
 	}
 	a, ok := v.View().Inode(ino)
 	if !ok {

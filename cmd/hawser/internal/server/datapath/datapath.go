@@ -123,21 +123,14 @@ func (p *Path) Forget(id cluster.VolumeID) { p.sets.Delete(id) }
 
 // WaitWritable waits until every volume with a leader has replica sets to write to.
 func (p *Path) WaitWritable(ctx context.Context) error {
-	for {
-		ready := true
-		for _, v := range p.member.Volumes() {
-			has := false
-			for _, s := range v.View().ReplicaSets() {
-				has = has || s.State == volume.Writable
-			}
-			_, led := v.Group.Leader()
-			ready = ready && (has || !led)
-		}
-		if ready {
-			return nil
-		}
+	unready := func(v *member.Volume) bool {
+		_, led := v.Group.Leader()
+		return led && !slices.ContainsFunc(v.View().ReplicaSets(), func(s volume.ReplicaSet) bool { return s.State == volume.Writable })
+	}
+	for slices.ContainsFunc(p.member.Volumes(), unready) {
 		if !wait.Sleep(ctx, 10*time.Millisecond) {
 			return fmt.Errorf("waiting for replica sets: a node with the data role must be up: %w", ctx.Err())
 		}
 	}
+	return nil
 }

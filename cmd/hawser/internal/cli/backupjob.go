@@ -80,6 +80,8 @@ func backupProgress(j api.BackupJob) string {
 	switch {
 	case j.Type == backup.TypePrune:
 		return fmt.Sprintf("backups deleted: %d, %s freed", j.Backups, humanize.IBytes(j.Bytes))
+	case j.Type == backup.TypeVerify && j.Incomplete > 0:
+		return fmt.Sprintf("backups intact: %d, of which incomplete: %d, %s read", j.Backups, j.Incomplete, humanize.IBytes(j.Bytes))
 	case j.Type == backup.TypeVerify:
 		return fmt.Sprintf("backups intact: %d, %s read", j.Backups, humanize.IBytes(j.Bytes))
 	case j.TotalFiles > 0:

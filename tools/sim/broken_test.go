@@ -33,7 +33,8 @@ var (
 func patient() bool { return os.Getenv("HAWSER_SIM") != "" }
 
 // find runs worlds until one fails, and says after how many steps. It begins
-// with c.Seed, or with 1 where there is time.
+// with c.Seed, or with 1 where there is time. A change of the product can move a failure to
+// another seed and make the search slow: then copy the seed from the log into the test's table.
 func find(t *testing.T, c Config, core uint32, most uint64) (err error) {
 	testtier.Mutation(t)
 	coreRulesOff = core
@@ -70,18 +71,18 @@ func TestBroken(t *testing.T) {
 		{"blob id used again", BreakNewID, 0, "two contents", "another content", 3},
 		{"command repeated under another number", BreakSequence, 0, "executes operation", "", 3},
 		{"acknowledged before the commit", BreakAck, 0, "acknowledged", "", 0},
-		{"fenced writer goes on", BreakFence, 0, "fenced writer", "", 1},
+		{"fenced writer goes on", BreakFence, 0, "fenced writer", "", 13},
 		{"verifier does not change", BreakVerifier, 0, "told", "", 0},
 		{"orphan deleted while its writer may commit it", BreakCollect, 0, "may still commit", "not durable", 0},
 		{"log cut beyond what is flushed", BreakLogCut, 0, "log begins", "", 0},
 		{"strict read without a read index", BreakReadIndex, 0, "acknowledged before it began", "", 0},
 		{"write committed in parts", BreakWhole, 0, "executes operation", "", 0},
-		{"commit of an old epoch", 0, coreEpoch, "of epoch", "not durable", 7},
-		{"commit below the low-water mark", BreakFinish, coreLowWater, "final below", "not durable", 5},
-		{"commit to a set that is not writable", BreakChoose, coreWritable, "state 1", "not durable", 8},
+		{"commit of an old epoch", 0, coreEpoch, "of epoch", "not durable", 40},
+		{"commit below the low-water mark", BreakFinish, coreLowWater, "final below", "not durable", 20},
+		{"commit to a set that is not writable", BreakChoose, coreWritable, "state 1", "not durable", 10},
 		{"unlinked file freed while it is open", 0, coreHeld, "has it open", "", 3},
-		{"file written while it is freed", 0, coreReaped, "has extents", "", 10},
-		{"set changed from an old epoch", 0, coreSetEpoch | coreQuiet, "not durable", "not durable", 52},
+		{"file written while it is freed", 0, coreReaped, "has extents", "", 47},
+		{"set changed from an old epoch", 0, coreSetEpoch | coreQuiet, "not durable", "not durable", 53},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			for _, outcomes := range []bool{false, true} {

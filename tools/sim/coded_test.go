@@ -32,7 +32,7 @@ func TestCodedRepairsHappen(t *testing.T) {
 	}
 	var total Counts
 	for seed := uint64(1); total.Steps < 500_000; seed++ {
-		c, err := Run(Config{Code: true, Repair: true, Seed: seed})
+		c, err := runOnce(Config{Code: true, Repair: true, Seed: seed})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -60,15 +60,15 @@ func TestBrokenCodedRepair(t *testing.T) {
 	}{
 		{"a blob is committed before all members have their shards", BreakCopies, 0, 0, 0, true, 0, "the shard of"},
 		{"a store answers before a shard is durable", BreakSync, 0, 0, 0, false, 0, "not durable"},
-		{"the id of shards that were given up is taken for copies", BreakGivenUp, coreLowWater, 0, 0, false, 0, "final below"},
+		{"the id of shards that were given up is taken for copies", BreakGivenUp, coreLowWater, 0, 0, false, 15, "final below"},
 		{"shards are put to a set that is being moved", BreakChoose, coreWritable, 0, 0, false, 0, "state 1"},
 		{"… or at an epoch of before", 0, coreEpoch, 0, 0, false, 0, "of epoch"},
 		{"what a front-end may yet commit is deleted", BreakCollect, 0, 0, 0, true, 0, "not durable"},
 		{"a member is added before it has its shards", BreakFill, 0, 0, 0, false, 1000, "the shard of"},
-		{"a shard is made of others that do not make up the blob", 0, 0, 0, placementRebuilt, false, 1002, "two contents"},
-		{"… and what comes of that", 0, 0, 0, placementRebuilt, true, 1002, "another content"},
-		{"shards go from a store that is being filled", 0, 0, collectSettled, 0, false, 1013, "deletes its copy"},
-		{"a set is moved while it is written to", 0, coreSetEpoch | coreQuiet, 0, 0, false, 1002, "the shard of"},
+		{"a shard is made of others that do not make up the blob", 0, 0, 0, placementRebuilt, false, 1013, "two contents"},
+		{"… and what comes of that", 0, 0, 0, placementRebuilt, true, 1022, "another content"},
+		{"shards go from a store that is being filled", 0, 0, collectSettled, 0, false, 1099, "deletes its copy"},
+		{"a set is moved while it is written to", 0, coreSetEpoch | coreQuiet, 0, 0, false, 1006, "the shard of"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			collectRulesOff, placementRulesOff = c.collect, c.placement

@@ -16,7 +16,7 @@ func TestPacks(t *testing.T) {
 	simulate(t, Config{Pack: true})
 	moved, leftOut := uint64(0), uint64(0)
 	for seed := uint64(1); seed <= 3; seed++ {
-		n, err := Run(Config{Pack: true, Seed: seed})
+		n, err := runOnce(Config{Pack: true, Seed: seed})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -32,13 +32,14 @@ func TestBrokenPack(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		core uint32
+		seed uint64 // of a world that soon shows it; 0: any does
 		want string
 	}{
-		{"bytes that were overwritten meanwhile come back", coreSameBytes, "changes by being moved"},
-		{"a blob that was overwritten meanwhile comes back", coreSameExtent, "changes by being moved"},
+		{"bytes that were overwritten meanwhile come back", coreSameBytes, 22, "changes by being moved"},
+		{"a blob that was overwritten meanwhile comes back", coreSameExtent, 0, "changes by being moved"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			err := find(t, Config{Pack: true}, c.core, 1_000_000)
+			err := find(t, Config{Pack: true, Seed: c.seed}, c.core, 1_000_000)
 			if err == nil {
 				t.Error("not found")
 			} else if !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "panic") {

@@ -26,7 +26,7 @@ func TestRecodes(t *testing.T) {
 	simulate(t, Config{Code: true})
 	recoded := uint64(0)
 	for seed := uint64(1); seed <= 3; seed++ {
-		n, err := Run(Config{Code: true, Seed: seed})
+		n, err := runOnce(Config{Code: true, Seed: seed})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -50,8 +50,8 @@ func TestBrokenRecode(t *testing.T) {
 		want     string
 	}{
 		{"a new form before all members have their shards", BreakCopies, 0, 0, false, 0, "not durable"},
-		{"… of what was damaged on its way", BreakRecode, coreRecodeSame, recodeVerify, false, 0, "another length or checksum"},
-		{"… and what comes of that", BreakRecode, coreRecodeSame, recodeVerify, true, 0, "another content"},
+		{"… of what was damaged on its way", BreakRecode, coreRecodeSame, recodeVerify, false, 3, "another length or checksum"},
+		{"… and what comes of that", BreakRecode, coreRecodeSame, recodeVerify, true, 4, "another content"},
 		{"… on a set that is not writable", BreakChoose, coreWritable, 0, false, 0, "state 1"},
 		{"what a writer may yet make a form of is deleted", BreakCollect, 0, 0, true, 0, "not durable"},
 	} {

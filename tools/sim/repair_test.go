@@ -36,9 +36,9 @@ func TestBrokenRepair(t *testing.T) {
 		want    string
 	}{
 		{"a member is added before it has all", BreakFill, 0, 0, 0, "not durable"},
-		{"copies go from a store that is being filled", 0, 0, collectSettled, 0, "not durable"},
-		{"a late or second pull replaces a copy", BreakLate | BreakTwice, 0, 0, 254, "not durable"},
-		{"a set is moved while it is written to", 0, coreSetEpoch | coreQuiet, 0, 68, "not durable"},
+		{"copies go from a store that is being filled", 0, 0, collectSettled, 19, "not durable"},
+		{"a late or second pull replaces a copy", BreakLate | BreakTwice, 0, 0, 376, "not durable"},
+		{"a set is moved while it is written to", 0, coreSetEpoch | coreQuiet, 0, 75, "not durable"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			collectRulesOff = c.collect

@@ -13,7 +13,7 @@ func TestDamage(t *testing.T) { simulate(t, Config{Damage: true}) }
 func TestDamageHappens(t *testing.T) {
 	var total Counts
 	for seed := uint64(1); total.healed < 20 && total.Steps < 500_000; seed++ {
-		c, err := Run(Config{Seed: seed, Damage: true})
+		c, err := runOnce(Config{Seed: seed, Damage: true})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -31,14 +31,15 @@ func TestBrokenScrub(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		off  Break
+		seed uint64 // of a world that soon shows it; 0: any does
 		want string
 	}{
-		{"nothing is made whole", BreakScrub, "copies are whole"},
-		{"what is fetched is not verified", BreakScrubVerify, "two contents"},
-		{"the damaged copy goes first", BreakScrubOrder, "deletes blob"},
+		{"nothing is made whole", BreakScrub, 4, "copies are whole"},
+		{"what is fetched is not verified", BreakScrubVerify, 0, "two contents"},
+		{"the damaged copy goes first", BreakScrubOrder, 0, "deletes blob"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			err := find(t, Config{Break: c.off, Damage: true}, 0, 1_000_000)
+			err := find(t, Config{Break: c.off, Damage: true, Seed: c.seed}, 0, 1_000_000)
 			if err == nil {
 				t.Error("not found")
 			} else if !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "panic") {

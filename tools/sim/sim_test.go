@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"fmt"
 	"os"
 	"runtime"
 	"sync"
@@ -44,6 +45,23 @@ func simulateWorlds(t *testing.T, c Config, count uint64) {
 	worlds(t, c, more)
 }
 
+// passed holds the Counts of the worlds that runOnce has seen pass, by their Config as text.
+var passed sync.Map
+
+// runOnce is Run for a world in which no rule is switched off. Worlds are deterministic,
+// so tests that look at the same one share its result.
+func runOnce(c Config) (Counts, error) {
+	key := fmt.Sprint(c)
+	if n, ok := passed.Load(key); ok {
+		return n.(Counts), nil
+	}
+	n, err := Run(c)
+	if err == nil && c.Trace == nil && !patient() {
+		passed.Store(key, n)
+	}
+	return n, err
+}
+
 // worlds runs the worlds of consecutive seeds on all cores while more returns true.
 func worlds(t *testing.T, first Config, more func(i uint64) bool) {
 	var mu sync.Mutex
@@ -57,7 +75,7 @@ func worlds(t *testing.T, first Config, more func(i uint64) bool) {
 			for i := next.Add(1) - 1; more(i) && !t.Failed(); i = next.Add(1) - 1 {
 				config := first
 				config.Seed += i
-				c, err := Run(config)
+				c, err := runOnce(config)
 				if err != nil {
 					t.Errorf("%v\n(repeat: HAWSER_SEED=%d)", err, err.(*Failure).Config.Seed)
 				}
@@ -99,7 +117,7 @@ func TestAllHappens(t *testing.T) {
 	}
 	var total Counts
 	for seed := uint64(1); total.Steps < 500_000; seed++ {
-		c, err := Run(Config{Seed: seed})
+		c, err := runOnce(Config{Seed: seed})
 		if err != nil {
 			t.Fatal(err)
 		}

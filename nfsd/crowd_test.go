@@ -244,11 +244,7 @@ func TestScaleDeafClient(t *testing.T) {
 	defer asked.Wait()
 	defer func() { _ = bad.Abort() }()
 	defer cancel()
-	for end := time.Now().Add(testtier.Guard); s.Stats().ReplyMemory < 4<<20; time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("no replies wait: %+v", s.Stats())
-		}
-	}
+	testtier.Eventually(t, "replies wait", func() bool { return s.Stats().ReplyMemory >= 4<<20 })
 	var held, heap int64
 	var among, longest time.Duration
 	for range 20 {

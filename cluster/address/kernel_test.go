@@ -75,11 +75,9 @@ func (l *lab) has(t *testing.T, name string, p netip.Prefix) bool {
 // awaitLocal waits until a node's kernel accepts packets for an address. With IPv6 that is asynchronous.
 func (l *lab) awaitLocal(t *testing.T, name, addr string) {
 	t.Helper()
-	for began := time.Now(); !strings.Contains(l.ip(t, "-n "+l.ns(name)+" route show table all"), "local "+addr+" "); time.Sleep(10 * time.Millisecond) {
-		if time.Since(began) > testtier.Guard {
-			t.Fatalf("%s has no local route for %s", name, addr)
-		}
-	}
+	testtier.Eventually(t, name+" has a local route for "+addr, func() bool {
+		return strings.Contains(l.ip(t, "-n "+l.ns(name)+" route show table all"), "local "+addr+" ")
+	})
 }
 
 // do calls fn in a namespace: sockets that it makes stay there.
@@ -215,12 +213,10 @@ func TestTakeover(t *testing.T) {
 			}
 			// The old node's kernel asks and answers for the address, too: the later
 			// announcements have the last word.
-			for _, who = l.dial(t, at); who != "n2"; _, who = l.dial(t, at) {
-				if time.Since(began) > testtier.Guard {
-					t.Fatalf("%s has answered after the take-over", who)
-				}
-				time.Sleep(50 * time.Millisecond)
-			}
+			testtier.Eventually(t, "n2 answers after the takeover", func() bool {
+				_, who = l.dial(t, at)
+				return who == "n2"
+			})
 			testtier.Limit(t, "reaching the new node", time.Since(began), 3*time.Second)
 			if !l.has(t, "n1", p) {
 				t.Error("the old node had lost the address meanwhile: nothing was shown")
@@ -264,12 +260,7 @@ func TestKernelDrops(t *testing.T) {
 			}
 			close(valid)
 			began := time.Now()
-			for l.has(t, "n1", p) {
-				if time.Since(began) > testtier.Guard {
-					t.Fatalf("%s is still there", p)
-				}
-				time.Sleep(10 * time.Millisecond)
-			}
+			testtier.Eventually(t, "the address expires", func() bool { return !l.has(t, "n1", p) })
 			testtier.Limit(t, "expiry of the address", time.Since(began), 5*time.Second)
 			if got := <-lapsed; got != p {
 				t.Errorf("lapsed: %s", got)

@@ -88,11 +88,7 @@ func TestWaste(t *testing.T) {
 				}
 				return
 			}
-			for began := time.Now(); !small(); time.Sleep(10 * time.Millisecond) {
-				if time.Since(began) > testtier.Guard {
-					t.Fatalf("%d bytes are taken for %d", taken(), values*16)
-				}
-			}
+			testtier.Eventually(t, "the store shrinks", small)
 			m.Apply(nil)
 			if v, ok := m.Reader().Get(nil, binary.BigEndian.AppendUint32([]byte{'E'}, 7)); !ok || len(v) != 16 || bytes.Equal(v, make([]byte, 16)) {
 				t.Errorf("a value is %x", v)

@@ -237,13 +237,7 @@ func (c *testCluster) proposeUntil(n *testNode, cmd string, event func() bool) e
 // eventually calls do until it succeeds.
 func (c *testCluster) eventually(do func() error) {
 	c.t.Helper()
-	late := time.Now().Add(testtier.Guard)
-	for err := do(); err != nil; err = do() {
-		if time.Now().After(late) {
-			c.t.Fatal(err)
-		}
-		time.Sleep(20 * time.Millisecond)
-	}
+	testtier.Retry(c.t, "a step of the test", do)
 }
 
 // settle waits until every running node has applied what the leader has, and

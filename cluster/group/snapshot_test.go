@@ -4,7 +4,6 @@ import (
 	"errors"
 	"io"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -93,9 +92,11 @@ func TestWaitersWakeInOrder(t *testing.T) {
 			}
 		}()
 	}
-	for a.next.Load() != 11 || func() bool { a.mu.Lock(); defer a.mu.Unlock(); return len(a.waiters) < 5 }() {
-		time.Sleep(time.Millisecond)
-	}
+	soon(t, "not all goroutines wait", func() bool {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		return a.next.Load() == 11 && len(a.waiters) == 5
+	})
 	for i := uint64(11); i <= 15; i++ {
 		a.set(i)
 		if got := <-woken; got != i {

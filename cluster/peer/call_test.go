@@ -227,9 +227,7 @@ func TestReplyDoneIsCalledOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 		r.Release()
-		for end := time.Now().Add(testtier.Guard); done.Load() == 0 && time.Now().Before(end); {
-			time.Sleep(time.Millisecond)
-		}
+		testtier.Eventually(t, "Done is called", func() bool { return done.Load() > 0 })
 		if done.Load() != 1 {
 			t.Fatalf("%d bytes: Done was called %d times", n, done.Load())
 		}

@@ -48,12 +48,7 @@ func TestReconnect(t *testing.T) {
 	testtier.Limit(t, "a call to a closed endpoint", time.Since(begin), time.Second)
 	b = listen(t, "b", func(c *Config) { c.Listen = addr })
 	b.Handle(ServiceMember, echo)
-	for end := time.Now().Add(testtier.Guard); call() != nil; {
-		if time.Now().After(end) {
-			t.Fatal("not connected again")
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
+	testtier.Retry(t, "connecting again", call)
 }
 
 func TestOtherClusterIsRefused(t *testing.T) {

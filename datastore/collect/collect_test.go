@@ -13,6 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -435,9 +436,7 @@ func TestRun(t *testing.T) {
 		defer close(done)
 		c.Run(ctx, func() bool { return true }, Pace{Garbage: time.Millisecond, Orphans: time.Millisecond, Rest: 10 * time.Millisecond})
 	}()
-	for c.Counters().Orphans < 3 {
-		time.Sleep(time.Millisecond)
-	}
+	testtier.Eventually(t, "three orphans are collected", func() bool { return c.Counters().Orphans >= 3 })
 	cancel()
 	<-done
 }

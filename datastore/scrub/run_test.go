@@ -37,15 +37,14 @@ func run(t *testing.T, r *Runner, cond func(Status) bool) Status {
 	wg.Go(func() { r.Run(ctx) })
 	defer wg.Wait()
 	defer stop()
-	for begun := time.Now(); ; time.Sleep(time.Millisecond) {
-		s := r.Status()
-		if cond(s) {
-			return s
+	var s Status
+	testtier.Retry(t, "waiting for the runner", func() error {
+		if s = r.Status(); !cond(s) {
+			return fmt.Errorf("its status is %+v", s)
 		}
-		if time.Since(begun) > testtier.Guard {
-			t.Fatalf("it does not come to that: %+v", s)
-		}
-	}
+		return nil
+	})
+	return s
 }
 
 func (s Status) over() bool { return !s.Running && !s.State.Ended.IsZero() }

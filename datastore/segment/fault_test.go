@@ -19,6 +19,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/background"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // faulty is a file system whose segments fail as told.
@@ -196,7 +197,7 @@ func TestIndexFails(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			await(t, "two retries", func() bool { return tries.Load() >= 3 })
+			testtier.Eventually(t, "two retries", func() bool { return tries.Load() >= 3 })
 			// A sleep never ends early, so this holds under any load.
 			if took := time.Since(begun); took < 2*background.Pause {
 				t.Errorf("two retries within %v, want a pause of %v before each", took, background.Pause)

@@ -6,23 +6,13 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
-
-// await polls until cond holds. The deadline only guards against a hang.
-func await(t *testing.T, what string, cond func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(5 * time.Minute); !cond(); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out waiting for %s", what)
-		}
-	}
-}
 
 // indexFiles returns the sizes, by path, of the index's files with a suffix.
 func indexFiles(t *testing.T, fs vfs.FS, suffix string) map[string]int64 {
@@ -98,7 +88,7 @@ func TestIndexBitFlipWhileOpen(t *testing.T) {
 			}
 			s.stopped.Add(1)
 			go s.maintain()
-			await(t, "the rebuild", func() bool { _, err := s.Stat(key(1)); return err == nil })
+			testtier.Eventually(t, "the rebuild", func() bool { _, err := s.Stat(key(1)); return err == nil })
 			mustPut(t, s, ints(20, 30)...)
 			mustHave(t, s, append(ints(1, 19), ints(20, 30)...)...)
 			mustLack(t, s, 19)
@@ -142,7 +132,7 @@ func TestIndexWithoutSpace(t *testing.T) {
 			t.Errorf("Put beyond the memory bound: got %v, want ENOSPC", err)
 		}
 		full.Store(false)
-		await(t, "Reclaim to succeed", func() bool { _, err := s.Reclaim(); return err == nil })
+		testtier.Eventually(t, "Reclaim to succeed", func() bool { _, err := s.Reclaim(); return err == nil })
 		mustPut(t, s, 20)
 		check(t, s)
 		full.Store(true)

@@ -58,14 +58,7 @@ func file(t testing.TB, c *client.Client, path ...string) *client.File {
 	return f
 }
 
-func until(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(testtier.Guard); !ok(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal("not in time: " + what)
-		}
-	}
-}
+var until = testtier.Eventually
 
 var whole = client.Range{Type: proto.WriteLt, Length: ^uint64(0)}
 

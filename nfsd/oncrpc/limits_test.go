@@ -14,15 +14,7 @@ import (
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
-// eventually waits until cond holds.
-func eventually(t testing.TB, what string, cond func() bool) {
-	t.Helper()
-	for end := time.Now().Add(testtier.Guard); !cond(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal(what)
-		}
-	}
-}
+var eventually = testtier.Eventually
 
 // write sends b and fails the test if it can't.
 func write(t testing.TB, nc net.Conn, b []byte) {

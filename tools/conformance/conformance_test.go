@@ -5,6 +5,7 @@ import (
 	"net"
 	"os"
 	"regexp"
+	"sync"
 	"testing"
 	"time"
 
@@ -59,6 +60,8 @@ func serve(t *testing.T) string {
 // CONFORMANCE_RUN selects some.
 func TestConformance(t *testing.T) {
 	addr := serve(t)
+	// The cases mostly wait for leases to expire, so all versions run at once.
+	var wg sync.WaitGroup
 	for minor := range uint32(3) {
 		cfg := Config{Addr: addr, Dir: "main", Minors: []uint32{minor}}
 		if e := os.Getenv("CONFORMANCE_RUN"); e != "" {
@@ -69,10 +72,14 @@ func TestConformance(t *testing.T) {
 				t.Error(r.String())
 			}
 		}
-		rep, err := Run(context.Background(), cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Logf("NFSv4.%d: %d passed, %d failed, %d skipped", minor, rep.Passed, rep.Failed, rep.Skipped)
+		wg.Go(func() {
+			rep, err := Run(context.Background(), cfg)
+			if err != nil {
+				t.Error(err)
+				return
+			}
+			t.Logf("NFSv4.%d: %d passed, %d failed, %d skipped", minor, rep.Passed, rep.Failed, rep.Skipped)
+		})
 	}
+	wg.Wait()
 }

@@ -2,7 +2,6 @@ package lin
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"math/rand/v2"
 	"net"
@@ -10,11 +9,11 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strconv"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/hawserfs/hawser/internal/testutil/serverproc"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/tools/kclient"
 	"github.com/hawserfs/hawser/tools/loopback"
@@ -32,8 +31,8 @@ type testCluster struct {
 }
 
 type testNode struct {
-	config, nfs, peer string
-	process           *exec.Cmd
+	serverproc.Server
+	nfs, peer string
 }
 
 const nodeConfig = `
@@ -62,10 +61,10 @@ func madeOf(t *testing.T) {
 func startCluster(t *testing.T, lab *kclient.Lab) *testCluster {
 	t.Helper()
 	c := &testCluster{t: t, dir: t.TempDir(), lab: lab}
-	c.hawser = filepath.Join(c.dir, "hawser")
 	madeOf(t)
-	if out, err := exec.Command("go", "build", "-o", c.hawser, "github.com/hawserfs/hawser/cmd/hawser").CombinedOutput(); err != nil {
-		t.Fatalf("building hawser: %v\n%s", err, out)
+	var err error
+	if c.hawser, err = serverproc.Build(c.dir); err != nil {
+		t.Fatal(err)
 	}
 	here := "127.0.0.1"
 	if lab != nil {
@@ -88,12 +87,14 @@ func startCluster(t *testing.T, lab *kclient.Lab) *testCluster {
 		return loopback.Addr(t)
 	}
 	for i := range c.nodes {
-		n := &testNode{nfs: addr(i, 2049), peer: addr(i, 7420), config: c.path(i, "hawser.yaml")}
+		n := &testNode{nfs: addr(i, 2049), peer: addr(i, 7420)}
+		n.Dir = filepath.Join(c.dir, fmt.Sprint("n", i+1))
+		n.Command = func(ctx context.Context, args ...string) *exec.Cmd { return c.command(ctx, i, args...) }
 		c.nodes[i], c.net.targets[i] = n, n.peer
-		if err := os.MkdirAll(c.path(i, ""), 0o755); err != nil {
+		if err := os.MkdirAll(n.Dir, 0o755); err != nil {
 			t.Fatal(err)
 		}
-		if err := os.WriteFile(n.config, fmt.Appendf(nil, nodeConfig, i+1, c.path(i, ""), n.peer, n.nfs, c.net.addr(i)), 0o600); err != nil {
+		if err := os.WriteFile(n.Config(), fmt.Appendf(nil, nodeConfig, i+1, n.Dir, n.peer, n.nfs, c.net.addr(i)), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -106,116 +107,78 @@ func startCluster(t *testing.T, lab *kclient.Lab) *testCluster {
 		c.must(i, "cluster", "join", c.net.addr(0))
 	}
 	c.must(0, "volume", "create", "relaxed", "--consistency", "relaxed")
-	c.healthy(testtier.Guard)
+	c.healthy()
 	return c
 }
 
-func (c *testCluster) path(i int, name string) string {
-	return filepath.Join(c.dir, fmt.Sprint("n", i+1), name)
+// command returns a command that runs hawser on node i's host. A server ends with the test program.
+func (c *testCluster) command(ctx context.Context, i int, args ...string) *exec.Cmd {
+	p := exec.CommandContext(ctx, c.hawser, args...)
+	if c.lab != nil {
+		p = c.lab.Command(ctx, i+1, c.hawser, args...)
+	}
+	if args[0] == "server" {
+		p.Env = append(p.Environ(), "HAWSER_NFS_PORTMAPPER=false")
+		p.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	}
+	return p
 }
 
 func (c *testCluster) start(i int) {
-	log, err := os.OpenFile(c.path(i, "log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
+	if err := c.nodes[i].Start(); err != nil {
 		c.t.Error(err)
-		return
 	}
-	defer log.Close()
-	p := exec.Command(c.hawser, "server", "--config", c.nodes[i].config)
-	if c.lab != nil {
-		p = c.lab.Command(context.Background(), i+1, c.hawser, "server", "--config", c.nodes[i].config)
-	}
-	p.Stdout, p.Stderr = log, log
-	p.Env = append(p.Environ(), "HAWSER_NFS_PORTMAPPER=false")
-	p.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := p.Start(); err != nil {
-		c.t.Error(err)
-		return
-	}
-	c.nodes[i].process = p
 }
 
 // kill ends node i at once.
 func (c *testCluster) kill(i int) {
 	n := c.nodes[i]
-	if n == nil || n.process == nil {
+	if n == nil {
 		return
 	}
-	if err := n.process.Process.Kill(); err != nil {
-		c.t.Errorf("node %d has ended by itself: %v", i+1, err)
+	if n.Exited() {
+		c.t.Errorf("node %d has ended by itself", i+1)
 	}
-	_ = n.process.Wait() // it says that it was killed
-	n.process = nil
+	if err := n.End(syscall.SIGKILL, testtier.Guard); err != nil {
+		c.t.Error(err)
+	}
 }
 
 func (c *testCluster) signal(i int, s syscall.Signal) {
-	if err := c.nodes[i].process.Process.Signal(s); err != nil {
+	if err := c.nodes[i].Cmd.Process.Signal(s); err != nil {
 		c.t.Errorf("node %d has ended by itself: %v", i+1, err)
 	}
 }
 
 func (c *testCluster) admin(i int, args ...string) (string, error) {
-	out, err := exec.Command(c.hawser, append(args, "--config", c.nodes[i].config)...).CombinedOutput()
-	if err != nil {
-		err = fmt.Errorf("hawser %s: %w: %s", strings.Join(args, " "), err, out)
-	}
-	return string(out), err
+	return c.nodes[i].Admin(args...)
 }
 
 func (c *testCluster) must(i int, args ...string) {
 	c.t.Helper()
-	c.wait(testtier.Guard, args[0], func() error {
+	testtier.Retry(c.t, args[0], func() error {
 		_, err := c.admin(i, args...)
 		return err
 	})
 }
 
-func (c *testCluster) healthy(limit time.Duration) {
+func (c *testCluster) healthy() {
 	c.t.Helper()
-	c.wait(limit, "a healthy cluster", func() error {
-		for i := range c.nodes {
-			out, err := c.admin(i, "status", "-o", "json")
-			if err != nil {
+	testtier.Retry(c.t, "a healthy cluster", func() error {
+		for _, n := range c.nodes {
+			if _, err := n.Healthy(); err != nil {
 				return err
-			}
-			var s struct {
-				Serving []string `json:"serving"`
-				Cluster struct {
-					Problems []string `json:"problems"`
-				} `json:"cluster"`
-			}
-			if err := json.Unmarshal([]byte(out), &s); err != nil {
-				return err
-			}
-			if len(s.Cluster.Problems) > 0 || len(s.Serving) == 0 {
-				return fmt.Errorf("node %d serves %v, problems %q", i+1, s.Serving, s.Cluster.Problems)
 			}
 		}
 		return nil
 	})
 }
 
-func (c *testCluster) wait(limit time.Duration, what string, cond func() error) {
-	c.t.Helper()
-	for end := time.Now().Add(limit); ; time.Sleep(100 * time.Millisecond) {
-		err := cond()
-		if err == nil {
-			return
-		}
-		if time.Now().After(end) {
-			c.t.Fatalf("waited %v for %s: %v", limit, what, err)
-		}
-	}
-}
-
 func (c *testCluster) showLogs() {
-	for i := range c.nodes {
-		text, err := os.ReadFile(c.path(i, "log"))
-		if err != nil {
-			continue
+	for i, n := range c.nodes {
+		if n != nil {
+			c.t.Logf("node %d's log ends:\n%s", i+1, n.LogTail())
 		}
-		lines := strings.Split(string(text), "\n")
-		c.t.Logf("node %d's log ends:\n%s", i+1, strings.Join(lines[max(0, len(lines)-40):], "\n"))
 	}
 }
 

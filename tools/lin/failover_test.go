@@ -208,7 +208,7 @@ func TestFailover(t *testing.T) {
 				show(t, x.model, x.rec)
 			}
 		}
-		c.healthy(testtier.Guard)
+		c.healthy()
 	}
 }
 
@@ -236,7 +236,7 @@ func (c *testCluster) holder(at int, address string) (int, error) {
 func (c *testCluster) served() {
 	c.t.Helper()
 	for i := range identities {
-		c.wait(testtier.Guard, floating(i), func() error {
+		testtier.Retry(c.t, floating(i), func() error {
 			_, err := c.holder(0, floating(i))
 			return err
 		})

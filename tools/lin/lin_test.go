@@ -207,6 +207,6 @@ func TestCluster(t *testing.T) {
 				show(t, Directories, rec)
 			}
 		}
-		c.healthy(testtier.Guard)
+		c.healthy()
 	}
 }

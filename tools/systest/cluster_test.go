@@ -2,18 +2,17 @@ package systest
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/hawserfs/hawser/internal/testutil/serverproc"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/tools/kclient"
 )
@@ -27,10 +26,9 @@ type testCluster struct {
 }
 
 type testNode struct {
-	i       int
-	process *exec.Cmd
-	ended   chan struct{}
-	frozen  bool // its process is stopped where it is
+	serverproc.Server
+	i      int
+	frozen bool // its process is stopped where it is
 }
 
 // hawser is the program under test, built once by TestMain.
@@ -53,9 +51,8 @@ func run(m *testing.M) int {
 		return 1
 	}
 	defer os.RemoveAll(dir)
-	hawser = filepath.Join(dir, "hawser")
-	if out, err := exec.Command("go", "build", "-o", hawser, "github.com/hawserfs/hawser/cmd/hawser").CombinedOutput(); err != nil {
-		fmt.Fprintf(os.Stderr, "building hawser: %v\n%s", err, out)
+	if hawser, err = serverproc.Build(dir); err != nil {
+		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
 	return m.Run()
@@ -119,7 +116,7 @@ func startNodes(t *testing.T, n, clients int, config string, prepare ...func(fol
 		}
 	})
 	for i := 1; i <= n; i++ {
-		c.nodes = append(c.nodes, &testNode{i: i})
+		c.addNode()
 		if err := os.MkdirAll(c.path(i, ""), 0o755); err != nil {
 			t.Fatal(err)
 		}
@@ -134,6 +131,15 @@ func startNodes(t *testing.T, n, clients int, config string, prepare ...func(fol
 		c.start(i)
 	}
 	return c
+}
+
+// addNode adds a node that does not run yet.
+func (c *testCluster) addNode() {
+	i := len(c.nodes) + 1
+	command := func(ctx context.Context, args ...string) *exec.Cmd {
+		return c.lab.Command(ctx, i, c.binary(i), args...)
+	}
+	c.nodes = append(c.nodes, &testNode{Server: serverproc.Server{Dir: c.path(i, ""), Command: command}, i: i})
 }
 
 // joinAll joins the other nodes to node 1 and waits until the cluster is healthy.
@@ -180,28 +186,7 @@ func (c *testCluster) start(i int) {
 }
 
 // launch starts node i's process.
-func (c *testCluster) launch(i int) error {
-	log, err := os.OpenFile(c.path(i, "log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
-	if err != nil {
-		return err
-	}
-	defer log.Close()
-	p := c.lab.Command(context.Background(), i, c.binary(i), "server", "--config", c.path(i, "hawser.yaml"))
-	p.Stdout, p.Stderr = log, log
-	if env, err := os.ReadFile(c.path(i, "env")); err == nil {
-		p.Env = append(p.Environ(), strings.Fields(string(env))...)
-	}
-	if err := p.Start(); err != nil {
-		return err
-	}
-	node := c.nodes[i-1]
-	node.process, node.ended = p, make(chan struct{})
-	go func(ended chan struct{}) {
-		defer close(ended)
-		_ = p.Wait() // how it ends is the test's doing; it is in p
-	}(node.ended)
-	return nil
-}
+func (c *testCluster) launch(i int) error { return c.nodes[i-1].Start() }
 
 // kill ends node i at once, as a power cut does to a process.
 func (c *testCluster) kill(i int) { c.end(i, syscall.SIGKILL) }
@@ -209,7 +194,7 @@ func (c *testCluster) kill(i int) { c.end(i, syscall.SIGKILL) }
 // killAll kills nodes at once: all are signalled before any is waited for.
 func (c *testCluster) killAll(nodes ...int) {
 	for _, i := range nodes {
-		_ = c.nodes[i-1].process.Process.Kill()
+		_ = c.nodes[i-1].Cmd.Process.Kill()
 	}
 	for _, i := range nodes {
 		c.kill(i)
@@ -220,51 +205,24 @@ func (c *testCluster) killAll(nodes ...int) {
 func (c *testCluster) stop(i int) { c.end(i, syscall.SIGTERM) }
 
 func (c *testCluster) end(i int, signal syscall.Signal) {
-	node := c.nodes[i-1]
-	if node.process == nil {
-		return
+	if err := c.nodes[i-1].End(signal, 30*time.Second); err != nil {
+		c.t.Error(err)
 	}
-	// ESRCH: it has ended already.
-	_ = node.process.Process.Signal(signal)
-	select {
-	case <-node.ended:
-	case <-time.After(30 * time.Second):
-		c.t.Errorf("node %d did not end within 30 s", i)
-		_ = node.process.Process.Signal(syscall.SIGQUIT) // its log tells what it waits for
-		select {
-		case <-node.ended:
-		case <-time.After(10 * time.Second):
-			_ = node.process.Process.Kill()
-			<-node.ended
-		}
-	}
-	node.process = nil
 }
 
 // alive fails the test if a node that should run has ended by itself.
 func (c *testCluster) alive() {
 	c.t.Helper()
 	for _, n := range c.nodes {
-		if n.process == nil {
-			continue
-		}
-		select {
-		case <-n.ended:
+		if n.Exited() {
 			c.t.Fatalf("node %d ended by itself", n.i)
-		default:
 		}
 	}
 }
 
 // admin runs a hawser verb against node i.
 func (c *testCluster) admin(i int, args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
-	defer cancel()
-	out, err := c.lab.Command(ctx, i, c.binary(i), append(args, "--config", c.path(i, "hawser.yaml"))...).CombinedOutput()
-	if err != nil {
-		err = fmt.Errorf("hawser %s on node %d: %w: %s", strings.Join(args, " "), i, err, out)
-	}
-	return string(out), err
+	return c.nodes[i-1].Admin(args...)
 }
 
 func (c *testCluster) must(i int, args ...string) string {
@@ -276,35 +234,7 @@ func (c *testCluster) must(i int, args ...string) string {
 	return out
 }
 
-// status is what the tests read of `hawser status -o json`.
-type status struct {
-	Serving []string `json:"serving"`
-	Cluster struct {
-		Problems []string `json:"problems"`
-		Stores   []struct {
-			ID    uint32 `json:"id"`
-			Node  string `json:"node"`
-			State string `json:"state"`
-			Used  uint64 `json:"used"`
-		} `json:"stores"`
-		Groups []struct {
-			ID      uint32 `json:"id"`
-			Leader  string `json:"leader"`
-			Applied uint64 `json:"applied"`
-			Members []struct {
-				Voter bool `json:"voter"`
-			} `json:"members"`
-		} `json:"groups"`
-	} `json:"cluster"`
-}
-
-func (c *testCluster) status(i int) (s status, err error) {
-	out, err := c.admin(i, "status", "-o", "json")
-	if err != nil {
-		return s, err
-	}
-	return s, json.Unmarshal([]byte(out), &s)
-}
+func (c *testCluster) status(i int) (serverproc.Status, error) { return c.nodes[i-1].Status() }
 
 // mostVoters is how many members of a group vote, where there are more nodes.
 const mostVoters = 5
@@ -317,15 +247,9 @@ func (c *testCluster) waitHealthy(limit time.Duration) {
 		c.alive()
 		applied := map[uint32]uint64{}
 		for _, n := range c.nodes {
-			s, err := c.status(n.i)
+			s, err := n.Healthy()
 			if err != nil {
 				return err
-			}
-			if len(s.Cluster.Problems) > 0 {
-				return fmt.Errorf("node %d: %s", n.i, s.Cluster.Problems[0])
-			}
-			if len(s.Serving) == 0 {
-				return fmt.Errorf("node %d does not serve", n.i)
 			}
 			for _, g := range s.Cluster.Groups {
 				voters := 0
@@ -370,16 +294,8 @@ func (c *testCluster) leader(i int) int {
 // wait polls cond until it returns nil.
 func (c *testCluster) wait(limit time.Duration, what string, cond func() error) {
 	c.t.Helper()
-	deadline := time.Now().Add(limit)
-	for {
-		err := cond()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			c.t.Fatalf("waited %v for %s: %v", limit, what, err)
-		}
-		time.Sleep(100 * time.Millisecond)
+	if err := testtier.Poll(limit, cond); err != nil {
+		c.t.Fatalf("waited %v for %s: %v", limit, what, err)
 	}
 }
 
@@ -403,9 +319,6 @@ func (c *testCluster) showLogs() {
 				c.t.Error(err)
 			}
 		}
-		lines := slices.DeleteFunc(strings.Split(string(text), "\n"), func(line string) bool {
-			return strings.Contains(line, "level=DEBUG")
-		})
-		c.t.Logf("node %d's log ends:\n%s", i+1, strings.Join(lines[max(0, len(lines)-60):], "\n"))
+		c.t.Logf("node %d's log ends:\n%s", i+1, c.nodes[i].LogTail())
 	}
 }

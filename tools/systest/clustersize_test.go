@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hawserfs/hawser/internal/testutil/serverproc"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/tools/bench"
 )
@@ -89,7 +90,7 @@ type resourceUse struct{ seconds, cpu, sent, packets float64 }
 func (c *testCluster) useDuring(n int, do func()) (u resourceUse) {
 	add := func(sign float64) {
 		for _, node := range c.nodes[:n] {
-			text, err := os.ReadFile(fmt.Sprintf("/proc/%d/net/dev", node.process.Process.Pid))
+			text, err := os.ReadFile(fmt.Sprintf("/proc/%d/net/dev", node.Cmd.Process.Pid))
 			if err != nil {
 				c.t.Fatal(err)
 			}
@@ -98,7 +99,7 @@ func (c *testCluster) useDuring(n int, do func()) (u resourceUse) {
 			if _, err := fmt.Sscan(strings.Join(strings.Fields(counters)[8:], " "), &sent, &packets); err != nil {
 				c.t.Fatal(err)
 			}
-			u.cpu, u.sent, u.packets = u.cpu+sign*processor(c.t, node.process), u.sent+sign*sent, u.packets+sign*packets
+			u.cpu, u.sent, u.packets = u.cpu+sign*processor(c.t, node.Cmd), u.sent+sign*sent, u.packets+sign*packets
 		}
 	}
 	add(-1)
@@ -121,7 +122,7 @@ func (c *testCluster) idleLoad(n int) string {
 func (c *testCluster) commitCost(n, runs int) string {
 	leader := c.leader(1)
 	applied := func() uint64 {
-		return decodeJSON[status](c.t, c.must(leader, "status", "-o", "json")).Cluster.Groups[1].Applied
+		return decodeJSON[serverproc.Status](c.t, c.must(leader, "status", "-o", "json")).Cluster.Groups[1].Applied
 	}
 	before := applied()
 	var out []byte

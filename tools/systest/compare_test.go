@@ -58,7 +58,7 @@ func TestAgainstGanesha(t *testing.T) {
 	}
 	nodes := func() (sum float64) {
 		for _, n := range c.nodes {
-			sum += processor(t, n.process)
+			sum += processor(t, n.Cmd)
 		}
 		return sum
 	}

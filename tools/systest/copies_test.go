@@ -54,7 +54,7 @@ func TestMinCopiesWithFrozenNode(t *testing.T) {
 		t.Errorf("class set printed %q", out)
 	}
 	signal := func(s syscall.Signal) {
-		if err := c.nodes[2].process.Process.Signal(s); err != nil {
+		if err := c.nodes[2].Cmd.Process.Signal(s); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -17,7 +17,7 @@ func floating(i int) string { return fmt.Sprintf("10.77.0.%d", 50+i) }
 // serves returns which node serves a floating address.
 func (c *testCluster) serves(address string) (node int, err error) {
 	for i, n := range c.nodes {
-		if n.process == nil || n.frozen {
+		if n.Cmd == nil || n.frozen {
 			continue
 		}
 		out, err := c.admin(i+1, "address", "list", "-o", "json")
@@ -52,12 +52,12 @@ func (c *testCluster) server(address string) (node int) {
 // freeze stops node i's process where it is, as a long pause of its machine does.
 func (c *testCluster) freeze(i int) {
 	c.nodes[i-1].frozen = true
-	_ = c.nodes[i-1].process.Process.Signal(syscall.SIGSTOP)
+	_ = c.nodes[i-1].Cmd.Process.Signal(syscall.SIGSTOP)
 }
 
 // thaw lets it go on.
 func (c *testCluster) thaw(i int) {
-	_ = c.nodes[i-1].process.Process.Signal(syscall.SIGCONT)
+	_ = c.nodes[i-1].Cmd.Process.Signal(syscall.SIGCONT)
 	c.nodes[i-1].frozen = false
 }
 

@@ -30,7 +30,7 @@ func TestAgainstOneVolume(t *testing.T) {
 	t.Logf("creating a volume: median %v, slowest %v", took[len(took)/2], took[len(took)-1])
 	c.reportIdleCost(volumes, 10*time.Second)
 
-	if err := c.nodes[2].process.Process.Signal(syscall.SIGSTOP); err != nil {
+	if err := c.nodes[2].Cmd.Process.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
 	defer c.kill(3)
@@ -52,13 +52,13 @@ func (c *testCluster) reportIdleCost(volumes int, period time.Duration) {
 	time.Sleep(period) // until the groups have quiesced and their leaders back off
 	var cpu, packets []float64
 	for _, n := range c.nodes {
-		cpu, packets = append(cpu, processor(c.t, n.process)), append(packets, c.packetsSent(n))
+		cpu, packets = append(cpu, processor(c.t, n.Cmd)), append(packets, c.packetsSent(n))
 	}
 	time.Sleep(period)
 	for i, n := range c.nodes {
 		logs := c.raftLogBytes(n)
 		c.t.Logf("%3d volumes, node %d: %.1f %% of a core, %.0f packets sent per second, %d MB of Raft logs", volumes, n.i,
-			100*(processor(c.t, n.process)-cpu[i])/period.Seconds(), (c.packetsSent(n)-packets[i])/period.Seconds(), logs/1e6)
+			100*(processor(c.t, n.Cmd)-cpu[i])/period.Seconds(), (c.packetsSent(n)-packets[i])/period.Seconds(), logs/1e6)
 		if logs == 0 || logs > 500e6 {
 			c.t.Errorf("got %d bytes of Raft logs, want some and at most 500 MB", logs)
 		}
@@ -66,7 +66,7 @@ func (c *testCluster) reportIdleCost(volumes int, period time.Duration) {
 }
 
 func (c *testCluster) packetsSent(n *testNode) float64 {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/net/dev", n.process.Process.Pid))
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/net/dev", n.Cmd.Process.Pid))
 	_, counters, found := strings.Cut(string(text), "eth0:")
 	if !found {
 		c.t.Fatalf("no counters for eth0 on node %d: %v", n.i, err)

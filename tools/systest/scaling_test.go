@@ -172,7 +172,7 @@ func writeFiles(mounts, mib int) string {
 // received returns the MiB that each node has received.
 func (l shapedLab) received() (mib []float64) {
 	for _, n := range l.nodes {
-		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/net/dev", n.process.Process.Pid))
+		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/net/dev", n.Cmd.Process.Pid))
 		if err != nil {
 			l.t.Fatal(err)
 		}

@@ -188,7 +188,7 @@ func (s *soak) stop(n *soakNode) {
 
 // stopWell stops a node whose disks are well, which is to end well.
 func (s *soak) stopWell(n *soakNode) error {
-	p := s.c.nodes[n.i-1].process
+	p := s.c.nodes[n.i-1].Cmd
 	s.stop(n)
 	if p == nil || p.ProcessState.Success() {
 		return nil

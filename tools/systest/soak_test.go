@@ -204,7 +204,7 @@ func newSoak(t *testing.T, seed uint64) *soak {
 	s.c = startClusterOf(t, usual, soakClients, strings.Replace(soakConfig, "DISKS", "%[2]s/disk1/store, %[2]s/disk2/store", 1), prepare)
 	// Those that may be added, so that the list does not change under those who use it.
 	for range 3 {
-		s.c.nodes = append(s.c.nodes, &testNode{i: len(s.c.nodes) + 1})
+		s.c.addNode()
 		s.nodes = append(s.nodes, &soakNode{i: len(s.nodes) + 1, out: true})
 	}
 	for i := range soakClients {
@@ -335,7 +335,7 @@ func (s *soak) look() error {
 			continue
 		}
 		select {
-		case <-s.c.nodes[n.i-1].ended:
+		case <-s.c.nodes[n.i-1].Ended:
 			return fmt.Errorf("node %s ended by itself", n.name())
 		default:
 		}

@@ -5,10 +5,10 @@ import (
 	"math/rand/v2"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // TestPackedBytesLeaveTheState: bytes that were moved into blobs take no space in the
@@ -61,11 +61,7 @@ func TestPackedBytesLeaveTheState(t *testing.T) {
 			t.Fatalf("not moved: %v", err)
 		}
 	}
-	for began := time.Now(); taken() > pages*4096*2/3; time.Sleep(50 * time.Millisecond) {
-		if time.Since(began) > time.Minute {
-			t.Fatalf("%d bytes are still taken", taken())
-		}
-	}
+	testtier.Eventually(t, "the state shrinks by a third", func() bool { return taken() <= pages*4096*2/3 })
 	var last Extent
 	e.view.Extents(ino, 0, cluster.MaxFileSize, func(x *Extent) bool { last = *x; return true })
 	if last.End() != pages*4096 || last.Blob == 0 {

@@ -1,4 +1,4 @@
-// Package testtier tells a test which make target runs it.
+// Package testtier tells a test which make target runs it, and how to wait for an event.
 //
 // The gate (`make test`, or a plain `go test`) is quick and uses fixed seeds.
 // `make test-full` adds matrices and long runs. `make soak` also uses random seeds.

@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // A screen takes what a command writes while it runs.
@@ -69,16 +71,17 @@ func (r *running) stop(t *testing.T) {
 
 func (r *running) wait(t *testing.T, text string) {
 	t.Helper()
-	for end := time.Now().Add(90 * time.Second); !strings.Contains(r.String(), text); time.Sleep(20 * time.Millisecond) {
+	testtier.Retry(t, "waiting for dev to say "+text, func() error {
+		if strings.Contains(r.String(), text) {
+			return nil
+		}
 		select {
 		case err := <-r.ended:
 			t.Fatalf("dev ended with %v before it said %q", err, text)
 		default:
 		}
-		if time.Now().After(end) {
-			t.Fatalf("dev did not say %q:\n%s", text, r)
-		}
-	}
+		return fmt.Errorf("it said:\n%s", r)
+	})
 }
 
 // freePort returns a port from which a dev cluster's are free. They are below those that

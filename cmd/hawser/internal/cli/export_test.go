@@ -3,7 +3,6 @@ package cli
 import (
 	"fmt"
 	"log/slog"
-	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -11,10 +10,10 @@ import (
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/node"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/nodetest"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
-	"github.com/hawserfs/hawser/tools/loopback"
 )
 
 // An exportServer is a one-node cluster in this process.
@@ -24,12 +23,8 @@ type exportServer struct {
 }
 
 func startExportServer(t *testing.T, initFlags string) exportServer {
-	c, dir := conf.Default(), t.TempDir()
-	c.Node.Name, c.Node.Data, c.Node.Disks = "n1", filepath.Join(dir, "data"), []string{filepath.Join(dir, "disk")}
-	c.Listen.Peer, c.Listen.NFS, c.Listen.Admin = loopback.Addr(t), []string{loopback.Addr(t)}, filepath.Join(dir, "s")
+	c := nodetest.Config(t, "n1", t.TempDir())
 	c.Listen.Advertise, c.Raft.HeartbeatTimeout = c.Listen.Peer, 200*time.Millisecond
-	c.Store.SegmentSize, c.Store.Reserve, c.Store.HighWater = 16<<20, 16<<20, 100
-	c.Cache.Data, c.Cache.Metadata, c.Cache.Dirty = 16<<20, 16<<20, 16<<20
 	if err := c.CheckFolders(); err != nil {
 		t.Fatal(err)
 	}
@@ -44,11 +39,7 @@ func startExportServer(t *testing.T, initFlags string) exportServer {
 	})
 	s := exportServer{t, c}
 	s.want("cluster init "+initFlags, "")
-	for deadline := time.Now().Add(2 * time.Minute); !strings.Contains(s.want("status", ""), "NFS on"); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("the node does not serve")
-		}
-	}
+	testtier.Eventually(t, "the node serves", func() bool { return strings.Contains(s.want("status", ""), "NFS on") })
 	return s
 }
 

@@ -3,6 +3,7 @@ package cli
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -12,13 +13,13 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/nodetest"
 	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/testutil/serverproc"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
-	"github.com/hawserfs/hawser/tools/loopback"
 )
 
 // A drill follows one section of the recovery manual on a cluster of server processes.
@@ -31,9 +32,8 @@ type drill struct {
 
 // A drillNode is a machine with a configuration file, on which the server may be running.
 type drillNode struct {
-	conf   conf.Config
-	file   string
-	server *exec.Cmd
+	serverproc.Server
+	conf conf.Config
 }
 
 // drillData is the content of /main/file. It is too large to be stored in the metadata.
@@ -50,36 +50,30 @@ func (d *drill) must(err error) {
 func (d *drill) machine(name string) *drillNode {
 	dir, err := os.MkdirTemp(d.dir, name)
 	d.must(err)
-	c := conf.Default()
-	c.Node.Name, c.Node.Data, c.Node.Disks = name, filepath.Join(dir, "data"), []string{filepath.Join(dir, "disk")}
-	c.Listen.Peer, c.Listen.NFS, c.Listen.Admin = loopback.Addr(d), []string{loopback.Addr(d)}, filepath.Join(dir, "s")
-	c.NFS.Portmapper, c.Backup.Directories = false, []string{filepath.Join(d.dir, "backups")}
-	c.Cache.Data, c.Cache.Metadata, c.Cache.Dirty = 16<<20, 16<<20, 16<<20
-	c.Store.SegmentSize, c.Store.Reserve, c.Store.HighWater, c.Repair.HighWater = 16<<20, 16<<20, 100, 100
-	n := &drillNode{conf: c, file: filepath.Join(dir, "hawser.yaml")}
+	n := &drillNode{Server: serverproc.Server{Dir: dir, Command: self}, conf: nodetest.Config(d, name, dir)}
+	n.conf.NFS.Portmapper, n.conf.Backup.Directories = false, []string{filepath.Join(d.dir, "backups")}
 	d.Cleanup(func() {
-		d.stop(n)
-		if log, _ := os.ReadFile(n.file + ".log"); d.Failed() {
-			d.Logf("the log of %s ends with:\n%s", name, log[max(0, len(log)-2000):])
+		if d.stop(n); d.Failed() {
+			d.Logf("the log of %s ends with:\n%s", name, n.LogTail())
 		}
 	})
 	return n
 }
 
+// self runs the test program, which stands in for hawser.
+func self(ctx context.Context, args ...string) *exec.Cmd {
+	return exec.CommandContext(ctx, os.Args[0], args...)
+}
+
 func (d *drill) configure(n *drillNode) {
-	d.must(os.WriteFile(n.file, []byte(conf.YAML(n.conf)), 0o600))
+	d.must(os.WriteFile(n.Config(), []byte(conf.YAML(n.conf)), 0o600))
 }
 
 func (d *drill) start(nodes ...*drillNode) {
 	d.Helper()
 	for _, n := range nodes {
 		d.configure(n)
-		log, err := os.OpenFile(n.file+".log", os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-		d.must(err)
-		n.server = exec.Command(os.Args[0], "server", "--config", n.file)
-		n.server.Stderr = log
-		d.must(n.server.Start())
-		d.must(log.Close())
+		d.must(n.Start())
 	}
 	for _, n := range nodes {
 		d.until("the server responds", func() (string, bool) {
@@ -92,10 +86,8 @@ func (d *drill) start(nodes ...*drillNode) {
 // stop stops servers gracefully.
 func (d *drill) stop(nodes ...*drillNode) {
 	for _, n := range nodes {
-		if n.server != nil {
-			_ = n.server.Process.Signal(syscall.SIGTERM) // It may have exited.
-			_ = n.server.Wait()
-			n.server = nil
+		if err := n.End(syscall.SIGTERM, testtier.Guard); err != nil {
+			d.Error(err)
 		}
 	}
 }
@@ -159,22 +151,19 @@ func (d *drill) wantFile(n *drillNode, volume string) {
 
 func (d *drill) until(what string, done func() (state string, ok bool)) {
 	d.Helper()
-	for end := time.Now().Add(testtier.Guard); ; time.Sleep(100 * time.Millisecond) {
-		state, ok := done()
-		if ok {
-			return
+	testtier.Retry(d, "waiting until "+what, func() error {
+		if state, ok := done(); !ok {
+			return errors.New(state)
 		}
-		if time.Now().After(end) {
-			d.Fatalf("gave up waiting until %s:\n%s", what, state)
-		}
-	}
+		return nil
+	})
 }
 
 // await repeats a command on a node until it succeeds and prints want.
 func (d *drill) await(n *drillNode, want string, args ...string) {
 	d.Helper()
 	d.until(fmt.Sprintf("%q prints %q", args, want), func() (string, bool) {
-		out, _, err := run(append(args, "--config", n.file)...)
+		out, _, err := run(append(args, "--config", n.Config())...)
 		return fmt.Sprintln(out, err), err == nil && strings.Contains(out, want)
 	})
 }
@@ -183,7 +172,7 @@ func (d *drill) await(n *drillNode, want string, args ...string) {
 func (d *drill) awaitRefusal(n *drillNode, want string, args ...string) {
 	d.Helper()
 	d.until(fmt.Sprintf("%q fails with %q", args, want), func() (string, bool) {
-		out, _, err := run(append(args, "--config", n.file)...)
+		out, _, err := run(append(args, "--config", n.Config())...)
 		text := fmt.Sprintln(out, err)
 		return text, err != nil && strings.Contains(text, want)
 	})
@@ -222,7 +211,7 @@ func (d *drill) forward(from, to string) (block func()) {
 func (d *drill) awaitStatus(n *drillNode, want string) {
 	d.Helper()
 	d.until("status says "+want, func() (string, bool) {
-		out, _, _ := run("status", "--config", n.file)
+		out, _, _ := run("status", "--config", n.Config())
 		return out, strings.Contains(out, want)
 	})
 }
@@ -237,7 +226,7 @@ func (d *drill) awaitWell(nodes ...*drillNode) {
 // exec runs a command on a node, and requires it to succeed.
 func (d *drill) exec(n *drillNode, args ...string) string {
 	d.Helper()
-	out, progress, err := run(append(args, "--config", n.file)...)
+	out, progress, err := run(append(args, "--config", n.Config())...)
 	if err != nil {
 		d.Fatalf("hawser %s: %v\n%s%s", strings.Join(args, " "), err, progress, out)
 	}

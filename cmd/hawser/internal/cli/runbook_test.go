@@ -108,7 +108,7 @@ func drillFirstLook(d *drill) {
 func drillNodeDown(d *drill) {
 	d.form(3)
 	for _, n := range d.nodes {
-		d.must(n.server.Process.Kill())
+		d.must(n.Cmd.Process.Kill())
 	}
 	d.stop(d.nodes...)
 	d.start(d.nodes...)
@@ -229,7 +229,7 @@ func drillReplaceNode(d *drill) {
 	d.must(os.Rename(disk, disk+".found"))
 	d.awaitStatus(n1, "node n3 is down")
 	d.start(n3)
-	out, _, err := run("node", "replace", n1.conf.Listen.Peer, "--config", n3.file)
+	out, _, err := run("node", "replace", n1.conf.Listen.Peer, "--config", n3.Config())
 	if err == nil || !strings.Contains(out, "Store 4 of the old node is missing but was not removed") {
 		d.Fatalf("got %q, %v; want store 4 kept", out, err)
 	}
@@ -375,7 +375,7 @@ func (d *drill) stopAll() (files []string) {
 	d.form(3)
 	d.stop(d.nodes...)
 	for _, n := range d.nodes {
-		files = append(files, n.conf.Node.Name+".yaml="+n.file)
+		files = append(files, n.conf.Node.Name+".yaml="+n.Config())
 	}
 	return files
 }

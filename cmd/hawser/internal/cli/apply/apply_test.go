@@ -7,16 +7,15 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/node"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/nodetest"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
-	"github.com/hawserfs/hawser/tools/loopback"
 )
 
 type testCluster struct {
@@ -33,13 +32,9 @@ func check(t *testing.T, err error) {
 
 // startCluster starts one node. It lacks the nfs role, so it never configures an address.
 func startCluster(t *testing.T, changes ...func(*conf.Config)) testCluster {
-	c, dir := conf.Default(), t.TempDir()
-	c.Node = conf.Node{Name: "n1", Roles: []string{"meta", "data"}, Data: dir, Disks: []string{filepath.Join(dir, "disk")}}
-	peer := loopback.Addr(t)
-	c.Listen = conf.Listen{Peer: peer, Advertise: peer, Admin: filepath.Join(dir, "s")}
+	c := nodetest.Config(t, "n1", t.TempDir())
+	c.Node.Roles, c.Listen.NFS, c.Listen.Advertise = []string{"meta", "data"}, nil, c.Listen.Peer
 	c.Raft.HeartbeatTimeout = 100 * time.Millisecond
-	c.Store.SegmentSize, c.Store.Reserve, c.Store.HighWater, c.Repair.HighWater = 16<<20, 16<<20, 100, 100
-	c.Cache.Metadata = 16 << 20
 	for _, change := range changes {
 		change(&c)
 	}

@@ -12,12 +12,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/jobtest"
 	"github.com/hawserfs/hawser/internal/objstore"
 	"github.com/hawserfs/hawser/internal/testutil/objtest"
 )
@@ -26,9 +25,9 @@ var errCrash = errors.New("crash")
 
 // A fixture is a volume's state machine without Raft, and a bucket.
 type fixture struct {
+	*jobtest.Volume
+	jobtest.Proposer
 	t        *testing.T
-	machine  *fsm.Machine
-	index    uint64
 	crashAt  uint64 // the job's command with this index takes effect without a reply, and no later one does
 	bucket   *objtest.Fake
 	store    objstore.Store // replaces bucket for the job, unless it is nil
@@ -39,15 +38,8 @@ type fixture struct {
 
 // newFixture stores objects, given as KEY or KEY=DATA, under the imported prefix.
 func newFixture(t *testing.T, objects ...string) *fixture {
-	m, err := fsm.Open(fsm.Options{Dir: "state", FS: vfs.NewMem(), Core: volume.New()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	f := &fixture{t: t, machine: m}
-	t.Cleanup(func() {
-		volume.Check(f.View(), func(p volume.Problem) { t.Error(p) })
-		m.Close()
-	})
+	f := &fixture{Volume: jobtest.NewVolume(t), t: t}
+	f.Proposer = f.propose
 	f.must(volume.Format{Class: cluster.Class{Copies: 1}, Mode: 0o755})
 	f.newRoot("set", objects...)
 	return f
@@ -73,9 +65,7 @@ func (f *fixture) fill(objects ...string) {
 }
 
 func (f *fixture) apply(c fsm.Body) ([]byte, error) {
-	f.index++
-	command := fsm.AppendCommand(nil, fsm.Envelope{Time: cluster.Time(f.index)}, c)
-	return fsm.SplitResult(f.machine.Apply([]cluster.Entry{{Index: f.index, Term: 1, Command: command}})[0])
+	return f.Apply(c, func(index uint64) fsm.Envelope { return fsm.Envelope{Time: cluster.Time(index)} })
 }
 
 func (f *fixture) must(c fsm.Body) {
@@ -88,32 +78,13 @@ func (f *fixture) must(c fsm.Body) {
 func (f *fixture) propose(c fsm.Body) (result []byte, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.crashAt == 0 || f.index < f.crashAt {
+	if f.crashAt == 0 || f.Index() < f.crashAt {
 		result, err = f.apply(c)
 	}
-	if f.crashAt != 0 && f.index >= f.crashAt {
+	if f.crashAt != 0 && f.Index() >= f.crashAt {
 		return nil, errCrash
 	}
 	return result, err
-}
-
-func (f *fixture) View() volume.View { return volume.View{Reader: f.machine.Reader()} }
-
-func (f *fixture) Commit(_ context.Context, c fsm.Body) error {
-	_, err := f.propose(c)
-	return err
-}
-
-func (f *fixture) ImportObjects(_ context.Context, c volume.ImportObjects) ([]byte, error) {
-	return f.propose(c)
-}
-
-func (f *fixture) PutJob(_ context.Context, j volume.Job) (volume.Job, error) {
-	result, err := f.propose(volume.PutJob{Job: j})
-	if err != nil {
-		return j, err
-	}
-	return volume.DecodeJob(result)
 }
 
 // sleep does a front-end's part of sealing and unsealing.

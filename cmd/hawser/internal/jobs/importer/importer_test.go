@@ -48,7 +48,7 @@ func TestRefreshAfterCrash(t *testing.T) {
 		same, changed := f.ino("same"), f.ino("changed")
 		f.fill(after...)
 		f.begin()
-		f.crashAt = f.index + n
+		f.crashAt = f.Index() + n
 		if err = f.attempt(); err != nil && !errors.Is(err, errCrash) {
 			t.Fatal(err)
 		}

@@ -37,7 +37,7 @@ func TestRefreshNeverLiftsTheSeal(t *testing.T) {
 			first, _ := ownSeal(f.View(), f.spec.Root)
 			f.fill(after...)
 			f.begin()
-			f.crashAt = f.index + n
+			f.crashAt = f.Index() + n
 			if err = f.attempt(); err != nil && !errors.Is(err, errCrash) {
 				t.Fatal(err)
 			}

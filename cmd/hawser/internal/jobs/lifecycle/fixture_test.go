@@ -9,12 +9,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/jobtest"
 	"github.com/hawserfs/hawser/internal/objstore"
 	"github.com/hawserfs/hawser/internal/testutil/objtest"
 )
@@ -22,8 +21,8 @@ import (
 // A fixture is a volume's state machine without Raft, with a rule for /run, a clock and a bucket.
 type fixture struct {
 	*testing.T
-	machine  *fsm.Machine
-	index    uint64
+	*jobtest.Volume
+	jobtest.Proposer
 	seq      uint64 // of the writer
 	now      time.Time
 	spec     Spec
@@ -36,13 +35,8 @@ type fixture struct {
 }
 
 func newFixture(t *testing.T, rule Rule, files ...string) *fixture {
-	m, err := fsm.Open(fsm.Options{Dir: "state", FS: vfs.NewMem(), Core: volume.New()})
-	f := &fixture{T: t, machine: m, now: time.Unix(1e9, 0), bucket: objtest.New()}
-	f.check(err)
-	t.Cleanup(func() {
-		volume.Check(f.View(), func(p volume.Problem) { t.Error(p) })
-		m.Close()
-	})
+	f := &fixture{T: t, Volume: jobtest.NewVolume(t), now: time.Unix(1e9, 0), bucket: objtest.New()}
+	f.Proposer = f.propose
 	f.must(volume.Format{Class: cluster.Class{Copies: 1}, Mode: 0o755})
 	f.must(&fsm.OpenWriter{Node: "n1", Nonce: 1})
 	f.dir = f.create(cluster.RootIno, "run", cluster.TypeDirectory)
@@ -66,15 +60,13 @@ func (f *fixture) check(err error) {
 func (f *fixture) sleep(d time.Duration) { f.now = f.now.Add(d) }
 
 func (f *fixture) apply(c fsm.Body) ([]byte, error) {
-	f.index++
 	f.sleep(time.Millisecond)
 	env := fsm.Envelope{Time: cluster.Time(f.now.UnixNano())}
 	if c.Kind() == volume.KindCommitExtents || c.Kind() == volume.KindLock {
 		f.seq++
 		env.Writer, env.Seq = 1, f.seq
 	}
-	command := fsm.AppendCommand(nil, env, c)
-	return fsm.SplitResult(f.machine.Apply([]cluster.Entry{{Index: f.index, Term: 1, Command: command}})[0])
+	return f.Apply(c, func(uint64) fsm.Envelope { return env })
 }
 
 func (f *fixture) must(c fsm.Body) {
@@ -103,25 +95,7 @@ func (f *fixture) once(kind fsm.Kind, fn func(fsm.Body)) {
 	}
 }
 
-func (f *fixture) Name() string      { return "main" }
-func (f *fixture) View() volume.View { return volume.View{Reader: f.machine.Reader()} }
-
-func (f *fixture) Commit(_ context.Context, c fsm.Body) error {
-	_, err := f.propose(c)
-	return err
-}
-
-func (f *fixture) ImportObjects(_ context.Context, c volume.ImportObjects) ([]byte, error) {
-	return f.propose(c)
-}
-
-func (f *fixture) PutJob(_ context.Context, j volume.Job) (volume.Job, error) {
-	result, err := f.propose(volume.PutJob{Job: j})
-	if err != nil {
-		return j, err
-	}
-	return volume.DecodeJob(result)
-}
+func (f *fixture) Name() string { return "main" }
 
 func (f *fixture) create(dir cluster.Ino, name string, typ cluster.FileType) cluster.Ino {
 	e, ok := f.View().Lookup(dir, name)

@@ -48,9 +48,9 @@ func TestAgeLinksAndPreview(t *testing.T) {
 	f.write("unpacked=1")
 	f.must(volume.SetAttr{Ino: f.ino("unpacked"), Attr: cluster.SetAttr{Mask: cluster.SetMtime, Mtime: 1}})
 	f.sleep(time.Hour)
-	index := f.index
-	if e, err := f.worker().Preview(t.Context(), f.spec); len(e) != 2 || !e[0].Delete || e[1].Delete || f.index != index {
-		t.Errorf("preview: got %+v, %v after %d commands", e, err, f.index-index)
+	index := f.Index()
+	if e, err := f.worker().Preview(t.Context(), f.spec); len(e) != 2 || !e[0].Delete || e[1].Delete || f.Index() != index {
+		t.Errorf("preview: got %+v, %v after %d commands", e, err, f.Index()-index)
 	}
 	f.run(".other latest unpacked")
 	if a, _ := f.View().Inode(f.ino(".other/f")); a.Size != 1 || strings.Count(f.log.String(), "event=lifecycle path=/main/run/a ") != 1 {
@@ -136,10 +136,10 @@ func TestCrash(t *testing.T) {
 	for _, remove := range []bool{false, true} {
 		for n, err := uint64(1), errCrash; err != nil; n++ {
 			f := newFixture(t, Rule{Keep: 1, AnySize: true}, files...)
-			a, last := f.ino("a"), f.index+n
+			a, last := f.ino("a"), f.Index()+n
 			whole := f.View().Unit(a, nil)
 			f.before = func(fsm.Body) error {
-				if f.index >= last {
+				if f.Index() >= last {
 					return errCrash
 				}
 				return nil

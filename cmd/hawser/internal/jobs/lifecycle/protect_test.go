@@ -52,7 +52,7 @@ func TestRestoredEntryStays(t *testing.T) {
 	f.run("c")
 
 	f.must(volume.BeginRestore{Snapshot: 1, Source: a, Dir: f.dir, Name: "a.restored"})
-	f.must(volume.StepRestore{ID: f.index})
+	f.must(volume.StepRestore{ID: f.Index()})
 	f.write("b/f=1") // as cp -a would
 	f.must(volume.SetAttr{Ino: f.ino("b/f"), Attr: cluster.SetAttr{Mask: cluster.SetMtime, Mtime: b.Mtime}})
 	f.write("a/f=2", "d/f=1") // a new entry with an old name is not a restored one
@@ -113,7 +113,7 @@ func TestEntriesOfRestoredDirectoryStay(t *testing.T) {
 	f.must(volume.CreateSnapshot{Name: "s"})
 	f.rename(cluster.RootIno, "run", "old")
 	f.must(volume.BeginRestore{Snapshot: 1, Source: f.dir, Dir: cluster.RootIno, Name: "run"})
-	f.must(volume.StepRestore{ID: f.index})
+	f.must(volume.StepRestore{ID: f.Index()})
 	f.dir = f.create(cluster.RootIno, "run", cluster.TypeDirectory)
 	f.write("c/f=1")
 	f.sleep(time.Hour)

@@ -20,7 +20,7 @@ func (f *fixture) useGlob(dir string) {
 
 func (f *fixture) expectIn(dir, want string) {
 	f.Helper()
-	inner := &fixture{T: f.T, machine: f.machine, dir: f.ino(dir)}
+	inner := &fixture{T: f.T, Volume: f.Volume, dir: f.ino(dir)}
 	inner.expect(want)
 }
 

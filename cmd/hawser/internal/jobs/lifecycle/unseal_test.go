@@ -17,7 +17,7 @@ import (
 // seal seals a directory below /run, and returns the seal.
 func (f *fixture) seal(dir string) volume.Seal {
 	f.must(volume.BeginSeal{Dir: f.ino(dir), Path: "/run/" + dir})
-	id := f.index
+	id := f.Index()
 	for s, _ := f.View().Seal(id); s.State == volume.SealMarking; s, _ = f.View().Seal(id) {
 		f.must(volume.AdvanceSeal{ID: id})
 	}

@@ -8,11 +8,10 @@ import (
 	"sync"
 	"testing"
 
-	pebblefs "github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/jobtest"
 	"github.com/hawserfs/hawser/datastore/blob"
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/placement"
@@ -36,28 +35,17 @@ type env struct {
 	*testing.T
 	recode.Blobs
 	recode.Tier
-	machine  *fsm.Machine
+	*jobtest.Volume
 	reviewer Reviewer
 
 	mu       sync.Mutex
-	index    uint64
 	blobs    uint32
 	putError error
 	before   func(fsm.Body) // runs before each command of the Reviewer
 }
 
 func newEnv(t *testing.T) *env {
-	m, err := fsm.Open(fsm.Options{Dir: "v", FS: pebblefs.NewMem(), Core: volume.New(), CacheBytes: 1 << 20, MemTableBytes: 4 << 20})
-	if err != nil {
-		t.Fatal(err)
-	}
-	e := &env{T: t, machine: m, before: func(fsm.Body) {}}
-	t.Cleanup(func() {
-		volume.Check(e.View(), func(p volume.Problem) { t.Error(p) })
-		if err := m.Close(); err != nil {
-			t.Error(err)
-		}
-	})
+	e := &env{T: t, Volume: jobtest.NewVolume(t), before: func(fsm.Body) {}}
 	e.do(&fsm.OpenWriter{Node: "n", Nonce: 1})
 	e.do(volume.Format{Class: safe})
 	for n := range uint8(3) {
@@ -75,8 +63,6 @@ type recodeVolume struct {
 
 func (v recodeVolume) Writer(context.Context) (recode.Writer, error) { return v.e, nil }
 
-func (e *env) View() volume.View { return volume.View{Reader: e.machine.Reader()} }
-
 func (e *env) Commit(_ context.Context, c fsm.Body) error {
 	e.before(c)
 	_, err := e.apply(c)
@@ -84,11 +70,7 @@ func (e *env) Commit(_ context.Context, c fsm.Body) error {
 }
 
 func (e *env) apply(c fsm.Body) ([]byte, error) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.index++
-	cmd := fsm.AppendCommand(nil, fsm.Envelope{Writer: 1, Seq: e.index, Time: cluster.Time(e.index)}, c)
-	return fsm.SplitResult(e.machine.Apply([]cluster.Entry{{Index: e.index, Term: 1, Command: cmd}})[0])
+	return e.Apply(c, func(index uint64) fsm.Envelope { return fsm.Envelope{Writer: 1, Seq: index, Time: cluster.Time(index)} })
 }
 
 func (e *env) do(c fsm.Body) []byte {
@@ -180,11 +162,11 @@ func (e *env) weak() int {
 func (e *env) settle() {
 	e.Helper()
 	for range 5 {
-		before := e.index
+		before := e.Index()
 		if err := e.reviewer.Pass(e.Context()); err != nil {
 			e.Fatal(err)
 		}
-		if e.index == before && e.weak() == 0 && len(e.View().Reviews(0, 1)) == 0 {
+		if e.Index() == before && e.weak() == 0 && len(e.View().Reviews(0, 1)) == 0 {
 			return
 		}
 	}

@@ -1,7 +1,6 @@
 package rollback
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"maps"
@@ -11,34 +10,26 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/jobtest"
 )
 
 // A fixture is a volume's state machine without Raft. Its directory /d is rolled back.
 type fixture struct {
 	*testing.T
-	machine *fsm.Machine
-	dirty   func() map[cluster.Ino]bool
-	before  func(fsm.Body) error // precedes each command of a rollback
+	*jobtest.Volume
+	dirty  func() map[cluster.Ino]bool
+	before func(fsm.Body) error // precedes each command of a rollback
 
-	hook       sync.Mutex // serializes before
-	mu         sync.Mutex
-	index, seq uint64
-	blobs      uint32
+	hook  sync.Mutex // serializes before
+	seq   uint64     // of the writer
+	blobs uint32
 }
 
 func newVolume(t *testing.T) *fixture {
-	m, err := fsm.Open(fsm.Options{Dir: "state", FS: vfs.NewMem(), Core: volume.New(), CacheBytes: 1 << 20, MemTableBytes: 4 << 20})
-	f := &fixture{T: t, machine: m, dirty: func() map[cluster.Ino]bool { return nil }}
-	f.check(err)
-	t.Cleanup(func() {
-		volume.Check(f.View(), func(p volume.Problem) { t.Error(p) })
-		m.Close()
-	})
+	f := &fixture{T: t, Volume: jobtest.NewVolume(t), dirty: func() map[cluster.Ino]bool { return nil }}
 	f.check(errOf(f.apply(0, volume.Format{Class: cluster.Class{Copies: 1}, Mode: 0o755})))
 	f.check(errOf(f.apply(0, &fsm.OpenWriter{Node: "n1", Nonce: 1})))
 	f.must(volume.PutReplicaSet{Set: volume.ReplicaSet{Members: []cluster.StoreID{1}, Copies: 1}})
@@ -62,15 +53,14 @@ func (f *fixture) check(err error) {
 }
 
 func (f *fixture) apply(writer cluster.WriterID, c fsm.Body) ([]byte, error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.index++
-	env := fsm.Envelope{Time: cluster.Time(f.index) * 1e6, Writer: writer}
-	if writer != 0 {
-		f.seq++
-		env.Seq, env.LowWater = f.seq, 1
-	}
-	return fsm.SplitResult(bytes.Clone(f.machine.Apply([]cluster.Entry{{Index: f.index, Term: 1, Command: fsm.AppendCommand(nil, env, c)}})[0]))
+	return f.Apply(c, func(index uint64) fsm.Envelope {
+		env := fsm.Envelope{Time: cluster.Time(index) * 1e6, Writer: writer}
+		if writer != 0 {
+			f.seq++
+			env.Seq, env.LowWater = f.seq, 1
+		}
+		return env
+	})
 }
 
 func (f *fixture) must(c fsm.Body) {
@@ -78,7 +68,6 @@ func (f *fixture) must(c fsm.Body) {
 	f.check(errOf(f.apply(1, c)))
 }
 
-func (f *fixture) View() volume.View          { return volume.View{Reader: f.machine.Reader()} }
 func (f *fixture) Sync(context.Context) error { return nil }
 
 func (f *fixture) CreateSnapshot(_ context.Context, name string) (volume.SnapshotID, error) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/node"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/nodetest"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/testutil/memnet"
 )
@@ -46,11 +47,9 @@ func (c *testCluster) newMachine() *machine {
 	number := len(c.built) + 1
 	m := &machine{c: c, name: cluster.NodeID(fmt.Sprint("n", number)), addr: netip.AddrFrom4([4]byte{10, 0, 0, byte(number)})}
 	c.built = append(c.built, m)
-	cfg := conf.Default()
-	cfg.Node.Name, cfg.Node.Disks = string(m.name), []string{filepath.Join(c.dir, string(m.name), "disk")}
+	cfg := nodetest.Small(string(m.name))
+	cfg.Node.Disks = []string{filepath.Join(c.dir, string(m.name), "disk")}
 	cfg.Listen.Peer, cfg.Listen.Advertise, cfg.Listen.NFS = m.peerAddr(), m.peerAddr(), []string{fmt.Sprint("0.0.0.0:", nfsPort)}
-	cfg.Store.SegmentSize, cfg.Store.Reserve = 16<<20, 16<<20
-	cfg.Cache.Data, cfg.Cache.Metadata, cfg.Cache.Dirty = 16<<20, 16<<20, 16<<20
 	// Short logs make a node that was away for some seconds need a Raft snapshot.
 	cfg.Raft.SnapshotThreshold, cfg.Raft.TrailingLogs = 64, 16
 	cfg.Raft.Reserve = 0 // each simulated crash would copy it

@@ -23,6 +23,7 @@ import (
 // go-git, as an ordinary user, clones through one node and commits through another.
 func TestGitCloneIntoCluster(t *testing.T) {
 	testtier.FullOnly(t)
+	t.Parallel()
 	must := func(err error) {
 		t.Helper()
 		if err != nil {

@@ -13,6 +13,7 @@ import (
 
 // TestByteNames follows names that are not UTF-8 through NFS, the admin API and export.
 func TestByteNames(t *testing.T) {
+	t.Parallel()
 	const dir = "/main/caf\xe9"
 	name := strings.Repeat("\xff", 255)
 	c := config(t, "n1")

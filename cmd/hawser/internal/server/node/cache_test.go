@@ -11,6 +11,7 @@ import (
 
 func TestWarmDiskCache(t *testing.T) {
 	testtier.FullOnly(t)
+	t.Parallel()
 	c := config(t, "n2")
 	c.Cache.Disk = t.TempDir()
 	n1, n2 := start(t, config(t, "n1")), start(t, c)

@@ -121,6 +121,7 @@ func (x *testCluster) victims(n *testNode) (nodes []int, stores []cluster.StoreI
 // the code makes up for; what is coded is read right all the time, and all shards come back.
 func TestRepairCoded(t *testing.T) {
 	testtier.FullOnly(t)
+	t.Parallel()
 	const files = 6
 	x := startCoded(t, 6, "2+2", files, nil)
 	n := x.nodes[0]
@@ -194,6 +195,7 @@ func TestRepairCoded(t *testing.T) {
 // TestScrubCoded: shards that are damaged, or not there, are made again of the
 // others.
 func TestScrubCoded(t *testing.T) {
+	t.Parallel()
 	const files = 3
 	x := startCoded(t, 3, "2+1", files, func(c *conf.Config) { c.Scrub.Every = 24 * time.Hour })
 	n := x.nodes[0]

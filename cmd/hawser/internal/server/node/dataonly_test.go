@@ -20,6 +20,7 @@ import (
 
 func TestDataOnlyNode(t *testing.T) {
 	testtier.FullOnly(t)
+	t.Parallel()
 	x := startCoded(t, 4, "3+1", 2, func(c *conf.Config) {
 		if c.Repair.After = patience; c.Node.Name == "n4" {
 			c.Node.Roles = []string{"data"}

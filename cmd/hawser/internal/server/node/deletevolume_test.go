@@ -31,6 +31,7 @@ func (n *testNode) blobsOf(g cluster.GroupID) (blobs int) {
 // it comes back whole, and when it is purged nothing of it stays anywhere, and all of the
 // others does.
 func TestDeleteVolume(t *testing.T) {
+	t.Parallel()
 	x := startCluster(t, 3, nil)
 	n1, n2 := x.nodes[0], x.nodes[1]
 	v, err := n2.CreateVolume(within(t), api.Volume{Name: "scratch", Copies: 3})

@@ -53,6 +53,7 @@ func (n *testNode) disksOf(t *testing.T, path string) string {
 // see none of it.
 func TestDiskClasses(t *testing.T) {
 	testtier.FullOnly(t)
+	t.Parallel()
 	x := startCluster(t, 3, func(i int, c *conf.Config) {
 		// Each node has one of each.
 		ssd, hdd := c.Node.Disks[0], filepath.Join(filepath.Dir(c.Node.Disks[0]), "slow")

@@ -14,6 +14,7 @@ import (
 // TestDiskUnavailableAtStart restarts a node whose second disk is unmounted,
 // unreadable, and finally replaced.
 func TestDiskUnavailableAtStart(t *testing.T) {
+	t.Parallel()
 	ok := func(err error) {
 		t.Helper()
 		if err != nil {

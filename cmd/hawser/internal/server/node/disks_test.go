@@ -16,6 +16,7 @@ import (
 // TestCopiedDisk starts a node with a copy of another node's disk: it is not
 // served beside the other, and is once that one has gone without it.
 func TestCopiedDisk(t *testing.T) {
+	t.Parallel()
 	x := startCluster(t, 3, func(_ int, c *conf.Config) { seldomDown(c) })
 	id := x.storeOf("n3")
 	x.nodes[2].stop()
@@ -52,6 +53,7 @@ func TestCopiedDisk(t *testing.T) {
 // TestDiskAdded: a disk is used without a restart once it is in the configuration, and
 // only then; one that is emptied can go when nothing is left there.
 func TestDiskAdded(t *testing.T) {
+	t.Parallel()
 	x := startCluster(t, 3, nil)
 	n, b := x.nodes[1], x.nodes[1].backend
 	c := x.confs[1]

@@ -13,6 +13,7 @@ import (
 
 // Listing the first disk in node.disks replaces the default, whose store holds all data.
 func TestUnlistedStoreStaysInUseUntilRemoved(t *testing.T) {
+	t.Parallel()
 	ok := func(err error) {
 		t.Helper()
 		if err != nil {

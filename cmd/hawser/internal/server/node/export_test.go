@@ -45,6 +45,7 @@ func wantFile(t *testing.T, path string, want []byte) os.FileInfo {
 // what belongs to them, again without writing what is there, and with parts
 // missing where copies are.
 func TestExport(t *testing.T) {
+	t.Parallel()
 	c := config(t, "n1")
 	n := start(t, c)
 	if err := n.Init(within(t), api.InitRequest{Name: "c", Class: api.Class{Copies: 1}}); err != nil {

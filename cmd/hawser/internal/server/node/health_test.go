@@ -9,6 +9,7 @@ import (
 )
 
 func TestBlockedWritesAreCritical(t *testing.T) {
+	t.Parallel()
 	x, n := twoNodes(t)
 	eventually(t, "health is OK", func() bool {
 		st, err := n.Status(t.Context())

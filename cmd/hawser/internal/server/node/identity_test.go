@@ -89,6 +89,7 @@ func (w *worker) finish() {
 // TestRestart: the clients of a node's own addresses go on after a restart of
 // it, with their sessions, opens and locks, and without a grace period.
 func TestRestart(t *testing.T) {
+	t.Parallel()
 	conf := config(t, "n1")
 	n := start(t, conf)
 	if err := n.Init(within(t), api.InitRequest{Name: "c"}); err != nil {
@@ -238,6 +239,7 @@ func hasAddr(t *testing.T, addr netip.Addr) bool {
 // TestFloatingAddress: a client of a floating address goes on while that moves
 // from node to node, is drained, and its node stops.
 func TestFloatingAddress(t *testing.T) {
+	t.Parallel()
 	if !inNamespace(t) {
 		return
 	}
@@ -324,6 +326,7 @@ func servedAt(f *failover.FrontEnd, addr netip.Addr) (registry.Identity, bool) {
 // TestAddressInUse: an address that a host has is not added, from the configuration or by a
 // command, until the host gives it up or the administrator insists.
 func TestAddressInUse(t *testing.T) {
+	t.Parallel()
 	if !inNamespace(t) {
 		return
 	}

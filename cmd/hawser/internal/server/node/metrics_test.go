@@ -18,6 +18,7 @@ import (
 
 // TestMetrics: a node tells what it is and does, in all of its lives.
 func TestMetrics(t *testing.T) {
+	t.Parallel()
 	c := config(t, "n1")
 	if c.Listen.Metrics != "" {
 		t.Error("metrics are served without having been asked for")

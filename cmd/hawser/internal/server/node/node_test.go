@@ -21,8 +21,10 @@ import (
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/offline"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/nodetest"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/datastore/segment"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/tools/loopback"
 )
@@ -44,18 +46,10 @@ func testLog() *slog.Logger {
 // config is the configuration of a small node in a folder of its own.
 func config(t *testing.T, name string) conf.Config {
 	t.Helper()
-	c := conf.Default()
-	dir := t.TempDir()
-	c.Node.Name, c.Node.Data = name, filepath.Join(dir, "data")
-	c.Node.Disks = []string{filepath.Join(dir, "disk")}
-	c.Listen.Peer = loopback.Addr(t)
+	c := nodetest.Config(t, name, t.TempDir())
 	c.Listen.Advertise = c.Listen.Peer
-	c.Listen.NFS = []string{loopback.Addr(t)}
-	c.Listen.Admin = filepath.Join(dir, "s")
 	c.Raft.HeartbeatTimeout = 200 * time.Millisecond
-	c.Store.SegmentSize, c.Store.Reserve, c.Store.FreeDelay = 16<<20, 16<<20, time.Hour
-	c.Store.HighWater, c.Repair.HighWater = 100, 100
-	c.Cache.Data, c.Cache.Metadata, c.Cache.Dirty = 16<<20, 16<<20, 16<<20
+	c.Store.FreeDelay = time.Hour
 	c.Health.TakeoverAfter = 500 * time.Millisecond
 	c.Health.DownAfter = time.Second
 	if err := c.CheckFolders(); err != nil {
@@ -102,16 +96,9 @@ func (n *testNode) serving() {
 }
 
 // patience is how long anything may take on a busy machine.
-const patience = 2 * time.Minute
+const patience = testtier.Guard
 
-func eventually(t *testing.T, what string, cond func() bool) {
-	t.Helper()
-	for end := time.Now().Add(patience); !cond(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("%s: not within %v", what, patience)
-		}
-	}
-}
+var eventually = testtier.Eventually
 
 func within(t *testing.T) context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
@@ -241,6 +228,7 @@ func offlineCheck(t *testing.T, data bool, configs ...conf.Config) (api.CheckSum
 
 // TestOneNode is the life of a node alone: made, used, stopped, damaged.
 func TestOneNode(t *testing.T) {
+	t.Parallel()
 	conf := config(t, "n1")
 	n := start(t, conf)
 	ctx := within(t)
@@ -421,6 +409,7 @@ func flip(t *testing.T, c conf.Config) (undo func()) {
 
 // TestPortInUse: a node that can't serve NFS says so, and serves when it can.
 func TestPortInUse(t *testing.T) {
+	t.Parallel()
 	conf := config(t, "n1")
 	ln, err := net.Listen("tcp", conf.Listen.NFS[0])
 	if err != nil {
@@ -456,6 +445,7 @@ func TestPortInUse(t *testing.T) {
 // TestForeignDisk: a disk of another cluster is not written to, and the status
 // says so.
 func TestForeignDisk(t *testing.T) {
+	t.Parallel()
 	conf := config(t, "n1")
 	s, err := segment.Open(conf.Node.Disks[0], segment.Options{SegmentSize: int64(conf.Store.SegmentSize), Reserve: uint64(conf.Store.Reserve)})
 	if err == nil {
@@ -495,6 +485,7 @@ func copiesOn(n *Node, stores ...cluster.StoreID) (copies uint64) {
 // TestThreeNodes: a check looks at the stores of all nodes that are up, and
 // says which it has not.
 func TestThreeNodes(t *testing.T) {
+	t.Parallel()
 	var configs []conf.Config
 	var nodes []*testNode
 	for i := 1; i <= 3; i++ {

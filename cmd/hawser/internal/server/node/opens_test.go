@@ -19,6 +19,7 @@ import (
 // client's address was handed over, once or twice, and the client has not used the file
 // since. With the last close its bytes are free at once.
 func TestOpensHandedOver(t *testing.T) {
+	t.Parallel()
 	if !inNamespace(t) {
 		return
 	}

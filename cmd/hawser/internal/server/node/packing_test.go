@@ -39,6 +39,7 @@ func (n *testNode) inlineBytes(t *testing.T) (sum int) {
 // the stores have what the state machine says.
 func TestPacking(t *testing.T) {
 	testtier.FullOnly(t)
+	t.Parallel()
 	c := config(t, "n1")
 	c.Pack.After, c.Pack.Every = 300*time.Millisecond, 100*time.Millisecond
 	n := start(t, c)

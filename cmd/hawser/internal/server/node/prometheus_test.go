@@ -119,6 +119,7 @@ func dashboardQueries(t *testing.T) map[string][]string {
 
 func TestDashboardAndAlertsInPrometheus(t *testing.T) {
 	testtier.FullOnly(t)
+	t.Parallel()
 	needProgram(t, "prometheus")
 	targets := []string{loopback.Addr(t), loopback.Addr(t), loopback.Addr(t)}
 	p := startPrometheus(t, targets)

@@ -14,6 +14,7 @@ import (
 
 func TestQuotaMetricsAreBounded(t *testing.T) {
 	testtier.FullOnly(t)
+	t.Parallel()
 	c := config(t, "n1")
 	c.Listen.Metrics = "127.0.0.1:0"
 	n := start(t, c)

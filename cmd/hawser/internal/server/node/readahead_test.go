@@ -13,6 +13,7 @@ import (
 // follows it after a restart.
 func TestReadAheadClass(t *testing.T) {
 	testtier.FullOnly(t)
+	t.Parallel()
 	c := config(t, "n1")
 	c.EC.Every = 100 * time.Millisecond
 	n := start(t, c)

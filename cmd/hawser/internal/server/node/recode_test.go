@@ -70,6 +70,7 @@ func (n *testNode) converted(t *testing.T, path string) (c api.Conversion) {
 // leader that stops in the middle is followed by another one; clients see none
 // of it.
 func TestRecoding(t *testing.T) {
+	t.Parallel()
 	x := startCluster(t, 3, func(_ int, c *conf.Config) {
 		c.EC.After, c.EC.Every = time.Second, 100*time.Millisecond
 	})
@@ -193,6 +194,7 @@ func TestRecoding(t *testing.T) {
 // stopped nodes.
 func TestCheckCoded(t *testing.T) {
 	testtier.FullOnly(t)
+	t.Parallel()
 	x := startCluster(t, 3, func(_ int, c *conf.Config) {
 		c.EC.After, c.EC.Every = time.Second, 100*time.Millisecond
 		c.Scrub.Every = 24 * time.Hour
@@ -222,6 +224,7 @@ func TestCheckCoded(t *testing.T) {
 // read as it was.
 func TestCompactCoded(t *testing.T) {
 	testtier.FullOnly(t)
+	t.Parallel()
 	x := startCluster(t, 3, func(_ int, c *conf.Config) {
 		c.EC.After, c.EC.Every = time.Second, 100*time.Millisecond
 		c.Pack.After, c.Pack.Every = time.Second, 100*time.Millisecond

@@ -12,6 +12,7 @@ import (
 // TestRecoverOnlyNode: a single node can be recovered if, and only if, one of its
 // Raft logs is damaged.
 func TestRecoverOnlyNode(t *testing.T) {
+	t.Parallel()
 	x := startCluster(t, 1, nil)
 	x.nodes[0].stop()
 	c := x.confs[0]

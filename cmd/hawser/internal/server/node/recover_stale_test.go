@@ -31,6 +31,7 @@ func (n *testNode) writeNumbered(prefix string, seed uint64, files int) {
 // The cluster is recovered from a node that missed a new writer, whose blobs return with the other disks.
 func TestRecoverFromStaleNode(t *testing.T) {
 	testtier.FullOnly(t)
+	t.Parallel()
 	x := startCluster(t, 3, nil)
 	for i, n := range x.nodes {
 		n.writeNumbered(fmt.Sprint("old", i), 1, 1)
@@ -69,6 +70,7 @@ func TestRecoverFromStaleNode(t *testing.T) {
 // After a recovery by an earlier release, a returning disk has other content under the ids of live blobs.
 func TestRepairReplacesBlobsOfALostHistory(t *testing.T) {
 	testtier.FullOnly(t)
+	t.Parallel()
 	x := startCluster(t, 1, nil)
 	n1 := x.nodes[0]
 	n1.writeNumbered("new", 100, 2)

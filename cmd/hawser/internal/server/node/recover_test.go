@@ -55,6 +55,7 @@ func emptied(t *testing.T, c conf.Config, name string) conf.Config {
 // copies again as those of new nodes.
 func TestRecover(t *testing.T) {
 	testtier.FullOnly(t)
+	t.Parallel()
 	x := startCluster(t, 3, nil)
 	n1, confs := x.nodes[0], x.confs
 	n1.use(func(c *client.Client) { writeFiles(t, c, "main") })

@@ -3,6 +3,7 @@ package node
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -110,15 +111,9 @@ func (x *testCluster) storeOf(name string) cluster.StoreID {
 // it must not have, is writable, and every copy is right.
 func (x *testCluster) whole(n *testNode, not ...cluster.StoreID) {
 	x.t.Helper()
-	why := ""
-	for end := time.Now().Add(60 * time.Second); ; time.Sleep(50 * time.Millisecond) {
-		if why = x.lacks(n, not...); why == "" {
-			break
-		}
-		if time.Now().After(end) {
-			st, err := n.RepairStatus(within(x.t))
-			x.t.Fatalf("%s: not within 60 s; repair: %+v, %v", why, st, err)
-		}
+	if why := testtier.Poll(patience, func() error { return x.lacks(n, not...) }); why != nil {
+		st, err := n.RepairStatus(within(x.t))
+		x.t.Fatalf("%v; repair: %+v, %v", why, st, err)
 	}
 	if sum := x.clean(n); sum.Blobs == 0 || sum.Copies < 3*sum.Blobs {
 		x.t.Errorf("checked: %+v", sum)
@@ -129,40 +124,52 @@ func (x *testCluster) whole(n *testNode, not ...cluster.StoreID) {
 // busy machine's may be.
 func (x *testCluster) clean(n *testNode) (sum api.CheckSummary) {
 	x.t.Helper()
-	stopped := 0
-	for _, m := range x.nodes {
-		if m == nil {
-			stopped++
-		}
+	runs := func(id cluster.StoreID) bool {
+		return slices.ContainsFunc(x.nodes, func(m *testNode) bool {
+			if m == nil || m.Node == nil {
+				return false
+			}
+			_, local := m.disks.Server.Local(id)
+			return local
+		})
 	}
 	eventually(x.t, "all nodes that run are checked", func() bool {
 		sum = n.clean()
-		return len(sum.Skipped) <= stopped
+		return len(sum.Skipped) <= x.stopped() && !slices.ContainsFunc(sum.Skipped, runs)
 	})
 	return sum
 }
 
-func (x *testCluster) lacks(n *testNode, not ...cluster.StoreID) string {
+func (x *testCluster) stopped() (count int) {
+	for _, m := range x.nodes {
+		if m == nil {
+			count++
+		}
+	}
+	return count
+}
+
+func (x *testCluster) lacks(n *testNode, not ...cluster.StoreID) error {
 	v, err := n.member.Volume(1)
 	if err != nil {
-		return err.Error()
+		return err
 	}
 	for _, s := range adapter.RepairView(v.View).Sets() {
 		if !s.Used {
 			continue
 		}
 		if len(s.Members) != 3 || s.State != 0 {
-			return fmt.Sprintf("set %+v", s)
+			return fmt.Errorf("set %+v", s)
 		}
 		for _, m := range s.Members {
 			for _, id := range not {
 				if m == id {
-					return fmt.Sprintf("set %+v has member %d", s, id)
+					return fmt.Errorf("set %+v has member %d", s, id)
 				}
 			}
 		}
 	}
-	return ""
+	return nil
 }
 
 // load writes files until it is stopped, and reads each back.
@@ -204,6 +211,7 @@ func (x *testCluster) load(n *testNode) (stop func()) {
 // copies behind, made anew by themselves while clients work; a node that comes
 // back keeps what is right and gives the rest up.
 func TestRepairNode(t *testing.T) {
+	t.Parallel()
 	x := startCluster(t, 5, nil)
 	n := x.nodes[0]
 	n.use(func(c *client.Client) {
@@ -307,6 +315,7 @@ func seldomDown(c *conf.Config) { c.Health.DownAfter = 6 * time.Second }
 // and is taken out; before, that is refused.
 func TestDrainNode(t *testing.T) {
 	testtier.FullOnly(t)
+	t.Parallel()
 	x := startCluster(t, 4, func(_ int, c *conf.Config) { seldomDown(c) })
 	n := x.nodes[0]
 	id := x.storeOf("n4")
@@ -390,6 +399,7 @@ func TestDrainNode(t *testing.T) {
 // share; a rack that is set moves what must move.
 func TestMoveDisks(t *testing.T) {
 	testtier.FullOnly(t)
+	t.Parallel()
 	x := startCluster(t, 4, func(i int, c *conf.Config) {
 		seldomDown(c)
 		if i == 3 {

@@ -55,6 +55,7 @@ func (n *testNode) stopReasons(node string) string {
 }
 
 func TestSafeToStopFollowsMinCopies(t *testing.T) {
+	t.Parallel()
 	x, n := twoNodes(t)
 	class := api.Class{Path: "/main", MinCopies: new(uint8(1))}
 	// Without a conversion, the existing file keeps the default.
@@ -86,6 +87,7 @@ func TestSafeToStopFollowsMinCopies(t *testing.T) {
 }
 
 func TestBlockedDrainIsReported(t *testing.T) {
+	t.Parallel()
 	x, n := twoNodes(t)
 	if err := x.nodes[1].DrainNode(within(t), api.NodeRequest{Node: "n2"}); err != nil {
 		t.Fatal(err)
@@ -104,6 +106,7 @@ func TestBlockedDrainIsReported(t *testing.T) {
 }
 
 func TestMinCopiesOfVolume(t *testing.T) {
+	t.Parallel()
 	_, n := twoNodes(t)
 	if v, err := n.CreateVolume(within(t), api.Volume{Name: "v", Copies: 3, MinCopies: 2}); err != nil || v.MinCopies != 2 {
 		t.Fatalf("got %+v, %v, want min_copies=2", v, err)

@@ -108,6 +108,7 @@ func (c rescueClient) list(h []byte) (names []string) {
 }
 
 func TestServeStoppedNode(t *testing.T) {
+	t.Parallel()
 	cfg := config(t, "n1")
 	n := start(t, cfg)
 	if err := n.Init(within(t), api.InitRequest{Name: "c", Class: api.Class{Copies: 1}}); err != nil {

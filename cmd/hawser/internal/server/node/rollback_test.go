@@ -16,6 +16,7 @@ import (
 // TestRollBackVolume rolls a volume's root back through one node, and reads it through another.
 func TestRollBackVolume(t *testing.T) {
 	testtier.FullOnly(t)
+	t.Parallel()
 	must := func(err error) {
 		t.Helper()
 		if err != nil {

@@ -97,6 +97,7 @@ func blobIDs(n *testNode, path string) []cluster.BlobID {
 // TestScrub damages and loses copies of a cluster of three, and has them made
 // whole: by the read that met them, and on demand.
 func TestScrub(t *testing.T) {
+	t.Parallel()
 	nodes := three(t, func(c *conf.Config) {
 		if c.Node.Name == "n3" {
 			c.Scrub.MaxErrors = 3
@@ -265,6 +266,7 @@ func TestScrub(t *testing.T) {
 // A pass goes on where it was when its node was stopped; a node that is down is
 // named.
 func TestScrubOfStoppedNodes(t *testing.T) {
+	t.Parallel()
 	nodes := three(t, func(c *conf.Config) {})
 	eventually(t, "the first pass is over", func() bool {
 		st := nodes[2].jobs.Scrubs.Status()

@@ -10,6 +10,7 @@ import (
 // TestNames checks whose names are taken as owners: Linux gives some with Kerberos
 // whether or not nfs.domain is set.
 func TestNames(t *testing.T) {
+	t.Parallel()
 	realms := []string{"A.TEST", "B.TEST"}
 	for _, c := range []struct {
 		domain string

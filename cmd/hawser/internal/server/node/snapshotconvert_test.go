@@ -17,6 +17,7 @@ import (
 // copy. A deleted file keeps its last class.
 func TestConversionWithSnapshot(t *testing.T) {
 	testtier.FullOnly(t)
+	t.Parallel()
 	must := func(err error) {
 		t.Helper()
 		if err != nil {

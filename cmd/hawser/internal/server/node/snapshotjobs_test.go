@@ -22,6 +22,7 @@ import (
 // through scrub, export, recovery from one node, restore and deletion.
 func TestSnapshotOutlivesFilesAndNodes(t *testing.T) {
 	testtier.FullOnly(t)
+	t.Parallel()
 	must := func(err error) {
 		t.Helper()
 		if err != nil {

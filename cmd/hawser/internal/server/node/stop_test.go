@@ -14,6 +14,7 @@ import (
 // can't commit. They are not answered: what they asked for may still be executed.
 func TestStopWithoutMajority(t *testing.T) {
 	testtier.FullOnly(t)
+	t.Parallel()
 	x := startCluster(t, 3, nil)
 	last := x.nodes[2]
 	if _, err := x.nodes[0].CreateVolume(within(t), api.Volume{Name: "scratch", Consistency: "relaxed", Copies: 1}); err != nil {

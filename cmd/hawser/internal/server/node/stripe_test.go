@@ -47,6 +47,7 @@ func (n *testNode) setsOf(t *testing.T, path string, unit cluster.StripeUnit) (s
 // see none of it.
 func TestStripeUnits(t *testing.T) {
 	testtier.FullOnly(t)
+	t.Parallel()
 	x := startCluster(t, 3, func(_ int, c *conf.Config) {
 		c.EC.After, c.EC.Every = time.Second, 100*time.Millisecond
 		c.Pack.After, c.Pack.Every = time.Second, 100*time.Millisecond

@@ -146,6 +146,7 @@ func browseThrough(t *testing.T, hosts ...string) string {
 
 func TestWebPageInChromium(t *testing.T) {
 	testtier.FullOnly(t)
+	t.Parallel()
 	needProgram(t, "chromium")
 	const token = "0123456789abcdef"
 	tokenFile := filepath.Join(t.TempDir(), "token")

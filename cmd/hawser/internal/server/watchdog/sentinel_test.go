@@ -3,6 +3,7 @@ package watchdog
 import (
 	"bufio"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
@@ -168,13 +169,12 @@ func (r *rig) allow() {
 // noted waits for what the sentinel notes.
 func (r *rig) noted(name, want string) {
 	r.t.Helper()
-	var got []byte
-	for end := time.Now().Add(testtier.Guard); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
-		if got, _ = os.ReadFile(filepath.Join(r.dir, name)); string(got) == want {
-			return
+	testtier.Retry(r.t, "reading "+name, func() error {
+		if got, _ := os.ReadFile(filepath.Join(r.dir, name)); string(got) != want {
+			return fmt.Errorf("got %q, want %q", got, want)
 		}
-	}
-	r.t.Fatalf("%s has %q, want %q", name, got, want)
+		return nil
+	})
 }
 
 // TestKilled: a client does not hear of its server's end while the address is on.

@@ -38,8 +38,8 @@ run: build
 # Packages that the gate runs without the race detector: they are single-threaded, or
 # they drive servers that their own packages test with it.
 FAULTTEST  := cmd/hawser/internal/server/faulttest
-SEQUENTIAL := $(FAULTTEST) conf cluster/fsm/codec cluster/fsm/registry cluster/fsm/volume datastore/checksum datastore/erasure \
-	datastore/pack nfsd/xdr tools/conformance tools/lin tools/sim tools/smallmodel tools/powercut
+SEQUENTIAL := tools/sim $(FAULTTEST) cluster/fsm/volume datastore/pack tools/smallmodel tools/powercut tools/lin \
+	tools/conformance conf cluster/fsm/codec cluster/fsm/registry datastore/checksum datastore/erasure nfsd/xdr
 UNITS       = $(shell $(GO) list ./... | grep -v /tools/systest)
 CONCURRENT  = $(filter-out $(addprefix %/,$(SEQUENTIAL)),$(UNITS))
 # Tests of concurrent packages that are too slow under the race detector,
@@ -53,16 +53,30 @@ GOTEST     := $(GO) test -vet=off -count=1 -tags mutation
 test test-full test-short latency: export RAPID_SEED ?= 1
 
 ## test: the gate: install what the tests need, then run unit, race, simulator, fault and short kernel-client tests
-test: export GORACE ?= atexit_sleep_ms=0
+# The race detector clears the shadow of a large buffer faster than it maps a new one.
+test: export GORACE ?= atexit_sleep_ms=0 clear_shadow_mmap_threshold=8388608
 test: export GOGC ?= 300
-# One package more than there are CPUs, because many tests wait for timers.
-test: GOTEST += -p $(shell echo $$(($$(nproc) + 1)))
 test: packages
-	$(GOTEST) -timeout 30m -race $(filter-out $(shell $(GO) list $(NORACE_IN)),$(CONCURRENT))
-	$(GOTEST) -timeout 30m -race -skip '$(NORACE)' $(NORACE_IN)
-	$(GOTEST) -timeout 30m $(addprefix ./,$(SEQUENTIAL))
-	$(GOTEST) -timeout 30m -run '$(NORACE)' $(NORACE_IN)
-	$(GOTEST) -timeout 30m -parallel 2 ./tools/systest
+	@$(MAKE) --no-print-directory -j2 gate-main gate-side
+
+# The gate runs in two lanes, so that one computes while the other waits. They begin with
+# different builds (with and without the race detector), so that little is compiled twice.
+# The main lane starts its slowest packages first. It runs two more packages than there
+# are CPUs, because many tests wait for timers.
+SLOWEST := cmd/hawser/internal/server/node cluster/member cluster/group datastore/segment cmd/hawser/internal/cli \
+	nfsd/nfs4 cmd/hawser/internal/jobs/rollback
+gate-main:
+	@$(GOTEST) -timeout 30m -p $$(($$(nproc) + 2)) -race $(addprefix ./,$(SLOWEST)) \
+		$(filter-out $(addprefix %/,$(SLOWEST)) $(shell $(GO) list $(NORACE_IN)),$(CONCURRENT))
+	@$(GOTEST) -timeout 30m -parallel 2 ./tools/systest
+
+# The side lane ends with the tests that only compute. They overlap the kernel clients and yield to them.
+REALTIME := tools/lin tools/conformance
+gate-side:
+	@$(GOTEST) -timeout 30m $(addprefix ./,$(REALTIME))
+	@$(GOTEST) -timeout 30m -p 1 -race -skip '$(NORACE)' $(NORACE_IN)
+	@nice -n 5 $(GOTEST) -timeout 30m -p 1 -run '$(NORACE)' $(NORACE_IN)
+	@nice -n 5 $(GOTEST) -timeout 30m $(addprefix ./,$(filter-out $(REALTIME),$(SEQUENTIAL)))
 
 # The system tests that belong to soak, latency and compare.
 ELSEWHERE := ^(TestSoak|TestStalls|TestAgainst.*)$$
@@ -202,5 +216,5 @@ $(BIN)/nfpm: tools/dist/go.mod
 $(BIN)/gofumpt: tools/lint/go.mod
 	cd tools/lint && $(GO) build -o $@ mvdan.cc/gofumpt
 
-.PHONY: package test-package
+.PHONY: package test-package gate-main gate-side
 .PHONY: help build run test test-full test-tls test-short latency lint compat fmt generate soak bench compare fuzz clean packages

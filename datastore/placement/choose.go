@@ -133,15 +133,18 @@ func (p *Placement) rank(s *SetInfo, upkeep bool) (rank, bool) {
 }
 
 // noSetReason returns the reason why none of sets can be chosen. It is ENOSPC if there are no sets, or
-// if a set whose members are all up is full. It is EAGAIN if stores are down, or if the sets of
-// an existing disk class have not been created yet. Both are temporary, and ENOSPC would make
-// the client discard its data needlessly.
+// if a set whose members are all up is full and no store's return would bring space. It is EAGAIN
+// if stores are down, or if the sets of an existing disk class have not been created yet. Both
+// are temporary, and ENOSPC would make the client discard its data needlessly.
 func (p *Placement) noSetReason(sets []SetInfo, disk cluster.DiskClass, upkeep bool) cluster.Errno {
 	if len(sets) == 0 {
 		if disk != cluster.AnyDisk && p.cfg.Has(disk) {
 			return cluster.EAGAIN
 		}
 		return cluster.ENOSPC
+	}
+	if p.spaceIsDown(sets, upkeep) {
+		return cluster.EAGAIN
 	}
 	for i := range sets {
 		up, full := true, false
@@ -154,6 +157,20 @@ func (p *Placement) noSetReason(sets []SetInfo, disk cluster.DiskClass, upkeep b
 		}
 	}
 	return cluster.EAGAIN
+}
+
+// spaceIsDown reports whether one of the widest sets has space, but also a member that is down.
+// Narrower sets do not count, because they cannot be used once all stores are back.
+func (p *Placement) spaceIsDown(sets []SetInfo, upkeep bool) bool {
+	width := 0
+	for i := range sets {
+		width = max(width, len(sets[i].Members))
+	}
+	return slices.ContainsFunc(sets, func(s SetInfo) bool {
+		return len(s.Members) == width &&
+			!slices.ContainsFunc(s.Members, func(id cluster.StoreID) bool { return p.full(id, upkeep) }) &&
+			slices.ContainsFunc(s.Members, func(id cluster.StoreID) bool { return !p.up(id) })
+	})
 }
 
 // loadOf returns the load of the set's busiest member, because a put waits for the slowest one.

@@ -71,10 +71,22 @@ func (p *Placement) setsOnAnyDisk(g cluster.GroupID, o Options) []SetInfo {
 // that down selects were unavailable too, or 0 if the put could not succeed. It
 // applies the rules of Place to the Map, and ignores recent errors and delays.
 func (p *Placement) Width(g cluster.GroupID, o Options, down func(cluster.StoreID) bool) int {
+	set, _ := p.without(down).choose(o.eligible(p.setsFor(g, o), p.cfg.Stores), nil, o.Upkeep)
+	return len(set.Members)
+}
+
+// AwaitsStores reports, for a put whose Width is 0, whether it would get EAGAIN and not ENOSPC.
+func (p *Placement) AwaitsStores(g cluster.GroupID, o Options, down func(cluster.StoreID) bool) bool {
+	sets := p.setsFor(g, o)
+	eligible := o.eligible(sets, p.cfg.Stores)
+	return len(eligible) == 0 && len(sets) > 0 || p.without(down).noSetReason(eligible, o.Disk, o.Upkeep) == cluster.EAGAIN
+}
+
+// without returns a Placement that has observed nothing, and for which more stores are down.
+func (p *Placement) without(down func(cluster.StoreID) bool) *Placement {
 	cfg := p.cfg
 	cfg.Map, cfg.Client, cfg.Down = mapWithout{cfg.Map, down}, remoteClient{cfg.Client}, nil
-	set, _ := New(cfg).choose(o.eligible(p.setsFor(g, o), cfg.Stores), nil, o.Upkeep)
-	return len(set.Members)
+	return New(cfg)
 }
 
 // mapWithout is a Map in which more stores are down.

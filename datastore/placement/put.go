@@ -1,7 +1,6 @@
 package placement
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,9 +30,9 @@ const reconnects = 2
 // release is called once, when nothing refers to data any more, which may be after
 // Place returns. If release is nil, Place waits for that moment.
 //
-// Errors: ENOSPC (every set whose members are up is out of space, or there is no
-// set), EAGAIN (too few stores are available), EINVAL (no data, or too much), the
-// error of alloc, or ctx's.
+// Errors: ENOSPC (every set is out of space, or there is no set), EAGAIN (too few
+// stores are available, or those with space are down), EINVAL (no data, or too much),
+// the error of alloc, or ctx's.
 func (p *Placement) Place(ctx context.Context, g cluster.GroupID, o Options, alloc func() (cluster.BlobID, error), data [][]byte, release func()) (placed Placed, abandoned []cluster.BlobID, err error) {
 	release, wait := releaseOrWait(release)
 	defer wait()
@@ -161,7 +160,10 @@ func (w *put) run(ctx context.Context) (*attempt, error) {
 		if len(w.running) == 0 {
 			set, ok := w.next(w.sets)
 			if !ok {
-				return nil, cmp.Or(last, w.noSet())
+				if last == nil || errors.Is(last, cluster.ENOSPC) && w.p.spaceIsDown(w.sets, w.opts.Upkeep) {
+					return nil, w.noSet()
+				}
+				return nil, last
 			}
 			if err := w.begin(ctx, set); err != nil {
 				return nil, err

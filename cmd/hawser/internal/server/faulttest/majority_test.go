@@ -8,8 +8,8 @@ import (
 	"github.com/hawserfs/hawser/internal/testutil/memnet"
 )
 
-// majorities returns each subset of nodes that can serve all clients, judging only by the
-// injected faults: its members can write node.data, reach each other in both directions,
+// majorities returns each subset of the running nodes that can serve all clients, judging only
+// by the injected faults: its members can write node.data, reach each other in both directions,
 // include a majority of every group's voters, and have enough stores for a write.
 func (c *testCluster) majorities(nodes []*machine) (all [][]*machine) {
 	for bits := 1; bits < 1<<len(nodes); bits++ {
@@ -20,7 +20,7 @@ func (c *testCluster) majorities(nodes []*machine) (all [][]*machine) {
 			}
 		}
 		sick := slices.ContainsFunc(set, func(m *machine) bool { return m.data.err() != nil })
-		if !sick && c.connected(set) && c.hasQuorums(set) && c.canStore(set) {
+		if !sick && c.connected(set) && c.hasQuorums(set) && c.canStore(set, nodes) {
 			all = append(all, set)
 		}
 	}
@@ -52,17 +52,24 @@ func (c *testCluster) hasQuorums(set []*machine) bool {
 	})
 }
 
-// canStore reports whether set has enough working stores for a write. That takes the two
-// of min_copies, but all three if some store is full: a lack of space never reduces copies.
-func (c *testCluster) canStore(set []*machine) bool {
-	need, working := 2, 0
-	if slices.ContainsFunc(c.running(), func(m *machine) bool { return m.store.err() == syscall.ENOSPC }) {
-		need = 3
-	}
+// canStore reports whether each node of set finds enough working stores in it for a write.
+// That takes three, or the two of min_copies if the writer misses another store: a lack of
+// space alone never reduces copies.
+func (c *testCluster) canStore(set, running []*machine) bool {
+	working := 0
 	for _, m := range set {
 		if m.store.err() == nil {
 			working++
 		}
 	}
-	return working >= min(need, len(c.machines))
+	seesNoOutage := func(writer *machine) bool {
+		return !slices.ContainsFunc(c.machines, func(m *machine) bool {
+			return !slices.Contains(running, m) || m.store.err() == syscall.EIO || c.broken(writer, m) ||
+				m.data.err() != nil && m.store.err() != nil // a sick node's store stays in use until it is full
+		})
+	}
+	if slices.ContainsFunc(running, func(m *machine) bool { return m.store.err() == syscall.ENOSPC }) && slices.ContainsFunc(set, seesNoOutage) {
+		return working >= min(3, len(c.machines))
+	}
+	return working >= min(2, len(c.machines))
 }

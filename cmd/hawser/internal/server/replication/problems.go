@@ -39,26 +39,7 @@ func (v Volume) Problems() (list problem.List) {
 		add(problem.UnderReplicated, "%s of data is under-replicated until it is rewritten for the class of its files: see `hawser jobs`", size(weak, more))
 	}
 	if v.live() {
-		root := v.Class().Replication()
-		switch n := v.width(root, noStore); {
-		case n == 0:
-			add(problem.WritesBlocked, "writes with %s are blocked: too few stores are available", describe(root))
-		case !v.fits(root, noStore) && !v.Placement.NoSpace(v.Info.ID, root.Copies, root.Disk):
-			// Some set has space, so withoutSpace omits the policy, but that set is unavailable.
-			add(problem.NoSpace, "writes with %s fail: every replica set for them has a store that is full or down", describe(root))
-		case n < v.target(root.Copies, root.Disk):
-			add(problem.UnderReplicated, "new data gets only %d of %d copies: stores are down, draining or joining", n, root.Copies)
-		}
-		for _, r := range v.withoutSpace() {
-			add(problem.NoSpace, "writes with %s fail: every replica set for them has a full store", describe(r))
-		}
-		// These classes may no longer be in use, so only an outage makes them a problem.
-		outage := slices.ContainsFunc(v.Stores, func(s member.StoreView) bool { return !s.Up && !s.Removed })
-		for _, r := range v.View().Minimums() {
-			if outage && r != root && v.width(r, noStore) == 0 {
-				add(problem.ClassBlocked, "any writes with %s are blocked: too few stores are available", describe(r))
-			}
-		}
+		v.checkWrites(add)
 	}
 	if v.Repair == nil {
 		return list
@@ -71,17 +52,52 @@ func (v Volume) Problems() (list problem.List) {
 	return list
 }
 
-// withoutSpace returns the policies whose writes get ENOSPC, by the rule of the write path.
-// It considers that of the volume's root, and those that stored data has.
-func (v Volume) withoutSpace() []cluster.Replication {
-	root, view := v.Class(), v.View()
-	used := []cluster.Replication{{Copies: max(1, root.Copies), Disk: root.Disk}}
-	for _, s := range view.ReplicaSets() {
-		if r := (cluster.Replication{Copies: s.Copies, Disk: s.Disk}); s.Code.IsZero() && !slices.Contains(used, r) && view.HasBlobs(s.ID) {
-			used = append(used, r)
+// checkWrites reports the policies whose writes wait, fail or get too few copies, by the rules
+// of the write path.
+func (v Volume) checkWrites(add func(kind problem.Kind, format string, args ...any)) {
+	root, stored := v.Class().Replication(), v.storedPolicies()
+	outage := slices.ContainsFunc(v.Stores, func(s member.StoreView) bool { return !s.Up && !s.Removed })
+	var seen []cluster.Replication
+	for _, r := range slices.Concat([]cluster.Replication{root}, stored, v.View().Minimums()) {
+		// Stored data does not show min_copies, so the root may account for it.
+		if slices.Contains(seen, r) || len(seen) > 0 && r == (cluster.Replication{Copies: root.Copies, Disk: root.Disk}) {
+			continue
+		}
+		seen = append(seen, r)
+		// Other classes may no longer be in use, so only an outage makes them a problem.
+		blocked := func(reason string) {
+			if r == root {
+				add(problem.WritesBlocked, "writes with %s are blocked: %s", describe(r), reason)
+			} else if outage {
+				add(problem.ClassBlocked, "any writes with %s are blocked: %s", describe(r), reason)
+			}
+		}
+		switch n, fits := v.width(r, noStore), v.fits(r, noStore); {
+		case n == 0:
+			blocked("too few stores are available")
+		case !fits && v.Placement.AwaitsStores(v.Info.ID, placement.Replicas(r), v.down(noStore)):
+			blocked("every replica set with free space has a store that is down")
+		case !fits || v.Placement.NoSpace(v.Info.ID, r.Copies, r.Disk):
+			if r == root || slices.Contains(stored, r) {
+				add(problem.NoSpace, "writes with %s fail: every replica set for them has a full store", describe(r))
+			} else {
+				blocked("every available replica set for them has a full store")
+			}
+		case r == root && n < v.target(r.Copies, r.Disk):
+			add(problem.UnderReplicated, "new data gets only %d of %d copies: stores are down, draining or joining", n, r.Copies)
 		}
 	}
-	return slices.DeleteFunc(used, func(r cluster.Replication) bool { return !v.Placement.NoSpace(v.Info.ID, r.Copies, r.Disk) })
+}
+
+// storedPolicies returns the policies of the replicated data that the volume has.
+func (v Volume) storedPolicies() (list []cluster.Replication) {
+	view := v.View()
+	for _, s := range view.ReplicaSets() {
+		if r := (cluster.Replication{Copies: s.Copies, Disk: s.Disk}); s.Code.IsZero() && !slices.Contains(list, r) && view.HasBlobs(s.ID) {
+			list = append(list, r)
+		}
+	}
+	return list
 }
 
 // UnderReplicated counts the replica sets that hold data with too few members, or data that

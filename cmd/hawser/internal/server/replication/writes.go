@@ -49,20 +49,25 @@ func (v Volume) fits(r cluster.Replication, gone Selector) bool {
 }
 
 func (v Volume) widthOf(o placement.Options, gone Selector) int {
+	return v.Placement.Width(v.Info.ID, o, v.down(gone))
+}
+
+// down returns a function that reports whether a store is down or gone.
+func (v Volume) down(gone Selector) func(cluster.StoreID) bool {
 	down := map[cluster.StoreID]bool{}
 	for _, s := range v.Stores {
 		down[s.ID] = !s.Up || gone(s)
 	}
-	return v.Placement.Width(v.Info.ID, o, func(id cluster.StoreID) bool { return down[id] })
+	return func(id cluster.StoreID) bool { return down[id] }
 }
 
 // What would happen to the writes of a policy.
 const (
 	tooFewStores = "would block: too few stores would remain for min_copies"
-	onlyFull     = "would fail: every remaining replica set has a full store"
+	onlyFull     = "would stop: every remaining replica set has a full store"
 )
 
-// BlockedByStop describes the writes that would block, or begin to fail for lack of space,
+// BlockedByStop describes the writes that would block, or find no space,
 // while some stores are down.
 func BlockedByStop(ctx context.Context, volumes []Volume, gone Selector) ([]string, error) {
 	reasons, err := blocked(ctx, volumes, tooFewStores, func(v Volume, r cluster.Replication) bool {

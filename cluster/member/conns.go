@@ -17,10 +17,17 @@ import (
 // connSharer sends the addresses of connected clients to the other front-ends.
 type connSharer struct {
 	*env
-	groups *groupSet
+	groups  *groupSet
+	locator *locator
 
 	conns connTable
+
+	mu   sync.Mutex
+	live []*connsFunc
 }
+
+// A connsFunc returns the client ends of the connections that a front-end has for an identity.
+type connsFunc = func(cluster.IdentityID) []netip.AddrPort
 
 // MaxConns is the number of client addresses that are kept for an identity. Further ones are
 // dropped.
@@ -48,6 +55,9 @@ type connList struct {
 	version uint64 // within the epoch
 	packed  []byte
 	own     bool // set by this node
+	// previous is the last list of an earlier epoch. The new node's first list is usually empty,
+	// and may arrive before its question for the old one.
+	previous []byte
 }
 
 type sentKey struct {
@@ -69,8 +79,8 @@ type connsRequest struct {
 	Packed  []byte             `json:"conns"`
 }
 
-// hear stores another node's list, unless a newer one is known.
-func (c *connTable) hear(q connsRequest) {
+// receive stores another node's list, unless a newer one is known.
+func (c *connTable) receive(q connsRequest) {
 	if _, err := unpackConns(q.Packed); err != nil {
 		return
 	}
@@ -87,6 +97,10 @@ func (c *connTable) set(id cluster.IdentityID, l connList) {
 	if c.lists == nil {
 		c.lists = map[cluster.IdentityID]connList{}
 	}
+	old := c.lists[id]
+	if l.previous = old.previous; l.epoch > old.epoch && len(old.packed) > 0 {
+		l.previous = old.packed
+	}
 	c.lists[id] = l
 }
 
@@ -96,20 +110,27 @@ func (cs *connSharer) SetConns(id cluster.IdentityID, conns []netip.AddrPort) {
 	if err != nil {
 		return
 	}
-	i, ok := r.Identity(id)
-	if !ok || i.Node != cs.cfg.Self {
-		return
+	if i, ok := r.Identity(id); ok && i.Node == cs.cfg.Self {
+		cs.conns.setOwn(id, i.Epoch, conns)
 	}
+}
+
+// setOwn stores this node's list for an epoch.
+func (c *connTable) setOwn(id cluster.IdentityID, epoch uint32, conns []netip.AddrPort) {
 	packed := packConns(conns)
-	c := &cs.conns
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	old := c.lists[id]
-	if old.own && old.epoch == i.Epoch && slices.Equal(old.packed, packed) {
+	if old.epoch > epoch {
+		old.previous = packed
+		c.lists[id] = old
 		return
 	}
-	next := connList{epoch: i.Epoch, version: 1, packed: packed, own: true}
-	if old.epoch == i.Epoch {
+	if old.own && old.epoch == epoch && slices.Equal(old.packed, packed) {
+		return
+	}
+	next := connList{epoch: epoch, version: 1, packed: packed, own: true}
+	if old.epoch == epoch {
 		next.version = old.version + 1
 	}
 	c.set(id, next)
@@ -121,10 +142,14 @@ func (cs *connSharer) SetConns(id cluster.IdentityID, conns []netip.AddrPort) {
 
 // Conns implements [Node.Conns].
 func (cs *connSharer) Conns(id cluster.IdentityID) []netip.AddrPort {
-	cs.conns.mu.Lock()
-	defer cs.conns.mu.Unlock()
-	conns, _ := unpackConns(cs.conns.lists[id].packed)
+	conns, _ := unpackConns(cs.conns.list(id).packed)
 	return conns
+}
+
+func (c *connTable) list(id cluster.IdentityID) connList {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.lists[id]
 }
 
 // run sends the lists of this node's identities to the other front-ends.

@@ -52,14 +52,52 @@ func (n *Node) AskConns(ctx context.Context, id cluster.IdentityID, known []neti
 	}
 }
 
-// serve takes a list of client ends. A request without an epoch asks for this node's list
-// instead. Older releases ignore it as outdated, and answer with none.
-func (c *connTable) serve(q connsRequest) (packed []byte) {
+// OnConns registers the function that returns the client ends of the connections that the
+// front-end has now. It covers those that are newer than the last SetConns when the next node
+// of an identity asks, or is handed the identity. fn must not block.
+func (n *Node) OnConns(fn func(cluster.IdentityID) []netip.AddrPort) (cancel func()) {
+	return add(&n.sharer.mu, &n.sharer.live, fn)
+}
+
+// SetEpochConns is SetConns for the epoch in which this node has served the identity, which
+// may have ended.
+func (n *Node) SetEpochConns(i registry.Identity, conns []netip.AddrPort) {
+	n.sharer.conns.setOwn(i.ID, i.Epoch, conns)
+}
+
+func (cs *connSharer) liveConns(id cluster.IdentityID) []netip.AddrPort {
+	if fn := latest(&cs.mu, &cs.live); fn != nil {
+		return (*fn)(id)
+	}
+	return nil
+}
+
+// serve takes a list of client ends. A request without an epoch asks for all that this node
+// knows instead. Older releases ignore it as outdated, and answer with none.
+func (cs *connSharer) serve(q connsRequest) (packed []byte) {
 	if q.Epoch != 0 {
-		c.hear(q)
+		cs.conns.receive(q)
 		return nil
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.lists[q.ID].packed
+	l := cs.conns.list(q.ID)
+	latest, _ := unpackConns(l.packed) // the table has only valid lists
+	previous, _ := unpackConns(l.previous)
+	all := slices.Concat(cs.liveConns(q.ID), latest, previous)
+	slices.SortFunc(all, netip.AddrPort.Compare)
+	return packConns(slices.Compact(all))
+}
+
+// handOver sends the current list of an identity to its next node, because this one may have
+// stopped by the time that node asks. A failure only delays the newest clients.
+func (cs *connSharer) handOver(ctx context.Context, i registry.Identity, to cluster.NodeID) {
+	live := cs.liveConns(i.ID)
+	addr, known := cs.locator.resolve(to)
+	if len(live) == 0 || !known {
+		return
+	}
+	cs.conns.setOwn(i.ID, i.Epoch, live)
+	l := cs.conns.list(i.ID)
+	ctx, cancel := context.WithTimeout(ctx, connsTimeout)
+	defer cancel()
+	_, _ = cs.ask(ctx, addr, request{Conns: &connsRequest{ID: i.ID, Epoch: l.epoch, Version: l.version, Packed: l.packed}})
 }

@@ -58,13 +58,13 @@ func TestConnsNewest(t *testing.T) {
 		if x.own {
 			c.set(1, connList{epoch: x.epoch, version: x.version, packed: list(x.port), own: true})
 		} else {
-			c.hear(connsRequest{ID: 1, Epoch: x.epoch, Version: x.version, Packed: list(x.port)})
+			c.receive(connsRequest{ID: 1, Epoch: x.epoch, Version: x.version, Packed: list(x.port)})
 		}
 		if got, err := unpackConns(c.lists[1].packed); err != nil || len(got) != 1 || got[0].Port() != x.want {
 			t.Errorf("step %d: got %v, %v, want port %d", k, got, err, x.want)
 		}
 	}
-	c.hear(connsRequest{ID: 1, Epoch: 9, Packed: []byte{9}})
+	c.receive(connsRequest{ID: 1, Epoch: 9, Packed: []byte{9}})
 	if c.lists[1].epoch != 4 {
 		t.Error("nonsense is taken")
 	}
@@ -98,4 +98,42 @@ func TestConnsDue(t *testing.T) {
 	c.markSent(start.Add(2*time.Second), "n2", connsRequest{ID: 1, Epoch: 1, Version: 2})
 	is("told again", due(3*time.Second))
 	is("after a while", due(4*time.Second), 1)
+}
+
+// The newest connections reach the next node when it asks, and with a handoff.
+func TestNewestConnsReachTheNextNode(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		nodes := three(t)
+		old, next := nodes[0], nodes[1]
+		id := serveAddressOn(t, nodes, old)
+		live := []netip.AddrPort{netip.MustParseAddrPort("10.0.0.200:700")}
+		defer old.OnConns(func(cluster.IdentityID) []netip.AddrPort { return live })()
+		var found []netip.AddrPort
+		next.AskConns(t.Context(), id, nil, func(conns []netip.AddrPort) { found = append(found, conns...) })
+		if !slices.Equal(found, live) {
+			t.Errorf("asking found %v, want %v", found, live)
+		}
+		eventually(t, "the address is handed off", func() bool { return old.Handover(t.Context(), id, next.Self()) == nil })
+		if got := next.Conns(id); !slices.Equal(got, live) {
+			t.Errorf("after the handoff, the next node knows %v, want %v", got, live)
+		}
+	})
+}
+
+// The new node's first, empty list can overtake its question for the old node's connections.
+func TestConnsOfThePreviousEpochAreKept(t *testing.T) {
+	first, last := netip.MustParseAddrPort("10.0.0.200:700"), netip.MustParseAddrPort("10.0.0.200:701")
+	var cs connSharer
+	check := func(want ...netip.AddrPort) {
+		t.Helper()
+		if got, err := unpackConns(cs.serve(connsRequest{ID: 1})); err != nil || !slices.Equal(got, want) {
+			t.Errorf("got %v, %v; want %v", got, err, want)
+		}
+	}
+	cs.conns.setOwn(1, 2, []netip.AddrPort{first})
+	cs.serve(connsRequest{ID: 1, Epoch: 3, Version: 1})
+	check(first)
+	cs.conns.setOwn(1, 2, []netip.AddrPort{first, last}) // the old node stops serving late
+	cs.serve(connsRequest{ID: 1, Epoch: 4, Version: 1})
+	check(first, last)
 }

@@ -14,6 +14,7 @@ import (
 // fences their previous servers, and releases the clients of lost nodes.
 type failover struct {
 	*env
+	sharer  *connSharer
 	groups  *groupSet
 	locator *locator
 	front   *frontEnd

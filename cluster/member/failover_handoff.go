@@ -163,6 +163,7 @@ func (fo *failover) serveRelease(ctx context.Context, q releaseRequest) error {
 			return fmt.Errorf("node %s cannot hand off identity %d: %w", fo.cfg.Self, q.ID, err)
 		}
 	}
+	fo.sharer.handOver(ctx, i, q.To)
 	// Clean covers only this epoch. Fences that are pending from earlier epochs remain.
 	body, err := fo.groups.propose0(ctx, &registry.AssignIdentity{ID: i.ID, Node: q.To, Epoch: i.Epoch, Clean: true})
 	if err == nil {

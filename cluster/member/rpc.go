@@ -134,7 +134,7 @@ func (n *Node) answer(ctx context.Context, q request) (a reply, _ error) {
 	case q.Replica != nil:
 		a.Replica = n.opener.replicaState(q.Replica.Group)
 	case q.Conns != nil:
-		a.Conns = n.sharer.conns.serve(*q.Conns)
+		a.Conns = n.sharer.serve(*q.Conns)
 	case !zero.group.IsLeader():
 		if id, ok := zero.group.Leader(); ok {
 			a.Leader, _ = n.locator.resolve(id)

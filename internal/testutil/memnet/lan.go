@@ -3,6 +3,7 @@ package memnet
 import (
 	"math/rand/v2"
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
 )
@@ -75,6 +76,18 @@ func (l *LAN) Link(from, to netip.Addr) Fault {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.faults[[2]netip.Addr{from, to}]
+}
+
+// CutOffFrom returns the hosts whose link to or from a host is broken.
+func (l *LAN) CutOffFrom(host netip.Addr) (others []netip.Addr) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for ends, f := range l.faults {
+		if i := slices.Index(ends[:], host); i >= 0 && f != Working {
+			others = append(others, ends[1-i])
+		}
+	}
+	return others
 }
 
 // LoseMessages has lose see every message. If it returns true, the message is lost and

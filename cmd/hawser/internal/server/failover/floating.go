@@ -106,9 +106,7 @@ func (x *floatingIP) run() {
 			x.mu.Lock()
 			x.dropStaleOpens()
 			x.mu.Unlock()
-			if now := x.current(); now != nil {
-				f.cfg.Member.SetConns(now.id.ID, f.server.Clients(x.prefix.Addr()))
-			}
+			x.reportConns(x.current())
 			continue
 		case <-x.wake:
 		case <-retry:
@@ -238,6 +236,32 @@ func (x *floatingIP) addAddress(id cluster.IdentityID) error {
 	return nil
 }
 
+// reportConns shares the connections of s, which may be nil. A front-end that is closing keeps
+// its last list, because clients do not learn of a close once the address is gone.
+func (x *floatingIP) reportConns(s *servedIdentity) {
+	if s == nil {
+		return
+	}
+	conns := x.f.server.Clients(x.prefix.Addr())
+	x.f.mu.Lock()
+	closing := x.f.closing
+	x.f.mu.Unlock()
+	if !closing {
+		x.f.cfg.Member.SetEpochConns(s.id, conns)
+	}
+}
+
+// clientsOf returns the client ends of the connections to a floating identity.
+func (f *FrontEnd) clientsOf(id cluster.IdentityID) []netip.AddrPort {
+	f.mu.Lock()
+	x := f.floatingIPs[id]
+	f.mu.Unlock()
+	if x == nil {
+		return nil
+	}
+	return f.server.Clients(x.prefix.Addr())
+}
+
 // restoreAddress adds the address again after its lifetime expired, once a quorum confirms
 // that it still belongs to this node.
 func (x *floatingIP) restoreAddress(id registry.Identity) error {
@@ -271,6 +295,7 @@ func (x *floatingIP) stopServing() {
 	if err := x.f.holder.Remove(x.prefix); err != nil {
 		x.f.cfg.Logger.Error("failed to remove floating address; it will expire", "addr", x.prefix, "err", err)
 	}
+	x.reportConns(s) // the next node may ask for them
 	x.f.server.RefuseAddress(x.prefix.Addr())
 	s.abandon()
 	x.f.configureWatchdog()

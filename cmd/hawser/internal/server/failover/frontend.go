@@ -201,6 +201,7 @@ func (f *FrontEnd) follow() {
 		if err := f.holder.Clean(addrs); err != nil {
 			f.cfg.Logger.Warn("failed to remove floating addresses of the previous process; they will expire", "err", err)
 		}
+		f.hook(m.OnConns(f.clientsOf))
 		f.hook(m.OnRelease(f.Release))
 	}
 	f.hook(m.OnIdentity(f.identityChanged))
@@ -240,6 +241,9 @@ func (f *FrontEnd) hook(cancel func()) { f.unhook = append(f.unhook, cancel) }
 func (f *FrontEnd) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
+	for _, x := range f.floating() {
+		x.reportConns(x.current())
+	}
 	f.mu.Lock()
 	f.closing = true
 	f.mu.Unlock()

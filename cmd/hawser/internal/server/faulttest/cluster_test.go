@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net/netip"
+	"runtime/pprof"
 	"slices"
 	"strings"
 	"sync"
@@ -33,12 +34,13 @@ const tick = 250 * time.Microsecond
 
 // A testCluster is the nodes and clients of one scenario.
 type testCluster struct {
-	t     *testing.T
-	dir   string
-	rng   *rand.Rand
-	lan   *memnet.LAN
-	log   *slog.Logger
-	began time.Time
+	t       *testing.T
+	dir     string
+	rng     *rand.Rand
+	lan     *memnet.LAN
+	log     *slog.Logger
+	logText *logBuffer // behind log
+	began   time.Time
 	// volatile makes the stores of new machines lose unsynced data in a power cut.
 	volatile bool
 	tune     func(*conf.Config) // changes the configuration of new machines; may be nil
@@ -69,6 +71,14 @@ func (c *testCluster) fail(format string, args ...any) {
 		r := m.health()
 		c.t.Logf("%s is %s, sees the leaders %v, and reports %q", m, r.Status, m.leaders(), slices.Concat(r.Critical, r.Problems))
 	}
+	if c.load != nil {
+		for _, m := range c.load.clients {
+			if m.progress().waiting() > maxStall {
+				c.t.Logf("%s waits %s", m, m.connection())
+			}
+		}
+	}
+	_ = pprof.Lookup("goroutine").WriteTo(c.logText, 1) // a logBuffer never fails
 	c.t.FailNow()
 }
 

@@ -1,6 +1,7 @@
 package faulttest
 
 import (
+	"fmt"
 	"syscall"
 	"testing"
 	"time"
@@ -87,8 +88,14 @@ func (m *machine) breakStore(errno syscall.Errno) {
 	m.store.set(errno)
 }
 
-// storeID returns the number of the node's store.
+// storeID returns the number of the node's store. A node that has just started may not know it yet.
 func (m *machine) storeID() (id cluster.StoreID) {
+	m.c.await(func() string {
+		if _, err := m.node.Member().RegistryAt(m.c.ctx()); err != nil {
+			return fmt.Sprintf("%s cannot read the cluster's records: %v", m, err)
+		}
+		return ""
+	})
 	for _, s := range m.node.Member().Status().Stores {
 		if s.Node == m.name {
 			id = max(id, s.ID)

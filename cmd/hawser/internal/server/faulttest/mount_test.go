@@ -68,6 +68,23 @@ func (m *mount) progress() progress {
 	return m.state
 }
 
+// connection describes the mount's latest connection.
+func (m *mount) connection() string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.conn == nil {
+		return "without a connection"
+	}
+	return fmt.Sprintf("with a connection from %s, made at %.3fs", m.conn.LocalAddr(), m.connected.Sub(m.w.c.began).Seconds())
+}
+
+// reconnect makes the mount open a new connection.
+func (m *mount) reconnect() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	_ = m.conn.Close()
+}
+
 func (m *mount) update(change func(*progress)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -130,4 +147,7 @@ func (m *mount) close() {
 	if m.nfs != nil {
 		_ = m.nfs.Abort() // never fails
 	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.conn = nil
 }

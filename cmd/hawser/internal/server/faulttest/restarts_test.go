@@ -4,10 +4,12 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/internal/testutil/memnet"
 )
 
@@ -52,6 +54,28 @@ func TestRestartUnderRequest(t *testing.T) {
 		c.repairLinks()
 		m.start()
 		c.observe(watchFor)
+	})
+}
+
+// TestNewConnectionAtFailover has a client reconnect again and again to a node that has lost
+// its serving lease, until its address fails over. The node still runs, so the next one can ask it.
+func TestNewConnectionAtFailover(t *testing.T) {
+	single(t, func(c *testCluster) {
+		c.form(3)
+		order := c.arrange(false)
+		leader, old, next := order[0], order[1], order[2]
+		clientOn := func(holder *machine) *mount {
+			return c.floatingClients()[slices.IndexFunc(c.floatingClients(), func(m *mount) bool { return c.holder(m.addr) == holder })]
+		}
+		client := clientOn(old)
+		c.must(leader.node.Backend().MoveAddress(c.ctx(), api.AddressRequest{Address: clientOn(next).addr.String(), Node: string(leader.name)}))
+		c.run(2 * time.Second)
+		c.setLink(old, leader, memnet.Drop)
+		for c.holder(client.addr) == old {
+			client.reconnect()
+			time.Sleep(50 * time.Millisecond)
+		}
+		c.observe(time.Second)
 	})
 }
 

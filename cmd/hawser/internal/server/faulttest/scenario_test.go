@@ -44,7 +44,7 @@ func scenario(t *testing.T, name string, seed uint64, play func(*testCluster)) {
 		mix.Write([]byte(t.Name()))
 		rng := rand.New(rand.NewPCG(seed, mix.Sum64()))
 		bubble.Test(t, func(t *testing.T) {
-			c := &testCluster{t: t, dir: dir, rng: rng, lan: memnet.NewLAN(rng.Uint64()), log: log.logger(), began: time.Now()}
+			c := &testCluster{t: t, dir: dir, rng: rng, lan: memnet.NewLAN(rng.Uint64()), log: log.logger(), logText: log, began: time.Now()}
 			defer c.close()
 			play(c)
 			c.finish()

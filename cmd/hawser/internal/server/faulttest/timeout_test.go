@@ -3,6 +3,7 @@ package faulttest
 import (
 	"context"
 	"net"
+	"net/netip"
 	"slices"
 	"time"
 )
@@ -23,12 +24,33 @@ const (
 // dial connects the mount, and remembers the connection.
 func (m *mount) dial(ctx context.Context, addr string) (net.Conn, error) {
 	conn, err := m.w.c.clients.Dial(ctx, addr)
-	if err == nil {
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		m.conn, m.connected = conn, time.Now()
+	if err != nil {
+		return nil, err
 	}
-	return conn, err
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.conn, m.connected = conn, time.Now()
+	if holder, ok := m.w.c.lan.Owner(m.addr); ok && m.node == nil {
+		if unaware := m.w.c.lan.CutOffFrom(holder); len(unaware) > 0 {
+			m.timeOutAfterMove(conn, unaware)
+		}
+	}
+	return conn, nil
+}
+
+// timeOutAfterMove closes a connection if its address moves to one of the hosts that could
+// not learn of it, because their link to its node was already broken when it was made.
+func (m *mount) timeOutAfterMove(conn net.Conn, unaware []netip.Addr) {
+	time.AfterFunc(sharedWithin/2, func() {
+		m.mu.Lock()
+		current := m.conn == conn
+		m.mu.Unlock()
+		if holder, ok := m.w.c.lan.Owner(m.addr); ok && slices.Contains(unaware, holder) {
+			_ = conn.Close()
+		} else if current {
+			m.timeOutAfterMove(conn, unaware)
+		}
+	})
 }
 
 // timeOut closes the mount's current connection after clientTimeout, if it is younger than age.

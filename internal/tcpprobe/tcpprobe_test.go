@@ -9,12 +9,14 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 func TestAnswers(t *testing.T) {
 	runtime.LockOSThread() // the thread and its network namespace end with the test
 	if err := unix.Unshare(unix.CLONE_NEWNET); errors.Is(err, os.ErrPermission) {
-		t.Skip("needs root")
+		testtier.Missing(t, "root")
 	} else if err != nil {
 		t.Fatal(err)
 	}

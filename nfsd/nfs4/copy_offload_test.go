@@ -210,9 +210,13 @@ func following(at *atomic.Pointer[rig]) client.Options {
 
 // A copy goes on at whoever serves the client next, for Linux waits for CB_OFFLOAD and
 // nothing else. Nothing is copied here after the hand-over.
-func TestOffloadTakeover(t *testing.T) { bubble.Test(t, testOffloadTakeover) }
+func TestOffloadTakeover(t *testing.T) {
+	bubble.Run(t, "at once", func(t *testing.T) { testOffloadTakeover(t, 0) })
+	bubble.Run(t, "volume unavailable at first", func(t *testing.T) { testOffloadTakeover(t, 3) })
+}
 
-func testOffloadTakeover(t *testing.T) {
+// testOffloadTakeover fails the next front-end's first searches for copies with EAGAIN.
+func testOffloadTakeover(t *testing.T, failures int64) {
 	reg := newRegistry()
 	r, gate := copyRig(t, reg.with)
 	var at atomic.Pointer[rig]
@@ -251,6 +255,7 @@ func testOffloadTakeover(t *testing.T) {
 	for i := range 1 {
 		c.Drop(i)
 	}
+	gate.away.Store(failures)
 	next.runCopies()
 	if _, _, _, err := going.Status(soon(t)); err != nil && !errors.Is(err, proto.ErrBadStateid) {
 		t.Fatal(err)

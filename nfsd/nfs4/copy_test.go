@@ -25,6 +25,15 @@ type copyFS struct {
 	writes  atomic.Int64
 	blocked atomic.Int64 // writes that have had to wait
 	fail    atomic.Int64 // an Errno
+	away    atomic.Int64 // how many more calls of ClientStates get EAGAIN
+}
+
+func (f *copyFS) ClientStates(r *vfs.Request, client uint64, fn func(vfs.File, vfs.State) bool) error {
+	if f.away.Load() > 0 {
+		f.away.Add(-1)
+		return cluster.EAGAIN
+	}
+	return f.FS.ClientStates(r, client, fn)
 }
 
 func (f *copyFS) Write(r *vfs.Request, file vfs.File, off uint64, p []byte, how vfs.Stability) (vfs.Stability, vfs.Verifier, error) {

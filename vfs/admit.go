@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
@@ -20,39 +19,14 @@ type admission struct {
 	space    *spaceLedger
 }
 
-var errMetadataFull = fmt.Errorf("vfs: node.data is full; delete files or enlarge it: %w", cluster.ENOSPC)
-
-func (ad *admission) metadataFull() bool {
-	full := ad.cfg.MetadataFull
-	return full != nil && full(ad.ID)
-}
-
-// growth refuses a command that adds a name or an extended attribute while there is
-// no space for metadata. What space remains is for the commands that free some.
-func (ad *admission) growth(b fsm.Body) error {
-	if !ad.metadataFull() {
-		return nil
-	}
-	switch cmd := b.(type) {
-	case volume.Create:
-		// A client truncates an existing file by opening it with O_CREAT and O_TRUNC.
-		if _, exists := ad.View.Lookup(cmd.Dir, cmd.Name); !exists {
-			return errMetadataFull
-		}
-	case volume.Link, volume.SetXattr:
-		return errMetadataFull
-	}
-	return nil
-}
-
 // capacity refuses a write for which the disks have no space, before it is buffered.
 // It reports whether the write goes to a reservation, and so may exceed the watermark.
 func (ad *admission) capacity(r *Request, a *Attr, off, n uint64) (reserved bool, _ error) {
 	if n == 0 {
 		return false, nil
 	}
-	if ad.metadataFull() {
-		return false, errMetadataFull
+	if ad.cfg.MetadataFull != nil && ad.cfg.MetadataFull(ad.ID) {
+		return false, fmt.Errorf("vfs: node.data is full; delete files or enlarge it: %w", cluster.ENOSPC)
 	}
 	// Small files stay in the metadata, like names.
 	full := func() bool {

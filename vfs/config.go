@@ -92,7 +92,7 @@ type Config struct {
 	// a class. It is called for each WRITE.
 	NoSpace func(VolumeID, cluster.Class) bool
 	// MetadataFull reports whether a volume has no space for more metadata, so that writes
-	// and new names get ENOSPC. It must not block. nil: there always is space.
+	// get ENOSPC. It must not block. nil: there always is space.
 	MetadataFull func(VolumeID) bool
 	// Locator lets Striping find the nodes of a file. nil: every Striping is empty.
 	Locator Locator

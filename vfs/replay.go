@@ -95,9 +95,6 @@ func (c *call) propose(b fsm.Body) ([]byte, error) {
 	if volume.HasByteNames(b.Kind()) && c.m.cfg.Level() < cluster.Level2 {
 		return nil, cluster.EINVAL // RFC 8881 §14.5
 	}
-	if err := c.m.admission.growth(b); err != nil {
-		return nil, err
-	}
 	s, err := c.m.proposer.leasedSession(c.r)
 	if err != nil {
 		return nil, err

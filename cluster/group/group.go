@@ -126,7 +126,7 @@ func (g *Group) start() error {
 		return err
 	}
 	g.applied.init(at)
-	snaps, err := newSnapshotStore(filepath.Join(cfg.Dir, "tmp"), cfg.Machine, g.log, &g.applied)
+	snaps, err := newSnapshotStore(filepath.Join(cfg.Dir, TransferDir), cfg.Machine, g.log, &g.applied)
 	if err != nil {
 		return err
 	}

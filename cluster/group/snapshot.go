@@ -13,6 +13,10 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
+// TransferDir is the subdirectory of Config.Dir for snapshots that are being sent or received.
+// It may be removed while the group is closed.
+const TransferDir = "tmp"
+
 // liveID is the id of the snapshot that stands for the live state machine. A received snapshot
 // has its own id until it is restored.
 const liveID = "live"

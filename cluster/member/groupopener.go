@@ -26,6 +26,7 @@ type groupOpener struct {
 	groups   *groupSet
 	locator  *locator
 	recovery *recoveryGuard
+	space    *spaceWatch
 
 	heartbeats *group.Heartbeats
 }
@@ -111,7 +112,7 @@ func (op *groupOpener) startRaft(id cluster.GroupID, machine *fsm.Machine, found
 		Resolve: op.locator.resolve, Machine: machine, Level: op.local.Level, Logger: op.log, // Open adds the group key
 		HeartbeatTimeout: silence, SnapshotInterval: snapshotEvery, SnapshotThreshold: op.cfg.SnapshotThreshold, TrailingLogs: op.cfg.TrailingLogs,
 		Heartbeats: heartbeats, Budget: op.logBudget, WriteFault: op.cfg.WriteFault,
-		Admit: func(cmd []byte) error { return op.checkLevel(machine, cmd) },
+		Admit: func(cmd []byte) error { return cmp.Or(op.checkLevel(machine, cmd), op.checkSpace(id, machine, cmd)) },
 	})
 	if err != nil || founders == nil {
 		return g, err
@@ -134,6 +135,15 @@ func (op *groupOpener) checkLevel(machine *fsm.Machine, cmd []byte) error {
 		return machine.CheckLevel(cmd, max(r.Level(), op.local.Level()))
 	}
 	return err
+}
+
+// checkSpace refuses a command that makes a volume grow while node.data is too full for that.
+// What space remains is for the commands that free some.
+func (op *groupOpener) checkSpace(id cluster.GroupID, machine *fsm.Machine, cmd []byte) error {
+	if id != cluster.ClusterGroup && op.space.blocks(id) && (volume.View{Reader: machine.Reader()}).Grows(cmd) {
+		return ErrMetadataFull
+	}
+	return nil
 }
 
 // needsReconcile is false for the events that ordinary file operations emit.

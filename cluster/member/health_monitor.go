@@ -39,7 +39,7 @@ type monitor struct {
 	probe    diskwatch.Probe
 	detector diskwatch.Detector
 	peers    peerHealth
-	space    spaceWatch
+	space    *spaceWatch
 
 	latest  atomic.Pointer[heartbeatCopy]
 	aside   atomic.Bool // the node has given up serving clients

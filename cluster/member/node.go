@@ -114,12 +114,12 @@ type Node struct {
 	exports    *Exports
 	health     *health
 	metadata   *Metadata
+	sharer     *connSharer
 	gate       *fenceGate
 	failover   *failover
 	lifecycle  *volumeLifecycle
 	membership *membership
 	balancer   *balancer
-	sharer     *connSharer
 	upgrade    Upgrade
 }
 
@@ -194,13 +194,14 @@ func newNode(cfg Config, id identity, ledger *replica.Ledger) *Node {
 	n.keys = &keyring{env: e, local: n.local}
 	n.trust = &trustSync{env: e, keys: n.keys, groups: n.groups, locator: n.locator}
 	n.recovery = &recoveryGuard{env: e, local: n.local, started: started, left: make(chan struct{})}
+	space := &spaceWatch{}
 	n.opener = &groupOpener{
 		env: e, faults: n.faults, replicas: n.replicas, lease: n.lease, local: n.local, groups: n.groups, locator: n.locator, recovery: n.recovery,
-		heartbeats: group.NewHeartbeats(cfg.Peer),
+		space: space, heartbeats: group.NewHeartbeats(cfg.Peer),
 	}
 	n.front = &frontEnd{env: e, lease: n.lease, groups: n.groups, locator: n.locator, notifying: make(chanMutex, 1)}
 	n.monitor = &monitor{
-		env: e, faults: n.faults, groups: n.groups, lease: n.lease,
+		env: e, faults: n.faults, groups: n.groups, lease: n.lease, space: space,
 		detector: diskwatch.Detector{Timeout: cmp.Or(cfg.DiskTimeout, defaultDiskTimeout)},
 		peers:    peerHealth{log: e.log, reports: map[cluster.NodeID]healthReport{}},
 	}
@@ -219,9 +220,10 @@ func newNode(cfg Config, id identity, ledger *replica.Ledger) *Node {
 	}
 	n.monitor.takeView, n.monitor.changed = n.health.setView, n.health.beatSoon
 	n.metadata = &Metadata{env: e, local: n.local, groups: n.groups, locator: n.locator, health: n.health}
+	n.sharer = &connSharer{env: e, groups: n.groups, locator: n.locator, conns: connTable{wake: make(chan struct{}, 1)}}
 	n.gate = &fenceGate{groups: n.groups}
 	n.failover = &failover{
-		env: e, gate: n.gate, groups: n.groups, locator: n.locator, front: n.front, leader: n.leader, monitor: n.monitor, health: n.health,
+		env: e, gate: n.gate, sharer: n.sharer, groups: n.groups, locator: n.locator, front: n.front, leader: n.leader, monitor: n.monitor, health: n.health,
 	}
 	n.lifecycle = &volumeLifecycle{
 		env: e, faults: n.faults, replicas: n.replicas, local: n.local, groups: n.groups, locator: n.locator, opener: n.opener, front: n.front, leader: n.leader, health: n.health,
@@ -232,7 +234,6 @@ func newNode(cfg Config, id identity, ledger *replica.Ledger) *Node {
 		keys: n.keys, trust: n.trust, metadata: n.metadata, removing: make(chan struct{}, 1),
 	}
 	n.balancer = &balancer{env: e, groups: n.groups, health: n.health, membership: n.membership}
-	n.sharer = &connSharer{env: e, groups: n.groups, conns: connTable{wake: make(chan struct{}, 1)}}
 	n.upgrade = Upgrade{env: e, local: n.local, groups: n.groups, locator: n.locator}
 	return n
 }

@@ -2,6 +2,7 @@ package member
 
 import (
 	"cmp"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -24,9 +25,9 @@ import (
 //  2. When space is short, it tells all nodes, whose health then reports it, and it
 //     compacts its state machines.
 //  3. When the disk is full, it finds the groups that have no quorum without it. All
-//     front-ends refuse to add to those volumes, and the node spends its reserve, so that
+//     nodes refuse to add to those volumes, and the node spends its reserve, so that
 //     deletions commit. Other groups continue, and may make the node sick.
-//  4. At each start it takes from the reserve what it needs to open its groups.
+//  4. At each start it takes from the reserve what it needs to open its groups (FreeSpaceToStart).
 
 const (
 	defaultLogLimit = 8 << 30
@@ -63,17 +64,43 @@ type spaceWatch struct {
 	fullFor, unreported time.Duration // for the monitor's loop only
 }
 
-// ReleaseReserve frees enough of the reserve in a data directory for a node to start. It
-// does nothing unless the disk is full. Call it before anything writes to the directory.
-func ReleaseReserve(dir string) error {
+// FreeSpaceToStart frees what a node needs to start, if the disk of its data directory is full.
+// It removes temporary files first, and then shrinks the reserve. If that is not enough, the
+// error wraps cluster.ENOSPC and names the remedy, although a start may still succeed. Call it
+// with the directory locked, before anything writes to it.
+func FreeSpaceToStart(dir string) error { return freeSpaceToStart(dir, diskwatch.Usage) }
+
+func freeSpaceToStart(dir string, usage func(string) (size, free uint64, err error)) error {
 	groups, _ := os.ReadDir(filepath.Join(dir, "groups")) // a new node has none
-	return diskwatch.Reserve{Dir: dir, Usage: diskwatch.Usage}.Release(startBytes + startGroupBytes*uint64(len(groups)))
+	need := startBytes + startGroupBytes*uint64(len(groups))
+	if _, free, err := usage(dir); err != nil || free >= need {
+		return err
+	}
+	// Each group empties its directory of snapshots in transfer, but only after it has written.
+	err := os.RemoveAll(trashDir(dir))
+	for _, g := range groups {
+		if g.IsDir() {
+			err = errors.Join(err, os.RemoveAll(filepath.Join(dir, "groups", g.Name(), group.TransferDir)))
+		}
+	}
+	err = errors.Join(err, diskwatch.Reserve{Dir: dir, Usage: usage}.Release(need))
+	if _, free, _ := usage(dir); free < need {
+		err = errors.Join(err, cluster.ENOSPC.Errorf("the disk of %s is full and has no reserve left: free %s on it, "+
+			"or copy the directory to a larger disk and change node.data; delete nothing under groups/", dir, humanize.IBytes(need-free)))
+	}
+	return err
 }
 
 // MetadataFull reports whether a volume must not grow, because a node that its quorum needs
 // has a full disk under Config.Dir. It does not block.
-func (n *Node) MetadataFull(id cluster.VolumeID) bool {
-	blocked := n.monitor.space.blocked.Load()
+func (n *Node) MetadataFull(id cluster.VolumeID) bool { return n.monitor.space.blocks(id) }
+
+// ErrMetadataFull is the result of a command that would make a volume grow while
+// [Node.MetadataFull] is true. It wraps cluster.ENOSPC.
+var ErrMetadataFull = cluster.ENOSPC.Errorf("node.data is full on a node that the volume needs: delete files or enlarge that disk")
+
+func (w *spaceWatch) blocks(id cluster.GroupID) bool {
+	blocked := w.blocked.Load()
 	return blocked != nil && slices.Contains(*blocked, id)
 }
 
@@ -142,7 +169,7 @@ func (m *monitor) compactWhileShort() {
 // checkSpace updates this node's report, and the groups that any node blocks. It returns whether
 // the report should be sent to the other nodes now.
 func (m *monitor) checkSpace(groups []*groupMember) (announce bool) {
-	w, now := &m.space, time.Now()
+	w, now := m.space, time.Now()
 	var report *spaceReport
 	if s := w.measured.Load(); s != nil && s.Short() {
 		report = &spaceReport{Free: s.Free, Full: s.Full()}
@@ -209,7 +236,8 @@ func (m *monitor) spaceOf(id cluster.NodeID) *spaceReport {
 	return h.Space
 }
 
-// space reports the nodes that lack space, and the volumes that cannot grow because of it.
+// space reports the nodes that lack space, the volumes that cannot grow because of it, and those
+// in which removing files would not help yet.
 func (d *diagnosis) space() {
 	for _, node := range d.r.Nodes() {
 		report := d.n.monitor.spaceOf(node.ID)
@@ -222,9 +250,15 @@ func (d *diagnosis) space() {
 		}
 		d.Add(problem.NodeDataShort, string(node.ID), "node.data of node %s is %s: %s free", node.ID, state, humanize.IBytes(report.Free))
 	}
+	short := d.Has(problem.NodeDataShort) || slices.ContainsFunc(d.s.Stores, func(s StoreStatus) bool { return s.Full })
 	for _, v := range d.s.Volumes {
+		if own, err := d.n.Volume(v.ID); err == nil && short {
+			if end := time.Unix(0, int64(own.View().HoldEnds())); time.Now().Before(end) {
+				d.Add(problem.SpaceHeld, v.Name, "volume %s: removed files keep their space until %s, because the clients of a crashed node may have them open", v.Name, end.UTC().Format(time.RFC3339))
+			}
+		}
 		if d.n.MetadataFull(v.ID) {
-			d.Add(problem.MetadataFull, v.Name, "volume %s: writes and new files fail, because node.data is full on a node that its quorum needs", v.Name)
+			d.Add(problem.MetadataFull, v.Name, "volume %s: writes, new files, imports and restores fail, because node.data is full on a node that its quorum needs", v.Name)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package member
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -8,6 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cluster/group"
 	"github.com/hawserfs/hawser/cluster/member/internal/diskwatch"
 	"github.com/hawserfs/hawser/internal/problem"
 )
@@ -48,8 +53,12 @@ func TestFullDisks(t *testing.T) {
 		check("with one node short", true, false, reserve)
 		free[0].Store(0)
 		check("with one node full", true, false, reserve)
+		if v, err := nodes[0].Volume(1); err != nil || v.Commit(t.Context(), createFile("old")) != nil {
+			t.Fatalf("a file cannot be created although a quorum has space: %v", err)
+		}
 		free[1].Store(0)
 		check("with two nodes full", true, true, reserve/4)
+		checkOnlyGrowthIsRefused(t, nodes[2])
 		free[0].Store(size)
 		free[1].Store(size)
 		check("after deletions", false, false, reserve)
@@ -58,6 +67,62 @@ func TestFullDisks(t *testing.T) {
 		nodes = nodes[:2]
 		check("with one node full and one down", true, true, reserve/4)
 	})
+}
+
+func createFile(name string) volume.Create {
+	return volume.Create{Dir: cluster.RootIno, Name: name, Type: cluster.TypeRegular, How: volume.Unchecked, Gen: 1}
+}
+
+func checkOnlyGrowthIsRefused(t *testing.T, n *testNode) {
+	t.Helper()
+	v, err := n.Volume(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []fsm.Body{
+		createFile("new"), createFile("\xff"),
+		volume.Link{Name: "a"},
+		volume.SetXattr{Name: "a"},
+		volume.Clone{},
+		volume.BeginRestore{},
+		volume.ImportObjects{},
+		volume.StageUpdates{},
+		volume.Extract{},
+	} {
+		if err := v.Commit(t.Context(), c); !errors.Is(err, cluster.ENOSPC) {
+			t.Errorf("%T: got %v, want ENOSPC", c, err)
+		}
+	}
+	for _, c := range []fsm.Body{createFile("old"), volume.Remove{Dir: cluster.RootIno, Name: "old"}, volume.StepRestore{ID: 1}} {
+		if err := v.Commit(t.Context(), c); errors.Is(err, cluster.ENOSPC) {
+			t.Errorf("%T is refused: %v", c, err)
+		}
+	}
+}
+
+// A node without a reserve starts if it has temporary files, and otherwise names the remedy.
+func TestFreeSpaceToStart(t *testing.T) {
+	dir := t.TempDir()
+	transfer, state := filepath.Join(dir, "groups", "1", group.TransferDir), filepath.Join(dir, "groups", "1", "state")
+	if err := errors.Join(os.MkdirAll(transfer, 0o700), os.MkdirAll(state, 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	err := freeSpaceToStart(dir, func(string) (size, free uint64, _ error) {
+		if _, err := os.Stat(transfer); err != nil {
+			free = 1 << 29
+		}
+		return 1 << 30, free, nil
+	})
+	if err != nil {
+		t.Errorf("with an unfinished transfer: %v", err)
+	}
+	err = freeSpaceToStart(dir, func(string) (size, free uint64, _ error) { return 1 << 30, 0, nil })
+	if !errors.Is(err, cluster.ENOSPC) {
+		t.Errorf("with nothing to remove: got %v, want ENOSPC", err)
+	}
+	if _, err := os.Stat(state); err != nil {
+		t.Error(err)
+	}
 }
 
 func TestLogLimitFollowsTheDisk(t *testing.T) {

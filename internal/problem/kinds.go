@@ -49,6 +49,7 @@ const (
 	ClassBlocked    Kind = "class-blocked" // for a class that may no longer be in use
 	NoSpace         Kind = "no-space"
 	MetadataFull    Kind = "metadata-full"
+	SpaceHeld       Kind = "space-held" // space is short, and removing files does not free it yet
 	RepairBlocked   Kind = "repair-blocked"
 	JobFailing      Kind = "job-failing"
 	BackupLag       Kind = "backup-lag"
@@ -152,7 +153,11 @@ var kinds = map[Kind]definition{
 	UnderReplicated: {causes: storeLoss},
 	WritesBlocked:   {outage: "writes to volume {} are blocked", causes: storeLoss},
 	ClassBlocked:    {causes: storeLoss},
-	NoSpace:         {outage: "writes to volume {} fail for lack of space", remedy: freeSpace, runbook: "operations.md#capacity", causes: []Kind{StoreFull}},
+	SpaceHeld: {
+		runbook: "nfs.md#failover",
+		remedy:  "Wait until then, or empty files with `truncate -s 0 FILE` before removing them.",
+	},
+	NoSpace: {outage: "writes to volume {} fail for lack of space", remedy: freeSpace, runbook: "operations.md#capacity", causes: []Kind{StoreFull}},
 	MetadataFull: {
 		outage: "writes to volume {} fail for lack of space in node.data", runbook: "recovery.md#a-node-is-out-of-space", causes: []Kind{NodeDataShort},
 		remedy: "Free space in node.data on the nodes that are full.",

@@ -72,7 +72,7 @@ func (s *Session) ProposeFrom(ctx context.Context, o *fsm.Origin, b fsm.Body) (i
 	}
 	index, result, err := s.cfg.propose(cmd)
 	if err != nil {
-		if isLevelError(err) {
+		if isRefusal(err) {
 			s.release(env.Lane)
 			return 0, nil, err
 		}

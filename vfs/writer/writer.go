@@ -15,8 +15,8 @@ import (
 
 // A Group is the Raft group that executes the commands.
 type Group interface {
-	// Propose commits cmd and returns its index and result. After an error, the outcome is
-	// unknown. It retains cmd.
+	// Propose commits cmd and returns its index and result. ENOSPC and fsm.LevelError mean that
+	// the call sent nothing. After another error, the outcome is unknown. It retains cmd.
 	Propose(ctx context.Context, cmd []byte) (index uint64, result []byte, err error)
 }
 
@@ -104,15 +104,17 @@ func (w *Writer) Session(ctx context.Context) (*Session, error) {
 	return s, nil
 }
 
-// propose proposes the same bytes until the outcome is known.
+// propose proposes the same bytes until the outcome is known. If isRefusal is true of the error,
+// the command was never sent.
 func (c *Config) propose(cmd []byte) (uint64, []byte, error) {
-	for backoff := (wait.Backoff{First: 10 * time.Millisecond, Max: time.Second}); ; {
+	backoff := wait.Backoff{First: 10 * time.Millisecond, Max: time.Second}
+	for first := true; ; first = false {
 		index, result, err := c.Group.Propose(c.Base, cmd)
 		if err == nil {
 			return index, result, nil
 		}
-		if isLevelError(err) {
-			return 0, nil, err // the level never falls, so no earlier attempt was sent either
+		if first && isRefusal(err) {
+			return 0, nil, err // a later refusal says nothing about the attempts before it
 		}
 		if c.Base.Err() != nil {
 			return 0, nil, fmt.Errorf("writer: stopping: %w", cluster.EAGAIN)
@@ -122,4 +124,6 @@ func (c *Config) propose(cmd []byte) (uint64, []byte, error) {
 	}
 }
 
-func isLevelError(err error) bool { return errors.As(err, new(fsm.LevelError)) }
+func isRefusal(err error) bool {
+	return errors.Is(err, cluster.ENOSPC) || errors.As(err, new(fsm.LevelError))
+}

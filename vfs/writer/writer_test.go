@@ -180,3 +180,28 @@ func TestCommandAboveTheLevelIsNotRetried(t *testing.T) {
 		t.Errorf("the refused commands took %d lanes, want 1", len(s.seqs))
 	}
 }
+
+// A script is a group that returns some errors, and then executes every command.
+type script struct{ errs []error }
+
+func (s *script) Propose(context.Context, []byte) (uint64, []byte, error) {
+	if len(s.errs) == 0 {
+		return 1, fsm.Result(cluster.OK), nil
+	}
+	err := s.errs[0]
+	s.errs = s.errs[1:]
+	return 0, nil, err
+}
+
+// A refusal for lack of space is final only if no earlier attempt may have been committed.
+func TestRefusalAfterUnknownOutcome(t *testing.T) {
+	for _, c := range []struct {
+		errs []error
+		want error
+	}{{[]error{cluster.ENOSPC}, cluster.ENOSPC}, {[]error{cluster.EAGAIN, cluster.ENOSPC}, nil}} {
+		cfg := &Config{Group: &script{c.errs}, Lanes: 1, Base: t.Context(), Now: func() cluster.Time { return 1 }, Logger: slog.New(slog.DiscardHandler)}
+		if _, _, err := newSession(cfg, 3).Propose(t.Context(), &fsm.Mark{}); !errors.Is(err, c.want) {
+			t.Errorf("after %v: got %v, want %v", c.errs, err, c.want)
+		}
+	}
+}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/logging"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/disk"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/node"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/watchdog"
 )
@@ -25,8 +26,10 @@ func serverCommand() *cobra.Command {
 				return fmt.Errorf("invalid configuration:\n%w", err)
 			}
 			log := logging.New(c.Log, os.Stderr)
-			if err := member.ReleaseReserve(c.Node.Data); err != nil {
-				log.Warn("failed to release space from the reserve in node.data", "err", err)
+			if lock, err := disk.LockDir(c.Node.Data); err == nil { // the start reports why it cannot be locked
+				if err := errors.Join(member.FreeSpaceToStart(c.Node.Data), lock.Close()); err != nil {
+					log.Error("failed to free the space that a start needs", "err", err)
+				}
 			}
 			// The node starts without a disk that it cannot use, and reports it.
 			required := c

@@ -14,6 +14,9 @@ func (j *Jobs) RollbackWorker(ctx context.Context, v *member.Volume, report func
 	if j.cfg.FS() == nil {
 		return rollback.Worker{}, cluster.EAGAIN.Errorf("this node does not serve NFS now: run the command on one that does")
 	}
+	if j.cfg.Member.MetadataFull(v.Info.ID) { // it would remove files, and then fail to bring any back
+		return rollback.Worker{}, member.ErrMetadataFull
+	}
 	writer, err := j.cfg.writer(ctx, v.Info.ID)
 	return rollback.Worker{
 		Volume: v, Report: report,

@@ -1,14 +1,17 @@
 package faulttest
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
+	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
 // With three copies on three stores, one full store makes every write fail.
@@ -16,7 +19,38 @@ func TestOneFullStoreIsCritical(t *testing.T) {
 	scenario(t, "three-nodes", testtier.Seed(t), func(c *testCluster) {
 		c.form(3)
 		c.pick(c.machines).breakStore(syscall.ENOSPC)
-		c.awaitNoSpace()
+		c.awaitProblem(problem.NoSpace)
+	})
+}
+
+// A full store that the writers cannot reach counts as down, so two copies are enough.
+func TestFullStoreOutOfReach(t *testing.T) {
+	for _, fault := range linkFaults {
+		onEachRole(t, fault.String(), func(c *testCluster, m *machine) {
+			m.breakStore(syscall.ENOSPC)
+			c.run(2 * time.Second)
+			for _, from := range c.except(m) {
+				c.setLink(from, m, fault)
+			}
+			c.observe(watchFor)
+		})
+	}
+}
+
+// Files that are removed after a crash keep their space. That matters when space is short.
+func TestSpaceHeldAfterCrash(t *testing.T) {
+	single(t, func(c *testCluster) {
+		c.form(3)
+		m := c.pick(c.machines)
+		m.kill()
+		m.start()
+		c.awaitWell()
+		m.breakStore(syscall.ENOSPC)
+		c.awaitProblem(problem.SpaceHeld)
+		time.Sleep(time.Duration(volume.HoldTime))
+		if m.health().Details.Has(problem.SpaceHeld) {
+			c.fail("%s reports that space is held after the hold has ended", m)
+		}
 	})
 }
 
@@ -39,16 +73,22 @@ func TestFullStoreDuringOutage(t *testing.T) {
 			c.fail("safe-to-stop does not approve %s, whose store is full", full)
 		}
 		needed.stop()
-		c.awaitNoSpace()
+		c.awaitProblem(problem.WritesBlocked)
+		c.run(5 * time.Second)
+		for _, m := range c.load.clients {
+			if p := m.progress(); errors.Is(p.err, proto.ErrNospc) {
+				c.fail("%s gets ENOSPC, although the stores that are down have space: %s", m, p)
+			}
+		}
 	})
 }
 
-// awaitNoSpace waits until every running node reports that writes fail for lack of space.
-func (c *testCluster) awaitNoSpace() {
+// awaitProblem waits until every running node is critical and reports a kind of problem.
+func (c *testCluster) awaitProblem(kind problem.Kind) {
 	c.t.Helper()
 	c.await(func() string {
 		for _, m := range c.running() {
-			if r := m.health(); r.Status != problem.Critical || !r.Details.Has(problem.NoSpace) {
+			if r := m.health(); r.Status != problem.Critical || !r.Details.Has(kind) {
 				return fmt.Sprintf("%s reports %s: %q", m, r.Status, r.Problems)
 			}
 		}

@@ -98,6 +98,9 @@ func (m *machine) stop() {
 	}
 	m.host.Kill()
 	m.node = nil
+	if m.c.load != nil {
+		m.c.load.timeOutUnshared(m)
+	}
 }
 
 // kill ends the node's process. Its ports refuse connections from now on.

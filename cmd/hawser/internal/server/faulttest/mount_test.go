@@ -27,10 +27,11 @@ type mount struct {
 	rng *rand.Rand
 	nfs *client.Client
 
-	mu        sync.Mutex
-	state     progress
-	conn      net.Conn // the latest one
-	connected time.Time
+	mu         sync.Mutex
+	state      progress
+	conn       net.Conn // the latest one
+	connected  time.Time
+	unsharedBy netip.Addr // the node that accepted conn, if it had a broken link then
 }
 
 // progress says how well a mount works.

@@ -95,7 +95,9 @@ func (c *testCluster) randomFault() {
 	case 9:
 		c.loseReplies(3 * time.Second)
 	case 10:
-		m.breakStore(syscall.ENOSPC)
+		if m.store.err() == nil { // a store that has failed must be replaced
+			m.breakStore(syscall.ENOSPC)
+		}
 	case 11:
 		m.breakData(diskFaults[c.rng.IntN(len(diskFaults))].errno)
 	case 12:

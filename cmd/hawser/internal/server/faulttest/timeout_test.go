@@ -29,9 +29,10 @@ func (m *mount) dial(ctx context.Context, addr string) (net.Conn, error) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.conn, m.connected = conn, time.Now()
+	m.conn, m.connected, m.unsharedBy = conn, time.Now(), netip.Addr{}
 	if holder, ok := m.w.c.lan.Owner(m.addr); ok && m.node == nil {
 		if unaware := m.w.c.lan.CutOffFrom(holder); len(unaware) > 0 {
+			m.unsharedBy = holder
 			m.timeOutAfterMove(conn, unaware)
 		}
 	}
@@ -69,6 +70,19 @@ func (w *workload) timeOutNewConnections() {
 	}
 }
 
+// timeOutUnshared is called when a node ends. It may be the only one that knows the connections
+// which it accepted while it had a broken link.
+func (w *workload) timeOutUnshared(ended *machine) {
+	for _, m := range w.clients {
+		m.mu.Lock()
+		unshared := m.unsharedBy == ended.addr
+		m.mu.Unlock()
+		if unshared {
+			m.timeOut(time.Since(w.c.began))
+		}
+	}
+}
+
 // timeOutAfterCrash is called when a node crashes. Nobody tracks the connections to its own
 // address. If another node has lost its memory too, those of any address may be forgotten.
 func (w *workload) timeOutAfterCrash(crashed *machine) {
@@ -81,4 +95,5 @@ func (w *workload) timeOutAfterCrash(crashed *machine) {
 		}
 	}
 	w.timeOutNewConnections()
+	w.timeOutUnshared(crashed)
 }

@@ -151,11 +151,13 @@ func (p *pipeline) sendCommit() {
 	if p.flying.Load() > 0 {
 		return
 	}
-	p.commitDue.Store(false)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	commit := min(p.commit(), p.last.index)
-	if commit <= p.last.commit {
+	// Other followers may have committed entries that this one has not been sent. Raft may already
+	// have built their request with an older commit index, so the index stays due until its reply.
+	commit := p.commit()
+	p.commitDue.Store(commit > p.last.index)
+	if commit = min(commit, p.last.index); commit <= p.last.commit {
 		return
 	}
 	req := p.head

@@ -230,3 +230,29 @@ func TestFollowersHearBeforeLong(t *testing.T) {
 		}
 	}
 }
+
+// An entry can be committed by other followers after Raft has built the request that carries it
+// to this one, and before that request is sent. No later commit may come to repeat the notice.
+func TestCommitOvertakesItsEntry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &wire{strictPipeline: strictPipeline{make(chan raft.AppendFuture)}}
+		p := testPipeline(w, time.Hour)
+		defer p.Close()
+		p.notifyCommit()
+		synctest.Wait()
+		for _, index := range []uint64{11, 12} {
+			req := &raft.AppendEntriesRequest{Term: 3, PrevLogEntry: index - 1, PrevLogTerm: 3, LeaderCommitIndex: 10, Entries: []*raft.Log{{Index: index, Term: 3}}}
+			if _, err := p.AppendEntries(req, nil); err != nil {
+				t.Fatal(err)
+			}
+			w.done <- refusal{}
+			synctest.Wait()
+			sent := w.requests()
+			if got := sent[len(sent)-1].LeaderCommitIndex; got != index {
+				t.Fatalf("the follower has entry %d, but knows the commit index %d", index, got)
+			}
+			w.done <- refusal{}
+			synctest.Wait()
+		}
+	})
+}

@@ -155,7 +155,7 @@ func (c *connTable) list(id cluster.IdentityID) connList {
 // run sends the lists of this node's identities to the other front-ends.
 func (cs *connSharer) run() {
 	for {
-		cs.broadcast()
+		cs.broadcast(cs.ctx)
 		select {
 		case <-cs.conns.wake:
 		case <-time.After(connsAgain / 2):
@@ -168,7 +168,25 @@ func (cs *connSharer) run() {
 	}
 }
 
-func (cs *connSharer) broadcast() {
+// sendLast sends the unsent lists of a node that stops without having handed off its identities,
+// because the next node cannot ask for them. It waits for at most connsTimeout.
+func (cs *connSharer) sendLast() {
+	if cs.ctx.Err() != nil {
+		return
+	}
+	r, err := cs.groups.Registry()
+	if err != nil {
+		return
+	}
+	if slices.ContainsFunc(r.Identities(), func(i registry.Identity) bool { return i.Node == cs.cfg.Self && cs.conns.list(i.ID).own }) {
+		ctx, cancel := context.WithTimeout(cs.ctx, connsTimeout)
+		defer cancel()
+		cs.broadcast(ctx)
+	}
+}
+
+// broadcast sends each other front-end the lists that are due for it.
+func (cs *connSharer) broadcast(ctx context.Context) {
 	r, err := cs.groups.Registry()
 	if err != nil {
 		return
@@ -188,7 +206,7 @@ func (cs *connSharer) broadcast() {
 		wg.Go(func() {
 			defer func() { <-slots }()
 			for _, q := range due {
-				ctx, cancel := context.WithTimeout(cs.ctx, connsTimeout)
+				ctx, cancel := context.WithTimeout(ctx, connsTimeout)
 				_, err := cs.ask(ctx, node.PeerAddr, request{Conns: &q})
 				cancel()
 				if err != nil {

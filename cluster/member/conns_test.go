@@ -137,3 +137,22 @@ func TestConnsOfThePreviousEpochAreKept(t *testing.T) {
 	cs.serve(connsRequest{ID: 1, Epoch: 4, Version: 1})
 	check(first, last)
 }
+
+// A node that stops without a handoff does not wait for the next broadcast.
+func TestStoppingNodeSendsItsConns(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		nodes := three(t)
+		old := nodes[0]
+		id := serveAddressOn(t, nodes, old)
+		conns := []netip.AddrPort{netip.MustParseAddrPort("10.0.0.200:700")}
+		old.SetConns(id, conns)
+		if err := old.Close(); err != nil {
+			t.Fatal(err)
+		}
+		for _, n := range nodes[1:] {
+			if got := n.Conns(id); !slices.Equal(got, conns) {
+				t.Errorf("%s knows %v, want %v", n.Self(), got, conns)
+			}
+		}
+	})
+}

@@ -240,6 +240,7 @@ func newNode(cfg Config, id identity, ledger *replica.Ledger) *Node {
 
 // Close transfers this node's leaderships and closes its groups.
 func (n *Node) Close() error {
+	n.sharer.sendLast()
 	n.stopping.Lock()
 	n.cancel()
 	n.stopping.Unlock()

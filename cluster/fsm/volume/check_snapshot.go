@@ -60,6 +60,11 @@ func (c *checker) checkSnapshots() {
 			c.snapshotf("restore record %x is corrupt, or its snapshot is missing", key)
 		}
 	})
+	eachSnapshotKey(c.Reader, snapshotPins, func(key, val []byte) {
+		if p, ok := parsePin(val); !ok || !bytes.Equal(key, pinKey(p.Dir)) {
+			c.snapshotf("pin %x is corrupt", key)
+		}
+	})
 	c.checkHistory(readable, deleting)
 	if len(readable) > 0 {
 		c.checkSnapshotTotals(readable)

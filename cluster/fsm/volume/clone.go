@@ -64,7 +64,7 @@ func cloneFrom(tx *fsm.Tx, from fsm.Reader, src, to inode, c *Clone, dst []byte)
 		return AttrResult{Attr: to.Attr, Done: c.Base}.AppendTo(dst), cluster.OK
 	}
 	step := length
-	if tx.Kind() == KindClone && level6Rules(tx) { // a restore has chosen its own step
+	if (tx.Kind() == KindClone || tx.Kind() == KindIfUnchanged) && level6Rules(tx) { // a restore has chosen its own step
 		step = c.stepLength(tx, src.fileMap(), &to, length)
 	}
 	exts, done := sourceExtents(from, src.fileMap(), c.SrcOff, c.SrcOff+step)

@@ -28,6 +28,7 @@ type inode struct {
 	stale      uint64 // bytes in extents of earlier epochs, which Used omits
 	quota      quotaMark
 	imported   importMark
+	discarded  bool // IfUnchanged has removed its last name
 
 	overQuota bool // the current command may exceed hard limits; not stored
 }
@@ -106,8 +107,11 @@ func putInode(tx *fsm.Tx, n *inode) {
 	setVersioned(tx, nil, n.birth, appendInodeKey(s.key[:0], n.Ino), s.val)
 }
 
-// touch marks n changed by the current command, which fails if n is sealed or in a mirror.
+// touch marks n changed by the current command, which fails if n is sealed, discarded or in a mirror.
 func (n *inode) touch(tx *fsm.Tx) {
+	if n.discarded {
+		tx.Refuse(cluster.EROFS)
+	}
 	refuseOnMirror(tx)
 	n.checkSeal(tx)
 	n.Ctime = tx.Time()

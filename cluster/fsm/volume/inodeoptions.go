@@ -11,12 +11,13 @@ const (
 	inodeHasReserved
 	inodeHasImport
 	inodeHasEpoch
+	inodeIsDiscarded
 
 	knownInodeOptions = 1<<iota - 1
 )
 
 func appendInodeOptions(dst []byte, n *inode) []byte {
-	if n.Seal == 0 && n.quota == (quotaMark{}) && n.Reserved == 0 && n.imported == (importMark{}) && n.epoch == 0 {
+	if n.Seal == 0 && n.quota == (quotaMark{}) && n.Reserved == 0 && n.imported == (importMark{}) && n.epoch == 0 && !n.discarded {
 		return dst
 	}
 	present := len(dst)
@@ -41,6 +42,9 @@ func appendInodeOptions(dst []byte, n *inode) []byte {
 		dst[present] |= inodeHasEpoch
 		dst = appendNumbers(dst, &n.epoch, &n.stale)
 	}
+	if n.discarded {
+		dst[present] |= inodeIsDiscarded
+	}
 	return dst
 }
 
@@ -52,6 +56,7 @@ func decodeInodeOptions(d *codec.Dec, n *inode) {
 	if present == 0 || present&^knownInodeOptions != 0 {
 		d.FailUnknown()
 	}
+	n.discarded = present&inodeIsDiscarded != 0
 	if present&inodeHasSeal != 0 {
 		n.Seal = d.Uvarint()
 	}

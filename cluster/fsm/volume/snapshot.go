@@ -66,7 +66,7 @@ type CreateSnapshot struct {
 }
 
 // DeleteSnapshot makes a snapshot unreadable and frees its name. It does nothing if the
-// snapshot does not exist, and fails with ECONFLICT while a restore reads from it.
+// snapshot does not exist, and fails with ECONFLICT while a restore reads from it or it is pinned.
 type DeleteSnapshot struct {
 	ID SnapshotID
 }
@@ -117,10 +117,10 @@ func applyDeleteSnapshot(tx *fsm.Tx, _ *fsm.Envelope, c *DeleteSnapshot, dst []b
 	return dst, cluster.OK
 }
 
-// deleteSnapshot marks s as deleted, or returns false if a restore reads from it.
+// deleteSnapshot marks s as deleted, or returns false if a restore reads from it or it is pinned.
 func deleteSnapshot(tx *fsm.Tx, s *Snapshot) bool {
 	v, head := View{Reader: tx}, loadSnapshotHead(tx)
-	if slices.ContainsFunc(v.Restores(), func(r Restore) bool { return r.Snapshot == s.ID && r.State == Restoring }) {
+	if isPinned(tx, s.ID) || slices.ContainsFunc(v.Restores(), func(r Restore) bool { return r.Snapshot == s.ID && r.State == Restoring }) {
 		return false
 	}
 	s.Deleting, s.cursor = true, string(appendDeathKey(nil, s.ID, nil))

@@ -134,7 +134,7 @@ func applyRunSnapshotSchedule(tx *fsm.Tx, _ *fsm.Envelope, c *RunSnapshotSchedul
 	// Deleting first makes room at the limit, and is rolled back if the creation fails.
 	old := slices.DeleteFunc(v.Snapshots(), func(x Snapshot) bool { return x.Period != p })
 	for i := range len(old) + 1 - s.retained(p, tx.Time()) {
-		deleteSnapshot(tx, &old[i]) // one that is being restored waits for the next run
+		deleteSnapshot(tx, &old[i]) // one that is in use waits for the next run
 	}
 	_, errno := createSnapshot(tx, name, p)
 	return dst, errno

@@ -22,6 +22,7 @@ var (
 	featureExtracts     = fsm.Feature{Name: "restores of single files from a backup", Level: cluster.Level6}
 	featureAudits       = fsm.Feature{Name: "audits of redundancy", Level: cluster.Level6}
 	featureSealRefresh  = fsm.Feature{Name: "refreshes of sealed datasets", Level: cluster.Level6}
+	featureRollbacks    = fsm.Feature{Name: "rollbacks", Level: cluster.Level6}
 	featureLifecycle    = fsm.Feature{Name: "lifecycle rules", Level: cluster.Level5}
 )
 
@@ -117,6 +118,9 @@ var commands = [256]struct {
 	KindExtract:     {featureExtracts, command(applyExtract)},
 	KindStepAudit:   {featureAudits, command(applyStepAudit)},
 	KindReviewBlobs: {featureAudits, command(applyReviewBlobs)},
+
+	KindIfUnchanged:  {featureRollbacks, command(applyIfUnchanged)},
+	KindPinSnapshots: {featureRollbacks, command(applyPinSnapshots)},
 
 	KindDetachUnit:   {featureLifecycle, command(applyDetachUnit)},
 	KindReattachUnit: {featureLifecycle, command(applyReattachUnit)},

@@ -115,26 +115,46 @@ func (x *execution) commit(ctx context.Context, c fsm.Body) error {
 	return err
 }
 
-// checkEntry returns ECONFLICT unless s still names the planned inode.
-func (x *execution) checkEntry(ctx context.Context, s *surplus) error {
-	if err := x.Volume.Sync(ctx); err != nil {
-		return err
+// commitIf executes c unless the inode has changed since it had the attributes a, and updates a.
+func (x *execution) commitIf(ctx context.Context, a *cluster.Attr, c fsm.Body) (volume.AttrResult, error) {
+	body, err := x.propose(ctx, volume.IfUnchanged{Ino: a.Ino, Change: a.Change, Command: c})
+	if err != nil {
+		return volume.AttrResult{}, err
 	}
-	if e, _ := x.Volume.View().Lookup(s.dir, s.name); e.Ino != s.ino {
-		return cluster.ECONFLICT
-	}
-	return nil
+	result, err := volume.DecodeAttrResult(body)
+	*a = result.Attr
+	return result, err
 }
 
-// remove removes an empty directory, or a file whose contents are in the undo snapshot.
+// saved returns the live version of an inode, or ECONFLICT unless the undo snapshot has its
+// contents and attributes. The rollback itself changes link counts and the times of directories.
+func (x *execution) saved(ctx context.Context, ino cluster.Ino) (*version, error) {
+	if err := x.Volume.Sync(ctx); err != nil {
+		return nil, err
+	}
+	then, now := load(x.before.View, ino), load(x.Volume.View(), ino)
+	if now.Type == cluster.TypeDirectory {
+		then.Mtime = now.Mtime
+	}
+	if !then.sameContents(now) || !then.sameAttributes(now) {
+		return nil, cluster.ECONFLICT
+	}
+	return now, nil
+}
+
+// remove removes an empty directory or a file, if the undo snapshot has its present state.
 func (x *execution) remove(ctx context.Context, s *surplus) error {
-	if err := x.checkEntry(ctx, s); err != nil {
-		return err
+	for retried := false; ; retried = true {
+		have, err := x.saved(ctx, s.ino)
+		if err != nil {
+			return err
+		}
+		// Another step may remove the file's other names meanwhile, which also changes it.
+		_, err = x.commitIf(ctx, &have.Attr, volume.Remove{Dir: s.dir, Name: s.name})
+		if !errors.Is(err, cluster.ECONFLICT) || retried {
+			return err
+		}
 	}
-	if !s.isDir && !load(x.before.View, s.ino).sameContents(load(x.Volume.View(), s.ino)) {
-		return cluster.ECONFLICT
-	}
-	return x.commit(ctx, volume.Remove{Dir: s.dir, Name: s.name, OnlyDirectory: s.isDir, NoDirectory: !s.isDir})
 }
 
 // setAside frees the name of s. It stays in its directory, and so under the same permissions and quota.
@@ -144,13 +164,7 @@ func (x *execution) setAside(ctx context.Context, s *surplus) error {
 
 // move renames s, unless that would replace something.
 func (x *execution) move(ctx context.Context, s *surplus, dir cluster.Ino, name string) error {
-	if err := x.checkEntry(ctx, s); err != nil {
-		return err
-	}
-	if _, taken := x.Volume.View().Lookup(dir, name); taken {
-		return cluster.EEXIST
-	}
-	err := x.commit(ctx, volume.Rename{FromDir: s.dir, FromName: s.name, ToDir: dir, ToName: name})
+	err := x.commit(ctx, volume.IfUnchanged{Ino: s.ino, Command: volume.Rename{FromDir: s.dir, FromName: s.name, ToDir: dir, ToName: name}})
 	if err == nil {
 		s.dir, s.name = dir, name
 	}
@@ -160,12 +174,16 @@ func (x *execution) move(ctx context.Context, s *surplus, dir cluster.Ino, name 
 // restore gives n its contents, attributes and names. A command for a directory that could
 // not be created fails with ESTALE, because no inode has the number 0.
 func (x *execution) restore(ctx context.Context, n *node) (err error) {
-	want, have, names := load(x.snapshot.View, n.source), load(x.before.View, n.ino), n.names
+	want, have, names := load(x.snapshot.View, n.source), &version{view: x.before.View}, n.names
 	if n.ino == 0 {
 		if have.Attr, err = x.create(ctx, want, names[0]); err != nil {
 			return err
 		}
 		n.ino, names = have.Ino, names[1:]
+	} else if n.reset {
+		if have, err = x.saved(ctx, n.ino); err != nil {
+			return err
+		}
 	}
 	if n.reset {
 		if err := x.setAttributes(ctx, want, have); err != nil {
@@ -202,16 +220,12 @@ func (x *execution) create(ctx context.Context, want *version, at name) (cluster
 	}
 	a := created.Attr
 	if a.Class != want.Class && (a.Type == cluster.TypeRegular || a.Type == cluster.TypeDirectory) {
-		if err := x.commit(ctx, volume.SetClass{Ino: a.Ino, Class: want.Class}); err != nil {
+		if _, err := x.commitIf(ctx, &a, volume.SetClass{Ino: a.Ino, Class: want.Class}); err != nil {
 			return a, err
 		}
 	}
 	for off := uint64(0); a.Type == cluster.TypeRegular && off < want.Size; {
-		body, err := x.propose(ctx, volume.Clone{Snapshot: x.snapshot.Info.ID, Src: want.Ino, Dst: a.Ino, SrcOff: off, DstOff: off, Len: want.Size - off, Base: off})
-		if err != nil {
-			return a, err
-		}
-		step, err := volume.DecodeAttrResult(body)
+		step, err := x.commitIf(ctx, &a, volume.Clone{Snapshot: x.snapshot.Info.ID, Src: want.Ino, Dst: a.Ino, SrcOff: off, DstOff: off, Len: want.Size - off, Base: off})
 		if err != nil || !step.More {
 			return a, err
 		}
@@ -235,13 +249,14 @@ func permissions(a *cluster.Attr) cluster.SetAttr {
 
 // setAttributes gives the live inode of have the attributes of want.
 func (x *execution) setAttributes(ctx context.Context, want, have *version) error {
-	for name := range have.xattrsNotIn(want) {
-		if err := x.commit(ctx, volume.RemoveXattr{Ino: have.Ino, Name: name}); err != nil && !errors.Is(err, cluster.ENODATA) {
+	surplus, missing := have.xattrsNotIn(want), want.xattrsNotIn(have)
+	for name := range surplus {
+		if _, err := x.commitIf(ctx, &have.Attr, volume.RemoveXattr{Ino: have.Ino, Name: name}); err != nil {
 			return err
 		}
 	}
-	for name, value := range want.xattrsNotIn(have) {
-		if err := x.commit(ctx, volume.SetXattr{Ino: have.Ino, Name: name, Value: value}); err != nil {
+	for name, value := range missing {
+		if _, err := x.commitIf(ctx, &have.Attr, volume.SetXattr{Ino: have.Ino, Name: name, Value: value}); err != nil {
 			return err
 		}
 	}
@@ -249,7 +264,8 @@ func (x *execution) setAttributes(ctx context.Context, want, have *version) erro
 	if !want.samePermissions(have) {
 		set = permissions(&want.Attr)
 	}
-	return x.commit(ctx, volume.SetAttr{Ino: have.Ino, Attr: withTimes(set, want)})
+	_, err := x.commitIf(ctx, &have.Attr, volume.SetAttr{Ino: have.Ino, Attr: withTimes(set, want)})
+	return err
 }
 
 func withTimes(set cluster.SetAttr, want *version) cluster.SetAttr {

@@ -21,7 +21,7 @@ type fixture struct {
 	*testing.T
 	*jobtest.Volume
 	dirty  func() map[cluster.Ino]bool
-	before func(fsm.Body) error // precedes each command of a rollback
+	before func(fsm.Body) error // precedes each command of a rollback, except for pins
 
 	hook  sync.Mutex // serializes before
 	seq   uint64     // of the writer
@@ -183,7 +183,7 @@ func (f *fixture) target(snapshot string) Target {
 func (f *fixture) propose(_ context.Context, c fsm.Body) ([]byte, error) {
 	f.hook.Lock()
 	defer f.hook.Unlock()
-	if f.before != nil {
+	if f.before != nil && c.Kind() != volume.KindPinSnapshots {
 		if err := f.before(c); err != nil {
 			return nil, err
 		}

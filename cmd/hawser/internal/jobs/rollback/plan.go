@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"path"
+	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
@@ -24,6 +25,8 @@ type node struct {
 	tree   cluster.Ino // the root of the quota tree that it ends up in, or 0
 	// quotaDir is a directory itself, or for a new one its nearest ancestor that exists.
 	quotaDir cluster.Ino
+	// childQuotas are those above it that each_child will create during the rollback.
+	childQuotas []*childQuota
 
 	names []name   // that it lacks
 	named bool     // it already has one of its names
@@ -98,7 +101,7 @@ func makePlan(ctx context.Context, live, present volume.View, t Target) (*plan, 
 		return nil, errDeleted
 	}
 	p := &planner{
-		plan: plan{snapshot: snapshot}, Target: t, live: live, present: present, usage: usageChange{live, map[volume.QuotaKey]*quotaChange{}},
+		plan: plan{snapshot: snapshot}, Target: t, live: live, present: present, usage: usageChange{live: live, quotas: map[volume.QuotaKey]*quotaChange{}},
 		seen: map[cluster.Ino]sighting{}, linked: map[cluster.Ino]*node{}, kept: map[cluster.Ino]*node{}, removed: map[cluster.Ino]uint32{},
 	}
 	if load(present, t.Dir).Ino == 0 {
@@ -201,6 +204,9 @@ func newSurplus(dir cluster.Ino, at string, e volume.Dirent, wanted bool) *surpl
 // compareAttributes sets n.reset, and accounts for a new inode or owner.
 func (p *planner) compareAttributes(n *node) {
 	want, have := load(p.snapshot.View, n.source), load(p.present, n.ino)
+	for _, q := range n.childQuotas {
+		q.add(&want.Attr, n.ino == 0)
+	}
 	if n.reset = n.ino == 0 || !want.sameAttributes(have); n.ino == 0 {
 		p.usage.add(n.quotaDir, &want.Attr, 1)
 	} else if n.reset {
@@ -213,7 +219,7 @@ func (p *planner) compareAttributes(n *node) {
 
 // pairDir pairs the subdirectory e of parent. The live entry of that name is current.
 func (p *planner) pairDir(parent *node, e, current volume.Dirent) (*node, error) {
-	n := &node{source: e.Ino, path: path.Join(parent.path, e.Name), tree: parent.tree, quotaDir: parent.quotaDir}
+	n := &node{source: e.Ino, path: path.Join(parent.path, e.Name), tree: parent.tree, quotaDir: parent.quotaDir, childQuotas: parent.childQuotas}
 	switch {
 	case current.Ino == e.Ino:
 		n.ino = e.Ino
@@ -228,8 +234,10 @@ func (p *planner) pairDir(parent *node, e, current volume.Dirent) (*node, error)
 	n.quotaDir = cmp.Or(n.ino, n.quotaDir)
 	if own := ownQuota(p.live, n.ino); own.Dir != 0 {
 		n.tree = n.ino
-	} else if len(n.names) > 0 && ownQuota(p.live, parent.ino).EachChild != (volume.Limits{}) {
+	} else if limits := ownQuota(p.live, parent.ino).EachChild; len(n.names) > 0 && limits != (volume.Limits{}) {
 		n.tree = ^n.source // it will get a quota, and this number is no other tree's
+		q := &childQuota{path: n.path, hard: limits.Hard}
+		n.childQuotas, p.usage.children = append(slices.Clip(n.childQuotas), q), append(p.usage.children, q)
 	}
 	return n, nil
 }
@@ -239,7 +247,7 @@ func (p *planner) pairFile(dir *node, e, current volume.Dirent) (*node, error) {
 	n := p.linked[e.Ino]
 	if n == nil {
 		want := load(p.snapshot.View, e.Ino)
-		n = &node{source: e.Ino, path: path.Join(dir.path, e.Name), tree: dir.tree, quotaDir: dir.quotaDir}
+		n = &node{source: e.Ino, path: path.Join(dir.path, e.Name), tree: dir.tree, quotaDir: dir.quotaDir, childQuotas: dir.childQuotas}
 		if p.chooseFile(n, want, current); want.Nlink > 1 {
 			p.linked[e.Ino] = n
 		}

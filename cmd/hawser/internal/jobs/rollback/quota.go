@@ -31,8 +31,26 @@ func quotaTree(live volume.View, dir cluster.Ino) cluster.Ino {
 // A usageChange sums up what a plan adds to each quota, so that a rollback whose result
 // cannot fit is refused before it removes anything. The state machine enforces the limits.
 type usageChange struct {
-	live   volume.View
-	quotas map[volume.QuotaKey]*quotaChange
+	live     volume.View
+	quotas   map[volume.QuotaKey]*quotaChange
+	children []*childQuota
+}
+
+// A childQuota is one that a directory will get from the each_child limits of its parent.
+type childQuota struct {
+	path       string
+	hard, used volume.Usage
+	grows      bool // the rollback creates something in it; what only moves there may exceed the limits
+}
+
+func (q *childQuota) add(a *cluster.Attr, created bool) {
+	q.used.Bytes += a.Used
+	q.used.Inodes++
+	q.grows = q.grows || created
+}
+
+func (q *childQuota) exceeded() bool {
+	return q.grows && (q.hard.Bytes != 0 && q.used.Bytes > q.hard.Bytes || q.hard.Inodes != 0 && q.used.Inodes > q.hard.Inodes)
 }
 
 type quotaChange struct {
@@ -62,6 +80,12 @@ func (u usageChange) add(at cluster.Ino, a *cluster.Attr, sign int64) {
 
 // check returns EDQUOT if the change exceeds a hard limit.
 func (u usageChange) check() error {
+	for _, q := range u.children {
+		if q.exceeded() {
+			return cluster.EDQUOT.Errorf("%q would come back with %s and %d files, which exceeds the each_child quota of its parent: raise it with `hawser quota set`",
+				q.path, humanize.IBytes(q.used.Bytes), q.used.Inodes)
+		}
+	}
 	for _, q := range u.quotas {
 		left, bytes, inodes := q.Headroom(), uint64(max(q.bytes, 0)), uint64(max(q.inodes, 0))
 		if bytes <= left.Bytes && inodes <= left.Inodes {

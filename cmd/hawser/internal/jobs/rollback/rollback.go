@@ -6,6 +6,14 @@
 //
 // It stores no progress. Every intermediate state is an ordinary tree, from which another
 // rollback plans only the remaining work.
+//
+// # Invariants
+//
+// A client's committed write is in the undo snapshot or in the live tree. Each command that
+// could destroy one is a volume.IfUnchanged, with a version that the undo snapshot has
+// (execution.saved) or that the rollback itself has made.
+//
+// Neither snapshot can be deleted while the rollback runs (Worker.pin).
 package rollback
 
 import (
@@ -53,7 +61,7 @@ type Progress struct {
 	Done, Total uint64 // steps
 }
 
-// A Worker rolls back the directories of one volume. It needs cluster.Level5.
+// A Worker rolls back the directories of one volume. It needs cluster.Level6.
 type Worker struct {
 	Volume Volume
 	// Propose executes a command exactly once. It is called concurrently.
@@ -80,6 +88,11 @@ func (w Worker) Run(ctx context.Context, t Target) (_ Summary, undo string, _ er
 	if err := checkWritable(live, t); err != nil {
 		return Summary{}, "", err
 	}
+	if err := w.pin(ctx, t, t.Snapshot); err != nil {
+		return Summary{}, "", err
+	}
+	// This fails only if the writer has ended, and then the pin expires.
+	defer func() { _ = w.pin(context.WithoutCancel(ctx), t) }()
 	if err := w.settle(ctx, t); err != nil {
 		return Summary{}, "", err
 	}
@@ -92,6 +105,9 @@ func (w Worker) Run(ctx context.Context, t Target) (_ Summary, undo string, _ er
 	if err != nil {
 		return Summary{}, "", fmt.Errorf("failed to take a snapshot of the present state, so nothing was changed: %w", err)
 	}
+	if err := w.pin(ctx, t, t.Snapshot, before.Info.ID); err != nil {
+		return Summary{}, "", err
+	}
 	undo = before.Info.Name
 	w.Report(Progress{Undo: undo, Total: p.steps()})
 	if p, err = makePlan(ctx, live, before.View, t); err != nil {
@@ -99,6 +115,18 @@ func (w Worker) Run(ctx context.Context, t Target) (_ Summary, undo string, _ er
 	}
 	x := execution{Worker: w, plan: p, before: before, progress: Progress{Undo: undo, Total: p.steps()}}
 	return p.Summary, undo, x.run(ctx)
+}
+
+// pin keeps the given snapshots, and releases those of any earlier rollback of the directory.
+func (w Worker) pin(ctx context.Context, t Target, ids ...volume.SnapshotID) error {
+	_, err := w.Propose(ctx, volume.PinSnapshots{Dir: t.Dir, IDs: ids})
+	switch {
+	case errors.Is(err, cluster.ESTALE):
+		return errDeleted
+	case errors.Is(err, cluster.EMLINK):
+		return cluster.EAGAIN.Errorf("%d rollbacks are running in this volume: wait for one to finish", volume.MaxPins)
+	}
+	return err
 }
 
 // checkWritable refuses a mirror, and a tree that overlaps a sealed one.

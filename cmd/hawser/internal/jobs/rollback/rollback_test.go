@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/acl"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // mutate applies random commands inside and outside /d. Many of them fail.
@@ -58,6 +59,9 @@ func (f *fixture) mutate(rng *rand.Rand, n int) {
 func TestRandomTrees(t *testing.T) {
 	for seed := range uint64(60) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			if seed >= 6 {
+				testtier.FullOnly(t)
+			}
 			f, rng := newFixture(t, "out/x=x"), rand.New(rand.NewPCG(seed, 0))
 			f.mutate(rng, 100)
 			old := f.snapshot("s")
@@ -138,18 +142,28 @@ func TestLinksOutsideAreNotChanged(t *testing.T) {
 
 func TestFileOfManyExtents(t *testing.T) {
 	f := newFixture(t)
+	f.must(volume.StepAudit{}) // from now on, one command clones fewer extents than the file has
 	c := f.blobWrite(f.create("d/f", cluster.TypeRegular), 0)
-	for i := range uint64(volume.MaxClone/512 + 1) {
+	for i := range uint64(volume.MaxPunch/512 + 1) {
 		c.Extents = nil
 		for j := range uint64(512) {
-			c.Extents = append(c.Extents, volume.NewExtent{Off: 2 * (512*i + j), Len: 1, Blob: c.Blobs[0].ID})
+			c.Extents = append(c.Extents, volume.NewExtent{Off: 2048 * (512*i + j), Len: 1, Blob: c.Blobs[0].ID})
 		}
 		f.must(c)
 		c.Blobs = f.blobWrite(c.Ino, 0).Blobs
 	}
 	want := f.snapshot("s")
 	f.remove("d/f")
-	f.rollBack("s", want)
+	clones := 0
+	f.before = func(c fsm.Body) error {
+		if c, ok := c.(volume.IfUnchanged); ok && c.Command.Kind() == volume.KindClone {
+			clones++
+		}
+		return nil
+	}
+	if f.rollBack("s", want); clones < 2 {
+		t.Errorf("the file came back in %d steps, want several", clones)
+	}
 }
 
 func TestRefusalsChangeNothing(t *testing.T) {
@@ -159,21 +173,26 @@ func TestRefusalsChangeNothing(t *testing.T) {
 			f.must(volume.AdvanceSeal{ID: f.View().Seals()[0].ID})
 		}
 	}
+	eachChild := func(hard volume.Usage) func(*fixture) {
+		return func(f *fixture) { f.removeHome(hard) }
+	}
 	for name, c := range map[string]struct {
 		prepare func(*fixture)
 		want    error
 	}{
-		"sealed above":     {seal("."), cluster.EROFS},
-		"sealed below":     {seal("d/sub"), cluster.EROFS},
-		"sealed hard link": {func(f *fixture) { f.link("d/new", "out/link"); seal("out")(f) }, cluster.EROFS},
-		"quota":            {func(f *fixture) { f.setQuota("d", volume.Usage{Bytes: 10}) }, cluster.EDQUOT},
+		"sealed above":      {seal("."), cluster.EROFS},
+		"sealed below":      {seal("d/sub"), cluster.EROFS},
+		"sealed hard link":  {func(f *fixture) { f.link("d/new", "out/link"); seal("out")(f) }, cluster.EROFS},
+		"quota":             {func(f *fixture) { f.setQuota("d", volume.Usage{Bytes: 10}) }, cluster.EDQUOT},
+		"each_child bytes":  {eachChild(volume.Usage{Bytes: 2}), cluster.EDQUOT},
+		"each_child inodes": {eachChild(volume.Usage{Inodes: 2}), cluster.EDQUOT},
 		"link across quotas": {func(f *fixture) {
 			f.remove("d/sub/link")
 			f.setQuota("d/sub", volume.Usage{Bytes: 1000})
 		}, cluster.EXDEV},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newFixture(t, "d/big=0123456789", "d/f=1")
+			f := newFixture(t, "d/big=0123456789", "d/f=1", "d/home/u/sub/f=123")
 			f.link("d/f", "d/sub/link")
 			f.snapshot("s")
 			f.remove("d/big")
@@ -185,6 +204,24 @@ func TestRefusalsChangeNothing(t *testing.T) {
 			}
 			f.expect(".", want)
 		})
+	}
+}
+
+// removeHome removes the tree d/home/u, and limits each new child of d/home.
+func (f *fixture) removeHome(hard volume.Usage) {
+	for _, name := range []string{"d/home/u/sub/f", "d/home/u/sub", "d/home/u"} {
+		f.remove(name)
+	}
+	f.must(volume.SetQuota{Target: volume.QuotaTarget{Kind: volume.QuotaEachChild, ID: uint64(f.ino("d/home"))}, Limits: volume.Limits{Hard: hard}})
+}
+
+func TestChildFitsExactly(t *testing.T) {
+	f := newFixture(t, "d/home/u/sub/f=123")
+	want := f.snapshot("s")
+	f.removeHome(volume.Usage{Bytes: 3, Inodes: 3})
+	f.rollBack("s", want)
+	if q := ownQuota(f.View(), f.ino("d/home/u")); q.Used != q.Hard || q.Used.Bytes != 3 {
+		t.Errorf("the child's quota is %+v", q)
 	}
 }
 
@@ -237,14 +274,89 @@ func TestConcurrentWritesSurvive(t *testing.T) {
 	f.rollBack("s", want)
 }
 
-func TestDeletedUndoSnapshotStopsIt(t *testing.T) {
+// TestWriteBeforeEachCommand lets a client act between each command of a rollback and the
+// check that precedes it. Whatever the client was told has succeeded must survive.
+func TestWriteBeforeEachCommand(t *testing.T) {
+	const late = "LATE"
+	write := func(ino cluster.Ino) fsm.Body {
+		return volume.CommitExtents{Ino: ino, Extents: []volume.NewExtent{{Len: uint32(len(late)), Bytes: []byte(late)}}}
+	}
+	names := []string{"d/new", "d/edited", "d/gone", "d/moved", "d/elsewhere", "d/link1", "d/xattr"}
+	for kind, client := range map[string]func(f *fixture, name string, opened cluster.Ino) error{
+		"write by name": func(f *fixture, name string, _ cluster.Ino) error {
+			return errOf(f.apply(1, write(f.create(name, cluster.TypeRegular))))
+		},
+		"write by handle": func(f *fixture, _ string, opened cluster.Ino) error { return errOf(f.apply(1, write(opened))) },
+		"xattr": func(f *fixture, name string, _ cluster.Ino) error {
+			return errOf(f.apply(1, volume.SetXattr{Ino: f.ino(name), Name: "x", Value: []byte(late)}))
+		},
+	} {
+		t.Run(kind, func(t *testing.T) {
+			f := newFixture(t, "d/edited=1", "d/gone=2", "d/moved=3", "d/xattr=4")
+			f.must(volume.SetXattr{Ino: f.ino("d/xattr"), Name: "x", Value: []byte("old")})
+			want := f.snapshot("s")
+			for at, reached := 0, true; reached; at++ {
+				f.remove("d/gone")
+				f.rename("d/moved", "d/elsewhere")
+				f.write("d/new=5", "d/edited=6", "d/link1=7")
+				f.link("d/link1", "d/link2")
+				f.must(volume.SetXattr{Ino: f.ino("d/xattr"), Name: "x", Value: []byte("new")})
+				opened, accepted, commands := f.list("d"), 0, 0
+				reached, f.before = false, func(fsm.Body) error {
+					if commands++; commands == at+1 {
+						reached = true
+						for _, name := range names {
+							if client(f, name, opened[name]) == nil {
+								accepted++
+							}
+						}
+					}
+					return nil
+				}
+				if _, err := f.attempt("s"); err != nil && !errors.Is(err, cluster.ECONFLICT) {
+					t.Fatal(err)
+				}
+				found := map[cluster.Ino]bool{}
+				for name, ino := range f.list("d") {
+					if name != "d" && strings.Contains(f.describe(name), late) {
+						found[ino] = true
+					}
+				}
+				if len(found) != accepted {
+					t.Fatalf("before command %d, %d changes succeeded, but %d survive:\n%s", at, accepted, len(found), f.describe("d"))
+				}
+				f.before = nil
+				f.rollBack("s", want)
+			}
+		})
+	}
+}
+
+func TestLateDelegationKeepsItsFile(t *testing.T) {
 	f := newFixture(t)
 	f.snapshot("s")
-	f.mkdir("d/a/b")
-	f.once(func() { f.must(volume.DeleteSnapshot{ID: f.View().Snapshots()[1].ID}) })
-	if _, err := f.attempt("s"); !errors.Is(err, errDeleted) || f.ino("d/a") == 0 {
+	f.write("d/f=1")
+	state := volume.State{Other: volume.StateID{1}, Kind: volume.StateDelegation, Client: 1, Access: volume.ShareWrite, Deny: volume.ShareRead | volume.ShareWrite}
+	f.once(func() { f.must(volume.PutState{Ino: f.ino("d/f"), State: state}) })
+	if _, err := f.attempt("s"); !errors.Is(err, cluster.ECONFLICT) || f.ino("d/f") == 0 {
 		t.Errorf("got %v and\n%s", err, f.describe("d"))
 	}
+}
+
+func TestSnapshotsArePinned(t *testing.T) {
+	f := newFixture(t)
+	want := f.snapshot("s")
+	f.mkdir("d/a/b")
+	deleteBoth := func(want error) {
+		for _, id := range []volume.SnapshotID{1, 2} {
+			if _, err := f.apply(0, volume.DeleteSnapshot{ID: id}); !errors.Is(err, want) {
+				t.Errorf("deleting snapshot %d: got %v, want %v", id, err, want)
+			}
+		}
+	}
+	f.once(func() { deleteBoth(cluster.ECONFLICT) })
+	f.rollBack("s", want)
+	deleteBoth(nil)
 }
 
 // TestUndoHasDelegatedWrites follows a write from a client's cache through a node's dirty data.

@@ -124,7 +124,8 @@ func (svc *snapshotService) DeleteSnapshot(ctx context.Context, req api.Snapshot
 		return api.Snapshot{}, err
 	}
 	if err = v.Commit(ctx, volume.DeleteSnapshot{ID: s.ID}); errors.Is(err, cluster.ECONFLICT) {
-		err = cluster.EINVAL.Errorf("a restore is reading snapshot %q: wait for it, or run `hawser snapshot cancel`", req.Name)
+		err = cluster.EINVAL.Errorf("a restore is reading snapshot %q, or a rollback needs it: wait for that, or end the restore with `hawser snapshot cancel`; "+
+			"a rollback whose node has failed keeps its snapshots for ten minutes", req.Name)
 	}
 	s.Deleting = err == nil
 	return describeSnapshot(s), err

@@ -56,8 +56,8 @@ func (svc *rollbackService) rollbackTarget(ctx context.Context, req api.Rollback
 	switch {
 	case err != nil:
 		return nil, t, err
-	case svc.member.Level() < cluster.Level5:
-		return nil, t, cluster.EINVAL.Errorf("rollbacks need feature level 5: upgrade every node, then run `hawser upgrade finish`")
+	case svc.member.Level() < cluster.Level6:
+		return nil, t, cluster.EINVAL.Errorf("rollbacks need feature level 6: upgrade every node, then run `hawser upgrade finish`")
 	case dir.Type != cluster.TypeDirectory:
 		return nil, t, cluster.ENOTDIR.Errorf("%q is not a directory: copy a single file from .snapshot, or use `hawser snapshot restore`", t.Path)
 	}

@@ -1,0 +1,102 @@
+package volume
+
+import (
+	"slices"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/codec"
+)
+
+// KindPinSnapshots is the kind of PinSnapshots.
+const KindPinSnapshots fsm.Kind = 121
+
+// These limits must not change: logs replay with them.
+const (
+	MaxPins   = 256 // per volume
+	maxPinned = 2   // snapshots in a pin
+)
+
+// PinSnapshots keeps snapshots from being deleted during the rollback of Dir. It replaces
+// the directory's earlier pin, and without IDs only removes that. A pin expires HoldTime after
+// its writer is fenced, which leaves time to repeat an interrupted rollback. The command fails
+// with ESTALE if a snapshot does not exist, and with EMLINK beyond MaxPins.
+type PinSnapshots struct {
+	Dir cluster.Ino
+	IDs []SnapshotID
+}
+
+// Kind returns KindPinSnapshots.
+func (PinSnapshots) Kind() fsm.Kind { return KindPinSnapshots }
+
+// AppendTo appends the command's encoding to dst.
+func (c PinSnapshots) AppendTo(dst []byte) []byte {
+	dst = appendUvarints(dst, uint64(c.Dir), uint64(len(c.IDs)))
+	for _, id := range c.IDs {
+		dst = codec.AppendUvarint(dst, uint64(id))
+	}
+	return dst
+}
+
+func (c *PinSnapshots) decode(d *codec.Dec) {
+	c.Dir = cluster.Ino(d.Uvarint())
+	n := d.Count(1)
+	if n > maxPinned {
+		d.Fail()
+		return
+	}
+	for range n {
+		c.IDs = append(c.IDs, SnapshotID(d.Uvarint32()))
+	}
+}
+
+// A pin is stored as its writer, followed by its command.
+type pin struct {
+	PinSnapshots
+	writer cluster.WriterID
+}
+
+func pinKey(dir cluster.Ino) []byte {
+	return codec.AppendUint64([]byte{prefixSnapshot, snapshotPins}, uint64(dir))
+}
+
+func parsePin(val []byte) (p pin, ok bool) {
+	d := codec.NewDec(val)
+	p.writer = cluster.WriterID(d.Uint32())
+	p.decode(&d)
+	return p, d.Done() == nil
+}
+
+// livePins returns the pins that have not expired, and deletes the others.
+func livePins(tx *fsm.Tx) (pins []pin) {
+	eachSnapshotKey(tx, snapshotPins, func(_, val []byte) { pins = append(pins, mustParse(parsePin, val)) })
+	return slices.DeleteFunc(pins, func(p pin) bool {
+		w, known := tx.Writer(p.writer)
+		expired := !known || holdExpired(&w, tx.Time())
+		if expired {
+			tx.Delete(pinKey(p.Dir))
+		}
+		return expired
+	})
+}
+
+func isPinned(tx *fsm.Tx, id SnapshotID) bool {
+	return slices.ContainsFunc(livePins(tx), func(p pin) bool { return slices.Contains(p.IDs, id) })
+}
+
+func applyPinSnapshots(tx *fsm.Tx, env *fsm.Envelope, c *PinSnapshots, dst []byte) ([]byte, cluster.Errno) {
+	tx.Delete(pinKey(c.Dir))
+	if len(c.IDs) == 0 {
+		return dst, cluster.OK
+	}
+	for _, id := range c.IDs {
+		if _, ok := (View{Reader: tx}).Snapshot(id); !ok {
+			return dst, cluster.ESTALE
+		}
+	}
+	if len(livePins(tx)) >= MaxPins {
+		return dst, cluster.EMLINK
+	}
+	tx.Set(pinKey(c.Dir), c.AppendTo(codec.AppendUint32(nil, uint32(env.Writer))))
+	return dst, cluster.OK
+}

@@ -14,3 +14,20 @@ func (s *System) Peek(volume VolumeID, ino Ino) (Attr, bool) {
 	}
 	return Attr{}, false
 }
+
+// A ParentFS is a PeekFS that may know the directories of other files than directories.
+type ParentFS interface {
+	PeekFS
+	// PeekParents returns some of the directories that name a file, as this node has applied
+	// them. For an unlinked file, it returns at most the nearest one that was above its last
+	// name and still exists. indexed is false if the volume does not record parents.
+	PeekParents(volume VolumeID, ino Ino) (dirs []Ino, indexed bool)
+}
+
+// PeekParents implements ParentFS.
+func (s *System) PeekParents(volume VolumeID, ino Ino) (dirs []Ino, indexed bool) {
+	if m := (*s.mounts.Load())[volume]; m != nil && m.View.ParentsIndexed() {
+		return m.View.Parents(ino), true
+	}
+	return nil, false
+}

@@ -8,8 +8,8 @@ import (
 )
 
 // NestingNotice warns if a client of e may have more rights in an enclosing export, and
-// otherwise returns "". Only directories record their parent, so a handle of any other
-// file keeps the rights of the export through which it was issued.
+// otherwise returns "". Such a client can rename e's directory, and has the wider
+// rights on files that also have a name outside it.
 func (t *Table) NestingNotice(e Export) string {
 	if e.Dir.Ino == cluster.RootIno { // every handle names its volume
 		return ""
@@ -20,8 +20,8 @@ func (t *Table) NestingNotice(e Export) string {
 		}
 		for i := range e.Rules {
 			if wider := outer.widerThan(&e.Rules[i]); wider != nil {
-				return fmt.Sprintf("%s is not fully enforced for clients that also match %s %s: a file handle issued through that export, "+
-					"earlier or to another client, keeps its rights; remove the overlap or use a separate volume",
+				return fmt.Sprintf("%s is not fully enforced for clients that also match %s %s: they can rename this directory, "+
+					"and files that are linked or were opened through that export can keep its rights; remove the overlap or use a separate volume",
 					e.Rules[i], QuotePath(outer.Path), wider)
 			}
 		}

@@ -338,7 +338,7 @@ const smallReply = 1024
 // setCur makes f the current file handle, and leaves no current stateid. f stays in the
 // current export, so it must have been created or opened there; otherwise use enter.
 func (c *compound) setCur(f vfs.File) {
-	c.at = c.at.Child(f)
+	c.at = c.view.Child(&c.at, f)
 	c.cur, c.hasCur, c.layout = f, true, nil
 	c.hasSid = false
 	c.attrOK = false

@@ -163,7 +163,7 @@ func (c *compound) charge(l *exports.Limiter, op proto.Op, size int) {
 }
 
 // scopeOf returns the scope in the client's handle of f: the current file, or one being opened in it.
-func (c *compound) scopeOf(f vfs.File) vfs.File { return c.at.Child(f).Scope }
+func (c *compound) scopeOf(f vfs.File) vfs.File { return c.view.Child(&c.at, f).Scope }
 
 // handleOf encodes a handle for a callback.
 func (p *Program) handleOf(f, scope vfs.File) []byte {

@@ -157,6 +157,9 @@ var boundedCases = []func(w *world){
 
 func (w *world) measureTree() {
 	w.try("", Format{})
+	w.run("", IndexParents{})
+	w.run("", Link{Ino: w.small, Dir: w.deep, Name: "link"})
+	w.run("in a deep directory", Remove{Dir: w.deep, Name: "link"})
 	for _, name := range []string{"new", "\xff"} {
 		w.run("", Create{Dir: w.dir, Name: name, Type: cluster.TypeRegular, Gen: 1})
 		w.try("", Link{Ino: w.big, Dir: w.dir, Name: name + "2"})

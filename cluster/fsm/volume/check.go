@@ -62,6 +62,7 @@ func Check(v View, report func(Problem)) CheckResult {
 		c.checkLinks()
 		c.checkTree()
 	}
+	c.checkParents()
 	c.checkXattrs()
 	c.checkExtents()
 	c.checkBlobs()

@@ -39,10 +39,10 @@ type core struct{}
 // New returns the core of a volume's state machine.
 func New() fsm.Core { return core{} }
 
-// CachedRanges implements fsm.RangeCacher: an inode's entries, extents and states, and
+// CachedRanges implements fsm.RangeCacher: an inode's entries, extents, states and parents, and
 // the old versions of 256 consecutive inodes.
 func (core) CachedRanges() []byte {
-	return []byte{prefixDirent, prefixExtent, prefixState, prefixHistory}
+	return []byte{prefixDirent, prefixExtent, prefixState, prefixParent, prefixHistory}
 }
 
 // Feature implements fsm.FeatureLister.

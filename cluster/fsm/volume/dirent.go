@@ -128,6 +128,7 @@ func findDirent(r fsm.Reader, v *record, dir cluster.Ino, name string) (slot, bo
 
 // putSlot stores an entry at its cookie.
 func putSlot(tx *fsm.Tx, dir cluster.Ino, e *slot) {
+	indexEntry(tx, dir, &e.Dirent)
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
 	s.val = appendSlot(s.val[:0], e)
@@ -177,6 +178,7 @@ func insertDirent(tx *fsm.Tx, v *record, dir cluster.Ino, e Dirent) cluster.Errn
 
 // deleteDirent removes an entry that findDirent has found.
 func deleteDirent(tx *fsm.Tx, dir cluster.Ino, e *slot) {
+	indexEntry(tx, dir, &Dirent{Cookie: e.Cookie})
 	first := e.Cookie &^ (cookieSlots - 1)
 	if e.Cookie == first && !e.chained {
 		deleteVersioned(tx, nil, 0, appendDirentKey(nil, dir, e.Cookie))

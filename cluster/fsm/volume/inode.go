@@ -136,6 +136,7 @@ func dropInode(tx *fsm.Tx, ino cluster.Ino) {
 		return
 	}
 	unchargeInode(tx, &n)
+	unindexInode(tx, &n)
 	n.requeue(tx, cluster.Class{})
 	if n.XattrNames > 0 {
 		dropXattrs(tx, ino)

@@ -33,6 +33,7 @@ const (
 	prefixSeal       = 'S' // id
 	prefixHistory    = 'H' // key 0 death: old versions, for snapshots
 	prefixSnapshot   = 'N' // kind …: see snapshotstore.go
+	prefixParent     = 'p' // ino …: see parents.go
 	prefixAudit      = 'a' // kind …: see audit.go
 	prefixRemote     = 'Z' // kind …: see object.go
 )
@@ -45,7 +46,7 @@ var knownPrefixes = [256]bool{
 	prefixSet: true, prefixLock: true, prefixState: true, prefixLayout: true, prefixUnlinked: true,
 	prefixUsage: true, prefixMark: true, prefixOwner: true, prefixThin: true, prefixToCode: true,
 	prefixConversion: true, prefixSeal: true, prefixHistory: true, prefixSnapshot: true, prefixRemote: true,
-	prefixAudit: true,
+	prefixAudit: true, prefixParent: true,
 }
 
 // genSuffix is constant, except for stampedXattr.

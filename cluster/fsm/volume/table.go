@@ -23,6 +23,7 @@ var (
 	featureAudits       = fsm.Feature{Name: "audits of redundancy", Level: cluster.Level6}
 	featureSealRefresh  = fsm.Feature{Name: "refreshes of sealed datasets", Level: cluster.Level6}
 	featureRollbacks    = fsm.Feature{Name: "rollbacks", Level: cluster.Level6}
+	featureParents      = fsm.Feature{Name: "indexes of parents", Level: cluster.Level6}
 	featureLifecycle    = fsm.Feature{Name: "lifecycle rules", Level: cluster.Level5}
 )
 
@@ -118,6 +119,8 @@ var commands = [256]struct {
 	KindExtract:     {featureExtracts, command(applyExtract)},
 	KindStepAudit:   {featureAudits, command(applyStepAudit)},
 	KindReviewBlobs: {featureAudits, command(applyReviewBlobs)},
+
+	KindIndexParents: {featureParents, command(applyIndexParents)},
 
 	KindIfUnchanged:  {featureRollbacks, command(applyIfUnchanged)},
 	KindPinSnapshots: {featureRollbacks, command(applyPinSnapshots)},

@@ -7,10 +7,11 @@
 //
 // # Invariants
 //
-// A request reaches a file through exactly one export. A directory's location selects that
-// export, and for any other file its authenticated handle does (View.Enter and View.anchor).
+// A request reaches a file through exactly one export. Its location selects that export, or
+// failing that its authenticated handle (View.Enter and View.anchor).
 //
-// A directory's handle does not depend on the current exports (identity.go).
+// A live object's handle does not depend on the current exports, unless it would then lead to
+// another export than the one in which the caller found the object (identity.go).
 //
 // No operation or stored result carries a file into another export (Object.SameExport and
 // Object.Origin).

@@ -86,3 +86,51 @@ func TestExportNestingOnLaggingNode(t *testing.T) {
 		}
 	}
 }
+
+// indexedFS knows the parents of its files, if it has any.
+type indexedFS struct {
+	*memfs.FS
+	parents map[vfs.Ino][]vfs.Ino
+}
+
+func (fs indexedFS) PeekParents(_ vfs.VolumeID, ino vfs.Ino) ([]vfs.Ino, bool) {
+	return fs.parents[ino], fs.parents != nil
+}
+
+// TestReleasedFileHandles follows a file below /main/old, which was exported before the upgrade.
+func TestReleasedFileHandles(t *testing.T) {
+	mem, r := memfs.New(memfs.Options{Volumes: []string{"main"}}), new(vfs.Request)
+	r.Reset(t.Context(), vfs.Cred{})
+	root, _, err := mem.Lookup(r, vfs.Root, "main")
+	old, err1 := mem.Create(r, root, "old", vfs.CreateArgs{Type: cluster.TypeDirectory})
+	inner, err2 := mem.Create(r, old.File, "inner", vfs.CreateArgs{Type: cluster.TypeDirectory})
+	file, err3 := mem.Create(r, inner.File, "f", vfs.CreateArgs{Type: cluster.TypeRegular})
+	if err := errors.Join(err, err1, err2, err3); err != nil {
+		t.Fatal(err)
+	}
+	released, table := Handle{file.File, old.File}, exports.Open()
+	index := map[vfs.Ino][]vfs.Ino{file.File.Ino: {inner.File.Ino}}
+	for name, c := range map[string]struct {
+		exported        []vfs.File
+		parents         map[vfs.Ino][]vfs.Ino
+		scope, governed vfs.File // of a new handle; the export of the released one
+	}{
+		"unchanged":                  {[]vfs.File{old.File}, nil, old.File, old.File},
+		"removed":                    {[]vfs.File{root}, nil, old.File, vfs.File{}},
+		"inner export":               {[]vfs.File{old.File, inner.File}, index, old.File, inner.File},
+		"only the inner export":      {[]vfs.File{inner.File}, index, old.File, inner.File},
+		"inner export without index": {[]vfs.File{old.File, inner.File}, nil, inner.File, old.File},
+		"moved out":                  {[]vfs.File{old.File}, map[vfs.Ino][]vfs.Ino{file.File.Ino: {root.Ino}}, old.File, old.File},
+	} {
+		access := &exports.Access{Table: table, Scoped: []exports.Dir{exports.Dir(old.File)}}
+		for _, dir := range c.exported {
+			access.Grants = append(access.Grants, exports.Grant{Export: &exports.Export{Dir: exports.Dir(dir)}, Rule: &table.Exports[0].Rules[0]})
+		}
+		v := newView(New(capability.Resolve(indexedFS{mem, c.parents}), nil, [32]byte{}), access, caller{exports.Sys, exports.Plain, true})
+		dir, err := v.Enter(r, Handle{inner.File, old.File})
+		o, err1 := v.Enter(r, released)
+		if err := errors.Join(err, err1); err != nil || o.Subdirectory() != c.governed || v.Child(&dir, file.File).Scope != c.scope {
+			t.Errorf("%s: the export is %v and the new scope %v, with error %v; want %v and %v", name, o.Subdirectory(), v.Child(&dir, file.File).Scope, err, c.governed, c.scope)
+		}
+	}
+}

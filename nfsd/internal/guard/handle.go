@@ -13,9 +13,9 @@ import (
 // A Handle is a decoded file handle.
 type Handle struct {
 	File vfs.File
-	// Scope is the exported subdirectory below which File was found: the handle must prove
-	// that, because only directories know their parent. With the zero Scope, the encoding
-	// is the file system's own. Directories use it differently: see identity.go and snapshot.go.
+	// Scope is an exported subdirectory below which File was found. It is needed only where
+	// the file's location cannot decide its export: see identity.go and snapshot.go. With the
+	// zero Scope, the encoding is the file system's own.
 	Scope vfs.File
 }
 

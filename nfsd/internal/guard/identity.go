@@ -5,13 +5,51 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// A directory's handle does not depend on the current exports. Linux takes a directory with a
-// new handle for a different one, and detaches the old one under the programs that work in it.
+// A handle does not depend on the current exports. Linux takes an object with a new handle for a
+// different one. It detaches the old directory under the programs that work in it, and keeps two
+// caches and two sets of local locks for a file.
 //
-// Its location decides its export, so the handle needs no Scope. But before feature level 6,
-// the directories below an exported subdirectory had it as their Scope, and clients keep those
+// An object's location decides its export, so the handle needs no Scope. But before feature
+// level 6, everything below an exported subdirectory had it as its Scope, and clients keep those
 // handles across an upgrade. The exports of that time, exports.Table.Scoped, therefore still
-// decide the Scope of directories.
+// decide the Scope.
+
+// Child returns dir if f is its file. Otherwise f must be an entry of dir that is not a directory.
+func (v *View) Child(dir *Object, f vfs.File) Object {
+	if f == dir.File {
+		return *dir
+	}
+	return Object{Handle{f, v.fileScope(dir, f)}, dir.grant}
+}
+
+// fileScope returns the Scope of f, an entry of dir that is not a directory. The permanent Scope
+// serves only if Enter would give that handle dir's export. If not, as for a hard link between
+// two exports or a file in a snapshot, the handle names the export.
+func (v *View) fileScope(dir *Object, f vfs.File) vfs.File {
+	export := dir.Subdirectory()
+	if !f.Live() || dir.Pseudo() {
+		return export
+	}
+	in, permanent := v.grantsIn(f.Volume), Handle{File: f}
+	if len(in.scoped) > 0 {
+		if dir.Scope == export && in.scoped[export] && !in.scoped[dir.File] {
+			return export
+		}
+		permanent.Scope, _ = v.guard.peekAbove(f.Volume, dir.File.Ino, func(d vfs.File) bool { return in.scoped[d] })
+	}
+	if permanent.Scope == export {
+		return export
+	}
+	// The local replica may not have applied the creation of f yet.
+	parents, indexed := v.guard.peekParents(f)
+	if indexed && (len(parents) == 0 || len(parents) == 1 && parents[0] == dir.File.Ino) {
+		return permanent.Scope
+	}
+	if g, _ := v.fileGrant(permanent, parents, in); g == dir.grant {
+		return permanent.Scope
+	}
+	return export
+}
 
 // subdirectoryScope returns the Scope of f, a live subdirectory or the .snapshot of dir.
 func (v *View) subdirectoryScope(dir *Object, f vfs.File) vfs.File {
@@ -47,7 +85,7 @@ func (v *View) Entry(dir *Object, f vfs.File, kind vfs.FileType) Object {
 	case dir.File == vfs.Root:
 		return Object{Handle{File: f}, v.grantsIn(f.Volume).whole}
 	case kind != cluster.TypeDirectory:
-		return dir.Child(f)
+		return v.Child(dir, f)
 	case !dir.File.Live():
 		return v.snapshotSubdirectory(dir, f)
 	}

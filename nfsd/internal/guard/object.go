@@ -51,14 +51,6 @@ func (o *Object) Subdirectory() vfs.File {
 	return o.grant.scope
 }
 
-// Child returns o if f is o's file. Otherwise f must be an entry of o that is not a directory.
-func (o *Object) Child(f vfs.File) Object {
-	if f == o.File {
-		return *o
-	}
-	return Object{Handle{f, o.Subdirectory()}, o.grant}
-}
-
 // Access answers ACCESS for o, which has attributes a. It returns those of the wanted vfs.Access
 // bits that the permissions allow, without the rights to change anything that is read-only.
 func (v *View) Access(r *vfs.Request, o *Object, a *vfs.Attr, want uint32) (uint32, error) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/internal/bytename"
@@ -127,9 +128,37 @@ func (svc *exportService) changeExports(ctx context.Context, req api.ExportReque
 	if req.DryRun {
 		return change, store.Validate(next)
 	}
+	for _, e := range next.Exports {
+		if e.Dir.Ino > cluster.RootIno && gainsClients(old, e) {
+			if err := svc.indexParents(ctx, e.Dir.Volume); err != nil {
+				return change, fmt.Errorf("failed to index the volume of %s, so the exports are unchanged; repeat the command to continue: %w", exports.QuotePath(e.Path), err)
+			}
+		}
+	}
 	// Commit even an unchanged table: an interrupted command may not have waited for the nodes.
 	change.Unconfirmed, err = store.Commit(ctx, next)
 	return change, err
+}
+
+// gainsClients reports whether e names a client that its directory did not have in the old table.
+func gainsClients(old *exports.Table, e exports.Export) bool {
+	was, _ := old.Find(e.Path)
+	return was.Dir != e.Dir || slices.ContainsFunc(e.Rules, func(r exports.Rule) bool {
+		return !slices.ContainsFunc(was.Rules, func(o exports.Rule) bool { return o.Client == r.Client })
+	})
+}
+
+// indexParents completes a volume's parent index. With it, an export of a subdirectory does not
+// change the handles of the files below it.
+func (svc *exportService) indexParents(ctx context.Context, id cluster.VolumeID) error {
+	if svc.member.Level() < cluster.Level6 {
+		return nil
+	}
+	v, err := svc.member.Volume(id)
+	for err == nil && !v.View().ParentsIndexed() {
+		err = v.Commit(ctx, volume.IndexParents{})
+	}
+	return err
 }
 
 // editExport applies one export of a request to a table that is not published yet.

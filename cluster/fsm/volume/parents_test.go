@@ -1,0 +1,59 @@
+package volume
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+)
+
+// TestParentIndexUnderChanges changes entries before, during and after the build of the index.
+// Check compares the index with the entries.
+func TestParentIndexUnderChanges(t *testing.T) {
+	w := newMetered(t, indexStep+100)
+	dirs := []cluster.Ino{cluster.RootIno, w.fill("a"), w.add(cluster.RootIno, "b", cluster.TypeDirectory)}
+	rng := rand.New(rand.NewPCG(1, 0))
+	dir, name := func() cluster.Ino { return dirs[rng.IntN(len(dirs))] }, func() string { return fmt.Sprint(rng.IntN(20)) }
+	for step := range 3 {
+		for range 200 {
+			_, _ = w.apply("", []fsm.Body{ // many of them fail
+				Create{Dir: dir(), Name: name(), Type: cluster.TypeSymlink, Target: "x", Gen: 1},
+				Link{Ino: dirs[1] + cluster.Ino(rng.IntN(20)), Dir: dir(), Name: name()},
+				Rename{FromDir: dir(), FromName: name(), ToDir: dir(), ToName: name()},
+				Remove{Dir: dir(), Name: name()},
+			}[rng.IntN(4)])
+		}
+		if w.check(); w.view.ParentsIndexed() != (step == 2) {
+			t.Fatalf("after %d steps, ParentsIndexed is %t", step, step != 2)
+		}
+		w.must("", IndexParents{})
+	}
+}
+
+func TestParentsOfUnlinkedFile(t *testing.T) {
+	w := newMetered(t, 0)
+	w.must("", IndexParents{})
+	outer := w.add(cluster.RootIno, "outer", cluster.TypeDirectory)
+	inner := w.add(outer, "inner", cluster.TypeDirectory)
+	ino := w.add(outer, "f", cluster.TypeRegular)
+	for _, step := range []struct {
+		command fsm.Body
+		want    []cluster.Ino
+	}{
+		{Link{Ino: ino, Dir: inner, Name: "f"}, []cluster.Ino{outer, inner}},
+		{Remove{Dir: outer, Name: "f"}, []cluster.Ino{inner}},
+		{Remove{Dir: inner, Name: "f"}, []cluster.Ino{inner}},
+		{Remove{Dir: outer, Name: "inner"}, []cluster.Ino{outer}},
+		{ReleaseUnlinked{Inos: []cluster.Ino{ino}}, []cluster.Ino{outer}},
+		{Reap{Max: 10}, nil},
+	} {
+		w.must("a", step.command)
+		if got := w.view.Parents(ino); !slices.Equal(got, step.want) {
+			t.Fatalf("after %T%+[1]v: got %v, want %v", step.command, got, step.want)
+		}
+	}
+	w.check()
+}

@@ -101,6 +101,23 @@ func (s *Server) Clients(addr netip.Addr) (all []netip.AddrPort) {
 	return all
 }
 
+// Disconnect resets a client's connections to a floating address.
+func (s *Server) Disconnect(addr, client netip.Addr) {
+	var conns []*oncrpc.Conn
+	s.routes.mu.Lock()
+	if x := s.routes.floating[addr]; x != nil {
+		for c := range x.conns {
+			if !c.Datagram() && addrPort(c.RemoteAddr()).Addr() == client.Unmap().WithZone("") {
+				conns = append(conns, c)
+			}
+		}
+	}
+	s.routes.mu.Unlock()
+	for _, c := range conns {
+		c.Close()
+	}
+}
+
 // Port returns the port on which floating addresses are served.
 func (s *Server) Port() uint16 { return addrPort(s.lns[0].Addr()).Port() }
 

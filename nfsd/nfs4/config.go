@@ -88,6 +88,9 @@ type Config struct {
 	// or from the address that it has mounted. An error means that this is unknown. If it is nil,
 	// an unreachable data server is detected only after the client has timed out.
 	ProbeClient func(ctx context.Context, server netip.AddrPort, client netip.Addr) (bool, error)
+	// ResetClient, if set, asks a data server to reset its connections with a client that no longer
+	// answers its probes.
+	ResetClient func(ctx context.Context, server, client netip.Addr)
 	// ServerOwner is so_major_id. It must be unique to the identity, and equal on all nodes that
 	// serve it.
 	ServerOwner string

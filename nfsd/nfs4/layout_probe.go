@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/netip"
 	"slices"
+	"sync"
 
 	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/nfsd/internal/pnfs"
@@ -41,17 +42,32 @@ func (p *Program) newProbes() *pnfs.Probes {
 	})
 }
 
-// refreshProbes repeats the probes until ctx ends, and recalls the layouts that they show to be bad.
+// refreshProbes repeats the probes until ctx ends.
+//
+// If a client has lost a data server, a recall keeps its later requests from going there. Those
+// that it has already sent wait until a new connection fails, but Linux keeps the old one for six
+// minutes, even if its packets are rejected. So the data server resets that connection.
 func (p *Program) refreshProbes(ctx context.Context) {
-	for p.cfg.ProbeClient != nil && wait.Sleep(ctx, pnfs.ProbeEvery) {
-		if !p.gate.IsOpen() {
-			continue
+	exists := func(id uint64) bool { return p.state.Client(id) != nil }
+	lost := func(id uint64, r pnfs.Route, servers []netip.Addr) {
+		ctx, cancel := context.WithTimeout(ctx, callTimeout)
+		defer cancel()
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		if client := p.state.Client(id); client != nil {
+			wg.Go(func() { p.recallLayouts(client) })
 		}
-		p.probes.Refresh(ctx, func(id uint64) bool { return p.state.Client(id) != nil }, func(id uint64) {
-			if client := p.state.Client(id); client != nil {
-				p.recallLayouts(client)
+		for _, server := range servers {
+			p.log.Warn("client no longer reaches a pNFS data server; check routes and firewalls", "client", r.Client, "address", server)
+			if p.cfg.ResetClient != nil {
+				wg.Go(func() { p.cfg.ResetClient(ctx, server, r.Client) })
 			}
-		})
+		}
+	}
+	for p.cfg.ProbeClient != nil && wait.Sleep(ctx, pnfs.ProbeEvery) {
+		if p.gate.IsOpen() {
+			p.probes.Refresh(ctx, exists, lost)
+		}
 	}
 }
 

@@ -105,6 +105,8 @@ func TestProbesKeepDataServerOutOfLayouts(t *testing.T) {
 		x.r.p.cfg.ProbeClient = func(_ context.Context, server netip.AddrPort, _ netip.Addr) (bool, error) {
 			return repaired.Load() || server.Addr().String() != "127.0.0.8", nil
 		}
+		resets := make(chan string, 10)
+		x.r.p.cfg.ResetClient = func(_ context.Context, server, client netip.Addr) { resets <- fmt.Sprint(server, client) }
 		go x.r.p.refreshProbes(t.Context())
 		sid := x.a.open("/main/p/a").sid
 		check := func(want proto.Status, unreachable string) {
@@ -118,8 +120,17 @@ func TestProbesKeepDataServerOutOfLayouts(t *testing.T) {
 		time.Sleep(pnfs.ProbeEvery + time.Second)
 		check(proto.OK, "map[]")
 
+		// The client keeps using its layout, and asks for no other.
+		for range 80 {
+			time.Sleep(pnfs.ProbeEvery)
+			x.onFile(proto.OK)
+		}
 		repaired.Store(false)
-		time.Sleep(pnfs.ProbeEvery)
+		time.Sleep(2 * pnfs.ProbeEvery)
+		x.wantUnreachable("map[127.0.0.8:[127.0.0.3]]")
+		if len(resets) != 1 || <-resets != "127.0.0.8 127.0.0.3" {
+			t.Error("the data server was not asked exactly once to reset the client's connections")
+		}
 		check(proto.ErrLayoutunavailable, "map[127.0.0.8:[127.0.0.3]]")
 		if synctest.Wait(); !slices.Equal(cb.ops, []proto.CBOp{proto.CBLayoutrecall}) {
 			t.Errorf("got callbacks %v, want one CB_LAYOUTRECALL", cb.ops)

@@ -43,3 +43,17 @@ func TestPNFSProbes(t *testing.T) {
 	c.waitHealthy(testtier.Guard)
 	c.on(0, "before=$(direct 3 write); $work write b $size 2; expect $(direct 3 write) -gt $before")
 }
+
+// A client whose packets are rejected in the middle of a read does not wait for its timeout of six minutes.
+func TestPNFSRejectedDuringIO(t *testing.T) {
+	testtier.FullOnly(t)
+	t.Parallel()
+	c := startPNFS(t)
+	c.on(1, "$work write a $size 1")
+	t.Log(c.on(0, fmt.Sprintf(`exec 4<a; $work verify a $size 1; expect $(direct 3 read) -gt 0
+		ip route add unreachable %s; echo 1 >/proc/sys/vm/drop_caches
+		began=$(date +%%s); $work verify a $size 1; echo "read in $(($(date +%%s) - began)) s"`, floating(3))))
+	if out, _ := c.admin(c.server(floating(1)), "health"); !strings.Contains(out, "cannot reach the pNFS data server "+floating(3)) {
+		t.Errorf("health does not name the data server:\n%s", out)
+	}
+}

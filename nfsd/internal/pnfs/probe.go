@@ -13,16 +13,13 @@ import (
 
 // A client that waits for a data server cannot be interrupted, so the server must not name one
 // that the client cannot reach. Each data server therefore probes the client before its first
-// layout, and again while it uses layouts.
+// layout, and then for as long as it exists: it can use one layout indefinitely.
 
 const (
 	// ProbeEvery is the time between two rounds of Probes.Refresh.
-	ProbeEvery = 20 * time.Second
+	ProbeEvery = 10 * time.Second
 	// probeTimeout bounds one probe, including the call to its node.
 	probeTimeout = 2 * time.Second
-	// idleRounds is the number of rounds without a new layout after which a client that reaches
-	// every server is no longer probed.
-	idleRounds = 30
 	// refreshWorkers is the number of clients that are probed at a time.
 	refreshWorkers = 16
 )
@@ -40,10 +37,7 @@ type Route struct {
 type probedClient struct {
 	Route
 	ready chan struct{} // closed after the first probes
-
-	// Under Probes.mu.
-	silent []netip.Addr // replaced, never modified
-	idle   int          // rounds since the last layout
+	silent []netip.Addr // under Probes.mu; replaced, never modified
 }
 
 // Probes tracks the data servers that get no answer from each client. It is safe for concurrent use.
@@ -61,7 +55,7 @@ func NewProbes(probe Prober, servers func(Route) []netip.Addr) *Probes {
 }
 
 // Await returns the data servers that a client's next layout must not name. It probes them first
-// if the client has had no layout lately.
+// if the client has had no layout yet.
 func (p *Probes) Await(ctx context.Context, client uint64, r Route) []netip.Addr {
 	p.mu.Lock()
 	c, known := p.clients[client]
@@ -69,7 +63,6 @@ func (p *Probes) Await(ctx context.Context, client uint64, r Route) []netip.Addr
 		c = &probedClient{Route: r, ready: make(chan struct{})}
 		p.clients[client] = c
 	}
-	c.idle = 0
 	p.mu.Unlock()
 	if !known {
 		p.update(ctx, c)
@@ -103,18 +96,22 @@ func (p *Probes) Affected() (clients []uint64) {
 }
 
 // Refresh probes again the clients that still exist, and calls lost for each that has stopped
-// answering a server.
-func (p *Probes) Refresh(ctx context.Context, exists func(client uint64) bool, lost func(client uint64)) {
+// answering some servers.
+func (p *Probes) Refresh(ctx context.Context, exists func(client uint64) bool, lost func(client uint64, r Route, servers []netip.Addr)) {
 	p.mu.Lock()
 	clients := maps.Clone(p.clients)
 	p.mu.Unlock()
 	var g errgroup.Group
 	g.SetLimit(refreshWorkers)
 	for id, c := range clients {
-		if p.keep(id, c, exists(id)) && ctx.Err() == nil {
+		if !exists(id) {
+			p.mu.Lock()
+			delete(p.clients, id)
+			p.mu.Unlock()
+		} else if ctx.Err() == nil {
 			g.Go(func() error {
-				if p.update(ctx, c) {
-					lost(id)
+				if servers := p.update(ctx, c); len(servers) > 0 {
+					lost(id, c.Route, servers)
 				}
 				return nil
 			})
@@ -123,20 +120,9 @@ func (p *Probes) Refresh(ctx context.Context, exists func(client uint64) bool, l
 	_ = g.Wait() // nothing fails
 }
 
-// keep counts a round, and forgets a client that needs no more probes.
-func (p *Probes) keep(id uint64, c *probedClient, exists bool) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if c.idle++; !exists || c.idle > idleRounds && len(c.silent) == 0 {
-		delete(p.clients, id)
-		return false
-	}
-	return true
-}
-
-// update probes a client, and reports whether a server has become silent. A server that cannot
+// update probes a client, and returns the servers that have become silent. A server that cannot
 // probe, as during its failover, keeps its earlier result.
-func (p *Probes) update(ctx context.Context, c *probedClient) (lost bool) {
+func (p *Probes) update(ctx context.Context, c *probedClient) (lost []netip.Addr) {
 	answered, silent := p.askAll(ctx, c.Route, p.servers(c.Route))
 	if len(silent) > 0 {
 		// Silence means nothing if the client's firewall drops all probes, or if it was paused.
@@ -151,7 +137,7 @@ func (p *Probes) update(ctx context.Context, c *probedClient) (lost bool) {
 	c.silent = slices.DeleteFunc(slices.Clone(c.silent), func(a netip.Addr) bool { return slices.Contains(answered, a) })
 	for _, server := range silent {
 		if !slices.Contains(c.silent, server) {
-			c.silent, lost = append(c.silent, server), true
+			c.silent, lost = append(c.silent, server), append(lost, server)
 		}
 	}
 	return lost

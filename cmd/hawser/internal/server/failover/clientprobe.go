@@ -19,6 +19,31 @@ import (
 // is "SERVER:PORT CLIENT". The reply is ENXIO if the client does not answer. Never change the value.
 const msgProbeClient = "probe client"
 
+// msgResetClient asks a node to reset a client's connections to one of its addresses, from
+// level 6. The body is "SERVER CLIENT". Never change the value.
+const msgResetClient = "reset client"
+
+// resetClient implements nfs4.Config.ResetClient. Only a failed probe leads here, so the level is 6.
+func (f *FrontEnd) resetClient(ctx context.Context, server, client netip.Addr) {
+	for _, s := range f.dataServers() {
+		if s.Addr.Addr() == server {
+			// If this fails, the client waits for its own timeout.
+			_ = f.cfg.Member.Tell(ctx, s.Node, member.Message{Kind: msgResetClient, Body: fmt.Appendf(nil, "%s %s", server, client)})
+		}
+	}
+}
+
+func (f *FrontEnd) answerResetRequest(m *member.Message) error {
+	from, to, _ := strings.Cut(string(m.Body), " ")
+	server, serverErr := netip.ParseAddr(from)
+	client, clientErr := netip.ParseAddr(to)
+	if serverErr != nil || clientErr != nil {
+		return cluster.EINVAL.Errorf("malformed %q message", m.Kind)
+	}
+	f.server.Disconnect(server, client)
+	return nil
+}
+
 // probeClient implements nfs4.Config.ProbeClient. A server that is no floating address is this node's own.
 func (f *FrontEnd) probeClient(ctx context.Context, server netip.AddrPort, client netip.Addr) (bool, error) {
 	if f.cfg.Member.Level() < cluster.Level6 {
@@ -70,7 +95,7 @@ func (f *FrontEnd) DataServerProblems() (list problem.List) {
 		if len(all) > maxNamedClients {
 			names += fmt.Sprintf(" and %d more", len(all)-maxNamedClients)
 		}
-		list.Add(problem.DataServerUnreachable, server.String(), "some clients cannot reach the pNFS data server %s, and work without it: %s", server, names)
+		list.Add(problem.DataServerUnreachable, server.String(), "some clients cannot reach the pNFS data server %s; they work without it, but requests already sent to it can wait for six minutes: %s", server, names)
 	}
 	return list
 }

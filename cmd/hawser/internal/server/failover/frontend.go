@@ -164,6 +164,7 @@ func (f *FrontEnd) listen(id registry.Identity) error {
 		return err
 	}
 	program.DataServers, program.ClientsAt, program.ProbeClient = f.dataServers, f.clientsAt, f.probeClient
+	program.ResetClient = f.resetClient
 	f.nfs4 = program
 	own, err := f.open(f.ctx, id, nil)
 	if err != nil {

@@ -27,7 +27,7 @@ func parentCommands() [][]byte {
 	inner := l.create(outer, "inner", cluster.TypeDirectory)
 	linked := l.create(outer, "linked", cluster.TypeRegular)
 	l.add(volume.IndexParents{})
-	l.add(volume.Link{Ino: linked, Dir: cluster.RootIno, Name: "second name"})
+	l.add(volume.Link{Ino: linked, Dir: cluster.RootIno, Name: "outside"})
 	l.create(inner, "unlinked", cluster.TypeRegular)
 	l.add(volume.Remove{Dir: inner, Name: "unlinked"})
 	l.add(volume.Remove{Dir: outer, Name: "inner"})

@@ -36,8 +36,8 @@ type Route struct {
 
 type probedClient struct {
 	Route
-	ready chan struct{} // closed after the first probes
-	silent []netip.Addr // under Probes.mu; replaced, never modified
+	ready  chan struct{} // closed after the first probes
+	silent []netip.Addr  // under Probes.mu; replaced, never modified
 }
 
 // Probes tracks the data servers that get no answer from each client. It is safe for concurrent use.

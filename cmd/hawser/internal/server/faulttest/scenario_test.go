@@ -60,6 +60,7 @@ var gate = []string{
 	"TestReplyLostAfterSnapshot/three",
 	"TestLostReplies/kill/volume-leader",
 	"TestRestartAll/three",
+	"TestCrashAfterClose/seal",
 	"TestFileHandlesAndExports/three",
 	"TestRollbackInterrupted/kill",
 	"TestRestartUnderRequest/three",

@@ -11,8 +11,8 @@ SHELL       := bash
 # With -trimpath, all checkouts share one build cache.
 export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
 
-# What the tests need of Debian: kernels that run as processes, hosts in network
-# namespaces, the mount helpers, a Kerberos KDC, the programs that do the work; and
+# The Debian packages that the tests need: user-mode kernels, tools for network
+# namespaces, the mount helpers, a Kerberos KDC, the workloads' programs, and
 # a C compiler for the race detector.
 PACKAGES := user-mode-linux kmod iproute2 nfs-common nfs4-acl-tools quota krb5-kdc krb5-admin-server krb5-user e2fsprogs mount sqlite3 rsync attr python3 xz-utils git gcc libc6-dev ca-certificates
 

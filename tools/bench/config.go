@@ -14,17 +14,17 @@ import (
 // A Server is an NFS server and the directory on it to work in.
 type Server struct {
 	Addr string `json:"addr"` // HOST:PORT
-	Dir  string `json:"dir"`  // path from the server's root, without a slash at its ends
+	Dir  string `json:"dir"`  // path from the server's root, without a leading or trailing slash
 }
 
-// String returns what ParseServer takes.
+// String returns the server in the format that ParseServer accepts.
 func (s Server) String() string { return s.Addr + "/" + s.Dir }
 
-// nfsPort is the port of a server that names none.
+// nfsPort is the default port.
 const nfsPort = "2049"
 
-// ParseServer reads HOST[:PORT][/DIR], and HOST:/DIR as mount(8) writes it. dir
-// is for servers that name none.
+// ParseServer parses HOST[:PORT][/DIR], or HOST:/DIR as in mount(8). dir is the default
+// directory.
 func ParseServer(text, dir string) (Server, error) {
 	host, path, named := strings.Cut(text, "/")
 	if !named {
@@ -44,43 +44,43 @@ func ParseServer(text, dir string) (Server, error) {
 // A Config says what is measured, and how.
 type Config struct {
 	Servers   []Server `json:"-"`         // one, or two to compare
-	Workloads []string `json:"workloads"` // of Workloads, in its order; none: all
+	Workloads []string `json:"workloads"` // a subset of Workloads, run in its order; empty means all
 
-	Block       int   `json:"block_bytes"`        // of sequential READs and WRITEs
-	RandomBlock int   `json:"random_block_bytes"` // of random ones
-	FileSize    int64 `json:"file_bytes"`         // of each job's file
-	SmallSize   int   `json:"small_file_bytes"`   // of a small file
-	Files       int   `json:"files"`              // in the large directory, and in the tree
+	Block       int   `json:"block_bytes"`        // size of sequential READs and WRITEs
+	RandomBlock int   `json:"random_block_bytes"` // size of random READs and WRITEs
+	FileSize    int64 `json:"file_bytes"`         // size of each job's file
+	SmallSize   int   `json:"small_file_bytes"`   // size of a small file
+	Files       int   `json:"files"`              // number of files in the large directory, and in the tree
 	Jobs        int   `json:"jobs"`               // workers, each with its own file
-	Depth       int   `json:"depth"`              // READs and WRITEs that each has under way
-	Rate        int   `json:"rate"`               // operations a second that are begun, of all jobs; 0: each as the one before has ended
-	Sync        bool  `json:"sync"`               // WRITEs ask for FILE_SYNC; else a COMMIT follows
+	Depth       int   `json:"depth"`              // READs and WRITEs that each job keeps in flight
+	Rate        int   `json:"rate"`               // operations started per second by all jobs; 0 runs them back to back
+	Sync        bool  `json:"sync"`               // WRITEs ask for FILE_SYNC; otherwise a COMMIT follows
 
-	Duration time.Duration `json:"duration_ns"` // of a run; runs that make or remove files may end before
+	Duration time.Duration `json:"duration_ns"` // length of a run; runs that create or remove files may end earlier
 	Runs     int           `json:"runs"`
-	Warmup   int           `json:"warmup_runs"` // before, which don't count
-	Seed     uint64        `json:"seed"`        // of the bytes and the order
+	Warmup   int           `json:"warmup_runs"` // initial runs that are not counted
+	Seed     uint64        `json:"seed"`        // determines the data and the order of operations
 
 	Minor   uint32        `json:"minor_version"`
 	Conns   int           `json:"connections"`
 	UID     uint32        `json:"uid"`
 	GID     uint32        `json:"gid"`
-	Timeout time.Duration `json:"-"` // of a server that answers nothing
+	Timeout time.Duration `json:"-"` // how long a server may be unresponsive
 
-	// DropCaches makes a server's caches cold, before each measured run that
-	// reads. Nil: they are warm.
+	// DropCaches empties a server's caches before each measured run that reads. If it is nil,
+	// the caches stay warm.
 	DropCaches func(context.Context, Server) error `json:"-"`
-	// Progress, if not nil, is told how far it all is, from one goroutine at a time.
+	// Progress, if not nil, receives progress reports, from one goroutine at a time.
 	Progress func(Progress) `json:"-"`
 }
 
-// A Progress says how far a benchmark is.
+// A Progress reports how far a benchmark has advanced.
 type Progress struct {
 	Done float64 // 0 to 1
-	What string  // is being done
+	What string  // the current step
 }
 
-// Default returns a Config without servers that takes about two minutes for one.
+// Default returns a Config without servers. It takes about two minutes per server.
 func Default() Config {
 	return Config{
 		Block: 1 << 20, RandomBlock: 4 << 10, FileSize: 64 << 20, SmallSize: 4 << 10, Files: 2000,
@@ -89,14 +89,14 @@ func Default() Config {
 	}
 }
 
-// The limits of what a benchmark may ask of the client's memory.
+// These limits bound the client's memory use.
 const (
 	maxBlock  = 16 << 20
 	maxWorker = 1024
 	maxFiles  = 50_000_000
 )
 
-// check says what is wrong with cfg, in the words of the command line's flags.
+// check validates cfg. Its errors name the command-line flags.
 func (cfg *Config) check() error {
 	if n := len(cfg.Servers); n < 1 || n > 2 {
 		return fmt.Errorf("bench: got %d servers, need one or two", n)
@@ -141,8 +141,8 @@ func (cfg *Config) check() error {
 	return nil
 }
 
-// chosen returns the workloads to measure, in the order in which they follow
-// from each other.
+// chosen returns the workloads to measure, ordered so that each can reuse the files of the
+// previous one.
 func (cfg *Config) chosen() []*workload {
 	if len(cfg.Workloads) == 0 {
 		return workloads

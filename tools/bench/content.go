@@ -5,12 +5,12 @@ import (
 	"math/rand/v2"
 )
 
-// contentPeriod is after how many bytes the content of a file repeats: a prime,
-// so that no two blocks of a usual size are equal before that many blocks.
+// contentPeriod is the number of bytes after which a file's content repeats. It is prime, so
+// blocks of a usual size repeat only after that many blocks.
 const contentPeriod = 8<<20 + 9
 
-// A content is the bytes of all files: random, so that nothing can be saved by
-// compressing them, and given by the seed, the file and the offset alone.
+// A content supplies the bytes of all files. They are random, so that compression saves nothing,
+// and depend only on the seed, the file and the offset.
 type content struct {
 	seed uint64
 	pool []byte
@@ -29,14 +29,13 @@ func newContent(seed uint64, largest int) *content {
 	return c
 }
 
-// at returns n bytes of a file. They are shared: nobody may change them.
+// at returns n bytes of a file. The slice is shared and must not be modified.
 func (c *content) at(file uint64, off int64, n int) []byte {
 	at := (c.mix(file)%contentPeriod + uint64(off)) % contentPeriod
 	return c.pool[at : at+uint64(n)]
 }
 
-// mix returns a number that looks random, given by the seed and v (the
-// finalizer of SplitMix64).
+// mix returns a pseudorandom function of the seed and v (the finalizer of SplitMix64).
 func (c *content) mix(v uint64) uint64 {
 	z := c.seed*0x9e3779b97f4a7c15 + v + 0x9e3779b97f4a7c15
 	z = (z ^ z>>30) * 0xbf58476d1ce4e5b9

@@ -8,10 +8,10 @@ import (
 	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
-// A flatDir is one directory with all files in it, made by all jobs.
+// A flatDir is a single directory in which all jobs create their files.
 type flatDir struct {
 	dir     client.FH
-	handles []client.FH // of some of the files
+	handles []client.FH // handles of some of the files
 }
 
 const flatName = "flat"
@@ -75,7 +75,7 @@ func flatFile(job, i int) string {
 	return string(strconv.AppendInt(b, int64(i), 10))
 }
 
-// newFlat makes the directory, empty.
+// newFlat creates the directory, or replaces it with an empty one.
 func (t *target) newFlat(ctx context.Context) error {
 	if err := t.removeFlat(ctx); err != nil {
 		return err
@@ -104,7 +104,7 @@ func (t *target) createEmpty(ctx context.Context, job, i int) error {
 	return f.Close(ctx)
 }
 
-// haveFlat makes the directory with its files, if it is not there.
+// haveFlat creates the directory and its files unless they exist.
 func haveFlat(ctx context.Context, t *target) error {
 	if t.flat != nil {
 		return nil
@@ -115,7 +115,7 @@ func haveFlat(ctx context.Context, t *target) error {
 	return fillFlat(ctx, t, t.jobs())
 }
 
-// fillFlat makes the files that jobs have not made.
+// fillFlat creates the files that the jobs had no time for.
 func fillFlat(ctx context.Context, t *target, jobs []*job) error {
 	for _, j := range jobs {
 		done := min(int(j.next.Load()), j.count())
@@ -132,8 +132,8 @@ func fillFlat(ctx context.Context, t *target, jobs []*job) error {
 // maxHandles bounds how many handles are kept.
 const maxHandles = 100_000
 
-// haveHandles makes the directory, and finds its files' handles, in an order
-// that is the same on every server.
+// haveHandles creates the directory if needed and looks up its files' handles, in the same order
+// on every server.
 func haveHandles(ctx context.Context, t *target) error {
 	if err := haveFlat(ctx, t); err != nil || t.flat.handles != nil {
 		return err
@@ -150,21 +150,21 @@ func haveHandles(ctx context.Context, t *target) error {
 	return err
 }
 
-// A page is where the listing of a directory has come to.
+// A page is a position in a directory listing.
 type page struct {
-	dir              client.FH // nil: at its end
+	dir              client.FH // nil at the end of the listing
 	cookie, verifier uint64
 }
 
-// A walk is where a job is in a directory or a tree.
+// A walk is a job's position in a directory or a tree.
 type walk struct {
 	page
 	todo   []client.FH     // directories not yet listed
 	listed []client.Dirent // the last page; the next one reuses its memory
 }
 
-// listAttrs are asked of READDIR: what a Linux client asks so that it needs no
-// LOOKUP afterwards.
+// listAttrs are the attributes requested with READDIR. A Linux client requests them to avoid
+// later LOOKUPs.
 var listAttrs = append([]int{proto.AttrFilehandle}, client.StatAttrs...)
 
 // list lists the next page of the directory that the job is in.

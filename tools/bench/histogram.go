@@ -35,7 +35,7 @@ func (h *Histogram) Record(d time.Duration) {
 	_ = h.counts.RecordValue(int64(d)) // d is in range
 }
 
-// Merge adds what o has counted.
+// Merge adds the latencies of o to h.
 func (h *Histogram) Merge(o *Histogram) {
 	if o.counts != nil {
 		h.extend(o.min, o.max)

@@ -12,7 +12,7 @@ import (
 	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
-// The workloads on large files: one for each job.
+// The workloads on large files. Each job has one file.
 var (
 	seqWrite = &workload{
 		name: "seq-write", op: "WRITE of the next block of a new file", data: true,
@@ -51,7 +51,7 @@ var (
 // blocks returns how many blocks of size a job's file has.
 func blocks(cfg *Config, size int) int { return int(cfg.FileSize / int64(size)) }
 
-// stability is what WRITEs ask for.
+// stability returns the stability level that WRITEs request.
 func (cfg *Config) stability() uint32 {
 	if cfg.Sync {
 		return proto.FileSync
@@ -90,7 +90,7 @@ func (t *target) closeFiles(ctx context.Context) error {
 	})
 }
 
-// haveFiles writes the jobs' files, if they are not there.
+// haveFiles writes the jobs' files unless they exist.
 func haveFiles(ctx context.Context, t *target) error {
 	if t.files != nil {
 		return nil
@@ -101,7 +101,7 @@ func haveFiles(ctx context.Context, t *target) error {
 	return fill(ctx, t, t.jobs())
 }
 
-// fill writes what jobs have not written of their files.
+// fill writes the blocks that the jobs had no time for.
 func fill(ctx context.Context, t *target, jobs []*job) error {
 	n := blocks(t.cfg, t.cfg.Block)
 	for _, j := range jobs {
@@ -128,8 +128,7 @@ func (w *worker) write(ctx context.Context, i, size int) error {
 	return err
 }
 
-// writeAll writes p in as many WRITEs as the server makes of it, and reports
-// whether that needs a COMMIT.
+// writeAll writes p, continuing after short WRITEs, and reports whether a COMMIT is needed.
 func (j *job) writeAll(ctx context.Context, f *client.File, off int64, p []byte) (unstable bool, err error) {
 	for len(p) > 0 {
 		got, err := f.Write(ctx, uint64(off), p, j.t.cfg.stability())
@@ -149,7 +148,7 @@ func (j *job) writeAll(ctx context.Context, f *client.File, off int64, p []byte)
 	return unstable, nil
 }
 
-// commit makes the job's large file durable, if a WRITE left that to be done.
+// commit makes the job's large file durable if any WRITE was unstable.
 func commit(ctx context.Context, j *job) error {
 	if j.unstable.Load() == 0 {
 		return nil
@@ -157,7 +156,7 @@ func commit(ctx context.Context, j *job) error {
 	return j.commit(ctx, j.file)
 }
 
-// commit sends COMMIT, and sees to it that it is of all that the job has written.
+// commit sends COMMIT and checks by the verifier that it covers all of the job's writes.
 func (j *job) commit(ctx context.Context, f *client.File) error {
 	v, err := f.Commit(ctx)
 	if err == nil && (j.changed.Load() || v != j.verifier.Load()) {
@@ -173,8 +172,7 @@ func (w *worker) read(ctx context.Context, i, size int) error {
 	return w.readAll(ctx, w.file, uint64(w.id), off, size)
 }
 
-// readAll reads n bytes in as many READs as the server makes of it. The file is
-// the number that its content is known by.
+// readAll reads n bytes, continuing after short READs. file identifies the expected content.
 func (w *worker) readAll(ctx context.Context, f *client.File, file uint64, off int64, n int) error {
 	for n > 0 {
 		got, err := 0, error(nil)

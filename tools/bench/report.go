@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// A Report is what was measured.
+// A Report holds the results of a benchmark.
 type Report struct {
 	Config    Config           `json:"settings"`
 	Client    ClientInfo       `json:"client"`
@@ -17,21 +17,21 @@ type Report struct {
 	Workloads []WorkloadReport `json:"workloads"`
 }
 
-// ClientInfo is what measured.
+// ClientInfo describes the client that ran the benchmark.
 type ClientInfo struct {
 	CPUs  int    `json:"cpus"`
 	Arch  string `json:"arch"`
 	Cache string `json:"cache"`
 }
 
-// ServerInfo is what was measured.
+// ServerInfo describes a measured server.
 type ServerInfo struct {
 	Server
-	Slots int `json:"slots"` // requests that the session may have under way
+	Slots int `json:"slots"` // requests that the session may have in flight
 }
 
-// A WorkloadReport is what was measured of a workload: a Result for each
-// server, and with two of them their ratios.
+// A WorkloadReport holds one workload's Result for each server and, with two servers, their
+// ratios.
 type WorkloadReport struct {
 	Name    string   `json:"name"`
 	Op      string   `json:"operation"`
@@ -39,7 +39,7 @@ type WorkloadReport struct {
 	Ratio   *Ratio   `json:"ratio,omitempty"`
 }
 
-// A Result is what was measured of a workload on a server.
+// A Result holds the measurements of one workload on one server.
 type Result struct {
 	Runs       []Figures `json:"runs"`
 	OpsRate    Spread    `json:"ops_per_second"`
@@ -52,14 +52,14 @@ type Result struct {
 	Durability string    `json:"durability"`
 }
 
-// Figures are those of one run.
+// Figures are the measurements of one run.
 type Figures struct {
 	Ops      uint64  `json:"ops"`
 	Entries  int64   `json:"entries"`
 	Bytes    int64   `json:"bytes"`
 	Seconds  float64 `json:"seconds"`
 	Unstable int64   `json:"writes_unstable"` // WRITEs acknowledged as UNSTABLE
-	Stable   int64   `json:"writes_stable"`   // … as DATA_SYNC or FILE_SYNC
+	Stable   int64   `json:"writes_stable"`   // WRITEs acknowledged as DATA_SYNC or FILE_SYNC
 	P50      float64 `json:"p50_us"`
 	P95      float64 `json:"p95_us"`
 	P99      float64 `json:"p99_us"`
@@ -67,7 +67,7 @@ type Figures struct {
 	Max      float64 `json:"max_us"`
 }
 
-// A Spread is the median over the runs, the least and the most.
+// A Spread is the median, minimum and maximum over the runs.
 type Spread struct {
 	Median float64 `json:"median"`
 	Min    float64 `json:"min"`
@@ -76,7 +76,7 @@ type Spread struct {
 
 // A Ratio is the first server's figure divided by the second's, run by run.
 type Ratio struct {
-	Rate Spread `json:"rate"` // of operations or, where they are listed, of entries
+	Rate Spread `json:"rate"` // compares operations or, for listings, entries per second
 	P50  Spread `json:"p50"`
 	P99  Spread `json:"p99"`
 }
@@ -101,7 +101,7 @@ func newReport(cfg *Config, list []*workload, targets []*target) *Report {
 	return r
 }
 
-// figures sums up a run.
+// figures summarizes a run.
 func figures(took time.Duration, workers []worker) Figures {
 	var all Histogram
 	f := Figures{Seconds: took.Seconds()}
@@ -111,7 +111,7 @@ func figures(took time.Duration, workers []worker) Figures {
 		all.Merge(&w.hist)
 		f.Bytes += w.bytes
 		f.Entries += w.entries
-		if w.job != last { // workers of a job follow each other
+		if w.job != last { // the workers of a job are adjacent
 			last = w.job
 			f.Unstable += w.unstable.Load()
 			f.Stable += w.stable.Load()
@@ -124,7 +124,7 @@ func figures(took time.Duration, workers []worker) Figures {
 	return f
 }
 
-// sum makes the medians, spreads and ratios of the runs.
+// sum computes the medians, spreads and ratios of the runs.
 func (r *Report) sum() {
 	for wi := range r.Workloads {
 		w := &r.Workloads[wi]
@@ -141,7 +141,8 @@ func (r *Report) sum() {
 	}
 }
 
-// rate is what is compared: entries a second where there are some, else operations.
+// rate returns the figure to compare: entries per second for a listing, and otherwise operations
+// per second.
 func (f Figures) rate() float64 {
 	if f.Entries > 0 {
 		return float64(f.Entries) / f.Seconds
@@ -163,8 +164,8 @@ func (r *Result) sum() {
 	r.Durability = durability(r.Runs)
 }
 
-// durability says what the server said about what it acknowledged, "" if
-// nothing was written.
+// durability describes when the server reported writes as stable. It returns "" if nothing was
+// written.
 func durability(runs []Figures) string {
 	var unstable, stable int64
 	for _, f := range runs {
@@ -194,7 +195,7 @@ func spread(n int, value func(i int) float64) Spread {
 	return Spread{Median: (v[(n-1)/2] + v[n/2]) / 2, Min: v[0], Max: v[n-1]}
 }
 
-// ratio returns the spread of the first server's figure by the second's.
+// ratio returns the spread of the first server's figure divided by the second's.
 func ratio(r []Result, value func(Figures) float64) Spread {
 	return spread(min(len(r[0].Runs), len(r[1].Runs)), func(i int) float64 {
 		b := value(r[1].Runs[i])

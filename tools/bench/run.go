@@ -12,30 +12,29 @@ import (
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
-// stopGrace is how long operations under way may take to end when the benchmark
-// is stopped, before they are given up.
+// stopGrace is how long operations in flight may take to finish after the benchmark is stopped,
+// before they are canceled.
 const stopGrace = 3 * time.Second
 
-// endTimeout is how long the servers may take to remove what was made.
+// endTimeout limits the removal of the benchmark's files.
 const endTimeout = 10 * time.Minute
 
-// A bench is a benchmark under way.
+// A bench is a running benchmark.
 type bench struct {
 	cfg     Config
-	ctx     context.Context // of the caller: when it ends, no new work is begun
+	ctx     context.Context // the caller's context; once it is done, no new work starts
 	targets []*target
 	list    []*workload
 	report  *Report
-	done    int // steps
+	done    int // completed steps
 }
 
-// Run measures. When ctx ends it removes what was made and returns ctx's error.
+// Run runs a benchmark. If ctx is canceled, it removes its files and returns ctx's error.
 func Run(ctx context.Context, cfg Config) (*Report, error) {
 	if err := cfg.check(); err != nil {
 		return nil, err
 	}
-	// Operations under way get the time to end, so that what they make is there
-	// to be removed.
+	// Let operations in flight finish, so that the cleanup finds the files that they create.
 	hard, giveUp := context.WithCancel(context.WithoutCancel(ctx))
 	defer giveUp()
 	defer context.AfterFunc(ctx, func() {
@@ -53,7 +52,7 @@ func Run(ctx context.Context, cfg Config) (*Report, error) {
 	defer cancel()
 	err = errors.Join(err, b.end(end))
 	if ctx.Err() != nil {
-		err = ctx.Err() // what failed did so since it was stopped
+		err = ctx.Err() // any other error is a consequence of the stop
 	}
 	if err != nil {
 		return nil, err
@@ -62,7 +61,7 @@ func Run(ctx context.Context, cfg Config) (*Report, error) {
 	return b.report, nil
 }
 
-// end ends the work on all servers.
+// end cleans up on all servers.
 func (b *bench) end(ctx context.Context) error {
 	var errs []error
 	for _, t := range b.targets {
@@ -71,7 +70,7 @@ func (b *bench) end(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// all connects to the servers and measures all there is to measure.
+// all connects to the servers and performs every run of every workload.
 func (b *bench) all(ctx context.Context) error {
 	data := newContent(b.cfg.Seed, max(b.cfg.Block, b.cfg.RandomBlock, b.cfg.SmallSize))
 	stopped := func() bool { return b.ctx.Err() != nil }
@@ -104,8 +103,8 @@ func (b *bench) all(ctx context.Context) error {
 	return nil
 }
 
-// step measures one run of one workload on one server. Runs below 0 are for
-// warm-up: what they read is compared with what was written.
+// step measures one run of one workload on one server. Runs below 0 are warm-up runs, which also
+// verify the data that they read.
 func (b *bench) step(ctx context.Context, t *target, w *workload, run int) (f Figures, err error) {
 	steps := (b.cfg.Warmup + b.cfg.Runs) * len(b.list) * len(b.targets)
 	what := fmt.Sprintf("%s, run %d of %d", w.name, run+1, b.cfg.Runs)
@@ -115,7 +114,7 @@ func (b *bench) step(ctx context.Context, t *target, w *workload, run int) (f Fi
 	if len(b.targets) > 1 {
 		what += ", " + t.server.String()
 	}
-	var begin atomic.Pointer[time.Time] // nil: it is being prepared
+	var begin atomic.Pointer[time.Time] // nil during the preparation
 	tick := func() {
 		part := 0.0
 		if t := begin.Load(); t != nil {
@@ -145,8 +144,8 @@ func (b *bench) step(ctx context.Context, t *target, w *workload, run int) (f Fi
 	return f, err
 }
 
-// watched calls do with a context that ends when the server has answered
-// nothing for too long, and tick now and then.
+// watched calls do with a context that is canceled if the server is unresponsive for too long.
+// Meanwhile it calls tick periodically.
 func (b *bench) watched(ctx context.Context, t *target, tick func(), do func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -175,7 +174,7 @@ func (b *bench) watched(ctx context.Context, t *target, tick func(), do func(con
 	}
 }
 
-// errSilent: the server does not answer.
+// errSilent means that the server is unresponsive.
 var errSilent = errors.New("no response from the server")
 
 func (b *bench) progress(done float64, what string) {
@@ -184,7 +183,7 @@ func (b *bench) progress(done float64, what string) {
 	}
 }
 
-// jobs returns the workers of a run, at its start.
+// jobs returns new jobs for a run.
 func (t *target) jobs() []*job {
 	jobs := make([]*job, t.cfg.Jobs)
 	for i := range jobs {
@@ -196,7 +195,7 @@ func (t *target) jobs() []*job {
 	return jobs
 }
 
-// measure has the jobs work until their amount is done or the time is over.
+// measure runs the jobs until they have done all their operations or the time is up.
 func (t *target) measure(ctx context.Context, w *workload, jobs []*job, verify bool) (Figures, error) {
 	depth, amount := 1, 1<<62
 	if w.data {
@@ -229,7 +228,7 @@ func (t *target) measure(ctx context.Context, w *workload, jobs []*job, verify b
 	return figures(time.Since(begin), workers), nil
 }
 
-// work has a job's workers do its operations.
+// work runs a job's operations on its workers.
 func (j *job) work(ctx context.Context, w *workload, workers []worker, amount int, end time.Time, verify bool) error {
 	g, ctx := errgroup.WithContext(ctx)
 	for k := range workers {
@@ -239,7 +238,7 @@ func (j *job) work(ctx context.Context, w *workload, workers []worker, amount in
 			for begin := time.Now(); begin.Before(end); {
 				if wk.clock != nil {
 					if begin = wk.clock.next(); !begin.Before(end) {
-						wait.Sleep(ctx, time.Until(end)) // a run takes its time
+						wait.Sleep(ctx, time.Until(end)) // the run lasts its full duration
 						return ctx.Err()
 					}
 					if !wait.Sleep(ctx, time.Until(begin)) {
@@ -247,7 +246,7 @@ func (j *job) work(ctx context.Context, w *workload, workers []worker, amount in
 					}
 				}
 				if j.t.stopped() {
-					return nil // what is under way is not given up
+					return nil // an error would cancel the operations in flight
 				}
 				i := take(&j.next, amount)
 				if i < 0 {

@@ -8,7 +8,7 @@ import (
 	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
-// The shape of the tree: like that of source code, many small directories.
+// The tree has many small directories, like a source tree.
 const (
 	filesPerLeaf  = 20
 	leavesPerNode = 16
@@ -21,8 +21,8 @@ type tree struct {
 	leaves []client.FH
 }
 
-// smallContent is from where on small files' contents are numbered, above
-// those of the large files.
+// smallContent is the first content number of the small files. The large files use those below
+// it.
 const smallContent = maxWorker
 
 // The workloads on a tree of small files.
@@ -82,7 +82,7 @@ func (t *target) leaf(k int) client.FH { return t.tree.leaves[k/filesPerLeaf] }
 
 func leafFile(k int) string { return "s" + strconv.Itoa(k) }
 
-// newTree makes the directories, without files.
+// newTree creates the directories, without files.
 func (t *target) newTree(ctx context.Context) error {
 	if old := t.tree; old != nil {
 		t.tree = nil
@@ -111,7 +111,7 @@ func (t *target) newTree(ctx context.Context) error {
 	return err
 }
 
-// writeSmall makes the job's i-th small file.
+// writeSmall creates the job's i-th small file.
 func (j *job) writeSmall(ctx context.Context, i int) error {
 	k := j.id*j.count() + i
 	f, err := j.t.c.CreateFile(ctx, j.t.leaf(k), leafFile(k), 0o644)
@@ -130,7 +130,7 @@ func (j *job) writeSmall(ctx context.Context, i int) error {
 	return f.Close(ctx)
 }
 
-// haveTree makes the tree with its files, if it is not there.
+// haveTree creates the tree and its files unless they exist.
 func haveTree(ctx context.Context, t *target) error {
 	if t.tree != nil {
 		return nil
@@ -141,7 +141,7 @@ func haveTree(ctx context.Context, t *target) error {
 	return fillTree(ctx, t, t.jobs())
 }
 
-// fillTree makes the files that jobs have not made.
+// fillTree creates the files that the jobs had no time for.
 func fillTree(ctx context.Context, t *target, jobs []*job) error {
 	for _, j := range jobs {
 		done := min(int(j.next.Load()), j.count())

@@ -20,39 +20,38 @@ import (
 // dialTimeout is how long connecting to a server may take.
 const dialTimeout = 10 * time.Second
 
-// pageSize is how large a reply to READDIR may be.
+// pageSize is the maximum size of a READDIR reply.
 const pageSize = 64 << 10
 
-// helpers is how many operations are under way in what isn't measured.
+// helpers is the number of concurrent operations during setup and cleanup.
 const helpers = 16
 
-// A target is a server under measurement: the connection to it, and what has
-// been made on it.
+// A target is a server being measured, with its connection and the files created on it.
 type target struct {
 	cfg     *Config
 	server  Server
 	content *content
 	c       *client.Client
-	stopped func() bool // no new work is to be begun
+	stopped func() bool // reports that no new work may start
 
 	parent client.FH // the directory to work in
-	name   string    // of ours in it
-	home   client.FH // ours
+	name   string    // name of the benchmark's directory in parent
+	home   client.FH // the benchmark's directory
 
-	files []*client.File // each job's; nil: there are none
-	flat  *flatDir       // the large directory; nil: there is none
-	tree  *tree          // the small files; nil: there are none
+	files []*client.File // one per job; nil until created
+	flat  *flatDir       // the large directory; nil until created
+	tree  *tree          // the small files; nil until created
 
 	answered atomic.Int64 // operations that the server has answered
 }
 
-// connect makes a client and finds the directory to work in.
+// connect creates a client and the benchmark's directory.
 func connect(ctx context.Context, cfg *Config, s Server, data *content, stopped func() bool) (*target, error) {
 	t := &target{cfg: cfg, server: s, content: data, stopped: stopped}
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	// The client tries again for as long as it may: a server that isn't there
-	// is noticed here, at once.
+	// The client retries until its context ends, so probe first to report a missing server at
+	// once.
 	var d net.Dialer
 	probe, err := d.DialContext(ctx, "tcp", s.Addr)
 	if err != nil {
@@ -72,7 +71,7 @@ func connect(ctx context.Context, cfg *Config, s Server, data *content, stopped 
 	return t, nil
 }
 
-// begin makes our directory.
+// begin checks the server's I/O limits and creates the benchmark's directory.
 func (t *target) begin(ctx context.Context) (err error) {
 	if t.parent, err = t.c.Walk(ctx, t.server.Dir); err != nil {
 		return t.explain("looking up /"+t.server.Dir, err)
@@ -101,7 +100,7 @@ func (t *target) begin(ctx context.Context) (err error) {
 	return nil
 }
 
-// suggest adds to err which directories there are, if the root was not the right one.
+// suggest adds the available directories to err if the benchmark was tried in the server's root.
 func (t *target) suggest(ctx context.Context, err error) error {
 	if t.server.Dir != "" {
 		return err
@@ -131,7 +130,7 @@ func (t *target) parallel(ctx context.Context, n int, fn func(ctx context.Contex
 		g.Go(func() error {
 			for {
 				if t.stopped() {
-					return nil // what is under way is not given up
+					return nil // an error would cancel the operations in flight
 				}
 				i := int(next.Add(1) - 1)
 				if i >= n {
@@ -151,7 +150,7 @@ func (t *target) parallel(ctx context.Context, n int, fn func(ctx context.Contex
 	return err
 }
 
-// end removes all that was made and gives the session back.
+// end removes the benchmark's files and closes the session.
 func (t *target) end(ctx context.Context) error {
 	err := t.closeFiles(ctx)
 	if t.name != "" {
@@ -163,9 +162,10 @@ func (t *target) end(ctx context.Context) error {
 	return errors.Join(err, t.c.Close(ctx))
 }
 
-// removeAll removes a directory and all in it.
+// removeAll removes a directory and its contents.
 func (t *target) removeAll(ctx context.Context, parent client.FH, name string, dir client.FH) error {
-	// What was under way when the benchmark was stopped may still be made.
+	// Retry, because operations that were in flight when the benchmark stopped may still create
+	// files.
 	for try := 0; ; try++ {
 		if err := t.empty(ctx, dir); err != nil {
 			return err
@@ -180,7 +180,7 @@ func (t *target) removeAll(ctx context.Context, parent client.FH, name string, d
 	}
 }
 
-// empty removes all that is in a directory, a page of it at a time.
+// empty removes the contents of a directory, one page at a time.
 func (t *target) empty(ctx context.Context, dir client.FH) error {
 	for {
 		page, _, eof, err := t.c.Readdir(ctx, dir, 0, 0, pageSize, proto.AttrType, proto.AttrFilehandle)
@@ -203,7 +203,7 @@ func (t *target) empty(ctx context.Context, dir client.FH) error {
 	}
 }
 
-// everything is parallel for work that is done also when the benchmark is stopped.
+// everything is like parallel, but continues after the benchmark is stopped.
 func (t *target) everything(ctx context.Context, n int, fn func(ctx context.Context, i int) error) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(helpers)
@@ -220,7 +220,7 @@ func (t *target) everything(ctx context.Context, n int, fn func(ctx context.Cont
 	return g.Wait()
 }
 
-// advice says what to do about what a server or the network says.
+// advice maps errors of the server or the network to remedies.
 var advice = []struct {
 	err    error
 	advice string
@@ -238,7 +238,7 @@ var advice = []struct {
 	{context.DeadlineExceeded, "the server is not responding: check that it is healthy"},
 }
 
-// explain says which server an error is about, and what to do.
+// explain adds the server's name and, if there is one, a remedy to err.
 func (t *target) explain(doing string, err error) error {
 	if err == nil || errors.Is(err, context.Canceled) {
 		return err

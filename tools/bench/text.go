@@ -15,7 +15,7 @@ import (
 // letters name the servers in a comparison.
 const letters = "AB"
 
-// WriteText writes the report for a reader.
+// WriteText writes the report in human-readable form.
 func (r *Report) WriteText(out io.Writer) error {
 	var b bytes.Buffer
 	r.head(&b)
@@ -92,7 +92,7 @@ func (r *Report) ratios(b *bytes.Buffer) {
 	flush(b, t)
 }
 
-// legend says what an operation is.
+// legend describes the operation of each workload.
 func (r *Report) legend(b *bytes.Buffer) {
 	fmt.Fprint(b, "\nThe operation that each latency refers to:\n\n")
 	t := tabwriter.NewWriter(b, 0, 0, 2, ' ', 0)
@@ -114,7 +114,7 @@ func (r *Report) legend(b *bytes.Buffer) {
 // of lines.
 func flush(b *bytes.Buffer, t *tabwriter.Writer) {
 	before := b.Len()
-	_ = t.Flush() // to memory
+	_ = t.Flush() // writing to memory cannot fail
 	text := string(b.Bytes()[before:])
 	b.Truncate(before)
 	for line := range strings.Lines(text) {
@@ -134,7 +134,7 @@ func size(n int64) string { return humanize.IBytes(uint64(n)) }
 // String returns the median and the range of a ratio.
 func (s Spread) String() string { return fmt.Sprintf("%.2f (%.2f to %.2f)", s.Median, s.Min, s.Max) }
 
-// noise is half of the range, of the median.
+// noise returns half of the range as a percentage of the median.
 func (s Spread) noise() string {
 	if s.Median == 0 {
 		return ""
@@ -142,7 +142,7 @@ func (s Spread) noise() string {
 	return fmt.Sprintf("±%.0f%%", 100*(s.Max-s.Min)/2/s.Median)
 }
 
-// number writes three digits or more.
+// number formats v with at least three digits.
 func number(v float64) string {
 	switch {
 	case v >= 100:
@@ -153,7 +153,7 @@ func number(v float64) string {
 	return fmt.Sprintf("%.2f", v)
 }
 
-// optional is a number, or nothing for 0.
+// optional formats the median, or returns "" if all runs measured 0.
 func optional(s Spread) string {
 	if s.Max == 0 {
 		return ""
@@ -161,7 +161,7 @@ func optional(s Spread) string {
 	return number(s.Median)
 }
 
-// micros writes microseconds with three digits.
+// micros formats a number of microseconds with three significant digits.
 func micros(us float64) string {
 	d := time.Duration(us * float64(time.Microsecond))
 	switch {

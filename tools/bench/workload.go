@@ -12,23 +12,25 @@ import (
 // the number alone decides what an operation does.
 type workload struct {
 	name string
-	op   string // what one operation is, and so what a latency is of
-	data bool   // it reads or writes large files: several operations are under way for each job
-	read bool   // it finds what is in the server's caches, or not
+	op   string // describes the operation whose latency is measured
+	data bool   // it reads or writes large files, with several operations in flight per job
+	read bool   // its result depends on the server's caches
 
-	// prepare has the server be in the state that a run needs. It isn't measured.
+	// prepare creates the files that a run needs. It is not measured.
 	prepare func(ctx context.Context, t *target) error
-	// amount is how many operations a job has; nil: as many as there is time for.
+	// amount returns the number of operations per job. If it is nil, jobs run until the time is
+	// up.
 	amount func(cfg *Config) int
-	// do does operation i of a job.
+	// do performs operation i of a job.
 	do func(ctx context.Context, w *worker, i int) error
-	// finish ends a job within what is measured; it may be nil.
+	// finish ends a job and is included in the measurement. It may be nil.
 	finish func(ctx context.Context, j *job) error
-	// complete does what a run's time was too short for. It isn't measured, and may be nil.
+	// complete performs the operations that the run had no time for. It is not measured, and may
+	// be nil.
 	complete func(ctx context.Context, t *target, jobs []*job) error
 }
 
-// workloads are all workloads, in the order in which one finds what another made.
+// workloads lists all workloads, ordered so that each can reuse the files of the previous one.
 var workloads = []*workload{
 	seqWrite, seqRead, randRead, randWrite,
 	create, stat, getattr, readdir, unlink,
@@ -44,24 +46,25 @@ func Workloads() []string {
 	return names
 }
 
-// A job is one of the workers of a run, as a thread of an application is.
+// A job corresponds to one thread of an application.
 type job struct {
 	t    *target
 	id   int
 	next atomic.Int64 // number of the next operation
 	file *client.File // its large file
-	walk walk         // where it is in a directory
+	walk walk         // its position in a directory listing
 
 	// How the server acknowledged WRITEs.
 	unstable, stable atomic.Int64
-	verifier         atomic.Uint64 // of the first one
-	changed          atomic.Bool   // another was seen: the server has restarted
+	verifier         atomic.Uint64 // write verifier of the first WRITE
+	changed          atomic.Bool   // the verifier changed, so the server has restarted
 }
 
-// A worker is one of the operations that a job has under way.
+// A worker performs a job's operations one at a time. A job has one worker for each operation in
+// flight.
 type worker struct {
 	*job
-	clock   *clock // nil: an operation begins when the one before has ended
+	clock   *clock // if nil, operations run back to back
 	verify  bool   // compare what is read with what was written
 	hist    Histogram
 	bytes   int64
@@ -69,12 +72,12 @@ type worker struct {
 	buf     []byte
 }
 
-// count is an amount of files for each job.
+// count returns the number of files per job.
 func (j *job) count() int { return perJob(j.t.cfg) }
 
 func perJob(cfg *Config) int { return cfg.Files / cfg.Jobs }
 
-// wrote notes how a WRITE was acknowledged.
+// wrote records how a WRITE was acknowledged.
 func (j *job) wrote(w client.Written) {
 	if w.Committed == proto.Unstable {
 		j.unstable.Add(1)

@@ -310,7 +310,7 @@ var _ = register("setattr",
 	}},
 )
 
-// made returns a stateid that no server has given out.
+// made returns a stateid that no server has issued.
 func made() client.Stateid {
 	s := client.Stateid{Seqid: 1}
 	copy(s.Other[:], "\x13\x37never was")

@@ -9,27 +9,27 @@ import (
 // A Minors is a set of minor versions.
 type Minors uint8
 
-// The sets that rules are of.
+// The sets of minor versions to which a rule can apply.
 const (
 	V0  Minors = 1 << iota // NFSv4.0
 	V1                     // NFSv4.1
 	V2                     // NFSv4.2
 	All = V0 | V1 | V2
-	V12 = V1 | V2 // those with sessions
+	V12 = V1 | V2 // the versions with sessions
 )
 
 // Has reports whether the minor version is in the set.
 func (m Minors) Has(minor uint32) bool { return minor < 8 && m&(1<<minor) != 0 }
 
-// A Case is one rule.
+// A Case checks one rule.
 type Case struct {
-	Name    string // what holds: family/rule
-	Section string // where that is said
+	Name    string // family/rule
+	Section string // the RFC sections that state the rule
 	Minors  Minors
 	Run     func(*T)
 }
 
-// cases are all, as the files of this package register them.
+// cases holds the cases that the files of this package register.
 var cases []Case
 
 // register adds the cases of a family.
@@ -41,7 +41,7 @@ func register(family string, all ...Case) struct{} {
 	return struct{}{}
 }
 
-// Cases returns all cases, by name.
+// Cases returns all cases, sorted by name.
 func Cases() []Case {
 	all := slices.Clone(cases)
 	slices.SortFunc(all, func(a, b Case) int { return strings.Compare(a.Name, b.Name) })
@@ -55,10 +55,10 @@ type Outcome string
 const (
 	Passed  Outcome = "passed"
 	Failed  Outcome = "failed"
-	Skipped Outcome = "skipped" // the server does not have what the rule is about
+	Skipped Outcome = "skipped" // the server lacks the feature that the rule concerns
 )
 
-// A Result is a case's outcome with a minor version.
+// A Result is a case's outcome for one minor version.
 type Result struct {
 	Name    string  `json:"name"`
 	Section string  `json:"section"`
@@ -68,7 +68,7 @@ type Result struct {
 	Millis  int64   `json:"ms"`
 }
 
-// String is a line of the report.
+// String formats the result as a line of the report.
 func (r *Result) String() string {
 	s := fmt.Sprintf("%-7s 4.%d %s (%s)", r.Outcome, r.Minor, r.Name, r.Section)
 	if r.Message != "" {

@@ -37,8 +37,7 @@ func all(args ...argument) argument {
 
 func hyper(n uint64) argument { return func(e *xdr.Encoder) { e.Uint64(n) } }
 
-// needHandle are operations that are about the current file, with arguments that
-// can be decoded.
+// needHandle lists operations that need a current filehandle, with well-formed arguments.
 var needHandle = []struct {
 	op   proto.Op
 	args argument

@@ -13,12 +13,13 @@ const (
 	wantNone = proto.ShareAccessRead | proto.ShareAccessWantNoDeleg
 )
 
-// back is a client that answers callbacks.
+// back returns a new client that answers callbacks.
 func (t *T) back() *client.Client {
 	return t.ClientAs(func(o *client.Options) { o.Callbacks = true })
 }
 
-// delegated returns a client with a read delegation of the file x. Servers may have none.
+// delegated returns a client with a read delegation of the file x. Servers need not grant
+// delegations.
 func (t *T) delegated() (c *client.Client, fh client.FH, sid client.Stateid) {
 	c = t.back()
 	fh = t.Create(c, "x", "contents")
@@ -33,7 +34,7 @@ func (t *T) delegated() (c *client.Client, fh client.FH, sid client.Stateid) {
 	return nil, nil, sid
 }
 
-// eventually ends the case unless done within some seconds.
+// eventually fails the case unless done returns true within 10 seconds.
 func (t *T) eventually(what string, done func() bool) {
 	for end := time.Now().Add(10 * time.Second); !done(); {
 		if time.Now().After(end) || t.Err() != nil {
@@ -43,8 +44,8 @@ func (t *T) eventually(what string, done func() bool) {
 	}
 }
 
-// conflict has another client do what conflicts with a delegation, as often as the server
-// asks it to try again; the holder does what it likes when it has been told.
+// conflict runs do, which conflicts with a delegation, on another client that retries as often
+// as the server asks. When the holder receives the recall, it calls told.
 func (t *T) conflict(c *client.Client, sid client.Stateid, do func(*client.Client) error, told func()) {
 	b := t.Client()
 	done := make(chan error, 1)
@@ -155,8 +156,8 @@ var _ = register("delegation",
 	Case{"own-operations-do-not-wait", "RFC 8881 §10.4.2", V12, func(t *T) {
 		c, fh, sid := t.delegated()
 		t.conflict(c, sid, t.openToWrite, func() {
-			// What was opened because of the delegation is opened, and locked, before it
-			// is returned.
+			// Send the opens and locks that were cached under the delegation before returning
+			// it.
 			f, err := c.OpenAs(t, fh, "", &client.OpenHow{Claim: proto.ClaimDelegCurFH, Delegation: sid, Owner: []byte("cached")})
 			t.Ok(err, "OPEN with CLAIM_DELEG_CUR_FH")
 			t.Ok(f.Lock(t, "cached", rd(0, 10)), "LOCK")
@@ -186,7 +187,7 @@ var _ = register("delegation",
 	}},
 )
 
-// testStateid is TEST_STATEID of one.
+// testStateid sends TEST_STATEID for one stateid and returns its status.
 func (t *T) testStateid(c *client.Client, s client.Stateid) (st proto.Status) {
 	t.Get(c, "TEST_STATEID", with(compound(), proto.OpTestStateid, all(number(1), stateid(s))), func(d *xdr.Decoder) {
 		d.Uint32()

@@ -1,5 +1,5 @@
-// Package conformance holds any NFSv4 server to what the RFCs demand, over the
-// network alone. A case is one rule: it is named after what it checks and the
-// section that says so, has a directory and clients of its own, and runs for each minor
-// version that the rule is of. Where the RFCs leave a choice, all of it passes.
+// Package conformance checks any NFSv4 server against the RFCs, using only the network. Each
+// case checks one rule, and is named after the rule and the section that states it. A case has
+// its own directory and clients, and runs for each minor version to which the rule applies.
+// Where the RFCs allow several behaviours, all of them pass.
 package conformance

@@ -22,7 +22,7 @@ func (t *T) two() (a, b *client.File) {
 	return t.Open(c, "locked", how), t.Open(d, "locked", how)
 }
 
-// free ends the case unless another could lock exactly the ranges.
+// free fails the case unless another owner could lock exactly the ranges that are true in want.
 func (t *T) free(c *client.Client, fh client.FH, want map[client.Range]bool) {
 	for l, ok := range want {
 		conflict, err := c.TestLock(t, fh, "tester", l)

@@ -16,7 +16,7 @@ func (t *T) mkdir(c *client.Client, dir client.FH, name string) client.FH {
 	return fh
 }
 
-// exists ends the case unless a name is there, or is not.
+// exists fails the case unless the existence of a name matches want.
 func (t *T) exists(c *client.Client, dir client.FH, name string, want bool) {
 	_, _, err := c.Lookup(t, dir, name)
 	if want {
@@ -44,7 +44,7 @@ var _ = register("create",
 		c := t.Client()
 		for _, x := range []struct {
 			kind uint32
-			root bool // for the superuser alone
+			root bool // only the superuser may create it
 		}{{proto.TypeDir, false}, {proto.TypeFIFO, false}, {proto.TypeSock, false}, {proto.TypeBlk, true}, {proto.TypeChr, true}} {
 			fh, err := c.Mknod(t, t.Dir, fmt.Sprintf("type-%d", x.kind), x.kind, 0o640, 3, 7)
 			if st := t.status(err, "CREATE"); st == proto.ErrBadtype || x.root && st == proto.ErrPerm {

@@ -10,13 +10,13 @@ import (
 	"github.com/hawserfs/hawser/nfsd/xdr"
 )
 
-// try opens a file of the case's directory, or says why not.
+// try opens a file in the case's directory. An error does not end the case.
 func (t *T) try(c *client.Client, name string, how client.OpenHow) (*client.File, error) {
 	f, _, err := c.Open(t, t.Dir, name, &how)
 	return f, err
 }
 
-// creating is an OPEN that creates.
+// creating returns the arguments of an OPEN that creates a file.
 func creating(mode uint32, set client.SetAttr) client.OpenHow {
 	return client.OpenHow{Access: proto.ShareAccessBoth, Create: true, Mode: mode, Set: set}
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
-// rename renames within the case's directory, or says why not.
+// rename renames an entry in the case's directory. An error does not end the case.
 func (t *T) rename(c *client.Client, from, to string) error {
 	_, _, err := c.Rename(t, t.Dir, from, t.Dir, to)
 	return err

@@ -6,7 +6,7 @@ import (
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 )
 
-// stat ends the case unless a call was accepted and refused with a status.
+// stat fails the case unless the RPC was accepted with the error status want.
 func stat(t *T, err error, want oncrpc.AcceptStat) *oncrpc.CallError {
 	var e *oncrpc.CallError
 	if !errors.As(err, &e) || e.Denied {

@@ -14,20 +14,20 @@ import (
 	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
-// A Config says what is checked. Zero members mean the defaults.
+// A Config selects the server and the cases. Zero fields have their defaults.
 type Config struct {
 	Addr     string         // host:port
 	Dir      string         // a directory of the server in which a user may make files, such as main/scratch
 	Minors   []uint32       // default: 0, 1 and 2
-	Run      *regexp.Regexp // of names; nil: all cases
-	UID, GID uint32         // of the credential
+	Run      *regexp.Regexp // selects cases by name; nil means all
+	UID, GID uint32         // the credential of the clients
 	Other    uint32         // another user, who is not root; default 65533
-	Timeout  time.Duration  // of a case; default 60 s
-	// Report is told each result as it comes; may be nil.
+	Timeout  time.Duration  // per case; default 60 s
+	// Report, if not nil, is called with each result as soon as it is known.
 	Report func(Result)
 }
 
-// A Report is what came out.
+// A Report holds the results of a run.
 type Report struct {
 	Server  string   `json:"server"`
 	Passed  int      `json:"passed"`
@@ -36,8 +36,8 @@ type Report struct {
 	Results []Result `json:"results"`
 }
 
-// Run runs all cases that are asked for, one after the other. Its error says that
-// the server can't be checked at all; rules that do not hold are in the report.
+// Run runs the selected cases in sequence. An error means that the server could not be checked
+// at all. Violated rules appear in the report.
 func Run(ctx context.Context, cfg Config) (*Report, error) {
 	if len(cfg.Minors) == 0 {
 		cfg.Minors = []uint32{0, 1, 2}
@@ -88,7 +88,7 @@ type env struct {
 	cfg   Config
 	minor uint32
 	admin *client.Client // makes and removes directories
-	top   client.FH      // in which all cases have their directories
+	top   client.FH      // parent of the cases' directories
 	name  string
 	at    client.FH
 	n     atomic.Uint64
@@ -110,7 +110,7 @@ func (e *env) begin(ctx context.Context) (err error) {
 	return nil
 }
 
-// end removes what is left, also after ctx has ended.
+// end removes the remaining files, even if ctx is done.
 func (e *env) end(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), e.cfg.Timeout)
 	defer cancel()
@@ -140,7 +140,7 @@ func removeAll(ctx context.Context, c *client.Client, dir client.FH, name string
 	return err
 }
 
-// options are those of a client; change may be nil.
+// options returns a client's options, modified by change unless that is nil.
 func (e *env) options(change func(*client.Options)) client.Options {
 	o := client.Options{Minor: e.minor, V40: e.minor == 0, UID: e.cfg.UID, GID: e.cfg.GID}
 	if change != nil {

@@ -14,7 +14,7 @@ func exchange(verifier uint64, owner string, flags uint32) *client.Compound {
 		hyper(verifier), text(owner), number(flags), number(proto.SP4None), number(0)))
 }
 
-// A channel is the size of a channel that is asked for.
+// A channel holds the limits requested for a session's channel.
 type channel struct{ size, cached, ops, slots uint32 }
 
 func (x channel) args(e *xdr.Encoder) {
@@ -37,8 +37,8 @@ type raw41 struct {
 	t       *T
 	c       *client.Client
 	id      uint64
-	seq     uint32 // of the next CREATE_SESSION
-	flags   uint32 // of EXCHANGE_ID's result
+	seq     uint32 // sequence number of the next CREATE_SESSION
+	flags   uint32 // from the result of EXCHANGE_ID
 	session [16]byte
 	slots   uint32
 }

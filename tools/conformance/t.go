@@ -12,10 +12,10 @@ import (
 	"github.com/hawserfs/hawser/nfsd/xdr"
 )
 
-// A T is a case that runs.
+// A T is a running case.
 type T struct {
 	context.Context
-	Dir client.FH // the case's own, that everybody may write to
+	Dir client.FH // private to this case; writable by everyone
 
 	env     *env
 	r       *Result
@@ -27,14 +27,14 @@ type T struct {
 // Minor returns the minor version.
 func (t *T) Minor() uint32 { return t.env.minor }
 
-// Fatalf ends the case: the rule does not hold.
+// Fatalf ends the case as failed.
 func (t *T) Fatalf(format string, args ...any) {
 	t.r.Outcome = Failed
 	t.r.Message = fmt.Sprintf(format, args...)
 	panic(errStop)
 }
 
-// Skipf ends the case: the server does not have what the rule is about.
+// Skipf ends the case as skipped, because the server lacks the feature that the rule concerns.
 func (t *T) Skipf(format string, args ...any) {
 	t.r.Outcome = Skipped
 	t.r.Message = fmt.Sprintf(format, args...)
@@ -60,7 +60,7 @@ func (t *T) Other() *client.Client {
 	return t.ClientAs(func(o *client.Options) { o.UID, o.GID = t.env.cfg.Other, t.env.cfg.Other })
 }
 
-// Kill ends a client without a word to the server.
+// Kill stops a client without notifying the server.
 func (t *T) Kill(c *client.Client) {
 	_ = c.Abort()
 	t.clients = slices.DeleteFunc(t.clients, func(x *client.Client) bool { return x == c })
@@ -103,7 +103,7 @@ func (t *T) Is(err error, what string, want ...proto.Status) {
 	}
 }
 
-// status returns the status that err is of.
+// status returns the NFS status of err. Any other kind of error fails the case.
 func (t *T) status(err error, what string) proto.Status {
 	var st proto.Status
 	if err != nil && !errors.As(err, &st) {
@@ -137,8 +137,8 @@ func (t *T) ends(r *client.Results, what string, ops *client.Compound, want ...p
 	}
 }
 
-// Get sends a compound, which must succeed, and hands the decoder at the result of the
-// last operation to get; those before have results that are no more than a status.
+// Get sends a compound, which must succeed, and calls get with the decoder positioned at the
+// result of the last operation. The earlier operations must return only a status.
 func (t *T) Get(c *client.Client, what string, ops *client.Compound, get func(*xdr.Decoder), done ...proto.Op) {
 	r := t.Do(c, ops)
 	defer r.Release()

@@ -29,24 +29,24 @@ func (t *T) confirm(c *client.Client, what string, r record, want ...proto.Statu
 	t.Want(c, what, compound().SetclientidConfirm(r.id, r.confirm), want...)
 }
 
-// unique returns a client's name that no other has.
+// unique returns a unique client name.
 func (t *T) unique() string {
 	var b [8]byte
 	_, _ = rand.Read(b[:])
 	return fmt.Sprintf("conformance %s %x", t.name, binary.BigEndian.Uint64(b[:]))
 }
 
-// root asks for the credential of the configured user and of another one.
+// other returns an option that selects the credential of Config.Other.
 func other(t *T) func(*client.Options) {
 	return func(o *client.Options) { o.UID, o.GID = t.env.cfg.Other, t.env.cfg.Other }
 }
 
-// A numbers sends requests of one NFSv4.0 owner, numbered one after the other.
+// A numbers sends the requests of one NFSv4.0 owner with consecutive sequence numbers.
 type numbers struct {
 	t     *T
 	c     *client.Client
 	owner string
-	seq   uint32 // of the next request
+	seq   uint32 // sequence number of the next request
 	fh    client.FH
 	sid   client.Stateid
 }
@@ -55,7 +55,7 @@ func (t *T) numbers(c *client.Client, owner string) *numbers {
 	return &numbers{t: t, c: c, owner: owner, seq: 1}
 }
 
-// openOp is an OPEN with a number that creates name if need be.
+// openOp returns an OPEN with sequence number seq, which creates name if necessary.
 func (n *numbers) openOp(seq uint32, name string, access uint32) *client.Compound {
 	how := client.OpenHow{
 		Access: access, Owner: []byte(n.owner), Seqid: seq, Create: true, Mode: proto.Unchecked,
@@ -73,7 +73,7 @@ func (n *numbers) open(name string, access uint32) (flags uint32) {
 	return flags
 }
 
-// opened takes the results of openOp.
+// opened decodes the results of openOp.
 func (n *numbers) opened(r *client.Results) (flags uint32) {
 	d, err := r.OK(proto.OpPutfh, proto.OpOpen)
 	n.t.Ok(err, "OPEN")
@@ -102,7 +102,7 @@ func (n *numbers) stateid(what string, ops *client.Compound, done ...proto.Op) (
 	return s
 }
 
-// ready opens and, if need be, confirms.
+// ready opens a file, and confirms the open if necessary.
 func (n *numbers) ready(name string, access uint32) {
 	if n.open(name, access)&proto.OpenResultConfirm != 0 {
 		n.confirm()

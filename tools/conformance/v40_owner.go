@@ -10,14 +10,14 @@ import (
 
 const both = proto.ShareAccessBoth
 
-// xid returns a number for a call that is sent more than once.
+// xid returns a random XID for a call that will be retransmitted.
 func xid() uint32 {
 	var b [4]byte
 	_, _ = rand.Read(b[:])
 	return binary.BigEndian.Uint32(b[:]) | 1
 }
 
-// send sends a compound under a number.
+// send sends a compound with XID n.
 func (t *T) send(c *client.Client, n uint32, ops *client.Compound) *client.Results {
 	r, err := c.SendXID(t, 0, n, ops)
 	t.Ok(err, "COMPOUND")
@@ -171,7 +171,7 @@ var _ = register("owner",
 		l = wr(0, toEnd)
 		unlock := compound().PutFH(n.fh).UnlockSeq(&l, 8, two)
 		r := t.Do(n.c, unlock)
-		if r.Status == proto.ErrBadSeqid { // BAD_STATEID has used no number up
+		if r.Status == proto.ErrBadSeqid { // BAD_STATEID did not consume a sequence number
 			unlock = compound().PutFH(n.fh).UnlockSeq(&l, 7, two)
 		}
 		r.Release()
@@ -190,8 +190,9 @@ var _ = register("owner",
 		t.Ok(f.Unlock(t, "other", wr(0, 10)), "LOCKU")
 		t.Want(n.c, "LOCK again", ops, proto.ErrDenied)
 	}},
-	// Linux forgets a lock-owner that got no lock, and numbers the next one, of the same
-	// name, from 0 on: its request is not a retransmission, for the open-owner goes on.
+	// Linux forgets a lock-owner that got no lock, and restarts the next one of the same name at
+	// sequence number 0. Its request is not a retransmission, because the open-owner's sequence
+	// number has advanced.
 	Case{"lock-owner-that-got-nothing-begins-again", "RFC 7530 §16.10.5", V0, func(t *T) {
 		n := t.numbers(t.Client(), "new")
 		n.ready("x", both)
@@ -207,7 +208,7 @@ var _ = register("owner",
 		t.Want(n.c, "LOCK of that with the next number", lock(0, 1), proto.ErrDenied)
 		t.Want(n.c, "LOCK of what is free with the first number", lock(20, 0), proto.OK)
 		t.Want(n.c, "LOCK of a new owner that is not new", lock(40, 0), proto.ErrBadSeqid)
-		n.seq-- // that has used no number up
+		n.seq-- // that did not consume a sequence number
 		t.Want(n.c, "CLOSE with the open-owner's next number", compound().PutFH(n.fh).CloseSeq(n.seq, n.sid), proto.OK, proto.ErrLocksHeld)
 	}},
 	Case{"lock-owner-of-two-files", "RFC 7530 §9.1.5", V0, func(t *T) {

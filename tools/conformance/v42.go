@@ -10,7 +10,7 @@ import (
 	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
-// optional ends the case if an optional operation is not supported.
+// optional skips the case if an optional operation is not supported.
 func (t *T) optional(err error, what string) {
 	switch t.status(err, what) {
 	case proto.ErrNotsupp, proto.ErrUnionNotsupp:

@@ -23,15 +23,15 @@ const umlProgram = "linux.uml"
 //go:embed init.sh
 var initScript []byte
 
-// Options says what kernel a guest runs, and on what.
+// Options selects a guest's kernel and memory size.
 type Options struct {
-	// Kernel is a folder made by FetchKernels; "" is the installed kernel.
+	// Kernel is a directory created by FetchKernels. The default is the installed kernel.
 	Kernel string
-	// Memory as UML takes it, page cache included; "" is 1G.
+	// Memory is the memory size in UML's notation, including the page cache. The default is 1G.
 	Memory string
 }
 
-// A Guest is a running kernel. Commands run in it side by side.
+// A Guest is a running kernel. It can run several commands concurrently.
 type Guest struct {
 	lab     *Lab
 	tap     int
@@ -44,7 +44,7 @@ type Guest struct {
 	mu      sync.Mutex
 	next    int
 	waiting map[int]chan int // exit status, by command
-	tail    []string         // of the console
+	tail    []string         // the last lines of the console
 }
 
 // StartGuest boots a kernel on tap i (from 1) of the lab and waits until it
@@ -121,7 +121,8 @@ func GuestAddr(i int) string { return fmt.Sprintf("%s.%d", Subnet, 100+i) }
 // consoleLines is how much of a guest's console is kept.
 const consoleLines = 200
 
-// watch follows the console: what the init script reports, and the rest for Console.
+// watch reads the console. It handles the init script's reports and keeps the other lines for
+// Console.
 func (g *Guest) watch(out io.Reader) {
 	defer close(g.exited)
 	lines := bufio.NewScanner(out)
@@ -148,7 +149,7 @@ func (g *Guest) watch(out io.Reader) {
 			g.mu.Unlock()
 		}
 	}
-	// Its exit status says nothing: a guest ends by power-off or by a signal.
+	// The exit status is meaningless, because a guest ends by power-off or by a signal.
 	_ = g.process.Wait()
 }
 
@@ -170,14 +171,14 @@ func (g *Guest) pollDevices(ctx context.Context) {
 	}
 }
 
-// A Result is what a command in a guest did.
+// A Result is the output and exit status of a command in a guest.
 type Result struct {
 	Output string // standard output and error
 	Status int
 }
 
-// Run runs a shell script in the guest and returns what it printed. The error
-// says that the guest gave no answer; a script that failed has a Status.
+// Run runs a shell script in the guest and returns its output. An error means that the guest did
+// not answer. A script that fails has a nonzero Status instead.
 func (g *Guest) Run(ctx context.Context, script string) (Result, error) {
 	done := make(chan int, 1)
 	g.mu.Lock()
@@ -212,8 +213,8 @@ func (g *Guest) Run(ctx context.Context, script string) (Result, error) {
 	return r, err
 }
 
-// Close ends the guest as a power cut does: what it had mounted stays with the
-// server until its lease ends. Unmount first to leave in order.
+// Close stops the guest like a power cut, so the server keeps the state of its mounts until the
+// lease expires. Unmount first for a graceful stop.
 func (g *Guest) Close() error {
 	g.lab.mu.Lock()
 	if g.lab.guests[g.tap] == g {

@@ -16,14 +16,14 @@ mount -t hostfs none /mnt/scratch -o "$scratch"
 mount -t hostfs -o ro none /mnt/host
 mount -t hostfs -o ro none "$modules" -o "$(option modules)"
 for m in nfsv4 nfsv3; do modprobe -q -d /run/kmod $m; done
-# The kernel asks for others by itself, such as ciphers.
+# The kernel loads further modules on demand, such as ciphers.
 printf '#!/bin/sh\nexec modprobe -d /run/kmod "$@"\n' >/run/modprobe
 chmod +x /run/modprobe
 echo /run/modprobe >/proc/sys/kernel/modprobe
-# A frame for which there is no memory stops the user-mode network driver for
-# good: it reads the frame to a place that the host can't write to, takes the
-# error for one of the device, and sends nothing any more. So frames get a
-# sixteenth of the memory for themselves.
+# If the user-mode network driver cannot allocate memory for a frame, it stops
+# permanently: it reads the frame into a buffer that the host cannot write to,
+# treats the error as a device failure, and sends nothing more. Reserve a
+# sixteenth of the memory for frames.
 echo $(($(sed -n 's/MemTotal: *\([0-9]*\).*/\1/p' /proc/meminfo) / 16)) >/proc/sys/vm/min_free_kbytes
 ip link set lo up
 ip addr add "$(option ip)" dev vec0

@@ -10,9 +10,9 @@ import (
 //go:embed kernels.sh
 var kernelsScript string
 
-// FetchKernels fetches newer kernels from the newer suites of the Debian mirror
-// that this machine uses into folder: folder/trixie and folder/sid, each to be
-// named in Options.Kernel. It installs the package patchelf, and nothing else.
+// FetchKernels downloads the kernels of newer suites from this machine's Debian mirror into
+// folder/trixie and folder/sid. Either directory can be used as Options.Kernel. The only package
+// that it installs is patchelf.
 func FetchKernels(ctx context.Context, folder string) error {
 	cmd := exec.CommandContext(ctx, "bash", "-c", kernelsScript, "kernels", folder)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr

@@ -28,7 +28,8 @@ type Lab struct {
 	guests map[int]*Guest // by tap
 }
 
-// Available says why labs and guests can't run here, or returns nil.
+// Available returns an error that lists what labs and guests need and this machine lacks, or
+// nil.
 func Available() error {
 	var missing []string
 	if os.Geteuid() != 0 {
@@ -47,8 +48,8 @@ func Available() error {
 	return nil
 }
 
-// NewLab makes a lab of hosts and of taps for guests. name must be unique on
-// the machine, at most 10 letters and digits.
+// NewLab creates a lab with hosts, and with taps for guests. name must be unique on the machine
+// and consist of at most 10 letters and digits.
 func NewLab(name string, hosts, clients int) (*Lab, error) {
 	l := &Lab{name: name, hosts: hosts, clients: clients, guests: map[int]*Guest{}}
 	hub := l.hub()
@@ -77,7 +78,7 @@ func NewLab(name string, hosts, clients int) (*Lab, error) {
 	return l, nil
 }
 
-// hostScript is the commands that make host i.
+// hostScript returns the ip commands that create host i.
 func (l *Lab) hostScript(i int) [][]string {
 	hub, ns, cable := l.hub(), l.namespace(i), fmt.Sprintf("v%d", i)
 	return [][]string{
@@ -95,7 +96,7 @@ func (l *Lab) AddHost() (int, error) {
 	l.hosts++
 	for _, args := range l.hostScript(l.hosts) {
 		if err := ip(args...); err != nil {
-			return 0, err // Close removes what is there of it
+			return 0, err // Close removes the partly created host
 		}
 	}
 	return l.hosts, nil

@@ -1,7 +1,7 @@
-// Package lin says whether what clients saw of a strict directory could have
-// happened one operation after the other, each between its call and its
-// return: histories are recorded with a Recorder and checked with porcupine.
+// Package lin checks that what clients observed in a strict directory is linearizable: the
+// operations must be explicable as a sequence in which each takes effect between its call and
+// its return. A Recorder records the history, and porcupine checks it.
 //
-// An operation whose outcome is not known may take effect at any time after
-// its call, or never; it returns at the end of time.
+// An operation with an unknown outcome may take effect at any time after its call, or never. It
+// is recorded with an infinite return time.
 package lin

@@ -19,7 +19,7 @@ type Recorder struct {
 // NewRecorder returns an empty Recorder.
 func NewRecorder() *Recorder { return &Recorder{start: time.Now()} }
 
-// Now returns the time for a call.
+// Now returns the current time, for use as a call time.
 func (r *Recorder) Now() int64 { return int64(time.Since(r.start)) }
 
 // Done records an operation that was called at call and has just returned output.
@@ -45,7 +45,7 @@ func (r *Recorder) History() []porcupine.Operation {
 	return append([]porcupine.Operation(nil), r.ops...)
 }
 
-// With returns a Recorder of what more makes of r's history.
+// With returns a Recorder whose history is that of r, transformed by more.
 func (r *Recorder) With(more func([]porcupine.Operation) []porcupine.Operation) *Recorder {
 	return &Recorder{start: r.start, ops: more(r.History())}
 }

@@ -6,17 +6,17 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// A Token names a value that is written once. 0 is what is there at first.
+// A Token identifies a value that is written only once. The initial value is 0.
 type Token uint64
 
 // A Block is an operation on a block of a file. The output of a read is a Token.
 type Block struct {
 	File, Block int
 	Write       bool
-	Token       Token // that is written
+	Token       Token // the value to write
 }
 
-// Blocks is the model of the blocks of files: a register for each.
+// Blocks models each block of a file as a register.
 var Blocks = porcupine.Model{
 	Partition: partition(func(input any) any {
 		b := input.(Block)
@@ -42,9 +42,9 @@ var Blocks = porcupine.Model{
 // Names is how many names a directory of the model has.
 const Names = 4
 
-// What is done with a name.
+// The operations on a name.
 const (
-	Create = "create" // if there is no such name
+	Create = "create" // fails if the name exists
 	Lookup = "lookup"
 	Remove = "remove"
 	Rename = "rename"
@@ -54,9 +54,9 @@ const (
 type Name struct {
 	Dir  int
 	Op   string
-	Name int   // of Names
-	To   int   // Rename's other name, not Name
-	New  Token // what Create makes
+	Name int   // less than Names
+	To   int   // the target of Rename; differs from Name
+	New  Token // the file that Create creates
 }
 
 // A Found is the output of an operation on a name: whether it succeeded, and
@@ -68,7 +68,7 @@ type Found struct {
 
 type directory [Names]Token
 
-// Directories is the model of directories: what each of their names is.
+// Directories models a directory as a map from names to files.
 var Directories = porcupine.Model{
 	Partition: partition(func(input any) any { return input.(Name).Dir }),
 	Init:      func() any { return directory{} },
@@ -79,8 +79,8 @@ var Directories = porcupine.Model{
 		if n.Op == Create {
 			ok = !ok
 		}
-		// One that is not answered succeeds if it can: that it has no effect
-		// is what it comes to if it takes effect at the end of time.
+		// An unanswered operation succeeds if it can. The case in which it has no effect is
+		// covered by ordering it after all other operations.
 		if f, known := output.(Found); known && (f.OK != ok || n.Op == Lookup && f.Token != there) {
 			return false, state
 		}
@@ -100,7 +100,7 @@ var Directories = porcupine.Model{
 	DescribeOperation: func(input, output any) string { return fmt.Sprintf("%+v %+v", input, output) },
 }
 
-// partition splits a history by key: what has different keys does not meet.
+// partition splits a history by key. Operations with different keys are independent.
 func partition(key func(input any) any) func([]porcupine.Operation) [][]porcupine.Operation {
 	return func(all []porcupine.Operation) (parts [][]porcupine.Operation) {
 		at := map[any]int{}

@@ -6,30 +6,30 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// What is done with locks. Test asks whether Lock would succeed.
+// The operations on locks. Test asks whether Lock would succeed.
 const (
 	Lock   = "lock"
 	Unlock = "unlock"
 	Test   = "test"
 )
 
-// LockBytes is how many bytes of a file are locked.
+// LockBytes is the number of lockable bytes in a file.
 const LockBytes = 4
 
-// A Range is an operation on the locks of bytes [From, To) of a file. Its
-// output is whether it succeeded, or would; Unlock always does.
+// A Range is an operation on the locks of bytes [From, To) of a file. Its output is whether it
+// succeeded or, for Test, would succeed. Unlock always succeeds.
 type Range struct {
 	File     int
 	Op       string
-	Owner    int // of Owners
+	Owner    int // less than Owners
 	Write    bool
 	From, To int
 }
 
-// locks has for each byte who has locked it, by bits.
+// locks holds, for each byte, bit masks of the owners that have locked it.
 type locks [LockBytes]struct{ read, write uint8 }
 
-// Locks is the model of byte-range locks, of which an owner's own never conflict.
+// Locks models byte-range locks. The locks of one owner never conflict with each other.
 var Locks = porcupine.Model{
 	Partition: partition(func(input any) any { return input.(Range).File }),
 	Init:      func() any { return locks{} },

@@ -6,29 +6,29 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// What is done with an open file, besides Open.
+// The operations on share reservations.
 const (
-	Open      = "open" // by an owner that has it open already: an upgrade
+	Open      = "open" // an upgrade if the owner already has the file open
 	Downgrade = "downgrade"
 	Close     = "close"
 	Peek      = "peek" // a read without an open
 )
 
-// Read and Write are the bits of what a Share accesses and denies.
+// Read and Write are the bits of Share.Access and Share.Deny.
 const (
 	Read  = 1
 	Write = 2
 )
 
-// Owners is how many owners of opens and locks a file of the models has.
+// Owners is the number of open-owners and lock-owners per file in the models.
 const Owners = 8
 
-// A Share is an operation on a file of a share reservation. Its output is
-// whether it succeeded; of Downgrade and Close it always is.
+// A Share is an operation on a file's share reservations. Its output is whether it succeeded.
+// Downgrade and Close always succeed.
 type Share struct {
 	File         int
 	Op           string
-	Owner        int // of Owners
+	Owner        int // less than Owners
 	Access, Deny uint8
 }
 
@@ -38,12 +38,12 @@ func (m mode) conflicts(s *Share) bool { return m.deny&s.Access|m.access&s.Deny 
 
 type shares [Owners]mode
 
-// Shares is the model of share reservations (RFC 8881 §9.7). An owner's own
-// open is in the way of its next one like any other (§18.16.3), unless that asks for
-// nothing new. Opens for
-// reading alone that deny nothing are not in it: a front-end keeps them for itself. One that
-// denied nothing may linger after its close, for its record is deleted later: it
-// keeps out for a while who denies something, and nobody else.
+// Shares models share reservations (RFC 8881 §9.7). An owner's existing open conflicts with its
+// next one like any other (§18.16.3), unless the next one requests nothing new.
+//
+// Read-only opens that deny nothing are not modelled, because a front-end keeps them locally. An
+// open that denied nothing may linger after its close, because its record is deleted later.
+// Until then it blocks only opens that deny something.
 var Shares = porcupine.Model{
 	Partition: partition(func(input any) any { return input.(Share).File }),
 	Init:      func() any { return shares{} },
@@ -56,11 +56,12 @@ var Shares = porcupine.Model{
 			for i, m := range all {
 				may = may && (i == s.Owner || !m.conflicts(&s))
 			}
-			// An owner that has all that it asks for may have it granted again: after a
-			// take-over that can't be told from the OPEN that it has it by, repeated.
+			// An owner that already holds everything it requests may be granted it again. After
+			// a failover, that request is indistinguishable from a retransmission of the
+			// original OPEN.
 			again := own && may && ok && s.Op == Open && s.Access&^mine.access == 0 && s.Deny&^mine.deny == 0
 			may = may && (!own || again)
-			// Who denies something may meet an open that is closed already.
+			// An open that denies something may conflict with one that is already closed.
 			late := s.Op == Open && s.Deny != 0 && !ok
 			if may != ok && !late {
 				return false, state
@@ -79,11 +80,11 @@ var Shares = porcupine.Model{
 	DescribeOperation: func(input, output any) string { return fmt.Sprintf("%+v %v", input, output) },
 }
 
-// Excused leaves out of a history of Shares what was refused while an open that
-// is in its way was under way: a front-end records an open before it says the
-// last word on it, and may take it back, or another front-end may do it again.
-// What is left says that nothing is granted against what is held, and nothing is
-// refused for good without a reason.
+// Excused removes from a history of Shares the operations that were refused while a conflicting
+// open was in flight. A front-end records an open before it decides on it and may then withdraw
+// it, or another front-end may execute it again. The remaining history still shows that nothing
+// is granted in conflict with a held reservation, and that nothing is refused permanently
+// without a reason.
 func Excused(all []porcupine.Operation) (rest []porcupine.Operation) {
 	for _, o := range all {
 		s := o.Input.(Share)

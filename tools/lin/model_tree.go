@@ -25,8 +25,8 @@ type Spot struct{ Dir, Name int }
 type Step struct {
 	Tree   int
 	Op     string
-	At, To Spot  // To: Rename's and Link's
-	File   Token // Link's and Open's
+	At, To Spot  // To is used by Rename and Link
+	File   Token // used by Link and Open
 }
 
 // Gone is the output of a Link whose file has no name any more.
@@ -45,7 +45,8 @@ func (t *tree) has(f Token) bool {
 	return false
 }
 
-// Trees is the model of trees. Files are never unknown to it: what creates them says which.
+// Trees models trees. It always knows which file a name refers to, because each Create reports
+// the new file.
 var Trees = porcupine.Model{
 	Partition: partition(func(input any) any { return input.(Step).Tree }),
 	Init:      func() any { return tree{} },
@@ -86,7 +87,7 @@ var Trees = porcupine.Model{
 		case Link:
 			*to = s.File
 		case Rename:
-			if *at != *to { // two names of a file stay (RFC 8881 §18.26.3)
+			if *at != *to { // a rename between two links to one file keeps both (RFC 8881 §18.26.3)
 				*to, *at = *at, 0
 			}
 		}

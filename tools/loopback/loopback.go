@@ -1,9 +1,9 @@
-// Package loopback gives the servers of tests addresses that nobody else takes, also
-// while such a server is stopped.
+// Package loopback gives test servers addresses that nothing else takes, even while a server is
+// stopped.
 //
-// A port that the kernel has chosen on 127.0.0.1 is free for all once it is closed: each
-// connection that some program on the machine makes may get it for its own end. So every process
-// has an address of the network 127.0.0.0/8 for itself, which no connection begins at.
+// Once a port that the kernel chose on 127.0.0.1 is closed, any outgoing connection on the
+// machine may get it as its source port. Each process therefore uses its own address in
+// 127.0.0.0/8, from which no connection originates.
 package loopback
 
 import (
@@ -16,25 +16,25 @@ import (
 	"testing"
 )
 
-// IP returns this process's own address. Systems that have only one address on their
-// loopback interface share that one.
+// IP returns this process's own address. On systems with a single loopback address, it returns
+// that one.
 func IP() string {
 	if runtime.GOOS != "linux" {
 		return "127.0.0.1"
 	}
-	pid := os.Getpid() // of 22 bits
+	pid := os.Getpid() // at most 22 bits
 	return fmt.Sprintf("127.%d.%d.%d", 64+pid>>16&0x3f, pid>>8&0xff, pid&0xff)
 }
 
-// Any is IP with a port that is chosen when it is listened on.
+// Any returns IP with port 0, so that the kernel chooses a port for the listener.
 func Any() string { return net.JoinHostPort(IP(), "0") }
 
-// The ports that Addr gives are below those that the kernel chooses.
+// Addr uses ports below the kernel's ephemeral range.
 const firstPort, ports = 10000, 20000
 
 var given atomic.Uint32
 
-// Addr returns an address that nobody listens on, a different one each time.
+// Addr returns an unused address, a different one each time.
 func Addr(t testing.TB) string {
 	t.Helper()
 	for range ports {

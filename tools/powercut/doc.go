@@ -1,14 +1,15 @@
-// Package powercut proves that the background jobs of a volume may be interrupted
-// anywhere: repair and drain of copies and of shards (a set's member is exchanged),
-// evening out, collection, recoding, conversions to a code and back, packing,
-// compaction. Each runs on real stores (datastore/segment), a real state machine and
-// the real protocol between them; the power of all goes at the nth sync of any of
-// their files, and what was not synced is lost, or half of it, or none. Then
-// everything is opened again, the job goes on, and nothing that files refer to is
-// lost, nothing is left over, and the job comes to its end.
+// Package powercut tests that a volume's background jobs survive an interruption at any point.
+// It covers repair and drain of replicas and shards (replacing a member of a set), rebalancing,
+// garbage collection, recoding, conversion to and from an erasure code, packing and compaction.
 //
-// The Raft log is not part of it: what was proposed is applied again, as from a
-// log that survives. Scrubs have such tests of their own (datastore/scrub).
+// Each job runs on real stores (datastore/segment), a real state machine and the real protocol
+// between them. All of them lose power at the nth sync of any of their files, which loses all,
+// half or none of the unsynced data. The test then reopens everything and resumes the job. It
+// checks that no referenced data is lost, that no garbage remains, and that the job finishes.
 //
-// go test takes some of the syncs; HAWSER_CUTS=1 every one.
+// The Raft log is not under test: proposed commands are reapplied, as from a log that survived.
+// Scrubbing has similar tests in datastore/scrub.
+//
+// By default the tests cut the power at a sample of the syncs. With HAWSER_CUTS=1 they do so at
+// every one.
 package powercut

@@ -1,6 +1,6 @@
-// Package rulebook finds the rules that a package keeps by their names, for tests
-// of other packages that switch them off: each has them in a file rules.go, one
-// bit after the other, and says nothing of it to anybody.
+// Package rulebook looks up a package's safety rules by name, for tests in other packages that
+// disable them. Each package declares its rules as consecutive bits in rules.go, and does not
+// export them.
 package rulebook
 
 import (
@@ -12,9 +12,9 @@ import (
 	"path/filepath"
 )
 
-// Bit returns the bit of a rule of a package of this module, such as ruleEpoch of
-// cluster/fsm/volume. It panics if there is none: then a test would switch
-// nothing off. It reads the source: that has to be there.
+// Bit returns the bit of a rule in a package of this module, such as ruleEpoch in
+// cluster/fsm/volume. It panics if the rule does not exist, because the test would otherwise
+// disable nothing. It parses the source, which must be available.
 func Bit(pkg, name string) uint32 {
 	bits, err := read(pkg)
 	if err != nil {

@@ -9,13 +9,13 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
-// A client is an NFS client with its applications. It lives through everything;
-// it stays with its front-end, until that is dead and fenced, or started anew.
+// A client is an NFS client with its applications. It never crashes. It stays with its
+// front-end, and moves to another only if that one is down and fenced.
 type client struct {
 	w  *World
 	n  int
 	at *node
-	// A file that only this client writes, relaxed, and what it should hold.
+	// A file that only this client writes, with relaxed consistency, and its expected content.
 	own      cluster.Ino
 	content  []byte
 	unstable []unstable // not known to be committed
@@ -34,10 +34,11 @@ type answer struct {
 	ino cluster.Ino
 }
 
-// ask has an operation done by the front-end. ok is false if that died over it.
+// ask runs an operation on the front-end. It returns false if the front-end died before it
+// replied.
 func (c *client) ask(t *task, do func(t *task, fe *frontEnd, early func()) answer) (answer, bool) {
 	for !c.at.up {
-		if c.at.fenced { // so nothing of it has an effect any more
+		if c.at.fenced { // none of its commands can take effect now
 			for _, n := range c.w.nodes {
 				if n.up && !n.cut {
 					c.at = n
@@ -67,7 +68,7 @@ func (c *client) ask(t *task, do func(t *task, fe *frontEnd, early func()) answe
 	return f.val, f.set
 }
 
-// run is a client's life.
+// run issues random operations until the simulation winds down.
 func (c *client) run(t *task) {
 	w := c.w
 	c.create(t)
@@ -99,7 +100,7 @@ func (c *client) run(t *task) {
 	w.clientsDone++
 }
 
-// data is the content of an operation: no two have the same.
+// data returns the n bytes that an operation writes. They differ for each operation.
 func data(op uint64, n int) []byte {
 	p := make([]byte, n)
 	x := op*0x9e3779b97f4a7c15 + 1
@@ -117,7 +118,7 @@ func (w *World) nextOp() uint64 {
 	return w.ops
 }
 
-// size draws how much is written: often little, sometimes several blobs.
+// size picks the size of a write, which is often small and sometimes spans several blobs.
 func (w *World) size() int {
 	switch w.rng.IntN(4) {
 	case 0:
@@ -170,12 +171,12 @@ func overwrite(dst []byte, off uint64, p []byte) []byte {
 	return dst
 }
 
-// send sends an unstable write until it is taken.
+// send repeats an unstable write until it is accepted.
 func (c *client) send(t *task, u *unstable) {
 	for {
 		a, ok := c.ask(t, func(t *task, fe *frontEnd, _ func()) answer {
 			s := fe.session(t)
-			v := fe.verifier(s) // from before
+			v := fe.verifier(s) // sampled before the write
 			return answer{err: fe.hold(s, c.own, u.off, u.p), v: v}
 		})
 		if ok && a.err == nil {
@@ -186,8 +187,8 @@ func (c *client) send(t *task, u *unstable) {
 	}
 }
 
-// commitOwn commits the client's own file: what a verifier says to be lost is
-// written again. Then all of it is in the log.
+// commitOwn commits the client's own file, resending the writes that the verifier shows to be
+// lost. It then checks that the log has all the data.
 func (c *client) commitOwn(t *task) {
 	if len(c.unstable) == 0 {
 		return
@@ -197,7 +198,7 @@ func (c *client) commitOwn(t *task) {
 			if err := fe.flush(t, c.own); err != nil {
 				return answer{err: err}
 			}
-			return answer{v: fe.verifier(fe.session(t))} // from after
+			return answer{v: fe.verifier(fe.session(t))} // sampled after the flush
 		})
 		if !ok || a.err != nil {
 			t.sleep(c.w.between(time.Millisecond, 50*time.Millisecond))
@@ -223,8 +224,8 @@ func (c *client) commitOwn(t *task) {
 	c.w.count.flushes++
 }
 
-// resend writes again what was lost. If anything was, all that came later is,
-// too, so that nothing older lies on top of it.
+// resend repeats the first lost write and all later ones, so that older data never overwrites
+// newer data. It reports whether any write was lost.
 func (c *client) resend(t *task, lost func(*unstable) bool) (any bool) {
 	for i := range c.unstable {
 		if u := &c.unstable[i]; any || lost(u) {
@@ -235,7 +236,7 @@ func (c *client) resend(t *task, lost func(*unstable) bool) (any bool) {
 	return any
 }
 
-// ownFile makes the client's own file.
+// ownFile creates the client's own file.
 func (c *client) ownFile(t *task) {
 	ino, ok := c.make(t, fmt.Sprintf("own-%d-%d", c.n, c.w.nextOp()))
 	if ok {
@@ -274,7 +275,7 @@ type sharedFile struct {
 	name string
 }
 
-// sharedFile draws one; now and then one that was removed, as by a client that
+// sharedFile picks a shared file. It occasionally picks a removed one, like a client that still
 // has it open.
 func (w *World) sharedFile() (cluster.Ino, bool) {
 	if n := len(w.removed); n > 0 && w.oneIn(25) {
@@ -302,7 +303,7 @@ func (c *client) remove(t *task) {
 	})
 }
 
-// anyFile does something with a file that all work on.
+// anyFile runs do on a random shared file.
 func (c *client) anyFile(t *task, do func(t *task, fe *frontEnd, ino cluster.Ino) error) {
 	ino, ok := c.w.sharedFile()
 	if !ok {

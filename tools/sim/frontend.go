@@ -12,8 +12,8 @@ import (
 	"github.com/hawserfs/hawser/vfs/writer"
 )
 
-// A frontEnd is one incarnation of a node's front-end: what vfs does for a
-// volume, step by step, with its writer.
+// A frontEnd is one incarnation of a node's front-end, with its writer. It follows the steps
+// that vfs takes for a volume.
 type frontEnd struct {
 	w       *World
 	n       *node
@@ -22,7 +22,7 @@ type frontEnd struct {
 	losses  uint32
 	lastID  cluster.BlobID
 	held    map[cluster.Ino]*heldFile
-	busy    map[cluster.Ino]int // operations under way
+	busy    map[cluster.Ino]int // operations in progress
 }
 
 func newFrontEnd(n *node) *frontEnd {
@@ -39,8 +39,8 @@ func newFrontEnd(n *node) *frontEnd {
 // time is the wall clock of all nodes.
 func (w *World) time() cluster.Time { return cluster.Time(w.now) + 1 }
 
-// session returns the writer's session. Only one task opens one: another would
-// wait outside of the simulated world.
+// session returns the writer's session. Only one task at a time opens one, because a second
+// would block outside the simulator's scheduler.
 func (fe *frontEnd) session(t *task) *writer.Session {
 	for {
 		if s := fe.writer.Current(); s != nil {
@@ -72,7 +72,7 @@ func (fe *frontEnd) proposeBy(s *writer.Session, b fsm.Body) (uint64, []byte, er
 	return index, body, err
 }
 
-// propose executes a command of the present session.
+// propose executes a command in the current session.
 func (fe *frontEnd) propose(t *task, b fsm.Body) (uint64, []byte, error) {
 	index, body, err := fe.proposeBy(fe.session(t), b)
 	if errors.Is(err, cluster.EFENCED) {
@@ -81,7 +81,7 @@ func (fe *frontEnd) propose(t *task, b fsm.Body) (uint64, []byte, error) {
 	return index, body, err
 }
 
-// fenced gives up all that was done under session s and is not committed.
+// fenced discards all uncommitted work of session s.
 func (fe *frontEnd) fenced(s *writer.Session) {
 	fe.w.notef("node %s finds writer %d fenced", fe.n.id, s.ID())
 	s.Fence()
@@ -105,7 +105,7 @@ func (fe *frontEnd) verifier(s *writer.Session) verifier {
 	return verifier{s.ID(), fe.losses}
 }
 
-// use keeps an inode from being released while an operation is under way.
+// use keeps an inode from being released while an operation is in progress.
 func (fe *frontEnd) use(ino cluster.Ino) func() {
 	fe.busy[ino]++
 	return func() {
@@ -115,12 +115,13 @@ func (fe *frontEnd) use(ino cluster.Ino) func() {
 	}
 }
 
-// open keeps a file open, sometimes for a while. stays says whether it has to
-// be there still: it had a name, and the front-end's writer was there before
-// that went and has not been fenced.
+// open keeps a file open, sometimes for a long time. stays reports whether the file must still
+// exist. That is so if it had a name, and the front-end's writer existed before the name was
+// removed and has not been fenced.
 func (fe *frontEnd) open(t *task, ino cluster.Ino) (stays func() bool) {
 	s := fe.writer.Current()
-	// As of now: what went before the writer was there is not kept for it.
+	// Read the current state, because a file unlinked before the writer existed is not kept for
+	// it.
 	fe.n.replica.waitApplied(t, fe.w.readIndex(t, fe.n))
 	a, ok := fe.n.replica.view.Inode(ino)
 	if fe.w.oneIn(10) {
@@ -130,26 +131,26 @@ func (fe *frontEnd) open(t *task, ino cluster.Ino) (stays func() bool) {
 		if !ok || a.Nlink == 0 || s == nil || fe.w.rules.writers[s.ID()].fenced {
 			return false
 		}
-		// Who fenced it may not have heard that it is done.
+		// The node that fenced the writer may not have received the result yet.
 		w, known := fe.n.replica.m.Writer(s.ID())
 		return known && !w.Fenced
 	}
 }
 
-// A piece of a file is as a read finds it.
+// A found is an extent of a file and the location of its data.
 type found struct {
 	off     int
 	n       int
 	bytes   []byte
 	blob    cluster.BlobID
-	stored  cluster.BlobID // as stores know it
+	stored  cluster.BlobID // the id under which the stores keep the blob
 	blobOff uint32
 	members []cluster.StoreID
-	code    cluster.Code // members have shards
-	size    uint32       // of such a blob
+	code    cluster.Code // nonzero if the members hold shards
+	size    uint32       // length of a coded blob
 }
 
-// mapOf returns where a file's bytes are, and its size, as the replica has it now.
+// mapOf returns a file's extents and size from the replica's current state.
 func mapOf(view volume.View, ino cluster.Ino) (list []found, size int, ok bool) {
 	a, ok := view.Inode(ino)
 	if !ok {
@@ -175,7 +176,7 @@ func mapOf(view volume.View, ino cluster.Ino) (list []found, size int, ok bool) 
 	return list, int(a.Size), ok
 }
 
-// read reads a whole file strictly, and holds it against the books.
+// read reads a whole file with strict consistency and compares it with the model.
 func (fe *frontEnd) read(t *task, ino cluster.Ino) error {
 	defer fe.use(ino)()
 	w := fe.w
@@ -198,7 +199,7 @@ func (fe *frontEnd) read(t *task, ino cluster.Ino) error {
 		}
 		want, known := w.rules.files[ino].at(at)
 		if a, _ := fe.n.replica.view.Inode(ino); a.Nlink == 0 && !stays() {
-			known = false // it may be half freed
+			known = false // it may be partly freed
 		}
 		if known && len(want) != size {
 			w.failf("inode %d has %d bytes on node %s at index %d, want %d", ino, size, fe.n.id, at, len(want))
@@ -214,7 +215,7 @@ func (fe *frontEnd) read(t *task, ino cluster.Ino) error {
 			copy(got[x.off:], p)
 		}
 		if missing {
-			continue // the map has changed
+			continue // the extent map has changed
 		}
 		if known && string(got) != string(want) {
 			w.failf("inode %d has another content on node %s at index %d", ino, fe.n.id, at)
@@ -225,7 +226,7 @@ func (fe *frontEnd) read(t *task, ino cluster.Ino) error {
 	return cluster.EIO
 }
 
-// fetch gets a piece from one member after the other.
+// fetch reads an extent, trying the members in turn.
 func (fe *frontEnd) fetch(t *task, x found) ([]byte, error) {
 	if x.blob == 0 {
 		return x.bytes, nil

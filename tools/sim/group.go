@@ -9,25 +9,24 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 )
 
-// A group is a model of the volume's Raft group: a log that only grows, a
-// leader that changes, proposals of which nobody knows what became of them, and
-// replicas that are behind.
+// A group models the volume's Raft group. It has an append-only log, changing leaders, proposals
+// with unknown outcomes, and lagging replicas.
 type group struct {
 	w       *World
-	log     []logEntry // what is committed; index i is log[i-1]
-	leader  *node      // nil: none
+	log     []logEntry // the committed entries; index i is log[i-1]
+	leader  *node      // nil if there is none
 	term    uint64
-	tail    []proposal // the leader has them, a majority has not
-	commits bool       // a commit is planned
-	elects  bool       // an election is
+	tail    []proposal // on the leader, but not yet on a majority
+	commits bool       // a commit is scheduled
+	elects  bool       // an election is scheduled
 }
 
 type logEntry struct {
 	cluster.Entry
 	env    fsm.Envelope
 	body   fsm.Body
-	result []byte // of the first replica that applied it
-	known  bool   // result is
+	result []byte // from the first replica that applied the entry
+	known  bool   // result is set
 }
 
 type proposal struct {
@@ -36,9 +35,9 @@ type proposal struct {
 	reply func(outcome)
 }
 
-// An outcome is what the leader says of a proposal.
+// An outcome is the leader's reply to a proposal.
 type outcome struct {
-	ok     bool // false: not the leader any more
+	ok     bool // false if the node is no longer the leader
 	index  uint64
 	result []byte
 }
@@ -56,7 +55,7 @@ func (g *group) majority(n *node) bool {
 	return 2*c > len(g.w.nodes)
 }
 
-// receive is the arrival of a proposal at n.
+// receive handles a proposal that arrives at n.
 func (g *group) receive(n *node, p proposal) {
 	if g.leader != n {
 		p.reply(outcome{})
@@ -81,8 +80,8 @@ func (g *group) planCommit() {
 	})
 }
 
-// commit commits the first n of the tail. told: by the leader that has to
-// answer for them.
+// commit commits the first n proposals of the tail. told is true if the leader that received
+// them commits them, and so must reply.
 func (g *group) commit(n int, told bool) {
 	for _, p := range g.tail[:n] {
 		env, _, err := fsm.ParseCommand(p.cmd)
@@ -101,8 +100,8 @@ func (g *group) commit(n int, told bool) {
 	}
 }
 
-// depose ends the leader's term. Of what it had not committed, a beginning may
-// have reached its successor: nobody is told.
+// depose ends the leader's term. A prefix of its uncommitted proposals may have reached its
+// successor. Their proposers get no reply.
 func (g *group) depose() {
 	if g.leader == nil {
 		return
@@ -147,8 +146,8 @@ func (g *group) planElection() {
 	})
 }
 
-// check finds out whether the leader still leads; it is called after each
-// change of who reaches whom.
+// check deposes a leader that has lost its majority, or schedules an election if there is no
+// leader. It is called after each change in connectivity.
 func (g *group) check() {
 	if g.leader != nil && !g.majority(g.leader) {
 		g.depose()
@@ -160,8 +159,8 @@ func (g *group) check() {
 	}
 }
 
-// proposer is the group as the tasks of a node propose to it: as cluster/group
-// does, the same bytes are sent until their outcome is known.
+// proposer submits the proposals of a node's tasks. Like cluster/group, it resends the same
+// bytes until the outcome is known.
 type proposer struct{ n *node }
 
 // Propose implements writer.Group.
@@ -190,8 +189,8 @@ func (p proposer) Propose(_ context.Context, cmd []byte) (uint64, []byte, error)
 	}
 }
 
-// renumber is what a front-end must not do: the command gets a sequence number
-// of its own, so that it is another one.
+// renumber gives a retried command a new sequence number, which makes it a different command. A
+// front-end must never do this.
 func renumber(cmd []byte, body fsm.Body) []byte {
 	env, _, err := fsm.ParseCommand(cmd)
 	if err != nil {

@@ -11,10 +11,10 @@ import (
 	"github.com/hawserfs/hawser/vfs/writer"
 )
 
-// A heldFile has what was written Unstable and is not committed (vfs: dirtyFile).
+// A heldFile buffers a file's uncommitted Unstable writes (vfs: dirtyFile).
 type heldFile struct {
 	ino      cluster.Ino
-	busy     bool // a flush is under way
+	busy     bool // a flush is in progress
 	session  *writer.Session
 	active   *dirty.Map
 	flushing *dirty.Map
@@ -22,7 +22,7 @@ type heldFile struct {
 	lost     bool
 }
 
-// A piece was put away before its commit.
+// A piece is a blob that is stored ahead of its commit.
 type piece struct {
 	session *writer.Session
 	done    bool
@@ -39,7 +39,7 @@ func (fe *frontEnd) heldInos() []cluster.Ino {
 	return inos
 }
 
-// hold keeps p (vfs: writeBuffer.write).
+// hold buffers p (vfs: writeBuffer.write).
 func (fe *frontEnd) hold(s *writer.Session, ino cluster.Ino, off uint64, p []byte) error {
 	h := fe.held[ino]
 	if h == nil {
@@ -58,7 +58,7 @@ func (fe *frontEnd) hold(s *writer.Session, ino cluster.Ino, off uint64, p []byt
 	return nil
 }
 
-// abandon drops all that no flush has taken up.
+// abandon drops the dirty data that is not being flushed.
 func (fe *frontEnd) abandon(h *heldFile) {
 	if !h.active.Empty() {
 		h.lost = true
@@ -68,7 +68,7 @@ func (fe *frontEnd) abandon(h *heldFile) {
 	h.pieces = nil
 }
 
-// stream puts away full blobs around off, in the background.
+// stream stores the full blobs around off in the background.
 func (fe *frontEnd) stream(h *heldFile, off uint64) {
 	for {
 		lo, hi := h.active.Around(off)
@@ -85,7 +85,7 @@ func (fe *frontEnd) stream(h *heldFile, off uint64) {
 	}
 }
 
-// finishPieces makes the ids of pieces final that no command will name.
+// finishPieces finalizes the ids of pieces that no command will refer to.
 func (fe *frontEnd) finishPieces(pieces []*piece) {
 	for _, p := range pieces {
 		fe.w.spawn(fe.n.proc, func(t *task) {
@@ -99,7 +99,7 @@ func (fe *frontEnd) finishPieces(pieces []*piece) {
 	}
 }
 
-// flush commits what is held of a file (vfs: writeBuffer.flushFile).
+// flush commits a file's dirty data (vfs: writeBuffer.flushFile).
 func (fe *frontEnd) flush(t *task, ino cluster.Ino) error {
 	h := fe.held[ino]
 	if h == nil {
@@ -119,13 +119,13 @@ func (fe *frontEnd) flush(t *task, ino cluster.Ino) error {
 	h.flushing, h.active, h.pieces = data, &dirty.Map{}, nil
 	err := fe.commit(t, s, ino, data, pieces)
 	if err != nil && !errors.Is(err, cluster.ESTALE) && !s.Fenced() {
-		// Nothing is lost: it is tried again later.
+		// Keep the data, so that a later flush can retry.
 		h.flushing.Cover(h.active)
 		h.active, h.flushing = h.flushing, nil
 		for i := range h.active.Runs() {
 			r := &h.active.Runs()[i]
 			if p, _ := r.Piece.(*piece); p != nil && !slices.Contains(h.pieces, p) {
-				r.Piece = nil // put again
+				r.Piece = nil // it must be stored again
 			}
 		}
 		return cluster.EAGAIN
@@ -144,7 +144,7 @@ func (fe *frontEnd) flush(t *task, ino cluster.Ino) error {
 	return err
 }
 
-// A unit is a run of a batch as it is committed.
+// A unit is a part of a batch that is committed as one blob or one inline extent.
 type unit struct {
 	runs   []dirty.Run
 	n      int

@@ -12,15 +12,14 @@ import (
 	"github.com/hawserfs/hawser/vfs/adapter"
 )
 
-// Paces of a node's duties.
+// Delays of a node's background jobs.
 const (
 	fenceAfter   = 1500 * time.Millisecond
 	garbageDelay = 2 * time.Second
 )
 
-// keep starts what a node does beside serving clients. What the leader does is
-// done by any node that leads, or thinks so, when it looks, and goes on to the
-// end of the step when another one leads meanwhile.
+// keep starts a node's background jobs. A step of a leader's job runs on any node that believes
+// that it is the leader, and runs to its end even if the leadership changes meanwhile.
 func (n *node) keep() {
 	w := n.w
 	every := func(lo, hi time.Duration, fn func(t *task)) {
@@ -33,7 +32,7 @@ func (n *node) keep() {
 	}
 	leads := func(fn func(t *task)) func(t *task) {
 		return func(t *task) {
-			if w.group.leader == n || !w.calm && w.oneIn(6) { // it may not know that it does not lead any more
+			if w.group.leader == n || !w.calm && w.oneIn(6) { // a deposed leader may not know it yet
 				fn(t)
 			}
 		}
@@ -63,7 +62,7 @@ func (n *node) keep() {
 		w.count.collected = max(w.count.collected, c.Counters().Garbage)
 	}))
 	turn := 0
-	// The collector's steps are one at a time; orphans has one of its own.
+	// A collector runs one step at a time, so the orphan scan has its own.
 	o := collect.New(collect.Config{Group: theGroup, Volume: n.collected(), Stores: reached{n}, Delay: garbageDelay, Batch: 24})
 	every(50*time.Millisecond, 500*time.Millisecond, leads(func(*task) {
 		s := w.stores[turn%len(w.stores)]
@@ -74,14 +73,14 @@ func (n *node) keep() {
 	}))
 }
 
-// flushOld commits what has been held for long.
+// flushOld commits all dirty data. It stands in for the periodic flush.
 func (fe *frontEnd) flushOld(t *task) {
 	for _, ino := range fe.heldInos() {
-		_ = fe.flush(t, ino) // the client asks for it again
+		_ = fe.flush(t, ino) // the client's commit retries it
 	}
 }
 
-// releaseUnlinked says which unlinked files nobody has open here.
+// releaseUnlinked releases the unlinked files that are not open on this node.
 func (fe *frontEnd) releaseUnlinked(t *task) {
 	s := fe.writer.Current()
 	if s == nil {
@@ -99,8 +98,8 @@ func (fe *frontEnd) releaseUnlinked(t *task) {
 	}
 }
 
-// reap frees unlinked files that nobody holds, as if what fenced writers hold
-// had been kept for its time: their clients have nothing open.
+// reap frees unlinked files that no writer holds. It acts as if the hold time of fenced writers
+// had passed, because their clients have nothing open.
 func (fe *frontEnd) reap(*task) {
 	w, later := fe.w, fe.w.time()+2*volume.HoldTime
 	if fe.n.replica.view.Reapable(later) {
@@ -110,7 +109,7 @@ func (fe *frontEnd) reap(*task) {
 	}
 }
 
-// fencer fences the writers of nodes that are gone for long.
+// fencer fences the writers of nodes that have been unreachable for fenceAfter.
 func (n *node) fencer(t *task) {
 	w := n.w
 	for _, o := range w.nodes {
@@ -139,7 +138,7 @@ func (n *node) fencer(t *task) {
 	}
 }
 
-// fence fences a writer, whatever it takes.
+// fence fences a writer, retrying until it succeeds.
 func (w *World) fence(t *task, n *node, id cluster.WriterID) {
 	b := &fsm.FenceWriter{Writer: id}
 	w.body = b
@@ -148,8 +147,8 @@ func (w *World) fence(t *task, n *node, id cluster.WriterID) {
 	}
 }
 
-// keepSets changes replica sets: it moves members away from lost stores, and
-// now and then from others, and makes sets read-only and writable again.
+// keepSets changes replica sets. It replaces members on lost stores, and occasionally others,
+// and makes sets read-only and writable again.
 func (fe *frontEnd) keepSets(t *task) {
 	w, r := fe.w, fe.n.replica
 	sets := r.view.ReplicaSets()
@@ -167,7 +166,7 @@ func (fe *frontEnd) keepSets(t *task) {
 		return
 	}
 	if !set.Code.IsZero() {
-		// Members of coded sets stay what they are: it is read-only for a while.
+		// A coded set keeps its members, and only becomes read-only for a while.
 		if set.State == volume.Writable {
 			set.State = volume.ReadOnly
 		} else {
@@ -187,10 +186,10 @@ func (fe *frontEnd) keepSets(t *task) {
 		bad = w.rng.IntN(len(set.Members))
 	}
 	if bad >= 0 && !fe.move(t, &set, bad) {
-		return // read-only until it works
+		return // the set stays read-only until a move succeeds
 	}
 	if !w.calm && w.oneIn(6) {
-		t.sleep(w.between(100*time.Millisecond, 4*time.Second)) // others may lead meanwhile
+		t.sleep(w.between(100*time.Millisecond, 4*time.Second)) // the leader may change meanwhile
 	}
 	set.State = volume.Writable
 	fe.putSet(t, set)
@@ -237,7 +236,7 @@ func (fe *frontEnd) move(t *task, set *volume.ReplicaSet, bad int) bool {
 		}
 		if p == nil {
 			if _, used := r.view.Blob(id); !used {
-				continue // it went meanwhile
+				continue // it was freed meanwhile
 			}
 			return false
 		}
@@ -283,7 +282,7 @@ func (v collected) Collected(_ context.Context, set cluster.ReplicaSetID, blobs 
 	return err
 }
 
-// reached is the stores as the collector reaches them.
+// reached gives the collector access to the stores over the simulated network.
 type reached struct{ n *node }
 
 func (r reached) All() (ids []cluster.StoreID) {

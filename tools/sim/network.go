@@ -6,16 +6,16 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// A node is a machine: a replica of the volume's state machine, a front-end and
-// stores. All of it dies when it does, and what is on its disks stays.
+// A node is a machine with a replica of the volume's state machine, a front-end and stores. A
+// crash stops all of them, and only the data on its disks survives.
 type node struct {
 	w       *World
 	id      cluster.NodeID
 	n       int // from 0
 	up      bool
-	cut     bool // from the other nodes; clients reach it
+	cut     bool // cut off from the other nodes, but not from clients
 	since   time.Duration
-	fenced  bool // since it is down: its clients may go elsewhere
+	fenced  bool // fenced after it went down, so its clients may fail over
 	proc    *proc
 	replica *replica
 	fe      *frontEnd
@@ -25,8 +25,8 @@ type node struct {
 // linked reports whether a and b reach each other now.
 func linked(a, b *node) bool { return a.up && b.up && (a == b || !a.cut && !b.cut) }
 
-// send carries a message that fn receives at b. It may be lost, late or come
-// twice; it finds b's present incarnation, whichever sent for.
+// send delivers a message to b by calling fn. The message may be lost, delayed or duplicated. It
+// reaches b's current incarnation, even if it was meant for an earlier one.
 func (w *World) send(a, b *node, fn func()) {
 	if a == b {
 		w.after(w.between(time.Microsecond, 20*time.Microsecond), func() {
@@ -36,7 +36,7 @@ func (w *World) send(a, b *node, fn func()) {
 		})
 		return
 	}
-	if !linked(a, b) && !w.oneIn(8) { // else it is under way already
+	if !linked(a, b) && !w.oneIn(8) { // otherwise it was already in flight when the link broke
 		return
 	}
 	times := 1
@@ -61,8 +61,8 @@ func (w *World) send(a, b *node, fn func()) {
 	}
 }
 
-// call sends a request from the current task's node to b, where handle answers
-// it, and waits for the answer at most limit.
+// call sends a request from a to b, where handle answers it, and waits up to limit for the
+// reply.
 func call[T any](t *task, a, b *node, limit time.Duration, handle func(reply func(T))) (T, bool) {
 	f := &future[T]{task: t}
 	request(t.w, a, b, handle, f.resolve)
@@ -70,8 +70,8 @@ func call[T any](t *task, a, b *node, limit time.Duration, handle func(reply fun
 	return f.val, ok
 }
 
-// request is call without waiting: done has the answer, if it comes; more than
-// once if the request does.
+// request is like call, but does not wait. done receives the reply if one arrives, and more than
+// once if a message is duplicated.
 func request[T any](w *World, a, b *node, handle func(reply func(T)), done func(T)) {
 	p := a.proc
 	w.send(a, b, func() {

@@ -12,8 +12,8 @@ import (
 	"github.com/hawserfs/hawser/vfs/packing"
 )
 
-// packer returns a step that packs, as whoever leads the group does it, and
-// forgets now and then what it knew.
+// packer returns a step of the leader's packing job. It occasionally discards the packer's
+// state.
 func (n *node) packer() func(t *task) {
 	fresh := func() *pack.Packer {
 		return pack.New(pack.Config{
@@ -26,12 +26,13 @@ func (n *node) packer() func(t *task) {
 			p = fresh()
 		}
 		now := time.Unix(0, int64(n.w.time())).Add(time.Second)
-		_ = p.Pack(context.Background(), now) // it is tried again
+		_ = p.Pack(context.Background(), now) // the next step retries
 		_ = p.Compact(context.Background(), now)
 	}
 }
 
-// packedView has every file marked and large enough: here they are small.
+// packedView presents every file as marked and large enough to pack, because simulated files are
+// small.
 type packedView struct {
 	packing.View
 	w *World
@@ -40,9 +41,9 @@ type packedView struct {
 // Marks implements pack.Volume.
 func (v packedView) Marks(from cluster.Ino, n int) (marks []pack.Mark) {
 	if v.w.calm {
-		return nil // else they would be looked at for ever: a mark goes with the look
+		return nil // these marks are never cleared, so packing would never end
 	}
-	const gap = 50 // inodes in a row that are gone
+	const gap = 50 // consecutive missing inodes that end the scan
 	for ino, gone := max(from, cluster.RootIno+1), 0; len(marks) < n && gone < gap; ino++ {
 		if _, ok := v.View.File(ino); ok {
 			marks, gone = append(marks, pack.Mark{Ino: ino}), 0
@@ -60,7 +61,7 @@ func (v packedView) File(ino cluster.Ino) (pack.File, bool) {
 	return f, ok && v.w.rules.files[ino] != nil // the model does not follow moves in restored files
 }
 
-// packMover is a node's front-end as the packer has it.
+// packMover adapts a node's front-end to pack.Mover.
 type packMover struct{ n *node }
 
 // Read implements pack.Mover.
@@ -83,7 +84,7 @@ func (m packMover) Read(_ context.Context, id cluster.BlobID, off uint32, dst []
 func (m packMover) Put(_ context.Context, _ pack.Class, data []byte) (pack.Placed, error) {
 	t := m.n.w.cur
 	if !m.n.w.calm {
-		t.sleep(m.n.w.between(0, 300*time.Millisecond)) // the pace
+		t.sleep(m.n.w.between(0, 300*time.Millisecond)) // stands in for the rate limit
 	}
 	p, err := m.n.fe.put(t, m.n.fe.session(t), append([]byte(nil), data...))
 	if err != nil {
@@ -110,7 +111,7 @@ func (m packMover) Relocate(_ context.Context, blobs []pack.Placed, moves []pack
 	return packing.Did(body, len(moves))
 }
 
-// relocate: bytes move, and nothing that a reader sees changes.
+// relocate checks that moving bytes changes nothing that a reader sees.
 func (r *rules) relocate(e *logEntry, c *volume.Relocate, w *writerBook, body []byte) {
 	res, err := volume.DecodeRelocateResult(body)
 	if err != nil {

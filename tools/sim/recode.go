@@ -16,12 +16,12 @@ import (
 	"github.com/hawserfs/hawser/vfs/writer"
 )
 
-// recoder gives blobs another form, as whoever leads the group does it: any
-// blob, whether it is cold or not.
+// recoder is a step of the leader's recoding job. It converts a random blob, whether or not it
+// is cold.
 func (n *node) recoder(t *task) {
 	w, v := n.w, recoded{n}
 	if w.calm {
-		return // else there would be garbage for ever
+		return // otherwise it would create garbage forever
 	}
 	view := n.replica.view
 	var ids []cluster.BlobID
@@ -50,7 +50,7 @@ func (n *node) recoder(t *task) {
 	}
 }
 
-// recoded is the volume, its stores and its writer as recode has them.
+// recoded adapts the volume, its stores and its writer to package recode.
 type recoded struct{ n *node }
 
 // ToCode implements recode.Volume. The list is not used here.
@@ -87,7 +87,8 @@ func (v recoded) Get(_ context.Context, _ cluster.GroupID, id cluster.BlobID, me
 	return v.read(p, err)
 }
 
-// read is what was read, or damaged on its way where no checksum shows it.
+// read returns the data that was read. With BreakRecode it sometimes corrupts the data where no
+// transport checksum detects it.
 func (v recoded) read(p []byte, err error) (*blob.Buf, error) {
 	if err != nil {
 		return nil, err
@@ -130,8 +131,8 @@ func (v recoded) PutCoded(_ context.Context, _ cluster.GroupID, code cluster.Cod
 	return placement.Placed{Blob: p.id, Set: p.set, Epoch: p.epoch, Len: uint32(len(p.data)), CRC: checksum.Sum(p.data)}, given, nil
 }
 
-// recode: a blob has another form, which is its bytes, whole on all members of a
-// set at its present epoch.
+// recode checks that a blob's new form has the same bytes, and is intact on all members of a set
+// at its current epoch.
 func (r *rules) recode(e *logEntry, c *volume.Recode, w *writerBook) {
 	b := r.blobs[c.Blob]
 	if c.To.ID == 0 {

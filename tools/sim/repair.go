@@ -14,10 +14,10 @@ import (
 	"github.com/hawserfs/hawser/vfs/adapter"
 )
 
-// maxCopies is how many copies all data is to have.
+// maxCopies is the number of copies that all data should have.
 const maxCopies = 3
 
-// awayFor is how long a node may be away before its copies are made anew.
+// awayFor is how long a node may be unreachable before its data is re-replicated.
 const awayFor = 1200 * time.Millisecond
 
 // repaired runs the server's adapter on a simulated replica.
@@ -38,7 +38,7 @@ func (v repaired) PutSet(_ context.Context, s repair.Set) (repair.Set, error) {
 	return s, nil
 }
 
-// filled is the stores as repair reaches them, from a node.
+// filled gives repair access to the stores over the simulated network.
 type filled struct{ n *node }
 
 func (f filled) List(ctx context.Context, id cluster.StoreID, after cluster.BlobKey, n int) ([]repair.Copy, error) {
@@ -50,7 +50,7 @@ func (f filled) List(ctx context.Context, id cluster.StoreID, after cluster.Blob
 	return copies, err
 }
 
-// Pull sends the store's node a request; that fetches the blob from the others.
+// Pull asks the store's node to fetch the blob from the other stores.
 func (f filled) Pull(_ context.Context, to cluster.StoreID, b repair.Blob, set repair.Set, from []cluster.StoreID) (bool, error) {
 	w, s := f.n.w, f.n.w.store(to)
 	if s.broken(BreakFill, keyOf(b.ID)) {
@@ -80,7 +80,7 @@ func (f filled) PullShard(_ context.Context, to cluster.StoreID, b repair.Blob, 
 	return err == nil, err
 }
 
-// pull is the arrival of a PULL: what datastore/blob does.
+// pull handles a PULL request as datastore/blob does.
 func (s *store) pull(t *task, b repair.Blob, meta segment.Meta, from []cluster.StoreID, reply func(error)) {
 	w := s.w
 	if s.lost {
@@ -120,8 +120,8 @@ func (s *store) pull(t *task, b repair.Blob, meta segment.Meta, from []cluster.S
 	}
 }
 
-// renew has what was pulled put in the place of what is there, unless another pull
-// was faster: then that is put again, which changes nothing.
+// renew replaces the existing copy with the pulled data. If another pull was faster, it puts
+// that copy again, which changes nothing.
 func (s *store) renew(k cluster.BlobKey, meta segment.Meta, p []byte, put func(p []byte)) {
 	if now, err := s.disk.get(k); err == nil {
 		if s.newEnough(k, meta) && !s.broken(BreakTwice, k) {
@@ -142,7 +142,7 @@ func (s *store) newEnough(k cluster.BlobKey, meta segment.Meta) bool {
 	return at == meta || at.Set == meta.Set && at.Epoch > meta.Epoch && !s.broken(BreakLate, k)
 }
 
-// seen is the stores as a node sees them.
+// seen returns the state of the stores as n sees it.
 func (n *node) seen() (stores []repair.Store) {
 	w := n.w
 	for _, s := range w.stores {
@@ -155,7 +155,7 @@ func (n *node) seen() (stores []repair.Store) {
 	return stores
 }
 
-// repairer is what a leader does for the sets, one move at a time.
+// repairer is a step of the leader's repair job. It makes at most one move.
 func (n *node) repairer(*task) {
 	w, v := n.w, repaired{n.view, n}
 	if v.Sync(context.Background()) != nil {
@@ -166,7 +166,8 @@ func (n *node) repairer(*task) {
 		in.Codes = []cluster.Code{w.code}
 	}
 	plan := repair.NewPlan(&in)
-	// Here a front-end takes any set: none may have less than the clients count on.
+	// A simulated front-end uses any set, so no set may have fewer copies than the clients rely
+	// on.
 	plan.Put = slices.DeleteFunc(plan.Put, func(s repair.Set) bool { return s.Code.IsZero() && (s.Copies < maxCopies || len(s.Members) < 2) })
 	for _, s := range plan.Put {
 		if _, err := v.PutSet(context.Background(), s); err != nil {
@@ -192,7 +193,7 @@ func (n *node) repairer(*task) {
 	}
 }
 
-// drainer empties a store for a while, now and then.
+// drainer occasionally starts or stops draining a store.
 func (w *World) drainer(t *task) {
 	for !w.resting {
 		t.sleep(w.between(500*time.Millisecond, 4*time.Second))
@@ -201,8 +202,8 @@ func (w *World) drainer(t *task) {
 	}
 }
 
-// whole reports whether every set with blobs has members that live, as many as
-// there can be, and is writable, and no store has copies that it is not to have.
+// whole reports whether every set with blobs is writable and has its full number of live
+// members, and no store has a copy that does not belong there.
 func (w *World) whole() bool {
 	l := w.group.leader
 	if l == nil || l.replica.applied != w.group.last() {
@@ -235,7 +236,8 @@ func (w *World) whole() bool {
 	return true
 }
 
-// copies returns what the store has above after, durably, as a store's index does.
+// copies lists up to n of the store's copies with keys above after. With Config.Repair it lists
+// only durable ones, as a store's index does.
 func (s *store) copies(after cluster.BlobKey, n int) (list []collect.Copy) {
 	for _, k := range s.disk.list(after, n) {
 		if s.w.cfg.Repair && !s.disk.durable(k) {
@@ -279,8 +281,7 @@ func (r reached) DeleteMoved(_ context.Context, id cluster.StoreID, _ cluster.Gr
 	return err
 }
 
-// dropMoved is the arrival of a DELETE of copies that are needed no more where
-// they are.
+// dropMoved handles a DELETE request for copies that have moved to other stores.
 func (s *store) dropMoved(copies []collect.Copy, reply func(error)) {
 	if s.lost {
 		reply(cluster.EDISK)

@@ -13,8 +13,8 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
-// A replica is a node's state machine: the real one, on a file system that
-// forgets what was not synced.
+// A replica is a node's state machine. It is the real one, on a file system that loses unsynced
+// data in a crash.
 type replica struct {
 	w       *World
 	n       *node
@@ -25,7 +25,7 @@ type replica struct {
 	first   uint64 // index of the first log entry that this node still has
 	flushed uint64
 	planned bool
-	slow    time.Duration // until when it is slow
+	slow    time.Duration // the replica is slow until this time
 	answers map[uint64]func(outcome)
 	waiting []waiter
 	entries []cluster.Entry
@@ -41,7 +41,7 @@ func (w *World) newReplica(n *node) *replica {
 	return &replica{w: w, n: n, fs: vfs.NewCrashableMem(), first: 1}
 }
 
-// start opens the state machine as it is on the disk.
+// start opens the state machine from the disk.
 func (r *replica) start() {
 	m, err := fsm.Open(fsm.Options{Dir: stateDir, FS: r.fs, Core: volume.New(), CacheBytes: cacheSize, MemTableBytes: memTable})
 	if err != nil {
@@ -78,14 +78,14 @@ func (r *replica) close() {
 	}
 }
 
-// plan makes the replica apply what is committed, soon or late.
+// plan schedules the application of committed entries after a random delay.
 func (r *replica) plan() {
 	g := r.w.group
 	if r.planned || r.m == nil || r.applied >= g.last() {
 		return
 	}
 	if !r.n.up || g.leader == nil || !linked(r.n, g.leader) {
-		return // check plans it
+		return // group.check schedules it later
 	}
 	d := r.w.between(20*time.Microsecond, 200*time.Microsecond)
 	if r.n != g.leader {
@@ -141,7 +141,7 @@ func (r *replica) apply() {
 	r.advanced()
 }
 
-// advanced wakes those who wait for what is applied now.
+// advanced wakes the tasks whose index has been applied.
 func (r *replica) advanced() {
 	later := r.waiting[:0]
 	for _, x := range r.waiting {
@@ -168,7 +168,7 @@ func (r *replica) waitApplied(t *task, index uint64) {
 	}
 }
 
-// snapshot cuts the log behind what is durable.
+// snapshot flushes the state and truncates the log up to the flushed index at most.
 func (r *replica) snapshot() {
 	if r.w.broken(BreakLogCut) {
 		r.first = r.applied + 1
@@ -182,7 +182,7 @@ func (r *replica) snapshot() {
 	r.first = max(r.first, index+1-min(index, uint64(r.w.rng.IntN(40))))
 }
 
-// install replaces the state by that of another replica, as files.
+// install replaces the state with a copy of another replica's files.
 func (r *replica) install(from *replica) {
 	r.w.count.installs++
 	dir := fmt.Sprintf("copy-%d", r.w.count.installs)

@@ -8,7 +8,8 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
-// rest lets the world come to rest and holds all of it against the books.
+// rest stops the faults and the clients, waits for the background jobs to finish, and compares
+// the result with the model.
 func (w *World) rest() {
 	w.notef("rest")
 	w.calm, w.resting = true, true
@@ -20,8 +21,8 @@ func (w *World) rest() {
 	w.until("the clients are done", func() bool { return w.clientsDone == len(w.clients) })
 	w.until("all is applied", w.level)
 
-	// All writers are fenced: then every blob's fate is known, and what nothing
-	// refers to goes.
+	// Fence all writers. No further blob can then be committed, so all unreferenced ones are
+	// collected.
 	fenced := false
 	n := w.group.leader
 	w.spawn(w.outside, func(t *task) {
@@ -48,7 +49,7 @@ func (w *World) rest() {
 	w.verify()
 }
 
-// until lets the world go on until cond holds, which is looked at now and then.
+// until runs the simulation until cond holds. It evaluates cond every 64 steps.
 func (w *World) until(what string, cond func() bool) {
 	limit := w.now + 10*time.Minute
 	for i := 0; ; i++ {
@@ -74,8 +75,8 @@ func (w *World) level() bool {
 	return true
 }
 
-// collectedAll reports whether no delete queue and no store has anything that
-// nothing refers to.
+// collectedAll reports whether the delete queues are empty and no store has an unreferenced
+// blob.
 func (w *World) collectedAll() bool {
 	l := w.group.leader
 	if l == nil || l.replica.applied != w.group.last() {
@@ -105,8 +106,8 @@ func (w *World) collectedAll() bool {
 	return true
 }
 
-// checkStates: replicas that have applied the same are equal, and their state
-// is sound.
+// checkStates checks that replicas at the same index are equal and that their state is
+// consistent.
 func (w *World) checkStates() {
 	hashes := map[uint64]*node{}
 	for _, n := range w.nodes {
@@ -124,8 +125,8 @@ func (w *World) checkStates() {
 	}
 }
 
-// verify: the replicas are equal and right, and every byte of every file is
-// readable from every member that survives.
+// verify checks that the replicas are equal and correct, and that every byte of every file is
+// readable from every surviving member.
 func (w *World) verify() {
 	w.checkStates()
 	view := w.nodes[0].replica.view
@@ -177,7 +178,7 @@ func (w *World) verifyFile(view volume.View, ino cluster.Ino, want []byte) {
 	}
 }
 
-// fromMember reads a piece from one member.
+// fromMember checks one member's copy of an extent.
 func (w *World) fromMember(ino cluster.Ino, x found, m cluster.StoreID, want []byte) {
 	p, err := w.store(m).disk.get(keyOf(x.stored))
 	if err != nil {

@@ -11,21 +11,21 @@ import (
 	"github.com/hawserfs/hawser/datastore/checksum"
 )
 
-// rules watches over the world. It keeps books of its own, in the simplest
-// form: who is fenced, what was executed, and each file byte by byte.
+// rules checks the rules of the design. It keeps a simple model of its own, which records the
+// fenced writers, the executed commands and every byte of each file.
 type rules struct {
 	w       *World
-	front   uint64 // index that the books are at
-	acked   uint64 // index of the newest command that a client was told of
+	front   uint64 // last index applied to the model
+	acked   uint64 // index of the newest command acknowledged to a client
 	writers map[cluster.WriterID]*writerBook
 	blobs   map[cluster.BlobID]*blobBook
-	order   []cluster.BlobID // that were committed and may be alive, in that order
+	order   []cluster.BlobID // committed blobs that may still be live, in commit order
 	files   map[cluster.Ino]*fileBook
-	inos    []cluster.Ino // of files, in order
+	inos    []cluster.Ino // the keys of files, in creation order
 	sets    map[cluster.ReplicaSetID]volume.ReplicaSet
-	done    map[uint64]uint64 // operation to the index of its command
+	done    map[uint64]uint64 // maps an operation to the index of its command
 	shards  map[cluster.BlobKey][]byte
-	forms   map[cluster.BlobID]cluster.BlobID // what is stored under an id of its own to the blob
+	forms   map[cluster.BlobID]cluster.BlobID // maps the id of a recoded form to its blob
 }
 
 type writerBook struct {
@@ -42,15 +42,15 @@ type laneBook struct {
 
 type blobBook struct {
 	data      []byte
-	stored    cluster.BlobID // as stores know it, once it was recoded
+	stored    cluster.BlobID // the id under which the stores keep it, once it is recoded
 	set       cluster.ReplicaSetID
 	committed bool
-	refs      int // bytes of files with a name that are its
+	refs      int // bytes of linked files that refer to the blob
 }
 
 // A cell is a byte of a file.
 type cell struct {
-	blob cluster.BlobID // 0: a hole, or inline
+	blob cluster.BlobID // 0 for a hole or inline data
 	b    byte
 }
 
@@ -73,15 +73,15 @@ func newRules(w *World) *rules {
 	}
 }
 
-// missf tells of a rule that was not kept. Where only outcomes count, what comes
-// of it must show by itself.
+// missf reports a violated rule. With Config.Outcomes it does nothing, so that only the
+// consequences of the violation can fail the run.
 func (r *rules) missf(format string, args ...any) {
 	if !r.w.cfg.Outcomes {
 		r.w.failf(format, args...)
 	}
 }
 
-// put: a blob id is written with one content, once, wherever it is put.
+// put checks that a blob id has the same content wherever it is stored.
 func (r *rules) put(id cluster.BlobID, data []byte) {
 	b := r.blobs[id]
 	if b == nil {
@@ -99,7 +99,7 @@ func (r *rules) final(id cluster.BlobID) bool {
 	return w != nil && (w.fenced || id.Counter() < w.low)
 }
 
-// dropped: a copy is deleted only if nothing refers to it and nothing ever will.
+// dropped checks that a copy is deleted only if nothing refers to it and nothing ever will.
 func (r *rules) dropped(s *store, id cluster.BlobID) {
 	if !r.final(id) {
 		r.missf("store %d deletes blob %v, which its writer may still commit", s.id, id)
@@ -120,7 +120,8 @@ func (r *rules) dropped(s *store, id cluster.BlobID) {
 	}
 }
 
-// applied is the first execution of an entry, after its batch.
+// applied updates the model when an entry is first applied, after the replica has applied its
+// whole batch.
 func (r *rules) applied(at *replica, e *logEntry) {
 	r.front = e.Index
 	body, err := fsm.SplitResult(e.result)
@@ -180,7 +181,7 @@ func (r *rules) applied(at *replica, e *logEntry) {
 	w.low = max(w.low, env.LowWater)
 }
 
-// effect keeps the books of a command that was executed.
+// effect applies an executed command to the model.
 func (r *rules) effect(at *replica, e *logEntry, w *writerBook, body []byte, err error) {
 	if err != nil {
 		if err == cluster.ERETRY {
@@ -240,7 +241,7 @@ func (r *rules) effect(at *replica, e *logEntry, w *writerBook, body []byte, err
 	}
 }
 
-// commit: all that makes data visible.
+// commit checks a command that makes data visible, and applies it to the model.
 func (r *rules) commit(e *logEntry, c *volume.CommitExtents, w *writerBook) {
 	op := uint64(c.Mtime)
 	if at, ok := r.done[op]; ok {
@@ -269,7 +270,7 @@ func (r *rules) commit(e *logEntry, c *volume.CommitExtents, w *writerBook) {
 	})
 }
 
-// commitBlob: a blob becomes visible once, of its writer, and where it is durable.
+// commitBlob checks that a blob is committed once, by its writer, and only where it is durable.
 func (r *rules) commitBlob(e *logEntry, n *volume.NewBlob, w *writerBook) {
 	b := r.blobs[n.ID]
 	switch {
@@ -286,8 +287,8 @@ func (r *rules) commitBlob(e *logEntry, n *volume.NewBlob, w *writerBook) {
 	r.order = append(r.order, n.ID)
 }
 
-// checkNew: what is put becomes visible while its writer may commit it, and where
-// it is durable.
+// checkNew checks that a new blob is committed while its writer may still do so, and is durable
+// on its set.
 func (r *rules) checkNew(e *logEntry, n *volume.NewBlob, w *writerBook) {
 	switch {
 	case n.ID.Writer() != e.env.Writer:
@@ -306,7 +307,7 @@ func (r *rules) checkNew(e *logEntry, n *volume.NewBlob, w *writerBook) {
 	}
 }
 
-// book returns the blob that stores know by an id; nil: none is committed.
+// book returns the committed blob that the stores keep under id, or nil.
 func (r *rules) book(id cluster.BlobID) *blobBook {
 	own := id
 	if of, ok := r.forms[id]; ok {
@@ -318,7 +319,7 @@ func (r *rules) book(id cluster.BlobID) *blobBook {
 	return nil
 }
 
-// storedAs is the id that stores know the blob by.
+// storedAs returns the id under which the stores keep the blob.
 func (b *blobBook) storedAs(id cluster.BlobID) cluster.BlobID {
 	if b.stored != 0 {
 		return b.stored
@@ -394,7 +395,7 @@ func (r *rules) resize(f *fileBook, size uint64) {
 	f.cells = append(f.cells, make([]cell, size-n)...)
 }
 
-// forget takes a file's references off: its name is gone.
+// forget drops the blob references of a file that was unlinked.
 func (r *rules) forget(f *fileBook) {
 	if f.unlinked {
 		return
@@ -415,7 +416,7 @@ func (f *fileBook) at(index uint64) ([]byte, bool) {
 	return f.versions[i-1].data, true
 }
 
-// told: a client hears of an operation only once it is in the log.
+// told checks that an operation is acknowledged only after it is in the log.
 func (r *rules) told(op uint64) {
 	index, ok := r.done[op]
 	if !ok {
@@ -424,13 +425,14 @@ func (r *rules) told(op uint64) {
 	r.acked = max(r.acked, index)
 }
 
-// everyCopy: what files refer to is durable on every member that lives.
+// everyCopy checks that referenced blobs are durable on every surviving member. A nonzero only
+// limits the check to that set.
 func (r *rules) everyCopy(only cluster.ReplicaSetID) {
 	live := r.order[:0]
 	for _, id := range r.order {
 		b := r.blobs[id]
 		if b.refs == 0 && only == 0 && r.final(id) {
-			continue // nothing refers to it any more, and it cannot come again
+			continue // it is unreferenced and cannot be committed again
 		}
 		live = append(live, id)
 		if b.refs == 0 || only != 0 && b.set != only {

@@ -14,12 +14,11 @@ import (
 	"github.com/hawserfs/hawser/vfs/adapter"
 )
 
-// A hurtDisk is a disk some of whose copies are damaged, or gone without anybody
-// having deleted them.
+// A hurtDisk is a disk on which some copies are corrupt, or have vanished without being deleted.
 type hurtDisk struct {
 	disk
-	hurt    map[cluster.BlobKey]bool // false: damaged; true: gone
-	healing []cluster.BlobKey        // with the next sync
+	hurt    map[cluster.BlobKey]bool // false if corrupt, true if missing
+	healing []cluster.BlobKey        // repaired by the next sync
 }
 
 func newHurtDisk(d disk) *hurtDisk { return &hurtDisk{disk: d, hurt: map[cluster.BlobKey]bool{}} }
@@ -43,8 +42,8 @@ func (d *hurtDisk) list(after cluster.BlobKey, n int) (keys []cluster.BlobKey) {
 	return keys
 }
 
-// put heals a copy that is hurt: whoever puts it has it whole. It is durable with
-// the next sync, as a new one is.
+// put repairs a damaged copy, because the sender has the intact data. Like a new copy, it
+// becomes durable at the next sync.
 func (d *hurtDisk) put(k cluster.BlobKey, meta segment.Meta, data []byte) error {
 	if _, ok := d.hurt[k]; ok {
 		d.healing = append(d.healing, k)
@@ -72,8 +71,8 @@ func (d *hurtDisk) crash() {
 	d.disk.crash()
 }
 
-// hurt damages a copy, or takes it away, if so many others are good that the one
-// store that may be lost is not the last that has it.
+// hurt corrupts or removes a copy, provided that enough good ones remain to survive the store
+// losses that may still happen.
 func (w *World) hurt() {
 	s := w.stores[w.rng.IntN(len(w.stores))]
 	d := s.disk.(*hurtDisk)
@@ -102,8 +101,8 @@ func (w *World) hurt() {
 	w.notef("store %d: its copy of %v is hurt, gone %v", s.id, k, d.hurt[k])
 }
 
-// good is how many members of a set beside one have a blob of it, or their shard
-// of it, durably and whole.
+// good counts the members of a set, other than but, that have a durable and intact copy or shard
+// of a blob.
 func (w *World) good(set *volume.ReplicaSet, b cluster.BlobID, but *store) (n int) {
 	for i, m := range set.Members {
 		s, k := w.store(m), keyAt(set.Code, b, i)
@@ -120,7 +119,7 @@ func (w *World) good(set *volume.ReplicaSet, b cluster.BlobID, but *store) (n in
 	return n
 }
 
-// hurts goes on hurting copies.
+// hurts damages copies until the simulation winds down.
 func (w *World) hurts(t *task) {
 	for !w.resting {
 		t.sleep(w.between(10*time.Millisecond, 400*time.Millisecond))
@@ -155,7 +154,7 @@ func (n *node) scrub() {
 	}
 }
 
-// scrubbed is a store, and its node, as the scrub sees them.
+// scrubbed adapts a store and its node to package scrub.
 type scrubbed struct {
 	n *node
 	s *store
@@ -185,7 +184,7 @@ func (x scrubbed) Verify(_ context.Context, key cluster.BlobKey) (segment.Info, 
 func (x scrubbed) Replace(_ context.Context, key cluster.BlobKey, meta segment.Meta, _ checksum.Sums, data []byte) (bool, error) {
 	w, t := x.n.w, x.n.w.cur
 	if w.broken(BreakScrubOrder) {
-		// The damaged copy goes before the other one is there.
+		// Delete the damaged copy before its replacement is stored.
 		x.s.drop([]cluster.BlobKey{key}, func(error) {})
 	}
 	f := &future[error]{task: t}
@@ -247,7 +246,7 @@ func (x scrubbed) Fetch(_ context.Context, self cluster.StoreID, want scrub.Want
 			}
 			p, err := s.disk.get(want.Key)
 			if err == nil && !w.calm && w.oneIn(8) {
-				// Damaged where no checksum of the way shows it.
+				// Corrupt the data where no transport checksum detects it.
 				p = bytes.Clone(p)
 				p[len(p)/2] ^= 1
 			}
@@ -265,7 +264,7 @@ func (x scrubbed) Fetch(_ context.Context, self cluster.StoreID, want scrub.Want
 	return scrub.Fetched{}, err
 }
 
-// fetchShard makes a shard anew of those that others have.
+// fetchShard rebuilds a shard from the other shards.
 func (x scrubbed) fetchShard(want scrub.Want) (scrub.Fetched, error) {
 	c, crc, ok := adapter.ShardSource(x.n.view(), want)
 	if !ok {
@@ -275,7 +274,7 @@ func (x scrubbed) fetchShard(want scrub.Want) (scrub.Fetched, error) {
 	return scrub.Fetched{Data: p, Sums: checksum.Sums(nil).Append(p)}, err
 }
 
-// healedAll reports whether every copy that should be there is whole.
+// healedAll reports whether every required copy is intact.
 func (w *World) healedAll() bool {
 	l := w.group.leader
 	if l == nil || l.replica.applied != w.group.last() {

@@ -17,7 +17,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/segment"
 )
 
-// shards are those of a blob, in order.
+// shards encodes a blob and returns its shards in order.
 func (w *World) shards(code cluster.Code, data []byte) (shards [][]byte) {
 	c, err := erasure.Encode(code, [][]byte{data}, checksum.Sums(nil).Append(data))
 	if err != nil {
@@ -30,14 +30,14 @@ func (w *World) shards(code cluster.Code, data []byte) (shards [][]byte) {
 	return shards
 }
 
-// putShard is the arrival of a PUT of a shard.
+// putShard handles a PUT request for a shard.
 func (s *store) putShard(k cluster.BlobKey, meta segment.Meta, data []byte, reply func(error)) {
 	s.w.rules.putShard(k, data)
 	s.arrive(k, meta, data, reply)
 }
 
-// gathered is what a node has got of a blob's shards, by shard: what was asked
-// for before datastore/placement, which waits for nothing here, is told of it.
+// gathered holds the replies to a node's requests for a blob's shards, by shard number. They are
+// fetched before datastore/placement is called, so that it never has to wait.
 type gathered map[uint8]shardAnswer
 
 type shardAnswer struct {
@@ -90,14 +90,14 @@ func (gathered) CodedSets(cluster.GroupID, cluster.Code) []placement.SetInfo { r
 // Addr implements placement.Map.
 func (gathered) Addr(cluster.StoreID) (string, bool) { return "", true }
 
-// placement returns what reads and makes shards of what was gathered. It waits
-// for nothing, and has nothing to be late.
+// placement returns a Placement that reads and rebuilds from the gathered shards. It never
+// waits, so its timeouts never expire.
 func (g gathered) placement() *placement.Placement {
 	return placement.New(placement.Config{Map: g, Client: g, Hedge: time.Hour, Timeout: time.Hour, Rand: func(int) int { return 0 }})
 }
 
-// gather asks members for their shards, one after the other in some order, but
-// for one of them, until that are enough.
+// gather requests shards from the members in random order, skipping member but, until it has
+// enough.
 func (n *node) gather(t *task, c *placement.Coded, but, enough int) (g gathered) {
 	g = gathered{}
 	have := 0
@@ -132,7 +132,7 @@ func (n *node) shardOf(t *task, c *placement.Coded, i int) shardAnswer {
 	return a
 }
 
-// fetchCoded reads a piece of a coded blob.
+// fetchCoded reads an extent of a coded blob.
 func (fe *frontEnd) fetchCoded(t *task, x found) ([]byte, error) {
 	c := placement.Coded{Blob: x.stored, Len: x.size, Code: x.code, Members: x.members}
 	g, dst := fe.n.gather(t, &c, -1, int(c.Code.K)), make([]byte, x.n)
@@ -140,8 +140,8 @@ func (fe *frontEnd) fetchCoded(t *task, x found) ([]byte, error) {
 	return dst, err
 }
 
-// rebuild makes shard i+1 of a blob of others. One of those may be wrong in spite
-// of its checksums.
+// rebuild reconstructs shard i+1 of a blob from the others. One of those may be corrupt despite
+// its checksums.
 func (n *node) rebuild(t *task, c placement.Coded, crc uint32, i int) ([]byte, error) {
 	w := n.w
 	dst := make([]byte, c.Code.ShardLen(c.Len))
@@ -159,7 +159,7 @@ func (n *node) rebuild(t *task, c placement.Coded, crc uint32, i int) ([]byte, e
 	return dst, g.placement().Rebuild(context.Background(), theGroup, c, crc, i, dst)
 }
 
-// pullShard is the arrival of a PULL of a shard: what datastore/blob does.
+// pullShard handles a PULL request for a shard as datastore/blob does.
 func (s *store) pullShard(t *task, b repair.Blob, set repair.Set, shard uint8, from []cluster.StoreID, reply func(error)) {
 	if s.lost {
 		reply(cluster.EDISK)
@@ -178,11 +178,11 @@ func (s *store) pullShard(t *task, b repair.Blob, set repair.Set, shard uint8, f
 	s.renew(k, meta, p, func(p []byte) { s.putShard(k, meta, p, reply) })
 }
 
-// makeShard gets shard i+1 of a blob: as its member has it, or made of others
-// (placement.Shard, and what a node adds to it).
+// makeShard fetches shard i+1 of a blob from its member, or rebuilds it from the others. It
+// follows placement.Shard and the node's code around it.
 func (n *node) makeShard(t *task, c placement.Coded, crc uint32, i int) ([]byte, error) {
 	w := n.w
-	if id := c.Members[i]; id != 0 && linked(n, w.store(id).n) && (w.calm || !w.oneIn(2)) { // else it does not answer in time
+	if id := c.Members[i]; id != 0 && linked(n, w.store(id).n) && (w.calm || !w.oneIn(2)) { // otherwise the member times out
 		if a := n.shardOf(t, &c, i); a.err == nil && len(a.p) == int(c.Code.ShardLen(c.Len)) {
 			return a.p, nil
 		}
@@ -197,8 +197,8 @@ func (n *node) makeShard(t *task, c placement.Coded, crc uint32, i int) ([]byte,
 	return p, err
 }
 
-// fromShards reads a piece of a coded blob from what survives of its shards, each
-// of which is whole.
+// fromShards checks that each surviving shard of a coded blob is intact, and that they yield the
+// extent's data.
 func (w *World) fromShards(ino cluster.Ino, x found, want []byte) {
 	g := gathered{}
 	for i, m := range x.members {
@@ -224,7 +224,7 @@ func (w *World) fromShards(ino cluster.Ino, x found, want []byte) {
 	}
 }
 
-// putShard: a shard has one content, as a blob has.
+// putShard checks that a shard, like a blob, always has the same content.
 func (r *rules) putShard(k cluster.BlobKey, data []byte) {
 	old, ok := r.shards[k]
 	if ok && !bytes.Equal(old, data) {
@@ -235,7 +235,7 @@ func (r *rules) putShard(k cluster.BlobKey, data []byte) {
 	}
 }
 
-// sameShards: what is put to a set of a code is the shards of the blob.
+// sameShards checks that the data stored on a coded set is the blob's shards.
 func (r *rules) sameShards(e *logEntry, id cluster.BlobID, n *volume.NewBlob, data []byte) {
 	set := r.sets[n.Set]
 	if set.Code.IsZero() {

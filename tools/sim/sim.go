@@ -12,66 +12,66 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
-// A Break switches a rule of the design off, to show that it is missed.
+// A Break disables a rule of the design, to show that the simulator detects its absence.
 type Break uint32
 
 // The rules that can be switched off outside of the state machine.
 const (
-	BreakCopies    Break = 1 << iota // a commit does not wait for all members; with Code: to have their shards
-	BreakSync                        // a store answers before a copy is durable; with Code: a shard
+	BreakCopies    Break = 1 << iota // a commit does not wait for all members; with Code, this applies to shards
+	BreakSync                        // a store replies before a copy is durable; with Code, this applies to shards
 	BreakNewID                       // a blob id is used again
 	BreakSequence                    // a command whose outcome is unknown is sent under a new number
 	BreakAck                         // a write is acknowledged before its commit
-	BreakFence                       // a writer that is taken for fenced is not
-	BreakVerifier                    // the verifier does not tell of lost data
+	BreakFence                       // a writer is considered fenced without being fenced
+	BreakVerifier                    // the verifier does not reveal lost data
 	BreakCollect                     // orphans are deleted though their writer may still commit them
-	BreakLogCut                      // the log is cut beyond what is flushed
-	BreakReadIndex                   // strict reads take the local state as it is
+	BreakLogCut                      // the log is truncated beyond the flushed index
+	BreakReadIndex                   // strict reads use the local state without a read index
 	BreakWhole                       // a write is committed in parts
-	BreakFinish                      // blobs are said to be final before the outcome is known
+	BreakFinish                      // blobs are declared final before the outcome is known
 	BreakChoose                      // blobs are put to sets that are not writable
 	// Deprecated: BreakOrigin has no effect. The fault test of whole nodes repeats requests at other nodes.
 	BreakOrigin
-	BreakScrub       // copies that are damaged or missing are not made whole
-	BreakScrubVerify // what a scrub fetches is not held against its checksums
+	BreakScrub       // corrupt or missing copies are not repaired
+	BreakScrubVerify // a scrub does not verify the checksums of what it fetches
 	BreakScrubOrder  // a scrub deletes a damaged copy before there is another
-	BreakFill        // a new member is said to have what it has not
-	BreakMoved       // copies are deleted though they were put anew since they were listed
-	BreakLate        // a late pull puts a copy anew that was put at a later epoch
+	BreakFill        // a new member is reported to have blobs that it lacks
+	BreakMoved       // copies are deleted although they were stored again after being listed
+	BreakLate        // a late pull overwrites a copy from a later epoch
 	BreakTwice       // a pull replaces what another one has put meanwhile
-	BreakRecode      // what is recoded is damaged where no checksum of the way shows it
-	BreakGivenUp     // the id of shards that were given up is that of copies then
+	BreakRecode      // recoded data is corrupted where no transport checksum detects it
+	BreakGivenUp     // the id of abandoned shards is reused for copies
 )
 
 // Config says what is simulated.
 type Config struct {
 	Seed  uint64
-	Steps uint64 // until the world comes to rest; 0: some thousand, as the seed has it
+	Steps uint64 // steps before the run winds down; 0 lets the seed pick several thousand
 	// Deprecated: Segments and TakeOver have no effect. The fault test of whole nodes runs
 	// real stores and real failovers.
 	Segments, TakeOver bool
-	// Repair has the sets kept by datastore/repair: members that are away for long
-	// are exchanged and come back, and stores are emptied.
+	// Repair lets datastore/repair maintain the sets. Members that are unreachable for long are
+	// replaced and may return, and stores are drained.
 	Repair bool
-	// Damage has copies that are damaged or go away by themselves, and scrubs.
+	// Damage corrupts and removes copies at random, and runs scrubs.
 	Damage bool
-	// Quotas has quotas set, counted and removed, and space reserved.
+	// Quotas sets, counts and removes quotas, and reserves space.
 	Quotas bool
-	// Pack has bytes of files put together while they are written.
+	// Pack packs files while they are being written.
 	Pack bool
 	// Snapshots creates, restores and deletes snapshots all the time.
 	Snapshots bool
-	// Code has full blobs put as shards at once, and blobs recoded all the time:
-	// copies become shards, and shards copies. With Repair lost shards are made anew.
+	// Code erasure-codes full blobs as they are written, and continually recodes blobs between
+	// copies and shards. With Repair, lost shards are rebuilt.
 	Code  bool
 	Break Break
-	// Outcomes leaves out the checks that a rule is kept, for those of what
-	// comes of it: that shows what the rule is for.
+	// Outcomes skips the checks of the rules themselves and checks only their consequences,
+	// which shows what each rule protects.
 	Outcomes bool
-	Trace    func(line string) // nil: none
+	Trace    func(line string) // may be nil
 }
 
-// Counts tell what happened in a run, so that a test sees that enough did.
+// Counts records the events of a run, so that a test can check that it exercised enough.
 type Counts struct {
 	Steps                                                                uint64
 	Time                                                                 time.Duration // simulated
@@ -79,12 +79,12 @@ type Counts struct {
 	crashes, cuts, leaders, installs, retries, duplicates, fenced, again uint64
 	commits, writes, flushes, reads, hedged, abandoned, moves            uint64
 	collected, orphans, losses                                           uint64
-	relocated, leftOut                                                   uint64 // with Pack: moves, and those of what had changed
-	pulled, given                                                        uint64 // with Repair: copies made, and given up
+	relocated, leftOut                                                   uint64 // with Pack: moves made, and moves skipped because the data had changed
+	pulled, given                                                        uint64 // with Repair: copies pulled, and moved copies deleted
 	hurts, healed                                                        uint64 // with Damage
-	recoded                                                              uint64 // with Code: blobs that got another form
-	encoded, unencoded, torn                                             uint64 // with Code: blobs put as shards, then as copies, and not to the end
-	rebuilt                                                              uint64 // with Code and Repair: shards made of others
+	recoded                                                              uint64 // with Code: blobs recoded
+	encoded, unencoded, torn                                             uint64 // with Code: puts of shards that succeeded, fell back to copies, or crashed
+	rebuilt                                                              uint64 // with Code and Repair: shards rebuilt
 	snapshotReads, restores                                              uint64 // with Snapshots: files compared with the model
 }
 
@@ -106,8 +106,8 @@ type World struct {
 	clock
 	cfg         Config
 	rng         *rand.Rand
-	cur         *task    // that runs
-	body        fsm.Body // of the command that is proposed next
+	cur         *task    // the running task
+	body        fsm.Body // body of the next command to be proposed
 	nodes       []*node
 	stores      []*store
 	group       *group
@@ -116,12 +116,12 @@ type World struct {
 	code        cluster.Code
 	mostLosses  int // stores that may be lost
 	clients     []*client
-	outside     *proc // of the clients and of the nemesis: it never dies
-	calm        bool  // nothing goes wrong
-	resting     bool  // clients end
+	outside     *proc // runs the clients and the nemesis, and never dies
+	calm        bool  // no faults are injected
+	resting     bool  // the run is winding down, so clients stop
 	clientsDone int
 	shared      []sharedFile
-	removed     []cluster.Ino // of late
+	removed     []cluster.Ino // recently removed files
 	ops         uint64
 	count       Counts
 }
@@ -143,8 +143,8 @@ func (f *Failure) Error() string {
 	return fmt.Sprintf("seed %d (break %#x, damage %v), step %d, %v: %s", f.Config.Seed, f.Config.Break, f.Config.Damage, f.Step, f.Time, f.Text)
 }
 
-// Run simulates one world to its end, where everything is at rest. The error is
-// a *Failure. The same Config gives the same run.
+// Run simulates one world until all activity has settled. The error is a *Failure. The same
+// Config gives the same run.
 func Run(cfg Config) (c Counts, err error) {
 	w := &World{cfg: cfg, rng: newRand(cfg.Seed, 0), outside: &proc{alive: true}}
 	if drawn := uint64(2000 + w.rng.IntN(12_000)); cfg.Steps == 0 {
@@ -186,9 +186,9 @@ const (
 	clients = 6
 )
 
-// The stores, the code, and the first sets of the code, of which a node has no more
-// shards than can be lost. Where shards are made anew the planner makes the sets, and
-// the members of one can be those of two nodes.
+// The number of stores, the code, and the initial coded sets, in which no node has more shards
+// than may be lost. Runs that rebuild shards let the planner create the sets, and a set's
+// members may then be on only two nodes.
 const (
 	fewStores, moreStores = 5, 7
 )
@@ -275,7 +275,7 @@ func (w *World) build() {
 	}
 }
 
-// boot starts a node's processes, on what is on its disks.
+// boot starts a node's processes from the data on its disks.
 func (n *node) boot() {
 	n.fe = newFrontEnd(n)
 	n.keep()
@@ -287,7 +287,7 @@ func (n *node) boot() {
 	}
 }
 
-// crash is the end of a node, in the middle of everything.
+// crash stops a node abruptly.
 func (n *node) crash() {
 	w := n.w
 	w.notef("node %s crashes", n.id)
@@ -320,7 +320,7 @@ func (n *node) restart() {
 	n.w.rules.everyCopy(0)
 }
 
-// nemesis makes things go wrong.
+// nemesis injects faults.
 func (w *World) nemesis(t *task) {
 	for !w.resting {
 		t.sleep(w.between(20*time.Millisecond, 2*time.Second))
@@ -340,7 +340,7 @@ func (w *World) nemesis(t *task) {
 				continue
 			}
 			n.crash()
-			often := w.cfg.Code && w.cfg.Repair // so that shards are made anew
+			often := w.cfg.Code && w.cfg.Repair // more losses and longer outages, so that shards are rebuilt
 			if int(w.count.losses) < w.mostLosses && (w.oneIn(10) || often && w.oneIn(4)) {
 				if s := n.stores[w.rng.IntN(len(n.stores))]; !s.lost && w.bears(s) {
 					s.lost = true
@@ -368,7 +368,7 @@ func (w *World) nemesis(t *task) {
 	}
 }
 
-// bears reports whether all that files refer to survives the loss of a store.
+// bears reports whether all referenced data would survive the loss of a store.
 func (w *World) bears(s *store) bool {
 	for _, id := range w.rules.order {
 		b := w.rules.blobs[id]
@@ -386,7 +386,7 @@ func (n *node) heal() {
 	}
 }
 
-// end gives back what the world holds outside of the simulation.
+// end releases the real resources of the simulation.
 func (w *World) end() {
 	for _, n := range w.nodes {
 		if n.proc != nil {
@@ -399,7 +399,7 @@ func (w *World) end() {
 	w.outside.kill()
 }
 
-// faults returns the counts of what went wrong and of what came of it, by name.
+// faults returns the counters of faults and their effects, by name.
 func (c *Counts) faults() map[string]*uint64 {
 	return map[string]*uint64{
 		"crashes": &c.crashes, "cuts": &c.cuts, "leaders lost": &c.leaders, "snapshots installed": &c.installs,
@@ -410,7 +410,7 @@ func (c *Counts) faults() map[string]*uint64 {
 	}
 }
 
-// add sums counts up.
+// add adds d to c.
 func (c *Counts) add(d *Counts) {
 	c.Steps += d.Steps
 	c.Time += d.Time

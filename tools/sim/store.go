@@ -15,7 +15,8 @@ const theGroup cluster.GroupID = 1
 // keyOf is the key of whole copies of a blob.
 func keyOf(b cluster.BlobID) cluster.BlobKey { return cluster.BlobKey{Group: theGroup, Blob: b} }
 
-// keyAt is the key under which member i of a set of a code, which may be none, has a blob.
+// keyAt returns the key under which member i of a set stores a blob. code is zero for a
+// replicated set.
 func keyAt(code cluster.Code, b cluster.BlobID, i int) cluster.BlobKey {
 	k := keyOf(b)
 	if !code.IsZero() {
@@ -29,23 +30,23 @@ func compareKeys(a, b cluster.BlobKey) int {
 	return cmp.Or(cmp.Compare(a.Blob, b.Blob), cmp.Compare(a.Shard, b.Shard))
 }
 
-// A store is a disk's: a model of datastore/segment, or that itself.
+// A store models datastore/segment on one disk.
 type store struct {
 	w    *World
 	n    *node
 	id   cluster.StoreID
-	lost bool // for good
-	// draining says that it is to be emptied.
+	lost bool // permanently
+	// draining is true while the store is being drained.
 	draining bool
 	disk     disk
 	syncs    bool
-	acks     []func() // of what is synced next
+	acks     []func() // replies to send after the next sync
 }
 
 // A disk keeps copies. What is put or deleted is durable after sync.
 type disk interface {
 	put(k cluster.BlobKey, meta segment.Meta, data []byte) error
-	get(k cluster.BlobKey) ([]byte, error) // ENOBLOB
+	get(k cluster.BlobKey) ([]byte, error) // returns ENOBLOB if the copy is missing
 	drop(keys []cluster.BlobKey) error
 	list(after cluster.BlobKey, n int) []cluster.BlobKey
 	durable(k cluster.BlobKey) bool
@@ -54,12 +55,13 @@ type disk interface {
 	crash()
 }
 
-// broken reports whether a rule is switched off for a copy: with Code for shards only.
+// broken reports whether a rule is disabled for a copy. With Code, rules are disabled only for
+// shards.
 func (s *store) broken(b Break, k cluster.BlobKey) bool {
 	return s.w.broken(b) && (k.Shard > 0 || !s.w.cfg.Code)
 }
 
-// put is the arrival of a PUT.
+// put handles a PUT request.
 func (s *store) put(b cluster.BlobID, set cluster.ReplicaSetID, epoch uint32, data []byte, reply func(error)) {
 	if s.lost {
 		reply(cluster.EDISK)
@@ -73,7 +75,7 @@ func (s *store) put(b cluster.BlobID, set cluster.ReplicaSetID, epoch uint32, da
 	s.arrive(keyOf(b), segment.Meta{Set: set, Epoch: epoch}, data, reply)
 }
 
-// arrive stores what a PUT has.
+// arrive stores the data of a PUT request, and replies after the next sync.
 func (s *store) arrive(k cluster.BlobKey, meta segment.Meta, data []byte, reply func(error)) {
 	if s.lost {
 		reply(cluster.EDISK)
@@ -115,7 +117,7 @@ func (s *store) planSync() {
 	})
 }
 
-// drop is the arrival of a DELETE.
+// drop handles a DELETE request.
 func (s *store) drop(keys []cluster.BlobKey, reply func(error)) {
 	if s.lost {
 		reply(cluster.EDISK)
@@ -131,7 +133,7 @@ func (s *store) drop(keys []cluster.BlobKey, reply func(error)) {
 	reply(nil)
 }
 
-// crash loses what was not durable, or some of it.
+// crash loses some or all of the data that was not durable.
 func (s *store) crash() {
 	s.syncs, s.acks = false, nil
 	if !s.lost {
@@ -225,7 +227,7 @@ func (d *modelDisk) sync() {
 	d.recent, d.gone = d.recent[:0], d.gone[:0]
 }
 
-// crash undoes what was not synced, or some of it.
+// crash undoes a random subset of the unsynced changes.
 func (d *modelDisk) crash() {
 	for _, k := range d.recent {
 		if _, ok := d.copies[k]; ok && d.w.oneIn(2) {

@@ -7,20 +7,20 @@ import (
 	"time"
 )
 
-// A step is what happens at a time: a message arrives, a disk has synced, a
-// task goes on. Steps of the same time happen in the order they were planned.
+// A step is a scheduled event: a message arrives, a disk finishes a sync, or a task resumes.
+// Steps with the same time run in the order in which they were scheduled.
 type step struct {
 	at  time.Duration
 	seq uint64
 	fn  func()
 }
 
-// A clock is the simulated time with what is planned.
+// A clock holds the simulated time and the scheduled steps.
 type clock struct {
 	now   time.Duration
 	seq   uint64
 	heap  []step
-	steps uint64 // done
+	steps uint64 // steps executed
 }
 
 func (c *clock) less(i, j int) bool {
@@ -28,7 +28,7 @@ func (c *clock) less(i, j int) bool {
 	return a.at < b.at || a.at == b.at && a.seq < b.seq
 }
 
-// after plans fn.
+// after schedules fn to run after d.
 func (c *clock) after(d time.Duration, fn func()) {
 	c.seq++
 	c.heap = append(c.heap, step{c.now + d, c.seq, fn})
@@ -42,7 +42,7 @@ func (c *clock) after(d time.Duration, fn func()) {
 	}
 }
 
-// next does the next step, and reports whether there was one.
+// next runs the next step, and reports whether there was one.
 func (c *clock) next() bool {
 	if len(c.heap) == 0 {
 		return false
@@ -87,15 +87,15 @@ type task struct {
 	next    func() (struct{}, bool)
 	stop    func()
 	yield   func(struct{}) bool
-	planned bool // to go on
+	planned bool // it is scheduled to resume
 	done    bool
-	waits   uint64 // counts waits, so that old timers are known
+	waits   uint64 // counts waits, to recognize stale timers
 }
 
 // spawn starts a task of p, unless that is dead.
 func (w *World) spawn(p *proc, fn func(t *task)) {
 	if !p.alive {
-		return // a task that is unwound tidies up
+		return // a killed task may call spawn while it unwinds
 	}
 	t := &task{w: w, p: p}
 	t.next, t.stop = iter.Pull(func(yield func(struct{}) bool) {
@@ -140,7 +140,7 @@ func (p *proc) tidy() {
 	p.tasks = live
 }
 
-// wake makes t look again at what it waits for.
+// wake makes t reevaluate the condition that it waits for.
 func (t *task) wake() {
 	if t == nil || t.done || t.planned {
 		return
@@ -162,8 +162,8 @@ func (t *task) wake() {
 	})
 }
 
-// wait waits until cond holds, at most limit (0: for ever), and reports whether
-// it does. Whoever makes it true wakes the task.
+// wait waits until cond holds or limit has passed, and reports whether cond holds. A limit of 0
+// means no limit. The code that makes cond true must wake the task.
 func (t *task) wait(limit time.Duration, cond func() bool) bool {
 	if cond() {
 		return true
@@ -176,7 +176,7 @@ func (t *task) wait(limit time.Duration, cond func() bool) bool {
 			if t.waits == n {
 				t.wake()
 			} else {
-				t.w.steps-- // nothing happened
+				t.w.steps-- // a stale timer does not count as a step
 			}
 		})
 	}
@@ -216,22 +216,22 @@ func (f *future[T]) resolve(v T) {
 // A violation is a rule that does not hold.
 type violation struct{ text string }
 
-// failf ends the run: a rule does not hold.
+// failf ends the run with a violation.
 func (w *World) failf(format string, args ...any) {
 	panic(violation{fmt.Sprintf(format, args...)})
 }
 
-// between draws a duration.
+// between returns a random duration from lo to hi.
 func (w *World) between(lo, hi time.Duration) time.Duration {
 	return lo + time.Duration(w.rng.Int64N(int64(hi-lo)+1))
 }
 
-// oneIn is true once in n times.
+// oneIn returns true with probability 1/n.
 func (w *World) oneIn(n int) bool { return w.rng.IntN(n) == 0 }
 
 func newRand(seed, stream uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, stream)) }
 
-// notef keeps a line of what happens for the report of a failure.
+// notef passes a line to Config.Trace.
 func (w *World) notef(format string, args ...any) {
 	if w.cfg.Trace != nil {
 		w.cfg.Trace(fmt.Sprintf("%10d %12v %s", w.steps, w.now, fmt.Sprintf(format, args...)))

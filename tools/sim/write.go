@@ -12,7 +12,7 @@ import (
 	"github.com/hawserfs/hawser/vfs/writer"
 )
 
-// Sizes of the simulated world, where a blob is small so that there are many.
+// Limits of the simulation. Blobs are small, so that there are many.
 const (
 	maxInline = 48
 	maxBlob   = 160
@@ -82,11 +82,11 @@ func (fe *frontEnd) writeThrough(t *task, s *writer.Session, ino cluster.Ino, of
 	return cluster.EAGAIN
 }
 
-// leastPatience is how long a put of shards tries before there are to be copies.
+// leastPatience is how long a put of shards is tried before it falls back to copies.
 const leastPatience = time.Second
 
-// put puts data as one blob: a full one as shards at once, where there are sets
-// for that, or else copies (vfs: committer.put).
+// put stores data as one blob. A full blob is stored as shards if there are coded sets, and any
+// other as copies (vfs: committer.put).
 func (fe *frontEnd) put(t *task, s *writer.Session, data []byte) (placed, error) {
 	alloc := s.Alloc
 	if fe.w.cfg.Code && len(data) == maxBlob {
@@ -116,11 +116,11 @@ type putTry struct {
 	have    []bool
 	left    int
 	failed  bool
-	ended   bool // its result was seen
+	ended   bool // its result has been handled
 }
 
-// putTo puts data to all members of a set, or its shards, and to another one under
-// a new id after a while or an error; the first whole one wins. given are the ids of
+// putTo stores data, or its shards, on all members of a set. After a delay or an error it also
+// tries another set under a new id. The first complete attempt wins, and given lists the ids of
 // the others (datastore/placement: put.run).
 func (fe *frontEnd) putTo(t *task, alloc func() (cluster.BlobID, error), data []byte, code cluster.Code) (p placed, given []cluster.BlobID, err error) {
 	var tries []*putTry
@@ -132,7 +132,7 @@ func (fe *frontEnd) putTo(t *task, alloc func() (cluster.BlobID, error), data []
 		whole := false
 		defer func() {
 			if !whole && !fe.n.proc.alive && len(tries) > 0 {
-				fe.w.count.torn++ // the front-end has died in the middle of it
+				fe.w.count.torn++ // the front-end died during the put
 			}
 		}()
 		defer func() { whole = err == nil && p.id != 0 }()
@@ -213,7 +213,7 @@ func (fe *frontEnd) putTo(t *task, alloc func() (cluster.BlobID, error), data []
 		})
 		switch {
 		case ended == nil && running > 1 && len(tries) < attempts:
-			// Two at a time are enough, until one is given up.
+			// Run at most two attempts at a time, so abandon the oldest.
 			for _, a := range tries {
 				if !a.ended {
 					a.failed = true
@@ -247,7 +247,7 @@ func (fe *frontEnd) putTo(t *task, alloc func() (cluster.BlobID, error), data []
 		} else if running == 0 {
 			return placed{}, abandon(nil), err
 		} else if ended == nil {
-			// No other set: what is under way has its time-out.
+			// There is no other set, so the attempts in flight may time out.
 			for _, a := range tries {
 				a.failed = a.failed || !fe.w.store(a.members[0]).n.up || fe.w.oneIn(4)
 			}
@@ -269,7 +269,7 @@ func (fe *frontEnd) choose(code cluster.Code, tried []cluster.ReplicaSetID, avoi
 			avoided = avoided || slices.Contains(avoid, m)
 		}
 		switch {
-		case !up && !fe.w.oneIn(10): // health is not always right
+		case !up && !fe.w.oneIn(10): // the node's view of health is sometimes wrong
 		case avoided:
 			bad = append(bad, set)
 		default:

@@ -1,34 +1,32 @@
-// Package smallmodel proves the rules of the data path in a small world by going
-// through all of it: every order in which two front-ends write, writers are
-// fenced, leaders repair, drain and collect, messages are late, repeated or lost,
-// stores are cut off, come back and are lost for good. A state that breaks a rule
-// is shown with the shortest way there.
+// Package smallmodel checks the rules of the data path by exhaustive search of a small model. It
+// explores every order in which two front-ends write, writers are fenced, leaders repair, drain
+// and collect garbage, messages are delayed, duplicated or lost, and stores are cut off, return
+// or are permanently lost. A state that violates a rule is reported with the shortest path to
+// it.
 //
-// There are two front-ends, three stores, a replica set of two members, and two
-// blob ids (or one front-end with two). What may go wrong is bounded by a
-// [Budget]; within it every state that can be reached is visited once, nearest
-// first.
+// The model has two front-ends, three stores, a replica set of two members, and two blob ids (or
+// one front-end with two). A [Budget] bounds the faults. Within it, a breadth-first search
+// visits every reachable state once.
 //
-// Real are the state machine (cluster/fsm with cluster/fsm/volume: every
-// command is executed by it, once for each state of it), the planner and the
-// moves of datastore/repair, the steps of datastore/collect, and what a store's
-// node does with a PULL and with a DELETE of moved copies (datastore/blob). They
-// are run again from their beginning with the answers that they had, which is
-// what lets a search go back. Transcribed, as in tools/sim, are a front-end's
-// steps of one write at a time. A message to a store and its answer are one
-// step, unless the message is late: then it stays under way, nobody waits for its
-// answer, and it may arrive at any time or never. A leader may be broken off
-// between any two steps, while another one begins.
+// The model runs the production code of the state machine (cluster/fsm with cluster/fsm/volume,
+// which executes each command once per state), the planner and moves of datastore/repair, the
+// steps of datastore/collect, and the handlers of datastore/blob for PULL and for DELETE of
+// moved copies. To let the search backtrack, tasks are rerun from the start with their recorded
+// replies. As in tools/sim, the steps of a front-end are transcribed, and it performs one write
+// at a time.
 //
-// So a partition is a store that the leader takes for away, while front-ends and
-// late messages reach it; or messages that are late. A node that dies is a task
-// or a front-end that does not go on; what stores have done is durable, as
-// datastore/segment's own tests show.
+// A message to a store and its reply form one step, unless the message is delayed. A delayed
+// message stays in flight, nothing waits for its reply, and it may arrive at any time or never.
+// A leader may be interrupted between any two steps while another one starts.
 //
-// Not modelled: the Raft group below the log, which only grows (cluster/group has
-// tests of its own); time, so that whatever waits for a delay may find it over at
-// once; bytes other than whole blobs; damaged copies, scrubs, packing and coded
-// blobs, which tools/sim has.
+// A partition thus appears as delayed messages, or as a store that the leader considers
+// unreachable while front-ends and delayed messages still reach it. A node crash appears as a
+// task or a front-end that stops. The changes of stores are durable, which the tests of
+// datastore/segment verify.
 //
-// A search of all takes some seconds; HAWSER_MODEL=1 has one thing more go wrong.
+// The model omits Raft below the append-only log, which cluster/group tests. It omits time, so
+// any delay may expire at once. It also omits partial blobs, and the damaged copies, scrubs,
+// packing and coded blobs that tools/sim covers.
+//
+// A complete search takes a few seconds. HAWSER_MODEL=1 allows one more fault.
 package smallmodel

@@ -19,24 +19,22 @@ import (
 
 const theGroup cluster.GroupID = 1
 
-// A command is bytes as they are in the Raft log.
+// A command is encoded as in the Raft log.
 type command string
 
-// machine is the volume's state machine, the real one: every command that is
-// executed in a state of it was executed by fsm.Machine with volume.Core. The
-// outcomes are remembered, so that each is executed once for a state.
+// machine wraps the volume's real state machine, fsm.Machine with volume.Core. It caches the
+// outcomes, so that each command is executed once per state.
 //
-// Two states are the same if all that is read of them is: sets, blobs, extents,
-// delete queues and writers. Indexes and times are left out: nothing that is
-// modelled depends on them.
+// Two states are equal if their sets, blobs, extents, delete queues and writers are. Indexes and
+// times are ignored, because nothing in the model depends on them.
 type machine struct {
-	blobs  []cluster.BlobID // that there may be
+	blobs  []cluster.BlobID // all possible blob ids
 	init   []command
 	states []fsmState
 	byKey  map[string]uint16
 	next   map[fsmStep]fsmOutcome
-	live   map[uint16]*replica // machines that are in a state now
-	order  []uint16            // of live, oldest first
+	live   map[uint16]*replica // open state machines, by their current state
+	order  []uint16            // the keys of live, oldest first
 	opened int
 	ran    int
 }
@@ -51,23 +49,23 @@ type fsmOutcome struct {
 	result string
 }
 
-// A replica is a machine with what it has applied.
+// A replica is an open state machine and its applied index.
 type replica struct {
 	m     *fsm.Machine
 	index uint64
 }
 
-// An fsmState is a state with the answers that readers get.
+// An fsmState is a state, with the results of all queries on it.
 type fsmState struct {
 	parent uint16
-	cmd    command // that leads here from parent
+	cmd    command // leads from parent to this state
 
 	sets     []volume.ReplicaSet
 	used     map[cluster.ReplicaSetID]bool
 	garbage  map[cluster.ReplicaSetID][]collect.Freed
 	onSet    map[cluster.ReplicaSetID][]repair.Blob
-	records  []volume.Blob // by number of blob; ID 0: none
-	delete   []bool        // by number of blob: Deletable
+	records  []volume.Blob // by blob number; ID is 0 if there is no record
+	delete   []bool        // the result of Deletable, by blob number
 	file     cluster.BlobID
 	lowWater [fronts]uint32
 	fenced   [fronts]bool
@@ -75,7 +73,7 @@ type fsmState struct {
 	// Like garbage, onSet and delete, these are the answers of the server's adapters.
 	collectSets []collect.Set
 	repairSets  []repair.Set
-	homes       []collect.Home // by number of blob; no members: none
+	homes       []collect.Home // by blob number; no members if the blob has no home
 }
 
 // fronts is how many front-ends there are.
@@ -124,7 +122,7 @@ func (r *replica) apply(c command) []byte {
 	return r.m.Apply([]cluster.Entry{{Index: r.index, Term: 1, Command: []byte(c)}})[0]
 }
 
-// at returns a machine in a state, which is the caller's.
+// at returns a replica in state s. The caller owns it.
 func (m *machine) at(s uint16) *replica {
 	if r := m.live[s]; r != nil {
 		delete(m.live, s)
@@ -145,7 +143,7 @@ func (m *machine) at(s uint16) *replica {
 	return r
 }
 
-// keep keeps a machine that is in a state.
+// keep caches a replica that is in state s.
 func (m *machine) keep(s uint16, r *replica) {
 	if m.live[s] != nil {
 		m.close(r)
@@ -208,8 +206,8 @@ func (m *machine) add(r *replica, s fsmState) uint16 {
 func (m *machine) read(r *replica, s *fsmState) string {
 	var k bytes.Buffer
 	view := volume.View{Reader: r.m.Reader()}
-	// Writers with their lanes' numbers, extents, records, members, sets; of the
-	// delete queue the keys, and of lanes the numbers.
+	// The key covers writers, extents, blob records, members and sets. It includes only the keys
+	// of the delete queue, and only the sequence numbers and errnos of lanes.
 	r.m.Reader().Ascend(nil, nil, func(key, val []byte) bool {
 		switch key[0] {
 		case 'E', 'B', 'R', 'P', 'T', 'C':
@@ -218,7 +216,7 @@ func (m *machine) read(r *replica, s *fsmState) string {
 			fmt.Fprintf(&k, "%x ", key)
 		case 'W':
 			if len(key) > 5 {
-				val = val[:3] // the last number, of one byte, and the errno; the result has times
+				val = val[:3] // the one-byte sequence number and the errno; the rest contains times
 			}
 			fmt.Fprintf(&k, "%x=%x ", key, val)
 		}
@@ -268,8 +266,8 @@ func (s *fsmState) set(id cluster.ReplicaSetID) (volume.ReplicaSet, bool) {
 	return volume.ReplicaSet{}, false
 }
 
-// contentOf is the bytes that a blob is written with; another variant is what
-// must never be put under the same id.
+// contentOf returns the content of a blob. A second variant must never be stored under the same
+// id.
 func contentOf(b cluster.BlobID, variant uint8) []byte {
 	p := make([]byte, 16)
 	for i := range p {

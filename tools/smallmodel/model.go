@@ -12,44 +12,44 @@ import (
 // copies is how many members a set has.
 const copies = 2
 
-// A Break switches a rule of the design off, to show that the search misses it.
+// A Break disables a rule of the design, to show that the search detects its absence.
 type Break uint32
 
-// The rules that can be switched off outside of the packages that keep them.
+// The rules that can be disabled outside the packages that enforce them.
 const (
 	BreakCopies   Break = 1 << iota // a commit does not wait for all members
 	BreakNewID                      // a blob id is used again
 	BreakSequence                   // a command whose outcome is unknown is sent under a new number
 	BreakAck                        // a write is acknowledged before its commit
-	BreakFence                      // a writer that is taken for fenced is not
+	BreakFence                      // a writer is considered fenced without being fenced
 	BreakCollect                    // orphans are deleted though their writer may still commit them
-	BreakFinish                     // blobs are said to be final before the outcome is known
+	BreakFinish                     // blobs are declared final before the outcome is known
 	BreakChoose                     // blobs are put to sets that are not writable
-	BreakFill                       // a new member is said to have what it has not
-	BreakMoved                      // copies are deleted though they were put anew since they were listed
-	BreakLate                       // a late pull puts a copy anew that was put at a later epoch
+	BreakFill                       // a new member is reported to have blobs that it lacks
+	BreakMoved                      // copies are deleted although they were stored again after being listed
+	BreakLate                       // a late pull overwrites a copy from a later epoch
 )
 
-// Config is a model: what there is, and what may happen.
+// Config defines the components of a model and the events that may happen.
 type Config struct {
 	Writes [fronts]uint8 // operations of each front-end
 	IDs    [fronts]uint8 // blob ids that it may use for them
 	Sets   [][]cluster.StoreID
-	// Tasks is what the leader runs, and those who take themselves for it.
+	// Tasks lists the jobs that the leader runs, and any node that believes it is the leader.
 	Tasks    []string // "orphans", "garbage", "repair"
 	Budget   Budget
 	MaxEpoch uint32 // sets are not changed beyond it; at most 9
-	// Written begins when the first front-end has written once.
+	// Written starts the search after the first front-end has completed one write.
 	Written bool
-	// Rest has every so many states brought to rest: see rest.go. 0: none.
+	// Rest, if not 0, checks that every Rest-th state settles once the faults stop (see
+	// rest.go).
 	Rest  int
 	Break Break
-	// Outcomes leaves out the checks that a rule is kept, for those of what comes
-	// of it.
+	// Outcomes skips the checks of the rules themselves and checks only their consequences.
 	Outcomes bool
 }
 
-// A Model is what a search goes through.
+// A Model is the state space that a search explores.
 type Model struct {
 	cfg        Config
 	machine    *machine
@@ -64,16 +64,16 @@ type Model struct {
 	commits    map[command]commit
 	sets       map[string]command
 	fences     [fronts]command
-	bad        string // what is wrong with the step that was taken
+	bad        string // the violation caused by the current step, if any
 }
 
-// A frontCommand is what a front-end's command is made of.
+// A frontCommand holds the parameters of a front-end's command.
 type frontCommand struct {
 	front, seq, told, blob, set, epoch, variant uint8
 	mark                                        bool
 }
 
-// A commit is what a command that makes a blob visible does.
+// A commit describes a command that makes a blob visible.
 type commit struct {
 	frontCommand
 	op uint8
@@ -130,7 +130,7 @@ func (m *Model) message(q message) uint16 {
 	return id
 }
 
-// command returns a front-end's command for what it is at.
+// command returns the command for a front-end's current state.
 func (m *Model) command(i int, f *front, mark bool) command {
 	k := frontCommand{front: uint8(i + 1), mark: mark, seq: f.marks, told: f.low}
 	if !mark {
@@ -143,7 +143,7 @@ func (m *Model) command(i int, f *front, mark bool) command {
 	env := fsm.Envelope{Writer: cluster.WriterID(i + 1), Seq: uint64(k.seq), LowWater: uint32(k.told), Time: 1}
 	if mark {
 		env.Lane = 1
-		// Any command tells how far its writer is; this one changes nothing.
+		// Every command carries its writer's low-water mark. This one has no other effect.
 		c = encode(env, volume.Punch{Ino: theFile, Off: 1 << 20, Len: 1})
 	} else {
 		id := m.blobs[f.blob-1]
@@ -180,21 +180,21 @@ func split(answer any) ([]byte, error) {
 	return fsm.SplitResult([]byte(r))
 }
 
-// missf notes a rule that was not kept.
+// missf records a violated rule, unless Config.Outcomes is set.
 func (m *Model) missf(format string, args ...any) {
 	if m.bad == "" && !m.cfg.Outcomes {
 		m.bad = fmt.Sprintf(format, args...)
 	}
 }
 
-// failf notes what must never come of anything.
+// failf records an outcome that must never occur.
 func (m *Model) failf(format string, args ...any) {
 	if m.bad == "" {
 		m.bad = fmt.Sprintf(format, args...)
 	}
 }
 
-// execute has a message arrive, and returns the answer.
+// execute delivers a message and returns the reply.
 func (m *Model) execute(s *state, q *message) any {
 	if q.store != 0 && s.disks[q.store-1]&destroyed != 0 {
 		return done(false)
@@ -240,7 +240,7 @@ func (m *Model) put(s *state, q *message) any {
 	return done(true)
 }
 
-// drop: a copy is deleted only if nothing refers to it and nothing ever will.
+// drop deletes a copy, and checks that nothing refers to it and nothing ever will.
 func (m *Model) drop(s *state, id cluster.StoreID, b uint8) {
 	f := &m.machine.states[s.fsm]
 	blob := m.blobs[b]
@@ -283,8 +283,8 @@ func (m *Model) executeCommand(s *state, c command) any {
 	return commandResult(result)
 }
 
-// check: every blob that a record names is whole on every member that lives, and
-// on one at least.
+// check verifies that every blob with a record is intact on every surviving member, and that at
+// least one member survives.
 func (m *Model) check(s *state) {
 	f := &m.machine.states[s.fsm]
 	for b := range f.records {

@@ -7,9 +7,8 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
-// rest lets nothing go wrong any more from a state on, and has what a leader does
-// done over and over, until nothing changes: then every set is whole, and no
-// store has anything but what its sets' blobs need.
+// rest stops all faults in a state and repeats the leader's jobs until nothing changes. Every
+// set must then be repaired, and each store must have only the blobs of its sets.
 func (m *Model) rest(s state) {
 	s.strays, s.tasks, s.pulls = [maxStray]uint16{}, [maxTasks]uint32{}, [maxPulls]pull{}
 	for i := range s.disks {
@@ -58,7 +57,7 @@ func (m *Model) finish(s *state, i int, arg message) {
 	}
 }
 
-// pulls lets the pulls go on.
+// pulls advances the first pending pull.
 func (x *stepper) pulls(s *state) {
 	for j := range s.pulls {
 		if s.pulls[j].task != 0 {
@@ -68,7 +67,7 @@ func (x *stepper) pulls(s *state) {
 	}
 }
 
-// settled: a state at rest has nothing left to do.
+// settled checks that no work remains in a state.
 func (m *Model) settled(s *state) {
 	f := &m.machine.states[s.fsm]
 	repairs := slices.Contains(m.kinds, repairSets)

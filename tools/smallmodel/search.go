@@ -6,11 +6,10 @@ import (
 	"strings"
 )
 
-// A Violation is a state in which a rule does not hold, with the shortest way
-// there.
+// A Violation is a state that breaks a rule, with the shortest path to it.
 type Violation struct {
 	Text  string
-	Steps []string // what happened, and what there was then
+	Steps []string // each step and the resulting state
 }
 
 // Error implements error.
@@ -18,15 +17,15 @@ func (v *Violation) Error() string {
 	return fmt.Sprintf("%s, after %d steps:\n%s", v.Text, len(v.Steps), strings.Join(v.Steps, "\n"))
 }
 
-// Counts are of a search.
+// Counts holds the statistics of a search.
 type Counts struct {
-	States   int  // that are different
-	Steps    int  // that lead from one to another
-	Depth    int  // of the longest of the shortest ways to a state
+	States   int  // distinct states
+	Steps    int  // transitions between states
+	Depth    int  // greatest distance of a state from the initial one
 	Machine  int  // states of the state machine
-	Commands int  // that it has executed
+	Commands int  // commands that the state machine executed
 	Tasks    int  // states of tasks
-	Whole    bool // every state that can be reached was
+	Whole    bool // every reachable state was visited
 }
 
 // String returns the counts as a line of text.
@@ -35,20 +34,20 @@ func (c Counts) String() string {
 		c.States, c.Steps, c.Depth, c.Machine, c.Commands, c.Tasks, c.Whole)
 }
 
-// A key is a state's digest: two states with one are taken for the same. With ten
-// million states the chance that any two are is below 10^-24.
+// A key is a state's digest. States with equal keys are treated as equal. With ten million
+// states, the probability of any collision is below 10^-24.
 type key [2]uint64
 
 var seeds = [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()}
 
-// A visit is how a state was reached first.
+// A visit records how a state was first reached.
 type visit struct {
 	from uint32
-	nth  uint16 // step of that
+	nth  uint16 // which of that state's steps was taken
 }
 
-// Search goes through every state that can be reached, nearest first, until one
-// breaks a rule (the error is a *Violation) or most were seen.
+// Search visits the reachable states breadth first. It stops when one violates a rule, in which
+// case the error is a *Violation, or when the number of visited states reaches most.
 func Search(cfg Config, most int) (c Counts, err error) {
 	m := newModel(cfg)
 	defer m.machine.end()
@@ -102,7 +101,7 @@ func (m *Model) key(s *state) key {
 	return key{maphash.Bytes(seeds[0], b), maphash.Bytes(seeds[1], b)}
 }
 
-// violation follows the visits back from the last one and takes the steps again.
+// violation traces the path to the last visit, and replays its steps to describe them.
 func (m *Model) violation(text string, visits []visit) error {
 	var path []uint16
 	for at := uint32(len(visits) - 1); at != 0; at = visits[at].from {

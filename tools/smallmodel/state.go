@@ -8,17 +8,17 @@ import (
 	"github.com/hawserfs/hawser/datastore/segment"
 )
 
-// What the model has.
+// The size of the model.
 const (
 	stores   = 3
-	maxBlobs = 3 // ids
+	maxBlobs = 3 // blob ids
 	maxTasks = 4
 	maxPulls = 2
 	maxStray = 3
 )
 
-// A copyOf is what a store has of a blob: nothing (0), or the set and epoch that
-// it was put with, and which content.
+// A copyOf encodes a store's copy of a blob: the set and epoch with which it was stored, and its
+// content variant. It is 0 if there is no copy.
 type copyOf uint8
 
 func newCopy(m segment.Meta, variant uint8) copyOf {
@@ -34,51 +34,51 @@ func (c copyOf) meta() segment.Meta {
 
 func (c copyOf) variant() uint8 { return uint8(c >> 7) }
 
-// A row is what a store has.
+// A row holds a store's copies.
 type row [maxBlobs]copyOf
 
-// What became of a store.
+// The status bits of a store.
 const (
-	destroyed uint8 = 1 << iota // its disk is gone for good
-	away                        // the leader does not reach it
-	forgotten                   // for so long that it is not counted on any more
-	draining                    // it is to be emptied
+	destroyed uint8 = 1 << iota // its disk is permanently lost
+	away                        // the leader cannot reach it
+	forgotten                   // it has been unreachable for so long that it counts as lost
+	draining                    // it is being drained
 )
 
-// A phase is what a front-end is at.
+// A phase is the stage of a front-end's write.
 type phase uint8
 
 const (
 	idle phase = iota
 	putting
 	committing
-	fencedOff // it has heard that it is fenced
+	fencedOff // it has learned that it is fenced
 )
 
 // A front is a front-end with one write at a time.
 type front struct {
 	phase   phase
-	done    uint8 // operations that are over
+	done    uint8 // completed operations
 	next    uint8 // counter of the next blob, from 1
-	low     uint8 // what is below is final
-	seq     uint8 // of its last commit
-	told    uint8 // low, as that has it
-	marks   uint8 // commands that say only how far it is
-	blob    uint8 // number of the blob that it is at
-	set     uint8 // that this goes to
-	epoch   uint8 // of the set then
-	members uint8 // … and its members, as bits of stores
-	have    uint8 // those that have it
+	low     uint8 // blob counters below this are final
+	seq     uint8 // sequence number of its last commit
+	told    uint8 // the value of low that the last commit carries
+	marks   uint8 // commands that only report its low-water mark
+	blob    uint8 // number of the current blob
+	set     uint8 // the set that the blob is written to
+	epoch   uint8 // the set's epoch when the write began
+	members uint8 // the set's members at that time, as a bit mask of stores
+	have    uint8 // the members that have the blob
 	variant uint8
 }
 
-// A pull is a store's node that fetches a blob.
+// A pull is a store's node fetching a blob.
 type pull struct {
-	task  uint32 // 0: none
-	owner uint8  // the task that waits for it, from 1; 0: nobody
+	task  uint32 // 0 if the slot is unused
+	owner uint8  // the task that waits for it, from 1, or 0 for none
 }
 
-// A state is the whole world.
+// A state is one state of the whole model.
 type state struct {
 	fsm      uint16
 	rows     [stores]row
@@ -86,21 +86,21 @@ type state struct {
 	fronts   [fronts]front
 	tasks    [maxTasks]uint32
 	pulls    [maxPulls]pull
-	strays   [maxStray]uint16 // messages that are under way and that nobody waits for, in order; 0: none
-	executed uint8            // operations that were, as bits
-	acked    uint8            // … that a client was told of
+	strays   [maxStray]uint16 // delayed messages that nothing waits for, sorted; 0 is an empty slot
+	executed uint8            // bit mask of executed operations
+	acked    uint8            // bit mask of operations acknowledged to a client
 	fenced   uint8            // writers that are known to be fenced, as bits
-	budget   Budget           // what may still happen
+	budget   Budget           // the remaining budget
 }
 
-// A Budget is how much may go wrong.
+// A Budget limits the faults on any path of the search.
 type Budget struct {
-	Faults  uint8 // of all kinds that follow, but for Drain and Fence
-	Away    uint8 // stores that the leader loses sight of: cut off, or their node is down
-	Destroy uint8 // disks that are lost for good
+	Faults  uint8 // total of Away, Destroy and Stray
+	Away    uint8 // stores that become unreachable for the leader, by a partition or a crash
+	Destroy uint8 // disks that are permanently lost
 	Stray   uint8 // messages that are late, repeated, or executed without an answer
-	Drain   uint8 // times that a store is to be emptied, or is not after all
-	Fence   uint8 // writers that are fenced while they may live
+	Drain   uint8 // times that a drain is started or canceled
+	Fence   uint8 // writers that are fenced although they may be alive
 }
 
 func (s *state) append(dst []byte) []byte {
@@ -128,7 +128,7 @@ func (s *state) append(dst []byte) []byte {
 	return append(dst, b.Faults, b.Away, b.Destroy, b.Stray, b.Drain, b.Fence)
 }
 
-// describe tells what there is, for a trace.
+// describe formats a state for a trace.
 func (m *Model) describe(s *state) string {
 	var b strings.Builder
 	f := &m.machine.states[s.fsm]
@@ -153,7 +153,7 @@ func (m *Model) describe(s *state) string {
 	return b.String()
 }
 
-// name is a blob as traces call it: its writer's letter and its number.
+// name returns a blob's name in traces: its writer's letter and its counter.
 func (m *Model) name(id cluster.BlobID) string {
 	if id == 0 {
 		return "-"

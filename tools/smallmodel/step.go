@@ -19,14 +19,14 @@ type stepper struct {
 	emit func(next *state, what func() string)
 }
 
-// step begins a step: a copy of the state that it may change.
+// step starts a step, and returns a copy of the state for it to modify.
 func (x *stepper) step() state {
 	x.bad = ""
 	return *x.from
 }
 
-// next calls emit for every state that can come next. m.bad says then what is
-// wrong with the step.
+// next calls emit for every successor of s. During each call, m.bad holds the step's violation,
+// if any.
 func (m *Model) next(s *state, emit func(next *state, what func() string)) {
 	x := &stepper{m, s, emit}
 	for i := range s.fronts {
@@ -45,7 +45,7 @@ func (m *Model) next(s *state, emit func(next *state, what func() string)) {
 	x.health()
 }
 
-// stray leaves a message under way, if that may happen.
+// stray leaves a message in flight if the budget allows it, and reports whether it did.
 func (x *stepper) stray(s *state, q message) bool {
 	if s.budget.Stray == 0 || s.budget.Faults == 0 {
 		return false
@@ -57,7 +57,7 @@ func (x *stepper) stray(s *state, q message) bool {
 	return true
 }
 
-// arrive has a message arrive that nobody waits for.
+// arrive delivers a delayed message.
 func (x *stepper) arrive(i int) {
 	id := x.from.strays[i]
 	if id == 0 || i > 0 && x.from.strays[i-1] == id {
@@ -79,7 +79,7 @@ func (x *stepper) arrive(i int) {
 	x.emit(&s, func() string { return "late: " + x.tell(q) })
 }
 
-// beyond reports whether a message changes a set beyond what is searched.
+// beyond reports whether a message could advance a set beyond Config.MaxEpoch.
 func (x *stepper) beyond(q *message) bool {
 	if q.kind != sendCommand {
 		return false
@@ -113,8 +113,8 @@ func (x *stepper) front(i int) {
 	}
 }
 
-// mark has some other command of the front-end tell how far it is: it may have
-// several under way.
+// mark reports the front-end's low-water mark in a separate command, because a real front-end
+// may have several in flight.
 func (x *stepper) mark(i int) {
 	s := x.step()
 	f := &s.fronts[i]
@@ -141,7 +141,7 @@ func (x *stepper) begin(i int) {
 			f.members |= 1 << (id - 1)
 		}
 		if x.cfg.Break&BreakNewID != 0 && f.next > 1 {
-			f.variant = 1 // the old id again
+			f.variant = 1 // reuse the previous id
 		} else {
 			f.next++
 		}
@@ -155,7 +155,7 @@ func (x *stepper) begin(i int) {
 // finish makes the front-end's blob final.
 func (f *front) finish() { f.low = f.next }
 
-// rest clears what does not matter between two writes.
+// rest enters phase p and clears the fields that are irrelevant between writes.
 func (f *front) rest(p phase) {
 	f.phase, f.blob, f.set, f.epoch, f.members, f.have, f.variant = p, 0, 0, 0, 0, 0, 0
 }
@@ -176,7 +176,7 @@ func (x *stepper) putMore(i int) {
 				x.emit(&d, func() string { return fmt.Sprintf("front-end %c: %s; it will arrive a second time", 'a'+i, x.tell(&q)) })
 			}
 		}
-		// Without an answer there is nothing left but another set.
+		// Without a reply, the front-end can only try another set.
 		s = x.step()
 		if x.stray(&s, q) {
 			s.fronts[i].finish()
@@ -250,7 +250,7 @@ func (x *stepper) commit(i int) {
 	}
 }
 
-// fence fences a front-end, whether it lives or not.
+// fence fences a front-end, whether or not it is alive.
 func (x *stepper) fence() {
 	for i := range fronts {
 		if x.from.budget.Fence == 0 || x.from.fenced>>i&1 != 0 {
@@ -317,7 +317,7 @@ func (x *stepper) health() {
 	}
 }
 
-// task takes the steps of what a leader does, or one who takes himself for it.
+// task takes the steps of a job on the leader, or on a node that believes it is the leader.
 func (x *stepper) task(i int) {
 	id := x.from.tasks[i]
 	if id == 0 {
@@ -329,7 +329,7 @@ func (x *stepper) task(i int) {
 	s.abandon(i)
 	x.emit(&s, func() string { return fmt.Sprintf("%v is broken off", t.kind) })
 	if x.waits(i) {
-		return // for a pull
+		return // it is waiting for a pull
 	}
 	late := t.ask.kind == sendCommand || t.ask.kind == sendDelete || t.ask.kind == sendDeleteMoved || t.ask.kind == sendPull
 	if d := s; late && x.stray(&d, t.ask) {
@@ -349,8 +349,8 @@ func (x *stepper) task(i int) {
 	}
 }
 
-// start begins a task. What it asks first, if that changes nothing, is part of
-// the step: before that it has seen nothing.
+// start starts a task. If its first request is read-only, that is part of the same step, because
+// the task has observed nothing before it.
 func (x *stepper) start(i int) {
 	args := []uint16{0}
 	if x.kinds[i] == findOrphans {
@@ -382,7 +382,7 @@ func (x *stepper) waits(i int) bool {
 	return slices.ContainsFunc(x.from.pulls[:], func(p pull) bool { return p.task != 0 && int(p.owner) == i+1 })
 }
 
-// abandon ends a task, and what it has begun goes on.
+// abandon ends a task. The pulls that it started continue.
 func (s *state) abandon(i int) {
 	s.tasks[i] = 0
 	for j := range s.pulls {
@@ -399,7 +399,7 @@ func (s *state) sortPulls() {
 	}
 }
 
-// answer executes what a task asks for, and lets it go on.
+// answer executes a task's request and resumes the task.
 func (x *stepper) answer(s *state, i int) bool {
 	q := &x.tasks[s.tasks[i]].ask
 	switch {
@@ -418,7 +418,7 @@ func (x *stepper) goOn(s *state, i int, answer any) {
 	s.tasks[i] = r.task
 }
 
-// beginPull has a pull arrive, if there is room for it.
+// beginPull delivers a pull request. It returns false if no pull slot is free.
 func (x *stepper) beginPull(s *state, q *message, owner uint8) bool {
 	if owner != 0 && s.disks[q.store-1]&(away|destroyed) != 0 {
 		x.goOn(s, int(owner)-1, pullFailed)
@@ -439,7 +439,7 @@ func (x *stepper) beginPull(s *state, q *message, owner uint8) bool {
 	return true
 }
 
-// pulled takes what comes of letting a pull go on.
+// pulled applies the result of resuming a pull.
 func (x *stepper) pulled(s *state, j int, q *message, r resumed) {
 	s.pulls[j].task = r.task
 	if r.task == 0 {
@@ -454,7 +454,7 @@ func (x *stepper) pulled(s *state, j int, q *message, r resumed) {
 	s.sortPulls()
 }
 
-// endPull is the end of a pull whose node dies.
+// endPull ends a pull whose node has crashed.
 func (s *state) endPull(j int) {
 	owner := s.pulls[j].owner
 	s.pulls[j] = pull{}
@@ -483,7 +483,7 @@ func (x *stepper) pull(j int) {
 	})
 }
 
-// goOnPull gives a pull what another store has.
+// goOnPull resumes a pull with the reply of the source store.
 func (x *stepper) goOnPull(s *state, j int) {
 	t := x.tasks[s.pulls[j].task]
 	b := int(t.arg.blobs[0]) - 1
@@ -496,7 +496,8 @@ func (x *stepper) goOnPull(s *state, j int) {
 	x.pulled(s, j, &t.arg, x.resume(resumeKey{task: s.pulls[j].task, heard: answer, row: own}))
 }
 
-// dropMoved has copies deleted that are no members' any more, by datastore/blob.
+// dropMoved runs datastore/blob to delete copies from a store that is no longer a member of
+// their set.
 func (m *Model) dropMoved(s *state, q *message) any {
 	now := s.rows[q.store-1]
 	before := now
@@ -524,7 +525,7 @@ func (m *Model) dropMoved(s *state, q *message) any {
 	return done(true)
 }
 
-// tell is a message in words.
+// tell formats a message for a trace.
 func (m *Model) tell(q *message) string {
 	names := func() (s string) {
 		for _, b := range q.blobs {

@@ -18,16 +18,15 @@ import (
 	"github.com/hawserfs/hawser/vfs/adapter"
 )
 
-// A task is real code that runs in the model: a step of the collector or of
-// repair, or a pull. It depends on nothing but the answers that it gets, so
-// what it is at is those answers: to let it go on it is run again from its
-// beginning, with the answers that it had, up to the next question. So the
-// search may go back to any state of it, and does so in every order.
+// A task is production code that runs in the model: a step of the collector or of repair, or a
+// pull. It depends only on the replies that it receives, so those replies are its state. To
+// resume a task, the model reruns it from the start with the recorded replies, up to its next
+// request. The search can thus return to any state of a task and explore every order.
 type task struct {
 	kind  taskKind
-	arg   message // of a pull; Store of the search for orphans
-	heard []any   // what it was told and what it has read
-	ask   message // what it waits for
+	arg   message // the request of a pull, or the store of an orphan scan
+	heard []any   // the replies that it received and the values that it read
+	ask   message // the request that it is waiting on
 }
 
 type taskKind uint8
@@ -43,15 +42,15 @@ func (k taskKind) String() string {
 	return [...]string{"", "the search for orphans", "the collector", "repair", "a pull"}[k]
 }
 
-// A message is what is sent: by tasks, by front-ends, and what stays under way.
+// A message is a request from a task or a front-end. It may be delayed.
 type message struct {
 	kind  messageKind
 	store cluster.StoreID
-	blobs [maxBlobs]uint8 // numbers from 1 of those that it is about
-	copy  copyOf          // of a put
-	row   row             // of the copies that a deleteMoved names
+	blobs [maxBlobs]uint8 // numbers, from 1, of the blobs concerned
+	copy  copyOf          // the copy that a put stores
+	row   row             // the copies that a sendDeleteMoved names
 	cmd   command
-	front uint8 // whose command it is, from 1
+	front uint8 // the front-end that sent the command, from 1
 	from  [stores]cluster.StoreID
 }
 
@@ -78,13 +77,13 @@ type run struct {
 	m     *Model
 	t     *task
 	pos   int
-	fsm   uint16 // what is read from now on
+	fsm   uint16 // the state that new reads see
 	disks [stores]uint8
 	now   row // a pull's own store
-	row   row // … as it was when it went on last, and what it has made of it
+	row   row // that store when the pull last resumed, plus the pull's changes
 }
 
-// heard returns the next thing that the task has read before, else reads it.
+// local replays the next recorded value. If there is none, it calls read and records the result.
 func local[T any](r *run, read func() T) T {
 	if r.pos == len(r.t.heard) {
 		r.t.heard = append(r.t.heard, read())
@@ -93,7 +92,7 @@ func local[T any](r *run, read func() T) T {
 	return r.t.heard[r.pos-1].(T)
 }
 
-// ask returns the answer to a question, if there is one.
+// ask returns the recorded reply to a request, or suspends the task if there is none.
 func (r *run) ask(q message) any {
 	if r.pos == len(r.t.heard) {
 		panic(suspended{q})
@@ -104,8 +103,8 @@ func (r *run) ask(q message) any {
 
 func (r *run) view() *fsmState { return &r.m.machine.states[r.fsm] }
 
-// What a task is told: the row of a store, the result of a command, or whether
-// it was done.
+// The replies that a task receives: a command's result, a store's row, or whether a request
+// succeeded.
 type (
 	commandResult string
 	listed        row
@@ -120,11 +119,11 @@ const (
 	pullFailed
 )
 
-// resumed is what comes of letting a task go on.
+// resumed is the result of resuming a task.
 type resumed struct {
-	task   uint32 // 0: it is over
-	result pulled // of a pull that is over
-	row    row    // of a pull's store then
+	task   uint32 // 0 if the task has finished
+	result pulled // the result of a finished pull
+	row    row    // the pull's store afterwards
 }
 
 type resumeKey struct {
@@ -137,7 +136,7 @@ type resumeKey struct {
 	row   row
 }
 
-// resume lets a task go on with an answer, or begins one.
+// resume resumes a task with a reply, or starts one.
 func (m *Model) resume(k resumeKey) resumed {
 	if x, ok := m.resumed[k]; ok {
 		return x
@@ -165,7 +164,7 @@ func (m *Model) resume(k resumeKey) resumed {
 	return x
 }
 
-// run runs the task until it waits or is over.
+// run runs the task until it waits or finishes.
 func (r *run) run(result *pulled) (ask message, waits bool) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -183,7 +182,7 @@ func (r *run) run(result *pulled) (ask message, waits bool) {
 	case dropGarbage:
 		c := r.collector()
 		_, _ = c.StepGarbage(ctx, time.Unix(1, 0))
-		_, _ = c.StepGarbage(ctx, time.Unix(2, 0)) // what was there then is old enough now
+		_, _ = c.StepGarbage(ctx, time.Unix(2, 0)) // the garbage of the first step is now old enough
 	case repairSets:
 		r.repair(ctx)
 	case pullBlob:
@@ -196,7 +195,7 @@ func (r *run) collector() *collect.Collector {
 	return collect.New(collect.Config{Group: theGroup, Volume: collected{r}, Stores: reached{r}, Delay: 1})
 }
 
-// repair is a look of datastore/repair, with at most one move.
+// repair runs one round of datastore/repair, with at most one move.
 func (r *run) repair(ctx context.Context) {
 	v := repaired{r}
 	if v.Sync(ctx) != nil {
@@ -204,8 +203,7 @@ func (r *run) repair(ctx context.Context) {
 	}
 	in := repair.Input{Sets: v.Sets(), Stores: local(r, r.seen), Parallel: 1}
 	plan := repair.NewPlan(&in)
-	// There are no other sets than those of the beginning, and none with less
-	// than all copies.
+	// The model has only its initial sets, and none with fewer than the full number of copies.
 	plan.Put = slices.DeleteFunc(plan.Put, func(s repair.Set) bool { return s.ID == 0 || s.Copies != copies || len(s.Members) != copies })
 	for _, s := range plan.Put {
 		if _, err := v.PutSet(ctx, s); err != nil {
@@ -226,7 +224,7 @@ func (r *run) repair(ctx context.Context) {
 	_ = repair.Carry(ctx, v, filled{r}, others, plan.Moves[0])
 }
 
-// seen is the stores as the leader sees them.
+// seen returns the state of the stores as the leader sees it.
 func (r *run) seen() (all []repair.Store) {
 	for i, d := range r.disks {
 		all = append(all, repair.Store{
@@ -237,7 +235,7 @@ func (r *run) seen() (all []repair.Store) {
 	return all
 }
 
-// repaired is the volume as repair has it.
+// repaired adapts the volume to package repair.
 type repaired struct{ *run }
 
 func (v repaired) Sync(context.Context) error {
@@ -271,7 +269,7 @@ func (v repaired) PutSet(_ context.Context, s repair.Set) (repair.Set, error) {
 	return s, err
 }
 
-// filled is the stores as repair has them.
+// filled adapts the stores to package repair.
 type filled struct{ *run }
 
 func (f filled) List(_ context.Context, id cluster.StoreID, after cluster.BlobKey, n int) (all []repair.Copy, err error) {
@@ -320,13 +318,13 @@ func (filled) PullShard(context.Context, cluster.StoreID, repair.Blob, repair.Se
 	return false, cluster.ENOTSUP
 }
 
-// collected is the volume as the collector has it.
+// collected adapts the volume to the collector.
 type collected struct{ *run }
 
 func (v collected) Sync(ctx context.Context) error { return repaired(v).Sync(ctx) }
 
-// Applied implements collect.Volume. How long garbage waits is not modelled: it
-// may be no time.
+// Applied implements collect.Volume. The delay before garbage is deleted is not modelled, so it
+// may be zero.
 func (collected) Applied() uint64 { return 1 }
 
 func (v collected) Sets() []collect.Set {
@@ -364,7 +362,7 @@ func (v collected) Collected(_ context.Context, set cluster.ReplicaSetID, blobs 
 	return err
 }
 
-// reached is the stores as the collector has them.
+// reached adapts the stores to the collector.
 type reached struct{ *run }
 
 func (reached) All() []cluster.StoreID { return []cluster.StoreID{1, 2, 3} }
@@ -415,9 +413,8 @@ func (r reached) Delete(_ context.Context, id cluster.StoreID, _ cluster.GroupID
 	return nil
 }
 
-// pull is what a store's node does when it is told to fetch a blob: what
-// datastore/blob does. It asks for the copies of others; the look at its own
-// before that and the change of it after that are steps of their own.
+// pull runs the handler of datastore/blob for a request to fetch a blob from other stores.
+// Inspecting the local copy before the fetch and changing it afterwards are separate steps.
 func (r *run) pull(ctx context.Context) pulled {
 	q := &r.t.arg
 	id := r.m.blobs[q.blobs[0]-1]
@@ -447,7 +444,8 @@ func (r *run) pull(ctx context.Context) pulled {
 	return pullFailed
 }
 
-// again takes the store as it is now, or was when the pull went on from here.
+// again reloads the local store: its current state or, in a replay, its state when the pull
+// resumed at this point.
 func (r *run) again() { r.row = local(r, func() row { return r.now }) }
 
 // fetcher fetches from other stores.
@@ -476,12 +474,12 @@ func (f fetcher) Call(ctx context.Context, addr string, g cluster.GroupID, head 
 	return blob.Response{Head: reply.Head, Body: slices.Concat(reply.Body...)}, nil
 }
 
-// ownStore is a store, as datastore/blob serves it.
+// ownStore is a modelled store that datastore/blob can serve.
 type ownStore struct {
 	m    *Model
 	row  *row
-	late bool // BreakLate: what it has looks as if it were old, until it is put
-	// BreakMoved: it looks as it did when it was listed.
+	late bool // BreakLate: its copy appears outdated until the next put
+	// With BreakMoved, its copies appear as they were when they were listed.
 	listed bool
 	moved  row
 }

@@ -1,7 +1,6 @@
-// Package systest proves Hawser as its users see it: hawser processes on the
-// hosts of a lab, and stock Linux kernels that mount them and do real work,
-// while nodes die.
+// Package systest tests Hawser as its users see it. It runs hawser processes on the hosts of a
+// lab, and stock Linux kernels that mount them and run real workloads while nodes fail.
 //
-// The tests need root, Linux and the packages that kclient needs. Without them
-// they are skipped with a loud line; with CI=true that is a failure.
+// The tests need root, Linux and the packages that kclient needs. Without them they are skipped
+// with a prominent message, or fail if CI=true.
 package systest

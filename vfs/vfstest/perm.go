@@ -100,7 +100,8 @@ func testSetattr(t *T) {
 			t.Errorf("%d: %+v", i, a)
 		}
 	}
-	// Whoever holds it open for writing may truncate whatever the mode says now.
+	// A caller that has the file open for writing may truncate it, regardless of its current
+	// mode.
 	f := t.make(Alice, t.Dir, "open", cluster.TypeRegular, 0o400).File
 	_, err := t.FS.Setattr(req(Alice), f, vfs.SetAttr{Mask: cluster.SetSize, Size: 3}, true)
 	t.ok(err)

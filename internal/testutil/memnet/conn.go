@@ -71,7 +71,7 @@ func (c *conn) send(data []byte) {
 	}
 }
 
-// retransmit delivers what this end has sent in vain, if that is possible now.
+// retransmit delivers this end's undelivered data if the path works again.
 func (c *conn) retransmit() {
 	if c.stalled && c.orphaned() {
 		c.reset()

@@ -16,7 +16,7 @@ type Host struct {
 	lan  *LAN
 	addr netip.Addr
 
-	floating  map[netip.Prefix]time.Time // until when
+	floating  map[netip.Prefix]time.Time // expiry times
 	listeners map[uint16]*listener       // by port
 	killed    bool
 	off       bool

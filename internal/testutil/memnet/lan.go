@@ -90,8 +90,9 @@ func (l *LAN) CutOffFrom(host netip.Addr) (others []netip.Addr) {
 	return others
 }
 
-// LoseMessages has lose see every message. If it returns true, the message is lost and
-// its connection is reset. Calls come one at a time, and must not use the LAN. Nil ends this.
+// LoseMessages calls lose for every message. If it returns true, the message is lost and its
+// connection is reset. The calls are serialized and must not use the LAN. A nil lose removes the
+// hook.
 func (l *LAN) LoseMessages(lose func(Message) bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

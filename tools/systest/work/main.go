@@ -1,5 +1,5 @@
-// Command work is what the system tests run on a mount: work whose every byte
-// is known, so that another client can verify it.
+// Command work runs the system tests' workloads on a mount. Every byte that they write is
+// predictable, so that another client can verify it.
 package main
 
 import (
@@ -291,7 +291,8 @@ func parallel(workers int, do func(worker int) error) error {
 	return errors.Join(faults...)
 }
 
-// sizeOf is the size of the ledger's file of a seed: mostly small, some large.
+// sizeOf returns the size of the file with a given seed. Most files are small, and some are
+// large.
 func sizeOf(seed int) int {
 	switch seed % 16 {
 	case 0:

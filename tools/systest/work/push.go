@@ -14,9 +14,9 @@ import (
 // pushers is how many files push copies at a time.
 const pushers = 32
 
-// push copies what is in a folder here to a directory of a server with our own
-// client, which is not held up by a kernel's lock on a directory: modes and
-// contents of directories, files and symbolic links.
+// push copies a local directory to a server, with the modes and contents of its directories,
+// files and symbolic links. It uses the project's own client, which is not slowed down by the
+// kernel's directory locks.
 func push(addr, dst, src string) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()

@@ -19,8 +19,8 @@ import (
 	"time"
 )
 
-// A soaker is one client's share of the soak test: work of which it knows what
-// each byte must be, until a file appears.
+// A soaker runs one client's part of the soak test until the end file appears. It knows the
+// expected value of every byte.
 type soaker struct {
 	dir, name string
 	end       string
@@ -30,26 +30,25 @@ type soaker struct {
 	out soaked
 }
 
-// soaked is what it prints.
+// soaked is the report that a soaker prints.
 type soaked struct {
 	Calls     map[string]int `json:"calls"`
 	Longest   float64        `json:"longest"` // seconds
 	LongestAt string         `json:"longest_at"`
-	// Rounds is how often it has added to the number that all clients add to.
+	// Rounds is how often the client incremented the shared counter.
 	Rounds int `json:"rounds"`
-	// Full is when it was told that there is no room, in nanoseconds since 1970.
+	// Full lists the times of ENOSPC errors, in nanoseconds of Unix time.
 	Full []int64 `json:"full"`
-	// Gone are the files of others that were open, were removed by their owners, and
-	// could not be read to their ends any more.
+	// Gone lists the open files of other clients that could not be read to the end after their
+	// owners removed them.
 	Gone []string `json:"gone"`
-	// Files are the sha256 sums of all its files, by their paths in the folder.
+	// Files maps the relative path of each of the client's files to its SHA-256 sum.
 	Files map[string]string `json:"files"`
 }
 
-// soak works in the folders a and b of dir, in which files are changed over and
-// over; in pub, where clients read what others have published; and on the number
-// in the file count. No call may fail, but for those that are told that there is
-// no room: what was there before such a call must still be there.
+// soak repeatedly changes files in the subdirectories a and b of dir, reads the files that
+// clients publish in pub, and increments the counter in the file count. No call may fail except
+// with ENOSPC, and such a call must not lose existing data.
 func soak(dir, name string, seed int, end string) error {
 	s := &soaker{dir: dir, name: name, end: end, out: soaked{Calls: map[string]int{}, Files: map[string]string{}}}
 	var workers []func() error
@@ -59,7 +58,7 @@ func soak(dir, name string, seed int, end string) error {
 			r: rand.New(rand.NewPCG(uint64(seed), uint64(i))),
 		}
 		if i%2 == 1 {
-			k.largest = 9 << 20 // a long stream, several blobs of it, and large enough for pNFS
+			k.largest = 9 << 20 // a long stream of several blobs, large enough for pNFS
 		}
 		workers = append(workers, k.run)
 	}
@@ -77,7 +76,7 @@ func soak(dir, name string, seed int, end string) error {
 	return errors.Join(err, jsonErr)
 }
 
-// over reports whether the work is to end.
+// over reports whether the workload should stop.
 func (s *soaker) over() bool {
 	_, err := os.Stat(s.end)
 	return err == nil || s.failed.Load()
@@ -103,7 +102,7 @@ func (s *soaker) call(what, file string, do func() error) error {
 	return nil
 }
 
-// forget makes the kernel ask the servers again, now and then.
+// forget periodically drops the kernel's caches, so that reads reach the servers.
 func (s *soaker) forget() error {
 	for !s.over() {
 		if err := dropCaches(); err != nil {
@@ -114,7 +113,7 @@ func (s *soaker) forget() error {
 	return nil
 }
 
-// add adds to the number that all clients add to, under a lock.
+// add repeatedly increments the shared counter under a lock.
 func (s *soaker) add() error {
 	file := filepath.Join(s.dir, "count")
 	for !s.over() {
@@ -129,8 +128,7 @@ func (s *soaker) add() error {
 	return nil
 }
 
-// A keeper changes the files of a folder of its own, and keeps what must be in
-// them.
+// A keeper changes the files in its own directory and tracks their expected contents.
 type keeper struct {
 	s       *soaker
 	dir     string
@@ -145,7 +143,7 @@ type kept struct {
 	data []byte
 }
 
-// What a keeper keeps at most.
+// The limits on a keeper's files.
 const (
 	keptFiles = 12
 	keptBytes = 12 << 20
@@ -184,7 +182,7 @@ func (s *soaker) file(path, sum string) {
 	s.out.Files[strings.TrimPrefix(path, s.dir+"/")] = sum
 }
 
-// step does one thing.
+// step performs one random operation.
 func (k *keeper) step() error {
 	bytes := 0
 	for _, f := range k.files {
@@ -253,9 +251,9 @@ func (k *keeper) create() error {
 	return k.change("write", f, 0, k.bytes(size))
 }
 
-// change writes data to a file at off, makes sure of it, and closes it. If there is
-// no room, the file has what was there before and some of what is new; then it is
-// removed, for which there is always room.
+// change writes data to a file at off and closes it, usually after an fsync. After ENOSPC, each
+// byte must have its old or its new value. The file is then removed, which must work on a full
+// volume.
 func (k *keeper) change(what string, f *kept, off int, data []byte) error {
 	now := slices.Clone(f.data)
 	now = append(now, make([]byte, max(0, off+len(data)-len(now)))...)
@@ -337,7 +335,7 @@ func (k *keeper) truncate(f *kept) error {
 	return nil
 }
 
-// rename gives a file a new name, or that of another one, which is gone then.
+// rename gives a file a new name, or renames it over another file.
 func (k *keeper) rename(i int) error {
 	f, to := k.files[i], ""
 	j := k.r.IntN(len(k.files))
@@ -362,7 +360,7 @@ func (k *keeper) remove(i int) error {
 	return k.s.call("remove", f.path, func() error { return os.Remove(f.path) })
 }
 
-// verify reads a file.
+// verify reads a file and checks its content.
 func (k *keeper) verify(f *kept) error {
 	var got []byte
 	if err := k.s.call("read", f.path, func() (err error) { got, err = os.ReadFile(f.path); return err }); err != nil {
@@ -371,7 +369,7 @@ func (k *keeper) verify(f *kept) error {
 	return k.s.compare(f.path, got, f.data)
 }
 
-// compare says where a file differs from what it must be.
+// compare returns an error that describes how a file differs from its expected content.
 func (s *soaker) compare(path string, got, want []byte) error {
 	if string(got) == string(want) {
 		return nil
@@ -396,8 +394,8 @@ func (s *soaker) compare(path string, got, want []byte) error {
 		s.name, n, len(got), path, first, last, zeros, time.Now().UTC().Format("15:04:05.000"))
 }
 
-// A publisher makes files that other clients read, and reads theirs: what is in
-// them follows from their names.
+// A publisher creates files for other clients to read, and reads theirs. A file's name
+// determines its content.
 type publisher struct {
 	s    *soaker
 	dir  string
@@ -406,7 +404,7 @@ type publisher struct {
 	mine []string
 }
 
-// published is how many files of a client there are.
+// published is the number of published files that each client keeps.
 const published = 30
 
 func (p *publisher) run() error {
@@ -431,7 +429,7 @@ func (p *publisher) run() error {
 	return nil
 }
 
-// contentOf returns what must be in a file that was published.
+// contentOf returns the expected content of a published file.
 func contentOf(path string) []byte {
 	_, text, _ := strings.Cut(filepath.Base(path), "-")
 	seed, err := strconv.Atoi(text)
@@ -463,7 +461,7 @@ func (p *publisher) publish() error {
 	return p.s.call("remove", path, func() error { return os.Remove(path) })
 }
 
-// read reads one of the files that there are. Its owner may remove it meanwhile.
+// read verifies a random published file. Its owner may remove it meanwhile.
 func (p *publisher) read() error {
 	var entries []os.DirEntry
 	if err := p.s.call("list", p.dir, func() (err error) { entries, err = os.ReadDir(p.dir); return err }); err != nil {

@@ -15,13 +15,12 @@ import (
 	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
-// shortest is from when on a call counts as one that stood still.
+// shortest is the latency from which a call counts as a stall.
 const shortest = 50 * time.Millisecond
 
-// stalls does small things without a pause until a file named end appears in
-// dir, which another client makes. It prints a line for each call that took
-// long: when it began, in nanoseconds of Unix time, how many nanoseconds it took,
-// and what it was.
+// stalls continually makes small calls until another client creates the file end in dir. For
+// each stall it prints the start in nanoseconds of Unix time, the duration in nanoseconds, and
+// the name of the call.
 func stalls(dir string) error {
 	var mu sync.Mutex
 	var long []string
@@ -101,9 +100,8 @@ func stalls(dir string) error {
 	return nil
 }
 
-// sessions is n clients of a server, each with a session, a file that it holds
-// open for writing, and a lock on it. Each does something now and then, until the
-// process is told to end.
+// sessions runs n clients, each with a session, a file open for writing, and a lock on that
+// file. Each writes periodically until the process is terminated.
 func sessions(addr, dir string, n int) error {
 	ctx := context.Background()
 	return parallel(n, func(i int) error {

@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// A pulse measures the longest that one of a workload's system calls took.
+// A pulse records the longest system call of a workload.
 type pulse struct {
 	mu     sync.Mutex
 	Calls  int     `json:"calls"`
@@ -24,7 +24,7 @@ type pulse struct {
 	Rounds int     `json:"rounds"`
 }
 
-// time runs one system call of a workload.
+// time runs and times one system call.
 func (p *pulse) time(what string, call func() error) error {
 	began := time.Now()
 	err := call()
@@ -41,13 +41,13 @@ func (p *pulse) time(what string, call func() error) error {
 	return nil
 }
 
-// survivors are the workloads of survive, each of which runs while more is true. Files
-// of theirs are in dir, and in the directory above what prepareSurvival made.
+// survivors are the workloads of survive. Each runs while more returns true. They create their
+// files in dir, and find those of prepareSurvival in its parent.
 var survivors = map[string]func(dir string, more func() bool, p *pulse) error{
 	"stream": streamOn, "names": nameOn, "read": readOn, "unlinked": unlinkedOn, "list": listOn, "mmap": mapOn, "count": countOn, "hold": holdOn,
 }
 
-// prepareSurvival makes what the workloads only read, for any number of runs.
+// prepareSurvival creates the files that the workloads only read. They serve any number of runs.
 func prepareSurvival(dir string, entries int) error {
 	if err := os.Mkdir(filepath.Join(dir, "list"), 0o755); err != nil {
 		return err
@@ -58,7 +58,7 @@ func prepareSurvival(dir string, entries int) error {
 	return errors.Join(many(filepath.Join(dir, "list"), entries), writeRead(filepath.Join(dir, "read")))
 }
 
-// The file that is read has readBlocks blocks, each the content of its number.
+// The file for readOn has readBlocks blocks, each generated with its number as the seed.
 const (
 	readBlocks = 256
 	readBlock  = 64 << 10
@@ -78,8 +78,8 @@ func writeRead(file string) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-// survive runs all workloads side by side. No call of theirs may fail, whatever
-// happens to the server meanwhile; how long the longest took is printed.
+// survive runs all workloads concurrently and prints the longest call of each. No call may fail,
+// whatever happens to the server.
 func survive(dir string, seconds int) error {
 	pace := newPacing(seconds, len(survivors))
 	pulses := map[string]*pulse{}
@@ -168,7 +168,7 @@ func nameOn(dir string, more func() bool, p *pulse) error {
 			{"rmdir", func() error { return syscall.Rmdir(e) }},
 		}
 		if i%4 == 0 {
-			steps = steps[:7] // left for the end
+			steps = steps[:7] // leave the directory for the final check
 		}
 		for _, s := range steps {
 			if err := p.time(fmt.Sprintf("%s %d", s.what, i), s.do); err != nil {
@@ -194,7 +194,7 @@ func nameOn(dir string, more func() bool, p *pulse) error {
 	return nil
 }
 
-// dropCaches makes the kernel ask the server again for what it has read.
+// dropCaches drops the kernel's caches, so that reads reach the server.
 func dropCaches() error { return os.WriteFile("/proc/sys/vm/drop_caches", []byte("3"), 0o644) }
 
 // readOn reads a file that it holds open, over and over.
@@ -258,7 +258,7 @@ func unlinkedOn(dir string, more func() bool, p *pulse) error {
 	return f.Close()
 }
 
-// listOn lists a large directory: every entry is there once.
+// listOn lists a large directory and checks that every entry appears exactly once.
 func listOn(dir string, more func() bool, p *pulse) error {
 	dir = filepath.Dir(dir)
 	text, err := os.ReadFile(filepath.Join(dir, "list.count"))
@@ -343,10 +343,10 @@ func mapOn(dir string, more func() bool, p *pulse) error {
 	return err
 }
 
-// countOn adds to a number under a POSIX lock that it waits for.
+// countOn increments a counter under a blocking POSIX lock.
 func countOn(dir string, more func() bool, p *pulse) error {
 	for more() {
-		// The wait for the other's turn is part of it.
+		// The time includes waiting for the other client's lock.
 		if err := p.time("locked addition", func() error { return count(filepath.Join(dir, "count"), 1) }); err != nil {
 			return err
 		}
@@ -397,9 +397,9 @@ func tryLock(f *os.File, kind string) error {
 	return err
 }
 
-// contend is the other side of survive, on another client: it must never get
-// the locks that are held there, and takes its turns at the number. It must
-// begin after survive has taken its locks, and end before that.
+// contend is the counterpart of survive on another client. It must never get the locks that
+// survive holds, and it also increments the counter. It must start after survive has taken its
+// locks, and end before survive does.
 func contend(dir string, seconds int) error {
 	pace := newPacing(seconds, 2)
 	rounds := 0
@@ -435,7 +435,7 @@ func contend(dir string, seconds int) error {
 	return err
 }
 
-// counted checks that the number is the sum of both sides' additions.
+// counted checks that the counter equals the sum of both clients' increments.
 func counted(dir string, want int) error {
 	text, err := os.ReadFile(filepath.Join(dir, "count"))
 	if err != nil {

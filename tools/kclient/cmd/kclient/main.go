@@ -29,7 +29,7 @@ func main() {
 	}
 }
 
-// exitStatus is a guest's command's own.
+// exitStatus is the exit status of a command in a guest.
 type exitStatus int
 
 func (s exitStatus) Error() string { return "exit status " + strconv.Itoa(int(s)) }

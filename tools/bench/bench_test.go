@@ -58,7 +58,7 @@ func newServer(t *testing.T, fs vfs.FS) *server {
 
 func (s *server) server() Server { return Server{Addr: s.addr, Dir: "main"} }
 
-// left returns what there is in the directory that the benchmark worked in.
+// left lists the entries that remain in the directory that the benchmark used.
 func (s *server) left(t *testing.T) (names []string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), testtier.Guard)
@@ -135,7 +135,7 @@ func TestAllWorkloads(t *testing.T) {
 	}
 }
 
-// Each workload makes for itself what it needs.
+// Each workload creates the files that it needs.
 func TestEachWorkloadAlone(t *testing.T) {
 	s := newServer(t, memfs.New(memfs.Options{}))
 	for _, name := range Workloads() {
@@ -150,7 +150,7 @@ func TestEachWorkloadAlone(t *testing.T) {
 	}
 }
 
-// A recorder notes the writes and removals that a server is asked for.
+// A recorder logs the writes and removals that a server receives.
 type recorder struct {
 	*memfs.FS
 	mu  sync.Mutex
@@ -175,13 +175,13 @@ func (r *recorder) Remove(q *vfs.Request, dir vfs.File, name string) (vfs.Change
 	return r.FS.Remove(q, dir, name)
 }
 
-// Two servers get the same bytes in the same order, in turns.
+// Two servers receive the same bytes in the same order, in alternating runs.
 func TestCompareIsFair(t *testing.T) {
 	fs := []*recorder{{FS: memfs.New(memfs.Options{})}, {FS: memfs.New(memfs.Options{})}}
 	a, b := newServer(t, fs[0]), newServer(t, fs[1])
 	cfg := quick(a.server(), b.server())
 	cfg.Workloads = []string{"seq-write", "small-write", "unlink"}
-	cfg.Jobs, cfg.Depth, cfg.Duration = 1, 1, 30*time.Second // all is done before
+	cfg.Jobs, cfg.Depth, cfg.Duration = 1, 1, 30*time.Second // long enough for every operation
 	var turns []string
 	cfg.Progress = func(p Progress) {
 		for name, s := range map[string]*server{"A": a, "B": b} {
@@ -197,7 +197,7 @@ func TestCompareIsFair(t *testing.T) {
 	if got := strings.Join(turns, ""); got != "ABABAB" {
 		t.Errorf("turns %s", got)
 	}
-	// What isn't measured, such as the removal of files, is done in parallel.
+	// Unmeasured work, such as the cleanup, runs in parallel and has no fixed order.
 	for _, r := range fs {
 		r.log = slices.DeleteFunc(r.log, func(l string) bool { return strings.HasPrefix(l, "remove") && !strings.HasPrefix(l, "remove f0-") })
 	}
@@ -236,7 +236,7 @@ func TestStoppedCleansUp(t *testing.T) {
 	}
 }
 
-// A full is a file system that has no more room after some writes.
+// A full is a file system that runs out of space after some writes.
 type full struct {
 	*memfs.FS
 	left atomic.Int64
@@ -330,7 +330,7 @@ func TestSilentServer(t *testing.T) {
 	}
 }
 
-// What is read in the warm-up is compared with what was written.
+// A flipper corrupts every write. The warm-up, which verifies what it reads, must notice.
 type flipper struct{ *memfs.FS }
 
 func (f *flipper) Write(q *vfs.Request, file vfs.File, off uint64, p []byte, how vfs.Stability) (vfs.Stability, vfs.Verifier, error) {

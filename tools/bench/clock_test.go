@@ -8,7 +8,8 @@ import (
 	"github.com/hawserfs/hawser/vfs/memfs"
 )
 
-// Workers take turns, evenly, and an operation is due although the one before is late.
+// The workers' start times are evenly interleaved, and an operation is due even if the previous
+// one is late.
 func TestClock(t *testing.T) {
 	begin := time.Now()
 	due := map[time.Duration]int{}

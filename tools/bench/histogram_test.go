@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// latencies draws latencies of all magnitudes.
+// latencies generates latencies of all magnitudes.
 var latencies = rapid.Custom(func(t *rapid.T) time.Duration {
 	return time.Duration(rapid.Int64Range(0, 1<<rapid.IntRange(0, maxBits).Draw(t, "bits")-1).Draw(t, "ns"))
 })

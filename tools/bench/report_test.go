@@ -30,7 +30,7 @@ func golden(t *testing.T, name string, text []byte) {
 	}
 }
 
-// sample is a report of figures that are made up.
+// sample returns a report with invented figures.
 func sample(servers int) *Report {
 	cfg := Default()
 	cfg.Jobs = 16

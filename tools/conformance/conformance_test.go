@@ -22,7 +22,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// serve serves a file system in memory, and returns where.
+// serve serves an in-memory file system and returns its address.
 func serve(t *testing.T) string {
 	t.Helper()
 	p, err := nfs4.New(nfs4.Config{
@@ -56,8 +56,8 @@ func serve(t *testing.T) string {
 	return ln.Addr().String()
 }
 
-// TestConformance holds this project's server to every rule; a skip is a failure.
-// CONFORMANCE_RUN selects some.
+// TestConformance checks this project's server against every rule, and treats a skip as a
+// failure. CONFORMANCE_RUN selects a subset.
 func TestConformance(t *testing.T) {
 	addr := serve(t)
 	// The cases mostly wait for leases to expire, so all versions run at once.

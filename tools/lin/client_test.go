@@ -25,17 +25,17 @@ const (
 	dirs      = 2
 )
 
-// opTimeout is how long a client waits before it gives an operation up. Its
-// outcome is unknown then.
+// opTimeout is how long a client waits before it abandons an operation, whose outcome is then
+// unknown.
 const opTimeout = 2 * time.Second
 
-// tokens numbers what is written.
+// tokens generates unique values to write.
 var tokens atomic.Uint64
 
-// A place is what the clients work on.
+// A place holds the directories and files that the clients work on.
 type place struct {
 	dirs, files []client.FH
-	stable      uint32 // of writes
+	stable      uint32 // stability level of writes
 }
 
 // A worker is one client of one node. It does one operation at a time.
@@ -51,7 +51,7 @@ type worker struct {
 	done, unknown *atomic.Int64
 }
 
-// connect makes a client, or reports false if it could not.
+// connect creates a client unless there is one, and reports whether it succeeded.
 func (w *worker) connect() bool {
 	if w.c != nil {
 		return true
@@ -85,8 +85,8 @@ func status(err error) (proto.Status, bool) {
 	return 0, false
 }
 
-// do sends a compound and records its outcome. get takes the results, and
-// returns the output; a status that it does not know of says that nothing was done.
+// do sends a compound and records its outcome. get decodes the results into the output. A status
+// that get returns as an error means that the operation had no effect.
 func (w *worker) do(input any, changes bool, ops *client.Compound, get func(*client.Results) (any, error)) {
 	ctx, cancel := context.WithTimeout(context.Background(), opTimeout)
 	defer cancel()
@@ -101,7 +101,7 @@ func (w *worker) do(input any, changes bool, ops *client.Compound, get func(*cli
 		return get(r)
 	}()
 	if _, now, _ := w.c.Stats(); changes && now != sessions {
-		// It was sent in a session that has ended, and again in a new one.
+		// The request was resent in a new session, so it may have executed twice.
 		w.rec.Unknown(w.id, call, input)
 		w.unknown.Add(1)
 	}
@@ -118,7 +118,7 @@ func (w *worker) do(input any, changes bool, ops *client.Compound, get func(*cli
 		w.done.Add(1)
 	case s == proto.ErrDelay || s == proto.ErrGrace:
 		time.Sleep(5 * time.Millisecond)
-	case !changes && s == proto.ErrStale: // removed before it was looked at
+	case !changes && s == proto.ErrStale: // removed between LOOKUP and READLINK
 	default:
 		w.t.Errorf("%+v: %v", input, err)
 	}
@@ -153,7 +153,7 @@ func (w *worker) block() {
 	})
 }
 
-// token returns what was written into a block, which must be whole.
+// token returns the value in a block, and fails the test if the block is torn.
 func (w *worker) token(b Block, p []byte) Token {
 	if len(p) != blockSize || !bytes.Equal(p[8:], p[:blockSize-8]) {
 		w.t.Errorf("file %d, block %d: %d bytes of several writes", b.File, b.Block, len(p))
@@ -220,7 +220,7 @@ func (w *worker) work(op func(), stop <-chan struct{}) {
 	}
 }
 
-// makePlace makes a directory of a volume with files and directories in it.
+// makePlace creates a directory in a volume, with the files and subdirectories of a place.
 func makePlace(t *testing.T, addr, volume, name string, stable uint32) *place {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), testtier.Guard)

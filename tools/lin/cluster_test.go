@@ -19,13 +19,13 @@ import (
 	"github.com/hawserfs/hawser/tools/loopback"
 )
 
-// A testCluster is three nodes, a process each, on the loopback interface or
-// on hosts of a lab, whose bridge the test is at.
+// A testCluster is three nodes, each in its own process. They run on the loopback interface, or
+// on the hosts of a lab with the test on its bridge.
 type testCluster struct {
 	t      *testing.T
 	dir    string
 	hawser string
-	lab    *kclient.Lab // nil: the loopback interface
+	lab    *kclient.Lab // nil for the loopback interface
 	net    *network
 	nodes  [3]*testNode
 }
@@ -47,8 +47,8 @@ health: {takeover_after: 1s, down_after: 2s, fence_after: 5s}
 log: {level: info}
 `
 
-// madeOf has the result of the test depend on what hawser is made of: whoever
-// looks at it tells go test so, which would take an old result for good otherwise.
+// madeOf walks hawser's source tree, so that go test records it as an input of the test.
+// Otherwise it would reuse a cached result after the source has changed.
 func madeOf(t *testing.T) {
 	t.Helper()
 	for _, dir := range []string{"cmd", "conf", "nfsd", "vfs", "cluster", "datastore", "internal"} {
@@ -130,7 +130,7 @@ func (c *testCluster) start(i int) {
 	}
 }
 
-// kill ends node i at once.
+// kill kills node i with SIGKILL.
 func (c *testCluster) kill(i int) {
 	n := c.nodes[i]
 	if n == nil {
@@ -182,8 +182,8 @@ func (c *testCluster) showLogs() {
 	}
 }
 
-// trouble kills, freezes and cuts off one node after the other until stop is closed,
-// and leaves all of them running.
+// trouble kills, freezes and partitions one node at a time until stop is closed. It leaves all
+// nodes running.
 func (c *testCluster) trouble(rng *rand.Rand, stop <-chan struct{}) {
 	pause := func(from, to time.Duration) bool {
 		select {
@@ -197,7 +197,7 @@ func (c *testCluster) trouble(rng *rand.Rand, stop <-chan struct{}) {
 	for round := 0; pause(500*time.Millisecond, 2*time.Second); round++ {
 		i := rng.IntN(len(c.nodes))
 		at := time.Since(begin).Round(time.Millisecond)
-		// One that lasts long enough for a node to be fenced, the others not.
+		// Every fourth fault may last long enough for the node to be fenced.
 		long := 2 * time.Second
 		if round%4 == 3 {
 			long = 8 * time.Second

@@ -30,12 +30,11 @@ const identities = 2
 
 func floating(i int) string { return fmt.Sprintf("%s.%d", kclient.Subnet, 50+i) }
 
-// labName is the environment variable that has the name of the lab at whose
-// bridge this process is.
+// labName is the environment variable that names the lab on whose bridge this process runs.
 const labName = "HAWSER_LIN_LAB"
 
-// atBridge runs the test in a process at the bridge of a lab of three hosts,
-// which floating addresses can move between. In there it returns the lab.
+// atBridge reruns the test in a child process on the bridge of a lab with three hosts, between
+// which floating addresses can move. It returns the lab in the child, and nil in the parent.
 func atBridge(t *testing.T) *kclient.Lab {
 	t.Helper()
 	if name := os.Getenv(labName); name != "" {
@@ -86,14 +85,14 @@ func atBridge(t *testing.T) *kclient.Lab {
 	return nil
 }
 
-// A scene is what the survivors of one part work on.
+// A scene holds the files that the survivors work on during one part of the test.
 type scene struct {
-	trees [][]client.FH // the directories of each
+	trees [][]client.FH // the directories of each tree
 	share []client.FH
 	lock  client.FH
 }
 
-// The clients of a scene: of names, of share reservations, of locks.
+// The numbers of clients that work on names, share reservations and locks.
 const (
 	trees      = 2
 	treeEach   = 4
@@ -125,7 +124,7 @@ func makeScene(t *testing.T, name string) (sc scene) {
 	return sc
 }
 
-// play has clients of all identities work in a scene until stop is closed.
+// play runs clients of all floating addresses on a scene until stop is closed.
 func play(t *testing.T, sc scene, seed uint64, forgetful bool, stop <-chan struct{}) (names, shared, locked *Recorder) {
 	names, shared, locked = NewRecorder(), NewRecorder(), NewRecorder()
 	var wg sync.WaitGroup
@@ -144,7 +143,7 @@ func play(t *testing.T, sc scene, seed uint64, forgetful bool, stop <-chan struc
 	}
 	for i := range shareCount {
 		if forgetful {
-			break // names alone
+			break // only names are tested
 		}
 		add(shared, &shareWorker{owner: i, files: sc.share})
 	}
@@ -159,12 +158,11 @@ func play(t *testing.T, sc scene, seed uint64, forgetful bool, stop <-chan struc
 	return names, shared, locked
 }
 
-// TestFailover has clients of two floating addresses create, remove, rename and
-// link names, open files with deny modes and lock them, while the addresses
-// move and the nodes under them are killed, frozen, cut off and drained. Each
-// client repeats what is not answered, so that every operation has one outcome,
-// and all of them together must be what could have happened one after the other.
-// The environment is TestCluster's.
+// TestFailover runs clients of two floating addresses that create, remove, rename and link
+// files, open them with deny modes, and lock them. Meanwhile the addresses move, and their nodes
+// are killed, frozen, partitioned and drained. Each client retransmits unanswered requests, so
+// every operation has a known outcome, and the history must be linearizable. It reads the same
+// environment variables as TestCluster.
 func TestFailover(t *testing.T) {
 	testtier.FullOnly(t)
 	lab := atBridge(t)
@@ -179,7 +177,7 @@ func TestFailover(t *testing.T) {
 	c.served()
 
 	t.Run("the check finds out clients that send new requests instead of repeating old ones", func(t *testing.T) {
-		// Whether a lost answer matters in a history is a matter of luck.
+		// A lost reply affects a history only by chance, so this may take several tries.
 		findViolation(t, "names", Trees, func(try uint64) *Recorder {
 			names, _, _ := play(t, makeScene(t, fmt.Sprint("forgetful-", try)), seed+try, true, closedAfter(2*time.Second))
 			return names
@@ -212,7 +210,7 @@ func TestFailover(t *testing.T) {
 	}
 }
 
-// holder returns which node serves a floating address, as node at knows it.
+// holder returns the node that serves a floating address, according to node at.
 func (c *testCluster) holder(at int, address string) (int, error) {
 	out, err := c.admin(at, "address", "list", "-o", "json")
 	if err != nil {
@@ -243,8 +241,8 @@ func (c *testCluster) served() {
 	}
 }
 
-// upheaval is trouble for nodes that serve floating addresses, and moves these,
-// until stop is closed. It leaves all nodes running.
+// upheaval injects faults, mostly into nodes that serve floating addresses, and moves the
+// addresses, until stop is closed. It leaves all nodes running.
 func (c *testCluster) upheaval(rng *rand.Rand, stop <-chan struct{}) {
 	pause := func(from, to time.Duration) bool {
 		select {
@@ -254,8 +252,7 @@ func (c *testCluster) upheaval(rng *rand.Rand, stop <-chan struct{}) {
 			return true
 		}
 	}
-	// try asks a node for something that can be refused while the cluster is
-	// not yet what it was.
+	// try runs a command that may be refused while the cluster is still recovering.
 	try := func(i int, args ...string) {
 		if out, err := c.admin(i, args...); err != nil {
 			c.t.Logf("%v: %s", err, out)

@@ -18,7 +18,7 @@ import (
 	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
-// run has workers of all nodes do op until stop is closed.
+// run runs op on workers of every node until stop is closed.
 func run(t *testing.T, c *testCluster, at *place, each int, seed uint64, op func(*worker), stop <-chan struct{}) *Recorder {
 	rec := NewRecorder()
 	var wg sync.WaitGroup
@@ -38,8 +38,7 @@ func run(t *testing.T, c *testCluster, at *place, each int, seed uint64, op func
 	return rec
 }
 
-// check returns whether a history is linearizable. It fails the test if that
-// was not found out.
+// check reports whether a history is linearizable. It fails the test if the checker times out.
 func check(t *testing.T, what string, m porcupine.Model, r *Recorder) bool {
 	t.Helper()
 	begin := time.Now()
@@ -51,7 +50,8 @@ func check(t *testing.T, what string, m porcupine.Model, r *Recorder) bool {
 	return result == porcupine.Ok
 }
 
-// show writes a history for a browser, and what of it can't be as text.
+// show writes a history as HTML, and its non-linearizable part as text, to the directory
+// HAWSER_LIN_SHOW.
 func show(t *testing.T, m porcupine.Model, r *Recorder) {
 	dir := os.Getenv("HAWSER_LIN_SHOW")
 	if dir == "" {
@@ -125,7 +125,7 @@ func checkTree(t *testing.T, c *testCluster, volume string, seed uint64) {
 	}
 }
 
-// drawn returns for how long a test is to run, and what it draws from.
+// drawn returns the test's duration and random seed.
 func drawn(t *testing.T) (length time.Duration, seed uint64) {
 	t.Helper()
 	length, seed = testtier.Pick(6*time.Second, 15*time.Second), testtier.Seed(t)
@@ -147,10 +147,10 @@ func drawn(t *testing.T) (length time.Duration, seed uint64) {
 	return length, seed
 }
 
-// TestCluster kills, freezes and cuts off nodes of a cluster while clients of all of
-// them work, and checks that what they saw could be. HAWSER_LIN is for how
-// long (6s in the gate, else 15s), HAWSER_LIN_SEED what the clients and the trouble draw from,
-// HAWSER_LIN_SHOW a folder for a history that can't be.
+// TestCluster kills, freezes and partitions nodes while clients of every node work, and checks
+// that their history is linearizable. HAWSER_LIN sets the duration (6s in the gate, otherwise
+// 15s), and HAWSER_LIN_SEED the seed of the clients and faults. HAWSER_LIN_SHOW names a
+// directory for a history that fails the check.
 func TestCluster(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs a cluster of processes for a while")
@@ -158,8 +158,8 @@ func TestCluster(t *testing.T) {
 	length, seed := drawn(t)
 	c := startCluster(t, nil)
 
-	// The relaxed class breaks the rule on purpose: readers use no read index,
-	// and what is written UNSTABLE is seen elsewhere later.
+	// The relaxed class is not linearizable by design: readers use no read index, and UNSTABLE
+	// writes become visible on other nodes later.
 	t.Run("the check finds out the relaxed class", func(t *testing.T) {
 		findViolation(t, "blocks", Blocks, func(try uint64) *Recorder {
 			at := makePlace(t, c.nodes[0].nfs, "relaxed", fmt.Sprint("unstable-", try), proto.Unstable)
@@ -171,8 +171,8 @@ func TestCluster(t *testing.T) {
 	}
 
 	for left := length; left > 0 && !t.Failed(); left -= 15 * time.Second {
-		// Long histories are checked in parts: nothing is remembered of the
-		// one before but what it left behind, so each has a place of its own.
+		// A long run is checked in parts. The model starts each part from an empty state, so
+		// each part needs its own files.
 		at := makePlace(t, c.nodes[0].nfs, "main", left.String(), proto.FileSync)
 		relaxed := makePlace(t, c.nodes[0].nfs, "relaxed", left.String(), proto.Unstable)
 		now := min(left, 15*time.Second)

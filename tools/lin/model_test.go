@@ -67,8 +67,8 @@ func TestModels(t *testing.T) {
 	}
 }
 
-// A lagging is a replicated register: writes go to the leader, reads to a
-// follower that has applied what it has by now.
+// A lagging is a replicated register. Writes go to the leader, and reads to a follower that may
+// lag.
 type lagging struct {
 	mu              sync.Mutex
 	log             []Token
@@ -101,7 +101,8 @@ func (l *lagging) follow(stop chan struct{}) {
 	}
 }
 
-// read reads the follower's state, at a read index if it asks for one.
+// read returns the follower's value. With readIndex, it first waits for the follower to catch
+// up.
 func (l *lagging) read(readIndex bool) Token {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -111,8 +112,8 @@ func (l *lagging) read(readIndex bool) Token {
 	return l.value
 }
 
-// TestBrokenRule: a follower that skips the read index is found out, and one
-// that does not is not.
+// TestBrokenRule checks that the history fails the check if, and only if, the follower skips the
+// read index.
 func TestBrokenRule(t *testing.T) {
 	for _, readIndex := range []bool{true, false} {
 		l := &lagging{}
@@ -124,7 +125,7 @@ func TestBrokenRule(t *testing.T) {
 			l.follow(stop)
 		})
 		r := NewRecorder()
-		// The follower is late at least once, however the machine schedules the others.
+		// Make the follower lag at least once, regardless of scheduling.
 		call := r.Now()
 		l.write(1)
 		r.Done(0, call, write(1), nil)
@@ -160,9 +161,9 @@ func TestBrokenRule(t *testing.T) {
 	}
 }
 
-// TestModelsOfState tells apart what can and what can't be of trees, share
-// reservations and locks: among the latter is what would come of each rule of
-// exactly-once and of the taking over of state if it were broken.
+// TestModelsOfState checks that the models of trees, share reservations and locks accept legal
+// histories and reject illegal ones. The illegal ones include the result of breaking each rule
+// of exactly-once execution and of state takeover.
 func TestModelsOfState(t *testing.T) {
 	create := func(call, ret int64, name int, f Token) porcupine.Operation {
 		return op(call, ret, Step{Op: Create, At: Spot{0, name}}, Found{f != 0, f})

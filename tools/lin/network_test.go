@@ -10,13 +10,13 @@ import (
 	"testing"
 )
 
-// A network stands between the nodes: each is known to the others by the
-// address of a relay, which can lose what is sent. Clients do not go through
-// it, so that a node that is cut off from the others still has its own.
+// A network relays the traffic between nodes. Each node advertises the address of a relay, which
+// can drop data. Clients connect directly, so a node that is cut off from its peers keeps its
+// clients.
 type network struct {
 	listeners [3]net.Listener
 	targets   [3]string
-	in, out   [3]atomic.Bool // what is sent to, or by, a node is lost
+	in, out   [3]atomic.Bool // drop the data sent to, or by, a node
 	wg        sync.WaitGroup
 
 	mu     sync.Mutex
@@ -24,10 +24,10 @@ type network struct {
 	links  map[*link]struct{}
 }
 
-// A link is a connection of two nodes.
+// A link is a connection between two nodes.
 type link struct {
 	from, to int
-	a, b     net.Conn // from's and to's side; b may be nil
+	a, b     net.Conn // the dialer's side and the listener's side; b may be nil
 }
 
 func (l *link) close() {
@@ -50,10 +50,10 @@ func newNetwork(t *testing.T, host string) *network {
 	return n
 }
 
-// addr is what the others know node i by.
+// addr returns the address at which the other nodes reach node i.
 func (n *network) addr(i int) string { return n.listeners[i].Addr().String() }
 
-// start relays to the nodes' own addresses.
+// start starts relaying to the nodes' real addresses.
 func (n *network) start() {
 	for i, ln := range n.listeners {
 		n.wg.Go(func() {
@@ -81,13 +81,14 @@ func (n *network) close() {
 	n.wg.Wait()
 }
 
-// cut loses what is sent to node i, or by it, until heal.
+// cut drops the data sent to node i, by it, or both, until heal is called.
 func (n *network) cut(i int, in, out bool) {
 	n.in[i].Store(in)
 	n.out[i].Store(out)
 }
 
-// heal ends a cut. Connections that have lost something are of no more use.
+// heal ends a cut. It closes the node's connections, because a stream that has lost data is
+// unusable.
 func (n *network) heal(i int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -122,7 +123,7 @@ func (n *network) serve(a net.Conn, to int) {
 	if !n.enter(l) {
 		return
 	}
-	// What it begins with says who it is.
+	// The hello identifies the sender.
 	hello, from, err := readHello(a)
 	n.leave(l)
 	if err != nil {
@@ -148,8 +149,8 @@ func (n *network) serve(a net.Conn, to int) {
 	back.Wait()
 }
 
-// relay copies from src to dst what node from sends to node to, and ends both
-// when one ends.
+// relay copies the data that node from sends to node to from src to dst. It closes both when
+// either ends.
 func (n *network) relay(dst, src net.Conn, from, to int) {
 	defer dst.Close()
 	defer src.Close()
@@ -167,8 +168,8 @@ func (n *network) relay(dst, src net.Conn, from, to int) {
 	}
 }
 
-// readHello reads the hello of a connection, which has the names of the
-// cluster and of the node at its end.
+// readHello reads a connection's hello, which ends with the names of the cluster and of the
+// sending node.
 func readHello(r io.Reader) (all []byte, from int, err error) {
 	const fixed, sum = 28, 4
 	all = make([]byte, fixed)

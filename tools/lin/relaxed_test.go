@@ -22,16 +22,16 @@ type courier struct {
 	t    *testing.T
 	rng  *rand.Rand
 	dir  client.FH
-	addr [2]string // of the writer's and the reader's node
-	name string    // of the file; another one after trouble
+	addr [2]string // the writer's node and the reader's node
+	name string    // the current file, which is replaced after an error
 	seq  uint64
 	c    [2]*client.Client
 
 	closed, lost *atomic.Int64
 }
 
-// run works until stop is closed. When something is not answered in time it
-// goes on with another file, since the old one may be written yet.
+// run works until stop is closed. After a timeout it switches to a new file, because a write to
+// the old one may still take effect.
 func (k *courier) run(stop <-chan struct{}) {
 	defer k.drop()
 	for i := 0; ; i++ {
@@ -104,8 +104,8 @@ func (k *courier) once(ctx context.Context) error {
 	return g.Close(ctx)
 }
 
-// write writes all blocks and commits them. It reports false if the server
-// says that it may have lost something.
+// write writes all blocks and commits them. It returns false if the verifier shows that data may
+// have been lost.
 func (k *courier) write(ctx context.Context, f *client.File) (kept bool, err error) {
 	k.seq++
 	p := bytes.Repeat(binary.BigEndian.AppendUint64(nil, k.seq), blockSize/8)

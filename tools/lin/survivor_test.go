@@ -17,12 +17,12 @@ import (
 	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
-// answerWithin is how long a survivor waits for an answer, which must come.
+// answerWithin is how long a survivor waits for a reply before it fails the test.
 const answerWithin = testtier.Guard
 
-// A survivor is a client of a floating address. It repeats each request, in the
-// same slot with the same number, at whoever has the address, until it is
-// answered, so that the outcome of everything it does is known.
+// A survivor is a client of a floating address. It retransmits each request, with the same slot
+// and sequence number, until the address's current node replies. The outcome of every operation
+// is therefore known.
 type survivor struct {
 	t    *testing.T
 	id   int
@@ -32,9 +32,9 @@ type survivor struct {
 	rec  *Recorder
 	c    *client.Client
 
-	done, longest *atomic.Int64 // longest: ns that an operation has taken
-	// forgetful has it send what is not answered at once anew, as a new
-	// request: that breaks the rule that it is executed once.
+	done, longest *atomic.Int64 // longest is the maximum latency in nanoseconds
+	// forgetful makes the client resend a slow request as a new one, which breaks exactly-once
+	// execution.
 	forgetful bool
 
 	work     job
@@ -47,7 +47,7 @@ type job interface {
 	step(s *survivor)
 }
 
-// run works until stop is closed. Now and then it loses its connection.
+// run works until stop is closed. It drops its connection at random times.
 func (s *survivor) run(stop <-chan struct{}) {
 	ctx, cancel := context.WithTimeout(context.Background(), answerWithin)
 	defer cancel()
@@ -100,11 +100,11 @@ func (s *survivor) run(stop <-chan struct{}) {
 	}
 }
 
-// errIgnore is returned for an operation that has done nothing and says nothing.
+// errIgnore is returned for an operation that had no effect and revealed nothing.
 var errIgnore = errors.New("nothing")
 
-// do does an operation and records it. op returns the output; an error of its
-// own is a fault, but for DELAY.
+// do performs an operation and records it. op returns the output. Any error other than DELAY or
+// errIgnore fails the test.
 func (s *survivor) do(input any, op func(ctx context.Context) (any, error)) (output any, ok bool) {
 	call := s.rec.Now()
 	if s.forgetful {
@@ -153,7 +153,8 @@ func (s *survivor) close(f *client.File) {
 	}
 }
 
-// outcome makes the output of an operation that may be refused with a status.
+// outcome reports whether an operation succeeded. It returns no error for the statuses in
+// refused.
 func outcome(err error, refused ...proto.Status) (bool, error) {
 	for _, r := range refused {
 		if errors.Is(err, r) {
@@ -167,7 +168,7 @@ func outcome(err error, refused ...proto.Status) (bool, error) {
 type treeWorker struct {
 	tree  int
 	dirs  []client.FH
-	known []knownFile // of late
+	known []knownFile // recently seen files
 }
 
 type knownFile struct {
@@ -194,7 +195,7 @@ func (w *treeWorker) step(s *survivor) {
 	switch op.Op {
 	case Create:
 		how := &client.OpenHow{Access: proto.ShareAccessBoth, Create: true, Mode: proto.Guarded}
-		if s.rng.IntN(2) == 0 && !s.forgetful { // the same verifier again would succeed again
+		if s.rng.IntN(2) == 0 && !s.forgetful { // a resent exclusive create would succeed, because its verifier matches
 			how.Mode, how.Verifier = proto.Exclusive41, s.rng.Uint64()
 		}
 		var f *client.File
@@ -229,7 +230,7 @@ func (w *treeWorker) step(s *survivor) {
 		s.do(op, func(ctx context.Context) (any, error) {
 			fh, a, err := s.c.Lookup(ctx, dir, text(op.At))
 			if errors.Is(err, proto.ErrStale) {
-				return nil, errIgnore // removed before it was looked at
+				return nil, errIgnore // removed before its attributes were read
 			}
 			if err == nil {
 				w.know(Token(a.Fileid), fh)
@@ -273,8 +274,8 @@ type shareWorker struct {
 	opens [files]shareOpen
 }
 
-// A shareOpen is what a shareWorker has open: first says how it was opened
-// before it was upgraded.
+// A shareOpen is a shareWorker's open of one file. access and deny are the modes of the first
+// OPEN, before any upgrade.
 type shareOpen struct {
 	open         bool
 	state        client.Stateid
@@ -296,7 +297,7 @@ func (w *shareWorker) step(s *survivor) {
 		op.Access, op.Deny = uint8(1+s.rng.IntN(3)), uint8(s.rng.IntN(4))
 		switch {
 		case op.Access == Read:
-			op.Deny |= Write // else it would be nobody's business but its front-end's
+			op.Deny |= Write // otherwise only its own front-end would know of the open
 		case s.rng.IntN(2) == 0:
 			op.Deny = 0
 		}
@@ -325,9 +326,8 @@ func (w *shareWorker) step(s *survivor) {
 	}
 }
 
-// simple sends a compound whose outcome is whether it is refused with a
-// status, and takes a stateid from its last result, without its number, so
-// that it stands for the latest.
+// simple sends a compound that either succeeds or fails with the status refused. It stores the
+// stateid of the last result in state, with seqid 0, which stands for the latest version.
 func (s *survivor) simple(input any, ops *client.Compound, state *client.Stateid, refused proto.Status, done ...proto.Op) (ok, known bool) {
 	out, known := s.do(input, func(ctx context.Context) (any, error) {
 		r, err := s.c.Do(ctx, ops)
@@ -355,7 +355,7 @@ func refusable(err error, refused proto.Status) (any, error) {
 
 // A lockWorker is two lock owners of one client.
 type lockWorker struct {
-	first int // of its two owners
+	first int // the first of its two owners
 	fh    client.FH
 	file  *client.File
 	has   [2]bool // whether the server knows of the owner

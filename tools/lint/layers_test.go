@@ -13,12 +13,13 @@ import (
 
 const module = "github.com/hawserfs/hawser/"
 
-// base is what everything may import: types, what counts, and what watches over a
-// Pebble store. So are the packages under the top-level internal/, which import no layer.
+// base lists the packages that everything may import: shared types, counters, and the
+// supervision of a Pebble store. The same holds for the packages under the top-level internal/,
+// which import no layer.
 var base = []string{"cluster", "cluster/meter", "cluster/background"}
 
-// layers says what each part of the tree may import of the project; the
-// longest matching prefix holds. cmd and tools stand above all others.
+// layers lists the project's packages that each part of the tree may import. The longest
+// matching prefix applies. cmd and tools may import anything.
 var layers = map[string][]string{
 	"cmd":                {"*"},
 	"tools":              {"*"},
@@ -44,7 +45,8 @@ var layers = map[string][]string{
 	"datastore/segment":  {},
 }
 
-// pure lists the cores that must not know of sockets, and what stands for them.
+// pure lists the deterministic cores, and the packages for networking and randomness that they
+// must not import.
 var pure = map[string][]string{
 	"cluster/fsm":       {"net", "github.com/hashicorp/raft", "math/rand", "math/rand/v2", "crypto/rand"},
 	"datastore/segment": {"net", "math/rand", "math/rand/v2"},
@@ -68,8 +70,8 @@ func TestImportsPointDown(t *testing.T) {
 			}
 			allowed := longest(layers, dir)
 			if test {
-				// A test may also stand on the twins and suites of other rooms,
-				// and exercise its package with what is below or beside it.
+				// A test may also use the in-memory implementations and test suites of other
+				// layers, and exercise its package with the layers below or beside it.
 				allowed = append([]string{"vfs", "nfsd", "cluster", "datastore", "tools/kclient", "tools/loopback"}, allowed...)
 			}
 			if !covers(allowed, inner) {
@@ -82,7 +84,7 @@ func TestImportsPointDown(t *testing.T) {
 	}
 }
 
-// TestEveryPackageSaysWhatItIs holds each package to a doc comment.
+// TestEveryPackageSaysWhatItIs checks that each package has a doc comment.
 func TestEveryPackageSaysWhatItIs(t *testing.T) {
 	documented := map[string]bool{}
 	eachFile(t, func(dir, path string) {

@@ -10,6 +10,6 @@
 // The Raft log is not under test: proposed commands are reapplied, as from a log that survived.
 // Scrubbing has similar tests in datastore/scrub.
 //
-// By default the tests cut the power at a sample of the syncs. With HAWSER_CUTS=1 they do so at
-// every one.
+// By default the tests cut the power at a sample of the syncs. With HAWSER_CUTS=1 they cut it
+// before every sync and every other change to a file.
 package powercut

@@ -16,14 +16,14 @@ import (
 	"github.com/hawserfs/hawser/vfs/recoding"
 )
 
-// toCode gives all files a code, and their blobs shards.
+// toCode converts all files to an erasure-coded class.
 func (r *rig) toCode() error { return r.convert(cluster.Class{Copies: copies, Code: theCode}) }
 
-// toCopies gives them copies again.
+// toCopies converts all files to a replicated class.
 func (r *rig) toCopies() error { return r.convert(cluster.Class{Copies: copies}) }
 
-// convert makes passes over the volume until nothing is left to do, as whoever
-// takes a conversion up does.
+// convert makes passes over the volume until no work remains, like a leader that resumes a
+// conversion.
 func (r *rig) convert(c cluster.Class) error {
 	v := recoded{recoding.View{View: r.view()}, r}
 	p := pack.New(pack.Config{Volume: packing.View{View: r.view()}, Mover: mover{r}})
@@ -49,7 +49,8 @@ func (v recoded) SetClass(_ context.Context, ino cluster.Ino, c cluster.Class) e
 func (r *rig) notCode() []string   { return r.otherThan(cluster.Class{Copies: copies, Code: theCode}) }
 func (r *rig) notCopies() []string { return r.otherThan(cluster.Class{Copies: copies}) }
 
-// otherThan returns what has another class, or a form that is not the class's.
+// otherThan lists the files that do not have class c, and the blobs whose form does not match
+// it.
 func (r *rig) otherThan(c cluster.Class) (left []string) {
 	for ino, content := range r.from.files {
 		if a, _ := r.view().Inode(ino); a.Class.Code != c.Code || a.Class.Copies != c.Copies {
@@ -74,8 +75,7 @@ func (r *rig) otherThan(c cluster.Class) (left []string) {
 // pieces is how many short extents a fragmented file has.
 const pieces = 20
 
-// fragment leaves a blob of which little is referred to, and a file of many short
-// extents.
+// fragment creates an underused blob, and a file with many short extents.
 func (r *rig) fragment() error {
 	var inos []cluster.Ino
 	for ino, content := range r.from.files {
@@ -95,7 +95,7 @@ func (r *rig) fragment() error {
 	return nil
 }
 
-// compact joins short extents, and empties thin blobs.
+// compact merges short extents and empties underused blobs.
 func (r *rig) compact() error {
 	p := pack.New(pack.Config{Volume: packing.View{View: r.view()}, Mover: mover{r}, After: time.Nanosecond, Min: 1, Max: 200_000})
 	at := time.Now().Add(time.Hour)
@@ -105,7 +105,7 @@ func (r *rig) compact() error {
 	return p.Compact(r.ctx, at)
 }
 
-// uncompacted returns the thin blobs, and the files of many extents.
+// uncompacted lists the underused blobs and the fragmented files.
 func (r *rig) uncompacted() (left []string) {
 	r.view().Thin(0, func(id cluster.BlobID) bool {
 		left = append(left, fmt.Sprintf("blob %v is thin", id))
@@ -133,10 +133,10 @@ func (r *rig) lengthen() error {
 
 const theUnit = 1 // MiB
 
-// toUnits divides blobs where a stripe unit ends.
+// toUnits splits blobs at the boundaries of stripe units.
 func (r *rig) toUnits() error { return r.convert(cluster.Class{Copies: copies, Unit: theUnit}) }
 
-// notUnits returns the blobs of which more than one unit has bytes.
+// notUnits lists the blobs that hold data of more than one stripe unit.
 func (r *rig) notUnits() (left []string) {
 	unit := cluster.StripeUnit(theUnit).Bytes()
 	for ino, content := range r.from.files {

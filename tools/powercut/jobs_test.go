@@ -32,8 +32,8 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 var theCode = cluster.Code{K: 2, M: 1}
 
-// base makes a volume: big files in blobs, some of which were written twice, small
-// ones in their records, and blobs of a writer that has died before their commit.
+// base creates a volume with large files in blobs, some of them overwritten, small inline files,
+// and orphaned blobs of a writer that died before committing them.
 func base(t *testing.T, class cluster.Class) *image {
 	t.Helper()
 	l := &lab{t: t}
@@ -74,17 +74,17 @@ func base(t *testing.T, class cluster.Class) *image {
 	return r.close()
 }
 
-// A job is what is interrupted.
+// A job is a background job to be interrupted.
 type job struct {
 	name         string
 	class        cluster.Class
 	lost, drains cluster.StoreID
-	// prepare, if there is one, does what comes before, with the power on.
+	// prepare, if not nil, sets up the volume before any power cut.
 	prepare func(r *rig) error
-	// run does what there is to be done. An error that is not of the power is one
-	// of the job.
+	// run performs the job's remaining work. Any error not caused by the power cut fails the
+	// test.
 	run func(r *rig) error
-	// done reports what is left to be done.
+	// done lists the work that remains.
 	done func(r *rig) []string
 }
 
@@ -103,14 +103,14 @@ var jobs = []job{
 	{name: "convert to a stripe unit", class: cluster.Class{Copies: copies}, prepare: (*rig).lengthen, run: (*rig).toUnits, done: (*rig).notUnits},
 }
 
-// TestCuts runs each job with the power going at its nth sync, for all n, and has
-// it go on afterwards.
+// TestCuts runs each job with a power cut at its nth sync, for a range of n, and then resumes
+// it.
 func TestCuts(t *testing.T) {
 	for _, j := range jobs {
 		t.Run(j.name, func(t *testing.T) {
 			l, begun := &lab{t: t, seed: testtier.Seed(t)}, time.Now()
 			syncs, cuts := j.cutAll(l)
-			for try := 0; cuts == 0 && try < 20; try++ { // where files are is by chance, and they may be even
+			for try := 0; cuts == 0 && try < 20; try++ { // placement is random, and may leave nothing to move
 				syncs, cuts = j.cutAll(l)
 			}
 			t.Logf("%d syncs, the power went at %d of them, %v", syncs, cuts, time.Since(begun).Round(time.Millisecond))
@@ -121,7 +121,7 @@ func TestCuts(t *testing.T) {
 	}
 }
 
-// TestBroken does something wrong on purpose: it is found.
+// TestBroken checks that deliberately injected bugs are detected.
 func TestBroken(t *testing.T) {
 	for _, c := range []struct {
 		name  string
@@ -143,7 +143,7 @@ func TestBroken(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var found []string
-			for seed := range uint64(20) { // the power goes at other syncs each time, and not all of them tell
+			for seed := range uint64(20) { // each seed selects other syncs, and not all of them reveal the bug
 				l := &lab{t: t, fault: c.fault, seed: seed}
 				jobs[c.job].cutAll(l)
 				if found = l.found; strings.Contains(strings.Join(found, "\n"), c.want) {
@@ -155,8 +155,8 @@ func TestBroken(t *testing.T) {
 	}
 }
 
-// cutAll runs the job once to its end, and then with the power going at each of
-// its syncs, or at some, until something is wrong.
+// cutAll runs the job once to completion, and then with a power cut at each of its syncs, or at
+// a sample of them. It stops at the first failure.
 func (j *job) cutAll(l *lab) (syncs, cuts int) {
 	from := base(l.t, j.class)
 	if j.prepare != nil {
@@ -187,8 +187,8 @@ func (j *job) cutAll(l *lab) (syncs, cuts int) {
 	return syncs, cuts
 }
 
-// cutAt has the power go at the nth sync of the job, and again during what goes
-// on; then all must be well. It reports whether the power went.
+// cutAt cuts the power at the job's nth sync, and again while the job resumes. It then finishes
+// the job and checks the result. It reports whether a cut happened.
 func (j *job) cutAt(l *lab, from *image, n int) bool {
 	l.t.Helper()
 	went := false
@@ -214,15 +214,15 @@ func (j *job) cutAt(l *lab, from *image, n int) bool {
 	return went
 }
 
-// ends: a job that was done has done all, and lost nothing; and what it has left
-// over goes with the next collection.
+// ends checks that a finished job has done all its work and lost nothing, and that the next
+// garbage collection removes its leftovers.
 func (j *job) ends(r *rig) {
 	r.t.Helper()
 	r.check("at the end")
 	if left := j.done(r); len(left) > 0 {
 		r.failf("the job is done, and there is left: %v", left)
 	}
-	// Whoever was writing is dead.
+	// Fence the writers, which have all died.
 	for _, w := range r.machine.Writers() {
 		if _, err := r.propose(&fsm.FenceWriter{Writer: w.ID}); err != nil {
 			r.failf("fencing: %v", err)
@@ -237,10 +237,11 @@ func (j *job) ends(r *rig) {
 	r.check("after a collection")
 }
 
-// capacity of a store, in bytes: little, so that what there is makes a difference.
+// capacity is the size of a store in bytes. It is small, so that the test's data affects the
+// balance.
 const capacity = 2 << 20
 
-// seen is the stores as repair plans by them.
+// seen returns the state of the stores for the repair planner.
 func (r *rig) seen() (all []repair.Store) {
 	for i := range stores {
 		id := cluster.StoreID(i + 1)
@@ -251,13 +252,13 @@ func (r *rig) seen() (all []repair.Store) {
 	return all
 }
 
-// repair exchanges members until none has to be.
+// repair replaces members until none needs replacing.
 func (r *rig) repair() error { return r.move(false) }
 
-// rebalance does it until stores are evenly full, too.
+// rebalance is like repair, but also balances the usage of the stores.
 func (r *rig) rebalance() error { return r.move(true) }
 
-// plan says what is to be done next.
+// plan returns the next steps of the repair.
 func (r *rig) plan(balance bool) repair.Plan {
 	return repair.NewPlan(&repair.Input{Sets: repaired{r, r.view}.Sets(), Stores: r.seen(), Parallel: 1, Balance: balance, Codes: []cluster.Code{theCode}})
 }
@@ -268,7 +269,7 @@ func (r *rig) move(balance bool) error {
 		plan := r.plan(balance)
 		for _, s := range plan.Put {
 			if s.ID == 0 {
-				continue // sets that writers would go to
+				continue // a new set, which only writers would need
 			}
 			if _, err := v.PutSet(r.ctx, s); err != nil {
 				return err
@@ -283,8 +284,7 @@ func (r *rig) move(balance bool) error {
 	}
 }
 
-// unmoved returns the sets with blobs that have a member that they are not to
-// have, or are not writable.
+// unmoved lists the sets with blobs that have a lost or draining member, or are not writable.
 func (r *rig) unmoved() (left []string) {
 	for _, s := range r.view().ReplicaSets() {
 		if r.view().HasBlobs(s.ID) && (s.State != volume.Writable || slices.Contains(s.Members, r.lost) || slices.Contains(s.Members, r.drains)) {
@@ -340,7 +340,7 @@ func (noPulls) PullShard(context.Context, cluster.StoreID, repair.Blob, repair.S
 
 func (v repaired) Sync(ctx context.Context) error { return v.ctx.Err() }
 
-// bytes returns how much is on a set.
+// bytes returns the total size of a set's blobs.
 func (r *rig) bytes(set cluster.ReplicaSetID) (n uint64) {
 	r.view().SetBlobs(set, 0, func(id cluster.BlobID) bool {
 		b, _ := r.view().StoredBlob(id)
@@ -360,7 +360,7 @@ func (v repaired) PutSet(_ context.Context, s repair.Set) (repair.Set, error) {
 	return s, err
 }
 
-// collect collects all that there is.
+// collect deletes all garbage and orphans.
 func (r *rig) collect() error {
 	c := collect.New(collect.Config{Group: theGroup, Volume: collected{r, r.view}, Stores: r.kept(), Delay: 1, Batch: 3})
 	for at, more := time.Unix(1, 0), true; more || at.Unix() < 4; at = at.Add(time.Second) {
@@ -380,7 +380,7 @@ func (r *rig) collect() error {
 	return r.ctx.Err()
 }
 
-// uncollected returns what nothing refers to and is there still.
+// uncollected lists the unreferenced data that still exists.
 func (r *rig) uncollected() []string {
 	left := r.left()
 	for _, s := range r.view().ReplicaSets() {
@@ -425,7 +425,7 @@ func (kept) All() []cluster.StoreID { return []cluster.StoreID{1, 2, 3, 4, 5} }
 
 func (k kept) Up(id cluster.StoreID) bool { return id != k.lost }
 
-// recode codes all that is to be coded.
+// recode encodes every blob that is waiting to be erasure-coded.
 func (r *rig) recode() error {
 	x := recode.New(recode.Config{Group: theGroup, Volume: recoded{recoding.View{View: r.view()}, r}, Blobs: r.place, After: 1})
 	for {
@@ -452,7 +452,7 @@ func (r *rig) uncoded() (left []string) {
 	return left
 }
 
-// recoded is the volume as recoding has it.
+// recoded adapts the rig to package recode.
 type recoded struct {
 	recoding.View
 	r *rig
@@ -492,7 +492,7 @@ func (r *rig) unpacked() (left []string) {
 	return left
 }
 
-// mover is what packing reads and puts with.
+// mover adapts the rig to pack.Mover.
 type mover struct{ *rig }
 
 func (m mover) Read(_ context.Context, id cluster.BlobID, off uint32, dst []byte) error {

@@ -35,14 +35,15 @@ const (
 	copies = 2
 )
 
-// An image is what is on all disks, and the log.
+// An image holds the contents of all disks, and the log.
 type image struct {
-	disks []*vfs.MemFS // of the stores; the last one has the state machine
+	disks []*vfs.MemFS // one per store, followed by the state machine's
 	log   []cluster.Entry
-	files map[cluster.Ino][]byte // what was acknowledged
+	files map[cluster.Ino][]byte // the acknowledged contents
 }
 
-// cloning keeps clones apart from MemFS.Lock, as in datastore/segment's tests.
+// cloning keeps a crash clone from running concurrently with MemFS.Lock, as in the tests of
+// datastore/segment.
 var cloning sync.RWMutex
 
 type lockingFS struct{ vfs.FS }
@@ -69,7 +70,7 @@ func (fs lyingFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, o ...vfs.O
 	return lyingFile{f}, nil
 }
 
-// disk is a store's disk.
+// disk returns a store's file system, with the lab's fault if it affects disks.
 func (l *lab) disk(fs vfs.FS) vfs.FS {
 	if l.fault == syncsDoNothing {
 		return lyingFS{fs}
@@ -83,15 +84,14 @@ func (fs lockingFS) Lock(name string) (io.Closer, error) {
 	return fs.FS.Lock(name)
 }
 
-// everyChange has the power go before every change of a file, not only before
-// syncs.
+// everyChange cuts the power before every change to a file, not only before syncs.
 var everyChange = os.Getenv("HAWSER_CUTS") != ""
 
 // A cutter takes an image of all disks before the nth sync.
 type cutter struct {
 	mu    sync.Mutex
-	all   bool // before the nth change of any kind, not only syncs
-	left  int  // syncs until then; below: none
+	all   bool // count changes of any kind, not only syncs
+	left  int  // syncs until the cut; no cut follows if it is 0 or less
 	syncs int
 	cut   func()
 }
@@ -115,17 +115,17 @@ func (c *cutter) wrap(fs vfs.FS) vfs.FS {
 	}))
 }
 
-// A fault is something that a test does wrong on purpose.
+// A fault is a bug that a test injects deliberately.
 type fault int
 
 const (
-	syncsDoNothing fault = iota + 1 // a store's disk says that it has what it has not
-	fillsNothing                    // a new member is said to have what it has not
-	neverResumed                    // a job is not gone on with
-	mixesShards                     // a shard is made that is another one's
+	syncsDoNothing fault = iota + 1 // a store's disk ignores syncs
+	fillsNothing                    // a new member is reported to have blobs that it lacks
+	neverResumed                    // a job is not resumed
+	mixesShards                     // the wrong shard is rebuilt
 )
 
-// A lab is where a job is tried.
+// A lab holds the settings and failures of one job's test.
 type lab struct {
 	t     *testing.T
 	fault fault
@@ -140,18 +140,18 @@ func (l *lab) failf(format string, args ...any) {
 	}
 }
 
-// A rig is a volume with its stores, until the power goes.
+// A rig is a volume with its stores, from startup until the power cut.
 type rig struct {
 	*lab
-	ctx     context.Context // ends with the power
+	ctx     context.Context // canceled by the power cut
 	off     context.CancelFunc
 	cutter  cutter
 	from    *image
-	after   *image // what was on the disks when the power went
+	after   *image // the contents of the disks after the power cut
 	mu      sync.Mutex
 	log     []cluster.Entry
 	machine *fsm.Machine
-	stores  []*segment.Store // nil: lost
+	stores  []*segment.Store // nil for the lost store
 	lost    cluster.StoreID
 	drains  cluster.StoreID
 	client  *blob.Client
@@ -159,7 +159,7 @@ type rig struct {
 	writer  *writer.Writer
 }
 
-// open starts everything on an image. The power goes at the nth sync; 0: never.
+// open starts a rig from an image. The power is cut at the nth sync, or never if n is 0.
 func open(l *lab, from *image, n int, lost, drains cluster.StoreID) *rig {
 	t := l.t
 	t.Helper()
@@ -207,7 +207,8 @@ func open(l *lab, from *image, n int, lost, drains cluster.StoreID) *rig {
 
 func now() cluster.Time { return cluster.Time(time.Now().UnixNano()) }
 
-// cut takes the image of the disks as they are, but for what was not synced.
+// cut takes an image of the disks that keeps none, half or all of the unsynced data, depending
+// on n.
 func (r *rig) cut(n int) {
 	cloning.Lock()
 	defer cloning.Unlock()
@@ -216,12 +217,12 @@ func (r *rig) cut(n int) {
 	for _, d := range r.from.disks {
 		r.after.disks = append(r.after.disks, d.CrashClone(cfg))
 	}
-	r.after.log = r.log // what is appended later is cut off again by close
+	r.after.log = r.log // close discards the entries appended later
 	r.off()
 }
 
-// close ends what is left of a rig, and returns what the power has left, if it
-// went, or else what there is.
+// close shuts a rig down. It returns the image taken at the power cut or, if there was none, the
+// current contents of the disks.
 func (r *rig) close() *image {
 	r.off()
 	for _, s := range r.stores {
@@ -246,7 +247,7 @@ func (r *rig) close() *image {
 	return after
 }
 
-// appliedIn returns the index that the state of an image is of.
+// appliedIn returns the applied index of an image's state machine.
 func (r *rig) appliedIn(i *image) int {
 	fs := i.disks[stores].CrashClone(vfs.CrashCloneCfg{})
 	m, err := fsm.Open(fsm.Options{Dir: "state", FS: fs, Core: volume.New(), CacheBytes: 1 << 20, MemTableBytes: 1 << 20})
@@ -267,8 +268,7 @@ func (i *image) clone() *image {
 	return c
 }
 
-// flushEvery is how many commands lie between two times that the state is made
-// durable.
+// flushEvery is the number of commands between flushes of the state machine.
 const flushEvery = 5
 
 // Propose implements writer.Group.
@@ -287,12 +287,12 @@ func (r *rig) Propose(ctx context.Context, cmd []byte) (uint64, []byte, error) {
 		}
 	}
 	if r.ctx.Err() != nil {
-		return 0, nil, cluster.EAGAIN // nobody hears of it
+		return 0, nil, cluster.EAGAIN // the reply is lost in the power cut
 	}
 	return e.Index, result, nil
 }
 
-// propose executes a command that is nobody's.
+// propose executes a command that has no writer.
 func (r *rig) propose(b fsm.Body) ([]byte, error) {
 	_, result, err := r.Propose(r.ctx, fsm.AppendCommand(nil, fsm.Envelope{Time: now()}, b))
 	if err != nil {
@@ -303,7 +303,7 @@ func (r *rig) propose(b fsm.Body) ([]byte, error) {
 
 func (r *rig) view() volume.View { return volume.View{Reader: r.machine.Reader()} }
 
-// placed is where stores are, and the sets that may be written to.
+// placed implements placement.Map with the stores and the writable sets.
 type placed struct{ *rig }
 
 func (p placed) sets(fits func(*volume.ReplicaSet) bool) (sets []placement.SetInfo) {
@@ -328,8 +328,8 @@ func (p placed) CodedSets(_ cluster.GroupID, code cluster.Code) []placement.SetI
 // Addr implements placement.Map.
 func (p placed) Addr(id cluster.StoreID) (string, bool) { return "", id != p.lost }
 
-// file makes a file of a name with content, in blobs, or in the record if that is
-// small.
+// file creates a file with the given content, which is stored inline if it is small and
+// otherwise in a blob.
 func (r *rig) file(name string, content []byte) cluster.Ino {
 	r.t.Helper()
 	body, err := r.propose(volume.Create{Dir: cluster.RootIno, Name: name, Type: cluster.TypeRegular, Gen: 7})
@@ -344,7 +344,7 @@ func (r *rig) file(name string, content []byte) cluster.Ino {
 	return res.Attr.Ino
 }
 
-// write writes a file anew.
+// write overwrites a file from its start.
 func (r *rig) write(ino cluster.Ino, content []byte) { r.writeAt(ino, 0, content) }
 
 // writeAt writes a part of a file.
@@ -377,8 +377,8 @@ func (r *rig) writeAt(ino cluster.Ino, off int, content []byte) {
 	r.from.files[ino] = now
 }
 
-// check holds everything against what was acknowledged: the state is sound, every
-// file has its bytes, and every member that lives has its copy or shard.
+// check verifies that the state is consistent, that every file has its acknowledged content, and
+// that every surviving member has its copy or shard.
 func (r *rig) check(when string) {
 	r.t.Helper()
 	view := r.view()
@@ -426,7 +426,7 @@ func (r *rig) check(when string) {
 	}
 }
 
-// fit: the shards of a blob fit together, where all of them are there.
+// fit checks that a blob's shards are consistent with each other, if all of them are available.
 func (r *rig) fit(when string, id cluster.BlobID, set *volume.ReplicaSet) {
 	r.t.Helper()
 	shards := make([][]byte, len(set.Members))
@@ -440,7 +440,7 @@ func (r *rig) fit(when string, id cluster.BlobID, set *volume.ReplicaSet) {
 			shards[i], err = r.stores[m-1].Get(context.Background(), k, 0, x.Len, nil)
 		}
 		if err != nil {
-			return // it was told of
+			return // check has already reported it
 		}
 	}
 	if ok, err := erasure.Consistent(set.Code, shards); !ok || err != nil {
@@ -448,7 +448,7 @@ func (r *rig) fit(when string, id cluster.BlobID, set *volume.ReplicaSet) {
 	}
 }
 
-// reached is the stores as placement reaches them: all but the lost one.
+// reached gives placement access to all stores except the lost one.
 type reached struct {
 	*blob.Client
 	lost cluster.StoreID
@@ -472,7 +472,7 @@ func (c reached) GetInto(ctx context.Context, addr string, id cluster.StoreID, k
 	return nil
 }
 
-// makeShard gets a shard that a store is to have.
+// makeShard fetches or rebuilds a shard for a store.
 func (r *rig) makeShard(ctx context.Context, q *blob.ShardRequest, dst []byte, pay func(int) error) error {
 	c := placement.Coded{Blob: q.Key.Blob, Len: q.Len, Code: q.Code, Members: q.From}
 	i := int(q.Key.Shard) - 1
@@ -491,7 +491,7 @@ func (r *rig) fill(id cluster.BlobID, off uint32, dst []byte) error {
 	return placement.Fill(context.Background(), r.place, theGroup, c, off, dst)
 }
 
-// left returns what stores have that they are not to have.
+// left lists the copies that the stores should no longer have.
 func (r *rig) left() (left []string) {
 	for i, s := range r.stores {
 		if s == nil {
@@ -512,7 +512,7 @@ func (r *rig) left() (left []string) {
 	return left
 }
 
-// isCut reports whether an error is of the power that went.
+// isCut reports whether an error was caused by the power cut.
 func (r *rig) isCut(err error) bool {
 	return err != nil && (r.ctx.Err() != nil || errors.Is(err, context.Canceled))
 }

@@ -7,7 +7,8 @@ import (
 	"github.com/hawserfs/hawser/tools/rulebook"
 )
 
-// TestBit: rules of each package that has some are found, and none that is not there.
+// TestBit checks that a rule is found in each package that has rules, and that an unknown rule
+// is not.
 func TestBit(t *testing.T) {
 	for _, c := range [][2]string{
 		{"cluster/fsm/volume", "ruleOwnBlob"},

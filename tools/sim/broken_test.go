@@ -11,8 +11,8 @@ import (
 	"github.com/hawserfs/hawser/tools/rulebook"
 )
 
-// The rules within the state machine have a switch that only tests of its
-// package reach, and this one: nothing else has any business there.
+// coreRulesOff links to the unexported switch that disables rules of the state machine.
+// Only tests may use it.
 //
 //go:linkname coreRulesOff github.com/hawserfs/hawser/cluster/fsm/volume.rulesOff
 var coreRulesOff uint32
@@ -32,9 +32,9 @@ var (
 
 func patient() bool { return os.Getenv("HAWSER_SIM") != "" }
 
-// find runs worlds until one fails, and says after how many steps. It begins
-// with c.Seed, or with 1 where there is time. A change of the product can move a failure to
-// another seed and make the search slow: then copy the seed from the log into the test's table.
+// find runs worlds until one fails, and logs the number of steps that took. It starts with
+// c.Seed, or with 1 if HAWSER_SIM is set. A change to the product can move a failure to another
+// seed and make the search slow. In that case, copy the seed from the log into the test's table.
 func find(t *testing.T, c Config, core uint32, most uint64) (err error) {
 	testtier.Mutation(t)
 	coreRulesOff = core
@@ -54,17 +54,17 @@ func find(t *testing.T, c Config, core uint32, most uint64) (err error) {
 	return nil
 }
 
-// TestBroken switches off each rule in turn: it is missed within a bounded
-// number of steps.
+// TestBroken disables each rule in turn, and checks that the simulator detects it within a
+// bounded number of steps.
 func TestBroken(t *testing.T) {
 	const most = 1_000_000
 	for _, c := range []struct {
 		name     string
 		off      Break
 		core     uint32
-		kept     string // what is found of the rule itself
-		outcomes string // what is found of its outcomes alone; "": not tried
-		seed     uint64 // of a world that soon shows it; 0: any does
+		kept     string // expected failure when the rule itself is checked
+		outcomes string // expected failure when only outcomes are checked; "" skips that run
+		seed     uint64 // a seed that fails quickly; 0 if any does
 	}{
 		{"commit before all members have the blob", BreakCopies, 0, "not durable", "not durable", 0},
 		{"store answers before the blob is durable", BreakSync, 0, "not durable", "not durable", 0},
@@ -104,8 +104,8 @@ func TestBroken(t *testing.T) {
 	}
 }
 
-// TestRefused has front-ends that do what the state machine is there to refuse:
-// nothing comes of it.
+// TestRefused checks that the state machine refuses the commands of misbehaving front-ends, so
+// that they do no harm.
 func TestRefused(t *testing.T) {
 	most := uint64(15_000)
 	if patient() {

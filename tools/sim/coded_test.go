@@ -10,22 +10,22 @@ import (
 	"github.com/hawserfs/hawser/tools/rulebook"
 )
 
-// As coreRulesOff, of datastore/placement.
+// placementRulesOff is like coreRulesOff, for datastore/placement.
 //
 //go:linkname placementRulesOff github.com/hawserfs/hawser/datastore/placement.rulesOff
 var placementRulesOff uint32
 
 var placementRebuilt = rulebook.Bit("datastore/placement", "ruleRebuilt")
 
-// TestCodedRepairs has shards made anew of others, and moved, while their stores
-// are lost, emptied, away for long and come back, and while front-ends put more,
-// code what is there, and die in the middle of that: every shard is where it is to
-// be at all times, and in the end nowhere else.
+// TestCodedRepairs rebuilds and moves shards while stores are lost, drained, or unreachable for
+// a long time. Meanwhile front-ends write and recode blobs, and crash while doing so. Every
+// shard must always be on its member, and in the end nowhere else.
 func TestCodedRepairs(t *testing.T) {
 	simulate(t, Config{Code: true, Repair: true})
 }
 
-// TestCodedRepairsHappen: all of it happens in these worlds.
+// TestCodedRepairsHappen checks that the worlds of TestCodedRepairs exercise all of those
+// events.
 func TestCodedRepairsHappen(t *testing.T) {
 	if raceDetector {
 		t.Skip("it says the same without the race detector, and sooner")
@@ -45,7 +45,7 @@ func TestCodedRepairsHappen(t *testing.T) {
 	t.Errorf("some of it does not happen: %v", total)
 }
 
-// TestBrokenCodedRepair switches off each rule that shards rest on, in turn.
+// TestBrokenCodedRepair disables each rule that protects shards in turn.
 func TestBrokenCodedRepair(t *testing.T) {
 	testtier.Mutation(t)
 	for _, c := range []struct {
@@ -55,7 +55,7 @@ func TestBrokenCodedRepair(t *testing.T) {
 		collect   uint32
 		placement uint32
 		outcomes  bool
-		seed      uint64 // where finding it takes long; 0: 1
+		seed      uint64 // set where the search would be slow; 0 means 1
 		want      string
 	}{
 		{"a blob is committed before all members have their shards", BreakCopies, 0, 0, 0, true, 0, "the shard of"},

@@ -10,8 +10,8 @@ var (
 	coreSameExtent = coreRule("ruleSameExtent")
 )
 
-// TestPacks has bytes of files moved into blobs of several files, and out of
-// blobs of which little is left, while clients write, truncate and clone.
+// TestPacks packs files into shared blobs and compacts underused blobs while clients write,
+// truncate and clone.
 func TestPacks(t *testing.T) {
 	simulate(t, Config{Pack: true})
 	moved, leftOut := uint64(0), uint64(0)
@@ -27,12 +27,12 @@ func TestPacks(t *testing.T) {
 	}
 }
 
-// TestBrokenPack switches off what a move is held against.
+// TestBrokenPack disables the checks that validate a move.
 func TestBrokenPack(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		core uint32
-		seed uint64 // of a world that soon shows it; 0: any does
+		seed uint64 // a seed that fails quickly; 0 if any does
 		want string
 	}{
 		{"bytes that were overwritten meanwhile come back", coreSameBytes, 22, "changes by being moved"},

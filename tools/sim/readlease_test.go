@@ -54,7 +54,7 @@ type leaseNode struct {
 	w      *leaseWorld
 	id     int
 	rate   float64       // of the clock
-	paused time.Duration // until
+	paused time.Duration // the node is paused until this time
 	term   uint64
 	voted  uint64 // the last term with a vote
 	log    []leaseEntry

@@ -10,7 +10,7 @@ import (
 	"github.com/hawserfs/hawser/tools/rulebook"
 )
 
-// As coreRulesOff, of datastore/recode.
+// recodeRulesOff is like coreRulesOff, for datastore/recode.
 //
 //go:linkname recodeRulesOff github.com/hawserfs/hawser/datastore/recode.rulesOff
 var recodeRulesOff uint8
@@ -20,8 +20,8 @@ var (
 	coreRecodeSame = coreRule("ruleRecodeSame")
 )
 
-// TestRecodes has blobs become shards and copies again, while clients write,
-// clone, truncate and read, and nodes die.
+// TestRecodes converts blobs between copies and shards while clients write, clone, truncate and
+// read, and nodes crash.
 func TestRecodes(t *testing.T) {
 	simulate(t, Config{Code: true})
 	recoded := uint64(0)
@@ -37,7 +37,7 @@ func TestRecodes(t *testing.T) {
 	}
 }
 
-// TestBrokenRecode switches off what a new form is held against.
+// TestBrokenRecode disables the checks that validate a blob's new form.
 func TestBrokenRecode(t *testing.T) {
 	testtier.Mutation(t)
 	for _, c := range []struct {

@@ -10,16 +10,15 @@ import (
 	"github.com/hawserfs/hawser/tools/rulebook"
 )
 
-// As coreRulesOff, of datastore/collect.
+// collectRulesOff is like coreRulesOff, for datastore/collect.
 //
 //go:linkname collectRulesOff github.com/hawserfs/hawser/datastore/collect.rulesOff
 var collectRulesOff uint32
 
 var collectSettled = rulebook.Bit("datastore/collect", "ruleSettled")
 
-// TestRepairs has members that are lost, away for long and come back, and stores
-// that are emptied, while clients write: every copy is where it is to be at all
-// times, and in the end nowhere else.
+// TestRepairs loses stores, drains them, and makes them unreachable for a long time, while
+// clients write. Every copy must always be on its member, and in the end nowhere else.
 func TestRepairs(t *testing.T) {
 	simulate(t, Config{Repair: true})
 }
@@ -32,7 +31,7 @@ func TestBrokenRepair(t *testing.T) {
 		off     Break
 		core    uint32
 		collect uint32
-		seed    uint64 // where finding it takes long; 0: 1
+		seed    uint64 // set where the search would be slow; 0 means 1
 		want    string
 	}{
 		{"a member is added before it has all", BreakFill, 0, 0, 0, "not durable"},

@@ -5,11 +5,10 @@ import (
 	"testing"
 )
 
-// TestDamage has copies damaged and lost all the time, and scrubs that make them
-// whole.
+// TestDamage continually corrupts and removes copies while scrubs repair them.
 func TestDamage(t *testing.T) { simulate(t, Config{Damage: true}) }
 
-// TestDamageHappens: copies are hurt and healed in these worlds.
+// TestDamageHappens checks that the worlds of TestDamage do damage and repair copies.
 func TestDamageHappens(t *testing.T) {
 	var total Counts
 	for seed := uint64(1); total.healed < 20 && total.Steps < 500_000; seed++ {
@@ -26,12 +25,12 @@ func TestDamageHappens(t *testing.T) {
 	}
 }
 
-// TestBrokenScrub switches off what a scrub is for, and what it must keep to.
+// TestBrokenScrub disables scrubbing, and each rule that a scrub must follow.
 func TestBrokenScrub(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		off  Break
-		seed uint64 // of a world that soon shows it; 0: any does
+		seed uint64 // a seed that fails quickly; 0 if any does
 		want string
 	}{
 		{"nothing is made whole", BreakScrub, 4, "copies are whole"},

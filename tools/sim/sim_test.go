@@ -90,7 +90,7 @@ func worlds(t *testing.T, first Config, more func(i uint64) bool) {
 		float64(total.Steps)/time.Since(begun).Seconds(), float64(total.Steps)/(cpuTime()-used).Seconds(), total)
 }
 
-// cpuTime returns what this process has used.
+// cpuTime returns the CPU time that this process has used.
 func cpuTime() time.Duration {
 	var u unix.Rusage
 	if unix.Getrusage(unix.RUSAGE_SELF, &u) != nil {
@@ -99,7 +99,7 @@ func cpuTime() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// BenchmarkStep is a step of a world.
+// BenchmarkStep measures one step of the simulation.
 func BenchmarkStep(b *testing.B) {
 	for done, seed := uint64(0), uint64(1); done < uint64(b.N); seed++ {
 		c, err := Run(Config{Seed: seed, Steps: min(20_000, max(2000, uint64(b.N)-done))})
@@ -110,7 +110,7 @@ func BenchmarkStep(b *testing.B) {
 	}
 }
 
-// TestAllHappens: the worlds are bad enough.
+// TestAllHappens checks that the worlds exercise every kind of fault.
 func TestAllHappens(t *testing.T) {
 	if raceDetector {
 		t.Skip("it says the same without the race detector, and sooner")
@@ -139,7 +139,7 @@ func TestAllHappens(t *testing.T) {
 	}
 }
 
-// TestSameSeed: a seed says all that happens.
+// TestSameSeed checks that a seed determines the whole run.
 func TestSameSeed(t *testing.T) {
 	var lines [2][]string
 	var counts [2]Counts

@@ -16,8 +16,8 @@ import (
 	"github.com/hawserfs/hawser/tools/rulebook"
 )
 
-// The rules within packages have a switch that only their own tests reach, and
-// this one: nothing else has any business there.
+// These variables link to the unexported switches that disable the rules of other packages.
+// Only tests may use them.
 //
 //go:linkname coreRulesOff github.com/hawserfs/hawser/cluster/fsm/volume.rulesOff
 var coreRulesOff uint32
@@ -40,7 +40,8 @@ var (
 	blobRenewed = rulebook.Bit("datastore/blob", "ruleRenewed")
 )
 
-// world is a model with one write of each front-end to a set of two of three stores.
+// world returns a model in which each front-end writes once, to a set on two of the three
+// stores.
 func world(b Budget, tasks ...string) Config {
 	return Config{
 		Writes: [2]uint8{1, 1}, IDs: [2]uint8{1, 1}, Sets: [][]cluster.StoreID{{1, 2}},
@@ -48,22 +49,22 @@ func world(b Budget, tasks ...string) Config {
 	}
 }
 
-// written is a world in which one write is done and no other comes.
+// written returns a model that starts after its only write.
 func written(b Budget, tasks ...string) Config {
 	c := one(1, 1, b, tasks...)
 	c.Written = true
 	return c
 }
 
-// one is a world in which only the first front-end writes, so many times.
+// one returns a model in which only the first front-end writes, the given number of times.
 func one(writes, ids uint8, b Budget, tasks ...string) Config {
 	c := world(b, tasks...)
 	c.Writes, c.IDs = [2]uint8{writes, 0}, [2]uint8{ids, 0}
 	return c
 }
 
-// TestAll goes through all that can be reached in some worlds, and brings every
-// so manieth state to rest. HAWSER_MODEL=1 has one thing more go wrong.
+// TestAll searches several models exhaustively, and checks that every 16th state settles.
+// HAWSER_MODEL=1 allows one more fault.
 func TestAll(t *testing.T) {
 	for i, c := range []struct {
 		name string
@@ -99,8 +100,8 @@ func TestAll(t *testing.T) {
 	}
 }
 
-// TestBroken switches off each rule in turn: it is missed, and the shortest way
-// to that is told.
+// TestBroken disables each rule in turn, and checks that the search reports a violation with the
+// shortest path to it.
 func TestBroken(t *testing.T) {
 	testtier.Mutation(t)
 	type off struct {
@@ -111,8 +112,8 @@ func TestBroken(t *testing.T) {
 		name     string
 		off      off
 		cfg      Config
-		kept     string // what is found of the rule itself; "": not tried
-		outcomes string // what is found of its outcomes alone; "": not tried
+		kept     string // expected failure when the rule itself is checked; "" skips that search
+		outcomes string // expected failure when only outcomes are checked; "" skips that search
 	}{
 		{"commit before all members have the blob", off{here: BreakCopies}, world(Budget{}), "not durable", "not durable"},
 		{"blob id used again", off{here: BreakNewID}, one(2, 2, Budget{}), "two contents", ""},

@@ -19,8 +19,8 @@ type client struct {
 	guest *kclient.Guest
 }
 
-// kernel names a folder with a newer kernel to run the tests with; empty is
-// the installed one.
+// kernel names a directory with a newer kernel for the tests. If it is empty, they use the
+// installed kernel.
 var kernel = os.Getenv("HAWSER_TEST_KERNEL")
 
 // client boots a kernel on tap i.
@@ -66,7 +66,7 @@ func (k *client) try(limit time.Duration, script string) (string, error) {
 	return r.Output, nil
 }
 
-// start runs a script in the background and returns what waits for it.
+// start runs a script in the background and returns a function that waits for it.
 func (k *client) start(limit time.Duration, script string) (wait func() (string, error)) {
 	type outcome struct {
 		out string

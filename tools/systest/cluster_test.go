@@ -17,7 +17,7 @@ import (
 	"github.com/hawserfs/hawser/tools/kclient"
 )
 
-// A testCluster is three nodes, a process each on a host of its own.
+// A testCluster is a cluster in which each node is a process on its own host.
 type testCluster struct {
 	t     *testing.T
 	lab   *kclient.Lab
@@ -28,7 +28,7 @@ type testCluster struct {
 type testNode struct {
 	serverproc.Server
 	i      int
-	frozen bool // its process is stopped where it is
+	frozen bool // its process is suspended
 }
 
 // hawser is the program under test, built once by TestMain.
@@ -58,8 +58,8 @@ func run(m *testing.M) int {
 	return m.Run()
 }
 
-// nodeConfig is what the nodes are told. The lease is short so that tests of
-// what happens after it don't take minutes.
+// nodeConfig is the nodes' configuration. The lease is short, so that tests of lease expiry do
+// not take minutes.
 const nodeConfig = `
 node: {name: n%[1]d, data: %[2]s/data, disks: [%[2]s/disk]}
 listen: {peer: "%[3]s:7420", nfs: ["%[3]s:2049"], admin: %[2]s/admin.sock}
@@ -71,14 +71,14 @@ nfs: {lease: 15s}
 log: {level: debug}
 `
 
-// startCluster makes a lab and a cluster of n nodes in it, and waits until it
-// is healthy. Each node's folder is shown to prepare before it starts.
+// startCluster creates a lab with a cluster of n nodes, and waits until it is healthy. It calls
+// prepare with each node's directory before the node starts.
 func startCluster(t *testing.T, n, clients int, prepare ...func(folder string)) *testCluster {
 	t.Helper()
 	return startClusterOf(t, n, clients, nodeConfig, prepare...)
 }
 
-// startClusterOf is startCluster of nodes that are told something else.
+// startClusterOf is startCluster with a different configuration.
 func startClusterOf(t *testing.T, n, clients int, config string, prepare ...func(folder string)) *testCluster {
 	t.Helper()
 	c := startNodes(t, n, clients, config, prepare...)
@@ -123,7 +123,7 @@ func startNodes(t *testing.T, n, clients int, config string, prepare ...func(fol
 		for _, do := range prepare {
 			do(c.path(i, ""))
 		}
-		rack := fmt.Sprint("r", min(i, n-1)) // the last two share one, where the configuration has racks
+		rack := fmt.Sprint("r", min(i, n-1)) // the last two nodes share a rack, if the configuration uses racks
 		text := fmt.Sprintf(config, i, c.path(i, ""), lab.HostAddr(i), rack)
 		if err := os.WriteFile(c.path(i, "hawser.yaml"), []byte(text), 0o644); err != nil {
 			t.Fatal(err)
@@ -188,7 +188,7 @@ func (c *testCluster) start(i int) {
 // launch starts node i's process.
 func (c *testCluster) launch(i int) error { return c.nodes[i-1].Start() }
 
-// kill ends node i at once, as a power cut does to a process.
+// kill kills node i with SIGKILL, which to the process is like a power cut.
 func (c *testCluster) kill(i int) { c.end(i, syscall.SIGKILL) }
 
 // killAll kills nodes at once: all are signalled before any is waited for.
@@ -201,7 +201,7 @@ func (c *testCluster) killAll(nodes ...int) {
 	}
 }
 
-// stop ends node i in order.
+// stop stops node i gracefully.
 func (c *testCluster) stop(i int) { c.end(i, syscall.SIGTERM) }
 
 func (c *testCluster) end(i int, signal syscall.Signal) {
@@ -210,7 +210,7 @@ func (c *testCluster) end(i int, signal syscall.Signal) {
 	}
 }
 
-// alive fails the test if a node that should run has ended by itself.
+// alive fails the test if a node has exited unexpectedly.
 func (c *testCluster) alive() {
 	c.t.Helper()
 	for _, n := range c.nodes {
@@ -220,7 +220,7 @@ func (c *testCluster) alive() {
 	}
 }
 
-// admin runs a hawser verb against node i.
+// admin runs a hawser subcommand against node i.
 func (c *testCluster) admin(i int, args ...string) (string, error) {
 	return c.nodes[i-1].Admin(args...)
 }
@@ -236,11 +236,11 @@ func (c *testCluster) must(i int, args ...string) string {
 
 func (c *testCluster) status(i int) (serverproc.Status, error) { return c.nodes[i-1].Status() }
 
-// mostVoters is how many members of a group vote, where there are more nodes.
+// mostVoters is the maximum number of voters in a group.
 const mostVoters = 5
 
-// waitHealthy waits until every running node serves, sees no problem, and all
-// have applied the same.
+// waitHealthy waits until every node serves, reports no problem, and has caught up with the
+// others.
 func (c *testCluster) waitHealthy(limit time.Duration) {
 	c.t.Helper()
 	c.wait(limit, "the cluster to be healthy", func() error {
@@ -299,8 +299,8 @@ func (c *testCluster) wait(limit time.Duration, what string, cond func() error) 
 	}
 }
 
-// showLogs prints what a node says of the cluster and the end of each node's log,
-// and leaves all of them in the folder that HAWSER_LOGS names.
+// showLogs prints the cluster's status and the end of each node's log. It also saves the logs in
+// the directory that HAWSER_LOGS names.
 func (c *testCluster) showLogs() {
 	for i := range c.nodes {
 		if out, err := c.admin(i+1, "status"); err == nil {

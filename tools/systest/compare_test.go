@@ -18,9 +18,9 @@ import (
 // compareFiles is how many files are in the directory that is listed.
 const compareFiles = 50_000
 
-// TestAgainstGanesha measures `ls -l` of a large directory and `find` over a tree
-// through a kernel client, of a Hawser cluster of three nodes and of nfs-ganesha on
-// one, in turns. It judges the counts, and prints the times.
+// TestAgainstGanesha times `ls -l` of a large directory and `find` over a tree through a kernel
+// client. It alternates between a Hawser cluster of three nodes and nfs-ganesha on one host. It
+// checks the counts and only prints the times.
 func TestAgainstGanesha(t *testing.T) {
 	runs := compareRuns(t)
 	c := startCluster(t, 3, 1)
@@ -37,7 +37,7 @@ func TestAgainstGanesha(t *testing.T) {
 	peer := c.addPeerHost()
 	ganesha, address := peer.startGanesha("VFS", export), peer.addr
 	leader := c.leader(1)
-	// The same to Hawser, from the bridge, to a strict and to a relaxed volume.
+	// Copy the same files from the bridge to a strict and a relaxed volume.
 	c.must(1, "volume", "create", "relaxed", "--consistency", "relaxed")
 	for _, volume := range []string{"main", "relaxed"} {
 		push := c.lab.Command(context.Background(), 0, here, "push", c.lab.HostAddr(leader)+":2049", volume, export)
@@ -73,7 +73,7 @@ func TestAgainstGanesha(t *testing.T) {
 	for _, m := range []struct {
 		name, command string
 		count         int
-		target        float64 // Hawser is to be as many times as fast
+		target        float64 // the intended speedup over nfs-ganesha
 	}{
 		{"ls -l of 50,000 files", "ls -l many | wc -l", compareFiles + 1, 3},
 		{"find over the Go tree", "cd tree; find . | wc -l", entries, 1},
@@ -87,7 +87,7 @@ func TestAgainstGanesha(t *testing.T) {
 				t.Logf("%s: %-7s %6.3f s, of which waiting for %d calls %.3f s; the server's processor %.2f s",
 					m.name, s.name, one.cold, one.calls, one.waited, cpu)
 				if run == 0 {
-					figures[s.name] = &figure{} // that one warmed the server
+					figures[s.name] = &figure{} // the first run only warms the server
 					continue
 				}
 				f := figures[s.name]
@@ -95,7 +95,7 @@ func TestAgainstGanesha(t *testing.T) {
 				f.operations = one.operations
 			}
 		}
-		// What the client takes when it asks nobody: no server can be faster.
+		// Measure the client with full caches, which is a lower bound for any server.
 		var alone seconds
 		for range 3 {
 			alone = append(alone, k.measure(servers[0].addr, servers[0].volume, "vers=4.2,actimeo=600", m.command, m.count).warm)
@@ -134,12 +134,12 @@ func compareRuns(t *testing.T) int {
 	return runs
 }
 
-// A figure is what was measured of a server.
+// A figure holds the measurements of one server.
 type figure struct {
 	took       seconds // with empty client caches
-	waited     seconds // of that, for replies: the sum over all calls
-	cpu        seconds // of the server's processes
-	operations string  // of the last run
+	waited     seconds // time spent waiting for replies, summed over all calls
+	cpu        seconds // CPU time of the server's processes
+	operations string  // per-operation statistics of the last run
 }
 
 type seconds []float64
@@ -155,7 +155,7 @@ func spread(s seconds) string {
 	return fmt.Sprintf("%.3f s (%.3f to %.3f)", s.median(), slices.Min(s), slices.Max(s))
 }
 
-// pairs are the ratios of the runs that followed each other.
+// pairs formats the ratios of corresponding runs.
 func pairs(a, b seconds) string {
 	var r []string
 	for i := range a {
@@ -165,15 +165,14 @@ func pairs(a, b seconds) string {
 }
 
 type measured struct {
-	cold, warm float64 // seconds: with empty caches, and with full ones if asked for
-	calls      int     // in cold
-	waited     float64 // seconds, for their replies
+	cold, warm float64 // seconds with empty caches and, if requested, with full ones
+	calls      int     // calls in the cold run
+	waited     float64 // seconds spent waiting for their replies
 	operations string
 }
 
-// measure times a command in a new mount of a server's volume; and a second
-// time at once, if options keep the client from asking again. The command
-// prints a number, which must be count.
+// measure times a command in a new mount of a server's volume. If options set actimeo, it
+// immediately times it again with full caches. The command must print the number count.
 func (k *client) measure(addr, volume, options, command string, count int) measured {
 	k.t.Helper()
 	rounds := "1"
@@ -184,7 +183,7 @@ func (k *client) measure(addr, volume, options, command string, count int) measu
 		mount -t nfs4 -o %s %s:/ /mnt/nfs
 		cd /mnt/nfs/%s
 		sync; echo 3 >/proc/sys/vm/drop_caches
-		# The programs, but not what they are to list, are read before.
+		# Load the programs into the cache first, but not the files that they will list.
 		ls -l /run >/dev/null; find /run -maxdepth 1 | wc -l >/dev/null
 		bash -c '
 			for i in %s; do
@@ -209,7 +208,8 @@ func (k *client) measure(addr, volume, options, command string, count int) measu
 			}
 			took = append(took, float64(us)/1e6)
 		case len(f) >= 9 && strings.HasSuffix(f[0], ":") && f[1] != "0" && strings.ToUpper(f[0]) == f[0]:
-			// Calls, transmissions, time-outs, bytes sent, received, and ms: queued, under way, in all.
+			// The fields are calls, transmissions, timeouts, bytes sent, bytes received, and the
+			// milliseconds queued, in flight and in total.
 			n, err1 := strconv.Atoi(f[1])
 			ms, err2 := strconv.Atoi(f[7])
 			if err := errors.Join(err1, err2); err != nil {
@@ -227,14 +227,14 @@ func (k *client) measure(addr, volume, options, command string, count int) measu
 	return m
 }
 
-// processor returns the processor time that a process has had, in seconds.
+// processor returns a process's CPU time in seconds.
 func processor(t *testing.T, p *exec.Cmd) float64 {
 	t.Helper()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.Process.Pid))
 	if err != nil {
 		t.Fatal(err)
 	}
-	// After the name, which may have spaces: utime and stime, in hundredths.
+	// Skip the name, which may contain spaces. utime and stime are in hundredths of a second.
 	f := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:]))
 	user, err1 := strconv.Atoi(f[11])
 	system, err2 := strconv.Atoi(f[12])
@@ -244,8 +244,7 @@ func processor(t *testing.T, p *exec.Cmd) float64 {
 	return float64(user+system) / 100
 }
 
-// asConfiguredByDefault starts the nodes again with the caches and the log level
-// that nodes have unless they are told otherwise.
+// asConfiguredByDefault restarts the nodes with the default raft, cache, log and nfs settings.
 func (c *testCluster) asConfiguredByDefault() {
 	c.t.Helper()
 	for _, n := range c.nodes {

@@ -12,8 +12,8 @@ import (
 	"github.com/hawserfs/hawser/tools/conformance"
 )
 
-// TestConformance holds a real cluster to the rules of the RFCs, through a
-// node that follows and through a floating address.
+// TestConformance checks a real cluster against the RFCs, through a Raft follower and through a
+// floating address.
 func TestConformance(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()

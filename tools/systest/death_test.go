@@ -11,9 +11,8 @@ import (
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
-// TestNodeDeath kills and cuts nodes that the client is not on, while it
-// works. No call may fail, and what was closed without error is right on all
-// nodes.
+// TestNodeDeath kills and partitions nodes other than the client's while it works. No call may
+// fail, and every file that was closed without an error must be correct on all nodes.
 func TestNodeDeath(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()
@@ -62,7 +61,7 @@ func TestNodeDeath(t *testing.T) {
 	during("the leader is killed", func(t *testing.T) {
 		i := other(true)
 		if i == 0 {
-			// The client's own node leads: make it lose the lead first.
+			// The client's own node is the leader, so restart it to move the leadership.
 			c.stop(on)
 			c.start(on)
 			c.wait(30*time.Second, "another leader", func() error {
@@ -116,8 +115,8 @@ func TestNodeDeath(t *testing.T) {
 	c.check()
 }
 
-// TestPowerCut kills all nodes at once under load and starts them: everything
-// that was acknowledged as stable is there, and the client goes on.
+// TestPowerCut kills all nodes at once under load and restarts them. All data acknowledged as
+// stable must survive, and the client must continue.
 func TestPowerCut(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, 1)
@@ -150,14 +149,13 @@ func TestPowerCut(t *testing.T) {
 	c.checkOffline(t)
 }
 
-// audit verifies a ledger through each node, with cold caches, and returns to
-// the client's own.
+// audit verifies a ledger through each of the three nodes, with cold caches.
 func (c *testCluster) audit(k *client, ledger, dir, work string, own int) {
 	k.t.Helper()
 	c.auditOn(k, ledger, dir, work, 1, 2, 3)
 }
 
-// auditOn is audit through some nodes.
+// auditOn is like audit, but uses the given nodes.
 func (c *testCluster) auditOn(k *client, ledger, dir, work string, nodes ...int) {
 	k.t.Helper()
 	file := filepath.Join(c.dir, strings.ReplaceAll(k.t.Name(), "/", "-"))
@@ -173,7 +171,7 @@ func (c *testCluster) auditOn(k *client, ledger, dir, work string, nodes ...int)
 	}
 }
 
-// awaitSnapshot waits until node i says that it makes a snapshot.
+// awaitSnapshot waits until node i logs that it is taking a snapshot.
 func (c *testCluster) awaitSnapshot(i int) {
 	c.t.Helper()
 	before, err := os.ReadFile(c.path(i, "log"))
@@ -192,7 +190,7 @@ func (c *testCluster) awaitSnapshot(i int) {
 	})
 }
 
-// checkOffline runs the verifier over the stopped nodes' folders.
+// checkOffline runs `hawser check` on the directories of the stopped nodes.
 func (c *testCluster) checkOffline(t *testing.T) {
 	t.Helper()
 	args := []string{"check", "--offline", "--data"}

@@ -9,14 +9,15 @@ import (
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
-// counts are functions of scripts: how many requests of a kind the mount at $2 has made.
+// counts defines the shell function count, which prints how many requests of kind $1 the mount
+// at $2 has made.
 const counts = `
 	count() { awk -v op="$1:" -v at="$2" '$1=="device"{on=($5==at)} on&&$1==op{print $2}' /proc/self/mountstats; }
 `
 
-// TestDelegations has kernels cache what is delegated to them, and hear of what others
-// change: through the same node and another, while they have it open and locked, and
-// after the node that has granted it has restarted.
+// TestDelegations checks that kernels cache delegated files and still see other clients'
+// changes. It covers changes through the same node and another, files that are open and locked,
+// and a restart of the node that granted the delegation.
 func TestDelegations(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()
@@ -31,7 +32,7 @@ func TestDelegations(t *testing.T) {
 			b.run(time.Minute, fmt.Sprintf("mkdir %[1]s; for f in same other held locked gone restart; do echo one >%[1]s/$f; done; sync", dir))
 			a.run(time.Minute, c.mountCommand(1, "vers="+vers))
 
-			// The first look at a file costs an OPEN, others none.
+			// Only the first access to a file costs an OPEN.
 			got := a.run(time.Minute, counts+fmt.Sprintf(`
 				cd %s; cat same other >/dev/null
 				before=$(count OPEN /mnt/nfs/main); reads=$(count READ /mnt/nfs/main)
@@ -44,8 +45,8 @@ func TestDelegations(t *testing.T) {
 				t.Helper()
 				a.run(time.Minute, fmt.Sprintf("cd %s; for i in $(seq 50); do test \"$(cat %s)\" = %s && exit; sleep 0.1; done; cat %s; exit 1", dir, file, want, file))
 			}
-			// What is written through the same node waits for the recall; what is through
-			// another is seen soon.
+			// A write through the same node waits for the recall. A write through another node
+			// becomes visible soon.
 			b.run(time.Minute, fmt.Sprintf("echo two >%s/same", dir))
 			if got := a.run(time.Minute, fmt.Sprintf("cat %s/same", dir)); got != "two\n" {
 				t.Errorf("old data after a write through the same node: %q", got)
@@ -53,7 +54,7 @@ func TestDelegations(t *testing.T) {
 			b.run(time.Minute, fmt.Sprintf("echo two >/tmp/other/main/%s/other", vers))
 			sees("other", "two")
 
-			// What a has opened by itself goes on, and its lock holds.
+			// The opens and the lock that a has cached under its delegations survive the recall.
 			hold := a.start(2*time.Minute, fmt.Sprintf(`
 				cd %s; cat held locked >/dev/null
 				exec 3<held 4<locked
@@ -67,13 +68,13 @@ func TestDelegations(t *testing.T) {
 				if flock -n -x 4; then echo "a lock that another has"; exit 1; fi`, dir))
 			b.run(time.Minute, fmt.Sprintf("rm %s/gone", dir))
 			a.run(time.Minute, "rm /tmp/holds")
-			// Linux need not look for changes of what is open already.
+			// Linux need not revalidate a file that is already open.
 			if out, err := hold(); err != nil || out != "two\none\n" && out != "one\none\n" {
 				t.Errorf("what was held: %q, %v", out, err)
 			}
 			b.run(time.Minute, fmt.Sprintf("flock -n -x %s/locked true; ! test -e %[1]s/gone", dir))
 
-			// A restart is a take-over: what is cached may be old by then.
+			// A restart is a takeover, after which the cached data may be stale.
 			hold = a.start(3*time.Minute, fmt.Sprintf(`
 				cd %s; cat restart >/dev/null; exec 3<restart
 				touch /tmp/holds

@@ -9,9 +9,9 @@ import (
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
-// TestWriteDelegations has a kernel keep what is delegated to it to write, and give it up
-// when a client of another node opens it: nothing that it has written is missing then, also
-// if its node was killed and has come back meanwhile, and its lock still holds.
+// TestWriteDelegations checks that a kernel caches writes under a write delegation, and returns
+// it when a client of another node opens the file. No write may be missing then, even if the
+// holder's node was killed and restarted meanwhile, and the holder's lock must remain.
 func TestWriteDelegations(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()
@@ -21,7 +21,7 @@ func TestWriteDelegations(t *testing.T) {
 	a.run(time.Minute, c.mountCommand(1, "vers=4.2"))
 	b.run(time.Minute, c.mountCommand(2, "vers=4.1"))
 
-	// The first open costs an OPEN, others none, nor do locks.
+	// Only the first open costs an OPEN, and locks cost no LOCK.
 	got := a.run(time.Minute, counts+`
 		cd /mnt/nfs/main; echo 0 >many
 		before=$(count OPEN /mnt/nfs/main); locks=$(count LOCK /mnt/nfs/main)

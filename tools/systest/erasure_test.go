@@ -11,10 +11,10 @@ import (
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
-// TestErasure loses any two of six nodes for good, at once, under 4+2 and while a
-// client writes and reads: it sees no error, what it reads is right while shards
-// are missing and while they are made anew on the nodes that are left, which have
-// two disks each; and in the end every blob has all its shards.
+// TestErasure permanently loses two of six nodes at once, while a client reads and writes 4+2
+// data. The client must see no error, and must read correct data while shards are missing and
+// while they are rebuilt on the remaining nodes, which have two disks each. In the end every
+// blob must have all its shards.
 func TestErasure(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()
@@ -31,14 +31,15 @@ func TestErasure(t *testing.T) {
 		cd /mnt/nfs/main/old; sha256sum copies >/tmp/sums`)
 	c.must(1, "class", "set", "/main/ec", "ec=4+2", "consistency=relaxed")
 	c.must(1, "class", "set", "/main/old", "ec=4+2", "--convert")
-	// A checkpoint is shards at once, also where it is shorter than the others.
+	// A checkpoint is erasure-coded as it is written, including a blob that is shorter than the
+	// others.
 	k.run(time.Minute, `
 		mkdir /mnt/nfs/main/ec/ledger
 		dd if=/dev/urandom of=/mnt/nfs/main/ec/stream bs=1M count=32 conv=fsync 2>/dev/null
 		cd /mnt/nfs/main/ec; sha256sum stream >>/tmp/sums`)
 	var coded map[string]int
 	c.wait(time.Minute, "a stream to be shards", func() error {
-		// On a busy machine some of it is copies at first, which are coded when they are cold.
+		// On a busy machine some blobs are replicated at first, and encoded once they are cold.
 		if coded = c.blobs(t, "/main/ec/stream"); coded["copies"] > 0 || coded["4+2"] == 0 {
 			return fmt.Errorf("it is %v", coded)
 		}
@@ -66,12 +67,12 @@ func TestErasure(t *testing.T) {
 		cd /mnt/nfs/main/old; grep copies /tmp/sums | sha256sum -c --quiet`
 	reads, during := 0, 0
 	c.wait(3*time.Minute, "all shards to be made anew", func() error {
-		// Degraded at first, then while it is repaired.
+		// The first reads are degraded, and the later ones overlap the repair.
 		k.run(time.Minute, sums)
 		reads++
 		now := c.repaired(t)
 		if now.leader != before.leader {
-			before = progress{leader: now.leader} // which counts its own
+			before = progress{leader: now.leader} // each leader counts from zero
 		}
 		if now.moves+now.waits > 0 {
 			during++
@@ -101,8 +102,8 @@ func TestErasure(t *testing.T) {
 	}
 }
 
-// blobs counts a file's blobs by the code that they have, "copies" for none. All
-// of their copies or shards must be there.
+// blobs counts a file's blobs by erasure code, with "copies" for replicated ones. All of their
+// copies or shards must exist.
 func (c *testCluster) blobs(t *testing.T, path string) map[string]int {
 	t.Helper()
 	var f struct {

@@ -39,7 +39,7 @@ func (c *testCluster) serves(address string) (node int, err error) {
 	return 0, fmt.Errorf("no node is up")
 }
 
-// server waits until somebody serves the address, and returns who.
+// server waits until a node serves the address, and returns that node.
 func (c *testCluster) server(address string) (node int) {
 	c.t.Helper()
 	c.wait(testtier.Guard, "a server of "+address, func() (err error) {
@@ -49,19 +49,19 @@ func (c *testCluster) server(address string) (node int) {
 	return node
 }
 
-// freeze stops node i's process where it is, as a long pause of its machine does.
+// freeze suspends node i's process, like a long pause of its machine.
 func (c *testCluster) freeze(i int) {
 	c.nodes[i-1].frozen = true
 	_ = c.nodes[i-1].Cmd.Process.Signal(syscall.SIGSTOP)
 }
 
-// thaw lets it go on.
+// thaw resumes node i's process.
 func (c *testCluster) thaw(i int) {
 	_ = c.nodes[i-1].Cmd.Process.Signal(syscall.SIGCONT)
 	c.nodes[i-1].frozen = false
 }
 
-// A pulse is what the work program says of one workload.
+// A pulse is the work program's report on one workload.
 type pulse struct {
 	Calls  int     `json:"calls"`
 	Max    float64 `json:"max"`
@@ -69,18 +69,18 @@ type pulse struct {
 	Rounds int     `json:"rounds"`
 }
 
-// A disruption is what happens to the node that serves a client's address.
+// A disruption is a fault of the node that serves a client's address.
 type disruption struct {
 	name  string
-	mount string // options
-	// stall is the longest that a call may take under `make latency`: not what is usual, which
-	// TestStalls holds. An election may take a second round, 5 s in all, and a client
-	// that was refused a connection asks again every 3 s.
+	mount string // mount options
+	// stall is the longest that a call may take under `make latency`. It is a worst case,
+	// whereas TestStalls checks the usual one. An election may need a second round, 5 s in all,
+	// and a client whose connection was refused retries every 3 s.
 	stall  time.Duration
 	happen func(c *testCluster, address string)
 }
 
-// returns is when a node that was killed comes back.
+// returns is how long a killed node stays down.
 const returns = 6 * time.Second
 
 func killServer(c *testCluster, address string) {
@@ -191,7 +191,7 @@ func TestFailover(t *testing.T) {
 				if p.Rounds == 0 {
 					t.Errorf("%s did nothing", name)
 				}
-				// An NFSv4.0 client that waits for a lock asks again when it likes.
+				// An NFSv4.0 client polls for a lock at intervals of its own choosing.
 				if name != "count" || d.mount != "vers=4.0" {
 					testtier.Limit(t, "the longest call of "+name, time.Duration(p.Max*float64(time.Second)), d.stall)
 				}
@@ -209,7 +209,7 @@ func TestFailover(t *testing.T) {
 	c.check()
 }
 
-// apart returns a floating address that another node serves.
+// apart returns a floating address that is served by a different node than address.
 func (c *testCluster) apart(address string) string {
 	c.t.Helper()
 	own, other := c.server(address), floating(1)

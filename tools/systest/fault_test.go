@@ -14,7 +14,7 @@ import (
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
-// content makes a file of n random bytes and returns its path and what is in it.
+// content creates a file of n random bytes and returns its path and data.
 func (c *testCluster) content(name string, n int) (path string, data []byte) {
 	c.t.Helper()
 	r := rand.NewChaCha8([32]byte([]byte(fmt.Sprintf("%-32.32s", name))))
@@ -27,7 +27,7 @@ func (c *testCluster) content(name string, n int) (path string, data []byte) {
 	return path, data
 }
 
-// mountAll is the commands that mount each node at /mnt/n1, /mnt/n2, …
+// mountAll returns the commands that mount each node at /mnt/n1, /mnt/n2 and so on.
 func (c *testCluster) mountAll() string {
 	var b strings.Builder
 	for _, n := range c.nodes {
@@ -36,12 +36,11 @@ func (c *testCluster) mountAll() string {
 	return b.String()
 }
 
-// fresh is the command that makes the client forget what it has read.
+// fresh is the command that drops the client's caches.
 const fresh = "sync; echo 3 >/proc/sys/vm/drop_caches\n"
 
-// TestDiskLost takes a node's disk away for good and gives it an empty one:
-// everything is read from the others, through every node, and the new disk is
-// used after `disk replace`.
+// TestDiskLost replaces a node's disk with an empty one. All data must stay readable through
+// every node, and the new disk must be used after `disk replace`.
 func TestDiskLost(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()
@@ -101,7 +100,7 @@ func TestDiskLost(t *testing.T) {
 	for i := range c.nodes {
 		c.wait(30*time.Second, "the new store", func() error { return stores(i+1, 0) })
 	}
-	// What is written now has all its copies, on the new disk too.
+	// New data gets all its copies, including one on the new disk.
 	k.run(time.Minute, fmt.Sprintf("cp /mnt/host%s /mnt/n%d/main/again; sync", path, lost))
 	c.wait(30*time.Second, "the copies on the new disk", func() error { return stores(1, 24<<20) })
 	k.run(time.Minute, fresh+fmt.Sprintf(`
@@ -111,8 +110,8 @@ func TestDiskLost(t *testing.T) {
 	t.Log(strings.TrimSpace(c.must(1, "check", "--data")))
 }
 
-// TestDiskFull fills the disks of all nodes: the application is told, whatever
-// needs no room on them goes on, and deleting makes room.
+// TestDiskFull fills the disks of all nodes. The application must get ENOSPC, operations that
+// need no space on them must keep working, and deleting must free space.
 func TestDiskFull(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()
@@ -143,8 +142,8 @@ func TestDiskFull(t *testing.T) {
 		if !strings.Contains(out, "No space left on device") {
 			t.Fatalf("the application was not told:\n%s", out)
 		}
-		// What is kept for repair is free, and not available. Copies of what could not be
-		// written whole are given back: that is filled, too, until the cluster says so.
+		// The space reserved for repair counts as free, but not as available. The copies of
+		// failed writes are reclaimed, so keep filling until the cluster reports full stores.
 		c.wait(5*time.Minute, "the full stores among the problems", func() error {
 			k.run(5*time.Minute, `
 				for i in $(seq 20); do
@@ -161,7 +160,8 @@ func TestDiskFull(t *testing.T) {
 			}
 			return err
 		})
-		// Small files and names are in the state machine; the rest can be read.
+		// Small files and names still work, because they are in the state machine. Other files
+		// stay readable.
 		k.run(time.Minute, fresh+fmt.Sprintf(`
 			for n in 1 2 3; do
 				cmp /mnt/n$n/main/keep /mnt/host%s
@@ -179,7 +179,8 @@ func TestDiskFull(t *testing.T) {
 			done
 			echo deleting made no room
 			exit 1`, path, round))
-		// It all comes back, but for what whole segments take, before the next round fills it.
+		// Before the next round, wait until the space is reclaimed, except what partly used
+		// segments occupy.
 		k.run(5*time.Minute, `
 			for i in $(seq 240); do
 				set -- $(stat -f -c '%a %b' /mnt/n1/main)
@@ -193,8 +194,8 @@ func TestDiskFull(t *testing.T) {
 	c.check()
 }
 
-// flip changes a byte of what a node has stored of data at off, and reports
-// whether it has it.
+// flip corrupts the byte at off in node i's copy of data. It reports whether the node has a
+// copy.
 func (c *testCluster) flip(i int, data []byte, off int) bool {
 	c.t.Helper()
 	segments, err := filepath.Glob(filepath.Join(c.path(i, "disk"), "seg-*"))
@@ -225,8 +226,8 @@ func (c *testCluster) flip(i int, data []byte, off int) bool {
 	return false
 }
 
-// TestFlippedByte changes bytes on the nodes' disks: a reader gets the right
-// data from another copy; where there is none, EIO; never wrong data.
+// TestFlippedByte corrupts bytes on the nodes' disks. A reader must get the correct data from
+// another copy, or EIO if there is none, but never wrong data.
 func TestFlippedByte(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()
@@ -237,7 +238,7 @@ func TestFlippedByte(t *testing.T) {
 	k.run(time.Minute, c.mountAll()+fmt.Sprintf("cp /mnt/host%s /mnt/n1/main/three; mkdir /mnt/n1/main/single; sync", three))
 	c.must(1, "class", "set", "/main/single", "copies=1")
 	k.run(time.Minute, fmt.Sprintf("cp /mnt/host%s /mnt/n1/main/single/one; sync; umount /mnt/n1 /mnt/n2 /mnt/n3", one))
-	// Nobody has it in memory.
+	// Restart the nodes to empty their caches.
 	for i := range c.nodes {
 		c.stop(i + 1)
 	}
@@ -245,7 +246,7 @@ func TestFlippedByte(t *testing.T) {
 		c.start(i + 1)
 	}
 	c.waitHealthy(time.Minute)
-	// Two of the three copies of each of several places are bad.
+	// At each of several offsets, corrupt two of the three copies.
 	const step = 1<<20 + 4096*3 + 77
 	for n, off := 0, 5; off < len(threeData); n, off = n+1, off+step {
 		for _, i := range []int{1 + n%3, 1 + (n+1)%3} {
@@ -269,7 +270,7 @@ func TestFlippedByte(t *testing.T) {
 		for n in 1 2 3; do
 			if cat /mnt/n$n/main/single/one >/tmp/got 2>/tmp/err; then echo node $n gave a file that can not be right; exit 1; fi
 			cat /tmp/err
-			# What came before the error is right, and so is the file's other end.
+			# The data before the error is correct, and so is the end of the file.
 			size=$(stat -c %%s /tmp/got)
 			test $size -le %d
 			cmp -n $size /tmp/got /mnt/host%s
@@ -283,7 +284,7 @@ func TestFlippedByte(t *testing.T) {
 	if err == nil || !strings.Contains(found+err.Error(), "checksum") && !strings.Contains(found+err.Error(), "corrupt") {
 		t.Errorf("the check does not find it: %v\n%s", err, found)
 	}
-	// A file that is written again is whole.
+	// Replacing the file repairs it.
 	k.run(time.Minute, fmt.Sprintf(`
 		cp /mnt/host%s /mnt/n2/main/single/new; mv /mnt/n2/main/single/new /mnt/n2/main/single/one; sync
 		%s

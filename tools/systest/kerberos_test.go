@@ -11,18 +11,18 @@ import (
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
-// as has scripts run a command as a user: as USER COMMAND...
+// as defines a shell function that runs a command as a user: as USER COMMAND...
 const as = `
 	as() { user=$1; shift; setpriv --reuid "$user" --regid "$user" --clear-groups "$@"; }
 `
 
-// TestKerberos has kernels mount nodes that take nothing but Kerberos: root with a ticket, a user with
-// one, and those who have none. The address that they have mounted moves while
-// a file is written.
+// TestKerberos mounts nodes that accept only Kerberos, and accesses them as root with a ticket,
+// as a user with a ticket, and as users without one. The mounted address moves while a file is
+// being written.
 func TestKerberos(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()
-	// Users must be known to nodes and clients: games is one that every Debian has.
+	// Nodes and clients must both know the user. Every Debian system has the user games.
 	r := newRealm(t, map[string]string{"nas": floating(0)}, 2, "root", "games")
 	c := startClusterOf(t, 3, 2, strings.Replace(nodeConfig, "nfs: {", "nfs: {delegations: write, sec: [krb5i, krb5p, krb5], keytab: "+r.path("server.keytab")+", ", 1))
 	r.serve(c)
@@ -30,9 +30,9 @@ func TestKerberos(t *testing.T) {
 	c.server(floating(0))
 	user, admin := c.client(1, "512M"), c.client(2, "512M")
 	r.join(user, 1, "")
-	r.join(admin, 2, "-n") // root acts with a ticket of its own, and not as the machine
-	// Linux asks for root's context and the machine's at once after a failover, and takes
-	// one for the other where both are of one flavor; the machine's is krb5i.
+	r.join(admin, 2, "-n") // root uses its own ticket instead of the machine's credential
+	// After a failover, Linux requests root's context and the machine's at the same time, and
+	// confuses them if they have the same flavor. The machine's is krb5i.
 	admin.run(time.Minute, `echo root | kinit root
 		mount -t nfs4 -o sec=krb5p nas.lab.test:/main /mnt/nfs
 		mkdir /mnt/nfs/relaxed`)
@@ -51,7 +51,7 @@ func TestKerberos(t *testing.T) {
 				c.t = t
 				testTicket(t, user.of(t), admin.of(t), sec, vers)
 			}) {
-				return // what is mounted may stay so
+				return // the failed test may have left its mount
 			}
 		}
 	}
@@ -64,7 +64,8 @@ func TestKerberos(t *testing.T) {
 		}
 	})
 	t.Run("found", func(t *testing.T) {
-		// The first that is listed; with NFSv4.0, which can't ask it of a root, Linux tries the strongest first.
+		// The client picks the first flavor listed. NFSv4.0 cannot ask for the root's flavors,
+		// so Linux tries the strongest first.
 		for vers, sec := range map[string]string{"4.0": "krb5p", "4.2": "krb5i"} {
 			user.of(t).run(time.Minute, fmt.Sprintf(`mount -t nfs4 -o vers=%s nas.lab.test:/main /mnt/nfs
 				grep '/mnt/nfs .*sec=%s,' /proc/mounts
@@ -74,7 +75,8 @@ func TestKerberos(t *testing.T) {
 	t.Run("recalled", func(t *testing.T) {
 		user, admin := user.of(t), admin.of(t)
 		admin.run(time.Minute, "echo one >/mnt/nfs/relaxed/file")
-		// A client that does not believe a callback returns what it has only after the lease time, 15 s.
+		// A client that rejects the callback returns its delegation only after the lease time of
+		// 15 s.
 		user.run(time.Minute, as+`mount -t nfs4 nas.lab.test:/main /mnt/nfs
 			echo games | as games kinit games
 			test "$(as games timeout 10 cat /mnt/nfs/relaxed/file)" = one
@@ -87,7 +89,8 @@ func TestKerberos(t *testing.T) {
 	c.check()
 }
 
-// testTicket has a user work with one flavor and version, and others look on.
+// testTicket lets a user work with one flavor and version, and checks what other users can
+// access.
 func testTicket(t *testing.T, user, admin *client, sec, vers string) {
 	c, home := user.c, "/mnt/nfs/"+sec+vers
 	admin.run(time.Minute, fmt.Sprintf("mkdir %[1]s; chown games:games %[1]s; chmod 700 %[1]s", home))
@@ -108,7 +111,7 @@ func testTicket(t *testing.T, user, admin *client, sec, vers string) {
 		no as daemon ls %[1]s`, home))
 	admin.run(time.Minute, fmt.Sprintf("test $(cat %[1]s/file) = mine; chown daemon:daemon %[1]s/file; test $(stat -c %%U:%%G %[1]s/file) = daemon:daemon", home))
 
-	// Contexts stay on their node: the next one gets new ones.
+	// GSS contexts are local to a node, so the client must create new ones after the move.
 	end := user.start(2*time.Minute, as+fmt.Sprintf(`rm -f /tmp/stop /tmp/lines
 		as games sh -c 'set -e
 			exec 3>%[1]s/lines

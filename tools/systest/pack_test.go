@@ -10,8 +10,8 @@ import (
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
-// TestPack has a client write many small files, which are packed while some are
-// written over, and read them through another node.
+// TestPack writes many small files, overwrites some while they are being packed, and reads them
+// through another node.
 func TestPack(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()

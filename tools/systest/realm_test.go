@@ -13,15 +13,15 @@ import (
 	"github.com/hawserfs/hawser/tools/kclient"
 )
 
-// A realm is a Kerberos realm of a test's own: LAB.TEST, whose machines are HOST.lab.test.
-// All its files are in one folder, and its KDC is at the lab's bridge.
+// A realm is a test's private Kerberos realm, LAB.TEST, whose machines are named HOST.lab.test.
+// All its files are in one directory, and its KDC runs on the lab's bridge.
 type realm struct {
 	t   *testing.T
 	dir string
 }
 
-// newRealm makes a realm of the lab's hosts, of which servers are those that clients mount, and of
-// users, whose names are their passwords.
+// newRealm creates a realm for the lab's machines and users. servers are the hosts that clients
+// mount. Each user's password is the user's name.
 func newRealm(t *testing.T, servers map[string]string, clients int, users ...string) *realm {
 	t.Helper()
 	for _, program := range []string{"krb5kdc", "kadmin.local"} {
@@ -83,7 +83,7 @@ func (r *realm) write(name, text string) {
 	}
 }
 
-// ours has a program use the realm's files, and not this machine's.
+// ours makes a command use the realm's configuration instead of this machine's.
 func (r *realm) ours(cmd *exec.Cmd) *exec.Cmd {
 	cmd.Env = append(os.Environ(), "KRB5_CONFIG="+r.path("krb5.conf"), "KRB5_KDC_PROFILE="+r.path("kdc.conf"))
 	return cmd
@@ -107,7 +107,7 @@ func (r *realm) serve(c *testCluster) {
 	}
 	r.t.Cleanup(func() {
 		_ = kdc.Process.Kill()
-		_ = kdc.Wait() // it says that it was killed
+		_ = kdc.Wait() // it only reports the kill
 	})
 	c.wait(30*time.Second, "the KDC", func() error {
 		_, err := os.Stat(r.path("pid"))
@@ -115,8 +115,8 @@ func (r *realm) serve(c *testCluster) {
 	})
 }
 
-// join makes guest i a machine of the realm, whose rpc.gssd is told options. The
-// guest's own mounts hide what this machine says of names and Kerberos.
+// join adds guest i to the realm and starts its rpc.gssd with options. Bind mounts in the guest
+// hide this machine's hosts file and Kerberos configuration.
 func (r *realm) join(k *client, i int, options string) {
 	r.t.Helper()
 	k.run(time.Minute, fmt.Sprintf(`realm=/mnt/host%s

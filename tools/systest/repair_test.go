@@ -12,16 +12,16 @@ import (
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
-// TestRepair loses two of five nodes for good while a client writes, one after the
-// other, and both at once where they are a rack: it sees no error, and what they had
-// is copied to others by itself.
+// TestRepair permanently loses two of five nodes while a client writes: one after the other, or
+// both at once if they share a rack. The client must see no error, and their data must be
+// re-replicated automatically.
 func TestRepair(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()
 	for _, x := range []struct {
 		name   string
 		config string
-		deaths [][]int // each at once
+		deaths [][]int // groups of nodes that die together
 	}{
 		{"one after the other", nodeConfig, [][]int{{5}, {4}}},
 		{"a rack", strings.Replace(nodeConfig, "node: {", "node: {rack: %[4]s, ", 1), [][]int{{4, 5}}},
@@ -53,7 +53,7 @@ func TestRepair(t *testing.T) {
 	}
 }
 
-// replaced kills nodes for good, all at once, and waits until others have what they had.
+// replaced kills nodes permanently, all at once, and waits until their data is re-replicated.
 func (c *testCluster) replaced(t *testing.T, nodes ...int) {
 	t.Helper()
 	before := c.repaired(t)
@@ -62,7 +62,7 @@ func (c *testCluster) replaced(t *testing.T, nodes ...int) {
 	c.wait(3*time.Minute, fmt.Sprintf("what nodes %v had to be copied", nodes), func() error {
 		now := c.repaired(t)
 		if now.leader != before.leader {
-			before = progress{leader: now.leader} // which counts its own
+			before = progress{leader: now.leader} // each leader counts from zero
 		}
 		if now.moves+now.waits > 0 || now.done == before.done {
 			return fmt.Errorf("%+v", now)
@@ -72,8 +72,8 @@ func (c *testCluster) replaced(t *testing.T, nodes ...int) {
 	t.Logf("nodes %v are lost: %d sets have other members after %v", nodes, c.repaired(t).done-before.done, time.Since(began).Round(time.Millisecond))
 }
 
-// threefold has all data verified, and returns an error while there are fewer than
-// three copies or shards for each blob. A problem is the test's end.
+// threefold verifies all data, and returns an error while there are fewer than three copies or
+// shards per blob. It fails the test if the check finds a problem.
 func (c *testCluster) threefold(t *testing.T) error {
 	t.Helper()
 	report, err := c.admin(1, "check", "--data")
@@ -92,13 +92,13 @@ func (c *testCluster) threefold(t *testing.T) error {
 	return nil
 }
 
-// progress is how far the repair of the volume main is.
+// progress is the repair status of the volume main.
 type progress struct {
-	leader             string // that carries it out
+	leader             string // the node that runs the repair
 	moves, waits, done int
 }
 
-// repaired asks for it.
+// repaired returns the current repair status.
 func (c *testCluster) repaired(t *testing.T) (p progress) {
 	t.Helper()
 	var all []struct {

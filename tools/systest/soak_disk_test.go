@@ -14,16 +14,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A soakDisk is a file system of its own, in a file: it can be full, stand still,
-// fail at all that is asked of it, and be replaced.
+// A soakDisk is a file system in an image file. It can be filled, frozen, made to fail every
+// request, and replaced.
 type soakDisk struct {
-	image string // the file
+	image string // path of the image file
 	mount string
 }
 
 const (
-	// diskSize is so large that less than the part above the stores' marks is left
-	// when only what the store has made ready is.
+	// diskSize is large enough that a store is above its watermarks when its only free space is
+	// what it has preallocated.
 	diskSize = 1536 << 20
 	// diskReserve is store.reserve of soakConfig.
 	diskReserve = 48 << 20
@@ -38,13 +38,13 @@ func newDisk(image, mount string) (*soakDisk, error) {
 	return d, d.make()
 }
 
-// folder is the one that is given to the node.
+// folder returns the directory that the node uses as its disk.
 func (d *soakDisk) folder() string { return filepath.Join(d.mount, "store") }
 
-// make makes an empty file system and mounts it.
+// make creates an empty file system and mounts it.
 func (d *soakDisk) make() error {
-	// Nodes have mount namespaces of their own, in which a disk that was taken away
-	// from another node may still be mounted: so each is in a file of its own.
+	// Use a new image file, because the old one may still be mounted in another node's mount
+	// namespace.
 	if err := os.Remove(d.image); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
@@ -61,7 +61,7 @@ func (d *soakDisk) make() error {
 	)
 }
 
-// replace puts an empty disk in the place of this one. No process may use it.
+// replace replaces the disk with an empty one. No process may be using it.
 func (d *soakDisk) replace() error {
 	if err := d.unmount(); err != nil {
 		return err
@@ -71,7 +71,7 @@ func (d *soakDisk) replace() error {
 
 func (d *soakDisk) unmount() error {
 	err := errors.New("not tried")
-	for range 20 { // who looks at it does not do so for long
+	for range 20 { // any remaining user holds it only briefly
 		if err = unix.Unmount(d.mount, 0); err == nil || errors.Is(err, unix.EINVAL) {
 			return nil // EINVAL: it is not mounted
 		}
@@ -87,7 +87,7 @@ func command(name string, args ...string) error {
 	return nil
 }
 
-// fill takes all of the room that the store may have.
+// fill allocates all the space that the store could use.
 func (d *soakDisk) fill() error {
 	return d.ioctl(func(fd int) error {
 		var st unix.Statfs_t
@@ -95,7 +95,7 @@ func (d *soakDisk) fill() error {
 			return err
 		}
 		if int64(st.Blocks)*st.Bsize > diskSize {
-			return errNothing // another disk is being mounted: this is what is below
+			return errNothing // the disk is being replaced, and this is the file system below the mount point
 		}
 		n := int64(st.Bavail)*st.Bsize - diskReserve - 2<<20
 		if n <= 0 {
@@ -109,10 +109,10 @@ func (d *soakDisk) fill() error {
 	})
 }
 
-// filler is the file that takes room.
+// filler is the name of the file that fill creates.
 const filler = "filler"
 
-// free gives the room back.
+// free releases the space that fill allocated.
 func (d *soakDisk) free() error {
 	err := os.Remove(filepath.Join(d.mount, filler))
 	if errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.EIO) {
@@ -121,8 +121,7 @@ func (d *soakDisk) free() error {
 	return err
 }
 
-// The requests to a file system (linux/fs.h, and ext4's own), which package unix
-// does not name.
+// File system ioctls from linux/fs.h and ext4 that package unix does not define.
 const (
 	ioctlFreeze   = 0xc0045877
 	ioctlThaw     = 0xc0045878
@@ -138,8 +137,8 @@ func (d *soakDisk) ioctl(do func(fd int) error) error {
 	return errors.Join(do(int(f.Fd())), f.Close())
 }
 
-// slow makes the disk take a tenth of a second and more for what is written: it
-// stands still for most of the time.
+// slow keeps the file system frozen most of the time, so that writes take a tenth of a second or
+// more.
 func (d *soakDisk) slow(still func(time.Duration) bool, lasts time.Duration) error {
 	return d.ioctl(func(fd int) error {
 		for end := time.Now().Add(lasts); time.Now().Before(end); {
@@ -158,13 +157,13 @@ func (d *soakDisk) slow(still func(time.Duration) bool, lasts time.Duration) err
 	})
 }
 
-// fail makes the disk answer everything with EIO from now on.
+// fail makes every further request to the disk fail with EIO.
 func (d *soakDisk) fail() error {
 	return d.ioctl(func(fd int) error { return unix.IoctlSetPointerInt(fd, ioctlShutdown, noLogFlush) })
 }
 
-// flip changes a bit of what is in the store's segments, and says where; "" if
-// there is nothing yet.
+// flip flips a bit in the store's segments and returns its location, or "" if they hold no data
+// yet.
 func (d *soakDisk) flip(r *rand.Rand) (string, error) {
 	segments, err := filepath.Glob(filepath.Join(d.folder(), "seg-*"))
 	if err != nil {
@@ -187,7 +186,7 @@ func (d *soakDisk) flip(r *rand.Rand) (string, error) {
 	return "", nil
 }
 
-// flipIn tries one place of a segment.
+// flipIn tries to flip a bit at one random position in a segment.
 func flipIn(name string, r *rand.Rand, page int64) (string, error) {
 	f, err := os.OpenFile(name, os.O_RDWR, 0)
 	if err != nil {
@@ -198,14 +197,13 @@ func flipIn(name string, r *rand.Rand, page int64) (string, error) {
 	if err != nil || info.Size() < 2*page {
 		return "", err
 	}
-	// A page of what is written there, after some place; the segment's head is left
-	// alone.
+	// Pick a page of written data after a random offset, but never the segment's header.
 	from, err := unix.Seek(int(f.Fd()), page*(1+r.Int64N(info.Size()/page-1)), unix.SEEK_DATA)
 	if errors.Is(err, unix.ENXIO) {
 		from, err = unix.Seek(int(f.Fd()), page, unix.SEEK_DATA)
 	}
 	if errors.Is(err, unix.ENXIO) {
-		return "", nil // nothing is
+		return "", nil // the segment holds no data
 	}
 	if err != nil {
 		return "", err
@@ -229,7 +227,7 @@ func flipIn(name string, r *rand.Rand, page int64) (string, error) {
 	return fmt.Sprintf("%s at %d", filepath.Base(name), at+i), f.Sync()
 }
 
-// uuid is what the cluster knows the store by, as status shows it.
+// uuid returns the store's UUID, in the format of hawser status.
 func (d *soakDisk) uuid() (string, error) {
 	super, err := os.ReadFile(filepath.Join(d.folder(), "super"))
 	if err != nil {

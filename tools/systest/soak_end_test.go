@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// end has the clients verify what they have, and end.
+// end makes the clients verify their files and exit.
 func (s *soak) end() error {
 	for _, k := range s.clients {
 		if _, err := k.try(time.Minute, "touch /tmp/end"); err != nil {
@@ -33,7 +33,7 @@ func (s *soak) end() error {
 	return nil
 }
 
-// report says what has happened.
+// report logs the counts of the events.
 func (s *soak) report(took time.Duration) {
 	total := 0
 	for _, name := range slices.Sorted(maps.Keys(s.counts)) {
@@ -55,7 +55,7 @@ func (s *soak) report(took time.Duration) {
 	}
 }
 
-// explain shows how things are when something has gone wrong.
+// explain logs the state of the cluster after a failure.
 func (s *soak) explain() {
 	for _, args := range [][]string{{"status"}, {"repair", "status"}, {"class", "conversions"}, {"scrub", "status"}} {
 		for _, n := range s.live() {
@@ -67,7 +67,7 @@ func (s *soak) explain() {
 	}
 }
 
-// settle waits until everything is as it should be.
+// settle waits until the cluster is healthy and its conversions and repairs have finished.
 func (s *soak) settle() {
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	for _, x := range []struct {
@@ -99,12 +99,12 @@ func (s *soak) settle() {
 	}
 }
 
-// guestClock is how much a guest's clock may be behind: it is set by one of whole
-// seconds, and loses some more while the machine is busy.
+// guestClock is how far a guest's clock may lag. It is set with a resolution of one second, and
+// falls further behind while the machine is busy.
 const guestClock = 2 * time.Second
 
-// audit verifies everything once more: each client's files by another client, which
-// has not read them; the number that all have added to; and every copy and shard.
+// audit makes the final checks. It verifies each client's files from another client that has not
+// read them, the shared counter, and every copy and shard.
 func (s *soak) audit() {
 	rounds := 0
 	for i, k := range s.clients {

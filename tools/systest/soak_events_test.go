@@ -11,11 +11,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The slots of events: of those in one slot, one happens at a time. What makes data
-// or a vote of a node unavailable or wrong is in harm: see soak.sick.
+// Each event belongs to a slot, and a slot runs one event at a time. Events that make a node's
+// data or vote unavailable, or corrupt its data, are in the slot harm (see soak.sick).
 const (
 	harm    = "harm"
-	places  = "places" // where data may be
+	places  = "places" // events that change where data may be placed
 	room    = "room"
 	class   = "class"
 	address = "address"
@@ -26,21 +26,20 @@ type event struct {
 	name   string
 	slot   string
 	weight int
-	// lasts is between what comes first and what comes second.
+	// lasts is the range of the delay between do and undo.
 	lasts [2]time.Duration
-	// plan says what is done, and when it is over: nil if it can't be now. Those of
-	// the slot harm get the node that it happens to. All that is random is decided
-	// here.
+	// plan returns the act to perform, or nil if the event cannot happen now. Events in the slot
+	// harm receive the affected node. All random choices are made here.
 	plan func(s *soak, n *soakNode) *act
 }
 
 // An act is one occurrence of an event.
 type act struct {
-	what string // happens, to whom
+	what string // the target, for the log
 	do   func() error
-	undo func() error // nil: nothing is to be undone
-	over func() error // tried until it returns nil; nil: it is over at once
-	// limit is for over; 0: 3 minutes.
+	undo func() error // may be nil
+	over func() error // polled until it returns nil; if nil, the act ends at once
+	// limit is how long over is polled. The default is 3 minutes.
 	limit time.Duration
 }
 
@@ -49,9 +48,8 @@ var errNothing = errors.New("nothing to do")
 
 const second = time.Second
 
-// events are all of them. A slow disk is one whose file system is frozen most of the
-// time: what is written or synced takes a tenth of a second and more; reads are as
-// fast as ever.
+// events lists all events. A slow disk has its file system frozen most of the time, so writes
+// and syncs take a tenth of a second or more, while reads are unaffected.
 var events = []event{
 	{"a node is killed", harm, 8, [2]time.Duration{second / 2, 4 * second}, (*soak).killed},
 	{"a node is killed, and away for so long that its copies are made anew", harm, 2, [2]time.Duration{9 * second, 13 * second}, (*soak).killed},
@@ -94,15 +92,14 @@ func (s *soak) cut(n *soakNode) *act {
 	return &act{what: n.name(), do: func() error { return s.c.lab.Cut(n.i) }, undo: func() error { return s.c.lab.Heal(n.i) }}
 }
 
-// someDisk returns one of a node's, and how it is named here.
+// someDisk returns a random disk of a node, and its name for the log.
 func (s *soak) someDisk(n *soakNode) (*soakDisk, string) {
 	disks := s.disksOf(n)
 	i := s.r.IntN(len(disks))
 	return disks[i], fmt.Sprintf("%s's disk %d", n.name(), i+1)
 }
 
-// diskLost gives a node that was killed an empty disk in the place of one that it
-// had.
+// diskLost kills a node and replaces one of its disks with an empty one.
 func (s *soak) diskLost(n *soakNode) *act {
 	d, what := s.someDisk(n)
 	old, err := s.storeOn(d)
@@ -157,10 +154,10 @@ func (s *soak) diskSlow(n *soakNode) *act {
 	return &act{what: what, do: func() error { return d.slow(s.pause, lasts) }}
 }
 
-// bitsFlip changes bits of what a node has on a disk, while others read it: so many that
-// some are in copies that are in use, and fewer than make the disk be taken out of
-// service. Then it has the disk read by a node that was started anew, so that a bit of a
-// record's head, which matters then only, does no harm later.
+// bitsFlip flips bits on a node's disk while it is being read. It flips enough to hit copies
+// that are in use, but too few to take the disk out of service. It then restarts the node and
+// scrubs the disk, so that a damaged record header, which only matters after a restart, does no
+// harm later.
 func (s *soak) bitsFlip(n *soakNode) *act {
 	d, what := s.someDisk(n)
 	bits, seed := 10+s.r.IntN(20), s.r.Uint64()
@@ -197,7 +194,7 @@ func (s *soak) bitsFlip(n *soakNode) *act {
 	}
 }
 
-// diskAdded gives a node one more, up to three.
+// diskAdded adds a disk to a node, up to three in all.
 func (s *soak) diskAdded(n *soakNode) *act {
 	if len(s.disksOf(n)) > 2 {
 		return nil
@@ -231,7 +228,7 @@ func (s *soak) diskDrained(*soakNode) *act {
 	return &act{
 		what: fmt.Sprintf("%s, store %d", what, id),
 		do:   func() error { return s.tell("disk", "drain", fmt.Sprint(id)) },
-		// Its disk may be lost, and taken out, meanwhile.
+		// The disk may have been lost and removed meanwhile.
 		undo: func() error {
 			return s.until(time.Minute, "a disk's draining to end", func() error {
 				_, err := s.ask("disk", "undrain", fmt.Sprint(id))
@@ -245,16 +242,16 @@ func (s *soak) diskDrained(*soakNode) *act {
 }
 
 const (
-	// usual is how many nodes there are but for moments.
+	// usual is the normal number of nodes.
 	usual = 5
-	// exchangeEvery is how many of the events of the slot places there are for one that
-	// adds or removes a node, if not more come by chance.
+	// exchangeEvery makes at least every third event in the slot places add or remove a node.
 	exchangeEvery = 3
-	// nameAgain is what of nodeAdded is counted by itself.
+	// nameAgain is the counter of the nodeAdded events that reuse a name.
 	nameAgain = "(an added node has a removed one's name)"
 )
 
-// exchange returns the event that adds or removes a node, whichever can be now.
+// exchange returns the event that adds a node or the one that removes a node, whichever is
+// possible now.
 func (s *soak) exchange() *event {
 	name := "a node is added"
 	if len(s.live()) > usual {
@@ -326,14 +323,14 @@ func (s *soak) diskFull(*soakNode) *act {
 			if err := d.fill(); !errors.Is(err, unix.EIO) {
 				return err
 			}
-			return errNothing // it has failed
+			return errNothing // the disk has failed
 		},
 		undo: d.free,
 	}
 }
 
-// allFull takes the room of all disks: only then may a client be told so, until the
-// servers have heard that there is room again.
+// allFull fills all disks. Clients may get ENOSPC only from then until the servers learn that
+// space is free again.
 func (s *soak) allFull(*soakNode) *act {
 	var disks []*soakDisk
 	for _, n := range s.live() {
@@ -345,7 +342,7 @@ func (s *soak) allFull(*soakNode) *act {
 			s.full = append(s.full, window{from: time.Now()})
 			s.mu.Unlock()
 			for _, d := range disks {
-				// One that is being replaced is empty after that.
+				// A disk that is being replaced ends up empty.
 				if err := d.fill(); err != nil {
 					s.log("a disk is not full: %v", err)
 				}
@@ -365,12 +362,12 @@ func (s *soak) allFull(*soakNode) *act {
 	}
 }
 
-// roomSeen is how long it may take, on a busy machine, until it is known everywhere
-// that disks have room again.
+// roomSeen is how long all nodes may take, on a busy machine, to learn that the disks have free
+// space again.
 const roomSeen = 15 * time.Second
 
-// converted gives a folder of the clients another class, and what is in it. Now and
-// then that is cancelled; else it ends while the next events happen.
+// converted converts one of the clients' directories, with its contents, to another class. The
+// conversion is sometimes canceled. Otherwise it finishes during the following events.
 func (s *soak) converted(*soakNode) *act {
 	path := []string{"/main/a", "/main/b"}[s.r.IntN(2)]
 	to := [][]string{{"ec=2+1"}, {"ec=2+1"}, {"ec=none", "copies=3"}, {"ec=none", "copies=2"}}[s.r.IntN(4)]
@@ -385,7 +382,7 @@ func (s *soak) converted(*soakNode) *act {
 		a.undo = func() error {
 			return s.until(time.Minute, "a conversion to be cancelled", func() error {
 				if _, err := s.ask("class", "cancel", path); err == nil || strings.Contains(err.Error(), "is not being converted") {
-					return nil // it was done already
+					return nil // it was canceled or had already finished
 				} else {
 					return err
 				}
@@ -395,7 +392,7 @@ func (s *soak) converted(*soakNode) *act {
 	return a
 }
 
-// converting says what is still being converted.
+// converting returns an error while a conversion is running.
 func (s *soak) converting() error {
 	out, err := s.ask("class", "conversions", "-o", "json")
 	if err != nil {
@@ -416,7 +413,7 @@ func (s *soak) converting() error {
 func (s *soak) addressMoves(*soakNode) *act {
 	a, n := floating(s.r.IntN(soakClients)), s.healthy()
 	if slices.ContainsFunc(s.running, func(x *running) bool { return x.event.slot == places && strings.Contains(x.act.what, n.name()) }) {
-		return nil // it may have no addresses just now
+		return nil // the node may not accept addresses at the moment
 	}
 	return &act{what: fmt.Sprintf("%s to %s", a, n.name()), do: func() error { return s.tell("address", "move", a, n.name()) }}
 }

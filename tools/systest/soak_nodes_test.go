@@ -41,7 +41,7 @@ func (s *soak) status(i int) (st soakStatus, err error) {
 	return st, json.Unmarshal([]byte(out), &st)
 }
 
-// live returns the nodes that are members, those that leave included.
+// live returns the member nodes, including those that are leaving.
 func (s *soak) live() (nodes []*soakNode) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -53,7 +53,7 @@ func (s *soak) live() (nodes []*soakNode) {
 	return nodes
 }
 
-// helpful returns the nodes that nothing has happened to and that stay.
+// helpful returns the members that are neither sick nor leaving.
 func (s *soak) helpful() (nodes []*soakNode) {
 	for _, n := range s.live() {
 		if int64(n.i) != s.sick.Load() && !n.leaving {
@@ -63,19 +63,19 @@ func (s *soak) helpful() (nodes []*soakNode) {
 	return nodes
 }
 
-// healthy returns one of them.
+// healthy returns a random helpful node.
 func (s *soak) healthy() *soakNode {
 	nodes := s.helpful()
 	return nodes[s.r.IntN(len(nodes))]
 }
 
-// ask has one of them do something, once.
+// ask runs a command once, on the next helpful node.
 func (s *soak) ask(args ...string) (string, error) {
 	nodes := s.helpful()
 	return s.c.admin(nodes[s.turn.Add(1)%uint64(len(nodes))].i, args...)
 }
 
-// tell has them do something that must come about soon, also while leaders change.
+// tell retries a command that must succeed within a minute, even while leaders change.
 func (s *soak) tell(args ...string) error {
 	return s.until(time.Minute, "hawser "+strings.Join(args, " "), func() error {
 		_, err := s.ask(args...)
@@ -83,8 +83,8 @@ func (s *soak) tell(args ...string) error {
 	})
 }
 
-// newNode returns one to be added: one that there was before, whose name is used again
-// by a node with empty folders, or now and then the first that there was not.
+// newNode returns a node to add. That is usually a removed node, whose name is reused with empty
+// directories, and sometimes the first node that was never a member.
 func (s *soak) newNode() *soakNode {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -104,7 +104,7 @@ func (s *soak) newNode() *soakNode {
 	return n
 }
 
-// raise makes a node's host, if there is none, and its disks, and starts it.
+// raise creates a node's host if necessary, creates its disks, and starts it.
 func (s *soak) raise(n *soakNode) error {
 	if !n.host {
 		i, err := s.c.lab.AddHost()
@@ -125,7 +125,7 @@ func (s *soak) raise(n *soakNode) error {
 	return s.launch(n)
 }
 
-// lower takes away what a node had that was removed, but for its host.
+// lower stops a removed node and deletes its disks and data. Its host remains.
 func (s *soak) lower(n *soakNode) error {
 	s.stop(n)
 	s.mu.Lock()
@@ -169,7 +169,7 @@ func (s *soak) configure(n *soakNode) error {
 	return os.WriteFile(s.c.path(n.i, "hawser.yaml"), fmt.Appendf(nil, text, n.i, s.c.path(n.i, ""), s.c.lab.HostAddr(n.i)), 0o644)
 }
 
-// runs says whether a node's process is to run.
+// runs records whether a node's process is expected to be running.
 func (s *soak) runs(n *soakNode, does bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -186,14 +186,14 @@ func (s *soak) stop(n *soakNode) {
 	s.c.stop(n.i)
 }
 
-// stopWell stops a node whose disks are well, which is to end well.
+// stopWell stops a node whose disks are healthy, and checks that it exits cleanly.
 func (s *soak) stopWell(n *soakNode) error {
 	p := s.c.nodes[n.i-1].Cmd
 	s.stop(n)
 	if p == nil || p.ProcessState.Success() {
 		return nil
 	}
-	// One that was started just now may not have heard of signals yet.
+	// A node that has only just started may not have installed its signal handler yet.
 	if ws, ok := p.ProcessState.Sys().(syscall.WaitStatus); !ok || ws.Signal() != syscall.SIGTERM {
 		return fmt.Errorf("%s was stopped, and ended with: %v", n.name(), p.ProcessState)
 	}
@@ -209,7 +209,7 @@ func (s *soak) launch(n *soakNode) error {
 	return nil
 }
 
-// serves says why a node does not serve clients and all its disks.
+// serves returns an error unless a node serves clients and all its stores are up.
 func (s *soak) serves(n *soakNode) error {
 	st, err := s.status(n.i)
 	if err != nil {
@@ -256,12 +256,11 @@ func (s *soak) storeOn(d *soakDisk) (uint32, error) {
 	return 0, fmt.Errorf("no store has the UUID %s", uuid)
 }
 
-// fullProblem is a problem that is no sickness.
+// fullProblem matches the report of a full store, which does not make a node sick.
 var fullProblem = regexp.MustCompile(`^store \d+ on node \S+ is full`)
 
-// well says why nodes are not all well, or why data is not there as often as it should.
-// What is being moved for other reasons does not count. Stores whose disks were lost
-// are taken out.
+// well returns an error unless all nodes are healthy and all data has its full redundancy. It
+// ignores moves that are not repairs. It also removes the stores whose disks were lost.
 func (s *soak) well() error {
 	out, err := s.ask("status", "-o", "json")
 	if err != nil {
@@ -280,7 +279,7 @@ func (s *soak) well() error {
 		if n.leaving {
 			continue
 		}
-		has := map[string]bool{} // whether it is up
+		has := map[string]bool{} // by store UUID; true if the store is up
 		for _, d := range s.disksOf(n) {
 			uuid, err := d.uuid()
 			if err != nil {
@@ -321,8 +320,8 @@ func (s *soak) well() error {
 	return s.repaired()
 }
 
-// repaired says what is still to be repaired. What is moved because of a drain, or to
-// even out the disks, has all its copies.
+// repaired returns an error while repairs are pending. It ignores drains and rebalancing, whose
+// data has all its copies.
 func (s *soak) repaired() error {
 	out, err := s.ask("repair", "status", "-o", "json")
 	if err != nil {

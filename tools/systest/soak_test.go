@@ -22,15 +22,13 @@ import (
 
 const (
 	soakClients = 3
-	// eventsAnHour is how much must happen at least.
+	// eventsAnHour is the minimum rate of events.
 	eventsAnHour = 500
-	// mustAddAgain is how long a soak is in which a removed node's name must be used
-	// again.
+	// mustAddAgain is the duration from which a soak must reuse a removed node's name.
 	mustAddAgain = 20 * time.Minute
-	// mostAtOnce is how many events there are side by side.
+	// mostAtOnce is the maximum number of concurrent events.
 	mostAtOnce = 4
-	// wellWithin is how long it may take until nothing is left of what happened to a
-	// node.
+	// wellWithin is how long the cluster may take to recover fully from a node's fault.
 	wellWithin = 5 * time.Minute
 )
 
@@ -48,13 +46,13 @@ nfs: {lease: 15s}
 log: {level: debug}
 `
 
-// A soak is a cluster to which things happen.
+// A soak is a cluster under random events.
 //
-// Data has two copies or one shard of parity at least, so the cluster bears what
-// happens to one node. So there is one sick node at most: whatever makes data or votes
-// unavailable, or data wrong, happens to it alone, until nothing is left of that: the
-// node serves, and every replica set has all its members. Everything else that happens
-// takes nothing away.
+// All data has at least two copies or one parity shard, so the cluster tolerates faults on one
+// node. At most one node is therefore sick at a time. Every event that makes data or votes
+// unavailable, or corrupts data, affects only that node until it has recovered, which means that
+// it serves and that every replica set has all its members. The other events do not reduce
+// redundancy.
 type soak struct {
 	t      *testing.T
 	c      *testCluster
@@ -62,24 +60,24 @@ type soak struct {
 	began  time.Time
 	images string
 	nodes  []*soakNode
-	// running is what happens now, and sick the node, 0 for none, that something has
-	// happened to. again says that the next thing is to happen to it before it is well.
+	// running lists the events in progress. sick is the node that has not yet recovered from a
+	// fault, or 0. again is true if that node gets another fault before it recovers.
 	running   []*running
 	sick      atomic.Int64
 	again     bool
 	sickSince time.Time
-	looked    time.Time      // at the sick node
-	places    int            // how many events of that slot have begun
-	counts    map[string]int // under mu
+	looked    time.Time      // last check of the sick node
+	places    int            // events started in the slot places
+	counts    map[string]int // guarded by mu
 	ended     chan *running
 	clients   []*soakClient
 
-	ctx    context.Context // ends when the test is to
+	ctx    context.Context // canceled when the test should end
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
-	turn   atomic.Uint64 // whom ask asks
+	turn   atomic.Uint64 // selects the node that ask uses
 
-	mu   sync.Mutex // of what follows, and of the nodes
+	mu   sync.Mutex // guards the following fields and the nodes
 	full []window
 }
 
@@ -87,22 +85,23 @@ type soak struct {
 type soakNode struct {
 	i     int
 	disks []*soakDisk
-	host  bool // there is one for it
-	// runs: its process is to run. out: it is no member, and is not becoming one.
+	host  bool // its host has been created
+	// runs is true if its process should be running. out is true if it is neither a member nor
+	// joining.
 	runs, joining, leaving, out bool
 }
 
 func (n *soakNode) name() string { return fmt.Sprintf("n%d", n.i) }
 
-// A running event.
+// A running is an event in progress.
 type running struct {
 	event *event
 	act   *act
-	node  *soakNode // of those of the slot harm
+	node  *soakNode // set for events in the slot harm
 	err   error
 }
 
-// A window is a time in which clients may be told that there is no room.
+// A window is a period in which clients may get ENOSPC.
 type window struct{ from, to time.Time }
 
 // A soakClient is a kernel client at work.
@@ -126,15 +125,15 @@ type soakedOut struct {
 
 func newRand(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 5)) }
 
-// TestSoak lets everything go wrong that may go wrong, for as long as HAWSER_SOAK says
-// (like 1h), while three kernel clients do work of which they know each byte: nodes are
-// killed, stopped, paused and cut off, lose disks and get more; disks fail, are slow or
-// full, and bits flip on them; nodes and disks are drained, added and removed; classes
-// are converted, and addresses move; and logs are cut all the time. Nothing that was
-// acknowledged may be lost, nothing read may be wrong, no call of a client may fail but
-// for want of room while all disks are full, and in the end everything must be there as
-// often as it should. HAWSER_SEED has the same things happen again, as far as they go by
-// chance.
+// TestSoak injects random events for the duration in HAWSER_SOAK (such as 1h), while three
+// kernel clients run workloads that verify every byte. Nodes are killed, stopped, paused and
+// partitioned, and lose and gain disks. Disks fail, slow down, fill up and flip bits. Nodes and
+// disks are drained, added and removed. Classes are converted, addresses move, and the Raft logs
+// are truncated continually.
+//
+// No acknowledged data may be lost, and no read may return wrong data. No client call may fail,
+// except with ENOSPC while all disks are full. In the end all data must have its full
+// redundancy. HAWSER_SEED repeats the random choices of an earlier run.
 func TestSoak(t *testing.T) {
 	lasts, err := time.ParseDuration(os.Getenv("HAWSER_SOAK"))
 	if err != nil || lasts <= 0 {
@@ -178,7 +177,7 @@ func TestSoak(t *testing.T) {
 	}
 }
 
-// newSoak makes the cluster, with two disks a node.
+// newSoak creates the cluster, with two disks per node.
 func newSoak(t *testing.T, seed uint64) *soak {
 	images, err := os.MkdirTemp("", "hawser-soak-")
 	if err != nil {
@@ -190,7 +189,7 @@ func newSoak(t *testing.T, seed uint64) *soak {
 		t.Fatal(err)
 	}
 	prepare := func(folder string) {
-		if len(s.nodes) == 0 { // after the folder's, so that it is done before that
+		if len(s.nodes) == 0 { // registered after the directory's cleanup, so that it runs before it
 			t.Cleanup(s.clean)
 		}
 		n := &soakNode{i: len(s.nodes) + 1, host: true, runs: true}
@@ -202,7 +201,7 @@ func newSoak(t *testing.T, seed uint64) *soak {
 		}
 	}
 	s.c = startClusterOf(t, usual, soakClients, strings.Replace(soakConfig, "DISKS", "%[2]s/disk1/store, %[2]s/disk2/store", 1), prepare)
-	// Those that may be added, so that the list does not change under those who use it.
+	// Create the entries of future nodes now, so that the list never changes while it is in use.
 	for range 3 {
 		s.c.addNode()
 		s.nodes = append(s.nodes, &soakNode{i: len(s.nodes) + 1, out: true})
@@ -215,7 +214,7 @@ func newSoak(t *testing.T, seed uint64) *soak {
 	return s
 }
 
-// clean ends the nodes, if they still run, and takes their disks away.
+// clean kills the nodes that still run and unmounts their disks.
 func (s *soak) clean() {
 	s.cancel()
 	s.wg.Wait()
@@ -237,14 +236,14 @@ func (s *soak) clean() {
 	if err := syscall.Unmount(s.images, syscall.MNT_DETACH); err != nil {
 		s.t.Error(err)
 	}
-	_ = os.Remove(s.images) // it is empty, and in the folder for what is temporary
+	_ = os.Remove(s.images) // at worst an empty temporary directory remains
 }
 
 func (s *soak) log(format string, args ...any) {
 	s.t.Logf("%s  %s", time.Now().UTC().Format("15:04:05.000"), fmt.Sprintf(format, args...))
 }
 
-// work has the clients begin.
+// work starts the clients' workloads.
 func (s *soak) work(seed uint64, lasts time.Duration) {
 	_, work := s.c.workProgram()
 	for i := range soakClients {
@@ -257,7 +256,7 @@ func (s *soak) work(seed uint64, lasts time.Duration) {
 	s.c.must(1, "class", "set", "/main/b", "consistency=relaxed")
 	for i, k := range s.clients {
 		wait := k.start(lasts+time.Hour, fmt.Sprintf("exec %s soak /mnt/nfs/main c%d %d /tmp/end", work, i+1, seed%100_000*10+uint64(i)))
-		go func() { // until the guest ends, if nothing else ends it
+		go func() { // ends with the guest at the latest
 			defer close(k.done)
 			out, err := wait()
 			if err == nil {
@@ -270,7 +269,7 @@ func (s *soak) work(seed uint64, lasts time.Duration) {
 	}
 }
 
-// happen has things happen until a time, and waits until they are over.
+// happen starts events until the given time, and waits until they have ended.
 func (s *soak) happen(until time.Time) error {
 	next := time.Now()
 	for {
@@ -296,7 +295,7 @@ func (s *soak) happen(until time.Time) error {
 	}
 }
 
-// look sees what is over, and that nothing has ended by itself.
+// look collects the finished events, and checks that no client or node has exited unexpectedly.
 func (s *soak) look() error {
 	for {
 		select {
@@ -343,7 +342,7 @@ func (s *soak) look() error {
 	return nil
 }
 
-// begin begins the event that is drawn, if it can happen now.
+// begin starts a random event, if it can happen now.
 func (s *soak) begin() {
 	weights := 0
 	for i := range events {
@@ -356,7 +355,7 @@ func (s *soak) begin() {
 	x := &running{event: &events[i]}
 	if slices.ContainsFunc(s.running, func(y *running) bool { return x.event.slot == y.event.slot }) ||
 		x.event.slot == harm && s.sick.Load() != 0 && !s.again {
-		return // another time
+		return // the event cannot start now
 	}
 	if x.event.slot == places && s.places%exchangeEvery == exchangeEvery-1 {
 		x.event = s.exchange()
@@ -388,8 +387,8 @@ func (s *soak) begin() {
 	})
 }
 
-// carryOut does it, undoes it after a while, and waits until it is over. What is
-// done is undone also when the test ends.
+// carryOut performs an act, undoes it after a delay, and waits until it is over. It undoes the
+// act even if the test is ending.
 func (s *soak) carryOut(x *running, lasts time.Duration) error {
 	done := x.act.do()
 	if done != nil && !errors.Is(done, errNothing) {
@@ -409,7 +408,7 @@ func (s *soak) carryOut(x *running, lasts time.Duration) error {
 	return done
 }
 
-// pause waits, and reports whether the test goes on.
+// pause sleeps for d, and returns false if the test is ending.
 func (s *soak) pause(d time.Duration) bool {
 	select {
 	case <-time.After(d):
@@ -419,7 +418,7 @@ func (s *soak) pause(d time.Duration) bool {
 	}
 }
 
-// until tries something until it can be done.
+// until retries do until it succeeds or limit has passed.
 func (s *soak) until(limit time.Duration, what string, do func() error) error {
 	for end := time.Now().Add(limit); ; {
 		err := do()
@@ -432,7 +431,7 @@ func (s *soak) until(limit time.Duration, what string, do func() error) error {
 	}
 }
 
-// heal looks whether nothing is left of what happened to the sick node.
+// heal checks whether the sick node has fully recovered.
 func (s *soak) heal() error {
 	sick := s.sick.Load()
 	if sick == 0 || s.again || time.Since(s.looked) < time.Second ||

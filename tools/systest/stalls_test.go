@@ -13,11 +13,10 @@ import (
 	"time"
 )
 
-// A fault is what happens to the node that serves a client's address, over and
-// over.
+// A fault is injected repeatedly into the node that serves a client's address.
 type fault struct {
 	name  string
-	limit time.Duration // of what a client may see, at the 99th percentile
+	limit time.Duration // longest stall allowed at the 99th percentile
 	do    func(c *testCluster, address string)
 }
 
@@ -52,10 +51,10 @@ var faults = []fault{
 	}},
 }
 
-// TestStalls does each fault HAWSER_FAULTS times and says how long a client's
-// calls stood still, while HAWSER_SESSIONS other clients (0) have sessions, open
-// files and locks at the same address, and the volume has HAWSER_FILES other files (0).
-// It takes hours for the hundred of each that `make soak` does.
+// TestStalls injects each fault HAWSER_FAULTS times and reports how long a client's calls
+// stalled. HAWSER_SESSIONS other clients hold sessions, open files and locks at the same
+// address, and the volume has HAWSER_FILES other files. Both default to 0. With a hundred of
+// each fault, as in `make latency`, it takes hours.
 func TestStalls(t *testing.T) {
 	times, _ := strconv.Atoi(os.Getenv("HAWSER_FAULTS"))
 	if times == 0 {
@@ -91,7 +90,7 @@ func TestStalls(t *testing.T) {
 		}
 		defer func() {
 			_ = p.Process.Signal(syscall.SIGTERM)
-			_ = p.Wait() // the signal is how it ends
+			_ = p.Wait() // it only reports the signal
 		}()
 		if line, err := bufio.NewReader(out).ReadString('\n'); err != nil {
 			t.Fatalf("the sessions did not begin: %q, %v", line, err)
@@ -135,7 +134,7 @@ func TestStalls(t *testing.T) {
 	}
 }
 
-// A call is one that took long.
+// A call is a system call that stalled.
 type call struct {
 	began time.Time
 	took  time.Duration
@@ -149,8 +148,8 @@ func (c call) String() string {
 	return fmt.Sprintf("%.2f s, from %s: %s", c.took.Seconds(), c.began.Format("15:04:05.000"), c.what)
 }
 
-// stallsOf returns the longest call that was under way at or after each of the
-// times and before the next.
+// stallsOf returns, for each of the times, the longest call that ended between that time and the
+// next.
 func stallsOf(t *testing.T, out string, times []time.Time) []call {
 	longest := make([]call, len(times))
 	for line := range strings.Lines(out) {

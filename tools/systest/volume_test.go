@@ -9,8 +9,8 @@ import (
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
-// TestDeletedVolume deletes a volume that a client is using, through another node, brings
-// it back, and removes it for good.
+// TestDeletedVolume deletes a volume that a client is using, through another node. It then
+// restores the volume and removes it permanently.
 func TestDeletedVolume(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()

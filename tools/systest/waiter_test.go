@@ -8,10 +8,9 @@ import (
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
-// TestWaiters has a client wait for a lock that one of another address holds, while
-// its own address goes to another node, and it does nothing else. It gets the lock once
-// that is free: at once, or with NFSv4.0 when it asks by itself, as Linux does every 30 s
-// at the latest.
+// TestWaiters moves the address of an otherwise idle client while it waits for a lock held by a
+// client of another address. The waiter must get the lock when it is released: at once or, with
+// NFSv4.0, at its next poll. Linux polls at least every 30 s.
 func TestWaiters(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()

@@ -14,8 +14,7 @@ import (
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
-// workProgram builds the program whose work can be verified, and returns its
-// path on this machine and in guests.
+// workProgram builds the work program, and returns its path on this machine and in guests.
 func (c *testCluster) workProgram() (here, guest string) {
 	c.t.Helper()
 	here = filepath.Join(c.dir, "work")
@@ -69,10 +68,10 @@ func TestMounts(t *testing.T) {
 // realWork sizes TestRealWork: under a minute in the gate, minutes in the full tier, and
 // an hour in a soak.
 type realWork struct {
-	tree    string // of Go's own source
-	entries int    // that it has at least
-	program string // of this repository, to be built
-	files   int    // in one directory
+	tree    string // a subtree of Go's source
+	entries int    // minimum number of entries in that tree
+	program string // a program of this repository to build
+	files   int    // number of files in one directory
 	large   int    // bytes of the large file
 }
 
@@ -85,14 +84,14 @@ func realWorkToDo() realWork {
 		realWork{"src/crypto", 1000, "tools/systest/work", 15_000, 2 << 30})
 }
 
-// TestRealWork does through one node what people do, and looks at it through
-// another from a second client.
+// TestRealWork runs everyday workloads through one node, and verifies the results from a second
+// client through another node.
 func TestRealWork(t *testing.T) {
 	t.Parallel()
 	do := realWorkToDo()
 	c := startCluster(t, 3, 2)
 	here, work := c.workProgram()
-	a, b := c.client(1, "6G"), c.client(2, "1G") // hawser is linked by the first: with 3G its linker was killed
+	a, b := c.client(1, "6G"), c.client(2, "1G") // the first client links hawser, and its linker was killed with 3G
 	a.run(time.Minute, c.mountCommand(1, "vers=4.2,nconnect=4"))
 	b.run(time.Minute, c.mountCommand(2, "vers=4.1"))
 
@@ -230,10 +229,10 @@ func goroot(t *testing.T) string {
 	return strings.TrimSpace(string(out))
 }
 
-// testGoBuild builds a program of this repository with its source, the build cache
-// and the output on the mount. The guest's one processor takes a quarter of an hour
-// for all that hawser is made of, so the cache that it begins with, copied to the
-// mount, has what others wrote; our own packages are compiled and linked there.
+// testGoBuild builds a program of this repository with the source, the build cache and the
+// output on the mount. The guest's single processor would need a quarter of an hour for hawser
+// and all its dependencies. The cache is therefore seeded with the third-party packages, and
+// only the project's own are compiled and linked on the mount.
 func testGoBuild(t *testing.T, a, b *client, program string) {
 	repo, err := filepath.Abs("../..")
 	if err != nil {
@@ -257,14 +256,15 @@ func testGoBuild(t *testing.T, a, b *client, program string) {
 		export GOCACHE=/mnt/nfs/main/build/cache GOTMPDIR=/mnt/nfs/main/build/tmp GOPATH=/mnt/nfs/main/build/gopath
 		export GOFLAGS='-trimpath -mod=vendor' CGO_ENABLED=0 GOTOOLCHAIN=local GOROOT=%[1]s
 		%[1]s/bin/go build -ldflags=-w -o ../program ./%[2]s`, goroot(a.t), program))
-	// Both say how they are used.
+	// Either program prints its usage.
 	b.run(time.Minute, "/mnt/nfs/main/build/program 2>&1 | grep -i -e usage -e 'work mmap'")
 }
 
-// of returns the client reporting to a subtest.
+// of returns a copy of the client that reports to a subtest.
 func (k *client) of(t *testing.T) *client { return &client{t: t, c: k.c, guest: k.guest} }
 
-// testLocks shows that flock and POSIX locks exclude between clients of two nodes.
+// testLocks checks that flock and POSIX locks are mutually exclusive between clients of two
+// nodes.
 func testLocks(t *testing.T, a, b *client, work string) {
 	// flock, held by a.
 	held := a.keepWorking("flock -n /mnt/nfs/main/lock sh -c 'touch /tmp/work.started; while test -e /tmp/work.hold; do sleep 0.1; done'")
@@ -280,7 +280,7 @@ func testLocks(t *testing.T, a, b *client, work string) {
 		t.Error(err)
 	}
 	a.run(time.Minute, work+" fcntl /mnt/nfs/main/posix 0")
-	// A counter that both add to under a lock loses nothing.
+	// A counter that both clients increment under a lock loses no update.
 	var wg sync.WaitGroup
 	for _, k := range []*client{a, b} {
 		wg.Go(func() {
@@ -320,7 +320,7 @@ func sameLines(t *testing.T, what, got, want string) {
 	}
 }
 
-// check runs the verifier over the cluster, data and all.
+// check runs `hawser check --data` on the cluster.
 func (c *testCluster) check() {
 	c.t.Helper()
 	c.waitHealthy(2 * time.Minute)

@@ -67,27 +67,42 @@ func transcoded(req *http.Request, resp *http.Response) bool {
 		(resp.ContentLength < 0 || h.Get("X-Goog-Stored-Content-Encoding") == "gzip" || strings.HasPrefix(h.Get("ETag"), "W/"))
 }
 
-// fromGateway reports whether a response that would mean a missing, changed or deleted object
-// is not S3's. The response to HEAD has no body to tell by, so Store.head confirms a 404.
+// fromGateway reports whether a response that would mean a missing, changed, unreadable or
+// deleted object is not S3's. The response to HEAD has no body to tell by, so Store.head
+// repeats a failed one as a GET.
 func fromGateway(req *http.Request, resp *http.Response) bool {
-	switch {
+	h := resp.Header
+	anonymous := h.Get("X-Amz-Request-Id") == "" && h.Get("X-Amz-Bucket-Region") == ""
+	page := anonymous && strings.HasPrefix(h.Get("Content-Type"), "text/html") && resp.ContentLength != 0
+	switch status := resp.StatusCode; {
 	case req.Method == http.MethodHead:
 		return false
-	case resp.StatusCode == http.StatusNotFound:
-		body, _ := io.ReadAll(io.LimitReader(resp.Body, maxErrorBody)) // a short body does not parse
-		resp.Body.Close()
-		resp.Body = io.NopCloser(bytes.NewReader(body))
-		var e struct {
-			XMLName xml.Name `xml:"Error"`
-			Code    string
-		}
-		return xml.Unmarshal(body, &e) != nil || e.Code == ""
-	case resp.StatusCode == http.StatusOK && (readsObject(req) || req.Method == http.MethodDelete): // S3 sends 206 or 204
-		h := resp.Header
+	case status == http.StatusNotFound:
+		return !hasErrorDocument(resp)
+	case status/100 == 3 || status == http.StatusPreconditionFailed:
+		return anonymous && !hasErrorDocument(resp)
+	case status == http.StatusUnauthorized || status == http.StatusForbidden:
+		// A gateway may forbid other requests permanently, and their callers cope with a refusal or retry it.
+		return readsObject(req) && anonymous && !hasErrorDocument(resp)
+	case status == http.StatusRequestedRangeNotSatisfiable: // some S3 servers send plain text
+		return page && !hasErrorDocument(resp)
+	case status == http.StatusOK && (readsObject(req) || req.Method == http.MethodDelete): // S3 sends 206 or 204
 		wanted := h.Get("ETag") != "" && h.Get("ETag") == req.Header.Get("If-Match")
-		return strings.HasPrefix(h.Get("Content-Type"), "text/html") && resp.ContentLength != 0 && h.Get("X-Amz-Request-Id") == "" && !wanted
+		return page && !wanted
 	}
 	return false
+}
+
+// hasErrorDocument reports whether the body of a response is an S3 error. The body stays readable.
+func hasErrorDocument(resp *http.Response) bool {
+	body, _ := io.ReadAll(io.LimitReader(resp.Body, maxErrorBody)) // a short body does not parse
+	resp.Body.Close()
+	resp.Body = io.NopCloser(bytes.NewReader(body))
+	var e struct {
+		XMLName xml.Name `xml:"Error"`
+		Code    string
+	}
+	return xml.Unmarshal(body, &e) == nil && e.Code != ""
 }
 
 type headerKey struct{}

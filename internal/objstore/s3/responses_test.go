@@ -17,6 +17,9 @@ func TestGatewayOutage(t *testing.T) {
 		"text":     http.NotFound,
 		"empty":    respond(404, ""),
 		"HTML 404": respond(404, "<html><body>Not Found</body></html>"),
+		"HTML 302": respond(302, "<html><body>Moved</body></html>", "Location: /maintenance"),
+		"HTML 412": respond(412, "<html><body>Precondition Failed</body></html>"),
+		"HTML 416": respond(416, "<html><body>Range Not Satisfiable</body></html>"),
 		"HTML 200": func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "<html><body>Maintenance</body></html>") },
 	} {
 		withServer(t, gateway, func(t *testing.T, s *Store) {
@@ -32,6 +35,38 @@ func TestGatewayOutage(t *testing.T) {
 				if !errors.Is(err, objstore.ErrUnavailable) {
 					t.Errorf("%s, %s: got %v, want ErrUnavailable", name, op, err)
 				}
+			}
+		})
+	}
+}
+
+// A gateway's refusal makes readers wait. The same status from the server itself is permanent.
+func TestWhoRefuses(t *testing.T) {
+	const page, id = "<html><body>No</body></html>", "X-Amz-Request-Id: 1"
+	unavailable, denied, changed := objstore.ErrUnavailable, objstore.ErrDenied, objstore.ErrChanged
+	for name, c := range map[string]struct {
+		answer       http.HandlerFunc
+		read, remove error
+	}{
+		"gateway's 401":      {respond(401, page), unavailable, denied},
+		"gateway's 403":      {respond(403, page), unavailable, denied},
+		"gateway's bare 403": {respond(403, ""), unavailable, denied},
+		"gateway's 414":      {respond(414, page), denied, denied},
+		"server's 307":       {failure(307, "TemporaryRedirect"), denied, denied},
+		"server's 403":       {failure(403, "AccessDenied"), denied, denied},
+		"server's bare 403":  {respond(403, "", id), denied, denied},
+		"server's 412":       {failure(412, "PreconditionFailed"), changed, changed},
+		"server's bare 412":  {respond(412, "", id), changed, changed},
+		"server's plain 416": {respond(416, "invalid range"), changed, changed},
+	} {
+		withServer(t, func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Location", "/other")
+			c.answer(w, r)
+		}, func(t *testing.T, s *Store) {
+			_, stat := s.Stat(t.Context(), "k")
+			read, remove := s.Read(t.Context(), "k", contentETag, 0, make([]byte, 10)), s.Delete(t.Context(), "k")
+			if !errors.Is(read, c.read) || !errors.Is(stat, c.read) || !errors.Is(remove, c.remove) {
+				t.Errorf("%s: read: %v; stat: %v; delete: %v; want %v, and %v for the deletion", name, read, stat, remove, c.read, c.remove)
 			}
 		})
 	}

@@ -114,20 +114,24 @@ func (s *Store) Stat(ctx context.Context, key string) (objstore.Info, error) {
 func (s *Store) head(ctx context.Context, key string, options minio.StatObjectOptions, optional bool) (o minio.ObjectInfo, err error) {
 	err = s.retry(ctx, request{op: objstore.OpStat, key: key, optional: optional}, func(ctx context.Context) (err error) {
 		o, err = s.core.StatObject(ctx, s.cfg.Bucket, s.cfg.Prefix+key, options)
-		switch {
+		switch r := minio.ToErrorResponse(err); {
 		case err == nil && o.Size < 0:
 			return errNoSize
-		case minio.ToErrorResponse(err).StatusCode == http.StatusNotFound:
-			return s.confirmMissing(ctx, key)
+		case r.StatusCode == http.StatusNotFound:
+			return cmp.Or(s.probe(ctx, key), errors.New("the server did not find an object that exists"))
+		case r.StatusCode >= 300 && r.StatusCode < 500 && r.RequestID == "":
+			if cause := s.probe(ctx, key); errors.Is(cause, errNotS3) {
+				return cause
+			}
 		}
 		return err
 	})
 	return o, err
 }
 
-// confirmMissing repeats a HEAD that got a 404 as a GET, whose response has a body. Only that
-// tells a missing object from a missing bucket and from a gateway without a server.
-func (s *Store) confirmMissing(ctx context.Context, key string) error {
+// probe repeats a failed HEAD as a GET, whose response has a body. Only that tells a missing object
+// from a missing bucket, and the server from a gateway without one. It returns nil if the object exists.
+func (s *Store) probe(ctx context.Context, key string) error {
 	var options minio.GetObjectOptions
 	options.Set("Range", "bytes=0-0")
 	body, _, _, err := s.core.GetObject(ctx, s.cfg.Bucket, s.cfg.Prefix+key, options)
@@ -136,7 +140,7 @@ func (s *Store) confirmMissing(ctx context.Context, key string) error {
 	} else if minio.ToErrorResponse(err).StatusCode != http.StatusRequestedRangeNotSatisfiable {
 		return err
 	}
-	return errors.New("the server did not find an object that exists")
+	return nil
 }
 
 var errNoSize = errors.New("the response has no valid size")

@@ -44,6 +44,8 @@ type BackupRequest struct {
 type PromoteRequest struct {
 	Volume string `json:"volume"`
 	Now    bool   `json:"now,omitempty"` // do not look for a newer backup
+	// Confirmed skips the grace period of the deletions that lifecycle rules then make.
+	Confirmed bool `json:"confirmed,omitempty"`
 }
 
 // A CancelBackupRequest stops the backup, verify and prune jobs of a location.

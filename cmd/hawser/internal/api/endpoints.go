@@ -118,13 +118,14 @@ type Endpoints struct {
 	RollBack        func(context.Context, RollbackRequest, func(RollbackProgress)) (Rollback, error) `route:"POST /v1/snapshots/rollback" events:"progress"`
 
 	// Datasets. Seal, Unseal and BeginImport only start the work, and Dataset reports its progress.
-	Dataset       func(ctx context.Context, path string) (Dataset, error)     `route:"GET /v1/dataset" query:"path"`
-	Datasets      func(ctx context.Context, volume string) ([]Dataset, error) `route:"GET /v1/datasets" query:"volume"`
-	Seal          func(ctx context.Context, path string) (Dataset, error)     `route:"POST /v1/dataset/seal" query:"path"`
-	Unseal        func(context.Context, UnsealRequest) (Dataset, error)       `route:"POST /v1/dataset/unseal" query:"path=Path confirmed=Confirmed"`
-	PreviewUnseal func(ctx context.Context, path string) ([]Exposure, error)  `route:"GET /v1/dataset/unseal/preview" query:"path"`
-	BeginImport   func(context.Context, ImportRequest) (Dataset, error)       `route:"POST /v1/dataset/import"`
-	CancelImport  func(context.Context, FilePath) (Dataset, error)            `route:"POST /v1/dataset/cancel"`
+	Dataset             func(ctx context.Context, path string) (Dataset, error)     `route:"GET /v1/dataset" query:"path"`
+	Datasets            func(ctx context.Context, volume string) ([]Dataset, error) `route:"GET /v1/datasets" query:"volume"`
+	Seal                func(ctx context.Context, path string) (Dataset, error)     `route:"POST /v1/dataset/seal" query:"path"`
+	Unseal              func(context.Context, UnsealRequest) (Dataset, error)       `route:"POST /v1/dataset/unseal" query:"path=Path confirmed=Confirmed"`
+	PreviewUnseal       func(ctx context.Context, path string) ([]Exposure, error)  `route:"GET /v1/dataset/unseal/preview" query:"path"`
+	BeginImport         func(context.Context, ImportRequest) (Dataset, error)       `route:"POST /v1/dataset/import"`
+	CancelImport        func(context.Context, CancelImportRequest) (Dataset, error) `route:"POST /v1/dataset/cancel"`
+	PreviewCancelImport func(ctx context.Context, path string) ([]Exposure, error)  `route:"GET /v1/dataset/cancel/preview" query:"path"`
 
 	// Caches. Warm returns each node's result, and never reports progress concurrently.
 	Caches func(context.Context) ([]NodeCache, error)                                 `route:"GET /v1/cache"`
@@ -155,6 +156,7 @@ type Endpoints struct {
 	VerifyBackups  func(context.Context, BackupRequest) (BackupJob, error)                             `route:"POST /v1/backups/verify"`
 	PruneBackups   func(context.Context, BackupRequest) (BackupJob, error)                             `route:"POST /v1/backups/prune"`
 	PromoteVolume  func(context.Context, PromoteRequest) (BackupJob, error)                            `route:"POST /v1/backups/promote"`
+	PreviewPromote func(ctx context.Context, volume string) ([]Exposure, error)                        `route:"GET /v1/backups/promote/preview" query:"volume"`
 	CancelBackup   func(context.Context, CancelBackupRequest) ([]BackupJob, error)                     `route:"POST /v1/backups/cancel"`
 
 	// Monitoring. History covers at most an hour.

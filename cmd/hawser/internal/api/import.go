@@ -13,6 +13,13 @@ type ImportRequest struct {
 	Refresh bool `json:"refresh,omitempty"`
 }
 
+// A CancelImportRequest stops the import into a directory.
+type CancelImportRequest struct {
+	FilePath
+	// Confirmed skips the grace period of the deletions that lifecycle rules then make.
+	Confirmed bool `json:"confirmed,omitempty"`
+}
+
 // An Import describes the latest import into a directory.
 type Import struct {
 	Source    string         `json:"source"`

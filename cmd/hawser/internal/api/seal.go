@@ -48,8 +48,8 @@ type UnsealRequest struct {
 	Confirmed bool
 }
 
-// An Exposure lists the entries that a lifecycle rule deletes once a dataset is unsealed,
-// and those that it can delete later.
+// An Exposure lists the entries that a lifecycle rule deletes once a seal, an import or the
+// read-only state of a volume no longer protects them, and those that it can delete later.
 type Exposure struct {
 	Rule        LifecycleRule `json:"rule"`
 	Deleted     []string      `json:"deleted"`

@@ -95,13 +95,17 @@ func backupRestore() *cobra.Command {
 func backupPromote() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "promote VOLUME", Short: "Make a volume that follows backups writable", Args: cobra.ExactArgs(1),
-		Long:    "Bring a volume to the newest complete backup and make it writable. It cannot follow backups again.",
+		Long: "Bring a volume to the newest complete backup and make it writable. It cannot follow backups again.\n\n" +
+			"Its lifecycle rules then begin to apply.\n" + graceHelp,
 		Example: "  hawser backup promote /standby",
 	}
 	now := cmd.Flags().Bool("now", false, "stay at the last backup that has arrived in full; works while DEST is unreachable")
-	return backupJobCommand(cmd, func(ctx context.Context, c *call) (api.BackupJob, error) {
-		return c.PromoteVolume(ctx, api.PromoteRequest{Volume: c.args[0], Now: *now})
+	var consent liftConsent
+	backupJobCommand(cmd, func(ctx context.Context, c *call) (api.BackupJob, error) {
+		j, err := c.PromoteVolume(ctx, api.PromoteRequest{Volume: c.args[0], Now: *now, Confirmed: consent.confirmed})
+		return j, consent.report(c, err)
 	})
+	return consent.ask(cmd, func(ctx context.Context, c *call) ([]api.Exposure, error) { return c.PreviewPromote(ctx, c.args[0]) })
 }
 
 func backupVerify() *cobra.Command {

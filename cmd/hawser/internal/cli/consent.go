@@ -12,6 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
 )
 
 // maxNamedLosses is how many names a description of deletions lists.
@@ -49,6 +52,27 @@ func askBeforeLoss(cmd *cobra.Command, confirmed *bool, describe lossFunc) *cobr
 		return run(cmd, args)
 	}
 	return cmd
+}
+
+// A liftConsent is the user's consent to a command that ends a protection from lifecycle rules.
+type liftConsent struct{ confirmed, exposes bool }
+
+// ask applies askBeforeLoss to cmd, with the entries that preview returns.
+func (l *liftConsent) ask(cmd *cobra.Command, preview func(context.Context, *call) ([]api.Exposure, error)) *cobra.Command {
+	return askBeforeLoss(cmd, &l.confirmed, func(ctx context.Context, c *call) []string {
+		exposures, _ := preview(ctx, c) // the server grants the grace period even if this fails
+		losses := exposureLosses(exposures)
+		l.exposes = len(losses) > 0
+		return losses
+	})
+}
+
+// report shows the grace period that a request has begun, unless it failed with err. It returns err.
+func (l *liftConsent) report(c *call, err error) error {
+	if err == nil && l.exposes && !l.confirmed {
+		writeGrace(c.errOut, time.Now().Add(durable.GracePeriod))
+	}
+	return err
 }
 
 // askToContinue returns an error unless the user answers yes.

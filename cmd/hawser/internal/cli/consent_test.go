@@ -69,27 +69,50 @@ func TestAskBeforeLoss(t *testing.T) {
 	}
 }
 
-// An exposer is a backend whose dataset is exposed to a lifecycle rule.
-type exposer struct{ got api.UnsealRequest }
+// An exposer is a backend whose trees are all exposed to a lifecycle rule.
+type exposer struct {
+	path      string
+	confirmed bool
+}
 
 func (*exposer) PreviewUnseal(context.Context, string) ([]api.Exposure, error) {
-	return []api.Exposure{{Deleted: []string{"step-1"}}}, nil
+	return []api.Exposure{{Deleted: []string{"unseal"}}}, nil
+}
+
+func (*exposer) PreviewCancelImport(context.Context, string) ([]api.Exposure, error) {
+	return []api.Exposure{{Deleted: []string{"cancel"}}}, nil
+}
+
+func (*exposer) PreviewPromote(context.Context, string) ([]api.Exposure, error) {
+	return []api.Exposure{{Deleted: []string{"promote"}}}, nil
 }
 
 func (e *exposer) Unseal(_ context.Context, req api.UnsealRequest) (api.Dataset, error) {
-	e.got = req
+	*e = exposer{req.Path, req.Confirmed}
 	return api.Dataset{Path: req.Path, State: api.DatasetWritable}, nil
 }
 
-func TestUnsealShowsLosses(t *testing.T) {
-	for _, yes := range []bool{false, true} {
-		var e exposer
-		_, shown, err := run("dataset", "unseal", "/main/step-1", fmt.Sprint("--yes=", yes), "--socket", serveAdmin(t, &e))
-		if err != nil || e.got != (api.UnsealRequest{Path: "/main/step-1", Confirmed: yes}) {
-			t.Errorf("--yes=%t: got %+v, %v", yes, e.got, err)
-		}
-		if !strings.Contains(shown, "then deletes step-1") || strings.Contains(shown, "grace period") == yes {
-			t.Errorf("--yes=%t: the script was shown %q", yes, shown)
+func (e *exposer) CancelImport(_ context.Context, req api.CancelImportRequest) (api.Dataset, error) {
+	*e = exposer{req.Exact(), req.Confirmed}
+	return api.Dataset{Path: req.Path, State: api.DatasetWritable}, nil
+}
+
+func (e *exposer) PromoteVolume(_ context.Context, req api.PromoteRequest) (api.BackupJob, error) {
+	*e = exposer{req.Volume, req.Confirmed}
+	return api.BackupJob{}, nil
+}
+
+func TestLiftingAProtectionShowsLosses(t *testing.T) {
+	for _, command := range [][]string{{"dataset", "unseal"}, {"dataset", "cancel"}, {"backup", "promote", "--no-wait"}} {
+		for _, yes := range []bool{false, true} {
+			var e exposer
+			_, shown, err := run(append(command, "/main", fmt.Sprint("--yes=", yes), "--socket", serveAdmin(t, &e))...)
+			if err != nil || e != (exposer{"/main", yes}) {
+				t.Errorf("%s --yes=%t: got %+v, %v", command, yes, e, err)
+			}
+			if !strings.Contains(shown, "then deletes "+command[1]) || strings.Contains(shown, "grace period") == yes {
+				t.Errorf("%s --yes=%t: the script was shown %q", command, yes, shown)
+			}
 		}
 	}
 }

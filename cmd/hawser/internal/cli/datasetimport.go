@@ -42,12 +42,19 @@ func datasetImport() *cobra.Command {
 }
 
 func datasetCancel() *cobra.Command {
-	return report(&cobra.Command{
+	var consent liftConsent
+	cmd := report(&cobra.Command{
 		Use: "cancel PATH", Short: "Stop an import; its files stay, and importing again resumes it", Args: cobra.ExactArgs(1),
+		Long: "Stop the import into PATH. Its files stay, and importing again resumes it.\n\n" +
+			"If a first import has not sealed the tree yet, lifecycle rules then apply to it.\n" + graceHelp,
 		Example: "  hawser dataset cancel /main/imagenet",
 	}, time.Minute, func(ctx context.Context, c *call) (api.Dataset, error) {
-		return c.CancelImport(ctx, api.NewFilePath(c.args[0]))
+		d, err := c.CancelImport(ctx, api.CancelImportRequest{FilePath: api.NewFilePath(c.args[0]), Confirmed: consent.confirmed})
+		return d, consent.report(c, err)
 	}, writeDataset)
+	return consent.ask(cmd, func(ctx context.Context, c *call) ([]api.Exposure, error) {
+		return c.PreviewCancelImport(ctx, c.args[0])
+	})
 }
 
 // awaitImport shows progress until the import has ended or keeps failing.

@@ -84,9 +84,8 @@ func ruleRemovalLosses(ctx context.Context, c *api.Client, removed api.Lifecycle
 	return losses
 }
 
-// unsealLosses describes the entries that lifecycle rules can delete once a dataset is unsealed.
-func unsealLosses(ctx context.Context, c *api.Client, path string) (losses []string) {
-	exposures, _ := c.PreviewUnseal(ctx, path)
+// exposureLosses describes the entries that lifecycle rules can delete once a protection has ended.
+func exposureLosses(exposures []api.Exposure) (losses []string) {
 	for _, x := range exposures {
 		rule := describeLifecycleRule(x.Rule)
 		if x.Error != "" {

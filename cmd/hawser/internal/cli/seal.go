@@ -5,13 +5,11 @@ import (
 	"fmt"
 	"io"
 	"path"
-	"time"
 
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
 )
 
 func datasetSeal() *cobra.Command {
@@ -36,20 +34,12 @@ func datasetUnseal() *cobra.Command {
 			"interrupt the command.\n\nLifecycle rules then apply to the entries that they skipped because of the seal.\n" + graceHelp,
 		Example: "  hawser dataset unseal /main/imagenet",
 	}
-	var confirmed, exposes bool
+	var consent liftConsent
 	datasetChange(cmd, api.DatasetUnsealing, api.DatasetWritable, func(ctx context.Context, c *call) (api.Dataset, error) {
-		graceUntil := time.Now().Add(durable.GracePeriod)
-		d, err := c.Unseal(ctx, api.UnsealRequest{Path: c.args[0], Confirmed: confirmed})
-		if err == nil && exposes && !confirmed {
-			writeGrace(c.errOut, graceUntil)
-		}
-		return d, err
+		d, err := c.Unseal(ctx, api.UnsealRequest{Path: c.args[0], Confirmed: consent.confirmed})
+		return d, consent.report(c, err)
 	})
-	return askBeforeLoss(cmd, &confirmed, func(ctx context.Context, c *call) []string {
-		losses := unsealLosses(ctx, c.Client, c.args[0])
-		exposes = len(losses) > 0
-		return losses
-	})
+	return consent.ask(cmd, func(ctx context.Context, c *call) ([]api.Exposure, error) { return c.PreviewUnseal(ctx, c.args[0]) })
 }
 
 func datasetStatus() *cobra.Command {

@@ -2,8 +2,8 @@
 // Each rule is a repeating durable job, which scans the directory (scan.go), decides
 // (plan.go) and acts (run.go). An entry with everything below it is one unit. A path with
 // wildcards covers several directories (scope.go). Expired entries stay if they are protected
-// (protect.go) or a recent change of the rule (grace.go) or of a seal (unseal.go) is in its
-// grace period.
+// (protect.go) or a recent change of the rule (grace.go) or the end of a seal, an import
+// or a volume's read-only state (lift.go) is in its grace period.
 //
 // # Invariants
 //

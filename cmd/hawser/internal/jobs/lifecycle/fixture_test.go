@@ -62,7 +62,7 @@ func (f *fixture) sleep(d time.Duration) { f.now = f.now.Add(d) }
 func (f *fixture) apply(c fsm.Body) ([]byte, error) {
 	f.sleep(time.Millisecond)
 	env := fsm.Envelope{Time: cluster.Time(f.now.UnixNano())}
-	if c.Kind() == volume.KindCommitExtents || c.Kind() == volume.KindLock {
+	if c.Kind() == volume.KindCommitExtents || c.Kind() == volume.KindLock || c.Kind() == volume.KindStageUpdates {
 		f.seq++
 		env.Writer, env.Seq = 1, f.seq
 	}

@@ -15,15 +15,15 @@ const maxGraces = 2
 
 // A grace postpones the deletions that an unconfirmed change causes. For
 // durable.GracePeriod, the entries that existed at the change are deleted only if they
-// would have been deleted without it.
+// would have been deleted without it and the changes that followed it.
 type grace struct {
 	Since time.Time `json:"since"`
-	// Dataset is the root of the dataset, if the change was to unseal it.
+	// Dataset is the root of the tree, if the change was a Lift.
 	Dataset cluster.Ino `json:"dataset,omitempty"`
 	// One of these is set, or none if all deletions wait.
 	Rule     *Rule         `json:"rule,omitempty"`     // before the change
 	Removed  *scope        `json:"removed,omitempty"`  // of another rule, whose entries this one skipped
-	Unsealed []cluster.Ino `json:"unsealed,omitempty"` // the roots of the units that were sealed
+	Unsealed []cluster.Ino `json:"unsealed,omitempty"` // the roots of the units that the Lift exposed
 }
 
 func (g *grace) until() time.Time { return g.Since.Add(durable.GracePeriod) }
@@ -96,11 +96,11 @@ func (s *Spec) isMarker(name string) bool {
 
 // postpone sets NotBefore for the deletions that a grace holds back.
 func (p *pass) postpone(d *directory, units []*unit) {
-	for _, g := range p.Graces {
+	for i, g := range p.Graces {
 		if p.now >= cluster.Time(g.until().UnixNano()) {
 			continue
 		}
-		expired := p.expiredBefore(g, d, units)
+		expired := p.expiredBefore(p.Graces[i:], d, units)
 		for _, u := range units {
 			if u.Delete && !expired[u] && u.born <= cluster.Time(g.Since.UnixNano()) {
 				u.NotBefore = g.until()
@@ -109,17 +109,24 @@ func (p *pass) postpone(d *directory, units []*unit) {
 	}
 }
 
-// expiredBefore returns the units that could be deleted now without the change of g.
-func (p *pass) expiredBefore(g grace, d *directory, units []*unit) map[*unit]bool {
-	switch {
-	case g.Removed != nil:
-		return p.expiredWithout(&p.Rule, d, units, func(u *unit) bool { return g.Removed.claims(p.scope(), u) != "" })
-	case len(g.Unsealed) > 0:
-		return p.expiredWithout(&p.Rule, d, units, func(u *unit) bool { return slices.Contains(g.Unsealed, u.ref.Ino) })
-	case g.Rule == nil || p.dropsCopy(*g.Rule):
-		return nil
+// expiredBefore returns the units that could be deleted now without any of some changes, of
+// which the oldest is first. Each alone may be enough to expire a unit.
+func (p *pass) expiredBefore(changes []grace, d *directory, units []*unit) map[*unit]bool {
+	rule := &p.Rule
+	for _, g := range slices.Backward(changes) {
+		switch {
+		case g.Removed != nil || len(g.Unsealed) > 0:
+		case g.Rule == nil || p.dropsCopy(*g.Rule):
+			return nil
+		default:
+			rule = g.Rule
+		}
 	}
-	return p.expiredWithout(g.Rule, d, units, func(*unit) bool { return false })
+	return p.expiredWithout(rule, d, units, func(u *unit) bool {
+		return slices.ContainsFunc(changes, func(g grace) bool {
+			return slices.Contains(g.Unsealed, u.ref.Ino) || g.Removed != nil && g.Removed.claims(p.scope(), u) != ""
+		})
+	})
 }
 
 // expiredWithout returns the units that a rule could delete now if it skipped some more.

@@ -141,11 +141,11 @@ func unfinishedImports(v volume.View) map[cluster.Ino]bool {
 	return roots
 }
 
-// insideImport reports whether a directory is, or lies below, the root of an unfinished import.
-func (p *pass) insideImport(d *directory) bool {
+// inside reports whether a directory is, or lies below, one of some roots.
+func (p *pass) inside(d *directory, roots map[cluster.Ino]bool) bool {
 	ino := d.attr.Ino
-	for depth := strings.Count(d.path, "/"); depth >= 0 && len(p.imports) > 0; depth-- {
-		if p.imports[ino] {
+	for depth := strings.Count(d.path, "/"); depth >= 0 && len(roots) > 0; depth-- {
+		if roots[ino] {
 			return true
 		}
 		a, _ := p.view.Inode(ino)

@@ -49,8 +49,7 @@ type pass struct {
 	Record
 	run  *durable.Run // nil in a preview
 	view volume.View
-	// liftedSeal is a seal that a preview takes for gone, or 0.
-	liftedSeal uint64
+	lift Lift // what a preview takes for gone
 
 	now      cluster.Time // these five are as of the last refresh
 	dirty    map[cluster.Ino]bool

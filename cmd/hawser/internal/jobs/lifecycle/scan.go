@@ -31,8 +31,8 @@ type unit struct {
 	markers []string // those of the rule, and of its earlier versions, that it contains
 	isDir   bool
 	dirty   bool
-	sealed  bool   // wholly or in part, by a seal other than pass.liftedSeal
-	lifted  bool   // by that seal
+	sealed  bool   // wholly or in part, by a seal that pass.lift does not end
+	lifted  bool   // pass.lift ends a protection of it
 	dataset bool   // it contains the root of an unfinished import
 	busy    string // why no rule may touch it, whatever its settings
 
@@ -95,6 +95,9 @@ func (p *pass) refresh(ctx context.Context) (err error) {
 	p.now = cluster.Time(p.Now().UnixNano())
 	p.dirty, err = p.Dirty(ctx)
 	p.rules, p.imports, p.restores = All(p.view), unfinishedImports(p.view), recentRestores(p.view)
+	if p.lift.unfinished {
+		delete(p.imports, p.lift.root)
+	}
 	p.fatal = cmp.Or(p.fatal, err)
 	return err
 }
@@ -104,6 +107,7 @@ func (p *pass) since(t cluster.Time) time.Duration { return time.Duration(p.now 
 // inspect walks a unit and decides whether to skip it.
 func (p *pass) inspect(ctx context.Context, d *directory, name string, ino cluster.Ino) (*unit, error) {
 	u := &unit{Entry: Entry{Name: d.rel + name}, dir: d, ref: volume.UnitRef{Name: name, Ino: ino}}
+	u.lifted = p.lift.mirror || p.lift.unfinished && p.inside(d, map[cluster.Ino]bool{p.lift.root: true})
 	p.noteSeal(u, &d.attr)
 	var largest uint64
 	u.tree = p.view.Unit(ino, func(path string, a *cluster.Attr) {
@@ -115,6 +119,7 @@ func (p *pass) inspect(ctx context.Context, d *directory, name string, ino clust
 		p.noteSeal(u, a)
 		u.changed = max(u.changed, a.Ctime)
 		u.dataset = u.dataset || p.imports[a.Ino]
+		u.lifted = u.lifted || p.lift.unfinished && a.Ino == p.lift.root
 		if a.Type != cluster.TypeRegular {
 			return
 		}
@@ -141,9 +146,9 @@ func (p *pass) inspect(ctx context.Context, d *directory, name string, ino clust
 // obstacle returns why a unit is neither touched nor counted, or "".
 func (p *pass) obstacle(u *unit) string {
 	switch {
-	case u.sealed || !u.lifted && (u.tree.Sealed || p.view.Immutable(u.dir.attr.Ino)):
+	case u.sealed || !u.lifted && p.view.Immutable(u.dir.attr.Ino):
 		return "sealed or read-only"
-	case u.dataset || p.insideImport(u.dir):
+	case u.dataset || p.inside(u.dir, p.imports):
 		return "belongs to an unfinished import"
 	case u.tree.TooLarge:
 		return fmt.Sprintf("exceeds %d files and directories, or %d levels", volume.MaxUnitInodes, volume.MaxUnitDepth)

@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
 	"github.com/hawserfs/hawser/internal/objstore"
 	"github.com/hawserfs/hawser/internal/problem"
@@ -206,13 +207,27 @@ func (svc *backupService) maintainBackups(ctx context.Context, jobType string, r
 	return r.Maintain(ctx, v, jobType, req.Options)
 }
 
-// PromoteVolume turns a mirror into an ordinary, writable volume.
-func (svc *backupService) PromoteVolume(ctx context.Context, req api.PromoteRequest) (api.BackupJob, error) {
+// PromoteVolume turns a mirror into an ordinary, writable volume. Unless the request is
+// confirmed, the deletions that its lifecycle rules can then make wait for a grace period.
+func (svc *backupService) PromoteVolume(ctx context.Context, req api.PromoteRequest) (job api.BackupJob, _ error) {
 	v, err := svc.wholeVolume(ctx, req.Volume)
 	if err != nil {
-		return api.BackupJob{}, err
+		return job, err
 	}
-	return svc.stores().Promote(ctx, v, req.Now)
+	err = liftWithGrace(ctx, v, lifecycle.Promoting(v.View()), req.Confirmed, func() (err error) {
+		job, err = svc.stores().Promote(ctx, v, req.Now)
+		return err
+	})
+	return job, err
+}
+
+// PreviewPromote lists what lifecycle rules could delete if a volume were promoted.
+func (svc *backupService) PreviewPromote(ctx context.Context, name string) ([]api.Exposure, error) {
+	v, err := svc.wholeVolume(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	return previewLift(ctx, v, lifecycle.Promoting(v.View())), nil
 }
 
 // CancelBackup cancels the backup, verify and prune jobs of a location, and returns them. With

@@ -117,15 +117,13 @@ func explainSeal(err error, v volume.View, dir cluster.Ino, name string) error {
 // the deletions that lifecycle rules can then make wait for a grace period.
 func (svc *datasetService) Unseal(ctx context.Context, req api.UnsealRequest) (api.Dataset, error) {
 	v, s, err := svc.sealAt(ctx, req.Path)
-	switch {
-	case err != nil:
-	case req.Confirmed:
-		err = lifecycle.ConfirmUnseal(ctx, v, s.Dir)
-	default:
-		err = lifecycle.PostponeExposed(ctx, v, s.Dir, exposures(ctx, v, &s), time.Now())
-	}
-	if err == nil && s.ID != 0 {
-		err = v.BeginUnseal(ctx, s.ID)
+	if err == nil {
+		err = liftWithGrace(ctx, v, lifecycle.Unsealing(&s), req.Confirmed, func() error {
+			if s.ID == 0 {
+				return nil
+			}
+			return v.BeginUnseal(ctx, s.ID)
+		})
 	}
 	if err != nil {
 		return api.Dataset{}, err
@@ -139,23 +137,7 @@ func (svc *datasetService) PreviewUnseal(ctx context.Context, name string) ([]ap
 	if err != nil {
 		return nil, err
 	}
-	list := []api.Exposure{}
-	for _, x := range exposures(ctx, v, &s) {
-		out := api.Exposure{Rule: describeRule(v, x.Spec), Deleted: escapeAll(x.Deleted), Unprotected: escapeAll(x.Unprotected)}
-		if x.Err != nil {
-			out.Error = x.Err.Error()
-		}
-		list = append(list, out)
-	}
-	return list, nil
-}
-
-func escapeAll(names []string) []string {
-	escaped := make([]string, len(names))
-	for i, name := range names {
-		escaped[i] = bytename.Escape(name)
-	}
-	return escaped
+	return previewLift(ctx, v, lifecycle.Unsealing(&s)), nil
 }
 
 // sealAt returns the seal whose root is at a path. If there is none, only its Dir is set.
@@ -175,19 +157,6 @@ func (svc *datasetService) sealAt(ctx context.Context, name string) (*member.Vol
 		err = cluster.EINVAL.Errorf("%s is not the root of a dataset: unseal %s instead", name, s.Path)
 	}
 	return v, s, err
-}
-
-// exposureTimeout bounds the scans for exposed entries. A rule that is not scanned in time
-// counts as exposing all of its entries.
-const exposureTimeout = 10 * time.Second
-
-func exposures(ctx context.Context, v *member.Volume, s *volume.Seal) []lifecycle.Exposure {
-	if !s.State.Active() {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, exposureTimeout)
-	defer cancel()
-	return lifecycle.Exposures(ctx, v, s.ID, time.Now())
 }
 
 func (svc *datasetService) describeSeal(name string, v volume.View, s *volume.Seal) api.Dataset {

@@ -15,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/importer"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/tools/loopback"
@@ -78,6 +79,27 @@ func TestUnsealPostponesDeletions(t *testing.T) {
 		graces    int
 	}{{false, 1}, {true, 0}} {
 		wantError(t, errOf(datasets.Unseal(ctx, api.UnsealRequest{Path: "/main/d", Confirmed: step.confirmed})), "")
+		if got := lifecycle.All(v.View())[0].Graces; len(got) != step.graces {
+			t.Errorf("%+v: got %+v", step, got)
+		}
+	}
+}
+
+func TestCancelImportPostponesDeletions(t *testing.T) {
+	ctx, n := startMember(t, cluster.NewestLevel)
+	datasets, v := &datasetService{member: n}, n.Volumes()[0]
+	root, err := importer.MakeRoot(ctx, v, "d")
+	wantError(t, err, "")
+	wantError(t, importer.Begin(ctx, v, importer.Spec{Remote: 1, Root: root}, false), "")
+	wantError(t, lifecycle.Set(ctx, v, lifecycle.Spec{Rule: lifecycle.Rule{Match: "*", DeleteAfter: time.Hour}}), "")
+	if list, err := datasets.PreviewCancelImport(ctx, "/main/d"); err != nil || len(list) != 1 || !slices.Equal(list[0].Unprotected, []string{"d"}) {
+		t.Errorf("got the preview %+v, %v, want the rule to expose d", list, err)
+	}
+	for _, step := range []struct {
+		confirmed bool
+		graces    int
+	}{{false, 1}, {true, 0}} {
+		wantError(t, errOf(datasets.CancelImport(ctx, api.CancelImportRequest{FilePath: api.NewFilePath("/main/d"), Confirmed: step.confirmed})), "")
 		if got := lifecycle.All(v.View())[0].Graces; len(got) != step.graces {
 			t.Errorf("%+v: got %+v", step, got)
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/importer"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
 	"github.com/hawserfs/hawser/internal/bytename"
 	"github.com/hawserfs/hawser/internal/wait"
 )
@@ -55,16 +56,28 @@ func (svc *datasetService) checkImportSource(ctx context.Context, spec importer.
 	return importer.CheckSource(ctx, store, spec)
 }
 
-// CancelImport stops the import into a directory.
-func (svc *datasetService) CancelImport(ctx context.Context, name api.FilePath) (api.Dataset, error) {
-	v, a, err := Lookup(ctx, svc.member, name.Exact())
+// CancelImport stops the import into a directory. Unless the request is confirmed, the
+// deletions that lifecycle rules can then make wait for a grace period.
+func (svc *datasetService) CancelImport(ctx context.Context, req api.CancelImportRequest) (api.Dataset, error) {
+	v, a, err := Lookup(ctx, svc.member, req.Exact())
 	if err == nil {
-		err = importer.Cancel(ctx, v, a.Ino, wait.Sleep)
+		err = liftWithGrace(ctx, v, lifecycle.Cancelling(v.View(), a.Ino), req.Confirmed, func() error {
+			return importer.Cancel(ctx, v, a.Ino, wait.Sleep)
+		})
 	}
 	if err != nil {
 		return api.Dataset{}, err
 	}
-	return svc.Dataset(ctx, name.Exact())
+	return svc.Dataset(ctx, req.Exact())
+}
+
+// PreviewCancelImport lists what lifecycle rules could delete if an import were cancelled.
+func (svc *datasetService) PreviewCancelImport(ctx context.Context, name string) ([]api.Exposure, error) {
+	v, a, err := Lookup(ctx, svc.member, name)
+	if err != nil {
+		return nil, err
+	}
+	return previewLift(ctx, v, lifecycle.Cancelling(v.View(), a.Ino)), nil
 }
 
 // describeImport returns the import into a directory, or nil.

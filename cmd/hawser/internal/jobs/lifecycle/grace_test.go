@@ -45,6 +45,20 @@ func TestChangeWaitsForGracePeriod(t *testing.T) {
 	}
 }
 
+func TestIgnoringSizesWaits(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 1}, "a/f=large", "b/f=1")
+	f.change(Rule{Keep: 1, AnySize: true})
+	f.run("a b")
+	f.sleep(durable.GracePeriod)
+	f.run("b")
+}
+
+func TestNewMarkerPostponesOnlyItsOwnDeletions(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 1, Marker: "old"}, "a/old=1", "a/new=1", "b/new=1", "c/old=1", "c/new=1")
+	f.change(Rule{Keep: 1, Marker: "new"})
+	f.run("b c")
+}
+
 func TestRepeatedChangesAndConfirmation(t *testing.T) {
 	f := newFixture(t, Rule{Keep: 5}, "a=1", "b=1", "c=1", "d=1", "e=1")
 	for _, keep := range []int64{4, 4, 3, 2, 1, 1} {

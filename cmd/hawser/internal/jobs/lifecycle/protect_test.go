@@ -1,6 +1,7 @@
 package lifecycle
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -9,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/importer"
 	"github.com/hawserfs/hawser/internal/wait"
 )
@@ -42,6 +44,55 @@ func TestLinkCreatedDuringDeletion(t *testing.T) {
 			t.Errorf("with %d other entries, the link's target was deleted", others)
 		}
 	}
+}
+
+func TestPreviewKeepsLinkedEntry(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 1}, "a/f=1", "b/f=1")
+	f.symlink("best", "a")
+	entries, err := f.worker().Preview(t.Context(), f.spec)
+	if err != nil || len(entries) != 2 || entries[1].Delete || !strings.Contains(entries[1].Reason, `"best"`) {
+		t.Errorf("got %+v, %v, want a kept because of the link", entries, err)
+	}
+}
+
+func TestLinkRetargetedDuringDeletion(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 1}, "a/f=1", "b/f=1")
+	for i := range smallDirectory {
+		f.write(fmt.Sprint(".", i))
+	}
+	f.symlink("best", "b")
+	f.once(volume.KindDetachUnit, func(fsm.Body) {
+		f.remove(f.dir, "best")
+		f.symlink("best", "a")
+	})
+	f.check(f.attempt())
+	if _, ok := f.View().Lookup(f.dir, "a"); !ok {
+		t.Error("the link's new target was deleted")
+	}
+}
+
+func TestDirectorySealedDuringScan(t *testing.T) {
+	f := newFixture(t, Rule{CopyTo: "r:p"}, "a/f=1")
+	w := f.worker()
+	w.Dirty = func(context.Context) (map[cluster.Ino]bool, error) {
+		f.must(volume.BeginSeal{Dir: f.dir, Path: "/run"}) // it has yet to mark the entries
+		return nil, nil
+	}
+	if entries, err := w.Preview(t.Context(), f.spec); err != nil || len(entries) != 1 || !entries[0].Skip {
+		t.Errorf("got %+v, %v, want the entry skipped", entries, err)
+	}
+}
+
+func TestExtractedEntryOutlivesTheRecordOfItsRestore(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 1}, "a/f=1", "b/f=1", "c/f=1")
+	j, err := f.PutJob(t.Context(), volume.Job{
+		JobKey: volume.JobKey{Type: backup.TypeExtract, Name: "/main/run/a"}, State: volume.JobDone,
+		Cursor: fmt.Appendf(nil, `{"staging":{"copy":%d}}`, f.ino("a")),
+	})
+	f.check(err)
+	f.run("a c")
+	f.must(volume.DeleteJob{JobKey: j.JobKey, ID: j.ID})
+	f.run("a c")
 }
 
 func TestRestoredEntryStays(t *testing.T) {

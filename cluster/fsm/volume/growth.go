@@ -6,8 +6,8 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// Grows reports whether an encoded command adds names, extended attributes or shared extents,
-// and so should not be proposed while there is no space for metadata. Commands that commit
+// Grows reports whether an encoded command adds names, extended attributes, shared extents or an
+// index, and so should not be proposed while there is no space for metadata. Commands that commit
 // acknowledged data, free space or keep clients' state never count.
 func (v View) Grows(cmd []byte) bool {
 	env, body, err := fsm.ParseCommand(cmd)
@@ -15,7 +15,14 @@ func (v View) Grows(cmd []byte) bool {
 		return false
 	}
 	d := codec.NewDec(body)
-	switch env.Kind {
+	kind := env.Kind
+	if kind == KindIfUnchanged {
+		var c IfUnchanged
+		if c.decode(&d); c.Command != nil {
+			kind = c.Command.Kind()
+		}
+	}
+	switch kind {
 	case KindCreate, KindCreate | byteNames:
 		// A client truncates an existing file by opening it with O_CREAT and O_TRUNC.
 		var c Create
@@ -28,6 +35,8 @@ func (v View) Grows(cmd []byte) bool {
 		c.decode(&d)
 		r, ok := v.Restore(c.ID)
 		return ok && r.State == Restoring
+	case KindIndexParents:
+		return !v.ParentsIndexed()
 	case KindLink, KindLink | byteNames, KindSetXattr, KindSetXattr | byteNames,
 		KindClone, KindBeginRestore, KindImportObjects, KindStageUpdates, KindExtract:
 		return true

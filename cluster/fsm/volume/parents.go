@@ -116,9 +116,10 @@ func appendAncestors(dst []byte, r fsm.Reader, dir cluster.Ino) []byte {
 	return dst
 }
 
-// unindexInode follows the deletion of an inode.
+// unindexInode follows the deletion of an inode. Any type can have ancestors, because a mirror
+// may have reused the number of a regular file.
 func unindexInode(tx *fsm.Tx, n *inode) {
-	if n.Type == cluster.TypeRegular && indexesParents(tx) {
+	if indexesParents(tx) {
 		tx.Delete(ancestorsKey(n.Ino))
 	}
 }

@@ -57,3 +57,25 @@ func TestParentsOfUnlinkedFile(t *testing.T) {
 	}
 	w.check()
 }
+
+// A mirror can give the number of a regular file to a file of another type.
+func TestParentIndexAfterChangeOfType(t *testing.T) {
+	w := newMetered(t, 0)
+	j, _ := DecodeJob(w.must("", BeginMirror{Job: PutJob{Job: Job{JobKey: JobKey{Type: "test"}}}}))
+	w.must("", IndexParents{})
+	rec, _ := loadRecord(w.view.Reader)
+	file, entry := UpdateKey{Ino: 2, Kind: UpdateInode}, UpdateKey{Ino: cluster.RootIno, Kind: UpdateEntry, Pos: rec.firstSlot(cluster.RootIno, "f")}
+	for i, u := range []Update{
+		{UpdateKey: file, Attr: cluster.Attr{Gen: 1, Type: cluster.TypeRegular, Nlink: 1}},
+		{UpdateKey: entry, Child: file.Ino, Value: "f"},
+		{UpdateKey: entry, Remove: true},
+		{UpdateKey: file, Attr: cluster.Attr{Gen: 2, Type: cluster.TypeSymlink, Nlink: 1}, Value: "x"},
+		{UpdateKey: file, Remove: true},
+	} {
+		w.must("a", StageUpdates{Fence: j.Fence(), Updates: []Update{u}})
+		w.must("", StepMirror{Fence: j.Fence(), To: MirrorPoint{Number: uint64(i + 1)}})
+	}
+	if _, ok := w.view.Get(nil, ancestorsKey(file.Ino)); ok {
+		t.Error("the index keeps the ancestors of a deleted inode")
+	}
+}

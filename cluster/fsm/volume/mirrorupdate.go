@@ -163,6 +163,7 @@ func (u *Update) setInode(tx *fsm.Tx, n *inode, exists bool) (done bool, _ clust
 	// A number comes back if the mirror or its source returns to an earlier state.
 	reused := exists && (n.Nlink == 0 || n.Gen != u.Attr.Gen || n.Type != u.Attr.Type)
 	keep := u.Attr.Size
+	u.replaced = 0
 	if reused {
 		keep = 0
 	}
@@ -173,6 +174,13 @@ func (u *Update) setInode(tx *fsm.Tx, n *inode, exists bool) (done bool, _ clust
 		}
 		u.replaced = n.countRecords(tx, from, n.Size, false, MaxPunch)
 		if errno := truncate(tx, n, from); errno != cluster.OK || from > keep {
+			return false, errno
+		}
+	}
+	if resume, queued := staleResume(tx, n.Ino); queued && u.Attr.Type != cluster.TypeRegular {
+		// An inode of another type is deleted with its name, and cannot wait for Reap.
+		freed, errno := n.deleteStale(tx, resume, maxTruncate)
+		if u.replaced += freed; errno != cluster.OK || freed == maxTruncate {
 			return false, errno
 		}
 	}

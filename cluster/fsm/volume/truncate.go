@@ -109,6 +109,12 @@ func firstStale(r fsm.Reader) (ino cluster.Ino, resume []byte, found bool) {
 	return ino, resume, found
 }
 
+// staleResume returns the key from which a file's stale records are left, and whether the file
+// is queued for Reap.
+func staleResume(r fsm.Reader, ino cluster.Ino) (resume []byte, queued bool) {
+	return r.Get(nil, appendUnlinkedKey(nil, unlinkedStale, ino))
+}
+
 // reapStale deletes up to limit stale records, and returns their number. If that is less than
 // limit, none are left in the volume.
 func reapStale(tx *fsm.Tx, limit int) (freed int, _ cluster.Errno) {
@@ -165,7 +171,7 @@ func (n *inode) deleteStale(tx *fsm.Tx, resume []byte, limit int) (freed int, _ 
 
 // checkStale verifies that Reap will find a record that is not of its file's current epoch.
 func (c *checker) checkStale(n *inode, of fileMap, key []byte) {
-	resume, queued := c.Get(nil, appendUnlinkedKey(nil, unlinkedStale, n.Ino))
+	resume, queued := staleResume(c.Reader, n.Ino)
 	if of.epoch > n.epoch || !queued || bytes.Compare(key, resume) < 0 {
 		c.inodef(n.Ino, "the record %x is neither part of the file nor queued for deletion", key)
 	}

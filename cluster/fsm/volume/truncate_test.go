@@ -2,6 +2,7 @@ package volume
 
 import (
 	"bytes"
+	"slices"
 	"strings"
 	"testing"
 
@@ -119,5 +120,64 @@ func TestCheckFindsForgottenStaleRecords(t *testing.T) {
 	})
 	if found != 30 {
 		t.Errorf("Check reports %d records, want 20 extents and 10 reservations", found)
+	}
+}
+
+// Only a regular file waits for Reap when it is removed. So if a mirror gives the number of a
+// large file to a directory, the stale records must be gone by then.
+func TestMirrorReusesNumberOfEmptiedFile(t *testing.T) {
+	lowerLimit(t, &maxTruncate, 8)
+	e, _ := newSnapshotEnv(t)
+	e.must("", StepAudit{})
+	j, _ := DecodeJob(e.must("", BeginMirror{Job: PutJob{Job: Job{JobKey: JobKey{Type: "test"}}}}))
+	point := MirrorPoint{}
+	switchTo := func(updates ...Update) {
+		e.must("a", StageUpdates{Fence: j.Fence(), Updates: updates})
+		point.Number++
+		for m := (Mirror{}); m.At != point; m, _ = e.view.Mirror() {
+			e.must("", StepMirror{Fence: j.Fence(), To: point})
+		}
+	}
+	key := UpdateKey{Ino: 2, Kind: UpdateInode}
+	data := Update{UpdateKey: UpdateKey{Ino: key.Ino, Kind: UpdateData}}
+	for i := range uint64(20) {
+		data.Extents = append(data.Extents, inline(2*i, []byte{1}))
+	}
+	switchTo(Update{UpdateKey: key, Attr: cluster.Attr{Gen: 1, Type: cluster.TypeRegular, Nlink: 1, Size: 40}}, data)
+	switchTo(Update{UpdateKey: key, Attr: cluster.Attr{Gen: 2, Type: cluster.TypeDirectory, Nlink: 2, Parent: cluster.RootIno}})
+	switchTo(Update{UpdateKey: key, Remove: true})
+	e.must("", Reap{Max: 100})
+	e.check()
+	e.replay()
+}
+
+// Log entries from before the first audit replay as in earlier releases, which have no epochs.
+func TestEmptyingBeforeFirstAuditFreesAtOnce(t *testing.T) {
+	lowerLimit(t, &maxTruncate, 8)
+	e, set := newSnapshotEnv(t)
+	ino, blob := e.fragmented("f", set, 20)
+	e.must("", emptying(ino))
+	if f := loadFileMap(e.view.Reader, ino); f.epoch != 0 || !e.inGarbage(set.ID, blob.ID) {
+		t.Errorf("the file has epoch %d and its blob %d references, want 0 for both", f.epoch, e.refs(blob.ID))
+	}
+}
+
+func TestRelocateMovesOnlyCurrentEpoch(t *testing.T) {
+	e, set, ino, _ := newLargeFile(t)
+	outdated := e.packing("a", set, 100)
+	outdated.all(100, ino)
+	e.must("", emptying(ino))
+	e.must("a", CommitExtents{Ino: ino, Extents: []NewExtent{inline(0, []byte("new"))}})
+	if r := outdated.run(); slices.Max(r.Moved) != 0 {
+		t.Errorf("got the moves %b of stale extents, want none", r.Moved)
+	}
+	current := e.packing("a", set, 100)
+	current.all(100, ino)
+	if r := current.run(); !slices.Equal(r.Moved, []byte{1}) {
+		t.Errorf("got the moves %b, want that of the new extent", r.Moved)
+	}
+	e.reapChecking()
+	if got := e.read(ino); string(got) != "new" {
+		t.Errorf("the file has %q, want %q", got, "new")
 	}
 }

@@ -189,3 +189,37 @@ type withoutUsage struct {
 func (r withoutUsage) Ascend(lower, upper []byte, fn func(key, val []byte) bool) {
 	r.Reader.Ascend(lower, upper, func(key, val []byte) bool { return key[0] == prefixUsage && key[1] == r.kind || fn(key, val) })
 }
+
+func TestQuotaNesting(t *testing.T) {
+	e := newQuotaEnv(t)
+	dirs := []cluster.Ino{cluster.RootIno}
+	for i := range 4 {
+		dirs = append(dirs, e.add(dirs[i], "d", cluster.TypeDirectory))
+	}
+	beside := e.add(cluster.RootIno, "beside", cluster.TypeDirectory)
+	eachChild := func(dir cluster.Ino) QuotaTarget { return QuotaTarget{QuotaEachChild, uint64(dir)} }
+	limits := Limits{Hard: Usage{Bytes: 100}}
+	e.must("w", SetQuota{treeAt(dirs[1]), limits})
+	e.must("w", SetQuota{eachChild(dirs[3]), limits})
+	e.count()
+	for _, c := range []struct {
+		name    string
+		target  QuotaTarget
+		nesting int // the lowest limit that allows it
+	}{
+		{"a change of limits", treeAt(dirs[3]), 0},
+		{"a change of each-child limits", eachChild(dirs[3]), 0},
+		{"another branch", treeAt(beside), 1},
+		{"each-child in another branch", eachChild(beside), 2},
+		{"each-child in an existing tree", eachChild(dirs[1]), 2},
+		{"the innermost tree", treeAt(dirs[4]), 3},
+		{"a tree between two", treeAt(dirs[2]), 4},
+		{"a user's quota, which needs a tree at the root", QuotaTarget{QuotaUser, 5}, 4},
+	} {
+		for limit := range 6 {
+			if got := e.view.QuotasNestBeyond(c.target, limit); got != (limit < c.nesting) {
+				t.Errorf("%s: got %v for the limit %d, but it nests %d quotas", c.name, got, limit, c.nesting)
+			}
+		}
+	}
+}

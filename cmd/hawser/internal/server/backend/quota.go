@@ -21,6 +21,9 @@ type quotaService struct {
 	member *member.Node
 }
 
+// maxQuotaNesting bounds the trees around a file, because each write updates them all.
+const maxQuotaNesting = 32
+
 var quotaKinds = map[api.QuotaKind]volume.QuotaKind{
 	"": volume.QuotaTree, api.QuotaTree: volume.QuotaTree, api.QuotaEachChild: volume.QuotaEachChild,
 	api.QuotaUser: volume.QuotaUser, api.QuotaGroup: volume.QuotaGroup,
@@ -118,6 +121,8 @@ func (svc *quotaService) trySetQuota(ctx context.Context, req api.QuotaRequest) 
 		err = cluster.EINVAL.Errorf("the soft limit of %d files exceeds the hard limit of %d", soft.Inodes, hard.Inodes)
 	case req.Kind == api.QuotaEachChild && limits == volume.Limits{}:
 		err = cluster.EINVAL.Errorf("an each-child quota needs a limit; to remove it, run `hawser quota remove --each-child`")
+	case ref.volume.View().QuotasNestBeyond(ref.target, maxQuotaNesting):
+		err = cluster.EINVAL.Errorf("a quota on %s would nest more than %d quotas: remove one above or below it (see `hawser quota list`)", ref.path, maxQuotaNesting)
 	case svc.member.Level() < cluster.Level5:
 		err = ref.volume.SetQuota(ctx, ref.target, limits)
 	default:

@@ -53,6 +53,7 @@ const (
 	RepairBlocked   Kind = "repair-blocked"
 	JobFailing      Kind = "job-failing"
 	BackupLag       Kind = "backup-lag"
+	SealWaiting     Kind = "seal-waiting"
 
 	BackupIncomplete Kind = "backup-incomplete"
 )
@@ -165,6 +166,10 @@ var kinds = map[Kind]definition{
 	RepairBlocked: {causes: append([]Kind{StoreFull}, storeLoss...)},
 	JobFailing:    {causes: anyOutage},
 	BackupLag:     {causes: []Kind{JobFailing}},
+	SealWaiting: {
+		runbook: "training.md#sealing",
+		remedy:  "Close the file on that client, or cancel the seal with `hawser dataset unseal`.",
+	},
 
 	BackupIncomplete: {
 		runbook: "backup.md#unreadable-files",

@@ -18,6 +18,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/clientname"
 	"github.com/hawserfs/hawser/internal/bytename"
+	"github.com/hawserfs/hawser/internal/problem"
 )
 
 // datasetService seals and imports datasets.
@@ -157,6 +158,24 @@ func (svc *datasetService) sealAt(ctx context.Context, name string) (*member.Vol
 		err = cluster.EINVAL.Errorf("%s is not the root of a dataset: unseal %s instead", name, s.Path)
 	}
 	return v, s, err
+}
+
+// sealPatience is the age from which a seal that waits for an open file is a problem.
+const sealPatience = 5 * time.Minute
+
+// waitingSeals reports the seals that began over sealPatience ago and are waiting for a client.
+func waitingSeals(m *member.Node, now time.Time) (list problem.List) {
+	for _, v := range liveVolumes(m) {
+		view := v.View()
+		for _, s := range view.Seals() {
+			began := time.Unix(0, int64(s.Since))
+			if client, ok := view.AwaitedClient(&s); ok && now.Sub(began) > sealPatience {
+				list.Add(problem.SealWaiting, v.Name(), "the seal of %q, begun at %s, is waiting for %s to close %q",
+					s.Path, began.UTC().Format(time.RFC3339), clientname.Of(m, client), path.Join(s.Path, s.Obstacle))
+			}
+		}
+	}
+	return list
 }
 
 func (svc *datasetService) describeSeal(name string, v volume.View, s *volume.Seal) api.Dataset {

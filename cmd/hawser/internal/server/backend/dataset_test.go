@@ -17,6 +17,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/importer"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
+	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/tools/loopback"
 )
@@ -103,5 +104,26 @@ func TestCancelImportPostponesDeletions(t *testing.T) {
 		if got := lifecycle.All(v.View())[0].Graces; len(got) != step.graces {
 			t.Errorf("%+v: got %+v", step, got)
 		}
+	}
+}
+
+func TestWaitingSealIsAProblem(t *testing.T) {
+	ctx, n := startMember(t, cluster.NewestLevel)
+	v, open := n.Volumes()[0], volume.State{Other: volume.StateID{1}, Client: 0xabc, Access: volume.ShareWrite}
+	wantError(t, v.Commit(ctx, volume.Create{Dir: cluster.RootIno, Name: "f", Type: cluster.TypeRegular, Gen: 1, Open: &open}), "")
+	d, err := (&datasetService{member: n}).Seal(ctx, "/main")
+	wantError(t, err, "")
+	wantError(t, v.Commit(ctx, volume.AdvanceSeal{ID: d.ID}), "")
+	if list := waitingSeals(n, d.Since.Add(sealPatience)); len(list) != 0 {
+		t.Errorf("got %q for a recent seal", list.Texts())
+	}
+	late := d.Since.Add(sealPatience + time.Second)
+	if list := waitingSeals(n, late); !list.Has(problem.SealWaiting) || !strings.Contains(list[0].Text, `abc to close "/main/f"`) {
+		t.Errorf("got %q, want a problem that names the client and its file", list.Texts())
+	}
+	f, _ := v.View().Lookup(cluster.RootIno, "f")
+	wantError(t, v.Commit(ctx, volume.DropStates{Refs: []volume.StateRef{{Ino: f.Ino, Other: open.Other}}}), "")
+	if list := waitingSeals(n, late); len(list) != 0 {
+		t.Errorf("got %q after the file was closed", list.Texts())
 	}
 }

@@ -2,6 +2,7 @@ package backend
 
 import (
 	"context"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
@@ -37,6 +38,7 @@ func (svc *statusService) current() api.Status {
 	c.Report(svc.jobs.Problems()...)
 	c.Report(svc.remotes.Problems()...)
 	addBackupStatus(&s, svc.member)
+	c.Report(waitingSeals(svc.member, time.Now())...)
 	svc.disks.Annotate(c)
 	c.Report(svc.hook.Problems()...)
 	s.Packing = svc.jobs.Packers.Status()

@@ -2,6 +2,7 @@ package faulttest
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -29,6 +30,8 @@ type bucket struct {
 	rng   *rand.Rand
 	fault bucketFault
 	until time.Time
+
+	published sync.Map // the keys that notePublished has found
 }
 
 // A bucketFault makes a share of the requests of one kind, or of all kinds, fail.
@@ -74,16 +77,32 @@ func (b *bucket) keysBelow(prefix string) []string {
 	return slices.DeleteFunc(b.Keys(), func(key string) bool { return !strings.HasPrefix(key, prefix) })
 }
 
+// notePublished precedes the deletion of a key. A rule that updates a complete copy replaces
+// its manifest with a claim. If the entry disappears then, the objects of that copy must stay.
+func (b *bucket) notePublished(key string) {
+	prefix, name, isManifest := strings.Cut(key, ".hawser-manifests/")
+	if _, claimed := b.Get(prefix + ".hawser-partial/" + name); !isManifest || !claimed {
+		return
+	}
+	var manifest struct{ Objects []struct{ Key string } }
+	if data, ok := b.Get(key); ok && json.Unmarshal(data, &manifest) == nil {
+		for _, o := range manifest.Objects {
+			b.published.Store(prefix+o.Key, true)
+		}
+	}
+}
+
 // connector returns one process's access to the bucket, which ends when crashed is set.
 func (b *bucket) connector(crashed *atomic.Bool) remotes.Connector {
 	return func(_ registry.Remote, observe func(objstore.Op, int64, error)) (remotes.Client, error) {
-		return &bucketClient{b.Fake, crashed, observe}, nil
+		return &bucketClient{b.Fake, b, crashed, observe}, nil
 	}
 }
 
 // A bucketClient adds latency to the requests of a node, and reports them to its pool.
 type bucketClient struct {
 	*objtest.Fake
+	bucket  *bucket
 	crashed *atomic.Bool
 	observe func(objstore.Op, int64, error) // may be nil
 }
@@ -134,7 +153,10 @@ func (c *bucketClient) List(ctx context.Context, prefix string, from objstore.Po
 }
 
 func (c *bucketClient) Delete(ctx context.Context, key string) error {
-	return c.send(ctx, objstore.OpDelete, func() error { return c.Fake.Delete(ctx, key) })
+	return c.send(ctx, objstore.OpDelete, func() error {
+		c.bucket.notePublished(key)
+		return c.Fake.Delete(ctx, key)
+	})
 }
 
 func (c *bucketClient) Erase(ctx context.Context, key string) error {

@@ -236,7 +236,7 @@ func (w *world) forgetBackupJob() {
 }
 
 // leftovers describes what still takes space. The bucket may keep only the sources of
-// imports, complete copies of entries, and the backup of an empty volume.
+// imports, the objects of copies that are or were complete, and the backup of an empty volume.
 func (w *world) leftovers() string {
 	time.Sleep(time.Second)
 	if s := w.mainSnapshots(); len(s.Snapshots) > 0 || s.HeldData > 0 {
@@ -263,7 +263,8 @@ func (w *world) leftovers() string {
 			data, _ := w.bucket.Get(key)
 			backupBytes += len(data)
 		case copyPrefix:
-			if parts[2] != ".hawser-manifests" && !slices.Contains(w.copyNames(parts[1]), parts[2]) {
+			_, published := w.bucket.published.Load(key)
+			if !published && parts[2] != ".hawser-manifests" && !slices.Contains(w.copyNames(parts[1]), parts[2]) {
 				return fmt.Sprintf("the object %s belongs to no complete copy", key)
 			}
 		default:

@@ -123,6 +123,7 @@ func (m *mount) start() {
 	m.every(cfg.TouchEvery, nil, m.touches.commit)
 	m.every(cfg.ReleaseEvery, m.opens.wake, m.unlinks.run)
 	m.every(cfg.ReleaseEvery, nil, m.reaper.reap)
+	m.every(5*cfg.ReleaseEvery, nil, m.proposer.publishLowWater)
 	m.tasks.Go(m.drops.run)
 	m.every(time.Minute, n.woken.wake, n.notifyUnlocked)
 	m.every(time.Minute, n.changes.wake, n.notifyChanged)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/optrace"
 	"github.com/hawserfs/hawser/vfs/writer"
 )
@@ -78,6 +79,26 @@ func (p *proposer) proposeFrom(s *writer.Session, r *Request, o *fsm.Origin, b f
 		r.changed(p.ID, index)
 	}
 	return body, index, err
+}
+
+// publishLowWater sends a command without effect if the session has finished unused blobs since
+// its last command. Only commands carry the low-water mark, and the garbage collector keeps a
+// blob until the mark has passed it, so an idle front-end would otherwise hold that space.
+func (p *proposer) publishLowWater() {
+	s := p.writer.Current()
+	if s == nil || s.Fenced() || s.LowWater() == 0 {
+		return
+	}
+	recorded, known := fsm.LoadWriter(p.View.Reader, s.ID())
+	for n, end := recorded.LowWater, s.LowWater(); known && n < end; n++ {
+		if _, used := p.View.StoredBlob(cluster.MakeBlobID(s.ID(), n)); used {
+			continue
+		}
+		if _, _, err := p.proposeBy(s, NewRequest(p.base, Cred{}), volume.ReleaseUnlinked{}); err != nil && p.base.Err() == nil {
+			p.cfg.Logger.Warn("failed to release unused blobs; will retry", "volume", p.Name, "err", err)
+		}
+		return
+	}
 }
 
 // fenced discards the uncommitted data of session s. Clients notice, because the write verifier

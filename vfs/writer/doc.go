@@ -9,5 +9,6 @@
 //
 // A blob id consists of the session's id and a counter. Every command carries the session's
 // low-water mark, below which all blobs are either committed or abandoned. That tells the garbage
-// collector which unreferenced blobs can no longer be committed.
+// collector which unreferenced blobs can no longer be committed. An idle front-end sends an empty
+// command for that purpose.
 package writer

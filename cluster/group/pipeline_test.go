@@ -203,7 +203,7 @@ func TestFollowerHearsAtOnceWhatItWaitsFor(t *testing.T) {
 // TestPipelineBeginsWithWhatWasCommittedBefore: the first entries of a leader go
 // out before there is a pipeline, and so does no news of their commit.
 func TestPipelineBeginsWithWhatWasCommittedBefore(t *testing.T) {
-	tr := &transport{tail: &tailLog{}, accepted: make(map[raft.ServerID]acceptedAppend), pipelines: make(map[raft.ServerID]*pipeline)}
+	tr := &transport{tail: &tailLog{}, matched: make(map[raft.ServerID]followerState), accepted: make(map[raft.ServerID]acceptedAppend), pipelines: make(map[raft.ServerID]*pipeline)}
 	tr.tail.synced.Store(12)
 	commit := func() uint64 { return 12 }
 	tr.commit.Store(&commit)

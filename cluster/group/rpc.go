@@ -40,6 +40,7 @@ type transport struct {
 	mu        sync.Mutex
 	pipelines map[raft.ServerID]*pipeline      // the open pipelines, by follower
 	accepted  map[raft.ServerID]acceptedAppend // for the followers that have no pipeline
+	matched   map[raft.ServerID]followerState  // after the last append that each follower accepted
 }
 
 // An acceptedAppend is the last append that a follower accepted outside a pipeline.
@@ -53,6 +54,7 @@ func newTransport(n *raft.NetworkTransport, log *logStore, votes *voteStore, hea
 		NetworkTransport: n, log: log, tail: log.tail, pins: &log.pins, votes: votes, heartbeat: heartbeat, delay: delay,
 		rpcs: make(chan raft.RPC), stop: make(chan struct{}), stopped: make(chan struct{}),
 		pipelines: make(map[raft.ServerID]*pipeline), accepted: make(map[raft.ServerID]acceptedAppend),
+		matched: make(map[raft.ServerID]followerState),
 	}
 	t.announceTimer = time.AfterFunc(time.Hour, t.notifyAll)
 	t.announceTimer.Stop()
@@ -171,8 +173,14 @@ func (t *transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req
 
 // acked records that a follower accepted a request.
 func (t *transport) acked(id raft.ServerID, req *raft.AppendEntriesRequest) {
+	s := stateAfter(req)
 	t.gate.acknowledge(id, req)
-	t.pins.advance(id, stateAfter(req).index)
+	t.pins.advance(id, s.index)
+	if s.index > 0 { // not a heartbeat
+		t.mu.Lock()
+		t.matched[id] = s
+		t.mu.Unlock()
+	}
 }
 
 // recordAccepted records an append that a follower accepted outside a pipeline.

@@ -3,8 +3,10 @@ package faulttest
 import (
 	"fmt"
 	"math/rand/v2"
+	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hawserfs/hawser/internal/testutil/memnet"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
@@ -84,6 +86,23 @@ func TestFiveNodeLinks(t *testing.T) {
 		}
 		p := pattern{linkFaults[i%3], i%2 == 1, directedLinks(5, bits)}
 		scenario(t, p.String(), seed, func(c *testCluster) { p.play(c, 5) })
+	}
+}
+
+// The leader learns that nobody can call it, and chooses a successor whose link has just broken.
+func TestSuccessorBecomesUnreachable(t *testing.T) {
+	for i := range 2 {
+		scenario(t, strconv.Itoa(i), testtier.Seed(t), func(c *testCluster) {
+			c.form(3)
+			order := c.arrange(false)
+			leader, others := order[0], order[1:]
+			for _, from := range others {
+				c.setLink(from, leader, memnet.Drop)
+			}
+			c.run(2 * time.Second)
+			c.setLink(leader, others[i], memnet.Lose)
+			c.observe(watchFor)
+		})
 	}
 }
 

@@ -171,10 +171,7 @@ func (m *monitor) stepAside(groups []*groupMember, sick bool) {
 	now, latest := time.Now(), m.latest.Load()
 	aside := false
 	for _, g := range groups {
-		healthy := func(id cluster.NodeID) bool {
-			h, known := m.peers.get(now, id)
-			return id != m.cfg.Self && known && h.Sick == "" && h.CatchingUp[g.group.ID()] == ""
-		}
+		healthy := func(id cluster.NodeID) bool { return id != m.cfg.Self && m.healthy(now, id, g.group.ID()) }
 		members, err := g.group.Members()
 		quorum := healthyQuorum(members, healthy)
 		if !sick || err != nil || quorum == nil {
@@ -191,6 +188,16 @@ func (m *monitor) stepAside(groups []*groupMember, sick bool) {
 	if m.aside.Swap(aside) != aside {
 		m.changed()
 	}
+}
+
+// healthy reports whether another node is known to be healthy and to vote in a group. A node
+// behind a broken link is judged by its report that others relay.
+func (m *monitor) healthy(now time.Time, id cluster.NodeID, group cluster.GroupID) bool {
+	if h, known := m.peers.get(now, id); known {
+		return h.Sick == "" && h.CatchingUp[group] == ""
+	}
+	v := m.links.view()
+	return !v.Linked(m.cfg.Self, id) && v.Healthy(id, group)
 }
 
 // healthyQuorum returns the healthy voters if they form a quorum, and nil otherwise.

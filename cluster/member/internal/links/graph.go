@@ -134,6 +134,13 @@ func (g *Graph) Silent(id cluster.NodeID) bool { return g.silent[id] }
 // Sick reports whether a node says that it is sick, directly or through others.
 func (g *Graph) Sick(id cluster.NodeID) bool { return g.reports[id].Sick }
 
+// Healthy reports whether a node says that it is not sick and votes in a group, directly or
+// through others.
+func (g *Graph) Healthy(id cluster.NodeID, group cluster.GroupID) bool {
+	r, reported := g.reports[id]
+	return reported && !r.Sick && !slices.Contains(r.Abstains, group)
+}
+
 // Rank says how fit a node is to serve clients; higher is better. All running nodes have the
 // same rank unless a link between two of them is broken.
 func (g *Graph) Rank(id cluster.NodeID) int { return g.rank[id] }

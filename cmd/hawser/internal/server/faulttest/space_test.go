@@ -10,6 +10,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/problem"
+	"github.com/hawserfs/hawser/internal/testutil/memnet"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/nfsd/proto"
 )
@@ -35,6 +36,19 @@ func TestFullStoreOutOfReach(t *testing.T) {
 			c.observe(watchFor)
 		})
 	}
+}
+
+// A sick node steps aside even if it hears of one healthy node only through the other.
+func TestSickNodeWithBrokenLinkStepsAside(t *testing.T) {
+	single(t, func(c *testCluster) {
+		c.form(3)
+		order := c.arrange(false)
+		order[0].breakStore(syscall.ENOSPC)
+		c.setLink(order[1], order[0], memnet.Lose)
+		c.run(4 * time.Second)
+		order[0].breakData(syscall.ENOSPC)
+		c.observe(watchFor)
+	})
 }
 
 // Files that are removed after a crash keep their space. That matters when space is short.

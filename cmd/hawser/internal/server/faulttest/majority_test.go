@@ -54,7 +54,7 @@ func (c *testCluster) hasQuorums(set []*machine) bool {
 
 // canStore reports whether each node of set finds enough working stores in it for a write.
 // That takes three, or the two of min_copies if the writer misses another store: a lack of
-// space alone never reduces copies.
+// space alone never reduces copies. A failed store is missed only if fewer than three remain.
 func (c *testCluster) canStore(set, running []*machine) bool {
 	working := 0
 	for _, m := range set {
@@ -62,9 +62,10 @@ func (c *testCluster) canStore(set, running []*machine) bool {
 			working++
 		}
 	}
+	remaining := slices.DeleteFunc(slices.Clone(c.machines), func(m *machine) bool { return m.store.err() == syscall.EIO })
 	seesNoOutage := func(writer *machine) bool {
-		return !slices.ContainsFunc(c.machines, func(m *machine) bool {
-			return !slices.Contains(running, m) || m.store.err() == syscall.EIO || c.broken(writer, m) ||
+		return len(remaining) >= min(3, len(c.machines)) && !slices.ContainsFunc(remaining, func(m *machine) bool {
+			return !slices.Contains(running, m) || c.broken(writer, m) ||
 				m.data.err() != nil && m.store.err() != nil // a sick node's store stays in use until it is full
 		})
 	}

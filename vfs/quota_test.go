@@ -63,17 +63,26 @@ func TestRefusalNamesItsQuota(t *testing.T) {
 			_, err := e.Create(req(), e.root(), "g", vfs.CreateArgs{Type: cluster.TypeRegular, How: vfs.Guarded})
 			return err
 		},
+		"conditional clone": func(e *env, f vfs.File) error {
+			j, err := e.Job(t.Context(), f.Volume)
+			e.wantErrno(err, cluster.OK)
+			src, _ := e.view().Lookup(cluster.RootIno, "source")
+			a, _ := e.view().Inode(f.Ino)
+			_, err = j.Propose(t.Context(), volume.IfUnchanged{Ino: f.Ino, Change: a.Change, Command: volume.Clone{Src: src.Ino, Dst: f.Ino}}, nil)
+			return err
+		},
 	} {
 		var mu sync.Mutex
 		var log bytes.Buffer
 		e := newEnv(t, strict, func(c *vfs.Config) { c.Logger = slog.New(slog.NewTextHandler(lockedWriter{&mu, &log}, nil)) })
 		f := e.create("f")
+		e.write(e.create("source"), 0, []byte("x"), vfs.FileSync)
 		target := volume.QuotaTarget{Kind: volume.QuotaTree, ID: uint64(cluster.RootIno)}
-		e.group.do(e, volume.SetQuota{Target: target, Limits: volume.Limits{Hard: volume.Usage{Bytes: 1, Inodes: 2}}})
+		e.group.do(e, volume.SetQuota{Target: target, Limits: volume.Limits{Hard: volume.Usage{Bytes: 1, Inodes: 3}}})
 		e.eventually("the count", func() bool { return e.view().Uncounted() == 0 })
 		e.wantErrno(exceed(e, f), cluster.EDQUOT)
 		mu.Lock()
-		if got := log.String(); !strings.Contains(got, " path=/") || !strings.Contains(got, "hard_files=2") {
+		if got := log.String(); !strings.Contains(got, " path=/") || !strings.Contains(got, "hard_files=3") {
 			t.Errorf("%s: got %s", name, got)
 		}
 		mu.Unlock()

@@ -71,6 +71,10 @@ func chargedInode(b fsm.Body) Ino {
 		return c.Ino
 	case volume.SetAttr:
 		return c.Ino
+	case volume.Extract:
+		return cmp.Or(c.Dir, c.Update.Ino)
+	case volume.IfUnchanged:
+		return chargedInode(c.Command)
 	}
 	return 0
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // A meteredCore counts the records that commands touch.
@@ -220,8 +221,10 @@ func (w *world) measureCrowds() {
 	w.try("over tiny extents", commitOf(dense, w.blob("a", w.set, cluster.MaxBlob)), cluster.ERETRY)
 	w.try("inline over tiny extents", writeZeros(dense, 0, cluster.MaxInline))
 
-	defer func(n int) { maxStates = n }(maxStates)
-	maxStates = MaxPunch
+	if !mutation.Enabled {
+		return // the rest needs a lower limit
+	}
+	defer lowerLimit(w.t, maxStates, MaxPunch)()
 	open := worldState(w.n)
 	open.Deny = ShareWrite
 	w.must("", Remove{Dir: cluster.RootIno, Name: "dense"})

@@ -7,10 +7,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 )
 
-// maxLocks bounds the locks on one inode, because each new lock is compared with all of them.
-// Only tests change it.
-var maxLocks = 16384
-
 // overlaps reports whether l has a byte of [start, end].
 func (l *LockInfo) overlaps(start, end uint64) bool { return l.Start <= end && start <= l.End }
 
@@ -66,7 +62,7 @@ func applyLock(tx *fsm.Tx, env *fsm.Envelope, c *Lock, dst []byte) ([]byte, clus
 	}
 	if n, errno := loadFile(tx, c.Ino); errno != cluster.OK {
 		return dst, errno
-	} else if n.Nlink == 0 && hasMoreStates(tx, c.Ino, maxStates) {
+	} else if n.Nlink == 0 && hasMoreStates(tx, c.Ino, maxStates.value()) {
 		return dst, cluster.ENOSPC
 	}
 	if delegated(tx, c.Ino, c.Client) {
@@ -92,7 +88,7 @@ func applyLock(tx *fsm.Tx, env *fsm.Envelope, c *Lock, dst []byte) ([]byte, clus
 	}
 	own := ownLocks(tx, &l)
 	// A lock that splits another of its owner adds two records.
-	if locks+2 > maxLocks {
+	if locks+2 > maxLocks.value() {
 		return dst, cluster.ENOSPC
 	}
 	if c.State != nil {
@@ -128,7 +124,7 @@ func applyUnlock(tx *fsm.Tx, _ *fsm.Envelope, c *Unlock, dst []byte) ([]byte, cl
 		return dst, cluster.EINVAL
 	}
 	own := ownLocks(tx, &LockInfo{Ino: c.Ino, Owner: c.Owner, Start: c.Start, End: c.End})
-	if splits(own, c.Start, c.End) && countLocks(tx, c.Ino) >= maxLocks {
+	if splits(own, c.Start, c.End) && countLocks(tx, c.Ino) >= maxLocks.value() {
 		return dst, cluster.ENOSPC // fcntl(2) allows ENOLCK for an unlock too
 	}
 	freed := false

@@ -12,8 +12,7 @@ import (
 // unlocking make more of them, by leaving what is on both sides. At the bound, what is
 // held can be given up, and then there is room.
 func TestLocksOfAFileAreBounded(t *testing.T) {
-	defer func(n int) { maxLocks = n }(maxLocks)
-	maxLocks = 10
+	lowerLimit(t, maxLocks, 10)
 	e := newData(t)
 	defer e.close()
 	e.open("a", "n1")
@@ -39,7 +38,7 @@ func TestLocksOfAFileAreBounded(t *testing.T) {
 			t.Fatalf("unlock %d, with %d locks: %v", i, count(), err)
 		}
 	}
-	if n := count(); n != maxLocks {
+	if n := count(); n != maxLocks.value() {
 		t.Fatalf("%d locks", n)
 	}
 	if err := lock(f, 1, 1); !errors.Is(err, cluster.ENOSPC) {
@@ -60,14 +59,14 @@ func TestLocksOfAFileAreBounded(t *testing.T) {
 }
 
 func TestStatesOfAFileAreBounded(t *testing.T) {
-	lowerLimit(t, &maxStates, 3)
+	lowerLimit(t, maxStates, 3)
 	e, _ := newSnapshotEnv(t)
 	e.must("", StepAudit{})
 	f := e.create("f")
-	for i := range maxStates {
+	for i := range maxStates.value() {
 		e.must("a", PutState{Ino: f, State: worldState(i)})
 	}
-	extra := worldState(maxStates)
+	extra := worldState(maxStates.value())
 	e.wantErr(PutState{Ino: f, State: extra}, cluster.ENOSPC)
 	e.wantErr(Create{Dir: cluster.RootIno, Name: "f", Type: cluster.TypeRegular, Gen: 1, Open: &extra}, cluster.ENOSPC)
 	e.must("a", PutState{Ino: f, State: worldState(0)}) // an existing open can still change

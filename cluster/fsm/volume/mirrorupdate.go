@@ -179,8 +179,8 @@ func (u *Update) setInode(tx *fsm.Tx, n *inode, exists bool) (done bool, _ clust
 	}
 	if resume, queued := staleResume(tx, n.Ino); queued && u.Attr.Type != cluster.TypeRegular {
 		// An inode of another type is deleted with its name, and cannot wait for Reap.
-		freed, errno := n.deleteStale(tx, resume, maxTruncate)
-		if u.replaced += freed; errno != cluster.OK || freed == maxTruncate {
+		freed, errno := n.deleteStale(tx, resume, maxTruncate.value())
+		if u.replaced += freed; errno != cluster.OK || freed == maxTruncate.value() {
 			return false, errno
 		}
 	}

@@ -31,8 +31,7 @@ type quotaName struct {
 }
 
 func TestQuotaModel(t *testing.T) {
-	defer func(step int) { countStep = step }(countStep)
-	countStep = 2
+	lowerLimit(t, countStep, 2)
 	first := testtier.Seed(t)
 	for i := range testtier.Pick[uint64](2, 30) {
 		t.Run(fmt.Sprint("seed ", first+i), func(t *testing.T) {

@@ -12,10 +12,6 @@ type CountQuotas struct{}
 // EventUncounted reports that CountQuotas has work.
 type EventUncounted struct{}
 
-// countStep is how many directories and entries one CountQuotas visits. Logs replay with
-// it, so only tests may change it.
-var countStep = 256
-
 // ancestorsPerEntry is how many visited ancestors count as one entry towards countStep.
 const ancestorsPerEntry = 16
 
@@ -33,7 +29,7 @@ func queueCount(tx *fsm.Tx, dir cluster.Ino) {
 
 func applyCountQuotas(tx *fsm.Tx, _ *fsm.Envelope, _ *CountQuotas, dst []byte) ([]byte, cluster.Errno) {
 	state := loadQuotaState(tx)
-	for left := countStep; left > 0 && state.queued > 0; left-- {
+	for left := countStep.value(); left > 0 && state.queued > 0; left-- {
 		// The cursor avoids the deleted keys at the head of the queue. It wraps to 0.
 		var next uint64
 		ascendUsage(tx, usageUncounted, state.cursor, func(dir uint64, _ []byte) bool {

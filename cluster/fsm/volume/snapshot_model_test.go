@@ -263,7 +263,7 @@ func TestSnapshotModel(t *testing.T) {
 			}
 			e, set := newSnapshotEnv(t)
 			if seed%2 == 1 { // every emptied file begins a new epoch
-				lowerLimit(t, &maxTruncate, 0)
+				lowerLimit(t, maxTruncate, 0)
 				e.must("", StepAudit{})
 			}
 			m := snapshotModel{e, rand.New(rand.NewPCG(seed, 0)), set, map[SnapshotID]treeCopy{}}

@@ -55,12 +55,6 @@ func applyPutState(tx *fsm.Tx, _ *fsm.Envelope, c *PutState, dst []byte) ([]byte
 	return dst, recordState(tx, c.Ino, &c.State)
 }
 
-// maxStates bounds the states of one file, because a new state or lock is compared with all of
-// them. It leaves room for a state for each of maxLocks. Only PutStates may exceed it, for the
-// opens of an unlinked file, which then gets no new state or lock. Logs replay with it, so only
-// tests may change it.
-var maxStates = 32768
-
 // hasMoreStates reports whether a file has more than limit states, if maxStates applies.
 func hasMoreStates(tx *fsm.Tx, ino cluster.Ino, limit int) bool {
 	ascendStates(tx, ino, func(*State) bool {
@@ -79,7 +73,7 @@ func recordState(tx *fsm.Tx, ino cluster.Ino, s *State) cluster.Errno {
 		return cluster.EROFS
 	}
 	old, had := getState(tx, ino, &s.Other)
-	limit := maxStates - 1
+	limit := maxStates.value() - 1
 	if had {
 		limit++
 	}

@@ -74,17 +74,13 @@ func truncate(tx *fsm.Tx, n *inode, size uint64) cluster.Errno {
 	return cluster.OK
 }
 
-// maxTruncate is the most records that a truncation frees at once. Logs replay with it, so only
-// tests may change it.
-var maxTruncate = MaxPunch
-
 // truncatesTooMuch reports whether cutting n to size would free more records than one
 // command may.
 func (n *inode) truncatesTooMuch(tx *fsm.Tx, size uint64) bool {
-	if size >= n.Size || min(n.Size-size, n.Used) <= uint64(maxTruncate) || !level6Rules(tx) {
+	if size >= n.Size || min(n.Size-size, n.Used) <= uint64(maxTruncate.value()) || !level6Rules(tx) {
 		return false
 	}
-	return n.countRecords(tx, size, n.Size, true, maxTruncate) > maxTruncate
+	return n.countRecords(tx, size, n.Size, true, maxTruncate.value()) > maxTruncate.value()
 }
 
 // beginEpoch makes all extents and reservations of n stale, and queues them for Reap.

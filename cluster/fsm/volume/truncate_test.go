@@ -13,16 +13,9 @@ func emptying(ino cluster.Ino) SetAttr {
 	return SetAttr{Ino: ino, Attr: cluster.SetAttr{Mask: cluster.SetSize}}
 }
 
-// lowerLimit lowers one of the package's limits for the rest of a test.
-func lowerLimit(t *testing.T, limit *int, to int) {
-	was := *limit
-	*limit = to
-	t.Cleanup(func() { *limit = was })
-}
-
 // newLargeFile creates /f with more extents and reservations than a truncation frees at once.
 func newLargeFile(t *testing.T) (*dataEnv, ReplicaSet, cluster.Ino, NewBlob) {
-	lowerLimit(t, &maxTruncate, 8)
+	lowerLimit(t, maxTruncate, 8)
 	e, set := newSnapshotEnv(t)
 	e.must("", StepAudit{})
 	e.must("", SetQuota{Target: treeAt(cluster.RootIno), Limits: Limits{Hard: Usage{Bytes: 1000}}})
@@ -126,7 +119,7 @@ func TestCheckFindsForgottenStaleRecords(t *testing.T) {
 // Only a regular file waits for Reap when it is removed. So if a mirror gives the number of a
 // large file to a directory, the stale records must be gone by then.
 func TestMirrorReusesNumberOfEmptiedFile(t *testing.T) {
-	lowerLimit(t, &maxTruncate, 8)
+	lowerLimit(t, maxTruncate, 8)
 	e, _ := newSnapshotEnv(t)
 	e.must("", StepAudit{})
 	j, _ := DecodeJob(e.must("", BeginMirror{Job: PutJob{Job: Job{JobKey: JobKey{Type: "test"}}}}))
@@ -153,7 +146,7 @@ func TestMirrorReusesNumberOfEmptiedFile(t *testing.T) {
 
 // Log entries from before the first audit replay as in earlier releases, which have no epochs.
 func TestEmptyingBeforeFirstAuditFreesAtOnce(t *testing.T) {
-	lowerLimit(t, &maxTruncate, 8)
+	lowerLimit(t, maxTruncate, 8)
 	e, set := newSnapshotEnv(t)
 	ino, blob := e.fragmented("f", set, 20)
 	e.must("", emptying(ino))

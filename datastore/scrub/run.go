@@ -52,8 +52,7 @@ type Runner struct {
 	savedAt time.Time
 	queue   []cluster.BlobKey // doubts, oldest first
 	queued  map[cluster.BlobKey]bool
-	dropped uint64 // doubts dropped because the queue was full
-	fault   error  // the error of the last step
+	fault   error // the error of the last step
 	wake    wait.Signal
 }
 
@@ -76,11 +75,7 @@ func NewRunner(c RunConfig) *Runner {
 func (r *Runner) Doubt(keys ...cluster.BlobKey) {
 	r.mu.Lock()
 	for _, k := range keys {
-		switch {
-		case r.queued[k]:
-		case len(r.queue) >= MaxDoubts:
-			r.dropped++
-		default:
+		if !r.queued[k] && len(r.queue) < MaxDoubts {
 			r.queue = append(r.queue, k)
 			r.queued[k] = true
 		}

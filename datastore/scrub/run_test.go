@@ -129,8 +129,8 @@ func TestDoubt(t *testing.T) {
 	for i := range uint32(MaxDoubts + 10) {
 		r.Doubt(key(1, 1000+i))
 	}
-	if s := r.Status(); s.Doubts != MaxDoubts || r.dropped != 10 {
-		t.Errorf("%d doubts wait, %d were dropped", s.Doubts, r.dropped)
+	if s := r.Status(); s.Doubts != MaxDoubts {
+		t.Errorf("%d doubts wait, want %d", s.Doubts, MaxDoubts)
 	}
 }
 

@@ -21,7 +21,6 @@ type Salvage struct {
 	uuid    [16]byte
 	files   *fileCache                     // by position in the sorted directory
 	records map[cluster.BlobKey][]salvaged // newest first
-	skipped int
 }
 
 type salvaged struct {
@@ -134,8 +133,7 @@ func (s *Salvage) scan(i uint32, name string) error {
 			}
 		}
 		if err := readFullAt(f, head[:], off); err != nil {
-			s.skipped++ // a bad sector; continue after it
-			continue
+			continue // skip a bad sector
 		}
 		n, ok := sumsLen(head[:])
 		if !ok {
@@ -145,7 +143,6 @@ func (s *Salvage) scan(i uint32, name string) error {
 		if headerSize+n > len(b) {
 			long = append(long[:0], make([]byte, headerSize+n)...)
 			if err := readFullAt(f, long, off); err != nil {
-				s.skipped++
 				continue
 			}
 			b = long

@@ -37,7 +37,7 @@ func TestNodeDeath(t *testing.T) {
 				t.Fatalf("the client saw an error: %v", err)
 			}
 			c.waitHealthy(2 * time.Minute)
-			c.audit(k, out, dir, work, on)
+			c.audit(k, out, dir, work)
 		})
 	}
 	other := func(leads bool) int {
@@ -141,7 +141,7 @@ func TestPowerCut(t *testing.T) {
 		t.Errorf("the lock was lost: %v", err)
 	}
 	c.waitHealthy(2 * time.Minute)
-	c.audit(k, out, "/mnt/nfs/main/ledger", work, 2)
+	c.audit(k, out, "/mnt/nfs/main/ledger", work)
 	c.check()
 	for i := 1; i <= 3; i++ {
 		c.stop(i)
@@ -150,7 +150,7 @@ func TestPowerCut(t *testing.T) {
 }
 
 // audit verifies a ledger through each of the three nodes, with cold caches.
-func (c *testCluster) audit(k *client, ledger, dir, work string, own int) {
+func (c *testCluster) audit(k *client, ledger, dir, work string) {
 	k.t.Helper()
 	c.auditOn(k, ledger, dir, work, 1, 2, 3)
 }

@@ -430,4 +430,6 @@ func (c *Counts) add(d *Counts) {
 	c.rebuilt += d.rebuilt
 	c.hurts += d.hurts
 	c.healed += d.healed
+	c.snapshotReads += d.snapshotReads
+	c.restores += d.restores
 }

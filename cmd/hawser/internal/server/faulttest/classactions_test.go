@@ -85,7 +85,7 @@ func exceedQuota(w *world) bool {
 	area, to := path.Dir(dir), path.Join(dir, w.newName("f"))
 	for _, name := range w.live.names(func(e *entry) bool { return e.state == appearing }) {
 		if path.Dir(name) == area {
-			return false // its restore would fail for good
+			return false // its restore would fail permanently
 		}
 	}
 	w.limit(area, 1)

@@ -318,14 +318,14 @@ func (s *stuck) Read(q *vfs.Request, f vfs.File, off uint64, n int) (vfs.Data, e
 	return s.FS.Read(q, f, off, n)
 }
 
-func TestSilentServer(t *testing.T) {
+func TestUnresponsiveServer(t *testing.T) {
 	fs := &stuck{FS: memfs.New(memfs.Options{}), free: make(chan struct{})}
 	s := newServer(t, fs)
 	cfg := quick(s.server())
 	cfg.Workloads, cfg.Timeout = []string{"rand-read"}, 300*time.Millisecond
 	time.AfterFunc(5*time.Second, func() { close(fs.free) })
 	_, err := Run(context.Background(), cfg)
-	if !errors.Is(err, errSilent) || !strings.Contains(err.Error(), s.addr) {
+	if !errors.Is(err, errUnresponsive) || !strings.Contains(err.Error(), s.addr) {
 		t.Error(err)
 	}
 }

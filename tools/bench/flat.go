@@ -29,7 +29,7 @@ var (
 	}
 	stat = &workload{
 		name: "stat", op: "LOOKUP and GETATTR of a random name in that directory", read: true,
-		prepare: haveFlat,
+		prepare: ensureFlat,
 		do: func(ctx context.Context, w *worker, i int) error {
 			k := w.t.content.pick(w.id, i, w.count()*w.t.cfg.Jobs)
 			_, _, err := w.t.c.Lookup(ctx, w.t.flat.dir, flatFile(k%w.t.cfg.Jobs, k/w.t.cfg.Jobs))
@@ -38,7 +38,7 @@ var (
 	}
 	getattr = &workload{
 		name: "getattr", op: "GETATTR of a random file whose handle is known", read: true,
-		prepare: haveHandles,
+		prepare: ensureHandles,
 		do: func(ctx context.Context, w *worker, i int) error {
 			h := w.t.flat.handles
 			_, err := w.t.c.Getattr(ctx, h[w.t.content.pick(w.id, i, len(h))])
@@ -47,7 +47,7 @@ var (
 	}
 	readdir = &workload{
 		name: "readdir", op: "READDIR of the next 64 KiB of that directory, with attributes", read: true,
-		prepare: haveFlat,
+		prepare: ensureFlat,
 		do: func(ctx context.Context, w *worker, _ int) error {
 			if w.walk.page.dir == nil {
 				w.walk.page = page{dir: w.t.flat.dir}
@@ -58,7 +58,7 @@ var (
 	}
 	unlink = &workload{
 		name: "unlink", op: "REMOVE of a file from that directory",
-		prepare: haveFlat,
+		prepare: ensureFlat,
 		amount:  perJob,
 		do: func(ctx context.Context, w *worker, i int) error {
 			_, err := w.t.c.Remove(ctx, w.t.flat.dir, flatFile(w.id, i))
@@ -104,8 +104,8 @@ func (t *target) createEmpty(ctx context.Context, job, i int) error {
 	return f.Close(ctx)
 }
 
-// haveFlat creates the directory and its files unless they exist.
-func haveFlat(ctx context.Context, t *target) error {
+// ensureFlat creates the directory and its files unless they exist.
+func ensureFlat(ctx context.Context, t *target) error {
 	if t.flat != nil {
 		return nil
 	}
@@ -132,10 +132,10 @@ func fillFlat(ctx context.Context, t *target, jobs []*job) error {
 // maxHandles bounds how many handles are kept.
 const maxHandles = 100_000
 
-// haveHandles creates the directory if needed and looks up its files' handles, in the same order
+// ensureHandles creates the directory if needed and looks up its files' handles, in the same order
 // on every server.
-func haveHandles(ctx context.Context, t *target) error {
-	if err := haveFlat(ctx, t); err != nil || t.flat.handles != nil {
+func ensureHandles(ctx context.Context, t *target) error {
+	if err := ensureFlat(ctx, t); err != nil || t.flat.handles != nil {
 		return err
 	}
 	n := min(perJob(t.cfg)*t.cfg.Jobs, maxHandles)

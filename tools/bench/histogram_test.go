@@ -34,7 +34,7 @@ func TestQuantileIsNearTheExactOne(t *testing.T) {
 	})
 }
 
-func TestMergeIsAsCountingAll(t *testing.T) {
+func TestMergeEqualsCountingAll(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var parts [2]Histogram
 		var all Histogram

@@ -24,14 +24,14 @@ var (
 	}
 	seqRead = &workload{
 		name: "seq-read", op: "READ of the next block", data: true, read: true,
-		prepare: haveFiles,
+		prepare: ensureFiles,
 		do: func(ctx context.Context, w *worker, i int) error {
 			return w.read(ctx, i%blocks(w.t.cfg, w.t.cfg.Block), w.t.cfg.Block)
 		},
 	}
 	randRead = &workload{
 		name: "rand-read", op: "READ of a random block", data: true, read: true,
-		prepare: haveFiles,
+		prepare: ensureFiles,
 		do: func(ctx context.Context, w *worker, i int) error {
 			n := w.t.cfg.RandomBlock
 			return w.read(ctx, w.t.content.pick(w.id, i, blocks(w.t.cfg, n)), n)
@@ -39,7 +39,7 @@ var (
 	}
 	randWrite = &workload{
 		name: "rand-write", op: "WRITE of a random block of an existing file", data: true,
-		prepare: haveFiles,
+		prepare: ensureFiles,
 		do: func(ctx context.Context, w *worker, i int) error {
 			n := w.t.cfg.RandomBlock
 			return w.write(ctx, w.t.content.pick(w.id, i, blocks(w.t.cfg, n)), n)
@@ -90,8 +90,8 @@ func (t *target) closeFiles(ctx context.Context) error {
 	})
 }
 
-// haveFiles writes the jobs' files unless they exist.
-func haveFiles(ctx context.Context, t *target) error {
+// ensureFiles writes the jobs' files unless they exist.
+func ensureFiles(ctx context.Context, t *target) error {
 	if t.files != nil {
 		return nil
 	}

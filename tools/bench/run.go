@@ -157,7 +157,7 @@ func (b *bench) watched(ctx context.Context, t *target, tick func(), do func(con
 	for {
 		select {
 		case err := <-done:
-			if cause := context.Cause(ctx); errors.Is(cause, errSilent) {
+			if cause := context.Cause(ctx); errors.Is(cause, errUnresponsive) {
 				return cause
 			}
 			return err
@@ -169,13 +169,13 @@ func (b *bench) watched(ctx context.Context, t *target, tick func(), do func(con
 		if n := t.answered.Load(); n != last {
 			last, since = n, time.Now()
 		} else if time.Since(since) > b.cfg.Timeout {
-			cancel(fmt.Errorf("%w for %v: check the server, or increase --timeout", errSilent, b.cfg.Timeout))
+			cancel(fmt.Errorf("%w for %v: check the server, or increase --timeout", errUnresponsive, b.cfg.Timeout))
 		}
 	}
 }
 
-// errSilent means that the server is unresponsive.
-var errSilent = errors.New("no response from the server")
+// errUnresponsive means that the server is unresponsive.
+var errUnresponsive = errors.New("no response from the server")
 
 func (b *bench) progress(done float64, what string) {
 	if b.cfg.Progress != nil {

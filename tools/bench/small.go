@@ -39,7 +39,7 @@ var (
 	}
 	smallRead = &workload{
 		name: "small-read", op: "OPEN of a random small file, READ of all of it, and CLOSE", read: true,
-		prepare: haveTree,
+		prepare: ensureTree,
 		do: func(ctx context.Context, w *worker, i int) error {
 			n := w.count() * w.t.cfg.Jobs
 			k := w.t.content.pick(w.id, i, n)
@@ -56,7 +56,7 @@ var (
 	}
 	traverse = &workload{
 		name: "tree", op: "READDIR of the next directory of the tree, with attributes: each job goes through all of it", read: true,
-		prepare: haveTree,
+		prepare: ensureTree,
 		do: func(ctx context.Context, w *worker, _ int) error {
 			if w.walk.dir == nil {
 				todo := &w.walk.todo
@@ -130,8 +130,8 @@ func (j *job) writeSmall(ctx context.Context, i int) error {
 	return f.Close(ctx)
 }
 
-// haveTree creates the tree and its files unless they exist.
-func haveTree(ctx context.Context, t *target) error {
+// ensureTree creates the tree and its files unless they exist.
+func ensureTree(ctx context.Context, t *target) error {
 	if t.tree != nil {
 		return nil
 	}

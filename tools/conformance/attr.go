@@ -294,7 +294,7 @@ var _ = register("setattr",
 	Case{"bad-stateid", "RFC 7530 §16.32, RFC 8881 §18.30", All, func(t *T) {
 		c := t.Client()
 		fh := t.Create(c, "file", "x")
-		err := c.Setattr(t, fh, made(), &client.SetAttr{Size: client.Ptr(uint64(0))})
+		err := c.Setattr(t, fh, unissuedStateid(), &client.SetAttr{Size: client.Ptr(uint64(0))})
 		t.Is(err, "SETATTR of size", proto.ErrBadStateid, proto.ErrStaleStateid)
 		Equal(t, "contents", t.Contents(c, "file"), "x")
 	}},
@@ -310,8 +310,8 @@ var _ = register("setattr",
 	}},
 )
 
-// made returns a stateid that no server has issued.
-func made() client.Stateid {
+// unissuedStateid returns a stateid that no server has issued.
+func unissuedStateid() client.Stateid {
 	s := client.Stateid{Seqid: 1}
 	copy(s.Other[:], "\x13\x37never was")
 	return s

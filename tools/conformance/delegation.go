@@ -13,15 +13,15 @@ const (
 	wantNone = proto.ShareAccessRead | proto.ShareAccessWantNoDeleg
 )
 
-// back returns a new client that answers callbacks.
-func (t *T) back() *client.Client {
+// callbackClient returns a new client that answers callbacks.
+func (t *T) callbackClient() *client.Client {
 	return t.ClientAs(func(o *client.Options) { o.Callbacks = true })
 }
 
 // delegated returns a client with a read delegation of the file x. Servers need not grant
 // delegations.
 func (t *T) delegated() (c *client.Client, fh client.FH, sid client.Stateid) {
-	c = t.back()
+	c = t.callbackClient()
 	fh = t.Create(c, "x", "contents")
 	for range 3 {
 		f := t.Open(c, "x", client.OpenHow{Access: wantRead})
@@ -45,13 +45,13 @@ func (t *T) eventually(what string, done func() bool) {
 }
 
 // conflict runs do, which conflicts with a delegation, on another client that retries as often
-// as the server asks. When the holder receives the recall, it calls told.
-func (t *T) conflict(c *client.Client, sid client.Stateid, do func(*client.Client) error, told func()) {
+// as the server asks. When the holder receives the recall, it calls onRecall.
+func (t *T) conflict(c *client.Client, sid client.Stateid, do func(*client.Client) error, onRecall func()) {
 	b := t.Client()
 	done := make(chan error, 1)
 	go func() { done <- do(b) }()
 	t.eventually("CB_RECALL", func() bool { return c.Recalled(sid) })
-	told()
+	onRecall()
 	select {
 	case err := <-done:
 		t.Ok(err, "an operation that conflicted with a delegation, which has been returned")
@@ -70,7 +70,7 @@ func (t *T) openToWrite(b *client.Client) error {
 
 var _ = register("delegation",
 	Case{"none-if-none-wanted", "RFC 8881 §18.16.3", V12, func(t *T) {
-		c := t.back()
+		c := t.callbackClient()
 		t.Create(c, "x", "")
 		d := t.Open(c, "x", client.OpenHow{Access: wantNone}).Delegation()
 		if d.Type != proto.OpenDelegateNoneExt || d.Why != proto.WNDNotWanted {
@@ -85,7 +85,7 @@ var _ = register("delegation",
 		}
 	}},
 	Case{"none-beside-a-writer", "RFC 8881 §10.4", V12, func(t *T) {
-		c, b := t.back(), t.Client()
+		c, b := t.callbackClient(), t.Client()
 		t.Create(c, "x", "")
 		t.Open(b, "x", client.OpenHow{Access: proto.ShareAccessWrite})
 		for range 3 {
@@ -95,7 +95,7 @@ var _ = register("delegation",
 		}
 	}},
 	Case{"claims-of-before-a-restart", "RFC 8881 §18.16.3", V12, func(t *T) {
-		c := t.back()
+		c := t.callbackClient()
 		fh := t.Create(c, "x", "")
 		_, err := c.OpenAs(t, fh, "", &client.OpenHow{Claim: proto.ClaimDelegPrevFH, Owner: []byte("o")})
 		t.Is(err, "OPEN with CLAIM_DELEG_PREV_FH", proto.ErrNotsupp, proto.ErrReclaimBad, proto.ErrNoGrace)
@@ -178,7 +178,7 @@ var _ = register("delegation",
 		t.Open(c, "x", client.OpenHow{Access: proto.ShareAccessBoth, Owner: []byte("w")})
 	}},
 	Case{"claim-without-one", "RFC 8881 §18.16.3", V12, func(t *T) {
-		c := t.back()
+		c := t.callbackClient()
 		fh := t.Create(c, "x", "")
 		_, err := c.OpenAs(t, fh, "", &client.OpenHow{
 			Claim: proto.ClaimDelegCurFH, Delegation: client.Stateid{Seqid: 1, Other: [12]byte{1, 2, 3}}, Owner: []byte("o"),

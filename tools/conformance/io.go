@@ -97,7 +97,7 @@ var _ = register("read",
 		if t.Minor() == 0 {
 			want = append(want, proto.ErrStaleStateid)
 		}
-		t.Want(c, "READ with a stateid that never was", compound().PutFH(f.FH()).Read(made(), 0, 1), want...)
+		t.Want(c, "READ with a stateid that never was", compound().PutFH(f.FH()).Read(unissuedStateid(), 0, 1), want...)
 		s := f.Stateid()
 		s.Seqid += 9
 		t.Want(c, "READ with a later stateid", compound().PutFH(f.FH()).Read(s, 0, 1), proto.ErrBadStateid)

@@ -14,8 +14,8 @@ func rd(off, n uint64) client.Range { return client.Range{Type: proto.ReadLt, Of
 
 func wr(off, n uint64) client.Range { return client.Range{Type: proto.WriteLt, Offset: off, Length: n} }
 
-// two returns two clients, each with the same file open for reading and writing.
-func (t *T) two() (a, b *client.File) {
+// twoOpens returns two clients, each with the same file open for reading and writing.
+func (t *T) twoOpens() (a, b *client.File) {
 	c, d := t.Client(), t.Client()
 	t.Create(c, "locked", "")
 	how := client.OpenHow{Access: proto.ShareAccessBoth}
@@ -35,7 +35,7 @@ func (t *T) free(c *client.Client, fh client.FH, want map[client.Range]bool) {
 
 var _ = register("lock",
 	Case{"matrix", "RFC 7530 §16.10, RFC 8881 §18.10", All, func(t *T) {
-		a, b := t.two()
+		a, b := t.twoOpens()
 		for _, first := range []client.Range{rd(10, 10), wr(10, 10)} {
 			t.Ok(a.Lock(t, "a", first), "LOCK")
 			for _, second := range []client.Range{
@@ -58,7 +58,7 @@ var _ = register("lock",
 		}
 	}},
 	Case{"denied-says-what-is-in-the-way", "RFC 7530 §16.10.4, RFC 8881 §18.10.3", All, func(t *T) {
-		a, b := t.two()
+		a, b := t.twoOpens()
 		t.Ok(a.Lock(t, "a", wr(100, 50)), "LOCK")
 		conflict, err := t.Client().TestLock(t, b.FH(), "b", wr(0, toEnd))
 		t.Ok(err, "LOCKT")
@@ -87,7 +87,7 @@ var _ = register("lock",
 		}
 	}},
 	Case{"splits", "RFC 7530 §16.12, RFC 8881 §18.12", All, func(t *T) {
-		a, b := t.two()
+		a, b := t.twoOpens()
 		t.Ok(a.Lock(t, "a", wr(100, 100)), "LOCK")
 		err := a.Unlock(t, "a", wr(125, 50))
 		if t.status(err, "LOCKU") == proto.ErrLockRange {
@@ -99,7 +99,7 @@ var _ = register("lock",
 		})
 	}},
 	Case{"merges", "RFC 7530 §16.10, RFC 8881 §18.10", All, func(t *T) {
-		a, b := t.two()
+		a, b := t.twoOpens()
 		t.Ok(a.Lock(t, "a", wr(25, 75)), "LOCK")
 		t.Ok(a.Lock(t, "a", wr(50, 75)), "LOCK of what overlaps")
 		conflict, err := t.Client().TestLock(t, b.FH(), "b", wr(0, toEnd))
@@ -112,7 +112,7 @@ var _ = register("lock",
 		t.free(t.Client(), b.FH(), map[client.Range]bool{wr(0, toEnd): true})
 	}},
 	Case{"upgrade-and-downgrade", "RFC 7530 §9.3, RFC 8881 §9.3", All, func(t *T) {
-		a, b := t.two()
+		a, b := t.twoOpens()
 		t.Ok(a.Lock(t, "a", rd(0, 100)), "LOCK")
 		t.free(t.Client(), b.FH(), map[client.Range]bool{rd(0, 100): true, wr(0, 100): false})
 		err := a.Lock(t, "a", wr(20, 20))
@@ -125,14 +125,14 @@ var _ = register("lock",
 		t.free(t.Client(), b.FH(), map[client.Range]bool{rd(0, 100): true, wr(0, 20): false, wr(39, 1): false})
 	}},
 	Case{"upgrade-that-conflicts", "RFC 7530 §9.3, RFC 8881 §9.3", All, func(t *T) {
-		a, b := t.two()
+		a, b := t.twoOpens()
 		t.Ok(a.Lock(t, "a", rd(0, 10)), "LOCK")
 		t.Ok(b.Lock(t, "b", rd(0, 10)), "LOCK")
 		t.Is(a.Lock(t, "a", wr(0, 10)), "LOCK that upgrades", proto.ErrDenied)
 		t.free(t.Client(), b.FH(), map[client.Range]bool{rd(0, 10): true, wr(0, 10): false})
 	}},
 	Case{"64-bit-ranges", "RFC 7530 §16.10, RFC 8881 §18.10", All, func(t *T) {
-		a, b := t.two()
+		a, b := t.twoOpens()
 		t.Ok(a.Lock(t, "a", wr(1<<40, 1<<40)), "LOCK")
 		t.free(t.Client(), b.FH(), map[client.Range]bool{wr(0, 1<<40): true, wr(1<<40, 1): false, wr(1<<41-1, 1): false, wr(1<<41, 1): true})
 		t.Ok(a.Lock(t, "a", wr(1<<63, toEnd)), "LOCK to the end")
@@ -197,7 +197,7 @@ var _ = register("lock",
 		if t.Minor() == 0 {
 			want = append(want, proto.ErrStaleStateid)
 		}
-		for _, s := range []client.Stateid{{}, bypass, made()} {
+		for _, s := range []client.Stateid{{}, bypass, unissuedStateid()} {
 			t.Want(c, "LOCK of a new owner", compound().PutFH(f.FH()).LockSeq(c.ID(), &l, 3, s, nil, 1, []byte("o"), false), want...)
 			t.Want(c, "LOCK of an owner there is", compound().PutFH(f.FH()).LockSeq(c.ID(), &l, 0, client.Stateid{}, &s, 1, nil, false), want...)
 			t.Want(c, "LOCKU", compound().PutFH(f.FH()).UnlockSeq(&l, 1, s), want...)
@@ -228,7 +228,7 @@ var _ = register("lock",
 			proto.ErrNoGrace, proto.ErrReclaimBad)
 	}},
 	Case{"waits-are-refused-at-once", "RFC 7530 §9.4, RFC 8881 §9.6", All, func(t *T) {
-		a, b := t.two()
+		a, b := t.twoOpens()
 		t.Ok(a.Lock(t, "a", wr(0, 10)), "LOCK")
 		l := client.Range{Type: proto.WritewLt, Offset: 0, Length: 10}
 		t.Is(b.Lock(t, "b", l), "LOCK that would wait", proto.ErrDenied)

@@ -269,7 +269,7 @@ var _ = register("close",
 		if t.Minor() == 0 {
 			want = append(want, proto.ErrStaleStateid)
 		}
-		t.Want(c, "CLOSE of a stateid that never was", compound().PutFH(fh).CloseSeq(1, made()), want...)
+		t.Want(c, "CLOSE of a stateid that never was", compound().PutFH(fh).CloseSeq(1, unissuedStateid()), want...)
 	}},
 	Case{"wrong-file", "RFC 7530 §9.1.4.4, RFC 8881 §8.2.4", All, func(t *T) {
 		c := t.Client()

@@ -23,7 +23,7 @@ func (x channel) args(e *xdr.Encoder) {
 	}
 }
 
-var usual = channel{size: 65536, cached: 4096, ops: 8, slots: 4}
+var defaultChannel = channel{size: 65536, cached: 4096, ops: 8, slots: 4}
 
 // create appends CREATE_SESSION.
 func create(id uint64, seq, flags uint32, fore channel) *client.Compound {
@@ -63,7 +63,7 @@ func (r *raw41) exchange(verifier uint64, owner string, flags uint32) {
 }
 
 func (r *raw41) create() {
-	r.call("CREATE_SESSION", create(r.id, r.seq, 0, usual), proto.OpCreateSession, func(d *xdr.Decoder) {
+	r.call("CREATE_SESSION", create(r.id, r.seq, 0, defaultChannel), proto.OpCreateSession, func(d *xdr.Decoder) {
 		copy(r.session[:], d.FixedOpaque(16))
 		d.Skip(4 + 4 + 5*4)
 		r.slots = d.Uint32()
@@ -179,24 +179,24 @@ var _ = register("create-session",
 		r := &raw41{t: t, c: t.Raw(nil)}
 		r.exchange(1, t.unique(), 0)
 		for _, seq := range []uint32{r.seq + 1, r.seq + 20, r.seq - 1} {
-			r.want(fmt.Sprintf("CREATE_SESSION with sequence %d for %d", seq, r.seq), create(r.id, seq, 0, usual), proto.ErrSeqMisordered)
+			r.want(fmt.Sprintf("CREATE_SESSION with sequence %d for %d", seq, r.seq), create(r.id, seq, 0, defaultChannel), proto.ErrSeqMisordered)
 		}
 		r.create()
 	}},
 	Case{"unknown-client", "RFC 8881 §18.36.4", V12, func(t *T) {
-		t.RawWant(t.Raw(nil), "CREATE_SESSION", create(0, 1, 0, usual), proto.ErrStaleClientid)
+		t.RawWant(t.Raw(nil), "CREATE_SESSION", create(0, 1, 0, defaultChannel), proto.ErrStaleClientid)
 	}},
 	Case{"no-more-than-asked", "RFC 8881 §18.36.3", V12, func(t *T) {
 		r := &raw41{t: t, c: t.Raw(nil)}
 		r.exchange(1, t.unique(), 0)
-		r.call("CREATE_SESSION", create(r.id, r.seq, 0, usual), proto.OpCreateSession, func(d *xdr.Decoder) {
+		r.call("CREATE_SESSION", create(r.id, r.seq, 0, defaultChannel), proto.OpCreateSession, func(d *xdr.Decoder) {
 			d.Skip(16 + 4)
 			if flags := d.Uint32(); flags != 0 {
 				t.Fatalf("flags %#x, of which none was asked for", flags)
 			}
 			d.Uint32()
 			got := []uint32{d.Uint32(), d.Uint32(), d.Uint32(), d.Uint32(), d.Uint32()}
-			asked := []uint32{usual.size, usual.size, usual.cached, usual.ops, usual.slots}
+			asked := []uint32{defaultChannel.size, defaultChannel.size, defaultChannel.cached, defaultChannel.ops, defaultChannel.slots}
 			for i := range got {
 				if got[i] > asked[i] {
 					t.Fatalf("attributes %v, and %v were asked for", got, asked)
@@ -210,7 +210,7 @@ var _ = register("create-session",
 	Case{"unknown-flags", "RFC 8881 §18.36.3", V12, func(t *T) {
 		r := &raw41{t: t, c: t.Raw(nil)}
 		r.exchange(1, t.unique(), 0)
-		r.want("CREATE_SESSION", create(r.id, r.seq, 0x10, usual), proto.ErrInval)
+		r.want("CREATE_SESSION", create(r.id, r.seq, 0x10, defaultChannel), proto.ErrInval)
 	}},
 	Case{"too-small", "RFC 8881 §18.36.3", V12, func(t *T) {
 		r := &raw41{t: t, c: t.Raw(nil)}
@@ -220,7 +220,7 @@ var _ = register("create-session",
 	Case{"unconfirmed-by-another-principal", "RFC 8881 §18.36.4", V12, func(t *T) {
 		r := &raw41{t: t, c: t.Raw(nil)}
 		r.exchange(1, t.unique(), 0)
-		t.RawWant(t.Raw(other(t)), "CREATE_SESSION by another user", create(r.id, r.seq, 0, usual), proto.ErrClidInuse)
+		t.RawWant(t.Raw(other(t)), "CREATE_SESSION by another user", create(r.id, r.seq, 0, defaultChannel), proto.ErrClidInuse)
 		r.create()
 	}},
 )
@@ -332,7 +332,7 @@ var _ = register("session",
 		r.want("DESTROY_SESSION", with(compound(), proto.OpDestroySession, func(e *xdr.Encoder) { e.FixedOpaque(r.session[:]) }), proto.OK)
 		r.want("DESTROY_CLIENTID", destroy(r.id), proto.OK)
 		r.want("DESTROY_CLIENTID again", destroy(r.id), proto.ErrStaleClientid)
-		r.want("CREATE_SESSION", create(r.id, r.seq, 0, usual), proto.ErrStaleClientid)
+		r.want("CREATE_SESSION", create(r.id, r.seq, 0, defaultChannel), proto.ErrStaleClientid)
 	}},
 	Case{"bind-connection", "RFC 8881 §18.34", V12, func(t *T) {
 		r := t.raw41()
@@ -361,7 +361,7 @@ var _ = register("session",
 		f := t.Make(c)
 		t.Ok(f.Lock(t, "one", wr(0, 1)), "LOCK")
 		lock, _ := f.LockStateid("one")
-		ops := with(compound(), proto.OpTestStateid, all(number(3), stateid(f.Stateid()), stateid(made()), stateid(lock)))
+		ops := with(compound(), proto.OpTestStateid, all(number(3), stateid(f.Stateid()), stateid(unissuedStateid()), stateid(lock)))
 		t.Get(c, "TEST_STATEID", ops, func(d *xdr.Decoder) {
 			Equal(t, "results", d.Uint32(), 3)
 			Equal(t, "an open", proto.Status(d.Uint32()), proto.OK)

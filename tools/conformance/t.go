@@ -124,11 +124,11 @@ func (t *T) Do(c *client.Client, ops *client.Compound) *client.Results {
 func (t *T) Want(c *client.Client, what string, ops *client.Compound, want ...proto.Status) {
 	r := t.Do(c, ops)
 	defer r.Release()
-	t.ends(r, what, ops, want...)
+	t.wantLast(r, what, ops, want...)
 }
 
-// ends checks the status of the last operation.
-func (t *T) ends(r *client.Results, what string, ops *client.Compound, want ...proto.Status) {
+// wantLast checks the status of the last operation.
+func (t *T) wantLast(r *client.Results, what string, ops *client.Compound, want ...proto.Status) {
 	if r.N != ops.Len() {
 		t.Fatalf("%s: %d of %d operations were executed, the last one: %v", what, r.N, ops.Len(), r.Status)
 	}
@@ -155,7 +155,7 @@ func (t *T) RawWant(c *client.Client, what string, ops *client.Compound, want ..
 	r, err := c.Raw(t, 0, t.Minor(), ops)
 	t.Ok(err, what)
 	defer r.Release()
-	t.ends(r, what, ops, want...)
+	t.wantLast(r, what, ops, want...)
 }
 
 // Create makes a file with contents, and returns its handle.

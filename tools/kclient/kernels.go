@@ -11,10 +11,10 @@ import (
 var kernelsScript string
 
 // FetchKernels downloads the kernels of newer suites from this machine's Debian mirror into
-// folder/trixie and folder/sid. Either directory can be used as Options.Kernel. The only package
+// dir/trixie and dir/sid. Either directory can be used as Options.Kernel. The only package
 // that it installs is patchelf.
-func FetchKernels(ctx context.Context, folder string) error {
-	cmd := exec.CommandContext(ctx, "bash", "-c", kernelsScript, "kernels", folder)
+func FetchKernels(ctx context.Context, dir string) error {
+	cmd := exec.CommandContext(ctx, "bash", "-c", kernelsScript, "kernels", dir)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	return cmd.Run()
 }

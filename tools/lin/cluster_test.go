@@ -47,9 +47,9 @@ health: {takeover_after: 1s, down_after: 2s, fence_after: 5s}
 log: {level: info}
 `
 
-// madeOf walks hawser's source tree, so that go test records it as an input of the test.
+// dependOnSource walks hawser's source tree, so that go test records it as an input of the test.
 // Otherwise it would reuse a cached result after the source has changed.
-func madeOf(t *testing.T) {
+func dependOnSource(t *testing.T) {
 	t.Helper()
 	for _, dir := range []string{"cmd", "conf", "nfsd", "vfs", "cluster", "datastore", "internal"} {
 		if err := filepath.WalkDir(filepath.Join("..", "..", dir), func(string, os.DirEntry, error) error { return nil }); err != nil {
@@ -61,7 +61,7 @@ func madeOf(t *testing.T) {
 func startCluster(t *testing.T, lab *kclient.Lab) *testCluster {
 	t.Helper()
 	c := &testCluster{t: t, dir: t.TempDir(), lab: lab}
-	madeOf(t)
+	dependOnSource(t)
 	var err error
 	if c.hawser, err = serverproc.Build(c.dir); err != nil {
 		t.Fatal(err)
@@ -182,9 +182,9 @@ func (c *testCluster) showLogs() {
 	}
 }
 
-// trouble kills, freezes and partitions one node at a time until stop is closed. It leaves all
+// injectFaults kills, freezes and partitions one node at a time until stop is closed. It leaves all
 // nodes running.
-func (c *testCluster) trouble(rng *rand.Rand, stop <-chan struct{}) {
+func (c *testCluster) injectFaults(rng *rand.Rand, stop <-chan struct{}) {
 	pause := func(from, to time.Duration) bool {
 		select {
 		case <-stop:

@@ -33,9 +33,9 @@ func floating(i int) string { return fmt.Sprintf("%s.%d", kclient.Subnet, 50+i) 
 // labName is the environment variable that names the lab on whose bridge this process runs.
 const labName = "HAWSER_LIN_LAB"
 
-// atBridge reruns the test in a child process on the bridge of a lab with three hosts, between
+// runInLab reruns the test in a child process on the bridge of a lab with three hosts, between
 // which floating addresses can move. It returns the lab in the child, and nil in the parent.
-func atBridge(t *testing.T) *kclient.Lab {
+func runInLab(t *testing.T) *kclient.Lab {
 	t.Helper()
 	if name := os.Getenv(labName); name != "" {
 		return kclient.OpenLab(name, 3, 0)
@@ -62,7 +62,7 @@ func atBridge(t *testing.T) *kclient.Lab {
 		ctx, cancel = context.WithDeadline(ctx, end.Add(-10*time.Second))
 		defer cancel()
 	}
-	madeOf(t)
+	dependOnSource(t)
 	cmd := lab.Command(ctx, 0, os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=0")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	cmd.Env = append(os.Environ(), labName+"="+name)
@@ -165,18 +165,18 @@ func play(t *testing.T, sc scene, seed uint64, forgetful bool, stop <-chan struc
 // environment variables as TestCluster.
 func TestFailover(t *testing.T) {
 	testtier.FullOnly(t)
-	lab := atBridge(t)
+	lab := runInLab(t)
 	if lab == nil {
 		return
 	}
-	length, seed := drawn(t)
+	length, seed := durationAndSeed(t)
 	c := startCluster(t, lab)
 	for i := range identities {
 		c.must(0, "address", "add", floating(i)+"/24")
 	}
 	c.served()
 
-	t.Run("the check finds out clients that send new requests instead of repeating old ones", func(t *testing.T) {
+	t.Run("the check detects clients that send new requests instead of repeating old ones", func(t *testing.T) {
 		// A lost reply affects a history only by chance, so this may take several tries.
 		findViolation(t, "names", Trees, func(try uint64) *Recorder {
 			names, _, _ := play(t, makeScene(t, fmt.Sprint("forgetful-", try)), seed+try, true, closedAfter(2*time.Second))
@@ -189,7 +189,7 @@ func TestFailover(t *testing.T) {
 		stop, calm := make(chan struct{}), make(chan struct{})
 		var wg sync.WaitGroup
 		var names, shared, locked *Recorder
-		wg.Go(func() { c.upheaval(rand.New(rand.NewPCG(seed, uint64(left))), calm) })
+		wg.Go(func() { c.injectFailovers(rand.New(rand.NewPCG(seed, uint64(left))), calm) })
 		wg.Go(func() { names, shared, locked = play(t, sc, seed+uint64(left), false, stop) })
 		time.Sleep(min(left, 15*time.Second))
 		close(calm)
@@ -241,9 +241,9 @@ func (c *testCluster) served() {
 	}
 }
 
-// upheaval injects faults, mostly into nodes that serve floating addresses, and moves the
+// injectFailovers injects faults, mostly into nodes that serve floating addresses, and moves the
 // addresses, until stop is closed. It leaves all nodes running.
-func (c *testCluster) upheaval(rng *rand.Rand, stop <-chan struct{}) {
+func (c *testCluster) injectFailovers(rng *rand.Rand, stop <-chan struct{}) {
 	pause := func(from, to time.Duration) bool {
 		select {
 		case <-stop:

@@ -125,8 +125,8 @@ func checkTree(t *testing.T, c *testCluster, volume string, seed uint64) {
 	}
 }
 
-// drawn returns the test's duration and random seed.
-func drawn(t *testing.T) (length time.Duration, seed uint64) {
+// durationAndSeed returns the test's duration and random seed.
+func durationAndSeed(t *testing.T) (length time.Duration, seed uint64) {
 	t.Helper()
 	length, seed = testtier.Pick(6*time.Second, 15*time.Second), testtier.Seed(t)
 	if s := os.Getenv("HAWSER_LIN"); s != "" {
@@ -155,12 +155,12 @@ func TestCluster(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs a cluster of processes for a while")
 	}
-	length, seed := drawn(t)
+	length, seed := durationAndSeed(t)
 	c := startCluster(t, nil)
 
 	// The relaxed class is not linearizable by design: readers use no read index, and UNSTABLE
 	// writes become visible on other nodes later.
-	t.Run("the check finds out the relaxed class", func(t *testing.T) {
+	t.Run("the check detects the relaxed class", func(t *testing.T) {
 		findViolation(t, "blocks", Blocks, func(try uint64) *Recorder {
 			at := makePlace(t, c.nodes[0].nfs, "relaxed", fmt.Sprint("unstable-", try), proto.Unstable)
 			return run(t, c, at, 1, seed+try, (*worker).block, closedAfter(time.Second/2))
@@ -179,13 +179,13 @@ func TestCluster(t *testing.T) {
 		stop, calm := make(chan struct{}), make(chan struct{})
 		var wg sync.WaitGroup
 		var blockRec, nameRec, relaxedRec *Recorder
-		wg.Go(func() { c.trouble(rand.New(rand.NewPCG(seed, uint64(left))), calm) })
+		wg.Go(func() { c.injectFaults(rand.New(rand.NewPCG(seed, uint64(left))), calm) })
 		wg.Go(func() { blockRec = run(t, c, at, 2, seed, (*worker).block, stop) })
 		wg.Go(func() { nameRec = run(t, c, at, 2, seed+1, (*worker).name, stop) })
 		wg.Go(func() { relaxedRec = run(t, c, relaxed, 1, seed+2, (*worker).name, stop) })
 		var closed, lost atomic.Int64
 		for i, n := range c.nodes {
-			k := &courier{
+			k := &relaxedClient{
 				t: t, rng: rand.New(rand.NewPCG(seed, uint64(100+i))), dir: relaxed.dirs[0],
 				addr: [2]string{n.nfs, c.nodes[(i+1)%len(c.nodes)].nfs}, closed: &closed, lost: &lost,
 			}

@@ -213,7 +213,7 @@ func TestModelsOfState(t *testing.T) {
 		}, false},
 		{"a file is made twice", Trees, []porcupine.Operation{create(0, 1, 0, 7), create(2, 3, 1, 7)}, false},
 
-		{"who denies writing keeps a writer out", Shares, []porcupine.Operation{share(0, 1, Open, 0, Read, Write, true), share(2, 3, Open, 1, Write, 0, false)}, true},
+		{"an open that denies writing keeps a writer out", Shares, []porcupine.Operation{share(0, 1, Open, 0, Read, Write, true), share(2, 3, Open, 1, Write, 0, false)}, true},
 		{"a deny mode that was lost with its front-end", Shares, []porcupine.Operation{share(0, 1, Open, 0, Read, Write, true), share(2, 3, Open, 1, Write, 0, true)}, false},
 		{"a deny mode that outlives its open", Shares, []porcupine.Operation{share(0, 1, Open, 0, Read, Write, true), share(2, 3, Close, 0, 0, 0, true), share(4, 5, Open, 1, Write, 0, false)}, false},
 		{"a downgrade lets others in", Shares, []porcupine.Operation{

@@ -16,9 +16,9 @@ import (
 	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
-// A courier writes files of the relaxed class through one node, and reads them
+// A relaxedClient writes files of the relaxed class through one node, and reads them
 // through another one once they are closed.
-type courier struct {
+type relaxedClient struct {
 	t    *testing.T
 	rng  *rand.Rand
 	dir  client.FH
@@ -32,7 +32,7 @@ type courier struct {
 
 // run works until stop is closed. After a timeout it switches to a new file, because a write to
 // the old one may still take effect.
-func (k *courier) run(stop <-chan struct{}) {
+func (k *relaxedClient) run(stop <-chan struct{}) {
 	defer k.drop()
 	for i := 0; ; i++ {
 		select {
@@ -56,7 +56,7 @@ func (k *courier) run(stop <-chan struct{}) {
 	}
 }
 
-func (k *courier) drop() {
+func (k *relaxedClient) drop() {
 	for i, c := range k.c {
 		if c != nil {
 			_ = c.Abort()
@@ -65,7 +65,7 @@ func (k *courier) drop() {
 	}
 }
 
-func (k *courier) once(ctx context.Context) error {
+func (k *relaxedClient) once(ctx context.Context) error {
 	for i := range k.c {
 		if k.c[i] == nil {
 			c, err := client.Dial(ctx, k.addr[i], client.Options{Slots: 2})
@@ -106,7 +106,7 @@ func (k *courier) once(ctx context.Context) error {
 
 // write writes all blocks and commits them. It returns false if the verifier shows that data may
 // have been lost.
-func (k *courier) write(ctx context.Context, f *client.File) (kept bool, err error) {
+func (k *relaxedClient) write(ctx context.Context, f *client.File) (kept bool, err error) {
 	k.seq++
 	p := bytes.Repeat(binary.BigEndian.AppendUint64(nil, k.seq), blockSize/8)
 	var verifiers []uint64

@@ -65,7 +65,7 @@ func TestImportsPointDown(t *testing.T) {
 				}
 				continue
 			}
-			if contains(base, inner) || strings.HasPrefix(inner, "internal/") || sameRoom(dir, inner) {
+			if contains(base, inner) || strings.HasPrefix(inner, "internal/") || sameSubtree(dir, inner) {
 				continue
 			}
 			allowed := longest(layers, dir)
@@ -104,9 +104,9 @@ func TestEveryPackageSaysWhatItIs(t *testing.T) {
 	}
 }
 
-// sameRoom allows imports within a package's own subtree, and of a parent by
+// sameSubtree allows imports within a package's own subtree, and of a parent by
 // its children.
-func sameRoom(dir, imp string) bool {
+func sameSubtree(dir, imp string) bool {
 	return dir == imp || strings.HasPrefix(imp, dir+"/") || strings.HasPrefix(dir, imp+"/") ||
 		strings.HasPrefix(dir, "nfsd") && strings.HasPrefix(imp, "nfsd/") ||
 		strings.HasPrefix(dir, "datastore") && strings.HasPrefix(imp, "datastore") ||

@@ -131,14 +131,14 @@ func TestBroken(t *testing.T) {
 	}{
 		{"a disk does not sync", syncsDoNothing, 0, "on store"},
 		{"a new member has nothing", fillsNothing, 1, "on store"},
-		{"a job is not gone on with", neverResumed, 1, "there is left"},
+		{"a job is not resumed", neverResumed, 1, "there is left"},
 		{"… nor is this one", neverResumed, 4, "there is left"},
 		{"a new member has no shards", fillsNothing, 7, "on store"},
-		{"shards are not gone on with", neverResumed, 6, "there is left"},
-		{"a conversion is not gone on with", neverResumed, 8, "there is left"},
+		{"shards are not resumed", neverResumed, 6, "there is left"},
+		{"a conversion is not resumed", neverResumed, 8, "there is left"},
 		{"… nor is this one", neverResumed, 9, "there is left"},
-		{"a compaction is not gone on with", neverResumed, 10, "there is left"},
-		{"units are not gone on with", neverResumed, 11, "there is left"},
+		{"a compaction is not resumed", neverResumed, 10, "there is left"},
+		{"units are not resumed", neverResumed, 11, "there is left"},
 		{"a shard is another one's", mixesShards, 6, "do not fit together"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -241,8 +241,8 @@ func (j *job) ends(r *rig) {
 // balance.
 const capacity = 2 << 20
 
-// seen returns the state of the stores for the repair planner.
-func (r *rig) seen() (all []repair.Store) {
+// storeStates returns the state of the stores for the repair planner.
+func (r *rig) storeStates() (all []repair.Store) {
 	for i := range stores {
 		id := cluster.StoreID(i + 1)
 		all = append(all, repair.Store{
@@ -260,7 +260,7 @@ func (r *rig) rebalance() error { return r.move(true) }
 
 // plan returns the next steps of the repair.
 func (r *rig) plan(balance bool) repair.Plan {
-	return repair.NewPlan(&repair.Input{Sets: repaired{r, r.view}.Sets(), Stores: r.seen(), Parallel: 1, Balance: balance, Codes: []cluster.Code{theCode}})
+	return repair.NewPlan(&repair.Input{Sets: repaired{r, r.view}.Sets(), Stores: r.storeStates(), Parallel: 1, Balance: balance, Codes: []cluster.Code{theCode}})
 }
 
 func (r *rig) move(balance bool) error {
@@ -319,7 +319,7 @@ func (v repaired) Sets() []repair.Set {
 }
 
 func (r *rig) repairStores() repair.Stores {
-	k := r.kept()
+	k := r.collectStores()
 	s := adapter.RepairStores{Blobs: k.Blobs, Group: theGroup, Up: k.Up}
 	if r.fault == fillsNothing {
 		return noPulls{s}
@@ -362,7 +362,7 @@ func (v repaired) PutSet(_ context.Context, s repair.Set) (repair.Set, error) {
 
 // collect deletes all garbage and orphans.
 func (r *rig) collect() error {
-	c := collect.New(collect.Config{Group: theGroup, Volume: collected{r, r.view}, Stores: r.kept(), Delay: 1, Batch: 3})
+	c := collect.New(collect.Config{Group: theGroup, Volume: collected{r, r.view}, Stores: r.collectStores(), Delay: 1, Batch: 3})
 	for at, more := time.Unix(1, 0), true; more || at.Unix() < 4; at = at.Add(time.Second) {
 		var err error
 		if more, err = c.StepGarbage(r.ctx, at); err != nil {
@@ -410,20 +410,20 @@ func (v collected) Collected(_ context.Context, set cluster.ReplicaSetID, blobs 
 	return err
 }
 
-// kept implements collect.Stores with the server's adapter.
-type kept struct {
+// collectStores implements collect.Stores with the server's adapter.
+type collectStores struct {
 	*rig
 	adapter.Blobs
 }
 
-func (r *rig) kept() kept {
+func (r *rig) collectStores() collectStores {
 	locate := func(id cluster.StoreID) (string, bool) { return "", id != r.lost }
-	return kept{r, adapter.Blobs{Client: r.client, Locate: locate}}
+	return collectStores{r, adapter.Blobs{Client: r.client, Locate: locate}}
 }
 
-func (kept) All() []cluster.StoreID { return []cluster.StoreID{1, 2, 3, 4, 5} }
+func (collectStores) All() []cluster.StoreID { return []cluster.StoreID{1, 2, 3, 4, 5} }
 
-func (k kept) Up(id cluster.StoreID) bool { return id != k.lost }
+func (k collectStores) Up(id cluster.StoreID) bool { return id != k.lost }
 
 // recode encodes every blob that is waiting to be erasure-coded.
 func (r *rig) recode() error {

@@ -194,7 +194,7 @@ func open(l *lab, from *image, n int, lost, drains cluster.StoreID) *rig {
 	}
 	r.client = blob.NewClient(nil, server)
 	server.Pulls(r.client, blob.PullLimits{})
-	r.place = placement.New(placement.Config{Map: placed{r}, Client: reached{r.client, lost}, Hedge: time.Minute})
+	r.place = placement.New(placement.Config{Map: placed{r}, Client: placementStores{r.client, lost}, Hedge: time.Minute})
 	server.Makes(r.makeShard)
 	r.writer = writer.New(writer.Config{
 		Group: r, Node: "n1", Nonce: rand.Uint64, Now: now, Base: r.ctx, Logger: slog.New(slog.DiscardHandler),
@@ -419,15 +419,15 @@ func (r *rig) check(when string) {
 				}
 			}
 			if !set.Code.IsZero() {
-				r.fit(when, id, &set)
+				r.checkShards(when, id, &set)
 			}
 			return true
 		})
 	}
 }
 
-// fit checks that a blob's shards are consistent with each other, if all of them are available.
-func (r *rig) fit(when string, id cluster.BlobID, set *volume.ReplicaSet) {
+// checkShards checks that a blob's shards are consistent with each other, if all of them are available.
+func (r *rig) checkShards(when string, id cluster.BlobID, set *volume.ReplicaSet) {
 	r.t.Helper()
 	shards := make([][]byte, len(set.Members))
 	for i, m := range set.Members {
@@ -448,13 +448,13 @@ func (r *rig) fit(when string, id cluster.BlobID, set *volume.ReplicaSet) {
 	}
 }
 
-// reached gives placement access to all stores except the lost one.
-type reached struct {
+// placementStores gives placement access to all stores except the lost one.
+type placementStores struct {
 	*blob.Client
 	lost cluster.StoreID
 }
 
-func (c reached) Get(ctx context.Context, addr string, id cluster.StoreID, k cluster.BlobKey, off, n uint32) (*blob.Buf, error) {
+func (c placementStores) Get(ctx context.Context, addr string, id cluster.StoreID, k cluster.BlobKey, off, n uint32) (*blob.Buf, error) {
 	if id == c.lost {
 		return nil, cluster.EAGAIN
 	}
@@ -462,7 +462,7 @@ func (c reached) Get(ctx context.Context, addr string, id cluster.StoreID, k clu
 }
 
 // GetInto is Get into dst.
-func (c reached) GetInto(ctx context.Context, addr string, id cluster.StoreID, k cluster.BlobKey, off uint32, dst []byte) error {
+func (c placementStores) GetInto(ctx context.Context, addr string, id cluster.StoreID, k cluster.BlobKey, off uint32, dst []byte) error {
 	buf, err := c.Get(ctx, addr, id, k, off, uint32(len(dst)))
 	if err != nil {
 		return err

@@ -30,7 +30,7 @@ var (
 	coreReaped   = coreRule("ruleReaped")
 )
 
-func patient() bool { return os.Getenv("HAWSER_SIM") != "" }
+func longRun() bool { return os.Getenv("HAWSER_SIM") != "" }
 
 // find runs worlds until one fails, and logs the number of steps that took. It starts with
 // c.Seed, or with 1 if HAWSER_SIM is set. A change to the product can move a failure to another
@@ -39,7 +39,7 @@ func find(t *testing.T, c Config, core uint32, most uint64) (err error) {
 	testtier.Mutation(t)
 	coreRulesOff = core
 	defer func() { coreRulesOff = 0 }()
-	if patient() || c.Seed == 0 {
+	if longRun() || c.Seed == 0 {
 		c.Seed = 1
 	}
 	steps := uint64(0)
@@ -71,7 +71,7 @@ func TestBroken(t *testing.T) {
 		{"blob id used again", BreakNewID, 0, "two contents", "another content", 3},
 		{"command repeated under another number", BreakSequence, 0, "executes operation", "", 3},
 		{"acknowledged before the commit", BreakAck, 0, "acknowledged", "", 0},
-		{"fenced writer goes on", BreakFence, 0, "fenced writer", "", 13},
+		{"fenced writer continues", BreakFence, 0, "fenced writer", "", 13},
 		{"verifier does not change", BreakVerifier, 0, "told", "", 0},
 		{"orphan deleted while its writer may commit it", BreakCollect, 0, "may still commit", "not durable", 0},
 		{"log cut beyond what is flushed", BreakLogCut, 0, "log begins", "", 0},
@@ -108,7 +108,7 @@ func TestBroken(t *testing.T) {
 // that they do no harm.
 func TestRefused(t *testing.T) {
 	most := uint64(15_000)
-	if patient() {
+	if longRun() {
 		most = 2_000_000
 	}
 	if err := find(t, Config{Break: BreakFinish | BreakChoose}, 0, most); err != nil {

@@ -72,7 +72,7 @@ func (c *client) ask(t *task, do func(t *task, fe *frontEnd, early func()) answe
 func (c *client) run(t *task) {
 	w := c.w
 	c.create(t)
-	for !w.resting {
+	for !w.settling {
 		t.sleep(w.between(100*time.Microsecond, 10*time.Millisecond))
 		switch k := w.rng.IntN(100); {
 		case k < 42:
@@ -143,7 +143,7 @@ func (c *client) writeStrict(t *task) {
 		return answer{err: fe.writeThrough(t, fe.session(t), ino, off, p, op, early)}
 	})
 	if ok && a.err == nil {
-		w.rules.told(op)
+		w.rules.checkAcknowledged(op)
 		w.count.writes++
 	}
 }
@@ -177,7 +177,7 @@ func (c *client) send(t *task, u *unstable) {
 		a, ok := c.ask(t, func(t *task, fe *frontEnd, _ func()) answer {
 			s := fe.session(t)
 			v := fe.verifier(s) // sampled before the write
-			return answer{err: fe.hold(s, c.own, u.off, u.p), v: v}
+			return answer{err: fe.buffer(s, c.own, u.off, u.p), v: v}
 		})
 		if ok && a.err == nil {
 			u.v = a.v

@@ -37,7 +37,7 @@ func TestCodedRepairsHappen(t *testing.T) {
 			t.Fatal(err)
 		}
 		total.add(&c)
-		if total.losses > 1 && total.encoded > 0 && total.unencoded > 0 && total.torn > 0 && total.rebuilt > 0 && total.pulled > total.rebuilt && total.given > 0 {
+		if total.losses > 1 && total.encoded > 0 && total.unencoded > 0 && total.torn > 0 && total.rebuilt > 0 && total.pulled > total.rebuilt && total.movedDeleted > 0 {
 			t.Log(total)
 			return
 		}
@@ -62,12 +62,12 @@ func TestBrokenCodedRepair(t *testing.T) {
 		{"a store answers before a shard is durable", BreakSync, 0, 0, 0, false, 0, "not durable"},
 		{"the id of shards that were given up is taken for copies", BreakGivenUp, coreLowWater, 0, 0, false, 15, "final below"},
 		{"shards are put to a set that is being moved", BreakChoose, coreWritable, 0, 0, false, 0, "state 1"},
-		{"… or at an epoch of before", 0, coreEpoch, 0, 0, false, 0, "of epoch"},
+		{"… or at an old epoch", 0, coreEpoch, 0, 0, false, 0, "of epoch"},
 		{"what a front-end may yet commit is deleted", BreakCollect, 0, 0, 0, true, 0, "not durable"},
 		{"a member is added before it has its shards", BreakFill, 0, 0, 0, false, 1000, "the shard of"},
 		{"a shard is made of others that do not make up the blob", 0, 0, 0, placementRebuilt, false, 1013, "two contents"},
-		{"… and what comes of that", 0, 0, 0, placementRebuilt, true, 1022, "another content"},
-		{"shards go from a store that is being filled", 0, 0, collectSettled, 0, false, 1099, "deletes its copy"},
+		{"… and its consequence", 0, 0, 0, placementRebuilt, true, 1022, "another content"},
+		{"shards are deleted from a store that is being filled", 0, 0, collectSettled, 0, false, 1099, "deletes its copy"},
 		{"a set is moved while it is written to", 0, coreSetEpoch | coreQuiet, 0, 0, false, 1006, "the shard of"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

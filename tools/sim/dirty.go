@@ -11,8 +11,8 @@ import (
 	"github.com/hawserfs/hawser/vfs/writer"
 )
 
-// A heldFile buffers a file's uncommitted Unstable writes (vfs: dirtyFile).
-type heldFile struct {
+// A dirtyFile buffers a file's uncommitted Unstable writes (vfs: dirtyFile).
+type dirtyFile struct {
 	ino      cluster.Ino
 	busy     bool // a flush is in progress
 	session  *writer.Session
@@ -30,21 +30,21 @@ type piece struct {
 	err     error
 }
 
-func (fe *frontEnd) heldInos() []cluster.Ino {
-	inos := make([]cluster.Ino, 0, len(fe.held))
-	for ino := range fe.held {
+func (fe *frontEnd) dirtyInos() []cluster.Ino {
+	inos := make([]cluster.Ino, 0, len(fe.dirtyFiles))
+	for ino := range fe.dirtyFiles {
 		inos = append(inos, ino)
 	}
 	slices.Sort(inos)
 	return inos
 }
 
-// hold buffers p (vfs: writeBuffer.write).
-func (fe *frontEnd) hold(s *writer.Session, ino cluster.Ino, off uint64, p []byte) error {
-	h := fe.held[ino]
+// buffer buffers p (vfs: writeBuffer.write).
+func (fe *frontEnd) buffer(s *writer.Session, ino cluster.Ino, off uint64, p []byte) error {
+	h := fe.dirtyFiles[ino]
 	if h == nil {
-		h = &heldFile{ino: ino, active: &dirty.Map{}}
-		fe.held[ino] = h
+		h = &dirtyFile{ino: ino, active: &dirty.Map{}}
+		fe.dirtyFiles[ino] = h
 	}
 	if h.session != s && h.session != nil {
 		fe.abandon(h)
@@ -59,7 +59,7 @@ func (fe *frontEnd) hold(s *writer.Session, ino cluster.Ino, off uint64, p []byt
 }
 
 // abandon drops the dirty data that is not being flushed.
-func (fe *frontEnd) abandon(h *heldFile) {
+func (fe *frontEnd) abandon(h *dirtyFile) {
 	if !h.active.Empty() {
 		h.lost = true
 	}
@@ -69,7 +69,7 @@ func (fe *frontEnd) abandon(h *heldFile) {
 }
 
 // stream stores the full blobs around off in the background.
-func (fe *frontEnd) stream(h *heldFile, off uint64) {
+func (fe *frontEnd) stream(h *dirtyFile, off uint64) {
 	for {
 		lo, hi := h.active.Around(off)
 		if hi-lo < maxBlob || fe.w.oneIn(3) {
@@ -101,7 +101,7 @@ func (fe *frontEnd) finishPieces(pieces []*piece) {
 
 // flush commits a file's dirty data (vfs: writeBuffer.flushFile).
 func (fe *frontEnd) flush(t *task, ino cluster.Ino) error {
-	h := fe.held[ino]
+	h := fe.dirtyFiles[ino]
 	if h == nil {
 		return nil
 	}

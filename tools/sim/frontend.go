@@ -15,20 +15,20 @@ import (
 // A frontEnd is one incarnation of a node's front-end, with its writer. It follows the steps
 // that vfs takes for a volume.
 type frontEnd struct {
-	w       *World
-	n       *node
-	writer  *writer.Writer
-	opening bool
-	losses  uint32
-	lastID  cluster.BlobID
-	held    map[cluster.Ino]*heldFile
-	busy    map[cluster.Ino]int // operations in progress
+	w          *World
+	n          *node
+	writer     *writer.Writer
+	opening    bool
+	losses     uint32
+	lastID     cluster.BlobID
+	dirtyFiles map[cluster.Ino]*dirtyFile
+	busy       map[cluster.Ino]int // operations in progress
 }
 
 func newFrontEnd(n *node) *frontEnd {
 	w := n.w
 	return &frontEnd{
-		w: w, n: n, held: map[cluster.Ino]*heldFile{}, busy: map[cluster.Ino]int{},
+		w: w, n: n, dirtyFiles: map[cluster.Ino]*dirtyFile{}, busy: map[cluster.Ino]int{},
 		writer: writer.New(writer.Config{
 			Group: proposer{n}, Node: n.id, Nonce: w.rng.Uint64, Now: w.time, Lanes: 256,
 			Base: context.Background(), Logger: slog.New(slog.DiscardHandler),
@@ -85,8 +85,8 @@ func (fe *frontEnd) propose(t *task, b fsm.Body) (uint64, []byte, error) {
 func (fe *frontEnd) fenced(s *writer.Session) {
 	fe.w.notef("node %s finds writer %d fenced", fe.n.id, s.ID())
 	s.Fence()
-	for _, ino := range fe.heldInos() {
-		if h := fe.held[ino]; h.session == s {
+	for _, ino := range fe.dirtyInos() {
+		if h := fe.dirtyFiles[ino]; h.session == s {
 			fe.abandon(h)
 		}
 	}

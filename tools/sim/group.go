@@ -80,9 +80,9 @@ func (g *group) planCommit() {
 	})
 }
 
-// commit commits the first n proposals of the tail. told is true if the leader that received
+// commit commits the first n proposals of the tail. reply is true if the leader that received
 // them commits them, and so must reply.
-func (g *group) commit(n int, told bool) {
+func (g *group) commit(n int, reply bool) {
 	for _, p := range g.tail[:n] {
 		env, _, err := fsm.ParseCommand(p.cmd)
 		if err != nil {
@@ -90,7 +90,7 @@ func (g *group) commit(n int, told bool) {
 		}
 		index := g.last() + 1
 		g.log = append(g.log, logEntry{Entry: cluster.Entry{Index: index, Term: g.term, Command: p.cmd}, env: env, body: p.body})
-		if told {
+		if reply {
 			g.leader.replica.answers[index] = p.reply
 		}
 	}

@@ -18,9 +18,9 @@ const (
 	garbageDelay = 2 * time.Second
 )
 
-// keep starts a node's background jobs. A step of a leader's job runs on any node that believes
+// startJobs starts a node's background jobs. A step of a leader's job runs on any node that believes
 // that it is the leader, and runs to its end even if the leadership changes meanwhile.
-func (n *node) keep() {
+func (n *node) startJobs() {
 	w := n.w
 	every := func(lo, hi time.Duration, fn func(t *task)) {
 		w.spawn(n.proc, func(t *task) {
@@ -51,11 +51,11 @@ func (n *node) keep() {
 	if w.cfg.Repair {
 		every(20*time.Millisecond, 300*time.Millisecond, leads(n.repairer))
 	} else {
-		every(50*time.Millisecond, 800*time.Millisecond, leads(n.fe.keepSets))
+		every(50*time.Millisecond, 800*time.Millisecond, leads(n.fe.maintainSets))
 	}
 
 	c := collect.New(collect.Config{
-		Group: theGroup, Volume: n.collected(), Stores: reached{n}, Delay: garbageDelay, Batch: 16,
+		Group: theGroup, Volume: n.collected(), Stores: collectStores{n}, Delay: garbageDelay, Batch: 16,
 	})
 	every(300*time.Millisecond, 2*time.Second, leads(func(*task) {
 		_, _ = c.StepGarbage(context.Background(), time.Unix(0, int64(w.now)))
@@ -63,7 +63,7 @@ func (n *node) keep() {
 	}))
 	turn := 0
 	// A collector runs one step at a time, so the orphan scan has its own.
-	o := collect.New(collect.Config{Group: theGroup, Volume: n.collected(), Stores: reached{n}, Delay: garbageDelay, Batch: 24})
+	o := collect.New(collect.Config{Group: theGroup, Volume: n.collected(), Stores: collectStores{n}, Delay: garbageDelay, Batch: 24})
 	every(50*time.Millisecond, 500*time.Millisecond, leads(func(*task) {
 		s := w.stores[turn%len(w.stores)]
 		if done, err := o.StepOrphans(context.Background(), s.id); done || err != nil {
@@ -75,7 +75,7 @@ func (n *node) keep() {
 
 // flushOld commits all dirty data. It stands in for the periodic flush.
 func (fe *frontEnd) flushOld(t *task) {
-	for _, ino := range fe.heldInos() {
+	for _, ino := range fe.dirtyInos() {
 		_ = fe.flush(t, ino) // the client's commit retries it
 	}
 }
@@ -147,9 +147,9 @@ func (w *World) fence(t *task, n *node, id cluster.WriterID) {
 	}
 }
 
-// keepSets changes replica sets. It replaces members on lost stores, and occasionally others,
+// maintainSets changes replica sets. It replaces members on lost stores, and occasionally others,
 // and makes sets read-only and writable again.
-func (fe *frontEnd) keepSets(t *task) {
+func (fe *frontEnd) maintainSets(t *task) {
 	w, r := fe.w, fe.n.replica
 	sets := r.view.ReplicaSets()
 	if len(sets) == 0 {
@@ -282,22 +282,22 @@ func (v collected) Collected(_ context.Context, set cluster.ReplicaSetID, blobs 
 	return err
 }
 
-// reached gives the collector access to the stores over the simulated network.
-type reached struct{ n *node }
+// collectStores gives the collector access to the stores over the simulated network.
+type collectStores struct{ n *node }
 
-func (r reached) All() (ids []cluster.StoreID) {
+func (r collectStores) All() (ids []cluster.StoreID) {
 	for _, s := range r.n.w.stores {
 		ids = append(ids, s.id)
 	}
 	return ids
 }
 
-func (r reached) Up(id cluster.StoreID) bool {
+func (r collectStores) Up(id cluster.StoreID) bool {
 	s := r.n.w.store(id)
 	return !s.lost && linked(r.n, s.n)
 }
 
-func (r reached) List(_ context.Context, id cluster.StoreID, _ cluster.GroupID, after cluster.BlobKey, n int) ([]collect.Copy, error) {
+func (r collectStores) List(_ context.Context, id cluster.StoreID, _ cluster.GroupID, after cluster.BlobKey, n int) ([]collect.Copy, error) {
 	w := r.n.w
 	s := w.store(id)
 	ids, ok := call(w.cur, r.n, s.n, time.Second, func(reply func([]collect.Copy)) {
@@ -311,7 +311,7 @@ func (r reached) List(_ context.Context, id cluster.StoreID, _ cluster.GroupID, 
 	return ids, nil
 }
 
-func (r reached) Delete(_ context.Context, id cluster.StoreID, _ cluster.GroupID, keys []cluster.BlobKey) error {
+func (r collectStores) Delete(_ context.Context, id cluster.StoreID, _ cluster.GroupID, keys []cluster.BlobKey) error {
 	w := r.n.w
 	s := w.store(id)
 	err, ok := call(w.cur, r.n, s.n, time.Second, func(reply func(error)) { s.drop(keys, reply) })

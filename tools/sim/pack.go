@@ -112,7 +112,7 @@ func (m packMover) Relocate(_ context.Context, blobs []pack.Placed, moves []pack
 }
 
 // relocate checks that moving bytes changes nothing that a reader sees.
-func (r *rules) relocate(e *logEntry, c *volume.Relocate, w *writerBook, body []byte) {
+func (r *rules) relocate(e *logEntry, c *volume.Relocate, w *writerModel, body []byte) {
 	res, err := volume.DecodeRelocateResult(body)
 	if err != nil {
 		r.w.failf("entry %d: %v", e.Index, err)
@@ -123,7 +123,7 @@ func (r *rules) relocate(e *logEntry, c *volume.Relocate, w *writerBook, body []
 	for i := range c.Moves {
 		m := &c.Moves[i]
 		if !res.Did(i) {
-			r.w.count.leftOut++
+			r.w.count.skippedMoves++
 			continue
 		}
 		r.w.count.relocated++

@@ -14,15 +14,15 @@ var (
 // truncate and clone.
 func TestPacks(t *testing.T) {
 	simulate(t, Config{Pack: true})
-	moved, leftOut := uint64(0), uint64(0)
+	moved, skipped := uint64(0), uint64(0)
 	for seed := uint64(1); seed <= 3; seed++ {
 		n, err := runOnce(Config{Pack: true, Seed: seed})
 		if err != nil {
 			t.Fatal(err)
 		}
-		moved, leftOut = moved+n.relocated, leftOut+n.leftOut
+		moved, skipped = moved+n.relocated, skipped+n.skippedMoves
 	}
-	if t.Logf("%d moves done, %d left out", moved, leftOut); moved == 0 || leftOut == 0 {
+	if t.Logf("%d moves done, %d skipped", moved, skipped); moved == 0 || skipped == 0 {
 		t.Error("there must be some of both")
 	}
 }

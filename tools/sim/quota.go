@@ -13,7 +13,7 @@ import (
 // refuse some writes. After each command, checkStates compares all counters with a recount.
 func (c *client) changeQuotas(t *task) {
 	w := c.w
-	for !w.resting {
+	for !w.settling {
 		t.sleep(w.between(time.Millisecond, 20*time.Millisecond))
 		c.anyFile(t, func(t *task, fe *frontEnd, ino cluster.Ino) error {
 			_, _, err := fe.propose(t, w.quotaCommand(ino))

@@ -133,7 +133,7 @@ func (v recoded) PutCoded(_ context.Context, _ cluster.GroupID, code cluster.Cod
 
 // recode checks that a blob's new form has the same bytes, and is intact on all members of a set
 // at its current epoch.
-func (r *rules) recode(e *logEntry, c *volume.Recode, w *writerBook) {
+func (r *rules) recode(e *logEntry, c *volume.Recode, w *writerModel) {
 	b := r.blobs[c.Blob]
 	if c.To.ID == 0 {
 		return

@@ -51,7 +51,7 @@ func TestBrokenRecode(t *testing.T) {
 	}{
 		{"a new form before all members have their shards", BreakCopies, 0, 0, false, 0, "not durable"},
 		{"… of what was damaged on its way", BreakRecode, coreRecodeSame, recodeVerify, false, 3, "another length or checksum"},
-		{"… and what comes of that", BreakRecode, coreRecodeSame, recodeVerify, true, 4, "another content"},
+		{"… and its consequence", BreakRecode, coreRecodeSame, recodeVerify, true, 4, "another content"},
 		{"… on a set that is not writable", BreakChoose, coreWritable, 0, false, 0, "state 1"},
 		{"what a writer may yet make a form of is deleted", BreakCollect, 0, 0, true, 0, "not durable"},
 	} {

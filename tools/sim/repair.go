@@ -17,8 +17,8 @@ import (
 // maxCopies is the number of copies that all data should have.
 const maxCopies = 3
 
-// awayFor is how long a node may be unreachable before its data is re-replicated.
-const awayFor = 1200 * time.Millisecond
+// repairAfter is how long a node may be unreachable before its data is re-replicated.
+const repairAfter = 1200 * time.Millisecond
 
 // repaired runs the server's adapter on a simulated replica.
 type repaired struct {
@@ -38,11 +38,11 @@ func (v repaired) PutSet(_ context.Context, s repair.Set) (repair.Set, error) {
 	return s, nil
 }
 
-// filled gives repair access to the stores over the simulated network.
-type filled struct{ n *node }
+// repairStores gives repair access to the stores over the simulated network.
+type repairStores struct{ n *node }
 
-func (f filled) List(ctx context.Context, id cluster.StoreID, after cluster.BlobKey, n int) ([]repair.Copy, error) {
-	list, err := reached(f).List(ctx, id, theGroup, after, n)
+func (f repairStores) List(ctx context.Context, id cluster.StoreID, after cluster.BlobKey, n int) ([]repair.Copy, error) {
+	list, err := collectStores(f).List(ctx, id, theGroup, after, n)
 	copies := make([]repair.Copy, len(list))
 	for i, x := range list {
 		copies[i] = repair.Copy{Blob: repair.Blob{ID: x.Key.Blob, Len: x.Len, CRC: x.CRC}, Shard: x.Key.Shard, Set: x.Set, Epoch: x.Epoch}
@@ -51,7 +51,7 @@ func (f filled) List(ctx context.Context, id cluster.StoreID, after cluster.Blob
 }
 
 // Pull asks the store's node to fetch the blob from the other stores.
-func (f filled) Pull(_ context.Context, to cluster.StoreID, b repair.Blob, set repair.Set, from []cluster.StoreID) (bool, error) {
+func (f repairStores) Pull(_ context.Context, to cluster.StoreID, b repair.Blob, set repair.Set, from []cluster.StoreID) (bool, error) {
 	w, s := f.n.w, f.n.w.store(to)
 	if s.broken(BreakFill, keyOf(b.ID)) {
 		return true, nil
@@ -66,7 +66,7 @@ func (f filled) Pull(_ context.Context, to cluster.StoreID, b repair.Blob, set r
 }
 
 // PullShard implements repair.Stores.
-func (f filled) PullShard(_ context.Context, to cluster.StoreID, b repair.Blob, set repair.Set, n uint8, from []cluster.StoreID) (bool, error) {
+func (f repairStores) PullShard(_ context.Context, to cluster.StoreID, b repair.Blob, set repair.Set, n uint8, from []cluster.StoreID) (bool, error) {
 	w, s := f.n.w, f.n.w.store(to)
 	if w.broken(BreakFill) {
 		return true, nil
@@ -142,14 +142,14 @@ func (s *store) newEnough(k cluster.BlobKey, meta segment.Meta) bool {
 	return at == meta || at.Set == meta.Set && at.Epoch > meta.Epoch && !s.broken(BreakLate, k)
 }
 
-// seen returns the state of the stores as n sees it.
-func (n *node) seen() (stores []repair.Store) {
+// storeStates returns the state of the stores as n sees it.
+func (n *node) storeStates() (stores []repair.Store) {
 	w := n.w
 	for _, s := range w.stores {
 		away := !linked(n, s.n)
 		stores = append(stores, repair.Store{
 			ID: s.id, Node: s.n.id, Up: !away && !s.lost, Draining: s.draining,
-			Lost: s.lost || away && w.now-s.n.since > awayFor,
+			Lost: s.lost || away && w.now-s.n.since > repairAfter,
 		})
 	}
 	return stores
@@ -161,7 +161,7 @@ func (n *node) repairer(*task) {
 	if v.Sync(context.Background()) != nil {
 		return
 	}
-	in := repair.Input{Sets: v.Sets(), Stores: n.seen(), Parallel: 1}
+	in := repair.Input{Sets: v.Sets(), Stores: n.storeStates(), Parallel: 1}
 	if w.cfg.Code {
 		in.Codes = []cluster.Code{w.code}
 	}
@@ -178,14 +178,14 @@ func (n *node) repairer(*task) {
 		return
 	}
 	others := func(repair.Set) (ids []cluster.StoreID) {
-		for _, s := range n.seen() {
+		for _, s := range n.storeStates() {
 			if s.Up {
 				ids = append(ids, s.ID)
 			}
 		}
 		return ids
 	}
-	err := repair.Carry(context.Background(), v, filled{n}, others, plan.Moves[0])
+	err := repair.Carry(context.Background(), v, repairStores{n}, others, plan.Moves[0])
 	if err == nil {
 		w.count.moves++
 	} else if errors.Is(err, cluster.ENOBLOB) && w.calm {
@@ -195,16 +195,16 @@ func (n *node) repairer(*task) {
 
 // drainer occasionally starts or stops draining a store.
 func (w *World) drainer(t *task) {
-	for !w.resting {
+	for !w.settling {
 		t.sleep(w.between(500*time.Millisecond, 4*time.Second))
 		s := w.stores[w.rng.IntN(len(w.stores))]
-		s.draining = !s.draining && !w.resting
+		s.draining = !s.draining && !w.settling
 	}
 }
 
-// whole reports whether every set with blobs is writable and has its full number of live
+// fullyRepaired reports whether every set with blobs is writable and has its full number of live
 // members, and no store has a copy that does not belong there.
-func (w *World) whole() bool {
+func (w *World) fullyRepaired() bool {
 	l := w.group.leader
 	if l == nil || l.replica.applied != w.group.last() {
 		return false
@@ -262,7 +262,7 @@ func (v collected) Home(b cluster.BlobID) (h collect.Home, ok bool) {
 }
 
 // Has implements collect.Stores.
-func (r reached) Has(_ context.Context, id cluster.StoreID, key cluster.BlobKey, length, crc uint32) bool {
+func (r collectStores) Has(_ context.Context, id cluster.StoreID, key cluster.BlobKey, length, crc uint32) bool {
 	w, s := r.n.w, r.n.w.store(id)
 	has, ok := call(w.cur, r.n, s.n, time.Second, func(reply func(bool)) {
 		p, err := s.disk.get(key)
@@ -272,7 +272,7 @@ func (r reached) Has(_ context.Context, id cluster.StoreID, key cluster.BlobKey,
 }
 
 // DeleteMoved implements collect.Stores.
-func (r reached) DeleteMoved(_ context.Context, id cluster.StoreID, _ cluster.GroupID, copies []collect.Copy) error {
+func (r collectStores) DeleteMoved(_ context.Context, id cluster.StoreID, _ cluster.GroupID, copies []collect.Copy) error {
 	w, s := r.n.w, r.n.w.store(id)
 	err, ok := call(w.cur, r.n, s.n, time.Second, func(reply func(error)) { s.dropMoved(copies, reply) })
 	if !ok {
@@ -293,14 +293,14 @@ func (s *store) dropMoved(copies []collect.Copy, reply func(error)) {
 		if _, err := s.disk.get(x.Key); err != nil || meta != (segment.Meta{Set: x.Set, Epoch: x.Epoch}) && !s.broken(BreakMoved, x.Key) {
 			continue
 		}
-		if b := s.w.rules.book(x.Key.Blob); b != nil && b.refs > 0 {
+		if b := s.w.rules.storedBlob(x.Key.Blob); b != nil && b.refs > 0 {
 			set := s.w.rules.sets[b.set]
 			if i := slices.Index(set.Members, s.id); i >= 0 && keyAt(set.Code, x.Key.Blob, i) == x.Key {
 				s.w.rules.missf("store %d deletes its copy of blob %v, shard %d, and is a member of its set %d", s.id, x.Key.Blob, x.Key.Shard, b.set)
 			}
 		}
 		keys = append(keys, x.Key)
-		s.w.count.given++
+		s.w.count.movedDeleted++
 	}
 	if err := s.disk.drop(keys); err != nil {
 		s.w.failf("store %d: delete: %v", s.id, err)

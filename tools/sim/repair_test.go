@@ -34,8 +34,8 @@ func TestBrokenRepair(t *testing.T) {
 		seed    uint64 // set where the search would be slow; 0 means 1
 		want    string
 	}{
-		{"a member is added before it has all", BreakFill, 0, 0, 0, "not durable"},
-		{"copies go from a store that is being filled", 0, 0, collectSettled, 19, "not durable"},
+		{"a member is added before it has all blobs", BreakFill, 0, 0, 0, "not durable"},
+		{"copies are deleted from a store that is being filled", 0, 0, collectSettled, 19, "not durable"},
 		{"a late or second pull replaces a copy", BreakLate | BreakTwice, 0, 0, 376, "not durable"},
 		{"a set is moved while it is written to", 0, coreSetEpoch | coreQuiet, 0, 75, "not durable"},
 	} {

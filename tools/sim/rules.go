@@ -17,10 +17,10 @@ type rules struct {
 	w       *World
 	front   uint64 // last index applied to the model
 	acked   uint64 // index of the newest command acknowledged to a client
-	writers map[cluster.WriterID]*writerBook
-	blobs   map[cluster.BlobID]*blobBook
+	writers map[cluster.WriterID]*writerModel
+	blobs   map[cluster.BlobID]*blobModel
 	order   []cluster.BlobID // committed blobs that may still be live, in commit order
-	files   map[cluster.Ino]*fileBook
+	files   map[cluster.Ino]*fileModel
 	inos    []cluster.Ino // the keys of files, in creation order
 	sets    map[cluster.ReplicaSetID]volume.ReplicaSet
 	done    map[uint64]uint64 // maps an operation to the index of its command
@@ -28,19 +28,19 @@ type rules struct {
 	forms   map[cluster.BlobID]cluster.BlobID // maps the id of a recoded form to its blob
 }
 
-type writerBook struct {
+type writerModel struct {
 	node   cluster.NodeID
 	fenced bool
 	low    uint32
-	lanes  map[uint16]laneBook
+	lanes  map[uint16]laneModel
 }
 
-type laneBook struct {
+type laneModel struct {
 	seq    uint64
 	result []byte
 }
 
-type blobBook struct {
+type blobModel struct {
 	data      []byte
 	stored    cluster.BlobID // the id under which the stores keep it, once it is recoded
 	set       cluster.ReplicaSetID
@@ -54,7 +54,7 @@ type cell struct {
 	b    byte
 }
 
-type fileBook struct {
+type fileModel struct {
 	cells    []cell
 	versions []version // by index
 	unlinked bool
@@ -67,8 +67,8 @@ type version struct {
 
 func newRules(w *World) *rules {
 	return &rules{
-		w: w, writers: map[cluster.WriterID]*writerBook{}, blobs: map[cluster.BlobID]*blobBook{},
-		files: map[cluster.Ino]*fileBook{}, sets: map[cluster.ReplicaSetID]volume.ReplicaSet{}, done: map[uint64]uint64{},
+		w: w, writers: map[cluster.WriterID]*writerModel{}, blobs: map[cluster.BlobID]*blobModel{},
+		files: map[cluster.Ino]*fileModel{}, sets: map[cluster.ReplicaSetID]volume.ReplicaSet{}, done: map[uint64]uint64{},
 		shards: map[cluster.BlobKey][]byte{}, forms: map[cluster.BlobID]cluster.BlobID{},
 	}
 }
@@ -85,7 +85,7 @@ func (r *rules) missf(format string, args ...any) {
 func (r *rules) put(id cluster.BlobID, data []byte) {
 	b := r.blobs[id]
 	if b == nil {
-		r.blobs[id] = &blobBook{data: data}
+		r.blobs[id] = &blobModel{data: data}
 		return
 	}
 	if !bytes.Equal(b.data, data) {
@@ -104,7 +104,7 @@ func (r *rules) dropped(s *store, id cluster.BlobID) {
 	if !r.final(id) {
 		r.missf("store %d deletes blob %v, which its writer may still commit", s.id, id)
 	}
-	if b := r.book(id); b != nil && b.refs > 0 {
+	if b := r.storedBlob(id); b != nil && b.refs > 0 {
 		r.missf("store %d deletes blob %v, which %d bytes of files are in", s.id, id, b.refs)
 	}
 	if b := r.blobs[id]; (b == nil || !b.committed) && r.forms[id] == 0 {
@@ -139,7 +139,7 @@ func (r *rules) applied(at *replica, e *logEntry) {
 		for _, w := range r.writers {
 			w.fenced = w.fenced || w.node == node
 		}
-		r.writers[id] = &writerBook{node: node, lanes: map[uint16]laneBook{}}
+		r.writers[id] = &writerModel{node: node, lanes: map[uint16]laneModel{}}
 		return
 	case fsm.KindFenceWriter:
 		if w := r.writers[e.body.(*fsm.FenceWriter).Writer]; w != nil && err == nil {
@@ -176,13 +176,13 @@ func (r *rules) applied(at *replica, e *logEntry) {
 		}
 		return
 	}
-	w.lanes[env.Lane] = laneBook{env.Seq, e.result}
+	w.lanes[env.Lane] = laneModel{env.Seq, e.result}
 	r.effect(at, e, w, body, err)
 	w.low = max(w.low, env.LowWater)
 }
 
 // effect applies an executed command to the model.
-func (r *rules) effect(at *replica, e *logEntry, w *writerBook, body []byte, err error) {
+func (r *rules) effect(at *replica, e *logEntry, w *writerModel, body []byte, err error) {
 	if err != nil {
 		if err == cluster.ERETRY {
 			r.w.count.again++
@@ -203,13 +203,13 @@ func (r *rules) effect(at *replica, e *logEntry, w *writerBook, body []byte, err
 		r.recode(e, &c, w)
 	case volume.Punch:
 		if c.Extend {
-			r.write(c.Ino, e.Index, func(f *fileBook) { r.resize(f, max(c.Off+c.Len, uint64(len(f.cells)))) })
+			r.write(c.Ino, e.Index, func(f *fileModel) { r.resize(f, max(c.Off+c.Len, uint64(len(f.cells)))) })
 			break
 		}
-		r.write(c.Ino, e.Index, func(f *fileBook) { r.fill(f, c.Off, min(c.Off+c.Len, uint64(len(f.cells)))) })
+		r.write(c.Ino, e.Index, func(f *fileModel) { r.fill(f, c.Off, min(c.Off+c.Len, uint64(len(f.cells)))) })
 	case volume.SetAttr:
 		if c.Attr.Mask&cluster.SetSize != 0 {
-			r.write(c.Ino, e.Index, func(f *fileBook) { r.resize(f, c.Attr.Size) })
+			r.write(c.Ino, e.Index, func(f *fileModel) { r.resize(f, c.Attr.Size) })
 		}
 	case volume.Clone:
 		r.clone(e, &c)
@@ -219,7 +219,7 @@ func (r *rules) effect(at *replica, e *logEntry, w *writerBook, body []byte, err
 			r.w.failf("entry %d: %v", e.Index, err)
 		}
 		if r.files[res.Attr.Ino] == nil {
-			r.files[res.Attr.Ino] = &fileBook{versions: []version{{index: e.Index}}}
+			r.files[res.Attr.Ino] = &fileModel{versions: []version{{index: e.Index}}}
 			r.inos = append(r.inos, res.Attr.Ino)
 		}
 	case volume.Remove:
@@ -242,7 +242,7 @@ func (r *rules) effect(at *replica, e *logEntry, w *writerBook, body []byte, err
 }
 
 // commit checks a command that makes data visible, and applies it to the model.
-func (r *rules) commit(e *logEntry, c *volume.CommitExtents, w *writerBook) {
+func (r *rules) commit(e *logEntry, c *volume.CommitExtents, w *writerModel) {
 	op := uint64(c.Mtime)
 	if at, ok := r.done[op]; ok {
 		r.w.failf("entry %d executes operation %d, which entry %d has executed", e.Index, op, at)
@@ -252,7 +252,7 @@ func (r *rules) commit(e *logEntry, c *volume.CommitExtents, w *writerBook) {
 	for i := range c.Blobs {
 		r.commitBlob(e, &c.Blobs[i], w)
 	}
-	r.write(c.Ino, e.Index, func(f *fileBook) {
+	r.write(c.Ino, e.Index, func(f *fileModel) {
 		for i := range c.Extents {
 			x := &c.Extents[i]
 			end := int(x.Off) + int(x.Len)
@@ -271,7 +271,7 @@ func (r *rules) commit(e *logEntry, c *volume.CommitExtents, w *writerBook) {
 }
 
 // commitBlob checks that a blob is committed once, by its writer, and only where it is durable.
-func (r *rules) commitBlob(e *logEntry, n *volume.NewBlob, w *writerBook) {
+func (r *rules) commitBlob(e *logEntry, n *volume.NewBlob, w *writerModel) {
 	b := r.blobs[n.ID]
 	switch {
 	case b == nil:
@@ -289,7 +289,7 @@ func (r *rules) commitBlob(e *logEntry, n *volume.NewBlob, w *writerBook) {
 
 // checkNew checks that a new blob is committed while its writer may still do so, and is durable
 // on its set.
-func (r *rules) checkNew(e *logEntry, n *volume.NewBlob, w *writerBook) {
+func (r *rules) checkNew(e *logEntry, n *volume.NewBlob, w *writerModel) {
 	switch {
 	case n.ID.Writer() != e.env.Writer:
 		r.missf("entry %d commits blob %v of another writer", e.Index, n.ID)
@@ -307,8 +307,8 @@ func (r *rules) checkNew(e *logEntry, n *volume.NewBlob, w *writerBook) {
 	}
 }
 
-// book returns the committed blob that the stores keep under id, or nil.
-func (r *rules) book(id cluster.BlobID) *blobBook {
+// storedBlob returns the committed blob that the stores keep under id, or nil.
+func (r *rules) storedBlob(id cluster.BlobID) *blobModel {
 	own := id
 	if of, ok := r.forms[id]; ok {
 		own = of
@@ -320,7 +320,7 @@ func (r *rules) book(id cluster.BlobID) *blobBook {
 }
 
 // storedAs returns the id under which the stores keep the blob.
-func (b *blobBook) storedAs(id cluster.BlobID) cluster.BlobID {
+func (b *blobModel) storedAs(id cluster.BlobID) cluster.BlobID {
 	if b.stored != 0 {
 		return b.stored
 	}
@@ -337,7 +337,7 @@ func (r *rules) clone(e *logEntry, c *volume.Clone) {
 		end = min(end, c.SrcOff+c.Len)
 	}
 	cells := slices.Clone(src.cells[from:max(from, end)])
-	r.write(c.Dst, e.Index, func(f *fileBook) {
+	r.write(c.Dst, e.Index, func(f *fileModel) {
 		if end := c.DstOff + uint64(len(cells)); end > uint64(len(f.cells)) {
 			r.resize(f, end)
 		}
@@ -348,7 +348,7 @@ func (r *rules) clone(e *logEntry, c *volume.Clone) {
 }
 
 // write changes a file and keeps the version.
-func (r *rules) write(ino cluster.Ino, index uint64, fn func(f *fileBook)) {
+func (r *rules) write(ino cluster.Ino, index uint64, fn func(f *fileModel)) {
 	f := r.files[ino]
 	if f == nil {
 		r.w.failf("entry %d changes inode %d, which is not there", index, ino)
@@ -365,7 +365,7 @@ func (r *rules) write(ino cluster.Ino, index uint64, fn func(f *fileBook)) {
 	f.versions = append(f.versions, version{index, data})
 }
 
-func (r *rules) set(f *fileBook, i int, c cell) {
+func (r *rules) set(f *fileModel, i int, c cell) {
 	old := f.cells[i].blob
 	f.cells[i] = c
 	if f.unlinked {
@@ -379,13 +379,13 @@ func (r *rules) set(f *fileBook, i int, c cell) {
 	}
 }
 
-func (r *rules) fill(f *fileBook, off, end uint64) {
+func (r *rules) fill(f *fileModel, off, end uint64) {
 	for i := off; i < end; i++ {
 		r.set(f, int(i), cell{})
 	}
 }
 
-func (r *rules) resize(f *fileBook, size uint64) {
+func (r *rules) resize(f *fileModel, size uint64) {
 	n := uint64(len(f.cells))
 	if size < n {
 		r.fill(f, size, n)
@@ -396,7 +396,7 @@ func (r *rules) resize(f *fileBook, size uint64) {
 }
 
 // forget drops the blob references of a file that was unlinked.
-func (r *rules) forget(f *fileBook) {
+func (r *rules) forget(f *fileModel) {
 	if f.unlinked {
 		return
 	}
@@ -408,7 +408,7 @@ func (r *rules) forget(f *fileBook) {
 }
 
 // at returns a file's content at an index.
-func (f *fileBook) at(index uint64) ([]byte, bool) {
+func (f *fileModel) at(index uint64) ([]byte, bool) {
 	i := sort.Search(len(f.versions), func(i int) bool { return f.versions[i].index > index })
 	if i == 0 {
 		return nil, false
@@ -416,8 +416,8 @@ func (f *fileBook) at(index uint64) ([]byte, bool) {
 	return f.versions[i-1].data, true
 }
 
-// told checks that an operation is acknowledged only after it is in the log.
-func (r *rules) told(op uint64) {
+// checkAcknowledged checks that an operation is acknowledged only after it is in the log.
+func (r *rules) checkAcknowledged(op uint64) {
 	index, ok := r.done[op]
 	if !ok {
 		r.w.failf("operation %d is acknowledged and was not executed", op)

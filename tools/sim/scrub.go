@@ -14,17 +14,19 @@ import (
 	"github.com/hawserfs/hawser/vfs/adapter"
 )
 
-// A hurtDisk is a disk on which some copies are corrupt, or have vanished without being deleted.
-type hurtDisk struct {
+// A damagedDisk is a disk on which some copies are corrupt, or have vanished without being deleted.
+type damagedDisk struct {
 	disk
-	hurt    map[cluster.BlobKey]bool // false if corrupt, true if missing
+	damaged map[cluster.BlobKey]bool // false if corrupt, true if missing
 	healing []cluster.BlobKey        // repaired by the next sync
 }
 
-func newHurtDisk(d disk) *hurtDisk { return &hurtDisk{disk: d, hurt: map[cluster.BlobKey]bool{}} }
+func newDamagedDisk(d disk) *damagedDisk {
+	return &damagedDisk{disk: d, damaged: map[cluster.BlobKey]bool{}}
+}
 
-func (d *hurtDisk) get(k cluster.BlobKey) ([]byte, error) {
-	if gone, ok := d.hurt[k]; ok {
+func (d *damagedDisk) get(k cluster.BlobKey) ([]byte, error) {
+	if gone, ok := d.damaged[k]; ok {
 		if gone {
 			return nil, cluster.ENOBLOB
 		}
@@ -33,9 +35,9 @@ func (d *hurtDisk) get(k cluster.BlobKey) ([]byte, error) {
 	return d.disk.get(k)
 }
 
-func (d *hurtDisk) list(after cluster.BlobKey, n int) (keys []cluster.BlobKey) {
-	for _, k := range d.disk.list(after, n+len(d.hurt)) {
-		if len(keys) < n && !d.hurt[k] {
+func (d *damagedDisk) list(after cluster.BlobKey, n int) (keys []cluster.BlobKey) {
+	for _, k := range d.disk.list(after, n+len(d.damaged)) {
+		if len(keys) < n && !d.damaged[k] {
 			keys = append(keys, k)
 		}
 	}
@@ -44,48 +46,48 @@ func (d *hurtDisk) list(after cluster.BlobKey, n int) (keys []cluster.BlobKey) {
 
 // put repairs a damaged copy, because the sender has the intact data. Like a new copy, it
 // becomes durable at the next sync.
-func (d *hurtDisk) put(k cluster.BlobKey, meta segment.Meta, data []byte) error {
-	if _, ok := d.hurt[k]; ok {
+func (d *damagedDisk) put(k cluster.BlobKey, meta segment.Meta, data []byte) error {
+	if _, ok := d.damaged[k]; ok {
 		d.healing = append(d.healing, k)
 	}
 	return d.disk.put(k, meta, data)
 }
 
-func (d *hurtDisk) drop(keys []cluster.BlobKey) error {
+func (d *damagedDisk) drop(keys []cluster.BlobKey) error {
 	for _, k := range keys {
-		delete(d.hurt, k)
+		delete(d.damaged, k)
 	}
 	return d.disk.drop(keys)
 }
 
-func (d *hurtDisk) sync() {
+func (d *damagedDisk) sync() {
 	for _, k := range d.healing {
-		delete(d.hurt, k)
+		delete(d.damaged, k)
 	}
 	d.healing = nil
 	d.disk.sync()
 }
 
-func (d *hurtDisk) crash() {
+func (d *damagedDisk) crash() {
 	d.healing = nil
 	d.disk.crash()
 }
 
-// hurt corrupts or removes a copy, provided that enough good ones remain to survive the store
+// damageCopy corrupts or removes a copy, provided that enough good ones remain to survive the store
 // losses that may still happen.
-func (w *World) hurt() {
+func (w *World) damageCopy() {
 	s := w.stores[w.rng.IntN(len(w.stores))]
-	d := s.disk.(*hurtDisk)
+	d := s.disk.(*damagedDisk)
 	keys := d.list(cluster.BlobKey{}, 1<<20)
 	if s.lost || len(keys) == 0 {
 		return
 	}
 	k := keys[w.rng.IntN(len(keys))]
-	b := w.rules.book(k.Blob)
+	b := w.rules.storedBlob(k.Blob)
 	if b == nil || b.refs == 0 || !d.durable(k) {
 		return
 	}
-	if _, hurt := d.hurt[k]; hurt {
+	if _, hurt := d.damaged[k]; hurt {
 		return
 	}
 	set := w.rules.sets[b.set]
@@ -93,24 +95,24 @@ func (w *World) hurt() {
 	if i < 0 || keyAt(set.Code, k.Blob, i) != k {
 		return
 	}
-	if w.good(&set, k.Blob, s) < set.Code.Takes()+w.mostLosses-int(w.count.losses) {
+	if w.intactCopies(&set, k.Blob, s) < set.Code.Takes()+w.maxLosses-int(w.count.losses) {
 		return
 	}
-	d.hurt[k] = w.oneIn(2)
-	w.count.hurts++
-	w.notef("store %d: its copy of %v is hurt, gone %v", s.id, k, d.hurt[k])
+	d.damaged[k] = w.oneIn(2)
+	w.count.damaged++
+	w.notef("store %d: its copy of %v is hurt, gone %v", s.id, k, d.damaged[k])
 }
 
-// good counts the members of a set, other than but, that have a durable and intact copy or shard
+// intactCopies counts the members of a set, other than but, that have a durable and intact copy or shard
 // of a blob.
-func (w *World) good(set *volume.ReplicaSet, b cluster.BlobID, but *store) (n int) {
+func (w *World) intactCopies(set *volume.ReplicaSet, b cluster.BlobID, but *store) (n int) {
 	for i, m := range set.Members {
 		s, k := w.store(m), keyAt(set.Code, b, i)
 		if s == but || s.lost || !s.disk.durable(k) {
 			continue
 		}
-		if d, ok := s.disk.(*hurtDisk); ok {
-			if _, hurt := d.hurt[k]; hurt {
+		if d, ok := s.disk.(*damagedDisk); ok {
+			if _, hurt := d.damaged[k]; hurt {
 				continue
 			}
 		}
@@ -119,12 +121,12 @@ func (w *World) good(set *volume.ReplicaSet, b cluster.BlobID, but *store) (n in
 	return n
 }
 
-// hurts damages copies until the simulation winds down.
-func (w *World) hurts(t *task) {
-	for !w.resting {
+// injectDamage damages copies until the simulation winds down.
+func (w *World) injectDamage(t *task) {
+	for !w.settling {
 		t.sleep(w.between(10*time.Millisecond, 400*time.Millisecond))
-		if !w.resting {
-			w.hurt()
+		if !w.settling {
+			w.damageCopy()
 		}
 	}
 }
@@ -284,7 +286,7 @@ func (w *World) healedAll() bool {
 		if s.lost {
 			continue
 		}
-		for k := range s.disk.(*hurtDisk).hurt {
+		for k := range s.disk.(*damagedDisk).damaged {
 			blob, used := l.replica.view.StoredBlob(k.Blob)
 			set, _ := l.replica.view.ReplicaSet(blob.Set)
 			if i := slices.Index(set.Members, s.id); used && i >= 0 && keyAt(set.Code, k.Blob, i) == k {

@@ -17,11 +17,11 @@ func TestDamageHappens(t *testing.T) {
 			t.Fatal(err)
 		}
 		total.Steps += c.Steps
-		total.hurts += c.hurts
+		total.damaged += c.damaged
 		total.healed += c.healed
 	}
-	if total.hurts == 0 || total.healed < 20 {
-		t.Errorf("%d copies hurt, %d healed in %d steps", total.hurts, total.healed, total.Steps)
+	if total.damaged == 0 || total.healed < 20 {
+		t.Errorf("%d copies hurt, %d healed in %d steps", total.damaged, total.healed, total.Steps)
 	}
 }
 
@@ -33,9 +33,9 @@ func TestBrokenScrub(t *testing.T) {
 		seed uint64 // a seed that fails quickly; 0 if any does
 		want string
 	}{
-		{"nothing is made whole", BreakScrub, 4, "copies are whole"},
+		{"nothing is repaired", BreakScrub, 4, "copies are whole"},
 		{"what is fetched is not verified", BreakScrubVerify, 0, "two contents"},
-		{"the damaged copy goes first", BreakScrubOrder, 0, "deletes blob"},
+		{"the damaged copy is deleted first", BreakScrubOrder, 0, "deletes blob"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			err := find(t, Config{Break: c.off, Damage: true, Seed: c.seed}, 0, 1_000_000)

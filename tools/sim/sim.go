@@ -79,9 +79,9 @@ type Counts struct {
 	crashes, cuts, leaders, installs, retries, duplicates, fenced, again uint64
 	commits, writes, flushes, reads, hedged, abandoned, moves            uint64
 	collected, orphans, losses                                           uint64
-	relocated, leftOut                                                   uint64 // with Pack: moves made, and moves skipped because the data had changed
-	pulled, given                                                        uint64 // with Repair: copies pulled, and moved copies deleted
-	hurts, healed                                                        uint64 // with Damage
+	relocated, skippedMoves                                              uint64 // with Pack: moves made, and moves skipped because the data had changed
+	pulled, movedDeleted                                                 uint64 // with Repair: copies pulled, and moved copies deleted
+	damaged, healed                                                      uint64 // with Damage
 	recoded                                                              uint64 // with Code: blobs recoded
 	encoded, unencoded, torn                                             uint64 // with Code: puts of shards that succeeded, fell back to copies, or crashed
 	rebuilt                                                              uint64 // with Code and Repair: shards rebuilt
@@ -97,8 +97,8 @@ func (c Counts) String() string {
 		"%d put as shards, %d of them as copies then, %d not to the end, %d copies pulled, %d shards made of others, %d copies given up",
 		c.Steps, c.Time.Round(time.Millisecond), c.Entries, c.crashes, c.cuts, c.leaders, c.installs,
 		c.retries, c.duplicates, c.fenced, c.again, c.commits, c.writes, c.flushes, c.reads,
-		c.hedged, c.abandoned, c.moves, c.collected, c.orphans, c.losses, c.hurts, c.healed, c.recoded,
-		c.encoded, c.unencoded, c.torn, c.pulled, c.rebuilt, c.given)
+		c.hedged, c.abandoned, c.moves, c.collected, c.orphans, c.losses, c.damaged, c.healed, c.recoded,
+		c.encoded, c.unencoded, c.torn, c.pulled, c.rebuilt, c.movedDeleted)
 }
 
 // A World is one run.
@@ -112,13 +112,13 @@ type World struct {
 	stores      []*store
 	group       *group
 	rules       *rules
-	snapshots   snapshotBook
+	snapshots   snapshotModel
 	code        cluster.Code
-	mostLosses  int // stores that may be lost
+	maxLosses   int // stores that may be lost
 	clients     []*client
 	outside     *proc // runs the clients and the nemesis, and never dies
 	calm        bool  // no faults are injected
-	resting     bool  // the run is winding down, so clients stop
+	settling    bool  // the run is winding down, so clients stop
 	clientsDone int
 	shared      []sharedFile
 	removed     []cluster.Ino // recently removed files
@@ -177,7 +177,7 @@ func Run(cfg Config) (c Counts, err error) {
 			w.checkStates()
 		}
 	}
-	w.rest()
+	w.settle()
 	return
 }
 
@@ -200,13 +200,13 @@ var (
 
 func (w *World) build() {
 	stores := fewStores
-	w.code, w.mostLosses = fewCode, 1
+	w.code, w.maxLosses = fewCode, 1
 	if w.cfg.Code && w.cfg.Repair {
-		stores, w.code, w.mostLosses = moreStores, moreCode, 2
+		stores, w.code, w.maxLosses = moreStores, moreCode, 2
 	}
 	w.group = &group{w: w}
 	w.rules = newRules(w)
-	w.snapshots = snapshotBook{copies: map[uint64][]fileCopy{}, restored: map[string][]byte{}, deleted: map[volume.SnapshotID]bool{}}
+	w.snapshots = snapshotModel{copies: map[uint64][]fileCopy{}, restored: map[string][]byte{}, deleted: map[volume.SnapshotID]bool{}}
 	w.calm = true
 	for i := range nodes {
 		n := &node{w: w, n: i, id: cluster.NodeID(fmt.Sprintf("n%d", i+1))}
@@ -216,7 +216,7 @@ func (w *World) build() {
 	for i := range stores {
 		s := &store{w: w, n: w.nodes[i%nodes], id: cluster.StoreID(i + 1), disk: newModelDisk(w)}
 		if w.cfg.Damage {
-			s.disk = newHurtDisk(s.disk)
+			s.disk = newDamagedDisk(s.disk)
 		}
 		s.n.stores = append(s.n.stores, s)
 		w.stores = append(w.stores, s)
@@ -271,14 +271,14 @@ func (w *World) build() {
 		w.spawn(w.outside, w.drainer)
 	}
 	if w.cfg.Damage {
-		w.spawn(w.outside, w.hurts)
+		w.spawn(w.outside, w.injectDamage)
 	}
 }
 
 // boot starts a node's processes from the data on its disks.
 func (n *node) boot() {
 	n.fe = newFrontEnd(n)
-	n.keep()
+	n.startJobs()
 	if n.w.cfg.Snapshots {
 		n.w.spawn(n.proc, n.snapshotter)
 	}
@@ -322,9 +322,9 @@ func (n *node) restart() {
 
 // nemesis injects faults.
 func (w *World) nemesis(t *task) {
-	for !w.resting {
+	for !w.settling {
 		t.sleep(w.between(20*time.Millisecond, 2*time.Second))
-		if w.resting {
+		if w.settling {
 			return
 		}
 		n := w.nodes[w.rng.IntN(nodes)]
@@ -341,8 +341,8 @@ func (w *World) nemesis(t *task) {
 			}
 			n.crash()
 			often := w.cfg.Code && w.cfg.Repair // more losses and longer outages, so that shards are rebuilt
-			if int(w.count.losses) < w.mostLosses && (w.oneIn(10) || often && w.oneIn(4)) {
-				if s := n.stores[w.rng.IntN(len(n.stores))]; !s.lost && w.bears(s) {
+			if int(w.count.losses) < w.maxLosses && (w.oneIn(10) || often && w.oneIn(4)) {
+				if s := n.stores[w.rng.IntN(len(n.stores))]; !s.lost && w.survivesLossOf(s) {
 					s.lost = true
 					w.count.losses++
 					w.notef("store %d is lost", s.id)
@@ -368,11 +368,11 @@ func (w *World) nemesis(t *task) {
 	}
 }
 
-// bears reports whether all referenced data would survive the loss of a store.
-func (w *World) bears(s *store) bool {
+// survivesLossOf reports whether all referenced data would survive the loss of a store.
+func (w *World) survivesLossOf(s *store) bool {
 	for _, id := range w.rules.order {
 		b := w.rules.blobs[id]
-		if set := w.rules.sets[b.set]; b.refs > 0 && w.good(&set, b.storedAs(id), s) < set.Code.Takes() {
+		if set := w.rules.sets[b.set]; b.refs > 0 && w.intactCopies(&set, b.storedAs(id), s) < set.Code.Takes() {
 			return false
 		}
 	}
@@ -420,15 +420,15 @@ func (c *Counts) add(d *Counts) {
 		*to[name] += *n
 	}
 	c.relocated += d.relocated
-	c.leftOut += d.leftOut
+	c.skippedMoves += d.skippedMoves
 	c.pulled += d.pulled
-	c.given += d.given
+	c.movedDeleted += d.movedDeleted
 	c.recoded += d.recoded
 	c.encoded += d.encoded
 	c.unencoded += d.unencoded
 	c.torn += d.torn
 	c.rebuilt += d.rebuilt
-	c.hurts += d.hurts
+	c.damaged += d.damaged
 	c.healed += d.healed
 	c.snapshotReads += d.snapshotReads
 	c.restores += d.restores

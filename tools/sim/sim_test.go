@@ -56,7 +56,7 @@ func runOnce(c Config) (Counts, error) {
 		return n.(Counts), nil
 	}
 	n, err := Run(c)
-	if err == nil && c.Trace == nil && !patient() {
+	if err == nil && c.Trace == nil && !longRun() {
 		passed.Store(key, n)
 	}
 	return n, err

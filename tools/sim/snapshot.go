@@ -11,8 +11,8 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
-// A snapshotBook is the model of the snapshots.
-type snapshotBook struct {
+// A snapshotModel is the model of the snapshots.
+type snapshotModel struct {
 	copies   map[uint64][]fileCopy // by the index of each command that may have created one
 	restored map[string][]byte     // by destination name
 	deleted  map[volume.SnapshotID]bool
@@ -142,7 +142,7 @@ func (w *World) verifySnapshots(view volume.View) {
 func (w *World) snapshotsSurvive(s *store) bool {
 	for id, b := range w.rules.blobs {
 		set := w.rules.sets[b.set]
-		if need := set.Code.Takes(); b.committed && w.good(&set, b.storedAs(id), nil) >= need && w.good(&set, b.storedAs(id), s) < need {
+		if need := set.Code.Takes(); b.committed && w.intactCopies(&set, b.storedAs(id), nil) >= need && w.intactCopies(&set, b.storedAs(id), s) < need {
 			return false
 		}
 	}

@@ -82,8 +82,8 @@ func (fe *frontEnd) writeThrough(t *task, s *writer.Session, ino cluster.Ino, of
 	return cluster.EAGAIN
 }
 
-// leastPatience is how long a put of shards is tried before it falls back to copies.
-const leastPatience = time.Second
+// shardPutTimeout is how long a put of shards is tried before it falls back to copies.
+const shardPutTimeout = time.Second
 
 // put stores data as one blob. A full blob is stored as shards if there are coded sets, and any
 // other as copies (vfs: committer.put).
@@ -146,7 +146,7 @@ func (fe *frontEnd) putTo(t *task, alloc func() (cluster.BlobID, error), data []
 		}
 		return given
 	}
-	end := fe.w.now + leastPatience
+	end := fe.w.now + shardPutTimeout
 	begin := func() error {
 		if len(tries) == attempts {
 			return cluster.EAGAIN

@@ -42,7 +42,7 @@ type Config struct {
 	// Written starts the search after the first front-end has completed one write.
 	Written bool
 	// Rest, if not 0, checks that every Rest-th state settles once the faults stop (see
-	// rest.go).
+	// settle.go).
 	Rest  int
 	Break Break
 	// Outcomes skips the checks of the rules themselves and checks only their consequences.
@@ -69,8 +69,8 @@ type Model struct {
 
 // A frontCommand holds the parameters of a front-end's command.
 type frontCommand struct {
-	front, seq, told, blob, set, epoch, variant uint8
-	mark                                        bool
+	front, seq, sentLow, blob, set, epoch, variant uint8
+	mark                                           bool
 }
 
 // A commit describes a command that makes a blob visible.
@@ -132,15 +132,15 @@ func (m *Model) message(q message) uint16 {
 
 // command returns the command for a front-end's current state.
 func (m *Model) command(i int, f *front, mark bool) command {
-	k := frontCommand{front: uint8(i + 1), mark: mark, seq: f.marks, told: f.low}
+	k := frontCommand{front: uint8(i + 1), mark: mark, seq: f.marks, sentLow: f.low}
 	if !mark {
-		k = frontCommand{front: uint8(i + 1), seq: f.seq, told: f.told, blob: f.blob, set: f.set, epoch: f.epoch, variant: f.variant}
+		k = frontCommand{front: uint8(i + 1), seq: f.seq, sentLow: f.sentLow, blob: f.blob, set: f.set, epoch: f.epoch, variant: f.variant}
 	}
 	c, ok := m.commands[k]
 	if ok {
 		return c
 	}
-	env := fsm.Envelope{Writer: cluster.WriterID(i + 1), Seq: uint64(k.seq), LowWater: uint32(k.told), Time: 1}
+	env := fsm.Envelope{Writer: cluster.WriterID(i + 1), Seq: uint64(k.seq), LowWater: uint32(k.sentLow), Time: 1}
 	if mark {
 		env.Lane = 1
 		// Every command carries its writer's low-water mark. This one has no other effect.

@@ -75,7 +75,7 @@ func Search(cfg Config, most int) (c Counts, err error) {
 					m.check(s)
 				}
 				if m.bad == "" && m.cfg.Rest > 0 && len(visits)%m.cfg.Rest == 0 {
-					m.rest(*s)
+					m.checkSettles(*s)
 				}
 				seen[k] = struct{}{}
 				visits = append(visits, visit{uint32(base + i), nth - 1})

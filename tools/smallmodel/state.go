@@ -62,7 +62,7 @@ type front struct {
 	next    uint8 // counter of the next blob, from 1
 	low     uint8 // blob counters below this are final
 	seq     uint8 // sequence number of its last commit
-	told    uint8 // the value of low that the last commit carries
+	sentLow uint8 // the value of low that the last commit carries
 	marks   uint8 // commands that only report its low-water mark
 	blob    uint8 // number of the current blob
 	set     uint8 // the set that the blob is written to
@@ -113,7 +113,7 @@ func (s *state) append(dst []byte) []byte {
 	}
 	for i := range s.fronts {
 		f := &s.fronts[i]
-		dst = append(dst, byte(f.phase), f.done, f.next, f.low, f.seq, f.told, f.marks, f.blob, f.set, f.epoch, f.members, f.have, f.variant)
+		dst = append(dst, byte(f.phase), f.done, f.next, f.low, f.seq, f.sentLow, f.marks, f.blob, f.set, f.epoch, f.members, f.have, f.variant)
 	}
 	for _, t := range s.tasks {
 		dst = append(dst, byte(t), byte(t>>8), byte(t>>16))

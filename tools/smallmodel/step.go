@@ -76,7 +76,7 @@ func (x *stepper) arrive(i int) {
 	} else {
 		x.execute(&s, q)
 	}
-	x.emit(&s, func() string { return "late: " + x.tell(q) })
+	x.emit(&s, func() string { return "late: " + x.describeMessage(q) })
 }
 
 // beyond reports whether a message could advance a set beyond Config.MaxEpoch.
@@ -121,7 +121,7 @@ func (x *stepper) mark(i int) {
 	f.marks++
 	_, err := split(x.executeCommand(&s, x.command(i, f, true)))
 	if err == cluster.EFENCED {
-		f.rest(fencedOff)
+		f.reset(fencedOff)
 	}
 	x.emit(&s, func() string {
 		return fmt.Sprintf("front-end %c says that its blobs below %d are final: %v", 'a'+i, f.low, err)
@@ -155,8 +155,8 @@ func (x *stepper) begin(i int) {
 // finish makes the front-end's blob final.
 func (f *front) finish() { f.low = f.next }
 
-// rest enters phase p and clears the fields that are irrelevant between writes.
-func (f *front) rest(p phase) {
+// reset enters phase p and clears the fields that are irrelevant between writes.
+func (f *front) reset(p phase) {
 	f.phase, f.blob, f.set, f.epoch, f.members, f.have, f.variant = p, 0, 0, 0, 0, 0, 0
 }
 
@@ -171,22 +171,26 @@ func (x *stepper) putMore(i int) {
 		s := x.step()
 		if x.execute(&s, &q) == done(true) {
 			x.has(&s, i, n)
-			x.emit(&s, func() string { return fmt.Sprintf("front-end %c: %s", 'a'+i, x.tell(&q)) })
+			x.emit(&s, func() string { return fmt.Sprintf("front-end %c: %s", 'a'+i, x.describeMessage(&q)) })
 			if d := s; x.stray(&d, q) {
-				x.emit(&d, func() string { return fmt.Sprintf("front-end %c: %s; it will arrive a second time", 'a'+i, x.tell(&q)) })
+				x.emit(&d, func() string {
+					return fmt.Sprintf("front-end %c: %s; it will arrive a second time", 'a'+i, x.describeMessage(&q))
+				})
 			}
 		}
 		// Without a reply, the front-end can only try another set.
 		s = x.step()
 		if x.stray(&s, q) {
 			s.fronts[i].finish()
-			s.fronts[i].rest(idle)
-			x.emit(&s, func() string { return fmt.Sprintf("front-end %c gives its blob up; late: %s", 'a'+i, x.tell(&q)) })
+			s.fronts[i].reset(idle)
+			x.emit(&s, func() string {
+				return fmt.Sprintf("front-end %c gives its blob up; late: %s", 'a'+i, x.describeMessage(&q))
+			})
 		}
 	}
 	s := x.step()
 	s.fronts[i].finish()
-	s.fronts[i].rest(idle)
+	s.fronts[i].reset(idle)
 	x.emit(&s, func() string { return fmt.Sprintf("front-end %c gives its blob up", 'a'+i) })
 }
 
@@ -202,7 +206,7 @@ func (x *stepper) has(s *state, i, n int) {
 		f.finish()
 	}
 	f.seq++
-	f.told = f.low
+	f.sentLow = f.low
 	if x.cfg.Break&BreakAck != 0 {
 		x.ack(s, i)
 	}
@@ -227,16 +231,16 @@ func (x *stepper) commit(i int) {
 		x.ack(&s, i)
 		f.done++
 		f.finish()
-		f.rest(idle)
+		f.reset(idle)
 	case cluster.EFENCED:
-		f.rest(fencedOff)
+		f.reset(fencedOff)
 	case cluster.ERETRY:
 		f.finish()
-		f.rest(idle)
+		f.reset(idle)
 	default:
 		x.failf("a commit is answered with %v", err)
 	}
-	what := func() string { return fmt.Sprintf("front-end %c: %s: %v", 'a'+i, x.tell(&q), err) }
+	what := func() string { return fmt.Sprintf("front-end %c: %s: %v", 'a'+i, x.describeMessage(&q), err) }
 	x.emit(&s, what)
 	if d := s; x.stray(&d, q) {
 		x.emit(&d, func() string { return what() + "; it will be executed again" })
@@ -333,7 +337,7 @@ func (x *stepper) task(i int) {
 	}
 	late := t.ask.kind == sendCommand || t.ask.kind == sendDelete || t.ask.kind == sendDeleteMoved || t.ask.kind == sendPull
 	if d := s; late && x.stray(&d, t.ask) {
-		x.emit(&d, func() string { return fmt.Sprintf("%v is broken off; late: %s", t.kind, x.tell(&t.ask)) })
+		x.emit(&d, func() string { return fmt.Sprintf("%v is broken off; late: %s", t.kind, x.describeMessage(&t.ask)) })
 	}
 	if x.beyond(&t.ask) {
 		return
@@ -342,7 +346,7 @@ func (x *stepper) task(i int) {
 	if !x.answer(&s, i) {
 		return
 	}
-	what := func() string { return fmt.Sprintf("%v: %s", t.kind, x.tell(&t.ask)) }
+	what := func() string { return fmt.Sprintf("%v: %s", t.kind, x.describeMessage(&t.ask)) }
 	x.emit(&s, what)
 	if d := s; late && x.stray(&d, t.ask) {
 		x.emit(&d, func() string { return what() + "; it will arrive a second time" })
@@ -373,7 +377,7 @@ func (x *stepper) start(i int) {
 				continue
 			}
 		}
-		x.emit(&s, func() string { return fmt.Sprintf("%v begins (%s)", x.kinds[i], x.tell(&x.messages[arg])) })
+		x.emit(&s, func() string { return fmt.Sprintf("%v begins (%s)", x.kinds[i], x.describeMessage(&x.messages[arg])) })
 	}
 }
 
@@ -406,22 +410,22 @@ func (x *stepper) answer(s *state, i int) bool {
 	case q.kind == sendPull:
 		return x.beginPull(s, q, uint8(i+1))
 	case q.store != 0 && s.disks[q.store-1]&away != 0:
-		x.goOn(s, i, done(false))
+		x.resumeTask(s, i, done(false))
 	default:
-		x.goOn(s, i, x.execute(s, q))
+		x.resumeTask(s, i, x.execute(s, q))
 	}
 	return true
 }
 
-func (x *stepper) goOn(s *state, i int, answer any) {
-	r := x.resume(resumeKey{task: s.tasks[i], heard: answer, fsm: s.fsm, disks: s.disks})
+func (x *stepper) resumeTask(s *state, i int, answer any) {
+	r := x.resume(resumeKey{task: s.tasks[i], replies: answer, fsm: s.fsm, disks: s.disks})
 	s.tasks[i] = r.task
 }
 
 // beginPull delivers a pull request. It returns false if no pull slot is free.
 func (x *stepper) beginPull(s *state, q *message, owner uint8) bool {
 	if owner != 0 && s.disks[q.store-1]&(away|destroyed) != 0 {
-		x.goOn(s, int(owner)-1, pullFailed)
+		x.resumeTask(s, int(owner)-1, pullFailed)
 		return true
 	}
 	if s.disks[q.store-1]&destroyed != 0 {
@@ -448,7 +452,7 @@ func (x *stepper) pulled(s *state, j int, q *message, r resumed) {
 		owner := s.pulls[j].owner
 		s.pulls[j] = pull{}
 		if owner != 0 {
-			x.goOn(s, int(owner)-1, r.result)
+			x.resumeTask(s, int(owner)-1, r.result)
 		}
 	}
 	s.sortPulls()
@@ -477,14 +481,14 @@ func (x *stepper) pull(j int) {
 		x.emit(&s, func() string { return fmt.Sprintf("the node of store %d is started anew", t.arg.store) })
 	}
 	s := x.step()
-	x.goOnPull(&s, j)
+	x.resumePull(&s, j)
 	x.emit(&s, func() string {
 		return fmt.Sprintf("store %d pulls %s from store %d", t.arg.store, x.name(x.blobs[t.arg.blobs[0]-1]), t.ask.store)
 	})
 }
 
-// goOnPull resumes a pull with the reply of the source store.
-func (x *stepper) goOnPull(s *state, j int) {
+// resumePull resumes a pull with the reply of the source store.
+func (x *stepper) resumePull(s *state, j int) {
 	t := x.tasks[s.pulls[j].task]
 	b := int(t.arg.blobs[0]) - 1
 	var own, theirs row
@@ -493,7 +497,7 @@ func (x *stepper) goOnPull(s *state, j int) {
 	if s.disks[t.ask.store-1]&destroyed != 0 {
 		answer = done(false)
 	}
-	x.pulled(s, j, &t.arg, x.resume(resumeKey{task: s.pulls[j].task, heard: answer, row: own}))
+	x.pulled(s, j, &t.arg, x.resume(resumeKey{task: s.pulls[j].task, replies: answer, row: own}))
 }
 
 // dropMoved runs datastore/blob to delete copies from a store that is no longer a member of
@@ -525,8 +529,8 @@ func (m *Model) dropMoved(s *state, q *message) any {
 	return done(true)
 }
 
-// tell formats a message for a trace.
-func (m *Model) tell(q *message) string {
+// describeMessage formats a message for a trace.
+func (m *Model) describeMessage(q *message) string {
 	names := func() (s string) {
 		for _, b := range q.blobs {
 			if b != 0 {

@@ -23,10 +23,10 @@ import (
 // resume a task, the model reruns it from the start with the recorded replies, up to its next
 // request. The search can thus return to any state of a task and explore every order.
 type task struct {
-	kind  taskKind
-	arg   message // the request of a pull, or the store of an orphan scan
-	heard []any   // the replies that it received and the values that it read
-	ask   message // the request that it is waiting on
+	kind    taskKind
+	arg     message // the request of a pull, or the store of an orphan scan
+	replies []any   // the replies that it received and the values that it read
+	ask     message // the request that it is waiting on
 }
 
 type taskKind uint8
@@ -85,20 +85,20 @@ type run struct {
 
 // local replays the next recorded value. If there is none, it calls read and records the result.
 func local[T any](r *run, read func() T) T {
-	if r.pos == len(r.t.heard) {
-		r.t.heard = append(r.t.heard, read())
+	if r.pos == len(r.t.replies) {
+		r.t.replies = append(r.t.replies, read())
 	}
 	r.pos++
-	return r.t.heard[r.pos-1].(T)
+	return r.t.replies[r.pos-1].(T)
 }
 
 // ask returns the recorded reply to a request, or suspends the task if there is none.
 func (r *run) ask(q message) any {
-	if r.pos == len(r.t.heard) {
+	if r.pos == len(r.t.replies) {
 		panic(suspended{q})
 	}
 	r.pos++
-	return r.t.heard[r.pos-1]
+	return r.t.replies[r.pos-1]
 }
 
 func (r *run) view() *fsmState { return &r.m.machine.states[r.fsm] }
@@ -127,13 +127,13 @@ type resumed struct {
 }
 
 type resumeKey struct {
-	task  uint32
-	fresh uint16 // the message that begins a task
-	kind  taskKind
-	heard any
-	fsm   uint16
-	disks [stores]uint8
-	row   row
+	task    uint32
+	fresh   uint16 // the message that begins a task
+	kind    taskKind
+	replies any
+	fsm     uint16
+	disks   [stores]uint8
+	row     row
 }
 
 // resume resumes a task with a reply, or starts one.
@@ -144,13 +144,13 @@ func (m *Model) resume(k resumeKey) resumed {
 	t := &task{kind: k.kind, arg: m.messages[k.fresh]}
 	if k.task != 0 {
 		old := m.tasks[k.task]
-		t.kind, t.arg, t.heard = old.kind, old.arg, append(slices.Clone(old.heard), k.heard)
+		t.kind, t.arg, t.replies = old.kind, old.arg, append(slices.Clone(old.replies), k.replies)
 	}
 	r := &run{m: m, t: t, fsm: k.fsm, disks: k.disks, now: k.row, row: k.row}
 	x := resumed{}
 	if ask, waits := r.run(&x.result); waits {
 		t.ask = ask
-		key := fmt.Sprintf("%d %v %v", t.kind, t.arg, t.heard)
+		key := fmt.Sprintf("%d %v %v", t.kind, t.arg, t.replies)
 		id, ok := m.taskIDs[key]
 		if !ok {
 			id = uint32(len(m.tasks))
@@ -192,7 +192,7 @@ func (r *run) run(result *pulled) (ask message, waits bool) {
 }
 
 func (r *run) collector() *collect.Collector {
-	return collect.New(collect.Config{Group: theGroup, Volume: collected{r}, Stores: reached{r}, Delay: 1})
+	return collect.New(collect.Config{Group: theGroup, Volume: collected{r}, Stores: collectStores{r}, Delay: 1})
 }
 
 // repair runs one round of datastore/repair, with at most one move.
@@ -201,7 +201,7 @@ func (r *run) repair(ctx context.Context) {
 	if v.Sync(ctx) != nil {
 		return
 	}
-	in := repair.Input{Sets: v.Sets(), Stores: local(r, r.seen), Parallel: 1}
+	in := repair.Input{Sets: v.Sets(), Stores: local(r, r.storeStates), Parallel: 1}
 	plan := repair.NewPlan(&in)
 	// The model has only its initial sets, and none with fewer than the full number of copies.
 	plan.Put = slices.DeleteFunc(plan.Put, func(s repair.Set) bool { return s.ID == 0 || s.Copies != copies || len(s.Members) != copies })
@@ -214,18 +214,18 @@ func (r *run) repair(ctx context.Context) {
 		return
 	}
 	others := func(repair.Set) (ids []cluster.StoreID) {
-		for _, s := range local(r, r.seen) {
+		for _, s := range local(r, r.storeStates) {
 			if s.Up {
 				ids = append(ids, s.ID)
 			}
 		}
 		return ids
 	}
-	_ = repair.Carry(ctx, v, filled{r}, others, plan.Moves[0])
+	_ = repair.Carry(ctx, v, repairStores{r}, others, plan.Moves[0])
 }
 
-// seen returns the state of the stores as the leader sees it.
-func (r *run) seen() (all []repair.Store) {
+// storeStates returns the state of the stores as the leader sees it.
+func (r *run) storeStates() (all []repair.Store) {
 	for i, d := range r.disks {
 		all = append(all, repair.Store{
 			ID: cluster.StoreID(i + 1), Node: cluster.NodeID(fmt.Sprintf("s%d", i+1)), Up: d&(destroyed|away) == 0,
@@ -269,10 +269,10 @@ func (v repaired) PutSet(_ context.Context, s repair.Set) (repair.Set, error) {
 	return s, err
 }
 
-// filled adapts the stores to package repair.
-type filled struct{ *run }
+// repairStores adapts the stores to package repair.
+type repairStores struct{ *run }
 
-func (f filled) List(_ context.Context, id cluster.StoreID, after cluster.BlobKey, n int) (all []repair.Copy, err error) {
+func (f repairStores) List(_ context.Context, id cluster.StoreID, after cluster.BlobKey, n int) (all []repair.Copy, err error) {
 	x, ok := f.ask(message{kind: askList, store: id}).(listed)
 	if !ok {
 		return nil, cluster.EAGAIN
@@ -285,7 +285,7 @@ func (f filled) List(_ context.Context, id cluster.StoreID, after cluster.BlobKe
 	return all, nil
 }
 
-func (f filled) Pull(_ context.Context, to cluster.StoreID, b repair.Blob, set repair.Set, from []cluster.StoreID) (bool, error) {
+func (f repairStores) Pull(_ context.Context, to cluster.StoreID, b repair.Blob, set repair.Set, from []cluster.StoreID) (bool, error) {
 	if f.m.cfg.Break&BreakFill != 0 {
 		return true, nil
 	}
@@ -314,7 +314,7 @@ func (f filled) Pull(_ context.Context, to cluster.StoreID, b repair.Blob, set r
 }
 
 // PullShard implements repair.Stores. There are no shards here.
-func (filled) PullShard(context.Context, cluster.StoreID, repair.Blob, repair.Set, uint8, []cluster.StoreID) (bool, error) {
+func (repairStores) PullShard(context.Context, cluster.StoreID, repair.Blob, repair.Set, uint8, []cluster.StoreID) (bool, error) {
 	return false, cluster.ENOTSUP
 }
 
@@ -362,31 +362,31 @@ func (v collected) Collected(_ context.Context, set cluster.ReplicaSetID, blobs 
 	return err
 }
 
-// reached adapts the stores to the collector.
-type reached struct{ *run }
+// collectStores adapts the stores to the collector.
+type collectStores struct{ *run }
 
-func (reached) All() []cluster.StoreID { return []cluster.StoreID{1, 2, 3} }
+func (collectStores) All() []cluster.StoreID { return []cluster.StoreID{1, 2, 3} }
 
-func (r reached) Up(id cluster.StoreID) bool {
+func (r collectStores) Up(id cluster.StoreID) bool {
 	return local(r.run, func() bool { return r.disks[id-1]&(destroyed|away) == 0 })
 }
 
-func (r reached) List(ctx context.Context, id cluster.StoreID, g cluster.GroupID, after cluster.BlobKey, n int) (all []collect.Copy, err error) {
-	list, err := filled(r).List(ctx, id, after, n)
+func (r collectStores) List(ctx context.Context, id cluster.StoreID, g cluster.GroupID, after cluster.BlobKey, n int) (all []collect.Copy, err error) {
+	list, err := repairStores(r).List(ctx, id, after, n)
 	for _, x := range list {
 		all = append(all, collect.Copy{Key: cluster.BlobKey{Group: g, Blob: x.ID}, Set: x.Set, Epoch: x.Epoch, Len: x.Len, CRC: x.CRC})
 	}
 	return all, err
 }
 
-func (r reached) Has(_ context.Context, id cluster.StoreID, key cluster.BlobKey, length, crc uint32) bool {
+func (r collectStores) Has(_ context.Context, id cluster.StoreID, key cluster.BlobKey, length, crc uint32) bool {
 	q := message{kind: askHas, store: id}
 	q.blobs[0] = r.m.number(key.Blob)
 	c, ok := r.ask(q).(copyOf)
 	return ok && c != 0 && length == blobLen && crc == sumOf(key.Blob, c.variant())
 }
 
-func (r reached) DeleteMoved(_ context.Context, id cluster.StoreID, _ cluster.GroupID, copies []collect.Copy) error {
+func (r collectStores) DeleteMoved(_ context.Context, id cluster.StoreID, _ cluster.GroupID, copies []collect.Copy) error {
 	q := message{kind: sendDeleteMoved, store: id}
 	for _, x := range copies {
 		i := r.m.number(x.Key.Blob) - 1
@@ -402,7 +402,7 @@ func (r reached) DeleteMoved(_ context.Context, id cluster.StoreID, _ cluster.Gr
 	return nil
 }
 
-func (r reached) Delete(_ context.Context, id cluster.StoreID, _ cluster.GroupID, keys []cluster.BlobKey) error {
+func (r collectStores) Delete(_ context.Context, id cluster.StoreID, _ cluster.GroupID, keys []cluster.BlobKey) error {
 	q := message{kind: sendDelete, store: id}
 	for i, k := range keys {
 		q.blobs[i] = r.m.number(k.Blob)
@@ -419,7 +419,7 @@ func (r *run) pull(ctx context.Context) pulled {
 	q := &r.t.arg
 	id := r.m.blobs[q.blobs[0]-1]
 	own := &ownStore{m: r.m, row: &r.row, late: r.m.cfg.Break&BreakLate != 0}
-	r.again()
+	r.reload()
 	server := blob.NewServer(nil)
 	server.Add(q.store, own)
 	client := blob.NewClient(fetcher{r}, server)
@@ -444,9 +444,9 @@ func (r *run) pull(ctx context.Context) pulled {
 	return pullFailed
 }
 
-// again reloads the local store: its current state or, in a replay, its state when the pull
+// reload reloads the local store: its current state or, in a replay, its state when the pull
 // resumed at this point.
-func (r *run) again() { r.row = local(r, func() row { return r.now }) }
+func (r *run) reload() { r.row = local(r, func() row { return r.now }) }
 
 // fetcher fetches from other stores.
 type fetcher struct{ r *run }
@@ -459,7 +459,7 @@ func (f fetcher) Call(ctx context.Context, addr string, g cluster.GroupID, head 
 	}
 	from := cluster.StoreID(n)
 	answer := f.r.ask(message{kind: askFetch, store: from})
-	f.r.again()
+	f.r.reload()
 	x, ok := answer.(listed)
 	if !ok {
 		return blob.Response{}, cluster.EAGAIN

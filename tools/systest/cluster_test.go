@@ -37,8 +37,8 @@ var hawser string
 func TestMain(m *testing.M) { os.Exit(run(m)) }
 
 func run(m *testing.M) int {
-	if why := kclient.Available(); why != nil {
-		fmt.Fprintln(os.Stderr, "=== KERNEL-CLIENT TESTS SKIPPED:", why, "===")
+	if reason := kclient.Available(); reason != nil {
+		fmt.Fprintln(os.Stderr, "=== KERNEL-CLIENT TESTS SKIPPED:", reason, "===")
 		if os.Getenv("CI") == "true" {
 			fmt.Fprintln(os.Stderr, "CI must run them: a skip is a failure")
 			return 1
@@ -73,13 +73,13 @@ log: {level: debug}
 
 // startCluster creates a lab with a cluster of n nodes, and waits until it is healthy. It calls
 // prepare with each node's directory before the node starts.
-func startCluster(t *testing.T, n, clients int, prepare ...func(folder string)) *testCluster {
+func startCluster(t *testing.T, n, clients int, prepare ...func(directory string)) *testCluster {
 	t.Helper()
 	return startClusterOf(t, n, clients, nodeConfig, prepare...)
 }
 
 // startClusterOf is startCluster with a different configuration.
-func startClusterOf(t *testing.T, n, clients int, config string, prepare ...func(folder string)) *testCluster {
+func startClusterOf(t *testing.T, n, clients int, config string, prepare ...func(directory string)) *testCluster {
 	t.Helper()
 	c := startNodes(t, n, clients, config, prepare...)
 	c.must(1, "cluster", "init", "--name", t.Name())
@@ -88,7 +88,7 @@ func startClusterOf(t *testing.T, n, clients int, config string, prepare ...func
 }
 
 // startSecureCluster is startCluster with `cluster init --secure`. It exports nothing.
-func startSecureCluster(t *testing.T, n, clients int, prepare ...func(folder string)) *testCluster {
+func startSecureCluster(t *testing.T, n, clients int, prepare ...func(directory string)) *testCluster {
 	t.Helper()
 	c := startNodes(t, n, clients, nodeConfig, prepare...)
 	c.must(1, "cluster", "init", "--secure", "--name", t.Name())
@@ -97,7 +97,7 @@ func startSecureCluster(t *testing.T, n, clients int, prepare ...func(folder str
 }
 
 // startNodes starts n nodes that belong to no cluster.
-func startNodes(t *testing.T, n, clients int, config string, prepare ...func(folder string)) *testCluster {
+func startNodes(t *testing.T, n, clients int, config string, prepare ...func(directory string)) *testCluster {
 	t.Helper()
 	lab, err := kclient.NewLab(fmt.Sprintf("hs%05d", rand.IntN(100_000)), n, clients)
 	if err != nil {
@@ -236,8 +236,8 @@ func (c *testCluster) must(i int, args ...string) string {
 
 func (c *testCluster) status(i int) (serverproc.Status, error) { return c.nodes[i-1].Status() }
 
-// mostVoters is the maximum number of voters in a group.
-const mostVoters = 5
+// maxVoters is the maximum number of voters in a group.
+const maxVoters = 5
 
 // waitHealthy waits until every node serves, reports no problem, and has caught up with the
 // others.
@@ -258,7 +258,7 @@ func (c *testCluster) waitHealthy(limit time.Duration) {
 						voters++
 					}
 				}
-				if voters != min((len(c.nodes)-1)|1, mostVoters) { // an odd number
+				if voters != min((len(c.nodes)-1)|1, maxVoters) { // an odd number
 					return fmt.Errorf("group %d has %d voters", g.ID, voters)
 				}
 				if a, ok := applied[g.ID]; ok && g.Applied+64 < a {

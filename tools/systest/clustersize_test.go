@@ -99,7 +99,7 @@ func (c *testCluster) useDuring(n int, do func()) (u resourceUse) {
 			if _, err := fmt.Sscan(strings.Join(strings.Fields(counters)[8:], " "), &sent, &packets); err != nil {
 				c.t.Fatal(err)
 			}
-			u.cpu, u.sent, u.packets = u.cpu+sign*processor(c.t, node.Cmd), u.sent+sign*sent, u.packets+sign*packets
+			u.cpu, u.sent, u.packets = u.cpu+sign*cpuSeconds(c.t, node.Cmd), u.sent+sign*sent, u.packets+sign*packets
 		}
 	}
 	add(-1)

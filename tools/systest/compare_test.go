@@ -58,7 +58,7 @@ func TestAgainstGanesha(t *testing.T) {
 	}
 	nodes := func() (sum float64) {
 		for _, n := range c.nodes {
-			sum += processor(t, n.Cmd)
+			sum += cpuSeconds(t, n.Cmd)
 		}
 		return sum
 	}
@@ -68,7 +68,7 @@ func TestAgainstGanesha(t *testing.T) {
 	}{
 		{"strict", c.lab.HostAddr(leader), "main", nodes},
 		{"relaxed", c.lab.HostAddr(leader), "relaxed", nodes},
-		{"ganesha", address, "main", func() float64 { return processor(t, ganesha) }},
+		{"ganesha", address, "main", func() float64 { return cpuSeconds(t, ganesha) }},
 	}
 	for _, m := range []struct {
 		name, command string
@@ -217,7 +217,7 @@ func (k *client) measure(addr, volume, options, command string, count int) measu
 			}
 			m.calls += n
 			m.waited += float64(ms) / 1000
-			m.operations += fmt.Sprintf("        %-18s %6d calls, %9s bytes received, %7d ms under way\n", f[0], n, f[5], ms)
+			m.operations += fmt.Sprintf("        %-18s %6d calls, %9s bytes received, %7d ms in flight\n", f[0], n, f[5], ms)
 		}
 	}
 	if len(took) == 0 || m.calls == 0 {
@@ -227,8 +227,8 @@ func (k *client) measure(addr, volume, options, command string, count int) measu
 	return m
 }
 
-// processor returns a process's CPU time in seconds.
-func processor(t *testing.T, p *exec.Cmd) float64 {
+// cpuSeconds returns a process's CPU time in seconds.
+func cpuSeconds(t *testing.T, p *exec.Cmd) float64 {
 	t.Helper()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.Process.Pid))
 	if err != nil {

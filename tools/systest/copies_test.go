@@ -77,7 +77,7 @@ func TestMinCopiesWithFrozenNode(t *testing.T) {
 	}
 	b.run(time.Minute, "test $(wc -c < /mnt/nfs/main/three/f) = 1048576")
 	c.waitHealthy(time.Minute)
-	if err := c.threefold(t); err != nil {
+	if err := c.checkThreeCopies(t); err != nil {
 		t.Error(err)
 	}
 }

@@ -66,7 +66,7 @@ func TestErasure(t *testing.T) {
 		cd /mnt/nfs/main/ec; grep stream /tmp/sums | sha256sum -c --quiet
 		cd /mnt/nfs/main/old; grep copies /tmp/sums | sha256sum -c --quiet`
 	reads, during := 0, 0
-	c.wait(3*time.Minute, "all shards to be made anew", func() error {
+	c.wait(3*time.Minute, "all shards to be rebuilt", func() error {
 		// The first reads are degraded, and the later ones overlap the repair.
 		k.run(time.Minute, sums)
 		reads++
@@ -92,7 +92,7 @@ func TestErasure(t *testing.T) {
 		if s := c.must(1, "repair", "status"); !strings.Contains(s, "nothing to repair") {
 			return fmt.Errorf("%s", s)
 		}
-		return c.threefold(t)
+		return c.checkThreeCopies(t)
 	})
 	if after := c.blobs(t, "/main/ec/stream"); after["4+2"] != coded["4+2"] {
 		t.Errorf("the stream was %v, is %v", coded, after)

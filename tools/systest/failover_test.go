@@ -80,13 +80,13 @@ type disruption struct {
 	happen func(c *testCluster, address string)
 }
 
-// returns is how long a killed node stays down.
-const returns = 6 * time.Second
+// downtime is how long a killed node stays down.
+const downtime = 6 * time.Second
 
 func killServer(c *testCluster, address string) {
 	i := c.server(address)
 	c.kill(i)
-	time.Sleep(returns)
+	time.Sleep(downtime)
 	c.start(i)
 }
 
@@ -102,7 +102,7 @@ func cutServer(c *testCluster, address string) {
 	if err := c.lab.Cut(i); err != nil {
 		c.t.Error(err)
 	}
-	time.Sleep(returns)
+	time.Sleep(downtime)
 	if err := c.lab.Heal(i); err != nil {
 		c.t.Error(err)
 	}
@@ -111,7 +111,7 @@ func cutServer(c *testCluster, address string) {
 func stopServer(c *testCluster, address string) {
 	i := c.server(address)
 	c.stop(i)
-	time.Sleep(returns)
+	time.Sleep(downtime)
 	c.start(i)
 }
 
@@ -130,12 +130,12 @@ var disruptions = []disruption{
 	{"killed", "vers=4.2,nconnect=4", 12 * time.Second, killServer},
 	{"frozen for 30 s", "vers=4.2", 12 * time.Second, freezeServer},
 	{"cut off", "vers=4.1", 12 * time.Second, cutServer},
-	{"stopped in order", "vers=4.2", 3 * time.Second, stopServer},
+	{"stopped gracefully", "vers=4.2", 3 * time.Second, stopServer},
 	{"address moved", "vers=4.1,nconnect=4", 3 * time.Second, moveAddress},
 	{"killed, NFSv4.0", "vers=4.0", 12 * time.Second, killServer},
 	{"frozen for 30 s, NFSv4.0", "vers=4.0", 12 * time.Second, freezeServer},
 	{"cut off, NFSv4.0", "vers=4.0", 12 * time.Second, cutServer},
-	{"stopped in order, NFSv4.0", "vers=4.0", 3 * time.Second, stopServer},
+	{"stopped gracefully, NFSv4.0", "vers=4.0", 3 * time.Second, stopServer},
 	{"address moved, NFSv4.0", "vers=4.0", 3 * time.Second, moveAddress},
 	{"killed twice in a row", "vers=4.2", 12 * time.Second, killTwice},
 }

@@ -116,8 +116,8 @@ func TestDiskFull(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()
 	config := strings.Replace(strings.Replace(nodeConfig, "high_water: 100%%, ", "", 1), "repair: {high_water: 100%%}\n", "", 1)
-	c := startClusterOf(t, 3, 1, config, func(folder string) {
-		disk := filepath.Join(folder, "disk")
+	c := startClusterOf(t, 3, 1, config, func(directory string) {
+		disk := filepath.Join(directory, "disk")
 		if err := os.Mkdir(disk, 0o755); err != nil {
 			t.Fatal(err)
 		}

@@ -52,13 +52,13 @@ func (c *testCluster) reportIdleCost(volumes int, period time.Duration) {
 	time.Sleep(period) // until the groups have quiesced and their leaders back off
 	var cpu, packets []float64
 	for _, n := range c.nodes {
-		cpu, packets = append(cpu, processor(c.t, n.Cmd)), append(packets, c.packetsSent(n))
+		cpu, packets = append(cpu, cpuSeconds(c.t, n.Cmd)), append(packets, c.packetsSent(n))
 	}
 	time.Sleep(period)
 	for i, n := range c.nodes {
 		logs := c.raftLogBytes(n)
 		c.t.Logf("%3d volumes, node %d: %.1f %% of a core, %.0f packets sent per second, %d MB of Raft logs", volumes, n.i,
-			100*(processor(c.t, n.Cmd)-cpu[i])/period.Seconds(), (c.packetsSent(n)-packets[i])/period.Seconds(), logs/1e6)
+			100*(cpuSeconds(c.t, n.Cmd)-cpu[i])/period.Seconds(), (c.packetsSent(n)-packets[i])/period.Seconds(), logs/1e6)
 		if logs == 0 || logs > 500e6 {
 			c.t.Errorf("got %d bytes of Raft logs, want some and at most 500 MB", logs)
 		}

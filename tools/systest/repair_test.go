@@ -47,7 +47,7 @@ func TestRepair(t *testing.T) {
 				if now := c.repaired(t); now.moves+now.waits > 0 {
 					return fmt.Errorf("%+v", now)
 				}
-				return c.threefold(t)
+				return c.checkThreeCopies(t)
 			})
 		})
 	}
@@ -72,9 +72,9 @@ func (c *testCluster) replaced(t *testing.T, nodes ...int) {
 	t.Logf("nodes %v are lost: %d sets have other members after %v", nodes, c.repaired(t).done-before.done, time.Since(began).Round(time.Millisecond))
 }
 
-// threefold verifies all data, and returns an error while there are fewer than three copies or
+// checkThreeCopies verifies all data, and returns an error while there are fewer than three copies or
 // shards per blob. It fails the test if the check finds a problem.
-func (c *testCluster) threefold(t *testing.T) error {
+func (c *testCluster) checkThreeCopies(t *testing.T) error {
 	t.Helper()
 	report, err := c.admin(1, "check", "--data")
 	m := regexp.MustCompile(`(\d+) blobs, (\d+) copies checked: 0 problems`).FindStringSubmatch(report)

@@ -107,7 +107,7 @@ func TestSickNode(t *testing.T) {
 			defer x.fault(disks[sick-1])()
 			began := time.Now()
 			during := writer.start(time.Minute, write("during"))
-			c.wait(time.Minute, "the sick node to step aside", func() error { return c.steppedAside(sick, address, x.cause) })
+			c.wait(time.Minute, "the sick node to step aside", func() error { return c.checkHandedOff(sick, address, x.cause) })
 			t.Logf("%s: node %d stepped aside after %v", x.cause, sick, time.Since(began))
 			if _, err := during(); err != nil {
 				t.Fatal(err)
@@ -134,9 +134,9 @@ func TestSickNode(t *testing.T) {
 	c.check()
 }
 
-// steppedAside returns nil once every node's status and log name the cause, and other
+// checkHandedOff returns nil once every node's status and log name the cause, and other
 // nodes have the sick node's address and leaderships.
-func (c *testCluster) steppedAside(sick int, address, cause string) error {
+func (c *testCluster) checkHandedOff(sick int, address, cause string) error {
 	c.alive()
 	name, served := fmt.Sprint("n", sick), false
 	for _, n := range c.nodes {

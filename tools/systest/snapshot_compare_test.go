@@ -69,8 +69,8 @@ type snapshotTaker struct {
 // takeEvery takes snapshots in the background until stop is called or the test ends.
 func (c *snapshotTaker) takeEvery(t *testing.T, pause time.Duration) (stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
-	run := func(verb string, number int) {
-		args := []string{"snapshot", verb, "/main", fmt.Sprint("s", number)}
+	run := func(subcommand string, number int) {
+		args := []string{"snapshot", subcommand, "/main", fmt.Sprint("s", number)}
 		if c.control {
 			args = []string{"snapshot", "list"}
 		}

@@ -38,8 +38,8 @@ func newDisk(image, mount string) (*soakDisk, error) {
 	return d, d.make()
 }
 
-// folder returns the directory that the node uses as its disk.
-func (d *soakDisk) folder() string { return filepath.Join(d.mount, "store") }
+// storeDir returns the directory that the node uses as its disk.
+func (d *soakDisk) storeDir() string { return filepath.Join(d.mount, "store") }
 
 // make creates an empty file system and mounts it.
 func (d *soakDisk) make() error {
@@ -165,7 +165,7 @@ func (d *soakDisk) fail() error {
 // flip flips a bit in the store's segments and returns its location, or "" if they hold no data
 // yet.
 func (d *soakDisk) flip(r *rand.Rand) (string, error) {
-	segments, err := filepath.Glob(filepath.Join(d.folder(), "seg-*"))
+	segments, err := filepath.Glob(filepath.Join(d.storeDir(), "seg-*"))
 	if err != nil {
 		return "", err
 	}
@@ -229,12 +229,12 @@ func flipIn(name string, r *rand.Rand, page int64) (string, error) {
 
 // uuid returns the store's UUID, in the format of hawser status.
 func (d *soakDisk) uuid() (string, error) {
-	super, err := os.ReadFile(filepath.Join(d.folder(), "super"))
+	super, err := os.ReadFile(filepath.Join(d.storeDir(), "super"))
 	if err != nil {
 		return "", err
 	}
 	if len(super) < 28 {
-		return "", fmt.Errorf("%s: the superblock has %d bytes", d.folder(), len(super))
+		return "", fmt.Errorf("%s: the superblock has %d bytes", d.storeDir(), len(super))
 	}
 	return hex.EncodeToString(super[12:28]), nil
 }

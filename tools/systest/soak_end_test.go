@@ -38,7 +38,7 @@ func (s *soak) report(took time.Duration) {
 	total := 0
 	for _, name := range slices.Sorted(maps.Keys(s.counts)) {
 		s.t.Logf("%4d  %s", s.counts[name], name)
-		if name != nameAgain {
+		if name != nameReused {
 			total += s.counts[name]
 		}
 	}
@@ -83,16 +83,16 @@ func (s *soak) settle() {
 			}
 			return nil
 		}},
-		{"the cluster to be well", s.well},
+		{"the cluster to be well", s.checkRecovered},
 		{"nothing to be left to repair", func() error {
-			out, err := s.ask("repair", "status")
+			out, err := s.adminOnce("repair", "status")
 			if err == nil && !strings.Contains(out, "nothing to repair or move") {
 				err = errors.New(out)
 			}
 			return err
 		}},
 	} {
-		if err := s.until(wellWithin, x.what, x.cond); err != nil {
+		if err := s.until(recoveryLimit, x.what, x.cond); err != nil {
 			s.explain()
 			s.t.Fatal(err)
 		}
@@ -110,12 +110,12 @@ func (s *soak) audit() {
 	for i, k := range s.clients {
 		o := k.out
 		rounds += o.Rounds
-		s.t.Logf("client %d: %v; %d files are left; the longest call took %.1f s: %s; told %d times that there is no room",
+		s.t.Logf("client %d: %v; %d files are left; the longest call took %.1f s: %s; got ENOSPC %d times",
 			i+1, o.Calls, len(o.Files), o.Longest, o.LongestAt, len(o.Full))
 		for _, at := range o.Full {
 			at := time.Unix(0, at)
 			if !slices.ContainsFunc(s.full, func(w window) bool { return at.After(w.from.Add(-guestClock)) && at.Before(w.to) }) {
-				s.t.Errorf("client %d was told that there is no room at %s, when there was", i+1, at.UTC().Format("15:04:05.000"))
+				s.t.Errorf("client %d got ENOSPC at %s, although there was free space", i+1, at.UTC().Format("15:04:05.000"))
 			}
 		}
 		for _, what := range o.Gone {
@@ -133,7 +133,7 @@ func (s *soak) audit() {
 	}
 	_, work := s.c.workProgram()
 	s.clients[0].run(time.Minute, fmt.Sprintf("%s counted /mnt/nfs/main %d", work, rounds))
-	out, err := s.ask("check", "--data")
+	out, err := s.adminOnce("check", "--data")
 	if err != nil {
 		s.explain()
 		s.t.Fatal(err)

@@ -12,13 +12,13 @@ import (
 )
 
 // Each event belongs to a slot, and a slot runs one event at a time. Events that make a node's
-// data or vote unavailable, or corrupt its data, are in the slot harm (see soak.sick).
+// data or vote unavailable, or corrupt its data, are in slotFault (see soak.sick).
 const (
-	harm    = "harm"
-	places  = "places" // events that change where data may be placed
-	room    = "room"
-	class   = "class"
-	address = "address"
+	slotFault     = "harm"
+	slotPlacement = "places" // events that change where data may be placed
+	slotSpace     = "space"
+	class         = "class"
+	address       = "address"
 )
 
 // An event is something that happens to the cluster.
@@ -28,8 +28,8 @@ type event struct {
 	weight int
 	// lasts is the range of the delay between do and undo.
 	lasts [2]time.Duration
-	// plan returns the act to perform, or nil if the event cannot happen now. Events in the slot
-	// harm receive the affected node. All random choices are made here.
+	// plan returns the act to perform, or nil if the event cannot happen now. Events in
+	// slotFault receive the affected node. All random choices are made here.
 	plan func(s *soak, n *soakNode) *act
 }
 
@@ -51,23 +51,23 @@ const second = time.Second
 // events lists all events. A slow disk has its file system frozen most of the time, so writes
 // and syncs take a tenth of a second or more, while reads are unaffected.
 var events = []event{
-	{"a node is killed", harm, 8, [2]time.Duration{second / 2, 4 * second}, (*soak).killed},
-	{"a node is killed, and away for so long that its copies are made anew", harm, 2, [2]time.Duration{9 * second, 13 * second}, (*soak).killed},
-	{"a node is stopped in order", harm, 3, [2]time.Duration{second / 2, 3 * second}, (*soak).stopped},
-	{"a node is paused", harm, 7, [2]time.Duration{second / 2, 5 * second}, (*soak).paused},
-	{"a cable is cut", harm, 7, [2]time.Duration{second / 2, 5 * second}, (*soak).cut},
-	{"a node loses a disk", harm, 2, [2]time.Duration{second / 2, 2 * second}, (*soak).diskLost},
-	{"a disk fails", harm, 2, [2]time.Duration{2 * second, 5 * second}, (*soak).diskFails},
-	{"a disk is slow", harm, 4, [2]time.Duration{second / 10, second}, (*soak).diskSlow},
-	{"bits flip on a disk", harm, 4, [2]time.Duration{second, 3 * second}, (*soak).bitsFlip},
-	{"a disk is added", harm, 1, [2]time.Duration{second / 10, second}, (*soak).diskAdded},
-	{"a node is drained and undrained", places, 4, [2]time.Duration{2 * second, 10 * second}, (*soak).nodeDrained},
-	{"a disk is drained and undrained", places, 4, [2]time.Duration{2 * second, 8 * second}, (*soak).diskDrained},
-	{"a node is added", places, 2, [2]time.Duration{0, second}, (*soak).nodeAdded},
-	{"a node is drained and removed", places, 2, [2]time.Duration{second, 2 * second}, (*soak).nodeRemoved},
-	{"the disks are evened out", places, 2, [2]time.Duration{second, 5 * second}, (*soak).rebalanced},
-	{"a disk is full", room, 4, [2]time.Duration{3 * second, 8 * second}, (*soak).diskFull},
-	{"all disks are full", room, 2, [2]time.Duration{4 * second, 8 * second}, (*soak).allFull},
+	{"a node is killed", slotFault, 8, [2]time.Duration{second / 2, 4 * second}, (*soak).killed},
+	{"a node is killed, and away for so long that its copies are rebuilt", slotFault, 2, [2]time.Duration{9 * second, 13 * second}, (*soak).killed},
+	{"a node is stopped gracefully", slotFault, 3, [2]time.Duration{second / 2, 3 * second}, (*soak).stopped},
+	{"a node is paused", slotFault, 7, [2]time.Duration{second / 2, 5 * second}, (*soak).paused},
+	{"a cable is cut", slotFault, 7, [2]time.Duration{second / 2, 5 * second}, (*soak).cut},
+	{"a node loses a disk", slotFault, 2, [2]time.Duration{second / 2, 2 * second}, (*soak).diskLost},
+	{"a disk fails", slotFault, 2, [2]time.Duration{2 * second, 5 * second}, (*soak).diskFails},
+	{"a disk is slow", slotFault, 4, [2]time.Duration{second / 10, second}, (*soak).diskSlow},
+	{"bits flip on a disk", slotFault, 4, [2]time.Duration{second, 3 * second}, (*soak).bitsFlip},
+	{"a disk is added", slotFault, 1, [2]time.Duration{second / 10, second}, (*soak).diskAdded},
+	{"a node is drained and undrained", slotPlacement, 4, [2]time.Duration{2 * second, 10 * second}, (*soak).nodeDrained},
+	{"a disk is drained and undrained", slotPlacement, 4, [2]time.Duration{2 * second, 8 * second}, (*soak).diskDrained},
+	{"a node is added", slotPlacement, 2, [2]time.Duration{0, second}, (*soak).nodeAdded},
+	{"a node is drained and removed", slotPlacement, 2, [2]time.Duration{second, 2 * second}, (*soak).nodeRemoved},
+	{"the disks are evened out", slotPlacement, 2, [2]time.Duration{second, 5 * second}, (*soak).rebalanced},
+	{"a disk is full", slotSpace, 4, [2]time.Duration{3 * second, 8 * second}, (*soak).diskFull},
+	{"all disks are full", slotSpace, 2, [2]time.Duration{4 * second, 8 * second}, (*soak).allFull},
 	{"a class is converted", class, 6, [2]time.Duration{3 * second, 12 * second}, (*soak).converted},
 	{"an address moves", address, 4, [2]time.Duration{second, 3 * second}, (*soak).addressMoves},
 }
@@ -77,7 +77,7 @@ func (s *soak) killed(n *soakNode) *act {
 }
 
 func (s *soak) stopped(n *soakNode) *act {
-	return &act{what: n.name(), do: func() error { return s.stopWell(n) }, undo: func() error { return s.launch(n) }}
+	return &act{what: n.name(), do: func() error { return s.stopGracefully(n) }, undo: func() error { return s.launch(n) }}
 }
 
 func (s *soak) paused(n *soakNode) *act {
@@ -142,7 +142,7 @@ func (s *soak) replaceStore(n *soakNode, d *soakDisk, old uint32) error {
 	if s.serves(n) == nil {
 		return nil
 	}
-	if _, err := s.c.admin(n.i, "disk", "replace", fmt.Sprint(old), d.folder()); err != nil {
+	if _, err := s.c.admin(n.i, "disk", "replace", fmt.Sprint(old), d.storeDir()); err != nil {
 		return err
 	}
 	return s.serves(n)
@@ -185,7 +185,7 @@ func (s *soak) bitsFlip(n *soakNode) *act {
 			if err != nil {
 				return err
 			}
-			out, err := s.ask("scrub", "--store", fmt.Sprint(id))
+			out, err := s.adminOnce("scrub", "--store", fmt.Sprint(id))
 			if err == nil {
 				s.log("%s: %s", what, lastLine(out))
 			}
@@ -202,7 +202,7 @@ func (s *soak) diskAdded(n *soakNode) *act {
 	return &act{
 		what: n.name(),
 		do: func() error {
-			return errors.Join(s.stopWell(n), s.addDisk(n), s.configure(n))
+			return errors.Join(s.stopGracefully(n), s.addDisk(n), s.configure(n))
 		},
 		undo: func() error { return s.launch(n) },
 		over: func() error { return s.serves(n) },
@@ -213,8 +213,8 @@ func (s *soak) nodeDrained(*soakNode) *act {
 	n := s.healthy()
 	return &act{
 		what: n.name(),
-		do:   func() error { return s.tell("node", "drain", n.name()) },
-		undo: func() error { return s.tell("node", "undrain", n.name()) },
+		do:   func() error { return s.adminRetry("node", "drain", n.name()) },
+		undo: func() error { return s.adminRetry("node", "undrain", n.name()) },
 	}
 }
 
@@ -227,11 +227,11 @@ func (s *soak) diskDrained(*soakNode) *act {
 	}
 	return &act{
 		what: fmt.Sprintf("%s, store %d", what, id),
-		do:   func() error { return s.tell("disk", "drain", fmt.Sprint(id)) },
+		do:   func() error { return s.adminRetry("disk", "drain", fmt.Sprint(id)) },
 		// The disk may have been lost and removed meanwhile.
 		undo: func() error {
 			return s.until(time.Minute, "a disk's draining to end", func() error {
-				_, err := s.ask("disk", "undrain", fmt.Sprint(id))
+				_, err := s.adminOnce("disk", "undrain", fmt.Sprint(id))
 				if err != nil && strings.Contains(err.Error(), "not found or already removed") {
 					return nil
 				}
@@ -244,10 +244,10 @@ func (s *soak) diskDrained(*soakNode) *act {
 const (
 	// usual is the normal number of nodes.
 	usual = 5
-	// exchangeEvery makes at least every third event in the slot places add or remove a node.
+	// exchangeEvery makes at least every third event in slotPlacement add or remove a node.
 	exchangeEvery = 3
-	// nameAgain is the counter of the nodeAdded events that reuse a name.
-	nameAgain = "(an added node has a removed one's name)"
+	// nameReused is the counter of the nodeAdded events that reuse a name.
+	nameReused = "(an added node has a removed one's name)"
 )
 
 // exchange returns the event that adds a node or the one that removes a node, whichever is
@@ -271,7 +271,7 @@ func (s *soak) nodeAdded(*soakNode) *act {
 	}
 	return &act{
 		what: what,
-		do:   func() error { return s.raise(n) },
+		do:   func() error { return s.provision(n) },
 		over: func() error {
 			if _, err := s.c.admin(n.i, "cluster", "join", "--timeout", "20s", s.c.lab.HostAddr(first.i)+":7420"); err != nil {
 				return err
@@ -283,7 +283,7 @@ func (s *soak) nodeAdded(*soakNode) *act {
 			defer s.mu.Unlock()
 			n.joining = false
 			if again {
-				s.counts[nameAgain]++
+				s.counts[nameReused]++
 			}
 			return nil
 		},
@@ -301,18 +301,18 @@ func (s *soak) nodeRemoved(*soakNode) *act {
 	return &act{
 		what:  n.name(),
 		limit: 6 * time.Minute,
-		do:    func() error { return s.tell("node", "drain", n.name()) },
+		do:    func() error { return s.adminRetry("node", "drain", n.name()) },
 		over: func() error {
-			if _, err := s.ask("node", "remove", n.name()); err != nil {
+			if _, err := s.adminOnce("node", "remove", n.name()); err != nil {
 				return err
 			}
-			return s.lower(n)
+			return s.decommission(n)
 		},
 	}
 }
 
 func (s *soak) rebalanced(*soakNode) *act {
-	return &act{do: func() error { return s.tell("rebalance") }, undo: func() error { return s.tell("rebalance", "--stop") }}
+	return &act{do: func() error { return s.adminRetry("rebalance") }, undo: func() error { return s.adminRetry("rebalance", "--stop") }}
 }
 
 func (s *soak) diskFull(*soakNode) *act {
@@ -356,15 +356,15 @@ func (s *soak) allFull(*soakNode) *act {
 			}
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			s.full[len(s.full)-1].to = time.Now().Add(roomSeen)
+			s.full[len(s.full)-1].to = time.Now().Add(freeSpaceDelay)
 			return errors.Join(errs...)
 		},
 	}
 }
 
-// roomSeen is how long all nodes may take, on a busy machine, to learn that the disks have free
+// freeSpaceDelay is how long all nodes may take, on a busy machine, to learn that the disks have free
 // space again.
-const roomSeen = 15 * time.Second
+const freeSpaceDelay = 15 * time.Second
 
 // converted converts one of the clients' directories, with its contents, to another class. The
 // conversion is sometimes canceled. Otherwise it finishes during the following events.
@@ -374,14 +374,14 @@ func (s *soak) converted(*soakNode) *act {
 	a := &act{
 		what: path + " to " + strings.Join(to, " "),
 		do: func() error {
-			return s.tell(append([]string{"class", "set", path, "--convert", "--no-wait"}, to...)...)
+			return s.adminRetry(append([]string{"class", "set", path, "--convert", "--no-wait"}, to...)...)
 		},
 	}
 	if s.r.IntN(3) == 0 {
 		a.what += ", and cancelled"
 		a.undo = func() error {
 			return s.until(time.Minute, "a conversion to be cancelled", func() error {
-				if _, err := s.ask("class", "cancel", path); err == nil || strings.Contains(err.Error(), "is not being converted") {
+				if _, err := s.adminOnce("class", "cancel", path); err == nil || strings.Contains(err.Error(), "is not being converted") {
 					return nil // it was canceled or had already finished
 				} else {
 					return err
@@ -394,7 +394,7 @@ func (s *soak) converted(*soakNode) *act {
 
 // converting returns an error while a conversion is running.
 func (s *soak) converting() error {
-	out, err := s.ask("class", "conversions", "-o", "json")
+	out, err := s.adminOnce("class", "conversions", "-o", "json")
 	if err != nil {
 		return err
 	}
@@ -412,8 +412,8 @@ func (s *soak) converting() error {
 
 func (s *soak) addressMoves(*soakNode) *act {
 	a, n := floating(s.r.IntN(soakClients)), s.healthy()
-	if slices.ContainsFunc(s.running, func(x *running) bool { return x.event.slot == places && strings.Contains(x.act.what, n.name()) }) {
+	if slices.ContainsFunc(s.running, func(x *running) bool { return x.event.slot == slotPlacement && strings.Contains(x.act.what, n.name()) }) {
 		return nil // the node may not accept addresses at the moment
 	}
-	return &act{what: fmt.Sprintf("%s to %s", a, n.name()), do: func() error { return s.tell("address", "move", a, n.name()) }}
+	return &act{what: fmt.Sprintf("%s to %s", a, n.name()), do: func() error { return s.adminRetry("address", "move", a, n.name()) }}
 }

@@ -53,8 +53,8 @@ func (s *soak) live() (nodes []*soakNode) {
 	return nodes
 }
 
-// helpful returns the members that are neither sick nor leaving.
-func (s *soak) helpful() (nodes []*soakNode) {
+// usableNodes returns the members that are neither sick nor leaving.
+func (s *soak) usableNodes() (nodes []*soakNode) {
 	for _, n := range s.live() {
 		if int64(n.i) != s.sick.Load() && !n.leaving {
 			nodes = append(nodes, n)
@@ -65,20 +65,20 @@ func (s *soak) helpful() (nodes []*soakNode) {
 
 // healthy returns a random helpful node.
 func (s *soak) healthy() *soakNode {
-	nodes := s.helpful()
+	nodes := s.usableNodes()
 	return nodes[s.r.IntN(len(nodes))]
 }
 
-// ask runs a command once, on the next helpful node.
-func (s *soak) ask(args ...string) (string, error) {
-	nodes := s.helpful()
+// adminOnce runs a command once, on the next usable node.
+func (s *soak) adminOnce(args ...string) (string, error) {
+	nodes := s.usableNodes()
 	return s.c.admin(nodes[s.turn.Add(1)%uint64(len(nodes))].i, args...)
 }
 
-// tell retries a command that must succeed within a minute, even while leaders change.
-func (s *soak) tell(args ...string) error {
+// adminRetry retries a command that must succeed within a minute, even while leaders change.
+func (s *soak) adminRetry(args ...string) error {
 	return s.until(time.Minute, "hawser "+strings.Join(args, " "), func() error {
-		_, err := s.ask(args...)
+		_, err := s.adminOnce(args...)
 		return err
 	})
 }
@@ -104,8 +104,8 @@ func (s *soak) newNode() *soakNode {
 	return n
 }
 
-// raise creates a node's host if necessary, creates its disks, and starts it.
-func (s *soak) raise(n *soakNode) error {
+// provision creates a node's host if necessary, creates its disks, and starts it.
+func (s *soak) provision(n *soakNode) error {
 	if !n.host {
 		i, err := s.c.lab.AddHost()
 		if err != nil {
@@ -125,8 +125,8 @@ func (s *soak) raise(n *soakNode) error {
 	return s.launch(n)
 }
 
-// lower stops a removed node and deletes its disks and data. Its host remains.
-func (s *soak) lower(n *soakNode) error {
+// decommission stops a removed node and deletes its disks and data. Its host remains.
+func (s *soak) decommission(n *soakNode) error {
 	s.stop(n)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -141,9 +141,9 @@ func (s *soak) lower(n *soakNode) error {
 
 func (s *soak) addDisk(n *soakNode) error { return s.addDiskIn(n, s.c.path(n.i, "")) }
 
-func (s *soak) addDiskIn(n *soakNode, folder string) error {
+func (s *soak) addDiskIn(n *soakNode, directory string) error {
 	no := len(s.disksOf(n)) + 1
-	d, err := newDisk(filepath.Join(s.images, fmt.Sprintf("n%d-%d", n.i, no)), filepath.Join(folder, fmt.Sprintf("disk%d", no)))
+	d, err := newDisk(filepath.Join(s.images, fmt.Sprintf("n%d-%d", n.i, no)), filepath.Join(directory, fmt.Sprintf("disk%d", no)))
 	if err != nil {
 		return err
 	}
@@ -161,11 +161,11 @@ func (s *soak) disksOf(n *soakNode) []*soakDisk {
 
 // configure writes a node's configuration.
 func (s *soak) configure(n *soakNode) error {
-	var folders []string
+	var directories []string
 	for _, d := range s.disksOf(n) {
-		folders = append(folders, d.folder())
+		directories = append(directories, d.storeDir())
 	}
-	text := strings.Replace(soakConfig, "DISKS", strings.Join(folders, ", "), 1)
+	text := strings.Replace(soakConfig, "DISKS", strings.Join(directories, ", "), 1)
 	return os.WriteFile(s.c.path(n.i, "hawser.yaml"), fmt.Appendf(nil, text, n.i, s.c.path(n.i, ""), s.c.lab.HostAddr(n.i)), 0o644)
 }
 
@@ -186,8 +186,8 @@ func (s *soak) stop(n *soakNode) {
 	s.c.stop(n.i)
 }
 
-// stopWell stops a node whose disks are healthy, and checks that it exits cleanly.
-func (s *soak) stopWell(n *soakNode) error {
+// stopGracefully stops a node whose disks are healthy, and checks that it exits cleanly.
+func (s *soak) stopGracefully(n *soakNode) error {
 	p := s.c.nodes[n.i-1].Cmd
 	s.stop(n)
 	if p == nil || p.ProcessState.Success() {
@@ -240,7 +240,7 @@ func (s *soak) storeOn(d *soakDisk) (uint32, error) {
 	if err != nil {
 		return 0, err
 	}
-	out, err := s.ask("status", "-o", "json")
+	out, err := s.adminOnce("status", "-o", "json")
 	if err != nil {
 		return 0, err
 	}
@@ -259,10 +259,10 @@ func (s *soak) storeOn(d *soakDisk) (uint32, error) {
 // fullProblem matches the report of a full store, which does not make a node sick.
 var fullProblem = regexp.MustCompile(`^store \d+ on node \S+ is full`)
 
-// well returns an error unless all nodes are healthy and all data has its full redundancy. It
+// checkRecovered returns an error unless all nodes are healthy and all data has its full redundancy. It
 // ignores moves that are not repairs. It also removes the stores whose disks were lost.
-func (s *soak) well() error {
-	out, err := s.ask("status", "-o", "json")
+func (s *soak) checkRecovered() error {
+	out, err := s.adminOnce("status", "-o", "json")
 	if err != nil {
 		return err
 	}
@@ -301,7 +301,7 @@ func (s *soak) well() error {
 			if _, ok := has[x.UUID]; ok || x.Node != n.name() {
 				continue
 			}
-			if _, err := s.ask("disk", "remove", fmt.Sprint(x.ID)); err != nil {
+			if _, err := s.adminOnce("disk", "remove", fmt.Sprint(x.ID)); err != nil {
 				return err
 			}
 			s.log("store %d, which %s had, is taken out", x.ID, n.name())
@@ -323,7 +323,7 @@ func (s *soak) well() error {
 // repaired returns an error while repairs are pending. It ignores drains and rebalancing, whose
 // data has all its copies.
 func (s *soak) repaired() error {
-	out, err := s.ask("repair", "status", "-o", "json")
+	out, err := s.adminOnce("repair", "status", "-o", "json")
 	if err != nil {
 		return err
 	}

@@ -22,14 +22,14 @@ import (
 
 const (
 	soakClients = 3
-	// eventsAnHour is the minimum rate of events.
-	eventsAnHour = 500
-	// mustAddAgain is the duration from which a soak must reuse a removed node's name.
-	mustAddAgain = 20 * time.Minute
-	// mostAtOnce is the maximum number of concurrent events.
-	mostAtOnce = 4
-	// wellWithin is how long the cluster may take to recover fully from a node's fault.
-	wellWithin = 5 * time.Minute
+	// minEventsPerHour is the minimum rate of events.
+	minEventsPerHour = 500
+	// nameReuseAfter is the duration from which a soak must reuse a removed node's name.
+	nameReuseAfter = 20 * time.Minute
+	// maxConcurrent is the maximum number of concurrent events.
+	maxConcurrent = 4
+	// recoveryLimit is how long the cluster may take to recover fully from a node's fault.
+	recoveryLimit = 5 * time.Minute
 )
 
 const soakConfig = `
@@ -67,7 +67,7 @@ type soak struct {
 	again     bool
 	sickSince time.Time
 	looked    time.Time      // last check of the sick node
-	places    int            // events started in the slot places
+	places    int            // events started in slotPlacement
 	counts    map[string]int // guarded by mu
 	ended     chan *running
 	clients   []*soakClient
@@ -75,7 +75,7 @@ type soak struct {
 	ctx    context.Context // canceled when the test should end
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
-	turn   atomic.Uint64 // selects the node that ask uses
+	turn   atomic.Uint64 // selects the node that adminOnce uses
 
 	mu   sync.Mutex // guards the following fields and the nodes
 	full []window
@@ -97,7 +97,7 @@ func (n *soakNode) name() string { return fmt.Sprintf("n%d", n.i) }
 type running struct {
 	event *event
 	act   *act
-	node  *soakNode // set for events in the slot harm
+	node  *soakNode // set for events in slotFault
 	err   error
 }
 
@@ -108,12 +108,12 @@ type window struct{ from, to time.Time }
 type soakClient struct {
 	*client
 	done chan struct{}
-	out  soakedOut
+	out  soakReport
 	err  error
 }
 
-// soakedOut is what the work program prints.
-type soakedOut struct {
+// soakReport is what the work program prints.
+type soakReport struct {
 	Calls     map[string]int    `json:"calls"`
 	Longest   float64           `json:"longest"`
 	LongestAt string            `json:"longest_at"`
@@ -149,7 +149,7 @@ func TestSoak(t *testing.T) {
 	s := newSoak(t, seed)
 	s.work(seed, lasts)
 	s.began = time.Now()
-	err = s.happen(s.began.Add(lasts))
+	err = s.runEvents(s.began.Add(lasts))
 	happened := time.Since(s.began)
 	s.report(happened)
 	if err == nil {
@@ -165,14 +165,14 @@ func TestSoak(t *testing.T) {
 	s.audit()
 	total := 0
 	for name, n := range s.counts {
-		if name != nameAgain {
+		if name != nameReused {
 			total += n
 		}
 	}
-	if lasts >= mustAddAgain && s.counts[nameAgain] == 0 {
+	if lasts >= nameReuseAfter && s.counts[nameReused] == 0 {
 		t.Errorf("no removed node's name was used again within %v", lasts)
 	}
-	if least := int(eventsAnHour * lasts.Hours()); total < least {
+	if least := int(minEventsPerHour * lasts.Hours()); total < least {
 		t.Errorf("%d events in %v; %d must happen", total, lasts, least)
 	}
 }
@@ -183,19 +183,19 @@ func newSoak(t *testing.T, seed uint64) *soak {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &soak{t: t, r: newRand(seed), images: images, counts: map[string]int{}, ended: make(chan *running, mostAtOnce)}
+	s := &soak{t: t, r: newRand(seed), images: images, counts: map[string]int{}, ended: make(chan *running, maxConcurrent)}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	if err := syscall.Mount("hawser-soak", images, "tmpfs", 0, "size=12g"); err != nil {
 		t.Fatal(err)
 	}
-	prepare := func(folder string) {
+	prepare := func(directory string) {
 		if len(s.nodes) == 0 { // registered after the directory's cleanup, so that it runs before it
 			t.Cleanup(s.clean)
 		}
 		n := &soakNode{i: len(s.nodes) + 1, host: true, runs: true}
 		s.nodes = append(s.nodes, n)
 		for range 2 {
-			if err := s.addDiskIn(n, folder); err != nil {
+			if err := s.addDiskIn(n, directory); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -269,17 +269,17 @@ func (s *soak) work(seed uint64, lasts time.Duration) {
 	}
 }
 
-// happen starts events until the given time, and waits until they have ended.
-func (s *soak) happen(until time.Time) error {
+// runEvents starts events until the given time, and waits until they have ended.
+func (s *soak) runEvents(until time.Time) error {
 	next := time.Now()
 	for {
-		if err := s.look(); err != nil {
+		if err := s.poll(); err != nil {
 			return err
 		}
 		now := time.Now()
 		switch {
 		case now.Before(until):
-			if now.After(next) && len(s.running) < mostAtOnce {
+			if now.After(next) && len(s.running) < maxConcurrent {
 				s.begin()
 				next = now.Add(time.Duration(s.r.Int64N(int64(time.Second))))
 			}
@@ -295,13 +295,13 @@ func (s *soak) happen(until time.Time) error {
 	}
 }
 
-// look collects the finished events, and checks that no client or node has exited unexpectedly.
-func (s *soak) look() error {
+// poll collects the finished events, and checks that no client or node has exited unexpectedly.
+func (s *soak) poll() error {
 	for {
 		select {
 		case x := <-s.ended:
 			s.running = slices.DeleteFunc(s.running, func(y *running) bool { return x == y })
-			if x.event.slot == harm {
+			if x.event.slot == slotFault {
 				s.again, s.sickSince = s.r.IntN(100) < 60, time.Now()
 			}
 			switch {
@@ -354,13 +354,13 @@ func (s *soak) begin() {
 	}
 	x := &running{event: &events[i]}
 	if slices.ContainsFunc(s.running, func(y *running) bool { return x.event.slot == y.event.slot }) ||
-		x.event.slot == harm && s.sick.Load() != 0 && !s.again {
+		x.event.slot == slotFault && s.sick.Load() != 0 && !s.again {
 		return // the event cannot start now
 	}
-	if x.event.slot == places && s.places%exchangeEvery == exchangeEvery-1 {
+	if x.event.slot == slotPlacement && s.places%exchangeEvery == exchangeEvery-1 {
 		x.event = s.exchange()
 	}
-	if x.event.slot == harm {
+	if x.event.slot == slotFault {
 		if x.node = s.healthy(); s.sick.Load() != 0 {
 			x.node = s.nodes[s.sick.Load()-1]
 			if x.node.leaving {
@@ -375,21 +375,21 @@ func (s *soak) begin() {
 	if x.node != nil {
 		s.sick.Store(int64(x.node.i))
 	}
-	if x.event.slot == places {
+	if x.event.slot == slotPlacement {
 		s.places++
 	}
 	lasts := x.event.lasts[0] + time.Duration(s.r.Int64N(int64(x.event.lasts[1]-x.event.lasts[0])))
 	s.log("%s: %s, %.1f s", x.event.name, x.act.what, lasts.Seconds())
 	s.running = append(s.running, x)
 	s.wg.Go(func() {
-		x.err = s.carryOut(x, lasts)
+		x.err = s.perform(x, lasts)
 		s.ended <- x
 	})
 }
 
-// carryOut performs an act, undoes it after a delay, and waits until it is over. It undoes the
+// perform performs an act, undoes it after a delay, and waits until it is over. It undoes the
 // act even if the test is ending.
-func (s *soak) carryOut(x *running, lasts time.Duration) error {
+func (s *soak) perform(x *running, lasts time.Duration) error {
 	done := x.act.do()
 	if done != nil && !errors.Is(done, errNothing) {
 		return done
@@ -435,17 +435,17 @@ func (s *soak) until(limit time.Duration, what string, do func() error) error {
 func (s *soak) heal() error {
 	sick := s.sick.Load()
 	if sick == 0 || s.again || time.Since(s.looked) < time.Second ||
-		slices.ContainsFunc(s.running, func(x *running) bool { return x.event.slot == harm }) {
+		slices.ContainsFunc(s.running, func(x *running) bool { return x.event.slot == slotFault }) {
 		return nil
 	}
 	s.looked = time.Now()
-	err := s.well()
+	err := s.checkRecovered()
 	switch {
 	case err == nil:
 		s.log("n%d is well, after %.1f s", sick, time.Since(s.sickSince).Seconds())
 		s.sick.Store(0)
-	case time.Since(s.sickSince) > wellWithin:
-		return fmt.Errorf("n%d is not well after %v: %w", sick, wellWithin, err)
+	case time.Since(s.sickSince) > recoveryLimit:
+		return fmt.Errorf("n%d is not well after %v: %w", sick, recoveryLimit, err)
 	}
 	return nil
 }

@@ -22,7 +22,7 @@ type fault struct {
 
 var faults = []fault{
 	{"address moved", time.Second, moveAddress},
-	{"stopped in order", time.Second, func(c *testCluster, address string) {
+	{"stopped gracefully", time.Second, func(c *testCluster, address string) {
 		i := c.server(address)
 		c.stop(i)
 		c.start(i)

@@ -21,7 +21,7 @@ import (
 	"time"
 )
 
-var verbs = map[string]struct {
+var subcommands = map[string]struct {
 	usage string
 	args  int
 	run   func(args []string) error
@@ -56,7 +56,7 @@ var errHeld = errors.New("the lock is held by another")
 
 func main() {
 	if len(os.Args) > 1 {
-		if v, ok := verbs[os.Args[1]]; ok && len(os.Args) == v.args+2 {
+		if v, ok := subcommands[os.Args[1]]; ok && len(os.Args) == v.args+2 {
 			err := v.run(os.Args[2:])
 			if errors.Is(err, errHeld) {
 				os.Exit(3)
@@ -68,7 +68,7 @@ func main() {
 			return
 		}
 	}
-	for name, v := range verbs {
+	for name, v := range subcommands {
 		fmt.Fprintln(os.Stderr, "work", name, v.usage)
 	}
 	os.Exit(2)

@@ -27,11 +27,11 @@ type soaker struct {
 	failed    atomic.Bool
 
 	mu  sync.Mutex
-	out soaked
+	out soakReport
 }
 
-// soaked is the report that a soaker prints.
-type soaked struct {
+// soakReport is the report that a soaker prints.
+type soakReport struct {
 	Calls     map[string]int `json:"calls"`
 	Longest   float64        `json:"longest"` // seconds
 	LongestAt string         `json:"longest_at"`
@@ -50,11 +50,11 @@ type soaked struct {
 // clients publish in pub, and increments the counter in the file count. No call may fail except
 // with ENOSPC, and such a call must not lose existing data.
 func soak(dir, name string, seed int, end string) error {
-	s := &soaker{dir: dir, name: name, end: end, out: soaked{Calls: map[string]int{}, Files: map[string]string{}}}
+	s := &soaker{dir: dir, name: name, end: end, out: soakReport{Calls: map[string]int{}, Files: map[string]string{}}}
 	var workers []func() error
-	for i, folder := range []string{"a", "a", "b", "b"} {
+	for i, subdir := range []string{"a", "a", "b", "b"} {
 		k := &keeper{
-			s: s, dir: filepath.Join(dir, folder, fmt.Sprintf("%s-%d", name, i)), largest: 2 << 20,
+			s: s, dir: filepath.Join(dir, subdir, fmt.Sprintf("%s-%d", name, i)), largest: 2 << 20,
 			r: rand.New(rand.NewPCG(uint64(seed), uint64(i))),
 		}
 		if i%2 == 1 {

@@ -7,15 +7,15 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
-// rest stops all faults in a state and repeats the leader's jobs until nothing changes. Every
+// checkSettles stops all faults in a state and repeats the leader's jobs until nothing changes. Every
 // set must then be repaired, and each store must have only the blobs of its sets.
-func (m *Model) rest(s state) {
+func (m *Model) checkSettles(s state) {
 	s.strays, s.tasks, s.pulls = [maxStray]uint16{}, [maxTasks]uint32{}, [maxPulls]pull{}
 	for i := range s.disks {
 		s.disks[i] &= destroyed
 	}
 	for i := range fronts {
-		s.fronts[i].rest(fencedOff)
+		s.fronts[i].reset(fencedOff)
 		m.executeCommand(&s, m.fences[i])
 		s.fenced |= 1 << i
 	}
@@ -61,7 +61,7 @@ func (m *Model) finish(s *state, i int, arg message) {
 func (x *stepper) pulls(s *state) {
 	for j := range s.pulls {
 		if s.pulls[j].task != 0 {
-			x.goOnPull(s, j)
+			x.resumePull(s, j)
 			return
 		}
 	}

@@ -8,18 +8,18 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
-// rest stops the faults and the clients, waits for the background jobs to finish, and compares
+// settle stops the faults and the clients, waits for the background jobs to finish, and compares
 // the result with the model.
-func (w *World) rest() {
+func (w *World) settle() {
 	w.notef("rest")
-	w.calm, w.resting = true, true
+	w.calm, w.settling = true, true
 	for _, n := range w.nodes {
 		n.replica.slow = 0
 		n.heal()
 		n.restart()
 	}
 	w.until("the clients are done", func() bool { return w.clientsDone == len(w.clients) })
-	w.until("all is applied", w.level)
+	w.until("all is applied", w.caughtUp)
 
 	// Fence all writers. No further blob can then be committed, so all unreferenced ones are
 	// collected.
@@ -42,9 +42,9 @@ func (w *World) rest() {
 		for _, s := range w.stores {
 			s.draining = false
 		}
-		w.until("every set is whole", w.whole)
+		w.until("every set is whole", w.fullyRepaired)
 	}
-	w.until("all is applied", w.level)
+	w.until("all is applied", w.caughtUp)
 	w.rules.everyCopy(0)
 	w.verify()
 }
@@ -62,8 +62,8 @@ func (w *World) until(what string, cond func() bool) {
 	}
 }
 
-// level reports whether all replicas have applied everything, and no snapshot work is pending.
-func (w *World) level() bool {
+// caughtUp reports whether all replicas have applied everything, and no snapshot work is pending.
+func (w *World) caughtUp() bool {
 	if w.group.leader == nil || len(w.group.tail) > 0 {
 		return false
 	}

@@ -26,6 +26,9 @@ type group struct {
 	log   chan cluster.Entry // to a machine that lags
 	done  chan struct{}
 
+	// progress is closed and replaced whenever a machine that lags has applied an entry.
+	progress atomic.Pointer[chan struct{}]
+
 	reads atomic.Int64 // agreed on
 	fault atomic.Pointer[func(cmd []byte) fault]
 	strip atomic.Bool // origins are taken out of commands
@@ -66,12 +69,16 @@ func newGroup(t testing.TB, class cluster.Class, lag time.Duration) *group {
 		g.leader = newMachine(t)
 		g.log = make(chan cluster.Entry, 1<<16)
 		g.done = make(chan struct{})
+		first := make(chan struct{})
+		g.progress.Store(&first)
 		go func() {
 			defer close(g.done)
 			rng := rand.New(rand.NewPCG(1, 1))
 			for e := range g.log {
 				time.Sleep(time.Duration(rng.Int64N(int64(lag))))
 				g.machine.Apply([]cluster.Entry{e})
+				next := make(chan struct{})
+				close(*g.progress.Swap(&next))
 			}
 		}()
 		t.Cleanup(func() {
@@ -140,13 +147,21 @@ func (g *group) ReadIndex(context.Context) (uint64, error) {
 }
 
 func (g *group) WaitApplied(ctx context.Context, index uint64) error {
-	for g.Applied() < index {
-		if err := ctx.Err(); err != nil {
-			return err
+	for {
+		progress := g.progress.Load() // before the index, so that no entry is missed
+		if g.Applied() >= index {
+			return nil
 		}
-		time.Sleep(100 * time.Microsecond)
+		var advanced <-chan struct{}
+		if progress != nil {
+			advanced = *progress
+		}
+		select {
+		case <-advanced:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
 	}
-	return nil
 }
 
 func (g *group) Applied() uint64 {

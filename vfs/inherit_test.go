@@ -8,6 +8,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/vfs"
 )
 
@@ -40,7 +41,7 @@ func TestInherit(t *testing.T) {
 			to := open(t, from.group, from.blobs, func(cfg *vfs.Config) { cfg.Node, cfg.ReleaseEvery = "b", 5*time.Millisecond })
 			view := volume.View{Reader: from.group.machine.Reader()}
 			f := from.create("f")
-			if !wait(func() bool { return len(from.group.machine.Writers()) == 2 }) {
+			if !testtier.Within(testtier.Guard, func() bool { return len(from.group.machine.Writers()) == 2 }) {
 				t.Fatal("a front-end has no writer")
 			}
 			if err := from.Open(req(), f); err != nil {
@@ -59,7 +60,7 @@ func TestInherit(t *testing.T) {
 			asked := func(want int, when string) {
 				t.Helper()
 				n := -1
-				if !wait(func() bool {
+				if !testtier.Within(testtier.Guard, func() bool {
 					view.Unlinked(func(u volume.Unlinked) bool {
 						n = len(u.Holders)
 						return true
@@ -119,7 +120,7 @@ func TestInherit(t *testing.T) {
 			if err := to.DropState(req(), f, vfs.StateID{1}, true); err != nil && !errors.Is(err, cluster.ESTALE) {
 				t.Fatal(err)
 			}
-			if !wait(func() bool { _, ok := view.Inode(f.Ino); return !ok }) {
+			if !testtier.Within(testtier.Guard, func() bool { _, ok := view.Inode(f.Ino); return !ok }) {
 				t.Error("the file is not freed")
 			}
 		})

@@ -11,6 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/vfs"
 )
 
@@ -87,30 +88,22 @@ func (e *env) unlink(name string) cluster.Ino {
 func (w *watched) freed(t *testing.T, ino cluster.Ino, within time.Duration) bool {
 	t.Helper()
 	v := volume.View{Reader: w.machine.Reader()}
-	for end := time.Now().Add(within); time.Now().Before(end); time.Sleep(time.Millisecond) {
-		if _, ok := v.Inode(ino); !ok {
-			return true
-		}
-	}
-	return false
+	return testtier.Within(within, func() bool { _, ok := v.Inode(ino); return !ok })
 }
 
 // ready waits until nobody holds an unlinked inode.
 func (w *watched) ready(t *testing.T, ino cluster.Ino) {
 	t.Helper()
 	v := volume.View{Reader: w.machine.Reader()}
-	for range 5000 {
-		ready := false
+	if !testtier.Within(soon, func() (ready bool) {
 		v.Unlinked(func(u volume.Unlinked) bool {
 			ready = ready || u.Ino == ino && len(u.Holders) == 0
 			return true
 		})
-		if ready {
-			return
-		}
-		time.Sleep(time.Millisecond)
+		return ready
+	}) {
+		t.Fatal("the file is still held")
 	}
-	t.Fatal("the file is still held")
 }
 
 // quiet waits until the janitor looks no more.

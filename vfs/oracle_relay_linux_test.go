@@ -15,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/vfs"
 )
 
@@ -88,7 +89,7 @@ func (g *relay) serve(clock func() cluster.Time) *vfs.System {
 }
 
 func (g *relay) stop(s *vfs.System) {
-	ctx, cancel := context.WithTimeout(context.Background(), hangGuard)
+	ctx, cancel := context.WithTimeout(context.Background(), testtier.Guard)
 	defer cancel()
 	if err := s.Shutdown(ctx); err != nil {
 		g.t.Error(err)

@@ -76,7 +76,7 @@ func (e *env) view() volume.View { return volume.View{Reader: e.group.machine.Re
 // eventually waits until fn is true.
 func (e *env) eventually(what string, fn func() bool) {
 	e.Helper()
-	if !wait(fn) {
+	if !testtier.Within(testtier.Guard, fn) {
 		e.Fatal("timed out waiting until " + what)
 	}
 }
@@ -349,7 +349,7 @@ func TestChangeNamesContent(t *testing.T) {
 			}
 		}
 	}
-	sampled := wait(func() bool {
+	sampled := testtier.Within(testtier.Guard, func() bool {
 		mu.Lock()
 		defer mu.Unlock()
 		return len(seen) > 0 || t.Failed()

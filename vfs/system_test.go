@@ -16,6 +16,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/datastore/blob"
 	"github.com/hawserfs/hawser/datastore/placement"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/vfs"
 	"github.com/hawserfs/hawser/vfs/vfstest"
 )
@@ -23,9 +24,6 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func now() cluster.Time { return cluster.Time(time.Now().UnixNano()) }
-
-// hangGuard ends a wait for something that never happens.
-const hangGuard = 2 * time.Minute
 
 var nonces atomic.Uint64
 
@@ -160,7 +158,7 @@ func open(t *testing.T, g *group, b *blobs, change func(*vfs.Config)) *env {
 // stop ends the front-end.
 func (e *env) stop() {
 	e.stopped.Do(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), hangGuard)
+		ctx, cancel := context.WithTimeout(context.Background(), testtier.Guard)
 		defer cancel()
 		if err := e.Shutdown(ctx); err != nil {
 			e.Log(err)

@@ -8,6 +8,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/vfs"
 )
 
@@ -69,7 +70,7 @@ func TestComesBackUnlinked(t *testing.T) {
 				})
 				return n
 			}
-			if c.settled && !wait(func() bool { return holders() == 1 }) {
+			if c.settled && !testtier.Within(testtier.Guard, func() bool { return holders() == 1 }) {
 				t.Fatalf("%d holders", holders())
 			}
 			o := &comer{}
@@ -85,7 +86,7 @@ func TestComesBackUnlinked(t *testing.T) {
 				if !c.settled {
 					continue
 				}
-				if !wait(func() bool {
+				if !testtier.Within(testtier.Guard, func() bool {
 					states, err := e.States(req(), f)
 					return err == nil && len(states) == int(client)
 				}) {
@@ -169,7 +170,7 @@ func testClosesWhileRecorded(t *testing.T) {
 		t.Fatal(err)
 	}
 	e.Close(f)
-	if !wait(func() bool {
+	if !testtier.Within(testtier.Guard, func() bool {
 		files := 0
 		volume.View{Reader: e.group.machine.Reader()}.Unlinked(func(volume.Unlinked) bool {
 			files++
@@ -179,16 +180,6 @@ func testClosesWhileRecorded(t *testing.T) {
 	}) {
 		t.Error("the file is still there")
 	}
-}
-
-// wait waits until something is so.
-func wait(is func() bool) bool {
-	for end := time.Now().Add(hangGuard); time.Now().Before(end); time.Sleep(time.Millisecond) {
-		if is() {
-			return true
-		}
-	}
-	return false
 }
 
 var _ vfs.Watcher = (*comer)(nil)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/background"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // What a machine holds in memory is written in the background. A missing directory
@@ -49,9 +50,7 @@ func TestDiskFailsInTheBackground(t *testing.T) {
 			if n := tries.Load(); n > 6 {
 				t.Errorf("it was tried %d times in %v", n, 3*background.Pause)
 			}
-			for !errors.Is(m.WriteError(), x.with) {
-				time.Sleep(time.Millisecond) // until the next retry fails
-			}
+			testtier.Eventually(t, "the next retry fails", func() bool { return errors.Is(m.WriteError(), x.with) })
 			if ended.Load() != x.ends {
 				t.Errorf("the program ended: %v", !x.ends)
 			}

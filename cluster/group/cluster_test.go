@@ -173,26 +173,29 @@ func (c *testCluster) close() {
 	}
 }
 
+// soon waits for something that another goroutine does. Its text describes the failure.
+var soon = testtier.Eventually
+
 // leader waits for a leader.
 func (c *testCluster) leader() *testNode {
 	c.t.Helper()
-	l := c.leaderWithin(testtier.Guard)
+	l := c.awaitLeader()
 	if l == nil {
 		c.t.Fatal("no leader")
 	}
 	return l
 }
 
-// leaderWithin returns who leads, nil if nobody does after d.
-func (c *testCluster) leaderWithin(d time.Duration) *testNode {
-	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
-		for _, n := range c.nodes {
-			if n.group != nil && n.group.IsLeader() {
-				return n
-			}
-		}
+// awaitLeader waits for a leader. It returns nil if there is none after testtier.Guard.
+func (c *testCluster) awaitLeader() *testNode {
+	i := -1
+	if !testtier.Within(testtier.Guard, func() bool {
+		i = slices.IndexFunc(c.nodes, func(n *testNode) bool { return n.group != nil && n.group.IsLeader() })
+		return i >= 0
+	}) {
+		return nil
 	}
-	return nil
+	return c.nodes[i]
 }
 
 // followers returns the running nodes other than the leader.

@@ -2,6 +2,7 @@ package group
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -138,16 +139,13 @@ func (r *crashRun) pause(from, to int) {
 
 // roles returns the leader and the others in random order.
 func (r *crashRun) roles() (*testNode, []*testNode, error) {
-	for end := time.Now().Add(testtier.Guard); time.Now().Before(end); time.Sleep(2 * time.Millisecond) {
-		for i, n := range r.c.nodes {
-			if n.group != nil && n.group.IsLeader() {
-				others := slices.Delete(slices.Clone(r.c.nodes), i, i+1)
-				r.rng.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
-				return n, others, nil
-			}
-		}
+	leader := r.c.awaitLeader()
+	if leader == nil {
+		return nil, nil, errors.New("no leader")
 	}
-	return nil, nil, fmt.Errorf("no leader")
+	others := slices.DeleteFunc(slices.Clone(r.c.nodes), func(n *testNode) bool { return n == leader })
+	r.rng.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
+	return leader, others, nil
 }
 
 // step makes one thing go wrong.
@@ -187,10 +185,8 @@ func (r *crashRun) step() error {
 	case 3: // a leader whose disk fails leads no more
 		r.disks[l.id].set(false, true)
 		defer r.disks[l.id].set(false, false)
-		for end := time.Now().Add(testtier.Guard); l.group.IsLeader(); time.Sleep(time.Millisecond) {
-			if time.Now().After(end) {
-				return fmt.Errorf("%s goes on leading although its disk fails", l.id)
-			}
+		if !testtier.Within(testtier.Guard, func() bool { return !l.group.IsLeader() }) {
+			return fmt.Errorf("%s goes on leading although its disk fails", l.id)
 		}
 		r.pause(10, 100)
 	case 4:

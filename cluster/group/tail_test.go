@@ -38,16 +38,6 @@ func commands(from, to uint64) (logs []*raft.Log) {
 	return logs
 }
 
-// soon waits for something that another goroutine does.
-func soon(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(testtier.Guard); !ok(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal(what)
-		}
-	}
-}
-
 // done reports whether f returns within a second of fake time, and later its
 // result. It needs a synctest bubble.
 func done(f func() error) (bool, <-chan error) {

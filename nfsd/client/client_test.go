@@ -88,15 +88,10 @@ func (s *server) start() {
 		s.t.Fatal(err)
 	}
 	var ln net.Listener
-	for range 100 {
-		if ln, err = net.Listen("tcp", s.addr); err == nil {
-			break
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	testtier.Retry(s.t, "listening", func() (err error) {
+		ln, err = net.Listen("tcp", s.addr)
+		return err
+	})
 	s.addr = ln.Addr().String()
 	s.rpc = oncrpc.NewServer(oncrpc.Config{
 		Programs: []oncrpc.Program{{Number: proto.Program, MinVersion: 4, MaxVersion: 4, Handler: p}},

@@ -54,6 +54,7 @@ func TestTakeoverUnderLoad(t *testing.T) {
 	}
 	var wg sync.WaitGroup
 	var done atomic.Int32
+	progress := make(chan struct{}, workers*rounds*4) // has room for every request
 	for i := range uint32(workers) {
 		wg.Go(func() {
 			slot, seq := i+1, uint32(0)
@@ -68,6 +69,7 @@ func TestTakeoverUnderLoad(t *testing.T) {
 					t.Errorf("worker %d, request %d: %v, %v", i, seq, st, err)
 				}
 				done.Add(1)
+				progress <- struct{}{}
 				return err == nil && st == proto.OK
 			}
 			for j := range rounds {
@@ -83,7 +85,10 @@ func TestTakeoverUnderLoad(t *testing.T) {
 	}
 	for i := range int32(takeovers) {
 		for done.Load() < (i+1)*workers*rounds*4/(takeovers+1) && ctx.Err() == nil && !t.Failed() {
-			time.Sleep(time.Millisecond)
+			select {
+			case <-progress:
+			case <-ctx.Done():
+			}
 		}
 		old := conn.Load()
 		w.takeover()

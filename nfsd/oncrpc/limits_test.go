@@ -9,6 +9,7 @@ import (
 	"runtime"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
@@ -41,15 +42,16 @@ func TestOutOfOrder(t *testing.T) {
 
 // TestInFlight checks that a connection has no more calls served than it may
 // have, that the others are served later, and that other connections don't wait.
-func TestInFlight(t *testing.T) {
+func TestInFlight(t *testing.T) { simulate(t, testInFlight) }
+
+func testInFlight(t *testing.T) {
 	s := newService()
 	_, addr := serve(t, s, Config{MaxInFlight: 4})
 	nc := dialRaw(t, addr)
 	for i := range uint32(20) {
 		write(t, nc, record(callBody(i, testProg, 1, procWait, i)))
 	}
-	eventually(t, "calls were not started", func() bool { return len(s.started) == 4 })
-	time.Sleep(20 * time.Millisecond)
+	synctest.Wait()
 	if n := len(s.started); n != 4 {
 		t.Errorf("%d calls run, want 4", n)
 	}
@@ -66,7 +68,9 @@ func TestInFlight(t *testing.T) {
 
 // TestRequestMemory checks that requests of all connections share the budget,
 // and that those that had to wait are served.
-func TestRequestMemory(t *testing.T) {
+func TestRequestMemory(t *testing.T) { simulate(t, testRequestMemory) }
+
+func testRequestMemory(t *testing.T) {
 	s := newService()
 	srv, addr := serve(t, s, Config{RequestMemory: 100 << 10})
 	big := record(append(callBody(1, testProg, 1, procWait), make([]byte, 40<<10)...))
@@ -76,8 +80,7 @@ func TestRequestMemory(t *testing.T) {
 		all = append(all, nc)
 		go func() { _, _ = nc.Write(big) }()
 	}
-	eventually(t, "calls were not started", func() bool { return len(s.started) == 2 })
-	time.Sleep(20 * time.Millisecond)
+	synctest.Wait()
 	if n := len(s.started); n != 2 {
 		t.Errorf("%d calls run, want 2", n)
 	}
@@ -185,7 +188,9 @@ func TestTimeouts(t *testing.T) {
 }
 
 // TestBusyIsNotIdle checks that a connection that waits for its reply is not closed as idle.
-func TestBusyIsNotIdle(t *testing.T) {
+func TestBusyIsNotIdle(t *testing.T) { simulate(t, testBusyIsNotIdle) }
+
+func testBusyIsNotIdle(t *testing.T) {
 	s := newService()
 	_, addr := serve(t, s, Config{IdleTimeout: tickLen})
 	nc := dialRaw(t, addr)

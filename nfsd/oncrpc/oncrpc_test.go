@@ -12,6 +12,8 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/hawserfs/hawser/internal/testutil/bubble"
+	"github.com/hawserfs/hawser/internal/testutil/memnet"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/nfsd/xdr"
 )
@@ -103,6 +105,32 @@ func (s *service) ref(reply *xdr.Encoder, n int) {
 	reply.Ref(s.payload[:n], func() { <-s.refs })
 }
 
+// simulated connects the tests that run under simulate. It is nil for those that use TCP.
+var simulated *memnet.Network
+
+// simulate runs a test on an in-memory network and a fake clock, where synctest.Wait
+// returns once the server has done all that it can.
+func simulate(t *testing.T, test func(*testing.T)) {
+	t.Helper()
+	simulated = new(memnet.Network)
+	defer func() { simulated = nil }()
+	bubble.Test(t, test)
+}
+
+func listenLocal() (net.Listener, error) {
+	if simulated != nil {
+		return simulated.Listen("127.0.0.1:0")
+	}
+	return net.Listen("tcp", "127.0.0.1:0")
+}
+
+func connectTo(addr string) (net.Conn, error) {
+	if simulated != nil {
+		return simulated.Dial(context.Background(), addr)
+	}
+	return net.Dial("tcp", addr)
+}
+
 // serve starts a server of s, of which cfg says the rest, and returns it and its address.
 func serve(t testing.TB, s *service, cfg Config) (*Server, string) {
 	t.Helper()
@@ -110,7 +138,7 @@ func serve(t testing.TB, s *service, cfg Config) (*Server, string) {
 	cfg.ReadTimeout, cfg.WriteTimeout = cmp.Or(cfg.ReadTimeout, time.Hour), cmp.Or(cfg.WriteTimeout, time.Hour)
 	cfg.Programs = []Program{{Number: testProg, MinVersion: 1, MaxVersion: 2, Handler: s}}
 	srv := NewServer(cfg)
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	ln, err := listenLocal()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -134,7 +162,7 @@ func serve(t testing.TB, s *service, cfg Config) (*Server, string) {
 // dialRaw connects without a client, to send wrong things.
 func dialRaw(t testing.TB, addr string) net.Conn {
 	t.Helper()
-	nc, err := net.Dial("tcp", addr)
+	nc, err := connectTo(addr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -151,7 +179,7 @@ func dial(t testing.TB, addr string, s *service) *Conn {
 		cfg.Programs = []Program{{Number: testProg, MinVersion: 1, MaxVersion: 1, Handler: s}}
 	}
 	cl := NewServer(cfg)
-	nc, err := net.Dial("tcp", addr)
+	nc, err := connectTo(addr)
 	if err != nil {
 		t.Fatal(err)
 	}

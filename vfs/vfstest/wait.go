@@ -1,23 +1,12 @@
 package vfstest
 
 import (
-	"time"
-
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// hangGuard ends a wait for something that never happens.
-const hangGuard = 2 * time.Minute
-
 // eventually polls until cond holds, and reports whether it did.
-func eventually(cond func() bool) bool {
-	for end := time.Now().Add(hangGuard); !cond(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			return false
-		}
-	}
-	return true
-}
+func eventually(cond func() bool) bool { return testtier.Within(testtier.Guard, cond) }
 
 // drain waits until the background work that earlier calls caused is done: change
 // notifications, deferred drops of states, and the release of unlinked files. It sends

@@ -20,6 +20,11 @@ func Poll(limit time.Duration, try func() error) error {
 	}
 }
 
+// Within waits until cond holds, and reports whether it did so before limit had passed.
+func Within(limit time.Duration, cond func() bool) bool {
+	return Poll(limit, check(cond)) == nil
+}
+
 // Retry calls try until it succeeds. It fails the test with the last error after Guard.
 func Retry(t testing.TB, what string, try func() error) {
 	t.Helper()
@@ -31,10 +36,15 @@ func Retry(t testing.TB, what string, try func() error) {
 // Eventually waits until cond holds. It fails the test after Guard.
 func Eventually(t testing.TB, what string, cond func() bool) {
 	t.Helper()
-	Retry(t, what, func() error {
+	Retry(t, what, check(cond))
+}
+
+// check turns a condition into an attempt for Poll.
+func check(cond func() bool) func() error {
+	return func() error {
 		if !cond() {
 			return errors.New("the condition never held")
 		}
 		return nil
-	})
+	}
 }

@@ -32,3 +32,16 @@ func TestPoll(t *testing.T) {
 		}
 	})
 }
+
+func TestWithin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		later := func() bool { return time.Since(began) >= time.Minute }
+		if Within(time.Second, later) || time.Since(began) < time.Second {
+			t.Errorf("got success, or gave up after %v; want a failure after a second", time.Since(began))
+		}
+		if !Within(time.Hour, later) {
+			t.Error("the condition held in time, but was not noticed")
+		}
+	})
+}

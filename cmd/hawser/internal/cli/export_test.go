@@ -2,7 +2,6 @@ package cli
 
 import (
 	"fmt"
-	"log/slog"
 	"strings"
 	"sync"
 	"testing"
@@ -24,19 +23,11 @@ type exportServer struct {
 
 func startExportServer(t *testing.T, initFlags string) exportServer {
 	c := nodetest.Config(t, "n1", t.TempDir())
-	c.Listen.Advertise, c.Raft.HeartbeatTimeout = c.Listen.Peer, 200*time.Millisecond
+	c.Raft.HeartbeatTimeout = 200 * time.Millisecond
 	if err := c.CheckFolders(); err != nil {
 		t.Fatal(err)
 	}
-	n, err := node.Start(c, "test", nil, slog.New(slog.DiscardHandler))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := n.Close(); err != nil {
-			t.Error(err)
-		}
-	})
+	nodetest.Start(t, node.Start, c)
 	s := exportServer{t, c}
 	s.want("cluster init "+initFlags, "")
 	testtier.Eventually(t, "the node serves", func() bool { return strings.Contains(s.want("status", ""), "NFS on") })

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"strings"
 	"testing"
@@ -33,18 +32,15 @@ func check(t *testing.T, err error) {
 // startCluster starts one node. It lacks the nfs role, so it never configures an address.
 func startCluster(t *testing.T, changes ...func(*conf.Config)) testCluster {
 	c := nodetest.Config(t, "n1", t.TempDir())
-	c.Node.Roles, c.Listen.NFS, c.Listen.Advertise = []string{"meta", "data"}, nil, c.Listen.Peer
+	c.Node.Roles, c.Listen.NFS = []string{"meta", "data"}, nil
 	c.Raft.HeartbeatTimeout = 100 * time.Millisecond
 	for _, change := range changes {
 		change(&c)
 	}
 	check(t, c.CheckFolders())
-	n, err := node.Start(c, "test", nil, slog.New(slog.DiscardHandler))
-	check(t, err)
-	t.Cleanup(func() { check(t, n.Close()) })
-	client := api.Dial(c.Listen.Admin)
-	check(t, client.Init(t.Context(), api.InitRequest{Name: "test"}))
-	return testCluster{client, t}
+	nodetest.Start(t, node.Start, c)
+	nodetest.Form(t, api.InitRequest{Name: "test"}, c)
+	return testCluster{api.Dial(c.Listen.Admin), t}
 }
 
 func (c testCluster) plan(file string) *Plan {

@@ -17,10 +17,7 @@ func TestByteNames(t *testing.T) {
 	const dir = "/main/caf\xe9"
 	name := strings.Repeat("\xff", 255)
 	c := config(t, "n1")
-	n := start(t, c)
-	if err := n.Init(within(t), api.InitRequest{Name: "c", Class: api.Class{Copies: 1}}); err != nil {
-		t.Fatal(err)
-	}
+	n := startSingle(t, c, api.Class{Copies: 1})
 	n.use(func(c *client.Client) {
 		fh, err := c.Walk(within(t), "/main")
 		if err == nil {

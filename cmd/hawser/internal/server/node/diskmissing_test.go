@@ -23,8 +23,7 @@ func TestDiskUnavailableAtStart(t *testing.T) {
 	}
 	c := config(t, "n1")
 	path := filepath.Join(t.TempDir(), "second")
-	n := start(t, c)
-	ok(n.Init(within(t), api.InitRequest{Name: "c"}))
+	n := startSingle(t, c, api.Class{})
 	restart := func(change func()) {
 		n.stop()
 		change()

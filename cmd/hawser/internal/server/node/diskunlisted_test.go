@@ -23,8 +23,7 @@ func TestUnlistedStoreStaysInUseUntilRemoved(t *testing.T) {
 	c := config(t, "n1")
 	first, second := filepath.Join(c.Node.Data, "disk"), filepath.Join(t.TempDir(), "nvme")
 	c.Node.Disks = []string{first}
-	n := start(t, c)
-	ok(n.Init(within(t), api.InitRequest{Name: "c", Class: api.Class{Copies: 1}}))
+	n := startSingle(t, c, api.Class{Copies: 1})
 	n.use(func(c *client.Client) { writeFiles(t, c, "main") })
 	reported := func() bool {
 		st, err := n.Status(within(t))

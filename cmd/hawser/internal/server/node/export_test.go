@@ -47,10 +47,7 @@ func wantFile(t *testing.T, path string, want []byte) os.FileInfo {
 func TestExport(t *testing.T) {
 	t.Parallel()
 	c := config(t, "n1")
-	n := start(t, c)
-	if err := n.Init(within(t), api.InitRequest{Name: "c", Class: api.Class{Copies: 1}}); err != nil {
-		t.Fatal(err)
-	}
+	n := startSingle(t, c, api.Class{Copies: 1})
 	n.use(func(c *client.Client) { writeFiles(t, c, "/main") })
 	decorate(t, n)
 	n.stop()

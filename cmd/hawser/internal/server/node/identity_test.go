@@ -91,10 +91,7 @@ func (w *worker) finish() {
 func TestRestart(t *testing.T) {
 	t.Parallel()
 	conf := config(t, "n1")
-	n := start(t, conf)
-	if err := n.Init(within(t), api.InitRequest{Name: "c"}); err != nil {
-		t.Fatal(err)
-	}
+	n := startSingle(t, conf, api.Class{})
 	w := work(t, n.mount())
 	for range 2 {
 		w.step()
@@ -170,21 +167,11 @@ func inNamespace(t *testing.T) bool {
 // floatingCluster starts three nodes on addresses of their own.
 func floatingCluster(t *testing.T, change func(i int, c *conf.Config)) (nodes []*testNode) {
 	t.Helper()
-	for i := 1; i <= 3; i++ {
-		c := config(t, fmt.Sprintf("n%d", i))
-		c.Listen.NFS = []string{fmt.Sprintf("10.9.0.%d:2049", 10+i)}
+	nodes, _ = startNodes(t, 3, func(i int, c *conf.Config) {
+		c.Listen.NFS = []string{fmt.Sprintf("10.9.0.%d:2049", 11+i)}
 		c.Health.TakeoverAfter, c.Health.DownAfter = time.Second, 3*time.Second
-		change(i, &c)
-		nodes = append(nodes, start(t, c))
-	}
-	if err := nodes[0].Init(within(t), api.InitRequest{Name: "c"}); err != nil {
-		t.Fatal(err)
-	}
-	for _, n := range nodes[1:] {
-		if err := n.Join(within(t), api.JoinRequest{Address: nodes[0].conf.Listen.Peer}); err != nil {
-			t.Fatal(err)
-		}
-	}
+		change(i+1, c)
+	})
 	eventually(t, "all nodes know that all can serve addresses", func() bool {
 		for _, n := range nodes {
 			st, err := n.Status(t.Context())

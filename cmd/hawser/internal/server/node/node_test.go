@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"math/rand/v2"
 	"net"
 	"os"
@@ -36,13 +35,6 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-func testLog() *slog.Logger {
-	if os.Getenv("HAWSER_TEST_LOG") != "" {
-		return slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug}))
-	}
-	return slog.New(slog.DiscardHandler)
-}
-
 // config is the configuration of a small node in a folder of its own.
 func config(t *testing.T, name string) conf.Config {
 	t.Helper()
@@ -62,27 +54,39 @@ func config(t *testing.T, name string) conf.Config {
 type testNode struct {
 	*Node
 	*api.Client
-	t *testing.T
+	t     *testing.T
+	close func()
 }
 
 func start(t *testing.T, c conf.Config) *testNode {
 	t.Helper()
-	n, err := Start(c, "test", nil, testLog())
-	if err != nil {
-		t.Fatal(err)
+	n, stop := nodetest.Start(t, Start, c)
+	return &testNode{n, api.Dial(c.Listen.Admin), t, stop}
+}
+
+// startSingle starts a cluster of one node, whose first volume has a class.
+func startSingle(t *testing.T, c conf.Config, class api.Class) *testNode {
+	t.Helper()
+	n := start(t, c)
+	nodetest.Form(t, api.InitRequest{Name: "c", Class: class}, c)
+	return n
+}
+
+// startNodes starts the nodes n1, n2 and so on, and makes them a cluster. It calls change
+// with the index and the configuration of each node before that node starts.
+func startNodes(t *testing.T, size int, change func(i int, c *conf.Config)) (nodes []*testNode, confs []conf.Config) {
+	t.Helper()
+	for i := range size {
+		c := config(t, fmt.Sprint("n", i+1))
+		change(i, &c)
+		nodes, confs = append(nodes, start(t, c)), append(confs, c)
 	}
-	x := &testNode{n, api.Dial(c.Listen.Admin), t}
-	t.Cleanup(x.stop)
-	return x
+	nodetest.Form(t, api.InitRequest{Name: "c"}, confs...)
+	return nodes, confs
 }
 
 func (n *testNode) stop() {
-	if n.Node == nil {
-		return
-	}
-	if err := n.Close(); err != nil {
-		n.t.Error(err)
-	}
+	n.close()
 	n.Node = nil
 }
 
@@ -280,7 +284,7 @@ func TestOneNode(t *testing.T) {
 		t.Errorf("the check looked at %+v", sum)
 	}
 
-	if _, err := Start(conf, "test", nil, testLog()); err == nil || !strings.Contains(err.Error(), "in use by another hawser process") {
+	if _, err := Start(conf, "test", nil, nodetest.Log()); err == nil || !strings.Contains(err.Error(), "in use by another hawser process") {
 		t.Errorf("a second server in the folder: %v", err)
 	}
 	if _, err := offline.Check(ctx, n.configs(), api.CheckRequest{}, nil); err == nil || !strings.Contains(err.Error(), "stop it first") {
@@ -415,10 +419,7 @@ func TestPortInUse(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := start(t, conf)
-	if err := n.Init(within(t), api.InitRequest{Name: "c"}); err != nil {
-		t.Fatal(err)
-	}
+	n := startSingle(t, conf, api.Class{})
 	eventually(t, "the status says why the node does not serve", func() bool {
 		st, err := n.Status(within(t))
 		return err == nil && len(st.Cluster.Problems) > 0 && strings.Contains(st.Cluster.Problems[0], "address already in use")
@@ -433,11 +434,11 @@ func TestPortInUse(t *testing.T) {
 
 	other := config(t, "n2")
 	other.Listen.Peer = conf.Listen.Peer
-	if _, err := Start(other, "test", nil, testLog()); err == nil || !strings.Contains(err.Error(), "listen.peer") {
+	if _, err := Start(other, "test", nil, nodetest.Log()); err == nil || !strings.Contains(err.Error(), "listen.peer") {
 		t.Errorf("a peer port in use: %v", err)
 	}
 	other.Listen.Peer, other.Listen.Admin = loopback.Addr(t), conf.Listen.Admin
-	if _, err := Start(other, "test", nil, testLog()); err == nil || !strings.Contains(err.Error(), "admin socket") {
+	if _, err := Start(other, "test", nil, nodetest.Log()); err == nil || !strings.Contains(err.Error(), "admin socket") {
 		t.Errorf("an admin socket in use: %v", err)
 	}
 }
@@ -454,10 +455,7 @@ func TestForeignDisk(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := start(t, conf)
-	if err := n.Init(within(t), api.InitRequest{Name: "c"}); err != nil {
-		t.Fatal(err)
-	}
+	n := startSingle(t, conf, api.Class{})
 	eventually(t, "the status says that the disk is another cluster's", func() bool {
 		st, err := n.Status(within(t))
 		return err == nil && len(st.Cluster.Problems) > 0 && strings.Contains(strings.Join(st.Cluster.Problems, "\n"), `belongs to cluster "another"`)

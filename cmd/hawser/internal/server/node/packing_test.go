@@ -42,10 +42,7 @@ func TestPacking(t *testing.T) {
 	t.Parallel()
 	c := config(t, "n1")
 	c.Pack.After, c.Pack.Every = 300*time.Millisecond, 100*time.Millisecond
-	n := start(t, c)
-	if err := n.Init(within(t), api.InitRequest{Name: "c", Class: api.Class{Copies: 1}}); err != nil {
-		t.Fatal(err)
-	}
+	n := startSingle(t, c, api.Class{Copies: 1})
 	n.serving()
 	const files = 400
 	body := func(i, round int) []byte { return content(uint64(i+1000*round+1), 4096) }

@@ -17,10 +17,7 @@ func TestQuotaMetricsAreBounded(t *testing.T) {
 	t.Parallel()
 	c := config(t, "n1")
 	c.Listen.Metrics = "127.0.0.1:0"
-	n := start(t, c)
-	if err := n.Init(within(t), api.InitRequest{Name: "c", Class: api.Class{Copies: 1}}); err != nil {
-		t.Fatal(err)
-	}
+	n := startSingle(t, c, api.Class{Copies: 1})
 	for id := range uint32(metrics.MaxQuotaSeries + 1) {
 		one := uint64(1)
 		req := api.QuotaRequest{Path: "/main", Kind: api.QuotaUser, ID: id, Files: &one}

@@ -16,10 +16,7 @@ func TestReadAheadClass(t *testing.T) {
 	t.Parallel()
 	c := config(t, "n1")
 	c.EC.Every = 100 * time.Millisecond
-	n := start(t, c)
-	if err := n.Init(within(t), api.InitRequest{Name: "c", Class: api.Class{Copies: 1}}); err != nil {
-		t.Fatal(err)
-	}
+	n := startSingle(t, c, api.Class{Copies: 1})
 	n.serving()
 	set := func(value string, convert bool) {
 		t.Helper()

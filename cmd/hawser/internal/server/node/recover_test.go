@@ -16,6 +16,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/offline"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/audit"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/nodetest"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
@@ -119,7 +120,7 @@ func TestRecover(t *testing.T) {
 	})
 
 	// A node that was left out does not even begin while another says so.
-	if n, err := Start(old2, "test", nil, testLog()); err == nil || !strings.Contains(err.Error(), "was recovered") {
+	if n, err := Start(old2, "test", nil, nodetest.Log()); err == nil || !strings.Contains(err.Error(), "was recovered") {
 		t.Errorf("an old node starts: %v", errors.Join(err, n.Close()))
 	}
 	// Two of them that begin when nobody can tell them end when they hear of it.
@@ -219,7 +220,7 @@ func interruptions(t *testing.T, c conf.Config, before string) {
 	again := func(what, dir string, begun bool) {
 		t.Helper()
 		if begun {
-			if n, err := Start(in(dir), "test", nil, testLog()); err == nil || !strings.Contains(err.Error(), "was interrupted") {
+			if n, err := Start(in(dir), "test", nil, nodetest.Log()); err == nil || !strings.Contains(err.Error(), "was interrupted") {
 				t.Fatalf("%s: the server starts: %v", what, errors.Join(err, n.Close()))
 			}
 		}

@@ -30,8 +30,7 @@ type testCluster struct {
 func startCluster(t *testing.T, n int, change func(i int, c *conf.Config)) *testCluster {
 	t.Helper()
 	x := &testCluster{t: t}
-	for i := range n {
-		c := config(t, fmt.Sprintf("n%d", i+1))
+	x.nodes, x.confs = startNodes(t, n, func(i int, c *conf.Config) {
 		c.Store.FreeDelay = time.Second
 		c.Repair.After = 2 * time.Second
 		// As in real life: several nodes in one process, on a busy machine and with the
@@ -39,19 +38,9 @@ func startCluster(t *testing.T, n int, change func(i int, c *conf.Config)) *test
 		d := conf.Default()
 		c.Raft.HeartbeatTimeout, c.Health.TakeoverAfter, c.Health.DownAfter = d.Raft.HeartbeatTimeout, d.Health.TakeoverAfter, d.Health.DownAfter
 		if change != nil {
-			change(i, &c)
+			change(i, c)
 		}
-		x.confs = append(x.confs, c)
-		x.nodes = append(x.nodes, start(t, c))
-	}
-	if err := x.nodes[0].Init(within(t), api.InitRequest{Name: "c"}); err != nil {
-		t.Fatal(err)
-	}
-	for _, m := range x.nodes[1:] {
-		if err := m.Join(within(t), api.JoinRequest{Address: x.confs[0].Listen.Peer}); err != nil {
-			t.Fatal(err)
-		}
-	}
+	})
 	eventually(t, "all stores are in sets", func() bool {
 		seen := map[cluster.StoreID]bool{}
 		for _, s := range x.sets(x.nodes[0]) {

@@ -110,10 +110,7 @@ func (c rescueClient) list(h []byte) (names []string) {
 func TestServeStoppedNode(t *testing.T) {
 	t.Parallel()
 	cfg := config(t, "n1")
-	n := start(t, cfg)
-	if err := n.Init(within(t), api.InitRequest{Name: "c", Class: api.Class{Copies: 1}}); err != nil {
-		t.Fatal(err)
-	}
+	n := startSingle(t, cfg, api.Class{Copies: 1})
 	n.use(func(c *client.Client) { writeFiles(t, c, "/main") })
 	decorate(t, n)
 	req := offline.OpenRequest{Data: []string{cfg.Node.Data}, Disks: cfg.Node.Disks}

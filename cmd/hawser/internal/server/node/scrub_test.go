@@ -20,19 +20,7 @@ import (
 // three starts a cluster of three nodes with some files.
 func three(t *testing.T, change func(*conf.Config)) (nodes []*testNode) {
 	t.Helper()
-	for i := 1; i <= 3; i++ {
-		c := config(t, fmt.Sprintf("n%d", i))
-		change(&c)
-		nodes = append(nodes, start(t, c))
-	}
-	if err := nodes[0].Init(within(t), api.InitRequest{Name: "c"}); err != nil {
-		t.Fatal(err)
-	}
-	for i := 1; i < 3; i++ {
-		if err := nodes[i].Join(within(t), api.JoinRequest{Address: nodes[0].conf.Listen.Peer}); err != nil {
-			t.Fatal(err)
-		}
-	}
+	nodes, _ = startNodes(t, 3, func(_ int, c *conf.Config) { change(c) })
 	eventually(t, "all is well", func() bool {
 		st, err := nodes[2].Status(within(t))
 		return err == nil && len(st.Cluster.Problems) == 0 && len(st.Cluster.Stores) == 3 && st.Cluster.Volumes[0].Sets.Healthy > 3

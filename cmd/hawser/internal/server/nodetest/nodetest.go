@@ -1,12 +1,19 @@
-// Package nodetest configures the small nodes that tests run. It does not start them,
-// because the tests of package node use it too.
+// Package nodetest configures and starts the small nodes that tests run, and makes them a cluster.
 package nodetest
 
 import (
+	"cmp"
+	"context"
+	"io"
+	"log/slog"
+	"os"
 	"path/filepath"
+	"sync"
 	"testing"
 
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/tools/loopback"
 )
 
@@ -28,4 +35,48 @@ func Config(t testing.TB, name, dir string) conf.Config {
 	c.Listen.Peer, c.Listen.NFS, c.Listen.Admin = loopback.Addr(t), []string{loopback.Addr(t)}, filepath.Join(dir, "s")
 	c.Store.HighWater, c.Repair.HighWater = 100, 100
 	return c
+}
+
+// Log returns a logger that prints only if HAWSER_TEST_LOG is set.
+func Log() *slog.Logger {
+	if os.Getenv("HAWSER_TEST_LOG") != "" {
+		return slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug}))
+	}
+	return slog.New(slog.DiscardHandler)
+}
+
+// Start runs a node in this process until stop is called or the test ends. Pass node.Start as
+// start: this package cannot import package node, because the tests of that package use it.
+func Start[Node io.Closer, Watchdog, Option any](
+	t testing.TB, start func(conf.Config, string, Watchdog, *slog.Logger, ...Option) (Node, error), c conf.Config,
+) (n Node, stop func()) {
+	t.Helper()
+	c.Listen.Advertise = cmp.Or(c.Listen.Advertise, c.Listen.Peer)
+	var none Watchdog
+	n, err := start(c, "test", none, Log())
+	if err != nil {
+		t.Fatal(err)
+	}
+	stop = sync.OnceFunc(func() {
+		if err := n.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	t.Cleanup(stop)
+	return n, stop
+}
+
+// Form creates a cluster on the first of some running nodes, and joins the others to it.
+func Form(t testing.TB, req api.InitRequest, nodes ...conf.Config) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), testtier.Guard)
+	defer cancel()
+	if err := api.Dial(nodes[0].Listen.Admin).Init(ctx, req); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range nodes[1:] {
+		if err := api.Dial(c.Listen.Admin).Join(ctx, api.JoinRequest{Address: nodes[0].Listen.Peer}); err != nil {
+			t.Fatal(err)
+		}
+	}
 }

@@ -43,14 +43,13 @@ func beSentinel(dir string) error {
 	note := func(name, text string) error { return os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600) }
 	return Run(Duties{
 		TakeOff: func(all []netip.Prefix) error {
-			err := note("off", all[0].String())
-			for err == nil {
-				if _, gone := os.Stat(filepath.Join(dir, "go")); gone == nil {
-					break
-				}
-				time.Sleep(5 * time.Millisecond)
+			if err := note("off", all[0].String()); err != nil {
+				return err
 			}
-			return err
+			return testtier.Poll(testtier.Guard, func() error {
+				_, err := os.Stat(filepath.Join(dir, "go"))
+				return err
+			})
 		},
 		Tell: func(o member.Obituary) error { return note("told", string(o.Node)) },
 	}, slog.New(slog.DiscardHandler))
@@ -93,10 +92,12 @@ func beServer(string) error {
 			s.mu.Lock()
 			_ = s.process.Kill()
 			s.mu.Unlock()
-			for lost := false; !lost; time.Sleep(time.Millisecond) {
+			if !testtier.Within(testtier.Guard, func() bool {
 				s.mu.Lock()
-				lost = s.socket < 0
-				s.mu.Unlock()
+				defer s.mu.Unlock()
+				return s.socket < 0
+			}) {
+				return errors.New("the loss of the watchdog process was not noticed")
 			}
 			s.Instruct(orders) // begins another one
 		}

@@ -54,6 +54,7 @@ func (c *testCluster) randomChange() {
 		c.loseNodeData(m)
 	case n == 4:
 		c.recoverFrom(c.leader(mainVolume))
+		c.awaitWell() // the survivor has stored single copies, which the next fault could destroy
 	default:
 		m.kill()
 		m.wipeReplica(cluster.GroupID(c.rng.IntN(2)))

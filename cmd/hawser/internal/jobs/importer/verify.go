@@ -44,6 +44,11 @@ func (r *run) verify(ctx context.Context) error {
 		err = fmt.Errorf("%w (bad objects: %d): repair them in the bucket, then use --refresh", v.firstBad, v.bad)
 		err = cmp.Or(r.copyVerified(ctx), err)
 	}
+	if err == nil && r.Pass == 1 {
+		// Every object has checksums now. The count lacks those that an interrupted attempt
+		// verified after its last save.
+		r.Verified = r.Bytes
+	}
 	switch {
 	case err != nil && r.Verified > before: // only progress may reset the count of failures
 		return cmp.Or(r.save(ctx), err)

@@ -118,3 +118,25 @@ func TestFirstChecksumsStay(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// TestVerifiedAfterInterruption loses the count of verified bytes, as a change of leader does
+// when it comes between the checksums of an object and the next save of the cursor.
+func TestVerifiedAfterInterruption(t *testing.T) {
+	f := newFixture(t, "a=11", "b=222")
+	f.spec.Verify = true
+	f.begin()
+	f.corrupt("b")
+	if err := f.attempt(); !errors.Is(err, tier.ErrETag) {
+		t.Fatal(err)
+	}
+	x := f.record()
+	x.Verified = 0
+	x.Job.Cursor = encode(x.Cursor)
+	if _, err := f.PutJob(t.Context(), x.Job); err != nil {
+		t.Fatal(err)
+	}
+	f.bucket.SetFault(nil)
+	if got := f.finish("a=11", "b=222"); got.Verified != 5 {
+		t.Errorf("verified %d bytes, want 5", got.Verified)
+	}
+}

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"context"
 	"encoding"
 	"encoding/json"
 	"fmt"
@@ -82,6 +83,26 @@ func (e *Endpoints) Bind(services ...any) (unset []string) {
 		}
 	}
 	return unset
+}
+
+// Guard makes every call that is not local run inside guard, which must make the call exactly
+// once and can change its context and its error. All functions must be set.
+func (e *Endpoints) Guard(guard func(ctx context.Context, call func(context.Context) error) error) {
+	for _, r := range Routes {
+		if r.local {
+			continue
+		}
+		fn := reflect.ValueOf(r.in(e).Interface())
+		r.in(e).Set(reflect.MakeFunc(r.Type, func(args []reflect.Value) (out []reflect.Value) {
+			err := guard(args[0].Interface().(context.Context), func(ctx context.Context) error {
+				out = fn.Call(append([]reflect.Value{reflect.ValueOf(ctx)}, args[1:]...))
+				_, err := r.results(out)
+				return err
+			})
+			out[len(out)-1] = reflect.ValueOf(&err).Elem()
+			return out
+		}))
+	}
 }
 
 // queryValues yields the name of each query parameter and its place among args.

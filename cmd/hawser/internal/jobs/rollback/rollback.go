@@ -27,6 +27,9 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
+// unpinTimeout bounds the release of the snapshots at the end of a rollback.
+const unpinTimeout = 2 * time.Second
+
 // A Volume is this node's replica of a volume.
 type Volume interface {
 	View() volume.View
@@ -91,8 +94,11 @@ func (w Worker) Run(ctx context.Context, t Target) (_ Summary, undo string, _ er
 	if err := w.pin(ctx, t, t.Snapshot); err != nil {
 		return Summary{}, "", err
 	}
-	// This fails only if the writer has ended, and then the pin expires.
-	defer func() { _ = w.pin(context.WithoutCancel(ctx), t) }()
+	defer func() {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), unpinTimeout)
+		defer cancel()
+		_ = w.pin(ctx, t) // if the writer has ended or is cut off from the leader, the pin expires
+	}()
 	if err := w.settle(ctx, t); err != nil {
 		return Summary{}, "", err
 	}

@@ -88,6 +88,7 @@ func New(c Config) (*Backend, error) {
 	if len(unset) > 0 {
 		return nil, fmt.Errorf("the backend lacks the methods %v", unset)
 	}
+	b.Guard(func(ctx context.Context, call func(context.Context) error) error { return whileInCluster(ctx, m, call) })
 	return b, nil
 }
 

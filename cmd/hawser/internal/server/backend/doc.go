@@ -7,5 +7,5 @@
 // A method validates its request, resolves paths at a read index (Lookup), and then commits
 // a command or calls a component of the node. Long operations only start a job, which
 // continues on the volume's leader. Errors are shown to the operator, and name a remedy
-// where there is one.
+// where there is one. A call fails if the node loses contact with a leader (whileInContact).
 package backend

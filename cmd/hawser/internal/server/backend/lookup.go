@@ -27,7 +27,7 @@ func Lookup(ctx context.Context, m *member.Node, name string) (*member.Volume, c
 	if err != nil {
 		return nil, cluster.Attr{}, err
 	}
-	if err := v.Sync(ctx); err != nil {
+	if err := whileInVolume(ctx, v, v.Sync); err != nil {
 		return nil, cluster.Attr{}, err
 	}
 	ino, missing := descend(v.View(), cluster.RootIno, parts[1:])

@@ -45,8 +45,13 @@ func (svc *rollbackService) RollBack(ctx context.Context, req api.RollbackReques
 	if err != nil {
 		return api.Rollback{}, err
 	}
-	summary, undo, err := worker.Run(ctx, target)
-	return describeRollback(summary, undo), err
+	var result api.Rollback
+	err = whileInVolume(ctx, v, func(ctx context.Context) error {
+		summary, undo, err := worker.Run(ctx, target)
+		result = describeRollback(summary, undo)
+		return err
+	})
+	return result, err
 }
 
 // rollbackTarget finds a directory in a snapshot by its path, or else by its inode.

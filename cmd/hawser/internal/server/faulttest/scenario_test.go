@@ -63,6 +63,7 @@ var gate = []string{
 	"TestCrashAfterClose/seal",
 	"TestFileHandlesAndExports/three",
 	"TestRollbackInterrupted/kill",
+	"TestCommandsOnCutOffNode/three",
 	"TestRestartUnderRequest/three",
 	"TestOneFullStoreIsCritical/three-nodes",
 	"TestRepairStatusShowsMissingCopies/three-nodes",

@@ -72,24 +72,25 @@ func (fo *failover) reconcile(zero *groupMember) {
 			return
 		}
 	}
-	for _, m := range fo.leader.decide(r) {
-		i, ok := r.Identity(m.identity)
-		if !ok {
-			continue
-		}
+	// The records are read once, so that a move fails if its identity has changed hands since.
+	identities := r.Identities()
+	moves, nonce := fo.leader.decide(r, identities)
+	for _, m := range moves {
 		if m.force {
-			fo.force(i, m.to)
+			fo.force(m.among(identities), m.to, nonce)
 		} else {
-			fo.startHandoff(i, m.to)
+			fo.startHandoff(m.among(identities), m.to)
 		}
 	}
 	fo.retire(r)
 }
 
 // force assigns an identity that is unserved, or whose node is lost, to another node. The caller
-// must already be withholding the old node's acknowledgements.
-func (fo *failover) force(i registry.Identity, to cluster.NodeID) {
-	nonce := fo.leader.nonce()
+// must already be withholding the old node's acknowledgements, since it obtained nonce.
+func (fo *failover) force(i registry.Identity, to cluster.NodeID, nonce uint64) {
+	if nonce != fo.leader.nonce() {
+		return // the decision is void
+	}
 	if i.Node == "" {
 		fo.log.Info("assigning address", event.Failover.Attr(), "address", i.Addr, "identity", uint16(i.ID), "to", to)
 	} else {

@@ -33,6 +33,11 @@ type move struct {
 	force bool
 }
 
+// among returns the record of the move's identity in the list from which it was planned.
+func (m move) among(identities []registry.Identity) registry.Identity {
+	return identities[slices.IndexFunc(identities, func(i registry.Identity) bool { return i.ID == m.identity })]
+}
+
 // planIdentities returns the floating addresses that must move. An address on a working node
 // stays, unless that node is draining or failback returns the address to its home. An address
 // that is unserved or on a lost node goes to its home, or else to the node with the fewest

@@ -102,10 +102,11 @@ func (fo *failover) dropV3Results(ctx context.Context, id cluster.IdentityID) er
 func (fo *failover) stopServing(ctx context.Context, i registry.Identity) error {
 	ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
 	defer cancel()
-	if !fo.leader.withholdIfLost(i.Node) {
+	nonce, lost := fo.leader.withholdIfLost(i.Node)
+	if !lost {
 		return fo.handOff(ctx, i, "")
 	}
-	fo.force(i, "")
+	fo.force(i, "", nonce)
 	return nil
 }
 
@@ -113,11 +114,12 @@ func (fo *failover) stopServing(ctx context.Context, i registry.Identity) error 
 // the identity's epoch and fences the node's writers, in case the node returns.
 func (fo *failover) releaseLost(ctx context.Context, i registry.Identity) error {
 	if i.Node != "" {
-		if !fo.leader.withholdIfLost(i.Node) {
+		nonce, lost := fo.leader.withholdIfLost(i.Node)
+		if !lost {
 			return nil // its heartbeats have resumed
 		}
 		fo.log.Warn("releasing the clients of a lost node's static addresses", event.Failover.Attr(), "peer", i.Home)
-		fo.force(i, "")
+		fo.force(i, "", nonce)
 		r, err := fo.groups.RegistryAt(ctx)
 		if err != nil {
 			return err

@@ -135,7 +135,7 @@ func (ld *leadership) buildTable(now time.Time, r registry.View) *table {
 // lead is the state of one term as the leader of group 0, guarded by leadership.mu.
 type lead struct {
 	term  uint64 // 0 until beginLead completes
-	nonce uint64 // from the latest TakeLead command
+	nonce uint64 // from the TakeLead command that began it
 	// withheld counts, for each node, the forced reassignments of its identities that are in
 	// flight. Its heartbeats are not acknowledged until their outcomes are known.
 	withheld map[cluster.NodeID]int
@@ -203,19 +203,21 @@ func (ld *leadership) pending(r registry.View) bool {
 	return false
 }
 
-// decide returns the moves that are due. It starts withholding acknowledgements from the nodes
-// that lose an identity by force.
-func (ld *leadership) decide(r registry.View) []move {
-	identities := r.Identities()
+// decide returns the moves that are due, and the nonce that the forced ones must carry. It starts
+// withholding acknowledgements from the nodes that lose one of identities by force.
+func (ld *leadership) decide(r registry.View, identities []registry.Identity) (moves []move, nonce uint64) {
 	ld.mu.Lock()
 	defer ld.mu.Unlock()
-	moves := planIdentities(identities, ld.places(r), ld.cfg.Failback)
+	if ld.lead.term == 0 {
+		return nil, 0
+	}
+	moves = planIdentities(identities, ld.places(r), ld.cfg.Failback)
 	for _, m := range moves {
-		if i, ok := r.Identity(m.identity); ok && m.force && i.Node != "" {
-			ld.lead.withheld[i.Node]++
+		if from := m.among(identities).Node; m.force && from != "" {
+			ld.lead.withheld[from]++
 		}
 	}
-	return moves
+	return moves, ld.lead.nonce
 }
 
 // places returns the nodes that may serve floating addresses. The caller holds mu.
@@ -241,36 +243,20 @@ func (ld *leadership) places(r registry.View) []place {
 	return restricted
 }
 
-// decided resumes acknowledging a node after a forced assignment. If the outcome is
-// unknown, it first commits a new nonce, which voids the command if that is still in
-// flight.
+// decided resumes acknowledging a node after a forced assignment that carried nonce. If the
+// outcome is unknown, no node is acknowledged until beginLead has committed a new nonce, which
+// voids the command if that is still in flight.
 func (ld *leadership) decided(node cluster.NodeID, nonce uint64, err error) {
-	var refused cluster.Errno
-	if err != nil && !errors.As(err, &refused) {
-		ctx, cancel := context.WithTimeout(ld.ctx, proposeTimeout)
-		defer cancel()
-		again, lost := ld.takeLead(ctx)
-		ld.mu.Lock()
-		defer ld.mu.Unlock()
-		if ld.lead.nonce != nonce {
-			return // a new term has reset the counts
-		}
-		if lost != nil {
-			ld.lead = lead{} // beginLead starts over, with another TakeLead
-			return
-		}
-		ld.lead.nonce = again
+	ld.mu.Lock()
+	defer ld.mu.Unlock()
+	if ld.lead.nonce != nonce {
+		return // the counts have been reset
+	}
+	if _, refused := errors.AsType[cluster.Errno](err); err != nil && !refused {
+		ld.lead = lead{}
+	} else if ld.lead.withheld[node] > 1 {
+		ld.lead.withheld[node]--
 	} else {
-		ld.mu.Lock()
-		defer ld.mu.Unlock()
-		if ld.lead.nonce != nonce {
-			return
-		}
-	}
-	if node == "" {
-		return
-	}
-	if ld.lead.withheld[node]--; ld.lead.withheld[node] <= 0 {
 		delete(ld.lead.withheld, node)
 	}
 	if err != nil && ld.ctx.Err() == nil {
@@ -325,23 +311,23 @@ func (ld *leadership) serveEnded(zero *groupMember, q endedRequest) bool {
 }
 
 // withholdIfLost reports whether a node is lost, and if so starts withholding its
-// acknowledgements.
-func (ld *leadership) withholdIfLost(id cluster.NodeID) bool {
+// acknowledgements and returns the nonce for the forced assignment.
+func (ld *leadership) withholdIfLost(id cluster.NodeID) (nonce uint64, lost bool) {
 	r, err := ld.groups.Registry()
 	if err != nil {
-		return false
+		return 0, false
 	}
 	node, ok := r.Node(id)
 	ld.mu.Lock()
 	defer ld.mu.Unlock()
 	if ld.lead.term == 0 {
-		return false
+		return 0, false
 	}
 	if ok && node.State != registry.NodeRemoved && !ld.watcher.place(time.Now(), id, ld.cfg.TakeoverAfter, steadyAfter).lost {
-		return false
+		return 0, false
 	}
 	ld.lead.withheld[id]++
-	return true
+	return ld.lead.nonce, true
 }
 
 // acknowledge returns the leader's ack for a heartbeat that it has recorded, or nil if it cannot

@@ -233,7 +233,7 @@ func testDecideWithholds(t *testing.T) {
 	n := &Node{}
 	e := &env{cfg: Config{TakeoverAfter: time.Second}}
 	n.leader = &leadership{env: e, groups: &groupSet{env: e}, links: newLinkMonitor(e, nil, nil, nil, nil), watcher: newWatcher(time.Second, 3*time.Second)}
-	n.leader.lead.withheld = map[cluster.NodeID]int{}
+	n.leader.lead = lead{term: 1, nonce: 1, withheld: map[cluster.NodeID]int{}}
 	n.leader.watcher.record(time.Now(), heartbeat{Node: "n1", FrontEnd: true})
 	n.leader.watcher.missed(time.Now(), "n9", "", time.Now().Add(-time.Minute))
 	r := registry.View{Reader: m.Reader()}
@@ -243,7 +243,7 @@ func testDecideWithholds(t *testing.T) {
 	if len(n.leader.lead.withheld) != 0 {
 		t.Errorf("before it is decided there are withheld %v", n.leader.lead.withheld)
 	}
-	if moves := n.leader.decide(r); showMoves(moves) != "1>n1! 2>n1! 3>n1!" {
+	if moves, _ := n.leader.decide(r, r.Identities()); showMoves(moves) != "1>n1! 2>n1! 3>n1!" {
 		t.Errorf("got %s", showMoves(moves))
 	}
 	if len(n.leader.lead.withheld) != 1 || n.leader.lead.withheld["n9"] != 2 {
@@ -276,6 +276,8 @@ func testUnknownOutcome(t *testing.T) {
 		n.leader.mu.Unlock()
 		before, _ := state()
 		n.leader.decided("n9", before, x.err)
+		n.leader.decided("n9", before, cluster.ECONFLICT) // another move of the same decision
+		eventually(t, "it leads again", func() bool { return n.leader.nonce() != 0 })
 		after, withheld := state()
 		if (after != before) != x.voids || withheld != 0 {
 			t.Errorf("%v: nonce %x and then %x, withheld %d", x.err, before, after, withheld)

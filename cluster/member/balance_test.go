@@ -92,7 +92,7 @@ func TestPlanBalanceConverges(t *testing.T) {
 func TestBalance(t *testing.T) {
 	testtier.FullOnly(t)
 	simulate(t, func(t *testing.T) {
-		n1, ctx := three(t)[0], within(t, time.Hour)
+		n1, ctx := votingCluster(t, 3, threeCopies)[0], within(t, time.Hour)
 		for i := range 3 {
 			_, err := n1.CreateVolume(ctx, fmt.Sprint("v", i), cluster.Class{Copies: 1})
 			succeed(t, err)

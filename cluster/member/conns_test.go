@@ -103,7 +103,7 @@ func TestConnsDue(t *testing.T) {
 // The newest connections reach the next node when it asks, and with a handoff.
 func TestNewestConnsReachTheNextNode(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		nodes := three(t)
+		nodes := votingCluster(t, 3, threeCopies)
 		old, next := nodes[0], nodes[1]
 		id := serveAddressOn(t, nodes, old)
 		live := []netip.AddrPort{netip.MustParseAddrPort("10.0.0.200:700")}
@@ -141,7 +141,7 @@ func TestConnsOfThePreviousEpochAreKept(t *testing.T) {
 // A node that stops without a handoff does not wait for the next broadcast.
 func TestStoppingNodeSendsItsConns(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		nodes := three(t)
+		nodes := votingCluster(t, 3, threeCopies)
 		old := nodes[0]
 		id := serveAddressOn(t, nodes, old)
 		conns := []netip.AddrPort{netip.MustParseAddrPort("10.0.0.200:700")}

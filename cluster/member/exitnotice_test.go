@@ -32,7 +32,7 @@ func (n *testNode) leads() uint64 {
 func TestObituary(t *testing.T) { simulate(t, testObituary) }
 
 func testObituary(t *testing.T) {
-	nodes := cluster3(t)
+	nodes := votingCluster(t, 3, oneCopy)
 	for _, n := range nodes {
 		defer n.stop(t)
 		defer attach(t, n).detach()
@@ -81,7 +81,7 @@ func testObituary(t *testing.T) {
 func TestLeadersObituary(t *testing.T) { simulate(t, testLeadersObituary) }
 
 func testLeadersObituary(t *testing.T) {
-	nodes := cluster3(t)
+	nodes := votingCluster(t, 3, oneCopy)
 	dead := leader0(t, nodes)
 	o := dead.Obituary()
 	eventually(t, "both followers have confirmed the leader", func() bool {

@@ -16,7 +16,7 @@ import (
 
 func TestExportsApplyOnEveryNode(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		nodes := clusterAtLevel(t, 3, cluster.Level2)
+		nodes := votingCluster(t, 3, threeCopies, atLevel(cluster.Level2))
 		ctx, leader := t.Context(), leader0(t, nodes)
 		follower := nodes[slices.IndexFunc(nodes, func(n *testNode) bool { return n != leader })]
 		commit := func(version uint64, wantUnconfirmed ...cluster.NodeID) {

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"slices"
 	"testing"
 	"time"
 
@@ -20,24 +19,17 @@ import (
 // one drop another's connections.
 func linkedCluster(t *testing.T) (nodes []*testNode, block func(from, to *testNode)) {
 	t.Helper()
-	lan, ctx := memnet.NewLAN(1), within(t, time.Minute)
+	lan := memnet.NewLAN(1)
 	for i := range 3 {
 		ip := netip.AddrFrom4([4]byte{10, 0, 0, byte(i + 1)})
 		testNetwork = lan.Boot(ip)
 		n := startNode(t, cluster.NodeID(fmt.Sprint("n", i+1)), t.TempDir(), ip.String()+":7420", func(c *Config) {
 			c.TakeoverAfter, c.DownAfter = 1500*time.Millisecond, 3*time.Second
 		})
-		if nodes = append(nodes, n); i == 0 {
-			succeed(t, n.Init(ctx, "test", cluster.Class{Copies: 1}))
-		} else {
-			succeed(t, n.Join(ctx, nodes[0].addr))
-		}
+		nodes = append(nodes, n)
 	}
-	eventually(t, "three voters in every group", func() bool {
-		return !slices.ContainsFunc(nodes[0].Status().Groups, func(g GroupStatus) bool {
-			return len(g.Members) != 3 || slices.ContainsFunc(g.Members, func(m MemberStatus) bool { return !m.Voter })
-		})
-	})
+	form(t, oneCopy, nodes...)
+	awaitVoters(t, nodes...)
 	return nodes, func(from, to *testNode) {
 		lan.SetLink(netip.MustParseAddrPort(from.addr).Addr(), netip.MustParseAddrPort(to.addr).Addr(), memnet.Drop)
 	}

@@ -3,7 +3,6 @@ package member
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -11,7 +10,6 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
-	"github.com/hawserfs/hawser/tools/loopback"
 )
 
 // A fakeFront is the part of a front-end that deals with identities: it takes
@@ -84,41 +82,6 @@ func (f *fakeFront) detach() {
 	}
 	f.undo = nil
 	f.wg.Wait()
-}
-
-// cluster3 is a cluster of three nodes, all of which vote.
-func cluster3(t *testing.T) []*testNode {
-	t.Helper()
-	var nodes []*testNode
-	for i := 1; i <= 3; i++ {
-		nodes = append(nodes, startNode(t, cluster.NodeID(fmt.Sprintf("n%d", i)), t.TempDir(), loopback.Any()))
-	}
-	ctx := within(t, 60*time.Second)
-	if err := nodes[0].Init(ctx, "test", cluster.Class{Copies: 1}); err != nil {
-		t.Fatal(err)
-	}
-	for i := 1; i < 3; i++ {
-		if err := nodes[i].Join(ctx, nodes[0].addr); err != nil {
-			t.Fatal(err)
-		}
-	}
-	eventually(t, "three voters in every group", func() bool {
-		for _, n := range nodes {
-			for _, g := range n.Status().Groups {
-				voters := 0
-				for _, m := range g.Members {
-					if m.Voter {
-						voters++
-					}
-				}
-				if voters != 3 || g.Leader == "" {
-					return false
-				}
-			}
-		}
-		return true
-	})
-	return nodes
 }
 
 // identity returns an identity as a node has it.

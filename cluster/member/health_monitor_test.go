@@ -76,7 +76,7 @@ func TestSickNodeStepsAside(t *testing.T) {
 		{"follower", "hangs", 1, 0, 12 * time.Second},
 	} {
 		t.Run(c.name, simulated(func(t *testing.T) {
-			nodes := cluster3(t)
+			nodes := votingCluster(t, 3, oneCopy)
 			sick, other := nodes[c.node], nodes[2]
 			id := serveAddressOn(t, nodes, sick)
 			cancel := other.OnIdentity(func(i registry.Identity) {
@@ -117,7 +117,7 @@ func TestSickNodeStepsAside(t *testing.T) {
 
 func TestFullStoreOfSickNodeIsBypassed(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		nodes := cluster3(t)
+		nodes := votingCluster(t, 3, oneCopy)
 		check := func(when string, bypassed bool) {
 			t.Helper()
 			time.Sleep(10 * time.Second)
@@ -137,8 +137,8 @@ func TestFullStoreOfSickNodeIsBypassed(t *testing.T) {
 
 func TestSickNodesKeepWhatNoneCanTake(t *testing.T) {
 	for name, start := range map[string]func(*testing.T) []*testNode{
-		"only node": func(t *testing.T) []*testNode { return joined(t, 1) },
-		"all nodes": cluster3,
+		"only node": func(t *testing.T) []*testNode { return startCluster(t, 1, threeCopies) },
+		"all nodes": func(t *testing.T) []*testNode { return votingCluster(t, 3, oneCopy) },
 	} {
 		t.Run(name, simulated(func(t *testing.T) {
 			nodes := start(t)
@@ -162,7 +162,7 @@ func TestSickNodesKeepWhatNoneCanTake(t *testing.T) {
 // A leader that cannot transfer leadership loses it all the same.
 func TestStepAsideWithoutTransfer(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		nodes := cluster3(t)
+		nodes := votingCluster(t, 3, oneCopy)
 		old := leader0(t, nodes)
 		old.groups.zero.group.StepAside("unknown")
 		eventually(t, "another node leads", func() bool { return leader0(t, nodes) != old })
@@ -171,7 +171,7 @@ func TestStepAsideWithoutTransfer(t *testing.T) {
 
 func TestSickNodeIsNotPromoted(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		nodes := joined(t, 2)
+		nodes := startCluster(t, 2, threeCopies)
 		nodes[1].disk.fail(syscall.EIO)
 		eventually(t, "n2 is sick", func() bool { return allReport(nodes, "n2", syscall.EIO.Error()) })
 		if err := startNode(t, "n3", t.TempDir(), loopback.Any()).Join(t.Context(), nodes[0].addr); err != nil {

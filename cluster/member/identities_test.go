@@ -95,7 +95,7 @@ func testAddresses(t *testing.T) {
 func TestIdentitiesMove(t *testing.T) { simulate(t, testIdentitiesMove) }
 
 func testIdentitiesMove(t *testing.T) {
-	nodes := cluster3(t)
+	nodes := votingCluster(t, 3, oneCopy)
 	ctx := within(t, 120*time.Second)
 	fronts := map[cluster.NodeID]*fakeFront{}
 	for _, n := range nodes {

@@ -24,7 +24,7 @@ import (
 func TestValidBeforeAssigned(t *testing.T) {
 	for _, which := range []string{"leader", "follower"} {
 		t.Run(which, simulated(func(t *testing.T) {
-			nodes := cluster3(t)
+			nodes := votingCluster(t, 3, oneCopy)
 			ctx := within(t, 60*time.Second)
 			cut := leader0(t, nodes)
 			if which == "follower" {

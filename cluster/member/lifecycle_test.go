@@ -3,10 +3,8 @@ package member
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"testing"
 	"time"
 
@@ -16,38 +14,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/tools/loopback"
 )
-
-// joined starts n nodes, and makes them a cluster.
-func joined(t *testing.T, n int) (nodes []*testNode) {
-	t.Helper()
-	for i := 1; i <= n; i++ {
-		nodes = append(nodes, startNode(t, cluster.NodeID(fmt.Sprintf("n%d", i)), t.TempDir(), loopback.Any()))
-	}
-	if err := nodes[0].Init(within(t, 20*time.Second), "test", cluster.Class{Copies: 3}); err != nil {
-		t.Fatal(err)
-	}
-	for _, x := range nodes[1:] {
-		if err := x.Join(within(t, 20*time.Second), nodes[0].addr); err != nil {
-			t.Fatal(err)
-		}
-	}
-	return nodes
-}
-
-// three starts a cluster of three nodes, all of them voters in every group.
-func three(t *testing.T) []*testNode {
-	t.Helper()
-	nodes := joined(t, 3)
-	eventually(t, "three voters in every group", func() bool {
-		for _, g := range nodes[0].Status().Groups {
-			if len(g.Members) != 3 || slices.ContainsFunc(g.Members, func(m MemberStatus) bool { return !m.Voter }) {
-				return false
-			}
-		}
-		return true
-	})
-	return nodes
-}
 
 // state returns what a node's records say of a volume.
 func (n *testNode) state(id cluster.VolumeID) registry.VolumeState {
@@ -139,7 +105,7 @@ func testDeletedVolume(t *testing.T) {
 func TestPurgedWhileAway(t *testing.T) { simulate(t, testPurgedWhileAway) }
 
 func testPurgedWhileAway(t *testing.T) {
-	nodes := three(t)
+	nodes := votingCluster(t, 3, threeCopies)
 	ctx := within(t, 90*time.Second)
 	info, err := nodes[1].CreateVolume(ctx, "scratch", cluster.Class{Copies: 1})
 	if err != nil {

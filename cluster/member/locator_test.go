@@ -47,7 +47,7 @@ func awaitRejoined(t *testing.T, nodes []*testNode) {
 
 func TestPeerAddressChanges(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		nodes := clusterAtLevel(t, 3, 0)
+		nodes := votingCluster(t, 3, threeCopies)
 		t.Log("one node")
 		restartAt(t, nodes[2:])
 		awaitRejoined(t, nodes)
@@ -78,7 +78,7 @@ func TestPeerAddressChanges(t *testing.T) {
 // A crash loses the unflushed state of group 0, which only a quorum can replay.
 func TestRenumberAfterCrash(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		nodes := clusterAtLevel(t, 3, 0)
+		nodes := votingCluster(t, 3, threeCopies)
 		for _, n := range nodes {
 			eventually(t, "the addresses are saved", func() bool { return len(n.locator.saved()) == 3 })
 		}
@@ -105,7 +105,7 @@ func TestRenumberAfterCrash(t *testing.T) {
 // With five nodes, the first join gives no quorum, and must survive a restart.
 func TestRenumberCluster(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		nodes := clusterAtLevel(t, 5, 0)
+		nodes := votingCluster(t, 5, threeCopies)
 		restartAt(t, nodes)
 		for i := 1; i < len(nodes); i++ {
 			if err := nodes[i].Join(within(t, time.Minute), nodes[0].addr); err != nil {

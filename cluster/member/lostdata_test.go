@@ -32,7 +32,7 @@ func recoverAndStart(t *testing.T, n *testNode) (*testNode, RecoveryPlan) {
 
 func TestRecoveryKeepsVolumeWhoseRecordIsLost(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		n, ctx := joined(t, 1)[0], within(t, testtier.Guard)
+		n, ctx := startCluster(t, 1, threeCopies)[0], within(t, testtier.Guard)
 		zero, earlier := n.groupDir(0), filepath.Join(t.TempDir(), "0")
 		n = restartWith(t, n, 0, func(t *testing.T, dir string) {
 			if err := os.CopyFS(earlier, os.DirFS(dir)); err != nil {
@@ -70,7 +70,7 @@ func TestRecoveryKeepsVolumeWhoseRecordIsLost(t *testing.T) {
 // A single node may be recovered only if its plan reports damage.
 func TestRecoveryReportsMissingLog(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		n := joined(t, 1)[0]
+		n := startCluster(t, 1, threeCopies)[0]
 		for _, name := range []string{"groups/1/log", "groups/1"} {
 			n.stop(t)
 			removeEntry(name)(t, n.dir)
@@ -85,7 +85,7 @@ func TestRecoveryReportsMissingLog(t *testing.T) {
 // The first release wrote no ledger, and a corrupt one is to be deleted.
 func TestFounderWithoutLedgerDoesNotBootstrap(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		nodes := three(t)
+		nodes := votingCluster(t, 3, threeCopies)
 		for id := range cluster.GroupID(2) {
 			for _, n := range nodes {
 				n.stop(t)

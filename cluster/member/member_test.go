@@ -1,12 +1,8 @@
 package member
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"log/slog"
-	"os"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -15,7 +11,6 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
-	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/tools/loopback"
 )
@@ -23,69 +18,6 @@ import (
 func TestMain(m *testing.M) {
 	testtier.TempInMemory()
 	goleak.VerifyTestMain(m)
-}
-
-// A testNode is a node of a cluster in this process.
-type testNode struct {
-	*Node
-	dir, addr, store string
-	full             atomic.Bool // the store
-	disk             fakeDisk
-	endpoint         *peer.Endpoint
-}
-
-func startNode(t *testing.T, name cluster.NodeID, dir, addr string, options ...func(*Config)) *testNode {
-	t.Helper()
-	log := slog.New(slog.DiscardHandler)
-	if os.Getenv("HAWSER_TEST_LOG") != "" {
-		log = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug}))
-	}
-	ep, err := peer.Listen(peer.Config{Self: name, Listen: addr, Network: testNetwork, Logger: log})
-	if err != nil {
-		t.Fatal(err)
-	}
-	n := &testNode{dir: dir, addr: ep.Addr().String(), endpoint: ep, store: fmt.Sprintf("%032x", name)}
-	cfg := Config{
-		Self: name, Dir: dir, Peer: ep, PeerAddr: n.addr, Roles: registry.AllRoles,
-		Stores:           func() []StoreReport { return []StoreReport{{UUID: n.store, Capacity: 1 << 30, Full: n.full.Load()}} },
-		HeartbeatTimeout: time.Second, CacheBytes: 8 << 20, ProbeDisk: n.disk.write,
-		TakeoverAfter: 3 * time.Second, DownAfter: 4 * time.Second, FenceAfter: 6 * time.Second, Logger: log,
-	}
-	for _, option := range options {
-		option(&cfg)
-	}
-	n.Node, err = Start(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { n.stop(t) })
-	return n
-}
-
-func (n *testNode) stop(t *testing.T) {
-	if n.Node == nil {
-		return
-	}
-	if err := errors.Join(n.Close(), n.endpoint.Close()); err != nil {
-		t.Error(err)
-	}
-	n.Node = nil
-}
-
-// within returns a context for a step of a test.
-func within(t *testing.T, d time.Duration) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), d)
-	t.Cleanup(cancel)
-	return ctx
-}
-
-func eventually(t *testing.T, what string, cond func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !cond(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("%s: not within a minute", what)
-		}
-	}
 }
 
 func TestSingleNode(t *testing.T) { simulate(t, testSingleNode) }

@@ -82,7 +82,7 @@ func TestPlanMembers(t *testing.T) {
 // The only voter is removed while its successor runs group 0 but not the volume.
 func TestRemovedLeaderHandsOff(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		nodes, ctx := joined(t, 2), within(t, 5*time.Minute)
+		nodes, ctx := startCluster(t, 2, threeCopies), within(t, 5*time.Minute)
 		n1, n2 := nodes[0], nodes[1]
 		succeed(t, replicaOf(t, n2, 1).Group.Close())
 		v, err := n1.Volume(1)

@@ -13,7 +13,7 @@ import (
 // A removal on another node commits between the check and the commit of this one.
 func TestOverlappingRemovalIsCheckedAgain(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		nodes, ctx := three(t), within(t, time.Hour)
+		nodes, ctx := votingCluster(t, 3, threeCopies), within(t, time.Hour)
 		unsafe := errors.New("the last copy")
 		err := nodes[0].RemoveNodeIf(ctx, "n3", func() error {
 			r, err := nodes[0].Registry()
@@ -35,7 +35,7 @@ func TestReplaceTakesTheNameOfADeadNodeOnly(t *testing.T) {
 			ctx, token := within(t, time.Hour), ""
 			var nodes []*testNode
 			if kind == "open" {
-				nodes = three(t)
+				nodes = votingCluster(t, 3, threeCopies)
 			} else {
 				first := startNode(t, "n1", t.TempDir(), loopback.Any())
 				succeed(t, first.Security().Init(ctx, "test", cluster.Class{Copies: 3}))

@@ -19,7 +19,7 @@ func currentVoters(t *testing.T, n *testNode, id cluster.GroupID) []cluster.Node
 
 func TestShrinkingToTwoNodesLeavesTheFirstAsOnlyVoter(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		nodes, ctx := three(t), within(t, time.Hour)
+		nodes, ctx := votingCluster(t, 3, threeCopies), within(t, time.Hour)
 		succeed(t, nodes[0].RemoveNode(ctx, "n3"))
 		eventually(t, "n3 has left", func() bool { return nodes[0].membership.checkRemoved(ctx, "n3") == nil })
 		nodes[2].stop(t)
@@ -41,7 +41,7 @@ func TestShrinkingToTwoNodesLeavesTheFirstAsOnlyVoter(t *testing.T) {
 func TestShrinkingToFourNodesLeavesThreeVoters(t *testing.T) {
 	testtier.FullOnly(t)
 	simulate(t, func(t *testing.T) {
-		nodes := joined(t, 5)
+		nodes := startCluster(t, 5, threeCopies)
 		eventually(t, "five voters", func() bool { return len(currentVoters(t, nodes[0], 0)) == 5 })
 		nodes[4].stop(t)
 		succeed(t, nodes[0].RemoveNode(within(t, time.Minute), "n5"))

@@ -15,7 +15,7 @@ import (
 
 func TestCreateVolumeErrors(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		n := joined(t, 1)[0]
+		n := startCluster(t, 1, threeCopies)[0]
 		for _, x := range []struct {
 			name, want string
 			errno      cluster.Errno

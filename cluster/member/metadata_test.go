@@ -123,7 +123,7 @@ func TestRecoveryRefusesUndroppedReplica(t *testing.T) {
 func TestOverlappingRemovals(t *testing.T) {
 	testtier.FullOnly(t)
 	simulate(t, func(t *testing.T) {
-		nodes, ctx := three(t), within(t, time.Hour)
+		nodes, ctx := votingCluster(t, 3, threeCopies), within(t, time.Hour)
 		n1 := nodes[0]
 		nodes[2].stop(t)
 		// Both commit before the reconcile loop runs.

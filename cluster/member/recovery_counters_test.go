@@ -78,7 +78,7 @@ func savedState(t *testing.T, n *testNode, name string) (_ *testNode, restore fu
 
 func TestRecoveryReusesNoValueOfTheLostHistory(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		n := joined(t, 1)[0]
+		n := startCluster(t, 1, threeCopies)[0]
 		allocate(t, n, 1)
 		n, restore := savedState(t, n, ".")
 		allocate(t, n, 2)
@@ -112,7 +112,7 @@ func TestRecoveryReusesNoValueOfTheLostHistory(t *testing.T) {
 // The volume is ahead of group 0, and refers to a store and a remote that it has lost.
 func TestRecoveryKeepsTheIDsThatAVolumeUses(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		n, restore := savedState(t, joined(t, 1)[0], "groups/0")
+		n, restore := savedState(t, startCluster(t, 1, threeCopies)[0], "groups/0")
 		ctx := within(t, time.Hour)
 		for _, command := range []fsm.Body{
 			volume.PutReplicaSet{Set: volume.ReplicaSet{Members: []cluster.StoreID{1, 2}, Copies: 2}},
@@ -143,7 +143,7 @@ func TestRecoveryKeepsTheIDsThatAVolumeUses(t *testing.T) {
 // Earlier releases recovered a cluster without advancing its counters.
 func TestEarlierRecoveryIsRepaired(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		n := joined(t, 1)[0]
+		n := startCluster(t, 1, threeCopies)[0]
 		next := func() cluster.WriterID { return fsm.NextWriter(replicaOf(t, n, 1).Machine.Reader()) }
 		if next() != 1 {
 			t.Fatalf("a cluster that was never recovered skipped to writer %d", next())

@@ -51,7 +51,7 @@ func TestHeardOfRecovery(t *testing.T) {
 func TestRemovedNodeJoinsAgain(t *testing.T) { simulate(t, testRemovedNodeJoinsAgain) }
 
 func testRemovedNodeJoinsAgain(t *testing.T) {
-	nodes := joined(t, 4)
+	nodes := startCluster(t, 4, threeCopies)
 	eventually(t, "three vote", func() bool { return voters(nodes[0]) == 3 })
 	if err := nodes[1].membership.checkRemoved(within(t, 20*time.Second), "n4"); !errors.Is(err, cluster.EAGAIN) {
 		t.Errorf("a member is none: %v", err)

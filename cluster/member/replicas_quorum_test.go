@@ -12,7 +12,7 @@ import (
 // n1 is still empty after its rebuild when n2, which is usable, finds a bad block.
 func TestRebuildWaitsForAnotherRebuild(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		nodes := three(t)
+		nodes := votingCluster(t, 3, threeCopies)
 		short := func(c *Config) { c.TrailingLogs = 1 }
 		for i, n := range nodes {
 			nodes[i] = restartWith(t, n, 1, nil, short)
@@ -55,7 +55,7 @@ func TestRebuildWaitsForAnotherRebuild(t *testing.T) {
 // The founder keeps node.json but loses replicas.json and groups/.
 func TestFounderThatLostItsGroupsDoesNotBootstrap(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		nodes := three(t)
+		nodes := votingCluster(t, 3, threeCopies)
 		for _, n := range nodes {
 			n.stop(t)
 		}

@@ -13,7 +13,7 @@ import (
 // leader has not seen. It must not follow a leader of an earlier term.
 func TestRebuiltReplicaKeepsItsTerm(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		nodes := three(t)
+		nodes := votingCluster(t, 3, threeCopies)
 		term := replicaOf(t, nodes[0], 1).Group.Stats().Term + 100
 		nodes[0] = restartWith(t, nodes[0], 1, func(t *testing.T, dir string) {
 			succeed(t, group.RaiseTerm(dir, group.LogWAL, term))

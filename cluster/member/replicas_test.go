@@ -75,7 +75,7 @@ func wantEqualReplicas(t *testing.T, nodes []*testNode, id cluster.GroupID) {
 
 func TestRejoinedFounderDoesNotBootstrap(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		nodes, ctx := three(t), within(t, testtier.Guard)
+		nodes, ctx := votingCluster(t, 3, threeCopies), within(t, testtier.Guard)
 		nodes[0].stop(t)
 		if err := nodes[1].RemoveNode(ctx, "n1"); err != nil {
 			t.Fatal(err)
@@ -101,7 +101,7 @@ func TestRejoinedFounderDoesNotBootstrap(t *testing.T) {
 
 func TestDivergedLeaderIsRebuilt(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		nodes := three(t)
+		nodes := votingCluster(t, 3, threeCopies)
 		for id := range cluster.GroupID(2) {
 			var restarted atomic.Bool
 			nodes[0] = restartWith(t, nodes[0], id, diverge("x"), func(c *Config) {
@@ -129,7 +129,7 @@ func TestDivergedLeaderIsRebuilt(t *testing.T) {
 
 func TestNoMajorityRebuildsNothing(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		nodes := three(t)
+		nodes := votingCluster(t, 3, threeCopies)
 		for i, value := range []string{"x", "y"} {
 			nodes[i] = restartWith(t, nodes[i], 1, diverge(value))
 			replicaOf(t, nodes[i], 1)
@@ -154,7 +154,7 @@ func removeEntry(name string) func(*testing.T, string) {
 func TestCorruptReplicaIsRebuilt(t *testing.T) {
 	testtier.FullOnly(t)
 	simulate(t, func(t *testing.T) {
-		nodes := three(t)
+		nodes := votingCluster(t, 3, threeCopies)
 		for id := range cluster.GroupID(2) {
 			// A missing directory is also what a crash in the middle of a rebuild leaves.
 			for _, damage := range []func(*testing.T, string){statetest.Truncate, removeEntry(""), removeEntry("log")} {
@@ -176,7 +176,7 @@ func TestCorruptReplicaIsRebuilt(t *testing.T) {
 
 func TestRebuildFromSnapshot(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		nodes := three(t)
+		nodes := votingCluster(t, 3, threeCopies)
 		for i, n := range nodes {
 			nodes[i] = restartWith(t, n, 1, nil, func(c *Config) { c.TrailingLogs = 1 })
 		}
@@ -193,7 +193,7 @@ func TestRebuildFromSnapshot(t *testing.T) {
 
 func TestRebuildWaitsForQuorum(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		nodes := three(t)
+		nodes := votingCluster(t, 3, threeCopies)
 		nodes[2].stop(t)
 		// Only n1 and n2 have this entry.
 		if _, err := propose(within(t, testtier.Guard), replicaOf(t, nodes[0], 1).Group, &fsm.OpenWriter{Node: "n2", Nonce: 7}); err != nil {
@@ -214,7 +214,7 @@ func TestRebuildWaitsForQuorum(t *testing.T) {
 
 func TestOnlyCopyStaysInService(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		n := joined(t, 1)[0]
+		n := startCluster(t, 1, threeCopies)[0]
 		for _, damage := range []func(*testing.T, string){statetest.FlipBit, nil} {
 			n = restartWith(t, n, 1, damage, func(c *Config) { c.Restart = func() { t.Error("restarted") } })
 			compareOn(t, n, 1)

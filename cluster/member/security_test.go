@@ -7,7 +7,6 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -61,11 +60,7 @@ func secureCluster3(t *testing.T) (n1, n2, n3 *testNode) {
 	n1 = secureFounder(t)
 	n2 = n1.enrollNew(t, "n2")
 	n3 = n2.enrollNew(t, "n3")
-	eventually(t, "three voters", func() bool {
-		return !slices.ContainsFunc(n1.Status().Groups, func(g GroupStatus) bool {
-			return len(g.Members) != 3 || slices.ContainsFunc(g.Members, func(m MemberStatus) bool { return !m.Voter })
-		})
-	})
+	awaitVoters(t, n1, n2, n3)
 	return n1, n2, n3
 }
 
@@ -152,7 +147,7 @@ func TestSecureConversion(t *testing.T) {
 		wantRefusal(t, err, "not secure")
 		old.stop(t)
 
-		nodes := cluster3(t)
+		nodes := votingCluster(t, 3, oneCopy)
 		notice := nodes[1].Obituary()
 		s := nodes[0].Security()
 		restart := func() {

@@ -22,7 +22,7 @@ import (
 func TestFullDisks(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		const size, reserve = 1 << 30, 64 << 10
-		nodes := three(t)
+		nodes := votingCluster(t, 3, threeCopies)
 		var free [3]atomic.Uint64
 		for i, n := range nodes {
 			free[i].Store(size)

@@ -16,38 +16,6 @@ import (
 	"github.com/hawserfs/hawser/tools/loopback"
 )
 
-// clusterAtLevel starts a cluster and waits until all its nodes vote in every group.
-func clusterAtLevel(t *testing.T, size int, level cluster.Level) (nodes []*testNode) {
-	t.Helper()
-	for i := range size {
-		n := startNode(t, cluster.NodeID(fmt.Sprint("n", i+1)), t.TempDir(), loopback.Any())
-		var err error
-		if nodes = append(nodes, n); i == 0 {
-			n.cfg.InitialLevel = level
-			err = n.Init(within(t, time.Minute), "test", cluster.Class{Copies: 3})
-		} else {
-			err = n.Join(within(t, time.Minute), nodes[0].addr)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	eventually(t, "all nodes vote", func() bool {
-		votes := 0
-		for _, n := range nodes {
-			for _, g := range n.Status().Groups {
-				for _, m := range g.Members {
-					if m.Voter {
-						votes++
-					}
-				}
-			}
-		}
-		return votes == 2*size*size
-	})
-	return nodes
-}
-
 // wantLevel checks the level in use, and whether the first release would accept node.json.
 func wantLevel(t *testing.T, level cluster.Level, rollback bool, nodes ...*testNode) {
 	t.Helper()
@@ -75,7 +43,7 @@ func interceptLevels(n *testNode, hook func(levelRequest) (handled bool, err err
 
 func TestUpgradeFinish(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		nodes := clusterAtLevel(t, 3, cluster.Level1)
+		nodes := votingCluster(t, 3, threeCopies, atLevel(cluster.Level1))
 		ctx, u := within(t, time.Hour), nodes[1].Upgrade()
 
 		nodes[2].stop(t)
@@ -116,7 +84,7 @@ func TestUpgradeFinish(t *testing.T) {
 
 func TestLevelOfNewCluster(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		n := clusterAtLevel(t, 1, 0)[0]
+		n := votingCluster(t, 1, threeCopies)[0]
 		wantLevel(t, cluster.NewestLevel, false, n)
 		old := heartbeat{Node: "old", Incarnation: newUUID(), PeerAddr: loopback.Any(), Roles: registry.AllRoles}
 		if err := n.membership.admit(within(t, time.Minute), old); !errors.Is(err, cluster.EVERSION) {
@@ -128,7 +96,7 @@ func TestLevelOfNewCluster(t *testing.T) {
 func TestLevelSurvivesRecovery(t *testing.T) {
 	for _, c := range []struct{ group, node cluster.Level }{{1, 1}, {2, 2}, {1, 2}} {
 		simulate(t, func(t *testing.T) {
-			n := clusterAtLevel(t, 1, c.group)[0]
+			n := votingCluster(t, 1, threeCopies, atLevel(c.group))[0]
 			err := n.local.update(func(id *identity) { id.Level = c.node })
 			n.stop(t)
 			if err := errors.Join(err, (&Recoverer{Self: "n1", Dir: n.dir, Now: time.Now}).Run()); err != nil {

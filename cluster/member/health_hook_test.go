@@ -25,7 +25,7 @@ func TestHookFaultReachesOtherNodes(t *testing.T) {
 		attach(t, holder)
 		_, err := n1.AddAddress(ctx, addr.String(), "", "")
 		succeed(t, err)
-		const problem = "hook for 192.0.2.50 is failing on node n3"
+		const problem = "hook has not routed address 192.0.2.50/24 to node n3"
 		eventually(t, "the fault is reported", func() bool { return statusSays(n1, problem) && statusSays(n2, problem) })
 		faults.Store(&HookFaults{})
 		eventually(t, "the fault is cleared", func() bool { return !statusSays(n1, problem) && !statusSays(n2, problem) })

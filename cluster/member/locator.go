@@ -88,6 +88,7 @@ func (l *locator) previous(r registry.View) (addr string, moved bool) {
 func (l *locator) run() {
 	var moving, failing bool
 	var warned time.Time
+	var durable int // the number of nodes in the flushed state of group 0
 	for delay := time.Duration(0); wait.Sleep(l.ctx, delay); delay = announceEvery {
 		zero, err := l.groups.group0()
 		if err != nil {
@@ -110,6 +111,12 @@ func (l *locator) run() {
 				l.log.Warn("the cluster has not recorded the new peer address; a quorum must be able to reach it. "+
 					"If the other nodes moved too, run `hawser cluster join ADDRESS` here with the new address of one of them",
 					"addr", l.cfg.PeerAddr, "err", err)
+			}
+		}
+		// Without a quorum, a restarted node has only its flushed state to tell which peers it misses.
+		if n := len(r.Nodes()); n != durable {
+			if _, _, err := zero.machine.Flush(); err == nil {
+				durable = n
 			}
 		}
 		if err = l.save(r, led); err != nil && !failing {

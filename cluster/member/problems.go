@@ -2,6 +2,7 @@ package member
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -47,7 +48,9 @@ func (d *diagnosis) membership() {
 	self := string(d.s.Self)
 	if err := d.n.LeftOutBy(); err != nil {
 		d.Add(problem.NotMember, self, "%v", err)
-	} else if node, ok := d.r.Node(d.s.Self); !d.s.Member || !ok || node.State == registry.NodeRemoved {
+	} else if node, ok := d.r.Node(d.s.Self); d.s.Member && !ok {
+		d.Add(problem.NotMember, self, "node %s is not an active member of a cluster yet: it waits for its record from the nodes %s", self, slices.Sorted(maps.Keys(d.n.locator.saved())))
+	} else if !d.s.Member || node.State == registry.NodeRemoved {
 		d.Add(problem.NotMember, self, "node %s is not an active member of a cluster", self)
 	}
 	if mode := d.n.keys.trust().Mode; mode != cluster.TLSOff && mode != cluster.TLSRequired {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/internal/testutil/memnet"
 )
 
@@ -28,6 +29,22 @@ func TestNodeDown(t *testing.T) {
 			c.stopIfSafe()
 		})
 	}
+}
+
+// A node that restarts without a quorum cannot replay its log, but must still know its peers.
+func TestPowerCutInNewCluster(t *testing.T) {
+	single(t, func(c *testCluster) {
+		c.form(3)
+		c.run(2 * time.Second)
+		for _, m := range c.machines {
+			m.powerOff()
+		}
+		c.machines[0].start()
+		c.observe(0)
+		if r := c.machines[0].health(); r.Details.Has(problem.NotMember) {
+			c.fail("the node does not know that it is a member: %q", r.Problems)
+		}
+	})
 }
 
 // TestRestart restarts one node at about the time when its addresses are taken over.

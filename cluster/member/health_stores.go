@@ -66,8 +66,8 @@ func storeViews(nodes []registry.Node, stores []registry.Store, t table, now clu
 		}
 		// A recent heartbeat does not override the state in group 0.
 		v.Up = !v.Lost && (!heard || soft.Up)
-		v.Late = !v.Up && !v.Lost && node.State == registry.NodeUp && !t.Up[s.Node]
 		v.Bypassed = !v.Lost && soft.Bypassed
+		v.Late = !v.Up && !v.Lost && !v.Bypassed && node.State == registry.NodeUp && !t.Up[s.Node]
 		views = append(views, v)
 	}
 	return views

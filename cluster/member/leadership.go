@@ -119,7 +119,9 @@ func (ld *leadership) buildTable(now time.Time, r registry.View) *table {
 		report, reported := reports[hex.EncodeToString(s.UUID[:])]
 		w := ld.watcher.nodes[s.Node]
 		up := t.Up[s.Node] && !report.Failed && (reported || w == nil || !w.seen)
-		bypassed := up && report.Full && w != nil && w.beat.Aside
+		// Missed heartbeats do not end a bypass, because writers would try the store and fail.
+		node, _ := r.Node(s.Node)
+		bypassed := report.Full && !report.Failed && w != nil && w.beat.Aside && (t.Up[s.Node] || node.State == registry.NodeUp)
 		t.storesOf[s.Node] = append(t.storesOf[s.Node], s.ID)
 		t.Stores[s.ID] = storeUp{
 			Up: up && !bypassed, Bypassed: bypassed,

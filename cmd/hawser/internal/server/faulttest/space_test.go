@@ -51,6 +51,27 @@ func TestSickNodeWithBrokenLinkStepsAside(t *testing.T) {
 	})
 }
 
+// The full store of a sick node must not come back into use between that node's last heartbeat
+// and the moment when it is declared down.
+func TestSickNodeWithFullStoreDies(t *testing.T) {
+	single(t, func(c *testCluster) {
+		c.form(3)
+		m := c.arrange(false)[2]
+		m.breakStore(syscall.ENOSPC)
+		m.breakData(syscall.ENOSPC)
+		c.observe(0)
+		m.kill()
+		for range 60 {
+			time.Sleep(100 * time.Millisecond)
+			for _, k := range c.floatingClients() {
+				if p := k.progress(); errors.Is(p.err, proto.ErrNospc) && p.waiting() > 0 {
+					c.fail("%s gets ENOSPC: %s", k, p)
+				}
+			}
+		}
+	})
+}
+
 // Files that are removed after a crash keep their space. That matters when space is short.
 func TestSpaceHeldAfterCrash(t *testing.T) {
 	single(t, func(c *testCluster) {

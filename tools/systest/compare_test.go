@@ -35,7 +35,7 @@ func TestAgainstGanesha(t *testing.T) {
 		t.Fatalf("filling nfs-ganesha's directory: %v\n%s", err, out)
 	}
 	peer := c.addPeerHost()
-	ganesha, address := peer.startGanesha("VFS", export), peer.addr
+	peer.startGanesha("VFS", export)
 	leader := c.leader(1)
 	// Copy the same files from the bridge to a strict and a relaxed volume.
 	c.must(1, "volume", "create", "relaxed", "--consistency", "relaxed")
@@ -56,19 +56,13 @@ func TestAgainstGanesha(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	nodes := func() (sum float64) {
-		for _, n := range c.nodes {
-			sum += cpuSeconds(t, n.Cmd)
-		}
-		return sum
-	}
 	servers := []struct {
 		name, addr, volume string
-		cpu                func() float64
+		cpu                func(*testing.T) float64
 	}{
-		{"strict", c.lab.HostAddr(leader), "main", nodes},
-		{"relaxed", c.lab.HostAddr(leader), "relaxed", nodes},
-		{"ganesha", address, "main", func() float64 { return cpuSeconds(t, ganesha) }},
+		{"strict", c.lab.HostAddr(leader), "main", c.cpuSeconds},
+		{"relaxed", c.lab.HostAddr(leader), "relaxed", c.cpuSeconds},
+		{"ganesha", peer.addr, "main", peer.cpuSeconds},
 	}
 	for _, m := range []struct {
 		name, command string
@@ -81,9 +75,9 @@ func TestAgainstGanesha(t *testing.T) {
 		figures := map[string]*figure{}
 		for run := range runs + 1 {
 			for _, s := range servers {
-				before := s.cpu()
+				before := s.cpu(t)
 				one := k.measure(s.addr, s.volume, "vers=4.2", m.command, m.count)
-				cpu := s.cpu() - before
+				cpu := s.cpu(t) - before
 				t.Logf("%s: %-7s %6.3f s, of which waiting for %d calls %.3f s; the server's processor %.2f s",
 					m.name, s.name, one.cold, one.calls, one.waited, cpu)
 				if run == 0 {
@@ -242,6 +236,14 @@ func cpuSeconds(t *testing.T, p *exec.Cmd) float64 {
 		t.Fatal(err)
 	}
 	return float64(user+system) / 100
+}
+
+// cpuSeconds returns the CPU time of all the nodes' server processes.
+func (c *testCluster) cpuSeconds(t *testing.T) (sum float64) {
+	for _, n := range c.nodes {
+		sum += cpuSeconds(t, n.Cmd)
+	}
+	return sum
 }
 
 // asConfiguredByDefault restarts the nodes with the default raft, cache, log and nfs settings.

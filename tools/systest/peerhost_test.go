@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"testing"
 
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
@@ -17,6 +18,7 @@ type peerHost struct {
 	c         *testCluster
 	host      int
 	addr, dir string
+	daemons   []*exec.Cmd
 }
 
 func (c *testCluster) addPeerHost() *peerHost {
@@ -48,7 +50,7 @@ func (p *peerHost) run(program string, args ...string) string {
 }
 
 // daemon starts a process that runs until the test ends.
-func (p *peerHost) daemon(program string, args ...string) *exec.Cmd {
+func (p *peerHost) daemon(program string, args ...string) {
 	t := p.c.t
 	t.Helper()
 	cmd := p.command(t.Context(), program, args...)
@@ -62,7 +64,15 @@ func (p *peerHost) daemon(program string, args ...string) *exec.Cmd {
 			t.Logf("%s: %v\n%.2000s", program, err, console.String())
 		}
 	})
-	return cmd
+	p.daemons = append(p.daemons, cmd)
+}
+
+// cpuSeconds returns the CPU time of all the host's daemons.
+func (p *peerHost) cpuSeconds(t *testing.T) (sum float64) {
+	for _, cmd := range p.daemons {
+		sum += cpuSeconds(t, cmd)
+	}
+	return sum
 }
 
 // configure writes a file from a template, in which %[1]s is the host's directory and %[2]s its address.
@@ -84,7 +94,7 @@ func (p *peerHost) waitForNFS() {
 
 // startGanesha exports path through an nfs-ganesha back-end, with no grace period and
 // no portmapper. All other settings are the package's defaults.
-func (p *peerHost) startGanesha(backend, path string) *exec.Cmd {
+func (p *peerHost) startGanesha(backend, path string) {
 	p.c.t.Helper()
 	conf := p.configure("ganesha.conf", `
 NFS_CORE_PARAM { Protocols = 4; Enable_RQUOTA = false; }
@@ -99,9 +109,8 @@ EXPORT {
 	FSAL { Name = `+backend+`; }
 }
 `)
-	cmd := p.daemon("sh", "-c", `ulimit -n "$(ulimit -Hn)"; exec ganesha.nfsd -F -L STDERR -p "$PWD/pid" -f "$0"`, conf)
+	p.daemon("sh", "-c", `ulimit -n "$(ulimit -Hn)"; exec ganesha.nfsd -F -L STDERR -p "$PWD/pid" -f "$0"`, conf)
 	p.waitForNFS()
-	return cmd
 }
 
 const cephID = "00000000-0000-4000-8000-000000000001"

@@ -10,6 +10,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/tools/bench"
 )
 
@@ -38,9 +39,9 @@ func TestAgainstPeers(t *testing.T) {
 	})
 
 	_, work := c.workProgram()
-	guest := c.client(1, "1G").guest
+	k := c.client(1, "1G")
 	mounted := func(t *testing.T, s contender, script string) string {
-		return (&client{t: t, c: c, guest: guest}).inFreshMount(s.addr, "vers=4.2", script)
+		return k.of(t).inFreshMount(s.addr, "vers=4.2", script)
 	}
 	prepare := func(t *testing.T, script string) {
 		for _, s := range slices.Concat(m.hawser[:1], m.peers) {
@@ -63,18 +64,7 @@ func TestAgainstPeers(t *testing.T) {
 			return rates{"4 KiB reads": decodeJSON[float64](t, mounted(t, s, work+" randread random 3000"))}
 		})
 	})
-	t.Run("write", func(t *testing.T) {
-		const mib = 256
-		m.run(t, func(s contender) rates {
-			ns := decodeJSON[float64](t, mounted(t, s, fmt.Sprintf(`[ -e /tmp/input ] || head -c %dM /dev/urandom >/tmp/input
-				begun=$(date +%%s%%N)
-				dd if=/tmp/input of=$(mktemp written.XXXXXX) bs=1M conv=fsync status=none
-				echo $(($(date +%%s%%N) - begun))`, mib)))
-			return rates{"MiB written with fsync": mib / ns * 1e9}
-		})
-		// Not earlier: one server's deletes would slow the next one down.
-		prepare(t, "rm -f written.* /tmp/input")
-	})
+	t.Run("write", func(t *testing.T) { m.writeWithFsync(k.of(t)) })
 	t.Run("sealed", func(t *testing.T) {
 		prepare(t, train+"sealed --prepare --workloads files --files 2000 --sample-size 112KiB")
 		c.must(1, "dataset", "seal", "/main/sealed")
@@ -165,6 +155,20 @@ func (m comparison) run(t *testing.T, measure func(contender) rates) {
 	}
 	if err := w.Flush(); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// writeWithFsync compares how fast a kernel client writes one large file.
+func (m comparison) writeWithFsync(k *client) {
+	const mib = 256
+	k.run(testtier.Guard, fmt.Sprintf("head -c %dM /dev/urandom >/tmp/input", mib))
+	m.run(k.t, func(s contender) rates {
+		seconds, _ := k.timeInFreshMount(s.addr, "dd if=/tmp/input of=$(mktemp written.XXXXXX) bs=1M conv=fsync status=none")
+		return rates{"MiB written with fsync": mib / seconds}
+	})
+	// Not earlier: one server's deletes would slow the next one down.
+	for _, s := range slices.Concat(m.hawser[:1], m.peers) {
+		k.inFreshMount(s.addr, "vers=4.2", "rm -f written.* /tmp/input")
 	}
 }
 

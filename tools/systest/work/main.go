@@ -31,6 +31,7 @@ var subcommands = map[string]struct {
 	"verify":   {"FILE BYTES SEED: read it back", 3, func(a []string) error { return large(a[0], number(a[1]), number(a[2]), true) }},
 	"randread": {"FILE READS: read random 4 KiB blocks with O_DIRECT; print the reads per second", 2, func(a []string) error { return randomReads(a[0], number(a[1])) }},
 	"creates":  {"DIR HOST:PORT SECONDS: create files and time TCP handshakes; print creates per second, and the median and p99 of both in ms", 3, func(a []string) error { return creates(a[0], a[1], number(a[2])) }},
+	"serial":   {"DIR OPERATION COUNT: mkdir, create, read, rename or unlink in one thread; print the operations per second", 3, func(a []string) error { return serial(a[0], a[1], number(a[2])) }},
 	"mmap":     {"FILE: write a file through a shared mapping", 1, func(a []string) error { return mapped(a[0]) }},
 	"fcntl":    {"FILE SECONDS: hold a POSIX lock; exit 3 if another holds it", 2, func(a []string) error { return hold(a[0], number(a[1])) }},
 	"count":    {"FILE ROUNDS: under a POSIX lock, read a number, add 1, write it, many times", 2, func(a []string) error { return count(a[0], number(a[1])) }},

@@ -1,0 +1,113 @@
+package systest
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"testing"
+
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
+)
+
+// serialCount is how often a single-threaded workload repeats its operation.
+const serialCount = 1000
+
+// TestAgainstCephFSChanges benchmarks small changes and checkpoints through a follower, in turns
+// with nfs-ganesha on CephFS. It prints ratios and costs, and judges none.
+func TestAgainstCephFSChanges(t *testing.T) {
+	runs := compareRuns(t)
+	c := startCluster(t, 3, 1)
+	c.asConfiguredByDefault()
+	ceph := c.addPeerHost()
+	ceph.startCephFS()
+	follower, cephFS := contender{"follower", c.lab.HostAddr(c.leader(1)%3 + 1)}, contender{"CephFS", ceph.addr}
+	m := comparison{runs, []contender{follower}, []contender{cephFS}}
+	cpu := map[contender]func(*testing.T) float64{follower: c.cpuSeconds, cephFS: ceph.cpuSeconds}
+	_, work := c.workProgram()
+	guest := c.client(1, "1G")
+
+	// serial runs operations of `work serial` in one new mount, and records the servers' CPU time for each.
+	serial := func(t *testing.T, s contender, spent costs, dir string, operations ...string) rates {
+		k, r := guest.of(t), rates{}
+		k.run(testtier.Guard, fmt.Sprintf("mount -t nfs -o vers=4.2 %s:/main /mnt/nfs; mkdir -p /mnt/nfs/%s", s.addr, dir))
+		defer k.run(testtier.Guard, "umount /mnt/nfs")
+		for _, op := range operations {
+			before := cpu[s](t)
+			r[op] = decodeJSON[float64](t, k.run(testtier.Guard, fmt.Sprintf("%s serial /mnt/nfs/%s %s %d", work, dir, op, serialCount)))
+			spent.add("ms of the servers' CPU time per "+op, s, (cpu[s](t)-before)*1000/serialCount)
+		}
+		return r
+	}
+	// Each run gets its own directory and leaves it behind, because deletes would slow the next run down.
+	dirs := 0
+	newDir := func() string {
+		dirs++
+		return fmt.Sprint("run", dirs)
+	}
+
+	t.Run("serial", func(t *testing.T) {
+		spent := costs{}
+		m.run(t, func(s contender) rates {
+			return serial(t, s, spent, newDir(), "mkdir", "create", "rename", "unlink")
+		})
+		spent.log(t)
+	})
+	// The client's caches are cold, but the servers keep theirs.
+	t.Run("read", func(t *testing.T) {
+		dir, spent := newDir(), costs{}
+		for _, s := range []contender{follower, cephFS} {
+			serial(t, s, costs{}, dir, "mkdir", "create")
+		}
+		m.run(t, func(s contender) rates { return serial(t, s, spent, dir, "read") })
+		spent.log(t)
+	})
+	t.Run("tree", func(t *testing.T) {
+		k, spent := guest.of(t), costs{}
+		files := decodeJSON[float64](t, k.run(testtier.Guard,
+			"cd '/mnt/host"+goroot(t)+"/src/crypto'; tar -cf /tmp/tree.tar .; find . -type f | wc -l"))
+		m.run(t, func(s contender) rates {
+			dir, r := newDir(), rates{}
+			for _, step := range []struct{ name, command string }{
+				{"untar", "mkdir " + dir + "; tar -C " + dir + " -xf /tmp/tree.tar"},
+				{"cp -a", "cp -a " + dir + " " + dir + ".copy"},
+			} {
+				seconds, calls := k.timeInFreshMount(s.addr, step.command+"; sync")
+				r["files of "+step.name] = files / seconds
+				spent.add("NFS calls per file of "+step.name, s, calls/files)
+			}
+			return r
+		})
+		spent.log(t)
+	})
+	t.Run("bench", func(t *testing.T) { m.run(t, c.benchNFS(t, "create,unlink,seq-write")) })
+	t.Run("write", func(t *testing.T) { m.writeWithFsync(guest.of(t)) })
+}
+
+// timeInFreshMount returns how long a command takes in a new mount of /main, and how many NFS calls it makes.
+func (k *client) timeInFreshMount(addr, command string) (seconds, calls float64) {
+	k.t.Helper()
+	out := k.inFreshMount(addr, "vers=4.2", `calls() { awk '$1 == "rpc" { print $2 }' /proc/net/rpc/nfs; }
+		before=$(calls); begun=$(date +%s%N)
+		`+command+`
+		echo $(($(date +%s%N) - begun)) $(($(calls) - before))`)
+	var ns float64
+	if _, err := fmt.Sscan(out, &ns, &calls); err != nil {
+		k.t.Fatalf("no figures in %q: %v", out, err)
+	}
+	return ns / 1e9, calls
+}
+
+// costs holds figures that are not rates, with one value per turn, by unit and server.
+type costs map[string][]float64
+
+func (c costs) add(unit string, s contender, value float64) {
+	name := unit + ", " + s.name
+	c[name] = append(c[name], value)
+}
+
+// log prints each figure's median and range.
+func (c costs) log(t *testing.T) {
+	for _, name := range slices.Sorted(maps.Keys(c)) {
+		fmt.Fprintf(t.Output(), "%s: %.2f (%.2f to %.2f)\n", name, median(c[name]), slices.Min(c[name]), slices.Max(c[name]))
+	}
+}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/quickio"
 	"golang.org/x/sync/semaphore"
 )
 
@@ -159,7 +160,7 @@ func (c *clientConn) tick() {
 
 // meter counts the bytes read from a connection.
 type meter struct {
-	conn net.Conn
+	conn io.Reader
 	n    *atomic.Int64
 }
 
@@ -204,7 +205,7 @@ func readPayload(r *bufio.Reader, h *header) (head, body []byte, buf *Buffer, er
 
 // readLoop reads responses until the connection ends.
 func (c *clientConn) readLoop() {
-	r := bufio.NewReaderSize(meter{c.conn, &c.read}, readBuffer)
+	r := bufio.NewReaderSize(meter{quickio.New(c.conn), &c.read}, readBuffer)
 	for {
 		var h header
 		err := readHeader(r, &h)

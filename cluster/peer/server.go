@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/quickio"
 )
 
 // A Handler serves one request, in its own goroutine. ctx ends at the caller's deadline, when
@@ -120,7 +121,7 @@ func (s *serverConn) tick() {
 // readLoop reads requests until the connection ends. It never waits for a handler, because the
 // dialer observes the limits in the hello.
 func (s *serverConn) readLoop() error {
-	r := bufio.NewReaderSize(meter{s.conn, &s.read}, readBuffer)
+	r := bufio.NewReaderSize(meter{quickio.New(s.conn), &s.read}, readBuffer)
 	for {
 		var h header
 		head, body, buf, err := readFrame(r, &h)

@@ -3,10 +3,12 @@ package peer
 import (
 	"context"
 	"fmt"
+	"io"
 	"net"
 	"sync"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/quickio"
 )
 
 // streamBacklog is how many accepted streams may wait for Accept.
@@ -15,6 +17,7 @@ const streamBacklog = 64
 // A streamConn is a raw stream that is closed with its endpoint.
 type streamConn struct {
 	net.Conn
+	quick    io.ReadWriter  // Conn, for Read and Write
 	node     cluster.NodeID // on the other side
 	e        *Endpoint
 	accepted bool
@@ -22,7 +25,7 @@ type streamConn struct {
 }
 
 func newStreamConn(e *Endpoint, conn net.Conn, node cluster.NodeID, accepted bool) *streamConn {
-	return &streamConn{Conn: conn, node: node, e: e, accepted: accepted}
+	return &streamConn{Conn: conn, quick: quickio.New(conn), node: node, e: e, accepted: accepted}
 }
 
 // StreamNode returns the node at the other end of a stream from DialStream or a Streams
@@ -33,6 +36,14 @@ func StreamNode(conn net.Conn) cluster.NodeID {
 	}
 	return ""
 }
+
+// Read reads from the stream. Most messages are small, however large the reader's buffer is.
+func (c *streamConn) Read(p []byte) (int, error) {
+	return c.quick.Read(p[:min(len(p), quickio.MaxSize)])
+}
+
+// Write writes to the stream.
+func (c *streamConn) Write(p []byte) (int, error) { return c.quick.Write(p) }
 
 // Close closes the stream.
 func (c *streamConn) Close() (err error) {

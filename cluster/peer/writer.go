@@ -3,9 +3,12 @@ package peer
 import (
 	"encoding/binary"
 	"hash/crc32"
+	"io"
 	"net"
 	"sync"
 	"sync/atomic"
+
+	"github.com/hawserfs/hawser/internal/quickio"
 )
 
 const (
@@ -107,9 +110,10 @@ func (f *outFrame) finish() {
 // without a goroutine switch. run writes the frames that are queued meanwhile, in a few large
 // writes. The connection's limit of calls bounds the queue.
 type frameWriter struct {
-	conn net.Conn
-	wake chan struct{} // capacity 1; passes the writing to run
-	sent atomic.Int64  // bytes
+	conn  net.Conn
+	small io.Writer     // conn, for a single segment
+	wake  chan struct{} // capacity 1; passes the writing to run
+	sent  atomic.Int64  // bytes
 
 	mu    sync.Mutex
 	queue []*outFrame
@@ -123,7 +127,7 @@ type frameWriter struct {
 }
 
 func (w *frameWriter) init(conn net.Conn) {
-	w.conn = conn
+	w.conn, w.small = conn, quickio.New(conn)
 	w.wake = make(chan struct{}, 1)
 }
 
@@ -305,7 +309,7 @@ func (w *frameWriter) writeOut(size *int) error {
 	if secure, ok := w.conn.(*tlsConn); ok {
 		err = secure.writeAll(w.segs...)
 	} else if len(w.segs) == 1 {
-		_, err = w.conn.Write(w.segs[0])
+		_, err = w.small.Write(w.segs[0])
 	} else {
 		w.iov = net.Buffers(w.segs)
 		_, err = w.iov.WriteTo(w.conn)

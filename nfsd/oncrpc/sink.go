@@ -4,11 +4,9 @@ import (
 	"crypto/tls"
 	"net"
 	"syscall"
-)
 
-// maxQuickWrite is the size in bytes of the largest write that bypasses the scheduler; see
-// quickRead.
-const maxQuickWrite = 128 << 10
+	"github.com/hawserfs/hawser/internal/quickio"
+)
 
 // A sink writes to a connection. One goroutine uses it at a time.
 type sink struct {
@@ -31,7 +29,7 @@ func (s *sink) write(segs net.Buffers, size int) (err error) {
 		return writeTLS(tc, segs)
 	}
 	s.rest = segs
-	if s.raw != nil && size <= maxQuickWrite {
+	if s.raw != nil && size <= quickio.MaxSize {
 		err = s.raw.Write(s.attempt)
 	}
 	if err == nil && len(s.rest) > 0 {
@@ -44,7 +42,7 @@ func (s *sink) write(segs net.Buffers, size int) (err error) {
 // tryWrite writes as much as the socket accepts at once. Waiting, and reporting a broken
 // connection, are left to the write of the rest.
 func (s *sink) tryWrite(fd uintptr) bool {
-	for n := quickWrite(fd, s.rest); n > 0; s.rest = s.rest[1:] {
+	for n := quickio.Writev(fd, s.rest); n > 0; s.rest = s.rest[1:] {
 		if n < len(s.rest[0]) {
 			s.rest[0] = s.rest[0][n:]
 			break

@@ -7,6 +7,8 @@ import (
 	"net"
 	"slices"
 	"testing"
+
+	"github.com/hawserfs/hawser/internal/quickio"
 )
 
 // A small socket buffer makes writes end within segments.
@@ -38,8 +40,8 @@ func TestSinkCompletesPartialWrites(t *testing.T) {
 	s.init(out)
 	var want []byte
 	rnd := rand.NewChaCha8([32]byte{})
-	for _, segment := range []int{101, 5003, 70001, maxQuickWrite} {
-		data := make([]byte, maxQuickWrite)
+	for _, segment := range []int{101, 5003, 70001, quickio.MaxSize} {
+		data := make([]byte, quickio.MaxSize)
 		_, _ = rnd.Read(data)
 		want = append(want, data...)
 		if err := s.write(slices.Collect(slices.Chunk(data, segment)), len(data)); err != nil {

@@ -4,6 +4,8 @@ import (
 	"io"
 	"net"
 	"syscall"
+
+	"github.com/hawserfs/hawser/internal/quickio"
 )
 
 // A source is a buffered reader for a connection. It holds no buffer while the connection is
@@ -88,7 +90,7 @@ func (s *source) first() error {
 func (s *source) tryRead(fd uintptr) bool {
 	b := getReadBuffer()
 	for {
-		n, err := quickRead(fd, b.b)
+		n, err := quickio.Read(fd, b.b)
 		switch {
 		case err == syscall.EINTR:
 			continue

@@ -1,6 +1,6 @@
 //go:build !race
 
-package oncrpc
+package quickio
 
 import (
 	"unsafe"
@@ -8,10 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// quickRead reads from a non-blocking socket without notifying the scheduler. In an
-// otherwise idle process, an ordinary system call wakes the runtime's monitor thread,
-// which costs more than serving a small call.
-func quickRead(fd uintptr, p []byte) (int, error) {
+// Read reads from a non-blocking socket.
+func Read(fd uintptr, p []byte) (int, error) {
 	n, _, errno := unix.RawSyscall(unix.SYS_READ, fd, uintptr(unsafe.Pointer(unsafe.SliceData(p))), uintptr(len(p)))
 	if errno != 0 {
 		return 0, errno
@@ -19,8 +17,8 @@ func quickRead(fd uintptr, p []byte) (int, error) {
 	return int(n), nil
 }
 
-// quickWrite is quickRead's counterpart. It returns the bytes written: 0 after an error.
-func quickWrite(fd uintptr, segs [][]byte) int {
+// Writev writes to a non-blocking socket. It returns the bytes written: 0 after an error.
+func Writev(fd uintptr, segs [][]byte) int {
 	var iov [64]unix.Iovec
 	segs = segs[:min(len(segs), len(iov))]
 	for i, s := range segs {

@@ -30,8 +30,8 @@ type batcher struct {
 	run func(ctx context.Context, proposals []proposal)
 
 	mu   sync.Mutex
-	open *batch        // accepts proposals; may be nil
-	last chan struct{} // the done channel of the newest batch
+	open *batch // accepts proposals; may be nil
+	last *batch // the newest batch
 }
 
 type batch struct {
@@ -70,7 +70,7 @@ func (b *batcher) add(proposals []proposal) (t *batch, first int) {
 		ctx, cancel := context.WithCancel(context.Background())
 		b.open = &batch{proposals: make([]proposal, 0, 8), cancel: cancel, full: make(chan struct{}), done: make(chan struct{})}
 		go b.start(ctx, b.open, b.last)
-		b.last = b.open.done
+		b.last = b.open
 	}
 	t, first = b.open, len(b.open.proposals)
 	t.waiters++
@@ -92,17 +92,28 @@ func (b *batcher) closeBatch(t *batch) {
 	}
 }
 
+// doneAlone reports whether t is done and had one proposal. The next caller is then probably
+// alone too, and yielding to others would only wake another thread.
+func (t *batch) doneAlone() bool {
+	select {
+	case <-t.done:
+		return len(t.proposals) == 1
+	default:
+		return false
+	}
+}
+
 // start runs t once the previous batch is done, t is full, or maxBatchDelay has passed.
-func (b *batcher) start(ctx context.Context, t *batch, previous <-chan struct{}) {
+func (b *batcher) start(ctx context.Context, t, previous *batch) {
 	defer t.cancel()
-	if previous != nil {
+	if previous != nil && !previous.doneAlone() {
 		select {
-		case <-previous:
+		case <-previous.done:
 		case <-t.full:
 		case <-time.After(maxBatchDelay):
 		}
+		runtime.Gosched() // callers that are already runnable join this batch
 	}
-	runtime.Gosched() // callers that are already runnable join this batch
 	b.mu.Lock()
 	b.closeBatch(t)
 	b.mu.Unlock()

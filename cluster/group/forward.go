@@ -18,7 +18,7 @@ import (
 //	ServiceProposeBatch  (len command)... -> (index len result)...
 //
 // The second uses uvarints and needs feature level 3. If it fails, the outcome of all
-// its commands is unknown.
+// its commands is unknown. The header of either reply may end with a commitNotice.
 
 // proposeThere forwards a command to the leader.
 func (g *Group) proposeThere(ctx context.Context, cmd []byte) (uint64, []byte, error) {
@@ -47,14 +47,15 @@ func (g *Group) sendToLeader(ctx context.Context, s peer.Service, head, body []b
 }
 
 func (g *Group) forwardOne(ctx context.Context, cmd []byte) (uint64, []byte, error) {
-	r, err := g.sendToLeader(ctx, peer.ServicePropose, nil, cmd)
+	r, err := g.sendToLeader(ctx, peer.ServicePropose, []byte{wantsNotice}, cmd)
 	if err != nil {
 		return 0, nil, err
 	}
 	defer r.Release()
-	if len(r.Head) != 8 {
+	if len(r.Head) < 8 {
 		return 0, nil, cluster.EINTERNAL.Errorf("malformed reply: header of %d bytes", len(r.Head))
 	}
+	g.trans.receiveNotice(r.From, r.Head[8:])
 	return binary.BigEndian.Uint64(r.Head), append([]byte(nil), r.Body...), nil
 }
 
@@ -64,8 +65,9 @@ func (g *Group) forwardBatch(ctx context.Context, proposals []proposal) {
 		p.index, p.result, p.err = g.forwardOne(ctx, p.data)
 		return
 	}
-	r, err := g.sendToLeader(ctx, peer.ServiceProposeBatch, nil, encodeCommands(proposals))
+	r, err := g.sendToLeader(ctx, peer.ServiceProposeBatch, []byte{wantsNotice}, encodeCommands(proposals))
 	if err == nil {
+		g.trans.receiveNotice(r.From, r.Head)
 		err = decodeOutcomes(bytes.Clone(r.Body), proposals)
 		r.Release()
 	}
@@ -74,13 +76,21 @@ func (g *Group) forwardBatch(ctx context.Context, proposals []proposal) {
 	}
 }
 
+// forwarded describes the sender of forwarded commands.
+type forwarded struct {
+	from        cluster.NodeID
+	wantsNotice bool
+	term        uint64 // this member's term when the commands arrived
+}
+
 // servePropose proposes a command for another member.
 func (g *Group) servePropose(ctx context.Context, req *peer.Request) (peer.Reply, error) {
-	done, err := g.proposeFor(ctx, req.From, req.Body)
+	sender, done, err := g.proposeFor(ctx, req, req.Body)
 	if err != nil {
 		return peer.Reply{}, err
 	}
-	return peer.Reply{Head: binary.BigEndian.AppendUint64(nil, done[0].index), Body: [][]byte{done[0].result}}, nil
+	head := binary.BigEndian.AppendUint64(make([]byte, 0, 8+noticeSize), done[0].index)
+	return peer.Reply{Head: g.publishCommit(head, sender, done[0].index), Body: [][]byte{done[0].result}}, nil
 }
 
 // serveProposeBatch proposes several commands for another member.
@@ -89,22 +99,21 @@ func (g *Group) serveProposeBatch(ctx context.Context, req *peer.Request) (peer.
 	if err != nil {
 		return peer.Reply{}, err
 	}
-	done, err := g.proposeFor(ctx, req.From, cmds...)
+	sender, done, err := g.proposeFor(ctx, req, cmds...)
 	if err != nil {
 		return peer.Reply{}, err
 	}
-	return peer.Reply{Body: [][]byte{encodeOutcomes(done)}}, nil
+	return peer.Reply{Head: g.publishCommit(nil, sender, done[len(done)-1].index), Body: [][]byte{encodeOutcomes(done)}}, nil
 }
 
-func (g *Group) proposeFor(ctx context.Context, from cluster.NodeID, cmds ...[]byte) ([]proposal, error) {
+func (g *Group) proposeFor(ctx context.Context, req *peer.Request, cmds ...[]byte) (forwarded, []proposal, error) {
+	sender := forwarded{from: req.From, wantsNotice: bytes.Equal(req.Head, []byte{wantsNotice}), term: g.raft.CurrentTerm()}
+	g.trans.want(raft.ServerID(req.From))
 	done, err := g.commit(ctx, cmds...)
 	if errors.Is(err, ErrClosed) {
 		err = cluster.EAGAIN
 	}
-	if err == nil {
-		g.trans.notifyCommit(raft.ServerID(from)) // the follower may be waiting to apply them
-	}
-	return done, err
+	return sender, done, err
 }
 
 func encodeCommands(proposals []proposal) []byte {

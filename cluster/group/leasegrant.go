@@ -29,6 +29,7 @@ func (g *Group) grantLease(ctx context.Context, holder cluster.NodeID, term uint
 	lastIndex := func() (uint64, bool) { return g.raft.LastIndex(), g.leads(term) }
 	last, ok := lastIndex()
 	if holder != g.cfg.Self { // the leader receives each entry first
+		g.trans.want(raft.ServerID(holder))
 		last, ok = g.gate.grant(holder, term, lastIndex)
 	}
 	if !ok {

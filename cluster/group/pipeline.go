@@ -19,7 +19,7 @@ const (
 	minQuiet = time.Millisecond
 )
 
-// A pipeline wraps the library's pipeline of requests to one follower, and changes it in three
+// A pipeline wraps the library's pipeline of requests to one follower, and changes it in four
 // ways.
 //
 // It cannot deadlock. The library's pipeline passes each reply to a consumer before it accepts
@@ -36,6 +36,8 @@ const (
 // It suppresses a request without entries that repeats the previous one. No reply is fabricated,
 // so the leader's lease counts only the follower's real replies, including those to heartbeats,
 // which use their own connection.
+//
+// It batches the entries for a follower that nobody waits for (pacer.go).
 type pipeline struct {
 	raft.AppendPipeline
 	clamp        func(*raft.AppendEntriesRequest)
@@ -53,8 +55,11 @@ type pipeline struct {
 	idleAfter time.Duration // idle time before quiesce is called; 0 means never
 	idleSince time.Time     // zero while busy; for Raft's replication goroutine only
 
-	flying    atomic.Int32 // number of requests in flight
-	commitDue atomic.Bool  // the commit index is due once no request is in flight
+	pacer pacer
+
+	flying    atomic.Int32  // number of requests in flight
+	noticed   atomic.Uint64 // the commit index that a commitNotice has carried
+	commitDue atomic.Bool   // the commit index is due once no request is in flight
 
 	mu           sync.Mutex    // held while sending
 	last         followerState // the follower's state after the last request
@@ -69,6 +74,7 @@ type followerState struct{ term, index, indexTerm, commit uint64 }
 // open starts a pipeline whose settings are filled in.
 func (p *pipeline) open() *pipeline {
 	p.out, p.commitWanted, p.stop = make(chan raft.AppendFuture), wait.NewSignal(), make(chan struct{})
+	p.pacer.wake = wait.NewSignal()
 	go p.pump()
 	go p.commitLoop()
 	return p
@@ -84,6 +90,15 @@ func (p *pipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.Appe
 		p.idleSince = time.Time{}
 		return nil, nil
 	}
+	f, err := p.send(req, resp)
+	if err == nil {
+		p.pacer.rest(req, p.stop)
+	}
+	return f, err
+}
+
+// send sends req unless it is suppressed.
+func (p *pipeline) send(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
@@ -179,6 +194,7 @@ func (p *pipeline) pump() {
 		select {
 		case f := <-p.AppendPipeline.Consumer():
 			if f.Error() == nil && f.Response().Success {
+				p.pacer.acknowledged(f.Request())
 				p.acked(f.Request())
 			}
 			queue = append(queue, f)

@@ -33,7 +33,7 @@ func testPipeline(inner raft.AppendPipeline, quiet time.Duration) *pipeline {
 	t := &transport{tail: &tailLog{}}
 	t.tail.synced.Store(12)
 	return (&pipeline{
-		AppendPipeline: inner, quiet: quiet, clamp: t.clamp,
+		AppendPipeline: inner, quiet: quiet, clamp: t.clamp, pacer: pacer{progress: t.progress},
 		commit: func() uint64 { return 12 }, closed: func(*pipeline) {},
 	}).open()
 }

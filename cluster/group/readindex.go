@@ -102,6 +102,7 @@ func (g *Group) serveReadIndex(ctx context.Context, req *peer.Request) (peer.Rep
 	if !g.IsLeader() {
 		return peer.Reply{}, cluster.EAGAIN
 	}
+	g.trans.want(raft.ServerID(req.From))
 	var index uint64
 	var leased bool
 	var err error

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // A transport wraps Raft's network transport. It limits commit indexes to the leader's durable
@@ -33,6 +35,9 @@ type transport struct {
 	stopped chan struct{}
 	once    sync.Once
 
+	notice  atomic.Pointer[commitNotice] // the latest that this follower has received
+	noticed wait.Signal
+
 	delay         time.Duration // between a commit and its announcement
 	announced     atomic.Bool   // an announcement is scheduled
 	announceTimer *time.Timer
@@ -52,7 +57,7 @@ type acceptedAppend struct {
 func newTransport(n *raft.NetworkTransport, log *logStore, votes *voteStore, heartbeat, delay time.Duration) *transport {
 	t := &transport{
 		NetworkTransport: n, log: log, tail: log.tail, pins: &log.pins, votes: votes, heartbeat: heartbeat, delay: delay,
-		rpcs: make(chan raft.RPC), stop: make(chan struct{}), stopped: make(chan struct{}),
+		rpcs: make(chan raft.RPC), noticed: wait.NewSignal(), stop: make(chan struct{}), stopped: make(chan struct{}),
 		pipelines: make(map[raft.ServerID]*pipeline), accepted: make(map[raft.ServerID]acceptedAppend),
 		matched: make(map[raft.ServerID]followerState),
 	}
@@ -72,6 +77,8 @@ func (t *transport) forward() {
 		var rpc raft.RPC
 		select {
 		case rpc = <-t.NetworkTransport.Consumer():
+		case <-t.noticed:
+			rpc = t.notice.Load().request()
 		case <-t.stop:
 			return
 		}
@@ -223,7 +230,8 @@ func (t *transport) open(id raft.ServerID, inner raft.AppendPipeline) *pipeline 
 	delete(t.accepted, id)
 	p := (&pipeline{
 		AppendPipeline: inner, clamp: t.clamp, commit: t.committed, quiet: min(maxQuiet, t.heartbeat/40),
-		last: h.followerState, head: h.head, idleAfter: t.heartbeat,
+		pacer: pacer{progress: t.progress},
+		last:  h.followerState, head: h.head, idleAfter: t.heartbeat,
 		quiesce: func(s followerState, replies chan<- raft.AppendFuture) bool {
 			return t.idle != nil && t.idle.holdReplication(id, s, replies)
 		},
@@ -251,12 +259,16 @@ func (t *transport) committed() uint64 {
 
 // notifyCommit sends the commit index to a follower, if this leader has a pipeline to it.
 func (t *transport) notifyCommit(id raft.ServerID) {
-	t.mu.Lock()
-	p := t.pipelines[id]
-	t.mu.Unlock()
-	if p != nil {
+	if p := t.pipeline(id); p != nil {
 		p.notifyCommit()
 	}
+}
+
+// pipeline returns the open pipeline to a follower, or nil.
+func (t *transport) pipeline(id raft.ServerID) *pipeline {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.pipelines[id]
 }
 
 // announce schedules sending the commit index to all followers after a short delay, so that one
@@ -267,13 +279,16 @@ func (t *transport) announce() {
 	}
 }
 
-// notifyAll sends the commit index to every follower.
+// notifyAll sends the commit index to every follower that has not had it in a commitNotice.
 func (t *transport) notifyAll() {
 	t.announced.Store(false) // cleared first, so that a later commit schedules another announcement
+	commit := t.committed()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, p := range t.pipelines {
-		p.notifyCommit()
+		if p.noticed.Load() != commit {
+			p.notifyCommit()
+		}
 	}
 }
 

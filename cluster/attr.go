@@ -132,6 +132,10 @@ const (
 	SetAtimeNow
 	SetMtimeNow
 	SetACL
+	// SetDelegated says that the times come from the holder of a write delegation, which the
+	// caller has verified (RFC 9754 §5). Only SetAtime and SetMtime may accompany it. It needs
+	// Level6.
+	SetDelegated
 )
 
 // A SetAttr changes the attributes that Mask names.

@@ -23,6 +23,9 @@ func (s *System) Create(r *Request, dir File, name string, args CreateArgs) (Cre
 		Verifier: args.Verifier, Attr: args.Attr, Gen: max(gen, 1), Target: args.Target, Major: args.Major, Minor: args.Minor,
 		Open: storedState(args.Open), Level2: s.cfg.level2Rules(),
 	}
+	if args.Delegation != nil && s.cfg.level6Rules() {
+		cmd.Delegation, cmd.DelegationOnly = storedState(args.Delegation), args.DelegationOnly
+	}
 	body, done, err := c.executed(cmd.Kind())
 	if err != nil {
 		return Created{}, err
@@ -73,6 +76,7 @@ func (s *System) created(c *call, cmd *volume.Create, body []byte, h *dirtyFile)
 	}
 	return Created{
 		File: m.file(&res.Attr), Attr: m.inodes.show(res.Attr, h), Dir: showInfo(res.Dir), Created: res.Created, Set: res.Set,
+		Delegated: res.Delegated,
 	}, nil
 }
 

@@ -210,11 +210,11 @@ func (s *System) Open(r *Request, f File) error {
 	// Count the open first, so that a concurrent unlink finds the file open.
 	released, first := m.opens.add(f.Ino)
 	if released {
-		// The file was unlinked before this open was counted. It survives if its creation
-		// recorded an open, or if it is kept for the clients of a fenced front-end.
+		// The file was unlinked before this open was counted. It survives if it has a recorded
+		// open or delegation, or if it is kept for the clients of a fenced front-end.
 		kept := m.View.HeldOver(f.Ino)
 		m.View.States(f.Ino, func(s *volume.State) bool {
-			kept = kept || s.Kind == volume.StateOpen
+			kept = kept || s.Kind == volume.StateOpen || s.Kind == volume.StateDelegation
 			return !kept
 		})
 		if !kept {

@@ -64,6 +64,11 @@ type CreateArgs struct {
 	// Create then fails without effect with EACCES if the permissions do not allow Open.Access,
 	// or with ESHARE if another open conflicts. Execute permission allows reading.
 	Open *State
+	// Delegation, if not nil, asks for a write delegation for the client of Open. It is recorded
+	// only with a new, relaxed file, and an FS may ignore it. With DelegationOnly, it is then
+	// recorded instead of Open.
+	Delegation     *State
+	DelegationOnly bool
 }
 
 // Created describes the file that Create made or found.
@@ -73,6 +78,8 @@ type Created struct {
 	Dir     ChangeInfo
 	Created bool
 	Set     SetMask // the requested attributes that were set
+	// Delegated reports that CreateArgs.Delegation was recorded.
+	Delegated bool
 }
 
 // A Dirent is an entry of a directory. Attr is set when ReadDir was asked for it.

@@ -83,16 +83,20 @@ var (
 	since41 = or(layoutAttrs, attrSet(proto.AttrSuppattrExclcreat, proto.AttrFSCharsetCap, proto.AttrOpenArguments))
 	only42  = attrSet(
 		proto.AttrCloneBlksize, proto.AttrChangeAttrType, proto.AttrModeUmask, proto.AttrXattrSupport,
+		proto.AttrTimeDelegAccess, proto.AttrTimeDelegModify,
 	)
-	// All settable attributes can also be set at creation, because the verifier of EXCLUSIVE4_1
-	// is not stored in any of them.
+	// All settable attributes except the delegatedTimes can also be set at creation, because the
+	// verifier of EXCLUSIVE4_1 is not stored in any of them.
 	settable41 = attrSet(
 		proto.AttrSize, proto.AttrACL, proto.AttrMode, proto.AttrOwner, proto.AttrOwnerGroup,
 		proto.AttrTimeAccessSet, proto.AttrTimeModifySet,
 	)
-	settable42 = attrSet(proto.AttrModeUmask)
+	settable42 = or(attrSet(proto.AttrModeUmask), delegatedTimes)
 	// The writeOnly attributes cannot be read (RFC 8881 §5.5).
-	writeOnly = attrSet(proto.AttrTimeAccessSet, proto.AttrTimeModifySet, proto.AttrModeUmask)
+	writeOnly = or(attrSet(proto.AttrTimeAccessSet, proto.AttrTimeModifySet, proto.AttrModeUmask), delegatedTimes)
+	// The holder of a delegation reports the delegatedTimes, which decide those in ofTimes.
+	delegatedTimes = attrSet(proto.AttrTimeDelegAccess, proto.AttrTimeDelegModify)
+	ofTimes        = attrSet(proto.AttrTimeAccess, proto.AttrTimeModify, proto.AttrTimeMetadata)
 
 	ofStatfs = attrSet(
 		proto.AttrFilesAvail, proto.AttrFilesFree, proto.AttrFilesTotal,

@@ -376,13 +376,13 @@ func TestAttributesOfVersions(t *testing.T) {
 	)
 	later := [3][]int{
 		1: {proto.AttrSuppattrExclcreat, proto.AttrFSCharsetCap, proto.AttrOpenArguments, proto.AttrFSLayoutTypes, proto.AttrMdsthreshold},
-		2: {proto.AttrCloneBlksize, proto.AttrChangeAttrType, proto.AttrModeUmask, proto.AttrXattrSupport},
+		2: {proto.AttrCloneBlksize, proto.AttrChangeAttrType, proto.AttrModeUmask, proto.AttrXattrSupport, proto.AttrTimeDelegAccess, proto.AttrTimeDelegModify},
 	}
 	// Neither of them has a meaning without what it is about.
 	never := attrSet(
 		proto.AttrDacl, proto.AttrSacl, proto.AttrArchive, proto.AttrHidden, proto.AttrSystem, proto.AttrMimetype,
 		proto.AttrLayoutHint, proto.AttrLayoutTypes, proto.AttrLayoutBlksize,
-		proto.AttrRetentionGet, proto.AttrSecLabel, proto.AttrTimeDelegAccess, proto.AttrTimeDelegModify,
+		proto.AttrRetentionGet, proto.AttrSecLabel,
 	)
 	var before bitmap
 	for minor := range uint32(3) {

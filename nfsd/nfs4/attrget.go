@@ -72,7 +72,9 @@ func (c *compound) getattrOp() proto.Status {
 	if st != proto.OK {
 		return st
 	}
-	c.askHolder(asked, &s)
+	if st := c.askHolder(asked, &s); st != proto.OK {
+		return st
+	}
 	c.encodeAttrs(c.withhold(asked, &s), &s)
 	return proto.OK
 }
@@ -233,7 +235,7 @@ func (c *compound) encodeAttr(e *xdr.Encoder, n int, s *subject) {
 	case proto.AttrMdsthreshold:
 		encodeThreshold(e)
 	case proto.AttrSuppattrExclcreat:
-		encodeBitmap(e, c.offered(settable(c.minor)))
+		encodeBitmap(e, c.offered(settable(c.minor).without(delegatedTimes)))
 	case proto.AttrFSCharsetCap:
 		e.Uint32(proto.FSCharsetCapContainsNonUTF8)
 	case proto.AttrCloneBlksize:

@@ -31,7 +31,8 @@ func (c *compound) decodeAttrs(create bool) (a change) {
 		a.status = proto.ErrAttrnotsupp
 		return a
 	case asked.without(settable(c.minor)).any(),
-		asked.has(proto.AttrModeUmask) && (!create || asked.has(proto.AttrMode)):
+		asked.has(proto.AttrModeUmask) && (!create || asked.has(proto.AttrMode)),
+		asked.and(delegatedTimes).any() && (create || asked.without(delegatedTimes).any()):
 		a.status = proto.ErrInval
 		return a
 	}
@@ -83,6 +84,12 @@ func (a *change) decode(d *xdr.Decoder, n int) proto.Status {
 		return decodeSetTime(d, s, &s.Atime, cluster.SetAtime, cluster.SetAtimeNow)
 	case proto.AttrTimeModifySet:
 		return decodeSetTime(d, s, &s.Mtime, cluster.SetMtime, cluster.SetMtimeNow)
+	case proto.AttrTimeDelegAccess:
+		s.Mask |= cluster.SetDelegated | cluster.SetAtime
+		return decodeTime(d, &s.Atime)
+	case proto.AttrTimeDelegModify:
+		s.Mask |= cluster.SetDelegated | cluster.SetMtime
+		return decodeTime(d, &s.Mtime)
 	}
 	if s.Mode&^cluster.ModeMask != 0 {
 		return proto.ErrInval
@@ -90,23 +97,29 @@ func (a *change) decode(d *xdr.Decoder, n int) proto.Status {
 	return proto.OK
 }
 
-// decodeSetTime decodes a settime4, clamping it to the range that can be stored.
+// decodeSetTime decodes a settime4.
 func decodeSetTime(d *xdr.Decoder, s *vfs.SetAttr, t *vfs.Time, set, now vfs.SetMask) proto.Status {
 	switch d.Uint32() {
 	case proto.SetToServerTime:
 		s.Mask |= now
 	case proto.SetToClientTime:
-		sec, nsec := d.Int64(), d.Uint32()
-		if nsec >= second {
-			return proto.ErrInval
-		}
 		s.Mask |= set
-		const limit = math.MaxInt64/second - 1
-		sec = max(-limit, min(limit, sec))
-		*t = vfs.Time(sec*second + int64(nsec))
+		return decodeTime(d, t)
 	default:
 		return proto.ErrBadxdr
 	}
+	return proto.OK
+}
+
+// decodeTime decodes an nfstime4, clamping it to the range that can be stored.
+func decodeTime(d *xdr.Decoder, t *vfs.Time) proto.Status {
+	sec, nsec := d.Int64(), d.Uint32()
+	if nsec >= second {
+		return proto.ErrInval
+	}
+	const limit = math.MaxInt64/second - 1
+	sec = max(-limit, min(limit, sec))
+	*t = vfs.Time(sec*second + int64(nsec))
 	return proto.OK
 }
 
@@ -137,8 +150,8 @@ func (a *change) done(set vfs.SetMask) (b bitmap) {
 	return b
 }
 
-// setattr is SETATTR (RFC 8881 §18.30). The stateid is checked only if the size changes. With
-// other attributes, clients send the anonymous stateid or that of a closed open.
+// setattr is SETATTR (RFC 8881 §18.30). The stateid is checked only if the size changes or
+// the times are delegated. With other attributes, clients send the anonymous stateid or that of a closed open.
 func (c *compound) setattr() proto.Status {
 	sid := c.stateid()
 	attrs := c.decodeAttrs(false)

@@ -38,7 +38,8 @@ type cbClient struct {
 // A fattr is what a holder says of a file.
 type fattr struct {
 	change, size uint64
-	extra        bool // and of what it was not asked for
+	extra        bool     // and of what it was not asked for
+	mtime        vfs.Time // if not 0, it reports both delegated times as this
 }
 
 func (f *fattr) encode(e *xdr.Encoder) {
@@ -46,12 +47,19 @@ func (f *fattr) encode(e *xdr.Encoder) {
 	if f.extra {
 		has.set(proto.AttrTimeDelegModify)
 	}
+	if f.mtime != 0 {
+		has = or(has, delegatedTimes)
+	}
 	encodeBitmap(e, has)
 	n := e.Reserve32()
 	e.Uint64(f.change)
 	e.Uint64(f.size)
 	if f.extra {
 		encodeTime(e, 5)
+	}
+	if f.mtime != 0 {
+		encodeTime(e, f.mtime)
+		encodeTime(e, f.mtime)
 	}
 	e.PutUint32At(n, uint32(e.Since(n)))
 }

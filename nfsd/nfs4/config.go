@@ -256,6 +256,9 @@ func New(cfg Config) (*Program, error) {
 	return p, nil
 }
 
+// atLevel reports whether the cluster has reached a feature level.
+func (p *Program) atLevel(l cluster.Level) bool { return p.cfg.Level == nil || p.cfg.Level() >= l }
+
 // maxCached is the largest reply that a slot keeps, in bytes. A Linux client asks
 // for several KiB, the size of its largest reply to OPEN.
 const maxCached = 16 << 10

@@ -10,7 +10,7 @@ import (
 )
 
 // This file grants delegations of files in relaxed directories, in volumes that enable them.
-// Sealed trees follow other rules; see delegation_sealed.go.
+// Sealed trees and new files follow other rules; see delegation_sealed.go and delegation_create.go.
 //
 // A front-end grants read delegations locally. It is notified of every change that it applies,
 // whoever made it (vfs.ChangeWatcher), and recalls them then. Before it changes a file for one
@@ -78,9 +78,12 @@ func (c *compound) delegate(a *openArgs, o *foundFile) {
 
 // encodeDelegation appends a delegation (open_read_delegation4, open_write_delegation4).
 func (c *compound) encodeDelegation(d *state.Delegation) {
-	if d.Write() {
+	switch {
+	case d.Times():
+		c.e.Uint32(proto.OpenDelegateWriteAttrsDeleg)
+	case d.Write():
 		c.e.Uint32(proto.OpenDelegateWrite)
-	} else {
+	default:
 		c.e.Uint32(proto.OpenDelegateRead)
 	}
 	d.Stateid().Encode(c.e)
@@ -265,8 +268,12 @@ func (c *compound) delegreturn() proto.Status {
 		defer c.p.recalls.Wake() // the next one can be recalled
 	}
 	if d != nil && d.Write() {
-		// Unless it was recalled, the deletion is batched with others, within 100 ms.
+		// The client may have had no open, so this commits the dirty data as CLOSE does.
 		c.plain()
+		if c.publish(c.cur) != proto.OK || c.storeUnstoredTimes(d) != proto.OK {
+			return proto.ErrDelay
+		}
+		// Unless it was recalled, the deletion is batched with others, within 100 ms.
 		if err := c.fs.DropState(&c.req, c.cur, sid.Other, d.Recalled()); err != nil && errno(err) != cluster.ESTALE {
 			return status(err)
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/acl"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
 	"github.com/hawserfs/hawser/nfsd/xdr"
@@ -25,81 +26,120 @@ const (
 // a new change attribute and mtime, so that other clients revalidate.
 //
 // A holder that another front-end serves is not asked. Clients here then see the file as of the
-// holder's last flush.
-func (c *compound) askHolder(asked bitmap, s *subject) {
-	if s.attr == nil || s.ftype != cluster.TypeRegular || !c.p.state.Delegated() ||
-		!asked.and(ofHolder).any() {
-		return
+// holder's last flush. If the holder keeps the file's times, the delegation is recalled instead.
+func (c *compound) askHolder(asked bitmap, s *subject) (st proto.Status) {
+	if s.attr == nil || s.ftype != cluster.TypeRegular || !asked.and(ofHolder).any() {
+		return proto.OK
 	}
-	if d := c.p.state.Writer(s.file, c.client); d != nil {
-		if a := c.asHolder(d, s.attr); a != nil {
-			s.attr = a
+	if d := c.p.state.Writer(s.file, nil); d != nil {
+		if d.Client() == c.client {
+			return proto.OK
+		}
+		if got, ok := c.callHolder(d); ok {
+			s.attr = c.asHolder(d, &got, *s.attr)
+			return proto.OK
 		}
 	}
+	if asked.and(ofTimes).any() && c.p.recalls.RecallTimes(c.call.Context(), c.recallCaller(), s.file, s.attr) {
+		c.attrOK = false
+		s.attr, st = c.getattr()
+	}
+	return st
 }
 
-// asHolder returns a, the attributes of d's file, updated with the holder's report. It returns
-// nil if the holder reports no change or does not answer.
-func (c *compound) asHolder(d *state.Delegation, a *vfs.Attr) *vfs.Attr {
+// callHolder sends CB_GETATTR, and reports whether the holder has answered.
+func (c *compound) callHolder(d *state.Delegation) (holderAttrs, bool) {
 	to := c.p.caller(d.Client())
 	if to == nil {
-		return nil
+		return holderAttrs{}, false
+	}
+	got := holderAttrs{asked: attrSet(proto.AttrChange, proto.AttrSize)}
+	if d.Times() {
+		got.asked = or(got.asked, delegatedTimes)
 	}
 	ctx, cancel := context.WithTimeout(c.call.Context(), holderWait)
 	defer cancel()
-	var got holderAttrs
 	st, err := to.Call(ctx, callbackOp{Op: proto.CBGetattr, Args: func(e *xdr.Encoder) {
 		e.Opaque(c.p.handleOf(d.File(), d.Scope()))
-		encodeBitmap(e, attrSet(proto.AttrChange, proto.AttrSize))
+		encodeBitmap(e, got.asked)
 	}, Result: got.decode})
-	if err != nil || st != proto.OK || !got.ok || got.change == d.Change() {
-		return nil
+	if err != nil || st != proto.OK {
+		return holderAttrs{}, false
 	}
-	shown := *a
-	if d.Made(state.Holds{Change: got.change, Size: got.size}, c.p.cfg.Now(), touchEvery) {
-		// Act as root, because the change is the holder's, who may write.
-		now, err := c.fs.Setattr(vfs.NewRequest(c.call.Context(), vfs.Cred{}), d.File(),
-			vfs.SetAttr{Mask: cluster.SetMtimeNow}, true)
-		if err == nil {
-			shown = now
+	return got, got.ok
+}
+
+// asHolder returns a, the attributes of d's file, updated with the holder's report.
+func (c *compound) asHolder(d *state.Delegation, got *holderAttrs, a vfs.Attr) *vfs.Attr {
+	if got.modified(d, &a) {
+		if d.Made(state.Holds{Change: got.change, Size: got.size}, c.p.cfg.Now(), touchEvery) {
+			touch := vfs.SetAttr{Mask: cluster.SetMtimeNow}
+			if d.Times() {
+				touch.Mask = cluster.SetAtimeNow // the modification time is the holder's to set
+			}
+			// Act as root, because the change is the holder's, who may write.
+			if now, err := c.fs.Setattr(vfs.NewRequest(c.call.Context(), vfs.Cred{}), d.File(), touch, true); err == nil {
+				a = now
+			}
 		}
+		a.Size = got.size
 	}
-	shown.Size = got.size
-	return &shown
+	if d.Times() {
+		// The times are only shown. Storing them could overwrite newer ones from a concurrent return.
+		a = acl.WithDelegatedTimes(a, &vfs.Cred{UID: d.UID(), GID: nobody}, &got.times, c.p.cfg.Now())
+	}
+	return &a
 }
 
 // ofHolder holds the attributes that the holder of a write delegation may have changed.
-var ofHolder = attrSet(proto.AttrChange, proto.AttrSize, proto.AttrTimeModify, proto.AttrTimeMetadata)
+var ofHolder = or(attrSet(proto.AttrChange, proto.AttrSize), ofTimes)
 
 // holderAttrs is the result of CB_GETATTR (RFC 8881 §20.1).
 type holderAttrs struct {
+	asked        bitmap
 	change, size uint64
+	times        vfs.SetAttr
 	ok           bool
 }
 
-// decode decodes a fattr4, ignoring any attributes after the size.
+// modified reports whether the holder of d has changes that a lacks. If the change attribute of
+// the grant is unknown, only the size can tell.
+func (h *holderAttrs) modified(d *state.Delegation, a *vfs.Attr) bool {
+	if d.Change() == 0 {
+		return h.size != a.Size
+	}
+	return h.change != d.Change()
+}
+
+// decode decodes a fattr4, ignoring any attributes after those that were asked for.
 func (h *holderAttrs) decode(d *xdr.Decoder) {
 	b, _ := decodeBitmap(d)
 	v := xdr.NewDecoder(d.Opaque(maxHolderAttrs))
-	if d.Err() != nil {
-		return
-	}
 	var has bitmap
-	for n := range 5 {
-		if !b.has(n) {
+	for n := 0; n < proto.NumAttrs && has != h.asked; n++ {
+		st := proto.OK
+		switch {
+		case !b.has(n):
 			continue
-		}
-		switch n {
-		case proto.AttrChange:
-			h.change = v.Uint64()
-		case proto.AttrSize:
-			h.size = v.Uint64()
-		default:
+		case !h.asked.has(n):
 			return // an unexpected attribute hides the offsets of the rest
+		case n == proto.AttrChange:
+			h.change = v.Uint64()
+		case n == proto.AttrSize:
+			h.size = v.Uint64()
+		case n == proto.AttrTimeDelegAccess:
+			h.times.Mask |= cluster.SetAtime
+			st = decodeTime(v, &h.times.Atime)
+		case n == proto.AttrTimeDelegModify:
+			h.times.Mask |= cluster.SetMtime
+			st = decodeTime(v, &h.times.Mtime)
+		}
+		if st != proto.OK {
+			return
 		}
 		has.set(n)
 	}
-	h.ok = v.Err() == nil && has == attrSet(proto.AttrChange, proto.AttrSize) && h.size <= cluster.MaxFileSize
+	h.ok = d.Err() == nil && v.Err() == nil && has == h.asked && h.size <= cluster.MaxFileSize
 }
 
 const maxHolderAttrs = 1024 // bytes
@@ -120,7 +160,7 @@ func encodeOpenArguments(e *xdr.Encoder) {
 var openArguments = [...]uint32{
 	1<<proto.ShareAccessRead | 1<<proto.ShareAccessWrite | 1<<proto.ShareAccessBoth,
 	1<<proto.ShareDenyNone | 1<<proto.ShareDenyRead | 1<<proto.ShareDenyWrite | 1<<proto.ShareDenyBoth,
-	1<<3 | 1<<4 | 1<<5 | 1<<21, // WANT_ANY_DELEG, WANT_NO_DELEG, WANT_CANCEL, OPEN_XOR_DELEGATION
+	1<<3 | 1<<4 | 1<<5 | 1<<20 | 1<<21, // WANT_ANY_DELEG, WANT_NO_DELEG, WANT_CANCEL, DELEG_TIMESTAMPS, OPEN_XOR_DELEGATION
 	1<<proto.ClaimNull | 1<<proto.ClaimPrevious | 1<<proto.ClaimDelegateCur | 1<<proto.ClaimFH | 1<<proto.ClaimDelegCurFH,
 	1<<proto.Unchecked | 1<<proto.Guarded | 1<<proto.Exclusive | 1<<proto.Exclusive41,
 }

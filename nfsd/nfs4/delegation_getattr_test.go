@@ -102,7 +102,7 @@ func TestOpenArguments(t *testing.T) {
 	s := r.newSession("a")
 	s.wire.minor = 2
 	d := attrValue(t, s, s.root(), proto.AttrOpenArguments)
-	for i, want := range []bitmap{{0b1110}, {0b1111}, {0b111000 | proto.ShareAccessWantOpenXorDelegation}, {0b110111}, {0b1111}} {
+	for i, want := range []bitmap{{0b1110}, {0b1111}, {0b111000 | proto.ShareAccessWantDelegTimestamps | proto.ShareAccessWantOpenXorDelegation}, {0b110111}, {0b1111}} {
 		if got, extra := decodeBitmap(d); got != want || extra {
 			t.Errorf("bitmap %d: %b", i, got)
 		}

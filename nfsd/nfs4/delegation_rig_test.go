@@ -49,6 +49,7 @@ type delegated struct {
 	kind, why uint32
 	sid       state.Stateid // of the delegation
 	open      state.Stateid
+	noOpen    bool // OPEN4_RESULT_NO_OPEN_STATEID
 }
 
 // openFor opens dir/name and returns what is said of delegations.
@@ -85,13 +86,14 @@ func (s *sess) contested(cb *cbClient, sid state.Stateid, fh []byte, do func() p
 
 func (s *sess) opened(x *xdr.Decoder) (d delegated) {
 	d.open = state.DecodeStateid(x)
-	x.FixedOpaque(4 + 8 + 8 + 4)
+	x.FixedOpaque(4 + 8 + 8)
+	d.noOpen = x.Uint32()&proto.OpenResultNoOpenStateid != 0
 	decodeBitmap(x)
 	switch d.kind = x.Uint32(); d.kind {
-	case proto.OpenDelegateRead, proto.OpenDelegateWrite:
+	case proto.OpenDelegateRead, proto.OpenDelegateWrite, proto.OpenDelegateWriteAttrsDeleg:
 		d.sid = state.DecodeStateid(x)
 		x.FixedOpaque(4)
-		if d.kind == proto.OpenDelegateWrite {
+		if d.kind != proto.OpenDelegateRead {
 			if x.Uint32() != proto.LimitSize || x.Uint64() != 0 {
 				s.t.Fatal("data may be left behind when the file is closed")
 			}

@@ -32,8 +32,8 @@ func (a *openArgs) sealable() bool {
 }
 
 // delegateOnly tries to answer an OPEN with a delegation and no open, which saves the
-// client a CLOSE (OPEN_XOR_DELEGATION, RFC 9754). Outside sealed trees the flag is
-// ignored: a recall is likely there, and would cost another OPEN.
+// client a CLOSE (OPEN_XOR_DELEGATION, RFC 9754). The flag is ignored for existing files
+// outside sealed trees: a recall is likely there, and would cost another OPEN.
 func (c *compound) delegateOnly(a *openArgs, o *foundFile) bool {
 	if a.wants&proto.ShareAccessWantOpenXorDelegation == 0 || !a.sealable() {
 		return false

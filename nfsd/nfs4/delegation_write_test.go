@@ -24,8 +24,8 @@ func (s *sess) mustWrite(dir []byte, name string, fh []byte) state.Stateid {
 	return d.sid
 }
 
-// recorded returns the delegations to write that are recorded with a file.
-func (r *rig) recorded(fh []byte) (all []vfs.State) {
+// states returns the states that are recorded with a file.
+func (r *rig) states(fh []byte) []vfs.State {
 	r.t.Helper()
 	f, err := r.p.fs.ParseHandle(fh)
 	if err != nil {
@@ -35,7 +35,13 @@ func (r *rig) recorded(fh []byte) (all []vfs.State) {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	for _, s := range states {
+	return states
+}
+
+// recorded returns the delegations to write that are recorded with a file.
+func (r *rig) recorded(fh []byte) (all []vfs.State) {
+	r.t.Helper()
+	for _, s := range r.states(fh) {
 		if s.Kind == vfs.StateDelegation {
 			all = append(all, s)
 		}

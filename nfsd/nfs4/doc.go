@@ -26,6 +26,9 @@
 // The holder of a delegation sees no other client's changes before it returns the delegation,
 // because Linux would take them for its own and keep its cache (compound.withhold).
 //
+// A write delegation that replaces an open is recorded before the OPEN is answered, and until it
+// is returned or revoked. A record that was not granted is deleted (compound.grantCreated).
+//
 // A delegation in a sealed tree is granted, or restored after a failover, only while its own
 // seal is in force (Program.grantSealed). Its stateid names the inode and authenticates the
 // seal.

@@ -273,6 +273,8 @@ func (c *compound) applyAttrs(sid state.Stateid, a *change) (bitmap, proto.Statu
 		return bitmap{}, proto.ErrBadxdr
 	case a.status != proto.OK:
 		return bitmap{}, a.status
+	case a.set.Mask&cluster.SetDelegated != 0:
+		return c.setDelegatedTimes(sid, a.set)
 	}
 	opened := false
 	if a.set.Mask&cluster.SetSize != 0 {

@@ -48,12 +48,12 @@ func (p *Program) roles() uint32 {
 func (c *compound) offersLayouts() bool {
 	return c.p.striper != nil && c.cur != vfs.Root && c.view.PNFS(c.cur.Volume) &&
 		c.call.Cred.GSS == nil && c.call.Transport == oncrpc.TransportNone &&
-		(c.p.cfg.Level == nil || c.p.cfg.Level() >= cluster.Level4)
+		c.p.atLevel(cluster.Level4)
 }
 
 // offersWriteLayouts reports whether the export is writable and delayed writes can be fenced.
 func (c *compound) offersWriteLayouts() bool {
-	return !c.at.ReadOnly() && c.p.fences.fs != nil && (c.p.cfg.Level == nil || c.p.cfg.Level() >= cluster.Level5)
+	return !c.at.ReadOnly() && c.p.fences.fs != nil && c.p.atLevel(cluster.Level5)
 }
 
 // encodeThreshold appends the mdsthreshold attribute (RFC 8881 §5.12.6).

@@ -120,7 +120,7 @@ func (c *compound) open() proto.Status {
 	if c.mayNotify() {
 		flags |= proto.OpenResultMayNotifyLock
 	}
-	if found.delegation != nil {
+	if found.noOpen {
 		flags |= proto.OpenResultNoOpenStateid
 		c.setStateid(found.delegation.Stateid())
 	}
@@ -234,8 +234,10 @@ func (c *compound) findOrCreate(a *openArgs) (o foundFile, st proto.Status) {
 			return o, st
 		}
 	}
-	if st := c.undelegateName(c.cur, a.name, a.conflict()); st != proto.OK {
-		return o, st
+	if a.mode == proto.Unchecked { // the other modes open no file that another client has created
+		if st := c.undelegateName(c.cur, a.name, a.conflict()); st != proto.OK {
+			return o, st
+		}
 	}
 	args := vfs.CreateArgs{
 		Type: cluster.TypeRegular, How: createHow[a.mode], Verifier: c.exclusive(a), Attr: a.attrs.set,
@@ -247,6 +249,7 @@ func (c *compound) findOrCreate(a *openArgs) (o foundFile, st proto.Status) {
 			Other: a.other, Kind: vfs.StateOpen, Client: c.client.ID,
 			Access: uint8(a.access), Deny: uint8(a.deny), Owner: a.owner,
 		}
+		args.Delegation, args.DelegationOnly = c.planDelegation(a), a.delegationSuffices()
 	}
 	made, err := c.fs.Create(&c.req, c.cur, a.name, args)
 	if errno(err) == cluster.ESHARE {
@@ -258,6 +261,9 @@ func (c *compound) findOrCreate(a *openArgs) (o foundFile, st proto.Status) {
 	}
 	if err != nil {
 		return o, a.attrs.failure(err)
+	}
+	if made.Delegated && a.delegationSuffices() {
+		a.recorded = false
 	}
 	if a.recorded && c.replay {
 		a.recorded = c.isRecorded(made.File, a.other)
@@ -271,7 +277,7 @@ func (c *compound) findOrCreate(a *openArgs) (o foundFile, st proto.Status) {
 	if st != proto.OK && a.recorded {
 		c.dropState(made.File, a.other)
 	}
-	return foundFile{file: made.File, attr: made.Attr, change: made.Dir, set: a.attrs.done(made.Set)}, st
+	return foundFile{file: made.File, attr: made.Attr, change: made.Dir, set: a.attrs.done(made.Set), delegated: made.Delegated}, st
 }
 
 // checkCreate makes the checks that Create cannot, before it creates or truncates the

@@ -18,8 +18,10 @@ func (c *compound) findAndHold(a *openArgs) (o foundFile, sid state.Stateid, st 
 		case st != proto.OK:
 		case a.claim == proto.ClaimFH && o.attr.Nlink == 0:
 			sid, st = c.holdUnlinked(a, o.file)
+		case o.delegated:
+			sid, st = c.holdDelegated(a, &o)
 		case c.delegateOnly(a, &o):
-			sid = state.Anonymous
+			sid, o.noOpen = state.Anonymous, true
 		default:
 			c.preload(a, &o)
 			sid, st = c.hold(a, o.file)
@@ -38,7 +40,9 @@ type foundFile struct {
 	change vfs.ChangeInfo // of its directory
 	set    bitmap         // attributes set at creation
 
-	delegation *state.Delegation // granted instead of an open, or nil
+	delegated  bool              // a write delegation was recorded when the file was created
+	delegation *state.Delegation // already granted, or nil
+	noOpen     bool              // the delegation was granted instead of an open
 }
 
 // holdUnlinked answers an OPEN by handle of a file that has no name left.

@@ -21,7 +21,7 @@ func (c *compound) machineCred() state.MachineCred {
 }
 
 // canProtect reports whether every node can read the record of a protected client.
-func (p *Program) canProtect() bool { return p.cfg.Level == nil || p.cfg.Level() >= cluster.Level3 }
+func (p *Program) canProtect() bool { return p.atLevel(cluster.Level3) }
 
 // decodeProtectOps decodes a state_protect_ops4 and returns the first word of the reply's
 // spo_must_enforce. That must confirm DELEGPURGE on request; no caller can execute it.

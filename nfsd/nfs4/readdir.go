@@ -51,12 +51,17 @@ func (c *compound) readdir() proto.Status {
 	fits, n := true, 0
 	failed := proto.OK
 	attrs := asked.without(ofEntry).any()
+	timesMayLag := asked.and(ofTimes).any() && c.fs.Delegating(c.cur)
 	eof, err := c.view.ReadDir(&c.req, &c.at, cookie, attrs, func(d *vfs.Dirent, o guard.Object) bool {
 		before := c.e.Len()
 		c.e.Bool(true)
 		c.e.Uint64(d.Cookie)
 		c.e.String(d.Name)
-		failed = c.entryAttrs(asked, d, &o, &fsids, denied)
+		known := asked
+		if timesMayLag && d.Attr != nil && c.p.recalls.TimesDelegated(c.recallCaller(), d.File, d.Attr) {
+			known = asked.without(ofTimes) // a client that needs them sends GETATTR
+		}
+		failed = c.entryAttrs(known, d, &o, &fsids, denied)
 		if failed != proto.OK {
 			return false
 		}

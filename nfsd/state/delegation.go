@@ -37,6 +37,8 @@ type Delegation struct {
 	heldAt cluster.Time
 	ended  chan struct{} // closed when the delegation no longer blocks others
 
+	unstored atomic.Pointer[vfs.SetAttr] // see SetUnstoredTimes
+
 	// The progress of a recall, under recalls.mu.
 	until        cluster.Time // the deadline for returning it
 	extended     int          // how often the deadline was extended
@@ -76,7 +78,8 @@ func (d *Delegation) SetScope(scope vfs.File) {
 // Write reports whether d is a write delegation.
 func (d *Delegation) Write() bool { return d.access&proto.ShareAccessWrite != 0 }
 
-// Change returns the change attribute that was sent with the grant. d must not be Sealed.
+// Change returns the change attribute that was sent with the grant. d must not be Sealed. It is
+// 0 after a failover if the delegation was recorded when its file was created.
 func (d *Delegation) Change() uint64 { return d.attr.Change }
 
 // Recalled reports whether its client has been asked to return it.
@@ -226,7 +229,7 @@ func (m *Manager) Offer(c *Client, f vfs.File, attr *vfs.Attr, access, uid uint3
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
-	case c.dead, c.lost.Load(), len(c.delegations) >= m.cfg.MaxDelegations, c.delegations[other] != nil, c.sealed[f]:
+	case !m.mayOffer(c), c.delegations[other] != nil, c.sealed[f]:
 		return nil, proto.WNDResource
 	case access&proto.ShareAccessWrite == 0 && !m.shares.quiet(f):
 		return nil, proto.WNDContention
@@ -238,6 +241,11 @@ func (m *Manager) Offer(c *Client, f vfs.File, attr *vfs.Attr, access, uid uint3
 	}
 	c.delegations[other] = d
 	return d, 0
+}
+
+// mayOffer reports whether c may get another delegation. c.mu is held.
+func (m *Manager) mayOffer(c *Client) bool {
+	return !c.dead && !c.lost.Load() && len(c.delegations) < m.cfg.MaxDelegations
 }
 
 // quiet reports whether no local open writes f or denies reading.
@@ -277,13 +285,17 @@ func (m *Manager) Grant(d *Delegation) bool {
 
 // Record returns the state that records a write delegation with its file.
 func (d *Delegation) Record() vfs.State {
-	owner := binary.BigEndian.AppendUint32(nil, d.uid)
-	owner = binary.BigEndian.AppendUint64(owner, d.attr.Change)
-	if scope := d.Scope(); scope.Ino != 0 { // omitted when unused, because older releases cannot decode it
+	return d.client.delegationRecord(d.other, d.uid, d.attr.Change, d.Scope())
+}
+
+func (c *Client) delegationRecord(other vfs.StateID, uid uint32, change uint64, scope vfs.File) vfs.State {
+	owner := binary.BigEndian.AppendUint32(nil, uid)
+	owner = binary.BigEndian.AppendUint64(owner, change)
+	if scope.Ino != 0 { // omitted when unused, because older releases cannot decode it
 		owner = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(owner, uint64(scope.Ino)), scope.Gen)
 	}
 	return vfs.State{
-		Other: d.other, Kind: vfs.StateDelegation, Client: d.client.ID, Access: uint8(d.access),
+		Other: other, Kind: vfs.StateDelegation, Client: c.ID, Access: uint8(otherAccess(other)),
 		Deny: vfs.ShareRead | vfs.ShareWrite, Owner: owner,
 	}
 }

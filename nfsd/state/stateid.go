@@ -105,7 +105,7 @@ func (m *Manager) mac(c *Client, o *vfs.StateID, f vfs.File) [3]byte {
 
 // genuine reports whether o was given to c for f by a front-end of this cluster.
 func (m *Manager) genuine(c *Client, o vfs.StateID, f vfs.File) bool {
-	if Kind(o[0]>>4) == KindCreate {
+	if Kind(o[0]>>4) == KindCreate || hasDelegationFlag(o, flagCreated) {
 		f = vfs.File{}
 	}
 	mac := m.mac(c, &o, f)
@@ -123,8 +123,12 @@ func (m *Manager) NewOther(c *Client, kind Kind, access uint32, owner []byte, f 
 	if kind == KindCreate {
 		f = vfs.File{}
 	}
-	var o vfs.StateID
-	o[0] = byte(kind)<<4 | byte(access&proto.ShareAccessBoth)
+	return m.newOther(c, byte(kind)<<4|byte(access&proto.ShareAccessBoth), owner, f, salt)
+}
+
+// newOther is NewOther for a given first byte.
+func (m *Manager) newOther(c *Client, tag byte, owner []byte, f vfs.File, salt []byte) vfs.StateID {
+	o := vfs.StateID{tag}
 	binary.BigEndian.PutUint16(o[slotAt:], c.Slot)
 	h := m.ownerHash(c, owner, 0)
 	copy(o[ownerAt:], h[:])
@@ -135,7 +139,7 @@ func (m *Manager) NewOther(c *Client, kind Kind, access uint32, owner []byte, f 
 		copy(o[macAt:], mac[:])
 		// Try another nonce after a collision in the 48 bits, but let a retry get the same
 		// stateid.
-		if h := m.table.get(o); h == nil || try == 255 || h.client == c && (h.file == f || kind == KindCreate) {
+		if h := m.table.get(o); h == nil || try == 255 || h.client == c && (h.file == f || Kind(tag>>4) == KindCreate) {
 			return o
 		}
 	}

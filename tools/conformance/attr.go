@@ -59,7 +59,7 @@ var _ = register("getattr",
 	Case{"supported-are-returned", "RFC 7530 §16.7, RFC 8881 §18.7", All, func(t *T) {
 		c := t.Client()
 		supported := t.Attrs(c, t.Dir, proto.AttrSupportedAttrs).Supported
-		writeOnly := []int{proto.AttrTimeAccessSet, proto.AttrTimeModifySet, proto.AttrModeUmask}
+		writeOnly := []int{proto.AttrTimeAccessSet, proto.AttrTimeModifySet, proto.AttrModeUmask, proto.AttrTimeDelegAccess, proto.AttrTimeDelegModify}
 		for _, n := range supported {
 			if slices.Contains(writeOnly, n) || n == proto.AttrRdattrError {
 				continue

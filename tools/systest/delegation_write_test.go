@@ -74,3 +74,24 @@ func TestWriteDelegations(t *testing.T) {
 		t.Error("nothing was delegated")
 	}
 }
+
+// TestUnpackUnderDelegations checks that clients of other nodes see the contents and times of
+// unpacked files while those are still delegated. From Linux 6.11, the times are in the holder's
+// cache only.
+func TestUnpackUnderDelegations(t *testing.T) {
+	testtier.FullOnly(t)
+	t.Parallel()
+	c := startCluster(t, 3, 2, withEnv(t, "HAWSER_NFS_DELEGATIONS=write"))
+	c.must(1, "class", "set", "/main", "consistency=relaxed")
+	a, b := c.client(1, "512M"), c.client(2, "512M")
+	a.run(time.Minute, c.mountCommand(1, "vers=4.2"))
+	b.run(time.Minute, c.mountCommand(2, "vers=4.2"))
+	a.run(time.Minute, `
+		mkdir /tmp/tree; cd /tmp/tree
+		for at in 1000000000 4000000000; do echo $at >$at; touch -d @$at $at; done
+		tar -c * | tar -C /mnt/nfs/main --warning=no-timestamp -x`)
+	got := b.run(time.Minute, "cd /mnt/nfs/main; stat -c %Y *; cat *")
+	if want := strings.Repeat("1000000000\n4000000000\n", 2); got != want {
+		t.Errorf("got the times and contents %q, want %q", got, want)
+	}
+}

@@ -118,6 +118,9 @@ func (fs *FS) setattr(r *vfs.Request, f vfs.File, set vfs.SetAttr, opened bool) 
 	if errno != cluster.OK {
 		return vfs.Attr{}, errno
 	}
+	if set.Mask&cluster.SetDelegated != 0 {
+		return fs.setDelegatedTimes(n, r.Cred(), &set)
+	}
 	if errno := maySet(&n.attr, r.Cred(), &set, opened); errno != cluster.OK {
 		return vfs.Attr{}, errno
 	}
@@ -131,6 +134,19 @@ func (fs *FS) setattr(r *vfs.Request, f vfs.File, set vfs.SetAttr, opened bool) 
 	}
 	fs.touch(n, false)
 	apply(&n.attr, r.Cred(), &set, fs.now())
+	return n.shown(), nil
+}
+
+func (fs *FS) setDelegatedTimes(n *node, cred *vfs.Cred, set *vfs.SetAttr) (vfs.Attr, error) {
+	if !acl.ValidDelegatedTimes(set, n.attr.Type) {
+		return vfs.Attr{}, cluster.EINVAL
+	}
+	a := acl.WithDelegatedTimes(n.attr, cred, set, fs.now())
+	if a.Mtime != n.attr.Mtime {
+		fs.change++
+		a.Change = fs.change
+	}
+	n.attr = a
 	return n.shown(), nil
 }
 

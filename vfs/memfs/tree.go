@@ -217,11 +217,15 @@ func (fs *FS) create(r *vfs.Request, dir vfs.File, name string, args vfs.CreateA
 		n.attr.Mode = 0o777
 	}
 	fs.enter(d, name, n)
-	if args.Open != nil {
+	delegated := args.Delegation != nil && n.attr.Class.Consistency == cluster.Relaxed
+	if delegated {
+		fs.putState(n, args.Delegation)
+	}
+	if args.Open != nil && !(delegated && args.DelegationOnly) {
 		fs.putState(n, args.Open)
 	}
 	return vfs.Created{
-		File: v.file(n), Attr: n.shown(), Created: true, Set: set.Mask,
+		File: v.file(n), Attr: n.shown(), Created: true, Set: set.Mask, Delegated: delegated,
 		Dir: vfs.ChangeInfo{Before: before, After: d.attr.Change},
 	}, nil
 }

@@ -93,3 +93,56 @@ func testDelegations(t *T) {
 	is(f, 2, false)
 	t.FS.Close(f)
 }
+
+// testCreateDelegated checks that Create records exactly the states that its result reports, and
+// that it delegates neither a strict file nor one that exists.
+func testCreateDelegated(t *T) {
+	t.file("existing")
+	for _, name := range []string{"new", "existing"} {
+		deleg := vfs.State{Other: vfs.StateID{9}, Kind: vfs.StateDelegation, Client: 1, Access: vfs.ShareWrite, Deny: vfs.ShareRead | vfs.ShareWrite}
+		made, err := t.FS.Create(req(Root), t.Dir, name, vfs.CreateArgs{
+			Type: cluster.TypeRegular, Open: new(share(1, 1, vfs.ShareWrite, 0)), Delegation: &deleg, DelegationOnly: true,
+		})
+		t.ok(err)
+		if made.Delegated && (!made.Created || made.Attr.Class.Consistency != cluster.Relaxed) {
+			t.Errorf("%s: delegated %+v", name, made)
+		}
+		states, err := t.FS.States(req(Root), made.File)
+		t.ok(err)
+		if len(states) != 1 || (states[0].Kind == vfs.StateDelegation) != made.Delegated {
+			t.Errorf("%s: Delegated is %v, and the states are %+v", name, made.Delegated, states)
+		}
+	}
+	t.ok(t.FS.ReleaseClient(t.Context(), 1))
+}
+
+// testDelegatedTimes checks the rules for times from the holder of a delegation (RFC 9754 §5).
+func testDelegatedTimes(t *T) {
+	const past, future = vfs.Time(1e9), vfs.Time(1 << 62)
+	f := t.file("f")
+	set := func(cred vfs.Cred, mask vfs.SetMask, at vfs.Time) vfs.Attr {
+		a, err := t.FS.Setattr(req(cred), f, vfs.SetAttr{Mask: cluster.SetDelegated | mask, Atime: at, Mtime: at}, true)
+		t.ok(err)
+		return a
+	}
+	both, other, was := cluster.SetAtime|cluster.SetMtime, vfs.Cred{UID: 7, GID: 7}, t.attr(f)
+	if a := set(other, both, past); a != was {
+		t.Errorf("another user's past time: got %+v, want %+v", a, was)
+	}
+	if a := set(Root, cluster.SetAtime, past); a.Atime != past || a.Ctime != was.Ctime || a.Change != was.Change {
+		t.Errorf("the access time alone: got %+v after %+v", a, was)
+	}
+	if a := set(Root, both, past); a.Mtime != past || a.Ctime != was.Ctime || a.Change <= was.Change {
+		t.Errorf("the owner's past time: got %+v after %+v", a, was)
+	}
+	if a := set(other, both, future); a.Mtime < was.Mtime || a.Mtime == future || a.Atime != a.Mtime || a.Ctime != a.Mtime {
+		t.Errorf("another user's future time: got %+v, want the present", a)
+	}
+	if a := set(Root, both, future); a.Mtime != future || a.Atime != future || a.Ctime == future {
+		t.Errorf("the owner's future time: got %+v", a)
+	}
+	_, err := t.FS.Setattr(req(other), f, vfs.SetAttr{Mask: cluster.SetDelegated | cluster.SetMode, Mode: 0o777}, true)
+	t.fails(err, cluster.EINVAL)
+	_, err = t.FS.Setattr(req(Root), t.Dir, vfs.SetAttr{Mask: cluster.SetDelegated | both}, true)
+	t.fails(err, cluster.EINVAL)
+}

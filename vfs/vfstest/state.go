@@ -10,12 +10,14 @@ import (
 )
 
 var stateTests = map[string]func(*T){
-	"shares":         testShares,
-	"states":         testStates,
-	"state-unlinked": testStateUnlinked,
-	"watch-changes":  testWatchChanges,
-	"watch":          testWatch,
-	"delegations":    testDelegations,
+	"shares":           testShares,
+	"states":           testStates,
+	"state-unlinked":   testStateUnlinked,
+	"watch-changes":    testWatchChanges,
+	"watch":            testWatch,
+	"delegations":      testDelegations,
+	"create-delegated": testCreateDelegated,
+	"delegated-times":  testDelegatedTimes,
 }
 
 func share(other byte, client uint64, access, deny uint8) vfs.State {

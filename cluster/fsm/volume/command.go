@@ -83,6 +83,11 @@ type Create struct {
 	// Level2 selects the rules of feature level 2: only the creator can repeat an
 	// exclusive create, and a truncation clears set-group-id as in SetAttr.
 	Level2 bool
+	// Delegation, if not nil, is a write delegation for the client of Open. It is recorded only
+	// if the command creates the file and the file is relaxed. With DelegationOnly, it is then
+	// recorded instead of Open. Both need feature level 6.
+	Delegation     *State
+	DelegationOnly bool
 }
 
 // A CreateResult is what Create returns.
@@ -91,6 +96,8 @@ type CreateResult struct {
 	Dir     cluster.ChangeInfo
 	Created bool            // false: the name existed
 	Set     cluster.SetMask // the attributes that were set
+	// Delegated reports that Create.Delegation was recorded.
+	Delegated bool
 }
 
 // Link makes a hard link Dir/Name to Ino.

@@ -30,6 +30,9 @@ func (c *Create) check() cluster.Errno {
 	if c.Open != nil && (!c.Open.valid() || c.Open.Kind != StateOpen || c.Type != cluster.TypeRegular) {
 		return cluster.EINVAL
 	}
+	if d := c.Delegation; d != nil && (!d.valid() || d.Kind != StateDelegation || c.Open == nil || d.Client != c.Open.Client || d.Other == c.Open.Other) {
+		return cluster.EINVAL
+	}
 	return cmp.Or(checkSetAttr(&c.Attr), acl.CheckSet(&c.Attr, c.Type))
 }
 
@@ -68,7 +71,12 @@ func applyCreate(tx *fsm.Tx, _ *fsm.Envelope, c *Create, dst []byte) ([]byte, cl
 	n.inheritQuota(tx, &dir)
 	storeInode(tx, &n)
 	addUsage(tx, 0, 1)
-	if c.Open != nil {
+	// Nobody else can have the new file open, so the delegation needs no check and no event.
+	delegated := c.Delegation != nil && n.Class.Consistency == cluster.Relaxed
+	if delegated {
+		putState(tx, n.Ino, c.Delegation)
+	}
+	if c.Open != nil && !(delegated && c.DelegationOnly) {
 		putState(tx, n.Ino, c.Open)
 	}
 	before := dir.Change
@@ -79,10 +87,11 @@ func applyCreate(tx *fsm.Tx, _ *fsm.Envelope, c *Create, dst []byte) ([]byte, cl
 	dir.modify(tx)
 	storeInode(tx, &dir)
 	return CreateResult{
-		Attr:    n.Attr,
-		Dir:     cluster.ChangeInfo{Before: before, After: dir.Change},
-		Created: true,
-		Set:     set,
+		Attr:      n.Attr,
+		Dir:       cluster.ChangeInfo{Before: before, After: dir.Change},
+		Created:   true,
+		Set:       set,
+		Delegated: delegated,
 	}.AppendTo(dst), cluster.OK
 }
 

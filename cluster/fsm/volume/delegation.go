@@ -3,6 +3,7 @@ package volume
 import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/internal/acl"
 )
 
 // EventDelegated reports a new write delegation. A front-end whose other clients have the file
@@ -20,6 +21,25 @@ type EventRecall struct {
 func applyRecallDelegations(tx *fsm.Tx, _ *fsm.Envelope, c *RecallDelegations, dst []byte) ([]byte, cluster.Errno) {
 	tx.Publish(EventRecall(*c))
 	return dst, cluster.OK
+}
+
+// applyDelegatedTimes runs a SetAttr with SetDelegated.
+func applyDelegatedTimes(tx *fsm.Tx, c *SetAttr, dst []byte) ([]byte, cluster.Errno) {
+	n, ok := loadInode(tx, c.Ino)
+	switch {
+	case !ok:
+		return dst, cluster.ESTALE
+	case !acl.ValidDelegatedTimes(&c.Attr, n.Type):
+		return dst, cluster.EINVAL
+	}
+	a := acl.WithDelegatedTimes(n.Attr, &c.Cred, &c.Attr, tx.Time())
+	n.touch(tx) // this refuses a file that must not change
+	if a.Mtime != n.Mtime {
+		a.Change = n.Change
+	}
+	n.Attr = a
+	storeInode(tx, &n)
+	return AttrResult{Attr: n.Attr}.AppendTo(dst), cluster.OK
 }
 
 // delegated reports whether a client other than the given one holds a write delegation of ino.

@@ -16,6 +16,7 @@ const (
 	optionNonDirectory  option = 'N'
 	optionReserve       option = 'R'
 	optionCountReserved option = 'S'
+	optionDelegation    option = 'W'
 	optionCorrupt       option = 'X'
 )
 

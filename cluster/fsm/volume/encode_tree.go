@@ -28,7 +28,7 @@ const createOpen byte = 0x80
 // createLevel2 in an encoded CreateHow is Create.Level2.
 const createLevel2 byte = 0x40
 
-// createUmasked in an encoded CreateHow says that Attr.Umasked ends the command. It needs Level3.
+// createUmasked in an encoded CreateHow says that Attr.Umasked follows the Open. It needs Level3.
 const createUmasked byte = 0x20
 
 // Kind returns KindCreate, or its variant for names that are not UTF-8.
@@ -69,6 +69,10 @@ func (c Create) AppendTo(dst []byte) []byte {
 	if c.Attr.Umasked != 0 {
 		dst = codec.AppendUvarint(dst, uint64(c.Attr.Umasked))
 	}
+	if c.Delegation != nil {
+		dst = appendState(append(dst, byte(optionDelegation)), c.Delegation)
+		dst = codec.AppendBool(dst, c.DelegationOnly)
+	}
 	return dst
 }
 
@@ -100,6 +104,11 @@ func (c *Create) decode(d *codec.Dec) {
 			d.Fail()
 		}
 	}
+	if optionDelegation.take(d) {
+		c.Delegation = new(State)
+		decodeState(d, c.Delegation)
+		c.DelegationOnly = d.Bool()
+	}
 }
 
 // AppendTo appends the result's encoding to dst.
@@ -107,7 +116,8 @@ func (r CreateResult) AppendTo(dst []byte) []byte {
 	dst = appendAttr(dst, &r.Attr)
 	dst = appendChange(dst, r.Dir)
 	dst = codec.AppendBool(dst, r.Created)
-	return codec.AppendUvarint(dst, uint64(r.Set))
+	dst = codec.AppendUvarint(dst, uint64(r.Set))
+	return optionDelegation.appendIf(dst, r.Delegated)
 }
 
 // DecodeCreateResult decodes the result of a Create that did not fail.
@@ -118,6 +128,7 @@ func DecodeCreateResult(body []byte) (CreateResult, error) {
 	r.Dir = decodeChange(&d)
 	r.Created = d.Bool()
 	r.Set = cluster.SetMask(d.Uvarint16())
+	r.Delegated = optionDelegation.take(&d)
 	return r, d.Done()
 }
 

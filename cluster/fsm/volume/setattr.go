@@ -6,7 +6,7 @@ import (
 	"github.com/hawserfs/hawser/internal/acl"
 )
 
-// allSet has every defined bit of a SetMask.
+// allSet has every bit of a SetMask that selects an attribute.
 const allSet = cluster.SetMode | cluster.SetUID | cluster.SetGID | cluster.SetSize |
 	cluster.SetAtime | cluster.SetMtime | cluster.SetAtimeNow | cluster.SetMtimeNow | cluster.SetACL
 
@@ -26,6 +26,9 @@ func checkSetAttr(s *cluster.SetAttr) cluster.Errno {
 }
 
 func applySetAttr(tx *fsm.Tx, _ *fsm.Envelope, c *SetAttr, dst []byte) ([]byte, cluster.Errno) {
+	if c.Attr.Mask&cluster.SetDelegated != 0 {
+		return applyDelegatedTimes(tx, c, dst)
+	}
 	if errno := checkSetAttr(&c.Attr); errno != cluster.OK {
 		return dst, errno
 	}

@@ -11,7 +11,12 @@ import (
 )
 
 // getattr is GETATTR (RFC 1813 §3.3.1).
-func (r *request) getattr() error { return r.putAttr(r.obj.File, &r.obj.attr) }
+func (r *request) getattr() error {
+	if err := r.recallTimes(r.obj.File, &r.obj.attr); err != nil {
+		return err
+	}
+	return r.putAttr(r.obj.File, &r.obj.attr)
+}
 
 // setattr is SETATTR (RFC 1813 §3.3.2).
 func (r *request) setattr() error {

@@ -48,3 +48,16 @@ func (r *request) recall(f vfs.File, access recall.Access) error {
 func (r *request) recallName(dir vfs.File, name string) error {
 	return r.p.id.Recalls.ResolveName(r.call.Context(), recall.Caller{Request: &r.req}, dir, name, recall.Modify)
 }
+
+// recallTimes updates a, the attributes of f, if an NFSv4 client keeps the file's times.
+func (r *request) recallTimes(f vfs.File, a *vfs.Attr) (err error) {
+	if r.p.id.Recalls.RecallTimes(r.call.Context(), recall.Caller{Request: &r.req}, f, a) {
+		*a, err = r.fs.Getattr(&r.req, f)
+	}
+	return err
+}
+
+// timesDelegated reports whether an NFSv4 client keeps the times of a directory entry.
+func (r *request) timesDelegated(d *vfs.Dirent) bool {
+	return r.p.id.Recalls.TimesDelegated(recall.Caller{Request: &r.req}, d.File, d.Attr)
+}

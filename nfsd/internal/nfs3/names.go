@@ -14,6 +14,9 @@ func isDot(name string) bool { return name == "." || name == ".." }
 // lookup is LOOKUP (RFC 1813 §3.3.3).
 func (r *request) lookup() error {
 	found, attr, err := r.find(r.args.name)
+	if err == nil {
+		err = r.recallTimes(found.File, &attr)
+	}
 	if err != nil {
 		return err
 	}

@@ -49,9 +49,11 @@ func (r *request) readdir() error {
 		l.putDot("..", cookieDotDot, dir.attr.Parent)
 	}
 	s := sequencer{after: cookie, emit: l.put}
+	delegating := l.detailed && r.fs.Delegating(dir.File)
 	eof, err := r.view.ReadDir(&r.req, &dir.Object, widen(cookie), l.detailed, func(d *vfs.Dirent, o guard.Object) bool {
 		e := entry{fileid: d.MountedOn, name: d.Name, cookie: narrow(d.Cookie)}
-		if l.detailed && d.Attr != nil && o.Refusal() == nil {
+		// An entry whose times are delegated has no details, so the client looks it up.
+		if l.detailed && d.Attr != nil && o.Refusal() == nil && !(delegating && r.timesDelegated(d)) {
 			e.detailed, e.handle, e.attr = true, o.Handle, *d.Attr
 		}
 		return s.add(e)

@@ -20,7 +20,7 @@ const (
 	// returnWait is how long an operation waits for delegations before its client must retry.
 	returnWait = 100 * time.Millisecond
 	// pollInterval is how often an operation checks whether a remote delegation was returned.
-	pollInterval = 10 * time.Millisecond
+	pollInterval = 2 * time.Millisecond
 )
 
 // An Access is what an operation does to a file. It selects the conflicting delegations.
@@ -72,6 +72,14 @@ type Caller struct {
 	Replay bool
 }
 
+// id returns the id of the caller's client, or 0.
+func (by Caller) id() uint64 {
+	if by.Client == nil {
+		return 0
+	}
+	return by.Client.ID
+}
+
 // Resolve recalls other clients' delegations of f that conflict with access, and waits
 // briefly for their return. It returns cluster.EDELEG if the client must retry. The caller
 // must hold no lock that a holder needs to return a delegation.
@@ -79,10 +87,6 @@ func (c *Coordinator) Resolve(ctx context.Context, by Caller, f vfs.File, access
 	local := c.state.Delegated()
 	if !local && (access == ModifyOpen || !c.fs.Delegating(f)) {
 		return nil
-	}
-	var client uint64
-	if by.Client != nil {
-		client = by.Client.ID
 	}
 	var timeout <-chan time.Time
 	var ticker *time.Ticker
@@ -96,7 +100,7 @@ func (c *Coordinator) Resolve(ctx context.Context, by Caller, f vfs.File, access
 			if access == ModifyOpen {
 				return nil
 			}
-			delegated, err := c.fs.Delegated(by.Request, f, client)
+			delegated, err := c.fs.Delegated(by.Request, f, by.id())
 			switch {
 			case errors.Is(err, cluster.ESTALE), err == nil && !delegated, err != nil && by.Replay:
 				return nil // the operation itself reports a missing file

@@ -55,5 +55,7 @@ var attrRemarks = map[int]string{
 	proto.AttrSpaceAvail:      "user bytes, before replication",
 	proto.AttrSpaceUsed:       "user bytes, before replication",
 	proto.AttrTimeAccess:      "like relatime, a few seconds late",
+	proto.AttrTimeDelegAccess: "only under the [delegation of a new file](delegations.md#new-files)",
+	proto.AttrTimeDelegModify: "only under the [delegation of a new file](delegations.md#new-files)",
 	proto.AttrTimeCreate:      "shown by Linux 6.17 and later",
 }

@@ -1,0 +1,63 @@
+package nfs4
+
+import (
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/nfsd/proto"
+	"github.com/hawserfs/hawser/nfsd/state"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+// The delegation of a new file can include its access and modification times (RFC 9754 §5). The
+// holder then sets them without a request, and reports them with a SETATTR just before it returns
+// the delegation. Until then the stored times are those of its writes, and other clients are not
+// shown them: GETATTR asks the holder or recalls the delegation (askHolder), and READDIR omits the
+// times.
+//
+// Other delegations never include the times. Storing them costs a commit at the return, which
+// pays off only if it replaces a SETATTR, as when files are unpacked or copied.
+
+// setDelegatedTimes is SETATTR of time_deleg_access and time_deleg_modify.
+func (c *compound) setDelegatedTimes(sid state.Stateid, set vfs.SetAttr) (done bitmap, st proto.Status) {
+	sid = c.resolve(sid)
+	if sid.Kind() != state.KindDelegation {
+		return done, proto.ErrBadStateid
+	}
+	if st := c.checkRight(sid, c.cur, proto.ShareAccessWrite); st != proto.OK {
+		return done, st
+	}
+	d := c.p.state.Returning(c.client, sid, c.cur)
+	if d == nil || !d.Times() {
+		return done, proto.ErrBadStateid
+	}
+	if st := c.storeTimes(d, &set); st != proto.OK {
+		return done, st
+	}
+	if set.Mask&cluster.SetAtime != 0 {
+		done.set(proto.AttrTimeDelegAccess)
+	}
+	if set.Mask&cluster.SetMtime != 0 {
+		done.set(proto.AttrTimeDelegModify)
+	}
+	return done, proto.OK
+}
+
+// storeTimes stores the times that the holder of d has reported. After NFS4ERR_DELAY, Linux
+// repeats the DELEGRETURN without the SETATTR, so d keeps the times for storeUnstoredTimes.
+func (c *compound) storeTimes(d *state.Delegation, set *vfs.SetAttr) proto.Status {
+	now, err := c.fs.Setattr(&c.req, c.cur, *set, true)
+	st := status(err)
+	if st != proto.ErrDelay {
+		set = nil
+	}
+	d.SetUnstoredTimes(set)
+	c.attr, c.attrOK = now, err == nil
+	return st
+}
+
+// storeUnstoredTimes retries a storeTimes that was delayed. Only another delay is an error.
+func (c *compound) storeUnstoredTimes(d *state.Delegation) proto.Status {
+	if set := d.UnstoredTimes(); set != nil && c.storeTimes(d, set) == proto.ErrDelay {
+		return proto.ErrDelay
+	}
+	return proto.OK
+}

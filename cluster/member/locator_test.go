@@ -3,11 +3,14 @@ package member
 import (
 	"errors"
 	"os"
+	"path/filepath"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/tools/loopback"
 )
 
@@ -88,6 +91,12 @@ func TestRenumberAfterCrash(t *testing.T) {
 			if err := os.CopyFS(n.dir, os.DirFS(n.cfg.Dir)); err != nil {
 				t.Fatal(err)
 			}
+			// The state is empty if the crash comes before its first flush.
+			state := filepath.Join(n.dir, "groups", "0", "state")
+			succeed(t, os.RemoveAll(state))
+			empty, err := fsm.Open(fsm.Options{Dir: state, Core: registry.New()})
+			succeed(t, err)
+			succeed(t, empty.Close())
 		}
 		restartAt(t, nodes)
 		if r, err := nodes[1].Registry(); err != nil || len(r.Nodes()) > 0 {

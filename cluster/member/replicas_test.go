@@ -134,7 +134,15 @@ func TestNoMajorityRebuildsNothing(t *testing.T) {
 			nodes[i] = restartWith(t, nodes[i], 1, diverge(value))
 			replicaOf(t, nodes[i], 1)
 		}
-		compareOn(t, nodes[2], 1)
+		// A comparison skips a node that cannot be called yet after its restart.
+		eventually(t, "all nodes are compared", func() bool {
+			for _, x := range compareOn(t, nodes[2], 1).Results {
+				if x.Skipped != "" {
+					return false
+				}
+			}
+			return true
+		})
 		for _, n := range nodes {
 			if !statusSays(n, "no majority agrees") || n.Faults().Cause() != "" {
 				t.Errorf("%s: problems %q, want only that no majority agrees", n.Self(), n.Status().Problems)

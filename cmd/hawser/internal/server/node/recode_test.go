@@ -123,8 +123,10 @@ func TestRecoding(t *testing.T) {
 	if c, err := set(api.Class{Path: "/main/a", Code: "2+1"}); err != nil || c.Code != "2+1" || c.Copies != 3 {
 		t.Fatalf("%+v, %v", c, err)
 	}
+	written := time.Now()
 	n.use(func(nc *client.Client) { write(nc, "/main/a", "new") })
-	if got := n.formOf(t, "/main/a/new"); got != "3 copies" {
+	// On a busy machine, the file may have become cold already.
+	if got := n.formOf(t, "/main/a/new"); got != "3 copies" && time.Since(written) < n.conf.EC.After {
 		t.Errorf("just written it is %s", got)
 	}
 	n.becomes(t, "/main/a/new", "2+1")

@@ -267,10 +267,11 @@ func TestScrubOfStoppedNodes(t *testing.T) {
 		_, up := nodes[0].member.Addr(3)
 		return !up
 	})
-	sum, _ := nodes[0].scrubNow(api.ScrubRequest{})
-	if fmt.Sprint(sum.Skipped) != "[3]" || len(sum.Stores) != 2 {
-		t.Errorf("%+v", sum)
-	}
+	// A late heartbeat of the second node makes a scrub skip its store too.
+	eventually(t, "a scrub skips only that node's store", func() bool {
+		sum, _ := nodes[0].scrubNow(api.ScrubRequest{})
+		return fmt.Sprint(sum.Skipped) == "[3]" && len(sum.Stores) == 2
+	})
 	list, err := nodes[0].ScrubStatus(within(t))
 	if err != nil || list[2].Node != "n3" || list[2].Error == "" {
 		t.Errorf("%+v, %v", list, err)

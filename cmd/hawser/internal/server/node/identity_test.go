@@ -169,7 +169,6 @@ func floatingCluster(t *testing.T, change func(i int, c *conf.Config)) (nodes []
 	t.Helper()
 	nodes, _ = startNodes(t, 3, func(i int, c *conf.Config) {
 		c.Listen.NFS = []string{fmt.Sprintf("10.9.0.%d:2049", 11+i)}
-		c.Health.TakeoverAfter, c.Health.DownAfter = time.Second, 3*time.Second
 		change(i+1, c)
 	})
 	eventually(t, "all nodes know that all can serve addresses", func() bool {

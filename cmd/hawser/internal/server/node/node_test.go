@@ -35,15 +35,13 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// config is the configuration of a small node in a folder of its own.
+// config returns the configuration of a small node in its own directory. It keeps the default
+// timeouts: with shorter ones, a busy machine can keep a group from ever holding a leader.
 func config(t *testing.T, name string) conf.Config {
 	t.Helper()
 	c := nodetest.Config(t, name, t.TempDir())
 	c.Listen.Advertise = c.Listen.Peer
-	c.Raft.HeartbeatTimeout = 200 * time.Millisecond
 	c.Store.FreeDelay = time.Hour
-	c.Health.TakeoverAfter = 500 * time.Millisecond
-	c.Health.DownAfter = time.Second
 	if err := c.CheckFolders(); err != nil {
 		t.Fatal(err)
 	}

@@ -33,10 +33,6 @@ func startCluster(t *testing.T, n int, change func(i int, c *conf.Config)) *test
 	x.nodes, x.confs = startNodes(t, n, func(i int, c *conf.Config) {
 		c.Store.FreeDelay = time.Second
 		c.Repair.After = 2 * time.Second
-		// As in real life: several nodes in one process, on a busy machine and with the
-		// race detector, are silent for longer than a single one may be.
-		d := conf.Default()
-		c.Raft.HeartbeatTimeout, c.Health.TakeoverAfter, c.Health.DownAfter = d.Raft.HeartbeatTimeout, d.Health.TakeoverAfter, d.Health.DownAfter
 		if change != nil {
 			change(i, c)
 		}

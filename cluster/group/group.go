@@ -15,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/meter"
 	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/internal/wait"
 	"golang.org/x/sync/semaphore"
 )
 
@@ -36,6 +37,7 @@ type Group struct {
 
 	lead    atomic.Pointer[leadership]
 	serving atomic.Pointer[service]
+	elected wait.Signal           // wakes serveTerms
 	notify  chan bool             // Raft reports that this member gained or lost leadership
 	observe chan raft.Observation // Raft reports a change of leader
 	local   coalescer             // read index rounds that this member runs as the leader
@@ -60,7 +62,6 @@ type Group struct {
 
 	mu     sync.Mutex
 	closed bool
-	served uint64 // the last term for which serve was started
 }
 
 // idleRounds limits the empty requests that Raft sends to a follower in one heartbeat timeout.
@@ -99,7 +100,7 @@ func Open(cfg Config) (*Group, error) {
 	log.monitor.fault = cfg.WriteFault
 	g := &Group{
 		cfg: cfg, lock: lock, log: log,
-		notify: make(chan bool, 16), observe: make(chan raft.Observation, 16),
+		elected: wait.NewSignal(), notify: make(chan bool, 16), observe: make(chan raft.Observation, 16),
 		proposalBytes: semaphore.NewWeighted(cfg.MaxProposalBytes), halted: make(chan struct{}),
 	}
 	if err := g.start(); err != nil {
@@ -186,6 +187,7 @@ func (g *Group) start() error {
 	g.wg.Add(2)
 	go g.watchLeadership()
 	go g.watchLog()
+	g.wg.Go(g.serveTerms)
 	g.wg.Go(g.probeLog)
 	g.wg.Go(func() { g.compactor.run(g.ctx) })
 	g.wg.Go(g.catchUp)

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/event"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // A leadership is this node's view of who leads the group.
@@ -106,7 +107,7 @@ func (g *Group) updateLeadership() {
 	self := g.IsLeader()
 	old := g.lead.Load()
 	if self {
-		g.serve(g.raft.CurrentTerm())
+		g.elected.Notify()
 	}
 	if old.leader == cluster.NodeID(id) && old.self == self {
 		return
@@ -129,49 +130,29 @@ func (g *Group) updateLeadership() {
 	}
 }
 
-// serve starts serving reads in a term. It commits one barrier, so that everything acknowledged
-// in earlier terms is applied here. There must be no later barrier: the state machine never sees
-// barriers, so a read index that pointed at one would not be reached.
-func (g *Group) serve(term uint64) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.closed || g.served >= term {
-		return
-	}
-	g.served = term
-	g.wg.Add(1)
-	go func() {
-		defer g.wg.Done()
-		defer g.serveAgain(term)
-		for g.leads(term) && g.ctx.Err() == nil {
-			if index, err := g.barrier(); err == nil {
-				s := &service{term: term, barrier: index, floor: g.Applied()}
-				if g.leads(term) {
-					g.serving.Store(s)
-				}
+// barrierRetry is the pause after a barrier was refused, as during a leadership transfer.
+const barrierRetry = 10 * time.Millisecond
+
+// serveTerms starts serving reads in each term in which this node leads, until the group is
+// closed. It first commits a barrier, so that everything acknowledged in earlier terms is applied
+// here. The term must have no later barrier: the state machine never sees barriers, so a read
+// index that pointed at one would not be reached. One goroutine therefore serves all terms.
+func (g *Group) serveTerms() {
+	for served := uint64(0); ; {
+		select {
+		case <-g.elected:
+		case <-g.ctx.Done():
+			return
+		}
+		for term := g.raft.CurrentTerm(); term != served && g.leads(term); term = g.raft.CurrentTerm() {
+			index, err := g.barrier()
+			if s := (&service{term: term, barrier: index, floor: g.Applied()}); err == nil && g.leads(term) {
+				g.serving.Store(s)
+				served = term
+			} else if !wait.Sleep(g.ctx, barrierRetry) {
 				return
 			}
-			select { // a leadership transfer is in progress
-			case <-time.After(10 * time.Millisecond):
-			case <-g.ctx.Done():
-			}
 		}
-	}()
-}
-
-// serveAgain finishes an attempt to serve a term. If the attempt failed because this node did
-// not lead in that term, it allows another, since the node may still win the term.
-func (g *Group) serveAgain(term uint64) {
-	if s := g.serving.Load(); s != nil && s.term >= term {
-		return
-	}
-	g.mu.Lock()
-	if g.served == term {
-		g.served--
-	}
-	g.mu.Unlock()
-	if g.leads(term) {
-		g.serve(term)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"sync/atomic"
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 
@@ -33,8 +34,9 @@ func read() time.Duration {
 		return time.Duration(now.UnixNano())
 	}
 	var ts unix.Timespec
-	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
-		panic(fmt.Sprintf("cannot read CLOCK_BOOTTIME, on which leases depend: %v", err))
+	// The call cannot block. unix.ClockGettime would wake the runtime's monitor thread for each request.
+	if _, _, errno := unix.RawSyscall(unix.SYS_CLOCK_GETTIME, unix.CLOCK_BOOTTIME, uintptr(unsafe.Pointer(&ts)), 0); errno != 0 {
+		panic(fmt.Sprintf("cannot read CLOCK_BOOTTIME, on which leases depend: %v", errno))
 	}
 	return time.Duration(ts.Nano())
 }

@@ -62,6 +62,22 @@ func (b *batcher) do(ctx context.Context, abort <-chan struct{}, proposals ...pr
 	return nil
 }
 
+// doAlone runs a proposal in the calling goroutine if the batcher is idle and its last batch had
+// one caller. It returns nil otherwise. It requires a run that returns when ctx ends.
+func (b *batcher) doAlone(ctx context.Context, p proposal) *proposal {
+	b.mu.Lock()
+	if b.last != nil && !b.last.doneAlone() {
+		b.mu.Unlock()
+		return nil
+	}
+	t := &batch{proposals: []proposal{p}, done: make(chan struct{})}
+	b.last = t
+	b.mu.Unlock()
+	defer close(t.done)
+	b.run(ctx, t.proposals)
+	return &t.proposals[0]
+}
+
 // add appends proposals to the open batch and returns their position in it.
 func (b *batcher) add(proposals []proposal) (t *batch, first int) {
 	b.mu.Lock()

@@ -25,6 +25,9 @@ func (g *Group) proposeThere(ctx context.Context, cmd []byte) (uint64, []byte, e
 	if g.cfg.Level() < cluster.Level3 {
 		return g.forwardOne(ctx, cmd)
 	}
+	if p := g.forwards.doAlone(ctx, proposal{data: cmd}); p != nil {
+		return p.index, p.result, p.err
+	}
 	done := g.forwards.do(ctx, nil, proposal{data: bytes.Clone(cmd)})
 	if done == nil {
 		return 0, nil, ctx.Err()

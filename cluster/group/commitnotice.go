@@ -30,13 +30,17 @@ const noticeSize = 16 // bytes
 func (g *Group) publishCommit(head []byte, req forwarded, index uint64) []byte {
 	follower := raft.ServerID(req.from)
 	s, p := g.trans.acknowledged(follower), g.trans.pipeline(follower)
-	if req.wantsNotice && s.term == req.term && s.index >= index && g.leads(req.term) {
-		if p != nil {
-			p.noticed.Store(index)
-		}
-		return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(head, req.term), index)
+	notice := req.wantsNotice && s.term == req.term && s.index >= index && g.leads(req.term)
+	if notice {
+		head = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(head, req.term), index)
 	}
-	g.trans.notifyCommit(follower)
+	switch {
+	case p == nil:
+	case notice:
+		p.noticed.Store(index)
+	default:
+		p.notifyCommit()
+	}
 	return head
 }
 
@@ -56,9 +60,6 @@ func (t *transport) receiveNotice(leader cluster.NodeID, b []byte) {
 
 // request returns the append that the notice stands for. Its response is discarded.
 func (n commitNotice) request() raft.RPC {
-	name := []byte(n.leader)
-	return raft.RPC{RespChan: make(chan raft.RPCResponse, 1), Command: &raft.AppendEntriesRequest{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: name, Addr: name},
-		Term:      n.term, PrevLogEntry: n.index, PrevLogTerm: n.term, LeaderCommitIndex: n.index,
-	}}
+	s := followerState{term: n.term, index: n.index, indexTerm: n.term, commit: n.index}
+	return raft.RPC{RespChan: make(chan raft.RPCResponse, 1), Command: s.request(headerOf(n.leader))}
 }

@@ -27,7 +27,8 @@
 //
 // Raft knows nodes by name. Their addresses are resolved for each connection, so a node may
 // move. The leader suppresses appends that carry nothing new, but sends the commit index at once
-// to a follower that waits for it (pipeline.go). Idle groups share their heartbeats
+// to a follower that waits for it (pipeline.go). Appends have their own compact encoding
+// (appendstream.go). Idle groups share their heartbeats
 // (quiesce.go). Followers campaign as soon as the leader's process exits (fastelection.go).
 //
 // # Invariants

@@ -131,12 +131,9 @@ func (g *Group) start() error {
 	if err != nil {
 		return err
 	}
-	logger := newHCLog(cfg.Logger)
 	g.layer = newStreamLayer(cfg)
 	g.layer.mute.blocked = &g.log.retry
-	g.trans = newTransport(raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Logger: logger, Stream: g.layer, MaxPool: maxPool, Timeout: transportTimeout, MsgpackUseNewTimeFormat: true,
-	}), g.log, g.votes, cfg.HeartbeatTimeout, cfg.CommitTimeout)
+	g.trans = newTransport(cfg, g.layer, g.log, g.votes)
 	g.initLeases()
 	if cfg.Heartbeats != nil {
 		g.trans.idle = &quiescer{g: g, links: map[raft.ServerID]*idleLink{}}
@@ -159,7 +156,7 @@ func (g *Group) start() error {
 		SnapshotInterval:         24 * time.Hour,
 		SnapshotThreshold:        math.MaxUint64, // never; see compactor
 		NotifyCh:                 g.notify,
-		Logger:                   logger,
+		Logger:                   newHCLog(cfg.Logger),
 		NoSnapshotRestoreOnStart: true, // the state machine keeps its own state
 		NoLegacyTelemetry:        true,
 	}, fsm, g.log, g.votes, snaps, g.trans)

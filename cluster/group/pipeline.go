@@ -19,14 +19,12 @@ const (
 	minQuiet = time.Millisecond
 )
 
-// A pipeline wraps the library's pipeline of requests to one follower, and changes it in four
-// ways.
+// A pipeline carries Raft's requests to one follower. It differs from the library's in four ways.
 //
 // It cannot deadlock. The library's pipeline passes each reply to a consumer before it accepts
 // the next request, and Raft's consumer stops at the first unsuccessful reply. A sender that is
 // in the pipeline at that moment would block forever, so the follower would receive nothing more
-// and the member could not shut down. This pipeline therefore queues replies whether or not they
-// are consumed. The library bounds the requests in flight.
+// and the member could not shut down. This pipeline therefore closes itself after such a reply.
 //
 // It sends the commit index promptly. The library sends it with the next entries or after a
 // pause, and a pause as short as followers need would keep every idle leader busy. Instead,
@@ -39,7 +37,8 @@ const (
 //
 // It batches the entries for a follower that nobody waits for (pacer.go).
 type pipeline struct {
-	raft.AppendPipeline
+	inner        appender
+	header       raft.RPCHeader // of this leader's requests
 	clamp        func(*raft.AppendEntriesRequest)
 	commit       func() uint64                    // returns the highest index that is committed and on this leader's disk
 	acked        func(*raft.AppendEntriesRequest) // the follower accepted the request
@@ -63,7 +62,6 @@ type pipeline struct {
 
 	mu           sync.Mutex    // held while sending
 	last         followerState // the follower's state after the last request
-	head         raft.AppendEntriesRequest
 	lastAt       time.Time
 	suppressedAt time.Time // when a request was last suppressed
 }
@@ -83,34 +81,33 @@ func (p *pipeline) open() *pipeline {
 // AppendEntries sends a request if it has entries or a new commit index. The last request need
 // not be repeated, even if it is unanswered: the follower receives a pipeline's requests in
 // order, and a lost or rejected one ends the pipeline, after which Raft resends what is missing.
-// The future of a suppressed request is nil, which is safe because Raft ignores it.
-func (p *pipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+// It returns no future, because Raft takes the replies only from Consumer.
+func (p *pipeline) AppendEntries(req *raft.AppendEntriesRequest, _ *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	p.clamp(req)
 	if p.idle(req) && p.quiesce(stateAfter(req), p.out) {
 		p.idleSince = time.Time{}
 		return nil, nil
 	}
-	f, err := p.send(req, resp)
+	err := p.send(req)
 	if err == nil {
 		p.pacer.rest(req, p.stop)
 	}
-	return f, err
+	return nil, err
 }
 
 // send sends req unless it is suppressed.
-func (p *pipeline) send(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+func (p *pipeline) send(req *raft.AppendEntriesRequest) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
 	s := stateAfter(req)
 	if len(req.Entries) == 0 && s == p.last && now.Sub(p.lastAt) < p.quiet && now.Sub(p.suppressedAt) >= minQuiet {
 		p.suppressedAt = now
-		return nil, nil
+		return nil
 	}
 	p.last, p.lastAt = s, now
-	p.head = head(req)
 	p.flying.Add(1)
-	return p.AppendPipeline.AppendEntries(req, resp)
+	return p.inner.send(req)
 }
 
 // idle reports whether the follower has known everything in req for idleAfter.
@@ -127,9 +124,9 @@ func (p *pipeline) idle(req *raft.AppendEntriesRequest) bool {
 	return p.idleAfter > 0 && time.Since(p.idleSince) >= p.idleAfter
 }
 
-// head returns the fields that all requests of a leader's term have in common.
-func head(req *raft.AppendEntriesRequest) raft.AppendEntriesRequest {
-	return raft.AppendEntriesRequest{RPCHeader: req.RPCHeader, Term: req.Term}
+// request returns the append without entries after which a follower knows s.
+func (s followerState) request(header raft.RPCHeader) *raft.AppendEntriesRequest {
+	return &raft.AppendEntriesRequest{RPCHeader: header, Term: s.term, PrevLogEntry: s.index, PrevLogTerm: s.indexTerm, LeaderCommitIndex: s.commit}
 }
 
 // stateAfter returns what a follower knows after it has accepted req.
@@ -175,34 +172,28 @@ func (p *pipeline) sendCommit() {
 	if commit = min(commit, p.last.index); commit <= p.last.commit {
 		return
 	}
-	req := p.head
-	req.PrevLogEntry, req.PrevLogTerm, req.LeaderCommitIndex = p.last.index, p.last.indexTerm, commit
 	p.last.commit, p.lastAt = commit, time.Now()
 	p.flying.Add(1)
-	_, _ = p.AppendPipeline.AppendEntries(&req, new(raft.AppendEntriesResponse))
+	_ = p.inner.send(p.last.request(p.header))
 }
 
-// pump forwards replies to Raft, in order, until the pipeline is closed.
+// pump forwards replies to Raft, in order, until one is unsuccessful or the pipeline is closed.
 func (p *pipeline) pump() {
-	var queue []raft.AppendFuture
-	for {
-		var out chan raft.AppendFuture
-		var first raft.AppendFuture
-		if len(queue) > 0 {
-			out, first = p.out, queue[0]
+	defer p.inner.Close()
+	for accepted := true; accepted; {
+		f := p.inner.receive(p.stop)
+		if f == nil {
+			return
+		}
+		if accepted = f.Error() == nil && f.Response().Success; accepted {
+			p.pacer.acknowledged(f.Request())
+			p.acked(f.Request())
+		}
+		if p.flying.Add(-1) == 0 && p.commitDue.Load() {
+			p.notifyCommit()
 		}
 		select {
-		case f := <-p.AppendPipeline.Consumer():
-			if f.Error() == nil && f.Response().Success {
-				p.pacer.acknowledged(f.Request())
-				p.acked(f.Request())
-			}
-			queue = append(queue, f)
-			if p.flying.Add(-1) == 0 && p.commitDue.Load() {
-				p.notifyCommit()
-			}
-		case out <- first:
-			queue = queue[1:]
+		case p.out <- f:
 		case <-p.stop:
 			return
 		}
@@ -218,5 +209,5 @@ func (p *pipeline) Close() error {
 		close(p.stop)
 		p.closed(p)
 	})
-	return p.AppendPipeline.Close()
+	return p.inner.Close()
 }

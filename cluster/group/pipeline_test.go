@@ -11,21 +11,34 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A refusal is the answer to a request that failed.
-type refusal struct{ raft.AppendFuture }
-
-func (refusal) Error() error { return errDisk }
+// acceptance returns the reply to a request that the follower accepted.
+func acceptance() raft.AppendFuture {
+	return &appendCall{req: &raft.AppendEntriesRequest{}, resp: raft.AppendEntriesResponse{Success: true}}
+}
 
 // A strictPipeline takes a request only when its last answer was consumed, as
-// the library's does.
-type strictPipeline struct{ done chan raft.AppendFuture }
-
-func (s *strictPipeline) AppendEntries(*raft.AppendEntriesRequest, *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
-	s.done <- refusal{}
-	return nil, nil
+// the library's does. It refuses every request.
+type strictPipeline struct {
+	done    chan raft.AppendFuture
+	closed  chan struct{}
+	closing func()
 }
-func (s *strictPipeline) Consumer() <-chan raft.AppendFuture { return s.done }
-func (s *strictPipeline) Close() error                       { return nil }
+
+func newStrictPipeline() strictPipeline {
+	closed := make(chan struct{})
+	return strictPipeline{make(chan raft.AppendFuture), closed, sync.OnceFunc(func() { close(closed) })}
+}
+
+func (s strictPipeline) AppendEntries(*raft.AppendEntriesRequest, *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	select {
+	case s.done <- &appendCall{}:
+		return nil, nil
+	case <-s.closed:
+		return nil, raft.ErrPipelineShutdown
+	}
+}
+func (s strictPipeline) Consumer() <-chan raft.AppendFuture { return s.done }
+func (s strictPipeline) Close() error                       { s.closing(); return nil }
 
 // testPipeline opens a pipeline of a leader whose entries are committed and on
 // disk up to 12.
@@ -33,31 +46,23 @@ func testPipeline(inner raft.AppendPipeline, quiet time.Duration) *pipeline {
 	t := &transport{tail: &tailLog{}}
 	t.tail.synced.Store(12)
 	return (&pipeline{
-		AppendPipeline: inner, quiet: quiet, clamp: t.clamp, pacer: pacer{progress: t.progress},
+		inner: libraryPipeline{inner}, header: headerOf("n1"), acked: func(*raft.AppendEntriesRequest) {}, quiet: quiet, clamp: t.clamp, pacer: pacer{progress: t.progress},
 		commit: func() uint64 { return 12 }, closed: func(*pipeline) {},
 	}).open()
 }
 
-func TestPipelineTakesRequestsWithoutAConsumer(t *testing.T) {
+// Raft stops consuming replies at the first refusal, but may still be sending.
+func TestPipelineReleasesItsSenderAfterARefusal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := testPipeline(&strictPipeline{make(chan raft.AppendFuture)}, 0)
-		sent := make(chan struct{})
-		go func() {
-			for range 10 {
-				_, _ = p.AppendEntries(&raft.AppendEntriesRequest{}, nil)
-			}
-			close(sent)
-		}()
-		select {
-		case <-sent:
-		case <-time.After(5 * time.Second):
-			t.Fatal("the sender is stuck")
+		p := testPipeline(newStrictPipeline(), 0)
+		defer p.Close()
+		go func() { <-p.Consumer() }()
+		if _, err := p.AppendEntries(&raft.AppendEntriesRequest{}, nil); err != nil {
+			t.Fatal(err)
 		}
-		for range 10 {
-			<-p.Consumer()
+		if _, err := p.AppendEntries(&raft.AppendEntriesRequest{}, nil); err == nil {
+			t.Fatal("the pipeline took a request after a refusal")
 		}
-		_ = p.Close()
-		_ = p.Close()
 	})
 }
 
@@ -66,6 +71,12 @@ type wire struct {
 	strictPipeline
 	mu   sync.Mutex
 	sent []raft.AppendEntriesRequest
+}
+
+// accept replies to a request, and consumes the reply as Raft does.
+func (w *wire) accept(p *pipeline) {
+	w.done <- acceptance()
+	<-p.Consumer()
 }
 
 func (w *wire) requests() []raft.AppendEntriesRequest {
@@ -89,7 +100,7 @@ func TestPipelineLeavesOutWhatTheFollowerKnows(t *testing.T) {
 
 func testPipelineLeavesOut(t *testing.T) {
 	const quiet = 80 * time.Millisecond
-	w := &wire{strictPipeline: strictPipeline{make(chan raft.AppendFuture)}}
+	w := &wire{strictPipeline: newStrictPipeline()}
 	p := testPipeline(w, quiet)
 	defer p.Close()
 	empty := func(term, prev, prevTerm, commit uint64) *raft.AppendEntriesRequest {
@@ -148,7 +159,7 @@ func testPipelineLeavesOut(t *testing.T) {
 // Raft would send some time later, once.
 func TestPipelineTellsTheCommitIndex(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &wire{strictPipeline: strictPipeline{make(chan raft.AppendFuture)}}
+		w := &wire{strictPipeline: newStrictPipeline()}
 		p := testPipeline(w, time.Hour)
 		defer p.Close()
 		p.notifyCommit() // nothing was sent, so it is not known what the follower has
@@ -165,7 +176,7 @@ func TestPipelineTellsTheCommitIndex(t *testing.T) {
 		if n := len(w.requests()); n != 1 {
 			t.Fatalf("%d requests while one is under way", n)
 		}
-		w.done <- refusal{}
+		w.accept(p)
 		soon(t, "not told", func() bool { return len(w.requests()) > 1 })
 		p.notifyCommit()
 		synctest.Wait()
@@ -203,14 +214,15 @@ func TestFollowerHearsAtOnceWhatItWaitsFor(t *testing.T) {
 // TestPipelineBeginsWithWhatWasCommittedBefore: the first entries of a leader go
 // out before there is a pipeline, and so does no news of their commit.
 func TestPipelineBeginsWithWhatWasCommittedBefore(t *testing.T) {
-	tr := &transport{tail: &tailLog{}, matched: make(map[raft.ServerID]followerState), accepted: make(map[raft.ServerID]acceptedAppend), pipelines: make(map[raft.ServerID]*pipeline)}
+	tr := &transport{tail: &tailLog{}, layer: &streamLayer{self: "n1"}, accepted: make(map[raft.ServerID]followerState), pipelines: make(map[raft.ServerID]*pipeline)}
 	tr.tail.synced.Store(12)
 	commit := func() uint64 { return 12 }
 	tr.commit.Store(&commit)
-	tr.recordAccepted("n2", &raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 11, PrevLogTerm: 2, Entries: []*raft.Log{{Index: 12, Term: 3}}})
-	tr.recordAccepted("n2", &raft.AppendEntriesRequest{Term: 3}) // a heartbeat says nothing about the log
-	w := &wire{strictPipeline: strictPipeline{make(chan raft.AppendFuture)}}
-	defer tr.open("n2", w).Close()
+	tr.recordAccepted("n2", followerState{term: 3, index: 12, indexTerm: 3})
+	tr.recordAccepted("n2", followerState{term: 3})                          // a heartbeat says nothing about the log
+	tr.recordAccepted("n2", followerState{term: 2, index: 11, indexTerm: 2}) // a late reply
+	w := &wire{strictPipeline: newStrictPipeline()}
+	defer tr.open("n2", libraryPipeline{w}).Close()
 	soon(t, "not told", func() bool { return len(w.requests()) == 1 })
 	if r := w.requests()[0]; r.Term != 3 || r.PrevLogEntry != 12 || r.PrevLogTerm != 3 || r.LeaderCommitIndex != 12 {
 		t.Fatalf("%+v", r)
@@ -235,7 +247,7 @@ func TestFollowersHearBeforeLong(t *testing.T) {
 // to this one, and before that request is sent. No later commit may come to repeat the notice.
 func TestCommitOvertakesItsEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &wire{strictPipeline: strictPipeline{make(chan raft.AppendFuture)}}
+		w := &wire{strictPipeline: newStrictPipeline()}
 		p := testPipeline(w, time.Hour)
 		defer p.Close()
 		p.notifyCommit()
@@ -245,13 +257,13 @@ func TestCommitOvertakesItsEntry(t *testing.T) {
 			if _, err := p.AppendEntries(req, nil); err != nil {
 				t.Fatal(err)
 			}
-			w.done <- refusal{}
+			w.accept(p)
 			synctest.Wait()
 			sent := w.requests()
 			if got := sent[len(sent)-1].LeaderCommitIndex; got != index {
 				t.Fatalf("the follower has entry %d, but knows the commit index %d", index, got)
 			}
-			w.done <- refusal{}
+			w.accept(p)
 			synctest.Wait()
 		}
 	})

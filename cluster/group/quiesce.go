@@ -86,37 +86,17 @@ func (q *quiescer) holdHeartbeat(id raft.ServerID, term uint64) (obsolete bool) 
 // maySend reports whether the member may still assert its leadership.
 func (l *idleLink) maySend() bool { return l.g.leads(l.beat.term) && !l.g.layer.mute.active() }
 
-// acknowledge passes the follower's positive reply to Raft.
+// acknowledge passes the follower's positive reply to Raft, as that to an append of no entries.
+// It counts as contact with the follower, and cannot advance a match or commit index.
 func (l *idleLink) acknowledge(sent time.Time) {
+	term := l.beat.term
+	reply := &appendCall{req: &raft.AppendEntriesRequest{Term: term}, resp: raft.AppendEntriesResponse{Term: term, Success: true}, sent: sent}
 	select {
-	case l.replies <- beatReply{l.beat.term, sent}:
+	case l.replies <- reply:
 		l.confirmed.Store(true)
 	default: // Raft has abandoned the pipeline
 		l.end()
 	}
-}
-
-// A beatReply is a successful append of no entries. It counts as contact with the
-// follower, and cannot advance a match or commit index.
-type beatReply struct {
-	term uint64
-	sent time.Time
-}
-
-// Error implements raft.AppendFuture.
-func (beatReply) Error() error { return nil }
-
-// Start implements raft.AppendFuture.
-func (r beatReply) Start() time.Time { return r.sent }
-
-// Request implements raft.AppendFuture.
-func (r beatReply) Request() *raft.AppendEntriesRequest {
-	return &raft.AppendEntriesRequest{Term: r.term}
-}
-
-// Response implements raft.AppendFuture.
-func (r beatReply) Response() *raft.AppendEntriesResponse {
-	return &raft.AppendEntriesResponse{Term: r.term, Success: true}
 }
 
 // receiveBeat passes a shared heartbeat to Raft if this member already follows its sender
@@ -126,10 +106,8 @@ func (g *Group) receiveBeat(from cluster.NodeID, b beat) bool {
 	if leader != from || g.raft.State() != raft.Follower || g.raft.CommitIndex() < b.index || g.raft.CurrentTerm() != b.term {
 		return false
 	}
-	name, reply := []byte(from), make(chan raft.RPCResponse, 1)
-	g.trans.answerHeartbeat(raft.RPC{RespChan: reply, Command: &raft.AppendEntriesRequest{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: name, Addr: name}, Term: b.term,
-	}})
+	reply := make(chan raft.RPCResponse, 1)
+	g.trans.answerHeartbeat(raft.RPC{RespChan: reply, Command: followerState{term: b.term}.request(headerOf(from))})
 	select {
 	case r := <-reply:
 		resp, ok := r.Response.(*raft.AppendEntriesResponse)

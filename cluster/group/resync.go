@@ -96,6 +96,11 @@ func callRaft[Response raft.AppendEntriesResponse | raft.InstallSnapshotResponse
 	case <-t.stop:
 		return nil, ErrClosed
 	}
+	return awaitResponse[Response](t, responses)
+}
+
+// awaitResponse waits for the response to a request that was passed to the library.
+func awaitResponse[Response raft.AppendEntriesResponse | raft.InstallSnapshotResponse](t *transport, responses <-chan raft.RPCResponse) (*Response, error) {
 	select {
 	case r := <-responses:
 		resp, _ := r.Response.(*Response)

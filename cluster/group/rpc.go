@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -18,6 +19,8 @@ import (
 // that cannot deadlock.
 type transport struct {
 	*raft.NetworkTransport
+	layer     *streamLayer
+	level     func() cluster.Level
 	log       *logStore
 	tail      *tailLog
 	pins      *retention
@@ -31,6 +34,7 @@ type transport struct {
 	answerHeartbeat func(raft.RPC) // Raft's handler
 
 	rpcs    chan raft.RPC // to Raft's main goroutine
+	turn    chan struct{} // a lock, held by deliver
 	stop    chan struct{}
 	stopped chan struct{}
 	once    sync.Once
@@ -43,24 +47,22 @@ type transport struct {
 	announceTimer *time.Timer
 
 	mu        sync.Mutex
-	pipelines map[raft.ServerID]*pipeline      // the open pipelines, by follower
-	accepted  map[raft.ServerID]acceptedAppend // for the followers that have no pipeline
-	matched   map[raft.ServerID]followerState  // after the last append that each follower accepted
+	pipelines map[raft.ServerID]*pipeline     // the open pipelines, by follower
+	accepted  map[raft.ServerID]followerState // after the latest append that each follower accepted
 }
 
-// An acceptedAppend is the last append that a follower accepted outside a pipeline.
-type acceptedAppend struct {
-	followerState
-	head raft.AppendEntriesRequest
-}
-
-func newTransport(n *raft.NetworkTransport, log *logStore, votes *voteStore, heartbeat, delay time.Duration) *transport {
+func newTransport(cfg *Config, layer *streamLayer, log *logStore, votes *voteStore) *transport {
 	t := &transport{
-		NetworkTransport: n, log: log, tail: log.tail, pins: &log.pins, votes: votes, heartbeat: heartbeat, delay: delay,
-		rpcs: make(chan raft.RPC), noticed: wait.NewSignal(), stop: make(chan struct{}), stopped: make(chan struct{}),
-		pipelines: make(map[raft.ServerID]*pipeline), accepted: make(map[raft.ServerID]acceptedAppend),
-		matched: make(map[raft.ServerID]followerState),
+		layer: layer, level: cfg.Level, log: log, tail: log.tail, pins: &log.pins, votes: votes,
+		heartbeat: cfg.HeartbeatTimeout, delay: cfg.CommitTimeout,
+		rpcs: make(chan raft.RPC), turn: make(chan struct{}, 1), noticed: wait.NewSignal(),
+		stop: make(chan struct{}), stopped: make(chan struct{}),
+		pipelines: make(map[raft.ServerID]*pipeline), accepted: make(map[raft.ServerID]followerState),
 	}
+	layer.serveAppends = t.serveAppends
+	t.NetworkTransport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		Logger: newHCLog(cfg.Logger), Stream: layer, MaxPool: maxPool, Timeout: transportTimeout, MsgpackUseNewTimeFormat: true,
+	})
 	t.announceTimer = time.AfterFunc(time.Hour, t.notifyAll)
 	t.announceTimer.Stop()
 	go t.forward()
@@ -70,45 +72,58 @@ func newTransport(n *raft.NetworkTransport, log *logStore, votes *voteStore, hea
 // Consumer returns the channel of other members' requests.
 func (t *transport) Consumer() <-chan raft.RPC { return t.rpcs }
 
-// forward passes other members' requests to Raft.
+// forward delivers commit notices and the requests that the library has received.
 func (t *transport) forward() {
-	defer close(t.stopped)
-	for {
-		var rpc raft.RPC
+	for open := true; open; {
 		select {
-		case rpc = <-t.NetworkTransport.Consumer():
+		case rpc := <-t.NetworkTransport.Consumer():
+			open = t.deliver(rpc)
 		case <-t.noticed:
-			rpc = t.notice.Load().request()
+			open = t.deliver(t.notice.Load().request())
 		case <-t.stop:
-			return
+			open = false
 		}
-		if refusal := t.votes.refuseOldTerm(rpc); refusal != nil {
-			rpc.Respond(refusal, nil)
-			continue
+	}
+	t.turn <- struct{}{} // no append stream may use the log any more
+	close(t.stopped)
+}
+
+// deliver passes another member's request to Raft, or answers it. It handles one request at a
+// time. It returns false, without an answer, if the transport is closed.
+func (t *transport) deliver(rpc raft.RPC) bool {
+	select {
+	case t.turn <- struct{}{}:
+		defer func() { <-t.turn }()
+	case <-t.stop:
+		return false
+	}
+	if refusal := t.votes.refuseOldTerm(rpc); refusal != nil {
+		rpc.Respond(refusal, nil)
+		return true
+	}
+	if err := t.votes.admit(rpc); err != nil {
+		reject(rpc, err)
+		return true
+	}
+	switch req := rpc.Command.(type) {
+	case *raft.InstallSnapshotRequest:
+		resp, err := t.receiveSnapshot(req, rpc.Reader)
+		if errors.Is(err, ErrClosed) {
+			return false // the library may still be reading the snapshot
 		}
-		if err := t.votes.admit(rpc); err != nil {
+		respond(rpc, resp, err)
+		return true
+	case *raft.AppendEntriesRequest:
+		if err := t.prepareAppend(req); err != nil {
 			reject(rpc, err)
-			continue
+			return true
 		}
-		switch req := rpc.Command.(type) {
-		case *raft.InstallSnapshotRequest:
-			resp, err := t.receiveSnapshot(req, rpc.Reader)
-			if errors.Is(err, ErrClosed) {
-				return // the library may still be reading the snapshot
-			}
-			respond(rpc, resp, err)
-			continue
-		case *raft.AppendEntriesRequest:
-			if err := t.prepareAppend(req); err != nil {
-				reject(rpc, err)
-				continue
-			}
-		}
-		select {
-		case t.rpcs <- rpc:
-		case <-t.stop:
-			return
-		}
+	}
+	select {
+	case t.rpcs <- rpc:
+		return true
+	case <-t.stop:
+		return false
 	}
 }
 
@@ -172,7 +187,6 @@ func (t *transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req
 	t.clamp(req)
 	err := t.NetworkTransport.AppendEntries(id, addr, req, resp)
 	if err == nil && resp.Success {
-		t.recordAccepted(id, req)
 		t.acked(id, req)
 	}
 	return err
@@ -183,22 +197,17 @@ func (t *transport) acked(id raft.ServerID, req *raft.AppendEntriesRequest) {
 	s := stateAfter(req)
 	t.gate.acknowledge(id, req)
 	t.pins.advance(id, s.index)
-	if s.index > 0 { // not a heartbeat
-		t.mu.Lock()
-		t.matched[id] = s
-		t.mu.Unlock()
-	}
+	t.recordAccepted(id, s)
 }
 
-// recordAccepted records an append that a follower accepted outside a pipeline.
-func (t *transport) recordAccepted(id raft.ServerID, req *raft.AppendEntriesRequest) {
-	s := stateAfter(req)
-	if s.index == 0 { // a heartbeat
-		return
-	}
+// recordAccepted records a follower's state. It ignores heartbeats, which say nothing about the
+// log, and late replies from an earlier term.
+func (t *transport) recordAccepted(id raft.ServerID, s followerState) {
 	t.mu.Lock()
-	t.accepted[id] = acceptedAppend{s, head(req)}
-	t.mu.Unlock()
+	defer t.mu.Unlock()
+	if old := t.accepted[id]; s.index > 0 && s.term >= old.term {
+		t.accepted[id] = s
+	}
 }
 
 // clamp lowers a request's commit index to what is on this leader's disk, what the lease holders
@@ -214,24 +223,28 @@ func (t *transport) clamp(req *raft.AppendEntriesRequest) {
 // AppendEntriesPipeline opens a pipeline to a member. Raft calls it after an ordinary request
 // has succeeded.
 func (t *transport) AppendEntriesPipeline(id raft.ServerID, addr raft.ServerAddress) (raft.AppendPipeline, error) {
+	if t.level() >= cluster.Level6 {
+		// If no new connection can be made, the library still has the one of that request.
+		if stream, err := t.layer.dialAppends(cluster.NodeID(addr), t.heartbeat/4); err == nil {
+			return t.open(id, stream), nil
+		}
+	}
 	inner, err := t.NetworkTransport.AppendEntriesPipeline(id, addr)
 	if err != nil {
 		return nil, err
 	}
-	return t.open(id, inner), nil
+	return t.open(id, libraryPipeline{inner}), nil
 }
 
 // open opens a pipeline, and sends the commit index if it has advanced since the last ordinary
 // request.
-func (t *transport) open(id raft.ServerID, inner raft.AppendPipeline) *pipeline {
+func (t *transport) open(id raft.ServerID, inner appender) *pipeline {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	h := t.accepted[id]
-	delete(t.accepted, id)
 	p := (&pipeline{
-		AppendPipeline: inner, clamp: t.clamp, commit: t.committed, quiet: min(maxQuiet, t.heartbeat/40),
+		inner: inner, clamp: t.clamp, commit: t.committed, quiet: min(maxQuiet, t.heartbeat/40),
 		pacer: pacer{progress: t.progress},
-		last:  h.followerState, head: h.head, idleAfter: t.heartbeat,
+		last:  t.accepted[id], header: headerOf(t.layer.self), idleAfter: t.heartbeat,
 		quiesce: func(s followerState, replies chan<- raft.AppendFuture) bool {
 			return t.idle != nil && t.idle.holdReplication(id, s, replies)
 		},

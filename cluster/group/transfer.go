@@ -45,7 +45,7 @@ func (g *Group) awaitReplicated(ctx context.Context, id cluster.NodeID) error {
 func (t *transport) acknowledged(id raft.ServerID) followerState {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.matched[id]
+	return t.accepted[id]
 }
 
 // TimeoutNow asks a member to campaign at once, and waits at most a heartbeat timeout for its reply.

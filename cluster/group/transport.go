@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"net"
 	"slices"
@@ -31,6 +32,8 @@ type streamLayer struct {
 
 	ended chan struct{}                             // closed by Close
 	gone  atomic.Pointer[func(from cluster.NodeID)] // called when an incoming connection has closed
+
+	serveAppends func(conn io.ReadWriter, leader cluster.NodeID) error // set before the first Accept
 
 	mute mute
 
@@ -67,7 +70,7 @@ func (c *trackedConn) Close() error {
 	return err
 }
 
-func (l *streamLayer) track(conn net.Conn, from cluster.NodeID) (net.Conn, error) {
+func (l *streamLayer) track(conn net.Conn, from cluster.NodeID) (*trackedConn, error) {
 	c := &trackedConn{Conn: conn, layer: l, from: from}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -85,7 +88,11 @@ func (l *streamLayer) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return l.track(conn, peer.StreamNode(conn))
+	tracked, err := l.track(conn, peer.StreamNode(conn))
+	if err != nil {
+		return nil, err
+	}
+	return &acceptedConn{trackedConn: tracked}, nil
 }
 
 // Dial connects to another member, and keeps trying until the timeout. After a failed call Raft
@@ -95,9 +102,9 @@ func (l *streamLayer) Dial(to raft.ServerAddress, timeout time.Duration) (net.Co
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	for {
-		conn, err := l.dial(ctx, cluster.NodeID(to))
+		conn, err := l.dialTracked(ctx, cluster.NodeID(to))
 		if err == nil {
-			return l.track(conn, "")
+			return conn, nil
 		}
 		select {
 		case <-time.After(redialEvery):
@@ -111,6 +118,14 @@ func (l *streamLayer) Dial(to raft.ServerAddress, timeout time.Duration) (net.Co
 
 // redialEvery is the pause between attempts to reach a member.
 const redialEvery = 100 * time.Millisecond
+
+func (l *streamLayer) dialTracked(ctx context.Context, to cluster.NodeID) (*trackedConn, error) {
+	conn, err := l.dial(ctx, to)
+	if err != nil {
+		return nil, err
+	}
+	return l.track(conn, "")
+}
 
 func (l *streamLayer) dial(ctx context.Context, to cluster.NodeID) (net.Conn, error) {
 	addr, ok := l.resolve(to)

@@ -1,0 +1,179 @@
+package group
+
+import (
+	"bufio"
+	"context"
+	"io"
+	"net"
+	"os"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/hawserfs/hawser/cluster"
+)
+
+// The library's pipeline encodes each message by reflection, and passes it through one more
+// goroutine on each side. For a small commit, that costs more than the system calls do. So from
+// feature level 6, a pipeline uses an append stream: a Raft connection that starts with
+// appendStreamMark and then carries only appends and their replies (appendcodec.go).
+
+const (
+	appendStreamMark   = 0xa6     // no message of the library starts with this byte
+	appendStreamBuffer = 32 << 10 // bytes
+	appendWindow       = 3        // requests in flight, as in the library's pipeline
+)
+
+// An appender carries a pipeline's requests to a follower and returns the replies in order. One
+// goroutine at a time may send, and another may receive.
+type appender interface {
+	// send sends a request. It blocks while too many are in flight.
+	send(*raft.AppendEntriesRequest) error
+	// receive waits for the next reply. It returns nil if there will be no more.
+	receive(stop <-chan struct{}) raft.AppendFuture
+	Close() error
+}
+
+// A libraryPipeline is the appender for followers that may run an earlier release.
+type libraryPipeline struct{ raft.AppendPipeline }
+
+func (p libraryPipeline) send(req *raft.AppendEntriesRequest) error {
+	_, err := p.AppendEntries(req, new(raft.AppendEntriesResponse))
+	return err
+}
+
+func (p libraryPipeline) receive(stop <-chan struct{}) raft.AppendFuture {
+	select {
+	case f := <-p.Consumer():
+		return f
+	case <-stop:
+		return nil
+	}
+}
+
+// An appendStream is the leader's end of an append stream.
+type appendStream struct {
+	net.Conn
+	r        *bufio.Reader
+	w        *bufio.Writer
+	inFlight chan *appendCall
+	broken   chan struct{} // closed when receive has failed
+}
+
+// dialAppends opens an append stream to a member.
+func (l *streamLayer) dialAppends(to cluster.NodeID, timeout time.Duration) (*appendStream, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	conn, err := l.dialTracked(ctx, to)
+	if err != nil {
+		return nil, err
+	}
+	return newAppendStream(conn), nil
+}
+
+func newAppendStream(conn net.Conn) *appendStream {
+	s := &appendStream{
+		Conn: conn, r: bufio.NewReader(conn), w: bufio.NewWriterSize(conn, appendStreamBuffer),
+		inFlight: make(chan *appendCall, appendWindow), broken: make(chan struct{}),
+	}
+	_ = s.w.WriteByte(appendStreamMark) // sent with the first request
+	return s
+}
+
+// send also detects a follower that has stopped replying, because Raft keeps sending requests
+// while one is unanswered.
+func (s *appendStream) send(req *raft.AppendEntriesRequest) error {
+	call := &appendCall{req: req, sent: time.Now()}
+	select {
+	case s.inFlight <- call:
+	default:
+		select {
+		case s.inFlight <- call:
+		case <-s.broken:
+			return net.ErrClosed
+		case <-time.After(transportTimeout):
+			_ = s.Close()
+			return os.ErrDeadlineExceeded
+		}
+	}
+	_ = s.SetWriteDeadline(time.Now().Add(transportTimeout))
+	err := writeAppend(s.w, req)
+	if err != nil {
+		_ = s.Close()
+	}
+	return err
+}
+
+// receive is interrupted by Close. If the connection breaks while no request is in flight, the
+// next send reports that.
+func (s *appendStream) receive(<-chan struct{}) raft.AppendFuture {
+	resp, err := readReply(s.r)
+	var call *appendCall
+	select {
+	case call = <-s.inFlight:
+		call.resp, call.err = resp, err
+	default:
+	}
+	if call == nil || err != nil {
+		_ = s.Close()
+		close(s.broken)
+	}
+	if call == nil {
+		return nil
+	}
+	return call
+}
+
+// An appendCall is a request with its outcome. It implements raft.AppendFuture.
+type appendCall struct {
+	req  *raft.AppendEntriesRequest
+	resp raft.AppendEntriesResponse
+	sent time.Time
+	err  error
+}
+
+func (c *appendCall) Error() error                          { return c.err }
+func (c *appendCall) Start() time.Time                      { return c.sent }
+func (c *appendCall) Request() *raft.AppendEntriesRequest   { return c.req }
+func (c *appendCall) Response() *raft.AppendEntriesResponse { return &c.resp }
+
+// An acceptedConn is an incoming Raft connection whose first byte may not have been read.
+type acceptedConn struct {
+	*trackedConn
+	begun bool
+}
+
+// Read serves an append stream to its end, in the goroutine that the library has started for the
+// connection. It passes on the data of any other connection.
+func (c *acceptedConn) Read(p []byte) (int, error) {
+	if c.begun || len(p) == 0 {
+		return c.trackedConn.Read(p)
+	}
+	n, err := c.trackedConn.Read(p[:1])
+	if c.begun = n > 0; c.begun && p[0] == appendStreamMark {
+		return 0, c.layer.serveAppends(c.trackedConn, c.from)
+	}
+	return n, err
+}
+
+// serveAppends is the follower's end of an append stream. It returns why the stream ended.
+func (t *transport) serveAppends(conn io.ReadWriter, leader cluster.NodeID) error {
+	r, w := bufio.NewReaderSize(conn, appendStreamBuffer), bufio.NewWriter(conn)
+	responses := make(chan raft.RPCResponse, 1)
+	for {
+		req, err := readAppend(r, leader)
+		if err != nil {
+			return err
+		}
+		if !t.deliver(raft.RPC{Command: req, RespChan: responses}) {
+			return io.EOF
+		}
+		resp, err := awaitResponse[raft.AppendEntriesResponse](t, responses)
+		if err != nil {
+			return io.EOF // the leader repeats the request outside a pipeline, and gets the error
+		}
+		if err := writeReply(w, resp); err != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,122 @@
+package group
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/hex"
+	"errors"
+	"io"
+	"net"
+	"os"
+	"reflect"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/hawserfs/hawser/cluster"
+)
+
+var sampleAppend = &raft.AppendEntriesRequest{
+	RPCHeader: headerOf("n1"), Term: 3, PrevLogEntry: 300, PrevLogTerm: 2, LeaderCommitIndex: 299,
+	Entries: []*raft.Log{
+		{Index: 301, Term: 3, Type: raft.LogNoop},
+		{Index: 302, Term: 3, Data: []byte("a=1"), Extensions: []byte{1, 2, 3, 4}, AppendedAt: time.Unix(1_700_000_000, 5)},
+	},
+}
+
+func encodeAppend(t testing.TB, req *raft.AppendEntriesRequest) []byte {
+	var b bytes.Buffer
+	if err := writeAppend(bufio.NewWriter(&b), req); err != nil {
+		t.Fatal(err)
+	}
+	return b.Bytes()
+}
+
+func decodeAppend(b []byte) (*raft.AppendEntriesRequest, error) {
+	return readAppend(bufio.NewReader(bytes.NewReader(b)), "n1")
+}
+
+func TestGoldenAppendStream(t *testing.T) {
+	want, err := os.ReadFile("../../testdata/golden/v6/append-stream.txt")
+	noError(t, err)
+	request, reply := encodeAppend(t, sampleAppend), new(bytes.Buffer)
+	noError(t, writeReply(bufio.NewWriter(reply), &raft.AppendEntriesResponse{Term: 3, Success: true}))
+	got := hex.EncodeToString(append([]byte{appendStreamMark}, request...)) + "\n" + hex.EncodeToString(reply.Bytes())
+	if got != strings.TrimSpace(string(want)) {
+		t.Errorf("the encoding has changed to\n%s", got)
+	}
+	if req, err := decodeAppend(request); err != nil || !reflect.DeepEqual(req, sampleAppend) {
+		t.Errorf("decoded %+v, %v", req, err)
+	}
+	for n := range request {
+		if _, err := decodeAppend(request[:n]); err == nil {
+			t.Errorf("accepted the first %d of %d bytes", n, len(request))
+		}
+	}
+}
+
+func FuzzAppendStream(f *testing.F) {
+	f.Add(encodeAppend(f, sampleAppend))
+	f.Add([]byte("\x01\x01\x01\x01\xff\xff\xff\xff\xff\xff\x01"))                 // too many entries
+	f.Add([]byte("\x01\x01\x01\x01\x01\x01\x00\x00\xff\xff\xff\xff\xff\xff\x01")) // too long a command
+	f.Fuzz(func(t *testing.T, in []byte) {
+		req, err := decodeAppend(in)
+		if err != nil {
+			return
+		}
+		if again, err := decodeAppend(encodeAppend(t, req)); err != nil || !reflect.DeepEqual(again, req) {
+			t.Fatalf("%+v became %+v, %v", req, again, err)
+		}
+	})
+}
+
+// A member of an earlier release would not understand an append stream.
+func TestAppendStreamNeedsLevel6(t *testing.T) {
+	for _, level := range []cluster.Level{cluster.Level5, cluster.Level6} {
+		c, l := patient(t, func(cfg *Config) { cfg.Level = func() cluster.Level { return level } })
+		var p *pipeline
+		soon(t, "no pipeline", func() bool { p = l.group.trans.pipeline("n1"); return p != nil })
+		if _, stream := p.inner.(*appendStream); stream != (level == cluster.Level6) {
+			t.Errorf("level %d uses %T", level, p.inner)
+		}
+		c.propose(c.nodes[0], "b=1")
+		c.settle()
+	}
+}
+
+func TestAppendStreamFailures(t *testing.T) {
+	// open returns a stream to a follower that reads requests and never replies.
+	open := func(t *testing.T) (*appendStream, net.Conn) {
+		leader, follower := net.Pipe()
+		t.Cleanup(func() { _ = follower.Close() })
+		go func() { _, _ = io.Copy(io.Discard, follower) }()
+		return newAppendStream(leader), follower
+	}
+	t.Run("no replies", func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			s, _ := open(t)
+			for range appendWindow {
+				noError(t, s.send(sampleAppend))
+			}
+			if err := s.send(sampleAppend); !errors.Is(err, os.ErrDeadlineExceeded) {
+				t.Fatalf("a request beyond the window returned %v", err)
+			}
+			if f := s.receive(nil); f.Error() == nil || f.Response().Success {
+				t.Fatal("an unanswered request counts as accepted")
+			}
+		})
+	})
+	t.Run("a reply without a request", func(t *testing.T) {
+		s, follower := open(t)
+		go func() { _, _ = follower.Write([]byte{3, 1}) }()
+		if f := s.receive(nil); f != nil {
+			t.Fatalf("received %+v", f)
+		}
+		if s.send(sampleAppend) == nil {
+			t.Fatal("the stream is still in use")
+		}
+	})
+}

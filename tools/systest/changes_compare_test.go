@@ -3,6 +3,7 @@ package systest
 import (
 	"fmt"
 	"maps"
+	"os/exec"
 	"slices"
 	"testing"
 
@@ -23,7 +24,7 @@ func TestAgainstCephFSChanges(t *testing.T) {
 	follower, cephFS := contender{"follower", c.lab.HostAddr(c.leader(1)%3 + 1)}, contender{"CephFS", ceph.addr}
 	m := comparison{runs, []contender{follower}, []contender{cephFS}}
 	cpu := map[contender]func(*testing.T) float64{follower: c.cpuSeconds, cephFS: ceph.cpuSeconds}
-	_, work := c.workProgram()
+	here, work := c.workProgram()
 	guest := c.client(1, "1G")
 
 	// serial runs operations of `work serial` in one new mount, and records the servers' CPU time for each.
@@ -48,7 +49,12 @@ func TestAgainstCephFSChanges(t *testing.T) {
 	t.Run("serial", func(t *testing.T) {
 		spent := costs{}
 		m.run(t, func(s contender) rates {
-			return serial(t, s, spent, newDir(), "mkdir", "create", "rename", "unlink")
+			r := serial(t, s, spent, newDir(), "mkdir", "create", "rename", "unlink")
+			if s == follower { // no change can take less than a call that commits nothing, plus a bare commit
+				spent.add("ms per statfs", s, 1000/serial(t, s, costs{}, newDir(), "statfs")["statfs"])
+				spent.addBareCommits(t, here)
+			}
+			return r
 		})
 		spent.log(t)
 	})
@@ -103,6 +109,18 @@ type costs map[string][]float64
 func (c costs) add(unit string, s contender, value float64) {
 	name := unit + ", " + s.name
 	c[name] = append(c[name], value)
+}
+
+// addBareCommits records the time and the CPU time of `work bare-commits`.
+func (c costs) addBareCommits(t *testing.T, work string) {
+	cmd := exec.Command(work, "bare-commits", t.TempDir(), fmt.Sprint(serialCount))
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("bare commits: %v: %s", err, out)
+	}
+	bare, cpu := contender{name: "bare"}, cmd.ProcessState.UserTime()+cmd.ProcessState.SystemTime()
+	c.add("ms per commit", bare, 1000/decodeJSON[float64](t, string(out)))
+	c.add("ms of CPU time per commit", bare, cpu.Seconds()*1000/serialCount)
 }
 
 // log prints each figure's median and range.

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -14,8 +15,9 @@ import (
 	"github.com/hawserfs/hawser/tools/bench"
 )
 
-// TestAgainstPeers benchmarks a three-node cluster, on its leader and on a follower, in
-// turns with nfs-ganesha on CephFS and on a local disk. It prints ratios and judges none.
+// TestAgainstPeers benchmarks a three-node cluster, on a follower, in turns with nfs-ganesha on
+// CephFS, and one node in turns with nfs-ganesha on a local disk. With HAWSER_COMPARE_ALL=1, the
+// leader and the local disk join the first comparison. It prints ratios and judges none.
 func TestAgainstPeers(t *testing.T) {
 	runs := compareRuns(t)
 	c := startCluster(t, 3, 1)
@@ -25,17 +27,16 @@ func TestAgainstPeers(t *testing.T) {
 	export := t.TempDir()
 	local.startGanesha("VFS", export)
 	single.startSingleNode()
-	leader := c.leader(1)
-	m := comparison{
-		runs:   runs,
-		hawser: []contender{{"leader", c.lab.HostAddr(leader)}, {"follower", c.lab.HostAddr(leader%3 + 1)}},
-		peers:  []contender{{"CephFS", ceph.addr}, {"local", local.addr}},
+	leader, ext4 := c.leader(1), contender{"local", local.addr}
+	m := comparison{runs, []contender{{"follower", c.lab.HostAddr(leader%3 + 1)}}, []contender{{"CephFS", ceph.addr}}}
+	if os.Getenv("HAWSER_COMPARE_ALL") == "1" {
+		m.hawser, m.peers = append(m.hawser, contender{"leader", c.lab.HostAddr(leader)}), append(m.peers, ext4)
 	}
 	t.Run("cluster", func(t *testing.T) {
-		m.run(t, c.benchNFS(t, "getattr,stat,tree,small-read,rand-read,seq-read,create,unlink,small-write,rand-write"))
+		m.run(t, c.benchNFS(t, "getattr,stat,tree,small-read,rand-read,seq-read,small-write,rand-write"))
 	})
 	t.Run("single", func(t *testing.T) {
-		comparison{runs, []contender{{"one node", single.addr}}, m.peers[1:]}.run(t, c.benchNFS(t, ""))
+		comparison{runs, []contender{{"one node", single.addr}}, []contender{ext4}}.run(t, c.benchNFS(t, ""))
 	})
 
 	_, work := c.workProgram()
@@ -64,7 +65,6 @@ func TestAgainstPeers(t *testing.T) {
 			return rates{"4 KiB reads": decodeJSON[float64](t, mounted(t, s, work+" randread random 3000"))}
 		})
 	})
-	t.Run("write", func(t *testing.T) { m.writeWithFsync(k.of(t)) })
 	t.Run("sealed", func(t *testing.T) {
 		prepare(t, train+"sealed --prepare --workloads files --files 2000 --sample-size 112KiB")
 		c.must(1, "dataset", "seal", "/main/sealed")

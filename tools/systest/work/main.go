@@ -31,7 +31,7 @@ var subcommands = map[string]struct {
 	"verify":   {"FILE BYTES SEED: read it back", 3, func(a []string) error { return large(a[0], number(a[1]), number(a[2]), true) }},
 	"randread": {"FILE READS: read random 4 KiB blocks with O_DIRECT; print the reads per second", 2, func(a []string) error { return randomReads(a[0], number(a[1])) }},
 	"creates":  {"DIR HOST:PORT SECONDS: create files and time TCP handshakes; print creates per second, and the median and p99 of both in ms", 3, func(a []string) error { return creates(a[0], a[1], number(a[2])) }},
-	"serial":   {"DIR OPERATION COUNT: mkdir, create, read, rename or unlink in one thread; print the operations per second", 3, func(a []string) error { return serial(a[0], a[1], number(a[2])) }},
+	"serial":   {"DIR OPERATION COUNT: mkdir, create, read, rename, unlink or statfs in one thread; print the operations per second", 3, func(a []string) error { return serial(a[0], a[1], number(a[2])) }},
 	"mmap":     {"FILE: write a file through a shared mapping", 1, func(a []string) error { return mapped(a[0]) }},
 	"fcntl":    {"FILE SECONDS: hold a POSIX lock; exit 3 if another holds it", 2, func(a []string) error { return hold(a[0], number(a[1])) }},
 	"count":    {"FILE ROUNDS: under a POSIX lock, read a number, add 1, write it, many times", 2, func(a []string) error { return count(a[0], number(a[1])) }},
@@ -49,7 +49,9 @@ var subcommands = map[string]struct {
 	"billy":    {"HOST:PORT CAFILE: as nobody, work through billyfs over TLS until standard input ends; print each round", 2, func(a []string) error { return billyRounds(a[0], a[1]) }},
 	"push":     {"HOST:PORT DIR FOLDER: copy a folder of this machine to a server's directory with Hawser's own client", 3, func(a []string) error { return push(a[0], a[1], a[2]) }},
 
-	"interleave": {"FILE BYTES PART: rewrite and reread every other block; print the longest call", 3, func(a []string) error { return interleave(a[0], number(a[1]), number(a[2])) }},
+	"bare-commits": {"DIR COUNT: exchange and sync what a commit needs, and nothing else; print the commits per second", 2, func(a []string) error { return bareCommits(a[0], number(a[1])) }},
+	"bare-leader":  {"DIR HOST:PORT COUNT: the process that bare-commits starts", 3, func(a []string) error { return bareLeader(a[0], a[1], number(a[2])) }},
+	"interleave":   {"FILE BYTES PART: rewrite and reread every other block; print the longest call", 3, func(a []string) error { return interleave(a[0], number(a[1]), number(a[2])) }},
 }
 
 // errHeld is exit status 3: another owner has the lock.

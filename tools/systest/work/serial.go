@@ -28,6 +28,7 @@ func serial(dir, operation string, count int) error {
 		"read":   func(i int) error { return expectFile(file(shuffled[i]), data) },
 		"rename": func(i int) error { return syscall.Rename(file(i), file(i)+".renamed") },
 		"unlink": func(i int) error { return syscall.Unlink(file(i) + ".renamed") },
+		"statfs": func(int) error { return syscall.Statfs(dir, new(syscall.Statfs_t)) },
 	}[operation]
 	if !ok {
 		return fmt.Errorf("unknown operation %q", operation)

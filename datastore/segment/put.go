@@ -1,13 +1,13 @@
 package segment
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"sync"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/datastore/bufpool"
 	"github.com/hawserfs/hawser/datastore/checksum"
 )
 
@@ -28,11 +28,6 @@ func (s *Store) Put(ctx context.Context, key cluster.BlobKey, meta Meta, sums ch
 		return fmt.Errorf("segment: invalid blob of %d bytes with %d bytes of checksums: %w", n, len(sums), cluster.EINVAL)
 	}
 	r := record{kind: kindBlob, head: headLen(n), info: Info{Key: key, Meta: meta, Len: uint32(n), CRC: sums.Whole(n)}}
-	buf := bufpool.Get(int(r.span()))
-	defer buf.Release()
-	if i := gather(buf.B[r.head:], sums, data); i >= 0 {
-		return fmt.Errorf("segment: blob %v: block %d was corrupted before it was stored: %w", key.Blob, i, cluster.ECORRUPT)
-	}
 	defer s.ioLog.End(s.ioLog.Begin(key))
 	if err := s.enter(); err != nil {
 		return err
@@ -47,12 +42,12 @@ func (s *Store) Put(ctx context.Context, key cluster.BlobKey, meta Meta, sums ch
 	*e = entry{rec: r, wake: e.wake, done: done}
 	if found, err := s.claim(ctx, key, e); found || err != nil {
 		if err == nil {
-			err = s.same(info)
+			err = cmp.Or(corruptPayload(key, sums.Verify(data...)), s.same(info))
 		}
 		entries.Put(e)
 		return err
 	}
-	err := s.put(e, sums, buf.B)
+	err := s.put(e, sums, data...)
 	s.inflightMu.Lock()
 	delete(s.inflight, key)
 	s.inflightMu.Unlock()
@@ -153,35 +148,31 @@ func gather(dst []byte, sums checksum.Sums, data [][]byte) int {
 // gatherStep is how much gather copies before it checks it.
 const gatherStep = 8 * checksum.Block
 
-const (
-	// bulkWindow bounds the bytes of large records in the disk's queue. Reads, small records
-	// and the syncs of a Raft log on the same disk wait behind them.
-	bulkWindow = 9 << 20 // two maximum-size records
-	minBulk    = 256 << 10
-)
-
-// admitWrite waits until a record of n bytes may be written. It precedes reserve,
-// because records commit in the order of the log.
-func (s *Store) admitWrite(n int64) (written func()) {
-	if n < minBulk {
-		return func() {}
+// corruptPayload returns the error for a block that does not match its checksum, or nil if block
+// is -1.
+func corruptPayload(key cluster.BlobKey, block int) error {
+	if block < 0 {
+		return nil
 	}
-	_ = s.bulk.Acquire(context.Background(), n) // fails only with its context
-	return func() { s.bulk.Release(n) }
+	return fmt.Errorf("segment: blob %v: block %d was corrupted before it was stored: %w", key.Blob, block, cluster.ECORRUPT)
 }
 
-// put writes the entry's record and commits it. b has the record's length, and holds the payload
-// after space for the head.
-func (s *Store) put(e *entry, sums checksum.Sums, b []byte) error {
-	written := s.admitWrite(int64(len(b)))
-	if err := s.reserve(e); err != nil {
-		written()
+// put verifies the payload, writes the entry's record and commits it.
+func (s *Store) put(e *entry, sums checksum.Sums, payload ...[]byte) error {
+	r := &e.rec
+	// Wait for memory before reserving a position, because records commit in the order of the log.
+	b, release := s.staging.acquire(r.span())
+	err := corruptPayload(r.info.Key, gather(b[r.head:], sums, payload))
+	if err == nil {
+		err = s.reserve(e)
+	}
+	if err != nil {
+		release()
 		return err
 	}
-	r := &e.rec
 	r.encode(b[:r.head], &s.super.uuid, sums)
-	err := e.f.write(r.off, b)
-	written()
+	err = e.f.write(r.off, b)
+	release()
 	if err != nil {
 		err = s.voidRecord(e, err)
 	}
@@ -251,10 +242,7 @@ func (s *Store) deleteSome(keys []cluster.BlobKey) error {
 		keys: keys,
 		wake: make(chan bool, 1),
 	}
-	buf := bufpool.Get(int(e.rec.span()))
-	defer buf.Release()
-	clear(buf.B[copy(buf.B[e.rec.head:], payload)+int(e.rec.head):])
-	if err := s.put(e, sums, buf.B); err != nil {
+	if err := s.put(e, sums, payload); err != nil {
 		return err
 	}
 	s.wakeUp()

@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/datastore/bufpool"
 	"github.com/hawserfs/hawser/datastore/checksum"
 )
 
@@ -22,10 +21,8 @@ func (s *Store) Replace(ctx context.Context, key cluster.BlobKey, meta Meta, sum
 		return false, fmt.Errorf("segment: invalid blob of %d bytes with %d bytes of checksums: %w", n, len(sums), cluster.EINVAL)
 	}
 	r := record{kind: kindBlob, head: headLen(n), info: Info{Key: key, Meta: meta, Len: uint32(n), CRC: sums.Whole(n)}}
-	buf := bufpool.Get(int(r.span()))
-	defer buf.Release()
-	if i := gather(buf.B[r.head:], sums, [][]byte{data}); i >= 0 {
-		return false, fmt.Errorf("segment: blob %v: block %d was corrupted before it was stored: %w", key.Blob, i, cluster.ECORRUPT)
+	if err := corruptPayload(key, sums.Verify(data)); err != nil {
+		return false, err
 	}
 	if err := s.enter(); err != nil {
 		return false, err
@@ -62,7 +59,7 @@ func (s *Store) Replace(ctx context.Context, key cluster.BlobKey, meta Meta, sum
 	case err != cluster.ENOBLOB:
 		return false, err
 	}
-	if err := s.put(e, sums, buf.B); err != nil {
+	if err := s.put(e, sums, data); err != nil {
 		return false, err
 	}
 	s.wakeUp()

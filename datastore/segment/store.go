@@ -47,7 +47,7 @@ type Store struct {
 
 	files *fileCache // segments that are open for reading
 
-	bulk *semaphore.Weighted // see bulkWindow
+	staging staging
 
 	inflightMu sync.Mutex
 	inflight   map[cluster.BlobKey]*entry // puts that are not in the index yet
@@ -115,7 +115,7 @@ func Open(dir string, opts Options) (_ *Store, err error) {
 	s := &Store{
 		dir: dir, fs: opts.FS, opts: opts, log: opts.Logger.With("store", dir),
 		inflight: map[cluster.BlobKey]*entry{},
-		bulk:     semaphore.NewWeighted(bulkWindow),
+		staging:  staging{window: semaphore.NewWeighted(bulkWindow)},
 		segs:     map[uint32]*seg{},
 		wake:     wait.NewSignal(),
 		stop:     make(chan struct{}),
@@ -297,8 +297,8 @@ func (s *Store) Close() error {
 	return errors.Join(err, s.release())
 }
 
-// release closes the segments, the index and the lock file.
-func (s *Store) release() error { return errors.Join(s.unload(), s.lock.Close()) }
+// release closes the segments, the index, the staging memory and the lock file.
+func (s *Store) release() error { return errors.Join(s.unload(), s.staging.close(), s.lock.Close()) }
 
 func (s *Store) indexDir() string { return s.fs.PathJoin(s.dir, "idx") }
 

@@ -274,6 +274,12 @@ func (c *testCluster) waitHealthy(limit time.Duration) {
 // leader returns which node leads the volume main, as node i sees it.
 func (c *testCluster) leader(i int) int {
 	c.t.Helper()
+	return c.leaderOf(i, 1)
+}
+
+// leaderOf returns the node that leads a group, according to node i.
+func (c *testCluster) leaderOf(i int, group uint32) int {
+	c.t.Helper()
 	leader := 0
 	c.wait(testtier.Guard, "a leader", func() error {
 		s, err := c.status(i)
@@ -281,12 +287,12 @@ func (c *testCluster) leader(i int) int {
 			return err
 		}
 		for _, g := range s.Cluster.Groups {
-			if g.ID == 1 && g.Leader != "" {
+			if g.ID == group && g.Leader != "" {
 				_, err := fmt.Sscanf(g.Leader, "n%d", &leader)
 				return err
 			}
 		}
-		return fmt.Errorf("no leader of group 1")
+		return fmt.Errorf("no leader of group %d", group)
 	})
 	return leader
 }

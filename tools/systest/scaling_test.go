@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"os"
+	"os/exec"
 	"slices"
 	"strconv"
 	"strings"
@@ -234,18 +235,31 @@ func (l shapedLab) read(volume, writtenWith string, target float64) []linkFigure
 	return []linkFigure{{unit: "links", value: links, least: target}, hops}
 }
 
-// creates measures a second client's creates in another volume, during writes through all nodes.
+// creates measures a second client's creates in another volume, through a follower, during writes
+// through all nodes. Its floor is a bare exchange of small messages over the same hops.
 func (l shapedLab) creates() []linkFigure {
-	_, work := l.workProgram()
+	program, work := l.workProgram()
 	defer l.mount(l.k, "main", "4.2", len(l.nodes))()
-	defer l.mount(l.other, "other", "4.2", 1)()
-	load := l.k.start(testtier.Guard, writeFiles(len(l.nodes), l.size(2.0/3))+"; rm /mnt/1/file*") // lasts 2*transferSeconds or more
-	out := l.other.run(testtier.Guard, fmt.Sprintf("sleep 1; %s creates /mnt/1 %s:2049 %d", work, floating(1), 2*transferSeconds-3))
-	if _, err := load(); err != nil {
+	defer l.mount(l.other, "other", "4.2", len(l.nodes))()
+	leader := l.leaderOf(1, l.newestGroup())
+	follower := leader%len(l.nodes) + 1
+	relay, stop := l.startRelays(program, follower, leader)
+	defer stop()
+	// A front-end's first change also opens its writer.
+	l.other.run(testtier.Guard, fmt.Sprintf("mktemp /mnt/%d/first.XXXXXX", follower))
+	const seconds = 2*transferSeconds - 2
+	load := l.k.start(testtier.Guard, fmt.Sprintf("begun=$(date +%%s); %s; echo $(($(date +%%s) - begun)); rm /mnt/1/file*",
+		writeFiles(len(l.nodes), l.size(2.0/3)))) // lasts 2*transferSeconds or more
+	out := l.other.run(testtier.Guard, fmt.Sprintf("%s creates /mnt/%d %s:2049 %s %d", work, follower, floating(follower), relay, seconds))
+	lasted, err := load()
+	if err != nil {
 		l.t.Fatal(err)
 	}
-	var rate, create, create99, trip, trip99 float64
-	if _, err := fmt.Sscan(out, &rate, &create, &create99, &trip, &trip99); err != nil {
+	if n := decodeJSON[int](l.t, lasted); n <= seconds {
+		l.t.Fatalf("the writes lasted only %d s, so the links were not saturated: check that tc limits them", n)
+	}
+	var rate, create, create99, trip, trip99, bare, bare99 float64
+	if _, err := fmt.Sscan(out, &rate, &create, &create99, &trip, &trip99, &bare, &bare99); err != nil {
 		l.t.Fatalf("no figures in %q: %v", out, err)
 	}
 	return []linkFigure{
@@ -254,6 +268,48 @@ func (l shapedLab) creates() []linkFigure {
 		{unit: "ms per create, p99", value: create99},
 		{unit: "ms per round trip, median", value: trip},
 		{unit: "ms per round trip, p99", value: trip99},
-		{unit: "median round trips per create, p99", value: create99 / trip, most: 3},
+		{unit: "ms per bare exchange, median", value: bare},
+		{unit: "ms per bare exchange, p99", value: bare99},
+		{unit: "median round trips per bare exchange, p99", value: bare99 / trip},
+		{unit: "median round trips per create, p99", value: create99 / trip, most: 4},
+	}
+}
+
+// newestGroup returns the Raft group of the volume that was created last.
+func (l shapedLab) newestGroup() (id uint32) {
+	s, err := l.status(1)
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	for _, g := range s.Cluster.Groups {
+		id = max(id, g.ID)
+	}
+	return id
+}
+
+// startRelays starts a chain of `work relay` from a follower to the leader, and from there to all
+// other nodes. It returns the address of the first.
+func (l shapedLab) startRelays(program string, follower, leader int) (addr string, stop func()) {
+	var started []*exec.Cmd
+	start := func(node, port int, next ...string) string {
+		addr := fmt.Sprintf("%s:%d", l.lab.HostAddr(node), port)
+		cmd := l.lab.Command(l.t.Context(), node, program, "relay", addr, strings.Join(next, ","))
+		if err := cmd.Start(); err != nil {
+			l.t.Fatal(err)
+		}
+		started = append(started, cmd)
+		return addr
+	}
+	var voters []string
+	for _, n := range l.nodes {
+		if n.i != leader {
+			voters = append(voters, start(n.i, 7503))
+		}
+	}
+	return start(follower, 7501, start(leader, 7502, voters...)), func() {
+		for _, cmd := range started {
+			_ = cmd.Process.Kill()
+			_ = cmd.Wait()
+		}
 	}
 }

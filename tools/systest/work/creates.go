@@ -1,8 +1,8 @@
 package main
 
 import (
+	"errors"
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"slices"
@@ -12,39 +12,65 @@ import (
 )
 
 // creates measures the latency of creating files in one thread, and meanwhile the round-trip
-// time to addr.
-func creates(dir, addr string, seconds int) error {
+// time to addr and the latency of a chain of relays.
+func creates(dir, addr, relayAddr string, seconds int) error {
+	chain, err := net.Dial("tcp", relayAddr)
+	if err != nil {
+		return err
+	}
+	defer chain.Close()
+	if err := exchange(chain, -1); err != nil { // makes the relays connect
+		return err
+	}
+	time.Sleep(time.Second) // a load that was started with this program fills the queues
 	begun := time.Now()
 	end := begun.Add(time.Duration(seconds) * time.Second)
-	var opens, trips []float64
+	var opens, trips, exchanges []float64
+	var files []*os.File // closed at the end, so that the time goes into samples
 	var g errgroup.Group
 	g.Go(func() (err error) {
-		trips, err = latencies(end, 50*time.Millisecond, func(int) (io.Closer, error) { return net.Dial("tcp", addr) })
+		trips, err = latencies(end, 50*time.Millisecond, func(int) error {
+			c, err := net.Dial("tcp", addr)
+			if err != nil {
+				return err
+			}
+			return c.Close()
+		})
 		return err
 	})
 	g.Go(func() (err error) {
-		opens, err = latencies(end, 0, func(i int) (io.Closer, error) { return os.Create(fmt.Sprintf("%s/%d-%d", dir, os.Getpid(), i)) })
+		opens, err = latencies(end, 0, func(i int) error {
+			f, err := os.Create(fmt.Sprintf("%s/%d-%d", dir, os.Getpid(), i))
+			files = append(files, f)
+			return err
+		})
+		return err
+	})
+	g.Go(func() (err error) {
+		exchanges, err = latencies(end, 0, func(i int) error { return exchange(chain, i) })
 		return err
 	})
 	if err := g.Wait(); err != nil {
 		return err
 	}
-	fmt.Println(float64(len(opens))/time.Since(begun).Seconds(), opens[len(opens)/2], opens[len(opens)*99/100], trips[len(trips)/2], trips[len(trips)*99/100])
-	return nil
+	fmt.Println(float64(len(opens)) / time.Since(begun).Seconds())
+	for _, ms := range [][]float64{opens, trips, exchanges} {
+		fmt.Println(ms[len(ms)/2], ms[len(ms)*99/100])
+	}
+	for _, f := range files {
+		err = errors.Join(err, f.Close())
+	}
+	return err
 }
 
-// latencies calls open until end, at least once, and returns the sorted durations in ms.
-func latencies(end time.Time, pause time.Duration, open func(i int) (io.Closer, error)) (ms []float64, err error) {
+// latencies calls do until end, at least once, and returns the sorted durations in ms.
+func latencies(end time.Time, pause time.Duration, do func(i int) error) (ms []float64, err error) {
 	for i := 0; i == 0 || time.Now().Before(end); i++ {
 		begun := time.Now()
-		c, err := open(i)
-		if err != nil {
+		if err := do(i); err != nil {
 			return nil, err
 		}
 		ms = append(ms, time.Since(begun).Seconds()*1000)
-		if err := c.Close(); err != nil {
-			return nil, err
-		}
 		time.Sleep(pause)
 	}
 	slices.Sort(ms)

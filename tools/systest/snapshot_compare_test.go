@@ -22,8 +22,8 @@ func TestAgainstNoSnapshots(t *testing.T) {
 	with, without := &snapshotTaker{testCluster: startCluster(t, 3, 0)}, &snapshotTaker{testCluster: startCluster(t, 3, 0), control: true}
 	with.asConfiguredByDefault()
 	without.asConfiguredByDefault()
-	addr := with.lab.HostAddr(1) // the same in both labs
-	m := comparison{runs, []contender{{"snapshots", addr}}, []contender{{"none", addr}}}
+	follower := func(c *snapshotTaker) string { return c.lab.HostAddr(c.leader(1)%3 + 1) }
+	m := comparison{runs, []contender{{"snapshots", follower(with)}}, []contender{{"none", follower(without)}}}
 	clusters := map[contender]*snapshotTaker{m.hawser[0]: with, m.peers[0]: without}
 
 	t.Run("new files", func(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -31,6 +32,7 @@ type appender interface {
 	send(*raft.AppendEntriesRequest) error
 	// receive waits for the next reply. It returns nil if there will be no more.
 	receive(stop <-chan struct{}) raft.AppendFuture
+	// Close ends a blocked send.
 	Close() error
 }
 
@@ -57,7 +59,8 @@ type appendStream struct {
 	r        *bufio.Reader
 	w        *bufio.Writer
 	inFlight chan *appendCall
-	broken   chan struct{} // closed when receive has failed
+	closed   chan struct{}
+	once     sync.Once
 }
 
 // dialAppends opens an append stream to a member.
@@ -74,7 +77,7 @@ func (l *streamLayer) dialAppends(to cluster.NodeID, timeout time.Duration) (*ap
 func newAppendStream(conn net.Conn) *appendStream {
 	s := &appendStream{
 		Conn: conn, r: bufio.NewReader(conn), w: bufio.NewWriterSize(conn, appendStreamBuffer),
-		inFlight: make(chan *appendCall, appendWindow), broken: make(chan struct{}),
+		inFlight: make(chan *appendCall, appendWindow), closed: make(chan struct{}),
 	}
 	_ = s.w.WriteByte(appendStreamMark) // sent with the first request
 	return s
@@ -89,7 +92,7 @@ func (s *appendStream) send(req *raft.AppendEntriesRequest) error {
 	default:
 		select {
 		case s.inFlight <- call:
-		case <-s.broken:
+		case <-s.closed:
 			return net.ErrClosed
 		case <-time.After(transportTimeout):
 			_ = s.Close()
@@ -116,12 +119,17 @@ func (s *appendStream) receive(<-chan struct{}) raft.AppendFuture {
 	}
 	if call == nil || err != nil {
 		_ = s.Close()
-		close(s.broken)
 	}
 	if call == nil {
 		return nil
 	}
 	return call
+}
+
+// Close closes the connection, and releases a sender that waits for room in the window.
+func (s *appendStream) Close() error {
+	s.once.Do(func() { close(s.closed) })
+	return s.Conn.Close()
 }
 
 // An appendCall is a request with its outcome. It implements raft.AppendFuture.

@@ -109,6 +109,19 @@ func TestAppendStreamFailures(t *testing.T) {
 			}
 		})
 	})
+	// After a refusal, the pipeline closes the stream and no longer receives from it.
+	t.Run("closed with a full window", func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			s, _ := open(t)
+			for range appendWindow {
+				noError(t, s.send(sampleAppend))
+			}
+			time.AfterFunc(time.Millisecond, func() { _ = s.Close() })
+			if err := s.send(sampleAppend); !errors.Is(err, net.ErrClosed) {
+				t.Fatalf("closing did not release the sender: %v", err)
+			}
+		})
+	})
 	t.Run("a reply without a request", func(t *testing.T) {
 		s, follower := open(t)
 		go func() { _, _ = follower.Write([]byte{3, 1}) }()

@@ -36,8 +36,9 @@
 // The log is never compacted beyond the state machine's durable state (logStore.removable).
 //
 // No visible commit index exceeds the leader's durable log (Group.commitIndex, transport.clamp).
-// A former leader acknowledges only durable entries (transport.prepareAppend). A leader uses
-// only configurations that are in its log, and its disk lacks at most the last one
+// A former leader acknowledges only durable entries (transport.prepareAppend), and does not apply
+// a later term's commit index to its own entries (transport.committedIn). A leader uses only
+// configurations that are in its log, and its disk lacks at most the last one
 // (tailLog.storeConfiguration).
 //
 // A replica that lost acknowledged entries neither votes nor campaigns until it has caught up,

@@ -40,7 +40,7 @@ type pipeline struct {
 	inner        appender
 	header       raft.RPCHeader // of this leader's requests
 	clamp        func(*raft.AppendEntriesRequest)
-	commit       func() uint64                    // returns the highest index that is committed and on this leader's disk
+	commit       func(term uint64) uint64         // see transport.committedIn
 	acked        func(*raft.AppendEntriesRequest) // the follower accepted the request
 	closed       func(*pipeline)
 	quiet        time.Duration // time after which a request is sent even if it carries nothing new
@@ -167,7 +167,7 @@ func (p *pipeline) sendCommit() {
 	defer p.mu.Unlock()
 	// Other followers may have committed entries that this one has not been sent. Raft may already
 	// have built their request with an older commit index, so the index stays due until its reply.
-	commit := p.commit()
+	commit := p.commit(p.last.term)
 	p.commitDue.Store(commit > p.last.index)
 	if commit = min(commit, p.last.index); commit <= p.last.commit {
 		return

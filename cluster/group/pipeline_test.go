@@ -47,7 +47,7 @@ func testPipeline(inner raft.AppendPipeline, quiet time.Duration) *pipeline {
 	t.tail.synced.Store(12)
 	return (&pipeline{
 		inner: libraryPipeline{inner}, header: headerOf("n1"), acked: func(*raft.AppendEntriesRequest) {}, quiet: quiet, clamp: t.clamp, pacer: pacer{progress: t.progress},
-		commit: func() uint64 { return 12 }, closed: func(*pipeline) {},
+		commit: func(uint64) uint64 { return 12 }, closed: func(*pipeline) {},
 	}).open()
 }
 
@@ -211,13 +211,38 @@ func TestFollowerHearsAtOnceWhatItWaitsFor(t *testing.T) {
 	}
 }
 
-// TestPipelineBeginsWithWhatWasCommittedBefore: the first entries of a leader go
-// out before there is a pipeline, and so does no news of their commit.
-func TestPipelineBeginsWithWhatWasCommittedBefore(t *testing.T) {
-	tr := &transport{tail: &tailLog{}, layer: &streamLayer{self: "n1"}, accepted: make(map[raft.ServerID]followerState), pipelines: make(map[raft.ServerID]*pipeline)}
+// testTransport returns the transport of a member in term whose entries are committed and on disk
+// up to 12.
+func testTransport(term uint64) *transport {
+	tr := &transport{
+		tail: &tailLog{}, votes: &voteStore{}, layer: &streamLayer{self: "n1"},
+		accepted: make(map[raft.ServerID]followerState), pipelines: make(map[raft.ServerID]*pipeline),
+	}
+	tr.votes.term.Store(term)
 	tr.tail.synced.Store(12)
 	commit := func() uint64 { return 12 }
 	tr.commit.Store(&commit)
+	return tr
+}
+
+// While a leader connects to a follower, another leader may replace and commit its entries. The
+// follower still has the replaced ones, and must not commit them.
+func TestPipelineSendsNoCommitIndexOfALaterTerm(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tr, w := testTransport(4), &wire{strictPipeline: newStrictPipeline()}
+		tr.recordAccepted("n2", followerState{term: 3, index: 12, indexTerm: 3, commit: 11})
+		defer tr.open("n2", libraryPipeline{w}).Close()
+		synctest.Wait()
+		if sent := w.requests(); len(sent) > 0 {
+			t.Fatalf("the pipeline of term 3 sent %+v", sent)
+		}
+	})
+}
+
+// TestPipelineBeginsWithWhatWasCommittedBefore: the first entries of a leader go
+// out before there is a pipeline, and so does no news of their commit.
+func TestPipelineBeginsWithWhatWasCommittedBefore(t *testing.T) {
+	tr := testTransport(3)
 	tr.recordAccepted("n2", followerState{term: 3, index: 12, indexTerm: 3})
 	tr.recordAccepted("n2", followerState{term: 3})                          // a heartbeat says nothing about the log
 	tr.recordAccepted("n2", followerState{term: 2, index: 11, indexTerm: 2}) // a late reply

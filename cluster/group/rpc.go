@@ -242,7 +242,7 @@ func (t *transport) open(id raft.ServerID, inner appender) *pipeline {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p := (&pipeline{
-		inner: inner, clamp: t.clamp, commit: t.committed, quiet: min(maxQuiet, t.heartbeat/40),
+		inner: inner, clamp: t.clamp, commit: t.committedIn, quiet: min(maxQuiet, t.heartbeat/40),
 		pacer: pacer{progress: t.progress},
 		last:  t.accepted[id], header: headerOf(t.layer.self), idleAfter: t.heartbeat,
 		quiesce: func(s followerState, replies chan<- raft.AppendFuture) bool {
@@ -266,6 +266,17 @@ func (t *transport) open(id raft.ServerID, inner appender) *pipeline {
 func (t *transport) committed() uint64 {
 	if commit := t.commit.Load(); commit != nil {
 		return (*commit)()
+	}
+	return 0
+}
+
+// committedIn returns the commit index that the leader of term may send, or 0 after that term. A
+// pipeline can outlive its term, and a later leader may have committed other entries than those
+// that the pipeline's follower has. The index is read first, because Raft stores a term before it
+// accepts a commit index from that term.
+func (t *transport) committedIn(term uint64) uint64 {
+	if commit := t.committed(); t.votes.term.Load() <= term {
+		return commit
 	}
 	return 0
 }

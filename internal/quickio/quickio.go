@@ -26,6 +26,19 @@ func New(conn net.Conn) io.ReadWriter {
 	return conn
 }
 
+// Read reads from a non-blocking socket into p, which must not be empty. It returns
+// syscall.EAGAIN if there is nothing to read yet, and io.EOF at the end.
+func Read(fd uintptr, p []byte) (int, error) {
+	n, err := read(fd, p)
+	for err == syscall.EINTR {
+		n, err = read(fd, p)
+	}
+	if err == nil && n == 0 {
+		err = io.EOF
+	}
+	return max(n, 0), err
+}
+
 type socket struct {
 	conn *net.TCPConn
 	raw  syscall.RawConn
@@ -36,20 +49,16 @@ func (s *socket) Read(p []byte) (n int, err error) {
 		return s.conn.Read(p)
 	}
 	waitErr := s.raw.Read(func(fd uintptr) bool {
-		for n, err = Read(fd, p); err == syscall.EINTR; {
-			n, err = Read(fd, p)
-		}
+		n, err = Read(fd, p)
 		return err != syscall.EAGAIN
 	})
 	switch {
 	case waitErr != nil:
 		return 0, waitErr
-	case err != nil:
+	case err != nil && err != io.EOF:
 		return 0, &net.OpError{Op: "read", Net: "tcp", Source: s.conn.LocalAddr(), Addr: s.conn.RemoteAddr(), Err: os.NewSyscallError("read", err)}
-	case n == 0:
-		return 0, io.EOF
 	}
-	return n, nil
+	return n, err
 }
 
 // Write writes what the socket accepts at once. Waiting, and reporting a broken connection, are

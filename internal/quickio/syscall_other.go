@@ -8,8 +8,7 @@ import (
 
 // These functions use package syscall, so that the race detector orders them with package net's calls.
 
-// Read reads from a non-blocking socket.
-func Read(fd uintptr, p []byte) (int, error) { return syscall.Read(int(fd), p) }
+func read(fd uintptr, p []byte) (int, error) { return syscall.Read(int(fd), p) }
 
 // Writev writes to a non-blocking socket. It returns the bytes written, and ignores errors.
 func Writev(fd uintptr, segs [][]byte) (written int) {

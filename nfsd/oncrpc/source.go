@@ -75,7 +75,6 @@ func (s *source) first() error {
 		s.r, s.w = 0, copy(s.buf.b, s.small[:n])
 		return nil
 	}
-	s.n, s.err = 0, nil
 	if err := s.raw.Read(s.attempt); err != nil {
 		return err
 	}
@@ -89,25 +88,12 @@ func (s *source) first() error {
 // tryRead reads without waiting. It reports false if there is nothing to read yet.
 func (s *source) tryRead(fd uintptr) bool {
 	b := getReadBuffer()
-	for {
-		n, err := quickio.Read(fd, b.b)
-		switch {
-		case err == syscall.EINTR:
-			continue
-		case err == syscall.EAGAIN:
-			b.free()
-			return false
-		case err != nil:
-			b.free()
-			s.err = err
-		case n == 0:
-			b.free()
-			s.err = io.EOF
-		default:
-			s.buf, s.n = b, n
-		}
-		return true
+	if s.n, s.err = quickio.Read(fd, b.b); s.err == nil {
+		s.buf = b
+	} else {
+		b.free()
 	}
+	return s.err != syscall.EAGAIN
 }
 
 // read fills p, starting with the buffered bytes.

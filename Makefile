@@ -128,7 +128,7 @@ compat: packages build $(BIN)/apidiff
 		$(BIN)/apidiff -m -incompatible $(BIN)/old.apidiff $(BIN)/new.apidiff 2> >(grep -v '^Ignoring internal' >&2) | { ! grep -v 'cluster.NewestLevel: value changed'; } || exit; \
 		LC_ALL=C comm -13 $(BIN)/names.txt $$b/names.txt | sed 's/^/removed: /' | { ! grep .; } || exit; \
 	done
-	$(GO) tool nm $(BIN)/hawser | { ! grep -E 'rulesOff|loweredLimits'; }
+	$(GO) tool nm $(BIN)/hawser | { ! grep -E 'rulesOff|loweredLimits|replacedHash'; }
 
 ## fmt: format the code
 fmt: $(BIN)/gofumpt

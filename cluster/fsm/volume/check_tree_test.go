@@ -13,12 +13,11 @@ import (
 // TestCheckTree runs random commands on a small tree, with and without a hash
 // under which many names meet. Whatever they do, the invariants hold.
 func TestCheckTree(t *testing.T) {
-	good := hashName
-	defer func() { hashName = good }()
+	defer func() { replacedHash = nil }()
 	rapid.Check(t, func(t *rapid.T) {
-		hashName = good
+		replacedHash = nil
 		if rapid.Bool().Draw(t, "poor hash") {
-			hashName = func(_, _ uint64, name []byte) uint64 { return uint64(name[0]%2) << 40 }
+			replacedHash = func(name []byte) uint64 { return uint64(name[0]%2) << 40 }
 		}
 		e := newData(t)
 		defer e.close()

@@ -8,6 +8,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // A Dirent is a name in a directory.
@@ -31,8 +32,17 @@ const (
 // direntChained, in the flags of a hash's first entry, means that others may follow.
 const direntChained = 1
 
-// hashName returns the 64-bit hash of a name. Tests replace it to cause collisions.
-var hashName = func(k0, k1 uint64, name []byte) uint64 { return siphash.Hash(k0, k1, name) }
+// replacedHash is a hash that a test has substituted to cause collisions. Like rulesOff, it exists
+// only under the build tag "mutation".
+var replacedHash func(name []byte) uint64
+
+// hashName returns the 64-bit hash of a name. Logs replay with it, so it can never change.
+func hashName(k0, k1 uint64, name []byte) uint64 {
+	if mutation.Enabled && replacedHash != nil {
+		return replacedHash(name)
+	}
+	return siphash.Hash(k0, k1, name)
+}
 
 // firstSlot returns the first cookie that name may have in dir.
 func (v *record) firstSlot(dir cluster.Ino, name string) uint64 {

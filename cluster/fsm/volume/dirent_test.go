@@ -10,13 +10,16 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
-// withHash puts a hash in the place of the real one for the test.
-func withHash(t *testing.T, hash func(k0, k1 uint64, name []byte) uint64) {
-	old := hashName
-	t.Cleanup(func() { hashName = old })
-	hashName = hash
+// withHash replaces the hash of names until the test ends.
+func withHash(t *testing.T, hash func(name []byte) uint64) {
+	if !mutation.Enabled {
+		t.Skip("replacing the hash needs -tags mutation")
+	}
+	replacedHash = hash
+	t.Cleanup(func() { replacedHash = nil })
 }
 
 func (e *treeEnv) mkfile(dir cluster.Ino, name string) error {
@@ -39,7 +42,7 @@ func (e *treeEnv) list(after uint64) string {
 // TestCollisions has names of one hash: at most cookieSlots, found whatever
 // was removed before them, with cookies that stay.
 func TestCollisions(t *testing.T) {
-	withHash(t, func(_, _ uint64, _ []byte) uint64 { return 0 })
+	withHash(t, func([]byte) uint64 { return 0 })
 	e := newTree(t)
 	step := func(line, want string) {
 		t.Helper()
@@ -93,7 +96,7 @@ func countKeys(e *treeEnv, prefix byte) (n int) {
 // TestCookieRange has the extreme hashes: cookies are above 2 and below 2^63.
 func TestCookieRange(t *testing.T) {
 	for _, h := range []uint64{0, 1, 15, 16, 17, 1 << 63, ^uint64(0)} {
-		withHash(t, func(_, _ uint64, _ []byte) uint64 { return h })
+		withHash(t, func([]byte) uint64 { return h })
 		var v record
 		if c := v.firstSlot(1, "x"); c <= 2 || c+cookieSlots-1 >= 1<<63 || c%cookieSlots != 0 {
 			t.Errorf("hash %x: cookie %d", h, c)

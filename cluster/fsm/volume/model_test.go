@@ -361,21 +361,13 @@ func (m *model) compare(t *rapid.T, v View) {
 
 // TestTreeModel runs random commands on a volume and on the model.
 func TestTreeModel(t *testing.T) {
-	for _, c := range []struct {
-		name string
-		hash func(k0, k1 uint64, name []byte) uint64
-	}{
-		{"siphash", hashName},
-		// Three hashes for all names of all directories: the entries of each
-		// fill several slots, and 0 is one of the hashes.
-		{"collisions", func(_, _ uint64, name []byte) uint64 { return uint64(name[len(name)-1]%3) << 40 }},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			defer func(h func(k0, k1 uint64, name []byte) uint64) { hashName = h }(hashName)
-			hashName = c.hash
-			rapid.Check(t, func(rt *rapid.T) { runModel(t, rt) })
-		})
-	}
+	check := func(t *testing.T) { rapid.Check(t, func(rt *rapid.T) { runModel(t, rt) }) }
+	t.Run("siphash", check)
+	t.Run("collisions", func(t *testing.T) {
+		// All names have one of three hashes, including 0, so the entries of each fill several slots.
+		withHash(t, func(name []byte) uint64 { return uint64(name[len(name)-1]%3) << 40 })
+		check(t)
+	})
 }
 
 func runModel(t *testing.T, rt *rapid.T) {

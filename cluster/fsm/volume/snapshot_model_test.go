@@ -258,8 +258,7 @@ func TestSnapshotModel(t *testing.T) {
 	for seed := first; seed < first+testtier.Pick[uint64](2, 100); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			if seed%2 == 0 {
-				defer func(h func(k0, k1 uint64, name []byte) uint64) { hashName = h }(hashName)
-				hashName = func(_, _ uint64, name []byte) uint64 { return uint64(crc32.ChecksumIEEE(name[1:])) << 8 }
+				withHash(t, func(name []byte) uint64 { return uint64(crc32.ChecksumIEEE(name[1:])) << 8 })
 			}
 			e, set := newSnapshotEnv(t)
 			if seed%2 == 1 { // every emptied file begins a new epoch

@@ -71,6 +71,14 @@ func (j *Job) Propose(ctx context.Context, b fsm.Body, blobs []volume.NewBlob) (
 	return body, err
 }
 
+// ProposeOrAbandon executes a command that names no blobs. Once ctx has ended, it may return while
+// the command can still execute; see writer.Session.ProposeOrAbandon.
+func (j *Job) ProposeOrAbandon(ctx context.Context, b fsm.Body) ([]byte, error) {
+	index, body, err := j.s.ProposeOrAbandon(ctx, b)
+	j.m.proposer.noteOutcome(j.s, NewRequest(ctx, Cred{}), b, index, err)
+	return body, err
+}
+
 // Abandon declares that no command will name the blobs.
 func (j *Job) Abandon(blobs []volume.NewBlob) {
 	for i := range blobs {

@@ -67,18 +67,24 @@ func (p *proposer) proposeBy(s *writer.Session, r *Request, b fsm.Body) ([]byte,
 func (p *proposer) proposeFrom(s *writer.Session, r *Request, o *fsm.Origin, b fsm.Body) ([]byte, uint64, error) {
 	defer r.trace.Enter(r.trace.Enter(optrace.Raft))
 	index, body, err := s.ProposeFrom(r.ctx, o, b)
+	p.noteOutcome(s, r, b, index, err)
+	if errors.Is(err, cluster.EFENCED) {
+		return nil, 0, err
+	}
+	return body, index, err
+}
+
+// noteOutcome updates the front-end with the outcome of a command of session s.
+func (p *proposer) noteOutcome(s *writer.Session, r *Request, b fsm.Body, index uint64, err error) {
 	if errors.Is(err, cluster.EDQUOT) {
 		p.quotaLog.refused(r, chargedInode(b))
 	}
 	if errors.Is(err, cluster.EFENCED) {
 		p.fenced(s)
-		return nil, 0, err
-	}
-	if index > 0 {
+	} else if index > 0 {
 		p.replica.executed(index)
 		r.changed(p.ID, index)
 	}
-	return body, index, err
 }
 
 // publishLowWater sends a command without effect if the session has finished unused blobs since

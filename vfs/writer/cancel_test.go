@@ -3,7 +3,10 @@ package writer
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
@@ -35,4 +38,34 @@ func TestCanceledRequestGetsNoNewSession(t *testing.T) {
 	if _, err := w.Session(ctx); !errors.Is(err, cluster.EAGAIN) || w.Current() == nil {
 		t.Errorf("got %v, want EAGAIN and a session for later requests", err)
 	}
+}
+
+// stalledGroup passes on each command, and answers none until released is closed.
+type stalledGroup struct {
+	commands chan []byte
+	released chan struct{}
+}
+
+func (g stalledGroup) Propose(_ context.Context, cmd []byte) (uint64, []byte, error) {
+	g.commands <- cmd
+	<-g.released
+	return 0, nil, cluster.ENOSPC
+}
+
+func TestAbandonedCommandKeepsItsLane(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := stalledGroup{make(chan []byte, 2), make(chan struct{})}
+		defer close(g.released)
+		s := newSession(&Config{Group: g, Base: t.Context(), Lanes: 2, Now: func() cluster.Time { return 1 }}, 1)
+		for range 2 {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			if _, _, err := s.ProposeOrAbandon(ctx, volume.ReleaseUnlinked{}); !errors.Is(err, context.DeadlineExceeded) {
+				t.Fatalf("got %v, want the context's error", err)
+			}
+		}
+		if len(g.commands) != 2 || !slices.Equal(s.seqs, []uint64{1, 1}) {
+			t.Errorf("%d commands were sent with the sequence numbers %v, want one in each of two lanes", len(g.commands), s.seqs)
+		}
+	})
 }

@@ -7,6 +7,7 @@ import (
 	"math"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
@@ -86,6 +87,35 @@ func (s *Session) ProposeFrom(ctx context.Context, o *fsm.Origin, b fsm.Body) (i
 		s.Fence()
 	}
 	return index, body, err
+}
+
+// abandonAfter is how long ProposeOrAbandon still waits after its context has ended.
+const abandonAfter = 2 * time.Second
+
+// ProposeOrAbandon is like Propose, but returns ctx.Err() if the outcome is still unknown shortly
+// after ctx has ended, as it is while the node is cut off from the leader. The command keeps its
+// lane and is retried, so it executes at most once, but possibly after the caller's later commands.
+// It must therefore name no blobs, and must not be a client's change.
+func (s *Session) ProposeOrAbandon(ctx context.Context, b fsm.Body) (uint64, []byte, error) {
+	var index uint64
+	var body []byte
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		index, body, err = s.Propose(ctx, b)
+		done <- err
+	}()
+	var abandon <-chan time.Time
+	for ended := ctx.Done(); ; {
+		select {
+		case err := <-done:
+			return index, body, err
+		case <-ended:
+			ended, abandon = nil, time.After(abandonAfter)
+		case <-abandon:
+			return 0, nil, ctx.Err()
+		}
+	}
 }
 
 // lane takes a lane and its next sequence number.

@@ -61,7 +61,7 @@ func (c *checker) checkSnapshots() {
 		}
 	})
 	eachSnapshotKey(c.Reader, snapshotPins, func(key, val []byte) {
-		if p, ok := parsePin(val); !ok || !bytes.Equal(key, pinKey(p.Dir)) {
+		if p, ok := parsePin(val); !ok || !bytes.Equal(key, p.key()) {
 			c.snapshotf("pin %x is corrupt", key)
 		}
 	})

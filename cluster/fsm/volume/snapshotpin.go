@@ -18,9 +18,10 @@ const (
 )
 
 // PinSnapshots keeps snapshots from being deleted during the rollback of Dir. It replaces
-// the directory's earlier pin, and without IDs only removes that. A pin expires HoldTime after
-// its writer is fenced, which leaves time to repeat an interrupted rollback. The command fails
-// with ESTALE if a snapshot does not exist, and with EMLINK beyond MaxPins.
+// the directory's pins that belong to the same writer or to a fenced one, and without IDs only
+// removes those. A pin expires HoldTime after its writer is fenced, which leaves time to repeat an
+// interrupted rollback. The command fails with ESTALE if a snapshot does not exist, and with
+// EMLINK beyond MaxPins.
 type PinSnapshots struct {
 	Dir cluster.Ino
 	IDs []SnapshotID
@@ -56,8 +57,8 @@ type pin struct {
 	writer cluster.WriterID
 }
 
-func pinKey(dir cluster.Ino) []byte {
-	return codec.AppendUint64([]byte{prefixSnapshot, snapshotPins}, uint64(dir))
+func (p *pin) key() []byte {
+	return codec.AppendUint32(codec.AppendUint64([]byte{prefixSnapshot, snapshotPins}, uint64(p.Dir)), uint32(p.writer))
 }
 
 func parsePin(val []byte) (p pin, ok bool) {
@@ -74,7 +75,7 @@ func livePins(tx *fsm.Tx) (pins []pin) {
 		w, known := tx.Writer(p.writer)
 		expired := !known || holdExpired(&w, tx.Time())
 		if expired {
-			tx.Delete(pinKey(p.Dir))
+			tx.Delete(p.key())
 		}
 		return expired
 	})
@@ -85,7 +86,11 @@ func isPinned(tx *fsm.Tx, id SnapshotID) bool {
 }
 
 func applyPinSnapshots(tx *fsm.Tx, env *fsm.Envelope, c *PinSnapshots, dst []byte) ([]byte, cluster.Errno) {
-	tx.Delete(pinKey(c.Dir))
+	for _, p := range livePins(tx) {
+		if w, _ := tx.Writer(p.writer); p.Dir == c.Dir && (p.writer == env.Writer || w.Fenced) {
+			tx.Delete(p.key())
+		}
+	}
 	if len(c.IDs) == 0 {
 		return dst, cluster.OK
 	}
@@ -97,6 +102,7 @@ func applyPinSnapshots(tx *fsm.Tx, env *fsm.Envelope, c *PinSnapshots, dst []byt
 	if len(livePins(tx)) >= MaxPins {
 		return dst, cluster.EMLINK
 	}
-	tx.Set(pinKey(c.Dir), c.AppendTo(codec.AppendUint32(nil, uint32(env.Writer))))
+	p := pin{*c, env.Writer}
+	tx.Set(p.key(), p.AppendTo(codec.AppendUint32(nil, uint32(p.writer))))
 	return dst, cluster.OK
 }

@@ -19,3 +19,18 @@ func TestPinOutlastsItsWriter(t *testing.T) {
 	e.now += HoldTime + 1
 	e.must("", DeleteSnapshot{ID: id})
 }
+
+func TestRollbacksOfOneDirectoryKeepTheirPins(t *testing.T) {
+	e := newData(t)
+	e.open("a", "a")
+	e.open("b", "b")
+	id := e.snapshot("s")
+	e.must("a", PinSnapshots{Dir: cluster.RootIno, IDs: []SnapshotID{id}})
+	e.must("b", PinSnapshots{Dir: cluster.RootIno, IDs: []SnapshotID{id}})
+	e.must("b", PinSnapshots{Dir: cluster.RootIno})
+	e.wantErr(DeleteSnapshot{ID: id}, cluster.ECONFLICT)
+	// The repetition of an interrupted rollback releases that one's pin too.
+	e.open("restarted", "a")
+	e.must("b", PinSnapshots{Dir: cluster.RootIno})
+	e.must("", DeleteSnapshot{ID: id})
+}

@@ -11,7 +11,7 @@ import (
 // The second bytes of the keys under prefixSnapshot.
 const (
 	snapshotDeaths   = 'd' // death key: an index of the history
-	snapshotPins     = 'k' // directory: the snapshots that its rollback keeps
+	snapshotPins     = 'k' // directory, writer: the snapshots that its rollback keeps
 	snapshotLinks    = 'l' // restore ino: the copy of a file with hard links
 	snapshotNames    = 'n' // name: the key of a readable snapshot
 	snapshotRestores = 'r' // id

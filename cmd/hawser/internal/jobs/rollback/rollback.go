@@ -13,7 +13,8 @@
 // could destroy one is a volume.IfUnchanged, with a version that the undo snapshot has
 // (execution.saved) or that the rollback itself has made.
 //
-// Neither snapshot can be deleted while the rollback runs (Worker.pin).
+// Neither snapshot can be deleted while the rollback runs (Worker.pin). A pin belongs to a
+// directory and a writer, so a node runs one rollback of a directory at a time (Queue).
 package rollback
 
 import (
@@ -123,7 +124,7 @@ func (w Worker) Run(ctx context.Context, t Target) (_ Summary, undo string, _ er
 	return p.Summary, undo, x.run(ctx)
 }
 
-// pin keeps the given snapshots, and releases those of any earlier rollback of the directory.
+// pin keeps the given snapshots, and releases those of any interrupted rollback of the directory.
 func (w Worker) pin(ctx context.Context, t Target, ids ...volume.SnapshotID) error {
 	_, err := w.Propose(ctx, volume.PinSnapshots{Dir: t.Dir, IDs: ids})
 	switch {

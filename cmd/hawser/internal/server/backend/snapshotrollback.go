@@ -15,6 +15,7 @@ import (
 type rollbackService struct {
 	member    *member.Node
 	newWorker func(context.Context, *member.Volume, func(rollback.Progress)) (rollback.Worker, error)
+	queue     rollback.Queue
 }
 
 // PreviewRollback returns what RollBack would change now.
@@ -47,9 +48,11 @@ func (svc *rollbackService) RollBack(ctx context.Context, req api.RollbackReques
 	}
 	var result api.Rollback
 	err = whileInVolume(ctx, v, func(ctx context.Context) error {
-		summary, undo, err := worker.Run(ctx, target)
-		result = describeRollback(summary, undo)
-		return err
+		return svc.queue.Do(ctx, v.Info.ID, target.Dir, func() error {
+			summary, undo, err := worker.Run(ctx, target)
+			result = describeRollback(summary, undo)
+			return err
+		})
 	})
 	return result, err
 }

@@ -10,6 +10,7 @@ import (
 
 func init() {
 	goldenStates = append(goldenStates, goldenState{"v5/import-sums", volume.New, importSumsCommands, describeImportSums})
+	goldenStates = append(goldenStates, goldenState{"v6/import-counts", volume.New, countedSumsCommands, describeCountedSums})
 }
 
 // importSumsCommands verifies one imported blob and marks another as corrupt.
@@ -27,4 +28,17 @@ func describeImportSums(m *fsm.Machine) string {
 		return true
 	})
 	return text
+}
+
+// countedSumsCommands stores checksums together with a job's record.
+func countedSumsCommands() [][]byte {
+	l := &goldenLog{commands: importSumsCommands(), seq: 200}
+	job := volume.Job{JobKey: volume.JobKey{Type: "import", Name: "counted"}, Cursor: []byte(`{"verified_bytes":1}`)}
+	l.add(volume.RecordSums{Blobs: []volume.BlobSums{{Blob: 1<<63 + 3, Sums: []uint32{5}}}, Progress: &volume.PutJob{Job: job}})
+	return l.commands
+}
+
+func describeCountedSums(m *fsm.Machine) string {
+	j, _ := volume.View{Reader: m.Reader()}.Job(volume.JobKey{Type: "import", Name: "counted"})
+	return describeImportSums(m) + fmt.Sprintf("cursor %s\n", j.Cursor)
 }

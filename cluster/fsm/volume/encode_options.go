@@ -14,6 +14,7 @@ const (
 	optionLayout        option = 'L'
 	optionVisibleMode   option = 'M'
 	optionNonDirectory  option = 'N'
+	optionProgress      option = 'P'
 	optionReserve       option = 'R'
 	optionCountReserved option = 'S'
 	optionDelegation    option = 'W'

@@ -10,6 +10,9 @@ import (
 // was copied, or already has checksums. It needs no fence, because a blob's bytes never change.
 type RecordSums struct {
 	Blobs []BlobSums
+	// Progress, if not nil, is executed too, so that a job counts exactly what it has verified.
+	// The command then has its result, and fails with it. It needs feature level 6.
+	Progress *PutJob
 }
 
 // BlobSums are the Object.Sums of a blob. Without any, the blob becomes Object.Corrupt.
@@ -27,6 +30,9 @@ func (c RecordSums) AppendTo(dst []byte) []byte {
 	for _, b := range c.Blobs {
 		dst = appendSums(codec.AppendUint64(dst, uint64(b.Blob)), b.Sums)
 	}
+	if c.Progress != nil {
+		dst = c.Progress.AppendTo(append(dst, byte(optionProgress)))
+	}
 	return dst
 }
 
@@ -34,9 +40,13 @@ func (c *RecordSums) decode(d *codec.Dec) {
 	for range decodeImportCount(d) {
 		c.Blobs = append(c.Blobs, BlobSums{cluster.BlobID(d.Uint64()), decodeSums(d)})
 	}
+	if optionProgress.take(d) {
+		c.Progress = new(PutJob)
+		c.Progress.decode(d)
+	}
 }
 
-func applyRecordSums(tx *fsm.Tx, _ *fsm.Envelope, c *RecordSums, dst []byte) ([]byte, cluster.Errno) {
+func applyRecordSums(tx *fsm.Tx, env *fsm.Envelope, c *RecordSums, dst []byte) ([]byte, cluster.Errno) {
 	for _, x := range c.Blobs {
 		o, ok := View{Reader: tx}.Unverified(x.Blob)
 		if !ok {
@@ -46,6 +56,9 @@ func applyRecordSums(tx *fsm.Tx, _ *fsm.Envelope, c *RecordSums, dst []byte) ([]
 			return dst, cluster.EINVAL
 		}
 		tx.Set(remoteKey(remoteObject, o.Remote, uint64(x.Blob)), optionCorrupt.appendIf(appendObject(nil, &o), len(o.Sums) == 0))
+	}
+	if c.Progress != nil {
+		return applyPutJob(tx, env, c.Progress, dst)
 	}
 	return dst, cluster.OK
 }

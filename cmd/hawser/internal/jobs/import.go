@@ -13,5 +13,6 @@ import (
 func (cfg *Config) runImport(ctx context.Context, v *member.Volume, r *durable.Run) error {
 	return importer.Importer{
 		Volume: v, Open: cfg.Remotes.OpenForJob, Refreshed: cfg.Remotes.Refreshed, Report: cfg.Remotes.Report, Sleep: wait.Sleep, Logger: cfg.Logger,
+		Level: cfg.Member.Level(),
 	}.Run(ctx, r)
 }

@@ -58,7 +58,15 @@ func (r *Run) Job() volume.Job {
 // Save records progress and clears the last error. It fails with ECONFLICT if someone else
 // has written the record. After any error, the handler must return.
 func (r *Run) Save(ctx context.Context, cursor []byte, p volume.JobProgress) error {
-	return r.write(ctx, func(j *volume.Job) { j.Cursor, j.Progress, j.Error, j.Failures = cursor, p, "", 0 })
+	return r.SaveWith(ctx, r.records.PutJob, cursor, p)
+}
+
+// A PutFunc writes a job's record, as Records.PutJob does.
+type PutFunc func(context.Context, volume.Job) (volume.Job, error)
+
+// SaveWith is Save through put, which can commit the work and the record in one command.
+func (r *Run) SaveWith(ctx context.Context, put PutFunc, cursor []byte, p volume.JobProgress) error {
+	return r.writeWith(ctx, put, func(j *volume.Job) { j.Cursor, j.Progress, j.Error, j.Failures = cursor, p, "", 0 })
 }
 
 // Note is Save for a change of the cursor that is no progress: it keeps the last error and its backoff.
@@ -74,13 +82,17 @@ func (r *Run) RepeatAt(t time.Time) {
 }
 
 func (r *Run) write(ctx context.Context, change func(*volume.Job)) error {
+	return r.writeWith(ctx, r.records.PutJob, change)
+}
+
+func (r *Run) writeWith(ctx context.Context, put PutFunc, change func(*volume.Job)) error {
 	ctx, cancel := context.WithTimeout(ctx, saveTimeout)
 	defer cancel()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	j := r.job
 	change(&j)
-	j, err := r.records.PutJob(ctx, j)
+	j, err := put(ctx, j)
 	if err != nil {
 		return fmt.Errorf("save the job's record: %w", err)
 	}

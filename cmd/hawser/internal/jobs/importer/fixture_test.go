@@ -33,7 +33,8 @@ type fixture struct {
 	store    objstore.Store // replaces bucket for the job, unless it is nil
 	spec     Spec
 	reported error
-	mu       sync.Mutex // serializes the job's commands
+	level    cluster.Level // Level6 if zero
+	mu       sync.Mutex    // serializes the job's commands
 }
 
 // newFixture stores objects, given as KEY or KEY=DATA, under the imported prefix.
@@ -118,7 +119,7 @@ func (f *fixture) begin() {
 func (f *fixture) attempt() error {
 	open := func(cluster.RemoteID) (objstore.Store, error) { return cmp.Or[objstore.Store](f.store, f.bucket), nil }
 	report := func(_ cluster.RemoteID, err error) { f.reported = err }
-	return durable.NewRun(f, f.record().Job).Do(f.t.Context(), Importer{f, open, func(cluster.RemoteID) {}, report, f.sleep, slog.New(slog.DiscardHandler)}.Run)
+	return durable.NewRun(f, f.record().Job).Do(f.t.Context(), Importer{f, open, func(cluster.RemoteID) {}, report, f.sleep, slog.New(slog.DiscardHandler), cmp.Or(f.level, cluster.Level6)}.Run)
 }
 
 // finish runs the import to its end, and expects a sealed tree.

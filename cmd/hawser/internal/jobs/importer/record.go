@@ -24,6 +24,7 @@ type Volume interface {
 	durable.Records
 	Commit(context.Context, fsm.Body) error
 	ImportObjects(context.Context, volume.ImportObjects) ([]byte, error)
+	PutJobWithSums(context.Context, volume.Job, []volume.BlobSums) (volume.Job, error)
 }
 
 // A Spec says what to import. It is stored in JSON.

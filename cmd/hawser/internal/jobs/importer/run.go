@@ -26,6 +26,7 @@ type Importer struct {
 	Report    func(cluster.RemoteID, error)             // called for a missing, changed or corrupt object
 	Sleep     func(context.Context, time.Duration) bool // wait.Sleep, except in tests
 	Logger    *slog.Logger
+	Level     cluster.Level
 }
 
 // A run is one attempt at an import.
@@ -78,8 +79,10 @@ func (r *run) step(ctx context.Context) error {
 	return durable.Permanent(fmt.Errorf("unknown phase %q", r.Phase))
 }
 
-func (r *run) save(ctx context.Context) error {
-	return r.record.Save(ctx, encode(r.Cursor), volume.JobProgress{Files: r.Files, Bytes: r.Bytes})
+func (r *run) save(ctx context.Context) error { return r.saveWith(ctx, r.Volume.PutJob) }
+
+func (r *run) saveWith(ctx context.Context, put durable.PutFunc) error {
+	return r.record.SaveWith(ctx, put, encode(r.Cursor), volume.JobProgress{Files: r.Files, Bytes: r.Bytes})
 }
 
 func (r *run) pass() volume.ImportPass {

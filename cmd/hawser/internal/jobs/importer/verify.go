@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/objstore"
 	"github.com/hawserfs/hawser/internal/treewalk"
@@ -32,26 +33,28 @@ const (
 func (r *run) verify(ctx context.Context) error {
 	workers, workCtx := errgroup.WithContext(ctx)
 	workers.SetLimit(parallelObjects)
-	v, before := verifier{run: r, turn: make(chan struct{}, 1)}, r.Verified
+	v := verifier{run: r, turn: make(chan struct{}, 1)}
+	linked := map[cluster.Ino]bool{} // the files with several names that were visited
 	walkErr := treewalk.Walk(workCtx, r.Volume.View().ReadDir, treewalk.Dir(r.Root), treewalk.Rules{}, func(n *treewalk.Node) error {
-		for src, o := range v.unverified(n.Ino) {
+		objects := v.unverified(n.Ino)
+		if len(objects) == 0 || linked[n.Ino] {
+			return nil
+		}
+		if a, _ := r.Volume.View().Inode(n.Ino); a.Nlink > 1 {
+			linked[n.Ino] = true
+		}
+		for src, o := range objects {
 			workers.Go(func() error { return v.object(workCtx, src, o) })
 		}
 		return nil
 	})
 	err := cmp.Or(workers.Wait(), walkErr)
+	err = cmp.Or(err, v.flush(ctx))
 	if err == nil && v.bad > 0 {
 		err = fmt.Errorf("%w (bad objects: %d): repair them in the bucket, then use --refresh", v.firstBad, v.bad)
 		err = cmp.Or(r.copyVerified(ctx), err)
 	}
-	if err == nil && r.Pass == 1 {
-		// Every object has checksums now. The count lacks those that an interrupted attempt
-		// verified after its last save.
-		r.Verified = r.Bytes
-	}
 	switch {
-	case err != nil && r.Verified > before: // only progress may reset the count of failures
-		return cmp.Or(r.save(ctx), err)
 	case err != nil:
 		return err
 	case r.Copy:
@@ -71,6 +74,7 @@ type verifier struct {
 	// turn guards the fields below and the run's cursor. It is held across a commit, during
 	// which a mutex would stop the virtual time of the fault test.
 	turn        chan struct{}
+	pending     []volume.BlobSums // not committed yet; the cursor counts the objects that they complete
 	saved       time.Time
 	bad         int
 	firstBad    error
@@ -95,27 +99,31 @@ type unverifiedObject struct {
 	corrupt bool // an earlier read has found that
 }
 
-// check downloads an object and records its checksums, or that it is corrupt.
-func (v *verifier) check(ctx context.Context, src volume.ObjectSource, o unverifiedObject) (objstore.Digest, error) {
+// check downloads an object and returns its checksums, or records that it is corrupt.
+func (v *verifier) check(ctx context.Context, src volume.ObjectSource, o unverifiedObject) (objstore.Digest, [][]uint32, error) {
 	if o.corrupt && v.Job.Failures >= corruptRetries {
-		return objstore.Digest{}, objstore.ErrCorrupt
+		return objstore.Digest{}, nil, objstore.ErrCorrupt
 	}
 	s, err := tier.NewSummer(ctx, v.Open, src)
 	if err != nil {
-		return objstore.Digest{}, err
+		return objstore.Digest{}, nil, err
 	}
 	sums, err := s.Finish(ctx)
-	if err == nil || errors.Is(err, objstore.ErrCorrupt) {
-		err = cmp.Or(tier.RecordSums(ctx, v.Volume.Commit, o.blobs, sums), err)
+	if errors.Is(err, objstore.ErrCorrupt) {
+		err = cmp.Or(tier.RecordSums(ctx, v.Volume.Commit, o.blobs, nil), err)
 	}
-	return s.Digest, err
+	return s.Digest, sums, err
 }
 
 // object verifies an object and counts the result. It returns an error only if the others would fail too.
 func (v *verifier) object(ctx context.Context, src volume.ObjectSource, o unverifiedObject) error {
-	digest, err := v.check(ctx, src, o)
+	digest, sums, err := v.check(ctx, src, o)
+	ctx = context.WithoutCancel(ctx) // another worker's failure must not leave the record's version unknown
 	v.turn <- struct{}{}
 	defer func() { <-v.turn }()
+	if err == nil {
+		err = tier.RecordSums(ctx, v.enqueue, o.blobs, sums)
+	}
 	if v.unavailable++; !errors.Is(err, objstore.ErrUnavailable) {
 		v.unavailable = 0
 	}
@@ -135,6 +143,42 @@ func (v *verifier) object(ctx context.Context, src volume.ObjectSource, o unveri
 	if time.Since(v.saved) < saveEvery {
 		return nil
 	}
-	v.saved = time.Now()
-	return v.save(context.WithoutCancel(ctx)) // another worker's failure must not leave the record's version unknown
+	return v.flush(ctx)
+}
+
+// enqueue adds the checksums of a volume.RecordSums to the pending ones.
+func (v *verifier) enqueue(ctx context.Context, c fsm.Body) error {
+	sums := c.(volume.RecordSums).Blobs
+	if len(v.pending)+len(sums) > volume.MaxImportBatch {
+		if err := v.flush(ctx); err != nil {
+			return err
+		}
+	}
+	v.pending = append(v.pending, sums...)
+	return nil
+}
+
+// flush commits the pending checksums with the cursor, so that an interruption cannot separate an
+// object from its count. Without any it saves nothing, because only progress may reset the count
+// of failures.
+func (v *verifier) flush(ctx context.Context) error {
+	if len(v.pending) == 0 {
+		return nil
+	}
+	if err := v.saveWith(ctx, v.putWithSums); err != nil {
+		return err
+	}
+	v.pending, v.saved = nil, time.Now()
+	return nil
+}
+
+// putWithSums is a durable.PutFunc. Below cluster.Level6 it needs two commands.
+func (v *verifier) putWithSums(ctx context.Context, j volume.Job) (volume.Job, error) {
+	if v.Level >= cluster.Level6 {
+		return v.Volume.PutJobWithSums(ctx, j, v.pending)
+	}
+	if err := v.Volume.Commit(ctx, volume.RecordSums{Blobs: v.pending}); err != nil {
+		return j, err
+	}
+	return v.Volume.PutJob(ctx, j)
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/objstore"
 	"github.com/hawserfs/hawser/internal/testutil/objtest"
@@ -119,24 +120,53 @@ func TestFirstChecksumsStay(t *testing.T) {
 	}
 }
 
-// TestVerifiedAfterInterruption loses the count of verified bytes, as a change of leader does
-// when it comes between the checksums of an object and the next save of the cursor.
-func TestVerifiedAfterInterruption(t *testing.T) {
-	f := newFixture(t, "a=11", "b=222")
-	f.spec.Verify = true
-	f.begin()
-	f.corrupt("b")
-	if err := f.attempt(); !errors.Is(err, tier.ErrETag) {
-		t.Fatal(err)
+// TestCountsSurviveInterruption stops a first import and a refresh after each of their commands.
+func TestCountsSurviveInterruption(t *testing.T) {
+	for _, refresh := range []bool{false, true} {
+		for crash, interrupted := uint64(1), true; interrupted; crash++ {
+			f := newFixture(t, "old=1")
+			f.spec.Verify = true
+			if refresh {
+				f.refresh("old=1")
+			}
+			f.fill("a=11", "b=222", "c=4444")
+			f.begin()
+			f.crashAt = f.Index() + crash
+			err := f.attempt()
+			if interrupted, f.crashAt = errors.Is(err, errCrash), 0; interrupted {
+				err = f.attempt()
+			}
+			if x := f.record(); err != nil || x.Phase != Done || x.Verified != 9 {
+				t.Errorf("refresh %v, crash at command %d: got %v, %+v, want 9 verified bytes", refresh, crash, err, x.Cursor)
+			}
+		}
 	}
-	x := f.record()
-	x.Verified = 0
-	x.Job.Cursor = encode(x.Cursor)
-	if _, err := f.PutJob(t.Context(), x.Job); err != nil {
-		t.Fatal(err)
-	}
-	f.bucket.SetFault(nil)
-	if got := f.finish("a=11", "b=222"); got.Verified != 5 {
-		t.Errorf("verified %d bytes, want 5", got.Verified)
+}
+
+func TestEachObjectCountsOnce(t *testing.T) {
+	for _, level := range []cluster.Level{cluster.Level5, cluster.Level6} {
+		var objects []string
+		for i := range volume.MaxImportBatch + 2 {
+			objects = append(objects, fmt.Sprint(i, "=1"))
+		}
+		f := newFixture(t, objects...)
+		f.level = level
+		f.Proposer = func(c fsm.Body) ([]byte, error) {
+			if c, ok := c.(volume.RecordSums); ok && c.Progress != nil && level < cluster.Level6 {
+				t.Errorf("level %d cannot decode checksums with a job's record", level)
+			}
+			return f.propose(c)
+		}
+		f.begin()
+		if err := f.attempt(); err != nil {
+			t.Fatal(err)
+		}
+		f.unseal()
+		f.must(volume.Link{Ino: f.ino("0"), Dir: f.spec.Root, Name: "link"})
+		f.spec.Verify = true
+		f.begin()
+		if err := f.attempt(); err != nil || f.record().Verified != uint64(len(objects)) {
+			t.Errorf("level %d: got %v, %+v, want %d verified bytes", level, err, f.record().Counts, len(objects))
+		}
 	}
 }

@@ -80,3 +80,12 @@ func (p Proposer) PutJob(_ context.Context, j volume.Job) (volume.Job, error) {
 	}
 	return volume.DecodeJob(result)
 }
+
+// PutJobWithSums commits volume.RecordSums with a job's record.
+func (p Proposer) PutJobWithSums(_ context.Context, j volume.Job, sums []volume.BlobSums) (volume.Job, error) {
+	result, err := p(volume.RecordSums{Blobs: sums, Progress: &volume.PutJob{Job: j}})
+	if err != nil {
+		return j, err
+	}
+	return volume.DecodeJob(result)
+}

@@ -90,7 +90,7 @@ func newMount(s *System, v Mount) *mount {
 	m.sealed = &sealLease{env: e, replica: m.replica, proposer: m.proposer, wake: wait.NewSignal()}
 	m.steps = &stepTable{env: e, replica: m.replica, proposer: m.proposer}
 	m.sealer = &sealer{
-		env: e, proposer: m.proposer, buffer: m.buffer, dirty: m.dirty, steps: m.steps, sealed: m.sealed,
+		env: e, proposer: m.proposer, buffer: m.buffer, dirty: m.dirty, steps: m.steps, sealed: m.sealed, notifier: m.notifier,
 		watchers: &s.watchers, wake: wait.NewSignal(),
 	}
 	m.snapshots = &snapshotSeals{env: e, watchers: &s.watchers, wake: wait.NewSignal(), used: map[SnapshotID]SealID{}}

@@ -10,6 +10,13 @@ import (
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
+// These constants bound sealer.recallAhead.
+const (
+	sealLookahead    = 1024 // directory entries
+	sealPolls        = 50
+	sealPollInterval = 10 * time.Millisecond
+)
+
 // A sealer does a front-end's part of sealing and unsealing. Every front-end runs one,
 // and the progress is in the state machine, so the work survives any crash. One goroutine
 // owns the fields; losing them only lengthens a wait.
@@ -21,6 +28,7 @@ type sealer struct {
 	steps    *stepTable
 	sealed   *sealLease
 	watchers *watchList
+	notifier *notifier
 
 	wake wait.Signal
 
@@ -52,6 +60,7 @@ func (x *sealer) run() {
 		confirmed := slices.Contains(s.Confirmed, session.ID())
 		switch s.State {
 		case volume.SealMarking:
+			x.recallAhead(s)
 			cmd = volume.AdvanceSeal{ID: s.ID}
 		case volume.SealFlushing:
 			cmd = x.flushStep(s, confirmed)
@@ -71,6 +80,23 @@ func (x *sealer) run() {
 		}
 	}
 	x.unsealing = unsealing
+}
+
+// recallAhead recalls this front-end's write delegations of the files that a seal's walk is about to
+// visit, and waits briefly for all front-ends' to be returned. The walk itself recalls only the file
+// at which it has stopped, and a tree that was just unpacked has thousands.
+func (x *sealer) recallAhead(s *volume.Seal) {
+	files := x.View.AwaitedDelegations(s, sealLookahead)
+	for _, ino := range files {
+		x.notifier.delegation(x.notifier.recalls, ino)
+	}
+	for polls := sealPolls; len(files) > 0 && polls > 0; {
+		if !x.View.WriteDelegated(files[0]) {
+			files = files[1:]
+		} else if polls--; !wait.Sleep(x.base, sealPollInterval) {
+			return
+		}
+	}
 }
 
 // flushStep returns the next command for a seal in SealFlushing, or nil.

@@ -54,6 +54,15 @@ func delegated(r fsm.Reader, ino cluster.Ino, client uint64) (is bool) {
 	return is
 }
 
+// WriteDelegated reports whether any client holds a write delegation of ino.
+func (v View) WriteDelegated(ino cluster.Ino) (is bool) {
+	v.States(ino, func(s *State) bool {
+		is = s.Kind == StateDelegation
+		return !is
+	})
+	return is
+}
+
 // delegates reports whether s is a delegation that excludes o. It permits read-only opens,
 // because those of an unlinked file are recorded too.
 func (s *State) delegates(o *State) bool {

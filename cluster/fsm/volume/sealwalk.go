@@ -2,6 +2,7 @@ package volume
 
 import (
 	"path"
+	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
@@ -19,6 +20,15 @@ type walkLevel struct {
 	cookie uint64 // of the last entry that was marked
 }
 
+// next returns the entry after the level's cookie, if there is one.
+func (l *walkLevel) next(r fsm.Reader) (next Dirent, ok bool) {
+	eof := ascendDirents(r, l.dir, l.cookie, func(e *Dirent) bool {
+		next = *e
+		return false
+	})
+	return next, !eof
+}
+
 // step continues the walk and reports whether it changed s.
 func (s *Seal) step(tx *fsm.Tx) (changed bool) {
 	previous := s.Obstacle
@@ -29,11 +39,8 @@ func (s *Seal) step(tx *fsm.Tx) (changed bool) {
 			s.enter(tx, SealFlushing)
 			break
 		}
-		var next Dirent
-		if eof := ascendDirents(tx, s.walk[top].dir, s.walk[top].cookie, func(e *Dirent) bool {
-			next = *e
-			return false
-		}); eof {
+		next, ok := s.walk[top].next(tx)
+		if !ok {
 			s.walk = s.walk[:top]
 			continue
 		}
@@ -87,6 +94,28 @@ func (v View) AwaitedClient(s *Seal) (client uint64, ok bool) {
 		return 0, false
 	}
 	return v.writerOf(e.Ino)
+}
+
+// AwaitedDelegations returns the files with a write delegation among the next entries of a seal's
+// walk, which it follows for at most limit steps. The result is empty unless the walk has stopped at
+// such a file.
+func (v View) AwaitedDelegations(s *Seal, limit int) (files []cluster.Ino) {
+	for walk := slices.Clone(s.walk); len(walk) > 0 && limit > 0; limit-- {
+		top := &walk[len(walk)-1]
+		e, ok := top.next(v.Reader)
+		top.cookie = e.Cookie
+		switch {
+		case ok && v.WriteDelegated(e.Ino):
+			files = append(files, e.Ino)
+		case len(files) == 0:
+			return nil
+		case !ok:
+			walk = walk[:len(walk)-1]
+		case e.Type == cluster.TypeDirectory:
+			walk = append(walk, walkLevel{dir: e.Ino})
+		}
+	}
+	return files
 }
 
 // mark adds n to the seal. Its change attribute stays, so clients keep their caches.

@@ -15,15 +15,21 @@ const counts = `
 	count() { awk -v op="$1:" -v at="$2" '$1=="device"{on=($5==at)} on&&$1==op{print $2}' /proc/self/mountstats; }
 `
 
+// startDelegating starts a cluster with the given nfs.delegations and a relaxed volume, and two
+// clients that have not mounted it yet. It makes the test a parallel one of the full tier.
+func startDelegating(t *testing.T, delegations string) (c *testCluster, a, b *client) {
+	testtier.FullOnly(t)
+	t.Parallel()
+	c = startCluster(t, 3, 2, withEnv(t, "HAWSER_NFS_DELEGATIONS="+delegations))
+	c.must(1, "class", "set", "/main", "consistency=relaxed")
+	return c, c.client(1, "512M"), c.client(2, "512M")
+}
+
 // TestDelegations checks that kernels cache delegated files and still see other clients'
 // changes. It covers changes through the same node and another, files that are open and locked,
 // and a restart of the node that granted the delegation.
 func TestDelegations(t *testing.T) {
-	testtier.FullOnly(t)
-	t.Parallel()
-	c := startCluster(t, 3, 2, withEnv(t, "HAWSER_NFS_DELEGATIONS=read"))
-	c.must(1, "class", "set", "/main", "consistency=relaxed")
-	a, b := c.client(1, "512M"), c.client(2, "512M")
+	c, a, b := startDelegating(t, "read")
 	b.run(time.Minute, c.mountCommand(1, "vers=4.2")+"; mkdir /tmp/other; mount -t nfs4 -o vers=4.2 "+c.lab.HostAddr(2)+":/ /tmp/other")
 	for _, vers := range []string{"4.1", "4.2"} {
 		t.Run(vers, func(t *testing.T) {

@@ -5,19 +5,13 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // TestWriteDelegations checks that a kernel caches writes under a write delegation, and returns
 // it when a client of another node opens the file. No write may be missing then, even if the
 // holder's node was killed and restarted meanwhile, and the holder's lock must remain.
 func TestWriteDelegations(t *testing.T) {
-	testtier.FullOnly(t)
-	t.Parallel()
-	c := startCluster(t, 3, 2, withEnv(t, "HAWSER_NFS_DELEGATIONS=write"))
-	c.must(1, "class", "set", "/main", "consistency=relaxed")
-	a, b := c.client(1, "512M"), c.client(2, "512M")
+	c, a, b := startDelegating(t, "write")
 	a.run(time.Minute, c.mountCommand(1, "vers=4.2"))
 	b.run(time.Minute, c.mountCommand(2, "vers=4.1"))
 
@@ -79,11 +73,7 @@ func TestWriteDelegations(t *testing.T) {
 // unpacked files while those are still delegated. From Linux 6.11, the times are in the holder's
 // cache only.
 func TestUnpackUnderDelegations(t *testing.T) {
-	testtier.FullOnly(t)
-	t.Parallel()
-	c := startCluster(t, 3, 2, withEnv(t, "HAWSER_NFS_DELEGATIONS=write"))
-	c.must(1, "class", "set", "/main", "consistency=relaxed")
-	a, b := c.client(1, "512M"), c.client(2, "512M")
+	c, a, b := startDelegating(t, "write")
 	a.run(time.Minute, c.mountCommand(1, "vers=4.2"))
 	b.run(time.Minute, c.mountCommand(2, "vers=4.2"))
 	a.run(time.Minute, `

@@ -71,6 +71,7 @@ type compound struct {
 	fenced       bool // an operation was refused since another front-end serves the identity
 	weak         bool // the credential's flavor is not allowed
 	fresh        bool // a file was opened: its attributes are not withheld
+	delayWhole   bool // the client must repeat the whole request; see delaySequence
 	restoreTried bool // the operation has already tried to restore its stateid
 
 	// origin is the request's idempotency key in the file system. replay says that a previous
@@ -118,6 +119,7 @@ func (c *compound) serve(call *oncrpc.Call, reply *xdr.Encoder) (stat oncrpc.Acc
 	}
 	final := c.e.Reserve32()
 	c.e.Opaque(tag)
+	results := c.e.Len()
 	count := c.e.Reserve32()
 	if c.minor > 2 {
 		c.e.PutUint32At(final, uint32(proto.ErrMinorVersMismatch))
@@ -151,6 +153,10 @@ func (c *compound) serve(call *oncrpc.Call, reply *xdr.Encoder) (stat oncrpc.Acc
 		return oncrpc.SystemErr, 0, true
 	}
 	c.e.PutUint32At(final, uint32(st))
+	if c.delayWhole {
+		c.delaySequence(results)
+		return oncrpc.Success, c.pause, false
+	}
 	c.e.PutUint32At(count, c.index)
 	if c.minor == 0 {
 		c.p.v40.end(c)

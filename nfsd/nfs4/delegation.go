@@ -270,7 +270,7 @@ func (c *compound) delegreturn() proto.Status {
 	if d != nil && d.Write() {
 		// The client may have had no open, so this commits the dirty data as CLOSE does.
 		c.plain()
-		if c.publish(c.cur) != proto.OK || c.storeUnstoredTimes(d) != proto.OK {
+		if c.publish(c.cur) != proto.OK {
 			return proto.ErrDelay
 		}
 		// Unless it was recalled, the deletion is batched with others, within 100 ms.

@@ -18,6 +18,8 @@ import (
 
 // setDelegatedTimes is SETATTR of time_deleg_access and time_deleg_modify.
 func (c *compound) setDelegatedTimes(sid state.Stateid, set vfs.SetAttr) (done bitmap, st proto.Status) {
+	// After any error of an operation, Linux repeats the DELEGRETURN without the SETATTR.
+	defer func() { c.delayWhole = st == proto.ErrDelay }()
 	sid = c.resolve(sid)
 	if sid.Kind() != state.KindDelegation {
 		return done, proto.ErrBadStateid
@@ -25,13 +27,14 @@ func (c *compound) setDelegatedTimes(sid state.Stateid, set vfs.SetAttr) (done b
 	if st := c.checkRight(sid, c.cur, proto.ShareAccessWrite); st != proto.OK {
 		return done, st
 	}
-	d := c.p.state.Returning(c.client, sid, c.cur)
-	if d == nil || !d.Times() {
+	if d := c.p.state.Returning(c.client, sid, c.cur); d == nil || !d.Times() {
 		return done, proto.ErrBadStateid
 	}
-	if st := c.storeTimes(d, &set); st != proto.OK {
-		return done, st
+	now, err := c.fs.Setattr(&c.req, c.cur, set, true)
+	if err != nil {
+		return done, status(err)
 	}
+	c.attr, c.attrOK = now, true
 	if set.Mask&cluster.SetAtime != 0 {
 		done.set(proto.AttrTimeDelegAccess)
 	}
@@ -39,25 +42,4 @@ func (c *compound) setDelegatedTimes(sid state.Stateid, set vfs.SetAttr) (done b
 		done.set(proto.AttrTimeDelegModify)
 	}
 	return done, proto.OK
-}
-
-// storeTimes stores the times that the holder of d has reported. After NFS4ERR_DELAY, Linux
-// repeats the DELEGRETURN without the SETATTR, so d keeps the times for storeUnstoredTimes.
-func (c *compound) storeTimes(d *state.Delegation, set *vfs.SetAttr) proto.Status {
-	now, err := c.fs.Setattr(&c.req, c.cur, *set, true)
-	st := status(err)
-	if st != proto.ErrDelay {
-		set = nil
-	}
-	d.SetUnstoredTimes(set)
-	c.attr, c.attrOK = now, err == nil
-	return st
-}
-
-// storeUnstoredTimes retries a storeTimes that was delayed. Only another delay is an error.
-func (c *compound) storeUnstoredTimes(d *state.Delegation) proto.Status {
-	if set := d.UnstoredTimes(); set != nil && c.storeTimes(d, set) == proto.ErrDelay {
-		return proto.ErrDelay
-	}
-	return proto.OK
 }

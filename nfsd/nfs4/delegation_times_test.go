@@ -159,17 +159,21 @@ func (f *busyFS) Setattr(r *vfs.Request, x vfs.File, set vfs.SetAttr, opened boo
 	return f.FS.Setattr(r, x, set, opened)
 }
 
-// Linux does not repeat the SETATTR after an error.
+// Linux repeats the SETATTR only after an error of SEQUENCE.
 func TestDelegatedTimesSurviveDelay(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		fs := &busyFS{}
 		_, s, _, root, _ := delegRig(t, func(c *Config) { writes(c); fs.FS, c.FS = c.FS, fs })
 		sid, fh := s.createWithTimes(root, "new")
 		fs.busy.Store(true)
-		s.ends(proto.ErrDelay, putfh(fh), reportTimes(sid), delegreturnOp(sid))
-		s.ends(proto.ErrDelay, putfh(fh), delegreturnOp(sid))
+		rep := s.wait(s.start(putfh(fh), reportTimes(sid), delegreturnOp(sid)))
+		rep.is(proto.ErrDelay)
+		if st := rep.next(proto.OpSequence); st != proto.ErrDelay || rep.d.Remaining() != 0 {
+			t.Fatalf("SEQUENCE returned %v, and %d bytes follow", st, rep.d.Remaining())
+		}
 		fs.busy.Store(false)
-		s.ends(proto.OK, putfh(fh), delegreturnOp(sid))
+		s.seq[s.slot]--
+		s.ends(proto.OK, putfh(fh), reportTimes(sid), delegreturnOp(sid))
 		if got := mtimeOf(t, s, fh); got != archived {
 			t.Errorf("got the time %d, want %d", got, archived)
 		}

@@ -114,5 +114,15 @@ func (c *compound) begin(id *state.SessionID, slot, seq uint32, cache bool) (pro
 	}
 }
 
+// delaySequence replaces the array of results, which starts at the given offset, with
+// NFS4ERR_DELAY from SEQUENCE. The client then sends the same request again, here or to the next
+// front-end. compound.done gives up the slot, so the repetition is treated as after a lost reply.
+func (c *compound) delaySequence(results int) {
+	c.e.Truncate(results)
+	c.e.Uint32(1)
+	c.e.Uint32(uint32(proto.OpSequence))
+	c.e.Uint32(uint32(proto.ErrDelay))
+}
+
 // sequenceLate is SEQUENCE in any position but the first. allowed normally refuses it earlier.
 func (c *compound) sequenceLate() proto.Status { return proto.ErrSequencePos }

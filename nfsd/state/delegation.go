@@ -37,8 +37,6 @@ type Delegation struct {
 	heldAt cluster.Time
 	ended  chan struct{} // closed when the delegation no longer blocks others
 
-	unstored atomic.Pointer[vfs.SetAttr] // see SetUnstoredTimes
-
 	// The progress of a recall, under recalls.mu.
 	until        cluster.Time // the deadline for returning it
 	extended     int          // how often the deadline was extended

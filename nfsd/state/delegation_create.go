@@ -53,9 +53,3 @@ func (d *Delegation) Times() bool { return hasDelegationFlag(d.other, flagTimes)
 
 // UID returns the user who opened the file.
 func (d *Delegation) UID() uint32 { return d.uid }
-
-// UnstoredTimes returns the value of SetUnstoredTimes.
-func (d *Delegation) UnstoredTimes() *vfs.SetAttr { return d.unstored.Load() }
-
-// SetUnstoredTimes remembers times from the holder that could not be stored yet. nil forgets them.
-func (d *Delegation) SetUnstoredTimes(set *vfs.SetAttr) { d.unstored.Store(set) }

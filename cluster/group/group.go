@@ -35,16 +35,16 @@ type Group struct {
 	applied   applied
 	commits   meter.Histogram // latency of Propose
 
-	lead    atomic.Pointer[leadership]
-	serving atomic.Pointer[service]
-	elected wait.Signal           // wakes serveTerms
-	notify  chan bool             // Raft reports that this member gained or lost leadership
-	observe chan raft.Observation // Raft reports a change of leader
-	local   coalescer             // read index rounds that this member runs as the leader
-	remote  coalescer             // read index requests to the leader
-	voters  voterCalls
-	reads   LeasedReads
-	gate    *leaseGate // nil without Config.Leases
+	lead     atomic.Pointer[leadership]
+	serving  atomic.Pointer[service]
+	unserved wait.Signal           // wakes serveTerms
+	notify   chan bool             // Raft reports that this member gained or lost leadership
+	observe  chan raft.Observation // Raft reports a change of leader
+	local    coalescer             // read index rounds that this member runs as the leader
+	remote   coalescer             // read index requests to the leader
+	voters   voterCalls
+	reads    LeasedReads
+	gate     *leaseGate // nil without Config.Leases
 
 	probingLeader atomic.Bool // a check for the leader's exit is running
 	endedAgain    atomic.Bool // another of the leader's connections closed during that check
@@ -100,7 +100,7 @@ func Open(cfg Config) (*Group, error) {
 	log.monitor.fault = cfg.WriteFault
 	g := &Group{
 		cfg: cfg, lock: lock, log: log,
-		elected: wait.NewSignal(), notify: make(chan bool, 16), observe: make(chan raft.Observation, 16),
+		unserved: wait.NewSignal(), notify: make(chan bool, 16), observe: make(chan raft.Observation, 16),
 		proposalBytes: semaphore.NewWeighted(cfg.MaxProposalBytes), halted: make(chan struct{}),
 	}
 	if err := g.start(); err != nil {

@@ -49,8 +49,7 @@ func (g *Group) IsLeader() bool { return g.raft.State() == raft.Leader }
 // no change, call Watch before Leader.
 func (g *Group) Watch() <-chan struct{} { return g.lead.Load().changed }
 
-// watchLeadership tracks the leader until Close, and starts serving each term in which this node
-// leads.
+// watchLeadership tracks the leader until Close.
 func (g *Group) watchLeadership() {
 	defer g.wg.Done()
 	defer func() { close(g.lead.Load().changed) }()
@@ -85,7 +84,7 @@ func (g *Group) watchLog() {
 			g.cfg.Logger.Error("cannot write the Raft log; giving up leadership until writes succeed", event.Leader.Attr(), "err", err)
 		}
 		if reported = err != nil; reported && g.IsLeader() {
-			_, _ = g.barrier() // its failure makes Raft step down
+			g.repeatBarrier() // its failure makes Raft step down
 		}
 		select {
 		case <-time.After(stepDownEvery):
@@ -107,7 +106,7 @@ func (g *Group) updateLeadership() {
 	self := g.IsLeader()
 	old := g.lead.Load()
 	if self {
-		g.elected.Notify()
+		g.unserved.Notify()
 	}
 	if old.leader == cluster.NodeID(id) && old.self == self {
 		return
@@ -135,25 +134,35 @@ const barrierRetry = 10 * time.Millisecond
 
 // serveTerms starts serving reads in each term in which this node leads, until the group is
 // closed. It first commits a barrier, so that everything acknowledged in earlier terms is applied
-// here. The term must have no later barrier: the state machine never sees barriers, so a read
-// index that pointed at one would not be reached. One goroutine therefore serves all terms.
+// here. No barrier may follow that of the current service: the state machine never sees barriers,
+// so a read index that pointed at one would not be reached. Only this goroutine appends them.
 func (g *Group) serveTerms() {
-	for served := uint64(0); ; {
+	for {
 		select {
-		case <-g.elected:
+		case <-g.unserved:
 		case <-g.ctx.Done():
 			return
 		}
-		for term := g.raft.CurrentTerm(); term != served && g.leads(term); term = g.raft.CurrentTerm() {
+		for term := g.raft.CurrentTerm(); g.leads(term) && !g.serves(term); term = g.raft.CurrentTerm() {
 			index, err := g.barrier()
 			if s := (&service{term: term, barrier: index, floor: g.Applied()}); err == nil && g.leads(term) {
 				g.serving.Store(s)
-				served = term
 			} else if !wait.Sleep(g.ctx, barrierRetry) {
 				return
 			}
 		}
 	}
+}
+
+// repeatBarrier suspends reads until another barrier has committed. It does not block.
+func (g *Group) repeatBarrier() {
+	g.serving.Store(nil)
+	g.unserved.Notify()
+}
+
+func (g *Group) serves(term uint64) bool {
+	s := g.serving.Load()
+	return s != nil && s.term == term
 }
 
 // leads reports whether this node leads in term. Terms only grow, so a node that led in term

@@ -32,7 +32,7 @@ func (g *Group) grantLease(ctx context.Context, holder cluster.NodeID, term uint
 		g.trans.want(raft.ServerID(holder))
 		last, ok = g.gate.grant(holder, term, lastIndex)
 	}
-	if !ok {
+	if !ok || g.serving.Load() != s {
 		return leaseGrant{}, cluster.EAGAIN
 	}
 	return leaseGrant{last: last, floor: s.readIndex(last)}, nil

@@ -106,7 +106,7 @@ func (r *LeasedReads) leaderIndex() (uint64, bool) {
 		return 0, false
 	}
 	index := s.readIndex(r.g.commitIndex())
-	return index, r.g.leads(s.term)
+	return index, r.g.leads(s.term) && r.g.serving.Load() == s
 }
 
 func (r *LeasedReads) enabled() bool { return r.g.cfg.Leases != nil && r.g.cfg.Leases.Enabled() }

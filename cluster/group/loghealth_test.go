@@ -142,3 +142,12 @@ func TestAppendAfterSnapshotRemovesOldLog(t *testing.T) {
 		noError(t, s.StoreLogs(commands(101, 101)))
 	})
 }
+
+// The barrier that is to depose a leader commits if its disk recovers just then.
+func TestReadsAfterARepeatedBarrier(t *testing.T) {
+	c, leader := patient(t)
+	last := leader.group.raft.LastIndex()
+	leader.group.repeatBarrier()
+	soon(t, "no barrier commits", func() bool { return leader.group.commitIndex() > last })
+	c.settle()
+}

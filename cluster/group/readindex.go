@@ -63,6 +63,9 @@ func (g *Group) readAsLeader() (uint64, error) {
 	if err := g.confirm(s.term); err != nil {
 		return 0, err
 	}
+	if g.serving.Load() != s { // index may be that of a new barrier
+		return 0, cluster.EAGAIN
+	}
 	return s.readIndex(index), nil
 }
 

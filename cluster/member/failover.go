@@ -72,14 +72,12 @@ func (fo *failover) reconcile(zero *groupMember) {
 			return
 		}
 	}
-	// The records are read once, so that a move fails if its identity has changed hands since.
-	identities := r.Identities()
-	moves, nonce := fo.leader.decide(r, identities)
+	moves, nonce := fo.leader.decide(r)
 	for _, m := range moves {
 		if m.force {
-			fo.force(m.among(identities), m.to, nonce)
+			fo.force(m.identity, m.to, nonce)
 		} else {
-			fo.startHandoff(m.among(identities), m.to)
+			fo.startHandoff(m.identity, m.to)
 		}
 	}
 	fo.retire(r)

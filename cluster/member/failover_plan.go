@@ -27,15 +27,12 @@ type place struct {
 
 // A move gives a floating address to another node.
 type move struct {
-	identity cluster.IdentityID
+	// identity is the record from which the move was planned, so that the move fails if the
+	// identity has changed hands since.
+	identity registry.Identity
 	to       cluster.NodeID
 	// force means that the current node is lost, and is not asked.
 	force bool
-}
-
-// among returns the record of the move's identity in the list from which it was planned.
-func (m move) among(identities []registry.Identity) registry.Identity {
-	return identities[slices.IndexFunc(identities, func(i registry.Identity) bool { return i.ID == m.identity })]
 }
 
 // planIdentities returns the floating addresses that must move. An address on a working node
@@ -69,7 +66,7 @@ func planIdentities(identities []registry.Identity, places []place, failback boo
 		if to == "" {
 			continue
 		}
-		moves = append(moves, move{identity: i.ID, to: to, force: lost})
+		moves = append(moves, move{identity: i, to: to, force: lost})
 		load.move(i.Group, i.Node, to)
 	}
 	return moves

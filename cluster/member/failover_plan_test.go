@@ -51,7 +51,7 @@ func readIdentities(text string) (out []registry.Identity) {
 func showMoves(moves []move) string {
 	var words []string
 	for _, m := range moves {
-		words = append(words, fmt.Sprintf("%d>%s%s", m.identity, m.to, map[bool]string{true: "!"}[m.force]))
+		words = append(words, fmt.Sprintf("%d>%s%s", m.identity.ID, m.to, map[bool]string{true: "!"}[m.force]))
 	}
 	return strings.Join(words, " ")
 }
@@ -126,7 +126,7 @@ func TestPlanIdentitiesSettles(t *testing.T) {
 			for _, p := range places {
 				at[p.id] = p
 			}
-			i := &identities[m.identity-1]
+			i := &identities[m.identity.ID-1]
 			if to := at[m.to]; !to.ready || to.draining || m.to == i.Node {
 				t.Fatalf("%v to %+v", *i, to)
 			}

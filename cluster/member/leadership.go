@@ -198,7 +198,7 @@ func (ld *leadership) pending(r registry.View) bool {
 	}
 	ld.lead.looked = now
 	for _, m := range planIdentities(identities, ld.places(r), ld.cfg.Failback) {
-		if i, ok := r.Identity(m.identity); ok && m.force && i.Node != "" {
+		if m.force && m.identity.Node != "" {
 			return true
 		}
 	}
@@ -206,8 +206,9 @@ func (ld *leadership) pending(r registry.View) bool {
 }
 
 // decide returns the moves that are due, and the nonce that the forced ones must carry. It starts
-// withholding acknowledgements from the nodes that lose one of identities by force.
-func (ld *leadership) decide(r registry.View, identities []registry.Identity) (moves []move, nonce uint64) {
+// withholding acknowledgements from the nodes that lose an identity by force.
+func (ld *leadership) decide(r registry.View) (moves []move, nonce uint64) {
+	identities := r.Identities()
 	ld.mu.Lock()
 	defer ld.mu.Unlock()
 	if ld.lead.term == 0 {
@@ -215,7 +216,7 @@ func (ld *leadership) decide(r registry.View, identities []registry.Identity) (m
 	}
 	moves = planIdentities(identities, ld.places(r), ld.cfg.Failback)
 	for _, m := range moves {
-		if from := m.among(identities).Node; m.force && from != "" {
+		if from := m.identity.Node; m.force && from != "" {
 			ld.lead.withheld[from]++
 		}
 	}

@@ -3,8 +3,10 @@ package member
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"net/netip"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -231,7 +233,7 @@ func testDecideWithholds(t *testing.T) {
 		}
 	}
 	n := &Node{}
-	e := &env{cfg: Config{TakeoverAfter: time.Second}}
+	e := &env{cfg: Config{TakeoverAfter: time.Second}, ctx: t.Context(), log: slog.New(slog.DiscardHandler)}
 	n.leader = &leadership{env: e, groups: &groupSet{env: e}, links: newLinkMonitor(e, nil, nil, nil, nil), watcher: newWatcher(time.Second, 3*time.Second)}
 	n.leader.lead = lead{term: 1, nonce: 1, withheld: map[cluster.NodeID]int{}}
 	n.leader.watcher.record(time.Now(), heartbeat{Node: "n1", FrontEnd: true})
@@ -243,11 +245,26 @@ func testDecideWithholds(t *testing.T) {
 	if len(n.leader.lead.withheld) != 0 {
 		t.Errorf("before it is decided there are withheld %v", n.leader.lead.withheld)
 	}
-	if moves, _ := n.leader.decide(r, r.Identities()); showMoves(moves) != "1>n1! 2>n1! 3>n1!" {
+	moves, nonce := n.leader.decide(r)
+	if showMoves(moves) != "1>n1! 2>n1! 3>n1!" {
 		t.Errorf("got %s", showMoves(moves))
 	}
 	if len(n.leader.lead.withheld) != 1 || n.leader.lead.withheld["n9"] != 2 {
 		t.Errorf("withheld are %v", n.leader.lead.withheld)
+	}
+
+	// An unknown outcome of the first move voids the others, also under a later nonce.
+	n.leader.decided("n9", nonce, context.DeadlineExceeded)
+	var log strings.Builder
+	fo := &failover{env: &env{ctx: e.ctx, log: slog.New(slog.NewTextHandler(&log, nil))}, groups: n.leader.groups, leader: n.leader}
+	for _, next := range []lead{{}, {term: 1, nonce: nonce + 1, withheld: map[cluster.NodeID]int{"n9": 1}}} {
+		n.leader.lead = next
+		want := next.withheld["n9"]
+		fo.force(moves[1].identity, moves[1].to, nonce)
+		n.leader.decided("n9", nonce, cluster.ECONFLICT)
+		if got := n.leader.lead.withheld["n9"]; got != want || log.Len() > 0 {
+			t.Errorf("nonce %d: %d failovers withhold the lease, want %d; logged %q", next.nonce, got, want, &log)
+		}
 	}
 }
 

@@ -4,20 +4,32 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 func TestFollowsBootTime(t *testing.T) {
-	bootTime := func() time.Duration {
-		var ts unix.Timespec
-		if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
-			t.Fatal(err)
+	for range 10_000 {
+		if before, now, after := bootTime(), Now(), bootTime(); now < before-2*tolerance || now > after+2*tolerance {
+			t.Fatalf("got %v, want between %v and %v", now, before, after)
 		}
-		return time.Duration(ts.Nano())
 	}
-	if before, now, after := bootTime(), Now(), bootTime(); now < before || now > after {
-		t.Fatalf("got %v, want between %v and %v", now, before, after)
+}
+
+func TestSuspensionForcesAReading(t *testing.T) {
+	r := reading{at: time.Unix(1000, 0), boot: time.Hour}
+	for _, c := range []struct {
+		name          string
+		elapsed, wall time.Duration
+		extrapolated  bool
+	}{
+		{"running", time.Millisecond, time.Millisecond, true},
+		{"suspended for a millisecond", time.Millisecond, 2 * time.Millisecond, false},
+		{"suspended, and the time set back further", time.Millisecond, -time.Second, false},
+		{"an old reading", maxExtrapolation, maxExtrapolation, false},
+	} {
+		boot, ok := r.extrapolate(c.elapsed, r.at.Add(c.wall).UnixNano())
+		if ok != c.extrapolated || ok && boot != r.boot+c.elapsed {
+			t.Errorf("%s: got %v, %v", c.name, boot, ok)
+		}
 	}
 }
 

@@ -29,7 +29,7 @@ func TestAgainstNoSnapshots(t *testing.T) {
 	t.Run("new files", func(t *testing.T) {
 		for with.taken < benchSnapshots {
 			for s, c := range clusters {
-				stop := c.takeEvery(t, 20*time.Millisecond, benchSnapshots)
+				stop := c.takeEvery(t, 20*time.Millisecond, false)
 				c.benchNFS(t, "create,unlink,rand-write,small-write")(s)
 				stop()
 			}
@@ -43,7 +43,7 @@ func TestAgainstNoSnapshots(t *testing.T) {
 	// Each snapshot replaces the previous one, whose old versions are freed during the run.
 	t.Run("one replaced every second", func(t *testing.T) {
 		m.run(t, func(s contender) rates {
-			defer clusters[s].takeEvery(t, time.Second, 1)()
+			defer clusters[s].takeEvery(t, time.Second, true)()
 			return clusters[s].benchNFS(t, "rand-write", "--duration=2s")(s)
 		})
 	})
@@ -80,9 +80,9 @@ func (c *snapshotTaker) waitForHeldSpace(t *testing.T) {
 	}
 }
 
-// takeEvery takes snapshots in the background until stop is called or the test ends. Each
-// replaces the one that was taken keep snapshots earlier.
-func (c *snapshotTaker) takeEvery(t *testing.T, period time.Duration, keep int) (stop func()) {
+// takeEvery takes snapshots in the background until stop is called or the test ends. If replace
+// is set, each replaces the previous one. Otherwise it stops at benchSnapshots.
+func (c *snapshotTaker) takeEvery(t *testing.T, period time.Duration, replace bool) (stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	run := func(subcommand string, number int) {
 		args := []string{"snapshot", subcommand, "/main", fmt.Sprint("s", number)}
@@ -95,11 +95,11 @@ func (c *snapshotTaker) takeEvery(t *testing.T, period time.Duration, keep int) 
 	}
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		for next := time.Now(); wait.Sleep(ctx, time.Until(next)) && ctx.Err() == nil; c.taken++ {
+		for next := time.Now(); wait.Sleep(ctx, time.Until(next)) && ctx.Err() == nil && (replace || c.taken < benchSnapshots); c.taken++ {
 			next = time.Now().Add(period)
 			run("create", c.taken)
-			if c.taken >= keep {
-				run("delete", c.taken-keep)
+			if replace && c.taken > 0 {
+				run("delete", c.taken-1)
 			}
 		}
 	})

@@ -64,6 +64,8 @@ func TestAbandonedCommandKeepsItsLane(t *testing.T) {
 				t.Fatalf("got %v, want the context's error", err)
 			}
 		}
+		s.mu.Lock()
+		defer s.mu.Unlock()
 		if len(g.commands) != 2 || !slices.Equal(s.seqs, []uint64{1, 1}) {
 			t.Errorf("%d commands were sent with the sequence numbers %v, want one in each of two lanes", len(g.commands), s.seqs)
 		}

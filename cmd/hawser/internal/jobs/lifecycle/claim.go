@@ -3,10 +3,13 @@ package lifecycle
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/objstore"
 )
 
@@ -99,6 +102,32 @@ func (p *pass) sweepClaims(ctx context.Context, units []*unit) error {
 		remain = remain || wanted
 	}
 	p.Claims = remain
+	return nil
+}
+
+// abandonWithin limits the retries of abandonClaims, so that a rule whose remote is gone can be removed.
+const abandonWithin = time.Minute
+
+// abandonClaims frees the unfinished copies of a removed rule.
+func (p *pass) abandonClaims(ctx context.Context) error {
+	if !p.Claims || p.CopyRemote == 0 {
+		return nil
+	}
+	if p.AbandonBy.IsZero() {
+		p.AbandonBy = p.Now().Add(abandonWithin)
+		if err := p.save(ctx, ""); err != nil {
+			return err
+		}
+	}
+	err := p.sweepClaims(ctx, nil)
+	if err == nil {
+		return nil
+	}
+	if p.Now().Before(p.AbandonBy) || p.fatal != nil || ctx.Err() != nil {
+		return fmt.Errorf("failed to remove an unfinished copy: %w", err)
+	}
+	p.Logger.Warn("a removed rule leaves unfinished copies in its bucket; delete the objects that their claims list",
+		event.Lifecycle.Attr(), "claims", p.CopyPrefix+claimDir, "err", err)
 	return nil
 }
 

@@ -148,6 +148,28 @@ func TestAbandonedCopyIsFreed(t *testing.T) {
 	}
 }
 
+func TestRemovedRuleFreesItsUnfinishedCopy(t *testing.T) {
+	f := newFixture(t, Rule{CopyTo: "r:p"}, "a/bad=1", "a/good=2")
+	f.failCopy()
+	f.removeRule()
+	f.expectBucket("")
+}
+
+func TestRuleIsRemovedWhileItsRemoteFails(t *testing.T) {
+	f := newFixture(t, Rule{CopyTo: "r:p"}, "a/bad=1", "a/good=2")
+	f.failCopy()
+	f.fail(objstore.OpDelete, "", objstore.ErrUnavailable)
+	_, err := Remove(t.Context(), f, f.spec.Dir, f.spec.Match)
+	f.check(err)
+	f.expectFailure("unfinished copy")
+	f.sleep(abandonWithin)
+	_ = f.attempt() // it cannot write its outcome to the record that it has deleted
+	if jobs := f.View().Jobs(JobType); len(jobs) > 0 {
+		t.Errorf("the job remains: %+v", jobs)
+	}
+	f.expectBucket(".hawser-partial/a.json a/good=2")
+}
+
 func TestAbandonedUpdateKeepsTheEarlierCopy(t *testing.T) {
 	f := newFixture(t, Rule{CopyTo: "r:p"}, "a/old=1")
 	f.run("a")

@@ -168,7 +168,7 @@ func TestCrash(t *testing.T) {
 
 func (f *fixture) removeRule() {
 	old, err := Remove(f.Context(), f, f.spec.Dir, f.spec.Match)
-	if f.check(err); old.Deleting != nil {
+	if f.check(err); old.Deleting != nil || old.Claims {
 		_ = f.attempt() // it cannot write its outcome to the record that it has deleted
 	}
 	if jobs := f.View().Jobs(""); len(jobs) > 0 {

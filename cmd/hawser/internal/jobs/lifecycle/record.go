@@ -49,6 +49,8 @@ type cursor struct {
 	Copies []uint64 `json:"copies,omitempty"`
 	// Claims means that the bucket may hold claims of this rule.
 	Claims bool `json:"claims,omitempty"`
+	// AbandonBy is when a removed rule stops trying to free them.
+	AbandonBy time.Time `json:"abandon_by,omitzero"`
 	// Fingerprints are those of the last deleted units. Restored are the roots of restored ones.
 	Fingerprints []uint32      `json:"fingerprints,omitempty"`
 	Restored     []cluster.Ino `json:"restored,omitempty"`
@@ -118,7 +120,7 @@ func set(ctx context.Context, v Volume, spec Spec, replace func(*Record)) error 
 	_, err := update(ctx, v, spec.key(), func(r *Record) error {
 		switch {
 		case r.Removed:
-			return cluster.EAGAIN.Errorf("the removed rule for this pattern is finishing a deletion: retry shortly")
+			return cluster.EAGAIN.Errorf("the removed rule for this pattern is finishing its deletions: retry shortly")
 		case r.Match == "" && len(v.View().Jobs(JobType)) >= maxRules:
 			return cluster.ENOSPC.Errorf("a volume is limited to %d lifecycle rules", maxRules)
 		}
@@ -128,7 +130,8 @@ func set(ctx context.Context, v Volume, spec Spec, replace func(*Record)) error 
 	return err
 }
 
-// Remove deletes a rule and returns it.
+// Remove deletes a rule and returns it. Its job stays until it has finished a deletion in
+// progress, and freed its unfinished copies.
 func Remove(ctx context.Context, v Volume, dir, match string) (old Record, _ error) {
 	spec := Spec{Dir: dir, Rule: Rule{Match: match}, Removed: true}
 	j, err := update(ctx, v, spec.key(), func(r *Record) error {
@@ -136,9 +139,12 @@ func Remove(ctx context.Context, v Volume, dir, match string) (old Record, _ err
 			return cluster.ENOENT.Errorf("the directory has no rule for %q: see `hawser lifecycle list`", match)
 		}
 		r.replace(spec)
+		if old.Claims {
+			r.CopyRemote, r.CopyPrefix = old.CopyRemote, old.CopyPrefix
+		}
 		return nil
 	})
-	if err != nil || old.Deleting != nil {
+	if err != nil || old.Deleting != nil || old.Claims {
 		return old, err
 	}
 	return old, v.Commit(ctx, volume.DeleteJob{JobKey: j.JobKey, ID: j.ID})

@@ -102,7 +102,7 @@ type Spec struct {
 	RemoteID   cluster.RemoteID `json:"remote_id,omitempty"`
 	CopyRemote cluster.RemoteID `json:"copy_remote,omitempty"`
 	CopyPrefix string           `json:"copy_prefix,omitempty"`
-	Removed    bool             `json:"removed,omitempty"` // the job only finishes its deletion
+	Removed    bool             `json:"removed,omitempty"` // the job only finishes its deletion and frees its claims
 	// Glob makes Dir a pattern. It needs cluster.Level6.
 	Glob   bool    `json:"glob,omitempty"`
 	Graces []grace `json:"graces,omitempty"`

@@ -95,6 +95,9 @@ func (w Worker) Run(ctx context.Context, run *durable.Run) error {
 		return stuck
 	}
 	if p.Removed {
+		if err := p.abandonClaims(ctx); err != nil {
+			return err
+		}
 		return p.commit(ctx, volume.DeleteJob{JobKey: p.key(), ID: run.Job().ID})
 	}
 	p.Scanned = w.Now()

@@ -75,8 +75,8 @@ func TestForeignObjectHasTheNameOfADirectory(t *testing.T) {
 func TestClaimOfAnotherRuleIsKept(t *testing.T) {
 	f := newFixture(t, Rule{CopyTo: "r:p"}, "a/bad=1", "a/good=2")
 	f.failCopy()
-	_, err := Remove(t.Context(), f, f.spec.Dir, f.spec.Match)
-	f.check(err)
+	f.fail(objstore.OpDelete, "", objstore.ErrDenied) // so that the removed rule leaves its claim
+	f.removeRule()
 	f.check(Set(t.Context(), f, f.spec))
 	f.replaceEntry("a/other=3", "b/bad=4")
 	f.failCopy() // its own claim makes the new rule look for abandoned ones

@@ -33,7 +33,6 @@ func TestScopedExports(t *testing.T) {
 			encoded += fmt.Sprintf("command %d %x\nrecord %x [%x]\n", c.Kind(), c.AppendTo(nil), keyScopedExports, record)
 		}
 	}
-	os.WriteFile("../../../testdata/golden/v6/scoped-exports.txt", []byte(encoded), 0o644) // TMP
 	if want, err := os.ReadFile("../../../testdata/golden/v6/scoped-exports.txt"); err != nil || encoded != string(want) {
 		t.Errorf("the encoding changed (%v): got\n%swant\n%s", err, encoded, want)
 	}

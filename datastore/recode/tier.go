@@ -36,6 +36,7 @@ func (x *Converter) tier(ctx context.Context, b cluster.BlobID, f *Form, cold bo
 	n, kept, err := x.r.cfg.Tier.Offload(ctx, b, x.c.Remote)
 	if x.count(b, n, err); kept {
 		x.kept.Add(1)
+		return f.Remote != 0 // a blob that stays local still needs the redundancy of the class
 	}
 	return true
 }

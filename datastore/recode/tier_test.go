@@ -1,6 +1,7 @@
 package recode
 
 import (
+	"context"
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -21,4 +22,25 @@ func TestRecallKeepsRedundancy(t *testing.T) {
 			t.Errorf("%+v: got ec=%v copies=%d, want %+v", c.form, code, copies, c.want)
 		}
 	}
+}
+
+// A keepingTier finds every file cold, and every blob needed locally by another file.
+type keepingTier struct{ Tier }
+
+func (keepingTier) Cold(cluster.Ino) bool { return true }
+
+func (keepingTier) Offload(context.Context, cluster.BlobID, cluster.RemoteID) (uint64, bool, error) {
+	return 0, true, nil
+}
+
+func TestBlobThatStaysLocalGetsItsCopies(t *testing.T) {
+	w := newTree()
+	w.classes[1] = cluster.Class{Copies: 1}
+	dir := w.make(1, cluster.TypeDirectory)
+	shared := w.data(1, w.make(dir, cluster.TypeRegular), w.make(1, cluster.TypeRegular))
+	r := New(Config{Group: 1, Volume: w, Blobs: w, Tier: keepingTier{}})
+	if _, err := r.Convert(Conversion{Dir: dir, Copies: 3, Remote: 1}, w, nil).Pass(bg); err != nil {
+		t.Fatal(err)
+	}
+	w.want(t, "a blob that cannot be offloaded", shared, cluster.Code{}, 3)
 }

@@ -1,7 +1,8 @@
 // Package testtier tells a test which make target runs it, and how to wait for an event.
 //
-// The gate (`make test`, or a plain `go test`) is quick and uses fixed seeds.
-// `make test-full` adds matrices and long runs. `make soak` also uses random seeds.
+// The gate (`make test`, or a plain `go test`) is quick and uses fixed seeds. `make test-wide`
+// runs every other test too, in its short form and with a slice of each matrix.
+// `make test-full` runs whole matrices and long forms. `make soak` also uses random seeds.
 package testtier
 
 import (
@@ -16,31 +17,34 @@ import (
 )
 
 // Env names the environment variable that selects the tier: "gate" (the default),
-// "full" or "soak".
+// "wide", "full" or "soak".
 const Env = "HAWSER_TIER"
 
 func tier() string {
 	switch v := os.Getenv(Env); v {
 	case "":
 		return "gate"
-	case "gate", "full", "soak":
+	case "gate", "wide", "full", "soak":
 		return v
 	default:
-		panic(fmt.Sprintf("%s=%q: want gate, full or soak", Env, v))
+		panic(fmt.Sprintf("%s=%q: want gate, wide, full or soak", Env, v))
 	}
 }
 
-// Full reports whether matrices and long runs are wanted. It is also true in a soak.
-func Full() bool { return tier() != "gate" }
+// Gate reports whether only the tests of the gate are wanted.
+func Gate() bool { return tier() == "gate" }
+
+// Full reports whether whole matrices and long runs are wanted. It is also true in a soak.
+func Full() bool { return tier() == "full" || Soak() }
 
 // Soak reports whether `make soak` runs the test.
 func Soak() bool { return tier() == "soak" }
 
-// FullOnly skips the test in the gate.
+// FullOnly skips the test in the gate. It runs in every other tier.
 func FullOnly(t testing.TB) {
 	t.Helper()
-	if !Full() {
-		t.Skip("runs in `make test-full`")
+	if Gate() {
+		t.Skip("runs in `make test-wide` and `make test-full`")
 	}
 }
 
@@ -52,12 +56,12 @@ func Mutation(t testing.TB) {
 	}
 }
 
-// Pick returns gate in the gate, and full in the other tiers.
-func Pick[T any](gate, full T) T {
+// Pick returns short in the gate and the wide tier, and full in the other tiers.
+func Pick[T any](short, full T) T {
 	if Full() {
 		return full
 	}
-	return gate
+	return short
 }
 
 // Guard is how long a test waits for an event before it reports a hang. It is far

@@ -1,0 +1,35 @@
+package testtier
+
+import (
+	"slices"
+	"strconv"
+	"testing"
+)
+
+// TestSlice checks that a commit always gets the same slice, that a series of commits covers
+// the whole matrix, and that only the wide tier leaves cases out.
+func TestSlice(t *testing.T) {
+	matrix := []int{0, 1, 2, 3, 4, 5, 6, 7, 8, 9}
+	t.Setenv(Env, "wide")
+	covered := map[int]bool{}
+	for commit := range 30 {
+		t.Setenv(SliceEnv, strconv.Itoa(commit))
+		got := Slice(t, 3, matrix)
+		again := Slice(t, 3, matrix)
+		if !slices.Equal(got, again) || len(slices.Compact(again)) != 3 || !slices.IsSorted(got) {
+			t.Fatalf("commit %d got the slices %v and %v", commit, got, again)
+		}
+		for _, c := range got {
+			covered[c] = true
+		}
+	}
+	if len(covered) != len(matrix) {
+		t.Errorf("30 commits cover only %v", covered)
+	}
+	for _, tier := range []string{"gate", "full", "soak"} {
+		t.Setenv(Env, tier)
+		if got := Slice(t, 3, matrix); !slices.Equal(got, matrix) {
+			t.Errorf("the tier %s runs only %v", tier, got)
+		}
+	}
+}

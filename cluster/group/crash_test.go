@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/mutation"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
@@ -290,10 +291,10 @@ func TestNothingIsLostWithTheLeadersTail(t *testing.T) {
 // library's commit index from being seen, something is lost.
 func TestCrashesShowWhatTheRulesAreFor(t *testing.T) {
 	testtier.Mutation(t)
-	for name, r := range map[string]rule{"clamp": ruleClamp, "gate": ruleGate} {
+	for name, r := range map[string]mutation.Rule{"clamp": mutation.ClampCommit, "gate": mutation.ApplyDurable} {
 		t.Run(name, func(t *testing.T) {
-			rulesOff.Store(uint32(r))
-			defer func() { rulesOff.Store(0) }()
+			mutation.Break(r)
+			defer mutation.Restore()
 			for seed, end := uint64(0), time.Now().Add(testtier.Guard); time.Now().Before(end); seed++ {
 				if err := crashSeed(t, 100+seed, 4); err != nil {
 					t.Logf("seed %d: %v", 100+seed, err)

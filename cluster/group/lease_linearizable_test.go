@@ -16,6 +16,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/internal/mutation"
 	"github.com/hawserfs/hawser/internal/readlease"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
@@ -207,10 +208,10 @@ func TestLeasesAreLinearizable(t *testing.T) {
 func TestLeaseMutationsAreNotLinearizable(t *testing.T) {
 	testtier.Mutation(t)
 	testtier.FullOnly(t)
-	for name, r := range map[string]rule{"gate": ruleLeaseGate, "inherit": ruleLeaseInherit} {
+	for name, r := range map[string]mutation.Rule{"gate": mutation.LeaseGate, "inherit": mutation.LeaseInherit} {
 		t.Run(name, func(t *testing.T) {
-			rulesOff.Store(uint32(r))
-			defer rulesOff.Store(0)
+			mutation.Break(r)
+			defer mutation.Restore()
 			for seed, end := uint64(0), time.Now().Add(testtier.Guard); leasesAreLinearizable(t, seed, 6); seed++ {
 				if time.Now().After(end) {
 					t.Fatal("every history was linearizable without the rule")

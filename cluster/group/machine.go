@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/mutation"
 	"github.com/hawserfs/hawser/internal/readlease"
 )
 
@@ -36,7 +37,7 @@ func (m *machine) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l})[0
 // failing until the member stops, they are not applied and their results are errors.
 func (m *machine) ApplyBatch(logs []*raft.Log) []any {
 	results := make([]any, len(logs))
-	if m.refused == nil && on(ruleGate) {
+	if m.refused == nil && mutation.ApplyDurable.Holds() {
 		m.refused = m.log.tail.waitSynced(logs[len(logs)-1].Index)
 	}
 	if m.refused != nil {

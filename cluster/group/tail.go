@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/hawserfs/hawser/internal/mutation"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -122,7 +123,7 @@ func (t *tailLog) failing() <-chan struct{} { return *t.down.Load() }
 func commandsOnly(logs []*raft.Log) bool {
 	for _, l := range logs {
 		if l.Type != raft.LogCommand {
-			return !on(ruleWait)
+			return mutation.WaitForDisk.Broken()
 		}
 	}
 	return true
@@ -134,10 +135,10 @@ func (t *tailLog) StoreLog(l *raft.Log) error { return t.StoreLogs([]*raft.Log{l
 // StoreLogs appends a leader's commands to the tail, and writes all other entries to disk.
 func (t *tailLog) StoreLogs(logs []*raft.Log) error {
 	leading := t.leading()
-	if leading && isMembershipChange(logs) && on(ruleWait) {
+	if leading && isMembershipChange(logs) && mutation.WaitForDisk.Holds() {
 		return t.storeConfiguration(logs[0])
 	}
-	if leading && on(ruleStop) {
+	if leading && mutation.StopOnLogError.Holds() {
 		if err := t.failure(); err != nil {
 			return fmt.Errorf("earlier entries could not be written: %w", err)
 		}
@@ -154,7 +155,7 @@ func (t *tailLog) StoreLogs(logs []*raft.Log) error {
 	switch {
 	case t.closed:
 		return errTailClosed
-	case t.err != nil && on(ruleStop):
+	case t.err != nil && mutation.StopOnLogError.Holds():
 		return fmt.Errorf("earlier entries could not be written: %w", t.err)
 	}
 	t.extend(logs...)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/hawserfs/hawser/internal/mutation"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
@@ -95,8 +96,8 @@ func TestOnlyCommandsStayInMemory(t *testing.T) {
 	testtier.Mutation(t)
 	synctest.Test(t, func(t *testing.T) {
 		for _, kind := range []raft.LogType{raft.LogConfiguration, raft.LogBarrier, raft.LogNoop} {
-			for _, off := range []rule{0, ruleWait} {
-				rulesOff.Store(uint32(off))
+			for _, off := range []mutation.Rule{0, mutation.WaitForDisk} {
+				mutation.Break(off)
 				lead := true
 				tail, d := openTail(t, &lead)
 				d.set(true, false)
@@ -106,9 +107,9 @@ func TestOnlyCommandsStayInMemory(t *testing.T) {
 				ok, stored := done(func() error {
 					return tail.StoreLogs([]*raft.Log{command(3, 1, []byte("x")), {Index: 4, Term: 1, Type: kind}})
 				})
-				rulesOff.Store(0)
+				mutation.Restore()
 				if ok != (off != 0) {
-					t.Fatalf("%v without the rules %b: returned %v before the disk had it", kind, off, ok)
+					t.Fatalf("%v without rule %d: returned %v before the disk had it", kind, off, ok)
 				}
 				d.set(false, false)
 				if err := <-stored; err != nil || off == 0 && d.last() != 4 {
@@ -187,9 +188,9 @@ func TestTailIsBounded(t *testing.T) {
 func TestFailingDiskIsNotLedOn(t *testing.T) {
 	testtier.Mutation(t)
 	synctest.Test(t, func(t *testing.T) {
-		for _, off := range []rule{0, ruleStop} {
-			rulesOff.Store(uint32(off))
-			defer func() { rulesOff.Store(0) }()
+		for _, off := range []mutation.Rule{0, mutation.StopOnLogError} {
+			mutation.Break(off)
+			defer mutation.Restore()
 			lead := true
 			tail, d := openTail(t, &lead)
 			d.set(false, true)
@@ -202,9 +203,9 @@ func TestFailingDiskIsNotLedOn(t *testing.T) {
 				t.Fatal("nobody is told")
 			}
 			if err := tail.StoreLogs(commands(4, 4)); errors.Is(err, errDisk) != (off == 0) {
-				t.Fatalf("a leader's next entry without the rules %b: %v", off, err)
+				t.Fatalf("a leader's next entry without rule %d: %v", off, err)
 			}
-			rulesOff.Store(0)
+			mutation.Restore()
 			lead = false
 			last, _ := tail.LastIndex()
 			if err := tail.StoreLogs(commands(last+1, last+1)); !errors.Is(err, errDisk) {
@@ -301,7 +302,7 @@ func TestCloseWritesTheTail(t *testing.T) {
 // tail back to it, as another leader that has them does.
 func TestDeposedLeaderAcknowledgesWhatIsOnItsDisk(t *testing.T) {
 	testtier.Mutation(t)
-	for _, off := range []rule{0, ruleSettle} {
+	for _, off := range []mutation.Rule{0, mutation.SettleTail} {
 		disks := lossyDisks{}
 		c, l := patient(t, disks.use)
 		d, other := disks[l.id], c.followers()[0]
@@ -314,7 +315,7 @@ func TestDeposedLeaderAcknowledgesWhatIsOnItsDisk(t *testing.T) {
 		if err := errors.Join(l.group.log.GetLog(last-1, prev), l.group.log.GetLog(last, e)); err != nil {
 			t.Fatal(err)
 		}
-		rulesOff.Store(uint32(off))
+		mutation.Break(off)
 		request := &raft.AppendEntriesRequest{
 			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(other.id), Addr: []byte(other.id)},
 			Term:      l.group.raft.CurrentTerm() + 100, PrevLogEntry: prev.Index, PrevLogTerm: prev.Term,
@@ -325,13 +326,13 @@ func TestDeposedLeaderAcknowledgesWhatIsOnItsDisk(t *testing.T) {
 			return other.group.trans.NetworkTransport.AppendEntries(raft.ServerID(l.id), raft.ServerAddress(l.id), request, response)
 		}
 		if ok := send() == nil && response.Success; ok != (off != 0) {
-			t.Fatalf("without the rules %b: acknowledged %v before it is on disk", off, ok)
+			t.Fatalf("without rule %d: acknowledged %v before it is on disk", off, ok)
 		}
 		d.set(false, false)
 		if err := send(); err != nil || !response.Success {
 			t.Fatalf("%v, %+v", err, response)
 		}
-		rulesOff.Store(0)
+		mutation.Restore()
 		if off == 0 && d.last() < e.Index {
 			t.Fatal("acknowledged, but not on disk")
 		}

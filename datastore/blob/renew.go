@@ -8,6 +8,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/segment"
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // fetched is the data that a pull has read and is about to store.
@@ -49,7 +50,7 @@ func (s *Server) renew(ctx context.Context, st Store, f *fetched, replace bool, 
 		if err != nil {
 			return PullResult{}, err
 		}
-		if there && (!again || !on(ruleRenewed)) {
+		if there && (!again || mutation.PullRenews.Broken()) {
 			return PullResult{Copied: copied, Usage: st.Usage()}, nil
 		}
 		replace = there

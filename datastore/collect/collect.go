@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // A Set is a replica set of the volume.
@@ -309,7 +310,7 @@ func (c *Collector) stepOrphans(ctx context.Context, id cluster.StoreID) (done b
 // DeleteMoved skips it.
 func (c *Collector) elsewhere(ctx context.Context, id cluster.StoreID, x *Copy) bool {
 	h, ok := c.cfg.Volume.Home(x.Key.Blob)
-	if !ok || on(ruleSettled) && !h.Settled {
+	if !ok || mutation.CollectSettled.Holds() && !h.Settled {
 		return false
 	}
 	set, n := Set{Members: h.Members, Code: h.Code}, h.Len
@@ -322,7 +323,7 @@ func (c *Collector) elsewhere(ctx context.Context, id cluster.StoreID, x *Copy) 
 		}
 	}
 	for i, m := range h.Members {
-		if on(ruleEverywhere) && (!c.cfg.Stores.Up(m) || !c.cfg.Stores.Has(ctx, m, set.key(c.cfg.Group, x.Key.Blob, i), n, h.CRC)) {
+		if mutation.CollectEverywhere.Holds() && (!c.cfg.Stores.Up(m) || !c.cfg.Stores.Has(ctx, m, set.key(c.cfg.Group, x.Key.Blob, i), n, h.CRC)) {
 			return false // this may be the last copy
 		}
 	}

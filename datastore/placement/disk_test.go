@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/mutation"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
@@ -49,8 +50,8 @@ func TestPutOnDisks(t *testing.T) {
 	if wrong := seeDisks(t, w); wrong != nil {
 		t.Errorf("blobs of classes %v are elsewhere", wrong)
 	}
-	rulesOff = ruleDisk
-	defer func() { rulesOff = 0 }()
+	mutation.Break(mutation.PutOnClass)
+	defer mutation.Restore()
 	if wrong := seeDisks(t, w); len(wrong) != 3 {
 		t.Errorf("without the rule, only blobs of classes %v are elsewhere", wrong)
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/datastore/bufpool"
 	"github.com/hawserfs/hawser/datastore/erasure"
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // Shard fills dst with the whole shard i+1 of a coded blob. It copies the shard from member i,
@@ -179,7 +180,7 @@ func (b *rebuild) try(parts [][]byte, of []int) (done bool, err error) {
 			use[j] = into[j]
 		}
 	}
-	if crc, padded := erasure.Sum(use[:b.c.Code.K], int(b.c.Len)); on(ruleRebuilt) && (crc != b.crc || !padded) {
+	if crc, padded := erasure.Sum(use[:b.c.Code.K], int(b.c.Len)); mutation.RebuildVerifies.Holds() && (crc != b.crc || !padded) {
 		return false, nil
 	}
 	if b.i < int(b.c.Code.K) {

@@ -11,6 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/segment"
+	"github.com/hawserfs/hawser/internal/mutation"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
@@ -116,8 +117,8 @@ func TestRebuildVerified(t *testing.T) {
 		}
 	}
 	// The test would notice.
-	rulesOff = ruleRebuilt
-	defer func() { rulesOff = 0 }()
+	mutation.Break(mutation.RebuildVerifies)
+	defer mutation.Restore()
 	w := newWorld(t, 6, codedSet(1, code42, 1, 2, 3, 4, 5, 6))
 	b, _ := w.putCoded(t, w.place(), code42, pattern(n))
 	want, dst := w.shardAt(t, b, 5), make([]byte, size)

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/mutation"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
@@ -73,8 +74,8 @@ func TestConvertDisks(t *testing.T) {
 // TestPinned: without the rule, what another file has on ssd goes to hdd.
 func TestPinned(t *testing.T) {
 	testtier.Mutation(t)
-	for _, off := range []rule{0, rulePinned} {
-		rulesOff = off
+	for _, off := range []mutation.Rule{0, mutation.RecodePinned} {
+		mutation.Break(off)
 		w := newTree()
 		dir, other := w.make(1, cluster.TypeDirectory), w.make(1, cluster.TypeDirectory)
 		w.classes[other] = cluster.Class{Copies: 3, Disk: cluster.SSD}
@@ -85,7 +86,7 @@ func TestPinned(t *testing.T) {
 			t.Errorf("rules off %d: moved %v", off, moved)
 		}
 	}
-	rulesOff = 0
+	mutation.Restore()
 }
 
 // TestColdStays: what is coded since it is cold stays on disks of its class, and

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // A Form is how a blob is stored.
@@ -59,7 +60,7 @@ func (f *Form) minCopies(copies uint8) (n uint8) {
 // pinned reports whether the blob must stay on its disk class, because one of its files asks for
 // that class or because some of its files are unknown.
 func (f *Form) pinned() bool {
-	if f.Disk == cluster.AnyDisk || !on(rulePinned) {
+	if f.Disk == cluster.AnyDisk || mutation.RecodePinned.Broken() {
 		return false
 	}
 	return !f.Known || slices.ContainsFunc(f.Classes, func(c cluster.Class) bool { return c.Disk == f.Disk })
@@ -68,7 +69,7 @@ func (f *Form) pinned() bool {
 // weaker reports whether the given form would survive fewer losses than one of the blob's files
 // requires. A shared blob must satisfy the most demanding class.
 func (f *Form) weaker(code cluster.Code, copies uint8) bool {
-	if !on(ruleWeaker) {
+	if mutation.RecodeNoWeaker.Broken() {
 		return false
 	}
 	to := survives(code, copies)

@@ -16,6 +16,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/bufpool"
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/placement"
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // A Listed blob is an entry of the encoding queue.
@@ -294,7 +295,7 @@ func (r *Recoder) move(ctx context.Context, w Writer, b cluster.BlobID, form For
 	if err := r.read(ctx, form, buf.B); err != nil {
 		return err
 	}
-	if on(ruleVerify) && !form.Imported && checksum.Sum(buf.B) != form.CRC {
+	if mutation.RecodeVerifies.Holds() && !form.Imported && checksum.Sum(buf.B) != form.CRC {
 		return fmt.Errorf("recode: blob %v does not match its checksum and was not converted: %w", b, cluster.EIO)
 	}
 	placed, abandoned, err := placement.Place(ctx, r.cfg.Blobs, r.cfg.Group, o, w.Alloc, [][]byte{buf.B}, nil)
@@ -303,7 +304,7 @@ func (r *Recoder) move(ctx context.Context, w Writer, b cluster.BlobID, form For
 		return err
 	}
 	finished, err := w.Recode(ctx, b, form.Stored, placed)
-	if finished || !on(ruleUnknown) {
+	if finished || mutation.RecodeUnknown.Broken() {
 		w.Finish(placed.Blob)
 	}
 	return err

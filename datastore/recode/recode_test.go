@@ -16,6 +16,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/blob"
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/placement"
+	"github.com/hawserfs/hawser/internal/mutation"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
@@ -394,27 +395,27 @@ func TestRules(t *testing.T) {
 	f := newFake()
 	b := f.add(1, 0)
 	f.lost = true
-	rulesOff = ruleUnknown
+	mutation.Break(mutation.RecodeUnknown)
 	_, err := f.recoder().Recode(bg, b, code21, 0)
-	rulesOff = 0
+	mutation.Restore()
 	if !errors.Is(err, cluster.EAGAIN) || len(f.open) != 0 {
 		t.Error("an id that is in use was not given up, though the rule is off")
 	}
 	f = newFake()
 	b = f.add(1, 0)
 	f.weigh(b, 3, cluster.Class{Copies: 3})
-	rulesOff = ruleWeaker
+	mutation.Break(mutation.RecodeNoWeaker)
 	_, err = f.recoder().Recode(bg, b, code21, 0)
-	rulesOff = 0
+	mutation.Restore()
 	if err != nil || f.forms[b].Code != code21 {
 		t.Error("a blob of which a file asks for three copies was kept, though the rule is off")
 	}
 	f = newFake()
 	b = f.add(1, 0)
 	f.bytes[b][17] ^= 1
-	rulesOff = ruleVerify
+	mutation.Break(mutation.RecodeVerifies)
 	_, err = f.recoder().Recode(bg, b, code21, 0)
-	rulesOff = 0
+	mutation.Restore()
 	if errors.Is(err, cluster.EIO) {
 		t.Error("other bytes were refused, though the rule is off")
 	}

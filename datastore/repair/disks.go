@@ -4,11 +4,12 @@ import (
 	"fmt"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // suits reports whether a store may be a member of sets for a class of disks.
 func suits(disk cluster.DiskClass, s *Store) bool {
-	return !on(ruleDisk) || disk.Suits(s.Disk)
+	return mutation.MembersOnClass.Broken() || disk.Suits(s.Disk)
 }
 
 // DisksFit returns nil if a disk class can spread the copies over as many stores and nodes as

@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/mutation"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
@@ -181,8 +182,8 @@ func TestDiskRule(t *testing.T) {
 	if err := settled(); err != nil {
 		t.Fatal(err)
 	}
-	rulesOff = ruleDisk
-	defer func() { rulesOff = 0 }()
+	mutation.Break(mutation.MembersOnClass)
+	defer mutation.Restore()
 	m.in.Sets, m.next = nil, 1
 	if err := settled(); err == nil {
 		t.Error("sets for ssd have members of class hdd, and it is not seen")

@@ -11,6 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/segment"
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // A Want is a copy that a store should have.
@@ -288,7 +289,7 @@ func damaged(err error) bool {
 
 // heal confirms that a copy is corrupt, missing or has the wrong content, and then repairs it.
 func (s *Scrubber) heal(ctx context.Context, r *Result, key cluster.BlobKey) error {
-	w, ok, err := s.cfg.Catalog.Lookup(ctx, s.cfg.ID, key, on(ruleFresh))
+	w, ok, err := s.cfg.Catalog.Lookup(ctx, s.cfg.ID, key, mutation.ScrubConfirms.Holds())
 	if errors.Is(err, ErrGroupUnavailable) {
 		s.verifyOnly(ctx, r, key, err)
 		return nil
@@ -362,7 +363,7 @@ func (s *Scrubber) repair(ctx context.Context, w Want) error {
 	if f.Release != nil {
 		defer f.Release()
 	}
-	if on(ruleVerify) {
+	if mutation.ScrubVerifies.Holds() {
 		if err := w.verify(f); err != nil {
 			return err
 		}
@@ -370,7 +371,7 @@ func (s *Scrubber) repair(ctx context.Context, w Want) error {
 	if _, err = s.cfg.Store.Replace(ctx, w.Key, segment.Meta{Set: w.Set, Epoch: w.Epoch}, f.Sums, f.Data); err != nil {
 		return err
 	}
-	if !on(ruleAgain) {
+	if mutation.ScrubReadsBack.Broken() {
 		return nil
 	}
 	info, err := s.cfg.Store.Verify(ctx, w.Key)

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/mutation"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
@@ -206,10 +207,10 @@ func TestPassWithoutLeader(t *testing.T) {
 func TestRules(t *testing.T) {
 	testtier.Mutation(t)
 	for _, c := range []struct {
-		rule rule
+		rule mutation.Rule
 		run  func(w *world) (shown bool)
 	}{
-		{ruleFresh, func(w *world) bool {
+		{mutation.ScrubConfirms, func(w *world) bool {
 			w.put(key(1, 1), 1, 2)
 			w.stale = map[cluster.BlobKey]Want{key(1, 1): w.want[key(1, 1)]}
 			delete(w.want, key(1, 1))
@@ -217,7 +218,7 @@ func TestRules(t *testing.T) {
 			w.pass(w.scrubber(1))
 			return w.read(1, key(1, 1)) == nil
 		}},
-		{ruleVerify, func(w *world) bool {
+		{mutation.ScrubVerifies, func(w *world) bool {
 			w.put(key(1, 1), 1, 2)
 			w.drop(1, key(1, 1))
 			w.garble = func(_ cluster.StoreID, b []byte) []byte { b[0]++; return b }
@@ -225,7 +226,7 @@ func TestRules(t *testing.T) {
 			got, err := w.stores[0].Get(bg, key(1, 1), 0, uint32(len(content(key(1, 1)))), nil)
 			return err == nil && !bytes.Equal(got, content(key(1, 1)))
 		}},
-		{ruleAgain, func(w *world) bool {
+		{mutation.ScrubReadsBack, func(w *world) bool {
 			// A disk that says it has written and has not.
 			w.put(key(1, 1), 1, 2)
 			w.flip(1, key(1, 1))
@@ -235,10 +236,10 @@ func TestRules(t *testing.T) {
 	} {
 		for _, off := range []bool{false, true} {
 			if off {
-				rulesOff.Store(uint32(c.rule))
+				mutation.Break(c.rule)
 			}
 			shown := c.run(newWorld(t, 2))
-			rulesOff.Store(0)
+			mutation.Restore()
 			if shown != off {
 				t.Errorf("rule %#x, off %v: it shows %v", c.rule, off, shown)
 			}

@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // An entry is an uncommitted record that has a reserved position in the log.
@@ -217,7 +218,7 @@ func (s *Store) apply(batch []*entry) error {
 		s.pos.off, s.pos.seq = r.end(), max(s.pos.seq, r.seq+1)
 		switch r.kind {
 		case kindBlob:
-			if e.replaces && on(ruleReplaceBooks) {
+			if e.replaces && mutation.ReplaceAccounts.Holds() {
 				switch info, loc, err := s.idx.lookup(r.info.Key); {
 				case err == nil:
 					if err := s.kill(b, info, loc); err != nil {

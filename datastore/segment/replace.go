@@ -7,6 +7,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/datastore/checksum"
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // Replace repairs a copy. If the blob is missing or corrupt, it stores data, whose checksums are
@@ -53,7 +54,7 @@ func (s *Store) Replace(ctx context.Context, key cluster.BlobKey, meta Meta, sum
 			return false, err
 		case good && (have.Len != r.info.Len || have.CRC != r.info.CRC):
 			return false, fmt.Errorf("segment: blob %v is already stored with different content: %w", key.Blob, cluster.ECONFLICT)
-		case good && on(ruleReplaceBad):
+		case good && mutation.ReplaceBad.Holds():
 			return false, nil
 		}
 	case err != cluster.ENOBLOB:

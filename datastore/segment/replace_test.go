@@ -13,6 +13,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/datastore/checksum"
+	"github.com/hawserfs/hawser/internal/mutation"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
@@ -145,8 +146,8 @@ func TestReplaceKeepsGood(t *testing.T) {
 // Each rule that copies are made whole by is missed where it is off.
 func TestReplaceRules(t *testing.T) {
 	testtier.Mutation(t)
-	for _, r := range []rule{ruleReplaceBad, ruleReplaceBooks} {
-		rulesOff.Store(uint32(r))
+	for _, r := range []mutation.Rule{mutation.ReplaceBad, mutation.ReplaceAccounts} {
+		mutation.Break(r)
 		mem := vfs.NewMem()
 		s := open(t, mem)
 		mustPut(t, s, 1, 2)
@@ -163,7 +164,7 @@ func TestReplaceRules(t *testing.T) {
 		}); err != nil {
 			t.Fatal(err)
 		}
-		rulesOff.Store(0)
+		mutation.Restore()
 		if !written && u.Used == n {
 			t.Errorf("rule %#x is off, and nothing shows it", r)
 		}

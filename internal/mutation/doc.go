@@ -1,6 +1,12 @@
-// Package mutation supports mutation tests, which switch a safety check off to show
-// that the other tests would notice its absence. The switches (rulesOff, in the
-// rules.go of a package) exist only under the build tag "mutation", as do the means to
-// lower a state machine's limits and to replace its hash. Without it the compiler removes them;
-// `make lint` checks that the binary has none.
+// Package mutation switches safety rules off, so that tests can show that they would notice
+// such a bug.
+//
+// The product asks a [Rule] at the place that enforces it, with Holds or Broken. A test of one
+// component calls [Break]. Tests of whole nodes run with one of the [Bugs] named in the
+// environment variable [Env].
+//
+// Rules can be broken only under the build tag "mutation". The same is true of the means to lower
+// a state machine's limits and to replace its hash. Without the tag, Holds and Broken are
+// constants and the compiler removes the faulty code; `make compat` checks that the binary has no
+// symbol of this package.
 package mutation

@@ -3,19 +3,10 @@ package sim
 import (
 	"strings"
 	"testing"
-	_ "unsafe" // for linkname
 
-	_ "github.com/hawserfs/hawser/datastore/placement"
+	"github.com/hawserfs/hawser/internal/mutation"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
-	"github.com/hawserfs/hawser/tools/rulebook"
 )
-
-// placementRulesOff is like coreRulesOff, for datastore/placement.
-//
-//go:linkname placementRulesOff github.com/hawserfs/hawser/datastore/placement.rulesOff
-var placementRulesOff uint32
-
-var placementRebuilt = rulebook.Bit("datastore/placement", "ruleRebuilt")
 
 // TestCodedRepairs rebuilds and moves shards while stores are lost, drained, or unreachable for
 // a long time. Meanwhile front-ends write and recode blobs, and crash while doing so. Every
@@ -49,31 +40,27 @@ func TestCodedRepairsHappen(t *testing.T) {
 func TestBrokenCodedRepair(t *testing.T) {
 	testtier.Mutation(t)
 	for _, c := range []struct {
-		name      string
-		off       Break
-		core      uint32
-		collect   uint32
-		placement uint32
-		outcomes  bool
-		seed      uint64 // set where the search would be slow; 0 means 1
-		want      string
+		name     string
+		off      Break
+		rules    []mutation.Rule
+		outcomes bool
+		seed     uint64 // set where the search would be slow; 0 means 1
+		want     string
 	}{
-		{"a blob is committed before all members have their shards", BreakCopies, 0, 0, 0, true, 0, "the shard of"},
-		{"a store answers before a shard is durable", BreakSync, 0, 0, 0, false, 0, "not durable"},
-		{"the id of shards that were given up is taken for copies", BreakGivenUp, coreLowWater, 0, 0, false, 15, "final below"},
-		{"shards are put to a set that is being moved", BreakChoose, coreWritable, 0, 0, false, 0, "state 1"},
-		{"… or at an old epoch", 0, coreEpoch, 0, 0, false, 0, "of epoch"},
-		{"what a front-end may yet commit is deleted", BreakCollect, 0, 0, 0, true, 0, "not durable"},
-		{"a member is added before it has its shards", BreakFill, 0, 0, 0, false, 1000, "the shard of"},
-		{"a shard is made of others that do not make up the blob", 0, 0, 0, placementRebuilt, false, 1013, "two contents"},
-		{"… and its consequence", 0, 0, 0, placementRebuilt, true, 1022, "another content"},
-		{"shards are deleted from a store that is being filled", 0, 0, collectSettled, 0, false, 1099, "deletes its copy"},
-		{"a set is moved while it is written to", 0, coreSetEpoch | coreQuiet, 0, 0, false, 1006, "the shard of"},
+		{"a blob is committed before all members have their shards", BreakCopies, nil, true, 0, "the shard of"},
+		{"a store answers before a shard is durable", BreakSync, nil, false, 0, "not durable"},
+		{"the id of shards that were given up is taken for copies", BreakGivenUp, without(mutation.LowWater), false, 15, "final below"},
+		{"shards are put to a set that is being moved", BreakChoose, without(mutation.SetWritable), false, 0, "state 1"},
+		{"… or at an old epoch", 0, without(mutation.BlobEpoch), false, 0, "of epoch"},
+		{"what a front-end may yet commit is deleted", BreakCollect, nil, true, 0, "not durable"},
+		{"a member is added before it has its shards", BreakFill, nil, false, 1000, "the shard of"},
+		{"a shard is made of others that do not make up the blob", 0, without(mutation.RebuildVerifies), false, 1013, "two contents"},
+		{"… and its consequence", 0, without(mutation.RebuildVerifies), true, 1022, "another content"},
+		{"shards are deleted from a store that is being filled", 0, without(mutation.CollectSettled), false, 1099, "deletes its copy"},
+		{"a set is moved while it is written to", 0, without(mutation.SetEpoch, mutation.SetQuiet), false, 1006, "the shard of"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			collectRulesOff, placementRulesOff = c.collect, c.placement
-			defer func() { collectRulesOff, placementRulesOff = 0, 0 }()
-			err := find(t, Config{Seed: c.seed, Break: c.off, Code: true, Repair: true, Outcomes: c.outcomes}, c.core, 2_000_000)
+			err := find(t, Config{Seed: c.seed, Break: c.off, Code: true, Repair: true, Outcomes: c.outcomes}, c.rules, 2_000_000)
 			if err == nil {
 				t.Error("not found")
 			} else if !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "panic") {

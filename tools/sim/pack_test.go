@@ -3,11 +3,8 @@ package sim
 import (
 	"strings"
 	"testing"
-)
 
-var (
-	coreSameBytes  = coreRule("ruleSameBytes")
-	coreSameExtent = coreRule("ruleSameExtent")
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // TestPacks packs files into shared blobs and compacts underused blobs while clients write,
@@ -30,16 +27,16 @@ func TestPacks(t *testing.T) {
 // TestBrokenPack disables the checks that validate a move.
 func TestBrokenPack(t *testing.T) {
 	for _, c := range []struct {
-		name string
-		core uint32
-		seed uint64 // a seed that fails quickly; 0 if any does
-		want string
+		name  string
+		rules []mutation.Rule
+		seed  uint64 // a seed that fails quickly; 0 if any does
+		want  string
 	}{
-		{"bytes that were overwritten meanwhile come back", coreSameBytes, 22, "changes by being moved"},
-		{"a blob that was overwritten meanwhile comes back", coreSameExtent, 0, "changes by being moved"},
+		{"bytes that were overwritten meanwhile come back", without(mutation.SameBytes), 22, "changes by being moved"},
+		{"a blob that was overwritten meanwhile comes back", without(mutation.SameExtent), 0, "changes by being moved"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			err := find(t, Config{Pack: true, Seed: c.seed}, c.core, 1_000_000)
+			err := find(t, Config{Pack: true, Seed: c.seed}, c.rules, 1_000_000)
 			if err == nil {
 				t.Error("not found")
 			} else if !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "panic") {

@@ -3,21 +3,9 @@ package sim
 import (
 	"strings"
 	"testing"
-	_ "unsafe" // for linkname
 
-	_ "github.com/hawserfs/hawser/datastore/recode"
+	"github.com/hawserfs/hawser/internal/mutation"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
-	"github.com/hawserfs/hawser/tools/rulebook"
-)
-
-// recodeRulesOff is like coreRulesOff, for datastore/recode.
-//
-//go:linkname recodeRulesOff github.com/hawserfs/hawser/datastore/recode.rulesOff
-var recodeRulesOff uint8
-
-var (
-	recodeVerify   = uint8(rulebook.Bit("datastore/recode", "ruleVerify"))
-	coreRecodeSame = coreRule("ruleRecodeSame")
 )
 
 // TestRecodes converts blobs between copies and shards while clients write, clone, truncate and
@@ -43,22 +31,19 @@ func TestBrokenRecode(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		off      Break
-		core     uint32
-		recode   uint8
+		rules    []mutation.Rule
 		outcomes bool
 		seed     uint64
 		want     string
 	}{
-		{"a new form before all members have their shards", BreakCopies, 0, 0, false, 0, "not durable"},
-		{"… of what was damaged on its way", BreakRecode, coreRecodeSame, recodeVerify, false, 3, "another length or checksum"},
-		{"… and its consequence", BreakRecode, coreRecodeSame, recodeVerify, true, 4, "another content"},
-		{"… on a set that is not writable", BreakChoose, coreWritable, 0, false, 0, "state 1"},
-		{"what a writer may yet make a form of is deleted", BreakCollect, 0, 0, true, 0, "not durable"},
+		{"a new form before all members have their shards", BreakCopies, nil, false, 0, "not durable"},
+		{"… of what was damaged on its way", BreakRecode, without(mutation.RecodeSame, mutation.RecodeVerifies), false, 3, "another length or checksum"},
+		{"… and its consequence", BreakRecode, without(mutation.RecodeSame, mutation.RecodeVerifies), true, 4, "another content"},
+		{"… on a set that is not writable", BreakChoose, without(mutation.SetWritable), false, 0, "state 1"},
+		{"what a writer may yet make a form of is deleted", BreakCollect, nil, true, 0, "not durable"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			recodeRulesOff = c.recode
-			defer func() { recodeRulesOff = 0 }()
-			err := find(t, Config{Break: c.off, Code: true, Outcomes: c.outcomes, Seed: c.seed}, c.core, 1_000_000)
+			err := find(t, Config{Break: c.off, Code: true, Outcomes: c.outcomes, Seed: c.seed}, c.rules, 1_000_000)
 			if err == nil {
 				t.Error("not found")
 			} else if !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "panic") {

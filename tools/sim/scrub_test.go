@@ -38,7 +38,7 @@ func TestBrokenScrub(t *testing.T) {
 		{"the damaged copy is deleted first", BreakScrubOrder, 0, "deletes blob"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			err := find(t, Config{Break: c.off, Damage: true, Seed: c.seed}, 0, 1_000_000)
+			err := find(t, Config{Break: c.off, Damage: true, Seed: c.seed}, nil, 1_000_000)
 			if err == nil {
 				t.Error("not found")
 			} else if !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "panic") {

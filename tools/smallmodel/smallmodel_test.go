@@ -6,39 +6,14 @@ import (
 	"strings"
 	"testing"
 	"time"
-	_ "unsafe" // for linkname
 
 	"github.com/hawserfs/hawser/cluster"
-	_ "github.com/hawserfs/hawser/cluster/fsm/volume"
-	_ "github.com/hawserfs/hawser/datastore/blob"
-	_ "github.com/hawserfs/hawser/datastore/collect"
+	"github.com/hawserfs/hawser/internal/mutation"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
-	"github.com/hawserfs/hawser/tools/rulebook"
 )
 
-// These variables link to the unexported switches that disable the rules of other packages.
-// Only tests may use them.
-//
-//go:linkname coreRulesOff github.com/hawserfs/hawser/cluster/fsm/volume.rulesOff
-var coreRulesOff uint32
-
-//go:linkname collectRulesOff github.com/hawserfs/hawser/datastore/collect.rulesOff
-var collectRulesOff uint32
-
-//go:linkname blobRulesOff github.com/hawserfs/hawser/datastore/blob.rulesOff
-var blobRulesOff uint32
-
-var (
-	coreLowWater = rulebook.Bit("cluster/fsm/volume", "ruleLowWater")
-	coreEpoch    = rulebook.Bit("cluster/fsm/volume", "ruleEpoch")
-	coreWritable = rulebook.Bit("cluster/fsm/volume", "ruleWritable")
-	coreQuiet    = rulebook.Bit("cluster/fsm/volume", "ruleQuiet")
-	coreSetEpoch = rulebook.Bit("cluster/fsm/volume", "ruleSetEpoch")
-
-	collectSettled = rulebook.Bit("datastore/collect", "ruleSettled")
-
-	blobRenewed = rulebook.Bit("datastore/blob", "ruleRenewed")
-)
+// without lists the rules of the product that a case breaks.
+func without(rules ...mutation.Rule) []mutation.Rule { return rules }
 
 // world returns a model in which each front-end writes once, to a set on two of the three
 // stores.
@@ -105,8 +80,8 @@ func TestAll(t *testing.T) {
 func TestBroken(t *testing.T) {
 	testtier.Mutation(t)
 	type off struct {
-		here                Break
-		core, collect, blob uint32
+		here  Break
+		rules []mutation.Rule
 	}
 	for _, c := range []struct {
 		name     string
@@ -121,19 +96,19 @@ func TestBroken(t *testing.T) {
 		{"acknowledged before the commit", off{here: BreakAck}, world(Budget{}), "acknowledged", "acknowledged"},
 		{"fenced writer continues", off{here: BreakFence}, world(Budget{Fence: 1}), "fenced writer", "fenced writer"},
 		{"orphan deleted while its writer may commit it", off{here: BreakCollect}, world(Budget{}, "orphans"), "may still commit", "not durable"},
-		{"commit of an old epoch", off{core: coreEpoch}, world(Budget{Faults: 1, Away: 1}, "repair"), "of epoch", "not durable"},
-		{"commit to a set that is not writable", off{here: BreakChoose, core: coreWritable}, world(Budget{Faults: 1, Away: 1}, "repair"), "state 1", "not durable"},
-		{"commit below the low-water mark", off{here: BreakFinish, core: coreLowWater}, one(1, 1, Budget{Faults: 1, Stray: 1}, "orphans"), "final", "not durable"},
-		{"set changed from an old epoch", off{core: coreSetEpoch | coreQuiet}, world(Budget{Faults: 1, Away: 1}, "repair", "repair"), "not durable", "not durable"},
+		{"commit of an old epoch", off{rules: without(mutation.BlobEpoch)}, world(Budget{Faults: 1, Away: 1}, "repair"), "of epoch", "not durable"},
+		{"commit to a set that is not writable", off{here: BreakChoose, rules: without(mutation.SetWritable)}, world(Budget{Faults: 1, Away: 1}, "repair"), "state 1", "not durable"},
+		{"commit below the low-water mark", off{here: BreakFinish, rules: without(mutation.LowWater)}, one(1, 1, Budget{Faults: 1, Stray: 1}, "orphans"), "final", "not durable"},
+		{"set changed from an old epoch", off{rules: without(mutation.SetEpoch, mutation.SetQuiet)}, world(Budget{Faults: 1, Away: 1}, "repair", "repair"), "not durable", "not durable"},
 		{"a member is added before it has all blobs", off{here: BreakFill}, world(Budget{Faults: 1, Away: 1}, "repair"), "not durable", "not durable"},
-		{"copies are deleted from a store that is being filled", off{collect: collectSettled}, written(Budget{Faults: 2, Away: 2}, "orphans", "repair"), "not durable", "not durable"},
+		{"copies are deleted from a store that is being filled", off{rules: without(mutation.CollectSettled)}, written(Budget{Faults: 2, Away: 2}, "orphans", "repair"), "not durable", "not durable"},
 		{"copies are deleted although they were put again", off{here: BreakMoved}, written(Budget{Faults: 2, Away: 1, Stray: 1, Drain: 1}, "orphans", "repair"), "", "not durable"},
 		{"a late pull replaces a copy", off{here: BreakLate}, written(Budget{Faults: 3, Away: 2, Stray: 1}, "orphans", "repair"), "deletes its copy", ""},
-		{"a pull takes a copy of another epoch for its own", off{blob: blobRenewed}, written(Budget{Faults: 2, Away: 1, Stray: 1, Drain: 1}, "orphans", "repair"), "deletes its copy", ""},
+		{"a pull takes a copy of another epoch for its own", off{rules: without(mutation.PullRenews)}, written(Budget{Faults: 2, Away: 1, Stray: 1, Drain: 1}, "orphans", "repair"), "deletes its copy", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			coreRulesOff, collectRulesOff, blobRulesOff = c.off.core, c.off.collect, c.off.blob
-			defer func() { coreRulesOff, collectRulesOff, blobRulesOff = 0, 0, 0 }()
+			mutation.Break(c.off.rules...)
+			defer mutation.Restore()
 			for _, outcomes := range []bool{false, true} {
 				want := c.kept
 				if outcomes {

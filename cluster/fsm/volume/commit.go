@@ -3,6 +3,7 @@ package volume
 import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // applyCommit runs CommitExtents. The safety of the data path rests on its checks. The engine
@@ -89,7 +90,7 @@ func checkNewBlob(tx *fsm.Tx, w *fsm.Writer, b *NewBlob) cluster.Errno {
 	if !unusedID(tx, w, b.ID) {
 		return cluster.ERETRY
 	}
-	if on(ruleNotGarbage) && hasSetBlob(tx, prefixGarbage, b.Set, b.ID) {
+	if mutation.NotGarbage.Holds() && hasSetBlob(tx, prefixGarbage, b.Set, b.ID) {
 		return cluster.ERETRY
 	}
 	// Only the members at the epoch of the put hold the blob.
@@ -97,10 +98,10 @@ func checkNewBlob(tx *fsm.Tx, w *fsm.Writer, b *NewBlob) cluster.Errno {
 	if !ok {
 		return cluster.ERETRY
 	}
-	if on(ruleEpoch) && set.Epoch != b.Epoch {
+	if mutation.BlobEpoch.Holds() && set.Epoch != b.Epoch {
 		return cluster.ERETRY
 	}
-	if on(ruleWritable) && set.State != Writable {
+	if mutation.SetWritable.Holds() && set.State != Writable {
 		return cluster.ERETRY
 	}
 	return cluster.OK
@@ -110,11 +111,11 @@ func checkNewBlob(tx *fsm.Tx, w *fsm.Writer, b *NewBlob) cluster.Errno {
 func unusedID(tx *fsm.Tx, w *fsm.Writer, id cluster.BlobID) bool {
 	// A blob of another writer, or below the low-water mark, may be deleted at any time, because
 	// garbage collection would not wait for this commit.
-	if on(ruleOwnBlob) && id.Writer() != w.ID || on(ruleLowWater) && id.Counter() < w.LowWater {
+	if mutation.OwnBlob.Holds() && id.Writer() != w.ID || mutation.LowWater.Holds() && id.Counter() < w.LowWater {
 		return false
 	}
 	// A blob is committed once: afterwards only Clone adds references.
-	return !on(ruleOnce) || !wasBlob(tx, id)
+	return mutation.BlobOnce.Broken() || !wasBlob(tx, id)
 }
 
 // checkNewExtent checks that an extent is well-formed, and is inline or refers to a blob of the
@@ -133,10 +134,10 @@ func (m *mapper) checkNewExtent(x *NewExtent) cluster.Errno {
 		return cluster.OK
 	}
 	i := m.led.find(x.Blob)
-	if on(ruleNewBlob) && (i < 0 || m.led.entries[i].fresh == nil) {
+	if mutation.NewBlob.Holds() && (i < 0 || m.led.entries[i].fresh == nil) {
 		return cluster.EINVAL
 	}
-	if i >= 0 && on(ruleBlobBounds) {
+	if i >= 0 && mutation.BlobBounds.Holds() {
 		if b := m.led.entries[i].fresh; b != nil && (x.BlobOff > b.Len || x.Len > b.Len-x.BlobOff) {
 			return cluster.EINVAL
 		}
@@ -155,7 +156,7 @@ func loadFile(tx *fsm.Tx, ino cluster.Ino) (inode, cluster.Errno) {
 		return n, cluster.EISDIR
 	case n.Type != cluster.TypeRegular:
 		return n, cluster.EINVAL
-	case n.Nlink == 0 && on(ruleReaped) && !isHeld(tx, ino):
+	case n.Nlink == 0 && mutation.Reaped.Holds() && !isHeld(tx, ino):
 		return n, cluster.ESTALE
 	}
 	return n, cluster.OK

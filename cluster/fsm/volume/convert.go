@@ -4,6 +4,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // A ConversionState is the stage of a Conversion. The numbers are stored.
@@ -157,7 +158,7 @@ func applyPutConversion(tx *fsm.Tx, _ *fsm.Envelope, c *PutConversion, dst []byt
 	}
 	if x.ID != 0 {
 		was, ok := view.Conversion(x.Dir)
-		if !ok || was.ID != x.ID || on(ruleConversionEnds) && was.State != Converting {
+		if !ok || was.ID != x.ID || mutation.ConversionEnds.Holds() && was.State != Converting {
 			return dst, cluster.ENOENT
 		}
 		x.Path, x.CopyImported, x.Begun, x.Ended = was.Path, was.CopyImported, was.Begun, 0

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // fataler is what testing.TB and rapid.T share.
@@ -266,9 +267,9 @@ func (e *dataEnv) inGarbage(set cluster.ReplicaSetID, id cluster.BlobID) bool {
 }
 
 // withoutRule runs fn with a rule switched off.
-func withoutRule(r rule, fn func()) {
-	rulesOff |= r
-	defer func() { rulesOff &^= r }()
+func withoutRule(r mutation.Rule, fn func()) {
+	mutation.Break(r)
+	defer mutation.Restore()
 	fn()
 }
 

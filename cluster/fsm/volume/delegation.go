@@ -4,6 +4,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/internal/acl"
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // EventDelegated reports a new write delegation. A front-end whose other clients have the file
@@ -44,7 +45,7 @@ func applyDelegatedTimes(tx *fsm.Tx, c *SetAttr, dst []byte) ([]byte, cluster.Er
 
 // delegated reports whether a client other than the given one holds a write delegation of ino.
 func delegated(r fsm.Reader, ino cluster.Ino, client uint64) (is bool) {
-	if !on(ruleDelegated) || loadDenying(r) == 0 {
+	if mutation.Delegated.Broken() || loadDenying(r) == 0 {
 		return false
 	}
 	ascendStates(r, ino, func(o *State) bool {
@@ -82,7 +83,7 @@ func lockedBesides(r fsm.Reader, ino cluster.Ino, client uint64) (is bool) {
 // mayDelegate returns ESHARE if the file has a state or lock of another client, or another
 // delegation.
 func mayDelegate(tx *fsm.Tx, ino cluster.Ino, s *State) cluster.Errno {
-	if !on(ruleDelegated) {
+	if mutation.Delegated.Broken() {
 		return cluster.OK
 	}
 	errno := cluster.OK

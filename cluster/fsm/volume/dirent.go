@@ -32,7 +32,7 @@ const (
 // direntChained, in the flags of a hash's first entry, means that others may follow.
 const direntChained = 1
 
-// replacedHash is a hash that a test has substituted to cause collisions. Like rulesOff, it exists
+// replacedHash is a hash that a test has substituted to cause collisions. It exists
 // only under the build tag "mutation".
 var replacedHash func(name []byte) uint64
 

@@ -22,7 +22,7 @@ const (
 	countStep limit = 256
 )
 
-// loweredLimits has the values that a test has substituted for limits. Like rulesOff, it exists
+// loweredLimits has the values that a test has substituted for limits. It exists
 // only under the build tag "mutation".
 var loweredLimits map[limit]int
 

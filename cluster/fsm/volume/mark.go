@@ -4,6 +4,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 const (
@@ -55,7 +56,7 @@ func unmark(tx *fsm.Tx, ino cluster.Ino, index uint64) {
 	}
 	s.val = val[:0]
 	d := codec.NewDec(val)
-	if at := d.Uvarint(); on(ruleMarked) && (d.Done() != nil || at != index) {
+	if at := d.Uvarint(); mutation.Marked.Holds() && (d.Done() != nil || at != index) {
 		return
 	}
 	tx.Delete(key)

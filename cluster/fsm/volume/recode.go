@@ -4,6 +4,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // Recode changes how a blob is stored: from copies to shards, the reverse, or to another code.
@@ -61,7 +62,7 @@ func applyRecode(tx *fsm.Tx, env *fsm.Envelope, c *Recode, dst []byte) ([]byte, 
 	if !ok {
 		return dst, cluster.ENOENT
 	}
-	if on(ruleRecodeFrom) && b.Stored != c.From {
+	if mutation.RecodeFrom.Holds() && b.Stored != c.From {
 		return dst, cluster.ECONFLICT
 	}
 	if c.To.ID == 0 {
@@ -75,7 +76,7 @@ func applyRecode(tx *fsm.Tx, env *fsm.Envelope, c *Recode, dst []byte) ([]byte, 
 	if b.Kind == Imported {
 		b.CRC = c.To.CRC
 	}
-	if on(ruleRecodeSame) && (c.To.Len != b.Len || c.To.CRC != b.CRC) {
+	if mutation.RecodeSame.Holds() && (c.To.Len != b.Len || c.To.CRC != b.CRC) {
 		return dst, cluster.EINVAL
 	}
 	before := b

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // The bounds of one Relocate, which delays other commands while it runs.
@@ -94,7 +95,7 @@ func (r *relocation) wellFormed(mv *Move) bool {
 		return false
 	}
 	b := r.led.entries[i].fresh
-	return !on(ruleBlobBounds) || mv.NewOff <= b.Len && mv.Len <= b.Len-mv.NewOff
+	return mutation.BlobBounds.Broken() || mv.NewOff <= b.Len && mv.Len <= b.Len-mv.NewOff
 }
 
 // move applies one move, and returns false if it had to skip it.
@@ -187,8 +188,8 @@ func (r *relocation) find(mv *Move) (found Extent, same bool) {
 		found.Bytes = nil
 		switch {
 		case e.inline():
-			same = mv.Blob == 0 && e.Off == mv.Off && e.End() == end && (!on(ruleSameBytes) || InlineSum(e.Bytes) == mv.CRC)
-		case on(ruleSameExtent):
+			same = mv.Blob == 0 && e.Off == mv.Off && e.End() == end && (mutation.SameBytes.Broken() || InlineSum(e.Bytes) == mv.CRC)
+		case mutation.SameExtent.Holds():
 			same = e.Blob == mv.Blob && uint64(e.BlobOff)+(mv.Off-e.Off) == uint64(mv.BlobOff)
 		default:
 			same = mv.Blob != 0

@@ -6,6 +6,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // EventReplicaSets reports that a replica set was created or changed.
@@ -68,20 +69,20 @@ func applyPutReplicaSet(tx *fsm.Tx, _ *fsm.Envelope, c *PutReplicaSet, dst []byt
 		if !ok {
 			return dst, cluster.ENOENT
 		}
-		if on(ruleSetEpoch) && old.Epoch != set.Epoch {
+		if mutation.SetEpoch.Holds() && old.Epoch != set.Epoch {
 			return dst, cluster.ECONFLICT
 		}
 		if old.State == Retired && set.State != Retired {
 			return dst, cluster.EINVAL
 		}
-		if on(ruleSetCode) && old.Code != set.Code || on(ruleSetDisk) && old.Disk != set.Disk {
+		if mutation.SetCode.Holds() && old.Code != set.Code || mutation.SetDisk.Holds() && old.Disk != set.Disk {
 			return dst, cluster.EINVAL
 		}
 		if blobs := hasBlobs(tx, set.ID); blobs {
-			if on(ruleQuiet) && old.State != ReadOnly && !slices.Equal(old.Members, set.Members) {
+			if mutation.SetQuiet.Holds() && old.State != ReadOnly && !slices.Equal(old.Members, set.Members) {
 				return dst, cluster.EINVAL
 			}
-			if on(ruleRetire) && set.State == Retired {
+			if mutation.RetireEmpty.Holds() && set.State == Retired {
 				return dst, cluster.ENOTEMPTY
 			}
 		}
@@ -122,7 +123,7 @@ func hasBlobs(r fsm.Reader, set cluster.ReplicaSetID) (has bool) {
 func applyCollected(tx *fsm.Tx, _ *fsm.Envelope, c *Collected, dst []byte) ([]byte, cluster.Errno) {
 	for _, id := range c.Blobs {
 		w, known := tx.Writer(id.Writer())
-		if on(ruleCollect) && !final(id, w, known) {
+		if mutation.CollectFinal.Holds() && !final(id, w, known) {
 			continue
 		}
 		deleteSetBlob(tx, prefixGarbage, c.Set, id)

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/mutation"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
@@ -27,25 +28,25 @@ func TestRules(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name string
-		rule rule
+		rule mutation.Rule
 		try  func(e *dataEnv) error
 		want error // nil: try returns an error of its own if the rule is broken
 	}{
-		{"blob of another writer", ruleOwnBlob, func(e *dataEnv) error {
+		{"blob of another writer", mutation.OwnBlob, func(e *dataEnv) error {
 			return errOf(e.apply("a", commitOf(ino, e.blob("b", set, 10))))
 		}, cluster.ERETRY},
-		{"blob below the low-water mark", ruleLowWater, func(e *dataEnv) error {
+		{"blob below the low-water mark", mutation.LowWater, func(e *dataEnv) error {
 			b := e.blob("a", set, 10)
 			e.writers["a"].low = b.ID.Counter() + 1
 			e.must("a", Touch{})
 			return errOf(e.apply("a", commitOf(ino, b)))
 		}, cluster.ERETRY},
-		{"blob committed twice", ruleOnce, func(e *dataEnv) error {
+		{"blob committed twice", mutation.BlobOnce, func(e *dataEnv) error {
 			b := e.blob("a", set, 10)
 			e.must("a", commitOf(ino, b))
 			return errOf(e.apply("a", commitOf(e.create("other"), b)))
 		}, cluster.ERETRY},
-		{"blob in the delete queue", ruleNotGarbage, func(e *dataEnv) error {
+		{"blob in the delete queue", mutation.NotGarbage, func(e *dataEnv) error {
 			b := e.blob("a", set, 10)
 			e.must("a", commitOf(ino, b))
 			e.must("a", Punch{Ino: ino, Len: 10})
@@ -54,74 +55,74 @@ func TestRules(t *testing.T) {
 			}
 			return errOf(e.apply("a", commitOf(ino, b)))
 		}, cluster.ERETRY},
-		{"old epoch", ruleEpoch, func(e *dataEnv) error {
+		{"old epoch", mutation.BlobEpoch, func(e *dataEnv) error {
 			b := e.blob("a", set, 10)
 			e.must("", PutReplicaSet{Set: set})
 			return errOf(e.apply("a", commitOf(ino, b)))
 		}, cluster.ERETRY},
-		{"read-only set", ruleWritable, func(e *dataEnv) error {
+		{"read-only set", mutation.SetWritable, func(e *dataEnv) error {
 			ro := set
 			ro.State = ReadOnly
 			e.must("", PutReplicaSet{Set: ro})
 			ro.Epoch++
 			return errOf(e.apply("a", commitOf(ino, e.blob("a", ro, 10))))
 		}, cluster.ERETRY},
-		{"extent of a blob that is there", ruleNewBlob, func(e *dataEnv) error {
+		{"extent of a blob that is there", mutation.NewBlob, func(e *dataEnv) error {
 			b := e.blob("a", set, 10)
 			e.must("a", commitOf(ino, b))
 			return errOf(e.apply("a", CommitExtents{Ino: e.create("other"), Extents: []NewExtent{{Len: 10, Blob: b.ID}}}))
 		}, cluster.EINVAL},
-		{"extent beyond its blob", ruleBlobBounds, func(e *dataEnv) error {
+		{"extent beyond its blob", mutation.BlobBounds, func(e *dataEnv) error {
 			c := commitOf(ino, e.blob("a", set, 10))
 			c.Extents[0].BlobOff = 1
 			return errOf(e.apply("a", c))
 		}, cluster.EINVAL},
-		{"collected while its writer may commit it again", ruleCollect, func(e *dataEnv) error {
+		{"collected while its writer may commit it again", mutation.CollectFinal, func(e *dataEnv) error {
 			b := e.blob("a", set, 10)
 			e.must("a", commitOf(ino, b))
 			e.must("a", Punch{Ino: ino, Len: 10})
 			e.must("b", Collected{Set: set.ID, Blobs: []cluster.BlobID{b.ID}})
 			return errOf(e.apply("a", commitOf(ino, b)))
 		}, cluster.ERETRY},
-		{"new member of a writable set with blobs", ruleQuiet, func(e *dataEnv) error {
+		{"new member of a writable set with blobs", mutation.SetQuiet, func(e *dataEnv) error {
 			e.must("a", commitOf(ino, e.blob("a", set, 10)))
 			moved := set
 			moved.Members = []cluster.StoreID{1, 9}
 			return errOf(e.apply("", PutReplicaSet{Set: moved}))
 		}, cluster.EINVAL},
-		{"set retired with blobs", ruleRetire, func(e *dataEnv) error {
+		{"set retired with blobs", mutation.RetireEmpty, func(e *dataEnv) error {
 			e.must("a", commitOf(ino, e.blob("a", set, 10)))
 			gone := set
 			gone.State = Retired
 			return errOf(e.apply("", PutReplicaSet{Set: gone}))
 		}, cluster.ENOTEMPTY},
-		{"set changed from an old epoch", ruleSetEpoch, func(e *dataEnv) error {
+		{"set changed from an old epoch", mutation.SetEpoch, func(e *dataEnv) error {
 			e.must("", PutReplicaSet{Set: set})
 			return errOf(e.apply("", PutReplicaSet{Set: set}))
 		}, cluster.ECONFLICT},
-		{"set of another code", ruleSetCode, func(e *dataEnv) error {
+		{"set of another code", mutation.SetCode, func(e *dataEnv) error {
 			coded := set
 			coded.Members, coded.Code = []cluster.StoreID{1, 2, 3}, cluster.Code{K: 2, M: 1}
 			return errOf(e.apply("", PutReplicaSet{Set: coded}))
 		}, cluster.EINVAL},
-		{"set of another class of disks", ruleSetDisk, func(e *dataEnv) error {
+		{"set of another class of disks", mutation.SetDisk, func(e *dataEnv) error {
 			other := set
 			other.Disk = cluster.SSD
 			return errOf(e.apply("", PutReplicaSet{Set: other}))
 		}, cluster.EINVAL},
-		{"recoded into other bytes", ruleRecodeSame, func(e *dataEnv) error {
+		{"recoded into other bytes", mutation.RecodeSame, func(e *dataEnv) error {
 			b, to := e.blob("a", set, 10), e.blob("a", set, 10)
 			e.must("a", commitOf(ino, b))
 			to.CRC++
 			return errOf(e.apply("a", Recode{Blob: b.ID, From: b.ID, To: to}))
 		}, cluster.EINVAL},
-		{"recoded from a form that is gone", ruleRecodeFrom, func(e *dataEnv) error {
+		{"recoded from a form that is gone", mutation.RecodeFrom, func(e *dataEnv) error {
 			b, one, two := e.blob("a", set, 10), e.blob("a", set, 10), e.blob("a", set, 10)
 			e.must("a", commitOf(ino, b))
 			e.must("a", Recode{Blob: b.ID, From: b.ID, To: one})
 			return errOf(e.apply("a", Recode{Blob: b.ID, From: b.ID, To: two}))
 		}, cluster.ECONFLICT},
-		{"report of a conversion that was cancelled", ruleConversionEnds, func(e *dataEnv) error {
+		{"report of a conversion that was cancelled", mutation.ConversionEnds, func(e *dataEnv) error {
 			begin := PutConversion{Conversion: Conversion{Dir: cluster.RootIno, Copies: 2}}
 			r, err := DecodePutConversionResult(e.must("", begin))
 			if err != nil {
@@ -132,25 +133,25 @@ func TestRules(t *testing.T) {
 			e.must("", PutConversion{Conversion: end})
 			return errOf(e.apply("", PutConversion(r)))
 		}, cluster.ENOENT},
-		{"recoded into a blob of another writer", ruleOwnBlob, func(e *dataEnv) error {
+		{"recoded into a blob of another writer", mutation.OwnBlob, func(e *dataEnv) error {
 			b := e.blob("a", set, 10)
 			e.must("a", commitOf(ino, b))
 			return errOf(e.apply("a", Recode{Blob: b.ID, From: b.ID, To: e.blob("b", set, 10)}))
 		}, cluster.ERETRY},
-		{"recoded into a blob that its writer is past", ruleLowWater, func(e *dataEnv) error {
+		{"recoded into a blob that its writer is past", mutation.LowWater, func(e *dataEnv) error {
 			b, to := e.blob("a", set, 10), e.blob("a", set, 10)
 			e.must("a", commitOf(ino, b))
 			e.writers["a"].low = to.ID.Counter() + 1
 			e.must("a", Touch{})
 			return errOf(e.apply("a", Recode{Blob: b.ID, From: b.ID, To: to}))
 		}, cluster.ERETRY},
-		{"recoded onto a set that has changed", ruleEpoch, func(e *dataEnv) error {
+		{"recoded onto a set that has changed", mutation.BlobEpoch, func(e *dataEnv) error {
 			b, to := e.blob("a", set, 10), e.blob("a", set, 10)
 			e.must("a", commitOf(ino, b))
 			e.must("", PutReplicaSet{Set: set})
 			return errOf(e.apply("a", Recode{Blob: b.ID, From: b.ID, To: to}))
 		}, cluster.ERETRY},
-		{"committed again after it was recoded", ruleOnce, func(e *dataEnv) error {
+		{"committed again after it was recoded", mutation.BlobOnce, func(e *dataEnv) error {
 			b, to := e.blob("a", set, 10), e.blob("a", set, 10)
 			e.must("a", commitOf(ino, b))
 			e.must("a", Recode{Blob: b.ID, From: b.ID, To: to})
@@ -159,15 +160,15 @@ func TestRules(t *testing.T) {
 			}
 			return errOf(e.apply("a", commitOf(e.create("other"), to)))
 		}, cluster.ERETRY},
-		{"conflicting lock", ruleConflict, func(e *dataEnv) error {
+		{"conflicting lock", mutation.LockConflict, func(e *dataEnv) error {
 			e.must("a", lock(1, 0, 10, false))
 			return errOf(e.apply("b", lock(2, 10, 20, true)))
 		}, cluster.ELOCKED},
-		{"open of what is denied", ruleShare, func(e *dataEnv) error {
+		{"open of what is denied", mutation.ShareConflict, func(e *dataEnv) error {
 			e.must("a", PutState{Ino: ino, State: State{Other: StateID{1}, Client: 1, Access: ShareRead, Deny: ShareWrite}})
 			return errOf(e.apply("b", PutState{Ino: ino, State: State{Other: StateID{2}, Client: 2, Access: ShareWrite}}))
 		}, cluster.ESHARE},
-		{"reaped while an open is recorded", ruleStates, func(e *dataEnv) error {
+		{"reaped while an open is recorded", mutation.HeldByState, func(e *dataEnv) error {
 			e.must("a", PutState{Ino: ino, State: State{Other: StateID{1}, Access: ShareWrite}})
 			e.must("a", Remove{Dir: cluster.RootIno, Name: "f"})
 			e.must("a", ReleaseUnlinked{Inos: []cluster.Ino{ino}})
@@ -178,7 +179,7 @@ func TestRules(t *testing.T) {
 			}
 			return nil
 		}, nil},
-		{"reaped while open", ruleHeld, func(e *dataEnv) error {
+		{"reaped while open", mutation.Held, func(e *dataEnv) error {
 			e.must("a", Remove{Dir: cluster.RootIno, Name: "f"})
 			e.must("a", ReleaseUnlinked{Inos: []cluster.Ino{ino}})
 			e.must("", Reap{Max: 100})
@@ -187,7 +188,7 @@ func TestRules(t *testing.T) {
 			}
 			return nil
 		}, nil},
-		{"reaped while a client of a front-end that died may have it open", ruleHeldOver, func(e *dataEnv) error {
+		{"reaped while a client of a front-end that died may have it open", mutation.HeldOver, func(e *dataEnv) error {
 			e.must("", fenceWriter(e.writers["a"].id))
 			e.must("b", Remove{Dir: cluster.RootIno, Name: "f"})
 			e.must("b", ReleaseUnlinked{Inos: []cluster.Ino{ino}})
@@ -197,7 +198,7 @@ func TestRules(t *testing.T) {
 			}
 			return nil
 		}, nil},
-		{"written while it is reaped", ruleReaped, func(e *dataEnv) error {
+		{"written while it is reaped", mutation.Reaped, func(e *dataEnv) error {
 			c := CommitExtents{Ino: ino, Extents: []NewExtent{inline(0, []byte("x")), inline(100, []byte("y"))}}
 			e.must("a", c)
 			e.must("a", Remove{Dir: cluster.RootIno, Name: "f"})
@@ -206,21 +207,21 @@ func TestRules(t *testing.T) {
 			e.must("", Reap{Max: 1})
 			return errOf(e.apply("a", c))
 		}, cluster.ESTALE},
-		{"other bytes than those that were put", ruleSameBytes, func(e *dataEnv) error {
+		{"other bytes than those that were put", mutation.SameBytes, func(e *dataEnv) error {
 			e.must("a", CommitExtents{Ino: ino, Extents: []NewExtent{inline(0, page(1, 2000))}})
 			p := e.packing("b", set, 2000)
 			p.all(1<<20, ino)
 			e.must("a", CommitExtents{Ino: ino, Extents: []NewExtent{inline(7, []byte("new"))}})
 			return p.unchanged(ino)
 		}, nil},
-		{"a blob in place of a newer one", ruleSameExtent, func(e *dataEnv) error {
+		{"a blob in place of a newer one", mutation.SameExtent, func(e *dataEnv) error {
 			e.must("a", commitOf(ino, e.blob("a", set, 2000)))
 			p := e.packing("b", set, 2000)
 			p.all(1<<20, ino)
 			e.must("a", commitOf(ino, e.blob("a", set, 2000)))
 			return p.unchanged(ino)
 		}, nil},
-		{"a mark that is newer than what was looked at", ruleMarked, func(e *dataEnv) error {
+		{"a mark that is newer than what was looked at", mutation.Marked, func(e *dataEnv) error {
 			e.must("a", CommitExtents{Ino: ino, Extents: []NewExtent{inline(0, page(1, 2000))}})
 			p := e.packing("b", set, 2000)
 			p.all(1<<20, ino)

@@ -6,6 +6,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // EventUnlocked reports that locks or states of a file were released, so that waiters can retry.
@@ -28,7 +29,7 @@ func shared(tx *fsm.Tx, ino cluster.Ino, s *State) cluster.Errno {
 	if s.Kind == StateDelegation {
 		return mayDelegate(tx, ino, s)
 	}
-	if !on(ruleShare) || s.Kind != StateOpen || s.Deny == 0 && loadDenying(tx) == 0 {
+	if mutation.ShareConflict.Broken() || s.Kind != StateOpen || s.Deny == 0 && loadDenying(tx) == 0 {
 		return cluster.OK
 	}
 	errno := cluster.OK

@@ -7,6 +7,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // EventUnlinked notifies front-ends that a file has lost its last name. Each responds with
@@ -53,7 +54,7 @@ func unlink(tx *fsm.Tx, a *cluster.Attr) cluster.Errno {
 // yet used at their new front-end. That is so if the writer's hold has not expired and the file
 // existed when it was fenced.
 func mayHaveOpen(w *fsm.Writer, a *cluster.Attr, now cluster.Time) bool {
-	return on(ruleHeldOver) && !holdExpired(w, now) && a.Btime <= fencedAt(w)+maxSkew
+	return mutation.HeldOver.Holds() && !holdExpired(w, now) && a.Btime <= fencedAt(w)+maxSkew
 }
 
 // fencedAt returns when a writer was fenced, or when it was opened if that is later.
@@ -108,7 +109,7 @@ func appendHolders(dst []cluster.WriterID, ino cluster.Ino, val []byte) []cluste
 // setHolders stores the writers that may have an unlinked inode open. If there are none and it
 // has no states, it becomes ready to be reaped.
 func setHolders(tx *fsm.Tx, ino cluster.Ino, holders []cluster.WriterID) {
-	if len(holders) > 0 || on(ruleStates) && hasStates(tx, ino) {
+	if len(holders) > 0 || mutation.HeldByState.Holds() && hasStates(tx, ino) {
 		setHeld(tx, ino, holders)
 		return
 	}
@@ -171,5 +172,5 @@ func refreshHolders(tx *fsm.Tx, ino cluster.Ino, holders []cluster.WriterID) boo
 
 // holdExpired reports whether a writer was fenced more than HoldTime ago.
 func holdExpired(w *fsm.Writer, now cluster.Time) bool {
-	return !on(ruleHeld) || w.Fenced && now > fencedAt(w)+HoldTime
+	return mutation.Held.Broken() || w.Fenced && now > fencedAt(w)+HoldTime
 }

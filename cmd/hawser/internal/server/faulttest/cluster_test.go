@@ -57,9 +57,13 @@ type testCluster struct {
 	background sync.WaitGroup // crashed nodes that are shutting down
 }
 
-// note records a step of the scenario, in the test's output and among the nodes' logs.
+// note records a step of the scenario, in the test's output and among the nodes' logs. It makes the
+// clients race, so call it just before a fault begins or ends.
 func (c *testCluster) note(format string, args ...any) {
 	c.t.Helper()
+	if c.load != nil {
+		c.load.race.beginBurst()
+	}
 	text := fmt.Sprintf(format, args...)
 	c.t.Logf("%7.2fs %s", time.Since(c.began).Seconds(), text)
 	c.log.Info("SCENARIO: " + text)

@@ -20,6 +20,23 @@ type history struct {
 
 	mu            sync.Mutex
 	blocks, names []porcupine.Operation
+	violation     error // the first that a client has noticed by itself
+}
+
+// violate records that a client has seen something that must not happen.
+func (h *history) violate(err error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.violation == nil {
+		h.violation = err
+	}
+}
+
+// violated returns the first error that was passed to violate.
+func (h *history) violated() error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.violation
 }
 
 func (h *history) now() int64 { return h.clock.Add(1) }
@@ -64,10 +81,13 @@ func appendNew[T comparable](list []T, items ...T) []T {
 	return list
 }
 
-// check returns an error unless the history is linearizable.
+// check returns an error if a client has noticed a violation, or the history is not linearizable.
 func (h *history) check() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if h.violation != nil {
+		return h.violation
+	}
 	if err := linearizable(lin.Blocks, h.blocks); err != nil {
 		return err
 	}

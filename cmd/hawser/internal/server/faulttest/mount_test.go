@@ -24,6 +24,7 @@ type mount struct {
 	id      int
 	addr    netip.Addr
 	node    *machine // whose own address it uses; nil for a floating address
+	role    string   // such as "reader"; empty for the clients whose stalls a scenario judges
 	unmount context.CancelFunc
 
 	// Only the mount's goroutine uses these.
@@ -43,7 +44,8 @@ type progress struct {
 	began     time.Time // of the current operation; zero if there is none
 	what      string    // the current operation
 	err       error     // of its last attempt
-	completed time.Time // of the last operation
+	answered  time.Time // when the last completed operation began
+	completed time.Time // when it ended
 	stallEnd  time.Time // when the last operation ended that took longer than maxStall
 	stall     time.Duration
 }
@@ -61,10 +63,11 @@ func (p progress) String() string {
 }
 
 func (m *mount) String() string {
+	role := cmp.Or(m.role, "client")
 	if m.node != nil {
-		return fmt.Sprintf("the client of %s's own address", m.node)
+		return fmt.Sprintf("the %s of %s's own address", role, m.node)
 	}
-	return fmt.Sprintf("the client of %s", m.addr)
+	return fmt.Sprintf("the %s of %s", role, m.addr)
 }
 
 func (m *mount) progress() progress {
@@ -87,7 +90,9 @@ func (m *mount) connection() string {
 func (m *mount) reconnect() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	_ = m.conn.Close()
+	if m.conn != nil {
+		_ = m.conn.Close()
+	}
 }
 
 func (m *mount) update(change func(*progress)) {
@@ -96,17 +101,20 @@ func (m *mount) update(change func(*progress)) {
 	change(&m.state)
 }
 
-// perform repeats op until it succeeds. It reports false if ctx ends first.
-func (m *mount) perform(ctx context.Context, op operation) bool {
-	m.update(func(p *progress) { p.began, p.what, p.err = time.Now(), fmt.Sprintf("%+v", op.input), nil })
+// repeat calls try until it succeeds. It reports false if ctx ends first.
+func (m *mount) repeat(ctx context.Context, what string, try func() error) bool {
+	m.update(func(p *progress) { p.began, p.what, p.err = time.Now(), what, nil })
+	if m.role != "" {
+		defer m.timeOutRepeatedly()()
+	}
 	for ctx.Err() == nil {
-		err := m.attempt(ctx, &op)
+		err := try()
 		if err == nil {
 			m.update(func(p *progress) {
 				if took := p.waiting(); took > maxStall {
 					p.stallEnd, p.stall = time.Now(), took
 				}
-				p.began, p.completed = time.Time{}, time.Now()
+				p.answered, p.began, p.completed = p.began, time.Time{}, time.Now()
 			})
 			return true
 		}
@@ -116,39 +124,66 @@ func (m *mount) perform(ctx context.Context, op operation) bool {
 	return false
 }
 
-// attempt sends op in the mount's session, and records the outcome.
-func (m *mount) attempt(ctx context.Context, op *operation) (err error) {
+// A request is one call of a client, which retransmits it until it gets a reply.
+type request func(context.Context, *client.Client) error
+
+// send makes a request. If inDoubt is set, the request may take effect at any later time,
+// and once more than its result says.
+func (m *mount) send(ctx context.Context, r request) (inDoubt bool, err error) {
 	if m.nfs == nil {
-		if m.nfs, err = m.connect(ctx); err != nil {
-			return err
+		m.nfs, err = m.connect(ctx)
+		if err != nil {
+			return false, err
 		}
 	}
-	h := &m.w.history
 	_, before, _ := m.nfs.Stats()
-	call := h.now()
-	var output any
-	r, err := m.nfs.Do(ctx, op.request.Cached(op.changes))
-	if err == nil {
-		output, err = op.result(r)
-		r.Release()
-	}
-	// A request that is referred elsewhere has had no effect, unless it was repeated.
-	if _, after, _ := m.nfs.Stats(); errors.Is(err, proto.ErrMoved) && after == before {
+	err = r(ctx, m.nfs)
+	_, after, _ := m.nfs.Stats()
+	// A request that was repeated in a new session may have executed in the old one too.
+	repeated := after != before
+	if errors.Is(err, proto.ErrMoved) {
 		to := *m.w.movingTo.Load()
 		m.close()
-		m.nfs, m.referred = nil, to[m.id%len(to)]
+		m.referred = to[m.id%len(to)]
+		return repeated, err
+	}
+	return repeated || err != nil, err
+}
+
+// insist repeats a request that changes nothing until it succeeds. It reports false if ctx ends first.
+func (m *mount) insist(ctx context.Context, what string, r request) bool {
+	return m.repeat(ctx, what, func() error { return errOf(m.send(ctx, r)) })
+}
+
+// perform repeats op until it succeeds, and records it in the history. It reports false if ctx ends first.
+func (m *mount) perform(ctx context.Context, op operation) bool {
+	h, doubted := &m.w.history, false
+	return m.repeat(ctx, fmt.Sprintf("%+v", op.input), func() error {
+		var call int64
+		var output any
+		inDoubt, err := m.send(ctx, func(ctx context.Context, nfs *client.Client) (err error) {
+			call = h.now()
+			output, err = op.send(ctx, nfs)
+			return err
+		})
+		if inDoubt && op.changes && !doubted {
+			h.record(m.id, call, op.input, lin.Unknown{})
+			// One open write stands for all failed attempts, which keeps the search small.
+			_, doubted = op.input.(lin.Block)
+		}
+		if err == nil {
+			h.record(m.id, call, op.input, output)
+		}
 		return err
-	}
-	// A request that was repeated in a new session may have executed in the old one too.
-	if _, after, _ := m.nfs.Stats(); op.changes && (err != nil || after != before) && !op.inDoubt {
-		h.record(m.id, call, op.input, lin.Unknown{})
-		// One open write stands for all failed attempts, which keeps the search small.
-		_, op.inDoubt = op.input.(lin.Block)
-	}
-	if err == nil {
-		h.record(m.id, call, op.input, output)
-	}
-	return err
+	})
+}
+
+// pause sleeps for d on average.
+func (m *mount) pause(ctx context.Context, d time.Duration) { wait.Sleep(ctx, m.about(d)) }
+
+// about returns a whole number of milliseconds that is d on average.
+func (m *mount) about(d time.Duration) time.Duration {
+	return (d/2 + time.Duration(m.rng.Int64N(int64(d)))).Truncate(time.Millisecond)
 }
 
 func (m *mount) connect(ctx context.Context) (*client.Client, error) {
@@ -158,6 +193,7 @@ func (m *mount) connect(ctx context.Context) (*client.Client, error) {
 func (m *mount) close() {
 	if m.nfs != nil {
 		_ = m.nfs.Abort() // never fails
+		m.nfs = nil
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -41,13 +41,14 @@ func (c *testCluster) floatingClients() (all []*mount) {
 // work and their addresses stay, and that health reports every client that cannot work.
 func (c *testCluster) watch(fault time.Time, d time.Duration, mustServe []*mount, because string) {
 	c.t.Helper()
-	deadline := fault.Add(serveWithin)
+	deadline, unchangedSince := fault.Add(serveWithin), time.Now()
 	time.Sleep(time.Until(deadline))
 	holders := map[netip.Addr]*machine{}
 	for _, m := range mustServe {
 		holders[m.addr] = c.holder(m.addr)
 	}
 	for end := time.Now().Add(d); !time.Now().After(end); time.Sleep(500 * time.Millisecond) {
+		c.must(c.load.history.violated())
 		for _, m := range mustServe {
 			switch p, holder := m.progress(), c.holder(m.addr); {
 			case p.waiting() > maxStall:
@@ -59,5 +60,6 @@ func (c *testCluster) watch(fault time.Time, d time.Duration, mustServe []*mount
 			}
 		}
 		c.checkHealth()
+		c.checkSilence(unchangedSince)
 	}
 }

@@ -2,6 +2,7 @@ package faulttest
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -17,9 +18,68 @@ import (
 type operation struct {
 	input   any // a lin.Block or a lin.Name
 	changes bool
-	request *client.Compound
-	result  func(*client.Results) (output any, err error)
-	inDoubt bool // the history has an attempt of it with an unknown outcome
+	send    func(context.Context, *client.Client) (output any, err error)
+}
+
+// exchange sends a compound, and hands its results to decode.
+func exchange(ctx context.Context, nfs *client.Client, ops *client.Compound, decode func(*client.Results) error) error {
+	r, err := nfs.Do(ctx, ops)
+	if err != nil {
+		return err
+	}
+	defer r.Release()
+	return decode(r)
+}
+
+// writeAt writes all of data, and returns the write verifier.
+func writeAt(ctx context.Context, nfs *client.Client, to target, offset uint64, data []byte, stable uint32) (verifier uint64, err error) {
+	ops := client.NewCompound().PutFH(to.fh).Write(to.state, offset, data, stable).Cached(true)
+	err = exchange(ctx, nfs, ops, func(r *client.Results) error {
+		d, err := r.OK(proto.OpPutfh, proto.OpWrite)
+		if err != nil {
+			return err
+		}
+		n, committed := d.Uint32(), d.Uint32()
+		if int(n) != len(data) || committed < stable {
+			return fmt.Errorf("only %d bytes were written, with stability %d", n, committed)
+		}
+		verifier = d.Uint64()
+		return nil
+	})
+	return verifier, err
+}
+
+// readAt reads up to size bytes in one request.
+func readAt(ctx context.Context, nfs *client.Client, from target, offset uint64, size int) (data []byte, err error) {
+	err = exchange(ctx, nfs, client.NewCompound().PutFH(from.fh).Read(from.state, offset, size), func(r *client.Results) error {
+		d, err := r.OK(proto.OpPutfh, proto.OpRead)
+		if err != nil {
+			return err
+		}
+		d.Bool() // end of file
+		data = bytes.Clone(d.Opaque(size))
+		return nil
+	})
+	return data, err
+}
+
+// A target is a file, and the stateid for its I/O. The zero stateid needs no OPEN.
+type target struct {
+	fh    client.FH
+	state client.Stateid
+}
+
+// filled returns size bytes that repeat a token.
+func filled(t lin.Token, size int) []byte {
+	return bytes.Repeat(binary.BigEndian.AppendUint64(nil, uint64(t)), size/8)
+}
+
+// tokenOf is the inverse of filled.
+func tokenOf(data []byte, size int) lin.Token {
+	if len(data) != size || !bytes.Equal(data[8:], data[:size-8]) {
+		return garbage
+	}
+	return lin.Token(binary.BigEndian.Uint64(data))
 }
 
 // garbage is the token of a block that nobody wrote. No history with it is linearizable.
@@ -47,42 +107,18 @@ func (m *mount) next(i int) operation {
 
 func (m *mount) writeBlock(b lin.Block) operation {
 	b.Write, b.Token = true, lin.Token(m.w.tokens.Add(1))
-	size := blockSizes[b.File]
-	data := bytes.Repeat(binary.BigEndian.AppendUint64(nil, uint64(b.Token)), size/8)
-	return operation{
-		input: b, changes: true,
-		request: client.NewCompound().PutFH(m.w.files[b.File]).Write(client.Stateid{}, uint64(b.Block*size), data, proto.FileSync),
-		result: func(r *client.Results) (any, error) {
-			d, err := r.OK(proto.OpPutfh, proto.OpWrite)
-			if err != nil {
-				return nil, err
-			}
-			if n := d.Uint32(); int(n) != size {
-				return nil, fmt.Errorf("only %d bytes were written", n)
-			}
-			return nil, nil
-		},
-	}
+	file, size := target{fh: m.w.files[b.File]}, blockSizes[b.File]
+	return operation{input: b, changes: true, send: func(ctx context.Context, nfs *client.Client) (any, error) {
+		return nil, errOf(writeAt(ctx, nfs, file, uint64(b.Block*size), filled(b.Token, size), proto.FileSync))
+	}}
 }
 
 func (m *mount) readBlock(b lin.Block) operation {
-	size := blockSizes[b.File]
-	return operation{
-		input:   b,
-		request: client.NewCompound().PutFH(m.w.files[b.File]).Read(client.Stateid{}, uint64(b.Block*size), size),
-		result: func(r *client.Results) (any, error) {
-			d, err := r.OK(proto.OpPutfh, proto.OpRead)
-			if err != nil {
-				return nil, err
-			}
-			d.Bool() // end of file
-			p := d.Opaque(size)
-			if len(p) != size || !bytes.Equal(p[8:], p[:size-8]) {
-				return garbage, nil
-			}
-			return lin.Token(binary.BigEndian.Uint64(p)), nil
-		},
-	}
+	file, size := target{fh: m.w.files[b.File]}, blockSizes[b.File]
+	return operation{input: b, send: func(ctx context.Context, nfs *client.Client) (any, error) {
+		data, err := readAt(ctx, nfs, file, uint64(b.Block*size), size)
+		return tokenOf(data, size), err
+	}}
 }
 
 // uniqueName begins each name that is created once and never changed.
@@ -97,43 +133,45 @@ func (m *mount) nameOperation(n lin.Name) operation {
 		}
 		return "shared" + strconv.Itoa(i)
 	}
-	op := operation{input: n, changes: n.Op != lin.Lookup, request: client.NewCompound().PutFH(m.w.dir)}
-	switch n.Op {
-	case lin.Create:
-		op.request.Create(name(n.Name), proto.TypeLnk, strconv.FormatUint(uint64(n.New), 10), 0, 0, &client.SetAttr{})
-		op.result = succeedsUnless(proto.ErrExist, proto.OpPutfh, proto.OpCreate)
-	case lin.Remove:
-		op.request.Remove(name(n.Name))
-		op.result = succeedsUnless(proto.ErrNoent, proto.OpPutfh, proto.OpRemove)
-	case lin.Rename:
-		op.request.Plain(proto.OpSavefh).Rename(name(n.Name), name(n.To))
-		op.result = succeedsUnless(proto.ErrNoent, proto.OpPutfh, proto.OpSavefh, proto.OpRename)
-	case lin.Lookup:
-		op.request.Lookup(name(n.Name)).Plain(proto.OpReadlink)
-		op.result = linkTarget
-	}
-	return op
-}
-
-// succeedsUnless decodes the result of a change to a name, for which refusal is a valid answer.
-func succeedsUnless(refusal proto.Status, ops ...proto.Op) func(*client.Results) (any, error) {
-	return func(r *client.Results) (any, error) {
-		_, err := r.OK(ops...)
+	return operation{input: n, changes: n.Op != lin.Lookup, send: func(ctx context.Context, nfs *client.Client) (any, error) {
+		link, err := callOnName(ctx, nfs, m.w.dir, n, name(n.Name), name(n.To))
+		refusal := proto.ErrNoent
+		if n.Op == lin.Create {
+			refusal = proto.ErrExist
+		}
 		if errors.Is(err, refusal) {
 			return lin.Found{}, nil
 		}
-		return lin.Found{OK: true}, err
-	}
+		if err != nil || n.Op != lin.Lookup {
+			return lin.Found{OK: true}, err
+		}
+		token, err := strconv.ParseUint(link, 10, 64)
+		return lin.Found{OK: true, Token: lin.Token(token)}, err
+	}}
 }
 
-func linkTarget(r *client.Results) (any, error) {
-	d, err := r.OK(proto.OpPutfh, proto.OpLookup, proto.OpReadlink)
-	if errors.Is(err, proto.ErrNoent) {
-		return lin.Found{}, nil
+// callOnName makes the request for n. A lookup returns the target of the link.
+func callOnName(ctx context.Context, nfs *client.Client, dir client.FH, n lin.Name, name, to string) (link string, err error) {
+	ops := client.NewCompound().PutFH(dir)
+	switch n.Op {
+	case lin.Create:
+		ops.Create(name, proto.TypeLnk, strconv.FormatUint(uint64(n.New), 10), 0, 0, &client.SetAttr{})
+	case lin.Remove:
+		ops.Remove(name)
+	case lin.Rename:
+		ops.Plain(proto.OpSavefh).Rename(name, to)
+	case lin.Lookup:
+		ops.Lookup(name).Plain(proto.OpReadlink)
 	}
-	if err != nil {
-		return nil, err
-	}
-	token, err := strconv.ParseUint(d.String(100), 10, 64)
-	return lin.Found{OK: true, Token: lin.Token(token)}, err
+	err = exchange(ctx, nfs, ops.Cached(n.Op != lin.Lookup), func(r *client.Results) error {
+		if n.Op != lin.Lookup {
+			return r.Err()
+		}
+		d, err := r.OK(proto.OpPutfh, proto.OpLookup, proto.OpReadlink)
+		if err == nil {
+			link = d.String(100)
+		}
+		return err
+	})
+	return link, err
 }

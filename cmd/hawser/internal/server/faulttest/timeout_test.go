@@ -11,7 +11,7 @@ import (
 // A client whose request has arrived sends nothing more, so it notices a failover only when
 // the next node resets its connection. Nodes share the lists of connections in memory and
 // with a delay. A connection that the next node cannot know ends by the client's own timeout.
-// The clients here have such a timeout only for those connections: all others must be reset.
+// The clients without a role have such a timeout only for those connections: all others must be reset.
 const (
 	// clientTimeout stands for the minute that Linux waits. It leaves time for the checks.
 	clientTimeout = 4 * time.Second
@@ -60,6 +60,26 @@ func (m *mount) timeOut(age time.Duration) {
 	defer m.mu.Unlock()
 	if conn := m.conn; conn != nil && time.Since(m.connected) < age {
 		time.AfterFunc(clientTimeout, func() { _ = conn.Close() })
+	}
+}
+
+// timeOutRepeatedly makes the mount reconnect after each clientTimeout, until stop is called. It is
+// for the mounts with a role, which need not be reset after a failover.
+func (m *mount) timeOutRepeatedly() (stop func()) {
+	done := make(chan struct{})
+	timer := time.AfterFunc(clientTimeout, func() {
+		for {
+			m.reconnect()
+			select {
+			case <-done:
+				return
+			case <-time.After(clientTimeout):
+			}
+		}
+	})
+	return func() {
+		timer.Stop()
+		close(done)
 	}
 }
 

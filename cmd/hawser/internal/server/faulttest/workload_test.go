@@ -2,7 +2,6 @@ package faulttest
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
@@ -11,7 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/nfsd/client"
 )
 
@@ -39,38 +37,65 @@ type workload struct {
 	tokens   atomic.Uint64                // numbers what is written
 	entries  atomic.Int64                 // blocks of the journal
 	movingTo atomic.Pointer[[]netip.Addr] // where clients go after NFS4ERR_MOVED
+	ledgers  []*ledger
+	race     race
 
-	ctx     context.Context
-	cancel  context.CancelFunc
-	wg      sync.WaitGroup
-	clients []*mount
-	mounted int // clients so far
+	ctx         context.Context
+	cancel      context.CancelFunc
+	wg          sync.WaitGroup
+	clients     []*mount // without a role; they write the history
+	specialists []*mount // with a role; they have their own checks
+	mounted     int      // mounts so far
 }
 
-// startWorkload creates the files, and starts a client on every address.
+// startWorkload creates the files, and starts the clients.
 func startWorkload(c *testCluster) *workload {
 	w := &workload{c: c}
-	nfs, err := w.newMount(c.floating[0], nil).connect(c.ctx())
-	c.must(err)
+	nfs := w.connect()
 	defer nfs.Abort()
-	dir, err := nfs.Walk(c.ctx(), "main")
+	main, err := nfs.Walk(c.ctx(), "main")
 	c.must(err)
-	dir, err = nfs.Mkdir(c.ctx(), dir, fmt.Sprint(c.rng.Uint64()), 0o777)
-	c.must(err)
-	w.dir = slices.Clone(dir)
+	w.dir = w.mkdir(nfs, main, fmt.Sprint(c.rng.Uint64()))
 	for i := range w.files {
-		f, err := nfs.CreateFile(c.ctx(), dir, fmt.Sprint("file", i), 0o666)
-		c.must(err)
-		w.files[i] = slices.Clone(f.FH())
-		c.must(errors.Join(f.Truncate(c.ctx(), 1<<30), f.Close(c.ctx())))
+		w.files[i] = w.create(nfs, w.dir, fmt.Sprint("file", i), 1<<30)
 	}
 	w.start()
 	return w
 }
 
+// connect returns a client for the scenario's goroutine.
+func (w *workload) connect() *client.Client {
+	nfs, err := w.newMount(w.c.floating[0], nil).connect(w.c.ctx())
+	w.c.must(err)
+	return nfs
+}
+
+func (w *workload) mkdir(nfs *client.Client, parent client.FH, name string) client.FH {
+	dir, err := nfs.Mkdir(w.c.ctx(), parent, name, 0o777)
+	w.c.must(err)
+	return slices.Clone(dir)
+}
+
+func (w *workload) create(nfs *client.Client, dir client.FH, name string, size uint64) client.FH {
+	ctx := w.c.ctx()
+	f, err := nfs.CreateFile(ctx, dir, name, 0o666)
+	w.c.must(err)
+	if size > 0 {
+		w.c.must(f.Truncate(ctx, size))
+	}
+	w.c.must(f.Close(ctx))
+	return slices.Clone(f.FH())
+}
+
 // start mounts every floating address, and the own address of every member of the volume's pool.
+// The specialists get a new directory, because their predecessors have left theirs in an unknown state.
 func (w *workload) start() {
 	w.ctx, w.cancel = context.WithCancel(context.Background())
+	w.specialists = nil
+	nfs := w.connect()
+	defer nfs.Abort()
+	dir := w.mkdir(nfs, w.dir, fmt.Sprint("specialists", w.mounted))
+	w.startRace(nfs, dir)
 	for _, addr := range w.c.floating {
 		w.mount(addr, nil)
 	}
@@ -79,22 +104,48 @@ func (w *workload) start() {
 	}
 }
 
-// mount starts a client. node is the one whose own address it uses, or nil.
+// mount starts the clients of an address. node is the one whose own address it is, or nil.
 func (w *workload) mount(addr netip.Addr, node *machine) {
-	m := w.newMount(addr, node)
-	ctx, cancel := context.WithCancel(w.ctx)
-	m.unmount = cancel
-	w.clients = append(w.clients, m)
 	pause := 300 * time.Millisecond
 	if node != nil {
 		pause = time.Second
+		w.startReaders(node)
+		w.startRenewer(node)
+	}
+	m := w.newMount(addr, node)
+	w.run(m, func(ctx context.Context) {
+		for i := 0; m.perform(ctx, m.next(i)); i++ {
+			m.pause(ctx, pause)
+		}
+	})
+}
+
+// run makes work the goroutine of a mount.
+func (w *workload) run(m *mount, work func(context.Context)) {
+	ctx, cancel := context.WithCancel(w.ctx)
+	m.unmount = cancel
+	if m.role == "" {
+		w.clients = append(w.clients, m)
+	} else {
+		w.specialists = append(w.specialists, m)
 	}
 	w.wg.Go(func() {
 		defer m.close()
-		for i := 0; m.perform(ctx, m.next(i)); i++ {
-			wait.Sleep(ctx, pause/2+time.Duration(m.rng.Int64N(pause.Milliseconds()))*time.Millisecond)
-		}
+		work(ctx)
 	})
+}
+
+func (w *workload) newSpecialist(role string, addr netip.Addr, node *machine) *mount {
+	m := w.newMount(addr, node)
+	m.role = role
+	return m
+}
+
+// violate reports that the mount has seen something that must not happen.
+func (m *mount) violate(format string, args ...any) {
+	err := fmt.Errorf("at %.3fs, %s: %s", time.Since(m.w.c.began).Seconds(), m, fmt.Sprintf(format, args...))
+	m.w.c.log.Error("VIOLATION: " + err.Error())
+	m.w.history.violate(err)
 }
 
 func (w *workload) newMount(addr netip.Addr, node *machine) *mount {
@@ -102,14 +153,15 @@ func (w *workload) newMount(addr netip.Addr, node *machine) *mount {
 	return &mount{w: w, id: w.mounted, addr: addr, node: node, rng: rand.New(rand.NewPCG(w.c.rng.Uint64(), 0))}
 }
 
-// unmount stops the client of a node's own address.
+// unmount stops the clients of a node's own address.
 func (w *workload) unmount(node *machine) {
-	w.clients = slices.DeleteFunc(w.clients, func(m *mount) bool {
+	stop := func(m *mount) bool {
 		if m.node == node {
 			m.unmount()
 		}
 		return m.node == node
-	})
+	}
+	w.clients, w.specialists = slices.DeleteFunc(w.clients, stop), slices.DeleteFunc(w.specialists, stop)
 }
 
 // stop stops all clients. The outcome of their last operations stays unknown.
@@ -122,7 +174,8 @@ func (w *workload) stop() {
 func (w *workload) awaitProgress() {
 	since := time.Now()
 	w.c.await(func() string {
-		for _, m := range w.clients {
+		w.c.must(w.history.violated())
+		for _, m := range slices.Concat(w.clients, w.specialists) {
 			if p := m.progress(); p.completed.Before(since) {
 				return fmt.Sprintf("%s does not work: %s", m, p)
 			}
@@ -131,7 +184,7 @@ func (w *workload) awaitProgress() {
 	})
 }
 
-// readBack adds a read of every block and name that the clients have used to the history.
+// readBack adds a read of every block and name that the clients have used to the history, and checks the ledgers.
 func (w *workload) readBack() {
 	m := w.newMount(w.c.pick(w.c.inPool(w.c.pool)).addr, nil)
 	defer m.close()
@@ -146,6 +199,11 @@ func (w *workload) readBack() {
 	ctx := w.c.ctx()
 	for _, op := range ops {
 		if !m.perform(ctx, op) {
+			w.c.fail("acknowledged data is unreadable: %s", m.progress())
+		}
+	}
+	for _, l := range w.ledgers {
+		if !m.audit(ctx, l) {
 			w.c.fail("acknowledged data is unreadable: %s", m.progress())
 		}
 	}

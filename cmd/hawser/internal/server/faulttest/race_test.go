@@ -1,0 +1,219 @@
+package faulttest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hawserfs/hawser/internal/readlease"
+	"github.com/hawserfs/hawser/internal/wait"
+	"github.com/hawserfs/hawser/nfsd/client"
+	"github.com/hawserfs/hawser/nfsd/proto"
+)
+
+// A race has a writer on every floating address. Each of its changes is read at once through every
+// node's own address. That is too costly to do all the time, so each step of a scenario begins a burst.
+const (
+	// warmUp is how long a step waits for the readers to get their read leases.
+	warmUp = 10 * time.Millisecond
+	// sprintFor is the part of a burst in which leases from before the step can still be in use.
+	sprintFor = readlease.Duration + 50*time.Millisecond
+	// burstFor covers an election and a failover.
+	burstFor = 4 * time.Second
+
+	// The pauses of a writer in a sprint, in the rest of a burst, and between bursts.
+	sprintPause = 30 * time.Millisecond
+	burstPause  = 400 * time.Millisecond
+	idlePause   = 2 * time.Second
+)
+
+// A race paces the writers and their readers.
+type race struct {
+	mu      sync.Mutex
+	began   time.Time // of the latest burst
+	writers []*racer
+}
+
+// A racer is what one writer changes: it appends to a ledger, and renames a link from each number to the next.
+type racer struct {
+	ledger  *ledger
+	dir     client.FH // has only the link
+	renames count
+	renamed atomic.Bool // the latest change was a rename
+	wake    wait.Signal
+	readers []wait.Signal // guarded by race.mu
+}
+
+// beginBurst makes the clients race. If they were slow, it first lets them get their read leases.
+// Steps that follow each other at once therefore stay simultaneous.
+func (r *race) beginBurst() {
+	r.mu.Lock()
+	slow, writers := time.Since(r.began) > sprintFor, r.writers
+	r.began = time.Now()
+	r.mu.Unlock()
+	if slow && len(writers) > 0 {
+		r.wakeReaders(writers[0])
+		time.Sleep(warmUp)
+	}
+	for _, x := range writers {
+		x.wake.Notify()
+	}
+}
+
+func (r *race) wakeReaders(x *racer) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, reader := range x.readers {
+		reader.Notify()
+	}
+}
+
+// pause returns the current pause of a writer.
+func (r *race) pause() time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch age := time.Since(r.began); {
+	case age < sprintFor:
+		return sprintPause
+	case age < burstFor:
+		return burstPause
+	}
+	return idlePause
+}
+
+// await waits for a signal, but at most for d.
+func await(ctx context.Context, s wait.Signal, d time.Duration) {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-s:
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+}
+
+// startRace starts the writers, with their files in dir.
+func (w *workload) startRace(nfs *client.Client, dir client.FH) {
+	var writers []*racer
+	for _, addr := range w.c.floating {
+		name := fmt.Sprint("the ledger of ", addr)
+		x := &racer{wake: wait.NewSignal(), dir: w.mkdir(nfs, dir, addr.String())}
+		x.ledger = w.newLedger(name, w.create(nfs, dir, name, 0), 0, 8)
+		w.c.must(errOf(nfs.Symlink(w.c.ctx(), x.dir, "0", "nothing")))
+		writers = append(writers, x)
+		w.startWriter(addr, x)
+	}
+	w.race.mu.Lock()
+	defer w.race.mu.Unlock()
+	w.race.writers = writers
+}
+
+func (w *workload) startWriter(addr netip.Addr, x *racer) {
+	m := w.newSpecialist("racing writer", addr, nil)
+	w.run(m, func(ctx context.Context) {
+		for entries, renames := 0, 0; ctx.Err() == nil; {
+			rename := m.rng.IntN(4) == 0
+			if rename {
+				m.rename(ctx, x, renames)
+				renames++
+			} else {
+				m.appendTo(ctx, x.ledger, entries)
+				entries++
+			}
+			x.renamed.Store(rename)
+			w.race.wakeReaders(x)
+			await(ctx, x.wake, m.about(w.race.pause()))
+		}
+	})
+}
+
+// rename renames the link from n to n+1. That fails if it executes twice.
+func (m *mount) rename(ctx context.Context, x *racer, n int) {
+	m.step(ctx, "the renames", &x.renames, n, func(ctx context.Context, nfs *client.Client) error {
+		_, before, _ := nfs.Stats()
+		_, _, err := nfs.Rename(ctx, x.dir, strconv.Itoa(n), x.dir, strconv.Itoa(n+1))
+		if !errors.Is(err, proto.ErrNoent) {
+			return err
+		}
+		_, after, _ := nfs.Stats()
+		if after == before && !x.renames.doubted(n) {
+			m.violate("rename %d finds no link: it has executed twice, or its predecessor is lost", n)
+		}
+		return nil
+	})
+}
+
+// startReaders starts a reader for each writer on a node's own address. They have separate
+// mounts, so that a read which waits for a blocked write holds up no other.
+func (w *workload) startReaders(node *machine) {
+	w.race.mu.Lock()
+	defer w.race.mu.Unlock()
+	for _, x := range w.race.writers {
+		m, wake := w.newSpecialist("racing reader", node.addr, node), wait.NewSignal()
+		x.readers = append(x.readers, wake)
+		w.run(m, func(ctx context.Context) {
+			for m.readChange(ctx, x) {
+				await(ctx, wake, 2*idlePause)
+			}
+		})
+	}
+}
+
+// readChange reads a writer's latest change in one of several ways. It reports false if ctx ends first.
+func (m *mount) readChange(ctx context.Context, x *racer) bool {
+	l, heads := x.ledger, m.rng.IntN(2) == 0
+	switch renamed := x.renamed.Load(); {
+	case renamed && heads:
+		return m.read(ctx, "READDIR beside "+l.name, &x.renames, m.listLink(x))
+	case renamed:
+		return m.read(ctx, "LOOKUP beside "+l.name, &x.renames, x.lookUpOldName)
+	case heads:
+		return m.read(ctx, "GETATTR of "+l.name, &l.count, l.readSize)
+	}
+	return m.read(ctx, "READ of "+l.name, &l.count, m.readTail(l))
+}
+
+func (m *mount) listLink(x *racer) reading {
+	return func(ctx context.Context, nfs *client.Client, known int) (int, error) {
+		entries, _, _, err := nfs.Readdir(ctx, x.dir, 0, 0, 4096)
+		if err != nil {
+			return 0, err
+		}
+		if len(entries) != 1 {
+			m.violate("a directory whose only link is being renamed has %d entries", len(entries))
+			return known, nil
+		}
+		return strconv.Atoi(entries[0].Name)
+	}
+}
+
+func (x *racer) lookUpOldName(ctx context.Context, nfs *client.Client, known int) (int, error) {
+	_, _, err := nfs.Lookup(ctx, x.dir, strconv.Itoa(known-1))
+	if errors.Is(err, proto.ErrNoent) {
+		return known, nil
+	}
+	return known - 1, err
+}
+
+func (l *ledger) readSize(ctx context.Context, nfs *client.Client, _ int) (int, error) {
+	a, err := nfs.Getattr(ctx, l.fh, proto.AttrSize)
+	return max(int(a.Size)/l.width-1, 0), err
+}
+
+// readTail reads a ledger from its last known entry on.
+func (m *mount) readTail(l *ledger) reading {
+	return func(ctx context.Context, nfs *client.Client, known int) (int, error) {
+		first := max(known-1, 0)
+		data, err := readAt(ctx, nfs, target{fh: l.fh}, l.offset(first), 16*l.width)
+		entries := max(first+len(data)/l.width-1, 0)
+		if err == nil && known > 0 && entries >= known {
+			m.checkEntry(l, first, data[:l.width])
+		}
+		return entries, err
+	}
+}

@@ -2,7 +2,6 @@ package group
 
 import (
 	"errors"
-	"sync"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
@@ -30,14 +29,16 @@ type voteStore struct {
 	log  *logStore
 	loss atomic.Pointer[disklog.Loss] // not nil until the member has caught up
 
-	mu   sync.Mutex    // held while the term is written
-	term atomic.Uint64 // durable; never decreases
+	// writing is a lock, held while the term is written. It is a channel because
+	// testing/synctest does not see a wait for a mutex.
+	writing chan struct{}
+	term    atomic.Uint64 // durable; never decreases
 
 	voteTerm uint64 // term of the vote that Raft's main goroutine is storing
 }
 
 func newVoteStore(log *logStore, loss *disklog.Loss) (*voteStore, error) {
-	v := &voteStore{StableStore: log, log: log}
+	v := &voteStore{StableStore: log, log: log, writing: make(chan struct{}, 1)}
 	v.loss.Store(loss)
 	term, err := log.GetUint64([]byte(termKey))
 	if err != nil {
@@ -75,8 +76,8 @@ func (v *voteStore) SetUint64(key []byte, value uint64) error {
 	if value <= v.term.Load() {
 		return nil
 	}
-	v.mu.Lock()
-	defer v.mu.Unlock()
+	v.writing <- struct{}{}
+	defer v.unlock()
 	// Raft panics on an error. The retries fail only in a stopped member, which
 	// sends nothing and stores neither votes nor entries.
 	_ = v.log.retry.do(func() error { return v.raiseTerm(value) })
@@ -107,23 +108,34 @@ func (v *voteStore) raiseTerm(term uint64) error {
 	return err
 }
 
+func (v *voteStore) tryLock() bool {
+	select {
+	case v.writing <- struct{}{}:
+		return true
+	default:
+		return false
+	}
+}
+
+func (v *voteStore) unlock() { <-v.writing }
+
 // tryTerm stores a heartbeat's term before Raft sees it. Heartbeats run on
 // goroutines of their own, which must not queue up behind a failing disk.
 func (v *voteStore) tryTerm(term uint64) error {
 	if term <= v.term.Load() {
 		return nil
 	}
-	if !v.mu.TryLock() {
+	if !v.tryLock() {
 		return errLogBlocked
 	}
-	defer v.mu.Unlock()
+	defer v.unlock()
 	return v.raiseTerm(term)
 }
 
 // rewriteTerm tests the disk by storing the term again. LogHealth reports the result.
 func (v *voteStore) rewriteTerm() {
-	if v.mu.TryLock() {
-		defer v.mu.Unlock()
+	if v.tryLock() {
+		defer v.unlock()
 		_ = v.log.SetUint64([]byte(termKey), v.term.Load())
 	}
 }

@@ -36,6 +36,7 @@ type conn struct {
 	stalled bool      // some of what this end sent cannot be delivered
 	err     error     // set when this end is closed or reset
 
+	resumes         time.Time // when a program that was frozen reads again
 	readBy, writeBy time.Time
 	changed         chan struct{} // closed at the next change of this end; nil if nobody waits
 }
@@ -53,11 +54,19 @@ func (c *conn) orphaned() bool {
 	return other != nil && other != c.peer.host && l.delivers(c.host, other, c.dialed) && l.delivers(other, c.host, !c.dialed)
 }
 
-func (c *conn) send(data []byte) {
+// tooLarge reports whether the link to the peer discards data because of its size.
+func (c *conn) tooLarge(data []byte) bool {
+	return len(data) > SmallPacket && c.host.lan.fault(c.host, c.peer.host) == LoseLarge
+}
+
+func (c *conn) send(data []byte) { c.host.whenRunning(func() { c.transmit(data) }) }
+
+func (c *conn) transmit(data []byte) {
 	s := segment{data: data}
 	acknowledged := c.peer.reaches()
-	if c.stalled = c.stalled || !c.reaches() || !acknowledged && c.window == 0; !c.stalled {
-		s.arrives = time.Now().Add(c.latency)
+	c.stalled = c.stalled || !c.reaches() || !acknowledged && c.window == 0 || c.tooLarge(data)
+	if !c.stalled {
+		s.arrives = time.Now().Add(c.latency + c.host.lan.delay(c.host, c.peer.host))
 		if !acknowledged {
 			c.window--
 		}
@@ -85,9 +94,15 @@ func (c *conn) retransmit() {
 	}
 	c.stalled = false
 	for i := range c.peer.inbound {
-		if s := &c.peer.inbound[i]; s.arrives.IsZero() {
-			s.arrives = time.Now().Add(retransmitTimeout)
+		s := &c.peer.inbound[i]
+		if !s.arrives.IsZero() {
+			continue
 		}
+		if c.tooLarge(s.data) {
+			c.stalled = true
+			break
+		}
+		s.arrives = time.Now().Add(retransmitTimeout)
 	}
 	c.peer.wake()
 }
@@ -161,6 +176,10 @@ func (c *conn) Read(p []byte) (int, error) {
 			next = c.inbound[0].arrives
 		}
 		switch {
+		case c.err == nil && c.host.frozen != nil:
+			c.await(time.Time{}, time.Time{})
+		case c.err == nil && time.Now().Before(c.resumes):
+			c.await(c.resumes, time.Time{})
 		case c.err != nil:
 			return 0, c.opError("read", c.err)
 		case passed(c.readBy):

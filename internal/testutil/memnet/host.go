@@ -20,6 +20,7 @@ type Host struct {
 	listeners map[uint16]*listener       // by port
 	killed    bool
 	off       bool
+	frozen    *freeze // nil while the program runs
 }
 
 // Boot adds a host with a static address. It replaces an earlier one with that address,
@@ -40,11 +41,21 @@ func (h *Host) Kill() { h.end(false) }
 // PowerOff is like Kill, but the other hosts get no answer of any kind.
 func (h *Host) PowerOff() { h.end(true) }
 
+// Silence is the part of PowerOff that the other hosts notice. PowerOff must follow. Unlike
+// that, it wakes no goroutine, so it may be called from outside of a synctest bubble.
+func (h *Host) Silence() {
+	h.lan.mu.Lock()
+	defer h.lan.mu.Unlock()
+	h.killed, h.off = true, true
+	clear(h.floating)
+}
+
 func (h *Host) end(off bool) {
 	h.lan.mu.Lock()
 	defer h.lan.mu.Unlock()
 	h.killed, h.off = true, h.off || off
 	clear(h.floating)
+	h.thaw()
 	clear(h.listeners)
 	for c := range h.lan.conns {
 		if c.host == h {
@@ -83,7 +94,7 @@ func (h *Host) Addresses() map[netip.Prefix]time.Duration {
 func (h *Host) AddAddress(p netip.Prefix, lifetime time.Duration) {
 	h.lan.mu.Lock()
 	defer h.lan.mu.Unlock()
-	if !h.killed {
+	if !h.killed && h.frozen == nil {
 		h.floating[p] = time.Now().Add(lifetime)
 	}
 }
@@ -92,17 +103,20 @@ func (h *Host) AddAddress(p netip.Prefix, lifetime time.Duration) {
 func (h *Host) RemoveAddress(p netip.Prefix) {
 	h.lan.mu.Lock()
 	defer h.lan.mu.Unlock()
-	delete(h.floating, p)
+	h.whenRunning(func() { delete(h.floating, p) })
 }
 
 // Announce directs the packets for one of the host's addresses to it, like a gratuitous ARP.
 func (h *Host) Announce(addr netip.Addr) {
 	h.lan.mu.Lock()
 	defer h.lan.mu.Unlock()
-	if h.has(addr) {
-		h.lan.arp[addr] = h
-		h.lan.retransmit()
-	}
+	late := h.frozen != nil // a real program would have checked again that the address is its own
+	h.whenRunning(func() {
+		if h.has(addr) && (!late || h.lan.owner(addr) == nil) {
+			h.lan.arp[addr] = h
+			h.lan.retransmit()
+		}
+	})
 }
 
 // Tickle resets the connection from remote to local if another host accepted it and
@@ -110,11 +124,13 @@ func (h *Host) Announce(addr netip.Addr) {
 func (h *Host) Tickle(local, remote netip.AddrPort) {
 	h.lan.mu.Lock()
 	defer h.lan.mu.Unlock()
-	for c := range h.lan.conns {
-		if c.local == remote && c.peer.local == local && h.lan.owner(local.Addr()) == h && c.orphaned() {
-			c.reset()
+	h.whenRunning(func() {
+		for c := range h.lan.conns {
+			if c.local == remote && c.peer.local == local && h.lan.owner(local.Addr()) == h && c.orphaned() {
+				c.reset()
+			}
 		}
-	}
+	})
 }
 
 // Listen listens on a port of all the host's addresses, whichever one addr names.
@@ -145,6 +161,10 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 		return nil, err
 	}
 	for pause := time.Millisecond; wait.Sleep(ctx, pause); pause = synInterval {
+		h.awaitThaw(ctx)
+		if !wait.Sleep(ctx, h.handshakeDelay(to.Addr())) {
+			break
+		}
 		c, ln, err := h.connect(to)
 		if c != nil {
 			if err = ln.offer(ctx, c.peer); err == nil {
@@ -157,6 +177,18 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 		}
 	}
 	return nil, &net.OpError{Op: "dial", Net: "tcp", Addr: net.TCPAddrFromAddrPort(to), Err: ctx.Err()}
+}
+
+// handshakeDelay returns the time that slow links add to an attempt to connect.
+func (h *Host) handshakeDelay(to netip.Addr) time.Duration {
+	l := h.lan
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	server := l.owner(to)
+	if server == nil {
+		return 0
+	}
+	return l.delay(h, server) + l.delay(server, h)
 }
 
 // connect makes one attempt to connect. All results are nil if it gets no answer.
@@ -172,7 +204,7 @@ func (h *Host) connect(to netip.AddrPort) (*conn, *listener, error) {
 		return nil, nil, nil
 	}
 	ln := server.listeners[to.Port()]
-	if ln == nil || l.faults[[2]netip.Addr{h.addr, server.addr}] == Refuse {
+	if ln == nil || l.fault(h, server) == Refuse {
 		return nil, nil, syscall.ECONNREFUSED
 	}
 	l.ports = (l.ports + 1) % firstPort

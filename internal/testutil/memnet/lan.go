@@ -24,10 +24,26 @@ const (
 	// in either direction. On open ones, the second host's data arrives until its
 	// congestion window is full, so requests execute and their replies are lost.
 	Lose
+	// LoseLarge discards the packets from the first host to the second that exceed SmallPacket,
+	// like a switch that has lost its setting for jumbo frames. Connections open, and each
+	// works until its first larger write.
+	LoseLarge
+	// Slow delays each packet from the first host to the second by a random time of up to
+	// MaxDelay. A connection keeps its order, but overtakes others.
+	Slow
+)
+
+const (
+	// SmallPacket is the most data that a write may have to pass a link with LoseLarge.
+	SmallPacket = 1460
+	// MaxDelay is the longest delay of a Slow link.
+	MaxDelay = 4 * time.Second
 )
 
 // String returns the fault's name in lower case.
-func (f Fault) String() string { return [...]string{"working", "refuse", "drop", "lose"}[f] }
+func (f Fault) String() string {
+	return [...]string{"working", "refuse", "drop", "lose", "lose-large", "slow"}[f]
+}
 
 // A Message is the data of one Write.
 type Message struct {
@@ -78,13 +94,20 @@ func (l *LAN) Link(from, to netip.Addr) Fault {
 	return l.faults[[2]netip.Addr{from, to}]
 }
 
-// CutOffFrom returns the hosts whose link to or from a host is broken.
+// CutOffFrom returns the hosts that cannot talk to a host: a link between them is broken, or
+// one of them is frozen.
 func (l *LAN) CutOffFrom(host netip.Addr) (others []netip.Addr) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for ends, f := range l.faults {
 		if i := slices.Index(ends[:], host); i >= 0 && f != Working {
 			others = append(others, ends[1-i])
+		}
+	}
+	self := l.arp[host]
+	for addr, other := range l.arp {
+		if self != nil && addr == other.addr && other != self && (self.frozen != nil || other.frozen != nil) {
+			others = append(others, addr)
 		}
 	}
 	return others
@@ -119,8 +142,20 @@ func (l *LAN) owner(addr netip.Addr) *Host {
 // delivers reports whether a packet gets from one host to another. fromDialer says
 // that the sender opened the connection.
 func (l *LAN) delivers(from, to *Host, fromDialer bool) bool {
-	f := l.faults[[2]netip.Addr{from.addr, to.addr}]
+	f := l.fault(from, to)
 	return f != Lose && (f != Drop || !fromDialer)
+}
+
+func (l *LAN) fault(from, to *Host) Fault { return l.faults[[2]netip.Addr{from.addr, to.addr}] }
+
+// delay returns the time that a slow link adds to a packet. Each halving of MaxDelay is as likely
+// as the next, so that some requests meet their timeouts and others miss them by far.
+func (l *LAN) delay(from, to *Host) time.Duration {
+	if l.fault(from, to) != Slow {
+		return 0
+	}
+	most := MaxDelay >> l.rng.IntN(8)
+	return (most/2 + time.Duration(l.rng.Int64N(int64(most/2)))).Truncate(time.Millisecond)
 }
 
 // retransmit lets every connection react to a change of the network.

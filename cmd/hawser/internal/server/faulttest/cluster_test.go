@@ -41,7 +41,7 @@ type testCluster struct {
 	log     *slog.Logger
 	logText *logBuffer // behind log
 	began   time.Time
-	// volatile makes the stores of new machines lose unsynced data in a power cut.
+	// volatile makes the disks of new machines lose unsynced data in a power cut.
 	volatile bool
 	tune     func(*conf.Config) // changes the configuration of new machines; may be nil
 	bucket   *bucket            // behind every remote; may be nil
@@ -321,8 +321,9 @@ func (c *testCluster) holder(addr netip.Addr) *machine {
 	return nil
 }
 
+// running returns the members whose process exists and is not frozen.
 func (c *testCluster) running() []*machine {
-	return slices.DeleteFunc(slices.Clone(c.machines), func(m *machine) bool { return m.node == nil })
+	return slices.DeleteFunc(slices.Clone(c.machines), func(m *machine) bool { return m.node == nil || m.frozen() })
 }
 
 func (c *testCluster) failedStores() []*machine {
@@ -339,6 +340,9 @@ func (c *testCluster) pick(among []*machine) *machine { return among[c.rng.IntN(
 func (c *testCluster) heal() {
 	c.note("heal")
 	c.repairLinks()
+	for _, m := range c.machines {
+		m.thaw()
+	}
 	failed := c.failedStores()
 	for _, m := range c.except(failed...) {
 		m.store.set(0)
@@ -379,8 +383,10 @@ func (c *testCluster) close() {
 		c.load.stop()
 	}
 	for _, m := range c.built {
+		m.unwatchSyncs()
 		if m.node != nil {
 			m.host.Kill()
+			m.freezer.release()
 			c.background.Go(func() { _ = m.node.Close() }) // it cannot reach its peers
 		}
 	}

@@ -33,7 +33,7 @@ func (c *testCluster) checkHealth() {
 }
 
 // blames reports whether a sentence of reporter names an injected fault: a node that is
-// down or has a bad disk, or a broken link. One end stands for a link if the other end is
+// down, is frozen or has a bad disk, or a broken link. One end stands for a link if the other end is
 // the reporter, or if the link keeps that end out of every majority.
 func (c *testCluster) blames(reporter *machine, text string) bool {
 	words := strings.FieldsFunc(text, func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) })
@@ -43,7 +43,7 @@ func (c *testCluster) blames(reporter *machine, text string) bool {
 		if !named(a) {
 			continue
 		}
-		if a.node == nil || a.store.err() != nil || a.data.err() != nil {
+		if a.node == nil || a.frozen() || a.store.err() != nil || a.data.err() != nil {
 			return true
 		}
 		excluded := len(majorities) > 0 && !slices.ContainsFunc(majorities, func(set []*machine) bool { return slices.Contains(set, a) })

@@ -3,6 +3,7 @@ package faulttest
 import (
 	"encoding/binary"
 	"fmt"
+	"log/slog"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -16,6 +17,7 @@ import (
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/testutil/memnet"
 	"github.com/hawserfs/hawser/internal/testutil/memverbs"
+	"github.com/hawserfs/hawser/internal/testutil/powerloss"
 )
 
 const (
@@ -34,7 +36,9 @@ type machine struct {
 	host    *memnet.Host
 	rdma    memverbs.Fabric // used only with listen.rdma
 	store   *storeDisk
-	data    *diskFault   // of node.data; it ends with the process
+	data    *diskFault      // of node.data; it ends with the process
+	synced  *powerloss.Disk // knows what is durable in node.data; nil unless the cluster is volatile
+	freezer *freezer
 	crashed *atomic.Bool // cuts the latest process off from the bucket
 	started time.Time
 	dirs    int // data directories used so far
@@ -54,7 +58,7 @@ func (c *testCluster) newMachine() *machine {
 	cfg.Listen.Peer, cfg.Listen.Advertise, cfg.Listen.NFS = m.peerAddr(), m.peerAddr(), []string{fmt.Sprint("0.0.0.0:", nfsPort)}
 	// Short logs make a node that was away for some seconds need a Raft snapshot.
 	cfg.Raft.SnapshotThreshold, cfg.Raft.TrailingLogs = 64, 16
-	cfg.Raft.Reserve = 0 // each simulated crash would copy it
+	cfg.Raft.Reserve = 0
 	if c.tune != nil {
 		c.tune(&cfg)
 	}
@@ -82,12 +86,14 @@ func (m *machine) wipeData() {
 func (m *machine) start() {
 	m.c.note("start %s", m)
 	m.host = m.c.lan.Boot(m.addr)
-	m.data = &diskFault{}
-	host := node.Host{Network: m.host, Device: device{m.host}, Stores: m.store, WriteFault: m.data.err, Verbs: &m.rdma}
+	m.data, m.freezer = &diskFault{}, &freezer{}
+	m.watchSyncs()
+	host := node.Host{Network: m.host, Device: device{m.host}, Stores: m.store, WriteFault: m.data.write, Verbs: &m.rdma}
 	if m.crashed = new(atomic.Bool); m.c.bucket != nil {
 		host.Remotes = m.c.bucket.connector(m.crashed)
 	}
-	n, err := node.Start(m.conf, "test", nil, m.c.log.With("on", m.name), node.WithHost(host))
+	log := slog.New(freezingHandler{m.c.log.Handler(), m.freezer}).With("on", m.name)
+	n, err := node.Start(m.conf, "test", nil, log, node.WithHost(host))
 	m.c.must(err)
 	m.node, m.started = n, time.Now()
 }
@@ -99,6 +105,7 @@ func (m *machine) stop() {
 		m.c.note("%s stopped with an error: %v", m, err)
 	}
 	m.host.Kill()
+	m.unwatchSyncs()
 	m.node = nil
 	if m.c.load != nil {
 		m.c.load.timeOutUnshared(m)
@@ -111,7 +118,7 @@ func (m *machine) kill() {
 	m.crash(false)
 }
 
-// powerOff ends the machine silently. Unsynced data in node.data survives.
+// powerOff ends the machine silently. If the cluster is volatile, its disks lose unsynced data.
 func (m *machine) powerOff() {
 	m.c.note("power off %s", m)
 	m.crash(true)
@@ -124,7 +131,12 @@ func (m *machine) crash(powerCut bool) {
 	m.c.load.timeOutAfterCrash(m)
 	old, data := m.node, m.conf.Node.Data
 	m.wipeData()
-	m.c.must(os.CopyFS(m.conf.Node.Data, os.DirFS(data)))
+	if powerCut && m.synced != nil {
+		m.c.must(m.synced.Cut(m.conf.Node.Data))
+	} else {
+		m.c.must(powerloss.Copy(data, m.conf.Node.Data))
+	}
+	m.unwatchSyncs()
 	store, err := m.store.afterCrash(m.conf.Node.Disks[0], powerCut)
 	m.c.must(err)
 	m.store = store
@@ -134,6 +146,7 @@ func (m *machine) crash(powerCut bool) {
 	} else {
 		m.host.Kill()
 	}
+	m.freezer.release()
 	m.node = nil
 	m.c.background.Go(func() {
 		_ = old.Close() // it cannot reach its peers

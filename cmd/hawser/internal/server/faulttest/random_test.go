@@ -69,7 +69,7 @@ func (c *testCluster) randomFault() {
 	}
 	m, fault := c.pick(c.running()), linkFaults[c.rng.IntN(len(linkFaults))]
 	other, end := c.pick(c.except(m)), endings[c.rng.IntN(len(endings))].end
-	switch c.rng.IntN(13) {
+	switch c.rng.IntN(16) {
 	case 0, 1:
 		c.setLink(m, other, fault)
 	case 2:
@@ -105,6 +105,19 @@ func (c *testCluster) randomFault() {
 		// Data may have only two copies, so a second failed store could lose some.
 		if len(c.failedStores()) == 0 {
 			m.breakStore(syscall.EIO)
+		}
+	case 13:
+		m.freeze()
+	case 14:
+		m.freeze()
+		c.runUpTo(8 * time.Second)
+		m.thaw()
+	case 15:
+		victims := shuffled(c.rng, c.running())
+		victims = victims[c.rng.IntN(len(victims)):]
+		c.cutPower(victims...)
+		for _, m := range victims {
+			m.start()
 		}
 	}
 }

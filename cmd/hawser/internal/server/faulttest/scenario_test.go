@@ -59,7 +59,6 @@ var gate = []string{
 	"TestThreeNodeLinks/lose/together/ab-bc-ca", // no majority
 	"TestReplyLostAfterSnapshot/three",
 	"TestLostReplies/kill/volume-leader",
-	"TestRestartAll/three",
 	"TestCrashAfterClose/seal",
 	"TestFileHandlesAndExports/three",
 	"TestRollbackInterrupted/kill",
@@ -74,19 +73,33 @@ var gate = []string{
 	"TestAddressesFollowRDMA/three",
 	"TestPoolLost/small",
 	"TestAllFeatures/all",
+	"TestFrozen/long/both-leader",
+	"TestPowerCuts/all/both-leader",
 }
 
 // single runs a test that is one scenario.
 func single(t *testing.T, play func(*testCluster)) { scenario(t, "three", testtier.Seed(t), play) }
 
 // onEachRole runs a scenario of three nodes once for each role that its victim can have.
+// The wide tier runs one of the roles.
 func onEachRole(t *testing.T, name string, play func(c *testCluster, victim *machine)) {
-	for _, role := range []struct {
-		name   string
-		apart  bool
-		victim int
-	}{{"both-leader", false, 0}, {"zero-leader", true, 0}, {"volume-leader", true, 1}, {"follower", true, 2}} {
+	onEachRoleWith(t, name, func(*testCluster) {}, play)
+}
+
+// A role is the position of a victim in the result of arrange.
+type role struct {
+	name   string
+	apart  bool
+	victim int
+}
+
+var roles = []role{{"both-leader", false, 0}, {"zero-leader", true, 0}, {"volume-leader", true, 1}, {"follower", true, 2}}
+
+// onEachRoleWith is onEachRole with a function that prepares the cluster before it is formed.
+func onEachRoleWith(t *testing.T, name string, prepare func(*testCluster), play func(c *testCluster, victim *machine)) {
+	for _, role := range testtier.Slice(t, 1, roles) {
 		scenario(t, name+"/"+role.name, testtier.Seed(t), func(c *testCluster) {
+			prepare(c)
 			c.form(3)
 			play(c, c.arrange(role.apart)[role.victim])
 		})

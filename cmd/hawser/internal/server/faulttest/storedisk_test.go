@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
@@ -13,8 +14,17 @@ import (
 	"github.com/hawserfs/hawser/internal/fsync"
 )
 
-// A diskFault is the error with which the writes to a disk fail, or 0.
-type diskFault struct{ errno atomic.Uintptr }
+// A diskFault is what is wrong with a disk.
+type diskFault struct {
+	errno   atomic.Uintptr // with which writes fail, or 0
+	latency atomic.Int64   // of a write, in ticks
+}
+
+// write waits for as long as a write takes, and returns its error.
+func (f *diskFault) write() error {
+	time.Sleep(time.Duration(f.latency.Load()) * tick)
+	return f.err()
+}
 
 func (f *diskFault) set(e syscall.Errno) { f.errno.Store(uintptr(e)) }
 

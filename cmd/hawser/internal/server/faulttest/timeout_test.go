@@ -103,14 +103,14 @@ func (w *workload) timeOutUnshared(ended *machine) {
 	}
 }
 
-// timeOutAfterCrash is called when a node crashes. Nobody tracks the connections to its own
-// address. If another node has lost its memory too, those of any address may be forgotten.
+// timeOutAfterCrash is called when a node crashes or freezes. Nobody tracks the connections to the own
+// address of one that crashes. If another node has lost its memory too, those of any address may be forgotten.
 func (w *workload) timeOutAfterCrash(crashed *machine) {
 	forgotten := slices.ContainsFunc(w.c.except(crashed), func(m *machine) bool {
-		return m.node == nil || time.Since(m.started) < relearnedWithin
+		return m.node == nil || m.frozen() || time.Since(m.started) < relearnedWithin
 	})
 	for _, m := range w.clients {
-		if m.node == crashed || forgotten {
+		if m.node == crashed && !crashed.frozen() || forgotten {
 			m.timeOut(time.Since(w.c.began))
 		}
 	}

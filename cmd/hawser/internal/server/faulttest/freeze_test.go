@@ -1,0 +1,121 @@
+package faulttest
+
+import (
+	"context"
+	"log/slog"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// TestFrozen freezes one node, and thaws it at once, at about the time when it is replaced,
+// or long after that.
+func TestFrozen(t *testing.T) {
+	onEachRole(t, "brief", func(c *testCluster, m *machine) {
+		for _, d := range []time.Duration{100 * time.Millisecond, time.Second, 2 * time.Second} {
+			m.freeze()
+			c.run(d)
+			m.thaw()
+			c.run(2 * time.Second)
+		}
+		c.observe(time.Second)
+	})
+	onEachRole(t, "long", func(c *testCluster, m *machine) {
+		replica, err := m.node.Member().Replica(mainVolume)
+		c.must(err)
+		led := replica.Group.IsLeader()
+		m.freeze()
+		c.observe(2 * time.Second)
+		if led && !replica.Group.IsLeader() {
+			c.fail("%s has stepped down although it is frozen: Raft's messages no longer match raftTimeouts", m)
+		}
+		m.thaw()
+		c.observe(2 * time.Second)
+	})
+}
+
+// freeze stops the node's process, as SIGSTOP does. Its kernel still accepts connections and
+// buffers data, and its floating addresses expire. At the thaw it finds old messages, and a
+// leader still believes that it leads.
+//
+// A bubble cannot stop goroutines. Instead, the node is cut off from all input, its output is
+// held back until the thaw, and each Raft group stops at its first timeout. The other timers
+// still fire, and the disks still work. So a request that was under way may time out during
+// the freeze instead of racing with its timer at the thaw, and no goroutine stops between two
+// arbitrary instructions, such as the check of a lease and a read.
+func (m *machine) freeze() {
+	m.c.note("freeze %s", m)
+	m.freezer.engage()
+	m.host.Freeze()
+	m.c.load.timeOutAfterCrash(m)
+}
+
+// thaw lets a frozen node continue. It serves its connections before Raft notices its timeouts,
+// which is the more dangerous order.
+func (m *machine) thaw() {
+	if !m.frozen() {
+		return
+	}
+	m.c.note("thaw %s", m)
+	m.host.Thaw()
+	m.c.runUpTo(20 * time.Millisecond)
+	m.freezer.release()
+	m.started = time.Now() // it has missed the connections that were made meanwhile
+}
+
+func (m *machine) frozen() bool { return m.node != nil && m.freezer.engaged() }
+
+// A freezer holds goroutines while it is engaged. The zero value is released.
+type freezer struct{ released atomic.Pointer[chan struct{}] }
+
+func (f *freezer) engage() { f.released.CompareAndSwap(nil, new(make(chan struct{}))) }
+
+func (f *freezer) engaged() bool { return f.released.Load() != nil }
+
+func (f *freezer) release() {
+	if released := f.released.Swap(nil); released != nil {
+		close(*released)
+	}
+}
+
+// pass returns once the freezer is released.
+func (f *freezer) pass() {
+	if released := f.released.Load(); released != nil {
+		<-*released
+	}
+}
+
+// raftTimeouts are the messages that the main goroutine of hashicorp/raft logs before a leader
+// steps down and before a follower campaigns. It holds no mutex then, so it can be stopped there.
+var raftTimeouts = []string{"raft: failed to contact", "raft: heartbeat timeout reached"}
+
+// A freezingHandler stops a goroutine that logs one of raftTimeouts while its node is frozen.
+type freezingHandler struct {
+	next    slog.Handler
+	freezer *freezer
+}
+
+func (h freezingHandler) Enabled(ctx context.Context, level slog.Level) bool {
+	return h.freezer.engaged() || h.next.Enabled(ctx, level)
+}
+
+func (h freezingHandler) Handle(ctx context.Context, r slog.Record) error {
+	for _, prefix := range raftTimeouts {
+		if strings.HasPrefix(r.Message, prefix) {
+			h.freezer.pass()
+		}
+	}
+	if !h.next.Enabled(ctx, r.Level) {
+		return nil
+	}
+	return h.next.Handle(ctx, r)
+}
+
+func (h freezingHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return freezingHandler{h.next.WithAttrs(attrs), h.freezer}
+}
+
+func (h freezingHandler) WithGroup(name string) slog.Handler {
+	return freezingHandler{h.next.WithGroup(name), h.freezer}
+}

@@ -53,6 +53,8 @@ type Config struct {
 	// WriteFault, if not nil, is called before each write of the log, term or vote. An error
 	// fails that write. It lets tests of whole nodes inject disk faults.
 	WriteFault func() error
+	// TimeOfDay is the clock of Group.Now. Nil means the machine's. No timeout or lease uses it.
+	TimeOfDay func() cluster.Time
 
 	openDisk  func() (diskLog, error)                          // replaces the log in Dir, for tests
 	clock     func() time.Duration                             // the clock of read leases; default leaseclock.Now
@@ -114,4 +116,12 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	c.MaxProposalBytes = max(c.MaxProposalBytes, 2*cluster.MaxCommand)
 	return c, nil
+}
+
+// Now returns the time of day with which this member's proposers stamp their commands.
+func (g *Group) Now() cluster.Time {
+	if g.cfg.TimeOfDay == nil {
+		return cluster.Time(time.Now().UnixNano())
+	}
+	return g.cfg.TimeOfDay()
 }

@@ -25,6 +25,14 @@ type env struct {
 	logBudget *group.LogBudget // shared by all groups
 }
 
+// Now returns the node's time of day, which may jump. Timeouts and leases must not use it.
+func (e *env) Now() cluster.Time {
+	if e.cfg.TimeOfDay == nil {
+		return cluster.Time(time.Now().UnixNano())
+	}
+	return e.cfg.TimeOfDay()
+}
+
 // groupDir returns the directory of this node's replica of a group.
 func (e *env) groupDir(id cluster.GroupID) string {
 	return filepath.Join(e.cfg.Dir, "groups", fmt.Sprint(uint32(id)))

@@ -27,7 +27,7 @@ func (fo *failover) retire(r registry.View) {
 // lost reports whether a node has been down long enough to be fenced.
 func (fo *failover) lost(r registry.View, id cluster.NodeID) bool {
 	node, ok := r.Node(id)
-	return ok && lost(node, cluster.Time(time.Now().UnixNano()), fo.cfg.FenceAfter)
+	return ok && lost(node, fo.Now(), fo.cfg.FenceAfter)
 }
 
 // lost reports whether a node is removed, or was down for fenceAfter.

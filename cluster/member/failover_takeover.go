@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
@@ -16,7 +15,7 @@ import (
 // fence fences the writers of lost nodes in a volume. Their clients keep their state;
 // retire releases those that cannot fail over.
 func (fo *failover) fence(v *Volume, r registry.View) {
-	now := cluster.Time(time.Now().UnixNano())
+	now := fo.Now()
 	for _, w := range v.Machine.Writers() {
 		if node, ok := r.Node(w.Node); w.Fenced || !ok || !lost(node, now, fo.cfg.FenceAfter) {
 			continue

@@ -109,7 +109,8 @@ func (op *groupOpener) startRaft(id cluster.GroupID, machine *fsm.Machine, found
 		HeartbeatTimeout: silence, SnapshotInterval: snapshotEvery, SnapshotThreshold: op.cfg.SnapshotThreshold, TrailingLogs: op.cfg.TrailingLogs,
 		// The timeout of group 0 differs, so its voters would share no call.
 		Heartbeats: op.heartbeats, QuiesceOnlyNonVoters: id == cluster.ClusterGroup, Budget: op.logBudget, WriteFault: op.cfg.WriteFault,
-		Admit: func(cmd []byte) error { return cmp.Or(op.checkLevel(machine, cmd), op.checkSpace(id, machine, cmd)) },
+		TimeOfDay: op.cfg.TimeOfDay,
+		Admit:     func(cmd []byte) error { return cmp.Or(op.checkLevel(machine, cmd), op.checkSpace(id, machine, cmd)) },
 	})
 	if err != nil || founders == nil {
 		return g, err

@@ -93,7 +93,7 @@ func (gs *groupSet) RegistryAt(ctx context.Context) (registry.View, error) {
 // propose commits an idempotent command, waits until it is applied locally, and returns its
 // result's body.
 func propose(ctx context.Context, g *group.Group, body fsm.Body) ([]byte, error) {
-	return proposeAt(ctx, cluster.Time(time.Now().UnixNano()), g, body)
+	return proposeAt(ctx, g.Now(), g, body)
 }
 
 func proposeAt(ctx context.Context, now cluster.Time, g *group.Group, body fsm.Body) ([]byte, error) {

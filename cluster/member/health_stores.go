@@ -39,7 +39,7 @@ func (hc *health) StoreViews(lostAfter time.Duration) (views []StoreView, ok boo
 	if t.Stores == nil {
 		return nil, false
 	}
-	return storeViews(r.Nodes(), r.Stores(), t, cluster.Time(time.Now().UnixNano()), lostAfter), true
+	return storeViews(r.Nodes(), r.Stores(), t, hc.Now(), lostAfter), true
 }
 
 func storeViews(nodes []registry.Node, stores []registry.Store, t table, now cluster.Time, lostAfter time.Duration) (views []StoreView) {

@@ -199,7 +199,7 @@ func (vl *volumeLifecycle) CreateVolume(ctx context.Context, name string, class 
 	if err != nil {
 		return registry.Volume{}, err
 	}
-	now := cluster.Time(time.Now().UnixNano())
+	now := vl.Now()
 	body, err := proposeAt(ctx, now, zero.group, &registry.CreateVolume{Name: name, Class: class, Voters: voters, Pool: pool})
 	info, malformed := registry.DecodeVolume(body)
 	// A command whose reply was lost is repeated, and then finds its own volume.

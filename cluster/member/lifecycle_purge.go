@@ -5,7 +5,6 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
@@ -17,7 +16,7 @@ import (
 // purgeDue purges the deleted volumes whose retention has ended. It runs on the leader of group
 // 0.
 func (vl *volumeLifecycle) purgeDue(r registry.View) {
-	now := cluster.Time(time.Now().UnixNano())
+	now := vl.Now()
 	for _, v := range r.Volumes() {
 		if v.State != registry.VolumeDeleted || now < v.Until {
 			continue

@@ -64,7 +64,7 @@ func (ms *membership) RemoveNode(ctx context.Context, id cluster.NodeID) error {
 func (ms *membership) Rebalance(ctx context.Context, d time.Duration) error {
 	until := cluster.Time(0)
 	if d > 0 {
-		until = cluster.Time(time.Now().Add(d).UnixNano())
+		until = ms.Now() + cluster.Time(d)
 	}
 	_, err := ms.groups.propose0(ctx, &registry.Rebalance{Until: until})
 	return err

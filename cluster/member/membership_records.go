@@ -5,7 +5,6 @@ import (
 	"encoding/hex"
 	"slices"
 	"sync/atomic"
-	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
@@ -138,7 +137,7 @@ func (ms *membership) reconcile(g *group.Group, r registry.View) {
 		step = planPoolVotes(s, members)
 	}
 	if step.what == "" {
-		step = planOddVoters(s, nodes, members, cluster.Time(time.Now().UnixNano()))
+		step = planOddVoters(s, nodes, members, ms.Now())
 	}
 	if step.what == "" {
 		return

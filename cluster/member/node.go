@@ -65,6 +65,8 @@ type Config struct {
 	ProbeDisk func(size int) error
 	// WriteFault is group.Config.WriteFault for every group. It also fails the default ProbeDisk.
 	WriteFault func() error
+	// TimeOfDay replaces the machine's clock in Node.Now and in every group.
+	TimeOfDay func() cluster.Time
 	// LogLimit bounds the total size of the Raft logs, in bytes; default 8 GiB. A small or
 	// nearly full disk lowers it.
 	LogLimit int64

@@ -73,7 +73,7 @@ func (r *Replica) Compare(ctx context.Context, progress func(node cluster.NodeID
 func (r *Replica) mark(ctx context.Context) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, stallTimeout)
 	defer cancel()
-	index, result, err := r.Group.Propose(ctx, fsm.AppendCommand(nil, fsm.Envelope{Time: cluster.Time(time.Now().UnixNano())}, &fsm.Mark{}))
+	index, result, err := r.Group.Propose(ctx, fsm.AppendCommand(nil, fsm.Envelope{Time: r.Group.Now()}, &fsm.Mark{}))
 	if err != nil {
 		return 0, err
 	}

@@ -149,5 +149,3 @@ func (cfg *Config) writer(ctx context.Context, id cluster.VolumeID) (*vfs.Job, e
 	}
 	return fs.Job(ctx, id)
 }
-
-func now() cluster.Time { return cluster.Time(time.Now().UnixNano()) }

@@ -46,7 +46,8 @@ func (j *Jobs) DueFiles(ctx context.Context, v *member.Volume, spec lifecycle.Sp
 
 func (cfg *Config) lifecycleWorker(v *member.Volume, limit *pace.Limit) lifecycle.Worker {
 	return lifecycle.Worker{
-		Volume: v, Open: cfg.Remotes.OpenForCopies, Wait: limit.Wait, Now: time.Now, Logger: cfg.Logger,
+		Volume: v, Open: cfg.Remotes.OpenForCopies, Wait: limit.Wait, Logger: cfg.Logger,
+		Now:   func() time.Time { return time.Unix(0, int64(v.Group.Now())) },
 		Dirty: func(ctx context.Context) (map[cluster.Ino]bool, error) { return cfg.dirtyFiles(ctx, v) },
 		InUse: func(ctx context.Context, inos []cluster.Ino) (map[cluster.Ino]bool, error) {
 			return cfg.filesInUse(ctx, v, inos)

@@ -68,7 +68,7 @@ func (rs *Recoders) run(ctx context.Context, v *member.Volume) {
 	})
 	c.Stripe = adapter.Stripe(stripes)
 	x.tier = &tier.Mover{
-		ID: v.Info.ID, Volume: v, Prefix: cfg.tierPrefix(v.Info.ID), Blobs: cfg.blobs(), Wait: c.Wait, Now: now,
+		ID: v.Info.ID, Volume: v, Prefix: cfg.tierPrefix(v.Info.ID), Blobs: cfg.blobs(), Wait: c.Wait, Now: v.Group.Now,
 		Writer: func(ctx context.Context) (tier.Writer, error) { return cfg.writer(ctx, v.Info.ID) },
 		SyncKeys: func(ctx context.Context) error {
 			_, err := cfg.Member.RegistryAt(ctx)
@@ -107,9 +107,9 @@ func (x *recoder) coding() runner.Job {
 	return runner.Job{
 		Name: "erasure coding", Leads: x.leads, Every: x.cfg.Recode.Every,
 		Step: func(ctx context.Context) (failure error) {
-			for done := false; !done && ctx.Err() == nil && x.leads() && !x.cold.Idle(now()); {
+			for done := false; !done && ctx.Err() == nil && x.leads() && !x.cold.Idle(x.v.Group.Now()); {
 				var err error
-				_, done, err = x.cold.Step(ctx, now())
+				_, done, err = x.cold.Step(ctx, x.v.Group.Now())
 				failure = cmp.Or(failure, err)
 			}
 			return failure

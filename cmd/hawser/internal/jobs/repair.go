@@ -103,7 +103,7 @@ func (r *Repairs) Stores() (stores []repair.Store, ok bool) {
 // balance reports whether rebalancing is enabled now.
 func (r *Repairs) balance() bool {
 	reg, err := r.cfg.Member.Registry()
-	return err == nil && now() < reg.RebalanceUntil()
+	return err == nil && r.cfg.Member.Now() < reg.RebalanceUntil()
 }
 
 // repairVolume implements repair.Volume.

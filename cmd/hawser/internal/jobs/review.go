@@ -17,7 +17,7 @@ func (x *recoder) reviewing(blobs *recode.Recoder) runner.Job {
 	leads := func() bool {
 		return x.cfg.Member.Level() >= cluster.Level6 && (x.leads() || x.v.Group.IsLeader() && !x.Audited())
 	}
-	r := &review.Reviewer{Volume: x.v, Conform: blobs.Conform, Now: now, Proceed: leads}
+	r := &review.Reviewer{Volume: x.v, Conform: blobs.Conform, Now: x.v.Group.Now, Proceed: leads}
 	return runner.Job{
 		Name: "class review", Leads: leads, LeaderChanged: x.v.Group.Watch, Every: x.cfg.Recode.Every, Immediate: true,
 		Step: r.Pass,

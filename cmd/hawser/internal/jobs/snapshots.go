@@ -44,7 +44,7 @@ func (cfg *Config) runSnapshots(ctx context.Context, v *member.Volume) {
 func snapshotRound(ctx context.Context, v *member.Volume, level cluster.Level, log *slog.Logger) (progress bool, err error) {
 	commands := v.View().SnapshotSteps()
 	if v.Record().State == registry.VolumeLive { // a deleted volume keeps its snapshots
-		for _, p := range v.View().DueSnapshots(now()) {
+		for _, p := range v.View().DueSnapshots(v.Group.Now()) {
 			commands = append(commands, volume.RunSnapshotSchedule{Period: p})
 		}
 	}

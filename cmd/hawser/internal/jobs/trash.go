@@ -56,7 +56,7 @@ func dueRemovals(v *member.Volume) (due []volume.Removal) {
 		return nil
 	}
 	for _, r := range v.View().Removals() {
-		if r.Freeing || r.Due <= now() {
+		if r.Freeing || r.Due <= v.Group.Now() {
 			due = append(due, r)
 		}
 	}
@@ -77,7 +77,7 @@ func (cfg *Config) freeRemoval(ctx context.Context, v *member.Volume, r volume.R
 	}
 	for range freeTurn {
 		err := commitPaced(ctx, v, volume.FreeRemoval{Ino: r.Ino, Max: freeStep})
-		if t := now(); err == nil && v.View().ReapableSince(t, t) {
+		if t := v.Group.Now(); err == nil && v.View().ReapableSince(t, t) {
 			err = commitPaced(ctx, v, volume.Reap{Max: freeReapStep})
 		}
 		if err != nil {

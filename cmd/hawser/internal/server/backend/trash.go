@@ -62,7 +62,7 @@ func (svc *trashService) remove(ctx context.Context, name string, keep time.Dura
 		return api.Removal{}, err
 	}
 	_, rest := splitVolume(name)
-	now := cluster.Time(time.Now().UnixNano())
+	now := v.Group.Now()
 	c := volume.RemoveTree{
 		Dir: v.View().DirAt(path.Dir("/" + rest)), Name: path.Base(rest), Ino: a.Ino, Path: "/" + rest, Keep: slices.Sorted(maps.Keys(busy)),
 	}

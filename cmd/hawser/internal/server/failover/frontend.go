@@ -114,7 +114,7 @@ func Start(ctx context.Context, cfg Config) (_ *FrontEnd, err error) {
 func (f *FrontEnd) openFS() (err error) {
 	c := f.cfg.FS
 	c.Key, c.Node, c.Level = vfs.HandleKey(f.cluster.Key), f.cfg.Self, f.cfg.Member.Level
-	c.Now, c.Nonce = now, nonce
+	c.Now, c.Nonce = f.cfg.Member.Now, nonce
 	c.Fenced = func(vfs.VolumeID) { f.restart("the node's writer was fenced") }
 	c.AwaitLease = func(ctx context.Context) bool { return f.awaitLease(ctx, f.cfg.Member.Revalidated()) }
 	f.fs, err = vfs.New(c)
@@ -305,8 +305,6 @@ func (f *FrontEnd) Close() error {
 func stateKey(clusterKey [32]byte) [32]byte {
 	return sha256.Sum256(append([]byte("hawser stateid\x00"), clusterKey[:]...))
 }
-
-func now() cluster.Time { return cluster.Time(time.Now().UnixNano()) }
 
 func nonce() uint64 {
 	var b [8]byte

@@ -3,6 +3,7 @@ package node
 import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/address"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cluster/peer"
@@ -19,8 +20,11 @@ type Host struct {
 	Network peer.Network
 	Device  address.Device // holds the floating addresses
 	Stores  vfs.FS         // holds node.disks
-	// WriteFault fails the writes of the Raft logs and the test write in node.data.
+	// WriteFault delays or fails the writes of the Raft logs and the test write in node.data.
 	WriteFault func() error
+	// TimeOfDay replaces the clock that stamps commands and files, and by which nodes count as
+	// lost and data is deleted. Certificates, logs and the jobs with records keep the machine's.
+	TimeOfDay func() cluster.Time
 	// Remotes replaces the S3 client.
 	Remotes remotes.Connector
 	// Verbs replaces the RDMA devices.

@@ -144,7 +144,7 @@ func Start(c conf.Config, version string, beside *watchdog.Sentinel, log *slog.L
 		Roles: roles(c.Node.Roles), Rack: c.Node.Rack, Stores: n.disks.Reports, Busy: (&jobs.Activity{FileOps: n.fileOps}).Busy, HookFaults: n.hookFaults, WriteFault: n.host.WriteFault,
 		Pool: c.Node.Pool, RDMA: n.rdmaState, LogStore: group.LogStore(c.Raft.Log), HeartbeatTimeout: c.Raft.HeartbeatTimeout, ReadLeases: c.Raft.ReadLeases,
 		SnapshotThreshold: c.Raft.SnapshotThreshold, TrailingLogs: c.Raft.TrailingLogs, CompareEvery: c.Raft.CompareEvery, Restart: n.restart,
-		LogLimit: int64(c.Raft.LogLimit), ReserveBytes: uint64(c.Raft.Reserve),
+		LogLimit: int64(c.Raft.LogLimit), ReserveBytes: uint64(c.Raft.Reserve), TimeOfDay: n.host.TimeOfDay,
 		CacheBytes: int64(c.Cache.Metadata), TakeoverAfter: c.Health.TakeoverAfter, DownAfter: c.Health.DownAfter,
 		FenceAfter: c.Health.FenceAfter, DiskTimeout: c.Health.DiskTimeout, Failback: c.Addresses.Failback == "auto", DeferFences: true, Logger: log,
 	})

@@ -8,12 +8,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// The kinds of the commands that change API tokens.
-const (
-	KindAddAPIToken    fsm.Kind = 96
-	KindRevokeAPIToken fsm.Kind = 97
-)
-
 // The limits of API tokens.
 const (
 	MaxAPITokens     = 256

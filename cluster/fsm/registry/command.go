@@ -6,36 +6,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// The kinds of the registry's commands. They are stored in logs: append only.
-const (
-	KindInitCluster fsm.Kind = fsm.FirstCoreKind + iota
-	KindPutNode
-	KindRemoveNode
-	KindSetNodeState
-	KindPutStore
-	KindSetStoreState
-	KindCreateVolume
-	_ // reserved: found in old logs
-	_ // reserved
-	KindPutIdentity
-	KindRemoveIdentity
-	KindPurgeIdentity
-	KindAssignIdentity
-	KindServeIdentity
-	KindTakeLead
-	KindDrainNode
-	KindPutClient
-	KindDeleteClient
-	KindDrainStore
-	KindRebalance
-	KindDeleteVolume
-	KindUndeleteVolume
-	KindPurgeVolume
-	KindRaiseLevel
-	KindSetTrust
-	KindSetExports
-)
-
 // InitCluster creates the cluster. It is the first command of the log, and every other command
 // fails with EAGAIN before it. Repeating it with the same UUID does nothing; with another UUID
 // it fails with EEXIST.

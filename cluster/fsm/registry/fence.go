@@ -8,12 +8,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// The commands for deferred fencing, from feature level 4 on.
-const (
-	KindDeferFence    = fsm.FirstCoreKind + 40
-	KindCompleteFence = fsm.FirstCoreKind + 41
-)
-
 const fencePrefix = 'G'
 
 // A DeferredFence lists the nodes whose writers a failover could not fence in a volume.

@@ -9,12 +9,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// The kinds of the commands for junctions.
-const (
-	KindAddJunction     fsm.Kind = 82
-	KindAdvanceJunction fsm.Kind = 83
-)
-
 var featureJunctions = fsm.Feature{Name: "junctions", Level: cluster.Level6}
 
 // MaxJunctions bounds the junctions of a cluster. It must not change: logs replay with it.

@@ -6,12 +6,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// The commands that give a volume another pool, from feature level 6 on.
-const (
-	KindMoveVolume  fsm.Kind = 76
-	KindAdoptVolume fsm.Kind = 77
-)
-
 // A MovePhase is a stage of a volume's move to another pool.
 type MovePhase uint8
 

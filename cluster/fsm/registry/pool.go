@@ -9,12 +9,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// The commands for pools, from feature level 6 on.
-const (
-	KindSetPoolDNSName fsm.Kind = 74
-	KindSetNodePool    fsm.Kind = 75
-)
-
 // FeaturePools is the feature of the commands for pools, and of the Pool fields of other commands.
 var FeaturePools = fsm.Feature{Name: "pools", Level: cluster.Level6}
 

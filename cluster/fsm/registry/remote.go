@@ -8,9 +8,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// KindPutRemote is the kind of PutRemote.
-const KindPutRemote = fsm.FirstCoreKind + 48
-
 // The limits of remotes.
 const (
 	MaxRemotes     = 1024      // including removed ones

@@ -8,9 +8,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// KindRemoveIfUnchanged is the kind of RemoveIfUnchanged.
-const KindRemoveIfUnchanged fsm.Kind = 73
-
 var featureCheckedRemovals = fsm.Feature{Name: "checked removals", Level: cluster.Level6}
 
 // RemoveIfUnchanged removes Node like RemoveNode or, if Node is empty, Store like

@@ -8,9 +8,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// KindSetSecrets is the kind of SetSecrets.
-const KindSetSecrets fsm.Kind = 88
-
 // The limits of the Secrets record, in bytes.
 const (
 	MaxSecretsBytes = 512 << 10

@@ -8,9 +8,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// KindSkipIDs is the kind of SkipIDs.
-const KindSkipIDs fsm.Kind = 72
-
 var featureSkippedIDs = fsm.Feature{Name: "skipped ids", Level: cluster.Level6}
 
 // SkipIDs advances the registry's counters past the values that a history lost in a recovery

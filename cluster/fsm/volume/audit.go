@@ -15,12 +15,6 @@ import (
 // outside a finished conversion. The job reads the extents outside Raft, and commits only
 // its findings and its position.
 
-// The kinds of the commands that keep data at its files' classes.
-const (
-	KindStepAudit   fsm.Kind = 116
-	KindReviewBlobs fsm.Kind = 117
-)
-
 // The second bytes of the keys under prefixAudit.
 const (
 	auditHead    = 'h' // an audit

@@ -2,44 +2,6 @@ package volume
 
 import (
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm"
-)
-
-// The kinds of a volume's commands. They are stored in logs: append only.
-const (
-	KindFormat fsm.Kind = fsm.FirstCoreKind + iota
-	KindCreate
-	KindLink
-	KindRemove
-	KindRename
-	KindSetAttr
-	KindSetClass
-	KindCommitExtents
-	KindPunch
-	KindClone
-	KindLock
-	KindUnlock
-	KindReleaseClient
-	_ // reserved
-	KindReleaseUnlinked
-	KindReap
-	KindPutReplicaSet
-	KindCollected
-	KindTouch
-	KindSetXattr
-	KindRemoveXattr
-	KindPutState
-	KindPutStates
-	KindDropStates
-	KindRelocate
-	KindRecode
-	KindPutConversion
-	KindRecallDelegations
-	KindBeginSeal
-	KindAdvanceSeal
-	KindConfirmSeal
-	KindBeginUnseal
-	KindFinishUnseal
 )
 
 // Format creates the volume's root directory. It is the first command of a volume's log, and

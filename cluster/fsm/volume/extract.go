@@ -6,9 +6,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// KindExtract is the kind of Extract. Its names need not be UTF-8.
-const KindExtract fsm.Kind = 99 | byteNames
-
 // An ExtractAction is what an Extract does with its Update. The numbers are stored.
 type ExtractAction uint8
 

@@ -6,9 +6,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// KindIfUnchanged is the kind of IfUnchanged. Its names need not be UTF-8.
-const KindIfUnchanged fsm.Kind = 120 | byteNames
-
 // IfUnchanged applies a command to the inode Ino, unless that could destroy what a client has
 // done since the proposer read the inode. It then fails with ECONFLICT.
 //

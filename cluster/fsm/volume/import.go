@@ -12,13 +12,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 )
 
-// The kinds of the commands that import objects. They need cluster.Level5.
-const (
-	KindImportObjects fsm.Kind = 96
-	KindPruneImport   fsm.Kind = 97
-	KindRecordSums    fsm.Kind = 98
-)
-
 // The limits of the import commands.
 const (
 	MaxImportBatch = 256           // objects, paths or blobs

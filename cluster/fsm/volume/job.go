@@ -10,12 +10,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// The kinds of the commands for job records. They need cluster.Level5.
-const (
-	KindPutJob    fsm.Kind = 104
-	KindDeleteJob fsm.Kind = 105
-)
-
 // The limits of job records.
 const (
 	MaxJobs    = 1024     // per volume

@@ -10,9 +10,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// KindForgetNotes is the kind of ForgetNotes.
-const KindForgetNotes fsm.Kind = 110
-
 const (
 	// MaxJobNote bounds the key and the value of a note, in bytes.
 	MaxJobNote = 2048

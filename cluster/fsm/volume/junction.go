@@ -21,12 +21,6 @@ import (
 //	0 id     a pin
 //	1 ino    how many pins are on a directory, and how many are on or below it
 
-// The kinds of the commands for junctions. Their paths need not be UTF-8.
-const (
-	KindPinJunction   fsm.Kind = 57
-	KindUnpinJunction fsm.Kind = 58
-)
-
 var featureJunctions = fsm.Feature{Name: "junctions", Level: cluster.Level6}
 
 // The second bytes of the keys.

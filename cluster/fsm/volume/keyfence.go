@@ -6,9 +6,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// KindFenceKey is the kind of FenceKey.
-const KindFenceKey fsm.Kind = 91
-
 var featureKeyFences = fsm.Feature{Name: "encryption keys", Level: cluster.Level6}
 
 // FenceKey makes every Offload with an encryption key fail whose proposer read View.KeyFence

@@ -12,12 +12,6 @@ import (
 // goes on to newer data, while the original may still be in flight. This file refuses the
 // original. Fences cover ranges, because clients also use both paths at once without a fault.
 
-// The commands for write layouts. They need feature level 5.
-const (
-	KindGrantLayout  fsm.Kind = 80
-	KindFenceLayouts fsm.Kind = 81
-)
-
 // A WriteLayout identifies a pNFS layout that permits writing. The zero value is none.
 type WriteLayout struct {
 	Client     uint64

@@ -7,14 +7,8 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 )
 
-// The kinds of the commands of lifecycle rules. They need cluster.Level5, and fail with
-// ECONFLICT if their fence or another of their conditions does not hold.
-const (
-	KindDetachUnit   fsm.Kind = 112
-	KindReattachUnit fsm.Kind = 113
-	KindReclaimUnit  fsm.Kind = 114
-	KindConvertUnit  fsm.Kind = 115
-)
+// The commands of lifecycle rules fail with ECONFLICT if their fence or another of their
+// conditions does not hold.
 
 // These limits must not change: logs replay with them.
 const (

@@ -9,9 +9,6 @@ import (
 	"github.com/hawserfs/hawser/internal/acl"
 )
 
-// KindMigrate is the kind of Migrate. Its names need not be UTF-8.
-const KindMigrate fsm.Kind = 109 | byteNames
-
 // MaxMigrationSteps bounds the steps, and the notes, of one Migrate.
 const MaxMigrationSteps = 256
 

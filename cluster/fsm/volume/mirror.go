@@ -9,13 +9,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// The kinds of the commands for mirrors. They need cluster.Level5.
-const (
-	KindBeginMirror  fsm.Kind = 106
-	KindStageUpdates fsm.Kind = 107
-	KindStepMirror   fsm.Kind = 108
-)
-
 // The bounds of one StepMirror. They must not change: logs replay with them.
 const (
 	mirrorStepCost  = 1024 // see Update.cost

@@ -6,13 +6,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// The commands of the cold tier. They need cluster.Level5.
-const (
-	KindOffload fsm.Kind = 88 + iota
-	KindObjectsDeleted
-	KindDequeueCold
-)
-
 // Offload is Recode to an object that the writer has uploaded and verified. Recode brings the blob back.
 //
 // Errors: those of Recode; ECONFLICT also if View.MayOffload is false or KeyFence is out of date.

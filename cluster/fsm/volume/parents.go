@@ -23,9 +23,6 @@ import (
 //
 // The ancestors locate a file that is open but unlinked, also if its directory is removed too.
 
-// KindIndexParents is the kind of IndexParents.
-const KindIndexParents fsm.Kind = 122
-
 // These limits must not change: logs replay with them.
 const (
 	indexStep   = 2048 // entries that one IndexParents adds

@@ -9,9 +9,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// KindPurgeFiles is the kind of PurgeFiles. It needs cluster.Level6, and its names need not be UTF-8.
-const KindPurgeFiles fsm.Kind = 103
-
 // These limits must not change: logs replay with them.
 const (
 	MaxPurgeFiles = 64       // in one command

@@ -7,13 +7,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 )
 
-// The kinds of the commands for quotas, which need cluster.Level4.
-const (
-	KindSetQuota fsm.Kind = 64 + iota
-	KindRemoveQuota
-	KindCountQuotas
-)
-
 // A QuotaKind says what a quota applies to. The numbers are stored.
 type QuotaKind uint8
 

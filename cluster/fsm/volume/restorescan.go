@@ -6,9 +6,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// KindStepRestore is the kind of StepRestore.
-const KindStepRestore fsm.Kind = 82 | byteNames
-
 // StepRestore is an AdvanceRestore whose bound includes the records that it skips, because
 // they are newer or older than the snapshot. It needs cluster.Level5.
 type StepRestore AdvanceRestore

@@ -6,9 +6,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// KindReopenSeal is the kind of ReopenSeal.
-const KindReopenSeal fsm.Kind = 85
-
 // ReopenSeal lets an import refresh a Sealed tree without making it writable for anyone else.
 // The seal passes through Unsealing, which ends the leases and delegations that rely on it,
 // and FinishUnseal then leaves it in SealRefreshing. From there, BeginSeal starts a new seal

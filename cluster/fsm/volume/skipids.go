@@ -8,9 +8,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// KindSkipIDs is the kind of SkipIDs.
-const KindSkipIDs fsm.Kind = 56
-
 var featureSkippedIDs = fsm.Feature{Name: "skipped ids", Level: cluster.Level6}
 
 // SkipIDs advances the volume's counters by the given amounts, past the values that a history

@@ -10,18 +10,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// The kinds of the commands for snapshots. They need cluster.Level4.
-const (
-	KindCreateSnapshot      fsm.Kind = 72
-	KindDeleteSnapshot      fsm.Kind = 73
-	KindSweepSnapshot       fsm.Kind = 74
-	KindSetSnapshotSchedule fsm.Kind = 75
-	KindRunSnapshotSchedule fsm.Kind = 76
-	KindBeginRestore        fsm.Kind = 77 | byteNames
-	KindAdvanceRestore      fsm.Kind = 78 | byteNames
-	KindCancelRestore       fsm.Kind = 79
-)
-
 // MaxSnapshots is the limit per volume. As many again can await their sweep.
 const MaxSnapshots = 1024
 

@@ -6,9 +6,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// KindChangeSnapshotSchedule is the kind of ChangeSnapshotSchedule.
-const KindChangeSnapshotSchedule fsm.Kind = 84
-
 // ChangeSnapshotSchedule is a SwapSnapshotSchedule after which, for the duration Grace,
 // scheduled runs delete no snapshot that the earlier schedule keeps. A Grace of 0 ends the
 // grace period of an earlier change.

@@ -8,9 +8,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// KindPinSnapshots is the kind of PinSnapshots.
-const KindPinSnapshots fsm.Kind = 121
-
 // These limits must not change: logs replay with them.
 const (
 	MaxPins   = 256 // per volume

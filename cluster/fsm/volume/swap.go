@@ -6,13 +6,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// The kinds of the compare-and-swap commands, which keep concurrent partial updates of a
-// setting from undoing each other. They need cluster.Level5.
-const (
-	KindSwapSnapshotSchedule fsm.Kind = 83
-	KindSwapQuota            fsm.Kind = 87
-)
-
 // SwapSnapshotSchedule is a SetSnapshotSchedule that fails with ECONFLICT unless the schedule is Old.
 type SwapSnapshotSchedule struct {
 	Old, New SnapshotSchedule

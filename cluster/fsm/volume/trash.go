@@ -20,13 +20,6 @@ import (
 // tree. Its files stay usable through their handles until they are freed, and then like any
 // unlinked file. They stay in their quota trees until then, so an undo needs no free quota.
 
-// The kinds of the commands for removals. They need cluster.Level6, and their names need not be UTF-8.
-const (
-	KindRemoveTree  fsm.Kind = 100
-	KindUndoRemoval fsm.Kind = 101
-	KindFreeRemoval fsm.Kind = 102
-)
-
 // These limits must not change: logs replay with them.
 const (
 	MaxRemovals    = 10_000 // per volume

@@ -77,7 +77,7 @@ func (p *proposer) proposeFrom(s *writer.Session, r *Request, o *fsm.Origin, b f
 // noteOutcome updates the front-end with the outcome of a command of session s.
 func (p *proposer) noteOutcome(s *writer.Session, r *Request, b fsm.Body, index uint64, err error) {
 	if errors.Is(err, cluster.EDQUOT) {
-		p.quotaLog.refused(r, chargedInode(b))
+		p.quotaLog.refused(r, p.View.ChargedInode(b))
 	}
 	if errors.Is(err, cluster.EFENCED) {
 		p.fenced(s)

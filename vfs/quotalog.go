@@ -7,7 +7,6 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/event"
 )
@@ -52,29 +51,4 @@ func fullness(q Quota) float64 {
 		share = max(share, float64(q.Used.Inodes)/float64(q.Hard.Inodes))
 	}
 	return share
-}
-
-// chargedInode returns the inode whose quotas a command is charged to, or 0.
-func chargedInode(b fsm.Body) Ino {
-	switch c := b.(type) {
-	case volume.Create:
-		return c.Dir
-	case volume.Link:
-		return c.Dir
-	case volume.Rename:
-		return c.ToDir
-	case volume.Clone:
-		return c.Dst
-	case volume.CommitExtents:
-		return c.Ino
-	case volume.Punch:
-		return c.Ino
-	case volume.SetAttr:
-		return c.Ino
-	case volume.Extract:
-		return cmp.Or(c.Dir, c.Update.Ino)
-	case volume.IfUnchanged:
-		return chargedInode(c.Command)
-	}
-	return 0
 }

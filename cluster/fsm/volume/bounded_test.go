@@ -14,14 +14,23 @@ import (
 // A meteredCore counts the records that commands touch.
 type meteredCore struct {
 	core
-	touched uint64 // by the last command
-	dryRun  bool   // roll back each command, but return its result
+	touched uint64         // by the last command
+	dryRun  bool           // roll back each command, but return its result
+	checker *columnChecker // checks each command, unless it is nil
 }
 
 func (c *meteredCore) Apply(tx *fsm.Tx, index uint64, env *fsm.Envelope, body []byte) []byte {
+	check := func() {}
+	if c.checker != nil {
+		check = c.checker.watch(tx, env.Kind, body)
+	}
 	before := tx.Touched()
 	result := c.core.Apply(tx, index, env, body)
-	if c.touched = tx.Touched() - before; c.dryRun {
+	c.touched = tx.Touched() - before
+	if _, err := fsm.SplitResult(result); err == nil {
+		check()
+	}
+	if c.dryRun {
 		tx.Rollback()
 	}
 	return result
@@ -35,6 +44,9 @@ type world struct {
 	meter *meteredCore
 	costs map[string]uint64
 	kinds map[fsm.Kind]bool
+	// checker, unless it is nil, checks the measured commands against the table. The world is then
+	// too small for the errors that report a bound.
+	checker *columnChecker
 
 	set      ReplicaSet
 	dir      cluster.Ino // has n files, each with an open and a lock of worldClient
@@ -131,8 +143,10 @@ func (w *world) try(name string, c fsm.Body, want ...error) {
 // run measures a command and keeps its effect.
 func (w *world) run(name string, c fsm.Body, want ...error) []byte {
 	w.t.Helper()
+	w.meter.checker = w.checker
 	body, err := w.apply("a", c)
-	if err != append(want, nil)[0] {
+	w.meter.checker = nil
+	if err != append(want, nil)[0] && (err != nil || w.checker == nil) {
 		w.t.Errorf("%T %s with n = %d: got %v, want %v", c, name, w.n, err, want)
 	}
 	w.kinds[c.Kind()] = true
@@ -335,7 +349,7 @@ func (w *world) measureSnapshots() {
 // measureMirror needs a volume of its own.
 func (w *world) measureMirror() {
 	m := newMetered(w.t, w.n)
-	m.costs, m.kinds = w.costs, w.kinds
+	m.costs, m.kinds, m.checker = w.costs, w.kinds, w.checker
 	j, _ := DecodeJob(m.run("", BeginMirror{Job: PutJob{Job: Job{JobKey: JobKey{Type: "test"}}}}))
 	const extents = 100
 	file := func(i int, size uint64) Update {

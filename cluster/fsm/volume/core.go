@@ -33,6 +33,15 @@ func command[C any, P decoder[C]](apply func(tx *fsm.Tx, env *fsm.Envelope, c P,
 	}
 }
 
+// decodeBody decodes the body of a command for a column of the table. The result is incomplete
+// if the body is malformed, which does no harm, because the handler then refuses the command.
+func decodeBody[C any, P decoder[C]](body []byte) P {
+	c := P(new(C))
+	d := codec.NewDec(body)
+	c.decode(&d)
+	return c
+}
+
 // core implements fsm.Core.
 type core struct{}
 

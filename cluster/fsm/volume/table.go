@@ -1,6 +1,9 @@
 package volume
 
 import (
+	"fmt"
+	"slices"
+
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 )
@@ -30,119 +33,148 @@ var (
 	featureLifecycle    = fsm.Feature{Name: "lifecycle rules", Level: cluster.Level5}
 )
 
-// commands lists every command of a volume by kind, with the feature that a cluster needs
-// to propose it and the handler that applies it.
-var commands = [256]struct {
-	feature fsm.Feature
+// A row holds all properties of one kind of command. No column has a default: rows are written
+// without field names, so that one which omits a column does not compile.
+type row struct {
+	feature fsm.Feature // what a cluster needs to propose the command
 	apply   handler
-}{
-	KindFormat:      {fsm.Base, command(applyFormat)},
-	KindCreate:      {fsm.Base, command(applyCreate)},
-	KindLink:        {fsm.Base, command(applyLink)},
-	KindRemove:      {fsm.Base, command(applyRemove)},
-	KindRename:      {fsm.Base, command(applyRename)},
-	KindSetAttr:     {fsm.Base, command(applySetAttr)},
-	KindSetClass:    {fsm.Base, command(applySetClass)},
-	KindTouch:       {fsm.Base, command(applyTouch)},
-	KindSetXattr:    {fsm.Base, command(applySetXattr)},
-	KindRemoveXattr: {fsm.Base, command(applyRemoveXattr)},
+	growth  growthFunc // whether it is refused while there is no space for metadata; see growth.go
+	scope   scopeFunc  // which reads under a lease must wait for it; see scope.go
+	charged chargeFunc // whose quotas can refuse it; see charged.go
+}
 
-	KindCommitExtents:   {fsm.Base, command(applyCommit)},
-	KindPunch:           {fsm.Base, command(applyPunch)},
-	KindClone:           {fsm.Base, command(applyClone)},
-	KindReleaseUnlinked: {fsm.Base, command(applyReleaseUnlinked)},
-	KindReap:            {fsm.Base, command(applyReap)},
-	KindPutReplicaSet:   {fsm.Base, command(applyPutReplicaSet)},
-	KindCollected:       {fsm.Base, command(applyCollected)},
-	KindRelocate:        {fsm.Base, command(applyRelocate)},
-	KindRecode:          {fsm.Base, command(applyRecode)},
-	KindPutConversion:   {fsm.Base, command(applyPutConversion)},
+// commands has the row of each kind. The row of an unknown kind is zero. The columns of
+// IfUnchanged read the table, so the variable cannot have an initializer.
+var commands [256]row
 
-	KindLock:              {fsm.Base, command(applyLock)},
-	KindUnlock:            {fsm.Base, command(applyUnlock)},
-	KindReleaseClient:     {fsm.Base, command(applyReleaseClient)},
-	KindPutState:          {fsm.Base, command(applyPutState)},
-	KindPutStates:         {fsm.Base, command(applyPutStates)},
-	KindDropStates:        {fsm.Base, command(applyDropStates)},
-	KindRecallDelegations: {fsm.Base, command(applyRecallDelegations)},
+func init() {
+	commands = commandRows()
+	if err := checkRows(&commands); err != nil {
+		panic(err)
+	}
+}
 
-	KindCreate | byteNames:      {featureByteNames, command(applyCreate)},
-	KindLink | byteNames:        {featureByteNames, command(applyLink)},
-	KindRemove | byteNames:      {featureByteNames, command(applyRemove)},
-	KindRename | byteNames:      {featureByteNames, command(applyRename)},
-	KindSetXattr | byteNames:    {featureByteNames, command(applySetXattr)},
-	KindRemoveXattr | byteNames: {featureByteNames, command(applyRemoveXattr)},
+// checkRows returns an error if a row has some of its columns, but not all.
+func checkRows(rows *[256]row) error {
+	for kind, r := range rows {
+		set := []bool{r.feature.Name != "", r.feature.Level != 0, r.apply != nil, r.growth != nil, r.scope != nil, r.charged != nil}
+		if slices.Contains(set, true) && slices.Contains(set, false) {
+			return fmt.Errorf("volume: the row of command kind %d lacks a column", kind)
+		}
+	}
+	return nil
+}
 
-	KindBeginSeal:    {featureSeals, command(applyBeginSeal)},
-	KindAdvanceSeal:  {featureSeals, command(applyAdvanceSeal)},
-	KindConfirmSeal:  {featureSeals, command(applyConfirmSeal)},
-	KindBeginUnseal:  {featureSeals, command(applyBeginUnseal)},
-	KindReopenSeal:   {featureSealRefresh, command(applyReopenSeal)},
-	KindFinishUnseal: {featureSeals, command(applyFinishUnseal)},
+func commandRows() [256]row {
+	return [256]row{
+		KindFormat:      {fsm.Base, command(applyFormat), exempt, unscoped, uncharged},
+		KindCreate:      {fsm.Base, command(applyCreate), createGrowth, unscoped, createCharge},
+		KindLink:        {fsm.Base, command(applyLink), grows, unscoped, linkCharge},
+		KindRemove:      {fsm.Base, command(applyRemove), exempt, unscoped, uncharged},
+		KindRename:      {fsm.Base, command(applyRename), exempt, unscoped, renameCharge},
+		KindSetAttr:     {fsm.Base, command(applySetAttr), setAttrGrowth, unscoped, setAttrCharge},
+		KindSetClass:    {fsm.Base, command(applySetClass), exempt, unscoped, uncharged},
+		KindTouch:       {fsm.Base, command(applyTouch), noGrowth, listedInodes, uncharged},
+		KindSetXattr:    {fsm.Base, command(applySetXattr), grows, unscoped, uncharged},
+		KindRemoveXattr: {fsm.Base, command(applyRemoveXattr), noGrowth, unscoped, uncharged},
 
-	KindSetQuota:    {featureQuotas, command(applySetQuota)},
-	KindRemoveQuota: {featureQuotas, command(applyRemoveQuota)},
-	KindCountQuotas: {featureQuotas, command(applyCountQuotas)},
+		KindCommitExtents:   {fsm.Base, command(applyCommit), exempt, firstInode, commitCharge},
+		KindPunch:           {fsm.Base, command(applyPunch), punchGrowth, firstInode, punchCharge},
+		KindClone:           {fsm.Base, command(applyClone), grows, unscoped, cloneCharge},
+		KindReleaseUnlinked: {fsm.Base, command(applyReleaseUnlinked), noGrowth, unscoped, uncharged},
+		KindReap:            {fsm.Base, command(applyReap), exempt, unscoped, uncharged},
+		KindPutReplicaSet:   {fsm.Base, command(applyPutReplicaSet), exempt, unscoped, uncharged},
+		KindCollected:       {fsm.Base, command(applyCollected), noGrowth, noInodes, uncharged},
+		KindRelocate:        {fsm.Base, command(applyRelocate), exempt, unscoped, uncharged},
+		KindRecode:          {fsm.Base, command(applyRecode), exempt, unscoped, uncharged},
+		KindPutConversion:   {fsm.Base, command(applyPutConversion), exempt, unscoped, uncharged},
 
-	KindCreateSnapshot:      {featureSnapshots, command(applyCreateSnapshot)},
-	KindDeleteSnapshot:      {featureSnapshots, command(applyDeleteSnapshot)},
-	KindSweepSnapshot:       {featureSnapshots, command(applySweepSnapshot)},
-	KindSetSnapshotSchedule: {featureSnapshots, command(applySetSnapshotSchedule)},
-	KindRunSnapshotSchedule: {featureSnapshots, command(applyRunSnapshotSchedule)},
-	KindBeginRestore:        {featureSnapshots, command(applyBeginRestore)},
-	KindAdvanceRestore:      {featureSnapshots, command(applyAdvanceRestore)},
-	KindCancelRestore:       {featureSnapshots, command(applyCancelRestore)},
+		KindLock:              {fsm.Base, command(applyLock), exempt, unscoped, uncharged},
+		KindUnlock:            {fsm.Base, command(applyUnlock), exempt, unscoped, uncharged},
+		KindReleaseClient:     {fsm.Base, command(applyReleaseClient), noGrowth, unscoped, uncharged},
+		KindPutState:          {fsm.Base, command(applyPutState), exempt, unscoped, uncharged},
+		KindPutStates:         {fsm.Base, command(applyPutStates), exempt, unscoped, uncharged},
+		KindDropStates:        {fsm.Base, command(applyDropStates), noGrowth, unscoped, uncharged},
+		KindRecallDelegations: {fsm.Base, command(applyRecallDelegations), noGrowth, unscoped, uncharged},
 
-	KindStepRestore: {featureRestoreSteps, command(applyStepRestore)},
+		KindCreate | byteNames:      {featureByteNames, command(applyCreate), createGrowth, unscoped, createCharge},
+		KindLink | byteNames:        {featureByteNames, command(applyLink), grows, unscoped, linkCharge},
+		KindRemove | byteNames:      {featureByteNames, command(applyRemove), exempt, unscoped, uncharged},
+		KindRename | byteNames:      {featureByteNames, command(applyRename), exempt, unscoped, renameCharge},
+		KindSetXattr | byteNames:    {featureByteNames, command(applySetXattr), grows, unscoped, uncharged},
+		KindRemoveXattr | byteNames: {featureByteNames, command(applyRemoveXattr), noGrowth, unscoped, uncharged},
 
-	KindSwapSnapshotSchedule:   {featureSwaps, command(applySwapSnapshotSchedule)},
-	KindChangeSnapshotSchedule: {featureGrace, command(applyChangeSnapshotSchedule)},
-	KindSwapQuota:              {featureSwaps, command(applySwapQuota)},
+		KindBeginSeal:    {featureSeals, command(applyBeginSeal), exempt, unscoped, uncharged},
+		KindAdvanceSeal:  {featureSeals, command(applyAdvanceSeal), noGrowth, unscoped, uncharged},
+		KindConfirmSeal:  {featureSeals, command(applyConfirmSeal), noGrowth, unscoped, uncharged},
+		KindBeginUnseal:  {featureSeals, command(applyBeginUnseal), noGrowth, unscoped, uncharged},
+		KindReopenSeal:   {featureSealRefresh, command(applyReopenSeal), noGrowth, unscoped, uncharged},
+		KindFinishUnseal: {featureSeals, command(applyFinishUnseal), noGrowth, unscoped, uncharged},
 
-	KindGrantLayout:  {featureLayouts, command(applyGrantLayout)},
-	KindFenceLayouts: {featureLayouts, command(applyFenceLayouts)},
+		KindSetQuota:    {featureQuotas, command(applySetQuota), exempt, unscoped, uncharged},
+		KindRemoveQuota: {featureQuotas, command(applyRemoveQuota), exempt, unscoped, uncharged},
+		KindCountQuotas: {featureQuotas, command(applyCountQuotas), exempt, unscoped, uncharged},
 
-	KindSkipIDs: {featureSkippedIDs, command(applySkipIDs)},
+		KindCreateSnapshot:      {featureSnapshots, command(applyCreateSnapshot), exempt, unscoped, uncharged},
+		KindDeleteSnapshot:      {featureSnapshots, command(applyDeleteSnapshot), exempt, unscoped, uncharged},
+		KindSweepSnapshot:       {featureSnapshots, command(applySweepSnapshot), exempt, noInodes, uncharged},
+		KindSetSnapshotSchedule: {featureSnapshots, command(applySetSnapshotSchedule), exempt, unscoped, uncharged},
+		KindRunSnapshotSchedule: {featureSnapshots, command(applyRunSnapshotSchedule), exempt, unscoped, uncharged},
+		KindBeginRestore:        {featureSnapshots, command(applyBeginRestore), grows, unscoped, beginRestoreCharge},
+		KindAdvanceRestore:      {featureSnapshots, command(applyAdvanceRestore), restoreGrowth, unscoped, restoreCharge},
+		KindCancelRestore:       {featureSnapshots, command(applyCancelRestore), noGrowth, unscoped, uncharged},
 
-	KindPutJob:    {featureJobs, command(applyPutJob)},
-	KindDeleteJob: {featureJobs, command(applyDeleteJob)},
+		KindStepRestore: {featureRestoreSteps, command(applyStepRestore), restoreGrowth, unscoped, restoreCharge},
 
-	KindOffload:        {featureColdTier, command(applyOffload)},
-	KindObjectsDeleted: {featureColdTier, command(applyObjectsDeleted)},
-	KindDequeueCold:    {featureColdTier, command(applyDequeueCold)},
+		KindSwapSnapshotSchedule:   {featureSwaps, command(applySwapSnapshotSchedule), exempt, unscoped, uncharged},
+		KindChangeSnapshotSchedule: {featureGrace, command(applyChangeSnapshotSchedule), exempt, unscoped, uncharged},
+		KindSwapQuota:              {featureSwaps, command(applySwapQuota), exempt, unscoped, uncharged},
 
-	KindFenceKey: {featureKeyFences, command(applyFenceKey)},
+		KindGrantLayout:  {featureLayouts, command(applyGrantLayout), exempt, noInodes, uncharged},
+		KindFenceLayouts: {featureLayouts, command(applyFenceLayouts), exempt, noInodes, uncharged},
 
-	KindImportObjects: {featureImports, command(applyImportObjects)},
-	KindPruneImport:   {featureImports, command(applyPruneImport)},
-	KindRecordSums:    {featureImports, command(applyRecordSums)},
+		KindSkipIDs: {featureSkippedIDs, command(applySkipIDs), exempt, unscoped, uncharged},
 
-	KindBeginMirror:  {featureMirrors, command(applyBeginMirror)},
-	KindStageUpdates: {featureMirrors, command(applyStageUpdates)},
-	KindStepMirror:   {featureMirrors, command(applyStepMirror)},
+		KindPutJob:    {featureJobs, command(applyPutJob), exempt, noInodes, uncharged},
+		KindDeleteJob: {featureJobs, command(applyDeleteJob), noGrowth, noInodes, uncharged},
 
-	KindExtract:     {featureExtracts, command(applyExtract)},
-	KindStepAudit:   {featureAudits, command(applyStepAudit)},
-	KindReviewBlobs: {featureAudits, command(applyReviewBlobs)},
+		KindOffload:        {featureColdTier, command(applyOffload), exempt, noInodes, uncharged},
+		KindObjectsDeleted: {featureColdTier, command(applyObjectsDeleted), noGrowth, noInodes, uncharged},
+		KindDequeueCold:    {featureColdTier, command(applyDequeueCold), noGrowth, noInodes, uncharged},
 
-	KindPinJunction:   {featureJunctions, command(applyPinJunction)},
-	KindUnpinJunction: {featureJunctions, command(applyUnpinJunction)},
+		KindFenceKey: {featureKeyFences, command(applyFenceKey), exempt, noInodes, uncharged},
 
-	KindIndexParents: {featureParents, command(applyIndexParents)},
+		KindImportObjects: {featureImports, command(applyImportObjects), grows, unscoped, importCharge},
+		KindPruneImport:   {featureImports, command(applyPruneImport), exempt, unscoped, uncharged},
+		KindRecordSums:    {featureImports, command(applyRecordSums), exempt, noInodes, uncharged},
 
-	KindMigrate:     {featureMigrations, command(applyMigrate)},
-	KindForgetNotes: {featureMigrations, command(applyForgetNotes)},
+		KindBeginMirror:  {featureMirrors, command(applyBeginMirror), exempt, unscoped, uncharged},
+		KindStageUpdates: {featureMirrors, command(applyStageUpdates), grows, unscoped, rootCharge},
+		KindStepMirror:   {featureMirrors, command(applyStepMirror), prepaid, unscoped, rootCharge},
 
-	KindIfUnchanged:  {featureRollbacks, command(applyIfUnchanged)},
-	KindPinSnapshots: {featureRollbacks, command(applyPinSnapshots)},
+		KindExtract:     {featureExtracts, command(applyExtract), grows, unscoped, extractCharge},
+		KindStepAudit:   {featureAudits, command(applyStepAudit), exempt, noInodes, uncharged},
+		KindReviewBlobs: {featureAudits, command(applyReviewBlobs), exempt, noInodes, uncharged},
 
-	KindRemoveTree:  {featureRemovals, command(applyRemoveTree)},
-	KindUndoRemoval: {featureRemovals, command(applyUndoRemoval)},
-	KindFreeRemoval: {featureRemovals, command(applyFreeRemoval)},
-	KindPurgeFiles:  {featurePurges, command(applyPurgeFiles)},
+		KindPinJunction:   {featureJunctions, command(applyPinJunction), exempt, unscoped, uncharged},
+		KindUnpinJunction: {featureJunctions, command(applyUnpinJunction), noGrowth, unscoped, uncharged},
 
-	KindDetachUnit:   {featureLifecycle, command(applyDetachUnit)},
-	KindReattachUnit: {featureLifecycle, command(applyReattachUnit)},
-	KindReclaimUnit:  {featureLifecycle, command(applyReclaimUnit)},
-	KindConvertUnit:  {featureLifecycle, command(applyConvertUnit)},
+		KindIndexParents: {featureParents, command(applyIndexParents), indexGrowth, unscoped, uncharged},
+
+		KindMigrate:     {featureMigrations, command(applyMigrate), grows, unscoped, migrateCharge},
+		KindForgetNotes: {featureMigrations, command(applyForgetNotes), noGrowth, noInodes, uncharged},
+
+		KindIfUnchanged:  {featureRollbacks, command(applyIfUnchanged), innerGrowth, unscoped, innerCharge},
+		KindPinSnapshots: {featureRollbacks, command(applyPinSnapshots), exempt, unscoped, uncharged},
+
+		KindRemoveTree:  {featureRemovals, command(applyRemoveTree), exempt, unscoped, uncharged},
+		KindUndoRemoval: {featureRemovals, command(applyUndoRemoval), exempt, unscoped, uncharged},
+		KindFreeRemoval: {featureRemovals, command(applyFreeRemoval), exempt, unscoped, uncharged},
+		KindPurgeFiles:  {featurePurges, command(applyPurgeFiles), exempt, unscoped, uncharged},
+
+		KindDetachUnit:   {featureLifecycle, command(applyDetachUnit), noGrowth, unscoped, uncharged},
+		KindReattachUnit: {featureLifecycle, command(applyReattachUnit), noGrowth, unscoped, uncharged},
+		KindReclaimUnit:  {featureLifecycle, command(applyReclaimUnit), exempt, unscoped, uncharged},
+		KindConvertUnit:  {featureLifecycle, command(applyConvertUnit), exempt, unscoped, uncharged},
+	}
 }

@@ -1,0 +1,222 @@
+package volume
+
+import (
+	"maps"
+	"math"
+	"slices"
+	"testing"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+)
+
+// records are the keys and values of a volume, without those of the engine.
+type records map[string]string
+
+func readRecords(r fsm.Reader) records {
+	all := records{}
+	r.Ascend([]byte{0}, []byte{0xff}, func(key, val []byte) bool {
+		if knownPrefixes[key[0]] {
+			all[string(key)] = string(val)
+		}
+		return true
+	})
+	return all
+}
+
+// count returns the number of records whose keys satisfy match.
+func (r records) count(match func(key string) bool) (n int) {
+	for key := range r {
+		if match(key) {
+			n++
+		}
+	}
+	return n
+}
+
+// changedKeys returns the keys that were added, changed or deleted on the way from r to after.
+func (r records) changedKeys(after records) (keys []string) {
+	both := maps.Clone(r)
+	maps.Copy(both, after)
+	for key := range both {
+		old, existed := r[key]
+		val, exists := after[key]
+		if existed != exists || old != val {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
+// A columnChecker compares the effect of commands with their rows in the table.
+type columnChecker struct {
+	t         *testing.T
+	effective map[fsm.Kind]bool // the kinds of which a command has changed a record
+}
+
+// watch is called before a command is applied. The function that it returns is called afterwards,
+// if the command has succeeded.
+func (c *columnChecker) watch(tx *fsm.Tx, kind fsm.Kind, body []byte) func() {
+	v, r := View{tx}, commands[kind]
+	before, usage, snapshots := readRecords(tx), v.Usage(), v.Snapshots()
+	declared, charged := r.growth(v, body), r.charged(v, body)
+	_, chargedExists := v.Inode(charged)
+	return func() {
+		after := readRecords(tx)
+		changed := before.changedKeys(after)
+		if len(changed) > 0 {
+			c.effective[kind] = true
+		}
+		c.checkGrowth(kind, declared, before, after)
+		if inos, scoped := r.scope(nil, body); scoped {
+			c.checkScope(kind, inos, changed)
+			if !slices.Equal(snapshots, v.Snapshots()) {
+				c.t.Errorf("kind %d has a scope, but changed the list of snapshots", kind)
+			}
+		}
+		now := v.Usage()
+		// The first RemoveTree creates the hidden directory of removals, which no quota counts.
+		if grew := now.Bytes > usage.Bytes || now.Inodes > usage.Inodes; grew && !chargedExists && kind != KindRemoveTree {
+			c.t.Errorf("kind %d raised the usage from %v to %v, but is charged to inode %d", kind, usage, now, charged)
+		}
+	}
+}
+
+func (c *columnChecker) checkGrowth(kind fsm.Kind, declared growth, before, after records) {
+	var counts func(key string) bool
+	switch declared {
+	case growthNone:
+		counts = func(key string) bool { return !keepsOldVersion(key) }
+	case growthExempt:
+		counts = func(key string) bool { return key[0] == prefixDirent || key[0] == prefixXattr }
+	default:
+		return
+	}
+	added := after.count(counts) - before.count(counts)
+	if kind == KindRemoveTree {
+		added-- // the record of the removal is an extended attribute of a hidden directory
+	}
+	if added > 0 {
+		c.t.Errorf("kind %d declares growth %d, but added %d records", kind, declared, added)
+	}
+}
+
+// keepsOldVersion reports whether a key holds an old version for a snapshot, or is in their index.
+func keepsOldVersion(key string) bool {
+	return key[0] == prefixHistory || key[0] == prefixSnapshot && key[1] == snapshotDeaths
+}
+
+// outsideScopes has the prefixes of the records that a scoped command may change for any inode.
+// They hold totals, the places of blobs, layouts, the queues and records of jobs, and old versions.
+var outsideScopes = []byte{
+	prefixUsage, prefixBlob, prefixSetBlob, prefixGarbage, prefixOwner, prefixRemote, prefixLayout,
+	prefixMark, prefixThin, prefixToCode, prefixAudit, prefixJob, prefixJobNote, prefixHistory, prefixSnapshot,
+}
+
+func (c *columnChecker) checkScope(kind fsm.Kind, inos []uint64, changed []string) {
+	for _, key := range changed {
+		ino, ofFile := parseInodeKey([]byte(key))
+		if f, _, ok := parseExtentKey([]byte(key)); ok {
+			ino, ofFile = f.ino, true
+		}
+		if !slices.Contains(outsideScopes, key[0]) && !(ofFile && slices.Contains(inos, uint64(ino))) {
+			c.t.Errorf("kind %d has the scope %v, but changed the record %q", kind, inos, key)
+		}
+	}
+}
+
+// TestColumnsMatchBehavior runs the commands of boundedCases in a small world, and compares the
+// records before and after each one. A command must add no more than its growth allows, change no
+// file outside of its scope, and have a charged inode if it raises the usage. Each kind must change
+// a record at least once, so that none passes by doing nothing.
+func TestColumnsMatchBehavior(t *testing.T) {
+	checker := &columnChecker{t: t, effective: map[fsm.Kind]bool{}}
+	w := newWorld(t, 200)
+	w.checker = checker
+	for _, measure := range boundedCases {
+		measure(w)
+	}
+	w = newMetered(t, 0)
+	w.checker = checker
+	w.runSmallCases()
+	// Format does nothing in a formatted volume, and RecallDelegations only emits an event.
+	checker.effective[KindFormat], checker.effective[KindRecallDelegations] = true, true
+	for kind, r := range commands {
+		if r.apply != nil && !checker.effective[fsm.Kind(kind)] {
+			t.Errorf("no command of kind %d changed a record: add one to runSmallCases", kind)
+		}
+	}
+}
+
+// runSmallCases runs the commands that have no effect in boundedCases.
+func (w *world) runSmallCases() {
+	file := w.create("file")
+	w.run("", SetClass{Ino: file, Class: coldClass})
+	b := w.blob("a", w.set, 100)
+	w.run("", commitOf(file, b))
+	w.try("", DequeueCold{[]Mark{{file, w.index}}})
+	offload := w.offloadOf("a", b.ID)
+	w.run("", offload)
+	w.run("", Punch{Ino: file, Len: 100})
+	w.writers["a"].low = w.writers["a"].counter + 1
+	w.must("a", ReleaseUnlinked{}) // records the low-water mark
+	w.run("", Collected{Set: w.set.ID, Blobs: []cluster.BlobID{b.ID}})
+	w.run("", ObjectsDeleted{Remote: offload.Object.Remote, Blobs: []cluster.BlobID{offload.To}})
+
+	w.run("", PutState{Ino: file, State: worldState(0)})
+	w.run("", GrantLayout{Ino: file, Client: worldClient})
+	w.run("", FenceLayouts{Ino: file, Client: worldClient, End: 1})
+	w.run("", FenceLayouts{Ino: file, Client: worldClient, End: math.MaxUint64})
+	w.run("", SkipIDs{Inodes: 1000})
+
+	pass := ImportPass{Fence: w.fence("import"), Root: w.add(cluster.RootIno, "import", cluster.TypeDirectory), Number: 1}
+	w.run("", ImportObjects{ImportPass: pass, Remote: 1, Gen: 1, Objects: []ImportedObject{{Path: "object", ETag: "e", Size: 1}}})
+	object, _ := w.view.Lookup(pass.Root, "object")
+	var sums []BlobSums
+	w.view.Extents(object.Ino, 0, 1, func(e *Extent) bool {
+		sums = append(sums, BlobSums{Blob: e.Blob, Sums: []uint32{1}})
+		return true
+	})
+	w.run("", RecordSums{Blobs: sums})
+	pass.Number++
+	w.run("", PruneImport{ImportPass: pass, Paths: []string{"object"}})
+}
+
+// TestChargedInode checks which inode each command that a quota can refuse is charged to, also
+// inside an IfUnchanged and through a pointer.
+func TestChargedInode(t *testing.T) {
+	w := newMetered(t, 0)
+	dir, file := w.add(cluster.RootIno, "dir", cluster.TypeDirectory), w.create("file")
+	restore := w.runForID(BeginRestore{Snapshot: w.snapshot("s"), Source: file, Dir: dir, Name: "copy"})
+	for want, bodies := range map[cluster.Ino][]fsm.Body{
+		0:               {Remove{Dir: dir}, IfUnchanged{Ino: file, Command: Remove{Dir: dir}}, &fsm.OpenWriter{}},
+		cluster.RootIno: {StageUpdates{}, StepMirror{}},
+		dir: {
+			Create{Dir: dir},
+			Create{Dir: dir, Name: "\xff"},
+			Link{Ino: file, Dir: dir},
+			Rename{FromDir: 9, ToDir: dir},
+			Extract{Dir: dir, Update: Update{UpdateKey: UpdateKey{Ino: 9, Kind: UpdateInode}}},
+			ImportObjects{ImportPass: ImportPass{Root: dir}},
+			Migrate{Dir: dir},
+			BeginRestore{Source: file, Dir: dir},
+			AdvanceRestore{ID: restore},
+			StepRestore{ID: restore},
+		},
+		file: {
+			SetAttr{Ino: file},
+			CommitExtents{Ino: file},
+			Punch{Ino: file},
+			Clone{Src: 9, Dst: file},
+			Extract{Update: Update{UpdateKey: UpdateKey{Ino: file, Kind: UpdateInode}}},
+			IfUnchanged{Command: Clone{Src: 9, Dst: file}},
+			&IfUnchanged{Command: &Clone{Src: 9, Dst: file}},
+		},
+	} {
+		for _, b := range bodies {
+			if got := w.view.ChargedInode(b); got != want {
+				t.Errorf("%T%+[1]v is charged to inode %d, want %d", b, got, want)
+			}
+		}
+	}
+}

@@ -6,7 +6,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// A Feature is a group of commands that a cluster may propose from one feature level on.
+// A Feature is a group of commands, fields or messages that a cluster may use from one feature level on.
 type Feature struct {
 	Name  string // a plural noun for error messages, such as "snapshots"
 	Level cluster.Level
@@ -15,7 +15,18 @@ type Feature struct {
 // Base is the feature of the commands that every release can apply.
 var Base = Feature{Name: "basic commands", Level: cluster.Level1}
 
-var featureMarks = Feature{Name: "comparisons of replicas", Level: cluster.Level2}
+// FeatureMarks is the feature of KindMark.
+var FeatureMarks = Feature{Name: "comparisons of replicas", Level: cluster.Level2}
+
+// Check returns a LevelError if a cluster at the given level must not use f. The command tables
+// already check each proposal's kind. Check is for what they cannot see: a new field or message,
+// a dry run, or work that must not begin if a later command would be refused.
+func (f Feature) Check(level cluster.Level) error {
+	if level < f.Level {
+		return LevelError{f}
+	}
+	return nil
+}
 
 // A FeatureLister is a Core that knows the feature of each of its commands.
 type FeatureLister interface {
@@ -23,7 +34,7 @@ type FeatureLister interface {
 	Feature(Kind) Feature
 }
 
-// A LevelError reports that a command was not proposed because the cluster's feature
+// A LevelError reports that a command or a request was refused because the cluster's feature
 // level is too low for it. It wraps cluster.EINVAL.
 type LevelError struct{ Feature Feature }
 
@@ -43,15 +54,12 @@ func (m *Machine) CheckLevel(cmd []byte, level cluster.Level) error {
 	if len(cmd) <= kindOffset {
 		return nil // every release rejects it in the same way
 	}
-	if f := m.feature(Kind(cmd[kindOffset])); level < f.Level {
-		return LevelError{f}
-	}
-	return nil
+	return m.feature(Kind(cmd[kindOffset])).Check(level)
 }
 
 func (m *Machine) feature(kind Kind) Feature {
 	if kind == KindMark {
-		return featureMarks
+		return FeatureMarks
 	}
 	if kind == KindSkipWriters {
 		return featureSkippedWriters

@@ -9,9 +9,15 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/internal/wait"
+)
+
+var (
+	featureUserLimits  = fsm.Feature{Name: "limits for users", Level: cluster.Level6}
+	featureRDMAOptions = fsm.Feature{Name: "the options rdma and no_rdma", Level: cluster.Level6}
 )
 
 // Exports keeps this node's copy of the export table, and changes the table in group 0. The table
@@ -115,14 +121,14 @@ func (x *Exports) Latest(ctx context.Context) (*exports.Table, error) {
 
 // Validate reports whether the cluster can store t.
 func (x *Exports) Validate(t *exports.Table) error {
-	if x.local.Level() < cluster.Level3 {
-		return cluster.EINVAL.Errorf("changing exports needs feature level %d: upgrade every node, then run `hawser upgrade finish`", cluster.Level3)
+	if err := registry.FeatureExports.Check(x.local.Level()); err != nil {
+		return err
 	}
-	if x.local.Level() < cluster.Level6 && t.LimitsUsers() { // older nodes could not load the table
-		return cluster.EINVAL.Errorf("limits for users need feature level %d: upgrade every node, then run `hawser upgrade finish`", cluster.Level6)
+	if err := featureUserLimits.Check(x.local.Level()); err != nil && t.LimitsUsers() { // older nodes could not load the table
+		return err
 	}
-	if x.local.Level() < cluster.Level6 && t.StatesRDMA() {
-		return cluster.EINVAL.Errorf("the options rdma and no_rdma need feature level %d: upgrade every node, then run `hawser upgrade finish`", cluster.Level6)
+	if err := featureRDMAOptions.Check(x.local.Level()); err != nil && t.StatesRDMA() {
+		return err
 	}
 	c := x.command(t)
 	if size := len(c.AppendTo(nil)); size > registry.MaxExportBytes {

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/group"
 	"github.com/hawserfs/hawser/cluster/peer"
@@ -129,8 +128,8 @@ func (ms *membership) Init(ctx context.Context, name string, class cluster.Class
 
 // foundTrust gives the founder of a secure cluster its first trust record.
 func (ms *membership) foundTrust(id *identity) error {
-	if id.Level < cluster.Level3 {
-		return cluster.EVERSION.Errorf("a secure cluster needs feature level %d", cluster.Level3)
+	if err := registry.FeatureTrust.Check(id.Level); err != nil {
+		return fmt.Errorf("%w: %w", cluster.EVERSION.Errorf("cannot create the cluster"), err)
 	}
 	_, own, err := ms.keys.own()
 	if err != nil {
@@ -339,8 +338,8 @@ func (ms *membership) checkRelease(r registry.View, b heartbeat) error {
 	if b.Knows&DeletedVolumes == 0 && everDeleted(r) {
 		return cluster.EVERSION.Errorf("node %q runs a release without volume deletion, which this cluster has used: upgrade that node", b.Node)
 	}
-	if b.Pool != "" && r.Level() < registry.FeaturePools.Level {
-		return fmt.Errorf("node %q sets node.pool, but %w", b.Node, fsm.LevelError{Feature: registry.FeaturePools})
+	if err := registry.FeaturePools.Check(r.Level()); err != nil && b.Pool != "" {
+		return fmt.Errorf("node %q sets node.pool, but %w", b.Node, err)
 	}
 	if supported, required := max(b.Supported, cluster.Level1), max(r.Level(), ms.local.required()); supported < required {
 		return cluster.EVERSION.Errorf("node %q supports feature level %d and the cluster requires %d; upgrade that node", b.Node, supported, required)

@@ -250,8 +250,10 @@ func TestLevel1RebuildsWithoutComparing(t *testing.T) {
 		if err := n2.Ready(ctx); err != nil || !hasOldCopy(n2, 1) {
 			t.Errorf("ready: %v; old copy kept: %v", err, hasOldCopy(n2, 1))
 		}
-		if _, err := replicaOf(t, n1, 1).Compare(ctx, nil); !errors.Is(err, cluster.EVERSION) {
-			t.Errorf("got %v, want EVERSION", err)
+		_, err := replicaOf(t, n1, 1).Compare(ctx, nil)
+		errno, _ := errors.AsType[cluster.Errno](err)
+		if errno != cluster.EVERSION || !errors.As(err, new(fsm.LevelError)) {
+			t.Errorf("got %v, want EVERSION and a LevelError", err)
 		}
 		n2.stop(t)
 		if err := (&Recoverer{Dir: n2.dir, Self: "n2", Now: time.Now}).Run(); err == nil || !strings.Contains(err.Error(), "not verified") {

@@ -7,14 +7,20 @@ import (
 
 // The features that the registry's commands belong to.
 var (
-	featureTrust          = fsm.Feature{Name: "secure clusters", Level: cluster.Level3}
-	featureExports        = fsm.Feature{Name: "changes to exports", Level: cluster.Level3}
 	featureDeferredFences = fsm.Feature{Name: "deferred fences", Level: cluster.Level4}
 	featureRemotes        = fsm.Feature{Name: "remotes", Level: cluster.Level5}
 )
 
+// FeatureTrust is the feature of SetTrust.
+var FeatureTrust = fsm.Feature{Name: "secure clusters", Level: cluster.Level3}
+
+// FeatureExports is the feature of SetExports.
+var FeatureExports = fsm.Feature{Name: "changes to exports", Level: cluster.Level3}
+
 // commands lists every command of the registry by kind, with the feature that a cluster
-// needs to propose it and a function that returns an empty command to decode into.
+// needs to propose it and a function that returns an empty command to decode into. Unlike a
+// volume's table, it has no columns for growth, scope and quotas: the registry's commands are never
+// refused for space, and its group has neither read leases nor quotas.
 var commands = [256]struct {
 	feature fsm.Feature
 	create  func() command
@@ -49,8 +55,8 @@ var commands = [256]struct {
 	KindMoveVolume:     {FeaturePools, empty[MoveVolume]},
 	KindAdoptVolume:    {FeaturePools, empty[AdoptVolume]},
 
-	KindSetTrust:          {featureTrust, empty[SetTrust]},
-	KindSetExports:        {featureExports, empty[SetExports]},
+	KindSetTrust:          {FeatureTrust, empty[SetTrust]},
+	KindSetExports:        {FeatureExports, empty[SetExports]},
 	KindDeferFence:        {featureDeferredFences, empty[DeferFence]},
 	KindCompleteFence:     {featureDeferredFences, empty[CompleteFence]},
 	KindSkipIDs:           {featureSkippedIDs, empty[SkipIDs]},

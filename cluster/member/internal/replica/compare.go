@@ -36,8 +36,8 @@ type reply struct {
 // replica; Publish does. progress may be nil, and is called concurrently. The error is
 // EVERSION if the cluster's feature level is too low.
 func (r *Replica) Compare(ctx context.Context, progress func(node cluster.NodeID, bytes uint64)) (Report, error) {
-	if r.cfg.Level() < cluster.Level2 {
-		return Report{}, cluster.EVERSION.Errorf("comparing replicas needs feature level %d", cluster.Level2)
+	if err := fsm.FeatureMarks.Check(r.cfg.Level()); err != nil {
+		return Report{}, fmt.Errorf("%w: %w", cluster.EVERSION.Errorf("cannot start a comparison"), err)
 	}
 	select {
 	case r.comparing <- struct{}{}:

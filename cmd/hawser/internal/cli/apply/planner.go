@@ -11,6 +11,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/internal/yamlfile"
 )
@@ -222,8 +223,5 @@ func (p *planner) noticeUnlisted(kind, name string) {
 func (p *planner) add(c Change) { p.Changes = append(p.Changes, &c) }
 
 func (p *planner) needLevel(level cluster.Level, feature string) error {
-	if p.level < level {
-		return fmt.Errorf("%s need feature level %d: upgrade every node, then run `hawser upgrade finish`", feature, level)
-	}
-	return nil
+	return fsm.Feature{Name: feature, Level: level}.Check(p.level)
 }

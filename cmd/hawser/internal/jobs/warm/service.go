@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cluster/peer"
@@ -18,6 +19,8 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 	"github.com/hawserfs/hawser/vfs/blobcache"
 )
+
+var featureRemoteCaches = fsm.Feature{Name: "requests to another node's cache", Level: cluster.Level3}
 
 // An Op selects what a Request does. The values are sent between nodes.
 type Op string
@@ -79,8 +82,8 @@ func (s *Service) Call(ctx context.Context, node registry.Node, q Request) (Tier
 	if node.ID == s.Member.Self() {
 		return s.execute(ctx, q)
 	}
-	if s.Member.Level() < cluster.Level3 {
-		return Tiers{}, errors.New("access to another node's cache needs feature level 3: run `hawser upgrade finish`")
+	if err := featureRemoteCaches.Check(s.Member.Level()); err != nil {
+		return Tiers{}, err
 	}
 	r, err := peer.CallJSON[reply](ctx, s.Peer, peer.Target{Addr: node.PeerAddr, Service: peer.ServiceCache}, q)
 	if err == nil && r.Error != "" {

@@ -10,8 +10,11 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/peer"
 )
+
+var featureRemoteQueries = fsm.Feature{Name: "queries of another node", Level: cluster.Level5}
 
 // callTimeout limits how long an unresponsive node delays a report.
 const callTimeout = 2 * time.Second
@@ -67,8 +70,8 @@ func (f method[Q, R]) call(ctx context.Context, m *Monitor, node Node, q Q) (r R
 	if node.ID == m.cfg.Self {
 		return f.execute(m, q)
 	}
-	if m.cfg.Catalog.Level() < cluster.Level5 {
-		return r, errors.New("asking another node needs feature level 5: upgrade every node, then run `hawser upgrade finish`")
+	if err := featureRemoteQueries.Check(m.cfg.Catalog.Level()); err != nil {
+		return r, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()

@@ -11,6 +11,7 @@ import (
 	"unicode"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
@@ -21,6 +22,8 @@ import (
 	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/vfs/tier"
 )
+
+var featureBackups = fsm.Feature{Name: "backups", Level: cluster.Level5}
 
 // backupService starts and lists the jobs that write, read and maintain backups.
 type backupService struct {
@@ -47,8 +50,8 @@ func (svc *backupService) resolveLocation(ctx context.Context, name string) (l b
 	switch _, err = svc.member.RegistryAt(ctx); {
 	case err != nil:
 		return l, err
-	case svc.member.Level() < cluster.Level5:
-		return l, cluster.EINVAL.Errorf("backups need feature level %d: upgrade every node, then run `hawser upgrade finish`", cluster.Level5)
+	case svc.member.Level() < featureBackups.Level:
+		return l, fsm.LevelError{Feature: featureBackups}
 	case len(name) > maxBackupLocation || strings.ContainsFunc(name, unicode.IsControl) || strings.ContainsRune(name, unicode.ReplacementChar):
 		return l, cluster.EINVAL.Errorf("a backup location must be printable UTF-8 of up to %d bytes", maxBackupLocation)
 	case path.IsAbs(name):

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
@@ -17,6 +18,12 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
 	"github.com/hawserfs/hawser/internal/bytename"
 	"github.com/hawserfs/hawser/vfs/tier"
+)
+
+var (
+	featureLifecycle     = fsm.Feature{Name: "lifecycle rules", Level: cluster.Level5}
+	featurePurges        = fsm.Feature{Name: "purge rules", Level: cluster.Level6}
+	featureRuleWildcards = fsm.Feature{Name: "wildcards in the path of a rule", Level: cluster.Level6}
 )
 
 // lifecycleService validates, previews and stores lifecycle rules.
@@ -127,11 +134,11 @@ func (svc *lifecycleService) resolveRule(ctx context.Context, r api.LifecycleRul
 	if _, err := svc.member.RegistryAt(ctx); err != nil {
 		return spec, err
 	}
-	if svc.member.Level() < cluster.Level5 {
-		return spec, cluster.EINVAL.Errorf("lifecycle rules need feature level %d: upgrade every node, then run `hawser upgrade finish`", cluster.Level5)
+	if err := featureLifecycle.Check(svc.member.Level()); err != nil {
+		return spec, err
 	}
-	if r.Purges() && svc.member.Level() < cluster.Level6 {
-		return spec, cluster.EINVAL.Errorf("purge rules need feature level %d: upgrade every node, then run `hawser upgrade finish`", cluster.Level6)
+	if err := featurePurges.Check(svc.member.Level()); err != nil && r.Purges() {
+		return spec, err
 	}
 	if r.Remote != "" {
 		remote, err := svc.remotes.Named(r.Remote)
@@ -205,8 +212,8 @@ func (svc *lifecycleService) ruleVolume(ctx context.Context, name string, spec *
 		return nil, err
 	case a.Type != cluster.TypeDirectory:
 		return nil, cluster.ENOTDIR.Errorf("%q is not a directory", name)
-	case spec.Glob && svc.member.Level() < cluster.Level6:
-		return nil, cluster.EINVAL.Errorf("wildcards in the path of a rule need feature level %d: upgrade every node, then run `hawser upgrade finish`", cluster.Level6)
+	case spec.Glob && svc.member.Level() < featureRuleWildcards.Level:
+		return nil, fsm.LevelError{Feature: featureRuleWildcards}
 	}
 	return v, svc.checkMoves(*spec, a.Class)
 }

@@ -12,6 +12,7 @@ import (
 	"strconv"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
@@ -22,6 +23,8 @@ import (
 	"github.com/hawserfs/hawser/nfsd/state"
 	"github.com/hawserfs/hawser/vfs"
 )
+
+var featureLockBreaks = fsm.Feature{Name: "requests to break locks", Level: cluster.Level3}
 
 // lockService lists and breaks the clients' locks.
 type lockService struct {
@@ -183,8 +186,8 @@ func (svc *lockService) BreakLocks(ctx context.Context, id string) (holder api.L
 	switch {
 	case err != nil:
 		return holder, err
-	case svc.member.Level() < cluster.Level3:
-		return holder, cluster.EINVAL.Errorf("breaking locks needs feature level %d: upgrade every node, then run `hawser upgrade finish`", cluster.Level3)
+	case svc.member.Level() < featureLockBreaks.Level:
+		return holder, fsm.LevelError{Feature: featureLockBreaks}
 	}
 	owners := map[uint64][]byte{}
 	for _, v := range liveVolumes(svc.member) {

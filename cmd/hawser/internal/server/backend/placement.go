@@ -6,12 +6,15 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs"
 	"github.com/hawserfs/hawser/datastore/repair"
 	"github.com/hawserfs/hawser/internal/wait"
 )
+
+var featureMinCopies = fsm.Feature{Name: "classes with min_copies", Level: cluster.Level2}
 
 // placementCheck decides whether the nodes and their stores can serve a class.
 type placementCheck struct {
@@ -28,8 +31,8 @@ func (p *placementCheck) check(c cluster.Class) error {
 	if c.Code.IsZero() && c.Disk == cluster.AnyDisk && c.MinCopies == 0 {
 		return nil
 	}
-	if c.MinCopies != 0 && p.member.Level() < cluster.Level2 {
-		return cluster.EINVAL.Errorf("min_copies needs feature level %d: upgrade every node, then run `hawser upgrade finish`", cluster.Level2)
+	if err := featureMinCopies.Check(p.member.Level()); err != nil && c.MinCopies != 0 {
+		return err
 	}
 	stores, ok := p.repairs.Stores()
 	if !ok {

@@ -144,3 +144,32 @@ func testWriteDelegationAgain(t *testing.T) {
 		t.Fatalf("%+v, then %+v", first, again)
 	}
 }
+
+// LastInSlot implements vfs.SlotFS.
+func (f *fencedFS) LastInSlot(r *vfs.Request, file vfs.File, o vfs.Origin) (vfs.Origin, bool, error) {
+	slots, ok := f.FS.(vfs.SlotFS)
+	if !ok {
+		return vfs.Origin{}, false, cluster.EIO
+	}
+	return slots.LastInSlot(r, file, o)
+}
+
+// TestFirstRequestAfterTakeoverWaitsForDelegation sends the first requests of two sessions after a
+// failover, while a third client has a write delegation. Either could be a retransmission. The new one
+// must wait for the delegation, and the one that has executed must get its result.
+func TestFirstRequestAfterTakeoverWaitsForDelegation(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w, holder, _, root, _ := delegWorld(t, "f")
+		reader, remover := w.r.newSession("reader"), w.r.newSession("remover")
+		remove := []op{putfh(root), named(proto.OpRemove, "f")}
+		remover.do(remove...).is(proto.OK)
+		d, _ := holder.createFor(root, "f", proto.ShareAccessWrite)
+		if d.kind != proto.OpenDelegateWrite {
+			t.Fatalf("got %+v, want a write delegation", d)
+		}
+		w.takeover(holder, reader, remover)
+		reader.ends(proto.ErrDelay, putfh(root), openOp(reader.clientID, openHow{owner: "o", name: "f", access: proto.ShareAccessRead}))
+		remover.again(remove...).is(proto.OK)
+		reader.ends(proto.OK, putfh(root), named(proto.OpLookup, "f"))
+	})
+}

@@ -17,16 +17,38 @@ const maxRecalling = 64
 // undelegate recalls other clients' delegations of f that conflict with access. It
 // returns NFS4ERR_DELAY if they are not returned promptly.
 func (c *compound) undelegate(f vfs.File, access recall.Access) proto.Status {
-	return status(c.p.recalls.Resolve(c.call.Context(), c.recallCaller(), f, access))
+	err := c.p.recalls.Resolve(c.call.Context(), c.recallCaller(), f, access)
+	return c.recallStatus(f, err)
 }
 
 // undelegateName is undelegate for dir/name, if it exists.
 func (c *compound) undelegateName(dir vfs.File, name string, access recall.Access) proto.Status {
-	return status(c.p.recalls.ResolveName(c.call.Context(), c.recallCaller(), dir, name, access))
+	err := c.p.recalls.ResolveName(c.call.Context(), c.recallCaller(), dir, name, access)
+	return c.recallStatus(dir, err)
+}
+
+// recallStatus returns the status for the outcome of a recall in f's volume. A request that a previous
+// front-end has executed goes on to its stored result, because the client would retry it as a new one.
+// Any other request must wait, even if it is the first after a failover.
+func (c *compound) recallStatus(f vfs.File, err error) proto.Status {
+	if err != nil && c.mayHaveExecuted(f) {
+		return proto.OK
+	}
+	return status(err)
+}
+
+// mayHaveExecuted reports whether a previous front-end may have changed f's volume for this request.
+func (c *compound) mayHaveExecuted(f vfs.File) bool {
+	if !c.replay || c.fs.Slots == nil {
+		return c.replay
+	}
+	origin := c.at.Origin(c.origin)
+	last, found, err := c.fs.Slots.LastInSlot(&c.req, f, origin)
+	return err != nil || found && last.Seq == origin.Seq
 }
 
 func (c *compound) recallCaller() recall.Caller {
-	return recall.Caller{Request: &c.req, Client: c.client, Replay: c.replay}
+	return recall.Caller{Request: &c.req, Client: c.client}
 }
 
 // reopened recalls a write delegation whose grant raced with this request's OPEN of f.

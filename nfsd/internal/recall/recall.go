@@ -67,9 +67,6 @@ type Caller struct {
 	Request *vfs.Request
 	// Client keeps its own delegations. It is nil in protocols without client state.
 	Client *state.Client
-	// Replay means that a previous front-end may have executed the request. Such a
-	// request is never delayed, because the client would retry it as a new one.
-	Replay bool
 }
 
 // id returns the id of the caller's client, or 0.
@@ -102,7 +99,7 @@ func (c *Coordinator) Resolve(ctx context.Context, by Caller, f vfs.File, access
 			}
 			delegated, err := c.fs.Delegated(by.Request, f, by.id())
 			switch {
-			case errors.Is(err, cluster.ESTALE), err == nil && !delegated, err != nil && by.Replay:
+			case errors.Is(err, cluster.ESTALE), err == nil && !delegated:
 				return nil // the operation itself reports a missing file
 			case err != nil:
 				return err
@@ -113,9 +110,6 @@ func (c *Coordinator) Resolve(ctx context.Context, by Caller, f vfs.File, access
 				defer ticker.Stop()
 			}
 			poll = ticker.C
-		}
-		if by.Replay {
-			return nil
 		}
 		if timeout == nil {
 			timeout = time.After(returnWait)

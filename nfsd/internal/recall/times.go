@@ -33,7 +33,6 @@ func (c *Coordinator) RecallTimes(ctx context.Context, by Caller, f vfs.File, a 
 	if !c.TimesDelegated(by, f, a) {
 		return false
 	}
-	by.Replay = false // the wait cannot fail the request
 	for range timesWaits {
 		if !errors.Is(c.Resolve(ctx, by, f, Read), cluster.EDELEG) {
 			break

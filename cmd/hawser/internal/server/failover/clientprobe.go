@@ -59,17 +59,27 @@ func (f *FrontEnd) probeClient(ctx context.Context, server netip.AddrPort, clien
 		}
 		return err == nil, err
 	}
+	return f.probeFromHere(ctx, server, client)
+}
+
+// A Prober reports whether a client answers packets from one of this node's addresses.
+type Prober func(ctx context.Context, server netip.AddrPort, client netip.Addr) (bool, error)
+
+func (f *FrontEnd) probeFromHere(ctx context.Context, server netip.AddrPort, client netip.Addr) (bool, error) {
+	if f.cfg.Probe != nil {
+		return f.cfg.Probe(ctx, server, client)
+	}
 	return tcpprobe.Answers(ctx, server, client)
 }
 
-func answerProbeRequest(ctx context.Context, m *member.Message) error {
+func (f *FrontEnd) answerProbeRequest(ctx context.Context, m *member.Message) error {
 	from, to, _ := strings.Cut(string(m.Body), " ")
 	server, serverErr := netip.ParseAddrPort(from)
 	client, clientErr := netip.ParseAddr(to)
 	if serverErr != nil || clientErr != nil {
 		return cluster.EINVAL.Errorf("malformed %q message", m.Kind)
 	}
-	switch answered, err := tcpprobe.Answers(ctx, server, client); {
+	switch answered, err := f.probeFromHere(ctx, server, client); {
 	case err != nil:
 		return cluster.EAGAIN.Errorf("failed to probe client %s from %s: %v", client, server, err)
 	case !answered:

@@ -29,6 +29,8 @@ type Config struct {
 	Interface string
 	// Device is address.Config.Device.
 	Device address.Device
+	// Probe probes pNFS clients. If it is nil, tcpprobe.Answers does.
+	Probe Prober
 	// Hook routes each floating address to this node. It may be nil.
 	Hook *hook.Runner
 	// Watchdog receives the addresses to remove if the process dies.

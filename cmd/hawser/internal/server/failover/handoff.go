@@ -57,7 +57,7 @@ func (f *FrontEnd) message(ctx context.Context, m member.Message) error {
 	case msgResetClient:
 		return f.answerResetRequest(&m)
 	case msgProbeClient:
-		return answerProbeRequest(ctx, &m)
+		return f.answerProbeRequest(ctx, &m)
 	}
 	f.mu.Lock()
 	x := f.floatingIPs[m.Identity]

@@ -9,6 +9,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/backend"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/failover"
 	"github.com/hawserfs/hawser/internal/verbs"
 )
 
@@ -29,6 +30,8 @@ type Host struct {
 	Remotes remotes.Connector
 	// Verbs replaces the RDMA devices.
 	Verbs verbs.Provider
+	// ProbeClient replaces the packets with which a pNFS data server probes a client.
+	ProbeClient failover.Prober
 }
 
 // WithHost runs the node on h.

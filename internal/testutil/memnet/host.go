@@ -1,6 +1,7 @@
 package memnet
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"net"
@@ -156,6 +157,11 @@ const synInterval = time.Second
 
 // Dial connects to IP:PORT. It waits for as long as nothing answers there.
 func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	return h.DialFrom(ctx, 0, addr)
+}
+
+// DialFrom is like Dial, with the given source port. A port of 0 selects an unused one.
+func (h *Host) DialFrom(ctx context.Context, port uint16, addr string) (net.Conn, error) {
 	to, err := netip.ParseAddrPort(addr)
 	if err != nil {
 		return nil, err
@@ -165,7 +171,7 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 		if !wait.Sleep(ctx, h.handshakeDelay(to.Addr())) {
 			break
 		}
-		c, ln, err := h.connect(to)
+		c, ln, err := h.connect(port, to)
 		if c != nil {
 			if err = ln.offer(ctx, c.peer); err == nil {
 				return c, nil
@@ -192,7 +198,7 @@ func (h *Host) handshakeDelay(to netip.Addr) time.Duration {
 }
 
 // connect makes one attempt to connect. All results are nil if it gets no answer.
-func (h *Host) connect(to netip.AddrPort) (*conn, *listener, error) {
+func (h *Host) connect(port uint16, to netip.AddrPort) (*conn, *listener, error) {
 	l := h.lan
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -209,7 +215,7 @@ func (h *Host) connect(to netip.AddrPort) (*conn, *listener, error) {
 	}
 	l.ports = (l.ports + 1) % firstPort
 	latency := l.latency()
-	a := &conn{host: h, local: netip.AddrPortFrom(h.addr, firstPort+l.ports), latency: latency, window: initialWindow, dialed: true}
+	a := &conn{host: h, local: netip.AddrPortFrom(h.addr, cmp.Or(port, firstPort+l.ports)), latency: latency, window: initialWindow, dialed: true}
 	b := &conn{host: server, local: to, latency: latency, window: initialWindow}
 	a.peer, b.peer = b, a
 	l.conns[a], l.conns[b] = struct{}{}, struct{}{}

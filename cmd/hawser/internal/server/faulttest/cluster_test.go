@@ -363,6 +363,7 @@ func (c *testCluster) heal() {
 // finish makes the checks that need a cluster without faults.
 func (c *testCluster) finish() {
 	c.heal()
+	c.load.awaitDuties()
 	c.load.stop()
 	c.load.readBack()
 	c.must(c.load.history.check())

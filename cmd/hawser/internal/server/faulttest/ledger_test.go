@@ -25,7 +25,7 @@ type count struct {
 func (c *count) issue(n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.issued = n
+	c.issued = max(c.issued, n)
 }
 
 // learn records that the steps before n have taken effect.
@@ -56,30 +56,33 @@ func (c *count) doubted(step int) bool {
 	return c.inDoubt[step]
 }
 
-// step repeats the request for a step until it succeeds. It reports false if ctx ends first.
-func (m *mount) step(ctx context.Context, what string, c *count, n int, r request) bool {
+// sendStep repeats the request for a step until it succeeds. It reports false if ctx ends first.
+func (m *mount) sendStep(ctx context.Context, what string, c *count, n int, r request) bool {
 	c.issue(n + 1)
-	done := m.repeat(ctx, fmt.Sprintf("step %d of %s", n, what), func() error {
+	return m.repeat(ctx, fmt.Sprintf("step %d of %s", n, what), func() error {
 		inDoubt, err := m.send(ctx, r)
 		if inDoubt {
 			c.doubt(n)
 		}
 		return err
 	})
-	if done {
+}
+
+// step is sendStep for a request that has taken effect when it succeeds.
+func (m *mount) step(ctx context.Context, what string, c *count, n int, r request) {
+	if m.sendStep(ctx, what, c, n, r) {
 		c.learn(n + 1)
 	}
-	return done
 }
 
 // A reading returns the value of a count. known is the least that it may be.
-type reading func(ctx context.Context, nfs *client.Client, known int) (int, error)
+type reading func(ctx context.Context, known int) (int, error)
 
 // read reads a count and checks the result. It reports false if ctx ends first.
 func (m *mount) read(ctx context.Context, what string, c *count, get reading) bool {
-	return m.insist(ctx, what, func(ctx context.Context, nfs *client.Client) error {
+	return m.insist(ctx, what, func(ctx context.Context) error {
 		known, _ := c.bounds()
-		got, err := get(ctx, nfs, known)
+		got, err := get(ctx, known)
 		if err != nil {
 			return err
 		}
@@ -103,30 +106,29 @@ type ledger struct {
 	count
 	name  string
 	fh    client.FH
-	start uint64 // the offset of the first entry
-	width int    // of an entry, in bytes
+	width int // of an entry, in bytes
 }
 
 // endMark follows the last entry of a ledger. Entry n has the token n+1.
 const endMark lin.Token = math.MaxUint64 - 1
 
-func (w *workload) newLedger(name string, fh client.FH, start uint64, width int) *ledger {
-	l := &ledger{name: name, fh: fh, start: start, width: width}
+func (w *workload) newLedger(name string, fh client.FH, width int) *ledger {
+	l := &ledger{name: name, fh: fh, width: width}
 	w.ledgers = append(w.ledgers, l)
 	return l
 }
 
-func (l *ledger) offset(n int) uint64 { return l.start + uint64(n*l.width) }
+func (l *ledger) offset(n int) uint64 { return uint64(n * l.width) }
 
 // entry returns the data of the n-th write.
 func (l *ledger) entry(n int) []byte {
 	return append(filled(lin.Token(n+1), l.width), filled(endMark, l.width)...)
 }
 
-// appendTo writes the n-th entry of a ledger durably. It reports false if ctx ends first.
-func (m *mount) appendTo(ctx context.Context, l *ledger, n int) bool {
-	return m.step(ctx, l.name, &l.count, n, func(ctx context.Context, nfs *client.Client) error {
-		return errOf(writeAt(ctx, nfs, target{fh: l.fh}, l.offset(n), l.entry(n), proto.FileSync))
+// appendTo writes the n-th entry of a ledger durably.
+func (m *mount) appendTo(ctx context.Context, l *ledger, n int) {
+	m.step(ctx, l.name, &l.count, n, func(ctx context.Context) error {
+		return errOf(m.calls.write(ctx, target{fh: l.fh}, l.offset(n), l.entry(n), proto.FileSync))
 	})
 }
 
@@ -144,11 +146,15 @@ func (m *mount) checkEntry(l *ledger, n int, data []byte) {
 // audit checks all acknowledged entries of a ledger. It reports false if ctx ends first.
 func (m *mount) audit(ctx context.Context, l *ledger) bool {
 	known, _ := l.bounds()
+	// Only a request for attributes is certain to see what was committed in a relaxed directory.
+	if !m.insist(ctx, "GETATTR of "+l.name, func(ctx context.Context) error { return errOf(m.calls.size(ctx, l.fh)) }) {
+		return false
+	}
 	perRead := (256 << 10) / l.width
 	for first := 0; first < known; first += perRead {
 		entries := min(perRead, known-first)
-		done := m.insist(ctx, "the audit of "+l.name, func(ctx context.Context, nfs *client.Client) error {
-			data, err := readAt(ctx, nfs, target{fh: l.fh}, l.offset(first), entries*l.width)
+		done := m.insist(ctx, "the audit of "+l.name, func(ctx context.Context) error {
+			data, err := m.calls.read(ctx, target{fh: l.fh}, l.offset(first), entries*l.width)
 			if err != nil {
 				return err
 			}

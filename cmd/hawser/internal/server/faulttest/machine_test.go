@@ -1,6 +1,7 @@
 package faulttest
 
 import (
+	"context"
 	"encoding/binary"
 	"fmt"
 	"log/slog"
@@ -59,6 +60,7 @@ func (c *testCluster) newMachine() *machine {
 	// Short logs make a node that was away for some seconds need a Raft snapshot.
 	cfg.Raft.SnapshotThreshold, cfg.Raft.TrailingLogs = 64, 16
 	cfg.Raft.Reserve = 0
+	cfg.NFS.Delegations = "write"
 	if c.tune != nil {
 		c.tune(&cfg)
 	}
@@ -89,6 +91,7 @@ func (m *machine) start() {
 	m.data, m.freezer = &diskFault{}, &freezer{}
 	m.watchSyncs()
 	host := node.Host{Network: m.host, Device: device{m.host}, Stores: m.store, WriteFault: m.data.write, Verbs: &m.rdma}
+	host.ProbeClient = func(context.Context, netip.AddrPort, netip.Addr) (bool, error) { return true, nil }
 	if m.crashed = new(atomic.Bool); m.c.bucket != nil {
 		host.Remotes = m.c.bucket.connector(m.crashed)
 	}

@@ -27,9 +27,17 @@ type mount struct {
 	role    string   // such as "reader"; empty for the clients whose stalls a scenario judges
 	unmount context.CancelFunc
 
+	version   version
+	owner     []byte      // names an NFSv4 client that keeps its name when it restarts; otherwise nil
+	callbacks bool        // it has a back channel
+	wake      wait.Signal // is notified at each step of the scenario; may be nil
+
 	// Only the mount's goroutine uses these.
 	rng      *rand.Rand
 	nfs      *client.Client
+	calls    fileCalls // use nfs
+	boots    uint64
+	xid      uint32     // of the latest NFSv3 call
 	referred netip.Addr // replaces addr after a move of the volume
 
 	mu         sync.Mutex
@@ -63,7 +71,7 @@ func (p progress) String() string {
 }
 
 func (m *mount) String() string {
-	role := cmp.Or(m.role, "client")
+	role := fmt.Sprint(m.version, " ", cmp.Or(m.role, "client"))
 	if m.node != nil {
 		return fmt.Sprintf("the %s of %s's own address", role, m.node)
 	}
@@ -101,21 +109,31 @@ func (m *mount) update(change func(*progress)) {
 	change(&m.state)
 }
 
+// begin records that an operation begins.
+func (m *mount) begin(what string) {
+	m.update(func(p *progress) { p.began, p.what, p.err = time.Now(), what, nil })
+}
+
+// complete records that the current operation has succeeded.
+func (m *mount) complete() {
+	m.update(func(p *progress) {
+		if took := p.waiting(); took > maxStall {
+			p.stallEnd, p.stall = time.Now(), took
+		}
+		p.answered, p.began, p.completed = p.began, time.Time{}, time.Now()
+	})
+}
+
 // repeat calls try until it succeeds. It reports false if ctx ends first.
 func (m *mount) repeat(ctx context.Context, what string, try func() error) bool {
-	m.update(func(p *progress) { p.began, p.what, p.err = time.Now(), what, nil })
+	m.begin(what)
 	if m.role != "" {
 		defer m.timeOutRepeatedly()()
 	}
 	for ctx.Err() == nil {
 		err := try()
 		if err == nil {
-			m.update(func(p *progress) {
-				if took := p.waiting(); took > maxStall {
-					p.stallEnd, p.stall = time.Now(), took
-				}
-				p.answered, p.began, p.completed = p.began, time.Time{}, time.Now()
-			})
+			m.complete()
 			return true
 		}
 		m.update(func(p *progress) { p.err = err })
@@ -124,28 +142,29 @@ func (m *mount) repeat(ctx context.Context, what string, try func() error) bool 
 	return false
 }
 
-// A request is one call of a client, which retransmits it until it gets a reply.
-type request func(context.Context, *client.Client) error
+// A request is a call of a mount that is connected. The client retransmits it until it gets a reply.
+type request func(context.Context) error
 
 // send makes a request. If inDoubt is set, the request may take effect at any later time,
-// and once more than its result says.
+// and once more than its result says. A retransmission is no reason for that.
 func (m *mount) send(ctx context.Context, r request) (inDoubt bool, err error) {
 	if m.nfs == nil {
-		m.nfs, err = m.connect(ctx)
+		err = m.connect(ctx)
 		if err != nil {
 			return false, err
 		}
 	}
 	_, before, _ := m.nfs.Stats()
-	err = r(ctx, m.nfs)
+	err = r(ctx)
 	_, after, _ := m.nfs.Stats()
 	// A request that was repeated in a new session may have executed in the old one too.
 	repeated := after != before
-	if errors.Is(err, proto.ErrMoved) {
+	if errors.Is(err, proto.ErrMoved) || m.version == v3 && errors.Is(err, proto.ErrStale) && m.w.moving() {
 		to := *m.w.movingTo.Load()
 		m.close()
 		m.referred = to[m.id%len(to)]
-		return repeated, err
+		// Without a session, the referral can be the answer to a retransmission.
+		return repeated || m.version != v42, err
 	}
 	return repeated || err != nil, err
 }
@@ -161,9 +180,9 @@ func (m *mount) perform(ctx context.Context, op operation) bool {
 	return m.repeat(ctx, fmt.Sprintf("%+v", op.input), func() error {
 		var call int64
 		var output any
-		inDoubt, err := m.send(ctx, func(ctx context.Context, nfs *client.Client) (err error) {
+		inDoubt, err := m.send(ctx, func(ctx context.Context) (err error) {
 			call = h.now()
-			output, err = op.send(ctx, nfs)
+			output, err = op.send(ctx)
 			return err
 		})
 		if inDoubt && op.changes && !doubted {
@@ -186,8 +205,26 @@ func (m *mount) about(d time.Duration) time.Duration {
 	return (d/2 + time.Duration(m.rng.Int64N(int64(d)))).Truncate(time.Millisecond)
 }
 
-func (m *mount) connect(ctx context.Context) (*client.Client, error) {
-	return client.Dial(ctx, netip.AddrPortFrom(cmp.Or(m.referred, m.addr), nfsPort).String(), client.Options{Slots: 2, Dial: m.dial})
+// server returns the address that the mount uses now.
+func (m *mount) server() netip.AddrPort {
+	return netip.AddrPortFrom(cmp.Or(m.referred, m.addr), nfsPort)
+}
+
+func (m *mount) options() client.Options {
+	return client.Options{V40: m.version == v40, Slots: 2, Dial: m.dial, Owner: m.owner, Verifier: m.boots, Callbacks: m.callbacks}
+}
+
+// connect makes the mount a client that has just booted.
+func (m *mount) connect(ctx context.Context) (err error) {
+	m.boots++
+	if m.version == v3 {
+		m.nfs = client.DialRaw(m.server().String(), m.options())
+		m.calls = calls3{m.nfs, &m.xid}
+		return nil
+	}
+	m.nfs, err = client.Dial(ctx, m.server().String(), m.options())
+	m.calls = calls4{m.nfs}
+	return err
 }
 
 func (m *mount) close() {

@@ -5,11 +5,9 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"math"
 	"strconv"
 
-	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/tools/lin"
 )
@@ -18,55 +16,7 @@ import (
 type operation struct {
 	input   any // a lin.Block or a lin.Name
 	changes bool
-	send    func(context.Context, *client.Client) (output any, err error)
-}
-
-// exchange sends a compound, and hands its results to decode.
-func exchange(ctx context.Context, nfs *client.Client, ops *client.Compound, decode func(*client.Results) error) error {
-	r, err := nfs.Do(ctx, ops)
-	if err != nil {
-		return err
-	}
-	defer r.Release()
-	return decode(r)
-}
-
-// writeAt writes all of data, and returns the write verifier.
-func writeAt(ctx context.Context, nfs *client.Client, to target, offset uint64, data []byte, stable uint32) (verifier uint64, err error) {
-	ops := client.NewCompound().PutFH(to.fh).Write(to.state, offset, data, stable).Cached(true)
-	err = exchange(ctx, nfs, ops, func(r *client.Results) error {
-		d, err := r.OK(proto.OpPutfh, proto.OpWrite)
-		if err != nil {
-			return err
-		}
-		n, committed := d.Uint32(), d.Uint32()
-		if int(n) != len(data) || committed < stable {
-			return fmt.Errorf("only %d bytes were written, with stability %d", n, committed)
-		}
-		verifier = d.Uint64()
-		return nil
-	})
-	return verifier, err
-}
-
-// readAt reads up to size bytes in one request.
-func readAt(ctx context.Context, nfs *client.Client, from target, offset uint64, size int) (data []byte, err error) {
-	err = exchange(ctx, nfs, client.NewCompound().PutFH(from.fh).Read(from.state, offset, size), func(r *client.Results) error {
-		d, err := r.OK(proto.OpPutfh, proto.OpRead)
-		if err != nil {
-			return err
-		}
-		d.Bool() // end of file
-		data = bytes.Clone(d.Opaque(size))
-		return nil
-	})
-	return data, err
-}
-
-// A target is a file, and the stateid for its I/O. The zero stateid needs no OPEN.
-type target struct {
-	fh    client.FH
-	state client.Stateid
+	send    func(context.Context) (output any, err error)
 }
 
 // filled returns size bytes that repeat a token.
@@ -108,15 +58,15 @@ func (m *mount) next(i int) operation {
 func (m *mount) writeBlock(b lin.Block) operation {
 	b.Write, b.Token = true, lin.Token(m.w.tokens.Add(1))
 	file, size := target{fh: m.w.files[b.File]}, blockSizes[b.File]
-	return operation{input: b, changes: true, send: func(ctx context.Context, nfs *client.Client) (any, error) {
-		return nil, errOf(writeAt(ctx, nfs, file, uint64(b.Block*size), filled(b.Token, size), proto.FileSync))
+	return operation{input: b, changes: true, send: func(ctx context.Context) (any, error) {
+		return nil, errOf(m.calls.write(ctx, file, uint64(b.Block*size), filled(b.Token, size), proto.FileSync))
 	}}
 }
 
 func (m *mount) readBlock(b lin.Block) operation {
 	file, size := target{fh: m.w.files[b.File]}, blockSizes[b.File]
-	return operation{input: b, send: func(ctx context.Context, nfs *client.Client) (any, error) {
-		data, err := readAt(ctx, nfs, file, uint64(b.Block*size), size)
+	return operation{input: b, send: func(ctx context.Context) (any, error) {
+		data, err := m.calls.read(ctx, file, uint64(b.Block*size), size)
 		return tokenOf(data, size), err
 	}}
 }
@@ -133,8 +83,8 @@ func (m *mount) nameOperation(n lin.Name) operation {
 		}
 		return "shared" + strconv.Itoa(i)
 	}
-	return operation{input: n, changes: n.Op != lin.Lookup, send: func(ctx context.Context, nfs *client.Client) (any, error) {
-		link, err := callOnName(ctx, nfs, m.w.dir, n, name(n.Name), name(n.To))
+	return operation{input: n, changes: n.Op != lin.Lookup, send: func(ctx context.Context) (any, error) {
+		link, err := m.calls.onName(ctx, m.w.dir, n, name(n.Name), name(n.To))
 		refusal := proto.ErrNoent
 		if n.Op == lin.Create {
 			refusal = proto.ErrExist
@@ -148,30 +98,4 @@ func (m *mount) nameOperation(n lin.Name) operation {
 		token, err := strconv.ParseUint(link, 10, 64)
 		return lin.Found{OK: true, Token: lin.Token(token)}, err
 	}}
-}
-
-// callOnName makes the request for n. A lookup returns the target of the link.
-func callOnName(ctx context.Context, nfs *client.Client, dir client.FH, n lin.Name, name, to string) (link string, err error) {
-	ops := client.NewCompound().PutFH(dir)
-	switch n.Op {
-	case lin.Create:
-		ops.Create(name, proto.TypeLnk, strconv.FormatUint(uint64(n.New), 10), 0, 0, &client.SetAttr{})
-	case lin.Remove:
-		ops.Remove(name)
-	case lin.Rename:
-		ops.Plain(proto.OpSavefh).Rename(name, to)
-	case lin.Lookup:
-		ops.Lookup(name).Plain(proto.OpReadlink)
-	}
-	err = exchange(ctx, nfs, ops.Cached(n.Op != lin.Lookup), func(r *client.Results) error {
-		if n.Op != lin.Lookup {
-			return r.Err()
-		}
-		d, err := r.OK(proto.OpPutfh, proto.OpLookup, proto.OpReadlink)
-		if err == nil {
-			link = d.String(100)
-		}
-		return err
-	})
-	return link, err
 }

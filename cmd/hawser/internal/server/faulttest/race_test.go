@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/proto"
+	"github.com/hawserfs/hawser/tools/lin"
 )
 
 // A race has a writer on every floating address. Each of its changes is read at once through every
@@ -37,6 +38,7 @@ type race struct {
 	mu      sync.Mutex
 	began   time.Time // of the latest burst
 	writers []*racer
+	joined  []wait.Signal // of the clients that make a request at each step
 }
 
 // A racer is what one writer changes: it appends to a ledger, and renames a link from each number to the next.
@@ -44,8 +46,7 @@ type racer struct {
 	ledger  *ledger
 	dir     client.FH // has only the link
 	renames count
-	renamed atomic.Bool // the latest change was a rename
-	wake    wait.Signal
+	renamed atomic.Bool   // the latest change was a rename
 	readers []wait.Signal // guarded by race.mu
 }
 
@@ -53,15 +54,32 @@ type racer struct {
 // Steps that follow each other at once therefore stay simultaneous.
 func (r *race) beginBurst() {
 	r.mu.Lock()
-	slow, writers := time.Since(r.began) > sprintFor, r.writers
+	slow, writers, joined := time.Since(r.began) > sprintFor, r.writers, r.joined
 	r.began = time.Now()
 	r.mu.Unlock()
+	for _, wake := range joined {
+		wake.Notify()
+	}
 	if slow && len(writers) > 0 {
 		r.wakeReaders(writers[0])
 		time.Sleep(warmUp)
 	}
-	for _, x := range writers {
-		x.wake.Notify()
+}
+
+// join returns a signal that is notified at the beginning of each burst.
+func (r *race) join() wait.Signal {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	wake := wait.NewSignal()
+	r.joined = append(r.joined, wake)
+	return wake
+}
+
+// rest pauses for d on average. A step of the scenario ends the pause at about the end of the
+// warm-up, so that the fault meets the client's next request in any of its stages.
+func (m *mount) rest(ctx context.Context, d time.Duration) {
+	if await(ctx, m.wake, m.about(d)) {
+		wait.Sleep(ctx, warmUp/2+time.Duration(m.rng.Int64N(int64(warmUp*2/3/tick)))*tick)
 	}
 }
 
@@ -86,38 +104,41 @@ func (r *race) pause() time.Duration {
 	return idlePause
 }
 
-// await waits for a signal, but at most for d.
-func await(ctx context.Context, s wait.Signal, d time.Duration) {
+// await waits for a signal, but at most for d. It reports whether the signal came.
+func await(ctx context.Context, s wait.Signal, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
 	case <-s:
+		return true
 	case <-timer.C:
 	case <-ctx.Done():
 	}
+	return false
 }
 
 // startRace starts the writers, with their files in dir.
 func (w *workload) startRace(nfs *client.Client, dir client.FH) {
 	var writers []*racer
-	for _, addr := range w.c.floating {
+	for i, addr := range w.c.floating {
 		name := fmt.Sprint("the ledger of ", addr)
-		x := &racer{wake: wait.NewSignal(), dir: w.mkdir(nfs, dir, addr.String())}
-		x.ledger = w.newLedger(name, w.create(nfs, dir, name, 0), 0, 8)
-		w.c.must(errOf(nfs.Symlink(w.c.ctx(), x.dir, "0", "nothing")))
+		x := &racer{dir: w.mkdir(nfs, dir, addr.String())}
+		x.ledger = w.newLedger(name, w.create(nfs, dir, name, 0), 8)
+		w.c.must(errOf(nfs.Symlink(w.c.ctx(), x.dir, "0", "0")))
 		writers = append(writers, x)
-		w.startWriter(addr, x)
+		w.startWriter(addr, w.version(i+1), x)
 	}
 	w.race.mu.Lock()
 	defer w.race.mu.Unlock()
 	w.race.writers = writers
 }
 
-func (w *workload) startWriter(addr netip.Addr, x *racer) {
+func (w *workload) startWriter(addr netip.Addr, v version, x *racer) {
 	m := w.newSpecialist("racing writer", addr, nil)
+	m.version, m.wake = v, w.race.join()
 	w.run(m, func(ctx context.Context) {
 		for entries, renames := 0, 0; ctx.Err() == nil; {
-			rename := m.rng.IntN(4) == 0
+			rename := m.rng.IntN(3) == 0
 			if rename {
 				m.rename(ctx, x, renames)
 				renames++
@@ -127,20 +148,20 @@ func (w *workload) startWriter(addr netip.Addr, x *racer) {
 			}
 			x.renamed.Store(rename)
 			w.race.wakeReaders(x)
-			await(ctx, x.wake, m.about(w.race.pause()))
+			m.rest(ctx, w.race.pause())
 		}
 	})
 }
 
 // rename renames the link from n to n+1. That fails if it executes twice.
 func (m *mount) rename(ctx context.Context, x *racer, n int) {
-	m.step(ctx, "the renames", &x.renames, n, func(ctx context.Context, nfs *client.Client) error {
-		_, before, _ := nfs.Stats()
-		_, _, err := nfs.Rename(ctx, x.dir, strconv.Itoa(n), x.dir, strconv.Itoa(n+1))
+	m.step(ctx, "the renames", &x.renames, n, func(ctx context.Context) error {
+		_, before, _ := m.nfs.Stats()
+		_, err := m.calls.onName(ctx, x.dir, lin.Name{Op: lin.Rename}, strconv.Itoa(n), strconv.Itoa(n+1))
 		if !errors.Is(err, proto.ErrNoent) {
 			return err
 		}
-		_, after, _ := nfs.Stats()
+		_, after, _ := m.nfs.Stats()
 		if after == before && !x.renames.doubted(n) {
 			m.violate("rename %d finds no link: it has executed twice, or its predecessor is lost", n)
 		}
@@ -155,6 +176,7 @@ func (w *workload) startReaders(node *machine) {
 	defer w.race.mu.Unlock()
 	for _, x := range w.race.writers {
 		m, wake := w.newSpecialist("racing reader", node.addr, node), wait.NewSignal()
+		m.version = w.version(m.id)
 		x.readers = append(x.readers, wake)
 		w.run(m, func(ctx context.Context) {
 			for m.readChange(ctx, x) {
@@ -171,45 +193,49 @@ func (m *mount) readChange(ctx context.Context, x *racer) bool {
 	case renamed && heads:
 		return m.read(ctx, "READDIR beside "+l.name, &x.renames, m.listLink(x))
 	case renamed:
-		return m.read(ctx, "LOOKUP beside "+l.name, &x.renames, x.lookUpOldName)
+		return m.read(ctx, "LOOKUP beside "+l.name, &x.renames, m.lookUpOldName(x))
 	case heads:
-		return m.read(ctx, "GETATTR of "+l.name, &l.count, l.readSize)
+		return m.read(ctx, "GETATTR of "+l.name, &l.count, m.readSize(l))
 	}
 	return m.read(ctx, "READ of "+l.name, &l.count, m.readTail(l))
 }
 
 func (m *mount) listLink(x *racer) reading {
-	return func(ctx context.Context, nfs *client.Client, known int) (int, error) {
-		entries, _, _, err := nfs.Readdir(ctx, x.dir, 0, 0, 4096)
+	return func(ctx context.Context, known int) (int, error) {
+		names, err := m.calls.list(ctx, x.dir)
 		if err != nil {
 			return 0, err
 		}
-		if len(entries) != 1 {
-			m.violate("a directory whose only link is being renamed has %d entries", len(entries))
+		if len(names) != 1 {
+			m.violate("a directory whose only link is being renamed has the names %q", names)
 			return known, nil
 		}
-		return strconv.Atoi(entries[0].Name)
+		return strconv.Atoi(names[0])
 	}
 }
 
-func (x *racer) lookUpOldName(ctx context.Context, nfs *client.Client, known int) (int, error) {
-	_, _, err := nfs.Lookup(ctx, x.dir, strconv.Itoa(known-1))
-	if errors.Is(err, proto.ErrNoent) {
-		return known, nil
+func (m *mount) lookUpOldName(x *racer) reading {
+	return func(ctx context.Context, known int) (int, error) {
+		_, err := m.calls.onName(ctx, x.dir, lin.Name{Op: lin.Lookup}, strconv.Itoa(known-1), "")
+		if errors.Is(err, proto.ErrNoent) {
+			return known, nil
+		}
+		return known - 1, err
 	}
-	return known - 1, err
 }
 
-func (l *ledger) readSize(ctx context.Context, nfs *client.Client, _ int) (int, error) {
-	a, err := nfs.Getattr(ctx, l.fh, proto.AttrSize)
-	return max(int(a.Size)/l.width-1, 0), err
+func (m *mount) readSize(l *ledger) reading {
+	return func(ctx context.Context, _ int) (int, error) {
+		size, err := m.calls.size(ctx, l.fh)
+		return max(int(size)/l.width-1, 0), err
+	}
 }
 
 // readTail reads a ledger from its last known entry on.
 func (m *mount) readTail(l *ledger) reading {
-	return func(ctx context.Context, nfs *client.Client, known int) (int, error) {
+	return func(ctx context.Context, known int) (int, error) {
 		first := max(known-1, 0)
-		data, err := readAt(ctx, nfs, target{fh: l.fh}, l.offset(first), 16*l.width)
+		data, err := m.calls.read(ctx, target{fh: l.fh}, l.offset(first), 16*l.width)
 		entries := max(first+len(data)/l.width-1, 0)
 		if err == nil && known > 0 && entries >= known {
 			m.checkEntry(l, first, data[:l.width])

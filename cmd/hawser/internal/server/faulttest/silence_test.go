@@ -8,7 +8,6 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/internal/testutil/memnet"
-	"github.com/hawserfs/hawser/nfsd/client"
 )
 
 const renewerRole = "lease renewer"
@@ -18,15 +17,10 @@ const renewerRole = "lease renewer"
 func (w *workload) startRenewer(node *machine) {
 	m := w.newSpecialist(renewerRole, node.addr, node)
 	w.run(m, func(ctx context.Context) {
-		for m.insist(ctx, "SEQUENCE", renew) {
+		for m.insist(ctx, "SEQUENCE", func(ctx context.Context) error { return calls4{m.nfs}.renew(ctx) }) {
 			m.pause(ctx, 500*time.Millisecond)
 		}
 	})
-}
-
-// renew renews the client lease of an NFSv4.1 or 4.2 client.
-func renew(ctx context.Context, nfs *client.Client) error {
-	return exchange(ctx, nfs, client.NewCompound(), (*client.Results).Err)
 }
 
 // checkSilence checks that a node which cannot reach a quorum has stopped answering by the time that the

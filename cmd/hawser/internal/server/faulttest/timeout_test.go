@@ -21,9 +21,17 @@ const (
 	relearnedWithin = 3 * time.Second
 )
 
+// firstFixedPort begins the source ports of the clients without a session. They always connect from
+// the same one, as Linux does, because the server recognizes their retransmissions by it.
+const firstFixedPort = 2000
+
 // dial connects the mount, and remembers the connection.
 func (m *mount) dial(ctx context.Context, addr string) (net.Conn, error) {
-	conn, err := m.w.c.clients.Dial(ctx, addr)
+	var port uint16 // any
+	if m.version != v42 {
+		port = firstFixedPort + uint16(m.id)
+	}
+	conn, err := m.w.c.clients.DialFrom(ctx, port, addr)
 	if err != nil {
 		return nil, err
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
+	"path"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -39,6 +40,10 @@ type workload struct {
 	movingTo atomic.Pointer[[]netip.Addr] // where clients go after NFS4ERR_MOVED
 	ledgers  []*ledger
 	race     race
+	duties   duties
+	path     string        // of dir
+	lease    time.Duration // nfs.lease
+	rotation int           // of the versions over the addresses
 
 	ctx         context.Context
 	cancel      context.CancelFunc
@@ -50,12 +55,13 @@ type workload struct {
 
 // startWorkload creates the files, and starts the clients.
 func startWorkload(c *testCluster) *workload {
-	w := &workload{c: c}
+	w := &workload{c: c, lease: c.machines[0].conf.NFS.Lease, rotation: c.rng.IntN(int(versions))}
 	nfs := w.connect()
 	defer nfs.Abort()
 	main, err := nfs.Walk(c.ctx(), "main")
 	c.must(err)
-	w.dir = w.mkdir(nfs, main, fmt.Sprint(c.rng.Uint64()))
+	name := fmt.Sprint(c.rng.Uint64())
+	w.dir, w.path = w.mkdir(nfs, main, name), inMain(name)
 	for i := range w.files {
 		w.files[i] = w.create(nfs, w.dir, fmt.Sprint("file", i), 1<<30)
 	}
@@ -65,10 +71,17 @@ func startWorkload(c *testCluster) *workload {
 
 // connect returns a client for the scenario's goroutine.
 func (w *workload) connect() *client.Client {
-	nfs, err := w.newMount(w.c.floating[0], nil).connect(w.c.ctx())
-	w.c.must(err)
-	return nfs
+	m := w.newMount(w.c.floating[0], nil)
+	w.c.must(m.connect(w.c.ctx()))
+	return m.nfs
 }
+
+// version returns the versions in turn, from one that the seed has chosen. Each kind of client
+// takes them for the addresses from another offset, so every address has clients of every version.
+func (w *workload) version(i int) version { return version(i+w.rotation) % versions }
+
+// moving reports whether the volume moves, or has moved since the clients have started.
+func (w *workload) moving() bool { return w.movingTo.Load() != nil }
 
 func (w *workload) mkdir(nfs *client.Client, parent client.FH, name string) client.FH {
 	dir, err := nfs.Mkdir(w.c.ctx(), parent, name, 0o777)
@@ -92,10 +105,15 @@ func (w *workload) create(nfs *client.Client, dir client.FH, name string, size u
 func (w *workload) start() {
 	w.ctx, w.cancel = context.WithCancel(context.Background())
 	w.specialists = nil
+	w.movingTo.Store(nil)
 	nfs := w.connect()
 	defer nfs.Abort()
-	dir := w.mkdir(nfs, w.dir, fmt.Sprint("specialists", w.mounted))
+	name := fmt.Sprint("specialists", w.mounted)
+	dir, dirPath := w.mkdir(nfs, w.dir, name), path.Join(w.path, name)
+	w.startStripedWriter(nfs, dir, dirPath)
 	w.startRace(nfs, dir)
+	w.startLockers(nfs, dir)
+	w.startRelaxed(nfs, dir, dirPath)
 	for _, addr := range w.c.floating {
 		w.mount(addr, nil)
 	}
@@ -113,6 +131,7 @@ func (w *workload) mount(addr netip.Addr, node *machine) {
 		w.startRenewer(node)
 	}
 	m := w.newMount(addr, node)
+	m.version = w.version(len(w.clients))
 	w.run(m, func(ctx context.Context) {
 		for i := 0; m.perform(ctx, m.next(i)); i++ {
 			m.pause(ctx, pause)
@@ -181,6 +200,14 @@ func (w *workload) awaitProgress() {
 			}
 		}
 		return ""
+	})
+}
+
+// awaitDuties waits until each kind of specialist has done what it exists for.
+func (w *workload) awaitDuties() {
+	w.c.await(func() string {
+		w.c.must(w.history.violated())
+		return w.duties.pending()
 	})
 }
 

@@ -1,0 +1,301 @@
+package faulttest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/hawserfs/hawser/nfsd/client"
+	"github.com/hawserfs/hawser/nfsd/oncrpc"
+	"github.com/hawserfs/hawser/nfsd/proto"
+	"github.com/hawserfs/hawser/nfsd/xdr"
+)
+
+// There is a locker on every floating address, and at least one of each version. Each holds a
+// post through all faults: a lock of its own byte, and in NFSv4 a share reservation of its own file.
+// It tries to take the posts of the others, and competes with them for the lock of a counter.
+const (
+	counterFile = "counter"
+	counterSize = 8
+	firstPost   = 100 // the byte of the first locker
+)
+
+func postFile(number uint64) string { return fmt.Sprint("post", number) }
+
+// A locker is one life of a client that takes locks.
+type locker struct {
+	*life
+	*lockers
+	number uint64
+	file   *client.File // of the counter; nil in NFSv3
+	shares map[*lockRequest]*client.File
+}
+
+// lockers is what all lockers share.
+type lockers struct {
+	book    lockBook
+	dir, fh client.FH // fh is the counter's file
+	total   uint64
+	counted [versions]func()
+	refused [versions]func()
+}
+
+func (w *workload) startLockers(nfs *client.Client, dir client.FH) {
+	all := &lockers{dir: dir, fh: w.create(nfs, dir, counterFile, counterSize), total: uint64(max(len(w.c.floating), int(versions)))}
+	all.book.history = &w.history
+	for v := range versions {
+		all.counted[v] = w.duties.expect("raised the counter under a lock in %s", v)
+		all.refused[v] = w.duties.expect("been refused a lock in %s", v)
+	}
+	for number := range all.total {
+		w.create(nfs, dir, postFile(number), 0)
+	}
+	for number := range all.total {
+		m := w.newSpecialist("locker", w.c.floating[int(number)%len(w.c.floating)], nil)
+		m.version, m.wake = w.version(int(number)+2), w.race.join()
+		w.run(m, func(ctx context.Context) {
+			m.live(ctx, func(l *life) error {
+				defer all.book.giveUpAll(l)
+				k := &locker{life: l, lockers: all, number: number, shares: map[*lockRequest]*client.File{}}
+				return k.work()
+			})
+		})
+	}
+}
+
+// work takes the posts and competes for locks, until an error.
+func (k *locker) work() error {
+	if k.w.moving() {
+		return errors.New("a volume cannot move while it has locks")
+	}
+	if k.version != v3 {
+		err := k.do("OPEN of the counter", func(ctx context.Context) (err error) {
+			k.file, _, err = k.nfs.Open(ctx, k.dir, counterFile, &client.OpenHow{Access: proto.ShareAccessBoth})
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	posts := map[wish]*lockRequest{}
+	for !k.w.moving() {
+		err := k.takePosts(posts)
+		if err == nil {
+			err = k.compete()
+		}
+		if err != nil {
+			return err
+		}
+		k.rest(k.ctx, 1500*time.Millisecond)
+	}
+	for _, r := range posts {
+		err := k.release(r)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// postsOf returns what a locker holds, in the version of k.
+func (k *locker) postsOf(number uint64) []wish {
+	posts := []wish{{first: firstPost + number, last: firstPost + number, exclusive: true}}
+	if k.version != v3 {
+		posts = append(posts, wish{first: number, last: number, exclusive: true, share: true})
+	}
+	return posts
+}
+
+// takePosts asks for the posts that the locker does not have yet.
+func (k *locker) takePosts(held map[wish]*lockRequest) error {
+	for _, post := range k.postsOf(k.number) {
+		if held[post] != nil {
+			continue
+		}
+		r, err := k.acquire(post)
+		if err != nil {
+			return err
+		}
+		if r != nil {
+			held[post] = r
+		}
+	}
+	return nil
+}
+
+// compete tries to take either another locker's post or the counter's lock, and releases it again.
+func (k *locker) compete() error {
+	// All ranges of the counter overlap in its last byte.
+	w := wish{first: k.rng.Uint64N(counterSize), last: counterSize - 1 + k.rng.Uint64N(counterSize), exclusive: k.rng.IntN(4) > 0}
+	counts := k.rng.IntN(2) == 0
+	if !counts {
+		posts := k.postsOf((k.number + 1 + k.rng.Uint64N(k.total-1)) % k.total)
+		w = posts[k.rng.IntN(len(posts))]
+		w.exclusive = w.share || k.rng.IntN(2) == 0
+	}
+	r, err := k.acquire(w)
+	if r == nil {
+		return err
+	}
+	if counts {
+		err = k.count(w.exclusive)
+	}
+	if err != nil {
+		return err
+	}
+	return k.release(r)
+}
+
+// count reads the counter, and raises it if the lock is exclusive. It takes long enough to meet faults.
+func (k *locker) count(exclusive bool) error {
+	file := target{fh: k.fh}
+	if k.file != nil {
+		file.state, _ = k.file.LockStateid(k.role)
+	}
+	var data []byte
+	err := k.doFirmly("READ of the counter", func(ctx context.Context) (err error) {
+		data, err = k.calls.read(ctx, file, 0, counterSize)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	value := tokenOf(data, counterSize)
+	k.book.checkCounter(k.life, value)
+	k.rest(k.ctx, 400*time.Millisecond)
+	if !exclusive {
+		return nil
+	}
+	var failed error
+	err = k.doFirmly("WRITE of the counter", func(ctx context.Context) error {
+		_, err := k.calls.write(ctx, file, 0, filled(value+1, counterSize), proto.FileSync)
+		failed = errors.Join(failed, err)
+		return err
+	})
+	k.book.wroteCounter(value+1, errors.Join(failed, err))
+	if err == nil {
+		k.counted[k.version]()
+	}
+	return err
+}
+
+// doFirmly is do, but an NFSv3 client repeats the request until it succeeds. It must not start
+// a new life, because nothing would release its locks.
+func (k *locker) doFirmly(what string, r request) error {
+	if k.version != v3 {
+		return k.do(what, r)
+	}
+	k.insist(k.ctx, what, r)
+	return k.ctx.Err()
+}
+
+// acquire asks for a lock without waiting. It returns nil if the lock is not granted.
+func (k *locker) acquire(w wish) (*lockRequest, error) {
+	r := k.book.ask(k.life, w)
+	var refused bool
+	err := k.doFirmly(fmt.Sprintf("the lock %+v", w), func(ctx context.Context) error {
+		err := k.sendLock(ctx, r)
+		refused = errors.Is(err, proto.ErrDenied) || errors.Is(err, proto.ErrShareDenied)
+		if refused {
+			return nil
+		}
+		return err
+	})
+	switch {
+	case err != nil:
+		return nil, err
+	case refused:
+		k.book.refuse(r)
+		k.refused[k.version]()
+		return nil, nil
+	}
+	k.book.grant(r)
+	return r, nil
+}
+
+func (k *locker) release(r *lockRequest) error {
+	k.book.giveUp(r)
+	err := k.doFirmly(fmt.Sprintf("the release of %+v", r.wish), func(ctx context.Context) error { return k.sendUnlock(ctx, r) })
+	if err == nil {
+		k.book.released(r)
+	}
+	return err
+}
+
+func (w wish) lockRange() client.Range {
+	r := client.Range{Type: proto.ReadLt, Offset: w.first, Length: w.last - w.first + 1}
+	if w.exclusive {
+		r.Type = proto.WriteLt
+	}
+	return r
+}
+
+func (k *locker) sendLock(ctx context.Context, r *lockRequest) error {
+	switch {
+	case k.version == v3:
+		return k.callNLM(ctx, nlmLock, r.wish)
+	case !r.share:
+		return k.file.Lock(ctx, k.role, r.lockRange())
+	}
+	f, _, err := k.nfs.Open(ctx, k.dir, postFile(r.first), &client.OpenHow{Access: proto.ShareAccessWrite, Deny: proto.ShareDenyWrite})
+	if err == nil {
+		k.shares[r] = f
+	}
+	return err
+}
+
+func (k *locker) sendUnlock(ctx context.Context, r *lockRequest) error {
+	switch {
+	case k.version == v3:
+		return k.callNLM(ctx, nlmUnlock, r.wish)
+	case !r.share:
+		return k.file.Unlock(ctx, k.role, r.lockRange())
+	}
+	defer delete(k.shares, r)
+	return k.shares[r].Close(ctx)
+}
+
+// Version 4 of the Network Lock Manager (RFC 1813 §6).
+const (
+	nlmProgram, nlmVersion = 100021, 4
+	nlmLock, nlmUnlock     = 2, 4
+	nlmGranted, nlmDenied  = 0, 1
+	nlmStaleHandle         = 7
+)
+
+// callNLM locks or unlocks a range. It never asks to wait, because the server would call back
+// over the real network.
+func (k *locker) callNLM(ctx context.Context, proc uint32, w wish) error {
+	encode := func(e *xdr.Encoder) {
+		e.Opaque(nil) // the cookie
+		if proc == nlmLock {
+			e.Bool(false) // do not wait
+			e.Bool(w.exclusive)
+		}
+		e.String("client")
+		e.Opaque(k.fh)
+		e.Opaque(k.owner)
+		e.Uint32(uint32(k.id)) // the process
+		e.Uint64(w.first)
+		e.Uint64(w.last - w.first + 1)
+		if proc == nlmLock {
+			e.Bool(false) // not a reclaim
+			e.Uint32(1)   // the host's NSM state
+		}
+	}
+	r := oncrpc.Request{Program: nlmProgram, Version: nlmVersion, Procedure: proc, Encode: encode}
+	return calls3{k.nfs, &k.xid}.call(ctx, r, func(d *xdr.Decoder) error {
+		d.Opaque(0) // the cookie
+		switch status := d.Uint32(); status {
+		case nlmGranted:
+			return nil
+		case nlmDenied:
+			return proto.ErrDenied
+		case nlmStaleHandle:
+			return proto.ErrStale
+		default:
+			return fmt.Errorf("NLM status %d", status)
+		}
+	})
+}

@@ -1,37 +1,60 @@
 package api
 
 import (
-	"slices"
+	"errors"
+	"fmt"
+	"strings"
 )
 
-// socketOnly names the calls that no token may make. They create or return credentials, which
-// would outlive the token's revocation, or make the node a member of another cluster.
-var socketOnly = []string{"Init", "Join", "ReplaceNode", "Token", "CreateAPIToken"}
+// An access says which tokens may make a call. It is the parsed tag "role" of Endpoints.
+type access struct {
+	admin, readOnly, csi bool
+	unconfirmed          bool // see Grant.Unconfirmed
+}
 
-// readOnlyCalls names the calls of RoleReadOnly. A new call is denied until it is listed here.
-// A listed call must change nothing, return neither a secret nor the contents of a file, and
-// read no large amount of data.
-var readOnlyCalls = []string{
-	"Status", "Certificates", "UpgradeStatus", "SafeToStop", "DiskNeeded", "RepairStatus", "Addresses", "VolumeAddresses",
-	"Volumes", "Directory", "Class", "ClassRoots", "CheckClass", "Conversions", "ScrubStatus",
-	"Exports", "Export", "CheckExport", "Locks", "Quota", "Quotas", "DiskUsage", "Snapshots", "DiffSnapshots",
-	"Dataset", "Datasets", "PreviewUnseal", "PreviewCancelImport", "Caches", "Remotes", "Keys", "LifecycleRules",
-	"BackupJobs", "BackupLocation", "ListBackups", "ExpiredBackups", "PreviewPromote",
-	"NodeNeeded", "PreviewRebalance", "PreviewMove", "MoveStatus", "RemoteUsers", "Junctions", "Removals",
-	"ResolvePath", "Top", "Clients", "History", "Events", "Jobs", "Hosts",
-	"Migrations", "Migration",
+// parseAccess parses the tag "role", and checks it against the rest of the route.
+func (r *Route) parseAccess(tag string) (a access, _ error) {
+	least, options, _ := strings.Cut(tag, " ")
+	switch least {
+	case "read-only":
+		a.admin, a.readOnly = true, true
+	case "admin":
+		a.admin = true
+	case "none":
+	default:
+		return a, errors.New(`it needs a tag "role" that starts with read-only, admin or none`)
+	}
+	for option := range strings.FieldsSeq(options) {
+		switch {
+		case option == "csi" && a.admin:
+			a.csi = true
+		case option == "unconfirmed" && a.readOnly:
+			a.unconfirmed = true
+		default:
+			return a, fmt.Errorf("the role %s cannot be followed by %q", least, option)
+		}
+	}
+	switch {
+	case a.readOnly && !r.readOnly:
+		return a, errors.New("the role read-only cannot make a change")
+	case a.readOnly && r.event != nil:
+		return a, errors.New("the role read-only cannot start a stream, which reports on a scan or other long work")
+	case a.csi != (&claimScope{}).handler(r).IsValid():
+		return a, errors.New("it must have both the role csi and a method in claimScope, or neither")
+	}
+	return a, nil
 }
 
 // allows reports whether a role may make a call. The requests of RoleCSI must also pass the
-// checks of claimScope, whose methods are that role's calls.
+// checks of claimScope.
 func (role Role) allows(r *Route) bool {
 	switch role {
 	case RoleAdmin:
-		return !slices.Contains(socketOnly, r.Name)
+		return r.access.admin
 	case RoleReadOnly:
-		return r.readOnly && slices.Contains(readOnlyCalls, r.Name)
+		return r.access.readOnly
 	case RoleCSI:
-		return (&claimScope{}).handler(r).IsValid()
+		return r.access.csi
 	}
 	return false
 }

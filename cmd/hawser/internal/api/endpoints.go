@@ -22,10 +22,24 @@ import (
 //	            local     concerns this node or group 0, so it is never relayed
 //	            readonly  is not recorded in the audit log, although it is not a GET
 //	            startup   makes the client wait for a server that is still starting
+//	role      Which tokens of the remote admin API may make the call; see below. It has no default.
 //	query     The names of the parameters, in order. NAME=Field is a field of the last one.
 //	defaults  The values of query parameters that a request omits.
 //	events    The key under which a stream's events are sent, if they are not sent bare.
 //	on        Where the call runs; see Router. Every call that is not local needs this tag.
+//
+// The tag "role" starts with one of these words. Choose it for the worst that any request can do.
+//
+//	read-only  Tokens of RoleReadOnly and RoleAdmin. The call changes nothing, returns neither a
+//	           secret nor the contents of a file, and scans no tree or volume.
+//	admin      Tokens of RoleAdmin.
+//	none       No token. The call creates or returns a credential, which would outlive the token's
+//	           revocation, or makes the node a member of another cluster.
+//
+// These words may follow:
+//
+//	csi          Tokens of RoleCSI too, within the limits of claimScope's method of the same name.
+//	unconfirmed  A node answers even if it cannot learn whether the token has been revoked.
 //
 // The tag "on" lists the query parameters or request fields that name a path. The call runs
 // in the pool of the first one that is not empty, and its handler gets them without junctions,
@@ -45,211 +59,214 @@ import (
 //	search    On a node of every pool, until one of them succeeds.
 type Endpoints struct {
 	// The cluster.
-	Status             func(context.Context) (Status, error)                   `route:"GET /v1/status" on:"pools"`
-	Init               func(context.Context, InitRequest) error                `route:"POST /v1/cluster/init local startup"`
-	Join               func(context.Context, JoinRequest) error                `route:"POST /v1/cluster/join local startup"`
-	ReplaceNode        func(context.Context, JoinRequest) (Replacement, error) `route:"POST /v1/cluster/replace local startup"`
-	Secure             func(context.Context) ([]member.CertStatus, error)      `route:"POST /v1/cluster/secure local"`
-	Token              func(context.Context, TokenRequest) (Token, error)      `route:"POST /v1/cluster/token local"`
-	Certificates       func(context.Context) ([]member.CertStatus, error)      `route:"GET /v1/certs local"`
-	RenewCertificates  func(context.Context) ([]member.CertStatus, error)      `route:"POST /v1/certs/renew local"`
-	RotateCertificates func(context.Context) ([]member.CertStatus, error)      `route:"POST /v1/certs/rotate local"`
-	UpgradeStatus      func(context.Context) (member.UpgradeStatus, error)     `route:"GET /v1/upgrade local"`
-	FinishUpgrade      func(context.Context) (member.UpgradeStatus, error)     `route:"POST /v1/upgrade/finish local"`
+	Status             func(context.Context) (Status, error)                   `route:"GET /v1/status" role:"read-only unconfirmed" on:"pools"`
+	Init               func(context.Context, InitRequest) error                `route:"POST /v1/cluster/init local startup" role:"none"`
+	Join               func(context.Context, JoinRequest) error                `route:"POST /v1/cluster/join local startup" role:"none"`
+	ReplaceNode        func(context.Context, JoinRequest) (Replacement, error) `route:"POST /v1/cluster/replace local startup" role:"none"`
+	Secure             func(context.Context) ([]member.CertStatus, error)      `route:"POST /v1/cluster/secure local" role:"admin"`
+	Token              func(context.Context, TokenRequest) (Token, error)      `route:"POST /v1/cluster/token local" role:"none"`
+	Certificates       func(context.Context) ([]member.CertStatus, error)      `route:"GET /v1/certs local" role:"read-only"`
+	RenewCertificates  func(context.Context) ([]member.CertStatus, error)      `route:"POST /v1/certs/renew local" role:"admin"`
+	RotateCertificates func(context.Context) ([]member.CertStatus, error)      `route:"POST /v1/certs/rotate local" role:"admin"`
+	UpgradeStatus      func(context.Context) (member.UpgradeStatus, error)     `route:"GET /v1/upgrade local" role:"read-only"`
+	FinishUpgrade      func(context.Context) (member.UpgradeStatus, error)     `route:"POST /v1/upgrade/finish local" role:"admin"`
 
-	// Tokens of the remote admin API. access.go says which calls each role may make.
-	APITokens      func(context.Context) ([]APIToken, error)                `route:"GET /v1/tokens local"`
-	CreateAPIToken func(context.Context, APITokenRequest) (APIToken, error) `route:"POST /v1/tokens local"`
-	RevokeAPIToken func(ctx context.Context, name string) error             `route:"POST /v1/tokens/revoke local" query:"name"`
+	// Tokens of the remote admin API.
+	APITokens      func(context.Context) ([]APIToken, error)                `route:"GET /v1/tokens local" role:"admin"`
+	CreateAPIToken func(context.Context, APITokenRequest) (APIToken, error) `route:"POST /v1/tokens local" role:"none"`
+	RevokeAPIToken func(ctx context.Context, name string) error             `route:"POST /v1/tokens/revoke local" role:"admin" query:"name"`
 
 	// For the CSI driver. Export returns nil if the path is not exported. VolumeAddresses
 	// returns the floating addresses that serve the volume of a path.
-	Export          func(ctx context.Context, path string) (*Export, error)      `route:"GET /v1/export local" query:"path"`
-	VolumeAddresses func(ctx context.Context, path string) ([]netip.Addr, error) `route:"GET /v1/addresses/serving local" query:"path"`
+	Export          func(ctx context.Context, path string) (*Export, error)      `route:"GET /v1/export local" role:"read-only csi" query:"path"`
+	VolumeAddresses func(ctx context.Context, path string) ([]netip.Addr, error) `route:"GET /v1/addresses/serving local" role:"read-only csi" query:"path"`
 
 	// Nodes and disks. Consequences lists what would stop working, or what a forced removal lost.
-	SafeToStop   func(ctx context.Context, node string) (Consequences, error)   `route:"GET /v1/nodes/safe-to-stop" query:"node" on:"pools"`
-	DrainNode    func(context.Context, NodeRequest) error                       `route:"POST /v1/nodes/drain" on:"any"`
-	RemoveNode   func(context.Context, NodeRequest) (Consequences, error)       `route:"POST /v1/nodes/remove" on:"any"`
-	AddDisk      func(context.Context, FolderRequest) (Disk, error)             `route:"POST /v1/disks/add local"`
-	DiskNeeded   func(context.Context, DiskRequest) (Consequences, error)       `route:"POST /v1/disks/needed readonly" on:"pools"`
-	DrainDisk    func(context.Context, DiskRequest) error                       `route:"POST /v1/disks/drain" on:"any"`
-	RemoveDisk   func(context.Context, DiskRequest) (Consequences, error)       `route:"POST /v1/disks/remove" on:"any"`
-	Rebalance    func(context.Context, RebalanceRequest) ([]VolumeMoves, error) `route:"POST /v1/rebalance" on:"any"`
-	RepairStatus func(context.Context) ([]VolumeRepair, error)                  `route:"GET /v1/repair" on:"pools partial"`
+	// Finding them can need a scan for the files whose writes would block.
+	SafeToStop   func(ctx context.Context, node string) (Consequences, error)   `route:"GET /v1/nodes/safe-to-stop" role:"admin" query:"node" on:"pools"`
+	DrainNode    func(context.Context, NodeRequest) error                       `route:"POST /v1/nodes/drain" role:"admin" on:"any"`
+	RemoveNode   func(context.Context, NodeRequest) (Consequences, error)       `route:"POST /v1/nodes/remove" role:"admin" on:"any"`
+	AddDisk      func(context.Context, FolderRequest) (Disk, error)             `route:"POST /v1/disks/add local" role:"admin"`
+	DiskNeeded   func(context.Context, DiskRequest) (Consequences, error)       `route:"POST /v1/disks/needed readonly" role:"admin" on:"pools"`
+	DrainDisk    func(context.Context, DiskRequest) error                       `route:"POST /v1/disks/drain" role:"admin" on:"any"`
+	RemoveDisk   func(context.Context, DiskRequest) (Consequences, error)       `route:"POST /v1/disks/remove" role:"admin" on:"any"`
+	Rebalance    func(context.Context, RebalanceRequest) ([]VolumeMoves, error) `route:"POST /v1/rebalance" role:"admin" on:"any"`
+	RepairStatus func(context.Context) ([]VolumeRepair, error)                  `route:"GET /v1/repair" role:"read-only" on:"pools partial"`
 
 	// Floating addresses. SpreadAddresses returns when the new nodes serve the moved addresses.
-	Addresses       func(context.Context) ([]member.IdentityStatus, error) `route:"GET /v1/addresses local"`
-	AddAddress      func(context.Context, AddressRequest) error            `route:"POST /v1/addresses local"`
-	MoveAddress     func(context.Context, AddressRequest) error            `route:"POST /v1/addresses/move local"`
-	RemoveAddress   func(context.Context, AddressRequest) error            `route:"POST /v1/addresses/remove local"`
-	Drain           func(context.Context, DrainRequest) error              `route:"POST /v1/addresses/drain local"`
-	SpreadAddresses func(context.Context, SpreadRequest) (Spread, error)   `route:"POST /v1/addresses/rebalance local"`
+	Addresses       func(context.Context) ([]member.IdentityStatus, error) `route:"GET /v1/addresses local" role:"read-only"`
+	AddAddress      func(context.Context, AddressRequest) error            `route:"POST /v1/addresses local" role:"admin"`
+	MoveAddress     func(context.Context, AddressRequest) error            `route:"POST /v1/addresses/move local" role:"admin"`
+	RemoveAddress   func(context.Context, AddressRequest) error            `route:"POST /v1/addresses/remove local" role:"admin"`
+	Drain           func(context.Context, DrainRequest) error              `route:"POST /v1/addresses/drain local" role:"admin"`
+	SpreadAddresses func(context.Context, SpreadRequest) (Spread, error)   `route:"POST /v1/addresses/rebalance local" role:"admin"`
 
 	// Pools, which Status lists. ResolvePath follows the junctions in a path.
-	ResolvePath func(ctx context.Context, path string) (FilePath, error) `route:"GET /v1/resolve local" query:"path"`
-	SetPool     func(context.Context, PoolRequest) error                 `route:"PUT /v1/pool local"`
+	ResolvePath func(ctx context.Context, path string) (FilePath, error) `route:"GET /v1/resolve local" role:"read-only" query:"path"`
+	SetPool     func(context.Context, PoolRequest) error                 `route:"PUT /v1/pool local" role:"admin"`
 
 	// The parts of other calls that need a volume's metadata. Handlers reach other pools with them.
-	NodeNeeded           func(ctx context.Context, node string) (Consequences, error) `route:"GET /v1/nodes/needed" query:"node" on:"pools"`
-	CheckDrain           func(context.Context, DrainCheck) (Consequences, error)      `route:"POST /v1/drain/check readonly" on:"pools"`
-	PreviewRebalance     func(context.Context) ([]VolumeMoves, error)                 `route:"GET /v1/rebalance" on:"pools"`
-	ExportRoot           func(ctx context.Context, path string) (ExportRoot, error)   `route:"GET /v1/exports/root" query:"path" on:"path"`
-	IndexParents         func(ctx context.Context, path string) error                 `route:"POST /v1/exports/index" query:"path" on:"path"`
-	RemoteUsers          func(ctx context.Context, name string) ([]string, error)     `route:"GET /v1/remotes/users" query:"name" on:"pools"`
-	CheckRemoteObjects   func(context.Context, RemoteRequest) error                   `route:"POST /v1/remotes/objects readonly" on:"pools"`
-	CheckCopyDestination func(context.Context, LifecycleRule) error                   `route:"POST /v1/lifecycle/destination readonly" on:"pools"`
-	DiscardBackups       func(ctx context.Context, location string) ([]string, error) `route:"POST /v1/backups/discard" query:"location" on:"pools"`
-	MaintainBackups      func(context.Context, MaintenanceRequest) (BackupJob, error) `route:"POST /v1/backups/maintain" on:"volume:Volume"`
+	// NodeNeeded, CheckDrain and RemoteUsers can read every inode.
+	NodeNeeded           func(ctx context.Context, node string) (Consequences, error) `route:"GET /v1/nodes/needed" role:"admin" query:"node" on:"pools"`
+	CheckDrain           func(context.Context, DrainCheck) (Consequences, error)      `route:"POST /v1/drain/check readonly" role:"admin" on:"pools"`
+	PreviewRebalance     func(context.Context) ([]VolumeMoves, error)                 `route:"GET /v1/rebalance" role:"read-only" on:"pools"`
+	ExportRoot           func(ctx context.Context, path string) (ExportRoot, error)   `route:"GET /v1/exports/root" role:"admin" query:"path" on:"path"`
+	IndexParents         func(ctx context.Context, path string) error                 `route:"POST /v1/exports/index" role:"admin" query:"path" on:"path"`
+	RemoteUsers          func(ctx context.Context, name string) ([]string, error)     `route:"GET /v1/remotes/users" role:"admin" query:"name" on:"pools"`
+	CheckRemoteObjects   func(context.Context, RemoteRequest) error                   `route:"POST /v1/remotes/objects readonly" role:"admin" on:"pools"`
+	CheckCopyDestination func(context.Context, LifecycleRule) error                   `route:"POST /v1/lifecycle/destination readonly" role:"admin" on:"pools"`
+	DiscardBackups       func(ctx context.Context, location string) ([]string, error) `route:"POST /v1/backups/discard" role:"admin" query:"location" on:"pools"`
+	MaintainBackups      func(context.Context, MaintenanceRequest) (BackupJob, error) `route:"POST /v1/backups/maintain" role:"admin" on:"volume:Volume"`
 
 	// Volumes.
-	Volumes        func(context.Context) ([]Volume, error)              `route:"GET /v1/volumes" on:"pools partial"`
-	CreateVolume   func(context.Context, Volume) (Volume, error)        `route:"POST /v1/volumes" on:"pool:Pool any"`
-	DeleteVolume   func(context.Context, VolumeRequest) (Volume, error) `route:"POST /v1/volumes/delete" on:"any"`
-	UndeleteVolume func(context.Context, VolumeRequest) (Volume, error) `route:"POST /v1/volumes/undelete" on:"any"`
+	Volumes        func(context.Context) ([]Volume, error)              `route:"GET /v1/volumes" role:"read-only" on:"pools partial"`
+	CreateVolume   func(context.Context, Volume) (Volume, error)        `route:"POST /v1/volumes" role:"admin" on:"pool:Pool any"`
+	DeleteVolume   func(context.Context, VolumeRequest) (Volume, error) `route:"POST /v1/volumes/delete" role:"admin" on:"any"`
+	UndeleteVolume func(context.Context, VolumeRequest) (Volume, error) `route:"POST /v1/volumes/undelete" role:"admin" on:"any"`
 
 	// Moves of volumes between pools. MoveVolume returns at once, and MoveStatus follows the move.
-	PreviewMove func(ctx context.Context, volume, pool string) (VolumeMove, error) `route:"GET /v1/volumes/move/preview" query:"volume pool" on:"volume:volume"`
-	MoveVolume  func(context.Context, MoveRequest) (VolumeMove, error)             `route:"POST /v1/volumes/move" on:"volume:Volume"`
-	MoveStatus  func(ctx context.Context, volume string) (VolumeMove, error)       `route:"GET /v1/volumes/move" query:"volume" on:"volume:volume"`
+	PreviewMove func(ctx context.Context, volume, pool string) (VolumeMove, error) `route:"GET /v1/volumes/move/preview" role:"read-only" query:"volume pool" on:"volume:volume"`
+	MoveVolume  func(context.Context, MoveRequest) (VolumeMove, error)             `route:"POST /v1/volumes/move" role:"admin" on:"volume:Volume"`
+	MoveStatus  func(ctx context.Context, volume string) (VolumeMove, error)       `route:"GET /v1/volumes/move" role:"read-only" query:"volume" on:"volume:volume"`
 
 	// Junctions. Junctions lists those below a path, or all. The changes return when every node
 	// that serves clients has them, and AddJunction can be repeated.
-	Junctions      func(ctx context.Context, path string) ([]Junction, error) `route:"GET /v1/junctions local" query:"path"`
-	AddJunction    func(context.Context, JunctionRequest) (Junction, error)   `route:"POST /v1/junctions" on:"typed:parent:FilePath"`
-	RemoveJunction func(context.Context, JunctionRequest) (Junction, error)   `route:"POST /v1/junctions/remove local"`
+	Junctions      func(ctx context.Context, path string) ([]Junction, error) `route:"GET /v1/junctions local" role:"read-only" query:"path"`
+	AddJunction    func(context.Context, JunctionRequest) (Junction, error)   `route:"POST /v1/junctions" role:"admin" on:"typed:parent:FilePath"`
+	RemoveJunction func(context.Context, JunctionRequest) (Junction, error)   `route:"POST /v1/junctions/remove local" role:"admin"`
 
 	// Directories. Directory returns nil if nothing is at the path, and ENOTDIR for another
 	// type of file. CreateDirectory leaves an existing directory unchanged. SetPermissions
 	// refuses a directory that is not empty.
-	Directory       func(ctx context.Context, path string) (*Directory, error) `route:"GET /v1/directory" query:"path" on:"path"`
-	SetPermissions  func(context.Context, DirectoryRequest) error              `route:"PUT /v1/directory" on:"FilePath"`
-	CreateDirectory func(context.Context, DirectoryRequest) error              `route:"POST /v1/directory" on:"parent:FilePath"`
+	Directory       func(ctx context.Context, path string) (*Directory, error) `route:"GET /v1/directory" role:"read-only csi" query:"path" on:"path"`
+	SetPermissions  func(context.Context, DirectoryRequest) error              `route:"PUT /v1/directory" role:"admin" on:"FilePath"`
+	CreateDirectory func(context.Context, DirectoryRequest) error              `route:"POST /v1/directory" role:"admin csi" on:"parent:FilePath"`
 
 	// Scans of any tree. They stream their results, and end with their requests.
-	ScanUsage func(context.Context, UsageRequest, func(UsageEvent)) (UsageRow, error)  `route:"GET /v1/usage/scan" query:"path=Path depth=Depth by=By top=Top" events:"usage" on:"path"`
-	Find      func(context.Context, FindRequest, func(FindEvent)) (FindSummary, error) `route:"GET /v1/find" query:"path=Path name=Names type=Types min_size=MinSize max_size=MaxSize uid=UID gid=GID max_depth=MaxDepth modified_after=ModifiedAfter modified_before=ModifiedBefore accessed_after=AccessedAfter accessed_before=AccessedBefore attrs=Attrs" events:"found" on:"path"`
+	ScanUsage func(context.Context, UsageRequest, func(UsageEvent)) (UsageRow, error)  `route:"GET /v1/usage/scan" role:"admin" query:"path=Path depth=Depth by=By top=Top" events:"usage" on:"path"`
+	Find      func(context.Context, FindRequest, func(FindEvent)) (FindSummary, error) `route:"GET /v1/find" role:"admin" query:"path=Path name=Names type=Types min_size=MinSize max_size=MaxSize uid=UID gid=GID max_depth=MaxDepth modified_after=ModifiedAfter modified_before=ModifiedBefore accessed_after=AccessedAfter accessed_before=AccessedBefore attrs=Attrs" events:"found" on:"path"`
 
 	// Removed trees. RemoveTree and FreeRemoval return before any file is freed. An empty path
 	// lists the removals of all volumes.
-	RemoveTree  func(context.Context, RemoveTreeRequest) (Removal, error) `route:"POST /v1/rm" on:"parent:FilePath"`
-	Removals    func(ctx context.Context, path string) ([]Removal, error) `route:"GET /v1/rm" query:"path" on:"path pools partial"`
-	UndoRemoval func(context.Context, RemovalRequest) (Removal, error)    `route:"POST /v1/rm/undo" on:"parent:FilePath parent:To"`
-	FreeRemoval func(context.Context, RemovalRequest) (Removal, error)    `route:"POST /v1/rm/free" on:"parent:FilePath"`
+	RemoveTree  func(context.Context, RemoveTreeRequest) (Removal, error) `route:"POST /v1/rm" role:"admin csi" on:"parent:FilePath"`
+	Removals    func(ctx context.Context, path string) ([]Removal, error) `route:"GET /v1/rm" role:"read-only" query:"path" on:"path pools partial"`
+	UndoRemoval func(context.Context, RemovalRequest) (Removal, error)    `route:"POST /v1/rm/undo" role:"admin" on:"parent:FilePath parent:To"`
+	FreeRemoval func(context.Context, RemovalRequest) (Removal, error)    `route:"POST /v1/rm/free" role:"admin" on:"parent:FilePath"`
 
 	// Classes. ClassRoots reads every inode to list the directories whose class differs from
 	// their parent's. CheckClass validates a class and ignores its path.
-	Class            func(ctx context.Context, path string) (Class, error)        `route:"GET /v1/class" query:"path" on:"path"`
-	SetClass         func(context.Context, Class) (Class, error)                  `route:"PUT /v1/class" on:"Path"`
-	ClassRoots       func(ctx context.Context, volume string) ([]FilePath, error) `route:"GET /v1/class/roots" query:"volume" on:"volume:volume"`
-	CheckClass       func(context.Context, Class) (ClassCheck, error)             `route:"POST /v1/class/check readonly" on:"any"`
-	Conversions      func(context.Context) ([]Conversion, error)                  `route:"GET /v1/conversions" on:"pools partial"`
-	CancelConversion func(context.Context, ConversionRequest) error               `route:"POST /v1/conversions/cancel" on:"Path"`
+	Class            func(ctx context.Context, path string) (Class, error)        `route:"GET /v1/class" role:"read-only csi" query:"path" on:"path"`
+	SetClass         func(context.Context, Class) (Class, error)                  `route:"PUT /v1/class" role:"admin csi" on:"Path"`
+	ClassRoots       func(ctx context.Context, volume string) ([]FilePath, error) `route:"GET /v1/class/roots" role:"admin" query:"volume" on:"volume:volume"`
+	CheckClass       func(context.Context, Class) (ClassCheck, error)             `route:"POST /v1/class/check readonly" role:"read-only" on:"any"`
+	Conversions      func(context.Context) ([]Conversion, error)                  `route:"GET /v1/conversions" role:"read-only" on:"pools partial"`
+	CancelConversion func(context.Context, ConversionRequest) error               `route:"POST /v1/conversions/cancel" role:"admin" on:"Path"`
 
 	// Verification. The streams report each problem, and their progress periodically.
-	Check       func(context.Context, CheckRequest, func(CheckEvent)) (CheckSummary, error) `route:"POST /v1/check readonly" on:"pools"`
-	Scrub       func(context.Context, ScrubRequest, func(ScrubEvent)) (ScrubSummary, error) `route:"POST /v1/scrub" on:"Path any"`
-	ScrubStatus func(context.Context) ([]NodeScrubs, error)                                 `route:"GET /v1/scrub" on:"any"`
-	File        func(ctx context.Context, path string, verify bool) (File, error)           `route:"GET /v1/file" query:"path verify" on:"path"`
+	Check       func(context.Context, CheckRequest, func(CheckEvent)) (CheckSummary, error) `route:"POST /v1/check readonly" role:"admin" on:"pools"`
+	Scrub       func(context.Context, ScrubRequest, func(ScrubEvent)) (ScrubSummary, error) `route:"POST /v1/scrub" role:"admin" on:"Path any"`
+	ScrubStatus func(context.Context) ([]NodeScrubs, error)                                 `route:"GET /v1/scrub" role:"read-only" on:"any"`
+	File        func(ctx context.Context, path string, verify bool) (File, error)           `route:"GET /v1/file" role:"admin" query:"path verify" on:"path"`
 
 	// Exports. ChangeExports returns when no node serves by the previous exports.
 	// CheckExport returns one decision for each address of the client.
-	Exports       func(context.Context) ([]Export, error)                                  `route:"GET /v1/exports" on:"any"`
-	ChangeExports func(context.Context, ExportRequest) (ExportChange, error)               `route:"POST /v1/exports" on:"any"`
-	CheckExport   func(ctx context.Context, client, path string) ([]ExportDecision, error) `route:"GET /v1/exports/check" query:"client path" on:"typed:path"`
+	Exports       func(context.Context) ([]Export, error)                                  `route:"GET /v1/exports" role:"read-only" on:"any"`
+	ChangeExports func(context.Context, ExportRequest) (ExportChange, error)               `route:"POST /v1/exports" role:"admin csi" on:"any"`
+	CheckExport   func(ctx context.Context, client, path string) ([]ExportDecision, error) `route:"GET /v1/exports/check" role:"read-only" query:"client path" on:"typed:path"`
 
 	// Locks. The path is a file, a volume, or empty for all volumes.
-	Locks      func(ctx context.Context, path string) (LockList, error)     `route:"GET /v1/locks" query:"path" on:"path pools partial"`
-	BreakLocks func(ctx context.Context, client string) (LockHolder, error) `route:"POST /v1/locks/break" query:"client" on:"pools"`
-	BreakLock  func(ctx context.Context, id string) (Lock, error)           `route:"POST /v1/locks/break-one" query:"id" on:"search"`
+	Locks      func(ctx context.Context, path string) (LockList, error)     `route:"GET /v1/locks" role:"read-only" query:"path" on:"path pools partial"`
+	BreakLocks func(ctx context.Context, client string) (LockHolder, error) `route:"POST /v1/locks/break" role:"admin" query:"client" on:"pools"`
+	BreakLock  func(ctx context.Context, id string) (Lock, error)           `route:"POST /v1/locks/break-one" role:"admin" query:"id" on:"search"`
 
 	// Quotas. SetQuota does not wait for existing files to be counted. Quota and RemoveQuota
 	// fail with ENOENT if there is no such quota. Quotas lists those at and below a path.
-	Quota       func(context.Context, QuotaRequest) (Quota, error)        `route:"GET /v1/quota" query:"path=Path kind=Kind id=ID" on:"path"`
-	SetQuota    func(context.Context, QuotaRequest) (Quota, error)        `route:"PUT /v1/quota" on:"Path"`
-	RemoveQuota func(context.Context, QuotaRequest) error                 `route:"POST /v1/quota/remove" on:"Path"`
-	Quotas      func(ctx context.Context, path string) ([]Quota, error)   `route:"GET /v1/quotas" query:"path" on:"path pools partial"`
-	DiskUsage   func(ctx context.Context, path string) (DiskUsage, error) `route:"GET /v1/usage" query:"path" on:"path"`
+	Quota       func(context.Context, QuotaRequest) (Quota, error)        `route:"GET /v1/quota" role:"read-only csi" query:"path=Path kind=Kind id=ID" on:"path"`
+	SetQuota    func(context.Context, QuotaRequest) (Quota, error)        `route:"PUT /v1/quota" role:"admin csi" on:"Path"`
+	RemoveQuota func(context.Context, QuotaRequest) error                 `route:"POST /v1/quota/remove" role:"admin" on:"Path"`
+	Quotas      func(ctx context.Context, path string) ([]Quota, error)   `route:"GET /v1/quotas" role:"read-only" query:"path" on:"path pools partial"`
+	DiskUsage   func(ctx context.Context, path string) (DiskUsage, error) `route:"GET /v1/usage" role:"read-only" query:"path" on:"path"`
 
 	// Snapshots. An empty volume means all volumes, and an empty "to" means the live files.
-	// BeginRestore and DeleteSnapshot continue in the background.
-	Snapshots         func(ctx context.Context, volume string) ([]VolumeSnapshots, error)    `route:"GET /v1/snapshots" query:"volume" on:"volume:volume pools partial"`
-	DiffSnapshots     func(ctx context.Context, path, from, to string) (SnapshotDiff, error) `route:"GET /v1/snapshots/diff" query:"path from to" on:"path"`
-	CreateSnapshot    func(context.Context, SnapshotRequest) (Snapshot, error)               `route:"POST /v1/snapshots" on:"volume:Volume"`
-	DeleteSnapshot    func(context.Context, SnapshotRequest) (Snapshot, error)               `route:"POST /v1/snapshots/delete" on:"volume:Volume"`
-	ScheduleSnapshots func(context.Context, ScheduleRequest) (SnapshotSchedule, error)       `route:"PUT /v1/snapshots/schedule" on:"volume:Volume"`
-	BeginRestore      func(context.Context, RestoreRequest) (Restore, error)                 `route:"POST /v1/snapshots/restore" on:"Source parent:Destination"`
-	CancelRestore     func(context.Context, RestoreRef) (Restore, error)                     `route:"POST /v1/snapshots/restore/cancel" on:"volume:Volume"`
+	// BeginRestore and DeleteSnapshot continue in the background. DiffSnapshots is a scan.
+	Snapshots         func(ctx context.Context, volume string) ([]VolumeSnapshots, error)    `route:"GET /v1/snapshots" role:"read-only csi" query:"volume" on:"volume:volume pools partial"`
+	DiffSnapshots     func(ctx context.Context, path, from, to string) (SnapshotDiff, error) `route:"GET /v1/snapshots/diff" role:"admin" query:"path from to" on:"path"`
+	CreateSnapshot    func(context.Context, SnapshotRequest) (Snapshot, error)               `route:"POST /v1/snapshots" role:"admin csi" on:"volume:Volume"`
+	DeleteSnapshot    func(context.Context, SnapshotRequest) (Snapshot, error)               `route:"POST /v1/snapshots/delete" role:"admin csi" on:"volume:Volume"`
+	ScheduleSnapshots func(context.Context, ScheduleRequest) (SnapshotSchedule, error)       `route:"PUT /v1/snapshots/schedule" role:"admin" on:"volume:Volume"`
+	BeginRestore      func(context.Context, RestoreRequest) (Restore, error)                 `route:"POST /v1/snapshots/restore" role:"admin csi" on:"Source parent:Destination"`
+	CancelRestore     func(context.Context, RestoreRef) (Restore, error)                     `route:"POST /v1/snapshots/restore/cancel" role:"admin csi" on:"volume:Volume"`
 
 	// Rollbacks. RollBack stops if its request is cancelled, and repeating it does the rest.
-	PreviewRollback func(context.Context, RollbackRequest) (Rollback, error)                         `route:"POST /v1/snapshots/rollback/preview readonly" on:"FilePath"`
-	RollBack        func(context.Context, RollbackRequest, func(RollbackProgress)) (Rollback, error) `route:"POST /v1/snapshots/rollback" events:"progress" on:"FilePath"`
+	PreviewRollback func(context.Context, RollbackRequest) (Rollback, error)                         `route:"POST /v1/snapshots/rollback/preview readonly" role:"admin" on:"FilePath"`
+	RollBack        func(context.Context, RollbackRequest, func(RollbackProgress)) (Rollback, error) `route:"POST /v1/snapshots/rollback" role:"admin" events:"progress" on:"FilePath"`
 
 	// Datasets. Seal, Unseal and BeginImport only start the work, and Dataset reports its progress.
-	Dataset             func(ctx context.Context, path string) (Dataset, error)     `route:"GET /v1/dataset" query:"path" on:"path"`
-	Datasets            func(ctx context.Context, volume string) ([]Dataset, error) `route:"GET /v1/datasets" query:"volume" on:"volume:volume"`
-	Seal                func(ctx context.Context, path string) (Dataset, error)     `route:"POST /v1/dataset/seal" query:"path" on:"path"`
-	Unseal              func(context.Context, UnsealRequest) (Dataset, error)       `route:"POST /v1/dataset/unseal" query:"path=Path confirmed=Confirmed" on:"path"`
-	PreviewUnseal       func(ctx context.Context, path string) ([]Exposure, error)  `route:"GET /v1/dataset/unseal/preview" query:"path" on:"path"`
-	BeginImport         func(context.Context, ImportRequest) (Dataset, error)       `route:"POST /v1/dataset/import" on:"FilePath"`
-	CancelImport        func(context.Context, CancelImportRequest) (Dataset, error) `route:"POST /v1/dataset/cancel" on:"FilePath"`
-	PreviewCancelImport func(ctx context.Context, path string) ([]Exposure, error)  `route:"GET /v1/dataset/cancel/preview" query:"path" on:"path"`
+	// The previews, like PreviewPromote, scan the directories of lifecycle rules.
+	Dataset             func(ctx context.Context, path string) (Dataset, error)     `route:"GET /v1/dataset" role:"read-only" query:"path" on:"path"`
+	Datasets            func(ctx context.Context, volume string) ([]Dataset, error) `route:"GET /v1/datasets" role:"read-only" query:"volume" on:"volume:volume"`
+	Seal                func(ctx context.Context, path string) (Dataset, error)     `route:"POST /v1/dataset/seal" role:"admin" query:"path" on:"path"`
+	Unseal              func(context.Context, UnsealRequest) (Dataset, error)       `route:"POST /v1/dataset/unseal" role:"admin" query:"path=Path confirmed=Confirmed" on:"path"`
+	PreviewUnseal       func(ctx context.Context, path string) ([]Exposure, error)  `route:"GET /v1/dataset/unseal/preview" role:"admin" query:"path" on:"path"`
+	BeginImport         func(context.Context, ImportRequest) (Dataset, error)       `route:"POST /v1/dataset/import" role:"admin" on:"FilePath"`
+	CancelImport        func(context.Context, CancelImportRequest) (Dataset, error) `route:"POST /v1/dataset/cancel" role:"admin" on:"FilePath"`
+	PreviewCancelImport func(ctx context.Context, path string) ([]Exposure, error)  `route:"GET /v1/dataset/cancel/preview" role:"admin" query:"path" on:"path"`
 
 	// Migrations. BeginMigration only starts a pass. MigrationReport streams what the latest pass has found.
-	BeginMigration  func(context.Context, MigrationRequest) (Migration, error)                     `route:"POST /v1/migrations" on:"FilePath"`
-	Migrations      func(context.Context) ([]Migration, error)                                     `route:"GET /v1/migrations" on:"pools partial"`
-	Migration       func(ctx context.Context, path string) (Migration, error)                      `route:"GET /v1/migration" query:"path" on:"path"`
-	MigrationReport func(context.Context, MigrationRef, func(MigrationFinding)) (Migration, error) `route:"POST /v1/migrations/report readonly" events:"finding" on:"FilePath"`
-	CancelMigration func(context.Context, MigrationRef) (Migration, error)                         `route:"POST /v1/migrations/cancel" on:"FilePath"`
-	ForgetMigration func(context.Context, MigrationRef) (Migration, error)                         `route:"POST /v1/migrations/forget" on:"FilePath"`
+	BeginMigration  func(context.Context, MigrationRequest) (Migration, error)                     `route:"POST /v1/migrations" role:"admin" on:"FilePath"`
+	Migrations      func(context.Context) ([]Migration, error)                                     `route:"GET /v1/migrations" role:"read-only" on:"pools partial"`
+	Migration       func(ctx context.Context, path string) (Migration, error)                      `route:"GET /v1/migration" role:"read-only" query:"path" on:"path"`
+	MigrationReport func(context.Context, MigrationRef, func(MigrationFinding)) (Migration, error) `route:"POST /v1/migrations/report readonly" role:"admin" events:"finding" on:"FilePath"`
+	CancelMigration func(context.Context, MigrationRef) (Migration, error)                         `route:"POST /v1/migrations/cancel" role:"admin" on:"FilePath"`
+	ForgetMigration func(context.Context, MigrationRef) (Migration, error)                         `route:"POST /v1/migrations/forget" role:"admin" on:"FilePath"`
 
 	// Caches. Warm returns each node's result, and never reports progress concurrently.
-	Caches func(context.Context) ([]NodeCache, error)                                 `route:"GET /v1/cache" on:"any"`
-	Warm   func(context.Context, WarmRequest, func(WarmResult)) ([]WarmResult, error) `route:"POST /v1/cache/warm" events:"progress" on:"Path any"`
+	Caches func(context.Context) ([]NodeCache, error)                                 `route:"GET /v1/cache" role:"read-only" on:"any"`
+	Warm   func(context.Context, WarmRequest, func(WarmResult)) ([]WarmResult, error) `route:"POST /v1/cache/warm" role:"admin" events:"progress" on:"Path any"`
 
 	// Remotes.
-	Remotes      func(context.Context) ([]Remote, error)                        `route:"GET /v1/remotes" on:"any"`
-	AddRemote    func(context.Context, RemoteRequest) (Remote, error)           `route:"POST /v1/remotes" on:"any"`
-	SetRemote    func(context.Context, RemoteRequest) (Remote, error)           `route:"POST /v1/remotes/set" on:"any"`
-	RemoveRemote func(context.Context, RemoteRequest) (Remote, error)           `route:"POST /v1/remotes/remove" on:"any"`
-	CheckRemote  func(context.Context, RemoteCheckRequest) (RemoteCheck, error) `route:"POST /v1/remotes/check local"`
+	Remotes      func(context.Context) ([]Remote, error)                        `route:"GET /v1/remotes" role:"read-only" on:"any"`
+	AddRemote    func(context.Context, RemoteRequest) (Remote, error)           `route:"POST /v1/remotes" role:"admin" on:"any"`
+	SetRemote    func(context.Context, RemoteRequest) (Remote, error)           `route:"POST /v1/remotes/set" role:"admin" on:"any"`
+	RemoveRemote func(context.Context, RemoteRequest) (Remote, error)           `route:"POST /v1/remotes/remove" role:"admin" on:"any"`
+	CheckRemote  func(context.Context, RemoteCheckRequest) (RemoteCheck, error) `route:"POST /v1/remotes/check local" role:"admin"`
 
 	// Encryption keys. FenceKey, a step of RemoveKey, stops the uploads with a key that are in
 	// flight, and then describes the backup jobs and the cold data that need the key.
-	Keys      func(context.Context) ([]Key, error)                     `route:"GET /v1/keys" on:"any"`
-	AddKey    func(context.Context, KeyRequest) (Key, error)           `route:"POST /v1/keys" on:"any"`
-	RemoveKey func(context.Context, KeyRequest) (Key, error)           `route:"POST /v1/keys/remove" on:"any"`
-	FenceKey  func(ctx context.Context, name string) ([]string, error) `route:"POST /v1/keys/fence" query:"name" on:"pools"`
+	Keys      func(context.Context) ([]Key, error)                     `route:"GET /v1/keys" role:"read-only" on:"any"`
+	AddKey    func(context.Context, KeyRequest) (Key, error)           `route:"POST /v1/keys" role:"admin" on:"any"`
+	RemoveKey func(context.Context, KeyRequest) (Key, error)           `route:"POST /v1/keys/remove" role:"admin" on:"any"`
+	FenceKey  func(ctx context.Context, name string) ([]string, error) `route:"POST /v1/keys/fence" role:"admin" query:"name" on:"pools"`
 
 	// Lifecycle rules. An empty path lists the rules of all directories.
-	LifecycleRules       func(ctx context.Context, path string) ([]LifecycleStatus, error) `route:"GET /v1/lifecycle" query:"path" on:"path pools partial"`
-	SetLifecycleRule     func(context.Context, LifecycleRule) (LifecycleRule, error)       `route:"POST /v1/lifecycle" on:"Path"`
-	RemoveLifecycleRule  func(context.Context, LifecycleRule) (LifecycleRule, error)       `route:"POST /v1/lifecycle/remove" on:"Path"`
-	PreviewLifecycleRule func(context.Context, LifecycleRule) (LifecyclePreview, error)    `route:"POST /v1/lifecycle/preview readonly" on:"Path"`
+	LifecycleRules       func(ctx context.Context, path string) ([]LifecycleStatus, error) `route:"GET /v1/lifecycle" role:"read-only" query:"path" on:"path pools partial"`
+	SetLifecycleRule     func(context.Context, LifecycleRule) (LifecycleRule, error)       `route:"POST /v1/lifecycle" role:"admin" on:"Path"`
+	RemoveLifecycleRule  func(context.Context, LifecycleRule) (LifecycleRule, error)       `route:"POST /v1/lifecycle/remove" role:"admin" on:"Path"`
+	PreviewLifecycleRule func(context.Context, LifecycleRule) (LifecyclePreview, error)    `route:"POST /v1/lifecycle/preview readonly" role:"admin" on:"Path"`
 
 	// Purge rules. DueFiles scans the rule's directories.
-	DueFiles func(context.Context, DueRequest, func(DueEvent)) (DueSummary, error) `route:"POST /v1/lifecycle/due readonly" events:"due" on:"Path"`
+	DueFiles func(context.Context, DueRequest, func(DueEvent)) (DueSummary, error) `route:"POST /v1/lifecycle/due readonly" role:"admin" events:"due" on:"Path"`
 
 	// Backups. A location is s3://BUCKET/PREFIX, REMOTE:PREFIX or an absolute directory, and
 	// BackupLocation returns the name that its jobs have. ExpiredBackups returns the numbers
 	// that PruneBackups would delete. A call that returns a job only starts it.
-	BackupJobs     func(ctx context.Context, volume string) ([]BackupJob, error)                       `route:"GET /v1/backups/jobs" query:"volume" on:"volume:volume pools partial"`
-	BackupLocation func(ctx context.Context, location string) (string, error)                          `route:"GET /v1/backups/location" query:"location" on:"any"`
-	ListBackups    func(ctx context.Context, location string, limit int) (BackupList, error)           `route:"GET /v1/backups" query:"location limit" on:"any"`
-	ExpiredBackups func(ctx context.Context, location string, keep backup.Retention) ([]uint64, error) `route:"GET /v1/backups/expired" query:"location keep=Keep keep_within_ns=Within" on:"any"`
-	CreateBackup   func(context.Context, CreateBackupRequest) (BackupJob, error)                       `route:"POST /v1/backups" on:"volume:Volume"`
-	RestoreBackup  func(context.Context, BackupRequest) (BackupJob, error)                             `route:"POST /v1/backups/restore" on:"parent:Target volume:Volume"`
-	VerifyBackups  func(context.Context, BackupRequest) (BackupJob, error)                             `route:"POST /v1/backups/verify" on:"any"`
-	PruneBackups   func(context.Context, BackupRequest) (BackupJob, error)                             `route:"POST /v1/backups/prune" on:"any"`
-	PromoteVolume  func(context.Context, PromoteRequest) (BackupJob, error)                            `route:"POST /v1/backups/promote" on:"volume:Volume"`
-	PreviewPromote func(ctx context.Context, volume string) ([]Exposure, error)                        `route:"GET /v1/backups/promote/preview" query:"volume" on:"volume:volume"`
-	CancelBackup   func(context.Context, CancelBackupRequest) ([]BackupJob, error)                     `route:"POST /v1/backups/cancel" on:"pools"`
+	BackupJobs     func(ctx context.Context, volume string) ([]BackupJob, error)                       `route:"GET /v1/backups/jobs" role:"read-only" query:"volume" on:"volume:volume pools partial"`
+	BackupLocation func(ctx context.Context, location string) (string, error)                          `route:"GET /v1/backups/location" role:"read-only" query:"location" on:"any"`
+	ListBackups    func(ctx context.Context, location string, limit int) (BackupList, error)           `route:"GET /v1/backups" role:"read-only" query:"location limit" on:"any"`
+	ExpiredBackups func(ctx context.Context, location string, keep backup.Retention) ([]uint64, error) `route:"GET /v1/backups/expired" role:"read-only" query:"location keep=Keep keep_within_ns=Within" on:"any"`
+	CreateBackup   func(context.Context, CreateBackupRequest) (BackupJob, error)                       `route:"POST /v1/backups" role:"admin" on:"volume:Volume"`
+	RestoreBackup  func(context.Context, BackupRequest) (BackupJob, error)                             `route:"POST /v1/backups/restore" role:"admin" on:"parent:Target volume:Volume"`
+	VerifyBackups  func(context.Context, BackupRequest) (BackupJob, error)                             `route:"POST /v1/backups/verify" role:"admin" on:"any"`
+	PruneBackups   func(context.Context, BackupRequest) (BackupJob, error)                             `route:"POST /v1/backups/prune" role:"admin" on:"any"`
+	PromoteVolume  func(context.Context, PromoteRequest) (BackupJob, error)                            `route:"POST /v1/backups/promote" role:"admin" on:"volume:Volume"`
+	PreviewPromote func(ctx context.Context, volume string) ([]Exposure, error)                        `route:"GET /v1/backups/promote/preview" role:"admin" query:"volume" on:"volume:volume"`
+	CancelBackup   func(context.Context, CancelBackupRequest) ([]BackupJob, error)                     `route:"POST /v1/backups/cancel" role:"admin" on:"pools"`
 
 	// Monitoring. History covers at most an hour.
-	Top     func(context.Context, monitor.TopQuery) (monitor.Top, error)        `route:"GET /v1/top" query:"sort=Sort limit=Limit" defaults:"sort=load&limit=10" on:"any"`
-	Clients func(context.Context) (monitor.Clients, error)                      `route:"GET /v1/clients local"`
-	History func(ctx context.Context, since time.Time) (monitor.History, error) `route:"GET /v1/history local" query:"since"`
-	Events  func(context.Context, eventlog.Query) (monitor.Events, error)       `route:"GET /v1/events local" query:"since=Since kind=Kinds after=After limit=Limit" defaults:"limit=100"`
-	Jobs    func(context.Context) (monitor.Jobs, error)                         `route:"GET /v1/jobs local"`
-	Hosts   func(context.Context) ([]monitor.Host, error)                       `route:"GET /v1/hosts local"`
+	Top     func(context.Context, monitor.TopQuery) (monitor.Top, error)        `route:"GET /v1/top" role:"read-only" query:"sort=Sort limit=Limit" defaults:"sort=load&limit=10" on:"any"`
+	Clients func(context.Context) (monitor.Clients, error)                      `route:"GET /v1/clients local" role:"read-only"`
+	History func(ctx context.Context, since time.Time) (monitor.History, error) `route:"GET /v1/history local" role:"read-only" query:"since"`
+	Events  func(context.Context, eventlog.Query) (monitor.Events, error)       `route:"GET /v1/events local" role:"read-only" query:"since=Since kind=Kinds after=After limit=Limit" defaults:"limit=100"`
+	Jobs    func(context.Context) (monitor.Jobs, error)                         `route:"GET /v1/jobs local" role:"read-only"`
+	Hosts   func(context.Context) ([]monitor.Host, error)                       `route:"GET /v1/hosts local" role:"read-only"`
 }

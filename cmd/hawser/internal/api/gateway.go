@@ -117,11 +117,11 @@ func (g *gateway) authorize(w http.ResponseWriter, r *http.Request, route *Route
 		return nil
 	}}
 	switch {
-	case slices.Contains(socketOnly, route.Name):
+	case !route.access.admin:
 		answer(w, nil, refuse("may not make this call, and no token may: run the command on a node"))
 	case !token.Role.allows(route):
 		answer(w, nil, refuse("has the role %s, which may not call %s %s", token.Role, route.Method, route.Path))
-	case grant.Unconfirmed && route.Name != "Status": // the status explains the outage
+	case grant.Unconfirmed && !route.access.unconfirmed:
 		answer(w, nil, cluster.EAGAIN.Errorf("this node cannot verify tokens, because it cannot reach the leader of group 0: see `hawser health`, or use another node"))
 	case token.Role == RoleCSI:
 		scope := &claimScope{roots: token.Paths, resolve: grant.Resolve, refuse: refuse}

@@ -107,8 +107,8 @@ func callWith(t *testing.T, c *Client, r *Route, given ...any) error {
 func TestTokenLimitsOfEveryEndpoint(t *testing.T) {
 	f := startGateway(t, Endpoints{})
 	for token, allowed := range map[Role]func(*Route) bool{
-		RoleAdmin:           func(r *Route) bool { return !slices.Contains(socketOnly, r.Name) },
-		RoleReadOnly:        func(r *Route) bool { return slices.Contains(readOnlyCalls, r.Name) },
+		RoleAdmin:           func(r *Route) bool { return r.access.admin },
+		RoleReadOnly:        func(r *Route) bool { return r.access.readOnly },
 		RoleCSI:             func(r *Route) bool { return r.Name == "VolumeAddresses" }, // the requests name no claim
 		"admin-unconfirmed": func(r *Route) bool { return r.Name == "Status" },
 		"future-role":       func(*Route) bool { return false },
@@ -121,11 +121,6 @@ func TestTokenLimitsOfEveryEndpoint(t *testing.T) {
 			if reached := f.reached(r.Name); reached != allowed(r) || refused == allowed(r) {
 				t.Errorf("%s calls %s: reached the server: %v, error: %v", token, r.Name, reached, err)
 			}
-		}
-	}
-	for _, name := range slices.Concat(socketOnly, readOnlyCalls) {
-		if !slices.ContainsFunc(Routes, func(r *Route) bool { return r.Name == name }) {
-			t.Errorf("there is no call %s", name)
 		}
 	}
 	response, err := f.client(RoleAdmin).http.Get("http://hawser/debug/pprof/heap")
@@ -167,7 +162,7 @@ func TestNoTokenReadsSecrets(t *testing.T) {
 		fields := append(secretFields(r.result, seen), secretFields(r.event, seen)...)
 		// The list of tokens has the field, but the server does not have the secrets.
 		if len(fields) > 0 && (RoleAdmin.allows(r) && r.Name != "APITokens" || RoleReadOnly.allows(r) || RoleCSI.allows(r)) {
-			t.Errorf("%s returns %v: add it to socketOnly", r.Name, fields)
+			t.Errorf(`%s returns %v: give it role:"none"`, r.Name, fields)
 		}
 	}
 }

@@ -23,6 +23,7 @@ type Route struct {
 	query                    []string
 	defaults                 url.Values
 	eventKey                 string
+	access                   access
 	rule                     rule
 	ruleErr                  error // of a missing or invalid "on" tag; a test checks that there is none
 
@@ -32,10 +33,11 @@ type Route struct {
 }
 
 // Routes lists the calls, in the order of the fields of Endpoints.
-var Routes = parseRoutes()
+var Routes = parseRoutes(reflect.TypeFor[Endpoints]())
 
-func parseRoutes() (routes []*Route) {
-	for f := range reflect.TypeFor[Endpoints]().Fields() {
+// parseRoutes panics if a call has no valid role, so that a program with such a table cannot start.
+func parseRoutes(table reflect.Type) (routes []*Route) {
+	for f := range table.Fields() {
 		words := strings.Fields(f.Tag.Get("route"))
 		r := &Route{
 			Name: f.Name, Method: words[0], Path: words[1], Type: f.Type,
@@ -51,6 +53,11 @@ func parseRoutes() (routes []*Route) {
 			r.result = f.Type.Out(0)
 		}
 		r.rule, r.ruleErr = r.parseRule(f.Tag.Get("on"))
+		var err error
+		r.access, err = r.parseAccess(f.Tag.Get("role"))
+		if err != nil {
+			panic(fmt.Sprintf("api: endpoint %s: %v", r.Name, err))
+		}
 		routes = append(routes, r)
 	}
 	return routes

@@ -10,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/internal/activity"
+	"github.com/hawserfs/hawser/internal/runner"
 	"github.com/hawserfs/hawser/vfs/blobcache"
 )
 
@@ -110,6 +111,8 @@ type Config struct {
 	Parents *activity.Parents
 
 	Logger *slog.Logger
+	// Runner runs the volumes' background jobs and reports their failures. nil: they are only logged.
+	Runner *runner.Runner
 
 	CacheBytes int64          // blob cache; 0: 256 MiB
 	DiskCache  blobcache.Tier // below the blob cache; nil: none
@@ -158,6 +161,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	if c.Runner == nil {
+		c.Runner = runner.New(c.Logger)
 	}
 	return c
 }

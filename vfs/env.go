@@ -2,10 +2,13 @@ package vfs
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/acl"
+	"github.com/hawserfs/hawser/internal/runner"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -27,6 +30,21 @@ func (e *env) showPast(a Attr) Attr {
 		a.Mode = acl.VisibleMode(&a)
 	}
 	return a
+}
+
+// startJob runs a job until the volume is unmounted.
+func (e *env) startJob(j runner.Job) {
+	j.Subject = func() string { return e.Name }
+	e.tasks.Go(func() { e.cfg.Runner.Run(e.base, j) })
+}
+
+// jobError marks the errors of a front-end that is fenced, has no serving lease or must wait for
+// the stores. Health reports those conditions as such.
+func jobError(err error) error {
+	if errors.Is(err, cluster.EAGAIN) || errors.Is(err, cluster.EFENCED) {
+		return runner.Expected(err)
+	}
+	return err
 }
 
 // every runs fn at interval d, and whenever wake is signalled, until the volume is unmounted.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/runner"
 	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/vfs/writer"
 )
@@ -99,7 +100,7 @@ func newMount(s *System, v Mount) *mount {
 	m.reaper = &reaper{env: e, proposer: m.proposer}
 	m.quotas = &quotaWorker{
 		env: e, proposer: m.proposer, quotaLog: m.quotaLog,
-		wake: wait.NewSignal(), overSoft: make(chan Quota, softLimitBurst), logRate: rate.NewLimiter(1, softLimitBurst),
+		wake: wait.NewSignal(), warned: wait.NewSignal(), overSoft: make(chan Quota, softLimitBurst), logRate: rate.NewLimiter(1, softLimitBurst),
 	}
 
 	m.inodes = &inodeReader{env: e, replica: m.replica, mirror: m.mirror, sealed: m.sealed, opens: m.opens, drops: m.drops, dirty: m.dirty}
@@ -122,15 +123,16 @@ func (m *mount) start() {
 	m.every(min(cfg.HoldFor/4+1, time.Second), m.buffer.flusher, m.buffer.flushOld)
 	m.every(cfg.TouchEvery, nil, m.touches.commit)
 	m.every(cfg.ReleaseEvery, m.opens.wake, m.unlinks.run)
-	m.every(cfg.ReleaseEvery, nil, m.reaper.reap)
-	m.every(5*cfg.ReleaseEvery, nil, m.proposer.publishLowWater)
+	m.startJob(m.reaper.job())
+	m.startJob(runner.Job{Name: "blob release", Every: 5 * cfg.ReleaseEvery, Quiet: true, Step: m.proposer.publishLowWater})
 	m.tasks.Go(m.drops.run)
 	m.every(time.Minute, n.woken.wake, n.notifyUnlocked)
 	m.every(time.Minute, n.changes.wake, n.notifyChanged)
 	m.every(time.Minute, n.recalls.wake, n.notifyDelegations)
-	m.everyWhile(m.sealer.hasSeals, cfg.SealLease/3+1, m.sealer.wake, m.sealer.run)
+	m.startJob(m.sealer.job())
 	m.everyWhile(m.sealed.needed, cfg.SealLease/3+1, m.sealed.wake, m.sealed.renew)
-	m.everyWhile(m.quotas.counting, resumeCountEvery, m.quotas.wake, m.quotas.run)
+	m.startJob(m.quotas.job())
+	m.every(time.Minute, m.quotas.warned, m.quotas.logWarnings)
 	m.every(time.Minute, m.snapshots.wake, m.snapshots.recallDeleted)
 }
 

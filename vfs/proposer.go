@@ -1,6 +1,7 @@
 package vfs
 
 import (
+	"context"
 	"errors"
 	"sync/atomic"
 
@@ -90,21 +91,20 @@ func (p *proposer) noteOutcome(s *writer.Session, r *Request, b fsm.Body, index 
 // publishLowWater sends a command without effect if the session has finished unused blobs since
 // its last command. Only commands carry the low-water mark, and the garbage collector keeps a
 // blob until the mark has passed it, so an idle front-end would otherwise hold that space.
-func (p *proposer) publishLowWater() {
+func (p *proposer) publishLowWater(ctx context.Context) error {
 	s := p.writer.Current()
 	if s == nil || s.Fenced() || s.LowWater() == 0 {
-		return
+		return nil
 	}
 	recorded, known := fsm.LoadWriter(p.View.Reader, s.ID())
 	for n, end := recorded.LowWater, s.LowWater(); known && n < end; n++ {
 		if _, used := p.View.StoredBlob(cluster.MakeBlobID(s.ID(), n)); used {
 			continue
 		}
-		if _, _, err := p.proposeBy(s, NewRequest(p.base, Cred{}), volume.ReleaseUnlinked{}); err != nil && p.base.Err() == nil {
-			p.cfg.Logger.Warn("failed to release unused blobs; will retry", "volume", p.Name, "err", err)
-		}
-		return
+		_, _, err := p.proposeBy(s, NewRequest(ctx, Cred{}), volume.ReleaseUnlinked{})
+		return jobError(err)
 	}
+	return nil
 }
 
 // fenced discards the uncommitted data of session s. Clients notice, because the write verifier

@@ -1,6 +1,7 @@
 package vfs
 
 import (
+	"context"
 	"math"
 	"time"
 
@@ -8,6 +9,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/event"
+	"github.com/hawserfs/hawser/internal/runner"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -81,7 +83,8 @@ type quotaWorker struct {
 	proposer *proposer
 	quotaLog *quotaLog
 
-	wake     wait.Signal
+	wake     wait.Signal // there are directories to count
+	warned   wait.Signal // overSoft has a quota
 	overSoft chan Quota
 	logRate  *rate.Limiter
 }
@@ -99,24 +102,39 @@ func (w *quotaWorker) counting() bool { return w.View.Uncounted() > 0 }
 func (w *quotaWorker) warn(q Quota) {
 	select {
 	case w.overSoft <- q:
-		w.wake.Notify()
+		w.warned.Notify()
 	default:
 	}
 }
 
-// run logs the pending warnings and takes one step of counting.
-func (w *quotaWorker) run() {
+// logWarnings logs the pending warnings.
+func (w *quotaWorker) logWarnings() {
 	for range len(w.overSoft) {
 		if q := <-w.overSoft; w.Group.IsLeader() && w.logRate.Allow() {
 			w.quotaLog.logger(q).Warn("soft quota limit exceeded", event.Quota.Attr(), "bytes", q.Used.Bytes, "files", q.Used.Inodes, "soft_bytes", q.Soft.Bytes, "soft_files", q.Soft.Inodes)
 		}
 	}
-	if !w.counting() || !w.Group.IsLeader() {
-		return
+}
+
+// job counts while there is something to count and this node leads the group.
+func (w *quotaWorker) job() runner.Job {
+	return runner.Job{
+		Name: "quota count", Every: resumeCountEvery, Wake: w.wake, Step: w.count,
+		Leads: func() bool { return w.Group.IsLeader() && w.counting() },
+		Recheck: func() time.Duration {
+			if w.counting() {
+				return resumeCountEvery
+			}
+			return runner.Never
+		},
 	}
-	if _, err := w.proposer.propose(NewRequest(w.base, Cred{}), volume.CountQuotas{}); err == nil {
+}
+
+// count takes one step of counting, and makes the next one due.
+func (w *quotaWorker) count(ctx context.Context) error {
+	_, err := w.proposer.propose(NewRequest(ctx, Cred{}), volume.CountQuotas{})
+	if err == nil {
 		w.wake.Notify()
-	} else if w.base.Err() == nil {
-		w.cfg.Logger.Warn("failed to count quota usage; will retry", "volume", w.Name, "err", err)
 	}
+	return jobError(err)
 }

@@ -1,11 +1,13 @@
 package vfs
 
 import (
+	"context"
 	"sync/atomic"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/runner"
 )
 
 // A reaper frees unlinked files, and decides when to scan for them. A scan must skip every
@@ -15,7 +17,7 @@ type reaper struct {
 	*env
 	proposer *proposer
 
-	looked cluster.Time // when reap last scanned; only reap uses it
+	looked cluster.Time // when reap last scanned; only the job uses it
 	clean  cluster.Time // when a scan last found nothing under this leadership, or 0
 	all    cluster.Time // when reap last examined all unlinked files
 	// rescan requests a full scan, regardless of earlier results.
@@ -38,19 +40,23 @@ func (r *reaper) wakeAll() {
 	r.wake()
 }
 
-// reap frees unused unlinked files in bounded steps, while this node leads the group.
-func (r *reaper) reap() {
+// job runs the reaper while this node leads the group.
+func (r *reaper) job() runner.Job {
+	return runner.Job{
+		Name: "reaping", Every: r.cfg.ReleaseEvery, Leads: r.Group.IsLeader, Step: r.reap,
+		End: func() { r.clean = 0 }, // a follower's state may be stale
+	}
+}
+
+// reap frees unused unlinked files in bounded steps.
+func (r *reaper) reap(ctx context.Context) error {
 	const step = 4096
 	now := r.cfg.Now()
-	if !r.Group.IsLeader() {
-		r.clean = 0 // a follower's state may be stale
-		return
-	}
 	if r.rescan.Swap(false) || now > r.all+volume.HoldTime {
 		r.clean, r.all = 0, now
 	}
 	if r.idle.Load() && now < r.looked+idleScanInterval {
-		return
+		return nil
 	}
 	r.looked = now
 	// Set idle before the scan, so that an event during the scan causes another.
@@ -59,19 +65,22 @@ func (r *reaper) reap() {
 		now := r.cfg.Now()
 		if !r.View.ReapableSince(now, r.clean) {
 			r.clean = now
-			return
+			return nil
 		}
 		// A step also bounds how many files it examines, so continue until a scan finds nothing.
 		r.wake()
-		if r.base.Err() != nil || !r.Group.IsLeader() {
-			return
+		if ctx.Err() != nil || !r.Group.IsLeader() {
+			return nil
 		}
-		body, err := r.proposer.propose(NewRequest(r.base, Cred{}), volume.Reap{Max: step})
+		body, err := r.proposer.propose(NewRequest(ctx, Cred{}), volume.Reap{Max: step})
 		if err != nil {
-			r.cfg.Logger.Warn("failed to free unlinked files", "volume", r.Name, "err", err)
-			return
+			return jobError(err)
 		}
 		res, err := volume.DecodeReapResult(body)
-		more = err == nil && res.More
+		if err != nil {
+			return err
+		}
+		more = res.More
 	}
+	return nil
 }

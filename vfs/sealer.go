@@ -1,12 +1,16 @@
 package vfs
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/runner"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -40,22 +44,30 @@ type sealer struct {
 // hasSeals reports whether the volume has a seal in any state.
 func (x *sealer) hasSeals() bool { return len(x.View.Seals()) > 0 }
 
-// run takes the next step for each seal. A step that makes progress wakes it again.
-func (x *sealer) run() {
-	seals := x.View.Seals()
-	if len(seals) == 0 {
-		return
+// job runs the sealer while the volume has seals. It does not back off, because one seal's
+// failure must not delay the others.
+func (x *sealer) job() runner.Job {
+	return runner.Job{
+		Name: "sealing", Every: x.cfg.SealLease/3 + 1, Steady: true, Wake: x.wake, Step: x.advance,
+		Leads: x.hasSeals, Recheck: func() time.Duration { return runner.Never },
 	}
+}
+
+// advance takes the next step for each seal. A step that makes progress wakes it again.
+func (x *sealer) advance(ctx context.Context) error {
+	seals := x.View.Seals()
 	if n := x.View.FencedWriters(); n != x.fenced {
 		x.fenced, x.fencedAt = n, time.Now()
 	}
-	session, err := x.proposer.writer.Session(x.base)
+	session, err := x.proposer.writer.Session(ctx)
 	if err != nil {
-		return
+		return jobError(err)
 	}
+	var failures []error
 	unsealing := map[uint64]time.Time{}
 	for i := range seals {
 		var cmd fsm.Body
+		var err error
 		s := &seals[i]
 		confirmed := slices.Contains(s.Confirmed, session.ID())
 		switch s.State {
@@ -63,7 +75,7 @@ func (x *sealer) run() {
 			x.recallAhead(s)
 			cmd = volume.AdvanceSeal{ID: s.ID}
 		case volume.SealFlushing:
-			cmd = x.flushStep(s, confirmed)
+			cmd, err = x.flushStep(s, confirmed)
 		case volume.Unsealing:
 			since, ok := x.unsealing[s.ID]
 			if !ok {
@@ -72,14 +84,18 @@ func (x *sealer) run() {
 			unsealing[s.ID] = since
 			cmd = x.unsealStep(s, confirmed, since)
 		}
-		if cmd == nil {
-			continue
+		if cmd != nil {
+			_, _, err = x.proposer.proposeBy(session, NewRequest(ctx, Cred{}), cmd)
+			if errors.Is(err, cluster.ENOENT) || errors.Is(err, cluster.ECONFLICT) {
+				continue // another front-end or an administrator has changed the seal
+			}
 		}
-		if _, _, err := x.proposer.proposeBy(session, NewRequest(x.base, Cred{}), cmd); err != nil {
-			x.cfg.Logger.Debug("failed to advance a seal", "volume", x.Name, "path", s.Path, "err", err)
+		if err != nil {
+			failures = append(failures, fmt.Errorf("%q: %w", s.Path, jobError(err)))
 		}
 	}
 	x.unsealing = unsealing
+	return errors.Join(failures...)
 }
 
 // recallAhead recalls this front-end's write delegations of the files that a seal's walk is about to
@@ -100,19 +116,22 @@ func (x *sealer) recallAhead(s *volume.Seal) {
 }
 
 // flushStep returns the next command for a seal in SealFlushing, or nil.
-func (x *sealer) flushStep(s *volume.Seal, confirmed bool) fsm.Body {
+func (x *sealer) flushStep(s *volume.Seal, confirmed bool) (fsm.Body, error) {
 	switch {
-	case !confirmed && !x.steps.pending(s.ID) && x.flush(s):
-		return volume.ConfirmSeal{ID: s.ID, State: s.State}
+	case !confirmed && !x.steps.pending(s.ID):
+		if err := x.flush(s); err != nil {
+			return nil, fmt.Errorf("flushing dirty data: %w", err)
+		}
+		return volume.ConfirmSeal{ID: s.ID, State: s.State}, nil
 	case len(x.View.Unconfirmed(s)) == 0:
-		return volume.AdvanceSeal{ID: s.ID}
+		return volume.AdvanceSeal{ID: s.ID}, nil
 	}
-	return nil
+	return nil, nil
 }
 
-// flush commits the dirty data of a marked tree, and reports whether none is left. No more
+// flush commits the dirty data of a marked tree. If it succeeds, none is left, and no more
 // can arrive: writeBuffer.write checks the mark under the lock that flushFile takes.
-func (x *sealer) flush(s *volume.Seal) bool {
+func (x *sealer) flush(s *volume.Seal) error {
 	var err error
 	for _, h := range x.dirty.all() {
 		if a, _ := x.View.Inode(h.ino); a.Seal == s.ID {
@@ -120,10 +139,7 @@ func (x *sealer) flush(s *volume.Seal) bool {
 		}
 		x.dirty.put(h)
 	}
-	if err != nil {
-		x.cfg.Logger.Warn("failed to flush dirty data before sealing; will retry", "volume", x.Name, "path", s.Path, "err", err)
-	}
-	return err == nil
+	return err
 }
 
 // unsealStep returns the next command for a seal that is Unsealing, or nil.

@@ -3,11 +3,13 @@ package group
 import (
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/runner"
 )
 
 // fill commits commands of 256 KiB, which all have one id so that the state stays small.
@@ -128,6 +130,26 @@ func TestBudgetKeepsWhatIsNotDurable(t *testing.T) {
 	}
 	if s := n.group.Stats(); s.FirstLog != 1 {
 		t.Fatalf("entries that are not durable in the state machine were removed: %+v", s)
+	}
+}
+
+// TestFailedCompactionIsReported checks that the runner lists a compaction that cannot flush the
+// state machine, until the group is closed.
+func TestFailedCompactionIsReported(t *testing.T) {
+	jobs, budget := runner.New(slog.New(slog.DiscardHandler)), NewLogBudget(1<<20)
+	c := newCluster(t, 1, func(cfg *Config) {
+		withoutTimers(cfg)
+		cfg.Budget, cfg.Machine, cfg.Runner = budget, unflushable{StateMachine: cfg.Machine}, jobs
+	})
+	c.fill(c.elect(c.nodes[0]), 2<<20)
+	soon(t, "no failure is listed", func() bool {
+		budget.SetLimit(1 << 20)
+		list := jobs.List()
+		return len(list) == 1 && list[0].Name == "log compaction" && strings.Contains(list[0].Error, errDisk.Error())
+	})
+	c.close()
+	if list := jobs.List(); len(list) > 0 {
+		t.Errorf("a closed group leaves %+v", list)
 	}
 }
 

@@ -3,11 +3,13 @@ package group
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync/atomic"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/group/internal/disklog"
+	"github.com/hawserfs/hawser/internal/runner"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -70,7 +72,11 @@ func (c *compactor) throttle() {
 func (c *compactor) run(ctx context.Context) {
 	tick := time.NewTicker(c.cfg.SnapshotInterval)
 	defer tick.Stop()
-	for reported := false; ctx.Err() == nil; {
+	task := runner.Task{
+		Name: "log compaction", ID: uint32(c.cfg.ID), Subject: func() string { return fmt.Sprint("group ", c.cfg.ID) },
+	}
+	defer c.cfg.Runner.Record(task, nil)
+	for ctx.Err() == nil {
 		var err error
 		select {
 		case <-tick.C:
@@ -81,10 +87,7 @@ func (c *compactor) run(ctx context.Context) {
 			err = c.serveBudget(ctx)
 		case <-ctx.Done():
 		}
-		if err != nil && !reported {
-			c.cfg.Logger.Error("failed to compact the Raft log; will retry", "err", err)
-		}
-		reported = err != nil
+		c.cfg.Runner.Record(task, err)
 	}
 }
 

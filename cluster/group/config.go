@@ -10,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/internal/leaseclock"
+	"github.com/hawserfs/hawser/internal/runner"
 )
 
 // LogStore names a kind of Raft log store.
@@ -31,6 +32,7 @@ type Config struct {
 	Resolve func(cluster.NodeID) (addr string, ok bool) // returns the address of a node's peer endpoint
 	Machine cluster.StateMachine                        // owned by the caller; Close does not close it
 	Logger  *slog.Logger
+	Runner  *runner.Runner         // reports failed compactions; nil only logs them
 	Level   func() cluster.Level   // returns the cluster's feature level; nil means cluster.Level1
 	Admit   func(cmd []byte) error // an error makes Propose fail at once; nil admits every command
 	Leases  *LeaseConfig           // nil disables read leases
@@ -83,6 +85,7 @@ func (c Config) withDefaults() (Config, error) {
 		return c, fmt.Errorf("group: unknown log store %q: use %q or %q", c.Log, LogWAL, LogBoltDB)
 	}
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
+	c.Runner = cmp.Or(c.Runner, runner.New(c.Logger))
 	c.Logger = c.Logger.With("group", uint32(c.ID))
 	if c.HeartbeatTimeout <= 0 {
 		c.HeartbeatTimeout = time.Second

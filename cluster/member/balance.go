@@ -8,6 +8,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/internal/runner"
 )
 
 const (
@@ -60,12 +61,17 @@ func (b *balancer) balance() {
 	}
 	b.tenures = tenures
 	id, step := planBalance(groups)
-	if v, err := b.groups.Volume(id); err == nil && v.Group.IsLeader() {
-		if step.what == transferLead {
-			delete(b.tenures, id) // a failed transfer stalls writes, so it is not retried soon
-		}
-		b.membership.apply(v.Group, step)
+	task := runner.Task{Name: "metadata balancing"}
+	v, err := b.groups.Volume(id)
+	if err != nil || !v.Group.IsLeader() {
+		b.record(task, nil)
+		return
 	}
+	if step.what == transferLead {
+		delete(b.tenures, id) // a failed transfer stalls writes, so it is not retried soon
+	}
+	task.Subject, task.Due = v.Name, leadsThisTerm(v.Group)
+	b.record(task, b.membership.apply(v.Group, step))
 }
 
 // settledView returns the cluster view in which only settled nodes are up.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/group"
+	"github.com/hawserfs/hawser/internal/runner"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -48,14 +49,27 @@ func (e *env) askUntil(ctx context.Context, until <-chan struct{}, addr string, 
 	return askFrom(ctx, until, e.cfg.Peer, addr, q)
 }
 
-// step runs one reconcile step with a timeout and logs a failure. The next pass retries
-// it.
-func (e *env) step(what string, do func(context.Context) error) {
+// step runs one reconcile step with a timeout. The next pass retries it after a failure.
+func (e *env) step(what string, do func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(e.ctx, proposeTimeout)
 	defer cancel()
-	if err := do(ctx); err != nil && e.ctx.Err() == nil {
-		e.log.Warn("reconcile step failed; will retry", "action", what, "err", err)
+	if err := do(ctx); err != nil {
+		return fmt.Errorf("%s: %w", what, err)
 	}
+	return nil
+}
+
+// record passes the outcome of a task to the runner, unless the node is stopping.
+func (e *env) record(t runner.Task, err error) {
+	if e.ctx.Err() == nil {
+		e.cfg.Runner.Record(t, err)
+	}
+}
+
+// startJob repeats a step at a fixed interval until the node stops. The job is listed only while it fails.
+func (e *env) startJob(name string, every time.Duration, step func(context.Context) error) {
+	job := runner.Job{Name: name, Every: every, Exact: true, Steady: true, Quiet: true, Step: step}
+	e.wg.Go(func() { e.cfg.Runner.Run(e.ctx, job) })
 }
 
 // retry calls do until it succeeds, it fails with EFENCED, or ctx ends.

@@ -2,12 +2,14 @@ package member
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/internal/event"
+	"github.com/hawserfs/hawser/internal/runner"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -38,7 +40,8 @@ func (fo *failover) run() {
 			led = zero.group.Watch()
 			if zero.group.IsLeader() {
 				interval = max(fo.cfg.TakeoverAfter/20, 10*time.Millisecond)
-				fo.reconcile(zero)
+				task := runner.Task{Name: "failover", Due: leadsThisTerm(zero.group)}
+				fo.record(task, fo.reconcile(zero))
 			}
 		}
 		select {
@@ -51,44 +54,43 @@ func (fo *failover) run() {
 }
 
 // reconcile starts the failovers and handoffs that are due, on the leader of group 0.
-func (fo *failover) reconcile(zero *groupMember) {
+func (fo *failover) reconcile(zero *groupMember) (failures error) {
 	r := registry.View{Reader: zero.machine.Reader()}
 	if _, founded := r.Cluster(); !founded {
-		return
+		return nil
 	}
 	term := zero.group.Stats().Term
 	if !fo.leader.begun(term) {
 		ctx, cancel := context.WithTimeout(fo.ctx, proposeTimeout)
 		defer cancel()
-		if err := fo.leader.beginLead(ctx, zero); err != nil {
-			fo.log.Debug("failed to establish leadership of group 0; will retry", "err", err)
-		}
+		err := fo.leader.beginLead(ctx, zero)
 		fo.health.beatSoon()
-		return
+		return err
 	}
 	if fo.leader.pending(r) {
 		// Confirm the leadership before a forced failover. If no heartbeats arrive, this node
 		// may be the one that is cut off.
 		if _, err := fo.leader.confirm(fo.ctx, zero); err != nil {
-			return
+			return runner.Expected(err)
 		}
 	}
 	moves, nonce := fo.leader.decide(r)
 	for _, m := range moves {
 		if m.force {
-			fo.force(m.identity, m.to, nonce)
+			failures = errors.Join(failures, fo.force(m.identity, m.to, nonce))
 		} else {
 			fo.startHandoff(m.identity, m.to)
 		}
 	}
 	fo.retire(r)
+	return failures
 }
 
 // force assigns an identity that is unserved, or whose node is lost, to another node. The caller
 // must already be withholding the old node's acknowledgements, since it obtained nonce.
-func (fo *failover) force(i registry.Identity, to cluster.NodeID, nonce uint64) {
+func (fo *failover) force(i registry.Identity, to cluster.NodeID, nonce uint64) error {
 	if nonce != fo.leader.nonce() {
-		return // the decision is void
+		return nil // the decision is void
 	}
 	if i.Node == "" {
 		fo.log.Info("assigning address", event.Failover.Attr(), "address", i.Addr, "identity", uint16(i.ID), "to", to)
@@ -99,6 +101,7 @@ func (fo *failover) force(i registry.Identity, to cluster.NodeID, nonce uint64) 
 	defer cancel()
 	_, err := fo.groups.propose0(ctx, &registry.AssignIdentity{ID: i.ID, Node: to, Epoch: i.Epoch, Lead: nonce})
 	fo.leader.decided(i.Node, nonce, err)
+	return err
 }
 
 // releasing tracks the identities that have a background task, such as a handoff or the release
@@ -126,23 +129,52 @@ func (b *releasing) begin(id cluster.IdentityID) bool {
 	return true
 }
 
+// retrying reports whether a task for the identity is running, or has failed so recently that
+// the next attempt may still follow.
+func (b *releasing) retrying(id cluster.IdentityID) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	until, busy := b.busy[id]
+	return busy && (until.IsZero() || time.Since(until) < proposeTimeout)
+}
+
 // background runs do in a goroutine, unless a task for the identity is running or failed
 // recently.
-func (fo *failover) background(id cluster.IdentityID, what string, do func(context.Context) error) {
+func (fo *failover) background(i registry.Identity, name string, do func(context.Context) error) {
 	b := &fo.releasing
-	if !b.begin(id) {
+	zero, err := fo.groups.group0()
+	if err != nil {
+		return
+	}
+	task := runner.Task{
+		Name: name, ID: uint32(i.ID),
+		Subject: func() string {
+			if i.Floating() {
+				return i.Addr.String()
+			}
+			return string(i.Home)
+		},
+		Due: func() bool { return zero.group.IsLeader() && b.retrying(i.ID) },
+	}
+	if !b.retrying(i.ID) {
+		fo.record(task, nil) // earlier failures belong to a task that was abandoned
+	}
+	if !b.begin(i.ID) {
 		return
 	}
 	fo.wg.Go(func() {
 		err := do(fo.ctx)
+		r := registry.View{Reader: zero.machine.Reader()}
+		pool := r.IdentityPool(i)
+		if i.Node != "" {
+			err = fo.health.explainByLink(i.Node, err)
+		}
+		fo.record(task, fo.health.explainByPool(r, pool, fo.metadata.Holds(pool), err))
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		delete(b.busy, id)
+		delete(b.busy, i.ID)
 		if err != nil {
-			b.busy[id] = time.Now().Add(pauseAfter)
-			if fo.ctx.Err() == nil {
-				fo.log.Warn("reconcile step failed; will retry", "action", what, "identity", uint16(id), "err", err)
-			}
+			b.busy[i.ID] = time.Now().Add(pauseAfter)
 		}
 	})
 }
@@ -152,7 +184,7 @@ const handoverTimeout = 15 * time.Second
 
 // startHandoff asks an identity's server, in the background, to hand it off.
 func (fo *failover) startHandoff(i registry.Identity, to cluster.NodeID) {
-	fo.background(i.ID, "handing off an address", func(ctx context.Context) error {
+	fo.background(i, "handoff", func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
 		defer cancel()
 		fo.log.Info("handing off address", event.Failover.Attr(), "address", i.Addr, "from", i.Node, "to", to)

@@ -61,11 +61,11 @@ func (fo *failover) fenceNodes(ctx context.Context, nodes ...cluster.NodeID) err
 }
 
 // completeFence carries out the deferred fence of a volume that this node leads.
-func (fo *failover) completeFence(v *Volume, r registry.View) {
+func (fo *failover) completeFence(v *Volume, r registry.View) error {
 	if fo.gate.pending(v.Info.ID) == nil {
-		return
+		return nil
 	}
-	fo.step("completing a deferred fence", func(ctx context.Context) error {
+	return fo.step("completing a deferred fence", func(ctx context.Context) error {
 		f := r.DeferredFence(v.Info.ID)
 		writers, err := liveWriters(ctx, v, f.Nodes)
 		if err != nil {

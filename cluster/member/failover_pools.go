@@ -12,9 +12,9 @@ import (
 // evictOtherPools fences the writers and releases the clients of other pools in a volume that this
 // node leads. They are left behind by a node that has changed its pool, and nothing else would
 // remove them, because failover and client expiry reach only the volumes of one pool.
-func (fo *failover) evictOtherPools(v *Volume, r registry.View) {
+func (fo *failover) evictOtherPools(v *Volume, r registry.View) error {
 	if !r.Pooled() {
-		return
+		return nil
 	}
 	writers, clients := v.Machine.Writers(), clientOfEachIdentity(v)
 	narrow := func(r registry.View) bool {
@@ -27,9 +27,9 @@ func (fo *failover) evictOtherPools(v *Volume, r registry.View) {
 		return len(writers)+len(clients) > 0
 	}
 	if !narrow(r) {
-		return
+		return nil
 	}
-	fo.step("evicting the writers and clients of other pools", func(ctx context.Context) error {
+	return fo.step("evicting the writers and clients of other pools", func(ctx context.Context) error {
 		// The local registry may be older than the volume, and then does not know its newest users.
 		current, err := fo.groups.RegistryAt(ctx)
 		if err != nil || !narrow(current) {

@@ -17,9 +17,9 @@ func (fo *failover) retire(r registry.View) {
 	for _, i := range r.Identities() {
 		switch {
 		case i.Retired:
-			fo.background(i.ID, "removing an identity", func(ctx context.Context) error { return fo.purge(ctx, i) })
+			fo.background(i, "identity removal", func(ctx context.Context) error { return fo.purge(ctx, i) })
 		case !i.Floating() && fo.lost(r, i.Home) && (i.Node != "" || r.HasClients(i.ID)):
-			fo.background(i.ID, "releasing a lost node's clients", func(ctx context.Context) error { return fo.releaseLost(ctx, i) })
+			fo.background(i, "client release", func(ctx context.Context) error { return fo.releaseLost(ctx, i) })
 		}
 	}
 }

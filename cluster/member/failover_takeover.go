@@ -14,18 +14,20 @@ import (
 
 // fence fences the writers of lost nodes in a volume. Their clients keep their state;
 // retire releases those that cannot fail over.
-func (fo *failover) fence(v *Volume, r registry.View) {
+func (fo *failover) fence(v *Volume, r registry.View) (failures error) {
 	now := fo.Now()
 	for _, w := range v.Machine.Writers() {
 		if node, ok := r.Node(w.Node); w.Fenced || !ok || !lost(node, now, fo.cfg.FenceAfter) {
 			continue
 		}
 		fo.log.Warn("fencing the front-end of a lost node", event.Failover.Attr(), "peer", w.Node, "volume", v.Name())
-		fo.step("fencing a writer", func(ctx context.Context) error {
+		err := fo.step("fencing a writer", func(ctx context.Context) error {
 			_, err := propose(ctx, v.Group, &fsm.FenceWriter{Writer: w.ID})
 			return err
 		})
+		failures = errors.Join(failures, err)
 	}
+	return failures
 }
 
 // ClaimOwnIdentity implements [Node.ClaimOwnIdentity].

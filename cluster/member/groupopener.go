@@ -106,7 +106,7 @@ func (op *groupOpener) startRaft(id cluster.GroupID, machine *fsm.Machine, found
 	g, err := group.Open(group.Config{
 		ID: id, Self: op.cfg.Self, Dir: dir, Log: op.cfg.LogStore, Peer: op.cfg.Peer, Leases: op.leaseConfig(id),
 		Resolve: op.locator.resolve, Machine: machine, Level: op.local.Level, Logger: op.log, // Open adds the group key
-		HeartbeatTimeout: silence, SnapshotInterval: snapshotEvery, SnapshotThreshold: op.cfg.SnapshotThreshold, TrailingLogs: op.cfg.TrailingLogs,
+		Runner: op.cfg.Runner, HeartbeatTimeout: silence, SnapshotInterval: snapshotEvery, SnapshotThreshold: op.cfg.SnapshotThreshold, TrailingLogs: op.cfg.TrailingLogs,
 		// The timeout of group 0 differs, so its voters would share no call.
 		Heartbeats: op.heartbeats, QuiesceOnlyNonVoters: id == cluster.ClusterGroup, Budget: op.logBudget, WriteFault: op.cfg.WriteFault,
 		TimeOfDay: op.cfg.TimeOfDay,

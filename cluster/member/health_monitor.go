@@ -59,7 +59,7 @@ func (m *monitor) run() {
 		write = m.testWrite
 	}
 	m.wg.Go(func() { m.probe.Run(m.ctx, write) })
-	m.wg.Go(m.measureSpace)
+	m.startJob("metadata reserve", diskwatch.Interval, m.measureSpace)
 	m.wg.Go(m.compactWhileShort)
 	for wasSick := false; wait.Sleep(m.ctx, diskwatch.Interval); {
 		groups := m.groups.all()

@@ -7,6 +7,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/internal/problem"
+	"github.com/hawserfs/hawser/internal/runner"
 )
 
 // links reports the broken links, and the clients that wait because of them.
@@ -60,4 +61,45 @@ func (d *diagnosis) unlinkedGroup(v *linkView, node cluster.NodeID) (cluster.Gro
 		return 0, false
 	}
 	return d.s.Groups[i].ID, true
+}
+
+// explainByLink marks err as expected if this node cannot talk to another, which health reports.
+func (hc *health) explainByLink(node cluster.NodeID, err error) error {
+	if v := hc.links.view(); v.Silent(node) || !v.Linked(hc.cfg.Self, node) {
+		return runner.Expected(err)
+	}
+	return err
+}
+
+// explainByGroup0 marks err as expected if this node cannot talk to a leader of group 0.
+func (hc *health) explainByGroup0(err error) error {
+	zero, closed := hc.groups.group0()
+	if closed != nil {
+		return runner.Expected(err)
+	}
+	leader, led := zero.group.Leader()
+	if !led {
+		return runner.Expected(err)
+	}
+	return hc.explainByLink(leader, err)
+}
+
+// explainByPool marks err as expected if a volume of a pool has no leader.
+func (hc *health) explainByPool(r registry.View, pool string, held bool, err error) error {
+	if err == nil {
+		return nil
+	}
+	leaderless := func(v *Volume) bool {
+		_, led := v.Group.Leader()
+		return !led && v.Record().Pool == pool
+	}
+	p, _ := r.Pool(pool)
+	d := diagnosis{r: r, t: hc.view()}
+	if !held && len(p.Volumes) > 0 {
+		d.otherPool(p)
+	}
+	if len(d.List) > 0 || slices.ContainsFunc(hc.groups.Volumes(), leaderless) {
+		return runner.Expected(err)
+	}
+	return err
 }

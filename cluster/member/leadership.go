@@ -273,9 +273,6 @@ func (ld *leadership) decided(node cluster.NodeID, nonce uint64, err error) {
 	} else {
 		delete(ld.lead.withheld, node)
 	}
-	if err != nil && ld.ctx.Err() == nil {
-		ld.log.Warn("failed to assign an identity; will retry", "from", node, "err", err)
-	}
 }
 
 // begun reports whether beginLead has completed for term.

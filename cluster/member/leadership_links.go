@@ -74,7 +74,12 @@ func (s *steering) steerGroup(v *linkView, g *group.Group) {
 	s.log.Warn("transferring leadership to a node with better links", event.Leader.Attr(), "group", uint32(g.ID()), "to", to)
 	s.wg.Go(func() {
 		defer t.running.Store(false)
-		s.step("transferring leadership", func(ctx context.Context) error { return g.TransferLeadershipTo(ctx, to) })
+		ctx, cancel := context.WithTimeout(s.ctx, proposeTimeout)
+		defer cancel()
+		// Health reports the broken links for as long as they last.
+		if err := g.TransferLeadershipTo(ctx, to); err != nil && s.ctx.Err() == nil {
+			s.log.Warn("failed to transfer leadership; will retry", "group", uint32(g.ID()), "to", to, "err", err)
+		}
 	})
 }
 

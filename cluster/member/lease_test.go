@@ -260,7 +260,7 @@ func testDecideWithholds(t *testing.T) {
 	for _, next := range []lead{{}, {term: 1, nonce: nonce + 1, withheld: map[cluster.NodeID]int{"n9": 1}}} {
 		n.leader.lead = next
 		want := next.withheld["n9"]
-		fo.force(moves[1].identity, moves[1].to, nonce)
+		succeed(t, fo.force(moves[1].identity, moves[1].to, nonce))
 		n.leader.decided("n9", nonce, cluster.ECONFLICT)
 		if got := n.leader.lead.withheld["n9"]; got != want || log.Len() > 0 {
 			t.Errorf("nonce %d: %d failovers withhold the lease, want %d; logged %q", next.nonce, got, want, &log)

@@ -13,6 +13,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/group"
 	"github.com/hawserfs/hawser/cluster/member/internal/replica"
+	"github.com/hawserfs/hawser/internal/runner"
 )
 
 // volumeLifecycle creates, opens, deletes, restores and purges volumes.
@@ -37,8 +38,8 @@ type volumeLifecycle struct {
 }
 
 // format creates the root directory of a new volume.
-func (vl *volumeLifecycle) format(v *Volume) {
-	vl.step("formatting a volume", func(ctx context.Context) error {
+func (vl *volumeLifecycle) format(v *Volume) error {
+	return vl.step("formatting a volume", func(ctx context.Context) error {
 		_, err := propose(ctx, v.Group, formatCommand(v.Info))
 		return err
 	})
@@ -141,6 +142,7 @@ func (vl *volumeLifecycle) openVolumes() {
 			continue
 		}
 		if info.Orphaned() || !wanted(info) && !vl.mayBeMember(info) {
+			vl.record(openingTask(info), nil)
 			continue
 		}
 		// A front-end that lost an identity before the volume was created must learn of that
@@ -150,15 +152,19 @@ func (vl *volumeLifecycle) openVolumes() {
 	}
 }
 
-// reportOpen makes the node sick while a volume waits for a rebuild, and logs each new error.
+// reportOpen makes the node sick while a volume waits for a rebuild, and records any other error.
 func (vl *volumeLifecycle) reportOpen(info registry.Volume, err error) {
 	if err == nil || errors.Is(err, replica.ErrDamaged) {
 		vl.faults.Set(fmt.Sprintf("opening group %d", info.ID), err)
 	}
-	if err != nil && vl.replicas.failed[info.ID] != err.Error() {
-		vl.replicas.failed[info.ID] = err.Error()
-		vl.log.Error("failed to open a volume; will retry", "volume", info.Name, "err", err)
+	if errors.Is(err, replica.ErrDamaged) {
+		err = runner.Expected(err)
 	}
+	vl.record(openingTask(info), err)
+}
+
+func openingTask(info registry.Volume) runner.Task {
+	return runner.Task{Name: "opening", ID: uint32(info.ID), Subject: info.Title}
 }
 
 func (vl *volumeLifecycle) openVolume(r registry.View, info registry.Volume) error {

@@ -55,20 +55,22 @@ func (vl *volumeLifecycle) founds(info registry.Volume) bool {
 
 // dropReplicas deletes the replicas that this node should not have, once it has left their
 // groups. A removed node keeps them, since they may be the operator's last resort.
-func (vl *volumeLifecycle) dropReplicas() {
+func (vl *volumeLifecycle) dropReplicas() (failures error) {
 	r, err := vl.groups.Registry()
 	if err != nil {
-		return
+		return nil
 	}
 	if self, ok := r.Node(vl.cfg.Self); !ok || self.State == registry.NodeRemoved {
-		return
+		return nil
 	}
 	remote, wanted := vl.metadata.Remote(), vl.metadata.wanted(r)
 	for _, v := range vl.groups.Volumes() {
 		if (remote || v.foreign.Load()) && !wanted(v.Record()) && !v.Group.IsLeader() && vl.hasLeft(v.Info.ID) {
-			vl.step("dropping a replica", func(context.Context) error { return vl.drop(v) })
+			err := vl.step("dropping a replica", func(context.Context) error { return vl.drop(v) })
+			failures = errors.Join(failures, err)
 		}
 	}
+	return failures
 }
 
 func (vl *volumeLifecycle) hasLeft(id cluster.VolumeID) (left bool) {

@@ -10,32 +10,35 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/fsync"
+	"github.com/hawserfs/hawser/internal/runner"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // purgeDue purges the deleted volumes whose retention has ended. It runs on the leader of group
 // 0.
-func (vl *volumeLifecycle) purgeDue(r registry.View) {
+func (vl *volumeLifecycle) purgeDue(r registry.View) (failures error) {
 	now := vl.Now()
 	for _, v := range r.Volumes() {
 		if v.State != registry.VolumeDeleted || now < v.Until {
 			continue
 		}
 		vl.log.Warn("purging a deleted volume: its retention period has ended", event.Admin.Attr(), "volume", v.Name, "id", uint32(v.ID))
-		vl.step("purging a volume", func(ctx context.Context) error {
+		err := vl.step("purging a volume", func(ctx context.Context) error {
 			_, err := vl.groups.propose0(ctx, &registry.PurgeVolume{ID: v.ID})
 			return err
 		})
+		failures = errors.Join(failures, err)
 	}
+	return failures
 }
 
 // releaseDeleted releases all locks and opens in a deleted volume, because its clients no longer
 // can. It runs on the volume's leader.
-func (vl *volumeLifecycle) releaseDeleted(v *Volume) {
+func (vl *volumeLifecycle) releaseDeleted(v *Volume) error {
 	if v.Record().State != registry.VolumeDeleted {
-		return
+		return nil
 	}
-	vl.step("releasing the clients of a deleted volume", func(ctx context.Context) error {
+	return vl.step("releasing the clients of a deleted volume", func(ctx context.Context) error {
 		for {
 			client, ok := v.View().AnyClient()
 			if !ok {
@@ -63,10 +66,10 @@ func (vl *volumeLifecycle) removePurged(info registry.Volume) {
 	// Closing waits for the volume's readers, which must not block the reconcile loop.
 	vl.wg.Go(func() {
 		err := vl.removeGroup(info.ID, v)
+		vl.record(runner.Task{Name: "replica purge", ID: uint32(info.ID), Subject: info.Title}, err)
 		if err == nil {
 			return
 		}
-		vl.log.Error("failed to remove the replica of a purged volume; will retry", "volume", info.Name, "err", err)
 		wait.Sleep(vl.ctx, pauseAfter)
 		vl.mu.Lock()
 		defer vl.mu.Unlock()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/internal/runner"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -86,7 +87,7 @@ func (l *locator) previous(r registry.View) (addr string, moved bool) {
 }
 
 func (l *locator) run() {
-	var moving, failing bool
+	var moving bool
 	var warned time.Time
 	var durable int // the number of nodes in the flushed state of group 0
 	for delay := time.Duration(0); wait.Sleep(l.ctx, delay); delay = announceEvery {
@@ -119,10 +120,7 @@ func (l *locator) run() {
 				durable = n
 			}
 		}
-		if err = l.save(r, led); err != nil && !failing {
-			l.log.Warn("failed to save the peer addresses; will retry", "err", err)
-		}
-		failing = err != nil
+		l.record(runner.Task{Name: "saving peer addresses"}, l.save(r, led))
 	}
 }
 

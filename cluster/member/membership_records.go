@@ -3,6 +3,7 @@ package member
 import (
 	"context"
 	"encoding/hex"
+	"errors"
 	"slices"
 	"sync/atomic"
 
@@ -13,7 +14,7 @@ import (
 )
 
 // updateNodeStates commits which nodes are up and which are down.
-func (ms *membership) updateNodeStates(r registry.View) {
+func (ms *membership) updateNodeStates(r registry.View) (failures error) {
 	agreed := map[cluster.NodeID]bool{}
 	for _, node := range r.Nodes() {
 		if node.State != registry.NodeRemoved {
@@ -28,15 +29,17 @@ func (ms *membership) updateNodeStates(r registry.View) {
 		} else {
 			ms.log.Warn("node is down", event.Node.Attr(), "peer", v.node)
 		}
-		ms.step("updating a node's state", func(ctx context.Context) error {
+		err := ms.step("updating a node's state", func(ctx context.Context) error {
 			_, err := ms.groups.propose0(ctx, &registry.SetNodeState{ID: v.node, State: state})
 			return err
 		})
+		failures = errors.Join(failures, err)
 	}
+	return failures
 }
 
 // updateRecords commits changes reported in heartbeats, such as a new address or disk.
-func (ms *membership) updateRecords(r registry.View) {
+func (ms *membership) updateRecords(r registry.View) (failures error) {
 	stores := map[string]registry.Store{}
 	for _, s := range r.Stores() {
 		stores[hex.EncodeToString(s.UUID[:])] = s
@@ -49,18 +52,20 @@ func (ms *membership) updateRecords(r registry.View) {
 			continue
 		}
 		if node.PeerAddr != b.PeerAddr || node.NFSAddr != b.NFSAddr || node.Rack != b.Rack || node.Roles != b.Roles {
-			ms.step("updating a node's record", func(ctx context.Context) error {
+			err := ms.step("updating a node's record", func(ctx context.Context) error {
 				_, err := ms.groups.propose0(ctx, record)
 				return err
 			})
+			failures = errors.Join(failures, err)
 		}
 		if changesPool(r, node, b.Pool) && !r.HoldsAddress(node.ID) {
 			ms.log.Info("node changes its pool", event.Node.Attr(), "peer", b.Node, "from", registry.PoolTitle(node.Pool), "to", registry.PoolTitle(b.Pool))
-			ms.step("changing a node's pool", func(ctx context.Context) error {
+			err := ms.step("changing a node's pool", func(ctx context.Context) error {
 				_, err := ms.groups.propose0(ctx, &registry.SetNodePool{ID: b.Node, Pool: b.Pool})
 				return err
 			})
-			return // the next change must be judged without this node
+			failures = errors.Join(failures, err)
+			return failures // the next change must be judged without this node
 		}
 		reported := map[string]bool{}
 		for _, s := range b.Stores {
@@ -71,46 +76,50 @@ func (ms *membership) updateRecords(r registry.View) {
 			known, ok := stores[s.UUID]
 			switch {
 			case !ok:
-				ms.step("registering a store", func(ctx context.Context) error { return ms.putStore(ctx, b.Node, s) })
+				err := ms.step("registering a store", func(ctx context.Context) error { return ms.putStore(ctx, b.Node, s) })
+				failures = errors.Join(failures, err)
 			case known.State == registry.StoreRemoved:
 			case known.Node != b.Node && there[s.UUID]:
 				// This is a copy of the store's directory, which this node does not serve.
 			case known.Node != b.Node && !s.Failed:
 				ms.log.Info("store moved to another node", event.Disk.Attr(), "store", uint32(known.ID), "from", known.Node, "to", b.Node)
-				ms.step("recording a store's new node", func(ctx context.Context) error { return ms.putStore(ctx, b.Node, s) })
+				err := ms.step("recording a store's new node", func(ctx context.Context) error { return ms.putStore(ctx, b.Node, s) })
+				failures = errors.Join(failures, err)
 			case !s.Failed && known.State == registry.StoreDown:
 				ms.log.Info("store is up", event.Disk.Attr(), "store", uint32(known.ID), "peer", b.Node)
-				ms.setStore(known.ID, registry.StoreUp)
+				failures = errors.Join(failures, ms.setStore(known.ID, registry.StoreUp))
 			case s.Failed && known.State != registry.StoreFailed:
 				ms.log.Error("store failed", event.Disk.Attr(), "store", uint32(known.ID), "peer", b.Node)
-				ms.setStore(known.ID, registry.StoreFailed)
+				failures = errors.Join(failures, ms.setStore(known.ID, registry.StoreFailed))
 			case !s.Failed && known.State == registry.StoreUp && s.Disk != cluster.AnyDisk && s.Disk != known.Disk:
 				ms.log.Info("store's disk class changed", "store", uint32(known.ID), "from", known.Disk.String(), "to", s.Disk.String())
-				ms.step("updating a store's disk class", func(ctx context.Context) error { return ms.putStore(ctx, b.Node, s) })
+				err := ms.step("updating a store's disk class", func(ctx context.Context) error { return ms.putStore(ctx, b.Node, s) })
+				failures = errors.Join(failures, err)
 			}
 		}
 		for uuid, s := range stores {
 			if s.Node == b.Node && s.State == registry.StoreUp && !reported[uuid] {
 				ms.log.Warn("store is missing from its node", event.Disk.Attr(), "store", uint32(s.ID), "peer", b.Node)
-				ms.setStore(s.ID, registry.StoreDown)
+				failures = errors.Join(failures, ms.setStore(s.ID, registry.StoreDown))
 			}
 		}
 	}
+	return failures
 }
 
 // setStore commits the state of a store.
-func (ms *membership) setStore(id cluster.StoreID, state registry.StoreState) {
-	ms.step("updating a store's state", func(ctx context.Context) error {
+func (ms *membership) setStore(id cluster.StoreID, state registry.StoreState) error {
+	return ms.step("updating a store's state", func(ctx context.Context) error {
 		_, err := ms.groups.propose0(ctx, &registry.SetStoreState{ID: id, State: state})
 		return err
 	})
 }
 
 // reconcile takes the next step towards the desired membership of a group that this node leads.
-func (ms *membership) reconcile(g *group.Group, r registry.View) {
+func (ms *membership) reconcile(g *group.Group, r registry.View) error {
 	members, err := g.Members()
 	if err != nil {
-		return
+		return err
 	}
 	t, nodes := ms.health.healthyView(), r.Nodes()
 	t.unreachable = ms.probeRemoved(nodes, members)
@@ -118,7 +127,7 @@ func (ms *membership) reconcile(g *group.Group, r registry.View) {
 	var holders map[cluster.NodeID]bool
 	if g.ID() != cluster.ClusterGroup {
 		if holders, err = ms.metadata.volumeHolders(nodes, info); err != nil || !isVolume {
-			return
+			return nil
 		}
 		nodes = votingIn(nodes, info.Pool)
 	}
@@ -140,22 +149,22 @@ func (ms *membership) reconcile(g *group.Group, r registry.View) {
 		step = planOddVoters(s, nodes, members, ms.Now())
 	}
 	if step.what == "" {
-		return
+		return nil
 	}
 	// A node leaves group 0 last: without it, it could not hand off a volume that it leads.
 	if step.what == removeMember && g.ID() == cluster.ClusterGroup && ms.votesInVolume(r, step.node) {
-		return
+		return nil
 	}
-	ms.apply(g, step)
+	return ms.apply(g, step)
 }
 
 // apply takes a step in a group that this node leads.
-func (ms *membership) apply(g *group.Group, step memberStep) {
+func (ms *membership) apply(g *group.Group, step memberStep) error {
 	ms.log.Info("changing group membership", "group", uint32(g.ID()), "action", step.what, "peer", step.node)
-	ms.step("changing group membership", func(ctx context.Context) error {
+	return ms.step("changing group membership", func(ctx context.Context) error {
 		switch step.what {
 		case transferLead:
-			return g.TransferLeadershipTo(ctx, step.node)
+			return ms.health.explainByLink(step.node, g.TransferLeadershipTo(ctx, step.node))
 		case removeMember:
 			return g.RemoveMember(ctx, step.node)
 		}

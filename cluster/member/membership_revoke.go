@@ -7,6 +7,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/internal/runner"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -56,12 +57,14 @@ func (ms *membership) awaitRevocation(ctx context.Context, id cluster.NodeID) er
 	}
 }
 
-// revokeLoop completes interrupted removals on the leader of group 0. It is separate
+// resumeRevocation completes interrupted removals on the leader of group 0. It is separate
 // from the reconcile loop because it waits for the quorum of every group.
-func (ms *membership) revokeLoop() {
-	for wait.Sleep(ms.ctx, 2*time.Second) {
-		if zero, err := ms.groups.group0(); err == nil && zero.group.IsLeader() {
-			ms.step("revoking the keys of removed nodes", ms.revokeRemoved)
-		}
+func (ms *membership) resumeRevocation(ctx context.Context) error {
+	zero, err := ms.groups.group0()
+	if err != nil || !zero.group.IsLeader() {
+		return nil
 	}
+	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
+	defer cancel()
+	return runner.Expected(ms.revokeRemoved(ctx)) // health reports each key that is still valid
 }

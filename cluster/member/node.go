@@ -17,6 +17,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/member/internal/diskwatch"
 	"github.com/hawserfs/hawser/cluster/member/internal/replica"
 	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/internal/runner"
 )
 
 // Config configures a node.
@@ -83,6 +84,8 @@ type Config struct {
 	// InitialLevel is the feature level of a cluster that Init creates; 0: the newest.
 	InitialLevel cluster.Level
 	Logger       *slog.Logger
+	// Runner reports the failures of the node's background work. If it is nil, they are only logged.
+	Runner *runner.Runner
 }
 
 // Timing of the node's own loops.
@@ -157,6 +160,9 @@ func Start(cfg Config) (*Node, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
+	if cfg.Runner == nil {
+		cfg.Runner = runner.New(cfg.Logger.With("node", cfg.Self))
+	}
 	if cfg.TakeoverAfter <= 0 {
 		cfg.TakeoverAfter = 1500 * time.Millisecond
 	}
@@ -184,11 +190,11 @@ func Start(cfg Config) (*Node, error) {
 	n.wg.Go(n.failover.run)
 	n.wg.Go(n.sharer.run)
 	n.wg.Go(n.locator.run)
-	n.wg.Go(n.upgrade.follow)
-	n.wg.Go(n.trust.follow)
-	n.wg.Go(n.membership.revokeLoop)
 	n.wg.Go(n.secrets.run)
-	n.wg.Go(n.rotation.run)
+	n.startJob("feature level", time.Second, n.upgrade.follow)
+	n.startJob("trusted keys", time.Second, n.trust.follow)
+	n.startJob("key revocation", 2*time.Second, n.membership.resumeRevocation)
+	n.startJob("key rotation", resumeRotationEvery, n.rotation.resume)
 	return n, nil
 }
 
@@ -198,7 +204,7 @@ func newNode(cfg Config, id identity, ledger *replica.Ledger) *Node {
 	e := &env{cfg: cfg, log: cfg.Logger.With("node", cfg.Self), ctx: ctx, process: rand.Text(), logBudget: newLogBudget(&cfg)}
 	started := time.Now()
 	n := &Node{env: e, cancel: cancel, faults: &Faults{}}
-	n.replicas = &replicas{ledger: ledger, cache: fsm.NewCache(cfg.CacheBytes), failed: map[cluster.VolumeID]string{}}
+	n.replicas = &replicas{ledger: ledger, cache: fsm.NewCache(cfg.CacheBytes)}
 	n.lease = &servingLease{}
 	n.local = &nodeFile{env: e, id: id}
 	n.local.level.Store(uint32(id.Level))
@@ -255,7 +261,7 @@ func newNode(cfg Config, id identity, ledger *replica.Ledger) *Node {
 	n.balancer = &balancer{env: e, groups: n.groups, health: n.health, membership: n.membership}
 	n.mover = &mover{env: e, groups: n.groups, locator: n.locator, front: n.front, health: n.health, metadata: n.metadata, failover: n.failover}
 	n.upgrade = Upgrade{env: e, local: n.local, groups: n.groups, locator: n.locator}
-	n.rotation = &rotation{env: e, groups: n.groups, keys: n.keys, trust: n.trust, membership: n.membership, secrets: n.secrets}
+	n.rotation = &rotation{env: e, groups: n.groups, keys: n.keys, trust: n.trust, membership: n.membership, secrets: n.secrets, idle: started}
 	return n
 }
 

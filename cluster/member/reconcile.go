@@ -1,15 +1,19 @@
 package member
 
 import (
+	"errors"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/group"
+	"github.com/hawserfs/hawser/internal/runner"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // reconcileLoop opens volumes and does the work of the groups' leaders. Each step compares
-// the actual with the desired state, so another leader can resume at any point.
+// the actual with the desired state, so another leader can resume at any point. A failed step
+// delays no other, and the next pass retries it.
 func (n *Node) reconcileLoop() {
 	tick := time.NewTicker(reconcileEvery)
 	defer tick.Stop()
@@ -18,11 +22,12 @@ func (n *Node) reconcileLoop() {
 		n.leadCluster()
 		for _, v := range n.groups.Volumes() {
 			if n.groups.reconcileDue(v) {
-				n.leadVolume(v)
+				task := runner.Task{Name: "reconciliation", ID: uint32(v.Info.ID), Subject: v.Name, Due: leadsThisTerm(v.Group)}
+				n.record(task, n.health.explainByGroup0(n.leadVolume(v)))
 			}
 		}
 		n.balancer.balance()
-		n.lifecycle.dropReplicas()
+		n.record(runner.Task{Name: "replica removal"}, n.lifecycle.dropReplicas())
 		select {
 		case <-tick.C:
 		case <-n.groups.wake:
@@ -50,29 +55,41 @@ func (n *Node) leadCluster() {
 		return
 	}
 	r := registry.View{Reader: zero.machine.Reader()}
-	n.membership.updateNodeStates(r)
-	n.membership.updateRecords(r)
-	n.lifecycle.purgeDue(r)
-	n.membership.reconcile(zero.group, r)
+	task := runner.Task{Name: "cluster reconciliation", Due: leadsThisTerm(zero.group)}
+	n.record(task, errors.Join(
+		n.membership.updateNodeStates(r),
+		n.membership.updateRecords(r),
+		n.lifecycle.purgeDue(r),
+		n.membership.reconcile(zero.group, r),
+	))
 }
 
 // leadVolume runs one reconcile pass for a volume that this node leads.
-func (n *Node) leadVolume(v *Volume) {
+func (n *Node) leadVolume(v *Volume) error {
 	r, err := n.Registry()
 	if err != nil {
-		return
+		return err
 	}
-	n.recovery.skipLostWriters(v)
+	err = n.recovery.skipLostWriters(v)
 	if !v.View().Formatted() {
-		n.lifecycle.format(v)
-		return
+		return errors.Join(err, n.lifecycle.format(v))
 	}
-	n.failover.completeFence(v, r)
-	n.membership.reconcile(v.Group, r)
-	n.failover.fence(v, r)
-	n.failover.evictOtherPools(v, r)
-	n.lifecycle.releaseDeleted(v)
+	err = errors.Join(
+		err,
+		n.failover.completeFence(v, r),
+		n.membership.reconcile(v.Group, r),
+		n.failover.fence(v, r),
+		n.failover.evictOtherPools(v, r),
+		n.lifecycle.releaseDeleted(v),
+	)
 	n.mover.start(v)
+	return err
+}
+
+// leadsThisTerm returns a runner.Task.Due that holds while this node leads g in the current term.
+func leadsThisTerm(g *group.Group) func() bool {
+	term := g.Stats().Term
+	return func() bool { return g.IsLeader() && g.Stats().Term == term }
 }
 
 // notifyLoop notifies the front-end of changes to identities and volume records.

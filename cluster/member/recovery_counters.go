@@ -126,11 +126,11 @@ func (r *Recoverer) advance(in *recoveryIntent, m *fsm.Machine, id cluster.Group
 // skipLostWriters repairs a volume that this node leads, if an earlier release recovered the
 // cluster without advancing its counters. New writers then stop reusing the ids of lost
 // ones, and garbage collection deletes the blobs of those.
-func (rg *recoveryGuard) skipLostWriters(v *Volume) {
+func (rg *recoveryGuard) skipLostWriters(v *Volume) error {
 	if rg.local.get().Recovery == "" || rg.local.Level() < cluster.Level6 || fsm.NextWriter(v.Machine.Reader()) >= cluster.WriterID(minGap) {
-		return
+		return nil
 	}
-	rg.step("skipping the writer ids of a lost history", func(ctx context.Context) error {
+	return rg.step("skipping the writer ids of a lost history", func(ctx context.Context) error {
 		_, err := propose(ctx, v.Group, &fsm.SkipWriters{Next: cluster.WriterID(minGap)})
 		if err == nil {
 			rg.log.Info("skipped the blob ids that may have been used before the cluster's recovery", event.Repair.Attr(), "volume", v.Name())

@@ -211,11 +211,11 @@ func (vl *volumeLifecycle) adoptKept(info registry.Volume) error {
 	case err != nil:
 		return err
 	case info.Orphaned():
-		vl.step("adopting a volume", func(ctx context.Context) error {
+		err := vl.step("adopting a volume", func(ctx context.Context) error {
 			_, err := vl.groups.propose0(ctx, &registry.AdoptVolume{ID: info.ID, Node: vl.cfg.Self})
 			return err
 		})
-		return nil
+		return vl.health.explainByGroup0(err)
 	}
 	vl.log.Warn("a volume continues from the replica that this node has kept", event.Repair.Attr(), "volume", info.Name)
 	return moveReplica(kept, vl.groupDir(info.ID))

@@ -25,8 +25,7 @@ type Comparison = replica.Report
 type replicas struct {
 	ledger *replica.Ledger
 	cache  *fsm.Cache
-	tried  sync.Map                    // group ids that this process has tried to open
-	failed map[cluster.VolumeID]string // the last error of opening; for the reconcile loop only
+	tried  sync.Map // group ids that this process has tried to open
 }
 
 // asideDir is where a damaged replica is kept while it is rebuilt.

@@ -19,6 +19,7 @@ import (
 	"github.com/hawserfs/hawser/internal/fsync"
 	"github.com/hawserfs/hawser/internal/pki"
 	"github.com/hawserfs/hawser/internal/problem"
+	"github.com/hawserfs/hawser/internal/runner"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -41,6 +42,7 @@ type rotation struct {
 	secrets    *Secrets
 
 	paused atomic.Bool
+	idle   time.Time // when resume last saw no rotation
 }
 
 const (
@@ -70,21 +72,20 @@ func (s Security) Problems() (list problem.List) {
 	return list
 }
 
-func (rt *rotation) run() {
-	for idle := time.Now(); wait.Sleep(rt.ctx, resumeRotationEvery); {
-		rotating := rt.keys.trust().Rotation != cluster.NotRotating
-		if !rotating {
-			idle = time.Now()
-		}
-		rt.paused.Store(time.Since(idle) >= rotationPausedAfter)
-		if zero, err := rt.groups.group0(); err == nil && rotating && zero.group.IsLeader() {
-			ctx, cancel := context.WithTimeout(rt.ctx, rotationPausedAfter)
-			if err := rt.finish(ctx); err != nil {
-				rt.log.Debug("the rotation of the node keys is paused", "err", err)
-			}
-			cancel()
-		}
+// resume continues an interrupted rotation on the leader of group 0.
+func (rt *rotation) resume(ctx context.Context) error {
+	rotating := rt.keys.trust().Rotation != cluster.NotRotating
+	if !rotating {
+		rt.idle = time.Now()
 	}
+	rt.paused.Store(time.Since(rt.idle) >= rotationPausedAfter)
+	zero, err := rt.groups.group0()
+	if err != nil || !rotating || !zero.group.IsLeader() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, rotationPausedAfter)
+	defer cancel()
+	return runner.Expected(rt.finish(ctx)) // Security.Problems reports a paused rotation
 }
 
 // finish advances a rotation to its end.

@@ -10,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/internal/problem"
+	"github.com/hawserfs/hawser/internal/runner"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -29,7 +30,7 @@ func (s *Secrets) run() {
 	excludedSince := map[cluster.NodeID]time.Time{}
 	var retryErasure time.Time
 	protected := time.Now() // when this node last had nothing to encrypt or to erase
-	for failing := false; wait.Sleep(s.ctx, syncSecretsEvery); {
+	for wait.Sleep(s.ctx, syncSecretsEvery) {
 		zero, err := s.groups.group0()
 		if err != nil || s.local.Level() < cluster.Level6 {
 			protected = time.Now()
@@ -43,22 +44,20 @@ func (s *Secrets) run() {
 		ctx, cancel := context.WithTimeout(s.ctx, proposeTimeout)
 		switch {
 		case unreadable != nil:
-			err = s.requestShare(ctx, r, record)
+			err = runner.Expected(s.requestShare(ctx, r, record)) // Problems reports this node
 		case zero.group.IsLeader():
 			err = errors.Join(s.sealCredentials(ctx, r, record), s.updateHolders(ctx, r, record))
 		}
 		cancel()
-		if err != nil && !failing && s.ctx.Err() == nil {
-			s.log.Warn("failed to update the cluster's secrets; will retry", "err", err)
-		}
-		failing = err != nil
+		s.record(runner.Task{Name: "secret sharing"}, err)
 
 		switch erased := record.ClearBefore <= s.local.get().Erased; {
 		case erased && !slices.ContainsFunc(r.Remotes(), inClear):
 			protected = time.Now()
 		case !erased && time.Now().After(retryErasure):
-			if err := s.eraseHistory(zero, record); err != nil && s.ctx.Err() == nil {
-				s.log.Warn("failed to erase the unencrypted credentials of remotes; will retry", "err", err)
+			err := s.eraseHistory(zero, record)
+			s.record(runner.Task{Name: "credential erasure"}, runner.Expected(err)) // Problems reports the credentials
+			if err != nil {
 				retryErasure = time.Now().Add(retryErasureAfter)
 			}
 		}

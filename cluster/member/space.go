@@ -2,6 +2,7 @@ package member
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -128,22 +129,16 @@ func newLogBudget(c *Config) *group.LogBudget {
 	return group.NewLogBudget(c.logLimit(diskwatch.Space{Size: size, Free: size}, 0))
 }
 
-// measureSpace keeps the reserve and the log budget up to date until the node stops. It is
-// apart from the monitor's loop, because it blocks when the disk hangs.
-func (m *monitor) measureSpace() {
-	reserve := m.cfg.reserve()
-	for failing := false; wait.Sleep(m.ctx, diskwatch.Interval); {
-		report := m.space.report.Load()
-		s, err := reserve.Adjust(report != nil && len(report.Blocked) > 0)
-		if err != nil && !failing {
-			m.log.Warn("failed to maintain the reserve in node.data; will retry", "err", err)
-		}
-		failing = err != nil
-		m.logBudget.SetLimit(m.cfg.logLimit(s, m.logBudget.Used()))
-		if s.Size > 0 && reserve.Bytes > 0 {
-			m.space.measured.Store(&s)
-		}
+// measureSpace brings the reserve and the log budget up to date. It is apart from the monitor's
+// loop, because it blocks when the disk hangs.
+func (m *monitor) measureSpace(context.Context) error {
+	reserve, report := m.cfg.reserve(), m.space.report.Load()
+	s, err := reserve.Adjust(report != nil && len(report.Blocked) > 0)
+	m.logBudget.SetLimit(m.cfg.logLimit(s, m.logBudget.Used()))
+	if s.Size > 0 && reserve.Bytes > 0 {
+		m.space.measured.Store(&s)
 	}
+	return err
 }
 
 // compactWhileShort compacts the state machines that have changed while space is short,

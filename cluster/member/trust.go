@@ -8,11 +8,9 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
-	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // trustSync changes the trust record in group 0 and distributes it to the keyrings.
@@ -148,28 +146,23 @@ func (ts *trustSync) serve(ctx context.Context, q trustRequest) (_ *trustReply, 
 
 // follow adopts group 0's record. Without a leader it also asks the peers that it
 // trusts: the leader may have joined while this node was down, with an unknown key.
-func (ts *trustSync) follow() {
-	for failing := false; wait.Sleep(ts.ctx, time.Second); {
-		zero, err := ts.groups.group0()
-		if err != nil {
-			continue
-		}
-		newest := registry.View{Reader: zero.machine.Reader()}.Trust()
-		if _, led := zero.group.Leader(); !led && ts.keys.trust().Mode >= cluster.TLSPreferred {
-			ctx, cancel := context.WithTimeout(ts.ctx, announceTimeout)
-			replies, _ := ts.survey(ctx, slices.Collect(maps.Keys(ts.locator.saved())), trustRequest{})
-			cancel()
-			for _, a := range replies {
-				if a.Trust.Version > newest.Version {
-					newest = a.Trust
-				}
+func (ts *trustSync) follow(ctx context.Context) error {
+	zero, err := ts.groups.group0()
+	if err != nil {
+		return nil // this node is not a member yet
+	}
+	newest := registry.View{Reader: zero.machine.Reader()}.Trust()
+	if _, led := zero.group.Leader(); !led && ts.keys.trust().Mode >= cluster.TLSPreferred {
+		ctx, cancel := context.WithTimeout(ctx, announceTimeout)
+		replies, _ := ts.survey(ctx, slices.Collect(maps.Keys(ts.locator.saved())), trustRequest{})
+		cancel()
+		for _, a := range replies {
+			if a.Trust.Version > newest.Version {
+				newest = a.Trust
 			}
 		}
-		if err = ts.keys.adopt(newest); err != nil && !failing {
-			ts.log.Error("failed to update the trusted node keys; will retry", "err", err)
-		}
-		failing = err != nil
 	}
+	return ts.keys.adopt(newest)
 }
 
 // revoke drops the matching keys from t and reports whether there were any. It also

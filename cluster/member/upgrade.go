@@ -7,11 +7,9 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
-	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // An Upgrade shows and raises the cluster's feature level, from any member.
@@ -194,15 +192,10 @@ func (u Upgrade) adopt(r registry.View) error {
 }
 
 // follow adopts group 0's level on a node that missed the end of Finish.
-func (u Upgrade) follow() {
-	for failing := false; wait.Sleep(u.ctx, time.Second); {
-		r, err := u.groups.Registry()
-		if err != nil {
-			continue
-		}
-		if err = u.adopt(r); err != nil && !failing {
-			u.log.Error("failed to record the feature level; will retry", "err", err)
-		}
-		failing = err != nil
+func (u Upgrade) follow(context.Context) error {
+	r, err := u.groups.Registry()
+	if err != nil {
+		return nil // this node is not a member yet
 	}
+	return u.adopt(r)
 }

@@ -185,7 +185,7 @@ var kinds = map[Kind]definition{
 		remedy: "Free space in node.data on the nodes that are full.",
 	},
 	RepairBlocked: {causes: append([]Kind{StoreFull}, storeLoss...)},
-	JobFailing:    {causes: anyOutage},
+	JobFailing:    {causes: append([]Kind{SelfSick, MetadataFull}, anyOutage...)},
 	BackupLag:     {causes: []Kind{JobFailing}},
 	SealWaiting: {
 		runbook: "training.md#sealing",

@@ -7,6 +7,9 @@
 // Some jobs consist of tasks that fail and are retried singly: the moves of a repair, the
 // copies of a scrub, and a volume's job records. Such a job's step returns no error. The job
 // keeps the failures of its tasks, and shows them through Job.Report.
+//
+// A loop that must keep its own timing, such as failover, runs outside the runner and passes
+// the outcome of each attempt to Runner.Record.
 package runner
 
 import (
@@ -16,7 +19,6 @@ import (
 	"maps"
 	"math"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -60,6 +62,10 @@ type Job struct {
 	Immediate bool
 	// Exact is for a job whose pauses limit its rate. Other pauses are rounded as by wait.Tick.
 	Exact bool
+	// Steady omits the backoff, for a job whose other work must not wait for a part that fails.
+	Steady bool
+	// Quiet makes List show the job only while it fails.
+	Quiet bool
 	// Wake ends a pause early.
 	Wake wait.Signal
 	// Step does the work that is due. It is never called concurrently.
@@ -103,11 +109,15 @@ type Status struct {
 type Runner struct {
 	log  *slog.Logger
 	mu   sync.Mutex
-	jobs map[*Job]Status
+	jobs map[*Job]record
+	// tasks has the key in jobs of each task whose last attempt failed.
+	tasks map[taskKey]*Job
 }
 
 // New returns a runner without jobs.
-func New(log *slog.Logger) *Runner { return &Runner{log: log, jobs: map[*Job]Status{}} }
+func New(log *slog.Logger) *Runner {
+	return &Runner{log: log, jobs: map[*Job]record{}, tasks: map[taskKey]*Job{}}
+}
 
 // Run runs a job until ctx ends.
 func (r *Runner) Run(ctx context.Context, j Job) {
@@ -162,8 +172,7 @@ type activity struct {
 	*Runner
 	job    *Job
 	begun  bool // Begin was called, and End has not been since
-	status Status
-	warned time.Time
+	record record
 }
 
 func (a *activity) begin() {
@@ -178,7 +187,8 @@ func (a *activity) resign() {
 	if a.begun && a.job.End != nil {
 		a.job.End()
 	}
-	a.begun, a.status = false, Status{}
+	a.begun = false
+	a.record.clear()
 	a.publish(Idle)
 }
 
@@ -192,10 +202,10 @@ func (a *activity) close() {
 }
 
 func (a *activity) publish(state State) {
-	a.status.State = state
+	a.record.State = state
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.jobs[a.job] = a.status
+	a.jobs[a.job] = a.record
 }
 
 // step runs one step and returns the pause before the next.
@@ -207,33 +217,27 @@ func (a *activity) step(ctx context.Context) time.Duration {
 		pause = a.job.Pause()
 	}
 	if err == nil || ctx.Err() != nil || !a.job.leads() {
-		a.status = Status{}
+		a.record.clear()
 		a.publish(Idle)
 		return pause
 	}
-	s := &a.status
-	if s.Failures++; s.Failures == 1 {
-		s.FailingSince = time.Now()
-	}
-	text := strings.ReplaceAll(err.Error(), "\n", "; ")
-	s.Error = strings.ToValidUTF8(text[:min(len(text), maxError)], "?")
+	a.record.fail(a.log, a.job, err)
 	a.publish(Retrying)
-	if time.Since(a.warned) >= warnEvery {
-		a.warned = time.Now()
-		a.log.Warn("job failed; will retry", "job", a.job.Name, "subject", optional(a.job.Subject), "err", s.Error)
+	if a.job.Steady || isExpected(err) {
+		return max(pause, minBackoff)
 	}
-	return max(pause, minBackoff, min(time.Since(s.FailingSince)/4, maxBackoff))
+	return max(pause, minBackoff, min(time.Since(a.record.unexpectedSince)/4, maxBackoff))
 }
 
 // List returns the jobs for which this node is responsible, sorted by subject and name.
 func (r *Runner) List() []Status {
 	list := []Status{}
 	for j, own := range r.records() {
-		if !j.leads() {
+		if j.Quiet && own.Failures == 0 || !j.leads() {
 			continue
 		}
 		own.Name, own.Progress = j.Name, optional(j.Progress)
-		lines := []Status{own}
+		lines := []Status{own.Status}
 		if j.Report != nil {
 			lines = j.Report()
 		}
@@ -249,7 +253,7 @@ func (r *Runner) List() []Status {
 // Problems describes the jobs that keep failing, sorted by subject. It is cheap while none does.
 func (r *Runner) Problems() (list problem.List) {
 	for j, s := range r.records() {
-		if s.Failures > 1 && time.Since(s.FailingSince) >= problemAfter {
+		if s.lasting() && j.leads() {
 			name, subject := j.Name, optional(j.Subject)
 			if subject != "" {
 				name += " of " + subject
@@ -264,7 +268,8 @@ func (r *Runner) Problems() (list problem.List) {
 }
 
 // records returns a copy of the records, so that no job is called under the lock.
-func (r *Runner) records() map[*Job]Status {
+func (r *Runner) records() map[*Job]record {
+	r.dropAbandoned()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return maps.Clone(r.jobs)

@@ -34,14 +34,14 @@ type Config struct {
 	// FS returns the file system of the running front-end, or nil if there is none.
 	FS     func() *vfs.System
 	Logger *slog.Logger
+	// Runner is shared with the node's other components, whose jobs List and Problems include.
+	Runner *runner.Runner
 
 	FreeDelay      time.Duration // how long garbage stays in the delete queue
 	LostAfter      time.Duration // how long a store is down before it counts as lost
 	RepairParallel int           // concurrent moves per volume
 	Scrub          scrub.Pace
 	Pack, Recode   Schedule
-
-	runner *runner.Runner
 }
 
 // A Schedule says when and how fast a job rewrites data.
@@ -66,7 +66,6 @@ type Jobs struct {
 
 // New returns the jobs without starting any. ctx must last until the node stops.
 func New(ctx context.Context, c Config) *Jobs {
-	c.runner = runner.New(c.Logger)
 	return &Jobs{
 		cfg:        &c,
 		handlers:   map[string]Handler{importer.JobType: c.runImport},
@@ -93,7 +92,7 @@ func (j *Jobs) StartVolume(ctx context.Context, wg *sync.WaitGroup, v *member.Vo
 // runOn runs a job of a volume until ctx ends.
 func (cfg *Config) runOn(ctx context.Context, v *member.Volume, job runner.Job) {
 	job.Subject = v.Name
-	cfg.runner.Run(ctx, job)
+	cfg.Runner.Run(ctx, job)
 }
 
 // wakeOn notifies wake after each event of type E in a volume, and when its state is replaced.

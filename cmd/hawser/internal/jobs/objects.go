@@ -112,7 +112,7 @@ func (p purgeSchedules) of(r registry.Remote) map[cluster.VolumeID]listingSchedu
 // metadata is gone, so it looks in every remote, and repeats that for uploads that were in flight.
 func (j *Jobs) PurgeObjects(ctx context.Context) {
 	cfg, schedules := j.cfg, purgeSchedules{}
-	cfg.runner.Run(ctx, runner.Job{
+	cfg.Runner.Run(ctx, runner.Job{
 		Name: "object purge", Every: cfg.Recode.Every,
 		Leads: func() bool {
 			r, err := cfg.Member.Registry()

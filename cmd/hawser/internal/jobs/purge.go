@@ -42,7 +42,7 @@ func (j *Jobs) Purge(ctx context.Context, s *blob.Server) {
 	p := &purger{member: j.cfg.Member, server: s, log: j.cfg.Logger, clean: map[leftover]time.Time{}}
 	changed := wait.NewSignal()
 	defer p.member.OnVolumeRecord(func(cluster.VolumeID) { changed.Notify() })()
-	j.cfg.runner.Run(ctx, runner.Job{Name: "purge", Every: purgeEvery, Immediate: true, Wake: changed, Step: p.pass})
+	j.cfg.Runner.Run(ctx, runner.Job{Name: "purge", Every: purgeEvery, Immediate: true, Wake: changed, Step: p.pass})
 }
 
 // pass examines every store once.

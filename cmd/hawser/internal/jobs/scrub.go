@@ -49,7 +49,7 @@ func (s *Scrubs) Add(id cluster.StoreID, st *segment.Store) *scrub.Runner {
 }
 
 // Run scrubs a store until ctx ends.
-func (s *Scrubs) Run(ctx context.Context, r *scrub.Runner) { s.cfg.runner.Run(ctx, r.Job()) }
+func (s *Scrubs) Run(ctx context.Context, r *scrub.Runner) { s.cfg.Runner.Run(ctx, r.Job()) }
 
 // Status returns the scrub status of each local store.
 func (s *Scrubs) Status() []scrub.Status {

@@ -17,8 +17,8 @@ func (j *Jobs) Problems() problem.List {
 			list = append(list, j.Migrations.problems(v)...)
 		}
 	}
-	return append(list, j.cfg.runner.Problems()...)
+	return append(list, j.cfg.Runner.Problems()...)
 }
 
 // List returns the jobs for which this node is responsible.
-func (j *Jobs) List() []runner.Status { return j.cfg.runner.List() }
+func (j *Jobs) List() []runner.Status { return j.cfg.Runner.List() }

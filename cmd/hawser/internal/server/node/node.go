@@ -37,6 +37,7 @@ import (
 	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/internal/problem"
+	"github.com/hawserfs/hawser/internal/runner"
 	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/nfsd"
 	"github.com/hawserfs/hawser/nfsd/nfs4"
@@ -59,6 +60,7 @@ type Node struct {
 	lock    *os.File           // locks the data directory
 	beside  *watchdog.Sentinel // may be nil
 	faults  problem.Faults
+	runner  *runner.Runner
 	events  *eventlog.Log
 	monitor *monitor.Monitor
 	peer    *peer.Endpoint
@@ -104,7 +106,7 @@ func WithPortmapper() Option { return func(n *Node) { n.portmapper = true } }
 func Start(c conf.Config, version string, beside *watchdog.Sentinel, log *slog.Logger, options ...Option) (_ *Node, err error) {
 	events := eventlog.New(cluster.NodeID(c.Node.Name))
 	log = events.Tee(log)
-	n := &Node{conf: c, version: version, beside: beside, log: log, events: events}
+	n := &Node{conf: c, version: version, beside: beside, log: log, events: events, runner: runner.New(log)}
 	for _, option := range options {
 		option(n)
 	}
@@ -147,6 +149,7 @@ func Start(c conf.Config, version string, beside *watchdog.Sentinel, log *slog.L
 		LogLimit: int64(c.Raft.LogLimit), ReserveBytes: uint64(c.Raft.Reserve), TimeOfDay: n.host.TimeOfDay,
 		CacheBytes: int64(c.Cache.Metadata), TakeoverAfter: c.Health.TakeoverAfter, DownAfter: c.Health.DownAfter,
 		FenceAfter: c.Health.FenceAfter, DiskTimeout: c.Health.DiskTimeout, Failback: c.Addresses.Failback == "auto", DeferFences: true, Logger: log,
+		Runner: n.runner,
 	})
 	if err != nil {
 		return nil, err

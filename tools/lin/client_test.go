@@ -125,7 +125,11 @@ func (w *worker) do(input any, changes bool, ops *client.Compound, get func(*cli
 }
 
 func (w *worker) block() {
-	b := Block{File: w.rng.IntN(files), Block: w.rng.IntN(blocks), Write: w.rng.IntN(2) == 0}
+	w.access(Block{File: w.rng.IntN(files), Block: w.rng.IntN(blocks), Write: w.rng.IntN(2) == 0})
+}
+
+// access reads or writes a block.
+func (w *worker) access(b Block) {
 	off := uint64(b.Block) * blockSize
 	put := func() *client.Compound { return client.NewCompound().PutFH(w.at.files[b.File]) }
 	if b.Write {

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hawserfs/hawser/internal/mutation"
 	"github.com/hawserfs/hawser/internal/testutil/serverproc"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/tools/kclient"
@@ -62,10 +63,19 @@ func startCluster(t *testing.T, lab *kclient.Lab) *testCluster {
 	t.Helper()
 	c := &testCluster{t: t, dir: t.TempDir(), lab: lab}
 	dependOnSource(t)
+	// With the test's own tags, the servers obey mutation.Env, and the compiler reuses the packages
+	// that it has built for other tests. A second build of the whole program takes minutes.
+	var tags []string
+	if mutation.Enabled {
+		tags = []string{"mutation"}
+	}
+	began := time.Now()
 	var err error
-	if c.hawser, err = serverproc.Build(c.dir); err != nil {
+	c.hawser, err = serverproc.Build(c.dir, tags...)
+	if err != nil {
 		t.Fatal(err)
 	}
+	t.Logf("building the server took %v", time.Since(began).Round(time.Millisecond))
 	here := "127.0.0.1"
 	if lab != nil {
 		here = kclient.Subnet + ".1"

@@ -102,7 +102,7 @@ func closedAfter(d time.Duration) <-chan struct{} {
 
 // checkTree checks a fixed number of operations on one tree, by a client of each node.
 func checkTree(t *testing.T, c *testCluster, volume string, seed uint64) {
-	const operations = 600
+	operations := testtier.Pick[int64](200, 600)
 	at := makePlace(t, c.nodes[0].nfs, volume, "tree", proto.FileSync)
 	rec, stop := NewRecorder(), make(chan struct{})
 	var wg sync.WaitGroup
@@ -128,7 +128,7 @@ func checkTree(t *testing.T, c *testCluster, volume string, seed uint64) {
 // durationAndSeed returns the test's duration and random seed.
 func durationAndSeed(t *testing.T) (length time.Duration, seed uint64) {
 	t.Helper()
-	length, seed = testtier.Pick(6*time.Second, 15*time.Second), testtier.Seed(t)
+	length, seed = testtier.Pick(5*time.Second, 15*time.Second), testtier.Seed(t)
 	if s := os.Getenv("HAWSER_LIN"); s != "" {
 		d, err := time.ParseDuration(s)
 		if err != nil {
@@ -148,7 +148,7 @@ func durationAndSeed(t *testing.T) (length time.Duration, seed uint64) {
 }
 
 // TestCluster kills, freezes and partitions nodes while clients of every node work, and checks
-// that their history is linearizable. HAWSER_LIN sets the duration (6s in the gate, otherwise
+// that their history is linearizable. HAWSER_LIN sets the duration (5s in the gate, otherwise
 // 15s), and HAWSER_LIN_SEED the seed of the clients and faults. HAWSER_LIN_SHOW names a
 // directory for a history that fails the check.
 func TestCluster(t *testing.T) {
@@ -166,6 +166,7 @@ func TestCluster(t *testing.T) {
 			return run(t, c, at, 1, seed+try, (*worker).block, closedAfter(time.Second/2))
 		})
 	})
+	t.Run("reads through a node that has just been cut off", func(t *testing.T) { checkCutOffReads(t, c) })
 	for _, volume := range []string{"main", "relaxed"} {
 		t.Run("names and opens by handle in "+volume, func(t *testing.T) { checkTree(t, c, volume, seed) })
 	}

@@ -14,11 +14,13 @@ import (
 	"time"
 )
 
-// Build compiles hawser into dir and returns the program's path.
-func Build(dir string) (string, error) {
+// Build compiles hawser with the given build tags into dir, and returns the program's path.
+func Build(dir string, tags ...string) (string, error) {
 	program := filepath.Join(dir, "hawser")
 	// Stack traces need no debug information, and the linker is much faster without it.
-	if out, err := exec.Command("go", "build", "-ldflags=-w", "-o", program, "github.com/hawserfs/hawser/cmd/hawser").CombinedOutput(); err != nil {
+	build := exec.Command("go", "build", "-tags="+strings.Join(tags, ","), "-ldflags=-w", "-o", program, "github.com/hawserfs/hawser/cmd/hawser")
+	out, err := build.CombinedOutput()
+	if err != nil {
 		return "", fmt.Errorf("building hawser: %w\n%s", err, out)
 	}
 	return program, nil

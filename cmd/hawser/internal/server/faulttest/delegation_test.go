@@ -23,6 +23,7 @@ type holder struct {
 	visitor *mount
 	dir     client.FH
 	name    string // of the current file
+	seconds int    // for which it keeps the delegation
 }
 
 // delegatedSize is the size of a delegated file.
@@ -48,13 +49,19 @@ func (w *workload) startDelegationHolder(dir client.FH) {
 			for {
 				kind := recalls[round%len(recalls)]
 				round++
-				recalled, err := kind.play(&holder{life: l, visitor: visitor, dir: dir, name: fmt.Sprint("delegated", round)})
+				h := &holder{life: l, visitor: visitor, dir: dir, name: fmt.Sprint("delegated", round)}
+				if round > len(recalls) { // the first rounds end before any fault
+					h.seconds = m.rng.IntN(6)
+				}
+				recalled, err := kind.play(h)
 				if err != nil {
 					return err
 				}
-				if recalled {
-					kind.done()
+				if !recalled {
+					// The server grants no more delegations to a client that has not freed those that it has lost.
+					return errors.New("the delegation was refused or has ended")
 				}
+				kind.done()
 				m.pause(ctx, 100*time.Millisecond)
 			}
 		})
@@ -198,7 +205,7 @@ func (h *holder) renew() error { return h.do("SEQUENCE", calls4{h.nfs}.renew) }
 
 // hold keeps a delegation for some seconds, unless it is recalled.
 func (h *holder) hold(f *client.File) error {
-	for range h.rng.IntN(6) {
+	for range h.seconds {
 		if h.nfs.Recalled(f.Delegation().Stateid) {
 			break
 		}
@@ -243,7 +250,8 @@ func (c calls4) testStateid(ctx context.Context, state client.Stateid) (valid bo
 	err = c.exchange(ctx, ops, func(r *client.Results) error {
 		d, err := r.OK(proto.OpTestStateid)
 		if err == nil {
-			valid = d.Uint32() == 1 && proto.Status(d.Uint32()) == proto.OK
+			d.Uint32() // one result
+			valid = !hasLostState(proto.Status(d.Uint32()))
 		}
 		return err
 	})

@@ -2,8 +2,17 @@
 //
 // Each node is the production server of package node with the default timeouts. It runs in
 // a synctest bubble, on a memnet.LAN, with its stores in memory and node.data in a temporary
-// directory. NFSv4.2 clients work throughout on every floating address and on every node's
-// own address, and never give up, like hard mounts.
+// directory. Clients of NFSv3, 4.0 and 4.2 work throughout on every floating address and on every
+// node's own address, and never give up, like hard mounts. Those without a role record a history
+// (operation_test.go). The specialists check their own results:
+//
+//   - Racing writers and readers, which each step of a scenario speeds up (race_test.go).
+//   - Lockers, which must exclude each other and keep their locks (locker_test.go).
+//   - A holder of delegations (delegation_test.go), a pNFS writer (pnfs_test.go) and writers
+//     of unstable data (relaxed_test.go).
+//   - Lease renewers, which a node without a quorum must not answer (silence_test.go).
+//
+// The writers among them append to ledgers, which show every lost or late write (ledger_test.go).
 //
 // A scenario injects a fault and calls observe, which makes these checks with the fault
 // still in place:

@@ -38,6 +38,7 @@ type lockBook struct {
 	mu       sync.Mutex
 	requests []*lockRequest
 	counter  lin.Token // the value that the last holder of the lock has written
+	writer   *life     // is writing the counter; may be nil
 	unknown  bool      // a write of the counter is in doubt
 }
 
@@ -105,14 +106,24 @@ func (b *lockBook) giveUpAll(by *life) {
 func (b *lockBook) checkCounter(by *life, got lin.Token) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if got != b.counter && !b.unknown {
+	expired := b.writer != nil && !b.writer.leased()
+	if got != b.counter && !b.unknown && !expired {
 		by.violate("the counter under the lock is %d, but its last holder has left %d", got, b.counter)
 	}
+}
+
+// writingCounter records that a write of the counter begins.
+func (b *lockBook) writingCounter(by *life) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.unknown = b.unknown || b.writer != nil
+	b.writer = by
 }
 
 // wroteCounter records the outcome of a write of the counter.
 func (b *lockBook) wroteCounter(value lin.Token, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.counter, b.unknown = value, b.unknown || err != nil
+	b.unknown = b.unknown || err != nil
+	b.counter, b.writer = value, nil
 }

@@ -168,6 +168,7 @@ func (k *locker) count(exclusive bool) error {
 		return nil
 	}
 	var failed error
+	k.book.writingCounter(k.life)
 	err = k.doFirmly("WRITE of the counter", func(ctx context.Context) error {
 		_, err := k.calls.write(ctx, file, 0, filled(value+1, counterSize), proto.FileSync)
 		failed = errors.Join(failed, err)

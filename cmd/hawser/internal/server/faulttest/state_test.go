@@ -35,6 +35,9 @@ func (m *mount) live(ctx context.Context, work func(*life) error) {
 			return
 		}
 		err := work(l)
+		if ctx.Err() != nil {
+			return
+		}
 		m.w.c.log.Info("CLIENT: "+m.String()+" restarts", "err", err)
 		m.update(func(p *progress) { p.err = err })
 		m.close()

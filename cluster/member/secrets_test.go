@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"crypto/rand"
 	"errors"
-	"flag"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -280,26 +279,9 @@ func TestRemoveKey(t *testing.T) {
 	})
 }
 
-var goldenV6 = flag.Bool("golden-v6", false, "write the golden files of feature level 6")
-
 // The node has switched to its next key, while the secrets are still encrypted for the old one.
 func TestGoldenSecrets(t *testing.T) {
 	const dir = "../../testdata/golden/v6/secrets"
-	if *goldenV6 {
-		simulate(t, func(t *testing.T) {
-			n := secureFounder(t)
-			n.addSecrets(t)
-			r, _ := n.Registry()
-			s, ctx := r.Secrets(), within(t, time.Minute)
-			command := fsm.AppendCommand(nil, fsm.Envelope{}, &registry.SetSecrets{Holders: s.Holders, Items: s.Items})
-			succeed(t, errors.Join(n.rotation.advance(ctx, true), n.rotation.advance(ctx, false)))
-			succeed(t, errors.Join(os.MkdirAll(dir, 0o755), os.WriteFile(dir+"/command", command, 0o644)))
-			for _, name := range []string{"node.json", keyFile, nextKeyFile} {
-				data, err := os.ReadFile(filepath.Join(n.dir, name))
-				succeed(t, errors.Join(err, os.WriteFile(filepath.Join(dir, name), data, 0o644)))
-			}
-		})
-	}
 	command, err := os.ReadFile(dir + "/command")
 	succeed(t, err)
 	m, err := fsm.Open(fsm.Options{Dir: "state", FS: vfs.NewMem(), Core: registry.New()})

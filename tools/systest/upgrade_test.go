@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
@@ -19,7 +20,13 @@ type release struct {
 	level  int
 }
 
-var releases = []release{{"74141295ad98524e9a09b0a98e0c1467268c3826", 1}, {"f15564cf5e0cf496c5c98a57faae2801c462f874", 5}}
+var releases = []release{
+	{"74141295ad98524e9a09b0a98e0c1467268c3826", 1},
+	{"f15564cf5e0cf496c5c98a57faae2801c462f874", 5},
+	{"50a3365e5f78dc06000d8d62aae22fd7547f53f4", 6},
+}
+
+const newestLevel = int(cluster.NewestLevel)
 
 // build builds the release from the repository's history.
 func (r release) build(t *testing.T) string {
@@ -97,10 +104,11 @@ func (c *testCluster) snapshotAndLimitReleasedFiles(k *client, work string) {
 
 // TestRollingUpgrade upgrades a cluster of each release, rolls it back,
 // upgrades it again and finishes, while clients of two nodes keep working.
+// The wide tier starts only from the last release.
 func TestRollingUpgrade(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()
-	for _, r := range releases {
+	for _, r := range testtier.Pick(releases[len(releases)-1:], releases) {
 		t.Run(r.commit[:7], func(t *testing.T) { testRollingUpgrade(t, r) })
 	}
 }
@@ -124,7 +132,9 @@ func testRollingUpgrade(t *testing.T, from release) {
 	finishMixed := b.keepWorking(work + " survive " + mixed + " 0")
 
 	c.roll(hawser, 1, 2)
-	c.wantRefusal(1, fmt.Sprint("node n3 supports only feature level ", from.level), "upgrade", "finish")
+	if from.level < newestLevel {
+		c.wantRefusal(1, fmt.Sprint("node n3 supports only feature level ", from.level), "upgrade", "finish")
+	}
 	c.roll(hawser, 3)
 	c.must(1, "volume", "create", "second")
 	c.wantFeatureLevel(3, from.level)
@@ -149,7 +159,7 @@ func testRollingUpgrade(t *testing.T, from release) {
 	c.waitHealthy(testtier.Guard)
 	t.Log(c.must(2, "upgrade", "finish"))
 	c.roll(hawser, 1)
-	c.wantFeatureLevel(1, 6)
+	c.wantFeatureLevel(1, newestLevel)
 	c.snapshotAndLimitReleasedFiles(a, work)
 
 	written, err := finishLedger()
@@ -160,13 +170,24 @@ func testRollingUpgrade(t *testing.T, from release) {
 	c.auditOn(a, written, ledger, work, 3)
 	t.Log(c.must(1, "check"))
 	for i := 1; i <= 3; i++ {
-		c.wantFeatureLevel(i, 6)
+		c.wantFeatureLevel(i, newestLevel)
 		// A rebuild would hide from the check that the two releases computed different states.
 		if log, err := os.ReadFile(c.path(i, "log")); err != nil || strings.Contains(string(log), "rebuilding the replica") {
 			t.Errorf("node %d rebuilt a replica, or its log is unreadable (%v)", i, err)
 		}
 	}
 
+	if from.level < newestLevel {
+		c.wantReleaseShutOut(from, old, before)
+	}
+	c.killAll(1, 2, 3)
+	c.must(1, "check", "--offline")
+}
+
+// wantReleaseShutOut checks that node 3 cannot return to the binary old of a release with a lower
+// level. before is a copy of its data directory from before the upgrade was finished.
+func (c *testCluster) wantReleaseShutOut(from release, old, before string) {
+	t, data := c.t, c.path(3, "data")
 	t.Log("the release cannot start on an upgraded data directory")
 	c.install(3, old)
 	c.wantRefusal(3, "use a newer hawser", "server")
@@ -191,7 +212,4 @@ func testRollingUpgrade(t *testing.T, from release) {
 	}
 	c.start(3)
 	c.wantRefusal(3, "upgrade the older node", "cluster", "join", c.lab.HostAddr(1)+":7420")
-
-	c.killAll(1, 2, 3)
-	c.must(1, "check", "--offline")
 }

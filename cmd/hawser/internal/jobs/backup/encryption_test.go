@@ -309,16 +309,7 @@ func TestGoldenEncryptedBackup(t *testing.T) {
 	dir := must(filepath.Abs(goldenV6Dir))
 	s := newSource(t).withoutCheckpoints()
 	s.Stores.Directories, s.location = []string{dir}, Location{Name: "golden", Path: dir + "/backup-encrypted"}
-	if *goldenV6 {
-		must(0, os.WriteFile(dir+"/backup-encrypted.key", []byte(objcrypt.GenerateKey().File()), 0o644))
-	}
 	s.withKeys(map[string]*objcrypt.Key{"golden": must(objcrypt.ParseKey(string(must(os.ReadFile(dir + "/backup-encrypted.key")))))})
-	if *goldenV6 {
-		must(0, s.createWithKey(OnSchedule, "golden"))
-		s.populate()
-		must(0, os.WriteFile(dir+"/backup-encrypted.txt", []byte(s.backUp()), 0o644))
-		must(0, os.WriteFile(dir+"/backup-encrypted-job.json", marshal(Spec{Options: Options{Key: "golden"}, Repository: s.repo().header, Claim: &keyClaim{[]cluster.KeyID{7}, 8, true}}), 0o644))
-	}
 	s.restored(1).wantTree(string(must(os.ReadFile(dir + "/backup-encrypted.txt"))))
 	var job volume.Job
 	job.Spec = must(os.ReadFile(dir + "/backup-encrypted-job.json"))

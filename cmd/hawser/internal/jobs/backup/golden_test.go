@@ -2,7 +2,6 @@ package backup
 
 import (
 	"bytes"
-	"flag"
 	"os"
 	"path/filepath"
 	"testing"
@@ -11,20 +10,12 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
-var goldenV6 = flag.Bool("golden-v6", false, "write the golden files of feature level 6; delete them first")
-
 const goldenV6Dir = "../../../../../testdata/golden/v6"
 
 func TestGoldenIncompleteBackup(t *testing.T) {
 	dir := must(filepath.Abs(goldenV6Dir))
 	s := newSource(t).withoutCheckpoints()
 	s.Stores.Directories, s.location = []string{dir}, Location{Name: "golden", Path: dir + "/backup-incomplete"}
-	if *goldenV6 {
-		s.file("good", 100)
-		s.failReads(s.file("bad", 5000), cluster.EIO)
-		s.backUp()
-		must(0, os.WriteFile(dir+"/backup-incomplete.txt", []byte(s.restored(1).tree()), 0o644))
-	}
 	s.restored(1).wantTree(string(must(os.ReadFile(dir + "/backup-incomplete.txt"))))
 	d := s.second()
 	must(0, d.beginExtract(Options{}, "bad", "bad"))
@@ -39,10 +30,6 @@ func TestGoldenJobRecord(t *testing.T) {
 	c := cursor{
 		Pending:   &source{Skipped: draft{Size: 9}, Uploads: sequence{Seed: 1, Next: 2, Cluster: "c"}},
 		Abandoned: &backupID{Number: 4, Chain: 5}, Gaps: gaps, Staging: staging{Name: ".s", Ino: 6, Copy: 7}, Next: 8, Damage: []string{"d"},
-	}
-	want := append(append(marshal(spec), '\n'), append(marshal(c), '\n')...)
-	if *goldenV6 {
-		must(0, os.WriteFile(goldenV6Dir+"/backup-job.jsonl", want, 0o644))
 	}
 	storedSpec, storedCursor, _ := bytes.Cut(must(os.ReadFile(goldenV6Dir+"/backup-job.jsonl")), []byte("\n"))
 	gotSpec, got, err := decodeJob(&volume.Job{Spec: storedSpec, Cursor: storedCursor})

@@ -3,7 +3,6 @@ package backup
 import (
 	"bytes"
 	"errors"
-	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -191,20 +190,9 @@ func FuzzRecord(f *testing.F) {
 	})
 }
 
-var golden = flag.Bool("golden", false, "write the golden repository; delete it first")
-
 func TestGolden(t *testing.T) {
 	dir := must(filepath.Abs("../../../../../testdata/golden/v5"))
 	s := newSource(t)
 	s.Stores.Directories, s.location = []string{dir}, Location{Name: "golden", Path: dir + "/backup"}
-	if *golden {
-		s.tuning.fanout = 1
-		s.populate()
-		s.backUp()
-		s.mutate(3)
-		s.do(volume.Remove{Dir: 2, Name: "\xff6"})
-		must(0, os.WriteFile(dir+"/backup.txt", []byte(s.backUp()), 0o644))
-		must(0, s.maintain(TypePrune, keep(1)))
-	}
 	s.restored(2).wantTree(string(must(os.ReadFile(dir + "/backup.txt"))))
 }

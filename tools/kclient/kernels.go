@@ -11,10 +11,10 @@ import (
 var kernelsScript string
 
 // FetchKernels downloads the kernels of newer suites from this machine's Debian mirror into
-// dir/trixie and dir/sid. Either directory can be used as Options.Kernel. The only package
-// that it installs is patchelf.
+// dir/trixie and dir/sid. Either directory can be used as Options.Kernel, and has the
+// suite's tlshd. The only package that it installs is patchelf.
 func FetchKernels(ctx context.Context, dir string) error {
-	cmd := exec.CommandContext(ctx, "bash", "-c", kernelsScript, "kernels", dir)
+	cmd := exec.CommandContext(ctx, "bash", "-c", kernelsScript, "kernels", dir, "trixie", "sid")
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	return cmd.Run()
 }

@@ -29,6 +29,7 @@ const makeArchiveSources = `
 // files with their extended attributes. A client of another node checks the result.
 func TestArchivesAndBackups(t *testing.T) {
 	testtier.FullOnly(t)
+	testtier.MayRepeat(t)
 	t.Parallel()
 	const guard = 5 * time.Minute
 	c := startCluster(t, 3, 2)

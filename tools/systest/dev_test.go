@@ -9,6 +9,7 @@ import (
 // The NFSv3 mount command that `hawser dev` prints works on a machine without a portmapper.
 func TestDevMountsWithNFSv3(t *testing.T) {
 	testtier.FullOnly(t)
+	testtier.MayRepeat(t)
 	t.Parallel()
 	k := startNodes(t, 0, 1, "").client(1, "1G")
 	k.run(2*testtier.Guard, `cd /tmp; trap 'cat out' EXIT

@@ -10,6 +10,7 @@ import (
 
 func TestDoctor(t *testing.T) {
 	testtier.FullOnly(t)
+	testtier.MayRepeat(t)
 	t.Parallel()
 	c := startCluster(t, 3, 1)
 	await := func(patterns ...string) {

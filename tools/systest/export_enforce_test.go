@@ -65,6 +65,7 @@ func TestExportEnforcement(t *testing.T) {
 // The built-in client uses privileged ports, so its tools work with a secure export.
 func TestToolsOnSecureExport(t *testing.T) {
 	testtier.FullOnly(t)
+	testtier.MayRepeat(t)
 	t.Parallel()
 	c := startCluster(t, 1, 0)
 	c.must(1, "export", "add", "/main", "*(rw,no_root_squash)")

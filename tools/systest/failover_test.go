@@ -157,7 +157,11 @@ func TestFailover(t *testing.T) {
 		entries = 100_000
 	}
 	b.run(3*time.Minute+time.Duration(entries)*20*time.Millisecond, fmt.Sprintf("%s; %s prepare /mnt/nfs/main %d; umount /mnt/nfs", c.mountCommand(1, "vers=4.2"), work, entries))
-	for n, d := range testtier.Pick(disruptions[:1], disruptions) {
+	chosen := disruptions[:1]
+	if !testtier.Gate() {
+		chosen = testtier.Slice(t, 1, disruptions)
+	}
+	for n, d := range chosen {
 		t.Run(d.name, func(t *testing.T) {
 			defer func(outer *testing.T) { c.t = outer }(c.t)
 			c.t = t

@@ -14,6 +14,7 @@ import (
 // an address. It sets the cluster up with `apply`, and ends with `address rebalance`.
 func TestRoutedAddresses(t *testing.T) {
 	testtier.FullOnly(t)
+	testtier.MayRepeat(t)
 	t.Parallel()
 	const address = "10.99.0.1"
 	dir := t.TempDir()

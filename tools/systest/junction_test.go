@@ -48,6 +48,7 @@ func (c *testCluster) logged(i int, text string) bool {
 // /main/sets/far/back/near goes from a to b, back to a, and through a junction within a.
 func TestJunctions(t *testing.T) {
 	testtier.FullOnly(t)
+	testtier.MayRepeat(t)
 	t.Parallel()
 	c := startInPools(t, 2, strings.Replace(nodeConfig, "listen: {", `listen: {metrics: "%[3]s:9420", `, 1), "a", "b", "b", "b")
 	for i := range 2 {
@@ -186,6 +187,7 @@ func testReferredLock(k, other *client) {
 // TestKerberosReferral follows a referral by the pool's DNS name.
 func TestKerberosReferral(t *testing.T) {
 	testtier.FullOnly(t)
+	testtier.MayRepeat(t)
 	t.Parallel()
 	r := newRealm(t, map[string]string{"nas": floating(0), "b": floating(1)}, 1, "root")
 	config := strings.Replace(nodeConfig, "nfs: {", "nfs: {sec: [krb5p, krb5i], keytab: "+r.path("server.keytab")+", ", 1)

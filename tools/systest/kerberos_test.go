@@ -21,6 +21,7 @@ const as = `
 // being written.
 func TestKerberos(t *testing.T) {
 	testtier.FullOnly(t)
+	testtier.MayRepeat(t)
 	t.Parallel()
 	// Nodes and clients must both know the user. Every Debian system has the user games.
 	r := newRealm(t, map[string]string{"nas": floating(0)}, 2, "root", "games")

@@ -32,9 +32,10 @@ config:
 // TestChart installs the chart on a real API server and runs its pods' commands.
 func TestChart(t *testing.T) {
 	testtier.FullOnly(t)
+	testtier.MayRepeat(t)
 	for _, program := range []string{"helm", "kube-apiserver", "etcd", "curl", "jq"} {
 		if _, err := exec.LookPath(program); err != nil {
-			t.Skipf("%v; make test-full installs it", err)
+			testtier.Missing(t, program+", which make test-wide installs")
 		}
 	}
 	t.Parallel()

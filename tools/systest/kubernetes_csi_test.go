@@ -12,6 +12,7 @@ import (
 // with the shipped StorageClass, through two clients on two nodes.
 func TestStorageClass(t *testing.T) {
 	testtier.FullOnly(t)
+	testtier.MayRepeat(t)
 	t.Parallel()
 	c := startSecureCluster(t, 3, 2)
 	c.writeFile(c.path(1, "cluster.yaml"), c.kubernetesExample("cluster.yaml"))

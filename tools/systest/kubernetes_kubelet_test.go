@@ -9,6 +9,7 @@ import (
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/tools/kclient"
 )
 
@@ -22,6 +23,7 @@ csi:
 
 // TestKubelet installs the chart under real kubelets, and uses claims from pods on two nodes.
 func TestKubelet(t *testing.T) {
+	testtier.MayRepeat(t)
 	k := startKubernetes(startCSICluster(t, 2), 2)
 	k.api.must("POST", kubeCore+"secrets", fmt.Sprintf("{metadata: {name: credentials}, stringData: {token: %q, ca.crt: %q}}",
 		k.readFile(k.file("token")), k.readFile(k.file("ca.crt"))))

@@ -80,6 +80,7 @@ func (c *testCluster) inGuest(program string) string {
 
 // TestCSISanity runs the CSI project's conformance suite, with the driver and its mounts in a guest.
 func TestCSISanity(t *testing.T) {
+	testtier.MayRepeat(t)
 	c := startCSICluster(t, 1)
 	out, err := c.client(1, "1G").try(5*testtier.Guard, fmt.Sprintf(`cd /tmp
 %[1]s csi controller --listen controller.sock --server %[3]s --server-ca /mnt/host%[4]s/ca.crt --server-token-file /mnt/host%[4]s/token 2>>log &

@@ -7,6 +7,7 @@ import (
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/tools/kclient"
 )
 
@@ -21,6 +22,7 @@ config:
 // TestServerPod installs the whole chart on one node, and makes its one running server a cluster
 // by hand. TestChart covers the forming of a cluster of three.
 func TestServerPod(t *testing.T) {
+	testtier.MayRepeat(t)
 	k := startKubernetes(&csiCluster{testCluster: startNodes(t, 0, 1, "")}, 1)
 	k.api.must("POST", "/api/v1/persistentvolumes", `{metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], capacity: {storage: 100Gi},
   hostPath: {path: /var/lib/server, type: DirectoryOrCreate}, claimRef: {namespace: default, name: data-hawser-0}}}`)

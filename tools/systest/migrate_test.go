@@ -29,6 +29,8 @@ func startMigrationCluster(t *testing.T, clients int) (c *testCluster, dir strin
 // TestMigrationAsClientsSeeIt migrates a tree with POSIX ACLs, and checks who can use it through two nodes.
 func TestMigrationAsClientsSeeIt(t *testing.T) {
 	testtier.FullOnly(t)
+	testtier.MayRepeat(t)
+	t.Parallel()
 	c, dir := startMigrationCluster(t, 1)
 	shell := func(script string) {
 		t.Helper()

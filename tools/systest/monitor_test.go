@@ -27,6 +27,7 @@ func (c *testCluster) awaitOutput(i int, command string, patterns ...string) {
 
 func TestMonitoring(t *testing.T) {
 	testtier.FullOnly(t)
+	testtier.MayRepeat(t)
 	t.Parallel()
 	c := startCluster(t, 3, 2)
 	c.enablePNFS()
@@ -82,6 +83,7 @@ func TestAgainstNoMonitoring(t *testing.T) {
 // One user's job on a shared client is found and slowed, and another user of the same mount is not.
 func TestUserLimits(t *testing.T) {
 	testtier.FullOnly(t)
+	testtier.MayRepeat(t)
 	c := startCluster(t, 3, 2)
 	for i, options := range []string{"vers=4.2", "vers=3,nolock"} {
 		c.must(1, "export", "set", "/", "*(rw,no_root_squash)")

@@ -10,6 +10,7 @@ import (
 // An NFSv3 client works beside an NFSv4 client of another node.
 func TestNFSv3(t *testing.T) {
 	testtier.FullOnly(t)
+	testtier.MayRepeat(t)
 	t.Parallel()
 	c := startCluster(t, 3, 2, withEnv(t, "HAWSER_NFS_DELEGATIONS=write"))
 	address := floating(0)
@@ -77,6 +78,7 @@ func TestNFSv3(t *testing.T) {
 
 func TestNFSv3Kerberos(t *testing.T) {
 	testtier.FullOnly(t)
+	testtier.MayRepeat(t)
 	t.Parallel()
 	r := newRealm(t, map[string]string{"nas": floating(0)}, 1, "root")
 	c := startClusterOf(t, 1, 1, strings.Replace(nodeConfig, "nfs: {", "nfs: {sec: [krb5, krb5i, krb5p], keytab: "+r.path("server.keytab")+", ", 1))

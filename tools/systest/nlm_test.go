@@ -128,6 +128,7 @@ func TestNFSv3LocksThroughFailover(t *testing.T) {
 // TestNFSv3LockRelease covers an interrupted wait, a client reboot and `hawser locks break`.
 func TestNFSv3LockRelease(t *testing.T) {
 	testtier.FullOnly(t)
+	testtier.MayRepeat(t)
 	t.Parallel()
 	c := startCluster(t, 3, 2)
 	v3, v4 := c.client(1, "256M"), c.client(2, "256M")

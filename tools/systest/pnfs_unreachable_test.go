@@ -29,6 +29,7 @@ func TestPNFSDroppedPackets(t *testing.T) {
 // With the default timeouts, a client that answers probes never waits for the data server.
 func TestPNFSProbes(t *testing.T) {
 	testtier.FullOnly(t)
+	testtier.MayRepeat(t)
 	t.Parallel()
 	c := startPNFS(t)
 	c.on(1, "$work write a $size 1")

@@ -27,6 +27,7 @@ exec unshare --mount sh -ec 'mkdir -p %[1]s/run/rpcbind; mount -n --bind %[1]s/r
 // with none, and with rpcbind. It is not parallel, because it executes files that it writes.
 func TestPortmapper(t *testing.T) {
 	testtier.FullOnly(t)
+	testtier.MayRepeat(t)
 	c := startCluster(t, 3, 1, func(dir string) {
 		if err := os.Symlink(privateRun(t, dir, hawser), filepath.Join(dir, "hawser")); err != nil {
 			t.Fatal(err)

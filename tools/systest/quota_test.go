@@ -11,6 +11,7 @@ import (
 // TestQuotas fills quotas through NFSv4.2 on one node and NFSv3 on another.
 func TestQuotas(t *testing.T) {
 	testtier.FullOnly(t)
+	testtier.MayRepeat(t)
 	t.Parallel()
 	c := startCluster(t, 3, 2)
 	v4, v3 := c.client(1, "256M"), c.client(2, "256M")
@@ -67,13 +68,16 @@ func TestQuotas(t *testing.T) {
 		"quota set /main/home --size 0":     "at least 1",
 		"quota set /main/home --size 1":     "exceeds the hard limit",
 		"quota set /main/old/f --size 1GiB": "not a directory",
-		"du /main/old":                      "not a quota tree",
 	} {
 		out, err := c.admin(3, strings.Fields(args)...)
 		if err == nil {
 			t.Fatalf("%s succeeded", args)
 		}
 		has(out+err.Error(), want)
+	}
+	// A directory that is not a quota tree is scanned.
+	if u := decodeJSON[struct{ Bytes, Files uint64 }](t, hawser("du /main/old -o json")); u.Bytes != 2<<20 || u.Files != 3 {
+		t.Errorf("du /main/old: got %+v, want 2 MiB in 3 files", u)
 	}
 	hawser("check")
 }

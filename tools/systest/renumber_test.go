@@ -22,6 +22,7 @@ func (c *testCluster) renumber(i int, from, to string) {
 // TestRenumber changes the IP address of one node, and then those of all nodes at once.
 func TestRenumber(t *testing.T) {
 	testtier.FullOnly(t)
+	testtier.MayRepeat(t)
 	t.Parallel()
 	c := startCluster(t, 3, 1)
 	k := c.client(1, "512M")

@@ -18,6 +18,7 @@ const browseShell = counts + `
 // handoff, a crash and its deletion.
 func TestSnapshotDirectory(t *testing.T) {
 	testtier.FullOnly(t)
+	testtier.MayRepeat(t)
 	t.Parallel()
 	c := startPNFS(t)
 	v4, v3 := c.clients[0], c.clients[1]

@@ -11,6 +11,7 @@ import (
 // TestSnapshotCommands removes a tree through one node, restores it, and reads it through another.
 func TestSnapshotCommands(t *testing.T) {
 	testtier.FullOnly(t)
+	testtier.MayRepeat(t)
 	t.Parallel()
 	c := startCluster(t, 3, 2)
 	writer, reader := c.client(1, "256M"), c.client(2, "256M")

@@ -9,7 +9,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -133,19 +132,14 @@ func newRand(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 5)) }
 //
 // No acknowledged data may be lost, and no read may return wrong data. No client call may fail,
 // except with ENOSPC while all disks are full. In the end all data must have its full
-// redundancy. HAWSER_SEED repeats the random choices of an earlier run.
+// redundancy. HAWSER_SOAK sets the duration, and HAWSER_SEED repeats the random choices of an earlier run.
 func TestSoak(t *testing.T) {
-	lasts, err := time.ParseDuration(os.Getenv("HAWSER_SOAK"))
+	testtier.FullOnly(t)
+	lasts, err := time.ParseDuration(cmp.Or(os.Getenv("HAWSER_SOAK"), testtier.Pick("20s", "2m")))
 	if err != nil || lasts <= 0 {
-		t.Skip("HAWSER_SOAK says for how long, like 1h")
+		t.Fatalf("HAWSER_SOAK must be a duration like 1h: %v", err)
 	}
-	seed := rand.Uint64N(1e9)
-	if v := os.Getenv("HAWSER_SEED"); v != "" {
-		if seed, err = strconv.ParseUint(v, 10, 64); err != nil {
-			t.Fatal(err)
-		}
-	}
-	t.Logf("HAWSER_SEED=%d", seed)
+	seed := testtier.Seed(t)
 	s := newSoak(t, seed)
 	s.work(seed, lasts)
 	s.began = time.Now()

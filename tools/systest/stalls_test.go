@@ -51,15 +51,14 @@ var faults = []fault{
 	}},
 }
 
-// TestStalls injects each fault HAWSER_FAULTS times and reports how long a client's calls
-// stalled. HAWSER_SESSIONS other clients hold sessions, open files and locks at the same
+// TestStalls injects each fault HAWSER_FAULTS times (default 1) and reports how long a client's
+// calls stalled. HAWSER_SESSIONS other clients hold sessions, open files and locks at the same
 // address, and the volume has HAWSER_FILES other files. Both default to 0. With a hundred of
 // each fault, as in `make latency`, it takes hours.
 func TestStalls(t *testing.T) {
-	times, _ := strconv.Atoi(os.Getenv("HAWSER_FAULTS"))
-	if times == 0 {
-		t.Skip("HAWSER_FAULTS says how often each fault is done")
-	}
+	testtier.FullOnly(t)
+	t.Parallel()
+	times := numbersIn(t, "HAWSER_FAULTS", "1")[0]
 	others, _ := strconv.Atoi(os.Getenv("HAWSER_SESSIONS"))
 	files, _ := strconv.Atoi(os.Getenv("HAWSER_FILES"))
 	only := os.Getenv("HAWSER_FAULT")
@@ -96,7 +95,7 @@ func TestStalls(t *testing.T) {
 			t.Fatalf("the sessions did not begin: %q, %v", line, err)
 		}
 	}
-	for n, f := range faults {
+	for n, f := range testtier.Slice(t, 1, faults) {
 		if only != "" && only != f.name {
 			continue
 		}

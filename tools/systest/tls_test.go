@@ -58,6 +58,7 @@ func (certs certificates) startTlshd(k *client) {
 // or later in HAWSER_TEST_KERNEL, and tlshd. HAWSER_TEST_TLSHD overrides that command in the guest.
 func TestKernelTLS(t *testing.T) {
 	testtier.FullOnly(t)
+	testtier.MayRepeat(t)
 	t.Parallel()
 	certs := newCertificates(t, floating(0))
 	c := startClusterOf(t, 3, 1, certs.config())
@@ -97,6 +98,7 @@ func TestKernelTLS(t *testing.T) {
 // name but not its address. The export admits no cleartext.
 func TestKernelTLSReferral(t *testing.T) {
 	testtier.FullOnly(t)
+	testtier.MayRepeat(t)
 	t.Parallel()
 	certs := newCertificates(t, floating(0), "b.lab.test")
 	certs.write("hosts", []byte(floating(1)+" b.lab.test\n"))

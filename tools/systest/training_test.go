@@ -11,6 +11,7 @@ import (
 // TestTrainingTools prepares and packs a dataset through one node and reads it through another.
 func TestTrainingTools(t *testing.T) {
 	testtier.FullOnly(t)
+	testtier.MayRepeat(t)
 	t.Parallel()
 	c := startCluster(t, 3, 2)
 	writer, reader := c.client(1, "512M"), c.client(2, "512M")

@@ -19,6 +19,7 @@ func (c *testCluster) expectAdmin(i int, want, command string) {
 // TestTrees uses du, find, rm and a purge rule on the files of two clients, which mount different nodes.
 func TestTrees(t *testing.T) {
 	testtier.FullOnly(t)
+	testtier.MayRepeat(t)
 	t.Parallel()
 	c := startCluster(t, 3, 2)
 	a, b := c.client(1, "256M"), c.client(2, "256M")

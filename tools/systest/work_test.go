@@ -14,14 +14,23 @@ import (
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
+// buildWork builds the work program once, beside hawser.
+var buildWork = sync.OnceValues(func() (string, error) {
+	program := filepath.Join(filepath.Dir(hawser), "work")
+	build := exec.Command("go", "build", "-o", program, "github.com/hawserfs/hawser/tools/systest/work")
+	build.Env = append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := build.CombinedOutput(); err != nil {
+		return "", fmt.Errorf("building work: %w\n%s", err, out)
+	}
+	return program, nil
+})
+
 // workProgram builds the work program, and returns its path on this machine and in guests.
 func (c *testCluster) workProgram() (here, guest string) {
 	c.t.Helper()
-	here = filepath.Join(c.dir, "work")
-	build := exec.Command("go", "build", "-o", here, "github.com/hawserfs/hawser/tools/systest/work")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := build.CombinedOutput(); err != nil {
-		c.t.Fatalf("building work: %v\n%s", err, out)
+	here, err := buildWork()
+	if err != nil {
+		c.t.Fatal(err)
 	}
 	return here, "/mnt/host" + here
 }
@@ -29,6 +38,7 @@ func (c *testCluster) workProgram() (here, guest string) {
 // TestMounts mounts each node with each minor version and number of
 // connections, and does a little of everything.
 func TestMounts(t *testing.T) {
+	testtier.MayRepeat(t)
 	t.Parallel()
 	c := startCluster(t, 3, 1)
 	k := c.client(1, "512M")
@@ -65,12 +75,12 @@ func TestMounts(t *testing.T) {
 	}
 }
 
-// realWork sizes TestRealWork: under a minute in the gate, minutes in the full tier, and
+// realWork sizes TestRealWork: about a minute in the wide tier, minutes in the full tier, and
 // an hour in a soak.
 type realWork struct {
 	tree    string // a subtree of Go's source
 	entries int    // minimum number of entries in that tree
-	program string // a program of this repository to build
+	program string // a program of this repository to build, if any
 	files   int    // number of files in one directory
 	large   int    // bytes of the large file
 }
@@ -87,6 +97,8 @@ func realWorkToDo() realWork {
 // TestRealWork runs everyday workloads through one node, and verifies the results from a second
 // client through another node.
 func TestRealWork(t *testing.T) {
+	testtier.FullOnly(t)
+	testtier.MayRepeat(t)
 	t.Parallel()
 	do := realWorkToDo()
 	c := startCluster(t, 3, 2)
@@ -143,10 +155,9 @@ func TestRealWork(t *testing.T) {
 			cd /mnt/nfs/main/repo; git fsck --full; git log --oneline | wc -l`)
 	})
 
-	t.Run("go build", func(t *testing.T) {
-		testtier.FullOnly(t)
-		testGoBuild(t, a.of(t), b.of(t), do.program)
-	})
+	if do.program != "" {
+		t.Run("go build", func(t *testing.T) { testGoBuild(t, a.of(t), b.of(t), do.program) })
+	}
 
 	t.Run("sqlite", func(t *testing.T) {
 		for _, mode := range []string{"delete", "wal"} {

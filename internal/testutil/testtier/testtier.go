@@ -106,3 +106,11 @@ func Missing(t testing.TB, what string) {
 	}
 	t.Skipf("NOT TESTED: this test needs %s", what)
 }
+
+// RepeatAttr is the test attribute that MayRepeat sets.
+const RepeatAttr = "may-repeat"
+
+// MayRepeat lets `make test-wide` and `make test-full` run a top-level test once more if it fails.
+// It is for system tests in real time. A test that checks safety under faults must not call it,
+// because one failure there is a bug.
+func MayRepeat(t testing.TB) { t.Attr(RepeatAttr, "once") }

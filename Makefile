@@ -56,7 +56,7 @@ NORACE     := ^Test((|Apply)Allocations|CrashLeavesPrefix|FullStore|LargeBatch|O
 GOTEST     := $(GO) test -vet=off -count=1 -tags mutation
 
 # Property tests use a fixed seed everywhere but in the soak.
-test test-full test-short latency: export RAPID_SEED ?= 1
+test test-wide test-full test-short latency: export RAPID_SEED ?= 1
 
 ## test: the gate: install what the tests need, then run unit, race, simulator, fault and short kernel-client tests
 # The race detector clears the shadow of a large buffer faster than it maps a new one.
@@ -84,38 +84,17 @@ gate-side:
 	@nice -n 5 $(GOTEST) -timeout 30m -p 1 -run '$(NORACE)' $(NORACE_IN)
 	@nice -n 5 $(GOTEST) -timeout 30m $(addprefix ./,$(filter-out $(REALTIME),$(SEQUENTIAL)))
 
-# The system tests that belong to soak, latency and compare.
-ELSEWHERE := ^(TestSoak|TestStalls|TestAgainst.*)$$
-
-## test-full: every test with its matrices and long runs, without the race detector; a skipped test is a failure
-test-full: export HAWSER_TIER = full
-test-full: PACKAGES += autofs chromium prometheus
-test-full: packages $(BIN)/minio $(BIN)/weed
-	@mkdir -p $(BIN)
-	$(GOTEST) -timeout 1h -v $(UNITS) | tee $(BIN)/test-full.log
-	$(GOTEST) -timeout 2h -v -parallel 2 -skip '$(ELSEWHERE)' ./tools/systest | tee -a $(BIN)/test-full.log
-	@! grep -e '--- SKIP' -e 'TESTS SKIPPED' $(BIN)/test-full.log
-
-# For the test of the Helm chart.
-CONDA += helm:kubernetes-helm kube-apiserver:kubernetes-server etcd:etcd
-test-full: PACKAGES += curl jq
-test-full: $(BIN)/helm $(BIN)/kube-apiserver $(BIN)/etcd
-
 ## test-kubernetes: run csi-sanity, and the Helm chart and the CSI driver under real kubelets; needs root and micromamba
-CONDA += kubelet:kubernetes-node kubectl:kubernetes-client kube-scheduler:kubernetes-server kube-controller-manager:kubernetes-server
-test-kubernetes: PACKAGES += containerd runc socat curl jq
-test-kubernetes: packages $(addprefix $(BIN)/,csi-sanity helm etcd kube-apiserver kube-scheduler kube-controller-manager kubelet kubectl)
-	$(GO) test -count=1 -timeout 40m -tags kubernetes -v -run '^Test(CSISanity|Kubelet|ServerPod)$$' ./tools/systest
-
-## test-tls: mount with RPC-with-TLS; needs tlshd and, in HAWSER_TEST_KERNEL, Linux 6.5 or later, which Debian 12 lacks
-test-tls: packages
-	HAWSER_TIER=full $(GO) test -count=1 -tags tlshd -v -run '^TestKernelTLS' ./tools/systest
+## test-tls: mount with RPC-with-TLS, with the kernel and the tlshd of Debian 13; needs root
+test-kubernetes test-tls:
+	@$(MAKE) --no-print-directory test-full SHARDS=$(@:test-%=%)
 
 ## test-rdma: mount over software RoCE in an emulated machine; needs Debian on amd64, and root only to install packages
 ## compare-rdma: compare with the kernel's RDMA server in that machine
 test-rdma: GUEST_FLAGS = -test.skip Against
 compare-rdma: GUEST_FLAGS = -test.run Against
-test-rdma compare-rdma: PACKAGES = $(RDMA_PACKAGES) ibverbs-providers iproute2 qemu-system-x86 busybox-static kmod xz-utils debian-archive-keyring
+RDMA_TEST_PACKAGES := $(RDMA_PACKAGES) ibverbs-providers iproute2 qemu-system-x86 busybox-static kmod xz-utils debian-archive-keyring
+test-rdma compare-rdma: PACKAGES = $(RDMA_TEST_PACKAGES)
 test-rdma compare-rdma: $(BIN)/rdma/kernel/vmlinuz packages
 	$(GO) build -tags rdmacore -ldflags '-w $(LDFLAGS)' -o $(BIN)/rdma/hawser ./cmd/hawser
 	$(GO) test -c -tags rdmacore -o $(BIN)/rdma/tests ./tools/rdmatest
@@ -129,26 +108,32 @@ test-package: PACKAGES = rpm
 test-package: packages $(BIN)/nfpm
 	GO=$(GO) NFPM=$(BIN)/nfpm tools/dist/test.sh
 
+include tools/testrun/shards.mk
+
 ## test-short: the tests that need no root and no kernel client
 test-short:
 	$(GO) test -tags mutation -short $(UNITS)
 
-## lint: formatting, vet, staticcheck, the layer rules, the manual's links, and compatibility with the releases
-RDMA_CODE := -tags rdmacore ./internal/verbs ./tools/rdmatest
+## lint: formatting, vet, staticcheck, the layer rules, the manual's links, a target for each test, and compatibility with the releases
+TAGGED_CODE := -tags rdmacore,kubernetes,tlshd ./internal/verbs ./tools/rdmatest ./tools/systest
+MUTATION_CODE := -tags mutation ./internal/mutation ./cluster/member ./vfs
 lint: PACKAGES += $(RDMA_PACKAGES)
 lint: compat $(BIN)/staticcheck $(BIN)/gofumpt
 	@test -z "$$($(BIN)/gofumpt -l . | tee -a /dev/stderr)" || { echo 'run make fmt'; exit 1; }
 	$(GO) vet ./...
 	$(BIN)/staticcheck ./...
-	$(GO) vet $(RDMA_CODE)
-	$(BIN)/staticcheck $(RDMA_CODE)
-	cd tools/lint && $(GO) vet ./... && $(GO) test -count=1 ./...
+	$(GO) vet $(TAGGED_CODE)
+	$(BIN)/staticcheck $(TAGGED_CODE)
+	$(GO) vet $(MUTATION_CODE)
+	$(BIN)/staticcheck $(MUTATION_CODE)
+	$(GO) -C tools/lint vet ./...
+	$(GO) -C tools/lint test -count=1 ./...
 	$(GO) mod verify >/dev/null
 	$(GO) mod tidy -diff
 
 # compat fails if a name of a released baseline is gone or has changed, or if the
 # binary contains a switch for a safety check. Only NewestLevel changes with each release.
-BASELINES := testdata/api/v1 testdata/api/v5
+BASELINES := testdata/api/v1 testdata/api/v5 testdata/api/v6
 compat: packages build $(BIN)/apidiff
 	$(BIN)/apidiff -m -w $(BIN)/new.apidiff $$($(GO) list -m)
 	$(GO) run ./cmd/hawser/internal/gen/surface >$(BIN)/names.txt
@@ -157,7 +142,11 @@ compat: packages build $(BIN)/apidiff
 		$(BIN)/apidiff -m -incompatible $(BIN)/old.apidiff $(BIN)/new.apidiff 2> >(grep -v '^Ignoring internal' >&2) | { ! grep -v 'cluster.NewestLevel: value changed'; } || exit; \
 		LC_ALL=C comm -13 $(BIN)/names.txt $$b/names.txt | sed 's/^/removed: /' | { ! grep .; } || exit; \
 	done
-	$(GO) tool nm $(BIN)/hawser | { ! grep -E 'rulesOff|loweredLimits|replacedHash'; }
+	$(GO) tool nm $(BIN)/hawser | { ! grep -E 'internal/mutation\.|loweredLimits|replacedHash'; }
+
+## vulncheck: look for known vulnerabilities in the code that hawser uses; needs the Go vulnerability database, so CI does not run it
+vulncheck: $(BIN)/govulncheck
+	$(BIN)/govulncheck $(VULNCHECK_FLAGS) ./cmd/hawser
 
 ## fmt: format the code
 fmt: $(BIN)/gofumpt
@@ -225,7 +214,8 @@ packages:
 	fi
 
 # Programs that the tests take from conda-forge, as PROGRAM:PACKAGE.
-CONDA += minio:minio-server rclone:rclone weed:seaweedfs
+CONDA := minio:minio-server rclone:rclone weed:seaweedfs helm:kubernetes-helm etcd:etcd kubelet:kubernetes-node kubectl:kubernetes-client \
+	kube-apiserver:kubernetes-server kube-scheduler:kubernetes-server kube-controller-manager:kubernetes-server
 export PATH := $(BIN):$(PATH)
 
 $(foreach c,$(CONDA),$(BIN)/$(firstword $(subst :, ,$c))): $(BIN)/%:
@@ -239,6 +229,9 @@ $(BIN)/staticcheck: tools/lint/go.mod
 $(BIN)/apidiff: tools/lint/go.mod
 	cd tools/lint && $(GO) build -o $@ golang.org/x/exp/cmd/apidiff
 
+$(BIN)/govulncheck: tools/lint/go.mod
+	cd tools/lint && $(GO) build -o $@ golang.org/x/vuln/cmd/govulncheck
+
 $(BIN)/csi-sanity: tools/sanity/go.mod
 	cd tools/sanity && $(GO) build -o $@ github.com/kubernetes-csi/csi-test/v5/cmd/csi-sanity
 
@@ -250,4 +243,4 @@ $(BIN)/gofumpt: tools/lint/go.mod
 
 .PHONY: package-rdma test-rdma compare-rdma
 .PHONY: package test-package test-kubernetes gate-main gate-side
-.PHONY: help build run test test-full test-tls test-short latency lint compat fmt generate soak bench compare fuzz clean packages
+.PHONY: help build run test vulncheck test-tls test-short latency lint compat fmt generate soak bench compare fuzz clean packages

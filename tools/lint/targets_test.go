@@ -1,0 +1,134 @@
+package lint
+
+import (
+	"go/ast"
+	"go/build/constraint"
+	"go/parser"
+	"go/token"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// A sourceFile is a Go file of the repository.
+type sourceFile struct {
+	path, dir  string
+	module     string          // the directory of its module; empty for the main one
+	constraint constraint.Expr // nil without a //go:build line
+	tests      []string
+}
+
+var testName = regexp.MustCompile(`^(Test|Fuzz|Benchmark|Example)([^a-z].*)?$`)
+
+func sourceFiles(t *testing.T) (files []sourceFile) {
+	eachFile(t, func(dir, path string) {
+		parsed, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.ParseComments|parser.SkipObjectResolution)
+		if err != nil {
+			t.Fatal(err)
+		}
+		f := sourceFile{path: dir + "/" + filepath.Base(path), dir: dir}
+		for up := dir; up != "." && f.module == ""; up = filepath.Dir(up) {
+			if _, err := os.Stat(filepath.Join("../..", up, "go.mod")); err == nil {
+				f.module = up
+			}
+		}
+		for _, group := range parsed.Comments {
+			for _, comment := range group.List {
+				if expr, err := constraint.Parse(comment.Text); err == nil && comment.Pos() < parsed.Package {
+					f.constraint = expr
+				}
+			}
+		}
+		for _, d := range parsed.Decls {
+			fn, ok := d.(*ast.FuncDecl)
+			if ok && strings.HasSuffix(path, "_test.go") && fn.Recv == nil && testName.MatchString(fn.Name.Name) && fn.Name.Name != "TestMain" {
+				f.tests = append(f.tests, fn.Name.Name)
+			}
+		}
+		files = append(files, f)
+	})
+	return files
+}
+
+// ciTargets returns the make targets that CI calls.
+func ciTargets(t *testing.T) (targets []string) {
+	script, err := os.ReadFile("../../.ci/run")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for line := range strings.Lines(string(script)) {
+		if rest, ok := strings.CutPrefix(line, "make "); ok {
+			targets = append(targets, strings.Fields(rest)...)
+		}
+	}
+	return targets
+}
+
+// TestEveryTestRuns checks that CI and `make test-full` select each test. Benchmarks need an idle
+// machine, and must belong to a target of their own. A test that is selected and then skips itself
+// fails `make test-wide`.
+func TestEveryTestRuns(t *testing.T) {
+	ci := commandsOf(t, ciTargets(t)...)
+	full := commandsOf(t, "test-full", "lint")
+	benchmarks := commandsOf(t, "bench", "compare", "compare-rdma")
+	count := 0
+	for _, f := range sourceFiles(t) {
+		for _, name := range f.tests {
+			count++
+			runs := func(c command) bool { return c.runs(f, name) }
+			switch {
+			case strings.HasPrefix(name, "Benchmark") || strings.HasPrefix(name, "TestAgainst") && strings.HasPrefix(f.dir, "tools/"):
+				if !slices.ContainsFunc(benchmarks, runs) {
+					t.Errorf("%s: neither make bench nor make compare runs %s", f.path, name)
+				}
+			case !slices.ContainsFunc(ci, runs):
+				t.Errorf("%s: CI does not run %s: add it to a shard in tools/testrun/shards.mk", f.path, name)
+			case !slices.ContainsFunc(full, runs):
+				t.Errorf("%s: make test-full does not run %s: add it to a shard in tools/testrun/shards.mk", f.path, name)
+			}
+		}
+	}
+	if count < 1000 {
+		t.Fatalf("only %d tests found: the walk is broken", count)
+	}
+}
+
+// toolchainTags are the build tags that the Go toolchain or its standard library defines.
+var toolchainTags = []string{"linux", "cgo", "race", "osusergo"}
+
+// TestEveryTagIsBuilt checks that CI tests, vets and runs staticcheck on each file that has one of
+// the project's build tags.
+func TestEveryTagIsBuilt(t *testing.T) {
+	ci := commandsOf(t, ciTargets(t)...)
+	for _, f := range sourceFiles(t) {
+		ownTags := ownTags(f.constraint)
+		for _, tag := range ownTags {
+			if !slices.ContainsFunc(ci, func(c command) bool { return c.tool == "test" && slices.Contains(c.tags, tag) }) {
+				t.Errorf("%s: CI runs no test with the build tag %s", f.path, tag)
+			}
+		}
+		for _, tool := range []string{"vet", "staticcheck"} {
+			checked := slices.ContainsFunc(ci, func(c command) bool { return c.tool == tool && c.compiles(f) })
+			if len(ownTags) > 0 && !checked {
+				t.Errorf("%s: make lint does not run %s with its build tags %v", f.path, tool, ownTags)
+			}
+		}
+	}
+}
+
+// ownTags returns the tags of a constraint that are not the toolchain's.
+func ownTags(expr constraint.Expr) (tags []string) {
+	if expr == nil {
+		return nil
+	}
+	expr.Eval(func(tag string) bool { // it visits every tag
+		if !slices.Contains(toolchainTags, tag) {
+			tags = append(tags, tag)
+		}
+		return true
+	})
+	return tags
+}

@@ -1,0 +1,94 @@
+# The shards of `make test-wide` and `make test-full`. The Makefile includes this file.
+# Each has a target shard-NAME, and lists the Debian packages and the programs that it needs.
+
+# The shards run in two lanes. Those that wait for timers and processes in real time come first
+# for the CPUs. The others only compute, or run in virtual time, and use what is left.
+REALTIME_SHARDS  := system units kubernetes tls
+COMPUTING_SHARDS := faults links model mutations simulators package rdma
+SHARDS ?= $(REALTIME_SHARDS) $(COMPUTING_SHARDS)
+SLICE  ?= $(shell git rev-parse HEAD 2>/dev/null)
+RESULTS := $(BIN)/results
+
+## test-wide: CI's second stage: every test in a short form, with the slice of each matrix that SLICE chooses (default: the commit); needs root and micromamba
+## test-full: every test with its whole matrices and long runs; for both, SHARDS="NAME ..." selects shards
+test-wide: export HAWSER_TIER = wide
+test-wide: export HAWSER_SLICE = $(SLICE)
+test-wide: REPLAY = SLICE=$(SLICE)
+test-wide: TIMEOUT = 60m
+test-full: export HAWSER_TIER = full
+test-full: TIMEOUT = 4h
+test-wide test-full: export GOGC ?= 300
+test-wide test-full: PACKAGES += $(foreach s,$(SHARDS),$($s_PACKAGES))
+test-wide test-full: packages $(BIN)/testrun
+	$(if $(filter-out $(REALTIME_SHARDS) $(COMPUTING_SHARDS),$(SHARDS)),$(error the shards are: $(REALTIME_SHARDS) $(COMPUTING_SHARDS)))
+	@rm -f $(SHARDS:%=$(RESULTS)/%.json)
+	@$(MAKE) -s $(BIN)/testrun $(addprefix $(BIN)/,$(foreach s,$(SHARDS),$($s_PROGRAMS)))
+	@$(MAKE) --no-print-directory -k -j2 lane-realtime lane-computing TIMEOUT=$(TIMEOUT) || true
+	@echo 'To repeat a shard: $(strip make $@ $(REPLAY) SHARDS=NAME)'
+	@$(BIN)/testrun report $(RESULTS) $(SHARDS)
+
+lane-realtime:
+	@for s in $(filter $(SHARDS),$(REALTIME_SHARDS)); do $(MAKE) --no-print-directory shard-$$s; done
+lane-computing:
+	@for s in $(filter $(SHARDS),$(COMPUTING_SHARDS)); do nice -n 19 $(MAKE) --no-print-directory shard-$$s; done
+
+SHARD      = $(BIN)/testrun shard $(RESULTS) $(@:shard-%=%)
+SHARD_TEST = $(SHARD) $(GOTEST) -json -timeout $(TIMEOUT)
+
+system_PACKAGES   := autofs curl jq
+system_PROGRAMS   := minio weed helm kube-apiserver etcd
+shard-system:
+	@$(SHARD_TEST) -parallel 4 -skip '^TestAgainst' ./tools/systest
+
+SIMULATORS := tools/sim tools/smallmodel tools/powercut datastore/segment cluster/fsm/volume
+units_PACKAGES := chromium prometheus
+units_PROGRAMS := minio weed
+shard-units:
+	@$(SHARD_TEST) $(filter-out $(addprefix %/,$(SIMULATORS) $(FAULTTEST)),$(UNITS))
+shard-simulators:
+	@$(SHARD_TEST) $(addprefix ./,$(SIMULATORS))
+
+kubernetes_PACKAGES := containerd runc socat curl jq
+kubernetes_PROGRAMS := csi-sanity helm etcd kube-apiserver kube-scheduler kube-controller-manager kubelet kubectl
+shard-kubernetes:
+	@$(SHARD_TEST) -tags mutation,kubernetes -run '^Test(CSISanity|Kubelet|ServerPod)$$' ./tools/systest
+
+tls_PACKAGES := patchelf debian-archive-keyring
+tls_PROGRAMS := kernels/trixie/tlshd
+shard-tls: export HAWSER_TEST_KERNEL ?= $(BIN)/kernels/trixie
+shard-tls: export HAWSER_TEST_TLSHD ?= /mnt/host$(BIN)/kernels/trixie/tlshd
+shard-tls:
+	@$(SHARD_TEST) -tags mutation,tlshd -run '^TestKernelTLS' ./tools/systest
+
+LINK_TESTS     := Test(Three|Five)NodeLinks
+MODEL_TESTS    := Test.*Feature.*
+MUTATION_TESTS := TestMutations
+shard-faults:
+	@$(SHARD_TEST) -skip '^($(LINK_TESTS)|$(MODEL_TESTS)|$(MUTATION_TESTS))$$' ./$(FAULTTEST)
+shard-links:
+	@$(SHARD_TEST) -run '^$(LINK_TESTS)$$' ./$(FAULTTEST)
+shard-model:
+	@$(SHARD_TEST) -run '^$(MODEL_TESTS)$$' ./$(FAULTTEST)
+shard-mutations:
+	@$(SHARD_TEST) -run '^$(MUTATION_TESTS)$$' ./$(FAULTTEST)
+
+package_PACKAGES := rpm
+package_PROGRAMS := nfpm
+shard-package:
+	@$(SHARD) $(MAKE_AGAIN) test-package
+
+rdma_PACKAGES := $(RDMA_TEST_PACKAGES)
+rdma_PROGRAMS := rdma/kernel/vmlinuz
+shard-rdma:
+	@$(SHARD) $(MAKE_AGAIN) test-rdma
+
+# Under this name, `make -n` prints the command and does not run it.
+MAKE_AGAIN := $(MAKE) --no-print-directory
+
+$(BIN)/testrun: $(wildcard tools/testrun/*.go)
+	$(GO) build -o $@ ./tools/testrun
+
+$(BIN)/kernels/trixie/tlshd: tools/kclient/kernels.sh
+	bash $< $(BIN)/kernels trixie
+
+.PHONY: test-wide test-full lane-realtime lane-computing $(addprefix shard-,$(REALTIME_SHARDS) $(COMPUTING_SHARDS))

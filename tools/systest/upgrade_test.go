@@ -139,7 +139,7 @@ func testRollingUpgrade(t *testing.T, from release) {
 	c.must(1, "volume", "create", "second")
 	c.wantFeatureLevel(3, from.level)
 	if from.level == 1 {
-		c.wantRefusal(1, "readahead needs feature level 3", "class", "set", "/main", "readahead=none")
+		c.wantRefusal(1, "readahead need feature level 3", "class", "set", "/main", "readahead=none")
 		c.wantRefusal(1, "need feature level 4", "snapshot", "create", "/main", "early")
 		c.wantRefusal(1, "need feature level 4", "quota", "set", "/main/released", "--size", "2MiB")
 	} else {

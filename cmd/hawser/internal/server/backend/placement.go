@@ -14,7 +14,10 @@ import (
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
-var featureMinCopies = fsm.Feature{Name: "classes with min_copies", Level: cluster.Level2}
+var (
+	featureMinCopies = fsm.Feature{Name: "classes with min_copies", Level: cluster.Level2}
+	featureReadAhead = fsm.Feature{Name: "classes with readahead", Level: cluster.Level3}
+)
 
 // placementCheck decides whether the nodes and their stores can serve a class.
 type placementCheck struct {
@@ -25,8 +28,8 @@ type placementCheck struct {
 // check returns an error if a class needs a higher feature level, if its blobs cannot
 // be placed, or if its disk class would reduce their redundancy.
 func (p *placementCheck) check(c cluster.Class) error {
-	if c.ReadAhead != cluster.AdaptiveReadAhead && p.member.Level() < cluster.Level3 {
-		return cluster.EINVAL.Errorf("readahead needs feature level %d: upgrade every node, then run `hawser upgrade finish`", cluster.Level3)
+	if err := featureReadAhead.Check(p.member.Level()); err != nil && c.ReadAhead != cluster.AdaptiveReadAhead {
+		return err
 	}
 	if c.Code.IsZero() && c.Disk == cluster.AnyDisk && c.MinCopies == 0 {
 		return nil

@@ -38,8 +38,8 @@ func (c *Client) DeleteMoved(ctx context.Context, addr string, id cluster.StoreI
 }
 
 func (s *Server) deleteMoved(ctx context.Context, st Store, copies []segment.Info) (int, error) {
-	s.moved.Lock()
-	defer s.moved.Unlock()
+	s.moved <- struct{}{}
+	defer func() { <-s.moved }()
 	keys := make([]cluster.BlobKey, 0, len(copies))
 	for i := range copies {
 		now, err := st.Stat(copies[i].Key)

@@ -60,8 +60,8 @@ func (s *Server) renew(ctx context.Context, st Store, f *fetched, replace bool, 
 
 // replace replaces the store's copy, unless a good one has appeared in the meantime.
 func (s *Server) replace(ctx context.Context, st Store, f *fetched, look func() (there, replace bool, err error)) (bool, error) {
-	s.moved.Lock()
-	defer s.moved.Unlock()
+	s.moved <- struct{}{}
+	defer func() { <-s.moved }()
 	// Another pull may have rewritten the copy, and repair may already rely on it.
 	there, again, err := look()
 	if err != nil || there && !again {

@@ -50,7 +50,10 @@ type Server struct {
 	maker  atomic.Pointer[Maker]                      // nil until Makes is called
 	marks  atomic.Pointer[Marks]                      // nil until Marks is called
 	gone   atomic.Pointer[func(cluster.GroupID) bool] // nil until Refuses is called
-	moved  sync.Mutex                                 // makes checking a copy atomic with deleting or replacing it
+
+	// moved is a lock that makes checking a copy atomic with deleting or replacing it. It is a
+	// channel because testing/synctest does not see a wait for a mutex.
+	moved chan struct{}
 
 	arrivals *arrivals
 }
@@ -58,7 +61,7 @@ type Server struct {
 // NewServer returns a server without stores.
 func NewServer(log *slog.Logger) *Server {
 	log = cmp.Or(log, slog.New(slog.DiscardHandler))
-	s := &Server{log: log, arrivals: new(arrivals)}
+	s := &Server{log: log, moved: make(chan struct{}, 1), arrivals: new(arrivals)}
 	s.stores.Store(&map[cluster.StoreID]Store{})
 	return s
 }

@@ -32,6 +32,9 @@ const patience = 3 * time.Minute
 // tick is the unit of the LAN's latencies. Faults happen on ticks too, while messages are in flight.
 const tick = 250 * time.Microsecond
 
+// clientAddr is the address of the machine on which all clients run.
+var clientAddr = netip.MustParseAddr("10.0.0.200")
+
 // A testCluster is the nodes and clients of one scenario.
 type testCluster struct {
 	t       *testing.T
@@ -41,6 +44,9 @@ type testCluster struct {
 	log     *slog.Logger
 	logText *logBuffer // behind log
 	began   time.Time
+	options options
+	// unobserved is set while a fault is in place under which the product fails observe.
+	unobserved bool
 	// volatile makes the disks of new machines lose unsynced data in a power cut.
 	volatile bool
 	tune     func(*conf.Config) // changes the configuration of new machines; may be nil
@@ -129,9 +135,13 @@ func (c *testCluster) found(nodes int) *machine {
 // initialize makes the machines a cluster, whose first volume is in c.pool.
 func (c *testCluster) initialize() *machine {
 	founder := c.pick(c.inPool(c.pool))
-	c.must(founder.node.Backend().Init(c.ctx(), api.InitRequest{Name: "test"}))
+	c.note("the options are %+v", c.options)
+	c.must(founder.node.Backend().Init(c.ctx(), api.InitRequest{Name: "test", Secure: c.options.secure}))
+	if c.options.secure {
+		c.exportAll(founder)
+	}
 	for _, m := range c.except(founder) {
-		c.must(m.node.Backend().Join(c.ctx(), api.JoinRequest{Address: founder.peerAddr()}))
+		c.must(m.joinThrough(founder))
 	}
 	c.awaitWell()
 	return founder
@@ -152,8 +162,11 @@ func (c *testCluster) serve(founder *machine) {
 	}
 	c.floating = c.addresses[c.pool]
 	c.spreadAddresses()
-	c.clients = c.lan.Boot(netip.MustParseAddr("10.0.0.200"))
+	c.clients = c.lan.Boot(clientAddr)
 	c.load = startWorkload(c)
+	if c.options.logLimit {
+		c.fillLog()
+	}
 	c.run(sharedWithin + 100*time.Millisecond) // the first fault must not meet new connections
 	for _, m := range c.machines {
 		time.Sleep(time.Until(m.started.Add(relearnedWithin)))
@@ -343,6 +356,7 @@ func (c *testCluster) heal() {
 	for _, m := range c.machines {
 		m.thaw()
 	}
+	c.endDegradations()
 	failed := c.failedStores()
 	for _, m := range c.except(failed...) {
 		m.store.set(0)
@@ -356,6 +370,7 @@ func (c *testCluster) heal() {
 	for _, m := range failed {
 		m.replaceStore()
 	}
+	c.restoreCopies()
 	c.awaitWell()
 	c.load.awaitProgress()
 }
@@ -388,6 +403,7 @@ func (c *testCluster) close() {
 		if m.node != nil {
 			m.host.Kill()
 			m.freezer.release()
+			m.releaseDisks()
 			c.background.Go(func() { _ = m.node.Close() }) // it cannot reach its peers
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/internal/testutil/memnet"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 var diskFaults = []struct {
@@ -20,7 +21,7 @@ var diskFaults = []struct {
 
 // TestStoreFaults fails or fills the store of one node.
 func TestStoreFaults(t *testing.T) {
-	for _, f := range diskFaults {
+	for _, f := range testtier.Slice(t, 1, diskFaults) {
 		onEachRole(t, f.name, func(c *testCluster, m *machine) {
 			m.breakStore(f.errno)
 			c.observe(watchFor)
@@ -31,7 +32,7 @@ func TestStoreFaults(t *testing.T) {
 
 // TestNodeDataFaults fails the writes to node.data on one node.
 func TestNodeDataFaults(t *testing.T) {
-	for _, f := range diskFaults {
+	for _, f := range testtier.Slice(t, 1, diskFaults) {
 		onEachRole(t, f.name, func(c *testCluster, m *machine) {
 			m.breakData(f.errno)
 			c.observe(watchFor)

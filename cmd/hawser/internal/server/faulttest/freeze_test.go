@@ -90,32 +90,38 @@ func (f *freezer) pass() {
 // steps down and before a follower campaigns. It holds no mutex then, so it can be stopped there.
 var raftTimeouts = []string{"raft: failed to contact", "raft: heartbeat timeout reached"}
 
-// A freezingHandler stops a goroutine that logs one of raftTimeouts while its node is frozen.
-type freezingHandler struct {
-	next    slog.Handler
-	freezer *freezer
-}
-
-func (h freezingHandler) Enabled(ctx context.Context, level slog.Level) bool {
-	return h.freezer.engaged() || h.next.Enabled(ctx, level)
-}
-
-func (h freezingHandler) Handle(ctx context.Context, r slog.Record) error {
+// stopAtTimeout holds a goroutine that logs one of raftTimeouts.
+func (f *freezer) stopAtTimeout(message string) {
 	for _, prefix := range raftTimeouts {
-		if strings.HasPrefix(r.Message, prefix) {
-			h.freezer.pass()
+		if strings.HasPrefix(message, prefix) {
+			f.pass()
 		}
 	}
+}
+
+// A hookedHandler lets a test delay a goroutine at the place where it logs a message.
+type hookedHandler struct {
+	next   slog.Handler
+	active func() bool // hook wants debug messages too
+	hook   func(message string)
+}
+
+func (h hookedHandler) Enabled(ctx context.Context, level slog.Level) bool {
+	return h.active() || h.next.Enabled(ctx, level)
+}
+
+func (h hookedHandler) Handle(ctx context.Context, r slog.Record) error {
+	h.hook(r.Message)
 	if !h.next.Enabled(ctx, r.Level) {
 		return nil
 	}
 	return h.next.Handle(ctx, r)
 }
 
-func (h freezingHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return freezingHandler{h.next.WithAttrs(attrs), h.freezer}
+func (h hookedHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return hookedHandler{h.next.WithAttrs(attrs), h.active, h.hook}
 }
 
-func (h freezingHandler) WithGroup(name string) slog.Handler {
-	return freezingHandler{h.next.WithGroup(name), h.freezer}
+func (h hookedHandler) WithGroup(name string) slog.Handler {
+	return hookedHandler{h.next.WithGroup(name), h.active, h.hook}
 }

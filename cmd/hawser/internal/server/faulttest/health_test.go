@@ -17,7 +17,7 @@ const reportWithin = 5 * time.Second
 func (c *testCluster) checkHealth() {
 	c.t.Helper()
 	i := slices.IndexFunc(c.load.clients, func(m *mount) bool { return m.progress().waiting() > reportWithin })
-	if i < 0 {
+	if i < 0 || c.unobserved {
 		return
 	}
 	stuck := c.load.clients[i]
@@ -43,7 +43,7 @@ func (c *testCluster) blames(reporter *machine, text string) bool {
 		if !named(a) {
 			continue
 		}
-		if a.node == nil || a.frozen() || a.store.err() != nil || a.data.err() != nil {
+		if a.node == nil || a.frozen() || !a.store.works() || !a.data.works() || !a.reachesClients() {
 			return true
 		}
 		excluded := len(majorities) > 0 && !slices.ContainsFunc(majorities, func(set []*machine) bool { return slices.Contains(set, a) })

@@ -65,13 +65,16 @@ func (p pattern) play(c *testCluster, nodes int) {
 // each way. The subsets are closed under renaming, so they put the leaders in every position.
 func TestThreeNodeLinks(t *testing.T) {
 	seed := testtier.Seed(t)
+	var patterns []pattern
 	for _, fault := range linkFaults {
 		for _, apart := range []bool{false, true} {
 			for bits := range uint64(64) {
-				p := pattern{fault, apart, directedLinks(3, bits)}
-				scenario(t, p.String(), seed, func(c *testCluster) { p.play(c, 3) })
+				patterns = append(patterns, pattern{fault, apart, directedLinks(3, bits)})
 			}
 		}
+	}
+	for _, p := range testtier.Slice(t, 6, patterns) {
+		scenario(t, p.String(), seed, func(c *testCluster) { p.play(c, 3) })
 	}
 }
 
@@ -79,19 +82,22 @@ func TestThreeNodeLinks(t *testing.T) {
 func TestFiveNodeLinks(t *testing.T) {
 	seed := testtier.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 5))
+	var patterns []pattern
 	for i := range 36 {
 		bits := rng.Uint64() & rng.Uint64() // a quarter of the links
 		if i%4 < 2 {
 			bits &= rng.Uint64()
 		}
-		p := pattern{linkFaults[i%3], i%2 == 1, directedLinks(5, bits)}
+		patterns = append(patterns, pattern{linkFaults[i%3], i%2 == 1, directedLinks(5, bits)})
+	}
+	for _, p := range testtier.Slice(t, 1, patterns) {
 		scenario(t, p.String(), seed, func(c *testCluster) { p.play(c, 5) })
 	}
 }
 
 // The leader learns that nobody can call it, and chooses a successor whose link has just broken.
 func TestSuccessorBecomesUnreachable(t *testing.T) {
-	for i := range 2 {
+	for _, i := range testtier.Slice(t, 1, []int{0, 1}) {
 		scenario(t, strconv.Itoa(i), testtier.Seed(t), func(c *testCluster) {
 			c.form(3)
 			order := c.arrange(false)
@@ -108,9 +114,19 @@ func TestSuccessorBecomesUnreachable(t *testing.T) {
 
 // isolate breaks all links of a node.
 func (c *testCluster) isolate(m *machine, f memnet.Fault) {
-	for _, other := range c.except(m) {
-		c.setLink(m, other, f)
-		c.setLink(other, m, f)
+	c.setLinksFrom(m, f)
+	c.setLinksTo(m, f)
+}
+
+func (c *testCluster) setLinksFrom(m *machine, f memnet.Fault) {
+	for _, to := range c.except(m) {
+		c.setLink(m, to, f)
+	}
+}
+
+func (c *testCluster) setLinksTo(m *machine, f memnet.Fault) {
+	for _, from := range c.except(m) {
+		c.setLink(from, m, f)
 	}
 }
 

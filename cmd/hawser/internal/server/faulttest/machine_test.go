@@ -43,6 +43,9 @@ type machine struct {
 	crashed *atomic.Bool // cuts the latest process off from the bucket
 	started time.Time
 	dirs    int // data directories used so far
+
+	clockOffset atomic.Int64 // of its time of day, in nanoseconds; the node reads it
+	lacksCopies bool         // its store went back in time
 }
 
 func (m *machine) String() string { return string(m.name) }
@@ -57,10 +60,8 @@ func (c *testCluster) newMachine() *machine {
 	cfg := nodetest.Small(string(m.name))
 	cfg.Node.Disks = []string{filepath.Join(c.dir, string(m.name), "disk")}
 	cfg.Listen.Peer, cfg.Listen.Advertise, cfg.Listen.NFS = m.peerAddr(), m.peerAddr(), []string{fmt.Sprint("0.0.0.0:", nfsPort)}
-	// Short logs make a node that was away for some seconds need a Raft snapshot.
-	cfg.Raft.SnapshotThreshold, cfg.Raft.TrailingLogs = 64, 16
-	cfg.Raft.Reserve = 0
 	cfg.NFS.Delegations = "write"
+	c.options.apply(&cfg)
 	if c.tune != nil {
 		c.tune(&cfg)
 	}
@@ -92,10 +93,11 @@ func (m *machine) start() {
 	m.watchSyncs()
 	host := node.Host{Network: m.host, Device: device{m.host}, Stores: m.store, WriteFault: m.data.write, Verbs: &m.rdma}
 	host.ProbeClient = func(context.Context, netip.AddrPort, netip.Addr) (bool, error) { return true, nil }
+	host.TimeOfDay = func() cluster.Time { return cluster.Time(time.Now().UnixNano() + m.clockOffset.Load()) }
 	if m.crashed = new(atomic.Bool); m.c.bucket != nil {
 		host.Remotes = m.c.bucket.connector(m.crashed)
 	}
-	log := slog.New(freezingHandler{m.c.log.Handler(), m.freezer}).With("on", m.name)
+	log := slog.New(hookedHandler{m.c.log.Handler(), m.freezer.engaged, m.freezer.stopAtTimeout}).With("on", m.name)
 	n, err := node.Start(m.conf, "test", nil, log, node.WithHost(host))
 	m.c.must(err)
 	m.node, m.started = n, time.Now()
@@ -104,6 +106,7 @@ func (m *machine) start() {
 // stop stops the node gracefully.
 func (m *machine) stop() {
 	m.c.note("stop %s", m)
+	m.releaseDisks()
 	if err := m.node.Close(); err != nil {
 		m.c.note("%s stopped with an error: %v", m, err)
 	}
@@ -142,7 +145,6 @@ func (m *machine) crash(powerCut bool) {
 	m.unwatchSyncs()
 	store, err := m.store.afterCrash(m.conf.Node.Disks[0], powerCut)
 	m.c.must(err)
-	m.store = store
 	m.crashed.Store(true)
 	if powerCut {
 		m.host.PowerOff()
@@ -150,6 +152,8 @@ func (m *machine) crash(powerCut bool) {
 		m.host.Kill()
 	}
 	m.freezer.release()
+	m.releaseDisks()
+	m.store = store
 	m.node = nil
 	m.c.background.Go(func() {
 		_ = old.Close() // it cannot reach its peers

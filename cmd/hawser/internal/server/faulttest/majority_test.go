@@ -10,7 +10,8 @@ import (
 
 // majorities returns each subset of the running nodes that can serve all clients, judging only
 // by the injected faults: its members can write node.data, reach each other in both directions,
-// include a majority of every group's voters, and have enough stores for a write.
+// include a majority of every group's voters, have enough stores for a write, and are not all
+// cut off from the clients.
 func (c *testCluster) majorities(nodes []*machine) (all [][]*machine) {
 	for bits := 1; bits < 1<<len(nodes); bits++ {
 		var set []*machine
@@ -19,8 +20,8 @@ func (c *testCluster) majorities(nodes []*machine) (all [][]*machine) {
 				set = append(set, m)
 			}
 		}
-		sick := slices.ContainsFunc(set, func(m *machine) bool { return m.data.err() != nil })
-		if !sick && c.connected(set) && c.hasQuorums(set) && c.canStore(set, nodes) {
+		sick := slices.ContainsFunc(set, func(m *machine) bool { return !m.data.works() })
+		if !sick && slices.ContainsFunc(set, (*machine).reachesClients) && c.connected(set) && c.hasQuorums(set) && c.canStore(set, nodes) {
 			all = append(all, set)
 		}
 	}
@@ -58,7 +59,7 @@ func (c *testCluster) hasQuorums(set []*machine) bool {
 func (c *testCluster) canStore(set, running []*machine) bool {
 	working := 0
 	for _, m := range set {
-		if m.store.err() == nil {
+		if m.store.works() {
 			working++
 		}
 	}

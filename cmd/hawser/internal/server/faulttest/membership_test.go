@@ -45,9 +45,7 @@ func (c *testCluster) join(m *machine) {
 	c.note("join %s", m)
 	others := c.running()
 	c.machines = append(c.machines, m)
-	c.retry("cluster join", func() error {
-		return m.node.Backend().Join(c.ctx(), api.JoinRequest{Address: c.pick(others).peerAddr()})
-	})
+	c.retry("cluster join", func() error { return m.joinThrough(c.pick(others)) })
 	if m.pool() == c.pool {
 		c.load.mount(m.addr, m)
 	}

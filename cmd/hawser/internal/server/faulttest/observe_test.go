@@ -20,9 +20,12 @@ const (
 func (c *testCluster) observe(d time.Duration) {
 	c.t.Helper()
 	var mustServe []*mount
-	if len(c.majorities(c.running())) > 0 {
+	switch {
+	case c.unobserved:
+		c.note("the addresses and the health reports are not checked under this fault")
+	case len(c.majorities(c.running())) > 0:
 		mustServe = c.floatingClients()
-	} else {
+	default:
 		c.note("no majority can serve")
 	}
 	c.watch(time.Now(), d, mustServe, "a majority can talk to each other")

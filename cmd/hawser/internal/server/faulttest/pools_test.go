@@ -67,7 +67,7 @@ func TestPoolLost(t *testing.T) {
 		c.formPools("abc")
 		c.losePool("b", "in-b", (*machine).powerOff)
 	})
-	for _, e := range endings {
+	for _, e := range testtier.Slice(t, 1, endings) {
 		scenario(t, e.name, testtier.Seed(t), func(c *testCluster) {
 			c.formPools("aaabbbccc")
 			c.losePool("b", "in-b", e.end)
@@ -142,11 +142,15 @@ func TestVolumeMove(t *testing.T) {
 		"source": func(c *testCluster) { c.isolate(c.pick(c.inPool("a")), memnet.Drop) },
 		"target": func(c *testCluster) { c.pick(c.inPool("b")).kill() },
 	}
+	var phases []registry.MovePhase
 	for phase := registry.MoveCopying; phase <= registry.MoveFinishing; phase++ {
-		for name, fault := range faults {
+		phases = append(phases, phase)
+	}
+	for _, phase := range testtier.Slice(t, 2, phases) {
+		for _, name := range testtier.Slice(t, 1, sortedKeys(faults)) {
 			scenario(t, phase.String()+"/"+name, testtier.Seed(t), func(c *testCluster) {
 				c.formPools("aaabbbc")
-				c.moveVolume("b", phase, func() { fault(c) })
+				c.moveVolume("b", phase, func() { faults[name](c) })
 			})
 		}
 	}

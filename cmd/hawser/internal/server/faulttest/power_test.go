@@ -19,6 +19,7 @@ func TestPowerCuts(t *testing.T) {
 		others int
 	}{{"one", 0}, {"majority", 1}, {"all", 2}}) {
 		onEachRoleWith(t, extent.name, func(c *testCluster) { c.volatile = true }, func(c *testCluster, m *machine) {
+			c.run(5 * time.Second) // the logs are compacted, and the state machines flushed
 			for range 2 {
 				c.heal()
 				c.runUpTo(3 * time.Second)

@@ -43,7 +43,7 @@ func (c *testCluster) playRandom() {
 // randomChange changes the membership or destroys data, in a way that loses nothing.
 func (c *testCluster) randomChange() {
 	m := c.pick(c.machines)
-	switch n := c.rng.IntN(7); {
+	switch n := c.rng.IntN(9); {
 	case n < 2 && len(c.machines) < 5:
 		c.join(c.newMachine())
 	case n < 2:
@@ -55,6 +55,10 @@ func (c *testCluster) randomChange() {
 	case n == 4:
 		c.recoverFrom(c.leader(mainVolume))
 		c.awaitWell() // the survivor has stored single copies, which the next fault could destroy
+	case n < 7:
+		c.degradeAtRandom(m, true)
+		c.heal()
+		c.spreadAddresses()
 	default:
 		m.kill()
 		m.wipeReplica(cluster.GroupID(c.rng.IntN(2)))
@@ -69,20 +73,16 @@ func (c *testCluster) randomFault() {
 	}
 	m, fault := c.pick(c.running()), linkFaults[c.rng.IntN(len(linkFaults))]
 	other, end := c.pick(c.except(m)), endings[c.rng.IntN(len(endings))].end
-	switch c.rng.IntN(16) {
+	switch c.rng.IntN(19) {
 	case 0, 1:
 		c.setLink(m, other, fault)
 	case 2:
 		c.setLink(m, other, fault)
 		c.setLink(other, m, fault)
 	case 3:
-		for _, from := range c.except(m) {
-			c.setLink(from, m, fault)
-		}
+		c.setLinksTo(m, fault)
 	case 4:
-		for _, to := range c.except(m) {
-			c.setLink(m, to, fault)
-		}
+		c.setLinksFrom(m, fault)
 	case 5:
 		c.isolate(m, fault)
 		c.runUpTo(8 * time.Second)
@@ -112,7 +112,9 @@ func (c *testCluster) randomFault() {
 		m.freeze()
 		c.runUpTo(8 * time.Second)
 		m.thaw()
-	case 15:
+	case 15, 16, 17:
+		c.degradeAtRandom(m, false)
+	case 18:
 		victims := shuffled(c.rng, c.running())
 		victims = victims[c.rng.IntN(len(victims)):]
 		c.cutPower(victims...)

@@ -48,6 +48,7 @@ func (c *testCluster) loseReplies(d time.Duration) {
 // is down, and loses the replies to the appends that follow.
 func TestReplyLostAfterSnapshot(t *testing.T) {
 	single(t, func(c *testCluster) {
+		c.options.secure, c.options.logLimit = false, false // it reads the messages, and needs short logs
 		c.form(3)
 		leader := c.leader(mainVolume)
 		late := c.pick(c.except(leader))

@@ -12,6 +12,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/internal/testutil/memnet"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // endings are the ways in which a node goes down.
@@ -22,7 +23,7 @@ var endings = []struct {
 
 // TestNodeDown ends one node, which stays down.
 func TestNodeDown(t *testing.T) {
-	for _, e := range endings {
+	for _, e := range testtier.Slice(t, 1, endings) {
 		onEachRole(t, e.name, func(c *testCluster, m *machine) {
 			e.end(m)
 			c.observe(watchFor)
@@ -49,7 +50,7 @@ func TestPowerCutInNewCluster(t *testing.T) {
 
 // TestRestart restarts one node at about the time when its addresses are taken over.
 func TestRestart(t *testing.T) {
-	for _, e := range endings {
+	for _, e := range testtier.Slice(t, 1, endings) {
 		onEachRole(t, e.name, func(c *testCluster, m *machine) {
 			e.end(m)
 			c.runUpTo(2 * time.Second)
@@ -113,7 +114,7 @@ func TestRestartAll(t *testing.T) {
 
 // TestWipedReplica deletes one replica of a node that is down.
 func TestWipedReplica(t *testing.T) {
-	for _, id := range []cluster.GroupID{cluster.ClusterGroup, mainVolume} {
+	for _, id := range testtier.Slice(t, 1, []cluster.GroupID{cluster.ClusterGroup, mainVolume}) {
 		onEachRole(t, fmt.Sprint("group", id), func(c *testCluster, m *machine) {
 			m.kill()
 			m.wipeReplica(id)

@@ -13,6 +13,9 @@ import (
 // stop leaves no majority, because that approval is the most likely to be wrong.
 func (c *testCluster) stopIfSafe() {
 	c.t.Helper()
+	if c.unobserved {
+		return
+	}
 	approvedBy := c.askSafeToStop()
 	approved := slices.DeleteFunc(c.running(), func(m *machine) bool { return approvedBy[m] == nil })
 	if len(approved) == 0 {

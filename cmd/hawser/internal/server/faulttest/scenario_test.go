@@ -3,9 +3,7 @@ package faulttest
 import (
 	"bytes"
 	"fmt"
-	"hash/fnv"
 	"log/slog"
-	"math/rand/v2"
 	"os"
 	"runtime/debug"
 	"slices"
@@ -40,11 +38,10 @@ func scenario(t *testing.T, name string, seed uint64, play func(*testCluster)) {
 		})
 		defer frozen.Stop()
 		dir := scratchDir(t)
-		mix := fnv.New64()
-		mix.Write([]byte(t.Name()))
-		rng := rand.New(rand.NewPCG(seed, mix.Sum64()))
+		rng := newRand(t.Name(), seed)
 		bubble.Test(t, func(t *testing.T) {
 			c := &testCluster{t: t, dir: dir, rng: rng, lan: memnet.NewLAN(rng.Uint64()), log: log.logger(), logText: log, began: time.Now()}
+			c.options = optionsOf(t.Name(), seed)
 			defer c.close()
 			play(c)
 			c.finish()

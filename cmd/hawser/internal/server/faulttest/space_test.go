@@ -26,7 +26,7 @@ func TestOneFullStoreIsCritical(t *testing.T) {
 
 // A full store that the writers cannot reach counts as down, so two copies are enough.
 func TestFullStoreOutOfReach(t *testing.T) {
-	for _, fault := range linkFaults {
+	for _, fault := range testtier.Slice(t, 1, linkFaults) {
 		onEachRole(t, fault.String(), func(c *testCluster, m *machine) {
 			m.breakStore(syscall.ENOSPC)
 			c.run(2 * time.Second)

@@ -18,15 +18,24 @@ import (
 type diskFault struct {
 	errno   atomic.Uintptr // with which writes fail, or 0
 	latency atomic.Int64   // of a write, in ticks
+	hang    freezer
 }
 
 // write waits for as long as a write takes, and returns its error.
 func (f *diskFault) write() error {
+	f.hang.pass()
 	time.Sleep(time.Duration(f.latency.Load()) * tick)
 	return f.err()
 }
 
-func (f *diskFault) set(e syscall.Errno) { f.errno.Store(uintptr(e)) }
+// set makes writes fail with e instead of hanging, or work if e is 0.
+func (f *diskFault) set(e syscall.Errno) {
+	f.errno.Store(uintptr(e))
+	f.hang.release()
+}
+
+// works reports whether writes neither fail nor hang.
+func (f *diskFault) works() bool { return f.err() == nil && !f.hang.engaged() }
 
 func (f *diskFault) err() error {
 	if e := syscall.Errno(f.errno.Load()); e != 0 {
@@ -67,8 +76,11 @@ func (d *storeDisk) mkdirDurably(dir string) error {
 }
 
 // inject fails the writes to segment files. A full disk can still overwrite, because
-// segments are preallocated.
+// segments are preallocated. A hung disk blocks only calls that are made without a mutex.
 func (d *storeDisk) inject(op errorfs.Op) error {
+	if (op.Kind == errorfs.OpFileSyncData || op.Kind == errorfs.OpFileReadAt) && strings.Contains(op.Path, "seg-") {
+		d.hang.pass()
+	}
 	if err := d.err(); err == syscall.EIO && op.Kind.ReadOrWrite() == errorfs.OpIsWrite && strings.Contains(op.Path, "seg-") {
 		return err
 	}

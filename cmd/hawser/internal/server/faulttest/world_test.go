@@ -65,6 +65,7 @@ const (
 
 // newWorld forms a cluster whose jobs act within seconds, and creates some entries.
 func newWorld(c *testCluster, nodes int) *world {
+	c.options = options{}
 	c.bucket = newBucket(c.rng.Uint64())
 	if c.rng.IntN(2) == 0 {
 		c.bucket.EnableVersioning()

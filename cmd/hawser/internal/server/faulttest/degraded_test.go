@@ -1,0 +1,190 @@
+package faulttest
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/internal/testutil/memnet"
+	"github.com/hawserfs/hawser/internal/testutil/powerloss"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
+)
+
+// A degradation is a fault under which a node keeps running, and answers small requests.
+type degradation struct {
+	name string
+	// observed says when the product meets the checks of observe and stopIfSafe under the fault.
+	// Otherwise they are left out until heal. The checks of heal and finish always apply.
+	observed observance
+	begin    func(*machine)
+	// needsHealth means that the fault may lose acknowledged data together with any other.
+	needsHealth bool
+}
+
+// An observance says under which conditions a fault is observed.
+type observance int
+
+const (
+	never  observance = iota // clients may hang, and health may be silent
+	alone                    // if it is the only fault
+	always                   // also in the random combinations
+)
+
+var degradations = []degradation{
+	{name: "hung-data", observed: alone, begin: (*machine).hangData},
+	{name: "hung-store", observed: never, begin: (*machine).hangStore},
+	{name: "large-from", observed: never, begin: func(m *machine) { m.c.setLinksFrom(m, memnet.LoseLarge) }},
+	{name: "large-to", observed: never, begin: func(m *machine) { m.c.setLinksTo(m, memnet.LoseLarge) }},
+	{name: "slow-node", observed: never, begin: func(m *machine) { m.c.isolate(m, memnet.Slow) }},
+	{name: "slow-all", observed: never, begin: func(m *machine) { m.c.slowAllLinks() }},
+	{name: "no-clients", observed: never, begin: func(m *machine) { m.setClientLink(memnet.Lose) }},
+	{name: "clock-ahead", observed: alone, begin: func(m *machine) { m.stepClock(clockStep) }},
+	{name: "clock-behind", observed: alone, begin: func(m *machine) { m.stepClock(-clockStep) }},
+	{name: "old-store", observed: alone, begin: func(m *machine) { m.revert(storeOnly) }, needsHealth: true},
+	{name: "old-data", observed: alone, begin: func(m *machine) { m.revert(dataOnly) }, needsHealth: true},
+	{name: "old-disks", observed: alone, begin: func(m *machine) { m.revert(storeOnly | dataOnly) }, needsHealth: true},
+}
+
+// TestDegraded puts one node in each state of the table.
+func TestDegraded(t *testing.T) {
+	for _, d := range testtier.Slice(t, 6, degradations) {
+		onEachRole(t, d.name, func(c *testCluster, m *machine) {
+			c.unobserved = d.observed == never
+			d.begin(m)
+			c.observe(watchFor)
+			c.stopIfSafe()
+		})
+	}
+}
+
+// degradeAtRandom begins one of the degradations that need a healthy cluster, or one of the others.
+func (c *testCluster) degradeAtRandom(m *machine, healthy bool) {
+	for _, d := range shuffled(c.rng, degradations) {
+		if d.needsHealth == healthy {
+			c.unobserved = c.unobserved || d.observed != always
+			d.begin(m)
+			return
+		}
+	}
+}
+
+// endDegradations ends those that repairLinks does not. The product may not have reset the
+// connections that they left silent, so the clients' own timeout does.
+func (c *testCluster) endDegradations() {
+	for _, m := range c.machines {
+		m.releaseDisks()
+		m.setClientLink(memnet.Working)
+		m.stepClock(-time.Duration(m.clockOffset.Load()))
+	}
+	if c.unobserved {
+		for _, client := range c.load.clients {
+			client.timeOut(time.Since(c.began))
+		}
+	}
+	c.unobserved = false
+}
+
+// hangData blocks the writes of the Raft logs and the test write. Those of the state machines
+// continue, as they do for a while in the page cache.
+func (m *machine) hangData() {
+	m.c.note("node.data of %s hangs", m)
+	m.data.hang.engage()
+}
+
+// hangStore blocks the reads of blobs and the syncs that commit them.
+func (m *machine) hangStore() {
+	m.c.note("store of %s hangs", m)
+	m.store.hang.engage()
+}
+
+// releaseDisks lets hung disks continue. That must precede the end of a process, which waits for
+// them under a mutex and would so stop virtual time.
+func (m *machine) releaseDisks() {
+	m.data.hang.release()
+	m.store.hang.release()
+}
+
+func (c *testCluster) slowAllLinks() {
+	for _, m := range c.machines {
+		c.setLinksFrom(m, memnet.Slow)
+	}
+}
+
+// setClientLink breaks or repairs the link between a node and all clients.
+func (m *machine) setClientLink(f memnet.Fault) {
+	if m.c.lan.Link(clientAddr, m.addr) != f {
+		m.c.note("link between %s and the clients: %s", m, f)
+		m.c.lan.SetLink(clientAddr, m.addr, f)
+		m.c.lan.SetLink(m.addr, clientAddr, f)
+	}
+}
+
+func (m *machine) reachesClients() bool { return m.c.lan.Link(m.addr, clientAddr) == memnet.Working }
+
+// clockStep exceeds store.free_delay, health.fence_after and the clients' lease.
+const clockStep = 2 * time.Hour
+
+// stepClock makes the machine's time of day jump. See node.Host.TimeOfDay for what follows it.
+func (m *machine) stepClock(d time.Duration) {
+	if d != 0 {
+		m.c.note("the clock of %s jumps by %v", m, d)
+		m.clockOffset.Add(int64(d))
+	}
+}
+
+// A diskSet is some of a machine's two disks.
+type diskSet int
+
+const (
+	storeOnly diskSet = 1 << iota
+	dataOnly
+)
+
+// revert takes a snapshot of a running machine's disks, and returns to it some seconds later.
+//
+// Raft is safe only if no voter that has forgotten entries helps to elect a leader that lacks
+// them. So the machine stays off until the others have all that it acknowledged.
+func (m *machine) revert(disks diskSet) {
+	c := m.c
+	c.note("take a snapshot of %s", m)
+	synctest.Wait() // nothing writes to the disks while they are copied
+	data := filepath.Join(c.dir, string(m.name), fmt.Sprint("snapshot", m.dirs))
+	c.must(powerloss.Copy(m.conf.Node.Data, data))
+	store, err := m.store.afterCrash(m.conf.Node.Disks[0], false)
+	c.must(err)
+	c.run(2 * time.Second)
+	c.runUpTo(12 * time.Second) // the others may compact their logs
+	m.powerOff()
+	c.run(serveWithin)
+	if disks&storeOnly != 0 {
+		c.note("the store of %s returns to the snapshot", m)
+		m.store, m.lacksCopies = store, true
+	}
+	if disks&dataOnly != 0 {
+		c.note("node.data of %s returns to the snapshot", m)
+		m.wipeData()
+		c.must(powerloss.Copy(data, m.conf.Node.Data))
+	}
+	c.must(os.RemoveAll(data))
+	m.start()
+}
+
+// restoreCopies scrubs the stores that went back in time. Nothing else notices their missing copies.
+func (c *testCluster) restoreCopies() {
+	for _, m := range c.machines {
+		if !m.lacksCopies {
+			continue
+		}
+		c.note("scrub %s", m)
+		c.retry("scrub", func() error {
+			_, err := m.node.Backend().Scrub(c.ctx(), api.ScrubRequest{Path: "/main"}, func(api.ScrubEvent) {})
+			return err
+		})
+		m.lacksCopies = false
+		c.awaitWell()
+	}
+}

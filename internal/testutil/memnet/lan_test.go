@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -163,5 +164,70 @@ func TestWriteBlocksUntilRead(t *testing.T) {
 		if data, err := io.ReadAll(far); err != nil || len(data) != bufferBytes+1 {
 			t.Errorf("read %d bytes, %v", len(data), err)
 		}
+	})
+}
+
+// pair returns two hosts and a connection from the first to the second.
+func pair(t *testing.T) (l *LAN, b *Host, near, far net.Conn) {
+	t.Helper()
+	l = NewLAN(1)
+	a, b := l.Boot(addrA), l.Boot(addrB)
+	near, far, err := connect(t, a, b, addrB)
+	want(t, "dial", err, nil)
+	return l, b, near, far
+}
+
+// TestLoseLarge checks that a large write holds up its connection until the link is repaired.
+func TestLoseLarge(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, _, near, far := pair(t)
+		l.SetLink(addrA, addrB, LoseLarge)
+		want(t, "a small write", transfer(near, far), nil)
+		_, _ = near.Write(make([]byte, SmallPacket+1))
+		l.SetLink(addrA, addrC, Drop) // any change makes connections retransmit
+		want(t, "a small write after a large one", transfer(near, far), os.ErrDeadlineExceeded)
+		l.SetLink(addrA, addrB, Working)
+		want(t, "after the repair", receive(far), nil)
+	})
+}
+
+// TestSlow checks that a slow link delivers everything in order, and some of it late.
+func TestSlow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, _, near, far := pair(t)
+		l.SetLink(addrA, addrB, Slow)
+		began := time.Now()
+		for i := range byte(100) {
+			_, _ = near.Write([]byte{i})
+		}
+		_ = near.Close()
+		got, err := io.ReadAll(far)
+		took := time.Since(began)
+		if err != nil || len(got) != 100 || !slices.IsSorted(got) || took < MaxDelay/2 || took > MaxDelay+time.Millisecond {
+			t.Errorf("got %v, %v after %v", got, err, took)
+		}
+	})
+}
+
+// TestFreeze checks that a frozen host neither sends nor reads nor renews its address, and that
+// its data arrives in both directions after the thaw.
+func TestFreeze(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, b, near, far := pair(t)
+		b.AddAddress(floating, time.Second)
+		b.Announce(floating.Addr())
+		b.Freeze()
+		b.AddAddress(floating, time.Hour)
+		read := make(chan error, 1)
+		go func() { read <- transfer(near, far) }()
+		want(t, "a write of the frozen host", transfer(far, near), os.ErrDeadlineExceeded)
+		time.Sleep(time.Second)
+		if _, held := l.Owner(floating.Addr()); held || len(read) > 0 {
+			t.Errorf("the frozen host has its address: %v; its reads that have ended: %d", held, len(read))
+		}
+		b.Thaw()
+		want(t, "the read that began during the freeze", <-read, os.ErrDeadlineExceeded)
+		want(t, "the data for the thawed host", receive(far), nil)
+		want(t, "the data of the thawed host", receive(near), nil)
 	})
 }

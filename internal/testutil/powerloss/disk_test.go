@@ -102,11 +102,11 @@ func TestCutBeforeSync(t *testing.T) {
 func TestSuspend(t *testing.T) {
 	dir := t.TempDir()
 	watch(t, dir, 1)
-	must(t, Suspend(func() {
-		out, err := exec.Command(os.Args[0], "-test.v", "-test.run=^TestCutBeforeSync$").CombinedOutput()
-		if err != nil || !strings.Contains(string(out), "--- PASS") {
-			t.Errorf("the child ends with %v:\n%s", err, out)
-		}
-	}))
+	must(t, Suspend())
+	out, err := exec.Command(os.Args[0], "-test.v", "-test.run=^TestCutBeforeSync$").CombinedOutput()
+	if err != nil || !strings.Contains(string(out), "--- PASS") {
+		t.Errorf("the child ends with %v:\n%s", err, out)
+	}
+	must(t, Resume())
 	syncPath(t, dir)
 }

@@ -6,5 +6,5 @@
 // sync of a directory its names. Nothing else does, not even O_SYNC.
 //
 // A filter cannot be removed, children inherit it, and only one can have a supervisor. A
-// process that starts a child which uses this package must do so inside Suspend.
+// process that starts a child which uses this package must call Suspend first.
 package powerloss

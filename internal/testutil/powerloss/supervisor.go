@@ -36,10 +36,15 @@ func init() {
 			}
 		}
 	}()
-	// Under an inherited filter that has no supervisor, every sync would fail.
-	if errors.Is(unix.Fsync(-1), unix.ENOSYS) {
-		_ = start() // Watch reports the error
+}
+
+// Resume starts the supervisor if the process has a filter without one, under which every sync
+// fails. That is so after Suspend, and in a child of a suspended process.
+func Resume() error {
+	if !errors.Is(unix.Fsync(-1), unix.ENOSYS) {
+		return nil
 	}
+	return start()
 }
 
 // start starts the supervisor, unless it runs.
@@ -62,23 +67,20 @@ func start() error {
 	return nil
 }
 
-// Suspend calls run without a supervisor, so that child processes can have their own. Syncs
-// of this process may fail meanwhile.
-func Suspend(run func()) error {
+// Suspend stops the supervisor, if it runs, so that child processes can have their own. Syncs
+// then fail until Resume. That adds a filter, of which a process can have about two thousand.
+func Suspend() error {
 	supervisor.mu.Lock()
-	wasRunning := supervisor.running
-	var err error
-	if wasRunning {
-		_, err = unix.Write(supervisor.stop, []byte{1, 1, 1, 1, 1, 1, 1, 1})
-		err = errors.Join(err, <-results, unix.Close(supervisor.stop))
-		supervisor.running = false
+	defer supervisor.mu.Unlock()
+	if !supervisor.running {
+		return nil
 	}
-	supervisor.mu.Unlock()
-	run()
-	if wasRunning {
-		err = errors.Join(err, start())
+	_, err := unix.Write(supervisor.stop, []byte{1, 1, 1, 1, 1, 1, 1, 1})
+	if err != nil {
+		return err
 	}
-	return err
+	supervisor.running = false
+	return errors.Join(<-results, unix.Close(supervisor.stop))
 }
 
 // installFilter makes all threads report their syncs to the returned descriptor.

@@ -26,6 +26,12 @@
 // served is harmed. Finally, finish repairs all faults and checks that the cluster becomes
 // well, that the clients' history is linearizable, and that every acknowledged write is there.
 //
+// The faults are methods of machine and testCluster, and randomFault combines them. A node
+// can also be frozen (freeze_test.go), and lose all that it has not synced (power_test.go).
+// The table degradations has the faults under which a node keeps running, and says under
+// which of them the product does not yet pass observe. The seed chooses the options of each
+// cluster, such as mutual TLS (options_test.go).
+//
 // The model-based test in features_test.go uses the same nodes for another purpose. It
 // interleaves the actions of the data features under crashes and a failing bucket, and
 // compares the results with a model.

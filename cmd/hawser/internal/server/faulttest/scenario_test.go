@@ -15,15 +15,24 @@ import (
 
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
 	"github.com/hawserfs/hawser/internal/testutil/memnet"
+	"github.com/hawserfs/hawser/internal/testutil/powerloss"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // scenario runs play as a subtest, on a cluster that it must form first, and then makes
 // the final checks.
 func scenario(t *testing.T, name string, seed uint64, play func(*testCluster)) {
+	t.Cleanup(func() { // a later test may run scenarios in child processes
+		if err := powerloss.Suspend(); err != nil {
+			t.Error(err)
+		}
+	})
 	t.Run(name, func(t *testing.T) {
 		if !slices.Contains(gate, t.Name()) {
 			testtier.FullOnly(t)
+		}
+		if err := powerloss.Resume(); err != nil {
+			t.Fatal(err)
 		}
 		log := &logBuffer{}
 		t.Cleanup(func() {

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/tools/kclient"
 )
 

@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // A fault is injected repeatedly into the node that serves a client's address.

@@ -51,7 +51,7 @@ var degradations = []degradation{
 
 // TestDegraded puts one node in each state of the table.
 func TestDegraded(t *testing.T) {
-	for _, d := range testtier.Slice(t, 6, degradations) {
+	for _, d := range testtier.Slice(t, 4, degradations) {
 		onEachRole(t, d.name, func(c *testCluster, m *machine) {
 			c.unobserved = d.observed == never
 			d.begin(m)

@@ -73,7 +73,7 @@ func TestThreeNodeLinks(t *testing.T) {
 			}
 		}
 	}
-	for _, p := range testtier.Slice(t, 6, patterns) {
+	for _, p := range testtier.Slice(t, 4, patterns) {
 		scenario(t, p.String(), seed, func(c *testCluster) { p.play(c, 3) })
 	}
 }

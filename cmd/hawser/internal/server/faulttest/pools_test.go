@@ -146,7 +146,7 @@ func TestVolumeMove(t *testing.T) {
 	for phase := registry.MoveCopying; phase <= registry.MoveFinishing; phase++ {
 		phases = append(phases, phase)
 	}
-	for _, phase := range testtier.Slice(t, 2, phases) {
+	for _, phase := range testtier.Slice(t, 1, phases) {
 		for _, name := range testtier.Slice(t, 1, sortedKeys(faults)) {
 			scenario(t, phase.String()+"/"+name, testtier.Seed(t), func(c *testCluster) {
 				c.formPools("aaabbbc")

@@ -14,7 +14,7 @@ import (
 // lose what was not synced. If all nodes were off, the others must do without the chosen one,
 // which may have the only copy of what it acknowledged too early.
 func TestPowerCuts(t *testing.T) {
-	for _, extent := range testtier.Slice(t, 2, []struct {
+	for _, extent := range testtier.Slice(t, 1, []struct {
 		name   string
 		others int
 	}{{"one", 0}, {"majority", 1}, {"all", 2}}) {

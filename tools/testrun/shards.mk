@@ -30,7 +30,7 @@ test-wide test-full: packages $(BIN)/testrun
 lane-realtime:
 	@for s in $(filter $(SHARDS),$(REALTIME_SHARDS)); do $(MAKE) --no-print-directory shard-$$s; done
 lane-computing:
-	@for s in $(filter $(SHARDS),$(COMPUTING_SHARDS)); do nice -n 19 $(MAKE) --no-print-directory shard-$$s; done
+	@for s in $(filter $(SHARDS),$(COMPUTING_SHARDS)); do chrt --idle 0 $(MAKE) --no-print-directory shard-$$s; done
 
 SHARD      = $(BIN)/testrun shard $(RESULTS) $(@:shard-%=%)
 SHARD_TEST = $(SHARD) $(GOTEST) -json -timeout $(TIMEOUT)

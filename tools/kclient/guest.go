@@ -40,6 +40,7 @@ type Guest struct {
 	scratch string
 	exited  chan struct{}
 	ready   chan struct{}
+	polling chan struct{} // full while pollDevices sends signals
 
 	mu      sync.Mutex
 	next    int
@@ -79,7 +80,7 @@ func (l *Lab) StartGuest(ctx context.Context, i int, o Options) (*Guest, error) 
 	}
 	g := &Guest{
 		lab: l, tap: i, scratch: scratch,
-		exited: make(chan struct{}), ready: make(chan struct{}), waiting: map[int]chan int{},
+		exited: make(chan struct{}), ready: make(chan struct{}), polling: make(chan struct{}, 1), waiting: map[int]chan int{},
 	}
 	g.process = l.Command(context.WithoutCancel(ctx), 0, "taskset", "-c", cpu, linux,
 		"mem="+memory, "root=/dev/root", "rootfstype=hostfs", "rootflags=/", "ro", "quiet", "init="+init,
@@ -164,6 +165,13 @@ func (g *Guest) Console() string {
 // misses the interrupt for about 1% of replies, more often the faster the server is, and
 // would otherwise wait 200 ms for TCP to retransmit.
 func (g *Guest) pollDevices(ctx context.Context) {
+	// One of the commands that run polls for all.
+	select {
+	case g.polling <- struct{}{}:
+		defer func() { <-g.polling }()
+	case <-ctx.Done():
+		return
+	}
 	for range time.Tick(2 * time.Millisecond) {
 		if ctx.Err() != nil || g.process.Process.Signal(syscall.SIGIO) != nil {
 			return

@@ -30,6 +30,9 @@ ip addr add "$(option ip)" dev vec0
 ip link set vec0 up
 hostname "$(option name)"
 stty -echo 2>/dev/null
+# Opening /run/tick for reading waits for the next tick, which comes every 0.1 s.
+mkfifo -m 644 /run/tick /run/never
+bash -c 'while :; do read -rt 0.1; : <>/run/tick; done' <>/run/never &
 cd /mnt
 echo kclient-ready
 while read -r id; do

@@ -36,7 +36,7 @@ func TestArchivesAndBackups(t *testing.T) {
 	writer, reader := c.client(1, "512M"), c.client(2, "512M")
 	writer.run(guard, c.mountCommand(1, "vers=4.2")+makeArchiveSources+"mkdir /mnt/nfs/main/strict /mnt/nfs/main/relaxed")
 	reader.run(guard, c.mountCommand(2, "vers=4.2")+makeArchiveSources)
-	for _, class := range []string{"strict", "relaxed"} {
+	for _, class := range testtier.Slice(t, 1, []string{"strict", "relaxed"}) {
 		c.must(1, "class", "set", "/main/"+class, "consistency="+class)
 		enter := fmt.Sprintf("cd /mnt/nfs/main/%s; attr=$(printf 'user.\\374')", class)
 		writer.run(guard, enter+`

@@ -50,12 +50,16 @@ func (k *client) run(limit time.Duration, script string) string {
 	return out
 }
 
+// shortSleeps makes the sleeps of polling loops wait for the guest's next tick. Starting a program
+// takes a guest so much CPU time that a loop around sleep(1) would use half a processor.
+const shortSleeps = `sleep() { case $1 in 0.05 | 0.1) true </run/tick ;; *) command sleep "$@" ;; esac; }` + "\n"
+
 // try runs a script in the guest, each command of which must succeed.
 func (k *client) try(limit time.Duration, script string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	began := time.Now()
-	r, err := k.guest.Run(ctx, "set -eu\n"+script)
+	r, err := k.guest.Run(ctx, "set -eu; "+shortSleeps+script)
 	if err == nil && r.Status != 0 {
 		err = fmt.Errorf("exit status %d", r.Status)
 	}

@@ -72,7 +72,7 @@ func TestCoherence(t *testing.T) {
 	leader := c.leader(1) // the reader uses a follower, which can lag
 	k.run(testtier.Guard, fmt.Sprintf("%s; mkdir /tmp/other; mount -t nfs4 -o vers=4.2 %s:/ /tmp/other",
 		c.mountCommand(leader, "vers=4.2"), c.lab.HostAddr(leader%3+1)))
-	for _, class := range []string{"strict", "relaxed"} {
+	for _, class := range testtier.Slice(t, 1, []string{"strict", "relaxed"}) {
 		k.run(testtier.Guard, "mkdir /mnt/nfs/main/"+class)
 		c.must(1, "class", "set", "/main/"+class, "consistency="+class)
 		for i, x := range coherenceCases {

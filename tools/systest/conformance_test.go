@@ -23,7 +23,7 @@ func TestConformance(t *testing.T) {
 	c.server(floating(0))
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
-	for _, address := range []string{c.lab.HostAddr(c.leader(1)%3 + 1), floating(0)} {
+	for _, address := range testtier.Slice(t, 1, []string{c.lab.HostAddr(c.leader(1)%3 + 1), floating(0)}) {
 		out, err := c.lab.Command(ctx, 0, hawser, "conformance", "-o", "json", address+"/main").Output()
 		var report conformance.Report
 		if err := errors.Join(err, json.Unmarshal(out, &report)); err != nil || report.Passed == 0 {

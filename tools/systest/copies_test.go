@@ -17,7 +17,7 @@ func TestSaturatedLinksKeepCopies(t *testing.T) {
 	// A node that misses heartbeats on an overloaded machine is not the subject here.
 	c := startClusterOf(t, 3, 0, nodeConfig+"health: {takeover_after: 5s, down_after: 30s}\n")
 	// A small machine cannot saturate the faster link.
-	for _, rate := range []string{"1gbit", "200mbit"} {
+	for _, rate := range testtier.Slice(t, 1, []string{"1gbit", "200mbit"}) {
 		for i := 1; i <= 3; i++ {
 			if err := c.lab.Shape(i, rate); err != nil {
 				t.Fatal(err)

@@ -22,9 +22,10 @@ func TestNodeDeath(t *testing.T) {
 	on := 1
 	k.run(time.Minute, c.mountCommand(on, "vers=4.2"))
 	ledgers := 0
-	// during runs do while the client works, and then audits what it wrote on every node.
+	var subtests []func()
+	// during adds a subtest that runs do while the client works, and then audits what it wrote on every node.
 	during := func(name string, do func(t *testing.T)) {
-		t.Run(name, func(t *testing.T) {
+		subtest := func(t *testing.T) {
 			k := k.of(t)
 			ledgers++
 			dir := fmt.Sprintf("/mnt/nfs/main/ledger%d", ledgers)
@@ -38,7 +39,8 @@ func TestNodeDeath(t *testing.T) {
 			}
 			c.waitHealthy(2 * time.Minute)
 			c.audit(k, out, dir, work)
-		})
+		}
+		subtests = append(subtests, func() { t.Run(name, subtest) })
 	}
 	other := func(leads bool) int {
 		leader := c.leader(on)
@@ -112,6 +114,9 @@ func TestNodeDeath(t *testing.T) {
 			t.Fatal(err)
 		}
 	})
+	for _, run := range testtier.Slice(t, 1, subtests) {
+		run()
+	}
 	c.check()
 }
 

@@ -31,7 +31,7 @@ func startDelegating(t *testing.T, delegations string) (c *testCluster, a, b *cl
 func TestDelegations(t *testing.T) {
 	c, a, b := startDelegating(t, "read")
 	b.run(time.Minute, c.mountCommand(1, "vers=4.2")+"; mkdir /tmp/other; mount -t nfs4 -o vers=4.2 "+c.lab.HostAddr(2)+":/ /tmp/other")
-	for _, vers := range []string{"4.1", "4.2"} {
+	for _, vers := range testtier.Slice(t, 1, []string{"4.1", "4.2"}) {
 		t.Run(vers, func(t *testing.T) {
 			a, b := a.of(t), b.of(t)
 			dir := "/mnt/nfs/main/" + vers

@@ -73,7 +73,7 @@ func TestJunctions(t *testing.T) {
 		t.Errorf("snapshot create does not name the junctions: %s", out)
 	}
 
-	for _, vers := range []string{"4.0", "4.1", "4.2"} {
+	for _, vers := range testtier.Slice(t, 1, []string{"4.0", "4.1", "4.2"}) {
 		t.Run(vers, func(t *testing.T) { testCrossing(k.of(t), vers) })
 	}
 	t.Run("3", func(t *testing.T) { testCrossingV3(k.of(t)) })

@@ -45,7 +45,7 @@ func TestKerberos(t *testing.T) {
 	}
 	c.must(1, "class", "set", "/main/relaxed", "consistency=relaxed")
 
-	for _, sec := range []string{"krb5", "krb5i", "krb5p"} {
+	for _, sec := range testtier.Slice(t, 1, []string{"krb5", "krb5i", "krb5p"}) {
 		for _, vers := range []string{"4.0", "4.2"} {
 			if !t.Run(sec+" "+vers, func(t *testing.T) {
 				defer func(outer *testing.T) { c.t = outer }(c.t)

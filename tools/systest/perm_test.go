@@ -18,7 +18,7 @@ func TestPermissions(t *testing.T) {
 	a.run(time.Minute, c.mountCommand(1, "vers=4.2,noac"))
 	b.run(time.Minute, c.mountCommand(2, "vers=4.2"))
 	const files = "write truncate empty allocate punch clone"
-	for _, class := range []string{"strict", "relaxed"} {
+	for _, class := range testtier.Slice(t, 1, []string{"strict", "relaxed"}) {
 		dir := "/mnt/nfs/main/" + class
 		a.run(time.Minute, "mkdir -m 755 "+dir)
 		c.must(1, "class", "set", "/main/"+class, "consistency="+class)

@@ -18,14 +18,14 @@ import (
 func TestRepair(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()
-	for _, x := range []struct {
+	for _, x := range testtier.Slice(t, 1, []struct {
 		name   string
 		config string
 		deaths [][]int // groups of nodes that die together
 	}{
 		{"one after the other", nodeConfig, [][]int{{5}, {4}}},
 		{"a rack", strings.Replace(nodeConfig, "node: {", "node: {rack: %[4]s, ", 1), [][]int{{4, 5}}},
-	} {
+	}) {
 		t.Run(x.name, func(t *testing.T) {
 			c := startClusterOf(t, 5, 1, x.config, withEnv(t, "HAWSER_REPAIR_AFTER=4s"))
 			_, work := c.workProgram()
@@ -33,7 +33,7 @@ func TestRepair(t *testing.T) {
 			k.run(time.Minute, c.mountCommand(1, "vers=4.2")+"; mkdir /mnt/nfs/main/ledger")
 			// Every node must hold data before one dies, however slowly the ledger starts.
 			k.run(testtier.Guard, "head -c 4M /dev/urandom | split -b 64K - /mnt/nfs/main/seed")
-			wait := k.start(10*time.Minute, work+" ledger /mnt/nfs/main/ledger 35 4")
+			wait := k.start(10*time.Minute, work+" ledger /mnt/nfs/main/ledger "+testtier.Pick("15", "35")+" 4")
 			time.Sleep(5 * time.Second)
 			for _, nodes := range x.deaths {
 				c.replaced(t, nodes...)

@@ -79,7 +79,7 @@ func TestSickNode(t *testing.T) {
 	c.must(1, "address", "add", address+"/24")
 	writer, reader := c.client(1, "256M"), c.client(2, "256M")
 	writer.run(time.Minute, fmt.Sprintf("mount -t nfs4 -o vers=4.2 %s:/ /mnt/nfs", address))
-	for round, x := range []struct {
+	for round, x := range testtier.Slice(t, 1, []struct {
 		cause           string
 		fault           func(dataDisk) func()
 		leader, sigterm bool
@@ -88,7 +88,7 @@ func TestSickNode(t *testing.T) {
 		{"hangs", dataDisk.freeze, true, false, 1 << 20},
 		{"no space left on device", dataDisk.fill, true, false, 8 << 10},
 		{"no space left on device", dataDisk.fill, false, true, 8 << 10},
-	} {
+	}) {
 		sick := c.leader(1)
 		if !x.leader {
 			sick = sick%3 + 1

@@ -70,7 +70,7 @@ func TestKernelTLS(t *testing.T) {
 	mount := func(options string) string {
 		return fmt.Sprintf("mount -t nfs4 -o retry=0,%s %s:/main /mnt/nfs || { cat /tmp/tlshd.log; exit 1; }", options, floating(0))
 	}
-	for _, options := range []string{"vers=4.2,xprtsec=tls", "vers=4.2,xprtsec=mtls", "vers=4.0,xprtsec=mtls"} {
+	for _, options := range testtier.Slice(t, 1, []string{"vers=4.2,xprtsec=tls", "vers=4.2,xprtsec=mtls", "vers=4.0,xprtsec=mtls"}) {
 		k.run(testtier.Guard, mount(options)+"\ngrep '/mnt/nfs .*xprtsec=' /proc/mounts; rm -f /tmp/written /tmp/moved")
 		wait := k.start(2*testtier.Guard, `exec 3>/mnt/nfs/file
 			cat /tmp/data >&3; sync /mnt/nfs/file; touch /tmp/written

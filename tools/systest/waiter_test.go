@@ -19,7 +19,7 @@ func TestWaiters(t *testing.T) {
 		c.must(1, "address", "add", floating(i)+"/24")
 	}
 	a, b := c.client(1, "512M"), c.client(2, "512M")
-	for n, x := range []struct {
+	for n, x := range testtier.Slice(t, 1, []struct {
 		name, mount string
 		happen      func(c *testCluster, address string)
 		within      time.Duration
@@ -28,7 +28,7 @@ func TestWaiters(t *testing.T) {
 		{"killed, NFSv4.0", "vers=4.0", killServer, 35 * time.Second},
 		{"address moved, NFSv4.2", "vers=4.2", moveAddress, 5 * time.Second},
 		{"address moved, NFSv4.0", "vers=4.0", moveAddress, 35 * time.Second},
-	} {
+	}) {
 		t.Run(x.name, func(t *testing.T) {
 			defer func(outer *testing.T) { c.t = outer }(c.t)
 			c.t = t

@@ -78,20 +78,21 @@ func TestMounts(t *testing.T) {
 // realWork sizes TestRealWork: about a minute in the wide tier, minutes in the full tier, and
 // an hour in a soak.
 type realWork struct {
-	tree    string // a subtree of Go's source
-	entries int    // minimum number of entries in that tree
-	program string // a program of this repository to build, if any
-	files   int    // number of files in one directory
-	large   int    // bytes of the large file
+	tree         string // a subtree of Go's source
+	entries      int    // minimum number of entries in that tree
+	program      string // a program of this repository to build, if any
+	files        int    // number of files in one directory
+	large        int    // bytes of the large file
+	transactions int    // that insert 500 rows each
 }
 
 func realWorkToDo() realWork {
 	if testtier.Soak() {
-		return realWork{"src", 8000, "cmd/hawser", 100_000, 2 << 30}
+		return realWork{"src", 8000, "cmd/hawser", 100_000, 2 << 30, 20}
 	}
 	return testtier.Pick(
-		realWork{"src/encoding", 100, "", 1_500, 128 << 20},
-		realWork{"src/crypto", 1000, "tools/systest/work", 15_000, 2 << 30})
+		realWork{"src/encoding", 100, "", 500, 32 << 20, 3},
+		realWork{"src/crypto", 1000, "tools/systest/work", 15_000, 2 << 30, 20})
 }
 
 // TestRealWork runs everyday workloads through one node, and verifies the results from a second
@@ -137,19 +138,15 @@ func TestRealWork(t *testing.T) {
 	})
 
 	t.Run("git", func(t *testing.T) {
-		repo, err := filepath.Abs("../..")
-		if err != nil {
-			t.Fatal(err)
-		}
 		a.of(t).run(10*time.Minute, fmt.Sprintf(`
 			export GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0=safe.directory GIT_CONFIG_VALUE_0='*'
 			cd /mnt/nfs/main
-			git clone --quiet --no-local %s /mnt/host%s repo
+			git clone --quiet --no-local /mnt/host%s repo
 			cd repo
 			git fsck --full --strict
 			git gc --quiet
 			git fsck --full
-			test -z "$(git status --porcelain)"`, testtier.Pick("--depth=1", ""), repo))
+			test -z "$(git status --porcelain)"`, repositoryToClone(t)))
 		b.of(t).run(5*time.Minute, `
 			export GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0=safe.directory GIT_CONFIG_VALUE_0='*'
 			cd /mnt/nfs/main/repo; git fsck --full; git log --oneline | wc -l`)
@@ -160,17 +157,17 @@ func TestRealWork(t *testing.T) {
 	}
 
 	t.Run("sqlite", func(t *testing.T) {
-		for _, mode := range []string{"delete", "wal"} {
+		for _, mode := range testtier.Slice(t, 1, []string{"delete", "wal"}) {
 			a.of(t).run(5*time.Minute, fmt.Sprintf(`
 				cd /mnt/nfs/main
 				sqlite3 %[1]s.db 'pragma journal_mode=%[1]s; create table t(n integer primary key, s text);'
-				for i in $(seq 20); do
+				for i in $(seq %[2]d); do
 					sqlite3 %[1]s.db "begin; with recursive c(x) as (select 1 union all select x+1 from c where x<500)
 						insert into t(s) select hex(randomblob(40)) from c; commit;"
 					sqlite3 %[1]s.db 'update t set s = s || n where n %% 7 = 0; delete from t where n %% 50 = 0;'
 				done
-				test "$(sqlite3 %[1]s.db 'pragma integrity_check')" = ok`, mode))
-			out := b.of(t).run(time.Minute, fmt.Sprintf("cd /mnt/nfs/main; sqlite3 %s.db 'pragma integrity_check; select count(*) > 9000 from t;'", mode))
+				test "$(sqlite3 %[1]s.db 'pragma integrity_check')" = ok`, mode, do.transactions))
+			out := b.of(t).run(time.Minute, fmt.Sprintf("cd /mnt/nfs/main; sqlite3 %s.db 'pragma integrity_check; select count(*) > %d from t;'", mode, 450*do.transactions))
 			if out != "ok\n1\n" {
 				t.Errorf("journal_mode %s, seen from another node: %s", mode, out)
 			}
@@ -228,6 +225,24 @@ func TestRealWork(t *testing.T) {
 	c.check()
 	a.run(time.Minute, "umount /mnt/nfs")
 	b.run(time.Minute, "umount /mnt/nfs")
+}
+
+// repositoryToClone returns the project's repository. The short form gets a new one with only the manual.
+func repositoryToClone(t *testing.T) string {
+	repo, err := filepath.Abs("../..")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if testtier.Full() {
+		return repo
+	}
+	create := exec.Command("sh", "-euc", `cp -r "$0/docs" .; git init --quiet; git add .
+		git -c user.name=test -c user.email=test@lab.test commit --quiet -m manual`, repo)
+	create.Dir = t.TempDir()
+	if out, err := create.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	return create.Dir
 }
 
 // goroot is where Go is installed, here and in the guests.

@@ -89,3 +89,23 @@ func TestRequestWaitsForSwitch(t *testing.T) {
 		}
 	}
 }
+
+// TestCopyInMovedVolume sends COPY and CLONE for files whose volume has moved. Both must get
+// NFS4ERR_XDEV, because NFS4ERR_MOVED would break a Linux mount. A SETATTR still learns of the move.
+func TestCopyInMovedVolume(t *testing.T) {
+	fs := new(switchingFS)
+	r := newRig(t, func(c *Config) { fs.FS, c.FS = c.FS, fs })
+	c := r.mounted(client.Options{Minor: 2, NoRetry: true})
+	src, dst := file(t, c, "main", "src"), file(t, c, "main", "dst")
+	fill(t, src, 0, cloneBlock)
+	fs.moved.Store(true)
+	if _, err := dst.CopyRange(soon(t), 0, src, 0, cloneBlock, true); !errors.Is(err, proto.ErrXdev) {
+		t.Errorf("COPY: got %v, want NFS4ERR_XDEV", err)
+	}
+	if err := dst.Clone(soon(t), 0, src, 0, cloneBlock); !errors.Is(err, proto.ErrXdev) {
+		t.Errorf("CLONE: got %v, want NFS4ERR_XDEV", err)
+	}
+	if err := dst.Truncate(soon(t), 1); !errors.Is(err, proto.ErrMoved) {
+		t.Errorf("SETATTR: got %v, want NFS4ERR_MOVED", err)
+	}
+}

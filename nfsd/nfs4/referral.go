@@ -32,13 +32,16 @@ const (
 // checkPresent refuses an operation on an absent file system. The operations that read
 // attributes check for themselves, in absentSubject.
 //
-// Linux takes NFS4ERR_MOVED in a COPY to be about the destination, and fails if only the source is
-// absent. So in NFSv4.2, SAVEFH succeeds, and the operation that uses the saved handle returns
-// NFS4ERR_XDEV, after which the client copies the data itself.
+// Linux must not get NFS4ERR_MOVED for a COPY or CLONE. It follows the destination's file system
+// once for each of the two files. The second attempt finds it present and fails, and from then on
+// the mount answers EIO whenever it has waited for a recovery. So in NFSv4.2, SAVEFH succeeds, and
+// these operations return NFS4ERR_XDEV, after which the client copies the data itself.
 func (c *compound) checkPresent(op proto.Op, flags int) proto.Status {
 	switch {
 	case flags&needCur == 0, op == proto.OpGetattr, op == proto.OpVerify, op == proto.OpNverify, op == proto.OpSavefh && c.minor >= 2:
 		return proto.OK
+	case c.at.Absent() != nil && (op == proto.OpCopy || op == proto.OpClone):
+		return proto.ErrXdev
 	case c.at.Absent() != nil:
 		return proto.ErrMoved
 	case flags&needSaved == 0 || c.savedAt.Absent() == nil:

@@ -238,7 +238,8 @@ const copyWorkload = `trap 'test $? = 0 || touch /tmp/failed' EXIT
 	    os.fsync(dst)
 	    open("/tmp/copied", "w").close()
 	END
-	cmp /tmp/data /mnt/nfs/to/f; grep -E '^\s*COPY: [1-9]' /proc/self/mountstats`
+	cmp /tmp/data /mnt/nfs/to/f; grep -E '^\s*COPY: [1-9]' /proc/self/mountstats
+	if dmesg | grep 'migration recovery failed'; then exit 1; fi`
 
 // A server-side copy continues when its source or its destination moves.
 func TestVolumeMoveWithCopy(t *testing.T) {

@@ -10,7 +10,6 @@ import (
 // An NFSv3 client works beside an NFSv4 client of another node.
 func TestNFSv3(t *testing.T) {
 	testtier.FullOnly(t)
-	testtier.MayRepeat(t)
 	t.Parallel()
 	c := startCluster(t, 3, 2, withEnv(t, "HAWSER_NFS_DELEGATIONS=write"))
 	address := floating(0)
@@ -68,7 +67,7 @@ func TestNFSv3(t *testing.T) {
 
 	v3.run(testtier.Guard, shell+"mkdir data; for f in $(seq 100); do echo $f >data/$f; done")
 	c.must(1, "dataset", "seal", "/main/data")
-	v3.run(testtier.Guard, shell+`echo x | dd of=data/1 conv=notrunc 2>&1 | grep Read-only; rm data/1 2>&1 | grep Read-only
+	v3.run(testtier.Guard, shell+`echo x | dd of=data/1 conv=notrunc 2>&1 | grep 'Permission denied'; rm data/1 2>&1 | grep Read-only
 		cd /; umount /mnt/nfs; mount -t nfs -o vers=3,ro,nolock,nocto,actimeo=3600 `+address+`:/main/data /mnt/nfs; cd /mnt/nfs
 		epoch() { test "$(cat $(seq 100))" = "$(seq 100)"; }
 		calls() { for op in GETATTR LOOKUP ACCESS READ; do count $op /mnt/nfs; done; }

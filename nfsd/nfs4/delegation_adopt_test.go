@@ -173,3 +173,26 @@ func TestFirstRequestAfterTakeoverWaitsForDelegation(t *testing.T) {
 		reader.ends(proto.OK, putfh(root), named(proto.OpLookup, "f"))
 	})
 }
+
+// TestReusedXIDAfterTakeoverWaitsForDelegation sends a new NFSv4.0 request after a failover, with the XID of
+// a different request that has executed. It is no retransmission, so it must wait for a write delegation.
+func TestReusedXIDAfterTakeoverWaitsForDelegation(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w, holder, _, root, _ := delegWorld(t, "f")
+		const xid = 99
+		remove := []op{putfh(root), named(proto.OpRemove, "f")}
+		before, port := w.r.dialPort(0)
+		before.wait(before.call40(xid, remove...)).is(proto.OK)
+		before.c.Close()
+		d, _ := holder.createFor(root, "f", proto.ShareAccessWrite)
+		if d.kind != proto.OpenDelegateWrite {
+			t.Fatalf("got %+v, want a write delegation", d)
+		}
+		w.takeover(holder)
+		other, _ := w.r.dialPort(port + 100)
+		other.wait(other.call40(xid, remove...)).is(proto.ErrDelay) // another port is another client
+		again, _ := w.r.dialPort(port)
+		again.wait(again.call40(xid, remove...)).is(proto.OK)
+		again.do40(putfh(root), named(proto.OpLookup, "f")).is(proto.OK)
+	})
+}

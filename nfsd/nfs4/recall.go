@@ -38,13 +38,14 @@ func (c *compound) recallStatus(f vfs.File, err error) proto.Status {
 }
 
 // mayHaveExecuted reports whether a previous front-end may have changed f's volume for this request.
+// It does not tell which operations did, so the later ones of a partly executed COMPOUND count too.
 func (c *compound) mayHaveExecuted(f vfs.File) bool {
 	if !c.replay || c.fs.Slots == nil {
 		return c.replay
 	}
 	origin := c.at.Origin(c.origin)
 	last, found, err := c.fs.Slots.LastInSlot(&c.req, f, origin)
-	return err != nil || found && last.Seq == origin.Seq
+	return err != nil || found && last.Seq == origin.Seq && last.Sum == origin.Sum
 }
 
 func (c *compound) recallCaller() recall.Caller {

@@ -20,6 +20,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/background"
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // formatVersion is the newest layout of keys and directories that this program knows, and the
@@ -254,7 +255,9 @@ func (m *Machine) install(s *state) (err error) {
 		return err
 	}
 
-	m.writers.replace(&loaded)
+	if mutation.RestoreWriters.Holds() || m.writers.byID == nil {
+		m.writers.replace(&loaded)
+	}
 	m.tx.db, m.tx.cache, m.tx.gaps = s.db, s.cache, gapSet{}
 	m.tx.writers = &m.writers
 	m.tx.overlay.reset()

@@ -57,6 +57,9 @@ type Config struct {
 	WriteFault func() error
 	// TimeOfDay is the clock of Group.Now. Nil means the machine's. No timeout or lease uses it.
 	TimeOfDay func() cluster.Time
+	// OnApply, if not nil, is called with each command that the member has applied and its result,
+	// before the proposer gets that. It must neither block nor keep the bytes. It is meant for tests.
+	OnApply func(cluster.GroupID, cluster.Entry, []byte)
 
 	openDisk  func() (diskLog, error)                          // replaces the log in Dir, for tests
 	clock     func() time.Duration                             // the clock of read leases; default leaseclock.Now

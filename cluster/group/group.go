@@ -141,7 +141,7 @@ func (g *Group) start() error {
 	}
 	fsm := &machine{
 		sm: cfg.Machine, log: g.log, snaps: snaps, applied: &g.applied, committed: g.trans.announce, last: at,
-		gate: g.gate, holder: &g.reads.holder,
+		gate: g.gate, holder: &g.reads.holder, id: cfg.ID, onApply: cfg.OnApply,
 	}
 	g.compactor = newCompactor(cfg, g.log)
 	g.raft, err = raft.NewRaft(&raft.Config{

@@ -13,6 +13,8 @@ import (
 
 // A machine adapts the state machine to Raft, which calls it from one goroutine.
 type machine struct {
+	id        cluster.GroupID
+	onApply   func(cluster.GroupID, cluster.Entry, []byte) // may be nil
 	sm        cluster.StateMachine
 	log       *logStore
 	snaps     *snapshotStore
@@ -78,6 +80,9 @@ func (m *machine) run(results []any) {
 	last := m.entries[len(m.entries)-1].Index
 	for i, r := range m.sm.Apply(m.entries) {
 		results[i] = r
+		if m.onApply != nil {
+			m.onApply(m.id, m.entries[i], r)
+		}
 	}
 	if at, _ := m.sm.Applied(); at < last {
 		panic(fmt.Sprintf("bug: the state machine is at index %d after applying %d", at, last))

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // A linearizable read needs an index that covers every command acknowledged before the read
@@ -183,7 +184,7 @@ func (g *Group) confirm(term uint64) error {
 		voters++
 	}
 	need := voters/2 + 1 - self
-	if need > 0 {
+	if need > 0 && mutation.ConfirmLeader.Holds() {
 		answers := make(chan bool, len(others))
 		asked := 0
 		for _, id := range others {

@@ -143,7 +143,7 @@ func (t *tailLog) StoreLogs(logs []*raft.Log) error {
 			return fmt.Errorf("earlier entries could not be written: %w", err)
 		}
 	}
-	if !leading || !commandsOnly(logs) {
+	if !leading && mutation.FollowerSyncs.Holds() || !commandsOnly(logs) {
 		return t.settle(logs)
 	}
 	t.awaitDrain()

@@ -10,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/internal/event"
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // fence fences the writers of lost nodes in a volume. Their clients keep their state;
@@ -95,8 +96,16 @@ func (fo *failover) Takeover(ctx context.Context, id registry.Identity) error {
 		if now, ok := r.Identity(id.ID); !ok || now.Epoch != id.Epoch {
 			return cluster.EFENCED.Errorf("identity %d was reassigned during the takeover", id.ID)
 		}
+		if mutation.TakeoverFences.Broken() {
+			fence = nil
+		}
 		if err := fo.fenceNodes(ctx, fence...); err != nil {
 			return err
+		}
+		if mutation.TakeoverKeepsLocks.Broken() && len(fence) > 0 {
+			for _, c := range r.Clients(id.ID) {
+				_ = fo.groups.eachVolume(ctx, r, id.Pool, func(ctx context.Context, v *Volume) error { return v.releaseClients(ctx, []uint64{c.ID}) })
+			}
 		}
 		_, err = fo.groups.propose0(ctx, &registry.ServeIdentity{ID: id.ID, Epoch: id.Epoch})
 		return err

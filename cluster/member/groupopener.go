@@ -110,6 +110,7 @@ func (op *groupOpener) startRaft(id cluster.GroupID, machine *fsm.Machine, found
 		// The timeout of group 0 differs, so its voters would share no call.
 		Heartbeats: op.heartbeats, QuiesceOnlyNonVoters: id == cluster.ClusterGroup, Budget: op.logBudget, WriteFault: op.cfg.WriteFault,
 		TimeOfDay: op.cfg.TimeOfDay,
+		OnApply:   op.cfg.OnApply,
 		Admit:     func(cmd []byte) error { return cmp.Or(op.checkLevel(machine, cmd), op.checkSpace(id, machine, cmd)) },
 	})
 	if err != nil || founders == nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/internal/event"
+	"github.com/hawserfs/hawser/internal/mutation"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -187,6 +188,9 @@ func (mv *mover) evict(ctx context.Context, v *Volume, info registry.Volume) err
 			return err
 		}
 		writers := slices.DeleteFunc(slices.Clone(v.Machine.Writers()), func(w fsm.Writer) bool { return w.Fenced })
+		if mutation.MoveFences.Broken() {
+			writers = nil
+		}
 		var clients []uint64
 		for client, ok := v.View().AnyClient(); ok && len(clients) < releaseAtOnce; client, ok = v.View().NextClient(client + 1) {
 			clients = append(clients, client)

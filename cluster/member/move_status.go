@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/group"
+	"github.com/hawserfs/hawser/internal/mutation"
 	"github.com/hawserfs/hawser/internal/problem"
 )
 
@@ -131,7 +132,7 @@ func (mv *mover) obstacle(v *Volume, info registry.Volume) string {
 		return obstacleCopying
 	case frontEnds == 0:
 		return fmt.Sprintf("no front-end of pool %s is up", target)
-	case !info.Move.Force && v.View().HasLocks():
+	case !info.Move.Force && v.View().HasLocks() && mutation.MoveAwaitsLocks.Holds():
 		return obstacleLocks
 	}
 	return ""

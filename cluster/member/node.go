@@ -68,6 +68,8 @@ type Config struct {
 	WriteFault func() error
 	// TimeOfDay replaces the machine's clock in Node.Now and in every group.
 	TimeOfDay func() cluster.Time
+	// OnApply is group.Config.OnApply for every group.
+	OnApply func(cluster.GroupID, cluster.Entry, []byte)
 	// LogLimit bounds the total size of the Raft logs, in bytes; default 8 GiB. A small or
 	// nearly full disk lowers it.
 	LogLimit int64

@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/erasure"
 	"github.com/hawserfs/hawser/datastore/segment"
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // maxTries bounds the sets that one put tries, including those that turn out to be full.
@@ -227,6 +228,9 @@ func (w *put) begin(ctx context.Context, set SetInfo) error {
 	ctx, a.cancel = context.WithTimeout(context.WithoutCancel(ctx), w.p.cfg.Timeout) // ended by the result, or by end
 	a.hops = w.chain(ctx, set.Members)
 	a.left.Store(int32(n))
+	if mutation.PutEverywhere.Broken() && n > 1 {
+		a.left.Add(-1)
+	}
 	w.attempts, w.running = append(w.attempts, a), append(w.running, a)
 	w.refs.Add(int32(n))
 	for i := range set.Members {

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // A Blob is the volume's record of a blob in a set.
@@ -111,7 +112,7 @@ func Carry(ctx context.Context, v Volume, s Stores, others func(Set) []cluster.S
 // move executes or resumes a move. It returns ECONFLICT if the set was changed concurrently.
 func (m *mover) move(ctx context.Context, x Move, p *Progress) error {
 	set := x.Set
-	if set.State == Writable {
+	if set.State == Writable && mutation.CloseSet.Holds() {
 		// Clients write to a reduced set as soon as a store stops answering, which is seconds
 		// before that store counts as down. Closing the set would leave them with none.
 		if x.Reason == Widen {
@@ -164,6 +165,9 @@ func (m *mover) fill(ctx context.Context, set Set, shard uint8, to cluster.Store
 				continue
 			}
 			missing = append(missing, b)
+		}
+		if mutation.FillEverything.Broken() && len(missing) > 0 {
+			missing = missing[:len(missing)-1]
 		}
 		if err := m.pullAll(ctx, set, shard, to, missing, p, &gone); err != nil {
 			return err

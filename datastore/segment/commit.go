@@ -159,7 +159,7 @@ func (s *Store) commitBatch(batch []*entry) error {
 		return err
 	}
 	for i, e := range batch {
-		if i+1 == len(batch) || batch[i+1].f != e.f {
+		if (i+1 == len(batch) || batch[i+1].f != e.f) && mutation.SyncBlob.Holds() {
 			begun := time.Now()
 			if err := e.f.SyncData(); err != nil {
 				return s.fail("fdatasync", err)

@@ -3,26 +3,53 @@ package mutation
 // Env is the environment variable that names the bug with which a process runs.
 const Env = "HAWSER_MUTATION"
 
-// A Bug is a broken rule that the tests of whole nodes must detect.
+// A Bug is a set of broken rules that the tests of whole nodes must detect. It has several
+// rules if one of them would otherwise make up for another.
 type Bug struct {
 	Name   string
-	Rule   Rule
 	Effect string
+	Rules  []Rule
 }
 
 // Bugs returns the bugs that Env can name.
 func Bugs() []Bug {
+	bug := func(name, effect string, rules ...Rule) Bug { return Bug{name, effect, rules} }
 	return []Bug{
 		// Raft and reads.
-		{"nosync", SyncLog, "the Raft log is never synced"},
-		{"oldterm", PipelineTerm, "a pipeline sends the commit index of a later term"},
-		{"leasegate", LeaseGate, "the leader does not wait for the holders of read leases"},
-		{"forever", LeaseExpires, "a read lease never expires"},
-		{"stale", StrictReads, "strict reads never synchronize"},
+		bug("nosync", "the Raft log is never synced", SyncLog),
+		bug("earlyack", "a follower acknowledges entries before they are on its disk", FollowerSyncs),
+		bug("minority", "an append that fails counts towards the quorum", AppendReplied),
+		bug("oldterm", "a pipeline sends the commit index of a later term", PipelineTerm),
+		bug("restore", "a replica keeps its old table of writers when it installs a snapshot", RestoreWriters),
+		bug("resend", "a command that is proposed again executes again", LaneOnce),
+		bug("noconfirm", "a leader gives out read indexes without asking a quorum", ConfirmLeader),
+		bug("leasegate", "the leader does not wait for the holders of read leases", LeaseGate),
+		bug("forever", "a read lease never expires", LeaseExpires),
+		bug("stale", "strict reads never synchronize", StrictReads),
 
 		// Failover and locks.
-		{"nofence", FencedWriter, "the commands of a fenced writer execute"},
-		{"serving", ServingLease, "a front-end replies without the serving lease"},
-		{"locks", LockConflict, "locks never conflict"},
+		bug("nofence", "the commands of a fenced writer execute", FencedWriter),
+		bug("takeover", "a takeover does not fence the previous node", TakeoverFences),
+		bug("serving", "a front-end replies without the serving lease", ServingLease),
+		bug("twice", "a request that is repeated at another node executes again", OriginOnce),
+		bug("locks", "locks never conflict", LockConflict),
+		bug("droplocks", "a takeover drops the clients' locks", TakeoverKeepsLocks),
+
+		// Garbage collection.
+		bug("gcinflight", "the collector deletes blobs that are about to be committed", InFlightBlobs),
+		bug("gcfilling", "the collector deletes the copies that repair is making", CollectSettled),
+		bug("gcrecoded", "the collector takes the new form of a converted blob for an orphan", RecodedBlobs),
+		bug("gcsnapshot", "blobs that only a snapshot needs are freed", SnapshotRefs),
+		bug("gcclone", "blobs that only a clone needs are freed", CloneRefs),
+
+		// Copies and repair.
+		bug("putnosync", "a store acknowledges copies that it has not synced", SyncBlob),
+		bug("putsome", "a put does not wait for its last copy", PutEverywhere),
+		bug("fillshort", "repair omits the last blob of a set", FillEverything),
+		bug("fillopen", "repair fills a new member while clients still write to the set", CloseSet, SetQuiet),
+
+		// Moves between pools.
+		bug("movefence", "a move does not fence the old pool", MoveFences),
+		bug("movelocks", "a move does not wait for locks", MoveAwaitsLocks),
 	}
 }

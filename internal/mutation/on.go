@@ -20,7 +20,7 @@ func init() {
 	var known []string
 	for _, b := range Bugs() {
 		if b.Name == name {
-			Break(b.Rule)
+			Break(b.Rules...)
 			return
 		}
 		known = append(known, b.Name)

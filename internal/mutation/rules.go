@@ -19,12 +19,24 @@ const (
 	StrictReads    // a strict read waits for the entries that were committed before it
 	SyncLog        // the log is synced before an append counts as stored
 	PipelineTerm   // a pipeline sends no commit index of a later term
+	AppendReplied  // only a follower's reply counts towards a quorum
+	FollowerSyncs  // a follower acknowledges only what is on its disk
+	ConfirmLeader  // a leader confirms its term with a quorum before it gives out a read index
 
 	// The engine of the state machines (cluster/fsm).
-	FencedWriter // the commands of a fenced writer do not execute
+	FencedWriter   // the commands of a fenced writer do not execute
+	LaneOnce       // a command that its writer repeats executes once
+	OriginOnce     // a request that a client repeats executes once, also through another writer
+	RestoreWriters // a replica that installs a snapshot reloads its table of writers
 
 	// Front-ends and failover.
-	ServingLease // a front-end replies only while its node has the serving lease
+	ServingLease       // a front-end replies only while its node has the serving lease
+	TakeoverFences     // a takeover fences the writers of the previous node
+	TakeoverKeepsLocks // a takeover leaves the clients' locks in place
+
+	// Moves of a volume between pools (cluster/member).
+	MoveFences      // a move fences the writers of the old pool
+	MoveAwaitsLocks // a move switches only while no client holds a lock
 
 	// A volume's state machine (cluster/fsm/volume).
 	OwnBlob        // a commit has blobs of its own writer only
@@ -54,10 +66,15 @@ const (
 	ConversionEnds // a finished conversion accepts no reports
 	SetDisk        // a set's disk class never changes
 	Delegated      // a write delegation excludes the write opens and locks of other clients
+	InFlightBlobs  // a blob is no orphan while its writer may still commit it
+	RecodedBlobs   // the new form of a recoded blob is no orphan
+	SnapshotRefs   // an extent that only a snapshot has keeps its blob
+	CloneRefs      // a cloned extent keeps its blob
 
 	// Package datastore/segment.
 	ReplaceBad      // a copy that can be read is not replaced
 	ReplaceAccounts // a replaced copy is accounted as dead
+	SyncBlob        // a store syncs a copy before it acknowledges it
 
 	// Package datastore/blob.
 	PullRenews // a pull succeeds only if the stored copy has its epoch or a later one
@@ -65,6 +82,7 @@ const (
 	// Package datastore/placement.
 	RebuildVerifies // a shard is rebuilt only from shards that decode to the blob
 	PutOnClass      // a blob goes to disks of its class only
+	PutEverywhere   // a put succeeds only when every member has its copy
 
 	// Package datastore/collect.
 	CollectSettled    // a copy is kept while its store may be becoming a member
@@ -72,6 +90,8 @@ const (
 
 	// Package datastore/repair.
 	MembersOnClass // a set's members are on disks of its class
+	FillEverything // a new member gets every blob of its set
+	CloseSet       // a set is read-only while a new member is filled
 
 	// Package datastore/recode.
 	RecodeVerifies // the data is verified against the blob's record before it is written

@@ -3,6 +3,7 @@ package volume
 import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // The bounds of one Clone.
@@ -76,7 +77,7 @@ func cloneFrom(tx *fsm.Tx, from fsm.Reader, src, to inode, c *Clone, dst []byte)
 		m.putExtent(e)
 		to.unreserve(tx, e.Off, e.End())
 		m.delta += int64(e.Len)
-		if !e.inline() {
+		if !e.inline() && mutation.CloneRefs.Holds() {
 			m.led.share(e.Blob, int64(e.Len), c.Dst)
 		}
 	}

@@ -214,7 +214,7 @@ func loadStored(r fsm.Reader, id cluster.BlobID) (Blob, bool) {
 // isStored reports whether a blob is stored under id.
 func isStored(r fsm.Reader, id cluster.BlobID) bool {
 	b, ok := loadRaw(r, id)
-	return ok && b.Stored == id || ok && b.Kind == standIn
+	return ok && b.Stored == id || ok && b.Kind == standIn && mutation.RecodedBlobs.Holds()
 }
 
 // wasBlob reports whether id is in use, in extents or in stores.

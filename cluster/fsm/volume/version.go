@@ -6,6 +6,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // Inodes, directory entries, extents and extended attributes are versioned. Their keys
@@ -110,7 +111,7 @@ func countVersion(tx *fsm.Tx, led *ledger, key, val []byte, sign int64) {
 	if key[0] != prefixExtent {
 		return
 	}
-	if _, e := mustParseExtent(key, val); !e.inline() {
+	if _, e := mustParseExtent(key, val); !e.inline() && mutation.SnapshotRefs.Holds() {
 		led.entry(e.Blob, 0, 0).history += sign
 	}
 }

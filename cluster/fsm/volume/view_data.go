@@ -3,6 +3,7 @@ package volume
 import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // Extents calls fn for each extent of ino in [off, end), clipped to that range, in order, until
@@ -112,7 +113,7 @@ func (v View) Deletable(id cluster.BlobID) bool {
 	// Load the writer first, so that the next read reflects every commit below its low-water
 	// mark.
 	w, known := fsm.LoadWriter(v.Reader, id.Writer())
-	if !final(id, w, known) && (known || !fsm.WriterSkipped(v.Reader, id.Writer())) {
+	if !final(id, w, known) && (known || !fsm.WriterSkipped(v.Reader, id.Writer())) && mutation.InFlightBlobs.Holds() {
 		return false
 	}
 	return !isStored(v.Reader, id)

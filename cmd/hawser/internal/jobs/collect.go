@@ -22,7 +22,7 @@ func (cs *Collectors) run(ctx context.Context, v *member.Volume) {
 		Group: v.Info.ID, Volume: CollectVolume(v), Stores: cfg.Data, Delay: max(cfg.FreeDelay, time.Nanosecond), Logger: cfg.Logger,
 	})
 	defer cs.of.add(v.Info.ID, c)()
-	cfg.runOn(ctx, v, c.Job(v.Group.IsLeader, collect.Pace{}))
+	cfg.runOn(ctx, v, c.Job(v.Group.IsLeader, cfg.Collect))
 }
 
 // Counters returns the counters of a volume's collector, if the volume is open.

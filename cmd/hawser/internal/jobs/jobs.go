@@ -17,6 +17,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate/source"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/datapath"
+	"github.com/hawserfs/hawser/datastore/collect"
 	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/datastore/scrub"
 	"github.com/hawserfs/hawser/internal/runner"
@@ -40,6 +41,7 @@ type Config struct {
 	FreeDelay      time.Duration // how long garbage stays in the delete queue
 	LostAfter      time.Duration // how long a store is down before it counts as lost
 	RepairParallel int           // concurrent moves per volume
+	Collect        collect.Pace
 	Scrub          scrub.Pace
 	Pack, Recode   Schedule
 }

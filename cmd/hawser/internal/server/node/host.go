@@ -10,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/backend"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/failover"
+	"github.com/hawserfs/hawser/datastore/collect"
 	"github.com/hawserfs/hawser/internal/verbs"
 )
 
@@ -32,6 +33,10 @@ type Host struct {
 	Verbs verbs.Provider
 	// ProbeClient replaces the packets with which a pNFS data server probes a client.
 	ProbeClient failover.Prober
+	// OnApply sees each command that the node applies, with its result.
+	OnApply func(cluster.GroupID, cluster.Entry, []byte)
+	// Collect replaces the pace of garbage collection, which has no setting.
+	Collect collect.Pace
 }
 
 // WithHost runs the node on h.

@@ -34,6 +34,7 @@ func (n *Node) startStorage() {
 	n.jobs = jobs.New(n.ctx, jobs.Config{
 		Member: n.member, Peer: n.peer, Data: n.data, Remotes: n.remotes, FS: n.fileSystem, Logger: n.log, Runner: n.runner,
 		FreeDelay: c.Store.FreeDelay, LostAfter: c.Repair.After, RepairParallel: c.Repair.Parallel,
+		Collect: n.host.Collect,
 		Scrub:   scrub.Pace{Every: c.Scrub.Every, Rate: uint64(c.Scrub.Rate)},
 		Pack:    jobs.Schedule{After: c.Pack.After, Every: c.Pack.Every, Rate: int64(c.Pack.Rate)},
 		Recode:  jobs.Schedule{After: c.EC.After, Every: c.EC.Every, Rate: int64(c.EC.Rate)},

@@ -19,6 +19,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/health"
 	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/datastore/collect"
 	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/internal/testutil/memnet"
 )
@@ -50,7 +51,9 @@ type testCluster struct {
 	// volatile makes the disks of new machines lose unsynced data in a power cut.
 	volatile bool
 	tune     func(*conf.Config) // changes the configuration of new machines; may be nil
-	bucket   *bucket            // behind every remote; may be nil
+	collect  collect.Pace       // of the garbage collectors of new processes
+	audit    logAudit
+	bucket   *bucket // behind every remote; may be nil
 
 	pool       string                  // serves the clients' volume
 	machines   []*machine              // the members, running or not
@@ -79,6 +82,9 @@ func (c *testCluster) note(format string, args ...any) {
 func (c *testCluster) fail(format string, args ...any) {
 	c.t.Helper()
 	c.note("FAILED: "+format, args...)
+	if cause := c.audit.violated(); cause != nil && cause.Error() != fmt.Sprintf(format, args...) {
+		c.note("FAILED: before that, %v", cause)
+	}
 	for _, m := range c.running() {
 		r := m.health()
 		c.t.Logf("%s is %s, sees the leaders %v, and reports %q", m, r.Status, m.leaders(), slices.Concat(r.Critical, r.Problems))
@@ -112,6 +118,7 @@ func (c *testCluster) ctx() context.Context {
 func (c *testCluster) await(pending func() string) {
 	c.t.Helper()
 	for end := time.Now().Add(patience); ; time.Sleep(250 * time.Millisecond) {
+		c.must(c.audit.violated())
 		what := pending()
 		if what == "" {
 			return
@@ -212,9 +219,11 @@ func (c *testCluster) retry(command string, try func() error) {
 // awaitWell waits until every node reports no problem, and every group has its voters.
 func (c *testCluster) awaitWell() {
 	c.t.Helper()
+	began := time.Now()
 	c.await(func() string {
 		for _, m := range c.machines {
 			if r := m.health(); r.Status != problem.OK {
+				c.failIfCopiesLost(r, began)
 				return fmt.Sprintf("%s is not well: %q", m, slices.Concat(r.Critical, r.Problems))
 			}
 			if stores := m.node.Member().Status().Stores; len(stores) < len(c.machines) {
@@ -380,17 +389,11 @@ func (c *testCluster) finish() {
 	c.heal()
 	c.load.awaitDuties()
 	c.load.stop()
+	c.awaitRedundancy()
+	c.checkStored() // first, because a read repairs the copies that it misses
 	c.load.readBack()
 	c.must(c.load.history.check())
-	var problems []string
-	_, err := c.pick(c.machines).node.Backend().Check(c.ctx(), api.CheckRequest{Data: true}, func(e api.CheckEvent) {
-		if e.Problem != "" {
-			problems = append(problems, e.Problem)
-		}
-	})
-	if err != nil || len(problems) > 0 {
-		c.fail("check --data: %v, %q", err, problems)
-	}
+	c.must(c.audit.violated())
 }
 
 // close ends all goroutines, as a bubble requires.

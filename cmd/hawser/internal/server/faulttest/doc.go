@@ -26,6 +26,9 @@
 // served is harmed. Finally, finish repairs all faults and checks that the cluster becomes
 // well, that the clients' history is linearizable, and that every acknowledged write is there.
 //
+// A logAudit checks every command that any node applies (logaudit_test.go). TestMutations
+// shows that these checks detect each bug of package mutation.
+//
 // The faults are methods of machine and testCluster, and randomFault combines them. A node
 // can also be frozen (freeze_test.go), and lose all that it has not synced (power_test.go).
 // The table degradations has the faults under which a node keeps running, and says under

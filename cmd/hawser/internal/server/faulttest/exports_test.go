@@ -84,6 +84,6 @@ func TestFileHandlesAndExports(t *testing.T) {
 
 		export("/", "rw")
 		expectInside(nil)
-		w.checkData()
+		w.checkStored()
 	})
 }

@@ -58,10 +58,14 @@ func TestAllFeatures(t *testing.T) {
 
 // TestFeaturePairs runs each pair of features, so that their actions meet more often.
 func TestFeaturePairs(t *testing.T) {
+	var pairs [][]feature
 	for i, a := range features {
 		for _, b := range features[i+1:] {
-			scenario(t, a.name+"-"+b.name, testtier.Seed(t), func(c *testCluster) { playFeatures(c, []feature{a, b}, 3) })
+			pairs = append(pairs, []feature{a, b})
 		}
+	}
+	for _, pair := range testtier.Slice(t, 6, pairs) {
+		scenario(t, pair[0].name+"-"+pair[1].name, testtier.Seed(t), func(c *testCluster) { playFeatures(c, pair, 3) })
 	}
 }
 
@@ -76,25 +80,30 @@ func TestRandomFeatures(t *testing.T) {
 	})
 }
 
-// seeds calls run with count consecutive seeds in the full tier. HAWSER_SEED selects one,
-// and HAWSER_SIM continues for that long.
+// seeds calls run with count consecutive seeds in the full tier, and with one of them in the wide
+// tier. HAWSER_SEED selects one, and HAWSER_SIM continues for that long.
 func seeds(t *testing.T, count uint64, run func(seed uint64)) {
 	testtier.FullOnly(t)
 	first := testtier.Seed(t)
-	if os.Getenv("HAWSER_SEED") != "" {
-		count = 1
-	}
-	more := func(i uint64) bool { return i < count }
 	if v := os.Getenv("HAWSER_SIM"); v != "" {
 		length, err := time.ParseDuration(v)
 		if err != nil {
 			t.Fatalf("HAWSER_SIM: %v", err)
 		}
-		end := time.Now().Add(length)
-		more = func(uint64) bool { return time.Now().Before(end) }
+		for seed, end := first, time.Now().Add(length); time.Now().Before(end); seed++ {
+			run(seed)
+		}
+		return
 	}
-	for i := uint64(0); more(i); i++ {
-		run(first + i)
+	if os.Getenv("HAWSER_SEED") != "" {
+		count = 1
+	}
+	var all []uint64
+	for i := range count {
+		all = append(all, first+i)
+	}
+	for _, seed := range testtier.Slice(t, 1, all) {
+		run(seed)
 	}
 }
 

@@ -39,6 +39,7 @@ type machine struct {
 	store   *storeDisk
 	data    *diskFault      // of node.data; it ends with the process
 	synced  *powerloss.Disk // knows what is durable in node.data; nil unless the cluster is volatile
+	durable durablePoint
 	freezer *freezer
 	crashed *atomic.Bool // cuts the latest process off from the bucket
 	started time.Time
@@ -98,9 +99,12 @@ func (m *machine) start() {
 		host.Remotes = m.c.bucket.connector(m.crashed)
 	}
 	log := slog.New(hookedHandler{m.c.log.Handler(), m.freezer.engaged, m.freezer.stopAtTimeout}).With("on", m.name)
+	host.OnApply, host.Collect = m.c.audit.observer(m.name, m.crashed), m.c.collect
+	checkDurable := m.expectDurable()
 	n, err := node.Start(m.conf, "test", nil, log, node.WithHost(host))
 	m.c.must(err)
 	m.node, m.started = n, time.Now()
+	checkDurable()
 }
 
 // stop stops the node gracefully.
@@ -146,6 +150,7 @@ func (m *machine) crash(powerCut bool) {
 	store, err := m.store.afterCrash(m.conf.Node.Disks[0], powerCut)
 	m.c.must(err)
 	m.crashed.Store(true)
+	m.noteDurable()
 	if powerCut {
 		m.host.PowerOff()
 	} else {

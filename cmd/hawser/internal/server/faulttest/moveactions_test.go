@@ -2,11 +2,16 @@ package faulttest
 
 import (
 	"fmt"
+	"maps"
+	"math"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/nfsd/client"
+	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
 // awayPool has a single node, so new volumes are not placed there.
@@ -31,11 +36,41 @@ func addAwayPool(w *world) {
 	w.awaitWell()
 }
 
+// whileLocked starts a move while a client holds a lock, and checks that the move waits for it.
+func (w *world) whileLocked(move func()) {
+	const name, owner = "lock", "model"
+	whole := client.Range{Type: proto.WriteLt, Length: math.MaxUint64}
+	nfs := w.nfs()
+	f, err := nfs.CreateFile(w.ctx(), w.parent(nfs, name), name, 0o644)
+	w.must(err)
+	w.must(f.Lock(w.ctx(), owner, whole))
+	w.must(w.remove(name)) // the model has no such file
+	move()
+	w.await(func() string {
+		status, err := w.admin().MoveStatus(w.ctx(), "main")
+		if err == nil && status.Pool == awayPool {
+			w.fail("the volume has moved although a client holds a lock: %+v", status)
+		}
+		if !strings.Contains(status.Waiting, "hold locks") {
+			return fmt.Sprintf("the move does not wait for the lock: %+v (error: %v)", status, err)
+		}
+		return ""
+	})
+	w.must(f.Unlock(w.ctx(), owner, whole))
+	_ = nfs.Abort() // never fails; a CLOSE would race with the switch
+	maps.DeleteFunc(w.sessions, func(_ *machine, c *client.Client) bool { return c == nfs })
+}
+
 // moveAndReturn moves the volume away and back, because the model's client follows no referrals.
 func moveAndReturn(w *world) bool {
 	for _, pool := range []string{awayPool, registry.DefaultPool} {
 		w.note("move the volume to pool %s", pool)
-		administer(w, w.admin().MoveVolume, api.MoveRequest{Volume: "main", Pool: pool})
+		move := func() { administer(w, w.admin().MoveVolume, api.MoveRequest{Volume: "main", Pool: pool}) }
+		if pool == awayPool {
+			w.whileLocked(move)
+		} else {
+			move()
+		}
 		w.await(func() string {
 			if move, err := w.admin().MoveStatus(w.ctx(), "main"); err != nil || move.To != "" || move.Pool != pool {
 				return fmt.Sprintf("the move is %+v: %v", move, err)

@@ -51,6 +51,7 @@ func (c *testCluster) watch(fault time.Time, d time.Duration, mustServe []*mount
 		holders[m.addr] = c.holder(m.addr)
 	}
 	for end := time.Now().Add(d); !time.Now().After(end); time.Sleep(500 * time.Millisecond) {
+		c.must(c.audit.violated())
 		c.must(c.load.history.violated())
 		for _, m := range mustServe {
 			switch p, holder := m.progress(), c.holder(m.addr); {
@@ -62,6 +63,7 @@ func (c *testCluster) watch(fault time.Time, d time.Duration, mustServe []*mount
 				c.fail("address %s moved from %v to %v, %v after the fault", m.addr, holders[m.addr], holder, time.Since(fault))
 			}
 		}
+		c.probeReadIndexes()
 		c.checkHealth()
 		c.checkSilence(unchangedSince)
 	}

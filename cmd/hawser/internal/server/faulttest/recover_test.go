@@ -51,6 +51,7 @@ func (c *testCluster) recoverFrom(survivor *machine) {
 		c.forget(m)
 	}
 	c.note("cluster recover on %s", survivor)
+	c.audit.forget()
 	c.must(offline.Recoverer(survivor.conf).Run())
 	survivor.start()
 	c.runUpTo(5 * time.Second)

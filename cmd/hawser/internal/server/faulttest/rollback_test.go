@@ -46,7 +46,7 @@ func TestRollbackInterrupted(t *testing.T) {
 			rollBack(snapshot, w.snapshots[snapshot])
 			rollBack(undo, w.live)
 			w.dropSnapshot(snapshot)
-			w.checkData()
+			w.checkStored()
 		})
 	}
 }

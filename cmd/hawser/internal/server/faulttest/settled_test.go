@@ -31,7 +31,7 @@ func (w *world) checkSettledState() {
 		w.checkTree(inMain(".snapshot/"+name), w.snapshots[name])
 	}
 	w.checkRedundancy()
-	w.checkData()
+	w.checkStored()
 	if w.backup != nil {
 		administer(w, w.admin().VerifyBackups, api.BackupRequest{Location: backupLocation})
 		w.await(func() string { return w.unlessDone("/main", backup.TypeVerify, "") })
@@ -166,21 +166,6 @@ func (w *world) describeQueues(name string) string {
 	return text
 }
 
-// checkData runs `hawser check --data`, which also recounts references and quotas.
-func (w *world) checkData() api.CheckSummary {
-	w.t.Helper()
-	var problems []string
-	summary, err := w.admin().Check(w.ctx(), api.CheckRequest{Data: true}, func(e api.CheckEvent) {
-		if e.Problem != "" {
-			problems = append(problems, e.Problem)
-		}
-	})
-	if err != nil || len(problems) > 0 {
-		w.fail("check --data: %v, %q", err, problems)
-	}
-	return summary
-}
-
 // deleteEverything checks that the space of snapshots, files and old backups comes back.
 func (w *world) deleteEverything() {
 	for _, name := range sortedKeys(w.snapshots) {
@@ -244,7 +229,7 @@ func (w *world) leftovers() string {
 	}
 	for _, s := range w.pick(w.machines).node.Member().Status().Stores {
 		if s.Used > 0 {
-			return fmt.Sprintf("store %d still has %d bytes: %+v", s.ID, s.Used, w.checkData())
+			return fmt.Sprintf("store %d still has %d bytes: %+v", s.ID, s.Used, w.checkStored())
 		}
 	}
 	for _, area := range sortedKeys(w.quotas) {

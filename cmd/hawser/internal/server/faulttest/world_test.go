@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/datastore/collect"
 	"github.com/hawserfs/hawser/nfsd/client"
 )
 
@@ -70,6 +71,7 @@ func newWorld(c *testCluster, nodes int) *world {
 	if c.rng.IntN(2) == 0 {
 		c.bucket.EnableVersioning()
 	}
+	c.collect = collect.Pace{Orphans: time.Second, Rest: 10 * time.Second, Soon: 3 * time.Second}
 	c.tune = func(cfg *conf.Config) {
 		cfg.EC.After, cfg.EC.Every, cfg.Pack.After, cfg.Pack.Every = 2*time.Second, time.Second, 4*time.Second, 2*time.Second
 		cfg.Store.FreeDelay, cfg.NFS.Lease = 2*time.Second, 10*time.Second

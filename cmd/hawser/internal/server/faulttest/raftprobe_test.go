@@ -1,0 +1,91 @@
+package faulttest
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/group"
+)
+
+// This file asks the nodes' Raft groups directly, and compares their answers with the logAudit.
+// The front-ends have safeguards of their own, which would hide many faults of Raft from the clients.
+
+// probeReadIndexes asks every replica for a read index in the background, also those of frozen
+// nodes. The index must cover all that any node has applied by now.
+func (c *testCluster) probeReadIndexes() {
+	for _, id := range []cluster.GroupID{cluster.ClusterGroup, mainVolume} {
+		applied := c.audit.lastApplied(id)
+		for _, m := range c.machines {
+			if m.node == nil {
+				continue
+			}
+			r, err := m.node.Member().Replica(id)
+			if err != nil {
+				continue
+			}
+			c.background.Go(func() {
+				ctx, cancel := context.WithTimeout(context.Background(), 400*time.Millisecond)
+				defer cancel()
+				index, err := r.Group.ReadIndex(ctx)
+				if err == nil && index < applied {
+					c.audit.report(fmt.Errorf("a stale read index: %s has got %d in group %d after %d was applied", m, index, id, applied))
+				}
+			})
+		}
+	}
+}
+
+// A durablePoint says how far a crashed process had applied the log of group 0.
+type durablePoint struct {
+	dir   string // the node.data that it has left
+	index uint64
+}
+
+// noteDurable is called after a crash.
+func (m *machine) noteDurable() {
+	m.durable = durablePoint{m.conf.Node.Data, m.c.audit.appliedBy(m.name)}
+}
+
+// expectDurable is called before a start, and returns the check that follows it. A member applies only
+// what is on its own disk, so it must still have those entries, unless the scenario has removed them.
+func (m *machine) expectDurable() (check func()) {
+	want := m.durable
+	m.durable = durablePoint{}
+	_, err := os.Stat(filepath.Join(want.dir, "groups", "0"))
+	if err != nil || want.dir != m.conf.Node.Data {
+		return func() {}
+	}
+	return func() {
+		r, err := m.node.Member().Replica(cluster.ClusterGroup)
+		if err != nil {
+			return
+		}
+		if has := max(r.Group.Applied(), r.Group.Stats().LastLog); has < want.index {
+			m.c.fail("%s has lost durable entries in a crash: it had applied %d in group 0, and now has %d", m, want.index, has)
+		}
+	}
+}
+
+// checkMajorityLogs checks that, in each group, one of a stopped majority of the voters has the last
+// command that any node has applied. The next leader could otherwise replace it without a trace.
+func (c *testCluster) checkMajorityLogs(majority []*machine) {
+	c.t.Helper()
+	for _, id := range []cluster.GroupID{cluster.ClusterGroup, mainVolume} {
+		var ends []uint64
+		for _, m := range majority {
+			dir := filepath.Join(m.conf.Node.Data, "groups", fmt.Sprint(uint32(id)))
+			last, _, err := group.LastLog(dir, group.StoppedLogStore(dir))
+			c.must(err)
+			ends = append(ends, last)
+		}
+		// A log is empty if a snapshot has just replaced it.
+		if applied := c.audit.lastApplied(id); slices.Max(ends) < applied && slices.Min(ends) > 0 {
+			c.fail("a majority has lost durable entries: %d was applied in group %d, but the logs of %v end at %v", applied, id, majority, ends)
+		}
+	}
+}

@@ -242,11 +242,11 @@ func (p *Program) store(ctx context.Context, r state.Record) proto.Status {
 	return proto.OK
 }
 
-func (p *Program) recordLock(id uint64) *sync.Mutex { return &p.records[id%uint64(len(p.records))] }
+func (p *Program) recordLock(id uint64) *slowMutex { return &p.records[id%uint64(len(p.records))] }
 
 // fileLock returns the mutex that serializes one client's opens, downgrades and closes of f, and
 // the first LOCK of each lock-owner.
-func (p *Program) fileLock(client uint64, f vfs.File) *sync.Mutex {
+func (p *Program) fileLock(client uint64, f vfs.File) *slowMutex {
 	h := (uint64(f.Ino)*0x9e3779b97f4a7c15 ^ client*0xbf58476d1ce4e5b9) + uint64(f.Volume)
 	return &p.files[h>>32%uint64(len(p.files))]
 }

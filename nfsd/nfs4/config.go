@@ -198,8 +198,8 @@ type Program struct {
 	fences  layoutFences
 
 	// records serializes the writes of each client's record. For files, see fileLock.
-	records  [64]sync.Mutex
-	files    [4096]sync.Mutex
+	records  [64]slowMutex
+	files    [4096]slowMutex
 	lostOnce sync.Once
 
 	watching watchSlot // from Start until Abandon

@@ -1,6 +1,7 @@
 package faulttest
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -113,7 +114,9 @@ func runWithBug(t *testing.T, bug, scenario string, seed uint64) (string, *os.Pr
 		t.Fatal(err)
 	}
 	pattern := "^" + strings.ReplaceAll(scenario, "/", "$/^") + "$"
-	cmd := exec.CommandContext(t.Context(), self, "-test.v", "-test.failfast", "-test.run", pattern)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*testtier.Guard) // a bug may hang the scenario
+	defer cancel()
+	cmd := exec.CommandContext(ctx, self, "-test.v", "-test.failfast", "-test.run", pattern)
 	cmd.Env = append(os.Environ(),
 		mutation.Env+"="+bug, testtier.Env+"=full", fmt.Sprint("HAWSER_SEED=", seed), "HAWSER_SIM=", "HAWSER_TEST_LOG=",
 		"TMPDIR="+t.TempDir(), // a failed scenario leaves its log there

@@ -16,7 +16,6 @@ import (
 // floating address.
 func TestConformance(t *testing.T) {
 	testtier.FullOnly(t)
-	testtier.MayRepeat(t)
 	t.Parallel()
 	c := startCluster(t, 3, 0)
 	c.must(1, "address", "add", floating(0)+"/24")

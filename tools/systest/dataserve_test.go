@@ -41,7 +41,6 @@ func (c *testCluster) serveData(args ...string) (mount string, stop func()) {
 // A kernel finds the same files in two nodes of a killed cluster, which then starts again.
 func TestMountStoppedCluster(t *testing.T) {
 	testtier.FullOnly(t)
-	testtier.MayRepeat(t)
 	t.Parallel()
 	c := startCluster(t, 3, 1)
 	c.must(1, "volume", "create", "other")

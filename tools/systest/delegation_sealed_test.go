@@ -11,7 +11,6 @@ import (
 // crash. Unseal recalls them on a node that did not grant them.
 func TestSealedDelegations(t *testing.T) {
 	testtier.FullOnly(t)
-	testtier.MayRepeat(t)
 	t.Parallel()
 	c := startCluster(t, 3, 2)
 	reader, writer := c.client(1, "256M"), c.client(2, "256M")

@@ -24,7 +24,6 @@ func objectData(size int, seed byte) []byte {
 // and the volume's leader dies.
 func TestImport(t *testing.T) {
 	testtier.FullOnly(t)
-	testtier.MayRepeat(t)
 	t.Parallel()
 	c := startClusterOf(t, 3, 2, strings.Replace(nodeConfig, "lease: 15s", "lease: 10s", 1)+"ec: {every: 200ms}\n")
 	leader := c.leader(1)

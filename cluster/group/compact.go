@@ -76,17 +76,18 @@ func (c *compactor) run(ctx context.Context) {
 		Name: "log compaction", ID: uint32(c.cfg.ID), Subject: func() string { return fmt.Sprint("group ", c.cfg.ID) },
 	}
 	defer c.cfg.Runner.Record(task, nil)
-	for ctx.Err() == nil {
+	for failed := false; ctx.Err() == nil; {
 		var err error
 		select {
 		case <-tick.C:
-			if c.due() {
+			if c.due() || failed { // a compaction that has failed after its flush is no longer due
 				err = c.compact()
 			}
 		case <-c.wake:
 			err = c.serveBudget(ctx)
 		case <-ctx.Done():
 		}
+		failed = err != nil
 		c.cfg.Runner.Record(task, err)
 	}
 }

@@ -16,6 +16,10 @@ const as = `
 	as() { user=$1; shift; setpriv --reuid "$user" --regid "$user" --clear-groups "$@"; }
 `
 
+// adminMount uses another flavor than the machine's krb5i, or Linux would share one request for a
+// context between root and the machine.
+const adminMount = "mount -t nfs4 -o sec=krb5p nas.lab.test:/main /mnt/nfs"
+
 // TestKerberos mounts nodes that accept only Kerberos, and accesses them as root with a ticket,
 // as a user with a ticket, and as users without one. The mounted address moves while a file is
 // being written.
@@ -32,11 +36,7 @@ func TestKerberos(t *testing.T) {
 	user, admin := c.client(1, "512M"), c.client(2, "512M")
 	r.join(user, 1, "")
 	r.join(admin, 2, "-n") // root uses its own ticket instead of the machine's credential
-	// After a failover, Linux requests root's context and the machine's at the same time, and
-	// confuses them if they have the same flavor. The machine's is krb5i.
-	admin.run(time.Minute, `echo root | kinit root
-		mount -t nfs4 -o sec=krb5p nas.lab.test:/main /mnt/nfs
-		mkdir /mnt/nfs/relaxed`)
+	admin.run(time.Minute, "echo root | kinit root; "+adminMount+"; mkdir /mnt/nfs/relaxed")
 	if !slices.ContainsFunc([]int{1, 2, 3}, func(i int) bool {
 		log, err := os.ReadFile(c.path(i, "log"))
 		return err == nil && strings.Contains(string(log), "negotiated SP4_MACH_CRED")
@@ -129,6 +129,9 @@ func testTicket(t *testing.T, user, admin *client, sec, vers string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// Linux matches rpc.gssd's answers to its requests by uid alone. If root and the machine need
+	// new contexts at the same moment, root can get the machine's. A new mount creates them in turn.
+	admin.run(time.Minute, "umount /mnt/nfs; "+adminMount)
 	admin.run(time.Minute, fmt.Sprintf("seq %s | cmp - %s/lines", strings.TrimSpace(lines), home))
 	user.run(time.Minute, as+"as games kdestroy; umount /mnt/nfs")
 }

@@ -101,6 +101,7 @@ func (c *compactor) due() bool {
 
 // compact makes the state durable and keeps Config.TrailingLogs entries.
 func (c *compactor) compact() error {
+	c.cfg.Logger.Debug("compacting the Raft log")
 	if err := c.flush(); err != nil {
 		return err
 	}

@@ -53,8 +53,9 @@ func TestArchivesAndBackups(t *testing.T) {
 			test "$(getfattr --only-values -n "$attr" restored/regular)" = kept
 			tar --xattrs -cf restored.tar restored`)
 		path := "/main/" + class + "/names/gr\xfcn"
-		if out := c.must(3, "file", path); !strings.HasPrefix(out, path+":") {
-			t.Errorf("hawser file: got %q, want it to begin with %q", out, path)
+		shown := "/main/" + class + `/names/gr\xfcn:` // a terminal gets no raw bytes
+		if out := c.must(3, "file", path); !strings.HasPrefix(out, shown) {
+			t.Errorf("hawser file: got %q, want it to begin with %q", out, shown)
 		}
 	}
 	c.must(1, "check", "--data")

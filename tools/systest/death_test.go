@@ -176,6 +176,9 @@ func (c *testCluster) auditOn(k *client, ledger, dir, work string, nodes ...int)
 	}
 }
 
+// compacting is what a node logs when it begins to flush a state machine and cut its log.
+const compacting = "compacting the Raft log"
+
 // awaitSnapshot waits until node i logs that it is taking a snapshot.
 func (c *testCluster) awaitSnapshot(i int) {
 	c.t.Helper()
@@ -183,12 +186,12 @@ func (c *testCluster) awaitSnapshot(i int) {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	c.wait(time.Minute, fmt.Sprintf("node %d to make a snapshot", i), func() error {
+	c.wait(testtier.Guard, fmt.Sprintf("node %d to make a snapshot", i), func() error {
 		now, err := os.ReadFile(c.path(i, "log"))
 		if err != nil {
 			return err
 		}
-		if !strings.Contains(string(now[len(before):]), "starting snapshot") {
+		if !strings.Contains(string(now[len(before):]), compacting) {
 			return fmt.Errorf("no snapshot yet")
 		}
 		return nil

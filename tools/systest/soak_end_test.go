@@ -46,7 +46,7 @@ func (s *soak) report(took time.Duration) {
 	for i := range s.c.nodes {
 		text, err := os.ReadFile(s.c.path(i+1, "log"))
 		if err == nil {
-			snapshots += strings.Count(string(text), "starting snapshot")
+			snapshots += strings.Count(string(text), compacting)
 		}
 	}
 	s.t.Logf("%d events in %v, %.0f an hour, and %d snapshots of logs", total, took.Round(time.Second), float64(total)/took.Hours(), snapshots)

@@ -40,3 +40,6 @@ timeout --foreground "${GUEST_TIMEOUT:-30m}" qemu-system-x86_64 -accel tcg -icou
 	-append 'console=ttyS0 quiet panic=-1 mitigations=off init_on_alloc=0 tsc=reliable no_timer_check cryptomgr.notests' </dev/null |
 	sed -u 's/\r$//' | tee "$work/console"
 grep -qx 'guest status 0' "$work/console"
+# A run in which a test is skipped, or none is selected, has proved nothing.
+grep -q -e '--- PASS' "$work/console"
+! grep -e '--- SKIP' "$work/console"

@@ -1,11 +1,12 @@
 # The shards of `make test-wide` and `make test-full`. The Makefile includes this file.
 # Each has a target shard-NAME, and lists the Debian packages and the programs that it needs.
 
-# The shards run in two lanes. Those that wait for timers and processes in real time come first
-# for the CPUs. The others only compute, or run in virtual time, and use what is left.
-REALTIME_SHARDS  := system units kubernetes tls
+# The shard system keeps every CPU busy, and runs first. The others then run in two lanes: those
+# that wait for timers in real time, and with a lower priority those that only compute.
+REALTIME_SHARDS  := units kubernetes tls
 COMPUTING_SHARDS := faults links model mutations simulators package rdma
-SHARDS ?= $(REALTIME_SHARDS) $(COMPUTING_SHARDS)
+ALL_SHARDS       := system $(REALTIME_SHARDS) $(COMPUTING_SHARDS)
+SHARDS ?= $(ALL_SHARDS)
 SLICE  ?= $(shell git rev-parse HEAD 2>/dev/null)
 RESULTS := $(BIN)/results
 
@@ -20,9 +21,10 @@ test-full: TIMEOUT = 4h
 test-wide test-full: export GOGC ?= 300
 test-wide test-full: PACKAGES += $(foreach s,$(SHARDS),$($s_PACKAGES))
 test-wide test-full: packages $(BIN)/testrun
-	$(if $(filter-out $(REALTIME_SHARDS) $(COMPUTING_SHARDS),$(SHARDS)),$(error the shards are: $(REALTIME_SHARDS) $(COMPUTING_SHARDS)))
+	$(if $(filter-out $(ALL_SHARDS),$(SHARDS)),$(error the shards are: $(ALL_SHARDS)))
 	@rm -f $(SHARDS:%=$(RESULTS)/%.json)
 	@$(MAKE) -s $(BIN)/testrun $(addprefix $(BIN)/,$(foreach s,$(SHARDS),$($s_PROGRAMS)))
+	@for s in $(filter system,$(SHARDS)); do $(MAKE) --no-print-directory shard-$$s TIMEOUT=$(TIMEOUT) || true; done
 	@$(MAKE) --no-print-directory -k -j2 lane-realtime lane-computing TIMEOUT=$(TIMEOUT) || true
 	@echo 'To repeat a shard: $(strip make $@ $(REPLAY) SHARDS=NAME)'
 	@$(BIN)/testrun report $(RESULTS) $(SHARDS)
@@ -30,7 +32,7 @@ test-wide test-full: packages $(BIN)/testrun
 lane-realtime:
 	@for s in $(filter $(SHARDS),$(REALTIME_SHARDS)); do $(MAKE) --no-print-directory shard-$$s; done
 lane-computing:
-	@for s in $(filter $(SHARDS),$(COMPUTING_SHARDS)); do chrt --idle 0 $(MAKE) --no-print-directory shard-$$s; done
+	@for s in $(filter $(SHARDS),$(COMPUTING_SHARDS)); do nice -n 5 $(MAKE) --no-print-directory shard-$$s; done
 
 SHARD      = $(BIN)/testrun shard $(RESULTS) $(@:shard-%=%)
 SHARD_TEST = $(SHARD) $(GOTEST) -json -timeout $(TIMEOUT)
@@ -91,4 +93,4 @@ $(BIN)/testrun: $(wildcard tools/testrun/*.go)
 $(BIN)/kernels/trixie/tlshd: tools/kclient/kernels.sh
 	bash $< $(BIN)/kernels trixie
 
-.PHONY: test-wide test-full lane-realtime lane-computing $(addprefix shard-,$(REALTIME_SHARDS) $(COMPUTING_SHARDS))
+.PHONY: test-wide test-full lane-realtime lane-computing $(addprefix shard-,$(ALL_SHARDS))

@@ -3,7 +3,6 @@ package testtier
 import (
 	"crypto/sha256"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"testing"
 )
@@ -18,7 +17,7 @@ func Slice[T any](t testing.TB, n int, cases []T) []T {
 	if tier() != "wide" || n >= len(cases) {
 		return cases
 	}
-	seed := sha256.Sum256([]byte(os.Getenv(SliceEnv) + "\x00" + t.Name()))
+	seed := sha256.Sum256([]byte(sliceName + "\x00" + t.Name()))
 	chosen := rand.New(rand.NewChaCha8(seed)).Perm(len(cases))[:n]
 	slices.Sort(chosen)
 	slice := make([]T, n)

@@ -10,10 +10,11 @@ import (
 // the whole matrix, and that only the wide tier leaves cases out.
 func TestSlice(t *testing.T) {
 	matrix := []int{0, 1, 2, 3, 4, 5, 6, 7, 8, 9}
-	t.Setenv(Env, "wide")
+	defer func(tier, slice string) { tierName, sliceName = tier, slice }(tierName, sliceName)
+	tierName = "wide"
 	covered := map[int]bool{}
 	for commit := range 30 {
-		t.Setenv(SliceEnv, strconv.Itoa(commit))
+		sliceName = strconv.Itoa(commit)
 		got := Slice(t, 3, matrix)
 		again := Slice(t, 3, matrix)
 		if !slices.Equal(got, again) || len(slices.Compact(again)) != 3 || !slices.IsSorted(got) {
@@ -27,7 +28,7 @@ func TestSlice(t *testing.T) {
 		t.Errorf("30 commits cover only %v", covered)
 	}
 	for _, tier := range []string{"gate", "full", "soak"} {
-		t.Setenv(Env, tier)
+		tierName = tier
 		if got := Slice(t, 3, matrix); !slices.Equal(got, matrix) {
 			t.Errorf("the tier %s runs only %v", tier, got)
 		}

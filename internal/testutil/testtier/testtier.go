@@ -20,8 +20,15 @@ import (
 // "wide", "full" or "soak".
 const Env = "HAWSER_TIER"
 
+// These are read at the start, because `hawser dev` removes all HAWSER_ variables from the
+// process in which a test runs it.
+var (
+	tierName  = os.Getenv(Env)
+	sliceName = os.Getenv(SliceEnv)
+)
+
 func tier() string {
-	switch v := os.Getenv(Env); v {
+	switch v := tierName; v {
 	case "":
 		return "gate"
 	case "gate", "wide", "full", "soak":

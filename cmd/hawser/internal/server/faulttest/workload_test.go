@@ -205,6 +205,9 @@ func (w *workload) awaitProgress() {
 
 // awaitDuties waits until each kind of specialist has done what it exists for.
 func (w *workload) awaitDuties() {
+	if w.duties.pending() != "" {
+		w.c.spreadAddresses() // there are no layouts while one node has all addresses
+	}
 	w.c.await(func() string {
 		w.c.must(w.history.violated())
 		return w.duties.pending()

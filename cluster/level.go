@@ -17,7 +17,8 @@ const (
 	Level4 Level = 4
 	Level5 Level = 5
 	Level6 Level = 6
+	Level7 Level = 7
 
 	// NewestLevel is the highest level that this program supports.
-	NewestLevel = Level6
+	NewestLevel = Level7
 )

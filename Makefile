@@ -48,6 +48,9 @@ SEQUENTIAL := tools/sim $(FAULTTEST) cluster/fsm/volume datastore/pack tools/sma
 	cmd/hawser/internal/csidriver tools/conformance conf cluster/fsm/codec cluster/fsm/registry datastore/checksum datastore/erasure nfsd/xdr
 UNITS       = $(shell $(GO) list ./... | grep -v /tools/systest)
 CONCURRENT  = $(filter-out $(addprefix %/,$(SEQUENTIAL)),$(UNITS))
+# The packages that run whole nodes or members, and the rest of the program, are slow to build and
+# to run under the race detector. The gate runs them without it, and test-race with it.
+PROGRAM     = $(filter %/cluster/member $(addprefix $(shell $(GO) list -m)/,cmd/% tools/%),$(CONCURRENT))
 # Tests of concurrent packages that are too slow under the race detector,
 # which also turns on Pebble's invariant checks, or that count allocations.
 NORACE_IN  := ./cluster/fsm ./datastore/blob ./nfsd ./vfs
@@ -56,12 +59,12 @@ NORACE     := ^Test((|Apply)Allocations|CrashLeavesPrefix|FullStore|LargeBatch|O
 GOTEST     := $(GO) test -vet=off -count=1 -tags mutation
 
 # Property tests use a fixed seed everywhere but in the soak.
-test test-wide test-full test-short latency: export RAPID_SEED ?= 1
+test test-race test-wide test-full test-short latency: export RAPID_SEED ?= 1
 
 ## test: the gate: install what the tests need, then run unit, race, simulator, fault and short kernel-client tests
 # The race detector clears the shadow of a large buffer faster than it maps a new one.
-test: export GORACE ?= atexit_sleep_ms=0 clear_shadow_mmap_threshold=8388608
-test: export GOGC ?= 300
+test test-race: export GORACE ?= atexit_sleep_ms=0 clear_shadow_mmap_threshold=8388608
+test test-race: export GOGC ?= 300
 test: packages
 	@$(MAKE) --no-print-directory -j2 gate-main gate-side
 
@@ -69,11 +72,12 @@ test: packages
 # different builds (with and without the race detector), so that little is compiled twice.
 # The main lane starts its slowest packages first. It runs two more packages than there
 # are CPUs, because many tests wait for timers.
-SLOWEST := cmd/hawser/internal/server/node cluster/member cluster/group datastore/segment cmd/hawser/internal/cli \
-	nfsd/nfs4 cmd/hawser/internal/jobs/rollback
+SLOWEST := cmd/hawser/internal/server/node cluster/member cluster/group datastore/segment cmd/hawser/internal/cli nfsd/nfs4
+slowestFirst = $(foreach p,$(SLOWEST),$(filter %/$p,$1)) $(filter-out $(addprefix %/,$(SLOWEST)),$1)
+OVERLAPPED   = -timeout 30m -p $$(($$(nproc) + 2))
 gate-main:
-	@$(GOTEST) -timeout 30m -p $$(($$(nproc) + 2)) -race $(addprefix ./,$(SLOWEST)) \
-		$(filter-out $(addprefix %/,$(SLOWEST)) $(shell $(GO) list $(NORACE_IN)),$(CONCURRENT))
+	@$(GOTEST) $(OVERLAPPED) -race $(call slowestFirst,$(filter-out $(PROGRAM) $(shell $(GO) list $(NORACE_IN)),$(CONCURRENT)))
+	@$(GOTEST) $(OVERLAPPED) $(call slowestFirst,$(PROGRAM))
 	@$(GOTEST) -timeout 30m -parallel 2 ./tools/systest
 
 # The side lane ends with the tests that only compute. They overlap the kernel clients and yield to them.
@@ -83,6 +87,11 @@ gate-side:
 	@$(GOTEST) -timeout 30m -p 1 -race -skip '$(NORACE)' $(NORACE_IN)
 	@nice -n 5 $(GOTEST) -timeout 30m -p 1 -run '$(NORACE)' $(NORACE_IN)
 	@nice -n 5 $(GOTEST) -timeout 30m $(addprefix ./,$(filter-out $(REALTIME),$(SEQUENTIAL)))
+
+## test-race: the gate's tests of whole nodes and of the program, under the race detector
+test-race: export HAWSER_TIER = gate
+test-race:
+	@$(GOTEST) $(OVERLAPPED) -race $(call slowestFirst,$(PROGRAM))
 
 ## test-kubernetes: run csi-sanity, and the Helm chart and the CSI driver under real kubelets; needs root and micromamba
 ## test-tls: mount with RPC-with-TLS, with the kernel and the tlshd of Debian 13; needs root
@@ -146,7 +155,7 @@ compat: packages build $(BIN)/apidiff
 
 ## vulncheck: look for known vulnerabilities in the code that hawser uses; needs the Go vulnerability database, so CI does not run it
 vulncheck: $(BIN)/govulncheck
-	$(BIN)/govulncheck $(VULNCHECK_FLAGS) ./cmd/hawser
+	$(BIN)/govulncheck ./cmd/hawser
 
 ## fmt: format the code
 fmt: $(BIN)/gofumpt
@@ -242,5 +251,5 @@ $(BIN)/gofumpt: tools/lint/go.mod
 	cd tools/lint && $(GO) build -o $@ mvdan.cc/gofumpt
 
 .PHONY: package-rdma test-rdma compare-rdma
-.PHONY: package test-package test-kubernetes gate-main gate-side
+.PHONY: package test-package test-kubernetes test-race gate-main gate-side
 .PHONY: help build run test vulncheck test-tls test-short latency lint compat fmt generate soak bench compare fuzz clean packages

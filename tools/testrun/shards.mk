@@ -3,7 +3,7 @@
 
 # The shard system keeps every CPU busy, and runs first. The others then run in two lanes: those
 # that wait for timers in real time, and with a lower priority those that only compute.
-REALTIME_SHARDS  := units kubernetes tls
+REALTIME_SHARDS  := units race kubernetes tls
 COMPUTING_SHARDS := faults links model mutations simulators package rdma
 ALL_SHARDS       := system $(REALTIME_SHARDS) $(COMPUTING_SHARDS)
 SHARDS ?= $(ALL_SHARDS)
@@ -49,6 +49,8 @@ shard-units:
 	@$(SHARD_TEST) $(filter-out $(addprefix %/,$(SIMULATORS) $(FAULTTEST)),$(UNITS))
 shard-simulators:
 	@$(SHARD_TEST) $(addprefix ./,$(SIMULATORS))
+shard-race:
+	@$(SHARD) $(MAKE_AGAIN) test-race
 
 kubernetes_PACKAGES := containerd runc socat curl jq
 kubernetes_PROGRAMS := csi-sanity helm etcd kube-apiserver kube-scheduler kube-controller-manager kubelet kubectl
